@@ -109,8 +109,8 @@ func withRejected(req *kmsg.ProduceRequest, rejected map[string]*fault, results 
 const (
 	unknownWait = 100 * time.Millisecond
 	openWait    = time.Second
-	openLook    = 2 * time.Millisecond // doubled at each look
-	openLookMax = 20 * time.Millisecond
+	openPoll    = 2 * time.Millisecond // doubled at each look
+	openPollMax = 20 * time.Millisecond
 )
 
 // awaitOpen waits a little for partitions that are on their way here. The broker that made a topic answers as soon as it has applied
@@ -118,7 +118,7 @@ const (
 // retries are few, and of some (sarama's idempotent producer) all at once. Nothing outside package partition tells when a log
 // opens, so this looks again and again; it is the rare case.
 func (h *partitionHandlers) awaitOpen(ctx context.Context, items []partition.AppendItem) {
-	l := looker{begun: time.Now(), pause: openLook}
+	l := poller{begun: time.Now(), pause: openPoll}
 	for i := range items {
 		l.until(ctx, func() time.Duration { return h.opensIn(&items[i]) })
 	}
@@ -126,7 +126,7 @@ func (h *partitionHandlers) awaitOpen(ctx context.Context, items []partition.App
 
 // nameTopics gives topics that a request names by id (from v13 on) their names. One that is not known stays without a name.
 func (b *broker) nameTopics(ctx context.Context, topics []kmsg.ProduceRequestTopic) {
-	l := looker{begun: time.Now(), pause: openLook}
+	l := poller{begun: time.Now(), pause: openPoll}
 	for i := range topics {
 		l.until(ctx, func() time.Duration {
 			t, ok := b.deps.Views.View().TopicByID(topics[i].TopicID)
@@ -140,13 +140,13 @@ func (b *broker) nameTopics(ctx context.Context, topics []kmsg.ProduceRequestTop
 }
 
 // looker looks again and again at what will soon be there, all in one time.
-type looker struct {
+type poller struct {
 	begun time.Time
 	pause time.Duration
 }
 
 // until returns when worth does not ask for more time than has passed, or when ctx ends.
-func (l *looker) until(ctx context.Context, worth func() time.Duration) {
+func (l *poller) until(ctx context.Context, worth func() time.Duration) {
 	for {
 		wait := worth()
 		if wait == 0 || time.Since(l.begun) >= wait {
@@ -156,7 +156,7 @@ func (l *looker) until(ctx context.Context, worth func() time.Duration) {
 		select {
 		case <-time.After(l.pause):
 			counted()
-			l.pause = min(2*l.pause, openLookMax)
+			l.pause = min(2*l.pause, openPollMax)
 		case <-ctx.Done():
 			return
 		}
@@ -204,8 +204,8 @@ func countPartitions(req *kmsg.ProduceRequest) int {
 func (h *partitionHandlers) produced(c *call, req *kmsg.ProduceRequest, results []partition.AppendResult) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.ProduceResponse)
 	var failed error
-	next, blamed := 0, maxBlamed
-	leaders := newLeaders{view: h.deps.Views.View(), self: h.cfg.ID, listener: c.listener}
+	next, blamed := 0, maxRecordErrors
+	leaders := leaderHints{view: h.deps.Views.View(), self: h.cfg.ID, listener: c.listener}
 	for i := range req.Topics {
 		t := kmsg.NewProduceResponseTopic()
 		t.Topic, t.TopicID = req.Topics[i].Topic, req.Topics[i].TopicID
@@ -232,13 +232,13 @@ func (h *partitionHandlers) produced(c *call, req *kmsg.ProduceRequest, results 
 		return resp
 	}
 	if failed != nil {
-		c.hangUp = fmt.Sprintf("Produce request with acks=0 failed: %v", failed)
+		c.closeReason = fmt.Sprintf("Produce request with acks=0 failed: %v", failed)
 	}
 	return nil
 }
 
 // maxBlamed is how many records one response names as wrong. Of a partition that has more all are refused alike.
-const maxBlamed = 10_000
+const maxRecordErrors = 10_000
 
 func producedPartition(version int16, n int32, r *partition.AppendResult, blamed *int) kmsg.ProduceResponseTopicPartition {
 	p := kmsg.NewProduceResponseTopicPartition()
@@ -393,14 +393,14 @@ func (w *walker) tags() {
 	}
 }
 
-func produceRule(ctx context.Context, a *asker, request kmsg.Request) (func(kmsg.Response), bool) {
+func produceRule(ctx context.Context, a *aclChecker, request kmsg.Request) (func(kmsg.Response), bool) {
 	req := request.(*kmsg.ProduceRequest)
 	if req.Version >= 13 {
 		a.nameTopics(ctx, req.Topics)
 	}
-	left, refused := judge(req.Topics, func(t *kmsg.ProduceRequestTopic) int16 {
+	left, refused := splitDenied(req.Topics, func(t *kmsg.ProduceRequestTopic) int16 {
 		if req.TransactionID != nil {
-			if code := a.refuses(need{acl.Write, acl.TransactionalID, *req.TransactionID}); code != 0 {
+			if code := a.refuses(permission{acl.Write, acl.TransactionalID, *req.TransactionID}); code != 0 {
 				return code
 			}
 		}
@@ -415,7 +415,7 @@ func produceRule(ctx context.Context, a *asker, request kmsg.Request) (func(kmsg
 	req.Topics = left
 	return func(resp kmsg.Response) {
 		if req.Acks == 0 { // there is no answer, so the end of the connection is all that the producer can notice
-			a.c.hangUp = "Produce request with acks=0 rejected: the client is not authorized, or the topic does not exist"
+			a.c.closeReason = "Produce request with acks=0 rejected: the client is not authorized, or the topic does not exist"
 			return
 		}
 		for i := range refused {

@@ -16,7 +16,7 @@ import (
 )
 
 // fetchNamed authorizes each topic, including those of the session, and again after a long poll.
-var fetchAPI = once(register(1, 18, (*handlers).fetch, checkedByHandler).frames(listFrames).named(), func(req *kmsg.FetchRequest) {
+var fetchAPI = deduplicated(register(1, 18, (*handlers).fetch, checkedByHandler).frames(listFrames).withPrincipal(), func(req *kmsg.FetchRequest) {
 	req.Topics = distinctPartitions(req.Topics, func(t *kmsg.FetchRequestTopic) (topicKey, *[]kmsg.FetchRequestTopicPartition) {
 		return topicKey{name: t.Topic, id: t.TopicID}, &t.Partitions
 	}, func(p *kmsg.FetchRequestTopicPartition) int32 { return p.Partition })
@@ -69,9 +69,9 @@ func (h *partitionHandlers) fetchNamed(ctx context.Context, c *call, req *kmsg.F
 	fr.Memory, fr.Files, fr.Rack, fr.Listener = &c.lent, c.files, req.Rack, c.listener
 	fr.Cursor = c.fetchCursor
 	if c.limited {
-		fr.MaxBytes = h.throttle.mostConsumed(c, fr.MaxBytes)
+		fr.MaxBytes = h.throttle.maxFetchBytes(c, fr.MaxBytes)
 	}
-	rests := h.throttle.rests(c)
+	rests := h.throttle.fetchThrottled(c)
 	most := int32(math.MaxInt32) // of a partition
 	if rests {                   // it hears where the partitions end: else it would think that it has read all
 		fr.MaxWait, most = 0, 0
@@ -81,7 +81,7 @@ func (h *partitionHandlers) fetchNamed(ctx context.Context, c *call, req *kmsg.F
 	if req.Version >= 3 {
 		fr.MaxBytes = min(fr.MaxBytes, int(max(req.MaxBytes, 1)))
 	}
-	asker := h.asker(c)
+	asker := h.aclChecker(c)
 	for i := range req.Topics {
 		if asker.refusesFetch(names[i]) != 0 {
 			refused++
@@ -107,9 +107,9 @@ func (h *partitionHandlers) fetchNamed(ctx context.Context, c *call, req *kmsg.F
 		return resp
 	}
 	asked := fr.Items
-	leaders := newLeaders{view: h.deps.Views.View(), self: h.cfg.ID, listener: c.listener}
-	asker = h.asker(c)                   // rights may have been taken away meanwhile
-	rests = rests || h.throttle.rests(c) // and other connections may have used up the quota
+	leaders := leaderHints{view: h.deps.Views.View(), self: h.cfg.ID, listener: c.listener}
+	asker = h.aclChecker(c)                       // rights may have been taken away meanwhile
+	rests = rests || h.throttle.fetchThrottled(c) // and other connections may have used up the quota
 	for i := range req.Topics {
 		forbidden := asker.refusesFetch(names[i])
 		t := kmsg.NewFetchResponseTopic()
@@ -150,11 +150,11 @@ func (h *partitionHandlers) fetchNamed(ctx context.Context, c *call, req *kmsg.F
 }
 
 // refusesFetch leaves it to others to answer for a topic whose id is not known.
-func (a *asker) refusesFetch(topic string) int16 {
+func (a *aclChecker) refusesFetch(topic string) int16 {
 	if a == nil || topic == "" {
 		return 0
 	}
-	return a.refuses(need{acl.Read, acl.Topic, topic})
+	return a.refuses(permission{acl.Read, acl.Topic, topic})
 }
 
 // topicNames returns the names of a request's topics, which has ids from v13 on; an id that is not known has none.

@@ -12,15 +12,15 @@ import (
 	"github.com/barnabas-mq/barnabas/partition"
 )
 
-var listOffsetsAPI = once(register(2, 11, (*handlers).listOffsets, listOffsetsRule).frames(listFrames), func(req *kmsg.ListOffsetsRequest) {
+var listOffsetsAPI = deduplicated(register(2, 11, (*handlers).listOffsets, listOffsetsRule).frames(listFrames), func(req *kmsg.ListOffsetsRequest) {
 	req.Topics = distinctPartitions(req.Topics, func(t *kmsg.ListOffsetsRequestTopic) (string, *[]kmsg.ListOffsetsRequestTopicPartition) {
 		return t.Topic, &t.Partitions
 	}, func(p *kmsg.ListOffsetsRequestTopicPartition) int32 { return p.Partition })
 })
 
 var listOffsetsRule = eachOf(func(r *kmsg.ListOffsetsRequest) *[]kmsg.ListOffsetsRequestTopic { return &r.Topics },
-	func(a *asker, _ *kmsg.ListOffsetsRequest, t *kmsg.ListOffsetsRequestTopic) int16 {
-		return a.refuses(need{acl.Describe, acl.Topic, t.Topic})
+	func(a *aclChecker, _ *kmsg.ListOffsetsRequest, t *kmsg.ListOffsetsRequestTopic) int16 {
+		return a.refuses(permission{acl.Describe, acl.Topic, t.Topic})
 	}, func(resp *kmsg.ListOffsetsResponse, t *kmsg.ListOffsetsRequestTopic, code int16) {
 		out := kmsg.ListOffsetsResponseTopic{Topic: t.Topic}
 		for i := range t.Partitions {

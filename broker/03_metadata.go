@@ -16,7 +16,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-var metadataAPI = once(register(3, 13, (*handlers).metadata, metadataRule).frames(listFrames), func(req *kmsg.MetadataRequest) {
+var metadataAPI = deduplicated(register(3, 13, (*handlers).metadata, metadataRule).frames(listFrames), func(req *kmsg.MetadataRequest) {
 	for i := range req.Topics {
 		// A topic ID takes precedence over the name, which Java clients send empty. Responses before v12 cannot omit the name.
 		if t := &req.Topics[i]; req.Version >= 12 && t.TopicID != [16]byte{} {
@@ -32,15 +32,15 @@ func asksForAll(req *kmsg.MetadataRequest) bool {
 
 // outOfTouch is how long requests wait for a broker that has lost touch with the cluster. One that only stood still is back by then;
 // later Metadata answers with what it knows, since what the broker leads can still be read.
-const outOfTouch = 3 * time.Second
+const leaseWait = 3 * time.Second
 
 // awaitTouch keeps a broker that stood still from showing topics as they were: clients keep the first topic id that they see, and
 // would refuse a topic that was made again since for as long as they live. It is false when the broker stays out of touch.
-func (h *topicHandlers) awaitTouch(ctx context.Context) bool {
+func (h *topicHandlers) awaitLease(ctx context.Context) bool {
 	if h.deps.InTouch == nil {
 		return true
 	}
-	ctx, cancel := context.WithTimeout(ctx, outOfTouch)
+	ctx, cancel := context.WithTimeout(ctx, leaseWait)
 	defer cancel()
 	return h.deps.InTouch(ctx) == nil
 }
@@ -61,7 +61,7 @@ func (h *topicHandlers) withoutReplaced(topics []kmsg.MetadataResponseTopic) {
 func (h *topicHandlers) metadata(ctx context.Context, c *call, req *kmsg.MetadataRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.MetadataResponse)
 	all := asksForAll(req)
-	if !h.awaitTouch(ctx) {
+	if !h.awaitLease(ctx) {
 		defer func() { h.withoutReplaced(resp.Topics) }()
 	}
 	missing := map[string]*fault{}
@@ -100,19 +100,19 @@ func (b *broker) mayCreate(req *kmsg.MetadataRequest) bool {
 
 // offsetsTopic is __consumer_offsets as it is to be made; nil: it is switched off. Kafka makes it whatever its settings of topics
 // made on demand are, and so does this: asking for it is what begins the export.
-func (h *topicHandlers) offsetsTopic(v *state.View) *topicWish {
+func (h *topicHandlers) offsetsTopic(v *state.View) *topicSpec {
 	o := h.cfg.OffsetsTopic
 	if o.Off {
 		return nil
 	}
-	return &topicWish{name: state.OffsetsTopic, partitions: o.Partitions, replication: min(o.Replication, int16(max(1, len(state.WithBrokerRole(v.RegisteredBrokers()))))),
+	return &topicSpec{name: state.OffsetsTopic, partitions: o.Partitions, replication: min(o.Replication, int16(max(1, len(state.WithBrokerRole(v.RegisteredBrokers()))))),
 		configs: map[string]string{"cleanup.policy": "compact", "compression.type": "producer", "segment.bytes": strconv.Itoa(o.SegmentBytes)}}
 }
 
 // autoCreate makes the topics that are asked for by name and do not exist, side by side. It returns why some could not be made.
 func (h *topicHandlers) autoCreate(ctx context.Context, c *call, req *kmsg.MetadataRequest) map[string]*fault {
 	v := h.deps.Views.View()
-	var wishes []*topicWish
+	var wishes []*topicSpec
 	for i := range req.Topics {
 		name := req.Topics[i].Topic
 		if name == nil || state.ValidTopicName(*name) != "" {
@@ -126,7 +126,7 @@ func (h *topicHandlers) autoCreate(ctx context.Context, c *call, req *kmsg.Metad
 				wishes = append(wishes, w)
 			}
 		} else if h.mayCreate(req) {
-			wishes = append(wishes, &topicWish{name: *name, partitions: -1, replication: -1})
+			wishes = append(wishes, &topicSpec{name: *name, partitions: -1, replication: -1})
 		}
 	}
 	faults := make([]*fault, len(wishes))
@@ -151,13 +151,13 @@ func (h *topicHandlers) autoCreate(ctx context.Context, c *call, req *kmsg.Metad
 	return missing
 }
 
-func (h *topicHandlers) autoCreateOne(ctx context.Context, c *call, v *state.View, w *topicWish) *fault {
+func (h *topicHandlers) autoCreateOne(ctx context.Context, c *call, v *state.View, w *topicSpec) *fault {
 	plan, f := h.planTopic(v, w)
 	if f == nil && !state.InternalTopic(w.name) {
-		f = h.throttle.change(c, len(plan.assignments), true)
+		f = h.throttle.chargeMutations(c, len(plan.assignments), true)
 	}
 	if f == nil {
-		f = settled(h.propose(ctx, 0, plan.command()))
+		f = resultFault(h.propose(ctx, 0, plan.command()))
 	}
 	if f == nil {
 		return nil
@@ -249,15 +249,15 @@ func partitionMetadata(v *state.View, version int16, t *state.Topic, n int32, p 
 }
 
 // metadataRule: a topic that one may see and that is not there is made only for those who may do that.
-func metadataRule(_ context.Context, a *asker, request kmsg.Request) (func(kmsg.Response), bool) {
+func metadataRule(_ context.Context, a *aclChecker, request kmsg.Request) (func(kmsg.Response), bool) {
 	req := request.(*kmsg.MetadataRequest)
 	v := a.deps.Views.View()
 	all := asksForAll(req)
-	left, refused := judge(req.Topics, func(t *kmsg.MetadataRequestTopic) int16 {
+	left, refused := splitDenied(req.Topics, func(t *kmsg.MetadataRequestTopic) int16 {
 		if t.Topic == nil {
 			return a.refusesTopic(acl.Describe, "", t.TopicID, true)
 		}
-		code := a.refuses(need{acl.Describe, acl.Topic, *t.Topic})
+		code := a.refuses(permission{acl.Describe, acl.Topic, *t.Topic})
 		if _, ok := v.Topic(*t.Topic); code == 0 && !ok && (a.mayCreate(req) || state.InternalTopic(*t.Topic)) {
 			code = a.refusesNewTopic(*t.Topic)
 		}
@@ -272,7 +272,7 @@ func metadataRule(_ context.Context, a *asker, request kmsg.Request) (func(kmsg.
 		}
 		resp.AuthorizedOperations = a.clusterOperations(resp.AuthorizedOperations)
 		if all {
-			resp.Topics = slices.DeleteFunc(resp.Topics, func(t kmsg.MetadataResponseTopic) bool { return !a.can(need{acl.Describe, acl.Topic, *t.Topic}) })
+			resp.Topics = slices.DeleteFunc(resp.Topics, func(t kmsg.MetadataResponseTopic) bool { return !a.can(permission{acl.Describe, acl.Topic, *t.Topic}) })
 		}
 		for i := range resp.Topics {
 			if t := &resp.Topics[i]; t.Topic != nil {

@@ -20,8 +20,8 @@ import (
 var offsetCommitAPI = register(8, 10, (*handlers).offsetCommit, offsetCommitRule).frames(listFrames)
 
 var offsetCommitRule = eachOf(func(r *kmsg.OffsetCommitRequest) *[]kmsg.OffsetCommitRequestTopic { return &r.Topics },
-	func(a *asker, r *kmsg.OffsetCommitRequest, t *kmsg.OffsetCommitRequestTopic) int16 {
-		if code := a.refuses(need{acl.Read, acl.Group, r.Group}); code != 0 {
+	func(a *aclChecker, r *kmsg.OffsetCommitRequest, t *kmsg.OffsetCommitRequestTopic) int16 {
+		if code := a.refuses(permission{acl.Read, acl.Group, r.Group}); code != 0 {
 			return code
 		}
 		return a.refusesTopic(acl.Read, t.Topic, t.TopicID, r.Version >= 10)
@@ -205,7 +205,7 @@ func commitCode(r *statepb.Result, err error) int16 {
 	case r.Code == statepb.Code_INVALID:
 		return kerr.InvalidGroupID.Code
 	}
-	if f := settled(r, nil); f != nil {
+	if f := resultFault(r, nil); f != nil {
 		return f.code
 	}
 	return 0

@@ -14,7 +14,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-var offsetFetchAPI = once(register(9, 10, (*handlers).offsetFetch, offsetFetchRule).frames(listFrames), func(req *kmsg.OffsetFetchRequest) {
+var offsetFetchAPI = deduplicated(register(9, 10, (*handlers).offsetFetch, offsetFetchRule).frames(listFrames), func(req *kmsg.OffsetFetchRequest) {
 	number := func(n *int32) int32 { return *n }
 	req.Topics = distinctPartitions(req.Topics, func(t *kmsg.OffsetFetchRequestTopic) (string, *[]int32) { return t.Topic, &t.Partitions }, number)
 	req.Groups = distinct(req.Groups, func(g *kmsg.OffsetFetchRequestGroup) string { return g.Group })
@@ -228,18 +228,20 @@ func offsetOf(o *state.Offset) kmsg.OffsetFetchResponseGroupTopicPartition {
 
 // offsetFetchRule judges groups, and in each of them topics. Of a group whose every offset is asked for, it shows those of topics that the client may
 // see.
-func offsetFetchRule(_ context.Context, a *asker, request kmsg.Request) (func(kmsg.Response), bool) {
+func offsetFetchRule(_ context.Context, a *aclChecker, request kmsg.Request) (func(kmsg.Response), bool) {
 	req := request.(*kmsg.OffsetFetchRequest)
 	if req.Version < 8 {
 		return offsetFetchOfOne(a, req)
 	}
-	left, refused := judge(req.Groups, func(g *kmsg.OffsetFetchRequestGroup) int16 { return a.refuses(need{acl.Describe, acl.Group, g.Group}) })
+	left, refused := splitDenied(req.Groups, func(g *kmsg.OffsetFetchRequestGroup) int16 {
+		return a.refuses(permission{acl.Describe, acl.Group, g.Group})
+	})
 	req.Groups = left
 	hidden := map[string][]refusedItem[kmsg.OffsetFetchRequestGroupTopic]{}
 	for i := range left {
 		g := &left[i]
 		if g.Topics != nil {
-			g.Topics, hidden[g.Group] = judge(g.Topics, func(t *kmsg.OffsetFetchRequestGroupTopic) int16 {
+			g.Topics, hidden[g.Group] = splitDenied(g.Topics, func(t *kmsg.OffsetFetchRequestGroupTopic) int16 {
 				return a.refusesTopic(acl.Describe, t.Topic, t.TopicID, req.Version >= 10)
 			})
 		}
@@ -249,7 +251,7 @@ func offsetFetchRule(_ context.Context, a *asker, request kmsg.Request) (func(km
 		for i := range resp.Groups {
 			g := &resp.Groups[i]
 			g.Topics = slices.DeleteFunc(g.Topics, func(t kmsg.OffsetFetchResponseGroupTopic) bool {
-				return t.Topic != "" && !a.can(need{acl.Describe, acl.Topic, t.Topic})
+				return t.Topic != "" && !a.can(permission{acl.Describe, acl.Topic, t.Topic})
 			})
 			for _, r := range hidden[g.Group] {
 				out := kmsg.NewOffsetFetchResponseGroupTopic()
@@ -270,13 +272,13 @@ func offsetFetchRule(_ context.Context, a *asker, request kmsg.Request) (func(km
 	}, len(left) == 0
 }
 
-func offsetFetchOfOne(a *asker, req *kmsg.OffsetFetchRequest) (func(kmsg.Response), bool) {
-	group := a.refuses(need{acl.Describe, acl.Group, req.Group})
-	left, refused := judge(req.Topics, func(t *kmsg.OffsetFetchRequestTopic) int16 {
+func offsetFetchOfOne(a *aclChecker, req *kmsg.OffsetFetchRequest) (func(kmsg.Response), bool) {
+	group := a.refuses(permission{acl.Describe, acl.Group, req.Group})
+	left, refused := splitDenied(req.Topics, func(t *kmsg.OffsetFetchRequestTopic) int16 {
 		if group != 0 {
 			return group
 		}
-		return a.refuses(need{acl.Describe, acl.Topic, t.Topic})
+		return a.refuses(permission{acl.Describe, acl.Topic, t.Topic})
 	})
 	req.Topics = left
 	return func(response kmsg.Response) {
@@ -284,7 +286,9 @@ func offsetFetchOfOne(a *asker, req *kmsg.OffsetFetchRequest) (func(kmsg.Respons
 		if group != 0 {
 			resp.ErrorCode = group
 		}
-		resp.Topics = slices.DeleteFunc(resp.Topics, func(t kmsg.OffsetFetchResponseTopic) bool { return !a.can(need{acl.Describe, acl.Topic, t.Topic}) })
+		resp.Topics = slices.DeleteFunc(resp.Topics, func(t kmsg.OffsetFetchResponseTopic) bool {
+			return !a.can(permission{acl.Describe, acl.Topic, t.Topic})
+		})
 		for i := range refused {
 			out := kmsg.NewOffsetFetchResponseTopic()
 			out.Topic = refused[i].item.Topic

@@ -11,7 +11,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
-var findCoordinatorAPI = once(register(10, 6, (*handlers).findCoordinator, findCoordinatorRule), func(req *kmsg.FindCoordinatorRequest) {
+var findCoordinatorAPI = deduplicated(register(10, 6, (*handlers).findCoordinator, findCoordinatorRule), func(req *kmsg.FindCoordinatorRequest) {
 	req.CoordinatorKeys = distinct(req.CoordinatorKeys, itself)
 })
 
@@ -47,14 +47,14 @@ func (h *groupHandlers) findCoordinator(ctx context.Context, c *call, req *kmsg.
 	return resp
 }
 
-func findCoordinatorRule(_ context.Context, a *asker, request kmsg.Request) (func(kmsg.Response), bool) {
+func findCoordinatorRule(_ context.Context, a *aclChecker, request kmsg.Request) (func(kmsg.Response), bool) {
 	req := request.(*kmsg.FindCoordinatorRequest)
 	typ := acl.Group
 	if req.CoordinatorType == 1 {
 		typ = acl.TransactionalID
 	}
 	if req.Version < 4 {
-		code := a.refuses(need{acl.Describe, typ, req.CoordinatorKey})
+		code := a.refuses(permission{acl.Describe, typ, req.CoordinatorKey})
 		return func(resp kmsg.Response) {
 			if code != 0 {
 				r := resp.(*kmsg.FindCoordinatorResponse)
@@ -62,7 +62,7 @@ func findCoordinatorRule(_ context.Context, a *asker, request kmsg.Request) (fun
 			}
 		}, code != 0
 	}
-	left, refused := judge(req.CoordinatorKeys, func(key *string) int16 { return a.refuses(need{acl.Describe, typ, *key}) })
+	left, refused := splitDenied(req.CoordinatorKeys, func(key *string) int16 { return a.refuses(permission{acl.Describe, typ, *key}) })
 	req.CoordinatorKeys = left
 	return func(resp kmsg.Response) {
 		r := resp.(*kmsg.FindCoordinatorResponse)

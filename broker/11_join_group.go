@@ -11,7 +11,9 @@ import (
 
 var joinGroupAPI = register(11, 9, (*handlers).joinGroup, joinGroupRule).frames(listFrames)
 
-var joinGroupRule = parked(func(a *asker, r *kmsg.JoinGroupRequest) int16 { return a.refuses(need{acl.Read, acl.Group, r.Group}) },
+var joinGroupRule = recheckAfterWait(func(a *aclChecker, r *kmsg.JoinGroupRequest) int16 {
+	return a.refuses(permission{acl.Read, acl.Group, r.Group})
+},
 	func(r *kmsg.JoinGroupRequest, resp *kmsg.JoinGroupResponse, code int16) {
 		resp.ErrorCode, resp.Generation, resp.MemberID = code, -1, r.MemberID
 		if r.Version < 7 {
@@ -22,7 +24,7 @@ var joinGroupRule = parked(func(a *asker, r *kmsg.JoinGroupRequest) int16 { retu
 // joinGroup parks a member at the coordinator until its generation is complete. v1 has a rebalance timeout, v4 makes a new member
 // come twice (KIP-394), v5 has static members (KIP-345), v8 a reason, v9 a leader that need not assign (KIP-814).
 func (h *groupHandlers) joinGroup(ctx context.Context, c *call, req *kmsg.JoinGroupRequest) kmsg.Response {
-	if resp, ok := h.ask(ctx, c, req, 0); ok {
+	if resp, ok := h.forward(ctx, c, req, 0); ok {
 		return resp
 	}
 	resp := req.ResponseKind().(*kmsg.JoinGroupResponse)

@@ -11,11 +11,13 @@ import (
 
 var heartbeatAPI = register(12, 4, (*handlers).heartbeat, heartbeatRule)
 
-var heartbeatRule = topLevel(func(a *asker, r *kmsg.HeartbeatRequest) int16 { return a.refuses(need{acl.Read, acl.Group, r.Group}) })
+var heartbeatRule = topLevel(func(a *aclChecker, r *kmsg.HeartbeatRequest) int16 {
+	return a.refuses(permission{acl.Read, acl.Group, r.Group})
+})
 
 // heartbeat renews a member's session and tells it of a rebalance (27). v3 has static members.
 func (h *groupHandlers) heartbeat(ctx context.Context, c *call, req *kmsg.HeartbeatRequest) kmsg.Response {
-	if resp, ok := h.ask(ctx, c, req, groupWait); ok {
+	if resp, ok := h.forward(ctx, c, req, groupWait); ok {
 		return resp
 	}
 	resp := req.ResponseKind().(*kmsg.HeartbeatResponse)

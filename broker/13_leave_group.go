@@ -9,7 +9,7 @@ import (
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 )
 
-var leaveGroupAPI = once(register(13, 5, (*handlers).leaveGroup, leaveGroupRule), func(req *kmsg.LeaveGroupRequest) {
+var leaveGroupAPI = deduplicated(register(13, 5, (*handlers).leaveGroup, leaveGroupRule), func(req *kmsg.LeaveGroupRequest) {
 	req.Members = distinct(req.Members, func(m *kmsg.LeaveGroupRequestMember) [2]string {
 		if m.InstanceID == nil {
 			return [2]string{m.MemberID}
@@ -18,11 +18,13 @@ var leaveGroupAPI = once(register(13, 5, (*handlers).leaveGroup, leaveGroupRule)
 	})
 })
 
-var leaveGroupRule = topLevel(func(a *asker, r *kmsg.LeaveGroupRequest) int16 { return a.refuses(need{acl.Read, acl.Group, r.Group}) })
+var leaveGroupRule = topLevel(func(a *aclChecker, r *kmsg.LeaveGroupRequest) int16 {
+	return a.refuses(permission{acl.Read, acl.Group, r.Group})
+})
 
 // leaveGroup takes members out of a group: one up to v2, several from v3 (KIP-345), with reasons from v5 (KIP-800).
 func (h *groupHandlers) leaveGroup(ctx context.Context, c *call, req *kmsg.LeaveGroupRequest) kmsg.Response {
-	if resp, ok := h.ask(ctx, c, req, groupWait); ok {
+	if resp, ok := h.forward(ctx, c, req, groupWait); ok {
 		return resp
 	}
 	resp := req.ResponseKind().(*kmsg.LeaveGroupResponse)

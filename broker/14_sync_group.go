@@ -11,13 +11,15 @@ import (
 
 var syncGroupAPI = register(14, 5, (*handlers).syncGroup, syncGroupRule).frames(listFrames)
 
-var syncGroupRule = parked(func(a *asker, r *kmsg.SyncGroupRequest) int16 { return a.refuses(need{acl.Read, acl.Group, r.Group}) },
+var syncGroupRule = recheckAfterWait(func(a *aclChecker, r *kmsg.SyncGroupRequest) int16 {
+	return a.refuses(permission{acl.Read, acl.Group, r.Group})
+},
 	func(_ *kmsg.SyncGroupRequest, resp *kmsg.SyncGroupResponse, code int16) { resp.ErrorCode = code })
 
 // syncGroup gives members their assignment: the leader brings it, the others wait at the coordinator until it stands. v3 has
 // static members, v5 checks the protocol.
 func (h *groupHandlers) syncGroup(ctx context.Context, c *call, req *kmsg.SyncGroupRequest) kmsg.Response {
-	if resp, ok := h.ask(ctx, c, req, 0); ok {
+	if resp, ok := h.forward(ctx, c, req, 0); ok {
 		return resp
 	}
 	resp := req.ResponseKind().(*kmsg.SyncGroupResponse)

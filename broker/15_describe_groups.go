@@ -9,7 +9,7 @@ import (
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 )
 
-var describeGroupsAPI = once(register(15, 6, (*handlers).describeGroups, describeGroupsRule), func(req *kmsg.DescribeGroupsRequest) {
+var describeGroupsAPI = deduplicated(register(15, 6, (*handlers).describeGroups, describeGroupsRule), func(req *kmsg.DescribeGroupsRequest) {
 	req.Groups = distinct(req.Groups, itself)
 })
 
@@ -18,7 +18,7 @@ var describeGroupsRule = both(eachName(acl.Describe, acl.Group, func(r *kmsg.Des
 		out := kmsg.NewDescribeGroupsResponseGroup()
 		out.Group, out.ErrorCode, out.AuthorizedOperations = *g, code, notAsked
 		resp.Groups = append(resp.Groups, out)
-	}), shown(func(a *asker, resp *kmsg.DescribeGroupsResponse) {
+	}), filterResponse(func(a *aclChecker, resp *kmsg.DescribeGroupsResponse) {
 	for i := range resp.Groups {
 		g := &resp.Groups[i]
 		g.AuthorizedOperations = a.operations(g.AuthorizedOperations, acl.Group, g.Group)
@@ -28,7 +28,7 @@ var describeGroupsRule = both(eachName(acl.Describe, acl.Group, func(r *kmsg.Des
 // describeGroups shows groups of all kinds as the coordinator sees them. v3 has permitted operations, v4 static members, v6 an
 // error for a group that does not exist ("Dead" before).
 func (h *groupHandlers) describeGroups(ctx context.Context, c *call, req *kmsg.DescribeGroupsRequest) kmsg.Response {
-	if resp, ok := h.ask(ctx, c, req, groupWait); ok {
+	if resp, ok := h.forward(ctx, c, req, groupWait); ok {
 		return resp
 	}
 	resp := req.ResponseKind().(*kmsg.DescribeGroupsResponse)

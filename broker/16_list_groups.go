@@ -10,13 +10,13 @@ import (
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 )
 
-var listGroupsAPI = once(register(16, 5, (*handlers).listGroups, listGroupsRule), func(req *kmsg.ListGroupsRequest) {
+var listGroupsAPI = deduplicated(register(16, 5, (*handlers).listGroups, listGroupsRule), func(req *kmsg.ListGroupsRequest) {
 	req.StatesFilter, req.TypesFilter = distinct(req.StatesFilter, itself), distinct(req.TypesFilter, itself)
 })
 
-var listGroupsRule = shown(func(a *asker, resp *kmsg.ListGroupsResponse) {
+var listGroupsRule = filterResponse(func(a *aclChecker, resp *kmsg.ListGroupsResponse) {
 	if !a.can(onCluster(acl.Describe)) {
-		resp.Groups = slices.DeleteFunc(resp.Groups, func(g kmsg.ListGroupsResponseGroup) bool { return !a.can(need{acl.Describe, acl.Group, g.Group}) })
+		resp.Groups = slices.DeleteFunc(resp.Groups, func(g kmsg.ListGroupsResponseGroup) bool { return !a.can(permission{acl.Describe, acl.Group, g.Group}) })
 	}
 })
 
@@ -28,7 +28,7 @@ func (h *groupHandlers) listGroups(ctx context.Context, c *call, req *kmsg.ListG
 	if ctl, _ := h.deps.Views.View().Controller(); ctl != h.cfg.ID {
 		return resp
 	}
-	if resp, ok := h.ask(ctx, c, req, groupWait); ok {
+	if resp, ok := h.forward(ctx, c, req, groupWait); ok {
 		if listed, ok := resp.(*kmsg.ListGroupsResponse); ok {
 			tagForMirror(c, h.deps.Views.View(), &listed.UnknownTags)
 		}

@@ -14,16 +14,16 @@ import (
 var createTopicsAPI = register(19, 7, (*handlers).createTopics, createTopicsRule).frames(listFrames)
 
 var createTopicsRule = both(eachOf(func(r *kmsg.CreateTopicsRequest) *[]kmsg.CreateTopicsRequestTopic { return &r.Topics },
-	func(a *asker, _ *kmsg.CreateTopicsRequest, t *kmsg.CreateTopicsRequestTopic) int16 {
+	func(a *aclChecker, _ *kmsg.CreateTopicsRequest, t *kmsg.CreateTopicsRequestTopic) int16 {
 		return a.refusesNewTopic(t.Topic)
 	},
 	func(resp *kmsg.CreateTopicsResponse, t *kmsg.CreateTopicsRequestTopic, code int16) {
 		out := kmsg.NewCreateTopicsResponseTopic()
 		out.Topic, out.ErrorCode, out.NumPartitions, out.ReplicationFactor = t.Topic, code, -1, -1
 		resp.Topics = append(resp.Topics, out)
-	}), shown(func(a *asker, resp *kmsg.CreateTopicsResponse) {
+	}), filterResponse(func(a *aclChecker, resp *kmsg.CreateTopicsResponse) {
 	for i := range resp.Topics {
-		if t := &resp.Topics[i]; t.ErrorCode == 0 && !a.can(need{acl.DescribeConfigs, acl.Topic, t.Topic}) {
+		if t := &resp.Topics[i]; t.ErrorCode == 0 && !a.can(permission{acl.DescribeConfigs, acl.Topic, t.Topic}) {
 			t.ConfigErrorCode, t.Configs, t.NumPartitions, t.ReplicationFactor = kerr.TopicAuthorizationFailed.Code, nil, -1, -1
 		}
 	}
@@ -39,7 +39,7 @@ func (h *topicHandlers) createTopics(ctx context.Context, c *call, req *kmsg.Cre
 	for i := range req.Topics {
 		partitions += min(max(int(req.Topics[i].NumPartitions), 1), state.MaxPartitions) // what is too much for a topic is its own fault
 	}
-	whole := oneRequest(len(req.Topics), partitions)
+	whole := checkRequestLimits(len(req.Topics), partitions)
 	each(len(req.Topics), func(i int) {
 		t := &req.Topics[i]
 		out := kmsg.NewCreateTopicsResponseTopic()
@@ -64,7 +64,7 @@ func (h *topicHandlers) createTopics(ctx context.Context, c *call, req *kmsg.Cre
 const maxTopics = 10_000
 
 // oneRequest refuses what is too much for one request.
-func oneRequest(topics, partitions int) *fault {
+func checkRequestLimits(topics, partitions int) *fault {
 	if topics > maxTopics || partitions > state.MaxPartitions {
 		return faultOf(kerr.PolicyViolation, fmt.Sprintf("a request is limited to %d topics and %d partitions, but this one has %d and %d; split it into several requests", maxTopics, state.MaxPartitions,
 			topics, partitions))
@@ -73,7 +73,7 @@ func oneRequest(topics, partitions int) *fault {
 }
 
 func (h *topicHandlers) createTopic(ctx context.Context, c *call, req *kmsg.CreateTopicsRequest, t *kmsg.CreateTopicsRequestTopic, out *kmsg.CreateTopicsResponseTopic) *fault {
-	w := topicWish{name: t.Topic, partitions: t.NumPartitions, replication: t.ReplicationFactor, configs: map[string]string{}}
+	w := topicSpec{name: t.Topic, partitions: t.NumPartitions, replication: t.ReplicationFactor, configs: map[string]string{}}
 	for _, a := range t.ReplicaAssignment {
 		if w.assignments == nil {
 			w.assignments = map[int32][]int32{}
@@ -100,10 +100,10 @@ func (h *topicHandlers) createTopic(ctx context.Context, c *call, req *kmsg.Crea
 		return f
 	}
 	if !req.ValidateOnly {
-		if f := h.throttle.change(c, len(plan.assignments), req.Version >= 6); f != nil {
+		if f := h.throttle.chargeMutations(c, len(plan.assignments), req.Version >= 6); f != nil {
 			return f
 		}
-		if f := settled(h.propose(ctx, req.TimeoutMillis, plan.command())); f != nil {
+		if f := resultFault(h.propose(ctx, req.TimeoutMillis, plan.command())); f != nil {
 			return f
 		}
 		out.TopicID = plan.id

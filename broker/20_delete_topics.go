@@ -11,7 +11,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-var deleteTopicsAPI = once(register(20, 6, (*handlers).deleteTopics, deleteTopicsRule).frames(listFrames), func(req *kmsg.DeleteTopicsRequest) {
+var deleteTopicsAPI = deduplicated(register(20, 6, (*handlers).deleteTopics, deleteTopicsRule).frames(listFrames), func(req *kmsg.DeleteTopicsRequest) {
 	req.TopicNames = distinct(req.TopicNames, itself)
 	req.Topics = distinct(req.Topics, func(t *kmsg.DeleteTopicsRequestTopic) topicKey { return keyOf(t.Topic, t.TopicID) })
 })
@@ -20,9 +20,9 @@ var deleteTopicsRule = both(eachName(acl.Delete, acl.Topic, func(r *kmsg.DeleteT
 	func(resp *kmsg.DeleteTopicsResponse, t *string, code int16) {
 		resp.Topics = append(resp.Topics, kmsg.DeleteTopicsResponseTopic{Topic: t, ErrorCode: code})
 	}), eachOf(func(r *kmsg.DeleteTopicsRequest) *[]kmsg.DeleteTopicsRequestTopic { return &r.Topics },
-	func(a *asker, _ *kmsg.DeleteTopicsRequest, t *kmsg.DeleteTopicsRequestTopic) int16 {
+	func(a *aclChecker, _ *kmsg.DeleteTopicsRequest, t *kmsg.DeleteTopicsRequestTopic) int16 {
 		if t.Topic != nil {
-			return a.refuses(need{acl.Delete, acl.Topic, *t.Topic})
+			return a.refuses(permission{acl.Delete, acl.Topic, *t.Topic})
 		}
 		return a.refusesTopic(acl.Delete, "", t.TopicID, true)
 	}, func(resp *kmsg.DeleteTopicsResponse, t *kmsg.DeleteTopicsRequestTopic, code int16) {
@@ -76,9 +76,9 @@ func (h *topicHandlers) deleteTopic(ctx context.Context, c *call, req *kmsg.Dele
 		}
 		out.TopicID = t.ID
 	}
-	if f := h.throttle.change(c, int(t.Partitions), req.Version >= 5); f != nil {
+	if f := h.throttle.chargeMutations(c, int(t.Partitions), req.Version >= 5); f != nil {
 		return f
 	}
 	cmd := &statepb.DeleteTopic{Name: *out.Topic, TopicId: out.TopicID[:]}
-	return settled(h.propose(ctx, req.TimeoutMillis, &statepb.Command{Body: &statepb.Command_DeleteTopic{DeleteTopic: cmd}}))
+	return resultFault(h.propose(ctx, req.TimeoutMillis, &statepb.Command{Body: &statepb.Command_DeleteTopic{DeleteTopic: cmd}}))
 }

@@ -11,15 +11,15 @@ import (
 	"github.com/barnabas-mq/barnabas/partition"
 )
 
-var deleteRecordsAPI = once(register(21, 2, (*handlers).deleteRecords, deleteRecordsRule), func(req *kmsg.DeleteRecordsRequest) {
+var deleteRecordsAPI = deduplicated(register(21, 2, (*handlers).deleteRecords, deleteRecordsRule), func(req *kmsg.DeleteRecordsRequest) {
 	req.Topics = distinctPartitions(req.Topics, func(t *kmsg.DeleteRecordsRequestTopic) (string, *[]kmsg.DeleteRecordsRequestTopicPartition) {
 		return t.Topic, &t.Partitions
 	}, func(p *kmsg.DeleteRecordsRequestTopicPartition) int32 { return p.Partition })
 })
 
 var deleteRecordsRule = eachOf(func(r *kmsg.DeleteRecordsRequest) *[]kmsg.DeleteRecordsRequestTopic { return &r.Topics },
-	func(a *asker, _ *kmsg.DeleteRecordsRequest, t *kmsg.DeleteRecordsRequestTopic) int16 {
-		return a.refuses(need{acl.Delete, acl.Topic, t.Topic})
+	func(a *aclChecker, _ *kmsg.DeleteRecordsRequest, t *kmsg.DeleteRecordsRequestTopic) int16 {
+		return a.refuses(permission{acl.Delete, acl.Topic, t.Topic})
 	}, func(resp *kmsg.DeleteRecordsResponse, t *kmsg.DeleteRecordsRequestTopic, code int16) {
 		out := kmsg.DeleteRecordsResponseTopic{Topic: t.Topic}
 		for i := range t.Partitions {

@@ -15,10 +15,10 @@ import (
 
 var initProducerIDAPI = register(22, 5, (*handlers).initProducerID, initProducerIDRule)
 
-var initProducerIDRule = whole(func(a *asker, r *kmsg.InitProducerIDRequest) int16 {
+var initProducerIDRule = wholeRequest(func(a *aclChecker, r *kmsg.InitProducerIDRequest) int16 {
 	switch {
 	case r.TransactionalID != nil:
-		return a.refuses(need{acl.Write, acl.TransactionalID, *r.TransactionalID})
+		return a.refuses(permission{acl.Write, acl.TransactionalID, *r.TransactionalID})
 	case a.cfg.Authorizer.AllowedSomewhere(a.rules, a.who, acl.Write, acl.Topic):
 		return 0
 	}
@@ -92,13 +92,13 @@ func (h *transactionHandlers) producerID(ctx context.Context) (int64, *fault) {
 	case h.pids.held <- struct{}{}:
 		defer func() { <-h.pids.held }()
 	case <-ctx.Done():
-		return 0, settled(nil, context.Cause(ctx))
+		return 0, resultFault(nil, context.Cause(ctx))
 	}
 	// After a mirror's promotion, the rest of an older block may be in use by the source's producers.
 	if h.pids.next == h.pids.end || h.deps.Views.View().NextProducerID()-h.pids.end >= state.PromotionProducerMargin {
 		cmd := &statepb.AllocateProducerIds{Broker: int32(h.cfg.ID), Count: producerBlock}
 		r, err := h.propose(ctx, 0, &statepb.Command{Body: &statepb.Command_AllocateProducerIds{AllocateProducerIds: cmd}})
-		if f := settled(r, err); f != nil {
+		if f := resultFault(r, err); f != nil {
 			return 0, f
 		}
 		h.pids.next, h.pids.end = r.Value, r.Value+producerBlock

@@ -12,18 +12,18 @@ import (
 	"github.com/barnabas-mq/barnabas/partition"
 )
 
-var offsetForLeaderEpochAPI = once(register(23, 4, (*handlers).offsetForLeaderEpoch, offsetForLeaderEpochRule).frames(listFrames), func(req *kmsg.OffsetForLeaderEpochRequest) {
+var offsetForLeaderEpochAPI = deduplicated(register(23, 4, (*handlers).offsetForLeaderEpoch, offsetForLeaderEpochRule).frames(listFrames), func(req *kmsg.OffsetForLeaderEpochRequest) {
 	req.Topics = distinctPartitions(req.Topics, func(t *kmsg.OffsetForLeaderEpochRequestTopic) (string, *[]kmsg.OffsetForLeaderEpochRequestTopicPartition) {
 		return t.Topic, &t.Partitions
 	}, func(p *kmsg.OffsetForLeaderEpochRequestTopicPartition) int32 { return p.Partition })
 })
 
 var offsetForLeaderEpochRule = eachOf(func(r *kmsg.OffsetForLeaderEpochRequest) *[]kmsg.OffsetForLeaderEpochRequestTopic { return &r.Topics },
-	func(a *asker, _ *kmsg.OffsetForLeaderEpochRequest, t *kmsg.OffsetForLeaderEpochRequestTopic) int16 {
+	func(a *aclChecker, _ *kmsg.OffsetForLeaderEpochRequest, t *kmsg.OffsetForLeaderEpochRequestTopic) int16 {
 		if a.can(onCluster(acl.ClusterAction)) {
 			return 0
 		}
-		return a.refuses(need{acl.Describe, acl.Topic, t.Topic})
+		return a.refuses(permission{acl.Describe, acl.Topic, t.Topic})
 	}, func(resp *kmsg.OffsetForLeaderEpochResponse, t *kmsg.OffsetForLeaderEpochRequestTopic, code int16) {
 		out := kmsg.OffsetForLeaderEpochResponseTopic{Topic: t.Topic}
 		for i := range t.Partitions {
@@ -40,7 +40,7 @@ const takeOverWait = 250 * time.Millisecond
 
 func (h *partitionHandlers) offsetForLeaderEpoch(ctx context.Context, _ *call, req *kmsg.OffsetForLeaderEpochRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.OffsetForLeaderEpochResponse)
-	l := looker{begun: time.Now(), pause: openLook}
+	l := poller{begun: time.Now(), pause: openPoll}
 	for i := range req.Topics {
 		t := kmsg.NewOffsetForLeaderEpochResponseTopic()
 		t.Topic = req.Topics[i].Topic

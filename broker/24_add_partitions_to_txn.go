@@ -11,7 +11,7 @@ import (
 )
 
 // Later versions are for brokers among themselves.
-var addPartitionsToTxnAPI = once(register(24, 3, (*handlers).addPartitionsToTxn, addPartitionsToTxnRule).frames(listFrames), func(req *kmsg.AddPartitionsToTxnRequest) {
+var addPartitionsToTxnAPI = deduplicated(register(24, 3, (*handlers).addPartitionsToTxn, addPartitionsToTxnRule).frames(listFrames), func(req *kmsg.AddPartitionsToTxnRequest) {
 	req.Topics = distinctPartitions(req.Topics, func(t *kmsg.AddPartitionsToTxnRequestTopic) (string, *[]int32) { return t.Topic, &t.Partitions },
 		func(n *int32) int32 { return *n })
 })
@@ -62,10 +62,10 @@ func (h *transactionHandlers) addPartitionsToTxn(ctx context.Context, _ *call, r
 }
 
 // addPartitionsToTxnRule: a transaction gets all partitions of a request or none.
-func addPartitionsToTxnRule(_ context.Context, a *asker, request kmsg.Request) (func(kmsg.Response), bool) {
+func addPartitionsToTxnRule(_ context.Context, a *aclChecker, request kmsg.Request) (func(kmsg.Response), bool) {
 	req := request.(*kmsg.AddPartitionsToTxnRequest)
-	left, refused := judge(req.Topics, func(t *kmsg.AddPartitionsToTxnRequestTopic) int16 {
-		return a.refuses(need{acl.Write, acl.TransactionalID, req.TransactionalID}, need{acl.Write, acl.Topic, t.Topic})
+	left, refused := splitDenied(req.Topics, func(t *kmsg.AddPartitionsToTxnRequestTopic) int16 {
+		return a.refuses(permission{acl.Write, acl.TransactionalID, req.TransactionalID}, permission{acl.Write, acl.Topic, t.Topic})
 	})
 	if refused == nil {
 		return nil, false

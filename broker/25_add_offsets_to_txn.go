@@ -13,8 +13,8 @@ import (
 
 var addOffsetsToTxnAPI = register(25, 4, (*handlers).addOffsetsToTxn, addOffsetsToTxnRule)
 
-var addOffsetsToTxnRule = topLevel(func(a *asker, r *kmsg.AddOffsetsToTxnRequest) int16 {
-	return a.refuses(need{acl.Write, acl.TransactionalID, r.TransactionalID}, need{acl.Read, acl.Group, r.Group})
+var addOffsetsToTxnRule = topLevel(func(a *aclChecker, r *kmsg.AddOffsetsToTxnRequest) int16 {
+	return a.refuses(permission{acl.Write, acl.TransactionalID, r.TransactionalID}, permission{acl.Read, acl.Group, r.Group})
 })
 
 // addOffsetsToTxn says that TxnOffsetCommit will follow. All there is to do is to open the transaction. One that is open in this broker's view

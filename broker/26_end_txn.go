@@ -11,8 +11,8 @@ import (
 
 var endTxnAPI = register(26, 5, (*handlers).endTxn, endTxnRule)
 
-var endTxnRule = whole(func(a *asker, r *kmsg.EndTxnRequest) int16 {
-	return a.refuses(need{acl.Write, acl.TransactionalID, r.TransactionalID})
+var endTxnRule = wholeRequest(func(a *aclChecker, r *kmsg.EndTxnRequest) int16 {
+	return a.refuses(permission{acl.Write, acl.TransactionalID, r.TransactionalID})
 }, func(_ *kmsg.EndTxnRequest, resp *kmsg.EndTxnResponse, code int16) {
 	resp.ErrorCode, resp.ProducerID, resp.ProducerEpoch = code, -1, -1
 })

@@ -11,7 +11,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-var writeTxnMarkersAPI = once(register(27, 2, (*handlers).writeTxnMarkers, writeTxnMarkersRule).frames(listFrames), func(req *kmsg.WriteTxnMarkersRequest) {
+var writeTxnMarkersAPI = deduplicated(register(27, 2, (*handlers).writeTxnMarkers, writeTxnMarkersRule).frames(listFrames), func(req *kmsg.WriteTxnMarkersRequest) {
 	req.Markers = distinct(req.Markers, func(m *kmsg.WriteTxnMarkersRequestMarker) int64 { return m.ProducerID })
 	for i := range req.Markers {
 		m := &req.Markers[i]
@@ -20,7 +20,7 @@ var writeTxnMarkersAPI = once(register(27, 2, (*handlers).writeTxnMarkers, write
 	}
 })
 
-var writeTxnMarkersRule = whole(func(a *asker, _ *kmsg.WriteTxnMarkersRequest) int16 {
+var writeTxnMarkersRule = wholeRequest(func(a *aclChecker, _ *kmsg.WriteTxnMarkersRequest) int16 {
 	if a.can(onCluster(acl.ClusterAction)) {
 		return 0
 	}

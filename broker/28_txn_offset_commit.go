@@ -14,8 +14,8 @@ import (
 var txnOffsetCommitAPI = register(28, 6, (*handlers).txnOffsetCommit, txnOffsetCommitRule).frames(listFrames)
 
 var txnOffsetCommitRule = eachOf(func(r *kmsg.TxnOffsetCommitRequest) *[]kmsg.TxnOffsetCommitRequestTopic { return &r.Topics },
-	func(a *asker, r *kmsg.TxnOffsetCommitRequest, t *kmsg.TxnOffsetCommitRequestTopic) int16 {
-		if code := a.refuses(need{acl.Write, acl.TransactionalID, r.TransactionalID}, need{acl.Read, acl.Group, r.Group}); code != 0 {
+	func(a *aclChecker, r *kmsg.TxnOffsetCommitRequest, t *kmsg.TxnOffsetCommitRequestTopic) int16 {
+		if code := a.refuses(permission{acl.Write, acl.TransactionalID, r.TransactionalID}, permission{acl.Read, acl.Group, r.Group}); code != 0 {
 			return code
 		}
 		return a.refusesTopic(acl.Read, t.Topic, t.TopicID, r.Version >= 6)

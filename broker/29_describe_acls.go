@@ -21,7 +21,7 @@ func (h *securityHandlers) describeACLs(_ context.Context, _ *call, req *kmsg.De
 	filter := acl.Filter{Type: req.ResourceType, Name: req.ResourceName, Kind: req.ResourcePatternType, Principal: req.Principal, Host: req.Host,
 		Operation: req.Operation, Permission: req.PermissionType}
 	if f := h.refuseFilter(&filter); f != nil {
-		resp.ErrorCode, resp.ErrorMessage = f.answer()
+		resp.ErrorCode, resp.ErrorMessage = f.codeAndMessage()
 		return resp
 	}
 	for _, l := range h.rules().Chosen(&filter) {

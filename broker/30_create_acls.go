@@ -15,7 +15,7 @@ import (
 
 var createACLsAPI = register(30, 3, (*handlers).createACLs, createACLsRule)
 
-var createACLsRule = whole(func(a *asker, _ *kmsg.CreateACLsRequest) int16 { return a.refuses(onCluster(acl.Alter)) },
+var createACLsRule = wholeRequest(func(a *aclChecker, _ *kmsg.CreateACLsRequest) int16 { return a.refuses(onCluster(acl.Alter)) },
 	func(r *kmsg.CreateACLsRequest, resp *kmsg.CreateACLsResponse, code int16) {
 		for range r.Creations {
 			resp.Results = append(resp.Results, kmsg.CreateACLsResponseResult{ErrorCode: code})
@@ -50,7 +50,7 @@ func (h *securityHandlers) createACLs(ctx context.Context, c *call, req *kmsg.Cr
 			p, _ := created(&req.Creations[i])
 			faults[i] = outcome[p]
 		}
-		resp.Results[i].ErrorCode, resp.Results[i].ErrorMessage = faults[i].answer()
+		resp.Results[i].ErrorCode, resp.Results[i].ErrorMessage = faults[i].codeAndMessage()
 	}
 	return resp
 }

@@ -11,7 +11,7 @@ import (
 
 var deleteACLsAPI = register(31, 3, (*handlers).deleteACLs, deleteACLsRule)
 
-var deleteACLsRule = whole(func(a *asker, _ *kmsg.DeleteACLsRequest) int16 { return a.refuses(onCluster(acl.Alter)) },
+var deleteACLsRule = wholeRequest(func(a *aclChecker, _ *kmsg.DeleteACLsRequest) int16 { return a.refuses(onCluster(acl.Alter)) },
 	func(r *kmsg.DeleteACLsRequest, resp *kmsg.DeleteACLsResponse, code int16) {
 		for range r.Filters {
 			resp.Results = append(resp.Results, kmsg.DeleteACLsResponseResult{ErrorCode: code})
@@ -29,7 +29,7 @@ func (h *securityHandlers) deleteACLs(ctx context.Context, c *call, req *kmsg.De
 		filter := acl.Filter{Type: f.ResourceType, Name: f.ResourceName, Kind: f.ResourcePatternType, Principal: f.Principal, Host: f.Host,
 			Operation: f.Operation, Permission: f.PermissionType}
 		if fault := h.refuseFilter(&filter); fault != nil {
-			resp.Results[i].ErrorCode, resp.Results[i].ErrorMessage = fault.answer()
+			resp.Results[i].ErrorCode, resp.Results[i].ErrorMessage = fault.codeAndMessage()
 			continue
 		}
 		chosen[i] = h.rules().Chosen(&filter)
@@ -47,7 +47,7 @@ func (h *securityHandlers) deleteACLs(ctx context.Context, c *call, req *kmsg.De
 		for _, l := range chosen[i] {
 			for _, e := range l.Entries {
 				out := kmsg.NewDeleteACLsResponseResultMatchingACL()
-				out.ErrorCode, out.ErrorMessage = outcome[l.Pattern].answer()
+				out.ErrorCode, out.ErrorMessage = outcome[l.Pattern].codeAndMessage()
 				out.ResourceType, out.ResourceName, out.ResourcePatternType = l.Type, l.Name, l.Kind()
 				out.Principal, out.Host, out.Operation, out.PermissionType = e.Principal, e.Host, e.Operation, e.Permission()
 				resp.Results[i].MatchingACLs = append(resp.Results[i].MatchingACLs, out)

@@ -12,15 +12,15 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-var describeConfigsAPI = once(register(32, 4, (*handlers).describeConfigs, describeConfigsRule).frames(listFrames), func(req *kmsg.DescribeConfigsRequest) {
+var describeConfigsAPI = deduplicated(register(32, 4, (*handlers).describeConfigs, describeConfigsRule).frames(listFrames), func(req *kmsg.DescribeConfigsRequest) {
 	req.Resources = distinct(req.Resources, func(r *kmsg.DescribeConfigsRequestResource) resourceKey {
 		return resourceKey{r.ResourceType, r.ResourceName}
 	})
 })
 
 var describeConfigsRule = eachOf(func(r *kmsg.DescribeConfigsRequest) *[]kmsg.DescribeConfigsRequestResource { return &r.Resources },
-	func(a *asker, _ *kmsg.DescribeConfigsRequest, r *kmsg.DescribeConfigsRequestResource) int16 {
-		return a.refuses(configNeed(acl.DescribeConfigs, r.ResourceType, r.ResourceName))
+	func(a *aclChecker, _ *kmsg.DescribeConfigsRequest, r *kmsg.DescribeConfigsRequestResource) int16 {
+		return a.refuses(configPermission(acl.DescribeConfigs, r.ResourceType, r.ResourceName))
 	}, func(resp *kmsg.DescribeConfigsResponse, r *kmsg.DescribeConfigsRequestResource, code int16) {
 		out := kmsg.NewDescribeConfigsResponseResource()
 		out.ResourceType, out.ResourceName, out.ErrorCode = r.ResourceType, r.ResourceName, code
@@ -28,7 +28,7 @@ var describeConfigsRule = eachOf(func(r *kmsg.DescribeConfigsRequest) *[]kmsg.De
 	})
 
 // mostDescribed is how many resources but topics one request may name. Any name has all settings, some kilobytes of them.
-const mostDescribed = 5000
+const maxNonTopicResources = 5000
 
 func (h *configHandlers) describeConfigs(_ context.Context, _ *call, req *kmsg.DescribeConfigsRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.DescribeConfigsResponse)
@@ -46,7 +46,7 @@ func (h *configHandlers) describeConfigs(_ context.Context, _ *call, req *kmsg.D
 		switch typ := r.ResourceType; {
 		case typ == kmsg.ConfigResourceTypeTopic:
 			out.Configs, f = h.describeTopic(v, req, r)
-		case others > mostDescribed:
+		case others > maxNonTopicResources:
 			f = faultOf(kerr.InvalidRequest, "too many resources in one request; split it into several requests")
 		case typ == kmsg.ConfigResourceTypeGroupConfig:
 			out.Configs, f = h.describeGroup(v, req, r)

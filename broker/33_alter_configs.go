@@ -15,8 +15,8 @@ import (
 var alterConfigsAPI = register(33, 2, (*handlers).alterConfigs, alterConfigsRule)
 
 var alterConfigsRule = eachOf(func(r *kmsg.AlterConfigsRequest) *[]kmsg.AlterConfigsRequestResource { return &r.Resources },
-	func(a *asker, _ *kmsg.AlterConfigsRequest, r *kmsg.AlterConfigsRequestResource) int16 {
-		return a.refuses(configNeed(acl.AlterConfigs, r.ResourceType, r.ResourceName))
+	func(a *aclChecker, _ *kmsg.AlterConfigsRequest, r *kmsg.AlterConfigsRequestResource) int16 {
+		return a.refuses(configPermission(acl.AlterConfigs, r.ResourceType, r.ResourceName))
 	}, func(resp *kmsg.AlterConfigsResponse, r *kmsg.AlterConfigsRequestResource, code int16) {
 		out := kmsg.NewAlterConfigsResponseResource()
 		out.ResourceType, out.ResourceName, out.ErrorCode = r.ResourceType, r.ResourceName, code

@@ -10,7 +10,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
-var alterReplicaLogDirsAPI = once(register(34, 2, (*handlers).alterReplicaLogDirs, alterReplicaLogDirsRule).frames(listFrames), func(req *kmsg.AlterReplicaLogDirsRequest) {
+var alterReplicaLogDirsAPI = deduplicated(register(34, 2, (*handlers).alterReplicaLogDirs, alterReplicaLogDirsRule).frames(listFrames), func(req *kmsg.AlterReplicaLogDirsRequest) {
 	seen := map[id.TopicPartition]bool{} // a replica goes to one directory
 	req.Dirs = slices.DeleteFunc(req.Dirs, func(d kmsg.AlterReplicaLogDirsRequestDir) bool {
 		news := false
@@ -27,7 +27,7 @@ var alterReplicaLogDirsAPI = once(register(34, 2, (*handlers).alterReplicaLogDir
 	})
 })
 
-var alterReplicaLogDirsRule = whole(func(a *asker, _ *kmsg.AlterReplicaLogDirsRequest) int16 { return a.refuses(onCluster(acl.Alter)) },
+var alterReplicaLogDirsRule = wholeRequest(func(a *aclChecker, _ *kmsg.AlterReplicaLogDirsRequest) int16 { return a.refuses(onCluster(acl.Alter)) },
 	func(req *kmsg.AlterReplicaLogDirsRequest, resp *kmsg.AlterReplicaLogDirsResponse, code int16) {
 		resp.Topics = answerLogDirs(req, func(string, int32, string) int16 { return code }).Topics
 	})

@@ -13,7 +13,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
-var describeLogDirsAPI = once(register(35, 5, (*handlers).describeLogDirs, clusterRule(acl.Describe)), func(req *kmsg.DescribeLogDirsRequest) {
+var describeLogDirsAPI = deduplicated(register(35, 5, (*handlers).describeLogDirs, clusterRule(acl.Describe)), func(req *kmsg.DescribeLogDirsRequest) {
 	req.Topics = distinctPartitions(req.Topics, func(t *kmsg.DescribeLogDirsRequestTopic) (string, *[]int32) { return t.Topic, &t.Partitions },
 		func(p *int32) int32 { return *p })
 })

@@ -18,7 +18,7 @@ const saslAuthenticateKey = 36
 var saslAuthenticateAPI = registerEarly(saslAuthenticateKey, 2, (*handlers).saslAuthenticate, unrestricted)
 
 // afterRefusal keeps a client whose login was refused from trying again at once.
-func (b *broker) afterRefusal(ctx context.Context) {
+func (b *broker) delayAuthFailure(ctx context.Context) {
 	t := time.NewTimer(b.cfg.RefusalDelay)
 	defer t.Stop()
 	select {
@@ -46,11 +46,11 @@ func (h *securityHandlers) saslAuthenticate(ctx context.Context, c *call, req *k
 		resp.SASLAuthBytes, resp.SessionLifetimeMillis = answer, c.login.Lifetime().Milliseconds()
 	}
 	return turn{run: func(ctx context.Context) kmsg.Response {
-		if c.hangUp = refused; silent {
+		if c.closeReason = refused; silent {
 			return nil
 		}
 		if refused != "" {
-			h.afterRefusal(ctx)
+			h.delayAuthFailure(ctx)
 		}
 		return resp
 	}}

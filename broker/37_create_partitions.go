@@ -16,8 +16,8 @@ import (
 var createPartitionsAPI = register(37, 3, (*handlers).createPartitions, createPartitionsRule).frames(listFrames)
 
 var createPartitionsRule = eachOf(func(r *kmsg.CreatePartitionsRequest) *[]kmsg.CreatePartitionsRequestTopic { return &r.Topics },
-	func(a *asker, _ *kmsg.CreatePartitionsRequest, t *kmsg.CreatePartitionsRequestTopic) int16 {
-		return a.refuses(need{acl.Alter, acl.Topic, t.Topic})
+	func(a *aclChecker, _ *kmsg.CreatePartitionsRequest, t *kmsg.CreatePartitionsRequestTopic) int16 {
+		return a.refuses(permission{acl.Alter, acl.Topic, t.Topic})
 	}, func(resp *kmsg.CreatePartitionsResponse, t *kmsg.CreatePartitionsRequestTopic, code int16) {
 		resp.Topics = append(resp.Topics, kmsg.CreatePartitionsResponseTopic{Topic: t.Topic, ErrorCode: code})
 	})
@@ -30,7 +30,7 @@ func (h *topicHandlers) createPartitions(ctx context.Context, c *call, req *kmsg
 	for i := range req.Topics {
 		partitions += min(max(int(req.Topics[i].Count), 1), state.MaxPartitions)
 	}
-	whole := oneRequest(len(req.Topics), partitions)
+	whole := checkRequestLimits(len(req.Topics), partitions)
 	each(len(req.Topics), func(i int) {
 		t := &req.Topics[i]
 		out := kmsg.NewCreatePartitionsResponseTopic()
@@ -69,11 +69,11 @@ func (h *topicHandlers) growTopic(ctx context.Context, c *call, req *kmsg.Create
 	if f != nil || req.ValidateOnly {
 		return f
 	}
-	if f := h.throttle.change(c, len(more), req.Version >= 3); f != nil {
+	if f := h.throttle.chargeMutations(c, len(more), req.Version >= 3); f != nil {
 		return f
 	}
 	cmd := &statepb.CreatePartitions{Name: t.Name, From: t.Partitions, Assignments: more}
-	return settled(h.propose(ctx, req.TimeoutMillis, &statepb.Command{Body: &statepb.Command_CreatePartitions{CreatePartitions: cmd}}))
+	return resultFault(h.propose(ctx, req.TimeoutMillis, &statepb.Command{Body: &statepb.Command_CreatePartitions{CreatePartitions: cmd}}))
 }
 
 // morePartitions assigns the partitions that a topic lacks. Ours continue where its first partition began.
@@ -92,9 +92,9 @@ func morePartitions(v *state.View, t *state.Topic, asked *kmsg.CreatePartitionsR
 			}
 			byPartition[t.Partitions+int32(i)] = a.Replicas
 		}
-		return given(v, byPartition, t.Partitions)
+		return validateAssignments(v, byPartition, t.Partitions)
 	}
-	brokers, f := homes(v, rf)
+	brokers, f := placementBrokers(v, rf)
 	if f != nil {
 		return nil, f
 	}

@@ -16,11 +16,11 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-var createDelegationTokenAPI = register(38, 3, (*handlers).createDelegationToken, createDelegationTokenRule).named().frames(transport.SmallFrame) // all of it is kept
+var createDelegationTokenAPI = register(38, 3, (*handlers).createDelegationToken, createDelegationTokenRule).withPrincipal().frames(transport.SmallFrame) // all of it is kept
 
-var createDelegationTokenRule = whole(func(a *asker, r *kmsg.CreateDelegationTokenRequest) int16 {
+var createDelegationTokenRule = wholeRequest(func(a *aclChecker, r *kmsg.CreateDelegationTokenRequest) int16 {
 	if owner := ownerOf(a.who.Principal, r); a.c.delegates && owner != a.who.Principal {
-		return a.refuses(need{acl.CreateTokens, acl.User, owner})
+		return a.refuses(permission{acl.CreateTokens, acl.User, owner})
 	}
 	return 0
 }, func(r *kmsg.CreateDelegationTokenRequest, resp *kmsg.CreateDelegationTokenResponse, code int16) {
@@ -31,9 +31,9 @@ var createDelegationTokenRule = whole(func(a *asker, r *kmsg.CreateDelegationTok
 const (
 	userType = "User"
 	// What one client may leave in the memory of each node. Kafka has no such bounds; nobody should meet these.
-	mostRenewers = 100
-	mostTokens   = 1000
-	largestToken = 16 << 10 // bytes: each request about tokens reads all of them
+	maxRenewers           = 100
+	maxTokensPerRequester = 1000
+	maxTokenBytes         = 16 << 10 // bytes: each request about tokens reads all of them
 )
 
 // createDelegationToken makes a token by which others log in for its owner (KIP-48): for him who asks, or for somebody else (KIP-373).
@@ -56,7 +56,7 @@ func (h *securityHandlers) createDelegationToken(ctx context.Context, c *call, r
 	if resp.PrincipalType != userType {
 		resp.ErrorCode = kerr.InvalidPrincipalType.Code
 	}
-	if len(req.Renewers) > mostRenewers || len(t.Encode()) > largestToken || h.tokensOf(c.principal) >= mostTokens {
+	if len(req.Renewers) > maxRenewers || len(t.Encode()) > maxTokenBytes || h.tokensOf(c.principal) >= maxTokensPerRequester {
 		resp.ErrorCode = kerr.PolicyViolation.Code
 	}
 	if resp.ErrorCode != 0 {
@@ -83,9 +83,9 @@ func (h *securityHandlers) makeToken(ctx context.Context, t *delegation.Token) *
 	for first := true; ; first = false {
 		r, err := h.propose(ctx, 0, &statepb.Command{Body: &statepb.Command_CreateZnode{CreateZnode: &statepb.CreateZnode{Path: path, Data: t.Encode()}}})
 		if !first || r.GetCode() != statepb.Code_NO_NODE {
-			return settled(r, err)
+			return resultFault(r, err)
 		}
-		if f := h.makeFolders(ctx, path); f != nil {
+		if f := h.createParents(ctx, path); f != nil {
 			return f
 		}
 	}

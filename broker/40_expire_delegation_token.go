@@ -8,7 +8,7 @@ import (
 )
 
 // The handler allows only the principals named in the token.
-var expireDelegationTokenAPI = register(40, 2, (*handlers).expireDelegationToken, checkedByHandler).named()
+var expireDelegationTokenAPI = register(40, 2, (*handlers).expireDelegationToken, checkedByHandler).withPrincipal()
 
 // expireDelegationToken has a token expire after some time, or now if that is negative. Who has logged in with it stays until its old time.
 func (h *securityHandlers) expireDelegationToken(ctx context.Context, c *call, req *kmsg.ExpireDelegationTokenRequest) kmsg.Response {

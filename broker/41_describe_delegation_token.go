@@ -12,7 +12,7 @@ import (
 )
 
 // The handler authorizes each token.
-var describeDelegationTokenAPI = register(41, 3, (*handlers).describeDelegationToken, checkedByHandler).named()
+var describeDelegationTokenAPI = register(41, 3, (*handlers).describeDelegationToken, checkedByHandler).withPrincipal()
 
 // describeDelegationToken shows tokens, with what proves them, to those whom they belong to and to those who may see the others.
 func (h *securityHandlers) describeDelegationToken(_ context.Context, c *call, req *kmsg.DescribeDelegationTokenRequest) kmsg.Response {
@@ -25,10 +25,10 @@ func (h *securityHandlers) describeDelegationToken(_ context.Context, c *call, r
 	for _, o := range req.Owners {
 		owners[o.PrincipalType+":"+o.PrincipalName] = true
 	}
-	a := h.asker(c)
+	a := h.aclChecker(c)
 	delegation.Each(h.deps.Views.View(), func(t delegation.Token, _ int32) {
 		asked := req.Owners == nil || owners[t.Owner] || slices.ContainsFunc(t.Renewers, func(r string) bool { return owners[r] })
-		if !asked || !t.BelongsTo(c.principal) && !a.can(need{acl.Describe, acl.DelegationToken, t.ID}) && !a.can(need{acl.DescribeTokens, acl.User, t.Owner}) {
+		if !asked || !t.BelongsTo(c.principal) && !a.can(permission{acl.Describe, acl.DelegationToken, t.ID}) && !a.can(permission{acl.DescribeTokens, acl.User, t.Owner}) {
 			return
 		}
 		d := kmsg.NewDescribeDelegationTokenResponseTokenDetail()

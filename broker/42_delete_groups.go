@@ -12,7 +12,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-var deleteGroupsAPI = once(register(42, 3, (*handlers).deleteGroups, deleteGroupsRule), func(req *kmsg.DeleteGroupsRequest) {
+var deleteGroupsAPI = deduplicated(register(42, 3, (*handlers).deleteGroups, deleteGroupsRule), func(req *kmsg.DeleteGroupsRequest) {
 	req.Groups = distinct(req.Groups, itself)
 })
 
@@ -48,7 +48,7 @@ func (h *groupHandlers) deleteGroup(ctx context.Context, group string) int16 {
 // doGroup has a command carried out by the coordinator and returns its outcome and code.
 func (h *groupHandlers) doGroup(ctx context.Context, cmd *statepb.Command) (*statepb.Result, int16) {
 	r, err := h.doGroupCommand(ctx, cmd)
-	if f := settled(r, err); f != nil {
+	if f := resultFault(r, err); f != nil {
 		return r, f.code
 	}
 	return r, 0

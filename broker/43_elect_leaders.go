@@ -14,12 +14,12 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-var electLeadersAPI = once(register(43, 2, (*handlers).electLeaders, electLeadersRule), func(req *kmsg.ElectLeadersRequest) {
+var electLeadersAPI = deduplicated(register(43, 2, (*handlers).electLeaders, electLeadersRule), func(req *kmsg.ElectLeadersRequest) {
 	req.Topics = distinctPartitions(req.Topics, func(t *kmsg.ElectLeadersRequestTopic) (string, *[]int32) { return t.Topic, &t.Partitions },
 		func(p *int32) int32 { return *p })
 })
 
-var electLeadersRule = whole(func(a *asker, _ *kmsg.ElectLeadersRequest) int16 { return a.refuses(onCluster(acl.Alter)) },
+var electLeadersRule = wholeRequest(func(a *aclChecker, _ *kmsg.ElectLeadersRequest) int16 { return a.refuses(onCluster(acl.Alter)) },
 	func(r *kmsg.ElectLeadersRequest, resp *kmsg.ElectLeadersResponse, code int16) {
 		resp.ErrorCode = code
 		for _, t := range r.Topics {
@@ -89,7 +89,7 @@ func (h *topicHandlers) elect(ctx context.Context, req *kmsg.ElectLeadersRequest
 		v, cmd, waiting := h.deps.Views.View(), &statepb.ElectLeaders{}, open[:0]
 		for _, p := range open {
 			e, f := election(v, p.topic, p.out.Partition, req.ElectionType == uncleanElection, req.Topics == nil)
-			if p.out.ErrorCode, p.out.ErrorMessage = f.answer(); f == nil {
+			if p.out.ErrorCode, p.out.ErrorMessage = f.codeAndMessage(); f == nil {
 				cmd.Elections, waiting = append(cmd.Elections, e), append(waiting, p)
 			}
 		}
@@ -103,7 +103,7 @@ func (h *topicHandlers) elect(ctx context.Context, req *kmsg.ElectLeadersRequest
 			if err == nil && len(res.Parts) == len(waiting) {
 				part = res.Parts[i]
 			}
-			p.out.ErrorCode, p.out.ErrorMessage = settled(part, err).answer()
+			p.out.ErrorCode, p.out.ErrorMessage = resultFault(part, err).codeAndMessage()
 			if err == nil && part.GetCode() == statepb.Code_STALE && tries < electionTries {
 				open = append(open, p)
 			}

@@ -19,8 +19,8 @@ var incrementalAlterConfigsAPI = register(44, 1, (*handlers).incrementalAlterCon
 var incrementalAlterConfigsRule = eachOf(func(r *kmsg.IncrementalAlterConfigsRequest) *[]kmsg.IncrementalAlterConfigsRequestResource {
 	return &r.Resources
 },
-	func(a *asker, _ *kmsg.IncrementalAlterConfigsRequest, r *kmsg.IncrementalAlterConfigsRequestResource) int16 {
-		return a.refuses(configNeed(acl.AlterConfigs, r.ResourceType, r.ResourceName))
+	func(a *aclChecker, _ *kmsg.IncrementalAlterConfigsRequest, r *kmsg.IncrementalAlterConfigsRequestResource) int16 {
+		return a.refuses(configPermission(acl.AlterConfigs, r.ResourceType, r.ResourceName))
 	}, func(resp *kmsg.IncrementalAlterConfigsResponse, r *kmsg.IncrementalAlterConfigsRequestResource, code int16) {
 		out := kmsg.NewIncrementalAlterConfigsResponseResource()
 		out.ResourceType, out.ResourceName, out.ErrorCode = r.ResourceType, r.ResourceName, code
@@ -94,7 +94,7 @@ func (h *configHandlers) alterResource(ctx context.Context, typ kmsg.ConfigResou
 		}
 		r, err := h.propose(ctx, 0, &statepb.Command{Body: &statepb.Command_SetConfig{SetConfig: cmd}})
 		if err != nil || r.Code != statepb.Code_BAD_VERSION && r.Code != statepb.Code_NO_NODE {
-			return settled(r, err)
+			return resultFault(r, err)
 		}
 	}
 	return faultOf(kerr.InvalidRequest, "the configuration was modified concurrently; retry the request")
@@ -135,7 +135,7 @@ func increments(row *state.Config, k *configKind, ops []kmsg.IncrementalAlterCon
 }
 
 // mostIncrements is how many items one operation may add to a list, or take from it: each is looked for in the list.
-const mostIncrements = 1000
+const maxListItemsPerOp = 1000
 
 func increment(row *state.Config, k *configKind, op *kmsg.IncrementalAlterConfigsRequestResourceConfig) (string, *fault) {
 	if op.Value == nil {
@@ -148,8 +148,8 @@ func increment(row *state.Config, k *configKind, op *kmsg.IncrementalAlterConfig
 	if !ok || def.typ != kmsg.ConfigTypeList || op.Op != kmsg.IncrementalAlterConfigOpAppend && op.Op != kmsg.IncrementalAlterConfigOpSubtract {
 		return "", faultOf(kerr.InvalidConfig, fmt.Sprintf("operation %d is not valid for configuration %s; APPEND and SUBTRACT require a list", op.Op, clip(op.Name)))
 	}
-	if strings.Count(*op.Value, ",") >= mostIncrements {
-		return "", faultOf(kerr.InvalidConfig, fmt.Sprintf("one operation can append or subtract at most %d items of configuration %s", mostIncrements, clip(op.Name)))
+	if strings.Count(*op.Value, ",") >= maxListItemsPerOp {
+		return "", faultOf(kerr.InvalidConfig, fmt.Sprintf("one operation can append or subtract at most %d items of configuration %s", maxListItemsPerOp, clip(op.Name)))
 	}
 	now, ok := row.Get(op.Name)
 	if !ok {

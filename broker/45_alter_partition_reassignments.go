@@ -14,7 +14,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-var alterPartitionReassignmentsAPI = once(register(45, 1, (*handlers).alterPartitionReassignments, clusterRule(acl.Alter)).frames(listFrames), func(req *kmsg.AlterPartitionAssignmentsRequest) {
+var alterPartitionReassignmentsAPI = deduplicated(register(45, 1, (*handlers).alterPartitionReassignments, clusterRule(acl.Alter)).frames(listFrames), func(req *kmsg.AlterPartitionAssignmentsRequest) {
 	req.Topics = distinctPartitions(req.Topics, func(t *kmsg.AlterPartitionAssignmentsRequestTopic) (string, *[]kmsg.AlterPartitionAssignmentsRequestTopicPartition) {
 		return t.Topic, &t.Partitions
 	}, func(p *kmsg.AlterPartitionAssignmentsRequestTopicPartition) int32 { return p.Partition })
@@ -33,7 +33,7 @@ func (h *topicHandlers) alterPartitionReassignments(ctx context.Context, _ *call
 			o := &out.Partitions[i]
 			o.Partition = p.Partition
 			r, f := reassignment(v, t.Topic, p, req.Version < 1 || req.AllowReplicationFactorChange)
-			if o.ErrorCode, o.ErrorMessage = f.answer(); f == nil {
+			if o.ErrorCode, o.ErrorMessage = f.codeAndMessage(); f == nil {
 				cmd.Reassignments, asked = append(cmd.Reassignments, r), append(asked, o)
 			}
 		}
@@ -48,7 +48,7 @@ func (h *topicHandlers) alterPartitionReassignments(ctx context.Context, _ *call
 		if err == nil && len(res.Parts) == len(asked) {
 			part = res.Parts[i]
 		}
-		o.ErrorCode, o.ErrorMessage = settled(part, err).answer()
+		o.ErrorCode, o.ErrorMessage = resultFault(part, err).codeAndMessage()
 	}
 	return resp
 }

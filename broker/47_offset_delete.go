@@ -11,18 +11,18 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-var offsetDeleteAPI = once(register(47, 0, (*handlers).offsetDelete, offsetDeleteRule).frames(listFrames), func(req *kmsg.OffsetDeleteRequest) {
+var offsetDeleteAPI = deduplicated(register(47, 0, (*handlers).offsetDelete, offsetDeleteRule).frames(listFrames), func(req *kmsg.OffsetDeleteRequest) {
 	req.Topics = distinctPartitions(req.Topics, func(t *kmsg.OffsetDeleteRequestTopic) (string, *[]kmsg.OffsetDeleteRequestTopicPartition) {
 		return t.Topic, &t.Partitions
 	}, func(p *kmsg.OffsetDeleteRequestTopicPartition) int32 { return p.Partition })
 })
 
-var offsetDeleteRule = both(topLevel(func(a *asker, r *kmsg.OffsetDeleteRequest) int16 {
-	return a.refuses(need{acl.Delete, acl.Group, r.Group})
+var offsetDeleteRule = both(topLevel(func(a *aclChecker, r *kmsg.OffsetDeleteRequest) int16 {
+	return a.refuses(permission{acl.Delete, acl.Group, r.Group})
 }),
 	eachOf(func(r *kmsg.OffsetDeleteRequest) *[]kmsg.OffsetDeleteRequestTopic { return &r.Topics },
-		func(a *asker, _ *kmsg.OffsetDeleteRequest, t *kmsg.OffsetDeleteRequestTopic) int16 {
-			return a.refuses(need{acl.Read, acl.Topic, t.Topic})
+		func(a *aclChecker, _ *kmsg.OffsetDeleteRequest, t *kmsg.OffsetDeleteRequestTopic) int16 {
+			return a.refuses(permission{acl.Read, acl.Topic, t.Topic})
 		}, func(resp *kmsg.OffsetDeleteResponse, t *kmsg.OffsetDeleteRequestTopic, code int16) {
 			out := kmsg.OffsetDeleteResponseTopic{Topic: t.Topic}
 			for _, p := range t.Partitions {

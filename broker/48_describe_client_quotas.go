@@ -39,7 +39,7 @@ func part(e *quota.Entity, typ string) *string {
 func (h *configHandlers) describeClientQuotas(_ context.Context, _ *call, req *kmsg.DescribeClientQuotasRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.DescribeClientQuotasResponse)
 	if f := checkQuotaFilter(req); f != nil {
-		resp.ErrorCode, resp.ErrorMessage = f.answer()
+		resp.ErrorCode, resp.ErrorMessage = f.codeAndMessage()
 		return resp
 	}
 	resp.Entries = []kmsg.DescribeClientQuotasResponseEntry{}

@@ -16,9 +16,11 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-var alterClientQuotasAPI = register(49, 1, (*handlers).alterClientQuotas, alterClientQuotasRule).named()
+var alterClientQuotasAPI = register(49, 1, (*handlers).alterClientQuotas, alterClientQuotasRule).withPrincipal()
 
-var alterClientQuotasRule = whole(func(a *asker, _ *kmsg.AlterClientQuotasRequest) int16 { return a.refuses(onCluster(acl.AlterConfigs)) },
+var alterClientQuotasRule = wholeRequest(func(a *aclChecker, _ *kmsg.AlterClientQuotasRequest) int16 {
+	return a.refuses(onCluster(acl.AlterConfigs))
+},
 	func(r *kmsg.AlterClientQuotasRequest, resp *kmsg.AlterClientQuotasResponse, code int16) {
 		for _, e := range r.Entries {
 			out := kmsg.NewAlterClientQuotasResponseEntry()
@@ -43,7 +45,7 @@ func (h *configHandlers) alterClientQuotas(ctx context.Context, c *call, req *km
 		for _, p := range req.Entries[i].Entity {
 			out.Entity = append(out.Entity, kmsg.AlterClientQuotasResponseEntryEntity{Type: p.Type, Name: p.Name})
 		}
-		out.ErrorCode, out.ErrorMessage = h.alterQuotas(ctx, c, &req.Entries[i], twice, req.ValidateOnly).answer()
+		out.ErrorCode, out.ErrorMessage = h.alterQuotas(ctx, c, &req.Entries[i], twice, req.ValidateOnly).codeAndMessage()
 		resp.Entries[i] = out
 	})
 	return resp
@@ -79,7 +81,7 @@ func (h *configHandlers) alterQuotas(ctx context.Context, c *call, asked *kmsg.A
 		return nil
 	}
 	r, err := h.propose(ctx, 0, &statepb.Command{Body: &statepb.Command_SetConfig{SetConfig: cmd}})
-	if f := settled(r, err); f != nil {
+	if f := resultFault(r, err); f != nil {
 		return f
 	}
 	h.log.Info("client quota changed", "principal", c.principal, "address", c.addr, "client", c.clientID, "entity", clip(cmd.Type+"/"+cmd.Name), "quotas", clip(strings.Join(changes, " ")))

@@ -56,7 +56,7 @@ func (h *securityHandlers) describeUserScramCredentials(_ context.Context, _ *ca
 		case d.CredentialInfos == nil:
 			f = faultOf(kerr.ResourceNotFound, fmt.Sprintf("user %s has no SCRAM credentials", clip(u.Name)))
 		}
-		d.ErrorCode, d.ErrorMessage = f.answer()
+		d.ErrorCode, d.ErrorMessage = f.codeAndMessage()
 		resp.Results = append(resp.Results, d)
 	}
 	return resp

@@ -16,7 +16,9 @@ import (
 
 var alterUserScramCredentialsAPI = register(51, 0, (*handlers).alterUserScramCredentials, alterUserScramCredentialsRule)
 
-var alterUserScramCredentialsRule = whole(func(a *asker, _ *kmsg.AlterUserSCRAMCredentialsRequest) int16 { return a.refuses(onCluster(acl.Alter)) },
+var alterUserScramCredentialsRule = wholeRequest(func(a *aclChecker, _ *kmsg.AlterUserSCRAMCredentialsRequest) int16 {
+	return a.refuses(onCluster(acl.Alter))
+},
 	func(r *kmsg.AlterUserSCRAMCredentialsRequest, resp *kmsg.AlterUserSCRAMCredentialsResponse, code int16) {
 		var users []string
 		for _, u := range r.Deletions {
@@ -85,14 +87,14 @@ func (h *securityHandlers) alterUserScramCredentials(ctx context.Context, c *cal
 			r, err := h.propose(ctx, 0, &statepb.Command{Body: &statepb.Command_SetConfig{SetConfig: &statepb.SetConfig{
 				Type: "users", Name: state.ConfigName(user), Entries: []*statepb.ConfigEntry{changes[user].entry}, ZnodeVersion: -1,
 			}}})
-			if f = settled(r, err); f == nil {
+			if f = resultFault(r, err); f == nil {
 				h.log.Info("SCRAM credentials changed", "principal", c.principal, "address", c.addr, "client", c.clientID, "user", clip(user),
 					"mechanism", changes[user].entry.Name, "deleted", changes[user].entry.Remove)
 			}
 		}
 		out := kmsg.NewAlterUserSCRAMCredentialsResponseResult()
 		out.User = user
-		out.ErrorCode, out.ErrorMessage = f.answer()
+		out.ErrorCode, out.ErrorMessage = f.codeAndMessage()
 		resp.Results = append(resp.Results, out)
 	}
 	return resp

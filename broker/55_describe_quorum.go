@@ -32,7 +32,7 @@ type QuorumMember struct {
 	Index     id.Index // applied by it, if it answers
 }
 
-var describeQuorumAPI = once(register(55, 2, (*handlers).describeQuorum, clusterRule(acl.Describe)), func(req *kmsg.DescribeQuorumRequest) {
+var describeQuorumAPI = deduplicated(register(55, 2, (*handlers).describeQuorum, clusterRule(acl.Describe)), func(req *kmsg.DescribeQuorumRequest) {
 	req.Topics = distinctPartitions(req.Topics, func(t *kmsg.DescribeQuorumRequestTopic) (string, *[]kmsg.DescribeQuorumRequestTopicPartition) {
 		return t.Topic, &t.Partitions
 	}, func(p *kmsg.DescribeQuorumRequestTopicPartition) int32 { return p.Partition })

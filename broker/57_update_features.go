@@ -62,5 +62,5 @@ func (h *clusterHandlers) raiseFeatures(ctx context.Context, req *kmsg.UpdateFea
 	if r.GetCode() == statepb.Code_LEVEL {
 		return faultOf(kerr.InvalidUpdateVersion, r.Text)
 	}
-	return settled(r, err)
+	return resultFault(r, err)
 }

@@ -10,7 +10,7 @@ import (
 
 var describeClusterAPI = register(60, 2, (*handlers).describeCluster, describeClusterRule)
 
-var describeClusterRule = shown(func(a *asker, resp *kmsg.DescribeClusterResponse) {
+var describeClusterRule = filterResponse(func(a *aclChecker, resp *kmsg.DescribeClusterResponse) {
 	resp.ClusterAuthorizedOperations = a.clusterOperations(resp.ClusterAuthorizedOperations)
 })
 

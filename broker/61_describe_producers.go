@@ -8,14 +8,14 @@ import (
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 )
 
-var describeProducersAPI = once(register(61, 0, (*handlers).describeProducers, describeProducersRule).frames(listFrames), func(req *kmsg.DescribeProducersRequest) {
+var describeProducersAPI = deduplicated(register(61, 0, (*handlers).describeProducers, describeProducersRule).frames(listFrames), func(req *kmsg.DescribeProducersRequest) {
 	req.Topics = distinctPartitions(req.Topics, func(t *kmsg.DescribeProducersRequestTopic) (string, *[]int32) { return t.Topic, &t.Partitions },
 		func(n *int32) int32 { return *n })
 })
 
 var describeProducersRule = eachOf(func(r *kmsg.DescribeProducersRequest) *[]kmsg.DescribeProducersRequestTopic { return &r.Topics },
-	func(a *asker, _ *kmsg.DescribeProducersRequest, t *kmsg.DescribeProducersRequestTopic) int16 {
-		return a.refuses(need{acl.Read, acl.Topic, t.Topic})
+	func(a *aclChecker, _ *kmsg.DescribeProducersRequest, t *kmsg.DescribeProducersRequestTopic) int16 {
+		return a.refuses(permission{acl.Read, acl.Topic, t.Topic})
 	}, func(resp *kmsg.DescribeProducersResponse, t *kmsg.DescribeProducersRequestTopic, code int16) {
 		out := kmsg.DescribeProducersResponseTopic{Topic: t.Topic}
 		for _, p := range t.Partitions {

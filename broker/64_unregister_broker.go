@@ -17,7 +17,7 @@ var unregisterBrokerAPI = register(64, 0, (*handlers).unregisterBroker, clusterR
 
 func (h *clusterHandlers) unregisterBroker(ctx context.Context, _ *call, req *kmsg.UnregisterBrokerRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.UnregisterBrokerResponse)
-	resp.ErrorCode, resp.ErrorMessage = h.unregister(ctx, id.BrokerID(req.BrokerID), kerr.BrokerIDNotRegistered).answer()
+	resp.ErrorCode, resp.ErrorMessage = h.unregister(ctx, id.BrokerID(req.BrokerID), kerr.BrokerIDNotRegistered).codeAndMessage()
 	return resp
 }
 
@@ -30,6 +30,6 @@ func (h *clusterHandlers) unregister(ctx context.Context, b id.BrokerID, unknown
 	case row.Liveness == state.Live:
 		return faultOf(kerr.InvalidRequest, fmt.Sprintf("broker %d is still running; stop it first", b))
 	}
-	return settled(h.propose(ctx, 0, &statepb.Command{Level: state.UnregisterLevel,
+	return resultFault(h.propose(ctx, 0, &statepb.Command{Level: state.UnregisterLevel,
 		Body: &statepb.Command_UnregisterBroker{UnregisterBroker: &statepb.UnregisterBroker{Broker: int32(b)}}}))
 }

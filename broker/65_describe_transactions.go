@@ -11,18 +11,18 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-var describeTransactionsAPI = once(register(65, 0, (*handlers).describeTransactions, describeTransactionsRule).frames(listFrames), func(req *kmsg.DescribeTransactionsRequest) {
+var describeTransactionsAPI = deduplicated(register(65, 0, (*handlers).describeTransactions, describeTransactionsRule).frames(listFrames), func(req *kmsg.DescribeTransactionsRequest) {
 	req.TransactionalIDs = distinct(req.TransactionalIDs, itself)
 })
 
 var describeTransactionsRule = both(eachName(acl.Describe, acl.TransactionalID, func(r *kmsg.DescribeTransactionsRequest) *[]string { return &r.TransactionalIDs },
 	func(resp *kmsg.DescribeTransactionsResponse, name *string, code int16) {
 		resp.TransactionStates = append(resp.TransactionStates, kmsg.DescribeTransactionsResponseTransactionState{TransactionalID: *name, ErrorCode: code})
-	}), shown(func(a *asker, resp *kmsg.DescribeTransactionsResponse) {
+	}), filterResponse(func(a *aclChecker, resp *kmsg.DescribeTransactionsResponse) {
 	for i := range resp.TransactionStates {
 		t := &resp.TransactionStates[i]
 		t.Topics = slices.DeleteFunc(t.Topics, func(t kmsg.DescribeTransactionsResponseTransactionStateTopic) bool {
-			return !a.can(need{acl.Describe, acl.Topic, t.Topic})
+			return !a.can(permission{acl.Describe, acl.Topic, t.Topic})
 		})
 	}
 }))

@@ -14,7 +14,7 @@ import (
 )
 
 // The handler authorizes each transactional id.
-var listTransactionsAPI = once(register(66, 2, (*handlers).listTransactions, checkedByHandler), func(req *kmsg.ListTransactionsRequest) {
+var listTransactionsAPI = deduplicated(register(66, 2, (*handlers).listTransactions, checkedByHandler), func(req *kmsg.ListTransactionsRequest) {
 	req.StateFilters = distinct(req.StateFilters, itself)
 	req.ProducerIDFilters = distinct(req.ProducerIDFilters, func(p *int64) int64 { return *p })
 })
@@ -54,13 +54,13 @@ func (h *transactionHandlers) listTransactions(ctx context.Context, c *call, req
 	for _, p := range req.ProducerIDFilters {
 		producers[p] = true
 	}
-	now, asker := time.Now().UnixMilli(), h.asker(c)
+	now, asker := time.Now().UnixMilli(), h.aclChecker(c)
 	h.deps.Views.View().Transactions(func(t *state.Transaction) bool {
 		switch {
 		case len(req.StateFilters) > 0 && !states[t.String()]:
 		case len(req.ProducerIDFilters) > 0 && !producers[t.Producer.ID]:
 		case req.Version >= 1 && req.DurationFilterMillis >= 0 && (t.Phase != state.Ongoing || now-t.BeganWall <= req.DurationFilterMillis):
-		case !asker.can(need{acl.Describe, acl.TransactionalID, t.ID}): // before the expression, whose cost would tell of the id
+		case !asker.can(permission{acl.Describe, acl.TransactionalID, t.ID}): // before the expression, whose cost would tell of the id
 		case wanted != nil && !wanted.Match(t.ID):
 		default:
 			out := kmsg.NewListTransactionsResponseTransactionState()

@@ -9,7 +9,7 @@ import (
 
 var consumerGroupHeartbeatAPI = register(68, 1, (*handlers).consumerGroupHeartbeat, consumerGroupHeartbeatRule).frames(listFrames)
 
-var consumerGroupHeartbeatRule = topLevel(func(a *asker, r *kmsg.ConsumerGroupHeartbeatRequest) int16 {
+var consumerGroupHeartbeatRule = topLevel(func(a *aclChecker, r *kmsg.ConsumerGroupHeartbeatRequest) int16 {
 	return a.refusesMember(r.Group, r.SubscribedTopicNames)
 })
 
@@ -17,7 +17,7 @@ var consumerGroupHeartbeatRule = topLevel(func(a *asker, r *kmsg.ConsumerGroupHe
 // owns, hears what it is to own, and leaves with epoch -1, or -2 for a while. v1 has subscriptions by regular expression, and ids that
 // the client makes.
 func (h *groupHandlers) consumerGroupHeartbeat(ctx context.Context, c *call, req *kmsg.ConsumerGroupHeartbeatRequest) kmsg.Response {
-	if resp, ok := h.ask(ctx, c, req, groupWait); ok {
+	if resp, ok := h.forward(ctx, c, req, groupWait); ok {
 		return resp
 	}
 	resp := req.ResponseKind().(*kmsg.ConsumerGroupHeartbeatResponse)

@@ -10,7 +10,7 @@ import (
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 )
 
-var consumerGroupDescribeAPI = once(register(69, 1, (*handlers).consumerGroupDescribe, consumerGroupDescribeRule), func(req *kmsg.ConsumerGroupDescribeRequest) {
+var consumerGroupDescribeAPI = deduplicated(register(69, 1, (*handlers).consumerGroupDescribe, consumerGroupDescribeRule), func(req *kmsg.ConsumerGroupDescribeRequest) {
 	req.Groups = distinct(req.Groups, itself)
 })
 
@@ -19,12 +19,12 @@ var consumerGroupDescribeRule = both(eachName(acl.Describe, acl.Group, func(r *k
 		out := kmsg.NewConsumerGroupDescribeResponseGroup()
 		out.Group, out.ErrorCode = *g, code
 		resp.Groups = append(resp.Groups, out)
-	}), shown(showConsumerGroups))
+	}), filterResponse(showConsumerGroups))
 
 // consumerGroupDescribe shows groups that the coordinator assigns; tools ask DescribeGroups about the others (error 69). v1 tells which
 // members are classic ones.
 func (h *groupHandlers) consumerGroupDescribe(ctx context.Context, c *call, req *kmsg.ConsumerGroupDescribeRequest) kmsg.Response {
-	if resp, ok := h.ask(ctx, c, req, groupWait); ok {
+	if resp, ok := h.forward(ctx, c, req, groupWait); ok {
 		return resp
 	}
 	resp := req.ResponseKind().(*kmsg.ConsumerGroupDescribeResponse)
@@ -37,11 +37,11 @@ func (h *groupHandlers) consumerGroupDescribe(ctx context.Context, c *call, req 
 }
 
 // showConsumerGroups hides groups that read topics which the client may not see.
-func showConsumerGroups(a *asker, resp *kmsg.ConsumerGroupDescribeResponse) {
+func showConsumerGroups(a *aclChecker, resp *kmsg.ConsumerGroupDescribeResponse) {
 	for i := range resp.Groups {
 		g := &resp.Groups[i]
 		g.AuthorizedOperations = a.operations(g.AuthorizedOperations, acl.Group, g.Group)
-		hidden := func(topic string) bool { return !a.can(need{acl.Describe, acl.Topic, topic}) }
+		hidden := func(topic string) bool { return !a.can(permission{acl.Describe, acl.Topic, topic}) }
 		if slices.ContainsFunc(g.Members, func(m kmsg.ConsumerGroupDescribeResponseGroupMember) bool {
 			assigned := slices.Concat(m.Assignment.TopicPartitions, m.TargetAssignment.TopicPartitions)
 			return slices.ContainsFunc(m.SubscribedTopics, hidden) || slices.ContainsFunc(assigned, func(t kmsg.AssignmentTopicPartition) bool { return hidden(t.Topic) })

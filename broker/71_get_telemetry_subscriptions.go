@@ -16,7 +16,7 @@ var getTelemetrySubscriptionsAPI = register(71, 0, (*handlers).getTelemetrySubsc
 // getTelemetrySubscriptions tells a client what to push, and gives a new one its instance id.
 func (h *telemetryHandlers) getTelemetrySubscriptions(_ context.Context, c *call, req *kmsg.GetTelemetrySubscriptionsRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.GetTelemetrySubscriptionsResponse)
-	who := whoMeasures(c, req.ClientInstanceID)
+	who := telemetryClient(c, req.ClientInstanceID)
 	if reserved(who.Instance) {
 		_, _ = rand.Read(who.Instance[:]) // never fails (crypto/rand)
 	}
@@ -48,7 +48,7 @@ func reserved(id telemetry.InstanceID) bool {
 }
 
 // whoMeasures is the client of a call, as subscriptions know it.
-func whoMeasures(c *call, instance telemetry.InstanceID) *telemetry.Client {
+func telemetryClient(c *call, instance telemetry.InstanceID) *telemetry.Client {
 	said := software{"unknown", "unknown"} // Kafka's words
 	if c.software != nil {
 		said = *c.software

@@ -20,7 +20,7 @@ func (h *telemetryHandlers) pushTelemetry(_ context.Context, c *call, req *kmsg.
 		resp.ErrorCode = kerr.InvalidRequest.Code
 		return resp
 	}
-	if refused := h.take(whoMeasures(c, req.ClientInstanceID), c.conn, req); refused != nil {
+	if refused := h.take(telemetryClient(c, req.ClientInstanceID), c.conn, req); refused != nil {
 		resp.ErrorCode = refused.Code
 	}
 	return resp

@@ -12,7 +12,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-var describeTopicPartitionsAPI = once(register(75, 0, (*handlers).describeTopicPartitions, describeTopicPartitionsRule).frames(listFrames), func(req *kmsg.DescribeTopicPartitionsRequest) {
+var describeTopicPartitionsAPI = deduplicated(register(75, 0, (*handlers).describeTopicPartitions, describeTopicPartitionsRule).frames(listFrames), func(req *kmsg.DescribeTopicPartitionsRequest) {
 	req.Topics = distinct(req.Topics, func(t *kmsg.DescribeTopicPartitionsRequestTopic) string { return t.Topic })
 })
 
@@ -23,7 +23,7 @@ const maxDescribed = 2000
 // next one begins.
 func (h *topicHandlers) describeTopicPartitions(ctx context.Context, _ *call, req *kmsg.DescribeTopicPartitionsRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.DescribeTopicPartitionsResponse)
-	h.awaitTouch(ctx)
+	h.awaitLease(ctx)
 	v := h.deps.Views.View()
 	all := len(req.Topics) == 0
 	names := make([]string, 0, len(req.Topics))
@@ -109,13 +109,13 @@ func brokerIDs(of []id.BrokerID) []int32 {
 }
 
 // describeTopicPartitionsRule has a request for all topics name those that the client may see, so that each page is full.
-func describeTopicPartitionsRule(ctx context.Context, a *asker, request kmsg.Request) (func(kmsg.Response), bool) {
+func describeTopicPartitionsRule(ctx context.Context, a *aclChecker, request kmsg.Request) (func(kmsg.Response), bool) {
 	req := request.(*kmsg.DescribeTopicPartitionsRequest)
 	nothing := false
 	if len(req.Topics) == 0 {
 		from := req.Cursor
 		a.deps.Views.View().Topics(func(t *state.Topic) bool {
-			if (from == nil || t.Name >= from.Topic) && a.can(need{acl.Describe, acl.Topic, t.Name}) {
+			if (from == nil || t.Name >= from.Topic) && a.can(permission{acl.Describe, acl.Topic, t.Name}) {
 				req.Topics = append(req.Topics, kmsg.DescribeTopicPartitionsRequestTopic{Topic: t.Name})
 			}
 			return true
@@ -127,12 +127,12 @@ func describeTopicPartitionsRule(ctx context.Context, a *asker, request kmsg.Req
 	named := eachOf(func(r *kmsg.DescribeTopicPartitionsRequest) *[]kmsg.DescribeTopicPartitionsRequestTopic {
 		return &r.Topics
 	},
-		func(a *asker, _ *kmsg.DescribeTopicPartitionsRequest, t *kmsg.DescribeTopicPartitionsRequestTopic) int16 {
-			return a.refuses(need{acl.Describe, acl.Topic, t.Topic})
+		func(a *aclChecker, _ *kmsg.DescribeTopicPartitionsRequest, t *kmsg.DescribeTopicPartitionsRequestTopic) int16 {
+			return a.refuses(permission{acl.Describe, acl.Topic, t.Topic})
 		}, func(resp *kmsg.DescribeTopicPartitionsResponse, t *kmsg.DescribeTopicPartitionsRequestTopic, code int16) {
 			resp.Topics = append(resp.Topics, refusedTopic(t.Topic, code, notAsked))
 		})
-	complete, none := both(named, shown(func(a *asker, resp *kmsg.DescribeTopicPartitionsResponse) {
+	complete, none := both(named, filterResponse(func(a *aclChecker, resp *kmsg.DescribeTopicPartitionsResponse) {
 		for i := range resp.Topics {
 			if t := &resp.Topics[i]; t.Topic != nil {
 				t.AuthorizedOperations = a.operations(t.AuthorizedOperations, acl.Topic, *t.Topic)

@@ -11,7 +11,7 @@ import (
 
 var shareGroupHeartbeatAPI = register(76, 1, (*handlers).shareGroupHeartbeat, shareGroupHeartbeatRule).from(1).frames(listFrames)
 
-var shareGroupHeartbeatRule = topLevel(func(a *asker, r *kmsg.ShareGroupHeartbeatRequest) int16 {
+var shareGroupHeartbeatRule = topLevel(func(a *aclChecker, r *kmsg.ShareGroupHeartbeatRequest) int16 {
 	return a.refusesMember(r.GroupID, r.SubscribedTopicNames)
 })
 
@@ -20,10 +20,10 @@ var shareGroupHeartbeatRule = topLevel(func(a *asker, r *kmsg.ShareGroupHeartbea
 func (h *groupHandlers) shareGroupHeartbeat(ctx context.Context, c *call, req *kmsg.ShareGroupHeartbeatRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.ShareGroupHeartbeatResponse)
 	if h.deps.Views.View().Level() < state.ShareLevel {
-		resp.ErrorCode, resp.ErrorMessage = faultOf(kerr.UnsupportedVersion, needsLevel("share groups", state.ShareLevel)).answer()
+		resp.ErrorCode, resp.ErrorMessage = faultOf(kerr.UnsupportedVersion, needsLevel("share groups", state.ShareLevel)).codeAndMessage()
 		return resp
 	}
-	if resp, ok := h.ask(ctx, c, req, groupWait); ok {
+	if resp, ok := h.forward(ctx, c, req, groupWait); ok {
 		return resp
 	}
 	resp.ErrorCode = kerr.NotCoordinator.Code

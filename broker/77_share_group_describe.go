@@ -10,7 +10,7 @@ import (
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 )
 
-var shareGroupDescribeAPI = once(register(77, 1, (*handlers).shareGroupDescribe, shareGroupDescribeRule).from(1), func(req *kmsg.ShareGroupDescribeRequest) {
+var shareGroupDescribeAPI = deduplicated(register(77, 1, (*handlers).shareGroupDescribe, shareGroupDescribeRule).from(1), func(req *kmsg.ShareGroupDescribeRequest) {
 	req.GroupIDs = distinct(req.GroupIDs, itself)
 })
 
@@ -19,11 +19,11 @@ var shareGroupDescribeRule = both(eachName(acl.Describe, acl.Group, func(r *kmsg
 		out := kmsg.NewShareGroupDescribeResponseGroup()
 		out.GroupID, out.ErrorCode = *g, code
 		resp.Groups = append(resp.Groups, out)
-	}), shown(showShareGroups))
+	}), filterResponse(showShareGroups))
 
 // shareGroupDescribe shows share groups (KIP-932).
 func (h *groupHandlers) shareGroupDescribe(ctx context.Context, c *call, req *kmsg.ShareGroupDescribeRequest) kmsg.Response {
-	if resp, ok := h.ask(ctx, c, req, groupWait); ok {
+	if resp, ok := h.forward(ctx, c, req, groupWait); ok {
 		return resp
 	}
 	resp := req.ResponseKind().(*kmsg.ShareGroupDescribeResponse)
@@ -36,11 +36,11 @@ func (h *groupHandlers) shareGroupDescribe(ctx context.Context, c *call, req *km
 }
 
 // showShareGroups is showConsumerGroups for share groups.
-func showShareGroups(a *asker, resp *kmsg.ShareGroupDescribeResponse) {
+func showShareGroups(a *aclChecker, resp *kmsg.ShareGroupDescribeResponse) {
 	for i := range resp.Groups {
 		g := &resp.Groups[i]
 		g.AuthorizedOperations = a.operations(g.AuthorizedOperations, acl.Group, g.GroupID)
-		hidden := func(topic string) bool { return !a.can(need{acl.Describe, acl.Topic, topic}) }
+		hidden := func(topic string) bool { return !a.can(permission{acl.Describe, acl.Topic, topic}) }
 		if slices.ContainsFunc(g.Members, func(m kmsg.ShareGroupDescribeResponseGroupMember) bool {
 			return slices.ContainsFunc(m.SubscribedTopicNames, hidden) ||
 				slices.ContainsFunc(m.Assignment.TopicPartitions, func(t kmsg.ShareGroupDescribeResponseGroupMemberAssignmentTopicPartition) bool {

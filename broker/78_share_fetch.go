@@ -16,7 +16,7 @@ import (
 )
 
 // The handler authorizes, because a session has more partitions than its request.
-var shareFetchAPI = once(register(78, 2, (*handlers).shareFetch, checkedByHandler).from(1).frames(listFrames).named(), func(req *kmsg.ShareFetchRequest) {
+var shareFetchAPI = deduplicated(register(78, 2, (*handlers).shareFetch, checkedByHandler).from(1).frames(listFrames).withPrincipal(), func(req *kmsg.ShareFetchRequest) {
 	req.Topics = distinctPartitions(req.Topics, func(t *kmsg.ShareFetchRequestTopic) (id.TopicID, *[]kmsg.ShareFetchRequestTopicPartition) {
 		return t.TopicID, &t.Partitions
 	},
@@ -27,7 +27,7 @@ var shareFetchAPI = once(register(78, 2, (*handlers).shareFetch, checkedByHandle
 // they ask for, and such that want to keep some for longer.
 func (h *shareHandlers) shareFetch(ctx context.Context, c *call, req *kmsg.ShareFetchRequest) kmsg.Response {
 	resp := &shareFetchResponse{ShareFetchResponse: req.ResponseKind().(*kmsg.ShareFetchResponse)}
-	a := h.shareAsk(c, req.GroupID, req.MemberID)
+	a := h.newShareRequest(c, req.GroupID, req.MemberID)
 	a.renews = req.IsRenewAck && h.shareRenews(a.who.group)
 	var adds, gives []sharedPartition
 	for i := range req.Topics {
@@ -36,7 +36,7 @@ func (h *shareHandlers) shareFetch(ctx context.Context, c *call, req *kmsg.Share
 			at := sharedPartition{req.Topics[i].TopicID, p.Partition}
 			adds = append(adds, at)
 			if len(p.AcknowledgementBatches) > 0 {
-				a.says(at, len(p.AcknowledgementBatches), func(i int) (first, last int64, types []int8) {
+				a.addAcks(at, len(p.AcknowledgementBatches), func(i int) (first, last int64, types []int8) {
 					b := &p.AcknowledgementBatches[i]
 					return b.FirstOffset, b.LastOffset, b.AcknowledgeTypes
 				})
@@ -48,7 +48,7 @@ func (h *shareHandlers) shareFetch(ctx context.Context, c *call, req *kmsg.Share
 			gives = append(gives, sharedPartition{req.ForgottenTopicsData[i].TopicID, n})
 		}
 	}
-	if begins := req.ShareSessionEpoch == beginSession && len(a.said) > 0; a.fault == nil && (begins || req.IsRenewAck && fetches(req)) {
+	if begins := req.ShareSessionEpoch == beginSession && len(a.acks) > 0; a.fault == nil && (begins || req.IsRenewAck && fetches(req)) {
 		a.fault = &fault{code: kerr.InvalidRequest.Code}
 	}
 	var parts []sharedPartition
@@ -63,15 +63,15 @@ func (h *shareHandlers) shareFetch(ctx context.Context, c *call, req *kmsg.Share
 		}
 	}
 	if a.fault != nil {
-		resp.ErrorCode, resp.ErrorMessage = a.fault.answer()
+		resp.ErrorCode, resp.ErrorMessage = a.fault.codeAndMessage()
 		return resp
 	}
 	resp.AcquisitionLockTimeoutMillis = int32(a.settings.Lock.Milliseconds())
-	told := shareAnswer{resp: resp, leaders: newLeaders{view: h.deps.Views.View(), self: h.cfg.ID, listener: c.listener}}
-	for i, f := range a.carryOut(ctx) {
-		p := told.of(a.said[i].at)
-		p.AcknowledgeErrorCode, p.AcknowledgeErrorMessage = f.answer()
-		told.lead(a.said[i].at, f, &p.CurrentLeader.LeaderID, &p.CurrentLeader.LeaderEpoch)
+	told := shareResponseBuilder{resp: resp, leaders: leaderHints{view: h.deps.Views.View(), self: h.cfg.ID, listener: c.listener}}
+	for i, f := range a.applyAcks(ctx) {
+		p := told.of(a.acks[i].at)
+		p.AcknowledgeErrorCode, p.AcknowledgeErrorMessage = f.codeAndMessage()
+		told.lead(a.acks[i].at, f, &p.CurrentLeader.LeaderID, &p.CurrentLeader.LeaderEpoch)
 	}
 	for _, p := range gives {
 		h.manager.Leave(sharepartition.Key{Group: a.who.group, Topic: p.topic, Partition: p.partition})
@@ -91,7 +91,7 @@ func fetches(req *kmsg.ShareFetchRequest) bool {
 }
 
 // shareRecords gives a member records of the partitions of its session.
-func (h *shareHandlers) shareRecords(ctx context.Context, a *shareAsk, req *kmsg.ShareFetchRequest, parts []sharedPartition, told *shareAnswer) {
+func (h *shareHandlers) shareRecords(ctx context.Context, a *shareRequest, req *kmsg.ShareFetchRequest, parts []sharedPartition, told *shareResponseBuilder) {
 	c := a.c
 	fr := sharepartition.FetchRequest{
 		Group: a.who.group, Member: a.who.member, Memory: &c.lent,
@@ -100,8 +100,8 @@ func (h *shareHandlers) shareRecords(ctx context.Context, a *shareAsk, req *kmsg
 		MaxWait: c.fetchWait(req.MaxWaitMillis),
 	}
 	if c.limited {
-		fr.MaxBytes = h.throttle.mostConsumed(c, fr.MaxBytes)
-		fr.Rests = func() bool { return h.throttle.rests(c) } // other connections may use up the quota while this one waits
+		fr.MaxBytes = h.throttle.maxFetchBytes(c, fr.MaxBytes)
+		fr.Rests = func() bool { return h.throttle.fetchThrottled(c) } // other connections may use up the quota while this one waits
 		if fr.Rests() {
 			return
 		}
@@ -119,8 +119,8 @@ func (h *shareHandlers) shareRecords(ctx context.Context, a *shareAsk, req *kmsg
 		fr.MaxWait = 0
 	}
 	results := h.manager.Fetch(ctx, &fr)
-	a.asker = h.asker(c) // rights may have been taken away meanwhile
-	group := a.asker.refuses(need{acl.Read, acl.Group, a.who.group})
+	a.acls = h.aclChecker(c) // rights may have been taken away meanwhile
+	group := a.acls.refuses(permission{acl.Read, acl.Group, a.who.group})
 	told.resp.ErrorCode = group // clients know it as the error of the whole request alone
 	for i, r := range results {
 		if code := cmp.Or(group, a.refusesTopic(asked[i].topic)); code != 0 {
@@ -133,7 +133,7 @@ func (h *shareHandlers) shareRecords(ctx context.Context, a *shareAsk, req *kmsg
 		}
 		p := told.of(asked[i])
 		f := shareFault(r.Err)
-		p.ErrorCode, p.ErrorMessage = f.answer()
+		p.ErrorCode, p.ErrorMessage = f.codeAndMessage()
 		told.lead(asked[i], f, &p.CurrentLeader.LeaderID, &p.CurrentLeader.LeaderEpoch)
 		if r.Records != nil {
 			p.Records = r.Records
@@ -154,15 +154,15 @@ type shareFetchResponse struct {
 func (r *shareFetchResponse) size() int { return r.records }
 
 // shareAnswer puts together what is told of each partition.
-type shareAnswer struct {
+type shareResponseBuilder struct {
 	resp    *shareFetchResponse
-	leaders newLeaders
+	leaders leaderHints
 	places  map[sharedPartition][2]int
 	topics  map[id.TopicID]int
 }
 
 // of returns a partition's part of the answer.
-func (t *shareAnswer) of(at sharedPartition) *kmsg.ShareFetchResponseTopicPartition {
+func (t *shareResponseBuilder) of(at sharedPartition) *kmsg.ShareFetchResponseTopicPartition {
 	if t.places == nil {
 		t.places, t.topics = map[sharedPartition][2]int{}, map[id.TopicID]int{}
 	}
@@ -186,7 +186,7 @@ func (t *shareAnswer) of(at sharedPartition) *kmsg.ShareFetchResponseTopicPartit
 	return &t.resp.Topics[place[0]].Partitions[place[1]]
 }
 
-func (t *shareAnswer) failed() bool {
+func (t *shareResponseBuilder) failed() bool {
 	for i := range t.resp.Topics {
 		for j := range t.resp.Topics[i].Partitions {
 			if p := &t.resp.Topics[i].Partitions[j]; p.ErrorCode != 0 || p.AcknowledgeErrorCode != 0 {
@@ -198,11 +198,11 @@ func (t *shareAnswer) failed() bool {
 }
 
 // lead says who leads a partition that this broker does not lead.
-func (t *shareAnswer) lead(at sharedPartition, f *fault, leader, epoch *int32) {
-	t.leaders.tell(at, f, leader, epoch)
+func (t *shareResponseBuilder) lead(at sharedPartition, f *fault, leader, epoch *int32) {
+	t.leaders.fill(at, f, leader, epoch)
 }
 
-func (t *shareAnswer) end() {
+func (t *shareResponseBuilder) end() {
 	for _, n := range t.leaders.brokers {
 		t.resp.NodeEndpoints = append(t.resp.NodeEndpoints, kmsg.ShareFetchResponseNodeEndpoint{NodeID: int32(n.id), Host: n.host, Port: n.port, Rack: n.rack})
 	}

@@ -9,7 +9,7 @@ import (
 )
 
 // The handler authorizes, because a session has more partitions than its request.
-var shareAcknowledgeAPI = once(register(79, 2, (*handlers).shareAcknowledge, checkedByHandler).from(1).frames(listFrames).named(), func(req *kmsg.ShareAcknowledgeRequest) {
+var shareAcknowledgeAPI = deduplicated(register(79, 2, (*handlers).shareAcknowledge, checkedByHandler).from(1).frames(listFrames).withPrincipal(), func(req *kmsg.ShareAcknowledgeRequest) {
 	req.Topics = distinctPartitions(req.Topics, func(t *kmsg.ShareAcknowledgeRequestTopic) (id.TopicID, *[]kmsg.ShareAcknowledgeRequestTopicPartition) {
 		return t.TopicID, &t.Partitions
 	}, func(p *kmsg.ShareAcknowledgeRequestTopicPartition) int32 { return p.Partition })
@@ -19,7 +19,7 @@ var shareAcknowledgeAPI = once(register(79, 2, (*handlers).shareAcknowledge, che
 // members that want to keep some for longer.
 func (h *shareHandlers) shareAcknowledge(ctx context.Context, c *call, req *kmsg.ShareAcknowledgeRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.ShareAcknowledgeResponse)
-	a := h.shareAsk(c, req.GroupID, req.MemberID)
+	a := h.newShareRequest(c, req.GroupID, req.MemberID)
 	a.renews = req.IsRenewAck && h.shareRenews(a.who.group)
 	for i := range req.Topics {
 		for j := range req.Topics[i].Partitions {
@@ -27,30 +27,30 @@ func (h *shareHandlers) shareAcknowledge(ctx context.Context, c *call, req *kmsg
 			if len(p.AcknowledgementBatches) == 0 {
 				continue
 			}
-			a.says(sharedPartition{req.Topics[i].TopicID, p.Partition}, len(p.AcknowledgementBatches), func(i int) (first, last int64, types []int8) {
+			a.addAcks(sharedPartition{req.Topics[i].TopicID, p.Partition}, len(p.AcknowledgementBatches), func(i int) (first, last int64, types []int8) {
 				b := &p.AcknowledgementBatches[i]
 				return b.FirstOffset, b.LastOffset, b.AcknowledgeTypes
 			})
 		}
 	}
 	if a.fault == nil {
-		if e := h.sessions.goOn(a.who, c.who(), req.ShareSessionEpoch); e != nil {
+		if e := h.sessions.advance(a.who, c.who(), req.ShareSessionEpoch); e != nil {
 			a.fault = &fault{code: e.Code}
 		}
 	}
 	if a.fault != nil {
-		resp.ErrorCode, resp.ErrorMessage = a.fault.answer()
+		resp.ErrorCode, resp.ErrorMessage = a.fault.codeAndMessage()
 		return resp
 	}
 	resp.AcquisitionLockTimeoutMillis = int32(a.settings.Lock.Milliseconds())
-	leaders := newLeaders{view: h.deps.Views.View(), self: h.cfg.ID, listener: c.listener}
+	leaders := leaderHints{view: h.deps.Views.View(), self: h.cfg.ID, listener: c.listener}
 	topics := map[id.TopicID]int{}
-	for i, f := range a.carryOut(ctx) {
-		at := a.said[i].at
+	for i, f := range a.applyAcks(ctx) {
+		at := a.acks[i].at
 		p := kmsg.NewShareAcknowledgeResponseTopicPartition()
 		p.Partition = at.partition
-		p.ErrorCode, p.ErrorMessage = f.answer()
-		leaders.tell(at, f, &p.CurrentLeader.LeaderID, &p.CurrentLeader.LeaderEpoch)
+		p.ErrorCode, p.ErrorMessage = f.codeAndMessage()
+		leaders.fill(at, f, &p.CurrentLeader.LeaderID, &p.CurrentLeader.LeaderEpoch)
 		n, ok := topics[at.topic]
 		if !ok {
 			n = len(resp.Topics)

@@ -16,7 +16,7 @@ import (
 
 var streamsGroupHeartbeatAPI = register(88, 1, (*handlers).streamsGroupHeartbeat, streamsGroupHeartbeatRule).frames(listFrames)
 
-var streamsGroupHeartbeatRule = topLevel(func(a *asker, r *kmsg.StreamsGroupHeartbeatRequest) int16 { // topics that its coordinator finds missing are made for those who may create them
+var streamsGroupHeartbeatRule = topLevel(func(a *aclChecker, r *kmsg.StreamsGroupHeartbeatRequest) int16 { // topics that its coordinator finds missing are made for those who may create them
 	return a.refusesMember(r.Group, topicsOf(cmp.Or(r.Topology, new(kmsg.StreamsGroupHeartbeatRequestTopology))))
 })
 
@@ -26,10 +26,10 @@ var streamsGroupHeartbeatRule = topLevel(func(a *asker, r *kmsg.StreamsGroupHear
 func (h *groupHandlers) streamsGroupHeartbeat(ctx context.Context, c *call, req *kmsg.StreamsGroupHeartbeatRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.StreamsGroupHeartbeatResponse)
 	if h.deps.Views.View().Level() < state.StreamsLevel {
-		resp.ErrorCode, resp.ErrorMessage = faultOf(kerr.UnsupportedVersion, needsLevel("streams groups", state.StreamsLevel)).answer()
+		resp.ErrorCode, resp.ErrorMessage = faultOf(kerr.UnsupportedVersion, needsLevel("streams groups", state.StreamsLevel)).codeAndMessage()
 		return resp
 	}
-	answer, ok := h.ask(ctx, c, req, groupWait)
+	answer, ok := h.forward(ctx, c, req, groupWait)
 	if !ok {
 		resp.ErrorCode = kerr.NotCoordinator.Code
 		return resp
@@ -64,11 +64,11 @@ func (h *groupHandlers) createInternal(ctx context.Context, c *call, group strin
 	for _, t := range problem.Create {
 		partitions += int(min(t.Partitions, state.MaxPartitions))
 	}
-	if f := oneRequest(len(problem.Create), partitions); f != nil {
+	if f := checkRequestLimits(len(problem.Create), partitions); f != nil {
 		return "; Creation failed: " + f.text + "."
 	}
 	faults := make([]*fault, len(problem.Create))
-	asker := h.asker(c)
+	asker := h.aclChecker(c)
 	each(len(problem.Create), func(i int) {
 		if asker.refusesNewTopic(problem.Create[i].Name) != 0 {
 			faults[i] = faultOf(kerr.TopicAuthorizationFailed, "the application is not authorized to create the topic")
@@ -89,7 +89,7 @@ func (h *groupHandlers) createInternal(ctx context.Context, c *call, group strin
 }
 
 func (h *groupHandlers) createFor(ctx context.Context, v *state.View, t *state.AppTopic) *fault {
-	w := topicWish{name: t.Name, partitions: t.Partitions, replication: t.Replication, configs: map[string]string{}}
+	w := topicSpec{name: t.Name, partitions: t.Partitions, replication: t.Replication, configs: map[string]string{}}
 	if w.replication <= 0 {
 		w.replication = -1
 	}
@@ -103,7 +103,7 @@ func (h *groupHandlers) createFor(ctx context.Context, v *state.View, t *state.A
 	if f != nil {
 		return f
 	}
-	return settled(h.propose(ctx, int32(groupWait.Milliseconds()), plan.command()))
+	return resultFault(h.propose(ctx, int32(groupWait.Milliseconds()), plan.command()))
 }
 
 // topicsOf are all topics of a Kafka Streams application.

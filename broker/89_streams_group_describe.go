@@ -10,7 +10,7 @@ import (
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 )
 
-var streamsGroupDescribeAPI = once(register(89, 1, (*handlers).streamsGroupDescribe, streamsGroupDescribeRule), func(req *kmsg.StreamsGroupDescribeRequest) {
+var streamsGroupDescribeAPI = deduplicated(register(89, 1, (*handlers).streamsGroupDescribe, streamsGroupDescribeRule), func(req *kmsg.StreamsGroupDescribeRequest) {
 	req.Groups = distinct(req.Groups, itself)
 })
 
@@ -19,11 +19,11 @@ var streamsGroupDescribeRule = both(eachName(acl.Describe, acl.Group, func(r *km
 		out := kmsg.NewStreamsGroupDescribeResponseGroup()
 		out.Group, out.ErrorCode = *g, code
 		resp.Groups = append(resp.Groups, out)
-	}), shown(showStreamsGroups))
+	}), filterResponse(showStreamsGroups))
 
 // streamsGroupDescribe shows groups of Kafka Streams applications that the coordinator assigns (KIP-1071). v1 names the assignor.
 func (h *groupHandlers) streamsGroupDescribe(ctx context.Context, c *call, req *kmsg.StreamsGroupDescribeRequest) kmsg.Response {
-	if resp, ok := h.ask(ctx, c, req, groupWait); ok {
+	if resp, ok := h.forward(ctx, c, req, groupWait); ok {
 		return resp
 	}
 	resp := req.ResponseKind().(*kmsg.StreamsGroupDescribeResponse)
@@ -36,7 +36,7 @@ func (h *groupHandlers) streamsGroupDescribe(ctx context.Context, c *call, req *
 }
 
 // showStreamsGroups is showConsumerGroups for Kafka Streams applications.
-func showStreamsGroups(a *asker, resp *kmsg.StreamsGroupDescribeResponse) {
+func showStreamsGroups(a *aclChecker, resp *kmsg.StreamsGroupDescribeResponse) {
 	for i := range resp.Groups {
 		g := &resp.Groups[i]
 		g.AuthorizedOperations = a.operations(g.AuthorizedOperations, acl.Group, g.Group)
@@ -48,7 +48,7 @@ func showStreamsGroups(a *asker, resp *kmsg.StreamsGroupDescribeResponse) {
 			for _, internal := range slices.Concat(s.RepartitionSourceTopics, s.StateChangelogTopics) {
 				names = append(names, internal.Topic)
 			}
-			if slices.ContainsFunc(names, func(t string) bool { return !a.can(need{acl.Describe, acl.Topic, t}) }) {
+			if slices.ContainsFunc(names, func(t string) bool { return !a.can(permission{acl.Describe, acl.Topic, t}) }) {
 				f := faultOf(kerr.TopicAuthorizationFailed, "the group subscribes to topics that the client is not authorized to describe")
 				g.ErrorCode, g.ErrorMessage, g.Members, g.Topology, g.TopologyDescription = f.code, f.message(), nil, nil, nil
 				break

@@ -12,7 +12,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-var describeShareGroupOffsetsAPI = once(register(90, 1, (*handlers).describeShareGroupOffsets, describeShareGroupOffsetsRule).frames(listFrames), func(req *kmsg.DescribeShareGroupOffsetsRequest) {
+var describeShareGroupOffsetsAPI = deduplicated(register(90, 1, (*handlers).describeShareGroupOffsets, describeShareGroupOffsetsRule).frames(listFrames), func(req *kmsg.DescribeShareGroupOffsetsRequest) {
 	req.Groups = distinct(req.Groups, func(g *kmsg.DescribeShareGroupOffsetsRequestGroup) string { return g.GroupID })
 	for i := range req.Groups {
 		g := &req.Groups[i]
@@ -124,17 +124,17 @@ func (h *groupHandlers) addLags(ctx context.Context, v *state.View, group string
 }
 
 // describeShareGroupOffsetsRule judges groups, and in each of them topics. Of a group whose every offset is asked for, it shows those of topics that the client may see.
-func describeShareGroupOffsetsRule(_ context.Context, a *asker, request kmsg.Request) (func(kmsg.Response), bool) {
+func describeShareGroupOffsetsRule(_ context.Context, a *aclChecker, request kmsg.Request) (func(kmsg.Response), bool) {
 	req := request.(*kmsg.DescribeShareGroupOffsetsRequest)
-	left, refused := judge(req.Groups, func(g *kmsg.DescribeShareGroupOffsetsRequestGroup) int16 {
-		return a.refuses(need{acl.Describe, acl.Group, g.GroupID})
+	left, refused := splitDenied(req.Groups, func(g *kmsg.DescribeShareGroupOffsetsRequestGroup) int16 {
+		return a.refuses(permission{acl.Describe, acl.Group, g.GroupID})
 	})
 	req.Groups = left
 	hidden := map[string][]refusedItem[kmsg.DescribeShareGroupOffsetsRequestGroupTopic]{}
 	for i := range left {
 		if g := &left[i]; g.Topics != nil {
-			g.Topics, hidden[g.GroupID] = judge(g.Topics, func(t *kmsg.DescribeShareGroupOffsetsRequestGroupTopic) int16 {
-				return a.refuses(need{acl.Describe, acl.Topic, t.Topic})
+			g.Topics, hidden[g.GroupID] = splitDenied(g.Topics, func(t *kmsg.DescribeShareGroupOffsetsRequestGroupTopic) int16 {
+				return a.refuses(permission{acl.Describe, acl.Topic, t.Topic})
 			})
 		}
 	}
@@ -143,7 +143,7 @@ func describeShareGroupOffsetsRule(_ context.Context, a *asker, request kmsg.Req
 		for i := range resp.Groups {
 			g := &resp.Groups[i]
 			g.Topics = slices.DeleteFunc(g.Topics, func(t kmsg.DescribeShareGroupOffsetsResponseGroupTopic) bool {
-				return !a.can(need{acl.Describe, acl.Topic, t.Topic})
+				return !a.can(permission{acl.Describe, acl.Topic, t.Topic})
 			})
 			for _, r := range hidden[g.GroupID] {
 				out := kmsg.NewDescribeShareGroupOffsetsResponseGroupTopic()

@@ -11,20 +11,20 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-var alterShareGroupOffsetsAPI = once(register(91, 0, (*handlers).alterShareGroupOffsets, alterShareGroupOffsetsRule).frames(listFrames), func(req *kmsg.AlterShareGroupOffsetsRequest) {
+var alterShareGroupOffsetsAPI = deduplicated(register(91, 0, (*handlers).alterShareGroupOffsets, alterShareGroupOffsetsRule).frames(listFrames), func(req *kmsg.AlterShareGroupOffsetsRequest) {
 	req.Topics = distinctPartitions(req.Topics, func(t *kmsg.AlterShareGroupOffsetsRequestTopic) (string, *[]kmsg.AlterShareGroupOffsetsRequestTopicPartition) {
 		return t.Topic, &t.Partitions
 	}, func(p *kmsg.AlterShareGroupOffsetsRequestTopicPartition) int32 { return p.Partition })
 })
 
-var alterShareGroupOffsetsRule = both(topLevel(func(a *asker, r *kmsg.AlterShareGroupOffsetsRequest) int16 {
-	return a.refuses(need{acl.Read, acl.Group, r.GroupID})
+var alterShareGroupOffsetsRule = both(topLevel(func(a *aclChecker, r *kmsg.AlterShareGroupOffsetsRequest) int16 {
+	return a.refuses(permission{acl.Read, acl.Group, r.GroupID})
 }),
 	unlessRefused(func(r *kmsg.AlterShareGroupOffsetsResponse) int16 { return r.ErrorCode }, eachOf(func(r *kmsg.AlterShareGroupOffsetsRequest) *[]kmsg.AlterShareGroupOffsetsRequestTopic {
 		return &r.Topics
 	},
-		func(a *asker, _ *kmsg.AlterShareGroupOffsetsRequest, t *kmsg.AlterShareGroupOffsetsRequestTopic) int16 {
-			return a.refuses(need{acl.Read, acl.Topic, t.Topic})
+		func(a *aclChecker, _ *kmsg.AlterShareGroupOffsetsRequest, t *kmsg.AlterShareGroupOffsetsRequestTopic) int16 {
+			return a.refuses(permission{acl.Read, acl.Topic, t.Topic})
 		},
 		func(resp *kmsg.AlterShareGroupOffsetsResponse, t *kmsg.AlterShareGroupOffsetsRequestTopic, code int16) {
 			out := kmsg.AlterShareGroupOffsetsResponseTopic{Topic: t.Topic}
@@ -45,7 +45,7 @@ func (h *groupHandlers) alterShareGroupOffsets(ctx context.Context, _ *call, req
 	}
 	r, f := h.setShareOffsets(ctx, cmd)
 	if f != nil {
-		resp.ErrorCode, resp.ErrorMessage = f.answer()
+		resp.ErrorCode, resp.ErrorMessage = f.codeAndMessage()
 		return resp
 	}
 	parts := r.Parts
@@ -58,7 +58,7 @@ func (h *groupHandlers) alterShareGroupOffsets(ctx context.Context, _ *call, req
 			o := kmsg.NewAlterShareGroupOffsetsResponseTopicPartition()
 			o.Partition = p.Partition
 			if parts[0].Code != statepb.Code_OK {
-				o.ErrorCode, o.ErrorMessage = faultOf(kerr.UnknownTopicOrPartition, "").answer()
+				o.ErrorCode, o.ErrorMessage = faultOf(kerr.UnknownTopicOrPartition, "").codeAndMessage()
 			}
 			parts = parts[1:]
 			out.Partitions = append(out.Partitions, o)
@@ -78,7 +78,7 @@ func (h *groupHandlers) setShareOffsets(ctx context.Context, cmd *statepb.SetSha
 		return nil, faultOf(kerr.InvalidRequest, why)
 	}
 	r, err := h.doGroupCommand(ctx, command)
-	f := settled(r, err)
+	f := resultFault(r, err)
 	if r.GetCode() == statepb.Code_NOT_EMPTY {
 		f = faultOf(kerr.NonEmptyGroup, "")
 	}

@@ -11,13 +11,13 @@ import (
 
 var streamsGroupTopologyDescriptionUpdateAPI = register(93, 0, (*handlers).streamsGroupTopologyDescriptionUpdate, streamsGroupTopologyDescriptionUpdateRule)
 
-var streamsGroupTopologyDescriptionUpdateRule = topLevel(func(a *asker, r *kmsg.StreamsGroupTopologyDescriptionUpdateRequest) int16 {
-	return a.refuses(need{acl.Read, acl.Group, r.Group})
+var streamsGroupTopologyDescriptionUpdateRule = topLevel(func(a *aclChecker, r *kmsg.StreamsGroupTopologyDescriptionUpdateRequest) int16 {
+	return a.refuses(permission{acl.Read, acl.Group, r.Group})
 })
 
 // streamsGroupTopologyDescriptionUpdate keeps what a member of a streams group tells people of its topology, when it was asked to (KIP-1331).
 func (h *groupHandlers) streamsGroupTopologyDescriptionUpdate(ctx context.Context, c *call, req *kmsg.StreamsGroupTopologyDescriptionUpdateRequest) kmsg.Response {
-	if resp, ok := h.ask(ctx, c, req, groupWait); ok {
+	if resp, ok := h.forward(ctx, c, req, groupWait); ok {
 		return resp
 	}
 	resp := req.ResponseKind().(*kmsg.StreamsGroupTopologyDescriptionUpdateResponse)

@@ -22,6 +22,6 @@ func (h *clusterHandlers) unregisterController(ctx context.Context, _ *call, req
 	if slices.ContainsFunc(h.deps.Quorum(ctx).Members, votes) {
 		f = h.unregister(ctx, id.BrokerID(req.ControllerID), kerr.ControllerIDNotRegistered)
 	}
-	resp.ErrorCode, resp.ErrorMessage = f.answer()
+	resp.ErrorCode, resp.ErrorMessage = f.codeAndMessage()
 	return resp
 }

@@ -18,12 +18,12 @@ func (s *Server) Ask(ctx context.Context, who acl.Client, clientID string, req k
 	if a == nil || version < a.min || version > a.max {
 		return nil, fmt.Errorf("%s version %d is not supported", kmsg.NameForKey(req.Key()), version)
 	}
-	if a.once != nil {
-		a.once(req)
+	if a.dedupe != nil {
+		a.dedupe(req)
 	}
-	c := &call{api: a, version: version, clientID: clientID, addr: who.Host, host: who.Host, principal: who.Principal, arrived: time.Now(), large: asksForMuch(req), lent: transport.Loan{Pool: s.unsent, Host: who.Host}}
+	c := &call{api: a, version: version, clientID: clientID, addr: who.Host, host: who.Host, principal: who.Principal, arrived: time.Now(), large: expectsLargeResponse(req), lent: transport.Loan{Pool: s.unsent, Host: who.Host}}
 	defer c.lent.Drop()
-	if !c.expect(ctx) {
+	if !c.reserveResponse(ctx) {
 		return nil, context.Cause(ctx)
 	}
 	resp := s.begin(ctx, c, req).run(ctx)

@@ -45,14 +45,14 @@ func TestMetadataShowsWhatMayBeSeen(t *testing.T) {
 		f.grant(t)
 		check(nil)
 		check([]string{"t 29", "none 29"}, "t", "none")
-		f.grant(t, onT(acl.Read, acl.Topic), need{acl.Describe, acl.Topic, "none"})
+		f.grant(t, onT(acl.Read, acl.Topic), permission{acl.Describe, acl.Topic, "none"})
 		check([]string{"t 0"})
 		check([]string{"t 0", "none 29"}, "t", "none") // it may be seen, and not be made
 	}
 	if _, ok := f.meta.View().Topic("none"); ok {
 		t.Error("a topic was made by one who may not")
 	}
-	f.grant(t, need{acl.Describe, acl.Topic, "none"}, need{acl.Create, acl.Topic, "none"}, onCluster(acl.Describe))
+	f.grant(t, permission{acl.Describe, acl.Topic, "none"}, permission{acl.Create, acl.Topic, "none"}, onCluster(acl.Describe))
 	got := ask[*kmsg.MetadataResponse](c, metadataOf(10, "none"))
 	if got.Topics[0].ErrorCode != 0 || got.Topics[0].AuthorizedOperations != 1<<acl.Describe|1<<acl.Create&topicOperations || got.AuthorizedOperations != 1<<acl.Describe {
 		t.Errorf("%+v", got)
@@ -64,7 +64,7 @@ func TestPartsOfRequestsAreRefused(t *testing.T) {
 	f := guarded(t)
 	f.meta.must(t, &statepb.Command{Body: &statepb.Command_CreateTopic{CreateTopic: &statepb.CreateTopic{
 		Name: "u", TopicId: []byte("fedcba9876543210"), Assignments: []*statepb.Assignment{{Replicas: []int32{1}}}}}})
-	f.grant(t, onT(acl.Write, acl.Topic), onT(acl.Read, acl.Topic), onT(acl.Read, acl.Group), need{acl.Describe, acl.Topic, "u"})
+	f.grant(t, onT(acl.Write, acl.Topic), onT(acl.Read, acl.Topic), onT(acl.Read, acl.Group), permission{acl.Describe, acl.Topic, "u"})
 	c := f.dial(t)
 	for _, v := range versions(produceAPI.max)[3:] {
 		req := produceRequest(t, v, "u", "t")
@@ -156,7 +156,7 @@ func TestAWaitingMemberLosesItsRight(t *testing.T) {
 				return len(f.meta.groups.open) == 1
 			})
 		}
-		f.grant(t, need{acl.Read, acl.Group, "g"})
+		f.grant(t, permission{acl.Read, acl.Group, "g"})
 		leader := other(joinRequest(3, "", nil)).(*kmsg.JoinGroupResponse).MemberID
 		c, join := f.dial(t), joinRequest(3, "", nil)
 		send(c, join)
@@ -258,7 +258,7 @@ func TestACLRequests(t *testing.T) {
 // A znode that cannot be read may have denied something, so it denies everything.
 func TestADamagedListDenies(t *testing.T) {
 	f := guarded(t)
-	f.grant(t, need{acl.All, acl.Topic, "*"}, onT(acl.All, acl.Topic))
+	f.grant(t, permission{acl.All, acl.Topic, "*"}, onT(acl.All, acl.Topic))
 	f.meta.must(t, &statepb.Command{Body: &statepb.Command_SetZnode{SetZnode: &statepb.SetZnode{Path: "/kafka-acl/Topic/t", Data: []byte("{"), Version: -1}}})
 	if got := ask[*kmsg.MetadataResponse](f.dial(t), metadataOf(4, "t")).Topics[0].ErrorCode; got != kerr.TopicAuthorizationFailed.Code {
 		t.Error(got)
@@ -313,7 +313,7 @@ func TestListsShowWhatMayBeSeen(t *testing.T) {
 		f.meta.must(t, &statepb.Command{Body: &statepb.Command_CreateTopic{CreateTopic: &statepb.CreateTopic{
 			Name: name, TopicId: []byte(name + "edcba9876543210"), Assignments: []*statepb.Assignment{{Replicas: []int32{1}}}}}})
 	}
-	f.grant(t, need{acl.Describe, acl.Topic, "b"}, onT(acl.Read, acl.Topic))
+	f.grant(t, permission{acl.Describe, acl.Topic, "b"}, onT(acl.Read, acl.Topic))
 	c := f.dial(t)
 	var seen []string
 	req := kmsg.NewPtrDescribeTopicPartitionsRequest()

@@ -42,13 +42,13 @@ func (h *securityHandlers) changeList(ctx context.Context, c *call, p acl.Patter
 		r, err := h.propose(ctx, 0, cmd)
 		switch {
 		case err != nil:
-			return settled(r, err)
+			return resultFault(r, err)
 		case r.Code == statepb.Code_NO_NODE && !there:
-			if f := h.makeFolders(ctx, path); f != nil {
+			if f := h.createParents(ctx, path); f != nil {
 				return f
 			}
 		case r.Code != statepb.Code_BAD_VERSION && r.Code != statepb.Code_NO_NODE && r.Code != statepb.Code_NODE_EXISTS && r.Code != statepb.Code_NOT_EMPTY:
-			f := settled(r, nil)
+			f := resultFault(r, nil)
 			if f == nil {
 				h.log.Info("ACL changed", "principal", c.principal, "address", c.addr, "client", c.clientID, "list", path,
 					"from", string(acl.Encode(now)), "to", string(acl.Encode(next)))
@@ -60,7 +60,7 @@ func (h *securityHandlers) changeList(ctx context.Context, c *call, p acl.Patter
 }
 
 // makeFolders creates what is missing above a znode.
-func (h *securityHandlers) makeFolders(ctx context.Context, path string) *fault {
+func (h *securityHandlers) createParents(ctx context.Context, path string) *fault {
 	for i := range path {
 		if i == 0 || path[i] != '/' {
 			continue
@@ -68,7 +68,7 @@ func (h *securityHandlers) makeFolders(ctx context.Context, path string) *fault 
 		cmd := &statepb.CreateZnode{Path: path[:i], Null: true}
 		r, err := h.propose(ctx, 0, &statepb.Command{Body: &statepb.Command_CreateZnode{CreateZnode: cmd}})
 		if r.GetCode() != statepb.Code_NODE_EXISTS {
-			if f := settled(r, err); f != nil {
+			if f := resultFault(r, err); f != nil {
 				return f
 			}
 		}

@@ -140,7 +140,7 @@ type fault struct {
 func (f *fault) Error() string { return f.text }
 
 // answer is what a response says of it; nil is success.
-func (f *fault) answer() (int16, *string) {
+func (f *fault) codeAndMessage() (int16, *string) {
 	if f == nil {
 		return 0, nil
 	}
@@ -194,7 +194,7 @@ var codes = map[statepb.Code]*kerr.Error{
 
 // settled turns the outcome of propose into a fault, nil for success. An error means that nobody knows: the client hears
 // REQUEST_TIMED_OUT, which it may retry, never that it failed.
-func settled(r *statepb.Result, err error) *fault {
+func resultFault(r *statepb.Result, err error) *fault {
 	if err != nil {
 		why := "the metadata change timed out and may still be applied"
 		if !errors.Is(err, context.DeadlineExceeded) {

@@ -35,27 +35,27 @@ var errPeerGone = errors.New("client disconnected")
 // conn is one client's connection. Its reader (the goroutine of serve) decodes and starts requests; its writer answers them in
 // order. slots is what the reader hands to the writer.
 type conn struct {
-	srv       *Server
-	sock      *transport.Socket
-	backlog   *transport.Backlog // Produce is appended at once, so its frames are not counted
-	out       transport.Outbox   // only the writer uses it
-	last      *call              // whose response was queued last
-	id        uint64
-	listener  string
-	addr      string
-	host      string
-	login     *auth.Session // nil: nobody logs in
-	names     authorizer.NameRule
-	certified string // whom the client's certificate names; only the reader uses it
-	slots     chan slot
-	answered  atomic.Bool            // anything but ApiVersions
-	client    atomic.Pointer[string] // id of its newest request
-	software  atomic.Pointer[software]
-	oldMu     sync.Mutex
-	old       map[string]int16 // see noteOld
-	begun     time.Time
-	restUntil atomic.Int64 // of a client over its quota: when it is read again, from begun
-	unparked  time.Time    // when the last request was answered that wanted to wait; only the writer uses it
+	srv        *Server
+	sock       *transport.Socket
+	backlog    *transport.Backlog // Produce is appended at once, so its frames are not counted
+	out        transport.Outbox   // only the writer uses it
+	last       *call              // whose response was queued last
+	id         uint64
+	listener   string
+	addr       string
+	host       string
+	login      *auth.Session // nil: nobody logs in
+	names      authorizer.NameRule
+	certified  string // whom the client's certificate names; only the reader uses it
+	slots      chan slot
+	answered   atomic.Bool            // anything but ApiVersions
+	client     atomic.Pointer[string] // id of its newest request
+	software   atomic.Pointer[software]
+	oldMu      sync.Mutex
+	old        map[string]int16 // see noteOld
+	begun      time.Time
+	mutedUntil atomic.Int64 // of a client over its quota: when it is read again, from begun
+	unparked   time.Time    // when the last request was answered that wanted to wait; only the writer uses it
 
 	fetchCursor id.TopicPartition // only the writer uses it
 	fetchGate   connGate
@@ -113,7 +113,7 @@ func (c *conn) serve(ctx context.Context) {
 		cancel(errPeerGone) // the reader must notice, wherever it waits
 		_ = c.sock.Wire.Close()
 	}()
-	err := c.enter(ctx)
+	err := c.checkConnectionRate(ctx)
 	if err == nil {
 		err = c.handshake(ctx)
 	}
@@ -143,7 +143,7 @@ func (c *conn) serve(ctx context.Context) {
 func (c *conn) read(ctx context.Context) error {
 	fr := transport.FrameReader{
 		In: bufio.NewReaderSize(c.sock.Conn, readAhead), Deadline: c.sock.Conn.SetReadDeadline, Idle: c.srv.cfg.IdleTimeout,
-		Timeout: c.srv.cfg.FrameTimeout, Budget: c.srv.budget, Host: c.host, MaxBytes: c.srv.cfg.RequestMaxBytes, Limit: c.limit, Throttle: c.rest, AwaitBacklog: c.room,
+		Timeout: c.srv.cfg.FrameTimeout, Budget: c.srv.budget, Host: c.host, MaxBytes: c.srv.cfg.RequestMaxBytes, Limit: c.limit, Throttle: c.awaitUnmute, AwaitBacklog: c.awaitBacklog,
 	}
 	defer fr.Done()
 	for {
@@ -292,12 +292,12 @@ func (c *conn) accept(ctx context.Context, f *transport.Frame) (slot, error) {
 	if a.maxBytes == 0 {
 		sl.bytes = 0
 	}
-	cl.large = asksForMuch(req)
-	if err := c.room(ctx, f.Key, len(f.Body)); err != nil {
+	cl.large = expectsLargeResponse(req)
+	if err := c.awaitBacklog(ctx, f.Key, len(f.Body)); err != nil {
 		return sl, err
 	}
 	c.backlog.Add(sl.bytes)
-	if c.srv.cfg.Authorizer != nil || cl.limited || a.isNamed {
+	if c.srv.cfg.Authorizer != nil || cl.limited || a.needsPrincipal {
 		cl.principal, cl.delegates = c.principal(), c.delegates()
 	}
 	done := cl.working()
@@ -308,8 +308,8 @@ func (c *conn) accept(ctx context.Context, f *transport.Frame) (slot, error) {
 	}
 	if cl.limited && f.Key == produceKey {
 		rest := c.srv.throttle.take(quota.Produced, cl, float64(len(f.Body)))
-		cl.owes(rest)
-		c.restFor(rest) // now: more may be under way
+		cl.throttleFor(rest)
+		c.muteFor(rest) // now: more may be under way
 	}
 	return sl, nil
 }
@@ -356,8 +356,8 @@ func decode(a *api, f *transport.Frame, cl *call) (kmsg.Request, error) {
 		return nil, err
 	}
 	cl.weight += weight + int64(len(client))
-	if a.once != nil {
-		a.once(req)
+	if a.dedupe != nil {
+		a.dedupe(req)
 	}
 	return req, nil
 }
@@ -365,7 +365,7 @@ func decode(a *api, f *transport.Frame, cl *call) (kmsg.Request, error) {
 // room waits until the requests read ahead leave room for n more bytes; one request always has room.
 //
 // If the login can expire, a Produce waits until earlier requests of other kinds are answered. One of them may come too late, and end the connection.
-func (c *conn) room(ctx context.Context, key int16, n int) error {
+func (c *conn) awaitBacklog(ctx context.Context, key int16, n int) error {
 	if _, ends := c.login.Expiry(); key == produceKey && !ends {
 		return nil
 	}
@@ -392,7 +392,7 @@ func (c *conn) write(ctx context.Context) {
 		sl, ok := c.next(&watch)
 		if !ok {
 			if c.flush() && c.login.Expired() { // some clients drop the answers that come together with the end
-				c.srv.afterRefusal(ctx)
+				c.srv.delayAuthFailure(ctx)
 			}
 			return
 		}
@@ -402,13 +402,13 @@ func (c *conn) write(ctx context.Context) {
 			}
 		}
 		var resp kmsg.Response
-		if sl.call.expect(ctx) && !sl.call.lateForLogin() {
+		if sl.call.reserveResponse(ctx) && !sl.call.lateForLogin() {
 			done := sl.call.working()
 			resp = sl.turn.run(countWaits(ctx, sl.call))
 			done()
 			c.charge(sl.call, resp)
 		}
-		if sl.call.hangUp == "" { // else a Produce that waits for room would be appended
+		if sl.call.closeReason == "" { // else a Produce that waits for room would be appended
 			c.backlog.Done(sl.bytes, sl.call.weight)
 		}
 		watch.await(sl.call.beginsLogin)
@@ -423,10 +423,10 @@ func (c *conn) write(ctx context.Context) {
 			c.answered.Store(true)
 		}
 		c.observe(sl.call, resp, time.Since(sl.call.arrived))
-		if sl.call.hangUp != "" {
+		if sl.call.closeReason != "" {
 			c.flush()
 			if sl.call.api.key != saslAuthenticateKey { // see logRefusal
-				c.logClosed("hung up", sl.call.hangUp, sl.call.clientID, sl.call.api.key, sl.call.version)
+				c.logClosed("hung up", sl.call.closeReason, sl.call.clientID, sl.call.api.key, sl.call.version)
 			}
 			return
 		}

@@ -30,7 +30,7 @@ func (h *securityHandlers) logTokenRefusal(c *call, why string) {
 }
 
 // provenToken finds a token by its proof.
-func (h *securityHandlers) provenToken(proof []byte) (found delegation.Token, version int32, ok bool) {
+func (h *securityHandlers) tokenByHMAC(proof []byte) (found delegation.Token, version int32, ok bool) {
 	delegation.Each(h.deps.Views.View(), func(t delegation.Token, v int32) {
 		if hmac.Equal(proof, delegation.Proof(h.cfg.Delegation.Key, t.ID)) {
 			found, version, ok = t, v, true
@@ -56,7 +56,7 @@ func (h *securityHandlers) changeToken(ctx context.Context, c *call, proof []byt
 	}
 	for range listTries {
 		now := time.Now().UnixMilli()
-		t, version, ok := h.provenToken(proof)
+		t, version, ok := h.tokenByHMAC(proof)
 		next := expires(now)
 		switch {
 		case !ok:
@@ -77,7 +77,7 @@ func (h *securityHandlers) changeToken(ctx context.Context, c *call, proof []byt
 		if err == nil && (r.Code == statepb.Code_BAD_VERSION || r.Code == statepb.Code_NO_NODE) {
 			continue // somebody else has changed it
 		}
-		if f := settled(r, err); f != nil {
+		if f := resultFault(r, err); f != nil {
 			return -1, f.code
 		}
 		h.log.Info("delegation token expiry changed", "principal", c.principal, "address", c.addr, "client", c.clientID, "token", t.ID, "owner", t.Owner,

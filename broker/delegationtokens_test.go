@@ -49,7 +49,7 @@ func (f delegating) user(name string) *kgo.Client {
 }
 
 // allow adds a line to a list.
-func (f delegating) allow(who string, n need) {
+func (f delegating) allow(who string, n permission) {
 	f.t.Helper()
 	if fault := f.handlers.changeList(context.Background(), &call{}, acl.Pattern{Type: n.typ, Name: n.name}, func(now []acl.Entry) []acl.Entry {
 		return append(now, acl.Entry{Principal: who, Host: "*", Operation: n.op, Allow: true})
@@ -113,7 +113,7 @@ func withTokens(t *testing.T) delegating {
 // Who has a token is its owner, until it expires, but gets no further tokens.
 func TestLoginByDelegationToken(t *testing.T) {
 	f := withTokens(t)
-	f.allow("User:ann", need{acl.Describe, acl.Topic, "t"})
+	f.allow("User:ann", permission{acl.Describe, acl.Topic, "t"})
 	made := tell[*kmsg.CreateDelegationTokenResponse](t, f.user("ann"), createToken())
 	if made.ErrorCode != 0 || made.PrincipalName != "ann" || made.TokenRequesterPrincipalName != "ann" || made.ExpiryTimestamp-made.IssueTimestamp != 60_000 || made.MaxTimestamp-made.IssueTimestamp != 3_600_000 {
 		t.Fatalf("%+v", made)
@@ -153,8 +153,8 @@ func TestLoginByDelegationToken(t *testing.T) {
 
 func TestDelegationTokensAreBounded(t *testing.T) {
 	f := withTokens(t)
-	if got := tell[*kmsg.CreateDelegationTokenResponse](t, f.user("ann"), createToken(slices.Repeat([]string{"bob"}, mostRenewers+1)...)); got.ErrorCode != kerr.PolicyViolation.Code {
-		t.Errorf("%d renewers: %+v", mostRenewers+1, got)
+	if got := tell[*kmsg.CreateDelegationTokenResponse](t, f.user("ann"), createToken(slices.Repeat([]string{"bob"}, maxRenewers+1)...)); got.ErrorCode != kerr.PolicyViolation.Code {
+		t.Errorf("%d renewers: %+v", maxRenewers+1, got)
 	}
 	if got := tell[*kmsg.CreateDelegationTokenResponse](t, f.user("ann"), createToken(strings.Repeat("%", 10_000))); got.ErrorCode != kerr.PolicyViolation.Code {
 		t.Errorf("a renewer with a long name: error %d", got.ErrorCode)
@@ -175,7 +175,7 @@ func TestDelegationTokens(t *testing.T) {
 	sees("ann", ann, made.TokenID)
 	sees("bob", bob, made.TokenID)
 	sees("cat", cat, "")
-	f.allow("User:cat", need{acl.Describe, acl.DelegationToken, made.TokenID})
+	f.allow("User:cat", permission{acl.Describe, acl.DelegationToken, made.TokenID})
 	sees("cat", cat, made.TokenID)
 	if got := tell[*kmsg.RenewDelegationTokenResponse](t, cat, renew(made.HMAC, -1)); got.ErrorCode != kerr.DelegationTokenOwnerMismatch.Code || got.ExpiryTimestamp != -1 {
 		t.Errorf("%+v", got)
@@ -206,14 +206,14 @@ func TestDelegationTokens(t *testing.T) {
 	if got := tell[*kmsg.CreateDelegationTokenResponse](t, bob, forAnn); got.ErrorCode != kerr.DelegationTokenAuthorizationFailed.Code || len(got.HMAC) > 0 {
 		t.Errorf("%+v", got)
 	}
-	f.allow("User:bob", need{acl.CreateTokens, acl.User, "User:ann"})
+	f.allow("User:bob", permission{acl.CreateTokens, acl.User, "User:ann"})
 	made = tell[*kmsg.CreateDelegationTokenResponse](t, bob, forAnn)
 	if made.ErrorCode != 0 || made.PrincipalName != "ann" || made.TokenRequesterPrincipalName != "bob" {
 		t.Errorf("%+v", made)
 	}
 	sees("ann", ann, made.TokenID)
 	sees("bob", bob, "")
-	f.allow("User:bob", need{acl.DescribeTokens, acl.User, "User:ann"})
+	f.allow("User:bob", permission{acl.DescribeTokens, acl.User, "User:ann"})
 	sees("bob", bob, made.TokenID)
 
 	wrong := createToken("x")

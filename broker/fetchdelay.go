@@ -86,7 +86,7 @@ func (h *partitionHandlers) delayFetch(ctx context.Context, c *call, items []par
 	now := begun.Sub(g.origin)
 	g.Observe(v, fetchgate.Fetch{ClientID: c.clientID, Host: c.host, Arrived: c.arrived.Sub(g.origin), Positions: g.positions}, now)
 	d := g.Delayed(v, now)
-	if d == nil || !records || !h.asker(c).can(need{acl.Read, acl.Group, d.Group}) {
+	if d == nil || !records || !h.aclChecker(c).can(permission{acl.Read, acl.Group, d.Group}) {
 		return 0
 	}
 	defer h.delays.begin(c.conn, d)()

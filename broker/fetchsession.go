@@ -18,8 +18,8 @@ import (
 // Fetch sessions (KIP-227): this broker remembers what a client fetches, which then names only what has changed, and is told only that. A
 // client that gets no session goes on naming everything. A session belongs to no connection, but to a principal at an address: for others it is not there.
 const (
-	maxFetchSessions = 1000            // max.incremental.fetch.session.cache.slots
-	sessionRest      = 2 * time.Minute // unused for so long, a session makes room for a new one
+	maxFetchSessions   = 1000            // max.incremental.fetch.session.cache.slots
+	sessionEvictionAge = 2 * time.Minute // unused for so long, a session makes room for a new one
 )
 
 // Epochs of a request that are none of a session's.
@@ -51,12 +51,12 @@ type fetchSession struct {
 	byID  bool  // the client names topics by id, as from v13 on
 	epoch int32 // of the next request
 	used  time.Time
-	parts []*fetchedBefore // in the order in which they are read
-	held  int              // bytes of memory
+	parts []*cachedPartition // in the order in which they are read
+	held  int                // bytes of memory
 }
 
 // fetchedBefore is a partition of a session: what the client asks, and was told last.
-type fetchedBefore struct {
+type cachedPartition struct {
 	topic     topicKey
 	ask       kmsg.FetchRequestTopicPartition
 	hw, start int64
@@ -64,7 +64,7 @@ type fetchedBefore struct {
 }
 
 // size is about what it takes of memory. Whoever asks decides how long the name is.
-func (p *fetchedBefore) size() int { return len(p.topic.name) + partitionWeight }
+func (p *cachedPartition) size() int { return len(p.topic.name) + partitionWeight }
 
 const partitionWeight = 192
 
@@ -137,7 +137,7 @@ func (fs *fetchSessions) roomLocked(size int, now time.Time) bool {
 				oldest = s
 			}
 		}
-		if size > fs.maxBytes() || now.Sub(oldest.used) < sessionRest {
+		if size > fs.maxBytes() || now.Sub(oldest.used) < sessionEvictionAge {
 			return false
 		}
 		fs.dropLocked(oldest)
@@ -173,7 +173,7 @@ func (s *fetchSession) update(req *kmsg.FetchRequest) {
 	if len(req.Topics) == 0 && len(req.ForgottenTopics) == 0 {
 		return
 	}
-	known := make(map[key]*fetchedBefore, len(s.parts))
+	known := make(map[key]*cachedPartition, len(s.parts))
 	for _, p := range s.parts {
 		known[key{p.topic, p.ask.Partition}] = p
 	}
@@ -185,12 +185,12 @@ func (s *fetchSession) update(req *kmsg.FetchRequest) {
 				p.ask = ask
 				continue
 			}
-			p := &fetchedBefore{topic: topic, ask: ask, hw: -1, start: -1}
+			p := &cachedPartition{topic: topic, ask: ask, hw: -1, start: -1}
 			s.parts = append(s.parts, p)
 			s.held += p.size()
 		}
 	}
-	gone := map[*fetchedBefore]bool{}
+	gone := map[*cachedPartition]bool{}
 	for _, t := range req.ForgottenTopics {
 		for _, n := range t.Partitions {
 			if p := known[key{topicKey{name: t.Topic, id: t.TopicID}, n}]; p != nil && !gone[p] {
@@ -200,7 +200,7 @@ func (s *fetchSession) update(req *kmsg.FetchRequest) {
 		}
 	}
 	if len(gone) > 0 {
-		s.parts = slices.DeleteFunc(s.parts, func(p *fetchedBefore) bool { return gone[p] })
+		s.parts = slices.DeleteFunc(s.parts, func(p *cachedPartition) bool { return gone[p] })
 	}
 }
 
@@ -229,7 +229,7 @@ func (fs *fetchSessions) end(s *fetchSession, full bool, resp *fetchResponse) {
 		topic     topicKey
 		partition int32
 	}
-	parts := make(map[key]*fetchedBefore, len(s.parts))
+	parts := make(map[key]*cachedPartition, len(s.parts))
 	for _, p := range s.parts {
 		p.sent = false
 		parts[key{p.topic, p.ask.Partition}] = p
@@ -259,7 +259,7 @@ func (fs *fetchSessions) end(s *fetchSession, full bool, resp *fetchResponse) {
 	}
 	resp.Topics, resp.files = topics, files
 	if moved {
-		slices.SortStableFunc(s.parts, func(a, b *fetchedBefore) int {
+		slices.SortStableFunc(s.parts, func(a, b *cachedPartition) int {
 			switch {
 			case a.sent == b.sent:
 				return 0

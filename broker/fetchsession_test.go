@@ -172,7 +172,7 @@ func TestFetchSessionsAreBounded(t *testing.T) {
 	if begin() != nil {
 		t.Error("more sessions than there may be")
 	}
-	now = now.Add(sessionRest)
+	now = now.Add(sessionEvictionAge)
 	if begin() == nil || len(fs.all) != maxFetchSessions || fs.all[first.id] != nil && len(fs.all) > maxFetchSessions {
 		t.Errorf("%d sessions", len(fs.all))
 	}
@@ -224,7 +224,7 @@ func TestFetchSessionsMemoryIsBounded(t *testing.T) {
 		t.Errorf("the session of another client: error %d", code)
 	}
 	for range 3 { // each takes more than half
-		now = now.Add(sessionRest)
+		now = now.Add(sessionEvictionAge)
 		if s, _ := fetch(0, 0, long, 0, fs.maxBytes()/len(long)*6/10); s == nil {
 			t.Error("a session that rested made no room")
 		}

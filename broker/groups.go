@@ -14,7 +14,7 @@ const groupWait = 5 * time.Second
 // ask passes a group request to the coordinator and returns its answer, or ok false: then the client is to look for its
 // coordinator. wait 0 waits as long as the client does, for a JoinGroup or SyncGroup is parked there.
 // The login may end meanwhile, as in Kafka: a member that waits cannot log in again.
-func (h *groupHandlers) ask(ctx context.Context, c *call, req kmsg.Request, wait time.Duration) (resp kmsg.Response, ok bool) {
+func (h *groupHandlers) forward(ctx context.Context, c *call, req kmsg.Request, wait time.Duration) (resp kmsg.Response, ok bool) {
 	if ctl, _ := h.deps.Views.View().Controller(); ctl != h.cfg.ID {
 		return nil, false
 	}

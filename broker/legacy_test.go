@@ -75,12 +75,12 @@ func TestPausedFetchIsOnlyDelayed(t *testing.T) {
 	const group = "cli" // the client ID of the test's connections
 	for _, c := range []struct {
 		host    string // of the owner that is to release the partition
-		access  need
+		access  permission
 		delayed int64
 	}{
-		{"127.0.0.1", need{acl.Read, acl.Group, group}, 1},
-		{"127.0.0.1", need{acl.Describe, acl.Group, group}, 0},
-		{"10.0.0.9", need{acl.Read, acl.Group, group}, 0},
+		{"127.0.0.1", permission{acl.Read, acl.Group, group}, 1},
+		{"127.0.0.1", permission{acl.Describe, acl.Group, group}, 0},
+		{"10.0.0.9", permission{acl.Read, acl.Group, group}, 0},
 	} {
 		f := guarded(t)
 		f.grant(t, c.access, onT(acl.Read, acl.Topic), onT(acl.Write, acl.Topic))

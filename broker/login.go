@@ -36,7 +36,7 @@ func (c *call) lateForLogin() bool {
 	if c.api.early || !c.login.Expired() {
 		return false
 	}
-	c.hangUp = "the SASL session expired and the client did not re-authenticate; see connections.max.reauth.ms"
+	c.closeReason = "the SASL session expired and the client did not re-authenticate; see connections.max.reauth.ms"
 	return true
 }
 
@@ -104,7 +104,7 @@ func (c *conn) takeBare(ctx context.Context, token []byte) (slot, error) {
 	if err != nil {
 		c.login.Refusal = fmt.Sprintf("authentication failed: %v", err)
 		c.logRefusal("", 0)
-		c.srv.afterRefusal(ctx)
+		c.srv.delayAuthFailure(ctx)
 		return slot{}, transport.Refuse("login", "%s", c.login.Refusal) // such clients take the end for an answer
 	}
 	if c.login.Mechanism == "" && mechanism == auth.GSSAPI {

@@ -43,7 +43,7 @@ func (s *Server) PlaceReplicas(topic string, partitions, replicationFactor int32
 		}
 		return added, nil
 	}
-	plan, f := s.planTopic(v, &topicWish{name: topic, partitions: partitions, replication: int16(cmp.Or(replicationFactor, -1))})
+	plan, f := s.planTopic(v, &topicSpec{name: topic, partitions: partitions, replication: int16(cmp.Or(replicationFactor, -1))})
 	if f != nil {
 		return nil, f
 	}

@@ -9,7 +9,7 @@ import (
 
 // newLeaders gathers where clients that came to the wrong broker find their partitions (KIP-951), so that they need not ask for
 // Metadata first. A leader that clients cannot reach, or this broker itself, is no news.
-type newLeaders struct {
+type leaderHints struct {
 	view     *state.View
 	self     id.BrokerID
 	listener string
@@ -17,7 +17,7 @@ type newLeaders struct {
 }
 
 // find returns who leads a partition; ok false: nothing that would help.
-func (l *newLeaders) find(topic string, tid id.TopicID, partition int32) (leader, epoch int32, ok bool) {
+func (l *leaderHints) find(topic string, tid id.TopicID, partition int32) (leader, epoch int32, ok bool) {
 	if t, known := l.view.Topic(topic); !known || tid != (id.TopicID{}) && t.ID != tid {
 		return 0, 0, false
 	}
@@ -43,7 +43,7 @@ func (l *newLeaders) find(topic string, tid id.TopicID, partition int32) (leader
 }
 
 // tell says who leads a partition, when an error is that this broker does not.
-func (l *newLeaders) tell(at sharedPartition, f *fault, leader, epoch *int32) {
+func (l *leaderHints) fill(at sharedPartition, f *fault, leader, epoch *int32) {
 	if f == nil || f.code != kerr.NotLeaderForPartition.Code && f.code != kerr.FencedLeaderEpoch.Code {
 		return
 	}

@@ -11,8 +11,8 @@ import (
 // and sets by the time that they are handled. Requests that change something refuse what is named twice instead (appearsTwice).
 
 // once declares that a request names things, and how all but the first mention of each are taken out.
-func once[R kmsg.Request](a api, drop func(R)) api {
-	a.once = func(req kmsg.Request) { drop(req.(R)) }
+func deduplicated[R kmsg.Request](a api, drop func(R)) api {
+	a.dedupe = func(req kmsg.Request) { drop(req.(R)) }
 	return a
 }
 

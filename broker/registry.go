@@ -25,14 +25,14 @@ type api struct {
 	// check looks over a raw body before it is decoded; it bounds what decoding allocates. May be nil.
 	check func(version int16, body []byte) error
 	// once takes out of a decoded request what it names again; see once. May be nil.
-	once func(req kmsg.Request)
+	dedupe func(req kmsg.Request)
 	// early says that start acts; otherwise only its turn does.
-	early    bool
-	isNamed  bool             // start asks for the principal, also without an authorizer
-	hasBytes bool             // see hasBytes
-	shape    *transport.Shape // of its requests
-	took     *atomic.Int64    // how large the last answer was of those that asksForMuch means
-	errors   *errorFields     // of its responses
+	early             bool
+	needsPrincipal    bool             // start asks for the principal, also without an authorizer
+	hasBytes          bool             // see hasBytes
+	shape             *transport.Shape // of its requests
+	lastLargeResponse *atomic.Int64    // how large the last answer was of those that asksForMuch means
+	errors            *errorFields     // of its responses
 	// start runs when the request has been read, on the connection's reader, and must not block for long. What it returns runs when
 	// the request's turn has come.
 	start func(ctx context.Context, hs *handlers, c *call, req kmsg.Request) turn
@@ -48,32 +48,32 @@ type turn struct {
 
 // call is one request's envelope.
 type call struct {
-	api       *api
-	version   int16
-	corr      int32
-	clientID  string
-	listener  string    // name of the listener that the client came through
-	addr      string    // host:port of the client
-	host      string    // host of the client
-	conn      uint64    // number of the connection, from 1, unique in this process
-	software  *software // nil: the client has not said it
-	files     bool      // the connection takes parts of files
-	arrived   time.Time
-	login     *auth.Session  // of the connection, for who acts when the request is read; nil: nobody logs in
-	principal string         // who asks, as access control lists name him; empty without an authorizer and quotas, unless the API is named
-	delegates bool           // the client has shown who it is, and not by a delegation token
-	hangUp    string         // why the connection is closed; set by the turn
-	large     bool           // it asks for much
-	weight    int64          // memory of the decoded request
-	lent      transport.Loan // of the memory of responses; only the turn uses it
-	spent     spent          // set by the turn
+	api         *api
+	version     int16
+	corr        int32
+	clientID    string
+	listener    string    // name of the listener that the client came through
+	addr        string    // host:port of the client
+	host        string    // host of the client
+	conn        uint64    // number of the connection, from 1, unique in this process
+	software    *software // nil: the client has not said it
+	files       bool      // the connection takes parts of files
+	arrived     time.Time
+	login       *auth.Session  // of the connection, for who acts when the request is read; nil: nobody logs in
+	principal   string         // who asks, as access control lists name him; empty without an authorizer and quotas, unless the API is named
+	delegates   bool           // the client has shown who it is, and not by a delegation token
+	closeReason string         // why the connection is closed; set by the turn
+	large       bool           // it asks for much
+	weight      int64          // memory of the decoded request
+	lent        transport.Loan // of the memory of responses; only the turn uses it
+	spent       spent          // set by the turn
 
 	beginsLogin uint32 // which of its connection, from 1; 0: none
 
-	limited bool          // there are quotas
-	rest    atomic.Int64  // how long the client must rest
-	took    time.Duration // what was done so far; see worked
-	waited  atomic.Int64  // of that, for others
+	limited      bool          // there are quotas
+	throttleTime atomic.Int64  // how long the client must rest
+	took         time.Duration // what was done so far; see worked
+	waited       atomic.Int64  // of that, for others
 
 	fetchCursor *id.TopicPartition // of its connection: see partition.FetchRequest.Cursor
 	fetchGate   *connGate          // of its connection
@@ -109,7 +109,7 @@ func declare(key, max int16, authorize rule) api {
 	if req == nil || max < 0 || max > req.MaxVersion() {
 		panic(fmt.Sprintf("broker: API %d cannot be served up to version %d", key, max))
 	}
-	return api{key: key, max: max, rule: authorize, name: kmsg.NameForKey(key), maxBytes: adminFrames, took: new(atomic.Int64), hasBytes: hasBytes(reflect.TypeOf(req)),
+	return api{key: key, max: max, rule: authorize, name: kmsg.NameForKey(key), maxBytes: adminFrames, lastLargeResponse: new(atomic.Int64), hasBytes: hasBytes(reflect.TypeOf(req)),
 		shape: transport.ShapeOf(reflect.TypeOf(req)), errors: errorFieldsOf(reflect.TypeOf(req.ResponseKind()).Elem())}
 }
 
@@ -132,7 +132,7 @@ func hasBytes(t reflect.Type) bool {
 
 func (a api) frames(maxBytes int) api { a.maxBytes = maxBytes; return a }
 
-func (a api) named() api { a.isNamed = true; return a }
+func (a api) withPrincipal() api { a.needsPrincipal = true; return a }
 
 // from leaves out versions that Kafka has withdrawn.
 func (a api) from(min int16) api { a.min = min; return a }

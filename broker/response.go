@@ -12,7 +12,7 @@ import (
 )
 
 // asksForMuch says that a request asks for all that there is, or for many things. Fetch and Produce have bounds of their own.
-func asksForMuch(req kmsg.Request) bool {
+func expectsLargeResponse(req kmsg.Request) bool {
 	const many = 100
 	switch req := req.(type) {
 	case *kmsg.MetadataRequest:
@@ -34,12 +34,12 @@ func asksForMuch(req kmsg.Request) bool {
 }
 
 // An answer that is being made takes several times the memory of what is sent.
-const making = 8
+const responseOverhead = 8
 
 // expect waits until there is memory to make an answer that may be large, if the last one of its kind was. Only such answers wait for each
 // other. False: the client is gone.
-func (c *call) expect(ctx context.Context) bool {
-	return !c.large || c.lent.Whole(ctx, making*int(c.api.took.Load()))
+func (c *call) reserveResponse(ctx context.Context) bool {
+	return !c.large || c.lent.Whole(ctx, responseOverhead*int(c.api.lastLargeResponse.Load()))
 }
 
 // respond queues the response to a request, nil for none.
@@ -48,7 +48,7 @@ func (c *conn) respond(cl *call, resp kmsg.Response) {
 		c.last = cl
 		n := c.out.Append(func(b []byte, p []partition.Piece) ([]byte, []partition.Piece) { return appendResponse(b, p, cl, resp) })
 		if cl.large {
-			cl.api.took.Store(int64(n))
+			cl.api.lastLargeResponse.Store(int64(n))
 			cl.lent.Keep(n)
 		}
 		cl.lent.Cover(n)

@@ -48,7 +48,7 @@ type listed struct {
 	acl.Entry
 }
 
-func allowed(host string, needs ...need) (out []listed) {
+func allowed(host string, needs ...permission) (out []listed) {
 	for _, n := range needs {
 		out = append(out, listed{acl.Pattern{Type: n.typ, Name: n.name}, acl.Entry{Principal: anonymous, Host: host, Operation: n.op, Allow: true}})
 	}
@@ -115,7 +115,7 @@ func TestRightsAreKafkas(t *testing.T) {
 	for _, b := range both {
 		b.admin = dialFrom(t, "127.0.0.1", b.addr)
 		b.add(t, allowed("127.0.0.1", onCluster(acl.All))) // first what keeps the broker itself alive
-		b.add(t, allowed("127.0.0.1", need{acl.All, acl.Topic, "*"}, need{acl.All, acl.Group, "*"}, need{acl.All, acl.TransactionalID, "*"}))
+		b.add(t, allowed("127.0.0.1", permission{acl.All, acl.Topic, "*"}, permission{acl.All, acl.Group, "*"}, permission{acl.All, acl.TransactionalID, "*"}))
 		for typ := range int8(2) { // its first client makes the topic of a coordinator
 			find := kmsg.NewPtrFindCoordinatorRequest()
 			find.Version, find.CoordinatorType, find.CoordinatorKeys = 4, typ, []string{"t"}
@@ -174,7 +174,7 @@ func sameRefusals(t *testing.T, both []*administered) {
 		if !known || len(row.needs) == 0 {
 			continue
 		}
-		cases := [][]need{nil, row.needs}
+		cases := [][]permission{nil, row.needs}
 		if len(row.needs) > 1 {
 			for i := range row.needs {
 				cases = append(cases, slices.Delete(slices.Clone(row.needs), i, i+1))

@@ -36,7 +36,7 @@ func (f *fixture) raiseLevel(t testing.TB) {
 }
 
 // grant has the lists say just this, for everybody.
-func (f *fixture) grant(t testing.TB, needs ...need) {
+func (f *fixture) grant(t testing.TB, needs ...permission) {
 	t.Helper()
 	lists := map[acl.Pattern][]acl.Entry{}
 	for _, l := range f.rules().Chosen(&acl.Filter{Type: kmsg.ACLResourceTypeAny, Kind: kmsg.ACLResourcePatternTypeAny, Operation: kmsg.ACLOperationAny, Permission: kmsg.ACLPermissionTypeAny}) {
@@ -107,121 +107,121 @@ func errorCodes(v reflect.Value) (codes []int16) {
 	return codes
 }
 
-func onT(op kmsg.ACLOperation, typ kmsg.ACLResourceType) need { return need{op, typ, "t"} }
+func onT(op kmsg.ACLOperation, typ kmsg.ACLResourceType) permission { return permission{op, typ, "t"} }
 
 // wanted is what a client needs for a request that names t everywhere: all of it. since is the first version that can carry the error.
 var wanted = map[int16]struct {
-	needs  []need
+	needs  []permission
 	since  int16
 	change func(kmsg.Request)
 }{
-	0: {needs: []need{onT(acl.Write, acl.Topic)}, change: func(r kmsg.Request) {
+	0: {needs: []permission{onT(acl.Write, acl.Topic)}, change: func(r kmsg.Request) {
 		r.(*kmsg.ProduceRequest).Acks, r.(*kmsg.ProduceRequest).TransactionID = -1, nil
 	}},
-	1: {needs: []need{onT(acl.Read, acl.Topic)}, change: func(r kmsg.Request) {
+	1: {needs: []permission{onT(acl.Read, acl.Topic)}, change: func(r kmsg.Request) {
 		r.(*kmsg.FetchRequest).SessionEpoch, r.(*kmsg.FetchRequest).ForgottenTopics = -1, nil
 	}},
-	2: {needs: []need{onT(acl.Describe, acl.Topic)}},
-	3: {needs: []need{onT(acl.Describe, acl.Topic)}, change: func(r kmsg.Request) {
+	2: {needs: []permission{onT(acl.Describe, acl.Topic)}},
+	3: {needs: []permission{onT(acl.Describe, acl.Topic)}, change: func(r kmsg.Request) {
 		if m := r.(*kmsg.MetadataRequest); m.Version >= 12 {
 			m.Topics[0].Topic = nil
 		}
 	}},
-	8:  {needs: []need{onT(acl.Read, acl.Group), onT(acl.Read, acl.Topic)}},
-	9:  {needs: []need{onT(acl.Describe, acl.Group), onT(acl.Describe, acl.Topic)}},
-	10: {needs: []need{onT(acl.Describe, acl.Group)}},
-	11: {needs: []need{onT(acl.Read, acl.Group)}},
-	12: {needs: []need{onT(acl.Read, acl.Group)}},
-	13: {needs: []need{onT(acl.Read, acl.Group)}},
-	14: {needs: []need{onT(acl.Read, acl.Group)}},
-	15: {needs: []need{onT(acl.Describe, acl.Group)}},
+	8:  {needs: []permission{onT(acl.Read, acl.Group), onT(acl.Read, acl.Topic)}},
+	9:  {needs: []permission{onT(acl.Describe, acl.Group), onT(acl.Describe, acl.Topic)}},
+	10: {needs: []permission{onT(acl.Describe, acl.Group)}},
+	11: {needs: []permission{onT(acl.Read, acl.Group)}},
+	12: {needs: []permission{onT(acl.Read, acl.Group)}},
+	13: {needs: []permission{onT(acl.Read, acl.Group)}},
+	14: {needs: []permission{onT(acl.Read, acl.Group)}},
+	15: {needs: []permission{onT(acl.Describe, acl.Group)}},
 	16: {},
 	17: {},
 	18: {},
-	19: {needs: []need{onT(acl.Create, acl.Topic)}},
-	20: {needs: []need{onT(acl.Delete, acl.Topic)}, change: func(r kmsg.Request) {
+	19: {needs: []permission{onT(acl.Create, acl.Topic)}},
+	20: {needs: []permission{onT(acl.Delete, acl.Topic)}, change: func(r kmsg.Request) {
 		if d := r.(*kmsg.DeleteTopicsRequest); d.Version >= 6 {
 			d.Topics[0].Topic, d.Topics[0].TopicID = nil, [16]byte([]byte("0123456789abcdef"))
 		}
 	}},
-	21: {needs: []need{onT(acl.Delete, acl.Topic)}},
-	22: {needs: []need{onT(acl.Write, acl.TransactionalID)}},
-	23: {needs: []need{onT(acl.Describe, acl.Topic)}},
-	24: {needs: []need{onT(acl.Write, acl.TransactionalID), onT(acl.Write, acl.Topic)}},
-	25: {needs: []need{onT(acl.Write, acl.TransactionalID), onT(acl.Read, acl.Group)}},
-	26: {needs: []need{onT(acl.Write, acl.TransactionalID)}},
-	27: {needs: []need{onCluster(acl.Alter)}},
-	28: {needs: []need{onT(acl.Write, acl.TransactionalID), onT(acl.Read, acl.Group), onT(acl.Read, acl.Topic)}},
-	29: {needs: []need{onCluster(acl.Describe)}, change: func(r kmsg.Request) {
+	21: {needs: []permission{onT(acl.Delete, acl.Topic)}},
+	22: {needs: []permission{onT(acl.Write, acl.TransactionalID)}},
+	23: {needs: []permission{onT(acl.Describe, acl.Topic)}},
+	24: {needs: []permission{onT(acl.Write, acl.TransactionalID), onT(acl.Write, acl.Topic)}},
+	25: {needs: []permission{onT(acl.Write, acl.TransactionalID), onT(acl.Read, acl.Group)}},
+	26: {needs: []permission{onT(acl.Write, acl.TransactionalID)}},
+	27: {needs: []permission{onCluster(acl.Alter)}},
+	28: {needs: []permission{onT(acl.Write, acl.TransactionalID), onT(acl.Read, acl.Group), onT(acl.Read, acl.Topic)}},
+	29: {needs: []permission{onCluster(acl.Describe)}, change: func(r kmsg.Request) {
 		d := r.(*kmsg.DescribeACLsRequest)
 		d.ResourceType, d.ResourcePatternType, d.Operation, d.PermissionType = acl.Topic, kmsg.ACLResourcePatternTypeLiteral, acl.Read, kmsg.ACLPermissionTypeAllow
 	}},
-	30: {needs: []need{onCluster(acl.Alter)}, change: func(r kmsg.Request) {
+	30: {needs: []permission{onCluster(acl.Alter)}, change: func(r kmsg.Request) {
 		r.(*kmsg.CreateACLsRequest).Creations = []kmsg.CreateACLsRequestCreation{{ResourceType: acl.Topic, ResourceName: "other", ResourcePatternType: kmsg.ACLResourcePatternTypeLiteral,
 			Principal: "User:t", Host: "*", Operation: acl.Read, PermissionType: kmsg.ACLPermissionTypeAllow}}
 	}},
-	31: {needs: []need{onCluster(acl.Alter)}, change: func(r kmsg.Request) {
+	31: {needs: []permission{onCluster(acl.Alter)}, change: func(r kmsg.Request) {
 		r.(*kmsg.DeleteACLsRequest).Filters = []kmsg.DeleteACLsRequestFilter{{ResourceType: acl.Topic, ResourcePatternType: kmsg.ACLResourcePatternTypePrefixed,
 			Operation: acl.Read, PermissionType: kmsg.ACLPermissionTypeAllow}}
 	}},
-	32: {needs: []need{onT(acl.DescribeConfigs, acl.Topic)}, change: func(r kmsg.Request) {
+	32: {needs: []permission{onT(acl.DescribeConfigs, acl.Topic)}, change: func(r kmsg.Request) {
 		r.(*kmsg.DescribeConfigsRequest).Resources[0].ResourceType = kmsg.ConfigResourceTypeTopic
 	}},
-	33: {needs: []need{onT(acl.AlterConfigs, acl.Topic)}, change: func(r kmsg.Request) {
+	33: {needs: []permission{onT(acl.AlterConfigs, acl.Topic)}, change: func(r kmsg.Request) {
 		r.(*kmsg.AlterConfigsRequest).Resources[0].ResourceType = kmsg.ConfigResourceTypeTopic
 	}},
-	34: {needs: []need{onCluster(acl.Alter)}},
-	35: {needs: []need{onCluster(acl.Describe)}, since: 3},
+	34: {needs: []permission{onCluster(acl.Alter)}},
+	35: {needs: []permission{onCluster(acl.Describe)}, since: 3},
 	36: {},
-	37: {needs: []need{onT(acl.Alter, acl.Topic)}},
+	37: {needs: []permission{onT(acl.Alter, acl.Topic)}},
 	38: {}, // for oneself; see TestDelegationTokens
 	39: {},
 	40: {},
 	41: {},
-	42: {needs: []need{onT(acl.Delete, acl.Group)}},
-	43: {needs: []need{onCluster(acl.Alter)}},
-	44: {needs: []need{onT(acl.AlterConfigs, acl.Group)}, change: func(r kmsg.Request) {
+	42: {needs: []permission{onT(acl.Delete, acl.Group)}},
+	43: {needs: []permission{onCluster(acl.Alter)}},
+	44: {needs: []permission{onT(acl.AlterConfigs, acl.Group)}, change: func(r kmsg.Request) {
 		r.(*kmsg.IncrementalAlterConfigsRequest).Resources[0].ResourceType = kmsg.ConfigResourceTypeGroupConfig
 	}},
-	45: {needs: []need{onCluster(acl.Alter)}},
-	46: {needs: []need{onCluster(acl.Describe)}},
-	47: {needs: []need{onT(acl.Delete, acl.Group), onT(acl.Read, acl.Topic)}},
-	48: {needs: []need{onCluster(acl.DescribeConfigs)}},
-	49: {needs: []need{onCluster(acl.AlterConfigs)}},
-	50: {needs: []need{onCluster(acl.Describe)}},
-	51: {needs: []need{onCluster(acl.Alter)}},
-	55: {needs: []need{onCluster(acl.Describe)}},
-	57: {needs: []need{onCluster(acl.Alter)}},
+	45: {needs: []permission{onCluster(acl.Alter)}},
+	46: {needs: []permission{onCluster(acl.Describe)}},
+	47: {needs: []permission{onT(acl.Delete, acl.Group), onT(acl.Read, acl.Topic)}},
+	48: {needs: []permission{onCluster(acl.DescribeConfigs)}},
+	49: {needs: []permission{onCluster(acl.AlterConfigs)}},
+	50: {needs: []permission{onCluster(acl.Describe)}},
+	51: {needs: []permission{onCluster(acl.Alter)}},
+	55: {needs: []permission{onCluster(acl.Describe)}},
+	57: {needs: []permission{onCluster(acl.Alter)}},
 	60: {},
-	61: {needs: []need{onT(acl.Read, acl.Topic)}},
-	64: {needs: []need{onCluster(acl.Alter)}},
-	65: {needs: []need{onT(acl.Describe, acl.TransactionalID)}},
+	61: {needs: []permission{onT(acl.Read, acl.Topic)}},
+	64: {needs: []permission{onCluster(acl.Alter)}},
+	65: {needs: []permission{onT(acl.Describe, acl.TransactionalID)}},
 	66: {},
-	68: {needs: []need{onT(acl.Read, acl.Group), onT(acl.Describe, acl.Topic)}},
-	69: {needs: []need{onT(acl.Describe, acl.Group)}},
+	68: {needs: []permission{onT(acl.Read, acl.Group), onT(acl.Describe, acl.Topic)}},
+	69: {needs: []permission{onT(acl.Describe, acl.Group)}},
 	71: {},
 	72: {},
-	74: {needs: []need{onCluster(acl.DescribeConfigs)}},
-	75: {needs: []need{onT(acl.Describe, acl.Topic)}},
-	76: {needs: []need{onT(acl.Read, acl.Group), onT(acl.Describe, acl.Topic)}, change: func(r kmsg.Request) {
+	74: {needs: []permission{onCluster(acl.DescribeConfigs)}},
+	75: {needs: []permission{onT(acl.Describe, acl.Topic)}},
+	76: {needs: []permission{onT(acl.Read, acl.Group), onT(acl.Describe, acl.Topic)}, change: func(r kmsg.Request) {
 		r.(*kmsg.ShareGroupHeartbeatRequest).MemberEpoch = 1 // so that there is no group whose topics one must see to see it
 	}},
-	77: {needs: []need{onT(acl.Describe, acl.Group)}},
-	78: {needs: []need{onT(acl.Read, acl.Group), onT(acl.Read, acl.Topic)}, change: func(r kmsg.Request) {
+	77: {needs: []permission{onT(acl.Describe, acl.Group)}},
+	78: {needs: []permission{onT(acl.Read, acl.Group), onT(acl.Read, acl.Topic)}, change: func(r kmsg.Request) {
 		f := r.(*kmsg.ShareFetchRequest)
 		f.Topics[0].Partitions[0].AcknowledgementBatches, f.ForgottenTopicsData, f.MaxRecords = nil, nil, 1
 	}},
-	79: {needs: []need{onT(acl.Read, acl.Group)}}, // the rights to topics are looked at in a session
-	88: {needs: []need{onT(acl.Read, acl.Group), onT(acl.Describe, acl.Topic)}, change: func(r kmsg.Request) {
+	79: {needs: []permission{onT(acl.Read, acl.Group)}}, // the rights to topics are looked at in a session
+	88: {needs: []permission{onT(acl.Read, acl.Group), onT(acl.Describe, acl.Topic)}, change: func(r kmsg.Request) {
 		r.(*kmsg.StreamsGroupHeartbeatRequest).Topology = &kmsg.StreamsGroupHeartbeatRequestTopology{
 			Subtopologies: []kmsg.StreamsGroupHeartbeatRequestTopologySubtopology{{SubtopologyID: "0", SourceTopics: []string{"t"}}}}
 	}},
-	89: {needs: []need{onT(acl.Describe, acl.Group)}},
-	90: {needs: []need{onT(acl.Describe, acl.Group), onT(acl.Describe, acl.Topic)}},
-	91: {needs: []need{onT(acl.Read, acl.Group)}}, // topics: TestRightsToShareOffsets
-	92: {needs: []need{onT(acl.Delete, acl.Group)}},
-	93: {needs: []need{onT(acl.Read, acl.Group)}},
-	94: {needs: []need{onCluster(acl.Alter)}},
+	89: {needs: []permission{onT(acl.Describe, acl.Group)}},
+	90: {needs: []permission{onT(acl.Describe, acl.Group), onT(acl.Describe, acl.Topic)}},
+	91: {needs: []permission{onT(acl.Read, acl.Group)}}, // topics: TestRightsToShareOffsets
+	92: {needs: []permission{onT(acl.Delete, acl.Group)}},
+	93: {needs: []permission{onT(acl.Read, acl.Group)}},
+	94: {needs: []permission{onCluster(acl.Alter)}},
 }
 
 // Each API in each version: refused without any right, without one of those that it needs, with the right to something else, and with every right that is
@@ -238,7 +238,7 @@ func TestEveryAPINeedsItsRights(t *testing.T) {
 			continue
 		}
 		for _, v := range versions(a.max)[a.min:] {
-			try := func(what string, want bool, granted ...need) {
+			try := func(what string, want bool, granted ...permission) {
 				t.Helper()
 				f.grant(t, granted...)
 				if _, ok := f.meta.View().Topic("t"); !ok { // the last one could delete it
@@ -265,10 +265,10 @@ func TestEveryAPINeedsItsRights(t *testing.T) {
 			for i, n := range row.needs {
 				others := slices.Delete(slices.Clone(row.needs), i, i+1)
 				try(fmt.Sprintf("all but %v", n), false, others...)
-				try("the right to something else", false, append(others, need{acl.All, n.typ, "tt"})...)
+				try("the right to something else", false, append(others, permission{acl.All, n.typ, "tt"})...)
 				for op := acl.Read; op <= acl.IdempotentWrite; op++ {
 					if op != n.op && !slices.Contains(implies[n.op], op) && !(a.key == 27 && op == acl.ClusterAction) {
-						others = append(others, need{op, n.typ, n.name})
+						others = append(others, permission{op, n.typ, n.name})
 					}
 				}
 				try(fmt.Sprintf("everything but %v", n), false, others...)
@@ -289,7 +289,7 @@ func TestRightsToShareOffsets(t *testing.T) {
 	alter.GroupID, alter.Topics = "t", []kmsg.AlterShareGroupOffsetsRequestTopic{{Topic: "t", Partitions: []kmsg.AlterShareGroupOffsetsRequestTopicPartition{{}}}}
 	forget.GroupID, forget.Topics = "t", []kmsg.DeleteShareGroupOffsetsRequestTopic{{Topic: "t"}}
 	for _, may := range []bool{true, false} {
-		needs, want := []need{onT(acl.Read, acl.Group), onT(acl.Delete, acl.Group)}, kerr.TopicAuthorizationFailed.Code
+		needs, want := []permission{onT(acl.Read, acl.Group), onT(acl.Delete, acl.Group)}, kerr.TopicAuthorizationFailed.Code
 		if may {
 			needs, want = append(needs, onT(acl.Read, acl.Topic)), 0
 		}
@@ -305,16 +305,16 @@ func TestRightsToShareOffsets(t *testing.T) {
 
 // Who loses the right to a topic while he waits for its records gets none of them, in a share group too. There they are the others'.
 func TestShareFetchAfterTheRightIsGone(t *testing.T) {
-	testShareFetchAfterTheRightIsGone(t, need{acl.Write, acl.Topic, "t"}, kerr.TopicAuthorizationFailed.Code)
+	testShareFetchAfterTheRightIsGone(t, permission{acl.Write, acl.Topic, "t"}, kerr.TopicAuthorizationFailed.Code)
 }
 
 // So does who loses the right to the group.
 func TestShareFetchAfterTheGroupIsGone(t *testing.T) {
-	testShareFetchAfterTheRightIsGone(t, need{acl.Describe, acl.Group, "g"}, kerr.GroupAuthorizationFailed.Code)
+	testShareFetchAfterTheRightIsGone(t, permission{acl.Describe, acl.Group, "g"}, kerr.GroupAuthorizationFailed.Code)
 }
 
 // left is all that the client may then do with its topic or its group.
-func testShareFetchAfterTheRightIsGone(t *testing.T, left need, want int16) {
+func testShareFetchAfterTheRightIsGone(t *testing.T, left permission, want int16) {
 	f := start(t, func(c *Config) { c.Authorizer = authorizer.New(acl.Policy{Open: true}, slog.New(slog.DiscardHandler)) })
 	f.raiseLevel(t)
 	e := newShared(t, f.addr)
@@ -347,7 +347,7 @@ func testShareFetchAfterTheRightIsGone(t *testing.T, left need, want int16) {
 	if len(got.Topics) != 1 {
 		t.Fatalf("%+v", got)
 	}
-	f.grant(t, need{acl.Read, acl.Topic, "t"})
+	f.grant(t, permission{acl.Read, acl.Topic, "t"})
 	e.asked["a"]++
 	again := e.fetch("a", "", nil, nil)
 	if len(again.Topics) != 1 || len(again.Topics[0].Partitions[0].AcquiredRecords) != 1 {

@@ -12,10 +12,10 @@ import (
 
 // rule authorizes the requests of one API, with the operations of kafka.server.KafkaApis. It removes the unauthorized parts of a request and
 // returns a function, or nil, that adds their errors to the response. If nothing is left of the request, the handler is not called.
-type rule func(ctx context.Context, a *asker, req kmsg.Request) (complete func(kmsg.Response), nothing bool)
+type rule func(ctx context.Context, a *aclChecker, req kmsg.Request) (complete func(kmsg.Response), nothing bool)
 
 // unrestricted is for what everybody may ask.
-func unrestricted(context.Context, *asker, kmsg.Request) (func(kmsg.Response), bool) {
+func unrestricted(context.Context, *aclChecker, kmsg.Request) (func(kmsg.Response), bool) {
 	return nil, false
 }
 
@@ -23,20 +23,20 @@ func unrestricted(context.Context, *asker, kmsg.Request) (func(kmsg.Response), b
 var checkedByHandler rule = unrestricted
 
 // topLevel is whole for responses that report a denial in their top-level error code alone.
-func topLevel[R kmsg.Request](missing func(*asker, R) int16) rule {
-	return whole(missing, func(_ R, resp kmsg.Response, code int16) {
+func topLevel[R kmsg.Request](missing func(*aclChecker, R) int16) rule {
+	return wholeRequest(missing, func(_ R, resp kmsg.Response, code int16) {
 		reflect.ValueOf(resp).Elem().FieldByName("ErrorCode").SetInt(int64(code))
 	})
 }
 
 // clusterRule is topLevel for one operation on the cluster.
 func clusterRule(op kmsg.ACLOperation) rule {
-	return topLevel(func(a *asker, _ kmsg.Request) int16 { return a.refuses(onCluster(op)) })
+	return topLevel(func(a *aclChecker, _ kmsg.Request) int16 { return a.refuses(onCluster(op)) })
 }
 
 // whole is for requests that are carried out or refused as one. missing returns the error, 0 for none.
-func whole[R kmsg.Request, S kmsg.Response](missing func(*asker, R) int16, refuse func(R, S, int16)) rule {
-	return func(_ context.Context, a *asker, req kmsg.Request) (func(kmsg.Response), bool) {
+func wholeRequest[R kmsg.Request, S kmsg.Response](missing func(*aclChecker, R) int16, refuse func(R, S, int16)) rule {
+	return func(_ context.Context, a *aclChecker, req kmsg.Request) (func(kmsg.Response), bool) {
 		code := missing(a, req.(R))
 		if code == 0 {
 			return nil, false
@@ -46,17 +46,17 @@ func whole[R kmsg.Request, S kmsg.Response](missing func(*asker, R) int16, refus
 }
 
 // parked is whole for requests that may wait for minutes: the right is looked at again before they are answered.
-func parked[R kmsg.Request, T any, S interface {
+func recheckAfterWait[R kmsg.Request, T any, S interface {
 	*T
 	kmsg.Response
-}](missing func(*asker, R) int16, refuse func(R, S, int16)) rule {
-	return func(_ context.Context, a *asker, req kmsg.Request) (func(kmsg.Response), bool) {
+}](missing func(*aclChecker, R) int16, refuse func(R, S, int16)) rule {
+	return func(_ context.Context, a *aclChecker, req kmsg.Request) (func(kmsg.Response), bool) {
 		r := req.(R)
 		if code := missing(a, r); code != 0 {
 			return func(resp kmsg.Response) { refuse(r, resp.(S), code) }, true
 		}
 		return func(resp kmsg.Response) {
-			if code := missing(a.asker(a.c), r); code != 0 {
+			if code := missing(a.aclChecker(a.c), r); code != 0 {
 				*resp.(S) = *r.ResponseKind().(S) // nothing of the answer is told
 				refuse(r, resp.(S), code)
 			}
@@ -65,10 +65,10 @@ func parked[R kmsg.Request, T any, S interface {
 }
 
 // eachOf is for requests with a list whose items are judged one by one. Those that are refused are answered after the others.
-func eachOf[R kmsg.Request, S kmsg.Response, E any](list func(R) *[]E, missing func(*asker, R, *E) int16, refuse func(S, *E, int16)) rule {
-	return func(_ context.Context, a *asker, req kmsg.Request) (func(kmsg.Response), bool) {
+func eachOf[R kmsg.Request, S kmsg.Response, E any](list func(R) *[]E, missing func(*aclChecker, R, *E) int16, refuse func(S, *E, int16)) rule {
+	return func(_ context.Context, a *aclChecker, req kmsg.Request) (func(kmsg.Response), bool) {
 		items := list(req.(R))
-		left, refused := judge(*items, func(e *E) int16 { return missing(a, req.(R), e) })
+		left, refused := splitDenied(*items, func(e *E) int16 { return missing(a, req.(R), e) })
 		if len(refused) == 0 {
 			return nil, false
 		}
@@ -83,7 +83,7 @@ func eachOf[R kmsg.Request, S kmsg.Response, E any](list func(R) *[]E, missing f
 
 // eachName is eachOf for a list of resource names.
 func eachName[R kmsg.Request, S kmsg.Response](op kmsg.ACLOperation, typ kmsg.ACLResourceType, list func(R) *[]string, refuse func(S, *string, int16)) rule {
-	return eachOf(list, func(a *asker, _ R, name *string) int16 { return a.refuses(need{op, typ, *name}) }, refuse)
+	return eachOf(list, func(a *aclChecker, _ R, name *string) int16 { return a.refuses(permission{op, typ, *name}) }, refuse)
 }
 
 type refusedItem[E any] struct {
@@ -92,7 +92,7 @@ type refusedItem[E any] struct {
 }
 
 // judge takes out of a list what is refused. What is left is never null, which would mean everything to some APIs.
-func judge[E any](items []E, missing func(*E) int16) (left []E, refused []refusedItem[E]) {
+func splitDenied[E any](items []E, missing func(*E) int16) (left []E, refused []refusedItem[E]) {
 	for i := range items {
 		code := missing(&items[i])
 		switch {
@@ -112,15 +112,15 @@ func judge[E any](items []E, missing func(*E) int16) (left []E, refused []refuse
 }
 
 // shown is for answers that leave out what the client may not see.
-func shown[S kmsg.Response](show func(*asker, S)) rule {
-	return func(_ context.Context, a *asker, _ kmsg.Request) (func(kmsg.Response), bool) {
+func filterResponse[S kmsg.Response](show func(*aclChecker, S)) rule {
+	return func(_ context.Context, a *aclChecker, _ kmsg.Request) (func(kmsg.Response), bool) {
 		return func(resp kmsg.Response) { show(a, resp.(S)) }, false
 	}
 }
 
 // unlessRefused is for answers that have either an error of the whole request, which goes before, or one of each part.
 func unlessRefused[S kmsg.Response](code func(S) int16, parts rule) rule {
-	return func(ctx context.Context, a *asker, req kmsg.Request) (func(kmsg.Response), bool) {
+	return func(ctx context.Context, a *aclChecker, req kmsg.Request) (func(kmsg.Response), bool) {
 		complete, _ := parts(ctx, a, req)
 		return func(resp kmsg.Response) {
 			if code(resp.(S)) == 0 {
@@ -132,7 +132,7 @@ func unlessRefused[S kmsg.Response](code func(S) int16, parts rule) rule {
 
 // both wants one right after the other.
 func both(first, second rule) rule {
-	return func(ctx context.Context, a *asker, req kmsg.Request) (func(kmsg.Response), bool) {
+	return func(ctx context.Context, a *aclChecker, req kmsg.Request) (func(kmsg.Response), bool) {
 		one, nothing := first(ctx, a, req)
 		if nothing {
 			return one, true
@@ -144,7 +144,7 @@ func both(first, second rule) rule {
 
 // refusesTopic judges a topic that a request names by its id, or before that by its name. What is unknown now may be known when the handler looks: it
 // is refused too.
-func (a *asker) refusesTopic(op kmsg.ACLOperation, name string, id [16]byte, byID bool) int16 {
+func (a *aclChecker) refusesTopic(op kmsg.ACLOperation, name string, id [16]byte, byID bool) int16 {
 	if byID {
 		t, ok := a.deps.Views.View().TopicByID(id)
 		if !ok {
@@ -152,39 +152,39 @@ func (a *asker) refusesTopic(op kmsg.ACLOperation, name string, id [16]byte, byI
 		}
 		name = t.Name
 	}
-	return a.refuses(need{op, acl.Topic, name})
+	return a.refuses(permission{op, acl.Topic, name})
 }
 
 // refusesNewTopic judges who makes a topic: the right to make any is one to the cluster.
-func (a *asker) refusesNewTopic(name string) int16 {
+func (a *aclChecker) refusesNewTopic(name string) int16 {
 	if a.can(onCluster(acl.Create)) {
 		return 0
 	}
-	return a.refuses(need{acl.Create, acl.Topic, name})
+	return a.refuses(permission{acl.Create, acl.Topic, name})
 }
 
-func (a *asker) clusterOperations(some int32) int32 {
+func (a *aclChecker) clusterOperations(some int32) int32 {
 	if some != notAsked && !a.can(onCluster(acl.Describe)) {
 		return 0
 	}
 	return a.operations(some, acl.Cluster, acl.ClusterName)
 }
 
-func configNeed(op kmsg.ACLOperation, typ kmsg.ConfigResourceType, name string) need {
+func configPermission(op kmsg.ACLOperation, typ kmsg.ConfigResourceType, name string) permission {
 	switch typ {
 	case kmsg.ConfigResourceTypeTopic:
-		return need{op, acl.Topic, name}
+		return permission{op, acl.Topic, name}
 	case kmsg.ConfigResourceTypeGroupConfig:
-		return need{op, acl.Group, name}
+		return permission{op, acl.Group, name}
 	}
 	return onCluster(op)
 }
 
 // refusesMember authorizes a group member and its subscription.
-func (a *asker) refusesMember(group string, topics []string) int16 {
-	needs := []need{{acl.Read, acl.Group, group}}
+func (a *aclChecker) refusesMember(group string, topics []string) int16 {
+	needs := []permission{{acl.Read, acl.Group, group}}
 	for _, t := range topics {
-		needs = append(needs, need{acl.Describe, acl.Topic, t})
+		needs = append(needs, permission{acl.Describe, acl.Topic, t})
 	}
 	return a.refuses(needs...)
 }

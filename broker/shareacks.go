@@ -15,25 +15,25 @@ import (
 )
 
 // shareAsk is what a member of a share group says of records, in either of the two requests that may say it.
-type shareAsk struct {
+type shareRequest struct {
 	h        *shareHandlers
 	c        *call
-	asker    *asker
+	acls     *aclChecker
 	who      shareMember
 	settings sharepartition.Settings
 	renews   bool // it may want to keep some for longer
-	said     []saidOfPartition
+	acks     []partitionAcks
 	fault    *fault // of the whole request
 }
 
-type saidOfPartition struct {
-	at    sharedPartition
-	said  []inflight.Acknowledgement
-	fault *fault
+type partitionAcks struct {
+	at      sharedPartition
+	batches []inflight.Acknowledgement
+	fault   *fault
 }
 
-func (h *shareHandlers) shareAsk(c *call, group, member *string) *shareAsk {
-	a := &shareAsk{h: h, c: c, asker: h.asker(c)}
+func (h *shareHandlers) newShareRequest(c *call, group, member *string) *shareRequest {
+	a := &shareRequest{h: h, c: c, acls: h.aclChecker(c)}
 	if group == nil || *group == "" || member == nil || *member == "" {
 		a.fault = faultOf(kerr.InvalidRequest, "The group ID and member ID must not be empty.")
 		return a
@@ -43,7 +43,7 @@ func (h *shareHandlers) shareAsk(c *call, group, member *string) *shareAsk {
 		return a
 	}
 	a.who, a.settings = shareMember{*group, *member}, h.shareSettings(*group)
-	if code := a.asker.refuses(need{acl.Read, acl.Group, *group}); code != 0 {
+	if code := a.acls.refuses(permission{acl.Read, acl.Group, *group}); code != 0 {
 		a.fault = &fault{code: code}
 	} else if h.deps.Views.View().Level() < state.ShareLevel {
 		a.fault = faultOf(kerr.UnsupportedVersion, needsLevel("share groups", state.ShareLevel))
@@ -56,16 +56,16 @@ func needsLevel(what string, level int) string {
 }
 
 // refusesTopic leaves it to others to answer for a topic that is not there.
-func (a *shareAsk) refusesTopic(topic id.TopicID) int16 {
+func (a *shareRequest) refusesTopic(topic id.TopicID) int16 {
 	if t, ok := a.h.deps.Views.View().TopicByID(topic); ok {
-		return a.asker.refuses(need{acl.Read, acl.Topic, t.Name})
+		return a.acls.refuses(permission{acl.Read, acl.Topic, t.Name})
 	}
 	return 0
 }
 
 // says takes what is said of a partition.
-func (a *shareAsk) says(at sharedPartition, n int, batch func(i int) (first, last int64, types []int8)) {
-	said := saidOfPartition{at: at}
+func (a *shareRequest) addAcks(at sharedPartition, n int, batch func(i int) (first, last int64, types []int8)) {
+	said := partitionAcks{at: at}
 	end := int64(-1)
 	for i := range n {
 		first, last, types := batch(i)
@@ -86,16 +86,16 @@ func (a *shareAsk) says(at sharedPartition, n int, batch func(i int) (first, las
 			ack.Verdicts = append(ack.Verdicts, v)
 		}
 		end = max(end, last)
-		said.said = append(said.said, ack)
+		said.batches = append(said.batches, ack)
 	}
-	a.said = append(a.said, said)
+	a.acks = append(a.acks, said)
 }
 
 // carryOut returns what became of what was said of each partition, when it will outlive this broker.
-func (a *shareAsk) carryOut(ctx context.Context) []*fault {
-	out := make([]*fault, len(a.said))
-	each(len(a.said), func(i int) {
-		said := &a.said[i]
+func (a *shareRequest) applyAcks(ctx context.Context) []*fault {
+	out := make([]*fault, len(a.acks))
+	each(len(a.acks), func(i int) {
+		said := &a.acks[i]
 		if out[i] = said.fault; out[i] != nil {
 			return
 		}
@@ -104,7 +104,7 @@ func (a *shareAsk) carryOut(ctx context.Context) []*fault {
 			return
 		}
 		k := sharepartition.Key{Group: a.who.group, Topic: said.at.topic, Partition: said.at.partition}
-		out[i] = shareFault(a.h.manager.Acknowledge(ctx, k, a.who.member, said.said))
+		out[i] = shareFault(a.h.manager.Acknowledge(ctx, k, a.who.member, said.batches))
 	})
 	return out
 }

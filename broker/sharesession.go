@@ -117,7 +117,7 @@ func (ss *shareSessions) countLocked(s *shareSession, sessions, bytes int) share
 }
 
 // goOn finds the session of a ShareAcknowledge.
-func (ss *shareSessions) goOn(who shareMember, by acl.Client, epoch int32) *kerr.Error {
+func (ss *shareSessions) advance(who shareMember, by acl.Client, epoch int32) *kerr.Error {
 	ss.mu.Lock()
 	defer ss.mu.Unlock()
 	if epoch == beginSession {

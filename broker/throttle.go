@@ -91,7 +91,7 @@ func (t *throttle) forget(now time.Time) {
 }
 
 // rests says that a client gets no records now, and has it rest. Others who share its quota may have used it.
-func (t *throttle) rests(c *call) bool {
+func (t *throttle) fetchThrottled(c *call) bool {
 	if !c.limited {
 		return false
 	}
@@ -99,7 +99,7 @@ func (t *throttle) rests(c *call) bool {
 	if rate, share, ok := t.quotas().Of(quota.Consumed, c.user(), c.clientID); ok {
 		t.with(share, rate, func(u *quota.Use, now time.Time, window time.Duration) { rest = u.Take(now, rate, window, 0) })
 	}
-	c.owes(rest)
+	c.throttleFor(rest)
 	return rest > time.Millisecond
 }
 
@@ -113,7 +113,7 @@ func (t *throttle) take(kind quota.Kind, c *call, amount float64) (rest time.Dur
 }
 
 // change counts partitions that a client creates or deletes. Clients that know the error are refused while they owe something, others rest.
-func (t *throttle) change(c *call, partitions int, knowsError bool) *fault {
+func (t *throttle) chargeMutations(c *call, partitions int, knowsError bool) *fault {
 	rate, share, ok := t.quotas().Of(quota.Mutations, c.user(), c.clientID)
 	if !ok {
 		return nil
@@ -127,11 +127,11 @@ func (t *throttle) change(c *call, partitions int, knowsError bool) *fault {
 		}
 	})
 	if !ok {
-		c.owes(rest)
+		c.throttleFor(rest)
 		return faultOf(kerr.ThrottlingQuotaExceeded, "The throttling quota has been exceeded.")
 	}
 	if !knowsError {
-		c.owes(rest)
+		c.throttleFor(rest)
 	}
 	return nil
 }
@@ -147,7 +147,7 @@ func (t *throttle) connect(host string) (rest time.Duration, ok bool) {
 }
 
 // mostConsumed is how much a Fetch may return: what is more than a window's worth would keep the client waiting.
-func (t *throttle) mostConsumed(c *call, most int) int {
+func (t *throttle) maxFetchBytes(c *call, most int) int {
 	if rate, _, ok := t.quotas().Of(quota.Consumed, c.user(), c.clientID); ok {
 		return int(min(float64(most), max(rate*t.cfg.Window.Seconds(), 1)))
 	}
@@ -158,7 +158,7 @@ func (t *throttle) mostConsumed(c *call, most int) int {
 func (c *call) user() string { return strings.TrimPrefix(c.principal, "User:") }
 
 // owes has the client rest when it is answered.
-func (c *call) owes(rest time.Duration) { atLeast(&c.rest, int64(rest)) }
+func (c *call) throttleFor(rest time.Duration) { atLeast(&c.throttleTime, int64(rest)) }
 
 // charge counts what an answer and the work for it cost, and tells the client how long it must rest.
 func (c *conn) charge(cl *call, resp kmsg.Response) {
@@ -167,24 +167,24 @@ func (c *conn) charge(cl *call, resp kmsg.Response) {
 	}
 	t := c.srv.throttle
 	if f, ok := resp.(interface{ size() int }); ok { // it has records
-		cl.owes(t.take(quota.Consumed, cl, float64(f.size())))
+		cl.throttleFor(t.take(quota.Consumed, cl, float64(f.size())))
 	}
 	// Of work alone Kafka has nobody rest longer than a window.
-	cl.owes(min(t.take(quota.RequestTime, cl, cl.worked().Seconds()*100), t.cfg.Window))
-	rest := time.Duration(cl.rest.Load())
+	cl.throttleFor(min(t.take(quota.RequestTime, cl, cl.worked().Seconds()*100), t.cfg.Window))
+	rest := time.Duration(cl.throttleTime.Load())
 	if rest <= 0 {
 		return
 	}
 	if r, ok := resp.(kmsg.SetThrottleResponse); ok {
 		r.SetThrottle(int32(rest.Milliseconds()))
 	}
-	c.restFor(rest)
+	c.muteFor(rest)
 	c.srv.cfg.Metrics.Throttled(rest)
 }
 
 // restFor leaves the connection unread for a while.
-func (c *conn) restFor(rest time.Duration) {
-	atLeast(&c.restUntil, int64(time.Since(c.begun)+rest))
+func (c *conn) muteFor(rest time.Duration) {
+	atLeast(&c.mutedUntil, int64(time.Since(c.begun)+rest))
 }
 
 // atLeast raises a number.
@@ -197,9 +197,9 @@ func atLeast(to *atomic.Int64, n int64) {
 }
 
 // rest waits until the connection may be read again.
-func (c *conn) rest(ctx context.Context) error {
+func (c *conn) awaitUnmute(ctx context.Context) error {
 	for {
-		left := time.Duration(c.restUntil.Load()) - time.Since(c.begun)
+		left := time.Duration(c.mutedUntil.Load()) - time.Since(c.begun)
 		if left <= 0 {
 			return nil
 		}
@@ -212,7 +212,7 @@ func (c *conn) rest(ctx context.Context) error {
 }
 
 // enter refuses a new connection when its address has used up its quota of them.
-func (c *conn) enter(ctx context.Context) error {
+func (c *conn) checkConnectionRate(ctx context.Context) error {
 	rest, ok := c.srv.throttle.connect(c.host)
 	if ok {
 		return nil

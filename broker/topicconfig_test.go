@@ -60,7 +60,7 @@ func TestTopicSettingsFitEachOther(t *testing.T) {
 // Each item was compared with all before it: a request of 160 KB took four seconds.
 func TestLongListsAreNotAppended(t *testing.T) {
 	for _, op := range []kmsg.IncrementalAlterConfigOp{kmsg.IncrementalAlterConfigOpAppend, kmsg.IncrementalAlterConfigOpSubtract} {
-		for items, taken := range map[int]bool{mostIncrements: true, mostIncrements + 1: false} {
+		for items, taken := range map[int]bool{maxListItemsPerOp: true, maxListItemsPerOp + 1: false} {
 			value := strings.Repeat("compact,", items-1) + "compact"
 			_, f := increment(&state.Config{}, configKinds[kmsg.ConfigResourceTypeTopic], &kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: "cleanup.policy", Op: op, Value: &value})
 			if (f == nil) != taken {
@@ -75,11 +75,11 @@ func TestDescribedGroupsAreBounded(t *testing.T) {
 	f := start(t, nil)
 	f.meta.must(t, createT())
 	req := &kmsg.DescribeConfigsRequest{Version: 4}
-	for i := range mostDescribed + 1 {
+	for i := range maxNonTopicResources + 1 {
 		req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: strconv.Itoa(i), ConfigNames: []string{"none"}})
 	}
 	req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: "t"})
-	got := ask[*kmsg.DescribeConfigsResponse](f.dial(t), req).Resources[mostDescribed-1:]
+	got := ask[*kmsg.DescribeConfigsResponse](f.dial(t), req).Resources[maxNonTopicResources-1:]
 	if got[0].ErrorCode != 0 || got[1].ErrorCode != kerr.InvalidRequest.Code || got[2].ErrorCode != 0 {
 		t.Errorf("the last group within the bound: %d, the next: %d, a topic: %d", got[0].ErrorCode, got[1].ErrorCode, got[2].ErrorCode)
 	}

@@ -15,7 +15,7 @@ import (
 )
 
 // topicWish is a topic as a client asks for it.
-type topicWish struct {
+type topicSpec struct {
 	name        string
 	partitions  int32             // -1: the broker's default
 	replication int16             // -1: the broker's default
@@ -46,7 +46,7 @@ func (p *topicPlan) replication() int16 {
 }
 
 // planTopic checks a wish against the view and places its replicas. The error codes are those of kafka.server.AdminManager.
-func (b *broker) planTopic(v *state.View, w *topicWish) (*topicPlan, *fault) {
+func (b *broker) planTopic(v *state.View, w *topicSpec) (*topicPlan, *fault) {
 	if why := state.ValidTopicName(w.name); why != "" {
 		return nil, faultOf(kerr.InvalidTopicException, why)
 	}
@@ -66,7 +66,7 @@ func (b *broker) planTopic(v *state.View, w *topicWish) (*topicPlan, *fault) {
 			return nil, faultOf(kerr.InvalidRequest, "specify either replica assignments or a partition count and replication factor, not both")
 		}
 		var f *fault
-		p.assignments, f = given(v, w.assignments, 0)
+		p.assignments, f = validateAssignments(v, w.assignments, 0)
 		return p, f
 	}
 	n := w.partitions
@@ -80,7 +80,7 @@ func (b *broker) planTopic(v *state.View, w *topicWish) (*topicPlan, *fault) {
 	if rf == -1 {
 		rf = b.defaultReplication(v)
 	}
-	brokers, f := homes(v, rf)
+	brokers, f := placementBrokers(v, rf)
 	if f != nil {
 		return nil, f
 	}
@@ -91,7 +91,7 @@ func (b *broker) planTopic(v *state.View, w *topicWish) (*topicPlan, *fault) {
 
 // homes are the brokers among which partitions with rf replicas are placed: the live ones. If these are too few, those of the others that
 // have the most replicas fill up: a topic that is made while a broker restarts is like any other. Then each partition has every live broker.
-func homes(v *state.View, rf int) ([]*state.Broker, *fault) {
+func placementBrokers(v *state.View, rf int) ([]*state.Broker, *fault) {
 	if rf < 1 {
 		return nil, faultOf(kerr.InvalidReplicationFactor, fmt.Sprintf("the replication factor must be at least 1, not %d", rf))
 	}
@@ -134,7 +134,7 @@ func (b *broker) defaultReplication(v *state.View) int {
 }
 
 // given checks replicas that a client assigned to partitions from, from+1, ...
-func given(v *state.View, byPartition map[int32][]int32, from int32) ([]*statepb.Assignment, *fault) {
+func validateAssignments(v *state.View, byPartition map[int32][]int32, from int32) ([]*statepb.Assignment, *fault) {
 	out := make([]*statepb.Assignment, len(byPartition))
 	for i := range out {
 		n := from + int32(i)

@@ -128,7 +128,7 @@ func (h *transactionHandlers) transactAsCoordinator(ctx context.Context, name st
 // unlessCutOff returns a context that ends after outOfTouch, if this broker has no lease then. By then the others have elected a new coordinator.
 func (h *transactionHandlers) unlessCutOff(ctx context.Context) (_ context.Context, done func()) {
 	ctx, giveUp := context.WithCancelCause(ctx)
-	patience, cancel := context.WithTimeout(ctx, outOfTouch)
+	patience, cancel := context.WithTimeout(ctx, leaseWait)
 	stop := context.AfterFunc(patience, func() {
 		if h.deps.InTouch == nil {
 			return
@@ -158,7 +158,7 @@ func (h *transactionHandlers) transact(ctx context.Context, name string, cmd *st
 // transactionFault is what the client of a transactional request is told. Before the versions that know it, PRODUCER_FENCED is
 // INVALID_PRODUCER_EPOCH (KIP-588).
 func transactionFault(r *statepb.Result, err error, knowsFenced bool) *fault {
-	f := settled(r, err)
+	f := resultFault(r, err)
 	switch {
 	case f == nil:
 		return nil

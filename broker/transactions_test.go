@@ -317,7 +317,7 @@ func TestHiddenTransactionsAreNotMatched(t *testing.T) {
 			t.Fatal(got.ErrorCode)
 		}
 	}
-	f.grant(t, need{acl.Describe, acl.TransactionalID, "seen"})
+	f.grant(t, permission{acl.Describe, acl.TransactionalID, "seen"})
 	for _, pattern := range []string{"", "seen|" + strings.Repeat(".*a.{1000}", 25)} {
 		got := ask[*kmsg.ListTransactionsResponse](c, &kmsg.ListTransactionsRequest{Version: 2, DurationFilterMillis: -1, TransactionalIDPattern: &pattern})
 		if got.ErrorCode != 0 || len(got.TransactionStates) != 1 || got.TransactionStates[0].TransactionalID != "seen" {

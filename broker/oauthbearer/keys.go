@@ -34,12 +34,12 @@ type Config struct {
 
 const (
 	// askPause is the shortest time between two readings that clients cause: anybody can name an unknown key.
-	askPause = 10 * time.Second
+	minRefreshInterval = 10 * time.Second
 	// patience is how long a client with an unknown key waits for a reading.
-	patience = 3 * time.Second
+	refreshWait = 3 * time.Second
 
-	readTimeout = 10 * time.Second
-	mostBytes   = 1 << 20 // of all keys
+	readTimeout  = 10 * time.Second
+	maxJWKSBytes = 1 << 20 // of all keys
 )
 
 // Verifier has the keys of one listener. Run keeps them up to date; any goroutine may call Judge.
@@ -47,12 +47,12 @@ type Verifier struct {
 	cfg   Config
 	log   *slog.Logger
 	http  *http.Client
-	known atomic.Pointer[reading]
+	known atomic.Pointer[keySnapshot]
 	asked chan struct{} // a client has a token of an unknown key
 }
 
 // reading is what the keys were when they were last read, or were to be.
-type reading struct {
+type keySnapshot struct {
 	keys []jose.JSONWebKey
 	next chan struct{} // closed when they have been read again, or could not be
 	read bool          // ever
@@ -68,7 +68,7 @@ func New(cfg Config, log *slog.Logger) (*Verifier, error) {
 		cfg: cfg, log: log, asked: make(chan struct{}, 1),
 		http: &http.Client{Timeout: readTimeout, Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: secure, DisableKeepAlives: true}},
 	}
-	first := &reading{next: make(chan struct{})}
+	first := &keySnapshot{next: make(chan struct{})}
 	if _, local := fileOf(cfg.Keys); local {
 		if first.keys, err = v.read(context.Background()); err != nil {
 			return nil, err
@@ -90,23 +90,23 @@ func (v *Verifier) Run(ctx context.Context) {
 			return
 		case err != nil:
 			if backoff == 0 {
-				v.log.Error("cannot fetch the OAUTHBEARER JWKS; keeping the previous keys and retrying", "from", shown(v.cfg.Keys), "error", err)
+				v.log.Error("cannot fetch the OAUTHBEARER JWKS; keeping the previous keys and retrying", "from", redacted(v.cfg.Keys), "error", err)
 			}
 			backoff = min(max(2*backoff, v.cfg.Backoff, time.Millisecond), max(v.cfg.MaxBackoff, v.cfg.Backoff, time.Millisecond))
 			keys, wait = old.keys, backoff
 		case backoff > 0:
-			v.log.Info("the OAUTHBEARER JWKS is available again", "from", shown(v.cfg.Keys))
+			v.log.Info("the OAUTHBEARER JWKS is available again", "from", redacted(v.cfg.Keys))
 			backoff = 0
 		}
-		v.known.Store(&reading{keys, make(chan struct{}), err == nil || old.read})
+		v.known.Store(&keySnapshot{keys, make(chan struct{}), err == nil || old.read})
 		close(old.next)
-		v.rest(ctx, wait)
+		v.awaitRefresh(ctx, wait)
 	}
 }
 
 // rest waits until the keys are to be read again.
-func (v *Verifier) rest(ctx context.Context, wait time.Duration) {
-	due, heard := time.After(wait), time.After(askPause)
+func (v *Verifier) awaitRefresh(ctx context.Context, wait time.Duration) {
+	due, heard := time.After(wait), time.After(minRefreshInterval)
 	var asked chan struct{}
 	for {
 		select {
@@ -124,7 +124,7 @@ func (v *Verifier) rest(ctx context.Context, wait time.Duration) {
 
 // find returns the keys that a token may be signed with. If there are none it has them read again.
 func (v *Verifier) find(ctx context.Context, by jose.Header) (out []jose.JSONWebKey) {
-	late := time.After(patience)
+	late := time.After(refreshWait)
 	for {
 		known := v.known.Load()
 		for _, k := range known.keys {
@@ -150,7 +150,7 @@ func (v *Verifier) find(ctx context.Context, by jose.Header) (out []jose.JSONWeb
 }
 
 // shown is an address without the password that may be in it.
-func shown(address string) string {
+func redacted(address string) string {
 	u, err := url.Parse(address)
 	if err != nil {
 		return "an invalid URL"
@@ -166,7 +166,7 @@ func (v *Verifier) read(ctx context.Context) (out []jose.JSONWebKey, err error) 
 	}
 	var set struct{ Keys []json.RawMessage }
 	if err := json.Unmarshal(text, &set); err != nil {
-		return nil, fmt.Errorf("%s is not a JSON Web Key Set: %w", shown(v.cfg.Keys), err)
+		return nil, fmt.Errorf("%s is not a JSON Web Key Set: %w", redacted(v.cfg.Keys), err)
 	}
 	for _, raw := range set.Keys {
 		var k jose.JSONWebKey
@@ -178,7 +178,7 @@ func (v *Verifier) read(ctx context.Context) (out []jose.JSONWebKey, err error) 
 		}
 	}
 	if out == nil {
-		return nil, fmt.Errorf("%s has no public key for signatures", shown(v.cfg.Keys))
+		return nil, fmt.Errorf("%s has no public key for signatures", redacted(v.cfg.Keys))
 	}
 	return out, nil
 }
@@ -215,7 +215,7 @@ func (v *Verifier) fetch(ctx context.Context) ([]byte, error) {
 	if resp.StatusCode != http.StatusOK {
 		return nil, errors.New(resp.Status)
 	}
-	return io.ReadAll(io.LimitReader(resp.Body, mostBytes))
+	return io.ReadAll(io.LimitReader(resp.Body, maxJWKSBytes))
 }
 
 // fileOf is the path of a file: URL.

@@ -166,7 +166,7 @@ func TestNewKeysAreRead(t *testing.T) {
 			_, _, err := v.Judge(ctx, p.sign(t, map[string]any{"sub": "ann", "aud": "kafka", "iss": "https://id", "iat": now.Unix(), "exp": now.Add(time.Minute).Unix()}), now)
 			return err == nil
 		}
-		time.Sleep(2 * askPause)
+		time.Sleep(2 * minRefreshInterval)
 		write(t, file, keySet(t, one, two))
 		if !good(one) || !good(two) {
 			t.Error("a new key is not found")
@@ -175,7 +175,7 @@ func TestNewKeysAreRead(t *testing.T) {
 		if good(three) {
 			t.Error("clients have keys read as often as they like")
 		}
-		time.Sleep(askPause)
+		time.Sleep(minRefreshInterval)
 		if !good(three) || good(one) {
 			t.Error("keys are not replaced")
 		}

@@ -27,7 +27,7 @@ const (
 var Compressions = []int8{int8(record.Zstd), int8(record.LZ4), int8(record.Gzip), int8(record.Snappy)}
 
 // least is how long a client is known after it was heard of. A scrape may come once a minute.
-const least = time.Minute
+const minRetention = time.Minute
 
 // Clients are those that have asked this broker what to push. One goroutine at a time may use it.
 type Clients struct {
@@ -133,7 +133,7 @@ func (c *Clients) Keep(now time.Time, who *Client, w *Wanted, push *Pushed) {
 	if !c.hasRoom(now, cl, len(pushed)) {
 		dropped, pushed = dropped+len(pushed), nil
 	}
-	cl.stale = now.Add(max(least, w.Interval*3/2))
+	cl.stale = now.Add(max(minRetention, w.Interval*3/2))
 	cl.values, c.values, c.dropped = pushed, c.values+len(pushed), c.dropped+uint64(dropped)
 }
 
@@ -153,7 +153,7 @@ func (c *Clients) client(now time.Time, who *Client, conn uint64, w *Wanted) *cl
 		*cl = client{id: strings.Clone(id), address: who.Address, conn: conn, subscription: w.ID, values: cl.values}
 		c.conns[conn] = who.key()
 	}
-	cl.until = now.Add(max(least, 3*w.Interval))
+	cl.until = now.Add(max(minRetention, 3*w.Interval))
 	return cl
 }
 
@@ -162,7 +162,7 @@ func (c *Clients) Closed(now time.Time, conn uint64) {
 	cl := c.all[c.conns[conn]]
 	delete(c.conns, conn)
 	if cl != nil && cl.conn == conn {
-		cl.conn, cl.until = 0, now.Add(least)
+		cl.conn, cl.until = 0, now.Add(minRetention)
 	}
 }
 

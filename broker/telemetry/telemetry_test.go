@@ -216,7 +216,7 @@ func TestWhatClientsMakeUpIsBounded(t *testing.T) {
 		t.Errorf("a client id of %d bytes is shown", len(id))
 	}
 	p.of.Closed(p.now, uint64(maxClients+100))
-	if all, _ := p.of.Values(p.now.Add(least + time.Second)); len(all) != 0 || len(p.of.all) != 0 || p.of.values != 0 {
+	if all, _ := p.of.Values(p.now.Add(minRetention + time.Second)); len(all) != 0 || len(p.of.all) != 0 || p.of.values != 0 {
 		t.Errorf("later there are %d clients with %d values, counted as %d", len(p.of.all), len(all), p.of.values)
 	}
 }

@@ -28,15 +28,15 @@ type Credentials struct {
 // scramLogin is the server's side of one SCRAM login. It is written here because librdkafka 2.0 sends its own nonce twice: Kafka lets it in, and
 // libraries do not.
 type scramLogin struct {
-	tokenKey string        // see Delegation
-	secret   func() []byte // see Config
-	madeUp   bool          // the name is no user's
-	hash     func() hash.Hash
-	who      identity
-	bind     string // what the client's last message must repeat
-	first    string // both first messages, as they are signed
-	nonce    string
-	counts   func(*state.View) bool // whether the password or the token still does
+	tokenKey    string        // see Delegation
+	secret      func() []byte // see Config
+	unknownUser bool          // the name is no user's
+	hash        func() hash.Hash
+	who         identity
+	bind        string // what the client's last message must repeat
+	first       string // both first messages, as they are signed
+	nonce       string
+	stillValid  func(*state.View) bool // whether the password or the token still does
 	Credentials
 }
 
@@ -68,15 +68,15 @@ func (c Credentials) Matches(h func() hash.Hash, password string) bool {
 }
 
 // look finds who has a name, and what proves it. With tokenauth=true it is the id of a delegation token, whose owner the client becomes.
-func (l *scramLogin) look(v *state.View, mechanism, name string, byToken bool) (err error) {
+func (l *scramLogin) loadCredentials(v *state.View, mechanism, name string, byToken bool) (err error) {
 	if !byToken {
-		decoy := madeUp(v, l.secret(), mechanism, name) // for users too: else the time would tell
+		decoy := decoyCredentials(v, l.secret(), mechanism, name) // for users too: else the time would tell
 		if l.Credentials, err = Lookup(v, name, mechanism); err == nil {
 			l.who = identity{User: name}
 		} else {
-			l.Credentials, l.madeUp = decoy, true
+			l.Credentials, l.unknownUser = decoy, true
 		}
-		l.counts = func(v *state.View) bool {
+		l.stillValid = func(v *state.View) bool {
 			now, err := Lookup(v, name, mechanism)
 			return err == nil && hmac.Equal(now.storedKey, l.storedKey)
 		}
@@ -93,7 +93,7 @@ func (l *scramLogin) look(v *state.View, mechanism, name string, byToken bool) (
 		return err
 	}
 	l.who, l.Credentials = identity{User: user, until: time.UnixMilli(t.Expires), ByToken: true}, NewCredentials(l.hash, salted, salt, tokenIterations)
-	l.counts = func(v *state.View) bool {
+	l.stillValid = func(v *state.View) bool {
 		now, ok := delegation.Find(v, name)
 		return ok && !now.Expired(time.Now().UnixMilli())
 	}
@@ -102,7 +102,7 @@ func (l *scramLogin) look(v *state.View, mechanism, name string, byToken bool) (
 
 // madeUp is for a name that is no user's, so that its client is refused only where a wrong password is. No proof fits it. It looks like what the first
 // user has, since the same tool has mostly made the others.
-func madeUp(v *state.View, secret []byte, mechanism, name string) Credentials {
+func decoyCredentials(v *state.View, secret []byte, mechanism, name string) Credentials {
 	like := Credentials{salt: []byte(rand.Text()), Iterations: DefaultIterations}
 	v.Configs("users", func(row *state.Config) bool {
 		text, _ := row.Get(mechanism)
@@ -149,7 +149,7 @@ func (l *scramLogin) begin(v *state.View, mechanism, said string) ([]byte, error
 		}
 	}
 	byToken := slices.Contains(strings.Split(strings.ToLower(extensions), ","), "tokenauth=true")
-	if err := l.look(v, mechanism, saslName.Replace(name), byToken); err != nil {
+	if err := l.loadCredentials(v, mechanism, saslName.Replace(name), byToken); err != nil {
 		return nil, ErrCredentials // in the same words as for a wrong password
 	}
 	l.bind, l.nonce = base64.StdEncoding.EncodeToString([]byte(parts[0]+","+parts[1]+",")), theirs+rand.Text()

@@ -102,7 +102,7 @@ func (l *Session) Step(ctx context.Context, v *state.View, token []byte) (answer
 	if l.by != "" && l.by != l.Mechanism {
 		return nil, fmt.Errorf("re-authentication must use the original mechanism, %s", l.by)
 	}
-	answer, who, err := l.ask(ctx, v, token)
+	answer, who, err := l.evaluate(ctx, v, token)
 	switch {
 	case err != nil:
 		return nil, err
@@ -142,7 +142,7 @@ func (l *Session) Expired() bool {
 const ReasonExpired = "login expired"
 
 // ask has the mechanism judge a token. It names the user when he has proved who he is.
-func (l *Session) ask(ctx context.Context, v *state.View, token []byte) (answer []byte, who identity, err error) {
+func (l *Session) evaluate(ctx context.Context, v *state.View, token []byte) (answer []byte, who identity, err error) {
 	switch {
 	case l.Mechanism == "PLAIN":
 		who.User, err = l.plain(token)
@@ -166,7 +166,7 @@ func (l *Session) ask(ctx context.Context, v *state.View, token []byte) (answer 
 		return answer, who, err
 	}
 	answer, err = l.scram.end(string(token))
-	if err != nil || !l.scram.counts(v) { // the client decides how long ago it began
+	if err != nil || !l.scram.stillValid(v) { // the client decides how long ago it began
 		return nil, who, ErrCredentials
 	}
 	return answer, l.scram.who, nil
@@ -260,7 +260,7 @@ func readVerifier(text string) (c Credentials, ok bool) {
 func (l *Session) Failure() string {
 	if l.tried != "" {
 		return fmt.Sprintf("%s, for user %.100s", l.Refusal, l.tried)
-	} else if l.scram != nil && l.scram.madeUp {
+	} else if l.scram != nil && l.scram.unknownUser {
 		return l.Refusal + ": the user has no credentials for " + l.Mechanism
 	}
 	return l.Refusal

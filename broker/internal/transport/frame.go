@@ -104,7 +104,7 @@ func (r *FrameReader) Next(ctx context.Context) (Frame, error) {
 		}
 	}
 	if _, err := io.ReadFull(r.In, head[:4]); err != nil {
-		return Frame{}, cutOff(err)
+		return Frame{}, truncatedError(err)
 	}
 	size := int(int32(binary.BigEndian.Uint32(head[:])))
 	if size < HeadSize {
@@ -127,7 +127,7 @@ func (r *FrameReader) Next(ctx context.Context) (Frame, error) {
 		if tooLarge {
 			return Frame{}, Refuse("frame size", "request of %d bytes is too large: socket.request.max.bytes allows at most %d; the client may be using another protocol", size, r.MaxBytes)
 		}
-		return Frame{}, cutOff(err)
+		return Frame{}, truncatedError(err)
 	}
 	f := Frame{
 		Key:           int16(binary.BigEndian.Uint16(head[4:])),
@@ -162,12 +162,12 @@ func (r *FrameReader) body(ctx context.Context, f *Frame, n int) error {
 	if n <= len(r.buf) {
 		f.Body = r.buf[:n]
 		_, err := io.ReadFull(r.In, f.Body)
-		return cutOff(err)
+		return truncatedError(err)
 	}
 	r.large = large.Get(min(n, SmallFrame))
 	b := (*r.large)[:min(n, SmallFrame)]
 	if _, err := io.ReadFull(r.In, b); err != nil {
-		return cutOff(err)
+		return truncatedError(err)
 	}
 	if n <= SmallFrame {
 		f.Body = b
@@ -221,14 +221,14 @@ func (r *FrameReader) fill(b []byte, all *memory.Transfer, until time.Time) erro
 		b = b[n:]
 		all.Advance(n)
 		if err != nil && (!errors.Is(err, os.ErrDeadlineExceeded) || !time.Now().Before(until)) {
-			return cutOff(err)
+			return truncatedError(err)
 		}
 	}
 	return nil
 }
 
 // cutOff is the error of a frame that has begun and does not end.
-func cutOff(err error) error {
+func truncatedError(err error) error {
 	switch {
 	case err == nil:
 		return nil

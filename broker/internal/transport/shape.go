@@ -47,8 +47,8 @@ func ShapeOf(t reflect.Type) *Shape {
 
 // A name may be said again for each item below it: in errors, in keys, in commands.
 const (
-	usualName    = 255      // bytes; no topic has more
-	mostRepeated = 16 << 20 // of one request
+	usualName        = 255      // bytes; no topic has more
+	maxRepeatedBytes = 16 << 20 // of one request
 )
 
 // tally is what a value has.
@@ -100,7 +100,7 @@ func (s *Shape) shed(v reflect.Value) (t tally) {
 // Weigh removes the unknown tags of a decoded request and estimates its memory.
 func (s *Shape) Weigh(req kmsg.Request) (int64, error) {
 	t := s.shed(reflect.ValueOf(req))
-	if t.repeated > mostRepeated {
+	if t.repeated > maxRepeatedBytes {
 		return 0, errors.New("a name is too long for the number of items listed under it")
 	}
 	return t.bytes, nil

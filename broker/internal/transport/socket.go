@@ -27,7 +27,7 @@ type Socket struct {
 func NewSocket(nc net.Conn, secure *tls.Config, stall time.Duration) *Socket {
 	c := &Socket{Conn: nc, Wire: nc, stall: stall}
 	if secure != nil {
-		c.Conn = tlsfiles.Accept(patient{nc, c}, secure)
+		c.Conn = tlsfiles.Accept(retryingConn{nc, c}, secure)
 	} else if s, ok := nc.(syscall.Conn); ok {
 		c.raw, _ = s.SyscallConn() // fails only if already closed
 	}
@@ -38,7 +38,7 @@ func NewSocket(nc net.Conn, secure *tls.Config, stall time.Duration) *Socket {
 func (c *Socket) SendsFiles() bool { return c.raw != nil }
 
 // gathers is a connection that writes many pieces at once.
-type gathers interface {
+type vectoredWriter interface {
 	WriteBuffers(b *net.Buffers) (int64, error)
 }
 
@@ -47,7 +47,7 @@ func (c *Socket) sendBuffers(b net.Buffers) error {
 		return c.sendRecords(b)
 	}
 	return c.send(func() (int, error) {
-		if g, ok := c.Conn.(gathers); ok {
+		if g, ok := c.Conn.(vectoredWriter); ok {
 			n, err := g.WriteBuffers(&b)
 			return int(n), err
 		}
@@ -63,10 +63,10 @@ func (c *Socket) send(write func() (int, error)) error {
 		_, err := write() // patient sends it
 		return err
 	}
-	return c.sendPatiently(write)
+	return c.sendWithRetry(write)
 }
 
-func (c *Socket) sendPatiently(write func() (int, error)) error {
+func (c *Socket) sendWithRetry(write func() (int, error)) error {
 	all, taken, look := c.sending.Load(), time.Now(), min(memory.ProgressInterval, c.stall)
 	for !all.TooSlow() {
 		_ = c.Wire.SetWriteDeadline(time.Now().Add(look))
@@ -87,13 +87,13 @@ func (c *Socket) sendPatiently(write func() (int, error)) error {
 }
 
 // patient is what TLS writes to. A TLS connection is at its end when one write of it was cut off, so it sees no write deadline.
-type patient struct {
+type retryingConn struct {
 	net.Conn
 	c *Socket
 }
 
-func (p patient) Write(b []byte) (written int, err error) {
-	err = p.c.sendPatiently(func() (int, error) {
+func (p retryingConn) Write(b []byte) (written int, err error) {
+	err = p.c.sendWithRetry(func() (int, error) {
 		n, err := p.Conn.Write(b[written:])
 		written += n
 		return n, err
@@ -101,7 +101,7 @@ func (p patient) Write(b []byte) (written int, err error) {
 	return written, err
 }
 
-func (patient) SetWriteDeadline(time.Time) error { return nil }
+func (retryingConn) SetWriteDeadline(time.Time) error { return nil }
 
 // tlsRecord is what one record of TLS carries at most.
 const tlsRecord = 16 << 10
