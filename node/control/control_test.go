@@ -195,7 +195,7 @@ func TestDeadBrokerIsFencedByProbe(t *testing.T) {
 
 // The proof that has made this node stand for election counts in its term. An old one does not.
 func TestProofFromBeforeTheTerm(t *testing.T) {
-	for age, want := range map[time.Duration]state.Liveness{proofKept / 10: state.Fenced, 2 * proofKept: state.Live} {
+	for age, want := range map[time.Duration]state.Liveness{deathProofTTL / 10: state.Fenced, 2 * deathProofTTL: state.Live} {
 		synctest.Test(t, func(t *testing.T) {
 			r := newRig(t, 3)
 			r.stop()

@@ -26,7 +26,7 @@ import (
 const retryPause = 50 * time.Millisecond
 
 // proofKept is how long a proof of death waits for a term to begin. A port may also refuse for a while because of a firewall.
-const proofKept = time.Second
+const deathProofTTL = time.Second
 
 // ErrNotLeader: this node does not run the controller; ask the Raft leader.
 var ErrNotLeader = errors.New("this node does not run the controller")
@@ -76,7 +76,7 @@ type service struct {
 	cfg        *ControllerConfig
 	term       *term.Term[*service]
 	controller *controller.Controller
-	news       bool          // there may be something to decide
+	dirty      bool          // there may be something to decide
 	next       time.Duration // else not before
 	fenced     chan struct{} // closed and replaced when a broker was fenced
 }
@@ -105,7 +105,7 @@ func (d *Controller) Reset(v *state.View) { d.Applied(v, nil) }
 func (d *Controller) Dead(b id.BrokerID, epoch id.BrokerEpoch) {
 	d.lastDead.Store(&death{b, epoch, d.cfg.Clock.Boot()})
 	if t := d.terms.Term(); t != nil {
-		t.Post(func(s *service, _ time.Duration) { s.news = s.controller.Dead(b, epoch) || s.news })
+		t.Post(func(s *service, _ time.Duration) { s.dirty = s.controller.Dead(b, epoch) || s.dirty })
 	}
 }
 
@@ -114,7 +114,7 @@ func (d *Controller) Dead(b id.BrokerID, epoch id.BrokerEpoch) {
 func (d *Controller) Move(tp id.TopicPartition, to id.BrokerID) error {
 	err := ErrNotLeader
 	if t := d.terms.Term(); t != nil {
-		t.Do(func(s *service, _ time.Duration) { s.news, err = true, s.controller.Move(tp, to) })
+		t.Do(func(s *service, _ time.Duration) { s.dirty, err = true, s.controller.Move(tp, to) })
 	}
 	return err
 }
@@ -138,10 +138,10 @@ func (d *Controller) Run(ctx context.Context, n id.Term) {
 		c := controller.New(v, now, youngest, v.Index())
 		c.Unclean, c.TransactionalIDExpiry, c.Spread = d.cfg.Unclean, d.cfg.TransactionalIDExpiry, d.cfg.Spread
 		c.SetTimeouts(d.cfg.SessionTimeout, d.cfg.ApplyTimeout)
-		if dead := d.lastDead.Load(); dead != nil && now-dead.at < proofKept {
+		if dead := d.lastDead.Load(); dead != nil && now-dead.at < deathProofTTL {
 			c.Dead(dead.broker, dead.epoch)
 		}
-		return &service{cfg: &d.cfg, term: t, controller: c, news: true, fenced: make(chan struct{})}
+		return &service{cfg: &d.cfg, term: t, controller: c, dirty: true, fenced: make(chan struct{})}
 	})
 	d.cfg.Collector.Begin(n, ledger{t})
 	d.cfg.Log.Info("controller starts", "term", n, "since_previous_term", youngest)
@@ -171,19 +171,19 @@ func (s *service) Applied(v *state.View, changes []state.Change, now time.Durati
 		case state.BrokerFenced:
 			close(s.fenced)
 			s.fenced = make(chan struct{})
-			s.news = true
+			s.dirty = true
 		case state.BrokerRegistered, state.BrokerShown, state.BrokerHidden, state.PartitionChanged, state.SessionCreated, state.SessionAttached:
-			s.news = true
+			s.dirty = true
 		}
 	}
 }
 
 // Due implements term.Service.
 func (s *service) Due(now time.Duration) time.Duration {
-	if !s.news && now < s.next {
+	if !s.dirty && now < s.next {
 		return s.next
 	}
-	s.news = false
+	s.dirty = false
 	s.controller.Voters = s.voters()
 	decisions, next := s.controller.Decide(now)
 	if s.controller.Deaf(now) {
@@ -228,7 +228,7 @@ func (s *service) settled(decision uint64, res *statepb.Result, now time.Duratio
 		time.AfterFunc(retryPause, func() {
 			s.term.Post(func(s *service, now time.Duration) {
 				s.controller.Settled(decision, nil, now)
-				s.news = true
+				s.dirty = true
 			})
 		})
 		return
@@ -237,7 +237,7 @@ func (s *service) settled(decision uint64, res *statepb.Result, now time.Duratio
 		s.cfg.Log.Info("controller command conflicted with a metadata change; retrying", "term", s.term.Number, "code", res.Code, "why", res.Text)
 	}
 	s.controller.Settled(decision, res, now)
-	s.news = true
+	s.dirty = true
 }
 
 func (cfg *ControllerConfig) log(c *statepb.Command) {
@@ -286,7 +286,7 @@ func (l ledger) Goodbye(ctx context.Context, b id.BrokerID, epoch id.BrokerEpoch
 		var fenced chan struct{}
 		l.term.Do(func(s *service, _ time.Duration) {
 			waiting, fenced = s.controller.Goodbye(b, epoch), s.fenced
-			s.news = s.news || waiting
+			s.dirty = s.dirty || waiting
 		})
 		if !waiting {
 			return nil

@@ -9,13 +9,13 @@ import (
 // AwaitsPromotion reports whether self is a non-voter while the leader still has a vote to assign.
 // Until then the quorum tolerates fewer failures than the number of running nodes suggests.
 func AwaitsPromotion(v *state.View, members []raftmeta.Member, self id.DirectoryID) bool {
-	var seats []*seat
+	var seats []*memberStatus
 	for _, m := range members {
 		if m.ID == self && m.Voter {
 			return false
 		}
 		b, ok := v.BrokerByDirectory(m.ID)
-		seats = append(seats, &seat{Member: m, live: ok && b.Liveness == state.Live, controllerOnly: ok && b.ControllerOnly, Reached: Reached{Serves: true}})
+		seats = append(seats, &memberStatus{Member: m, live: ok && b.Liveness == state.Live, controllerOnly: ok && b.ControllerOnly, Reached: Reached{Serves: true}})
 	}
-	return giveVote(seats, v.Voters()) != nil
+	return nextPromotion(seats, v.Voters()) != nil
 }

@@ -20,11 +20,11 @@ import (
 )
 
 const (
-	surveyLimit = 3 * time.Second // for one node's answer, which dials the others itself
-	surveyFirst = time.Second     // between surveys that leave something to do, and twice as long after each
-	surveyMost  = 5 * time.Second
-	changePause = 100 * time.Millisecond // between looks whether the voters may change
-	openingMost = 2 * time.Second        // that a leader may take to open its ports while another voter has
+	surveyLimit       = 3 * time.Second // for one node's answer, which dials the others itself
+	surveyMinInterval = time.Second     // between surveys that leave something to do, and twice as long after each
+	surveyMaxInterval = 5 * time.Second
+	changePause       = 100 * time.Millisecond // between looks whether the voters may change
+	maxStartupWait    = 2 * time.Second        // that a leader may take to open its ports while another voter has
 )
 
 // CodeNotTakenIn: the cluster refuses a node for what only a person can change; asking again is of no use.
@@ -144,7 +144,7 @@ func (q *Quorum) Join(ctx context.Context, c *statepb.RegisterBroker) error {
 		if b, ok := v.Broker(id.BrokerID(c.WantedId)); ok && b.Liveness == state.Live && b.Directory != s.ID && (c.Replace || q.succeeds(ctx, s, b)) {
 			return fmt.Errorf("broker %d is live, or was recently, with data directory %s: stop it before replacing it", b.ID, b.Directory)
 		}
-		return notTakenIn("%s", why)
+		return joinRejected("%s", why)
 	}
 	if err := q.cfg.Dial(ctx, s); err != nil {
 		return fmt.Errorf("the Raft leader cannot reach this node at its advertised address %s: %w: correct its cluster.advertised.listener (if it is "+
@@ -161,7 +161,7 @@ func (q *Quorum) Join(ctx context.Context, c *statepb.RegisterBroker) error {
 		case m.Addr == s.Addr && known && b.Liveness == state.Fenced && !m.Voter && !c.Replace:
 			// It may come back elsewhere, and is heard only as a member. Raft lets no two members have one address.
 			q.cfg.Log.Warn("a new node has the address of an offline broker", "broker", b.ID, "address", s.Addr, "new", s.ID)
-			if err := q.cfg.Raft.AddNonvoter(ctx, raftmeta.Server{ID: m.ID, Addr: nowhere(m.ID)}); err != nil {
+			if err := q.cfg.Raft.AddNonvoter(ctx, raftmeta.Server{ID: m.ID, Addr: placeholderAddress(m.ID)}); err != nil {
 				return err
 			}
 		case known && (c.Replace || b.Liveness == state.Unregistered) && int32(b.ID) == c.WantedId, m.Addr == s.Addr && (!m.Voter || c.Replace):
@@ -179,7 +179,7 @@ func (q *Quorum) Join(ctx context.Context, c *statepb.RegisterBroker) error {
 			if known {
 				name, flags = fmt.Sprintf("broker %d, a voter", b.ID), fmt.Sprintf("--replace --node.id %d", b.ID)
 			}
-			return notTakenIn("%s belongs to %s, which has another data directory (%s): restore that directory or, only if it is permanently lost, start this node with %s to replace it", s.Addr, name, m.ID, flags)
+			return joinRejected("%s belongs to %s, which has another data directory (%s): restore that directory or, only if it is permanently lost, start this node with %s to replace it", s.Addr, name, m.ID, flags)
 		}
 	}
 	return q.cfg.Raft.AddNonvoter(ctx, s)
@@ -190,7 +190,7 @@ func (q *Quorum) succeeds(ctx context.Context, s raftmeta.Server, b *state.Broke
 	return s.Addr == address(b.Cluster.Host, b.Cluster.Port) && q.cfg.Dial(ctx, s) == nil
 }
 
-func notTakenIn(format string, args ...any) error {
+func joinRejected(format string, args ...any) error {
 	return &cluster.Error{Code: CodeNotTakenIn, Message: fmt.Sprintf(format, args...)}
 }
 
@@ -256,7 +256,7 @@ func (q *Quorum) readmit(ctx context.Context, v *state.View) (done bool) {
 		}
 		err := q.cfg.Dial(ctx, s)
 		if slices.ContainsFunc(members, func(m raftmeta.Member) bool { return m.Addr == s.Addr }) {
-			s.Addr = nowhere(s.ID)
+			s.Addr = placeholderAddress(s.ID)
 		}
 		if err != nil || q.cfg.Raft.AddNonvoter(ctx, s) != nil {
 			done = false
@@ -268,7 +268,7 @@ func (q *Quorum) readmit(ctx context.Context, v *state.View) (done bool) {
 }
 
 // nowhere stands for the address of a member when another one has that in the configuration.
-func nowhere(d id.DirectoryID) string { return "an unknown address (" + string(d) + ")" }
+func placeholderAddress(d id.DirectoryID) string { return "an unknown address (" + string(d) + ")" }
 
 // forgetPredecessor removes the lost directory whose address and broker id this node has taken. Join does so for others, but who begins with a backup does not join.
 func (q *Quorum) forgetPredecessor(ctx context.Context, v *state.View) {
@@ -294,11 +294,11 @@ type absence struct {
 
 // replace takes the vote of a node that has been away for too long, if another one can have it. First this: with four voters the death of
 // one more would be one too many.
-func (q *Quorum) replace(ctx context.Context, seats []*seat) bool {
+func (q *Quorum) replace(ctx context.Context, seats []*memberStatus) bool {
 	if q.cfg.ReplaceAfter <= 0 {
 		return false
 	}
-	var lost *seat
+	var lost *memberStatus
 	for _, s := range voters(seats) {
 		switch was, known := q.away[s.ID]; {
 		case s.live || s.answers && s.Index >= q.view().Index():
@@ -310,7 +310,7 @@ func (q *Quorum) replace(ctx context.Context, seats []*seat) bool {
 		}
 	}
 	able := candidates(seats)
-	if lost == nil || len(able) == 0 || open(seats, q.view().Voters()) || ctx.Err() != nil {
+	if lost == nil || len(able) == 0 || hasVacancy(seats, q.view().Voters()) || ctx.Err() != nil {
 		return false
 	}
 	q.cfg.Log.Warn("replacing a voter that has been unavailable for too long; it will rejoin as a non-voter", "away", lost.ID, "address", lost.Addr,
@@ -352,7 +352,7 @@ func (q *Quorum) Run(ctx context.Context) {
 	q.leads.Store(true)
 	defer func() { q.leads.Store(false); q.stays.Store(false) }()
 	q.away = map[id.DirectoryID]absence{}
-	pause, outvoted, told, begun := surveyFirst, false, "", time.Now()
+	pause, outvoted, told, begun := surveyMinInterval, false, "", time.Now()
 	for ctx.Err() == nil {
 		v := q.view()
 		q.readdress(ctx, v)
@@ -365,10 +365,10 @@ func (q *Quorum) Run(ctx context.Context) {
 		}
 		unfound := q.cfg.Unfound(ctx)
 		most := v.Voters()
-		vote, spare := giveVote(seats, most), takeVote(q.cfg.Self, seats, most)
-		yield, stays := giveWay(q.cfg.Self, unfound == "", seats)
+		vote, spare := nextPromotion(seats, most), nextDemotion(q.cfg.Self, seats, most)
+		yield, stays := betterConnectedLeader(q.cfg.Self, unfound == "", seats)
 		q.stays.Store(stays && ctx.Err() == nil)
-		relief := reliefOf(q.cfg.Self, seats)
+		relief := readySuccessor(q.cfg.Self, seats)
 		var err error
 		switch {
 		case ctx.Err() != nil:
@@ -385,12 +385,12 @@ func (q *Quorum) Run(ctx context.Context) {
 			err = q.changeVoters(ctx, func() error { return q.cfg.Raft.DemoteVoter(ctx, spare.ID) })
 		case yield != nil && outvoted: // twice in a row: one survey may have met a busy machine
 			q.cfg.Log.Warn("transferring Raft leadership because other voters cannot reach this node: correct cluster.advertised.listener or check the network",
-				"next", yield.ID, "why", unfound, "unreachable_from", unreaching(seats, q.cfg.Self))
+				"next", yield.ID, "why", unfound, "unreachable_from", unreachableFrom(seats, q.cfg.Self))
 			err = q.cfg.Raft.TransferTo(ctx, yield.Server)
 		case relief != nil && isControllerOnly(q.cfg.Self, seats):
 			q.cfg.Log.Info("transferring Raft leadership to a broker, where clients can reach the coordinators", "next", relief.ID)
 			err = q.cfg.Raft.TransferTo(ctx, relief.Server)
-		case relief != nil && time.Since(begun) >= openingMost:
+		case relief != nil && time.Since(begun) >= maxStartupWait:
 			q.cfg.Log.Info("transferring Raft leadership to a ready voter because this node is still loading its logs", "next", relief.ID)
 			err = q.cfg.Raft.TransferTo(ctx, relief.Server)
 		}
@@ -400,12 +400,12 @@ func (q *Quorum) Run(ctx context.Context) {
 		} else if vote != nil || spare != nil {
 			continue // the next one may have waited for this
 		}
-		if why := unfit(seats, most); why != told && ctx.Err() == nil {
+		if why := promotionBlocker(seats, most); why != told && ctx.Err() == nil {
 			if told = why; why != "" {
 				q.cfg.Log.Warn("cannot promote a node to voter: voters must be able to reach each other", "why", why)
 			}
 		}
-		pause = q.rest(ctx, pause, !outvoted && unfound == "" && dismissed && readmitted && settled(q.cfg.Self, seats, most))
+		pause = q.awaitNextSurvey(ctx, pause, !outvoted && unfound == "" && dismissed && readmitted && settled(q.cfg.Self, seats, most))
 	}
 }
 
@@ -413,7 +413,7 @@ func (q *Quorum) Run(ctx context.Context) {
 func (q *Quorum) Stays() bool { return q.stays.Load() }
 
 // rest waits until it is worth to look again, and returns how long to rest the next time.
-func (q *Quorum) rest(ctx context.Context, pause time.Duration, settled bool) time.Duration {
+func (q *Quorum) awaitNextSurvey(ctx context.Context, pause time.Duration, settled bool) time.Duration {
 	timer := time.NewTimer(pause)
 	defer timer.Stop()
 	again := timer.C
@@ -423,14 +423,14 @@ func (q *Quorum) rest(ctx context.Context, pause time.Duration, settled bool) ti
 	select {
 	case <-ctx.Done():
 	case <-q.wake:
-		return surveyFirst
+		return surveyMinInterval
 	case <-again:
 	}
-	return min(2*pause, surveyMost)
+	return min(2*pause, surveyMaxInterval)
 }
 
 // seat is a member as a survey found it. Reached is of a node that answered.
-type seat struct {
+type memberStatus struct {
 	raftmeta.Member
 	live           bool // as a broker
 	answers        bool
@@ -438,17 +438,17 @@ type seat struct {
 	Reached
 }
 
-func (s *seat) reaches(to id.DirectoryID) bool { return s.answers && s.Failed[to] == "" }
+func (s *memberStatus) reaches(to id.DirectoryID) bool { return s.answers && s.Failed[to] == "" }
 
 // needed says that a voter answers, and that without it too few would. One that applies nothing may still store entries.
-func (s *seat) needed(seats []*seat) bool {
-	rest := slices.DeleteFunc(voters(seats), func(o *seat) bool { return o == s })
-	answering := slices.DeleteFunc(slices.Clone(rest), func(o *seat) bool { return !o.answers })
+func (s *memberStatus) needed(seats []*memberStatus) bool {
+	rest := slices.DeleteFunc(voters(seats), func(o *memberStatus) bool { return o == s })
+	answering := slices.DeleteFunc(slices.Clone(rest), func(o *memberStatus) bool { return !o.answers })
 	return s.answers && len(answering) <= len(rest)/2
 }
 
 // unreaching names the members that do not reach a node.
-func unreaching(seats []*seat, to id.DirectoryID) (from []id.DirectoryID) {
+func unreachableFrom(seats []*memberStatus, to id.DirectoryID) (from []id.DirectoryID) {
 	for _, o := range seats {
 		if o.answers && o.Failed[to] != "" {
 			from = append(from, o.ID)
@@ -458,17 +458,17 @@ func unreaching(seats []*seat, to id.DirectoryID) (from []id.DirectoryID) {
 }
 
 // survey asks all members which of them they reach.
-func (q *Quorum) survey(ctx context.Context) []*seat {
+func (q *Quorum) survey(ctx context.Context) []*memberStatus {
 	ctx, cancel := context.WithTimeout(ctx, surveyLimit)
 	defer cancel()
 	v := q.view()
-	var seats []*seat
+	var seats []*memberStatus
 	var all []raftmeta.Server
 	for _, m := range q.cfg.Raft.Members() {
 		b, ok := v.BrokerByDirectory(m.ID)
 		live := ok && b.Liveness == state.Live
 		if m.Voter || live {
-			seats, all = append(seats, &seat{Member: m, live: live, controllerOnly: ok && b.ControllerOnly}), append(all, raftmeta.Server{ID: m.ID})
+			seats, all = append(seats, &memberStatus{Member: m, live: live, controllerOnly: ok && b.ControllerOnly}), append(all, raftmeta.Server{ID: m.ID})
 		}
 	}
 	var wg sync.WaitGroup
@@ -483,25 +483,25 @@ func (q *Quorum) survey(ctx context.Context) []*seat {
 	return seats
 }
 
-func voters(seats []*seat) (vs []*seat) {
-	return slices.DeleteFunc(slices.Clone(seats), func(s *seat) bool { return !s.Voter })
+func voters(seats []*memberStatus) (vs []*memberStatus) {
+	return slices.DeleteFunc(slices.Clone(seats), func(s *memberStatus) bool { return !s.Voter })
 }
 
 // giveVote is who gets the next vote, nil for nobody. An even number of voters bears no more failures than one less, so a lone
 // voter stays alone until two others can vote.
-func giveVote(seats []*seat, most int) *seat {
+func nextPromotion(seats []*memberStatus, most int) *memberStatus {
 	may := candidates(seats)
-	if i := slices.IndexFunc(may, (*seat).isLiveBroker); i >= 0 && lacksBrokers(seats) && len(voters(seats)) <= most {
+	if i := slices.IndexFunc(may, (*memberStatus).isLiveBroker); i >= 0 && lacksBrokers(seats) && len(voters(seats)) <= most {
 		return may[i] // takeVote then restores the count
 	}
-	if !open(seats, most) || len(may) < wanted(seats) {
+	if !hasVacancy(seats, most) || len(may) < wanted(seats) {
 		return nil
 	}
 	return may[0]
 }
 
 // takeVote is who loses a vote where more have one than are to have it: one that does not answer, then a controller-only node, and never this node, which leads.
-func takeVote(self id.DirectoryID, seats []*seat, most int) (spare *seat) {
+func nextDemotion(self id.DirectoryID, seats []*memberStatus, most int) (spare *memberStatus) {
 	vs := voters(seats)
 	if len(vs) <= most {
 		return nil
@@ -515,18 +515,20 @@ func takeVote(self id.DirectoryID, seats []*seat, most int) (spare *seat) {
 }
 
 // candidates could vote, and do not.
-func candidates(seats []*seat) []*seat {
-	return slices.DeleteFunc(slices.Clone(seats), func(s *seat) bool { return s.Voter || !s.live || !s.Serves || s.parted(seats) != "" })
+func candidates(seats []*memberStatus) []*memberStatus {
+	return slices.DeleteFunc(slices.Clone(seats), func(s *memberStatus) bool {
+		return s.Voter || !s.live || !s.Serves || s.connectivityProblem(seats) != ""
+	})
 }
 
 // open says that there are votes to give.
-func open(seats []*seat, most int) bool { return len(voters(seats)) < most }
+func hasVacancy(seats []*memberStatus, most int) bool { return len(voters(seats)) < most }
 
 // wanted is how many new voters make the number odd.
-func wanted(seats []*seat) int { return 1 + len(voters(seats))%2 }
+func wanted(seats []*memberStatus) int { return 1 + len(voters(seats))%2 }
 
 // parted says which voter that answers does not reach s, or is not reached by it, and why.
-func (s *seat) parted(seats []*seat) string {
+func (s *memberStatus) connectivityProblem(seats []*memberStatus) string {
 	for _, v := range voters(seats) {
 		if v.answers && v.Failed[s.ID] != "" {
 			return fmt.Sprintf("%s does not reach %s: %s", v.ID, s.ID, v.Failed[s.ID])
@@ -539,10 +541,10 @@ func (s *seat) parted(seats []*seat) string {
 }
 
 // unfit says why a live node gets none of the votes that there are to give.
-func unfit(seats []*seat, most int) string {
+func promotionBlocker(seats []*memberStatus, most int) string {
 	for _, s := range seats {
-		if open(seats, most) && !s.Voter && s.answers && s.parted(seats) != "" {
-			return s.parted(seats)
+		if hasVacancy(seats, most) && !s.Voter && s.answers && s.connectivityProblem(seats) != "" {
+			return s.connectivityProblem(seats)
 		}
 	}
 	return ""
@@ -551,7 +553,7 @@ func unfit(seats []*seat, most int) string {
 // giveWay says whether self, which leads, stays. It does not when no majority of voters reaches it, or none finds it where it says that it is,
 // while more of them reach another one, which itself reaches a majority. next is the best of those, one that serves before others; nil if it is
 // to lead until one serves: while a majority does reach self, any other would give the leadership back (reliefOf).
-func giveWay(self id.DirectoryID, found bool, seats []*seat) (next *seat, stays bool) {
+func betterConnectedLeader(self id.DirectoryID, found bool, seats []*memberStatus) (next *memberStatus, stays bool) {
 	vs := voters(seats)
 	most := reaching(vs, self)
 	reached := most > len(vs)/2
@@ -564,7 +566,7 @@ func giveWay(self id.DirectoryID, found bool, seats []*seat) (next *seat, stays 
 	stays = true
 	for _, v := range vs {
 		n := reaching(vs, v.ID)
-		if v.ID == self || n <= most || !v.reachesMost(vs) {
+		if v.ID == self || n <= most || !v.reachesMajority(vs) {
 			continue
 		}
 		stays = false
@@ -579,7 +581,7 @@ func giveWay(self id.DirectoryID, found bool, seats []*seat) (next *seat, stays 
 }
 
 // reaching counts the voters that reach one of them, which does itself.
-func reaching(vs []*seat, to id.DirectoryID) (n int) {
+func reaching(vs []*memberStatus, to id.DirectoryID) (n int) {
 	for _, v := range vs {
 		if v.ID == to || v.reaches(to) {
 			n++
@@ -588,7 +590,7 @@ func reaching(vs []*seat, to id.DirectoryID) (n int) {
 	return n
 }
 
-func (s *seat) reachesMost(vs []*seat) bool {
+func (s *memberStatus) reachesMajority(vs []*memberStatus) bool {
 	n := 0
 	for _, v := range vs {
 		if s.reaches(v.ID) {
@@ -600,13 +602,13 @@ func (s *seat) reachesMost(vs []*seat) bool {
 
 // reliefOf is a voter that could lead at once while self, which leads, does not serve yet: the coordinator of groups runs on a leader that does. It
 // is nil when self serves, or when nobody else could.
-func reliefOf(self id.DirectoryID, seats []*seat) *seat {
+func readySuccessor(self id.DirectoryID, seats []*memberStatus) *memberStatus {
 	vs := voters(seats)
-	if slices.ContainsFunc(vs, func(v *seat) bool { return v.ID == self && (v.coordinates() || !v.answers) }) {
+	if slices.ContainsFunc(vs, func(v *memberStatus) bool { return v.ID == self && (v.coordinates() || !v.answers) }) {
 		return nil
 	}
 	for _, v := range vs {
-		if v.ID != self && v.coordinates() && v.Whole && reaching(vs, v.ID) > len(vs)/2 && v.reachesMost(vs) {
+		if v.ID != self && v.coordinates() && v.Whole && reaching(vs, v.ID) > len(vs)/2 && v.reachesMajority(vs) {
 			return v
 		}
 	}
@@ -615,7 +617,7 @@ func reliefOf(self id.DirectoryID, seats []*seat) *seat {
 
 // settled says that there is nothing to look at until a broker comes or goes: all voters are live and reach each other, self serves, and no vote is left
 // that a live node could have.
-func settled(self id.DirectoryID, seats []*seat, most int) bool {
+func settled(self id.DirectoryID, seats []*memberStatus, most int) bool {
 	waiting := 0
 	for _, s := range seats {
 		if s.Voter && (!s.live || !s.answers || len(s.Failed) > 0) || s.ID == self && !s.coordinates() || !s.Voter && s.isLiveBroker() && lacksBrokers(seats) {

@@ -197,7 +197,7 @@ func (s *nodes) lead(f func()) {
 
 func (s *nodes) want(shape string) {
 	s.t.Helper()
-	time.Sleep(2 * surveyMost)
+	time.Sleep(2 * surveyMaxInterval)
 	synctest.Wait()
 	if got := s.shape(); got != shape {
 		s.t.Errorf("voters / others: %s; want %s", got, shape)
@@ -568,7 +568,7 @@ func TestOpeningLeaderGivesWay(t *testing.T) {
 		"one of the others serves":             {closed: []string{"d1", "d2"}, next: "d3"},
 		"nobody serves":                        {closed: []string{"d1", "d2", "d3"}},
 		"it serves":                            {},
-		"it serves in a moment":                {closed: []string{"d1"}, opens: openingMost / 2},
+		"it serves in a moment":                {closed: []string{"d1"}, opens: maxStartupWait / 2},
 		"who serves has forgotten something":   {closed: []string{"d1", "d2"}, hollow: "d3"},
 		"one of those who serve has forgotten": {closed: []string{"d1"}, hollow: "d2", next: "d3"},
 		"who serves is cut off":                {closed: []string{"d1", "d2"}, cut: []string{"d3>d1", "d3>d2"}},
@@ -592,7 +592,7 @@ func TestOpeningLeaderGivesWay(t *testing.T) {
 						time.Sleep(c.opens)
 						s.change(func() { s.closed["d1"] = false })
 					}
-					time.Sleep(4 * surveyMost)
+					time.Sleep(4 * surveyMaxInterval)
 					synctest.Wait()
 					s.change(func() {
 						if s.led != c.next {
@@ -684,7 +684,7 @@ func TestUnfoundLeaderWaitsForAnother(t *testing.T) {
 				}
 				s.closed["d3"] = false
 			})
-			time.Sleep(4 * surveyMost)
+			time.Sleep(4 * surveyMaxInterval)
 			synctest.Wait()
 			s.change(func() {
 				if s.led != "d3" {

@@ -10,16 +10,16 @@ import (
 // node therefore passes the leadership to a broker. Brokers get a majority of the votes, so that every quorum contains one.
 
 // coordinates reports whether Kafka clients could reach the coordinators on this member.
-func (s *seat) coordinates() bool { return s.Serves && !s.controllerOnly }
+func (s *memberStatus) coordinates() bool { return s.Serves && !s.controllerOnly }
 
-func (s *seat) isLiveBroker() bool { return s.live && !s.controllerOnly }
+func (s *memberStatus) isLiveBroker() bool { return s.live && !s.controllerOnly }
 
-func isControllerOnly(node id.DirectoryID, seats []*seat) bool {
-	return slices.ContainsFunc(seats, func(s *seat) bool { return s.ID == node && s.controllerOnly })
+func isControllerOnly(node id.DirectoryID, seats []*memberStatus) bool {
+	return slices.ContainsFunc(seats, func(s *memberStatus) bool { return s.ID == node && s.controllerOnly })
 }
 
 // lacksBrokers reports whether brokers are not a majority of the voters.
-func lacksBrokers(seats []*seat) bool {
-	brokers := slices.DeleteFunc(voters(seats), func(s *seat) bool { return s.controllerOnly })
+func lacksBrokers(seats []*memberStatus) bool {
+	brokers := slices.DeleteFunc(voters(seats), func(s *memberStatus) bool { return s.controllerOnly })
 	return len(brokers) <= len(voters(seats))/2
 }
