@@ -135,7 +135,7 @@ func (c *commits) judge(_ context.Context, v *Verdict) error {
 		}
 		// An unanswered commit is left out unless its offset was fetched. It fits any order, and would double the search.
 		history = slices.DeleteFunc(history, func(op porcupine.Operation) bool { return op.Return == math.MaxInt64 && !fetched[op.Input] })
-		judgeOrder(v, offsets, history, "the offset of group "+group)
+		checkLinearizable(v, offsets, history, "the offset of group "+group)
 	}
 	return nil
 }

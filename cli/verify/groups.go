@@ -27,7 +27,7 @@ type groups struct {
 const members = 2
 
 // oldGroup ends the name of the group by ZooKeeper.
-const oldGroup = "zookeeper"
+const zkGroupSuffix = "zookeeper"
 
 // group is a group of consumers. Together they receive every record at least once.
 type group struct {
@@ -75,9 +75,9 @@ func (gs *groups) start(context.Context) error {
 	if gs.o.ZooKeeper == "" {
 		return nil
 	}
-	g := gs.add(oldGroup)
+	g := gs.add(zkGroupSuffix)
 	for i := range members {
-		if err := gs.startOldMember(g, fmt.Sprint(i+1)); err != nil {
+		if err := gs.startZKMember(g, fmt.Sprint(i+1)); err != nil {
 			return err
 		}
 	}
@@ -155,7 +155,7 @@ func (gs *groups) receive(g *group, name string, order *check.ReadOrder, rec *kg
 }
 
 // startOldMember starts a consumer by ZooKeeper's paths, as those of Kafka 0.8 to 1.1 are.
-func (gs *groups) startOldMember(g *group, id string) error {
+func (gs *groups) startZKMember(g *group, id string) error {
 	assigned := func(claims []zkconsumer.Claim) {
 		if claims != nil { // not when it lets go
 			g.rebalances.reachedNext(id)
@@ -291,7 +291,7 @@ func (gs *groups) left() (left leftovers) {
 		left.groups = append(left.groups, g.name)
 	}
 	if gs.o.ZooKeeper != "" { // Apache Kafka deletes no group of ZooKeeper's. The next run of this seed would begin at its offsets.
-		left.znodes = []string{gs.inChroot("consumers/" + gs.name + "-" + oldGroup)}
+		left.znodes = []string{gs.inChroot("consumers/" + gs.name + "-" + zkGroupSuffix)}
 	}
 	return left
 }

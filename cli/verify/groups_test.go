@@ -91,10 +91,10 @@ func TestGroupThatCannotCommitStandsStill(t *testing.T) {
 	if err := gs.startMember(g, g.name, kgo.RequestRetries(0)); err != nil {
 		t.Fatal(err)
 	}
-	for g.received.Count() < enough && pause(gs.readers.ctx, 10*time.Millisecond) {
+	for g.received.Count() < minSuccesses && pause(gs.readers.ctx, 10*time.Millisecond) {
 		produce(0)
 	}
-	if got := fmt.Sprint(gs.progress.now()); got != "map[the consumers of group verify-0-reading:0]" || g.received.Count() < enough {
+	if got := fmt.Sprint(gs.progress.now()); got != "map[the consumers of group verify-0-reading:0]" || g.received.Count() < minSuccesses {
 		t.Errorf("%s, with %d records received", got, g.received.Count())
 	}
 }

@@ -58,12 +58,12 @@ func (l *ledger) moved()     { l.mu.Lock(); l.moves++; l.mu.Unlock() }
 func (l *ledger) wroteNode() { l.mu.Lock(); l.writes++; l.mu.Unlock() }
 
 // mostFaults of one rule are kept while the load runs: the first ones tell the story.
-const mostFaults = 100
+const maxFaultsPerRule = 100
 
 func (l *ledger) fault(f check.Fault) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.told[f.Rule]++; l.told[f.Rule] <= mostFaults {
+	if l.told[f.Rule]++; l.told[f.Rule] <= maxFaultsPerRule {
 		l.faults = append(l.faults, f)
 	}
 }

@@ -19,9 +19,9 @@ type load struct {
 	recordsTopic      string
 	transactionsTopic string
 	admin             *kadm.Client
-	writers           crew // end before the readers
-	readers           crew
-	answers           crew // writers that have ended wait for their last answers until it ends
+	writers           clientGroup // end before the readers
+	readers           clientGroup
+	answers           clientGroup // writers that have ended wait for their last answers until it ends
 	ledger            ledger
 	progress          progress
 	staleUntil        atomic.Pointer[time.Time] // see Run.AllowStaleOffsets
@@ -31,7 +31,7 @@ func newLoad(life context.Context, o Options) *load {
 	o.fill()
 	name := Name(o.Seed)
 	l := &load{o: o, name: name, recordsTopic: name + "-records", transactionsTopic: name + "-transactions",
-		writers: newCrew(life), readers: newCrew(life), answers: newCrew(life)}
+		writers: newClientGroup(life), readers: newClientGroup(life), answers: newClientGroup(life)}
 	l.ledger.begin()
 	return l
 }
@@ -90,7 +90,7 @@ func (l *load) random(name string) *rand.Rand {
 
 // paced is the time in which a producer sends so many records. Rates above the usual one make only the producers faster.
 func (l *load) paced(records int) time.Duration {
-	return time.Duration(records) * time.Second / time.Duration(min(l.o.Rate, usualRate))
+	return time.Duration(records) * time.Second / time.Duration(min(l.o.Rate, defaultRate))
 }
 
 // pause waits, and says whether the clients still run.
@@ -106,7 +106,7 @@ func pause(ctx context.Context, d time.Duration) bool {
 }
 
 // patiently tries until there is no error, or no patience.
-func (l *load) patiently(ctx context.Context, try func() error) error {
+func (l *load) retry(ctx context.Context, try func() error) error {
 	for begun := time.Now(); ; {
 		if err := try(); err == nil || time.Since(begun) > l.o.Patience || !pause(ctx, 100*time.Millisecond) {
 			return err
@@ -117,18 +117,18 @@ func (l *load) patiently(ctx context.Context, try func() error) error {
 func (l *load) sinceStart() int64 { return int64(time.Since(l.ledger.begun)) }
 
 // crew are clients that end together.
-type crew struct {
+type clientGroup struct {
 	cancel context.CancelFunc
 	ctx    context.Context
 	wg     sync.WaitGroup
 }
 
-func newCrew(ctx context.Context) crew {
+func newClientGroup(ctx context.Context) clientGroup {
 	ctx, cancel := context.WithCancel(ctx)
-	return crew{ctx: ctx, cancel: cancel}
+	return clientGroup{ctx: ctx, cancel: cancel}
 }
 
-func (c *crew) end() {
+func (c *clientGroup) end() {
 	c.cancel()
 	c.wg.Wait()
 }

@@ -11,21 +11,21 @@ import (
 	"github.com/barnabas-mq/barnabas/cli/verify/check"
 )
 
-const judgeLimit = 30 * time.Second // for one history
+const linearizabilityTimeout = 30 * time.Second // for one history
 
 // judgeOrder has porcupine look for one order of what was done with a thing.
-func judgeOrder(v *Verdict, model porcupine.Model, history []porcupine.Operation, thing string) {
-	switch porcupine.CheckOperationsTimeout(model, history, judgeLimit) {
+func checkLinearizable(v *Verdict, model porcupine.Model, history []porcupine.Operation, thing string) {
+	switch porcupine.CheckOperationsTimeout(model, history, linearizabilityTimeout) {
 	case porcupine.Illegal:
-		v.Faults = append(v.Faults, check.Fault{Rule: "no order of writes", What: fmt.Sprintf("%d responses about %s contradict each other: %s", len(history), thing, misfit(model, history))})
+		v.Faults = append(v.Faults, check.Fault{Rule: "no order of writes", What: fmt.Sprintf("%d responses about %s contradict each other: %s", len(history), thing, describeViolation(model, history))})
 	case porcupine.Unknown:
 		v.Unjudged = append(v.Unjudged, thing)
 	}
 }
 
 // misfit tells where the longest order of a history ends, and the first answer that it leaves out.
-func misfit(model porcupine.Model, history []porcupine.Operation) string {
-	_, info := porcupine.CheckOperationsVerbose(model, history, judgeLimit)
+func describeViolation(model porcupine.Model, history []porcupine.Operation) string {
+	_, info := porcupine.CheckOperationsVerbose(model, history, linearizabilityTimeout)
 	var longest []int
 	for _, order := range slices.Concat(info.PartialLinearizations()...) {
 		if len(order) > len(longest) {

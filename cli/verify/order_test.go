@@ -35,7 +35,7 @@ func TestOrderOfCommits(t *testing.T) {
 			t.Errorf("%s: %v", name, v.Faults)
 		}
 	}
-	if got := misfit(offsets, history{fetch(2, 6e9), commit(1, 0, 1), commit(2, 2e9, 3e9), fetch(1, 4e9)}); got != "a fetch of 1 at 4.0 s cannot follow the commit of 2 at 2.0 s" {
+	if got := describeViolation(offsets, history{fetch(2, 6e9), commit(1, 0, 1), commit(2, 2e9, 3e9), fetch(1, 4e9)}); got != "a fetch of 1 at 4.0 s cannot follow the commit of 2 at 2.0 s" {
 		t.Error(got)
 	}
 }

@@ -38,7 +38,7 @@ func (p *progress) now() map[string]int {
 }
 
 // enough successes show that a client goes on. The first ones may have been on their way.
-const enough = 4
+const minSuccesses = 4
 
 // await returns when each kind of client has gone on. It has a fault for each one that has not, within the limit.
 func (p *progress) await(ctx context.Context, limit time.Duration) (faults []check.Fault) {
@@ -47,7 +47,7 @@ func (p *progress) await(ctx context.Context, limit time.Duration) (faults []che
 	before := p.now()
 	for {
 		still := p.now()
-		maps.DeleteFunc(still, func(who string, n int) bool { return n >= before[who]+enough })
+		maps.DeleteFunc(still, func(who string, n int) bool { return n >= before[who]+minSuccesses })
 		if len(still) > 0 && pause(ctx, 20*time.Millisecond) {
 			continue
 		}

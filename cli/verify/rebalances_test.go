@@ -38,7 +38,7 @@ func TestRebalancesAreCounted(t *testing.T) {
 
 func TestRebalanceThatBothMembersSeeCountsOnce(t *testing.T) {
 	r := newRun(newLoad(t.Context(), Options{}))
-	numbered, old := r.groups.add("classic").rebalances, r.groups.add(oldGroup).rebalances
+	numbered, old := r.groups.add("classic").rebalances, r.groups.add(zkGroupSuffix).rebalances
 	for _, generation := range []int32{1, 1, 4, 3, 4} {
 		numbered.reached(generation)
 	}

@@ -51,7 +51,7 @@ func (ts *topics) makeAndDelete() {
 // judge: what was made is there as a whole, what was deleted is not.
 func (ts *topics) judge(ctx context.Context, v *Verdict) error {
 	var there kadm.TopicDetails
-	err := ts.patiently(ctx, func() (err error) {
+	err := ts.retry(ctx, func() (err error) {
 		asked, cancel := context.WithTimeout(ctx, 10*time.Second)
 		defer cancel()
 		there, err = ts.admin.ListTopics(asked)

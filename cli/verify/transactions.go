@@ -33,7 +33,7 @@ const (
 )
 
 // mostRecords are in one transaction.
-const mostRecords = 20
+const maxTransactionRecords = 20
 
 // start starts the producer. One transaction in five it aborts by itself.
 func (t *transactions) start(context.Context) error {
@@ -53,7 +53,7 @@ func (t *transactions) start(context.Context) error {
 	t.writers.wg.Go(func() {
 		for i := 0; t.writers.ctx.Err() == nil; i++ {
 			transaction := t.name + "-" + strconv.Itoa(i)
-			if err := t.transact(client, transaction, i*mostRecords, random); err == nil {
+			if err := t.transact(client, transaction, i*maxTransactionRecords, random); err == nil {
 				succeeded()
 			} else {
 				t.o.Log.Warn("a transaction failed", "transaction", transaction, "error", err)
@@ -79,7 +79,7 @@ func (t *transactions) transact(client *kgo.Client, transaction string, first in
 	}
 	t.set(transaction, check.NeverEnded)
 	var records []*kgo.Record
-	n, aborts := 1+random.IntN(mostRecords), random.IntN(5) == 0
+	n, aborts := 1+random.IntN(maxTransactionRecords), random.IntN(5) == 0
 	for i := range n {
 		records = append(records, transactionRecord(transaction, n, first+i))
 	}

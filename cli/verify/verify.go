@@ -34,10 +34,10 @@ type Options struct {
 	Log        *slog.Logger  // what clients complain of
 }
 
-const usualRate = 200
+const defaultRate = 200
 
 func (o *Options) fill() {
-	o.Rate = cmp.Or(o.Rate, usualRate)
+	o.Rate = cmp.Or(o.Rate, defaultRate)
 	o.Partitions = cmp.Or(o.Partitions, 6)
 	o.Patience = cmp.Or(o.Patience, time.Minute)
 	if o.Log == nil {
@@ -49,7 +49,7 @@ func (o *Options) fill() {
 func Name(seed uint64) string { return fmt.Sprintf("verify-%x", seed) }
 
 // kind is a kind of client. Each has a file of its name.
-type kind interface {
+type workload interface {
 	// start starts its clients, in the time that ctx has. What they find while they run goes into the ledger.
 	start(ctx context.Context) error
 	// judge adds to the verdict when all clients have ended. After an error there is no verdict.
@@ -64,7 +64,7 @@ type leftovers struct{ topics, groups, znodes []string }
 // Run is a load under way, from Start to Finish.
 type Run struct {
 	*load
-	kinds []kind // in the order of the verdict, which shows only its first faults
+	workloads []workload // in the order of the verdict, which shows only its first faults
 
 	// These kinds are also needed by name.
 	records      *records
@@ -72,7 +72,7 @@ type Run struct {
 	groups       *groups
 	acksOne      *acksOne
 
-	founded bool // the names are this run's
+	ownsNames bool // the names are this run's
 }
 
 // Start makes the topics, in the time that ctx has, and starts the clients. They go on, whatever happens to the cluster, until Finish, or until life ends.
@@ -92,7 +92,7 @@ func Start(ctx, life context.Context, o Options) (*Run, error) {
 func newRun(l *load) *Run {
 	r := &Run{load: l, records: &records{load: l}, transactions: &transactions{load: l}, acksOne: &acksOne{load: l}}
 	r.groups = &groups{load: l, records: r.records, transactions: r.transactions}
-	r.kinds = []kind{r.records, r.groups, r.transactions, r.acksOne, &znodes{load: l}, &commits{load: l}, &table{load: l}, &topics{load: l}, marks{l}, moves{l},
+	r.workloads = []workload{r.records, r.groups, r.transactions, r.acksOne, &znodes{load: l}, &commits{load: l}, &table{load: l}, &topics{load: l}, marks{l}, moves{l},
 		handovers{l, r.groups}}
 	return r
 }
@@ -110,9 +110,9 @@ func (r *Run) start(ctx context.Context) error {
 		if err := r.createTopic(ctx, topic, r.o.Partitions, nil); err != nil {
 			return err
 		}
-		r.founded = true
+		r.ownsNames = true
 	}
-	for _, k := range r.kinds {
+	for _, k := range r.workloads {
 		if err := k.start(ctx); err != nil {
 			return err
 		}
@@ -129,7 +129,7 @@ func (r *Run) Numbers() Numbers {
 
 // AwaitProgress (C13) returns when each kind of client has gone on, and each group in each partition. It has a fault for each one that stands still.
 func (r *Run) AwaitProgress(ctx context.Context) []check.Fault {
-	if still := r.progress.await(ctx, r.o.Patience+enough*r.paced(20)); len(still) > 0 {
+	if still := r.progress.await(ctx, r.o.Patience+minSuccesses*r.paced(20)); len(still) > 0 {
 		return still
 	}
 	return r.groups.awaitProgress(ctx)
@@ -144,8 +144,8 @@ func (r *Run) Whole() []string {
 func (r *Run) Abandon(ctx context.Context) {
 	defer r.admin.Close()
 	r.endClients()
-	if r.founded {
-		_ = r.tidy(context.WithoutCancel(ctx)) // some of it was never made
+	if r.ownsNames {
+		_ = r.cleanUp(context.WithoutCancel(ctx)) // some of it was never made
 	}
 }
 
@@ -161,7 +161,7 @@ func (r *Run) Finish(ctx context.Context) (Verdict, error) {
 	}
 	if err != nil || len(v.Faults) > 0 {
 		v.Left = "topics, groups and znodes named " + r.name + "-... are kept for inspection"
-	} else if err := r.tidy(ctx); err != nil {
+	} else if err := r.cleanUp(ctx); err != nil {
 		v.Left = fmt.Sprintf("topics, groups and znodes named %s-... could not be removed: %v", r.name, err)
 	}
 	return v, err
@@ -183,7 +183,7 @@ func (r *Run) judge(ctx context.Context) (Verdict, error) {
 	r.readers.end()
 
 	v := r.ledger.verdict()
-	for _, k := range r.kinds {
+	for _, k := range r.workloads {
 		if err := k.judge(ctx, &v); err != nil {
 			return Verdict{}, err
 		}
@@ -192,12 +192,12 @@ func (r *Run) judge(ctx context.Context) (Verdict, error) {
 }
 
 // tidy removes what the load has left, when there is nothing to look at.
-func (r *Run) tidy(ctx context.Context) error {
+func (r *Run) cleanUp(ctx context.Context) error {
 	if r.o.Keep {
 		return nil
 	}
 	var topics, groups, znodes []string
-	for _, k := range r.kinds {
+	for _, k := range r.workloads {
 		left := k.left()
 		topics, groups, znodes = append(topics, left.topics...), append(groups, left.groups...), append(znodes, left.znodes...)
 	}

@@ -84,7 +84,7 @@ func (zs *znodes) start(ctx context.Context) error {
 		return err
 	}
 	defer first.Close()
-	err = zs.patiently(ctx, func() error {
+	err = zs.retry(ctx, func() error {
 		if _, err := first.Create(zs.znodeRoot(), nil, 0, zk.WorldACL(zk.PermAll)); !errors.Is(err, zk.ErrNodeExists) {
 			return err
 		}
@@ -248,7 +248,7 @@ func (zs *znodes) readFinal(ctx context.Context, s *session) error {
 		}
 		asked := zs.sinceStart()
 		var version int32
-		if err := zs.patiently(ctx, func() (err error) { version, err = z.version(s); return err }); err != nil {
+		if err := zs.retry(ctx, func() (err error) { version, err = z.version(s); return err }); err != nil {
 			return fmt.Errorf("the version of %s: %w", z.path, err)
 		}
 		z.history = append(z.history, porcupine.Operation{Input: version, Output: found, Call: asked, Return: zs.sinceStart()})
@@ -259,7 +259,7 @@ func (zs *znodes) readFinal(ctx context.Context, s *session) error {
 // judgeWrites (C9): the writes to each znode have one order that fits with all answers and their times.
 func (zs *znodes) judgeWrites(v *Verdict) {
 	for _, z := range zs.all {
-		judgeOrder(v, versions.ToModel(), z.history, z.path)
+		checkLinearizable(v, versions.ToModel(), z.history, z.path)
 	}
 }
 
