@@ -68,7 +68,7 @@ func Loads(parts []Partition, brokers []Broker) []Load {
 }
 
 // enough: the fullest and the emptiest broker may differ by a tenth of the mean. Less is not worth a move.
-const enough = 10
+const toleranceDivisor = 10
 
 // Plan empties the brokers that are to leave, and moves nothing else.
 // If none is to leave, it brings each partition into as many racks as it can be in. Then it evens out how full the disks
@@ -115,11 +115,11 @@ type planner struct {
 
 	leaving map[int32]bool
 	weights map[int32]float64
-	stuck   map[way]bool // nothing could go there at the last look
+	stuck   map[route]bool // nothing could go there at the last look
 }
 
 // way is from one broker to another, for the sake of bytes or of the number of replicas.
-type way struct {
+type route struct {
 	from, to int32
 	forBytes bool
 }
@@ -219,7 +219,7 @@ func (p *planner) put(m *Move, replica int, on int32) {
 // evenOut moves replicas until no move helps. A search that finds no move reads all partitions, so it is repeated only in the next round.
 func (p *planner) evenOut(moves []Move) {
 	for n, before := 0, -1; n > before; {
-		p.stuck, before = map[way]bool{}, n
+		p.stuck, before = map[route]bool{}, n
 		for n < 10*len(moves) && p.even(moves) { // far more than it takes
 			n++
 		}
@@ -235,19 +235,19 @@ func (p *planner) even(moves []Move) bool {
 	for _, b := range p.stay {
 		total += p.fill(b)
 	}
-	slack := total / float64(len(p.stay)) / enough
+	slack := total / float64(len(p.stay)) / toleranceDivisor
 	for full, empty := range p.pairs(p.fill) {
 		gap, both := p.fill(full)-p.fill(empty), p.weights[full]+p.weights[empty]
 		helps := func(m *Move) bool {
 			return m.Bytes > 0 && float64(m.Bytes)*both < 2*gap && float64(m.Bytes)*p.weights[empty] < gap
 		}
-		if gap > slack && p.shift(moves, way{full, empty, true}, helps, int64(gap/both)) {
+		if gap > slack && p.shift(moves, route{full, empty, true}, helps, int64(gap/both)) {
 			return true
 		}
 	}
 	for full, empty := range p.pairs(func(b int32) float64 { return float64(p.loads[b].Replicas) }) {
 		keeps := func(m *Move) bool { return m.Bytes == 0 || p.spreadAfter(m.Bytes, full, empty) <= slack } // the bytes must stay even
-		if p.loads[full].Replicas-p.loads[empty].Replicas >= 2 && p.shift(moves, way{full, empty, false}, keeps, 0) {
+		if p.loads[full].Replicas-p.loads[empty].Replicas >= 2 && p.shift(moves, route{full, empty, false}, keeps, 0) {
 			return true
 		}
 	}
@@ -285,7 +285,7 @@ func (p *planner) spreadAfter(bytes int64, from, to int32) float64 {
 }
 
 // shift moves the replica whose size is nearest to the wish, of those that may go.
-func (p *planner) shift(moves []Move, w way, may func(*Move) bool, wish int64) bool {
+func (p *planner) shift(moves []Move, w route, may func(*Move) bool, wish int64) bool {
 	if p.stuck[w] {
 		return false
 	}
