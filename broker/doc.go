@@ -9,7 +9,7 @@
 //     all requests before it have been answered; only Produce appends when it is read, so that pipelined producers share syncs.
 //   - No input panics, and memory that a peer can hold is bounded: by the cap of its API before a frame is read, by a budget that
 //     all connections share while a frame is held, by MaxInFlight, and by another budget until its responses are taken.
-//   - What a request names again costs nothing (once.go).
+//   - What a request names again costs nothing (dedupe.go).
 //   - An unknown ApiVersions version is answered (error 35 in a version 0 body); any other request that cannot be decoded or is
 //     not served ends the connection after one log line that names client, address, API and version.
 //
