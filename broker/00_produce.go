@@ -19,14 +19,14 @@ const produceKey = 0
 
 var produceAPI = registerEarly(produceKey, 13, (*handlers).produce, produceRule).frames(0).checked(checkProduce)
 
-// produce appends when the request is read, so the order of a connection's requests is the order in the log, and waits for the
-// acks in its turn. With acks=0 there is no response; as in Kafka, an error then ends the connection, which is all that such a
-// producer can notice.
+// produce appends as soon as the request is read, so log order matches the connection's request
+// order. The returned turn waits for the acks. With acks=0 there is no response, so an error closes
+// the connection, as in Kafka.
 func (h *partitionHandlers) produce(ctx context.Context, c *call, req *kmsg.ProduceRequest) turn {
 	defer dropRecords(req.Topics)
 	acks := req.Acks
 	if acks > 1 {
-		acks = -1 // old clients counted replicas; Kafka has since taken it for all
+		acks = -1 // old clients sent a replica count; treat it as acks=all
 	}
 	if f := refuseProduce(req); f != nil {
 		results := make([]partition.AppendResult, countPartitions(req))
@@ -77,7 +77,8 @@ func (h *partitionHandlers) produce(ctx context.Context, c *call, req *kmsg.Prod
 	}}
 }
 
-// dropRecords lets go of the frame, also where its records are refused: the rest of the request waits for its turn.
+// dropRecords clears a request's references to the frame buffer, even for rejected records, because
+// the request outlives the frame.
 func dropRecords(topics []kmsg.ProduceRequestTopic) {
 	for i := range topics {
 		for j := range topics[i].Partitions {
@@ -104,19 +105,19 @@ func withRejected(req *kmsg.ProduceRequest, rejected map[string]*fault, results 
 	return all
 }
 
-// How long a Produce waits for a partition that was just made: for its topic to reach this node's view, and for the log of a
-// partition that this node leads to be open.
+// Limits on a Produce's wait for a new partition: unknownWait for the topic to appear in the local
+// view, and openWait for the leader's log to open.
 const (
 	unknownWait = 100 * time.Millisecond
 	openWait    = time.Second
-	openPoll    = 2 * time.Millisecond // doubled at each look
+	openPoll    = 2 * time.Millisecond // doubled after each poll
 	openPollMax = 20 * time.Millisecond
 )
 
-// awaitOpen waits a little for partitions that are on their way here. The broker that made a topic answers as soon as it has applied
-// it, and then clients are at the leader within the millisecond, before it has applied or opened what it leads. Their
-// retries are few, and of some (sarama's idempotent producer) all at once. Nothing outside package partition tells when a log
-// opens, so this looks again and again; it is the rare case.
+// awaitOpen briefly waits for newly created partitions. Clients can reach the leader before it has
+// applied the creation or opened the log, and some (sarama's idempotent producer) exhaust their
+// retries immediately. It polls because the case is rare and package partition does not signal when
+// a log opens.
 func (h *partitionHandlers) awaitOpen(ctx context.Context, items []partition.AppendItem) {
 	l := poller{begun: time.Now(), pause: openPoll}
 	for i := range items {
@@ -124,7 +125,7 @@ func (h *partitionHandlers) awaitOpen(ctx context.Context, items []partition.App
 	}
 }
 
-// nameTopics gives topics that a request names by id (from v13 on) their names. One that is not known stays without a name.
+// nameTopics resolves topic IDs (v13+) to names. Unknown topics keep an empty name.
 func (b *broker) nameTopics(ctx context.Context, topics []kmsg.ProduceRequestTopic) {
 	l := poller{begun: time.Now(), pause: openPoll}
 	for i := range topics {
@@ -139,13 +140,14 @@ func (b *broker) nameTopics(ctx context.Context, topics []kmsg.ProduceRequestTop
 	}
 }
 
-// looker looks again and again at what will soon be there, all in one time.
+// poller polls with exponential backoff. All calls to until measure time from begun.
 type poller struct {
 	begun time.Time
 	pause time.Duration
 }
 
-// until returns when worth does not ask for more time than has passed, or when ctx ends.
+// until polls worth, which returns the current wait limit, until that limit has elapsed or ctx
+// ends.
 func (l *poller) until(ctx context.Context, worth func() time.Duration) {
 	for {
 		wait := worth()
@@ -163,7 +165,7 @@ func (l *poller) until(ctx context.Context, worth func() time.Duration) {
 	}
 }
 
-// opensIn is how long it may be worth to wait for a partition; 0 when it can be answered now.
+// opensIn returns the longest useful wait for a partition, or 0 if there is no reason to wait.
 func (h *partitionHandlers) opensIn(item *partition.AppendItem) time.Duration {
 	err := h.deps.Partitions.Leads(item.Topic, item.Partition)
 	switch {
@@ -175,7 +177,8 @@ func (h *partitionHandlers) opensIn(item *partition.AppendItem) time.Duration {
 	return 0
 }
 
-// isAboutToLead says whether a replica refuses, though it is elected.
+// isAboutToLead reports whether err is ErrNotLeader although the metadata names this broker as the
+// leader.
 func (h *partitionHandlers) isAboutToLead(topic string, n int32, err error) bool {
 	if !errors.Is(err, partition.ErrNotLeader) {
 		return false
@@ -237,7 +240,8 @@ func (h *partitionHandlers) produced(c *call, req *kmsg.ProduceRequest, results 
 	return nil
 }
 
-// maxBlamed is how many records one response names as wrong. Of a partition that has more all are refused alike.
+// maxRecordErrors limits the per-record errors in one response. A partition that would exceed it
+// gets only a partition-level error.
 const maxRecordErrors = 10_000
 
 func producedPartition(version int16, n int32, r *partition.AppendResult, blamed *int) kmsg.ProduceResponseTopicPartition {
@@ -264,8 +268,8 @@ func producedPartition(version int16, n int32, r *partition.AppendResult, blamed
 	return p
 }
 
-// maxProduceParts bounds the topics and partitions of one Produce: a frame of 100 MiB could hold millions of empty ones, each many
-// times larger decoded than sent.
+// maxProduceParts bounds the topics and partitions of one Produce: a frame of 100 MiB could hold
+// millions of empty ones, each many times larger decoded than sent.
 const maxProduceParts = 100_000
 
 var errProduceShape = errors.New("truncated request")
@@ -313,12 +317,13 @@ func checkProduce(version int16, body []byte) error {
 	return nil
 }
 
-// walker steps over the fields of a request. Once a field does not fit it is bad, and every step does nothing.
+// walker skips over the fields of an encoded request. A truncated field sets bad, after which all
+// steps are no-ops.
 type walker struct {
 	b        []byte
 	flexible bool
 	bad      bool
-	tagged   int // how many tags there were
+	tagged   int // number of tagged fields seen
 }
 
 func (w *walker) skip(n int) {
@@ -414,7 +419,7 @@ func produceRule(ctx context.Context, a *aclChecker, request kmsg.Request) (func
 	}
 	req.Topics = left
 	return func(resp kmsg.Response) {
-		if req.Acks == 0 { // there is no answer, so the end of the connection is all that the producer can notice
+		if req.Acks == 0 { // without a response, closing the connection is the only error signal
 			a.c.closeReason = "Produce request with acks=0 rejected: the client is not authorized, or the topic does not exist"
 			return
 		}

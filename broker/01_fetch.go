@@ -22,10 +22,11 @@ var fetchAPI = deduplicated(register(1, 18, (*handlers).fetch, checkedByHandler)
 	}, func(p *kmsg.FetchRequestTopicPartition) int32 { return p.Partition })
 })
 
-// maxFetchWait bounds a long poll, so that whatever a client asks, a connection that is gone is noticed.
+// maxFetchWait caps a long poll, so that a dead connection is eventually detected.
 const maxFetchWait = time.Minute
 
-// fetchWait is how long a fetch waits for records. Those that come after the end of the login are not for its client.
+// fetchWait returns the long-poll timeout. It is capped at the SASL session's expiry, since the
+// client must not receive later records.
 func (c *call) fetchWait(millis int32) time.Duration {
 	wait := min(time.Duration(millis)*time.Millisecond, maxFetchWait)
 	if end, ok := c.login.Expiry(); ok {
@@ -34,15 +35,15 @@ func (c *call) fetchWait(millis int32) time.Duration {
 	return max(wait, 0)
 }
 
-// fetch answers what a request names, or its session (fetchsession.go).
+// fetch serves a full or incremental fetch (see fetchsession.go).
 func (h *partitionHandlers) fetch(ctx context.Context, c *call, req *kmsg.FetchRequest) kmsg.Response {
 	full := req.SessionEpoch <= beginSession
 	session, code := h.sessions.begin(c.who(), req, h.deps.Views.View().Level(), time.Now())
-	if n := weightOf(req.Topics); session != nil && !full && n > transport.LightRequest { // what it has named before was not counted with it
+	if n := weightOf(req.Topics); session != nil && !full && n > transport.LightRequest { // the request's weight excludes cached partitions
 		if h.unanswered.TryAcquire(c.host, n) {
 			defer h.unanswered.Release(c.host, n)
 		} else {
-			code = kerr.FetchSessionIDNotFound.Code // the client begins anew
+			code = kerr.FetchSessionIDNotFound.Code // forces a full fetch
 		}
 	}
 	if code != 0 {
@@ -57,8 +58,8 @@ func (h *partitionHandlers) fetch(ctx context.Context, c *call, req *kmsg.FetchR
 	return resp
 }
 
-// fetchNamed reads all that the request names; its version decides the format of the records (v0 and v1 magic 0, v2 and v3 magic 1, later
-// ones what is stored).
+// fetchNamed reads every partition in the request. Fetch v0 and v1 get magic 0, v2 and v3 magic 1,
+// and later versions the stored format.
 func (h *partitionHandlers) fetchNamed(ctx context.Context, c *call, req *kmsg.FetchRequest) *fetchResponse {
 	resp := &fetchResponse{FetchResponse: req.ResponseKind().(*kmsg.FetchResponse)}
 	fr := partition.FetchRequest{
@@ -72,8 +73,8 @@ func (h *partitionHandlers) fetchNamed(ctx context.Context, c *call, req *kmsg.F
 		fr.MaxBytes = h.throttle.maxFetchBytes(c, fr.MaxBytes)
 	}
 	rests := h.throttle.fetchThrottled(c)
-	most := int32(math.MaxInt32) // of a partition
-	if rests {                   // it hears where the partitions end: else it would think that it has read all
+	most := int32(math.MaxInt32) // bytes per partition
+	if rests {                   // still return end offsets, or the client would assume it has caught up
 		fr.MaxWait, most = 0, 0
 	}
 	refused := 0
@@ -103,12 +104,12 @@ func (h *partitionHandlers) fetchNamed(ctx context.Context, c *call, req *kmsg.F
 		c.spent.disk, c.spent.parked = time.Since(begun)-fr.Waited, fr.Waited
 		c.spent.parked += h.delayFetch(ctx, c, fr.Items, results)
 	case refused > 0:
-	default: // a client that gives up a session; there is nothing to wait for
+	default: // the client is only closing its session
 		return resp
 	}
 	asked := fr.Items
 	leaders := leaderHints{view: h.deps.Views.View(), self: h.cfg.ID, listener: c.listener}
-	asker = h.aclChecker(c)                       // rights may have been taken away meanwhile
+	asker = h.aclChecker(c)                       // ACLs may have changed during the long poll
 	rests = rests || h.throttle.fetchThrottled(c) // and other connections may have used up the quota
 	for i := range req.Topics {
 		forbidden := asker.refusesFetch(names[i])
@@ -149,7 +150,8 @@ func (h *partitionHandlers) fetchNamed(ctx context.Context, c *call, req *kmsg.F
 	return resp
 }
 
-// refusesFetch leaves it to others to answer for a topic whose id is not known.
+// refusesFetch returns the authorization error code for reading a topic, or 0. An unresolved topic
+// ID (empty name) passes, and fails in the read.
 func (a *aclChecker) refusesFetch(topic string) int16 {
 	if a == nil || topic == "" {
 		return 0
@@ -157,7 +159,7 @@ func (a *aclChecker) refusesFetch(topic string) int16 {
 	return a.refuses(permission{acl.Read, acl.Topic, topic})
 }
 
-// topicNames returns the names of a request's topics, which has ids from v13 on; an id that is not known has none.
+// topicNames returns the request's topic names, resolving IDs from v13 on. An unknown ID yields "".
 func topicNames(v *state.View, req *kmsg.FetchRequest) []string {
 	names := make([]string, len(req.Topics))
 	for i := range req.Topics {
@@ -170,7 +172,8 @@ func topicNames(v *state.View, req *kmsg.FetchRequest) []string {
 	return names
 }
 
-// fetchResponse is a response whose records may lie in files, by their place among all partitions.
+// fetchResponse is a Fetch response whose records may be file ranges. files has one entry per
+// partition, in response order.
 type fetchResponse struct {
 	*kmsg.FetchResponse
 	files []*partition.Stretch

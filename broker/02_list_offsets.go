@@ -34,7 +34,7 @@ var listOffsetsRule = eachOf(func(r *kmsg.ListOffsetsRequest) *[]kmsg.ListOffset
 // maxOldOffsets bounds the list of a ListOffsets v0, whatever the client asks.
 const maxOldOffsets = 100_000
 
-// listOffsets answers with one offset per partition; v0, which is another request under the same key, with a list.
+// listOffsets returns one offset per partition, or a list of offsets for v0.
 func (h *partitionHandlers) listOffsets(ctx context.Context, _ *call, req *kmsg.ListOffsetsRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.ListOffsetsResponse)
 	for i := range req.Topics {
@@ -42,7 +42,7 @@ func (h *partitionHandlers) listOffsets(ctx context.Context, _ *call, req *kmsg.
 		t.Topic = req.Topics[i].Topic
 		h.awaitOffsetsTopic(ctx, t.Topic)
 		for j := range req.Topics[i].Partitions {
-			if ctx.Err() != nil { // a search by time may read much, and nobody waits for it
+			if ctx.Err() != nil { // the client is gone, and timestamp lookups can be expensive
 				return resp
 			}
 			t.Partitions = append(t.Partitions, h.listOffset(req, t.Topic, &req.Topics[i].Partitions[j]))
@@ -52,7 +52,7 @@ func (h *partitionHandlers) listOffsets(ctx context.Context, _ *call, req *kmsg.
 	return resp
 }
 
-// knowsTimestamp says whether a version has a timestamp with a meaning of its own.
+// knowsTimestamp reports whether the request version supports the sentinel timestamp ts.
 func knowsTimestamp(version int16, ts int64) bool {
 	switch ts {
 	case partition.TimestampLatest, partition.TimestampEarliest:

@@ -18,7 +18,8 @@ import (
 
 var metadataAPI = deduplicated(register(3, 13, (*handlers).metadata, metadataRule).frames(listFrames), func(req *kmsg.MetadataRequest) {
 	for i := range req.Topics {
-		// A topic ID takes precedence over the name, which Java clients send empty. Responses before v12 cannot omit the name.
+		// A topic ID takes precedence over the name, which Java clients send empty. Responses before
+		// v12 cannot omit the name.
 		if t := &req.Topics[i]; req.Version >= 12 && t.TopicID != [16]byte{} {
 			t.Topic = nil
 		}
@@ -30,12 +31,14 @@ func asksForAll(req *kmsg.MetadataRequest) bool {
 	return req.Topics == nil || req.Version == 0 && len(req.Topics) == 0
 }
 
-// outOfTouch is how long requests wait for a broker that has lost touch with the cluster. One that only stood still is back by then;
-// later Metadata answers with what it knows, since what the broker leads can still be read.
+// leaseWait is how long a request waits for the broker to regain its lease, which is enough after a
+// process pause. Metadata then serves the local view, because the partitions led here may still be
+// readable.
 const leaseWait = 3 * time.Second
 
-// awaitTouch keeps a broker that stood still from showing topics as they were: clients keep the first topic id that they see, and
-// would refuse a topic that was made again since for as long as they live. It is false when the broker stays out of touch.
+// awaitLease waits up to leaseWait for the broker lease and reports whether it is held. This keeps
+// a paused broker from serving stale topic IDs: clients cache the first ID they see, and would
+// permanently reject a recreated topic.
 func (h *topicHandlers) awaitLease(ctx context.Context) bool {
 	if h.deps.InTouch == nil {
 		return true
@@ -45,7 +48,8 @@ func (h *topicHandlers) awaitLease(ctx context.Context) bool {
 	return h.deps.InTouch(ctx) == nil
 }
 
-// withoutReplaced takes this broker's name off the partitions that others lead by now. Clients ask elsewhere then, and find them.
+// withoutReplaced reports LEADER_NOT_AVAILABLE for partitions where this broker is a deposed
+// leader, so that clients ask another broker.
 func (h *topicHandlers) withoutReplaced(topics []kmsg.MetadataResponseTopic) {
 	for _, t := range topics {
 		for i := range t.Partitions {
@@ -56,8 +60,9 @@ func (h *topicHandlers) withoutReplaced(topics []kmsg.MetadataResponseTopic) {
 	}
 }
 
-// metadata answers from this node's view. Which topics are asked depends on the version: in v0 an empty list means all, later
-// a null one does and an empty one means none (kafka.server.KafkaApis.handleTopicMetadataRequest).
+// metadata answers from this node's view. Which topics are asked depends on the version: in v0 an
+// empty list means all, later a null one does and an empty one means none
+// (kafka.server.KafkaApis.handleTopicMetadataRequest).
 func (h *topicHandlers) metadata(ctx context.Context, c *call, req *kmsg.MetadataRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.MetadataResponse)
 	all := asksForAll(req)
@@ -80,7 +85,7 @@ func (h *topicHandlers) metadata(ctx context.Context, c *call, req *kmsg.Metadat
 	ctl, _ := controller(v, c.listener)
 	resp.ControllerID = int32(ctl.id)
 	resp.AuthorizedOperations = operations(req.IncludeClusterAuthorizedOperations, brokerOperations)
-	resp.Topics = []kmsg.MetadataResponseTopic{} // null is no answer to any version
+	resp.Topics = []kmsg.MetadataResponseTopic{} // no version allows null
 	if all {
 		v.Topics(func(t *state.Topic) bool {
 			resp.Topics = append(resp.Topics, topicMetadata(v, c, req, t))
@@ -98,8 +103,8 @@ func (b *broker) mayCreate(req *kmsg.MetadataRequest) bool {
 	return !b.cfg.NoAutoCreate && (req.Version < 4 || req.AllowAutoTopicCreation)
 }
 
-// offsetsTopic is __consumer_offsets as it is to be made; nil: it is switched off. Kafka makes it whatever its settings of topics
-// made on demand are, and so does this: asking for it is what begins the export.
+// offsetsTopic returns the specification of __consumer_offsets, or nil if it is disabled. As in
+// Kafka, auto.create.topics.enable does not apply. Creating the topic starts the offset export.
 func (h *topicHandlers) offsetsTopic(v *state.View) *topicSpec {
 	o := h.cfg.OffsetsTopic
 	if o.Off {
@@ -109,7 +114,8 @@ func (h *topicHandlers) offsetsTopic(v *state.View) *topicSpec {
 		configs: map[string]string{"cleanup.policy": "compact", "compression.type": "producer", "segment.bytes": strconv.Itoa(o.SegmentBytes)}}
 }
 
-// autoCreate makes the topics that are asked for by name and do not exist, side by side. It returns why some could not be made.
+// autoCreate concurrently creates the missing topics that are requested by name, and returns the
+// failures by topic.
 func (h *topicHandlers) autoCreate(ctx context.Context, c *call, req *kmsg.MetadataRequest) map[string]*fault {
 	v := h.deps.Views.View()
 	var wishes []*topicSpec
@@ -130,7 +136,7 @@ func (h *topicHandlers) autoCreate(ctx context.Context, c *call, req *kmsg.Metad
 		}
 	}
 	faults := make([]*fault, len(wishes))
-	var full atomic.Pointer[fault] // the cluster may have no more partitions: nothing else is tried
+	var full atomic.Pointer[fault] // set at the cluster's partition limit; skips the remaining topics
 	each(len(wishes), func(i int) {
 		if faults[i] = full.Load(); faults[i] != nil {
 			return
@@ -163,10 +169,11 @@ func (h *topicHandlers) autoCreateOne(ctx context.Context, c *call, v *state.Vie
 		return nil
 	}
 	switch f.code {
-	case kerr.TopicAlreadyExists.Code: // somebody else was first
+	case kerr.TopicAlreadyExists.Code: // created concurrently
 		return nil
 	case kerr.RequestTimedOut.Code, kerr.NotController.Code, kerr.InvalidReplicationFactor.Code, kerr.ThrottlingQuotaExceeded.Code:
-		// Kafka's word for "is being made, ask again"; too few brokers may pass too.
+		// Kafka's retriable error for a topic being created. A shortage of brokers may be temporary
+		// too.
 		return faultOf(kerr.LeaderNotAvailable, f.text)
 	}
 	return f
@@ -210,8 +217,9 @@ func topicMetadata(v *state.View, c *call, req *kmsg.MetadataRequest, t *state.T
 	return out
 }
 
-// partitionMetadata shows one partition. Clients of version 0 look every id up in the list of brokers and break on one that is
-// not there, so they see only usable replicas and error 9 when some are missing (MetadataCache.getPartitionMetadata).
+// partitionMetadata describes one partition. v0 clients fail on a replica missing from the broker
+// list, so they get only usable replicas, and REPLICA_NOT_AVAILABLE if any were omitted
+// (MetadataCache.getPartitionMetadata).
 func partitionMetadata(v *state.View, version int16, t *state.Topic, n int32, p *state.Partition) kmsg.MetadataResponseTopicPartition {
 	out := kmsg.NewMetadataResponseTopicPartition()
 	out.Partition, out.Leader, out.LeaderEpoch = n, int32(p.Leader), int32(p.LeaderEpoch)
@@ -248,7 +256,8 @@ func partitionMetadata(v *state.View, version int16, t *state.Topic, n int32, p 
 	return out
 }
 
-// metadataRule: a topic that one may see and that is not there is made only for those who may do that.
+// metadataRule requires Describe on each topic, and also Create if the request would auto-create
+// it.
 func metadataRule(_ context.Context, a *aclChecker, request kmsg.Request) (func(kmsg.Response), bool) {
 	req := request.(*kmsg.MetadataRequest)
 	v := a.deps.Views.View()

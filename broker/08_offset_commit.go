@@ -34,15 +34,17 @@ var offsetCommitRule = eachOf(func(r *kmsg.OffsetCommitRequest) *[]kmsg.OffsetCo
 		resp.Topics = append(resp.Topics, out)
 	})
 
-// maxOffsetMetadata is offset.metadata.max.bytes, which Kafka counts in units of UTF-16 (OffsetMetadataManager).
+// maxOffsetMetadata is offset.metadata.max.bytes, which Kafka counts in units of UTF-16
+// (OffsetMetadataManager).
 const maxOffsetMetadata = 4096
 
-// commitTimeout is offsets.commit.timeout.ms: clients give up after 10 s and more.
+// commitTimeout is offsets.commit.timeout.ms. Client timeouts are 10 s or more.
 const commitTimeout = 5 * time.Second
 
-// offsetCommit commits to the one store of offsets. Version 0, which kafka-node sends to partition leaders, means the znode
-// and is served by every broker; later versions are served by the coordinator's broker. Who commits is told by client id and
-// address, since old clients name no member. From v9 on members of consumer groups commit with their epoch (KIP-848).
+// offsetCommit writes to the offset store that both protocols share. v0 has ZooKeeper semantics and
+// is served by any broker (kafka-node sends it to partition leaders); later versions require the
+// coordinator. The committer is identified by client ID and host, because old clients send no
+// member ID. From v9, consumer group members send their epoch (KIP-848).
 func (h *groupHandlers) offsetCommit(ctx context.Context, c *call, req *kmsg.OffsetCommitRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.OffsetCommitResponse)
 	v := h.deps.Views.View()
@@ -89,10 +91,11 @@ func (h *groupHandlers) offsetCommit(ctx context.Context, c *call, req *kmsg.Off
 	return resp
 }
 
-// committer is how offsets name the client.
+// committer returns the client identity recorded with committed offsets.
 func (c *call) committer() string { return state.ClientKey(text(c.clientID)) + "@" + c.host }
 
-// text is a string as Kafka's brokers read it: what is no UTF-8 becomes U+FFFD (String.decode of Java). The state takes nothing else.
+// text replaces invalid UTF-8 with U+FFFD, as Java brokers do. The metadata accepts only valid
+// UTF-8.
 func text(s string) string {
 	if utf8.ValidString(s) {
 		return s
@@ -100,9 +103,10 @@ func text(s string) string {
 	return string([]rune(s))
 }
 
-// utf16Len is String.length of Java.
+// utf16Len returns Java's String.length of s, or an upper bound if s is within maxOffsetMetadata
+// bytes.
 func utf16Len(s string) (n int) {
-	if len(s) <= maxOffsetMetadata { // it cannot be longer than that
+	if len(s) <= maxOffsetMetadata { // the UTF-16 length never exceeds the byte length
 		return len(s)
 	}
 	for _, r := range s {
@@ -111,7 +115,7 @@ func utf16Len(s string) (n int) {
 	return n
 }
 
-// refuseGroup returns the code that answers every part of a request for a group, 0 for none.
+// refuseGroup returns the group-level error code of a request, or 0.
 func (h *groupHandlers) refuseGroup(v *state.View, group string, version int16) int16 {
 	if state.ValidGroupID(group) != "" {
 		return kerr.InvalidGroupID.Code
@@ -143,7 +147,7 @@ func offsetItem(v *state.View, req *kmsg.OffsetCommitRequest, topic string, p *k
 	if p.Metadata != nil {
 		it.Metadata = text(*p.Metadata)
 	}
-	if row, ok := v.Topic(topic); ok { // should it be deleted meanwhile, the offset must not be that of a new one
+	if row, ok := v.Topic(topic); ok { // keeps the offset from applying to a recreated topic
 		it.TopicId = row.ID[:]
 	}
 	return it
@@ -155,7 +159,7 @@ func (h *groupHandlers) commit(ctx context.Context, cmd *statepb.CommitOffsets, 
 	}
 	var r *statepb.Result
 	var err error
-	if cmd.From == statepb.OffsetOrigin_ORIGIN_ZNODE { // any broker takes these, and repeats them at the next coordinator
+	if cmd.From == statepb.OffsetOrigin_ORIGIN_ZNODE { // served by any broker, and retried across coordinator failovers
 		ctx, cancel := context.WithTimeout(ctx, commitTimeout)
 		defer cancel()
 		r, err = h.deps.Groups.Do(ctx, &statepb.Command{Body: &statepb.Command_CommitOffsets{CommitOffsets: cmd}})
@@ -171,7 +175,8 @@ func (h *groupHandlers) commit(ctx context.Context, cmd *statepb.CommitOffsets, 
 	}
 }
 
-// refuseNew takes out what memory has no room for, and returns the codes of the rest: a group goes on committing the offsets that it has.
+// refuseNew rejects the offsets that would grow the metadata when it is full, and returns the code
+// pointers of the remaining items. Existing offsets can still be updated.
 func (h *groupHandlers) refuseNew(cmd *statepb.CommitOffsets, codes []*int16) (left []*int16) {
 	v := h.deps.Views.View()
 	only := func(items ...*statepb.OffsetItem) *statepb.Command {
@@ -196,7 +201,7 @@ func commitCode(r *statepb.Result, err error) int16 {
 	switch {
 	case errors.Is(err, groupcoord.ErrNotCoordinator):
 		return kerr.NotCoordinator.Code
-	case errors.Is(err, state.ErrTooLarge): // as GroupMetadataManager of what fits no message
+	case errors.Is(err, state.ErrTooLarge): // as GroupMetadataManager does for an oversized message
 		return kerr.InvalidCommitOffsetSize.Code
 	case err != nil:
 		return kerr.RequestTimedOut.Code

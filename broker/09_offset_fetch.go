@@ -26,10 +26,12 @@ var offsetFetchAPI = deduplicated(register(9, 10, (*handlers).offsetFetch, offse
 	}
 })
 
-// offsetFetch reads the one store of offsets. A missing offset is -1: with error 3 in version 0, which means the znode and is
-// served by every broker, without error later. From v2 a null list of topics means all; v8 asks for several groups, v9 names the
-// member of a consumer group, whose epoch is checked, and v10 has topics by id. From v1 on the coordinator proves first that it still is the one: after a freeze
-// its view may be of a past in which others have committed since.
+// offsetFetch reads committed offsets. A missing offset is -1, with UNKNOWN_TOPIC_OR_PARTITION only
+// in v0, which has ZooKeeper semantics and is served by any broker. v2 adds a null topic list for
+// all topics, v8 multiple groups, v9 the member epoch check and v10 topic IDs.
+//
+// From v1, the coordinator first confirms its leadership, because after a process pause its view
+// may lack newer commits.
 func (h *groupHandlers) offsetFetch(ctx context.Context, c *call, req *kmsg.OffsetFetchRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.OffsetFetchResponse)
 	h.awaitOffsets(ctx, c, req)
@@ -37,7 +39,7 @@ func (h *groupHandlers) offsetFetch(ctx context.Context, c *call, req *kmsg.Offs
 	if req.Version > 0 && h.deps.ProveLeading != nil && h.deps.ProveLeading(ctx) != nil {
 		proof = kerr.NotCoordinator.Code
 	}
-	v := h.deps.Views.View() // after the proof
+	v := h.deps.Views.View() // must be read after confirming leadership
 	if req.Version >= 8 {
 		tagForMirror(c, v, &resp.UnknownTags)
 		for i := range req.Groups {
@@ -68,9 +70,10 @@ func (h *groupHandlers) offsetFetch(ctx context.Context, c *call, req *kmsg.Offs
 // awaitHold is above the coordinator's own bound (2 s); some old consumers' sockets give up after 3 s.
 const awaitHold = 2500 * time.Millisecond
 
-// awaitOffsets holds an old consumer's read while its group of znode consumers rebalances and the former owners of the partitions have
-// not committed yet: old consumers read their offsets before they claim. Old tools, which send no client id, are not
-// held: they give up after 0.6 s. Nor are versions that old consumers do not send, or read after they have claimed (v0).
+// awaitOffsets delays a ZooKeeper-based consumer's fetch during a rebalance until the previous
+// owners have committed, because such consumers read offsets before claiming partitions. Exempt are
+// old tools, which send no client ID and time out after 0.6 s; v0, which is sent after claiming;
+// and versions that these consumers never send.
 func (h *groupHandlers) awaitOffsets(ctx context.Context, c *call, req *kmsg.OffsetFetchRequest) {
 	if req.Version < 1 || req.Version > 2 || c.clientID == "" {
 		return
@@ -89,17 +92,18 @@ func (h *groupHandlers) awaitOffsets(ctx context.Context, c *call, req *kmsg.Off
 	}
 	ctx, cancel := context.WithTimeout(ctx, awaitHold)
 	defer cancel()
-	// Without an answer the read is answered as it is: nothing was promised.
+	// Best effort: on failure, the current offsets are returned.
 	_, _ = h.deps.Groups.Do(ctx, &statepb.Command{Body: &statepb.Command_AwaitOffsets{AwaitOffsets: ask}})
 }
 
-// fetchGroup answers for one group. A fault of the whole group is in ErrorCode, and, as versions below 2 have no such field, in every
-// partition. proof is 0, or why this broker may not answer for the coordinator.
+// fetchGroup returns one group's offsets. A group-level error is repeated in every partition,
+// because v0 and v1 have no field for it. proof is the error code of the leadership check, or 0.
 func (h *groupHandlers) fetchGroup(v *state.View, version, proof int16, stable bool, g *kmsg.OffsetFetchRequestGroup) kmsg.OffsetFetchResponseGroup {
 	out := kmsg.NewOffsetFetchResponseGroup()
 	out.Group, out.Topics = g.Group, []kmsg.OffsetFetchResponseGroupTopic{}
 	whole := h.refuseGroup(v, g.Group, version)
-	// Java consumers before 2.2 fetch offsets with an empty group ID when group.id is unset. That group has no offsets.
+	// Java consumers before 2.2 fetch offsets with an empty group ID when group.id is unset. That
+	// group has no offsets.
 	if whole == 0 || g.Group == "" {
 		whole = proof
 	}
@@ -151,7 +155,7 @@ func (h *groupHandlers) fetchGroup(v *state.View, version, proof int16, stable b
 	return out
 }
 
-// staged returns the partitions of whose offsets transactions decide that are not over.
+// staged returns the partitions with pending transactional offset commits.
 func staged(v *state.View, group string) map[id.TopicPartition]bool {
 	waits := map[id.TopicPartition]bool{}
 	v.StagedOffsets(group, func(topic string, n int32, _ *state.Transaction) bool {
@@ -161,7 +165,8 @@ func staged(v *state.View, group string) map[id.TopicPartition]bool {
 	return waits
 }
 
-// refuseMember checks who asks for a group's offsets (ConsumerGroup.validateOffsetFetch, StreamsGroup.validateOffsetFetch): nobody, or a member in its epoch.
+// refuseMember returns an error code unless the request has no member, or a member with its current
+// epoch (validateOffsetFetch in Kafka's ConsumerGroup and StreamsGroup).
 func refuseMember(g *state.Group, member *string, epoch int32) int16 {
 	if !g.Consumer && g.Streams == nil || member == nil && epoch < 0 {
 		return 0
@@ -185,7 +190,7 @@ func refuseMember(g *state.Group, member *string, epoch int32) int16 {
 	return kerr.StaleMemberEpoch.Code
 }
 
-// allOffsets leaves out topics that are not there any more where they go by their ids.
+// allOffsets returns all of a group's offsets. From v10 it omits deleted topics, which have no ID.
 func allOffsets(v *state.View, version int16, group string, waits map[id.TopicPartition]bool) []kmsg.OffsetFetchResponseGroupTopic {
 	out := []kmsg.OffsetFetchResponseGroupTopic{}
 	v.Offsets(group, func(topic string, o *state.Offset) bool {
@@ -226,8 +231,8 @@ func offsetOf(o *state.Offset) kmsg.OffsetFetchResponseGroupTopicPartition {
 	return p
 }
 
-// offsetFetchRule judges groups, and in each of them topics. Of a group whose every offset is asked for, it shows those of topics that the client may
-// see.
+// offsetFetchRule authorizes each group and its topics. A request for all offsets is filtered to
+// topics that the client may describe.
 func offsetFetchRule(_ context.Context, a *aclChecker, request kmsg.Request) (func(kmsg.Response), bool) {
 	req := request.(*kmsg.OffsetFetchRequest)
 	if req.Version < 8 {

@@ -15,7 +15,8 @@ var findCoordinatorAPI = deduplicated(register(10, 6, (*handlers).findCoordinato
 	req.CoordinatorKeys = distinct(req.CoordinatorKeys, itself)
 })
 
-// findCoordinator names the broker on the Raft leader for every group and every transaction. (v0 is ConsumerMetadata of 0.8.2.)
+// findCoordinator names the broker on the Raft leader for every group and every transaction. (v0 is
+// ConsumerMetadata of 0.8.2.)
 func (h *groupHandlers) findCoordinator(ctx context.Context, c *call, req *kmsg.FindCoordinatorRequest) kmsg.Response {
 	if req.CoordinatorType == 0 {
 		h.ensureOffsetsTopic(ctx, c)

@@ -21,8 +21,9 @@ var joinGroupRule = recheckAfterWait(func(a *aclChecker, r *kmsg.JoinGroupReques
 		}
 	})
 
-// joinGroup parks a member at the coordinator until its generation is complete. v1 has a rebalance timeout, v4 makes a new member
-// come twice (KIP-394), v5 has static members (KIP-345), v8 a reason, v9 a leader that need not assign (KIP-814).
+// joinGroup waits at the coordinator until the join phase completes. v1 adds the rebalance timeout,
+// v4 MEMBER_ID_REQUIRED (KIP-394), v5 static members (KIP-345), v8 a reason and v9 SkipAssignment
+// (KIP-814).
 func (h *groupHandlers) joinGroup(ctx context.Context, c *call, req *kmsg.JoinGroupRequest) kmsg.Response {
 	if resp, ok := h.forward(ctx, c, req, 0); ok {
 		return resp

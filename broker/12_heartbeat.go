@@ -15,7 +15,8 @@ var heartbeatRule = topLevel(func(a *aclChecker, r *kmsg.HeartbeatRequest) int16
 	return a.refuses(permission{acl.Read, acl.Group, r.Group})
 })
 
-// heartbeat renews a member's session and tells it of a rebalance (27). v3 has static members.
+// heartbeat renews a member's session, and returns REBALANCE_IN_PROGRESS during a rebalance. v3
+// adds static members.
 func (h *groupHandlers) heartbeat(ctx context.Context, c *call, req *kmsg.HeartbeatRequest) kmsg.Response {
 	if resp, ok := h.forward(ctx, c, req, groupWait); ok {
 		return resp

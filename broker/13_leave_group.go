@@ -22,7 +22,8 @@ var leaveGroupRule = topLevel(func(a *aclChecker, r *kmsg.LeaveGroupRequest) int
 	return a.refuses(permission{acl.Read, acl.Group, r.Group})
 })
 
-// leaveGroup takes members out of a group: one up to v2, several from v3 (KIP-345), with reasons from v5 (KIP-800).
+// leaveGroup takes members out of a group: one up to v2, several from v3 (KIP-345), with reasons
+// from v5 (KIP-800).
 func (h *groupHandlers) leaveGroup(ctx context.Context, c *call, req *kmsg.LeaveGroupRequest) kmsg.Response {
 	if resp, ok := h.forward(ctx, c, req, groupWait); ok {
 		return resp

@@ -16,8 +16,8 @@ var syncGroupRule = recheckAfterWait(func(a *aclChecker, r *kmsg.SyncGroupReques
 },
 	func(_ *kmsg.SyncGroupRequest, resp *kmsg.SyncGroupResponse, code int16) { resp.ErrorCode = code })
 
-// syncGroup gives members their assignment: the leader brings it, the others wait at the coordinator until it stands. v3 has
-// static members, v5 checks the protocol.
+// syncGroup distributes the group leader's assignment; other members wait for it at the
+// coordinator. v3 adds static members, and v5 checks the protocol.
 func (h *groupHandlers) syncGroup(ctx context.Context, c *call, req *kmsg.SyncGroupRequest) kmsg.Response {
 	if resp, ok := h.forward(ctx, c, req, 0); ok {
 		return resp

@@ -25,8 +25,8 @@ var describeGroupsRule = both(eachName(acl.Describe, acl.Group, func(r *kmsg.Des
 	}
 }))
 
-// describeGroups shows groups of all kinds as the coordinator sees them. v3 has permitted operations, v4 static members, v6 an
-// error for a group that does not exist ("Dead" before).
+// describeGroups shows groups of all kinds as the coordinator sees them. v3 has permitted
+// operations, v4 static members, v6 an error for a group that does not exist ("Dead" before).
 func (h *groupHandlers) describeGroups(ctx context.Context, c *call, req *kmsg.DescribeGroupsRequest) kmsg.Response {
 	if resp, ok := h.forward(ctx, c, req, groupWait); ok {
 		return resp

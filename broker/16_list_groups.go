@@ -20,8 +20,9 @@ var listGroupsRule = filterResponse(func(a *aclChecker, resp *kmsg.ListGroupsRes
 	}
 })
 
-// listGroups lists the groups that this broker coordinates: all of them, or none, so that tools which ask every broker see each
-// group once. v4 filters by state, v5 by type; groups of ZooKeeper consumers are "classic" too.
+// listGroups lists the groups that this broker coordinates: all of them, or none, so that tools
+// which ask every broker see each group once. v4 filters by state, v5 by type; groups of ZooKeeper
+// consumers are "classic" too.
 func (h *groupHandlers) listGroups(ctx context.Context, c *call, req *kmsg.ListGroupsRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.ListGroupsResponse)
 	resp.Groups = []kmsg.ListGroupsResponseGroup{}

@@ -11,7 +11,7 @@ const saslHandshakeKey = 17
 
 var saslHandshakeAPI = registerEarly(saslHandshakeKey, 1, (*handlers).saslHandshake, unrestricted)
 
-// saslHandshake agrees on how the client proves who it is.
+// saslHandshake negotiates the SASL mechanism.
 func (h *securityHandlers) saslHandshake(_ context.Context, c *call, req *kmsg.SASLHandshakeRequest) turn {
 	resp := req.ResponseKind().(*kmsg.SASLHandshakeResponse)
 	resp.SupportedMechanisms = []string{}

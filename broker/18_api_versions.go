@@ -14,7 +14,7 @@ const apiVersionsKey = 18
 
 var apiVersionsAPI = register(apiVersionsKey, 5, (*handlers).apiVersions, unrestricted)
 
-// softwareName is what a client may call itself (KIP-511).
+// softwareName reports whether s is a valid client software name or version (KIP-511).
 func softwareName(s string) bool {
 	return s != "" && auth.ConsistsOf(s, "0123456789.-") && !strings.ContainsAny(s[:1]+s[len(s)-1:], ".-")
 }
@@ -36,7 +36,8 @@ func (h *clusterHandlers) apiVersions(_ context.Context, _ *call, req *kmsg.ApiV
 	return resp
 }
 
-// misrouted says that a client means another cluster or another broker: its addresses are out of date (KIP-1242).
+// misrouted returns an error if the client expected another cluster or broker, which means that its
+// addresses are stale (KIP-1242).
 func (h *clusterHandlers) misrouted(req *kmsg.ApiVersionsRequest) *fault {
 	switch {
 	case req.Version < 5 || req.ClusterID == nil && req.NodeID == -1:
@@ -55,8 +56,8 @@ func (a *api) versions() kmsg.ApiVersionsResponseApiKey {
 	return k
 }
 
-// apiVersionsUnsupported answers a version that is not served: error 35 in a version 0 body that holds the range of ApiVersions
-// itself, and the connection stays open (KIP-511).
+// apiVersionsUnsupported answers a version that is not served: error 35 in a version 0 body that
+// holds the range of ApiVersions itself, and the connection stays open (KIP-511).
 func apiVersionsUnsupported(c *call) turn {
 	return turn{run: func(context.Context) kmsg.Response {
 		resp := kmsg.NewPtrApiVersionsResponse()

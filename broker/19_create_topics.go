@@ -29,15 +29,15 @@ var createTopicsRule = both(eachOf(func(r *kmsg.CreateTopicsRequest) *[]kmsg.Cre
 	}
 }))
 
-// createTopics makes topics, each by a command of its own. The answer comes when this node has applied them, so a Metadata request
-// after it shows them with leaders.
+// createTopics proposes one command per topic. It responds after the local apply, so a subsequent
+// Metadata request to this broker shows the topics with leaders.
 func (h *topicHandlers) createTopics(ctx context.Context, c *call, req *kmsg.CreateTopicsRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.CreateTopicsResponse)
 	resp.Topics = make([]kmsg.CreateTopicsResponseTopic, len(req.Topics))
 	twice := appearsTwice(req.Topics, func(t *kmsg.CreateTopicsRequestTopic) string { return t.Topic })
 	partitions := 0
 	for i := range req.Topics {
-		partitions += min(max(int(req.Topics[i].NumPartitions), 1), state.MaxPartitions) // what is too much for a topic is its own fault
+		partitions += min(max(int(req.Topics[i].NumPartitions), 1), state.MaxPartitions) // an oversized topic gets its own error
 	}
 	whole := checkRequestLimits(len(req.Topics), partitions)
 	each(len(req.Topics), func(i int) {
@@ -59,11 +59,11 @@ func (h *topicHandlers) createTopics(ctx context.Context, c *call, req *kmsg.Cre
 	return resp
 }
 
-// maxTopics is how many topics one request may make or grow. Each is answered with all its settings, and what is only validated counts
-// against no limit of the cluster.
+// maxTopics limits the topics that one request may create or expand. Each result carries the full
+// configuration, and validate-only requests are not bounded by cluster limits.
 const maxTopics = 10_000
 
-// oneRequest refuses what is too much for one request.
+// checkRequestLimits rejects a request with too many topics or partitions.
 func checkRequestLimits(topics, partitions int) *fault {
 	if topics > maxTopics || partitions > state.MaxPartitions {
 		return faultOf(kerr.PolicyViolation, fmt.Sprintf("a request is limited to %d topics and %d partitions, but this one has %d and %d; split it into several requests", maxTopics, state.MaxPartitions,

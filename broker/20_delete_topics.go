@@ -29,7 +29,8 @@ var deleteTopicsRule = both(eachName(acl.Delete, acl.Topic, func(r *kmsg.DeleteT
 		resp.Topics = append(resp.Topics, kmsg.DeleteTopicsResponseTopic{Topic: t.Topic, TopicID: t.TopicID, ErrorCode: code})
 	}))
 
-// deleteTopics deletes by name, from v6 also by id. A delete by id that finds another topic under the name deletes nothing.
+// deleteTopics deletes by name, from v6 also by id. A delete by id that finds another topic under
+// the name deletes nothing.
 func (h *topicHandlers) deleteTopics(ctx context.Context, c *call, req *kmsg.DeleteTopicsRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.DeleteTopicsResponse)
 	asked := req.Topics

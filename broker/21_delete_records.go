@@ -28,7 +28,7 @@ var deleteRecordsRule = eachOf(func(r *kmsg.DeleteRecordsRequest) *[]kmsg.Delete
 		resp.Topics = append(resp.Topics, out)
 	})
 
-// deleteRecords is answered when every replica in sync has deleted them (KIP-107).
+// deleteRecords responds once every in-sync replica has deleted the records (KIP-107).
 func (h *partitionHandlers) deleteRecords(ctx context.Context, _ *call, req *kmsg.DeleteRecordsRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.DeleteRecordsResponse)
 	var items []partition.DeleteItem

@@ -27,11 +27,12 @@ var initProducerIDRule = wholeRequest(func(a *aclChecker, r *kmsg.InitProducerID
 	resp.ErrorCode, resp.ProducerID, resp.ProducerEpoch = code, -1, -1
 })
 
-// producerBlock is how many ids one command takes; those left at a restart are never used.
+// producerBlock is the number of producer IDs allocated per command. A restart discards unused
+// ones.
 const producerBlock = 1000
 
-// producerIDs hands out this broker's block. held is a lock that can be waited for with a context; who has it may use the
-// other fields.
+// producerIDs is this broker's block of producer IDs. held is a cancellable lock that guards next
+// and end.
 type producerIDs struct {
 	held      chan struct{}
 	next, end int64
@@ -41,8 +42,9 @@ func newProducerIDs() producerIDs {
 	return producerIDs{held: make(chan struct{}, 1)}
 }
 
-// initProducerID gives an idempotent producer an id that nobody had before, and a transactional one the id and the next epoch of its
-// transactional id. The version 3 fields with which a producer asks to keep its id are for the latter only (TransactionCoordinator.handleInitProducerId).
+// initProducerID returns a fresh ID to an idempotent producer, or the transactional ID's producer
+// ID and next epoch. The v3 fields for keeping an ID apply only to transactional producers
+// (TransactionCoordinator.handleInitProducerId).
 func (h *transactionHandlers) initProducerID(ctx context.Context, c *call, req *kmsg.InitProducerIDRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.InitProducerIDResponse)
 	resp.ProducerID, resp.ProducerEpoch = -1, -1
@@ -59,7 +61,8 @@ func (h *transactionHandlers) initProducerID(ctx context.Context, c *call, req *
 	return resp
 }
 
-// initTransactionalID fences who had the id before. An open transaction of it is aborted first.
+// initTransactionalID fences the previous producer of the transactional ID, after aborting its open
+// transaction.
 func (h *transactionHandlers) initTransactionalID(ctx context.Context, c *call, req *kmsg.InitProducerIDRequest, resp *kmsg.InitProducerIDResponse) {
 	name := text(*req.TransactionalID)
 	switch {

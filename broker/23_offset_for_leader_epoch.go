@@ -34,8 +34,8 @@ var offsetForLeaderEpochRule = eachOf(func(r *kmsg.OffsetForLeaderEpochRequest) 
 		resp.Topics = append(resp.Topics, out)
 	})
 
-// takeOverWait is how long the request waits for a leader that is taking over. Consumers send it at just that moment, and franz-go pauses for a second
-// when it is refused.
+// takeOverWait is how long the request waits for a leader that is taking over. Consumers send it at
+// just that moment, and franz-go pauses for a second when it is refused.
 const takeOverWait = 250 * time.Millisecond
 
 func (h *partitionHandlers) offsetForLeaderEpoch(ctx context.Context, _ *call, req *kmsg.OffsetForLeaderEpochRequest) kmsg.Response {

@@ -10,14 +10,15 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// Later versions are for brokers among themselves.
+// Later versions are inter-broker only.
 var addPartitionsToTxnAPI = deduplicated(register(24, 3, (*handlers).addPartitionsToTxn, addPartitionsToTxnRule).frames(listFrames), func(req *kmsg.AddPartitionsToTxnRequest) {
 	req.Topics = distinctPartitions(req.Topics, func(t *kmsg.AddPartitionsToTxnRequestTopic) (string, *[]int32) { return t.Topic, &t.Partitions },
 		func(n *int32) int32 { return *n })
 })
 
-// addPartitionsToTxn opens a transaction, or adds partitions to it. If one does not exist none is added, as in Kafka. The log is asked even when
-// this broker knows of an open transaction with the partitions: that may have ended since, with the next one to begin here.
+// addPartitionsToTxn opens a transaction or adds partitions to it. As in Kafka, none is added if
+// one is unknown. It always proposes a command, because a transaction that is open in the local
+// view may already have ended.
 func (h *transactionHandlers) addPartitionsToTxn(ctx context.Context, _ *call, req *kmsg.AddPartitionsToTxnRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.AddPartitionsToTxnResponse)
 	v := h.deps.Views.View()
@@ -61,7 +62,7 @@ func (h *transactionHandlers) addPartitionsToTxn(ctx context.Context, _ *call, r
 	return resp
 }
 
-// addPartitionsToTxnRule: a transaction gets all partitions of a request or none.
+// addPartitionsToTxnRule rejects the whole request if any topic is unauthorized.
 func addPartitionsToTxnRule(_ context.Context, a *aclChecker, request kmsg.Request) (func(kmsg.Response), bool) {
 	req := request.(*kmsg.AddPartitionsToTxnRequest)
 	left, refused := splitDenied(req.Topics, func(t *kmsg.AddPartitionsToTxnRequestTopic) int16 {

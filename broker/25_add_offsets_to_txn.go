@@ -17,8 +17,8 @@ var addOffsetsToTxnRule = topLevel(func(a *aclChecker, r *kmsg.AddOffsetsToTxnRe
 	return a.refuses(permission{acl.Write, acl.TransactionalID, r.TransactionalID}, permission{acl.Read, acl.Group, r.Group})
 })
 
-// addOffsetsToTxn says that TxnOffsetCommit will follow. All there is to do is to open the transaction. One that is open in this broker's view
-// may have ended, so the log is asked.
+// addOffsetsToTxn only needs to open the transaction for the TxnOffsetCommit that follows. It
+// always proposes a command, because the local view may be stale.
 func (h *transactionHandlers) addOffsetsToTxn(ctx context.Context, _ *call, req *kmsg.AddOffsetsToTxnRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.AddOffsetsToTxnResponse)
 	if state.ValidGroupID(req.Group) != "" {

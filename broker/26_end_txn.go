@@ -17,7 +17,8 @@ var endTxnRule = wholeRequest(func(a *aclChecker, r *kmsg.EndTxnRequest) int16 {
 	resp.ErrorCode, resp.ProducerID, resp.ProducerEpoch = code, -1, -1
 })
 
-// endTxn decides a transaction. The answer does not wait for the markers. From v5 on the producer goes on with another epoch (KIP-890).
+// endTxn commits or aborts a transaction without waiting for the markers. From v5 it bumps the
+// producer epoch (KIP-890).
 func (h *transactionHandlers) endTxn(ctx context.Context, _ *call, req *kmsg.EndTxnRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.EndTxnResponse)
 	resp.ProducerID, resp.ProducerEpoch = -1, -1

@@ -40,8 +40,9 @@ var writeTxnMarkersRule = wholeRequest(func(a *aclChecker, _ *kmsg.WriteTxnMarke
 	}
 })
 
-// writeTxnMarkers is how operators abort a transaction (kafka-transactions.sh abort). Brokers need no such request here: they learn from the
-// metadata which markers to write. An open transaction is aborted in all its partitions, not only in those named.
+// writeTxnMarkers is how operators abort a transaction (kafka-transactions.sh abort). Brokers need
+// no such request here: they learn from the metadata which markers to write. An open transaction is
+// aborted in all its partitions, not only in those named.
 func (h *transactionHandlers) writeTxnMarkers(ctx context.Context, _ *call, req *kmsg.WriteTxnMarkersRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.WriteTxnMarkersResponse)
 	open := map[int64]*state.Transaction{} // by producer
@@ -59,9 +60,9 @@ func (h *transactionHandlers) writeTxnMarkers(ctx context.Context, _ *call, req 
 		t := open[m.ProducerID]
 		code := int16(0)
 		switch {
-		case m.Committed: // the outcome is the producer's alone
+		case m.Committed: // only the producer may commit
 			code = kerr.InvalidTxnState.Code
-		case t == nil: // each partition has its own
+		case t == nil: // the per-partition codes are in hanging
 		case m.ProducerEpoch < t.Producer.Epoch:
 			code = kerr.InvalidProducerEpoch.Code
 		default:
@@ -87,8 +88,8 @@ func (h *transactionHandlers) writeTxnMarkers(ctx context.Context, _ *call, req 
 	return resp
 }
 
-// abortHanging aborts what is open in partitions' logs and nowhere else, where markers are of producers without a transaction. Each partition is looked
-// at once, however many markers name it.
+// abortHanging handles markers for producers with no open transaction in the metadata, by aborting
+// the hanging transactions in their partitions. Each partition is processed once.
 func (h *transactionHandlers) abortHanging(ctx context.Context, req *kmsg.WriteTxnMarkersRequest, open map[int64]*state.Transaction) map[id.TopicPartition]int16 {
 	codes := map[id.TopicPartition]int16{}
 	var in []id.TopicPartition
@@ -114,7 +115,8 @@ func (h *transactionHandlers) abortHanging(ctx context.Context, req *kmsg.WriteT
 	return codes
 }
 
-// abort ends an open transaction, fences its producer, and waits until readers of committed records can go on.
+// abort aborts an open transaction, fences its producer and waits for the markers, which unblock
+// read_committed consumers.
 func (h *transactionHandlers) abort(ctx context.Context, t *state.Transaction) *fault {
 	r, err := h.transact(ctx, t.ID, t.Abort())
 	if f := transactionFault(r, err, false); f != nil {

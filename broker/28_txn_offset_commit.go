@@ -28,8 +28,9 @@ var txnOffsetCommitRule = eachOf(func(r *kmsg.TxnOffsetCommitRequest) *[]kmsg.Tx
 		resp.Topics = append(resp.Topics, out)
 	})
 
-// txnOffsetCommit keeps offsets that become true with the transaction. Who may commit is judged as for OffsetCommit; before v3 a client
-// names no member (KIP-447), and its producer's epoch alone fences it.
+// txnOffsetCommit stages offsets that take effect when the transaction commits. Membership is
+// validated as for OffsetCommit. Before v3 (KIP-447) there is no member ID, so only the producer
+// epoch fences.
 func (h *transactionHandlers) txnOffsetCommit(ctx context.Context, c *call, req *kmsg.TxnOffsetCommitRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.TxnOffsetCommitResponse)
 	v := h.deps.Views.View()
@@ -93,7 +94,8 @@ func (h *transactionHandlers) txnOffsetCommit(ctx context.Context, c *call, req 
 	return resp
 }
 
-// stagedCode is the code of one answer. Clients of TxnOffsetCommit know no member epochs (OffsetMetadataManager), nor PRODUCER_FENCED.
+// stagedCode maps a result to a TxnOffsetCommit error code. Clients of this API understand neither
+// STALE_MEMBER_EPOCH (OffsetMetadataManager) nor PRODUCER_FENCED.
 func stagedCode(r *statepb.Result, err error) int16 {
 	f := transactionFault(r, err, false)
 	switch {

@@ -11,7 +11,7 @@ import (
 
 var describeACLsAPI = register(29, 3, (*handlers).describeACLs, clusterRule(acl.Describe))
 
-// noAuthorizer is how clients are told that nothing is forbidden: administration consoles ask before anything else.
+// noAuthorizer returns SECURITY_DISABLED, which admin consoles probe for before anything else.
 func noAuthorizer() *fault {
 	return faultOf(kerr.SecurityDisabled, "No Authorizer is configured on the broker")
 }

@@ -22,7 +22,7 @@ var createACLsRule = wholeRequest(func(a *aclChecker, _ *kmsg.CreateACLsRequest)
 		}
 	})
 
-// createACLs adds entries to lists. One that is there already stays as it is.
+// createACLs adds ACL entries, ignoring those that already exist.
 func (h *securityHandlers) createACLs(ctx context.Context, c *call, req *kmsg.CreateACLsRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.CreateACLsResponse)
 	resp.Results = make([]kmsg.CreateACLsResponseResult, len(req.Creations))

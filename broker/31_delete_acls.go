@@ -18,7 +18,7 @@ var deleteACLsRule = wholeRequest(func(a *aclChecker, _ *kmsg.DeleteACLsRequest)
 		}
 	})
 
-// deleteACLs takes entries out of lists. What several filters choose is in the answer of each.
+// deleteACLs removes ACL entries. An entry is reported under every filter that matches it.
 func (h *securityHandlers) deleteACLs(ctx context.Context, c *call, req *kmsg.DeleteACLsRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.DeleteACLsResponse)
 	resp.Results = make([]kmsg.DeleteACLsResponseResult, len(req.Filters))

@@ -27,7 +27,8 @@ var describeConfigsRule = eachOf(func(r *kmsg.DescribeConfigsRequest) *[]kmsg.De
 		resp.Resources = append(resp.Resources, out)
 	})
 
-// mostDescribed is how many resources but topics one request may name. Any name has all settings, some kilobytes of them.
+// maxNonTopicResources limits the other resources in one request. Even an arbitrary name yields
+// kilobytes of defaults.
 const maxNonTopicResources = 5000
 
 func (h *configHandlers) describeConfigs(_ context.Context, _ *call, req *kmsg.DescribeConfigsRequest) kmsg.Response {
@@ -97,7 +98,7 @@ func (h *configHandlers) describeTopic(v *state.View, req *kmsg.DescribeConfigsR
 		out = append(out, described(req, state.MirrorSetting, kmsg.ConfigTypeString, "The mirror that keeps this topic read-only.", true, in))
 	}
 	if entries != nil {
-		// Old tools write what they like; show it rather than hide it.
+		// ZooKeeper-based tools can store unknown keys. Describe those too.
 		for _, kv := range entries.Entries {
 			if _, known := topicSetting(kv.Name); !known && wants(r, kv.Name) {
 				in := []synonym{{kv.Name, kv.Value, kmsg.ConfigSourceDynamicTopicConfig}}

@@ -32,14 +32,15 @@ var alterReplicaLogDirsRule = wholeRequest(func(a *aclChecker, _ *kmsg.AlterRepl
 		resp.Topics = answerLogDirs(req, func(string, int32, string) int16 { return code }).Topics
 	})
 
-// alterReplicaLogDirs has replicas of this broker move to other directories of it (KIP-113). It is answered when the moves begin.
+// alterReplicaLogDirs starts moving replicas between this broker's log directories (KIP-113),
+// without waiting for completion.
 func (h *partitionHandlers) alterReplicaLogDirs(_ context.Context, _ *call, req *kmsg.AlterReplicaLogDirsRequest) kmsg.Response {
 	return answerLogDirs(req, func(topic string, n int32, dir string) int16 {
 		return codeOf(h.deps.Partitions.MoveReplica(topic, n, dir))
 	})
 }
 
-// answerLogDirs answers for each replica that a request names.
+// answerLogDirs builds the response by calling code for each replica in the request.
 func answerLogDirs(req *kmsg.AlterReplicaLogDirsRequest, code func(topic string, n int32, dir string) int16) *kmsg.AlterReplicaLogDirsResponse {
 	resp := req.ResponseKind().(*kmsg.AlterReplicaLogDirsResponse)
 	for _, d := range req.Dirs {

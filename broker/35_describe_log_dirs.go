@@ -18,7 +18,7 @@ var describeLogDirsAPI = deduplicated(register(35, 5, (*handlers).describeLogDir
 		func(p *int32) int32 { return *p })
 })
 
-// describeLogDirs tells how large this broker's replicas are, directory by directory, and how much room each has (KIP-113, KIP-827).
+// describeLogDirs reports replica sizes and free space per log directory (KIP-113, KIP-827).
 func (h *partitionHandlers) describeLogDirs(_ context.Context, _ *call, req *kmsg.DescribeLogDirsRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.DescribeLogDirsResponse)
 	asked := map[string][]int32{}

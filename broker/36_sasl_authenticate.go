@@ -17,7 +17,7 @@ const saslAuthenticateKey = 36
 
 var saslAuthenticateAPI = registerEarly(saslAuthenticateKey, 2, (*handlers).saslAuthenticate, unrestricted)
 
-// afterRefusal keeps a client whose login was refused from trying again at once.
+// delayAuthFailure waits for Config.RefusalDelay, to slow down authentication retries.
 func (b *broker) delayAuthFailure(ctx context.Context) {
 	t := time.NewTimer(b.cfg.RefusalDelay)
 	defer t.Stop()
@@ -27,7 +27,7 @@ func (b *broker) delayAuthFailure(ctx context.Context) {
 	}
 }
 
-// saslAuthenticate carries what the agreed mechanism says. After a refusal the connection ends.
+// saslAuthenticate performs one step of the SASL exchange. A failure closes the connection.
 func (h *securityHandlers) saslAuthenticate(ctx context.Context, c *call, req *kmsg.SASLAuthenticateRequest) turn {
 	resp := req.ResponseKind().(*kmsg.SASLAuthenticateResponse)
 	refused, silent := "", false
@@ -35,7 +35,7 @@ func (h *securityHandlers) saslAuthenticate(ctx context.Context, c *call, req *k
 		resp.ErrorCode = kerr.IllegalSaslState.Code
 	} else if answer, err := c.login.Step(ctx, h.deps.Views.View(), req.SASLAuthBytes); err != nil {
 		refused = fmt.Sprintf("authentication with %s failed: %v", c.login.Mechanism, err)
-		silent = errors.Is(err, oauthbearer.ErrNoKeys) // clients try again when a connection just ends, and give up when they are refused
+		silent = errors.Is(err, oauthbearer.ErrNoKeys) // clients retry a disconnect, but not an authentication error
 		told := refused
 		if errors.As(err, new(auth.TokenError)) {
 			told = auth.InvalidToken

@@ -56,7 +56,7 @@ func (h *topicHandlers) growTopic(ctx context.Context, c *call, req *kmsg.Create
 		return faultOf(kerr.UnknownTopicOrPartition, "")
 	}
 	switch {
-	case state.InternalTopic(t.Name): // a group's records would be in another partition from then on
+	case state.InternalTopic(t.Name): // it would change the mapping of groups to partitions
 		return faultOf(kerr.InvalidTopicException, t.Name+" is an internal topic, and its partition count cannot be changed")
 	case t.Mirror != "":
 		return faultOf(kerr.InvalidTopicException, t.ReadOnlyReason())
@@ -76,7 +76,8 @@ func (h *topicHandlers) growTopic(ctx context.Context, c *call, req *kmsg.Create
 	return resultFault(h.propose(ctx, req.TimeoutMillis, &statepb.Command{Body: &statepb.Command_CreatePartitions{CreatePartitions: cmd}}))
 }
 
-// morePartitions assigns the partitions that a topic lacks. Ours continue where its first partition began.
+// morePartitions returns the assignments of a topic's new partitions. Automatic placement continues
+// the round robin that starts at partition 0's first replica.
 func morePartitions(v *state.View, t *state.Topic, asked *kmsg.CreatePartitionsRequestTopic) ([]*statepb.Assignment, *fault) {
 	n := asked.Count - t.Partitions
 	first, _ := v.Partition(t.Name, 0)

@@ -16,7 +16,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-var createDelegationTokenAPI = register(38, 3, (*handlers).createDelegationToken, createDelegationTokenRule).withPrincipal().frames(transport.SmallFrame) // all of it is kept
+var createDelegationTokenAPI = register(38, 3, (*handlers).createDelegationToken, createDelegationTokenRule).withPrincipal().frames(transport.SmallFrame) // its contents are stored
 
 var createDelegationTokenRule = wholeRequest(func(a *aclChecker, r *kmsg.CreateDelegationTokenRequest) int16 {
 	if owner := ownerOf(a.who.Principal, r); a.c.delegates && owner != a.who.Principal {
@@ -30,13 +30,15 @@ var createDelegationTokenRule = wholeRequest(func(a *aclChecker, r *kmsg.CreateD
 
 const (
 	userType = "User"
-	// What one client may leave in the memory of each node. Kafka has no such bounds; nobody should meet these.
+	// These limits bound the metadata that one client can create. Kafka has none, and normal use
+	// should not reach them.
 	maxRenewers           = 100
 	maxTokensPerRequester = 1000
-	maxTokenBytes         = 16 << 10 // bytes: each request about tokens reads all of them
+	maxTokenBytes         = 16 << 10 // every token request scans all tokens
 )
 
-// createDelegationToken makes a token by which others log in for its owner (KIP-48): for him who asks, or for somebody else (KIP-373).
+// createDelegationToken creates a token owned by the requester (KIP-48) or by another principal
+// (KIP-373).
 func (h *securityHandlers) createDelegationToken(ctx context.Context, c *call, req *kmsg.CreateDelegationTokenRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.CreateDelegationTokenResponse)
 	resp.IssueTimestamp, resp.ExpiryTimestamp, resp.MaxTimestamp, resp.HMAC = -1, -1, -1, []byte{}
@@ -91,7 +93,7 @@ func (h *securityHandlers) makeToken(ctx context.Context, t *delegation.Token) *
 	}
 }
 
-// ownerOf is for whom a token is asked.
+// ownerOf returns the requested token owner, which defaults to principal.
 func ownerOf(principal string, req *kmsg.CreateDelegationTokenRequest) string {
 	if req.OwnerPrincipalName == nil || *req.OwnerPrincipalName == "" || req.OwnerPrincipalType == nil {
 		return principal

@@ -9,7 +9,7 @@ import (
 // The handler allows only the principals named in the token.
 var renewDelegationTokenAPI = register(39, 2, (*handlers).renewDelegationToken, checkedByHandler).withPrincipal()
 
-// renewDelegationToken has a token expire later, by at most delegation.token.expiry.time.ms from now.
+// renewDelegationToken sets a token's expiry to at most delegation.token.expiry.time.ms from now.
 func (h *securityHandlers) renewDelegationToken(ctx context.Context, c *call, req *kmsg.RenewDelegationTokenRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.RenewDelegationTokenResponse)
 	resp.ExpiryTimestamp, resp.ErrorCode = h.changeToken(ctx, c, req.HMAC, func(now int64) int64 {

@@ -10,7 +10,8 @@ import (
 // The handler allows only the principals named in the token.
 var expireDelegationTokenAPI = register(40, 2, (*handlers).expireDelegationToken, checkedByHandler).withPrincipal()
 
-// expireDelegationToken has a token expire after some time, or now if that is negative. Who has logged in with it stays until its old time.
+// expireDelegationToken expires a token after the given period, or now if that is negative.
+// Existing SASL sessions keep their original expiry.
 func (h *securityHandlers) expireDelegationToken(ctx context.Context, c *call, req *kmsg.ExpireDelegationTokenRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.ExpireDelegationTokenResponse)
 	resp.ExpiryTimestamp, resp.ErrorCode = h.changeToken(ctx, c, req.HMAC, func(now int64) int64 {

@@ -14,7 +14,8 @@ import (
 // The handler authorizes each token.
 var describeDelegationTokenAPI = register(41, 3, (*handlers).describeDelegationToken, checkedByHandler).withPrincipal()
 
-// describeDelegationToken shows tokens, with what proves them, to those whom they belong to and to those who may see the others.
+// describeDelegationToken returns the tokens, with HMACs, that the client owns, may renew or is
+// authorized to describe.
 func (h *securityHandlers) describeDelegationToken(_ context.Context, c *call, req *kmsg.DescribeDelegationTokenRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.DescribeDelegationTokenResponse)
 	resp.TokenDetails = []kmsg.DescribeDelegationTokenResponseTokenDetail{}

@@ -45,7 +45,7 @@ func (h *groupHandlers) deleteGroup(ctx context.Context, group string) int16 {
 	return f
 }
 
-// doGroup has a command carried out by the coordinator and returns its outcome and code.
+// doGroup executes a command on the group coordinator, and returns its result and error code.
 func (h *groupHandlers) doGroup(ctx context.Context, cmd *statepb.Command) (*statepb.Result, int16) {
 	r, err := h.doGroupCommand(ctx, cmd)
 	if f := resultFault(r, err); f != nil {
@@ -60,7 +60,8 @@ func (h *groupHandlers) doGroupCommand(ctx context.Context, cmd *statepb.Command
 	return h.deps.Groups.Do(ctx, cmd)
 }
 
-// subscribed tells which topics the members of a group read; all is true when that cannot be told.
+// subscribed returns the topics that a group subscribes to. all is true if a subscription cannot be
+// parsed.
 func subscribed(v *state.View, g *state.Group) (topics map[string]bool, all bool) {
 	topics = map[string]bool{}
 	if g.Streams != nil && len(g.Members) > 0 {

@@ -36,8 +36,8 @@ const (
 	electionTries   = 5
 )
 
-// electLeaders elects preferred leaders (KIP-183), or accepts the loss of records (KIP-460). Without topics it looks at all
-// partitions, and answers only for those that need an election.
+// electLeaders runs preferred (KIP-183) or unclean (KIP-460) elections. A null topic list selects
+// all partitions that need an election.
 func (h *topicHandlers) electLeaders(ctx context.Context, _ *call, req *kmsg.ElectLeadersRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.ElectLeadersResponse)
 	if req.ElectionType != 0 && req.ElectionType != uncleanElection {
@@ -79,11 +79,11 @@ func (h *topicHandlers) electLeaders(ctx context.Context, _ *call, req *kmsg.Ele
 
 type openElection struct {
 	topic string
-	out   *kmsg.ElectLeadersResponseTopicPartition // its answer
+	out   *kmsg.ElectLeadersResponseTopicPartition
 }
 
-// elect decides and proposes elections. ISRs change meanwhile, most of all after a restart, when leaders are wanted: what was decided on an old
-// one is decided again.
+// elect proposes the elections and retries those with a stale partition epoch. Concurrent ISR
+// changes are most likely after a restart, which is also when elections are requested.
 func (h *topicHandlers) elect(ctx context.Context, req *kmsg.ElectLeadersRequest, open []openElection) {
 	for tries := 1; len(open) > 0; tries++ {
 		v, cmd, waiting := h.deps.Views.View(), &statepb.ElectLeaders{}, open[:0]
@@ -111,9 +111,13 @@ func (h *topicHandlers) elect(ctx context.Context, req *kmsg.ElectLeadersRequest
 	}
 }
 
-// election decides who is to lead a partition. An unclean one is carried out for a partition that has a leader too, if it was named: the leader
-// may be one that lost records and does not begin (partition/internal/replica/compare.go), which only an operator can know. It does no harm to others: the longest log leads.
-// Since metadata was lost, leaders wait for all replicas: then "all" are those partitions too.
+// election chooses a partition's leader.
+//
+// An explicitly named partition gets an unclean election even if it has a leader, because that
+// leader may have lost records and be refusing to serve (partition/internal/replica/compare.go).
+// Only an operator can know that. Healthy partitions are unharmed, since the longest log wins. A
+// request for all partitions also covers those whose leaders await all replicas after a metadata
+// loss.
 func election(v *state.View, topic string, p int32, unclean, all bool) (*statepb.Election, *fault) {
 	t, ok := v.Topic(topic)
 	row, ok2 := v.Partition(topic, p)

@@ -27,7 +27,7 @@ var incrementalAlterConfigsRule = eachOf(func(r *kmsg.IncrementalAlterConfigsReq
 		resp.Resources = append(resp.Resources, out)
 	})
 
-// incrementalAlterConfigs changes single settings (KIP-339): all of one resource's or none.
+// incrementalAlterConfigs changes individual settings, atomically per resource (KIP-339).
 func (h *configHandlers) incrementalAlterConfigs(ctx context.Context, _ *call, req *kmsg.IncrementalAlterConfigsRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.IncrementalAlterConfigsResponse)
 	twice := appearsTwice(req.Resources, func(r *kmsg.IncrementalAlterConfigsRequestResource) resourceKey {
@@ -56,10 +56,11 @@ func (h *configHandlers) incrementalAlterConfigs(ctx context.Context, _ *call, r
 	return resp
 }
 
-// alterTries is how often a change is decided again because the row changed meanwhile.
+// alterTries limits the attempts when a configuration is modified concurrently.
 const alterTries = 5
 
-// alterResource changes the settings of a resource by what decide makes of the row as it is.
+// alterResource updates a resource's configuration by compare-and-set. decide derives the command
+// from the current configuration.
 func (h *configHandlers) alterResource(ctx context.Context, typ kmsg.ConfigResourceType, name string, validateOnly bool,
 	decide func(*state.Config, *configKind) (*statepb.SetConfig, *fault)) *fault {
 	k, ok := configKinds[typ]
@@ -100,7 +101,7 @@ func (h *configHandlers) alterResource(ctx context.Context, typ kmsg.ConfigResou
 	return faultOf(kerr.InvalidRequest, "the configuration was modified concurrently; retry the request")
 }
 
-// increments turns the operations into what the row becomes.
+// increments validates the operations and converts them to a SetConfig command.
 func increments(row *state.Config, k *configKind, ops []kmsg.IncrementalAlterConfigsRequestResourceConfig) (*statepb.SetConfig, *fault) {
 	cmd := &statepb.SetConfig{}
 	set := map[string]string{}
@@ -134,7 +135,7 @@ func increments(row *state.Config, k *configKind, ops []kmsg.IncrementalAlterCon
 	return cmd, nil
 }
 
-// mostIncrements is how many items one operation may add to a list, or take from it: each is looked for in the list.
+// maxListItemsPerOp limits the items of one APPEND or SUBTRACT, since each costs a linear search.
 const maxListItemsPerOp = 1000
 
 func increment(row *state.Config, k *configKind, op *kmsg.IncrementalAlterConfigsRequestResourceConfig) (string, *fault) {

@@ -20,7 +20,8 @@ var alterPartitionReassignmentsAPI = deduplicated(register(45, 1, (*handlers).al
 	}, func(p *kmsg.AlterPartitionAssignmentsRequestTopicPartition) int32 { return p.Partition })
 })
 
-// alterPartitionReassignments begins to move partitions, or has those under way go back (KIP-455). All that are in order are one command.
+// alterPartitionReassignments starts or cancels reassignments (KIP-455). All valid ones are
+// proposed as one command.
 func (h *topicHandlers) alterPartitionReassignments(ctx context.Context, _ *call, req *kmsg.AlterPartitionAssignmentsRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.AlterPartitionAssignmentsResponse)
 	v, cmd := h.deps.Views.View(), &statepb.ReassignPartitions{}

@@ -15,7 +15,8 @@ var listPartitionReassignmentsAPI = deduplicated(register(46, 0, (*handlers).lis
 		func(p *int32) int32 { return *p })
 })
 
-// listPartitionReassignments names the partitions that are getting other replicas, of those asked for, or of all.
+// listPartitionReassignments lists the reassignments in progress. A null topic list selects all
+// partitions.
 func (h *topicHandlers) listPartitionReassignments(_ context.Context, _ *call, req *kmsg.ListPartitionReassignmentsRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.ListPartitionReassignmentsResponse)
 	v := h.deps.Views.View()

@@ -31,11 +31,11 @@ var offsetDeleteRule = both(topLevel(func(a *aclChecker, r *kmsg.OffsetDeleteReq
 			resp.Topics = append(resp.Topics, out)
 		}))
 
-// deleteTries bounds how often a deletion is decided again because the group's members change meanwhile.
+// deleteTries limits the attempts when group membership changes concurrently.
 const deleteTries = 5
 
-// offsetDelete removes committed offsets (KIP-496): not of topics that a member of the group reads. It is decided here and carried out only
-// if the group's members are still the same.
+// offsetDelete deletes committed offsets, except for subscribed topics (KIP-496). The command is
+// conditional on the group version that was checked.
 func (h *groupHandlers) offsetDelete(ctx context.Context, _ *call, req *kmsg.OffsetDeleteRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.OffsetDeleteResponse)
 	for try := 1; ; try++ {
@@ -52,7 +52,7 @@ func (h *groupHandlers) offsetDelete(ctx context.Context, _ *call, req *kmsg.Off
 			r, resp.ErrorCode = h.doGroup(ctx, &statepb.Command{Body: &statepb.Command_DeleteOffsets{DeleteOffsets: cmd}})
 			if r.GetCode() == statepb.Code_STALE {
 				if resp.ErrorCode = kerr.CoordinatorNotAvailable.Code; try < deleteTries {
-					continue // the view shows why by now
+					continue // the local view now includes the conflicting change
 				}
 			}
 		}
@@ -63,7 +63,8 @@ func (h *groupHandlers) offsetDelete(ctx context.Context, _ *call, req *kmsg.Off
 	}
 }
 
-// decideOffsetDelete tells what of a request can be done, and what its partitions are answered with when it is.
+// decideOffsetDelete returns the command, the per-partition results if it succeeds, and the
+// group-level error code.
 func decideOffsetDelete(v *state.View, req *kmsg.OffsetDeleteRequest) (*statepb.DeleteOffsets, []kmsg.OffsetDeleteResponseTopic, int16) {
 	g, ok := v.Group(req.Group)
 	switch {
@@ -99,15 +100,15 @@ func decideOffsetDelete(v *state.View, req *kmsg.OffsetDeleteRequest) (*statepb.
 	return cmd, outs, 0
 }
 
-// readByZnodes adds the topics that live znode consumers read: those that they name, that their generation shows them, and that they own
-// partitions of.
+// readByZnodes adds the topics of live ZooKeeper-based consumers, from their registrations, their
+// generation and their owner znodes.
 func readByZnodes(v *state.View, group string, topics map[string]bool) {
 	live := false
 	v.Members(group, func(_ string, z *state.Znode) bool {
 		live = true
 		if reg, ok := state.ParseRegistration(z.Data); ok && topics != nil {
 			for _, t := range reg.Topics {
-				topics[t.Topic] = true // of a pattern: no topic's name, or one that it means
+				topics[t.Topic] = true // a pattern is either no topic name or one that it matches
 			}
 		}
 		return true

@@ -15,14 +15,14 @@ import (
 
 var describeClientQuotasAPI = register(48, 1, (*handlers).describeClientQuotas, clusterRule(acl.DescribeConfigs))
 
-// Types of what quotas are for, as they are in requests.
+// Quota entity types on the wire.
 const (
 	quotaUser   = "user"
 	quotaClient = "client-id"
 	quotaIP     = "ip"
 )
 
-// part is a pointer to what an entity says of a type; nil: there is no such type.
+// part returns the field of e for an entity type, or nil if the type is unknown.
 func part(e *quota.Entity, typ string) *string {
 	switch typ {
 	case quotaUser:
@@ -35,7 +35,7 @@ func part(e *quota.Entity, typ string) *string {
 	return nil
 }
 
-// describeClientQuotas lists the quotas of those whom all components of the filter mean (KIP-546).
+// describeClientQuotas lists the quotas of entities that match every filter component (KIP-546).
 func (h *configHandlers) describeClientQuotas(_ context.Context, _ *call, req *kmsg.DescribeClientQuotasRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.DescribeClientQuotasResponse)
 	if f := checkQuotaFilter(req); f != nil {
@@ -111,7 +111,7 @@ func matches(req *kmsg.DescribeClientQuotasRequest, e quota.Entity) bool {
 			c.MatchType == kmsg.QuotasMatchTypeDefault && *name != quota.Default:
 			return false
 		}
-		*name = "" // what is left no component means
+		*name = "" // leaves only unmatched fields for the strict check
 	}
 	return !req.Strict || e == quota.Entity{}
 }

@@ -61,7 +61,7 @@ func (h *configHandlers) alterQuotas(ctx context.Context, c *call, asked *kmsg.A
 	}
 	cmd := &statepb.SetConfig{ZnodeVersion: -1}
 	cmd.Type, cmd.Name = e.Row()
-	var changes []string // nothing after the sign: it is removed
+	var changes []string // for the audit log; an empty value means removal
 	for _, op := range asked.Ops {
 		entry := &statepb.ConfigEntry{Name: op.Key, Remove: op.Remove}
 		if !op.Remove {
@@ -88,7 +88,7 @@ func (h *configHandlers) alterQuotas(ctx context.Context, c *call, asked *kmsg.A
 	return nil
 }
 
-// quotaEntity says whom a change is for.
+// quotaEntity parses and validates the entity of a request entry.
 func quotaEntity(parts []kmsg.AlterClientQuotasRequestEntryEntity) (e quota.Entity, f *fault) {
 	for _, p := range parts {
 		to := part(&e, p.Type)

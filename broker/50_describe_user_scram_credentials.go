@@ -15,7 +15,7 @@ import (
 
 var describeUserScramCredentialsAPI = register(50, 0, (*handlers).describeUserScramCredentials, clusterRule(acl.Describe))
 
-// describeUserScramCredentials says who has a password for which mechanism (KIP-554), and nothing of the password.
+// describeUserScramCredentials lists users' SCRAM mechanisms and iteration counts (KIP-554).
 func (h *securityHandlers) describeUserScramCredentials(_ context.Context, _ *call, req *kmsg.DescribeUserSCRAMCredentialsRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.DescribeUserSCRAMCredentialsResponse)
 	resp.Results = []kmsg.DescribeUserSCRAMCredentialsResponseResult{}

@@ -33,10 +33,11 @@ var alterUserScramCredentialsRule = wholeRequest(func(a *aclChecker, _ *kmsg.Alt
 		}
 	})
 
-// alterUserScramCredentials sets and deletes verifiers of passwords (KIP-554). The passwords themselves do not come here.
+// alterUserScramCredentials sets and deletes SCRAM credentials (KIP-554). Clients send only salted
+// passwords.
 func (h *securityHandlers) alterUserScramCredentials(ctx context.Context, c *call, req *kmsg.AlterUserSCRAMCredentialsRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.AlterUserSCRAMCredentialsResponse)
-	// Kafka takes one change of each user.
+	// Kafka allows one change per user in a request.
 	type change struct {
 		entry *statepb.ConfigEntry
 		fault *fault

@@ -12,10 +12,11 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
-// metadataTopic is what KRaft calls its log of metadata; ours is no topic, but tools ask for its quorum by this name.
+// metadataTopic is the name of KRaft's metadata log. No such topic exists here, but tools use the
+// name in DescribeQuorum.
 const metadataTopic = "__cluster_metadata"
 
-// Quorum is who decides about the metadata, as one node sees it.
+// Quorum is one node's view of the metadata Raft quorum.
 type Quorum struct {
 	Leader  id.BrokerID // id.NoBroker: none is known
 	Term    id.Term
@@ -23,13 +24,13 @@ type Quorum struct {
 	Members []QuorumMember
 }
 
-// QuorumMember is a voter, or a node that follows without a vote.
+// QuorumMember is a voter or an observer.
 type QuorumMember struct {
-	Broker    id.BrokerID // id.NoBroker: it is no broker, or not any more
+	Broker    id.BrokerID // id.NoBroker if not registered
 	Directory id.DirectoryID
 	Votes     bool
 	Answers   bool
-	Index     id.Index // applied by it, if it answers
+	Index     id.Index // its applied index; valid if Answers
 }
 
 var describeQuorumAPI = deduplicated(register(55, 2, (*handlers).describeQuorum, clusterRule(acl.Describe)), func(req *kmsg.DescribeQuorumRequest) {
@@ -38,8 +39,8 @@ var describeQuorumAPI = deduplicated(register(55, 2, (*handlers).describeQuorum,
 	}, func(p *kmsg.DescribeQuorumRequestTopicPartition) int32 { return p.Partition })
 })
 
-// describeQuorum answers at every broker, also when there is no leader: that is when it matters. A member that does not answer has
-// the end -1 and no time of a fetch.
+// describeQuorum is served by every broker, even without a Raft leader, which is when operators
+// need it. An unreachable member has log end offset -1 and no fetch timestamp.
 func (h *clusterHandlers) describeQuorum(ctx context.Context, c *call, req *kmsg.DescribeQuorumRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.DescribeQuorumResponse)
 	for _, t := range req.Topics {

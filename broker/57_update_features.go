@@ -13,8 +13,8 @@ import (
 
 var updateFeaturesAPI = register(57, 2, (*handlers).updateFeatures, clusterRule(acl.Alter))
 
-// updateFeatures raises the cluster's feature level to the lowest at which it has all that is asked: all of it or nothing, as
-// `barnabas cluster level` does. Nothing is ever lowered.
+// updateFeatures atomically raises the cluster's feature level to the lowest one that satisfies all
+// updates, like `barnabas cluster level`. Downgrades are not supported.
 func (h *clusterHandlers) updateFeatures(ctx context.Context, _ *call, req *kmsg.UpdateFeaturesRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.UpdateFeaturesResponse)
 	if f := h.raiseFeatures(ctx, req); f != nil {

@@ -24,7 +24,7 @@ var describeProducersRule = eachOf(func(r *kmsg.DescribeProducersRequest) *[]kms
 		resp.Topics = append(resp.Topics, out)
 	})
 
-// describeProducers lists who wrote to a partition, with the transactions that are open in its log (KIP-664).
+// describeProducers lists each partition's active producers and open transactions (KIP-664).
 func (h *partitionHandlers) describeProducers(_ context.Context, _ *call, req *kmsg.DescribeProducersRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.DescribeProducersResponse)
 	for _, t := range req.Topics {

@@ -21,8 +21,8 @@ func (h *clusterHandlers) unregisterBroker(ctx context.Context, _ *call, req *km
 	return resp
 }
 
-// unregister forgets a broker that is away. One that is live would register again at once, so that is refused: with Apache Kafka it is lost to
-// clients until it is started again.
+// unregister removes an offline broker's registration. It rejects a live broker, which would
+// immediately register again. (Apache Kafka hides such a broker from clients until it restarts.)
 func (h *clusterHandlers) unregister(ctx context.Context, b id.BrokerID, unknown *kerr.Error) *fault {
 	switch row, ok := h.deps.Views.View().Broker(b); {
 	case !ok || row.Liveness == state.Unregistered:

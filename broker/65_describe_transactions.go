@@ -27,7 +27,8 @@ var describeTransactionsRule = both(eachName(acl.Describe, acl.TransactionalID, 
 	}
 }))
 
-// describeTransactions shows transactional ids (KIP-664). Partitions are those of an open transaction, or those that lack its marker.
+// describeTransactions shows transactional ids (KIP-664). Partitions are those of an open
+// transaction, or those that lack its marker.
 func (h *transactionHandlers) describeTransactions(_ context.Context, _ *call, req *kmsg.DescribeTransactionsRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.DescribeTransactionsResponse)
 	v := h.deps.Views.View()

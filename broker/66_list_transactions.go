@@ -22,8 +22,9 @@ var listTransactionsAPI = deduplicated(register(66, 2, (*handlers).listTransacti
 // transactionStates are Kafka's names that a filter may have. Some never occur here.
 var transactionStates = []string{"Empty", "Ongoing", "PrepareCommit", "PrepareAbort", "CompleteCommit", "CompleteAbort", "Dead", "PrepareEpochFence"}
 
-// listTransactions lists all transactional ids at the coordinator, and none elsewhere, so that tools which ask every broker see each once. v1 filters
-// by how long a transaction has been open, v2 by an expression.
+// listTransactions lists all transactional ids at the coordinator, and none elsewhere, so that
+// tools which ask every broker see each once. v1 filters by how long a transaction has been open,
+// v2 by an expression.
 func (h *transactionHandlers) listTransactions(ctx context.Context, c *call, req *kmsg.ListTransactionsRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.ListTransactionsResponse)
 	if at, _ := h.deps.Views.View().Controller(); at != h.cfg.ID {
@@ -60,7 +61,7 @@ func (h *transactionHandlers) listTransactions(ctx context.Context, c *call, req
 		case len(req.StateFilters) > 0 && !states[t.String()]:
 		case len(req.ProducerIDFilters) > 0 && !producers[t.Producer.ID]:
 		case req.Version >= 1 && req.DurationFilterMillis >= 0 && (t.Phase != state.Ongoing || now-t.BeganWall <= req.DurationFilterMillis):
-		case !asker.can(permission{acl.Describe, acl.TransactionalID, t.ID}): // before the expression, whose cost would tell of the id
+		case !asker.can(permission{acl.Describe, acl.TransactionalID, t.ID}): // before the regex, whose timing could leak the ID
 		case wanted != nil && !wanted.Match(t.ID):
 		default:
 			out := kmsg.NewListTransactionsResponseTransactionState()

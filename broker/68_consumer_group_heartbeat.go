@@ -13,9 +13,9 @@ var consumerGroupHeartbeatRule = topLevel(func(a *aclChecker, r *kmsg.ConsumerGr
 	return a.refusesMember(r.Group, r.SubscribedTopicNames)
 })
 
-// consumerGroupHeartbeat is a member's whole life in a group that the coordinator assigns (KIP-848): it joins with epoch 0, tells what it
-// owns, hears what it is to own, and leaves with epoch -1, or -2 for a while. v1 has subscriptions by regular expression, and ids that
-// the client makes.
+// consumerGroupHeartbeat forwards a KIP-848 heartbeat. A member joins with epoch 0, reports its
+// partitions, receives its assignment, and leaves with epoch -1 (-2 for a temporary leave). v1 adds
+// regex subscriptions and client-generated member IDs.
 func (h *groupHandlers) consumerGroupHeartbeat(ctx context.Context, c *call, req *kmsg.ConsumerGroupHeartbeatRequest) kmsg.Response {
 	if resp, ok := h.forward(ctx, c, req, groupWait); ok {
 		return resp

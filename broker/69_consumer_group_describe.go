@@ -21,8 +21,8 @@ var consumerGroupDescribeRule = both(eachName(acl.Describe, acl.Group, func(r *k
 		resp.Groups = append(resp.Groups, out)
 	}), filterResponse(showConsumerGroups))
 
-// consumerGroupDescribe shows groups that the coordinator assigns; tools ask DescribeGroups about the others (error 69). v1 tells which
-// members are classic ones.
+// consumerGroupDescribe describes KIP-848 groups. For others, GROUP_ID_NOT_FOUND makes tools fall
+// back to DescribeGroups. v1 adds the member type.
 func (h *groupHandlers) consumerGroupDescribe(ctx context.Context, c *call, req *kmsg.ConsumerGroupDescribeRequest) kmsg.Response {
 	if resp, ok := h.forward(ctx, c, req, groupWait); ok {
 		return resp

@@ -33,7 +33,7 @@ func (h *telemetryHandlers) getTelemetrySubscriptions(_ context.Context, c *call
 	return resp
 }
 
-// subscriptions are those of the newest view. The caller has h.mu.
+// subscriptions returns the current subscriptions. The caller must hold h.mu.
 func (h *telemetryHandlers) subscriptions() telemetry.Subscriptions {
 	v := h.deps.Views.View()
 	if at := v.ConfigsVersion(); h.subsAt != at {
@@ -42,14 +42,14 @@ func (h *telemetryHandlers) subscriptions() telemetry.Subscriptions {
 	return h.subs
 }
 
-// reserved says that an id names no client.
+// reserved reports whether id is one of Kafka's reserved UUIDs.
 func reserved(id telemetry.InstanceID) bool {
 	return id == telemetry.InstanceID{} || id == telemetry.InstanceID{15: 1}
 }
 
-// whoMeasures is the client of a call, as subscriptions know it.
+// telemetryClient returns the client attributes that subscriptions match against.
 func telemetryClient(c *call, instance telemetry.InstanceID) *telemetry.Client {
-	said := software{"unknown", "unknown"} // Kafka's words
+	said := software{"unknown", "unknown"} // Kafka's defaults
 	if c.software != nil {
 		said = *c.software
 	}
@@ -63,7 +63,7 @@ func (h *telemetryHandlers) connectionClosed(conn uint64) {
 	h.clients.Closed(time.Now(), conn)
 }
 
-// ClientMetrics returns what clients have pushed to this broker, and how many numbers of theirs were not kept.
+// ClientMetrics returns the metrics pushed to this broker and the number of dropped data points.
 func (s *Server) ClientMetrics() ([]telemetry.Value, uint64) {
 	h := s.handlers.telemetryHandlers
 	h.mu.Lock()

@@ -10,10 +10,11 @@ import (
 	"github.com/barnabas-mq/barnabas/broker/telemetry"
 )
 
-// A push that is too large is told so, unless it is much too large.
+// The frame limit exceeds telemetry.MaxBytes, so that a moderately oversized push gets an error
+// instead of a disconnect.
 var pushTelemetryAPI = register(72, 0, (*handlers).pushTelemetry, unrestricted).frames(listFrames)
 
-// pushTelemetry takes what a client has measured.
+// pushTelemetry accepts client metrics (KIP-714).
 func (h *telemetryHandlers) pushTelemetry(_ context.Context, c *call, req *kmsg.PushTelemetryRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.PushTelemetryResponse)
 	if reserved(req.ClientInstanceID) {
@@ -26,7 +27,7 @@ func (h *telemetryHandlers) pushTelemetry(_ context.Context, c *call, req *kmsg.
 	return resp
 }
 
-// take keeps what is wanted of a push. Others go on while it is unpacked.
+// take validates a push and stores its subscribed metrics. It releases h.mu while decoding.
 func (h *telemetryHandlers) take(who *telemetry.Client, conn uint64, req *kmsg.PushTelemetryRequest) *kerr.Error {
 	h.mu.Lock()
 	w, refused := h.clients.Push(time.Now(), who, conn, h.subscriptions(), req)

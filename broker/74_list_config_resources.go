@@ -14,7 +14,7 @@ import (
 
 var listConfigResourcesAPI = register(74, 1, (*handlers).listConfigResources, clusterRule(acl.DescribeConfigs))
 
-// configResources names what there is of each kind that can be asked for.
+// configResources has a function per resource type that enumerates the resource names.
 var configResources = map[kmsg.ConfigResourceType]func(v *state.View, name func(string)){
 	kmsg.ConfigResourceTypeTopic: func(v *state.View, name func(string)) {
 		v.Topics(func(t *state.Topic) bool { name(t.Name); return true })
@@ -40,7 +40,8 @@ func liveBrokerNames(v *state.View, name func(string)) {
 	}
 }
 
-// listConfigResources names what has settings: of the types asked for, or of all. v0 knows client metrics only.
+// listConfigResources lists the resources of the requested types, by default all. v0 lists only
+// client metrics subscriptions.
 func (h *configHandlers) listConfigResources(_ context.Context, _ *call, req *kmsg.ListConfigResourcesRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.ListConfigResourcesResponse)
 	types := req.ResourceTypes

@@ -19,8 +19,8 @@ var describeTopicPartitionsAPI = deduplicated(register(75, 0, (*handlers).descri
 // maxDescribed is max.request.partition.size.limit: how many partitions one answer has at most.
 const maxDescribed = 2000
 
-// describeTopicPartitions shows topics page by page, in order of name (KIP-966): those named, or all. An answer that is full says where the
-// next one begins.
+// describeTopicPartitions returns one page of the requested topics, or of all topics, in name order
+// (KIP-966). A truncated response has a cursor.
 func (h *topicHandlers) describeTopicPartitions(ctx context.Context, _ *call, req *kmsg.DescribeTopicPartitionsRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.DescribeTopicPartitionsResponse)
 	h.awaitLease(ctx)
@@ -81,7 +81,7 @@ func refusedTopic(name string, code int16, operations int32) kmsg.DescribeTopicP
 	return out
 }
 
-// describedTopic shows at most n partitions of a topic, from one on.
+// describedTopic describes up to n partitions, starting at partition from.
 func describedTopic(v *state.View, t *state.Topic, from int32, n int) kmsg.DescribeTopicPartitionsResponseTopic {
 	out := kmsg.NewDescribeTopicPartitionsResponseTopic()
 	out.Topic, out.TopicID, out.IsInternal, out.AuthorizedOperations = &t.Name, t.ID, state.InternalTopic(t.Name), topicOperations
@@ -108,7 +108,8 @@ func brokerIDs(of []id.BrokerID) []int32 {
 	return out
 }
 
-// describeTopicPartitionsRule has a request for all topics name those that the client may see, so that each page is full.
+// describeTopicPartitionsRule expands a request for all topics to the authorized ones before
+// paging, so that pages stay full.
 func describeTopicPartitionsRule(ctx context.Context, a *aclChecker, request kmsg.Request) (func(kmsg.Response), bool) {
 	req := request.(*kmsg.DescribeTopicPartitionsRequest)
 	nothing := false
@@ -120,7 +121,7 @@ func describeTopicPartitionsRule(ctx context.Context, a *aclChecker, request kms
 			}
 			return true
 		})
-		if nothing = len(req.Topics) == 0; !nothing && from != nil && req.Topics[0].Topic != from.Topic { // what the last page ended at is gone
+		if nothing = len(req.Topics) == 0; !nothing && from != nil && req.Topics[0].Topic != from.Topic { // the cursor's topic is gone
 			req.Cursor = nil
 		}
 	}

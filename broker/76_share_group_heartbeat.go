@@ -15,8 +15,8 @@ var shareGroupHeartbeatRule = topLevel(func(a *aclChecker, r *kmsg.ShareGroupHea
 	return a.refusesMember(r.GroupID, r.SubscribedTopicNames)
 })
 
-// shareGroupHeartbeat is a member's whole life in a share group (KIP-932): it joins with epoch 0, hears which partitions it is to read, which others may read
-// too, and leaves with epoch -1.
+// shareGroupHeartbeat forwards a KIP-932 heartbeat. A member joins with epoch 0, receives a
+// non-exclusive assignment, and leaves with epoch -1.
 func (h *groupHandlers) shareGroupHeartbeat(ctx context.Context, c *call, req *kmsg.ShareGroupHeartbeatRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.ShareGroupHeartbeatResponse)
 	if h.deps.Views.View().Level() < state.ShareLevel {

@@ -23,8 +23,8 @@ var shareFetchAPI = deduplicated(register(78, 2, (*handlers).shareFetch, checked
 		func(p *kmsg.ShareFetchRequestTopicPartition) int32 { return p.Partition })
 })
 
-// shareFetch takes what a member of a share group (KIP-932) says of records that it has, and gives it others. v2 has members that want no more records than
-// they ask for, and such that want to keep some for longer.
+// shareFetch applies a share consumer's acknowledgements and acquires more records (KIP-932). v2
+// adds strict record limits and lock renewal.
 func (h *shareHandlers) shareFetch(ctx context.Context, c *call, req *kmsg.ShareFetchRequest) kmsg.Response {
 	resp := &shareFetchResponse{ShareFetchResponse: req.ResponseKind().(*kmsg.ShareFetchResponse)}
 	a := h.newShareRequest(c, req.GroupID, req.MemberID)
@@ -90,7 +90,7 @@ func fetches(req *kmsg.ShareFetchRequest) bool {
 	return req.MaxBytes != 0 || req.MaxRecords != 0 || req.MinBytes != 0 || req.MaxWaitMillis != 0
 }
 
-// shareRecords gives a member records of the partitions of its session.
+// shareRecords acquires records from the session's partitions and adds them to the response.
 func (h *shareHandlers) shareRecords(ctx context.Context, a *shareRequest, req *kmsg.ShareFetchRequest, parts []sharedPartition, told *shareResponseBuilder) {
 	c := a.c
 	fr := sharepartition.FetchRequest{
@@ -115,20 +115,20 @@ func (h *shareHandlers) shareRecords(ctx context.Context, a *shareRequest, req *
 		asked = append(asked, p)
 		fr.Items = append(fr.Items, sharepartition.FetchItem{Topic: p.topic, Partition: p.partition, MaxBytes: fr.MaxBytes})
 	}
-	if len(asked) == 0 || len(told.resp.Topics) > 0 && told.failed() { // what went wrong is told at once
+	if len(asked) == 0 || len(told.resp.Topics) > 0 && told.failed() { // report errors without delay
 		fr.MaxWait = 0
 	}
 	results := h.manager.Fetch(ctx, &fr)
-	a.acls = h.aclChecker(c) // rights may have been taken away meanwhile
+	a.acls = h.aclChecker(c) // ACLs may have changed during the long poll
 	group := a.acls.refuses(permission{acl.Read, acl.Group, a.who.group})
-	told.resp.ErrorCode = group // clients know it as the error of the whole request alone
+	told.resp.ErrorCode = group // clients expect this error only at the top level
 	for i, r := range results {
 		if code := cmp.Or(group, a.refusesTopic(asked[i].topic)); code != 0 {
 			told.of(asked[i]).ErrorCode = code
 			h.manager.Release(sharepartition.Key{Group: a.who.group, Topic: asked[i].topic, Partition: asked[i].partition}, a.who.member)
 			continue
 		}
-		if r.Err == nil && len(r.Acquired) == 0 && req.ShareSessionEpoch != beginSession { // then all are told
+		if r.Err == nil && len(r.Acquired) == 0 && req.ShareSessionEpoch != beginSession { // a session's first response lists all partitions
 			continue
 		}
 		p := told.of(asked[i])
@@ -145,7 +145,7 @@ func (h *shareHandlers) shareRecords(ctx context.Context, a *shareRequest, req *
 	}
 }
 
-// shareFetchResponse knows how much records it has, for quotas.
+// shareFetchResponse adds the size of the records in bytes, for quotas.
 type shareFetchResponse struct {
 	*kmsg.ShareFetchResponse
 	records int
@@ -153,7 +153,7 @@ type shareFetchResponse struct {
 
 func (r *shareFetchResponse) size() int { return r.records }
 
-// shareAnswer puts together what is told of each partition.
+// shareResponseBuilder collects the per-partition results of a ShareFetch.
 type shareResponseBuilder struct {
 	resp    *shareFetchResponse
 	leaders leaderHints
@@ -161,7 +161,7 @@ type shareResponseBuilder struct {
 	topics  map[id.TopicID]int
 }
 
-// of returns a partition's part of the answer.
+// of returns a partition's entry in the response, adding it if needed.
 func (t *shareResponseBuilder) of(at sharedPartition) *kmsg.ShareFetchResponseTopicPartition {
 	if t.places == nil {
 		t.places, t.topics = map[sharedPartition][2]int{}, map[id.TopicID]int{}
@@ -177,7 +177,7 @@ func (t *shareResponseBuilder) of(at sharedPartition) *kmsg.ShareFetchResponseTo
 			t.resp.Topics = append(t.resp.Topics, topic)
 		}
 		p := kmsg.NewShareFetchResponseTopicPartition()
-		p.Partition, p.Records = at.partition, []byte{} // null ends Java's client
+		p.Partition, p.Records = at.partition, []byte{} // null crashes the Java client
 		topic := &t.resp.Topics[i]
 		place = [2]int{i, len(topic.Partitions)}
 		topic.Partitions = append(topic.Partitions, p)
@@ -197,7 +197,7 @@ func (t *shareResponseBuilder) failed() bool {
 	return false
 }
 
-// lead says who leads a partition that this broker does not lead.
+// lead sets the current leader and epoch if f is a leadership error.
 func (t *shareResponseBuilder) lead(at sharedPartition, f *fault, leader, epoch *int32) {
 	t.leaders.fill(at, f, leader, epoch)
 }

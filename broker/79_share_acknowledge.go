@@ -15,8 +15,8 @@ var shareAcknowledgeAPI = deduplicated(register(79, 2, (*handlers).shareAcknowle
 	}, func(p *kmsg.ShareAcknowledgeRequestTopicPartition) int32 { return p.Partition })
 })
 
-// shareAcknowledge takes what a member of a share group says of records that it has (KIP-932). It is answered when that will outlive this broker. v2 has
-// members that want to keep some for longer.
+// shareAcknowledge applies a share consumer's acknowledgements (KIP-932) and responds once they are
+// durable. v2 adds lock renewal.
 func (h *shareHandlers) shareAcknowledge(ctx context.Context, c *call, req *kmsg.ShareAcknowledgeRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.ShareAcknowledgeResponse)
 	a := h.newShareRequest(c, req.GroupID, req.MemberID)

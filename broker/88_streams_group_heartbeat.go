@@ -16,13 +16,13 @@ import (
 
 var streamsGroupHeartbeatAPI = register(88, 1, (*handlers).streamsGroupHeartbeat, streamsGroupHeartbeatRule).frames(listFrames)
 
-var streamsGroupHeartbeatRule = topLevel(func(a *aclChecker, r *kmsg.StreamsGroupHeartbeatRequest) int16 { // topics that its coordinator finds missing are made for those who may create them
+var streamsGroupHeartbeatRule = topLevel(func(a *aclChecker, r *kmsg.StreamsGroupHeartbeatRequest) int16 { // createInternal authorizes topic creation
 	return a.refusesMember(r.Group, topicsOf(cmp.Or(r.Topology, new(kmsg.StreamsGroupHeartbeatRequestTopology))))
 })
 
-// streamsGroupHeartbeat is the whole life of a thread of a Kafka Streams application in a group that the coordinator assigns (KIP-1071): it joins with
-// epoch 0 and its topology, tells which tasks it works on, hears which it is to work on, and leaves with epoch -1, or -2 for a while. v1 has a longer
-// number for how far behind a copy of a task's state may be.
+// streamsGroupHeartbeat forwards a stream thread's heartbeat (KIP-1071). A member joins with epoch
+// 0 and its topology, reports its tasks, receives its assignment, and leaves with epoch -1 (-2 for
+// a temporary leave). v1 widens the acceptable recovery lag field.
 func (h *groupHandlers) streamsGroupHeartbeat(ctx context.Context, c *call, req *kmsg.StreamsGroupHeartbeatRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.StreamsGroupHeartbeatResponse)
 	if h.deps.Views.View().Level() < state.StreamsLevel {
@@ -43,8 +43,8 @@ func (h *groupHandlers) streamsGroupHeartbeat(ctx context.Context, c *call, req 
 	return resp
 }
 
-// createInternal makes the topics that an application needs and that are not there. Its members hear of them with their next heartbeats. What it returns is
-// why some could not be made.
+// createInternal creates a topology's missing internal topics, which members see on their next
+// heartbeat. It returns a status suffix that describes any failures.
 func (h *groupHandlers) createInternal(ctx context.Context, c *call, group string) string {
 	v := h.deps.Views.View()
 	row, ok := v.Group(group)

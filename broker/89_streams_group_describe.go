@@ -21,7 +21,8 @@ var streamsGroupDescribeRule = both(eachName(acl.Describe, acl.Group, func(r *km
 		resp.Groups = append(resp.Groups, out)
 	}), filterResponse(showStreamsGroups))
 
-// streamsGroupDescribe shows groups of Kafka Streams applications that the coordinator assigns (KIP-1071). v1 names the assignor.
+// streamsGroupDescribe shows groups of Kafka Streams applications that the coordinator assigns
+// (KIP-1071). v1 names the assignor.
 func (h *groupHandlers) streamsGroupDescribe(ctx context.Context, c *call, req *kmsg.StreamsGroupDescribeRequest) kmsg.Response {
 	if resp, ok := h.forward(ctx, c, req, groupWait); ok {
 		return resp

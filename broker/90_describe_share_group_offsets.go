@@ -23,14 +23,15 @@ var describeShareGroupOffsetsAPI = deduplicated(register(90, 1, (*handlers).desc
 	}
 })
 
-// describeShareGroupOffsets tells how far share groups are (KIP-932), and from v1 on how many records they are not done with (KIP-1226).
+// describeShareGroupOffsets returns share partition start offsets (KIP-932) and, from v1, lag
+// (KIP-1226).
 func (h *groupHandlers) describeShareGroupOffsets(ctx context.Context, _ *call, req *kmsg.DescribeShareGroupOffsetsRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.DescribeShareGroupOffsetsResponse)
 	proof := int16(0)
 	if h.deps.ProveLeading != nil && h.deps.ProveLeading(ctx) != nil {
 		proof = kerr.NotCoordinator.Code
 	}
-	v := h.deps.Views.View() // after the proof
+	v := h.deps.Views.View() // must be read after confirming leadership
 	for i := range req.Groups {
 		g := kmsg.NewDescribeShareGroupOffsetsResponseGroup()
 		g.GroupID = req.Groups[i].GroupID
@@ -48,8 +49,8 @@ func (h *groupHandlers) describeShareGroupOffsets(ctx context.Context, _ *call, 
 	return resp
 }
 
-// shareOffsets are those that are asked for, or of all topics that the group has begun with or reads. Where it has not begun, and of what is not there, they
-// are -1.
+// shareOffsets returns the start offsets of the requested partitions, by default those of
+// shareTopics. Uninitialized and unknown partitions get -1.
 func shareOffsets(v *state.View, g *kmsg.DescribeShareGroupOffsetsRequestGroup) (out []kmsg.DescribeShareGroupOffsetsResponseGroupTopic) {
 	asked := g.Topics
 	if asked == nil {
@@ -80,7 +81,7 @@ func shareOffsets(v *state.View, g *kmsg.DescribeShareGroupOffsetsRequestGroup) 
 	return out
 }
 
-// shareTopics are those that a share group has begun with, or that its members read.
+// shareTopics returns the topics that a share group has state for or subscribes to.
 func shareTopics(v *state.View, group string) (out []*state.Topic) {
 	known := map[id.TopicID]bool{}
 	add := func(t *state.Topic, ok bool) {
@@ -100,7 +101,8 @@ func shareTopics(v *state.View, group string) (out []*state.Topic) {
 	return out
 }
 
-// addLags says how many records a share group is not done with, where the leader tells how many there are.
+// addLags sets the number of unfinished records for each partition whose leader reports an end
+// offset.
 func (h *groupHandlers) addLags(ctx context.Context, v *state.View, group string, topics []kmsg.DescribeShareGroupOffsetsResponseGroupTopic) {
 	var of []id.TopicPartition
 	var at []*kmsg.DescribeShareGroupOffsetsResponseGroupTopicPartition
@@ -123,7 +125,8 @@ func (h *groupHandlers) addLags(ctx context.Context, v *state.View, group string
 	}
 }
 
-// describeShareGroupOffsetsRule judges groups, and in each of them topics. Of a group whose every offset is asked for, it shows those of topics that the client may see.
+// describeShareGroupOffsetsRule authorizes each group and its topics. A request for all offsets is
+// filtered to topics that the client may describe.
 func describeShareGroupOffsetsRule(_ context.Context, a *aclChecker, request kmsg.Request) (func(kmsg.Response), bool) {
 	req := request.(*kmsg.DescribeShareGroupOffsetsRequest)
 	left, refused := splitDenied(req.Groups, func(g *kmsg.DescribeShareGroupOffsetsRequestGroup) int16 {

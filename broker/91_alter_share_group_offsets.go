@@ -34,7 +34,7 @@ var alterShareGroupOffsetsRule = both(topLevel(func(a *aclChecker, r *kmsg.Alter
 			resp.Topics = append(resp.Topics, out)
 		})))
 
-// alterShareGroupOffsets has a share group without members go on elsewhere (KIP-932). There need not be one yet.
+// alterShareGroupOffsets sets the start offsets of an empty or nonexistent share group (KIP-932).
 func (h *groupHandlers) alterShareGroupOffsets(ctx context.Context, _ *call, req *kmsg.AlterShareGroupOffsetsRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.AlterShareGroupOffsetsResponse)
 	cmd := &statepb.SetShareOffsets{Group: req.GroupID}
@@ -68,7 +68,7 @@ func (h *groupHandlers) alterShareGroupOffsets(ctx context.Context, _ *call, req
 	return resp
 }
 
-// setShareOffsets has the coordinator change where a share group goes on.
+// setShareOffsets executes cmd on the group coordinator.
 func (h *groupHandlers) setShareOffsets(ctx context.Context, cmd *statepb.SetShareOffsets) (*statepb.Result, *fault) {
 	if code := h.refuseGroup(h.deps.Views.View(), cmd.Group, 1); code != 0 {
 		return nil, &fault{code: code}

@@ -27,7 +27,7 @@ var deleteShareGroupOffsetsRule = both(topLevel(func(a *aclChecker, r *kmsg.Dele
 			resp.Topics = append(resp.Topics, kmsg.DeleteShareGroupOffsetsResponseTopic{Topic: t.Topic, ErrorCode: code})
 		})))
 
-// deleteShareGroupOffsets has a share group without members forget topics (KIP-932): it begins with them anew.
+// deleteShareGroupOffsets deletes an empty share group's state for the given topics (KIP-932).
 func (h *groupHandlers) deleteShareGroupOffsets(ctx context.Context, _ *call, req *kmsg.DeleteShareGroupOffsetsRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.DeleteShareGroupOffsetsResponse)
 	cmd := &statepb.SetShareOffsets{Group: req.GroupID}

@@ -15,7 +15,8 @@ var streamsGroupTopologyDescriptionUpdateRule = topLevel(func(a *aclChecker, r *
 	return a.refuses(permission{acl.Read, acl.Group, r.Group})
 })
 
-// streamsGroupTopologyDescriptionUpdate keeps what a member of a streams group tells people of its topology, when it was asked to (KIP-1331).
+// streamsGroupTopologyDescriptionUpdate stores the human-readable topology description that the
+// coordinator requested from a member (KIP-1331).
 func (h *groupHandlers) streamsGroupTopologyDescriptionUpdate(ctx context.Context, c *call, req *kmsg.StreamsGroupTopologyDescriptionUpdateRequest) kmsg.Response {
 	if resp, ok := h.forward(ctx, c, req, groupWait); ok {
 		return resp

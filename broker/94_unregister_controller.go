@@ -14,7 +14,8 @@ import (
 
 var unregisterControllerAPI = register(94, 0, (*handlers).unregisterController, clusterRule(acl.Alter))
 
-// unregisterController: controllers are the brokers that vote, and a node has one registration for both.
+// unregisterController unregisters a voter. A node has one registration for both its broker and
+// controller roles.
 func (h *clusterHandlers) unregisterController(ctx context.Context, _ *call, req *kmsg.UnregisterControllerRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.UnregisterControllerResponse)
 	votes := func(m QuorumMember) bool { return m.Votes && m.Broker == id.BrokerID(req.ControllerID) }

@@ -12,7 +12,8 @@ import (
 	"github.com/barnabas-mq/barnabas/broker/internal/transport"
 )
 
-// Ask answers a request that came another way than through a listener, with the rights of who asks. Quotas do not count.
+// Ask handles an in-process request, authorized as who. Byte rate and request time quotas do not
+// apply.
 func (s *Server) Ask(ctx context.Context, who acl.Client, clientID string, req kmsg.Request) (kmsg.Response, error) {
 	a, version := s.apis[req.Key()], req.GetVersion()
 	if a == nil || version < a.min || version > a.max {
@@ -34,7 +35,7 @@ func (s *Server) Ask(ctx context.Context, who acl.Client, clientID string, req k
 		for i := range f.Topics {
 			for j := range f.Topics[i].Partitions {
 				p := &f.Topics[i].Partitions[j]
-				p.RecordBatches = bytes.Clone(p.RecordBatches) // they lie in memory that was lent
+				p.RecordBatches = bytes.Clone(p.RecordBatches) // the pooled buffer is released on return
 			}
 		}
 		return f.FetchResponse, nil

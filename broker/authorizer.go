@@ -11,10 +11,11 @@ import (
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 )
 
-// rules are the lists as this node knows them now.
+// rules returns the ACLs in the local view.
 func (b *broker) rules() *acl.Rules { return b.cfg.Authorizer.Rules(b.deps.Views.View()) }
 
-// asker is who sent a request, with what the lists say now. nil may do everything: there is no authorizer.
+// aclChecker authorizes one request against a snapshot of the ACLs. It is nil without an
+// authorizer, and then allows everything.
 type aclChecker struct {
 	*broker
 	c     *call
@@ -29,7 +30,7 @@ func (b *broker) aclChecker(c *call) *aclChecker {
 	return &aclChecker{broker: b, c: c, who: c.who(), rules: b.rules()}
 }
 
-// need is a right that a request asks for.
+// permission is an operation on a resource.
 type permission struct {
 	op   kmsg.ACLOperation
 	typ  kmsg.ACLResourceType
@@ -38,18 +39,19 @@ type permission struct {
 
 func onCluster(op kmsg.ACLOperation) permission { return permission{op, acl.Cluster, acl.ClusterName} }
 
-// can says whether a client has a right, without a word in the log: for what it did not name.
+// can reports whether the client has a permission. It logs no denial, so it suits filtering
+// resources that the client did not name.
 func (a *aclChecker) can(n permission) bool {
 	return a == nil || a.cfg.Authorizer.Allowed(a.rules, a.who, n.op, n.typ, text(n.name))
 }
 
-// refusals are the errors for a missing right, by what it is for.
+// refusals maps resource types to their authorization errors.
 var refusals = map[kmsg.ACLResourceType]*kerr.Error{
 	acl.Topic: kerr.TopicAuthorizationFailed, acl.Group: kerr.GroupAuthorizationFailed, acl.Cluster: kerr.ClusterAuthorizationFailed,
 	acl.TransactionalID: kerr.TransactionalIDAuthorizationFailed, acl.User: kerr.DelegationTokenAuthorizationFailed,
 }
 
-// refuses returns the error for the first right that is missing, 0 when there is none.
+// refuses logs the first missing permission and returns its error code, or 0 if all are granted.
 func (a *aclChecker) refuses(all ...permission) int16 {
 	for _, n := range all {
 		if !a.can(n) {
@@ -65,7 +67,7 @@ func (a *aclChecker) logRefusal(n permission) {
 		"principal", a.who.Principal, "address", a.c.addr, "client", a.c.clientID, "api", a.c.api.name, "operation", n.op, "type", n.typ, "name", clip(n.name))
 }
 
-// operations are those of some that the client may do, as bits.
+// operations reduces the operation bitmask some to the authorized operations.
 func (a *aclChecker) operations(some int32, typ kmsg.ACLResourceType, name string) int32 {
 	if some == notAsked {
 		return some
@@ -78,7 +80,8 @@ func (a *aclChecker) operations(some int32, typ kmsg.ACLResourceType, name strin
 	return some
 }
 
-// begin starts a request, or what is left of it.
+// begin returns the turn that authorizes and handles a request. Early APIs are authorized and
+// started immediately.
 func (s *Server) begin(ctx context.Context, c *call, req kmsg.Request) turn {
 	if s.cfg.Authorizer == nil {
 		return c.api.start(ctx, s.handlers, c, req)
@@ -94,7 +97,7 @@ func (s *Server) begin(ctx context.Context, c *call, req kmsg.Request) turn {
 		t.run = func(ctx context.Context) kmsg.Response { return completed(complete, run(ctx)) }
 		return t
 	}
-	return turn{run: func(ctx context.Context) kmsg.Response { // earlier requests of the connection may have changed its rights
+	return turn{run: func(ctx context.Context) kmsg.Response { // authorize late: earlier requests may change the ACLs
 		complete, nothing := check(ctx, s.aclChecker(c), req)
 		if nothing {
 			return completed(complete, req.ResponseKind())

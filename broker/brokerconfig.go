@@ -12,13 +12,15 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// Brokers' settings that can be changed while they run, for one broker or for all: the defaults of topics, and those here. The others are in its
-// configuration file.
+// Dynamic broker configurations, per broker or cluster-wide, are the topic defaults and
+// ownSettings. All other keys are static.
 
-// fewestConnections is what a tool needs to change a setting again: with fewer, nobody could take it back.
+// fewestConnections is the lowest connection limit at which an admin tool can still revert the
+// setting.
 const fewestConnections = 5
 
-// ownSettings is in order of name. Those without effect are kept and shown, as those of topics are.
+// ownSettings lists the dynamic keys that are not topic defaults, sorted by name. Those without
+// effect are still stored and described.
 var ownSettings = []setting{
 	{"background.threads", kmsg.ConfigTypeInt, "10", within(1, maxInt32), noThreadPools},
 	{state.RetentionPaused, kmsg.ConfigTypeBoolean, "false", oneOf("true", "false"), "Pauses retention, compaction and the expiry of deleted topics. Set by a metadata recovery. Can only be set cluster-wide."},
@@ -55,7 +57,7 @@ func positive(v string) error {
 	return nil
 }
 
-// brokerSetting finds a broker's own setting, or the topics' that one is the default of.
+// brokerSetting looks up a dynamic broker key. For a topic default it returns the topic setting.
 func brokerSetting(name string) (*setting, bool) {
 	if own, ok := findSetting(ownSettings, name); ok {
 		return own, true
@@ -106,7 +108,7 @@ var brokerConfigs = configKind{
 	},
 }
 
-// brokerRow is what was set for a broker, or for all.
+// brokerRow is the dynamic configuration of one broker, or the cluster-wide default.
 type brokerRow struct {
 	entries []state.KV
 	source  kmsg.ConfigSource
@@ -122,7 +124,7 @@ func brokerRows(v *state.View, broker id.BrokerID) []brokerRow {
 	return rows
 }
 
-// dynamic tells where a broker's setting was changed.
+// dynamic returns the dynamic values of a broker key, in order of precedence.
 func (b *broker) dynamic(v *state.View, name string) (out []synonym) {
 	for _, row := range brokerRows(v, b.cfg.ID) {
 		for _, kv := range row.entries {

@@ -11,10 +11,11 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// listTries is how often a change is decided again because others change the same list.
+// listTries limits the compare-and-set attempts on an ACL or token znode.
 const listTries = 100
 
-// changeList writes what change makes of a list, unless the list changes meanwhile: then it is made again.
+// changeList applies change to the ACL znode of a resource pattern by compare-and-set, retrying on
+// conflict.
 func (h *securityHandlers) changeList(ctx context.Context, c *call, p acl.Pattern, change func([]acl.Entry) []acl.Entry) *fault {
 	path := p.Path()
 	for range listTries {
@@ -59,7 +60,7 @@ func (h *securityHandlers) changeList(ctx context.Context, c *call, p acl.Patter
 	return faultOf(kerr.UnknownServerError, "concurrent modification of "+path+"; retry the request")
 }
 
-// makeFolders creates what is missing above a znode.
+// createParents creates the missing ancestors of a znode.
 func (h *securityHandlers) createParents(ctx context.Context, path string) *fault {
 	for i := range path {
 		if i == 0 || path[i] != '/' {

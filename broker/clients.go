@@ -6,23 +6,24 @@ import (
 	"strings"
 )
 
-// inKafka4 is the first version of each API that Apache Kafka 4 still serves (KIP-896). Of those without a row it serves all.
+// inKafka4 is the first version of each API that Apache Kafka 4 still serves (KIP-896). Of those
+// without a row it serves all.
 var inKafka4 = map[string]int16{
 	"Produce": 3, "Fetch": 4, "ListOffsets": 1, "OffsetCommit": 2, "OffsetFetch": 1, "JoinGroup": 2, "CreateTopics": 2, "DeleteTopics": 1,
 	"DescribeConfigs": 1, "OffsetForLeaderEpoch": 2,
 }
 
-// ServedByKafka4 says whether a request would not break by an upgrade to Apache Kafka 4.
+// ServedByKafka4 reports whether Apache Kafka 4 supports an API version.
 func ServedByKafka4(api string, version int16) bool { return version >= inKafka4[api] }
 
-// Client is a program that is connected, as far as it says who it is.
+// Client describes a connected client.
 type Client struct {
 	ID, Host string
-	Software string // its library with the version; "": it does not say
-	Old      string // requests that Apache Kafka 4 does not serve, with their oldest versions; "": there was none
+	Software string // library name and version; empty if not reported
+	Old      string // APIs used in versions that Kafka 4 removed, each with the oldest version seen
 }
 
-// Clients are those that are connected. A client that has several connections is there once, or once for each kind of them.
+// Clients returns the connected clients. Connections with identical descriptions are merged.
 func (s *Server) Clients() []Client {
 	known := map[Client]bool{}
 	s.mu.Lock()
@@ -39,7 +40,7 @@ func (s *Server) Clients() []Client {
 	return out
 }
 
-// who is not ok before the client has asked anything.
+// who describes the client. ok is false before its first request.
 func (c *conn) who() (client Client, ok bool) {
 	name := c.client.Load()
 	if name == nil {

@@ -14,7 +14,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// node is a broker as one listener's clients are to see it.
+// node is a broker's advertised endpoint on one listener.
 type node struct {
 	id   id.BrokerID
 	host string
@@ -22,8 +22,8 @@ type node struct {
 	rack *string
 }
 
-// node looks up a broker for clients of a listener. A broker without that listener shows its first one, so that a cluster whose
-// nodes name their listeners differently still works.
+// nodeOf returns a broker's endpoint for a listener. It falls back to the first endpoint, so that
+// nodes may name their listeners differently.
 func nodeOf(b *state.Broker, listener string) (node, bool) {
 	e, ok := b.Endpoint(listener)
 	if !ok {
@@ -39,11 +39,12 @@ func nodeOf(b *state.Broker, listener string) (node, bool) {
 	return n, true
 }
 
-// usable says that clients may be sent to a broker: it is live and has its znode, so that Metadata and /brokers/ids agree.
+// usable says that clients may be sent to a broker: it is live and has its znode, so that Metadata
+// and /brokers/ids agree.
 func usable(b *state.Broker) bool { return b.Liveness == state.Live && b.Visible }
 
-// nodes returns the brokers that clients may use, in ascending id. If there is none, it returns those that still have a znode: old
-// clients loop without pause on an empty list.
+// nodes returns the brokers that clients may use, in ascending id. If there is none, it returns
+// those that still have a znode: old clients loop without pause on an empty list.
 func nodes(v *state.View, listener string) []node {
 	var out, shown []node
 	v.Brokers(func(b *state.Broker) bool {
@@ -62,7 +63,7 @@ func nodes(v *state.View, listener string) []node {
 	return out
 }
 
-// fencedNodes returns the brokers that are known and not there, in ascending id.
+// fencedNodes returns the brokers that are registered but not usable, sorted by ID.
 func fencedNodes(v *state.View, listener string) []node {
 	var out []node
 	v.Brokers(func(b *state.Broker) bool {
@@ -84,7 +85,8 @@ func controller(v *state.View, listener string) (node, bool) {
 	return nodeOf(b, listener)
 }
 
-// Operations that Kafka reports for a resource when nothing is forbidden, as bits (KIP-430; AclOperation's codes).
+// Operations that Kafka reports for a resource when nothing is forbidden, as bits (KIP-430;
+// AclOperation's codes).
 const (
 	notAsked         = -1 << 31
 	topicOperations  = 1<<3 | 1<<4 | 1<<5 | 1<<6 | 1<<7 | 1<<8 | 1<<10 | 1<<11
@@ -98,7 +100,7 @@ func operations(asked bool, ops int32) int32 {
 	return notAsked
 }
 
-// Bounds of what a client may ask a metadata command to take.
+// Bounds and default for the client's timeout on a metadata command.
 const (
 	minCommandWait     = time.Second
 	maxCommandWait     = time.Minute
@@ -107,7 +109,7 @@ const (
 
 // propose puts a command into the log for a client that waits at most timeoutMs (0 or less: the default).
 func (b *broker) propose(ctx context.Context, timeoutMs int32, cmd *statepb.Command) (*statepb.Result, error) {
-	if ctx.Err() != nil { // its client is gone, and nobody would wait for this command before the next
+	if ctx.Err() != nil { // a disconnected client's commands would otherwise pile up
 		return nil, fmt.Errorf("the metadata change was not submitted: %w", context.Cause(ctx))
 	}
 	if why := b.full(b.deps.Views.View(), cmd); why != "" {
@@ -122,7 +124,8 @@ func (b *broker) propose(ctx context.Context, timeoutMs int32, cmd *statepb.Comm
 	return b.deps.Proposer.Propose(ctx, cmd)
 }
 
-// full is why the metadata has no room for a command; "" if it has. The log says it too: answers about offsets and transactions have no place for words.
+// full returns why cmd would exceed max.metadata.bytes, or "". It also logs the reason, because
+// offset and transaction responses have no message field.
 func (b *broker) full(v *state.View, cmd *statepb.Command) string {
 	why := v.Full(cmd, b.cfg.MaxMetadataBytes)
 	if why != "" {
@@ -131,7 +134,7 @@ func (b *broker) full(v *state.View, cmd *statepb.Command) string {
 	return why
 }
 
-// fault is a Kafka error with words for people.
+// fault is a Kafka error code with a message.
 type fault struct {
 	code int16
 	text string
@@ -139,7 +142,7 @@ type fault struct {
 
 func (f *fault) Error() string { return f.text }
 
-// answer is what a response says of it; nil is success.
+// codeAndMessage returns the response fields for f. A nil fault means success.
 func (f *fault) codeAndMessage() (int16, *string) {
 	if f == nil {
 		return 0, nil
@@ -161,7 +164,8 @@ func faultOf(e *kerr.Error, text string) *fault {
 	return &fault{e.Code, text}
 }
 
-// codes translates what a command came to. What is missing here is a fault of ours and becomes UNKNOWN_SERVER_ERROR.
+// codes maps command results to Kafka errors. An unmapped result is a bug, and becomes
+// UNKNOWN_SERVER_ERROR.
 var codes = map[statepb.Code]*kerr.Error{
 	statepb.Code_INVALID:               kerr.InvalidRequest,
 	statepb.Code_TOPIC_EXISTS:          kerr.TopicAlreadyExists,
@@ -192,8 +196,8 @@ var codes = map[statepb.Code]*kerr.Error{
 	statepb.Code_MARKERS_MISSING:   kerr.ConcurrentTransactions,
 }
 
-// settled turns the outcome of propose into a fault, nil for success. An error means that nobody knows: the client hears
-// REQUEST_TIMED_OUT, which it may retry, never that it failed.
+// resultFault converts the outcome of propose to a fault, or nil on success. A non-nil err means an
+// unknown outcome, so it becomes the retriable REQUEST_TIMED_OUT.
 func resultFault(r *statepb.Result, err error) *fault {
 	if err != nil {
 		why := "the metadata change timed out and may still be applied"

@@ -20,7 +20,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// Config is how a Server behaves. The zero value of a field with a default means the default.
+// Config configures a Server. Zero values select the defaults.
 type Config struct {
 	// ID is this node's broker id.
 	ID id.BrokerID
@@ -32,72 +32,82 @@ type Config struct {
 	MinISR int16
 	// NoAutoCreate switches auto.create.topics.enable off, NoDelete delete.topic.enable.
 	NoAutoCreate, NoDelete bool
-	// Static are the broker's own settings under Kafka's names, as DescribeConfigs shows them; topic settings that a topic does
-	// not have come from here, then from Kafka's defaults.
+	// Static is the static broker configuration by Kafka key. It backs DescribeConfigs, and overrides
+	// Kafka's topic defaults.
 	Static map[string]string
 	// Keys describes the keys of the configuration file, set or not, for DescribeConfigs.
 	Keys map[string]Key
-	// MemoryLimit is the node's memory in bytes, from which the default sizes of the pools are derived. 0 means unlimited.
+	// MemoryLimit is the node's memory in bytes, from which the default sizes of the pools are
+	// derived. 0 means unlimited.
 	MemoryLimit int64
 
-	// MaxMetadataBytes is max.metadata.bytes: about what offsets, groups, transactional ids and settings may take of every node's memory. What would make more is
-	// refused. 0: any number.
+	// MaxMetadataBytes is max.metadata.bytes, the approximate memory limit for offsets, groups,
+	// transactional IDs and configurations. Commands that would exceed it are rejected. 0 means
+	// unlimited.
 	MaxMetadataBytes int
 
-	// Authorizer has clients do what access control lists allow them, and it. nil: everybody may do everything.
+	// Authorizer enforces ACLs. If nil, everything is allowed.
 	Authorizer *authorizer.Authorizer
 
-	// Delegation is how clients get tokens to log in for others.
+	// Delegation configures delegation tokens.
 	Delegation Delegation
 
-	// Secret is the key for the salts of unknown users. No client may know it. It should be the same on all nodes, and not change.
-	// Without one, the Server makes its own.
+	// Secret returns the key that derives decoy SCRAM salts for unknown users. It must be hidden from
+	// clients, and should be stable and equal on all nodes. Default: a random key.
 	Secret func() []byte
 
-	// OffsetsTopic is how __consumer_offsets is made when a client asks for it.
+	// OffsetsTopic configures the creation of __consumer_offsets.
 	OffsetsTopic OffsetsTopic
 
-	// TransactionMaxTimeout is transaction.max.timeout.ms: the longest that a producer may ask for. Default 15 min.
+	// TransactionMaxTimeout is transaction.max.timeout.ms: the longest that a producer may ask for.
+	// Default 15 min.
 	TransactionMaxTimeout time.Duration
-	// Quotas is what clients' quotas do not say.
+	// Quotas sets the quota windows and static default rates.
 	Quotas Quotas
 	// RequestMaxBytes is socket.request.max.bytes: the largest frame, and the largest Produce. Default 100 MiB.
 	RequestMaxBytes int
-	// QueuedMaxBytes bounds the frames above 64 KiB that all connections hold together. Default: derived from MemoryLimit.
+	// QueuedMaxBytes bounds the frames above 64 KiB that all connections hold together. Default:
+	// derived from MemoryLimit.
 	QueuedMaxBytes int64
 	// FetchMaxBytes bounds the records of one Fetch response (Kafka's fetch.max.bytes). Default 55 MiB.
 	FetchMaxBytes int
-	// UnsentMaxBytes bounds the responses above 64 KiB that clients have not taken yet, over all connections. Default: derived from MemoryLimit.
+	// UnsentMaxBytes bounds the responses above 64 KiB that clients have not taken yet, over all
+	// connections. Default: derived from MemoryLimit.
 	UnsentMaxBytes int64
-	// UnansweredMaxBytes bounds the memory of decoded requests above 16 KiB, over all connections. Default: derived from MemoryLimit.
+	// UnansweredMaxBytes bounds the memory of decoded requests above 16 KiB, over all connections.
+	// Default: derived from MemoryLimit.
 	UnansweredMaxBytes int64
-	// MaxInFlight is how many requests of one connection may be read ahead of the oldest unanswered one. Default 16.
+	// MaxInFlight is how many requests of one connection may be read ahead of the oldest unanswered
+	// one. Default 16.
 	MaxInFlight int
-	// IdleTimeout is connections.max.idle.ms: a connection without a request for so long is closed. Default 10 min.
+	// IdleTimeout is connections.max.idle.ms: a connection without a request for so long is closed.
+	// Default 10 min.
 	IdleTimeout time.Duration
-	// StallTimeout is how long a client may take nothing of a response that waits for it. Default 10 s.
+	// StallTimeout is how long a response write may make no progress. Default 10 s.
 	StallTimeout time.Duration
-	// FrameTimeout is how long a frame that has begun may take, plus a second per MiB. Default 30 s.
+	// FrameTimeout limits the time to receive a frame after its first byte, plus a second per MiB.
+	// Default 30 s.
 	FrameTimeout time.Duration
-	// LoginTimeout is how long a client may take to log in: from its connect on, or from when it has begun to do so again. Default 1 min.
+	// LoginTimeout limits SASL authentication, from connecting or from the start of a
+	// re-authentication. Default 1 min.
 	LoginTimeout time.Duration
-	// RefusalDelay is connection.failed.authentication.delay.ms: a client hears so late that its login was refused. Default 0.
+	// RefusalDelay is connection.failed.authentication.delay.ms. Default 0.
 	RefusalDelay time.Duration
-	// SlowRequest is barnabas.slow.request.ms: a request that takes so long is logged. 0: none is.
+	// SlowRequest is barnabas.slow.request.ms, the threshold for logging a request. 0 disables it.
 	SlowRequest time.Duration
 	// SendBuffer and ReceiveBuffer are socket.*.buffer.bytes; 0 or less leaves the system's.
 	SendBuffer, ReceiveBuffer int
 
-	// Logger gets one line per refused connection. Default: nothing.
+	// Logger receives rejections, slow requests and audit events. Default: discard.
 	Logger *slog.Logger
-	// Metrics observes; default: nobody.
+	// Metrics is optional.
 	Metrics Metrics
-	// Left, unless nil, is told whose connection has ended. It must not block.
+	// Left,, if set, is called when a client's connection ends. It must not block.
 	Left func(Client)
 }
 
-// OffsetsTopic is how __consumer_offsets is made. It is a copy for those who read it (groupcoord/export), so it is made when somebody
-// asks for it by name, and costs nothing before. Zero values mean Kafka's defaults.
+// OffsetsTopic configures __consumer_offsets. The topic is only an export for external readers
+// (groupcoord/export), and is created on demand. Zero values mean Kafka's defaults.
 type OffsetsTopic struct {
 	Off          bool
 	Partitions   int32 // offsets.topic.num.partitions; default 50
@@ -107,15 +117,15 @@ type OffsetsTopic struct {
 
 // Delegation is delegation.token.*.
 type Delegation struct {
-	Key                 string        // secret.key, the same on every broker; empty: there are no tokens
-	MaxLifetime, Expiry time.Duration // max.lifetime.ms, and expiry.time.ms: so long a token is good until it is renewed. Default 7 days, and 1 day.
+	Key                 string        // secret.key, equal on all brokers; empty disables tokens
+	MaxLifetime, Expiry time.Duration // max.lifetime.ms and expiry.time.ms; default 7 days and 1 day
 }
 
-// Quotas is what clients' quotas do not say.
+// Quotas is the static part of the client quota configuration.
 type Quotas struct {
-	// For so long clients may save up what they do not use of their quotas. Default 10 s each, as in Kafka.
+	// A client may accumulate up to one window of unused quota. Default 10 s each, as in Kafka.
 	Window, MutationWindow time.Duration
-	Others                 map[quota.Kind]float64 // of each client id that has no quota
+	Others                 map[quota.Kind]float64 // rates per client ID where no dynamic quota applies
 }
 
 func (c Config) withDefaults() Config {
@@ -187,7 +197,7 @@ func (c Config) validate() error {
 	return errors.Join(errs...)
 }
 
-// Deps are the rooms that a Server asks. All but ProveLeading, InTouch and Loggers are required.
+// Deps are the components that a Server calls. Only ProveLeading, InTouch and Loggers are optional.
 type Deps struct {
 	Views      Views
 	Proposer   Proposer
@@ -195,14 +205,15 @@ type Deps struct {
 	Groups     Groups
 	// Loggers reads and changes log levels. If nil, the broker has no loggers.
 	Loggers Loggers
-	// ProveLeading returns nil when a quorum of voters has confirmed, in a round that began after the call, that this node is the
-	// Raft leader. nil: answers that must be fresh are not proved (tests).
+	// ProveLeading returns nil once a quorum has confirmed this node's Raft leadership in a round
+	// that began after the call. Tests may leave it nil to skip the check.
 	ProveLeading func(ctx context.Context) error
-	// InTouch waits until this broker holds its lease; an error: it does not, and ctx has ended. nil: it always does (tests).
+	// InTouch waits until this broker holds its lease, and fails if ctx ends first. Tests may leave
+	// it nil to skip the check.
 	InTouch func(ctx context.Context) error
-	// Quorum asks the other members of the metadata log whether they are there.
+	// Quorum polls the Raft members for their status.
 	Quorum func(ctx context.Context) Quorum
-	// LogEnds asks the leaders of partitions for their high watermarks; -1 where none tells.
+	// LogEnds fetches high watermarks from the partition leaders, with -1 for those unavailable.
 	LogEnds func(ctx context.Context, of []id.TopicPartition) []id.Offset
 }
 
@@ -216,36 +227,38 @@ func (d Deps) validate() error {
 // Views gives the newest state that this node has applied. Any goroutine may call it.
 type Views interface{ View() *state.View }
 
-// Proposer puts a command into the metadata log through this node's sequence. It returns once the command has been applied here; a
-// refusal is in the Result. An error means that the outcome is unknown. Any goroutine may call it.
+// Proposer puts a command into the metadata log through this node's sequence. It returns once the
+// command has been applied here; a refusal is in the Result. An error means that the outcome is
+// unknown. Any goroutine may call it.
 type Proposer interface {
 	Propose(ctx context.Context, cmd *statepb.Command) (*statepb.Result, error)
 }
 
-// Groups asks the coordinator of groups (groupcoord.Client), wherever it is: it waits out fail-overs for as long as ctx lives, and
-// returns once this node's view shows what the answer says. A refusal is in the Result; an error means that the outcome is
-// unknown. Any goroutine may call it.
+// Groups is the group coordinator client (groupcoord.Client). Do retries across failovers until ctx
+// ends, and returns once the local view reflects the result. Rejections are in the Result; an error
+// means an unknown outcome. It is safe for concurrent use.
 type Groups interface {
 	Do(ctx context.Context, cmd *statepb.Command) (*statepb.Result, error)
-	// Commit has this node's own coordinator carry a commit out, once, within limit; groupcoord.ErrNotCoordinator: the client is to
-	// look for it.
+	// Commit makes one attempt, within limit, on the local coordinator. After
+	// groupcoord.ErrNotCoordinator the client must rediscover the coordinator.
 	Commit(ctx context.Context, limit time.Duration, c *statepb.CommitOffsets) (*statepb.Result, error)
-	// Ask passes a request of members of groups, or one that describes groups, on, for a client with an id.
-	// The answer has the request's version. An error says that no coordinator was found.
+	// Ask forwards a group membership or describe request. The response has the request's version. An
+	// error means that no coordinator was found.
 	Ask(ctx context.Context, clientID string, who acl.Client, req kmsg.Request) (kmsg.Response, error)
 }
 
 // Metrics observes a Server. Calls come from many goroutines and must not block.
 type Metrics interface {
-	// Request was answered: took is from its last byte read to its response encoded. client is the client id.
+	// Request records a completed request. took runs from reading its last byte to encoding the
+	// response, and client is the client ID.
 	Request(api string, version int16, client string, took time.Duration)
-	// Failed says that an answer had errors. code is the first of them.
+	// Failed records the first error code of a response.
 	Failed(api string, code int16)
 	// Connections changed by delta.
 	Connections(delta int)
-	// Throttled says that a client over its quota has to rest.
+	// Throttled records a response's throttle time.
 	Throttled(rest time.Duration)
-	// Refused says that a connection was closed for what it sent. why is one of few constants.
+	// Refused records a connection that was closed because of its input. why has low cardinality.
 	Refused(why string)
 }
 

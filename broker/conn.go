@@ -22,9 +22,9 @@ import (
 )
 
 const (
-	// flushAt is how many bytes of responses are gathered before they are written although more are ready.
+	// flushAt is the number of buffered response bytes that forces a write, even if more are ready.
 	flushAt = 256 << 10
-	// readAhead is a connection's read buffer; larger frames are read past it.
+	// readAhead is the size of a connection's read buffer. Larger frames bypass it.
 	readAhead = 8 << 10
 	// decoders is how many large frames are decoded at a time. Their memory is known only afterwards.
 	decoders = 2
@@ -32,41 +32,41 @@ const (
 
 var errPeerGone = errors.New("client disconnected")
 
-// conn is one client's connection. Its reader (the goroutine of serve) decodes and starts requests; its writer answers them in
-// order. slots is what the reader hands to the writer.
+// conn is one client's connection. Its reader (the goroutine of serve) decodes and starts requests;
+// its writer answers them in order. slots is what the reader hands to the writer.
 type conn struct {
 	srv        *Server
 	sock       *transport.Socket
 	backlog    *transport.Backlog // Produce is appended at once, so its frames are not counted
 	out        transport.Outbox   // only the writer uses it
-	last       *call              // whose response was queued last
+	last       *call              // the call whose response was queued last
 	id         uint64
 	listener   string
 	addr       string
 	host       string
-	login      *auth.Session // nil: nobody logs in
+	login      *auth.Session // nil without SASL
 	names      authorizer.NameRule
-	certified  string // whom the client's certificate names; only the reader uses it
+	certified  string // user name from the client certificate; reader only
 	slots      chan slot
-	answered   atomic.Bool            // anything but ApiVersions
-	client     atomic.Pointer[string] // id of its newest request
+	answered   atomic.Bool            // a request other than ApiVersions was served
+	client     atomic.Pointer[string] // client ID of the latest request
 	software   atomic.Pointer[software]
 	oldMu      sync.Mutex
 	old        map[string]int16 // see noteOld
 	begun      time.Time
-	mutedUntil atomic.Int64 // of a client over its quota: when it is read again, from begun
-	unparked   time.Time    // when the last request was answered that wanted to wait; only the writer uses it
+	mutedUntil atomic.Int64 // end of throttling, in nanoseconds since begun
+	unparked   time.Time    // when the last long poll completed; writer only
 
 	fetchCursor id.TopicPartition // only the writer uses it
 	fetchGate   connGate
 }
 
-// software is what a client says that it is (KIP-511).
+// software is the client's self-reported library (KIP-511).
 type software struct{ name, version string }
 
 func (s *software) String() string { return s.name + " " + s.version }
 
-// slot is one request on its way to its answer.
+// slot is a request queued from the reader to the writer.
 type slot struct {
 	call  *call
 	turn  turn
@@ -89,7 +89,7 @@ func newConn(s *Server, nc net.Conn, as Listener) *conn {
 	return c
 }
 
-// buffered is a connection whose buffers in the system can be set.
+// buffered is a connection with adjustable socket buffers.
 type buffered interface {
 	SetReadBuffer(int) error
 	SetWriteBuffer(int) error
@@ -124,7 +124,7 @@ func (c *conn) serve(ctx context.Context) {
 	var refused *transport.Refusal
 	if errors.As(err, &refused) {
 		c.srv.cfg.Metrics.Refused(refused.Reason)
-		if refused.Reason == auth.ReasonExpired { // records that were appended would be sent again, if they got no answer
+		if refused.Reason == auth.ReasonExpired { // drain the responses, or the producer would resend appended records
 			select {
 			case <-written:
 			case <-time.After(c.srv.cfg.LoginTimeout):
@@ -148,7 +148,7 @@ func (c *conn) read(ctx context.Context) error {
 	defer fr.Done()
 	for {
 		if c.login != nil && c.login.Refusal != "" {
-			<-ctx.Done() // the writer ends the connection when the client has been told
+			<-ctx.Done() // the writer closes the connection after sending the error
 			return context.Cause(ctx)
 		}
 		if c.login != nil && c.login.Bare {
@@ -160,7 +160,7 @@ func (c *conn) read(ctx context.Context) error {
 		f, err := fr.Next(ctx)
 		var sl slot
 		if err == nil {
-			if place, ok := c.sock.Wire.(interface{ Asked() }); ok && (c.login == nil || c.login.User != "") { // a stranger keeps no place from others
+			if place, ok := c.sock.Wire.(interface{ Asked() }); ok && (c.login == nil || c.login.User != "") { // unauthenticated clients cannot reserve a connection slot
 				place.Asked()
 			}
 			sl, err = c.accept(ctx, &f)
@@ -175,19 +175,19 @@ func (c *conn) read(ctx context.Context) error {
 	}
 }
 
-// endOf is why the reader ends, and has the log say so.
+// endOf logs and returns the reason why the reader stops.
 func (c *conn) endOf(ctx context.Context, f *transport.Frame, err error) error {
 	if c.login != nil && c.login.Refusal != "" {
 		return err // see logRefusal
 	}
-	if c.login != nil && c.login.Denied != nil { // the client may have gone away instead of confirming it
+	if c.login != nil && c.login.Denied != nil { // the client may disconnect without acknowledging the error
 		f, err = &transport.Frame{Key: saslAuthenticateKey}, transport.Refuse("login", "authentication with OAUTHBEARER failed: %v", c.login.Denied)
 	}
 	c.logEnd(ctx, f, err)
 	return err
 }
 
-// logEnd writes the one line of a connection that is closed for what it sent; ends of the network's making are no news.
+// logEnd logs a connection that is closed because of its input. Network errors are not logged.
 func (c *conn) logEnd(ctx context.Context, f *transport.Frame, err error) {
 	var r *transport.Refusal
 	if ctx.Err() != nil || !errors.As(err, &r) {
@@ -197,13 +197,13 @@ func (c *conn) logEnd(ctx context.Context, f *transport.Frame, err error) {
 	c.logClosed(r.Reason, r.Message, client, f.Key, f.Version)
 }
 
-// lineKind is the kind of a line: one host's one fault.
+// lineKind is the key by which log lines are rate-limited.
 type lineKind struct {
 	host, why    string
 	key, version int16
 }
 
-// Why requests are refused that nobody here serves; see refusal.
+// Values of transport.Refusal.Reason for unsupported requests.
 const (
 	unknownAPI     = "unknown api"
 	unknownVersion = "unknown version"
@@ -212,7 +212,7 @@ const (
 // logClosed writes the one line of a connection that this side closes.
 func (c *conn) logClosed(why, msg, client string, key, version int16) {
 	k := lineKind{c.host, why, key, version}
-	switch why { // of garbage, what it happens to ask for makes no kind of its own
+	switch why { // garbage keys and versions must not evade the rate limit
 	case unknownAPI:
 		k.key, k.version = 0, 0
 	case unknownVersion:
@@ -227,7 +227,7 @@ func (c *conn) logClosed(why, msg, client string, key, version int16) {
 	c.srv.lines.Log(c.srv.log, slog.LevelWarn, k, time.Now(), "broker: connection closed: "+msg, attrs...)
 }
 
-// limit is the largest frame of a request, before it is read.
+// limit returns the maximum frame size for a request, or rejects it before its body is read.
 func (c *conn) limit(key, version int16) (int, error) {
 	if c.login.IsRawTicket(key) {
 		return transport.SmallFrame, nil
@@ -253,7 +253,8 @@ func (c *conn) limit(key, version int16) (int, error) {
 	return min(a.maxBytes, c.srv.cfg.RequestMaxBytes), nil
 }
 
-// accept decodes one frame and starts its request, which then waits for its turn. The frame is not used any more.
+// accept decodes one frame and starts its request, which then waits for its turn. The frame is not
+// used any more.
 func (c *conn) accept(ctx context.Context, f *transport.Frame) (slot, error) {
 	if c.login.IsRawTicket(f.Key) {
 		token := f.Token()
@@ -264,7 +265,7 @@ func (c *conn) accept(ctx context.Context, f *transport.Frame) (slot, error) {
 	a := c.srv.apis[f.Key]
 	cl := &call{
 		api: a, version: f.Version, corr: f.CorrelationID, listener: c.listener, login: c.login, addr: c.addr, host: c.host, conn: c.id, files: c.sock.SendsFiles(), arrived: time.Now(),
-		lent: transport.Loan{Pool: c.srv.unsent, Host: c.host}, limited: c.srv.throttle.quotas().Any() && (c.login == nil || c.login.User != ""), // who has not logged in is nobody yet
+		lent: transport.Loan{Pool: c.srv.unsent, Host: c.host}, limited: c.srv.throttle.quotas().Any() && (c.login == nil || c.login.User != ""), // quotas apply only after authentication
 	}
 	cl.fetchCursor, cl.fetchGate = &c.fetchCursor, &c.fetchGate
 	sl := slot{call: cl, bytes: int64(len(f.Body))}
@@ -279,7 +280,7 @@ func (c *conn) accept(ctx context.Context, f *transport.Frame) (slot, error) {
 		return sl, err
 	}
 	if had := c.client.Load(); had == nil || *had != cl.clientID {
-		name := cl.clientID // the call is not kept
+		name := cl.clientID // copied to avoid retaining the call
 		c.client.Store(&name)
 	}
 	if !ServedByKafka4(a.name, f.Version) {
@@ -309,12 +310,12 @@ func (c *conn) accept(ctx context.Context, f *transport.Frame) (slot, error) {
 	if cl.limited && f.Key == produceKey {
 		rest := c.srv.throttle.take(quota.Produced, cl, float64(len(f.Body)))
 		cl.throttleFor(rest)
-		c.muteFor(rest) // now: more may be under way
+		c.muteFor(rest) // mute now, since more requests may be pipelined
 	}
 	return sl, nil
 }
 
-// admit decodes a request, and finds room for it until it is answered.
+// admit decodes a request and reserves its memory until it completes.
 func (c *conn) admit(ctx context.Context, f *transport.Frame, cl *call) (kmsg.Request, error) {
 	if len(f.Body) > transport.SmallFrame && cl.api.check == nil {
 		select {
@@ -345,7 +346,7 @@ func decode(a *api, f *transport.Frame, cl *call) (kmsg.Request, error) {
 			return nil, err
 		}
 	}
-	if a.hasBytes && !a.early { // its turn comes when others use the buffer again
+	if a.hasBytes && !a.early { // the frame buffer is reused before the handler runs
 		body, cl.weight = bytes.Clone(body), int64(len(body))
 	}
 	if req.ReadFrom(body) != nil { // kmsg knows one error, whose text speaks of a response
@@ -362,9 +363,11 @@ func decode(a *api, f *transport.Frame, cl *call) (kmsg.Request, error) {
 	return req, nil
 }
 
-// room waits until the requests read ahead leave room for n more bytes; one request always has room.
+// awaitBacklog waits until n more bytes fit in the read-ahead backlog. An empty backlog admits any
+// request.
 //
-// If the login can expire, a Produce waits until earlier requests of other kinds are answered. One of them may come too late, and end the connection.
+// Produce is exempt unless the SASL session can expire. It then waits for all earlier non-Produce
+// requests, since one of them may hit the expiry and close the connection.
 func (c *conn) awaitBacklog(ctx context.Context, key int16, n int) error {
 	if _, ends := c.login.Expiry(); key == produceKey && !ends {
 		return nil
@@ -382,8 +385,8 @@ func (c *conn) enqueue(ctx context.Context, sl slot) error {
 	return c.backlog.AwaitLight(ctx)
 }
 
-// write answers requests in order until there are no more or the connection breaks. Responses that are ready together are
-// written together.
+// write answers requests in order until there are no more or the connection breaks. Responses that
+// are ready together are written together.
 func (c *conn) write(ctx context.Context) {
 	defer c.out.Drop()
 	watch := loginWatch{c: c}
@@ -391,7 +394,7 @@ func (c *conn) write(ctx context.Context) {
 	for {
 		sl, ok := c.next(&watch)
 		if !ok {
-			if c.flush() && c.login.Expired() { // some clients drop the answers that come together with the end
+			if c.flush() && c.login.Expired() { // some clients drop responses that arrive together with the EOF
 				c.srv.delayAuthFailure(ctx)
 			}
 			return
@@ -408,7 +411,7 @@ func (c *conn) write(ctx context.Context) {
 			done()
 			c.charge(sl.call, resp)
 		}
-		if sl.call.closeReason == "" { // else a Produce that waits for room would be appended
+		if sl.call.closeReason == "" { // when closing, a Produce blocked in awaitBacklog must not be appended
 			c.backlog.Done(sl.bytes, sl.call.weight)
 		}
 		watch.await(sl.call.beginsLogin)
@@ -433,7 +436,7 @@ func (c *conn) write(ctx context.Context) {
 	}
 }
 
-// next waits for a request to answer. False: the connection is over.
+// next waits for the next request. It returns false when the connection must close.
 func (c *conn) next(watch *loginWatch) (slot, bool) {
 	if len(c.slots) == 0 && !c.flush() {
 		return slot{}, false

@@ -6,17 +6,18 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
-// A request of a few megabytes may name one thing a hundred thousand times, and each time would be a read, a proposal or a long part
-// of the answer. So each thing is asked for once, where it is named first, and answered once, as Kafka does, whose requests are maps
-// and sets by the time that they are handled. Requests that change something refuse what is named twice instead (appearsTwice).
+// A request of a few megabytes can repeat one item 100,000 times, each costing a read, a proposal
+// or a large response entry. Only the first occurrence is therefore handled and answered, as in
+// Kafka, which converts requests to maps and sets. Some mutating APIs reject duplicates instead
+// (appearsTwice).
 
-// once declares that a request names things, and how all but the first mention of each are taken out.
+// deduplicated returns a with a hook, drop, that removes duplicates from each decoded request.
 func deduplicated[R kmsg.Request](a api, drop func(R)) api {
 	a.dedupe = func(req kmsg.Request) { drop(req.(R)) }
 	return a
 }
 
-// distinct keeps the first of the items with each key, in order, in the same memory.
+// distinct keeps the first item with each key, in place and in order.
 func distinct[E any, K comparable](items []E, key func(*E) K) []E {
 	if len(items) < 2 {
 		return items // null stays null
@@ -56,8 +57,9 @@ type resourceKey struct {
 	name string
 }
 
-// distinctPartitions does it for partitions below topics. One topic may be named several times with other partitions, as librdkafka does;
-// it goes only when nothing of it is left. of returns what names a topic and its partitions, number that of one.
+// distinctPartitions removes duplicate partitions in place. A topic may recur with different
+// partitions, as with librdkafka, so a repeated topic entry is dropped only if it becomes empty. of
+// returns a topic's key and partitions, and number a partition's index.
 func distinctPartitions[T, P any, K comparable](topics []T, of func(*T) (K, *[]P), number func(*P) int32) []T {
 	if len(topics) == 1 {
 		_, parts := of(&topics[0])
@@ -89,7 +91,7 @@ func distinctPartitions[T, P any, K comparable](topics []T, of func(*T) (K, *[]P
 	return kept
 }
 
-// appearsTwice returns the keys that several items have.
+// appearsTwice maps each key to whether it occurs more than once.
 func appearsTwice[E any, K comparable](items []E, key func(*E) K) map[K]bool {
 	twice := make(map[K]bool, min(len(items), 1024))
 	for i := range items {

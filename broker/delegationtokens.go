@@ -12,7 +12,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// refusesTokens returns the error for a client that gets nothing of delegation tokens: only who has shown who he is may have some, and not by such a token.
+// refusesTokens returns an error code unless tokens are enabled and the client authenticated by
+// other means than a token.
 func (h *securityHandlers) refusesTokens(c *call) int16 {
 	switch {
 	case !c.delegates:
@@ -29,7 +30,7 @@ func (h *securityHandlers) logTokenRefusal(c *call, why string) {
 		"principal", c.principal, "address", c.addr, "client", c.clientID, "api", c.api.name, "reason", why)
 }
 
-// provenToken finds a token by its proof.
+// tokenByHMAC returns the token with the given HMAC, and its znode version.
 func (h *securityHandlers) tokenByHMAC(proof []byte) (found delegation.Token, version int32, ok bool) {
 	delegation.Each(h.deps.Views.View(), func(t delegation.Token, v int32) {
 		if hmac.Equal(proof, delegation.Proof(h.cfg.Delegation.Key, t.ID)) {
@@ -39,7 +40,7 @@ func (h *securityHandlers) tokenByHMAC(proof []byte) (found delegation.Token, ve
 	return found, version, ok
 }
 
-// tokensOf is how many tokens somebody has asked for.
+// tokensOf counts the tokens that requester created.
 func (h *securityHandlers) tokensOf(requester string) (n int) {
 	delegation.Each(h.deps.Views.View(), func(t delegation.Token, _ int32) {
 		if t.Requester == requester {
@@ -49,7 +50,8 @@ func (h *securityHandlers) tokensOf(requester string) (n int) {
 	return n
 }
 
-// changeToken gives a token another time to expire, for those whom it belongs to. If that is now, it is deleted.
+// changeToken sets a token's expiry on behalf of its owner or a renewer, and deletes the token if
+// that time has been reached. It returns the new expiry and an error code.
 func (h *securityHandlers) changeToken(ctx context.Context, c *call, proof []byte, expires func(now int64) int64) (int64, int16) {
 	if code := h.refusesTokens(c); code != 0 {
 		return -1, code

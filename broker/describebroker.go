@@ -60,7 +60,8 @@ func (b *broker) brokerKeys(v *state.View) map[string]Key {
 	return keys
 }
 
-// brokerSynonyms returns the sources of each key, in order of precedence. With clusterWide, only the dynamic defaults of all brokers count.
+// brokerSynonyms returns the sources of each key, in order of precedence. With clusterWide, only
+// the dynamic defaults of all brokers count.
 func (b *broker) brokerSynonyms(v *state.View, keys map[string]Key, clusterWide bool) map[string][]synonym {
 	sources := map[string][]synonym{}
 	add := func(name, value string, source kmsg.ConfigSource) {

@@ -1,18 +1,24 @@
-// Package broker is the Kafka listener: it frames, decodes, dispatches and answers Kafka's requests.
+// Package broker serves the Kafka protocol.
 //
-// One file per API key (00_produce.go, 01_fetch.go, ...) holds its handler, its authorization rule and the versions it serves, from which
-// ApiVersions is derived. Handlers see a decoded request and its call, never the connection: internal/transport frames and budgets,
-// internal/auth authenticates, and conn.go drives both and dispatches in order.
+// A Server accepts connections. Each API has one file (00_produce.go, 01_fetch.go, ...) with its
+// handler, its authorization rule and its versions, from which ApiVersions is derived. A handler
+// receives the decoded request and a call, the request's context, but never the connection. It
+// reads metadata from an immutable state.View, and changes it by proposing commands to the Raft
+// log. A fault is a Kafka error code with a message, and a turn is the part of a request that runs
+// in response order. internal/transport does framing and memory accounting, internal/auth does
+// SASL, and conn.go drives both.
 //
 // Invariants:
-//   - Responses of one connection leave in the order of its requests. Requests are read ahead up to a bound. A handler runs when
-//     all requests before it have been answered; only Produce appends when it is read, so that pipelined producers share syncs.
-//   - No input panics, and memory that a peer can hold is bounded: by the cap of its API before a frame is read, by a budget that
-//     all connections share while a frame is held, by MaxInFlight, and by another budget until its responses are taken.
-//   - What a request names again costs nothing (dedupe.go).
-//   - An unknown ApiVersions version is answered (error 35 in a version 0 body); any other request that cannot be decoded or is
-//     not served ends the connection after one log line that names client, address, API and version.
+//   - Responses leave a connection in request order. Read-ahead is bounded, and a handler runs once
+//     all earlier requests have completed. Only SASL requests and Produce act when they are read,
+//     the latter so that pipelined requests share disk syncs.
+//   - No input causes a panic. A peer's memory is bounded by the API's frame limit, by MaxInFlight,
+//     and by shared pools for frames, decoded requests and unsent responses.
+//   - Duplicate items in a request cause no extra work (dedupe.go).
+//   - An unknown ApiVersions version gets UNSUPPORTED_VERSION in a v0 response. Any other
+//     undecodable or unsupported request closes the connection, with one log line naming the
+//     client, address, API and version.
 //
-// Goroutines: each Serve owns one per connection; a connection owns its writer. Each waits for what it started, Stop for all.
-// What is remembered between requests is in the fields of handlers.go, behind locks.
+// Each connection has a reader and a writer goroutine, and Stop waits for all of them. State shared
+// between requests is declared in handlers.go and guarded by locks.
 package broker

@@ -9,15 +9,15 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// feature is one of Kafka's features (KIP-584): clients and consoles take from it what the cluster can do. Its version follows from the
-// feature level of the cluster.
+// feature is a Kafka feature flag (KIP-584). at derives its finalized version from the cluster's
+// feature level.
 type feature struct {
 	name     string
 	min, max int16 // versions that this build can serve
 	at       func(level uint32) int16
 }
 
-// features are all of them, in order of name.
+// features is sorted by name.
 var features = []feature{
 	{"eligible.leader.replicas.version", 0, 1, eligibleVersion},   // KIP-966
 	{"group.version", 0, 1, always1},                              // consumer groups (KIP-848)
@@ -57,8 +57,9 @@ func transactionVersion(level uint32) int16 {
 	return 2
 }
 
-// addFeatures tells clients the features. Their epoch is the feature level: clients take new ones only when it has risen. A minimum of 0 is
-// told from v4 on: older clients cannot read it.
+// addFeatures adds the supported and finalized features. Their epoch is the feature level, because
+// clients accept changes only with a higher epoch. A minimum version of 0 is sent only from v4,
+// since older clients cannot parse it.
 func addFeatures(resp *kmsg.ApiVersionsResponse, level uint32) {
 	if resp.Version < 3 {
 		return
@@ -78,14 +79,15 @@ func addFeatures(resp *kmsg.ApiVersionsResponse, level uint32) {
 	resp.FinalizedFeaturesEpoch = int64(level)
 }
 
-// Ways to change a feature.
+// Bounds of UpdateFeatures' UpgradeType, and the format of its errors.
 const (
 	upgradeFeature      = 1
 	unsafeDowngrade     = 3
 	invalidUpdateFormat = "invalid update version %d for feature %s: %s"
 )
 
-// featureLevel returns the lowest feature level from now on at which a feature has a version, or why there is none.
+// featureLevel returns the lowest feature level, not below now, that provides a feature version.
+// way is the upgrade type.
 func featureLevel(now uint32, name string, version int16, way int8) (uint32, *fault) {
 	refuse := func(format string, args ...any) (uint32, *fault) {
 		return 0, faultOf(kerr.InvalidUpdateVersion, fmt.Sprintf(invalidUpdateFormat, version, clip(name), fmt.Sprintf(format, args...)))

@@ -15,17 +15,18 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// Fetch sessions (KIP-227): this broker remembers what a client fetches, which then names only what has changed, and is told only that. A
-// client that gets no session goes on naming everything. A session belongs to no connection, but to a principal at an address: for others it is not there.
+// A fetch session (KIP-227) caches a client's partitions, so that requests and responses carry only
+// changes. Clients without one send full fetches. A session is tied to a principal and host, not a
+// connection, and is invisible to other clients.
 const (
 	maxFetchSessions   = 1000            // max.incremental.fetch.session.cache.slots
-	sessionEvictionAge = 2 * time.Minute // unused for so long, a session makes room for a new one
+	sessionEvictionAge = 2 * time.Minute // idle time after which a session may be evicted
 )
 
-// Epochs of a request that are none of a session's.
+// Special session epochs.
 const (
-	beginSession = 0  // everything, and a new session is wanted
-	noSession    = -1 // everything, and no session
+	beginSession = 0  // full fetch that opens a session
+	noSession    = -1 // full fetch without a session
 )
 
 type fetchSessions struct {
@@ -44,7 +45,7 @@ func (fs *fetchSessions) usage() memory.Usage {
 	return memory.Usage{Pool: memory.FetchSessions, Used: int64(fs.held), Size: int64(fs.maxBytes())}
 }
 
-// fetchSession is guarded by the mutex of all: it is held shortly, before and after a Fetch.
+// fetchSession is guarded by fetchSessions.mu, which is held briefly before and after a fetch.
 type fetchSession struct {
 	id    int32
 	owner acl.Client
@@ -55,20 +56,20 @@ type fetchSession struct {
 	held  int                // bytes of memory
 }
 
-// fetchedBefore is a partition of a session: what the client asks, and was told last.
+// cachedPartition holds a session partition's fetch parameters and the offsets last sent.
 type cachedPartition struct {
 	topic     topicKey
 	ask       kmsg.FetchRequestTopicPartition
 	hw, start int64
-	sent      bool // records, in the last response
+	sent      bool // the last response had records
 }
 
-// size is about what it takes of memory. Whoever asks decides how long the name is.
+// size estimates the memory in bytes, including the name, whose length the client controls.
 func (p *cachedPartition) size() int { return len(p.topic.name) + partitionWeight }
 
 const partitionWeight = 192
 
-// weightOf is about what the partitions of a session take while a request for them waits.
+// weightOf estimates the bytes that an expanded session request holds while it waits.
 func weightOf(topics []kmsg.FetchRequestTopic) (n int64) {
 	for i := range topics {
 		n += partitionWeight * int64(len(topics[i].Partitions))
@@ -76,8 +77,9 @@ func weightOf(topics []kmsg.FetchRequestTopic) (n int64) {
 	return n
 }
 
-// begin finds or makes the session of a request, and has the request name all partitions of it. nil without an error: there is none, and
-// the request names everything by itself. The level is the cluster's feature level: below theirs there are no sessions (docs/design/replication.md).
+// begin finds or creates the request's session, and expands req to all its partitions. A nil
+// session with code 0 means a sessionless fetch. Sessions require feature level
+// state.FetchSessionsLevel (docs/design/replication.md).
 func (fs *fetchSessions) begin(who acl.Client, req *kmsg.FetchRequest, level uint32, now time.Time) (*fetchSession, int16) {
 	if req.Version < 7 || req.SessionEpoch == noSession && req.SessionID == 0 {
 		return nil, 0
@@ -89,7 +91,7 @@ func (fs *fetchSessions) begin(who acl.Client, req *kmsg.FetchRequest, level uin
 		s = nil
 	}
 	if req.SessionEpoch == beginSession || req.SessionEpoch == noSession {
-		fs.dropLocked(s) // the client has given it up
+		fs.dropLocked(s) // closed by the client
 		if req.SessionEpoch == noSession || len(req.Topics) == 0 || level < state.FetchSessionsLevel {
 			return nil, 0
 		}
@@ -120,7 +122,7 @@ func (fs *fetchSessions) begin(who acl.Client, req *kmsg.FetchRequest, level uin
 	case len(s.parts) == 0:
 		fs.dropLocked(s)
 		return nil, 0
-	case fs.held > fs.maxBytes(): // the client begins anew, with a session or without
+	case fs.held > fs.maxBytes(): // force a full fetch
 		fs.dropLocked(s)
 		return nil, kerr.FetchSessionIDNotFound.Code
 	}
@@ -128,7 +130,7 @@ func (fs *fetchSessions) begin(who acl.Client, req *kmsg.FetchRequest, level uin
 	return s, 0
 }
 
-// roomLocked says whether one more session of a size has room; those that have rested long enough go for it.
+// roomLocked reports whether a new session of size bytes fits, evicting idle sessions as needed.
 func (fs *fetchSessions) roomLocked(size int, now time.Time) bool {
 	for len(fs.all) >= maxFetchSessions || fs.held+size > fs.maxBytes() {
 		var oldest *fetchSession
@@ -156,7 +158,7 @@ func (fs *fetchSessions) addLocked(s *fetchSession) {
 	fs.held += s.held
 }
 
-// dropLocked forgets a session; nil is none.
+// dropLocked removes s, which may be nil.
 func (fs *fetchSessions) dropLocked(s *fetchSession) {
 	if s != nil {
 		delete(fs.all, s.id)
@@ -164,7 +166,7 @@ func (fs *fetchSessions) dropLocked(s *fetchSession) {
 	}
 }
 
-// update takes over what a request adds, changes and forgets.
+// update applies the request's added, changed and forgotten partitions.
 func (s *fetchSession) update(req *kmsg.FetchRequest) {
 	type key struct {
 		topic     topicKey
@@ -204,7 +206,7 @@ func (s *fetchSession) update(req *kmsg.FetchRequest) {
 	}
 }
 
-// topics names all partitions, neighbours of one topic together.
+// topics returns all partitions in read order, grouping adjacent ones of the same topic.
 func (s *fetchSession) topics() (all []kmsg.FetchRequestTopic) {
 	var last topicKey
 	for _, p := range s.parts {
@@ -219,8 +221,8 @@ func (s *fetchSession) topics() (all []kmsg.FetchRequestTopic) {
 	return all
 }
 
-// end notes what the client is told, and unless it asked for everything takes out what it knows already. Partitions whose records are in the
-// response are read last the next time, so that none keeps others from being heard.
+// end records the offsets in resp and, unless full is set, removes unchanged partitions from it.
+// Partitions that returned records move to the back, to prevent starvation.
 func (fs *fetchSessions) end(s *fetchSession, full bool, resp *fetchResponse) {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
@@ -246,7 +248,7 @@ func (fs *fetchSessions) end(s *fetchSession, full bool, resp *fetchResponse) {
 				moved = moved || p.sent
 				news = news || p.sent || r.ErrorCode != 0 || r.PreferredReadReplica >= 0 || r.HighWatermark != p.hw || r.LogStartOffset != p.start
 				if p.hw, p.start = r.HighWatermark, r.LogStartOffset; r.ErrorCode != 0 {
-					p.hw = -1 // so that it is told when the error has gone
+					p.hw = -1 // resend the partition once the error clears
 				}
 			}
 			if news {

@@ -13,16 +13,16 @@ import (
 
 // configKind is a kind of resource whose settings can be changed while brokers run.
 type configKind struct {
-	entity  string                   // type of the state's rows
-	row     func(name string) string // names the row of a resource; nil: as the resource
+	entity  string                   // config type in the metadata
+	row     func(name string) string // maps a resource name to its config name; nil if equal
 	exists  func(v *state.View, name string) *fault
 	setting func(name string) (*setting, bool)
-	check   func(map[string]string) *fault // of what is set
-	fits    func(map[string]string) *fault // of all that the resource then has; nil: each may have any valid value
+	check   func(map[string]string) *fault // validates the values being set
+	fits    func(map[string]string) *fault // validates the resulting configuration as a whole; optional
 }
 
-// accept rewrites the values being set to their canonical form, in both maps, and validates them: first individually, then together
-// with the resource's other settings in all.
+// accept rewrites the values being set to their canonical form, in both maps, and validates them:
+// first individually, then together with the resource's other settings in all.
 func (k *configKind) accept(set, all map[string]string) *fault {
 	for name, value := range set {
 		if def, ok := k.setting(name); ok {
@@ -113,7 +113,7 @@ func groupConfigsFit(all map[string]string) *fault {
 	return nil
 }
 
-// gates is a list of gates, or all, or nothing.
+// gates validates a possibly empty list of rebalance gate names, or "all".
 func gates(v string) error {
 	words := []string{"all"}
 	for _, g := range state.Gates {

@@ -7,13 +7,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// groupWait bounds how long a member's request that nobody parks waits through a fail-over: then its client looks for the
-// coordinator again.
+// groupWait limits how long a non-blocking group request waits during a failover, before the client
+// is sent to rediscover the coordinator.
 const groupWait = 5 * time.Second
 
-// ask passes a group request to the coordinator and returns its answer, or ok false: then the client is to look for its
-// coordinator. wait 0 waits as long as the client does, for a JoinGroup or SyncGroup is parked there.
-// The login may end meanwhile, as in Kafka: a member that waits cannot log in again.
+// forward passes a group request to the coordinator. If ok is false, the client must rediscover the
+// coordinator. A wait of 0 means no timeout, for JoinGroup and SyncGroup. As in Kafka, the SASL
+// session may expire meanwhile, because a blocked member cannot re-authenticate.
 func (h *groupHandlers) forward(ctx context.Context, c *call, req kmsg.Request, wait time.Duration) (resp kmsg.Response, ok bool) {
 	if ctl, _ := h.deps.Views.View().Controller(); ctl != h.cfg.ID {
 		return nil, false

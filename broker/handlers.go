@@ -11,7 +11,7 @@ import (
 	"github.com/barnabas-mq/barnabas/sharepartition"
 )
 
-// broker is this node as handlers of requests see it.
+// broker holds the configuration and dependencies that all handlers share.
 type broker struct {
 	cfg      Config
 	deps     Deps
@@ -19,10 +19,11 @@ type broker struct {
 	lines    loglimit.Limit[lineKind]
 	throttle *throttle
 
-	unanswered *memory.Quota // memory of requests
+	unanswered *memory.Quota // memory pool for decoded requests
 }
 
-// handlers has the handler of each API key. Each part answers for one subject, and knows of the others only what it has a field for.
+// handlers groups the API handlers by subject. A group reaches another only through an explicit
+// field.
 type handlers struct {
 	*partitionHandlers
 	*transactionHandlers
@@ -48,26 +49,26 @@ type transactionHandlers struct {
 	*broker
 	pids      producerIDs
 	watch     transactionWatch
-	searching chan struct{} // has one place: an expression may take seconds, and much memory
+	searching chan struct{} // admits one regex search at a time: each can take seconds and much memory
 }
 
-// groupHandlers pass on what members of groups of every kind ask of the group coordinator, and keep committed offsets.
+// groupHandlers forward group requests to the coordinator, and serve committed offsets.
 type groupHandlers struct{ *broker }
 
-// shareHandlers give members of share groups records, and hear what became of them.
+// shareHandlers serve share group fetches and acknowledgements.
 type shareHandlers struct {
 	*broker
 	sessions shareSessions
 	manager  *sharepartition.Manager
 }
 
-// topicHandlers tell clients which topics there are and who leads their partitions, and change that.
+// topicHandlers serve topic metadata and topic administration.
 type topicHandlers struct{ *broker }
 
 // configHandlers show and change settings, and clients' quotas.
 type configHandlers struct{ *broker }
 
-// telemetryHandlers hear from clients how they fare.
+// telemetryHandlers collect client metrics (KIP-714).
 type telemetryHandlers struct {
 	*broker
 
@@ -77,13 +78,13 @@ type telemetryHandlers struct {
 	mu      sync.Mutex // guards the rest
 	clients *telemetry.Clients
 	subs    telemetry.Subscriptions
-	subsAt  state.ConfigsVersion // that subs follow from
+	subsAt  state.ConfigsVersion // version from which subs was built
 }
 
-// securityHandlers have to do with who clients are and what they may do: logins, users, delegation tokens, access control lists.
+// securityHandlers serve SASL, SCRAM credentials, delegation tokens and ACLs.
 type securityHandlers struct{ *broker }
 
-// clusterHandlers tell which nodes, APIs and features there are, and change that.
+// clusterHandlers describe and administer nodes, API versions and features.
 type clusterHandlers struct {
 	*broker
 	apis []api // by key, as ApiVersions lists them
@@ -104,7 +105,7 @@ func newHandlers(b *broker, apis []api) *handlers {
 	}
 }
 
-// connectionClosed ends what was kept for a connection.
+// connectionClosed releases a connection's handler state.
 func (hs *handlers) connectionClosed(conn uint64) {
 	hs.shareHandlers.connectionClosed(conn)
 	hs.telemetryHandlers.connectionClosed(conn)

@@ -7,16 +7,17 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// newLeaders gathers where clients that came to the wrong broker find their partitions (KIP-951), so that they need not ask for
-// Metadata first. A leader that clients cannot reach, or this broker itself, is no news.
+// leaderHints collects current leaders for a response (KIP-951), which saves the client a Metadata
+// request. It omits this broker and leaders that clients cannot reach.
 type leaderHints struct {
 	view     *state.View
 	self     id.BrokerID
 	listener string
-	brokers  []node // each once
+	brokers  []node // endpoints of the hinted leaders, without duplicates
 }
 
-// find returns who leads a partition; ok false: nothing that would help.
+// find returns a partition's leader and records its endpoint. ok is false if there is no useful
+// hint.
 func (l *leaderHints) find(topic string, tid id.TopicID, partition int32) (leader, epoch int32, ok bool) {
 	if t, known := l.view.Topic(topic); !known || tid != (id.TopicID{}) && t.ID != tid {
 		return 0, 0, false
@@ -42,7 +43,7 @@ func (l *leaderHints) find(topic string, tid id.TopicID, partition int32) (leade
 	return int32(p.Leader), int32(p.LeaderEpoch), true
 }
 
-// tell says who leads a partition, when an error is that this broker does not.
+// fill sets leader and epoch if f is a leadership error and a hint is available.
 func (l *leaderHints) fill(at sharedPartition, f *fault, leader, epoch *int32) {
 	if f == nil || f.code != kerr.NotLeaderForPartition.Code && f.code != kerr.FencedLeaderEpoch.Code {
 		return

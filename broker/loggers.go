@@ -7,11 +7,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Loggers are the log levels of this broker's process (KIP-412). Changes are not persisted. Any goroutine may call its methods.
+// Loggers are the log levels of this broker's process (KIP-412). Changes are not persisted. Any
+// goroutine may call its methods.
 type Loggers interface {
 	// Levels returns the Log4j level name of every logger, including "root".
 	Levels() map[string]string
-	// Alter sets levels and makes the loggers in reset follow the root logger. It changes nothing if a logger or level is unknown.
+	// Alter sets levels and makes the loggers in reset follow the root logger. It changes nothing if
+	// a logger or level is unknown.
 	Alter(set map[string]string, reset []string, validateOnly bool) error
 }
 

@@ -21,17 +21,17 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/tlsfiles"
 )
 
-// SASL is how clients of a listener say who they are.
+// SASL is a listener's authentication configuration.
 type SASL struct {
 	Mechanisms []string                 // of PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER and GSSAPI
 	Passwords  map[string]string        // for PLAIN, by user. SCRAM's verifiers are in the metadata log.
-	Lifetimes  map[string]time.Duration // connections.max.reauth.ms, by mechanism; without one a login lasts as long as its connection
+	Lifetimes  map[string]time.Duration // connections.max.reauth.ms, by mechanism; unlimited if absent
 	Tokens     *oauthbearer.Verifier    // for OAUTHBEARER
 	Kerberos   *kerberos.Acceptor       // for GSSAPI
 }
 
-// lateForLogin says that a request was sent ahead, and that its turn has come after the end of the login. The connection ends, as Kafka's does, which reads
-// the request only then.
+// lateForLogin reports whether the SASL session expired while the request was queued, and if so
+// marks the connection for closing. Kafka does the same, as it would only read the request now.
 func (c *call) lateForLogin() bool {
 	if c.api.early || !c.login.Expired() {
 		return false
@@ -40,22 +40,23 @@ func (c *call) lateForLogin() bool {
 	return true
 }
 
-// loginWatch gives a client Config.LoginTimeout for each login. Only the writer uses it: the time begins when the client is answered, and an answer may
-// wait long behind others.
+// loginWatch enforces Config.LoginTimeout on each authentication. The writer owns it, because the
+// timeout starts with the handshake response, which may be queued behind others.
 type loginWatch struct {
 	c       *conn
-	awaited uint32           // the number of the login, from 1
-	due     <-chan time.Time // nil: none is awaited
+	awaited uint32           // sequence number of the authentication, from 1
+	due     <-chan time.Time // nil until the first await
 }
 
-// await has the time for a login begin, unless it has.
+// await starts the timeout for the given authentication, unless it has already started.
 func (w *loginWatch) await(login uint32) {
 	if w.c.login != nil && login > w.awaited {
 		w.awaited, w.due = login, time.After(w.c.srv.cfg.LoginTimeout)
 	}
 }
 
-// missed says, when the time is over, that the connection has to end. The log has why.
+// missed is called when the timeout fires. If authentication is incomplete, it logs that and
+// returns true.
 func (w *loginWatch) missed() bool {
 	c := w.c
 	if c.login.Logins.Load() >= w.awaited {
@@ -72,10 +73,10 @@ func (c *conn) logRefusal(client string, version int16) {
 	c.logClosed("login refused", c.login.Failure(), client, saslAuthenticateKey, version)
 }
 
-// bareToken is an answer without a response around it.
+// bareToken is a SASL token that is sent without a response header.
 type bareToken struct{ *kmsg.SASLAuthenticateResponse }
 
-// readBare takes one token that no request is around.
+// readBare reads and handles a length-prefixed SASL token, as sent after SaslHandshake v0.
 func (c *conn) readBare(ctx context.Context, in io.Reader) error {
 	_ = c.sock.Conn.SetReadDeadline(time.Now().Add(c.srv.cfg.FrameTimeout))
 	var size [4]byte
@@ -97,7 +98,7 @@ func (c *conn) readBare(ctx context.Context, in io.Reader) error {
 	return c.enqueue(ctx, sl)
 }
 
-// takeBare returns the answer to a token, or nothing where there is none.
+// takeBare processes a raw SASL token. It returns an empty slot if no reply is due.
 func (c *conn) takeBare(ctx context.Context, token []byte) (slot, error) {
 	mechanism := c.login.Mechanism
 	answer, err := c.login.Step(ctx, c.srv.deps.Views.View(), token)
@@ -105,10 +106,10 @@ func (c *conn) takeBare(ctx context.Context, token []byte) (slot, error) {
 		c.login.Refusal = fmt.Sprintf("authentication failed: %v", err)
 		c.logRefusal("", 0)
 		c.srv.delayAuthFailure(ctx)
-		return slot{}, transport.Refuse("login", "%s", c.login.Refusal) // such clients take the end for an answer
+		return slot{}, transport.Refuse("login", "%s", c.login.Refusal) // a disconnect is the only error signal
 	}
 	if c.login.Mechanism == "" && mechanism == auth.GSSAPI {
-		return slot{}, nil // the client has the last word
+		return slot{}, nil // GSSAPI ends with a client message
 	}
 	resp := kmsg.NewPtrSASLAuthenticateResponse()
 	resp.SASLAuthBytes = answer
@@ -116,7 +117,8 @@ func (c *conn) takeBare(ctx context.Context, token []byte) (slot, error) {
 	return slot{call: cl, turn: turn{run: func(context.Context) kmsg.Response { return bareToken{resp} }}}, nil
 }
 
-// handshake agrees on keys, if the connection has any. Who fails is told by TLS itself, and the log says why.
+// handshake performs the TLS handshake, if any, and maps the client certificate to a user. Failures
+// are logged; TLS itself notifies the client.
 func (c *conn) handshake(ctx context.Context) error {
 	secure, ok := c.sock.Conn.(tlsfiles.Conn)
 	if !ok {
@@ -138,10 +140,10 @@ func (c *conn) handshake(ctx context.Context) error {
 	return transport.Refuse("tls", "%s", why)
 }
 
-// who is all that the rights of a request depend on.
+// who returns the identity by which the request is authorized.
 func (c *call) who() acl.Client { return acl.Client{Principal: c.principal, Host: c.host} }
 
-// principal is who sends requests, as access control lists name him. Only the reader calls it.
+// principal returns the connection's ACL principal. Only the reader calls it.
 func (c *conn) principal() string {
 	switch {
 	case c.login != nil:

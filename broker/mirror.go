@@ -15,7 +15,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// readOnly returns the error for producers of an internal or mirrored topic, or nil. Every client treats its code as permanent.
+// readOnly returns the error for producers of an internal or mirrored topic, or nil. Every client
+// treats its code as permanent.
 func readOnly(v *state.View, topic string) *fault {
 	if state.InternalTopic(topic) {
 		return faultOf(kerr.InvalidTopicException, "Cannot append to internal topic "+topic)
@@ -33,7 +34,8 @@ func tagForMirror(c *call, v *state.View, tags *kmsg.Tags) {
 	}
 }
 
-// PlaceReplicas assigns the partitions that a new or existing topic lacks. A new one gets replicationFactor replicas, or the default for 0.
+// PlaceReplicas assigns the partitions that a new or existing topic lacks. A new one gets
+// replicationFactor replicas, or the default for 0.
 func (s *Server) PlaceReplicas(topic string, partitions, replicationFactor int32) ([]*statepb.Assignment, error) {
 	v := s.deps.Views.View()
 	if t, ok := v.Topic(topic); ok {
@@ -50,7 +52,8 @@ func (s *Server) PlaceReplicas(topic string, partitions, replicationFactor int32
 	return plan.assignments, nil
 }
 
-// TopicSetting validates a topic setting, and returns its canonical value and whether that is the default of this node's configuration.
+// TopicSetting validates a topic setting, and returns its canonical value and whether that is the
+// default of this node's configuration.
 func (s *Server) TopicSetting(name, value string) (canonical string, isDefault bool, err error) {
 	if def, ok := topicSetting(name); ok {
 		value = def.canonical(value)
@@ -59,7 +62,8 @@ func (s *Server) TopicSetting(name, value string) (canonical string, isDefault b
 	return value, isDefault, checkConfig(name, value, topicSetting, "topic")
 }
 
-// ChangeACL adds and removes entries of one resource pattern without authorization. The audit log names by as the principal.
+// ChangeACL adds and removes entries of one resource pattern without authorization. The audit log
+// names by as the principal.
 func (s *Server) ChangeACL(ctx context.Context, by string, p acl.Pattern, add, remove []acl.Entry) error {
 	f := s.handlers.changeList(ctx, &call{principal: by}, p, func(now []acl.Entry) []acl.Entry {
 		return append(slices.DeleteFunc(now, func(e acl.Entry) bool { return slices.Contains(remove, e) || slices.Contains(add, e) }), add...)

@@ -8,11 +8,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// spent is what the time of a request went for.
+// spent breaks down a request's latency.
 type spent struct {
-	parked    time.Duration // it wanted to wait: for records, or for other members of its group
-	disk      time.Duration // this broker wrote and synced records, or read them
-	followers time.Duration // after that, until they had the records too
+	parked    time.Duration // intentional waiting, for records or other group members
+	disk      time.Duration // local reads, writes and syncs
+	followers time.Duration // waiting for replication after the local sync
 }
 
 // QueueMetrics is an optional extension of Metrics.
@@ -21,7 +21,8 @@ type QueueMetrics interface {
 	Queued(api string, waited time.Duration)
 }
 
-// observe tells the metrics of a request that was answered, and the log if it was slow. It allocates nothing for a quick one without errors.
+// observe records metrics for a completed request, and logs it if it was slow. The fast, error-free
+// path does not allocate.
 func (c *conn) observe(cl *call, resp kmsg.Response, took time.Duration) {
 	cfg := &c.srv.cfg
 	cfg.Metrics.Request(cl.api.name, cl.version, cl.clientID, took)
@@ -32,7 +33,7 @@ func (c *conn) observe(cl *call, resp kmsg.Response, took time.Duration) {
 	case kmsg.JoinGroup, kmsg.SyncGroup, kmsg.ShareFetch:
 		cl.spent.parked = cl.took
 	}
-	behind := max(c.unparked.Sub(cl.arrived), 0) // the client has put it behind one that wanted to wait
+	behind := max(c.unparked.Sub(cl.arrived), 0) // time queued behind the client's own long poll
 	if cl.spent.parked > 0 {
 		c.unparked = cl.arrived.Add(took)
 	}
@@ -44,12 +45,14 @@ func (c *conn) observe(cl *call, resp kmsg.Response, took time.Duration) {
 	}
 }
 
-// queueTime is the part of a request's total time in which it was neither handled nor waiting for its own result.
+// queueTime is the part of a request's total time in which it was neither handled nor waiting for
+// its own result.
 func (c *call) queueTime(total time.Duration) time.Duration {
 	return max(total-max(c.took, c.spent.parked+c.spent.disk+c.spent.followers), 0)
 }
 
-// logSlow writes parts that add up. A Produce may wait for its turn and for its acks at a time: that counts for the acks.
+// logSlow logs a latency breakdown that sums to the total. Time in which a Produce is both queued
+// and waiting for acks counts as the latter.
 func (c *conn) logSlow(cl *call, took time.Duration) {
 	ms := func(d time.Duration) time.Duration { return d.Round(time.Millisecond) }
 	s := cl.spent
@@ -60,7 +63,7 @@ func (c *conn) logSlow(cl *call, took time.Duration) {
 		"took", ms(took-s.parked), "queue", ms(queue), "disk", ms(s.disk), "followers", ms(s.followers), "other", ms(rest-queue))
 }
 
-// shortened is as much of a name as people read. A client may make one of 32 KB.
+// shortened truncates a client-supplied name, which can be 32 KB, for display.
 func shortened(name string) string { return text(name[:min(len(name), 200)]) }
 
 // firstError is the first error code of a response, at any depth; 0: it has none.
@@ -80,10 +83,10 @@ func (a *api) firstError(resp kmsg.Response) int16 {
 	return a.errors.first(v)
 }
 
-// errorFields say where a response, or a part of one, has error codes. They are looked for once, and not in each response.
+// errorFields locates the ErrorCode fields of a response type. It is computed once per API.
 type errorFields struct {
 	of    reflect.Type
-	code  int // the number of the field; -1: there is none
+	code  int // index of the ErrorCode field, or -1
 	lists []errorList
 }
 

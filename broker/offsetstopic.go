@@ -15,8 +15,9 @@ const (
 	offsetsTopicOpenPoll   = 10 * time.Millisecond
 )
 
-// ensureOffsetsTopic creates __consumer_offsets when a client looks for a group's coordinator, as Kafka does. Groups work without the topic, so a failure is
-// only logged, and the next lookup tries again.
+// ensureOffsetsTopic creates __consumer_offsets when a client looks for a group's coordinator, as
+// Kafka does. Groups work without the topic, so a failure is only logged, and the next lookup tries
+// again.
 func (b *broker) ensureOffsetsTopic(ctx context.Context, c *call) {
 	v := b.deps.Views.View()
 	if _, exists := v.Topic(state.OffsetsTopic); exists || !v.HasZnodes(state.OffsetsTopic) { // tools crash on a topic that only Metadata lists
@@ -35,8 +36,9 @@ func (b *broker) ensureOffsetsTopic(ctx context.Context, c *call) {
 	}
 }
 
-// awaitOffsetsTopic delays a request for a topic, if it is a newly created __consumer_offsets, until the partitions that this broker leads are readable. Lag
-// monitors such as Burrow ask for their offsets right after Metadata, and exit on the first error.
+// awaitOffsetsTopic delays a request for a topic, if it is a newly created __consumer_offsets,
+// until the partitions that this broker leads are readable. Lag monitors such as Burrow ask for
+// their offsets right after Metadata, and exit on the first error.
 func (b *broker) awaitOffsetsTopic(ctx context.Context, topic string) {
 	if topic != state.OffsetsTopic {
 		return

@@ -12,13 +12,17 @@ import (
 	"github.com/barnabas-mq/barnabas/partition"
 )
 
-// Partitions are this node's replicas, as *partition.Manager has them (FromManager); there the contracts are. Any goroutine may call it.
+// Partitions gives access to the local replicas. See partition.Manager, which FromManager adapts,
+// for the method contracts. It is safe for concurrent use.
 type Partitions interface {
-	// BeginAppend settles the order of the records, which the callee may change, and keeps no part of.
+	// BeginAppend fixes the records' order in the log. It may modify the record bytes, but does not
+	// retain them.
 	BeginAppend(items []partition.AppendItem, acks int16) Appending
-	// Leads returns nil while this node leads a partition and its log is open: the errors are those of an append.
+	// Leads returns nil while this node leads a partition and its log is open: the errors are those
+	// of an append.
 	Leads(topic string, n int32) error
-	// Replaced says that this node only believes that it leads a partition.
+	// Replaced reports whether this node is a deposed leader of the partition, though its view says
+	// that it leads.
 	Replaced(topic string, n int32) bool
 	Fetch(ctx context.Context, req *partition.FetchRequest) []partition.FetchResult
 	ListOffset(topic string, n int32, ts int64, epoch id.LeaderEpoch, level partition.Isolation) (partition.TimedOffset, error)
@@ -38,9 +42,9 @@ type Partitions interface {
 type Appending interface {
 	// Wait returns the results by item when all are settled, at the latest after timeout. It is called once.
 	Wait(ctx context.Context, timeout time.Duration) []partition.AppendResult
-	// Settled says that Wait will return at once.
+	// Settled reports whether Wait would return immediately.
 	Settled() bool
-	// Took says, after Wait, what the time went for.
+	// Took returns the time spent on the local disk and on replication. It is valid after Wait.
 	Took() (disk, followers time.Duration)
 }
 
@@ -50,11 +54,11 @@ func (m fromManager) BeginAppend(items []partition.AppendItem, acks int16) Appen
 	return m.Manager.BeginAppend(items, acks)
 }
 
-// FromManager makes a Manager the Partitions of a Server.
+// FromManager adapts a Manager to Partitions.
 func FromManager(m *partition.Manager) Partitions { return fromManager{m} }
 
-// codeOf is the error code of an error of Partitions for a client of the newest version. A node that stops sends its clients
-// elsewhere.
+// codeOf maps a Partitions error to its code in the latest protocol version. Shutdown and
+// cancellation become NOT_LEADER_OR_FOLLOWER, so that clients retry elsewhere.
 func codeOf(err error) int16 {
 	if errors.Is(err, partition.ErrStopped) || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
 		return kerr.NotLeaderForPartition.Code
@@ -62,8 +66,8 @@ func codeOf(err error) int16 {
 	return partition.Code(err)
 }
 
-// oldCode replaces codes that came later than a request's version by what Kafka answered before. since are the first versions of
-// the API that know each.
+// oldCode replaces an error code that the request version predates with the one that Kafka used
+// before.
 func oldCode(code, version int16, since codeVersions) int16 {
 	switch code {
 	case kerr.KafkaStorageError.Code:
@@ -82,8 +86,8 @@ func oldCode(code, version int16, since codeVersions) int16 {
 	return code
 }
 
-// codeVersions are the first versions of an API whose clients know KAFKA_STORAGE_ERROR (KIP-112), OFFSET_NOT_AVAILABLE (KIP-207)
-// and INVALID_RECORD (KIP-467).
+// codeVersions are the first versions of an API whose clients know KAFKA_STORAGE_ERROR (KIP-112),
+// OFFSET_NOT_AVAILABLE (KIP-207) and INVALID_RECORD (KIP-467).
 type codeVersions struct{ storage, notAvailable, invalidRecord int16 }
 
 var (

@@ -10,8 +10,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// RightPassword says whether clients of one of the listeners could log in with a name and a password, for ports whose clients send both at once.
-// Where no listener has logins, users of SCRAM count.
+// RightPassword checks a password against the PLAIN and SCRAM mechanisms of the listeners, for
+// ports that receive passwords directly. Without SASL listeners it checks the SCRAM credentials.
 func RightPassword(v *state.View, listeners []*SASL, user, password string) bool {
 	if len(listeners) == 0 {
 		listeners = []*SASL{{Mechanisms: []string{"SCRAM-SHA-256", "SCRAM-SHA-512"}}}
@@ -40,7 +40,7 @@ func IsUser(v *state.View, listeners []*SASL, user string) bool {
 	return known || slices.ContainsFunc(listeners, func(l *SASL) bool { return l.Passwords[user] != "" })
 }
 
-// NewUser is the command that makes a user who logs in by SCRAM.
+// NewUser returns the command that sets a user's credentials for all SCRAM mechanisms.
 func NewUser(user, password string) (*statepb.Command, error) {
 	set := &statepb.SetConfig{Type: "users", Name: state.ConfigName(user), ZnodeVersion: -1}
 	for _, m := range auth.SCRAMs {

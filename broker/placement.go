@@ -10,10 +10,12 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// place assigns replicas to n partitions, the first of which is number from: leaders go round robin, and each further replica is shifted more
-// with every round, so that the partitions of a broker that dies are spread over all others (kafka.admin.AdminUtils). Brokers are in
-// ascending id. If each has a rack, a partition lies in as many racks as it can (KIP-36). start chooses the broker of partition 0, shift the
-// distance of its second replica; rf must be within 1 to len(brokers). It is a pure function.
+// place assigns replicas to n partitions, the first of which is number from: leaders go round
+// robin, and each further replica is shifted more with every round, so that the partitions of a
+// broker that dies are spread over all others (kafka.admin.AdminUtils). Brokers are in ascending
+// id. If each has a rack, a partition lies in as many racks as it can (KIP-36). start chooses the
+// broker of partition 0, shift the distance of its second replica; rf must be within 1 to
+// len(brokers). It is a pure function.
 func place(brokers []*state.Broker, from, n int32, rf int, start, shift uint32) []*statepb.Assignment {
 	brokers = alternating(brokers)
 	count := uint32(len(brokers))
@@ -34,7 +36,8 @@ func place(brokers []*state.Broker, from, n int32, rf int, start, shift uint32) 
 	return out
 }
 
-// next is the broker at a place in the circle, or the one after it that has no replica yet, and whose rack has none, if there is one.
+// next scans the ring of brokers from index at, and returns the first one not in taken, preferring
+// one in an unused rack.
 func next(brokers, taken []*state.Broker, at uint32) *state.Broker {
 	var free *state.Broker
 	for i := range brokers {
@@ -52,7 +55,8 @@ func next(brokers, taken []*state.Broker, at uint32) *state.Broker {
 	return free
 }
 
-// alternating orders brokers so that neighbours are in different racks, as far as they can be. Without racks they stay as they are.
+// alternating orders brokers so that neighbours are in different racks, as far as they can be.
+// Without racks they stay as they are.
 func alternating(brokers []*state.Broker) (out []*state.Broker) {
 	racks := map[string][]*state.Broker{}
 	for _, b := range brokers {
@@ -69,7 +73,8 @@ func alternating(brokers []*state.Broker) (out []*state.Broker) {
 	return out
 }
 
-// seeds takes a placement's start and shift from a topic's random id: topics of one partition spread too.
+// seeds derives the start and shift for place from the random topic ID, so that single-partition
+// topics are spread too.
 func seeds(t id.TopicID) (start, shift uint32) {
 	return binary.BigEndian.Uint32(t[0:]), binary.BigEndian.Uint32(t[4:]) >> 8
 }

@@ -15,38 +15,39 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
-// api is one API key as it is served: versions min to max.
+// api describes a supported API key, with versions min to max.
 type api struct {
 	key, min, max int16
 	name          string
 	rule          rule // with an authorizer, an API without one is not served
 	// maxBytes is the largest frame; 0 means the server's RequestMaxBytes.
 	maxBytes int
-	// check looks over a raw body before it is decoded; it bounds what decoding allocates. May be nil.
+	// check, if set, validates the raw body to bound the allocations of decoding.
 	check func(version int16, body []byte) error
-	// once takes out of a decoded request what it names again; see once. May be nil.
+	// dedupe, if set, removes duplicate items from a decoded request.
 	dedupe func(req kmsg.Request)
-	// early says that start acts; otherwise only its turn does.
+	// early means that the handler runs in start, rather than in the returned turn.
 	early             bool
-	needsPrincipal    bool             // start asks for the principal, also without an authorizer
+	needsPrincipal    bool             // set call.principal even without an authorizer
 	hasBytes          bool             // see hasBytes
 	shape             *transport.Shape // of its requests
-	lastLargeResponse *atomic.Int64    // how large the last answer was of those that asksForMuch means
+	lastLargeResponse *atomic.Int64    // size in bytes; see expectsLargeResponse
 	errors            *errorFields     // of its responses
-	// start runs when the request has been read, on the connection's reader, and must not block for long. What it returns runs when
-	// the request's turn has come.
+	// start runs when the request has been read, on the connection's reader, and must not block for
+	// long. What it returns runs when the request's turn has come.
 	start func(ctx context.Context, hs *handlers, c *call, req kmsg.Request) turn
 }
 
-// turn answers one request, on the connection's writer.
+// turn is the part of a request that runs on the connection's writer, in request order.
 type turn struct {
 	// run returns the response, nil for none. It may wait until ctx ends, which it does when the peer is gone.
 	run func(ctx context.Context) kmsg.Response
-	// ready says that run will not wait, so that responses before this one need not be flushed first. Nil means unknown.
+	// ready says that run will not wait, so that responses before this one need not be flushed first.
+	// Nil means unknown.
 	ready func() bool
 }
 
-// call is one request's envelope.
+// call holds a request's header, client identity and accounting.
 type call struct {
 	api         *api
 	version     int16
@@ -56,37 +57,37 @@ type call struct {
 	addr        string    // host:port of the client
 	host        string    // host of the client
 	conn        uint64    // number of the connection, from 1, unique in this process
-	software    *software // nil: the client has not said it
-	files       bool      // the connection takes parts of files
+	software    *software // nil if not reported
+	files       bool      // the connection supports sendfile
 	arrived     time.Time
-	login       *auth.Session  // of the connection, for who acts when the request is read; nil: nobody logs in
-	principal   string         // who asks, as access control lists name him; empty without an authorizer and quotas, unless the API is named
-	delegates   bool           // the client has shown who it is, and not by a delegation token
-	closeReason string         // why the connection is closed; set by the turn
-	large       bool           // it asks for much
+	login       *auth.Session  // mutable only by early handlers; nil without SASL
+	principal   string         // set only with an authorizer, quotas or api.needsPrincipal
+	delegates   bool           // authenticated, and not by a delegation token
+	closeReason string         // set by the turn to close the connection
+	large       bool           // see expectsLargeResponse
 	weight      int64          // memory of the decoded request
-	lent        transport.Loan // of the memory of responses; only the turn uses it
+	lent        transport.Loan // response memory; only the turn uses it
 	spent       spent          // set by the turn
 
-	beginsLogin uint32 // which of its connection, from 1; 0: none
+	beginsLogin uint32 // number of the authentication that this request starts, or 0
 
-	limited      bool          // there are quotas
-	throttleTime atomic.Int64  // how long the client must rest
-	took         time.Duration // what was done so far; see worked
-	waited       atomic.Int64  // of that, for others
+	limited      bool          // quotas apply
+	throttleTime atomic.Int64  // nanoseconds
+	took         time.Duration // processing time so far, including waits; see worked
+	waited       atomic.Int64  // nanoseconds of took spent blocked
 
 	fetchCursor *id.TopicPartition // of its connection: see partition.FetchRequest.Cursor
 	fetchGate   *connGate          // of its connection
 }
 
-// Frame caps. Only Produce carries much; the others are lists of names and numbers, for which this is tens of thousands.
+// Frame size limits for APIs other than Produce. They allow tens of thousands of list items.
 const (
 	adminFrames = 1 << 20
-	listFrames  = 4 << 20 // lists of partitions that a large cluster's clients really send
+	listFrames  = 4 << 20 // for the partition lists of large clusters
 )
 
-// register declares that an API is served from version 0 to max. The handler runs when all earlier requests of its connection
-// have been answered, and may wait.
+// register declares that an API is served from version 0 to max. The handler runs when all earlier
+// requests of its connection have been answered, and may wait.
 func register[R kmsg.Request](key, max int16, h func(hs *handlers, ctx context.Context, c *call, req R) kmsg.Response, authorize rule) api {
 	a := declare(key, max, authorize)
 	a.start = func(_ context.Context, hs *handlers, c *call, req kmsg.Request) turn {
@@ -113,7 +114,8 @@ func declare(key, max int16, authorize rule) api {
 		shape: transport.ShapeOf(reflect.TypeOf(req)), errors: errorFieldsOf(reflect.TypeOf(req.ResponseKind()).Elem())}
 }
 
-// hasBytes says whether a request, once decoded, still refers to the bytes of its frame. Strings do not, and unknown tags are shed.
+// hasBytes reports whether a decoded request of type t aliases its frame. Strings are copied and
+// unknown tags removed, so only byte slices do.
 func hasBytes(t reflect.Type) bool {
 	switch t.Kind() {
 	case reflect.Pointer:

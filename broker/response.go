@@ -11,7 +11,8 @@ import (
 	"github.com/barnabas-mq/barnabas/partition"
 )
 
-// asksForMuch says that a request asks for all that there is, or for many things. Fetch and Produce have bounds of their own.
+// expectsLargeResponse reports whether a request covers all or many resources. Fetch and Produce
+// are bounded separately.
 func expectsLargeResponse(req kmsg.Request) bool {
 	const many = 100
 	switch req := req.(type) {
@@ -33,11 +34,11 @@ func expectsLargeResponse(req kmsg.Request) bool {
 	return false
 }
 
-// An answer that is being made takes several times the memory of what is sent.
+// responseOverhead is the assumed ratio of the memory for building a response to its encoded size.
 const responseOverhead = 8
 
-// expect waits until there is memory to make an answer that may be large, if the last one of its kind was. Only such answers wait for each
-// other. False: the client is gone.
+// reserveResponse waits for memory for a potentially large response, estimated from the API's
+// previous one. Other responses never wait. It returns false if the client has disconnected.
 func (c *call) reserveResponse(ctx context.Context) bool {
 	return !c.large || c.lent.Whole(ctx, responseOverhead*int(c.api.lastLargeResponse.Load()))
 }
@@ -65,8 +66,9 @@ func (c *conn) flush() bool {
 	return err == nil
 }
 
-// appendResponse appends a framed response. ApiVersions keeps the old response header in every version, so that a client can
-// read the answer to a version that the server does not know (KIP-511).
+// appendResponse appends a framed response. ApiVersions keeps the old response header in every
+// version, so that a client can read the answer to a version that the server does not know
+// (KIP-511).
 //
 // The records of a Fetch are not copied: they are returned, to be sent in between.
 func appendResponse(out []byte, pieces []partition.Piece, c *call, resp kmsg.Response) ([]byte, []partition.Piece) {

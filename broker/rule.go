@@ -10,11 +10,12 @@ import (
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 )
 
-// rule authorizes the requests of one API, with the operations of kafka.server.KafkaApis. It removes the unauthorized parts of a request and
-// returns a function, or nil, that adds their errors to the response. If nothing is left of the request, the handler is not called.
+// rule authorizes the requests of one API, with the operations of kafka.server.KafkaApis. It
+// removes the unauthorized parts of a request and returns a function, or nil, that adds their
+// errors to the response. If nothing is left of the request, the handler is not called.
 type rule func(ctx context.Context, a *aclChecker, req kmsg.Request) (complete func(kmsg.Response), nothing bool)
 
-// unrestricted is for what everybody may ask.
+// unrestricted is the rule for APIs that need no authorization.
 func unrestricted(context.Context, *aclChecker, kmsg.Request) (func(kmsg.Response), bool) {
 	return nil, false
 }
@@ -22,7 +23,7 @@ func unrestricted(context.Context, *aclChecker, kmsg.Request) (func(kmsg.Respons
 // checkedByHandler marks an API whose handler does its own authorization.
 var checkedByHandler rule = unrestricted
 
-// topLevel is whole for responses that report a denial in their top-level error code alone.
+// topLevel is wholeRequest for responses that report a denial only in their top-level error code.
 func topLevel[R kmsg.Request](missing func(*aclChecker, R) int16) rule {
 	return wholeRequest(missing, func(_ R, resp kmsg.Response, code int16) {
 		reflect.ValueOf(resp).Elem().FieldByName("ErrorCode").SetInt(int64(code))
@@ -34,7 +35,8 @@ func clusterRule(op kmsg.ACLOperation) rule {
 	return topLevel(func(a *aclChecker, _ kmsg.Request) int16 { return a.refuses(onCluster(op)) })
 }
 
-// whole is for requests that are carried out or refused as one. missing returns the error, 0 for none.
+// wholeRequest authorizes a request as a unit. missing returns the error code or 0, and refuse
+// writes the code to the response.
 func wholeRequest[R kmsg.Request, S kmsg.Response](missing func(*aclChecker, R) int16, refuse func(R, S, int16)) rule {
 	return func(_ context.Context, a *aclChecker, req kmsg.Request) (func(kmsg.Response), bool) {
 		code := missing(a, req.(R))
@@ -45,7 +47,8 @@ func wholeRequest[R kmsg.Request, S kmsg.Response](missing func(*aclChecker, R) 
 	}
 }
 
-// parked is whole for requests that may wait for minutes: the right is looked at again before they are answered.
+// recheckAfterWait is wholeRequest for requests that can block for minutes. It authorizes again
+// before responding.
 func recheckAfterWait[R kmsg.Request, T any, S interface {
 	*T
 	kmsg.Response
@@ -57,14 +60,14 @@ func recheckAfterWait[R kmsg.Request, T any, S interface {
 		}
 		return func(resp kmsg.Response) {
 			if code := missing(a.aclChecker(a.c), r); code != 0 {
-				*resp.(S) = *r.ResponseKind().(S) // nothing of the answer is told
+				*resp.(S) = *r.ResponseKind().(S) // discard the handler's response
 				refuse(r, resp.(S), code)
 			}
 		}, false
 	}
 }
 
-// eachOf is for requests with a list whose items are judged one by one. Those that are refused are answered after the others.
+// eachOf authorizes the items of a list individually. Denied items come last in the response.
 func eachOf[R kmsg.Request, S kmsg.Response, E any](list func(R) *[]E, missing func(*aclChecker, R, *E) int16, refuse func(S, *E, int16)) rule {
 	return func(_ context.Context, a *aclChecker, req kmsg.Request) (func(kmsg.Response), bool) {
 		items := list(req.(R))
@@ -91,7 +94,8 @@ type refusedItem[E any] struct {
 	code int16
 }
 
-// judge takes out of a list what is refused. What is left is never null, which would mean everything to some APIs.
+// splitDenied separates authorized items from denied ones. It never turns a list into nil, which
+// some APIs take to mean "all".
 func splitDenied[E any](items []E, missing func(*E) int16) (left []E, refused []refusedItem[E]) {
 	for i := range items {
 		code := missing(&items[i])
@@ -111,14 +115,16 @@ func splitDenied[E any](items []E, missing func(*E) int16) (left []E, refused []
 	return left, refused
 }
 
-// shown is for answers that leave out what the client may not see.
+// filterResponse admits every request, and calls show to remove what the client may not see from
+// the response.
 func filterResponse[S kmsg.Response](show func(*aclChecker, S)) rule {
 	return func(_ context.Context, a *aclChecker, _ kmsg.Request) (func(kmsg.Response), bool) {
 		return func(resp kmsg.Response) { show(a, resp.(S)) }, false
 	}
 }
 
-// unlessRefused is for answers that have either an error of the whole request, which goes before, or one of each part.
+// unlessRefused applies parts, but omits its per-item errors if the response has a top-level error.
+// The handler always runs.
 func unlessRefused[S kmsg.Response](code func(S) int16, parts rule) rule {
 	return func(ctx context.Context, a *aclChecker, req kmsg.Request) (func(kmsg.Response), bool) {
 		complete, _ := parts(ctx, a, req)
@@ -130,7 +136,7 @@ func unlessRefused[S kmsg.Response](code func(S) int16, parts rule) rule {
 	}
 }
 
-// both wants one right after the other.
+// both applies first and then, if any of the request remains, second.
 func both(first, second rule) rule {
 	return func(ctx context.Context, a *aclChecker, req kmsg.Request) (func(kmsg.Response), bool) {
 		one, nothing := first(ctx, a, req)
@@ -142,8 +148,8 @@ func both(first, second rule) rule {
 	}
 }
 
-// refusesTopic judges a topic that a request names by its id, or before that by its name. What is unknown now may be known when the handler looks: it
-// is refused too.
+// refusesTopic authorizes a topic by name or ID. An unknown ID is rejected, because the topic could
+// appear before the handler runs.
 func (a *aclChecker) refusesTopic(op kmsg.ACLOperation, name string, id [16]byte, byID bool) int16 {
 	if byID {
 		t, ok := a.deps.Views.View().TopicByID(id)
@@ -155,7 +161,7 @@ func (a *aclChecker) refusesTopic(op kmsg.ACLOperation, name string, id [16]byte
 	return a.refuses(permission{op, acl.Topic, name})
 }
 
-// refusesNewTopic judges who makes a topic: the right to make any is one to the cluster.
+// refusesNewTopic requires Create on the cluster or on the topic.
 func (a *aclChecker) refusesNewTopic(name string) int16 {
 	if a.can(onCluster(acl.Create)) {
 		return 0

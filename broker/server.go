@@ -15,15 +15,16 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/memory"
 )
 
-// Server answers Kafka clients on any number of listeners. New starts nothing; Serve runs one listener; Stop ends all.
+// Server answers Kafka clients on any number of listeners. New starts nothing; Serve runs one
+// listener; Stop ends all.
 type Server struct {
 	*broker
 	handlers *handlers
 	apis     map[int16]*api
-	budget   *memory.Semaphore // of requests
-	unsent   *memory.Semaphore // of responses
+	budget   *memory.Semaphore // memory pool for request frames
+	unsent   *memory.Semaphore // memory pool for responses
 
-	decoding chan struct{} // has a place for each of the decoders
+	decoding chan struct{} // semaphore for decoding large frames
 
 	ctx    context.Context // of all connections; ends with Stop
 	cancel context.CancelCauseFunc
@@ -66,16 +67,16 @@ func New(cfg Config, deps Deps) (*Server, error) {
 	return s, nil
 }
 
-// Listener is how clients of one listener are served.
+// Listener is the name and security configuration of a listener.
 type Listener struct {
 	Name  string
-	TLS   *tls.Config         // nil: plain
-	Names authorizer.NameRule // of clients with a certificate
-	SASL  *SASL               // nil: nobody logs in
+	TLS   *tls.Config         // nil for plaintext
+	Names authorizer.NameRule // maps client certificates to users
+	SASL  *SASL               // nil disables SASL
 }
 
-// Serve accepts connections until Stop, which makes it return nil, or until the listener fails for good. name is the listener's
-// name (as in listeners=): it decides which address of each broker its clients are told. Serve closes ln.
+// Serve accepts connections until the listener fails permanently, or until Stop, when it returns
+// nil. as.Name selects the endpoints advertised to its clients. Serve closes ln.
 func (s *Server) Serve(ln net.Listener, as Listener) error {
 	s.mu.Lock()
 	if s.stopped {
@@ -104,7 +105,7 @@ func (s *Server) Serve(ln net.Listener, as Listener) error {
 			return nil
 		case errors.Is(err, net.ErrClosed):
 			return fmt.Errorf("broker: listener %s at %s: %w", as.Name, ln.Addr(), err)
-		case err != nil: // out of file descriptors, a client that is gone already: it passes
+		case err != nil: // transient, such as EMFILE or ECONNABORTED
 			s.log.Warn("broker: accept failed; retrying", "listener", as.Name, "error", err, "in", backoff)
 			select {
 			case <-time.After(backoff):
@@ -143,8 +144,8 @@ func (s *Server) admit(nc net.Conn, as Listener) {
 	}()
 }
 
-// Stop closes the listeners and every connection, frees parked requests, and returns when all goroutines of this Server have
-// ended. What was being answered is unknown to its client, as with any broken connection. It may be called repeatedly.
+// Stop closes all listeners and connections, cancels waiting requests, and waits for all
+// goroutines. In-flight requests have an unknown outcome, as with any disconnect. It is idempotent.
 func (s *Server) Stop() {
 	s.mu.Lock()
 	s.stopped = true
@@ -164,7 +165,8 @@ func (s *Server) Stop() {
 	s.running.Wait()
 }
 
-// reset ends a new connection as a broken one. Clients take one that merely ends before its first answers for a listener that wants TLS or a login, and give up.
+// reset closes a connection with a TCP RST. Clients treat an orderly close before the first
+// responses as a TLS or SASL mismatch, and stop retrying.
 func reset(nc net.Conn) {
 	if tcp, ok := nc.(interface{ SetLinger(int) error }); ok {
 		_ = tcp.SetLinger(0)

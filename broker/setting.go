@@ -27,7 +27,8 @@ const (
 	maxInt64 = 1<<63 - 1
 )
 
-// canonical returns a value as Kafka describes it after parsing. Values are stored in this form, so readers need not be lenient.
+// canonical returns a value as Kafka describes it after parsing. Values are stored in this form, so
+// readers need not be lenient.
 func (s *setting) canonical(value string) string {
 	value = strings.TrimSpace(value)
 	switch s.typ {
@@ -66,7 +67,8 @@ func findSetting(settings []setting, name string) (*setting, bool) {
 	return &settings[i], true
 }
 
-// checkConfigs refuses unknown names and wrong values, all of them at once. Kafka's error code depends on the kind of resource.
+// checkConfigs refuses unknown names and wrong values, all of them at once. Kafka's error code
+// depends on the kind of resource.
 func checkConfigs(configs map[string]string, find func(string) (*setting, bool), kind string, code *kerr.Error) *fault {
 	var faults []string
 	for _, name := range sortedKeys(configs) {
@@ -91,7 +93,7 @@ func checkConfig(name, value string, find func(string) (*setting, bool), kind st
 	return nil
 }
 
-// clip keeps a client's text in an answer short.
+// clip truncates client input for use in an error message.
 func clip(s string) string {
 	if len(s) > 100 {
 		return s[:100] + "..."

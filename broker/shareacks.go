@@ -14,14 +14,14 @@ import (
 	"github.com/barnabas-mq/barnabas/sharepartition/inflight"
 )
 
-// shareAsk is what a member of a share group says of records, in either of the two requests that may say it.
+// shareRequest holds the member and acknowledgements of a ShareFetch or ShareAcknowledge.
 type shareRequest struct {
 	h        *shareHandlers
 	c        *call
 	acls     *aclChecker
 	who      shareMember
 	settings sharepartition.Settings
-	renews   bool // it may want to keep some for longer
+	renews   bool // RENEW acknowledgements are allowed
 	acks     []partitionAcks
 	fault    *fault // of the whole request
 }
@@ -55,7 +55,8 @@ func needsLevel(what string, level int) string {
 	return fmt.Sprintf("%s require feature level %d; upgrade all nodes, then run `barnabas cluster level`", what, level)
 }
 
-// refusesTopic leaves it to others to answer for a topic that is not there.
+// refusesTopic returns the authorization error code for reading a topic, or 0. An unknown topic
+// passes, and fails later.
 func (a *shareRequest) refusesTopic(topic id.TopicID) int16 {
 	if t, ok := a.h.deps.Views.View().TopicByID(topic); ok {
 		return a.acls.refuses(permission{acl.Read, acl.Topic, t.Name})
@@ -63,7 +64,7 @@ func (a *shareRequest) refusesTopic(topic id.TopicID) int16 {
 	return 0
 }
 
-// says takes what is said of a partition.
+// addAcks validates and records a partition's n acknowledgement batches.
 func (a *shareRequest) addAcks(at sharedPartition, n int, batch func(i int) (first, last int64, types []int8)) {
 	said := partitionAcks{at: at}
 	end := int64(-1)
@@ -91,7 +92,8 @@ func (a *shareRequest) addAcks(at sharedPartition, n int, batch func(i int) (fir
 	a.acks = append(a.acks, said)
 }
 
-// carryOut returns what became of what was said of each partition, when it will outlive this broker.
+// applyAcks applies the acknowledgements, waits until they are durable, and returns one result per
+// partition.
 func (a *shareRequest) applyAcks(ctx context.Context) []*fault {
 	out := make([]*fault, len(a.acks))
 	each(len(a.acks), func(i int) {
@@ -130,7 +132,7 @@ func (h *shareHandlers) connectionClosed(conn uint64) {
 	}
 }
 
-// endShareSession gives to others what a member has.
+// endShareSession closes a member's session and releases its acquired records.
 func (h *shareHandlers) endShareSession(who shareMember) {
 	for _, p := range h.sessions.end(who) {
 		h.manager.Release(sharepartition.Key{Group: who.group, Topic: p.topic, Partition: p.partition}, who.member)

@@ -12,7 +12,8 @@ import (
 	"github.com/barnabas-mq/barnabas/sharepartition/inflight"
 )
 
-// shareSettings are those of a share group, or the broker's.
+// shareSettings resolves a share group's settings from the group configuration, then the broker's,
+// then the defaults.
 func (h *shareHandlers) shareSettings(group string) sharepartition.Settings {
 	row, _ := h.deps.Views.View().Config(state.GroupConfigs, group)
 	get := func(name string) string {
@@ -39,7 +40,7 @@ func (h *shareHandlers) shareSettings(group string) sharepartition.Settings {
 	return set
 }
 
-// shareRenews says whether members of a share group may keep records for longer.
+// shareRenews reports whether a share group allows acquisition lock renewal.
 func (h *shareHandlers) shareRenews(group string) bool {
 	row, ok := h.deps.Views.View().Config(state.GroupConfigs, group)
 	if !ok {

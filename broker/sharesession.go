@@ -12,11 +12,11 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/memory"
 )
 
-// Share sessions (KIP-932): this broker remembers which partitions a member of a share group fetches from it. What a member has of them is given to others
-// when its session ends, which it does with the connection that began it.
+// A share session (KIP-932) tracks the partitions that a member fetches from this broker. It ends
+// with the connection that opened it, and the member's acquired records are then released.
 //
-// All sessions together are limited in number and in memory. A holder gets no more of each than stays free, so that some is left for others. Alone it gets 2000 sessions, which
-// is Kafka's group.share.max.share.sessions.
+// Sessions are limited in total count and memory. For fairness, a holder may use no more of either
+// than remains free. A sole holder thus gets 2000 sessions, Kafka's group.share.max.share.sessions.
 const maxShareSessions = 4000
 
 // lastShareEpoch ends a session.
@@ -48,17 +48,17 @@ func (ss *shareSessions) usage() memory.Usage {
 	return memory.Usage{Pool: memory.ShareSessions, Used: int64(ss.bytes), Size: int64(ss.maxBytes())}
 }
 
-// shareHolding is what one holder has.
+// shareHolding is the usage of one holder.
 type shareHolding struct{ sessions, bytes int }
 
 type shareSession struct {
-	owner acl.Client // for others it is not there
+	owner acl.Client // the session is invisible to other clients
 	conn  uint64
 	epoch int32 // of the next request
 	parts []sharedPartition
 }
 
-// holder is whom a session counts for: a user at all of his addresses, or an address whose clients have no name.
+// holder returns who is charged for the session: the principal, or the host for anonymous clients.
 func (s *shareSession) holder() acl.Client {
 	if s.owner.Principal == authorizer.Anonymous {
 		return s.owner
@@ -66,13 +66,13 @@ func (s *shareSession) holder() acl.Client {
 	return acl.Client{Principal: s.owner.Principal}
 }
 
-// size is about what the session of a member takes of memory.
+// size estimates the session's memory in bytes.
 func (s *shareSession) size(of shareMember) int {
 	return len(of.group) + len(of.member) + len(s.parts)*sharedPartitionBytes
 }
 
-// begin finds or makes the session of a request: of a ShareFetch, which may make one and names what it adds and gives up. It returns the partitions of the
-// session, those first that were read last the time before.
+// begin opens or advances the session of a ShareFetch, adding the partitions in adds and forgetting
+// those in gives. It returns the session's partitions in read order.
 func (ss *shareSessions) begin(who shareMember, by acl.Client, conn uint64, epoch int32, adds, gives []sharedPartition) ([]sharedPartition, *kerr.Error) {
 	ss.mu.Lock()
 	defer ss.mu.Unlock()
@@ -97,13 +97,13 @@ func (ss *shareSessions) begin(who shareMember, by acl.Client, conn uint64, epoc
 		ss.dropLocked(who)
 		return nil, kerr.ShareSessionLimitReached
 	}
-	if n := len(s.parts); n > 1 { // each is the first one in turn
+	if n := len(s.parts); n > 1 { // rotate for fairness
 		s.parts = append(s.parts[1:n:n], s.parts[0])
 	}
 	return slices.Clone(s.parts), nil
 }
 
-// countLocked adds to what the holder of a session has, and returns that.
+// countLocked adjusts and returns the usage of the session's holder.
 func (ss *shareSessions) countLocked(s *shareSession, sessions, bytes int) shareHolding {
 	holder := s.holder()
 	has := ss.byHolder[holder]
@@ -116,7 +116,7 @@ func (ss *shareSessions) countLocked(s *shareSession, sessions, bytes int) share
 	return has
 }
 
-// goOn finds the session of a ShareAcknowledge.
+// advance validates and increments the session epoch for a ShareAcknowledge.
 func (ss *shareSessions) advance(who shareMember, by acl.Client, epoch int32) *kerr.Error {
 	ss.mu.Lock()
 	defer ss.mu.Unlock()
@@ -126,7 +126,7 @@ func (ss *shareSessions) advance(who shareMember, by acl.Client, epoch int32) *k
 	return ss.all[who].next(by, epoch)
 }
 
-// next checks who sends a request, and its epoch.
+// next validates a request's sender and epoch, and increments the epoch.
 func (s *shareSession) next(by acl.Client, epoch int32) *kerr.Error {
 	switch {
 	case s == nil || s.owner != by:
@@ -142,7 +142,7 @@ func (s *shareSession) next(by acl.Client, epoch int32) *kerr.Error {
 	return nil
 }
 
-// update takes over what a request adds and gives up.
+// update adds the partitions in adds and removes those in gives.
 func (s *shareSession) update(adds, gives []sharedPartition) {
 	if len(adds) > 0 {
 		known := make(map[sharedPartition]bool, len(s.parts)+len(adds))

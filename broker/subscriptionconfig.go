@@ -10,7 +10,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// subscriptionConfigs are what operators want to know of clients. A subscription is there while it has a setting.
+// subscriptionConfigs are the client metrics subscriptions (KIP-714). A subscription exists while
+// it has a setting.
 var subscriptionConfigs = configKind{state.ClientMetrics, nil, func(v *state.View, name string) *fault {
 	switch {
 	case name == "":
@@ -21,7 +22,8 @@ var subscriptionConfigs = configKind{state.ClientMetrics, nil, func(v *state.Vie
 	return nil
 }, subscriptionSetting, checkSubscription, nil}
 
-// checkSubscription uses Kafka's error codes: INVALID_CONFIG for an invalid match, and INVALID_REQUEST otherwise.
+// checkSubscription uses Kafka's error codes: INVALID_CONFIG for an invalid match, and
+// INVALID_REQUEST otherwise.
 func checkSubscription(set map[string]string) *fault {
 	code := kerr.InvalidRequest
 	if match, ok := set[telemetry.Match]; ok && telemetry.CheckMatch(match) != nil {
@@ -62,7 +64,7 @@ func (h *configHandlers) describeSubscription(v *state.View, req *kmsg.DescribeC
 		}
 		c := described(req, def.name, def.typ, def.help, false, []synonym{from})
 		if !set {
-			c.ConfigSynonyms = c.ConfigSynonyms[:0] // as at Kafka: a default is no other place
+			c.ConfigSynonyms = c.ConfigSynonyms[:0] // Kafka lists no synonyms for these defaults
 		}
 		out = append(out, c)
 	}

@@ -16,7 +16,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// A client over its quota is answered at once. The answer says how long it should wait, and its connection is not read before (KIP-219).
+// A client over its quota gets an immediate response with a throttle time, and its connection is
+// muted for that long (KIP-219).
 
 // throttle counts what clients use of their quotas at this broker.
 type throttle struct {
@@ -25,10 +26,10 @@ type throttle struct {
 	known    atomic.Pointer[knownQuotas]
 	mu       sync.Mutex
 	uses     map[quota.Share]*quota.Use
-	forgetAt int // at so many uses, those of clients that have rested are forgotten
+	forgetAt int // size of uses at which full buckets are evicted
 }
 
-// knownQuotas are the quotas as they were with some configurations.
+// knownQuotas caches the quotas of one configuration version.
 type knownQuotas struct {
 	at state.ConfigsVersion
 	*quota.Quotas
@@ -57,7 +58,7 @@ func (t *throttle) window(kind quota.Kind) time.Duration {
 	return t.cfg.Window
 }
 
-// with calls fn with the use of a share.
+// with calls fn with the token bucket of s while holding t.mu.
 func (t *throttle) with(s quota.Share, rate float64, fn func(u *quota.Use, now time.Time, window time.Duration)) {
 	now, window := time.Now(), t.window(s.Kind)
 	t.mu.Lock()
@@ -72,7 +73,7 @@ func (t *throttle) with(s quota.Share, rate float64, fn func(u *quota.Use, now t
 	fn(u, now, window)
 }
 
-// forget drops the uses of clients that have rested: names are made up at will.
+// forget evicts full buckets, since clients can invent any number of IDs.
 func (t *throttle) forget(now time.Time) {
 	if len(t.uses) < t.forgetAt {
 		return
@@ -90,7 +91,8 @@ func (t *throttle) forget(now time.Time) {
 	t.forgetAt = max(fewUses, 2*len(t.uses))
 }
 
-// rests says that a client gets no records now, and has it rest. Others who share its quota may have used it.
+// fetchThrottled reports whether the consumer quota is exhausted, possibly by other connections,
+// and sets the call's throttle time. Such a fetch returns no records.
 func (t *throttle) fetchThrottled(c *call) bool {
 	if !c.limited {
 		return false
@@ -103,7 +105,7 @@ func (t *throttle) fetchThrottled(c *call) bool {
 	return rest > time.Millisecond
 }
 
-// take counts what a client used, and returns how long it must rest.
+// take charges amount to the client's quota and returns the throttle time.
 func (t *throttle) take(kind quota.Kind, c *call, amount float64) (rest time.Duration) {
 	rate, share, ok := t.quotas().Of(kind, c.user(), c.clientID)
 	if ok && amount > 0 {
@@ -112,7 +114,8 @@ func (t *throttle) take(kind quota.Kind, c *call, amount float64) (rest time.Dur
 	return rest
 }
 
-// change counts partitions that a client creates or deletes. Clients that know the error are refused while they owe something, others rest.
+// chargeMutations charges created or deleted partitions. A client in debt is rejected if its
+// version supports THROTTLING_QUOTA_EXCEEDED, and is otherwise throttled.
 func (t *throttle) chargeMutations(c *call, partitions int, knowsError bool) *fault {
 	rate, share, ok := t.quotas().Of(quota.Mutations, c.user(), c.clientID)
 	if !ok {
@@ -136,7 +139,8 @@ func (t *throttle) chargeMutations(c *call, partitions int, knowsError bool) *fa
 	return nil
 }
 
-// connect counts a new connection. One too many is closed after a rest, and does not count.
+// connect charges a new connection. If ok is false, nothing was charged, and the caller must close
+// the connection after rest.
 func (t *throttle) connect(host string) (rest time.Duration, ok bool) {
 	rate, share, limited := t.quotas().OfAddress(host)
 	if !limited {
@@ -146,7 +150,8 @@ func (t *throttle) connect(host string) (rest time.Duration, ok bool) {
 	return rest, ok
 }
 
-// mostConsumed is how much a Fetch may return: what is more than a window's worth would keep the client waiting.
+// maxFetchBytes caps most at one window of the consumer quota, since more would always throttle the
+// client.
 func (t *throttle) maxFetchBytes(c *call, most int) int {
 	if rate, _, ok := t.quotas().Of(quota.Consumed, c.user(), c.clientID); ok {
 		return int(min(float64(most), max(rate*t.cfg.Window.Seconds(), 1)))
@@ -154,13 +159,14 @@ func (t *throttle) maxFetchBytes(c *call, most int) int {
 	return most
 }
 
-// user is who asks, as quotas name him.
+// user returns the principal's name in quota entities.
 func (c *call) user() string { return strings.TrimPrefix(c.principal, "User:") }
 
-// owes has the client rest when it is answered.
+// throttleFor raises the call's throttle time to at least rest.
 func (c *call) throttleFor(rest time.Duration) { atLeast(&c.throttleTime, int64(rest)) }
 
-// charge counts what an answer and the work for it cost, and tells the client how long it must rest.
+// charge accounts for the fetched bytes and request time. If a quota is exceeded, it sets the
+// response's throttle time and mutes the connection.
 func (c *conn) charge(cl *call, resp kmsg.Response) {
 	if !cl.limited {
 		return
@@ -169,7 +175,7 @@ func (c *conn) charge(cl *call, resp kmsg.Response) {
 	if f, ok := resp.(interface{ size() int }); ok { // it has records
 		cl.throttleFor(t.take(quota.Consumed, cl, float64(f.size())))
 	}
-	// Of work alone Kafka has nobody rest longer than a window.
+	// As in Kafka, request time throttling is capped at one window.
 	cl.throttleFor(min(t.take(quota.RequestTime, cl, cl.worked().Seconds()*100), t.cfg.Window))
 	rest := time.Duration(cl.throttleTime.Load())
 	if rest <= 0 {
@@ -182,12 +188,12 @@ func (c *conn) charge(cl *call, resp kmsg.Response) {
 	c.srv.cfg.Metrics.Throttled(rest)
 }
 
-// restFor leaves the connection unread for a while.
+// muteFor suspends reads from the connection.
 func (c *conn) muteFor(rest time.Duration) {
 	atLeast(&c.mutedUntil, int64(time.Since(c.begun)+rest))
 }
 
-// atLeast raises a number.
+// atLeast atomically raises to to n, if it is lower.
 func atLeast(to *atomic.Int64, n int64) {
 	for {
 		if had := to.Load(); had >= n || to.CompareAndSwap(had, n) {
@@ -196,7 +202,7 @@ func atLeast(to *atomic.Int64, n int64) {
 	}
 }
 
-// rest waits until the connection may be read again.
+// awaitUnmute waits until the connection may be read again.
 func (c *conn) awaitUnmute(ctx context.Context) error {
 	for {
 		left := time.Duration(c.mutedUntil.Load()) - time.Since(c.begun)
@@ -211,7 +217,7 @@ func (c *conn) awaitUnmute(ctx context.Context) error {
 	}
 }
 
-// enter refuses a new connection when its address has used up its quota of them.
+// checkConnectionRate rejects the connection if its address exceeds connection_creation_rate.
 func (c *conn) checkConnectionRate(ctx context.Context) error {
 	rest, ok := c.srv.throttle.connect(c.host)
 	if ok {
@@ -226,7 +232,7 @@ func (c *conn) checkConnectionRate(ctx context.Context) error {
 	return refused
 }
 
-// size is how much records there are in the answer.
+// size returns the number of record bytes in the response.
 func (f *fetchResponse) size() (n int) {
 	for i := range f.Topics {
 		for j := range f.Topics[i].Partitions {

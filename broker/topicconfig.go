@@ -15,8 +15,8 @@ import (
 
 const noTieredStorage = noEffect + "Tiered storage is not supported."
 
-// topicSettings lists every accepted topic configuration, sorted by name. Those without effect are stored and described, so that
-// topic definitions from Kafka can be used unchanged.
+// topicSettings lists every accepted topic configuration, sorted by name. Those without effect are
+// stored and described, so that topic definitions from Kafka can be used unchanged.
 var topicSettings = []setting{
 	{"cleanup.policy", kmsg.ConfigTypeList, "delete", listOf("compact", "delete"), "Whether old records are deleted, compacted or both. An empty list retains all records."},
 	{"compression.gzip.level", kmsg.ConfigTypeInt, "-1", gzipLevel, "Compression level used when compression.type is gzip. -1 selects the codec's default."},
@@ -75,8 +75,7 @@ func topicConfigsFit(all map[string]string) *fault {
 	return nil
 }
 
-// CheckTopicSetting tells what is wrong with the value of a topic's setting, as CreateTopics and AlterConfigs would; nil for a name
-// that is no setting.
+// CheckTopicSetting validates a topic configuration value. It returns nil for unknown keys.
 func CheckTopicSetting(name, value string) error {
 	if _, ok := topicSetting(name); !ok {
 		return nil
@@ -84,14 +83,14 @@ func CheckTopicSetting(name, value string) error {
 	return checkConfig(name, value, topicSetting, "topic")
 }
 
-// synonym is one place that gives a setting its value, most specific first.
+// synonym is a configuration value with its source.
 type synonym struct {
 	name, value string
 	source      kmsg.ConfigSource
 }
 
-// topicSynonyms returns where a topic's setting comes from; the first is in force. entries is the topic's row, nil if it has none;
-// replicas is the topic's replication factor.
+// topicSynonyms returns where a topic's setting comes from; the first is in force. entries is the
+// topic's row, nil if it has none; replicas is the topic's replication factor.
 func (b *broker) topicSynonyms(v *state.View, def *setting, entries *state.Config, replicas int) []synonym {
 	var out []synonym
 	if entries != nil {

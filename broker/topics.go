@@ -14,16 +14,16 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// topicWish is a topic as a client asks for it.
+// topicSpec is a requested topic, before validation.
 type topicSpec struct {
 	name        string
 	partitions  int32             // -1: the broker's default
 	replication int16             // -1: the broker's default
-	assignments map[int32][]int32 // by partition; empty: we place
+	assignments map[int32][]int32 // by partition; empty for automatic placement
 	configs     map[string]string
 }
 
-// topicPlan is a topic ready to be made.
+// topicPlan is a validated topic with its ID and replica assignments.
 type topicPlan struct {
 	name        string
 	id          id.TopicID
@@ -45,7 +45,8 @@ func (p *topicPlan) replication() int16 {
 	return int16(n)
 }
 
-// planTopic checks a wish against the view and places its replicas. The error codes are those of kafka.server.AdminManager.
+// planTopic validates a topicSpec and places its replicas. The error codes are those of
+// kafka.server.AdminManager.
 func (b *broker) planTopic(v *state.View, w *topicSpec) (*topicPlan, *fault) {
 	if why := state.ValidTopicName(w.name); why != "" {
 		return nil, faultOf(kerr.InvalidTopicException, why)
@@ -89,8 +90,9 @@ func (b *broker) planTopic(v *state.View, w *topicSpec) (*topicPlan, *fault) {
 	return p, nil
 }
 
-// homes are the brokers among which partitions with rf replicas are placed: the live ones. If these are too few, those of the others that
-// have the most replicas fill up: a topic that is made while a broker restarts is like any other. Then each partition has every live broker.
+// placementBrokers returns the live brokers, sorted by ID. If there are fewer than rf, it fills up
+// to rf with the offline brokers that hold the most replicas, so that a topic created during a
+// restart gets its full replication factor.
 func placementBrokers(v *state.View, rf int) ([]*state.Broker, *fault) {
 	if rf < 1 {
 		return nil, faultOf(kerr.InvalidReplicationFactor, fmt.Sprintf("the replication factor must be at least 1, not %d", rf))
@@ -121,19 +123,20 @@ func placementBrokers(v *state.View, rf int) ([]*state.Broker, *fault) {
 	return brokers, nil
 }
 
-// defaultReplication is what a topic gets that names no number.
+// defaultReplication returns the replication factor for topics that specify none.
 func (b *broker) defaultReplication(v *state.View) int {
 	if b.cfg.ReplicationFactor > 0 {
 		return int(b.cfg.ReplicationFactor)
 	}
 	rf, live := min(3, len(state.WithBrokerRole(v.RegisteredBrokers()))), len(state.WithBrokerRole(v.LiveBrokers()))
-	if live < (rf+1)/2 { // most are lost: such a topic could not be written
+	if live < (rf+1)/2 { // the topic could not reach its default min ISR
 		rf = live
 	}
 	return max(1, rf)
 }
 
-// given checks replicas that a client assigned to partitions from, from+1, ...
+// validateAssignments checks a client's manual assignments, whose partition numbers must be
+// consecutive and start at from.
 func validateAssignments(v *state.View, byPartition map[int32][]int32, from int32) ([]*statepb.Assignment, *fault) {
 	out := make([]*statepb.Assignment, len(byPartition))
 	for i := range out {

@@ -14,14 +14,16 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// There is no transaction coordinator that remembers anything: transactions are in the metadata (docs/design/transactions.md).
+// The transaction coordinator is stateless: transactions are stored in the metadata
+// (docs/design/transactions.md).
 
-// transactionWait is how long a request waits for the markers of the last transaction. Error 51 would cost its client 20 ms and more.
+// transactionWait is how long a request waits for the previous transaction's markers. Returning
+// CONCURRENT_TRANSACTIONS would cost the client a backoff of 20 ms or more.
 const transactionWait = 5 * time.Second
 
-// transactionWatch tells who waits for a transactional id to come into some state.
+// transactionWatch wakes requests that wait for a transaction's state to change.
 type transactionWatch struct {
-	newest  atomic.Pointer[state.View] // of the last applied entry: who waits hears of it before Views has it
+	newest  atomic.Pointer[state.View] // last applied view; waiters can wake before Views publishes it
 	mu      sync.Mutex
 	waiting map[string][]*transactionWaiter
 }
@@ -31,7 +33,7 @@ type transactionWaiter struct {
 	seen chan struct{}
 }
 
-// Applied takes in an applied entry; the node calls it for each, in order. It does not wait.
+// Applied must be called for each applied Raft entry, in order. It does not block.
 func (s *Server) Applied(v *state.View, changes []state.Change) {
 	s.handlers.watch.newest.Store(v)
 	for i := range changes {
@@ -68,7 +70,8 @@ func (w *transactionWatch) keep(name string, waiting []*transactionWaiter) {
 	}
 }
 
-// awaitTransaction waits until this node knows a transactional id in a state that done likes, or none of that name; false: it took too long.
+// awaitTransaction waits until done holds for the transactional ID in the local view, or the ID
+// does not exist. It returns false on timeout or cancellation.
 func (h *transactionHandlers) awaitTransaction(ctx context.Context, name string, limit time.Duration, done func(*state.Transaction) bool) bool {
 	w, x := &h.watch, &transactionWaiter{done: done, seen: make(chan struct{})}
 	w.mu.Lock()
@@ -112,8 +115,9 @@ func (h *transactionHandlers) newest() *state.View {
 	return v // a snapshot was installed, or nothing was applied yet
 }
 
-// transactAsCoordinator is transact for what producers ask of their coordinator. The client may have given up here, and gone on at the next
-// coordinator. So only the broker that FindCoordinator names takes them, and only for its term: one that was frozen does not know that it was replaced.
+// transactAsCoordinator is transact for coordinator APIs. The client may have timed out here and
+// moved on to a new coordinator, so only the coordinator accepts the command, and ties it to its
+// Raft term. That fences a paused broker that is unaware of being replaced.
 func (h *transactionHandlers) transactAsCoordinator(ctx context.Context, name string, cmd *statepb.Command) (*statepb.Result, error) {
 	v := h.deps.Views.View()
 	if coordinator, _ := v.Controller(); coordinator != h.cfg.ID {
@@ -125,7 +129,8 @@ func (h *transactionHandlers) transactAsCoordinator(ctx context.Context, name st
 	return h.transact(ctx, name, cmd)
 }
 
-// unlessCutOff returns a context that ends after outOfTouch, if this broker has no lease then. By then the others have elected a new coordinator.
+// unlessCutOff returns a context that is canceled if this broker has no lease after leaseWait. By
+// then the other nodes have elected a new coordinator.
 func (h *transactionHandlers) unlessCutOff(ctx context.Context) (_ context.Context, done func()) {
 	ctx, giveUp := context.WithCancelCause(ctx)
 	patience, cancel := context.WithTimeout(ctx, leaseWait)
@@ -140,7 +145,8 @@ func (h *transactionHandlers) unlessCutOff(ctx context.Context) (_ context.Conte
 	return ctx, func() { stop(); cancel(); giveUp(nil) }
 }
 
-// transact puts a command about a transactional id into the log. It waits for the markers of the last transaction.
+// transact proposes a transaction command, retrying for up to transactionWait while the previous
+// transaction's markers are pending.
 func (h *transactionHandlers) transact(ctx context.Context, name string, cmd *statepb.Command) (*statepb.Result, error) {
 	cmd.Level = state.TransactionsLevel
 	until := time.Now().Add(transactionWait)
@@ -155,15 +161,15 @@ func (h *transactionHandlers) transact(ctx context.Context, name string, cmd *st
 	}
 }
 
-// transactionFault is what the client of a transactional request is told. Before the versions that know it, PRODUCER_FENCED is
-// INVALID_PRODUCER_EPOCH (KIP-588).
+// transactionFault maps the outcome of a transaction command to a Kafka error. Versions before
+// KIP-588 get INVALID_PRODUCER_EPOCH instead of PRODUCER_FENCED.
 func transactionFault(r *statepb.Result, err error, knowsFenced bool) *fault {
 	f := resultFault(r, err)
 	switch {
 	case f == nil:
 		return nil
 	case err != nil:
-		f.code = kerr.CoordinatorNotAvailable.Code // clients repeat it, and a repeat gets the first answer
+		f.code = kerr.CoordinatorNotAvailable.Code // clients retry, and the commands are idempotent
 	case f.code == kerr.NotController.Code:
 		f.code = kerr.NotCoordinator.Code
 	case r.Code == statepb.Code_PRODUCER_FENCED && !knowsFenced:
@@ -172,9 +178,12 @@ func transactionFault(r *statepb.Result, err error, knowsFenced bool) *fault {
 	return f
 }
 
-// joinTransaction sees to it that this node knows a producer's transaction, with the partitions that it writes to. From v12 on the broker
-// adds them (KIP-890). Before, the client has done so at another broker, whose entry may not be here yet. It runs on the connection's reader, so that
-// nothing of the producer overtakes a Produce that waits. false: it could not find out, or the last transaction has not ended yet.
+// joinTransaction brings the local view of a transaction up to date for the partitions of a
+// Produce. From v12 the broker adds them itself (KIP-890). Older clients have added them at the
+// coordinator, but that entry may not be applied here yet.
+//
+// It runs on the connection's reader, so later requests cannot overtake it. It returns false if the
+// state is unknown or the previous transaction is still completing.
 func (h *transactionHandlers) joinTransaction(ctx context.Context, version int16, name string, items []partition.AppendItem) bool {
 	p, missing := h.outsideTransaction(name, items)
 	if len(missing) == 0 {
@@ -182,7 +191,7 @@ func (h *transactionHandlers) joinTransaction(ctx context.Context, version int16
 	}
 	if version >= 12 {
 		add := &statepb.AddToTransaction{Id: name, Producer: p.ID, Epoch: int32(p.Epoch), Partitions: missing}
-		// Whatever it comes to, the partition's leader looks for itself.
+		// A rejection needs no handling here, because the append validates the transaction again.
 		r, err := h.transact(ctx, name, &statepb.Command{Body: &statepb.Command_AddToTransaction{AddToTransaction: add}})
 		return err == nil && r.Code != statepb.Code_MARKERS_MISSING
 	}
@@ -190,18 +199,20 @@ func (h *transactionHandlers) joinTransaction(ctx context.Context, version int16
 		_, missing := h.outsideTransaction(name, items)
 		return len(missing) == 0
 	}
-	if h.awaitTransaction(ctx, name, entryWait, known) && known(nil) { // nobody waits for an id that is not known here
+	if h.awaitTransaction(ctx, name, entryWait, known) && known(nil) { // awaitTransaction also returns true for an unknown ID
 		return true
 	}
-	// What is applied here after it was proposed comes after all that was answered before.
+	// Use a Tick as a read barrier: once it is applied here, so is every previously acknowledged
+	// entry.
 	_, err := h.propose(ctx, 0, &statepb.Command{Body: &statepb.Command_Tick{Tick: &statepb.Tick{}}})
 	return err == nil
 }
 
-// entryWait is longer than an entry of the log usually takes from one node to the next.
+// entryWait exceeds the usual replication delay of a Raft entry.
 const entryWait = 10 * time.Millisecond
 
-// outsideTransaction returns the producer of records, and those of their partitions that its open transaction has not.
+// outsideTransaction returns the producer of the transactional items, and their partitions that are
+// missing from its open transaction.
 func (h *transactionHandlers) outsideTransaction(name string, items []partition.AppendItem) (p state.ProducerEpoch, missing []*statepb.TopicPartitions) {
 	v := h.newest()
 	t, known := v.Transaction(name)

@@ -12,12 +12,12 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// The quota of request time is of work. So what a request waited for is taken off the time that it took: for the log of the metadata, for
-// coordinators, for records and for acks.
+// The request time quota covers only processing, so waits for Raft, coordinators, records and acks
+// are subtracted. waitsKey is the context key of the call that accumulates them.
 
 type waitsKey struct{}
 
-// countWaits has the rooms that ctx comes to count what a request waits for.
+// countWaits attaches c to ctx if quotas apply, so that waiting can record waits.
 func countWaits(ctx context.Context, c *call) context.Context {
 	if !c.limited {
 		return ctx
@@ -25,7 +25,7 @@ func countWaits(ctx context.Context, c *call) context.Context {
 	return context.WithValue(ctx, waitsKey{}, c)
 }
 
-// waiting counts the time until the returned function is called.
+// waiting records wait time until the returned function is called.
 func waiting(ctx context.Context) func() {
 	c, _ := ctx.Value(waitsKey{}).(*call)
 	if c == nil {
@@ -35,16 +35,16 @@ func waiting(ctx context.Context) func() {
 	return func() { c.waited.Add(int64(time.Since(begun))) }
 }
 
-// working counts the time until the returned function is called, as the call's own.
+// working records processing time until the returned function is called.
 func (c *call) working() func() {
 	begun := time.Now()
 	return func() { c.took += time.Since(begun) }
 }
 
-// worked is how long a call kept this broker busy. Several of its waits may have been at the same time.
+// worked returns the processing time less the waits. It is clamped at 0, because waits can overlap.
 func (c *call) worked() time.Duration { return max(0, c.took-time.Duration(c.waited.Load())) }
 
-// timed has all that a Server waits for counted.
+// timed wraps the blocking dependencies to record their wait time.
 func timed(d Deps) Deps {
 	d.Proposer, d.Groups, d.Partitions = timedProposer{d.Proposer}, timedGroups{d.Groups}, timedPartitions{d.Partitions}
 	quorum := d.Quorum
@@ -99,7 +99,7 @@ func (a timedAppending) Wait(ctx context.Context, timeout time.Duration) []parti
 	return a.Appending.Wait(ctx, timeout)
 }
 
-// Fetch waits for records, and works to read them.
+// Fetch counts only the long poll as waiting; reading is work.
 func (p timedPartitions) Fetch(ctx context.Context, req *partition.FetchRequest) []partition.FetchResult {
 	out := p.Partitions.Fetch(ctx, req)
 	if c, _ := ctx.Value(waitsKey{}).(*call); c != nil {

@@ -1,7 +1,7 @@
-// Package delegation has the tokens by which clients log in for somebody who gave them one (KIP-48).
+// Package delegation encodes and looks up delegation tokens (KIP-48).
 //
-// They are znodes, as ZooKeeper's Kafka had them. What proves a token is in none of them: it is computed from the token's id with a key that only the
-// configuration of the brokers has.
+// Each Token is a znode, as in ZooKeeper-based Kafka. Its HMAC is never stored, but derived from
+// the token ID and a key in the broker configuration. The package has no mutable state.
 package delegation
 
 import (
@@ -17,25 +17,26 @@ import (
 
 const dir = "/delegation_token/tokens"
 
-// Token is what everybody may know of a token. Principals are as access control lists name them; times are in milliseconds since 1970.
+// Token is the non-secret part of a delegation token. Principals have the form Type:name, and times
+// are Unix milliseconds.
 type Token struct {
 	ID               string
-	Owner, Requester string // for whom clients log in with it, and who asked for it
+	Owner, Requester string // clients authenticate as Owner
 	Renewers         []string
 	Issued           int64
-	Expires          int64 // unless it is renewed before
-	Ends             int64 // whatever is done
+	Expires          int64 // extended by renewal
+	Ends             int64 // maximum timestamp, which renewal cannot exceed
 }
 
-// BelongsTo says whether somebody owns the token or may renew it.
+// BelongsTo reports whether principal is the owner or a renewer.
 func (t *Token) BelongsTo(principal string) bool {
 	return t.Owner == principal || slices.Contains(t.Renewers, principal)
 }
 
-// Expired says that the token lets nobody in any more.
+// Expired reports whether the token is past its expiry or maximum timestamp.
 func (t *Token) Expired(now int64) bool { return t.Expires < now || t.Ends < now }
 
-// Proof is what a client must know of the token.
+// Proof returns a token's HMAC, which is the client's secret.
 func Proof(key, id string) []byte {
 	h := hmac.New(sha512.New, []byte(key))
 	h.Write([]byte(id))
@@ -45,7 +46,8 @@ func Proof(key, id string) []byte {
 // Path is the znode of a token.
 func Path(id string) string { return dir + "/" + id }
 
-// row is a znode's data: version 3 is what Kafka 3.3 and later write, 1 what others did.
+// row is the JSON of a token znode. Kafka 3.3 and later write version 3, and older releases version
+// 1.
 type row struct {
 	Version   int      `json:"version"`
 	Owner     string   `json:"owner"`
@@ -63,7 +65,7 @@ func (t *Token) Encode() []byte {
 	for _, name := range t.Renewers {
 		r.Renewers = append(r.Renewers, state.ConfigName(name))
 	}
-	data, _ := json.Marshal(r) // of texts and numbers: never fails
+	data, _ := json.Marshal(r) // strings and numbers always encode
 	return data
 }
 
@@ -85,7 +87,7 @@ func Decode(data []byte) (t Token, err error) {
 	return Token{ID: r.ID, Owner: names[0], Requester: names[1], Renewers: names[2:], Issued: r.Issued, Expires: r.Expires, Ends: r.Ends}, nil
 }
 
-// Each calls fn for each token, with the version of its znode. Znodes that are none are passed over.
+// Each calls fn with each token and its znode version, skipping invalid znodes.
 func Each(v *state.View, fn func(t Token, version int32)) {
 	v.ZnodeChildren(dir, func(name string, z *state.Znode) bool {
 		if t, err := Decode(z.Data); err == nil && t.ID == name {

@@ -1,5 +1,8 @@
-// Package oauthbearer judges the tokens by which clients log in with OAUTHBEARER (KIP-768). An identity provider signs them. His public keys come from a
-// file or a URL, and are read again while clients come.
+// Package oauthbearer validates the JWTs of SASL/OAUTHBEARER (KIP-768).
+//
+// A Verifier loads the identity provider's public keys (JWKS) from a file or URL. Run refreshes
+// them periodically and on an unknown key ID, and keeps the previous keys on failure. Keys are
+// swapped atomically, so any goroutine may call Judge.
 package oauthbearer
 
 import (
@@ -24,22 +27,23 @@ import (
 // Config is sasl.oauthbearer.* of one listener.
 type Config struct {
 	Keys                         string         // jwks.endpoint.url: a file: or a URL
-	Trust                        tlsfiles.Store // authorities of the URL's host; empty: those that the system trusts
-	Refresh, Backoff, MaxBackoff time.Duration  // jwks.endpoint.*: how often it is read, and again after a failure
-	Audiences                    []string       // expected.audience: a token is for one of them; nil: for anybody
-	Issuer                       string         // expected.issuer; empty: anybody
-	Skew                         time.Duration  // clock.skew.seconds: by how much the provider's clock may differ
+	Trust                        tlsfiles.Store // CAs for the endpoint; empty means the system's
+	Refresh, Backoff, MaxBackoff time.Duration  // jwks.endpoint.*: refresh interval and retry backoff
+	Audiences                    []string       // expected.audience; one must match, unless nil
+	Issuer                       string         // expected.issuer; empty accepts any
+	Skew                         time.Duration  // clock.skew.seconds
 	ScopeClaim, SubClaim         string         // scope.claim.name, sub.claim.name
 }
 
 const (
-	// askPause is the shortest time between two readings that clients cause: anybody can name an unknown key.
+	// minRefreshInterval rate-limits client-triggered refreshes, since anyone can send an unknown key
+	// ID.
 	minRefreshInterval = 10 * time.Second
-	// patience is how long a client with an unknown key waits for a reading.
+	// refreshWait is how long a token with an unknown key waits for a refresh.
 	refreshWait = 3 * time.Second
 
 	readTimeout  = 10 * time.Second
-	maxJWKSBytes = 1 << 20 // of all keys
+	maxJWKSBytes = 1 << 20
 )
 
 // Verifier has the keys of one listener. Run keeps them up to date; any goroutine may call Judge.
@@ -48,17 +52,18 @@ type Verifier struct {
 	log   *slog.Logger
 	http  *http.Client
 	known atomic.Pointer[keySnapshot]
-	asked chan struct{} // a client has a token of an unknown key
+	asked chan struct{} // requests a refresh for an unknown key
 }
 
-// reading is what the keys were when they were last read, or were to be.
+// keySnapshot holds the keys after one refresh attempt.
 type keySnapshot struct {
 	keys []jose.JSONWebKey
-	next chan struct{} // closed when they have been read again, or could not be
-	read bool          // ever
+	next chan struct{} // closed after the next attempt
+	read bool          // some attempt has succeeded
 }
 
-// New checks the configuration. Keys of a file are read at once, so that a wrong one stops the start.
+// New returns a Verifier. A local JWKS file is read immediately, so that an invalid one fails
+// startup.
 func New(cfg Config, log *slog.Logger) (*Verifier, error) {
 	secure, err := tlsfiles.Client(tlsfiles.Config{TrustStore: cfg.Trust}, false)
 	if err != nil {
@@ -79,7 +84,7 @@ func New(cfg Config, log *slog.Logger) (*Verifier, error) {
 	return v, nil
 }
 
-// Run reads the keys until ctx ends. While they cannot be read, the old ones count.
+// Run refreshes the keys until ctx ends. The previous keys stay valid while refreshes fail.
 func (v *Verifier) Run(ctx context.Context) {
 	backoff := time.Duration(0)
 	for ctx.Err() == nil {
@@ -104,7 +109,7 @@ func (v *Verifier) Run(ctx context.Context) {
 	}
 }
 
-// rest waits until the keys are to be read again.
+// awaitRefresh sleeps for wait. After minRefreshInterval, a client's refresh request ends it early.
 func (v *Verifier) awaitRefresh(ctx context.Context, wait time.Duration) {
 	due, heard := time.After(wait), time.After(minRefreshInterval)
 	var asked chan struct{}
@@ -122,7 +127,8 @@ func (v *Verifier) awaitRefresh(ctx context.Context, wait time.Duration) {
 	}
 }
 
-// find returns the keys that a token may be signed with. If there are none it has them read again.
+// find returns the keys that match a token's header. If none does, it requests a refresh and waits
+// up to refreshWait.
 func (v *Verifier) find(ctx context.Context, by jose.Header) (out []jose.JSONWebKey) {
 	late := time.After(refreshWait)
 	for {
@@ -149,7 +155,7 @@ func (v *Verifier) find(ctx context.Context, by jose.Header) (out []jose.JSONWeb
 	}
 }
 
-// shown is an address without the password that may be in it.
+// redacted returns a URL with its password masked.
 func redacted(address string) string {
 	u, err := url.Parse(address)
 	if err != nil {
@@ -158,7 +164,7 @@ func redacted(address string) string {
 	return u.Redacted()
 }
 
-// read gets the keys, and leaves out those that are of no use here: for encryption, of unknown kinds, and secrets.
+// read loads the JWKS, skipping encryption keys, symmetric keys and unknown key types.
 func (v *Verifier) read(ctx context.Context) (out []jose.JSONWebKey, err error) {
 	text, err := v.fetch(ctx)
 	if err != nil {
@@ -183,7 +189,8 @@ func (v *Verifier) read(ctx context.Context) (out []jose.JSONWebKey, err error) 
 	return out, nil
 }
 
-// canonicalBase64 rewrites the numbers of a JWK as unpadded base64url. Some identity providers pad them or use the standard alphabet, which Kafka accepts.
+// canonicalBase64 rewrites the numbers of a JWK as unpadded base64url. Some identity providers pad
+// them or use the standard alphabet, which Kafka accepts.
 func canonicalBase64(key json.RawMessage) []byte {
 	var members map[string]any
 	if json.Unmarshal(key, &members) != nil {

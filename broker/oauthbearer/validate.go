@@ -11,13 +11,15 @@ import (
 	"github.com/go-jose/go-jose/v4/jwt"
 )
 
-// algorithms prove who signed. Neither "none" nor those with a shared secret are among them.
+// algorithms are the accepted signature algorithms. "none" and the symmetric ones are deliberately
+// excluded.
 var algorithms = []jose.SignatureAlgorithm{jose.RS256, jose.RS384, jose.RS512, jose.PS256, jose.PS384, jose.PS512, jose.ES256, jose.ES384, jose.ES512, jose.EdDSA}
 
-// ErrNoKeys says that nobody can be judged yet, since the keys could never be read. Clients are not to hear that their tokens are no good.
+// ErrNoKeys means that the JWKS has never been loaded. It must not be reported to clients as an
+// invalid token.
 var ErrNoKeys = errors.New("the OAUTHBEARER JWKS has not been fetched yet")
 
-// Judge returns whom a token names, and until when it is good. An error says what is wrong with it, and nothing of what it is.
+// Judge validates a JWT and returns its subject and expiry. Errors never contain the token.
 func (v *Verifier) Judge(ctx context.Context, text string, now time.Time) (user string, until time.Time, err error) {
 	token, err := jwt.ParseSigned(text, algorithms)
 	if err != nil {
@@ -42,7 +44,7 @@ func (v *Verifier) Judge(ctx context.Context, text string, now time.Time) (user 
 	case claims.Expiry == nil || claims.IssuedAt == nil:
 		return "", until, errors.New("the token must have the iat and exp claims")
 	}
-	claims.IssuedAt = nil // may be later than now, as in Kafka: nbf is for that
+	claims.IssuedAt = nil // as in Kafka, iat may be in the future; nbf sets the start of validity
 	if err := claims.ValidateWithLeeway(jwt.Expected{Issuer: v.cfg.Issuer, AnyAudience: v.cfg.Audiences, Time: now}, v.cfg.Skew); err != nil {
 		return "", until, err
 	}
@@ -50,14 +52,16 @@ func (v *Verifier) Judge(ctx context.Context, text string, now time.Time) (user 
 		return "", until, fmt.Errorf("claim %s: %w", v.cfg.ScopeClaim, err)
 	}
 	user, _ = named[v.cfg.SubClaim].(string)
-	// As String.trim of Java. Unicode has more spaces, and who put one beside his name would become another.
+	// Trim as Java's String.trim does. Trimming Unicode spaces too would allow impersonation with a
+	// padded name.
 	if user = strings.TrimFunc(user, func(r rune) bool { return r <= ' ' }); user == "" {
 		return "", until, fmt.Errorf("claim %s is missing or empty", v.cfg.SubClaim)
 	}
 	return user, claims.Expiry.Time(), nil
 }
 
-// checkScope wants of a scope what Kafka does: one text, or several, none of them blank or there twice.
+// checkScope applies Kafka's rule: a scope is a string or a list of strings, none blank or
+// duplicated.
 func checkScope(claim any) error {
 	all, several := claim.([]any)
 	if !several {

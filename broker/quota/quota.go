@@ -1,7 +1,9 @@
-// Package quota decides how much a client may use, by quotas as Kafka has them: bytes (KIP-13), request time (KIP-124), changes of topics
-// (KIP-599) and new connections (KIP-612).
+// Package quota resolves and meters Kafka's client quotas: byte rates (KIP-13), request time
+// (KIP-124), partition mutations (KIP-599) and connection creation (KIP-612).
 //
-// They are configurations of users, clients, a user's clients, and addresses.
+// Quotas is an immutable snapshot of the rates configured for each Entity. It maps a client to a
+// Share, the key of a token bucket (Use). Callers own the buckets, synchronize access to them and
+// supply the time.
 package quota
 
 import (
@@ -15,10 +17,11 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// Kind is what a quota is of, by the name of its setting.
+// Kind is a quota's configuration key.
 type Kind string
 
-// The kinds. Each limits what is used in a second. Connections are counted for an address, all else for a user and his client.
+// All quotas are rates per second. Connections applies to IP addresses, and the others to users and
+// client IDs.
 const (
 	Produced    Kind = "producer_byte_rate"       // bytes
 	Consumed    Kind = "consumer_byte_rate"       // bytes
@@ -27,12 +30,12 @@ const (
 	Connections Kind = "connection_creation_rate"
 )
 
-// kinds says of each whether its quota is a whole number, and whether it is an address's.
+// kinds records which quotas must be integers, and which apply to IP addresses.
 var kinds = map[Kind]struct{ whole, address bool }{
 	Produced: {whole: true}, Consumed: {whole: true}, RequestTime: {}, Mutations: {}, Connections: {whole: true, address: true},
 }
 
-// Check says why a quota cannot be set, or removed; empty: it can.
+// Check returns why a quota change is invalid, or "".
 func Check(e Entity, kind Kind, rate float64, remove bool) string {
 	k, ok := kinds[kind]
 	switch {
@@ -50,13 +53,14 @@ func Check(e Entity, kind Kind, rate float64, remove bool) string {
 // Default is the name of the entity that stands for all that have no quota of their own.
 const Default = "<default>"
 
-// Entity is whom a quota is for. What it says nothing of is not set; Default is all others.
+// Entity is the subject of a quota. Each field is a name, Default, or empty if it is not part of
+// the entity.
 type Entity struct{ User, Client, IP string }
 
-// types are those of the state's rows.
+// Config types in the metadata.
 const users, clients = "users", "clients"
 
-// Row names the row of the state with an entity's quotas.
+// Row returns the config type and name under which the entity's quotas are stored.
 func (e Entity) Row() (typ, name string) {
 	switch {
 	case e.IP != "":
@@ -101,20 +105,20 @@ func entityOf(typ, row string) (e Entity, ok bool) {
 	return e, true
 }
 
-// Quotas are all quotas as they were at one time. They do not change.
+// Quotas is an immutable snapshot of all configured quotas.
 type Quotas struct {
 	rates  map[Entity]map[Kind]float64
 	others map[Kind]float64
 }
 
-// FromView reads the quotas. others are those of each client id that has none.
+// FromView reads the quotas from the metadata. others are the fallback rates per client ID.
 func FromView(v *state.View, others map[Kind]float64) *Quotas {
 	q := &Quotas{map[Entity]map[Kind]float64{}, others}
 	for _, typ := range []string{users, clients, state.UserClientConfigs, state.IPConfigs} {
 		v.Configs(typ, func(row *state.Config) bool {
 			e, ok := entityOf(typ, row.Name)
 			for _, kv := range row.Entries {
-				// Old tools write what they like; a user's row has passwords too.
+				// Skip SCRAM credentials, and invalid values written by ZooKeeper-based tools.
 				rate, err := strconv.ParseFloat(kv.Value, 64)
 				if _, known := kinds[Kind(kv.Name)]; !ok || !known || err != nil || !(rate > 0) {
 					continue
@@ -140,13 +144,14 @@ func (q *Quotas) Each(fn func(e Entity, rates map[Kind]float64)) {
 	}
 }
 
-// Share is what a quota is counted for: all to whom it applies together, or each alone when it is a default.
+// Share identifies a token bucket. Clients that match a named entity share one, while a default
+// quota gives each name its own.
 type Share struct {
 	Kind   Kind
 	Entity Entity
 }
 
-// Of returns the quota of a user's client, the most special one that there is.
+// Of returns the most specific quota for a user and client ID.
 func (q *Quotas) Of(kind Kind, user, client string) (rate float64, s Share, ok bool) {
 	for _, e := range [...]Entity{
 		{User: user, Client: client}, {User: user, Client: Default}, {User: user},
@@ -160,7 +165,7 @@ func (q *Quotas) Of(kind Kind, user, client string) (rate float64, s Share, ok b
 			e.User = user
 		}
 		if e.Client == Default {
-			e.Client = state.ClientKey(client) // a client makes up as many ids as he likes, and as long ones
+			e.Client = state.ClientKey(client) // bounds the length of a client-chosen ID
 		}
 		return rate, Share{kind, e}, true
 	}
@@ -178,34 +183,35 @@ func (q *Quotas) OfAddress(ip string) (rate float64, s Share, ok bool) {
 	return 0, Share{}, false
 }
 
-// longestDebt bounds what is owed, so that a quota smaller than one batch shuts nobody out.
+// longestDebt caps the throttle time, so that a quota smaller than one batch cannot lock a client
+// out.
 const longestDebt = time.Minute
 
-// Use is what was used of a quota. Who has used nothing for a window may use a window's worth at once.
+// Use is a token bucket that holds up to one window of quota and can go into debt.
 type Use struct {
 	left float64
 	at   time.Time
 }
 
-// Begin is the use of somebody new.
+// Begin returns a full bucket.
 func Begin(now time.Time, rate float64, window time.Duration) Use {
 	return Use{rate * window.Seconds(), now}
 }
 
-// refill adds what has come in since.
+// refill adds the tokens accrued since the last call.
 func (u *Use) refill(now time.Time, rate float64, window time.Duration) {
 	u.left = min(u.left+rate*now.Sub(u.at).Seconds(), rate*window.Seconds())
 	u.at = now
 }
 
-// Take uses some of a quota, and returns how long it then takes until nothing is owed.
+// Take consumes amount and returns the time until the bucket is out of debt.
 func (u *Use) Take(now time.Time, rate float64, window time.Duration, amount float64) time.Duration {
 	u.refill(now, rate, window)
 	u.left = max(u.left-amount, -rate*longestDebt.Seconds())
 	return u.owed(rate)
 }
 
-// Try uses some of a quota if nothing is owed.
+// Try is like Take, but consumes nothing and returns false if the bucket is already in debt.
 func (u *Use) Try(now time.Time, rate float64, window time.Duration, amount float64) (wait time.Duration, ok bool) {
 	u.refill(now, rate, window)
 	if u.left < 0 {
@@ -221,7 +227,7 @@ func (u *Use) owed(rate float64) time.Duration {
 	return time.Duration(-u.left / rate * float64(time.Second))
 }
 
-// Rested says that nothing of the last window was used: the use need not be kept.
+// Rested reports whether the bucket has refilled completely, and can therefore be discarded.
 func (u *Use) Rested(now time.Time, rate float64, window time.Duration) bool {
 	return u.left+rate*now.Sub(u.at).Seconds() >= rate*window.Seconds()
 }

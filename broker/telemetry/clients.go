@@ -11,33 +11,35 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
-// What clients make a broker keep is bounded: they choose their ids, names and numbers.
+// Limits on stored telemetry, whose IDs, names and volume clients control.
 const (
-	// MaxBytes is how large a push may be, as sent. Kafka's telemetry.max.bytes has the same default.
+	// MaxBytes limits a push before decompression. It equals Kafka's default telemetry.max.bytes.
 	MaxBytes = 1 << 20
-	// maxUnpacked is how large it may be unpacked.
+	// maxUnpacked limits a push after decompression.
 	maxUnpacked = 4 << 20
 	maxClients  = 16384
-	maxMetrics  = 300    // of one client: more than Java's has
+	maxMetrics  = 300    // per client; more than the Java client has
 	maxValues   = 10_000 // of all clients
-	maxName     = 200    // bytes of a metric's name, and of a client id that is shown
+	maxName     = 200    // bytes in a metric name or an exported client ID
 )
 
-// Compressions are what clients are told to use, the best first. Each is taken that batches have.
+// Compressions are the advertised codecs in order of preference. All record batch codecs are
+// accepted.
 var Compressions = []int8{int8(record.Zstd), int8(record.LZ4), int8(record.Gzip), int8(record.Snappy)}
 
-// least is how long a client is known after it was heard of. A scrape may come once a minute.
+// minRetention is the minimum time that a silent client is kept, so that a scrape every minute sees
+// it.
 const minRetention = time.Minute
 
-// Clients are those that have asked this broker what to push. One goroutine at a time may use it.
+// Clients tracks client instances and their latest metrics. It is not safe for concurrent use.
 type Clients struct {
 	all     map[key]*client
-	conns   map[uint64]key // by connection: the client that came with it
-	values  int            // of all clients
+	conns   map[uint64]key // client instance by connection
+	values  int            // total number of stored values
 	dropped uint64
 }
 
-// key tells clients apart. The instance id alone would not: anybody may read it in /metrics.
+// key identifies a client. It includes the address because instance IDs are public in /metrics.
 type key struct {
 	instance InstanceID
 	address  string
@@ -45,25 +47,26 @@ type key struct {
 
 func (c *Client) key() key { return key{c.Instance, c.Address} }
 
-// client is one of them. The rules of its times and errors are those of org.apache.kafka.server.ClientMetricsManager.
+// client is the state of one instance. Its timing and errors follow
+// org.apache.kafka.server.ClientMetricsManager.
 type client struct {
-	id, address   string // as they are shown
+	id, address   string // exported labels
 	conn          uint64 // 0: its connection has ended
 	subscription  int32
 	asked, pushed time.Time
-	terminating   bool        // it said so in its last push
-	refused       *kerr.Error // why its last request was; nil: it was not
-	until         time.Time   // it is forgotten then
-	stale         time.Time   // from then on only what was counted here is shown: the rest it tells another broker by now
+	terminating   bool        // from the last push
+	refused       *kerr.Error // error of the last request
+	until         time.Time   // when the entry expires
+	stale         time.Time   // after this only delta sums are exported: it has moved to another broker
 	values        map[string]point
 }
 
-// New returns Clients without any.
+// New returns an empty Clients.
 func New() *Clients {
 	return &Clients{all: map[key]*client{}, conns: map[uint64]key{}}
 }
 
-// Ask is GetTelemetrySubscriptions of a client that came by a connection.
+// Ask handles a GetTelemetrySubscriptions request received on conn.
 func (c *Clients) Ask(now time.Time, who *Client, conn uint64, subs Subscriptions) (Wanted, *kerr.Error) {
 	w := subs.Of(who)
 	cl := c.client(now, who, conn, &w)
@@ -76,18 +79,19 @@ func (c *Clients) Ask(now time.Time, who *Client, conn uint64, subs Subscription
 	return w, nil
 }
 
-// Push is PushTelemetry of a client that came by a connection. Of what is not refused, a Reader reads what is wanted.
+// Push validates a PushTelemetry request received on conn. On success the caller decodes it with a
+// Reader and calls Keep.
 func (c *Clients) Push(now time.Time, who *Client, conn uint64, subs Subscriptions, req *kmsg.PushTelemetryRequest) (Wanted, *kerr.Error) {
 	w := subs.Of(who)
 	cl := c.client(now, who, conn, &w)
 	cl.refused = cl.refuses(now, &w, req)
-	if conn == cl.conn { // anybody may read its id in /metrics
+	if conn == cl.conn { // instance IDs are public, so other connections must not terminate it
 		cl.terminating = req.Terminating
 	}
 	return w, cl.refused
 }
 
-// idle is how long nothing was heard of a client that was not refused.
+// idle returns the time since the last request that respected the push interval.
 func (cl *client) idle(now time.Time) time.Duration {
 	if cl.asked.After(cl.pushed) {
 		return now.Sub(cl.asked)
@@ -116,7 +120,7 @@ func (cl *client) refuses(now time.Time, w *Wanted, req *kmsg.PushTelemetryReque
 	return nil
 }
 
-// Keep takes what was read of a client's push, unless the client is forgotten or is to push something else by now.
+// Keep stores a decoded push, unless the client was evicted or its subscription has changed.
 func (c *Clients) Keep(now time.Time, who *Client, w *Wanted, push *Pushed) {
 	cl := c.all[who.key()]
 	if cl == nil || cl.subscription != w.ID {
@@ -137,7 +141,8 @@ func (c *Clients) Keep(now time.Time, who *Client, w *Wanted, push *Pushed) {
 	cl.values, c.values, c.dropped = pushed, c.values+len(pushed), c.dropped+uint64(dropped)
 }
 
-// client returns what is known of a client. One that is new, comes back, or is to push something else begins anew.
+// client finds or creates a client's entry. Its protocol state is reset on reconnection or a
+// subscription change.
 func (c *Clients) client(now time.Time, who *Client, conn uint64, w *Wanted) *client {
 	cl := c.all[who.key()]
 	if cl == nil {
@@ -157,7 +162,7 @@ func (c *Clients) client(now time.Time, who *Client, conn uint64, w *Wanted) *cl
 	return cl
 }
 
-// Closed says that a connection has ended. What its client pushed is shown a little longer.
+// Closed records the end of a connection. The client's metrics stay for minRetention.
 func (c *Clients) Closed(now time.Time, conn uint64) {
 	cl := c.all[c.conns[conn]]
 	delete(c.conns, conn)
@@ -185,7 +190,8 @@ func (c *Clients) empty(cl *client) {
 	cl.values = nil
 }
 
-// hasRoom finds room for more values of a client, which may be taken from the address that has most. So nobody fills the room for all.
+// hasRoom reports whether cl may store more values. It may evict those of the address that has the
+// most, so that no address can monopolize the limit.
 func (c *Clients) hasRoom(now time.Time, cl *client, more int) bool {
 	if c.values+more > maxValues {
 		c.forget(now)
@@ -225,8 +231,8 @@ func largest(sums map[string]int) (address string) {
 	return address
 }
 
-// makeRoom lets one more client in. Without room some go of the address that has most: those that would be forgotten first.
-// It is one in 64 of them, so that not each request has all clients looked at.
+// makeRoom frees an entry if maxClients is reached. From the address with the most clients it
+// evicts the 1/64 closest to expiry, which amortizes the scan.
 func (c *Clients) makeRoom(now time.Time) {
 	if len(c.all) < maxClients {
 		return
@@ -252,15 +258,15 @@ func (c *Clients) makeRoom(now time.Time) {
 	}
 }
 
-// Value is a metric of a client as it is shown.
+// Value is one exported client metric.
 type Value struct {
 	Instance          InstanceID
 	ClientID, Address string
 	Metric            string
-	Value             float64 // of what is counted: since the client came
+	Value             float64 // sums are cumulative
 }
 
-// Values returns the metrics that clients pushed last, and how many numbers were not kept since the beginning.
+// Values returns the current metrics and the total number of dropped data points.
 func (c *Clients) Values(now time.Time) (all []Value, dropped uint64) {
 	c.forget(now)
 	for id, cl := range c.all {

@@ -7,25 +7,26 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// What clients push is MetricsData of OpenTelemetry's protocol (opentelemetry/proto/metrics/v1/metrics.proto). It is read here without its
-// generated types: a point of two bytes would become hundreds in memory.
+// A push is an OTLP MetricsData message (opentelemetry/proto/metrics/v1/metrics.proto). It is
+// parsed without the generated types, which would expand a two-byte data point to hundreds of
+// bytes.
 
-// kind is how a metric's numbers are to be understood.
+// kind is a metric's type and temporality.
 type kind int8
 
 const (
 	gauge    kind = iota
-	total         // what has been counted so far
-	increase      // what has been counted since the last push
+	total         // cumulative sum
+	increase      // delta sum
 )
 
-// point is what a metric came to in one push.
+// point is a metric's aggregated value in one push.
 type point struct {
 	kind  kind
 	value float64
 }
 
-// field is a field of a message, with the type in which it is understood.
+// field is a protobuf field number and wire type.
 type field struct {
 	number protowire.Number
 	typ    protowire.Type
@@ -48,11 +49,12 @@ var (
 	pointInt    = field{6, protowire.Fixed64Type}
 )
 
-// delta is the temporality of sums that begin anew with each push. Clients are told to use it.
+// delta is AGGREGATION_TEMPORALITY_DELTA, which the broker requests from clients.
 const delta = 1
 
-// points reads a push. Numbers of one metric that differ in their topic, partition or node become one: the largest of a gauge's, the sum of
-// what is counted. Histograms are left out. dropped is how many numbers were left out for their names, or because there were more than most metrics.
+// points decodes a push. It merges each metric's data points across attributes, taking the maximum
+// of gauges and the total of sums. Histograms are ignored. dropped counts the points with invalid
+// or unsubscribed names, or beyond the limit of most metrics.
 func points(data []byte, w *Wanted, most int) (all map[string]point, dropped int, err error) {
 	all = map[string]point{}
 	add := func(name []byte, p point) {
@@ -76,7 +78,7 @@ func points(data []byte, w *Wanted, most int) (all map[string]point, dropped int
 	return all, dropped, err
 }
 
-// readMetric calls fn with each number of a gauge or a sum.
+// readMetric calls fn for each data point of a gauge or sum.
 func readMetric(data []byte, fn func(name []byte, p point)) error {
 	var name, numbers []byte
 	k := gauge
@@ -107,7 +109,7 @@ func readMetric(data []byte, fn func(name []byte, p point)) error {
 	})
 }
 
-// readPoint calls fn with the number of a point, if it has one.
+// readPoint calls fn with a data point's value, if it is finite.
 func readPoint(data []byte, fn func(float64)) error {
 	value := math.NaN()
 	err := fields(data, func(f field, n uint64, _ []byte) error {
@@ -125,7 +127,7 @@ func readPoint(data []byte, fn func(float64)) error {
 	return err
 }
 
-// messages calls fn with each message in a field of another.
+// messages calls fn for each embedded message in the field in.
 func messages(data []byte, in field, fn func([]byte) error) error {
 	return fields(data, func(f field, _ uint64, inside []byte) error {
 		if f != in {
@@ -135,7 +137,7 @@ func messages(data []byte, in field, fn func([]byte) error) error {
 	})
 }
 
-// fields calls fn with each field of a message: its number, or what is inside.
+// fields calls fn for each field of a message, with its scalar value or its bytes.
 func fields(data []byte, fn func(f field, n uint64, inside []byte) error) error {
 	for len(data) > 0 {
 		number, typ, size := protowire.ConsumeTag(data)

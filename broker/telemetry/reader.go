@@ -9,19 +9,19 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
-// Reader unpacks pushes. One goroutine at a time may use it.
+// Reader decompresses and decodes pushes. It is not safe for concurrent use.
 type Reader struct{ codecs *record.Codecs }
 
 // NewReader returns a Reader.
 func NewReader() *Reader { return &Reader{record.NewCodecs(maxUnpacked)} }
 
-// Pushed is what is wanted of a push.
+// Pushed holds the subscribed metrics of one push.
 type Pushed struct {
 	metrics map[string]point
-	dropped int // numbers that are not in it
+	dropped int // number of discarded data points
 }
 
-// Read returns nil when nothing was pushed, or nothing is wanted.
+// Read decodes a push. It returns nil if the push or the subscription is empty.
 func (r *Reader) Read(w *Wanted, req *kmsg.PushTelemetryRequest) (*Pushed, *kerr.Error) {
 	if len(req.Metrics) == 0 || len(w.Metrics) == 0 {
 		return nil, nil

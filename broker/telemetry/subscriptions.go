@@ -1,4 +1,8 @@
-// Package telemetry decides which metrics clients are to push (KIP-714), and keeps what they pushed last.
+// Package telemetry implements client metrics (KIP-714).
+//
+// Subscriptions determines what a Client should push, a Reader decodes pushes, and Clients
+// validates them and stores the latest values within fixed limits. Callers supply the time and do
+// all locking.
 package telemetry
 
 import (
@@ -26,7 +30,8 @@ const (
 // everything is the prefix that stands for all metrics.
 const everything = "*"
 
-// DefaultInterval is how often a client asks again to which no subscription applies, and pushes where a subscription does not say it.
+// DefaultInterval is the default push interval, and the polling interval of clients without a
+// subscription.
 const DefaultInterval = 5 * time.Minute
 
 // InstanceID names one run of a client.
@@ -35,7 +40,7 @@ type InstanceID [16]byte
 // String is how Kafka's clients write it in their logs.
 func (i InstanceID) String() string { return base64.RawURLEncoding.EncodeToString(i[:]) }
 
-// Client is who asks or pushes.
+// Client holds the attributes that subscriptions match against.
 type Client struct {
 	Instance          InstanceID
 	ID                string // client.id
@@ -53,20 +58,20 @@ var attributes = map[string]func(*Client) string{
 	"client_source_port":      func(c *Client) string { return c.Port },
 }
 
-// pattern is what one attribute of a client must be.
+// pattern is a condition on one client attribute.
 type pattern struct {
 	of    func(*Client) string
 	value *regexp.Regexp
 }
 
-// subscription is what an operator wants of some clients.
+// subscription is a parsed client-metrics configuration resource.
 type subscription struct {
 	metrics  []string // prefixes of names
 	interval time.Duration
-	match    []pattern // all of them
+	match    []pattern // all must match
 }
 
-// Subscriptions are all that there are.
+// Subscriptions is the set of configured subscriptions.
 type Subscriptions []subscription
 
 // FromView returns the subscriptions of a view.
@@ -82,7 +87,7 @@ func FromView(v *state.View) (all Subscriptions) {
 		if ms, err := strconv.Atoi(valueOf(c, Interval)); err == nil {
 			s.interval = time.Duration(ms) * time.Millisecond
 		}
-		s.match, _ = parseMatch(valueOf(c, Match)) // checked
+		s.match, _ = parseMatch(valueOf(c, Match)) // validated when set
 		all = append(all, s)
 		return true
 	})
@@ -106,7 +111,7 @@ func list(v string) []string {
 	return items
 }
 
-// CheckMatch says why a value of match is none.
+// CheckMatch validates a value of the match setting.
 func CheckMatch(v string) error {
 	_, err := parseMatch(v)
 	return err
@@ -128,21 +133,22 @@ func parseMatch(v string) (all []pattern, err error) {
 	return all, nil
 }
 
-// Wanted is what a client is to push.
+// Wanted is a client's effective subscription.
 type Wanted struct {
-	ID       int32    // equal ones have the same
+	ID       int32    // checksum of the instance ID, interval and metrics
 	Metrics  []string // prefixes of names
 	Interval time.Duration
 }
 
-// wants says whether a metric is to be pushed. An empty prefix is of all names, as for Kafka's clients.
+// wants reports whether a metric is subscribed. As in Kafka's clients, an empty prefix matches
+// every name.
 func (w *Wanted) wants(name []byte) bool {
 	return slices.ContainsFunc(w.Metrics, func(prefix string) bool {
 		return prefix == everything || bytes.HasPrefix(name, []byte(prefix))
 	})
 }
 
-// Of gathers what all subscriptions that apply to a client want of it.
+// Of merges the subscriptions that match c: the union of their metrics, at the shortest interval.
 func (s Subscriptions) Of(c *Client) Wanted {
 	w := Wanted{Metrics: []string{}}
 	for i := range s {

@@ -9,14 +9,17 @@ import (
 	"github.com/barnabas-mq/barnabas/broker/oauthbearer"
 )
 
-// InvalidToken is what a client is told of a token that is no good. It confirms that, and then its login is refused with the same text.
+// InvalidToken is the error challenge for a rejected bearer token. After the client acknowledges
+// it, authentication fails with the same text.
 const InvalidToken = `{"status":"invalid_token"}`
 
-// TokenError is why a token is no good. That is for the log alone.
+// TokenError is the reason why a bearer token was rejected. It is logged, but never sent to the
+// client.
 type TokenError struct{ error }
 
-// ParseBearer reads `n,a=user,` and pairs such as `auth=Bearer <token>`, with %x01 before and behind each of them (RFC 7628). Strangers may send 64 KB of
-// that, for which regular expressions would take ten milliseconds.
+// ParseBearer parses an OAUTHBEARER client response (RFC 7628): `n,a=user,` followed by
+// %x01-delimited pairs such as `auth=Bearer <token>`. It avoids regular expressions, which would
+// take 10 ms on the 64 KB that an unauthenticated client may send.
 func ParseBearer(said string) (as, token string, ok bool) {
 	said, ended := strings.CutSuffix(said, "\x01\x01")
 	said, begun := strings.CutPrefix(said, "n,")
@@ -39,7 +42,7 @@ func ParseBearer(said string) (as, token string, ok bool) {
 	return as, token, token != ""
 }
 
-// ConsistsOf says whether a text has nothing but letters, of those without accents, and some other characters.
+// ConsistsOf reports whether s contains only ASCII letters and bytes from others.
 func ConsistsOf(s, others string) bool {
 	for i := range len(s) {
 		if c := s[i] | 0x20; (c < 'a' || c > 'z') && strings.IndexByte(others, s[i]) < 0 {
@@ -49,9 +52,9 @@ func ConsistsOf(s, others string) bool {
 	return true
 }
 
-// bearer takes what a client of OAUTHBEARER says.
+// bearer processes one OAUTHBEARER client message.
 func (l *Session) bearer(ctx context.Context, said string) (answer []byte, who identity, err error) {
-	if l.Denied != nil { // whatever it says: a connection has one try
+	if l.Denied != nil { // the error challenge was sent, and the exchange cannot be retried
 		return nil, who, TokenError{l.Denied}
 	}
 	as, token, ok := ParseBearer(said)

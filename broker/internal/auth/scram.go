@@ -19,34 +19,35 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// Credentials are what proves a password without being one (RFC 5802).
+// Credentials are a user's stored SCRAM keys (RFC 5802).
 type Credentials struct {
 	salt, storedKey, serverKey []byte
 	Iterations                 int
 }
 
-// scramLogin is the server's side of one SCRAM login. It is written here because librdkafka 2.0 sends its own nonce twice: Kafka lets it in, and
-// libraries do not.
+// scramLogin is the server side of one SCRAM exchange. No library is used, because librdkafka 2.0
+// repeats its client nonce, which Kafka accepts and libraries reject.
 type scramLogin struct {
-	tokenKey    string        // see Delegation
-	secret      func() []byte // see Config
-	unknownUser bool          // the name is no user's
+	tokenKey    string        // see broker.Delegation
+	secret      func() []byte // see broker.Config
+	unknownUser bool          // Credentials are decoys
 	hash        func() hash.Hash
 	who         identity
-	bind        string // what the client's last message must repeat
-	first       string // both first messages, as they are signed
+	bind        string // channel binding expected in the client-final message
+	first       string // client-first-bare and server-first parts of the AuthMessage
 	nonce       string
-	stillValid  func(*state.View) bool // whether the password or the token still does
+	stillValid  func(*state.View) bool // rechecks the password or token
 	Credentials
 }
 
 // SCRAM iteration counts. The bounds are Kafka's.
 const MinIterations, DefaultIterations, MaxIterations = 4096, 8192, 16384
 
-// tokenIterations is how often the proof of a delegation token is hashed: it is random, so that this adds nothing.
+// tokenIterations is minimal because a delegation token's HMAC is random and needs no key
+// stretching.
 const tokenIterations = MinIterations
 
-// NewCredentials makes them of a password that has been hashed.
+// NewCredentials derives credentials from a salted password.
 func NewCredentials(h func() hash.Hash, salted, salt []byte, iterations int) Credentials {
 	keyed := func(text string) []byte {
 		m := hmac.New(h, salted)
@@ -67,10 +68,11 @@ func (c Credentials) Matches(h func() hash.Hash, password string) bool {
 	return err == nil && hmac.Equal(NewCredentials(h, salted, c.salt, c.Iterations).storedKey, c.storedKey)
 }
 
-// look finds who has a name, and what proves it. With tokenauth=true it is the id of a delegation token, whose owner the client becomes.
+// loadCredentials sets the identity and credentials for name. With byToken, name is a delegation
+// token ID, and the client authenticates as the token's owner.
 func (l *scramLogin) loadCredentials(v *state.View, mechanism, name string, byToken bool) (err error) {
 	if !byToken {
-		decoy := decoyCredentials(v, l.secret(), mechanism, name) // for users too: else the time would tell
+		decoy := decoyCredentials(v, l.secret(), mechanism, name) // always computed, so timing does not reveal users
 		if l.Credentials, err = Lookup(v, name, mechanism); err == nil {
 			l.who = identity{User: name}
 		} else {
@@ -100,8 +102,9 @@ func (l *scramLogin) loadCredentials(v *state.View, mechanism, name string, byTo
 	return nil
 }
 
-// madeUp is for a name that is no user's, so that its client is refused only where a wrong password is. No proof fits it. It looks like what the first
-// user has, since the same tool has mostly made the others.
+// decoyCredentials returns credentials that no proof matches, so that an unknown user fails at the
+// same step as a wrong password. They imitate the first user's salt format and iteration count,
+// since one tool usually creates all users.
 func decoyCredentials(v *state.View, secret []byte, mechanism, name string) Credentials {
 	like := Credentials{salt: []byte(rand.Text()), Iterations: DefaultIterations}
 	v.Configs("users", func(row *state.Config) bool {
@@ -112,13 +115,13 @@ func decoyCredentials(v *state.View, secret []byte, mechanism, name string) Cred
 		}
 		return !ok
 	})
-	const least = 17 // bytes, for the 130 bits of a salt that is a text
+	const least = 17 // bytes for the 130 bits of a textual salt
 	salt := sha3.SumSHAKE256(fmt.Appendf(nil, "%x %s %s", secret, mechanism, name), max(len(like.salt), least))
 	of := func(alphabet string) bool { return len(bytes.Trim(like.salt, alphabet)) == 0 }
 	switch {
-	case len(like.salt) == 26 && of("ABCDEFGHIJKLMNOPQRSTUVWXYZ234567"): // ours
+	case len(like.salt) == 26 && of("ABCDEFGHIJKLMNOPQRSTUVWXYZ234567"): // barnabas: rand.Text
 		salt = []byte(base32.StdEncoding.EncodeToString(salt)[:26])
-	case len(like.salt) <= 26 && of("0123456789abcdefghijklmnopqrstuvwxyz"): // Java's: a number
+	case len(like.salt) <= 26 && of("0123456789abcdefghijklmnopqrstuvwxyz"): // Java: a base-36 number
 		salt[0] &= 3
 		salt = new(big.Int).SetBytes(salt[:least]).Append(nil, 36)
 	default:
@@ -127,10 +130,11 @@ func decoyCredentials(v *state.View, secret []byte, mechanism, name string) Cred
 	return Credentials{salt: salt, Iterations: like.Iterations}
 }
 
-// saslName reads a name in which a comma and an equals sign are written otherwise.
+// saslName unescapes commas and equals signs in a user name.
 var saslName = strings.NewReplacer("=2C", ",", "=3D", "=")
 
-// begin reads `n,,n=user,r=nonce`, and extensions behind that.
+// begin parses the client-first message, `n,,n=user,r=nonce[,extensions]`, and returns the
+// server-first message.
 func (l *scramLogin) begin(v *state.View, mechanism, said string) ([]byte, error) {
 	parts := strings.SplitN(said, ",", 3)
 	if len(parts) < 3 || parts[0] != "n" && parts[0] != "y" {
@@ -150,7 +154,7 @@ func (l *scramLogin) begin(v *state.View, mechanism, said string) ([]byte, error
 	}
 	byToken := slices.Contains(strings.Split(strings.ToLower(extensions), ","), "tokenauth=true")
 	if err := l.loadCredentials(v, mechanism, saslName.Replace(name), byToken); err != nil {
-		return nil, ErrCredentials // in the same words as for a wrong password
+		return nil, ErrCredentials // indistinguishable from a wrong password
 	}
 	l.bind, l.nonce = base64.StdEncoding.EncodeToString([]byte(parts[0]+","+parts[1]+",")), theirs+rand.Text()
 	answer := fmt.Sprintf("r=%s,s=%s,i=%d", l.nonce, base64.StdEncoding.EncodeToString(l.salt), l.Iterations)
@@ -158,7 +162,8 @@ func (l *scramLogin) begin(v *state.View, mechanism, said string) ([]byte, error
 	return []byte(answer), nil
 }
 
-// end reads `c=binding,r=nonce,p=proof`.
+// end verifies the client-final message, `c=binding,r=nonce,p=proof`, and returns the server
+// signature.
 func (l *scramLogin) end(said string) ([]byte, error) {
 	signed, proof, _ := strings.Cut(said, ",p=")
 	bind, rest, _ := strings.Cut(signed, ",")

@@ -1,4 +1,7 @@
 // Package auth authenticates Kafka clients with SASL: PLAIN, SCRAM, OAUTHBEARER and GSSAPI.
+//
+// Each connection has a Session, driven by its reader goroutine. Errors do not reveal whether a
+// user exists, and re-authentication can change neither the principal nor the mechanism.
 package auth
 
 import (
@@ -44,39 +47,43 @@ var SCRAMs = map[int8]struct {
 	Hash func() hash.Hash
 }{1: {"SCRAM-SHA-256", sha256.New}, 2: {"SCRAM-SHA-512", sha512.New}}
 
-// Session is what a connection to a listener with SASL has said of itself. Only its reader uses it, but for what is atomic.
+// Session is the SASL state of one connection. Except for its atomic fields, only the connection's
+// reader may use it.
 //
-// A client whose login does not last logs in again on the same connection (KIP-368), before the next request that it sends after that time.
+// Once the session expires, the client must re-authenticate on the same connection (KIP-368) before
+// sending another request.
 type Session struct {
 	Config    *Config
 	TokenKey  string        // see broker.Delegation
 	Secret    func() []byte // see broker.Config
 	Addr      string        // the client's
-	Mechanism string        // of the login that is under way; empty: none is
-	Bare      bool          // what follows are tokens without a request around them, as clients before Kafka 1.0 send
+	Mechanism string        // of the exchange in progress, if any
+	Bare      bool          // tokens arrive without SaslAuthenticate framing (clients before Kafka 1.0)
 	scram     *scramLogin
 	ticket    *kerberos.Login
-	starts    int   // of SCRAM since the last login
-	Denied    error // why the token of OAUTHBEARER is no good, which the client has been told
+	starts    int   // SCRAM exchanges begun since the last success
+	Denied    error // why the OAUTHBEARER token was rejected
 	identity
-	ends    atomic.Pointer[time.Time] // until, for others than the reader
-	Logins  atomic.Uint32             // how many have succeeded
-	by      string                    // the mechanism that user logged in by
-	tried   string                    // the user whose password the last login was for, if there is such a user
-	Refusal string                    // why the login was refused: nothing more is read, and the connection ends when its answers are written
+	ends    atomic.Pointer[time.Time] // copy of until for other goroutines
+	Logins  atomic.Uint32             // number of successful authentications
+	by      string                    // mechanism that authenticated User
+	tried   string                    // user of the last password attempt, if that user exists
+	Refusal string                    // why authentication failed; stops reads, and closes after pending responses
 }
 
-// identity is who has logged in.
+// identity is an authenticated user.
 type identity struct {
-	User    string    // empty: nobody yet
-	until   time.Time // when he has to have logged in again; zero: never
-	ByToken bool      // by a delegation token
+	User    string    // empty until authenticated
+	until   time.Time // session expiry; zero means never
+	ByToken bool      // authenticated with a delegation token
 }
 
-// CanBegin says that a login may begin.
+// CanBegin reports whether a handshake is allowed: the client is unauthenticated, or its session
+// has an expiry.
 func (l *Session) CanBegin() bool { return l.User == "" || !l.until.IsZero() }
 
-// Begin agrees on a mechanism.
+// Begin starts an exchange, and reports whether the mechanism is enabled. version is that of the
+// SaslHandshake request.
 func (l *Session) Begin(mechanism string, version int16) bool {
 	l.scram, l.ticket, l.Denied, l.Mechanism, l.tried, l.Bare = nil, nil, nil, "", "", false
 	if !slices.Contains(l.Config.Mechanisms, mechanism) {
@@ -86,18 +93,19 @@ func (l *Session) Begin(mechanism string, version int16) bool {
 	return true
 }
 
-// IsRawTicket says that a client begins with a ticket, and with no request around it: those of Kafka 0.9 know no other way to log in.
+// IsRawTicket reports whether the supposed API key is the start of a raw GSSAPI token. Kafka 0.9
+// clients send one without a handshake.
 func (l *Session) IsRawTicket(key int16) bool {
 	return l != nil && l.User == "" && l.Mechanism == "" && key>>8 == kerberos.FirstByte && slices.Contains(l.Config.Mechanisms, GSSAPI)
 }
 
-// MaxStarts of SCRAM are answered without an end: each may cost a password's hash.
+// MaxStarts limits unfinished SCRAM exchanges, since each may cost a password hash.
 const MaxStarts = 3
 
 // ErrCredentials does not reveal whether the user exists.
 var ErrCredentials = errors.New("invalid username or password")
 
-// Step takes what the client says, and returns the answer.
+// Step processes one client token and returns the server's reply.
 func (l *Session) Step(ctx context.Context, v *state.View, token []byte) (answer []byte, err error) {
 	if l.by != "" && l.by != l.Mechanism {
 		return nil, fmt.Errorf("re-authentication must use the original mechanism, %s", l.by)
@@ -106,7 +114,7 @@ func (l *Session) Step(ctx context.Context, v *state.View, token []byte) (answer
 	switch {
 	case err != nil:
 		return nil, err
-	case who.User == "": // there is more to say
+	case who.User == "": // the exchange continues
 		return answer, nil
 	case l.User != "" && l.User != who.User:
 		return nil, fmt.Errorf("re-authentication cannot change the principal from %.100s to %.100s", l.User, who.User)
@@ -122,7 +130,8 @@ func (l *Session) Step(ctx context.Context, v *state.View, token []byte) (answer
 	return answer, nil
 }
 
-// Expiry is when the client has to have logged in again, if ever. All may call it, also for a connection without logins.
+// Expiry returns the session's expiry, if it has one. Any goroutine may call it, even on a nil
+// Session.
 func (l *Session) Expiry() (end time.Time, ok bool) {
 	if l != nil {
 		if at := l.ends.Load(); at != nil {
@@ -132,16 +141,16 @@ func (l *Session) Expiry() (end time.Time, ok bool) {
 	return end, !end.IsZero()
 }
 
-// Expired says that this time has come.
+// Expired reports whether Expiry has been reached.
 func (l *Session) Expired() bool {
 	end, ok := l.Expiry()
 	return ok && !time.Now().Before(end)
 }
 
-// ReasonExpired is why a request is refused then; see refusal.
+// ReasonExpired is the transport.Refusal reason for a request on an expired session.
 const ReasonExpired = "login expired"
 
-// ask has the mechanism judge a token. It names the user when he has proved who he is.
+// evaluate passes a token to the mechanism. who.User is set once authentication succeeds.
 func (l *Session) evaluate(ctx context.Context, v *state.View, token []byte) (answer []byte, who identity, err error) {
 	switch {
 	case l.Mechanism == "PLAIN":
@@ -166,13 +175,14 @@ func (l *Session) evaluate(ctx context.Context, v *state.View, token []byte) (an
 		return answer, who, err
 	}
 	answer, err = l.scram.end(string(token))
-	if err != nil || !l.scram.stillValid(v) { // the client decides how long ago it began
+	if err != nil || !l.scram.stillValid(v) { // the credentials may have been revoked during the exchange
 		return nil, who, ErrCredentials
 	}
 	return answer, l.scram.who, nil
 }
 
-// Lifetime is how long the client has until it has to log in again, for its answer; 0: it need not.
+// Lifetime returns the remaining session lifetime for a SaslAuthenticate response, or 0 if there is
+// no expiry.
 func (l *Session) Lifetime() time.Duration {
 	if l.Mechanism != "" || l.until.IsZero() {
 		return 0
@@ -180,7 +190,7 @@ func (l *Session) Lifetime() time.Duration {
 	return max(0, time.Until(l.until))
 }
 
-// Check says why a request is not read now, before or after its client has logged in; nil: it is.
+// Check returns an error if the API is not allowed in the current authentication state.
 func (l *Session) Check(key kmsg.Key) error {
 	switch {
 	case l.Denied != nil && key != kmsg.SASLAuthenticate:
@@ -199,7 +209,7 @@ func (l *Session) Check(key kmsg.Key) error {
 	return nil
 }
 
-// plain reads `whom to act for | user | password` (RFC 4616).
+// plain verifies `authzid NUL user NUL password` (RFC 4616) and returns the user.
 func (l *Session) plain(token []byte) (string, error) {
 	parts := bytes.Split(token, []byte{0})
 	if len(parts) != 3 || len(parts[1]) == 0 || len(parts[0]) > 0 && !bytes.Equal(parts[0], parts[1]) {
@@ -216,7 +226,7 @@ func (l *Session) plain(token []byte) (string, error) {
 	return user, nil
 }
 
-// verifierForm is how Kafka keeps what proves a password without being one.
+// verifierForm is Kafka's storage format for SCRAM credentials.
 const verifierForm = "salt=%s,stored_key=%s,server_key=%s,iterations=%d"
 
 // Lookup returns the stored SCRAM credentials of a user.
@@ -256,7 +266,8 @@ func readVerifier(text string) (c Credentials, ok bool) {
 	return c, true
 }
 
-// Failure describes a failed authentication for the log. An unknown username is left out, because it may be a password.
+// Failure describes a failed authentication for the log. An unknown username is left out, because
+// it may be a password.
 func (l *Session) Failure() string {
 	if l.tried != "" {
 		return fmt.Sprintf("%s, for user %.100s", l.Refusal, l.tried)
@@ -275,7 +286,7 @@ func SamePassword(want string, got []byte) bool {
 	return subtle.ConstantTimeCompare([]byte(want), got)|subtle.ConstantTimeCompare(latin1, got) == 1
 }
 
-// Format is what the metadata keeps of a password.
+// Format encodes credentials for storage in the metadata.
 func Format(c Credentials) string {
 	text := base64.StdEncoding.EncodeToString
 	return fmt.Sprintf(verifierForm, text(c.salt), text(c.storedKey), text(c.serverKey), c.Iterations)

@@ -1,5 +1,9 @@
-// Package transport is the connection layer of the Kafka port: TLS, request framing, response writing and the memory budgets of each.
-// It knows no individual API.
+// Package transport is the connection layer of the Kafka port: TLS, request framing, response
+// writing and the memory budgets of each. It knows no individual API.
+//
+// A connection's reader goroutine owns a FrameReader, and its writer owns an Outbox. They share a
+// Socket and a Backlog. Large requests and responses are charged to pools shared by all
+// connections; small ones never wait for a pool. A *Refusal error closes the connection.
 package transport
 
 import (
@@ -15,19 +19,19 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/memory"
 )
 
-// HeadSize is what every request begins with: API key, version, correlation id.
+// HeadSize is the size of the fixed request header: API key, version and correlation ID.
 const HeadSize = 8
 
 // SmallFrame is the size up to which requests and responses take nothing from the shared pools.
 const SmallFrame = 64 << 10
 
-// refusedWait is how long more of a refused request is waited for, to tell in the log who sent it.
+// refusedWait is how long to wait for a rejected request's client ID, which is logged.
 const refusedWait = 50 * time.Millisecond
 
 // A Refusal ends a connection with one log line.
 type Refusal struct {
 	Reason  string // a constant, for metrics
-	Message string // for people
+	Message string // for the log
 }
 
 func (r *Refusal) Error() string { return r.Message }
@@ -37,21 +41,21 @@ func Refuse(why, format string, args ...any) *Refusal {
 	return &Refusal{Reason: why, Message: fmt.Sprintf(format, args...)}
 }
 
-// Frame is one request as it came.
+// Frame is an undecoded request.
 type Frame struct {
 	Key, Version  int16
 	CorrelationID int32
-	Body          []byte // after the head
+	Body          []byte // bytes after the fixed header
 }
 
-// Token is what came, where it was no request.
+// Token reassembles the bytes of a frame that turned out to be a raw SASL token.
 func (f *Frame) Token() []byte {
 	b := binary.BigEndian.AppendUint16(make([]byte, 0, HeadSize+len(f.Body)), uint16(f.Key))
 	b = binary.BigEndian.AppendUint16(b, uint16(f.Version))
 	return append(binary.BigEndian.AppendUint32(b, uint32(f.CorrelationID)), f.Body...)
 }
 
-// FrameReader reads frames from one connection. deadline sets the connection's read deadline.
+// FrameReader reads frames from one connection. Deadline sets the connection's read deadline.
 type FrameReader struct {
 	In       *bufio.Reader
 	Deadline func(time.Time) error
@@ -59,21 +63,25 @@ type FrameReader struct {
 	Timeout  time.Duration
 	Budget   *memory.Semaphore
 	Host     string // of the client
-	// MaxBytes is the largest size of any frame, 0 for no such limit: what is larger is refused without waiting for more of it.
+	// MaxBytes limits all frames, unless it is 0. A larger frame is rejected without reading its
+	// body.
 	MaxBytes int
 	// Limit returns the largest size of a request's frame, or a refusal.
 	Limit func(key, version int16) (int, error)
-	// Throttle waits while the client is over its quota. Nothing of its next request is kept meanwhile. nil: there are no quotas.
+	// Throttle, if set, blocks while the client is over its quota. It runs before the next frame is
+	// allocated.
 	Throttle func(context.Context) error
-	// AwaitBacklog waits until a large request may be read ahead. It takes nothing of the budget meanwhile: others would wait for that. nil: it may.
+	// AwaitBacklog, if set, blocks until a large request may be read ahead. It runs before Budget is
+	// acquired, so that it cannot block other connections.
 	AwaitBacklog func(ctx context.Context, key int16, n int) error
-	// Bodies live until done: in buf if they are small, or else in what others use again, so that no connection that rests holds much.
+	// A body is valid until Done. Small ones use buf and larger ones a pooled buffer, so idle
+	// connections hold little memory.
 	buf   [4 << 10]byte
 	large *[]byte
 	held  int64 // bytes taken from the budget
 }
 
-// Done gives back what the last frame took. Its body is not used any more.
+// Done releases the last frame's memory, which invalidates its body.
 func (r *FrameReader) Done() {
 	if r.large != nil {
 		large.Put(r.large)
@@ -83,8 +91,9 @@ func (r *FrameReader) Done() {
 	r.held = 0
 }
 
-// Next reads one frame, when the one before is done. It allocates for what has arrived, never for what is announced. Errors: *refusal, io.EOF
-// between frames, others of the connection.
+// Next reads one frame. Done must have been called for the previous one. Allocation is proportional
+// to the bytes received, not to the declared size. The error is a *Refusal, io.EOF between frames,
+// or a connection error.
 func (r *FrameReader) Next(ctx context.Context) (Frame, error) {
 	if err := r.Deadline(time.Now().Add(r.Idle)); err != nil {
 		return Frame{}, err
@@ -111,14 +120,14 @@ func (r *FrameReader) Next(ctx context.Context) (Frame, error) {
 		return Frame{}, Refuse("frame size", "invalid request size %d: the client may be using another protocol", size)
 	}
 	tooLarge := r.MaxBytes > 0 && size > r.MaxBytes
-	if tooLarge && head[0] == 22 && head[1] == 3 { // what TLS begins with
+	if tooLarge && head[0] == 22 && head[1] == 3 { // TLS handshake record
 		return Frame{}, Refuse("tls", "TLS handshake on a plaintext listener: set security.protocol=PLAINTEXT or SASL_PLAINTEXT on the client")
 	}
 	wait := r.Timeout
 	if tooLarge {
-		wait = refusedWait // its head can only tell who it is
+		wait = refusedWait // the header is needed only for the log
 	}
-	if r.In.Buffered() < size { // else it has ended already
+	if r.In.Buffered() < size { // a fully buffered frame needs no deadline
 		if err := r.Deadline(time.Now().Add(wait)); err != nil {
 			return Frame{}, err
 		}
@@ -136,7 +145,7 @@ func (r *FrameReader) Next(ctx context.Context) (Frame, error) {
 	}
 	limit, err := r.Limit(f.Key, f.Version)
 	if err != nil {
-		// The client id says who it is; it may not be there.
+		// Try to get the client ID for the log.
 		f.Body = r.peek(size - HeadSize)
 		return f, err
 	}
@@ -148,7 +157,7 @@ func (r *FrameReader) Next(ctx context.Context) (Frame, error) {
 	return f, err
 }
 
-// peek returns what little of a refused request is there already.
+// peek returns up to 256 bytes of a rejected request, waiting at most refusedWait.
 func (r *FrameReader) peek(n int) []byte {
 	if err := r.Deadline(time.Now().Add(refusedWait)); err != nil {
 		return nil
@@ -188,7 +197,7 @@ func (r *FrameReader) body(ctx context.Context, f *Frame, n int) error {
 		if cap(b) < n {
 			size := min(2*have, n)
 			if 8*have >= n {
-				size = n // an eighth has come: the peer means it
+				size = n // trust the declared size once an eighth has arrived
 			}
 			grown := large.Get(size)
 			copy(*grown, b)
@@ -227,7 +236,7 @@ func (r *FrameReader) fill(b []byte, all *memory.Transfer, until time.Time) erro
 	return nil
 }
 
-// cutOff is the error of a frame that has begun and does not end.
+// truncatedError converts a read error in the middle of a frame to a Refusal.
 func truncatedError(err error) error {
 	switch {
 	case err == nil:

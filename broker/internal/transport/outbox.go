@@ -9,9 +9,9 @@ import (
 	"github.com/barnabas-mq/barnabas/partition"
 )
 
-// Responses that their clients have not taken yet share one bound of memory. Up to SmallFrame each has room
-// whatever the others hold, so that nobody stands still because of clients that do not read. What is larger gets a share of what is left:
-// a Fetch then returns less, and the client asks again.
+// Unsent responses share one memory pool. Those up to SmallFrame bypass it, so that clients that
+// stop reading cannot stall others. Larger ones get part of the free memory, so a Fetch may return
+// fewer records than requested.
 
 // Outbox gathers the responses of one connection.
 type Outbox struct {
@@ -20,14 +20,14 @@ type Outbox struct {
 	buf     *[]byte           // nil while there is nothing to write: idle connections hold no buffer
 	pieces  []partition.Piece // records that go between the bytes of buf
 	records int               // their size
-	read    []*[]byte         // buffers that they lie in
+	read    []*[]byte         // pooled buffers that back pieces
 	files   []*partition.Stretch
-	held    int64 // of the bound
+	held    int64 // bytes acquired from Pool
 }
 
 var (
 	buffers = sync.Pool{New: func() any { return new([]byte) }}
-	large   memory.Buffers // for records on their way, either way
+	large   memory.Buffers // for large requests and fetched records
 )
 
 // Size returns the number of queued bytes.
@@ -70,7 +70,7 @@ func (o *Outbox) Flush() error {
 	return o.write()
 }
 
-// write writes the bytes and the records between them.
+// write sends buf, interleaved with the record pieces.
 func (o *Outbox) write() error {
 	var next net.Buffers
 	from := 0
@@ -91,7 +91,7 @@ func (o *Outbox) write() error {
 	return o.Socket.sendBuffers(append(next, (*o.buf)[from:]))
 }
 
-// Drop forgets what was gathered.
+// Drop discards the queued responses and releases their resources.
 func (o *Outbox) Drop() {
 	if o.buf != nil && cap(*o.buf) <= memory.MaxRecycled {
 		*o.buf = (*o.buf)[:0]
@@ -106,7 +106,8 @@ func (o *Outbox) Drop() {
 	o.held = 0
 }
 
-// Loan is what the response to one request holds of the bound; it is the partition.Memory of a Fetch.
+// Loan tracks the pool memory, buffers and file ranges of one response. It implements
+// partition.Memory.
 type Loan struct {
 	Pool  *memory.Semaphore
 	Host  string // of the client
@@ -115,10 +116,10 @@ type Loan struct {
 	files []*partition.Stretch
 }
 
-// Hold takes a part of a file.
+// Hold takes ownership of a file range.
 func (l *Loan) Hold(s *partition.Stretch) { l.files = append(l.files, s) }
 
-// Buffer takes a buffer that others have used, unless it is small.
+// Buffer returns a buffer of n bytes, which is pooled if n exceeds SmallFrame.
 func (l *Loan) Buffer(n int) []byte {
 	if n <= SmallFrame {
 		return make([]byte, n)
@@ -128,7 +129,7 @@ func (l *Loan) Buffer(n int) []byte {
 	return (*b)[:n]
 }
 
-// release gives back what an answer was made of.
+// release closes the file ranges and recycles the buffers.
 func release(read []*[]byte, files []*partition.Stretch) {
 	for _, s := range files {
 		s.Close()
@@ -138,7 +139,7 @@ func release(read []*[]byte, files []*partition.Stretch) {
 	}
 }
 
-// Some lends a part of what is free.
+// Some reserves up to n bytes without waiting, and returns how many may be used.
 func (l *Loan) Some(n int) int {
 	if n <= SmallFrame {
 		return n
@@ -147,7 +148,8 @@ func (l *Loan) Some(n int) int {
 	return max(int(l.held), SmallFrame)
 }
 
-// Whole waits for n bytes. What was lent goes back first: those who wait must not hold what others wait for.
+// Whole waits to reserve n bytes, and returns false if ctx ends first. It drops the current loan
+// beforehand, to avoid deadlock between waiters.
 func (l *Loan) Whole(ctx context.Context, n int) bool {
 	l.Drop()
 	want := min(int64(n), l.Pool.Size())
@@ -161,14 +163,14 @@ func (l *Loan) Whole(ctx context.Context, n int) bool {
 	return true
 }
 
-// Drop gives back everything.
+// Drop releases everything that the loan holds.
 func (l *Loan) Drop() {
 	release(l.read, l.files)
 	l.read, l.files = nil, nil
 	l.Keep(0)
 }
 
-// Keep gives back what the records of the response do not take.
+// Keep shrinks the reservation to at most n bytes.
 func (l *Loan) Keep(n int) {
 	if spare := l.held - int64(n); spare > 0 {
 		l.Pool.Release(spare)

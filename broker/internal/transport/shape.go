@@ -10,21 +10,22 @@ import (
 
 // A decoded request may take 25 times the memory of its frame, and may wait for minutes.
 
-// Shape is where the values of a type have more than their own bytes.
+// Shape describes where a type references memory beyond its own size, for Weigh.
 type Shape struct {
 	kind   reflect.Kind // String, Pointer, Slice, Struct; Map for unknown tags
-	size   int64        // of what a pointer or a slice has
-	of     *Shape       // of the same
+	size   int64        // element size of a pointer or slice
+	of     *Shape       // element shape of a pointer or slice
 	fields []fieldShape
 }
 
 type fieldShape struct {
 	index      int
-	expression bool // it may be long, and is no name
+	expression bool // a regex, which is exempt from the limit on long names
 	*Shape
 }
 
-// ShapeOf is nil for types that have nothing more. Byte slices belong to the frame.
+// ShapeOf returns the shape of t, or nil if t references no memory. Byte slices count as part of
+// the frame.
 func ShapeOf(t reflect.Type) *Shape {
 	s := &Shape{kind: t.Kind()}
 	switch {
@@ -45,15 +46,16 @@ func ShapeOf(t reflect.Type) *Shape {
 	return s
 }
 
-// A name may be said again for each item below it: in errors, in keys, in commands.
+// A name may be copied into an error, key or command for each item listed under it. These limits
+// bound that amplification.
 const (
-	usualName        = 255      // bytes; no topic has more
-	maxRepeatedBytes = 16 << 20 // of one request
+	usualName        = 255      // bytes; covers every valid topic name
+	maxRepeatedBytes = 16 << 20 // per request
 )
 
-// tally is what a value has.
+// tally is the measured size of a decoded value.
 type tally struct {
-	bytes    int64 // of memory, about
+	bytes    int64 // estimated memory
 	items    int64 // in its lists, at any depth
 	long     int64 // of a string: bytes beyond usualName
 	repeated int64 // such bytes, once for each item below them
@@ -63,8 +65,8 @@ func (t *tally) add(part tally) {
 	t.bytes, t.items, t.repeated = t.bytes+part.bytes, t.items+part.items, t.repeated+part.repeated
 }
 
-// shed takes the unknown tags out of a value, and counts the rest. Tags refer to the buffer of the frame, which holds the frames of other clients next.
-// Who kept or showed them would show those.
+// shed removes the unknown tagged fields from a value and measures the rest. Tags alias the frame
+// buffer, which is reused, so retaining or echoing them would leak other clients' requests.
 func (s *Shape) shed(v reflect.Value) (t tally) {
 	if s == nil {
 		return t

@@ -37,7 +37,7 @@ func NewSocket(nc net.Conn, secure *tls.Config, stall time.Duration) *Socket {
 // SendsFiles reports whether responses may contain file ranges.
 func (c *Socket) SendsFiles() bool { return c.raw != nil }
 
-// gathers is a connection that writes many pieces at once.
+// vectoredWriter is a connection that can write several buffers in one call.
 type vectoredWriter interface {
 	WriteBuffers(b *net.Buffers) (int64, error)
 }
@@ -56,11 +56,12 @@ func (c *Socket) sendBuffers(b net.Buffers) error {
 	})
 }
 
-// send calls write until all is written. write goes on where it stopped. A client that takes nothing is given up after the stall timeout, and one that takes
-// little after a moment when others wait for the memory. Both are a *Refusal.
+// send calls write, which must resume where it stopped, until everything is written. It returns a
+// *Refusal if the client reads nothing for the stall timeout, or reads too slowly while others wait
+// for pool memory.
 func (c *Socket) send(write func() (int, error)) error {
 	if c.Conn != c.Wire {
-		_, err := write() // patient sends it
+		_, err := write() // retryingConn retries below TLS
 		return err
 	}
 	return c.sendWithRetry(write)
@@ -86,7 +87,8 @@ func (c *Socket) sendWithRetry(write func() (int, error)) error {
 	return Refuse("takes little", "the client reads its responses too slowly while the response memory pool is full")
 }
 
-// patient is what TLS writes to. A TLS connection is at its end when one write of it was cut off, so it sees no write deadline.
+// retryingConn sits below TLS and handles write deadlines itself, because one timed-out write
+// permanently breaks a TLS connection.
 type retryingConn struct {
 	net.Conn
 	c *Socket
@@ -103,10 +105,10 @@ func (p retryingConn) Write(b []byte) (written int, err error) {
 
 func (retryingConn) SetWriteDeadline(time.Time) error { return nil }
 
-// tlsRecord is what one record of TLS carries at most.
+// tlsRecord is the maximum payload of a TLS record.
 const tlsRecord = 16 << 10
 
-// sendRecords gathers small pieces, since each write makes a record of its own.
+// sendRecords coalesces small buffers, since each write produces its own TLS record.
 func (c *Socket) sendRecords(b net.Buffers) error {
 	to := bufio.NewWriterSize(c.Conn, tlsRecord)
 	for _, piece := range b {
