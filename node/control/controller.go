@@ -1,8 +1,11 @@
-// Package control drives the decisions of the Raft leader's controller (raftmeta/controller), looks after the Raft configuration
-// there, and finds proof of brokers' deaths on every node.
+// Package control connects the cluster's control logic to clocks, the network and Raft.
 //
-// Goroutines: Controller.Run has none of its own; Quorum.Run has one per member that is asked; Deaths.Run one that listens and one
-// per broker that is being probed. Each returns when all of its own have ended.
+// On the Raft leader, Controller drives raftmeta/controller, whose state lasts for one term, and
+// Quorum manages the Raft configuration, changing one voter at a time. On every node, Deaths probes
+// suspected brokers. A refused connection to the cluster port is proof of death; a timeout is not.
+//
+// Controller.Run starts no goroutines, Quorum.Run one per surveyed member, and Deaths.Run one per
+// probed broker. Each waits for its goroutines before returning.
 package control
 
 import (
@@ -22,13 +25,14 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/term"
 )
 
-// retryPause is before what failed is tried again within a term.
+// retryPause is the delay between retries within a term.
 const retryPause = 50 * time.Millisecond
 
-// proofKept is how long a proof of death waits for a term to begin. A port may also refuse for a while because of a firewall.
+// deathProofTTL is the maximum age of a proof of death that a new term accepts. A firewall can also
+// cause temporary refusals.
 const deathProofTTL = time.Second
 
-// ErrNotLeader: this node does not run the controller; ask the Raft leader.
+// ErrNotLeader means that the request must go to the Raft leader, which runs the controller.
 var ErrNotLeader = errors.New("this node does not run the controller")
 
 // ControllerConfig is what a Controller needs; all fields but Deaf, Suspect and Log are required.
@@ -36,8 +40,8 @@ type ControllerConfig struct {
 	Clock    clock.Clock
 	Proposer term.Proposer
 	Views    term.Views
-	// Prove returns the term that a quorum of voters confirmed in a round that began after the call, and the shortest time
-	// since one of them confirmed an earlier term.
+	// Prove returns the term that a quorum of voters confirmed in a round that began after the call,
+	// and the shortest time since one of them confirmed an earlier term.
 	Prove     func(ctx context.Context) (term id.Term, sinceOlder time.Duration, err error)
 	Collector *cluster.Collector
 	// Unclean is the node's unclean.leader.election.enable.
@@ -46,13 +50,14 @@ type ControllerConfig struct {
 	TransactionalIDExpiry time.Duration
 	// SessionTimeout and ApplyTimeout are optional: see controller.Controller.SetTimeouts.
 	SessionTimeout, ApplyTimeout time.Duration
-	// Spread is when leaderships go back to the preferred leaders.
+	// Spread configures automatic preferred leader election.
 	Spread controller.Spread
-	// Voters are the directories that vote in Raft.
+	// Voters returns the directory IDs of the Raft voters.
 	Voters func() []id.DirectoryID
-	// Deaf is told that others do not seem to reach this node (controller.Deaf). It must not block.
+	// Deaf is called when other nodes seem unable to reach this one (controller.Deaf). It must not
+	// block.
 	Deaf func()
-	// Suspect is told of brokers that are silent: whether they are dead is worth a probe. It must not block.
+	// Suspect is called for silent brokers that should be probed. It must not block.
 	Suspect func(id.BrokerID)
 	Log     *slog.Logger
 }
@@ -61,7 +66,8 @@ type ControllerConfig struct {
 type Controller struct {
 	cfg   ControllerConfig
 	terms *term.Driver[*service]
-	// lastDead is the newest proof of death. That of a Raft leader comes before the term of the next one.
+	// lastDead is the latest proof of death. It is kept across terms, because a Raft leader's death
+	// is detected before its successor's term starts.
 	lastDead atomic.Pointer[death]
 }
 
@@ -71,17 +77,17 @@ type death struct {
 	at     time.Duration // Boot time
 }
 
-// service has the controller decide in one term.
+// service runs the controller for one term.
 type service struct {
 	cfg        *ControllerConfig
 	term       *term.Term[*service]
 	controller *controller.Controller
-	dirty      bool          // there may be something to decide
-	next       time.Duration // else not before
+	dirty      bool          // inputs changed since the last Decide
+	next       time.Duration // when to call Decide if not dirty
 	fenced     chan struct{} // closed and replaced when a broker was fenced
 }
 
-// NewController starts nothing.
+// NewController returns a Controller that is idle until Run.
 func NewController(cfg ControllerConfig) *Controller {
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
@@ -95,13 +101,13 @@ func NewController(cfg ControllerConfig) *Controller {
 	return &Controller{cfg: cfg, terms: term.New[*service](term.Config{Clock: cfg.Clock, Proposer: cfg.Proposer, Views: cfg.Views, Log: cfg.Log})}
 }
 
-// Applied takes in an applied entry; the node calls it for each, in order, whether or not this node leads. It does not wait.
+// Applied must be called for each applied entry, in order, even on followers. It does not block.
 func (d *Controller) Applied(v *state.View, changes []state.Change) { d.terms.Applied(v, changes) }
 
-// Reset takes in a restored state.
+// Reset must be called after a snapshot is restored.
 func (d *Controller) Reset(v *state.View) { d.Applied(v, nil) }
 
-// Dead takes in proof that an incarnation of a broker is dead.
+// Dead records proof that the broker process with the given epoch is dead.
 func (d *Controller) Dead(b id.BrokerID, epoch id.BrokerEpoch) {
 	d.lastDead.Store(&death{b, epoch, d.cfg.Clock.Boot()})
 	if t := d.terms.Term(); t != nil {
@@ -109,8 +115,9 @@ func (d *Controller) Dead(b id.BrokerID, epoch id.BrokerEpoch) {
 	}
 }
 
-// Move asks that a partition be led by a replica of its ISR, by its preferred leader with id.NoBroker; it returns when
-// that is decided, not when it is done. Errors: ErrNotLeader, controller.ErrUnknown, controller.ErrNotReady.
+// Move requests a leadership transfer to an ISR member, or to the preferred leader if to is
+// id.NoBroker. It does not wait for completion. The errors are ErrNotLeader, controller.ErrUnknown
+// and controller.ErrNotReady.
 func (d *Controller) Move(tp id.TopicPartition, to id.BrokerID) error {
 	err := ErrNotLeader
 	if t := d.terms.Term(); t != nil {
@@ -119,7 +126,8 @@ func (d *Controller) Move(tp id.TopicPartition, to id.BrokerID) error {
 	return err
 }
 
-// Silence is for how long no broker has reported a touch of a ZooKeeper session; 0 when this node does not lead.
+// Silence returns the time since a broker last reported activity on a ZooKeeper session, or 0 if
+// this node is not the leader.
 func (d *Controller) Silence(session id.SessionID) (silent time.Duration) {
 	if t := d.terms.Term(); t != nil {
 		t.Do(func(s *service, now time.Duration) { silent = s.controller.Silence(session, now) })
@@ -127,7 +135,8 @@ func (d *Controller) Silence(session id.SessionID) (silent time.Duration) {
 	return silent
 }
 
-// Run decides until the term, ctx, has ended. It is called after the barrier of the term has been applied.
+// Run runs the controller for term n until ctx ends. The term's barrier entry must already be
+// applied.
 func (d *Controller) Run(ctx context.Context, n id.Term) {
 	youngest, ok := d.prove(ctx, n)
 	if !ok {
@@ -212,16 +221,17 @@ func (s *service) voters() (bs []id.BrokerID) {
 	return bs
 }
 
-// pause is when to decide again if it is due within next: on the beat of the reports, when this node is awake in any case, unless
-// something falls due before.
+// pause returns the delay until the next Decide: next, or less to coincide with the brokers'
+// periodic reports, which wake this node anyway.
 func (s *service) pause(next time.Duration) time.Duration {
-	if beat := clock.UntilBeat(s.cfg.Clock, controller.DecideEvery); beat >= controller.DecideEvery/8 { // else a timer that was early
+	if beat := clock.UntilBeat(s.cfg.Clock, controller.DecideEvery); beat >= controller.DecideEvery/8 { // a shorter wait means that the timer fired early
 		next = min(next, beat)
 	}
 	return max(next, time.Millisecond)
 }
 
-// settled takes in what a decision came to, after a pause when that is unknown, or when it did not fit into the log: it is decided again then.
+// settled passes a command's result to the controller. After an unknown outcome or an oversized
+// command, it delays the retry by retryPause.
 func (s *service) settled(decision uint64, res *statepb.Result, now time.Duration) {
 	if res == nil || res.Code == statepb.Code_TOO_LARGE {
 		s.cfg.Log.Warn("controller command failed or its outcome is unknown; retrying", "term", s.term.Number, "why", res.GetText())
@@ -244,7 +254,7 @@ func (cfg *ControllerConfig) log(c *statepb.Command) {
 	switch b := c.Body.(type) {
 	case *statepb.Command_FenceBroker:
 		level := slog.LevelWarn
-		if b.FenceBroker.Left { // it stops
+		if b.FenceBroker.Left { // controlled shutdown
 			level = slog.LevelInfo
 		}
 		cfg.Log.Log(context.Background(), level, "fencing a broker", "broker", b.FenceBroker.Broker, "epoch", b.FenceBroker.Epoch, "why", b.FenceBroker.Reason)
@@ -257,12 +267,13 @@ func (cfg *ControllerConfig) log(c *statepb.Command) {
 	}
 }
 
-// ledger is a term of the controller as the reports see it.
+// ledger passes broker reports to the controller of one term.
 type ledger struct{ term *term.Term[*service] }
 
 var _ cluster.Ledger = ledger{}
 
-// Heard implements cluster.Ledger. A term that has ended calls nobody dead: that it no longer leads is found out before the answer.
+// Heard implements cluster.Ledger. After the term ends it treats every broker as live; the loss of
+// leadership is detected before the response is sent.
 func (l ledger) Heard(r *cluster.Report) bool {
 	live := true
 	l.term.Do(func(s *service, now time.Duration) {

@@ -16,10 +16,11 @@ import (
 const (
 	waitsEvery   = 200 * time.Millisecond
 	probeTimeout = 500 * time.Millisecond
-	suspectEvery = 50 * time.Millisecond // at most so often is one broker probed anew
+	suspectEvery = 50 * time.Millisecond // minimum pause between probe rounds for one broker
 )
 
-// probePauses are between probes of one suspect: a process that is dying may still accept for a moment.
+// probePauses are the delays before successive probes. A dying process may still accept connections
+// briefly.
 var probePauses = []time.Duration{0, 5 * time.Millisecond, 20 * time.Millisecond, 80 * time.Millisecond, 200 * time.Millisecond}
 
 // Views reads the local state.
@@ -29,16 +30,17 @@ type Views interface{ View() *state.View }
 type DeathsConfig struct {
 	Views Views
 	Clock clock.Clock
-	// Probe asks whether a directory's port refuses connections: cluster.ErrRefused is proof of death.
+	// Probe connects to a node's cluster port. cluster.ErrRefused is proof of death.
 	Probe func(ctx context.Context, d id.DirectoryID) error
-	// Dead takes each proof, with the Boot time from before it was asked for. It must not block.
+	// Dead is called for each proof, with the Boot time at which the probe began. It must not block.
 	Dead func(b id.BrokerID, epoch id.BrokerEpoch, asked time.Duration)
-	// Waits names the brokers of whose death somebody here wants proof, on the beat of the broker's reports.
+	// Waits returns the brokers that local components want probed. It is polled every waitsEvery,
+	// aligned with the broker's reports.
 	Waits func() []id.BrokerID
 	Log   *slog.Logger
 }
 
-// Deaths finds proof that brokers are dead.
+// Deaths probes suspected brokers and reports those that refuse connections.
 type Deaths struct {
 	cfg  DeathsConfig
 	wake chan struct{} // buffered 1
@@ -48,7 +50,7 @@ type Deaths struct {
 	probing  map[id.BrokerID]bool
 }
 
-// NewDeaths starts nothing.
+// NewDeaths returns a Deaths that is idle until Run.
 func NewDeaths(cfg DeathsConfig) *Deaths {
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
@@ -56,14 +58,14 @@ func NewDeaths(cfg DeathsConfig) *Deaths {
 	return &Deaths{cfg: cfg, wake: make(chan struct{}, 1), probing: map[id.BrokerID]bool{}}
 }
 
-// PeerLost is told of ended connections (cluster.OnPeerLost). It does not block.
+// PeerLost suspects the peer of a closed connection (cluster.OnPeerLost). It does not block.
 func (d *Deaths) PeerLost(p cluster.Peer) {
 	if p.Member && p.Broker >= 0 {
 		d.Suspect(p.Broker)
 	}
 }
 
-// Suspect has a broker probed, unless that is under way. It does not block.
+// Suspect schedules a probe, unless one is in progress. It does not block.
 func (d *Deaths) Suspect(b id.BrokerID) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -113,13 +115,13 @@ func (d *Deaths) Run(ctx context.Context) error {
 	}
 }
 
-// probe asks until there is proof, an answer, or no more sense in asking.
+// probe retries until the broker responds or refuses the connection, or probePauses is exhausted.
 func (d *Deaths) probe(ctx context.Context, b id.BrokerID) {
 	for _, pause := range probePauses {
 		if !sleep(ctx, pause) {
 			return
 		}
-		// The epoch is read before the probe: the process that had it, or an earlier one, listened at the address.
+		// Read the epoch before probing, so that a refusal cannot be attributed to a newer process.
 		row, ok := d.cfg.Views.View().Broker(b)
 		if !ok {
 			return

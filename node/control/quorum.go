@@ -20,34 +20,34 @@ import (
 )
 
 const (
-	surveyLimit       = 3 * time.Second // for one node's answer, which dials the others itself
-	surveyMinInterval = time.Second     // between surveys that leave something to do, and twice as long after each
+	surveyLimit       = 3 * time.Second // timeout of a survey, in which each node dials the others
+	surveyMinInterval = time.Second     // doubles while work remains
 	surveyMaxInterval = 5 * time.Second
-	changePause       = 100 * time.Millisecond // between looks whether the voters may change
-	maxStartupWait    = 2 * time.Second        // that a leader may take to open its ports while another voter has
+	changePause       = 100 * time.Millisecond // polling interval of changeVoters
+	maxStartupWait    = 2 * time.Second        // how long a starting leader keeps leading while another voter is ready
 )
 
-// CodeNotTakenIn: the cluster refuses a node for what only a person can change; asking again is of no use.
+// CodeNotTakenIn rejects a join that needs operator action. It is not retriable.
 const CodeNotTakenIn cluster.Code = cluster.CodeFirstOfRooms
 
 // Membership is the Raft configuration as its leader changes it (raftmeta.Node).
 type Membership interface {
 	Members() []raftmeta.Member
 	AddVoter(context.Context, raftmeta.Server) error
-	// AddNonvoter takes a server in without a vote; of a member it changes no more than the address.
+	// AddNonvoter adds a non-voter. For an existing member it only updates the address.
 	AddNonvoter(context.Context, raftmeta.Server) error
 	RemoveServer(context.Context, id.DirectoryID) error
-	// DemoteVoter takes a member's vote.
+	// DemoteVoter makes a voter a non-voter.
 	DemoteVoter(context.Context, id.DirectoryID) error
 	TransferTo(context.Context, raftmeta.Server) error
 }
 
-// Reached is a node's answer to the question which others it reaches.
+// Reached is a node's response to a connectivity survey.
 type Reached struct {
 	Serves bool                      `json:"serves"` // its client ports are open
-	Whole  bool                      `json:"whole"`  // it has forgotten nothing, and votes if it is a voter
-	Index  id.Index                  `json:"index"`  // it has applied the metadata log up to there
-	Failed map[id.DirectoryID]string `json:"failed"` // those that it does not reach, and why
+	Whole  bool                      `json:"whole"`  // it has lost no committed data, so it may vote
+	Index  id.Index                  `json:"index"`  // applied index
+	Failed map[id.DirectoryID]string `json:"failed"` // dial errors by node
 }
 
 // QuorumConfig is what a Quorum needs; all fields but Log are required.
@@ -55,42 +55,43 @@ type QuorumConfig struct {
 	Self  id.DirectoryID
 	Views Views
 	Raft  Membership
-	// Dial says whether that directory, and no other, answers at its address.
+	// Dial checks that the node at the server's address has the expected directory ID.
 	Dial func(context.Context, raftmeta.Server) error
-	// Unfound is why the other voters do not find this node where it tells them that it is; "" if one does, or nobody answers. They
-	// may still reach it where they know it to be from before.
+	// Unfound returns why the other voters cannot reach this node's advertised address, or "" if one
+	// can or none responds. They may still reach it at a previous address.
 	Unfound func(context.Context) string
-	// Ask has a node, or this one, dial others where it knows them to be.
+	// Ask makes a node, possibly this one, dial the others at the addresses that it knows.
 	Ask func(ctx context.Context, node id.DirectoryID, others []raftmeta.Server) (Reached, error)
-	// Entrust gives a node what it must have before it votes.
+	// Entrust sends a node what it needs before it is promoted to voter.
 	Entrust func(ctx context.Context, node id.DirectoryID) error
-	// Heard are the other nodes that gossip knows to run. Look is to be called when they change.
+	// Heard returns the other nodes that gossip considers alive. Call Look when they change.
 	Heard func() []raftmeta.Server
-	// ReplaceAfter is for how long a voter may be away before another node gets its vote; 0: for ever.
+	// ReplaceAfter is how long a voter may be unavailable before it is replaced. 0 means never.
 	ReplaceAfter time.Duration
 	Log          *slog.Logger
 }
 
-// Quorum looks after the Raft configuration on its leader. It takes nodes in, without a vote at first: one that can still be
-// refused, or that ends, then harms nobody. It gives votes to nodes that serve and that all voters reach, so that their number
-// is odd. And it gives the leadership away when the other voters reach another one and not this, or when another one serves and this does not yet.
+// Quorum manages the Raft configuration on the leader. Nodes join as non-voters, so one that is
+// later rejected or exits cannot affect availability. Ready nodes that all voters can reach are
+// promoted, keeping the voter count odd. Leadership is transferred if the voters can reach another
+// node but not this one, or if another voter is ready for clients and this one is not.
 type Quorum struct {
 	cfg  QuorumConfig
 	wake chan struct{} // buffered 1
 
-	applied atomic.Pointer[state.View] // of the last entry that it was told of
+	applied atomic.Pointer[state.View] // view passed to the last Applied
 
 	leads atomic.Bool
 	stays atomic.Bool
 
-	away map[id.DirectoryID]absence // of voters, in this term; Run's
+	away map[id.DirectoryID]absence // unavailable voters in this term; owned by Run
 
-	changing sync.Mutex   // held by who changes the voters
-	began    time.Time    // of this term; voting counts from there
-	voting   lease.Voting // when they may change
+	changing sync.Mutex   // serializes voter changes
+	began    time.Time    // start of the term, and time origin of voting
+	voting   lease.Voting // decides when leases permit a voter change
 }
 
-// NewQuorum starts nothing.
+// NewQuorum returns a Quorum that is idle until Run.
 func NewQuorum(cfg QuorumConfig) *Quorum {
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
@@ -98,7 +99,8 @@ func NewQuorum(cfg QuorumConfig) *Quorum {
 	return &Quorum{cfg: cfg, wake: make(chan struct{}, 1)}
 }
 
-// Applied takes in an applied entry. It does not wait.
+// Applied triggers a survey if an applied entry changes brokers or their configuration. It does not
+// block.
 func (q *Quorum) Applied(v *state.View, changes []state.Change) {
 	q.applied.Store(v)
 	for i := range changes {
@@ -116,7 +118,7 @@ func (q *Quorum) Applied(v *state.View, changes []state.Change) {
 	}
 }
 
-// view is the newest one. Applied wakes Run before Views shows the entry.
+// view returns the latest view. Applied can wake Run before Views publishes the entry.
 func (q *Quorum) view() *state.View {
 	v := q.cfg.Views.View()
 	if applied := q.applied.Load(); applied != nil && applied.Index() > v.Index() {
@@ -125,7 +127,7 @@ func (q *Quorum) view() *state.View {
 	return v
 }
 
-// Look has the members asked soon whom they reach. It does not wait.
+// Look triggers a survey. It does not block.
 func (q *Quorum) Look() {
 	select {
 	case q.wake <- struct{}{}:
@@ -133,7 +135,8 @@ func (q *Quorum) Look() {
 	}
 }
 
-// Join takes a node in that will register with c. The error is a *cluster.Error of CodeNotTakenIn when a person must act first.
+// Join adds the node that will register with c as a non-voter. It returns a *cluster.Error with
+// CodeNotTakenIn if operator action is needed.
 func (q *Quorum) Join(ctx context.Context, c *statepb.RegisterBroker) error {
 	v := q.view()
 	if !q.leads.Load() || v.ClusterID() == "" {
@@ -159,13 +162,14 @@ func (q *Quorum) Join(ctx context.Context, c *statepb.RegisterBroker) error {
 		case m.Addr == s.Addr && known && b.Liveness == state.Live:
 			return fmt.Errorf("%s was recently used by broker %d: retry", s.Addr, b.ID)
 		case m.Addr == s.Addr && known && b.Liveness == state.Fenced && !m.Voter && !c.Replace:
-			// It may come back elsewhere, and is heard only as a member. Raft lets no two members have one address.
+			// The offline broker must stay a member in order to return at another address, but Raft
+			// requires unique addresses.
 			q.cfg.Log.Warn("a new node has the address of an offline broker", "broker", b.ID, "address", s.Addr, "new", s.ID)
 			if err := q.cfg.Raft.AddNonvoter(ctx, raftmeta.Server{ID: m.ID, Addr: placeholderAddress(m.ID)}); err != nil {
 				return err
 			}
 		case known && (c.Replace || b.Liveness == state.Unregistered) && int32(b.ID) == c.WantedId, m.Addr == s.Addr && (!m.Voter || c.Replace):
-			// Another directory is at its address, or its place is taken: it does not come back.
+			// The member's address or broker ID has been taken over, so it will not return.
 			q.cfg.Log.Warn("replacing a member's lost data directory", "lost", m.ID, "new", s.ID, "voter", m.Voter)
 			remove := func() error { return q.cfg.Raft.RemoveServer(ctx, m.ID) }
 			if m.Voter {
@@ -185,7 +189,8 @@ func (q *Quorum) Join(ctx context.Context, c *statepb.RegisterBroker) error {
 	return q.cfg.Raft.AddNonvoter(ctx, s)
 }
 
-// succeeds says whether a node answers where a broker that is still taken for live was: that one is dead.
+// succeeds reports whether s responds at the address of b, which shows that b is dead though still
+// marked live.
 func (q *Quorum) succeeds(ctx context.Context, s raftmeta.Server, b *state.Broker) bool {
 	return s.Addr == address(b.Cluster.Host, b.Cluster.Port) && q.cfg.Dial(ctx, s) == nil
 }
@@ -198,8 +203,8 @@ func address(host string, port int32) string {
 	return net.JoinHostPort(host, strconv.Itoa(int(port)))
 }
 
-// readdress brings the addresses of the configuration up to date: after a stop of all nodes they are what voters find each
-// other by.
+// readdress updates the addresses in the Raft configuration. Voters need them to find each other
+// after a full cluster restart.
 func (q *Quorum) readdress(ctx context.Context, v *state.View) {
 	for _, m := range q.cfg.Raft.Members() {
 		b, ok := v.BrokerByDirectory(m.ID)
@@ -214,7 +219,7 @@ func (q *Quorum) readdress(ctx context.Context, v *state.View) {
 	}
 }
 
-// demote takes the votes of nodes that are not expected back, so that others can have them.
+// demote demotes unregistered voters, so that other nodes can be promoted.
 func (q *Quorum) demote(ctx context.Context, v *state.View) {
 	for _, m := range q.cfg.Raft.Members() {
 		if b, ok := v.BrokerByDirectory(m.ID); !m.Voter || !ok || b.Liveness != state.Unregistered {
@@ -227,7 +232,8 @@ func (q *Quorum) demote(ctx context.Context, v *state.View) {
 	}
 }
 
-// dismiss takes unregistered nodes that do not answer out of the configuration: Raft would dial them for ever. It says whether none is left in there.
+// dismiss removes unregistered, unreachable non-voters, which Raft would otherwise dial forever. It
+// reports whether no unregistered members remain.
 func (q *Quorum) dismiss(ctx context.Context, v *state.View) (done bool) {
 	if v.Level() < state.DismissLevel {
 		return true
@@ -246,7 +252,8 @@ func (q *Quorum) dismiss(ctx context.Context, v *state.View) (done bool) {
 	return done
 }
 
-// readmit takes brokers in again that were dismissed, and run: without the log they cannot register. It says whether none is left outside.
+// readmit adds back dismissed brokers that are running again, since they need the log to register.
+// It reports whether all were added.
 func (q *Quorum) readmit(ctx context.Context, v *state.View) (done bool) {
 	done = true
 	for _, s := range q.cfg.Heard() {
@@ -267,10 +274,12 @@ func (q *Quorum) readmit(ctx context.Context, v *state.View) (done bool) {
 	return done
 }
 
-// nowhere stands for the address of a member when another one has that in the configuration.
+// placeholderAddress returns a unique dummy address for a member whose real one is in use by
+// another.
 func placeholderAddress(d id.DirectoryID) string { return "an unknown address (" + string(d) + ")" }
 
-// forgetPredecessor removes the lost directory whose address and broker id this node has taken. Join does so for others, but who begins with a backup does not join.
+// forgetPredecessor removes the lost directory whose address and broker ID this node took over.
+// Join normally does that, but a node restored from a backup does not join.
 func (q *Quorum) forgetPredecessor(ctx context.Context, v *state.View) {
 	self, ok := v.BrokerByDirectory(q.cfg.Self)
 	if !ok {
@@ -286,14 +295,15 @@ func (q *Quorum) forgetPredecessor(ctx context.Context, v *state.View) {
 	}
 }
 
-// absence is that of a voter that is no live broker, and does not go on with the metadata log.
+// absence tracks a voter that is neither live nor making progress on the metadata log.
 type absence struct {
 	since   time.Time
-	applied id.Index // as it said last; 0: it has not answered
+	applied id.Index // last reported applied index, or 0
 }
 
-// replace takes the vote of a node that has been away for too long, if another one can have it. First this: with four voters the death of
-// one more would be one too many.
+// replace demotes a voter that has been unavailable for ReplaceAfter if there is a candidate, and
+// reports whether it did. Demotion comes first, because four voters with one down could not survive
+// another failure.
 func (q *Quorum) replace(ctx context.Context, seats []*memberStatus) bool {
 	if q.cfg.ReplaceAfter <= 0 {
 		return false
@@ -323,7 +333,7 @@ func (q *Quorum) replace(ctx context.Context, seats []*memberStatus) bool {
 	return true
 }
 
-// changeVoters does what gives one vote or takes one, when the leases allow it.
+// changeVoters runs change, which adds or removes one voter, once the leases allow it.
 func (q *Quorum) changeVoters(ctx context.Context, change func() error) error {
 	q.changing.Lock()
 	defer q.changing.Unlock()
@@ -334,11 +344,11 @@ func (q *Quorum) changeVoters(ctx context.Context, change func() error) error {
 		case <-time.After(changePause):
 		}
 	}
-	defer func() { q.voting.Changed(time.Since(q.began)) }() // it may have happened also if it has failed
+	defer func() { q.voting.Changed(time.Since(q.began)) }() // a failed change may still have committed
 	return change()
 }
 
-// Run looks after the configuration until ctx, a term of this node, ends.
+// Run manages the configuration until ctx, which spans one leadership term, ends.
 func (q *Quorum) Run(ctx context.Context) {
 	vote := 0
 	for _, m := range q.cfg.Raft.Members() {
@@ -375,7 +385,7 @@ func (q *Quorum) Run(ctx context.Context) {
 		case vote != nil:
 			q.cfg.Log.Info("promoting a node to voter", "directory", vote.ID, "address", vote.Addr)
 			err = q.changeVoters(ctx, func() error {
-				if err := q.cfg.Entrust(ctx, vote.ID); err != nil { // it may have died while this waited
+				if err := q.cfg.Entrust(ctx, vote.ID); err != nil { // also detects that it died during the wait
 					return err
 				}
 				return q.cfg.Raft.AddVoter(ctx, vote.Server)
@@ -383,7 +393,7 @@ func (q *Quorum) Run(ctx context.Context) {
 		case spare != nil:
 			q.cfg.Log.Info("demoting a voter to reach the configured voter count", "directory", spare.ID, "address", spare.Addr)
 			err = q.changeVoters(ctx, func() error { return q.cfg.Raft.DemoteVoter(ctx, spare.ID) })
-		case yield != nil && outvoted: // twice in a row: one survey may have met a busy machine
+		case yield != nil && outvoted: // require two surveys, since load can make one fail
 			q.cfg.Log.Warn("transferring Raft leadership because other voters cannot reach this node: correct cluster.advertised.listener or check the network",
 				"next", yield.ID, "why", unfound, "unreachable_from", unreachableFrom(seats, q.cfg.Self))
 			err = q.cfg.Raft.TransferTo(ctx, yield.Server)
@@ -398,7 +408,7 @@ func (q *Quorum) Run(ctx context.Context) {
 		if err != nil && ctx.Err() == nil {
 			q.cfg.Log.Warn("failed to change the Raft configuration; retrying", "error", err)
 		} else if vote != nil || spare != nil {
-			continue // the next one may have waited for this
+			continue // another change may now be possible
 		}
 		if why := promotionBlocker(seats, most); why != told && ctx.Err() == nil {
 			if told = why; why != "" {
@@ -409,10 +419,10 @@ func (q *Quorum) Run(ctx context.Context) {
 	}
 }
 
-// Stays says that this node leads, and that nobody should in its place.
+// Stays reports whether this node is the leader and has no connectivity reason to step down.
 func (q *Quorum) Stays() bool { return q.stays.Load() }
 
-// rest waits until it is worth to look again, and returns how long to rest the next time.
+// awaitNextSurvey waits for Look or, unless settled, for pause. It returns the next pause.
 func (q *Quorum) awaitNextSurvey(ctx context.Context, pause time.Duration, settled bool) time.Duration {
 	timer := time.NewTimer(pause)
 	defer timer.Stop()
@@ -429,7 +439,7 @@ func (q *Quorum) awaitNextSurvey(ctx context.Context, pause time.Duration, settl
 	return min(2*pause, surveyMaxInterval)
 }
 
-// seat is a member as a survey found it. Reached is of a node that answered.
+// memberStatus is the survey result for a member. Reached is valid only if answers is set.
 type memberStatus struct {
 	raftmeta.Member
 	live           bool // as a broker
@@ -440,14 +450,15 @@ type memberStatus struct {
 
 func (s *memberStatus) reaches(to id.DirectoryID) bool { return s.answers && s.Failed[to] == "" }
 
-// needed says that a voter answers, and that without it too few would. One that applies nothing may still store entries.
+// needed reports whether s responds and the other voters would lack a majority without it. A voter
+// that has stopped applying entries may still store them.
 func (s *memberStatus) needed(seats []*memberStatus) bool {
 	rest := slices.DeleteFunc(voters(seats), func(o *memberStatus) bool { return o == s })
 	answering := slices.DeleteFunc(slices.Clone(rest), func(o *memberStatus) bool { return !o.answers })
 	return s.answers && len(answering) <= len(rest)/2
 }
 
-// unreaching names the members that do not reach a node.
+// unreachableFrom returns the members that failed to dial a node.
 func unreachableFrom(seats []*memberStatus, to id.DirectoryID) (from []id.DirectoryID) {
 	for _, o := range seats {
 		if o.answers && o.Failed[to] != "" {
@@ -457,7 +468,7 @@ func unreachableFrom(seats []*memberStatus, to id.DirectoryID) (from []id.Direct
 	return from
 }
 
-// survey asks all members which of them they reach.
+// survey asks all voters and live members to dial each other.
 func (q *Quorum) survey(ctx context.Context) []*memberStatus {
 	ctx, cancel := context.WithTimeout(ctx, surveyLimit)
 	defer cancel()
@@ -487,12 +498,12 @@ func voters(seats []*memberStatus) (vs []*memberStatus) {
 	return slices.DeleteFunc(slices.Clone(seats), func(s *memberStatus) bool { return !s.Voter })
 }
 
-// giveVote is who gets the next vote, nil for nobody. An even number of voters bears no more failures than one less, so a lone
-// voter stays alone until two others can vote.
+// nextPromotion returns the member to promote, or nil. most is the target voter count. An even
+// count adds no fault tolerance, so a single voter waits for two candidates.
 func nextPromotion(seats []*memberStatus, most int) *memberStatus {
 	may := candidates(seats)
 	if i := slices.IndexFunc(may, (*memberStatus).isLiveBroker); i >= 0 && lacksBrokers(seats) && len(voters(seats)) <= most {
-		return may[i] // takeVote then restores the count
+		return may[i] // nextDemotion then restores the count
 	}
 	if !hasVacancy(seats, most) || len(may) < wanted(seats) {
 		return nil
@@ -500,7 +511,8 @@ func nextPromotion(seats []*memberStatus, most int) *memberStatus {
 	return may[0]
 }
 
-// takeVote is who loses a vote where more have one than are to have it: one that does not answer, then a controller-only node, and never this node, which leads.
+// nextDemotion returns the voter to demote if there are more than most. It prefers unresponsive
+// nodes, then controller-only ones, and never picks self.
 func nextDemotion(self id.DirectoryID, seats []*memberStatus, most int) (spare *memberStatus) {
 	vs := voters(seats)
 	if len(vs) <= most {
@@ -514,20 +526,20 @@ func nextDemotion(self id.DirectoryID, seats []*memberStatus, most int) (spare *
 	return spare
 }
 
-// candidates could vote, and do not.
+// candidates returns the non-voters that are eligible for promotion.
 func candidates(seats []*memberStatus) []*memberStatus {
 	return slices.DeleteFunc(slices.Clone(seats), func(s *memberStatus) bool {
 		return s.Voter || !s.live || !s.Serves || s.connectivityProblem(seats) != ""
 	})
 }
 
-// open says that there are votes to give.
+// hasVacancy reports whether the voter count is below its target.
 func hasVacancy(seats []*memberStatus, most int) bool { return len(voters(seats)) < most }
 
-// wanted is how many new voters make the number odd.
+// wanted returns the number of promotions needed to reach the next odd voter count.
 func wanted(seats []*memberStatus) int { return 1 + len(voters(seats))%2 }
 
-// parted says which voter that answers does not reach s, or is not reached by it, and why.
+// connectivityProblem describes a dial failure between s and a responsive voter, or returns "".
 func (s *memberStatus) connectivityProblem(seats []*memberStatus) string {
 	for _, v := range voters(seats) {
 		if v.answers && v.Failed[s.ID] != "" {
@@ -540,7 +552,7 @@ func (s *memberStatus) connectivityProblem(seats []*memberStatus) string {
 	return ""
 }
 
-// unfit says why a live node gets none of the votes that there are to give.
+// promotionBlocker describes a dial failure that keeps a vacancy unfilled, or returns "".
 func promotionBlocker(seats []*memberStatus, most int) string {
 	for _, s := range seats {
 		if hasVacancy(seats, most) && !s.Voter && s.answers && s.connectivityProblem(seats) != "" {
@@ -550,9 +562,13 @@ func promotionBlocker(seats []*memberStatus, most int) string {
 	return ""
 }
 
-// giveWay says whether self, which leads, stays. It does not when no majority of voters reaches it, or none finds it where it says that it is,
-// while more of them reach another one, which itself reaches a majority. next is the best of those, one that serves before others; nil if it is
-// to lead until one serves: while a majority does reach self, any other would give the leadership back (reliefOf).
+// betterConnectedLeader decides whether the leader, self, should step down. stays is false if self
+// is unreachable from a majority or at its advertised address (!found), while another voter is
+// reached by more voters and itself reaches a majority.
+//
+// next is the best-connected such voter, with ties going to one that serves clients. While a
+// majority still reaches self, next is nil until one serves, because any other would transfer
+// leadership back (readySuccessor).
 func betterConnectedLeader(self id.DirectoryID, found bool, seats []*memberStatus) (next *memberStatus, stays bool) {
 	vs := voters(seats)
 	most := reaching(vs, self)
@@ -580,7 +596,7 @@ func betterConnectedLeader(self id.DirectoryID, found bool, seats []*memberStatu
 	return next, stays
 }
 
-// reaching counts the voters that reach one of them, which does itself.
+// reaching counts the voters that can reach to, including itself.
 func reaching(vs []*memberStatus, to id.DirectoryID) (n int) {
 	for _, v := range vs {
 		if v.ID == to || v.reaches(to) {
@@ -600,8 +616,8 @@ func (s *memberStatus) reachesMajority(vs []*memberStatus) bool {
 	return n > len(vs)/2
 }
 
-// reliefOf is a voter that could lead at once while self, which leads, does not serve yet: the coordinator of groups runs on a leader that does. It
-// is nil when self serves, or when nobody else could.
+// readySuccessor returns a voter that could take over immediately if clients cannot reach the
+// coordinators on the leader, self. Otherwise it returns nil.
 func readySuccessor(self id.DirectoryID, seats []*memberStatus) *memberStatus {
 	vs := voters(seats)
 	if slices.ContainsFunc(vs, func(v *memberStatus) bool { return v.ID == self && (v.coordinates() || !v.answers) }) {
@@ -615,8 +631,8 @@ func readySuccessor(self id.DirectoryID, seats []*memberStatus) *memberStatus {
 	return nil
 }
 
-// settled says that there is nothing to look at until a broker comes or goes: all voters are live and reach each other, self serves, and no vote is left
-// that a live node could have.
+// settled reports whether surveys can pause until membership changes: all voters are live and
+// connected, self serves clients, and no promotion is pending.
 func settled(self id.DirectoryID, seats []*memberStatus, most int) bool {
 	waiting := 0
 	for _, s := range seats {

@@ -6,8 +6,9 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
-// The group and transaction coordinators run on the Raft leader, and Kafka clients cannot reach a controller-only node. Such a
-// node therefore passes the leadership to a broker. Brokers get a majority of the votes, so that every quorum contains one.
+// The group and transaction coordinators run on the Raft leader, and Kafka clients cannot reach a
+// controller-only node. Such a node therefore passes the leadership to a broker. Brokers get a
+// majority of the votes, so that every quorum contains one.
 
 // coordinates reports whether Kafka clients could reach the coordinators on this member.
 func (s *memberStatus) coordinates() bool { return s.Serves && !s.controllerOnly }
