@@ -19,8 +19,8 @@ type acksOne struct {
 	requiring atomic.Int32
 }
 
-// RequireAcksOne makes it a fault to lose a record that is acknowledged with acks=1 from now until end is called. Planned operations
-// promise that; crashes and network partitions do not.
+// RequireAcksOne makes it a fault to lose a record that is acknowledged with acks=1 from now until
+// end is called. Planned operations promise that; crashes and network partitions do not.
 func (r *Run) RequireAcksOne() (end func()) {
 	r.acksOne.requiring.Add(1)
 	return func() { r.acksOne.requiring.Add(-1) }
@@ -67,7 +67,7 @@ func (a *acksOne) judge(ctx context.Context, v *Verdict) error {
 }
 
 func (a *acksOne) compare(final []check.Record, v *Verdict) {
-	acks := check.BelowEnds(a.acks.Acks(), final) // the last ones may be on their way to the followers
+	acks := check.BelowEnds(a.acks.Acks(), final) // the latest records may not be replicated yet
 	v.AckedOne, v.LostOne = len(acks), len(check.NoLoss(acks, final))
 	v.Faults = append(v.Faults, check.NoLoss(a.required.Acks(), final)...)
 }

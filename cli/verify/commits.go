@@ -16,11 +16,11 @@ import (
 )
 
 const (
-	commitTurns = 500 // for one group; then the next one begins, so that each history is judged quickly
+	commitTurns = 500 // commits per group, to keep each history quick to check
 	noOffset    = int64(-1)
 )
 
-// commits are clients that commit and fetch the offset of one partition.
+// commits is the workload that commits and fetches one partition's offset.
 type commits struct {
 	*load
 
@@ -29,7 +29,8 @@ type commits struct {
 	history map[string][]porcupine.Operation // by group
 }
 
-// offsets is a committed offset as a state machine. A commit has the offset as its input, a fetch as its output.
+// offsets is a committed offset as a state machine. A commit has the offset as its input, a fetch
+// as its output.
 var offsets = porcupine.Model{
 	Init: func() any { return noOffset },
 	Step: func(state, input, output any) (bool, any) {
@@ -60,8 +61,9 @@ func (c *commits) note(group string, op porcupine.Operation) {
 	c.history[group] = append(c.history[group], op)
 }
 
-// start starts two clients that are members of no group, as simple consumers are. When the coordinator is silent, one looks for the next.
-// The other keeps asking: it is the first whom a frozen coordinator answers when it wakes up.
+// start starts two clients without group membership. After a failure, one rediscovers the
+// coordinator. The other keeps using the old one, to catch stale responses when a paused
+// coordinator resumes.
 func (c *commits) start(context.Context) error {
 	c.history = map[string][]porcupine.Operation{}
 	succeeded := c.progress.expect("fetches and commits of offsets")
@@ -80,7 +82,7 @@ func (c *commits) start(context.Context) error {
 					succeeded()
 				} else if looksAgain {
 					client.Close()
-					client, _ = open() // the options were taken before
+					client, _ = open() // the same options succeeded before
 				}
 			}
 			client.Close()
@@ -124,7 +126,7 @@ func (c *commits) fetchOffset(ctx context.Context, admin *kadm.Client, group str
 	return true
 }
 
-// judge (C7): OffsetFetch tells the last commit, in one order that fits with all answers and their times.
+// judge (C7) checks that offset commits and fetches are linearizable.
 func (c *commits) judge(_ context.Context, v *Verdict) error {
 	for group, history := range c.history {
 		fetched := map[any]bool{}
@@ -133,7 +135,8 @@ func (c *commits) judge(_ context.Context, v *Verdict) error {
 				v.Commits++
 			}
 		}
-		// An unanswered commit is left out unless its offset was fetched. It fits any order, and would double the search.
+		// An unanswered commit is left out unless its offset was fetched. It fits any order, and would
+		// double the search.
 		history = slices.DeleteFunc(history, func(op porcupine.Operation) bool { return op.Return == math.MaxInt64 && !fetched[op.Input] })
 		checkLinearizable(v, offsets, history, "the offset of group "+group)
 	}

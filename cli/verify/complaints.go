@@ -12,15 +12,16 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 )
 
-// Complaints is a log for Options that keeps the last error of each kind. They may explain why a client stands still.
+// Complaints is a slog.Handler for Options.Log that keeps the last error per message, to help
+// explain stalled clients.
 type Complaints struct {
-	Refused func(error) // is told of each right that is missing
+	Refused func(error) // called for each authorization error
 
 	mu   sync.Mutex
 	last map[string]error
 }
 
-// IsRefusal says whether a right is missing.
+// IsRefusal reports whether err is an authorization error.
 func IsRefusal(err error) bool {
 	return errors.Is(err, kerr.TopicAuthorizationFailed) || errors.Is(err, kerr.GroupAuthorizationFailed) ||
 		errors.Is(err, kerr.ClusterAuthorizationFailed) || errors.Is(err, kerr.TransactionalIDAuthorizationFailed)
@@ -49,7 +50,7 @@ func (c *Complaints) Handle(_ context.Context, r slog.Record) error {
 	return nil
 }
 
-// Last has a line for each kind.
+// Last returns one line per message, with its latest error.
 func (c *Complaints) Last() (lines []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -15,7 +15,8 @@ import (
 	"github.com/barnabas-mq/barnabas/cli/zkconsumer"
 )
 
-// groups are groups of consumers, by each protocol that the cluster has. They read what two other kinds write.
+// groups is the workload that runs one consumer group per supported protocol. They read the output
+// of the records and transactions workloads.
 type groups struct {
 	*load
 	records      *records
@@ -23,23 +24,23 @@ type groups struct {
 	all          []*group
 }
 
-// members are how many consumers a group has.
+// members is the number of consumers per group.
 const members = 2
 
-// oldGroup ends the name of the group by ZooKeeper.
+// zkGroupSuffix ends the name of the ZooKeeper-based group.
 const zkGroupSuffix = "zookeeper"
 
 // group is a group of consumers. Together they receive every record at least once.
 type group struct {
 	name       string
 	received   *check.Received
-	committed  *check.Received // of the transactions; nil: it does not read them
+	committed  *check.Received // records of the transactions topic; nil if not subscribed
 	succeeded  func()
 	owners     *owners
 	rebalances *rebalances
 
 	mu   sync.Mutex
-	next map[int32]int64 // by partition of the records: the offset behind all that it has received
+	next map[int32]int64 // highest received offset + 1, by partition of the records topic
 }
 
 func (g *group) receive(rec check.Record) {
@@ -95,7 +96,7 @@ func (gs *groups) startGroup(protocol string, balancer kgo.Opt) error {
 	return nil
 }
 
-// startMember starts a consumer that commits what it has noted. It reads committed records only.
+// startMember starts a read_committed consumer that commits offsets after recording what it read.
 func (gs *groups) startMember(g *group, name string, opts ...kgo.Opt) error {
 	order := check.NewReadOrder(name)
 	forget := func(_ context.Context, _ *kgo.Client, lost map[string][]int32) { order.Forget(lost) }
@@ -126,7 +127,7 @@ func (gs *groups) startMember(g *group, name string, opts ...kgo.Opt) error {
 			if fetches.NumRecords() > 0 {
 				ctx, cancel := context.WithTimeout(gs.readers.ctx, 5*time.Second)
 				if err := g.owners.commit(ctx, name, client); err == nil {
-					g.succeeded() // not when it reads: a member reads on without a coordinator
+					g.succeeded() // only commits count, since reads continue without a coordinator
 				} else if gs.readers.ctx.Err() == nil {
 					gs.o.Log.Info("a commit failed", "member", name, "error", err)
 				}
@@ -154,10 +155,10 @@ func (gs *groups) receive(g *group, name string, order *check.ReadOrder, rec *kg
 	}
 }
 
-// startOldMember starts a consumer by ZooKeeper's paths, as those of Kafka 0.8 to 1.1 are.
+// startZKMember starts a ZooKeeper-based consumer like those of Kafka 0.8 to 1.1.
 func (gs *groups) startZKMember(g *group, id string) error {
 	assigned := func(claims []zkconsumer.Claim) {
-		if claims != nil { // not when it lets go
+		if claims != nil { // nil means revocation
 			g.rebalances.reachedNext(id)
 		}
 	}
@@ -204,8 +205,9 @@ func (gs *groups) mostRebalances() (n int) {
 	return n
 }
 
-// awaitProgress returns when each group has read on wherever records wait for it. A partition that tells no end is left out: it may have lost a replica
-// by a move, and another by the fault.
+// awaitProgress waits until each group advances in every partition where it lags, and returns a
+// fault for each stall. It skips partitions with no end offset, which may have lost one replica to
+// a reassignment and another to an injected failure.
 func (gs *groups) awaitProgress(ctx context.Context) (faults []check.Fault) {
 	asked, cancel := context.WithTimeout(ctx, 5*time.Second)
 	ends, _ := gs.admin.ListEndOffsets(asked, gs.recordsTopic) // some brokers may have answered
@@ -235,7 +237,8 @@ func (gs *groups) awaitProgress(ctx context.Context) (faults []check.Fault) {
 	return faults
 }
 
-// awaitFinal returns when every group has received all that is there at the end, or nothing more arrives.
+// awaitFinal waits until every group has caught up with the final read, or nothing arrives for
+// Options.Patience.
 func (gs *groups) awaitFinal(ctx context.Context) {
 	last, since := -1, time.Now()
 	for time.Since(since) < gs.o.Patience {
@@ -262,7 +265,7 @@ func (gs *groups) awaitFinal(ctx context.Context) {
 	}
 }
 
-// judge (C3): each group has received what is there at the end, and nothing else.
+// judge (C3) checks that each group received exactly the records of the final read.
 func (gs *groups) judge(_ context.Context, v *Verdict) error {
 	committed := gs.transactions.finalRecords()
 	for _, g := range gs.all {
@@ -279,7 +282,7 @@ func (gs *groups) judge(_ context.Context, v *Verdict) error {
 	return nil
 }
 
-// judgeOwners (C8): no two members of a group have had a partition at once.
+// judgeOwners (C8) checks that no two members owned a partition at the same time.
 func (gs *groups) judgeOwners(v *Verdict) {
 	for _, g := range gs.all {
 		v.Faults = append(v.Faults, g.owners.judge()...)
@@ -290,7 +293,7 @@ func (gs *groups) left() (left leftovers) {
 	for _, g := range gs.all {
 		left.groups = append(left.groups, g.name)
 	}
-	if gs.o.ZooKeeper != "" { // Apache Kafka deletes no group of ZooKeeper's. The next run of this seed would begin at its offsets.
+	if gs.o.ZooKeeper != "" { // Kafka's DeleteGroups leaves these offsets, which a rerun would resume from
 		left.znodes = []string{gs.inChroot("consumers/" + gs.name + "-" + zkGroupSuffix)}
 	}
 	return left

@@ -7,7 +7,7 @@ import (
 	"github.com/barnabas-mq/barnabas/cli/verify/check"
 )
 
-// ledger is what can be told at any moment: counts, waits, and the faults found so far.
+// ledger holds a run's live counters, produce latencies and faults. It is safe for concurrent use.
 type ledger struct {
 	mu       sync.Mutex
 	begun    time.Time
@@ -57,7 +57,7 @@ func (l *ledger) heard()     { l.mu.Lock(); l.events++; l.mu.Unlock() }
 func (l *ledger) moved()     { l.mu.Lock(); l.moves++; l.mu.Unlock() }
 func (l *ledger) wroteNode() { l.mu.Lock(); l.writes++; l.mu.Unlock() }
 
-// mostFaults of one rule are kept while the load runs: the first ones tell the story.
+// maxFaultsPerRule limits the faults kept during a run. The earliest are the most informative.
 const maxFaultsPerRule = 100
 
 func (l *ledger) fault(f check.Fault) {
@@ -68,19 +68,19 @@ func (l *ledger) fault(f check.Fault) {
 	}
 }
 
-// Numbers are how a load goes.
+// Numbers is a snapshot of a run's progress.
 type Numbers struct {
 	Acked      int           // records, since the start
 	Failed     int           // records whose producer gave up
 	Received   int           // records, by all groups together
 	Unread     int           // acknowledged records that the slowest group has not received
 	Znodes     int           // writes
-	Stall      time.Duration // the longest wait for an acknowledgement since the last call, also of a record that still waits
+	Stall      time.Duration // longest produce latency since the last call, including pending records
 	Faults     int
-	Rebalances int // of the group that has had the most, with those by which it was formed
+	Rebalances int // maximum over the groups, including initial rebalances
 }
 
-// numbers is given how many records the slowest group has received.
+// numbers returns a snapshot and resets Stall. slowest is the record count of the slowest group.
 func (l *ledger) numbers(slowest int) Numbers {
 	l.mu.Lock()
 	defer l.mu.Unlock()

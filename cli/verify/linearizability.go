@@ -13,7 +13,8 @@ import (
 
 const linearizabilityTimeout = 30 * time.Second // for one history
 
-// judgeOrder has porcupine look for one order of what was done with a thing.
+// checkLinearizable checks a history with porcupine, and adds a violation or timeout to v. thing
+// names the object in messages.
 func checkLinearizable(v *Verdict, model porcupine.Model, history []porcupine.Operation, thing string) {
 	switch porcupine.CheckOperationsTimeout(model, history, linearizabilityTimeout) {
 	case porcupine.Illegal:
@@ -23,7 +24,8 @@ func checkLinearizable(v *Verdict, model porcupine.Model, history []porcupine.Op
 	}
 }
 
-// misfit tells where the longest order of a history ends, and the first answer that it leaves out.
+// describeViolation names the end of the longest partial linearization, and the earliest operation
+// missing from it.
 func describeViolation(model porcupine.Model, history []porcupine.Operation) string {
 	_, info := porcupine.CheckOperationsVerbose(model, history, linearizabilityTimeout)
 	var longest []int

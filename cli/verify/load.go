@@ -12,16 +12,16 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// load is what all kinds of clients share.
+// load is the state that all workloads share.
 type load struct {
 	o                 Options
-	name              string // with which its topics and groups begin
+	name              string // prefix of topic and group names
 	recordsTopic      string
 	transactionsTopic string
 	admin             *kadm.Client
 	writers           clientGroup // end before the readers
 	readers           clientGroup
-	answers           clientGroup // writers that have ended wait for their last answers until it ends
+	answers           clientGroup // bounds how long stopped writers wait for outstanding responses
 	ledger            ledger
 	progress          progress
 	staleUntil        atomic.Pointer[time.Time] // see Run.AllowStaleOffsets
@@ -44,10 +44,10 @@ func (l *load) connect() error {
 	return err
 }
 
-// newClient is a client like any other, but that it soon asks again who leads.
+// newClient returns a client with fast metadata refreshes and retries.
 func (l *load) newClient(opts ...kgo.Opt) (*kgo.Client, error) {
 	base := []kgo.Opt{kgo.SeedBrokers(l.o.Brokers...), kgo.ClientID("barnabas-verify"), kgo.MetadataMinAge(100 * time.Millisecond),
-		kgo.AlwaysRetryEOF(), // brokers die under it
+		kgo.AlwaysRetryEOF(), // brokers may be killed during the run
 		kgo.RetryBackoffFn(func(int) time.Duration { return 50 * time.Millisecond })}
 	return kgo.NewClient(append(append(base, l.o.Client...), opts...)...)
 }
@@ -88,12 +88,13 @@ func (l *load) random(name string) *rand.Rand {
 	return rand.New(rand.NewPCG(l.o.Seed, sum))
 }
 
-// paced is the time in which a producer sends so many records. Rates above the usual one make only the producers faster.
+// paced returns the time that a producer takes to send the given number of records. The rate is
+// capped at defaultRate, so higher rates speed up only the producers.
 func (l *load) paced(records int) time.Duration {
 	return time.Duration(records) * time.Second / time.Duration(min(l.o.Rate, defaultRate))
 }
 
-// pause waits, and says whether the clients still run.
+// pause sleeps for d. It returns false if ctx ends first.
 func pause(ctx context.Context, d time.Duration) bool {
 	t := time.NewTimer(d)
 	defer t.Stop()
@@ -105,7 +106,7 @@ func pause(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// patiently tries until there is no error, or no patience.
+// retry calls try until it succeeds, Options.Patience elapses or ctx ends.
 func (l *load) retry(ctx context.Context, try func() error) error {
 	for begun := time.Now(); ; {
 		if err := try(); err == nil || time.Since(begun) > l.o.Patience || !pause(ctx, 100*time.Millisecond) {
@@ -116,7 +117,7 @@ func (l *load) retry(ctx context.Context, try func() error) error {
 
 func (l *load) sinceStart() int64 { return int64(time.Since(l.ledger.begun)) }
 
-// crew are clients that end together.
+// clientGroup is a set of client goroutines that are stopped together.
 type clientGroup struct {
 	cancel context.CancelFunc
 	ctx    context.Context

@@ -9,7 +9,8 @@ import (
 	"github.com/barnabas-mq/barnabas/cli/verify/check"
 )
 
-// marks (C14) are clients that ask where partitions end. They judge each answer as it comes.
+// marks (C14) is the workload that checks that high watermarks and last stable offsets never
+// decrease.
 type marks struct{ *load }
 
 func (m marks) start(context.Context) error {
@@ -24,7 +25,7 @@ func (r *Run) AllowStaleOffsets(window time.Duration) {
 	r.staleUntil.Store(&until)
 }
 
-// watch asks for a mark of each partition, again and again.
+// watch polls list and checks each offset as it arrives.
 func (m marks) watch(name string, list func(context.Context, ...string) (kadm.ListedOffsets, error), topic string) {
 	seen := check.Marks{Name: name}
 	for pause(m.writers.ctx, m.paced(20)) {

@@ -8,7 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 )
 
-// moves are an administrator who gives the partitions of the records to other replicas. The other kinds judge what comes of it.
+// moves is the workload that reassigns partitions of the records topic. The other workloads detect
+// any damage.
 type moves struct{ *load }
 
 func (m moves) start(context.Context) error {
@@ -18,8 +19,8 @@ func (m moves) start(context.Context) error {
 	return nil
 }
 
-// movePartitions reassigns one partition after the other. Half of them first lose a replica, but only for a moment: such a partition may fall
-// below min.insync.replicas at any fault.
+// movePartitions repeatedly reassigns a random partition. Half of the moves first drop a replica,
+// but only briefly, since any failure could then violate min.insync.replicas.
 func (m moves) movePartitions() {
 	ctx, random := m.writers.ctx, m.random("moves")
 	for pause(ctx, m.paced(200)) {
@@ -38,7 +39,7 @@ func (m moves) move(partition int32, replicas int16, random *rand.Rand) (begun b
 	defer cancel()
 	brokers, err := m.admin.ListBrokers(ctx)
 	ids := brokers.NodeIDs()
-	if err != nil || len(ids) < int(m.o.Replicas) { // some are away, and the rest is needed
+	if err != nil || len(ids) < int(m.o.Replicas) { // too few live brokers
 		return false
 	}
 	random.Shuffle(len(ids), func(i, j int) { ids[i], ids[j] = ids[j], ids[i] })

@@ -10,8 +10,9 @@ import (
 	"github.com/barnabas-mq/barnabas/cli/verify/check"
 )
 
-// owners are the times in which members surely had partitions. A member that was put out of its group learns of that late, but its commits are refused.
-// So a time begins with the answer to a first commit, and ends where the last one that was taken is sent.
+// owners records the intervals in which members provably owned partitions. An evicted member finds
+// out late, but its commits are rejected. An interval therefore runs from the response to the first
+// commit until the last successful commit was sent.
 type owners struct {
 	mu  sync.Mutex
 	now map[held]*tenure
@@ -25,12 +26,13 @@ type held struct {
 
 type tenure struct {
 	check.Ownership
-	memberID string // a client that was put out may come back by another one, and keep its partitions for a moment
+	memberID string // an evicted client may rejoin with a new ID and briefly keep its partitions
 }
 
 func newOwners() *owners { return &owners{now: map[held]*tenure{}} }
 
-// assigned begins new times. Partitions that a member has given up need no note: it does not commit them.
+// assigned starts new intervals. Revocations need no handling, since the member stops committing
+// those partitions.
 func (o *owners) assigned(member string, client *kgo.Client, given map[string][]int32) {
 	memberID, _ := client.GroupMetadata()
 	o.mu.Lock()
@@ -42,7 +44,7 @@ func (o *owners) assigned(member string, client *kgo.Client, given map[string][]
 	}
 }
 
-// commit commits what a member has read.
+// commit commits the member's offsets, and extends its intervals on success.
 func (o *owners) commit(ctx context.Context, member string, client *kgo.Client) error {
 	offsets, asked := client.UncommittedOffsets(), time.Now()
 	if err := client.CommitUncommittedOffsets(ctx); err != nil {

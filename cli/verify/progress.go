@@ -17,7 +17,7 @@ type progress struct {
 	of map[string]int
 }
 
-// expect names a kind of client, and returns what it calls after each success.
+// expect registers a client and returns the function that it must call after each success.
 func (p *progress) expect(who string) (succeeded func()) {
 	add := func(n int) {
 		p.mu.Lock()
@@ -37,10 +37,12 @@ func (p *progress) now() map[string]int {
 	return maps.Clone(p.of)
 }
 
-// enough successes show that a client goes on. The first ones may have been on their way.
+// minSuccesses is the number of successes that proves progress. The first few may already have been
+// in flight.
 const minSuccesses = 4
 
-// await returns when each kind of client has gone on. It has a fault for each one that has not, within the limit.
+// await waits up to limit for every client to make progress, and returns a fault for each that does
+// not.
 func (p *progress) await(ctx context.Context, limit time.Duration) (faults []check.Fault) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()

@@ -26,7 +26,8 @@ func (l *load) readAll(ctx context.Context, topic string) ([]check.Record, error
 	return everything, err
 }
 
-// Read reads every partition of a topic from its start to what is its end now. It fails when nothing arrives for as long as it has patience.
+// Read reads every partition of a topic from its start to its current end. It fails if no records
+// arrive within patience.
 func Read(ctx context.Context, topic string, patience time.Duration, opts ...kgo.Opt) ([]*kgo.Record, error) {
 	asker, err := kgo.NewClient(opts...)
 	if err != nil {
@@ -62,7 +63,7 @@ func Read(ctx context.Context, topic string, patience time.Duration, opts ...kgo
 	return all, nil
 }
 
-// bounds are the start and, where there are records, the end of each partition.
+// bounds returns the start and end offsets of the non-empty partitions.
 func bounds(ctx context.Context, admin *kadm.Client, topic string, patience time.Duration) (map[int32]kgo.Offset, map[int32]int64, error) {
 	deadline := time.Now().Add(patience)
 	for {

@@ -2,11 +2,12 @@ package verify
 
 import "sync"
 
-// rebalances are the generations of a group in which a member was given its partitions. With ConsumerGroupHeartbeat they are its epochs.
+// rebalances counts the generations, or KIP-848 epochs, in which some member received an
+// assignment.
 type rebalances struct {
 	mu          sync.Mutex
 	generations map[int]bool
-	last        map[string]int // by member, of consumers by ZooKeeper
+	last        map[string]int // latest generation of each ZooKeeper-based member
 }
 
 func newRebalances() *rebalances {
@@ -19,8 +20,9 @@ func (r *rebalances) reached(generation int32) {
 	r.generations[int(generation)] = true
 }
 
-// reachedNext is for consumers by ZooKeeper, who are told no number. A member that was in the newest generation begins the next one.
-// Any other has caught up. So two rebalances count as one if each member has seen only one of them.
+// reachedNext infers a generation for ZooKeeper-based consumers, which have no generation ID. A
+// member already in the latest generation starts a new one, and any other joins the latest. Two
+// rebalances thus count as one if no member saw both.
 func (r *rebalances) reachedNext(member string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

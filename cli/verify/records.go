@@ -13,14 +13,15 @@ import (
 	"github.com/barnabas-mq/barnabas/cli/verify/check"
 )
 
-// deliveryLimit is how long a producer tries to send a record: longer than any fault.
+// deliveryLimit is the producers' delivery timeout. It outlasts any injected failure.
 const deliveryLimit = 5 * time.Minute
 
-// records are two idempotent producers. What was acknowledged to them is there, once and in order.
+// records is the workload of two idempotent producers. Every acknowledged record must be stored
+// exactly once and in order.
 type records struct {
 	*load
 	acks  check.History
-	final []check.Record // all that is there at the end
+	final []check.Record // the topic's contents at the end of the run
 }
 
 func (r *records) start(context.Context) error {
@@ -32,7 +33,7 @@ func (r *records) start(context.Context) error {
 	return nil
 }
 
-// startProducer starts an idempotent producer. Its keys are its name and running numbers.
+// startProducer starts an idempotent producer with keys of the form <name>-<sequence>.
 func (r *records) startProducer(name string) error {
 	client, err := r.newClient(kgo.RequiredAcks(kgo.AllISRAcks()), kgo.DefaultProduceTopic(r.recordsTopic), kgo.RecordDeliveryTimeout(deliveryLimit),
 		kgo.ProducerLinger(0), kgo.MaxBufferedRecords(1<<20), kgo.UnknownTopicRetries(-1)) // it never blocks
@@ -66,11 +67,12 @@ func (r *records) startProducer(name string) error {
 	return nil
 }
 
-// flush (C13) waits for a producer's last answers, as long as some come. Its other partitions hide one that takes no records.
+// flush (C13) waits for outstanding acknowledgements while they keep arriving. It detects a single
+// stuck partition, which successes on the others hide from the progress check.
 func (r *records) flush(name string, client *kgo.Client) {
 	for left := client.BufferedProduceRecords(); left > 0; {
 		ctx, cancel := context.WithTimeout(r.answers.ctx, r.o.Patience)
-		_ = client.Flush(ctx) // what is left tells
+		_ = client.Flush(ctx) // the remaining count is checked instead
 		cancel()
 		before := left
 		if left = client.BufferedProduceRecords(); left == before {
@@ -93,7 +95,7 @@ func (r *records) judge(_ context.Context, v *Verdict) error {
 	return nil
 }
 
-// onceInOrder (C1, C2) judges a topic that keeps every record.
+// onceInOrder (C1, C2) checks an uncompacted topic for loss, duplicates and reordering.
 func onceInOrder(acks, final []check.Record) []check.Fault {
 	return slices.Concat(check.NoLoss(acks, final), check.NoDuplicate(final), check.InOrder(final))
 }

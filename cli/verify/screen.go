@@ -11,7 +11,7 @@ import (
 	"github.com/mattn/go-isatty"
 )
 
-// Screen shows how a run goes: on a terminal in place, elsewhere as a line now and then.
+// Screen displays a run's progress, in place on a terminal and otherwise as periodic lines.
 type Screen struct {
 	mu       sync.Mutex
 	out      io.Writer
@@ -27,19 +27,20 @@ func NewScreen(out io.Writer) *Screen {
 	return &Screen{out: out, terminal: ok && isatty.IsTerminal(f.Fd()), begun: time.Now()}
 }
 
-// Begin sets its clock to 0.
+// Begin resets the elapsed time.
 func (s *Screen) Begin() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.begun = time.Now()
 }
 
-const quietFor = 10 * time.Second // between two lines, where they stay
+const quietFor = 10 * time.Second // interval between status lines without a terminal
 
-// A line that a narrow terminal wraps would be two, and clear would leave one of them.
+// Line wrapping is disabled while drawing, because clear assumes one row per line.
 const noWrap, wrap = "\x1b[?7l", "\x1b[?7h"
 
-// Draw shows the present state. Elsewhere than on a terminal only its first line.
+// Draw replaces the status display. Without a terminal it prints only the first line, at most every
+// quietFor.
 func (s *Screen) Draw(lines ...string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -55,7 +56,7 @@ func (s *Screen) Draw(lines ...string) {
 	s.drawn = len(lines)
 }
 
-// Say prints a line that stays.
+// Say prints a permanent line with the elapsed time.
 func (s *Screen) Say(format string, args ...any) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -63,7 +64,7 @@ func (s *Screen) Say(format string, args ...any) {
 	fmt.Fprintf(s.out, "%s  %s\n", s.clock(), fmt.Sprintf(format, args...))
 }
 
-// Clear takes the picture away.
+// Clear erases the status display.
 func (s *Screen) Clear() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -79,7 +80,7 @@ func (s *Screen) clear() {
 	}
 }
 
-// Line is how the load goes, from what it was some time ago.
+// Line formats a status line, with rates since the snapshot before, whose age is ago.
 func (n Numbers) Line(before Numbers, ago time.Duration) string {
 	rate := func(now, then int) string { return Comma(int(float64(now-then) / max(ago.Seconds(), 0.001))) }
 	text := fmt.Sprintf("%s/s acknowledged, %s/s received, lag %s, longest wait %v", rate(n.Acked, before.Acked), rate(n.Received, before.Received),
@@ -99,10 +100,10 @@ func Comma(n int) string {
 	return s
 }
 
-// shownFaults are printed of a verdict; the others are like them.
+// shownFaults limits the faults printed in a verdict.
 const shownFaults = 20
 
-// String is the verdict for a person.
+// String formats the verdict for display.
 func (v Verdict) String() string {
 	var b strings.Builder
 	if len(v.Faults) == 0 {

@@ -13,7 +13,8 @@ import (
 	"github.com/barnabas-mq/barnabas/cli/verify/check"
 )
 
-// sessions are the clients of ZooKeeper that hold ephemeral nodes and watches. They are a part of the kind znodes, below whose root they work.
+// sessions is the part of the znodes workload that checks ephemeral znodes and watches, under the
+// same root.
 type sessions struct{ *load }
 
 func (ss sessions) start() {
@@ -22,7 +23,7 @@ func (ss sessions) start() {
 	ss.writers.wg.Go(func() { ss.each(ss.watchRoot) })
 }
 
-// each gives one session after the other to use, until the writers end.
+// each repeatedly calls use with a new session until the writers stop.
 func (ss sessions) each(use func(s *session, number int)) {
 	for i := 0; pause(ss.writers.ctx, ss.paced(20)); i++ {
 		if s, err := ss.dialZooKeeper(); err == nil {
@@ -37,7 +38,8 @@ const (
 	ephemeralWrites = 10
 )
 
-// holdEphemerals (C11) has each session make an ephemeral node. Their names are sequential, so they rise (C9).
+// holdEphemerals (C11) creates a sequential ephemeral znode per session, and checks that the
+// sequence numbers increase (C9).
 func (ss sessions) holdEphemerals() {
 	last := ""
 	ss.each(func(s *session, number int) {
@@ -54,7 +56,9 @@ func (ss sessions) holdEphemerals() {
 	})
 }
 
-// holdEphemeral writes to a node, which is there as long as its session can write. The client may die in the end, without a word.
+// holdEphemeral checks that an ephemeral znode exists while its session can write. If dies is set,
+// it then simulates a client crash and checks that the session does not expire early. heard is when
+// the last successful request was sent.
 func (ss sessions) holdEphemeral(s *session, path string, heard time.Time, dies bool) {
 	owner, timeout := s.SessionID(), time.Duration(s.timeoutMs.Load())*time.Millisecond
 	for i := 0; i < ephemeralWrites && s.SessionID() == owner && pause(ss.writers.ctx, ss.paced(40)); i++ {
@@ -73,14 +77,15 @@ func (ss sessions) holdEphemeral(s *session, path string, heard time.Time, dies 
 	}
 	s.dead.Store(true)
 	s.Close()
-	// Clients rely on two thirds of the timeout. A ZooKeeper's leader hears late of what its followers have heard.
+	// Clients rely on only two thirds of the timeout, because a ZooKeeper leader learns of activity
+	// at its followers with a delay.
 	if ss.goesBefore(path, heard.Add(timeout*2/3)) {
 		ss.ledger.fault(check.Fault{Rule: "session ended early", What: fmt.Sprintf("session %#x has a timeout of %v, and %s was gone %v after it had written",
 			owner, timeout, path, time.Since(heard).Round(time.Millisecond))})
 	}
 }
 
-// goesBefore says whether a new session sees that a znode is gone, before a time.
+// goesBefore reports whether a new session sees the znode disappear before limit.
 func (ss sessions) goesBefore(path string, limit time.Time) bool {
 	s, err := ss.dialZooKeeper()
 	if err != nil {
@@ -101,7 +106,7 @@ func (ss sessions) goesBefore(path string, limit time.Time) bool {
 	}
 }
 
-// judgeEphemerals (C11): their sessions are over, so all of them go.
+// judgeEphemerals (C11) checks that all ephemeral znodes are deleted after their sessions end.
 func (ss sessions) judgeEphemerals(ctx context.Context, s *session) []check.Fault {
 	for begun := time.Now(); ; {
 		names, _, err := s.Children(ss.znodeRoot())
@@ -125,23 +130,25 @@ func (ss sessions) touchRoot(s *session, _ int) {
 	}
 }
 
-// watchRoot (C10) sets one watch after the other. Each has an event when the znode has changed, and only then.
+// watchRoot (C10) repeatedly sets a watch and checks that it fires if and only if the znode
+// changes.
 func (ss sessions) watchRoot(s *session, _ int) {
 	for ss.watchOnce(s) {
 		ss.ledger.heard()
 	}
 }
 
-// watchOnce reads the znode until its watch has had an event. On a connection that has the watch, the event comes before any reply that shows the change.
+// watchOnce reads the znode until its watch has had an event. On a connection that has the watch,
+// the event comes before any reply that shows the change.
 func (ss sessions) watchOnce(s *session) (heard bool) {
-	first := max(1, s.dialed.Load()) // the first connection may be on its way
+	first := max(1, s.dialed.Load()) // the first dial may be in progress
 	_, armed, events, err := s.GetW(ss.znodeRoot())
 	if err != nil || s.dialed.Load() != first {
 		return false
 	}
 	for pause(ss.writers.ctx, ss.paced(10)) {
 		on, told := max(first, s.rewatched.Load()), len(events) > 0
-		if s.State() != zk.StateHasSession || s.dialed.Load() != on { // a read would overtake the watches, which the library sets again
+		if s.State() != zk.StateHasSession || s.dialed.Load() != on { // a read could overtake the library's SetWatches
 			if told {
 				return (<-events).Err == nil
 			}
@@ -154,7 +161,7 @@ func (ss sessions) watchOnce(s *session) (heard bool) {
 		var rule string
 		switch changed := now.Version != armed.Version; {
 		case s.dialed.Load() != on:
-			return false // it may have overtaken them
+			return false // the read may have overtaken SetWatches
 		case !changed && !told:
 			continue
 		case !changed:

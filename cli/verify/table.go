@@ -12,7 +12,8 @@ import (
 	"github.com/barnabas-mq/barnabas/cli/verify/check"
 )
 
-// table is a producer to a compacted topic. It writes most keys again and again, and some once.
+// table is the workload that produces to a compacted topic. It overwrites most keys repeatedly and
+// writes some only once.
 type table struct {
 	*load
 	newest map[string]check.Record // the last acknowledged record of each key; only the producer uses it while it runs
@@ -48,7 +49,7 @@ func (t *table) start(ctx context.Context) error {
 	return nil
 }
 
-// judge: compaction has left the newest record of each key, at its offset.
+// judge checks that compaction kept each key's latest record at its offset.
 func (t *table) judge(ctx context.Context, v *Verdict) error {
 	if final, err := t.readAll(ctx, t.topic()); err != nil {
 		v.Faults = append(v.Faults, check.Fault{Rule: "unanswered", What: err.Error()})

@@ -12,10 +12,10 @@ import (
 	"github.com/barnabas-mq/barnabas/cli/verify/check"
 )
 
-// topics are those that an administrator makes and deletes.
+// topics is the workload that creates and deletes topics.
 type topics struct {
 	*load
-	// Only the administrator uses these while it runs. false: nobody said whether it is done.
+	// Owned by makeAndDelete while it runs. A false value means an unknown outcome.
 	made, deleted map[string]bool
 }
 
@@ -27,7 +27,8 @@ func (ts *topics) start(context.Context) error {
 	return nil
 }
 
-// makeAndDelete keeps ever fewer topics, so that a run of days does not fill the cluster.
+// makeAndDelete creates topics and deletes all but about the square root of their number, so that
+// long runs do not fill the cluster.
 func (ts *topics) makeAndDelete() {
 	ctx, between := ts.writers.ctx, ts.paced(200)
 	if ts.o.Topics > 0 {
@@ -48,7 +49,7 @@ func (ts *topics) makeAndDelete() {
 	}
 }
 
-// judge: what was made is there as a whole, what was deleted is not.
+// judge checks that created topics exist with all their partitions, and that deleted ones do not.
 func (ts *topics) judge(ctx context.Context, v *Verdict) error {
 	var there kadm.TopicDetails
 	err := ts.retry(ctx, func() (err error) {

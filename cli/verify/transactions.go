@@ -16,14 +16,15 @@ import (
 	"github.com/barnabas-mq/barnabas/cli/verify/check"
 )
 
-// transactions are those of one producer. Each is there as a whole or not at all, and none that was aborted.
+// transactions is the workload of one transactional producer. Transactions must be atomic, and
+// aborted ones invisible.
 type transactions struct {
 	*load
-	acks  check.History   // of those that were committed
-	final []check.Written // what a reader of committed records gets at the end
+	acks  check.History   // records of committed transactions
+	final []check.Written // the final read_committed read
 
 	mu       sync.Mutex
-	outcomes map[string]check.Outcome // what the producer was told
+	outcomes map[string]check.Outcome // as known to the producer
 }
 
 // Headers of each record of a transaction: which one it belongs to, and how many records that has.
@@ -32,10 +33,9 @@ const (
 	sizeHeader        = "size"
 )
 
-// mostRecords are in one transaction.
 const maxTransactionRecords = 20
 
-// start starts the producer. One transaction in five it aborts by itself.
+// start starts the producer, which deliberately aborts one transaction in five.
 func (t *transactions) start(context.Context) error {
 	const name = "transactions"
 	open := func() (*kgo.Client, error) {
@@ -57,7 +57,7 @@ func (t *transactions) start(context.Context) error {
 				succeeded()
 			} else {
 				t.o.Log.Warn("a transaction failed", "transaction", transaction, "error", err)
-				client.Close() // as a program would that starts again
+				client.Close() // simulates an application restart
 				if client, err = open(); err != nil {
 					t.o.Log.Error("no more transactions", "error", err)
 					return
@@ -117,7 +117,8 @@ func (t *transactions) committed(transaction string, records []*kgo.Record) {
 	}
 }
 
-// transactionRecord has a number that rises from record to record, over all transactions.
+// transactionRecord builds a record whose key contains number, which must increase across
+// transactions.
 func transactionRecord(transaction string, size, number int) *kgo.Record {
 	key := []byte(fmt.Sprint("transactions-", number))
 	return &kgo.Record{Key: key, Value: key, Headers: []kgo.RecordHeader{
@@ -131,13 +132,14 @@ func written(client string, rec *kgo.Record) check.Written {
 		case transactionHeader:
 			w.Transaction = string(h.Value)
 		case sizeHeader:
-			w.Size, _ = strconv.Atoi(string(h.Value)) // 0 does not match: a fault
+			w.Size, _ = strconv.Atoi(string(h.Value)) // a parse error yields 0, which check.Whole reports
 		}
 	}
 	return w
 }
 
-// judgeRead is for a record that a reader of committed records has just received.
+// judgeRead checks that a record just read with read_committed is not from an aborted or open
+// transaction.
 func (t *transactions) judgeRead(w check.Written) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -1,7 +1,11 @@
-// Package verify puts clients of every kind on a cluster and judges it by what they were told and saw: whatever else happens to the
-// cluster, what it acknowledged is there, once, in order, and reaches every group. The cluster may be barnabas or Apache Kafka.
+// Package verify runs client workloads against a barnabas or Apache Kafka cluster and checks their
+// histories. Whatever failures occur, every record acknowledged with acks=all must be stored once,
+// in order, and delivered to every group.
 //
-// A Run starts, finishes and abandons the kinds of clients. Each kind owns what its clients were told, and judges it. What they share is the load.
+// A Run starts and stops the workloads and produces a Verdict. Each workload runs its own
+// goroutines and checks its own history; shared state is in load. Writers stop first, then the
+// topics are read in full, and readers stop once they have caught up. A fault is a detected
+// violation. Labels such as C1 name the checks in docs/guide/chaos-testing.md.
 package verify
 
 import (
@@ -17,21 +21,21 @@ import (
 	"github.com/barnabas-mq/barnabas/cli/verify/check"
 )
 
-// Options say which cluster is judged, and by how much load.
+// Options selects the cluster and the load.
 type Options struct {
 	Brokers    []string
-	ZooKeeper  string // host:port,...[/chroot]; "": without the clients of ZooKeeper
+	ZooKeeper  string // host:port,...[/chroot]; empty disables the ZooKeeper workloads
 	Client     []kgo.Opt
-	Seed       uint64 // of what the clients choose; it names their topics and groups
-	Rate       int    // records a second of each of the two producers; the other clients keep pace
-	Topics     int    // that are made in a second at most; 0: one at the usual rate
+	Seed       uint64 // seeds random choices, and determines topic and group names
+	Rate       int    // records per second for each of the two producers; also paces other clients
+	Topics     int    // maximum topics created per second; 0 means one at the default Rate
 	Partitions int32
-	Replicas   int16         // 0: three, or as many as there are brokers
-	Patience   time.Duration // how long the clients may wait for what is missing while nothing arrives
-	NoMoves    bool          // partitions stay with their replicas
+	Replicas   int16         // 0 means min(3, brokers)
+	Patience   time.Duration // how long to wait without progress
+	NoMoves    bool          // disables partition reassignments
 	Handovers  bool          // adds a ZooKeeper-based group whose members keep expiring, and checks that no reader is starved
-	Keep       bool          // what the load has made is not removed at the end
-	Log        *slog.Logger  // what clients complain of
+	Keep       bool          // disables cleanup
+	Log        *slog.Logger  // receives client errors
 }
 
 const defaultRate = 200
@@ -45,37 +49,40 @@ func (o *Options) fill() {
 	}
 }
 
-// Name is what the topics, groups and znodes of a run begin with.
+// Name returns the prefix of a run's topics, groups and znodes.
 func Name(seed uint64) string { return fmt.Sprintf("verify-%x", seed) }
 
-// kind is a kind of client. Each has a file of its name.
+// workload is a set of clients with their checks. Each is in a file of the same name.
 type workload interface {
-	// start starts its clients, in the time that ctx has. What they find while they run goes into the ledger.
+	// start launches the clients; ctx bounds only the setup. Faults found while running go to the
+	// ledger.
 	start(ctx context.Context) error
-	// judge adds to the verdict when all clients have ended. After an error there is no verdict.
+	// judge adds its results to v after all clients have stopped. An error leaves the verdict
+	// unfinished.
 	judge(ctx context.Context, v *Verdict) error
-	// left is what it may have made on the cluster, also if it has not started.
+	// left returns the resources to clean up. It must work even if start was not called.
 	left() leftovers
 }
 
-// leftovers are names of what is on the cluster.
+// leftovers names the resources that a workload may have created.
 type leftovers struct{ topics, groups, znodes []string }
 
-// Run is a load under way, from Start to Finish.
+// Run is a verification in progress, from Start to Finish.
 type Run struct {
 	*load
-	workloads []workload // in the order of the verdict, which shows only its first faults
+	workloads []workload // in reporting order: the verdict prints only the first faults
 
-	// These kinds are also needed by name.
+	// Workloads that are also accessed directly.
 	records      *records
 	transactions *transactions
 	groups       *groups
 	acksOne      *acksOne
 
-	ownsNames bool // the names are this run's
+	ownsNames bool // this run created the first topic, so cleanup is safe
 }
 
-// Start makes the topics, in the time that ctx has, and starts the clients. They go on, whatever happens to the cluster, until Finish, or until life ends.
+// Start creates the topics and starts the clients. ctx bounds the setup. The clients run through
+// cluster failures until Finish is called or life ends.
 func Start(ctx, life context.Context, o Options) (*Run, error) {
 	l := newLoad(life, o)
 	if err := l.connect(); err != nil {
@@ -97,7 +104,7 @@ func newRun(l *load) *Run {
 	return r
 }
 
-// start first makes the two topics that several kinds use.
+// start creates the two shared topics and starts the workloads.
 func (r *Run) start(ctx context.Context) error {
 	if r.o.Replicas == 0 {
 		brokers, err := r.admin.ListBrokers(ctx)
@@ -120,14 +127,15 @@ func (r *Run) start(ctx context.Context) error {
 	return nil
 }
 
-// Numbers tells how the load goes.
+// Numbers returns the run's current statistics.
 func (r *Run) Numbers() Numbers {
 	n := r.ledger.numbers(r.groups.slowest())
 	n.Rebalances = r.groups.mostRebalances()
 	return n
 }
 
-// AwaitProgress (C13) returns when each kind of client has gone on, and each group in each partition. It has a fault for each one that stands still.
+// AwaitProgress (C13) waits until every client, and every group in every partition, makes progress.
+// It returns a fault for each stall.
 func (r *Run) AwaitProgress(ctx context.Context) []check.Fault {
 	if still := r.progress.await(ctx, r.o.Patience+minSuccesses*r.paced(20)); len(still) > 0 {
 		return still
@@ -135,22 +143,22 @@ func (r *Run) AwaitProgress(ctx context.Context) []check.Fault {
 	return r.groups.awaitProgress(ctx)
 }
 
-// Whole names the topics that keep every record.
+// Whole returns the topics that retain every record.
 func (r *Run) Whole() []string {
 	return []string{r.recordsTopic, r.transactionsTopic, r.acksOne.topic()}
 }
 
-// Abandon ends the load without a verdict, and tries to remove what it has made.
+// Abandon stops the run without a verdict and attempts to clean up.
 func (r *Run) Abandon(ctx context.Context) {
 	defer r.admin.Close()
 	r.endClients()
 	if r.ownsNames {
-		_ = r.cleanUp(context.WithoutCancel(ctx)) // some of it was never made
+		_ = r.cleanUp(context.WithoutCancel(ctx)) // some resources may not exist
 	}
 }
 
-// Finish ends the load, which the cluster must be well for, waits until everything has arrived where it should, and judges.
-// With an error comes what the clients had found before it.
+// Finish stops the writers, waits for the consumers to catch up and runs all checks. The cluster
+// must be healthy. On error, the verdict has the faults found while running.
 func (r *Run) Finish(ctx context.Context) (Verdict, error) {
 	defer r.admin.Close()
 	defer r.endClients()
@@ -191,7 +199,7 @@ func (r *Run) judge(ctx context.Context) (Verdict, error) {
 	return v, nil
 }
 
-// tidy removes what the load has left, when there is nothing to look at.
+// cleanUp deletes the run's topics, groups and znodes, unless Options.Keep is set.
 func (r *Run) cleanUp(ctx context.Context) error {
 	if r.o.Keep {
 		return nil
@@ -208,7 +216,7 @@ func (r *Run) cleanUp(ctx context.Context) error {
 	return errors.Join(err, err2, r.removeZnodes(znodes))
 }
 
-// Verdict is what the clients found.
+// Verdict is the result of a run.
 type Verdict struct {
 	Faults                      []check.Fault
 	Acked, Failed               int // records
@@ -216,12 +224,12 @@ type Verdict struct {
 	Committed, Aborted, Unknown int // transactions
 	Groups, Redelivered         int // groups that read everything; records that one of them got more than once
 	ZnodeWrites, TopicsMade     int
-	Commits, Events             int           // of offsets; of watches
+	Commits, Events             int           // offset commits and watch events
 	Moves                       int           // of partitions
 	Stall                       time.Duration // longest wait for an acknowledgement
 	Left                        string        // topics and groups that could not be removed, and why
-	Unjudged                    []string      // histories that were too hard to judge in time
-	Unfinished                  bool          // the end could not be read, so most was neither judged nor counted
+	Unjudged                    []string      // histories whose linearizability check timed out
+	Unfinished                  bool          // the final read failed, so most checks and counts are missing
 	Final                       []check.Record
 	Acks                        []check.Record
 }

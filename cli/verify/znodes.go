@@ -13,40 +13,41 @@ import (
 	"github.com/barnabas-mq/barnabas/cli/verify/check"
 )
 
-// znodes are the clients of ZooKeeper. Some write to the same znodes, and the others are its sessions.
+// znodes is the ZooKeeper workload: competing conditional writers, plus the checks in sessions.go.
 type znodes struct {
 	*load
-	all []*znode // of the goroutine that makes them, until the writers have ended
+	all []*znode // owned by the generating goroutine until the writers stop
 }
 
 const (
 	znodeClients = 3
-	znodeOps     = 200 // writes of one znode: judging takes time that grows quickly
+	znodeOps     = 200 // writes per znode; checking time grows steeply with it
 )
 
-// znode is one that several clients write to, each time only if it has the version that they expect, with what they were told.
+// znode holds the history of concurrent compare-and-set writes to one path.
 type znode struct {
 	path string
-	twin string // is written with it, in one multi; "": none
+	twin string // optional second path, written in the same multi
 
 	mu      sync.Mutex
 	history []porcupine.Operation
 }
 
-// answer is what a write to a znode was told.
+// answer is the outcome of a znode operation.
 type answer int
 
 const (
-	unknown answer = iota // nothing: it may have happened, at any time since
+	unknown answer = iota // no response: the write may take effect at any later time
 	done
-	refused // the znode had another version
-	found   // no write, but the read at the end; its input is the version that it found
+	refused // BadVersion
+	found   // the final read, whose input is the observed version
 )
 
 // noZnode is the version of a znode that is not there.
 const noZnode = int32(-1)
 
-// versions is a znode as a state machine: its state is its version, a write's input the version that it expects.
+// versions is a znode as a state machine: its state is its version, a write's input the version
+// that it expects.
 var versions = porcupine.NondeterministicModel{
 	DescribeOperation: func(input, output any) string {
 		switch {
@@ -94,7 +95,7 @@ func (zs *znodes) start(ctx context.Context) error {
 		return fmt.Errorf("create %s at %s: %w", zs.znodeRoot(), zs.o.ZooKeeper, err)
 	}
 	_, err = first.Multi(&zk.CheckVersionRequest{Path: zs.znodeRoot(), Version: -1})
-	hasMulti := err == nil // not below feature level 2
+	hasMulti := err == nil // multi requires feature level 2
 	shared := make(chan *znode)
 	zs.writers.wg.Go(func() { // hands each znode out until it has been written to often enough
 		defer close(shared)
@@ -134,13 +135,13 @@ func (zs *znodes) start(ctx context.Context) error {
 	return nil
 }
 
-// sightings are the newest versions that a session has been told.
+// sightings holds the highest version of each znode that a session has observed.
 type sightings struct {
 	session int64
 	version map[string]int32
 }
 
-// see notes a version, and says whether the session went back in time.
+// see records a version and reports whether the session previously saw a higher one.
 func (s *sightings) see(conn *session, path string, version int32) (before int32, back bool) {
 	if id := conn.SessionID(); id != s.session || s.version == nil {
 		s.session, s.version = id, map[string]int32{}
@@ -153,7 +154,7 @@ func (s *sightings) see(conn *session, path string, version int32) (before int32
 	return before, false
 }
 
-// write reads the znode and writes to it, if nobody else has meanwhile.
+// write reads the znode's version, attempts a conditional write and records the outcome.
 func (zs *znodes) write(conn *session, z *znode, seen *sightings) (written bool) {
 	began := conn.SessionID()
 	expects, err := z.version(conn)
@@ -206,7 +207,8 @@ func (z *znode) create(conn *session) (err error) {
 	return err
 }
 
-// set writes the twin first, and at any version. So it gets ahead of the znode if a part of a refused multi stays.
+// set writes the twin first and unconditionally, so a partially applied multi leaves the twin's
+// version ahead.
 func (zs *znodes) set(conn *session, z *znode, expects int32) (*zk.Stat, error) {
 	if z.twin == "" {
 		return conn.Set(z.path, nil, expects)
@@ -222,7 +224,7 @@ func (zs *znodes) set(conn *session, z *znode, expects int32) (*zk.Stat, error) 
 	return own, nil
 }
 
-// judge looks at what the writers have left. A new session sees all that was written before it.
+// judge checks the final state from a new session, which must see all earlier writes.
 func (zs *znodes) judge(ctx context.Context, v *Verdict) error {
 	if zs.o.ZooKeeper == "" {
 		return nil
@@ -240,7 +242,8 @@ func (zs *znodes) judge(ctx context.Context, v *Verdict) error {
 	return nil
 }
 
-// readFinal ends each history with a read. Else a znode could lose its writes once the clients have gone on to the next.
+// readFinal appends a read to each history, to detect writes lost after the clients moved on to the
+// next znode.
 func (zs *znodes) readFinal(ctx context.Context, s *session) error {
 	for _, z := range zs.all {
 		if len(z.history) == 0 { // it may never have been made
@@ -256,7 +259,7 @@ func (zs *znodes) readFinal(ctx context.Context, s *session) error {
 	return nil
 }
 
-// judgeWrites (C9): the writes to each znode have one order that fits with all answers and their times.
+// judgeWrites (C9) checks that each znode's history is linearizable.
 func (zs *znodes) judgeWrites(v *Verdict) {
 	for _, z := range zs.all {
 		checkLinearizable(v, versions.ToModel(), z.history, z.path)

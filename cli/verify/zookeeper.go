@@ -21,12 +21,13 @@ func (l *load) inChroot(name string) string {
 	return path.Join("/", chroot, name)
 }
 
-// session is a client of ZooKeeper that counts its connections, and can die.
+// session is a ZooKeeper client that counts its connections. Setting dead fails all writes, which
+// simulates a crash.
 type session struct {
 	*zk.Conn
 	dialed    atomic.Int32
-	rewatched atomic.Int32 // the last connection on which the library has set its watches again
-	timeoutMs atomic.Int32 // as the server has granted it
+	rewatched atomic.Int32 // number of the last connection that sent SetWatches
+	timeoutMs atomic.Int32 // negotiated session timeout
 	dead      atomic.Bool
 }
 
@@ -37,7 +38,7 @@ func (l *load) dialZooKeeper() (s *session, err error) {
 	return s, err
 }
 
-// quiet drops what the library says of brokers that die.
+// quiet discards the ZooKeeper library's logs of connection failures.
 type quiet struct{}
 
 func (quiet) Printf(string, ...any) {}
@@ -50,12 +51,13 @@ func (s *session) dial(network, address string, limit time.Duration) (net.Conn, 
 	return &wire{Conn: conn, of: s, number: s.dialed.Add(1)}, nil
 }
 
-// wire is a connection of a session. It notes what the library does not tell.
+// wire inspects a connection for what the library does not expose: the negotiated timeout and
+// SetWatches requests.
 type wire struct {
 	net.Conn
 	of     *session
 	number int32
-	first  []byte // bytes that the server has sent
+	first  []byte // start of the connect response
 }
 
 func (w *wire) Write(frame []byte) (int, error) {

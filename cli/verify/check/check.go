@@ -1,6 +1,9 @@
-// Package check records what clients of a broker were told and saw, and checks it afterwards: nothing acked is lost, nothing
-// is there twice, no offset holds two values, no partition has two owners. The checkers are pure functions over recorded
-// histories; each has a test with a planted fault.
+// Package check records client histories and checks them for lost or duplicated records,
+// conflicting values at one offset, broken transactions and overlapping partition ownership.
+//
+// Checkers are pure functions of Records that return a Fault per violation, and each is tested with
+// an injected violation. History and Received are safe for concurrent use. Labels such as C1 name
+// the checks in docs/guide/chaos-testing.md.
 package check
 
 import (
@@ -14,9 +17,9 @@ import (
 	"time"
 )
 
-// Record is one record that a client was told of (an ack) or received (a read).
+// Record summarizes a record that was acknowledged to a producer or read by a consumer.
 type Record struct {
-	Client    string `json:"client,omitempty"` // who was told
+	Client    string `json:"client,omitempty"` // the observing client
 	Topic     string `json:"topic,omitempty"`
 	Partition int32  `json:"partition"`
 	Offset    int64  `json:"offset"`
@@ -25,7 +28,7 @@ type Record struct {
 	CRC       uint32 `json:"crc"` // IEEE CRC-32 of the value
 }
 
-// Place is where a record lies.
+// Place is a record's position in a topic.
 type Place struct {
 	Topic     string
 	Partition int32
@@ -34,7 +37,7 @@ type Place struct {
 
 func (p Place) String() string { return fmt.Sprintf("%s-%d@%d", p.Topic, p.Partition, p.Offset) }
 
-// Place returns where the record lies.
+// Place returns the record's position.
 func (r Record) Place() Place { return Place{r.Topic, r.Partition, r.Offset} }
 
 // content is what must be equal wherever the record is seen.
@@ -57,7 +60,7 @@ type History struct {
 	acks, reads []Record
 }
 
-// Acked notes that a client was told where its record is.
+// Acked records a produce acknowledgement.
 func (h *History) Acked(r Record) { h.mu.Lock(); h.acks = append(h.acks, r); h.mu.Unlock() }
 
 // Read notes that a client received a record.
@@ -77,15 +80,15 @@ func (h *History) Reads() []Record {
 	return append([]Record(nil), h.reads...)
 }
 
-// Fault is one broken promise.
+// Fault is one violation of a guarantee.
 type Fault struct {
 	Rule, What string
 }
 
 func (f Fault) String() string { return f.Rule + ": " + f.What }
 
-// NoLoss (C1): each acked record is in the full read, exactly where the ack said, with the same content. final is a read of
-// every partition from its start after everything healed.
+// NoLoss (C1): each acked record is in the full read, exactly where the ack said, with the same
+// content. final is a read of every partition from its start after everything healed.
 func NoLoss(acks, final []Record) []Fault {
 	at := make(map[Place]Record, len(final))
 	for _, r := range final {
@@ -104,8 +107,8 @@ func NoLoss(acks, final []Record) []Fault {
 	return faults
 }
 
-// NoDuplicate (C2): with an idempotent producer and unique keys, each key lies at one place at most. Reading one place twice
-// is no duplicate.
+// NoDuplicate (C2) checks that each key occurs at only one position, given an idempotent producer
+// and unique keys. Redelivery is not a duplicate.
 func NoDuplicate(reads []Record) []Fault {
 	first := map[string]Place{}
 	reported := map[Place]bool{}
@@ -124,7 +127,8 @@ func NoDuplicate(reads []Record) []Fault {
 	return faults
 }
 
-// OffsetUnique (C3): one (partition, offset) has one content, over all acks and reads of all clients at all brokers.
+// OffsetUnique (C3): one (partition, offset) has one content, over all acks and reads of all
+// clients at all brokers.
 func OffsetUnique(histories ...[]Record) []Fault {
 	first := map[Place]Record{}
 	var faults []Fault
@@ -142,7 +146,8 @@ func OffsetUnique(histories ...[]Record) []Fault {
 	return faults
 }
 
-// Ownership is an interval in which a client held a partition. Times are on one clock, that of the checker's process.
+// Ownership is an interval in which a client held a partition. Times are on one clock, that of the
+// checker's process.
 type Ownership struct {
 	Owner     string
 	Topic     string
@@ -150,8 +155,8 @@ type Ownership struct {
 	From, To  time.Time
 }
 
-// OneOwner (C8): the intervals of two owners of one partition overlap by at most slack (an old member notices the loss of its
-// session that late).
+// OneOwner (C8) checks that the owners of a partition overlap by at most slack, the time that a
+// member may take to notice a lost session.
 func OneOwner(owned []Ownership, slack time.Duration) []Fault {
 	byPartition := map[Place][]Ownership{}
 	for _, o := range owned {
@@ -173,13 +178,14 @@ func OneOwner(owned []Ownership, slack time.Duration) []Fault {
 	return faults
 }
 
-// Sightings makes intervals of ownership of what was seen of a topic's owners, of all kinds of members at once, time after time. A
-// partition may be seen with several owners in one sighting: OneOwner with a slack below zero tells of it. Not safe for concurrent use.
+// Sightings builds ownership intervals from periodic samples of a topic's owners, across group
+// protocols. OneOwner with a negative slack detects multiple owners in a single sample. It is not
+// safe for concurrent use.
 type Sightings struct {
 	Topic string
 
 	owned []Ownership
-	now   map[sighted]int // those of the last sighting: where they are in owned
+	now   map[sighted]int // indexes into owned for the last sample
 }
 
 type sighted struct {
@@ -187,7 +193,8 @@ type sighted struct {
 	owner     string
 }
 
-// Saw notes who held what at a moment, which is after that of the last call. Who is seen twice in a row has held it in between.
+// Saw adds a sample, which must be later than the previous one. An owner in consecutive samples is
+// assumed to have held the partition in between.
 func (s *Sightings) Saw(at time.Time, holders map[int32][]string) {
 	now := map[sighted]int{}
 	for p, owners := range holders {
@@ -215,8 +222,9 @@ type Receipt struct {
 	At        time.Time
 }
 
-// ReadByOwner (C8): nobody receives from a partition that another has held for all of the slack before: what a member has
-// buffered, and the time until it notices a lost session, must fit into the slack. One fault for each reader of a partition.
+// ReadByOwner (C8) checks that no member receives records from a partition that another has owned
+// for at least slack. slack must cover client buffering and the detection of a lost session. It
+// reports each reader, owner and partition once.
 func ReadByOwner(receipts []Receipt, owned []Ownership, slack time.Duration) []Fault {
 	byPartition := map[Place][]Ownership{}
 	for _, o := range owned {
@@ -246,7 +254,7 @@ func earlier(a, b time.Time) time.Time {
 	return b
 }
 
-// Test is what is wanted of a *testing.T: without package testing, which has no place in the binary.
+// Test is a subset of *testing.T, which keeps package testing out of the binary.
 type Test interface {
 	Helper()
 	Errorf(format string, args ...any)
@@ -256,8 +264,8 @@ type Test interface {
 	Cleanup(func())
 }
 
-// Fail fails the test with the faults (the first of them in full), and writes the histories beside them so that they can be
-// looked at: into BARNABAS_LOGS when it is set.
+// Fail fails the test with the faults (the first of them in full), and writes the histories beside
+// them so that they can be looked at: into BARNABAS_LOGS when it is set.
 func (h *History) Fail(t Test, final []Record, faults []Fault) {
 	t.Helper()
 	if len(faults) == 0 {

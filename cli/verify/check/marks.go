@@ -5,14 +5,15 @@ import (
 	"slices"
 )
 
-// Marks (C14) are the offsets of one kind that a client was told, such as high watermarks. Its methods are for one goroutine at a time.
+// Marks (C14) checks that an offset such as the high watermark never decreases. It is not safe for
+// concurrent use.
 type Marks struct {
 	Name string
 
-	last map[Place]int64 // of the places the offset is 0
+	last map[Place]int64 // by partition; the key's Offset is 0
 }
 
-// Told takes the next answer, and returns false with the fault when the mark has fallen.
+// Told records an observed offset. It returns a fault and false if the offset decreased.
 func (m *Marks) Told(at Place) (Fault, bool) {
 	if m.last == nil {
 		m.last = map[Place]int64{}
@@ -25,7 +26,8 @@ func (m *Marks) Told(at Place) (Fault, bool) {
 	return Fault{"mark fell", fmt.Sprintf("the %s of %s-%d was %d, and then %d", m.Name, p.Topic, p.Partition, before, at.Offset)}, false
 }
 
-// BelowEnds leaves of the acks those that a read of one topic has come past.
+// BelowEnds filters acks, in place, to those below the end offsets of read. Both must be from one
+// topic.
 func BelowEnds(acks, read []Record) []Record {
 	ends := map[int32]int64{}
 	for _, r := range read {

@@ -10,19 +10,19 @@ import (
 	"sync"
 )
 
-// Received is what a group of consumers has received of topics that nobody cuts or compacts. It needs four bytes a record, so that
-// a group can be watched for hours. Safe for use by many members at once.
+// Received tracks what a consumer group has read from topics without deletion or compaction. It
+// uses four bytes per record, so runs can last hours. It is safe for concurrent use.
 type Received struct {
-	Again int // records that came more than once: no fault
+	Again int // redeliveries, which are allowed
 
 	group string
 	mu    sync.Mutex
-	parts map[Place][]uint32 // by offset: a sum of the record; 0: not received. Of the places the offset is 0
+	parts map[Place][]uint32 // checksums by partition (Offset 0) and offset; 0 if not received
 	count int
-	other map[Place]Record // that were received with another content than before
+	other map[Place]Record // records redelivered with different content
 }
 
-// NewReceived returns the empty one of a group.
+// NewReceived returns an empty Received for a group.
 func NewReceived(group string) *Received {
 	return &Received{group: group, parts: map[Place][]uint32{}, other: map[Place]Record{}}
 }
@@ -59,7 +59,8 @@ func (g *Received) Count() int {
 	return g.count
 }
 
-// Missing (C1): the group has received each record that is there, as it is there, and nothing else. One fault of each kind for each partition.
+// Missing (C1) checks that the group received exactly the records in final. It reports each kind of
+// fault once per partition.
 func (g *Received) Missing(final []Record) []Fault {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -97,19 +98,19 @@ func (g *Received) tell(rule, how string, at map[Place][]int64) (faults []Fault)
 	return faults
 }
 
-// ReadOrder (C4) is the order in which one consumer reads topics without holes: from each partition that it keeps, one offset after the other.
-// Its methods are for one goroutine at a time.
+// ReadOrder (C4) checks that a consumer reads consecutive offsets while it owns a partition. The
+// topics must have no offset gaps. It is not safe for concurrent use.
 type ReadOrder struct {
 	member string
-	next   map[Place]int64 // of the places the offset is 0
+	next   map[Place]int64 // by partition; the key's Offset is 0
 }
 
-// NewReadOrder returns that of a consumer that has read nothing.
+// NewReadOrder returns an empty ReadOrder for a member.
 func NewReadOrder(member string) *ReadOrder {
 	return &ReadOrder{member: member, next: map[Place]int64{}}
 }
 
-// Forget is called for partitions that the consumer gives up: it may get them again from any offset on.
+// Forget resets revoked partitions, which may later resume at any offset.
 func (o *ReadOrder) Forget(lost map[string][]int32) {
 	for topic, partitions := range lost {
 		for _, p := range partitions {
@@ -118,7 +119,8 @@ func (o *ReadOrder) Forget(lost map[string][]int32) {
 	}
 }
 
-// Read takes the next record, and returns false with the fault when the consumer went back or left records out.
+// Read checks the next record. It returns a fault and false if the consumer rewound or skipped
+// records.
 func (o *ReadOrder) Read(r Record) (Fault, bool) {
 	p := Place{Topic: r.Topic, Partition: r.Partition}
 	want, known := o.next[p]
@@ -129,8 +131,8 @@ func (o *ReadOrder) Read(r Record) (Fault, bool) {
 	return Fault{"order of reads", fmt.Sprintf("%s read %s-%d from offset %d on, and then continued at %d", o.member, p.Topic, p.Partition, want-1, r.Offset)}, false
 }
 
-// InOrder: what one producer sends to one partition lies there in the order of sending. Keys are <producer>-<number>, with rising numbers. One
-// fault for each partition and producer.
+// InOrder checks that each producer's records are stored in send order within a partition. Keys
+// must be <producer>-<increasing number>. It reports each partition and producer once.
 func InOrder(final []Record) []Fault {
 	final = slices.Clone(final)
 	slices.SortFunc(final, func(a, b Record) int {

@@ -6,8 +6,8 @@ import (
 	"strconv"
 )
 
-// Rand returns the test's source of random choices. Its seed is printed when the test fails, and BARNABAS_SEED replays it: the
-// choices are the same, though what races with them is not.
+// Rand returns the test's source of random choices. Its seed is printed when the test fails, and
+// BARNABAS_SEED replays it: the choices are the same, though what races with them is not.
 func Rand(t Test) *rand.Rand {
 	t.Helper()
 	seed := rand.Uint64()

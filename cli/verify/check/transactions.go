@@ -6,21 +6,22 @@ import (
 	"slices"
 )
 
-// Written is a record that a transaction has written, as a reader of committed records received it.
+// Written is a transactional record as seen by a read_committed consumer.
 type Written struct {
 	Record
 	Transaction string
 	Size        int // records of the transaction
 }
 
-// Outcome is what the client that wrote a transaction knows of its end.
+// Outcome is the result of a transaction as known to its producer.
 type Outcome uint8
 
-// A transaction of which nothing is known was never committed: its client notes Asked before it asks.
+// The producer records Asked before it sends a commit, so a NeverEnded transaction cannot have
+// committed.
 const (
 	NeverEnded Outcome = iota
 	Aborted
-	Asked // to commit, without an answer: it may have gone either way
+	Asked // commit requested, outcome unknown
 	Committed
 )
 
@@ -28,8 +29,8 @@ func (o Outcome) String() string {
 	return [...]string{"never ended", "aborted", "asked to commit", "committed"}[o]
 }
 
-// NoAborted (C5): a reader of committed records receives nothing of a transaction that was aborted, or that nobody asked to commit. One fault
-// for each transaction.
+// NoAborted (C5) checks that reads contains no transaction that was aborted or whose commit was
+// never requested. It reports each transaction once.
 func NoAborted(reads []Written, outcomes map[string]Outcome) []Fault {
 	seen := map[string]bool{}
 	var faults []Fault
@@ -42,7 +43,8 @@ func NoAborted(reads []Written, outcomes map[string]Outcome) []Fault {
 	return faults
 }
 
-// Whole (C6): one reader receives of each transaction all or nothing, which is all if its client was told that it is committed.
+// Whole (C6) checks atomicity: a reader sees all or none of a transaction, and all of it if the
+// commit was acknowledged.
 func Whole(reads []Written, outcomes map[string]Outcome) []Fault {
 	parts, size := map[string]int{}, map[string]int{}
 	for _, r := range reads {
@@ -63,7 +65,8 @@ func Whole(reads []Written, outcomes map[string]Outcome) []Fault {
 	return faults
 }
 
-// ExactCopy (C6): what one reader received is the source, each record once, whatever its place.
+// ExactCopy (C6) checks that reads has each source record exactly once, at any position, and
+// nothing else.
 func ExactCopy(source []Record, reads []Written) []Fault {
 	var faults []Fault
 	fault := func(rule, format string, args ...any) {
