@@ -1,4 +1,6 @@
-// Package balance decides which replicas of partitions should lie on which brokers. It is pure: equal partitions and brokers give an equal plan.
+// Package balance plans partition reassignments. Plan takes the current Partitions and Brokers, and
+// returns Moves that preserve each replication factor. It is pure: equal inputs give equal plans,
+// and there is no shared state.
 package balance
 
 import (
@@ -8,15 +10,15 @@ import (
 	"slices"
 )
 
-// Broker is one that has replicas, or may get some.
+// Broker is a possible source or destination of replicas.
 type Broker struct {
 	ID    int32
 	Rack  string
-	Disk  int64 // how large its disks are together; 0 or less: not known
-	Leave bool  // it is to keep none
+	Disk  int64 // total capacity in bytes; 0 or less if unknown
+	Leave bool  // drain this broker
 }
 
-// Partition is one as it is.
+// Partition is a partition's current assignment and size.
 type Partition struct {
 	Topic    string
 	Number   int32
@@ -24,13 +26,13 @@ type Partition struct {
 	Bytes    int64   // of one replica
 }
 
-// Move is a partition that gets other replicas, or another order of them.
+// Move changes or reorders a partition's replicas.
 type Move struct {
 	Partition
 	To []int32
 }
 
-// Copied are the brokers that get a new copy.
+// Copied returns the brokers that gain a replica.
 func (m Move) Copied() (all []int32) {
 	for _, b := range m.To {
 		if !slices.Contains(m.Replicas, b) {
@@ -40,14 +42,14 @@ func (m Move) Copied() (all []int32) {
 	return all
 }
 
-// Load is what a broker holds.
+// Load sums up the replicas on one broker.
 type Load struct {
 	Broker            int32
-	Replicas, Leaders int // as the preferred one
+	Replicas, Leaders int // Leaders counts preferred leaderships
 	Bytes             int64
 }
 
-// Loads are what all brokers hold when each partition has those replicas.
+// Loads returns each broker's load under the given assignments.
 func Loads(parts []Partition, brokers []Broker) []Load {
 	at, out := map[int32]int{}, make([]Load, len(brokers))
 	for i, b := range brokers {
@@ -67,13 +69,16 @@ func Loads(parts []Partition, brokers []Broker) []Load {
 	return out
 }
 
-// enough: the fullest and the emptiest broker may differ by a tenth of the mean. Less is not worth a move.
+// toleranceDivisor lets disk usage differ by a tenth of the mean. Smaller gaps do not justify a
+// move.
 const toleranceDivisor = 10
 
-// Plan empties the brokers that are to leave, and moves nothing else.
-// If none is to leave, it brings each partition into as many racks as it can be in. Then it evens out how full the disks
-// are and how many replicas the brokers hold, with few bytes moved. Then who leads.
-// What lies on brokers that are not given, since they are away, stays there. short are partitions for which too few brokers are left.
+// Plan drains the brokers marked Leave, and moves nothing else. If there are none, it spreads each
+// partition over as many racks as possible, then balances disk usage and replica counts while
+// moving few bytes, and finally balances preferred leaders.
+//
+// Replicas on unlisted (offline) brokers stay in place. short lists the partitions that cannot be
+// drained because too few brokers remain.
 func Plan(parts []Partition, brokers []Broker) (moves []Move, short []Partition) {
 	p := planner{loads: map[int32]*Load{}, racks: map[int32]string{}, leaving: map[int32]bool{}, weights: weights(brokers)}
 	for _, p := range parts {
@@ -88,7 +93,7 @@ func Plan(parts []Partition, brokers []Broker) (moves []Move, short []Partition)
 		}
 	}
 	slices.Sort(p.stay)
-	// The largest first: what comes later evens out what they did.
+	// Place the largest partitions first, so that smaller ones can even out the result.
 	slices.SortStableFunc(moves, func(a, b Move) int { return cmp.Compare(b.Bytes, a.Bytes) })
 	for i := range moves {
 		if !p.leave(&moves[i]) {
@@ -110,21 +115,22 @@ func Plan(parts []Partition, brokers []Broker) (moves []Move, short []Partition)
 
 type planner struct {
 	stay  []int32
-	loads map[int32]*Load // of those that stay
+	loads map[int32]*Load // excludes draining brokers
 	racks map[int32]string
 
 	leaving map[int32]bool
 	weights map[int32]float64
-	stuck   map[route]bool // nothing could go there at the last look
+	stuck   map[route]bool // routes with no movable replica in this round
 }
 
-// way is from one broker to another, for the sake of bytes or of the number of replicas.
+// route is a source and destination for balancing either bytes or replica counts.
 type route struct {
 	from, to int32
 	forBytes bool
 }
 
-// weights say how much a byte counts on each broker: more on smaller disks. All count alike unless all sizes are known.
+// weights returns each broker's cost per byte, inversely proportional to its capacity. All weights
+// are 1 if a remaining broker's capacity is unknown.
 func weights(brokers []Broker) map[int32]float64 {
 	unknown, largest := false, int64(0)
 	for _, b := range brokers {
@@ -139,12 +145,12 @@ func weights(brokers []Broker) map[int32]float64 {
 	return all
 }
 
-// fill is how full a broker's disks are.
+// fill returns a broker's weighted disk usage.
 func (p *planner) fill(b int32) float64 { return float64(p.loads[b].Bytes) * p.weights[b] }
 
 // spreadRacks moves the replicas that share a rack to racks that have none.
 func (p *planner) spreadRacks(m *Move) {
-	if slices.ContainsFunc(m.To, func(b int32) bool { return p.racks[b] == "" }) { // it is away, or was not told its rack yet
+	if slices.ContainsFunc(m.To, func(b int32) bool { return p.racks[b] == "" }) { // a broker is offline or has no rack
 		return
 	}
 	for i, b := range slices.Backward(m.To) {
@@ -154,7 +160,8 @@ func (p *planner) spreadRacks(m *Move) {
 	}
 }
 
-// leave moves a partition's replicas off the brokers that leave; false when there is nowhere to go.
+// leave moves a partition's replicas off draining brokers. It returns false if one has no
+// destination.
 func (p *planner) leave(m *Move) bool {
 	whole := true
 	for i, b := range m.To {
@@ -190,7 +197,8 @@ func (p *planner) less(a, b int32) bool {
 	return cmp.Or(cmp.Compare(p.fill(a), p.fill(b)), cmp.Compare(p.loads[a].Replicas, p.loads[b].Replicas)) < 0
 }
 
-// racksWith are how many racks a partition is in when one of its replicas lies on another broker.
+// racksWith returns how many racks the partition would span with the given replica moved to broker
+// on.
 func (p *planner) racksWith(m *Move, replica int, on int32) int {
 	seen := map[string]bool{p.racks[on]: true}
 	for i, b := range m.To {
@@ -216,17 +224,19 @@ func (p *planner) put(m *Move, replica int, on int32) {
 	change(on, 1)
 }
 
-// evenOut moves replicas until no move helps. A search that finds no move reads all partitions, so it is repeated only in the next round.
+// evenOut moves replicas until no move helps. A search that finds no move reads all partitions, so
+// it is repeated only in the next round.
 func (p *planner) evenOut(moves []Move) {
 	for n, before := 0, -1; n > before; {
 		p.stuck, before = map[route]bool{}, n
-		for n < 10*len(moves) && p.even(moves) { // far more than it takes
+		for n < 10*len(moves) && p.even(moves) { // safety bound, far above what convergence needs
 			n++
 		}
 	}
 }
 
-// even moves one replica from a fuller broker to an emptier one, if that makes them more alike; false: they are alike.
+// even moves one replica to reduce the imbalance in bytes or else in replica counts. It returns
+// false if no move helps.
 func (p *planner) even(moves []Move) bool {
 	if len(p.stay) < 2 {
 		return false
@@ -254,7 +264,8 @@ func (p *planner) even(moves []Move) bool {
 	return false
 }
 
-// pairs gives each broker with each one that has less. The fullest and the emptiest come first, but racks may forbid all moves between them.
+// pairs yields all (more loaded, less loaded) broker pairs, starting with the extremes. The others
+// are needed because rack constraints may forbid moves between those.
 func (p *planner) pairs(has func(broker int32) float64) iter.Seq2[int32, int32] {
 	order := slices.SortedStableFunc(slices.Values(p.stay), func(a, b int32) int { return cmp.Compare(has(b), has(a)) })
 	return func(yield func(more, less int32) bool) {
@@ -268,7 +279,7 @@ func (p *planner) pairs(has func(broker int32) float64) iter.Seq2[int32, int32] 
 	}
 }
 
-// spreadAfter is by how much the fullest and the emptiest broker differ when so many bytes have moved.
+// spreadAfter returns the gap between the fullest and emptiest broker after a hypothetical move.
 func (p *planner) spreadAfter(bytes int64, from, to int32) float64 {
 	least, most := math.Inf(1), 0.0
 	for _, b := range p.stay {
@@ -284,7 +295,8 @@ func (p *planner) spreadAfter(bytes int64, from, to int32) float64 {
 	return most - least
 }
 
-// shift moves the replica whose size is nearest to the wish, of those that may go.
+// shift moves the eligible replica whose size is closest to wish along w, without reducing rack
+// diversity. It reports whether it found one.
 func (p *planner) shift(moves []Move, w route, may func(*Move) bool, wish int64) bool {
 	if p.stuck[w] {
 		return false
@@ -300,7 +312,7 @@ func (p *planner) shift(moves []Move, w route, may func(*Move) bool, wish int64)
 	return false
 }
 
-// nearest gives moves, which are sorted with the largest first, by how near they are to a size.
+// nearest yields moves by increasing distance from size. They must be sorted by descending size.
 func nearest(moves []Move, size int64) iter.Seq[*Move] {
 	return func(yield func(*Move) bool) {
 		smaller, _ := slices.BinarySearchFunc(moves, size, func(m Move, size int64) int { return cmp.Compare(size, m.Bytes) })
@@ -316,7 +328,8 @@ func nearest(moves []Move, size int64) iter.Seq[*Move] {
 	}
 }
 
-// spreadLeaders gives one partition another preferred leader, without moving a byte; false: all lead as many.
+// spreadLeaders reorders one partition's replicas to balance preferred leaders. It returns false if
+// no swap helps.
 func (p *planner) spreadLeaders(moves []Move) bool {
 	for i := range moves {
 		m := &moves[i]
