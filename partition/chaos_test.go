@@ -357,7 +357,7 @@ func readAll(r *replica.Replica, from, to id.Offset) ([]byte, error) {
 }
 
 // What a broker of the tests syncs after its power loss is acknowledged to nobody: its disk does not have it.
-func TestNobodyHearsOfWhatFollowsACrash(t *testing.T) {
+func TestNothingIsAcknowledgedAfterPowerLoss(t *testing.T) {
 	c := newCluster(t, 2, Config{MinISR: 2})
 	c.createTopic("t", 1, []int32{1, 2})
 	mustProduce(t, c.leader("t", 0), "t", 0, "on both")

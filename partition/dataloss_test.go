@@ -324,11 +324,11 @@ func testWoundedDisk(t *testing.T, rng *rand.Rand, how int, wound func(*testing.
 }
 
 // The power fails while a replica fetches what its disk has lost. What had not become durable is no more trusted for having been so before.
-func TestPowerLossWhileFetchingAnew(t *testing.T) {
-	histories(t, 40, testPowerLossWhileFetchingAnew)
+func TestPowerLossWhileRefetching(t *testing.T) {
+	histories(t, 40, testPowerLossWhileRefetching)
 }
 
-func testPowerLossWhileFetchingAnew(t *testing.T, rng *rand.Rand) {
+func testPowerLossWhileRefetching(t *testing.T, rng *rand.Rand) {
 	cfg := quick
 	cfg.ReplicaFetchBytes, cfg.ReplicaReplyBytes = 1, 1 // a batch at a time
 	c := newCluster(t, 2, cfg)
@@ -381,7 +381,7 @@ func testPowerLossWhileFetchingAnew(t *testing.T, rng *rand.Rand) {
 }
 
 // A digit has changed in a leader's list of epochs. Its followers cut nothing for that: theirs may be the only good copies.
-func TestChangedEpochsCutNobody(t *testing.T) {
+func TestCorruptLeaderEpochsTruncateNoFollower(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, Config{})
 		c.latency = 10 * time.Millisecond
@@ -536,7 +536,7 @@ func TestChangedEpochHidesNoDivergence(t *testing.T) {
 }
 
 // A follower comes back, and is behind. The leader reads that one's last batch once, and serves the partition meanwhile.
-func TestTailIsReadOnceAndHoldsNobodyUp(t *testing.T) {
+func TestTailIsReadOnceWithoutBlocking(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, Config{MinISR: 1})
 		c.createTopic("t", 1, []int32{1, 2})
@@ -665,7 +665,7 @@ func TestLeadersThatCannotLeadHandOver(t *testing.T) {
 }
 
 // A leader that cannot lead hands over to nobody who is dead, though the metadata still holds him live: the partition would have to wait for him.
-func TestNobodyHandsOverToTheDead(t *testing.T) {
+func TestNoLeadershipTransferToDeadBroker(t *testing.T) {
 	for name, why := range map[string]error{"its disk fails": unix.EIO, "its disk is full": unix.ENOSPC} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -757,7 +757,7 @@ func TestLeadersWithFullDisksHandOver(t *testing.T) {
 }
 
 // A follower whose disk is full holds nobody up for long, and is back in the ISR when there is room.
-func TestFullFollowerHoldsNobodyUp(t *testing.T) {
+func TestFullFollowerDoesNotBlockWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, Config{})
 		c.createTopic("t", 1, []int32{1, 2, 3})

@@ -132,7 +132,7 @@ func dirsOf(places map[id.TopicPartition]string) (dirs []string) {
 }
 
 // Thousands of replicas are told in several commands, once.
-func TestDirectoriesAreToldInParts(t *testing.T) {
+func TestDirectoryAssignmentsAreBatched(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, Config{Dirs: threeDirs[:2]})
 		b := c.brokers[1]

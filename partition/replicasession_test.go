@@ -149,9 +149,9 @@ func TestTakeoverWaitsForUnnamedFetches(t *testing.T) {
 }
 
 // A reply that the follower has not received is told again; a fetch that it has given up does nothing once a later one is there.
-func TestLostRepliesAreToldAgain(t *testing.T) { synctest.Test(t, testLostRepliesAreToldAgain) }
+func TestLostResponsesAreResent(t *testing.T) { synctest.Test(t, testLostResponsesAreResent) }
 
-func testLostRepliesAreToldAgain(t *testing.T) {
+func testLostResponsesAreResent(t *testing.T) {
 	c := newCluster(t, 2, Config{MinISR: 1})
 	topic := c.createTopic("t", 1, []int32{1, 2}, []int32{1, 2})
 	b := c.leader("t", 0)

@@ -699,7 +699,7 @@ var metadataWounds = map[string]func(t *testing.T, disk *vfs.Mem, file string){
 }
 
 // A partition that has only one replica, and no record yet, is led again whatever became of that file.
-func TestUnusedTopicWithWoundedMetadata(t *testing.T) {
+func TestUnusedTopicWithCorruptMetadataFile(t *testing.T) {
 	for name, wound := range metadataWounds {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -717,7 +717,7 @@ func TestUnusedTopicWithWoundedMetadata(t *testing.T) {
 }
 
 // A topic that was made again while a broker was down has none of the old one's records there, whatever became of the file that tells them apart.
-func TestRecreatedTopicBesideWoundedMetadata(t *testing.T) {
+func TestRecreatedTopicWithCorruptMetadataFile(t *testing.T) {
 	for name, wound := range metadataWounds {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -1068,7 +1068,7 @@ func testPollWaitsOutTheGrace(t *testing.T) {
 
 // A leader that neither the Raft leader nor its followers reach sends its waiting producers away once somebody else surely leads: else they
 // wait for as long as it is cut off.
-func TestWhoIsCutOffSendsProducersAway(t *testing.T) {
+func TestIsolatedLeaderFailsWaitingProducers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, Config{})
 		c.createTopic("t", 1, []int32{1, 2, 3})

@@ -351,7 +351,7 @@ func TestLogStartDoesNotFallWithItsLeader(t *testing.T) {
 
 // However many partitions a deleted topic had, and however slow its disk is: nothing of it is made durable any more, and other topics do not wait
 // until it is gone.
-func TestDeletionHoldsNobodyUp(t *testing.T) {
+func TestDeletionDoesNotBlockOtherTopics(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const partitions = 20
 		c := newCluster(t, 1, quick)

@@ -169,7 +169,7 @@ func TestKnownDamageOutlivesARestart(t *testing.T) {
 }
 
 // A list of aborted transactions that is older than its segment is made anew, and nobody is shown as committed what was aborted.
-func TestScrubMendsListsOfAbortedTransactions(t *testing.T) {
+func TestScrubRepairsTransactionIndexes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const every = 10 * time.Hour
 		c := newCluster(t, 1, Config{SegmentBytes: 300, ScrubBytesPerSecond: 1 << 20, ScrubEvery: every})

@@ -15,7 +15,7 @@ import (
 
 // A system tells once that it could not write a file, to whoever syncs the file system next. That may be a round that began before the file was written to. So
 // after it no record counts as durable but by a sync of its own file.
-func TestErrorOfTheFileSystemIsToldOnce(t *testing.T) {
+func TestVolumeSyncErrorFallsBackToFileSyncs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const partitions = 3 * replica.VolumeSyncThreshold
 		c := newCluster(t, 1, Config{})

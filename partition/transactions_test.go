@@ -411,7 +411,7 @@ func TestMarkersAfterASnapshot(t *testing.T) {
 
 // That a marker is written may be told twice: when the answer was lost, or by two leaders. The second time it does not count for the producer's next
 // transaction, which has the same epoch. That one would get no marker, and end as the one after it does.
-func TestMarkersToldLateCountForNoOther(t *testing.T) {
+func TestDuplicateMarkerReportIsIgnored(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, Config{})
 		c.createTopic("t", 1, []int32{1})

@@ -317,7 +317,7 @@ func TestCompaction(t *testing.T) {
 }
 
 // log.cleaner.io.max.bytes.per.second counts what is read, twice over, and what is written.
-func TestCompactionTellsWhatItReadsAndWrites(t *testing.T) {
+func TestCompactionReportsItsIO(t *testing.T) {
 	k := newKeyed(t, 1)
 	k.write(100)
 	must(t, k.l.Roll(now))
@@ -531,7 +531,7 @@ func TestDeletedKeysStayDeleted(t *testing.T) {
 }
 
 // What is cut off while it is compacted does not count as compacted: other records take its offsets.
-func TestCompactionOfWhatIsCutOff(t *testing.T) {
+func TestTruncationDuringCompaction(t *testing.T) {
 	seed := testtool.Seed(t)
 	for i := range uint64(40) {
 		k := newKeyed(t, seed+i)
@@ -703,7 +703,7 @@ func TestDeletesKeptForEver(t *testing.T) {
 }
 
 // What a log has lost at its end is fetched anew, perhaps as it was before any compaction. Did it count as compacted, its deletes would go and their values stay.
-func TestLostSegmentsAreCompactedAnew(t *testing.T) {
+func TestRefetchedSegmentsAreCompactedAgain(t *testing.T) {
 	fsys := vfs.NewMem(nil)
 	cfg := Config{SegmentBytes: 300}
 	l, _ := open(t, fsys, cfg)

@@ -15,7 +15,7 @@ import (
 )
 
 // Whatever happens to one file of a log while it is closed: its records are as they were, and so is what became of their transactions; or it says that it is damaged.
-func TestOneWoundedFile(t *testing.T) {
+func TestOneCorruptFile(t *testing.T) {
 	seed := testtool.Seed(t)
 	for i := range uint64(1000) {
 		oneWoundedFile(t, seed+i)

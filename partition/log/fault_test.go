@@ -215,7 +215,7 @@ func TestDamagedIndexIsOnlyAHint(t *testing.T) {
 }
 
 // The last bytes of the newest segment are gone, or of an older one.
-func TestCutFiles(t *testing.T) {
+func TestTruncatedSegmentFiles(t *testing.T) {
 	for cut := int64(1); cut < 400; cut += 13 {
 		for _, newest := range []bool{true, false} {
 			fsys := vfs.NewMem(nil)
@@ -570,7 +570,7 @@ func TestOpenOnAFullDisk(t *testing.T) {
 }
 
 // A follower that is to begin anew on a full disk finds room in what it deletes.
-func TestStartAnewOnAFullDisk(t *testing.T) {
+func TestResetOnAFullDisk(t *testing.T) {
 	mem, full := vfs.NewMem(nil), false
 	l, _ := open(t, vfs.WithFaults(mem, func(op vfs.Op) error {
 		if op.Kind == vfs.OpRemove && strings.HasSuffix(op.Name, logSuffix) {

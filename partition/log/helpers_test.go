@@ -31,7 +31,7 @@ func answers(t *testing.T, l *Log) string {
 }
 
 // One byte of a file beside the segments changes, or its end is lost. The log says after a restart what it said before.
-func TestWoundedHelpers(t *testing.T) {
+func TestCorruptAuxiliaryFiles(t *testing.T) {
 	for _, closed := range []bool{true, false} {
 		fsys := vfs.NewMem(nil)
 		cfg := Config{SegmentBytes: 500, IndexIntervalBytes: 100}

@@ -10,7 +10,7 @@ import (
 )
 
 // What has left memory is read and checked before it is sent from its file again.
-func TestStretchOfWhatLeftMemory(t *testing.T) {
+func TestStretchAfterPageCacheEviction(t *testing.T) {
 	dir := t.TempDir()
 	l, _, err := Open(vfs.OS(), dir, Config{SegmentBytes: 400 << 10}, now)
 	must(t, err)
