@@ -106,7 +106,7 @@ func produceRequest(t testing.TB, version int16, topics ...string) *kmsg.Produce
 }
 
 // A consumer that waits for records gets none that were written after it lost its right to them, with a session and without.
-func TestAWaitingFetchLosesItsRight(t *testing.T) {
+func TestLongPollIsReauthorized(t *testing.T) {
 	f := guarded(t)
 	f.meta.raise(t, state.FetchSessionsLevel)
 	for i, session := range []int32{noSession, beginSession} {
@@ -137,7 +137,7 @@ func TestAWaitingFetchLosesItsRight(t *testing.T) {
 }
 
 // So it is with a member that waits for the others: it is told neither who they are nor what is its own.
-func TestAWaitingMemberLosesItsRight(t *testing.T) {
+func TestWaitingMemberIsReauthorized(t *testing.T) {
 	for _, waitsFor := range []string{"members", "assignment"} {
 		f := guarded(t)
 		other := func(req kmsg.Request) kmsg.Response { // asks the coordinator itself
@@ -256,7 +256,7 @@ func TestACLRequests(t *testing.T) {
 }
 
 // A znode that cannot be read may have denied something, so it denies everything.
-func TestADamagedListDenies(t *testing.T) {
+func TestCorruptACLDenies(t *testing.T) {
 	f := guarded(t)
 	f.grant(t, permission{acl.All, acl.Topic, "*"}, onT(acl.All, acl.Topic))
 	f.meta.must(t, &statepb.Command{Body: &statepb.Command_SetZnode{SetZnode: &statepb.SetZnode{Path: "/kafka-acl/Topic/t", Data: []byte("{"), Version: -1}}})

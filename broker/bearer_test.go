@@ -139,7 +139,7 @@ func FuzzLogin(f *testing.F) {
 }
 
 // What is read of strangers by hand is what these say, which are Kafka's.
-func TestStrangersTextsAreReadAsInKafka(t *testing.T) {
+func TestUnauthenticatedInputIsParsedLikeKafka(t *testing.T) {
 	form := regexp.MustCompile(`^n,(?:a=([^,]*))?,\x01(?:[A-Za-z]+=[\x21-\x7e \t\r\n]+\x01)+\x01$`)
 	bearer := regexp.MustCompile(`\x01auth=(?i:bearer) +([-_.A-Za-z0-9]+)\x01`)
 	software := regexp.MustCompile(`^[a-zA-Z0-9](?:[a-zA-Z0-9.-]*[a-zA-Z0-9])?$`)
@@ -172,7 +172,7 @@ func TestStrangersTextsAreReadAsInKafka(t *testing.T) {
 }
 
 // What is read before a login costs little more than to receive it.
-func TestStrangersTextsCostLittle(t *testing.T) {
+func TestUnauthenticatedInputIsCheapToParse(t *testing.T) {
 	long := strings.Repeat("aB0.", transport.SmallFrame/4)
 	for name, read := range map[string]func(){
 		"a token": func() { auth.ParseBearer("n,,\x01auth=Bearer " + long + "\x01\x01") }, "many pairs": func() {

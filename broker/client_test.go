@@ -196,7 +196,7 @@ func TestOffsetsOfEveryVersion(t *testing.T) {
 }
 
 // A broker that cannot prove that it leads answers offsets to nobody, but by version 0, which means the znode and is served by every broker.
-func TestOffsetFetchNeedsAProof(t *testing.T) {
+func TestOffsetFetchConfirmsLeadership(t *testing.T) {
 	f := start(t, nil)
 	f.deps.ProveLeading = func(context.Context) error { return errors.New("deposed") }
 	c := f.dial(t)
@@ -429,7 +429,7 @@ func TestStopFreesEverything(t *testing.T) {
 }
 
 // A broker that is cut off does not name itself as the leader of what others lead by now: its clients would come back to it for ever.
-func TestMetadataWithoutTouch(t *testing.T) {
+func TestMetadataWithoutLease(t *testing.T) {
 	f := start(t, nil)
 	var cutOff atomic.Bool
 	f.deps.InTouch = func(context.Context) error {

@@ -338,7 +338,7 @@ func TestOffsetDeleteRacesWithANewMember(t *testing.T) {
 }
 
 // Texts that are no UTF-8 are read as Kafka's brokers read them, and metadata is counted in Java's characters.
-func TestCommitOfWhatIsNoText(t *testing.T) {
+func TestCommitWithInvalidUTF8(t *testing.T) {
 	f := start(t, nil)
 	c := f.dial(t)
 	createTopic(c, 5, "t", 2, 1, nil)

@@ -14,7 +14,7 @@ import (
 
 // A topic that was made again is another one: what is meant for the old one, by its id, reaches the new one neither by Produce nor by a
 // commit, and a Fetch reads nothing of it.
-func TestATopicMadeAgainIsAnother(t *testing.T) {
+func TestRecreatedTopicHasANewID(t *testing.T) {
 	f := startReal(t, nil)
 	c := f.dial(t)
 	createTopic(c, 7, "t", 1, 1, nil)

@@ -123,7 +123,7 @@ func TestFormerCoordinatorTakesNoLateRequests(t *testing.T) {
 }
 
 // A coordinator that is cut off sends its producers to the next one. One that is only slow keeps them: they would come back, and wait anew.
-func TestCoordinatorWithoutTouch(t *testing.T) {
+func TestCoordinatorWithoutLease(t *testing.T) {
 	t.Parallel()
 	for name, touch := range map[string]error{"cut off": errors.New("no lease"), "slow": nil} {
 		t.Run(name, func(t *testing.T) {

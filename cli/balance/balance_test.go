@@ -31,7 +31,7 @@ func after(parts []Partition, moves []Move) []Partition {
 	return out
 }
 
-func TestWhatIsEvenStays(t *testing.T) {
+func TestBalancedClusterIsUnchanged(t *testing.T) {
 	var parts []Partition
 	for i := range int32(30) {
 		parts = append(parts, Partition{Topic: "t", Number: i, Bytes: 100, Replicas: []int32{i%3 + 1, (i+1)%3 + 1, (i+2)%3 + 1}})
@@ -61,7 +61,7 @@ func TestANewBrokerGetsItsShare(t *testing.T) {
 	}
 }
 
-func TestWhoIsAwayKeepsWhatItHas(t *testing.T) {
+func TestOfflineBrokerKeepsItsReplicas(t *testing.T) {
 	var parts []Partition
 	for i := range int32(12) {
 		parts = append(parts, Partition{Topic: "t", Number: i, Bytes: 100, Replicas: []int32{i%3 + 1, (i+1)%3 + 1}})

@@ -399,7 +399,7 @@ func TestWhoLosesItsAddressStaysAMember(t *testing.T) {
 }
 
 // The vote of a node that was unregistered goes to another one, and the node may come back.
-func TestUnregisteredVoterGivesItsVote(t *testing.T) {
+func TestUnregisteredVoterIsDemoted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newNodes(t)
 		var epoch uint64
@@ -557,7 +557,7 @@ func TestMovedMemberIsReaddressed(t *testing.T) {
 
 // A leader that has just started, and still opens its logs, gives way to a voter that serves, and that has forgotten nothing: groups have no coordinator
 // until then. It goes on while nobody else can do better, or when it serves in a moment.
-func TestOpeningLeaderGivesWay(t *testing.T) {
+func TestStartingLeaderStepsDown(t *testing.T) {
 	for name, c := range map[string]struct {
 		closed, cut []string
 		hollow      id.DirectoryID
@@ -606,7 +606,7 @@ func TestOpeningLeaderGivesWay(t *testing.T) {
 }
 
 // A leader that the other voters do not reach gives way to one that they reach; as long as there is none, it goes on.
-func TestUnreachedLeaderGivesWay(t *testing.T) {
+func TestUnreachableLeaderStepsDown(t *testing.T) {
 	for name, c := range map[string]struct {
 		cut, down, closed []string
 		unfound           string
