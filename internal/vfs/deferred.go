@@ -13,6 +13,7 @@ type Deferred struct {
 	volume Volume // nil if each file must be synced
 
 	flushing sync.Mutex
+	failed   error // of a Flush; guarded by flushing
 	mu       sync.Mutex
 	pending  map[string]bool // by path; true for a directory
 }
@@ -82,9 +83,17 @@ func (d *Deferred) Rename(oldname, newname string) error {
 const concurrentSyncs = 32
 
 // Flush performs the syncs requested so far, with one system call where the file system allows it.
+// After a failure every Flush fails, because the lost syncs may have been another caller's.
 func (d *Deferred) Flush() error {
 	d.flushing.Lock()
 	defer d.flushing.Unlock()
+	if d.failed == nil {
+		d.failed = d.flush()
+	}
+	return d.failed
+}
+
+func (d *Deferred) flush() error {
 	d.mu.Lock()
 	pending := maps.Clone(d.pending)
 	clear(d.pending)

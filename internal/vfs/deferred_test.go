@@ -33,3 +33,14 @@ func TestDeferredSyncsTakeEffectAtFlush(t *testing.T) {
 		}
 	}
 }
+
+type failingDirSync struct{ FS }
+
+func (failingDirSync) SyncDir(string) error { return ErrNoVolume }
+
+func TestFailedFlushIsNotForgotten(t *testing.T) {
+	d := &Deferred{FS: failingDirSync{}, pending: map[string]bool{"dir": true}}
+	if first, second := d.Flush(), d.Flush(); first == nil || second == nil {
+		t.Errorf("the flushes returned %v and %v, but the directory was never synced", first, second)
+	}
+}
