@@ -396,7 +396,7 @@ func partitionSets(topics []string) (partitionSet, error) {
 			if some && (err != nil || n < 0) || name == "" {
 				return nil, usagef("--topic %q is not topic or topic:partition,...", t)
 			}
-			if some {
+			if some && !slices.Contains(topics, name) {
 				out[name][int32(n)] = true
 			}
 		}

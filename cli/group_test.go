@@ -228,3 +228,11 @@ func TestConsumersNoticeARecreatedTopic(t *testing.T) {
 		t.Errorf("simple consumer: %v", err)
 	}
 }
+
+func TestWholeTopicIncludesItsListedPartitions(t *testing.T) {
+	for _, topics := range [][]string{{"orders", "orders:3"}, {"orders:3", "orders"}} {
+		if got, err := partitionSets(topics); err != nil || len(got) != 1 || len(got["orders"]) != 0 {
+			t.Errorf("%q selects %v, %v; want the whole topic", topics, got, err)
+		}
+	}
+}
