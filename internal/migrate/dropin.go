@@ -51,7 +51,10 @@ func (h *Host) DropIn() (*DropIn, error) {
 	}
 	paths := h.servicePaths()
 	if slices.ContainsFunc(slices.Collect(maps.Keys(paths)), func(path string) bool { return !filepath.IsAbs(path) }) {
-		lines, paths[cwd] = append(lines, "WorkingDirectory="+strings.ReplaceAll(cwd, "%", "%%")), paths[cwd]
+		lines = append(lines, "WorkingDirectory="+strings.ReplaceAll(cwd, "%", "%%"))
+		if _, listed := paths[cwd]; !listed {
+			paths[cwd] = false
+		}
 	}
 	if slices.ContainsFunc(h.Config.Listeners, func(l config.Listener) bool { return l.Port > 0 && l.Port < 1024 }) {
 		lines = append(lines, "CapabilityBoundingSet=CAP_NET_BIND_SERVICE", "AmbientCapabilities=CAP_NET_BIND_SERVICE")
