@@ -282,7 +282,9 @@ func TestDamageIsNotSent(t *testing.T) {
 func (c *damagedCluster) copyOf(x, to string) recovery.Progress {
 	c.t.Helper()
 	eventually(c.t, "a copy of "+x, func() bool { // files may go meanwhile
-		return errors.Join(os.RemoveAll(to), os.CopyFS(to, os.DirFS(c.dirs[x]))) == nil
+		// The record of the log end must not be newer than the segments, or the copy is corrupt.
+		end, err := os.ReadFile(filepath.Join(c.dirs[x], "wal", "end"))
+		return errors.Join(err, os.RemoveAll(to), os.CopyFS(to, os.DirFS(c.dirs[x])), os.WriteFile(filepath.Join(to, "wal", "end"), end, 0o600)) == nil
 	})
 	copied := c.node(x).recovery.report().Sender
 	copied.Index = c.node(x).inst.Load().r.LastIndex()
