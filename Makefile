@@ -16,6 +16,8 @@ EVERYTHING := $(filter test-all,$(MAKECMDGOALS))
 # The cluster tests of `make test`, and the tools that they need.
 CORE_TESTS := ^(TestRealClients|TestOldGroup|TestMembersOfAllKinds|TestShortChaos)$$
 CORE_TOOLS := kafka-0.8.2.2 classes kafka-4.4 kcat
+# Under -short, rapid runs a fifth of its checks and half of its steps. This restores its defaults.
+FULL_PROPERTIES := RAPID_CHECKS=$(or $(RAPID_CHECKS),500) RAPID_STEPS=$(or $(RAPID_STEPS),60)
 # The unit tests that `make test` skipped, as arguments of go test.
 DEFERRED := bin/test/deferred
 # -count=1: Go's test cache does not see changes to a broker that runs as a process. `make lint` runs vet.
@@ -69,7 +71,7 @@ test: ## run the unit tests, real old and new clients on three nodes, and a shor
 	@tools/fetch.sh --optional $(CORE_TOOLS)
 	$(GO) build -ldflags '-s -w' -o bin/test/barnabas ./cmd/barnabas
 	$(GO) build -ldflags '-s -w' -tags chaos -o bin/test/barnabas-chaos ./cmd/barnabas
-	$(if $(EVERYTHING),CGO_ENABLED=1) $(GO) run ./tools/gotest -defer=$(DEFERRED) -count=1 -vet=off -short $(if $(EVERYTHING),-race) -timeout 30m -p 4 $(UNIT)
+	$(FULL_PROPERTIES) $(if $(EVERYTHING),CGO_ENABLED=1) $(GO) run ./tools/gotest -defer=$(DEFERRED) -count=1 -vet=off -short $(if $(EVERYTHING),-race) -timeout 50m -p 4 $(UNIT)
 	$(GO) test -vet=off -run '^$$' ./integration ./integration/chaos >/dev/null
 	$(GOTEST) -timeout 15m -p 2 -parallel 2 -run '$(CORE_TESTS)' ./integration ./integration/chaos
 

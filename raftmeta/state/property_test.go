@@ -60,9 +60,14 @@ func TestEqualLogsEqualStates(t *testing.T) {
 		checkCounts(rt, a.s)
 	}
 	rapid.Check(t, check)
-	for range 20 { // some are taken a few times in a hundred draws only
+	for round := range 20 { // some are taken a few times in a hundred draws only
 		if len(missing()) > 0 && !t.Failed() {
-			rapid.Check(t, check)
+			rapid.Check(t, func(rt *rapid.T) {
+				for range round + 1 { // with a fixed seed, every round would otherwise draw the same commands
+					rapid.Bool().Draw(rt, "shift")
+				}
+				check(rt)
+			})
 		}
 	}
 	if names := missing(); len(names) > 0 {
