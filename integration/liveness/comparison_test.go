@@ -59,6 +59,11 @@ func (c *comparison) add(traces [2]*trace) (violations []string) {
 				continue
 			}
 			want, got := theirs.pause(traces[kafka].Windows[i]), ours.pause(w)
+			if assignsByLeader(s.Reader) {
+				rank := slices.Index(byPause(outcomes[barnabas], s, w), s)
+				theirWindow := traces[kafka].Windows[i]
+				want = outcomes[kafka][byPause(outcomes[kafka], s, theirWindow)[rank]].pause(theirWindow)
+			}
 			if got > want+extraPause {
 				violations = append(violations, fmt.Sprintf("%v: paused %.1f s after step %d (%s); on Kafka %.1f s", s, got.Seconds(), i, w.Event, want.Seconds()))
 			}
@@ -77,6 +82,23 @@ func (c *comparison) add(traces [2]*trace) (violations []string) {
 		}
 	}
 	return violations
+}
+
+// assignsByLeader reports whether a library orders partitions by leader. The systems elect different
+// leaders, so its members own different partitions on each, and pauses are compared by rank.
+func assignsByLeader(reader string) bool {
+	return strings.HasPrefix(reader, "pykafka") || strings.HasPrefix(reader, "wvanbergen")
+}
+
+// byPause returns the streams of s's reader and topic, in order of their pause in a window.
+func byPause(outcomes map[stream]outcome, s stream, w window) (streams []stream) {
+	for _, p := range w.Written {
+		if p.Topic == s.Topic {
+			streams = append(streams, stream{s.Reader, p})
+		}
+	}
+	slices.SortStableFunc(streams, func(a, b stream) int { return int(outcomes[a].pause(w) - outcomes[b].pause(w)) })
+	return streams
 }
 
 // checkTotals returns the totals in which barnabas is not better than Kafka.
