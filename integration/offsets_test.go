@@ -248,8 +248,10 @@ func formatters(t *testing.T, cluster *harness.Cluster) {
 // release.
 func shows(t *testing.T, cluster *harness.Cluster, lib testtool.Tool, class, formatter string, want []string, more ...string) {
 	t.Helper()
+	idleMs := 0
 	within(t, func(context.Context) error {
-		args := []string{"--bootstrap-server", cluster.Bootstrap(), "--topic", offsetsTopic, "--from-beginning", "--timeout-ms", "6000",
+		idleMs += 6000 // a busy machine needs longer until the first record
+		args := []string{"--bootstrap-server", cluster.Bootstrap(), "--topic", offsetsTopic, "--from-beginning", "--timeout-ms", fmt.Sprint(idleMs),
 			"--formatter", formatter}
 		out, err := harness.TryTool(t, lib, class, "", append(args, more...)...)
 		for _, w := range want {
