@@ -119,7 +119,7 @@ func (c *Conn) fence(v *state.View, named *state.Legacy, f Fetch, now time.Durat
 	var d *Delay
 	for _, p := range f.Positions {
 		group, ok := lost[p.TopicPartition]
-		if !ok || !takenOver(v, group, p) || named == nil && resumesAnyGroup(v, f.Host, p) {
+		if !ok || !takenOver(v, group, p) || named == nil && resumesOtherGroup(v, f.Host, group, p) {
 			continue
 		}
 		if d == nil {
@@ -135,14 +135,16 @@ func (c *Conn) fence(v *state.View, named *state.Legacy, f Fetch, now time.Durat
 func takenOver(v *state.View, group string, p Position) bool {
 	holding := v.Holding(group, p.Topic, p.Partition)
 	committed, ok := v.Offset(group, p.Topic, p.Partition)
-	return (holding.Owner != nil || holding.ByMember()) && (!ok || committed.Offset != p.Offset)
+	// A commit after the claim may be the woken member's own stale position.
+	resumes := ok && committed.Offset == p.Offset && (holding.Owner == nil || committed.Mzxid < holding.Owner.Stat.Czxid)
+	return (holding.Owner != nil || holding.ByMember()) && !resumes
 }
 
-// resumesAnyGroup reports whether a fetch starts where an owner at its host would, in whichever group.
-func resumesAnyGroup(v *state.View, host string, p Position) (resumes bool) {
+// resumesOtherGroup reports whether a fetch starts where an owner at its host would, in another group.
+func resumesOtherGroup(v *state.View, host, except string, p Position) (resumes bool) {
 	v.ClaimsFrom(host, p.Topic, p.Partition, func(group string, _ *state.Session) {
 		committed, ok := v.Offset(group, p.Topic, p.Partition)
-		resumes = resumes || ok && committed.Offset == p.Offset
+		resumes = resumes || group != except && ok && committed.Offset == p.Offset
 	})
 	return resumes
 }
