@@ -85,6 +85,9 @@ func frozenOldMember(t *testing.T, to target, d dialect, topic, beside string, l
 	}
 	reads(perPartition)
 
+	// Only a connection that has fetched can be fenced, and a JVM consumer reconnects after each rebalance.
+	// The last rebalance may have just ended, and a fetch without records is not observable.
+	time.Sleep(5 * time.Second)
 	a, b := g.members[0], g.members[1]
 	frozen := time.Now()
 	if err := a.Signal(syscall.SIGSTOP); err != nil {
