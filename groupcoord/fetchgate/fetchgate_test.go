@@ -117,6 +117,18 @@ func TestFence(t *testing.T) {
 	}
 }
 
+// A woken member's commit makes its own position the committed offset.
+func TestFenceSurvivesAStaleCommit(t *testing.T) {
+	g := newGroup(t, jvm)
+	g.now += 10 * time.Second
+	g.expire()
+	g.claim(g.join(jvm))
+	g.apply(&pb.Command{Body: &pb.Command_SetZnode{SetZnode: &pb.SetZnode{Path: "/consumers/g/offsets/t/0", Data: []byte("50"), Version: -1}}})
+	if got := g.fetch("app", 50); got != MaxDelay {
+		t.Errorf("delayed by %v, want %v", got, MaxDelay)
+	}
+}
+
 // A member of another group takes a partition back over a connection that has been idle.
 func TestFenceSparesOtherGroups(t *testing.T) {
 	for name, c := range map[string]struct {
