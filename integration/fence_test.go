@@ -100,6 +100,13 @@ func frozenOldMember(t *testing.T, to target, d dialect, topic, beside string, l
 	until(func() error { return g.has(t, perPartition, 2*perPartition, b) })
 	until(func() error { return g.committed(admin, 2*perPartition) })
 	reads(2 * perPartition)
+	// A broker that has yet to apply the commit sees a fetch at the committed offset, which could be the
+	// new owner's and is never fenced.
+	for server := range strings.SplitSeq(to.zookeeper, ",") {
+		if _, err := dialZK(t, server).Sync("/"); err != nil {
+			t.Fatal(err)
+		}
+	}
 	woken := time.Now()
 	if err := a.Signal(syscall.SIGCONT); err != nil {
 		t.Fatal(err)
