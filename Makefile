@@ -29,7 +29,7 @@ endif
 # Everything but the tests of whole clusters, which follow it. The slowest packages start first, so that none runs alone at the end.
 UNIT = $(shell $(GO) list ./broker ./zkcompat ./cli ./raftmeta ./partition/... ./... | grep -v /integration)
 # Packages with tests that run third-party programs or compare with a live Kafka.
-COMPAT := ./node/config ./integration/mirroring ./integration/zktree ./integration/liveness ./integration/javaclient ./integration/suites ./integration/migration ./integration/install ./internal/migrate/kafkameta
+COMPAT := ./node/config ./integration/mirroring ./integration/zktree ./integration/liveness ./integration/javaclient ./integration/suites ./integration/migration ./integration/install ./migrate/internal/kafkameta
 # Benchmarks of whole clusters run once, and print their own tables.
 ONCE := -v -run '^$$' -bench . -benchtime 1x -timeout 60m
 

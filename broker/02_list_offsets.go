@@ -8,7 +8,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/mirror/extension"
+	"github.com/barnabas-mq/barnabas/mirror/extension"
 	"github.com/barnabas-mq/barnabas/partition"
 )
 

@@ -11,8 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/request"
-	"github.com/barnabas-mq/barnabas/internal/tell"
 )
 
 func (a *app) aclCommand() *cobra.Command {
@@ -60,7 +60,7 @@ func (a *app) aclAdd(verb string, permission kmsg.ACLPermissionType) *cobra.Comm
 			if err != nil {
 				return fmt.Errorf("%s %s: %w", verb, r.Principal, err)
 			}
-			return a.printResult(map[string]any{"principal": r.Principal, "changed": r.Len()}, "changed %s of %s\n", tell.Count(r.Len(), "ACL"), r.Principal)
+			return a.printResult(map[string]any{"principal": r.Principal, "changed": r.Len()}, "changed %s of %s\n", display.Count(r.Len(), "ACL"), r.Principal)
 		}}
 	ruleFlags(cmd, &r)
 	b.flag(cmd)
@@ -109,7 +109,7 @@ func (a *app) aclDelete() *cobra.Command {
 			case gone == 0:
 				return fmt.Errorf("no matching ACL for %s: see barnabas acl list", r.Principal)
 			}
-			return a.printResult(map[string]any{"principal": r.Principal, "deleted": gone}, "deleted %s of %s\n", tell.Count(gone, "ACL"), r.Principal)
+			return a.printResult(map[string]any{"principal": r.Principal, "deleted": gone}, "deleted %s of %s\n", display.Count(gone, "ACL"), r.Principal)
 		}}
 	cmd.Flags().StringVar(&rule, "rule", "", "delete only ACLs of this permission type: allow or deny")
 	ruleFlags(cmd, &r)

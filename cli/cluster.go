@@ -16,8 +16,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/request"
-	"github.com/barnabas-mq/barnabas/internal/tell"
 )
 
 func (a *app) clusterCommand() *cobra.Command {
@@ -191,16 +191,16 @@ func (a *app) clusterVoters() *cobra.Command {
 
 // clusterView is what `cluster status` shows.
 type clusterView struct {
-	ClusterID       string       `json:"clusterId"`
-	Controller      int32        `json:"controller"`
-	Brokers         []brokerView `json:"brokers"`
-	Topics          int          `json:"topics"`
-	Partitions      int          `json:"partitions"`
-	UnderReplicated int          `json:"underReplicated"`
-	Offline         int          `json:"offline"`
-	Unserved        []string     `json:"unserved,omitempty"` // partitions whose leader refuses to serve them
-	LostDirs        []string     `json:"lostDirs,omitempty"` // offline log directories of live brokers
-	Quorum          *tell.Quorum `json:"quorum,omitempty"`   // nil if DescribeQuorum is unsupported
+	ClusterID       string          `json:"clusterId"`
+	Controller      int32           `json:"controller"`
+	Brokers         []brokerView    `json:"brokers"`
+	Topics          int             `json:"topics"`
+	Partitions      int             `json:"partitions"`
+	UnderReplicated int             `json:"underReplicated"`
+	Offline         int             `json:"offline"`
+	Unserved        []string        `json:"unserved,omitempty"` // partitions whose leader refuses to serve them
+	LostDirs        []string        `json:"lostDirs,omitempty"` // offline log directories of live brokers
+	Quorum          *display.Quorum `json:"quorum,omitempty"`   // nil if DescribeQuorum is unsupported
 }
 
 type brokerView struct {
@@ -247,10 +247,10 @@ func (a *app) clusterStatus() *cobra.Command {
 				return fmt.Errorf("the cluster has lost its quorum: %s", v.Quorum)
 			}
 			if v.Offline > 0 {
-				return fmt.Errorf("no leader for %s", tell.Count(v.Offline, "partition"))
+				return fmt.Errorf("no leader for %s", display.Count(v.Offline, "partition"))
 			}
 			if len(v.Unserved) > 0 {
-				return fmt.Errorf("%s unavailable: run `barnabas cluster doctor` for the cause", tell.Count(len(v.Unserved), "partition"))
+				return fmt.Errorf("%s unavailable: run `barnabas cluster doctor` for the cause", display.Count(len(v.Unserved), "partition"))
 			}
 			return nil
 		}}
@@ -259,10 +259,10 @@ func (a *app) clusterStatus() *cobra.Command {
 }
 
 func summarize(m kadm.Metadata) clusterView {
-	var all tell.Partitions
+	var all display.Partitions
 	for _, t := range m.Topics {
 		for _, p := range t.Partitions {
-			tell.Add(&all, p.Leader, p.Replicas, p.ISR)
+			display.Add(&all, p.Leader, p.Replicas, p.ISR)
 		}
 	}
 	v := clusterView{ClusterID: m.Cluster, Controller: m.Controller, Brokers: []brokerView{}, Topics: len(m.Topics),
@@ -344,7 +344,7 @@ func offlineLogDirs(ctx context.Context, cl *kgo.Client, m kadm.Metadata) (out [
 			}
 		}
 		if len(lost) > 0 {
-			out = append(out, fmt.Sprintf("%s of broker %d, with %s", strings.Join(lost, " and "), b.NodeID, tell.Count(offline[b.NodeID], "replica")))
+			out = append(out, fmt.Sprintf("%s of broker %d, with %s", strings.Join(lost, " and "), b.NodeID, display.Count(offline[b.NodeID], "replica")))
 		}
 	}
 	return out
@@ -361,10 +361,10 @@ func (v *clusterView) addQuorum(ctx context.Context, cl *kgo.Client) error {
 			b.ControllerOnly, b.Address = true, net.JoinHostPort(n.Listeners[0].Host, strconv.Itoa(int(n.Listeners[0].Port)))
 		}
 	}
-	v.Controller, v.Quorum = q.LeaderID, tell.QuorumOf(q)
+	v.Controller, v.Quorum = q.LeaderID, display.QuorumOf(q)
 	for i, r := range append(q.CurrentVoters, q.Observers...) {
 		b := v.broker(r.ReplicaID)
-		b.Votes, b.Answers = i < len(q.CurrentVoters), tell.Answers(&r)
+		b.Votes, b.Answers = i < len(q.CurrentVoters), display.Answers(&r)
 	}
 	slices.SortStableFunc(v.Brokers, func(a, b brokerView) int { return int(a.ID) - int(b.ID) })
 	return nil
@@ -420,7 +420,7 @@ func (a *app) printCluster(v clusterView) error {
 		return a.json(v)
 	}
 	fmt.Fprintf(a.Out, "cluster %s: %s, %s, %d under-replicated, %d without a leader\n",
-		v.ClusterID, tell.Count(v.Topics, "topic"), tell.Count(v.Partitions, "partition"), v.UnderReplicated, v.Offline)
+		v.ClusterID, display.Count(v.Topics, "topic"), display.Count(v.Partitions, "partition"), v.UnderReplicated, v.Offline)
 	for _, p := range v.Unserved[:min(len(v.Unserved), 10)] {
 		fmt.Fprintln(a.Out, "unavailable:", p)
 	}

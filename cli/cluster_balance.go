@@ -16,8 +16,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/cli/balance"
+	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/tell"
 )
 
 const balanceHelp = `Plan a partition reassignment that balances the brokers, and execute it with --yes.
@@ -120,11 +120,11 @@ func (a *app) remove(ctx context.Context, cl *kgo.Client, id int32, yes bool) er
 func drainedAdvice(id int32, q *kmsg.DescribeQuorumResponseTopicPartition) string {
 	const next = "stop it and run this command again to unregister it"
 	votes := func(r kmsg.DescribeQuorumResponseTopicPartitionReplicaState) bool { return r.ReplicaID == id }
-	if q == nil || !slices.ContainsFunc(q.CurrentVoters, votes) || tell.QuorumOf(q).MayFail > 0 {
+	if q == nil || !slices.ContainsFunc(q.CurrentVoters, votes) || display.QuorumOf(q).MayFail > 0 {
 		return fmt.Sprintf("broker %d is drained: %s", id, next)
 	}
 	return fmt.Sprintf("broker %d has no replicas left, but stopping it would lose the quorum: %s\n"+
-		"start the offline voters or add a node, until `barnabas cluster status` shows that a failure is tolerated\nonly then %s", id, tell.QuorumOf(q), next)
+		"start the offline voters or add a node, until `barnabas cluster status` shows that a failure is tolerated\nonly then %s", id, display.QuorumOf(q), next)
 }
 
 // unregister unregisters an offline broker. An unknown broker ID is not an error.
@@ -165,7 +165,7 @@ func (a *app) reassign(ctx context.Context, cl *kgo.Client, leaving kadm.BrokerD
 	moves, short := balance.Plan(parts, all)
 	if len(short) > 0 {
 		p := short[0]
-		return fmt.Errorf("cannot place %s, starting with %s-%d with %s: too few other brokers are live", tell.Count(len(short), "partition"), p.Topic, p.Number, tell.Count(len(p.Replicas), "replica"))
+		return fmt.Errorf("cannot place %s, starting with %s-%d with %s: too few other brokers are live", display.Count(len(short), "partition"), p.Topic, p.Number, display.Count(len(p.Replicas), "replica"))
 	}
 	var within []dirMove // can be planned only when no moves between brokers remain
 	if len(moves) == 0 && len(leaving) == 0 {
@@ -377,7 +377,7 @@ func (a *app) showPlan(parts []balance.Partition, all []balance.Broker, moves []
 	if err := a.table(rows); err != nil {
 		return err
 	}
-	_, err := fmt.Fprintf(a.Out, "\n%s to reassign; %s to copy, %s\n", tell.Count(len(moves), "partition"), tell.Count(copies, "replica"), size(bytes))
+	_, err := fmt.Fprintf(a.Out, "\n%s to reassign; %s to copy, %s\n", display.Count(len(moves), "partition"), display.Count(copies, "replica"), size(bytes))
 	return err
 }
 
@@ -400,7 +400,7 @@ func (a *app) move(ctx context.Context, adm *kadm.Client, moves []balance.Move) 
 		}
 		res, err := adm.AlterPartitionAssignments(ctx, req)
 		if err != nil {
-			return fmt.Errorf("reassign %s: %w", tell.Count(len(some), "partition"), err)
+			return fmt.Errorf("reassign %s: %w", display.Count(len(some), "partition"), err)
 		}
 		for _, r := range res.Sorted() {
 			if r.Err != nil && !errors.Is(r.Err, kerr.UnknownTopicOrPartition) { // its topic may have been deleted since
@@ -414,7 +414,7 @@ func (a *app) move(ctx context.Context, adm *kadm.Client, moves []balance.Move) 
 		if _, err := adm.ElectLeaders(ctx, kadm.ElectPreferredReplica, topics); err != nil {
 			return fmt.Errorf("elect preferred leaders: %w", err)
 		}
-		a.printProgress("%d of %s reassigned\n", done, tell.Count(len(moves), "partition"))
+		a.printProgress("%d of %s reassigned\n", done, display.Count(len(moves), "partition"))
 	}
 	return nil
 }

@@ -7,8 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/recovery"
-	"github.com/barnabas-mq/barnabas/internal/tell"
 )
 
 const retentionHelp = `Show what retention would delete now, and resume it after a recovery.
@@ -49,7 +49,7 @@ func (a *app) printRetention(report recovery.Retention) error {
 	}
 	rows := [][]string{{"TOPIC", "EXPIRED OFFSETS", "EXPIRED BYTES", "BYTES TO COMPACT", "UNAVAILABLE PARTITIONS", "REASON"}}
 	for _, t := range report.Topics {
-		rows = append(rows, []string{t.Name, tell.Thousands(t.Offsets), tell.Thousands(t.Bytes), tell.Thousands(t.CompactableBytes), fmt.Sprint(t.Unavailable), cmp.Or(t.Reason, "-")})
+		rows = append(rows, []string{t.Name, display.Thousands(t.Offsets), display.Thousands(t.Bytes), display.Thousands(t.CompactableBytes), fmt.Sprint(t.Unavailable), cmp.Or(t.Reason, "-")})
 	}
 	if len(report.Topics) == 0 {
 		a.printf("no topic has records to delete or compact now\n")

@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/barnabas-mq/barnabas/internal/tell"
+	"github.com/barnabas-mq/barnabas/internal/display"
 )
 
 const doctorHelp = `Diagnose a cluster and suggest remedies.
@@ -53,7 +53,7 @@ func (a *app) clusterDoctor() *cobra.Command {
 				return errors.Join(a.json(got), wrong)
 			}
 			if len(got.Found) == 0 {
-				a.printf("%s, %s: no problems found\n", tell.Count(got.Brokers, "broker"), tell.Count(got.Topics, "topic"))
+				a.printf("%s, %s: no problems found\n", display.Count(got.Brokers, "broker"), display.Count(got.Topics, "topic"))
 			}
 			words := map[string]string{"bad": "ERROR", "care": "WARN ", "note": "NOTE "}
 			for _, f := range got.Found {

@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/barnabas-mq/barnabas/internal/tell"
+	"github.com/barnabas-mq/barnabas/internal/display"
 )
 
 // Kafka's deletion requests have no validate-only mode, so dry runs describe the resources instead.
@@ -21,7 +21,7 @@ func (a *app) previewTopicDeletion(ctx context.Context, adm *kadm.Client, names 
 	}
 	var out []outcome
 	for _, t := range topics.Sorted() {
-		o := outcome{Name: t.Topic, note: " with " + tell.Count(len(t.Partitions), "partition")}
+		o := outcome{Name: t.Topic, note: " with " + display.Count(len(t.Partitions), "partition")}
 		if t.Err != nil {
 			o.Error = t.Err.Error()
 		}
@@ -73,5 +73,5 @@ func (a *app) previewACLDeletion(ctx context.Context, cl *kgo.Client, principal 
 	if matches == 0 {
 		return fmt.Errorf("no matching ACL for %s: see barnabas acl list", principal)
 	}
-	return a.printResult(map[string]any{"principal": principal, "matched": matches}, "would delete %s of %s\n", tell.Count(matches, "ACL"), principal)
+	return a.printResult(map[string]any{"principal": principal, "matched": matches}, "would delete %s of %s\n", display.Count(matches, "ACL"), principal)
 }

@@ -17,8 +17,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/request"
-	"github.com/barnabas-mq/barnabas/internal/tell"
 )
 
 func (a *app) groupCommand() *cobra.Command {
@@ -39,7 +39,7 @@ type groupView struct {
 
 type memberView struct {
 	ID         string `json:"id"`
-	Kind       string `json:"kind"` // a member kind from package tell, such as tell.Classic
+	Kind       string `json:"kind"` // a member kind from package tell, such as display.Classic
 	Instance   string `json:"instance,omitempty"`
 	Client     string `json:"client"`
 	Host       string `json:"host"`
@@ -62,19 +62,19 @@ func groupViewOf(g kadm.DescribedGroupLag, by848 map[string]string) groupView {
 	reader := map[string]string{} // "topic-partition" to the ID of its owner
 	var kinds []string
 	for _, m := range g.Members {
-		mv := memberView{ID: m.MemberID, Client: m.ClientID, Host: m.ClientHost, Kind: tell.Classic}
-		if host, ok := tell.ZooKeeperHost(m.ClientHost); ok {
-			mv.Kind, mv.Host = tell.ZooKeeper, host
+		mv := memberView{ID: m.MemberID, Client: m.ClientID, Host: m.ClientHost, Kind: display.Classic}
+		if host, ok := display.ZooKeeperHost(m.ClientHost); ok {
+			mv.Kind, mv.Host = display.ZooKeeper, host
 		} else if k := by848[m.MemberID]; k != "" {
 			mv.Kind = k
-		} else if g.ProtocolType == tell.Streams {
-			mv.Kind = tell.Streams
+		} else if g.ProtocolType == display.Streams {
+			mv.Kind = display.Streams
 		}
 		if m.InstanceID != nil {
 			mv.Instance = *m.InstanceID
 		}
 		c, ok := m.Assigned.AsConsumer()
-		if raw, other := m.Assigned.Raw(); other && g.ProtocolType == tell.Streams {
+		if raw, other := m.Assigned.Raw(); other && g.ProtocolType == display.Streams {
 			c = new(kmsg.ConsumerMemberAssignment)
 			ok = c.ReadFrom(raw) == nil
 		}
@@ -91,7 +91,7 @@ func groupViewOf(g kadm.DescribedGroupLag, by848 map[string]string) groupView {
 		}
 		v.Members, kinds = append(v.Members, mv), append(kinds, mv.Kind)
 	}
-	v.Type = tell.GroupKind(kinds, g.ProtocolType, by848 != nil)
+	v.Type = display.GroupKind(kinds, g.ProtocolType, by848 != nil)
 	for _, l := range g.Lag.Sorted() {
 		o := offsetView{Topic: l.Topic, Partition: l.Partition, End: l.End.Offset}
 		if l.Commit.At >= 0 {
@@ -166,9 +166,9 @@ func consumerMemberKinds(ctx context.Context, adm *kadm.Client, names []string) 
 		}
 		kinds := map[string]string{}
 		for _, m := range g.Members {
-			kinds[m.MemberID] = tell.Consumer
+			kinds[m.MemberID] = display.Consumer
 			if m.MemberType == 0 {
-				kinds[m.MemberID] = tell.Classic
+				kinds[m.MemberID] = display.Classic
 			}
 		}
 		out[g.Group] = kinds
@@ -261,7 +261,7 @@ func (a *app) printGroup(v groupView) error {
 	if v.Strategy != "" {
 		a.printf(", strategy %s", v.Strategy)
 	}
-	a.printf(", %s, lag %d\n", tell.Count(len(v.Members), "member"), v.Lag)
+	a.printf(", %s, lag %d\n", display.Count(len(v.Members), "member"), v.Lag)
 	if len(v.Members) > 0 {
 		rows := [][]string{{"MEMBER", "KIND", "CLIENT", "HOST", "PARTITIONS"}}
 		for _, m := range v.Members {

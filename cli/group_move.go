@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 
-	"github.com/barnabas-mq/barnabas/internal/tell"
+	"github.com/barnabas-mq/barnabas/internal/display"
 )
 
 const movePollInterval = time.Second
@@ -33,7 +33,7 @@ func (a *app) groupMove() *cobra.Command {
 			"and lists the remaining steps.",
 		Example: "  barnabas group move billing --to new\n  barnabas group move billing --to zookeeper --wait 1h\n  barnabas group move billing --to new --check",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if to != "new" && to != tell.ZooKeeper {
+			if to != "new" && to != display.ZooKeeper {
 				return usagef("--to must be new or zookeeper, not %q (see %s --help)", to, cmd.CommandPath())
 			}
 			adm, err := b.admin()
@@ -119,14 +119,14 @@ func (a *app) moveGroup(ctx context.Context, adm *kadm.Client, name, to string, 
 func remainingMoveSteps(v groupView, to string) (missing []string) {
 	old, fresh := 0, 0
 	for _, m := range v.Members {
-		if (m.Kind == tell.ZooKeeper) == (to == tell.ZooKeeper) {
+		if (m.Kind == display.ZooKeeper) == (to == display.ZooKeeper) {
 			fresh++
 		} else {
 			old++
 		}
 	}
 	if old > 0 {
-		missing = append(missing, tell.Count(old, "old member")+" to stop")
+		missing = append(missing, display.Count(old, "old member")+" to stop")
 	}
 	if fresh == 0 {
 		missing = append(missing, "a new member to start")
@@ -138,7 +138,7 @@ func remainingMoveSteps(v groupView, to string) (missing []string) {
 		}
 	}
 	if unowned > 0 {
-		missing = append(missing, "an owner of "+tell.Count(unowned, "partition"))
+		missing = append(missing, "an owner of "+display.Count(unowned, "partition"))
 	}
 	return missing
 }
@@ -162,7 +162,7 @@ func moveLine(v groupView) string {
 	if len(parts) == 0 {
 		parts = []string{"no members"}
 	}
-	return fmt.Sprintf("%s, %s, %d of %s owned", v.State, strings.Join(parts, " and "), owned, tell.Count(len(v.Offsets), "partition"))
+	return fmt.Sprintf("%s, %s, %d of %s owned", v.State, strings.Join(parts, " and "), owned, display.Count(len(v.Offsets), "partition"))
 }
 
 func compareMoves(before, after groupView) []movePartition {

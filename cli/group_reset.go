@@ -10,8 +10,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/request"
-	"github.com/barnabas-mq/barnabas/internal/tell"
 )
 
 const resetHelp = `Reset the committed offsets of a group that has no active members.
@@ -85,7 +85,7 @@ func (a *app) resetOffsets(cmd *cobra.Command, group string, o resetOptions) err
 		return fmt.Errorf("reset offsets: %w", err)
 	}
 	if g := described[group]; len(g.Members) > 0 {
-		return fmt.Errorf("reset offsets: group %s has %s (%s): stop them first", group, tell.Count(len(g.Members), "member"), g.State)
+		return fmt.Errorf("reset offsets: group %s has %s (%s): stop them first", group, display.Count(len(g.Members), "member"), g.State)
 	}
 	var offsets kadm.Offsets
 	moved := []offsetMoved{}
@@ -96,7 +96,7 @@ func (a *app) resetOffsets(cmd *cobra.Command, group string, o resetOptions) err
 		rows = append(rows, []string{p.Topic, strconv.Itoa(int(p.Partition)), strconv.FormatInt(p.Offset, 10)})
 	}
 	a.warnClamped(where, o.to)
-	if err := a.confirm(cmd, fmt.Sprintf("reset the offsets of group %s in %s", group, tell.Count(len(where), "partition"))); err != nil {
+	if err := a.confirm(cmd, fmt.Sprintf("reset the offsets of group %s in %s", group, display.Count(len(where), "partition"))); err != nil {
 		return err
 	}
 	if !o.dry {

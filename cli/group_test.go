@@ -13,7 +13,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/barnabas-mq/barnabas/internal/tell"
+	"github.com/barnabas-mq/barnabas/internal/display"
 )
 
 // --watch shows the same again, also what is wrong, until it is interrupted.
@@ -139,7 +139,7 @@ func TestGroupExplain(t *testing.T) {
 
 func TestMoveOfAGroup(t *testing.T) {
 	at := func(n int64) *int64 { return &n }
-	old := groupView{State: "Stable", Members: []memberView{{ID: "z", Kind: tell.ZooKeeper}}, Offsets: []offsetView{
+	old := groupView{State: "Stable", Members: []memberView{{ID: "z", Kind: display.ZooKeeper}}, Offsets: []offsetView{
 		{Topic: "t", Partition: 0, Committed: at(5), Member: "z"}, {Topic: "t", Partition: 1, Committed: at(7), Member: "z"}}}
 	if got := remainingMoveSteps(old, "new"); strings.Join(got, "; ") != "1 old member to stop; a new member to start" {
 		t.Errorf("%q", got)
@@ -147,7 +147,7 @@ func TestMoveOfAGroup(t *testing.T) {
 	if got := remainingMoveSteps(old, "zookeeper"); len(got) != 0 {
 		t.Errorf("%q", got)
 	}
-	mixed := groupView{State: "Stable", Members: []memberView{{ID: "z", Kind: tell.ZooKeeper}, {ID: "c", Kind: tell.Consumer}}, Offsets: []offsetView{
+	mixed := groupView{State: "Stable", Members: []memberView{{ID: "z", Kind: display.ZooKeeper}, {ID: "c", Kind: display.Consumer}}, Offsets: []offsetView{
 		{Topic: "t", Partition: 0, Committed: at(9), Member: "z"}, {Topic: "t", Partition: 1, Committed: at(6)}}}
 	if got := remainingMoveSteps(mixed, "new"); strings.Join(got, "; ") != "1 old member to stop; an owner of 1 partition" {
 		t.Errorf("%q", got)

@@ -14,8 +14,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/barnabas-mq/barnabas/internal/mirror/api"
-	"github.com/barnabas-mq/barnabas/internal/tell"
+	"github.com/barnabas-mq/barnabas/internal/display"
+	"github.com/barnabas-mq/barnabas/mirror/api"
 )
 
 func (a *app) mirrorCommand() *cobra.Command {
@@ -128,7 +128,7 @@ func (a *app) runMirrorAction(done string) func(*mirrorCall) error {
 		}
 		summary := done + " mirror " + c.name
 		if c.req.Resync {
-			summary += " and started to resync " + tell.Count(len(resp.Partitions), "partition")
+			summary += " and started to resync " + display.Count(len(resp.Partitions), "partition")
 		} else if len(resp.Topics) > 0 {
 			summary += " with " + topicSummary(resp)
 		}
@@ -138,7 +138,7 @@ func (a *app) runMirrorAction(done string) func(*mirrorCall) error {
 
 // topicSummary counts the topics of a response, and names them if they are few or the run is dry.
 func topicSummary(resp *api.Response) string {
-	text := tell.Count(len(resp.Topics), "topic")
+	text := display.Count(len(resp.Topics), "topic")
 	if n := len(resp.Topics); n > 0 && (n <= 10 || resp.DryRun) {
 		text += " (" + escapeControls(strings.Join(resp.Topics, ", ")) + ")"
 	}

@@ -8,8 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/barnabas-mq/barnabas/internal/mirror/api"
-	"github.com/barnabas-mq/barnabas/internal/tell"
+	"github.com/barnabas-mq/barnabas/internal/display"
+	"github.com/barnabas-mq/barnabas/mirror/api"
 )
 
 const mirrorLagHelp = `LAG counts the offsets that were not yet copied at the last contact with the source. TIME-LAG is the time since the copy last had
@@ -75,7 +75,7 @@ func (a *app) printMirror(m *api.Mirror) error {
 	line(*set.Failback, "Failback", "yes")
 	line(*set.BytesPerSecond > 0, "Rate limit", size(*set.BytesPerSecond)+"/s")
 	line(*set.ReplicationFactor > 0, "Replication factor", fmt.Sprint(*set.ReplicationFactor))
-	line(m.SyncSeconds >= 0, "Offsets", tell.Count(m.Groups, "group")+", copied "+api.Seconds(m.SyncSeconds)+" ago")
+	line(m.SyncSeconds >= 0, "Offsets", display.Count(m.Groups, "group")+", copied "+api.Seconds(m.SyncSeconds)+" ago")
 	line(m.Topics > 0, "Checkpoint", m.Checkpoint.String())
 	line(true, "Promoted topics", strings.Join(m.Promoted, ", "))
 	if len(m.Partitions) > 0 {
@@ -103,6 +103,6 @@ func (a *app) printMirror(m *api.Mirror) error {
 
 func (a *app) printSetAside(all []api.SetAside) {
 	for _, s := range all {
-		a.printf("Set aside: %s-%d: %s at offsets %d to %d, on broker %d in %s\n", s.Topic, s.Partition, tell.Count(int(s.Records), "record"), s.From, s.To-1, s.Broker, s.File)
+		a.printf("Set aside: %s-%d: %s at offsets %d to %d, on broker %d in %s\n", s.Topic, s.Partition, display.Count(int(s.Records), "record"), s.From, s.To-1, s.Broker, s.File)
 	}
 }

@@ -12,9 +12,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/barnabas-mq/barnabas/internal/compare"
-	"github.com/barnabas-mq/barnabas/internal/mirror"
-	"github.com/barnabas-mq/barnabas/internal/mirror/api"
+	"github.com/barnabas-mq/barnabas/mirror"
+	"github.com/barnabas-mq/barnabas/mirror/api"
+	"github.com/barnabas-mq/barnabas/mirror/compare"
 )
 
 const mirrorVerifyHelp = `It compares topics, offset ranges, the checksum of every record, group offsets, topic settings and

@@ -18,7 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/barnabas-mq/barnabas/internal/tell"
+	"github.com/barnabas-mq/barnabas/internal/display"
 )
 
 const produceHelp = `Produce each line of the files, or of standard input, as one record.
@@ -158,10 +158,10 @@ func (a *app) produce(ctx context.Context, o produceOptions, files []string) err
 		err = cerr
 	}
 	if n := run.unsplit.Load(); n > 0 {
-		fmt.Fprintf(a.Err, "warning: %s without the separator %q got a null key\n", tell.Count(int(n), "line"), o.line.separator)
+		fmt.Fprintf(a.Err, "warning: %s without the separator %q got a null key\n", display.Count(int(n), "line"), o.line.separator)
 	}
 	if run.aborts > 0 {
-		fmt.Fprintf(a.Err, "warning: the input has %s, whose records were produced like all others\n", tell.Count(run.aborts, "aborted transaction"))
+		fmt.Fprintf(a.Err, "warning: the input has %s, whose records were produced like all others\n", display.Count(run.aborts, "aborted transaction"))
 	}
 	s := run.summary()
 	if a.output == "json" {
@@ -170,12 +170,12 @@ func (a *app) produce(ctx context.Context, o produceOptions, files []string) err
 		}
 	} else {
 		fmt.Fprintf(a.Err, "%s written, %s failed, %.1f s, longest wait for an ack %.3f s\n",
-			tell.Count(int(s.Acked), "line"), tell.Thousands(s.Failed), s.Seconds, s.LongestStall)
+			display.Count(int(s.Acked), "line"), display.Thousands(s.Failed), s.Seconds, s.LongestStall)
 	}
 	if err == nil && run.firstErr != nil {
-		err = fmt.Errorf("%s not written; first error: %w", tell.Count(int(s.Failed), "line"), run.firstErr)
+		err = fmt.Errorf("%s not written; first error: %w", display.Count(int(s.Failed), "line"), run.firstErr)
 		if run.hasFatalError() {
-			err = fmt.Errorf("stopped after a fatal error, %s not written: %w", tell.Count(int(s.Failed), "line"), run.firstErr)
+			err = fmt.Errorf("stopped after a fatal error, %s not written: %w", display.Count(int(s.Failed), "line"), run.firstErr)
 		}
 		if errors.Is(err, kerr.InvalidTopicException) { // the client library drops the broker's message
 			err = fmt.Errorf("%w Check its name; internal and mirrored topics are read-only (see `barnabas mirror list`)", err)
@@ -400,7 +400,7 @@ func (p *produceRun) summary() produceSummary {
 
 func (p *produceRun) line(elapsed time.Duration, total int64) string {
 	n, size := p.acked.Load(), p.bytes.Load()
-	s := fmt.Sprintf("%s lines, %s/s", tell.Thousands(n), tell.Thousands(int64(float64(n)/elapsed.Seconds())))
+	s := fmt.Sprintf("%s lines, %s/s", display.Thousands(n), display.Thousands(int64(float64(n)/elapsed.Seconds())))
 	if total > 0 {
 		share := float64(size) / float64(total)
 		s = fmt.Sprintf("%s %3.0f %% %s", bar(share), min(share, 1)*100, s)

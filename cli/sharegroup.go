@@ -8,7 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
-	"github.com/barnabas-mq/barnabas/internal/tell"
+	"github.com/barnabas-mq/barnabas/internal/display"
 )
 
 // shareGroups describes the share groups (KIP-932) among names. The result is empty if the brokers
@@ -24,13 +24,13 @@ func shareGroups(ctx context.Context, adm *kadm.Client, names []string) (map[str
 		if g.Err != nil { // not a share group
 			continue
 		}
-		v := groupView{Name: g.GroupID, Type: tell.Share, State: g.GroupState, Strategy: g.Assignor, Members: []memberView{}}
+		v := groupView{Name: g.GroupID, Type: display.Share, State: g.GroupState, Strategy: g.Assignor, Members: []memberView{}}
 		for _, m := range g.Members {
 			var parts []string
 			for _, t := range m.Assignment.Sorted() {
 				parts = append(parts, t.Topic+"("+joinInts(t.Partitions)+")")
 			}
-			v.Members = append(v.Members, memberView{ID: m.MemberID, Client: m.ClientID, Host: m.ClientHost, Kind: tell.Share, Partitions: strings.Join(parts, " ")})
+			v.Members = append(v.Members, memberView{ID: m.MemberID, Client: m.ClientID, Host: m.ClientHost, Kind: display.Share, Partitions: strings.Join(parts, " ")})
 			topics = append(topics, m.SubscribedTopicNames...)
 		}
 		out[g.GroupID] = v

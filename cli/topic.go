@@ -16,7 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/barnabas-mq/barnabas/internal/tell"
+	"github.com/barnabas-mq/barnabas/internal/display"
 )
 
 func (a *app) topicCommand() *cobra.Command {
@@ -131,7 +131,7 @@ func (a *app) reportCreated(all []kadm.CreateTopicResponse, ifNotExists bool) er
 		case r.Err != nil:
 			o.Error = errorText(r.Err, r.ErrMessage)
 		case r.NumPartitions > 0:
-			o.note = fmt.Sprintf(" with %s and replication factor %d", tell.Count(int(r.NumPartitions), "partition"), r.ReplicationFactor)
+			o.note = fmt.Sprintf(" with %s and replication factor %d", display.Count(int(r.NumPartitions), "partition"), r.ReplicationFactor)
 		}
 		out = append(out, o)
 	}
@@ -346,7 +346,7 @@ func (a *app) printTopics(views []topicView) error {
 			configs = append(configs, k+"="+val)
 		}
 		sort.Strings(configs)
-		fmt.Fprintf(a.Out, "%s: %s, replication factor %d", v.Name, tell.Count(len(v.Partitions), "partition"), v.replication())
+		fmt.Fprintf(a.Out, "%s: %s, replication factor %d", v.Name, display.Count(len(v.Partitions), "partition"), v.replication())
 		if v.ID != "" {
 			fmt.Fprintf(a.Out, ", id %s", v.ID)
 		}

@@ -7,8 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/recovery"
-	"github.com/barnabas-mq/barnabas/internal/tell"
 )
 
 const undeleteHelp = `Restore deleted topics with their records, settings and group offsets. Without a topic, list them.
@@ -37,7 +37,7 @@ func (a *app) topicUndelete() *cobra.Command {
 				if err := admin.post(cmd.Context(), "topic undelete", "/v1/topics/undelete", req, &done); err != nil {
 					o.Error = err.Error()
 				}
-				o.note = fmt.Sprintf(" with %s and %s", tell.Count(int(done.Partitions), "partition"), tell.Count(int(done.Offsets), "group offset"))
+				o.note = fmt.Sprintf(" with %s and %s", display.Count(int(done.Partitions), "partition"), display.Count(int(done.Offsets), "group offset"))
 				out = append(out, o)
 			}
 			return a.report("undeleted", out)

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/cluster/trust"
+	"github.com/barnabas-mq/barnabas/internal/faultinject"
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/strike"
 )
 
 // MaxPayload is the size limit of a request or reply, in bytes: the largest allowed record batch
@@ -78,7 +78,7 @@ func (c Config) withDefaults() Config {
 	}
 	keepAlive := net.KeepAliveConfig{Enable: true, Idle: 5 * time.Second, Interval: time.Second, Count: 5}
 	if c.Dial == nil {
-		d := &net.Dialer{KeepAliveConfig: keepAlive, Control: strike.Control}
+		d := &net.Dialer{KeepAliveConfig: keepAlive, Control: faultinject.Control}
 		c.Dial = func(ctx context.Context, addr string) (net.Conn, error) { return d.DialContext(ctx, "tcp", addr) }
 	}
 	if c.NewListener == nil {

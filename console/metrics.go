@@ -11,8 +11,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/barnabas-mq/barnabas/groupcoord"
+	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/tell"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -128,7 +128,7 @@ func (m StateMetrics) wholeCluster(v *state.View, gauge gaugeFunc) {
 			unserved[tp] = true
 		}
 	}
-	var all tell.Partitions
+	var all display.Partitions
 	imbalance := 0.0
 	v.Topics(func(t *state.Topic) bool {
 		gauge(descPartitions, float64(t.Partitions), t.Name)
@@ -138,7 +138,7 @@ func (m StateMetrics) wholeCluster(v *state.View, gauge gaugeFunc) {
 				leader = id.NoBroker
 			}
 			imbalance += oneIf(p.Leader != id.NoBroker && p.Leader != p.Replicas[0])
-			tell.Add(&all, leader, p.Replicas, p.ISR)
+			display.Add(&all, leader, p.Replicas, p.ISR)
 			return true
 		})
 		return true

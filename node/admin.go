@@ -11,8 +11,8 @@ import (
 	"github.com/barnabas-mq/barnabas/broker"
 	"github.com/barnabas-mq/barnabas/cluster/trust"
 	"github.com/barnabas-mq/barnabas/console"
+	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/tell"
 	"github.com/barnabas-mq/barnabas/partition"
 	"github.com/barnabas-mq/barnabas/raftmeta"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -24,7 +24,7 @@ var _ console.Node = (*node)(nil)
 // Unhealthy lists what an operator should look at.
 func (n *node) Unhealthy() (why []console.Reason) {
 	if conflict := n.conflict.text(); conflict != "" {
-		why = append(why, console.Reason{Name: tell.ReasonConflict, Detail: conflict})
+		why = append(why, console.Reason{Name: display.ReasonConflict, Detail: conflict})
 	}
 	why = append(why, n.availabilityReasons()...)
 	if lost := n.authorityLost(); lost != "" {

@@ -10,8 +10,8 @@ import (
 	"github.com/barnabas-mq/barnabas/cluster"
 	"github.com/barnabas-mq/barnabas/console"
 	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/tell"
 	"github.com/barnabas-mq/barnabas/partition"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
@@ -49,8 +49,8 @@ func (n *node) availabilityReasons() []console.Reason {
 	why := replicationReasons(n.raft.View(), n.selfID(), n.isController())
 	if all := n.outages(); len(all) > 0 {
 		example := all[max(slices.IndexFunc(all, func(o partition.Outage) bool { return o.Offline }), 0)]
-		why = append(why, console.Reason{Name: tell.ReasonUnavailable, Detail: fmt.Sprintf("clients cannot use %s led by this node, such as %s-%d: %s",
-			tell.Count(len(all), "partition"), example.Topic, example.Partition, example.Cause)})
+		why = append(why, console.Reason{Name: display.ReasonUnavailable, Detail: fmt.Sprintf("clients cannot use %s led by this node, such as %s-%d: %s",
+			display.Count(len(all), "partition"), example.Topic, example.Partition, example.Cause)})
 	}
 	return why
 }
@@ -74,11 +74,11 @@ func replicationReasons(v *state.View, self id.BrokerID, controller bool) (why [
 	add := func(name, problem string, all []id.TopicPartition) {
 		if len(all) > 0 {
 			why = append(why, console.Reason{Name: name, Detail: fmt.Sprintf("%s %s, such as %s-%d: start the missing brokers, or see `barnabas cluster doctor`",
-				tell.Count(len(all), "partition"), problem, all[0].Topic, all[0].Partition)})
+				display.Count(len(all), "partition"), problem, all[0].Topic, all[0].Partition)})
 		}
 	}
-	add(tell.ReasonNoLeader, "without a leader", leaderless)
-	add(tell.ReasonMinISR, "below min.insync.replicas, where acks=all writes fail", underMinISR)
+	add(display.ReasonNoLeader, "without a leader", leaderless)
+	add(display.ReasonMinISR, "below min.insync.replicas, where acks=all writes fail", underMinISR)
 	return why
 }
 

@@ -16,9 +16,9 @@ import (
 	"github.com/barnabas-mq/barnabas/cluster"
 	"github.com/barnabas-mq/barnabas/console"
 	"github.com/barnabas-mq/barnabas/console/pages"
+	"github.com/barnabas-mq/barnabas/internal/filecache"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/idle"
-	"github.com/barnabas-mq/barnabas/internal/reread"
 	"github.com/barnabas-mq/barnabas/partition"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
@@ -239,7 +239,7 @@ func (n *node) health() pages.Report {
 	unready := n.Unready()
 	r := pages.Report{Broker: n.selfID(), Serves: !slices.ContainsFunc(unready, func(r console.Reason) bool { return !r.Serves }),
 		Reasons: append(unready, n.Unhealthy()...), Free: -1, History: n.history.Samples(pages.Subject{}), Clock: n.clock.Now().UnixMilli(), Files: openFiles(), Removed: n.removed(),
-		OldFiles: n.oldFiles.text(), MaxMetadata: n.cfg.Topics.MaxMetadataBytes, MaxZnodes: n.cfg.ZooKeeperMaxBytes, Warnings: slices.Concat(n.cfg.Unhonoured, reread.Failures(), n.certificateWarnings())}
+		OldFiles: n.oldFiles.text(), MaxMetadata: n.cfg.Topics.MaxMetadataBytes, MaxZnodes: n.cfg.ZooKeeperMaxBytes, Warnings: slices.Concat(n.cfg.Unhonoured, filecache.Failures(), n.certificateWarnings())}
 	r.Withheld = n.withheld().findings()
 	for _, d := range n.diskInfo() {
 		r.Disks = append(r.Disks, pages.Disk{Dir: d.Dir, Total: d.Total, Free: d.Usable})

@@ -12,8 +12,8 @@ import (
 
 	"github.com/barnabas-mq/barnabas/broker"
 	"github.com/barnabas-mq/barnabas/console"
+	"github.com/barnabas-mq/barnabas/internal/filecache"
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/reread"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -127,7 +127,7 @@ func (n *node) registerGauges(reg metricsRegistry) {
 	reg.MustRegister(
 		newComputedGauge("barnabas_unhealthy_reasons", "Number of problems reported by /healthz.", func() int { return len(n.Unready()) + len(n.Unhealthy()) }),
 		newComputedGauge("barnabas_partitions_withheld", "Partitions that a rebalance gate on this node is withholding from ZooKeeper-based consumers.", func() int { return n.withheld().count() }),
-		newComputedGauge("barnabas_failed_reloads", "Key stores, certificates and keytabs whose last reload failed. The previous contents stay in use.", func() int { return len(reread.Failures()) }),
+		newComputedGauge("barnabas_failed_reloads", "Key stores, certificates and keytabs whose last reload failed. The previous contents stay in use.", func() int { return len(filecache.Failures()) }),
 		newComputedGauge("barnabas_request_queue_size", "Kafka requests waiting for memory or behind an earlier request on their connection.", func() int {
 			if kafka := n.kafka.Load(); kafka != nil {
 				return kafka.QueuedRequests()

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/internal/migrate"
+	"github.com/barnabas-mq/barnabas/migrate"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 

@@ -11,8 +11,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/cluster"
-	"github.com/barnabas-mq/barnabas/internal/mirror"
-	"github.com/barnabas-mq/barnabas/internal/mirror/keyring"
+	"github.com/barnabas-mq/barnabas/mirror"
 	"github.com/barnabas-mq/barnabas/raftmeta"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
@@ -27,7 +26,7 @@ const (
 
 // assembleMirrorKeys sets up the keys that encrypt the credentials of mirrors.
 func (n *node) assembleMirrorKeys() {
-	n.mirrorKeys = &keyring.Ring{Dir: filepath.Join(n.dir.path, "mirror-keys"), Share: n.shareMirrorKey, Fetch: n.fetchMirrorKey}
+	n.mirrorKeys = &mirror.Keyring{Dir: filepath.Join(n.dir.path, "mirror-keys"), Share: n.shareMirrorKey, Fetch: n.fetchMirrorKey}
 	forMembers := func(method string, handle func(payload []byte) ([]byte, error)) {
 		n.cluster.Handle(method, func(_ context.Context, p cluster.Peer, payload []byte) ([]byte, error) {
 			if !isMember(n.raft.View(), p.Directory) {

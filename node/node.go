@@ -40,11 +40,10 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/connlimit"
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/migrate"
-	"github.com/barnabas-mq/barnabas/internal/mirror"
-	"github.com/barnabas-mq/barnabas/internal/mirror/keyring"
 	"github.com/barnabas-mq/barnabas/internal/platform"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/migrate"
+	"github.com/barnabas-mq/barnabas/mirror"
 	"github.com/barnabas-mq/barnabas/node/config"
 	"github.com/barnabas-mq/barnabas/node/control"
 	"github.com/barnabas-mq/barnabas/node/internal/loglevel"
@@ -135,7 +134,7 @@ type node struct {
 	kafka   atomic.Pointer[broker.Server]  // nil before the first registration
 	mirrors atomic.Pointer[mirror.Service] // nil unless this node leads
 
-	mirrorKeys *keyring.Ring
+	mirrorKeys *mirror.Keyring
 	kafkaLimit atomic.Pointer[connlimit.Limit] // Kafka connections
 	zkLimit    atomic.Pointer[connlimit.Limit] // ZooKeeper connections
 	zkAlone    atomic.Pointer[zkcompat.Server] // while serveAlone serves

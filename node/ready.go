@@ -14,9 +14,9 @@ import (
 	"github.com/barnabas-mq/barnabas/cluster"
 	"github.com/barnabas-mq/barnabas/console"
 	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/lease"
-	"github.com/barnabas-mq/barnabas/internal/tell"
 	"github.com/barnabas-mq/barnabas/node/control"
 	"github.com/barnabas-mq/barnabas/partition"
 	"github.com/barnabas-mq/barnabas/raftmeta"
@@ -130,7 +130,7 @@ func (n *node) Behind() (why []console.Reason) {
 		return true
 	})
 	if behind > 0 {
-		why = append(why, console.Reason{Name: "replicas", Detail: tell.Count(behind, "partition") + " of this node not in sync yet"})
+		why = append(why, console.Reason{Name: "replicas", Detail: display.Count(behind, "partition") + " of this node not in sync yet"})
 	}
 	if slices.ContainsFunc(n.outages(), func(o partition.Outage) bool { return o.LogLost }) { // the last replica never leaves the ISR
 		why = append(why, console.Reason{Name: "replicas", Detail: "this node leads partitions whose logs are missing or have failed: see /healthz?verbose"})

@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/mirror/extension"
+	"github.com/barnabas-mq/barnabas/mirror/extension"
 )
 
 // A leader that learns of several commits at once still separates them in the order of the metadata log.

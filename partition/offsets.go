@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/mirror/extension"
+	"github.com/barnabas-mq/barnabas/mirror/extension"
 	"github.com/barnabas-mq/barnabas/partition/internal/replica"
 	"github.com/barnabas-mq/barnabas/partition/log"
 	"github.com/barnabas-mq/barnabas/partition/record"

@@ -10,8 +10,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/internal/zkclient"
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
+	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
 )
 
 // Live is a running ZooKeeper to copy from.

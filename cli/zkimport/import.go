@@ -10,8 +10,8 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/barnabas-mq/barnabas/internal/zkclient"
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
+	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
 )
 
 const connections = 32 // to the target, which serializes the writes of each connection

@@ -4,8 +4,8 @@ import (
 	"context"
 	"net"
 
-	"github.com/barnabas-mq/barnabas/internal/zkclient"
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
+	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
 )
 
 // ErrLogin reports that a server rejected the credentials. Retrying would not help.

@@ -15,7 +15,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/internal/chain"
+	"github.com/barnabas-mq/barnabas/internal/certchain"
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
@@ -206,7 +206,7 @@ func (k *Keys) Read(shown []*x509.Certificate, now time.Time) (Card, error) {
 	if own.NotAfter.Before(at) {
 		at = own.NotAfter
 	}
-	if err := chain.Trust(k.Authorities).Verify(shown, at, x509.ExtKeyUsageAny); err != nil {
+	if err := certchain.Trust(k.Authorities).Verify(shown, at, x509.ExtKeyUsageAny); err != nil {
 		if unknown := (x509.UnknownAuthorityError{}); errors.As(err, &unknown) {
 			if slices.ContainsFunc(k.Authorities, func(a *x509.Certificate) bool { return bytes.Equal(a.RawSubject, own.RawIssuer) }) {
 				return Card{}, ErrOtherAuthority

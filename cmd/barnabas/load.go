@@ -13,8 +13,8 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/javaconf"
 	"github.com/barnabas-mq/barnabas/internal/memory"
-	"github.com/barnabas-mq/barnabas/internal/migrate"
 	"github.com/barnabas-mq/barnabas/internal/platform"
+	"github.com/barnabas-mq/barnabas/migrate"
 	"github.com/barnabas-mq/barnabas/node"
 	"github.com/barnabas-mq/barnabas/node/config"
 )

@@ -6,8 +6,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/barnabas-mq/barnabas/cli"
-	"github.com/barnabas-mq/barnabas/internal/migrate"
-	"github.com/barnabas-mq/barnabas/internal/tell"
+	"github.com/barnabas-mq/barnabas/internal/display"
+	"github.com/barnabas-mq/barnabas/migrate"
 )
 
 const migrateHelp = `Adopt a cluster of Kafka and ZooKeeper in place, or return it to Kafka.
@@ -74,7 +74,7 @@ func migrateCheck() *cobra.Command {
 	return s.runs(func(h *migrate.Host) error {
 		report, err := h.Check(s.Context())
 		if err = s.print(report, err); err == nil && report.Blockers() > 0 {
-			err = fmt.Errorf("found %s", tell.Count(report.Blockers(), "blocker"))
+			err = fmt.Errorf("found %s", display.Count(report.Blockers(), "blocker"))
 		}
 		return err
 	})
@@ -115,7 +115,7 @@ func migrateRehearse() *cobra.Command {
 		}
 		report, err := h.Rehearse(s.Context(), migrate.Rehearsal{BytesPerSecond: bytesPerSecond, Peers: *peers, NodeConfig: s.nodeConfig})
 		if err = s.print(report, err); err == nil && report.Findings.Blockers() > 0 {
-			err = fmt.Errorf("found %s", tell.Count(report.Findings.Blockers(), "blocker"))
+			err = fmt.Errorf("found %s", display.Count(report.Findings.Blockers(), "blocker"))
 		}
 		return err
 	})

@@ -19,12 +19,11 @@ import (
 	"github.com/barnabas-mq/barnabas/cli/devcluster"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/javaconf"
-	"github.com/barnabas-mq/barnabas/internal/migrate"
-	"github.com/barnabas-mq/barnabas/internal/migrate/kafkameta"
 	"github.com/barnabas-mq/barnabas/internal/platform"
 	"github.com/barnabas-mq/barnabas/internal/request"
-	"github.com/barnabas-mq/barnabas/internal/zkclient"
+	"github.com/barnabas-mq/barnabas/migrate"
 	"github.com/barnabas-mq/barnabas/node/config"
+	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
 )
 
 const (
@@ -119,7 +118,7 @@ func (s *migrateStep) parseOptions() (err error) {
 		return errors.New("--config is required: pass the broker's server.properties")
 	}
 	if s.release != "" {
-		if o.Release, err = kafkameta.ParseRelease(s.release); err != nil {
+		if o.Release, err = migrate.ParseRelease(s.release); err != nil {
 			return fmt.Errorf("--source-version: %w", err)
 		}
 	}

@@ -12,7 +12,7 @@ import (
 
 	"github.com/mattn/go-isatty"
 
-	"github.com/barnabas-mq/barnabas/internal/migrate"
+	"github.com/barnabas-mq/barnabas/migrate"
 )
 
 // print writes the report of a step that succeeded, and otherwise returns its error.

@@ -9,8 +9,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/barnabas-mq/barnabas/internal/migrate"
-	"github.com/barnabas-mq/barnabas/internal/tell"
+	"github.com/barnabas-mq/barnabas/internal/display"
+	"github.com/barnabas-mq/barnabas/migrate"
 	"github.com/barnabas-mq/barnabas/node"
 )
 
@@ -81,7 +81,7 @@ func describeRemains(out io.Writer, a node.Account, backup string) {
 	if backup != "" {
 		what = "the backup"
 	}
-	fmt.Fprintf(out, "cluster %s: %s ends at entry %d, of %s, with %s and %s\n", a.Cluster, what, a.Entry, a.Written.Format(time.DateTime), tell.Count(a.Topics, "topic"), tell.Count(a.Nodes, "node"))
+	fmt.Fprintf(out, "cluster %s: %s ends at entry %d, of %s, with %s and %s\n", a.Cluster, what, a.Entry, a.Written.Format(time.DateTime), display.Count(a.Topics, "topic"), display.Count(a.Nodes, "node"))
 	if a.Own > a.Entry {
 		fmt.Fprintf(out, "this node's own metadata is newer, and ends at entry %d: omit --from to lose less\n", a.Own)
 	}

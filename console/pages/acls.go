@@ -10,8 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/request"
-	"github.com/barnabas-mq/barnabas/internal/tell"
 )
 
 var aclsPage = page{"GET /rights", "rights", limitConcurrency(showACLs)}
@@ -146,7 +146,7 @@ var addACL = change{name: "add-right", title: "Add an ACL", up: toACLs,
 		if s.get("rule") == "deny" {
 			permission, verb = kmsg.ACLPermissionTypeDeny, "deny"
 		}
-		p := &plan{Does: fmt.Sprintf("This adds %s for %s, effective on all ports within a second.", tell.Count(r.Len(), "ACL"), r.Principal), Command: command{args: append([]string{"acl", verb}, args...)},
+		p := &plan{Does: fmt.Sprintf("This adds %s for %s, effective on all ports within a second.", display.Count(r.Len(), "ACL"), r.Principal), Command: command{args: append([]string{"acl", verb}, args...)},
 			Button: map[string]string{"allow": "Allow", "deny": "Deny"}[verb], Done: "The ACLs were added.", Next: toACLs(s)}
 		p.do = func() error {
 			req := r.Add(permission)

@@ -8,9 +8,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/request"
-	"github.com/barnabas-mq/barnabas/internal/tell"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -36,7 +36,7 @@ var resetOffsets = change{name: "reset-offsets", title: "Reset group offsets", u
 func planReset(v *visit, s formValues) (*plan, error) {
 	group, topic, some := s.get("group"), s.get("topic"), strings.ReplaceAll(s.get("partitions"), " ", "")
 	if g, ok := v.view.Group(group); ok && len(memberKinds(v.view, g)) > 0 {
-		return nil, fmt.Errorf("the group has %s: stop them first", tell.Count(len(memberKinds(v.view, g)), "member"))
+		return nil, fmt.Errorf("the group has %s: stop them first", display.Count(len(memberKinds(v.view, g)), "member"))
 	}
 	if _, err := topicNamed(v, topic); err != nil {
 		return nil, err

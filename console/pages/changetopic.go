@@ -7,9 +7,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/request"
-	"github.com/barnabas-mq/barnabas/internal/tell"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -161,5 +161,5 @@ func recordsIn(v *visit, topic string) string {
 	if all.missing && all.sum == 0 {
 		return "its records"
 	}
-	return all.write(tell.Thousands(all.sum)) + " records"
+	return all.write(display.Thousands(all.sum)) + " records"
 }

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
+	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/tell"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -209,11 +209,11 @@ func (a *advice) topics() {
 		return true
 	})
 	if len(single) > 0 {
-		a.add(severityWarning, "Topics", "%s with replication factor 1, where a disk failure loses records: %s. Add replicas with kafka-reassign-partitions.sh.", tell.Count(len(single), "topic"), abbreviate(single))
+		a.add(severityWarning, "Topics", "%s with replication factor 1, where a disk failure loses records: %s. Add replicas with kafka-reassign-partitions.sh.", display.Count(len(single), "topic"), abbreviate(single))
 	}
 	if len(strict) > 0 {
 		a.add(severityWarning, "Topics", "%s with min.insync.replicas equal to the replication factor, where acks=all writes fail during any broker restart: %s. Lower min.insync.replicas or add replicas.",
-			tell.Count(len(strict), "topic"), abbreviate(strict))
+			display.Count(len(strict), "topic"), abbreviate(strict))
 	}
 }
 
@@ -231,7 +231,7 @@ func (a *advice) clients(all []Client) {
 			names = append(names, name)
 		}
 		slices.Sort(names)
-		a.add(severityNote, "Clients", "%s that Apache Kafka 4 does not support: %s. See the Clients page of the console.", tell.Count(len(names), "client"), abbreviate(names))
+		a.add(severityNote, "Clients", "%s that Apache Kafka 4 does not support: %s. See the Clients page of the console.", display.Count(len(names), "client"), abbreviate(names))
 	}
 }
 

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/tell"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
@@ -37,7 +37,7 @@ func (a *advice) racks() {
 	})
 	if len(confined) > 0 {
 		a.add(severityWarning, "Racks", "%s with all replicas in one rack, unavailable if that rack fails: %s. Spread the replicas with `barnabas cluster balance`.",
-			tell.Count(len(confined), "partition"), abbreviate(confined))
+			display.Count(len(confined), "partition"), abbreviate(confined))
 	}
 }
 
@@ -66,7 +66,7 @@ func (a *advice) legacyEndpoints() {
 		mood = severityWarning
 	}
 	a.add(mood, "Listeners", "ZooKeeper-based consumers (Kafka 0.8 to 1.1) cannot reach %s without a PLAINTEXT endpoint in /brokers/ids: %s. %s",
-		tell.Count(len(hidden), "broker"), abbreviate(hidden), remedy)
+		display.Count(len(hidden), "broker"), abbreviate(hidden), remedy)
 }
 
 func hasLegacyConsumers(view *state.View) bool {

@@ -3,7 +3,7 @@ package pages
 import (
 	"fmt"
 
-	"github.com/barnabas-mq/barnabas/internal/tell"
+	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -25,7 +25,7 @@ func (a *advice) recovery() {
 		})
 		if lowered > 0 {
 			a.add(severityWarning, "Group "+g.Name, "It had consumed records that were lost, so its offset was lowered to the log end in %s (%s). "+
-				"This warning ends with its next commit.", tell.Count(lowered, "partition"), first)
+				"This warning ends with its next commit.", display.Count(lowered, "partition"), first)
 		}
 		return true
 	})

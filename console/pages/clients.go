@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
+	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/tell"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -57,7 +57,7 @@ func showClients(v *visit) (string, any, error) {
 		b.Mood, b.Verdict = severityWarning, "No known client needs legacy protocols"
 	}
 	if old > 0 {
-		b.Mood, b.Verdict = severityWarning, fmt.Sprintf("%s of %s legacy protocols", number(old), tell.Count(len(rows), "client")+map[bool]string{true: " needs", false: " need"}[old == 1])
+		b.Mood, b.Verdict = severityWarning, fmt.Sprintf("%s of %s legacy protocols", number(old), display.Count(len(rows), "client")+map[bool]string{true: " needs", false: " need"}[old == 1])
 	}
 	b.Clients = newList(v, "", "Clients", rows, func(g *Guest) string { return fmt.Sprint(g.ID, " ", g.Host, " ", g.Library, " ", g.Old) }, []column[Guest]{
 		{name: "Client", render: func(g *Guest) cell { return textOr(g.ID, "no client ID") }},

@@ -10,9 +10,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
+	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/request"
-	"github.com/barnabas-mq/barnabas/internal/tell"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -41,7 +41,7 @@ type clusterBody struct {
 	Moves         *list[move]
 	Log           *list[logMember] // nil if the quorum is unknown
 	Size, Topics  int              // numbers of brokers and topics
-	Partitions    tell.Partitions
+	Partitions    display.Partitions
 	Quorum        string // empty if unknown
 	Level         uint32
 	Index         id.Index
@@ -127,7 +127,7 @@ func (b *clusterBody) count(v *state.View) (offline []string) {
 	v.Topics(func(t *state.Topic) bool {
 		b.Topics++
 		v.Partitions(t.Name, func(n int32, p *state.Partition) bool {
-			tell.Add(&b.Partitions, p.Leader, p.Replicas, p.ISR)
+			display.Add(&b.Partitions, p.Leader, p.Replicas, p.ISR)
 			if p.Leader == id.NoBroker {
 				offline = append(offline, fmt.Sprintf("%s-%d", t.Name, n))
 			} else if len(p.ISR) < len(p.Replicas) && len(p.ISR) < v.MinISR(t.Name, p) {
@@ -237,7 +237,7 @@ func (b *clusterBody) findTroubles(quorum *kmsg.DescribeQuorumResponseTopicParti
 		b.Troubles = append(b.Troubles, finding{mood, where, fmt.Sprintf(format, args...)})
 	}
 	if quorum != nil {
-		q := tell.QuorumOf(quorum)
+		q := display.QuorumOf(quorum)
 		b.Quorum = q.String()
 		if q.MayFail < 0 {
 			say(severityError, "Metadata", "%s. Topics, groups and leaders cannot change until the quorum is restored.", b.Quorum)
@@ -247,14 +247,14 @@ func (b *clusterBody) findTroubles(quorum *kmsg.DescribeQuorumResponseTopicParti
 	}
 	if n := len(offline); n > 0 {
 		say(severityError, "Partitions", "%s without a leader, offline until a replica with all committed records returns: %s. "+
-			"If that replica is permanently lost, kafka-leader-election.sh --election-type unclean resumes with the remaining records.", tell.Count(n, "partition"), abbreviate(offline))
+			"If that replica is permanently lost, kafka-leader-election.sh --election-type unclean resumes with the remaining records.", display.Count(n, "partition"), abbreviate(offline))
 	}
 	if n := len(b.underMinISR); n > 0 {
 		say(severityError, "Partitions", "%s with fewer in-sync replicas than min.insync.replicas, where acks=all writes fail: %s. Start or replace the offline brokers.",
-			tell.Count(n, "partition"), abbreviate(b.underMinISR))
+			display.Count(n, "partition"), abbreviate(b.underMinISR))
 	}
 	if n := b.Partitions.UnderReplicated - len(b.underMinISR); n > 0 {
-		say(severityWarning, "Partitions", "%s under-replicated but available. Replicas catch up automatically when their brokers return.", tell.Count(n, "partition"))
+		say(severityWarning, "Partitions", "%s under-replicated but available. Replicas catch up automatically when their brokers return.", display.Count(n, "partition"))
 	}
 	for _, r := range b.brokers {
 		if r.ControllerOnly {
@@ -280,9 +280,9 @@ func (b *clusterBody) findTroubles(quorum *kmsg.DescribeQuorumResponseTopicParti
 		for _, why := range r.Reasons {
 			mood := severityWarning
 			switch {
-			case why.Name == tell.ReasonNoLeader, why.Name == tell.ReasonMinISR:
+			case why.Name == display.ReasonNoLeader, why.Name == display.ReasonMinISR:
 				continue // reported above for the whole cluster
-			case !r.Serves, why.Name == "recovery", why.Name == tell.ReasonUnavailable, why.Name == tell.ReasonConflict:
+			case !r.Serves, why.Name == "recovery", why.Name == display.ReasonUnavailable, why.Name == display.ReasonConflict:
 				mood = severityError
 			}
 			say(mood, where, "%s: %s.", why.Name, strings.TrimSuffix(why.Detail, "."))

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/internal/tell"
+	"github.com/barnabas-mq/barnabas/internal/display"
 )
 
 // curve is a time-series chart, as SVG paths in a box of curveWide by curveHigh.
@@ -85,7 +85,7 @@ func sum(of [][]Sample, value func(Sample) int64) curve {
 			c.Now += value(samples[n-1])
 		}
 	}
-	c.Span = "last " + tell.Count(int(span.Minutes()), "minute")
+	c.Span = "last " + display.Count(int(span.Minutes()), "minute")
 	if span == time.Hour {
 		c.Span = "last hour"
 	}

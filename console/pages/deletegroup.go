@@ -5,7 +5,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/barnabas-mq/barnabas/internal/tell"
+	"github.com/barnabas-mq/barnabas/internal/display"
 )
 
 var deleteGroup = change{name: "delete-group", title: "Delete a group", up: toGroup,
@@ -18,7 +18,7 @@ var deleteGroup = change{name: "delete-group", title: "Delete a group", up: toGr
 			return nil, err
 		}
 		if members := len(memberKinds(v.view, g)); members > 0 {
-			return nil, fmt.Errorf("the group has %s: stop its consumers first", tell.Count(members, "member"))
+			return nil, fmt.Errorf("the group has %s: stop its consumers first", display.Count(members, "member"))
 		}
 		p := &plan{Does: fmt.Sprintf("The group %s will be permanently deleted, with all its committed offsets.", g.Name), Destroys: true,
 			Command: command{args: []string{"group", "delete", g.Name}}, Button: "Delete the group",

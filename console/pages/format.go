@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/internal/tell"
+	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -19,8 +19,8 @@ var templateFuncs = template.FuncMap{
 	"asset": asset, "bytes": inBytes, "number": number, "count": count, "took": formatDuration, "link": link, "quoted": quoted,
 }
 
-func number(n any) string             { return tell.Thousands(integer(n)) }
-func count(n any, what string) string { return tell.Count(int(integer(n)), what) }
+func number(n any) string             { return display.Thousands(integer(n)) }
+func count(n any, what string) string { return display.Count(int(integer(n)), what) }
 
 // integer converts any integer type to int64.
 func integer(n any) int64 {

@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
-	"github.com/barnabas-mq/barnabas/internal/tell"
+	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -104,7 +104,7 @@ func showGroup(v *visit) (string, any, error) {
 		return "", nil, err
 	}
 	name := g.Name
-	b := &groupBody{Name: name, Kind: tell.GroupKind(memberKinds(v.view, g), g.ProtocolType, g.Consumer), Rebalances: recentRebalances(v, g)}
+	b := &groupBody{Name: name, Kind: display.GroupKind(memberKinds(v.view, g), g.ProtocolType, g.Consumer), Rebalances: recentRebalances(v, g)}
 	if g.Share {
 		b.describeShare(v, g)
 	} else if err = b.describe(v, g); err != nil {
@@ -169,12 +169,12 @@ func (b *groupBody) describe(v *visit, g *state.Group) error {
 	b.Strategy = got.Protocol
 	for i := range got.Members {
 		m := &got.Members[i]
-		r := memberRow{ID: m.MemberID, Client: m.ClientID, Host: strings.TrimPrefix(m.ClientHost, "/"), Kind: tell.Classic}
+		r := memberRow{ID: m.MemberID, Client: m.ClientID, Host: strings.TrimPrefix(m.ClientHost, "/"), Kind: display.Classic}
 		if m.InstanceID != nil {
 			r.Instance = *m.InstanceID
 		}
-		if host, ok := tell.ZooKeeperHost(m.ClientHost); ok {
-			r.Kind, r.Host = tell.ZooKeeper, strings.TrimPrefix(host, "/")
+		if host, ok := display.ZooKeeperHost(m.ClientHost); ok {
+			r.Kind, r.Host = display.ZooKeeper, strings.TrimPrefix(host, "/")
 		} else if row := g.Member(m.MemberID); row != nil {
 			r.Kind = memberKind(row)
 		}
@@ -191,10 +191,10 @@ func (b *groupBody) describe(v *visit, g *state.Group) error {
 
 // describeShare reads a share group's members from the metadata.
 func (b *groupBody) describeShare(v *visit, g *state.Group) {
-	b.Kind, b.Strategy = tell.Share, g.Protocol
+	b.Kind, b.Strategy = display.Share, g.Protocol
 	b.Mood, b.State = groupState(map[bool]string{true: "Stable", false: "Empty"}[len(g.Members) > 0])
 	for _, m := range g.Members {
-		r := memberRow{ID: m.ID, Client: m.Client, Instance: m.Instance, Host: m.Host, Kind: tell.Share}
+		r := memberRow{ID: m.ID, Client: m.Client, Instance: m.Instance, Host: m.Host, Kind: display.Share}
 		for _, t := range m.Share.Assigned {
 			if topic, ok := v.view.TopicByID(t.TopicID); ok && v.may(acl.Describe, acl.Topic, topic.Name) {
 				r.add(topic.Name, t.Partitions)
@@ -240,7 +240,7 @@ func (b *groupBody) findLibraries(v *visit) {
 	}
 	for i := range b.members {
 		m := &b.members[i]
-		if m.Library = strings.Join(known[program{m.Client, m.Host}], ", "); m.Kind == tell.ZooKeeper {
+		if m.Library = strings.Join(known[program{m.Client, m.Host}], ", "); m.Kind == display.ZooKeeper {
 			if z, ok := v.view.Znode(state.GroupDir(b.Name) + "/ids/" + m.ID); ok {
 				m.Library = dialects[z.Dialect]
 			}

@@ -7,9 +7,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
+	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/request"
-	"github.com/barnabas-mq/barnabas/internal/tell"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -43,9 +43,9 @@ func showGroups(v *visit) (string, any, error) {
 			return true
 		}
 		kinds := memberKinds(v.view, g)
-		r := groupRow{Name: g.Name, Kind: tell.GroupKind(kinds, g.ProtocolType, g.Consumer), Members: len(kinds)}
+		r := groupRow{Name: g.Name, Kind: display.GroupKind(kinds, g.ProtocolType, g.Consumer), Members: len(kinds)}
 		if g.Share {
-			r.Kind = tell.Share
+			r.Kind = display.Share
 		}
 		r.Mood, r.State = groupState(st)
 		if n := len(g.Rebalances); n > 0 {
@@ -118,20 +118,20 @@ func memberKinds(v *state.View, g *state.Group) (kinds []string) {
 	for _, m := range g.Members {
 		kinds = append(kinds, memberKind(m))
 	}
-	v.Members(g.Name, func(string, *state.Znode) bool { kinds = append(kinds, tell.ZooKeeper); return true })
+	v.Members(g.Name, func(string, *state.Znode) bool { kinds = append(kinds, display.ZooKeeper); return true })
 	return kinds
 }
 
 func memberKind(m *state.Member) string {
 	switch {
 	case m.Share != nil:
-		return tell.Share
+		return display.Share
 	case m.Streams != nil:
-		return tell.Streams
+		return display.Streams
 	case m.Classic():
-		return tell.Classic
+		return display.Classic
 	}
-	return tell.Consumer
+	return display.Consumer
 }
 
 // position is a group's progress in one partition.

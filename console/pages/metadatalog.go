@@ -6,7 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/barnabas-mq/barnabas/internal/tell"
+	"github.com/barnabas-mq/barnabas/internal/display"
 )
 
 // logMember is a node that has a copy of the metadata log.
@@ -26,7 +26,7 @@ func listLog(v *visit, q *kmsg.DescribeQuorumResponseTopicPartition) *list[logMe
 	for i, m := range members {
 		r := logMember{m.ReplicaID, "Observer", m.LogEndOffset, newest - m.LogEndOffset}
 		switch {
-		case !tell.Answers(&m):
+		case !display.Answers(&m):
 			r.role, r.behind = silent, -1
 		case m.ReplicaID == q.LeaderID && q.LeaderID >= 0:
 			r.role = "Leader, term " + number(q.LeaderEpoch)

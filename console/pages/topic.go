@@ -10,9 +10,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
+	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/request"
-	"github.com/barnabas-mq/barnabas/internal/tell"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -64,9 +64,9 @@ type setting struct{ Name, Value, Help string }
 // shape formats a partition count and replication factor.
 func shape(partitions, copies int) string {
 	if copies == 1 {
-		return tell.Count(partitions, "partition") + ", replication factor 1"
+		return display.Count(partitions, "partition") + ", replication factor 1"
 	}
-	return fmt.Sprintf("%s, replication factor %d", tell.Count(partitions, "partition"), copies)
+	return fmt.Sprintf("%s, replication factor %d", display.Count(partitions, "partition"), copies)
 }
 
 // topicNamed finds a topic that the visitor may see.
@@ -89,17 +89,17 @@ func showTopic(v *visit) (string, any, error) {
 	}
 	b := &topicBody{Name: t.Name, Count: t.Partitions}
 	copies := 0
-	var all tell.Partitions
+	var all display.Partitions
 	var rows []partitionRow
 	v.view.Partitions(t.Name, func(n int32, p *state.Partition) bool {
-		tell.Add(&all, p.Leader, p.Replicas, p.ISR)
+		display.Add(&all, p.Leader, p.Replicas, p.ISR)
 		copies = max(copies, len(p.Target()))
 		r := partitionRow{Number: n, Leader: p.Leader, Start: -1, End: -1, Size: -1}
 		for _, at := range p.Replicas {
 			r.Copies = append(r.Copies, copyRow{at, slices.Contains(p.ISR, at)})
 		}
-		var one tell.Partitions
-		tell.Add(&one, p.Leader, p.Replicas, p.ISR)
+		var one display.Partitions
+		display.Add(&one, p.Leader, p.Replicas, p.ISR)
 		if r.Mood, r.State = partitionsState(&one); one.Offline > 0 {
 			r.State = "No leader"
 		} else if one.UnderReplicated > 0 {

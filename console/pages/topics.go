@@ -8,8 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
+	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/tell"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -31,9 +31,9 @@ func showTopics(v *visit) (string, any, error) {
 	v.view.Topics(func(t *state.Topic) bool {
 		if v.may(acl.Describe, acl.Topic, t.Name) {
 			r := topicRow{Name: t.Name, Partitions: t.Partitions}
-			var p tell.Partitions
+			var p display.Partitions
 			v.view.Partitions(t.Name, func(_ int32, row *state.Partition) bool {
-				tell.Add(&p, row.Leader, row.Replicas, row.ISR)
+				display.Add(&p, row.Leader, row.Replicas, row.ISR)
 				r.replicas += len(row.Replicas)
 				r.Copies = max(r.Copies, len(row.Target()))
 				return true
@@ -59,7 +59,7 @@ func showTopics(v *visit) (string, any, error) {
 	return "Topics", l, nil
 }
 
-func partitionsState(p *tell.Partitions) (mood, text string) {
+func partitionsState(p *display.Partitions) (mood, text string) {
 	switch {
 	case p.Offline > 0:
 		return severityError, fmt.Sprintf("%d without a leader", p.Offline)

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/tell"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
@@ -55,7 +55,7 @@ func ephemeralsCell(paths []string) (c cell) {
 		c = append(c, piece{Text: path, Link: nodeAt(path), Class: "path"})
 	}
 	if more := len(paths) - maxEphemerals; more > 0 {
-		return c.and("and " + tell.Count(more, "more znode"))
+		return c.and("and " + display.Count(more, "more znode"))
 	}
 	if c == nil {
 		return textOr("", "nothing")

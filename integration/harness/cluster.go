@@ -245,7 +245,7 @@ func crashExcerpt(file string) string {
 
 func (n *Node) faultFile() string { return filepath.Join(n.dir, "orders") }
 
-// Strike sets the faults injected inside the node, in the syntax of internal/strike. "" clears
+// Strike sets the faults injected inside the node, in the syntax of internal/faultinject. "" clears
 // them.
 func (n *Node) Strike(orders string) {
 	n.t.Helper()

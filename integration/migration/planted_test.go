@@ -14,8 +14,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/barnabas-mq/barnabas/integration/harness"
-	"github.com/barnabas-mq/barnabas/internal/compare"
 	"github.com/barnabas-mq/barnabas/internal/testtool/reference"
+	"github.com/barnabas-mq/barnabas/mirror/compare"
 )
 
 func TestVerifyCatchesPlantedDifferences(t *testing.T) {

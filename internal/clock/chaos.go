@@ -5,8 +5,8 @@ package clock
 import (
 	"time"
 
-	"github.com/barnabas-mq/barnabas/internal/strike"
+	"github.com/barnabas-mq/barnabas/internal/faultinject"
 )
 
 // struck adds the injected skew to a wall clock reading. Boot time is never skewed.
-func struck(t time.Time) time.Time { return t.Add(strike.Now().Clock) }
+func struck(t time.Time) time.Time { return t.Add(faultinject.Now().Clock) }

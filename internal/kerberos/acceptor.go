@@ -16,7 +16,7 @@ import (
 	"github.com/jcmturner/gokrb5/v8/keytab"
 	"github.com/jcmturner/gokrb5/v8/types"
 
-	"github.com/barnabas-mq/barnabas/internal/reread"
+	"github.com/barnabas-mq/barnabas/internal/filecache"
 )
 
 // Config holds the server's identity and the rules that map client principals to user names.
@@ -32,7 +32,7 @@ type Acceptor struct {
 	log     *slog.Logger
 	service types.PrincipalName
 	realm   string
-	keys    *reread.Files[*keytab.Keytab]
+	keys    *filecache.Files[*keytab.Keytab]
 }
 
 // New reads the keytab.
@@ -43,7 +43,7 @@ func New(cfg Config, log *slog.Logger) (*Acceptor, error) {
 	if err != nil {
 		return nil, err
 	}
-	a.keys = reread.New(keys, "keytab", []string{cfg.Keytab}, log, func(*keytab.Keytab, time.Time) (*keytab.Keytab, error) { return cfg.read() })
+	a.keys = filecache.New(keys, "keytab", []string{cfg.Keytab}, log, func(*keytab.Keytab, time.Time) (*keytab.Keytab, error) { return cfg.read() })
 	return a, nil
 }
 

@@ -21,12 +21,12 @@ var Closed = []string{"cmd", "integration", "bench", "tools"}
 
 // Rooms is the allowed import graph. Every package must belong to one of its components.
 var Rooms = []Room{
-	{Dir: "cmd", Imports: []string{"internal/compare", "internal/request", "node", "node/config", "cli", "cli/zkconsumer", "cli/devcluster", "cli/demo", "internal/javaconf", "internal/migrate", "internal/migrate/kafkameta", "internal/tell", "internal/zkclient"}},
-	{Dir: "cli", Imports: []string{"internal/recovery", "internal/compare", "internal/mirror", "internal/clientauth", "internal/mirror/api", "cli/zkconsumer", "cli/devcluster", "cli/demo", "cli/verify", "cli/verify/check", "cli/balance", "cli/zkimport", "partition/log", "partition/record", "internal/javaconf", "internal/vfs", "internal/request", "internal/tell", "internal/tlsfiles"}}, // `log` reads a stopped broker's files
+	{Dir: "cmd", Imports: []string{"mirror/compare", "internal/request", "node", "node/config", "cli", "cli/zkconsumer", "cli/devcluster", "cli/demo", "internal/javaconf", "migrate", "internal/display", "zkcompat/zkclient"}},
+	{Dir: "cli", Imports: []string{"internal/recovery", "mirror/compare", "mirror", "internal/clientauth", "mirror/api", "cli/zkconsumer", "cli/devcluster", "cli/demo", "cli/verify", "cli/verify/check", "cli/balance", "cli/zkimport", "partition/log", "partition/record", "internal/javaconf", "internal/vfs", "internal/request", "internal/display", "internal/tlsfiles"}}, // `log` reads a stopped broker's files
 	{Dir: "cli/demo", Imports: []string{"cli/devcluster"}},
 	{Dir: "cli/zkconsumer"}, // a client like any other: independent of our server's code
 	{Dir: "cli/balance"},
-	{Dir: "cli/zkimport", Imports: []string{"internal/zkclient", "zkcompat/jute", "zkcompat/ztree"}}, // the wire format, and which paths are Kafka's
+	{Dir: "cli/zkimport", Imports: []string{"zkcompat/zkclient", "zkcompat/jute", "zkcompat/ztree"}}, // the wire format, and which paths are Kafka's
 	{Dir: "cli/verify", Imports: []string{"cli/verify/check", "cli/zkconsumer"}},
 	{Dir: "cli/verify/check"},                                 // pure functions
 	{Dir: "cli/devcluster", Imports: []string{"node/config"}}, // writes the configuration files that node reads
@@ -35,7 +35,7 @@ var Rooms = []Room{
 	{Dir: "barnabastest", Imports: []string{"node", "node/config"}},
 	{Dir: "authorizer", Imports: []string{"authorizer/acl", "raftmeta/state", "internal/loglimit"}},
 	{Dir: "authorizer/acl", Imports: []string{"raftmeta/state"}},
-	{Dir: "broker", Imports: []string{"internal/mirror/extension", "authorizer", "authorizer/acl", "broker/delegation", "broker/oauthbearer", "broker/quota", "broker/telemetry", "groupcoord", "groupcoord/fetchgate", "groupcoord/topicfilter", "groupcoord/topology", "partition", "raftmeta/state", "sharepartition", "sharepartition/inflight", "internal/connlimit", "internal/kerberos", "internal/loglimit", "internal/tlsfiles"}},
+	{Dir: "broker", Imports: []string{"mirror/extension", "authorizer", "authorizer/acl", "broker/delegation", "broker/oauthbearer", "broker/quota", "broker/telemetry", "groupcoord", "groupcoord/fetchgate", "groupcoord/topicfilter", "groupcoord/topology", "partition", "raftmeta/state", "sharepartition", "sharepartition/inflight", "internal/connlimit", "internal/kerberos", "internal/loglimit", "internal/tlsfiles"}},
 	{Dir: "broker/delegation", Imports: []string{"raftmeta/state"}},
 	{Dir: "broker/oauthbearer", Imports: []string{"internal/tlsfiles"}},
 	{Dir: "broker/quota", Imports: []string{"raftmeta/state"}},
@@ -59,7 +59,7 @@ var Rooms = []Room{
 	{Dir: "groupcoord/predict", Imports: []string{"groupcoord/topicfilter", "raftmeta/state"}},
 	{Dir: "groupcoord/topicfilter"}, // caches the results of pure functions
 	{Dir: "groupcoord/export", Imports: []string{"raftmeta/state"}},
-	{Dir: "partition", Imports: []string{"internal/mirror/extension", "internal/mirror/source", "partition/log", "partition/record", "partition/replication", "raftmeta/state", "internal/vfs", "internal/lease"}},
+	{Dir: "partition", Imports: []string{"mirror/extension", "mirror/source", "partition/log", "partition/record", "partition/replication", "raftmeta/state", "internal/vfs", "internal/lease"}},
 	{Dir: "partition/log", Imports: []string{"partition/record", "internal/vfs"}},
 	{Dir: "partition/record"},
 	{Dir: "partition/replication", Imports: []string{"partition/record", "raftmeta/state"}},
@@ -73,43 +73,44 @@ var Rooms = []Room{
 	{Dir: "raftmeta/state"},
 	{Dir: "raftmeta/controller", Imports: []string{"raftmeta/state", "internal/lease"}},
 	{Dir: "raftmeta/term", Imports: []string{"raftmeta/state"}},
-	{Dir: "cluster", Imports: []string{"cluster/trust", "internal/lease", "internal/loglimit", "internal/strike"}},
-	{Dir: "cluster/trust", Imports: []string{"internal/chain"}},
-	{Dir: "console", Imports: []string{"internal/recovery", "internal/mirror/api", "authorizer", "authorizer/acl", "groupcoord", "raftmeta/state", "internal/connlimit", "internal/loglimit", "internal/tell", "internal/tlsfiles"}},
+	{Dir: "cluster", Imports: []string{"cluster/trust", "internal/lease", "internal/loglimit", "internal/faultinject"}},
+	{Dir: "cluster/trust", Imports: []string{"internal/certchain"}},
+	{Dir: "console", Imports: []string{"internal/recovery", "mirror/api", "authorizer", "authorizer/acl", "groupcoord", "raftmeta/state", "internal/connlimit", "internal/loglimit", "internal/display", "internal/tlsfiles"}},
 	{Dir: "console/schemas", Imports: []string{"internal/vfs"}},
-	{Dir: "console/pages", Imports: []string{"internal/mirror/api", "authorizer/acl", "console", "partition/record", "raftmeta/state", "zkcompat/ztree", "internal/request", "internal/tell", "internal/vfs"}},
-	{Dir: "internal/migrate", Imports: []string{"internal/compare", "internal/migrate/original", "cluster", "cluster/trust", "node/config", "partition/log", "raftmeta", "raftmeta/state", "internal/javaconf", "internal/migrate/kafkalog", "internal/migrate/kafkameta", "internal/tell", "internal/vfs", "internal/zkclient"}},
-	{Dir: "internal/migrate/kafkalog", Imports: []string{"partition/log", "partition/record", "internal/vfs"}},
-	{Dir: "internal/migrate/kafkameta", Imports: []string{"authorizer/acl", "groupcoord/export", "internal/migrate/kafkalog", "internal/zkclient", "partition/record", "raftmeta/state", "zkcompat/jute", "zkcompat/ztree"}},
+	{Dir: "console/pages", Imports: []string{"mirror/api", "authorizer/acl", "console", "partition/record", "raftmeta/state", "zkcompat/ztree", "internal/request", "internal/display", "internal/vfs"}},
+	{Dir: "migrate", Imports: []string{"mirror/compare", "migrate/internal/original", "cluster", "cluster/trust", "node/config", "partition/log", "raftmeta", "raftmeta/state", "internal/javaconf", "migrate/internal/kafkalog", "migrate/internal/kafkameta", "internal/display", "internal/vfs", "zkcompat/zkclient"}},
+	{Dir: "migrate/internal/kafkalog", Imports: []string{"partition/log", "partition/record", "internal/vfs"}},
+	{Dir: "migrate/internal/kafkameta", Imports: []string{"authorizer/acl", "groupcoord/export", "migrate/internal/kafkalog", "zkcompat/zkclient", "partition/record", "raftmeta/state", "zkcompat/jute", "zkcompat/ztree"}},
+	{Dir: "migrate/zkmeta", Imports: []string{"migrate/internal/kafkameta", "zkcompat/zkclient"}},
 	// Verification must not share a parser with the importer.
-	{Dir: "internal/migrate/original", Imports: []string{"authorizer/acl", "internal/compare", "internal/zkclient"}},
-	{Dir: "internal/compare", Imports: []string{"authorizer/acl", "internal/clientauth", "internal/mirror/source", "internal/tell", "raftmeta/state"}},
-	{Dir: "internal/zkclient", Imports: []string{"zkcompat/jute"}},
+	{Dir: "migrate/internal/original", Imports: []string{"authorizer/acl", "mirror/compare", "zkcompat/zkclient"}},
+	{Dir: "mirror/compare", Imports: []string{"authorizer/acl", "internal/clientauth", "mirror/source", "internal/display", "raftmeta/state"}},
+	{Dir: "zkcompat/zkclient", Imports: []string{"zkcompat/jute"}},
 	{Dir: "internal/clientauth", Imports: []string{"internal/javaconf", "internal/tlsfiles"}},
-	{Dir: "internal/mirror", Imports: []string{"internal/clientauth", "internal/compare", "internal/javaconf", "internal/mirror/keyring", "authorizer/acl", "internal/mirror/api", "internal/mirror/source", "internal/zkclient", "raftmeta/state"}},
-	{Dir: "internal/mirror/api"},
-	{Dir: "internal/mirror/keyring", Imports: []string{"internal/vfs", "raftmeta/state"}},
-	{Dir: "internal/mirror/extension"},
-	{Dir: "internal/mirror/source", Imports: []string{"internal/mirror/extension", "authorizer/acl", "internal/clientauth", "internal/migrate/kafkameta", "internal/zkclient", "raftmeta/state"}},
+	{Dir: "mirror", Imports: []string{"internal/clientauth", "mirror/compare", "internal/javaconf", "mirror/internal/keyring", "authorizer/acl", "mirror/api", "mirror/source", "zkcompat/zkclient", "raftmeta/state"}},
+	{Dir: "mirror/api"},
+	{Dir: "mirror/internal/keyring", Imports: []string{"internal/vfs", "raftmeta/state"}},
+	{Dir: "mirror/extension"},
+	{Dir: "mirror/source", Imports: []string{"mirror/extension", "authorizer/acl", "internal/clientauth", "migrate/zkmeta", "zkcompat/zkclient", "raftmeta/state"}},
 	{Dir: "internal/id"},
 	{Dir: "internal/recovery"},
 	{Dir: "internal/idle"},
 	{Dir: "internal/platform"},
-	{Dir: "internal/clock", Imports: []string{"internal/strike"}},
+	{Dir: "internal/clock", Imports: []string{"internal/faultinject"}},
 	{Dir: "internal/lease"},
 	{Dir: "internal/loglimit"},
 	{Dir: "internal/memory"},
 	{Dir: "internal/request"},
-	{Dir: "internal/tell"},
-	{Dir: "internal/chain"},
-	{Dir: "internal/tlsfiles", Imports: []string{"internal/chain", "internal/javaregexp", "internal/reread"}},
-	{Dir: "internal/kerberos", Imports: []string{"internal/javaregexp", "internal/reread"}},
-	{Dir: "internal/reread"},
+	{Dir: "internal/display"},
+	{Dir: "internal/certchain"},
+	{Dir: "internal/tlsfiles", Imports: []string{"internal/certchain", "internal/javaregexp", "internal/filecache"}},
+	{Dir: "internal/kerberos", Imports: []string{"internal/javaregexp", "internal/filecache"}},
+	{Dir: "internal/filecache"},
 	{Dir: "internal/javaconf"},
 	{Dir: "internal/javaregexp"},
 	{Dir: "internal/connlimit", Imports: []string{"internal/loglimit"}},
-	{Dir: "internal/vfs", Imports: []string{"internal/strike"}},
-	{Dir: "internal/strike"},
+	{Dir: "internal/vfs", Imports: []string{"internal/faultinject"}},
+	{Dir: "internal/faultinject"},
 	{Dir: "internal/lint"},
 	{Dir: "internal/testtool"},
 	{Dir: "integration", Any: true},
@@ -137,7 +138,7 @@ var Only = map[string][]string{
 	"github.com/twmb/avro":                              {"console/schemas"},
 	"github.com/chromedp":                               {"integration"},
 	"github.com/go-zookeeper/zk":                        {"cli", "integration", "bench", "tools"},
-	"github.com/twmb/franz-go/pkg/kgo":                  {"cli", "cmd", "internal/compare", "internal/mirror/source", "integration", "bench", "tools"},
+	"github.com/twmb/franz-go/pkg/kgo":                  {"cli", "cmd", "mirror/compare", "mirror/source", "integration", "bench", "tools"},
 	"github.com/twmb/franz-go/pkg/kadm":                 {"cli", "integration", "bench", "tools"},
 	"github.com/barnabas-mq/barnabas/internal/testtool": {"internal/testtool", "integration", "bench", "tools"},
 }
@@ -176,6 +177,9 @@ func forbidden(f File, from Room, path string) string {
 	}
 	if !ours {
 		return ""
+	}
+	if within(f.Dir, "internal") && !within(dir, "internal") {
+		return "internal/ is the lowest layer and must not import " + dir
 	}
 	to, ok := roomOf(dir)
 	if !ok || to.Dir == from.Dir || from.Any || slices.Contains(Common, to.Dir) || slices.Contains(from.Imports, to.Dir) {

@@ -66,6 +66,7 @@ func TestArrowsCatchAPlantedImport(t *testing.T) {
 		{"node/a.go", "github.com/spf13/viper", "belongs to cmd"},
 		{"broker/a.go", "github.com/hashicorp/raft", "belongs to raftmeta"},
 		{"broker/a.go", Module + "/internal/testtool", "belongs to internal/testtool, integration"},
+		{"internal/vfs/a.go", Module + "/raftmeta/state", "internal/ is the lowest layer"},
 		{"cellar/a.go", "fmt", "is in no room"},
 	} {
 		got := Arrows(planted(t, c.file, "package a\nimport _ \""+c.imports+"\"\n"))

@@ -11,8 +11,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/internal/chain"
-	"github.com/barnabas-mq/barnabas/internal/reread"
+	"github.com/barnabas-mq/barnabas/internal/certchain"
+	"github.com/barnabas-mq/barnabas/internal/filecache"
 )
 
 // Config is ssl.* of one listener, without that prefix.
@@ -54,13 +54,13 @@ func (c Config) server() (*tls.Config, error) {
 	if err != nil {
 		return nil, fmt.Errorf("ssl.truststore: %w", err)
 	}
-	checkClients(out, chain.Trust(trusted))
+	checkClients(out, certchain.Trust(trusted))
 	return out, nil
 }
 
 // checkClients verifies client certificates, also on resumed sessions. It replaces the check in
 // crypto/tls, whose cost an unauthenticated peer controls.
-func checkClients(c *tls.Config, roots chain.Roots) {
+func checkClients(c *tls.Config, roots certchain.Roots) {
 	c.ClientCAs = roots.Pool // advertised, so that clients can select a certificate
 	c.VerifyConnection = func(s tls.ConnectionState) error {
 		if len(s.PeerCertificates) == 0 {
@@ -140,8 +140,8 @@ func Server(c Config, log *slog.Logger) (*tls.Config, error) {
 }
 
 // files returns the reloader. It never replaces a valid certificate with an expired one.
-func (c Config) files(now *tls.Config, log *slog.Logger) *reread.Files[*tls.Config] {
-	return reread.New(now, "certificates", []string{c.KeyStore.Location, c.TrustStore.Location}, log, func(old *tls.Config, at time.Time) (*tls.Config, error) {
+func (c Config) files(now *tls.Config, log *slog.Logger) *filecache.Files[*tls.Config] {
+	return filecache.New(now, "certificates", []string{c.KeyStore.Location, c.TrustStore.Location}, log, func(old *tls.Config, at time.Time) (*tls.Config, error) {
 		next, err := c.server()
 		if err == nil && expired(old, at) == nil {
 			err = expired(next, at)

@@ -24,7 +24,7 @@ import (
 	"github.com/youmark/pkcs8"
 	"software.sslmate.com/src/go-pkcs12"
 
-	"github.com/barnabas-mq/barnabas/internal/reread"
+	"github.com/barnabas-mq/barnabas/internal/filecache"
 )
 
 func must(t *testing.T, err error) {
@@ -173,7 +173,7 @@ func TestCertificatesAreReadAgain(t *testing.T) {
 	files := c.files(server, slog.New(slog.NewTextHandler(&log, nil)))
 	shown := func() *x509.Certificate {
 		t.Helper()
-		now = now.Add(2 * reread.LookEvery)
+		now = now.Add(2 * filecache.LookEvery)
 		seen, _, err := handshake(t, files.At(now), a.cert)
 		must(t, err)
 		return seen

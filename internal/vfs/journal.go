@@ -13,7 +13,7 @@ import (
 	"sync"
 )
 
-// JournalSuffix is appended to the path of the control file of internal/strike to name the journal
+// JournalSuffix is appended to the path of the control file of internal/faultinject to name the journal
 // directory.
 const JournalSuffix = ".journal"
 

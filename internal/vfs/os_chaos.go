@@ -7,7 +7,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/internal/strike"
+	"github.com/barnabas-mq/barnabas/internal/faultinject"
 )
 
 // slowSync is how long a sync of a slow disk takes.
@@ -23,12 +23,12 @@ var held = WithHeldWrites(below(), rand.New(rand.NewPCG(rand.Uint64(), 0)))
 // below returns the layer that survives a kill. With disk=broken it rejects buffered writes too.
 func below() FS {
 	var disk FS = osFS{}
-	if strike.File != "" {
-		disk = WithNameJournal(strike.File + JournalSuffix)
+	if faultinject.File != "" {
+		disk = WithNameJournal(faultinject.File + JournalSuffix)
 	}
 	return WithFaults(disk, func(op Op) error {
 		switch {
-		case op.Kind == OpWriteAt && strike.Now().Disk == "broken":
+		case op.Kind == OpWriteAt && faultinject.Now().Disk == "broken":
 			return syscall.EIO
 		case op.Kind == OpSync:
 			time.Sleep(rand.N(longestSync))
@@ -47,9 +47,9 @@ func struck(FS) FS {
 			time.Sleep(50 * time.Millisecond)
 		}
 		if syncs {
-			time.Sleep(strike.Now().Sync)
+			time.Sleep(faultinject.Now().Sync)
 		}
-		switch disk := strike.Now().Disk; {
+		switch disk := faultinject.Now().Disk; {
 		case disk == "full" && writes && needsRoom(op):
 			return syscall.ENOSPC
 		case disk == "broken" && (writes || syncs || op.Kind == OpRename):
@@ -63,7 +63,7 @@ func struck(FS) FS {
 
 // hangs reports whether the current fault blocks such an operation.
 func hangs(reads, writes, syncs bool) bool {
-	disk := strike.Now().Disk
+	disk := faultinject.Now().Disk
 	return disk == "hung" || disk == "hung-reads" && reads || disk == "hung-writes" && writes || disk == "hung-syncs" && syncs
 }
 

@@ -7,7 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/mirror/source"
+	"github.com/barnabas-mq/barnabas/mirror/source"
 )
 
 // Fault codes appear in JSON and in metric labels.

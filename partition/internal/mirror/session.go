@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/mirror/source"
+	"github.com/barnabas-mq/barnabas/mirror/source"
 	"github.com/barnabas-mq/barnabas/partition/internal/env"
 	"github.com/barnabas-mq/barnabas/partition/internal/fetcher"
 	"github.com/barnabas-mq/barnabas/partition/internal/task"

@@ -1,0 +1,57 @@
+// Package certchain verifies untrusted certificate chains with bounded work.
+//
+// crypto/x509 builds paths upwards from the leaf, using keys that the peer supplies: five
+// cross-signed certificates force a hundred signature checks with arbitrarily large keys. Roots
+// works downwards from the CAs instead, so each signature is checked with a key that is already
+// trusted. It is safe for concurrent use.
+package certchain
+
+import (
+	"bytes"
+	"crypto/x509"
+	"slices"
+	"time"
+)
+
+// maxChainLength is the number of certificates considered. Java rejects longer chains.
+const maxChainLength = 10
+
+// Roots is a set of trusted certificate authorities.
+type Roots struct {
+	Pool *x509.CertPool
+	all  []*x509.Certificate
+}
+
+// Trust returns Roots for the given CA certificates.
+func Trust(authorities []*x509.Certificate) Roots {
+	return Roots{pool(authorities), authorities}
+}
+
+func pool(certs []*x509.Certificate) *x509.CertPool {
+	p := x509.NewCertPool()
+	for _, c := range certs {
+		p.AddCert(c)
+	}
+	return p
+}
+
+// Verify verifies the leaf shown[0]. The other certificates are candidate intermediates, in any
+// order. Errors come from crypto/x509.
+func (r Roots) Verify(shown []*x509.Certificate, at time.Time, usage x509.ExtKeyUsage) error {
+	between := r.trustedIntermediates(shown[1:min(len(shown), maxChainLength)])
+	_, err := shown[0].Verify(x509.VerifyOptions{Roots: r.Pool, Intermediates: pool(between), CurrentTime: at, KeyUsages: []x509.ExtKeyUsage{usage}})
+	return err
+}
+
+// trustedIntermediates returns the certificates signed by a root, directly or transitively.
+func (r Roots) trustedIntermediates(shown []*x509.Certificate) []*x509.Certificate {
+	known := slices.Clone(r.all)
+	for i := 0; i < len(known); i++ {
+		for _, c := range shown {
+			if bytes.Equal(c.RawIssuer, known[i].RawSubject) && !slices.ContainsFunc(known, c.Equal) && c.CheckSignatureFrom(known[i]) == nil {
+				known = append(known, c)
+			}
+		}
+	}
+	return known[len(r.all):]
+}

@@ -1,0 +1,72 @@
+//go:build chaos
+
+package faultinject
+
+import (
+	"os"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"time"
+)
+
+// Orders holds the faults that the control file requests.
+type Orders struct {
+	Disk   string
+	Sync   time.Duration // added to every sync
+	Reject []string      // addresses that refuse connections
+	Clock  time.Duration
+}
+
+const lookEvery = 20 * time.Millisecond
+
+// File is the path of the control file, or "" if there is none.
+var File = os.Getenv("BARNABAS_STRIKE")
+
+var present atomic.Pointer[Orders]
+
+func init() {
+	present.Store(&Orders{})
+	if File == "" {
+		return
+	}
+	present.Store(read(File)) // before anything else runs
+	go func() {
+		for range time.Tick(lookEvery) {
+			present.Store(read(File))
+		}
+	}()
+}
+
+func read(file string) *Orders {
+	o := &Orders{}
+	text, err := os.ReadFile(file)
+	if err != nil {
+		return o
+	}
+	for line := range strings.Lines(string(text)) {
+		switch key, value, _ := strings.Cut(strings.TrimSpace(line), "="); key {
+		case "disk":
+			o.Disk = value
+		case "sync":
+			o.Sync, _ = time.ParseDuration(value) // an invalid value injects nothing
+		case "reject":
+			o.Reject = strings.Split(value, ",")
+		case "clock":
+			o.Clock, _ = time.ParseDuration(value) // an invalid value injects nothing
+		}
+	}
+	return o
+}
+
+// Now returns the faults currently in effect.
+func Now() Orders { return *present.Load() }
+
+// Control is a net.Dialer.Control that refuses connections as a firewall's REJECT rule does.
+func Control(_, address string, _ syscall.RawConn) error {
+	if slices.Contains(Now().Reject, address) {
+		return syscall.ECONNREFUSED
+	}
+	return nil
+}

@@ -1,0 +1,66 @@
+package adoption
+
+import (
+	"context"
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
+	"github.com/barnabas-mq/barnabas/node/config"
+)
+
+// splitAddress splits an address that has been validated.
+func splitAddress(addr string) (host string, port int) {
+	host, text, _ := net.SplitHostPort(addr)
+	port, _ = strconv.Atoi(text)
+	return host, port
+}
+
+func joinAddress(host string, port int) string { return net.JoinHostPort(host, strconv.Itoa(port)) }
+
+func isWildcard(host string) bool { return host == "" || net.ParseIP(host).IsUnspecified() }
+
+func resolve(ctx context.Context, host string) []net.IP {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	ips, _ := net.DefaultResolver.LookupIP(ctx, "ip", host) // an unknown name matches nothing
+	return ips
+}
+
+func overlap(a, b []net.IP) bool {
+	return slices.ContainsFunc(a, func(ip net.IP) bool { return slices.ContainsFunc(b, ip.Equal) })
+}
+
+func sameHost(ctx context.Context, a, b string) bool {
+	return a == b || overlap(resolve(ctx, a), resolve(ctx, b))
+}
+
+// isThisMachine reports whether host is an address of the machine that advertises own. Brokers that advertise different
+// loopback addresses count as different machines.
+func isThisMachine(ctx context.Context, host, own string) bool {
+	if net.ParseIP(own).IsLoopback() {
+		return false
+	}
+	addrs, _ := net.InterfaceAddrs()
+	var local []net.IP
+	for _, a := range addrs {
+		if network, ok := a.(*net.IPNet); ok {
+			local = append(local, network.IP)
+		}
+	}
+	ips := resolve(ctx, host)
+	return overlap(ips, local) || slices.ContainsFunc(ips, net.IP.IsLoopback)
+}
+
+// endpointsOf parses a registration's LISTENER://host:port entries.
+func endpointsOf(b kafkameta.Broker) (listeners []config.Listener) {
+	for _, endpoint := range b.Endpoints {
+		name, addr, _ := strings.Cut(endpoint, "://")
+		if host, port := splitAddress(addr); host != "" {
+			listeners = append(listeners, config.Listener{Name: name, Host: host, Port: port})
+		}
+	}
+	return listeners
+}

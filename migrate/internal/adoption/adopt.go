@@ -1,0 +1,200 @@
+package adoption
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/barnabas-mq/barnabas/internal/display"
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
+	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
+)
+
+// ImportReport is the result of Prepare and Adopt.
+type ImportReport struct {
+	Phase     string                 `json:"phase"`
+	Node      id.BrokerID            `json:"node"`
+	ClusterID string                 `json:"clusterId"`
+	Release   kafkameta.Release      `json:"sourceVersion"`
+	Brokers   map[id.BrokerID]string `json:"brokers"`
+	// Agreement is a digest of the cluster ID, the secret, the brokers and the excluded topics, which all hosts must share.
+	Agreement string `json:"agreement"`
+	kafkalog.Stats
+	Settings map[string]string `json:"settings"` // that the node adds to its configuration file
+	Findings Findings          `json:"findings"`
+	Next     string            `json:"next"`
+}
+
+func (r *ImportReport) String() string {
+	text := fmt.Sprintf("%s node %d of cluster %s (Kafka %s, %s)\n%s: %s verified, %s shared with Kafka, %s written\nsettings added to those of the file:\n",
+		r.Phase, r.Node, r.ClusterID, r.Release, display.Count(len(r.Brokers), "broker"),
+		display.Count(r.Replicas, "replica"), FormatBytes(r.ReadBytes), FormatBytes(r.LinkedBytes), FormatBytes(r.WrittenBytes))
+	for _, key := range slices.Sorted(maps.Keys(r.Settings)) {
+		text += fmt.Sprintf("  %s=%s\n", key, r.Settings[key])
+	}
+	return fmt.Sprintf("%sagreement code, which must be the same on all brokers: %s\n%snext: %s\n", text, r.Agreement, r.Findings, r.Next)
+}
+
+// Prepare imports the logs of a running Kafka, so that Adopt has only the newest records left.
+func (h *Host) Prepare(ctx context.Context, bytesPerSecond int64) (*ImportReport, error) {
+	var held locks
+	defer held.release()
+	in, err := h.beginImport(ctx, &held, false)
+	if err != nil {
+		return nil, err
+	}
+	options := h.importOptions(in)
+	options.BytesPerSecond = bytesPerSecond
+	if err := kafkameta.ShareCache(h.file(sharesDir)).Prepare(ctx, h.logDirs(), bytesPerSecond, in.plan.CorruptSegments...); err != nil {
+		return nil, h.releaseIfFull(err)
+	}
+	stats, err := kafkalog.Prepare(ctx, h.dirs(), options)
+	if err != nil {
+		return nil, h.releaseIfFull(err)
+	}
+	h.record.Imported = true
+	return h.importReport(in, stats, "when "+h.command("migrate rehearse")+" has passed on all hosts, stop Kafka on all of them and run "+h.command("migrate adopt")), h.enter(prepared)
+}
+
+// Adopt completes the import after Kafka has stopped, and stores what the other brokers need at the first start.
+func (h *Host) Adopt(ctx context.Context) (*ImportReport, error) {
+	var held locks
+	defer held.release()
+	in, err := h.beginImport(ctx, &held, true)
+	if err != nil {
+		return nil, err
+	}
+	offer := adoptionOffer{Cluster: in.cluster, Properties: h.Properties}
+	var stats kafkalog.Stats
+	if !h.ZooKeeperOnly {
+		if offer.Logs, stats, err = kafkalog.Finish(ctx, h.dirs(), in.cluster.TopicIDs(), h.importOptions(in)); err != nil {
+			return nil, err
+		}
+		if offer.Share, err = kafkameta.ShareCache(h.file(sharesDir)).Read(ctx, in.cluster, in.plan.Node, h.logDirs(), in.plan.CorruptSegments...); err != nil {
+			return nil, err
+		}
+		if err := errors.Join(writePacked(h.file(offerFile), offer), writePacked(h.file(znodesFile), in.tree)); err != nil {
+			return nil, err
+		}
+	}
+	stamp, err := h.stampOf(in.cluster)
+	if err != nil {
+		return nil, err
+	}
+	if err := writeJSON(h.file(stampFile), stamp); err != nil {
+		return nil, err
+	}
+	if err := h.enter(adopted); err != nil {
+		return nil, err
+	}
+	return h.importReport(in, stats, "when all hosts are adopted, stop ZooKeeper and run "+h.command("server")+" on each"), nil
+}
+
+// beginImport validates everything that can be known before reading the logs, takes the locks and stores the plan.
+func (h *Host) beginImport(ctx context.Context, held *locks, stopped bool) (*inspection, error) {
+	if err := h.requireDirs(); err != nil {
+		return nil, err
+	}
+	if err := h.mayImport(); err != nil {
+		return nil, err
+	}
+	// Kafka is locked before ZooKeeper is read, and a waiting node holds Kafka's lock too.
+	nodeLocked := exists(h.disks[0].data(lockFile))
+	if nodeLocked {
+		if err := h.lockNode(held); err != nil {
+			return nil, fmt.Errorf("%w (or another migrate command is running)", err)
+		}
+	}
+	if stopped {
+		if err := h.lockKafka(held); err != nil {
+			return nil, err
+		}
+	}
+	in, err := h.inspect(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if stopped {
+		requireStopped(ctx, in.cluster, &in.findings)
+	}
+	if err := in.findings.Err(); err != nil {
+		return nil, err
+	}
+	if err := h.requireSecret(in.plan); err != nil {
+		return nil, err
+	}
+	if err := h.requireImportSpace(ctx, in, stopped); err != nil {
+		return nil, err
+	}
+	if err := h.lockMigration(held); err != nil {
+		return nil, err
+	}
+	if !nodeLocked {
+		if err := h.lockNode(held); err != nil {
+			return nil, err
+		}
+	}
+	if err := h.mayImport(); err != nil {
+		return nil, err
+	}
+	return in, h.storePlan(in.plan)
+}
+
+// storePlan also deletes what an earlier attempt has left.
+func (h *Host) storePlan(p plan) error {
+	stale := []string{h.file(adoptionFile), h.file(rollbackFile), h.disks[0].data(keysFile), h.disks[0].data(raftDir)}
+	if !slices.Equal(p.Without, h.record.Without) {
+		// A lost broker may have formed a cluster with this node's directory ID, and must not find the node if it returns.
+		for _, d := range h.disks {
+			stale = append(stale, d.data(metaFile), d.data(metaFile+".copy"))
+		}
+	}
+	stale = append(stale, h.onAllDisks(kafkalog.ProgressDir, rehearsalDir, proposalFile)...)
+	if err := removeAll(stale); err != nil {
+		return err
+	}
+	h.record.plan, h.record.Disks, h.record.Rollback, h.record.Imported = p, len(h.disks), nil, false
+	return h.enter(prepared)
+}
+
+// requireStopped connects to the registered brokers, because the registration of a killed one remains until its session expires.
+func requireStopped(ctx context.Context, c *kafkameta.Cluster, findings *Findings) {
+	for _, b := range c.Brokers {
+		for _, e := range endpointsOf(b) {
+			if addr := e.Address(); listening(ctx, addr) {
+				findings.block("stop Kafka on all hosts first", "broker %d is still running at %s", b.ID, addr)
+				break
+			}
+		}
+	}
+}
+
+func (h *Host) importOptions(in *inspection) kafkalog.Options {
+	return kafkalog.Options{
+		Include:  in.includes(),
+		Progress: func(done, total int64) { h.Progress("importing logs", done, total) },
+	}
+}
+
+func (h *Host) importReport(in *inspection, stats kafkalog.Stats, next string) *ImportReport {
+	p := in.plan
+	settings := maps.Clone(p.Derived)
+	for _, d := range kafkameta.KeptDefaults(p.Release, h.Properties) {
+		setDefault(settings, d.Key, d.Value)
+	}
+	maps.DeleteFunc(settings, func(key, value string) bool { return key == secretKey || value == "" || h.Properties[key] != "" })
+	if stats.ExcludedOffsets > 0 {
+		in.findings.warn("", "the records at %d offsets of %s are missing from the import", stats.ExcludedOffsets, abbreviate(p.CorruptSegments))
+	}
+	return &ImportReport{Agreement: p.agreement(), Phase: string(h.record.Phase), Node: p.Node, ClusterID: p.ClusterID, Release: p.Release, Brokers: p.Peers,
+		Stats: stats, Settings: settings, Findings: append(Findings{}, in.findings...), Next: next}
+}
+
+func (p plan) agreement() string {
+	sum, _ := digest(p.ClusterID, p.Secret, p.Peers, strings.Join(p.ExcludedTopics, ",")) // strings always encode
+	return sum[:8]
+}

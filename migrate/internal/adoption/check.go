@@ -1,0 +1,191 @@
+package adoption
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
+	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
+)
+
+// Assumptions behind the downtime estimate. They are several times slower than bench/migrate measures on an SSD.
+const (
+	startupTime          = 5 * time.Second
+	timePerReplica       = 10 * time.Millisecond
+	importBytesPerSecond = 100e6
+)
+
+// Check reports what a migration of this host needs. It writes nothing.
+func (h *Host) Check(ctx context.Context) (*CheckReport, error) {
+	began := time.Now()
+	defer h.reportWhile("reading ZooKeeper, the internal topics and the segment headers")()
+	in, err := h.inspect(ctx)
+	if err != nil {
+		return nil, err
+	}
+	downtime := startupTime + time.Since(began) + time.Duration(len(in.assigned()))*timePerReplica // adopt reads ZooKeeper again
+	p := in.plan
+	r := &CheckReport{Node: p.Node, ClusterID: p.ClusterID, Release: p.Release, Evidence: p.Evidence, Brokers: p.Peers,
+		Counts: in.cluster.Counts(), Findings: append(Findings{}, in.findings...), zooKeeperOnly: h.ZooKeeperOnly}
+	r.Findings.requireBrokers(in)
+	if !h.ZooKeeperOnly {
+		r.readSettings(h)
+		r.readCoordinators(ctx, h, in)
+	}
+	var surveys []kafkalog.DirSurvey
+	for _, d := range h.dirsOf(p) {
+		survey, err := kafkalog.Survey(ctx, d, in.includes())
+		if err != nil {
+			r.Findings.block("", "%v", err)
+			continue
+		}
+		surveys = append(surveys, survey)
+	}
+	pending := r.addSurveys(surveys, newSpaceBudget(kafkalog.WhileServing))
+	if len(surveys) == len(h.disks) { // otherwise the cause has been reported
+		r.Expired = h.previewRetention(ctx, in, &r.Findings)
+	}
+	h.checkUnit(unitDirs, &r.Findings, r.Findings.warn)
+	r.DowntimeSeconds = int(downtime.Seconds())
+	r.DowntimeNowSeconds = r.DowntimeSeconds + int(pending/importBytesPerSecond)
+	r.Steps = h.remainingSteps(ctx, p)
+	return r, ctx.Err()
+}
+
+// reportWhile reports an activity of unknown length until stop is called.
+func (h *Host) reportWhile(activity string) (stop func()) {
+	done := make(chan struct{})
+	go func() {
+		for {
+			select {
+			case <-done:
+				return
+			case <-time.After(time.Second):
+				h.Waiting(activity)
+			}
+		}
+	}()
+	return func() { done <- struct{}{} }
+}
+
+// requireBrokers reports brokers that have gone down since an earlier prepare. inspect reports those that were never seen.
+func (f *Findings) requireBrokers(in *inspection) {
+	for _, broker := range slices.Sorted(maps.Keys(in.plan.Peers)) {
+		registered := slices.ContainsFunc(in.cluster.Brokers, func(b kafkameta.Broker) bool { return b.ID == broker })
+		if !registered && len(in.cluster.Brokers) > 0 {
+			f.block(fmt.Sprintf("start it, because barnabas waits for every broker; if it is permanently lost, pass --without %d", broker),
+				"broker %d is not running", broker)
+		}
+	}
+}
+
+func (r *CheckReport) readSettings(h *Host) {
+	r.Authorizer, r.KeptDefaults = h.Config.Authorizer != nil, kafkameta.KeptDefaults(r.Release, h.Properties)
+	for _, l := range h.Config.Listeners {
+		text := l.Protocol + " on " + l.Address()
+		if l.SASL != nil {
+			text += fmt.Sprint(" ", l.SASL.Mechanisms)
+		}
+		r.Listeners = append(r.Listeners, text)
+	}
+	r.Ignored = map[string]string{}
+	for _, note := range h.Config.Notes {
+		r.Ignored[note.Key] = note.Why
+	}
+}
+
+// readCoordinators decodes the internal topics now, so that a failure does not wait for the downtime.
+func (r *CheckReport) readCoordinators(ctx context.Context, h *Host, in *inspection) {
+	share, err := kafkameta.ReadShare(ctx, in.cluster, in.plan.Node, h.logDirs(), in.plan.CorruptSegments...)
+	if err != nil {
+		r.Findings.block("", "%v", err)
+		return
+	}
+	r.Groups, r.TransactionalIDs = len(share.Groups), len(share.Transactions)
+}
+
+// addSurveys sums up sizes by topic and directory, and returns the number of bytes that remain to be imported.
+func (r *CheckReport) addSurveys(surveys []kafkalog.DirSurvey, budget *spaceBudget) (pending int64) {
+	var elsewhere []string
+	r.Logs = map[string]TopicLogs{}
+	for _, s := range surveys {
+		pending += s.PendingBytes
+		free, _ := budget.available(s.Source)
+		r.Dirs = append(r.Dirs, DirSpace{s.Source, s.Bytes, s.NeededBytes, free})
+		if err := budget.take(s.Source, s.NeededBytes, s.NeededFiles); err != nil {
+			r.Findings.block("", "%v", err)
+		}
+		for _, replica := range s.Replicas {
+			if replica.Elsewhere {
+				elsewhere = append(elsewhere, replica.Path)
+			}
+			t := r.Logs[replica.Topic]
+			formats := append(t.Formats, replica.Formats...)
+			slices.Sort(formats)
+			r.Logs[replica.Topic] = TopicLogs{t.Replicas + 1, t.Bytes + replica.Bytes, slices.Compact(formats)}
+		}
+	}
+	if len(elsewhere) > 0 {
+		r.Findings.warn("to keep them on their disks, add those to Kafka's log.dirs and move the replicas there first",
+			"these replicas are on other file systems, so they are copied into their log directory and will grow there: %s", abbreviate(elsewhere))
+	}
+	return pending
+}
+
+// remainingSteps assumes that the other hosts are as far as this one.
+func (h *Host) remainingSteps(ctx context.Context, p plan) (steps []Step) {
+	var brokers, hosts, ensemble, separate []string
+	for _, b := range slices.Sorted(maps.Keys(p.Peers)) {
+		brokers, hosts = append(brokers, fmt.Sprintf("%s (broker %d)", p.Hosts[b], b)), append(hosts, p.Hosts[b])
+	}
+	for _, addr := range h.ZooKeeper.Addrs {
+		host, _ := splitAddress(addr)
+		ensemble = append(ensemble, host)
+		if !slices.ContainsFunc(hosts, func(b string) bool { return sameHost(ctx, host, b) }) && !isThisMachine(ctx, host, p.Hosts[p.Node]) {
+			separate = append(separate, host)
+		}
+	}
+	brokerFile, zooFile := h.File, "zoo.cfg"
+	if h.ZooKeeperOnly {
+		brokerFile, zooFile, ensemble, separate = "server.properties", h.File, []string{"all ZooKeeper hosts"}, []string{"this host"}
+	}
+	add := func(hosts []string, action string) {
+		if len(hosts) > 0 && len(brokers) > 0 {
+			steps = append(steps, Step{hosts, action})
+		}
+	}
+	run := func(subcommand, flags string) {
+		add(brokers, "barnabas "+subcommand+" --config "+brokerFile+flags)
+		add(separate, "barnabas "+subcommand+" --config "+zooFile+flags)
+	}
+	if h.record.Phase != adopted {
+		secret := ""
+		if h.record.Secret+h.Config.Secret+h.Config.Certificate == "" && len(brokers)+len(separate) > 1 {
+			secret = " --secret-file secret"
+			add([]string{"one host"}, "openssl rand -hex 16 > secret, and copy the file to the others")
+		}
+		run("migrate prepare", secret+withoutFlags(p.Without)+strings.Join(append([]string{""}, p.ExcludedTopics...), " --exclude-topic "))
+		run("migrate rehearse", " --peers, at the same time")
+		add(brokers, "stop Kafka")
+		run("migrate adopt", withoutFlags(p.Without))
+	}
+	if !p.SharedEnsemble {
+		add(ensemble, "stop ZooKeeper")
+	}
+	run("server", "")
+	add(brokers, "barnabas migrate verify --config "+brokerFile)
+	run("migrate finish", ", once you no longer need a rollback")
+	return steps
+}
+
+func withoutFlags(brokers []id.BrokerID) (flags string) {
+	for _, b := range brokers {
+		flags += fmt.Sprint(" --without ", b)
+	}
+	return flags
+}

@@ -1,0 +1,42 @@
+package adoption
+
+import (
+	"context"
+	"strings"
+	"testing"
+
+	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
+)
+
+func TestCheckAddsUpDirectoriesOnOneDisk(t *testing.T) {
+	survey := func(formats ...int) kafkalog.DirSurvey {
+		return kafkalog.DirSurvey{Source: t.TempDir(), NeededBytes: 600, PendingBytes: 500,
+			Replicas: []kafkalog.ReplicaSurvey{{Topic: "orders", Bytes: 500, Formats: formats}}}
+	}
+	budget := func() *spaceBudget {
+		b := newSpaceBudget(nil)
+		b.available = func(string) (bytes, files int64) { return 1000, 10 }
+		return b
+	}
+	expectError(t, budget().take(t.TempDir(), 0, 11), "not enough inodes")
+	var one, two CheckReport
+	if one.addSurveys([]kafkalog.DirSurvey{survey(2)}, budget()); one.Blockers() != 0 {
+		t.Errorf("one directory fits, but:\n%s", &one)
+	}
+	pending := two.addSurveys([]kafkalog.DirSurvey{survey(2), survey(0, 2)}, budget())
+	text := strings.Join(strings.Fields(two.String()), " ")
+	if pending != 1000 || two.Blockers() != 1 || !strings.Contains(text, "not enough disk space") || !strings.Contains(text, "orders 2 1.0 kB 0 2") {
+		t.Errorf("%d bytes pending:\n%s", pending, &two)
+	}
+}
+
+func TestFullDiskReleasesTheImport(t *testing.T) {
+	h := hostIn(t, prepared)
+	imported := h.disks[1].work(importDir, "b-0", segment)
+	putFile(t, "", imported)
+	expectError(t, h.releaseIfFull(context.Canceled), "canceled")
+	expectEqual(t, exists(imported), true)
+	everything := kafkalog.Reserve(func(size int64) int64 { return size })
+	expectError(t, h.releaseIfFull(everything.Require(h.disks[1].source, 1)), "the import was deleted")
+	expectEqual(t, exists(imported), false)
+}

@@ -1,0 +1,162 @@
+package adoption
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"os/user"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/barnabas-mq/barnabas/internal/javaconf"
+	"github.com/barnabas-mq/barnabas/node/config"
+)
+
+// DropIn adapts the packaged systemd unit to an adopted host.
+type DropIn struct {
+	Text string `json:"dropIn"`
+}
+
+func (d *DropIn) String() string { return d.Text }
+
+// DropIn runs the service as the old system's user, with its configuration and access to its files.
+func (h *Host) DropIn() (*DropIn, error) {
+	binary, binaryErr := os.Executable()
+	cwd, cwdErr := os.Getwd()
+	if err := errors.Join(h.requireDirs(), binaryErr, cwdErr); err != nil {
+		return nil, err
+	}
+	owner, _ := ownerOf(h.disks[0].source) // the directory exists
+	name, group := strconv.Itoa(owner.UID), strconv.Itoa(owner.GID)
+	if u, err := user.LookupId(name); err == nil {
+		name = u.Username
+	}
+	if g, err := user.LookupGroupId(group); err == nil {
+		group = g.Name
+	}
+	command := quoteWord(binary) + " server --config " + quoteWord(absolute(h.File))
+	for _, key := range slices.Sorted(maps.Keys(h.Overrides)) {
+		command += " --override " + quoteWord(key+"="+h.Overrides[key])
+	}
+	// A failed disk other than the first must not stop the node.
+	lines := []string{"[Unit]", "RequiresMountsFor=" + quoteWord(absolute(h.disks[0].source)), "",
+		"[Service]", "User=" + name, "Group=" + group, "ExecStart=", "ExecStart=" + strings.ReplaceAll(command, "$", "$$")}
+	if options := os.Getenv("KAFKA_OPTS"); options != "" {
+		lines = append(lines, "Environment="+quoteWord("KAFKA_OPTS="+options))
+	}
+	paths := h.servicePaths()
+	if slices.ContainsFunc(slices.Collect(maps.Keys(paths)), func(path string) bool { return !filepath.IsAbs(path) }) {
+		lines = append(lines, "WorkingDirectory="+strings.ReplaceAll(cwd, "%", "%%"))
+		if _, listed := paths[cwd]; !listed {
+			paths[cwd] = false
+		}
+	}
+	if slices.ContainsFunc(h.Config.Listeners, func(l config.Listener) bool { return l.Port > 0 && l.Port < 1024 }) {
+		lines = append(lines, "CapabilityBoundingSet=CAP_NET_BIND_SERVICE", "AmbientCapabilities=CAP_NET_BIND_SERVICE")
+	}
+	paths[binary] = false
+	_, directives := unreachable(packagedUnit, paths)
+	return &DropIn{strings.Join(append(lines, directives...), "\n") + "\n"}, nil
+}
+
+func absolute(path string) string {
+	if abs, err := filepath.Abs(path); err == nil {
+		return abs
+	}
+	return path
+}
+
+var (
+	pathInText  = regexp.MustCompile(`/[^\s"',;:}]+`)
+	commentLine = regexp.MustCompile(`(?m)^\s*(#|//).*`)
+)
+
+// servicePaths returns what the node opens, and whether it writes there: its directories, and every
+// file that its settings, config providers or JAAS file name.
+func (h *Host) servicePaths() map[string]bool {
+	mentions := slices.Collect(maps.Values(h.Properties))
+	text := strings.Join(mentions, "\n") + "\n" + os.Getenv("KAFKA_OPTS")
+	for _, file := range []string{h.File, h.Properties[javaconf.JAASProperty]} {
+		content, _ := os.ReadFile(file) // an error is reported with the configuration
+		text += "\n" + commentLine.ReplaceAllString(string(content), "")
+	}
+	paths := map[string]bool{absolute(h.File): false}
+	for _, path := range append(mentions, pathInText.FindAllString(text, -1)...) {
+		if info, err := os.Stat(path); err == nil && (filepath.IsAbs(path) || info.Mode().IsRegular()) {
+			paths[filepath.Clean(path)] = false
+		}
+	}
+	for _, d := range h.disks {
+		paths[d.source] = true
+	}
+	return paths
+}
+
+// unreachable returns the paths that a unit hides or makes read-only, and the directives that lift that.
+func unreachable(u unit, paths map[string]bool) (hidden, directives []string) {
+	for _, path := range slices.Sorted(maps.Keys(paths)) {
+		target, err := filepath.EvalSymlinks(absolute(path))
+		if err != nil {
+			target = absolute(path)
+		}
+		if lacking := append(u.lacks(absolute(path), false), u.lacks(target, paths[path])...); len(lacking) > 0 {
+			hidden, directives = append(hidden, path), append(directives, lacking...)
+		}
+	}
+	slices.Sort(directives)
+	return hidden, slices.Compact(directives)
+}
+
+// checkUnit passes to report whatever keeps the installed unit from running this node. If none is
+// installed, it warns of the packaged unit's sandbox.
+func (h *Host) checkUnit(dirs []string, findings *Findings, report func(remedy, format string, args ...any)) {
+	if h.Unit == "" {
+		return
+	}
+	name := strings.TrimSuffix(h.Unit, ".service") + ".service"
+	remedy := fmt.Sprintf("save the output of %s as /etc/systemd/system/%s.d/kafka.conf, or pass --unit= if systemd will not run the node", h.command("migrate drop-in"), name)
+	u, err := readUnit(dirs, name)
+	switch {
+	case err != nil:
+		report("run this as root", "cannot read %s (%v)", name, err)
+		return
+	case u == nil && name != DefaultUnit:
+		report("correct --unit", "the systemd unit %s is not installed", name)
+		return
+	case u == nil:
+		u, report = packagedUnit, findings.warn
+	default:
+		for _, problem := range h.unitProblems(u) {
+			report(remedy, "%s %s", name, problem)
+		}
+	}
+	if hidden, directives := unreachable(u, h.servicePaths()); len(hidden) > 0 {
+		report(remedy, "the sandbox of %s denies access to %s unless it has %s", name, abbreviate(hidden), strings.Join(directives, ", "))
+	}
+}
+
+func (h *Host) unitProblems(u unit) (problems []string) {
+	uid := cmp.Or(u.last("User"), "0")
+	if account, err := user.Lookup(uid); err == nil {
+		uid = account.Uid
+	}
+	if owner, _ := ownerOf(h.disks[0].source); uid != "0" && uid != strconv.Itoa(owner.UID) {
+		problems = append(problems, fmt.Sprintf("runs as %s, but %s's files belong to user %d", u.last("User"), h.oldSystem(), owner.UID))
+	}
+	if u["EnvironmentFile"] != nil { // it may supply the rest
+		return problems
+	}
+	arguments := strings.Join(append(u.words("ExecStart"), u.words("Environment")...), " ")
+	if !strings.Contains(strings.ReplaceAll(arguments, "$$", "$"), absolute(h.File)) {
+		problems = append(problems, "does not start the node with "+absolute(h.File))
+	}
+	if os.Getenv("KAFKA_OPTS") != "" && !strings.Contains(arguments, "KAFKA_OPTS=") {
+		problems = append(problems, "lacks the KAFKA_OPTS of this command")
+	}
+	return problems
+}

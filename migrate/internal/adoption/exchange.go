@@ -1,0 +1,284 @@
+package adoption
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/cluster"
+	"github.com/barnabas-mq/barnabas/cluster/trust"
+	"github.com/barnabas-mq/barnabas/internal/id"
+)
+
+const (
+	pollInterval = 50 * time.Millisecond
+	chunkBytes   = 4 << 20
+	chunkTimeout = time.Minute
+)
+
+// exchange makes brokers that have no quorum agree on one value. Each offers what only it knows. The broker with the lowest ID decides
+// once all are present, and stores the decision before anyone sees it. The others copy it from any broker that has it.
+type exchange[Offer, Value any] struct {
+	name  string // prefix of the RPC methods
+	port  *cluster.Cluster
+	self  id.BrokerID
+	peers map[id.BrokerID]string // includes self
+	file  string                 // of the decision
+
+	decide  func(ctx context.Context, offer func(id.BrokerID) (*Offer, error)) (*Value, error)
+	waiting func(reason string)
+	remedy  string // for absent brokers
+	// persistent makes a failure of decide a reason to wait for a changed offer, instead of an error.
+	persistent bool
+
+	mu      sync.Mutex
+	token   string // identifies the data behind offer
+	offer   []byte
+	problem string               // why decide failed
+	settled map[id.BrokerID]bool // peers that have the decision or know the problem
+}
+
+type decision[Value any] struct {
+	Tokens map[id.BrokerID]string
+	Value  *Value
+}
+
+type peerStatus struct {
+	Broker         id.BrokerID
+	Participants   []id.BrokerID
+	Token, Problem string
+	Decided        bool
+}
+
+var (
+	errNotIncluded = errors.New("the other brokers have proceeded without this broker's current data")
+	errTransfer    = errors.New("transfer failed")
+)
+
+func (x *exchange[O, V]) participants() []id.BrokerID { return slices.Sorted(maps.Keys(x.peers)) }
+
+// register serves the other brokers. A node may have been stopped for longer than its certificate lasts.
+func (x *exchange[O, V]) register() {
+	x.settled = map[id.BrokerID]bool{x.self: true}
+	handle := func(method string, f func(argument int) ([]byte, error)) {
+		x.port.HandleLate(x.name+method, func(_ context.Context, _ cluster.Peer, payload []byte) ([]byte, error) {
+			argument, err := strconv.ParseUint(string(payload), 10, 31)
+			if err != nil {
+				return nil, err
+			}
+			x.mu.Lock()
+			defer x.mu.Unlock()
+			return f(int(argument))
+		})
+	}
+	chunk := func(data []byte, offset int) []byte {
+		return data[min(offset, len(data)):min(offset+chunkBytes, len(data))]
+	}
+	handle(".status", func(int) ([]byte, error) {
+		return json.Marshal(peerStatus{x.self, x.participants(), x.token, x.problem, exists(x.file)})
+	})
+	handle(".offer", func(offset int) ([]byte, error) { return chunk(x.offer, offset), nil })
+	handle(".decision", func(offset int) ([]byte, error) {
+		data, err := os.ReadFile(x.file)
+		return chunk(data, offset), err
+	})
+	handle(".settled", func(broker int) ([]byte, error) {
+		x.settled[id.BrokerID(broker)] = true
+		return nil, nil
+	})
+}
+
+func (x *exchange[O, V]) call(ctx context.Context, b id.BrokerID, method string, argument int, timeout time.Duration) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	return x.port.Call(ctx, cluster.ToAddr(x.peers[b]), x.name+method, []byte(strconv.Itoa(argument)))
+}
+
+func (x *exchange[O, V]) download(ctx context.Context, b id.BrokerID, method string, into any) error {
+	var data []byte
+	for {
+		chunk, err := x.call(ctx, b, method, len(data), chunkTimeout)
+		if data = append(data, chunk...); err == nil && len(chunk) == chunkBytes {
+			continue
+		}
+		if err == nil {
+			err = unpack(data, into)
+		}
+		if err != nil {
+			return fmt.Errorf("%w from broker %d: %w", errTransfer, b, err)
+		}
+		return nil
+	}
+}
+
+// stored returns the decision that this broker has accepted.
+func (x *exchange[O, V]) stored() (*V, error) {
+	var d decision[V]
+	err := readPacked(x.file, &d)
+	return d.Value, err
+}
+
+// tokenOffer binds an offer to its token, in case its broker restarts between two calls.
+type tokenOffer[Offer any] struct {
+	Token string
+	Offer *Offer
+}
+
+// agree returns the decision once it is stored here. token must be the same after a restart unless the broker's data has changed.
+func (x *exchange[O, V]) agree(ctx context.Context, offer *O, token string) (*V, error) {
+	packed, err := pack(tokenOffer[O]{token, offer})
+	if err != nil {
+		return nil, err
+	}
+	x.update(func() { x.offer, x.token = packed, token })
+	defer x.update(func() { x.offer = nil })
+	coordinator := x.participants()[0]
+	var rejected map[id.BrokerID]string
+	for {
+		statuses, absent := x.poll(ctx)
+		if ctx.Err() != nil {
+			return nil, ctx.Err()
+		}
+		tokens := map[id.BrokerID]string{x.self: token}
+		for b, status := range statuses {
+			tokens[b] = status.Token
+			if d := new(decision[V]); status.Decided && x.download(ctx, b, ".decision", d) == nil {
+				return x.accept(ctx, d)
+			}
+		}
+		switch problem := statuses[coordinator].Problem; {
+		case problem != "" && !x.persistent:
+			x.settle(ctx)
+			return nil, fmt.Errorf("broker %d reports: %s", coordinator, problem)
+		case len(absent) > 0:
+			rejected = nil
+			x.waiting("waiting for " + strings.Join(absent, ", ") + ": " + x.remedy)
+		case problem != "":
+			x.waiting(problem)
+		case x.self != coordinator:
+			x.waiting(fmt.Sprintf("waiting for broker %d to reach all brokers and combine their metadata", coordinator))
+		case !maps.Equal(tokens, rejected):
+			d, err := x.coordinate(ctx, offer, tokens)
+			if err == nil {
+				return x.accept(ctx, d)
+			}
+			if !errors.Is(err, errTransfer) {
+				rejected = tokens
+				if x.update(func() { x.problem = err.Error() }); !x.persistent {
+					x.linger(ctx, probeTimeout)
+					return nil, err
+				}
+			}
+			x.waiting(err.Error())
+		}
+		select {
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		case <-time.After(pollInterval):
+		}
+	}
+}
+
+func (x *exchange[O, V]) update(change func()) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	change()
+}
+
+// poll returns the status of the peers that are ready, and describes the others.
+func (x *exchange[O, V]) poll(ctx context.Context) (statuses map[id.BrokerID]peerStatus, absent []string) {
+	statuses = map[id.BrokerID]peerStatus{}
+	var wg sync.WaitGroup
+	for b, addr := range x.peers {
+		if b == x.self {
+			continue
+		}
+		wg.Go(func() {
+			status, err := x.status(ctx, b)
+			x.update(func() {
+				if err != nil {
+					absent = append(absent, fmt.Sprintf("broker %d at %s (%v)", b, addr, err))
+				} else {
+					statuses[b] = status
+				}
+			})
+		})
+	}
+	wg.Wait()
+	slices.Sort(absent)
+	return statuses, absent
+}
+
+func (x *exchange[O, V]) status(ctx context.Context, b id.BrokerID) (status peerStatus, err error) {
+	reply, err := x.call(ctx, b, ".status", 0, probeTimeout)
+	if err == nil {
+		err = json.Unmarshal(reply, &status)
+	}
+	switch {
+	case errors.Is(err, cluster.ErrRefused):
+		err = errors.New("not running")
+	case errors.Is(err, cluster.ErrOtherCluster), errors.Is(err, trust.ErrUntrusted):
+		err = errors.New("it was adopted with another secret or from another ZooKeeper ensemble")
+	case cluster.CodeOf(err) == cluster.CodeNoMethod:
+		err = errors.New("it is running another barnabas command")
+	case err != nil || status.Decided:
+	case status.Broker != b:
+		err = fmt.Errorf("broker %d responds there; correct --nodes", status.Broker)
+	case !slices.Equal(status.Participants, x.participants()):
+		err = fmt.Errorf("it expects brokers %v instead of %v; use the same --without and --nodes on all hosts", status.Participants, x.participants())
+	case status.Token == "":
+		err = errors.New("not ready yet")
+	}
+	return status, err
+}
+
+func (x *exchange[O, V]) coordinate(ctx context.Context, own *O, tokens map[id.BrokerID]string) (*decision[V], error) {
+	value, err := x.decide(ctx, func(b id.BrokerID) (*O, error) {
+		if b == x.self {
+			return own, nil
+		}
+		var got tokenOffer[O]
+		err := x.download(ctx, b, ".offer", &got)
+		tokens[b] = got.Token
+		return got.Offer, err
+	})
+	return &decision[V]{tokens, value}, err
+}
+
+func (x *exchange[O, V]) accept(ctx context.Context, d *decision[V]) (*V, error) {
+	if d.Tokens[x.self] != x.token {
+		return nil, errNotIncluded
+	}
+	var err error
+	if x.update(func() { err = writePacked(x.file, d) }); err != nil { // locked, so that no peer reads it before it is durable
+		return nil, err
+	}
+	x.settle(ctx)
+	return d.Value, nil
+}
+
+// settle lets the coordinator exit. If the call is lost, it lingers until its limit.
+func (x *exchange[O, V]) settle(ctx context.Context) {
+	if coordinator := x.participants()[0]; coordinator != x.self {
+		_, _ = x.call(ctx, coordinator, ".settled", int(x.self), probeTimeout)
+	}
+}
+
+// linger keeps serving until all peers have settled, or for at most limit.
+func (x *exchange[O, V]) linger(ctx context.Context, limit time.Duration) {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	for done := false; ctx.Err() == nil; time.Sleep(pollInterval) {
+		if x.update(func() { done = len(x.settled) >= len(x.peers) }); done {
+			return
+		}
+	}
+}

@@ -1,0 +1,114 @@
+package adoption
+
+import (
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
+	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
+)
+
+// remembered returns the given list, or else the one from an earlier step of this migration.
+func (h *Host) remembered(given, earlier []string) []string {
+	if given == nil && h.record.Phase != rolledBack {
+		return earlier
+	}
+	return slices.Compact(slices.Sorted(slices.Values(given)))
+}
+
+// excludeTopics validates --exclude-topic, which kafkameta.Parse has applied.
+func (h *Host) excludeTopics(in *inspection) {
+	in.plan.ExcludedTopics = in.cluster.Excluded
+	for _, name := range h.ExcludedTopics {
+		if kafkameta.Internal(name) {
+			in.findings.block("if it is corrupt, use --exclude-corrupt", "the internal topic %s cannot be excluded", name)
+		} else if !slices.Contains(in.cluster.Excluded, name) {
+			in.findings.block("pass its exact name", "--exclude-topic %q names no topic", name)
+		}
+	}
+	if _, taken := in.cluster.Topic(homeTopic); taken || slices.Contains(in.cluster.Excluded, homeTopic) {
+		in.findings.block("move its records to another topic and remove it", "the topic %s has the name of the migration's own directories", homeTopic)
+	}
+}
+
+// excludeCorrupt validates --exclude-corrupt. Records may be given up only if no other replica has them.
+func (h *Host) excludeCorrupt(in *inspection) {
+	replicas := map[string]int{}
+	for tp, p := range in.assigned() {
+		replicas[partitionName(tp)] = len(slices.DeleteFunc(slices.Clone(p.Replicas), h.isLost))
+	}
+	for _, given := range h.remembered(h.CorruptSegments, h.record.CorruptSegments) {
+		key := kafkalog.SegmentKey(given)
+		partition, file, _ := strings.Cut(key, "/")
+		found := isSegment(file) && replicas[partition] > 0 && slices.ContainsFunc(h.disks, func(d disk) bool { return exists(filepath.Join(d.source, key)) })
+		switch {
+		case !found && h.CorruptSegments == nil: // Kafka has deleted it since
+		case !found:
+			in.findings.block("pass TOPIC-PARTITION/FILE.log, and only on the host that has it", "--exclude-corrupt %q names no segment of this broker", given)
+		case replicas[partition] > 1:
+			in.findings.block("stop this broker, move the directory out of log.dirs and let Kafka replicate it again", "--exclude-corrupt does not apply to %s, which has other replicas", partition)
+		default:
+			in.plan.CorruptSegments = append(in.plan.CorruptSegments, key)
+			in.findings.warn("the file stays where it is", "the invalid batches of %s are left out, with any transaction markers among them", key)
+		}
+	}
+}
+
+func (h *Host) isLost(b id.BrokerID) bool { return slices.Contains(h.Without, b) }
+
+// retiredBrokers returns the brokers of --without that cannot have been a last leader: now or at an
+// earlier step, they were down while other brokers led all their partitions.
+func (h *Host) retiredBrokers(c *kafkameta.Cluster) []id.BrokerID {
+	return slices.DeleteFunc(slices.Clone(h.Without), func(b id.BrokerID) bool {
+		if slices.ContainsFunc(c.Brokers, func(r kafkameta.Broker) bool { return r.ID == b }) {
+			return true
+		}
+		mayHaveLed := func(p kafkameta.Partition) bool {
+			return slices.Contains(p.Replicas, b) && (p.Leader == id.NoBroker || h.isLost(p.Leader))
+		}
+		known := h.record.Phase != rolledBack && slices.Contains(h.record.Retired, b)
+		return !known && slices.ContainsFunc(c.Topics, func(t kafkameta.Topic) bool { return slices.ContainsFunc(t.Partitions, mayHaveLed) })
+	})
+}
+
+// excludeLost moves leadership away from the brokers of --without. Where no remaining replica is in
+// the ISR it names no leader, so that the first start compares their logs.
+func (h *Host) excludeLost(in *inspection) {
+	in.plan.Without, in.cluster.Lost, in.plan.Retired = h.Without, h.Without, h.retiredBrokers(in.cluster)
+	mayHaveLed := func(b id.BrokerID) bool { return h.isLost(b) && !slices.Contains(in.plan.Retired, b) }
+	var unclean, gone []string
+	for _, t := range in.cluster.Topics {
+		for i := range t.Partitions {
+			p, name := &t.Partitions[i], partitionName(id.TopicPartition{Topic: t.Name, Partition: int32(i)})
+			inSync, alive := slices.DeleteFunc(slices.Clone(p.ISR), h.isLost), slices.DeleteFunc(slices.Clone(p.Replicas), h.isLost)
+			switch {
+			case len(alive) == len(p.Replicas):
+			case slices.Contains(alive, p.LastLeader()):
+				p.Leader, p.ISR = p.LastLeader(), inSync
+			case len(inSync) > 0:
+				p.Leader, p.ISR = inSync[0], inSync
+			case len(alive) == 0:
+				gone = append(gone, name)
+			default:
+				if p.LastLeader() != id.NoBroker || slices.ContainsFunc(p.Replicas, mayHaveLed) {
+					unclean = append(unclean, name)
+				}
+				if p.Leader, p.ISR = id.NoBroker, nil; len(alive) == 1 {
+					p.Leader, p.ISR = alive[0], alive
+				}
+			}
+		}
+	}
+	const outOfSync = "no remaining replica of %s is known to be in sync, so the newest records may be lost"
+	if len(unclean) > 0 && h.AcceptDataLoss {
+		in.findings.warn("", outOfSync, abbreviate(unclean))
+	} else if len(unclean) > 0 {
+		in.findings.block("restore the broker, or add --accept-data-loss on every host", outOfSync, abbreviate(unclean))
+	}
+	if len(gone) > 0 {
+		in.findings.block("leave the topic out with --exclude-topic, or start a new Kafka broker with the lost ID and migrate it with the others",
+			"all replicas of %s are on the brokers of --without", abbreviate(gone))
+	}
+}

@@ -1,0 +1,184 @@
+package adoption
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
+)
+
+// FinishReport describes the files that Finish deletes.
+type FinishReport struct {
+	What        string   `json:"what"`
+	Directories []string `json:"directories"`
+	Usage
+	Deleted bool `json:"deleted"`
+	// Kept has the paths that were not adopted, or not identified as the old system's.
+	Kept []string `json:"kept,omitempty"`
+}
+
+func (r *FinishReport) String() string {
+	verb := "to delete"
+	if r.Deleted {
+		verb = "deleted"
+	}
+	text := fmt.Sprintf("%s: %s in %s (%s, of which %s are not shared with logs in use)\n",
+		verb, r.What, strings.Join(r.Directories, ", "), FormatBytes(r.Bytes), FormatBytes(r.ExclusiveBytes))
+	if len(r.Kept) > 0 {
+		text += "kept, because they are outside the log directories or barnabas has no copy: " + abbreviate(r.Kept) + "\n"
+	}
+	return text
+}
+
+// Finish deletes the files of whichever system is no longer in use, unless confirm returns an error.
+func (h *Host) Finish(ctx context.Context, confirm func(question string) error) (*FinishReport, error) {
+	var held locks
+	defer held.release()
+	if err := h.lockBegun(&held); err != nil {
+		return nil, err
+	}
+	r := &FinishReport{What: "barnabas's files and the logs that the rollback replaced"}
+	var paths []string
+	for _, d := range h.disks {
+		if d.exists {
+			r.Directories, paths = append(r.Directories, d.source), append(paths, d.work(retiredDir))
+		}
+	}
+	if h.record.Phase != rolledBack {
+		err := h.mayFinish(ctx, &held)
+		if err != nil {
+			return nil, err
+		}
+		if paths, r.Kept, err = h.oldFiles(); err != nil {
+			return nil, err
+		}
+		r.What = h.oldSystem() + "'s files"
+	}
+	r.Usage = measure(paths)
+	if err := confirm(r.String() + "This cannot be undone, and no rollback is possible afterwards."); err != nil {
+		return nil, err
+	}
+	if h.record.Phase != rolledBack {
+		h.record.Secret, h.record.Rollback = "", nil
+		delete(h.record.Derived, secretKey)
+		if err := h.enter(finished); err != nil {
+			return nil, err
+		}
+	}
+	done := int64(0)
+	err := changeAll(paths, func(path string) error {
+		done += measure([]string{path}).Bytes
+		h.Progress("deleting", done, r.Bytes)
+		return errors.Join(removeInOrder(path), ctx.Err())
+	})
+	if err == nil && h.record.Phase == rolledBack {
+		err = h.removeHomes(&held)
+	}
+	r.Deleted = true
+	return r, err
+}
+
+// lockBegun is lockMigration for commands that need an earlier Prepare or Adopt.
+func (h *Host) lockBegun(held *locks) error {
+	if err := h.requireDirs(); err != nil {
+		return err
+	}
+	if h.record.Phase == "" {
+		return fmt.Errorf("%s has no migration in progress: begin one with %s", h.disks[0].source, h.command("migrate check"))
+	}
+	return h.lockMigration(held)
+}
+
+func (h *Host) mayFinish(ctx context.Context, held *locks) error {
+	if h.rollingBack() {
+		return h.mayStart()
+	}
+	if !h.formed() || !h.registered() {
+		return fmt.Errorf("barnabas has not served on this host yet, so the old files are still needed: adopt it and run %s, or abandon the migration with %s",
+			h.command("server"), h.command("migrate rollback"))
+	}
+	if err := h.lockNode(held); errors.Is(err, errNodeRunning) {
+		return nil // it holds Kafka's lock, or ZooKeeper's port
+	} else if err != nil {
+		return err
+	}
+	if h.ZooKeeperOnly && listening(ctx, h.Config.ZooKeeperListen) {
+		return fmt.Errorf("ZooKeeper is running at %s: stop it first", h.Config.ZooKeeperListen)
+	}
+	return h.lockKafka(held)
+}
+
+// removeHomes leaves the empty directories if Kafka is running, because it may have opened them as logs.
+func (h *Host) removeHomes(held *locks) error {
+	stopped := h.lockKafka(held) == nil
+	var paths []string
+	for _, d := range slices.Backward(h.disks) { // the record goes last
+		if stopped {
+			paths = append(paths, d.home)
+		} else {
+			paths = append(paths, d.data(), d.work())
+		}
+	}
+	return removeAll(paths)
+}
+
+func (s *Site) oldSystem() string {
+	if s.ZooKeeperOnly {
+		return "ZooKeeper"
+	}
+	return "Kafka"
+}
+
+// oldFiles lists what an adopted node keeps only for a rollback, in the order of deletion, and what must stay.
+func (s *Site) oldFiles() (superseded, kept []string, err error) {
+	st, err := s.storedStamp()
+	if err != nil && !errors.Is(err, fs.ErrNotExist) { // an earlier Finish has deleted it
+		return nil, nil, err
+	}
+	v := inventory{superseded: s.onAllDisks(offerFile, znodesFile, adoptionFile, proposalFile, stagedFile, exportDir, sharesDir, retiredDir, kafkalog.ProgressDir)}
+	for _, dir := range s.record.ZooKeeperDirs {
+		entries, err := os.ReadDir(dir)
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return nil, nil, err
+		}
+		v.addFiles(dir, entries, func(name string) bool { return !s.record.SharedEnsemble && zooKeeperFileName.MatchString(name) })
+	}
+	for _, d := range s.disks {
+		if s.ZooKeeperOnly || !d.exists {
+			continue
+		}
+		if err := v.addLogDir(d.source, st); err != nil {
+			return nil, nil, err
+		}
+		v.superseded = append(v.superseded, filepath.Join(d.source, metaFile))
+	}
+	return append(v.superseded, s.file(stampFile)), v.kept, nil
+}
+
+// WatchOldFiles reports the disk space that Finish would free, and "" once it has run.
+func (n *Node) WatchOldFiles(ctx context.Context, report func(notice string)) {
+	const measureInterval = 5 * time.Minute
+	defer report("")
+	_ = n.site.removeExport() // of an abandoned rollback; Finish tries again
+	for measured := (time.Time{}); exists(n.site.file(stampFile)); {
+		if time.Since(measured) > measureInterval {
+			paths, _, _ := n.site.oldFiles() // a failed disk is reported elsewhere
+			usage := measure(paths)
+			report(fmt.Sprintf("%s's old files hold %s, and %s more that retention cannot free. Once no rollback is needed, run `barnabas migrate finish` on this host.",
+				n.site.oldSystem(), FormatBytes(usage.ExclusiveBytes), FormatBytes(usage.Bytes-usage.ExclusiveBytes)))
+			measured = time.Now()
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(time.Second):
+		}
+	}
+}

@@ -1,0 +1,230 @@
+package adoption
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/cluster"
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
+	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
+	"github.com/barnabas-mq/barnabas/raftmeta"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+// adoptionOffer is one broker's part of the source cluster's state.
+type adoptionOffer struct {
+	Cluster    *kafkameta.Cluster
+	Share      *kafkameta.Share
+	Logs       []kafkalog.Summary
+	Properties map[string]string
+	Node       state.Broker // set at the first start
+}
+
+// adoption is the initial state of the new cluster.
+type adoption struct {
+	Snapshot []byte
+	Members  []raftmeta.Member
+	Leaders  []leaderLog
+	Findings Findings
+}
+
+type leaderLog struct {
+	Partition id.TopicPartition
+	Log       kafkalog.Summary
+}
+
+// Node is the migration's part of a running node.
+type Node struct {
+	site     *Site
+	held     locks
+	exchange *exchange[adoptionOffer, adoption]
+}
+
+// OpenNode returns nil unless dataDirs were adopted. It keeps Kafka from starting until Close. The caller has locked dataDirs.
+func OpenNode(dataDirs []string, port *cluster.Cluster) (*Node, error) {
+	var dirs []string
+	for i, dir := range dataDirs {
+		if home := filepath.Dir(dir); homeName.MatchString(filepath.Base(home)) {
+			dirs = append(dirs, filepath.Dir(home))
+		} else if i == 0 {
+			return nil, nil
+		}
+	}
+	s, err := openSite(dirs)
+	if err != nil || s.record.Phase == "" {
+		return nil, err
+	}
+	s.ZooKeeperOnly = s.record.ZooKeeperDirs != nil
+	n := &Node{site: s}
+	if err := n.guard(); err != nil {
+		n.Close()
+		return nil, err
+	}
+	n.exchange = &exchange[adoptionOffer, adoption]{
+		name: "migrate.adopt", port: port, self: s.record.Node, peers: s.record.Peers, file: s.file(adoptionFile), decide: n.decide, persistent: true,
+		remedy: "run `barnabas migrate adopt` and `barnabas server` there. If a broker is permanently lost, stop the others and run " +
+			"`barnabas migrate adopt --without ID` on each",
+	}
+	n.exchange.register()
+	return n, nil
+}
+
+// guard refuses to run beside Kafka, or on data that Kafka has superseded.
+func (n *Node) guard() error {
+	s := n.site
+	if err := s.mayStart(); err != nil || s.ZooKeeperOnly {
+		return err
+	}
+	// One lock stops Kafka, and the node must be able to start after another disk has failed.
+	if err := n.held.takeKafka(s.disks[0].source); err != nil || s.record.Phase == finished {
+		return err
+	}
+	switch ran, written, err := s.kafkaActivity(); {
+	case err != nil && !s.formed():
+		return err
+	case ran && !s.formed():
+		return errors.New("Kafka has run since `barnabas migrate adopt`, so the adopted data is outdated: run that command again on every host")
+	case len(written) > 0:
+		return fmt.Errorf("Kafka has run since the adoption and written to %s, so its logs and barnabas's have diverged: keep barnabas's with "+
+			"`barnabas migrate finish`, or Kafka's with `barnabas migrate rollback --discard`, on every host", abbreviate(written))
+	}
+	return nil
+}
+
+// Close lets Kafka start.
+func (n *Node) Close() { n.held.release() }
+
+// FirstStart waits for all brokers, then installs the metadata and the logs. It must precede Raft, and does nothing at later starts.
+func (n *Node) FirstStart(ctx context.Context, self state.Broker, waiting func(reason string), log *slog.Logger) error {
+	s := n.site
+	if s.record.Phase != adopted {
+		return nil
+	}
+	if s.ZooKeeperOnly {
+		return s.enter(started)
+	}
+	if self.ID != s.record.Node {
+		return fmt.Errorf("broker %d was adopted here, but the configuration has ID %d: restore broker.id", s.record.Node, self.ID)
+	}
+	n.exchange.waiting = waiting
+	a, err := n.agree(ctx, self)
+	if errors.Is(err, errNotIncluded) {
+		return fmt.Errorf("%w: to add it, move the contents of log.dirs aside and keep them, then start it with --replace and the flags that `barnabas cluster token` prints", err)
+	} else if err != nil {
+		return err
+	}
+	for _, f := range a.Findings {
+		log.Warn("migration warning", "reason", describeFinding(f))
+	}
+	if err := n.installLogs(ctx, a, log); err != nil {
+		return err
+	}
+	dir := s.disks[0].data(raftDir)
+	if err := removeAll([]string{dir}); err != nil { // of an interrupted attempt
+		return err
+	}
+	if err := raftmeta.Seed(dir, bytes.NewReader(a.Snapshot), a.Members, log); err != nil {
+		return err
+	}
+	log.Info("adopted the Kafka cluster", "cluster", s.record.ClusterID, "source", s.record.Release, "brokers", len(a.Members), "partitions", len(a.Leaders))
+	return s.enter(started)
+}
+
+func (n *Node) agree(ctx context.Context, self state.Broker) (*adoption, error) {
+	if n.site.formed() {
+		return n.exchange.stored()
+	}
+	var offer adoptionOffer
+	if err := readPacked(n.site.file(offerFile), &offer); err != nil {
+		return nil, fmt.Errorf("%w: run `barnabas migrate adopt` again", err)
+	}
+	offer.Node = self
+	token, err := digest(self.Directory, offer.Cluster.Fingerprint(), offer.Logs)
+	if err != nil {
+		return nil, err
+	}
+	return n.exchange.agree(ctx, &offer, token)
+}
+
+// decide builds the first snapshot from the newest copy of ZooKeeper and every broker's logs.
+func (n *Node) decide(_ context.Context, offerOf func(id.BrokerID) (*adoptionOffer, error)) (*adoption, error) {
+	in := kafkameta.Input{Release: n.site.record.Release, Logs: map[id.BrokerID][]kafkalog.Summary{}, Now: time.Now()}
+	a, brokers, fingerprints := &adoption{}, n.exchange.participants(), map[id.BrokerID]string{}
+	for i, b := range brokers {
+		offer, err := offerOf(b)
+		if err != nil {
+			return nil, err
+		}
+		if in.Cluster == nil || offer.Cluster.Zxid > in.Cluster.Zxid {
+			in.Cluster = offer.Cluster
+		}
+		if i == 0 {
+			in.Properties = offer.Properties
+		}
+		in.Properties = kafkameta.LargerSizeLimit(in.Properties, offer.Properties)
+		fingerprints[b], in.Logs[b] = offer.Cluster.Fingerprint(), offer.Logs
+		in.Shares, in.Nodes = append(in.Shares, offer.Share), append(in.Nodes, offer.Node)
+		addr := joinAddress(offer.Node.Cluster.Host, int(offer.Node.Cluster.Port))
+		a.Members = append(a.Members, raftmeta.Member{Server: raftmeta.Server{ID: offer.Node.Directory, Addr: addr}, Voter: i == 0 || i < 3 && len(brokers) >= 3})
+	}
+	newest := in.Cluster.Fingerprint()
+	if outdated := slices.DeleteFunc(brokers, func(b id.BrokerID) bool { return fingerprints[b] == newest }); len(outdated) > 0 {
+		return nil, fmt.Errorf("topics or leaders changed in ZooKeeper after brokers %v were adopted, or their --exclude-topic differs: stop barnabas there, "+
+			"run `barnabas migrate adopt` again with ZooKeeper's final state, and start it", outdated)
+	}
+	result, err := kafkameta.Build(in)
+	if err == nil {
+		a.Findings = result.Findings
+		err = a.Findings.Err()
+	}
+	if err != nil {
+		return nil, fmt.Errorf("the cluster cannot be adopted (Kafka can start once barnabas is stopped): %w", err)
+	}
+	for tp, summary := range result.Leaders {
+		a.Leaders = append(a.Leaders, leaderLog{tp, summary})
+	}
+	var snapshot bytes.Buffer
+	_, err = result.Snapshot.WriteTo(&snapshot)
+	a.Snapshot = snapshot.Bytes()
+	return a, err
+}
+
+// installLogs truncates the imported logs to their last leaders' and moves them into the data directories.
+func (n *Node) installLogs(ctx context.Context, a *adoption, log *slog.Logger) error {
+	leaders := map[id.TopicPartition]kafkalog.Summary{}
+	for _, l := range a.Leaders {
+		leaders[l.Partition] = l.Log
+	}
+	for i, dir := range n.site.dirs() {
+		d := n.site.disks[i]
+		if !exists(d.data(partitionsDir)) {
+			if !exists(dir.Target) {
+				return fmt.Errorf("the imported logs in %s are missing: run `barnabas migrate rollback --discard` on every host and adopt again", dir.Target)
+			}
+			results, err := kafkalog.Align(ctx, []kafkalog.Dir{dir}, leaders)
+			if err != nil {
+				return err
+			}
+			for _, r := range results {
+				if r.Kept < r.End {
+					log.Warn("truncated a replica to match its last leader", "topic", r.Topic, "partition", r.Partition, "from", r.End, "to", r.Kept)
+				}
+			}
+		}
+		if err := moveAll([]string{dir.Target}, d.data()); err != nil {
+			return err
+		}
+		// It has a file for each segment, so deleting it now would add to the downtime.
+		if err := moveAll([]string{d.data(partitionsDir, kafkalog.ProgressDir)}, d.work()); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,115 @@
+// Package adoption adopts a cluster of Kafka and ZooKeeper in place, and returns it to Kafka. Every operation runs on one host and can be
+// repeated after a crash. docs/design/migration.md describes the steps.
+package adoption
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/javaconf"
+	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
+	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
+	"github.com/barnabas-mq/barnabas/node/config"
+	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
+)
+
+// Host is one Kafka broker, or one ZooKeeper server on a machine without a broker.
+type Host struct {
+	*Site
+	Options
+	File string // server.properties or zoo.cfg
+	// Properties holds the content of File, with variables and overrides, by lower-case key.
+	Properties map[string]string
+	// Config is Properties as barnabas reads them, unless there is a ConfigError.
+	Config      config.Config
+	ConfigError error
+	// ZooKeeper reaches the ensemble of zookeeper.connect.
+	ZooKeeper zkclient.Servers
+	// Progress and Waiting report on long operations. Neither may be nil.
+	Progress func(step string, done, total int64)
+	Waiting  func(reason string)
+}
+
+// Options are the operator's choices. Prepare and Adopt remember those of the first group.
+type Options struct {
+	Secret    string
+	Release   kafkameta.Release
+	Chroot    string
+	Nodes     map[id.BrokerID]string // the brokers' cluster ports
+	Overrides map[string]string
+	// ExcludedTopics and CorruptSegments replace the remembered lists unless they are nil.
+	ExcludedTopics, CorruptSegments []string
+
+	ZooKeeperFiles []string
+	Without        []id.BrokerID // permanently lost brokers, sorted
+	AcceptDataLoss bool
+	OverwriteKafka bool   // roll back although Kafka has run since the adoption
+	Unit           string // name of the node's systemd unit; empty if it has none
+}
+
+// dirs pairs Kafka's log directories with the directories of their imports.
+func (s *Site) dirs() []kafkalog.Dir { return s.dirsOf(s.record.plan) }
+
+func (s *Site) dirsOf(p plan) (dirs []kafkalog.Dir) {
+	if s.ZooKeeperOnly {
+		return nil
+	}
+	for _, d := range s.disks {
+		dirs = append(dirs, kafkalog.Dir{Source: d.source, Target: d.work(importDir), Corrupt: p.CorruptSegments})
+	}
+	return dirs
+}
+
+// command formats a command line for this host.
+func (h *Host) command(subcommand string) string {
+	return fmt.Sprintf("`barnabas %s --config %s`", subcommand, h.File)
+}
+
+// identity returns the IDs in the configuration and in Kafka's meta.properties. Kafka stores the cluster ID there since 2.4.
+func (h *Host) identity() (broker id.BrokerID, cluster string, err error) {
+	text := cmp.Or(h.Properties["broker.id"], h.Properties["node.id"], "-1")
+	for _, d := range h.disks {
+		meta, err := readProperties(filepath.Join(d.source, metaFile))
+		if err != nil {
+			return 0, "", err
+		}
+		switch stored := meta["broker.id"]; {
+		case stored == "" && meta["directory.id"]+meta["node.id"] != "":
+			return 0, "", fmt.Errorf("%s belongs to a KRaft or barnabas node: only a broker that uses ZooKeeper can be adopted", d.source)
+		case stored != "" && text != "-1" && stored != text:
+			return 0, "", fmt.Errorf("%s belongs to broker %s, not to broker %s: pass this broker's own configuration file", d.source, stored, text)
+		case stored != "":
+			text = stored
+		}
+		cluster = cmp.Or(cluster, meta["cluster.id"])
+	}
+	n, err := strconv.ParseInt(text, 10, 32)
+	if err != nil || n < 0 {
+		return 0, "", fmt.Errorf("neither %s nor %s has a valid broker.id: pass --override broker.id=N", h.File, metaFile)
+	}
+	return id.BrokerID(n), cluster, nil
+}
+
+// readProperties treats a missing file as empty.
+func readProperties(file string) (map[string]string, error) {
+	data, err := os.ReadFile(file)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	list, err := javaconf.Properties(data)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", file, err)
+	}
+	values := map[string]string{}
+	for _, p := range list {
+		values[p.Key] = strings.TrimSpace(p.Value)
+	}
+	return values, nil
+}

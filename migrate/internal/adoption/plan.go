@@ -1,0 +1,264 @@
+package adoption
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"fmt"
+	"maps"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/node/config"
+	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
+)
+
+// zooKeeperNodeBase plus myid is the node ID on a ZooKeeper host.
+const zooKeeperNodeBase = 9000
+
+const nodesRemedy = "list the cluster ports of all brokers on every host, as in --nodes 0@kafka0:7946,1@kafka1:7946"
+
+// planNode derives the settings that Kafka's or ZooKeeper's file lacks.
+func (h *Host) planNode(ctx context.Context, in *inspection, tree *zkclient.Tree) error {
+	p := &in.plan
+	p.Overrides = map[string]string{}
+	maps.Copy(p.Overrides, h.record.Overrides)
+	maps.Copy(p.Overrides, h.Overrides)
+	p.Secret = cmp.Or(h.Secret, h.Config.Secret, h.record.Secret)
+	p.Derived = map[string]string{"barnabas.cluster.id": p.ClusterID}
+	if h.Config.Certificate == "" {
+		p.Derived[secretKey] = cmp.Or(p.Secret, rand.Text())
+	}
+	if c := h.Config; len(c.Voters)+len(c.Join) > 0 || c.ClusterID != "" && c.ClusterID != p.ClusterID {
+		in.findings.block("remove them", "barnabas.voters, barnabas.join and barnabas.cluster.id conflict with the migration, which forms the cluster")
+	}
+	h.planHosts(in, tree.Live)
+	h.planPeers(in)
+	if h.ZooKeeperOnly {
+		if err := h.planController(ctx, in, tree); err != nil {
+			return err
+		}
+	} else {
+		h.planBroker(in)
+		h.planZooKeeperPort(ctx, in)
+	}
+	p.Derived["node.id"] = fmt.Sprint(p.Node)
+	return nil
+}
+
+// requireSecret fails if several nodes have nothing to authenticate each other with.
+func (h *Host) requireSecret(p plan) error {
+	if p.Secret != "" || h.Config.Certificate != "" || len(p.Peers) == 1 && !h.ZooKeeperOnly {
+		return nil
+	}
+	return fmt.Errorf("the nodes need a shared secret to authenticate each other: run `openssl rand -hex 16 > secret` once, "+
+		"copy the file to every host and pass --secret-file (or set %s)", secretKey)
+}
+
+// interBroker returns the bound and advertised addresses that Kafka replicates through.
+func (h *Host) interBroker() (bound, advertised config.Listener) {
+	name := cmp.Or(h.Properties["inter.broker.listener.name"], h.Properties["security.inter.broker.protocol"], "PLAINTEXT")
+	find := func(listeners []config.Listener) config.Listener {
+		return listeners[max(0, slices.IndexFunc(listeners, func(l config.Listener) bool { return strings.EqualFold(l.Name, name) }))]
+	}
+	return find(h.Config.Listeners), find(h.Config.Advertised)
+}
+
+// planHosts remembers the brokers' hosts, because their registrations disappear when they stop.
+func (h *Host) planHosts(in *inspection, live bool) {
+	p := &in.plan
+	p.Hosts, p.Hostname = map[id.BrokerID]string{}, h.record.Hostname
+	maps.Copy(p.Hosts, h.record.Hosts)
+	_, own := h.interBroker()
+	hostname, _ := os.Hostname()
+	holders := in.cluster.BrokerIDs()
+	for _, b := range in.cluster.Brokers {
+		if !live && !slices.Contains(holders, b.ID) {
+			continue
+		}
+		for i, e := range endpointsOf(b) {
+			if i == 0 || strings.EqualFold(e.Name, own.Name) {
+				p.Hosts[b.ID] = e.Host
+			}
+			byDefault := func(l config.Listener) bool { return strings.EqualFold(l.Name, e.Name) && l.Host == hostname }
+			if !h.ZooKeeperOnly && b.ID == p.Node && slices.ContainsFunc(h.Config.Advertised, byDefault) {
+				p.Hostname = e.Host // Kafka advertises the canonical name
+			}
+		}
+	}
+	if !h.ZooKeeperOnly && p.Hosts[p.Node] == "" {
+		p.Hosts[p.Node] = own.Host
+	}
+}
+
+// rank counts the brokers with a lower ID on the same host.
+func (p *plan) rank(broker id.BrokerID) (n int) {
+	for other, host := range p.Hosts {
+		if other < broker && host == p.Hosts[broker] {
+			n++
+		}
+	}
+	return n
+}
+
+func (h *Host) planPeers(in *inspection) {
+	p := &in.plan
+	if p.Nodes = h.Nodes; p.Nodes == nil {
+		p.Nodes = h.record.Nodes
+	}
+	p.Peers = map[id.BrokerID]string{}
+	for b, addr := range p.Nodes {
+		host, _ := splitAddress(addr)
+		p.Hosts[b] = cmp.Or(p.Hosts[b], host)
+	}
+	_, port := splitAddress(h.Config.ClusterAdvertise)
+	explicit := h.Properties["cluster.port"]+h.Properties["cluster.listener"]+h.Properties["cluster.advertised.listener"] != ""
+	for _, b := range slices.Sorted(maps.Keys(p.Hosts)) {
+		p.Peers[b] = cmp.Or(p.Nodes[b], joinAddress(p.Hosts[b], port+p.rank(b)))
+		if explicit && p.Nodes[b] == "" && p.rank(b) > 0 {
+			in.findings.block(nodesRemedy, "broker %d shares its host with another, and the cluster port is not the default", b)
+		}
+	}
+	holders := in.cluster.BrokerIDs()
+	for _, b := range holders {
+		if p.Peers[b] == "" && !slices.Contains(h.Without, b) {
+			in.findings.block(fmt.Sprintf("run `migrate prepare` while it is up, or %s; if it is permanently lost, pass --without %d", nodesRemedy, b),
+				"broker %d holds replicas but is not registered in ZooKeeper, so its address is unknown", b)
+		}
+	}
+	for _, b := range h.Without {
+		if b == p.Node && !h.ZooKeeperOnly || p.Peers[b] == "" && !slices.Contains(holders, b) {
+			in.findings.block("list only lost brokers", "--without %d names this broker or an unknown one", b)
+			continue
+		}
+		delete(p.Peers, b)
+	}
+}
+
+// planBroker places the cluster port on the inter-broker network, and keeps the ports of brokers on one host apart.
+func (h *Host) planBroker(in *inspection) {
+	p := &in.plan
+	bound, advertised := h.interBroker()
+	host, port := splitAddress(p.Peers[p.Node])
+	listen := cmp.Or(h.Properties["cluster.listener"], joinAddress(bound.Host, port))
+	if given := h.Properties["cluster.port"]; given != "" && p.Nodes[p.Node] != "" && given != strconv.Itoa(port) {
+		in.findings.block("make them equal", "cluster.port is %s, but --nodes has %s for this broker", given, p.Nodes[p.Node])
+	}
+	if bound.Host != h.Config.Listeners[0].Host {
+		p.Derived["cluster.listener"] = listen
+	} else {
+		p.Derived["cluster.port"] = strconv.Itoa(port)
+	}
+	if p.Nodes[p.Node] != "" || advertised.Host != h.Config.Advertised[0].Host {
+		p.Derived["cluster.advertised.listener"] = joinAddress(host, port)
+	}
+	in.probePort(listen, "cluster.port")
+	if admin := h.Config.AdminListen; admin != "" {
+		if host, port := splitAddress(admin); p.rank(p.Node) > 0 && h.Properties["admin.port"]+h.Properties["admin.listener"] == "" {
+			port += p.rank(p.Node)
+			admin, p.Derived["admin.port"] = joinAddress(host, port), strconv.Itoa(port)
+		}
+		in.probePort(admin, "admin.port")
+	}
+}
+
+// probePort only warns, because Kafka or ZooKeeper may be what holds the port.
+func (in *inspection) probePort(addr, key string) {
+	listener, err := net.Listen("tcp", addr)
+	if err != nil {
+		in.findings.warn("unless it becomes free when Kafka and ZooKeeper stop, pass --override "+key+"=PORT on every host", "%s cannot be opened (%v)", key, err)
+		return
+	}
+	listener.Close()
+}
+
+// planZooKeeperPort takes over the ZooKeeper server on this host, if there is one. Other hosts get no such port, because their firewalls do not expect it.
+func (h *Host) planZooKeeperPort(ctx context.Context, in *inspection) {
+	p := &in.plan
+	wildcard := isWildcard(h.Config.Listeners[0].Host)
+	var local, elsewhere []string
+	for _, addr := range slices.Sorted(slices.Values(h.ZooKeeper.Addrs)) {
+		host, port := splitAddress(addr)
+		onBroker := func(broker string) bool { return sameHost(ctx, host, broker) }
+		switch own := onBroker(p.Hosts[p.Node]); {
+		case own && !wildcard:
+			local = append(local, addr)
+		case own, isThisMachine(ctx, host, p.Hosts[p.Node]):
+			local = append(local, joinAddress("", port)) // ZooKeeper's default
+		case !slices.ContainsFunc(slices.Collect(maps.Values(p.Hosts)), onBroker):
+			elsewhere = append(elsewhere, addr)
+		}
+	}
+	if rank := p.rank(p.Node); rank < len(local) {
+		p.Derived["zookeeper.listener"] = local[rank]
+		if p.SharedEnsemble && h.Properties["zookeeper.port"]+h.Properties["zookeeper.listener"] == "" {
+			in.findings.warn("if ZooKeeper keeps running for the other clusters, pass --override zookeeper.port=PORT", "barnabas needs ZooKeeper's address %s", local[rank])
+		}
+	} else {
+		p.Derived["zookeeper.port"] = "-1"
+	}
+	if len(elsewhere) > 0 {
+		in.findings.warn("to keep serving its clients, run the same commands there with --config zoo.cfg, and use one --secret-file on all hosts",
+			"ZooKeeper at %s is not on a broker's host", strings.Join(elsewhere, ", "))
+	}
+}
+
+// planController plans a node without partitions on a ZooKeeper host. It joins once the brokers have formed the cluster.
+func (h *Host) planController(ctx context.Context, in *inspection, tree *zkclient.Tree) error {
+	p := &in.plan
+	myID := 0 // a standalone server has none
+	if data, err := os.ReadFile(filepath.Join(h.disks[0].source, "myid")); err == nil {
+		if myID, err = strconv.Atoi(strings.TrimSpace(string(data))); err != nil {
+			return fmt.Errorf("ZooKeeper's myid file is invalid: %w", err)
+		}
+	}
+	if p.Node = h.Config.NodeID; p.Node == id.NoBroker {
+		p.Node = id.BrokerID(zooKeeperNodeBase + myID)
+	}
+	if p.Hosts[p.Node] != "" {
+		in.findings.block("pass --override node.id=N", "node ID %d belongs to a broker", p.Node)
+	}
+	bind, _ := splitAddress(h.Config.ZooKeeperListen)
+	server := h.Properties[fmt.Sprintf("server.%d", myID)]
+	host, _, _ := strings.Cut(server, ":")
+	if ipv6, _, ok := strings.Cut(server, "]"); ok && server[0] == '[' {
+		host = ipv6[1:]
+	}
+	if !isWildcard(bind) || isWildcard(host) {
+		host = bind
+	}
+	if h.Properties["clientport"]+h.Properties["zookeeper.port"]+h.Properties["zookeeper.listener"] == "" {
+		in.findings.block("pass --override zookeeper.port=PORT", "%s has no clientPort", h.File)
+	}
+	// The listeners are never opened; they give the other ports their host.
+	p.Derived["listeners"] = "PLAINTEXT://" + joinAddress(bind, 9092)
+	if !isWildcard(host) {
+		p.Derived["advertised.listeners"] = "PLAINTEXT://" + joinAddress(host, 9092)
+	}
+	p.Derived["process.roles"] = "controller"
+	p.Derived["admin.port"] = "-1" // a zoo.cfg has no users to protect it with
+	p.Derived["zookeeper.chroots"] = p.Chroot
+	p.Derived["barnabas.join"] = strings.Join(slices.Sorted(maps.Values(p.Peers)), ",")
+	if len(tree.Nodes[p.Chroot+"/brokers/topics"].ACL) > 0 {
+		p.Derived["zookeeper.set.acl"] = "true"
+	}
+	for _, dir := range h.zooKeeperDirs() {
+		p.ZooKeeperDirs = append(p.ZooKeeperDirs, filepath.Join(dir, "version-2"))
+	}
+	if len(p.Peers) == 0 {
+		in.findings.block(nodesRemedy, "no broker is known")
+	}
+	_, port := splitAddress(h.Config.ClusterListen)
+	for b, addr := range p.Peers {
+		if peer, peerPort := splitAddress(addr); peerPort == port && (sameHost(ctx, peer, host) || isWildcard(bind) && isThisMachine(ctx, peer, "")) {
+			in.findings.block("run the commands only with its server.properties", "broker %d runs on this host and will serve the ZooKeeper port", b)
+		}
+	}
+	in.probePort(joinAddress(bind, port), "cluster.port")
+	return nil
+}

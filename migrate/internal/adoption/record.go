@@ -1,0 +1,180 @@
+package adoption
+
+import (
+	"bytes"
+	"compress/gzip"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
+)
+
+// phase is how far a host has come. It is empty before the first Prepare or Adopt.
+type phase string
+
+const (
+	prepared phase = "prepared" // the import is incomplete
+	adopted  phase = "adopted"  // the node may start
+	started  phase = "started"  // the node owns the imported logs
+	finished phase = "finished" // Kafka's files are deleted
+
+	exported   phase = "exported"    // Kafka's old logs are being moved out
+	vacated    phase = "vacated"     // the exported logs are being moved in
+	restored   phase = "restored"    // the node's data is being retired
+	rolledBack phase = "rolled-back" // Kafka may start
+)
+
+const recordVersion = 1
+
+// record is the persistent state of a host's migration.
+type record struct {
+	Version int   `json:"version"`
+	Phase   phase `json:"phase"`
+	Disks   int   `json:"disks"`
+	plan
+	// Imported means that the last Prepare has read all logs.
+	Imported  bool `json:"imported,omitempty"`
+	Rollbacks int  `json:"rollbacks,omitempty"` // completed ones
+	// Rollback lets a repeated rollback reach the other brokers without the node's data.
+	Rollback *rollbackPort `json:"rollback,omitempty"`
+}
+
+// plan is what a host has learned about its cluster and derived from it.
+type plan struct {
+	Node      id.BrokerID       `json:"node"`
+	ClusterID string            `json:"clusterId"`
+	Chroot    string            `json:"chroot,omitempty"`
+	Release   kafkameta.Release `json:"release"`
+	// Evidence explains Release. Exact is false if it was inferred from znodes.
+	Evidence string `json:"evidence"`
+	Exact    bool   `json:"exact,omitempty"`
+
+	Hosts    map[id.BrokerID]string `json:"hosts"`           // of the inter-broker listeners
+	Nodes    map[id.BrokerID]string `json:"nodes,omitempty"` // Options.Nodes
+	Peers    map[id.BrokerID]string `json:"peers"`           // cluster ports of all participating brokers
+	Without  []id.BrokerID          `json:"without,omitempty"`
+	Retired  []id.BrokerID          `json:"retired,omitempty"`  // those of Without that were down while others led all their partitions
+	Hostname string                 `json:"hostname,omitempty"` // that Kafka advertised by default
+
+	ExcludedTopics []string `json:"excludedTopics,omitempty"`
+	// CorruptSegments are imported without their invalid batches. Each is TOPIC-PARTITION/FILE.
+	CorruptSegments []string `json:"corruptSegments,omitempty"`
+
+	Secret    string            `json:"secret,omitempty"`
+	Overrides map[string]string `json:"overrides,omitempty"`
+	Derived   map[string]string `json:"derived"`
+	// ZooKeeperDirs are the version-2 directories of a ZooKeeper host.
+	ZooKeeperDirs []string `json:"zooKeeperDirs,omitempty"`
+	// SharedEnsemble means that ZooKeeper holds other Kafka clusters too.
+	SharedEnsemble bool `json:"sharedEnsemble,omitempty"`
+}
+
+func (s *Site) load() error {
+	var r record
+	switch err := readJSON(s.file(recordFile), &r); {
+	case errors.Is(err, fs.ErrNotExist):
+	case errors.Is(err, fs.ErrPermission):
+		return fmt.Errorf("%w: run barnabas as the user that ran Kafka, or change the owner of %s recursively", err, s.disks[0].source)
+	case err != nil:
+		return fmt.Errorf("cannot read the state of the migration: %w", err)
+	case r.Version != recordVersion:
+		return fmt.Errorf("%s has version %d: use the barnabas release that wrote it", s.file(recordFile), r.Version)
+	}
+	s.record = r
+	return nil
+}
+
+// enter stores the record with a new phase.
+func (s *Site) enter(p phase) error {
+	s.record.Version, s.record.Phase = recordVersion, p
+	return writeJSON(s.file(recordFile), s.record)
+}
+
+// formed reports whether this host is part of a barnabas cluster that may have accepted writes.
+func (s *Site) formed() bool {
+	p := s.record.Phase
+	return p == started || p == finished || p == adopted && exists(s.file(adoptionFile))
+}
+
+// registered reports whether the node has ever registered, which is when it stores the cluster ID.
+func (s *Site) registered() bool {
+	meta, _ := readProperties(s.disks[0].data(metaFile))
+	return meta["cluster.id"] != ""
+}
+
+// rollingBack reports whether a rollback has passed the point after which the node must not run.
+func (s *Site) rollingBack() bool {
+	p := s.record.Phase
+	return p == exported || p == vacated || p == restored || p == started && exists(s.file(rollbackFile))
+}
+
+func readJSON(file string, v any) error {
+	data, err := os.ReadFile(file)
+	if err != nil {
+		return err
+	}
+	if err := json.Unmarshal(data, v); err != nil {
+		return fmt.Errorf("%s is corrupt: %w", file, err)
+	}
+	return nil
+}
+
+func writeJSON(file string, v any) error {
+	data, err := json.MarshalIndent(v, "", "  ")
+	if err != nil {
+		return err
+	}
+	return vfs.WriteFileAtomic(vfs.OS(), file, data)
+}
+
+// pack encodes v as compressed JSON.
+func pack(v any) ([]byte, error) {
+	var b bytes.Buffer
+	w, _ := gzip.NewWriterLevel(&b, gzip.BestSpeed) // the level is valid
+	err := errors.Join(json.NewEncoder(w).Encode(v), w.Close())
+	return b.Bytes(), err
+}
+
+func unpack(data []byte, v any) error {
+	r, err := gzip.NewReader(bytes.NewReader(data))
+	if err != nil {
+		return err
+	}
+	if data, err = io.ReadAll(r); err != nil { // verifies the checksum
+		return err
+	}
+	return json.Unmarshal(data, v)
+}
+
+func readPacked(file string, v any) error {
+	data, err := os.ReadFile(file)
+	if err != nil {
+		return err
+	}
+	if err := unpack(data, v); err != nil {
+		return fmt.Errorf("%s is corrupt: %w", file, err)
+	}
+	return nil
+}
+
+func writePacked(file string, v any) error {
+	data, err := pack(v)
+	if err != nil {
+		return err
+	}
+	return vfs.WriteFileAtomic(vfs.OS(), file, data)
+}
+
+func digest(values ...any) (string, error) {
+	h := sha256.New()
+	err := json.NewEncoder(h).Encode(values)
+	return hex.EncodeToString(h.Sum(nil)), err
+}

@@ -1,0 +1,80 @@
+package adoption
+
+import (
+	"context"
+	"encoding/binary"
+	"io"
+	"net"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
+)
+
+const (
+	probeTimeout   = 2 * time.Second
+	releaseFromCLI = "--source-version"
+)
+
+// planRelease determines the source's release from the best evidence available.
+func (h *Host) planRelease(ctx context.Context, in *inspection) {
+	p := &in.plan
+	p.Release, p.Evidence, p.Exact = h.record.Release, h.record.Evidence, h.record.Exact
+	if h.Release != "" {
+		p.Release, p.Evidence, p.Exact = h.Release, releaseFromCLI, true
+	}
+	// A release without a cluster ID may log an error for ApiVersions.
+	if p.Evidence != releaseFromCLI && !h.ZooKeeperOnly && in.cluster.ClusterID != "" {
+		for _, l := range h.Config.Listeners {
+			if l.TLS != nil {
+				continue
+			}
+			if versions := apiVersions(ctx, l.Address()); len(versions) > 0 {
+				p.Release, p.Evidence, p.Exact = kafkameta.ReleaseOfAPIs(versions), "the broker's API versions", true
+				break
+			}
+		}
+	}
+	// Brokers' registrations are evidence too, and are gone after the stop.
+	if !p.Exact && (p.Release == "" || len(in.cluster.Brokers) > 0) {
+		p.Release, p.Evidence = in.cluster.DetectRelease(h.Properties)
+	}
+}
+
+// apiVersions returns a broker's highest version of each API, or nil if it does not respond.
+func apiVersions(ctx context.Context, addr string) map[int16]int16 {
+	conn, err := (&net.Dialer{Timeout: probeTimeout}).DialContext(ctx, "tcp", addr)
+	if err != nil {
+		return nil
+	}
+	defer conn.Close()
+	_ = conn.SetDeadline(time.Now().Add(5 * probeTimeout))
+	formatter := kmsg.NewRequestFormatter(kmsg.FormatterClientID("barnabas-migrate"))
+	if _, err := conn.Write(formatter.AppendRequest(nil, kmsg.NewPtrApiVersionsRequest(), 1)); err != nil {
+		return nil
+	}
+	var header struct{ Size, CorrelationID int32 }
+	if binary.Read(conn, binary.BigEndian, &header) != nil || header.Size < 4 || header.Size > 1<<16 {
+		return nil
+	}
+	var response kmsg.ApiVersionsResponse
+	body := make([]byte, header.Size-4)
+	if _, err := io.ReadFull(conn, body); err != nil || response.ReadFrom(body) != nil {
+		return nil
+	}
+	versions := map[int16]int16{}
+	for _, k := range response.ApiKeys {
+		versions[k.ApiKey] = k.MaxVersion
+	}
+	return versions
+}
+
+// listening reports whether a connection to addr succeeds.
+func listening(ctx context.Context, addr string) bool {
+	conn, err := (&net.Dialer{Timeout: probeTimeout}).DialContext(ctx, "tcp", addr)
+	if err == nil {
+		conn.Close()
+	}
+	return err == nil
+}

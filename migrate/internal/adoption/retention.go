@@ -1,0 +1,52 @@
+package adoption
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/display"
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
+	"github.com/barnabas-mq/barnabas/node/config"
+)
+
+// previewRetention returns what barnabas would delete on this host if it started now, or nil if that is unknown.
+func (h *Host) previewRetention(ctx context.Context, in *inspection, findings *Findings) map[string]kafkalog.Expired {
+	if h.ConfigError != nil {
+		return nil
+	}
+	static := kafkalog.Retention{Ms: h.Config.Log.RetentionTime.Milliseconds(), Bytes: h.Config.Log.RetentionBytes}
+	if h.Config.Log.RetentionTime == config.Unlimited {
+		static.Ms = -1
+	}
+	limits, expired := map[id.TopicPartition]kafkalog.Retention{}, map[string]kafkalog.Expired{}
+	for tp := range in.assigned() {
+		limits[tp] = in.cluster.Retention(tp.Topic, in.plan.Node, in.plan.Release, h.Properties, static)
+	}
+	for _, d := range h.dirsOf(in.plan) {
+		if err := kafkalog.PreviewRetention(ctx, d, limits, time.Now(), expired); err != nil {
+			findings.block("", "%v", err)
+			return nil
+		}
+	}
+	if len(expired) > 0 {
+		findings.warn("to keep them, raise retention.ms or retention.bytes in Kafka", "segments are past retention, and the first pass deletes %s", describeExpired(expired))
+	}
+	if early := slices.DeleteFunc(slices.Sorted(maps.Keys(expired)), func(topic string) bool { return expired[topic].Early == 0 }); len(early) > 0 {
+		findings.block("raise retention.ms until it covers their timestamps, or wait until Kafka has deleted them",
+			"Kafka keeps segments of %s only because their time indexes are empty, and barnabas would delete them", abbreviate(early))
+	}
+	return expired
+}
+
+func describeExpired(expired map[string]kafkalog.Expired) string {
+	var topics []string
+	for _, topic := range slices.Sorted(maps.Keys(expired)) {
+		topics = append(topics, fmt.Sprintf("%s of %s (%s)", display.Count(expired[topic].Segments, "segment"), topic, FormatBytes(expired[topic].Bytes)))
+	}
+	return cmp.Or(abbreviate(topics), "nothing")
+}

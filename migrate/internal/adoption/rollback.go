@@ -1,0 +1,173 @@
+package adoption
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strconv"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/display"
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
+)
+
+// swapGuard is not named like a partition, so Kafka refuses to start while its logs do not match ZooKeeper.
+const swapGuard = "barnabas_rollback_incomplete"
+
+// How long a finished rollback keeps serving its decision to brokers that may lack it.
+const (
+	coordinatorLinger = 30 * time.Second
+	repeatLinger      = 5 * time.Second
+)
+
+// RollbackReport is the result of a rollback on one host.
+type RollbackReport struct {
+	DryRun       bool              `json:"dryRun"`
+	Node         id.BrokerID       `json:"node"`
+	Release      kafkameta.Release `json:"sourceVersion"`
+	Replicas     int               `json:"replicas"`
+	WrittenBytes int64             `json:"writtenBytes"`
+	Findings     Findings          `json:"findings"`
+	Restart      []string          `json:"restart"` // clients
+	Next         string            `json:"next"`
+}
+
+func (r *RollbackReport) String() string {
+	verb := "returned"
+	if r.DryRun {
+		verb = "would return"
+	}
+	text := fmt.Sprintf("%s node %d to Kafka %s", verb, r.Node, r.Release)
+	if r.Replicas > 0 {
+		text += fmt.Sprintf(": %s, %s written", display.Count(r.Replicas, "replica"), FormatBytes(r.WrittenBytes))
+	}
+	text += "\n" + r.Findings.String()
+	for _, clients := range r.Restart {
+		text += "restart: " + clients + "\n"
+	}
+	return text + "next: " + r.Next + "\n"
+}
+
+func (h *Host) rollbackReport() *RollbackReport {
+	return &RollbackReport{Node: h.record.Node, Release: cmp.Or(h.Release, h.record.Release), Findings: Findings{}, Restart: []string{},
+		Next: "when this has succeeded on all brokers, start Kafka. Later, " + h.command("migrate finish") + " deletes barnabas's files"}
+}
+
+func (h *Host) lockRollback(held *locks) error {
+	if err := h.lockBegun(held); err != nil {
+		return err
+	}
+	if h.record.Phase == finished {
+		return errors.New("the migration is finished and the old files are deleted: copy the topics to a new Kafka cluster instead")
+	}
+	return nil
+}
+
+// Rollback returns this host to Kafka with everything written since the adoption. It waits for the same call on all other brokers.
+func (h *Host) Rollback(ctx context.Context) (*RollbackReport, error) {
+	var held locks
+	defer held.release()
+	if err := h.lockRollback(&held); err != nil {
+		return nil, err
+	}
+	report, repeated := h.rollbackReport(), exists(h.file(rollbackFile))
+	if p := h.record.Phase; p != restored && p != rolledBack {
+		if err := h.lockNode(&held); err != nil {
+			return nil, err
+		}
+		if p == adopted && h.formed() {
+			return nil, fmt.Errorf("the first start of this node was interrupted: run %s, stop it and repeat the rollback", h.command("server"))
+		}
+		if p == adopted && !h.ZooKeeperOnly && len(h.record.Peers) > 1 {
+			report.Findings.warn("if other brokers have served clients, move the contents of this broker's log.dirs aside before starting Kafka, and keep them", "barnabas never served here, so Kafka's files stay as they are")
+		}
+	}
+	if !repeated && (h.record.Phase != started || h.ZooKeeperOnly) {
+		return report, h.retire()
+	}
+	if h.record.Phase != rolledBack {
+		if err := errors.Join(h.requireAdoptedDirs(), h.lockKafka(&held)); err != nil {
+			return nil, err
+		}
+	}
+	if h.record.Phase == started {
+		if err := h.requireKafkaIdle(); err != nil {
+			return nil, err
+		}
+	}
+	run := &rollbackRun{Host: h, report: report}
+	defer run.close()
+	agreed, err := run.agree(ctx)
+	if err == nil && h.record.Phase == started {
+		err = run.beginSwap(ctx, agreed)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if err := h.swap(); err != nil {
+		return nil, err
+	}
+	if err := h.retire(); err != nil {
+		return nil, err
+	}
+	if x := run.commit; repeated {
+		x.linger(ctx, repeatLinger)
+	} else if x.self == x.participants()[0] {
+		x.linger(ctx, coordinatorLinger)
+	}
+	return report, nil
+}
+
+// Discard returns this host to Kafka's own files, without what was written since the adoption.
+func (h *Host) Discard(confirm func(question string) error) (*RollbackReport, error) {
+	var held locks
+	defer held.release()
+	if err := h.lockRollback(&held); err != nil {
+		return nil, err
+	}
+	report := h.rollbackReport()
+	switch p := h.record.Phase; {
+	case p == restored || p == rolledBack:
+		return report, h.retire()
+	case h.rollingBack():
+		return nil, fmt.Errorf("a rollback has already updated ZooKeeper: complete it with %s", h.command("migrate rollback"))
+	}
+	if err := h.lockNode(&held); err != nil {
+		return nil, err
+	}
+	if h.formed() {
+		if err := confirm("Kafka will not have the records, offsets and topics that were written to barnabas."); err != nil {
+			return nil, err
+		}
+		report.Restart = append(report.Restart, "all clients, because offsets, epochs and zxids go back")
+	}
+	return report, h.retire()
+}
+
+func (h *Host) retired(d disk) string { return d.work(retiredDir, strconv.Itoa(h.record.Rollbacks)) }
+
+// retire sets the node's data aside until Finish, and deletes an import that no node has used.
+func (h *Host) retire() error {
+	if h.record.Phase == rolledBack {
+		return nil
+	}
+	if err := h.enter(restored); err != nil {
+		return err
+	}
+	for _, d := range h.disks {
+		if err := removeAll([]string{filepath.Join(d.source, swapGuard), d.work(importDir), d.work(sharesDir), d.work(rehearsalDir), d.work(stagedFile), d.work(exportDir)}); err != nil {
+			return err
+		}
+		if _, err := os.Stat(d.data()); err == nil {
+			if err := moveAll([]string{d.data()}, h.retired(d)); err != nil {
+				return err
+			}
+		}
+	}
+	h.record.Rollbacks++
+	return h.enter(rolledBack)
+}

@@ -1,0 +1,305 @@
+package adoption
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/cluster"
+	"github.com/barnabas-mq/barnabas/cluster/trust"
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
+	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+// rollbackOffer is the state in which one broker stopped.
+type rollbackOffer struct {
+	Index    id.Index
+	Term     id.Term
+	Snapshot []byte
+	Logs     map[string]kafkalog.Position // by partition name
+}
+
+// rollbackDecision is the state that Kafka continues with.
+type rollbackDecision struct {
+	ID       uint64 `json:",string"` // random
+	Snapshot []byte
+	Input    kafkameta.RollbackInput
+	Leaders  map[string]kafkalog.Position
+}
+
+func (d *rollbackDecision) plan() (*state.View, *kafkameta.Rollback, error) {
+	s, err := state.Restore(bytes.NewReader(d.Snapshot), false)
+	if err != nil {
+		return nil, nil, err
+	}
+	plan, err := kafkameta.PlanRollback(s.View(), d.Input)
+	return s.View(), plan, err
+}
+
+// rollbackPort is the stopped node's cluster port.
+type rollbackPort struct {
+	Listen    string                 `json:"listen"`
+	Directory id.DirectoryID         `json:"directory"`
+	Keys      []byte                 `json:"keys"`
+	Foreign   bool                   `json:"foreign,omitempty"`
+	Peers     map[id.BrokerID]string `json:"peers"`
+	Members   []id.DirectoryID       `json:"members"`
+}
+
+// exportOffer is the outcome of one broker's export.
+type exportOffer struct {
+	Decision uint64 `json:",string"`
+	Problem  string
+}
+
+// rollbackRun is a two-phase commit. The brokers agree on a proposal and export their logs for it.
+// Only when all have succeeded is ZooKeeper updated; until then barnabas can start again.
+type rollbackRun struct {
+	*Host
+	report *RollbackReport
+	logs   map[string]*kafkalog.StoppedLog // by partition name; read-only once the port is open
+
+	propose *exchange[rollbackOffer, rollbackDecision]
+	commit  *exchange[exportOffer, rollbackDecision]
+}
+
+func (r *rollbackRun) close() {
+	if r.commit != nil {
+		r.commit.port.Stop()
+	}
+}
+
+// agree returns once ZooKeeper is updated.
+func (r *rollbackRun) agree(ctx context.Context) (*rollbackDecision, error) {
+	if exists(r.file(rollbackFile)) {
+		if err := r.openPort(); err != nil {
+			return nil, err
+		}
+		r.commit.settle(ctx)
+		return r.commit.stored()
+	}
+	offer, err := r.offer(ctx)
+	if err != nil {
+		return nil, err
+	}
+	token, err := digest(offer, r.record.Rollback.Peers)
+	if err = errors.Join(err, removeAll([]string{r.file(proposalFile)})); err != nil { // a broker that still uses it supplies it again
+		return nil, err
+	}
+	if err := r.openPort(); err != nil {
+		return nil, err
+	}
+	d, err := r.propose.agree(ctx, offer, token)
+	if errors.Is(err, errNotIncluded) {
+		err = fmt.Errorf("%w: interrupt the rollback there and repeat it on all hosts. If it has completed there, move the contents of log.dirs aside and keep them, "+
+			"then start Kafka here so that it replicates from them", err)
+	}
+	if err != nil {
+		return nil, err
+	}
+	outcome := exportOffer{Decision: d.ID}
+	if _, err := r.stage(ctx, d); ctx.Err() != nil {
+		return nil, ctx.Err()
+	} else if err != nil {
+		outcome.Problem, r.commit.remedy = err.Error(), "the rollback will then be called off, because the export has failed here: "+err.Error()
+	}
+	return r.commit.agree(ctx, &outcome, fmt.Sprint(token, d.ID))
+}
+
+// decideCommit writes the proposal to ZooKeeper if every broker has exported it.
+func (r *rollbackRun) decideCommit(ctx context.Context, offerOf func(id.BrokerID) (*exportOffer, error)) (*rollbackDecision, error) {
+	const unchanged = "Nothing was changed: repeat the rollback on all brokers, or stop ZooKeeper and start barnabas"
+	d, err := r.propose.stored()
+	if err != nil {
+		return nil, err
+	}
+	for _, b := range r.commit.participants() {
+		switch offer, err := offerOf(b); {
+		case err != nil:
+			return nil, err
+		case offer.Problem != "":
+			return nil, fmt.Errorf("broker %d cannot export its logs: %s. %s", b, offer.Problem, unchanged)
+		case offer.Decision != d.ID:
+			return nil, fmt.Errorf("broker %d has exported its logs for an earlier attempt. %s", b, unchanged)
+		}
+	}
+	_, plan, err := d.plan()
+	if err != nil {
+		return nil, err
+	}
+	if _, err := plan.Write(ctx, r.ZooKeeper); err != nil {
+		return nil, fmt.Errorf("cannot update ZooKeeper (repeat the rollback before starting Kafka): %w", err)
+	}
+	return d, nil
+}
+
+// offer reads the state in which this broker stopped.
+func (r *rollbackRun) offer(ctx context.Context) (*rollbackOffer, error) {
+	h := r.Host
+	if h.ConfigError != nil {
+		return nil, h.ConfigError
+	}
+	if _, err := h.readStoppedSource(ctx); err != nil {
+		return nil, err
+	}
+	offer, view, err := readMetadata(h.disks[0].data(raftDir))
+	if err != nil {
+		return nil, err
+	}
+	port := h.rollbackPeers(view, &r.report.Findings)
+	if err := r.report.Findings.Err(); err != nil {
+		return nil, err
+	}
+	replicas, err := h.localReplicas(view)
+	if err != nil {
+		return nil, err
+	}
+	r.logs = map[string]*kafkalog.StoppedLog{}
+	for _, replica := range slices.Concat(replicas...) {
+		name := filepath.Base(replica.Path)
+		if r.logs[name], err = kafkalog.ReadStoppedLog(replica.Path); err != nil {
+			return nil, err
+		}
+		offer.Logs[name] = r.logs[name].Position
+	}
+	if port.Keys, err = os.ReadFile(cmp.Or(h.Config.Certificate, h.disks[0].data(keysFile))); err != nil {
+		return nil, err
+	}
+	h.record.Rollback = port
+	return offer, h.enter(started)
+}
+
+// rollbackPeers determines the brokers that take part.
+func (h *Host) rollbackPeers(view *state.View, findings *Findings) *rollbackPort {
+	port := &rollbackPort{Listen: h.Config.ClusterListen, Foreign: h.Config.Certificate != "", Peers: map[id.BrokerID]string{}}
+	for _, b := range state.WithBrokerRole(view.RegisteredBrokers()) {
+		switch {
+		case slices.Contains(h.Without, b.ID) || b.Directory == "":
+			findings.warn("before starting Kafka there, move the contents of log.dirs aside and keep them", "broker %d is not rolled back", b.ID)
+		case h.record.Peers[b.ID] == "":
+			findings.block(fmt.Sprintf("stop it before the others, so that it leads no partition, and pass --without %d", b.ID), "broker %d joined after the adoption", b.ID)
+		default:
+			port.Peers[b.ID], port.Members = joinAddress(b.Cluster.Host, int(b.Cluster.Port)), append(port.Members, b.Directory)
+			if b.ID == h.record.Node {
+				port.Directory = b.Directory
+			}
+		}
+	}
+	if port.Directory == "" {
+		findings.block("move the contents of log.dirs aside and keep them, then start Kafka here", "this broker is unregistered or listed in --without")
+	}
+	if _, written, _ := h.kafkaActivity(); len(written) > 0 && h.OverwriteKafka {
+		findings.warn("its logs are kept in "+h.retired(h.disks[0]), "Kafka has written to %s since the adoption, and barnabas's records replace those", abbreviate(written))
+	}
+	return port
+}
+
+func (r *rollbackRun) openPort() error {
+	h, p := r.Host, r.record.Rollback
+	keys, err := trust.Parse(p.Keys)
+	if err == nil && !p.Foreign && keys.First() && keys.Signs() { // such a certificate lasts only an hour
+		keys, err = trust.Found(keys.Signer, p.Directory, time.Now())
+	}
+	if err != nil {
+		return fmt.Errorf("cannot use the node's certificate: %w", err)
+	}
+	keys.Foreign = p.Foreign
+	port, err := cluster.New(cluster.Config{
+		Listen: p.Listen, Advertise: p.Peers[h.record.Node], Directory: p.Directory, ClusterID: h.record.ClusterID, Keys: keys,
+		Incarnation: rand.Uint64() | 1, MinLevel: state.MinLevel, MaxLevel: state.MaxLevel,
+		Standing: func(d id.DirectoryID, _ id.Index) cluster.Standing {
+			if slices.Contains(p.Members, d) {
+				return cluster.Member
+			}
+			return cluster.Unregistered
+		},
+	})
+	if err != nil {
+		return err
+	}
+	r.propose = &exchange[rollbackOffer, rollbackDecision]{
+		name: "migrate.rollback.propose", port: port, self: h.record.Node, peers: p.Peers, file: h.file(proposalFile), decide: h.proposeRollback, waiting: h.Waiting,
+		remedy: "stop barnabas and run `barnabas migrate rollback` there, even if it has run before. If a broker is permanently lost, pass --without ID on all others",
+	}
+	r.commit = &exchange[exportOffer, rollbackDecision]{
+		name: "migrate.rollback.commit", port: port, self: h.record.Node, peers: p.Peers, file: h.file(rollbackFile), decide: r.decideCommit, waiting: h.Waiting,
+		remedy: "every broker must complete its export; run `barnabas migrate rollback` again where it has ended",
+	}
+	r.propose.register()
+	r.commit.register()
+	port.HandleLate(chunkMethod, r.handleChunk)
+	return port.Start()
+}
+
+// readStoppedSource reads the ensemble that was adopted, and verifies that no Kafka broker uses it.
+func (h *Host) readStoppedSource(ctx context.Context) (*kafkameta.Cluster, error) {
+	tree, err := h.readLive(ctx, "stop barnabas on all hosts and start ZooKeeper with its old files")
+	if err != nil {
+		return nil, err
+	}
+	source, err := kafkameta.Parse(tree, h.record.Chroot, h.record.ExcludedTopics...)
+	if err != nil {
+		return nil, err
+	}
+	var findings Findings
+	if source.ID() != h.record.ClusterID {
+		findings.block("start the ensemble that was adopted", "ZooKeeper holds cluster %s instead of %s", source.ID(), h.record.ClusterID)
+	}
+	requireStopped(ctx, source, &findings)
+	return source, findings.Err()
+}
+
+// proposeRollback chooses the newest metadata, as a Raft election would, and the authoritative log of each partition.
+func (h *Host) proposeRollback(ctx context.Context, offerOf func(id.BrokerID) (*rollbackOffer, error)) (*rollbackDecision, error) {
+	newest, logs := &rollbackOffer{}, map[id.BrokerID]map[string]kafkalog.Position{}
+	for b := range h.record.Rollback.Peers {
+		offer, err := offerOf(b)
+		if err != nil {
+			return nil, err
+		}
+		if logs[b] = offer.Logs; cmp.Or(cmp.Compare(offer.Term, newest.Term), cmp.Compare(offer.Index, newest.Index)) > 0 {
+			newest = offer
+		}
+	}
+	source, err := h.readStoppedSource(ctx)
+	if err != nil {
+		return nil, err
+	}
+	d := h.newRollbackDecision(newest.Snapshot, source, h.record.Rollback)
+	view, plan, err := d.plan()
+	if err != nil {
+		return nil, err
+	}
+	var leaderless []string
+	view.Topics(func(t *state.Topic) bool {
+		for i := int32(0); i < t.Partitions && !kafkameta.Internal(t.Name); i++ {
+			name := partitionName(id.TopicPartition{Topic: t.Name, Partition: i})
+			position, ok := logs[plan.Leader(t.Name, i)][name]
+			if d.Leaders[name] = position; !ok {
+				leaderless = append(leaderless, name)
+			}
+		}
+		return true
+	})
+	findings := Findings(plan.Findings)
+	if len(leaderless) > 0 {
+		findings.block("stop ZooKeeper, start barnabas, move their leadership to these brokers and repeat the rollback", "no participating broker has the last leader's log of %s", abbreviate(leaderless))
+	}
+	return d, findings.Err()
+}
+
+func (h *Host) newRollbackDecision(snapshot []byte, source *kafkameta.Cluster, port *rollbackPort) *rollbackDecision {
+	return &rollbackDecision{ID: rand.Uint64(), Snapshot: snapshot, Leaders: map[string]kafkalog.Position{},
+		Input: kafkameta.RollbackInput{Source: source, Release: cmp.Or(h.Release, h.record.Release), Properties: h.Properties, Now: time.Now(),
+			Present: slices.Sorted(maps.Keys(port.Peers))}}
+}

@@ -1,0 +1,113 @@
+package adoption
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
+	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
+)
+
+// rollbackStamp identifies the logs that a rollback replaces: the adopted ones, or with --overwrite-kafka the present ones.
+func (h *Host) rollbackStamp(source *kafkameta.Cluster) (stamp, error) {
+	if h.OverwriteKafka {
+		return h.stampOf(source)
+	}
+	return h.storedStamp()
+}
+
+// staying returns, for each disk, the replicas that the swap leaves in place. It fails if the swap
+// could not put the incoming replicas, by name, on their disks.
+func (h *Host) staying(st stamp, incoming map[string]disk) ([][]string, error) {
+	replicas := make([][]string, len(h.disks))
+	var obstacles []string
+	for i, d := range h.disks {
+		var v inventory
+		if err := v.addLogDir(d.source, st); err != nil {
+			return nil, err
+		}
+		for _, path := range v.superseded {
+			if dir := filepath.Dir(path); dir != d.source && kafkalog.Device(dir) != kafkalog.Device(d.source) {
+				return nil, fmt.Errorf("%s is a mount point, so the rollback cannot replace it: unmount it and remove the empty directory", dir)
+			}
+		}
+		for _, path := range v.kept {
+			dir, name := filepath.Dir(path), filepath.Base(path)
+			_, replaced := incoming[name]
+			to, inReplaced := incoming[filepath.Base(dir)]
+			switch {
+			case dir == d.source && !replaced:
+				replicas[i] = append(replicas[i], path)
+			case dir == d.source, inReplaced && filepath.Dir(dir) == d.source && (isSegment(name) || to != d): // Kafka rejects a name on two disks
+				obstacles = append(obstacles, path)
+			}
+		}
+	}
+	if len(obstacles) > 0 {
+		return nil, fmt.Errorf("the exported logs need the place of files that were not adopted: move %s out of log.dirs", abbreviate(obstacles))
+	}
+	return replicas, nil
+}
+
+// beginSwap follows the brokers' agreement.
+func (r *rollbackRun) beginSwap(ctx context.Context, d *rollbackDecision) error {
+	if err := vfs.EnsureDir(vfs.OS(), filepath.Join(r.disks[0].source, swapGuard)); err != nil {
+		return err
+	}
+	staged, err := r.stage(ctx, d) // already done, unless version 0.2.0 began this rollback
+	if err != nil {
+		return err
+	}
+	r.report.Replicas, r.report.WrittenBytes = staged.Replicas, staged.WrittenBytes
+	r.report.Findings, r.report.Restart = append(r.report.Findings, staged.Findings...), append(r.report.Restart, staged.Restart...)
+	st, err := r.rollbackStamp(d.Input.Source)
+	if err == nil {
+		err = writeJSON(r.file(stampFile), st)
+	}
+	if err != nil {
+		return err
+	}
+	return r.enter(exported)
+}
+
+// swap replaces Kafka's old logs with the exported ones.
+func (h *Host) swap() error {
+	if h.record.Phase == exported {
+		if err := h.vacate(); err != nil {
+			return err
+		}
+	}
+	if h.record.Phase == vacated {
+		for _, d := range h.disks {
+			if err := mergeInto(d.work(exportDir), d.source); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (h *Host) vacate() error {
+	st, err := h.storedStamp()
+	if err != nil {
+		return err
+	}
+	for _, d := range h.disks {
+		var v inventory
+		if err := v.addLogDir(d.source, st); err != nil {
+			return err
+		}
+		if err := moveBelow(v.superseded, d.source, filepath.Join(h.retired(d), "kafka")); err != nil {
+			return err
+		}
+		for _, path := range v.kept {
+			if files, _ := os.ReadDir(path); filepath.Dir(path) == d.source && hasReplicaFiles(files) && exists(d.work(exportDir, filepath.Base(path))) {
+				return fmt.Errorf("%s is not the log that was adopted: move it out of log.dirs and repeat the rollback", path)
+			}
+		}
+	}
+	return h.enter(vacated)
+}

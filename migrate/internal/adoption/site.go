@@ -1,0 +1,173 @@
+package adoption
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/barnabas-mq/barnabas/internal/platform"
+)
+
+// homeTopic names the one directory that a migration adds to each log directory. Kafka refuses to start if a directory there is not named
+// like a partition, or if two have the same name. It loads this one as an empty log and ignores its subdirectories.
+const homeTopic = "__barnabas"
+
+// kafkaDefaultDir is trusted only if it belongs to this user, because anyone can create it.
+const kafkaDefaultDir = "/tmp/kafka-logs"
+
+var homeName = regexp.MustCompile(`^` + homeTopic + `-\d+$`)
+
+// Entries of a disk's work directory. The files exist only on the first disk.
+const (
+	importDir    = partitionsDir  // converted logs, until the first start
+	exportDir    = "export"       // logs for Kafka, during a rollback
+	sharesDir    = "coordinators" // what Prepare has read of the internal topics
+	rehearsalDir = "rehearsal"    // disposable copies
+	retiredDir   = "retired"      // what rollbacks have replaced
+
+	recordFile   = "state.json"
+	offerFile    = "offer.json.gz"
+	znodesFile   = "znodes.json.gz"
+	stampFile    = "kafka.json"
+	adoptionFile = "adoption.json.gz"
+	proposalFile = "proposal.json.gz"
+	stagedFile   = "export.json"
+	rollbackFile = "rollback.json.gz"
+)
+
+// Files that both Kafka and barnabas keep in their directories.
+const (
+	metaFile = "meta.properties"
+	lockFile = ".lock"
+)
+
+// disk is one of Kafka's log.dirs, or ZooKeeper's dataDir.
+type disk struct {
+	source, home string
+	exists       bool // whether home does
+}
+
+func (d disk) data(name ...string) string {
+	return filepath.Join(d.home, "data", filepath.Join(name...))
+}
+
+func (d disk) work(name ...string) string {
+	return filepath.Join(d.home, "migration", filepath.Join(name...))
+}
+
+// Site is a host's directories and the state of its migration.
+type Site struct {
+	ZooKeeperOnly bool // configured by a zoo.cfg
+	disks         []disk
+	record        record
+}
+
+// Locate finds the directories of a server.properties or zoo.cfg, whose values get returns. It writes nothing.
+func Locate(get func(key string) string) (*Site, error) {
+	list := cmp.Or(get("log.dirs"), get("log.dir"))
+	zooKeeperOnly := list == "" && get("datadir") != ""
+	if zooKeeperOnly {
+		list = get("datadir")
+	} else if list == "" && get("zookeeper.connect") != "" && platform.Owner(kafkaDefaultDir) == os.Geteuid() {
+		list = kafkaDefaultDir
+	}
+	var dirs []string
+	for dir := range strings.SplitSeq(list, ",") {
+		if dir = strings.TrimSpace(dir); dir != "" {
+			dirs = append(dirs, filepath.Clean(dir))
+		}
+	}
+	s, err := openSite(dirs)
+	s.ZooKeeperOnly = zooKeeperOnly
+	return s, err
+}
+
+func openSite(dirs []string) (*Site, error) {
+	s := &Site{}
+	for _, dir := range dirs {
+		d := disk{source: dir}
+		entries, _ := os.ReadDir(dir) // whoever uses the directory reports a failure
+		if i := slices.IndexFunc(entries, func(e fs.DirEntry) bool { return homeName.MatchString(e.Name()) }); i >= 0 {
+			d.home, d.exists = filepath.Join(dir, entries[i].Name()), true
+		}
+		s.disks = append(s.disks, d)
+	}
+	for i := range s.disks {
+		for n, d := 0, &s.disks[i]; d.home == ""; n++ {
+			if name := fmt.Sprintf("%s-%d", homeTopic, n); !slices.Contains(s.homes(), name) {
+				d.home = filepath.Join(d.source, name)
+			}
+		}
+		if d := s.disks[i]; i > 0 && exists(d.work(recordFile)) {
+			return s, fmt.Errorf("%s was the first of log.dirs when the migration began: list it first", d.source)
+		}
+	}
+	if len(dirs) == 0 || !s.disks[0].exists {
+		return s, nil
+	}
+	return s, s.load()
+}
+
+func (s *Site) homes() (names []string) {
+	for _, d := range s.disks {
+		names = append(names, filepath.Base(d.home))
+	}
+	return names
+}
+
+func (s *Site) logDirs() (dirs []string) {
+	for _, d := range s.dirs() {
+		dirs = append(dirs, d.Source)
+	}
+	return dirs
+}
+
+// file returns a path in the first disk's work directory.
+func (s *Site) file(name string) string { return s.disks[0].work(name) }
+
+// onAllDisks returns the paths of entries in every work directory.
+func (s *Site) onAllDisks(names ...string) (paths []string) {
+	for _, name := range names {
+		for _, d := range s.disks {
+			paths = append(paths, d.work(name))
+		}
+	}
+	return paths
+}
+
+// requireDirs verifies that every directory can be read.
+func (s *Site) requireDirs() error {
+	if len(s.disks) == 0 {
+		return errors.New("the configuration has neither log.dirs nor dataDir: pass a broker's server.properties with log.dirs set, or the zoo.cfg of a host that runs only ZooKeeper")
+	}
+	for _, d := range s.disks {
+		if _, err := os.ReadDir(d.source); err != nil {
+			return fmt.Errorf("%w: run this on the host that the configuration belongs to, as root or as the user that owns its files", err)
+		}
+	}
+	return nil
+}
+
+// requireAdoptedDirs verifies that log.dirs is what it was at the adoption.
+func (s *Site) requireAdoptedDirs() error {
+	for _, d := range s.disks {
+		if !d.exists {
+			return fmt.Errorf("%s was not adopted from Kafka: mount its disk, or move its replicas to the other directories and remove it from log.dirs", d.source)
+		}
+	}
+	if len(s.disks) != s.record.Disks {
+		return fmt.Errorf("log.dirs has %d directories, but %d were adopted: restore the setting", len(s.disks), s.record.Disks)
+	}
+	return nil
+}
+
+func exists(path string) bool {
+	_, err := os.Lstat(path)
+	return err == nil
+}

@@ -1,0 +1,113 @@
+package adoption
+
+import (
+	"maps"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// DefaultUnit is the systemd unit that the packages install.
+const DefaultUnit = "barnabas.service"
+
+// unitDirs are searched for systemd units, in rising precedence.
+var unitDirs = []string{"/lib/systemd/system", "/usr/lib/systemd/system", "/usr/local/lib/systemd/system", "/run/systemd/system", "/etc/systemd/system"}
+
+// unit has the values that a systemd unit and its drop-ins assign to each directive.
+type unit map[string][]string
+
+// packagedUnit has the directives of the packaged barnabas.service that restrict paths.
+var packagedUnit = unit{"PrivateTmp": {"yes"}, "ProtectHome": {"yes"}, "ProtectSystem": {"full"}, "RemoveIPC": {"yes"}}
+
+// readUnit returns nil if the unit is not installed.
+func readUnit(dirs []string, name string) (unit, error) {
+	files := map[string]string{} // by the name of the drop-in; the unit itself sorts first
+	for _, dir := range dirs {
+		if path := filepath.Join(dir, name); exists(path) {
+			files[""] = path
+		}
+		dropIns, _ := filepath.Glob(filepath.Join(dir, name+".d", "*.conf")) // an invalid name matches nothing
+		for _, path := range dropIns {
+			files[filepath.Base(path)] = path
+		}
+	}
+	if files[""] == "" {
+		return nil, nil
+	}
+	u := unit{}
+	for _, key := range slices.Sorted(maps.Keys(files)) {
+		text, err := os.ReadFile(files[key])
+		if err != nil {
+			return nil, err
+		}
+		for line := range strings.Lines(strings.ReplaceAll(string(text), "\\\n", " ")) {
+			key, value, _ := strings.Cut(line, "=")
+			if key, value = strings.TrimSpace(key), strings.TrimSpace(value); value == "" {
+				delete(u, key)
+			} else {
+				u[key] = append(u[key], value)
+			}
+		}
+	}
+	return u, nil
+}
+
+func (u unit) last(key string) string {
+	if values := u[key]; len(values) > 0 {
+		return values[len(values)-1]
+	}
+	return ""
+}
+
+func (u unit) enabled(key string) bool {
+	return !slices.Contains([]string{"", "no", "false", "off", "0"}, u.last(key))
+}
+
+var unitWord = regexp.MustCompile(`"(?:\\.|[^"\\])*"|\S+`)
+
+// words returns the items of a directive that is a list.
+func (u unit) words(key string) []string {
+	words := unitWord.FindAllString(strings.Join(u[key], " "), -1)
+	for i, word := range words {
+		if plain, err := strconv.Unquote(word); err == nil {
+			word = plain
+		}
+		words[i] = strings.ReplaceAll(strings.TrimLeft(word, "-+"), "%%", "%")
+	}
+	return words
+}
+
+func quoteWord(word string) string {
+	if word = strings.ReplaceAll(word, "%", "%%"); strings.ContainsAny(word, " \t\n\"'\\;") {
+		return strconv.Quote(word)
+	}
+	return word
+}
+
+func under(path string, dirs ...string) bool {
+	return slices.ContainsFunc(dirs, func(dir string) bool { return strings.HasPrefix(path+"/", strings.TrimSuffix(dir, "/")+"/") })
+}
+
+// lacks returns the directives that the unit needs to reach a path.
+func (u unit) lacks(path string, write bool) (directives []string) {
+	if under(path, u.words("BindPaths")...) || !write && under(path, u.words("BindReadOnlyPaths")...) {
+		return nil
+	}
+	home := u.enabled("ProtectHome") && under(path, "/home", "/root", "/run/user")
+	system := u.enabled("ProtectSystem") && under(path, "/usr", "/boot", "/efi") || u.last("ProtectSystem") == "full" && under(path, "/etc") || u.last("ProtectSystem") == "strict"
+	for directive, needed := range map[string]bool{
+		"PrivateTmp=no":                     u.enabled("PrivateTmp") && under(path, "/tmp", "/var/tmp"),
+		"RemoveIPC=no":                      u.enabled("RemoveIPC") && under(path, "/dev/shm"),
+		"ProtectHome=read-only":             home && u.last("ProtectHome") != "read-only",
+		"ReadWritePaths=" + quoteWord(path): write && (home || system) && !under(path, u.words("ReadWritePaths")...),
+	} {
+		if needed {
+			directives = append(directives, directive)
+		}
+	}
+	slices.Sort(directives)
+	return directives
+}

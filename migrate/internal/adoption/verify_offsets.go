@@ -1,0 +1,109 @@
+package adoption
+
+import (
+	"context"
+	"slices"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/migrate/internal/original"
+	"github.com/barnabas-mq/barnabas/mirror/compare"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+// kafkaOffsets holds the offsets of the groups that this broker last coordinated.
+type kafkaOffsets struct {
+	partitions         int            // of __consumer_offsets
+	read               map[int32]bool // those read here; true if this broker was the last leader
+	committed, pending map[compare.Position]original.Commit
+}
+
+// covers reports whether this host verifies a group, and whether it has all of its commits.
+func (k *kafkaOffsets) covers(group string) (covered, complete bool) {
+	if k.partitions == 0 {
+		return true, true
+	}
+	complete, covered = k.read[original.OffsetsPartition(group, k.partitions)]
+	return covered, complete
+}
+
+func (v *verification) readOffsets(ctx context.Context) *kafkaOffsets {
+	k := &kafkaOffsets{partitions: len(v.kafka.Topics[state.OffsetsTopic]), read: map[int32]bool{},
+		committed: map[compare.Position]original.Commit{}, pending: map[compare.Position]original.Commit{}}
+	for n := range int32(k.partitions) {
+		tp := id.TopicPartition{Topic: state.OffsetsTopic, Partition: n}
+		l, whole := v.witness(tp)
+		if l == nil {
+			continue
+		}
+		committed, pending, err := l.Commits(ctx)
+		if err != nil {
+			v.report.Unreadable(partitionName(tp), err)
+			continue
+		}
+		add := func(into, from map[compare.Position]original.Commit) {
+			for p, commit := range from {
+				if original.OffsetsPartition(p.Group, k.partitions) == n {
+					into[p] = commit
+				}
+			}
+		}
+		k.read[n] = whole
+		add(k.committed, committed)
+		add(k.pending, pending)
+	}
+	for p, znode := range v.kafka.Offsets {
+		other, both := k.committed[p]
+		if covered, _ := k.covers(p.Group); covered && (!both || znode.Time > other.Time && znode.Offset != other.Offset) {
+			k.committed[p] = znode
+		}
+	}
+	return k
+}
+
+// atSwitch returns the commit with which a group had to start on barnabas, and whether it did.
+func (v *verification) atSwitch(k *kafkaOffsets, p compare.Position) (want compare.Commit, exists, imported bool) {
+	source, exists := k.committed[p]
+	row, ok := v.initial.Offset(p.Group, p.Topic, p.Partition)
+	if exists = exists && source.Offset >= 0; !ok || row.Offset < 0 {
+		return source.Commit, exists, !exists
+	}
+	initial := compare.Commit{Offset: int64(row.Offset), Metadata: row.Metadata}
+	pending, isPending := k.pending[p]
+	// A transaction may have been decided without its marker, and a follower may lack later commits.
+	if _, complete := k.covers(p.Group); isPending && initial == pending.Commit || !complete && row.Mtime > source.Time {
+		return initial, true, true
+	}
+	return source.Commit, exists, exists && initial.Within([]compare.Commit{source.Commit})
+}
+
+func (v *verification) compareOffsets(ctx context.Context) {
+	k := v.readOffsets(ctx)
+	served := v.served.Offsets(ctx, v.report, v.topics, func(group string) bool { covered, _ := k.covers(group); return covered }, nil)
+	positions := map[compare.Position]bool{}
+	for p := range served {
+		positions[p] = true
+	}
+	for p := range k.committed {
+		positions[p] = true
+	}
+	for p := range positions {
+		if _, ok := slices.BinarySearch(v.topics, p.Topic); !ok || p.Partition < 0 || int(p.Partition) >= v.served.Partitions(p.Topic) {
+			continue
+		}
+		want, exists, imported := v.atSwitch(k, p)
+		switch got, ok := served[p]; {
+		case p.Group == "":
+			v.report.Note("offsets of the empty group ID are not adopted")
+		case !exists && !ok:
+		case !exists && imported:
+			v.report.Change(compare.KindOffset, p.String(), "was first committed, at %d", got.Offset)
+		case !exists:
+			v.report.Differ(compare.KindOffset, p.String(), "%d in the copy, missing from the source", got.Offset)
+		case ok && imported && got != want && got.Offset >= want.Offset:
+			v.report.Compared.Offsets++
+			v.report.Change(compare.KindOffset, p.String(), "advanced from %d to %d", want.Offset, got.Offset)
+		default:
+			v.report.Offset(p, []compare.Commit{want}, served)
+		}
+	}
+}

@@ -1,0 +1,173 @@
+package adoption
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+// initialSetting returns a dynamic setting with which barnabas started, or "".
+func (v *verification) initialSetting(typ, entity, name string) string {
+	if config, ok := v.initial.Config(typ, entity); ok {
+		for _, kv := range config.Entries {
+			if kv.Name == name {
+				return kv.Value
+			}
+		}
+	}
+	return ""
+}
+
+// compareTopicSettings compares all overrides, and the effective retention.
+func (v *verification) compareTopicSettings(ctx context.Context) {
+	for topic, served := range v.served.TopicSettings(ctx, v.report, v.topics) {
+		want := v.kafka.Retention(topic, v.record.Node, v.Properties)
+		maps.Copy(want, v.kafka.Configs["topics/"+topic])
+		maps.DeleteFunc(served.Values, func(name, _ string) bool {
+			_, wanted := want[name]
+			return served.Inherited[name] && !wanted
+		})
+		const size = "retention.bytes"
+		if limit, raised := settingNumber(want[size]), v.initialSetting("topics", topic, size); limit >= 0 && settingNumber(raised) > limit {
+			v.report.Note("the adoption raised %s of %s from %d to %s for the new message format", size, topic, limit, raised)
+			want[size] = raised
+		}
+		v.report.Settings(topic, want, served.Values)
+	}
+}
+
+func (v *verification) compareACLs(ctx context.Context) {
+	switch served, err := v.served.Metadata().ACLs(ctx); {
+	case errors.Is(err, kerr.SecurityDisabled):
+		if len(v.kafka.ACLs) > 0 && v.Properties["authorizer.class.name"] == "" {
+			v.report.Note("ZooKeeper had ACLs, which are neither enforced nor compared because %s sets no authorizer", v.File)
+		} else {
+			v.report.ACLs(v.kafka.ACLs, nil)
+		}
+	case err != nil:
+		v.report.Unreadable("ACLs", asSuperUser(cmp.Or(errors.Unwrap(err), err)))
+	default:
+		v.report.ACLs(v.kafka.ACLs, served)
+	}
+}
+
+func asSuperUser(err error) error {
+	if errors.Is(err, kerr.ClusterAuthorizationFailed) {
+		return fmt.Errorf("%w Pass a super user's client properties with --command-config", err)
+	}
+	return err
+}
+
+// compareOtherSettings compares dynamic broker settings, quotas and SCRAM users.
+func (v *verification) compareOtherSettings(ctx context.Context) {
+	broker := v.served.Broker(int32(v.record.Node))
+	if err := v.compareBrokerSettings(ctx, broker); err != nil {
+		v.report.Unreadable("broker settings", asSuperUser(err))
+	}
+	want, served := entitySettings{}, entitySettings{}
+	if err := cmp.Or(served.readQuotas(ctx, broker), served.readUsers(ctx, broker)); err != nil {
+		v.report.Unreadable("quotas and users", asSuperUser(err))
+		return
+	}
+	for path, values := range v.kafka.Configs {
+		if strings.HasPrefix(path, "topics/") || strings.HasPrefix(path, "brokers/") {
+			continue
+		}
+		entity, _ := url.PathUnescape(path) // Kafka before 1.0 does not escape client IDs
+		for name, value := range values {
+			if strings.HasPrefix(name, "SCRAM-") { // no API reveals more of a credential
+				_, value, _ = strings.Cut(value, "iterations=")
+				value, _, _ = strings.Cut(value, ",")
+				name += " iterations"
+			}
+			want.set(cmp.Or(entity, path), name, value)
+		}
+	}
+	entities := maps.Clone(want)
+	maps.Copy(entities, served)
+	for entity := range entities {
+		v.report.Settings(entity, want[entity], served[entity])
+	}
+}
+
+func (v *verification) compareBrokerSettings(ctx context.Context, broker kmsg.Requestor) error {
+	req := kmsg.NewPtrDescribeConfigsRequest()
+	for _, name := range []string{"", fmt.Sprint(v.record.Node)} {
+		req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: name})
+	}
+	resp, err := req.RequestWith(ctx, broker)
+	if err != nil {
+		return err
+	}
+	for _, r := range resp.Resources {
+		if err := kerr.ErrorForCode(r.ErrorCode); err != nil {
+			return err
+		}
+		name := cmp.Or(r.ResourceName, state.AllBrokers)
+		want, served := v.kafka.Configs["brokers/"+name], map[string]string{}
+		for _, c := range r.Configs {
+			if c.Value != nil && (r.ResourceName == "" || c.Source == kmsg.ConfigSourceDynamicBrokerConfig) {
+				served[c.Name] = *c.Value
+			}
+		}
+		// The adoption sets this to keep the retention rule of an old release.
+		if key := "log.message.format.version"; want[key] == "" && served[key] == v.initialSetting("brokers", name, key) {
+			delete(served, key)
+		}
+		v.report.Settings("brokers/"+name, want, served)
+	}
+	return nil
+}
+
+// entitySettings holds settings by their unescaped path below /config, such as users/alice.
+type entitySettings map[string]map[string]string
+
+func (e entitySettings) set(entity, name, value string) {
+	if e[entity] == nil {
+		e[entity] = map[string]string{}
+	}
+	e[entity][name] = value
+}
+
+func (e entitySettings) readQuotas(ctx context.Context, broker kmsg.Requestor) error {
+	resp, err := kmsg.NewPtrDescribeClientQuotasRequest().RequestWith(ctx, broker)
+	if err != nil {
+		return err
+	}
+	for _, entry := range resp.Entries {
+		var path []string
+		for _, part := range entry.Entity {
+			path = append(path, strings.TrimSuffix(part.Type, "-id")+"s/"+*cmp.Or(part.Name, new("<default>")))
+		}
+		slices.Sort(path)
+		slices.Reverse(path) // users before clients
+		for _, quota := range entry.Values {
+			e.set(strings.Join(path, "/"), quota.Key, strconv.FormatFloat(quota.Value, 'f', -1, 64))
+		}
+	}
+	return kerr.ErrorForCode(resp.ErrorCode)
+}
+
+func (e entitySettings) readUsers(ctx context.Context, broker kmsg.Requestor) error {
+	resp, err := kmsg.NewPtrDescribeUserSCRAMCredentialsRequest().RequestWith(ctx, broker)
+	if err != nil {
+		return err
+	}
+	for _, user := range resp.Results {
+		for _, c := range user.CredentialInfos { // the mechanisms are 1 and 2
+			e.set("users/"+user.User, fmt.Sprintf("SCRAM-SHA-%d iterations", 256*int(c.Mechanism)), fmt.Sprint(c.Iterations))
+		}
+	}
+	return kerr.ErrorForCode(resp.ErrorCode)
+}

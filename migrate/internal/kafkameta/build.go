@@ -1,0 +1,140 @@
+package kafkameta
+
+import (
+	"slices"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+// Input is what the hosts have found after Kafka stopped. The order within its lists does not matter.
+type Input struct {
+	Cluster    *Cluster
+	Release    Release
+	Shares     []*Share
+	Nodes      []state.Broker // ID, Directory, addresses, Rack and ControllerOnly
+	Logs       map[id.BrokerID][]kafkalog.Summary
+	Properties map[string]string // of one broker
+	Now        time.Time
+	// Rehearsal means that Logs and Shares are those of one running broker.
+	Rehearsal bool
+}
+
+// Result is the first state of the adopted cluster.
+type Result struct {
+	Snapshot *state.Snapshot
+	View     *state.View
+	Leaders  map[id.TopicPartition]kafkalog.Summary // the authoritative logs
+	Findings []Finding                              // warnings, in addition to the Cluster's
+}
+
+// zooKeeperEpochMargin covers the elections that an ensemble may hold after it was read: its clients must not have seen a higher zxid than ours.
+const zooKeeperEpochMargin = 1000
+
+type builder struct {
+	Input
+	findings
+	im           *state.Importer
+	logs         map[id.TopicPartition]map[id.BrokerID]kafkalog.Summary
+	leaders      map[id.TopicPartition]kafkalog.Summary
+	groups       []Group
+	transactions []Transaction
+}
+
+// Build makes the first state. It fails if the Cluster has blockers, or an authoritative log is missing.
+func Build(in Input) (*Result, error) {
+	if err := blockers(in.Cluster.Findings); err != nil {
+		return nil, err
+	}
+	b := &builder{Input: in, findings: findings{}, leaders: map[id.TopicPartition]kafkalog.Summary{}}
+	b.indexLogs()
+	b.mergeShares()
+	b.im = state.NewImporter(b.header())
+	b.addBrokers()
+	for _, step := range []func() error{b.addTopics, b.addConfigs, b.addZnodes} {
+		if err := step(); err != nil {
+			return nil, err
+		}
+	}
+	b.addGroups()
+	b.addTransactions()
+	found := b.list()
+	if err := blockers(found); err != nil {
+		return nil, err
+	}
+	s := b.im.Finish()
+	return &Result{s.Snapshot(), s.View(), b.leaders, found}, nil
+}
+
+// header puts every counter above all values that clients and logs may hold.
+func (b *builder) header() state.ImportHeader {
+	c := b.Cluster
+	h := state.ImportHeader{ClusterID: c.ID(), SourceZXID: id.ZXID(c.Zxid), Term: id.Term(max(c.Zxid, c.IssuedZxid)>>32) + zooKeeperEpochMargin,
+		ControllerEpoch: c.ControllerEpoch, NextProducerID: c.NextProducerID, WallMs: b.Now.UnixMilli()}
+	// The coordinator epoch in markers is the controller epoch in barnabas, and the internal partition's leader epoch in Kafka.
+	for _, name := range []string{OffsetsTopic, TransactionsTopic} {
+		t, _ := c.Topic(name)
+		for _, p := range t.Partitions {
+			h.ControllerEpoch = max(h.ControllerEpoch, int32(p.LeaderEpoch))
+		}
+	}
+	for _, logs := range b.Logs {
+		for _, l := range logs {
+			h.ControllerEpoch, h.NextProducerID = max(h.ControllerEpoch, l.MaxCoordinatorEpoch), max(h.NextProducerID, l.MaxProducerID+1)
+		}
+	}
+	for _, t := range b.transactions {
+		h.NextProducerID = max(h.NextProducerID, t.Producer.ID+1)
+	}
+	h.ControllerEpoch++
+	return h
+}
+
+func (b *builder) addBrokers() {
+	for _, n := range b.Nodes {
+		b.im.AddBroker(n)
+	}
+	for _, broker := range b.Cluster.BrokerIDs() {
+		if !slices.ContainsFunc(b.Nodes, func(n state.Broker) bool { return n.ID == broker }) {
+			b.im.AddBroker(state.Broker{ID: broker})
+			b.warn("brokers have replicas but are not adopted", "join each with a new data directory and --replace, or reassign its partitions", brokerName(broker))
+		}
+	}
+}
+
+func (b *builder) addConfigs() error {
+	// A broker that joins later lacks the kept defaults, and would delete records early without this one.
+	if format := impliedFormat(b.Release, b.Properties); format != "" && b.Cluster.Config("brokers", state.AllBrokers) == nil {
+		if err := b.im.AddConfig("brokers", state.AllBrokers, map[string]string{formatKey: format}); err != nil {
+			return err
+		}
+	}
+	for _, typ := range sortedKeys(b.Cluster.Configs) {
+		for _, name := range sortedKeys(b.Cluster.Configs[typ]) {
+			if _, exists := b.Cluster.Topic(name); typ == "topics" && exists {
+				continue // added with the topic
+			}
+			if err := b.im.AddConfig(typ, name, b.Cluster.Config(typ, name)); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (b *builder) addZnodes() error {
+	for _, path := range sortedKeys(b.Cluster.Znodes) {
+		n := b.Cluster.Znodes[path]
+		z := state.Znode{Data: n.Data, Null: n.Data == nil, Stat: state.Stat{Czxid: id.ZXID(n.Czxid), Mzxid: id.ZXID(n.Mzxid), Pzxid: id.ZXID(n.Pzxid),
+			Ctime: n.Ctime, Mtime: n.Mtime, Version: n.Version, Aversion: n.Aversion, Creates: n.Creates}}
+		for _, a := range n.ACL {
+			z.ACL = append(z.ACL, state.ACL(a))
+		}
+		if err := b.im.AddZnode(path, z, n.Container, n.TTL); err != nil {
+			return err
+		}
+	}
+	return nil
+}

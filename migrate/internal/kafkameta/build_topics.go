@@ -1,0 +1,161 @@
+package kafkameta
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"strconv"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+func brokerName(b id.BrokerID) string { return strconv.Itoa(int(b)) }
+
+func (b *builder) indexLogs() {
+	b.logs = map[id.TopicPartition]map[id.BrokerID]kafkalog.Summary{}
+	for broker, logs := range b.Logs {
+		for _, l := range logs {
+			tp := id.TopicPartition{Topic: l.Topic, Partition: l.Partition}
+			if b.logs[tp] == nil {
+				b.logs[tp] = map[id.BrokerID]kafkalog.Summary{}
+			}
+			b.logs[tp][broker] = l
+		}
+	}
+}
+
+func (b *builder) addTopics() error {
+	if n := b.Cluster.Counts().Partitions; int64(n) >= number(b.Properties, "max.partitions", 50000) {
+		b.warn("no topic can be created, because the number of partitions has reached max.partitions", "raise it in server.properties", strconv.Itoa(n))
+	}
+	for _, t := range b.Cluster.Topics {
+		if Internal(t.Name) {
+			continue
+		}
+		rows := make([]state.Partition, len(t.Partitions))
+		for n, p := range t.Partitions {
+			rows[n] = b.partition(id.TopicPartition{Topic: t.Name, Partition: int32(n)}, p)
+		}
+		if err := b.im.AddTopic(t.Name, t.ID, rows); err != nil {
+			return err
+		}
+		if err := b.im.AddConfig("topics", t.Name, b.topicConfig(t)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// partition keeps in the ISR the replicas whose logs equal the authoritative one, so that any of them can lead.
+func (b *builder) partition(tp id.TopicPartition, p Partition) state.Partition {
+	logs := b.logs[tp]
+	row := state.Partition{Replicas: p.Replicas, LeaderEpoch: max(p.LeaderEpoch, 0) + 1} // converted batches have epoch 0
+	if p.LeaderEpoch < 0 && len(logs) == 0 {
+		row.ISR = p.Replicas
+		return row
+	}
+	leader := b.authoritative(tp, p)
+	b.leaders[tp] = logs[leader]
+	for _, replica := range p.Replicas {
+		l, ok := logs[replica]
+		row.LeaderEpoch = max(row.LeaderEpoch, l.LastEpoch+1)
+		if replica == leader || ok && slices.Contains(p.ISR, replica) && l.Identical(logs[leader]) {
+			row.ISR = append(row.ISR, replica)
+		}
+	}
+	return row
+}
+
+// authoritative chooses the last leader. Another replica is chosen only for its committed records, never for the length of its log.
+func (b *builder) authoritative(tp id.TopicPartition, p Partition) id.BrokerID {
+	logs, name := b.logs[tp], partitionName(tp.Topic, tp.Partition)
+	candidates := b.Cluster.candidates(p)
+	for _, broker := range candidates {
+		if _, ok := logs[broker]; !ok {
+			b.missing(broker, name)
+			return broker
+		}
+	}
+	committed := func(broker id.BrokerID) id.Offset { return min(logs[broker].HighWatermark, logs[broker].End) }
+	mostCommitted := func(among []id.BrokerID) id.BrokerID {
+		return slices.MaxFunc(among, func(x, y id.BrokerID) int {
+			return cmp.Or(cmp.Compare(committed(x), committed(y)), cmp.Compare(logs[x].End, logs[y].End))
+		})
+	}
+	leader := lastToLead(candidates, logs)
+	if slices.ContainsFunc(candidates, func(other id.BrokerID) bool { return other != leader && !logs[other].Identical(logs[leader]) }) {
+		b.warn("ZooKeeper names neither a leader nor an ISR, so the replica with the most committed records leads", "", name)
+	}
+	if len(p.ISR) > 0 && committed(mostCommitted(p.ISR)) > logs[leader].End {
+		b.warn("the last leader lost committed records in an unclean stop, so another in-sync replica leads", "", name)
+		leader = mostCommitted(p.ISR)
+	}
+	if logs[leader].End < logs[leader].HighWatermark {
+		b.warn("logs end below their high watermark, so Kafka lost committed records in an unclean stop", "", name)
+	}
+	return leader
+}
+
+// checkpointIntervalMs is Kafka's default for replica.high.watermark.checkpoint.interval.ms.
+const checkpointIntervalMs = 5000
+
+// lastToLead infers the last leader from the logs: by leader epoch, then by committed records. The
+// high watermark of a broker that crashed after the others had stopped is stale, so its log end counts.
+func lastToLead(candidates []id.BrokerID, logs map[id.BrokerID]kafkalog.Summary) id.BrokerID {
+	var latest int64
+	for _, b := range candidates {
+		latest = max(latest, logs[b].CheckpointMs)
+	}
+	committed := func(l kafkalog.Summary) id.Offset {
+		if l.Crashed && l.CheckpointMs+checkpointIntervalMs > latest {
+			return l.End
+		}
+		return min(l.HighWatermark, l.End)
+	}
+	// A log that is empty, or ends in an old format, has no epoch to compare.
+	byEpoch := !slices.ContainsFunc(candidates, func(b id.BrokerID) bool { return logs[b].End <= max(logs[b].Start, logs[b].EpochlessTo) })
+	return slices.MaxFunc(candidates, func(a, b id.BrokerID) int {
+		x, y := logs[a], logs[b]
+		if byEpoch && x.LastEpoch != y.LastEpoch {
+			return cmp.Compare(x.LastEpoch, y.LastEpoch)
+		}
+		return cmp.Or(cmp.Compare(committed(x), committed(y)), cmp.Compare(x.End, y.End))
+	})
+}
+
+func (b *builder) missing(broker id.BrokerID, partition string) {
+	if b.Rehearsal {
+		return
+	}
+	b.block(fmt.Sprintf("broker %d was the last leader of partitions whose logs are missing", broker),
+		"adopt that broker with all its log.dirs and check that this is the right ensemble; if the broker is lost, start Kafka and let it elect other leaders", partition)
+}
+
+// topicConfig raises retention.bytes by as much as the conversion has grown the logs, so that the same records fit.
+func (b *builder) topicConfig(t Topic) map[string]string {
+	values := map[string]string{}
+	maps.Copy(values, b.Cluster.Config("topics", t.Name))
+	const key, brokerKey = "retention.bytes", "log.retention.bytes"
+	common := number(b.Cluster.Config("brokers", state.AllBrokers), brokerKey, number(b.Properties, brokerKey, -1))
+	limit, growth := int64(0), 1.0
+	for n, p := range t.Partitions {
+		own := number(values, key, number(b.Cluster.Config("brokers", brokerName(p.LastLeader())), brokerKey, common))
+		if own < 0 {
+			return values
+		}
+		limit = max(limit, own)
+		if l := b.leaders[id.TopicPartition{Topic: t.Name, Partition: int32(n)}]; l.SourceBytes > 0 {
+			growth = max(growth, float64(l.Bytes)/float64(l.SourceBytes))
+		}
+	}
+	if raised := math.Ceil(float64(limit) * growth); raised > float64(limit) && raised < math.MaxInt64 {
+		values[key] = strconv.FormatInt(int64(raised), 10)
+		b.warn("retention.bytes is raised, because the same records take more space in message format 2", "lower it again if disk space matters more",
+			fmt.Sprintf("%s (%d to %s)", t.Name, limit, values[key]))
+	}
+	return values
+}

@@ -1,0 +1,53 @@
+package kafkameta
+
+import (
+	"cmp"
+	"maps"
+	"strings"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+// formatKey makes barnabas age segments by file time if its value is before timeIndexRelease.
+const formatKey = "log.message.format.version"
+
+const timeIndexRelease Release = "0.10.1"
+
+// impliedFormat returns the value of formatKey that an adoption adds, or "".
+func impliedFormat(r Release, properties map[string]string) string {
+	for _, d := range KeptDefaults(r, properties) {
+		if d.Key == formatKey {
+			return d.Value
+		}
+	}
+	return ""
+}
+
+// Retention returns the limits that barnabas will apply to a topic on a broker. static has those of its properties.
+func (c *Cluster) Retention(topic string, broker id.BrokerID, r Release, properties map[string]string, static kafkalog.Retention) kafkalog.Retention {
+	values := map[string]string{"cleanup.policy": cmp.Or(strings.ToLower(properties["log.cleanup.policy"]), "delete"),
+		"message.format.version": cmp.Or(properties[formatKey], impliedFormat(r, properties))}
+	for _, name := range []string{state.AllBrokers, brokerName(broker)} {
+		for key, value := range c.Config("brokers", name) {
+			values[topicKeyOf(key)] = value
+		}
+	}
+	maps.Copy(values, c.Config("topics", topic))
+	if Internal(topic) || !strings.Contains(values["cleanup.policy"], "delete") {
+		return kafkalog.Retention{Ms: -1, Bytes: -1}
+	}
+	format, _, _ := strings.Cut(values["message.format.version"], "-")
+	return kafkalog.Retention{Ms: number(values, "retention.ms", static.Ms), Bytes: number(values, "retention.bytes", static.Bytes),
+		ByFile: format != "" && Release(format).Before(timeIndexRelease)}
+}
+
+// LargerSizeLimit returns the properties whose log.retention.bytes keeps more records.
+func LargerSizeLimit(a, b map[string]string) map[string]string {
+	const key = "log.retention.bytes"
+	if x, y := number(a, key, -1), number(b, key, -1); x >= 0 && (y < 0 || y > x) {
+		return b
+	}
+	return a
+}

@@ -1,0 +1,299 @@
+package kafkameta
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
+)
+
+// RollbackInput describes the Kafka cluster to return to.
+type RollbackInput struct {
+	Source     *Cluster // as it was adopted, or as it is now
+	Release    Release
+	Properties map[string]string
+	Now        time.Time // the same on all hosts
+	// Present lists the brokers that take part, each of which completes its replicas from the leaders.
+	// It is nil in a rollback that version 0.2.0 began, where all keep the logs that they have.
+	Present []id.BrokerID `json:",omitempty"`
+}
+
+// Rollback is barnabas's final state in Kafka's form. It contains credentials.
+type Rollback struct {
+	Findings []Finding // what the release cannot hold
+	Restart  []string  // the clients that need a restart
+
+	ClusterID, Chroot string
+	FirstZxid         int64    // znodes with lower zxids have not changed since the adoption
+	Topics            []Topic  // by name, including the internal ones
+	Excluded          []string // topics that were not adopted, and stay as they are
+	Formats           map[string]kafkalog.Format
+	Batches           map[string]map[int32][]kafkalog.GeneratedBatch // of the internal topics
+	Znodes            map[string]zkclient.Node                       // by absolute path
+}
+
+type planner struct {
+	*Rollback
+	RollbackInput
+	findings
+	view            *state.View
+	protocol        Release // inter.broker.protocol.version, which selects the schemas
+	controllerEpoch int32
+	topicIDs        bool
+	cleanOnly       map[string]bool // topics that have a replica outside the ISR
+}
+
+// PlanRollback converts the newest state of a cluster. A plan whose Findings include blockers cannot be written.
+func PlanRollback(view *state.View, in RollbackInput) (*Rollback, error) {
+	if in.Source.ID() != view.ClusterID() {
+		return nil, wrongEnsemble(in.Source.ID(), view.ClusterID())
+	}
+	_, epoch := view.Controller()
+	p := &planner{RollbackInput: in, findings: findings{}, cleanOnly: map[string]bool{}, view: view, protocol: in.Release, controllerEpoch: max(epoch+1, in.Source.ControllerEpoch),
+		Rollback: &Rollback{ClusterID: view.ClusterID(), Chroot: in.Source.Chroot, FirstZxid: int64(view.FirstZXID()), Formats: map[string]kafkalog.Format{},
+			Batches: map[string]map[int32][]kafkalog.GeneratedBatch{}, Znodes: map[string]zkclient.Node{}}}
+	if given, err := ParseRelease(in.Properties["inter.broker.protocol.version"]); err == nil && given.Before(in.Release) {
+		p.protocol = given
+	}
+	p.topicIDs = in.Source.HasTopicIDs || len(in.Source.Topics) == 0 && !p.protocol.Before("2.8")
+	p.planTopics()
+	p.Excluded = slices.DeleteFunc(slices.Clone(in.Source.Excluded), func(name string) bool { _, created := view.Topic(name); return created })
+	p.planCoordinators()
+	p.planConfigs()
+	for _, t := range p.Topics {
+		if err := p.putTopic(t); err != nil {
+			return nil, err
+		}
+	}
+	p.copyZnodes()
+	p.putCounters()
+	p.listRestarts()
+	p.Findings = p.list()
+	return p.Rollback, nil
+}
+
+func wrongEnsemble(found, want string) error {
+	return fmt.Errorf("this ZooKeeper has the cluster %s, but barnabas adopted %s: start the original ensemble with its data, and check zookeeper.connect", found, want)
+}
+
+// Leader is the replica whose log is authoritative, or NoBroker.
+func (r *Rollback) Leader(topic string, partition int32) id.BrokerID {
+	if t, _ := findTopic(r.Topics, topic); partition >= 0 && int(partition) < len(t.Partitions) {
+		return t.Partitions[partition].Leader
+	}
+	return id.NoBroker
+}
+
+// Format is the format of a topic's logs in Kafka.
+func (r *Rollback) Format(topic string) (kafkalog.Format, error) {
+	f, ok := r.Formats[topic]
+	if !ok {
+		return f, fmt.Errorf("topic %s is not in the metadata", topic)
+	}
+	return f, nil
+}
+
+// Logs returns a broker's replicas of the internal topics.
+func (r *Rollback) Logs(broker id.BrokerID) (logs []kafkalog.GeneratedLog) {
+	for _, t := range r.Topics {
+		for n, p := range t.Partitions {
+			if Internal(t.Name) && slices.Contains(p.Replicas, broker) {
+				logs = append(logs, kafkalog.GeneratedLog{Topic: t.Name, Partition: int32(n), TopicID: t.ID, Format: r.Formats[t.Name], Batches: r.Batches[t.Name][int32(n)]})
+			}
+		}
+	}
+	return logs
+}
+
+func (p *planner) cannotHold(what string, subjects ...string) {
+	p.warn(fmt.Sprintf("Kafka %s cannot hold these %s, so they are left out", p.Release, what), "", subjects...)
+}
+
+// brokers are those that return to Kafka with their logs.
+func (p *planner) brokers() (ids []id.BrokerID) {
+	for _, b := range state.WithBrokerRole(p.view.RegisteredBrokers()) {
+		if b.Directory != "" && !p.absent(b.ID) {
+			ids = append(ids, b.ID)
+		}
+	}
+	return ids
+}
+
+func (p *planner) absent(b id.BrokerID) bool {
+	return p.Present != nil && !slices.Contains(p.Present, b)
+}
+
+func (p *planner) planTopics() {
+	p.view.Topics(func(t *state.Topic) bool {
+		if t.Name == TransactionsTopic {
+			p.cannotHold("topics", t.Name)
+		}
+		if Internal(t.Name) {
+			return true
+		}
+		topic := Topic{Name: t.Name, ID: t.ID}
+		p.view.Partitions(t.Name, func(n int32, row *state.Partition) bool {
+			topic.Partitions = append(topic.Partitions, p.planPartition(t.Name, n, row))
+			return true
+		})
+		p.Topics = append(p.Topics, topic)
+		return true
+	})
+}
+
+func (p *planner) planPartition(topic string, n int32, row *state.Partition) Partition {
+	name := partitionName(topic, n)
+	out := Partition{Replicas: row.Replicas, ISR: row.ISR, Leader: row.Leader, LeaderEpoch: row.LeaderEpoch + 1}
+	out.Leader = out.LastLeader()
+	if inSync := slices.DeleteFunc(slices.Clone(row.ISR), p.absent); p.Present != nil && len(inSync) > 0 {
+		if out.ISR = slices.DeleteFunc(slices.Clone(row.Replicas), p.absent); p.absent(out.Leader) {
+			out.Leader = inSync[0]
+		}
+	}
+	unclean := p.Release.Before("0.11")
+	if given, ok := p.Properties["unclean.leader.election.enable"]; ok {
+		unclean = strings.EqualFold(strings.TrimSpace(given), "true")
+	}
+	switch {
+	case row.Reassigned():
+		p.block("a partition reassignment is in progress", "let barnabas finish it, or cancel it", name)
+	case len(row.ISR) == 0 || row.Unsure:
+		p.block("no replica is known to have all records of these partitions", "run barnabas on all brokers until they have leaders", name)
+	case !underReplicated(out) || !p.view.UncleanElection(topic, unclean):
+	case p.Present == nil: // ZooKeeper is already written
+		p.warn("Kafka may elect an out-of-sync replica of these partitions when it starts, and lose records",
+			"start Kafka with unclean.leader.election.enable=false until the replicas have caught up", name)
+	default:
+		p.cleanOnly[topic] = true
+		p.warn("topics get unclean.leader.election.enable=false, so that Kafka elects no replica that was not rolled back",
+			"you can remove the setting once all replicas are in sync", topic)
+	}
+	return out
+}
+
+// planInternal adds an internal topic if Kafka had it or needs it, and returns its number of partitions. keys is the prefix of its broker settings.
+func (p *planner) planInternal(name, keys string, needed bool) int32 {
+	old, existed := p.Source.Topic(name)
+	brokers := p.brokers()
+	if !existed && !needed || len(brokers) == 0 {
+		return 0
+	}
+	t := Topic{Name: name, ID: old.ID, Partitions: slices.Clone(old.Partitions)}
+	if !existed {
+		t.ID, t.Partitions = deriveID(p.ClusterID+name, zkclient.Stat{}), make([]Partition, max(number(p.Properties, keys+"num.partitions", 50), 1))
+	}
+	for n, was := range t.Partitions {
+		factor := cmp.Or(len(was.Replicas), int(max(number(p.Properties, keys+"replication.factor", 3), 1)))
+		replicas := slices.DeleteFunc(slices.Clone(was.Replicas), func(b id.BrokerID) bool { return !slices.Contains(brokers, b) })
+		for i := n; len(replicas) < min(factor, len(brokers)); i++ {
+			if b := brokers[i%len(brokers)]; !slices.Contains(replicas, b) {
+				replicas = append(replicas, b)
+			}
+		}
+		// The leader epoch is Kafka's coordinator epoch, and logs reject markers with a lower one than barnabas wrote.
+		t.Partitions[n] = Partition{replicas, replicas, replicas[0], max(was.LeaderEpoch, id.LeaderEpoch(p.controllerEpoch))}
+	}
+	p.Topics = append(p.Topics, t)
+	slices.SortFunc(p.Topics, func(a, b Topic) int { return strings.Compare(a.Name, b.Name) })
+	p.Batches[name] = map[int32][]kafkalog.GeneratedBatch{}
+	return int32(len(t.Partitions))
+}
+
+// putTopic plans a topic's znodes and its log format.
+func (p *planner) putTopic(t Topic) error {
+	doc := topicDoc{Version: 1, Partitions: map[int32][]id.BrokerID{}}
+	if p.topicIDs {
+		doc.Version, doc.TopicID, doc.Adding, doc.Removing = 3, encodeID(t.ID), map[int32][]id.BrokerID{}, map[int32][]id.BrokerID{}
+	}
+	for n, row := range t.Partitions {
+		doc.Partitions[int32(n)] = row.Replicas
+		p.putJSON(fmt.Sprintf("%s/%s/partitions/%d/state", topicsPath, t.Name, n), stateDoc{p.controllerEpoch, row.Leader, 1, row.LeaderEpoch, row.ISR})
+	}
+	p.putJSON(topicsPath+"/"+t.Name, doc)
+	values := p.topicConfig(t.Name)
+	if p.cleanOnly[t.Name] {
+		values["unclean.leader.election.enable"] = "false"
+	}
+	p.putJSON(configPath("topics", t.Name), configDoc{1, values})
+
+	effective := maps.Clone(values)
+	for _, key := range []string{"message.format.version", "cleanup.policy", "max.message.bytes"} {
+		dynamic, _ := p.view.BrokerSettings(id.NoBroker).Get(state.BrokerSetting(key))
+		effective[key] = cmp.Or(values[key], dynamic, p.Properties[state.BrokerSetting(key)])
+	}
+	release := p.Release
+	if !release.Before("3.0") && p.protocol.Before("3.0") { // message.format.version still applies (KIP-724)
+		release = "2.8"
+	}
+	f, err := kafkalog.FormatFor(string(release), effective["message.format.version"], strings.Contains(effective["cleanup.policy"], "compact"))
+	if err != nil {
+		return fmt.Errorf("topic %s: %w", t.Name, err)
+	}
+	limit := int64(1048588)
+	if p.Release.Before("2.5") {
+		limit = 1000012
+	}
+	f.MaxMessageBytes, f.TopicIDs, f.Zstd = int(number(effective, "max.message.bytes", limit)), p.topicIDs, f.Zstd && !p.protocol.Before("2.1")
+	p.Formats[t.Name] = f
+	return nil
+}
+
+// putCounters makes Kafka, and a later adoption, continue above barnabas's counters.
+func (p *planner) putCounters() {
+	next := max(p.view.NextProducerID(), p.Source.NextProducerID)
+	p.putJSON(epochPath, p.controllerEpoch)
+	if !p.Release.Before("0.11") {
+		p.putJSON(producerIDsPath, producerIDsDoc{Version: 1, Start: max(next-1000, 0), End: next - 1})
+	}
+	doc := rollbackDoc{Zxid: int64(p.view.ZXID()), NextProducerID: next, TopicIDs: map[string]string{}}
+	space := maxZnodeBytes
+	for _, t := range p.Topics {
+		if space -= len(t.Name) + 30; space > 0 && !p.topicIDs && !Internal(t.Name) {
+			doc.TopicIDs[t.Name] = encodeID(t.ID)
+		}
+	}
+	p.putJSON(rollbackPath, doc)
+}
+
+func (p *planner) listRestarts() {
+	var zooKeeper, coordinated, transactional []string
+	p.view.Groups(func(g *state.Group) bool {
+		if p.view.HasConsumers(g.Name) {
+			zooKeeper = append(zooKeeper, g.Name)
+		}
+		if len(g.Members) > 0 && (g.Coordinated() || p.Release.Before("0.9")) {
+			coordinated = append(coordinated, g.Name)
+		}
+		return true
+	})
+	p.view.Transactions(func(t *state.Transaction) bool {
+		if t.Phase != state.NoTransaction && t.Former.ID >= 0 && t.Marker == t.Producer { // each transaction has its own epoch
+			transactional = append(transactional, t.ID)
+		}
+		return true
+	})
+	p.Restart = []string{"every ZooKeeper client, because ZooKeeper refuses clients that have seen barnabas's zxids"}
+	add := func(who string, names []string) {
+		if len(names) > 0 {
+			p.Restart = append(p.Restart, who+": "+abbreviate(names))
+		}
+	}
+	if !p.Release.Before("2.1") {
+		add("the consumers of these topics, which must be stopped before Kafka starts: it has no leader epochs in old message formats, so they would reset their positions",
+			slices.DeleteFunc(sortedKeys(p.Formats), func(topic string) bool { return Internal(topic) || p.Formats[topic].Magic == 2 }))
+	}
+	add("the ZooKeeper-based consumers of these groups", zooKeeper)
+	add(fmt.Sprintf("the members of these groups, with a group protocol that Kafka %s supports", p.Release), coordinated)
+	add("the producers with these transactional ids, if they use transaction protocol 2 (KIP-890)", transactional)
+	p.Restart = append(p.Restart, "clients that keep the API versions or topic ids they learned from barnabas, such as franz-go")
+	if p.Release.Before("2.1") {
+		p.Restart = append(p.Restart, fmt.Sprintf("clients that need a newer broker than %s, such as Java 4.0 and later, with an older library", p.Release))
+	}
+}

@@ -1,0 +1,282 @@
+package kafkameta
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/zkcompat/jute"
+	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
+	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
+)
+
+// registrationWait exceeds ZooKeeper's default maximum session timeout: a restarted ensemble revives the sessions of killed brokers.
+const registrationWait = 45 * time.Second
+
+// Write makes a running ZooKeeper match the plan and returns the number of changes. Kafka must be stopped. Write can be interrupted and repeated;
+// once it is complete it changes nothing more. Outside Kafka's znodes it keeps what applications have written to ZooKeeper since the adoption.
+func (r *Rollback) Write(ctx context.Context, servers zkclient.Servers) (changes int, err error) {
+	if err := blockers(r.Findings); err != nil {
+		return 0, err
+	}
+	servers.Chroot = ""
+	w := &writer{Rollback: r, zk: zkclient.NewEnsemble(servers, 0, nil)}
+	defer w.zk.Close()
+	marker := r.Chroot + rollbackPath
+	if n, _, err := w.zk.Node(ctx, marker); err != nil || bytes.Equal(n.Data, r.Znodes[marker].Data) {
+		return 0, err
+	}
+	for _, step := range []func(context.Context) error{w.awaitBrokers, w.read, w.deleteObsolete, w.putAll} {
+		if err := step(ctx); err != nil {
+			return int(w.changes.Load()), err
+		}
+	}
+	err = w.put(ctx, marker)
+	return int(w.changes.Load()), err
+}
+
+type writer struct {
+	*Rollback
+	zk      *zkclient.Ensemble
+	source  *Cluster
+	found   map[string]zkclient.Node
+	changes atomic.Int64
+}
+
+func (w *writer) awaitBrokers(ctx context.Context) error {
+	for deadline := time.Now().Add(registrationWait); ; {
+		ids, _, _, err := w.zk.Children(ctx, w.Chroot+"/brokers/ids")
+		if err != nil || len(ids) == 0 {
+			return err
+		}
+		if time.Now().After(deadline) {
+			return fmt.Errorf("brokers are registered in ZooKeeper (%s): stop Kafka and barnabas on all hosts, and run only ZooKeeper", abbreviate(ids))
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(250 * time.Millisecond):
+		}
+	}
+}
+
+func (w *writer) read(ctx context.Context) error {
+	tree, err := w.zk.Tree(ctx)
+	if err != nil {
+		return err
+	}
+	c, err := Parse(tree, w.Chroot)
+	if err != nil {
+		return err
+	}
+	if c.ID() != w.ClusterID {
+		return wrongEnsemble(c.ID(), w.ClusterID)
+	}
+	w.source, w.found = c, tree.Nodes
+	for _, hidden := range tree.Unreadable {
+		if _, own := w.kafkaPath(hidden); own && !w.foreign(hidden) {
+			return refused("read", hidden, jute.NoAuth)
+		}
+		w.found[hidden] = zkclient.Node{Ephemeral: true} // so it is never deleted, and writing it fails
+	}
+	return nil
+}
+
+// foreign reports whether a znode was not adopted, and must stay as it is.
+func (w *writer) foreign(at string) bool {
+	inside, own := w.kafkaPath(at)
+	return w.source.ofOtherCluster(at) || w.source.shadowed(at) || own && ofTopics(inside, w.Excluded)
+}
+
+// kafkaPath returns the path inside the chroot, if the znode is one of Kafka's.
+func (r *Rollback) kafkaPath(absolute string) (string, bool) {
+	at := strings.TrimPrefix(absolute, r.Chroot)
+	return at, below(absolute, r.Chroot) && (ztree.Kafkas(at) || at == rollbackPath)
+}
+
+// addWithParents adds a path and its ancestors to a set.
+func addWithParents(set map[string]bool, at string) {
+	for ; at != "/" && !set[at]; at = path.Dir(at) {
+		set[at] = true
+	}
+}
+
+func byDepth(set map[string]bool) (levels [][]string) {
+	for at := range set {
+		depth := strings.Count(at, "/")
+		for len(levels) <= depth {
+			levels = append(levels, nil)
+		}
+		levels[depth] = append(levels[depth], at)
+	}
+	return levels
+}
+
+// deleteObsolete deletes the znodes that were deleted in barnabas.
+func (w *writer) deleteObsolete(ctx context.Context) error {
+	kept, obsolete := map[string]bool{"/": true}, map[string]bool{}
+	for at := range w.Znodes {
+		addWithParents(kept, at)
+	}
+	for at, n := range w.found {
+		inside, own := w.kafkaPath(at)
+		switch {
+		case w.foreign(at):
+			addWithParents(kept, at)
+		case own && below(inside, "/admin/delete_topics"): // it would delete a topic that was created since
+		case n.Ephemeral, at == state.ServersPath, own && (isCoordination(inside) || state.IsRoot(inside)), !own && (n.Mzxid >= w.FirstZxid || ztree.Kafkas(at)):
+			addWithParents(kept, at)
+		}
+		obsolete[at] = true
+	}
+	maps.DeleteFunc(obsolete, func(at string, _ bool) bool { return kept[at] })
+	for _, level := range slices.Backward(byDepth(obsolete)) {
+		err := zkclient.Each(ctx, level, func(ctx context.Context, at string) error {
+			_, err := w.call(ctx, "delete", at, jute.OpDelete, &jute.PathVersion{Path: at, Version: -1}, jute.NoNode)
+			return err
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// putAll writes parents before children, and then raises the sequence counters.
+func (w *writer) putAll(ctx context.Context) error {
+	wanted := map[string]bool{}
+	var counters []string
+	for at, n := range w.Znodes {
+		if w.source.ofOtherCluster(at) {
+			continue
+		}
+		_, own := w.kafkaPath(at)
+		old, exists := w.found[at]
+		if exists = exists && !old.Ephemeral; !own && !exists && n.Mzxid < w.FirstZxid {
+			continue // unchanged in barnabas, and deleted or unreadable in ZooKeeper
+		}
+		addWithParents(wanted, at)
+		if !own && !within(at, "/zookeeper") && n.Creates > old.Creates && n.Creates-old.Creates <= maxCounterGap {
+			counters = append(counters, at)
+		}
+	}
+	delete(wanted, w.Chroot+rollbackPath)
+	for _, level := range byDepth(wanted) {
+		if err := zkclient.Each(ctx, level, w.put); err != nil {
+			return err
+		}
+	}
+	return zkclient.Each(ctx, counters, w.raiseCounter)
+}
+
+func (w *writer) put(ctx context.Context, at string) (err error) {
+	n, planned := w.Znodes[at]
+	old, exists := w.found[at]
+	_, own := w.kafkaPath(at)
+	switch {
+	case !exists:
+		return w.create(ctx, at, n)
+	case old.Ephemeral:
+		return fmt.Errorf("the znode %s is ephemeral or unreadable in ZooKeeper: stop its client or supply credentials, then run the rollback again", at)
+	case !planned:
+		return nil
+	}
+	newer := n.Mzxid >= w.FirstZxid && (old.Mzxid < w.FirstZxid || old.Mtime <= n.Mtime)
+	if (own || newer) && (!bytes.Equal(old.Data, n.Data) || (old.Data == nil) != (n.Data == nil)) {
+		_, err = w.call(ctx, "write", at, jute.OpSetData, &jute.SetDataRequest{Path: at, Data: n.Data, Version: -1})
+	}
+	recreated := !own && n.Czxid >= w.FirstZxid
+	if err == nil && (n.Aversion > old.Aversion || recreated) && !slices.Equal(old.ACL, n.ACL) {
+		_, err = w.call(ctx, "set the ACL of", at, jute.OpSetACL, &jute.SetACLRequest{Path: at, ACL: orOpen(n.ACL), Version: -1})
+	}
+	return err
+}
+
+func orOpen(list []jute.ACL) []jute.ACL {
+	if len(list) == 0 {
+		return jute.OpenACL
+	}
+	return list
+}
+
+// kafkaACL is the ACL that Kafka would give a new znode: that of its topics, without public access to credentials. /consumers is always open.
+func (w *writer) kafkaACL(at string) []jute.ACL {
+	inside, own := w.kafkaPath(at)
+	if !own || within(inside, "/consumers") {
+		return nil
+	}
+	list := slices.Clone(w.found[w.Chroot+topicsPath].ACL)
+	if ztree.Protected(ztree.Read, inside) {
+		list = slices.DeleteFunc(list, func(a jute.ACL) bool { return a.Scheme == "world" })
+	}
+	return list
+}
+
+func (w *writer) create(ctx context.Context, at string, n zkclient.Node) error {
+	if len(n.ACL) == 0 {
+		n.ACL = w.kafkaACL(at)
+	}
+	plain := jute.CreateRequest{Path: at, Data: n.Data, ACL: orOpen(n.ACL)}
+	special, code, err := plain, jute.Unimplemented, error(nil)
+	if n.Container {
+		special.Flags = jute.FlagContainer
+		code, err = w.call(ctx, "create", at, jute.OpContainer, &special, jute.NodeExists, jute.Unimplemented)
+	} else if n.TTL > 0 {
+		special.Flags = jute.FlagTTL
+		code, err = w.call(ctx, "create", at, jute.OpCreateTTL, &jute.CreateTTLRequest{CreateRequest: special, TTL: n.TTL}, jute.NodeExists, jute.Unimplemented)
+	}
+	if err == nil && code == jute.Unimplemented { // also where the server lacks these types
+		_, err = w.call(ctx, "create", at, jute.OpCreate, &plain, jute.NodeExists)
+	}
+	return err
+}
+
+// raiseCounter creates and deletes a child until sequential names continue above barnabas's.
+func (w *writer) raiseCounter(ctx context.Context, at string) error {
+	child := at + rollbackPath
+	pair := []jute.Part{{Op: jute.OpCreate, Record: &jute.CreateRequest{Path: child, ACL: jute.OpenACL}}, {Op: jute.OpDelete, Record: &jute.PathVersion{Path: child, Version: -1}}}
+	for last := int32(-1); ; {
+		n, code, err := w.zk.Node(ctx, at)
+		gap := int(w.Znodes[at].Creates - n.Creates)
+		if err != nil || code == jute.NoNode || gap <= 0 {
+			return err
+		}
+		if n.Creates <= last { // the multi's parts were refused
+			return refused("raise the sequence counter of", at, jute.NoAuth)
+		}
+		last = n.Creates
+		pairs := min(gap, 1+maxZnodeBytes/16/(len(child)+50))
+		if _, err := w.call(ctx, "raise the sequence counter of", at, jute.OpMulti, &jute.Multi{Parts: slices.Repeat(pair, pairs)}); err != nil {
+			return err
+		}
+	}
+}
+
+// call makes one change. Requests are repeated after a lost connection, so some error codes mean success.
+func (w *writer) call(ctx context.Context, action, at string, op jute.Op, r zkclient.Request, accepted ...jute.Code) (jute.Code, error) {
+	reply, err := w.zk.Call(ctx, op, r)
+	switch {
+	case err != nil:
+		return 0, fmt.Errorf("cannot %s the znode %s: %w", action, at, err)
+	case reply.Code == jute.OK:
+		w.changes.Add(1)
+	case !slices.Contains(accepted, reply.Code):
+		return 0, refused(action, at, reply.Code)
+	}
+	return reply.Code, nil
+}
+
+func refused(action, at string, code jute.Code) error {
+	remedy := "check ZooKeeper's log"
+	if code == jute.NoAuth {
+		remedy = "supply credentials that its ACL allows, or those of ZooKeeper's superuser"
+	}
+	return fmt.Errorf("cannot %s the znode %s (%v): %s, then run the rollback again", action, at, code, remedy)
+}

@@ -1,0 +1,84 @@
+package original
+
+import (
+	"archive/zip"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/barnabas-mq/barnabas/mirror/compare"
+)
+
+func check(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// recorded unpacks log directories that four Kafka releases wrote.
+func recorded(t *testing.T) string {
+	archive, err := zip.OpenReader("../kafkalog/testdata/kafka-logs.zip")
+	check(t, err)
+	root := t.TempDir()
+	check(t, errors.Join(os.CopyFS(root, archive), archive.Close()))
+	return root
+}
+
+// count returns the number of records with each outcome, and of markers.
+func count(t *testing.T, release, name string, corrupt ...string) (records [3]int, markers int, err error) {
+	paths, err := filepath.Glob(filepath.Join(release, "disk*"))
+	check(t, err)
+	dirs, err := OpenDirs(paths)
+	check(t, err)
+	l, err := dirs.Log(name, corrupt)
+	check(t, err)
+	bounds, err := l.Bounds(t.Context())
+	for r, err := range l.Read(t.Context(), bounds.Start, bounds.End) {
+		if err != nil {
+			return records, markers, err
+		} else if r.Control {
+			markers++
+		} else {
+			records[r.Outcome]++
+		}
+	}
+	return records, markers, err
+}
+
+func TestReadsWhatKafkaServed(t *testing.T) {
+	root := recorded(t)
+	consumed, err := os.ReadFile("../kafkalog/testdata/consumed.txt")
+	check(t, err)
+	for line := range strings.Lines(string(consumed)) {
+		f := strings.Fields(line)
+		n, markers, err := count(t, filepath.Join(root, f[0]), f[1])
+		if err != nil || fmt.Sprint(n[0]+n[1]+n[2]) != f[2] || f[1] == "pending-0" && (n != [3]int{30, 30, 30} || markers != 2) {
+			t.Errorf("%s: read %v records and %d markers: %v", f[:3], n, markers, err)
+		}
+	}
+}
+
+func TestInvalidBytes(t *testing.T) {
+	release := filepath.Join(recorded(t), "0.8.2.2")
+	files, err := filepath.Glob(filepath.Join(release, "disk0", "codecs-0", "*.log"))
+	check(t, err)
+	change := func(file string, edit func([]byte) []byte) {
+		data, err := os.ReadFile(file)
+		check(t, errors.Join(err, os.WriteFile(file, edit(data), 0o600)))
+	}
+	change(files[len(files)-1], func(b []byte) []byte { return append(b, "an incomplete write"...) })
+	if n, _, err := count(t, release, "codecs-0"); err != nil || n[compare.Committed] != 195 {
+		t.Errorf("after a torn write: %v, %v", n, err)
+	}
+	change(files[0], func(b []byte) []byte { b[40]++; return b })
+	if _, _, err := count(t, release, "codecs-0"); !errors.Is(err, errCorrupt) {
+		t.Errorf("a corrupt message gave %v", err)
+	}
+	if n, _, err := count(t, release, "codecs-0", "codecs-0/"+filepath.Base(files[0])); err != nil || n[compare.Committed] != 194 {
+		t.Errorf("without the corrupt message: %v, %v", n, err)
+	}
+}

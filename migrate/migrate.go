@@ -1,0 +1,53 @@
+// Package migrate adopts a cluster of Kafka and ZooKeeper in place, and returns it to Kafka. It is
+// the entry point for the command line (Host, Site) and for a running broker (Node). Under
+// internal/, adoption orders the steps, kafkalog converts logs, kafkameta converts metadata, and
+// original reads Kafka's data independently for verification. See docs/design/migration.md.
+package migrate
+
+import (
+	"time"
+
+	"github.com/barnabas-mq/barnabas/cluster"
+	"github.com/barnabas-mq/barnabas/migrate/internal/adoption"
+	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
+)
+
+type (
+	// Host is one Kafka broker or ZooKeeper server. Its methods are the steps of a migration.
+	Host = adoption.Host
+	// Site is a host's directories and the state of its migration.
+	Site = adoption.Site
+	// Node completes the adoption when the broker first starts.
+	Node = adoption.Node
+	// Options are the operator's choices for all steps.
+	Options = adoption.Options
+	// Rehearsal configures Host.Rehearse.
+	Rehearsal = adoption.Rehearsal
+	// VerifyOptions configures Host.Verify.
+	VerifyOptions = adoption.VerifyOptions
+)
+
+// DefaultUnit is the systemd unit that the packages install.
+const DefaultUnit = adoption.DefaultUnit
+
+// Locate finds the directories of a server.properties or zoo.cfg, whose values get returns.
+func Locate(get func(key string) string) (*Site, error) { return adoption.Locate(get) }
+
+// OpenNode returns nil unless dataDirs, which the caller has locked, were adopted.
+func OpenNode(dataDirs []string, port *cluster.Cluster) (*Node, error) {
+	return adoption.OpenNode(dataDirs, port)
+}
+
+// DataDir returns the data directory inside an adopted log directory, and any other dir unchanged.
+func DataDir(dir string) string { return adoption.DataDir(dir) }
+
+// ParseRelease parses a Kafka version for Options.Release.
+func ParseRelease(text string) (kafkameta.Release, error) { return kafkameta.ParseRelease(text) }
+
+// FormatBytes formats a size in decimal units, as the reports do.
+func FormatBytes(n int64) string { return adoption.FormatBytes(n) }
+
+// Throttle rate-limits progress messages. An unchanged one is repeated once per interval.
+func Throttle(interval time.Duration, report func(string)) func(string) {
+	return adoption.Throttle(interval, report)
+}

@@ -1,0 +1,22 @@
+// Package zkmeta exposes the migration's parser of Kafka's znodes to mirrors of old clusters. It
+// cannot be part of package migrate, whose verification depends on the mirrors' client.
+package zkmeta
+
+import (
+	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
+	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
+)
+
+// Cluster is the metadata that a Kafka cluster keeps in ZooKeeper.
+type Cluster = kafkameta.Cluster
+
+// OffsetsTopic is the name of Kafka's topic of committed offsets.
+const OffsetsTopic = kafkameta.OffsetsTopic
+
+// Parse reads the Kafka cluster under a chroot. It fails only if there is none.
+func Parse(tree *zkclient.Tree, chroot string) (*Cluster, error) {
+	return kafkameta.Parse(tree, chroot)
+}
+
+// Internal reports whether topic is Kafka's offsets topic or transaction state topic.
+func Internal(topic string) bool { return kafkameta.Internal(topic) }

@@ -1,0 +1,182 @@
+package control
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/mirror/api"
+	"github.com/barnabas-mq/barnabas/mirror/source"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+)
+
+func alreadyWritable() *api.Response {
+	return &api.Response{Warnings: []string{"the selected topics are already writable"}}
+}
+
+// promote makes one attempt at a planned switch. It keeps no state, so a caller that gives up leaves the mirror running.
+func (s *Service) promote(ctx context.Context, m *state.Mirror, req api.Request) (*api.Response, error) {
+	switch topics, err := selectTopics(s.View(), m, req.Topics); {
+	case err != nil:
+		return nil, err
+	case len(topics) == 0 && req.Topics != "":
+		return alreadyWritable(), nil
+	case m.Failover != nil:
+		return nil, errors.New(unfinishedFailover(m))
+	case m.Paused:
+		return nil, fmt.Errorf("mirror %s is paused and cannot catch up: run `barnabas mirror resume %[1]s` first", m.Name)
+	case req.QuietMs <= 0 || req.QuietMs > api.MaxQuietPeriod.Milliseconds():
+		return nil, fmt.Errorf("the quiet period must be between 1ms and %v", api.MaxQuietPeriod)
+	}
+	w := s.worker(m.Name)
+	if w == nil {
+		return nil, api.ErrUnavailable
+	}
+	select {
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	case l, running := <-w.link:
+		if !running {
+			return &api.Response{Waiting: []string{"the mirror was changed meanwhile"}}, nil
+		}
+		defer func() { w.link <- l }()
+		return s.promoteOver(ctx, l, m, req)
+	}
+}
+
+// observation is the state of the source's selected topics at one time.
+type observation struct {
+	*round
+	selected []*state.Topic
+	offsets  map[string]*source.Group
+	ends     map[id.TopicPartition]int64
+}
+
+// observe syncs topics, settings and ACLs, and then reads the source's offsets and log ends.
+func (s *Service) observe(ctx context.Context, l *link, m *state.Mirror, req api.Request) (o observation, err error) {
+	if o.round, err = l.begin(ctx, &s.Config, m); err != nil {
+		return o, fmt.Errorf("%w; if the source is lost, run `barnabas mirror failover %s`", err, m.Name)
+	}
+	o.dryRun = req.DryRun
+	if o.only, err = compilePatterns(cmp.Or(req.Topics, ".*")); err != nil {
+		return o, err
+	}
+	o.syncTopics(ctx, true)
+	o.syncACLs(ctx)
+	if o.selected, err = selectTopics(s.View(), m, req.Topics); err != nil {
+		return o, err
+	}
+	o.offsets = o.readOffsets(ctx, o.selected).groups
+	o.noteHiddenGroups(ctx, o.selected, o.offsets)
+	o.ends = o.readEnds(ctx, o.selected)
+	return o, nil
+}
+
+func (r *round) readEnds(ctx context.Context, topics []*state.Topic) map[id.TopicPartition]int64 {
+	return r.remote.Ends(ctx, r.atSource(topics))
+}
+
+// atSource names those of the topics whose originals still exist.
+func (r *round) atSource(topics []*state.Topic) []string {
+	return topicNames(slices.DeleteFunc(slices.Clone(topics), func(t *state.Topic) bool { return r.original(t) == nil }))
+}
+
+func (s *Service) promoteOver(ctx context.Context, l *link, m *state.Mirror, req api.Request) (*api.Response, error) {
+	before, err := s.observe(ctx, l, m, req)
+	if err != nil {
+		return nil, err
+	}
+	var producerID int64
+	if !req.DryRun {
+		producerID = before.remote.NextProducerID(ctx)
+	}
+	if !sleep(ctx, time.Duration(req.QuietMs)*time.Millisecond) {
+		return nil, ctx.Err()
+	}
+	now, err := s.observe(ctx, l, m, req)
+	if err != nil {
+		return nil, err
+	}
+	resp := &api.Response{Topics: topicNames(now.selected), Partitions: s.partitions(ctx, m, now.selected)}
+	now.storeOffsets(ctx, now.offsets, resp.Partitions)
+	for _, p := range resp.Partitions {
+		if why := obstacle(p, before.ends, now.ends); why != "" {
+			now.problems.add(p.Name(), why)
+		}
+	}
+	for name, g := range now.offsets {
+		if old := before.offsets[name]; old == nil || !maps.EqualFunc(old.Offsets, g.Offsets, func(a, b source.Offset) bool { return a.Offset == b.Offset }) {
+			now.problems.add("group "+name, "still consuming at the source; stop it")
+		}
+	}
+	retaining := slices.DeleteFunc(slices.Clone(resp.Partitions), func(p api.Partition) bool { return !p.Retaining })
+	if len(retaining) > 0 && len(now.problems) == 0 && !req.DryRun {
+		now.problems.check("checkpoint", now.releaseDeleted(ctx, retaining))
+		for _, p := range retaining {
+			now.problems.add(p.Name(), "still has records that the source has deleted")
+		}
+	}
+	resp.Waiting, resp.Warnings = now.problems.lines(), now.notes.lines()
+	if len(resp.Waiting) > 0 {
+		return resp, nil
+	}
+	if err := s.makeWritable(ctx, m, req, now.selected, now.remote, producerID); err != nil || req.DryRun {
+		return resp, err
+	}
+	late := findings{}
+	for tp, end := range now.readEnds(ctx, now.selected) {
+		if end > now.ends[tp] {
+			late.add(tp.Topic, "written at the source during the switch; those records may be missing here")
+		}
+	}
+	resp.Warnings = append(resp.Warnings, late.lines()...)
+	return resp, nil
+}
+
+// obstacle returns why a partition cannot be promoted yet, or "". It takes the source's ends before and after the quiet period.
+func obstacle(p api.Partition, before, after map[id.TopicPartition]int64) string {
+	tp := id.TopicPartition{Topic: p.Topic, Partition: p.Partition}
+	first, wasKnown := before[tp]
+	end, known := after[tp]
+	switch {
+	case p.Reason != "":
+		return p.Reason
+	case p.State != api.Mirroring || p.SourceEnd < 0:
+		return "the copy has not been compared with the source yet"
+	case !known || !wasKnown:
+		return "the source does not report its end offset; check its leader there"
+	case end != first:
+		return "still being written at the source; stop the producers"
+	case p.End != end:
+		return "the copy has not caught up"
+	case p.OpenTransactions > 0:
+		return "a transaction is open at the source; let it end or time out"
+	}
+	return ""
+}
+
+// makeWritable raises producer ids and leader epochs and ends the mirroring of the topics, in one command.
+func (s *Service) makeWritable(ctx context.Context, m *state.Mirror, req api.Request, topics []*state.Topic, remote *source.Cluster, producerID int64) error {
+	if req.DryRun {
+		return nil
+	}
+	cmd := &statepb.PromoteTopics{Mirror: m.Name, Finish: req.Topics == "", NextProducerId: max(producerID, s.View().NextProducerID()) + state.PromotionProducerMargin}
+	for _, t := range topics {
+		item := &statepb.PromotedTopic{TopicId: t.ID[:]}
+		if original := remote.Topics[t.Name]; original != nil {
+			item.SourceLeaderEpoch = original.LeaderEpoch
+		}
+		cmd.Topics = append(cmd.Topics, item)
+	}
+	if err := s.commit(ctx, &statepb.Command{Body: &statepb.Command_PromoteTopics{PromoteTopics: cmd}}); err != nil {
+		return fmt.Errorf("%w: run the command again", err)
+	}
+	s.Log.Info("mirrored topics are now writable", "mirror", m.Name, "topics", abbreviate(topicNames(topics), 20))
+	return nil
+}

@@ -1,0 +1,190 @@
+// Package control is the control plane of mirroring. On the Raft leader it copies topics, settings, ACLs and consumer offsets
+// from each mirror's source, and runs the operator's actions. Partition leaders copy the records.
+package control
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
+	"github.com/barnabas-mq/barnabas/mirror/api"
+	"github.com/barnabas-mq/barnabas/mirror/internal/keyring"
+	"github.com/barnabas-mq/barnabas/mirror/source"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+)
+
+// Local applies the local cluster's rules for topics and ACLs. The broker implements it.
+type Local interface {
+	// PlaceReplicas assigns the partitions that a new or existing topic lacks.
+	PlaceReplicas(topic string, partitions, replicationFactor int32) ([]*statepb.Assignment, error)
+	// TopicSetting validates a setting, and returns its canonical value and whether that is the default here.
+	TopicSetting(name, value string) (canonical string, isDefault bool, err error)
+	// ChangeACL adds and removes the entries of one resource pattern.
+	ChangeACL(ctx context.Context, by string, p acl.Pattern, add, remove []acl.Entry) error
+}
+
+// Config holds the dependencies of a Service.
+type Config struct {
+	View func() *state.View
+	// Propose commits a command in the current Raft term.
+	Propose func(context.Context, *statepb.Command) (*statepb.Result, error)
+	// Progress returns what the partition leaders report about a mirror.
+	Progress      func(ctx context.Context, mirror string) []api.Partition
+	Local         Local
+	Authorizer    bool // whether ACLs are enforced here
+	Keys          *keyring.Ring
+	Credentials   source.Opener
+	MaxPartitions int32
+	Log           *slog.Logger
+}
+
+// Service runs all mirrors during one Raft term.
+type Service struct {
+	Config
+	term    context.Context
+	running sync.WaitGroup
+
+	mu        sync.Mutex
+	workers   map[string]*worker
+	histories map[string]*history // outlast the workers, so that a pause loses no candidate
+}
+
+// Start runs the mirrors until term ends.
+func Start(term context.Context, cfg Config) *Service {
+	s := &Service{Config: cfg, term: term, workers: map[string]*worker{}, histories: map[string]*history{}}
+	s.running.Go(func() {
+		for ok := true; ok; ok = sleep(term, syncInterval) {
+			s.worker("")
+			s.encryptStored(term)
+		}
+	})
+	return s
+}
+
+// Wait returns when the term has ended and all connections are closed.
+func (s *Service) Wait() {
+	<-s.term.Done()
+	s.worker("") // no worker starts after this
+	s.running.Wait()
+}
+
+// worker reconciles the workers with the metadata and returns that of one mirror, or nil. New settings get a new worker.
+func (s *Service) worker(name string) *worker {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.term.Err() != nil {
+		return nil
+	}
+	v := s.View()
+	for name, w := range s.workers {
+		if m, ok := v.Mirror(name); !ok || m.Version != w.version {
+			w.stop()
+			delete(s.workers, name)
+			if !ok {
+				delete(s.histories, name)
+			}
+		}
+	}
+	for _, m := range v.Mirrors() {
+		if s.workers[m.Name] == nil {
+			ctx, stop := context.WithCancel(s.term)
+			s.histories[m.Name] = cmp.Or(s.histories[m.Name], &history{})
+			w := newWorker(&s.Config, m, s.histories[m.Name], stop)
+			s.workers[m.Name] = w
+			s.running.Go(func() { w.run(ctx) })
+		}
+	}
+	return s.workers[name]
+}
+
+func (s *Service) historyOf(name string) *history {
+	if w := s.worker(name); w != nil {
+		return w.history
+	}
+	return &history{}
+}
+
+// Handle is an api.Handler.
+func (s *Service) Handle(ctx context.Context, name string, action api.Action, req api.Request) (*api.Response, error) {
+	ctx, cancel := context.WithTimeout(ctx, api.Timeout)
+	defer cancel()
+	defer context.AfterFunc(s.term, cancel)()
+	resp, err := s.handle(ctx, name, action, req)
+	s.worker("")
+	if err != nil && s.term.Err() != nil {
+		return nil, api.ErrUnavailable
+	}
+	if err != nil {
+		return nil, err
+	}
+	resp.DryRun = req.DryRun
+	return resp, nil
+}
+
+func (s *Service) handle(ctx context.Context, name string, action api.Action, req api.Request) (*api.Response, error) {
+	m, exists := s.View().Mirror(name)
+	switch {
+	case action == api.Describe && name == "":
+		return s.list(ctx), nil
+	case action == api.Create && exists:
+		return nil, fmt.Errorf("mirror %s already exists: change it with `barnabas mirror alter`, or use another name", name)
+	case action == api.Create:
+		return s.create(ctx, name, req)
+	case !exists:
+		return nil, fmt.Errorf("mirror %q does not exist: see `barnabas mirror list` on the cluster that holds the copy", name)
+	case action == api.Describe:
+		return &api.Response{Mirrors: []api.Mirror{s.describe(ctx, m)}}, nil
+	case action == api.Delete:
+		return s.delete(ctx, m, req)
+	case m.Finished && (action == api.Promote || action == api.Failover):
+		return alreadyWritable(), nil
+	case m.Finished:
+		return nil, fmt.Errorf("mirror %s has ended because it was promoted: delete it and create a new one", name)
+	}
+	switch action {
+	case api.Alter:
+		return s.configure(ctx, *m, req)
+	case api.Pause:
+		return &api.Response{}, s.setPaused(ctx, *m, true, req)
+	case api.Resume:
+		return s.resume(ctx, m, req)
+	case api.Promote:
+		return s.promote(ctx, m, req)
+	case api.Failover:
+		return s.failover(ctx, m, req)
+	}
+	return nil, fmt.Errorf("unknown action %q", action)
+}
+
+// apply commits the command of a request, unless that is a dry run.
+func (s *Service) apply(ctx context.Context, req api.Request, cmd *statepb.Command) error {
+	if req.DryRun {
+		return nil
+	}
+	return s.commit(ctx, cmd)
+}
+
+func (c *Config) commit(ctx context.Context, cmd *statepb.Command) error {
+	cmd.Level = max(cmd.Level, state.Release02Level)
+	res, err := c.Propose(ctx, cmd)
+	if err == nil && res.Code != statepb.Code_OK {
+		err = errors.New(res.Text)
+	}
+	return err
+}
+
+// sleep reports whether d passed before ctx ended.
+func sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-ctx.Done():
+		return false
+	case <-time.After(d):
+		return true
+	}
+}

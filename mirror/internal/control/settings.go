@@ -1,0 +1,66 @@
+package control
+
+import (
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+)
+
+// inheritedSettings decide which records a topic keeps. The copy gets the source's value even if that is a broker default there.
+var inheritedSettings = []string{"cleanup.policy", "retention.ms", "retention.bytes", "delete.retention.ms", "min.compaction.lag.ms", "message.timestamp.type"}
+
+// stockMaxMessageBytes is Kafka's default since 2.5. Earlier defaults are slightly lower.
+const stockMaxMessageBytes = 1048588
+
+// followsSource reports whether a broker default of the source becomes a setting of the copy.
+func followsSource(name, value string) bool {
+	if name == "max.message.bytes" { // producers that rely on a raised limit must work after a failover
+		limit, err := strconv.Atoi(value)
+		return err == nil && limit > stockMaxMessageBytes
+	}
+	return slices.Contains(inheritedSettings, name)
+}
+
+// clusterSpecific reports whether a setting is about one cluster's replicas or storage. The mirror neither copies nor removes it.
+func clusterSpecific(name string) bool {
+	return strings.HasSuffix(name, ".throttled.replicas") || strings.HasPrefix(name, "remote.") || strings.HasPrefix(name, "local.retention.") ||
+		name == "unclean.leader.election.enable" || name == "message.format.version"
+}
+
+// settingChanges returns the entries that give a copy the settings of its source.
+func (r *round) settingChanges(p topicPlan) (changes []*statepb.ConfigEntry) {
+	if p.settings == nil {
+		return nil
+	}
+	want := map[string]string{}
+	for name, value := range p.settings.Values {
+		inherited := p.settings.Inherited[name]
+		if name == "message.format.version" && (strings.HasPrefix(value, "0.8") || strings.HasPrefix(value, "0.9") || strings.HasPrefix(value, "0.10.0")) {
+			r.notes.add(p.name, "the source's message format expires records by file time; after a promotion their timestamps count, unless you set message.format.version here")
+		}
+		if clusterSpecific(name) || inherited && !followsSource(name, value) {
+			continue
+		}
+		if value, isDefault, err := r.Local.TopicSetting(name, value); err != nil {
+			r.notes.add(p.name, "a setting is not copied: "+err.Error())
+		} else if !inherited || !isDefault {
+			want[name] = value
+		}
+	}
+	if current, ok := r.View().Config("topics", p.name); ok && p.local != nil {
+		for _, kv := range current.Entries {
+			if value, wanted := want[kv.Name]; wanted && value == kv.Value {
+				delete(want, kv.Name)
+			} else if !wanted && !clusterSpecific(kv.Name) {
+				changes = append(changes, &statepb.ConfigEntry{Name: kv.Name, Remove: true})
+			}
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(want)) {
+		changes = append(changes, &statepb.ConfigEntry{Name: name, Value: want[name]})
+	}
+	return changes
+}

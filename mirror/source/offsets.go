@@ -1,0 +1,327 @@
+package source
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"strings"
+	"sync"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/mirror/extension"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
+)
+
+// ErrGroupDenied means that the mirror may not read a group's offsets.
+var ErrGroupDenied = errors.New("grant the mirror the Describe permission on the group, or add it to --exclude-groups")
+
+// OffsetQuery selects committed offsets.
+type OffsetQuery struct {
+	Topics map[string]bool
+	Wants  func(group string) bool
+	Names  []string // possible groups, in case the source does not list them
+}
+
+// Group holds the offsets of a group at the source.
+type Group struct {
+	Offsets     map[id.TopicPartition]Offset
+	Share       bool
+	InZooKeeper bool
+}
+
+// Offset is a committed offset, or a share group's start offset.
+type Offset struct {
+	Offset   int64
+	Metadata string
+}
+
+// listedGroup is a group to ask the brokers about.
+type listedGroup struct {
+	coordinator int32 // -1: unknown
+	share       bool
+}
+
+type offsetReader struct {
+	*Cluster
+	query  OffsetQuery
+	listed map[string]listedGroup
+	index  id.Index // of a barnabas source's metadata, in the last response
+
+	mu       sync.Mutex
+	groups   map[string]*Group
+	failures map[string]error
+}
+
+// Offsets reads committed offsets from the brokers and from ZooKeeper. It also returns what could not be read, by subject.
+func (c *Cluster) Offsets(ctx context.Context, q OffsetQuery) (map[string]*Group, map[string]error) {
+	r := c.readOffsets(ctx, q)
+	return r.groups, r.failures
+}
+
+// OffsetsAt is Offsets. If the source can read all groups at one metadata index it also returns that, otherwise 0.
+func (c *Cluster) OffsetsAt(ctx context.Context, q OffsetQuery) (map[string]*Group, id.Index, map[string]error) {
+	for attempt := 1; ; attempt++ {
+		r := c.readOffsets(ctx, q)
+		// A group that first committed between the list and the fetch would be missing.
+		if index, known := r.index, len(r.listed); index == 0 || r.listAll(ctx) && len(r.listed) == known {
+			return r.groups, index, r.failures
+		}
+		if attempt == 3 {
+			return r.groups, 0, r.failures
+		}
+	}
+}
+
+// MayHideGroups reports whether the source lists only the groups that the mirror may describe.
+func (c *Cluster) MayHideGroups(ctx context.Context) bool {
+	if c.client.MaxVersion(kmsg.DescribeACLs) < 0 { // such releases reject the whole listing
+		return false
+	}
+	// This request needs the same permission as a complete listing, and reports its absence.
+	req := &kmsg.DescribeACLsRequest{ResourceType: kmsg.ACLResourceTypeCluster, ResourcePatternType: kmsg.ACLResourcePatternTypeAny,
+		Operation: kmsg.ACLOperationDescribe, PermissionType: kmsg.ACLPermissionTypeAny}
+	resp, err := req.RequestWith(ctx, c.client.kafka)
+	return err == nil && resp.ErrorCode == kerr.ClusterAuthorizationFailed.Code
+}
+
+func (c *Cluster) readOffsets(ctx context.Context, q OffsetQuery) *offsetReader {
+	r := &offsetReader{Cluster: c, query: q, listed: map[string]listedGroup{}, groups: map[string]*Group{}, failures: map[string]error{}}
+	for _, name := range q.Names {
+		r.guess(name)
+	}
+	if c.client.mirror.ZooKeeper != "" {
+		r.check("ZooKeeper", r.readZnodes(ctx))
+	}
+	listedAll := r.listAll(ctx)
+	var separately, together []string
+	for name, g := range r.listed {
+		if r.index > 0 && !g.share {
+			together = append(together, name)
+		} else {
+			separately = append(separately, name)
+		}
+	}
+	for _, name := range q.Names {
+		if _, listed := r.listed[name]; !listed && q.Wants(name) {
+			separately = append(separately, name)
+		}
+	}
+	err := zkclient.Each(ctx, separately, func(ctx context.Context, name string) error {
+		r.check("group "+name, r.fetch(ctx, name))
+		return nil
+	})
+	if err == nil && len(together) > 0 {
+		err = r.fetchTogether(ctx, together)
+	}
+	if r.check("groups", err); err != nil {
+		r.groups = nil
+	}
+	// A group that has moved to Kafka's storage must not fall back to its old znodes because its coordinator failed.
+	maps.DeleteFunc(r.groups, func(name string, _ *Group) bool {
+		_, listed := r.listed[name]
+		return r.failures["group "+name] != nil || !listed && !listedAll
+	})
+	return r
+}
+
+// listAll reports whether every broker listed its groups.
+func (r *offsetReader) listAll(ctx context.Context) bool {
+	complete := true
+	if r.client.MaxVersion(kmsg.ListGroups) >= 0 {
+		for _, broker := range r.brokers {
+			err := r.list(ctx, broker)
+			r.check(fmt.Sprint("broker ", broker), err)
+			complete = complete && err == nil
+		}
+	}
+	return complete
+}
+
+// fetchTogether reads groups in one request. A barnabas source has one coordinator for all.
+func (r *offsetReader) fetchTogether(ctx context.Context, names []string) error {
+	req := kmsg.NewPtrOffsetFetchRequest()
+	for _, name := range names {
+		req.Groups = append(req.Groups, kmsg.OffsetFetchRequestGroup{Group: name, MemberEpoch: -1})
+	}
+	resp, err := req.RequestWith(ctx, r.client.Broker(r.listed[names[0]].coordinator))
+	if err != nil {
+		return err
+	}
+	r.index = cmp.Or(extension.Index(&resp.UnknownTags), r.index) // absent if every group was denied
+	for _, g := range resp.Groups {
+		r.check("group "+g.Group, r.addGroup(g))
+	}
+	return nil
+}
+
+// checkUnlisted distinguishes a group that is hidden from one that does not exist. Any broker
+// authorizes a request before it checks that it is the coordinator.
+func (r *offsetReader) checkUnlisted(ctx context.Context, name string) error {
+	if len(r.brokers) > 0 && r.client.MaxVersion(kmsg.OffsetFetch) >= 2 {
+		if err := r.fetchCommitted(ctx, name, r.client.Broker(r.brokers[0])); errors.Is(err, ErrGroupDenied) {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r *offsetReader) check(subject string, err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if err != nil {
+		r.failures[subject] = err
+	}
+}
+
+// add records an offset. If ZooKeeper and Kafka both have one the higher counts, as with the old consumer's dual.commit.enabled.
+func (r *offsetReader) add(group, topic string, partition int32, offset int64, metadata *string) {
+	if offset < 0 || !r.query.Topics[topic] {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.groups[group] == nil {
+		r.groups[group] = &Group{Offsets: map[id.TopicPartition]Offset{}, Share: r.listed[group].share}
+	}
+	if tp, offsets := (id.TopicPartition{Topic: topic, Partition: partition}), r.groups[group].Offsets; offset >= offsets[tp].Offset {
+		offsets[tp] = Offset{offset, *cmp.Or(metadata, new(""))}
+	}
+}
+
+// guess notes a group that an old broker may not list. Without an offsets topic there is none, and asking would create that topic.
+func (r *offsetReader) guess(name string) {
+	if r.client.MaxVersion(kmsg.OffsetFetch) < 2 && r.hasOffsetsTopic && r.query.Wants(name) {
+		r.listed[name] = listedGroup{coordinator: -1}
+	}
+}
+
+func (r *offsetReader) readZnodes(ctx context.Context) error {
+	parsed, err := r.ReadZooKeeper(ctx, func(path string) bool {
+		p := strings.Split(path[1:], "/") // consumers/GROUP/offsets/TOPIC/PARTITION
+		return p[0] == "consumers" && (len(p) < 2 || r.query.Wants(state.ParsePath(path).Group)) && (len(p) < 3 || p[2] == "offsets") && (len(p) < 4 || r.query.Topics[p[3]])
+	})
+	if err != nil {
+		return err
+	}
+	for path := range parsed.Znodes {
+		if p := state.ParsePath(path); p.Kind != state.PathOffset {
+			r.guess(p.Group)
+		} else if o, ok := parsed.ZnodeOffset(p.Group, p.Topic, p.Partition); ok {
+			r.add(p.Group, p.Topic, p.Partition, int64(o.Offset), nil)
+		}
+	}
+	for _, g := range r.groups {
+		g.InZooKeeper = true
+	}
+	return nil
+}
+
+func (r *offsetReader) list(ctx context.Context, broker int32) error {
+	resp, err := kmsg.NewPtrListGroupsRequest().RequestWith(ctx, r.client.Broker(broker))
+	if err != nil {
+		return err
+	}
+	r.index = max(r.index, extension.Index(&resp.UnknownTags))
+	for _, g := range resp.Groups {
+		if r.query.Wants(g.Group) {
+			r.listed[g.Group] = listedGroup{broker, g.ProtocolType == "share"}
+		}
+	}
+	return kerr.ErrorForCode(resp.ErrorCode)
+}
+
+func (r *offsetReader) fetch(ctx context.Context, name string) error {
+	g, listed := r.listed[name]
+	if !listed {
+		return r.checkUnlisted(ctx, name)
+	}
+	if g.coordinator < 0 {
+		resp, err := (&kmsg.FindCoordinatorRequest{CoordinatorKey: name}).RequestWith(ctx, r.client.kafka)
+		if err != nil {
+			return err
+		}
+		if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
+			return err
+		}
+		g.coordinator = resp.NodeID
+	}
+	if g.share {
+		return r.fetchShare(ctx, name, r.client.Broker(g.coordinator))
+	}
+	return r.fetchCommitted(ctx, name, r.client.Broker(g.coordinator))
+}
+
+func (r *offsetReader) fetchCommitted(ctx context.Context, name string, coordinator kmsg.Requestor) error {
+	req := &kmsg.OffsetFetchRequest{Group: name, Groups: []kmsg.OffsetFetchRequestGroup{{Group: name, MemberEpoch: -1}}}
+	if r.client.MaxVersion(kmsg.OffsetFetch) < 2 { // cannot ask for all topics
+		for topic := range r.query.Topics {
+			t := kmsg.OffsetFetchRequestTopic{Topic: topic}
+			for n := range r.Topics[topic].Leaders {
+				t.Partitions = append(t.Partitions, int32(n))
+			}
+			req.Topics = append(req.Topics, t)
+		}
+	}
+	resp, err := req.RequestWith(ctx, coordinator)
+	if err != nil {
+		return err
+	}
+	err = offsetError(resp.ErrorCode)
+	for _, t := range resp.Topics {
+		for _, p := range t.Partitions {
+			err = cmp.Or(err, offsetError(p.ErrorCode))
+			r.add(name, t.Topic, p.Partition, p.Offset, p.Metadata)
+		}
+	}
+	for _, g := range resp.Groups {
+		err = cmp.Or(err, r.addGroup(g))
+	}
+	return err
+}
+
+func (r *offsetReader) addGroup(g kmsg.OffsetFetchResponseGroup) error {
+	err := offsetError(g.ErrorCode)
+	for _, t := range g.Topics {
+		for _, p := range t.Partitions {
+			err = cmp.Or(err, offsetError(p.ErrorCode))
+			r.add(g.Group, cmp.Or(t.Topic, r.names[t.TopicID]), p.Partition, p.Offset, p.Metadata)
+		}
+	}
+	return err
+}
+
+func (r *offsetReader) fetchShare(ctx context.Context, name string, coordinator kmsg.Requestor) error {
+	req := &kmsg.DescribeShareGroupOffsetsRequest{Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: name}}}
+	resp, err := req.RequestWith(ctx, coordinator)
+	if err != nil {
+		return err
+	}
+	for _, g := range resp.Groups {
+		err = cmp.Or(err, offsetError(g.ErrorCode))
+		for _, t := range g.Topics {
+			for _, p := range t.Partitions {
+				if err = cmp.Or(err, offsetError(p.ErrorCode)); p.ErrorCode == 0 {
+					r.add(name, t.Topic, p.Partition, p.StartOffset, nil)
+				}
+			}
+		}
+	}
+	return err
+}
+
+// offsetError ignores the codes that mean "no offset".
+func offsetError(code int16) error {
+	switch code {
+	case kerr.UnknownTopicOrPartition.Code, kerr.UnknownTopicID.Code, kerr.GroupIDNotFound.Code:
+		return nil
+	case kerr.GroupAuthorizationFailed.Code:
+		return ErrGroupDenied
+	}
+	return kerr.ErrorForCode(code)
+}

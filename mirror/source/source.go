@@ -1,0 +1,176 @@
+// Package source connects to the cluster that a mirror copies: Kafka 0.8.2 or later, or barnabas.
+package source
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/kversion"
+
+	"github.com/barnabas-mq/barnabas/internal/clientauth"
+	"github.com/barnabas-mq/barnabas/mirror/extension"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
+)
+
+// ErrOtherCluster means that the source's address now belongs to a different cluster.
+var ErrOtherCluster = errors.New("the source has a different cluster id")
+
+var errNoCredentials = errors.New("the metadata was restored from a backup, which omits the credentials of mirrors")
+
+// Client is a connection to a source. It is safe for concurrent use.
+type Client struct {
+	kafka    *kgo.Client
+	versions *kversion.Versions
+	mirror   *state.Mirror
+
+	zooKeeperMu sync.Mutex
+	zooKeeper   *zkclient.Ensemble // nil until it is needed
+}
+
+// Dial connects to the first bootstrap server that responds and detects its protocol versions.
+func Dial(ctx context.Context, m *state.Mirror, extra ...kgo.Opt) (*Client, error) {
+	failure := errors.New("the mirror has no source address")
+	for _, server := range m.Servers {
+		versions, err := detectVersions(ctx, m, server)
+		if err != nil {
+			if failure = fmt.Errorf("%s: %w", server, err); IsAuthError(err) {
+				break
+			}
+			continue
+		}
+		opts := []kgo.Opt{kgo.SeedBrokers(append([]string{server}, m.Servers...)...)}
+		if !versions.HasKey(kmsg.ApiVersions.Int16()) {
+			opts = append(opts, kgo.MaxVersions(versions))
+		}
+		kafka, err := newClient(m, append(opts, extra...)...)
+		if err != nil {
+			return nil, err
+		}
+		return &Client{kafka: kafka, versions: versions, mirror: m}, nil
+	}
+	return nil, failure
+}
+
+func newClient(m *state.Mirror, extra ...kgo.Opt) (*kgo.Client, error) {
+	if m.Credentials == state.RemovedCredentials {
+		return nil, errNoCredentials
+	}
+	var credentials clientauth.Bundle
+	if m.Credentials != "" && json.Unmarshal([]byte(m.Credentials), &credentials) != nil {
+		return nil, errors.New("the stored credentials are malformed")
+	}
+	auth, err := credentials.Open()
+	if err != nil {
+		return nil, err
+	}
+	opts := []kgo.Opt{kgo.ClientID(extension.ClientPrefix + m.Name), kgo.Dialer(dialer(auth.TLS)), kgo.RequestRetries(2), kgo.DisableClientMetrics()}
+	if auth.SASL != nil {
+		opts = append(opts, kgo.SASL(auth.SASL))
+	}
+	return kgo.NewClient(append(opts, extra...)...)
+}
+
+// detectVersions asks for ApiVersions. Brokers before 0.10 close the connection or never respond, so they are probed with older requests.
+func detectVersions(ctx context.Context, m *state.Mirror, server string) (*kversion.Versions, error) {
+	probe := func(req kmsg.Request, opts ...kgo.Opt) (kmsg.Response, error) {
+		kafka, err := newClient(m, append(opts, kgo.SeedBrokers(server))...)
+		if err != nil {
+			return nil, err
+		}
+		defer kafka.Close()
+		ctx, cancel := context.WithTimeout(ctx, 4*time.Second)
+		defer cancel()
+		return kafka.SeedBrokers()[0].Request(ctx, req)
+	}
+	apiVersions := func() (kmsg.Response, error) {
+		req := kmsg.NewPtrApiVersionsRequest()
+		req.ClientSoftwareName, req.ClientSoftwareVersion = "barnabas-mirror", "1"
+		return probe(req)
+	}
+	resp, err := apiVersions()
+	if err != nil {
+		// Every release with a cluster id has ApiVersions.
+		if op, ok := errors.AsType[*net.OpError](err); m.SourceCluster != "" || IsAuthError(err) || ok && op.Op == "dial" {
+			return nil, err
+		}
+		if _, old := probe(kmsg.NewPtrMetadataRequest(), kgo.MaxVersions(kversion.V0_8_2())); old != nil {
+			return nil, err
+		}
+		// The broker is up. A modern one that was just starting must not be taken for an old one: old fetches lose headers and markers.
+		resp, err = apiVersions()
+	}
+	if err == nil {
+		versions := resp.(*kmsg.ApiVersionsResponse)
+		return kversion.FromApiVersionsResponse(versions), kerr.ErrorForCode(versions.ErrorCode)
+	}
+	if _, err := probe(kmsg.NewPtrListGroupsRequest(), kgo.MaxVersions(kversion.V0_9_0())); err == nil {
+		return kversion.V0_9_0(), nil
+	}
+	return kversion.V0_8_2(), ctx.Err()
+}
+
+// Close closes all connections.
+func (c *Client) Close() {
+	c.kafka.Close()
+	c.zooKeeperMu.Lock()
+	defer c.zooKeeperMu.Unlock()
+	if c.zooKeeper != nil {
+		c.zooKeeper.Close()
+	}
+}
+
+// Serves reports whether the client was dialled with the mirror's current address and credentials.
+func (c *Client) Serves(m *state.Mirror) bool {
+	return slices.Equal(c.mirror.Servers, m.Servers) && c.mirror.Credentials == m.Credentials && c.mirror.SourceCluster == m.SourceCluster
+}
+
+// MaxVersion returns the highest version of an API that the source supports, or -1.
+func (c *Client) MaxVersion(key kmsg.Key) int16 {
+	if version, ok := c.versions.LookupMaxKeyVersion(key.Int16()); ok {
+		return version
+	}
+	return -1
+}
+
+// Metadata describes the given topics, or all if topics is nil. It never creates a topic, so a source before 0.11 always returns all.
+func (c *Client) Metadata(ctx context.Context, topics []string) (*kmsg.MetadataResponse, error) {
+	req := kmsg.NewPtrMetadataRequest()
+	req.AllowAutoTopicCreation = false
+	if topics != nil && c.MaxVersion(kmsg.Metadata) >= 4 {
+		req.Topics = make([]kmsg.MetadataRequestTopic, len(topics))
+		for i := range topics {
+			req.Topics[i].Topic = &topics[i]
+		}
+	}
+	resp, err := req.RequestWith(ctx, c.kafka)
+	if err != nil {
+		return nil, err
+	}
+	if want := c.mirror.SourceCluster; want != "" && resp.ClusterID != nil && *resp.ClusterID != want {
+		return nil, fmt.Errorf("%w: %s instead of %s", ErrOtherCluster, *resp.ClusterID, want)
+	}
+	return resp, nil
+}
+
+// Broker sends requests to one broker, without retries. Requests about partitions must go this way:
+// franz-go would route them with a Metadata request that creates missing topics on old brokers.
+func (c *Client) Broker(node int32) kmsg.Requestor { return c.kafka.Broker(int(node)) }
+
+// IsAuthError reports whether the source rejected the mirror's credentials.
+func IsAuthError(err error) bool {
+	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "remote error" { // a TLS alert
+		return true
+	}
+	return errors.Is(err, errNoCredentials) || errors.Is(err, errUnusableCredentials) ||
+		errors.Is(err, kerr.SaslAuthenticationFailed) || errors.Is(err, kerr.UnsupportedSaslMechanism) || errors.Is(err, kerr.IllegalSaslState)
+}
