@@ -1,6 +1,10 @@
 package broker
 
-import "sync"
+import (
+	"context"
+
+	"github.com/barnabas-mq/barnabas/internal/parallel"
+)
 
 // eachLimit is how many commands of one request are in the proposer at once; they share Raft entries.
 const eachLimit = 64
@@ -11,14 +15,6 @@ func each(n int, fn func(i int)) {
 		fn(0)
 		return
 	}
-	var wg sync.WaitGroup
-	free := make(chan struct{}, eachLimit)
-	for i := range n {
-		free <- struct{}{}
-		wg.Go(func() {
-			fn(i)
-			<-free
-		})
-	}
-	wg.Wait()
+	// Neither the context nor the calls can fail.
+	_ = parallel.For(context.Background(), n, eachLimit, func(_ context.Context, i int) error { fn(i); return nil })
 }

@@ -267,6 +267,8 @@ func (d *dataDir) meta() []byte {
 	return withChecksum(b.Bytes())
 }
 
+// parseMeta does not use javaconf.Properties: values are stored unescaped, and paths may contain
+// backslashes.
 func parseMeta(b []byte) (identity, error) {
 	var i identity
 	version := "1"

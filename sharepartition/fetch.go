@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/partition"
 	"github.com/barnabas-mq/barnabas/partition/record"
@@ -103,7 +104,7 @@ func (f *fetch) attempt(ctx context.Context, last bool) (answer bool) {
 	if len(fr.Items) > 0 {
 		results = f.m.deps.Log.Fetch(waits, &fr)
 	} else {
-		sleep(waits, fr.MaxWait)
+		clock.Sleep(waits, fr.MaxWait)
 	}
 	if f.again = waits.Err() != nil; f.again { // interrupted: discard the results
 		return failed
@@ -183,15 +184,6 @@ const groupPollInterval = 50 * time.Millisecond
 
 // recordsVersion is a Fetch version that needs no down-conversion.
 const recordsVersion = 12
-
-func sleep(ctx context.Context, wait time.Duration) {
-	t := time.NewTimer(wait)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-	case <-t.C:
-	}
-}
 
 // planned holds one of: an error, a write that must precede planning, or a reading with the time
 // until the next lock expires. reading.from is -1 if nothing can be acquired.

@@ -17,6 +17,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/kerberos"
 	"github.com/barnabas-mq/barnabas/internal/lease"
+	"github.com/barnabas-mq/barnabas/internal/ratelimit"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
@@ -51,7 +52,7 @@ type conn struct {
 	nonce  string          // of the DIGEST-MD5 exchange in progress
 	ticket *kerberos.Login // Kerberos exchange in progress
 	large  bool            // holds Server.large until the response is counted in unsent
-	reads  bucket
+	reads  ratelimit.Limiter
 	// listed is the generation from which the client last listed its group's members.
 	listed *state.Legacy
 

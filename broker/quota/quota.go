@@ -188,6 +188,9 @@ func (q *Quotas) OfAddress(ip string) (rate float64, s Share, ok bool) {
 const longestDebt = time.Minute
 
 // Use is a token bucket that holds up to one window of quota and can go into debt.
+//
+// It is not a ratelimit.Limiter, which keeps debt as time: a changed quota must apply to the
+// existing debt at once.
 type Use struct {
 	left float64
 	at   time.Time

@@ -29,6 +29,7 @@ import (
 	"github.com/go-zookeeper/zk"
 
 	"github.com/barnabas-mq/barnabas/cli/devcluster"
+	"github.com/barnabas-mq/barnabas/internal/clock"
 )
 
 // options are the command line.
@@ -274,7 +275,7 @@ func (d *demo) startDev(ctx context.Context) error {
 		if err := d.anyEnded(); err != nil {
 			return err
 		}
-		if !d.pause(ctx, 50*time.Millisecond) {
+		if !clock.Sleep(ctx, 50*time.Millisecond) {
 			return ctx.Err()
 		}
 	}
@@ -417,17 +418,6 @@ func (d *demo) anyEnded() error {
 		}
 	}
 	return nil
-}
-
-func (d *demo) pause(ctx context.Context, t time.Duration) bool {
-	timer := time.NewTimer(t)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }
 
 func (d *demo) stopMembers() {

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/go-zookeeper/zk"
+
+	"github.com/barnabas-mq/barnabas/internal/clock"
 )
 
 const (
@@ -86,7 +88,7 @@ func (d *demo) waitSettled(ctx context.Context, members int) error {
 		if err == nil && total == d.partitions && len(shares) == min(members, d.partitions) {
 			return nil
 		}
-		if !d.pause(ctx, 200*time.Millisecond) {
+		if !clock.Sleep(ctx, 200*time.Millisecond) {
 			return fmt.Errorf("the group did not stabilize within a minute: owners %v, %v", shares, err)
 		}
 		if err := d.anyEnded(); err != nil {

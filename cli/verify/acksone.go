@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/barnabas-mq/barnabas/cli/verify/check"
+	"github.com/barnabas-mq/barnabas/internal/clock"
 )
 
 // acksOne is a producer with acks=1. Lost records are counted, and are a fault only under Run.RequireAcksOne.
@@ -46,7 +47,7 @@ func (a *acksOne) start(ctx context.Context) error {
 	}
 	a.writers.wg.Go(func() {
 		defer client.Close()
-		for i := 0; pause(a.writers.ctx, a.paced(4)); i++ {
+		for i := 0; clock.Sleep(a.writers.ctx, a.paced(4)); i++ {
 			client.TryProduce(a.writers.ctx, kgo.KeyStringRecord(strconv.Itoa(i), strconv.Itoa(i)), func(rec *kgo.Record, err error) {
 				if err == nil {
 					a.acked(recordOf("acks=1", rec))

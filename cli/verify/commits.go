@@ -13,6 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kversion"
+
+	"github.com/barnabas-mq/barnabas/internal/clock"
 )
 
 const (
@@ -77,7 +79,7 @@ func (c *commits) start(context.Context) error {
 			return err
 		}
 		c.writers.wg.Go(func() {
-			for pause(c.writers.ctx, c.paced(20)) {
+			for clock.Sleep(c.writers.ctx, c.paced(20)) {
 				if c.fetchAndCommit(kadm.NewClient(client)) {
 					succeeded()
 				} else if looksAgain {

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 
 	"github.com/barnabas-mq/barnabas/cli/verify/check"
+	"github.com/barnabas-mq/barnabas/internal/clock"
 )
 
 const (
@@ -44,7 +45,7 @@ func (p *fetchProbe) run(ctx context.Context, succeeded func()) {
 	var wg sync.WaitGroup
 	for broker := range p.o.Brokers {
 		wg.Go(func() {
-			for pause(ctx, probeEvery) {
+			for clock.Sleep(ctx, probeEvery) {
 				if p.probe(broker) {
 					succeeded()
 				}
@@ -80,7 +81,7 @@ func (p *fetchProbe) probe(broker int) bool {
 			pending = true
 			wg.Go(func() { responses <- p.fetch(ctx, p.reader.SeedBrokers()[broker], offsets) })
 		}
-		if !pause(ctx, probeEvery) {
+		if !clock.Sleep(ctx, probeEvery) {
 			return false
 		}
 		if len(responses) > 0 {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/cli/verify/check"
 	"github.com/barnabas-mq/barnabas/cli/zkconsumer"
+	"github.com/barnabas-mq/barnabas/internal/clock"
 )
 
 // groups is the workload that runs one consumer group per supported protocol. They read the output
@@ -134,7 +135,7 @@ func (gs *groups) startMember(g *group, name string, opts ...kgo.Opt) error {
 				cancel()
 			}
 			client.AllowRebalance()
-			pause(gs.readers.ctx, gs.paced(4))
+			clock.Sleep(gs.readers.ctx, gs.paced(4))
 		}
 	})
 	return nil
@@ -182,7 +183,7 @@ func (gs *groups) startZKMember(g *group, id string) error {
 			}
 			if err != nil && gs.readers.ctx.Err() == nil {
 				gs.o.Log.Info("a ZooKeeper-based consumer stopped; restarting it", "member", id, "error", err)
-				pause(gs.readers.ctx, time.Second)
+				clock.Sleep(gs.readers.ctx, time.Second)
 			}
 		}
 	})
@@ -227,7 +228,7 @@ func (gs *groups) awaitProgress(ctx context.Context) (faults []check.Fault) {
 	}
 	ctx, cancel = context.WithTimeout(ctx, gs.o.Patience)
 	defer cancel()
-	for len(behind) > 0 && pause(ctx, 20*time.Millisecond) {
+	for len(behind) > 0 && clock.Sleep(ctx, 20*time.Millisecond) {
 		behind = slices.DeleteFunc(behind, func(b reader) bool { return b.reached(b.partition) > b.at })
 	}
 	for _, b := range behind {
@@ -259,7 +260,7 @@ func (gs *groups) awaitFinal(ctx context.Context) {
 		if got != last {
 			last, since = got, time.Now()
 		}
-		if !pause(ctx, 50*time.Millisecond) {
+		if !clock.Sleep(ctx, 50*time.Millisecond) {
 			return
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/cli/verify/check"
+	"github.com/barnabas-mq/barnabas/internal/clock"
 )
 
 // withTwoPartitions has no groups yet.
@@ -52,7 +53,7 @@ func TestTwoOwnersAreFound(t *testing.T) {
 		}
 	}
 	var v Verdict
-	for len(v.Faults) == 0 && pause(gs.readers.ctx, 10*time.Millisecond) {
+	for len(v.Faults) == 0 && clock.Sleep(gs.readers.ctx, 10*time.Millisecond) {
 		produce(0)
 		gs.judgeOwners(&v)
 	}
@@ -91,7 +92,7 @@ func TestGroupThatCannotCommitStandsStill(t *testing.T) {
 	if err := gs.startMember(g, g.name, kgo.RequestRetries(0)); err != nil {
 		t.Fatal(err)
 	}
-	for g.received.Count() < minSuccesses && pause(gs.readers.ctx, 10*time.Millisecond) {
+	for g.received.Count() < minSuccesses && clock.Sleep(gs.readers.ctx, 10*time.Millisecond) {
 		produce(0)
 	}
 	if got := fmt.Sprint(gs.progress.now()); got != "map[the consumers of group verify-0-reading:0]" || g.received.Count() < minSuccesses {

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/go-zookeeper/zk"
+
+	"github.com/barnabas-mq/barnabas/internal/clock"
 )
 
 // handovers (C16) is a ZooKeeper-based group that misleads a broker about whose fetch is whose. Its
@@ -40,7 +42,7 @@ func (h handovers) start(context.Context) error {
 	succeeded := h.progress.expect(bystander.who)
 	h.writers.wg.Go(func() { bystander.run(h.writers.ctx, succeeded) })
 	h.writers.wg.Go(func() {
-		for life := 0; pause(h.writers.ctx, probeEvery); life++ {
+		for life := 0; clock.Sleep(h.writers.ctx, probeEvery); life++ {
 			if err := h.runMember(fmt.Sprint(h.group(), "_", life), owner); err != nil && h.writers.ctx.Err() == nil {
 				h.o.Log.Info("a member failed to take over; replacing it", "group", h.group(), "error", err)
 			}
@@ -65,7 +67,7 @@ func (h handovers) runMember(id string, probe *fetchProbe) error {
 		if len(members) == 0 {
 			break
 		}
-		if !pause(h.writers.ctx, probeEvery) {
+		if !clock.Sleep(h.writers.ctx, probeEvery) {
 			return nil
 		}
 	}

@@ -10,6 +10,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/barnabas-mq/barnabas/internal/clock"
 )
 
 // load is the state that all workloads share.
@@ -94,22 +96,10 @@ func (l *load) paced(records int) time.Duration {
 	return time.Duration(records) * time.Second / time.Duration(min(l.o.Rate, defaultRate))
 }
 
-// pause sleeps for d. It returns false if ctx ends first.
-func pause(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-		return false
-	case <-t.C:
-		return true
-	}
-}
-
 // retry calls try until it succeeds, Options.Patience elapses or ctx ends.
 func (l *load) retry(ctx context.Context, try func() error) error {
 	for begun := time.Now(); ; {
-		if err := try(); err == nil || time.Since(begun) > l.o.Patience || !pause(ctx, 100*time.Millisecond) {
+		if err := try(); err == nil || time.Since(begun) > l.o.Patience || !clock.Sleep(ctx, 100*time.Millisecond) {
 			return err
 		}
 	}

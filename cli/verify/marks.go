@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/barnabas-mq/barnabas/cli/verify/check"
+	"github.com/barnabas-mq/barnabas/internal/clock"
 )
 
 // marks (C14) is the workload that checks that high watermarks and last stable offsets never
@@ -28,7 +29,7 @@ func (r *Run) AllowStaleOffsets(window time.Duration) {
 // watch polls list and checks each offset as it arrives.
 func (m marks) watch(name string, list func(context.Context, ...string) (kadm.ListedOffsets, error), topic string) {
 	seen := check.Marks{Name: name}
-	for pause(m.writers.ctx, m.paced(20)) {
+	for clock.Sleep(m.writers.ctx, m.paced(20)) {
 		asked := time.Now()
 		ctx, cancel := context.WithTimeout(m.writers.ctx, 5*time.Second)
 		told, _ := list(ctx, topic) // some brokers may have answered

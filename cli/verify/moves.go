@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+
+	"github.com/barnabas-mq/barnabas/internal/clock"
 )
 
 // moves is the workload that reassigns partitions of the records topic. The other workloads detect
@@ -23,13 +25,13 @@ func (m moves) start(context.Context) error {
 // but only briefly, since any failure could then violate min.insync.replicas.
 func (m moves) movePartitions() {
 	ctx, random := m.writers.ctx, m.random("moves")
-	for pause(ctx, m.paced(200)) {
+	for clock.Sleep(ctx, m.paced(200)) {
 		partition := random.Int32N(m.o.Partitions)
 		if random.IntN(2) == 0 {
 			m.move(partition, m.o.Replicas-1, random)
-			pause(ctx, time.Second)
+			clock.Sleep(ctx, time.Second)
 		}
-		for !m.move(partition, m.o.Replicas, random) && pause(ctx, time.Second) {
+		for !m.move(partition, m.o.Replicas, random) && clock.Sleep(ctx, time.Second) {
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/cli/verify/check"
+	"github.com/barnabas-mq/barnabas/internal/clock"
 )
 
 // progress counts how often each kind of client has succeeded.
@@ -50,7 +51,7 @@ func (p *progress) await(ctx context.Context, limit time.Duration) (faults []che
 	for {
 		still := p.now()
 		maps.DeleteFunc(still, func(who string, n int) bool { return n >= before[who]+minSuccesses })
-		if len(still) > 0 && pause(ctx, 20*time.Millisecond) {
+		if len(still) > 0 && clock.Sleep(ctx, 20*time.Millisecond) {
 			continue
 		}
 		for _, who := range slices.Sorted(maps.Keys(still)) {

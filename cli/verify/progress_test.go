@@ -5,6 +5,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/clock"
 )
 
 func TestWhoStandsStillIsFound(t *testing.T) {
@@ -17,7 +19,7 @@ func TestWhoStandsStillIsFound(t *testing.T) {
 		r.progress.expect("the silent")
 		time.AfterFunc(time.Second, stuck)
 		go func() {
-			for pause(t.Context(), 10*time.Second) {
+			for clock.Sleep(t.Context(), 10*time.Second) {
 				busy()
 			}
 		}()

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/barnabas-mq/barnabas/cli/verify/check"
+	"github.com/barnabas-mq/barnabas/internal/clock"
 )
 
 func (l *load) read(ctx context.Context, topic string, opts ...kgo.Opt) ([]*kgo.Record, error) {
@@ -81,7 +82,7 @@ func bounds(ctx context.Context, admin *kadm.Client, topic string, patience time
 			})
 			return offsets, left, nil
 		}
-		if time.Now().After(deadline) || !pause(ctx, 50*time.Millisecond) {
+		if time.Now().After(deadline) || !clock.Sleep(ctx, 50*time.Millisecond) {
 			return nil, nil, fmt.Errorf("ends of %s: %w", topic, err)
 		}
 	}

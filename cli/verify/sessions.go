@@ -11,6 +11,7 @@ import (
 	"github.com/go-zookeeper/zk"
 
 	"github.com/barnabas-mq/barnabas/cli/verify/check"
+	"github.com/barnabas-mq/barnabas/internal/clock"
 )
 
 // sessions is the part of the znodes workload that checks ephemeral znodes and watches, under the
@@ -25,7 +26,7 @@ func (ss sessions) start() {
 
 // each repeatedly calls use with a new session until the writers stop.
 func (ss sessions) each(use func(s *session, number int)) {
-	for i := 0; pause(ss.writers.ctx, ss.paced(20)); i++ {
+	for i := 0; clock.Sleep(ss.writers.ctx, ss.paced(20)); i++ {
 		if s, err := ss.dialZooKeeper(); err == nil {
 			use(s, i)
 			s.Close()
@@ -61,7 +62,7 @@ func (ss sessions) holdEphemerals() {
 // the last successful request was sent.
 func (ss sessions) holdEphemeral(s *session, path string, heard time.Time, dies bool) {
 	owner, timeout := s.SessionID(), time.Duration(s.timeoutMs.Load())*time.Millisecond
-	for i := 0; i < ephemeralWrites && s.SessionID() == owner && pause(ss.writers.ctx, ss.paced(40)); i++ {
+	for i := 0; i < ephemeralWrites && s.SessionID() == owner && clock.Sleep(ss.writers.ctx, ss.paced(40)); i++ {
 		asked := time.Now()
 		switch _, err := s.Set(path, nil, -1); {
 		case s.SessionID() != owner:
@@ -100,7 +101,7 @@ func (ss sessions) goesBefore(path string, limit time.Time) bool {
 		if err == nil && !there {
 			return true
 		}
-		if !pause(ss.writers.ctx, 200*time.Millisecond) {
+		if !clock.Sleep(ss.writers.ctx, 200*time.Millisecond) {
 			return false
 		}
 	}
@@ -114,7 +115,7 @@ func (ss sessions) judgeEphemerals(ctx context.Context, s *session) []check.Faul
 		switch {
 		case err == nil && len(names) == 0:
 			return nil
-		case time.Since(begun) < ss.o.Patience && pause(ctx, 100*time.Millisecond):
+		case time.Since(begun) < ss.o.Patience && clock.Sleep(ctx, 100*time.Millisecond):
 		case err != nil:
 			return []check.Fault{{Rule: "unanswered", What: fmt.Sprintf("the children of %s: %v", ss.znodeRoot(), err)}}
 		default:
@@ -125,7 +126,7 @@ func (ss sessions) judgeEphemerals(ctx context.Context, s *session) []check.Faul
 
 // touchRoot changes the znode that is watched.
 func (ss sessions) touchRoot(s *session, _ int) {
-	for pause(ss.writers.ctx, ss.paced(40)) {
+	for clock.Sleep(ss.writers.ctx, ss.paced(40)) {
 		_, _ = s.Set(ss.znodeRoot(), nil, -1) // the watcher sees whether it happened
 	}
 }
@@ -146,7 +147,7 @@ func (ss sessions) watchOnce(s *session) (heard bool) {
 	if err != nil || s.dialed.Load() != first {
 		return false
 	}
-	for pause(ss.writers.ctx, ss.paced(10)) {
+	for clock.Sleep(ss.writers.ctx, ss.paced(10)) {
 		on, told := max(first, s.rewatched.Load()), len(events) > 0
 		if s.State() != zk.StateHasSession || s.dialed.Load() != on { // a read could overtake the library's SetWatches
 			if told {

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/go-zookeeper/zk"
+
+	"github.com/barnabas-mq/barnabas/internal/clock"
 )
 
 // Requests of ZooKeeper's protocol.
@@ -121,7 +123,7 @@ func TestLiesOfZooKeeperAreFound(t *testing.T) {
 	}
 	untilFault := func(l *load, _ *session) {
 		l.writers.wg.Go(sessions{l}.holdEphemerals)
-		for len(l.ledger.verdict().Faults) == 0 && pause(l.writers.ctx, time.Millisecond) {
+		for len(l.ledger.verdict().Faults) == 0 && clock.Sleep(l.writers.ctx, time.Millisecond) {
 		}
 		l.writers.end()
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/barnabas-mq/barnabas/cli/verify/check"
+	"github.com/barnabas-mq/barnabas/internal/clock"
 )
 
 // table is the workload that produces to a compacted topic. It overwrites most keys repeatedly and
@@ -34,7 +35,7 @@ func (t *table) start(ctx context.Context) error {
 	random, succeeded := t.random("table"), t.progress.expect("writes to the compacted topic")
 	t.writers.wg.Go(func() {
 		context.AfterFunc(t.writers.ctx, client.Close) // nothing else ends a wait for an idempotent batch
-		for i := 0; pause(t.writers.ctx, t.paced(10)); i++ {
+		for i := 0; clock.Sleep(t.writers.ctx, t.paced(10)); i++ {
 			key := strconv.Itoa(random.IntN(1 + i/4))
 			if i%10 == 0 {
 				key = fmt.Sprint("once-", i)

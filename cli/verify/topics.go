@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/barnabas-mq/barnabas/cli/verify/check"
+	"github.com/barnabas-mq/barnabas/internal/clock"
 )
 
 // topics is the workload that creates and deletes topics.
@@ -34,7 +35,7 @@ func (ts *topics) makeAndDelete() {
 	if ts.o.Topics > 0 {
 		between = time.Second / time.Duration(ts.o.Topics)
 	}
-	for i, kept := 0, 0; pause(ctx, between); i++ {
+	for i, kept := 0, 0; clock.Sleep(ctx, between); i++ {
 		name := fmt.Sprint(ts.name, "-topic-", i)
 		asked, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
 		err := ts.createTopic(asked, name, topicPartitions, nil)

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/barnabas-mq/barnabas/cli/verify/check"
+	"github.com/barnabas-mq/barnabas/internal/clock"
 )
 
 // transactions is the workload of one transactional producer. Transactions must be atomic, and
@@ -63,7 +64,7 @@ func (t *transactions) start(context.Context) error {
 					return
 				}
 			}
-			pause(t.writers.ctx, t.paced(4))
+			clock.Sleep(t.writers.ctx, t.paced(4))
 		}
 		client.Close()
 	})

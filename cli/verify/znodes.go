@@ -11,6 +11,7 @@ import (
 	"github.com/go-zookeeper/zk"
 
 	"github.com/barnabas-mq/barnabas/cli/verify/check"
+	"github.com/barnabas-mq/barnabas/internal/clock"
 )
 
 // znodes is the ZooKeeper workload: competing conditional writers, plus the checks in sessions.go.
@@ -127,7 +128,7 @@ func (zs *znodes) start(ctx context.Context) error {
 				if zs.write(conn, z, &seen) {
 					succeeded()
 				}
-				pause(zs.writers.ctx, zs.paced(10))
+				clock.Sleep(zs.writers.ctx, zs.paced(10))
 			}
 		})
 	}

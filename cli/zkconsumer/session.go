@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/go-zookeeper/zk"
+
+	"github.com/barnabas-mq/barnabas/internal/clock"
 )
 
 // sessionState tracks the ZooKeeper session from go-zookeeper's events. The generation, gen, numbers
@@ -163,21 +165,9 @@ func do[T any](ctx context.Context, c *Consumer, gen int, op func() (T, error)) 
 			return r.v, r.err
 		}
 		// A failed write returns before the disconnect event arrives. Avoid spinning until then.
-		if !pause(ctx, 10*time.Millisecond) {
+		if !clock.Sleep(ctx, 10*time.Millisecond) {
 			return zero, ctx.Err()
 		}
-	}
-}
-
-// pause sleeps for d. It returns false if ctx ends first.
-func pause(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
 	}
 }
 

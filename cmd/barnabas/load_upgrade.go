@@ -74,7 +74,8 @@ func (s sources) gatherAs010() (g *gathered, err error) {
 	return g, err
 }
 
-// readAs010 reads a file exactly as version 0.1.0 did, mistakes included.
+// readAs010 reads a file exactly as version 0.1.0 did, mistakes included. It therefore uses that
+// version's parser instead of javaconf.Properties.
 func readAs010(file string) (map[string]string, error) {
 	text, err := os.ReadFile(file)
 	if err != nil {

@@ -21,6 +21,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
@@ -221,7 +222,7 @@ func (e *Exporter) Run(ctx context.Context, v *state.View) {
 			return
 		case <-e.wake:
 		}
-		if !pause(ctx, e.cfg.Linger) {
+		if !clock.Sleep(ctx, e.cfg.Linger) {
 			return
 		}
 		f := e.round(ctx)
@@ -235,21 +236,10 @@ func (e *Exporter) Run(ctx context.Context, v *state.View) {
 		}
 		e.cfg.Logger.Log(ctx, level, "offset export failed; restarting it", "partitions", len(f), "again", again, "error", f[0])
 		e.poke()
-		if !pause(ctx, again) {
+		if !clock.Sleep(ctx, again) {
 			return
 		}
 		again = min(2*again, maxRetry)
-	}
-}
-
-func pause(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-		return false
-	case <-t.C:
-		return true
 	}
 }
 

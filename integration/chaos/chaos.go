@@ -9,6 +9,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/cli/verify"
 	"github.com/barnabas-mq/barnabas/integration/harness"
+	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
@@ -94,7 +95,7 @@ func (c *chaos) play(ctx context.Context, plan []step) {
 	}
 	last := 0
 	for _, s := range plan {
-		if c.t.Failed() || !wait(ctx, s.after) {
+		if c.t.Failed() || !clock.Sleep(ctx, s.after) {
 			break
 		}
 		c.cluster.checkNoExits()
@@ -112,7 +113,7 @@ func (c *chaos) play(ctx context.Context, plan []step) {
 			c.cluster.AwaitServing()
 		}
 	}
-	wait(ctx, meanPause/2)
+	clock.Sleep(ctx, meanPause/2)
 	c.cluster.checkNoExits()
 	c.cluster.AwaitServing()
 }
@@ -145,7 +146,7 @@ func (c *chaos) inject(ctx context.Context, s step) {
 	if c.limits.failOver > 0 {
 		c.timeFailOver(ctx, s, begun)
 	}
-	if wait(ctx, s.lasts-time.Since(begun)) && s.isLong() {
+	if clock.Sleep(ctx, s.lasts-time.Since(begun)) && s.isLong() {
 		c.awaitProgressUnderFault(ctx, s, begun, before)
 	}
 	if atPeak != nil && ctx.Err() == nil {
@@ -165,14 +166,5 @@ func (c *chaos) awaitProgressUnderFault(ctx context.Context, s step, begun time.
 	}
 	if err := checkElectionRate(before, c.cluster.metrics(c.cluster.next(s.node)), time.Since(begun)); err != nil {
 		c.t.Errorf("with %s: %v", s, err)
-	}
-}
-
-func wait(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
 	}
 }

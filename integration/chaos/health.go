@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/barnabas-mq/barnabas/integration/harness"
+	"github.com/barnabas-mq/barnabas/internal/clock"
 )
 
 // outageLimit is how long a partition may be unusable while /healthz reports nothing (C17).
@@ -93,7 +94,7 @@ func watchHealth(client *kgo.Client, admins, topics []string, limit time.Duratio
 	var wg sync.WaitGroup
 	repeat := func(f func()) {
 		wg.Go(func() {
-			for wait(ctx, limit/15) {
+			for clock.Sleep(ctx, limit/15) {
 				f()
 			}
 		})

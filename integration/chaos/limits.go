@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/integration/harness"
+	"github.com/barnabas-mq/barnabas/internal/clock"
 )
 
 // limits holds a scenario's extra bounds. Zero disables a bound.
@@ -49,7 +50,7 @@ func (c *chaos) timeFailOver(ctx context.Context, s step, begun time.Time) {
 		case took > c.limits.failOver && !c.cluster.kafka || took > harness.StartLimit:
 			c.t.Errorf("with %s, after %v: %v", s, took, err)
 			return
-		case !wait(ctx, 20*time.Millisecond):
+		case !clock.Sleep(ctx, 20*time.Millisecond):
 			return
 		}
 	}

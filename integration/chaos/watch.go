@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/barnabas-mq/barnabas/cli/verify"
+	"github.com/barnabas-mq/barnabas/internal/clock"
 )
 
 // watcher records the timeline of a run and displays its live status.
@@ -129,7 +130,7 @@ func agreedLeader(named []int32) int {
 
 // pollLeader keeps named[i] current until ctx ends.
 func (w *watcher) pollLeader(ctx context.Context, i int, node *kgo.Broker) {
-	for more := true; more; more = wait(ctx, 250*time.Millisecond) {
+	for more := true; more; more = clock.Sleep(ctx, 250*time.Millisecond) {
 		asked, cancel := context.WithTimeout(ctx, time.Second)
 		whom := w.cluster.leaderAt(asked, node)
 		cancel()

@@ -12,6 +12,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/barnabas-mq/barnabas/internal/clock"
 )
 
 // producer writes one record per tick to each partition, from the moment that it has a leader. It
@@ -28,7 +30,7 @@ func produce(ctx context.Context, addrs []string) {
 	var wg sync.WaitGroup
 	for broker := range addrs {
 		wg.Go(func() {
-			for sleep(ctx, produceEvery-time.Since(start)%produceEvery) {
+			for clock.Sleep(ctx, produceEvery-time.Since(start)%produceEvery) {
 				p.write(broker, int(time.Since(start)/produceEvery))
 			}
 		})

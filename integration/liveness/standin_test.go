@@ -19,6 +19,8 @@ import (
 	"time"
 
 	"github.com/go-zookeeper/zk"
+
+	"github.com/barnabas-mq/barnabas/internal/clock"
 )
 
 // standInEnv turns the test binary into a member. Its value is a key of dialects.
@@ -79,7 +81,7 @@ func runStandIn(d dialect, args []string) error {
 	for ctx.Err() == nil {
 		if err := s.generation(ctx); err != nil {
 			log.Print(err)
-			sleep(ctx, 200*time.Millisecond)
+			clock.Sleep(ctx, 200*time.Millisecond)
 		}
 	}
 	return nil
@@ -129,7 +131,7 @@ func (s *standIn) generation(ctx context.Context) error {
 	var wg sync.WaitGroup
 	wg.Go(func() { f.run(ctx) })
 	wg.Go(func() {
-		for sleep(ctx, commitEvery) {
+		for clock.Sleep(ctx, commitEvery) {
 			s.commit(f.positions())
 		}
 	})
@@ -186,7 +188,7 @@ func (s *standIn) owns(p int32) bool {
 func (s *standIn) claim(ctx context.Context, p int32) (int64, error) {
 	ctx, cancel := context.WithTimeout(ctx, s.claimTimeout)
 	defer cancel()
-	for wait := s.claimDelay; sleep(ctx, wait); wait = s.claimBackoff {
+	for wait := s.claimDelay; clock.Sleep(ctx, wait); wait = s.claimBackoff {
 		if s.create(s.znode("owners", p), s.id, zk.FlagEphemeral) != nil && !s.owns(p) {
 			continue
 		}

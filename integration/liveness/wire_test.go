@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/barnabas-mq/barnabas/internal/clock"
 )
 
 // pool is a minimal Kafka client. Unlike franz-go it has exactly one lasting connection to each
@@ -158,7 +160,7 @@ func (f *fetcher) run(ctx context.Context) {
 					m, _ = f.metadata(broker) // a broker that is down leads nothing
 				}
 				if !f.fetch(ctx, broker, m) {
-					sleep(ctx, 100*time.Millisecond)
+					clock.Sleep(ctx, 100*time.Millisecond)
 				}
 			}
 		})
@@ -198,14 +200,4 @@ func (f *fetcher) fetch(ctx context.Context, broker int, m metadata) bool {
 		}
 	}
 	return ok
-}
-
-// sleep reports whether the time passed before ctx ended.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
-	}
 }

@@ -4,6 +4,7 @@
 package clock
 
 import (
+	"context"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/platform"
@@ -27,3 +28,15 @@ func (System) Now() time.Time { return struck(time.Now()) }
 
 // Boot returns the operating system's time since boot, including suspend.
 func (System) Boot() time.Duration { return platform.Boot() }
+
+// Sleep waits for d. It returns false if ctx ends first.
+func Sleep(ctx context.Context, d time.Duration) bool {
+	t := time.NewTimer(d)
+	defer t.Stop()
+	select {
+	case <-ctx.Done():
+		return false
+	case <-t.C:
+		return true
+	}
+}

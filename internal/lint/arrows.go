@@ -14,7 +14,7 @@ type Room struct {
 }
 
 // Common lists the components that any package may import.
-var Common = []string{"internal/id", "internal/idle", "internal/clock", "internal/lease", "internal/memory", "internal/platform"}
+var Common = []string{"internal/id", "internal/idle", "internal/clock", "internal/lease", "internal/memory", "internal/parallel", "internal/platform", "internal/ratelimit"}
 
 // Closed lists the components whose packages may be imported only if named in Room.Imports.
 var Closed = []string{"cmd", "integration", "bench", "tools"}
@@ -95,6 +95,8 @@ var Rooms = []Room{
 	{Dir: "internal/id"},
 	{Dir: "internal/recovery"},
 	{Dir: "internal/idle"},
+	{Dir: "internal/parallel"},
+	{Dir: "internal/ratelimit"},
 	{Dir: "internal/platform"},
 	{Dir: "internal/clock", Imports: []string{"internal/faultinject"}},
 	{Dir: "internal/lease"},

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/barnabas-mq/barnabas/internal/parallel"
 )
 
 // Bounds are the offsets [Start, End) of a log.
@@ -81,16 +83,8 @@ func (r *Report) Logs(ctx context.Context, partitions []Partition, o Options) {
 }
 
 func inParallel(ctx context.Context, n int, do func(i int)) {
-	var wg sync.WaitGroup
-	slots := make(chan struct{}, parallelLogs)
-	for i := 0; i < n && ctx.Err() == nil; i++ {
-		slots <- struct{}{}
-		wg.Go(func() {
-			do(i)
-			<-slots
-		})
-	}
-	wg.Wait()
+	// Only ctx can fail the loop, and the callers of Logs check it.
+	_ = parallel.For(ctx, n, parallelLogs, func(_ context.Context, i int) error { do(i); return nil })
 }
 
 // pause waits before another attempt, and reports whether there is time for one.

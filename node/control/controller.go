@@ -167,7 +167,7 @@ func (d *Controller) prove(ctx context.Context, n id.Term) (youngest time.Durati
 			return since, true
 		}
 		d.cfg.Log.Debug("leadership is not confirmed yet", "term", n, "error", err)
-		sleep(ctx, retryPause)
+		clock.Sleep(ctx, retryPause)
 	}
 	return 0, false
 }

@@ -94,7 +94,7 @@ func (d *Deaths) Run(ctx context.Context) error {
 		for _, b := range suspects {
 			wg.Go(func() {
 				d.probe(ctx, b)
-				sleep(ctx, suspectEvery)
+				clock.Sleep(ctx, suspectEvery)
 				d.mu.Lock()
 				delete(d.probing, b)
 				d.mu.Unlock()
@@ -118,7 +118,7 @@ func (d *Deaths) Run(ctx context.Context) error {
 // probe retries until the broker responds or refuses the connection, or probePauses is exhausted.
 func (d *Deaths) probe(ctx context.Context, b id.BrokerID) {
 	for _, pause := range probePauses {
-		if !sleep(ctx, pause) {
+		if !clock.Sleep(ctx, pause) {
 			return
 		}
 		// Read the epoch before probing, so that a refusal cannot be attributed to a newer process.
@@ -138,17 +138,5 @@ func (d *Deaths) probe(ctx context.Context, b id.BrokerID) {
 			d.cfg.Dead(b, row.Epoch, asked)
 			return
 		}
-	}
-}
-
-// sleep waits; false when ctx ended first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return true
-	case <-ctx.Done():
-		return false
 	}
 }

@@ -1,6 +1,9 @@
 // Package zkclient is a pipelined ZooKeeper client (Conn, Ensemble) and a reader of ZooKeeper's
 // data files (Files), for tools that copy a whole Tree. Conn and Ensemble are safe for concurrent
 // use.
+//
+// Other commands use go-zookeeper, an independent client that manages sessions and watches. It
+// cannot copy a tree: it lacks persistent recursive watches and barnabas's import extension.
 package zkclient
 
 import (

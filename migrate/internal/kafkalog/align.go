@@ -8,6 +8,7 @@ import (
 	"sort"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/parallel"
 	"github.com/barnabas-mq/barnabas/partition/log"
 )
 
@@ -50,7 +51,7 @@ func (t *target) alignAll(ctx context.Context, leaders map[id.TopicPartition]Sum
 		return !ok
 	})
 	results := make([]Alignment, len(partitions))
-	return results, forEach(ctx, len(partitions), func(_ context.Context, _, i int) (err error) {
+	return results, parallel.For(ctx, len(partitions), workers, func(_ context.Context, i int) (err error) {
 		tp := partitions[i]
 		if results[i], err = t.align(tp, leaders[tp]); err != nil {
 			return fmt.Errorf("compare %s with its last leader: %w", replicas[tp], err)

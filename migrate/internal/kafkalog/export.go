@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/parallel"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/partition/log"
 	"github.com/barnabas-mq/barnabas/partition/record"
@@ -106,7 +107,7 @@ func Export(ctx context.Context, logDir string, replicas []ExportReplica, genera
 		progress.total += segmentBytes(r.Path)
 	}
 	results = make([]Exported, len(replicas)+len(generated))
-	err = forEach(ctx, len(results), func(ctx context.Context, _, i int) (err error) {
+	err = parallel.For(ctx, len(results), workers, func(ctx context.Context, i int) (err error) {
 		var e *logExport
 		if i < len(replicas) {
 			r := replicas[i]

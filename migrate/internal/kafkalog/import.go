@@ -11,6 +11,7 @@ import (
 	"slices"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/parallel"
 	"github.com/barnabas-mq/barnabas/partition/log"
 )
 
@@ -99,11 +100,17 @@ func (run *importRun) run(ctx context.Context, dirs []Dir) (summaries []Summary,
 		}
 	}
 	var pool [workers]importWorker
+	idle := make(chan *importWorker, workers)
 	for i := range pool {
 		pool[i] = importWorker{reader: newReader(), output: bufio.NewWriterSize(nil, bufferSize)}
+		idle <- &pool[i]
 	}
 	order := sortedPartitions(replicas)
-	err = forEach(ctx, len(order), func(ctx context.Context, worker, i int) error { return replicas[order[i]].do(ctx, &pool[worker]) })
+	err = parallel.For(ctx, len(order), workers, func(ctx context.Context, i int) error {
+		w := <-idle
+		defer func() { idle <- w }()
+		return replicas[order[i]].do(ctx, w)
+	})
 	stats.Replicas = len(order)
 	for _, w := range pool {
 		stats.ReadBytes += w.stats.ReadBytes

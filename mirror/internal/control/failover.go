@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/mirror/api"
 	"github.com/barnabas-mq/barnabas/mirror/source"
@@ -92,7 +93,7 @@ func (f *failover) probe(ctx context.Context, req api.Request) (*source.Cluster,
 		all := f.View().MirroredTopics(f.mirror.Name)
 		if s := r.sample(ctx, all, f.partitions(ctx, f.mirror, all)); s.checkpoint != nil {
 			f.historyOf(f.mirror.Name).add(s, f.mirror.Checkpoint == nil)
-			sleep(ctx, rollbackPoll) // for the last records
+			clock.Sleep(ctx, rollbackPoll) // for the last records
 		}
 	}
 	return r.remote, ends
@@ -106,7 +107,7 @@ func (f *failover) begin(ctx context.Context, req api.Request) (*statepb.MirrorC
 	for began := time.Now(); ; {
 		f.copied = f.copyState(ctx, f.mirror, f.topics)
 		unknown := slices.ContainsFunc(f.copied.partitions, func(p api.Partition) bool { return p.State == api.Unknown })
-		if !unknown || req.AsIs || time.Since(began) > leaderWait || !sleep(ctx, rollbackPoll) {
+		if !unknown || req.AsIs || time.Since(began) > leaderWait || !clock.Sleep(ctx, rollbackPoll) {
 			break
 		}
 	}
@@ -207,7 +208,7 @@ func (f *failover) rollBack(ctx context.Context, plan *statepb.MirrorCheckpoint)
 		if len(waiting) == 0 {
 			return f.restoreOffsets(ctx, plan, ends)
 		}
-		if time.Since(began) > rollbackTimeout || !sleep(ctx, rollbackPoll) {
+		if time.Since(began) > rollbackTimeout || !clock.Sleep(ctx, rollbackPoll) {
 			return fmt.Errorf("the rollback has not finished (%s): run the command again to keep waiting, or add --as-is", strings.Join(waiting.lines(), "; "))
 		}
 	}

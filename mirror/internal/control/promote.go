@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/mirror/api"
 	"github.com/barnabas-mq/barnabas/mirror/source"
@@ -96,7 +97,7 @@ func (s *Service) promoteOver(ctx context.Context, l *link, m *state.Mirror, req
 	if !req.DryRun {
 		producerID = before.remote.NextProducerID(ctx)
 	}
-	if !sleep(ctx, time.Duration(req.QuietMs)*time.Millisecond) {
+	if !clock.Sleep(ctx, time.Duration(req.QuietMs)*time.Millisecond) {
 		return nil, ctx.Err()
 	}
 	now, err := s.observe(ctx, l, m, req)

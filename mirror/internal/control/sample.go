@@ -9,6 +9,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/mirror/api"
 	"github.com/barnabas-mq/barnabas/mirror/source"
@@ -82,7 +83,7 @@ func (r *round) estimateEnds(ctx context.Context, s *sample, names []string, par
 		if !slices.ContainsFunc(partitions, open) {
 			break
 		}
-		sleep(ctx, markerSpread)
+		clock.Sleep(ctx, markerSpread)
 		stable, err = r.remote.StableEnds(ctx, names)
 		if !slices.ContainsFunc(partitions, func(p api.Partition) bool { return open(p) && stable[keyOf(p)] != s.stable[keyOf(p)] }) {
 			break

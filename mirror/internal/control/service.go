@@ -9,9 +9,9 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
-	"time"
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
+	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/mirror/api"
 	"github.com/barnabas-mq/barnabas/mirror/internal/keyring"
 	"github.com/barnabas-mq/barnabas/mirror/source"
@@ -59,7 +59,7 @@ type Service struct {
 func Start(term context.Context, cfg Config) *Service {
 	s := &Service{Config: cfg, term: term, workers: map[string]*worker{}, histories: map[string]*history{}}
 	s.running.Go(func() {
-		for ok := true; ok; ok = sleep(term, syncInterval) {
+		for ok := true; ok; ok = clock.Sleep(term, syncInterval) {
 			s.worker("")
 			s.encryptStored(term)
 		}
@@ -177,14 +177,4 @@ func (c *Config) commit(ctx context.Context, cmd *statepb.Command) error {
 		err = errors.New(res.Text)
 	}
 	return err
-}
-
-// sleep reports whether d passed before ctx ended.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
-	}
 }

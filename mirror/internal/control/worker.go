@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -68,7 +69,7 @@ func (w *worker) run(ctx context.Context) {
 		close(w.link)
 	}()
 	var settingsAt time.Time
-	for pause := time.Duration(0); sleep(ctx, pause); {
+	for pause := time.Duration(0); clock.Sleep(ctx, pause); {
 		m, ok := w.View().Mirror(w.name)
 		if !ok || m.Paused || m.Finished {
 			return

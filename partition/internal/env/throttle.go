@@ -2,8 +2,9 @@ package env
 
 import (
 	"math"
-	"sync"
 	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/ratelimit"
 )
 
 // Replication quotas (KIP-73): a topic lists its throttled replicas, and a broker has a follower
@@ -13,9 +14,7 @@ import (
 type Throttle struct {
 	env            *Env
 	bytesPerSecond func() float64
-
-	mu   sync.Mutex
-	free time.Duration // Boot time at which the recorded bytes fit the rate
+	limiter        ratelimit.Limiter // on the boot clock
 }
 
 // throttleAhead is the allowed burst, as time at the full rate. It avoids very short sleeps.
@@ -23,9 +22,7 @@ const throttleAhead = 100 * time.Millisecond
 
 // Delay returns how long to wait before transferring more.
 func (t *Throttle) Delay(now time.Duration) time.Duration {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return max(t.free-now-throttleAhead, 0)
+	return max(t.limiter.Backlog(now)-throttleAhead, 0)
 }
 
 func (t *Throttle) rate() float64 {
@@ -38,9 +35,7 @@ func (t *Throttle) Limit(n int) int { return int(min(float64(n), t.rate())) }
 // Record charges transferred bytes to the throttle.
 func (t *Throttle) Record(bytes int) {
 	rate, now := t.rate(), t.env.Clock.Boot()
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.free = max(t.free, now) + time.Duration(min(float64(bytes)/rate, 3600)*float64(time.Second))
+	t.limiter.Charge(now, min(float64(bytes), rate*time.Hour.Seconds()), rate)
 }
 
 // Throttle returns a limiter whose rate is a dynamic broker setting.

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/memory"
 	"github.com/barnabas-mq/barnabas/partition/internal/env"
@@ -92,7 +93,7 @@ func (f *fetcher[S]) run(ctx context.Context) {
 		}
 		f.env.Log.Debug("replica fetch failed", slog.Int("leader", int(f.leader)), slog.Any("error", err))
 		f.inSession, backoff = false, nextBackoff(backoff)
-		task.Sleep(ctx, time.Duration(extraBackoffs(len(f.members)))*MaxBackoff)
+		clock.Sleep(ctx, time.Duration(extraBackoffs(len(f.members)))*MaxBackoff)
 		f.sleep(ctx, backoff)
 	}
 }

@@ -11,8 +11,8 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/ratelimit"
 	"github.com/barnabas-mq/barnabas/partition/internal/replica"
-	"github.com/barnabas-mq/barnabas/partition/internal/task"
 	"github.com/barnabas-mq/barnabas/partition/log"
 )
 
@@ -148,26 +148,9 @@ func (j *Jobs) compact(ctx context.Context, r *replica.Replica, upTo id.Offset, 
 // pace is a blocking byte rate limiter. A rate of 0 is unlimited.
 type pace struct {
 	perSecond float64
-
-	mu   sync.Mutex
-	free time.Time // when the bytes so far fit the rate
+	limiter   ratelimit.Limiter
 }
 
 func (p *pace) wait(ctx context.Context, bytes int) error {
-	if p.perSecond <= 0 {
-		return ctx.Err()
-	}
-	p.mu.Lock()
-	now := time.Now()
-	if p.free.Before(now) {
-		p.free = now
-	}
-	p.free = p.free.Add(time.Duration(float64(bytes) / p.perSecond * float64(time.Second)))
-	wait := p.free.Sub(now)
-	p.mu.Unlock()
-	if wait < time.Millisecond {
-		return ctx.Err()
-	}
-	task.Sleep(ctx, wait)
-	return ctx.Err()
+	return p.limiter.Wait(ctx, float64(bytes), p.perSecond, 0)
 }

@@ -5,10 +5,10 @@ import (
 	"log/slog"
 	"slices"
 
+	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/partition/internal/env"
 	"github.com/barnabas-mq/barnabas/partition/internal/replica"
-	"github.com/barnabas-mq/barnabas/partition/internal/task"
 	"github.com/barnabas-mq/barnabas/partition/log"
 	"github.com/barnabas-mq/barnabas/partition/replication"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -32,7 +32,7 @@ func (w *Writer) endHanging(ctx context.Context) {
 	for w.inspect.Wait(ctx) {
 		in := slices.DeleteFunc(w.suspects.Take(), func(tp id.TopicPartition) bool { return !w.hasOpen(tp) })
 		for len(in) > 0 && ctx.Err() == nil && w.env.CatchUp(ctx) != nil {
-			task.Sleep(ctx, env.RetryBackoff)
+			clock.Sleep(ctx, env.RetryBackoff)
 		}
 		for _, tp := range in {
 			if r := w.replicas.Find(tp); r != nil && ctx.Err() == nil {

@@ -14,6 +14,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/partition/internal/env"
 	"github.com/barnabas-mq/barnabas/partition/internal/replica"
@@ -141,7 +142,7 @@ func (w *Writer) writeMarkersOf(ctx context.Context, tp id.TopicPartition, trans
 			return
 		}
 		r.Logger().Debug("failed to write transaction markers; will retry", slog.Int("transactions", len(transactionalIDs)), slog.Any("error", err))
-		task.Sleep(ctx, env.RetryBackoff)
+		clock.Sleep(ctx, env.RetryBackoff)
 	}
 }
 
@@ -161,7 +162,7 @@ func (w *Writer) reportMarkers(ctx context.Context) {
 				continue
 			}
 			w.env.Log.Debug("failed to report written transaction markers; will retry", slog.Any("error", err), slog.String("code", res.GetCode().String()))
-			task.Sleep(ctx, env.RetryBackoff)
+			clock.Sleep(ctx, env.RetryBackoff)
 		}
 	}
 }

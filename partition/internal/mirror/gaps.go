@@ -8,10 +8,10 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/partition/internal/env"
 	"github.com/barnabas-mq/barnabas/partition/internal/replica"
-	"github.com/barnabas-mq/barnabas/partition/internal/task"
 	"github.com/barnabas-mq/barnabas/partition/log"
 )
 
@@ -124,7 +124,7 @@ func (s *sink) compareCompacted(ctx context.Context, source *kafkaSource, thrott
 		return errNotYet
 	}
 	wait := func(d time.Duration) (stillCopying bool) {
-		task.Sleep(ctx, d)
+		clock.Sleep(ctx, d)
 		_, err := s.replica.BeginRead(snap.Epoch, false)
 		return err == nil && ctx.Err() == nil && s.mayCopy()
 	}
@@ -135,7 +135,7 @@ func (s *sink) compareCompacted(ctx context.Context, source *kafkaSource, thrott
 				throttle.Record(len(batches))
 				return batches, err
 			}
-			task.Sleep(ctx, minStepInterval)
+			clock.Sleep(ctx, minStepInterval)
 		}
 		return nil, errNotYet
 	}

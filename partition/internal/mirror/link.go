@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/partition/internal/env"
 	"github.com/barnabas-mq/barnabas/partition/internal/replica"
 	"github.com/barnabas-mq/barnabas/partition/internal/task"
@@ -80,7 +81,7 @@ func (l *link) run(ctx context.Context) {
 	l.env.Go(func(context.Context) { l.serveFailovers(ctx) })
 	var s *session
 	defer func() { s.close() }()
-	for task.Sleep(ctx, minStepInterval) {
+	for clock.Sleep(ctx, minStepInterval) {
 		sinks := l.current()
 		if l.retire(l) {
 			return
@@ -104,7 +105,7 @@ func (l *link) run(ctx context.Context) {
 			for _, sink := range sinks {
 				sink.fail(err)
 			}
-			task.Sleep(ctx, stepInterval)
+			clock.Sleep(ctx, stepInterval)
 		}
 		wait, cancel := context.WithTimeout(ctx, stepInterval)
 		l.wake.Wait(wait)

@@ -3,6 +3,7 @@ package mirror
 import (
 	"context"
 
+	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/partition/internal/replica"
 	"github.com/barnabas-mq/barnabas/partition/internal/task"
@@ -16,7 +17,7 @@ type rollback struct {
 
 // serveFailovers has its own goroutine, because the link's may be waiting for the lost source.
 func (l *link) serveFailovers(ctx context.Context) {
-	for task.Sleep(ctx, minStepInterval) {
+	for clock.Sleep(ctx, minStepInterval) {
 		if m, ok := l.env.View().Mirror(l.name); ok && m.Failover != nil {
 			task.InParallel(l.current(), parallelRewinds, func(s *sink) {
 				if err := s.rollBack(ctx); err != nil {

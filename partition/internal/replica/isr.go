@@ -7,10 +7,10 @@ import (
 	"sync"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/lease"
 	"github.com/barnabas-mq/barnabas/partition/internal/env"
-	"github.com/barnabas-mq/barnabas/partition/internal/task"
 	"github.com/barnabas-mq/barnabas/partition/replication"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
@@ -101,7 +101,7 @@ const maxProposals = 1024
 func (r *Replica) propose(epoch id.LeaderEpoch, c *isrChange) {
 	r.env.Go(func(ctx context.Context) {
 		for r.proposeOnce(ctx, epoch, c) {
-			if !task.Sleep(ctx, env.RetryBackoff) {
+			if !clock.Sleep(ctx, env.RetryBackoff) {
 				return
 			}
 		}

@@ -5,11 +5,11 @@ import (
 	"log/slog"
 	"slices"
 
+	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/lease"
 	"github.com/barnabas-mq/barnabas/partition/internal/env"
 	"github.com/barnabas-mq/barnabas/partition/internal/peerwire"
-	"github.com/barnabas-mq/barnabas/partition/internal/task"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -25,7 +25,7 @@ import (
 func (r *Replica) resign(epoch id.LeaderEpoch, heir id.BrokerID) {
 	r.env.Go(func(ctx context.Context) {
 		for r.resignOnce(ctx, epoch, heir) {
-			if !task.Sleep(ctx, env.RetryBackoff) {
+			if !clock.Sleep(ctx, env.RetryBackoff) {
 				return
 			}
 		}

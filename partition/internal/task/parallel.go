@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// InParallel runs fn on each item, at most n at a time, and waits for all. One item runs on the caller's goroutine.
+// InParallel runs fn on each item, at most n at a time, and waits for all. One item runs on the
+// caller's goroutine. It is on the sync path, so unlike errgroup it starts no goroutine per item.
 func InParallel[T any](items []T, n int, fn func(T)) {
 	if len(items) == 1 {
 		fn(items[0])

@@ -35,16 +35,6 @@ func (s Signal) Wait(ctx context.Context) bool {
 	}
 }
 
-// Sleep returns false if ctx ends before d has passed.
-func Sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
-	}
-}
-
 // Ticks yields once per interval until ctx ends.
 func Ticks(ctx context.Context, c clock.Clock, interval time.Duration) func(yield func() bool) {
 	return func(yield func() bool) {
