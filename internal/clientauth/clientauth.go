@@ -1,4 +1,5 @@
-// Package clientauth turns the security settings of a Kafka client into a TLS configuration and a SASL mechanism.
+// Package clientauth turns the security settings of a Kafka client into a TLS configuration and a
+// SASL mechanism.
 package clientauth
 
 import (

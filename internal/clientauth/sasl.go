@@ -97,7 +97,8 @@ func (l loader) kerberos() (sasl.Mechanism, error) {
 	return kerberos.Auth{Client: by, Service: service}.AsMechanismWithClose(), nil
 }
 
-// jaasOptions returns the options of the login module. Their librdkafka equivalents take precedence, so that a variable can override one.
+// jaasOptions returns the options of the login module. Their librdkafka equivalents take
+// precedence, so that a variable can override one.
 func (l loader) jaasOptions() map[string]string {
 	options, _ := javaconf.Options(l.Settings["sasl.jaas.config"])
 	for option, key := range map[string]string{"username": "sasl.username", "password": "sasl.password", "keyTab": "sasl.kerberos.keytab", "principal": "sasl.kerberos.principal"} {

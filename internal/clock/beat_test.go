@@ -21,11 +21,11 @@ func TestBeatFallsOnMultiples(t *testing.T) {
 			if got := c.Boot(); got != want {
 				t.Fatalf("tick at %v, not %v", got, want)
 			}
-			time.Sleep(70 * time.Millisecond) // what the receiver does between ticks
+			time.Sleep(70 * time.Millisecond) // the receiver's work between ticks
 			b.Next()
 		}
 		<-b.C
-		time.Sleep(190 * time.Millisecond) // slow, and the next multiple is too near to be a tick of its own
+		time.Sleep(190 * time.Millisecond) // a slow receiver: the next multiple is too close and is skipped
 		b.Next()
 		if <-b.C; c.Boot() != 2600*time.Millisecond {
 			t.Fatalf("tick at %v", c.Boot())

@@ -8,5 +8,5 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/faultinject"
 )
 
-// struck adds the injected skew to a wall clock reading. Boot time is never skewed.
+// withSkew adds the injected skew to a wall clock reading. Boot time is never skewed.
 func struck(t time.Time) time.Time { return t.Add(faultinject.Now().Clock) }

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// Leases are measured by a clock that goes on while the machine is suspended. A time namespace stands for a suspend of a day: it
+// Leases need a clock that advances during suspend. A time namespace simulates a one-day suspend: it
 // moves CLOCK_BOOTTIME and leaves CLOCK_MONOTONIC alone.
 func TestBootCountsSuspend(t *testing.T) {
 	const tell = "BARNABAS_TEST_TELL_BOOT"

@@ -4,5 +4,5 @@ package clock
 
 import "time"
 
-// struck injects clock skew in chaos builds, and does nothing in this one.
+// withSkew injects clock skew in chaos builds, and does nothing in this one.
 func struck(t time.Time) time.Time { return t }

@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// port is a listener in memory.
+// memListener is an in-memory net.Listener.
 type port struct{ in chan net.Conn }
 
 func (p *port) Accept() (net.Conn, error) {
@@ -33,7 +33,7 @@ type from struct {
 
 func (f from) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.ParseIP(f.ip), Port: 1} }
 
-// bench is a limit whose connections echo what they are told.
+// echoServer is an echo server behind a Limit.
 type bench struct {
 	t    *testing.T
 	port *port
@@ -46,7 +46,7 @@ func newBench(t *testing.T, cfg Config) *bench {
 	return benchOf(t, New(cfg), math.MaxInt)
 }
 
-// benchOf is one more listener of a limit.
+// addEchoServer adds a listener with its own connection limit to l.
 func benchOf(t *testing.T, l *Limit, most int) *bench {
 	b := &bench{t: t, port: &port{make(chan net.Conn, 100)}, Limit: l}
 	b.ln = b.BoundedListener(b.port, most)
@@ -72,7 +72,7 @@ func (b *bench) dial(ip string) net.Conn {
 	return client
 }
 
-// served says whether a client is answered.
+// served reports whether the server echoes a byte on c.
 func (b *bench) served(c net.Conn) bool {
 	_ = c.SetDeadline(time.Now().Add(time.Millisecond))
 	if _, err := c.Write([]byte("x")); err != nil {
@@ -82,7 +82,7 @@ func (b *bench) served(c net.Conn) bool {
 	return err == nil
 }
 
-// closed says whether this side was closed.
+// closed reports whether the server has closed c.
 func closed(c net.Conn) bool {
 	_ = c.SetReadDeadline(time.Now().Add(time.Millisecond))
 	_, err := c.Read(make([]byte, 1))
@@ -109,7 +109,7 @@ func TestMuteConnectionsAreEvicted(t *testing.T) {
 		b := newBench(t, Config{Max: 10, PerIP: 100, Wait: true})
 		talker := b.dial("10.0.0.1")
 		if !b.served(talker) {
-			t.Fatal("the first is not served")
+			t.Fatal("the first client was not served")
 		}
 		for range 50 {
 			b.dial("10.0.0.2")
@@ -117,7 +117,7 @@ func TestMuteConnectionsAreEvicted(t *testing.T) {
 		b.count(10)
 		late := b.dial("10.0.0.1")
 		if b.served(late) {
-			t.Error("served although all places are taken by those who have just come")
+			t.Error("served although all slots are held by connections within their grace period")
 		}
 		time.Sleep(15 * defaultMute)
 		if !b.served(late) || !b.served(talker) {
@@ -134,7 +134,7 @@ func TestMuteConnectionsAreEvicted(t *testing.T) {
 	})
 }
 
-// TestQueueOfSilentOnes: where places are few, a client that waits behind thousands of silent connections is served soon if these may keep theirs for a moment only.
+// With a short Config.Mute, an accept queue full of silent connections drains quickly.
 func TestQueueOfSilentOnes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const places, mute = 10, 200 * time.Millisecond
@@ -172,17 +172,17 @@ func TestIdleConnectionsAreEvicted(t *testing.T) {
 			t.Fatal("not served")
 		}
 		if c := b.dial("10.0.0.2"); !closed(c) {
-			t.Error("a third has a place")
+			t.Error("a connection above the limit was admitted")
 		}
 		time.Sleep(time.Millisecond)
 		_ = waits.SetDeadline(time.Time{})
-		_, _ = waits.Write([]byte("x")) // and it does not take the answer: it is still owed
+		_, _ = waits.Write([]byte("x")) // the response is never read, so it stays outstanding
 		time.Sleep(defaultIdle + pollInterval)
 		if c := b.dial("10.0.0.2"); !b.served(c) || !closed(idle) {
 			t.Error("an idle connection keeps a client out")
 		}
 		if closed(waits) {
-			t.Error("one that waits for its answer was closed")
+			t.Error("a connection with an outstanding response was evicted")
 		}
 		_, _ = io.Copy(io.Discard, idle)
 		_ = b.ln.Close()
@@ -195,7 +195,7 @@ func TestIdleConnectionsAreEvicted(t *testing.T) {
 	})
 }
 
-// TestLimitsByAddress are max.connections.per.ip and its overrides.
+// Covers max.connections.per.ip and its overrides.
 func TestLimitsByAddress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t, Config{Max: 100, PerIP: 2, IPs: map[netip.Addr]int{netip.MustParseAddr("10.0.0.9"): 3, netip.MustParseAddr("::1"): 0}})
@@ -217,7 +217,7 @@ func TestLimitsByAddress(t *testing.T) {
 		b.dial("10.0.0.7")
 		b.dial("10.0.0.7")
 		time.Sleep(defaultMute)
-		if third := b.dial("10.0.0.7"); !b.served(third) { // in the place of a silent one
+		if third := b.dial("10.0.0.7"); !b.served(third) { // evicts a silent connection
 			t.Error("an address is kept out by its own silent connections")
 		} else {
 			open = append(open, third)
@@ -233,7 +233,7 @@ func TestLimitsByAddress(t *testing.T) {
 		_ = open[0].Close()
 		b.count(8)
 		if again := b.dial("10.0.0.1"); !b.served(again) {
-			t.Error("the place of a connection that ended is lost")
+			t.Error("the slot of a closed connection was not released")
 		} else {
 			open = append(open, again)
 		}
@@ -262,17 +262,17 @@ func TestPartialRequestsDoNotPreventEviction(t *testing.T) {
 			return c
 		}
 		if enter() == nil || enter() != nil {
-			t.Fatal("not one place")
+			t.Fatal("want exactly one connection admitted")
 		}
 		time.Sleep(defaultMute)
 		c := enter()
 		if c == nil {
-			t.Fatal("a byte keeps the place")
+			t.Fatal("a partial request prevented eviction")
 		}
 		c.Asked()
 		time.Sleep(defaultMute)
 		if enter() != nil {
-			t.Error("who has asked loses its place")
+			t.Error("a connection was evicted after a complete request")
 		}
 		_ = c.Close()
 	})
@@ -294,17 +294,17 @@ func TestSeveralAddressesLeaveFreeSlots(t *testing.T) {
 				if b.served(c) {
 					got++
 				} else if !closed(c) {
-					t.Fatalf("a connection of %s waits for a place, and all behind it", stranger.ip)
+					t.Fatalf("a connection from %s is blocking the accept queue", stranger.ip)
 				}
 			}
 			if got != stranger.gets {
-				t.Errorf("%s has %d places, want %d", stranger.ip, got, stranger.gets)
+				t.Errorf("%s has %d slots, want %d", stranger.ip, got, stranger.gets)
 			}
 		}
 	})
 }
 
-// crowd dials until a client is not served, and returns those that were.
+// fill dials until a client is refused, and returns the admitted connections.
 func (b *bench) crowd() (all []net.Conn) {
 	for {
 		c := b.dial("10.0.0.1")
@@ -316,7 +316,7 @@ func (b *bench) crowd() (all []net.Conn) {
 	}
 }
 
-// The clients of one listener leave places for those of the others, and a listener may have a bound of its own.
+// Each listener has reserved slots, and may have its own limit.
 func TestListenersLeavePlacesForEachOther(t *testing.T) {
 	const none = math.MaxInt
 	for _, c := range []struct{ most, want []int }{
@@ -329,7 +329,7 @@ func TestListenersLeavePlacesForEachOther(t *testing.T) {
 			for _, most := range c.most {
 				benches = append(benches, benchOf(t, l, most))
 			}
-			for range 2 { // what is closed is free again
+			for range 2 { // the second round checks that the slots were released
 				var all []net.Conn
 				for i, b := range benches {
 					got := b.crowd()
@@ -349,9 +349,9 @@ func TestListenersLeavePlacesForEachOther(t *testing.T) {
 	}
 }
 
-// A connection gives way only if the new one may have its place.
+// A connection is evicted only if the new one may use its slot.
 func TestNoUselessEvictions(t *testing.T) {
-	for _, most := range []int{math.MaxInt, 2} { // the other's place is kept for its listener; the crowd has all that its own may have
+	for _, most := range []int{math.MaxInt, 2} { // limited by the other listener's reservation, then by its own limit
 		synctest.Test(t, func(t *testing.T) {
 			l := New(Config{Max: 8, PerIP: 100, Log: slog.New(slog.DiscardHandler)})
 			open, other := benchOf(t, l, most), benchOf(t, l, math.MaxInt)
@@ -362,7 +362,7 @@ func TestNoUselessEvictions(t *testing.T) {
 			time.Sleep(2 * defaultIdle)
 			late := open.dial("10.0.0.1")
 			if !open.served(late) || closed(silent) || closed(idle) {
-				t.Errorf("bound %d: no idle one of its own listener has given way", most)
+				t.Errorf("limit %d: want an idle connection of the same listener to be evicted", most)
 			}
 			for _, c := range append(all, silent, idle, late) {
 				_ = c.Close()
@@ -372,7 +372,8 @@ func TestNoUselessEvictions(t *testing.T) {
 	}
 }
 
-// Silent connections of one address stood in line for a few places, each round for two seconds, and all others behind them.
+// Queued silent connections from one address must not each get the full grace period, which would
+// delay every client behind them.
 func TestOneAddressDoesNotHoldUpTheLine(t *testing.T) {
 	for _, ip := range []string{"10.0.0.1", "10.0.0.2"} { // the second is a neighbour behind the same NAT
 		synctest.Test(t, func(t *testing.T) {
@@ -396,7 +397,8 @@ func TestOneAddressDoesNotHoldUpTheLine(t *testing.T) {
 	}
 }
 
-// Slow clients of one address keep their places while others wait: beside a few silent ones, and some time after many.
+// Slow clients keep the full grace period if their address had only a few silent connections, or
+// had many a while ago.
 func TestSlowClientsOfOneAddressKeepTheirSlots(t *testing.T) {
 	for silent, pause := range map[int]time.Duration{5: 0, 50: time.Minute} {
 		synctest.Test(t, func(t *testing.T) {
@@ -416,7 +418,7 @@ func TestSlowClientsOfOneAddressKeepTheirSlots(t *testing.T) {
 					<-placed
 					time.Sleep(defaultMute / 2)
 					if !b.served(c) {
-						t.Errorf("after %d silent ones, client %d has lost its place", silent, i)
+						t.Errorf("after %d silent connections, client %d was evicted", silent, i)
 					}
 				})
 			}
@@ -425,7 +427,7 @@ func TestSlowClientsOfOneAddressKeepTheirSlots(t *testing.T) {
 	}
 }
 
-// firstRead tells when a connection has got a place.
+// firstRead signals that the server reads from a connection, and so has admitted it.
 type firstRead struct {
 	net.Conn
 	tell func()

@@ -6,9 +6,11 @@ import (
 	"time"
 )
 
-// Suspend with true closes all connections and listening sockets, until it is called with false. It does not block.
+// Suspend with true closes all connections and listening sockets, until it is called with false. It
+// does not block.
 //
-// Accepting and closing would not do: franz-go looks for a new coordinator only after a failed dial, and TCP health checks would pass.
+// Accepting and closing would not do: franz-go looks for a new coordinator only after a failed
+// dial, and TCP health checks would pass.
 func (l *Limit) Suspend(suspended bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -33,7 +35,8 @@ func (ln *listener) unbindLocked() error {
 	return socket.Close()
 }
 
-// bind returns the listening socket, reopening it after a suspension. It returns nil while suspended or closed.
+// bind returns the listening socket, reopening it after a suspension. It returns nil while
+// suspended or closed.
 func (ln *listener) bind() (_ net.Listener, err error) {
 	ln.limit.mu.Lock()
 	defer ln.limit.mu.Unlock()

@@ -52,7 +52,7 @@ func TestQuorum(t *testing.T) {
 			q.CurrentVoters = append(q.CurrentVoters, r)
 		}
 		if got := QuorumOf(q).String(); got != want {
-			t.Errorf("%d answer: %s", answering, got)
+			t.Errorf("%d voters reachable: %s", answering, got)
 		}
 	}
 }

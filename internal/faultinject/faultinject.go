@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// Orders holds the faults that the control file requests.
+// Faults holds the faults that the control file requests.
 type Orders struct {
 	Disk   string
 	Sync   time.Duration // added to every sync

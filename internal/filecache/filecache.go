@@ -1,4 +1,5 @@
-// Package filecache caches a value that is loaded from files, and reloads it when they change. A failed reload keeps the previous value and is retried.
+// Package filecache caches a value that is loaded from files, and reloads it when they change. A
+// failed reload keeps the previous value and is retried.
 package filecache
 
 import (
@@ -11,7 +12,7 @@ import (
 	"time"
 )
 
-// LookEvery is the minimum interval between checks for changes, and between retries of a failed reload.
+// CheckInterval is the minimum interval between checks for changes, and between retries of a failed reload.
 const LookEvery = time.Second
 
 // remindEvery is how often a reload that keeps failing in the same way is logged.
@@ -34,7 +35,8 @@ type Files[T any] struct {
 // watched maps a description of each set of files in this process to its check method.
 var watched sync.Map
 
-// New starts with a value that was just loaded. read is given the previous value. what names the files in messages, such as "keytab". Empty names are skipped.
+// New starts with a value that was just loaded. read is given the previous value. what names the
+// files in messages, such as "keytab". Empty names are skipped.
 func New[T any](value T, what string, names []string, log *slog.Logger, read func(old T, now time.Time) (T, error)) *Files[T] {
 	names = slices.DeleteFunc(slices.Clone(names), func(name string) bool { return name == "" })
 	f := &Files[T]{names: names, read: read, log: log, what: what, value: value, states: states(names), looked: time.Now()}

@@ -23,7 +23,8 @@ var (
 	variable   = regexp.MustCompile(`\$\{[^}]*\}`)
 )
 
-// Options returns the options in a value of sasl.jaas.config. balanced is false if a quote belongs to no option, which may have cut a password short.
+// Options returns the options in a value of sasl.jaas.config. balanced is false if a quote belongs
+// to no option, which may have cut a password short.
 func Options(modules string) (options map[string]string, balanced bool) {
 	options = map[string]string{}
 	for _, m := range jaasOption.FindAllStringSubmatch(modules, -1) {
@@ -54,7 +55,8 @@ var loginModules = map[string]string{
 	"OAUTHBEARER": "OAuthBearerLoginModule", "GSSAPI": "Krb5LoginModule",
 }
 
-// Module returns the login modules that a section has for a SASL mechanism, or "". They are in reverse order, so that for Options the first wins, as in Kafka.
+// Module returns the login modules that a section has for a SASL mechanism, or "". They are in
+// reverse order, so that for Options the first wins, as in Kafka.
 func (j JAAS) Module(section, mechanism string) (modules string) {
 	for _, module := range j[section] {
 		if class, _, _ := strings.Cut(module, " "); strings.HasSuffix("."+class, "."+loginModules[mechanism]) {

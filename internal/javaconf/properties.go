@@ -1,4 +1,5 @@
-// Package javaconf parses the configuration formats of Java programs: properties files, JAAS files and JVM options.
+// Package javaconf parses the configuration formats of Java programs: properties files, JAAS files
+// and JVM options.
 package javaconf
 
 import (
@@ -11,7 +12,8 @@ import (
 	"unicode/utf8"
 )
 
-// Decode returns the text of a file: UTF-16 if it looks like it, UTF-8 if it is valid, and otherwise Latin-1. A byte order mark is dropped.
+// Decode returns the text of a file: UTF-16 if it looks like it, UTF-8 if it is valid, and
+// otherwise Latin-1. A byte order mark is dropped.
 func Decode(data []byte) string {
 	data = bytes.TrimPrefix(data, []byte("\ufeff"))
 	var order binary.ByteOrder
@@ -46,8 +48,8 @@ type Property struct {
 
 const blanks = " \t\f"
 
-// Properties parses a file by the grammar of java.util.Properties. Entries are in file order; of two with one key, Java uses the later.
-// Errors never quote the file, which may hold passwords.
+// Properties parses a file by the grammar of java.util.Properties. Entries are in file order; of
+// two with one key, Java uses the later. Errors never quote the file, which may hold passwords.
 func Properties(data []byte) (out []Property, err error) {
 	lines := strings.Split(strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(Decode(data)), "\n")
 	var logical []byte

@@ -71,8 +71,9 @@ func (c Config) read() (*keytab.Keytab, error) {
 	return nil, fmt.Errorf("%s has no key for %s: list its principals with klist -k", c.Keytab, c.Principal)
 }
 
-// keyVersion is the version of the key to decrypt a ticket with: the ticket's own if the keytab has it, and otherwise the highest, as in Java.
-// Keytabs from ktutil or ktpass often have the right key under another number.
+// keyVersion is the version of the key to decrypt a ticket with: the ticket's own if the keytab has
+// it, and otherwise the highest, as in Java. Keytabs from ktutil or ktpass often have the right key
+// under another number.
 func (a *Acceptor) keyVersion(keys *keytab.Keytab, ticket types.EncryptedData) (highest int) {
 	for _, e := range keys.Entries {
 		if e.Key.KeyType != ticket.EType || e.Principal.Realm != a.realm || !slices.Equal(e.Principal.Components, a.service.NameString) {

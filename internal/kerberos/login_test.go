@@ -40,7 +40,7 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// keySizes are those of the kinds of keys that a KDC may use.
+// keySizes maps encryption types to key lengths in bytes.
 var keySizes = map[int32]int{
 	aes256: 32, etypeID.AES128_CTS_HMAC_SHA1_96: 16, etypeID.AES128_CTS_HMAC_SHA256_128: 16, etypeID.AES256_CTS_HMAC_SHA384_192: 32, etypeID.RC4_HMAC: 16,
 }
@@ -51,9 +51,9 @@ func newKey(kind int32) types.EncryptionKey {
 	return k
 }
 
-var made = map[string]*keytab.Keytab{} // it takes time
+var made = map[string]*keytab.Keytab{} // by password; key derivation is slow
 
-// keysOf is a keytab with the broker's keys, made of a password.
+// keysOf returns a keytab with the broker's keys, derived from password.
 func keysOf(t testing.TB, password string) *keytab.Keytab {
 	t.Helper()
 	if made[password] == nil {
@@ -83,22 +83,22 @@ func acceptor(t testing.TB, log *bytes.Buffer) *Acceptor {
 	return a
 }
 
-// client is one as RFC 4121 and 4752 describe it, with the ticket that a KDC would give it.
+// client is a GSSAPI initiator (RFC 4121, RFC 4752) that issues its own ticket in place of a KDC.
 type client struct {
 	name, realm     string // alice@EXAMPLE.COM
-	says            string // the realm that it says it is of; empty: the right one
-	password        string // of the server's key; empty: the right one
-	kind            int32  // of the keys; 0: aes256
-	sealed, session int32  // of the server's key and of the session's, where they are of another kind
+	says            string // realm in the authenticator; default: realm
+	password        string // derives the service key; default: the correct one
+	kind            int32  // encryption type; default: aes256
+	sealed, session int32  // override etype for the service key and the session key
 	ends, clock     time.Duration
 	mutual          bool
 	subkey          bool
 	turned          uint16
-	layer           byte // that it wants; 0: none
+	layer           byte // requested security layer; default: none
 	unsigned        bool
 }
 
-// shows is the client's first token.
+// initialToken returns the AP-REQ token, with its authenticator and session key.
 func (c client) shows(t testing.TB) (token []byte, own types.Authenticator, session types.EncryptionKey) {
 	t.Helper()
 	now := time.Now().UTC()
@@ -129,7 +129,7 @@ func (c client) shows(t testing.TB) (token []byte, own types.Authenticator, sess
 	return asn1tools.AddASNAppTag(slices.Concat(mechanism, tokenAPReq, message), 0), own, session
 }
 
-// logIn goes all the way.
+// authenticate runs the complete SASL exchange.
 func (c client) logIn(t *testing.T, a *Acceptor) (Client, error) {
 	t.Helper()
 	token, own, key := c.shows(t)
@@ -164,12 +164,12 @@ func (c client) logIn(t *testing.T, a *Acceptor) (Client, error) {
 	copy(body, slices.Concat(body[by:], body[:by]))
 	answer, who, err := l.Step(token)
 	if answer != nil {
-		t.Errorf("the server goes on after the end: %x", answer)
+		t.Errorf("unexpected token after the last step: %x", answer)
 	}
 	return who, err
 }
 
-// proven checks that the server could read the ticket.
+// verifyAPRep checks the server's mutual authentication token.
 func (c client) proven(t *testing.T, token []byte, own types.Authenticator, session types.EncryptionKey) {
 	t.Helper()
 	var mechanism asn1.ObjectIdentifier
@@ -182,7 +182,7 @@ func (c client) proven(t *testing.T, token []byte, own types.Authenticator, sess
 	var part messages.EncAPRepPart
 	must(t, part.Unmarshal(plain))
 	if !part.CTime.Equal(own.CTime.Truncate(time.Second)) || part.Cusec != own.Cusec || part.SequenceNumber != own.SeqNumber {
-		t.Errorf("the proof is %+v of %+v", part, own)
+		t.Errorf("AP-REP %+v does not match authenticator %+v", part, own)
 	}
 }
 
@@ -194,27 +194,27 @@ func TestLogins(t *testing.T) {
 		want   Client
 		err    string
 	}{
-		"that only shows who it is":      {client{name: "alice", realm: home}, alice, ""},
-		"that wants a proof":             {client{name: "alice", realm: home, mutual: true}, alice, ""},
-		"with a key of its own":          {client{name: "alice", realm: home, mutual: true, subkey: true}, alice, ""},
-		"with AES-128":                   {client{name: "alice", realm: home, kind: etypeID.AES128_CTS_HMAC_SHA1_96}, alice, ""},
-		"with AES-128 and SHA-256":       {client{name: "alice", realm: home, kind: etypeID.AES128_CTS_HMAC_SHA256_128, subkey: true}, alice, ""},
-		"with AES-256 and SHA-384":       {client{name: "alice", realm: home, kind: etypeID.AES256_CTS_HMAC_SHA384_192, mutual: true}, alice, ""},
-		"with RC4":                       {client{name: "alice", realm: home, kind: etypeID.RC4_HMAC}, Client{}, "RC4"},
-		"with a ticket sealed by RC4":    {client{name: "alice", realm: home, sealed: etypeID.RC4_HMAC}, Client{}, "RC4"},
-		"with RC4 around its own key":    {client{name: "alice", realm: home, session: etypeID.RC4_HMAC, subkey: true}, Client{}, "RC4"},
-		"on Windows":                     {client{name: "alice", realm: home, turned: 12}, alice, ""},
-		"that turns its token far":       {client{name: "alice", realm: home, turned: 60000}, alice, ""},
-		"that is a service":              {client{name: "storm/two", realm: home}, Client{Principal: "storm/two@" + home, User: "storm"}, ""},
-		"of another realm":               {client{name: "alice", realm: "OTHER"}, Client{Principal: "alice@OTHER", User: "alice-elsewhere"}, ""},
-		"that says it is of this realm":  {client{name: "alice", realm: "OTHER", says: home}, Client{Principal: "alice@OTHER", User: "alice-elsewhere"}, ""},
-		"of a realm without a rule":      {client{name: "alice", realm: "THIRD"}, Client{}, "no rule in sasl.kerberos.principal.to.local.rules matches alice@THIRD"},
-		"with a name of three parts":     {client{name: "a/b/c", realm: home}, Client{}, "must have the form"},
-		"whose ticket has expired":       {client{name: "alice", realm: home, ends: -time.Hour}, Client{}, "expired"},
-		"whose clock is wrong":           {client{name: "alice", realm: home, clock: 10 * time.Minute}, Client{}, "skew"},
-		"whose ticket is for others":     {client{name: "alice", realm: home, password: "other"}, Client{}, "integrity"},
-		"that signs nothing":             {client{name: "alice", realm: home, unsigned: true}, Client{}, "not signed"},
-		"that wants all to be encrypted": {client{name: "alice", realm: home, layer: 4}, Client{}, "SASL_SSL"},
+		"one-way authentication":       {client{name: "alice", realm: home}, alice, ""},
+		"mutual authentication":        {client{name: "alice", realm: home, mutual: true}, alice, ""},
+		"with a subkey":                {client{name: "alice", realm: home, mutual: true, subkey: true}, alice, ""},
+		"with AES-128":                 {client{name: "alice", realm: home, kind: etypeID.AES128_CTS_HMAC_SHA1_96}, alice, ""},
+		"with AES-128 and SHA-256":     {client{name: "alice", realm: home, kind: etypeID.AES128_CTS_HMAC_SHA256_128, subkey: true}, alice, ""},
+		"with AES-256 and SHA-384":     {client{name: "alice", realm: home, kind: etypeID.AES256_CTS_HMAC_SHA384_192, mutual: true}, alice, ""},
+		"with RC4":                     {client{name: "alice", realm: home, kind: etypeID.RC4_HMAC}, Client{}, "RC4"},
+		"with an RC4 service key":      {client{name: "alice", realm: home, sealed: etypeID.RC4_HMAC}, Client{}, "RC4"},
+		"with a subkey under RC4":      {client{name: "alice", realm: home, session: etypeID.RC4_HMAC, subkey: true}, Client{}, "RC4"},
+		"on Windows":                   {client{name: "alice", realm: home, turned: 12}, alice, ""},
+		"rotation above token length":  {client{name: "alice", realm: home, turned: 60000}, alice, ""},
+		"service principal":            {client{name: "storm/two", realm: home}, Client{Principal: "storm/two@" + home, User: "storm"}, ""},
+		"foreign realm":                {client{name: "alice", realm: "OTHER"}, Client{Principal: "alice@OTHER", User: "alice-elsewhere"}, ""},
+		"false realm in authenticator": {client{name: "alice", realm: "OTHER", says: home}, Client{Principal: "alice@OTHER", User: "alice-elsewhere"}, ""},
+		"realm without a rule":         {client{name: "alice", realm: "THIRD"}, Client{}, "no rule in sasl.kerberos.principal.to.local.rules matches alice@THIRD"},
+		"three-component name":         {client{name: "a/b/c", realm: home}, Client{}, "must have the form"},
+		"expired ticket":               {client{name: "alice", realm: home, ends: -time.Hour}, Client{}, "expired"},
+		"clock skew":                   {client{name: "alice", realm: home, clock: 10 * time.Minute}, Client{}, "skew"},
+		"ticket for another service":   {client{name: "alice", realm: home, password: "other"}, Client{}, "integrity"},
+		"invalid wrap token checksum":  {client{name: "alice", realm: home, unsigned: true}, Client{}, "not signed"},
+		"confidentiality requested":    {client{name: "alice", realm: home, layer: 4}, Client{}, "SASL_SSL"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			who, err := c.client.logIn(t, a)
@@ -225,14 +225,14 @@ func TestLogins(t *testing.T) {
 	}
 }
 
-// What an eavesdropper has heard lets him in nowhere.
+// A captured token is rejected by every acceptor in the process, and old cache entries expire.
 func TestReplays(t *testing.T) {
 	token, _, _ := client{name: "alice", realm: home}.shows(t)
 	if _, _, err := acceptor(t, &bytes.Buffer{}).Login("192.0.2.1:1234").Step(token); err != nil {
 		t.Fatal(err)
 	}
 	if _, _, err := acceptor(t, &bytes.Buffer{}).Login("192.0.2.1:1234").Step(token); err == nil || !strings.Contains(err.Error(), "replayed") {
-		t.Errorf("at another port: %v", err)
+		t.Errorf("replay at another acceptor: %v", err)
 	}
 	var r replays
 	now := time.Now()
@@ -246,11 +246,11 @@ func TestReplays(t *testing.T) {
 		}
 	}
 	if n := len(r.recent) + len(r.before); n != 2 {
-		t.Errorf("%d are kept, some for ever", n)
+		t.Errorf("the replay cache has %d entries, want 2", n)
 	}
 }
 
-// New keys count from the next client on. A file that is none changes nothing, and the log says so without what is in it.
+// A new keytab applies to the next client. An invalid one is ignored, and logged without its content.
 func TestKeytabIsReadAgain(t *testing.T) {
 	var log bytes.Buffer
 	a := acceptor(t, &log)
@@ -258,7 +258,7 @@ func TestKeytabIsReadAgain(t *testing.T) {
 		change(a.cfg.Keytab)
 		then := time.Now().Add(time.Duration(at) * time.Minute)
 		must(t, os.Chtimes(a.cfg.Keytab, then, then))
-		a.keys.At(then) // later than now: what counts then is what the next client meets
+		a.keys.At(then) // a future time forces the reload check
 	}
 	old, next := client{name: "alice", realm: home}, client{name: "alice", realm: home, password: "new"}
 	replace(1, func(name string) { must(t, os.WriteFile(name, []byte("\x05\x02\x00\x00\x00\xffsecret"), 0o600)) })
@@ -270,14 +270,14 @@ func TestKeytabIsReadAgain(t *testing.T) {
 		t.Errorf("with the new key: %v", err)
 	}
 	if _, err := old.logIn(t, a); err == nil {
-		t.Error("the old key still counts")
+		t.Error("the old key is still accepted")
 	}
 	if _, err := New(Config{Keytab: a.cfg.Keytab, Principal: "kafka/two.example.com@" + home}, a.log); err == nil || !strings.Contains(err.Error(), "no key for kafka/two") {
-		t.Errorf("a keytab of others: %v", err)
+		t.Errorf("keytab without the principal: %v", err)
 	}
 }
 
-// Nobody gets in, and nothing breaks, by what he makes up.
+// Arbitrary tokens must neither authenticate a client nor cause a panic.
 func FuzzLogin(f *testing.F) {
 	a := acceptor(f, &bytes.Buffer{})
 	token, _, _ := client{name: "alice", realm: home, password: "other"}.shows(f)
@@ -286,12 +286,12 @@ func FuzzLogin(f *testing.F) {
 	f.Fuzz(func(t *testing.T, first, second []byte) {
 		l := a.Login("192.0.2.1:1234")
 		if _, who, err := l.Step(first); err == nil || who != (Client{}) {
-			t.Fatalf("%x is taken for %+v", first, who)
+			t.Fatalf("%x was accepted as %+v", first, who)
 		}
 		l.key = types.EncryptionKey{KeyType: aes256, KeyValue: make([]byte, 32)}
 		l.next = l.acceptLayer
 		if _, who, err := l.Step(second); err == nil {
-			t.Fatalf("%x is taken for %+v", second, who)
+			t.Fatalf("%x was accepted as %+v", second, who)
 		}
 	})
 }

@@ -7,7 +7,8 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// What Kafka makes of principals: "= name", "none" when no rule gives a simple name, "wrong" when it cannot use the rules.
+// Kafka's result for each principal: "= name", "none" if no rule yields a short name, or "wrong" if
+// the rules are invalid.
 var ruled = []struct{ rules, principal, want string }{
 	{`DEFAULT`, "alice@EXAMPLE.COM", "= alice"},
 	{`DEFAULT`, "kafka/one.example.com@EXAMPLE.COM", "= kafka"},
@@ -21,9 +22,9 @@ var ruled = []struct{ rules, principal, want string }{
 	{`RULE:[2:$2.$1](admin\..*)s/a/o/`, "alice/admin@OTHER", "= odmin.alice"},
 	{`RULE:[1:$1]s/^(.)(.*)$/$2$1/L`, "ALICE@OTHER", "= licea"},
 	{`RULE:[1:$1](b.*)s/b/c/,RULE:[1:$1]`, "alice@OTHER", "= alice"},
-	{`RULE:[1:$1](lic)`, "alice@OTHER", "none"}, // a part is not enough
+	{`RULE:[1:$1](lic)`, "alice@OTHER", "none"}, // the pattern must match the entire name
 	{`RULE:[1:$1@$0]`, "alice@OTHER", "none"},
-	{`RULE:[1:$1@$0],DEFAULT`, "alice@EXAMPLE.COM", "none"}, // the first that fits counts
+	{`RULE:[1:$1@$0],DEFAULT`, "alice@EXAMPLE.COM", "none"}, // the first matching rule decides
 	{`RULE:[1:$0]s/OTHER/x/`, "alice@OTHER", "= x"},
 	{`RULE:[1:$1]x`, "alice@OTHER", "wrong"},
 	{`RULE:[1:$1](a`, "alice@OTHER", "wrong"},
@@ -44,14 +45,14 @@ func TestNames(t *testing.T) {
 			t.Errorf("%s of %s: %s, want %s", c.rules, c.principal, got, c.want)
 		}
 	}
-	for _, rule := range []string{`RULE:[1:$2]`, `RULE:[1:$]`, `RULE:[1:$1]s/(?!a)//`, `RULE:[1:$1]((?=a).*)`} { // Kafka finds the first two when a client comes
+	for _, rule := range []string{`RULE:[1:$2]`, `RULE:[1:$]`, `RULE:[1:$1]s/(?!a)//`, `RULE:[1:$1]((?=a).*)`} { // Kafka rejects the first two only at authentication
 		if _, err := ParseNames([]string{rule}); err == nil {
-			t.Errorf("%s is taken", rule)
+			t.Errorf("invalid rule %s was accepted", rule)
 		}
 	}
 }
 
-// The table above says what Kafka says.
+// Checks the expected values above against Kafka's implementation.
 func TestNamesAreKafkas(t *testing.T) {
 	var questions []string
 	for _, c := range ruled {
@@ -60,12 +61,12 @@ func TestNamesAreKafkas(t *testing.T) {
 	said := testtool.AskJava(t, testtool.Kafka44, "testdata/Names.java", questions)
 	for i, c := range ruled {
 		if said[i] != c.want {
-			t.Errorf("%s of %s: Kafka says %q, not %q", c.rules, c.principal, said[i], c.want)
+			t.Errorf("%s applied to %s: Kafka returns %q, the table has %q", c.rules, c.principal, said[i], c.want)
 		}
 	}
 }
 
-// Go makes a plain i of an I with a dot. Java keeps the dot, and so the name stays another.
+// Go lowercases U+0130 to a plain i, which would merge two users. Java keeps the dot.
 func TestDottedIStaysAnotherLetter(t *testing.T) {
 	rules, err := ParseNames([]string{"RULE:[1:$1]/L"})
 	must(t, err)

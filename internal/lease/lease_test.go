@@ -12,10 +12,10 @@ const s = time.Second
 func TestLeaseCountsFromSending(t *testing.T) {
 	var l Lease
 	if _, held := l.Held(0); held {
-		t.Fatal("held before the first answer")
+		t.Fatal("held before the first response")
 	}
 	l.Answered(10 * s)
-	l.Answered(9 * s) // a late answer takes nothing away
+	l.Answered(9 * s) // a reordered response does not shorten the lease
 	if until, held := l.Held(10*s + Duration - 1); !held || until != 10*s+Duration {
 		t.Fatal(until, held)
 	}
@@ -30,10 +30,10 @@ func TestProofsTellTheAgeOfOlderTerms(t *testing.T) {
 		term       id.Term
 		now, since time.Duration
 	}{
-		{3, 101 * s, s},     // since its start
-		{3, 103 * s, 3 * s}, // the same term is no older one
+		{3, 101 * s, s},     // counted from process start
+		{3, 103 * s, 3 * s}, // the current term does not count
 		{4, 105 * s, 2 * s}, // since 3 was confirmed last
-		{3, 106 * s, 3 * s}, // overtaken: it is in the memory, and does not count for its caller
+		{3, 106 * s, 3 * s}, // a stale term is recorded, but does not affect its own result
 		{4, 107 * s, 4 * s},
 		{6, 108 * s, s},
 	} {
@@ -70,14 +70,14 @@ func TestCarriedVoteIsAQuorum(t *testing.T) {
 func TestBookSilence(t *testing.T) {
 	b := NewBook(100*s, s, 7)
 	if at := b.SilentAt(1); at != 99*s+FenceAfter {
-		t.Fatal("never heard: from the youngest proof", at)
+		t.Fatal("an unseen broker's silence must count from the latest confirmation of an older term", at)
 	}
 	if at := NewBook(100*s, time.Hour, 7).SilentAt(1); at != 100*s+Settle {
-		t.Fatal("everybody gets time to report", at)
+		t.Fatal("brokers must get Settle to send a first heartbeat", at)
 	}
 	b.Heard(1, 9, 105*s)
 	if b.Silent(1, 105*s+FenceAfter-1) || !b.Silent(1, 105*s+FenceAfter) {
-		t.Fatal("silence from the last report")
+		t.Fatal("silence must count from the last heartbeat")
 	}
 	b.Registered(1, 106*s)
 	if at := b.SilentAt(1); at != 106*s+FenceAfter {
@@ -91,14 +91,14 @@ func TestBookSilence(t *testing.T) {
 func TestBookGrantsOnlyToTheInformed(t *testing.T) {
 	b := NewBook(0, 0, 7)
 	if b.MayGrant(1, 6) || !b.MayGrant(1, 7) {
-		t.Fatal("the term's first entry")
+		t.Fatal("a grant must require the term's first entry to be applied")
 	}
 	first, second := b.Hold(1), b.Hold(1)
 	if b.MayGrant(1, 99) {
 		t.Fatal("granted under a hold")
 	}
 	first(20)
-	first(40) // ends once
+	first(40) // a second release has no effect
 	if b.MayGrant(1, 99) {
 		t.Fatal("granted under the second hold")
 	}
@@ -127,15 +127,15 @@ func TestMayServe(t *testing.T) {
 		"first fetches prove nothing":      {others: others, do: func(l *Leading) { l.Fetched(others[0], 0, false, now); l.Fetched(others[1], 0, false, now) }},
 		"stamps too old":                   {others: others, do: fetchAll(others, now-Duration, now)},
 		"stamps from the future":           {others: others, do: fetchAll(others, now+1, now)},
-		"a refused connection is no fetch": {others: others, do: func(l *Leading) { fetchAll(others, now-Duration, now)(l); l.Gone(2); l.Gone(3) }},
-		"new incarnation without a stamp": {others: others, do: func(l *Leading) {
+		"refused connections do not renew": {others: others, do: func(l *Leading) { fetchAll(others, now-Duration, now)(l); l.Gone(2); l.Gone(3) }},
+		"restarted follower without stamp": {others: others, do: func(l *Leading) {
 			fetchAll(others, now-s, now)(l)
 			l.Fetched(Member{2, 9}, 0, false, now)
 		}},
-		"fetch of a dead incarnation": {others: []Member{{2, 9}}, do: func(l *Leading) { l.Fetched(others[0], now-s, true, now) }},
-		"waiting":                     {lease: held, do: func(l *Leading) { l.waits[7] = now + 1 }},
-		"waited":                      {lease: held, do: func(l *Leading) { l.waits[7] = now }, want: true},
-		"wait ended by proof":         {lease: held, do: func(l *Leading) { l.waits[7] = now + s; l.Gone(7) }, want: true},
+		"fetch with a stale broker epoch": {others: []Member{{2, 9}}, do: func(l *Leading) { l.Fetched(others[0], now-s, true, now) }},
+		"waiting":                         {lease: held, do: func(l *Leading) { l.waits[7] = now + 1 }},
+		"waited":                          {lease: held, do: func(l *Leading) { l.waits[7] = now }, want: true},
+		"predecessor known dead":          {lease: held, do: func(l *Leading) { l.waits[7] = now + s; l.Gone(7) }, want: true},
 	} {
 		l := NewLeading(&Following{}, TakeoverFrom{}, now)
 		if c.do != nil {

@@ -7,10 +7,11 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
-// brokerProcess is what one process knows as a broker, and as the Raft leader's controller.
+// brokerProcess is a node's volatile broker and controller state in the lease model (see
+// model_world_test.go). A report is a broker's heartbeat to the Raft leader.
 type brokerProcess struct {
 	lease    Lease
-	lastSent time.Duration // of its reports
+	lastSent time.Duration // when the last heartbeat was sent
 	parts    []*replica
 
 	book    *Book // of the controller, nil unless it runs
@@ -30,7 +31,7 @@ type report struct {
 
 type replica struct {
 	past    Following
-	epoch   int // of leading or of what is followed
+	epoch   int // leader epoch
 	leading *Leading
 	adding  map[int]bool
 	seen    map[int]time.Duration // arrival of each follower's last fetch
@@ -58,7 +59,7 @@ func (n *node) every(d time.Duration, f func()) {
 	n.after(d, func() { n.every(d, f) })
 }
 
-// registered: this process's own registration is live in its applied state.
+// registered reports whether the applied state has a live registration of this process.
 func (n *node) registered() bool {
 	row := n.st.brokers[n.id]
 	return row.live && row.nonce == n.process
@@ -75,14 +76,15 @@ func (n *node) propose(c command) {
 	})
 }
 
-// register: a process that was fenced registers again only after it has applied that, and so deposed itself.
+// register proposes a registration. A fenced broker does so only after applying its fencing, which
+// ends its leaderships.
 func (n *node) register() {
 	if !n.registered() {
 		n.propose(command{kind: "register", broker: n.id, nonce: n.process})
 	}
 }
 
-// report is a report from the choice of the leader on, with pauses where the real one may be descheduled.
+// report sends one heartbeat, with optional pauses where the real goroutine could be descheduled.
 func (n *node) report() {
 	if n.leader < 0 || !n.registered() {
 		return
@@ -105,7 +107,7 @@ func (n *node) report() {
 	})
 }
 
-// afterDawdling goes on at once, unless the node's reports stand still.
+// afterHeartbeatDelay runs f after the injected scheduling delay, or at once if there is none.
 func (n *node) afterDawdling(f func()) {
 	if d := n.w.dawdle[n.id]; d > 0 {
 		n.after(n.w.between(d*9/10, d), f)
@@ -114,7 +116,7 @@ func (n *node) afterDawdling(f func()) {
 	f()
 }
 
-// ownVote is raftmeta's Node.Vote.
+// ownVote models raftmeta's Node.Vote: the term that this voter confirms in a heartbeat.
 func (n *node) ownVote() id.Term {
 	switch {
 	case n.votes() && !n.w.plant.voteForgotten:
@@ -149,7 +151,8 @@ func (n *node) reported(r report) {
 	n.round()
 }
 
-// carried is raftmeta's Node.ProveWith as far as it makes no round.
+// carried reports whether the heartbeat's vote and the leader's form a quorum. It models the fast
+// path of raftmeta's Node.ProveWith.
 func (n *node) carried(r report) bool {
 	var config []int
 	for i := range n.voters() {
@@ -174,7 +177,8 @@ func (n *node) carried(r report) bool {
 	return ok
 }
 
-// round answers the reports that came before it begins, if it succeeds.
+// confirmPending confirms leadership with a quorum, then acknowledges the heartbeats that arrived
+// before the round began.
 func (n *node) round() {
 	if n.proving || len(n.pending) == 0 {
 		return
@@ -251,7 +255,7 @@ func (n *node) fence(b int, inc id.BrokerEpoch, proven bool) {
 	}
 }
 
-// move is a planned election: the old leader lives.
+// move transfers a partition's leadership from a live leader to a random ISR member.
 func (n *node) move(p int) {
 	r := n.st.parts[p]
 	var to []int
@@ -274,7 +278,7 @@ func (n *node) moveTo(p, leader int) {
 	n.waitApply[at] = func() { done(id.Index(at)) }
 }
 
-// suspect: the connection with a broker broke.
+// suspect probes broker b after the connection to it has broken.
 func (n *node) suspect(b int) {
 	if n.book != nil && n.st.brokers[b].live {
 		row := n.st.brokers[b]
@@ -295,14 +299,14 @@ func (n *node) suspect(b int) {
 
 // ---- partitions ----
 
-// follower takes in what an entry changed.
+// reconcile assumes the partition roles that the last applied entry changed.
 func (n *node) follower(before []partRow) {
 	for p, r := range n.st.parts {
 		rep := n.parts[p]
 		if rep.epoch == r.epoch && before[p].leader == r.leader || !slices.Contains(r.replicas, n.id) {
 			continue
 		}
-		if !n.registered() && r.leader == n.id { // of an earlier process, read from the log
+		if !n.registered() && r.leader == n.id { // replayed entry from before the restart
 			continue
 		}
 		rep.epoch, rep.leading, rep.stamped, rep.adding, rep.seen = r.epoch, nil, false, map[int]bool{}, map[int]time.Duration{}
@@ -391,7 +395,7 @@ func (n *node) fetch(p, no int) {
 	})
 }
 
-// fetched parks a fetch and answers it with the time of the answer.
+// fetched handles a fetch on the leader as a long poll. The response carries its send time.
 func (n *node) fetched(p, epoch int, m Member, stamp time.Duration, stamped bool, reply func(stamp time.Duration, taken bool)) {
 	rep := n.parts[p]
 	if rep.leading == nil || rep.epoch != epoch {
@@ -411,7 +415,7 @@ func (n *node) fetched(p, epoch int, m Member, stamp time.Duration, stamped bool
 	})
 }
 
-// watch is a leader's care for its partitions: probes of the silent, changes of the ISR, the end of the grace.
+// maintainISR probes silent followers, and proposes ISR changes, which also clear the grace flag.
 func (n *node) watch() {
 	for p, rep := range n.parts {
 		if rep.leading == nil {
@@ -450,7 +454,7 @@ func (n *node) watch() {
 	}
 }
 
-// probeFor asks whether a broker that matters to a led partition is dead.
+// probeFor checks whether replica b is dead, so that the leader of p can stop waiting for it.
 func (n *node) probeFor(p, b int) {
 	rep := n.parts[p]
 	if rep.leading == nil {

@@ -7,7 +7,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
-// A small Raft: elections, replication to voters and others, steps down without a quorum.
+// A minimal Raft for the lease model (see model_world_test.go), with pre-vote, non-voters and check-quorum.
 
 type entryOf struct {
 	term   int
@@ -39,7 +39,7 @@ func (n *node) startRaft() {
 	n.tickElection()
 }
 
-// voters is how many nodes vote, by the last entry that a node has: Raft does not wait until that is committed.
+// voters returns the voter count of the latest configuration in the log, committed or not.
 func (n *node) voters() int {
 	if len(n.log) == 0 {
 		return voters
@@ -49,7 +49,7 @@ func (n *node) voters() int {
 
 func (n *node) votes() bool { return n.id < n.voters() }
 
-// changeVoters gives one more node a vote, or takes one, if the Raft leader may.
+// changeVoters adds or removes one voter, if the leader may change the configuration now.
 func (n *node) changeVoters(to int) {
 	last := 0
 	for i, e := range n.log {
@@ -60,7 +60,7 @@ func (n *node) changeVoters(to int) {
 	if n.book == nil || n.role != "leader" || n.id >= to || last > n.commit || !n.w.plant.votersInARow && !n.voting.MayChange(n.clock()) {
 		return
 	}
-	n.w.logf("node %d lets %d nodes vote", n.id, to)
+	n.w.logf("node %d changes the voter count to %d", n.id, to)
 	n.voting.Changed(n.clock())
 	n.appendLocal(command{kind: "voters", broker: to})
 }
@@ -89,8 +89,8 @@ func (n *node) tickElection() {
 	}
 }
 
-// canvass asks for votes, first for promises of votes (pre-vote), which change nothing. dead is a leader that is proven
-// dead, -1 for none: nobody waits for it (fail-over by promises).
+// campaign runs a pre-vote round or an election. dead is a leader that is known to have crashed, or
+// -1; its followers vote without waiting for their timeout.
 func (n *node) canvass(pre bool, dead int) {
 	term := n.term + 1
 	if !pre {
@@ -210,8 +210,8 @@ func (n *node) replicate() {
 	}
 }
 
-// appendEntries: match only ever names a prefix that the follower confirmed in this term, so there is nothing to compare
-// before it.
+// appendEntries needs no consistency check: the follower has acknowledged the prefix before from in
+// this term.
 func (n *node) appendEntries(leader, term, from int, entries []entryOf, commit int) {
 	if term < n.term {
 		newer := n.term
@@ -284,7 +284,8 @@ func (n *node) apply() {
 	}
 }
 
-// startTerm: the barrier of the term has been applied. The ages of proofs are asked from the voters.
+// startTerm runs once the term's barrier is applied. It asks a quorum when they last confirmed an
+// older term, and then starts the controller.
 func (n *node) startTerm(barrier int) {
 	term := n.term
 	if n.role != "leader" {
@@ -319,7 +320,7 @@ func (n *node) startTerm(barrier int) {
 	ask()
 }
 
-// confirm is a voter's answer in a proof round, and its own vote.
+// confirm records that this voter is in term, and returns the time since it confirmed an older one.
 func (n *node) confirm(term int) (sinceOlder time.Duration, ok bool) {
 	if n.term != term {
 		return 0, false
@@ -327,7 +328,7 @@ func (n *node) confirm(term int) (sinceOlder time.Duration, ok bool) {
 	return n.proofs.Confirm(id.Term(term), n.clock()), true
 }
 
-// prove runs f when a quorum has confirmed the term, in a round that begins now; not at all if none does.
+// confirmLeadership starts a round of confirmations, and runs f only if a quorum is still in term.
 func (n *node) prove(term int, f func()) {
 	answers, quorum := 0, n.voters()/2+1
 	for i := range n.voters() {

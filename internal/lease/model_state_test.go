@@ -6,8 +6,8 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
-// The state that the model's log folds to: the broker and partition rows of raftmeta/state, and what its Apply does with
-// them.
+// The replicated state machine of the lease model (see model_world_test.go): a reduced version of
+// the broker and partition state in raftmeta/state.
 
 type command struct {
 	kind          string // barrier, register, fence, alter, elect
@@ -19,7 +19,7 @@ type command struct {
 	epoch, pepoch int
 	isr           []int
 	isrInc        []id.BrokerEpoch
-	term          int // of a command of the leader's own
+	term          int // Raft term of a controller command
 	leader        int
 }
 
@@ -31,7 +31,7 @@ type brokerRow struct {
 
 type partRow struct {
 	replicas, isr         []int
-	eligible              []int // out of the ISR, and may lead when nobody of it lives
+	eligible              []int // eligible leader replicas (KIP-966)
 	leader, epoch, pepoch int
 	grace                 bool
 }
@@ -119,7 +119,7 @@ func (m *machine) lead(r *partRow, to int, resigned bool, plant plants) {
 	r.epoch++
 }
 
-// changeISR: who leaves an ISR of which fewer than minISR are left is eligible.
+// changeISR sets the ISR. If it is below minISR, the removed replicas stay eligible to lead.
 func (r *partRow) changeISR(isr []int) {
 	const minISR = replicas
 	all := append(slices.Clone(r.isr), r.eligible...)
@@ -128,7 +128,8 @@ func (r *partRow) changeISR(isr []int) {
 	}
 }
 
-// handOver: one that has only restarted has its log, and stays in the ISRs.
+// handOver elects new leaders for a fenced or restarted broker's partitions. A restarted one still
+// has its log, and stays in the ISRs.
 func (m *machine) handOver(gone int, proven, returned bool, plant plants) {
 	for p := range m.parts {
 		r := &m.parts[p]

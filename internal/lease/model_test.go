@@ -13,7 +13,8 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// chaos runs one seed for that long with random faults, then heals and waits.
+// chaos injects random faults, or repeats script, for length. It then heals the cluster and checks
+// that every partition is served.
 func chaos(seed uint64, plant plants, length time.Duration, script func(*world)) *world {
 	w := newWorld(seed, plant)
 	time.Sleep(4 * time.Second)
@@ -74,10 +75,10 @@ func (w *world) done() bool {
 	return w.over
 }
 
-// fault begins something that ends by itself.
+// fault injects one random, temporary fault.
 func (w *world) fault() {
 	n := w.nodes[w.rng.IntN(brokers)]
-	if w.rng.IntN(3) == 0 { // the leaders are where it hurts
+	if w.rng.IntN(3) == 0 { // favor the Raft leader
 		for _, l := range w.nodes {
 			if l.role == "leader" {
 				n = l
@@ -144,19 +145,20 @@ func (w *world) killFor(n *node, d time.Duration) {
 }
 
 func (w *world) stickFor(n *node, d time.Duration) {
-	w.logf("entries to %d come late", n.id)
+	w.logf("Raft appends to %d are delayed", n.id)
 	w.stuck[n.id] = w.between(0, d)
 	w.after(d, func() { delete(w.stuck, n.id) })
 }
 
-// dawdleFor has a node's reports stand still between two statements, while everything else in it goes on.
+// delayHeartbeatsFor deschedules a node's heartbeat goroutine between statements, while the rest of
+// the node runs.
 func (w *world) dawdleFor(n *node, d time.Duration) {
-	w.logf("reports of %d dawdle", n.id)
+	w.logf("heartbeats of %d are delayed", n.id)
 	w.dawdle[n.id] = w.between(0, d)
 	w.after(d, func() { delete(w.dawdle, n.id) })
 }
 
-// both is every link between a node and some others, in both directions.
+// both returns the links between n and others, in both directions.
 func both(n int, others ...int) (links [][2]int) {
 	for _, o := range others {
 		links = append(links, [2]int{n, o}, [2]int{o, n})
@@ -174,12 +176,12 @@ func (w *world) raftLeader() *node {
 	return nil
 }
 
-// scripts are compound faults that single random ones rarely make.
+// scripts are fault sequences that random injection rarely produces.
 var scripts = []struct {
 	name string
 	run  func(*world)
 }{
-	{"answers come late, then reports are lost", func(w *world) {
+	{"heartbeat responses are delayed, then heartbeats are lost", func(w *world) {
 		l := w.raftLeader()
 		if l == nil {
 			return
@@ -194,13 +196,13 @@ var scripts = []struct {
 			}
 		})
 	}},
-	{"the Raft leader is stopped and alone", func(w *world) {
+	{"the Raft leader is paused and isolated", func(w *world) {
 		if l := w.raftLeader(); l != nil {
 			w.cutFor(8*time.Second, both(l.id, 0, 1, 2, 3, 4)...)
 			w.pauseFor(l, w.between(2500*time.Millisecond, 5*time.Second))
 		}
 	}},
-	{"the Raft leader dies and another broker hears only it", func(w *world) {
+	{"the Raft leader dies while it is a broker's only reachable peer", func(w *world) {
 		l := w.raftLeader()
 		if l == nil {
 			return
@@ -228,13 +230,13 @@ var scripts = []struct {
 			}
 		}
 	}},
-	{"a leader without the Raft leader, and its successor dies early", func(w *world) {
+	{"a leader loses contact with the Raft leader, and its successor dies early", func(w *world) {
 		if l, p := w.raftLeader(), w.rng.IntN(w.nparts); l != nil {
 			w.orphan(l, p)
 			w.killSuccessor(p, w.between(2*time.Second, 3700*time.Millisecond))
 		}
 	}},
-	{"a leader without the Raft leader, and its only successor dies late", func(w *world) {
+	{"a leader loses contact with the Raft leader, and its only successor dies late", func(w *world) {
 		l, p := w.raftLeader(), w.rng.IntN(w.nparts)
 		if l == nil {
 			return
@@ -251,7 +253,7 @@ var scripts = []struct {
 			w.killSuccessor(p, w.between(3700*time.Millisecond, 6*time.Second))
 		})
 	}},
-	{"a report reaches the stopped Raft leader after the next one has moved its partition", func(w *world) {
+	{"a heartbeat reaches the paused Raft leader after its successor moved the partition", func(w *world) {
 		l := w.raftLeader()
 		if l == nil {
 			return
@@ -260,14 +262,14 @@ var scripts = []struct {
 		if !l.leads(v.id) {
 			return
 		}
-		v.timeout = 5 * time.Second // it does not stand for election itself
+		v.timeout = 5 * time.Second // v must not campaign
 		w.pauseFor(l, w.between(3200*time.Millisecond, 3800*time.Millisecond))
-		for o := range brokers { // the stopped one hears of no successor
+		for o := range brokers { // the paused leader must not learn of its successor
 			if o != v.id {
 				w.cutFor(8*time.Second, [2]int{o, l.id})
 			}
 		}
-		w.after(300*time.Millisecond, func() { // while it still takes the stopped one for the leader
+		w.after(300*time.Millisecond, func() { // while v still follows the paused leader
 			w.dawdle[v.id] = w.between(2800*time.Millisecond, 3*time.Second)
 			w.after(400*time.Millisecond, func() { delete(w.dawdle, v.id) })
 		})
@@ -295,7 +297,7 @@ var scripts = []struct {
 			return
 		}
 		if l.id == 2 {
-			p = 3 // its replicas are others, and one voter at most
+			p = 3 // has no replica on the Raft leader, and at most one on a voter
 		}
 		r := l.st.parts[p]
 		for _, x := range r.replicas {
@@ -320,14 +322,14 @@ var scripts = []struct {
 			return
 		}
 		other := w.nodes[voters-2-l.id]
-		w.dawdle[l.id] = 4 * time.Second // its own reports ask all voters
+		w.dawdle[l.id] = 4 * time.Second // the leader's own heartbeats would make all voters confirm the term
 		w.after(time.Second, func() { delete(w.dawdle, l.id) })
-		for o := voters; o < brokers; o++ { // no reports but of the other voters; no fetches from the one
+		for o := voters; o < brokers; o++ { // disconnect the non-voters from l and v
 			w.cutFor(2600*time.Millisecond, both(v.id, o)...)
 			w.cutFor(2600*time.Millisecond, both(l.id, o)...)
 		}
 		w.after(time.Second, func() {
-			w.cutFor(300*time.Millisecond, [2]int{l.id, v.id}) // which does not notice, and does not stand itself
+			w.cutFor(300*time.Millisecond, [2]int{l.id, v.id}) // v misses the crash, and so does not campaign
 			w.killFor(l, 400*time.Millisecond)
 			var silence func(left int)
 			silence = func(left int) {
@@ -341,7 +343,7 @@ var scripts = []struct {
 			silence(100)
 		})
 	}},
-	{"two more vote, and they elect the next Raft leader", func(w *world) {
+	{"two new voters elect the next Raft leader", func(w *world) {
 		l := w.raftLeader()
 		if l == nil || l.id >= voters || l.voters() != voters {
 			return
@@ -360,13 +362,13 @@ var scripts = []struct {
 				w.cutFor(4*time.Second, both(l.id, o)...)
 			}
 		})
-		w.after(1060*time.Millisecond, func() { l.changeVoters(voters + 1) }) // between two reports
+		w.after(1060*time.Millisecond, func() { l.changeVoters(voters + 1) }) // between two heartbeats
 		w.after(1085*time.Millisecond, func() { l.changeVoters(voters + 2) })
 		w.after(1110*time.Millisecond, func() { w.killFor(l, 3*time.Second) })
 	}},
 }
 
-// leads says whether a broker leads a partition that one outside of the voters may take over; if not, it is given one.
+// leads reports whether b leads a partition with a non-voter in its ISR. If not, it starts moving one to b.
 func (n *node) leads(b int) bool {
 	for p, r := range n.st.parts {
 		if r.leader == b && slices.ContainsFunc(r.isr, func(x int) bool { return x >= voters && x != b }) {
@@ -383,14 +385,14 @@ func (n *node) leads(b int) bool {
 	return false
 }
 
-// orphan cuts a partition's leader off from the Raft leader, and from nobody else.
+// orphan disconnects a partition's leader from the Raft leader only.
 func (w *world) orphan(l *node, p int) {
 	if leader := l.st.parts[p].leader; leader >= 0 {
 		w.cutFor(9*time.Second, both(leader, l.id)...)
 	}
 }
 
-// killSuccessor kills, at a time, whoever leads a partition by then, shortly.
+// killSuccessor waits, then kills and soon restarts the current leader of p.
 func (w *world) killSuccessor(p int, after time.Duration) {
 	w.after(after, func() {
 		if l := w.raftLeader(); l != nil && l.st.parts[p].leader >= 0 {
@@ -414,10 +416,10 @@ func (w *world) cutFor(d time.Duration, links ...[2]int) {
 	})
 }
 
-// underRace: the detector makes the model ten times slower, and there is only one goroutine at a time.
+// underRace reduces the number of seeds: the race detector slows the single-threaded model tenfold.
 var underRace bool
 
-// seeds are n new ones; LEASE_SEED replays one, LEASE_SEEDS asks for more.
+// seeds returns a range of n seeds. LEASE_SEED replays one, and LEASE_SEEDS overrides n.
 func seeds(t *testing.T, n int) (first uint64, count int) {
 	read := func(name string, otherwise uint64) uint64 {
 		s := os.Getenv(name)
@@ -443,7 +445,7 @@ func (w *world) report(t *testing.T, seed uint64) {
 	t.Fatalf("%s\nreplay with LEASE_SEED=%d\n%s", w.failed, seed, strings.Join(w.trace[max(0, len(w.trace)-60):], "\n"))
 }
 
-// TestModelOneLeaderServes: at any moment a partition has one leader that answers, whatever stops, restarts or is cut off.
+// At most one leader serves a partition at any time, under pauses, crashes and network partitions.
 func TestModelOneLeaderServes(t *testing.T) {
 	first, n := seeds(t, 16)
 	var worst time.Duration
@@ -481,14 +483,14 @@ func TestModelScripts(t *testing.T) {
 	}
 }
 
-// TestModelCatchesPlantedFaults: a checker that never fails proves nothing.
+// Breaking any one lease rule must make the model fail.
 func TestModelCatchesPlantedFaults(t *testing.T) {
 	for name, c := range map[string]struct {
 		plant  plants
 		script int
 	}{
 		"lease counted from receipt":           {plants{leaseFromReceipt: true}, 0},
-		"grant without proof":                  {plants{grantWithoutProof: true}, 1},
+		"grant without a quorum check":         {plants{grantWithoutProof: true}, 1},
 		"new Raft leader acts at once":         {plants{termActsAtOnce: true}, 2},
 		"new partition leader serves at once":  {plants{leaderServesAtOnce: true}, -1},
 		"a clock that stops with the process":  {plants{clockStops: true}, 1},
@@ -498,9 +500,9 @@ func TestModelCatchesPlantedFaults(t *testing.T) {
 		"grace forgotten by the next election": {plants{graceForgotten: true}, 4},
 		"vote taken before the lease counts":   {plants{voteBeforeLease: true}, 6},
 		"vote of another term":                 {plants{voteOfAnotherTerm: true}, 6},
-		"report repeated with its first vote":  {plants{voteReplayed: true}, 6},
-		"vote in a report is not remembered":   {plants{voteForgotten: true}, 8},
-		"vote of a broker that is no voter":    {plants{nonvoterVotes: true}, 6},
+		"heartbeat resent with its old vote":   {plants{voteReplayed: true}, 6},
+		"heartbeat's vote is not recorded":     {plants{voteForgotten: true}, 8},
+		"vote of a non-voter":                  {plants{nonvoterVotes: true}, 6},
 		"voters change twice at once":          {plants{votersInARow: true}, 9},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -527,8 +529,7 @@ func TestModelCatchesPlantedFaults(t *testing.T) {
 	}
 }
 
-// TestModelStall measures, per kind of fault, how long a partition had no leader that may serve. Model time, so the figures
-// are those of the rules alone.
+// TestModelStall bounds how long each fault leaves a partition unavailable, in simulated time.
 func TestModelStall(t *testing.T) {
 	follower := func(w *world) *node { // a broker that leads a partition and is not the Raft leader
 		for {
@@ -549,13 +550,13 @@ func TestModelStall(t *testing.T) {
 		{"a broker cut off from the Raft leader", 4 * time.Second, func(w *world) {
 			w.cutFor(time.Minute, both(follower(w).id, w.raftLeader().id)...)
 		}},
-		{"the Raft leader's voice cut", 4 * time.Second, func(w *world) {
+		{"the Raft leader cannot send", 4 * time.Second, func(w *world) {
 			l := w.raftLeader().id
 			for i := range brokers {
 				w.cutFor(time.Minute, [2]int{l, i})
 			}
 		}},
-		{"no Raft leader for 5 s", time.Second, func(w *world) { // the data goes on by fetch leases
+		{"no Raft leader for 5 s", time.Second, func(w *world) { // followers' fetches keep the partition leaders serving
 			w.noElections = true
 			l := w.raftLeader()
 			l.follow(l.term+1, -1)

@@ -1,8 +1,9 @@
 package lease
 
-// The model: five brokers, of which three to five vote, with clocks of their own run the rules of docs/design/leases.md with the
-// real code of this package, on a small Raft, through stops (SIGSTOP: clocks go on), kills, one-way cuts, late messages and
-// planned moves, under testing/synctest. After every event it checks that no two leaders may serve a partition.
+// The lease model is a discrete-event simulation of five brokers, three to five of them voters,
+// with independent clocks. They run this package's code on a minimal Raft, under pauses (SIGSTOP),
+// crashes, one-way network partitions, delays and leadership transfers. After every event it checks
+// that at most one leader may serve each partition.
 //
 // Everything random comes from one seed, and no two events share an instant, so a seed replays exactly.
 
@@ -16,23 +17,23 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
-// plants are faults planted into the model; each must be caught.
+// plants selects deliberate violations of the lease rules. The model must detect each.
 type plants struct {
-	leaseFromReceipt   bool // a broker counts its lease from the answer's arrival
-	grantWithoutProof  bool // the Raft leader answers reports without a proof round
-	termActsAtOnce     bool // a new Raft leader calls brokers silent without counting the former leader's leases
+	leaseFromReceipt   bool // a broker counts its lease from the response's arrival
+	grantWithoutProof  bool // the Raft leader grants leases without confirming its leadership
+	termActsAtOnce     bool // a new Raft leader fences brokers before its predecessor's leases expire
 	leaderServesAtOnce bool // a new partition leader does not wait for its predecessor's fetch lease
-	clockStops         bool // leases are measured on a clock that stands still while the process is stopped
-	grantToUninformed  bool // a lease for a broker that has not applied its own deposition
+	clockStops         bool // the lease clock stops while the process is paused
+	grantToUninformed  bool // a broker gets a lease before applying its loss of leadership
 	fetchFromReceipt   bool // a leader counts a fetch from its arrival, not from the stamp that it acknowledges
 	refusalRenews      bool // a refused connection to a follower counts as its fetch
-	graceForgotten     bool // an election with proof clears the grace that an earlier one left
-	voteBeforeLease    bool // a report's vote is taken before the moment from which the lease counts
-	voteOfAnotherTerm  bool // the Raft leader takes a vote for whatever term as one for its own
-	voteReplayed       bool // a report that is not answered is sent anew, with the vote that it had
-	voteForgotten      bool // neither sender nor leader remembers the vote of a report as a proof
-	nonvoterVotes      bool // a broker that is no voter votes too
-	votersInARow       bool // one change of the voters follows the other at once
+	graceForgotten     bool // an election after a confirmed crash clears an earlier grace flag
+	voteBeforeLease    bool // a heartbeat's vote is read before its send time
+	voteOfAnotherTerm  bool // the Raft leader accepts a vote for any term
+	voteReplayed       bool // a heartbeat is resent with its old vote
+	voteForgotten      bool // neither side records a heartbeat's vote as a confirmation
+	nonvoterVotes      bool // a non-voter's vote counts
+	votersInARow       bool // voter changes follow each other without a wait
 }
 
 type world struct {
@@ -44,11 +45,11 @@ type world struct {
 	nparts int
 	cut    map[[2]int]bool
 	slow   map[[2]int]time.Duration
-	stuck  map[int]time.Duration // delay of Raft's entries to a node (a slow disk); its calls are as fast as ever
-	dawdle map[int]time.Duration // how long a node's reports stand still between two statements
+	stuck  map[int]time.Duration // delay of Raft appends only, as on a slow disk
+	dawdle map[int]time.Duration // pause between the statements that send a heartbeat
 	taken  map[int64]bool        // instants with an event
 
-	lagging map[int]bool // appends what the Raft leader sends, and does not apply it
+	lagging map[int]bool // nodes that append entries without applying them
 	over    bool
 
 	noElections bool
@@ -93,7 +94,7 @@ func (w *world) logf(format string, args ...any) {
 	}
 }
 
-// after runs f alone at an instant of its own.
+// after schedules f at the first unused instant that is at least d from now.
 func (w *world) after(d time.Duration, f func()) {
 	at := int64(w.now() + max(d, 1))
 	for w.taken[at] {
@@ -116,7 +117,7 @@ func (w *world) between(lo, hi time.Duration) time.Duration {
 	return lo + time.Duration(w.rng.Int64N(int64(hi-lo)+1))
 }
 
-// check looks at every node that executes now.
+// check verifies that each partition has at most one serving leader, whose epoch never decreases.
 func (w *world) check() {
 	now := w.now()
 	for p := range w.nparts {
@@ -148,7 +149,7 @@ func (w *world) check() {
 	}
 }
 
-// send delivers f to the process that runs at the target now; the connection's fate is the network's.
+// send runs f on the target after a network delay, unless the message is lost or the target restarts.
 func (w *world) send(from, to int, f func(*node)) {
 	n := w.nodes[to]
 	process := n.process
@@ -174,18 +175,18 @@ func (w *world) deliver(from int, n *node, process int, f func(*node)) {
 	n.run(func() { f(n) })
 }
 
-// node is one process and what its directory keeps.
+// node is one simulated broker.
 type node struct {
 	w      *world
 	id     int
 	offset time.Duration
 	rate   float64
 
-	// kept over restarts
+	// durable state
 	term, vote int
 	log        []entryOf
 
-	// of one process
+	// volatile state
 	up, paused bool
 	pausedAt   time.Duration
 	stopped    time.Duration // total
@@ -207,7 +208,7 @@ func (n *node) clock() time.Duration {
 	return n.offset + time.Duration(float64(at)*n.rate)
 }
 
-// run does f in the node's process now, or when it is continued.
+// run calls f now, or queues it while the process is paused.
 func (n *node) run(f func()) {
 	if n.paused {
 		n.backlog = append(n.backlog, f)
@@ -216,7 +217,7 @@ func (n *node) run(f func()) {
 	f()
 }
 
-// after is a timer of the process; it ends with it.
+// after schedules f, unless the process ends first.
 func (n *node) after(d time.Duration, f func()) {
 	process := n.process
 	n.w.after(d, func() {
@@ -270,7 +271,7 @@ func (n *node) resume() {
 	}
 }
 
-// probe asks whether a broker's port refuses connections; refused is called with proof, and never without.
+// probe calls refused if the target is reachable and its process is dead.
 func (n *node) probe(target int, refused func()) {
 	w := n.w
 	w.after(w.between(100*time.Microsecond, 2*time.Millisecond), func() {

@@ -53,7 +53,8 @@ func (l *Limit[K]) Allow(k K, now time.Time) (skipped int, ok bool) {
 	return skipped, true
 }
 
-// Log writes a line of the kind, if one is allowed now, with the number of those left out since the last as "left_out".
+// Log writes a line of the kind, if one is allowed now, with the number of those left out since the
+// last as "left_out".
 func (l *Limit[K]) Log(log *slog.Logger, level slog.Level, k K, now time.Time, msg string, args ...any) {
 	skipped, ok := l.Allow(k, now)
 	if !ok {

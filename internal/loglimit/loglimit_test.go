@@ -23,13 +23,13 @@ func TestLinesAreLimitedPerFault(t *testing.T) {
 		}
 	}
 	if written != Burst {
-		t.Errorf("%d lines at once", written)
+		t.Errorf("%d lines in the first burst", written)
 	}
 	if _, ok := l.Allow(fault{host: "other", why: "truncated"}, now); !ok {
-		t.Error("another host is silenced")
+		t.Error("another host's message was suppressed")
 	}
 	if skipped, ok := l.Allow(k, now.Add(Every)); !ok || skipped != 1000-Burst {
-		t.Errorf("a second later: %v, %d left out", ok, skipped)
+		t.Errorf("a second later: allowed %v, %d suppressed", ok, skipped)
 	}
 	if _, ok := l.Allow(k, now.Add(Every)); ok {
 		t.Error("two lines in a second")

@@ -9,8 +9,9 @@ const minArenaBuffer = 4 << 10
 
 var arenaBuffers Buffers
 
-// Arena hands out recycled buffers that are released together. It is not safe for concurrent use. The zero value is ready, a nil Arena
-// allocates, and the buffers of one that is never released are garbage collected.
+// Arena hands out recycled buffers that are released together. It is not safe for concurrent use.
+// The zero value is ready, a nil Arena allocates, and the buffers of one that is never released are
+// garbage collected.
 type Arena struct{ held []*[]byte }
 
 // Buffer returns n bytes with arbitrary contents, valid until Release.

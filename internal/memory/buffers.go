@@ -10,8 +10,8 @@ const MaxRecycled = 1 << maxClass
 
 const maxClass = 22
 
-// Buffers recycles byte slices in power-of-two size classes. A buffer therefore occupies less than twice the size that its user asked
-// and accounted for. The zero value is ready to use.
+// Buffers recycles byte slices in power-of-two size classes. A buffer therefore occupies less than
+// twice the size that its user asked and accounted for. The zero value is ready to use.
 type Buffers struct{ classes [maxClass + 1]sync.Pool }
 
 // Get returns a buffer with a capacity of at least n and arbitrary contents.

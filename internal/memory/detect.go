@@ -8,8 +8,8 @@ import (
 	"strings"
 )
 
-// detect returns the lowest of the machine's memory and the limits of the process's cgroup and its ancestors. It returns 0 if root has
-// none of them, as on systems other than Linux.
+// detect returns the lowest of the machine's memory and the limits of the process's cgroup and its
+// ancestors. It returns 0 if root has none of them, as on systems other than Linux.
 func detect(root fs.FS) Limit {
 	var lowest int64
 	consider := func(number string, unit int64) {
@@ -37,7 +37,8 @@ func detect(root fs.FS) Limit {
 	return Limit(lowest)
 }
 
-// cgroupDirs lists the directories of the process's memory cgroup and its visible ancestors. See cgroups(7) and proc_pid_mountinfo(5).
+// cgroupDirs lists the directories of the process's memory cgroup and its visible ancestors. See
+// cgroups(7) and proc_pid_mountinfo(5).
 func cgroupDirs(root fs.FS) (dirs []string) {
 	hasMemory := func(list string) bool { return slices.Contains(strings.Split(list, ","), "memory") }
 	own := map[string]string{} // by file system type

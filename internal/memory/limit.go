@@ -1,5 +1,5 @@
-// Package memory divides a node's memory limit into pools and accounts for their use. The component that owns a pool decides what
-// happens when it is full: wait, return less, evict or disconnect.
+// Package memory divides a node's memory limit into pools and accounts for their use. The component
+// that owns a pool decides what happens when it is full: wait, return less, evict or disconnect.
 package memory
 
 import (
@@ -18,7 +18,8 @@ const MinLimit = 128 * mib
 
 var systemLimit = sync.OnceValue(func() Limit { return detect(os.DirFS("/")) })
 
-// Resolve returns the configured limit. For 0 it returns the process's cgroup limit or the machine's memory, whichever is lower.
+// Resolve returns the configured limit. For 0 it returns the process's cgroup limit or the
+// machine's memory, whichever is lower.
 func Resolve(configured int64) Limit {
 	if configured > 0 {
 		return Limit(configured)
@@ -26,7 +27,8 @@ func Resolve(configured int64) Limit {
 	return systemLimit()
 }
 
-// Runtime is the part of the limit that the Go runtime may use. The rest is for the executable, socket buffers and page cache.
+// Runtime is the part of the limit that the Go runtime may use. The rest is for the executable,
+// socket buffers and page cache.
 func (l Limit) Runtime() int64 {
 	n := int64(max(l, MinLimit))
 	return n - n/8 - 32*mib

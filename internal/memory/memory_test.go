@@ -80,7 +80,8 @@ func TestGOMEMLIMITTakesPrecedence(t *testing.T) {
 	}
 }
 
-// Of a hundred earlier waiters of one host, only one is served before another host or a much smaller request.
+// Of a hundred earlier waiters of one host, only one is served before another host or a much
+// smaller request.
 func TestNobodyWaitsBehindACrowd(t *testing.T) {
 	const crowd = 100
 	for host, n := range map[string]int64{"other": mib, "busy": mib / 10} {

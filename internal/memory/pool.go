@@ -20,8 +20,8 @@ const (
 	NumPools
 )
 
-// shareUnits is the denominator of a pool's share. The shares add up to a little over half of it, which leaves the rest for metadata,
-// connections, replication and garbage.
+// shareUnits is the denominator of a pool's share. The shares add up to a little over half of it,
+// which leaves the rest for metadata, connections, replication and garbage.
 const shareUnits = 128
 
 var pools = [NumPools]struct {

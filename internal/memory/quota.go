@@ -2,8 +2,9 @@ package memory
 
 import "sync"
 
-// Quota is a pool for memory that is already allocated, so that waiting would not help. When it is full each host may still hold 1/64 of
-// its size, up to twice the size in total. One host therefore cannot lock out the others.
+// Quota is a pool for memory that is already allocated, so that waiting would not help. When it is
+// full each host may still hold 1/64 of its size, up to twice the size in total. One host therefore
+// cannot lock out the others.
 type Quota struct {
 	size int64
 

@@ -8,8 +8,9 @@ import (
 	"time"
 )
 
-// Semaphore is a pool whose users may wait. Waiters with the same host and a similar size share a queue, and the queues are served round
-// robin, so that a host with many connections cannot starve another.
+// Semaphore is a pool whose users may wait. Waiters with the same host and a similar size share a
+// queue, and the queues are served round robin, so that a host with many connections cannot starve
+// another.
 type Semaphore struct {
 	size int64
 
@@ -60,8 +61,8 @@ func (s *Semaphore) Waiting() (n int) {
 	return n
 }
 
-// AcquireUpTo takes up to n bytes without waiting, and at most a quarter of what is available, so that the next caller gets some too.
-// The last quarter of the pool is reserved for Acquire.
+// AcquireUpTo takes up to n bytes without waiting, and at most a quarter of what is available, so
+// that the next caller gets some too. The last quarter of the pool is reserved for Acquire.
 func (s *Semaphore) AcquireUpTo(n int64) int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -80,7 +81,8 @@ func (s *Semaphore) Force(n int64) {
 	s.mu.Unlock()
 }
 
-// Acquire waits for n bytes on behalf of a client at host. n must not exceed Size. It fails only when ctx ends.
+// Acquire waits for n bytes on behalf of a client at host. n must not exceed Size. It fails only
+// when ctx ends.
 func (s *Semaphore) Acquire(ctx context.Context, host string, n int64) error {
 	s.mu.Lock()
 	if s.order.Len() == 0 && s.free >= n {

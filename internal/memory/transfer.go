@@ -5,7 +5,8 @@ import "time"
 // ProgressInterval is how often the progress of a Transfer is checked.
 const ProgressInterval = time.Second
 
-// Transfer tracks a request or response on the network that holds memory of a Semaphore. A nil Transfer holds none and is never too slow.
+// Transfer tracks a request or response on the network that holds memory of a Semaphore. A nil
+// Transfer holds none and is never too slow.
 type Transfer struct {
 	pool    *Semaphore
 	tenth   int // of its size
@@ -25,8 +26,9 @@ func (t *Transfer) Advance(n int) {
 	}
 }
 
-// TooSlow reports whether to abort the transfer: the pool is exhausted, and at most a tenth moved in the last interval. Only one such
-// transfer is aborted per interval, because if all restarted together none would finish. Those that moved at most a hundredth always are.
+// TooSlow reports whether to abort the transfer: the pool is exhausted, and at most a tenth moved
+// in the last interval. Only one such transfer is aborted per interval, because if all restarted
+// together none would finish. Those that moved at most a hundredth always are.
 func (t *Transfer) TooSlow() bool {
 	if t == nil {
 		return false

@@ -30,8 +30,8 @@ func FreeInodes(path string) int64 {
 	return int64(min(s.Ffree, math.MaxInt64))
 }
 
-// LockRecord takes the POSIX lock that Java's FileChannel.tryLock takes, or returns ErrLocked. Closing any of this process's
-// descriptors of the file releases it.
+// LockRecord takes the POSIX lock that Java's FileChannel.tryLock takes, or returns ErrLocked.
+// Closing any of this process's descriptors of the file releases it.
 func LockRecord(f *os.File) error {
 	err := ignoringEINTR(func() error { return unix.FcntlFlock(f.Fd(), unix.F_SETLK, &unix.Flock_t{Type: unix.F_WRLCK}) })
 	if errors.Is(err, unix.EAGAIN) || errors.Is(err, unix.EACCES) {

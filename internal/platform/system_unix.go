@@ -25,8 +25,8 @@ func Boot() time.Duration {
 	return time.Duration(ts.Nano())
 }
 
-// Lock takes an advisory lock on an open file, which ends with the process or when the file is closed. Without wait it returns ErrLocked
-// when another process has it.
+// Lock takes an advisory lock on an open file, which ends with the process or when the file is
+// closed. Without wait it returns ErrLocked when another process has it.
 func Lock(f *os.File, wait bool) error {
 	how := unix.LOCK_EX
 	if !wait {

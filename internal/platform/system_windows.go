@@ -21,7 +21,8 @@ func datasync(fd uintptr) error { return windows.FlushFileBuffers(windows.Handle
 
 func allocate(uintptr, int64) error { return nil } // Truncate allocates the space
 
-// Lock locks an open file until it is closed. Without wait it returns ErrLocked when another process has it.
+// Lock locks an open file until it is closed. Without wait it returns ErrLocked when another
+// process has it.
 func Lock(f *os.File, wait bool) error {
 	how := uint32(windows.LOCKFILE_EXCLUSIVE_LOCK)
 	if !wait {

@@ -17,8 +17,9 @@ func SyncsVolume(dir string) bool {
 
 // trustsSyncfs reports whether syncfs(2) both reaches the device and reports failure.
 //
-// Linux 5.8 began to report failed writeback of data, but a failed journal commit or cache flush was discarded until 5.17. On FUSE the
-// call succeeds without reaching the file system. Network and stacked file systems depend on a layer that cannot be inspected here.
+// Linux 5.8 began to report failed writeback of data, but a failed journal commit or cache flush
+// was discarded until 5.17. On FUSE the call succeeds without reaching the file system. Network and
+// stacked file systems depend on a layer that cannot be inspected here.
 func trustsSyncfs(kernel string, fsType uint32) bool {
 	var major, minor int
 	if _, err := fmt.Sscanf(kernel, "%d.%d", &major, &minor); err != nil || major < 5 || major == 5 && minor < 17 {
@@ -39,5 +40,6 @@ func SyncVolume(dir *os.File) error {
 	return errors.Join(err, failed)
 }
 
-// blockSize is the unit of the block counts. Bsize is only the preferred I/O size, which is 1 MiB on virtiofs.
+// blockSize is the unit of the block counts. Bsize is only the preferred I/O size, which is 1 MiB
+// on virtiofs.
 func blockSize(s *unix.Statfs_t) int64 { return int64(s.Frsize) }

@@ -11,7 +11,8 @@ import (
 
 var withDays = regexp.MustCompile(`^([0-9.]+)d(.*)$`)
 
-// ParseDuration reads a duration that is not negative. It is time.ParseDuration with days of 24 hours, as in 7d or 1d12h.
+// ParseDuration reads a duration that is not negative. It is time.ParseDuration with days of 24
+// hours, as in 7d or 1d12h.
 func ParseDuration(text string) (time.Duration, error) {
 	days, rest := "0", text
 	if m := withDays.FindStringSubmatch(text); m != nil {

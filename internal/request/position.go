@@ -23,7 +23,8 @@ const (
 	Earliest = -2
 )
 
-// ParseTime returns milliseconds since 1970. It reads RFC 3339, a local date or time, milliseconds after @, or a duration such as 2h for that long ago.
+// ParseTime returns milliseconds since 1970. It reads RFC 3339, a local date or time, milliseconds
+// after @, or a duration such as 2h for that long ago.
 func ParseTime(text string, now time.Time) (ms int64, ok bool) {
 	layouts := []string{time.RFC3339, "2006-01-02T15:04:05", time.DateTime, "2006-01-02T15:04", "2006-01-02 15:04", time.DateOnly}
 	text, marked := strings.CutPrefix(text, "@")
@@ -58,7 +59,8 @@ func ParsePlace(text string, now time.Time) (Place, error) {
 	return Place{}, fmt.Errorf("%q is not earliest, latest, an offset, a time like 2026-01-31T12:00:00Z or a duration like 2h", text)
 }
 
-// Check rejects an offset beyond a partition's end that has the 13 digits of a time in milliseconds. Moving to the end instead would skip records.
+// Check rejects an offset beyond a partition's end that has the 13 digits of a time in
+// milliseconds. Moving to the end instead would skip records.
 func (p Place) Check(end int64) error {
 	if p.offset > end && p.offset >= 1e12 && p.offset < 1e13 {
 		return fmt.Errorf("%d is beyond the end offset %d: use @%[1]d for a time in milliseconds, or latest", p.offset, end)

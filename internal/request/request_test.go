@@ -10,7 +10,7 @@ import (
 
 func TestPlaces(t *testing.T) {
 	now := time.Date(2026, 12, 24, 12, 0, 0, 0, time.UTC)
-	for text, want := range map[string]struct{ time, in int64 }{ // in a partition of 100 to 200, where ListOffsets answers 150
+	for text, want := range map[string]struct{ time, in int64 }{ // for offsets 100 to 200, where ListOffsets returns 150
 		"earliest": {Earliest, 150}, "latest": {Latest, 150}, "170": {Earliest, 170}, "7": {Earliest, 100}, "1000": {Earliest, 200},
 		"2h": {now.Add(-2 * time.Hour).UnixMilli(), 150}, "2026-12-24T11:00:00Z": {now.Add(-time.Hour).UnixMilli(), 150},
 	} {
@@ -21,12 +21,12 @@ func TestPlaces(t *testing.T) {
 	}
 	for _, wrong := range []string{"", "-1", "-2h", "yesterday"} {
 		if p, err := ParsePlace(wrong, now); err == nil {
-			t.Errorf("%q is %+v", wrong, p)
+			t.Errorf("invalid position %q was parsed as %+v", wrong, p)
 		}
 	}
 }
 
-// Records go where Kafka's producers put those with the same key.
+// Keys map to the same partitions as with Kafka's default partitioner.
 func TestPartitionOfAKey(t *testing.T) {
 	theirs := kgo.StickyKeyPartitioner(nil).ForTopic("t")
 	for n := range 50 {

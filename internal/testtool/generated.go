@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// Generated fails the test unless the file, named relative to the repository's root, contains exactly text. With BARNABAS_UPDATE=1, which
-// `make generate` sets, it rewrites the file instead.
+// Generated fails the test unless the file, named relative to the repository's root, contains
+// exactly text. With BARNABAS_UPDATE=1, which `make generate` sets, it rewrites the file instead.
 func Generated(t testing.TB, file, text string) {
 	t.Helper()
 	path := filepath.Join(Root(t), filepath.FromSlash(file))

@@ -17,8 +17,9 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/platform"
 )
 
-// Process is a program that a test started. It is killed and waited for when the test ends, and the end of its log is
-// shown when the test failed. Methods may be called from any goroutine of the test.
+// Process is a program that a test started. It is killed and waited for when the test ends, and the
+// end of its log is shown when the test failed. Methods may be called from any goroutine of the
+// test.
 type Process struct {
 	Name string // for messages
 	Log  string // the file with its standard output and error
@@ -27,8 +28,8 @@ type Process struct {
 	err  error         // result of Wait; valid after done
 }
 
-// Start starts the command with its output in a log file in a Folder of its own. The command's Stdout and Stderr are
-// left alone when set.
+// Start starts the command with its output in a log file in a Folder of its own. The command's
+// Stdout and Stderr are left alone when set.
 func Start(t testing.TB, name string, cmd *exec.Cmd) *Process {
 	t.Helper()
 	p, err := StartIn(Folder(t), name, cmd)
@@ -69,8 +70,9 @@ func StartIn(dir, name string, cmd *exec.Cmd) (*Process, error) {
 	return p, nil
 }
 
-// Folder returns a new folder for data and logs, removed when the test passed and kept, with its name in the test's log, when
-// it failed or BARNABAS_KEEP is set. It lies under BARNABAS_LOGS, or else under the system's folder for temporary files.
+// Folder returns a new folder for data and logs, removed when the test passed and kept, with its
+// name in the test's log, when it failed or BARNABAS_KEEP is set. It lies under BARNABAS_LOGS, or
+// else under the system's folder for temporary files.
 func Folder(t testing.TB) string {
 	t.Helper()
 	parent := os.Getenv("BARNABAS_LOGS")
@@ -118,7 +120,8 @@ func (p *Process) Kill() {
 // Signal sends a signal to the process.
 func (p *Process) Signal(s syscall.Signal) error { return p.cmd.Process.Signal(s) }
 
-// Stop asks the process to end with SIGTERM and returns how it ended; after the limit it is killed and an error returned.
+// Stop asks the process to end with SIGTERM and returns how it ended; after the limit it is killed
+// and an error returned.
 func (p *Process) Stop(limit time.Duration) error {
 	_ = p.Signal(syscall.SIGTERM)
 	return p.WaitFor(limit)
@@ -131,7 +134,7 @@ func (p *Process) WaitFor(limit time.Duration) error {
 		return p.err
 	case <-time.After(limit):
 		p.Kill()
-		return fmt.Errorf("%s did not end within %v and was killed", p.Name, limit)
+		return fmt.Errorf("%s did not exit within %v and was killed", p.Name, limit)
 	}
 }
 
@@ -148,8 +151,9 @@ func (p *Process) Tail(lines int) string {
 	return string(all[at:])
 }
 
-// FreePort returns a loopback TCP port that nobody listens on, outside the range that the kernel gives to outgoing
-// connections, so that nothing takes it until the caller's program does. A program that can listen on port 0 should.
+// FreePort returns a loopback TCP port that nobody listens on, outside the range that the kernel
+// gives to outgoing connections, so that nothing takes it until the caller's program does. A
+// program that can listen on port 0 should.
 func FreePort(t testing.TB) int { return FreePorts(t, 1) }
 
 // FreePorts returns the first of n consecutive free ports, reserved against other tests on this
@@ -208,7 +212,8 @@ func allFree(first, n int) bool {
 	return true
 }
 
-// Eventually calls check until it returns nil, and fails the test with its last error when that takes longer than the limit.
+// Eventually calls check until it returns nil, and fails the test with its last error when that
+// takes longer than the limit.
 func Eventually(t testing.TB, limit time.Duration, check func() error) {
 	t.Helper()
 	deadline := time.Now().Add(limit)
@@ -218,7 +223,7 @@ func Eventually(t testing.TB, limit time.Duration, check func() error) {
 			return
 		}
 		if time.Now().After(deadline) {
-			t.Fatalf("still so after %v: %v", limit, err)
+			t.Fatalf("condition not met after %v: %v", limit, err)
 		}
 		time.Sleep(pause)
 	}

@@ -29,7 +29,7 @@ func replayable(t testing.TB, seed uint64) uint64 {
 	if given := os.Getenv("BARNABAS_SEED"); given != "" {
 		var err error
 		if seed, err = strconv.ParseUint(given, 10, 64); err != nil {
-			t.Fatalf("BARNABAS_SEED=%q is no number: %v", given, err)
+			t.Fatalf("BARNABAS_SEED=%q is not a number: %v", given, err)
 		}
 	}
 	t.Logf("BARNABAS_SEED=%d", seed)

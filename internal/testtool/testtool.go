@@ -50,7 +50,7 @@ func Root(t testing.TB) string {
 	t.Helper()
 	dir, err := os.Getwd()
 	if err != nil {
-		t.Fatalf("cannot tell the working directory: %v", err)
+		t.Fatalf("cannot determine the working directory: %v", err)
 	}
 	for {
 		if _, err := os.Stat(filepath.Join(dir, "go.mod")); err == nil {
@@ -73,13 +73,14 @@ func Dir(t testing.TB) string {
 	return filepath.Join(Root(t), ".tools")
 }
 
-// Need returns where the tool is: a file's path for Java, Kcat, ZooKeeperC, Gssapi, Chromium, Sarama and the Pythons, the folder for Node (use it as the working
-// directory or as NODE_PATH's parent), Librdkafka and Programs, and the folder of jars for the others. Without it the test is
+// Need returns where the tool is: a file's path for Java, Kcat, ZooKeeperC, Gssapi, Chromium,
+// Sarama and the Pythons, the folder for Node (use it as the working directory or as NODE_PATH's
+// parent), Librdkafka and Programs, and the folder of jars for the others. Without it the test is
 // skipped by name, or failed when CI=true.
 func Need(t testing.TB, tool Tool) string {
 	t.Helper()
 	if testing.Testing() && testing.Short() { // `make chaos` calls this outside a test binary
-		t.Skipf("needs %s: not in the short run", tool)
+		t.Skipf("needs %s: skipped with -short", tool)
 	}
 	path, err := find(Dir(t), tool)
 	if err == nil {
@@ -160,7 +161,7 @@ func AskJava(t testing.TB, lib Tool, program string, questions []string) []strin
 	}
 	said := strings.Split(strings.TrimSpace(string(out)), "\n")
 	if len(said) != len(questions) {
-		t.Fatalf("%d answers to %d questions", len(said), len(questions))
+		t.Fatalf("%d output lines for %d inputs", len(said), len(questions))
 	}
 	return said
 }
@@ -183,7 +184,8 @@ func javaCommand(ctx context.Context, t testing.TB, lib Tool, path, class string
 	return exec.CommandContext(ctx, Need(t, Java), argv...)
 }
 
-// logging returns a folder with the log configuration of the tool's logging library, warnings on standard error.
+// logging returns a folder with the log configuration of the tool's logging library, warnings on
+// standard error.
 func logging(t testing.TB, lib Tool) string {
 	t.Helper()
 	dir := filepath.Join(Root(t), "internal", "testtool", "logging")

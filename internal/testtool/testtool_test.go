@@ -40,7 +40,7 @@ func TestDirFollowsTheEnvironment(t *testing.T) {
 	}
 }
 
-// recorder is a testing.TB that notes how a test ended instead of ending it.
+// recorder is a testing.TB that records skips and failures.
 type recorder struct {
 	testing.TB
 	skipped, failed bool
@@ -62,7 +62,7 @@ func need(t *testing.T) *recorder {
 func TestNeedSkipsLocallyAndFailsUnderCI(t *testing.T) {
 	if testing.Short() {
 		if r := need(t); !r.skipped {
-			t.Error("the short run needs a tool")
+			t.Error("Need did not skip with -short")
 		}
 		t.Skip("the rest needs a run without -short")
 	}
@@ -77,14 +77,14 @@ func TestNeedSkipsLocallyAndFailsUnderCI(t *testing.T) {
 	}
 }
 
-// Ports that a test was given are nobody else's until it ends, whether its program listens yet or not.
+// Ports stay reserved until the test ends, even while nothing listens on them.
 func TestFreePortsAreReserved(t *testing.T) {
 	var first int
 	t.Run("while it runs", func(t *testing.T) {
 		first = FreePorts(t, 3)
 		for _, from := range []int{first - 1, first, first + 2} {
 			if reserve(t, from, 2) != nil {
-				t.Errorf("%d and %d are given away twice", from, from+1)
+				t.Errorf("ports %d and %d were reserved twice", from, from+1)
 			}
 		}
 	})
@@ -93,6 +93,6 @@ func TestFreePortsAreReserved(t *testing.T) {
 			free()
 			return nil
 		}
-		return errors.New("they are still reserved after its end")
+		return errors.New("the ports are still reserved after the test ended")
 	})
 }

@@ -15,7 +15,7 @@ import (
 	"time"
 )
 
-// below is an authority that this one has signed.
+// intermediate returns a new CA signed by a.
 func (a *authority) below(name string) *authority {
 	b := &authority{t: a.t}
 	b.cert, b.key = a.sign(name, true)
@@ -30,16 +30,16 @@ func showing(key *ecdsa.PrivateKey, certs ...*x509.Certificate) tls.Certificate 
 	return own
 }
 
-// wanting is the configuration of a server that wants certificates of the authority.
+// mutualTLSConfig returns a server configuration that requires client certificates issued by a.
 func (a *authority) wanting() Config {
 	c := a.stores("broker")["PEM in the configuration"]
 	c.ClientAuth = "required"
 	return c
 }
 
-// visit connects once, and says whether a session was resumed, and what the server says of the client.
+// connect performs one handshake. It returns whether the session was resumed, and the server's error.
 func visit(t *testing.T, server *tls.Config, own tls.Certificate, version uint16, sessions tls.ClientSessionCache) (resumed bool, err error) {
-	ln, err := net.Listen("tcp", "127.0.0.1:0") // on a pipe, both ends would wait for their writes
+	ln, err := net.Listen("tcp", "127.0.0.1:0") // an unbuffered pipe would deadlock when both ends write
 	must(t, err)
 	defer ln.Close()
 	b, err := net.Dial("tcp", ln.Addr().String())
@@ -85,13 +85,13 @@ func TestChainsOfClients(t *testing.T) {
 		refused string
 	}{
 		{"in order", showing(key, cert, lower.cert, upper.cert), ""},
-		{"in another order, with more", showing(key, cert, root.cert, forged.cert, upper.cert, upper.cert, lower.cert), ""},
-		{"with a gap", showing(key, cert, lower.cert), "unknown authority"},
-		{"through one that has expired", showing(lateKey, ofLate, late.cert), "expired"},
-		{"through one that is forged", showing(forgedKey, ofForged, forged.cert, upper.cert), "unknown authority"},
+		{"reordered, with extra certificates", showing(key, cert, root.cert, forged.cert, upper.cert, upper.cert, lower.cert), ""},
+		{"missing intermediate", showing(key, cert, lower.cert), "unknown authority"},
+		{"expired intermediate", showing(lateKey, ofLate, late.cert), "expired"},
+		{"forged intermediate", showing(forgedKey, ofForged, forged.cert, upper.cert), "unknown authority"},
 		{"signed by a client", showing(clientsKey, ofClient, cert, lower.cert, upper.cert), "unknown authority"},
-		{"for servers alone", tls.Certificate{PrivateKey: key, Certificate: [][]byte{raw}}, "key usage"},
-		{"without its key", showing(lateKey, cert, lower.cert, upper.cert), "invalid signature"},
+		{"server-only key usage", tls.Certificate{PrivateKey: key, Certificate: [][]byte{raw}}, "key usage"},
+		{"wrong private key", showing(lateKey, cert, lower.cert, upper.cert), "invalid signature"},
 	} {
 		for _, version := range []uint16{tls.VersionTLS12, tls.VersionTLS13} {
 			if _, err := visit(t, server, tt.own, version, nil); (err == nil) != (tt.refused == "") || err != nil && !strings.Contains(err.Error(), tt.refused) {
@@ -101,7 +101,7 @@ func TestChainsOfClients(t *testing.T) {
 	}
 }
 
-// A session is worth no more than the certificates with which it began.
+// A session can be resumed only while its certificates are still valid and trusted.
 func TestResumedSessions(t *testing.T) {
 	for _, version := range []uint16{tls.VersionTLS12, tls.VersionTLS13} {
 		first, second := newAuthority(t), newAuthority(t)
@@ -123,7 +123,7 @@ func TestResumedSessions(t *testing.T) {
 		expect("again", true)
 		files.Time = func() time.Time { return time.Now().Add(45 * time.Minute) }
 		if _, err := visit(t, server, own, version, sessions); err == nil {
-			t.Errorf("%s: taken when the authority in between has expired", tls.VersionName(version))
+			t.Errorf("%s: accepted after the intermediate CA expired", tls.VersionName(version))
 		}
 		files.Time, sessions = nil, tls.NewLRUClientSessionCache(1)
 		expect("anew", false)
@@ -131,11 +131,12 @@ func TestResumedSessions(t *testing.T) {
 		must(t, err)
 		cert, key = second.sign("client", false)
 		own = showing(key, cert)
-		expect("when both have changed to another authority", false)
+		expect("after both sides changed their CA", false)
 	}
 }
 
-// Five certificates that have signed each other make a hundred signatures to check, by keys that the stranger has chosen.
+// Five untrusted certificates that sign each other could force a hundred signature checks with keys
+// that the client chose. Allocations serve as a measure of the work.
 func TestStrangersChainsAreNotFollowed(t *testing.T) {
 	server, err := Server(newAuthority(t).wanting(), slog.New(slog.DiscardHandler))
 	must(t, err)
@@ -151,11 +152,11 @@ func TestStrangersChainsAreNotFollowed(t *testing.T) {
 		}
 		return testing.AllocsPerRun(3, func() {
 			if _, err := visit(t, server, own, tls.VersionTLS13, nil); err == nil {
-				t.Error("the stranger is let in")
+				t.Error("an untrusted client was accepted")
 			}
 		})
 	}
 	if dead, circle := work("nobody"), work("stranger"); circle > 1.3*dead {
-		t.Errorf("%v allocations for certificates that lead nowhere, %v for those that have signed each other", dead, circle)
+		t.Errorf("%v allocations for unrelated certificates, %v for cross-signed ones", dead, circle)
 	}
 }

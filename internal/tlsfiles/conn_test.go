@@ -9,7 +9,8 @@ import (
 	"testing"
 )
 
-// Strangers' certificates took half a megabyte for each connection. What is said through TLS has no such bound.
+// The handshake's size is limited, to bound an unauthenticated client's memory. Application data is
+// not limited.
 func TestHandshakesAreBounded(t *testing.T) {
 	root := newAuthority(t)
 	server, err := Server(root.wanting(), slog.New(slog.DiscardHandler))

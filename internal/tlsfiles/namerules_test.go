@@ -8,7 +8,8 @@ import (
 
 const someone = "CN=kafka.Client-1,OU=Ops/Night,O=Acme,ST=X,C=FR"
 
-// What Kafka makes of names: "= name", "none" when no rule fits, "wrong" when it cannot use the rules.
+// Kafka's result for each distinguished name: "= name", "none" if no rule matches, or "wrong" if
+// the rules are invalid.
 var ruled = []struct{ rules, name, want string }{
 	{`DEFAULT`, someone, "= " + someone},
 	{`RULE:^CN=(.*?),OU=ServiceUsers.*$/$1/,RULE:^CN=(.*?),.*$/$1/`, someone, "= kafka.Client-1"},
@@ -16,10 +17,10 @@ var ruled = []struct{ rules, name, want string }{
 	{`RULE:^CN=(.*?),.*$/$1/U`, someone, "= KAFKA.CLIENT-1"},
 	{`RULE:^cn=.*$/x/`, someone, "none"},
 	{`RULE:^cn=.*$/x/, DEFAULT`, someone, "= " + someone},
-	{`RULE:CN=kafka/x/, DEFAULT`, someone, "= " + someone}, // a part is not enough
+	{`RULE:CN=kafka/x/, DEFAULT`, someone, "= " + someone}, // the pattern must match the entire name
 	{` RULE:^CN=([^.]*)\.([^,]*),.*$/$2 at $1/U , DEFAULT `, someone, "= CLIENT-1 AT KAFKA"},
 	{`RULE:^CN=(.*?),OU=(.*?)\/(.*?),.*$/$1\/$3/L`, someone, "= kafka.client-1/night"},
-	{`RULE:(.*)/<$1>/`, someone, "= <" + someone + "><>"}, // Java also replaces the nothing at the end
+	{`RULE:(.*)/<$1>/`, someone, "= <" + someone + "><>"}, // Java also replaces the empty match at the end
 	{`RULE:^(.*)$/<$1>/`, someone, "= <" + someone + ">"},
 	{`RULE:^CN=(\w+).*$/$12$0/`, "CN=a", "= a2CN=a"},
 	{`RULE:^CN=(\w+).*$/$2-$1/`, "CN=a", "= $2-a"},
@@ -49,11 +50,11 @@ func TestNameRules(t *testing.T) {
 		}
 	}
 	if _, err := ParseNameRules(`RULE:^CN=(?!a)(.*)$/$1/`); err == nil {
-		t.Error("a pattern that only Java can read is taken")
+		t.Error("a pattern with Java-only syntax was accepted")
 	}
 }
 
-// The table above says what Kafka says.
+// Checks the expected values above against Kafka's implementation.
 func TestNameRulesAreKafkas(t *testing.T) {
 	var questions []string
 	for _, c := range ruled {
@@ -62,12 +63,12 @@ func TestNameRulesAreKafkas(t *testing.T) {
 	said := testtool.AskJava(t, testtool.Kafka44, "testdata/Names.java", questions)
 	for i, c := range ruled {
 		if said[i] != c.want {
-			t.Errorf("%s\n%s: Kafka says %q, not %q", c.rules, c.name, said[i], c.want)
+			t.Errorf("%s\n%s: Kafka returns %q, the table has %q", c.rules, c.name, said[i], c.want)
 		}
 	}
 }
 
-// Go makes a plain i of an I with a dot. Java keeps the dot, and so the name stays another.
+// Go lowercases U+0130 to a plain i, which would merge two users. Java keeps the dot.
 func TestDottedIStaysAnotherLetter(t *testing.T) {
 	rules, err := ParseNameRules("RULE:^CN=(.*?),.*$/$1/L")
 	if name, _ := rules.Name("CN=adm\u0130n,O=Acme"); err != nil || name != "admi\u0307n" {

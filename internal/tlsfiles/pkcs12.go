@@ -12,7 +12,8 @@ import (
 	"software.sslmate.com/src/go-pkcs12"
 )
 
-// go-pkcs12 decodes either one key with its chain or a pure trust store. keytool writes any mixture of entries, so the bags (RFC 7292) are read here.
+// go-pkcs12 decodes either one key with its chain or a pure trust store. keytool writes any mixture
+// of entries, so the bags (RFC 7292) are read here.
 
 const (
 	oidEncryptedData  = "1.2.840.113549.1.7.6"

@@ -5,7 +5,8 @@ import (
 	"math/bits"
 )
 
-// rc2 is an expanded RC2 key (RFC 2268). Java 8 and OpenSSL 1 encrypt the certificates of a PKCS #12 file with this cipher.
+// rc2 is an expanded RC2 key (RFC 2268). Java 8 and OpenSSL 1 encrypt the certificates of a PKCS
+// #12 file with this cipher.
 type rc2 [64]uint16
 
 // rc2Table is PITABLE of the RFC.

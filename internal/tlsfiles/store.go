@@ -96,8 +96,8 @@ func (s Store) name() string {
 	return s.Location
 }
 
-// identities returns the usable private keys with their chains in the order that Java prefers, but with expired ones last.
-// A handshake uses the first that suits the peer.
+// identities returns the usable private keys with their chains in the order that Java prefers, but
+// with expired ones last. A handshake uses the first that suits the peer.
 func (s Store) identities(keyPassword string) (out []tls.Certificate, err error) {
 	c, err := s.load()
 	if err != nil {
@@ -122,7 +122,8 @@ func (s Store) identities(keyPassword string) (out []tls.Certificate, err error)
 	return out, nil
 }
 
-// javaOrder is the position of an alias in the HashMap from which Java's default key manager takes the first suitable key.
+// javaOrder is the position of an alias in the HashMap from which Java's default key manager takes
+// the first suitable key.
 func javaOrder(alias string) uint32 {
 	var h uint32
 	for _, r := range alias {
@@ -180,7 +181,8 @@ func pemKey(block *pem.Block, password string) (any, error) {
 
 func readJKS(data []byte, password string) (out contents, err error) {
 	if end := len(data) - sha1.Size; password == "" && end > 0 {
-		// Without a password Java skips the integrity check. The library cannot, so it gets the digest that the format defines for an empty one.
+		// Without a password Java skips the integrity check. The library cannot, so it gets the digest
+		// that the format defines for an empty one.
 		digest := sha1.Sum(append([]byte("Mighty Aphrodite"), data[:end]...))
 		data = slices.Concat(data[:end], digest[:])
 	}

@@ -34,12 +34,12 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// authority signs certificates.
+// authority is a test CA.
 type authority struct {
 	t    *testing.T
 	cert *x509.Certificate
 	key  *ecdsa.PrivateKey
-	ends time.Duration // of the next certificates, from now; 0: in an hour
+	ends time.Duration // of certificates signed from now on; default: one hour
 }
 
 func newAuthority(t *testing.T) *authority {
@@ -73,7 +73,7 @@ func block(typ string, b []byte) string {
 
 const password = "secret1"
 
-// stores writes an identity and its authority in each form that Java's keytool and openssl write.
+// stores issues a certificate, and returns a key store and trust store in each supported format.
 func (a *authority) stores(name string) map[string]Config {
 	t, dir := a.t, a.t.TempDir()
 	cert, key := a.sign(name, false)
@@ -110,7 +110,7 @@ func (a *authority) stores(name string) map[string]Config {
 	}
 }
 
-// handshake is what server and client say of it; the client shows a certificate if it has one.
+// handshake connects a client, with its certificate if it has one, and returns each side's outcome.
 func handshake(t *testing.T, server *tls.Config, ca *x509.Certificate, own ...tls.Certificate) (seen *x509.Certificate, serverSays, clientSays error) {
 	roots := x509.NewCertPool()
 	roots.AddCert(ca)
@@ -136,7 +136,7 @@ func handshake(t *testing.T, server *tls.Config, ca *x509.Certificate, own ...tl
 	return seen, <-said, clientSays
 }
 
-// Every form of store serves, and lets in the clients of its authority alone.
+// Every store format works, and only client certificates from the trusted CA are accepted.
 func TestStores(t *testing.T) {
 	ours, others := newAuthority(t), newAuthority(t)
 	client := func(of *authority) tls.Certificate {
@@ -151,7 +151,7 @@ func TestStores(t *testing.T) {
 				must(t, err)
 				for i, own := range [][]tls.Certificate{nil, {client(ours)}, {client(others)}} {
 					if auth == "none" && i > 0 {
-						own = nil // nobody asks for it
+						own = nil // the server does not request it
 					}
 					if _, serverSays, clientSays := handshake(t, server, ours.cert, own...); (serverSays == nil && clientSays == nil) != want[i] {
 						t.Errorf("client.auth %s, client %d: %v, %v", auth, i, serverSays, clientSays)
@@ -162,7 +162,7 @@ func TestStores(t *testing.T) {
 	}
 }
 
-// New files are used by the next client; a broken one changes nothing, and the log says so.
+// New files apply to the next client. Invalid ones are logged and ignored.
 func TestCertificatesAreReadAgain(t *testing.T) {
 	a := newAuthority(t)
 	c := a.stores("broker")["JKS"]
@@ -192,18 +192,18 @@ func TestCertificatesAreReadAgain(t *testing.T) {
 	must(t, err)
 	replace(old)
 	if !shown().Equal(first) || !strings.Contains(log.String(), "expired at") {
-		t.Errorf("after one that has expired: %s", &log)
+		t.Errorf("after an expired certificate: %s", &log)
 	}
 	a.ends = 0
 	next, err := os.ReadFile(a.stores("broker")["JKS"].KeyStore.Location)
 	must(t, err)
 	replace(next)
 	if shown().Equal(first) {
-		t.Error("the old certificate is still shown")
+		t.Error("the server still presents the old certificate")
 	}
 }
 
-// Each mistake is named, and no password with it.
+// Each configuration error names its cause, and contains no password.
 func TestMistakes(t *testing.T) {
 	a := newAuthority(t)
 	good := a.stores("broker")

@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// counted says how many files are open, and refuses more than limit as a process does that has no more.
+// countingFS counts open files, and simulates a file descriptor limit.
 type counted struct {
 	FS
 	open, most atomic.Int64
@@ -51,8 +51,9 @@ func (f *countedFile) Close() error {
 	return f.File.Close()
 }
 
-// Many callers with more files than may be open see what each wrote, no more than allowed are ever open, and a crash keeps what was
-// synced, whoever closed the file since. The process having fewer files than was thought changes nothing.
+// With more files than descriptors, concurrent callers read their own writes, the limit holds, and
+// synced data survives a crash. This also holds if the process's real limit is below the configured
+// one.
 func TestBounded(t *testing.T) {
 	for _, tc := range []struct {
 		most  int
@@ -107,14 +108,14 @@ func TestBounded(t *testing.T) {
 							t.Errorf("close %d: %v", i, err)
 						}
 						if _, err := f.ReadAt(make([]byte, 1), 0); err == nil {
-							t.Error("read of a closed file")
+							t.Error("reading a closed file succeeded")
 						}
 					}
 				})
 			}
 			wg.Wait()
 			if most := c.most.Load(); most > int64(tc.most) || c.open.Load() != 0 || fsys.(*bounded).used != 0 {
-				t.Errorf("%d files were open at once, %d still are, %d places are taken", most, c.open.Load(), fsys.(*bounded).used)
+				t.Errorf("peak of %d open files, %d still open, %d slots in use", most, c.open.Load(), fsys.(*bounded).used)
 			}
 			must(t, disk.SyncDir("d"))
 			after := disk.CrashClone(rand.New(rand.NewPCG(1, 1)), Crash{})
@@ -129,7 +130,7 @@ func TestBounded(t *testing.T) {
 	}
 }
 
-// A sync that fails when a file is closed for another is told to whoever relies on the file.
+// A sync error during eviction is returned to the evicted file's user.
 func TestBoundedReportsLostWrites(t *testing.T) {
 	for name, notice := range map[string]func(File) error{
 		"sync":     func(f File) error { return f.Sync() },

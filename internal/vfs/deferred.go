@@ -6,8 +6,9 @@ import (
 	"sync"
 )
 
-// Deferred is a file system whose syncs take effect at the next Flush. It is for bulk work that is repeated after a crash: until
-// Flush returns, a power loss may keep any part of the changes. Directories must not be renamed through it.
+// Deferred is a file system whose syncs take effect at the next Flush. It is for bulk work that is
+// repeated after a crash: until Flush returns, a power loss may keep any part of the changes.
+// Directories must not be renamed through it.
 type Deferred struct {
 	FS
 	volume Volume // nil if each file must be synced

@@ -38,7 +38,8 @@ func (k OpKind) String() string {
 	return opNames[k]
 }
 
-// Op is one operation about to happen. Off and Len are those of ReadAt, WriteAt and Truncate (its size in Off).
+// Op is one operation about to happen. Off and Len are those of ReadAt, WriteAt and Truncate (its
+// size in Off).
 type Op struct {
 	Kind OpKind
 	Name string // for Rename the old name
@@ -46,7 +47,8 @@ type Op struct {
 	Len  int
 }
 
-// ShortWrite, returned by a predicate for OpWriteAt, writes the first N bytes and then fails with Err: a disk that fills up.
+// ShortWrite, returned by a predicate for OpWriteAt, writes the first N bytes and then fails with
+// Err: a disk that fills up.
 type ShortWrite struct {
 	N   int
 	Err error

@@ -26,7 +26,7 @@ func TestHeldWritesAreReadAndArriveInTheEnd(t *testing.T) {
 			must(t, err)
 			must(t, v.Sync())
 		},
-		"a lock is given up": func(fsys FS) {
+		"a lock is released": func(fsys FS) {
 			lock, err := fsys.Lock("lock")
 			must(t, err)
 			must(t, lock.Close())
@@ -56,12 +56,12 @@ func TestHeldWritesAreReadAndArriveInTheEnd(t *testing.T) {
 			}
 		}
 		if lost == 0 {
-			t.Error("no kill would have lost the writes")
+			t.Error("the writes were never buffered, so a kill could not lose them")
 		}
 	}
 }
 
-// What the disk has in the middle of a sync is what a kill leaves then.
+// The underlying disk's content in the middle of a sync is what a kill would leave.
 func TestKillInASyncTearsWrites(t *testing.T) {
 	const synced, at, end = 3*pageSize + 100, 2*pageSize + 700, 5*pageSize + 9
 	old, want := strings.Repeat("o", synced), strings.Repeat("o", at)+strings.Repeat("n", end-at)
@@ -81,7 +81,7 @@ func TestKillInASyncTearsWrites(t *testing.T) {
 		var left string
 		inSync = func() {
 			if left = content(t, disk, "x"); content(t, fsys, "x") != want {
-				t.Errorf("seed %d: the process sees the tear", seed)
+				t.Errorf("seed %d: the torn write is visible to the running process", seed)
 			}
 			put(t, f, "later", end)
 		}
@@ -93,7 +93,7 @@ func TestKillInASyncTearsWrites(t *testing.T) {
 			must(t, v.Sync())
 		}
 		if content(t, disk, "x") != want {
-			t.Errorf("seed %d: the sync has not written just what came before it", seed)
+			t.Errorf("seed %d: the sync did not persist exactly the preceding writes", seed)
 		}
 		if len(left) < synced || len(left) > end {
 			t.Fatalf("seed %d: %d bytes are left", seed, len(left))
@@ -124,7 +124,7 @@ func TestKillInASyncTearsWrites(t *testing.T) {
 	}
 }
 
-// A power cut may bring such a file back. It has what was synced then.
+// A power loss can restore a file that was unlinked during a sync. It must have the synced data.
 func TestSyncOfTheVolumeCoversAFileThatLosesItsName(t *testing.T) {
 	for how, lose := range map[string]func(FS) error{
 		"removed":  func(fsys FS) error { return fsys.Remove("x") },

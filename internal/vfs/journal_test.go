@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// listing is all names below a directory, with the content of files.
+// listing formats a directory tree, including file contents.
 func listing(t *testing.T, fsys FS, dir string) (text string) {
 	names, err := fsys.ReadDir(dir)
 	must(t, err)
@@ -25,7 +25,7 @@ func listing(t *testing.T, fsys FS, dir string) (text string) {
 	return text
 }
 
-// twins are a directory with a journal, and the model.
+// fsPair is a real directory with a name journal, and the Mem that models it.
 type twins struct {
 	t     *testing.T
 	root  string
@@ -33,7 +33,7 @@ type twins struct {
 	model *Mem
 }
 
-// play does the steps of a script to both. Each file gets a content of its own.
+// play runs a script on both file systems. Each file gets distinct content.
 func play(t *testing.T, script string) twins {
 	w := twins{t, t.TempDir(), &journalFS{dir: filepath.Join(t.TempDir(), "journal")}, NewMem(nil)}
 	for i, step := range strings.Split(script, ", ") {
@@ -51,7 +51,7 @@ func play(t *testing.T, script string) twins {
 				must(t, fsys.Rename(filepath.Join(root, words[1]), name))
 			case "sync":
 				must(t, fsys.SyncDir(name))
-			case "syncfs": // a real one would wait for all others on this machine
+			case "syncfs": // simulated: a real syncfs would wait for other processes' writes
 				must(t, journalVolume{memVolume{w.model}, w.real}.Sync())
 			}
 		}
@@ -85,10 +85,10 @@ func TestLostNamesAreThoseThatTheModelMayLose(t *testing.T) {
 			allowed[listing(t, w.model.CrashClone(rng, Crash{Keep: 0.5}), "/")] = true
 		}
 		if got := w.cut(0, 0); got != least || !allowed[got] {
-			t.Errorf("%s: the worst cut leaves %q, want %q of %v", script, got, least, allowed)
+			t.Errorf("%s: the worst power loss leaves %q, want %q of %v", script, got, least, allowed)
 		}
 		if got, want := play(t, script).cut(0, 1), listing(t, w.model, "/"); got != want {
-			t.Errorf("%s: a cut that keeps all leaves %q, want %q", script, got, want)
+			t.Errorf("%s: a power loss that keeps all changes leaves %q, want %q", script, got, want)
 		}
 		for seed := range uint64(8) {
 			if got := play(t, script).cut(seed, 0.4); !allowed[got] {
@@ -108,9 +108,9 @@ func TestKillBetweenANoteAndItsChange(t *testing.T) {
 			}
 		}
 		must(t, w.real.doLocked(c, func() error { return nil }))
-		must(t, os.WriteFile(change{Number: 99}.note(w.real.dir), nil, 0o640)) // and one that was being written
+		must(t, os.WriteFile(change{Number: 99}.note(w.real.dir), nil, 0o640)) // a torn journal record
 		if got := w.cut(0, 0); got != want {
-			t.Errorf("%v: the cut leaves %q", c, got)
+			t.Errorf("%v: the power loss leaves %q", c, got)
 		}
 	}
 }
@@ -119,9 +119,9 @@ func TestSyncKeepsOnlyNamesFromBeforeIt(t *testing.T) {
 	w := play(t, "create a")
 	must(t, w.real.sync(func() error { write(t, w.real, filepath.Join(w.root, "b"), "", false); return nil }, anyChange))
 	if w.real.sync(func() error { return errors.New("broken") }, anyChange) == nil {
-		t.Error("a sync that failed says nothing")
+		t.Error("a failed sync returned no error")
 	}
 	if got := w.cut(0, 0); got != "a=0;" {
-		t.Errorf("the cut leaves %q", got)
+		t.Errorf("the power loss leaves %q", got)
 	}
 }

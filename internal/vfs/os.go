@@ -9,7 +9,8 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/platform"
 )
 
-// OS is the machine's file system. Files are made with mode 0640, directories with 0750. Stalled reports its operations that hang.
+// OS is the machine's file system. Files are made with mode 0640, directories with 0750. Stalled
+// reports its operations that hang.
 func OS() FS { return trackedFS{struck(osFS{})} }
 
 type osFS struct{}
@@ -114,7 +115,8 @@ func (f osFile) Modified() int64 {
 
 func (f osFile) Duplicate() (int, error) { return platform.Duplicate(f.File) }
 
-// SyncExternal runs a synced write by a library that opens the named file itself. Stall detection and injected faults treat it as one sync.
+// SyncExternal runs a synced write by a library that opens the named file itself. Stall detection
+// and injected faults treat it as one sync.
 func SyncExternal(fsys FS, name string, sync func() error) error {
 	if e, ok := fsys.(interface {
 		SyncExternal(string, func() error) error

@@ -37,8 +37,8 @@ func below() FS {
 	})
 }
 
-// struck returns a file system that injects the faults of package strike, and may lose unsynced
-// data when the process is killed.
+// withInjectedFaults returns a file system that injects the faults of package faultinject, and may
+// lose unsynced data when the process is killed.
 func struck(FS) FS {
 	return WithFaults(held, func(op Op) error {
 		writes := op.Kind == OpCreate || op.Kind == OpWriteAt || op.Kind == OpTruncate || op.Kind == OpMkdirAll
@@ -67,7 +67,7 @@ func hangs(reads, writes, syncs bool) bool {
 	return disk == "hung" || disk == "hung-reads" && reads || disk == "hung-writes" && writes || disk == "hung-syncs" && syncs
 }
 
-// needsRoom reports whether op needs free space. A full ext4 or XFS still allows overwrites and
+// needsSpace reports whether op needs free space. A full ext4 or XFS still allows overwrites and
 // shrinking.
 func needsRoom(op Op) bool {
 	info, err := held.Stat(op.Name)

@@ -2,5 +2,5 @@
 
 package vfs
 
-// struck injects disk faults in chaos builds, and does nothing in this one.
+// withInjectedFaults injects disk faults in chaos builds, and does nothing in this one.
 func struck(fsys FS) FS { return fsys }

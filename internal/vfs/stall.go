@@ -14,7 +14,8 @@ type Stall struct {
 	For      time.Duration
 }
 
-// inFlight holds the running disk operations of this process. It is sharded so that concurrent reads rarely share a lock.
+// inFlight holds the running disk operations of this process. It is sharded so that concurrent
+// reads rarely share a lock.
 var inFlight [16]shard
 
 var processStart = time.Now()
@@ -58,8 +59,9 @@ func (p Pending) Done() {
 	p.shard.free = append(p.shard.free, p.slot)
 }
 
-// Stalled lists the operations that have been running for longer than limit, oldest first. It never touches a disk.
-// Time during which the process was suspended counts, so confirm a stall with a second call.
+// Stalled lists the operations that have been running for longer than limit, oldest first. It never
+// touches a disk. Time during which the process was suspended counts, so confirm a stall with a
+// second call.
 func Stalled(limit time.Duration) (stalls []Stall) {
 	now := time.Since(processStart)
 	for i := range inFlight {

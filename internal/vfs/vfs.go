@@ -27,8 +27,8 @@ var (
 	ErrLocked = platform.ErrLocked
 )
 
-// FS is a file system. Methods may be called by many goroutines at once; the order of calls that race is undefined.
-// Errors wrap the cause and name operation and path, as *fs.PathError does.
+// FS is a file system. Methods may be called by many goroutines at once; the order of calls that
+// race is undefined. Errors wrap the cause and name operation and path, as *fs.PathError does.
 type FS interface {
 	// Create opens a file for reading and writing, creating or truncating it.
 	Create(name string) (File, error)
@@ -40,7 +40,8 @@ type FS interface {
 	Remove(name string) error
 	// Rename moves a file or directory; a file at newname is replaced, atomically.
 	Rename(oldname, newname string) error
-	// MkdirAll makes a directory and its parents; it is no error if it exists. EnsureDir also makes it durable.
+	// MkdirAll makes a directory and its parents; it is no error if it exists. EnsureDir also makes it
+	// durable.
 	MkdirAll(name string) error
 	// ReadDir lists the names in a directory, sorted.
 	ReadDir(name string) ([]string, error)
@@ -48,8 +49,8 @@ type FS interface {
 	Stat(name string) (Info, error)
 	// SyncDir makes the names in a directory durable.
 	SyncDir(name string) error
-	// Lock creates the file if need be and takes an exclusive lock on it, which ends with Close or the process.
-	// It never waits: ErrLocked if somebody has it.
+	// Lock creates the file if need be and takes an exclusive lock on it, which ends with Close or the
+	// process. It never waits: ErrLocked if somebody has it.
 	Lock(name string) (io.Closer, error)
 }
 
@@ -84,7 +85,8 @@ type Info struct {
 	HardLinked bool
 }
 
-// EnsureDir makes a directory with all its parents, durably: every level that was missing is synced in its parent.
+// EnsureDir makes a directory with all its parents, durably: every level that was missing is synced
+// in its parent.
 func EnsureDir(fsys FS, dir string) error {
 	dir = filepath.Clean(dir)
 	info, err := fsys.Stat(dir)
@@ -92,7 +94,7 @@ func EnsureDir(fsys FS, dir string) error {
 	case err == nil && info.IsDir:
 		return nil
 	case err == nil:
-		return &fs.PathError{Op: "mkdir", Path: dir, Err: fmt.Errorf("a file stands in its place: %w", ErrExist)}
+		return &fs.PathError{Op: "mkdir", Path: dir, Err: fmt.Errorf("a file with that name exists: %w", ErrExist)}
 	case !errors.Is(err, ErrNotExist):
 		return err
 	}
@@ -199,7 +201,8 @@ func (w *Writer) Write(p []byte) (int, error) {
 // Offset is where the next Write goes.
 func (w *Writer) Offset() int64 { return w.off }
 
-// WriteTail replaces the content of a file from a position on, and syncs it. At position 0 the file need not exist.
+// WriteTail replaces the content of a file from a position on, and syncs it. At position 0 the file
+// need not exist.
 func WriteTail(fsys FS, name string, position int64, data []byte) error {
 	open := fsys.OpenRW
 	if position == 0 {

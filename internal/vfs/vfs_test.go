@@ -47,10 +47,10 @@ func TestBothFileSystemsKeepTheContract(t *testing.T) {
 			must(t, EnsureDir(fsys, sub))
 			p := func(n string) string { return filepath.Join(sub, n) }
 			if _, err := fsys.Open(p("x")); !errors.Is(err, ErrNotExist) {
-				t.Fatalf("open of nothing: %v", err)
+				t.Fatalf("Open of a missing file: %v", err)
 			}
 			if _, err := fsys.OpenRW(p("x")); !errors.Is(err, ErrNotExist) {
-				t.Fatalf("openrw of nothing: %v", err)
+				t.Fatalf("OpenRW of a missing file: %v", err)
 			}
 			for n, want := range map[int]error{255: nil, 256: unix.ENAMETOOLONG} {
 				long := p(strings.Repeat("n", n))
@@ -77,7 +77,7 @@ func TestBothFileSystemsKeepTheContract(t *testing.T) {
 			}
 			must(t, ro.Close())
 			if _, err := ro.ReadAt(make([]byte, 1), 0); err == nil {
-				t.Fatal("read of a closed file")
+				t.Fatal("reading a closed file succeeded")
 			}
 			f, err := fsys.OpenRW(p("x"))
 			must(t, err)
@@ -105,7 +105,7 @@ func TestBothFileSystemsKeepTheContract(t *testing.T) {
 			must(t, f.Sync())
 			must(t, f.Close())
 			if err := fsys.Remove(filepath.Join(root, "a")); err == nil {
-				t.Fatal("removed a full directory")
+				t.Fatal("removed a non-empty directory")
 			}
 			write(t, fsys, p("z"), "", false)
 			names, err := fsys.ReadDir(sub)
@@ -163,7 +163,7 @@ func TestCrashLosesWhatWasNotSynced(t *testing.T) {
 		}
 	}
 	if got, err := ReadFile(m, "d/renamed"); err != nil || string(got) != "XXXXXXXX" {
-		t.Fatalf("the original must go on: %q %v", got, err)
+		t.Fatalf("CrashClone changed the original: %q %v", got, err)
 	}
 	all := m.CrashClone(rand.New(rand.NewPCG(1, 1)), Crash{Keep: 1})
 	if got, err := ReadFile(all, "d/renamed"); err != nil || string(got) != "XXXXXXXX" {
@@ -171,8 +171,8 @@ func TestCrashLosesWhatWasNotSynced(t *testing.T) {
 	}
 }
 
-// A file is written, synced and cut at random; a crash must keep every byte that is the same in the synced and the present
-// content, and every other byte must be one of the two or, past the synced end, zero.
+// After random writes, syncs and truncations, a crash leaves each byte with its synced or its
+// latest value. Bytes past the synced size may also be zero.
 func TestCrashedBytesAreOldOrNew(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		m := NewMem(nil)
@@ -277,6 +277,6 @@ func TestFaults(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := fsys.Stat("g"); !errors.Is(err, ErrNotExist) {
-		t.Fatal("a failed atomic write made the file")
+		t.Fatal("a failed atomic write created the file")
 	}
 }

@@ -16,7 +16,7 @@ type Volume interface {
 }
 
 // ErrNoVolume says that a file system cannot be synced as a whole.
-var ErrNoVolume = errors.New("no sync of a whole file system here")
+var ErrNoVolume = errors.New("syncfs is not supported on this file system")
 
 // OpenVolume opens the volume that contains dir. Its Sync does not report errors of earlier writes.
 func OpenVolume(fsys FS, dir string) (Volume, error) {

@@ -84,7 +84,8 @@ func (c *Client) Describe(ctx context.Context) (*Cluster, error) {
 // Refresh returns a newer snapshot.
 func (c *Cluster) Refresh(ctx context.Context) (*Cluster, error) { return c.client.Describe(ctx) }
 
-// NextProducerID estimates the source's next producer id by allocating one. It returns 0 if the source has none or denies the request.
+// NextProducerID estimates the source's next producer id by allocating one. It returns 0 if the
+// source has none or denies the request.
 func (c *Cluster) NextProducerID(ctx context.Context) int64 {
 	if c.client.MaxVersion(kmsg.InitProducerID) < 0 {
 		return 0

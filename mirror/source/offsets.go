@@ -58,13 +58,15 @@ type offsetReader struct {
 	failures map[string]error
 }
 
-// Offsets reads committed offsets from the brokers and from ZooKeeper. It also returns what could not be read, by subject.
+// Offsets reads committed offsets from the brokers and from ZooKeeper. It also returns what could
+// not be read, by subject.
 func (c *Cluster) Offsets(ctx context.Context, q OffsetQuery) (map[string]*Group, map[string]error) {
 	r := c.readOffsets(ctx, q)
 	return r.groups, r.failures
 }
 
-// OffsetsAt is Offsets. If the source can read all groups at one metadata index it also returns that, otherwise 0.
+// OffsetsAt is Offsets. If the source can read all groups at one metadata index it also returns
+// that, otherwise 0.
 func (c *Cluster) OffsetsAt(ctx context.Context, q OffsetQuery) (map[string]*Group, id.Index, map[string]error) {
 	for attempt := 1; ; attempt++ {
 		r := c.readOffsets(ctx, q)
@@ -122,7 +124,8 @@ func (c *Cluster) readOffsets(ctx context.Context, q OffsetQuery) *offsetReader 
 	if r.check("groups", err); err != nil {
 		r.groups = nil
 	}
-	// A group that has moved to Kafka's storage must not fall back to its old znodes because its coordinator failed.
+	// A group that has moved to Kafka's storage must not fall back to its old znodes because its
+	// coordinator failed.
 	maps.DeleteFunc(r.groups, func(name string, _ *Group) bool {
 		_, listed := r.listed[name]
 		return r.failures["group "+name] != nil || !listed && !listedAll
@@ -179,7 +182,8 @@ func (r *offsetReader) check(subject string, err error) {
 	}
 }
 
-// add records an offset. If ZooKeeper and Kafka both have one the higher counts, as with the old consumer's dual.commit.enabled.
+// add records an offset. If ZooKeeper and Kafka both have one the higher counts, as with the old
+// consumer's dual.commit.enabled.
 func (r *offsetReader) add(group, topic string, partition int32, offset int64, metadata *string) {
 	if offset < 0 || !r.query.Topics[topic] {
 		return
@@ -194,7 +198,8 @@ func (r *offsetReader) add(group, topic string, partition int32, offset int64, m
 	}
 }
 
-// guess notes a group that an old broker may not list. Without an offsets topic there is none, and asking would create that topic.
+// guess notes a group that an old broker may not list. Without an offsets topic there is none, and
+// asking would create that topic.
 func (r *offsetReader) guess(name string) {
 	if r.client.MaxVersion(kmsg.OffsetFetch) < 2 && r.hasOffsetsTopic && r.query.Wants(name) {
 		r.listed[name] = listedGroup{coordinator: -1}

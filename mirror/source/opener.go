@@ -16,7 +16,7 @@ var errUnusableCredentials = errors.New("this node cannot use the mirror's crede
 // takes them as they are.
 type Opener func(context.Context, state.Secret) (state.Secret, error)
 
-// Dial is Dial for a mirror as the metadata has it.
+// Dial decrypts a stored mirror's credentials and connects to its source.
 func (open Opener) Dial(ctx context.Context, m *state.Mirror, extra ...kgo.Opt) (c *Client, err error) {
 	opened := *m
 	if open != nil {

@@ -17,7 +17,8 @@ type Settings struct {
 	Mirrored  bool            // the topic is itself a read-only copy
 }
 
-// TopicSettings reads the settings of topics, before Kafka 0.11 from ZooKeeper if the mirror has its address.
+// TopicSettings reads the settings of topics, before Kafka 0.11 from ZooKeeper if the mirror has
+// its address.
 func (c *Cluster) TopicSettings(ctx context.Context, topics []string, failed func(topic string, err error)) map[string]*Settings {
 	all := map[string]*Settings{}
 	if c.client.MaxVersion(kmsg.DescribeConfigs) >= 0 {

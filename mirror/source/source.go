@@ -80,7 +80,8 @@ func newClient(m *state.Mirror, extra ...kgo.Opt) (*kgo.Client, error) {
 	return kgo.NewClient(append(opts, extra...)...)
 }
 
-// detectVersions asks for ApiVersions. Brokers before 0.10 close the connection or never respond, so they are probed with older requests.
+// detectVersions asks for ApiVersions. Brokers before 0.10 close the connection or never respond,
+// so they are probed with older requests.
 func detectVersions(ctx context.Context, m *state.Mirror, server string) (*kversion.Versions, error) {
 	probe := func(req kmsg.Request, opts ...kgo.Opt) (kmsg.Response, error) {
 		kafka, err := newClient(m, append(opts, kgo.SeedBrokers(server))...)
@@ -106,7 +107,8 @@ func detectVersions(ctx context.Context, m *state.Mirror, server string) (*kvers
 		if _, old := probe(kmsg.NewPtrMetadataRequest(), kgo.MaxVersions(kversion.V0_8_2())); old != nil {
 			return nil, err
 		}
-		// The broker is up. A modern one that was just starting must not be taken for an old one: old fetches lose headers and markers.
+		// The broker is up. A modern one that was just starting must not be taken for an old one: old
+		// fetches lose headers and markers.
 		resp, err = apiVersions()
 	}
 	if err == nil {
@@ -142,7 +144,8 @@ func (c *Client) MaxVersion(key kmsg.Key) int16 {
 	return -1
 }
 
-// Metadata describes the given topics, or all if topics is nil. It never creates a topic, so a source before 0.11 always returns all.
+// Metadata describes the given topics, or all if topics is nil. It never creates a topic, so a
+// source before 0.11 always returns all.
 func (c *Client) Metadata(ctx context.Context, topics []string) (*kmsg.MetadataResponse, error) {
 	req := kmsg.NewPtrMetadataRequest()
 	req.AllowAutoTopicCreation = false

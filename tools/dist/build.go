@@ -13,12 +13,12 @@ import (
 	"time"
 )
 
-// environment is what the Go tool finds there: whatever could change the binary has its default.
+// environment returns the go command's environment, with the settings that affect the binary reset.
 func environment(t target) []string {
 	return append(os.Environ(), "GOFLAGS=", "GOEXPERIMENT=", "GOAMD64=v1", "GOARM64=v8.0", "GOFIPS140=off", "GOWORK=off", "CGO_ENABLED=0", "GOOS="+t.os, "GOARCH="+t.arch)
 }
 
-// build makes the static binary, without the paths of this machine.
+// build compiles a static binary that contains no local paths.
 func (r *release) build(t target, binary string) error {
 	cmd := exec.Command("go", "build", "-trimpath", "-buildvcs=false", "-ldflags", "-s -w -X main.version="+r.version, "-o", binary, "./cmd/barnabas")
 	cmd.Dir, cmd.Env = r.root, environment(t)
@@ -28,7 +28,7 @@ func (r *release) build(t target, binary string) error {
 	return nil
 }
 
-// entry is a file of an archive; a folder if its name ends with a slash.
+// entry is a file in an archive, or a directory if its name ends with a slash.
 type entry struct {
 	name  string
 	mode  int64
@@ -63,7 +63,7 @@ func (r *release) archive(t target, binary string) error {
 	return r.write(fmt.Sprintf("barnabas_%s_%s_%s.tar.gz", r.version, t.os, t.arch), packed)
 }
 
-// pack makes a tar.gz in which nothing but the entries is different from one machine to the next.
+// pack returns a reproducible tar.gz of the entries.
 func pack(made time.Time, entries []entry) ([]byte, error) {
 	var out bytes.Buffer
 	zip := gzip.NewWriter(&out)
@@ -92,7 +92,7 @@ func tape(w *tar.Writer, made time.Time, entries []entry) error {
 	return w.Close()
 }
 
-// tree reads the files below a folder, in order.
+// tree reads the files under a directory, in lexical order.
 func tree(folder, as string) (out []entry, err error) {
 	err = filepath.WalkDir(folder, func(name string, d os.DirEntry, err error) error {
 		if err != nil || d.IsDir() {

@@ -23,7 +23,7 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// check tries what was made, as far as this machine can. The tests look at what is in the packages.
+// check validates the artifacts with the tools available locally. Unit tests cover the packages' contents.
 func (r *release) check(helm, work string) error {
 	for _, t := range targets {
 		if err := r.checkModules(filepath.Join(work, t.os+"-"+t.arch)); err != nil {
@@ -44,7 +44,7 @@ func (r *release) check(helm, work string) error {
 	return nil
 }
 
-// checkModules compares the bill of materials with what the linker has noted in a binary.
+// checkModules compares the SBOM with a binary's build information.
 func (r *release) checkModules(binary string) error {
 	info, err := buildinfo.ReadFile(binary)
 	if err != nil {
@@ -58,7 +58,7 @@ func (r *release) checkModules(binary string) error {
 	return nil
 }
 
-// checkImage unpacks the image for this machine's processor, and runs the binary that is in it.
+// checkImage unpacks the image for the local architecture and runs its binary.
 func (r *release) checkImage(root string) error {
 	image, err := tarball.ImageFromPath(filepath.Join(r.out, fmt.Sprintf("barnabas_%s_image_%s.tar", r.version, runtime.GOARCH)), nil)
 	if err != nil {
@@ -106,7 +106,7 @@ func unpack(from io.Reader, root string) error {
 	}
 }
 
-// checkUnit has systemd read its unit, where there is systemd. The program that it names may not be installed here.
+// checkUnit validates the systemd unit if systemd-analyze is available. barnabas need not be installed.
 func (r *release) checkUnit(work string) error {
 	if _, err := exec.LookPath("systemd-analyze"); err != nil {
 		fmt.Println("systemd-analyze not found: skipping the unit file check")
@@ -125,14 +125,14 @@ func (r *release) checkUnit(work string) error {
 	if err != nil || bytes.Contains(out, []byte("barnabas.service:")) {
 		return fmt.Errorf("systemd-analyze verify failed:\n%s", out)
 	}
-	// Its exposure may be 2.0 of 10.
+	// The exposure score must be at most 2.0 out of 10.
 	if out, err := exec.Command("systemd-analyze", "security", "--offline=yes", "--threshold=20", unit).CombinedOutput(); err != nil {
 		return fmt.Errorf("systemd-analyze security failed:\n%s", out)
 	}
 	return nil
 }
 
-// kinds are what the chart makes.
+// kinds lists the Kubernetes resource types that the chart renders.
 var kinds = map[string]func() any{
 	"StatefulSet":         func() any { return new(appsv1.StatefulSet) },
 	"Service":             func() any { return new(corev1.Service) },
@@ -140,7 +140,7 @@ var kinds = map[string]func() any{
 	"PodDisruptionBudget": func() any { return new(policyv1.PodDisruptionBudget) },
 }
 
-// checkChart renders the chart, and looks whether Kubernetes knows all that it says.
+// checkChart renders the chart and rejects fields that Kubernetes does not define.
 func (r *release) checkChart(helm string) error {
 	if helm == "" {
 		var err error
@@ -168,7 +168,7 @@ func (r *release) checkChart(helm string) error {
 			return fmt.Errorf("%w\n%s", err, text)
 		}
 		if head.Kind == "" {
-			continue // comments alone
+			continue // a document with only comments
 		}
 		into := kinds[head.Kind]
 		if into == nil {

@@ -22,7 +22,7 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/validate"
 )
 
-// made is a release whose binary is a line of text.
+// fakeRelease builds a release around a placeholder binary.
 func made(t *testing.T) *release {
 	t.Helper()
 	root, err := filepath.Abs("../..")
@@ -60,10 +60,10 @@ func read(t *testing.T, folder, name string) []byte {
 	return text
 }
 
-// The names are those of docs/guide/installation.md, and the second run makes the same bytes.
+// Artifact names match docs/guide/installation.md, and two runs produce identical bytes.
 func TestSameBytes(t *testing.T) {
 	one := made(t)
-	time.Sleep(time.Until(time.Now().Truncate(time.Second).Add(time.Second))) // whatever notes the time of the run notes another one
+	time.Sleep(time.Until(time.Now().Truncate(time.Second).Add(time.Second))) // exposes any embedded build timestamp
 	two := made(t)
 	want := []string{"SHA256SUMS", "barnabas-1.2.0+7.g0123456789ab-1.x86_64.rpm", "barnabas-1.2.0+7.g0123456789ab.tgz", "barnabas_1.2.0+7.g0123456789ab.cdx.json",
 		"barnabas_1.2.0+7.g0123456789ab_amd64.deb", "barnabas_1.2.0+7.g0123456789ab_image_amd64.tar", "barnabas_1.2.0+7.g0123456789ab_linux_amd64.tar.gz"}
@@ -73,7 +73,7 @@ func TestSameBytes(t *testing.T) {
 	}
 	for _, name := range one.files {
 		if !bytes.Equal(read(t, one.out, name), read(t, two.out, name)) {
-			t.Errorf("%s is another one in the second run", name)
+			t.Errorf("%s differs between the runs", name)
 		}
 	}
 }
@@ -94,7 +94,7 @@ func contents(t *testing.T, from io.Reader) map[string]*tar.Header {
 	}
 }
 
-// part is a member of an ar archive, which a deb is: unpacked.
+// debMember returns a decompressed member of a deb's ar archive.
 func part(t *testing.T, deb []byte, name string) io.Reader {
 	t.Helper()
 	for at := len("!<arch>\n"); at+60 <= len(deb); {
@@ -116,7 +116,7 @@ func part(t *testing.T, deb []byte, name string) io.Reader {
 	return nil
 }
 
-// Passwords may be in the settings, so they are for barnabas alone; an upgrade keeps them.
+// Configuration files may hold passwords, so other users must not read them. Upgrades preserve them.
 func TestDeb(t *testing.T) {
 	r := made(t)
 	deb := read(t, r.out, "barnabas_"+r.version+"_amd64.deb")
@@ -132,7 +132,7 @@ func TestDeb(t *testing.T) {
 	for {
 		h, err := control.Next()
 		if err != nil {
-			t.Fatal("the deb names no settings that upgrades keep")
+			t.Fatal("the deb has no conffiles")
 		}
 		if strings.TrimPrefix(h.Name, "./") == "conffiles" {
 			break
@@ -140,11 +140,11 @@ func TestDeb(t *testing.T) {
 	}
 	kept, err := io.ReadAll(control)
 	if err != nil || strings.TrimSpace(string(kept)) != "/etc/barnabas/server.properties" {
-		t.Errorf("upgrades keep %q, %v", kept, err)
+		t.Errorf("conffiles: %q, %v", kept, err)
 	}
 }
 
-// Engines read the image as an OCI layout, or as what `docker save` writes: both are the same one.
+// The archive yields the same image as an OCI layout and in `docker save` format.
 func TestImage(t *testing.T) {
 	r := made(t)
 	file := filepath.Join(r.out, "barnabas_"+r.version+"_image_amd64.tar")
@@ -178,10 +178,10 @@ func TestImage(t *testing.T) {
 	}
 	files := contents(t, mutate.Extract(image))
 	if data := files["/var/lib/barnabas"]; data == nil || data.Uid != imageUser || data.Mode != 0o750 {
-		t.Errorf("the folder for data is %+v, want that of user %d", data, imageUser)
+		t.Errorf("the data directory is %+v, want owner %d", data, imageUser)
 	}
 	if trusted := files["/etc/ssl/certs/ca-certificates.crt"]; trusted == nil || trusted.Size < 100_000 {
-		t.Errorf("the image trusts %+v", trusted)
+		t.Errorf("CA bundle: %+v", trusted)
 	}
 }
 

@@ -10,7 +10,7 @@ import (
 	"path/filepath"
 )
 
-// helps are what the binary prints for man and for shells, and where packages put it, below /usr/share.
+// helpFiles lists the man page and shell completions, with their directories under /usr/share.
 var helps = []struct {
 	name     string
 	args     []string
@@ -22,7 +22,7 @@ var helps = []struct {
 	{"barnabas.fish", []string{"completion", "fish"}, "fish/vendor_completions.d", "fish/vendor_completions.d"},
 }
 
-// printHelps has a binary for this machine print them into a folder.
+// generateHelpFiles runs a native binary to write helpFiles into folder.
 func (r *release) printHelps(binary, folder string) error {
 	r.helps = folder
 	for _, h := range helps {

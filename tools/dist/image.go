@@ -20,17 +20,18 @@ import (
 	"golang.org/x/crypto/x509roots/fallback/bundle"
 )
 
-// imageUser is the number of barnabas in the image: Kubernetes lets in only who is known not to be root.
+// imageUser is the image's UID. Kubernetes' runAsNonRoot requires a numeric user.
 const imageUser = 7946
 
-// image makes an image that has the binary, what a program needs to trust others on the web, and a user. No other image is below it.
+// image builds a container image from scratch, with the binary, CA certificates and a user.
 func (r *release) image(t target, binary string) error {
 	text, licence, err := r.read(binary)
 	if err != nil {
 		return err
 	}
 	layer, err := pack(r.made, []entry{
-		// A new volume inherits the owner of its mount point. Kafka's images use /bitnami, /kafka and /var/lib/kafka.
+		// A new volume inherits the owner of its mount point. Kafka's images use /bitnami, /kafka and
+		// /var/lib/kafka.
 		{name: "bitnami/", mode: 0o750, owner: imageUser},
 		{name: "bitnami/kafka/", mode: 0o750, owner: imageUser},
 		{name: "bitnami/kafka/data/", mode: 0o750, owner: imageUser},
@@ -70,12 +71,12 @@ func (r *release) image(t target, binary string) error {
 	return r.write(fmt.Sprintf("barnabas_%s_image_%s.tar", r.version, t.arch), packed)
 }
 
-// authorities are those that Mozilla trusts without conditions, which a file cannot say.
+// caBundle returns Mozilla's root CAs, except those with constraints, which PEM cannot express.
 func authorities() []byte {
 	var out bytes.Buffer
 	for root := range bundle.Roots() {
 		if root.Constraint == nil {
-			_ = pem.Encode(&out, &pem.Block{Type: "CERTIFICATE", Bytes: root.Certificate}) // a buffer takes everything
+			_ = pem.Encode(&out, &pem.Block{Type: "CERTIFICATE", Bytes: root.Certificate}) // writing to a buffer cannot fail
 		}
 	}
 	return out.Bytes()
@@ -114,10 +115,10 @@ func runtimeConfig() v1.Config {
 	}
 }
 
-// tag is the version as images may be called: they may have no plus.
+// tag converts a version to an image tag, which must not contain a plus sign.
 func tag(version string) string { return strings.ReplaceAll(version, "+", "-") }
 
-// portable writes the image as one file that is two things: an OCI layout, and what `docker save` writes. So every engine loads it.
+// portable writes one archive that is valid both as an OCI layout and in `docker save` format.
 func (r *release) portable(t target, image v1.Image) ([]byte, error) {
 	folder, err := os.MkdirTemp("", "barnabas-image-")
 	if err != nil {

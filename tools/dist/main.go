@@ -1,5 +1,6 @@
-// Command dist makes what people install: archives with the static binary, packages for Debian and Red Hat, an image for containers, a Helm chart, a bill
-// of materials and checksums. The same commit and the same Go make the same bytes. Each result is checked before the command ends (check.go).
+// Command dist builds the release artifacts: binary archives, deb and rpm packages, a container
+// image, a Helm chart, an SBOM and checksums. The output is reproducible for a given commit and Go
+// version, and is validated by check.go.
 package main
 
 import (
@@ -14,24 +15,24 @@ import (
 	"time"
 )
 
-// release is what one run makes.
+// release holds the inputs and outputs of one build.
 type release struct {
 	root    string // of the repository
-	out     string // folder for the results
+	out     string // output directory
 	version string
-	made    time.Time // of the commit: the time in all that has one
-	modules []module  // that the binaries are made of
+	made    time.Time // used for every timestamp in the artifacts
+	modules []module  // linked into the binaries
 	notices []byte    // their licences
 	helps   string    // folder with the man page and the completions
-	files   []string  // made so far, by their names in out
+	files   []string  // artifacts written so far, relative to out
 }
 
-// target is a system and a processor, by Go's names.
+// target is a GOOS and GOARCH pair.
 type target struct{ os, arch string }
 
 var targets = []target{{"linux", "amd64"}, {"linux", "arm64"}, {"darwin", "amd64"}, {"darwin", "arm64"}}
 
-// only leaves one of the targets.
+// selectTarget restricts the build to one target, such as linux/amd64.
 func only(name string) error {
 	system, arch, _ := strings.Cut(name, "/")
 	if !slices.Contains(targets, target{system, arch}) {
@@ -113,16 +114,16 @@ func (r *release) run(helm string) (err error) {
 	if err := r.check(helm, work); err != nil {
 		return err
 	}
-	return r.sums() // last: what has none was not checked
+	return r.sums() // last, so that only validated artifacts have checksums
 }
 
-// write makes one of the results.
+// write stores one artifact.
 func (r *release) write(name string, text []byte) error {
 	r.files = append(r.files, name)
 	return os.WriteFile(filepath.Join(r.out, name), text, 0o644)
 }
 
-// sums writes the checksums of all results, as sha256sum --check reads them.
+// sums writes the artifacts' checksums in sha256sum format.
 func (r *release) sums() error {
 	var lines strings.Builder
 	for _, name := range r.files {

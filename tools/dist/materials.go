@@ -17,17 +17,17 @@ import (
 	"github.com/google/licensecheck"
 )
 
-// module is one of those that the binary is made of.
+// module is a Go module that is linked into the binary.
 type module struct {
 	path, version string
-	licences      []string // by their SPDX names
+	licences      []string // SPDX identifiers
 	texts         [][]byte
 }
 
-// legal are the names of files that have to go with copies of the code.
+// legal matches the licence and notice files that must be redistributed.
 var legal = regexp.MustCompile(`(?i)^(licen[cs]e|copying|notice|patents|copyright)([.-].*)?$`)
 
-// materials lists the modules that the binaries are made of, Go's own library first, and writes down their licences.
+// linkedModules lists the binaries' modules with their licences, starting with the standard library.
 func materials(root string) ([]module, []byte, error) {
 	ask := exec.Command("go", "env", "GOROOT", "GOVERSION")
 	ask.Dir = root
@@ -126,7 +126,7 @@ func (m *module) read(dirs map[string]bool) error {
 	return nil
 }
 
-// notices is the file that goes with every copy of the binary.
+// notices returns the third-party notices that ship with the binary.
 func notices(all []module) []byte {
 	var out bytes.Buffer
 	out.WriteString("barnabas is licensed under the Apache License 2.0; see LICENSE. The binary includes code from the following projects.\n")
@@ -147,7 +147,7 @@ func notices(all []module) []byte {
 	return out.Bytes()
 }
 
-// bill writes the bill of materials, in the form of CycloneDX.
+// sbom writes the software bill of materials in CycloneDX format.
 func (r *release) bill() error {
 	name := func(p, v string) string { return "pkg:golang/" + p + "@" + v }
 	self := cyclonedx.Component{Type: cyclonedx.ComponentTypeApplication, Name: "barnabas", Version: r.version, BOMRef: "barnabas",

@@ -11,10 +11,10 @@ import (
 	"time"
 )
 
-// described is what git says of a commit: the last tag, commits since then, and the commit.
+// described parses the output of git describe: the last tag, the commits since, and the hash.
 var described = regexp.MustCompile(`^v?(\d+\.\d+\.\d+(?:-[0-9A-Za-z.]+)?)-(\d+)-(g[0-9a-f]+)$`)
 
-// versionOf returns the version of what is checked out, and the time of the commit.
+// versionOf returns the working tree's version and commit time.
 func versionOf(root string) (string, time.Time, error) {
 	stamp, err := git(root, "log", "-1", "--format=%ct")
 	if err != nil {
@@ -51,8 +51,9 @@ func declaredVersion(root string) (string, error) {
 	return string(m[1]), nil
 }
 
-// version is a semantic version, in which Debian and Red Hat know the newer one (Helm ignores what follows the plus): 1.2.0 is that of the tag v1.2.0, and 1.2.0+7.g0123456789ab of the
-// seventh commit after it. Until the version declared in the source is tagged, the commit time replaces the count.
+// version returns a semantic version that dpkg and rpm order correctly (Helm ignores build
+// metadata): 1.2.0 for the tag v1.2.0, and 1.2.0+7.g0123456789ab for the seventh commit after it.
+// Until the version declared in the source is tagged, the commit time replaces the count.
 func version(declared, describe string, made time.Time, changed bool) string {
 	base, since, commit := declared, made.Format("20060102150405"), "g"+describe
 	if m := described.FindStringSubmatch(describe); m != nil && m[1] == declared {

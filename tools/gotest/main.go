@@ -1,6 +1,6 @@
-// Command gotest runs `go test` with the given arguments and prints go test's closing line of each package, the whole output of
-// each test that failed, and at the end what took longest, and the name of each test that was skipped or failed with its reason. With CI=true a skipped test fails
-// the run: green means that every test ran.
+// Command gotest runs `go test` with the given arguments. It prints each package's result, the full
+// output of failed tests, and a summary of the slowest, skipped and failed tests. With CI=true, a
+// skipped test fails the run.
 //
 // A first argument -defer=FILE leaves skipped tests to a later run, whose arguments it writes to FILE.
 package main
@@ -35,15 +35,15 @@ type report struct {
 	output                  map[key][]string
 	passed, failed, skipped int
 	skips, faults           []string
-	times                   []event // of whole tests
+	times                   []event // of top-level tests
 }
 
-// slowest is how many of the longest tests are told.
+// slowest is the number of slow tests in the summary.
 const slowest = 10
 
 func newReport(out io.Writer) *report { return &report{out: out, output: map[key][]string{}} }
 
-// read takes the events until the end; a line that is no event is printed as it is.
+// read processes events until EOF. Other lines are printed unchanged.
 func (r *report) read(in io.Reader) error {
 	lines := bufio.NewReader(in)
 	for {
@@ -102,7 +102,7 @@ func (r *report) take(e event) {
 	}
 }
 
-// packageLine prints what a package itself said: its closing line, a panic, a data race; not the noise around it.
+// packageLine prints package-level output, such as the result, a panic or a data race.
 func (r *report) packageLine(line string) {
 	if line != "PASS\n" && !strings.HasPrefix(line, "=== ") && !strings.Contains(line, "[no test files]") {
 		fmt.Fprint(r.out, line)
@@ -116,7 +116,7 @@ func (r *report) dump(k key) {
 	delete(r.output, k)
 }
 
-// reason returns what a test said first.
+// reason returns a test's first message.
 func reason(lines []string) string {
 	for _, line := range lines {
 		if line = strings.TrimSpace(line); !strings.HasPrefix(line, "===") && !strings.HasPrefix(line, "---") {
@@ -129,7 +129,7 @@ func reason(lines []string) string {
 // ownLine matches a message from a test's own file. The harness's messages name other files.
 var ownLine = regexp.MustCompile(`^    \w+_test\.go:\d+: `)
 
-// lastWords returns the last lines that a failed test has said. go test does not tell which of them is the error.
+// lastMessages returns a failed test's last messages. go test does not mark which one is the error.
 func lastWords(lines []string) string {
 	const most = 4
 	var own []string
@@ -144,7 +144,8 @@ func lastWords(lines []string) string {
 	return strings.Join(own[max(0, len(own)-most):], "\n    ")
 }
 
-// close prints what is left (of a test that never ended) and the count, and tells whether a skip fails the run.
+// close prints the output of unfinished tests and the summary. Its result is the verdict on skipped
+// tests, which fail a strict run.
 func (r *report) close(strict bool) bool {
 	for k := range r.output {
 		fmt.Fprintf(r.out, "not ended: %s %s\n", k.pkg, k.test)

@@ -1,5 +1,5 @@
-// Command largest lists the longest functions and files of the repository in the working directory: information for `make
-// lint`, not a rule.
+// Command largest lists the longest functions and files of the repository in the working directory:
+// information for `make lint`, not a rule.
 package main
 
 import (
@@ -16,9 +16,9 @@ func main() {
 		os.Exit(1)
 	}
 	functions, files := lint.Largest(tree, 10)
-	fmt.Println("longest functions (past 70 lines: look at the idea again)")
+	fmt.Println("longest functions (consider splitting above 70 lines)")
 	show(functions)
-	fmt.Println("longest files (past 800)")
+	fmt.Println("longest files (consider splitting above 800 lines)")
 	show(files)
 }
 

@@ -1,6 +1,6 @@
-// Command sarama is one member of a consumer group by sarama, for the tests: it writes a line {"partition":p,"offset":o} for each
-// record that it receives, and commits every 200 ms. Its standard input is its leash: when that ends it leaves the group.
-// Usage: sarama BROKERS GROUP TOPIC.
+// Command sarama is a consumer group member for tests, built on the sarama client. It prints
+// {"partition":p,"offset":o} for each record, commits every 200 ms, and leaves the group when its
+// standard input closes. Usage: sarama BROKERS GROUP TOPIC.
 package main
 
 import (
@@ -56,7 +56,7 @@ func run() error {
 	for ctx.Err() == nil {
 		if err := group.Consume(ctx, []string{os.Args[3]}, handler{}); err != nil && ctx.Err() == nil {
 			fmt.Fprintln(os.Stderr, "sarama:", err)
-			time.Sleep(time.Second) // an application of it joins again
+			time.Sleep(time.Second) // rejoin, as sarama applications do
 		}
 	}
 	return group.Close()

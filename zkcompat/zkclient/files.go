@@ -281,7 +281,8 @@ func (f *Files) readLog(name string) error {
 	return nil
 }
 
-// readWithoutPadding leaves out most of the zeros with which ZooKeeper preallocates a log, 64 MiB at a time.
+// readWithoutPadding leaves out most of the zeros with which ZooKeeper preallocates a log, 64 MiB
+// at a time.
 func readWithoutPadding(name string) ([]byte, error) {
 	file, err := os.Open(name)
 	if err != nil {

@@ -22,7 +22,7 @@ type quiet struct{}
 
 func (quiet) Printf(string, ...any) {}
 
-// seen is what matters of a tree.
+// describe returns the compared attributes of each znode, by path.
 func (f *Files) seen() map[string]string {
 	all := map[string]string{}
 	for path, n := range f.nodes {
@@ -34,8 +34,9 @@ func (f *Files) seen() map[string]string {
 	return all
 }
 
-// The files of a ZooKeeper that was killed hold its tree: by the newest snapshot, which may be compressed, or by the whole log. A snapshot that is not whole
-// is passed over, a torn last entry of the log too, but not a damaged one.
+// A killed ZooKeeper's tree can be read from its newest snapshot, compressed or not, or from the
+// log alone. A truncated snapshot and a torn last log entry are skipped. A corrupt earlier entry is
+// an error.
 func TestFiles(t *testing.T) {
 	t.Parallel()
 	for _, packed := range []string{"", "gz", "snappy"} {
@@ -70,7 +71,7 @@ func TestFiles(t *testing.T) {
 			must(conn.Multi(&zk.CreateRequest{Path: "/c/m", Data: []byte("m"), Acl: open}, &zk.SetDataRequest{Path: "/q", Data: []byte("second"), Version: -1}))
 			_, _ = conn.Multi(&zk.CreateRequest{Path: "/never", Acl: open}, &zk.DeleteRequest{Path: "/none", Version: -1})
 			must(conn.SetACL("/c/m", zk.WorldACL(zk.PermRead), -1))
-			testtool.Eventually(t, 2*time.Minute, func() error { // it makes none while it makes one
+			testtool.Eventually(t, 2*time.Minute, func() error { // ZooKeeper skips a snapshot while another is in progress
 				must(conn.Create("/pad-", nil, zk.FlagSequence, open))
 				if snaps, err := find([]string{filepath.Join(old.Dir, "data")}, "snapshot"); err != nil || len(snaps) < 3 {
 					return fmt.Errorf("%d snapshots, %v", len(snaps), err)
@@ -111,11 +112,11 @@ func TestFiles(t *testing.T) {
 				t.Helper()
 				for path, want := range all {
 					if got[path] != want {
-						t.Errorf("by %s, %s is %s, want %s", by, path, got[path], want)
+						t.Errorf("from %s, %s is %s, want %s", by, path, got[path], want)
 					}
 				}
 				if len(got) != len(all) {
-					t.Errorf("by %s there are %d nodes, want %d", by, len(got), len(all))
+					t.Errorf("from %s there are %d nodes, want %d", by, len(got), len(all))
 				}
 			}
 			anyone := jute.OpenACL
@@ -128,7 +129,7 @@ func TestFiles(t *testing.T) {
 				"/c/m":          `"m" null false, [{1 world anyone}], 0 creates of which 0 are left, ephemeral false, container false, 0 ms`,
 				"/never":        "",
 			} {
-				if got := strings.Replace(all[path], "[]", fmt.Sprint(anyone), 1); got != want { // an open list may be none
+				if got := strings.Replace(all[path], "[]", fmt.Sprint(anyone), 1); got != want { // the open ACL may be stored as empty
 					t.Errorf("%s is %s, want %s", path, got, want)
 				}
 			}
@@ -138,7 +139,7 @@ func TestFiles(t *testing.T) {
 			logs, err := find([]string{dir}, "log")
 			must(nil, err)
 			if len(snaps) < 3 || len(logs) < 2 {
-				t.Fatalf("snapshots %v, logs %v: that tests little", snaps, logs)
+				t.Fatalf("too few files for this test: snapshots %v, logs %v", snaps, logs)
 			}
 			if _, ext, _ := strings.Cut(filepath.Base(snaps[1].name), "."); packed != "" && !strings.HasSuffix(ext, "."+packed) {
 				t.Errorf("%s is not compressed", snaps[1].name)
@@ -161,7 +162,7 @@ func TestFiles(t *testing.T) {
 				must(nil, os.WriteFile(last, torn, 0o600))
 				got := read()
 				if got["/last"] != "" {
-					t.Error("what is torn is read")
+					t.Error("the torn entry was applied")
 				}
 				got["/last"], got["/"] = all["/last"], all["/"]
 				same("a log with a torn last entry", got)
@@ -171,13 +172,14 @@ func TestFiles(t *testing.T) {
 			b[50] ^= 1
 			must(nil, os.WriteFile(logs[0].name, b, 0o600))
 			if _, err := ReadFiles(dir); err == nil || !strings.Contains(err.Error(), "corrupt") {
-				t.Errorf("a damaged log is read: %v", err)
+				t.Errorf("a corrupt log was not rejected: %v", err)
 			}
 		})
 	}
 }
 
-// Clients are told twice the number of creates, less the children. Large ones do not fit into that, and can be told all the same.
+// A Stat's cversion is twice the number of child creations minus the number of children. The
+// creation count must be recovered even if that overflows.
 func TestCreatesOfAStat(t *testing.T) {
 	for _, creates := range []int32{0, 1, 2_000_000, 1 << 30, 1<<31 - 1} {
 		for _, children := range []int32{0, 1, 7} {
@@ -189,7 +191,8 @@ func TestCreatesOfAStat(t *testing.T) {
 	}
 }
 
-// A snapshot is taken while clients write. It may have a node with a child and without its access list, which all come in the log after it.
+// Snapshots are fuzzy: one may contain a znode and its child, but not its ACL, while the following
+// log creates all three.
 func TestLogAfterALaterSnapshot(t *testing.T) {
 	f := newFiles()
 	f.add("/a", &fileNode{names: map[string]bool{}, aclMissing: true})
@@ -219,7 +222,7 @@ func TestLogAfterALaterSnapshot(t *testing.T) {
 	}
 }
 
-// logOf is a log whose entries change nothing. Each has entrySize bytes.
+// logOf returns a transaction log of no-op entries, each of entrySize bytes.
 func logOf(zxids ...int64) []byte {
 	b := jute.AppendLong(jute.AppendInt(jute.AppendInt(nil, logMagic), 2), 0)
 	for _, zxid := range zxids {
@@ -231,7 +234,7 @@ func logOf(zxids ...int64) []byte {
 
 const entrySize = 45
 
-// Files that lack changes are refused: nobody would notice which nodes are missing.
+// A gap in the transaction history is an error, because znodes would be lost silently.
 func TestFilesThatLackChanges(t *testing.T) {
 	type files map[string][]byte
 	read := func(all files) error {
@@ -247,7 +250,7 @@ func TestFilesThatLackChanges(t *testing.T) {
 		return err
 	}
 	if err := read(files{"log.1": logOf(1, 2), "log.3": logOf(3), "log.200000001": logOf(2<<32 + 1), "snapshot.2": nil, "snapshot.300000000": nil}); err != nil {
-		t.Errorf("whole logs of several leaders: %v", err)
+		t.Errorf("complete logs of several epochs: %v", err)
 	}
 	for name, all := range map[string]files{
 		"the first log":                  {"log.3": logOf(3)},
@@ -256,7 +259,7 @@ func TestFilesThatLackChanges(t *testing.T) {
 		"the log before a torn snapshot": {"log.1": logOf(1, 2), "snapshot.5": nil},
 	} {
 		if read(all) == nil {
-			t.Errorf("%s is not missed", name)
+			t.Errorf("the absence of %s was not detected", name)
 		}
 	}
 	for at := range entrySize - 1 {
@@ -264,7 +267,7 @@ func TestFilesThatLackChanges(t *testing.T) {
 			b := logOf(1, 2, 3)
 			b[16+entrySize+at] ^= bit
 			if read(files{"log.1": b}) == nil {
-				t.Errorf("bit %#x of byte %d of an entry is wrong, and those after it are not missed", bit, at)
+				t.Errorf("flipping bit %#x of byte %d of an entry silently dropped the later entries", bit, at)
 			}
 		}
 	}

@@ -63,7 +63,8 @@ func (f *Files) Tree() *Tree {
 	return t
 }
 
-// ReadLive copies the tree of a running ensemble, regardless of s.Chroot. Writes made meanwhile may be missing.
+// ReadLive copies the tree of a running ensemble, regardless of s.Chroot. Writes made meanwhile may
+// be missing.
 func ReadLive(ctx context.Context, s Servers) (*Tree, error) {
 	s.Chroot = ""
 	e := NewEnsemble(s, 0, nil)

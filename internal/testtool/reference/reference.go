@@ -35,8 +35,8 @@ type Server struct {
 	jars testtool.Tool // of a ZooKeeper
 }
 
-// ZooKeeper starts a stand-alone ZooKeeper 3.9.5 and returns when it serves. Tick time 2 s, as barnabas has; four-letter words
-// are all allowed. Extra lines are added to its zoo.cfg.
+// ZooKeeper starts a stand-alone ZooKeeper 3.9.5 and returns when it serves. Tick time 2 s, as
+// barnabas has; four-letter words are all allowed. Extra lines are added to its zoo.cfg.
 func ZooKeeper(t testing.TB, extra ...string) *Server {
 	t.Helper()
 	return ZooKeeperOf(t, testtool.ZooKeeper395, extra...)
@@ -71,14 +71,15 @@ func (s *Server) StartZooKeeper(t testing.TB) {
 		}
 		answer, err := io.ReadAll(conn)
 		if err == nil && string(answer) != "imok" {
-			err = fmt.Errorf("answer to ruok: %q", answer)
+			err = fmt.Errorf("response to ruok: %q", answer)
 		}
 		return err
 	})
 }
 
-// Kafka starts one broker of testtool.Kafka082 or testtool.Kafka111 with id 0 on the ZooKeeper given (host:port, with or
-// without chroot) and returns when it answers for itself. Extra lines are added to its server.properties.
+// Kafka starts one broker of testtool.Kafka082 or testtool.Kafka111 with id 0 on the ZooKeeper
+// given (host:port, with or without chroot) and waits until it appears in Metadata. Extra lines are
+// added to its server.properties.
 func Kafka(t testing.TB, version testtool.Tool, zookeeper string, extra ...string) *Server {
 	t.Helper()
 	dir, port := testtool.Folder(t), testtool.FreePort(t)
@@ -107,7 +108,8 @@ func Kafka(t testing.TB, version testtool.Tool, zookeeper string, extra ...strin
 	return s
 }
 
-// Kafka44 starts one Apache Kafka 4.4 in KRaft mode, broker and controller in one process, and returns when it serves.
+// Kafka44 starts one Apache Kafka 4.4 in KRaft mode, broker and controller in one process, and
+// returns when it serves.
 func Kafka44(t testing.TB, extra ...string) *Server {
 	t.Helper()
 	return Kafka44Nodes(t, 1, extra...)[0]
@@ -191,7 +193,7 @@ func (s *Server) await(t testing.TB, ask func(net.Conn) error) {
 	t.Helper()
 	testtool.Eventually(t, startLimit, func() error {
 		if !s.Alive() {
-			t.Fatalf("%s ended while it started", s.Name)
+			t.Fatalf("%s exited during startup", s.Name)
 		}
 		conn, err := net.DialTimeout("tcp", s.Addr, time.Second)
 		if err != nil {
@@ -203,7 +205,7 @@ func (s *Server) await(t testing.TB, ask func(net.Conn) error) {
 	})
 }
 
-// metadata asks Metadata v0, which every Kafka answers, and returns how many brokers it names.
+// metadata sends Metadata v0 and returns the number of brokers in the response.
 func metadata(conn net.Conn) (brokers int, err error) {
 	request := kmsg.NewPtrMetadataRequest()
 	request.Topics = []kmsg.MetadataRequestTopic{}

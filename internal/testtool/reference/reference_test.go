@@ -14,7 +14,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// line is what our Java programs write.
+// line is one JSON line of output from the Java test clients.
 type line struct {
 	Event     string  `json:"event"`
 	Partition int     `json:"partition"`
@@ -45,7 +45,7 @@ func readLines(t *testing.T, file string) (records, events []line) {
 	return records, events
 }
 
-// The Java programs do on real brokers what the tests of barnabas expect of them: that tells a fault of ours from one of theirs.
+// Runs the Java test clients against real Kafka, so that their bugs are not mistaken for barnabas's.
 func TestPrograms(t *testing.T) {
 	for _, version := range []testtool.Tool{testtool.Kafka082, testtool.Kafka111} {
 		t.Run(string(version), func(t *testing.T) {
@@ -97,7 +97,7 @@ func compare(t *testing.T, acked, received string) {
 	}
 }
 
-// stopBySignal reads the topic in a second group until all is there, and asks the consumer to end with SIGTERM.
+// stopBySignal consumes the topic in a second group, and checks that SIGTERM stops the consumer cleanly.
 func stopBySignal(t *testing.T, zk *Server, received string) {
 	t.Helper()
 	consumer := testtool.Start(t, "second", testtool.JavaCommand(context.Background(), t, testtool.Programs, "HighLevelConsumer082",

@@ -37,8 +37,8 @@ func sameHost(ctx context.Context, a, b string) bool {
 	return a == b || overlap(resolve(ctx, a), resolve(ctx, b))
 }
 
-// isThisMachine reports whether host is an address of the machine that advertises own. Brokers that advertise different
-// loopback addresses count as different machines.
+// isThisMachine reports whether host is an address of the machine that advertises own. Brokers that
+// advertise different loopback addresses count as different machines.
 func isThisMachine(ctx context.Context, host, own string) bool {
 	if net.ParseIP(own).IsLoopback() {
 		return false

@@ -21,7 +21,8 @@ type ImportReport struct {
 	ClusterID string                 `json:"clusterId"`
 	Release   kafkameta.Release      `json:"sourceVersion"`
 	Brokers   map[id.BrokerID]string `json:"brokers"`
-	// Agreement is a digest of the cluster ID, the secret, the brokers and the excluded topics, which all hosts must share.
+	// Agreement is a digest of the cluster ID, the secret, the brokers and the excluded topics, which
+	// all hosts must share.
 	Agreement string `json:"agreement"`
 	kafkalog.Stats
 	Settings map[string]string `json:"settings"` // that the node adds to its configuration file
@@ -60,7 +61,8 @@ func (h *Host) Prepare(ctx context.Context, bytesPerSecond int64) (*ImportReport
 	return h.importReport(in, stats, "when "+h.command("migrate rehearse")+" has passed on all hosts, stop Kafka on all of them and run "+h.command("migrate adopt")), h.enter(prepared)
 }
 
-// Adopt completes the import after Kafka has stopped, and stores what the other brokers need at the first start.
+// Adopt completes the import after Kafka has stopped, and stores what the other brokers need at the
+// first start.
 func (h *Host) Adopt(ctx context.Context) (*ImportReport, error) {
 	var held locks
 	defer held.release()
@@ -94,7 +96,8 @@ func (h *Host) Adopt(ctx context.Context) (*ImportReport, error) {
 	return h.importReport(in, stats, "when all hosts are adopted, stop ZooKeeper and run "+h.command("server")+" on each"), nil
 }
 
-// beginImport validates everything that can be known before reading the logs, takes the locks and stores the plan.
+// beginImport validates everything that can be known before reading the logs, takes the locks and
+// stores the plan.
 func (h *Host) beginImport(ctx context.Context, held *locks, stopped bool) (*inspection, error) {
 	if err := h.requireDirs(); err != nil {
 		return nil, err
@@ -148,7 +151,8 @@ func (h *Host) beginImport(ctx context.Context, held *locks, stopped bool) (*ins
 func (h *Host) storePlan(p plan) error {
 	stale := []string{h.file(adoptionFile), h.file(rollbackFile), h.disks[0].data(keysFile), h.disks[0].data(raftDir)}
 	if !slices.Equal(p.Without, h.record.Without) {
-		// A lost broker may have formed a cluster with this node's directory ID, and must not find the node if it returns.
+		// A lost broker may have formed a cluster with this node's directory ID, and must not find the
+		// node if it returns.
 		for _, d := range h.disks {
 			stale = append(stale, d.data(metaFile), d.data(metaFile+".copy"))
 		}
@@ -161,7 +165,8 @@ func (h *Host) storePlan(p plan) error {
 	return h.enter(prepared)
 }
 
-// requireStopped connects to the registered brokers, because the registration of a killed one remains until its session expires.
+// requireStopped connects to the registered brokers, because the registration of a killed one
+// remains until its session expires.
 func requireStopped(ctx context.Context, c *kafkameta.Cluster, findings *Findings) {
 	for _, b := range c.Brokers {
 		for _, e := range endpointsOf(b) {

@@ -13,7 +13,8 @@ import (
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
 )
 
-// Assumptions behind the downtime estimate. They are several times slower than bench/migrate measures on an SSD.
+// Assumptions behind the downtime estimate. They are several times slower than bench/migrate
+// measures on an SSD.
 const (
 	startupTime          = 5 * time.Second
 	timePerReplica       = 10 * time.Millisecond
@@ -73,7 +74,8 @@ func (h *Host) reportWhile(activity string) (stop func()) {
 	return func() { done <- struct{}{} }
 }
 
-// requireBrokers reports brokers that have gone down since an earlier prepare. inspect reports those that were never seen.
+// requireBrokers reports brokers that have gone down since an earlier prepare. inspect reports
+// those that were never seen.
 func (f *Findings) requireBrokers(in *inspection) {
 	for _, broker := range slices.Sorted(maps.Keys(in.plan.Peers)) {
 		registered := slices.ContainsFunc(in.cluster.Brokers, func(b kafkameta.Broker) bool { return b.ID == broker })
@@ -109,7 +111,8 @@ func (r *CheckReport) readCoordinators(ctx context.Context, h *Host, in *inspect
 	r.Groups, r.TransactionalIDs = len(share.Groups), len(share.Transactions)
 }
 
-// addSurveys sums up sizes by topic and directory, and returns the number of bytes that remain to be imported.
+// addSurveys sums up sizes by topic and directory, and returns the number of bytes that remain to
+// be imported.
 func (r *CheckReport) addSurveys(surveys []kafkalog.DirSurvey, budget *spaceBudget) (pending int64) {
 	var elsewhere []string
 	r.Logs = map[string]TopicLogs{}

@@ -24,8 +24,9 @@ const (
 	chunkTimeout = time.Minute
 )
 
-// exchange makes brokers that have no quorum agree on one value. Each offers what only it knows. The broker with the lowest ID decides
-// once all are present, and stores the decision before anyone sees it. The others copy it from any broker that has it.
+// exchange makes brokers agree on one value while Raft is not running. Each broker submits its
+// local state as an offer. The broker with the lowest ID decides once all are present, and stores
+// the decision before anyone sees it. The others copy it from any broker that has it.
 type exchange[Offer, Value any] struct {
 	name  string // prefix of the RPC methods
 	port  *cluster.Cluster
@@ -132,7 +133,8 @@ type tokenOffer[Offer any] struct {
 	Offer *Offer
 }
 
-// agree returns the decision once it is stored here. token must be the same after a restart unless the broker's data has changed.
+// agree returns the decision once it is stored here. token must be the same after a restart unless
+// the broker's data has changed.
 func (x *exchange[O, V]) agree(ctx context.Context, offer *O, token string) (*V, error) {
 	packed, err := pack(tokenOffer[O]{token, offer})
 	if err != nil {

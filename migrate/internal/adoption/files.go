@@ -18,7 +18,8 @@ const (
 // removeAll durably deletes the paths that exist.
 func removeAll(paths []string) error { return changeAll(paths, os.RemoveAll) }
 
-// removeInOrder deletes a path. In a replica the last segment goes last, so that it still identifies the rest after a crash.
+// removeInOrder deletes a path. In a replica the last segment goes last, so that it still
+// identifies the rest after a crash.
 func removeInOrder(path string) error {
 	if info, err := os.Lstat(path); err == nil && info.IsDir() {
 		entries, _ := os.ReadDir(path) // RemoveAll reports the error

@@ -80,7 +80,8 @@ func FormatBytes(n int64) string {
 	return fmt.Sprintf("%.1f %cB", value, "kMGTPE"[unit])
 }
 
-// Throttle passes on a changed message at most once a second, and an unchanged one once per interval. It drops those of the first second.
+// Throttle passes on a changed message at most once a second, and an unchanged one once per
+// interval. It drops those of the first second.
 func Throttle(interval time.Duration, report func(string)) func(string) {
 	var last string
 	var at time.Time

@@ -136,7 +136,8 @@ func (s *Site) oldSystem() string {
 	return "Kafka"
 }
 
-// oldFiles lists what an adopted node keeps only for a rollback, in the order of deletion, and what must stay.
+// oldFiles lists what an adopted node keeps only for a rollback, in the order of deletion, and what
+// must stay.
 func (s *Site) oldFiles() (superseded, kept []string, err error) {
 	st, err := s.storedStamp()
 	if err != nil && !errors.Is(err, fs.ErrNotExist) { // an earlier Finish has deleted it

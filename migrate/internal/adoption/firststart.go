@@ -40,14 +40,15 @@ type leaderLog struct {
 	Log       kafkalog.Summary
 }
 
-// Node is the migration's part of a running node.
+// Node completes the adoption at a broker's first start, and keeps Kafka from starting beside it.
 type Node struct {
 	site     *Site
 	held     locks
 	exchange *exchange[adoptionOffer, adoption]
 }
 
-// OpenNode returns nil unless dataDirs were adopted. It keeps Kafka from starting until Close. The caller has locked dataDirs.
+// OpenNode returns nil unless dataDirs were adopted. It keeps Kafka from starting until Close. The
+// caller has locked dataDirs.
 func OpenNode(dataDirs []string, port *cluster.Cluster) (*Node, error) {
 	var dirs []string
 	for i, dir := range dataDirs {
@@ -101,7 +102,8 @@ func (n *Node) guard() error {
 // Close lets Kafka start.
 func (n *Node) Close() { n.held.release() }
 
-// FirstStart waits for all brokers, then installs the metadata and the logs. It must precede Raft, and does nothing at later starts.
+// FirstStart waits for all brokers, then installs the metadata and the logs. It must precede Raft,
+// and does nothing at later starts.
 func (n *Node) FirstStart(ctx context.Context, self state.Broker, waiting func(reason string), log *slog.Logger) error {
 	s := n.site
 	if s.record.Phase != adopted {

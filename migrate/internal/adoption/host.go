@@ -1,5 +1,9 @@
-// Package adoption adopts a cluster of Kafka and ZooKeeper in place, and returns it to Kafka. Every operation runs on one host and can be
-// repeated after a crash. docs/design/migration.md describes the steps.
+// Package adoption adopts a cluster of Kafka and ZooKeeper in place, and returns it to Kafka. Every
+// operation runs on one host and can be repeated after a crash. docs/design/migration.md describes
+// the steps.
+//
+// A Host runs Check, Prepare, Rehearse and Adopt, and later Verify, Rollback or Finish. Its Site
+// stores the current phase on disk, and a file lock serializes the steps that write.
 package adoption
 
 import (
@@ -72,7 +76,8 @@ func (h *Host) command(subcommand string) string {
 	return fmt.Sprintf("`barnabas %s --config %s`", subcommand, h.File)
 }
 
-// identity returns the IDs in the configuration and in Kafka's meta.properties. Kafka stores the cluster ID there since 2.4.
+// identity returns the IDs in the configuration and in Kafka's meta.properties. Kafka stores the
+// cluster ID there since 2.4.
 func (h *Host) identity() (broker id.BrokerID, cluster string, err error) {
 	text := cmp.Or(h.Properties["broker.id"], h.Properties["node.id"], "-1")
 	for _, d := range h.disks {

@@ -24,7 +24,8 @@ func (l *locks) release() {
 	*l = nil
 }
 
-// lockMigration switches to the owner of the source's files, excludes other migrate commands and reloads the record.
+// lockMigration switches to the owner of the source's files, excludes other migrate commands and
+// reloads the record.
 func (s *Site) lockMigration(l *locks) error {
 	if err := s.becomeOwner(); err != nil {
 		return err
@@ -91,8 +92,9 @@ func (l *locks) takeKafka(dir string) error {
 	return err
 }
 
-// ownerOf identifies the user that runs Kafka or ZooKeeper. The directory itself may be a mount point that belongs to root.
-// Checkpoints come first because Kafka keeps replacing them, whereas another user may have written meta.properties.
+// ownerOf identifies the user that runs Kafka or ZooKeeper. The directory itself may be a mount
+// point that belongs to root. Checkpoints come first because Kafka keeps replacing them, whereas
+// another user may have written meta.properties.
 func ownerOf(dir string) (platform.Inode, bool) {
 	for _, name := range []string{highWatermarkFile, recoveryPointFile, "version-2", metaFile, lockFile, "."} {
 		if info, err := os.Stat(filepath.Join(dir, name)); err == nil {

@@ -140,7 +140,8 @@ func (h *Host) planPeers(in *inspection) {
 	}
 }
 
-// planBroker places the cluster port on the inter-broker network, and keeps the ports of brokers on one host apart.
+// planBroker places the cluster port on the inter-broker network, and keeps the ports of brokers on
+// one host apart.
 func (h *Host) planBroker(in *inspection) {
 	p := &in.plan
 	bound, advertised := h.interBroker()
@@ -177,7 +178,8 @@ func (in *inspection) probePort(addr, key string) {
 	listener.Close()
 }
 
-// planZooKeeperPort takes over the ZooKeeper server on this host, if there is one. Other hosts get no such port, because their firewalls do not expect it.
+// planZooKeeperPort takes over the ZooKeeper server on this host, if there is one. Other hosts get
+// no such port, because their firewalls do not expect it.
 func (h *Host) planZooKeeperPort(ctx context.Context, in *inspection) {
 	p := &in.plan
 	wildcard := isWildcard(h.Config.Listeners[0].Host)
@@ -208,7 +210,8 @@ func (h *Host) planZooKeeperPort(ctx context.Context, in *inspection) {
 	}
 }
 
-// planController plans a node without partitions on a ZooKeeper host. It joins once the brokers have formed the cluster.
+// planController plans a node without partitions on a ZooKeeper host. It joins once the brokers
+// have formed the cluster.
 func (h *Host) planController(ctx context.Context, in *inspection, tree *zkclient.Tree) error {
 	p := &in.plan
 	myID := 0 // a standalone server has none

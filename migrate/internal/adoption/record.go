@@ -17,7 +17,7 @@ import (
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
 )
 
-// phase is how far a host has come. It is empty before the first Prepare or Adopt.
+// phase is a host's progress in the migration. It is empty before the first Prepare or Adopt.
 type phase string
 
 const (

@@ -55,7 +55,8 @@ func (r *RehearsalReport) String() string {
 	return text
 }
 
-// Rehearse tries the adoption and the first start on disposable copies, as the service's user, while Kafka serves.
+// Rehearse tries the adoption and the first start on disposable copies, as the service's user,
+// while Kafka serves.
 func (h *Host) Rehearse(ctx context.Context, o Rehearsal) (*RehearsalReport, error) {
 	if err := h.requirePrepared(); err != nil {
 		return nil, err
@@ -148,7 +149,8 @@ func requireWritable(dataDir, lock string) error {
 	return f.Close()
 }
 
-// rehearseMetadata builds the first snapshot from the znodes and this broker's logs, seeds a Raft log with it and reads that back.
+// rehearseMetadata builds the first snapshot from the znodes and this broker's logs, seeds a Raft
+// log with it and reads that back.
 func (h *Host) rehearseMetadata(ctx context.Context, in *inspection, logs []kafkalog.Summary, r *RehearsalReport) error {
 	p := in.plan
 	share, err := kafkameta.ShareCache(h.file(sharesDir)).Read(ctx, in.cluster, p.Node, h.logDirs(), p.CorruptSegments...)

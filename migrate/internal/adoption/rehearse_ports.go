@@ -21,7 +21,7 @@ import (
 // peerWait is how long a rehearsal waits for those of the other brokers.
 const peerWait = 2 * time.Minute
 
-// rehearsePorts opens the ports that Kafka and ZooKeeper do not have.
+// rehearsePorts checks that the ports that only barnabas uses can be opened.
 func (h *Host) rehearsePorts(ctx context.Context, p plan, c config.Config, peers bool, r *RehearsalReport) {
 	for _, port := range [][2]string{{"cluster.port", c.ClusterListen}, {"admin.port", c.AdminListen}} {
 		key, addr := port[0], port[1]
@@ -47,7 +47,8 @@ func (h *Host) rehearsePorts(ctx context.Context, p plan, c config.Config, peers
 	}
 }
 
-// isZooKeeperAdmin recognizes ZooKeeper's AdminServer, which has the same default port and stops with ZooKeeper.
+// isZooKeeperAdmin recognizes ZooKeeper's AdminServer, which has the same default port and stops
+// with ZooKeeper.
 func isZooKeeperAdmin(ctx context.Context, addr string) bool {
 	conn, err := (&net.Dialer{Timeout: probeTimeout}).DialContext(ctx, "tcp", addr)
 	if err != nil {

@@ -14,7 +14,8 @@ import (
 	"github.com/barnabas-mq/barnabas/node/config"
 )
 
-// previewRetention returns what barnabas would delete on this host if it started now, or nil if that is unknown.
+// previewRetention returns what barnabas would delete on this host if it started now, or nil if
+// that is unknown.
 func (h *Host) previewRetention(ctx context.Context, in *inspection, findings *Findings) map[string]kafkalog.Expired {
 	if h.ConfigError != nil {
 		return nil

@@ -67,7 +67,8 @@ func (h *Host) lockRollback(held *locks) error {
 	return nil
 }
 
-// Rollback returns this host to Kafka with everything written since the adoption. It waits for the same call on all other brokers.
+// Rollback returns this host to Kafka with everything written since the adoption. It waits for the
+// same call on all other brokers.
 func (h *Host) Rollback(ctx context.Context) (*RollbackReport, error) {
 	var held locks
 	defer held.release()

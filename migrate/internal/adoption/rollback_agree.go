@@ -111,7 +111,7 @@ func (r *rollbackRun) agree(ctx context.Context) (*rollbackDecision, error) {
 	if _, err := r.stage(ctx, d); ctx.Err() != nil {
 		return nil, ctx.Err()
 	} else if err != nil {
-		outcome.Problem, r.commit.remedy = err.Error(), "the rollback will then be called off, because the export has failed here: "+err.Error()
+		outcome.Problem, r.commit.remedy = err.Error(), "the rollback will then be aborted, because the export has failed here: "+err.Error()
 	}
 	return r.commit.agree(ctx, &outcome, fmt.Sprint(token, d.ID))
 }
@@ -259,7 +259,8 @@ func (h *Host) readStoppedSource(ctx context.Context) (*kafkameta.Cluster, error
 	return source, findings.Err()
 }
 
-// proposeRollback chooses the newest metadata, as a Raft election would, and the authoritative log of each partition.
+// proposeRollback chooses the newest metadata, as a Raft election would, and the authoritative log
+// of each partition.
 func (h *Host) proposeRollback(ctx context.Context, offerOf func(id.BrokerID) (*rollbackOffer, error)) (*rollbackDecision, error) {
 	newest, logs := &rollbackOffer{}, map[id.BrokerID]map[string]kafkalog.Position{}
 	for b := range h.record.Rollback.Peers {

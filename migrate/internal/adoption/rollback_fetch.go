@@ -47,7 +47,8 @@ func (r *rollbackRun) handleChunk(_ context.Context, _ cluster.Peer, payload []b
 	return slices.Concat(line, []byte("\n"), batches), err
 }
 
-// fetchChunk retries for chunkTimeout while the leader is unreachable, because its command may be restarted.
+// fetchChunk retries for chunkTimeout while the leader is unreachable, because its command may be
+// restarted.
 func (r *rollbackRun) fetchChunk(ctx context.Context, leader id.BrokerID, request chunkRequest) (kafkalog.Chunk, error) {
 	ctx, cancel := context.WithTimeout(ctx, chunkTimeout)
 	defer cancel()

@@ -11,7 +11,8 @@ import (
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
 )
 
-// rollbackStamp identifies the logs that a rollback replaces: the adopted ones, or with --overwrite-kafka the present ones.
+// rollbackStamp identifies the logs that a rollback replaces: the adopted ones, or with
+// --overwrite-kafka the present ones.
 func (h *Host) rollbackStamp(source *kafkameta.Cluster) (stamp, error) {
 	if h.OverwriteKafka {
 		return h.stampOf(source)

@@ -19,7 +19,8 @@ func (s *Site) ApplyOverrides(values map[string]string) {
 // Hostname returns the name that Kafka advertised for listeners without one, or "".
 func (s *Site) Hostname() string { return s.record.Hostname }
 
-// Configure turns Kafka's or ZooKeeper's settings into those of the adopted node. It leaves those of other nodes alone.
+// Configure turns Kafka's or ZooKeeper's settings into those of the adopted node. It leaves those
+// of other nodes alone.
 func (s *Site) Configure(values map[string]string) (isAdopted bool, err error) {
 	if s.record.Phase == "" {
 		return false, nil
@@ -56,7 +57,8 @@ func (s *Site) Derive(values map[string]string) {
 	values["log.dirs"] = strings.Join(dirs, ",")
 }
 
-// DataDir returns the node's data directory inside an adopted log directory, and any other directory unchanged.
+// DataDir returns the node's data directory inside an adopted log directory, and any other
+// directory unchanged.
 func DataDir(dir string) string {
 	if s, err := openSite([]string{dir}); err == nil && s.formed() {
 		return s.disks[0].data()

@@ -14,8 +14,9 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/platform"
 )
 
-// homeTopic names the one directory that a migration adds to each log directory. Kafka refuses to start if a directory there is not named
-// like a partition, or if two have the same name. It loads this one as an empty log and ignores its subdirectories.
+// homeTopic names the one directory that a migration adds to each log directory. Kafka refuses to
+// start if a directory there is not named like a partition, or if two have the same name. It loads
+// this one as an empty log and ignores its subdirectories.
 const homeTopic = "__barnabas"
 
 // kafkaDefaultDir is trusted only if it belongs to this user, because anyone can create it.
@@ -50,7 +51,7 @@ const (
 // disk is one of Kafka's log.dirs, or ZooKeeper's dataDir.
 type disk struct {
 	source, home string
-	exists       bool // whether home does
+	exists       bool // whether the home directory exists
 }
 
 func (d disk) data(name ...string) string {
@@ -68,7 +69,8 @@ type Site struct {
 	record        record
 }
 
-// Locate finds the directories of a server.properties or zoo.cfg, whose values get returns. It writes nothing.
+// Locate finds the directories of a server.properties or zoo.cfg, whose values get returns. It
+// writes nothing.
 func Locate(get func(key string) string) (*Site, error) {
 	list := cmp.Or(get("log.dirs"), get("log.dir"))
 	zooKeeperOnly := list == "" && get("datadir") != ""

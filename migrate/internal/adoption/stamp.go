@@ -92,7 +92,8 @@ func (s *Site) kafkaActivity() (ran bool, written []string, err error) {
 	}
 	ran = !slices.Equal(now.Checkpoints, before.Checkpoints)
 	for _, name := range slices.Sorted(maps.Keys(now.Tails)) {
-		// Without a new checkpoint, a new directory is a copy that someone made. A corrupt segment may have been moved away.
+		// Without a new checkpoint, a new directory is a copy that someone made. A corrupt segment may
+		// have been moved away.
 		old, known := before.Tails[name]
 		file, _, _ := strings.Cut(old, " ")
 		if now.Tails[name] != old && (ran || known && !slices.Contains(before.Kept, name+"/"+file)) {

@@ -35,7 +35,7 @@ type verification struct {
 	kafka  *original.Metadata
 	files  original.Dirs
 	served *compare.Cluster
-	topics []string // that both have
+	topics []string // present in both clusters
 
 	// The state and the log ends with which barnabas started. Expected values come from Kafka;
 	// these distinguish a later change from a wrong import.

@@ -16,15 +16,17 @@ import (
 type Alignment struct {
 	Topic     string `json:"topic"`
 	Partition int32  `json:"partition"`
-	// End is the replica's log end offset in Kafka, and Kept its log end offset now. Kept is 0 if the replica was emptied.
+	// End is the replica's log end offset in Kafka, and Kept its log end offset now. Kept is 0 if the
+	// replica was emptied.
 	End  id.Offset `json:"end"`
 	Kept id.Offset `json:"kept"`
 	// Complete reports whether the replica ends where the leader does.
 	Complete bool `json:"complete"`
 }
 
-// Align truncates the replicas that Finish imported to the part that matches their last leader. They fetch the rest once the cluster
-// runs. A zero Summary empties the replica, and partitions missing from leaders are left alone.
+// Align truncates the replicas that Finish imported to the part that matches their last leader.
+// They fetch the rest once the cluster runs. A zero Summary empties the replica, and partitions
+// missing from leaders are left alone.
 func Align(ctx context.Context, dirs []Dir, leaders map[id.TopicPartition]Summary) ([]Alignment, error) {
 	var all []Alignment
 	for _, dir := range dirs {

@@ -13,7 +13,8 @@ func TestAlign(t *testing.T) {
 		k.produce(batches)
 		k.value = ""
 	}
-	// The leader has offsets 0 to 599 in one segment. Each follower begins with a sealed segment of offsets 0 to 99.
+	// The leader has offsets 0 to 599 in one segment. Each follower begins with a sealed segment of
+	// offsets 0 to 99.
 	for _, c := range []struct {
 		name     string
 		follower func(*fakeBroker)

@@ -15,7 +15,8 @@ type Bookmark struct {
 	Cursor  cursor
 }
 
-// Valid reports whether the last batch that was read is still in its place: Kafka has neither truncated nor compacted it away.
+// Valid reports whether the last batch that was read is still in its place: Kafka has neither
+// truncated nor compacted it away.
 func (m Bookmark) Valid(dir string) bool {
 	f, _, err := openSegment(sourceSegment{path: filepath.Join(dir, segmentName(m.Segment, ".log"))})
 	if err != nil {
@@ -25,8 +26,9 @@ func (m Bookmark) Valid(dir string) bool {
 	return m.Cursor.validIn(f)
 }
 
-// ReadRecords calls fn for each record and transaction marker after the bookmark, in offset order, and advances the bookmark. Kafka may be
-// running. The arguments are valid until fn returns. A rate of 0 means no limit. corrupt is as in Dir.
+// ReadRecords calls fn for each record and transaction marker after the bookmark, in offset order,
+// and advances the bookmark. Kafka may be running. The arguments are valid until fn returns. A rate
+// of 0 means no limit. corrupt is as in Dir.
 func (m *Bookmark) ReadRecords(ctx context.Context, dir string, bytesPerSecond int64, fn func(record.Batch, *record.Record) error, corrupt ...string) error {
 	dir = filepath.Clean(dir)
 	checkpoints, err := readCheckpoints(filepath.Dir(dir))

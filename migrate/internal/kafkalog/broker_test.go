@@ -166,7 +166,8 @@ func (k *fakeBroker) truncate(i int) {
 	check(k.t, os.Truncate(k.path(s), int64(len(s.bytes()))))
 }
 
-// compact merges the first n segments into a new file. Like Kafka's cleaner, it preserves the modification time.
+// compact merges the first n segments into a new file. Like Kafka's cleaner, it preserves the
+// modification time.
 func (k *fakeBroker) compact(n int, drop func(entry) bool) {
 	merged := &fakeSegment{base: k.segments[0].base}
 	info, err := os.Stat(k.path(k.segments[n-1]))

@@ -14,8 +14,9 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
-// The digest of a range of offsets is the sum of the hashes of its batches, so it does not depend on where a replica rolled its
-// segments. Each imported segment has a file of running sums, with which any range costs two short reads.
+// The digest of a range of offsets is the sum of the hashes of its batches, so it does not depend
+// on where a replica rolled its segments. Each imported segment has a file of running sums, with
+// which any range costs two short reads.
 const (
 	digestSuffix   = ".digest"
 	sampleInterval = 32 << 10
@@ -82,7 +83,8 @@ func (t *target) digests(tp id.TopicPartition, parts []part) *digests {
 	return &digests{dir: t.replicaDir(tp), digestDir: t.digestDir(tp), parts: parts}
 }
 
-// locate returns the first part that ends after offset, and the digest from its base to the log end. It returns nil at the log end.
+// locate returns the first part that ends after offset, and the digest from its base to the log
+// end. It returns nil at the log end.
 func (d *digests) locate(offset id.Offset) (p *part, sum uint64) {
 	for i := len(d.parts) - 1; i >= 0 && d.parts[i].End > offset; i-- {
 		p = &d.parts[i]

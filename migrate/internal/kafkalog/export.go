@@ -22,7 +22,8 @@ type Position struct {
 	Epochs []log.EpochStart `json:"epochs"`
 }
 
-// commonEnd returns the end of the latest leader epoch that both logs have, in the log where it is shorter (KIP-101), or 0.
+// commonEnd returns the end of the latest leader epoch that both logs have, in the log where it is
+// shorter (KIP-101), or 0.
 func (p Position) commonEnd(other Position) id.Offset {
 	for i, e := range slices.Backward(p.Epochs) {
 		if j := slices.IndexFunc(other.Epochs, func(o log.EpochStart) bool { return o.Epoch == e.Epoch }); j >= 0 {
@@ -61,7 +62,8 @@ type GeneratedLog struct {
 	Batches   []GeneratedBatch
 }
 
-// GeneratedBatch holds records whose offsets Export assigns. Transactional records form an open transaction of the given producer.
+// GeneratedBatch holds records whose offsets Export assigns. Transactional records form an open
+// transaction of the given producer.
 type GeneratedBatch struct {
 	Records       []record.Record
 	Transactional bool
@@ -92,8 +94,9 @@ type Exported struct {
 	Losses      Losses `json:"losses"`
 }
 
-// Export durably writes a Kafka log directory, except for meta.properties. logDir is a staging directory: partition directories that
-// it already has are deleted. Sealed segments that Kafka can read unchanged are hard-linked.
+// Export durably writes a Kafka log directory, except for meta.properties. logDir is a staging
+// directory: partition directories that it already has are deleted. Sealed segments that Kafka can
+// read unchanged are hard-linked.
 func Export(ctx context.Context, logDir string, replicas []ExportReplica, generated []GeneratedLog, opts ExportOptions) (results []Exported, err error) {
 	var fsys *vfs.Deferred
 	if !opts.DryRun {

@@ -90,7 +90,8 @@ func (e *logExport) segmentBase(base id.Offset) id.Offset {
 	return base
 }
 
-// limitTo lowers the end offset. A replica of which nothing remains begins at the leader's log start offset.
+// limitTo lowers the end offset. A replica of which nothing remains begins at the leader's log
+// start offset.
 func (e *logExport) limitTo(end id.Offset, leader *Position) {
 	e.result.Start = max(e.result.Start, leader.Start)
 	if e.result.End = min(e.result.End, end); e.result.End <= e.result.Start {
@@ -116,7 +117,8 @@ func (e *logExport) eachBatch(ctx context.Context, dir string, fn func(segment i
 	return err
 }
 
-// findUncommitted finds the aborted and open transactions. In a format without markers their records would appear committed.
+// findUncommitted finds the aborted and open transactions. In a format without markers their
+// records would appear committed.
 func (e *logExport) findUncommitted(ctx context.Context, r ExportReplica) error {
 	note := func(_ id.Offset, b record.Batch) error {
 		if t, aborted := e.undecided.update(b); aborted {

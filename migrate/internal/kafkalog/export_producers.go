@@ -48,8 +48,9 @@ type producerEntry struct {
 	TransactionStart id.Offset
 }
 
-// producerState is the content of a .snapshot file. Without one Kafka reads the whole log at startup, and 1.1 then overlooks an open
-// transaction that begins in the segment where the producer's previous one ends, which exposes uncommitted records.
+// producerState is the content of a .snapshot file. Without one Kafka reads the whole log at
+// startup, and 1.1 then overlooks an open transaction that begins in the segment where the
+// producer's previous one ends, which exposes uncommitted records.
 type producerState map[int64]producerEntry
 
 func (p producerState) update(b record.Batch) {

@@ -13,7 +13,8 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
-// export returns the partition directory that it wrote, after a dry run and a repetition with the same result.
+// export returns the partition directory that it wrote, after a dry run and a repetition with the
+// same result.
 func (k *fakeBroker) export(format Format, leader *Position) (string, Exported) {
 	t, dir := k.t, filepath.Join(k.t.TempDir(), "kafka")
 	defer unchanged(t, k.Source)()

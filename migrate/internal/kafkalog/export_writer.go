@@ -54,8 +54,8 @@ func (w *kafkaWriter) path(suffix string) string {
 	return filepath.Join(w.dir, segmentName(w.segment.base, suffix))
 }
 
-// roll begins a segment that gets the modification time of source. With link it becomes a hard link to source, provided that all of
-// that file is appended and stopLinking is not called.
+// roll begins a segment that gets the modification time of source. With link it becomes a hard link
+// to source, provided that all of that file is appended and stopLinking is not called.
 func (w *kafkaWriter) roll(base id.Offset, source string, link bool) (err error) {
 	if w.segment != nil {
 		err = w.seal()
@@ -116,7 +116,8 @@ func (w *kafkaWriter) appendBatch(b record.Batch) error {
 	return nil
 }
 
-// append adds entries with offsets from first on. indexed is the last offset of the first entry, and timestamp the largest of all.
+// append adds entries with offsets from first on. indexed is the last offset of the first entry,
+// and timestamp the largest of all.
 func (w *kafkaWriter) append(entries []byte, first, indexed id.Offset, timestamp int64) error {
 	if w.segment.size+int64(len(entries)) > math.MaxInt32 {
 		if err := w.roll(first, w.segment.source, false); err != nil {
@@ -188,8 +189,8 @@ func (w *kafkaWriter) finishCopy() error {
 	return os.Chtimes(w.path(".log"), time.Time{}, s.modTime)
 }
 
-// close ends the log with an empty active segment. That fixes the log end offset even if the last records were left out, and it is the
-// only segment that Kafka recovers or appends to.
+// close ends the log with an empty active segment. That fixes the log end offset even if the last
+// records were left out, and it is the only segment that Kafka recovers or appends to.
 func (w *kafkaWriter) close(end id.Offset, epochs []log.EpochStart, topicID id.TopicID) error {
 	if err := w.roll(end, "", false); err != nil {
 		return err

@@ -20,8 +20,8 @@ type Format struct {
 	MaxMessageBytes int `json:"maxMessageBytes"`
 }
 
-// FormatFor returns the format for a Kafka release such as "1.1.1". messageFormatVersion is the topic's effective
-// message.format.version, or empty for the release's default.
+// FormatFor returns the format for a Kafka release such as "1.1.1". messageFormatVersion is the
+// topic's effective message.format.version, or empty for the release's default.
 func FormatFor(release, messageFormatVersion string, compacted bool) (Format, error) {
 	v, err := parseVersion(release)
 	if err != nil {

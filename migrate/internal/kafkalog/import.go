@@ -15,14 +15,16 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/log"
 )
 
-// Dir pairs one of Kafka's log directories with the directory that receives its replicas. Hard links need both on the same mount.
+// Dir pairs one of Kafka's log directories with the directory that receives its replicas. Hard
+// links need both on the same mount.
 type Dir struct {
 	Source, Target string
 	// Corrupt names the segments whose invalid batches are left out, as SegmentKey does.
 	Corrupt []string
 }
 
-// listSource is listLogDir without the directory that contains the target, which may be named like a replica.
+// listSource is listLogDir without the directory that contains the target, which may be named like
+// a replica.
 func (d Dir) listSource() (replicas map[id.TopicPartition]string, ignored []string, err error) {
 	replicas, ignored, err = listLogDir(d.Source)
 	maps.DeleteFunc(replicas, func(_ id.TopicPartition, path string) bool {
@@ -52,15 +54,17 @@ type Stats struct {
 	ExcludedOffsets int64 `json:"excludedOffsets,omitempty"`
 }
 
-// Prepare imports the current content of Kafka's logs while Kafka runs. A later call imports only what has changed.
-// It leaves no hard links, which would keep Kafka's retention from freeing space: Finish makes them.
-// It must not be called once a node has used a target directory, because it discards whatever the source does not have.
+// Prepare imports the current content of Kafka's logs while Kafka runs. A later call imports only
+// what has changed. It leaves no hard links, which would keep Kafka's retention from freeing space:
+// Finish makes them. It must not be called once a node has used a target directory, because it
+// discards whatever the source does not have.
 func Prepare(ctx context.Context, dirs []Dir, opts Options) (Stats, error) {
 	_, stats, err := (&importRun{opts: opts}).run(ctx, dirs)
 	return stats, err
 }
 
-// Finish is Prepare for a stopped Kafka, and also makes the logs ready to open. It leaves out topics that are not in topicIDs.
+// Finish is Prepare for a stopped Kafka, and also makes the logs ready to open. It leaves out
+// topics that are not in topicIDs.
 func Finish(ctx context.Context, dirs []Dir, topicIDs map[string]id.TopicID, opts Options) ([]Summary, Stats, error) {
 	return (&importRun{opts: opts, final: true, topicIDs: topicIDs}).run(ctx, dirs)
 }
@@ -142,7 +146,8 @@ func (run *importRun) includes(tp id.TopicPartition) bool {
 	return !isInternal(tp.Topic) && (known || !run.final) && (run.opts.Include == nil || run.opts.Include(tp))
 }
 
-// plan adds the replicas of one log directory, and removes earlier imports of replicas that it no longer has.
+// plan adds the replicas of one log directory, and removes earlier imports of replicas that it no
+// longer has.
 func (run *importRun) plan(t *target, closing *log.Closing, replicas map[id.TopicPartition]*replicaImport) error {
 	sources, _, err := t.listSource()
 	if err != nil {

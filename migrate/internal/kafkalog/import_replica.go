@@ -108,7 +108,8 @@ func (r *replicaImport) update() error {
 	return r.complete(replicaState{Segments: done})
 }
 
-// keepReusable returns the imported segments that are still valid, and deletes all other files of the replica.
+// keepReusable returns the imported segments that are still valid, and deletes all other files of
+// the replica.
 func (r *replicaImport) keepReusable(sources []sourceSegment) (kept []segmentState, err error) {
 	names, err := readNames(r.dir)
 	if err != nil {
@@ -144,7 +145,8 @@ func (s *segmentState) ownFiles(p part) []string {
 	return p.Files()
 }
 
-// filesIntact reports whether the target still has what s describes. A copy may be longer, if a run was killed while extending it.
+// filesIntact reports whether the target still has what s describes. A copy may be longer, if a run
+// was killed while extending it.
 func (r *replicaImport) filesIntact(s *segmentState, source sourceSegment, names []string) bool {
 	for _, p := range s.Parts {
 		for _, name := range s.ownFiles(p) {
@@ -177,7 +179,8 @@ func (r *replicaImport) logPath(base id.Offset) string {
 	return filepath.Join(r.dir, segmentName(base, ".log"))
 }
 
-// updateSegment imports what is new in a segment. previous is the segment before it and earlier its reusable import; both may be nil.
+// updateSegment imports what is new in a segment. previous is the segment before it and earlier its
+// reusable import; both may be nil.
 func (r *replicaImport) updateSegment(source sourceSegment, previous, earlier *segmentState) (state segmentState, changed bool, err error) {
 	if earlier != nil && previous != nil && !slices.Equal(earlier.Parts[0].OpenBefore, previous.lastPart().OpenAfter) {
 		earlier = nil // compaction has changed which transactions are open where this segment begins
@@ -246,8 +249,9 @@ func (r *replicaImport) complete(state replicaState) (err error) {
 	return nil
 }
 
-// completeEnd makes sure that the log has a segment, and that it does not end with a gap. Followers advance only by appending batches,
-// so a new one could never reach such a log end. An empty batch takes the last offset.
+// completeEnd makes sure that the log has a segment, and that it does not end with a gap. Followers
+// advance only by appending batches, so a new one could never reach such a log end. An empty batch
+// takes the last offset.
 func (r *replicaImport) completeEnd(segments []segmentState) ([]segmentState, error) {
 	s := &segmentImport{replicaImport: r}
 	defer s.abandon()

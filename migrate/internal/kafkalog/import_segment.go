@@ -32,7 +32,8 @@ type segmentImport struct {
 	digest   digestWriter
 }
 
-// link imports a sealed segment without copying it. The active segment is never linked: Kafka would append to it if it started again.
+// link imports a sealed segment without copying it. The active segment is never linked: Kafka would
+// append to it if it started again.
 func (s *segmentImport) link(previous *segmentState) error {
 	if s.segment.active() || s.segment.salvage || s.segment.info.Size() == 0 {
 		return errMustCopy

@@ -19,8 +19,9 @@ import (
 )
 
 const (
-	// ProgressDir, in a target directory, holds the manifest and a directory of digest files for each replica. Only Prepare, Finish and
-	// Align need it. Once it is gone, they refuse to change the replicas.
+	// ProgressDir, in a target directory, holds the manifest and a directory of digest files for each
+	// replica. Only Prepare, Finish and Align need it. Once it is gone, they refuse to change the
+	// replicas.
 	ProgressDir = "migration.progress"
 	// manifestFile is a gob followed by its CRC-32. A build that imports differently must use another name.
 	manifestFile = "manifest.v1"
@@ -103,7 +104,8 @@ func (s *segmentState) isPrefixOf(source sourceSegment) bool {
 	return s.Cursor.validIn(f)
 }
 
-// readManifest returns an empty manifest if the file is missing or corrupt, so that everything is imported again.
+// readManifest returns an empty manifest if the file is missing or corrupt, so that everything is
+// imported again.
 func readManifest(targetDir string) (manifest, error) {
 	data, err := os.ReadFile(filepath.Join(targetDir, ProgressDir, manifestFile))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {

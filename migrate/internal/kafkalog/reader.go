@@ -16,9 +16,11 @@ import (
 
 const (
 	bufferSize = 1 << 20
-	// entryPrefixSize covers the offset, length and magic byte, which are at the same positions in all formats.
+	// entryPrefixSize covers the offset, length and magic byte, which are at the same positions in all
+	// formats.
 	entryPrefixSize = 17
-	// maxEntrySize is Kafka's default limit for a request. It bounds the memory that a corrupt length field can claim.
+	// maxEntrySize is Kafka's default limit for a request. It bounds the memory that a corrupt length
+	// field can claim.
 	maxEntrySize = 100 << 20
 	// maxAttempts limits how often work is repeated because Kafka changed its files meanwhile.
 	maxAttempts = 5
@@ -41,17 +43,20 @@ func (e *CorruptError) Error() string {
 
 func (e *CorruptError) Unwrap() error { return e.Cause }
 
-// cursor is a position between two entries of a segment. An entry is a batch, a message or a compressed wrapper.
+// cursor is a position between two entries of a segment. An entry is a batch, a message or a
+// compressed wrapper.
 type cursor struct {
 	Position int64
 	Offset   id.Offset      // the lowest that the next entry may have
 	Epoch    id.LeaderEpoch // the highest so far
-	// LastHeader is the beginning of the previous entry, at LastPosition. In every format it includes the offset and the checksum.
+	// LastHeader is the beginning of the previous entry, at LastPosition. In every format it includes
+	// the offset and the checksum.
 	LastHeader   [26]byte
 	LastPosition int64
 }
 
-// validIn reports whether the previous entry is still in its place. Compaction moves it, and truncation removes or replaces it.
+// validIn reports whether the previous entry is still in its place. Compaction moves it, and
+// truncation removes or replaces it.
 func (c *cursor) validIn(f io.ReaderAt) bool {
 	if c.LastHeader == (cursor{}).LastHeader {
 		return true
@@ -67,7 +72,8 @@ func (c *cursor) validIn(f io.ReaderAt) bool {
 // reader reads a segment of any message format as verified v2 batches. It can be reused for many segments.
 type reader struct {
 	cursor
-	// magic is the stored format of the last batch, and hasEpoch reports whether it was stored with its leader epoch.
+	// magic is the stored format of the last batch, and hasEpoch reports whether it was stored with
+	// its leader epoch.
 	magic    int8
 	hasEpoch bool
 	// onRead, unless nil, is called with the size of each read.
@@ -137,8 +143,9 @@ func openSegment(s sourceSegment) (*os.File, fs.FileInfo, error) {
 	return f, info, nil
 }
 
-// next returns the next batch, valid until the following call, or nil at the end of the segment. A batch without a leader epoch gets
-// that of the batch before it, or 0: replication relies on epochs to detect divergence.
+// next returns the next batch, valid until the following call, or nil at the end of the segment. A
+// batch without a leader epoch gets that of the batch before it, or 0: replication relies on epochs
+// to detect divergence.
 func (r *reader) next() (record.Batch, error) {
 	b, err := r.nextEntry()
 	if r.segment.salvage && isCorrupt(err) {
@@ -217,7 +224,8 @@ func (r *reader) fill(n int64) error {
 	return r.onRead(want - have)
 }
 
-// invalidEntry returns nil if the invalid bytes at the cursor are preallocated space, or a torn write that Kafka would discard too.
+// invalidEntry returns nil if the invalid bytes at the cursor are preallocated space, or a torn
+// write that Kafka would discard too.
 func (r *reader) invalidEntry(cause error) error {
 	complete := r.Offset == r.segment.next || r.segment.active() && r.Offset >= r.intactTo
 	if !complete || errors.Is(cause, record.ErrTooLarge) || errors.Is(cause, record.ErrInvalidRecord) {
@@ -233,8 +241,8 @@ func (r *reader) corrupt(cause error) error {
 	return &CorruptError{Path: r.segment.path, Position: r.Position, Offset: r.Offset, Cause: cause}
 }
 
-// ReadRecords calls fn for each record and transaction marker in one of Kafka's partition directories, in offset order. Kafka may be
-// running. The arguments are valid until fn returns.
+// ReadRecords calls fn for each record and transaction marker in one of Kafka's partition
+// directories, in offset order. Kafka may be running. The arguments are valid until fn returns.
 func ReadRecords(ctx context.Context, dir string, fn func(record.Batch, *record.Record) error) error {
 	return new(Bookmark).ReadRecords(ctx, dir, 0, fn)
 }

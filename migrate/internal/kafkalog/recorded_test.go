@@ -13,8 +13,9 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
-// testdata/kafka-logs.zip holds log directories that four Kafka releases wrote for integration/migration. For each replica,
-// testdata/consumed.txt has the number and the hash of the records that franz-go consumed from that release.
+// testdata/kafka-logs.zip holds log directories that four Kafka releases wrote for
+// integration/migration. For each replica, testdata/consumed.txt has the number and the hash of the
+// records that franz-go consumed from that release.
 func TestLogsWrittenByKafka(t *testing.T) {
 	archive, err := zip.OpenReader("testdata/kafka-logs.zip")
 	check(t, err)

@@ -107,12 +107,14 @@ func readCheckpoints(logDir string) (c checkpoints, err error) {
 	return c, nil
 }
 
-// intactTo returns the offset below which records were flushed or committed. Invalid bytes there are not a torn write.
+// intactTo returns the offset below which records were flushed or committed. Invalid bytes there
+// are not a torn write.
 func (c checkpoints) intactTo(tp id.TopicPartition) id.Offset {
 	return max(c.recoveryPoint[tp], c.highWatermark[tp])
 }
 
-// readOffsets parses a checkpoint file: version 0, the number of entries, and a line "topic partition offset" for each.
+// readOffsets parses a checkpoint file: version 0, the number of entries, and a line "topic
+// partition offset" for each.
 func readOffsets(path string) (offsets, error) {
 	data, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) || err == nil && len(data) == 0 {
@@ -157,7 +159,8 @@ type sourceSegment struct {
 
 func (s sourceSegment) active() bool { return s.next < 0 }
 
-// listSegments returns the segments that Kafka would load, oldest first, except those entirely below the log start offset.
+// listSegments returns the segments that Kafka would load, oldest first, except those entirely
+// below the log start offset.
 func listSegments(dir string, logStart id.Offset, corrupt []string) (segments []sourceSegment, err error) {
 	for range maxAttempts {
 		if segments, err = listSegmentsOnce(dir); !errors.Is(err, errChanged) {
@@ -190,7 +193,8 @@ func resolveSegments(dir string, names []string) ([]sourceSegment, error) {
 	files := filesByBase(dir, names, ".log")
 	unfinished := slices.Collect(maps.Keys(filesByBase(dir, names, ".log.cleaned")))
 	for base, path := range filesByBase(dir, names, ".log.swap") {
-		// A .swap file replaces the segments that it covers, unless the cleaner has not renamed all of its output yet.
+		// A .swap file replaces the segments that it covers, unless the cleaner has not renamed all of
+		// its output yet.
 		if len(unfinished) > 0 && base >= slices.Min(unfinished) {
 			continue
 		}

@@ -22,7 +22,8 @@ func WhileStopped(size int64) int64 { return min(size/50, 1<<30) }
 // reservedInodes lets a broker roll segments and write checkpoints.
 const reservedInodes = 1000
 
-// Available returns how many bytes and files may be added to the file system of dir. Each is -1 if it is unknown.
+// Available returns how many bytes and files may be added to the file system of dir. Each is -1 if
+// it is unknown.
 func (reserve Reserve) Available(dir string) (bytes, files int64) {
 	bytes, files = -1, platform.FreeInodes(dir)
 	if total, free := platform.DiskUsage(dir); total > 0 {

@@ -16,7 +16,8 @@ type Summary struct {
 	End       id.Offset `json:"end"`
 	// HighWatermark is Kafka's last checkpoint. If it exceeds End, the replica has lost committed records.
 	HighWatermark id.Offset `json:"highWatermark"`
-	// CheckpointMs is when HighWatermark was written. If Kafka Crashed, more may have been committed in the seconds after.
+	// CheckpointMs is when HighWatermark was written. If Kafka Crashed, more may have been committed
+	// in the seconds after.
 	CheckpointMs int64 `json:"checkpointMs,omitempty"`
 	Crashed      bool  `json:"crashed,omitempty"`
 	// LastEpoch, MaxProducerID and MaxCoordinatorEpoch are -1 if the log has none.
@@ -24,7 +25,8 @@ type Summary struct {
 	MaxProducerID       int64                 `json:"maxProducerId"`
 	MaxCoordinatorEpoch int32                 `json:"maxCoordinatorEpoch"`
 	Open                []log.OpenTransaction `json:"open,omitempty"`
-	// SourceBytes and Bytes are the sizes before and after conversion. TornBytes of incomplete writes were left out.
+	// SourceBytes and Bytes are the sizes before and after conversion. TornBytes of incomplete writes
+	// were left out.
 	SourceBytes int64 `json:"sourceBytes"`
 	Bytes       int64 `json:"bytes"`
 	TornBytes   int64 `json:"tornBytes,omitempty"`
@@ -77,9 +79,10 @@ func epochAt(epochs []log.EpochStart, offset id.Offset) id.LeaderEpoch {
 // comparableFrom returns the offset from which the replica has every batch as the leader wrote it.
 func (s Summary) comparableFrom() id.Offset { return max(s.Start, s.CompactedTo) }
 
-// Identical reports whether the summaries alone show that a replica has all of the leader's records and no others. Align keeps such
-// a replica whole. It can also find a match where Identical cannot, for example if the log start offsets differ.
-// A summary is always identical to itself, which protects the leader's own log.
+// Identical reports whether the summaries alone show that a replica has all of the leader's records
+// and no others. Align keeps such a replica whole. It can also find a match where Identical cannot,
+// for example if the log start offsets differ. A summary is always identical to itself, which
+// protects the leader's own log.
 func (s Summary) Identical(leader Summary) bool {
 	if len(s.Marks) == 0 || len(leader.Marks) == 0 || s.End != leader.End || s.Marks[0] != leader.Marks[0] || s.Start > leader.Start {
 		return false
@@ -87,8 +90,9 @@ func (s Summary) Identical(leader Summary) bool {
 	return s.Digest == leader.Digest || s.comparableFrom() < s.End || leader.Start == leader.End || s.endsInEpochOf(leader)
 }
 
-// endsInEpochOf reports whether the leader has the replica's last offset in the same leader epoch. By KIP-101 the replica is then a
-// prefix of the leader. Epochs assigned during conversion prove nothing.
+// endsInEpochOf reports whether the leader has the replica's last offset in the same leader epoch.
+// By KIP-101 the replica is then a prefix of the leader. Epochs assigned during conversion prove
+// nothing.
 func (s Summary) endsInEpochOf(leader Summary) bool {
 	return s.End <= leader.End && s.End > max(s.EpochlessTo, leader.EpochlessTo) && s.LastEpoch >= 0 && s.LastEpoch == epochAt(leader.Epochs, s.End-1)
 }

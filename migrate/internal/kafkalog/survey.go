@@ -55,8 +55,8 @@ const (
 
 var errSampled = errors.New("sample complete")
 
-// Survey estimates the work of importing a log directory from the first entries of each segment. It writes nothing.
-// include is as in Options.
+// Survey estimates the work of importing a log directory from the first entries of each segment. It
+// writes nothing. include is as in Options.
 func Survey(ctx context.Context, dir Dir, include func(id.TopicPartition) bool) (DirSurvey, error) {
 	survey := DirSurvey{Source: dir.Source}
 	replicas, ignored, err := dir.listSource()
@@ -145,7 +145,8 @@ func (s *surveyor) replica(tp id.TopicPartition, path string) (ReplicaSurvey, er
 	return result, nil
 }
 
-// sample returns the size of a segment without preallocated space, the factor by which conversion changes it, and the formats seen.
+// sample returns the size of a segment without preallocated space, the factor by which conversion
+// changes it, and the formats seen.
 func (s *surveyor) sample(segment sourceSegment, intactTo id.Offset) (size int64, growth float64, formats []int, err error) {
 	var stored, converted int64
 	err = s.reader.each(segment, intactTo, func(b record.Batch) error {

@@ -8,7 +8,8 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/ratelimit"
 )
 
-// workers is the number of replicas processed at once. Each needs its buffers and the indexes of one segment, about 20 MB at most.
+// workers is the number of replicas processed at once. Each needs its buffers and the indexes of
+// one segment, about 20 MB at most.
 const workers = 4
 
 // meter reports progress and limits the rate of reads.

@@ -7,8 +7,9 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// AccessFindings reports the ZooKeeper clients that an authorizer with these settings would lock out. barnabas applies Kafka's ACLs
-// to Kafka's znodes, whereas a group that kept its offsets in ZooKeeper needed no ACL before.
+// AccessFindings reports the ZooKeeper clients that an authorizer with these settings would lock
+// out. barnabas applies Kafka's ACLs to Kafka's znodes, whereas a group that kept its offsets in
+// ZooKeeper needed no ACL before.
 func (c *Cluster) AccessFindings(superUsers []string, allowIfNoACL bool) []Finding {
 	policy, anonymous := acl.Policy{SuperUsers: superUsers, Open: allowIfNoACL}, acl.Client{Principal: "User:ANONYMOUS"}
 	if policy.Super(anonymous) {

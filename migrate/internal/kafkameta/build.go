@@ -30,7 +30,8 @@ type Result struct {
 	Findings []Finding                              // warnings, in addition to the Cluster's
 }
 
-// zooKeeperEpochMargin covers the elections that an ensemble may hold after it was read: its clients must not have seen a higher zxid than ours.
+// zooKeeperEpochMargin covers the elections that an ensemble may hold after it was read: its
+// clients must not have seen a higher zxid than ours.
 const zooKeeperEpochMargin = 1000
 
 type builder struct {
@@ -73,7 +74,8 @@ func (b *builder) header() state.ImportHeader {
 	c := b.Cluster
 	h := state.ImportHeader{ClusterID: c.ID(), SourceZXID: id.ZXID(c.Zxid), Term: id.Term(max(c.Zxid, c.IssuedZxid)>>32) + zooKeeperEpochMargin,
 		ControllerEpoch: c.ControllerEpoch, NextProducerID: c.NextProducerID, WallMs: b.Now.UnixMilli()}
-	// The coordinator epoch in markers is the controller epoch in barnabas, and the internal partition's leader epoch in Kafka.
+	// The coordinator epoch in markers is the controller epoch in barnabas, and the internal
+	// partition's leader epoch in Kafka.
 	for _, name := range []string{OffsetsTopic, TransactionsTopic} {
 		t, _ := c.Topic(name)
 		for _, p := range t.Partitions {

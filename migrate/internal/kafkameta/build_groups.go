@@ -15,7 +15,8 @@ import (
 // foreverMs is a retention of a thousand years, which can be added to a timestamp.
 const foreverMs = 1000 * 365 * 24 * 3600 * 1000
 
-// mergeShares takes each group and transactional id from the share of its coordinator.
+// mergeShares takes each group and transactional ID from its last coordinator's Share (that
+// broker's part of the internal topics).
 func (b *builder) mergeShares() {
 	groupOwners, transactionOwners := b.coordinators(OffsetsTopic), b.coordinators(TransactionsTopic)
 	for _, s := range b.Shares {
@@ -36,7 +37,8 @@ func (b *builder) mergeShares() {
 	b.transactions = onePerName(b.transactions, len(transactionOwners), func(t Transaction) (string, int32) { return t.ID, t.Partition })
 }
 
-// onePerName sorts by name. If partitions were added to an internal topic, a name can be in two of them, and Kafka uses the one that it hashes to.
+// onePerName sorts by name. If partitions were added to an internal topic, a name can be in two of
+// them, and Kafka uses the one that it hashes to.
 func onePerName[T any](all []T, partitions int, place func(T) (string, int32)) []T {
 	name := func(x T) string { name, _ := place(x); return name }
 	rank := func(x T) int32 {

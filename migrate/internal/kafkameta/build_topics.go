@@ -50,7 +50,8 @@ func (b *builder) addTopics() error {
 	return nil
 }
 
-// partition keeps in the ISR the replicas whose logs equal the authoritative one, so that any of them can lead.
+// partition keeps in the ISR the replicas whose logs equal the authoritative one, so that any of
+// them can lead.
 func (b *builder) partition(tp id.TopicPartition, p Partition) state.Partition {
 	logs := b.logs[tp]
 	row := state.Partition{Replicas: p.Replicas, LeaderEpoch: max(p.LeaderEpoch, 0) + 1} // converted batches have epoch 0
@@ -70,7 +71,8 @@ func (b *builder) partition(tp id.TopicPartition, p Partition) state.Partition {
 	return row
 }
 
-// authoritative chooses the last leader. Another replica is chosen only for its committed records, never for the length of its log.
+// authoritative chooses the last leader. Another replica is chosen only for its committed records,
+// never for the length of its log.
 func (b *builder) authoritative(tp id.TopicPartition, p Partition) id.BrokerID {
 	logs, name := b.logs[tp], partitionName(tp.Topic, tp.Partition)
 	candidates := b.Cluster.candidates(p)
@@ -135,7 +137,8 @@ func (b *builder) missing(broker id.BrokerID, partition string) {
 		"adopt that broker with all its log.dirs and check that this is the right ensemble; if the broker is lost, start Kafka and let it elect other leaders", partition)
 }
 
-// topicConfig raises retention.bytes by as much as the conversion has grown the logs, so that the same records fit.
+// topicConfig raises retention.bytes by as much as the conversion has grown the logs, so that the
+// same records fit.
 func (b *builder) topicConfig(t Topic) map[string]string {
 	values := map[string]string{}
 	maps.Copy(values, b.Cluster.Config("topics", t.Name))

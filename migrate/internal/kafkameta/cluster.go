@@ -1,7 +1,8 @@
 // Package kafkameta converts metadata between a Kafka cluster with ZooKeeper and barnabas's state.
 //
-// Parse reads the znodes and ReadShare the internal topics; Build makes the first state from both. PlanRollback is the reverse.
-// Only ReadShare and Rollback.Write do I/O, and equal input gives equal output.
+// Parse reads the znodes and ReadShare the internal topics; Build makes the first state from both.
+// PlanRollback is the reverse. Only ReadShare and Rollback.Write do I/O, and equal input gives
+// equal output.
 package kafkameta
 
 import (
@@ -75,8 +76,8 @@ type Partition struct {
 	LeaderEpoch   id.LeaderEpoch // -1: it never had a leader
 }
 
-// LastLeader is the replica whose log is authoritative. It is NoBroker if ZooKeeper does not say: with unclean elections enabled,
-// old releases empty the ISR when its last member stops.
+// LastLeader is the replica whose log is authoritative. It is NoBroker if ZooKeeper does not say:
+// with unclean elections enabled, old releases empty the ISR when its last member stops.
 func (p Partition) LastLeader() id.BrokerID {
 	switch {
 	case slices.Contains(p.Replicas, p.Leader):
@@ -159,7 +160,8 @@ func offsetPath(group, topic string, partition int32) string {
 	return fmt.Sprintf("%s/offsets/%s/%d", state.GroupDir(group), topic, partition)
 }
 
-// Fingerprint covers the cluster id, assignments, leaders and ISRs, which stay the same while Kafka is stopped.
+// Fingerprint covers the cluster id, assignments, leaders and ISRs, which stay the same while Kafka
+// is stopped.
 func (c *Cluster) Fingerprint() string {
 	sum := sha256.Sum256(fmt.Append(nil, c.ID(), c.ControllerEpoch, c.Topics))
 	return fmt.Sprintf("%x", sum[:12])

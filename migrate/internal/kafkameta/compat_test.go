@@ -21,7 +21,8 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
 )
 
-// After a rollback each release serves the offsets, accepts the group's member and commits the open transaction.
+// After a rollback each release serves the offsets, accepts the group's member and commits the open
+// transaction.
 func TestKafkaLoadsRollback(t *testing.T) {
 	for _, release := range releases {
 		t.Run(string(release), func(t *testing.T) {

@@ -12,7 +12,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// The first two bytes of a key in __consumer_offsets. Kafka 0.8 writes offset keys with version 0 and the same fields.
+// The first two bytes of a key in __consumer_offsets. Kafka 0.8 writes offset keys with version 0
+// and the same fields.
 const (
 	offsetKeyVersion = 1
 	groupKeyVersion  = 2
@@ -35,7 +36,8 @@ type lastValue struct {
 	Data []byte
 }
 
-// supersedes reports whether the key was written after v. The order of the records counts, not that of the markers.
+// supersedes reports whether the key was written after v. The order of the records counts, not that
+// of the markers.
 func (all lastValues) supersedes(key string, v *lastValue) bool {
 	return all[key] != nil && all[key].At > v.At
 }

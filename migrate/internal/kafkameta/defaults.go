@@ -11,8 +11,9 @@ type Default struct {
 
 const unlimited = "9223372036854775807"
 
-// sourceDefaults are Kafka's defaults that differ from barnabas's, in the releases [from, before). defaults_test.go compares them with
-// those recorded from Kafka's jars, and lists the differences that are not kept.
+// sourceDefaults are Kafka's defaults that differ from barnabas's, in the releases [from, before).
+// defaults_test.go compares them with those recorded from Kafka's jars, and lists the differences
+// that are not kept.
 var sourceDefaults = []struct {
 	from, before Release
 	inherits     string // the key whose value Kafka uses instead, if it is set
@@ -37,7 +38,8 @@ var sourceDefaults = []struct {
 	{"", "", "", Default{"zookeeper.set.acl", "false", "tools that write to ZooKeeper need no new credentials"}},
 }
 
-// KeptDefaults returns the settings that make barnabas behave like a release where the properties leave them unset.
+// KeptDefaults returns the settings that make barnabas behave like a release where the properties
+// leave them unset.
 func KeptDefaults(r Release, properties map[string]string) (kept []Default) {
 	for _, d := range sourceDefaults {
 		if _, set := properties[d.Key]; set || r.Before(d.from) || d.before != "" && !r.Before(d.before) {

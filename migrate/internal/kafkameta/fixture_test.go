@@ -70,7 +70,8 @@ func offsetAt(offset id.Offset, ms int64) []Offset {
 	return []Offset{{Topic: "events", Offset: offset, LeaderEpoch: -1, Metadata: "note", CommitMs: ms}}
 }
 
-// sourceInput has a group with a member, an open transaction with a pending offset, and a diverged replica on broker 2.
+// sourceInput has a group with a member, an open transaction with a pending offset, and a diverged
+// replica on broker 2.
 func sourceInput(t testing.TB, tree *zkclient.Tree) Input {
 	t.Helper()
 	c, err := Parse(tree, "/kafka")

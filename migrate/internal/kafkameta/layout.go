@@ -45,7 +45,8 @@ type producerIDsDoc struct {
 	End     int64       `json:"block_end,string"`
 }
 
-// rollbackDoc marks a complete rollback. It has what clients may remember of barnabas and Kafka cannot store, for the next adoption.
+// rollbackDoc marks a complete rollback. It has what clients may remember of barnabas and Kafka
+// cannot store, for the next adoption.
 type rollbackDoc struct {
 	Zxid           int64             `json:"zxid,string"`
 	NextProducerID int64             `json:"next_producer_id,string"`
@@ -64,7 +65,8 @@ func topLevel(path string) string {
 	return name
 }
 
-// Brokers coordinate through the znodes within the first list and below the second. They mean nothing to the other system.
+// Brokers coordinate through these znodes: the subtrees in the first list, and the descendants of
+// the second. They are not copied in either direction.
 var (
 	coordinationZnodes = []string{"/controller", epochPath, producerIDsPath, "/cluster/id", "/feature", "/migration", state.ReassignedPath,
 		"/admin/preferred_replica_election", state.ServersPath, rollbackPath}
@@ -77,7 +79,8 @@ func isCoordination(path string) bool {
 		slices.ContainsFunc(coordinationDirs, func(dir string) bool { return below(path, dir) })
 }
 
-// isCopied reports whether a znode has the same data in both systems. Topics and configurations are converted instead.
+// isCopied reports whether a znode has the same data in both systems. Topics and configurations are
+// converted instead.
 func isCopied(path string) bool {
 	converted := []string{topicsPath, "/config/topics", "/config/brokers", "/config/clients", "/config/users", "/config/ips"}
 	return !isCoordination(path) && !slices.ContainsFunc(converted, func(dir string) bool { return below(path, dir) })

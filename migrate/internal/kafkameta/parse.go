@@ -24,7 +24,8 @@ type parser struct {
 	rollback rollbackDoc
 }
 
-// Parse reads the Kafka cluster under a chroot, except for the excluded topics. It fails only if there is none; other problems are in Findings.
+// Parse reads the Kafka cluster under a chroot, except for the excluded topics. It fails only if
+// there is none; other problems are in Findings.
 func Parse(tree *zkclient.Tree, chroot string, excluded ...string) (*Cluster, error) {
 	p := &parser{tree: tree, findings: findings{}, Cluster: &Cluster{Chroot: strings.TrimSuffix(chroot, "/"), Zxid: tree.Zxid,
 		Configs: map[string]map[string]map[string]string{}, Znodes: map[string]zkclient.Node{}, InChroot: map[string]bool{},
@@ -150,7 +151,8 @@ func (p *parser) readInside(path string, n zkclient.Node) {
 	}
 }
 
-// readOutside copies a znode outside the chroot. In barnabas the chroot is an alias of the root, so names can collide.
+// readOutside copies a znode outside the chroot. In barnabas the chroot is an alias of the root, so
+// names can collide.
 func (p *parser) readOutside(path string, n zkclient.Node) {
 	switch top := topLevel(path); {
 	case n.Ephemeral, path == state.ServersPath:

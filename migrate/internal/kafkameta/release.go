@@ -70,7 +70,8 @@ func (p *parser) detectRelease() {
 	}
 }
 
-// ReleaseOfAPIs returns the oldest release that serves these maximum versions, by API key. Kafka has ApiVersions from 0.10.0.
+// ReleaseOfAPIs returns the oldest release that serves these maximum versions, by API key. Kafka
+// has ApiVersions from 0.10.0.
 func ReleaseOfAPIs(maxVersions map[int16]int16) Release {
 	const produce, fetch, listOffsets, metadata, leaderAndISR, joinGroup, createTopics, createACLs, describeLogDirs = 0, 1, 2, 3, 4, 11, 19, 30, 35
 	const addPartitionsToTxn, describeQuotas = 24, 48

@@ -25,7 +25,8 @@ func impliedFormat(r Release, properties map[string]string) string {
 	return ""
 }
 
-// Retention returns the limits that barnabas will apply to a topic on a broker. static has those of its properties.
+// Retention returns the limits that barnabas will apply to a topic on a broker. static has those of
+// its properties.
 func (c *Cluster) Retention(topic string, broker id.BrokerID, r Release, properties map[string]string, static kafkalog.Retention) kafkalog.Retention {
 	values := map[string]string{"cleanup.policy": cmp.Or(strings.ToLower(properties["log.cleanup.policy"]), "delete"),
 		"message.format.version": cmp.Or(properties[formatKey], impliedFormat(r, properties))}

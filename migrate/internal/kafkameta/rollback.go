@@ -50,7 +50,8 @@ type planner struct {
 	cleanOnly       map[string]bool // topics that have a replica outside the ISR
 }
 
-// PlanRollback converts the newest state of a cluster. A plan whose Findings include blockers cannot be written.
+// PlanRollback converts the newest state of a cluster. A plan whose Findings include blockers
+// cannot be written.
 func PlanRollback(view *state.View, in RollbackInput) (*Rollback, error) {
 	if in.Source.ID() != view.ClusterID() {
 		return nil, wrongEnsemble(in.Source.ID(), view.ClusterID())
@@ -178,7 +179,8 @@ func (p *planner) planPartition(topic string, n int32, row *state.Partition) Par
 	return out
 }
 
-// planInternal adds an internal topic if Kafka had it or needs it, and returns its number of partitions. keys is the prefix of its broker settings.
+// planInternal adds an internal topic if Kafka had it or needs it, and returns its number of
+// partitions. keys is the prefix of its broker settings.
 func (p *planner) planInternal(name, keys string, needed bool) int32 {
 	old, existed := p.Source.Topic(name)
 	brokers := p.brokers()
@@ -197,7 +199,8 @@ func (p *planner) planInternal(name, keys string, needed bool) int32 {
 				replicas = append(replicas, b)
 			}
 		}
-		// The leader epoch is Kafka's coordinator epoch, and logs reject markers with a lower one than barnabas wrote.
+		// The leader epoch is Kafka's coordinator epoch, and logs reject markers with a lower one than
+		// barnabas wrote.
 		t.Partitions[n] = Partition{replicas, replicas, replicas[0], max(was.LeaderEpoch, id.LeaderEpoch(p.controllerEpoch))}
 	}
 	p.Topics = append(p.Topics, t)

@@ -10,7 +10,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// never is the first release of what no Kafka with ZooKeeper has.
+// never is the minimum release of features that no ZooKeeper-based Kafka supports.
 const never Release = "4.0"
 
 // entityTypes and quotaKeys have the first release that knows each name.
@@ -40,7 +40,8 @@ func firstRelease(typ, name, key, value string) Release {
 	return "1.1"
 }
 
-// supported returns the settings of an entity that the release accepts or had before, and reports the others.
+// supported returns the settings of an entity that the release accepts or had before, and reports
+// the others.
 func (p *planner) supported(typ, name string) map[string]string {
 	values := map[string]string{}
 	c, ok := p.view.Config(typ, name)
@@ -74,7 +75,8 @@ func (p *planner) planConfigs() {
 	}
 }
 
-// topicConfig expresses a topic's settings so that the release deletes no record earlier than barnabas would.
+// topicConfig expresses a topic's settings so that the release deletes no record earlier than
+// barnabas would.
 func (p *planner) topicConfig(topic string) map[string]string {
 	if Internal(topic) {
 		return p.internalConfig(topic)

@@ -54,7 +54,8 @@ func (p *planner) appendRecord(topic, owner string, batch kafkalog.GeneratedBatc
 	}
 }
 
-// planGroup writes each offset wherever the group's consumers may look for it, and returns the group's records.
+// planGroup writes each offset wherever the group's consumers may look for it, and returns the
+// group's records.
 func (p *planner) planGroup(g *state.Group) (records []record.Record) {
 	if g.Share {
 		p.cannotHold("share groups", g.Name)

@@ -17,11 +17,13 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
 
-// registrationWait exceeds ZooKeeper's default maximum session timeout: a restarted ensemble revives the sessions of killed brokers.
+// registrationWait exceeds ZooKeeper's default maximum session timeout: a restarted ensemble
+// revives the sessions of killed brokers.
 const registrationWait = 45 * time.Second
 
-// Write makes a running ZooKeeper match the plan and returns the number of changes. Kafka must be stopped. Write can be interrupted and repeated;
-// once it is complete it changes nothing more. Outside Kafka's znodes it keeps what applications have written to ZooKeeper since the adoption.
+// Write makes a running ZooKeeper match the plan and returns the number of changes. Kafka must be
+// stopped. Write can be interrupted and repeated; once it is complete it changes nothing more.
+// Outside Kafka's znodes it keeps what applications have written to ZooKeeper since the adoption.
 func (r *Rollback) Write(ctx context.Context, servers zkclient.Servers) (changes int, err error) {
 	if err := blockers(r.Findings); err != nil {
 		return 0, err
@@ -206,7 +208,8 @@ func orOpen(list []jute.ACL) []jute.ACL {
 	return list
 }
 
-// kafkaACL is the ACL that Kafka would give a new znode: that of its topics, without public access to credentials. /consumers is always open.
+// kafkaACL is the ACL that Kafka would give a new znode: that of its topics, without public access
+// to credentials. /consumers is always open.
 func (w *writer) kafkaACL(at string) []jute.ACL {
 	inside, own := w.kafkaPath(at)
 	if !own || within(inside, "/consumers") {

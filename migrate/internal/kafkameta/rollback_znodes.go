@@ -19,7 +19,8 @@ const (
 	maxCounterGap = 1_000_000 // ZooKeeper raises a sequence counter only by creating that many children
 )
 
-// aclDirs and aclOperations have the first release that knows each. An unknown operation stops Kafka's authorizer.
+// aclDirs and aclOperations have the first release that knows each. An unknown operation stops
+// Kafka's authorizer.
 var (
 	aclDirs       = map[string]Release{"/kafka-acl": "0.9", "/kafka-acl/TransactionalId": "0.11", "/kafka-acl/DelegationToken": "1.1", "/kafka-acl/User": "3.3", "/kafka-acl-extended": "2.0"}
 	aclOperations = map[acl.Operation]Release{acl.DescribeConfigs: "0.11", acl.AlterConfigs: "0.11", acl.IdempotentWrite: "0.11", acl.CreateTokens: "3.3", acl.DescribeTokens: "3.3"}
@@ -87,7 +88,8 @@ func (p *planner) copyZnode(prefix, at string, z *state.Znode) {
 	p.put(prefix+at, n)
 }
 
-// implicitDirectory reports whether barnabas has a directory where Kafka may have none. Write creates it if it has children.
+// implicitDirectory reports whether barnabas has a directory where Kafka may have none. Write
+// creates it if it has children.
 func implicitDirectory(at string) bool {
 	if p := state.ParsePath(at); p.Group != "" {
 		return p.Kind == state.PathGroupDir && (at == state.GroupDir(p.Group) || within(at, state.GroupDir(p.Group)+"/offsets"))
@@ -95,7 +97,8 @@ func implicitDirectory(at string) bool {
 	return state.IsRoot(at) || strings.HasPrefix(at, "/kafka-acl") || within(at, "/delegation_token")
 }
 
-// supportedACLs returns the data of an ACL znode without the entries that the release does not know, or nil if none is left.
+// supportedACLs returns the data of an ACL znode without the entries that the release does not
+// know, or nil if none is left.
 func (p *planner) supportedACLs(at string, data []byte) []byte {
 	entries, err := acl.Decode(data)
 	if err != nil {

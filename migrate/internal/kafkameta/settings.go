@@ -44,7 +44,8 @@ func topicKeyOf(brokerKey string) string {
 	return ""
 }
 
-// normalizeSetting spells a value so that barnabas reads it as Kafka did. An unreadable retention would fall back to the default and delete records.
+// normalizeSetting spells a value so that barnabas reads it as Kafka did. An unreadable retention
+// would fall back to the default and delete records.
 func normalizeSetting(key, value string) string {
 	value = strings.TrimSpace(value)
 	switch strings.TrimPrefix(key, "log.") {

@@ -54,8 +54,8 @@ type Transaction struct {
 	Partitions map[string][]int32
 }
 
-// ReadShare decodes the internal partitions that a broker last led, or may have. Its memory grows with the number of keys, not of records.
-// corrupt is as in kafkalog.Dir.
+// ReadShare decodes the internal partitions that a broker last led, or may have. Its memory grows
+// with the number of keys, not of records. corrupt is as in kafkalog.Dir.
 func ReadShare(ctx context.Context, c *Cluster, broker id.BrokerID, logDirs []string, corrupt ...string) (*Share, error) {
 	return ShareCache("").Read(ctx, c, broker, logDirs, corrupt...)
 }

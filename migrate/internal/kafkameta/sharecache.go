@@ -14,8 +14,9 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
-// ShareCache is a directory of checkpoints of the internal partitions. It keeps their size out of the downtime: without compaction,
-// __consumer_offsets can be a cluster's largest topic. A missing, corrupt or outdated checkpoint only costs time.
+// ShareCache is a directory of checkpoints of the internal partitions. It keeps their size out of
+// the downtime: without compaction, __consumer_offsets can be a cluster's largest topic. A missing,
+// corrupt or outdated checkpoint only costs time.
 type ShareCache string
 
 // checkpoint is stored as a SHA-256 sum followed by a gob.
@@ -26,7 +27,8 @@ type checkpoint struct {
 	Pending  map[int64]lastValues
 }
 
-// Prepare reads all local replicas of the internal topics while Kafka runs, since leadership moves when it stops. A rate of 0 means no limit.
+// Prepare reads all local replicas of the internal topics while Kafka runs, since leadership moves
+// when it stops. A rate of 0 means no limit.
 func (cache ShareCache) Prepare(ctx context.Context, logDirs []string, bytesPerSecond int64, corrupt ...string) error {
 	paths, err := internalReplicas(logDirs)
 	if err != nil {

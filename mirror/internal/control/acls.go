@@ -144,7 +144,8 @@ func (r *round) planPattern(m *state.Mirror, p acl.Pattern, local, remote []acl.
 	return c
 }
 
-// coversResource reports whether the clients of the sorted mirrored topics may depend on a resource pattern.
+// coversResource reports whether the clients of the sorted mirrored topics may depend on a resource
+// pattern.
 func (r *round) coversResource(p acl.Pattern, topics []string) bool {
 	switch p.Type {
 	case acl.Topic:
@@ -156,7 +157,8 @@ func (r *round) coversResource(p acl.Pattern, topics []string) bool {
 	return p.Type == acl.TransactionalID
 }
 
-// changeACL tracks an entry before it is added and until it is removed, so that a new controller can finish the change.
+// changeACL tracks an entry before it is added and until it is removed, so that a new controller
+// can finish the change.
 func (r *round) changeACL(ctx context.Context, c aclChange) error {
 	if err := r.trackACLs(ctx, c.track, nil); err != nil || len(c.add)+len(c.remove) == 0 {
 		return err

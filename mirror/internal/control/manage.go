@@ -25,7 +25,8 @@ func (s *Service) create(ctx context.Context, name string, req api.Request) (*ap
 	return s.configure(ctx, state.Mirror{Name: name, MirrorSettings: state.MirrorSettings{Topics: ".*", Groups: ".*"}}, req)
 }
 
-// configure applies a request's settings to m and stores it. All but a new rate limit is checked against the source first.
+// configure applies a request's settings to m and stores it. All but a new rate limit is checked
+// against the source first.
 func (s *Service) configure(ctx context.Context, m state.Mirror, req api.Request) (*api.Response, error) {
 	if err := s.merge(&m, req); err != nil {
 		return nil, err

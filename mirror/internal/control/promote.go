@@ -21,7 +21,8 @@ func alreadyWritable() *api.Response {
 	return &api.Response{Warnings: []string{"the selected topics are already writable"}}
 }
 
-// promote makes one attempt at a planned switch. It keeps no state, so a caller that gives up leaves the mirror running.
+// promote makes one attempt at a planned switch. It keeps no state, so a caller that gives up
+// leaves the mirror running.
 func (s *Service) promote(ctx context.Context, m *state.Mirror, req api.Request) (*api.Response, error) {
 	switch topics, err := selectTopics(s.View(), m, req.Topics); {
 	case err != nil:
@@ -140,7 +141,8 @@ func (s *Service) promoteOver(ctx context.Context, l *link, m *state.Mirror, req
 	return resp, nil
 }
 
-// obstacle returns why a partition cannot be promoted yet, or "". It takes the source's ends before and after the quiet period.
+// obstacle returns why a partition cannot be promoted yet, or "". It takes the source's ends before
+// and after the quiet period.
 func obstacle(p api.Partition, before, after map[id.TopicPartition]int64) string {
 	tp := id.TopicPartition{Topic: p.Topic, Partition: p.Partition}
 	first, wasKnown := before[tp]

@@ -32,7 +32,7 @@ type round struct {
 	mirror         *state.Mirror
 	remote         *source.Cluster
 	topics, groups filter
-	only           *regexp.Regexp // restricts the topics further; nil: no
+	only           *regexp.Regexp // optional further filter on topics
 	dryRun         bool
 
 	problems findings // prevent a promotion
@@ -81,7 +81,8 @@ func (r *round) original(t *state.Topic) *source.Topic {
 	return remote
 }
 
-// writeAll commits independent commands concurrently, so that they share log entries. Failures go to problems, by subject.
+// writeAll commits independent commands concurrently, so that they share log entries. Failures go
+// to problems, by subject.
 func (r *round) writeAll(ctx context.Context, commands map[string][]*statepb.Command) {
 	var mu sync.Mutex
 	err := zkclient.Each(ctx, slices.Sorted(maps.Keys(commands)), func(ctx context.Context, subject string) error {

@@ -96,7 +96,8 @@ func keyOf(p api.Partition) id.TopicPartition {
 	return id.TopicPartition{Topic: p.Topic, Partition: p.Partition}
 }
 
-// checkNoNewPartitions fails if partitions that the round does not know may hold part of a sample's transactions.
+// checkNoNewPartitions fails if partitions that the round does not know may hold part of a sample's
+// transactions.
 func (r *round) checkNoNewPartitions(ctx context.Context) error {
 	now, err := r.remote.Refresh(ctx)
 	if err != nil {

@@ -1,5 +1,10 @@
-// Package control is the control plane of mirroring. On the Raft leader it copies topics, settings, ACLs and consumer offsets
-// from each mirror's source, and runs the operator's actions. Partition leaders copy the records.
+// Package control is the control plane of mirroring. On the Raft leader it copies topics, settings,
+// ACLs and consumer offsets from each mirror's source, and runs the operator's actions. Partition
+// leaders copy the records.
+//
+// A Service runs one worker goroutine per mirror, which polls the source in rounds. Each round
+// samples log ends and group offsets. A sample is a candidate until the local cluster (the copy)
+// has all its records, and then becomes the checkpoint to which a failover rolls back.
 package control
 
 import (
@@ -74,7 +79,8 @@ func (s *Service) Wait() {
 	s.running.Wait()
 }
 
-// worker reconciles the workers with the metadata and returns that of one mirror, or nil. New settings get a new worker.
+// worker reconciles the workers with the metadata and returns that of one mirror, or nil. New
+// settings get a new worker.
 func (s *Service) worker(name string) *worker {
 	s.mu.Lock()
 	defer s.mu.Unlock()

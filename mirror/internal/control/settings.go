@@ -9,7 +9,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// inheritedSettings decide which records a topic keeps. The copy gets the source's value even if that is a broker default there.
+// inheritedSettings decide which records a topic keeps. The copy gets the source's value even if
+// that is a broker default there.
 var inheritedSettings = []string{"cleanup.policy", "retention.ms", "retention.bytes", "delete.retention.ms", "min.compaction.lag.ms", "message.timestamp.type"}
 
 // stockMaxMessageBytes is Kafka's default since 2.5. Earlier defaults are slightly lower.
@@ -24,7 +25,8 @@ func followsSource(name, value string) bool {
 	return slices.Contains(inheritedSettings, name)
 }
 
-// clusterSpecific reports whether a setting is about one cluster's replicas or storage. The mirror neither copies nor removes it.
+// clusterSpecific reports whether a setting is about one cluster's replicas or storage. The mirror
+// neither copies nor removes it.
 func clusterSpecific(name string) bool {
 	return strings.HasSuffix(name, ".throttled.replicas") || strings.HasPrefix(name, "remote.") || strings.HasPrefix(name, "local.retention.") ||
 		name == "unclean.leader.election.enable" || name == "message.format.version"

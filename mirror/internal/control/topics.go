@@ -103,7 +103,8 @@ const lineageBytes = 12
 
 func sameLineage(a, b id.TopicID) bool { return bytes.Equal(a[:lineageBytes], b[:lineageBytes]) }
 
-// localID returns the id for a new copy. The id of a deleted topic is never reused: brokers would take the new logs for leftovers.
+// localID returns the id for a new copy. The id of a deleted topic is never reused: brokers would
+// take the new logs for leftovers.
 func localID(original id.TopicID, deleted map[id.TopicID]bool) id.TopicID {
 	if original == (id.TopicID{}) {
 		_, _ = rand.Read(original[:]) // never fails
