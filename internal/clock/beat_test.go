@@ -6,14 +6,14 @@ import (
 	"time"
 )
 
-type since struct{ start time.Time }
+type elapsedClock struct{ start time.Time }
 
-func (s since) Now() time.Time      { return time.Now() }
-func (s since) Boot() time.Duration { return time.Since(s.start) + 130*time.Millisecond }
+func (s elapsedClock) Now() time.Time      { return time.Now() }
+func (s elapsedClock) Boot() time.Duration { return time.Since(s.start) + 130*time.Millisecond }
 
 func TestBeatFallsOnMultiples(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := since{time.Now()}
+		c := elapsedClock{time.Now()}
 		b := NewBeat(c, 200*time.Millisecond)
 		defer b.Stop()
 		for want := 200 * time.Millisecond; want <= 2*time.Second; want += 200 * time.Millisecond {

@@ -9,4 +9,4 @@ import (
 )
 
 // withSkew adds the injected skew to a wall clock reading. Boot time is never skewed.
-func struck(t time.Time) time.Time { return t.Add(faultinject.Now().Clock) }
+func withSkew(t time.Time) time.Time { return t.Add(faultinject.Now().Clock) }

@@ -24,7 +24,7 @@ type System struct{}
 var _ Clock = System{}
 
 // Now returns time.Now.
-func (System) Now() time.Time { return struck(time.Now()) }
+func (System) Now() time.Time { return withSkew(time.Now()) }
 
 // Boot returns the operating system's time since boot, including suspend.
 func (System) Boot() time.Duration { return platform.Boot() }

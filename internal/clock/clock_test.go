@@ -12,8 +12,8 @@ import (
 // Leases need a clock that advances during suspend. A time namespace simulates a one-day suspend: it
 // moves CLOCK_BOOTTIME and leaves CLOCK_MONOTONIC alone.
 func TestBootCountsSuspend(t *testing.T) {
-	const tell = "BARNABAS_TEST_TELL_BOOT"
-	if os.Getenv(tell) != "" {
+	const childEnv = "BARNABAS_TEST_TELL_BOOT"
+	if os.Getenv(childEnv) != "" {
 		fmt.Printf("boot=%d\n", System{}.Boot())
 		return
 	}
@@ -22,7 +22,7 @@ func TestBootCountsSuspend(t *testing.T) {
 		t.Fatalf("%v since boot", before)
 	}
 	cmd := exec.Command("unshare", "--user", "--map-root-user", "--time", "--boottime", "86400", "--fork", os.Args[0], "-test.run=^TestBootCountsSuspend$")
-	cmd.Env = append(os.Environ(), tell+"=1")
+	cmd.Env = append(os.Environ(), childEnv+"=1")
 	out, err := cmd.CombinedOutput()
 	var later time.Duration
 	_, rest, ok := strings.Cut(string(out), "boot=")

@@ -5,4 +5,4 @@ package clock
 import "time"
 
 // withSkew injects clock skew in chaos builds, and does nothing in this one.
-func struck(t time.Time) time.Time { return t }
+func withSkew(t time.Time) time.Time { return t }

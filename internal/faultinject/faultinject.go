@@ -12,35 +12,35 @@ import (
 )
 
 // Faults holds the faults that the control file requests.
-type Orders struct {
+type Faults struct {
 	Disk   string
 	Sync   time.Duration // added to every sync
 	Reject []string      // addresses that refuse connections
 	Clock  time.Duration
 }
 
-const lookEvery = 20 * time.Millisecond
+const pollInterval = 20 * time.Millisecond
 
 // File is the path of the control file, or "" if there is none.
 var File = os.Getenv("BARNABAS_STRIKE")
 
-var present atomic.Pointer[Orders]
+var current atomic.Pointer[Faults]
 
 func init() {
-	present.Store(&Orders{})
+	current.Store(&Faults{})
 	if File == "" {
 		return
 	}
-	present.Store(read(File)) // before anything else runs
+	current.Store(read(File)) // before anything else runs
 	go func() {
-		for range time.Tick(lookEvery) {
-			present.Store(read(File))
+		for range time.Tick(pollInterval) {
+			current.Store(read(File))
 		}
 	}()
 }
 
-func read(file string) *Orders {
-	o := &Orders{}
+func read(file string) *Faults {
+	o := &Faults{}
 	text, err := os.ReadFile(file)
 	if err != nil {
 		return o
@@ -61,7 +61,7 @@ func read(file string) *Orders {
 }
 
 // Now returns the faults currently in effect.
-func Now() Orders { return *present.Load() }
+func Now() Faults { return *current.Load() }
 
 // Control is a net.Dialer.Control that refuses connections as a firewall's REJECT rule does.
 func Control(_, address string, _ syscall.RawConn) error {

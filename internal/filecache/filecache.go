@@ -13,7 +13,7 @@ import (
 )
 
 // CheckInterval is the minimum interval between checks for changes, and between retries of a failed reload.
-const LookEvery = time.Second
+const CheckInterval = time.Second
 
 // remindEvery is how often a reload that keeps failing in the same way is logged.
 const remindEvery = 5 * time.Minute
@@ -84,7 +84,7 @@ func (f *Files[T]) check(now time.Time) error {
 }
 
 func (f *Files[T]) refresh(now time.Time) {
-	if now.Sub(f.looked) < LookEvery {
+	if now.Sub(f.looked) < CheckInterval {
 		return
 	}
 	f.looked = now

@@ -32,15 +32,15 @@ func TestFailedReloadIsRetriedAndReported(t *testing.T) {
 		}
 	}
 	step(0, "old", 1, 1)
-	step(LookEvery/2, "old", 1, 1)
-	step(LookEvery, "old", 2, 1)
+	step(CheckInterval/2, "old", 1, 1)
+	step(CheckInterval, "old", 2, 1)
 	step(remindEvery, "old", 3, 2)
 	if got := Failures(); len(got) != 1 || !strings.Contains(got[0], name+": permission denied") {
 		t.Errorf("failures: %q", got)
 	}
 	failure = nil
-	step(LookEvery, "new", 4, 2)
-	step(LookEvery, "new", 4, 2)
+	step(CheckInterval, "new", 4, 2)
+	step(CheckInterval, "new", 4, 2)
 	if got := Failures(); got != nil {
 		t.Errorf("failures after the fix: %q", got)
 	}

@@ -45,24 +45,24 @@ var keySizes = map[int32]int{
 	aes256: 32, etypeID.AES128_CTS_HMAC_SHA1_96: 16, etypeID.AES128_CTS_HMAC_SHA256_128: 16, etypeID.AES256_CTS_HMAC_SHA384_192: 32, etypeID.RC4_HMAC: 16,
 }
 
-func newKey(kind int32) types.EncryptionKey {
-	k := types.EncryptionKey{KeyType: kind, KeyValue: make([]byte, keySizes[kind])}
+func newKey(etype int32) types.EncryptionKey {
+	k := types.EncryptionKey{KeyType: etype, KeyValue: make([]byte, keySizes[etype])}
 	_, _ = rand.Read(k.KeyValue)
 	return k
 }
 
-var made = map[string]*keytab.Keytab{} // by password; key derivation is slow
+var keytabCache = map[string]*keytab.Keytab{} // by password; key derivation is slow
 
 // keysOf returns a keytab with the broker's keys, derived from password.
 func keysOf(t testing.TB, password string) *keytab.Keytab {
 	t.Helper()
-	if made[password] == nil {
-		made[password] = keytab.New()
-		for kind := range keySizes {
-			must(t, made[password].AddEntry(broker, home, password, time.Unix(1e9, 0), 1, kind))
+	if keytabCache[password] == nil {
+		keytabCache[password] = keytab.New()
+		for etype := range keySizes {
+			must(t, keytabCache[password].AddEntry(broker, home, password, time.Unix(1e9, 0), 1, etype))
 		}
 	}
-	return made[password]
+	return keytabCache[password]
 }
 
 func write(t testing.TB, name string, kt *keytab.Keytab) {
@@ -85,39 +85,39 @@ func acceptor(t testing.TB, log *bytes.Buffer) *Acceptor {
 
 // client is a GSSAPI initiator (RFC 4121, RFC 4752) that issues its own ticket in place of a KDC.
 type client struct {
-	name, realm     string // alice@EXAMPLE.COM
-	says            string // realm in the authenticator; default: realm
-	password        string // derives the service key; default: the correct one
-	kind            int32  // encryption type; default: aes256
-	sealed, session int32  // override etype for the service key and the session key
-	ends, clock     time.Duration
-	mutual          bool
-	subkey          bool
-	turned          uint16
-	layer           byte // requested security layer; default: none
-	unsigned        bool
+	name, realm          string // alice@EXAMPLE.COM
+	claimedRealm         string // realm in the authenticator; default: realm
+	password             string // derives the service key; default: the correct one
+	etype                int32  // encryption type; default: aes256
+	ticketEtype, session int32  // override etype for the service key and the session key
+	lifetime, clock      time.Duration
+	mutual               bool
+	subkey               bool
+	rotation             uint16
+	layer                byte // requested security layer; default: none
+	unsigned             bool
 }
 
 // initialToken returns the AP-REQ token, with its authenticator and session key.
-func (c client) shows(t testing.TB) (token []byte, own types.Authenticator, session types.EncryptionKey) {
+func (c client) initialToken(t testing.TB) (token []byte, auth types.Authenticator, session types.EncryptionKey) {
 	t.Helper()
 	now := time.Now().UTC()
-	name, service, kind := types.NewPrincipalName(1, c.name), types.NewPrincipalName(2, broker), cmp.Or(c.kind, aes256)
-	session = newKey(cmp.Or(c.session, kind))
+	name, service, etype := types.NewPrincipalName(1, c.name), types.NewPrincipalName(2, broker), cmp.Or(c.etype, aes256)
+	session = newKey(cmp.Or(c.session, etype))
 	part, err := asn1.Marshal(messages.EncTicketPart{Flags: types.NewKrbFlags(), Key: session, CRealm: c.realm, CName: name, AuthTime: now, StartTime: now,
-		EndTime: now.Add(cmp.Or(c.ends, time.Hour)), RenewTill: now})
+		EndTime: now.Add(cmp.Or(c.lifetime, time.Hour)), RenewTill: now})
 	must(t, err)
-	key, _, err := keysOf(t, cmp.Or(c.password, "secret")).GetEncryptionKey(service, home, 1, cmp.Or(c.sealed, kind))
+	key, _, err := keysOf(t, cmp.Or(c.password, "secret")).GetEncryptionKey(service, home, 1, cmp.Or(c.ticketEtype, etype))
 	must(t, err)
 	secret, err := crypto.GetEncryptedData(asn1tools.AddASNAppTag(part, asnAppTag.EncTicketPart), key, keyusage.KDC_REP_TICKET, 1)
 	must(t, err)
-	own, err = types.NewAuthenticator(cmp.Or(c.says, c.realm), name)
+	auth, err = types.NewAuthenticator(cmp.Or(c.claimedRealm, c.realm), name)
 	must(t, err)
-	own.CTime = own.CTime.Add(c.clock)
+	auth.CTime = auth.CTime.Add(c.clock)
 	if c.subkey {
-		own.SubKey = newKey(kind)
+		auth.SubKey = newKey(etype)
 	}
-	req, err := messages.NewAPReq(messages.Ticket{TktVNO: iana.PVNO, Realm: home, SName: service, EncPart: secret}, session, own)
+	req, err := messages.NewAPReq(messages.Ticket{TktVNO: iana.PVNO, Realm: home, SName: service, EncPart: secret}, session, auth)
 	must(t, err)
 	if c.mutual {
 		types.SetFlag(&req.APOptions, flags.APOptionMutualRequired)
@@ -126,29 +126,29 @@ func (c client) shows(t testing.TB) (token []byte, own types.Authenticator, sess
 	must(t, err)
 	mechanism, err := asn1.Marshal(gssapi.OIDKRB5.OID())
 	must(t, err)
-	return asn1tools.AddASNAppTag(slices.Concat(mechanism, tokenAPReq, message), 0), own, session
+	return asn1tools.AddASNAppTag(slices.Concat(mechanism, tokenAPReq, message), 0), auth, session
 }
 
 // authenticate runs the complete SASL exchange.
-func (c client) logIn(t *testing.T, a *Acceptor) (Client, error) {
+func (c client) authenticate(t *testing.T, a *Acceptor) (Client, error) {
 	t.Helper()
-	token, own, key := c.shows(t)
+	token, auth, key := c.initialToken(t)
 	l := a.Login("192.0.2.1:1234")
-	answer, _, err := l.Step(token)
+	response, _, err := l.Step(token)
 	if err != nil {
 		return Client{}, err
 	}
 	if c.mutual {
-		c.proven(t, answer, own, key)
-		answer, _, err = l.Step(nil)
+		c.verifyAPRep(t, response, auth, key)
+		response, _, err = l.Step(nil)
 		must(t, err)
 	}
 	if c.subkey {
-		key = own.SubKey
+		key = auth.SubKey
 	}
 	var offer gssapi.WrapToken
-	must(t, offer.Unmarshal(answer, true))
-	if ok, err := offer.Verify(key, keyusage.GSSAPI_ACCEPTOR_SEAL); !ok || !bytes.Equal(offer.Payload, []byte{1, 0, 0, 0}) || offer.SndSeqNum != uint64(own.SeqNumber) {
+	must(t, offer.Unmarshal(response, true))
+	if ok, err := offer.Verify(key, keyusage.GSSAPI_ACCEPTOR_SEAL); !ok || !bytes.Equal(offer.Payload, []byte{1, 0, 0, 0}) || offer.SndSeqNum != uint64(auth.SeqNumber) {
 		t.Fatalf("offered: %+v, %v", offer, err)
 	}
 	choice, err := gssapi.NewInitiatorWrapToken(append([]byte{cmp.Or(c.layer, 1), 0, 0, 0}, "somebody else"...), key)
@@ -159,18 +159,18 @@ func (c client) logIn(t *testing.T, a *Acceptor) (Client, error) {
 		token[len(token)-1]++
 	}
 	body := token[gssapi.HdrLen:]
-	by := len(body) - int(c.turned)%len(body)
-	binary.BigEndian.PutUint16(token[6:], c.turned)
+	by := len(body) - int(c.rotation)%len(body)
+	binary.BigEndian.PutUint16(token[6:], c.rotation)
 	copy(body, slices.Concat(body[by:], body[:by]))
-	answer, who, err := l.Step(token)
-	if answer != nil {
-		t.Errorf("unexpected token after the last step: %x", answer)
+	response, who, err := l.Step(token)
+	if response != nil {
+		t.Errorf("unexpected token after the last step: %x", response)
 	}
 	return who, err
 }
 
 // verifyAPRep checks the server's mutual authentication token.
-func (c client) proven(t *testing.T, token []byte, own types.Authenticator, session types.EncryptionKey) {
+func (c client) verifyAPRep(t *testing.T, token []byte, auth types.Authenticator, session types.EncryptionKey) {
 	t.Helper()
 	var mechanism asn1.ObjectIdentifier
 	rest, err := asn1.UnmarshalWithParams(token, &mechanism, "application,explicit,tag:0")
@@ -181,12 +181,12 @@ func (c client) proven(t *testing.T, token []byte, own types.Authenticator, sess
 	must(t, err)
 	var part messages.EncAPRepPart
 	must(t, part.Unmarshal(plain))
-	if !part.CTime.Equal(own.CTime.Truncate(time.Second)) || part.Cusec != own.Cusec || part.SequenceNumber != own.SeqNumber {
-		t.Errorf("AP-REP %+v does not match authenticator %+v", part, own)
+	if !part.CTime.Equal(auth.CTime.Truncate(time.Second)) || part.Cusec != auth.Cusec || part.SequenceNumber != auth.SeqNumber {
+		t.Errorf("AP-REP %+v does not match authenticator %+v", part, auth)
 	}
 }
 
-func TestLogins(t *testing.T) {
+func TestAuthentication(t *testing.T) {
 	a := acceptor(t, &bytes.Buffer{})
 	alice := Client{Principal: "alice@" + home, User: "alice"}
 	for name, c := range map[string]struct {
@@ -197,27 +197,27 @@ func TestLogins(t *testing.T) {
 		"one-way authentication":       {client{name: "alice", realm: home}, alice, ""},
 		"mutual authentication":        {client{name: "alice", realm: home, mutual: true}, alice, ""},
 		"with a subkey":                {client{name: "alice", realm: home, mutual: true, subkey: true}, alice, ""},
-		"with AES-128":                 {client{name: "alice", realm: home, kind: etypeID.AES128_CTS_HMAC_SHA1_96}, alice, ""},
-		"with AES-128 and SHA-256":     {client{name: "alice", realm: home, kind: etypeID.AES128_CTS_HMAC_SHA256_128, subkey: true}, alice, ""},
-		"with AES-256 and SHA-384":     {client{name: "alice", realm: home, kind: etypeID.AES256_CTS_HMAC_SHA384_192, mutual: true}, alice, ""},
-		"with RC4":                     {client{name: "alice", realm: home, kind: etypeID.RC4_HMAC}, Client{}, "RC4"},
-		"with an RC4 service key":      {client{name: "alice", realm: home, sealed: etypeID.RC4_HMAC}, Client{}, "RC4"},
+		"with AES-128":                 {client{name: "alice", realm: home, etype: etypeID.AES128_CTS_HMAC_SHA1_96}, alice, ""},
+		"with AES-128 and SHA-256":     {client{name: "alice", realm: home, etype: etypeID.AES128_CTS_HMAC_SHA256_128, subkey: true}, alice, ""},
+		"with AES-256 and SHA-384":     {client{name: "alice", realm: home, etype: etypeID.AES256_CTS_HMAC_SHA384_192, mutual: true}, alice, ""},
+		"with RC4":                     {client{name: "alice", realm: home, etype: etypeID.RC4_HMAC}, Client{}, "RC4"},
+		"with an RC4 service key":      {client{name: "alice", realm: home, ticketEtype: etypeID.RC4_HMAC}, Client{}, "RC4"},
 		"with a subkey under RC4":      {client{name: "alice", realm: home, session: etypeID.RC4_HMAC, subkey: true}, Client{}, "RC4"},
-		"on Windows":                   {client{name: "alice", realm: home, turned: 12}, alice, ""},
-		"rotation above token length":  {client{name: "alice", realm: home, turned: 60000}, alice, ""},
+		"on Windows":                   {client{name: "alice", realm: home, rotation: 12}, alice, ""},
+		"rotation above token length":  {client{name: "alice", realm: home, rotation: 60000}, alice, ""},
 		"service principal":            {client{name: "storm/two", realm: home}, Client{Principal: "storm/two@" + home, User: "storm"}, ""},
 		"foreign realm":                {client{name: "alice", realm: "OTHER"}, Client{Principal: "alice@OTHER", User: "alice-elsewhere"}, ""},
-		"false realm in authenticator": {client{name: "alice", realm: "OTHER", says: home}, Client{Principal: "alice@OTHER", User: "alice-elsewhere"}, ""},
+		"false realm in authenticator": {client{name: "alice", realm: "OTHER", claimedRealm: home}, Client{Principal: "alice@OTHER", User: "alice-elsewhere"}, ""},
 		"realm without a rule":         {client{name: "alice", realm: "THIRD"}, Client{}, "no rule in sasl.kerberos.principal.to.local.rules matches alice@THIRD"},
 		"three-component name":         {client{name: "a/b/c", realm: home}, Client{}, "must have the form"},
-		"expired ticket":               {client{name: "alice", realm: home, ends: -time.Hour}, Client{}, "expired"},
+		"expired ticket":               {client{name: "alice", realm: home, lifetime: -time.Hour}, Client{}, "expired"},
 		"clock skew":                   {client{name: "alice", realm: home, clock: 10 * time.Minute}, Client{}, "skew"},
 		"ticket for another service":   {client{name: "alice", realm: home, password: "other"}, Client{}, "integrity"},
 		"invalid wrap token checksum":  {client{name: "alice", realm: home, unsigned: true}, Client{}, "not signed"},
 		"confidentiality requested":    {client{name: "alice", realm: home, layer: 4}, Client{}, "SASL_SSL"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			who, err := c.client.logIn(t, a)
+			who, err := c.client.authenticate(t, a)
 			if who != c.want && c.err == "" || (err == nil) != (c.err == "") || err != nil && !strings.Contains(err.Error(), c.err) {
 				t.Errorf("%+v, %v; want %+v, %q", who, err, c.want, c.err)
 			}
@@ -227,7 +227,7 @@ func TestLogins(t *testing.T) {
 
 // A captured token is rejected by every acceptor in the process, and old cache entries expire.
 func TestReplays(t *testing.T) {
-	token, _, _ := client{name: "alice", realm: home}.shows(t)
+	token, _, _ := client{name: "alice", realm: home}.initialToken(t)
 	if _, _, err := acceptor(t, &bytes.Buffer{}).Login("192.0.2.1:1234").Step(token); err != nil {
 		t.Fatal(err)
 	}
@@ -237,12 +237,12 @@ func TestReplays(t *testing.T) {
 	var r replays
 	now := time.Now()
 	for _, c := range []struct {
-		shown string
+		token string
 		after time.Duration
 		want  bool
 	}{{"a", 0, true}, {"x", 2 * skew, true}, {"b", 2*skew + 1, true}, {"x", 4 * skew, false}, {"c", 4*skew + 2, true}} {
-		if got := r.first([]byte(c.shown), now.Add(c.after)); got != c.want {
-			t.Errorf("%s after %v: %v", c.shown, c.after, got)
+		if got := r.first([]byte(c.token), now.Add(c.after)); got != c.want {
+			t.Errorf("%s after %v: %v", c.token, c.after, got)
 		}
 	}
 	if n := len(r.recent) + len(r.before); n != 2 {
@@ -251,7 +251,7 @@ func TestReplays(t *testing.T) {
 }
 
 // A new keytab applies to the next client. An invalid one is ignored, and logged without its content.
-func TestKeytabIsReadAgain(t *testing.T) {
+func TestKeytabReload(t *testing.T) {
 	var log bytes.Buffer
 	a := acceptor(t, &log)
 	replace := func(at int, change func(name string)) {
@@ -262,14 +262,14 @@ func TestKeytabIsReadAgain(t *testing.T) {
 	}
 	old, next := client{name: "alice", realm: home}, client{name: "alice", realm: home, password: "new"}
 	replace(1, func(name string) { must(t, os.WriteFile(name, []byte("\x05\x02\x00\x00\x00\xffsecret"), 0o600)) })
-	if _, err := old.logIn(t, a); err != nil || !strings.Contains(log.String(), "is not a valid keytab") || strings.Contains(log.String(), "secret") {
+	if _, err := old.authenticate(t, a); err != nil || !strings.Contains(log.String(), "is not a valid keytab") || strings.Contains(log.String(), "secret") {
 		t.Errorf("with a broken file: %v %s", err, &log)
 	}
 	replace(2, func(name string) { write(t, name, keysOf(t, "new")) })
-	if _, err := next.logIn(t, a); err != nil {
+	if _, err := next.authenticate(t, a); err != nil {
 		t.Errorf("with the new key: %v", err)
 	}
-	if _, err := old.logIn(t, a); err == nil {
+	if _, err := old.authenticate(t, a); err == nil {
 		t.Error("the old key is still accepted")
 	}
 	if _, err := New(Config{Keytab: a.cfg.Keytab, Principal: "kafka/two.example.com@" + home}, a.log); err == nil || !strings.Contains(err.Error(), "no key for kafka/two") {
@@ -280,7 +280,7 @@ func TestKeytabIsReadAgain(t *testing.T) {
 // Arbitrary tokens must neither authenticate a client nor cause a panic.
 func FuzzLogin(f *testing.F) {
 	a := acceptor(f, &bytes.Buffer{})
-	token, _, _ := client{name: "alice", realm: home, password: "other"}.shows(f)
+	token, _, _ := client{name: "alice", realm: home, password: "other"}.initialToken(f)
 	f.Add(token, []byte{})
 	f.Add([]byte("\x60\x10\x06\x09\x2a\x86\x48\x86\xf7\x12\x01\x02\x02\x01\x00"), []byte("\x05\x04"))
 	f.Fuzz(func(t *testing.T, first, second []byte) {
@@ -314,7 +314,7 @@ func TestKeyVersionMayDiffer(t *testing.T) {
 		write(t, cfg.Keytab, keys)
 		a, err := New(cfg, slog.New(slog.DiscardHandler))
 		must(t, err)
-		if _, err := (client{name: "alice", realm: home}).logIn(t, a); (err == nil) != c.accepted {
+		if _, err := (client{name: "alice", realm: home}).authenticate(t, a); (err == nil) != c.accepted {
 			t.Errorf("keytab %v: %v", c.passwords, err)
 		}
 	}

@@ -53,21 +53,21 @@ func TestNames(t *testing.T) {
 }
 
 // Checks the expected values above against Kafka's implementation.
-func TestNamesAreKafkas(t *testing.T) {
+func TestNamesMatchKafka(t *testing.T) {
 	var questions []string
 	for _, c := range ruled {
 		questions = append(questions, c.rules+"\t"+c.principal)
 	}
-	said := testtool.AskJava(t, testtool.Kafka44, "testdata/Names.java", questions)
+	results := testtool.AskJava(t, testtool.Kafka44, "testdata/Names.java", questions)
 	for i, c := range ruled {
-		if said[i] != c.want {
-			t.Errorf("%s applied to %s: Kafka returns %q, the table has %q", c.rules, c.principal, said[i], c.want)
+		if results[i] != c.want {
+			t.Errorf("%s applied to %s: Kafka returns %q, the table has %q", c.rules, c.principal, results[i], c.want)
 		}
 	}
 }
 
 // Go lowercases U+0130 to a plain i, which would merge two users. Java keeps the dot.
-func TestDottedIStaysAnotherLetter(t *testing.T) {
+func TestDottedILowercasesAsInJava(t *testing.T) {
 	rules, err := ParseNames([]string{"RULE:[1:$1]/L"})
 	must(t, err)
 	if name, err := rules.user([]string{"adm\u0130n"}, home, home); err != nil || name != "admi\u0307n" {

@@ -24,7 +24,7 @@ func TestLeaseCountsFromSending(t *testing.T) {
 	}
 }
 
-func TestProofsTellTheAgeOfOlderTerms(t *testing.T) {
+func TestConfirmReturnsTimeSinceOlderTerm(t *testing.T) {
 	p := NewProofs(100 * s)
 	for _, c := range []struct {
 		term       id.Term
@@ -88,7 +88,7 @@ func TestBookSilence(t *testing.T) {
 	}
 }
 
-func TestBookGrantsOnlyToTheInformed(t *testing.T) {
+func TestGrantRequiresAppliedIndex(t *testing.T) {
 	b := NewBook(0, 0, 7)
 	if b.MayGrant(1, 6) || !b.MayGrant(1, 7) {
 		t.Fatal("a grant must require the term's first entry to be applied")

@@ -14,19 +14,19 @@ type brokerProcess struct {
 	lastSent time.Duration // when the last heartbeat was sent
 	parts    []*replica
 
-	book    *Book // of the controller, nil unless it runs
-	pending []report
-	proving bool
-	probing map[int]bool
+	book       *Book // of the controller, nil unless it runs
+	pending    []report
+	confirming bool
+	probing    map[int]bool
 }
 
 type report struct {
-	from    int
-	process int
-	inc     id.BrokerEpoch
-	applied id.Index
-	sent    time.Duration
-	voted   id.Term
+	from        int
+	process     int
+	brokerEpoch id.BrokerEpoch
+	applied     id.Index
+	sent        time.Duration
+	voted       id.Term
 }
 
 type replica struct {
@@ -51,7 +51,7 @@ func newBroker(n *node) brokerProcess {
 func (n *node) startBroker() {
 	n.every(200*time.Millisecond, n.register)
 	n.every(ReportEvery, n.report)
-	n.every(100*time.Millisecond, n.watch)
+	n.every(100*time.Millisecond, n.maintainISR)
 }
 
 func (n *node) every(d time.Duration, f func()) {
@@ -89,15 +89,15 @@ func (n *node) report() {
 	if n.leader < 0 || !n.registered() {
 		return
 	}
-	leader, r := n.leader, report{from: n.id, process: n.process, inc: n.st.brokers[n.id].inc}
+	leader, r := n.leader, report{from: n.id, process: n.process, brokerEpoch: n.st.brokers[n.id].brokerEpoch}
 	votes := n.lease.Votes(n.lastSent)
 	if n.w.plant.voteBeforeLease {
 		r.voted = n.ownVote()
 	}
-	n.afterDawdling(func() {
+	n.afterHeartbeatDelay(func() {
 		r.sent = n.clock()
 		n.lastSent = max(n.lastSent, r.sent)
-		n.afterDawdling(func() {
+		n.afterHeartbeatDelay(func() {
 			if !n.w.plant.voteBeforeLease && (votes || n.w.plant.voteOfAnotherTerm || n.w.plant.voteReplayed || n.w.plant.nonvoterVotes) {
 				r.voted = n.ownVote()
 			}
@@ -108,8 +108,8 @@ func (n *node) report() {
 }
 
 // afterHeartbeatDelay runs f after the injected scheduling delay, or at once if there is none.
-func (n *node) afterDawdling(f func()) {
-	if d := n.w.dawdle[n.id]; d > 0 {
+func (n *node) afterHeartbeatDelay(f func()) {
+	if d := n.w.heartbeatDelay[n.id]; d > 0 {
 		n.after(n.w.between(d*9/10, d), f)
 		return
 	}
@@ -128,7 +128,7 @@ func (n *node) ownVote() id.Term {
 }
 
 func (n *node) sendReport(leader int, r report, again int) {
-	n.w.send(n.id, leader, func(l *node) { l.reported(r) })
+	n.w.send(n.id, leader, func(l *node) { l.handleReport(r) })
 	if n.w.plant.voteReplayed && again > 0 {
 		n.after(400*time.Millisecond, func() {
 			r.sent, r.applied = n.clock(), id.Index(n.applied)
@@ -137,18 +137,18 @@ func (n *node) sendReport(leader int, r report, again int) {
 	}
 }
 
-func (n *node) reported(r report) {
+func (n *node) handleReport(r report) {
 	row := n.st.brokers[r.from]
-	if n.book == nil || row.inc != r.inc || !row.live {
+	if n.book == nil || row.brokerEpoch != r.brokerEpoch || !row.live {
 		return
 	}
 	n.book.Heard(bid(r.from), r.applied, n.clock())
 	if n.w.plant.grantWithoutProof || n.carried(r) {
-		n.answer([]report{r})
+		n.grantLeases([]report{r})
 		return
 	}
 	n.pending = append(n.pending, r)
-	n.round()
+	n.confirmPending()
 }
 
 // carried reports whether the heartbeat's vote and the leader's form a quorum. It models the fast
@@ -179,30 +179,30 @@ func (n *node) carried(r report) bool {
 
 // confirmPending confirms leadership with a quorum, then acknowledges the heartbeats that arrived
 // before the round began.
-func (n *node) round() {
-	if n.proving || len(n.pending) == 0 {
+func (n *node) confirmPending() {
+	if n.confirming || len(n.pending) == 0 {
 		return
 	}
-	n.proving = true
+	n.confirming = true
 	term, batch := n.term, n.pending
 	n.pending = nil
 	done := false
 	end := func() {
 		if !done && n.term == term && n.book != nil {
-			done, n.proving = true, false
-			n.round()
+			done, n.confirming = true, false
+			n.confirmPending()
 		}
 	}
-	n.prove(term, func() {
-		n.answer(batch)
+	n.confirmLeadership(term, func() {
+		n.grantLeases(batch)
 		end()
 	})
 	n.after(300*time.Millisecond, end)
 }
 
-func (n *node) answer(batch []report) {
+func (n *node) grantLeases(batch []report) {
 	for _, r := range batch {
-		if n.book == nil || n.st.brokers[r.from].inc != r.inc || !n.st.brokers[r.from].live {
+		if n.book == nil || n.st.brokers[r.from].brokerEpoch != r.brokerEpoch || !n.st.brokers[r.from].live {
 			continue
 		}
 		if !n.w.plant.grantToUninformed && !n.book.MayGrant(bid(r.from), r.applied) {
@@ -223,7 +223,7 @@ func (n *node) answer(batch []report) {
 // ---- the controller on the Raft leader ----
 
 func (n *node) startController(term int, b *Book) {
-	n.book, n.pending, n.proving, n.probing = b, nil, false, map[int]bool{}
+	n.book, n.pending, n.confirming, n.probing = b, nil, false, map[int]bool{}
 	n.voting = NewVoting(n.clock(), n.voters())
 	n.controller(term)
 }
@@ -235,20 +235,20 @@ func (n *node) controller(term int) {
 	n.after(50*time.Millisecond, func() { n.controller(term) })
 	for i, row := range n.st.brokers {
 		if row.live && n.book.Silent(bid(i), n.clock()) {
-			n.fence(i, row.inc, false)
+			n.fence(i, row.brokerEpoch, false)
 		}
 	}
 }
 
-func (n *node) fence(b int, inc id.BrokerEpoch, proven bool) {
+func (n *node) fence(b int, brokerEpoch id.BrokerEpoch, knownDead bool) {
 	if n.book == nil || n.probing[b] {
 		return
 	}
 	n.probing[b] = true
 	term := n.term
 	done := n.book.Hold(bid(b))
-	n.w.logf("node %d fences %d, proven %v", n.id, b, proven)
-	at := n.appendLocal(command{kind: "fence", broker: b, inc: inc, proven: proven, term: term})
+	n.w.logf("node %d fences %d, proven %v", n.id, b, knownDead)
+	at := n.appendLocal(command{kind: "fence", broker: b, brokerEpoch: brokerEpoch, knownDead: knownDead, term: term})
 	n.waitApply[at] = func() {
 		n.probing[b] = false
 		done(id.Index(at))
@@ -274,7 +274,7 @@ func (n *node) moveTo(p, leader int) {
 	r := n.st.parts[p]
 	n.w.logf("node %d moves partition %d from %d to %d", n.id, p, r.leader, leader)
 	done := n.book.Hold(bid(r.leader))
-	at := n.appendLocal(command{kind: "elect", part: p, pepoch: r.pepoch, leader: leader, term: n.term})
+	at := n.appendLocal(command{kind: "elect", part: p, partitionEpoch: r.partitionEpoch, leader: leader, term: n.term})
 	n.waitApply[at] = func() { done(id.Index(at)) }
 }
 
@@ -282,13 +282,13 @@ func (n *node) moveTo(p, leader int) {
 func (n *node) suspect(b int) {
 	if n.book != nil && n.st.brokers[b].live {
 		row := n.st.brokers[b]
-		n.probe(b, func() { n.fence(b, row.inc, true) })
+		n.probe(b, func() { n.fence(b, row.brokerEpoch, true) })
 	}
 	if n.votes() && n.leader == b {
 		n.probe(b, func() {
 			if n.leader == b && n.role == "follower" {
 				n.resetTimeout()
-				n.canvass(true, b)
+				n.campaign(true, b)
 			}
 		})
 	}
@@ -300,7 +300,7 @@ func (n *node) suspect(b int) {
 // ---- partitions ----
 
 // reconcile assumes the partition roles that the last applied entry changed.
-func (n *node) follower(before []partRow) {
+func (n *node) reconcile(before []partRow) {
 	for p, r := range n.st.parts {
 		rep := n.parts[p]
 		if rep.epoch == r.epoch && before[p].leader == r.leader || !slices.Contains(r.replicas, n.id) {
@@ -341,7 +341,7 @@ func (n *node) takeOver(p int, r partRow) {
 	}
 }
 
-func (n *node) member(b int) Member { return Member{bid(b), n.st.brokers[b].inc} }
+func (n *node) member(b int) Member { return Member{bid(b), n.st.brokers[b].brokerEpoch} }
 
 func (n *node) others(p int) []Member {
 	var ms []Member
@@ -416,7 +416,7 @@ func (n *node) fetched(p, epoch int, m Member, stamp time.Duration, stamped bool
 }
 
 // maintainISR probes silent followers, and proposes ISR changes, which also clear the grace flag.
-func (n *node) watch() {
+func (n *node) maintainISR() {
 	for p, rep := range n.parts {
 		if rep.leading == nil {
 			continue
@@ -443,9 +443,9 @@ func (n *node) watch() {
 		if !row.grace && len(isr) == len(row.isr) && !slices.ContainsFunc(isr, func(x int) bool { return !slices.Contains(row.isr, x) }) {
 			continue
 		}
-		c := command{kind: "alter", broker: n.id, inc: n.member(n.id).Epoch, part: p, epoch: row.epoch, pepoch: row.pepoch, isr: isr}
+		c := command{kind: "alter", broker: n.id, brokerEpoch: n.member(n.id).Epoch, part: p, epoch: row.epoch, partitionEpoch: row.partitionEpoch, isr: isr}
 		for _, x := range isr {
-			c.isrInc = append(c.isrInc, n.member(x).Epoch)
+			c.isrEpochs = append(c.isrEpochs, n.member(x).Epoch)
 			if !slices.Contains(row.isr, x) {
 				rep.adding[x] = true
 			}

@@ -9,7 +9,7 @@ import (
 
 // A minimal Raft for the lease model (see model_world_test.go), with pre-vote, non-voters and check-quorum.
 
-type entryOf struct {
+type logEntry struct {
 	term   int
 	cmd    command
 	voters int // nodes 0 to voters-1 vote from this entry on
@@ -85,13 +85,13 @@ func (n *node) tickElection() {
 		}
 	case n.votes() && now-n.heardAt > n.timeout && !n.w.noElections:
 		n.resetTimeout()
-		n.canvass(true, -1)
+		n.campaign(true, -1)
 	}
 }
 
 // campaign runs a pre-vote round or an election. dead is a leader that is known to have crashed, or
 // -1; its followers vote without waiting for their timeout.
-func (n *node) canvass(pre bool, dead int) {
+func (n *node) campaign(pre bool, dead int) {
 	term := n.term + 1
 	if !pre {
 		n.role, n.leader, n.vote, n.term = "candidate", -1, n.id, term
@@ -113,7 +113,7 @@ func (n *node) canvass(pre bool, dead int) {
 				votes[v.id] = true
 				if len(votes) == quorum {
 					if pre {
-						n.canvass(false, dead)
+						n.campaign(false, dead)
 					} else {
 						n.lead()
 					}
@@ -180,7 +180,7 @@ func (n *node) appendLocal(c command) int {
 	if c.kind == "voters" {
 		vote = c.broker
 	}
-	n.log = append(n.log, entryOf{n.term, c, vote})
+	n.log = append(n.log, logEntry{n.term, c, vote})
 	n.after(100*time.Microsecond, n.replicate)
 	return len(n.log)
 }
@@ -205,14 +205,14 @@ func (n *node) replicate() {
 		entries := slices.Clone(n.log[from:])
 		term, commit := n.term, n.commit
 		n.w.send(n.id, i, func(f *node) {
-			f.after(n.w.stuck[i]+1, func() { f.appendEntries(n.id, term, from, entries, commit) })
+			f.after(n.w.appendDelay[i]+1, func() { f.appendEntries(n.id, term, from, entries, commit) })
 		})
 	}
 }
 
 // appendEntries needs no consistency check: the follower has acknowledged the prefix before from in
 // this term.
-func (n *node) appendEntries(leader, term, from int, entries []entryOf, commit int) {
+func (n *node) appendEntries(leader, term, from int, entries []logEntry, commit int) {
 	if term < n.term {
 		newer := n.term
 		n.w.send(n.id, leader, func(l *node) {
@@ -273,7 +273,7 @@ func (n *node) apply() {
 		n.applied++
 		before := n.st.parts
 		n.st = n.st.apply(e.cmd, n.applied, n.w.plant)
-		n.follower(before)
+		n.reconcile(before)
 		if e.cmd.kind == "register" && n.book != nil {
 			n.book.Registered(bid(e.cmd.broker), n.clock())
 		}
@@ -329,7 +329,7 @@ func (n *node) confirm(term int) (sinceOlder time.Duration, ok bool) {
 }
 
 // confirmLeadership starts a round of confirmations, and runs f only if a quorum is still in term.
-func (n *node) prove(term int, f func()) {
+func (n *node) confirmLeadership(term int, f func()) {
 	answers, quorum := 0, n.voters()/2+1
 	for i := range n.voters() {
 		n.w.send(n.id, i, func(v *node) {

@@ -10,30 +10,30 @@ import (
 // the broker and partition state in raftmeta/state.
 
 type command struct {
-	kind          string // barrier, register, fence, alter, elect
-	broker        int
-	nonce         int
-	inc           id.BrokerEpoch
-	proven        bool
-	part          int
-	epoch, pepoch int
-	isr           []int
-	isrInc        []id.BrokerEpoch
-	term          int // Raft term of a controller command
-	leader        int
+	kind                  string // barrier, register, fence, alter, elect
+	broker                int
+	nonce                 int
+	brokerEpoch           id.BrokerEpoch
+	knownDead             bool
+	part                  int
+	epoch, partitionEpoch int
+	isr                   []int
+	isrEpochs             []id.BrokerEpoch
+	term                  int // Raft term of a controller command
+	leader                int
 }
 
 type brokerRow struct {
-	inc   id.BrokerEpoch
-	nonce int
-	live  bool
+	brokerEpoch id.BrokerEpoch
+	nonce       int
+	live        bool
 }
 
 type partRow struct {
-	replicas, isr         []int
-	eligible              []int // eligible leader replicas (KIP-966)
-	leader, epoch, pepoch int
-	grace                 bool
+	replicas, isr                 []int
+	eligible                      []int // eligible leader replicas (KIP-966)
+	leader, epoch, partitionEpoch int
+	grace                         bool
 }
 
 // machine is immutable; apply returns the next one.
@@ -63,42 +63,42 @@ func (m *machine) apply(c command, index int, plant plants) *machine {
 		if old.nonce == c.nonce && old.live || old.nonce > c.nonce {
 			return m
 		}
-		n.brokers[c.broker] = brokerRow{inc: id.BrokerEpoch(index), nonce: c.nonce, live: true}
+		n.brokers[c.broker] = brokerRow{brokerEpoch: id.BrokerEpoch(index), nonce: c.nonce, live: true}
 		if old.live {
 			n.handOver(c.broker, true, true, plant)
 		}
 		for p := range n.parts {
 			if r := &n.parts[p]; r.leader < 0 && slices.Contains(append(slices.Clone(r.isr), r.eligible...), c.broker) {
 				n.lead(r, c.broker, true, plant)
-				r.pepoch++
+				r.partitionEpoch++
 			}
 		}
 	case "fence":
-		if old := m.brokers[c.broker]; old.inc != c.inc || !old.live {
+		if old := m.brokers[c.broker]; old.brokerEpoch != c.brokerEpoch || !old.live {
 			return m
 		}
 		n.brokers[c.broker].live = false
-		n.handOver(c.broker, c.proven, false, plant)
+		n.handOver(c.broker, c.knownDead, false, plant)
 	case "alter":
 		r, b := &n.parts[c.part], m.brokers[c.broker]
-		if b.inc != c.inc || !b.live || r.leader != c.broker || r.epoch != c.epoch || r.pepoch != c.pepoch {
+		if b.brokerEpoch != c.brokerEpoch || !b.live || r.leader != c.broker || r.epoch != c.epoch || r.partitionEpoch != c.partitionEpoch {
 			return m
 		}
 		for i, x := range c.isr {
-			if m.brokers[x].inc != c.isrInc[i] || !m.brokers[x].live {
+			if m.brokers[x].brokerEpoch != c.isrEpochs[i] || !m.brokers[x].live {
 				return m
 			}
 		}
 		r.changeISR(c.isr)
 		r.grace = false
-		r.pepoch++
+		r.partitionEpoch++
 	case "elect":
 		r := &n.parts[c.part]
-		if r.pepoch != c.pepoch || !slices.Contains(r.isr, c.leader) || !m.brokers[c.leader].live {
+		if r.partitionEpoch != c.partitionEpoch || !slices.Contains(r.isr, c.leader) || !m.brokers[c.leader].live {
 			return m
 		}
 		n.lead(r, c.leader, false, plant)
-		r.pepoch++
+		r.partitionEpoch++
 	}
 	return n
 }
@@ -130,7 +130,7 @@ func (r *partRow) changeISR(isr []int) {
 
 // handOver elects new leaders for a fenced or restarted broker's partitions. A restarted one still
 // has its log, and stays in the ISRs.
-func (m *machine) handOver(gone int, proven, returned bool, plant plants) {
+func (m *machine) handOver(gone int, knownDead, returned bool, plant plants) {
 	for p := range m.parts {
 		r := &m.parts[p]
 		in := slices.Contains(r.isr, gone)
@@ -153,8 +153,8 @@ func (m *machine) handOver(gone int, proven, returned bool, plant plants) {
 					to = x
 				}
 			}
-			m.lead(r, to, proven, plant)
+			m.lead(r, to, knownDead, plant)
 		}
-		r.pepoch++
+		r.partitionEpoch++
 	}
 }

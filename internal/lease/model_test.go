@@ -57,12 +57,12 @@ func (w *world) heal() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.logf("heal")
-	w.cut, w.slow, w.stuck = map[[2]int]bool{}, map[[2]int]time.Duration{}, map[int]time.Duration{}
-	w.dawdle, w.lagging = map[int]time.Duration{}, map[int]bool{}
+	w.cut, w.slow, w.appendDelay = map[[2]int]bool{}, map[[2]int]time.Duration{}, map[int]time.Duration{}
+	w.heartbeatDelay, w.lagging = map[int]time.Duration{}, map[int]bool{}
 	for _, n := range w.nodes {
 		switch {
 		case !n.up:
-			n.boot0()
+			n.boot()
 		case n.paused:
 			n.resume()
 		}
@@ -86,22 +86,22 @@ func (w *world) fault() {
 		}
 	}
 	other := w.rng.IntN(brokers)
-	forSome := w.between(200*time.Millisecond, 7*time.Second)
+	duration := w.between(200*time.Millisecond, 7*time.Second)
 	switch w.rng.IntN(12) {
 	case 0, 1:
 		w.pauseFor(n, w.between(50*time.Millisecond, 5*time.Second))
 	case 2:
 		w.killFor(n, w.between(20*time.Millisecond, 4*time.Second))
 	case 3, 4:
-		w.cutFor(forSome, [2]int{n.id, other})
+		w.cutFor(duration, [2]int{n.id, other})
 	case 5:
-		w.cutFor(forSome, both(n.id, other)...)
+		w.cutFor(duration, both(n.id, other)...)
 	case 6:
-		w.cutFor(forSome, both(n.id, 0, 1, 2)...)
+		w.cutFor(duration, both(n.id, 0, 1, 2)...)
 	case 9:
-		w.stickFor(n, forSome)
+		w.delayAppendsFor(n, duration)
 	case 10:
-		w.dawdleFor(n, forSome)
+		w.delayHeartbeatsFor(n, duration)
 	case 7:
 		k := [2]int{n.id, other}
 		w.slow[k] = w.between(0, 400*time.Millisecond)
@@ -139,23 +139,23 @@ func (w *world) killFor(n *node, d time.Duration) {
 	n.kill()
 	w.after(d, func() {
 		if !n.up {
-			n.boot0()
+			n.boot()
 		}
 	})
 }
 
-func (w *world) stickFor(n *node, d time.Duration) {
+func (w *world) delayAppendsFor(n *node, d time.Duration) {
 	w.logf("Raft appends to %d are delayed", n.id)
-	w.stuck[n.id] = w.between(0, d)
-	w.after(d, func() { delete(w.stuck, n.id) })
+	w.appendDelay[n.id] = w.between(0, d)
+	w.after(d, func() { delete(w.appendDelay, n.id) })
 }
 
 // delayHeartbeatsFor deschedules a node's heartbeat goroutine between statements, while the rest of
 // the node runs.
-func (w *world) dawdleFor(n *node, d time.Duration) {
+func (w *world) delayHeartbeatsFor(n *node, d time.Duration) {
 	w.logf("heartbeats of %d are delayed", n.id)
-	w.dawdle[n.id] = w.between(0, d)
-	w.after(d, func() { delete(w.dawdle, n.id) })
+	w.heartbeatDelay[n.id] = w.between(0, d)
+	w.after(d, func() { delete(w.heartbeatDelay, n.id) })
 }
 
 // both returns the links between n and others, in both directions.
@@ -222,8 +222,8 @@ var scripts = []struct {
 		}
 		n := w.nodes[voters+w.rng.IntN(brokers-voters)]
 		w.logf("entries to %d come late", n.id)
-		w.stuck[n.id] = w.between(2*time.Second, 5*time.Second)
-		w.after(6*time.Second, func() { delete(w.stuck, n.id) })
+		w.appendDelay[n.id] = w.between(2*time.Second, 5*time.Second)
+		w.after(6*time.Second, func() { delete(w.appendDelay, n.id) })
 		for p, r := range l.st.parts {
 			if r.leader == n.id {
 				l.move(p)
@@ -270,17 +270,17 @@ var scripts = []struct {
 			}
 		}
 		w.after(300*time.Millisecond, func() { // while v still follows the paused leader
-			w.dawdle[v.id] = w.between(2800*time.Millisecond, 3*time.Second)
-			w.after(400*time.Millisecond, func() { delete(w.dawdle, v.id) })
+			w.heartbeatDelay[v.id] = w.between(2800*time.Millisecond, 3*time.Second)
+			w.after(400*time.Millisecond, func() { delete(w.heartbeatDelay, v.id) })
 		})
 		w.after(500*time.Millisecond, func() {
 			if v.votes() {
 				w.lagging[v.id] = true
 			} else {
-				w.stuck[v.id] = 5 * time.Second
+				w.appendDelay[v.id] = 5 * time.Second
 			}
 		})
-		w.after(7*time.Second, func() { delete(w.stuck, v.id); delete(w.lagging, v.id) })
+		w.after(7*time.Second, func() { delete(w.appendDelay, v.id); delete(w.lagging, v.id) })
 		w.after(2600*time.Millisecond, func() {
 			if next := w.raftLeader(); next != nil && next != v {
 				for p, r := range next.st.parts {
@@ -322,8 +322,8 @@ var scripts = []struct {
 			return
 		}
 		other := w.nodes[voters-2-l.id]
-		w.dawdle[l.id] = 4 * time.Second // the leader's own heartbeats would make all voters confirm the term
-		w.after(time.Second, func() { delete(w.dawdle, l.id) })
+		w.heartbeatDelay[l.id] = 4 * time.Second // the leader's own heartbeats would make all voters confirm the term
+		w.after(time.Second, func() { delete(w.heartbeatDelay, l.id) })
 		for o := voters; o < brokers; o++ { // disconnect the non-voters from l and v
 			w.cutFor(2600*time.Millisecond, both(v.id, o)...)
 			w.cutFor(2600*time.Millisecond, both(l.id, o)...)
@@ -353,8 +353,8 @@ var scripts = []struct {
 			return
 		}
 		other := w.nodes[voters-l.id-v.id]
-		w.dawdle[l.id], w.dawdle[other.id] = 4*time.Second, 4*time.Second // so that the lease of v rests on v and l alone
-		w.after(3*time.Second, func() { delete(w.dawdle, l.id); delete(w.dawdle, other.id) })
+		w.heartbeatDelay[l.id], w.heartbeatDelay[other.id] = 4*time.Second, 4*time.Second // so that the lease of v rests on v and l alone
+		w.after(3*time.Second, func() { delete(w.heartbeatDelay, l.id); delete(w.heartbeatDelay, other.id) })
 		w.after(200*time.Millisecond, func() { // later the leader would shrink the ISR, and nobody could take over
 			w.cutFor(4*time.Second, both(v.id, other.id)...)
 			for o := voters; o < brokers; o++ {

@@ -37,17 +37,17 @@ type plants struct {
 }
 
 type world struct {
-	mu     sync.Mutex
-	rng    *rand.Rand
-	start  time.Time
-	plant  plants
-	nodes  []*node
-	nparts int
-	cut    map[[2]int]bool
-	slow   map[[2]int]time.Duration
-	stuck  map[int]time.Duration // delay of Raft appends only, as on a slow disk
-	dawdle map[int]time.Duration // pause between the statements that send a heartbeat
-	taken  map[int64]bool        // instants with an event
+	mu             sync.Mutex
+	rng            *rand.Rand
+	start          time.Time
+	plant          plants
+	nodes          []*node
+	nparts         int
+	cut            map[[2]int]bool
+	slow           map[[2]int]time.Duration
+	appendDelay    map[int]time.Duration // delay of Raft appends only, as on a slow disk
+	heartbeatDelay map[int]time.Duration // pause between the statements that send a heartbeat
+	taken          map[int64]bool        // instants with an event
 
 	lagging map[int]bool // nodes that append entries without applying them
 	over    bool
@@ -70,7 +70,7 @@ const (
 
 func newWorld(seed uint64, p plants) *world {
 	w := &world{rng: rand.New(rand.NewPCG(seed, 7)), start: time.Now(), plant: p, nparts: brokers, cut: map[[2]int]bool{},
-		slow: map[[2]int]time.Duration{}, stuck: map[int]time.Duration{}, dawdle: map[int]time.Duration{}, lagging: map[int]bool{}, taken: map[int64]bool{}}
+		slow: map[[2]int]time.Duration{}, appendDelay: map[int]time.Duration{}, heartbeatDelay: map[int]time.Duration{}, lagging: map[int]bool{}, taken: map[int64]bool{}}
 	w.maxEpoch, w.idle, w.lastSeen = make([]int, w.nparts), make([]time.Duration, w.nparts), make([]time.Duration, w.nparts)
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -80,7 +80,7 @@ func newWorld(seed uint64, p plants) *world {
 		w.nodes = append(w.nodes, n)
 	}
 	for _, n := range w.nodes {
-		n.boot0()
+		n.boot()
 	}
 	return w
 }
@@ -184,7 +184,7 @@ type node struct {
 
 	// durable state
 	term, vote int
-	log        []entryOf
+	log        []logEntry
 
 	// volatile state
 	up, paused bool
@@ -227,7 +227,7 @@ func (n *node) after(d time.Duration, f func()) {
 	})
 }
 
-func (n *node) boot0() {
+func (n *node) boot() {
 	n.up, n.paused, n.backlog = true, false, nil
 	n.process++
 	n.raftProcess, n.brokerProcess = newRaft(n), newBroker(n)

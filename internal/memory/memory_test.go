@@ -82,7 +82,7 @@ func TestGOMEMLIMITTakesPrecedence(t *testing.T) {
 
 // Of a hundred earlier waiters of one host, only one is served before another host or a much
 // smaller request.
-func TestNobodyWaitsBehindACrowd(t *testing.T) {
+func TestSemaphoreIsFairAcrossHostsAndSizes(t *testing.T) {
 	const crowd = 100
 	for host, n := range map[string]int64{"other": mib, "busy": mib / 10} {
 		synctest.Test(t, func(t *testing.T) {
@@ -106,7 +106,7 @@ func TestNobodyWaitsBehindACrowd(t *testing.T) {
 	}
 }
 
-func TestWhichSlowTransfersEnd(t *testing.T) {
+func TestSlowTransfersAreAborted(t *testing.T) {
 	const all = 50
 	for moved, want := range map[int]int{0: all, mib / 200: all, mib / 20: 1, mib / 5: 0} {
 		synctest.Test(t, func(t *testing.T) {
@@ -130,7 +130,7 @@ func TestWhichSlowTransfersEnd(t *testing.T) {
 	}
 }
 
-func TestOtherAddressesHaveRoomForRequests(t *testing.T) {
+func TestQuotaLeavesCapacityForOtherHosts(t *testing.T) {
 	q := NewQuota(6400)
 	if !q.TryAcquire("busy", 6400) || q.TryAcquire("busy", 1) || q.TryAcquire("other", 101) {
 		t.Error("the quota is not enforced")

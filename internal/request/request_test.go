@@ -8,7 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-func TestPlaces(t *testing.T) {
+func TestParsePlace(t *testing.T) {
 	now := time.Date(2026, 12, 24, 12, 0, 0, 0, time.UTC)
 	for text, want := range map[string]struct{ time, in int64 }{ // for offsets 100 to 200, where ListOffsets returns 150
 		"earliest": {Earliest, 150}, "latest": {Latest, 150}, "170": {Earliest, 170}, "7": {Earliest, 100}, "1000": {Earliest, 200},

@@ -16,13 +16,13 @@ import (
 )
 
 // intermediate returns a new CA signed by a.
-func (a *authority) below(name string) *authority {
+func (a *authority) intermediate(name string) *authority {
 	b := &authority{t: a.t}
 	b.cert, b.key = a.sign(name, true)
 	return b
 }
 
-func showing(key *ecdsa.PrivateKey, certs ...*x509.Certificate) tls.Certificate {
+func clientChain(key *ecdsa.PrivateKey, certs ...*x509.Certificate) tls.Certificate {
 	own := tls.Certificate{PrivateKey: key}
 	for _, c := range certs {
 		own.Certificate = append(own.Certificate, c.Raw)
@@ -31,14 +31,14 @@ func showing(key *ecdsa.PrivateKey, certs ...*x509.Certificate) tls.Certificate 
 }
 
 // mutualTLSConfig returns a server configuration that requires client certificates issued by a.
-func (a *authority) wanting() Config {
+func (a *authority) mutualTLSConfig() Config {
 	c := a.stores("broker")["PEM in the configuration"]
 	c.ClientAuth = "required"
 	return c
 }
 
 // connect performs one handshake. It returns whether the session was resumed, and the server's error.
-func visit(t *testing.T, server *tls.Config, own tls.Certificate, version uint16, sessions tls.ClientSessionCache) (resumed bool, err error) {
+func connect(t *testing.T, server *tls.Config, own tls.Certificate, version uint16, sessions tls.ClientSessionCache) (resumed bool, err error) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0") // an unbuffered pipe would deadlock when both ends write
 	must(t, err)
 	defer ln.Close()
@@ -62,39 +62,39 @@ func visit(t *testing.T, server *tls.Config, own tls.Certificate, version uint16
 	return s.ConnectionState().DidResume, err
 }
 
-func TestChainsOfClients(t *testing.T) {
+func TestClientCertificateChains(t *testing.T) {
 	root := newAuthority(t)
-	upper := root.below("upper")
-	lower := upper.below("lower")
+	upper := root.intermediate("upper")
+	lower := upper.intermediate("lower")
 	cert, key := lower.sign("client", false)
-	root.ends = -time.Minute
-	late := root.below("late")
-	root.ends = 0
+	root.lifetime = -time.Minute
+	late := root.intermediate("late")
+	root.lifetime = 0
 	ofLate, lateKey := late.sign("client", false)
-	forged := newAuthority(t).below("upper") // by an authority of the same name
+	forged := newAuthority(t).intermediate("upper") // by an authority of the same name
 	ofForged, forgedKey := forged.sign("client", false)
 	ofClient, clientsKey := (&authority{t: t, cert: cert, key: key}).sign("admin", false)
 	raw, err := x509.CreateCertificate(rand.Reader, &x509.Certificate{SerialNumber: big.NewInt(1), NotAfter: cert.NotAfter,
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}}, root.cert, key.Public(), root.key)
 	must(t, err)
-	server, err := Server(root.wanting(), slog.New(slog.DiscardHandler))
+	server, err := Server(root.mutualTLSConfig(), slog.New(slog.DiscardHandler))
 	must(t, err)
 	for _, tt := range []struct {
 		name    string
 		own     tls.Certificate
 		refused string
 	}{
-		{"in order", showing(key, cert, lower.cert, upper.cert), ""},
-		{"reordered, with extra certificates", showing(key, cert, root.cert, forged.cert, upper.cert, upper.cert, lower.cert), ""},
-		{"missing intermediate", showing(key, cert, lower.cert), "unknown authority"},
-		{"expired intermediate", showing(lateKey, ofLate, late.cert), "expired"},
-		{"forged intermediate", showing(forgedKey, ofForged, forged.cert, upper.cert), "unknown authority"},
-		{"signed by a client", showing(clientsKey, ofClient, cert, lower.cert, upper.cert), "unknown authority"},
+		{"in order", clientChain(key, cert, lower.cert, upper.cert), ""},
+		{"reordered, with extra certificates", clientChain(key, cert, root.cert, forged.cert, upper.cert, upper.cert, lower.cert), ""},
+		{"missing intermediate", clientChain(key, cert, lower.cert), "unknown authority"},
+		{"expired intermediate", clientChain(lateKey, ofLate, late.cert), "expired"},
+		{"forged intermediate", clientChain(forgedKey, ofForged, forged.cert, upper.cert), "unknown authority"},
+		{"signed by a client", clientChain(clientsKey, ofClient, cert, lower.cert, upper.cert), "unknown authority"},
 		{"server-only key usage", tls.Certificate{PrivateKey: key, Certificate: [][]byte{raw}}, "key usage"},
-		{"wrong private key", showing(lateKey, cert, lower.cert, upper.cert), "invalid signature"},
+		{"wrong private key", clientChain(lateKey, cert, lower.cert, upper.cert), "invalid signature"},
 	} {
 		for _, version := range []uint16{tls.VersionTLS12, tls.VersionTLS13} {
-			if _, err := visit(t, server, tt.own, version, nil); (err == nil) != (tt.refused == "") || err != nil && !strings.Contains(err.Error(), tt.refused) {
+			if _, err := connect(t, server, tt.own, version, nil); (err == nil) != (tt.refused == "") || err != nil && !strings.Contains(err.Error(), tt.refused) {
 				t.Errorf("%s, %s: %v", tt.name, tls.VersionName(version), err)
 			}
 		}
@@ -105,40 +105,40 @@ func TestChainsOfClients(t *testing.T) {
 func TestResumedSessions(t *testing.T) {
 	for _, version := range []uint16{tls.VersionTLS12, tls.VersionTLS13} {
 		first, second := newAuthority(t), newAuthority(t)
-		first.ends = 30 * time.Minute
-		between := first.below("between")
-		first.ends = 0
+		first.lifetime = 30 * time.Minute
+		between := first.intermediate("between")
+		first.lifetime = 0
 		cert, key := between.sign("client", false)
-		own, sessions := showing(key, cert, between.cert), tls.NewLRUClientSessionCache(1)
-		files, err := first.wanting().server()
+		own, sessions := clientChain(key, cert, between.cert), tls.NewLRUClientSessionCache(1)
+		files, err := first.mutualTLSConfig().server()
 		must(t, err)
 		server := &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return files, nil }}
 		expect := func(when string, resumes bool) {
 			t.Helper()
-			if resumed, err := visit(t, server, own, version, sessions); err != nil || resumed != resumes {
+			if resumed, err := connect(t, server, own, version, sessions); err != nil || resumed != resumes {
 				t.Errorf("%s, %s: resumed %v, %v", tls.VersionName(version), when, resumed, err)
 			}
 		}
 		expect("at first", false)
 		expect("again", true)
 		files.Time = func() time.Time { return time.Now().Add(45 * time.Minute) }
-		if _, err := visit(t, server, own, version, sessions); err == nil {
+		if _, err := connect(t, server, own, version, sessions); err == nil {
 			t.Errorf("%s: accepted after the intermediate CA expired", tls.VersionName(version))
 		}
 		files.Time, sessions = nil, tls.NewLRUClientSessionCache(1)
 		expect("anew", false)
-		files, err = second.wanting().server()
+		files, err = second.mutualTLSConfig().server()
 		must(t, err)
 		cert, key = second.sign("client", false)
-		own = showing(key, cert)
+		own = clientChain(key, cert)
 		expect("after both sides changed their CA", false)
 	}
 }
 
 // Five untrusted certificates that sign each other could force a hundred signature checks with keys
 // that the client chose. Allocations serve as a measure of the work.
-func TestStrangersChainsAreNotFollowed(t *testing.T) {
-	server, err := Server(newAuthority(t).wanting(), slog.New(slog.DiscardHandler))
+func TestUntrustedChainsCostBoundedWork(t *testing.T) {
+	server, err := Server(newAuthority(t).mutualTLSConfig(), slog.New(slog.DiscardHandler))
 	must(t, err)
 	key := newAuthority(t).key
 	work := func(issuer string) float64 {
@@ -151,7 +151,7 @@ func TestStrangersChainsAreNotFollowed(t *testing.T) {
 			own.Certificate = append(own.Certificate, raw)
 		}
 		return testing.AllocsPerRun(3, func() {
-			if _, err := visit(t, server, own, tls.VersionTLS13, nil); err == nil {
+			if _, err := connect(t, server, own, tls.VersionTLS13, nil); err == nil {
 				t.Error("an untrusted client was accepted")
 			}
 		})

@@ -13,7 +13,7 @@ import (
 // not limited.
 func TestHandshakesAreBounded(t *testing.T) {
 	root := newAuthority(t)
-	server, err := Server(root.wanting(), slog.New(slog.DiscardHandler))
+	server, err := Server(root.mutualTLSConfig(), slog.New(slog.DiscardHandler))
 	must(t, err)
 	cert, key := root.sign("client", false)
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -22,7 +22,7 @@ func TestHandshakesAreBounded(t *testing.T) {
 	const said = 10 * maxHandshakeBytes
 	for _, version := range []uint16{tls.VersionTLS12, tls.VersionTLS13} {
 		for size, want := range map[int]error{maxHandshakeBytes / 2: nil, 3 * maxHandshakeBytes: errHandshakeTooLarge} {
-			own := showing(key, cert)
+			own := clientChain(key, cert)
 			for len(own.Certificate)*len(cert.Raw) < size {
 				own.Certificate = append(own.Certificate, cert.Raw)
 			}

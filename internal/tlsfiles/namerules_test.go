@@ -55,21 +55,21 @@ func TestNameRules(t *testing.T) {
 }
 
 // Checks the expected values above against Kafka's implementation.
-func TestNameRulesAreKafkas(t *testing.T) {
+func TestNameRulesMatchKafka(t *testing.T) {
 	var questions []string
 	for _, c := range ruled {
 		questions = append(questions, c.rules+"\t"+c.name)
 	}
-	said := testtool.AskJava(t, testtool.Kafka44, "testdata/Names.java", questions)
+	results := testtool.AskJava(t, testtool.Kafka44, "testdata/Names.java", questions)
 	for i, c := range ruled {
-		if said[i] != c.want {
-			t.Errorf("%s\n%s: Kafka returns %q, the table has %q", c.rules, c.name, said[i], c.want)
+		if results[i] != c.want {
+			t.Errorf("%s\n%s: Kafka returns %q, the table has %q", c.rules, c.name, results[i], c.want)
 		}
 	}
 }
 
 // Go lowercases U+0130 to a plain i, which would merge two users. Java keeps the dot.
-func TestDottedIStaysAnotherLetter(t *testing.T) {
+func TestDottedILowercasesAsInJava(t *testing.T) {
 	rules, err := ParseNameRules("RULE:^CN=(.*?),.*$/$1/L")
 	if name, _ := rules.Name("CN=adm\u0130n,O=Acme"); err != nil || name != "admi\u0307n" {
 		t.Errorf("%+q, %v", name, err)

@@ -36,10 +36,10 @@ func must(t *testing.T, err error) {
 
 // authority is a test CA.
 type authority struct {
-	t    *testing.T
-	cert *x509.Certificate
-	key  *ecdsa.PrivateKey
-	ends time.Duration // of certificates signed from now on; default: one hour
+	t        *testing.T
+	cert     *x509.Certificate
+	key      *ecdsa.PrivateKey
+	lifetime time.Duration // of certificates signed from now on; default: one hour
 }
 
 func newAuthority(t *testing.T) *authority {
@@ -54,7 +54,7 @@ func (a *authority) sign(name string, ca bool) (*x509.Certificate, *ecdsa.Privat
 	must(a.t, err)
 	serial, err := rand.Int(rand.Reader, big.NewInt(1<<62))
 	must(a.t, err)
-	c := &x509.Certificate{SerialNumber: serial, Subject: pkix.Name{CommonName: name}, NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(cmp.Or(a.ends, time.Hour)),
+	c := &x509.Certificate{SerialNumber: serial, Subject: pkix.Name{CommonName: name}, NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(cmp.Or(a.lifetime, time.Hour)),
 		IsCA: ca, BasicConstraintsValid: true, DNSNames: []string{name}}
 	parent, signer := a.cert, a.key
 	if parent == nil {
@@ -111,7 +111,7 @@ func (a *authority) stores(name string) map[string]Config {
 }
 
 // handshake connects a client, with its certificate if it has one, and returns each side's outcome.
-func handshake(t *testing.T, server *tls.Config, ca *x509.Certificate, own ...tls.Certificate) (seen *x509.Certificate, serverSays, clientSays error) {
+func handshake(t *testing.T, server *tls.Config, ca *x509.Certificate, own ...tls.Certificate) (seen *x509.Certificate, serverErr, clientErr error) {
 	roots := x509.NewCertPool()
 	roots.AddCert(ca)
 	a, b := net.Pipe()
@@ -127,13 +127,13 @@ func handshake(t *testing.T, server *tls.Config, ca *x509.Certificate, own ...tl
 		_ = a.Close()
 	}()
 	c := tls.Client(b, &tls.Config{RootCAs: roots, ServerName: "broker", Certificates: own})
-	clientSays = c.Handshake()
-	if clientSays == nil {
-		_, clientSays = io.ReadFull(c, make([]byte, 1))
+	clientErr = c.Handshake()
+	if clientErr == nil {
+		_, clientErr = io.ReadFull(c, make([]byte, 1))
 		seen = c.ConnectionState().PeerCertificates[0]
 	}
 	_ = b.Close()
-	return seen, <-said, clientSays
+	return seen, <-said, clientErr
 }
 
 // Every store format works, and only client certificates from the trusted CA are accepted.
@@ -153,8 +153,8 @@ func TestStores(t *testing.T) {
 					if auth == "none" && i > 0 {
 						own = nil // the server does not request it
 					}
-					if _, serverSays, clientSays := handshake(t, server, ours.cert, own...); (serverSays == nil && clientSays == nil) != want[i] {
-						t.Errorf("client.auth %s, client %d: %v, %v", auth, i, serverSays, clientSays)
+					if _, serverErr, clientErr := handshake(t, server, ours.cert, own...); (serverErr == nil && clientErr == nil) != want[i] {
+						t.Errorf("client.auth %s, client %d: %v, %v", auth, i, serverErr, clientErr)
 					}
 				}
 			}
@@ -163,7 +163,7 @@ func TestStores(t *testing.T) {
 }
 
 // New files apply to the next client. Invalid ones are logged and ignored.
-func TestCertificatesAreReadAgain(t *testing.T) {
+func TestCertificateReload(t *testing.T) {
 	a := newAuthority(t)
 	c := a.stores("broker")["JKS"]
 	var log bytes.Buffer
@@ -171,40 +171,40 @@ func TestCertificatesAreReadAgain(t *testing.T) {
 	must(t, err)
 	now := time.Now()
 	files := c.files(server, slog.New(slog.NewTextHandler(&log, nil)))
-	shown := func() *x509.Certificate {
+	presented := func() *x509.Certificate {
 		t.Helper()
-		now = now.Add(2 * filecache.LookEvery)
+		now = now.Add(2 * filecache.CheckInterval)
 		seen, _, err := handshake(t, files.At(now), a.cert)
 		must(t, err)
 		return seen
 	}
-	first := shown()
+	first := presented()
 	replace := func(data []byte) {
 		must(t, os.WriteFile(c.KeyStore.Location, data, 0o600))
 		must(t, os.Chtimes(c.KeyStore.Location, now, now.Add(time.Minute)))
 	}
 	replace([]byte{0xfe, 0xed, 0xfe, 0xed})
-	if !shown().Equal(first) || !strings.Contains(log.String(), "cannot be used") {
+	if !presented().Equal(first) || !strings.Contains(log.String(), "cannot be used") {
 		t.Errorf("after a broken file: %s", &log)
 	}
-	a.ends = -time.Minute
+	a.lifetime = -time.Minute
 	old, err := os.ReadFile(a.stores("broker")["JKS"].KeyStore.Location)
 	must(t, err)
 	replace(old)
-	if !shown().Equal(first) || !strings.Contains(log.String(), "expired at") {
+	if !presented().Equal(first) || !strings.Contains(log.String(), "expired at") {
 		t.Errorf("after an expired certificate: %s", &log)
 	}
-	a.ends = 0
+	a.lifetime = 0
 	next, err := os.ReadFile(a.stores("broker")["JKS"].KeyStore.Location)
 	must(t, err)
 	replace(next)
-	if shown().Equal(first) {
+	if presented().Equal(first) {
 		t.Error("the server still presents the old certificate")
 	}
 }
 
 // Each configuration error names its cause, and contains no password.
-func TestMistakes(t *testing.T) {
+func TestConfigurationErrors(t *testing.T) {
 	a := newAuthority(t)
 	good := a.stores("broker")
 	wrong := func(form string, change func(*Config)) Config {

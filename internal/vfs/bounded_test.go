@@ -15,13 +15,13 @@ import (
 )
 
 // countingFS counts open files, and simulates a file descriptor limit.
-type counted struct {
+type countingFS struct {
 	FS
 	open, most atomic.Int64
 	limit      int64
 }
 
-func (c *counted) file(name string, open func(string) (File, error)) (File, error) {
+func (c *countingFS) file(name string, open func(string) (File, error)) (File, error) {
 	n := c.open.Add(1)
 	if c.limit > 0 && n > c.limit {
 		c.open.Add(-1)
@@ -37,13 +37,13 @@ func (c *counted) file(name string, open func(string) (File, error)) (File, erro
 	return &countedFile{f, c}, nil
 }
 
-func (c *counted) Create(name string) (File, error) { return c.file(name, c.FS.Create) }
-func (c *counted) Open(name string) (File, error)   { return c.file(name, c.FS.Open) }
-func (c *counted) OpenRW(name string) (File, error) { return c.file(name, c.FS.OpenRW) }
+func (c *countingFS) Create(name string) (File, error) { return c.file(name, c.FS.Create) }
+func (c *countingFS) Open(name string) (File, error)   { return c.file(name, c.FS.Open) }
+func (c *countingFS) OpenRW(name string) (File, error) { return c.file(name, c.FS.OpenRW) }
 
 type countedFile struct {
 	File
-	c *counted
+	c *countingFS
 }
 
 func (f *countedFile) Close() error {
@@ -61,7 +61,7 @@ func TestBounded(t *testing.T) {
 	}{{1, 0}, {2, 0}, {7, 0}, {50, 3}} {
 		t.Run(fmt.Sprintf("%d of %d", tc.most, tc.limit), func(t *testing.T) {
 			disk := NewMem(nil)
-			c := &counted{FS: disk, limit: tc.limit}
+			c := &countingFS{FS: disk, limit: tc.limit}
 			fsys := Bounded(c, tc.most)
 			must(t, EnsureDir(fsys, "d"))
 			const callers, each, steps = 8, 5, 600

@@ -19,7 +19,7 @@ func content(t *testing.T, fsys FS, name string) string {
 	return string(got)
 }
 
-func TestHeldWritesAreReadAndArriveInTheEnd(t *testing.T) {
+func TestBufferedWritesAreReadableAndFlushed(t *testing.T) {
 	for how, end := range map[string]func(FS){
 		"the volume is synced": func(fsys FS) {
 			v, err := OpenVolume(fsys, ".")
@@ -125,7 +125,7 @@ func TestKillInASyncTearsWrites(t *testing.T) {
 }
 
 // A power loss can restore a file that was unlinked during a sync. It must have the synced data.
-func TestSyncOfTheVolumeCoversAFileThatLosesItsName(t *testing.T) {
+func TestVolumeSyncCoversUnlinkedFile(t *testing.T) {
 	for how, lose := range map[string]func(FS) error{
 		"removed":  func(fsys FS) error { return fsys.Remove("x") },
 		"replaced": func(fsys FS) error { return fsys.Rename("y", "x") },

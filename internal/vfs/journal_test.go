@@ -26,7 +26,7 @@ func listing(t *testing.T, fsys FS, dir string) (text string) {
 }
 
 // fsPair is a real directory with a name journal, and the Mem that models it.
-type twins struct {
+type fsPair struct {
 	t     *testing.T
 	root  string
 	real  *journalFS
@@ -34,8 +34,8 @@ type twins struct {
 }
 
 // play runs a script on both file systems. Each file gets distinct content.
-func play(t *testing.T, script string) twins {
-	w := twins{t, t.TempDir(), &journalFS{dir: filepath.Join(t.TempDir(), "journal")}, NewMem(nil)}
+func play(t *testing.T, script string) fsPair {
+	w := fsPair{t, t.TempDir(), &journalFS{dir: filepath.Join(t.TempDir(), "journal")}, NewMem(nil)}
 	for i, step := range strings.Split(script, ", ") {
 		words := strings.Fields(step)
 		for fsys, root := range map[FS]string{w.real: w.root, w.model: "/"} {
@@ -59,13 +59,13 @@ func play(t *testing.T, script string) twins {
 	return w
 }
 
-func (w twins) cut(seed uint64, keep float64) string {
+func (w fsPair) powerLoss(seed uint64, keep float64) string {
 	_, err := LoseNames(w.real.dir, rand.New(rand.NewPCG(seed, 0)), keep)
 	must(w.t, err)
 	return listing(w.t, osFS{}, w.root)
 }
 
-func TestLostNamesAreThoseThatTheModelMayLose(t *testing.T) {
+func TestLoseNamesMatchesTheCrashModel(t *testing.T) {
 	for script, least := range map[string]string{
 		"create a, create b, syncfs, create c, rename c a, remove b, create b":              "a=0;b=1;",
 		"create a, syncfs, create b, rename b a, create b, rename b a, rename a c":          "a=0;",
@@ -84,21 +84,21 @@ func TestLostNamesAreThoseThatTheModelMayLose(t *testing.T) {
 		for range 500 {
 			allowed[listing(t, w.model.CrashClone(rng, Crash{Keep: 0.5}), "/")] = true
 		}
-		if got := w.cut(0, 0); got != least || !allowed[got] {
+		if got := w.powerLoss(0, 0); got != least || !allowed[got] {
 			t.Errorf("%s: the worst power loss leaves %q, want %q of %v", script, got, least, allowed)
 		}
-		if got, want := play(t, script).cut(0, 1), listing(t, w.model, "/"); got != want {
+		if got, want := play(t, script).powerLoss(0, 1), listing(t, w.model, "/"); got != want {
 			t.Errorf("%s: a power loss that keeps all changes leaves %q, want %q", script, got, want)
 		}
 		for seed := range uint64(8) {
-			if got := play(t, script).cut(seed, 0.4); !allowed[got] {
+			if got := play(t, script).powerLoss(seed, 0.4); !allowed[got] {
 				t.Errorf("%s: seed %d leaves %q, which is none of %v", script, seed, got, allowed)
 			}
 		}
 	}
 }
 
-func TestKillBetweenANoteAndItsChange(t *testing.T) {
+func TestKillBetweenJournalRecordAndOperation(t *testing.T) {
 	const script, want = "create a, create b, mkdir d, syncfs", "a=0;b=1;d()"
 	for _, c := range []change{{Made: "c"}, {Gone: "a"}, {Gone: "d"}, {Gone: "a", Made: "b"}, {Gone: "a", Made: "c"}, {Gone: "d", Made: "e"}} {
 		w := play(t, script)
@@ -109,19 +109,19 @@ func TestKillBetweenANoteAndItsChange(t *testing.T) {
 		}
 		must(t, w.real.doLocked(c, func() error { return nil }))
 		must(t, os.WriteFile(change{Number: 99}.note(w.real.dir), nil, 0o640)) // a torn journal record
-		if got := w.cut(0, 0); got != want {
+		if got := w.powerLoss(0, 0); got != want {
 			t.Errorf("%v: the power loss leaves %q", c, got)
 		}
 	}
 }
 
-func TestSyncKeepsOnlyNamesFromBeforeIt(t *testing.T) {
+func TestSyncCoversOnlyEarlierDirectoryChanges(t *testing.T) {
 	w := play(t, "create a")
 	must(t, w.real.sync(func() error { write(t, w.real, filepath.Join(w.root, "b"), "", false); return nil }, anyChange))
 	if w.real.sync(func() error { return errors.New("broken") }, anyChange) == nil {
 		t.Error("a failed sync returned no error")
 	}
-	if got := w.cut(0, 0); got != "a=0;" {
+	if got := w.powerLoss(0, 0); got != "a=0;" {
 		t.Errorf("the power loss leaves %q", got)
 	}
 }

@@ -11,7 +11,7 @@ import (
 
 // OS is the machine's file system. Files are made with mode 0640, directories with 0750. Stalled
 // reports its operations that hang.
-func OS() FS { return trackedFS{struck(osFS{})} }
+func OS() FS { return trackedFS{withInjectedFaults(osFS{})} }
 
 type osFS struct{}
 

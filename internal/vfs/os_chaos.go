@@ -39,7 +39,7 @@ func below() FS {
 
 // withInjectedFaults returns a file system that injects the faults of package faultinject, and may
 // lose unsynced data when the process is killed.
-func struck(FS) FS {
+func withInjectedFaults(FS) FS {
 	return WithFaults(held, func(op Op) error {
 		writes := op.Kind == OpCreate || op.Kind == OpWriteAt || op.Kind == OpTruncate || op.Kind == OpMkdirAll
 		syncs := op.Kind == OpSync || op.Kind == OpSyncDir
@@ -50,7 +50,7 @@ func struck(FS) FS {
 			time.Sleep(faultinject.Now().Sync)
 		}
 		switch disk := faultinject.Now().Disk; {
-		case disk == "full" && writes && needsRoom(op):
+		case disk == "full" && writes && needsSpace(op):
 			return syscall.ENOSPC
 		case disk == "broken" && (writes || syncs || op.Kind == OpRename):
 			return syscall.EIO
@@ -69,7 +69,7 @@ func hangs(reads, writes, syncs bool) bool {
 
 // needsSpace reports whether op needs free space. A full ext4 or XFS still allows overwrites and
 // shrinking.
-func needsRoom(op Op) bool {
+func needsSpace(op Op) bool {
 	info, err := held.Stat(op.Name)
 	return err != nil || op.Off+int64(op.Len) > info.Size
 }

@@ -3,4 +3,4 @@
 package vfs
 
 // withInjectedFaults injects disk faults in chaos builds, and does nothing in this one.
-func struck(fsys FS) FS { return fsys }
+func withInjectedFaults(fsys FS) FS { return fsys }

@@ -51,7 +51,7 @@ func (r *release) archive(t target, binary string) error {
 		return err
 	}
 	folder := fmt.Sprintf("barnabas-%s/", r.version)
-	packed, err := pack(r.made, []entry{
+	packed, err := pack(r.commitTime, []entry{
 		{name: folder, mode: 0o755},
 		{name: folder + "barnabas", mode: 0o755, text: text},
 		{name: folder + "LICENSE", mode: 0o644, text: licence},
@@ -64,10 +64,10 @@ func (r *release) archive(t target, binary string) error {
 }
 
 // pack returns a reproducible tar.gz of the entries.
-func pack(made time.Time, entries []entry) ([]byte, error) {
+func pack(commitTime time.Time, entries []entry) ([]byte, error) {
 	var out bytes.Buffer
 	zip := gzip.NewWriter(&out)
-	if err := tape(tar.NewWriter(zip), made, entries); err != nil {
+	if err := writeTar(tar.NewWriter(zip), commitTime, entries); err != nil {
 		return nil, err
 	}
 	if err := zip.Close(); err != nil {
@@ -76,9 +76,9 @@ func pack(made time.Time, entries []entry) ([]byte, error) {
 	return out.Bytes(), nil
 }
 
-func tape(w *tar.Writer, made time.Time, entries []entry) error {
+func writeTar(w *tar.Writer, commitTime time.Time, entries []entry) error {
 	for _, e := range entries {
-		h := &tar.Header{Name: e.name, Mode: e.mode, Size: int64(len(e.text)), ModTime: made, Uid: e.owner, Gid: e.owner, Typeflag: tar.TypeReg}
+		h := &tar.Header{Name: e.name, Mode: e.mode, Size: int64(len(e.text)), ModTime: commitTime, Uid: e.owner, Gid: e.owner, Typeflag: tar.TypeReg}
 		if e.name[len(e.name)-1] == '/' {
 			h.Typeflag = tar.TypeDir
 		}

@@ -22,7 +22,7 @@ func (r *release) chart() error {
 		}
 		files[i].text = fmt.Appendf(nil, "%sversion: %s\nappVersion: %[2]q\n", before, r.version)
 	}
-	packed, err := pack(r.made, files)
+	packed, err := pack(r.commitTime, files)
 	if err != nil {
 		return err
 	}

@@ -159,7 +159,7 @@ func (r *release) checkChart(helm string) error {
 	if err != nil {
 		return fmt.Errorf("%s template: %w", helm, err)
 	}
-	made := 0
+	resources := 0
 	for _, text := range strings.Split(string(out), "\n---\n") {
 		var head struct {
 			Kind string `json:"kind"`
@@ -177,10 +177,10 @@ func (r *release) checkChart(helm string) error {
 		if err := yaml.UnmarshalStrict([]byte(text), into()); err != nil {
 			return fmt.Errorf("%s: %w", head.Kind, err)
 		}
-		made++
+		resources++
 	}
-	if made < 9 {
-		return fmt.Errorf("only %d resources were rendered", made)
+	if resources < 9 {
+		return fmt.Errorf("only %d resources were rendered", resources)
 	}
 	return nil
 }

@@ -23,19 +23,19 @@ import (
 )
 
 // fakeRelease builds a release around a placeholder binary.
-func made(t *testing.T) *release {
+func fakeRelease(t *testing.T) *release {
 	t.Helper()
 	root, err := filepath.Abs("../..")
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := &release{root: root, out: t.TempDir(), version: "1.2.0+7.g0123456789ab", made: time.Unix(1700000000, 0).UTC(), notices: []byte("notices\n"),
+	r := &release{root: root, out: t.TempDir(), version: "1.2.0+7.g0123456789ab", commitTime: time.Unix(1700000000, 0).UTC(), notices: []byte("notices\n"),
 		modules: []module{{path: "example.org/a", version: "v1.0.0", licences: []string{"MIT"}}}}
 	binary := filepath.Join(t.TempDir(), "barnabas")
 	if err := os.WriteFile(binary, []byte("binary\n"), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	if err := r.printHelps("echo", t.TempDir()); err != nil {
+	if err := r.generateHelpFiles("echo", t.TempDir()); err != nil {
 		t.Fatal(err)
 	}
 	for _, make := range []func(target, string) error{r.archive, r.packages, r.image} {
@@ -43,7 +43,7 @@ func made(t *testing.T) *release {
 			t.Fatal(err)
 		}
 	}
-	for _, make := range []func() error{r.chart, r.bill, r.sums} {
+	for _, make := range []func() error{r.chart, r.sbom, r.sums} {
 		if err := make(); err != nil {
 			t.Fatal(err)
 		}
@@ -61,10 +61,10 @@ func read(t *testing.T, folder, name string) []byte {
 }
 
 // Artifact names match docs/guide/installation.md, and two runs produce identical bytes.
-func TestSameBytes(t *testing.T) {
-	one := made(t)
+func TestBuildIsReproducible(t *testing.T) {
+	one := fakeRelease(t)
 	time.Sleep(time.Until(time.Now().Truncate(time.Second).Add(time.Second))) // exposes any embedded build timestamp
-	two := made(t)
+	two := fakeRelease(t)
 	want := []string{"SHA256SUMS", "barnabas-1.2.0+7.g0123456789ab-1.x86_64.rpm", "barnabas-1.2.0+7.g0123456789ab.tgz", "barnabas_1.2.0+7.g0123456789ab.cdx.json",
 		"barnabas_1.2.0+7.g0123456789ab_amd64.deb", "barnabas_1.2.0+7.g0123456789ab_image_amd64.tar", "barnabas_1.2.0+7.g0123456789ab_linux_amd64.tar.gz"}
 	got := slices.Sorted(slices.Values(one.files))
@@ -95,7 +95,7 @@ func contents(t *testing.T, from io.Reader) map[string]*tar.Header {
 }
 
 // debMember returns a decompressed member of a deb's ar archive.
-func part(t *testing.T, deb []byte, name string) io.Reader {
+func debMember(t *testing.T, deb []byte, name string) io.Reader {
 	t.Helper()
 	for at := len("!<arch>\n"); at+60 <= len(deb); {
 		head := string(deb[at : at+60])
@@ -118,9 +118,9 @@ func part(t *testing.T, deb []byte, name string) io.Reader {
 
 // Configuration files may hold passwords, so other users must not read them. Upgrades preserve them.
 func TestDeb(t *testing.T) {
-	r := made(t)
+	r := fakeRelease(t)
 	deb := read(t, r.out, "barnabas_"+r.version+"_amd64.deb")
-	files := contents(t, part(t, deb, "data.tar.gz"))
+	files := contents(t, debMember(t, deb, "data.tar.gz"))
 	for name, mode := range map[string]int64{"/usr/bin/barnabas": 0o755, "/usr/lib/systemd/system/barnabas.service": 0o644, "/usr/lib/sysusers.d/barnabas.conf": 0o644,
 		"/usr/share/man/man1/barnabas.1.gz": 0o644, "/usr/share/zsh/vendor-completions/_barnabas": 0o644,
 		"/etc/barnabas": 0o750, "/etc/barnabas/server.properties": 0o640, "/usr/share/doc/barnabas/copyright": 0o644, "/usr/share/doc/barnabas/NOTICES": 0o644} {
@@ -128,7 +128,7 @@ func TestDeb(t *testing.T) {
 			t.Errorf("%s: %+v, want root's with mode %o", name, h, mode)
 		}
 	}
-	control := tar.NewReader(part(t, deb, "control.tar.gz"))
+	control := tar.NewReader(debMember(t, deb, "control.tar.gz"))
 	for {
 		h, err := control.Next()
 		if err != nil {
@@ -146,7 +146,7 @@ func TestDeb(t *testing.T) {
 
 // The archive yields the same image as an OCI layout and in `docker save` format.
 func TestImage(t *testing.T) {
-	r := made(t)
+	r := fakeRelease(t)
 	file := filepath.Join(r.out, "barnabas_"+r.version+"_image_amd64.tar")
 	saved, err := tarball.ImageFromPath(file, nil)
 	if err != nil {

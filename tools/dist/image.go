@@ -29,7 +29,7 @@ func (r *release) image(t target, binary string) error {
 	if err != nil {
 		return err
 	}
-	layer, err := pack(r.made, []entry{
+	layer, err := pack(r.commitTime, []entry{
 		// A new volume inherits the owner of its mount point. Kafka's images use /bitnami, /kafka and
 		// /var/lib/kafka.
 		{name: "bitnami/", mode: 0o750, owner: imageUser},
@@ -40,7 +40,7 @@ func (r *release) image(t target, binary string) error {
 		{name: "etc/passwd", mode: 0o644, text: fmt.Appendf(nil, "root:x:0:0:root:/:/sbin/nologin\nbarnabas:x:%d:%[1]d:barnabas:/var/lib/barnabas:/sbin/nologin\n", imageUser)},
 		{name: "etc/ssl/", mode: 0o755},
 		{name: "etc/ssl/certs/", mode: 0o755},
-		{name: "etc/ssl/certs/ca-certificates.crt", mode: 0o644, text: authorities()},
+		{name: "etc/ssl/certs/ca-certificates.crt", mode: 0o644, text: caBundle()},
 		{name: "kafka/", mode: 0o750, owner: imageUser},
 		{name: "tmp/", mode: 0o1777},
 		{name: "usr/", mode: 0o755},
@@ -72,7 +72,7 @@ func (r *release) image(t target, binary string) error {
 }
 
 // caBundle returns Mozilla's root CAs, except those with constraints, which PEM cannot express.
-func authorities() []byte {
+func caBundle() []byte {
 	var out bytes.Buffer
 	for root := range bundle.Roots() {
 		if root.Constraint == nil {
@@ -88,7 +88,7 @@ func (r *release) assemble(t target, files []byte) (v1.Image, error) {
 		return nil, err
 	}
 	image := mutate.ConfigMediaType(mutate.MediaType(empty.Image, types.OCIManifestSchema1), types.OCIConfigJSON)
-	image, err = mutate.Append(image, mutate.Addendum{Layer: layer, History: v1.History{Created: v1.Time{Time: r.made}, CreatedBy: "make dist"}})
+	image, err = mutate.Append(image, mutate.Addendum{Layer: layer, History: v1.History{Created: v1.Time{Time: r.commitTime}, CreatedBy: "make dist"}})
 	if err != nil {
 		return nil, err
 	}
@@ -97,7 +97,7 @@ func (r *release) assemble(t target, files []byte) (v1.Image, error) {
 		return nil, err
 	}
 	config = config.DeepCopy()
-	config.OS, config.Architecture, config.Created = t.os, t.arch, v1.Time{Time: r.made}
+	config.OS, config.Architecture, config.Created = t.os, t.arch, v1.Time{Time: r.commitTime}
 	config.Config = runtimeConfig()
 	config.Config.Labels = map[string]string{"org.opencontainers.image.title": "barnabas", "org.opencontainers.image.version": r.version, "org.opencontainers.image.licenses": "Apache-2.0"}
 	return mutate.ConfigFile(image, config)
@@ -148,6 +148,6 @@ func (r *release) portable(t target, image v1.Image) ([]byte, error) {
 		return nil, err
 	}
 	var out bytes.Buffer
-	err = tape(tar.NewWriter(&out), r.made, append(files, entry{name: "manifest.json", mode: 0o644, text: saved}))
+	err = writeTar(tar.NewWriter(&out), r.commitTime, append(files, entry{name: "manifest.json", mode: 0o644, text: saved}))
 	return out.Bytes(), err
 }

@@ -17,14 +17,14 @@ import (
 
 // release holds the inputs and outputs of one build.
 type release struct {
-	root    string // of the repository
-	out     string // output directory
-	version string
-	made    time.Time // used for every timestamp in the artifacts
-	modules []module  // linked into the binaries
-	notices []byte    // their licences
-	helps   string    // folder with the man page and the completions
-	files   []string  // artifacts written so far, relative to out
+	root       string // of the repository
+	out        string // output directory
+	version    string
+	commitTime time.Time // used for every timestamp in the artifacts
+	modules    []module  // linked into the binaries
+	notices    []byte    // their licences
+	helpDir    string    // folder with the man page and the completions
+	files      []string  // artifacts written so far, relative to out
 }
 
 // target is a GOOS and GOARCH pair.
@@ -33,7 +33,7 @@ type target struct{ os, arch string }
 var targets = []target{{"linux", "amd64"}, {"linux", "arm64"}, {"darwin", "amd64"}, {"darwin", "arm64"}}
 
 // selectTarget restricts the build to one target, such as linux/amd64.
-func only(name string) error {
+func selectTarget(name string) error {
 	system, arch, _ := strings.Cut(name, "/")
 	if !slices.Contains(targets, target{system, arch}) {
 		return fmt.Errorf("must be one of %v", targets)
@@ -47,7 +47,7 @@ func main() {
 	flag.StringVar(&r.root, "root", "../..", "the repository")
 	flag.StringVar(&r.out, "out", "../../dist", "output directory; its contents are deleted")
 	helm := flag.String("helm", "", "helm executable used to validate the chart (default: the one on PATH, if any)")
-	flag.Func("only", "build only this platform, for example linux/amd64", only)
+	flag.Func("only", "build only this platform, for example linux/amd64", selectTarget)
 	flag.Parse()
 	if err := r.run(*helm); err != nil {
 		fmt.Fprintf(os.Stderr, "dist: %v\n", err)
@@ -67,7 +67,7 @@ func (r *release) run(helm string) (err error) {
 			return err
 		}
 	}
-	if r.version, r.made, err = versionOf(r.root); err != nil {
+	if r.version, r.commitTime, err = versionOf(r.root); err != nil {
 		return err
 	}
 	if err := os.RemoveAll(r.out); err != nil {
@@ -81,14 +81,14 @@ func (r *release) run(helm string) (err error) {
 		return err
 	}
 	defer os.RemoveAll(work)
-	if r.modules, r.notices, err = materials(r.root); err != nil {
+	if r.modules, r.notices, err = linkedModules(r.root); err != nil {
 		return err
 	}
 	native := filepath.Join(work, "native")
 	if err := r.build(target{runtime.GOOS, runtime.GOARCH}, native); err != nil {
 		return err
 	}
-	if err := r.printHelps(native, work); err != nil {
+	if err := r.generateHelpFiles(native, work); err != nil {
 		return err
 	}
 	for _, t := range targets {
@@ -106,7 +106,7 @@ func (r *release) run(helm string) (err error) {
 			}
 		}
 	}
-	for _, make := range []func() error{r.chart, r.bill} {
+	for _, make := range []func() error{r.chart, r.sbom} {
 		if err := make(); err != nil {
 			return err
 		}

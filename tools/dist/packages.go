@@ -23,7 +23,7 @@ func (r *release) packages(t target, binary string) error {
 	}
 	own := func(name string) string { return filepath.Join(r.root, "tools/dist/files", name) }
 	file := func(kind, source, destination string, mode os.FileMode) *files.Content {
-		return &files.Content{Type: kind, Source: source, Destination: destination, FileInfo: &files.ContentFileInfo{Owner: "root", Group: "root", Mode: mode, MTime: r.made}}
+		return &files.Content{Type: kind, Source: source, Destination: destination, FileInfo: &files.ContentFileInfo{Owner: "root", Group: "root", Mode: mode, MTime: r.commitTime}}
 	}
 	pages, err := filepath.Glob(filepath.Join(r.root, "docs/guide/*.md"))
 	if err != nil {
@@ -41,7 +41,7 @@ func (r *release) packages(t target, binary string) error {
 			needs = []string{"systemd | systemd-standalone-sysusers"}
 		}
 		info := nfpm.WithDefaults(&nfpm.Info{
-			Name: "barnabas", Arch: t.arch, Platform: t.os, Version: r.version, MTime: r.made, Section: "net", Priority: "optional",
+			Name: "barnabas", Arch: t.arch, Platform: t.os, Version: r.version, MTime: r.commitTime, Section: "net", Priority: "optional",
 			Maintainer: "the barnabas project <barnabas@localhost>", Description: description, License: "Apache-2.0", DisableGlobbing: true,
 			Overridables: nfpm.Overridables{
 				Depends: needs,
@@ -59,9 +59,9 @@ func (r *release) packages(t target, binary string) error {
 			},
 		})
 		info.Contents = append(info.Contents, guide...)
-		for _, h := range helps {
+		for _, h := range helpFiles {
 			folder := map[string]string{"deb": h.deb, "rpm": h.rpm}[kind]
-			info.Contents = append(info.Contents, file(files.TypeFile, filepath.Join(r.helps, h.name), "/usr/share/"+folder+"/"+h.name, 0o644))
+			info.Contents = append(info.Contents, file(files.TypeFile, filepath.Join(r.helpDir, h.name), "/usr/share/"+folder+"/"+h.name, 0o644))
 		}
 		packager, err := nfpm.Get(kind)
 		if err != nil {

@@ -24,7 +24,7 @@ func versionOf(root string) (string, time.Time, error) {
 	if err != nil {
 		return "", time.Time{}, fmt.Errorf("parse commit time: %w", err)
 	}
-	made := time.Unix(seconds, 0).UTC()
+	commitTime := time.Unix(seconds, 0).UTC()
 	text, err := git(root, "describe", "--tags", "--long", "--always", "--abbrev=12", "--match", "v[0-9]*")
 	if err != nil {
 		return "", time.Time{}, err
@@ -34,7 +34,7 @@ func versionOf(root string) (string, time.Time, error) {
 		return "", time.Time{}, err
 	}
 	changed, err := git(root, "status", "--porcelain")
-	return version(declared, text, made, changed != ""), made, err
+	return version(declared, text, commitTime, changed != ""), commitTime, err
 }
 
 // declaredVersion reads cli.Version, which this separate module does not import.
@@ -54,8 +54,8 @@ func declaredVersion(root string) (string, error) {
 // version returns a semantic version that dpkg and rpm order correctly (Helm ignores build
 // metadata): 1.2.0 for the tag v1.2.0, and 1.2.0+7.g0123456789ab for the seventh commit after it.
 // Until the version declared in the source is tagged, the commit time replaces the count.
-func version(declared, describe string, made time.Time, changed bool) string {
-	base, since, commit := declared, made.Format("20060102150405"), "g"+describe
+func version(declared, describe string, commitTime time.Time, changed bool) string {
+	base, since, commit := declared, commitTime.Format("20060102150405"), "g"+describe
 	if m := described.FindStringSubmatch(describe); m != nil && m[1] == declared {
 		since, commit = m[2], m[3]
 	} else if m != nil {

@@ -96,7 +96,7 @@ func (r *report) take(e event) {
 	case "fail":
 		if e.Test != "" {
 			r.failed++
-			r.faults = append(r.faults, fmt.Sprintf("%s %s: %s", e.Package, e.Test, lastWords(r.output[k])))
+			r.faults = append(r.faults, fmt.Sprintf("%s %s: %s", e.Package, e.Test, lastMessages(r.output[k])))
 		}
 		r.dump(k)
 	}
@@ -130,7 +130,7 @@ func reason(lines []string) string {
 var ownLine = regexp.MustCompile(`^    \w+_test\.go:\d+: `)
 
 // lastMessages returns a failed test's last messages. go test does not mark which one is the error.
-func lastWords(lines []string) string {
+func lastMessages(lines []string) string {
 	const most = 4
 	var own []string
 	for _, line := range lines {

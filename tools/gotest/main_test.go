@@ -27,7 +27,7 @@ not an event
 {"Action":"skip","Package":"q"}
 `
 
-func TestReportKeepsWhatMatters(t *testing.T) {
+func TestReportOmitsOutputOfPassingTests(t *testing.T) {
 	var out strings.Builder
 	r := newReport(&out)
 	if err := r.read(strings.NewReader(events)); err != nil {
@@ -66,7 +66,7 @@ func TestStrictRunFailsOnASkip(t *testing.T) {
 }
 
 // CI keeps only the end of the output, so the error must be there.
-func TestErrorIsToldAmongOtherLines(t *testing.T) {
+func TestSummaryIncludesTheError(t *testing.T) {
 	var out strings.Builder
 	r := newReport(&out)
 	for _, line := range []string{

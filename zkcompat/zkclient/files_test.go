@@ -23,7 +23,7 @@ type quiet struct{}
 func (quiet) Printf(string, ...any) {}
 
 // describe returns the compared attributes of each znode, by path.
-func (f *Files) seen() map[string]string {
+func (f *Files) describe() map[string]string {
 	all := map[string]string{}
 	for path, n := range f.nodes {
 		if !strings.HasPrefix(path, "/zookeeper") {
@@ -105,7 +105,7 @@ func TestFiles(t *testing.T) {
 						t.Errorf("%s has %+v in the files and %+v on the server", path, got.Stat, want.Stat)
 					}
 				}
-				return f.seen()
+				return f.describe()
 			}
 			all := read()
 			same := func(by string, got map[string]string) {
@@ -180,7 +180,7 @@ func TestFiles(t *testing.T) {
 
 // A Stat's cversion is twice the number of child creations minus the number of children. The
 // creation count must be recovered even if that overflows.
-func TestCreatesOfAStat(t *testing.T) {
+func TestCreationCountFromStat(t *testing.T) {
 	for _, creates := range []int32{0, 1, 2_000_000, 1 << 30, 1<<31 - 1} {
 		for _, children := range []int32{0, 1, 7} {
 			var n Node
@@ -193,7 +193,7 @@ func TestCreatesOfAStat(t *testing.T) {
 
 // Snapshots are fuzzy: one may contain a znode and its child, but not its ACL, while the following
 // log creates all three.
-func TestLogAfterALaterSnapshot(t *testing.T) {
+func TestReplayOverFuzzySnapshot(t *testing.T) {
 	f := newFiles()
 	f.add("/a", &fileNode{names: map[string]bool{}, aclMissing: true})
 	f.add("/a/b", &fileNode{names: map[string]bool{}})
@@ -235,7 +235,7 @@ func logOf(zxids ...int64) []byte {
 const entrySize = 45
 
 // A gap in the transaction history is an error, because znodes would be lost silently.
-func TestFilesThatLackChanges(t *testing.T) {
+func TestMissingTransactionsAreDetected(t *testing.T) {
 	type files map[string][]byte
 	read := func(all files) error {
 		dir := t.TempDir()

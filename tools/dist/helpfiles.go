@@ -11,7 +11,7 @@ import (
 )
 
 // helpFiles lists the man page and shell completions, with their directories under /usr/share.
-var helps = []struct {
+var helpFiles = []struct {
 	name     string
 	args     []string
 	deb, rpm string
@@ -23,9 +23,9 @@ var helps = []struct {
 }
 
 // generateHelpFiles runs a native binary to write helpFiles into folder.
-func (r *release) printHelps(binary, folder string) error {
-	r.helps = folder
-	for _, h := range helps {
+func (r *release) generateHelpFiles(binary, folder string) error {
+	r.helpDir = folder
+	for _, h := range helpFiles {
 		text, err := exec.Command(binary, h.args...).Output()
 		if err == nil && filepath.Ext(h.name) == ".gz" {
 			text, err = zipped(text)

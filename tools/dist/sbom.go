@@ -28,7 +28,7 @@ type module struct {
 var legal = regexp.MustCompile(`(?i)^(licen[cs]e|copying|notice|patents|copyright)([.-].*)?$`)
 
 // linkedModules lists the binaries' modules with their licences, starting with the standard library.
-func materials(root string) ([]module, []byte, error) {
+func linkedModules(root string) ([]module, []byte, error) {
 	ask := exec.Command("go", "env", "GOROOT", "GOVERSION")
 	ask.Dir = root
 	found, err := ask.Output()
@@ -148,7 +148,7 @@ func notices(all []module) []byte {
 }
 
 // sbom writes the software bill of materials in CycloneDX format.
-func (r *release) bill() error {
+func (r *release) sbom() error {
 	name := func(p, v string) string { return "pkg:golang/" + p + "@" + v }
 	self := cyclonedx.Component{Type: cyclonedx.ComponentTypeApplication, Name: "barnabas", Version: r.version, BOMRef: "barnabas",
 		Licenses: &cyclonedx.Licenses{{License: &cyclonedx.License{ID: "Apache-2.0"}}}}
@@ -162,7 +162,7 @@ func (r *release) bill() error {
 		components, needs = append(components, c), append(needs, c.BOMRef)
 	}
 	bom := cyclonedx.NewBOM()
-	bom.Metadata = &cyclonedx.Metadata{Timestamp: r.made.Format("2006-01-02T15:04:05Z"), Component: &self}
+	bom.Metadata = &cyclonedx.Metadata{Timestamp: r.commitTime.Format("2006-01-02T15:04:05Z"), Component: &self}
 	bom.Components, bom.Dependencies = &components, &[]cyclonedx.Dependency{{Ref: self.BOMRef, Dependencies: &needs}}
 	var out bytes.Buffer
 	if err := cyclonedx.NewBOMEncoder(&out, cyclonedx.BOMFileFormatJSON).SetPretty(true).Encode(bom); err != nil {
