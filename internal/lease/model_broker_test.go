@@ -343,8 +343,8 @@ func (n *node) takeOver(p int, r partRow) {
 
 func (n *node) member(b int) Member { return Member{bid(b), n.st.brokers[b].brokerEpoch} }
 
-func (n *node) others(p int) []Member {
-	var ms []Member
+// appendOthers appends the other replicas that could become the leader of p.
+func (n *node) appendOthers(ms []Member, p int) []Member {
 	for x := range brokers {
 		if x != n.id && (slices.Contains(n.st.parts[p].isr, x) || slices.Contains(n.st.parts[p].eligible, x) || n.parts[p].adding[x]) {
 			ms = append(ms, n.member(x))
@@ -354,7 +354,7 @@ func (n *node) others(p int) []Member {
 }
 
 func (n *node) mayServe(p int) bool {
-	_, may := n.parts[p].leading.MayServe(n.clock(), n.lease, n.others(p))
+	_, may := n.parts[p].leading.MayServe(n.clock(), n.lease, n.appendOthers(make([]Member, 0, replicas), p))
 	return may
 }
 
@@ -422,7 +422,7 @@ func (n *node) maintainISR() {
 			continue
 		}
 		row, now := n.st.parts[p], n.clock()
-		for _, m := range n.others(p) {
+		for _, m := range n.appendOthers(nil, p) {
 			if now-rep.seen[int(m.Broker)] > 400*time.Millisecond {
 				n.probeFor(p, int(m.Broker))
 			}

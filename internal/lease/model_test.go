@@ -7,7 +7,6 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/testtool"
@@ -17,9 +16,8 @@ import (
 // that every partition is served.
 func chaos(seed uint64, plant plants, length time.Duration, script func(*world)) *world {
 	w := newWorld(seed, plant)
-	time.Sleep(4 * time.Second)
-	for w.now() < length && !w.done() {
-		w.mu.Lock()
+	w.runFor(4 * time.Second)
+	for w.now() < length && !w.over {
 		pause := w.between(10*time.Millisecond, 1500*time.Millisecond)
 		switch {
 		case script != nil:
@@ -30,32 +28,26 @@ func chaos(seed uint64, plant plants, length time.Duration, script func(*world))
 		default:
 			w.fault()
 		}
-		w.mu.Unlock()
-		time.Sleep(pause)
+		w.runFor(pause)
 		if script != nil {
 			w.heal()
-			time.Sleep(4 * time.Second)
+			w.runFor(4 * time.Second)
 		}
 	}
-	if w.done() {
+	if w.over {
 		return w
 	}
 	w.heal()
-	time.Sleep(20 * time.Second)
-	w.mu.Lock()
-	defer w.mu.Unlock()
+	w.runFor(20 * time.Second)
 	for p := range w.nparts {
 		if w.failed == "" && w.now()-w.lastSeen[p] > time.Second {
 			w.failed = fmt.Sprintf("partition %d: not served 20 s after everything was healed", p)
 		}
 	}
-	w.over = true
 	return w
 }
 
 func (w *world) heal() {
-	w.mu.Lock()
-	defer w.mu.Unlock()
 	w.logf("heal")
 	w.cut, w.slow, w.appendDelay = map[[2]int]bool{}, map[[2]int]time.Duration{}, map[int]time.Duration{}
 	w.heartbeatDelay, w.lagging = map[int]time.Duration{}, map[int]bool{}
@@ -67,12 +59,6 @@ func (w *world) heal() {
 			n.resume()
 		}
 	}
-}
-
-func (w *world) done() bool {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.over
 }
 
 // fault injects one random, temporary fault.
@@ -452,16 +438,14 @@ func TestModelOneLeaderServes(t *testing.T) {
 	serves := 0
 	for i := range n {
 		seed := first + uint64(i)
-		synctest.Test(t, func(t *testing.T) {
-			w := chaos(seed, plants{}, 40*time.Second, nil)
-			if w.failed != "" {
-				w.report(t, seed)
-			}
-			serves += w.serves
-			for _, d := range w.idle {
-				worst = max(worst, d)
-			}
-		})
+		w := chaos(seed, plants{}, 40*time.Second, nil)
+		if w.failed != "" {
+			w.report(t, seed)
+		}
+		serves += w.serves
+		for _, d := range w.idle {
+			worst = max(worst, d)
+		}
 	}
 	t.Logf("seeds %d to %d: served at %d moments by one leader each, longest pause %v", first, first+uint64(n)-1, serves, worst)
 }
@@ -473,11 +457,9 @@ func TestModelScripts(t *testing.T) {
 			first, n := seeds(t, 3)
 			for i := range n {
 				seed := first + uint64(i)
-				synctest.Test(t, func(t *testing.T) {
-					if w := chaos(seed, plants{}, 60*time.Second, sc.run); w.failed != "" {
-						w.report(t, seed)
-					}
-				})
+				if w := chaos(seed, plants{}, 60*time.Second, sc.run); w.failed != "" {
+					w.report(t, seed)
+				}
 			}
 		})
 	}
@@ -485,6 +467,9 @@ func TestModelScripts(t *testing.T) {
 
 // Breaking any one lease rule must make the model fail.
 func TestModelCatchesPlantedFaults(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow: run by make test-all")
+	}
 	for name, c := range map[string]struct {
 		plant  plants
 		script int
@@ -513,14 +498,9 @@ func TestModelCatchesPlantedFaults(t *testing.T) {
 			first, _ := seeds(t, 0)
 			const limit = 200
 			for i := range limit {
-				caught := false
-				synctest.Test(t, func(t *testing.T) {
-					w := chaos(first+uint64(i), c.plant, 60*time.Second, script)
-					if caught = w.failed != ""; caught {
-						t.Logf("caught by run %d, seed %d: %s", i+1, first+uint64(i), w.failed)
-					}
-				})
-				if caught {
+				w := chaos(first+uint64(i), c.plant, 60*time.Second, script)
+				if w.failed != "" {
+					t.Logf("caught by run %d, seed %d: %s", i+1, first+uint64(i), w.failed)
 					return
 				}
 			}
@@ -569,29 +549,20 @@ func TestModelStall(t *testing.T) {
 			runs = 2
 		}
 		for i := range runs {
-			synctest.Test(t, func(t *testing.T) {
-				w := newWorld(uint64(i), plants{})
-				time.Sleep(8 * time.Second)
-				w.mu.Lock()
-				if w.raftLeader() == nil {
-					w.over = true
-					w.mu.Unlock()
-					t.Fatal("no Raft leader after 8 s without faults")
-				}
-				clear(w.idle)
-				c.do(w)
-				w.mu.Unlock()
-				time.Sleep(5 * time.Second)
-				w.mu.Lock()
-				defer w.mu.Unlock()
-				w.over = true
-				if w.failed != "" {
-					t.Fatal(w.failed)
-				}
-				for _, d := range w.idle {
-					worst = max(worst, d)
-				}
-			})
+			w := newWorld(uint64(i), plants{})
+			w.runFor(8 * time.Second)
+			if w.raftLeader() == nil {
+				t.Fatal("no Raft leader after 8 s without faults")
+			}
+			clear(w.idle)
+			c.do(w)
+			w.runFor(5 * time.Second)
+			if w.failed != "" {
+				t.Fatal(w.failed)
+			}
+			for _, d := range w.idle {
+				worst = max(worst, d)
+			}
 		}
 		t.Logf("%-40s worst stall %v (goal %v)", c.name, worst.Round(time.Millisecond), c.goal)
 		if worst > c.goal {

@@ -11,7 +11,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
-	"sync"
+	"sort"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
@@ -36,10 +36,15 @@ type plants struct {
 	votersInARow       bool // voter changes follow each other without a wait
 }
 
+type event struct {
+	at  time.Duration
+	run func()
+}
+
 type world struct {
-	mu             sync.Mutex
 	rng            *rand.Rand
-	start          time.Time
+	elapsed        time.Duration
+	events         []event // pending, latest first
 	plant          plants
 	nodes          []*node
 	nparts         int
@@ -47,7 +52,6 @@ type world struct {
 	slow           map[[2]int]time.Duration
 	appendDelay    map[int]time.Duration // delay of Raft appends only, as on a slow disk
 	heartbeatDelay map[int]time.Duration // pause between the statements that send a heartbeat
-	taken          map[int64]bool        // instants with an event
 
 	lagging map[int]bool // nodes that append entries without applying them
 	over    bool
@@ -69,11 +73,9 @@ const (
 )
 
 func newWorld(seed uint64, p plants) *world {
-	w := &world{rng: rand.New(rand.NewPCG(seed, 7)), start: time.Now(), plant: p, nparts: brokers, cut: map[[2]int]bool{},
-		slow: map[[2]int]time.Duration{}, appendDelay: map[int]time.Duration{}, heartbeatDelay: map[int]time.Duration{}, lagging: map[int]bool{}, taken: map[int64]bool{}}
+	w := &world{rng: rand.New(rand.NewPCG(seed, 7)), plant: p, nparts: brokers, cut: map[[2]int]bool{},
+		slow: map[[2]int]time.Duration{}, appendDelay: map[int]time.Duration{}, heartbeatDelay: map[int]time.Duration{}, lagging: map[int]bool{}}
 	w.maxEpoch, w.idle, w.lastSeen = make([]int, w.nparts), make([]time.Duration, w.nparts), make([]time.Duration, w.nparts)
-	w.mu.Lock()
-	defer w.mu.Unlock()
 	for i := range brokers {
 		n := &node{w: w, id: i, vote: -1,
 			offset: time.Duration(w.rng.Int64N(int64(time.Hour))), rate: 1 + (w.rng.Float64()-0.5)/100}
@@ -85,7 +87,7 @@ func newWorld(seed uint64, p plants) *world {
 	return w
 }
 
-func (w *world) now() time.Duration { return time.Since(w.start) }
+func (w *world) now() time.Duration { return w.elapsed }
 
 func (w *world) logf(format string, args ...any) {
 	w.trace = append(w.trace, fmt.Sprintf("%9.3f ", w.now().Seconds())+fmt.Sprintf(format, args...))
@@ -96,21 +98,24 @@ func (w *world) logf(format string, args ...any) {
 
 // after schedules f at the first unused instant that is at least d from now.
 func (w *world) after(d time.Duration, f func()) {
-	at := int64(w.now() + max(d, 1))
-	for w.taken[at] {
+	at := w.elapsed + max(d, 1)
+	i := sort.Search(len(w.events), func(i int) bool { return w.events[i].at < at })
+	for ; i > 0 && w.events[i-1].at == at; i-- {
 		at++
 	}
-	w.taken[at] = true
-	time.AfterFunc(time.Duration(at)-w.now(), func() {
-		w.mu.Lock()
-		defer w.mu.Unlock()
-		delete(w.taken, at)
-		if w.over {
-			return
-		}
-		f()
+	w.events = slices.Insert(w.events, i, event{at, f})
+}
+
+// runFor advances simulated time by d, or until a violation.
+func (w *world) runFor(d time.Duration) {
+	end := w.elapsed + d
+	for !w.over && len(w.events) > 0 && w.events[len(w.events)-1].at <= end {
+		e := w.events[len(w.events)-1]
+		w.events, w.elapsed = w.events[:len(w.events)-1], e.at
+		e.run()
 		w.check()
-	})
+	}
+	w.elapsed = end
 }
 
 func (w *world) between(lo, hi time.Duration) time.Duration {
@@ -121,23 +126,23 @@ func (w *world) between(lo, hi time.Duration) time.Duration {
 func (w *world) check() {
 	now := w.now()
 	for p := range w.nparts {
-		var who []string
+		var serving *node
 		for _, n := range w.nodes {
 			r := n.parts[p]
 			if !n.up || n.paused || r == nil || r.leading == nil || !n.mayServe(p) {
 				continue
 			}
-			who = append(who, fmt.Sprintf("node %d at epoch %d", n.id, r.epoch))
+			if serving != nil && w.failed == "" {
+				w.failed = fmt.Sprintf("partition %d is served by node %d at epoch %d and node %d at epoch %d", p, serving.id, serving.parts[p].epoch, n.id, r.epoch)
+			}
+			serving = n
 			w.serves++
 			if r.epoch < w.maxEpoch[p] && w.failed == "" {
 				w.failed = fmt.Sprintf("partition %d: node %d serves at epoch %d after epoch %d has served", p, n.id, r.epoch, w.maxEpoch[p])
 			}
 			w.maxEpoch[p] = max(w.maxEpoch[p], r.epoch)
 		}
-		if len(who) > 1 && w.failed == "" {
-			w.failed = fmt.Sprintf("partition %d is served by %v", p, who)
-		}
-		if len(who) > 0 {
+		if serving != nil {
 			w.lastSeen[p] = now
 		} else {
 			w.idle[p] = max(w.idle[p], now-w.lastSeen[p])
