@@ -41,8 +41,12 @@ type Conn struct {
 	onEvent     func(jute.Event) // called in order with the replies
 	readTimeout time.Duration    // pings keep an idle connection within it
 
-	mu      sync.Mutex
+	// writeMu orders requests and is taken before mu. The reader never needs it: a server may stop
+	// reading until its replies are consumed.
+	writeMu sync.Mutex
 	xid     int32
+
+	mu      sync.Mutex
 	waiting []waiter
 	err     error // why it has ended
 	ended   chan struct{}
@@ -114,11 +118,15 @@ func (c *Conn) handshake(auth []jute.AuthRequest) error {
 var ErrLogin = errors.New("ZooKeeper authentication failed")
 
 func (c *Conn) send(body func([]byte) []byte) error {
+	const chunkSize = 64 << 10
 	b, start := jute.BeginFrame(nil)
-	for chunk := range slices.Chunk(jute.EndFrame(body(b), start), 64<<10) { // a slow link only has to make progress
+	for chunk := range slices.Chunk(jute.EndFrame(body(b), start), chunkSize) { // a slow link only has to make progress
 		_ = c.nc.SetWriteDeadline(time.Now().Add(wantedTimeout))
 		if _, err := c.nc.Write(chunk); err != nil {
 			return err
+		}
+		if len(chunk) == chunkSize { // a large request delays the pings, so the server is silent
+			_ = c.nc.SetReadDeadline(time.Now().Add(c.readTimeout))
 		}
 	}
 	return nil
@@ -193,9 +201,9 @@ func (c *Conn) ping() {
 		case <-c.ended:
 			return
 		case <-beat.C:
-			c.mu.Lock()
+			c.writeMu.Lock()
 			err := c.send(jute.RequestHeader{Xid: jute.XidPing, Op: jute.OpPing}.Append)
-			c.mu.Unlock()
+			c.writeMu.Unlock()
 			if err != nil {
 				c.end(err)
 			}
@@ -218,30 +226,33 @@ func (c *Conn) end(why error) {
 
 // Close ends the session too, so that the server does not wait for it.
 func (c *Conn) Close() {
-	c.mu.Lock()
+	c.writeMu.Lock()
 	_ = c.send(jute.RequestHeader{Xid: c.xid + 1, Op: jute.OpClose}.Append)
-	c.mu.Unlock()
+	c.writeMu.Unlock()
 	c.end(net.ErrClosed)
 }
 
 // Call sends a request and waits for its reply. An error means that the connection or ctx has
 // ended, and leaves the outcome of a write unknown.
 func (c *Conn) Call(ctx context.Context, op jute.Op, r Request) (Reply, error) {
-	answer := make(chan Reply, 1)
-	c.mu.Lock()
-	if c.err != nil {
-		defer c.mu.Unlock()
-		return Reply{}, c.err
-	}
+	reply := make(chan Reply, 1)
+	c.writeMu.Lock()
 	c.xid++
-	c.waiting = append(c.waiting, waiter{c.xid, answer})
-	err := c.send(func(b []byte) []byte { return r.Append(jute.RequestHeader{Xid: c.xid, Op: op}.Append(b)) })
+	c.mu.Lock()
+	err := c.err
+	if err == nil {
+		c.waiting = append(c.waiting, waiter{c.xid, reply})
+	}
 	c.mu.Unlock()
+	if err == nil {
+		err = c.send(func(b []byte) []byte { return r.Append(jute.RequestHeader{Xid: c.xid, Op: op}.Append(b)) })
+	}
+	c.writeMu.Unlock()
 	if err != nil {
 		c.end(err)
 	}
 	select {
-	case a := <-answer:
+	case a := <-reply:
 		return a, nil
 	case <-c.ended:
 		return Reply{}, c.err
