@@ -2,6 +2,7 @@ package connlimit
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"log/slog"
 	"net"
@@ -13,7 +14,7 @@ import (
 )
 
 func TestSuspendClosesConnectionsAndRefusesNewOnes(t *testing.T) {
-	tcp, err := net.Listen("tcp", "127.0.0.1:0")
+	tcp, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", testtool.FreePort(t))) // reserved while it is closed
 	if err != nil {
 		t.Fatal(err)
 	}
