@@ -27,7 +27,7 @@ var checkedExtensions = []string{".go", ".md", ".proto", ".txt", ".sh", ".java",
 // Citations reports dangling references: to Markdown pages and headings from any file, and to this
 // repository's paths and tests from Markdown pages.
 func Citations(root fs.FS) ([]Fault, error) {
-	var faults, proofs []Fault // proofs collects cited tests, with the name in What
+	var faults, cited []Fault // cited collects cited tests, with the name in What
 	tests := map[string]bool{}
 	err := fs.WalkDir(root, ".", func(name string, d fs.DirEntry, err error) error {
 		switch {
@@ -55,18 +55,18 @@ func Citations(root fs.FS) ([]Fault, error) {
 			}
 			if path.Ext(name) == ".md" {
 				for _, m := range testRef.FindAllStringSubmatch(line, -1) {
-					proofs = append(proofs, Fault{Where: fmt.Sprintf("%s:%d", name, i+1), What: m[1]})
+					cited = append(cited, Fault{Where: fmt.Sprintf("%s:%d", name, i+1), What: m[1]})
 				}
 			}
 		}
 		return nil
 	})
 	if err != nil {
-		return nil, fmt.Errorf("cannot read what the files cite: %w", err)
+		return nil, fmt.Errorf("cannot check references: %w", err)
 	}
-	for _, p := range proofs {
+	for _, p := range cited {
 		if !tests[p.What] {
-			faults = append(faults, Fault{Where: p.Where, What: p.What + " is no test: name the one that shows it now"})
+			faults = append(faults, Fault{Where: p.Where, What: p.What + " is not an existing test: update the reference"})
 		}
 	}
 	return sorted(faults), nil
@@ -84,7 +84,7 @@ func missing(root fs.FS, name, line string) (faults []string) {
 			text, err = fs.ReadFile(root, path.Clean(m[1]))
 		}
 		if heading := anchor(m[2] + m[3]); err != nil {
-			faults = append(faults, m[1]+" is cited and is not there: say the fact itself, or cite a page of docs/design")
+			faults = append(faults, m[1]+" does not exist: update or remove the reference")
 		} else if heading != "" && !slices.ContainsFunc(strings.Split(string(text), "\n"), func(l string) bool {
 			return strings.HasPrefix(l, "#") && anchor(strings.TrimLeft(l, "# ")) == heading
 		}) {
@@ -100,7 +100,7 @@ func missing(root fs.FS, name, line string) (faults []string) {
 			continue // not a path in this repository
 		}
 		if found, err := fs.Glob(root, m[1]); err != nil || len(found) == 0 {
-			faults = append(faults, m[1]+" is named and is not there: name where it is now")
+			faults = append(faults, m[1]+" does not exist: update the path")
 		}
 	}
 	return faults

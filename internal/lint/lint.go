@@ -1,5 +1,5 @@
 // Package lint checks the repository rules that the compiler does not: the import graph
-// (arrows.go), the restrictions on pure packages (purity.go) and references in comments and docs
+// (imports.go), the restrictions on pure packages (purity.go) and references in comments and docs
 // (citations.go). It also reports the largest functions and files (largest.go).
 //
 // Load parses the source into a Tree, which the checks only read. `go test ./internal/lint` applies
@@ -120,7 +120,7 @@ func sorted(faults []Fault) []Fault {
 }
 
 // within reports whether the first path equals the second or is below it.
-func within(dir, room string) bool { return dir == room || strings.HasPrefix(dir, room+"/") }
+func within(dir, root string) bool { return dir == root || strings.HasPrefix(dir, root+"/") }
 
 // local returns the folder of an import path of this module.
 func local(importPath string) (dir string, ok bool) {

@@ -19,23 +19,23 @@ func repository(t *testing.T) *Tree {
 	return tree
 }
 
-func none(t *testing.T, faults []Fault) {
+func expectNoFaults(t *testing.T, faults []Fault) {
 	t.Helper()
 	for _, f := range faults {
 		t.Error(f)
 	}
 }
 
-func TestArrowsHold(t *testing.T) { none(t, Arrows(repository(t))) }
-func TestPureRooms(t *testing.T)  { none(t, Purity(repository(t))) }
-func TestExits(t *testing.T)      { none(t, Exits(repository(t))) }
+func TestImportGraph(t *testing.T)  { expectNoFaults(t, Imports(repository(t))) }
+func TestPurePackages(t *testing.T) { expectNoFaults(t, Purity(repository(t))) }
+func TestExits(t *testing.T)        { expectNoFaults(t, Exits(repository(t))) }
 
 func TestCitations(t *testing.T) {
 	faults, err := Citations(os.DirFS("../.."))
 	if err != nil {
 		t.Fatal(err)
 	}
-	none(t, faults)
+	expectNoFaults(t, faults)
 }
 
 // planted returns a tree of the given files (path, source, ...).
@@ -52,31 +52,31 @@ func planted(t *testing.T, files ...string) *Tree {
 	return tree
 }
 
-func TestArrowsCatchAPlantedImport(t *testing.T) {
+func TestForbiddenImportsAreReported(t *testing.T) {
 	for _, c := range []struct{ file, imports, want string }{
-		{"broker/a.go", Module + "/zkcompat", "no arrow broker -> zkcompat"},
-		{"broker/a.go", Module + "/groupcoord/core", "no arrow broker -> groupcoord/core"},
-		{"broker/a.go", Module + "/partition/record", "no arrow broker -> partition/record"},
-		{"zkcompat/ztree/a.go", Module + "/zkcompat/jute", "no arrow zkcompat/ztree -> zkcompat/jute"},
-		{"raftmeta/state/a.go", Module + "/raftmeta", "no arrow raftmeta/state -> raftmeta"},
-		{"cmd/barnabas/a.go", Module + "/broker", "no arrow cmd -> broker"},
-		{"cli/zkconsumer/a.go", Module + "/zkcompat/jute", "no arrow cli/zkconsumer -> zkcompat/jute"},
-		{"node/a.go", Module + "/cmd/barnabas", "nobody imports cmd"},
-		{"node/a_test.go", Module + "/integration", "nobody imports integration"},
+		{"broker/a.go", Module + "/zkcompat", "forbidden import broker -> zkcompat"},
+		{"broker/a.go", Module + "/groupcoord/core", "forbidden import broker -> groupcoord/core"},
+		{"broker/a.go", Module + "/partition/record", "forbidden import broker -> partition/record"},
+		{"zkcompat/ztree/a.go", Module + "/zkcompat/jute", "forbidden import zkcompat/ztree -> zkcompat/jute"},
+		{"raftmeta/state/a.go", Module + "/raftmeta", "forbidden import raftmeta/state -> raftmeta"},
+		{"cmd/barnabas/a.go", Module + "/broker", "forbidden import cmd -> broker"},
+		{"cli/zkconsumer/a.go", Module + "/zkcompat/jute", "forbidden import cli/zkconsumer -> zkcompat/jute"},
+		{"node/a.go", Module + "/cmd/barnabas", "must not import cmd"},
+		{"node/a_test.go", Module + "/integration", "must not import integration"},
 		{"node/a.go", "github.com/spf13/viper", "belongs to cmd"},
 		{"broker/a.go", "github.com/hashicorp/raft", "belongs to raftmeta"},
 		{"broker/a.go", Module + "/internal/testtool", "belongs to internal/testtool, integration"},
 		{"internal/vfs/a.go", Module + "/raftmeta/state", "internal/ is the lowest layer"},
-		{"cellar/a.go", "fmt", "is in no room"},
+		{"cellar/a.go", "fmt", "belongs to no component"},
 	} {
-		got := Arrows(planted(t, c.file, "package a\nimport _ \""+c.imports+"\"\n"))
+		got := Imports(planted(t, c.file, "package a\nimport _ \""+c.imports+"\"\n"))
 		if len(got) != 1 || !strings.Contains(got[0].What, c.want) {
 			t.Errorf("%s importing %s: %v, want one fault with %q", c.file, c.imports, got, c.want)
 		}
 	}
 }
 
-func TestArrowsAllowTheDesign(t *testing.T) {
+func TestAllowedImportsPass(t *testing.T) {
 	for _, c := range []struct{ file, imports string }{
 		{"broker/a.go", Module + "/groupcoord"},
 		{"broker/a.go", Module + "/internal/id"},
@@ -87,7 +87,7 @@ func TestArrowsAllowTheDesign(t *testing.T) {
 		{"raftmeta/state/a.go", Module + "/raftmeta/state/statepb"},
 		{"node/a.go", Module + "/zkcompat/jute"},
 	} {
-		none(t, Arrows(planted(t, c.file, "package a\nimport _ \""+c.imports+"\"\n")))
+		expectNoFaults(t, Imports(planted(t, c.file, "package a\nimport _ \""+c.imports+"\"\n")))
 	}
 }
 
@@ -100,21 +100,21 @@ func TestPurityCatchesPlantedFaults(t *testing.T) {
 		{"import \"time\"\nvar x = time.Now()", "time.Now"},
 		{"import clock \"time\"\nfunc f() { clock.Sleep(1) }", "time.Sleep"},
 		{"import \"time\"\nvar now = time.Now", "time.Now"},
-		{"import . \"time\"\nvar x = Now()", "imports time without its name"},
+		{"import . \"time\"\nvar x = Now()", "imports time with a dot import"},
 		{"func f() { go f() }", "starts a goroutine"},
 		{"var c chan int", "uses a channel"},
 	} {
-		for _, room := range Pure {
-			got := Purity(planted(t, room+"/a.go", "package a\n"+c.body+"\n"))
+		for _, root := range Pure {
+			got := Purity(planted(t, root+"/a.go", "package a\n"+c.body+"\n"))
 			if len(got) != 1 || !strings.Contains(got[0].What, c.want) {
-				t.Errorf("%s with %q: %v, want one fault with %q", room, c.body, got, c.want)
+				t.Errorf("%s with %q: %v, want one fault with %q", root, c.body, got, c.want)
 			}
 		}
 	}
 }
 
 func TestPurityAllows(t *testing.T) {
-	none(t, Purity(planted(t,
+	expectNoFaults(t, Purity(planted(t,
 		"raftmeta/state/a.go", "package state\nimport \"time\"\nfunc f(now time.Time) time.Duration { return now.Sub(time.Time{}) }\n",
 		"raftmeta/state/a_test.go", "package state\nimport _ \"os\"\n",
 		"raftmeta/state/statepb/a.go", "package statepb\nimport _ \"sync\"\n",
@@ -137,15 +137,15 @@ func TestCitationsCatchesPlantedFaults(t *testing.T) {
 		{"a/a.go", "// see docs/design/leases.md", ""},
 		{"a/a.go", `// see docs/design/leases.md "Proof of death"`, ""},
 		{"a/a.go", `// see docs/design/leases.md, "Proof of life"`, "has no heading"},
-		{"a/a.go", "// see docs/design/gone.md", "is not there"},
-		{"a/testdata/a.txt", "# see leases.md 3", "is not there"},
+		{"a/a.go", "// see docs/design/gone.md", "does not exist"},
+		{"a/testdata/a.txt", "# see leases.md 3", "does not exist"},
 		{"a/a.go", "// see https://example.org/gone.md", ""},
 		{"docs/guide.md", "[leases.md](design/leases.md#proof-of-death)", ""},
 		{"docs/guide.md", "[why](design/leases.md#proof-of-life)", "has no heading"},
 		{"docs/guide.md", "`a/there.go`, `a/th*.go`, `team/app`, `a`", ""},
-		{"docs/guide.md", "`a/gone.go`", "is not there"},
+		{"docs/guide.md", "`a/gone.go`", "does not exist"},
 		{"docs/guide.md", "`TestThere`", ""},
-		{"docs/guide.md", "`TestGone`", "is no test"},
+		{"docs/guide.md", "`TestGone`", "is not an existing test"},
 	} {
 		faults, err := Citations(fstest.MapFS{
 			"docs/design/leases.md": {Data: []byte(page)}, "a/there.go": {Data: []byte("func TestThere(t *testing.T) {")}, c.file: {Data: []byte("\n" + c.text)},
@@ -154,7 +154,7 @@ func TestCitationsCatchesPlantedFaults(t *testing.T) {
 			t.Fatal(err)
 		}
 		if c.want == "" {
-			none(t, faults)
+			expectNoFaults(t, faults)
 		} else if len(faults) != 1 || !strings.Contains(faults[0].What, c.want) || faults[0].Where != c.file+":2" {
 			t.Errorf("%s with %s: %v, want one fault with %q", c.file, c.text, faults, c.want)
 		}

@@ -36,7 +36,7 @@ func Purity(t *Tree) []Fault {
 		f.imports(func(spec *ast.ImportSpec, imported string) {
 			for _, bad := range impure {
 				if within(imported, bad) && !slices.Contains(harmless, imported) {
-					faults = append(faults, t.fault(spec.Pos(), "a pure room imports %s", imported))
+					faults = append(faults, t.fault(spec.Pos(), "a pure package imports %s", imported))
 				}
 			}
 			if imported == "time" {
@@ -45,13 +45,13 @@ func Purity(t *Tree) []Fault {
 					timeName = spec.Name.Name
 				}
 				if timeName == "." {
-					faults = append(faults, t.fault(spec.Pos(), "a pure room imports time without its name: its clock reads cannot be told"))
+					faults = append(faults, t.fault(spec.Pos(), "a pure package imports time with a dot import, which hides clock reads from this check"))
 				}
 			}
 		})
 		ast.Inspect(f.AST, func(n ast.Node) bool {
 			if what := impurity(n, timeName); what != "" {
-				faults = append(faults, t.fault(n.Pos(), "a pure room %s", what))
+				faults = append(faults, t.fault(n.Pos(), "a pure package %s", what))
 			}
 			return true
 		})
@@ -82,8 +82,8 @@ func pure(f File) bool {
 			return false
 		}
 	}
-	for _, room := range Pure {
-		if within(f.Dir, room) {
+	for _, root := range Pure {
+		if within(f.Dir, root) {
 			return true
 		}
 	}

@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// Room is a component (a directory tree of packages) and its allowed imports.
-type Room struct {
+// Component is a directory tree of packages, with its allowed imports.
+type Component struct {
 	Dir     string   // a package belongs to the component with the longest matching Dir
 	Imports []string // components it may import, besides itself and Common
 	Any     bool     // may import every component except those in Closed
@@ -16,11 +16,11 @@ type Room struct {
 // Common lists the components that any package may import.
 var Common = []string{"internal/id", "internal/idle", "internal/clock", "internal/lease", "internal/memory", "internal/parallel", "internal/platform", "internal/ratelimit"}
 
-// Closed lists the components whose packages may be imported only if named in Room.Imports.
+// Closed lists the components whose packages may be imported only if named in Component.Imports.
 var Closed = []string{"cmd", "integration", "bench", "tools"}
 
-// Rooms is the allowed import graph. Every package must belong to one of its components.
-var Rooms = []Room{
+// Components is the allowed import graph. Every package must belong to one of its components.
+var Components = []Component{
 	{Dir: "cmd", Imports: []string{"mirror/compare", "internal/request", "node", "node/config", "cli", "cli/zkconsumer", "cli/devcluster", "cli/demo", "internal/javaconf", "migrate", "internal/display", "zkcompat/zkclient"}},
 	{Dir: "cli", Imports: []string{"internal/recovery", "mirror/compare", "mirror", "internal/clientauth", "mirror/api", "cli/zkconsumer", "cli/devcluster", "cli/demo", "cli/verify", "cli/verify/check", "cli/balance", "cli/zkimport", "partition/log", "partition/record", "internal/javaconf", "internal/vfs", "internal/request", "internal/display", "internal/tlsfiles"}}, // `log` reads a stopped broker's files
 	{Dir: "cli/demo", Imports: []string{"cli/devcluster"}},
@@ -145,14 +145,14 @@ var Only = map[string][]string{
 	"github.com/barnabas-mq/barnabas/internal/testtool": {"internal/testtool", "integration", "bench", "tools"},
 }
 
-// Arrows reports the imports that Rooms or Only forbid, and packages outside every component. Tests
+// Imports reports the imports that Components or Only forbid, and packages outside every component. Tests
 // are bound only by Closed.
-func Arrows(t *Tree) []Fault {
+func Imports(t *Tree) []Fault {
 	var faults []Fault
 	for _, f := range t.Files {
-		from, ok := roomOf(f.Dir)
+		from, ok := componentOf(f.Dir)
 		if !ok {
-			faults = append(faults, t.fault(f.AST.Package, "package %s is in no room: add a row to internal/lint/arrows.go", f.Dir))
+			faults = append(faults, t.fault(f.AST.Package, "package %s belongs to no component: add it to internal/lint/imports.go", f.Dir))
 			continue
 		}
 		f.imports(func(spec *ast.ImportSpec, path string) {
@@ -164,11 +164,11 @@ func Arrows(t *Tree) []Fault {
 	return sorted(faults)
 }
 
-func forbidden(f File, from Room, path string) string {
+func forbidden(f File, from Component, path string) string {
 	dir, ours := local(path)
 	if ours {
-		if closed := closedRoom(dir); closed != "" && !within(f.Dir, closed) && !slices.Contains(from.Imports, dir) {
-			return "nobody imports " + closed
+		if closed := closedComponent(dir); closed != "" && !within(f.Dir, closed) && !slices.Contains(from.Imports, dir) {
+			return "other components must not import " + closed
 		}
 	}
 	if f.Test {
@@ -183,11 +183,11 @@ func forbidden(f File, from Room, path string) string {
 	if within(f.Dir, "internal") && !within(dir, "internal") {
 		return "internal/ is the lowest layer and must not import " + dir
 	}
-	to, ok := roomOf(dir)
+	to, ok := componentOf(dir)
 	if !ok || to.Dir == from.Dir || from.Any || slices.Contains(Common, to.Dir) || slices.Contains(from.Imports, to.Dir) {
 		return ""
 	}
-	return "no arrow " + from.Dir + " -> " + to.Dir + " in the design"
+	return "forbidden import " + from.Dir + " -> " + to.Dir
 }
 
 func ownersOf(path string) []string {
@@ -199,7 +199,7 @@ func ownersOf(path string) []string {
 	return nil
 }
 
-func closedRoom(dir string) string {
+func closedComponent(dir string) string {
 	for _, c := range Closed {
 		if within(dir, c) {
 			return c
@@ -208,9 +208,9 @@ func closedRoom(dir string) string {
 	return ""
 }
 
-func roomOf(dir string) (Room, bool) {
-	var best Room
-	for _, r := range Rooms {
+func componentOf(dir string) (Component, bool) {
+	var best Component
+	for _, r := range Components {
 		if within(dir, r.Dir) && len(r.Dir) > len(best.Dir) {
 			best = r
 		}
