@@ -439,3 +439,35 @@ func TestNewSegmentOutlivesAPowerCut(t *testing.T) {
 		must(t, l.Roll(now))
 	}
 }
+
+func TestOffsetOfMaxTimestampSkipsDeletedRecords(t *testing.T) {
+	times := []int64{99, 98, 10, 97, 20, 30, 96, 40, 96, 50, 5, 60, 7, 8, 6}
+	for _, batchesPerSegment := range []int{1, 2, 5} {
+		l, _ := open(t, vfs.NewMem(nil), Config{IndexIntervalBytes: 1})
+		for i := range len(times) / 3 {
+			if i%batchesPerSegment == 0 {
+				must(t, l.Roll(now))
+			}
+			var records []record.Record
+			for j := range 3 {
+				records = append(records, record.Record{Offset: id.Offset(j), Timestamp: now + times[3*i+j]})
+			}
+			b, err := record.NewCodecs(0).Build(nil, record.PlainHeader(), records)
+			must(t, err)
+			_, err = l.AppendAsLeader(b, 0, now)
+			must(t, err)
+		}
+		for start := range times {
+			must(t, l.SetLogStart(id.Offset(start), now))
+			largest := slices.Max(times[start:])
+			want := TimedOffset{Offset: id.Offset(start + slices.Index(times[start:], largest)), Timestamp: now + largest}
+			if got, found, err := l.OffsetOfMaxTimestamp(); err != nil || !found || got != want {
+				t.Errorf("%d batches per segment, log start %d: got %v, %t, %v; want %v", batchesPerSegment, start, got, found, err, want)
+			}
+		}
+		must(t, l.SetLogStart(l.LogEnd(), now))
+		if got, found, err := l.OffsetOfMaxTimestamp(); found || err != nil {
+			t.Errorf("empty log: got %v, %t, %v", got, found, err)
+		}
+	}
+}

@@ -340,13 +340,19 @@ func (l *Log) OffsetForTime(ts int64) (t TimedOffset, found bool, err error) {
 }
 
 // OffsetOfMaxTimestamp finds the first record with the largest timestamp (ListOffsets v7, KIP-734).
+// Records below the log start offset do not count.
 func (l *Log) OffsetOfMaxTimestamp() (t TimedOffset, found bool, err error) {
 	return l.byTime(func(v *view) (TimedOffset, bool, error) {
 		best, at := maxTimestamp{maxTS: record.NoTimestamp}, -1
-		for i := v.find(v.start); i <= len(v.sealed); i++ {
-			m := v.active.maxTimestamp
+		for i := v.find(v.start); v.start < v.end && i <= len(v.sealed); i++ {
+			base, m := v.active.base, v.active.maxTimestamp
 			if i < len(v.sealed) {
-				m = v.sealed[i].maxTimestamp
+				base, m = v.sealed[i].base, v.sealed[i].maxTimestamp
+			}
+			if base < v.start {
+				if m, err = l.retainedMax(v, i, m); err != nil {
+					return t, false, err
+				}
 			}
 			if m.maxTS > best.maxTS {
 				best, at = m, i
@@ -358,6 +364,40 @@ func (l *Log) OffsetOfMaxTimestamp() (t TimedOffset, found bool, err error) {
 		r := l.reader(v, at)
 		return r.firstWith(best.maxTSOffset, v.start, func(_, rec int64) bool { return rec >= best.maxTS })
 	})
+}
+
+// retainedMax returns the largest timestamp at or above the log start offset in segment i, which
+// contains that offset. all is the segment's largest timestamp including deleted records.
+func (l *Log) retainedMax(v *view, i int, all maxTimestamp) (maxTimestamp, error) {
+	m := maxTimestamp{maxTS: record.NoTimestamp}
+	r := l.reader(v, i)
+	data, err := r.read(Fetch{Offset: v.start, MinOneBatch: true}, v.end)
+	if err != nil || len(data) == 0 {
+		return m, err
+	}
+	first := record.Batch(data) // may be partly deleted, so its header cannot be used
+	if all.maxTSOffset > first.LastOffset() {
+		return all, nil
+	}
+	observe := func(ts int64, offset id.Offset) {
+		if offset >= v.start && ts > m.maxTS {
+			m = maxTimestamp{ts, offset}
+		}
+	}
+	err = ToRead.WithCodecs(func(codecs *record.Codecs) error {
+		records, err := codecs.Records(first)
+		var rec record.Record
+		for more := err == nil; more; {
+			if more, err = records.Next(&rec); more {
+				observe(rec.Timestamp, rec.Offset)
+			}
+		}
+		return err
+	})
+	if err == nil {
+		err = l.headersOf(v, i, first.LastOffset()+1, func(b record.Batch) { observe(b.MaxTimestamp(), b.LastOffset()) })
+	}
+	return m, err
 }
 
 func (l *Log) byTime(find func(*view) (TimedOffset, bool, error)) (TimedOffset, bool, error) {
