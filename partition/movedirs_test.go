@@ -281,3 +281,28 @@ func TestMoveBetweenDirectoriesIsThrottled(t *testing.T) {
 		}
 	})
 }
+
+func TestFailedMoveDoesNotCancelNewerRequest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1, Config{Dirs: threeDirs})
+		c.createTopic("t", 1, []int32{1})
+		b := c.leader("t", 0)
+		mustProduce(t, b, "t", 0, "v")
+		var others []string
+		for _, d := range b.m.Disks() {
+			if d.Dir != b.home() {
+				others = append(others, d.Dir)
+			}
+		}
+		var redirected atomic.Bool
+		fault := func(op vfs.Op) error {
+			if op.Kind == vfs.OpWriteAt && strings.Contains(op.Name, "-future") && !redirected.Swap(true) {
+				return errors.Join(errors.New("disk error"), b.m.MoveReplica("t", 0, others[1]))
+			}
+			return nil
+		}
+		b.fault.Store(&fault)
+		must(t, b.m.MoveReplica("t", 0, others[0]))
+		eventually(t, "the second move to complete", func() bool { return b.home() == others[1] })
+	})
+}

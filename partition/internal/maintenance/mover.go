@@ -54,7 +54,7 @@ func (ms *Mover) TakeDestination(tp id.TopicPartition) *logdir.Dir {
 	if w == nil {
 		return nil
 	}
-	ms.Cancel(tp)
+	ms.cancelIfCurrent(tp, w)
 	return w.to
 }
 
@@ -80,6 +80,15 @@ func (ms *Mover) Cancel(tp id.TopicPartition) {
 	ms.mu.Lock()
 	defer ms.mu.Unlock()
 	ms.dropLocked(tp)
+}
+
+// cancelIfCurrent forgets w, unless a newer request has replaced it.
+func (ms *Mover) cancelIfCurrent(tp id.TopicPartition, w *move) {
+	ms.mu.Lock()
+	defer ms.mu.Unlock()
+	if ms.wanted[tp] == w {
+		ms.dropLocked(tp)
+	}
 }
 
 func (ms *Mover) dropLocked(tp id.TopicPartition) {
@@ -120,7 +129,7 @@ func (ms *Mover) Run(ctx context.Context) {
 		for r, w := ms.nextMove(); r != nil && ctx.Err() == nil; r, w = ms.nextMove() {
 			if err := ms.copyAhead(ctx, r, w); err != nil {
 				if ctx.Err() == nil && !errors.Is(err, errMoveOver) {
-					ms.Cancel(r.ID)
+					ms.cancelIfCurrent(r.ID, w)
 					r.Logger().Error("failed to move the replica; it remains in its current log directory", slog.String("directory", r.Dir.Path), slog.String("wanted", w.to.Path), slog.Any("error", err))
 				}
 				continue
