@@ -17,10 +17,13 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/lease"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/partition/internal/logdir"
+	"github.com/barnabas-mq/barnabas/partition/internal/replica"
 	"github.com/barnabas-mq/barnabas/partition/log"
+	"github.com/barnabas-mq/barnabas/partition/replication"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -832,6 +835,38 @@ func TestOldestSegmentIsLostEverywhere(t *testing.T) {
 		c.waitISR("t", 0, 3)
 		if got, err := c.leader("t", 0).read("t", 0, segments[1].Base); err != nil || len(got) != 31-int(segments[1].Base) {
 			t.Errorf("%d records, %v", len(got), err)
+		}
+	})
+}
+
+func TestMismatchedTailIsReadOutsideReplicaLock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 2, Config{MinISR: 1})
+		c.createTopic("t", 1, []int32{1, 2})
+		b := c.leader("t", 0)
+		c.away(2)
+		mustProduce(t, b, "t", 0, "a")
+		r := b.m.replicas.Find(id.TopicPartition{Topic: "t"})
+		l, err := r.LeaderLog(-1)
+		must(t, err)
+		pos := replication.Position{Epoch: r.Row().LeaderEpoch, Offset: 1, LastEpoch: l.EpochAt(0), Tail: replication.Tail{End: 1, Sum: l.Tail().Sum + 1}}
+		must(t, l.Roll(0))
+		mustProduce(t, b, "t", 0, "b")
+		synctest.Wait()
+		var read atomic.Bool
+		probe := func(op vfs.Op) error {
+			if op.Kind == vfs.OpReadAt {
+				read.Store(true)
+				_, _ = r.LeaderLog(-1) // deadlocks if the reader holds the replica's lock
+			}
+			return nil
+		}
+		b.fault.Store(&probe)
+		defer b.fault.Store(nil)
+		from := lease.Member{Broker: 2, Epoch: id.BrokerEpoch(c.brokers[2].epoch.Load() + 1)}
+		must(t, r.RecordFetch(&replica.Subscription{}, &replica.FollowerFetch{From: from, Sent: c.clock.Boot()}, &pos, c.clock.Boot()))
+		if !read.Load() || pos.Tail.End == 0 {
+			t.Errorf("read from disk: %t, tail %+v; want a read that finds the mismatch", read.Load(), pos.Tail)
 		}
 	})
 }

@@ -35,11 +35,17 @@ func (r *Replica) RecordWait(f *FollowerFetch, epoch id.LeaderEpoch, now time.Du
 // RecordFetch updates a follower's progress and the leader's lease. It clears a Tail that matches the log.
 func (r *Replica) RecordFetch(sub *Subscription, f *FollowerFetch, pos *replication.Position, now time.Duration) error {
 	from := f.From
-	r.compareTail(pos)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.endIdleLocked(sub)
 	//plant:older-epoch pos.Epoch = max(pos.Epoch, r.s.epoch)
+	if l := r.s.log; pos.Tail.End != 0 && r.electedLocked(pos.Epoch) == nil {
+		r.mu.Unlock() // the comparison may read from disk
+		if !l.Contradicts(log.Tail(pos.Tail)) {
+			pos.Tail = replication.Tail{}
+		}
+		r.mu.Lock()
+	}
+	r.endIdleLocked(sub)
 	if err := r.electedLocked(pos.Epoch); err != nil {
 		return err
 	}
@@ -55,27 +61,14 @@ func (r *Replica) RecordFetch(sub *Subscription, f *FollowerFetch, pos *replicat
 		r.startsChangedLocked()
 	}
 	follower.Stopping = r.isStopping(from)
-	if _, diverged := divergence(r.s.log, pos); !diverged && pos.Offset <= r.s.log.LogEnd() && !r.skipsLocked(from.Broker, pos) {
+	diverged := pos.Tail.End != 0 || replication.Parts(pos.LastEpoch, pos.Offset, replication.EpochEnd(r.s.log.EndOffsetForEpoch(pos.LastEpoch)))
+	if !diverged && pos.Offset <= r.s.log.LogEnd() && !r.skipsLocked(from.Broker, pos) {
 		r.noteFetchLocked(from, pos.Offset, f.Stamp, f.Stamped, now)
 	} else {
 		r.s.lead.lease.Fetched(from, f.Stamp, f.Stamped, now)
 	}
 	r.recordLogEndLocked(from.Broker, replication.EpochEnd{Epoch: pos.LastEpoch, End: pos.Offset})
 	return nil
-}
-
-// compareTail clears pos.Tail unless the log contradicts it, so that a matching tail costs one disk
-// read, outside the replica's lock.
-func (r *Replica) compareTail(pos *replication.Position) {
-	if pos.Tail.End == 0 {
-		return
-	}
-	r.mu.Lock()
-	l, err := r.s.log, r.electedLocked(pos.Epoch)
-	r.mu.Unlock()
-	if err == nil && !l.Contradicts(log.Tail(pos.Tail)) {
-		pos.Tail = replication.Tail{}
-	}
 }
 
 // skipsLocked reports whether a non-electable follower has an empty log that starts above the
