@@ -70,23 +70,23 @@ func (c *Closing) Close(l *Log) error {
 		if _, err := l.syncLocked(); err != nil {
 			return err
 		}
-		said, err := l.describe(v)
-		if err == nil && said != nil {
-			c.add(filepath.Base(l.dir), said)
+		description, err := l.describe(v)
+		if err == nil && description != nil {
+			c.add(filepath.Base(l.dir), description)
 		}
 		return err
 	})
 }
 
-func (c *Closing) add(name string, said []byte) {
+func (c *Closing) add(name string, description []byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.err != nil {
 		return
 	}
-	c.list[name] = closedEntry{c.size, int64(len(said)), crc32.Checksum(said, castagnoli)}
-	c.size += int64(len(said))
-	_, c.err = c.out.Write(said)
+	c.list[name] = closedEntry{c.size, int64(len(description)), crc32.Checksum(description, castagnoli)}
+	c.size += int64(len(description))
+	_, c.err = c.out.Write(description)
 }
 
 // End makes the file durable. If it fails, the logs are next opened as after a crash.
@@ -174,8 +174,8 @@ func (c *Closed) Close() {
 // Open opens a log from its description. It returns nil if there is none, or if the log has changed
 // other than by appends. Such appends are durable only after a Sync.
 func (c *Closed) Open(fsys vfs.FS, dir string, cfg Config, now int64) *Log {
-	said := c.lookup(dir)
-	if said == nil {
+	description := c.lookup(dir)
+	if description == nil {
 		return nil
 	}
 	cfg = cfg.withDefaults()
@@ -184,7 +184,7 @@ func (c *Closed) Open(fsys vfs.FS, dir string, cfg Config, now int64) *Log {
 	}
 	l := &Log{fs: fsys, dir: dir}
 	l.writer.cfg = cfg
-	if !l.resume(said, now) {
+	if !l.resume(description, now) {
 		return nil
 	}
 	return l
@@ -199,11 +199,11 @@ func (c *Closed) lookup(dir string) []byte {
 	if !ok || p.size > maxDescription {
 		return nil
 	}
-	said := make([]byte, p.size)
-	if n, _ := c.file.ReadAt(said, p.at); n < len(said) || crc32.Checksum(said, castagnoli) != p.sum {
+	description := make([]byte, p.size)
+	if n, _ := c.file.ReadAt(description, p.at); n < len(description) || crc32.Checksum(description, castagnoli) != p.sum {
 		return nil
 	}
-	return said
+	return description
 }
 
 // endWhenClosed is where a log ended when it was closed, if it was only appended to since; else 0.
@@ -271,9 +271,9 @@ func stampOf(i vfs.Info) stamp {
 
 // resume restores the log from a description. It returns false if that contradicts the files or the
 // Config.
-func (l *Log) resume(said []byte, now int64) bool {
+func (l *Log) resume(encoded []byte, now int64) bool {
 	var d description
-	c := coder{b: said, reads: true}
+	c := coder{b: encoded, reads: true}
 	if c.description(&d); c.bad {
 		return false
 	}

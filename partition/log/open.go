@@ -365,12 +365,12 @@ func (o *opener) loadIndexed(a *active, size int64) (end scanEnd, ok bool, err e
 	// Retention relies on the largest timestamp, and the time index has no checksum. Verify that
 	// the indexed batch has it and that no batch visited has a later one.
 	proven, later := len(a.times) == 0, false
-	judge := func(b record.Batch) {
+	checkTime := func(b record.Batch) {
 		later = later || b.MaxTimestamp() > a.maxTS
 		proven = proven || b.MaxTimestamp() == a.maxTS && b.BaseOffset() <= a.maxTSOffset && b.LastOffset() >= a.maxTSOffset
 	}
 	_, _, _, err = seek(a.log, 0, size, func(b record.Batch) bool {
-		judge(b)
+		checkTime(b)
 		a.firstTS = b.MaxTimestamp()
 		first = false
 		return true
@@ -382,7 +382,7 @@ func (o *opener) loadIndexed(a *active, size int64) (end scanEnd, ok bool, err e
 		}
 		l.writer.bytesSince = 0
 		end.position, _, _, err = seek(a.log, from, size, func(b record.Batch) bool {
-			judge(b)
+			checkTime(b)
 			end.next = b.LastOffset() + 1
 			return false
 		})
@@ -390,7 +390,7 @@ func (o *opener) loadIndexed(a *active, size int64) (end scanEnd, ok bool, err e
 	}
 	if err == nil && !proven {
 		_, _, _, err = seek(a.log, int64(floorEntry(a.index, int64(a.maxTSOffset-a.base)).position), size, func(b record.Batch) bool {
-			judge(b)
+			checkTime(b)
 			return b.LastOffset() >= a.maxTSOffset
 		})
 	}

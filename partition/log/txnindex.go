@@ -272,7 +272,7 @@ func (l *Log) loadAborted(v *view, from id.Offset, found []aborted) error {
 // their number. A stale file restored from a backup would pass its checksum. It reads only headers
 // and may run concurrently with other calls. rest is called after each segment; its error stops the
 // scan.
-func (l *Log) MendAborted(rest func() error) (mended int, err error) {
+func (l *Log) MendAborted(rest func() error) (rebuilt int, err error) {
 	l.writer.Lock()
 	v, indexed := l.view.Load(), l.writer.txnIndexed
 	l.writer.Unlock()
@@ -293,13 +293,13 @@ func (l *Log) MendAborted(rest func() error) (mended int, err error) {
 			wrote, err = l.repairTxnIndex(s, found)
 		}
 		if wrote {
-			mended++
+			rebuilt++
 		}
 		if err = errors.Join(err, rest()); err != nil {
-			return mended, err
+			return rebuilt, err
 		}
 	}
-	return mended, nil
+	return rebuilt, nil
 }
 
 // repairTxnIndex rewrites a sealed segment's transaction index if it lacks an entry of found.
@@ -328,11 +328,11 @@ func (l *Log) repairTxnIndex(s *segment, found []aborted) (wrote bool, err error
 	if err := writeAborted(l.fs, l.dir, s.base, found); err != nil {
 		return false, err
 	}
-	mended, changed := *s, *v
-	mended.aborted, mended.kept = len(found), nil
+	rebuilt, changed := *s, *v
+	rebuilt.aborted, rebuilt.kept = len(found), nil
 	changed.gen++
 	changed.sealed = slices.Clone(v.sealed)
-	changed.sealed[i] = &mended
+	changed.sealed[i] = &rebuilt
 	l.publish(&changed)
 	return true, nil
 }

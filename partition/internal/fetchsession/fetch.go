@@ -198,19 +198,19 @@ func (f *fetch) read() (out []replication.Response, news bool) {
 			part.Code = errcode.Code(err)
 		}
 		below := it.pos.LogStart < part.LogStart && part.LogStart <= it.pos.Offset // the follower has what was deleted here
-		tells := err != nil || len(part.Records) > 0 || part.Diverging.Epoch >= 0 || below
+		urgent := err != nil || len(part.Records) > 0 || part.Diverging.Epoch >= 0 || below
 		known := part.HighWatermark == it.hw && part.LogStart == it.start && part.StartPending == it.startPending
-		tells = tells || f.env.ReadNearby && part.HighWatermark > it.hw
-		if tells || !known {
+		urgent = urgent || f.env.ReadNearby && part.HighWatermark > it.hw
+		if urgent || !known {
 			out = append(out, part)
 		}
-		news = news || tells
+		news = news || urgent
 		first = first && len(part.Records) == 0
 		left -= len(part.Records)
 		switch {
 		case len(part.Records) > 0:
 			sent = append(sent, it)
-		case tells || !known || !settled || !it.r.TryIdle(&it.sub, &it.pos):
+		case urgent || !known || !settled || !it.r.TryIdle(&it.sub, &it.pos):
 			again = append(again, it)
 		}
 	}

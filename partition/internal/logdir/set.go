@@ -93,11 +93,11 @@ func (s *Set) Place(tp id.TopicPartition, topic id.TopicID, conf log.Config, req
 	defer s.placing.Unlock()
 	var have []*Dir
 	var kept, named, lost, fewest *Dir
-	told := s.assignedDir(state.TopicIDPartition{Topic: topic, Partition: tp.Partition})
+	assigned := s.assignedDir(state.TopicIDPartition{Topic: topic, Partition: tp.Partition})
 	for _, d := range s.All {
 		dir := filepath.Join(d.Path, Name(tp))
 		if d.lost.Load() != nil {
-			if lost == nil || d == told {
+			if lost == nil || d == assigned {
 				lost = d
 			}
 			continue
@@ -122,7 +122,7 @@ func (s *Set) Place(tp id.TopicPartition, topic id.TopicID, conf log.Config, req
 		return kept
 	case named != nil:
 		return named
-	case lost != nil && (lost == told || s.Ends.Get(state.TopicIDPartition{Topic: topic, Partition: tp.Partition}).End > 0):
+	case lost != nil && (lost == assigned || s.Ends.Get(state.TopicIDPartition{Topic: topic, Partition: tp.Partition}).End > 0):
 		return lost
 	}
 	if d := requested(tp); d != nil { // by an operator

@@ -16,15 +16,15 @@ import (
 
 // Acks waits for the appends of one request to be replicated.
 type Acks struct {
-	env    *env.Env
-	waits  []*ackWait // by item; nil: settled
-	left   atomic.Int32
-	done   chan struct{}
-	begun  time.Time
-	judges bool  // some results are tentativeErrors
-	stale  error // why the metadata could not confirm them
-	all    bool  // acks=all
-	one    bool  // acks=1: it waits only around a shutdown or an election, which the producer's timeout does not allow for
+	env          *env.Env
+	waits        []*ackWait // by item; nil: settled
+	left         atomic.Int32
+	done         chan struct{}
+	begun        time.Time
+	hasTentative bool  // some results are tentativeErrors
+	stale        error // why the metadata could not confirm them
+	all          bool  // acks=all
+	one          bool  // acks=1: it waits only around a shutdown or an election, which the producer's timeout does not allow for
 
 	written, settled time.Duration // from begun; see Took
 }
@@ -49,7 +49,7 @@ func (a *Acks) Wait(ctx context.Context, timeout time.Duration) {
 	default:
 		a.wait(ctx, timeout)
 	}
-	if a.judges { // this applies all earlier elections
+	if a.hasTentative { // this applies all earlier elections
 		ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
 		defer cancel()
 		a.stale = a.env.CatchUp(ctx)
@@ -189,7 +189,7 @@ func (a *Acks) Took() (disk, followers time.Duration) {
 
 // Settled says that Wait will return at once.
 func (a *Acks) Settled() bool {
-	if a.judges {
+	if a.hasTentative {
 		return false
 	}
 	select {

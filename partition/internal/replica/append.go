@@ -132,7 +132,7 @@ func (a *Acks) tentative(r *Replica, epoch id.LeaderEpoch, err error, behind boo
 		return r.unconfirmedError(errors.New("this broker's metadata may be stale"), err)
 	}
 	//plant:replaced-judges return err
-	a.judges = true
+	a.hasTentative = true
 	return &tentativeError{err, r, epoch}
 }
 

@@ -42,9 +42,9 @@ func (r *Replica) unsure(v *state.View, row *state.Partition) bool {
 // awaitedLocked lists the replicas that the partition waits for without a limit: since metadata was lost, one that is away may have the longest log.
 func (r *Replica) awaitedLocked(v *state.View) (brokers []id.BrokerID) {
 	row, c := r.row.Load(), r.s.lead.compare
-	var heard map[id.BrokerID]replication.EpochEnd
+	var reported map[id.BrokerID]replication.EpochEnd
 	if c != nil {
-		heard = c.logEnds
+		reported = c.logEnds
 	}
 	var awaited func(id.BrokerID) bool
 	switch {
@@ -56,7 +56,7 @@ func (r *Replica) awaitedLocked(v *state.View) (brokers []id.BrokerID) {
 		return nil
 	}
 	for _, b := range row.Replicas {
-		if _, ok := heard[b]; !ok && awaited(b) {
+		if _, ok := reported[b]; !ok && awaited(b) {
 			brokers = append(brokers, b)
 		}
 	}
@@ -95,11 +95,11 @@ func (r *Replica) compareLocked() {
 	patient := now-r.s.lead.compare.since <= r.env.ReplicaLagMax
 	members, missing, silent := 0, 0, 0 // silent: live or coming back, and not heard yet
 	for _, b := range r.s.replicas {
-		theirs, heard := r.s.lead.compare.logEnds[b]
+		theirs, reported := r.s.lead.compare.logEnds[b]
 		if b == self {
 			continue
 		}
-		if !heard {
+		if !reported {
 			missing++
 			if slices.Contains(awaited, b) || patient && (r.env.IsLive(b) || v.Awaited(b)) {
 				silent++

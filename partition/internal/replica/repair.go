@@ -45,11 +45,11 @@ func (r *Replica) Verify(epoch id.LeaderEpoch, at id.Offset, patch []byte) (id.O
 		}
 	}
 	data, err := readToCheck(l, at)
-	switch told := r.CheckError("verify records for a corrupt follower", l, err); {
+	switch checkErr := r.CheckError("verify records for a corrupt follower", l, err); {
 	case errors.Is(err, record.ErrCorrupt):
 		return at, nil
 	case err != nil:
-		return at, told
+		return at, checkErr
 	case len(data) == 0: // compaction took the rest
 		return log.All, nil
 	}
@@ -107,7 +107,7 @@ func (r *Replica) beginRepair() {
 // It starts at the segment's base: undetected corruption there would extend the truncation, and a
 // corrupt header on the leader hides the batches after it.
 func (r *Replica) awaitCheck(ctx context.Context, due repair) bool {
-	pause, told := env.RetryBackoff, id.Offset(-1)
+	pause, loggedAt := env.RetryBackoff, id.Offset(-1)
 	first := max(due.log.BaseOf(due.from), due.log.LogStart())
 	for at := first; at < due.from && ctx.Err() == nil; {
 		own, err := readToCheck(due.log, at)
@@ -134,8 +134,8 @@ func (r *Replica) awaitCheck(ctx context.Context, due repair) bool {
 		case err == nil && at < due.from: // those records stay here
 			at = due.from
 			continue
-		case err == nil && told != at:
-			told = at
+		case err == nil && loggedAt != at:
+			loggedAt = at
 			r.Logger().Error("postponing the repair of this corrupt log because the leader's log is also corrupt; see /healthz?verbose on the leader",
 				slog.Int("leader", int(due.leader)), slog.Int64("offset", int64(at)))
 		}
