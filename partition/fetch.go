@@ -168,7 +168,7 @@ func (m *Manager) Fetch(ctx context.Context, req *FetchRequest) []FetchResult {
 		goesOn := p.Sleep(ctx, again)
 		req.Waited += time.Since(begun)
 		if !goesOn {
-			return failedResults(req, context.Cause(ctx)) // nobody reads them
+			return failedResults(req, context.Cause(ctx)) // the client is gone
 		}
 	}
 }

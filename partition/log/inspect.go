@@ -21,7 +21,8 @@ type Inspection struct {
 	Torn bool
 }
 
-// Inspect reads and checks a log that nobody has open, and changes nothing. fn, unless nil, gets each good batch with its segment and position.
+// Inspect reads and checks a closed log without modifying it. fn, unless nil, receives each
+// valid batch with its segment and position.
 func Inspect(fsys vfs.FS, dir string, fn func(segment id.Offset, position int64, b record.Batch) error) (Inspection, error) {
 	var out Inspection
 	l := &Log{fs: fsys, dir: dir}

@@ -58,7 +58,7 @@ type Config struct {
 	// EpochsBelow exceeds every leader epoch assigned so far. Open treats epochs that reach it as
 	// corruption. Default: no bound.
 	EpochsBelow id.LeaderEpoch
-	// Synced says, for Open, that the whole file system was synced after anybody last wrote to the log.
+	// Synced means that the file system was synced after the last write to the log. Open uses it.
 	Synced bool
 	// StartsAt is a lower bound on the log start offset, in case Open finds a stale checkpoint or
 	// none.

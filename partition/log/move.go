@@ -24,7 +24,8 @@ type Move struct {
 	bytes    atomic.Int64
 }
 
-// BeginMove prepares the move of a log's directory into root. unique tells it from one of another topic of the same name.
+// BeginMove prepares the move of a log's directory into root. unique distinguishes topics of the
+// same name.
 func BeginMove(fsys vfs.FS, from, root, unique string) (*Move, error) {
 	m := &Move{fs: fsys, from: from, to: filepath.Join(root, filepath.Base(from)), have: map[string]vfs.Info{}}
 	m.copy = suffixedPath(m.to, unique, movingSuffix)
@@ -68,7 +69,7 @@ func (m *Move) Ahead(l *Log, work func(bytes int) error) error {
 			continue
 		}
 		err := m.file(name, work)
-		if err != nil && !errors.Is(err, vfs.ErrNotExist) && !errors.Is(err, io.ErrUnexpectedEOF) { // it was deleted or cut meanwhile, and End looks again
+		if err != nil && !errors.Is(err, vfs.ErrNotExist) && !errors.Is(err, io.ErrUnexpectedEOF) { // End handles files deleted or truncated meanwhile
 			return err
 		}
 	}

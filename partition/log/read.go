@@ -264,7 +264,8 @@ func (r *segmentReader) read(f Fetch, limit id.Offset) ([]byte, error) {
 	return buf[:n], nil
 }
 
-// check says how many bytes of buf, read at pos, are good whole batches from offset next on and below limit, and why it stopped if not for size or limit.
+// check returns how many bytes of buf, read at pos, are complete, valid batches in the offset range
+// [next, limit), and the corruption that ended them, if any.
 func (r *segmentReader) check(buf []byte, pos int64, next, limit id.Offset) (n int, err error) {
 	for n < len(buf) {
 		size, _, err := record.Peek(buf[n:])

@@ -36,7 +36,8 @@ func (l *Log) learnTail(v *view) {
 	}
 }
 
-// Contradicts says that this log has a different batch in the place of another replica's tail. It is false if the batch here is gone, compacted or damaged.
+// Contradicts reports whether this log has a different batch at another replica's tail. It is
+// false if the local batch is deleted, compacted or corrupt. It may read from disk.
 func (l *Log) Contradicts(t Tail) bool {
 	if t.End == 0 || t == l.view.Load().active.tail {
 		return false

@@ -50,7 +50,7 @@ func (l *Log) truncate(v *view, offset id.Offset) (id.Offset, error) {
 	return end, nil
 }
 
-// cut does the work of TruncateTo for an offset in the log. dispose takes whole segments away.
+// cut does the work of TruncateTo for an offset in the log. dispose removes entire segments.
 func (l *Log) cut(v *view, offset id.Offset, dispose func(id.Offset, vfs.File) error) (id.Offset, error) {
 	i := v.find(offset)
 	v, err := l.unshareSealed(v, i)
@@ -156,7 +156,7 @@ func (l *Log) reopenAt(v *view, i int, offset id.Offset, resume bool) (a active,
 	if err != nil && !errors.Is(err, errStop) {
 		return a, 0, 0, err
 	}
-	if n > 0 && found.position == int64(at.position) { // the entry or its batch is damaged: only the batches before tell where the log ends
+	if n > 0 && found.position == int64(at.position) { // the entry or its batch is corrupt, so earlier batches determine the log end
 		return l.reopenAt(v, i, offset, false)
 	}
 	end = min(found.next, offset)
@@ -230,7 +230,7 @@ func (l *Log) rebuildProducers(v *view, lastSeen func(pid int64) int64) (from id
 	}
 	l.writer.transactional = l.writer.transactional || s.transactional
 	u := restoreUnstable(s.producers, s.ended)
-	if len(u.open) > 0 && from < min(v.end, l.DeletesFrom()) { // their markers may be gone: only the records tell what is open
+	if len(u.open) > 0 && from < min(v.end, l.DeletesFrom()) { // markers may be compacted away, so derive open transactions from the records
 		s.producers, u, from = producers{}, &unstable{}, 0
 	}
 	if from < v.end {

@@ -66,7 +66,8 @@ const (
 // Batch is exactly one magic 2 batch: a view, not a copy. Next makes one; accessors panic on anything shorter than a header.
 type Batch []byte
 
-// Next splits the first batch off a run of batches. It checks the magic and that the batch is whole, not its CRC: see Check.
+// Next splits the first batch off a run of batches. It checks the magic and that the batch is
+// complete, but not its CRC: see Check.
 // rest is what follows. Errors: ErrCorrupt (cut off, impossible length), ErrUnsupportedFormat (another magic).
 func Next(run []byte) (b Batch, rest []byte, err error) {
 	size, magic, err := Peek(run)

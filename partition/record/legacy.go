@@ -41,7 +41,7 @@ func msgOverhead(magic int8) int {
 	return msgOverheadV1
 }
 
-// LastMessage is the offset of the last whole message of a good set.
+// LastMessage is the offset of the last complete message of a valid set.
 func LastMessage(set []byte) (last id.Offset) {
 	for len(set) > 0 {
 		size, _, err := Peek(set)

@@ -48,7 +48,7 @@ type Prepared struct {
 // recompressed only if the topic enforces another codec.
 //
 // Messages of magic 0 and 1 become one batch with the last codec seen, or several if one would pass MaxBatchBytes: an old
-// producer's limit is per message, not per set. Nothing is ever dropped: a set that is cut off is refused whole.
+// producer's limit is per message, not per set. Nothing is ever dropped: a truncated set is rejected.
 // Errors: every sentinel of this package.
 func (c *Codecs) PrepareProduce(payload []byte, r ProduceRules) (Prepared, error) {
 	if r.Version < 3 {

@@ -28,9 +28,9 @@ type Dir struct {
 	replicas atomic.Int64 // directories of replicas in it
 
 	closed       *log.Closed // how the last run left the logs; set before the reconciler runs, nil after its first round
-	volume       vfs.Volume  // set before the reconciler runs; nil: it cannot be synced as a whole
+	volume       vfs.Volume  // set before the reconciler runs; nil if syncfs is unavailable
 	startupSync  sync.Once   // see syncAtStartup
-	synced       atomic.Bool // as a whole, and no log that this process wrote to was closed since
+	synced       atomic.Bool // syncfs has run, and no log that this process wrote to was closed since
 	syncing      sync.Mutex  // serializes volume syncs, which report an error only once
 	noVolumeSync atomic.Bool // volume is unusable: a sync failed, or the disk may have been remounted
 

@@ -32,15 +32,15 @@ type Mover struct {
 
 	mu     sync.Mutex
 	wanted map[id.TopicPartition]*move
-	kick   task.Signal // there is one to copy
+	kick   task.Signal // a move is pending
 }
 
 // move is a requested or running move.
 type move struct {
 	to     *logdir.Dir
 	copied *log.Move // nil until the copy begins
-	pace   pace      // of the goroutine that copies
-	ready  bool      // for the reconciler
+	pace   pace      // used only by Run
+	ready  bool      // the reconciler may call Finish
 }
 
 // NewMover returns a Mover that calls reconcile when a replica is ready for Finish.
@@ -58,7 +58,7 @@ func (ms *Mover) TakeDestination(tp id.TopicPartition) *logdir.Dir {
 	return w.to
 }
 
-// Progress is where a replica is being copied to, and how far that is.
+// Progress returns the destination of a replica's move and the bytes copied so far.
 func (ms *Mover) Progress(tp id.TopicPartition) (dir string, bytes int64) {
 	ms.mu.Lock()
 	defer ms.mu.Unlock()

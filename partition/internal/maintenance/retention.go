@@ -113,7 +113,8 @@ func expiry(c *replica.TopicConfig, s log.SegmentInfo, now int64) int64 {
 	return next
 }
 
-// deleteOld deletes what retention does not keep: whole segments below the high watermark, from the oldest on. It returns when to look again.
+// deleteOld deletes expired segments below the high watermark, oldest first. It returns when to
+// check again.
 // Times are in milliseconds.
 func deleteOld(r *replica.Replica, now int64) (next int64, err error) {
 	snapshot, err := r.BeginRead(-1, false)

@@ -118,7 +118,7 @@ func (w *Writer) writeMarkers(ctx context.Context) {
 const markerWait = 10 * time.Second
 
 func (w *Writer) writeMarkersOf(ctx context.Context, tp id.TopicPartition, transactionalIDs []string) {
-	transactionalIDs = slices.Compact(slices.Sorted(slices.Values(transactionalIDs))) // a new leader may have been told of one twice
+	transactionalIDs = slices.Compact(slices.Sorted(slices.Values(transactionalIDs))) // a new leader may have queued an ID twice
 	for ctx.Err() == nil {
 		r := w.replicas.Find(tp)
 		if r == nil {

@@ -61,7 +61,7 @@ func (r *Replica) MayHoldLostRecords() bool {
 	return r.Mirror() == "" && MayHaveLost(r.env.View(), r.ID.Topic, row, epoch)
 }
 
-// classifyTail judges the records from an offset on, which the leader does not have.
+// classifyTail classifies the log suffix that the leader does not have.
 func (r *Replica) classifyTail(l *log.Log, from id.Offset) tailKind {
 	self, _ := r.env.Self()
 	v, row := r.env.View(), r.row.Load()

@@ -22,7 +22,7 @@ import (
 type comparison struct {
 	logEnds        map[id.BrokerID]replication.EpochEnd
 	unclean        bool // elected uncleanly; the longest surviving log leads
-	unsure         bool // nobody knows who has the longest log
+	unsure         bool // the replica with the longest log is unknown
 	lossLogged     bool // the data loss has been logged
 	waitLogged     bool // the awaited brokers have been logged
 	recordsMissing bool // metadata was lost, and no replica that it knows has records
@@ -31,7 +31,8 @@ type comparison struct {
 	lowering, lowered bool
 }
 
-// unsure reports whether nobody knows who has the longest log. An operator's unclean election ends that.
+// unsure reports whether the replica with the longest log is unknown, as after a metadata
+// recovery. An operator's unclean election clears this.
 func (r *Replica) unsure(v *state.View, row *state.Partition) bool {
 	if v.Level() >= state.UnsureLevel {
 		return row.Unsure
@@ -39,7 +40,8 @@ func (r *Replica) unsure(v *state.View, row *state.Partition) bool {
 	return !row.Unclean && state.Leapt(r.s.log.LatestEpoch(), row.LeaderEpoch)
 }
 
-// awaitedLocked lists the replicas that the partition waits for without a limit: since metadata was lost, one that is away may have the longest log.
+// awaitedLocked lists the replicas that the partition waits for indefinitely: after a metadata
+// loss, an offline one may have the longest log.
 func (r *Replica) awaitedLocked(v *state.View) (brokers []id.BrokerID) {
 	row, c := r.row.Load(), r.s.lead.compare
 	var reported map[id.BrokerID]replication.EpochEnd
@@ -93,7 +95,7 @@ func (r *Replica) compareLocked() {
 		r.s.lead.compare.since = now // the timeout starts when they return
 	}
 	patient := now-r.s.lead.compare.since <= r.env.ReplicaLagMax
-	members, missing, silent := 0, 0, 0 // silent: live or coming back, and not heard yet
+	members, missing, silent := 0, 0, 0 // silent: live or restarting, and yet to report
 	for _, b := range r.s.replicas {
 		theirs, reported := r.s.lead.compare.logEnds[b]
 		if b == self {

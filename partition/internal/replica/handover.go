@@ -88,7 +88,7 @@ func (r *Replica) lacksAckedLocked(b id.BrokerID) bool {
 	return r.leadsLocked(-1) == nil && new(r.leaderLocked(0)).Behind(b, r.s.lead.acked, r.s.hw)
 }
 
-// isStopping reports whether an incarnation of another broker has announced its shutdown.
+// isStopping reports whether another broker, at this broker epoch, has announced its shutdown.
 func (s *shared) isStopping(peer lease.Member) bool {
 	epoch, ok := s.stoppingPeers.Load(peer.Broker)
 	return ok && epoch.(id.BrokerEpoch) == peer.Epoch

@@ -105,7 +105,7 @@ func (r *Replica) ReadForFollower(f *FollowerFetch, pos *replication.Position, o
 	skips := r.leadsLocked(pos.Epoch) == nil && r.skipsLocked(follower, pos)
 	r.mu.Unlock()
 	if end, diverged := divergence(l, pos); diverged {
-		if end.Epoch < 0 { // an epoch newer than ours, and we lead: the follower cuts it all off
+		if end.Epoch < 0 { // the follower must truncate epochs newer than the leader's
 			end = log.EpochEnd{Epoch: l.LatestEpoch(), End: l.LogEnd()}
 		}
 		out.Diverging = replication.EpochEnd(end)

@@ -101,7 +101,7 @@ func (r *Replica) Replaced() bool {
 	return r.replacedLocked(r.env.Clock.Boot())
 }
 
-// ProvenDead ends the wait for the leases of a broker incarnation.
+// ProvenDead ends the wait for the leases of a broker process that is known to have exited.
 func (s *Set) ProvenDead(b id.BrokerID, epoch id.BrokerEpoch) {
 	for _, r := range s.Active() {
 		r.mu.Lock()

@@ -238,7 +238,7 @@ func (s *Set) CloseLogs() (synced bool) {
 		r.appendMu.Lock()
 		defer r.appendMu.Unlock()
 		if r.s.log == nil {
-			lacking.Store(true) // nobody knows what it has
+			lacking.Store(true) // its contents are unknown
 			return
 		}
 		shut := r.s.log.Close

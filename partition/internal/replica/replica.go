@@ -59,9 +59,9 @@ type Replica struct {
 	row  atomic.Pointer[state.Partition]
 	conf atomic.Pointer[TopicConfig]
 
-	// appendMu is held by whoever writes the log or changes the role. The log pointer changes only under it and mu.
+	// appendMu serializes log writes and role changes. Replacing the log also requires mu.
 	appendMu  sync.Mutex
-	repairing repair // under appendMu: the one that runs
+	repairing repair // the repair in progress; guarded by appendMu
 
 	countedBytes int64 // its share of Traffic.Stored; only Tick uses it
 
@@ -103,7 +103,7 @@ type replicaState struct {
 	caughtUp    bool           // this follower has reached the current leader's high watermark
 	lostBelow   id.Offset      // records up to here were durable and are gone; 0: none known
 	cutting     bool           // see suspendCheckpoint
-	rebuild     *rebuild       // asked for, and not yet looked at (rebuild.go)
+	rebuild     *rebuild       // requested, but not yet processed (rebuild.go)
 	refused     id.LeaderEpoch // the last leadership refused, so that it is logged once
 
 	lead leadState // meaningful while leading
