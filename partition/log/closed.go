@@ -59,7 +59,7 @@ func (c *coder) place(p *closedEntry) {
 func CloseAll(fsys vfs.FS, root string) *Closing {
 	c := &Closing{fs: fsys, path: filepath.Join(root, closedFile), list: map[string]closedEntry{}}
 	if c.file, c.err = fsys.Create(c.path + ".tmp"); c.err == nil {
-		c.out = bufio.NewWriterSize(vfs.NewWriter(c.file, 0), 1<<20)
+		c.out = bufio.NewWriterSize(vfs.NewWriter(c.file, 0), 32<<10)
 	}
 	return c
 }

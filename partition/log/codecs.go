@@ -27,6 +27,9 @@ var (
 	large            sync.Mutex
 )
 
+// compactionCodecs lets compactions reuse encoders, each of which takes megabytes to create.
+var compactionCodecs = sync.Pool{New: func() any { return record.NewCodecs(0) }}
+
 type loan struct {
 	codecs *record.Codecs
 	turn   bool // holds a slot, acquired on the first decompression

@@ -118,7 +118,9 @@ func (l *Log) Compact(ctx context.Context, r CompactRules) (done Compacted, err 
 	//plant:compacted-above r.UpTo = min(r.UpTo, l.LogEnd()) + 1
 	r.UpTo = l.FirstUnstable(r.UpTo)
 	v := l.view.Load()
-	c := compactor{l: l, v: v, rules: r, codecs: record.NewCodecs(0), segments: l.compactable(v, r.UpTo, r.WrittenBefore),
+	codecs := compactionCodecs.Get().(*record.Codecs)
+	defer compactionCodecs.Put(codecs)
+	c := compactor{l: l, v: v, rules: r, codecs: codecs, segments: l.compactable(v, r.UpTo, r.WrittenBefore),
 		aborted: map[int64][]aborted{}, begun: map[int64]bool{}}
 	c.done.From = max(l.cleaned(), v.start)
 	c.done.To = c.done.From

@@ -283,7 +283,7 @@ func TestDiskFaultsAtEachMoment(t *testing.T) {
 			t.Fatalf("seed %d, no fault: %v", seed, err)
 		}
 	}
-	for _, fault := range []string{lostAll, lostHalf, oneError, fullDisk} {
+	for _, fault := range []string{powerLoss, oneError, fullDisk} {
 		for _, seed := range lives {
 			for moment, over := 1, false; !over; moment++ {
 				var err error
@@ -372,17 +372,17 @@ func crashOnFullDisk(t *testing.T, codecs *record.Codecs, seed uint64, keep floa
 }
 
 const (
-	lostAll  = "a power loss that keeps nothing unsynced"
-	lostHalf = "a power loss that keeps half"
-	oneError = "one error"
-	fullDisk = "a full disk"
+	powerLoss = "a power loss"
+	oneError  = "one error"
+	fullDisk  = "a full disk"
 )
 
 // faultAt makes a fault at one operation that changes the disk, and examines what is left. over: there were fewer.
 func faultAt(t *testing.T, codecs *record.Codecs, seed uint64, fault string, moment int) (over bool, err error) {
 	changes := []vfs.OpKind{vfs.OpCreate, vfs.OpRemove, vfs.OpRename, vfs.OpSyncDir, vfs.OpWriteAt, vfs.OpSync, vfs.OpTruncate}
 	n, errLost := 0, errors.New("power lost")
-	var left *vfs.Mem
+	keeps := []float64{0, 0.5} // fractions of unsynced data that survive a power loss
+	var left []*vfs.Mem
 	l := live(t, codecs, seed, func(fs *vfs.Mem, op vfs.Op) error {
 		if left != nil {
 			return errLost
@@ -398,15 +398,18 @@ func faultAt(t *testing.T, codecs *record.Codecs, seed uint64, fault string, mom
 		case fault == fullDisk:
 			return noWrites(op)
 		}
-		keep := 0.0
-		if fault == lostHalf {
-			keep = 0.5
+		for _, keep := range keeps {
+			left = append(left, fs.CrashClone(newRand(seed+uint64(moment)), vfs.Crash{Keep: keep, Torn: true}))
 		}
-		left = fs.CrashClone(newRand(seed+uint64(moment)), vfs.Crash{Keep: keep, Torn: true})
 		return errLost
 	})
-	if left == nil {
-		left = l.fs // only the process ended
+	if left == nil { // only the process ended
+		return n < moment, l.examine(l.fs)
 	}
-	return n < moment, l.examine(left)
+	for i, disk := range left {
+		if err := l.examine(disk); err != nil {
+			return false, fmt.Errorf("keeping %v of unsynced data: %w", keeps[i], err)
+		}
+	}
+	return false, nil
 }

@@ -166,7 +166,7 @@ func checkFullRead(n int, want int64, err error) error {
 // seek walks batch headers from pos to size, without checking CRCs, until match returns true. match
 // receives at least the header, and small control batches in full.
 func seek(f vfs.File, pos, size int64, match func(b record.Batch) bool) (at int64, total int64, found bool, err error) {
-	buf := make([]byte, headerWindow)
+	buf := make([]byte, max(0, min(headerWindow, size-pos)))
 	var have []byte
 	for pos < size {
 		if len(have) < record.HeaderSize {
