@@ -3,7 +3,9 @@ package zkcompat_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -16,6 +18,7 @@ import (
 	"github.com/barnabas-mq/barnabas/groupcoord/core"
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/testtool"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 	"github.com/barnabas-mq/barnabas/zkcompat"
@@ -31,19 +34,74 @@ type testCoordinator struct {
 	end    context.CancelFunc
 	done   chan struct{}
 	change chan struct{} // closed at the next term
+
+	clock *bootClock    // nil if the coordinator runs in real time
+	held  chan struct{} // with clock: receives a value for each request that is held on arrival
 }
 
+// coordinate starts a coordinator that runs in real time.
 func (f *fold) coordinate(t testing.TB) *testCoordinator {
-	c := &testCoordinator{f: f, change: make(chan struct{})}
-	c.feed = &foldNode{f: f}
+	c := &testCoordinator{f: f}
+	c.start(t, clock.System{}, func() core.Coordinator { return coordinator.New(core.Config{}) })
+	return c
+}
+
+// pausedCoordinator starts a coordinator whose clock moves only in advanceToGeneration, so that no
+// hold times out on a slow machine.
+func (f *fold) pausedCoordinator(t testing.TB) *testCoordinator {
+	c := &testCoordinator{f: f, clock: &bootClock{}, held: make(chan struct{}, 16)}
+	c.start(t, c.clock, func() core.Coordinator { return holdObserver{coordinator.New(core.Config{}), c.held} })
+	return c
+}
+
+// holdObserver signals each request that the coordinator neither proposes nor answers on arrival.
+type holdObserver struct {
+	core.Coordinator
+	held chan<- struct{}
+}
+
+func (o holdObserver) Request(v *state.View, r core.Request, now time.Duration) []core.Action {
+	r.Waited = 0 // the client's node measures it in real time
+	actions := o.Coordinator.Request(v, r, now)
+	if !slices.ContainsFunc(actions, func(a core.Action) bool { return a.Request == r.ID }) {
+		o.held <- struct{}{}
+	}
+	return actions
+}
+
+func (c *testCoordinator) awaitHold(t testing.TB) {
+	t.Helper()
+	select {
+	case <-c.held:
+	case <-time.After(time.Minute):
+		t.Fatal("the coordinator did not hold the request")
+	}
+}
+
+// advanceToGeneration runs the clock until generation n of group g is published.
+func (c *testCoordinator) advanceToGeneration(t testing.TB, n int32) {
+	t.Helper()
+	testtool.Eventually(t, time.Minute, func() error {
+		row, _ := c.f.view().Legacy("g")
+		if row.Generation() == n {
+			return nil
+		}
+		c.clock.add(time.Second)
+		c.f.apply(&statepb.Command{Body: &statepb.Command_Tick{Tick: &statepb.Tick{}}}) // wakes the driver
+		return fmt.Errorf("generation %d, want %d", row.Generation(), n)
+	})
+}
+
+func (c *testCoordinator) start(t testing.TB, clk clock.Clock, newCoordinator func() core.Coordinator) {
+	c.change = make(chan struct{})
+	c.feed = &foldNode{f: c.f}
 	c.feed.cond.L = &c.feed.mu
-	c.driver = groupcoord.NewDriver(groupcoord.DriverConfig{Proposer: c.feed, Views: c.feed, Clock: clock.System{},
-		NewCoordinator: func() core.Coordinator { return coordinator.New(core.Config{}) }, Log: slog.New(slog.NewTextHandler(testLog{t}, nil))})
+	c.driver = groupcoord.NewDriver(groupcoord.DriverConfig{Proposer: c.feed, Views: c.feed, Clock: clk,
+		NewCoordinator: newCoordinator, Log: slog.New(slog.NewTextHandler(testLog{t}, nil))})
 	c.feed.applied = c.driver.Applied
-	f.join(t, c.feed, 0)
+	c.f.join(t, c.feed, 0)
 	c.next()
 	t.Cleanup(c.stop)
-	return c
 }
 
 // next ends the term and begins another: everything in the coordinator's memory is gone.

@@ -2,7 +2,6 @@ package zkcompat_test
 
 import (
 	"testing"
-	"time"
 
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
@@ -26,7 +25,7 @@ func (f *fold) group(t *testing.T, a *rawClient) {
 // see the tree as it is, pings are answered all the while.
 func TestHoldsOutliveTheCoordinator(t *testing.T) {
 	f := newFold(t, 1)
-	c := f.coordinate(t)
+	c := f.pausedCoordinator(t)
 	n := f.coordinated(t, c, 0)
 	_, addr := serve(t, n.b, nil)
 	tool, a, b := session(t, addr), session(t, addr), session(t, addr)
@@ -51,6 +50,7 @@ func TestHoldsOutliveTheCoordinator(t *testing.T) {
 		t.Fatal(m)
 	}
 	a.must(jute.OpCreate, createReq("/consumers/g/owners/t/1", []byte("a-0"), jute.FlagEphemeral)) // now it is whole
+	c.advanceToGeneration(t, 2)
 	if m := b.next(); m.Xid != join || m.Err != jute.OK {
 		t.Fatal(m)
 	}
@@ -63,11 +63,13 @@ func TestHoldsOutliveTheCoordinator(t *testing.T) {
 
 	// b claims what a still has, over a fail-over, until a releases it.
 	claim := b.send(jute.OpCreate, createReq("/consumers/g/owners/t/1", []byte("b-0"), jute.FlagEphemeral))
+	c.awaitHold(t)
 	b.sendXid(jute.XidPing, jute.OpPing, nil)
 	if m := b.next(); m.Xid != jute.XidPing {
 		t.Fatal(m)
 	}
 	c.next()
+	c.awaitHold(t)
 	// A blind delete by another member finds nothing.
 	d := session(t, addr)
 	held := d.send(jute.OpCreate, createReq("/consumers/g/ids/d", jvmRegistration("t"), jute.FlagEphemeral))
@@ -84,6 +86,7 @@ func TestHoldsOutliveTheCoordinator(t *testing.T) {
 	tool.must(jute.OpExists, &jute.PathWatch{Path: "/consumers/g/owners/t/1"})
 	a.must(jute.OpDelete, &jute.PathVersion{Path: "/consumers/g/owners/t/0", Version: -1})
 	a.must(jute.OpCreate, createReq("/consumers/g/owners/t/0", []byte("a-0"), jute.FlagEphemeral))
+	c.advanceToGeneration(t, 3)
 	if m := d.next(); m.Xid != held || m.Err != jute.OK {
 		t.Fatal(m)
 	}
@@ -92,7 +95,7 @@ func TestHoldsOutliveTheCoordinator(t *testing.T) {
 // With its gates off a group is as on any ZooKeeper.
 func TestGatesOff(t *testing.T) {
 	f := newFold(t, 1)
-	c := f.coordinate(t)
+	c := f.pausedCoordinator(t) // a held request would never return
 	n := f.coordinated(t, c, 0)
 	_, addr := serve(t, n.b, nil)
 	tool, a, b := session(t, addr), session(t, addr), session(t, addr)
@@ -103,14 +106,10 @@ func TestGatesOff(t *testing.T) {
 		Entries: []*statepb.ConfigEntry{{Name: "legacy.gates.off", Value: "all"}}}}}); r.Code != statepb.Code_OK {
 		t.Fatal(r)
 	}
-	start := time.Now()
 	b.must(jute.OpCreate, createReq("/consumers/g/ids/b", jvmRegistration("t"), jute.FlagEphemeral))
 	a.must(jute.OpCreate, createReq("/consumers/g/owners/t/0", []byte("a-0"), jute.FlagEphemeral))
 	if m, _ := b.call(jute.OpCreate, createReq("/consumers/g/owners/t/0", []byte("b-0"), jute.FlagEphemeral)); m.Err != jute.NodeExists {
 		t.Fatal(m)
-	}
-	if took := time.Since(start); took > 7*time.Second {
-		t.Errorf("nothing was to be held, it took %s", took)
 	}
 	b.must(jute.OpDelete, &jute.PathVersion{Path: "/consumers/g/owners/t/0", Version: -1})
 	for {

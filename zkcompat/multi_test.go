@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/barnabas-mq/barnabas/authorizer"
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
@@ -156,46 +155,41 @@ func TestMultiRegistersOneLibrary(t *testing.T) {
 	c.wantMulti(nil, first, jvm(second), creates("/consumers/h/ids/n", pykafka, jute.FlagEphemeral))
 }
 
-// Two transactions claim each other's partition. One is refused for that, so the other is known to wait. It does so as a whole, and over a fail-over.
+// A member's multi that claims a partition waits for the previous owner's release, even across a
+// coordinator failover, and is then applied exactly once. A non-member is rejected immediately, as
+// by ZooKeeper.
 func TestMultiWaitsForAClaim(t *testing.T) {
 	f := newFold(t, 1).raise(t, state.MultiLevel)
-	coordinator := f.coordinate(t)
+	coordinator := f.pausedCoordinator(t)
 	_, addr := serve(t, f.coordinated(t, coordinator, 0).b, nil)
-	tool, clients := session(t, addr), []*rawClient{session(t, addr), session(t, addr)}
+	tool, a, b := session(t, addr), session(t, addr), session(t, addr)
 	f.group(t, tool)
 	tool.create("/done", "", 0)
 	owner := func(partition int) string { return fmt.Sprint("/consumers/g/owners/t/", partition) }
 	claim := func(partition int) jute.Part { return creates(owner(partition), "m-0", jute.FlagEphemeral) }
-	for i, c := range clients {
-		c.wantMulti(nil, claim(i))
+	a.create("/consumers/g/ids/a", string(jvmRegistration("t")), jute.FlagEphemeral)
+	a.wantMulti(nil, claim(0), claim(1))
+	b.send(jute.OpCreate, createReq("/consumers/g/ids/b", jvmRegistration("t"), jute.FlagEphemeral))
+	coordinator.advanceToGeneration(t, 2)
+	if m := b.next(); m.Err != jute.OK {
+		t.Fatal("registration:", m)
 	}
-	type answer struct {
-		to    int
-		codes []jute.Code
-		err   error
-	}
-	answers := make(chan answer, len(clients))
-	for i, c := range clients {
-		c.send(jute.OpMulti, &jute.Multi{Parts: []jute.Part{creates("/done/", "", jute.FlagSequential), claim(1 - i)}})
-		go func() {
-			m, err := c.tryNext(time.Minute)
-			answers <- answer{i, m.refusals(), err}
-		}()
-	}
-	first := <-answers
-	if !slices.Equal(first.codes, []jute.Code{0, jute.NodeExists}) {
-		t.Fatal(first)
-	}
+
+	takeOver := []jute.Part{creates("/done/", "", jute.FlagSequential), claim(1)}
+	tool.wantMulti([]jute.Code{0, jute.NodeExists}, takeOver...)
+	b.send(jute.OpMulti, &jute.Multi{Parts: takeOver})
+	coordinator.awaitHold(t)
 	coordinator.next()
+	coordinator.awaitHold(t)
 	if tool.there("/done/0000000000") {
-		t.Error("a part was carried out before the others")
+		t.Error("an operation was applied while the claim was held")
 	}
-	clients[first.to].wantMulti(nil, removes(owner(first.to)))
-	if second := <-answers; second.err != nil || second.codes != nil {
-		t.Fatal(second)
+	a.wantMulti(nil, removes(owner(1)))
+	if codes := b.next().refusals(); codes != nil {
+		t.Fatal("after the release:", codes)
 	}
-	if !tool.there("/done/0000000000") || tool.there("/done/0000000001") || !tool.there(owner(first.to)) {
-		t.Error("it was not carried out once")
+	if !tool.there("/done/0000000000") || tool.there("/done/0000000001") || !tool.there(owner(1)) {
+		t.Error("the multi was not applied exactly once")
 	}
 	tool.wantMulti(nil, removes(owner(0)), claim(0))
 }

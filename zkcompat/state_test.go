@@ -323,5 +323,11 @@ func TestOwnerOfAnyBytes(t *testing.T) {
 	first.create("/consumers/g/owners/one", "", 0)
 	first.create("/consumers/g/ids/a", string(jvmRegistration("one")), jute.FlagEphemeral)
 	first.create("/consumers/g/owners/one/0", "\xff", jute.FlagEphemeral)
+	testtool.Eventually(t, time.Minute, func() error {
+		if row, _ := f.view().Legacy("g"); !row.Complete {
+			return fmt.Errorf("generation %d is incomplete", row.Number)
+		}
+		return nil
+	})
 	session(t, addr).create("/consumers/g/ids/b", string(jvmRegistration("one")), jute.FlagEphemeral)
 }
