@@ -235,3 +235,36 @@ func TestStaticStreamsMemberInAnotherProcess(t *testing.T) {
 	s.want(beat("b", "ib", "q", s.epoch["b"]), "ok, works on 0, follows 0")
 	s.want(beat("a again", "ia", "q", s.epoch["a again"]), "ok, works on 1, follows 0")
 }
+
+// A failed Streams client may request the shutdown only in its leave heartbeat. As in Kafka, the
+// remaining members get SHUTDOWN_APPLICATION (status 4) until the group is empty.
+func TestStreamsLeaveRequestsShutdown(t *testing.T) {
+	for _, epoch := range []int32{-1, state.StaticLeft} {
+		s := newThreads(t, core.Config{})
+		s.grow("t", 2)
+		s.beat("other", "t", 0, 0)
+		join, leave := threadBeat(0), threadBeat(epoch)
+		join.InstanceID, leave.InstanceID, leave.ShutdownApplication = new("i"), new("i"), true
+		s.kafka("m", join)
+		s.kafka("m", leave)
+		if got := s.beat("other", "t", 0, s.epoch["other"]); !strings.HasSuffix(got, "status 4") {
+			t.Errorf("after a leave with epoch %d, the other member got %q", epoch, got)
+		}
+	}
+}
+
+// The restarted application is not shut down, even if its first join is batched with the last leave.
+func TestStreamsShutdownEndsWithTheLastMember(t *testing.T) {
+	s := newThreads(t, core.Config{})
+	s.grow("t", 2)
+	join, leave, restarted := threadBeat(0), threadBeat(-1), threadBeat(0)
+	join.ShutdownApplication, leave.ShutdownApplication, restarted.MemberID = true, true, "restarted"
+	s.hold = true
+	s.kafka("m", join)
+	s.kafka("m", leave)
+	s.kafka("restarted", restarted)
+	s.release()
+	if resp := s.last.(*kmsg.StreamsGroupHeartbeatResponse); resp.MemberID != "restarted" || len(resp.Status) > 0 {
+		t.Errorf("member %q got status %+v, want none", resp.MemberID, resp.Status)
+	}
+}

@@ -219,8 +219,13 @@ func (c *Protocol) recordHeartbeat(g *group.Group, m *state.Member, k *core.Kafk
 	if req.TaskEndOffsets != nil {
 		c.KeepOffsets(s, k, s.Offsets, c.validOffsets(g, req.TaskEndOffsets))
 	}
+	recordShutdown(g, req)
+}
+
+// recordShutdown keeps the first request to shut the application down, until the group is empty.
+func recordShutdown(g *group.Group, req *heartbeat) {
 	if req.ShutdownApplication && g.Shutdown == "" {
-		g.Shutdown = m.ID
+		g.Shutdown = req.MemberID
 	}
 }
 
@@ -377,6 +382,7 @@ func (c *Protocol) leave(g *group.Group, r core.Request, req *heartbeat) {
 		c.Refuse(r, kerr.UnknownMemberID, fmt.Sprintf("Member %s is not a member of group %s.", state.Clip(req.MemberID), g.Name))
 		return
 	}
+	recordShutdown(g, req)
 	if req.MemberEpoch == state.StaticLeft {
 		n, sm := *m, *m.Streams
 		sm.Epoch, sm.Revoking, n.Streams = state.StaticLeft, state.Tasks{}, &sm
@@ -397,6 +403,9 @@ func (c *Protocol) leave(g *group.Group, r core.Request, req *heartbeat) {
 func (c *Protocol) Remove(g *group.Group, m *state.Member, cause, text string) {
 	delete(g.Sessions, m.ID)
 	g.DropMember(m.ID)
+	if len(g.Members()) == 0 {
+		g.Shutdown = ""
+	}
 	g.NewEpoch(cause, text)
 }
 

@@ -29,9 +29,6 @@ func (c *Protocol) Plan(g *group.Group) {
 	row := &d.Row
 	row.Generation = max(g.Highest, row.Generation, 1) + 1 // a new group's first is 2, as at Kafka
 	row.ProtocolType, row.Protocol = "streams", assignor
-	if len(row.Members) == 0 {
-		g.Shutdown = ""
-	}
 	if delay := c.Setting(g.Name, state.StreamsDelay, c.Config.StreamsDelay.Milliseconds()); delay > 0 && (g.Row == nil || len(g.Row.Members) == 0) {
 		g.AssignAt = c.At(c.Now + group.Milliseconds(int32(delay)))
 	}
