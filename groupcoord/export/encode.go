@@ -93,7 +93,7 @@ func value(v *state.View, k key, f Format) (b []byte, known bool) {
 	}
 	row, ok := v.Group(k.group)
 	switch {
-	case !ok || !row.ByKafka() || row.Consumer || row.Streams != nil: // readers of the old records do not know the groups of KIP-848 and KIP-1071
+	case !ok || !row.ByKafka() || row.Coordinated(): // only classic groups have this record type
 		return nil, true
 	case row.State != state.GroupStable && row.State != state.GroupEmpty:
 		return nil, false

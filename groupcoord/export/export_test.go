@@ -479,3 +479,16 @@ func TestKeys(t *testing.T) {
 		}
 	}
 }
+
+// Kafka writes GroupMetadata records only for classic groups.
+func TestShareGroupsAreNotExported(t *testing.T) {
+	w := &world{t: t, s: state.New()}
+	w.apply(&pb.Command{Body: &pb.Command_Bootstrap{Bootstrap: &pb.Bootstrap{ClusterId: "c", Level: state.ShareLevel}}})
+	put := &pb.PutGroup{Group: "g", Generation: 1, State: pb.GroupState_GROUP_EMPTY, ProtocolType: "share", Share: true}
+	if res := w.apply(&pb.Command{Level: state.ShareLevel, Body: &pb.Command_PutGroup{PutGroup: put}}); res.Code != pb.Code_OK {
+		t.Fatal(res)
+	}
+	if b, known := value(w.s.View(), key{group: "g"}, Format3); b != nil || !known {
+		t.Errorf("value %q, known %t; want no record", b, known)
+	}
+}
