@@ -83,17 +83,23 @@ func TestCostIsBounded(t *testing.T) {
 			t.Errorf("%s... is taken, of %d bytes", text[:10], len(text))
 		}
 	}
-	for i := range 250 { // what is remembered does not grow for ever
+}
+
+// Match results count towards the cache's limit, and the first Compile past it empties the cache.
+func TestCacheIsBounded(t *testing.T) {
+	const free = 1000
+	filters.all, filters.known = map[string]compiled{}, maxKnown-free
+	for i, want := range []int{1, 2, 1} {
 		f, err := Compile(fmt.Sprint("x", i))
 		if err != nil {
 			t.Fatal(err)
 		}
-		for j := range 5000 {
+		if len(filters.all) != want || filters.known > maxKnown {
+			t.Errorf("step %d: %d filters with %d names are cached, want %d filters", i, len(filters.all), filters.known, want)
+		}
+		for j := range free / 2 {
 			f.Match(fmt.Sprint("a", j))
 		}
-	}
-	if filters.known > 2*maxKnown || len(filters.all) > 200 {
-		t.Errorf("%d filters with %d names are remembered", len(filters.all), filters.known)
 	}
 }
 
