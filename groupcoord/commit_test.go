@@ -106,8 +106,7 @@ func TestCommitNotifiesTheCoordinator(t *testing.T) {
 	w := newWorld(t, func() core.Coordinator { return p })
 	defer w.lead("a")()
 	c := w.at("a")
-	ctx, cancel := context.WithTimeout(within(t), 10*time.Second)
-	defer cancel()
+	ctx := within(t)
 	if _, err := untilTaken(t, c, commitOf(1)); err != nil {
 		t.Fatal(err)
 	}
