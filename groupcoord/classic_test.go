@@ -217,7 +217,7 @@ func TestRequestsGoStraight(t *testing.T) {
 	bad := claim(1)
 	bad.GetClaimOwner().Name = "\xff"
 	if _, err := c.Do(within(t), bad); cluster.CodeOf(err) != codeMalformed {
-		t.Fatalf("a text that the log cannot carry: %v", err)
+		t.Fatalf("invalid UTF-8: %v", err)
 	}
 }
 
@@ -225,7 +225,7 @@ func TestRequestsGoStraight(t *testing.T) {
 func TestLongPrincipalIsNotCut(t *testing.T) {
 	who := acl.Client{Principal: "User:admin" + strings.Repeat("x", 1<<16)}
 	if _, err := encodeRequest(&core.Request{Kafka: &core.KafkaRequest{Body: joinAs("m", time.Minute), Client: who}}); err == nil {
-		t.Error("it is passed on")
+		t.Error("an oversized principal was encoded")
 	}
 }
 
@@ -237,7 +237,7 @@ func FuzzDecodeRequest(f *testing.F) {
 			f.Fatal(err)
 		}
 		if got, err := decodeRequest(b); err != nil || r.Kafka != nil && (got.Kafka.Client != k.Client || got.Kafka.ClientID != k.ClientID || got.Kafka.Nonce != k.Nonce) {
-			f.Fatalf("%+v came over as %+v (%v)", r, got, err)
+			f.Fatalf("%+v was decoded as %+v (%v)", r, got, err)
 		}
 		f.Add(b)
 	}

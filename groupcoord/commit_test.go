@@ -74,7 +74,7 @@ func TestCommitIsNotRepeated(t *testing.T) {
 		t.Fatal(res, err)
 	}
 	if _, err := a.Commit(within(t), time.Minute, commitOf(2)); !errors.Is(err, ErrNotCoordinator) || at() != 3 {
-		t.Fatal("at the old one:", err, at())
+		t.Fatal("at the old coordinator:", err, at())
 	}
 }
 
@@ -124,10 +124,10 @@ func TestCommitNotifiesTheCoordinator(t *testing.T) {
 		select {
 		case got := <-p.committed:
 			if got != tc.want {
-				t.Fatalf("told of %v, not %v", got, tc.want)
+				t.Fatalf("notified of %v, want %v", got, tc.want)
 			}
 		case <-ctx.Done():
-			t.Fatalf("not told of %v", tc.want)
+			t.Fatalf("not notified of %v", tc.want)
 		}
 	}
 	select {
@@ -239,6 +239,6 @@ func TestCommitOutcomes(t *testing.T) {
 			t.Fatal(got)
 		}
 	case <-within(t).Done():
-		t.Fatal("nobody woke the coordinator")
+		t.Fatal("the coordinator was not notified")
 	}
 }

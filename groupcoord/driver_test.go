@@ -332,7 +332,7 @@ func TestParkedRequestMovesToTheNextCoordinator(t *testing.T) {
 			defer w.lead("b")()
 			<-q.parked
 			if q.waited < p.waited+waited-time.Millisecond {
-				t.Errorf("told to have waited %v, %v later %v", p.waited, waited, q.waited)
+				t.Errorf("Waited was %v, and %v later it is %v", p.waited, waited, q.waited)
 			}
 			w.apply(&pb.Command{Body: &pb.Command_SetZnode{SetZnode: &pb.SetZnode{Path: "/consumers/g", Version: -1}}})
 			if res := <-got; res.GetCode() != pb.Code_OK {

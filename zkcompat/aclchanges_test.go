@@ -104,7 +104,7 @@ func TestWritesObeyTheListsOfTheirMoment(t *testing.T) {
 					t.Errorf("%v, want %v", m.Err, want)
 				}
 				if len(late.next) == 0 {
-					t.Fatal("it was not judged before the news came")
+					t.Fatal("the write was not authorized on stale metadata")
 				}
 			})
 		}
@@ -202,10 +202,10 @@ func TestHeldClaimsNeedTheirRight(t *testing.T) {
 	<-h.arrived
 	g.grant(group(acl.Read))
 	if ended, got := client.closed(time.Minute); !ended || len(got) > 0 {
-		t.Fatalf("its claim goes on: %v", got)
+		t.Fatalf("the claim was not canceled: %v", got)
 	}
 	if _, there := f.view().Session(id.SessionID(client.resp.SessionID)); there {
-		t.Error("its session goes on, and what it claims may be granted yet")
+		t.Error("the session is still open, so the claim could still be granted")
 	}
 }
 
@@ -244,7 +244,7 @@ func TestClaimsAreNotKeptByConnectingAgain(t *testing.T) {
 	}
 	before, _ := b.Sync(t.Context())
 	if _, err := comeBack(); err == nil {
-		t.Error("a client that never says who it is keeps its claim")
+		t.Error("a client that never authenticates kept its claim")
 	}
 	if after, _ := b.Sync(t.Context()); after != before+1 {
 		t.Error("its session was renewed")
@@ -287,11 +287,11 @@ func TestWatchersHearOfTopicsThatRightsShow(t *testing.T) {
 		g.grant(rights...)
 		m, err := c.tryNext(time.Minute)
 		if e, _ := m.event(); err != nil || e != (jute.Event{Type: jute.NodeChildrenChanged, Path: watch.Path}) {
-			t.Fatalf("with the rights %v: %+v, %v", rights, e, err)
+			t.Fatalf("with permissions %v: %+v, %v", rights, e, err)
 		}
 	}
 	if got := root.heard(); len(got) > 0 {
-		t.Errorf("who sees the same as before is told %v", got)
+		t.Errorf("a client whose visible topics did not change received %v", got)
 	}
 }
 

@@ -279,18 +279,18 @@ func (tr trials) with(what string, rights []acl.Need, c trial) {
 // add has an operation tried in each way. One of the ways is enough.
 func (tr trials) add(op jute.Op, path string, ways []all) {
 	if slices.ContainsFunc(ways, func(way all) bool { return way == nil }) {
-		tr.with("no right", nil, trial{op, path, true})
+		tr.with("no permissions", nil, trial{op, path, true})
 		return
 	}
-	tr.with("no right", nil, trial{op, path, false})
+	tr.with("no permissions", nil, trial{op, path, false})
 	for _, way := range ways {
 		if way[0][0] == (acl.Need{}) {
-			tr.with("every right but a super user's", everything(), trial{op, path, false})
+			tr.with("all permissions, but not as a super user", everything(), trial{op, path, false})
 			continue
 		}
 		for i, line := range way {
 			if len(ways) == 1 {
-				tr.with(fmt.Sprintf("every right but %v", line), without(line), trial{op, path, false})
+				tr.with(fmt.Sprintf("all permissions except %v", line), without(line), trial{op, path, false})
 			}
 			for _, n := range line {
 				just := []acl.Need{n}

@@ -49,7 +49,7 @@ func TestPingsBehindManyRequests(t *testing.T) {
 	c.must(jute.OpPing, nil)
 	reportAll(s, clk)
 	if got := s.Touches().All(); len(got) != 0 {
-		t.Error("a client that says nothing keeps its session:", got)
+		t.Error("a silent session was renewed:", got)
 	}
 }
 
@@ -123,11 +123,11 @@ func TestRequestsOfAllAreBounded(t *testing.T) {
 	}
 	hold(large, 5*size)
 	if got := s.Pending(); got > most || got < most-2*size {
-		t.Errorf("%d bytes of requests wait, and %d may", got, most)
+		t.Errorf("%d bytes are pending, limit %d", got, most)
 	}
 	patient.must(jute.OpPing, nil)
 	if closed, _ := all[2].closed(time.Minute); !closed {
-		t.Error("the first stranger is still there")
+		t.Error("the oldest large backlog was not evicted")
 	}
 	for _, c := range all {
 		_ = c.nc.Close()
@@ -135,7 +135,7 @@ func TestRequestsOfAllAreBounded(t *testing.T) {
 	session(t, addr).call(jute.OpExists, &jute.PathWatch{Path: "/"})
 	testtool.Eventually(t, time.Minute, func() error {
 		if got := s.Pending(); got != 0 {
-			return fmt.Errorf("%d bytes count for requests that are answered or gone", got)
+			return fmt.Errorf("%d bytes are still accounted for finished requests", got)
 		}
 		return nil
 	})
@@ -153,14 +153,14 @@ func TestFullQueueRenewsNoSession(t *testing.T) {
 	awaitReceived(t, s, 2)
 	reportAll(s, clk)
 	if got := s.Touches().All(); len(got) != 0 {
-		t.Fatal("a client that is not heard keeps its session:", got)
+		t.Fatal("the session was renewed without client activity:", got)
 	}
 	clk.add(timeout * 2 / 3)
 	if closed, got := c.closed(time.Minute); !closed || len(got) > 0 {
 		t.Fatalf("closed %v, answered %v", closed, got)
 	}
 	if again := connect(t, addr, jute.ConnectRequest{SessionID: c.resp.SessionID, Password: c.resp.Password}); again.resp.SessionID != c.resp.SessionID {
-		t.Errorf("the session does not go on: %+v", again.resp)
+		t.Errorf("the session was not resumed: %+v", again.resp)
 	}
 }
 
@@ -205,7 +205,7 @@ func TestSlowClientKeepsItsSession(t *testing.T) {
 	testtool.Eventually(t, time.Minute, func() error {
 		turns <- struct{}{}
 		if len(s.Touches().All()) == 0 {
-			return errors.New("the leader is not told of its session")
+			return errors.New("the session is missing from the touch report")
 		}
 		return nil
 	})
@@ -271,7 +271,7 @@ func TestQueueThatMovesRenewsItsSession(t *testing.T) {
 	}
 	testtool.Eventually(t, time.Minute, func() error {
 		if answerOne(); len(s.Touches().All()) == 0 {
-			return errors.New("the leader is not told of its session")
+			return errors.New("the session is missing from the touch report")
 		}
 		return nil
 	})
@@ -286,7 +286,7 @@ func awaitMade(t *testing.T, s *zkcompat.Server, answers int64) {
 	t.Helper()
 	testtool.Eventually(t, time.Minute, func() error {
 		if got := s.Stats().Sent; got < answers {
-			return fmt.Errorf("%d of %d answers are made", got, answers)
+			return fmt.Errorf("%d of %d responses were built", got, answers)
 		}
 		return nil
 	})
@@ -305,7 +305,7 @@ func TestReportsAreAnsweredSlowly(t *testing.T) {
 	s.AckTouches(before)
 	clk.add(2 * time.Second)
 	if closed, got := short.closed(time.Minute); !closed || len(got) > 0 {
-		t.Fatalf("the leader has not heard of the ping: closed %v, answered %v", closed, got)
+		t.Fatalf("the ping was never reported to the leader: closed %v, received %v", closed, got)
 	}
 	answered := make(chan error, 1)
 	go func() {
@@ -317,7 +317,7 @@ func TestReportsAreAnsweredSlowly(t *testing.T) {
 		clk.add(lease.AnswersFor + time.Millisecond)
 		s.AckTouches(r)
 		if len(answered) == 0 {
-			return errors.New("the answer waits")
+			return errors.New("the response is still withheld")
 		}
 		return nil
 	})
@@ -338,7 +338,7 @@ func TestWhoWaitsForTheLeaderIsNotStalled(t *testing.T) {
 	clk.add(2 * time.Second)
 	greedy.send(jute.OpGetData, &jute.PathWatch{Path: "/large"})
 	if closed, _ := greedy.closed(time.Minute); !closed {
-		t.Fatal("answers that wait have no bound")
+		t.Fatal("withheld responses are unbounded")
 	}
 	s.AckTouches(s.Touches())
 	if m := modest.next(); m.Xid != jute.XidPing {

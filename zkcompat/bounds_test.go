@@ -43,7 +43,7 @@ func TestListsAreBounded(t *testing.T) {
 		}
 	}
 	if codes := c.multi(slices.Repeat([]jute.Part{{Op: jute.OpCreate, Record: creating(1, "auth", "")}}, 1000)...); !slices.Contains(codes, jute.BadArguments) {
-		t.Error("a small transaction makes megabytes of lists")
+		t.Error("a small multi expanded to megabytes of ACLs")
 	}
 	if m, _ := c.call(jute.OpAuth, &jute.AuthRequest{Scheme: "digest", Auth: make([]byte, 100_000)}); m.Err != jute.AuthFailed {
 		t.Errorf("a long name: %v", m.Err)
@@ -61,9 +61,9 @@ func (c *hastyClock) Boot() time.Duration {
 // Watches that stay are looked at for each part of a transaction, while the whole node waits. When that takes long, their clients have to connect again.
 func TestWatchesThatStayDoNotStopTheNode(t *testing.T) {
 	for name, arm := range map[string]func(c *rawClient){
-		"persistent":        func(c *rawClient) { c.addWatch("/free", persistent) },
-		"recursive":         func(c *rawClient) { c.addWatch("/", recursive) },
-		"without the right": func(c *rawClient) { c.must(jute.OpExists, &jute.PathWatch{Path: "/shut", Watch: true}) },
+		"persistent":   func(c *rawClient) { c.addWatch("/free", persistent) },
+		"recursive":    func(c *rawClient) { c.addWatch("/", recursive) },
+		"unauthorized": func(c *rawClient) { c.must(jute.OpExists, &jute.PathWatch{Path: "/shut", Watch: true}) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := newFold(t, 1).raise(t, state.MultiLevel).backend(t)
@@ -81,11 +81,11 @@ func TestWatchesThatStayDoNotStopTheNode(t *testing.T) {
 			costly.send(jute.OpSync, &jute.Path{Path: "/"})
 			for m, err := costly.tryNext(time.Minute); err == nil; m, err = costly.tryNext(time.Minute) {
 				if _, is := m.event(); !is {
-					t.Fatal("its connection goes on")
+					t.Fatal("the connection is still open")
 				}
 			}
 			if got := usual.heard(); len(got) != 1 {
-				t.Errorf("another client heard %v", got)
+				t.Errorf("an unrelated client received %v", got)
 			}
 		})
 	}
@@ -125,7 +125,7 @@ func TestRestoredWatchesKeepNobodyWaiting(t *testing.T) {
 			<-b.begun
 		}
 	}
-	t.Error("a change waits for all watches")
+	t.Error("a write waited for the entire setWatches request")
 }
 
 // A byte is no request: who has sent no more gives his place to a new client. Who has a session keeps his.
@@ -159,7 +159,7 @@ func TestLongNamesAreListedInTurn(t *testing.T) {
 	}
 	_, err := c.tryNext(10 * time.Millisecond)
 	if done(); err == nil {
-		t.Fatal("the names were listed beside another large answer")
+		t.Fatal("two large responses were built concurrently")
 	}
 	if m := c.next(); m.Err != jute.OK || len(m.body) < jute.MaxFrame*4/5 {
 		t.Errorf("%v, %d bytes", m.Err, len(m.body))
@@ -183,7 +183,7 @@ func TestAnswersDoNotPileUp(t *testing.T) {
 		done := s.AnswerMuch()
 		unsent := s.Unsent()
 		if done(); unsent > 4*most {
-			t.Fatalf("the next answer may be made while %d bytes wait", unsent)
+			t.Fatalf("another response could be built with %d bytes unsent", unsent)
 		}
 	}
 }

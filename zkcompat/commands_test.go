@@ -109,7 +109,7 @@ func TestLongAnswersTakeTurns(t *testing.T) {
 			})
 		})
 		if !answered(time.Minute) {
-			t.Errorf("%s never has its turn", word)
+			t.Errorf("%s was never answered", word)
 		}
 	}
 }

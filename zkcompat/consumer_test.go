@@ -114,8 +114,8 @@ func TestHighLevelConsumer(t *testing.T) {
 	until("a new member joins", func(o map[string]int) bool { return o["g_a-0"] == 2 && o["g_b-0"] == 2 })
 	_ = a.Signal(syscall.SIGTERM)
 	start = time.Now()
-	until("a clean end", func(o map[string]int) bool { return o["g_b-0"] == 4 })
-	t.Logf("after a clean end the rest took over in %v", time.Since(start))
+	until("a clean shutdown", func(o map[string]int) bool { return o["g_b-0"] == 4 })
+	t.Logf("takeover after a clean shutdown took %v", time.Since(start))
 	_ = b.Signal(syscall.SIGTERM)
 	until("nobody is left", func(o map[string]int) bool { return len(o) == 0 })
 	for _, p := range []*testtool.Process{a, b} {

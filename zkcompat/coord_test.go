@@ -176,7 +176,7 @@ func (n *foldNode) WaitIndex(ctx context.Context, i id.Index) error {
 	defer n.mu.Unlock()
 	for n.view.Index() < i {
 		if n.done || ctx.Err() != nil {
-			return errors.New("the node ends")
+			return errors.New("node stopped")
 		}
 		n.cond.Wait()
 	}

@@ -68,7 +68,7 @@ func TestLogin(t *testing.T) {
 			t.Errorf("%v", m)
 		}
 		if ended, more := c.closed(time.Minute); !ended || len(more) > 0 {
-			t.Errorf("the connection goes on: %v", more)
+			t.Errorf("the connection is still open: %v", more)
 		}
 	}
 }
@@ -172,9 +172,9 @@ func TestListsOfZnodes(t *testing.T) {
 	may("delete below /d", jute.OpDelete, &jute.PathVersion{Path: "/d/x", Version: 99}, digest, root)
 	may("read /s", jute.OpGetChildren2, &jute.PathWatch{Path: "/s"}, all...)
 	may("write /s", jute.OpSetData, &jute.SetDataRequest{Path: "/s", Version: 99}, alice, root)
-	may("the list of /s", jute.OpSetACL, &jute.SetACLRequest{Path: "/s", ACL: jute.OpenACL, Version: 99}, alice, root)
+	may("setACL of /s", jute.OpSetACL, &jute.SetACLRequest{Path: "/s", ACL: jute.OpenACL, Version: 99}, alice, root)
 	may("read /i", jute.OpGetData, &jute.PathWatch{Path: "/i"}, root)
-	may("a new node", jute.OpDelete, &jute.PathVersion{Path: "/none", Version: -1}, all...)
+	may("delete a missing znode", jute.OpDelete, &jute.PathVersion{Path: "/none", Version: -1}, all...)
 
 	root.must(jute.OpSetACL, &jute.SetACLRequest{Path: "/", ACL: list(1, "world", "anyone"), Version: -1})
 	may("create below the root", jute.OpCreate, &jute.CreateRequest{Path: "/new", ACL: jute.OpenACL}, root)
@@ -186,10 +186,10 @@ func TestListsOfZnodes(t *testing.T) {
 	}
 	digest.must(jute.OpCreate, &jute.CreateRequest{Path: "/e", ACL: append(list(16, "auth", ""), list(1, "world", "anyone")...)})
 	if got := acls(nobody); !strings.Contains(got, "x:x") {
-		t.Errorf("who may not change the list is shown the digest: %s", got)
+		t.Errorf("a client without admin permission sees the digest: %s", got)
 	}
 	if got := acls(digest); strings.Contains(got, "x:x") {
-		t.Errorf("who may change the list is not shown the digest: %s", got)
+		t.Errorf("a client with admin permission does not see the digest: %s", got)
 	}
 }
 
@@ -241,7 +241,7 @@ func TestWhatMayNotBeReadIsNotTold(t *testing.T) {
 		t.Error(m)
 	}
 	if _, events := c.call(jute.OpSetWatches, &jute.SetWatches{Data: []string{"/brokers/topics/secret", "/brokers/topics/none"}, Exist: []string{"/kafka-acl"}}); len(events) > 0 {
-		t.Errorf("after a reconnect it is told %v", events)
+		t.Errorf("setWatches fired %v", events)
 	}
 	g.make("/brokers/topics/hidden", one)
 	g.root.must(jute.OpDelete, &jute.PathVersion{Path: "/config/topics/secret", Version: -1})
@@ -299,7 +299,7 @@ func TestMembersThatLoseTheirRight(t *testing.T) {
 			t.Errorf("%v %v", e, ok)
 		}
 		if ended, _ := member.closed(time.Minute); !ended {
-			t.Error("its connection goes on")
+			t.Error("the connection is still open")
 		}
 		if got := g.names(g.root, "/consumers/g/ids"); !slices.Equal(got, []string{"root"}) {
 			t.Errorf("%q", got)
@@ -328,6 +328,6 @@ func TestMembersCannotCloseTheirGroup(t *testing.T) {
 	}
 	_, open := serve(t, b, nil)
 	if m, _ := session(t, open).call(jute.OpCreate, createReq("/consumers/g/ids/m", nil, jute.FlagEphemeral)); m.Err != jute.NoAuth {
-		t.Errorf("without an authorizer the list is all that guards the group: %v", m.Err)
+		t.Errorf("without an authorizer, the znode ACL must apply: %v", m.Err)
 	}
 }

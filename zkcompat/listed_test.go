@@ -44,7 +44,7 @@ func TestListedRegistrationsStay(t *testing.T) {
 	select {
 	case <-changed:
 	case <-time.After(time.Minute):
-		t.Fatal("nobody told of the member that left")
+		t.Fatal("no watch event after a member left")
 	}
 	if data, _, err := a.Get("/consumers/g/ids/b"); err != nil || len(data) == 0 {
 		t.Errorf("the registration of a member that was listed: %q, %v", data, err)

@@ -831,7 +831,7 @@ func realZooKeeper(t *testing.T, settings ...string) string {
 			c.closed(time.Minute) // else it is among the connections that `cons` lists
 			return real
 		} else if time.Now().After(end) {
-			t.Fatal("ZooKeeper takes no sessions:", err)
+			t.Fatal("ZooKeeper accepts no sessions:", err)
 		}
 	}
 }

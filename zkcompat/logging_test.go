@@ -37,7 +37,7 @@ func TestBadConnectionsDoNotFillTheLog(t *testing.T) {
 	}
 	most := loglimit.Burst + 1 + int(time.Since(begin)/loglimit.Every)
 	if n := strings.Count(log.String(), "connection ended"); n < 1 || n > most {
-		t.Errorf("%d bad connections wrote %d lines, %d are the most", many, n, most)
+		t.Errorf("%d bad connections wrote %d lines, want at most %d", many, n, most)
 	}
 	c := dialRaw(t, addr)
 	if err := c.handshake(jute.ConnectRequest{TimeoutMs: 10_000, Password: make([]byte, 16)}); err != nil {
@@ -105,7 +105,7 @@ func TestWarningsAreLimitedByAddress(t *testing.T) {
 	most := loglimit.Burst + 1 + int(time.Since(begin)/loglimit.Every)
 	for _, line := range []string{"unsupported operation", "unknown authentication scheme"} {
 		if n := strings.Count(log.String(), line); n < 1 || n > most {
-			t.Errorf("%d lines say %q, %d are the most", n, line, most)
+			t.Errorf("%d lines contain %q, want at most %d", n, line, most)
 		}
 	}
 }

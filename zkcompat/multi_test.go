@@ -80,16 +80,16 @@ func TestMultiOnKafkasPaths(t *testing.T) {
 	c.wantMulti(failed, append(slices.Clone(topic), checks("/none", -1))...)
 	for _, path := range []string{"/config/topics/t", "/brokers/topics/t", "/app"} {
 		if c.there(path) {
-			t.Errorf("%s was made by a transaction that failed", path)
+			t.Errorf("%s was created by a failed multi", path)
 		}
 	}
 	c.wantMulti(nil, topic...)
 	if !c.there("/brokers/topics/t/partitions/1/state") || !c.there("/config/topics/t") || !c.there("/app") {
-		t.Error("something is missing")
+		t.Error("a successful multi did not create all its znodes")
 	}
 	c.wantMulti(nil, creates("/admin/delete_topics/none", "", 0), creates("/admin/delete_topics/t", "", 0), sets("/app", "deleted t"))
 	if c.there("/brokers/topics/t") {
-		t.Error("the topic is there yet")
+		t.Error("the topic still exists")
 	}
 	c.wantMulti([]jute.Code{0, jute.NoAuth, jute.RuntimeInconsistency}, sets("/app", "1"), sets("/controller", ""), sets("/app", "2"))
 	c.wantMulti([]jute.Code{0, jute.BadArguments}, sets("/app", "1"), creates("/brokers/topics/u", "no document", 0))
@@ -115,7 +115,7 @@ func TestLargeAnswersToMultiRead(t *testing.T) {
 	}
 	m := c.must(jute.OpMultiRead, &jute.Multi{Parts: parts})
 	if len(m.body) > 20<<20 {
-		t.Errorf("an answer of %d bytes", len(m.body))
+		t.Errorf("response of %d bytes", len(m.body))
 	}
 	if !c.there("/large") {
 		t.Error("the client is not served any more")
@@ -134,7 +134,7 @@ func TestMultiRegistersAConsumer(t *testing.T) {
 	c.wantMulti([]jute.Code{jute.BadArguments, jute.RuntimeInconsistency}, register, creates("/a", strings.Repeat("x", 64<<10), 0))
 	c.wantMulti(nil, register, creates("/a", "", 0))
 	if row, ok := f.view().Legacy("g"); !ok || len(row.Members) != 1 {
-		t.Errorf("it was answered before its generation: %+v", row)
+		t.Errorf("the multi returned before its generation was published: %+v", row)
 	}
 }
 
@@ -242,10 +242,10 @@ func TestRightsInMulti(t *testing.T) {
 	m := c.must(jute.OpMultiRead, &jute.Multi{Parts: []jute.Part{{Op: jute.OpGetData, Record: &jute.PathWatch{Path: "/shut"}}, {Op: jute.OpGetChildren, Record: &jute.PathWatch{Path: "/free"}}}})
 	d := jute.NewDecoder(m.body)
 	if op, _, code := jute.Op(d.Int()), d.Bool(), jute.Code(d.Int()); op != jute.OpError || code != jute.NoAuth || jute.Code(d.Int()) != jute.NoAuth {
-		t.Errorf("a part without the right to it: %v, %v", op, code)
+		t.Errorf("unauthorized operation: %v, %v", op, code)
 	}
 	if op, _, names := jute.Op(d.Int()), d.Bool(), d.Int(); op != jute.OpGetChildren || names != 0 {
-		t.Errorf("the part after it: %v", op)
+		t.Errorf("following operation: %v", op)
 	}
 }
 
@@ -282,7 +282,7 @@ func TestMultiMeetsAnotherState(t *testing.T) {
 			test.meanwhile(path)
 			c.wantMulti(test.want, test.parts(path)...)
 			if len(late.next) == 0 {
-				t.Fatal("it was not planned before the news came")
+				t.Fatal("the multi was not planned on stale metadata")
 			}
 		})
 	}
@@ -308,7 +308,7 @@ func TestMultiSkipsNoPartByOldNews(t *testing.T) {
 		first.create("/brokers/topics/"+topic, `{"version":1,"partitions":{"0":[1]}}`, 0)
 		second.wantMulti(nil, c.part, creates("/"+topic, "", 0))
 		if !c.done() {
-			t.Errorf("the transaction was answered, and a topic that was made before it is not %s", topic)
+			t.Errorf("the multi succeeded, but the topic was not %s", topic)
 		}
 	}
 }

@@ -192,7 +192,7 @@ func (c *rawClient) call(op jute.Op, rec appender) (message, []jute.Event) {
 			continue
 		}
 		if m.Xid != xid && op != jute.OpPing {
-			c.t.Fatalf("reply to %d while %d was waited for", m.Xid, xid)
+			c.t.Fatalf("got reply %d, want %d", m.Xid, xid)
 		}
 		return m, events
 	}

@@ -25,7 +25,7 @@ func TestReadOnlyWithoutAQuorum(t *testing.T) {
 	again := willing
 	again.SessionID, again.Password = writer.resp.SessionID, writer.resp.Password
 	if dialRaw(t, addr).handshake(again) == nil {
-		t.Error("a session of the cluster is answered without a quorum")
+		t.Error("a regular session was resumed without a quorum")
 	}
 	reader := connect(t, addr, willing)
 	if !reader.resp.ReadOnly {
@@ -41,7 +41,7 @@ func TestReadOnlyWithoutAQuorum(t *testing.T) {
 
 	clk.add(time.Minute)
 	if closed, _ := reader.closed(time.Minute); !closed {
-		t.Error("a silent client stays")
+		t.Error("a silent read-only session did not expire")
 	}
 	reader = connect(t, addr, willing)
 	s.AckTouches(s.Touches())

@@ -37,7 +37,7 @@ func TestMetadataHasNoPasswordOfASession(t *testing.T) {
 		t.Error("older builds cannot attach a session of their level")
 	}
 	if bytes.Equal(kept(later), later.Password) || comesBack(later, kept(later)) {
-		t.Error("what the metadata has opens the session")
+		t.Error("the stored value works as the session password")
 	}
 	if !comesBack(earlier, earlier.Password) || !comesBack(later, later.Password) {
 		t.Error("a session is lost")

@@ -457,10 +457,10 @@ func TestMissedGenerationIsTold(t *testing.T) {
 		return &jute.SetWatches{RelativeZxid: zxid, Data: []string{"/topic"}, Child: []string{"/topic"}}
 	}
 	if _, ev := w.call(jute.OpSetWatches, watched(since-1)); len(ev) != 2 || ev[0].Type != jute.NodeDataChanged || ev[1].Type != jute.NodeChildrenChanged {
-		t.Errorf("it is told %v", ev)
+		t.Errorf("got events %v, want data and children changed", ev)
 	}
 	if _, ev := w.call(jute.OpSetWatches, watched(since)); len(ev) != 0 {
-		t.Errorf("it is told again: %v", ev)
+		t.Errorf("events fired again: %v", ev)
 	}
 }
 
@@ -633,7 +633,7 @@ func TestBadInput(t *testing.T) {
 		jute.OpEphemerals, jute.OpCheckWatches, jute.OpDropWatches, jute.OpMulti, jute.OpMultiRead, jute.OpAddWatch, jute.OpSetWatches2,
 		jute.OpContainer, jute.OpCreateTTL, jute.OpDropUnowned} {
 		if m, _ := good.call(op, rawBody{0, 0}); m.Err != jute.MarshallingError {
-			t.Errorf("%v with a cut-off body: %v", op, m.Err)
+			t.Errorf("%v with a truncated body: %v", op, m.Err)
 		}
 	}
 	for _, op := range []jute.Op{jute.OpCheck, 77, -3} {

@@ -183,7 +183,7 @@ func TestWrongSettingsAreRefused(t *testing.T) {
 	n := f.node(t, 0)
 	b, err := zkcompat.NewStateBackend(zkcompat.StateConfig{Proposer: n, Views: n, CheckSetting: func(name, value string) error {
 		if name == "retention.ms" && value != "1000" {
-			return fmt.Errorf("%s is no time", value)
+			return fmt.Errorf("%s is not a duration", value)
 		}
 		return nil
 	}})
@@ -200,7 +200,7 @@ func TestWrongSettingsAreRefused(t *testing.T) {
 	if m, _ := a.call(jute.OpCreate, createReq("/config/topics/t", doc("soon"), 0)); m.Err != jute.BadArguments {
 		t.Errorf("created: %v", m)
 	}
-	if n := strings.Count(log.String(), "soon is no time"); n != 1 {
+	if n := strings.Count(log.String(), "soon is not a duration"); n != 1 {
 		t.Errorf("%d lines say why", n)
 	}
 	a.create("/config/topics/t", string(doc("1000")), 0)
@@ -260,7 +260,7 @@ func TestOffsetsHaveABound(t *testing.T) {
 		}
 	}
 	if taken < 5 || taken > 50 {
-		t.Errorf("%d offsets are taken", taken)
+		t.Errorf("%d offsets were accepted", taken)
 	}
 	a.must(jute.OpSetData, &jute.SetDataRequest{Path: "/consumers/g/offsets/t/0", Data: []byte("2"), Version: -1})
 }

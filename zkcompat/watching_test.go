@@ -40,7 +40,7 @@ func TestWatching(t *testing.T) {
 		t.Errorf("%q watch the node, want %q", got, want)
 	}
 	if got, want := names(got.Children), []string{"children", "persistent", "twice"}; !slices.Equal(got, want) {
-		t.Errorf("%q watch what is below it, want %q", got, want)
+		t.Errorf("%q watch its children, want %q", got, want)
 	}
 	for session, n := range got.Watches {
 		if want := map[string]int{"twice": 2}[who[session]]; n != max(want, 1) {

@@ -90,7 +90,7 @@ func TestWriteBetweenOthersIsToldItsOwnVersion(t *testing.T) {
 			got = versionsOf(c.must(jute.OpMulti, &jute.Multi{Parts: []jute.Part{sets(path, noSettings), sets(path, noSettings)}}).body)
 		}
 		if !slices.Equal(got, row.want) {
-			t.Errorf("%+v: told %v", row, got)
+			t.Errorf("%+v: got %v", row, got)
 		}
 	}
 }
@@ -212,7 +212,7 @@ func TestWriteIsToldItsOwnStat(t *testing.T) {
 					}
 					d := jute.NewDecoder(answer)
 					if told, made := ztree.Stat(d.Stat()), <-n.made; told != made {
-						t.Errorf("told %+v\nmade %+v", told, made)
+						t.Errorf("got  %+v\nwant %+v", told, made)
 					}
 				})
 			}

@@ -69,11 +69,11 @@ func TestListOfTheRootGuardsItself(t *testing.T) {
 	for _, root := range []string{"/", "/kafka"} {
 		stranger.must(jute.OpGetChildren, &jute.PathWatch{Path: root})
 		if m, _ := stranger.call(jute.OpSetACL, &jute.SetACLRequest{Path: root, ACL: jute.OpenACL, Version: -1}); m.Err != jute.NoAuth {
-			t.Errorf("a stranger opens %s: %v", root, m.Err)
+			t.Errorf("unauthorized setACL of %s: %v", root, m.Err)
 		}
 	}
 	if m, _ := stranger.call(jute.OpCreate, createReq("/his", nil, 0)); m.Err != jute.NoAuth {
-		t.Errorf("a stranger makes a node: %v", m.Err)
+		t.Errorf("unauthorized create: %v", m.Err)
 	}
 	owner.must(jute.OpSetACL, &jute.SetACLRequest{Path: "/", ACL: jute.OpenACL, Version: -1})
 }

@@ -69,18 +69,18 @@ func TestDecisionsAreThoseOfAPlainReading(t *testing.T) {
 		r := NewRules(maps.Clone(lists))
 		got, want := p.Allowed(r, c, op, typ, name), judged(&p, lists, c, op, typ, name)
 		if got != want {
-			t.Fatalf("%+v may %s %s %s: %v, with %+v and\n%+v", c, op, typ, name, got, p, lists)
+			t.Fatalf("Allowed(%+v, %s, %s, %s) = %v, with %+v and\n%+v", c, op, typ, name, got, p, lists)
 		}
 		if got {
 			allowed++
 		}
 		// Whoever may do it to one resource may do it somewhere, unless it is only for want of lists.
 		if got && !p.Open && (op == kmsg.ACLOperationWrite || op == kmsg.ACLOperationCreate) && !p.AllowedSomewhere(r, c, op, typ) {
-			t.Fatalf("%+v may %s %s %s and nowhere, with %+v and\n%+v", c, op, typ, name, p, lists)
+			t.Fatalf("%+v may %s %s %s, but AllowedSomewhere is false, with %+v and\n%+v", c, op, typ, name, p, lists)
 		}
 	}
 	if allowed < rounds/20 || allowed > rounds*19/20 {
-		t.Errorf("%d of %d were allowed: that proves little", allowed, rounds)
+		t.Errorf("%d of %d requests were allowed: the sample is too skewed", allowed, rounds)
 	}
 }
 
@@ -149,7 +149,7 @@ func TestAddressesCountHoweverTheyAreWritten(t *testing.T) {
 		r := NewRules(map[Pattern][]Entry{{Type: Topic, Name: "t"}: {
 			{Principal: everyone, Host: wildcard, Operation: All, Allow: true}, {Principal: everyone, Host: c.listed, Operation: All}}})
 		if denied := !new(Policy).Allowed(r, Client{Principal: "User:ann", Host: c.client}, Read, Topic, "t"); denied != c.same {
-			t.Errorf("a list denies %s, and %s is denied: %t", c.listed, c.client, denied)
+			t.Errorf("ACL denies %s; client %s denied: %t", c.listed, c.client, denied)
 		}
 	}
 }

@@ -71,7 +71,7 @@ func checkAssigned(rt *rapid.T, seats []Member, partitions map[id.TopicID][]int3
 		got[s.ID].Each(func(p state.TopicIDPartition, _ int32) {
 			n++
 			if owner[p] != "" || !slices.Contains(s.Topics, p.Topic) {
-				rt.Fatalf("%v is given to %s and %s, who reads %v", p, owner[p], s.ID, s.Topics)
+				rt.Fatalf("%v is assigned to %s and %s, which subscribes to %v", p, owner[p], s.ID, s.Topics)
 			}
 			owner[p] = s.ID
 		})
@@ -81,7 +81,7 @@ func checkAssigned(rt *rapid.T, seats []Member, partitions map[id.TopicID][]int3
 		read := slices.ContainsFunc(seats, func(s Member) bool { return slices.Contains(s.Topics, t) })
 		for _, n := range ns {
 			if read && owner[state.TopicIDPartition{Topic: t, Partition: n}] == "" {
-				rt.Fatalf("%v-%d is given to nobody", t, n)
+				rt.Fatalf("%v-%d is unassigned", t, n)
 			}
 		}
 	}

@@ -44,7 +44,7 @@ func TestShared(t *testing.T) {
 					reads = reads || t == p.Topic
 				}
 				if !reads {
-					rt.Errorf("%s does not read %v", m.ID, p)
+					rt.Errorf("%s does not subscribe to %v", m.ID, p)
 				}
 			})
 			m.Has = got[m.ID]
@@ -52,7 +52,7 @@ func TestShared(t *testing.T) {
 		for t, n := range partitions {
 			for i := range n {
 				if shares[state.TopicIDPartition{Topic: t, Partition: i}] == 0 && readers[t] > 0 {
-					rt.Errorf("nobody has %v-%d", t, i)
+					rt.Errorf("%v-%d is unassigned", t, i)
 				}
 			}
 		}

@@ -69,7 +69,7 @@ func TestTasksGoWhereTheirStateIs(t *testing.T) {
 	workers = []Worker{{ID: "a", Process: "a", Has: state.Tasks{Active: state.NewTaskSet(0, task(0), task(1))}}, {ID: "c", Process: "c", Has: state.Tasks{Standby: state.NewTaskSet(0, task(2), task(3))}},
 		{ID: "d", Process: "d"}}
 	if got = Tasks(workers, work, 1); !got["c"].Active.Has(task(2)) || len(got["c"].Active)+len(got["a"].Active) != 3 {
-		t.Errorf("who follows a task does not take it over: %v", got)
+		t.Errorf("the standby was not promoted: %v", got)
 	}
 }
 
@@ -114,7 +114,7 @@ func checkTasks(rt *rapid.T, workers []Worker, work []Work, standbys int, got ma
 		}
 		for n := range w.Partitions {
 			if t := (state.Task{Subtopology: w.Subtopology, Partition: n}); owner[t] == "" || copies[t] != want {
-				rt.Fatalf("%v is worked on by %q, and there %d times, not %d", t, owner[t], copies[t], want)
+				rt.Fatalf("%v is active on %q and has %d replicas, want %d", t, owner[t], copies[t], want)
 			}
 		}
 	}

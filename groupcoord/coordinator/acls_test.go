@@ -74,7 +74,7 @@ func TestACLsAreLookedUpOnceForAllTopics(t *testing.T) {
 	req.SubscribedTopicRegex, req.Topics = &every, []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 	s.kafka("a", req)
 	if has := s.row().Members[0].Consumer.Target; len(has) != topics || looked == 0 || looked >= topics/10 {
-		t.Errorf("%d topics were assigned, after %d looks", len(has), looked)
+		t.Errorf("%d topics were assigned, with %d ACL lookups", len(has), looked)
 	}
 }
 
@@ -100,7 +100,7 @@ func TestCostTellsNothingOfHiddenTopics(t *testing.T) {
 		req.SubscribedTopicRegex, req.Topics = &expression, []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 		s.kafka(name, req)
 		if code := s.joined[name].(*kmsg.ConsumerGroupHeartbeatResponse).ErrorCode; code != want {
-			t.Errorf("%s is told %s", name, errName(code))
+			t.Errorf("%s got %s", name, errName(code))
 		}
 	}
 }
@@ -191,7 +191,7 @@ func TestMixedGroupsFollowACLChanges(t *testing.T) {
 		w.apply(&pb.Command{Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: path}}})
 	}
 	w.pass(20 * time.Second)
-	w.want(t, "the right is gone", "M1 open[1] small[0]; g_x open[0]")
+	w.want(t, "after revocation", "M1 open[1] small[0]; g_x open[0]")
 }
 
 // Who may describe the group reads its history.
@@ -211,6 +211,6 @@ func TestHistoryNamesNoHiddenTopic(t *testing.T) {
 	}
 	row, _ := w.s.View().Group("g")
 	if why := row.Rebalances[0].WaitedFor; !strings.Contains(why, "were not claimed") || strings.Contains(why, "secret") {
-		t.Errorf("it has waited for: %s", why)
+		t.Errorf("WaitedFor = %q", why)
 	}
 }

@@ -24,7 +24,7 @@ import (
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-var update = flag.Bool("update", false, "write what the stories in testdata come to")
+var update = flag.Bool("update", false, "rewrite the expected output of the scripts in testdata")
 
 // stage drives a coordinator over a real state: what is proposed is applied at once, unless it is held.
 type stage struct {
@@ -188,7 +188,7 @@ func (s *stage) expire() {
 		}
 		s.act(s.coordinator.Expire(s.s.View(), s.now-s.start))
 	}
-	panic("a deadline that never goes")
+	panic("Expire does not clear the deadline")
 }
 
 // advance moves the clock, with a stop at every deadline.
@@ -465,7 +465,7 @@ func (s *stage) tell(l line) {
 	case "forget":
 		delete(s.members, l.name)
 	default:
-		s.t.Fatalf("unknown verb %q", l.verb)
+		s.t.Fatalf("unknown command %q", l.verb)
 	}
 }
 
@@ -500,7 +500,7 @@ func stories(t *testing.T, pattern string, begin func(t *testing.T, text string)
 				return
 			}
 			if got.String() != string(want) {
-				t.Errorf("%s came to\n%s", file, got.String())
+				t.Errorf("%s produced\n%s", file, got.String())
 			}
 		})
 	}

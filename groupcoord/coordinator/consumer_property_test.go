@@ -192,7 +192,7 @@ func (f *kafkaGroup) beat(x *reader) {
 	if x.epoch != 0 {
 		f.settle(x)
 	}
-	if x.full || x.epoch == 0 || rapid.Bool().Draw(f.rt, "tells") {
+	if x.full || x.epoch == 0 || rapid.Bool().Draw(f.rt, "reports owned") {
 		req.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 		for t, ps := range split(x.reads) {
 			row, ok := f.s.View().Topic(t)
@@ -304,7 +304,7 @@ func (f *kafkaGroup) fault(x *reader, code int16) bool {
 	case kerr.UnreleasedInstanceID.Code, kerr.CoordinatorNotAvailable.Code:
 		x.phase = isIdle
 	default:
-		f.rt.Fatalf("%s hears %s", x.name, kerr.TypedErrorForCode(code).Message)
+		f.rt.Fatalf("%s got %s", x.name, kerr.TypedErrorForCode(code).Message)
 	}
 	return true
 }
@@ -322,7 +322,7 @@ func (f *kafkaGroup) hear(name string, r core.Request, resp kmsg.Response, _ *pb
 			return
 		}
 		if resp.MemberEpoch < f.epochs[x.id] && resp.MemberEpoch >= 0 {
-			f.rt.Fatalf("%s was told epoch %d after %d", x.id, resp.MemberEpoch, f.epochs[x.id])
+			f.rt.Fatalf("%s got epoch %d after %d", x.id, resp.MemberEpoch, f.epochs[x.id])
 		}
 		x.epoch, x.full = resp.MemberEpoch, false
 		f.epochs[x.id] = x.epoch

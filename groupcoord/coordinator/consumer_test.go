@@ -325,7 +325,7 @@ func TestATopicConcernsItsReaders(t *testing.T) {
 		others.looked = 0
 		s.grow(c.topic, 2)
 		if again := s.row().Generation > epoch; again != c.concerns || (others.looked > 0) != c.concerns {
-			t.Errorf("%s came or grew: planned again %v, %d topics looked at", c.topic, again, others.looked)
+			t.Errorf("%s was created or grew: replanned %v, %d topics examined", c.topic, again, others.looked)
 		}
 	}
 }
@@ -346,7 +346,7 @@ func TestARefusedPutIsNotRepeatedForEver(t *testing.T) {
 		t.Errorf("%d puts in 5 s", tries)
 	}
 	if got := s.said(); !strings.Contains(got, "> a: COORDINATOR_NOT_AVAILABLE") {
-		t.Errorf("the member was told %q", got)
+		t.Errorf("the member got %q", got)
 	}
 }
 
@@ -368,15 +368,15 @@ func TestSessionsDuringAProcessStall(t *testing.T) {
 		begun, stood := w.now, time.Duration(0)
 		for w.row().Member(gone) != nil {
 			w.pass(time.Duration(rapid.IntRange(1, 5000).Draw(rt, "runs for ms")) * time.Millisecond)
-			d := time.Duration(rapid.IntRange(0, 20_000).Draw(rt, "stands still for ms")) * time.Millisecond
+			d := time.Duration(rapid.IntRange(0, 20_000).Draw(rt, "stalls for ms")) * time.Millisecond
 			stood += d
 			w.now += d
 			w.expire() // before anybody is heard
 			if w.row().Member(was) == nil {
-				rt.Fatalf("a live member was taken out after %s in which the process stood still\n%s", d, w.out.String())
+				rt.Fatalf("a live member was removed after a stall of %s\n%s", d, w.out.String())
 			}
 			if limit := session + session/3 + stood + 5*time.Second; w.now-begun > limit {
-				rt.Fatalf("a dead member is there after %s, of which the process stood still for %s", w.now-begun, stood)
+				rt.Fatalf("a dead member remains after %s, including %s of stalls", w.now-begun, stood)
 			}
 		}
 	})

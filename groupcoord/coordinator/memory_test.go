@@ -74,7 +74,7 @@ func TestUnusedMemberIDsAreBounded(t *testing.T) {
 				t.Errorf("ids of %d bytes are kept, in %d groups", bytes, len(s.coordinator.All))
 			}
 			if _, resp := s.joinAs(good, long, "g", given.MemberID, nil); resp != nil && resp.ErrorCode != 0 {
-				t.Errorf("who was given his id before them is told %s", errName(resp.ErrorCode))
+				t.Errorf("an unrelated client's pending ID got %s", errName(resp.ErrorCode))
 			}
 		})
 	}
@@ -121,10 +121,10 @@ func TestMembersThatAreThereDoNotGrow(t *testing.T) {
 		req.Version, req.Group, req.MemberID, req.MemberEpoch, req.RebalanceTimeoutMillis, req.RackID = 1, "g", "a", s.row().Generation, -1, &long
 		s.kafka("grows", req)
 		if code := s.joined["grows"].(*kmsg.ConsumerGroupHeartbeatResponse).ErrorCode; code != kerr.GroupMaxSizeReached.Code {
-			t.Errorf("it is told %s", errName(code))
+			t.Errorf("larger metadata: %s", errName(code))
 		}
 		if code, _ := s.beat("a"); code != 0 {
-			t.Errorf("as it was: %s", errName(code))
+			t.Errorf("unchanged metadata: %s", errName(code))
 		}
 	})
 	t.Run("a classic member of a consumer group", func(t *testing.T) {
@@ -135,10 +135,10 @@ func TestMembersThatAreThereDoNotGrow(t *testing.T) {
 		s.joinAs(acl.Client{}, "c", "g", given.MemberID, nil)
 		full(s)
 		if _, resp := s.joinAs(acl.Client{}, "c", "g", given.MemberID, []byte(long)); resp.ErrorCode != kerr.GroupMaxSizeReached.Code {
-			t.Errorf("it is told %s", errName(resp.ErrorCode))
+			t.Errorf("larger metadata: %s", errName(resp.ErrorCode))
 		}
 		if _, resp := s.joinAs(acl.Client{}, "c", "g", given.MemberID, nil); resp.ErrorCode != 0 {
-			t.Errorf("as it was: %s", errName(resp.ErrorCode))
+			t.Errorf("unchanged metadata: %s", errName(resp.ErrorCode))
 		}
 	})
 	t.Run("a topology's description", func(t *testing.T) {
@@ -151,7 +151,7 @@ func TestMembersThatAreThereDoNotGrow(t *testing.T) {
 		req.Group, req.MemberID = "g", "a"
 		s.kafka("describes", req)
 		if code := s.joined["describes"].(*kmsg.StreamsGroupTopologyDescriptionUpdateResponse).ErrorCode; code != kerr.StreamsTopologyDescriptionUpdateFailed.Code {
-			t.Errorf("it is told %s", errName(code))
+			t.Errorf("got %s", errName(code))
 		}
 	})
 }

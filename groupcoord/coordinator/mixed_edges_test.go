@@ -142,7 +142,7 @@ func TestMixedReplansWhenTheLastOneLeavesUnseen(t *testing.T) {
 	a.start()
 	w.pass(200 * time.Millisecond)
 	if w.number() != 0 {
-		t.Fatal("it was shown")
+		t.Fatal("a generation was already published")
 	}
 	a.quit(false)
 	w.pass(10 * time.Second)

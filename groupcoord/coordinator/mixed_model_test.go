@@ -354,7 +354,7 @@ func (w *mixedGroup) run() {
 			return
 		}
 	}
-	w.t.Fatal("the members never come to rest")
+	w.t.Fatal("the members never become idle")
 }
 
 func (w *mixedGroup) pass(d time.Duration) {

@@ -40,7 +40,7 @@ func TestMixedAsWorkedOut(t *testing.T) {
 	w.pass(5 * time.Second)
 	w.want(t, "three more", "M1 t[8 10]; M2 t[9 11]; M3 t[6 7]; g_L1 t[0 1]; g_L2 t[2 3]; g_L3 t[4 5]")
 	if w.failures > 0 {
-		t.Errorf("%d attempts of legacy members failed", w.failures)
+		t.Errorf("%d rebalance attempts of ZooKeeper-based members failed", w.failures)
 	}
 }
 
@@ -148,11 +148,11 @@ func TestMixedTakesOverAClassicGroup(t *testing.T) {
 		w.pass(10 * time.Second)
 		w.want(t, "classic alone", "C1 t[0 2 4]; C2 t[1 3 5]")
 		if w.row().Consumer {
-			t.Error("the leader assigns a classic group")
+			t.Error("a purely classic group was converted")
 		}
 		w.add("g_a", state.DialectJVM, "t:1").start()
 		w.pass(10 * time.Second)
-		w.want(t, "with a consumer by ZooKeeper", "C1 t[2 4]; C2 t[3 5]; g_a t[0 1]")
+		w.want(t, "mixed", "C1 t[2 4]; C2 t[3 5]; g_a t[0 1]")
 		w.member("g_a").quit(false)
 		w.pass(10 * time.Second)
 		w.want(t, "alone again", "C1 t[0 2 4]; C2 t[1 3 5]")
@@ -268,7 +268,7 @@ func TestMixedNeedsTheBarrier(t *testing.T) {
 	w.pass(5 * time.Second)
 	w.want(t, "with another coordinator", "M1 t[2 3]; g_a t[0 1]")
 	if row, _ := w.s.View().Legacy("g"); row.Withdrawn {
-		t.Error("the placeholders are shown no more")
+		t.Error("the generation was withdrawn")
 	}
 	w.modern("M1").leave()
 	w.pass(10 * time.Second)
@@ -496,7 +496,7 @@ func (w *mixedGroup) dump() string {
 		fmt.Fprintf(&b, "%s act %d expired %v owned %v want %v\n", zk.name, zk.act, zk.expired, zk.owned, zk.want)
 	}
 	for _, m := range w.moderns {
-		fmt.Fprintf(&b, "%s up %v id %s epoch %d joined %v owned %v told %v errors %v\n", m.name, m.up, m.id, m.epoch, m.joined, m.owned, m.told, m.errors)
+		fmt.Fprintf(&b, "%s up %v id %s epoch %d joined %v owned %v assigned %v errors %v\n", m.name, m.up, m.id, m.epoch, m.joined, m.owned, m.told, m.errors)
 	}
 	fmt.Fprintf(&b, "%s\n", w.owners())
 	return b.String()
@@ -582,11 +582,11 @@ func TestMixedChangeCostsAboutASecond(t *testing.T) {
 		name string
 		do   func()
 	}{
-		{"a new one comes", func() { w.consumer("M2", "t").start() }},
-		{"an old one comes", func() { old.start() }},
-		{"a classic one comes", func() { classic.start() }},
-		{"an old one goes", func() { old.quit(false) }},
-		{"a new one goes", func() { w.modern("M2").leave() }},
+		{"a consumer protocol member joins", func() { w.consumer("M2", "t").start() }},
+		{"a ZooKeeper-based member joins", func() { old.start() }},
+		{"a classic member joins", func() { classic.start() }},
+		{"a ZooKeeper-based member leaves", func() { old.quit(false) }},
+		{"a consumer protocol member leaves", func() { w.modern("M2").leave() }},
 	} {
 		const step = 50 * time.Millisecond
 		before, unread := w.read(), time.Duration(0)

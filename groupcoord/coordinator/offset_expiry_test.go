@@ -129,7 +129,7 @@ func TestQuietMembersKeepOffsets(t *testing.T) {
 	s.pass(9 * hour)
 	s.wantLeft("while it lives", "g/t", "g/unread")
 	s.pass(20 * hour)
-	s.wantLeft("what nobody reads goes", "g/t")
+	s.wantLeft("unsubscribed topics expire", "g/t")
 	s.tell(parse("leave a"))
 	s.pass(9 * hour)
 	s.wantLeft("soon after it left", "g/t")
@@ -191,7 +191,7 @@ func TestZnodeConsumersKeepOffsets(t *testing.T) {
 	s.pass(2 * hour)
 	s.wantLeft("long after")
 	if _, ok := s.s.View().Znode("/consumers/g/ids"); !ok {
-		t.Error("directories that a client made stay")
+		t.Error("expiry deleted a directory that a client created")
 	}
 }
 
@@ -234,7 +234,7 @@ func TestOffsetsOfAMixedGroup(t *testing.T) {
 	s.apply(&pb.Command{Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: "/consumers/g/ids/c", Data: []byte("{}")}}})
 	s.commit(commit{group: "g", topic: "t", member: "m", generation: 2})
 	s.pass(30 * hour)
-	s.wantLeft("while the consumer by ZooKeeper lives", "g/t")
+	s.wantLeft("while the ZooKeeper-based consumer is registered", "g/t")
 	s.apply(&pb.Command{Body: &pb.Command_DeleteZnode{DeleteZnode: &pb.DeleteZnode{Path: "/consumers/g/ids/c", Version: -1}}})
 	s.pass(2 * time.Minute)
 	s.wantLeft("when it has gone")
@@ -247,10 +247,10 @@ func TestOffsetsOfAJoiningMember(t *testing.T) {
 	s.pass(9 * hour)
 	s.tell(parse("join a v=5 session=360000")) // it was given an id (79) and has not come back yet
 	s.pass(5 * hour)
-	s.wantLeft("while it is on its way", "g/t")
+	s.wantLeft("while the member is pending", "g/t")
 	s.tell(parse("leave a"))
 	s.pass(2 * time.Minute)
-	s.wantLeft("when it did not come")
+	s.wantLeft("after the member left")
 }
 
 // TestDirectoriesThatStayHoldNoExpiryUp: a client of ZooKeeper's may make the directory of a group's offsets as a container. Expiry does not remove that.

@@ -81,7 +81,7 @@ func (c *crowd) told(name string, r core.Request, resp kmsg.Response, res *pb.Re
 		b := r.Command.GetCommitOffsets()
 		row := c.row()
 		if res.Code == pb.Code_OK && (row == nil || row.Generation != b.Generation || row.Member(b.Member) == nil || row.State == state.GroupCompleting) {
-			c.rt.Fatalf("a commit of %s in generation %d was taken at %+v", b.Member, b.Generation, row)
+			c.rt.Fatalf("a commit of %s in generation %d was accepted by %+v", b.Member, b.Generation, row)
 		}
 	case *kmsg.JoinGroupResponse:
 		if x.phase != isJoining || r.ID != c.asked(x) {

@@ -80,7 +80,7 @@ func (s *sharers) hear(name string, r core.Request, resp kmsg.Response, _ *pb.Re
 	switch resp := resp.(*kmsg.ShareGroupHeartbeatResponse); resp.ErrorCode {
 	case 0:
 		if resp.MemberEpoch >= 0 && resp.MemberEpoch < s.epochs[m.id] {
-			s.rt.Fatalf("%s was told epoch %d after %d", m.id, resp.MemberEpoch, s.epochs[m.id])
+			s.rt.Fatalf("%s got epoch %d after %d", m.id, resp.MemberEpoch, s.epochs[m.id])
 		}
 		m.epoch, s.epochs[m.id] = resp.MemberEpoch, resp.MemberEpoch
 		if resp.Assignment != nil {
@@ -93,7 +93,7 @@ func (s *sharers) hear(name string, r core.Request, resp kmsg.Response, _ *pb.Re
 		m.epoch, m.told = 0, 0
 	case kerr.CoordinatorNotAvailable.Code:
 	default:
-		s.rt.Fatalf("%s hears %s: %s", name, errName(resp.ErrorCode), *resp.ErrorMessage)
+		s.rt.Fatalf("%s got %s: %s", name, errName(resp.ErrorCode), *resp.ErrorMessage)
 	}
 }
 
@@ -176,7 +176,7 @@ func (s *sharers) unsettled() string {
 		want += int(s.topics[t])
 	}
 	if len(given) != want {
-		return fmt.Sprintf("%d of %d partitions are given to somebody", len(given), want)
+		return fmt.Sprintf("%d of %d partitions are assigned", len(given), want)
 	}
 	return ""
 }

@@ -153,7 +153,7 @@ func TestLargeGroupsBeforeTheLevel(t *testing.T) {
 		s.topics = append(s.topics, fmt.Sprint(strings.Repeat("x", 30_000), i))
 	}
 	if code, _ := s.beat("b"); code != kerr.GroupMaxSizeReached.Code {
-		t.Errorf("a member that tells too much: %s", errName(code))
+		t.Errorf("oversized subscription: %s", errName(code))
 	}
 	if out := s.said(); !strings.Contains(out, "barnabas cluster level") {
 		t.Errorf("the log does not say what to do: %s", out)
@@ -165,14 +165,14 @@ func TestLargeGroupsBeforeTheLevel(t *testing.T) {
 	req.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 	s.kafka("c", req)
 	if resp := s.joined["c"].(*kmsg.ConsumerGroupHeartbeatResponse); resp.ErrorCode != kerr.GroupMaxSizeReached.Code {
-		t.Errorf("a member that is to be given too much: %s", errName(resp.ErrorCode))
+		t.Errorf("oversized assignment: %s", errName(resp.ErrorCode))
 	}
 	s.advance(5 * time.Second)
 	if out := s.said(); !strings.Contains(out, "code=TOO_LARGE") {
 		t.Errorf("the log does not say why: %s", out)
 	}
 	if code, n := s.beat("a"); code != 0 || n != len(few) {
-		t.Errorf("the member that was there: %s, %d", errName(code), n)
+		t.Errorf("existing member: %s, %d", errName(code), n)
 	}
 	if tries := s.index - before; tries > 50 {
 		t.Errorf("%d commands in 5 s", tries)
@@ -277,17 +277,17 @@ func TestMembersCountInMetadata(t *testing.T) {
 			n := 0
 			for ; join(fmt.Sprint("m", n)) == 0; n++ {
 				if n > 2*most/told {
-					t.Fatalf("%d members are taken", n)
+					t.Fatalf("%d members were admitted", n)
 				}
 			}
 			if bytes := s.s.View().ClientBytes(); bytes <= most+most/4 || bytes > most+most/4+3*told {
-				t.Errorf("%d members of %d bytes weigh %d", n, told, bytes)
+				t.Errorf("%d members of %d bytes are accounted as %d", n, told, bytes)
 			}
 			if code := s.joined[fmt.Sprint("m", n)]; !strings.Contains(fmt.Sprint(code), fmt.Sprint(kerr.GroupMaxSizeReached.Code)) {
-				t.Errorf("one too many is told %+v", code)
+				t.Errorf("the member over the limit got %+v", code)
 			}
 			if code := join("m0"); code != 0 {
-				t.Errorf("a member that is there: %s", errName(code))
+				t.Errorf("existing member: %s", errName(code))
 			}
 			s.advance(2 * time.Minute) // all are silent, and go
 			if code := join("new"); code != 0 {
@@ -338,7 +338,7 @@ func TestLargeClassicGroup(t *testing.T) {
 	}
 	for i := range members {
 		if resp, ok := s.joined[fmt.Sprint(i)].(*kmsg.SyncGroupResponse); !ok || resp.ErrorCode != 0 || len(resp.MemberAssignment) != len(long) {
-			t.Fatalf("member %d is not told its assignment: %T", i, s.joined[fmt.Sprint(i)])
+			t.Fatalf("member %d did not receive its assignment: %T", i, s.joined[fmt.Sprint(i)])
 		}
 	}
 	if s.inParts == 0 {
@@ -369,7 +369,7 @@ func TestAssignmentsCountInMetadata(t *testing.T) {
 		last = sync(i, assigned)
 	}
 	if bytes := s.s.View().ClientBytes(); bytes < most || bytes > 2*most || last != kerr.GroupMaxSizeReached.Code {
-		t.Errorf("the groups weigh %d, and the last leader is told %s", bytes, errName(last))
+		t.Errorf("the groups use %d bytes, and the last leader got %s", bytes, errName(last))
 	}
 	if code := sync(groups-1, 1000); code != 0 {
 		t.Errorf("a usual assignment: %s", errName(code))

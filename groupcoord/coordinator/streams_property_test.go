@@ -129,7 +129,7 @@ func (a *application) beat(w *worker) {
 			{SubtopologyID: "1", RepartitionSourceTopics: []kmsg.TopicInfo{{Topic: "r"}}, StateChangelogTopics: []kmsg.TopicInfo{{Topic: "c"}}},
 			{SubtopologyID: "2", SourceTopics: []string{"u"}}}}
 	}
-	if w.epoch == 0 || rapid.Bool().Draw(a.rt, "tells") {
+	if w.epoch == 0 || rapid.Bool().Draw(a.rt, "reports owned") {
 		req.ActiveTasks, req.StandbyTasks, req.WarmupTasks = taskIDs(w.has.works), taskIDs(w.has.follows), []kmsg.TaskIDs{}
 	}
 	w.asked = req
@@ -146,7 +146,7 @@ func (a *application) hear(name string, r core.Request, resp kmsg.Response, _ *p
 	switch resp := resp.(*kmsg.StreamsGroupHeartbeatResponse); resp.ErrorCode {
 	case 0:
 		if resp.MemberEpoch < a.epochs[w.id] {
-			a.rt.Fatalf("%s was told epoch %d after %d", w.id, resp.MemberEpoch, a.epochs[w.id])
+			a.rt.Fatalf("%s got epoch %d after %d", w.id, resp.MemberEpoch, a.epochs[w.id])
 		}
 		w.epoch, a.epochs[w.id] = resp.MemberEpoch, resp.MemberEpoch
 		if resp.ActiveTasks != nil {
@@ -159,7 +159,7 @@ func (a *application) hear(name string, r core.Request, resp kmsg.Response, _ *p
 		a.restart(w)
 	case kerr.UnreleasedInstanceID.Code, kerr.CoordinatorNotAvailable.Code:
 	default:
-		a.rt.Fatalf("%s hears %s: %s", w.name, errName(resp.ErrorCode), *resp.ErrorMessage)
+		a.rt.Fatalf("%s got %s: %s", w.name, errName(resp.ErrorCode), *resp.ErrorMessage)
 	}
 	a.check()
 }
@@ -300,10 +300,10 @@ func (a *application) unsettled() string {
 		least, most = min(least, len(w.has.works)), max(most, len(w.has.works))
 	}
 	if want := int(2*a.topics["t"] + a.topics["u"]); works != want || most-least > 1 {
-		return fmt.Sprintf("%d of %d tasks are worked on, by one on %d and by another on %d", works, want, least, most)
+		return fmt.Sprintf("%d of %d tasks are active, between %d and %d per worker", works, want, least, most)
 	}
 	if want := int(a.topics["t"]) * min(a.standbys, len(processes)-1); follows != want {
-		return fmt.Sprintf("there are %d copies, not %d", follows, want)
+		return fmt.Sprintf("%d standby tasks, want %d", follows, want)
 	}
 	return ""
 }

@@ -226,14 +226,14 @@ func TestStaticStreamsMemberInAnotherProcess(t *testing.T) {
 		s.kafka(name, req)
 		resp := s.last.(*kmsg.StreamsGroupHeartbeatResponse)
 		s.epoch[name] = resp.MemberEpoch
-		return fmt.Sprintf("%s, works on %d, follows %d", errName(resp.ErrorCode), len(resp.ActiveTasks), len(resp.StandbyTasks))
+		return fmt.Sprintf("%s, active %d, standby %d", errName(resp.ErrorCode), len(resp.ActiveTasks), len(resp.StandbyTasks))
 	}
-	s.want(beat("a", "ia", "p", 0), "ok, works on 1, follows 0")
-	s.want(beat("b", "ib", "q", 0), "ok, works on 0, follows 1")
+	s.want(beat("a", "ia", "p", 0), "ok, active 1, standby 0")
+	s.want(beat("b", "ib", "q", 0), "ok, active 0, standby 1")
 	beat("a", "ia", "p", state.StaticLeft)
-	s.want(beat("a again", "ia", "q", 0), "ok, works on 0, follows 0")
-	s.want(beat("b", "ib", "q", s.epoch["b"]), "ok, works on 0, follows 0")
-	s.want(beat("a again", "ia", "q", s.epoch["a again"]), "ok, works on 1, follows 0")
+	s.want(beat("a again", "ia", "q", 0), "ok, active 0, standby 0")
+	s.want(beat("b", "ib", "q", s.epoch["b"]), "ok, active 0, standby 0")
+	s.want(beat("a again", "ia", "q", s.epoch["a again"]), "ok, active 1, standby 0")
 }
 
 // A failed Streams client may request the shutdown only in its leave heartbeat. As in Kafka, the

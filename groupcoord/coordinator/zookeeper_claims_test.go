@@ -64,7 +64,7 @@ func (p *zkScript) accounts(want string) {
 	p.t.Helper()
 	all := p.row().Rebalances
 	if holds := all[len(all)-1].Holds; !slices.Contains(holds, want) {
-		p.t.Errorf("the account of the last generation has holds %v, want %q", holds, want)
+		p.t.Errorf("the last rebalance has holds %v, want %q", holds, want)
 	}
 }
 
@@ -209,7 +209,7 @@ func TestExpiredAfterARefusalAtOnce(t *testing.T) {
 	begun := p.now
 	p.advance(16 * time.Second)
 	if _, alive := p.s.View().Session(id.SessionID(p.raw["b"])); alive {
-		t.Errorf("%v after its refusal the session of a member that does nothing goes on: %s", p.now-begun, p.said())
+		t.Errorf("an idle member's session is alive %v after its rejection: %s", p.now-begun, p.said())
 	}
 }
 

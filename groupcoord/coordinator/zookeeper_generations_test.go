@@ -100,7 +100,7 @@ func TestGenerationEndsASecondAfterADeath(t *testing.T) {
 		}
 		p.advance(2 * time.Millisecond)
 		if g, _ := p.s.View().Legacy("g"); g.Number == 2 && !g.Complete {
-			t.Errorf("%s: the generation goes on", how)
+			t.Errorf("%s: the generation is still incomplete", how)
 		}
 	}
 }
@@ -143,7 +143,7 @@ func TestStateInKafkasWords(t *testing.T) {
 	p.tellAll("gates g off=barrier")
 	is("members see the raw tree", "Stable")
 	if got := p.coordinator.zookeeper.State("other"); got != "Stable" {
-		t.Errorf("a group that nobody knows: %s", got)
+		t.Errorf("unknown group: %s", got)
 	}
 	p = &zkScript{zkGroup: newZKGroup(t), raw: map[string]int64{}}
 	p.topic("t", 1)
@@ -305,7 +305,7 @@ func TestPublishNamesTheGroupsVersion(t *testing.T) {
 	for _, w := range []*mixedGroup{alone, mixed} {
 		w.add("g_a", state.DialectJVM, "t:1").start()
 		if got, want := proposed(w).GroupVersion, map[bool]uint64{false: 0, true: w.row().Version}[w == mixed]; got != want || w == mixed && got == 0 {
-			t.Errorf("the generation is to be of version %d of the group, want %d", got, want)
+			t.Errorf("GroupVersion = %d, want %d", got, want)
 		}
 	}
 }
@@ -324,7 +324,7 @@ func TestNobodyIsExpiredForTheGenerationBefore(t *testing.T) {
 	}
 	p.advance(30 * time.Second) // nobody claims: it is given up
 	if _, alive := p.s.View().Session(id.SessionID(p.raw["b"])); !alive {
-		t.Errorf("the session of one that was refused nothing was ended: %s", p.said())
+		t.Errorf("the session was expired for an earlier generation: %s", p.said())
 	}
 }
 
@@ -372,7 +372,7 @@ func TestWhatCompletesAGeneration(t *testing.T) {
 	p.tellAll("claim a of=t/0")
 	p.complete("a partition has no owner", false)
 	p.tellAll("claim b of=t/1")
-	p.complete("but for those of a topic that is read by no thread", true)
+	p.complete("only a topic with zero threads is unclaimed", true)
 
 	p = claiming(t, readsT)
 	p.tellAll("claim a of=t/0", "delete a of=t/0", "claim b of=t/1")
@@ -385,7 +385,7 @@ func TestWhatCompletesAGeneration(t *testing.T) {
 	p.must(&pb.Command{Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: stray, Data: []byte("tool")}}})
 	p.must(&pb.Command{Body: &pb.Command_DeleteZnode{DeleteZnode: &pb.DeleteZnode{Path: stray, Version: -1}}})
 	p.tellAll("claim a of=t/0", "claim b of=t/1")
-	p.complete("a partition that there is not had an owner", true)
+	p.complete("a nonexistent partition lost its owner", true)
 }
 
 // ---- outcomes that are lost, clients that go away, gates that are switched off ----
@@ -443,7 +443,7 @@ func TestClaimOfAClientThatGoesAway(t *testing.T) {
 	p.tellAll("delete a of=t/0")
 	p.advance(10 * time.Second)
 	if got := p.owners(); got != "" {
-		t.Errorf("%s was granted to nobody who asks", got)
+		t.Errorf("%s was granted after cancellation", got)
 	}
 }
 
@@ -459,7 +459,7 @@ func TestWhoseLastClaimWasGivenUpIsExpired(t *testing.T) {
 	p.cancel("b")
 	p.advance(10 * time.Second)
 	if _, alive := p.s.View().Session(id.SessionID(p.raw["b"])); alive {
-		t.Error("the session of a member that does nothing goes on")
+		t.Error("the idle member's session is still alive")
 	}
 }
 

@@ -558,7 +558,7 @@ func (p *zkGroup) run() {
 			return
 		}
 	}
-	p.t.Fatal("the members never come to rest")
+	p.t.Fatal("the members never become idle")
 }
 
 // pass lets time go by while everybody acts.

@@ -36,7 +36,7 @@ func TestZooKeeperProperty(t *testing.T) {
 		pick := func(rt *rapid.T) *zkMember {
 			all := live()
 			if len(all) == 0 {
-				rt.Skip("nobody is there")
+				rt.Skip("no live members")
 			}
 			return rapid.SampledFrom(all).Draw(rt, "member")
 		}
@@ -77,7 +77,7 @@ func TestZooKeeperProperty(t *testing.T) {
 			},
 			"create": func(rt *rapid.T) {
 				if _, ok := p.s.View().Topic("v"); ok {
-					rt.Skip("there is one")
+					rt.Skip("the topic exists")
 				}
 				p.topic("v", 2)
 			},

@@ -33,7 +33,7 @@ func TestClaimsOfConsumersAloneComputeNoPlan(t *testing.T) {
 	}
 	p.pass(5 * time.Second)
 	if row, ok := p.s.View().Legacy("g"); !ok || !row.Complete || len(p.owners()) == 0 {
-		t.Fatal("the group is not there yet")
+		t.Fatal("the group has not converged")
 	}
 	if len(plans) > 3 {
 		t.Errorf("60 claims in one generation led to %d plans", len(plans))
@@ -66,7 +66,7 @@ func TestWorkGrowsWithTheGroup(t *testing.T) {
 		t.Errorf("%d registrations of 160 members were read", large.Parsed)
 	}
 	if large.Looked > 6*small.Looked {
-		t.Errorf("four times the members: %d looks at what waits, %d before", large.Looked, small.Looked)
+		t.Errorf("four times the members: %d rechecks, up from %d", large.Looked, small.Looked)
 	}
 }
 
@@ -84,7 +84,7 @@ func TestGroupsKeepLittleOfEachPartition(t *testing.T) {
 	}
 	p := newZKGroup(t)
 	p.topic("t", partitions)
-	keepsLittle("what is not claimed", func(group string) {
+	keepsLittle("unclaimed partitions", func(group string) {
 		dir := state.GroupDir(group)
 		for _, path := range []string{dir, dir + "/ids"} {
 			p.must(&pb.Command{Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: path}}})
@@ -97,7 +97,7 @@ func TestGroupsKeepLittleOfEachPartition(t *testing.T) {
 	})
 	var layouts []predict.Layout
 	counts := map[string][]int32{"t": state.AllPartitions(partitions)}
-	keepsLittle("what is left to others", func(group string) {
+	keepsLittle("placeholder layouts", func(group string) {
 		members := []predict.Member{{ID: "m", Streams: map[string]int{"t": 1}}}
 		standing, _ := predict.Range.Only().Placeholders(group, members, counts, map[string]int{"t": 9})
 		layouts = append(layouts, predict.LayoutOf(predict.Range.Only(), group, append(members, standing...), counts))
@@ -149,7 +149,7 @@ func TestFiltersWeighWhatTheyTake(t *testing.T) {
 	p.pass(time.Second)
 	takes, weighs := (heap()-before)/(groups*topics), (p.s.View().ClientBytes()-weighed)/(groups*topics)
 	if weighs == 0 || takes > 2*weighs {
-		t.Errorf("each topic of each group takes %d bytes, and weighs %d", takes, weighs)
+		t.Errorf("each topic of each group uses %d bytes, but is accounted as %d", takes, weighs)
 	}
 }
 

@@ -50,7 +50,7 @@ func TestWhoMayDeleteAnOwner(t *testing.T) {
 	}
 	p := twoMembers(t)
 	if res := p.apply(&pb.Command{Origin: p.origin("b"), Body: &pb.Command_DeleteZnode{DeleteZnode: &pb.DeleteZnode{Path: "/consumers/g/ids/a", Version: -1}}}); res.Code != pb.Code_OK {
-		t.Errorf("a registration is guarded as an owner is: %s", res.Code)
+		t.Errorf("deleting another member's registration: %s", res.Code)
 	}
 }
 
@@ -111,7 +111,7 @@ func TestWhatIsReserved(t *testing.T) {
 	}
 	p.owner("stray", "t/1", "x-0")
 	p.tellAll("gates g off=", "expire stray")
-	want("after the expiry of no member", "u/1 for b")
+	want("after a non-member expired", "u/1 for b")
 	p.tellAll("session a")
 	p.must(&pb.Command{Body: &pb.Command_DeleteZnode{DeleteZnode: &pb.DeleteZnode{Path: "/consumers/g/ids/a", Version: -1}}})
 	p.must(&pb.Command{Origin: p.origin("a"), Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: "/consumers/g/ids/a", Data: []byte(readsT), Ephemeral: true}}})
@@ -162,7 +162,7 @@ func TestWhichFenceIsLifted(t *testing.T) {
 	}
 	p.owner("a", "t/0", "a-0")
 	if got := fenced(); !slices.Equal(got, []uint64{2, 3, 4, 5}) {
-		t.Errorf("a has t/0 again, and cut off are connections %v", got)
+		t.Errorf("after a claimed t/0, the fenced connections are %v", got)
 	}
 }
 
@@ -279,15 +279,15 @@ func TestWhichReadWaits(t *testing.T) {
 	waits("a", false, "it is its own")
 	waits("", true, "a reader of no session, while the generation is claimed")
 	if v := p.s.View(); v.OffsetAwaited(id.SessionID(p.raw["none"]), "g", "t", 0) || !v.OffsetAwaited(id.SessionID(p.raw["b"]), "g", "t", 0) {
-		t.Error("one that is no member is held, or one that is is not")
+		t.Error("OffsetAwaited must be true for members only")
 	}
 	if v := p.s.View(); !v.GivesUp("g", "10.0.0.1", "t", 0) || v.GivesUp("g", "10.0.0.1", "t", 1) || v.GivesUp("h", "10.0.0.1", "t", 0) {
-		t.Error("what is to be released: t/0 of g alone")
+		t.Error("GivesUp must be true only for t/0 of group g")
 	}
 	p.tellAll("gates g off=offset")
 	waits("b", false, "the gate is off")
 	p.tellAll("gates g off=", "delete a of=t/0", "claim a of=t/0")
-	waits("b", false, "it was claimed anew")
+	waits("b", false, "it was claimed again")
 	p.tellAll("expire a")
 	waits("b", false, "its owner has expired")
 	p.tellAll("claim b of=t/1")
@@ -304,7 +304,7 @@ func TestWhoGivesUp(t *testing.T) {
 	}{
 		{"JVM", readsT, "0", "", true}, {"kafka-node", kafkaNode, "0", "", true}, {"pykafka", "t", "1-0", "", false},
 		{"wvanbergen", strings.ReplaceAll(readsT, `"1"`, `1`), "0", "", false},
-		{"claimed anew", readsT, "0", "delete a of=t/0,claim a of=t/0", false}, {"nobody's", readsT, "0", "delete a of=t/0", false},
+		{"claimed again", readsT, "0", "delete a of=t/0,claim a of=t/0", false}, {"nobody's", readsT, "0", "delete a of=t/0", false},
 		{"barrier off", readsT, "0", "gates g off=barrier", false}, {"of no session", readsT, "", "", false},
 	} {
 		p := &zkScript{zkGroup: newZKGroup(t), raw: map[string]int64{}}
@@ -378,11 +378,11 @@ func TestItemsOfACommitToAMixedGroup(t *testing.T) {
 		}
 	}
 	const v0, kafka = pb.OffsetOrigin_ORIGIN_ZNODE, pb.OffsetOrigin_ORIGIN_KAFKA
-	commits("nobody else has committed it", v0, "n@10.0.0.9", nil, 1, []int32{3}, pb.Code_OK)
-	commits("nor has since", v0, "n@10.0.0.9", nil, 2, []int32{3}, pb.Code_OK)
+	commits("before the owner's first commit", v0, "n@10.0.0.9", nil, 1, []int32{3}, pb.Code_OK)
+	commits("again before the owner's first commit", v0, "n@10.0.0.9", nil, 2, []int32{3}, pb.Code_OK)
 	commits("its member", kafka, "m@h", m, 3, []int32{3}, pb.Code_OK)
-	commits("that has committed since", v0, "n@10.0.0.9", nil, 4, []int32{3}, pb.Code_OFFSET_STALE)
-	commits("without a name", kafka, "n@10.0.0.9", nil, 5, []int32{3}, pb.Code_UNKNOWN_MEMBER)
+	commits("after the owner's commit", v0, "n@10.0.0.9", nil, 4, []int32{3}, pb.Code_OFFSET_STALE)
+	commits("without a member ID", kafka, "n@10.0.0.9", nil, 5, []int32{3}, pb.Code_UNKNOWN_MEMBER)
 	commits("an old consumer's", v0, "x@10.0.0.9", nil, 6, []int32{0}, pb.Code_OK)
 	commits("an old consumer's, by another", v0, "n@10.0.0.9", nil, 7, []int32{0}, pb.Code_OK)
 	commits("an old consumer's, by a consumer member", kafka, "m@h", m, 8, []int32{0}, pb.Code_STALE_EPOCH)

@@ -163,7 +163,7 @@ func (p *zkScript) tellRaw(l line, topic string, n int32) {
 				r.WaitedMs, r.WaitedFor, r.Holds)
 		}
 	default:
-		p.t.Fatalf("unknown verb %q", l.verb)
+		p.t.Fatalf("unknown command %q", l.verb)
 	}
 }
 

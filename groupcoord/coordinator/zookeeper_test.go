@@ -138,7 +138,7 @@ func TestZooKeeperCrashIsOneGenerationAtOnce(t *testing.T) {
 	delete(silent, frozen)
 	p.pass(silent[p.member("b").session] + 6*time.Second - p.now)
 	if g, _ := p.s.View().Legacy("g"); g.Number != before.Number {
-		t.Errorf("generation %d before the last of the crash has ended", g.Number)
+		t.Errorf("generation %d was published before the last expiry", g.Number)
 	}
 	crash(p, "b")
 	p.pass(zookeeper.SilenceBeat)

@@ -475,7 +475,7 @@ func TestKeys(t *testing.T) {
 	}
 	for _, b := range [][]byte{nil, {0}, {0, 1}, {0, 2}, {0, 9, 1}, {1, 1}, slices.Repeat([]byte{255}, 9)} {
 		if _, ok := decodeKey(b); ok {
-			t.Errorf("%v is no key", b)
+			t.Errorf("%v was decoded as a key", b)
 		}
 	}
 }

@@ -83,10 +83,10 @@ func TestSharesAsWorkedOut(t *testing.T) {
 		}
 	}
 	if _, err := RoundRobin10.Share([]Member{jvm("a", "Aa:1 BB:1")}, map[string][]int32{"Aa": count(1), "BB": count(1)}); err == nil {
-		t.Error("equal hashes have no order")
+		t.Error("no error for partitions with equal hashes")
 	}
 	if RoundRobin011.hash("t", 10) != -1581226645 || RoundRobin011.hash("t", 0) != 87540032 {
-		t.Error("hash")
+		t.Error("hash differs from Java's")
 	}
 }
 
@@ -113,7 +113,7 @@ func TestPoolAsWorkedOut(t *testing.T) {
 			}
 		}
 		if got := fmt.Sprintf("%s | %d: %v", all.text(), sizes["t"], block["t"]); err != nil || got != want {
-			t.Errorf("%d modern members: %s, %v; want %s", modern, got, err, want)
+			t.Errorf("%d Kafka-protocol members: %s, %v; want %s", modern, got, err, want)
 		}
 	}
 	ids := []string{}
@@ -159,7 +159,7 @@ func TestRegistrationsAsOthersReadThem(t *testing.T) {
 		{"g_a", state.Registration{Dialect: state.DialectJVM, Pattern: "static", Topics: []state.Subscription{{Topic: "t", Threads: 1}}}},
 		{"g_b", state.Registration{Dialect: state.DialectKafkaNode, Pattern: "static", Topics: []state.Subscription{{Topic: "t", Threads: 1}}}}}, topics)
 	if err == nil {
-		t.Error("two dialects do not agree")
+		t.Error("no error for members of incompatible libraries")
 	}
 }
 
@@ -179,7 +179,7 @@ func TestStrategyIsLearnt(t *testing.T) {
 		}
 		for _, expected := range []Assignors{AnyAssignor, Range.Only(), RoundRobin011.Only(), RoundRobin10.Only()} {
 			if got, fits := expected.Learn(members, partitions, claims); got != s.Only() || !fits {
-				t.Errorf("claims of %s are of %v, %v", s, got.List(), fits)
+				t.Errorf("claims by %s: inferred %v, %v", s, got.List(), fits)
 			}
 			if got, fits := expected.Learn(members, partitions, nil); got != expected || !fits {
 				t.Errorf("without claims: %v, %v", got.List(), fits)
@@ -187,7 +187,7 @@ func TestStrategyIsLearnt(t *testing.T) {
 		}
 		claims[0].Thread = "somebody"
 		if got, fits := s.Only().Learn(members, partitions, claims); got != s.Only() || fits {
-			t.Errorf("claims of nobody are of %v", got.List())
+			t.Errorf("claims that match no assignor: inferred %v", got.List())
 		}
 	}
 	members[0].KafkaNode, members[1].KafkaNode, members[2].KafkaNode = true, true, true
@@ -234,7 +234,7 @@ func TestLegacySharesAndPoolCoverEveryPartitionOnce(t *testing.T) {
 		s := rapid.SampledFrom(AnyAssignor.List()).Draw(t, "strategy")
 		modern := map[string]int{}
 		for topic := range partitions {
-			modern[topic] = rapid.IntRange(0, 9).Draw(t, "modern members")
+			modern[topic] = rapid.IntRange(0, 9).Draw(t, "Kafka-protocol members")
 		}
 		sizes, err := sizesFor(s, legacy, partitions, modern)
 		if err != nil {
@@ -300,7 +300,7 @@ func TestPoolOfRangeIsATail(t *testing.T) {
 				}
 				all := partitions[topic]
 				if got := block[topic]; len(got) < before || !slices.Equal(got, all[len(all)-len(got):]) {
-					t.Fatalf("%s of %d: %v with %d modern members, %d before", topic, len(all), got, modern, before)
+					t.Fatalf("%s of %d: %v with %d Kafka-protocol members, %d before", topic, len(all), got, modern, before)
 				}
 				before = len(block[topic])
 				if modern > 0 {
@@ -343,11 +343,11 @@ func leftBy(s Assignor, group string, legacy []Member, partitions map[string][]i
 func TestUnknownLayoutIsAllTheirs(t *testing.T) {
 	l := AllTheirs([]Consumer{{ID: "g_a", Registration: state.Registration{Pattern: "white_list", Topics: []state.Subscription{{Topic: "(?=x)", Threads: 1}}}}})
 	if l.Leaves("t", 0) {
-		t.Error("a partition may be given away that a pattern which cannot be read may mean")
+		t.Error("a partition that an unsupported pattern may match was left to others")
 	}
 	l = AllTheirs([]Consumer{{ID: "g_a", Registration: state.Registration{Pattern: "static", Topics: []state.Subscription{{Topic: "t", Threads: 1}}}}})
 	if l.Leaves("t", 0) || !l.Leaves("u", 0) {
-		t.Error("of static subscriptions their topics are theirs, and no more")
+		t.Error("a static subscription must keep exactly its own topics")
 	}
 }
 

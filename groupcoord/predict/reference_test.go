@@ -227,7 +227,7 @@ func TestSharesBesideTheRealAssignors(t *testing.T) {
 			}
 			t.Logf("compared: %v", compared)
 			if compared[Range] < 30 || compared[release.dealt] < 20 {
-				t.Error("too few")
+				t.Error("too few groups were compared")
 			}
 		})
 	}

@@ -80,7 +80,7 @@ func TestCostIsBounded(t *testing.T) {
 	}
 	for _, text := range []string{strings.Repeat("a?", 50_000), strings.Repeat(`\pL`, 5000), strings.Repeat("a{1000}", 1000)} {
 		if _, err := Compile(text); err == nil {
-			t.Errorf("%s... is taken, of %d bytes", text[:10], len(text))
+			t.Errorf("%s... of %d bytes was accepted", text[:10], len(text))
 		}
 	}
 }

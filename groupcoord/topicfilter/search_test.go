@@ -14,10 +14,10 @@ func TestSearchKeepsNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !s.Match("copier-1") || !s.Match(long) || s.Match("mover-1") || s.Err() != nil {
-		t.Errorf("%q does not find what it means: %v", text, s.Err())
+		t.Errorf("%q matched incorrectly: %v", text, s.Err())
 	}
 	if err := Check(text, All); err != nil {
-		t.Errorf("%q is refused to groups: %v", text, err)
+		t.Errorf("the shared Filter for %q fails: %v", text, err)
 	}
 	s, err = NewSearch("(.*a.{900})*")
 	if err != nil {
@@ -26,6 +26,6 @@ func TestSearchKeepsNothing(t *testing.T) {
 	s.left = 1 << 20 // else it takes seconds
 	s.Match(long)
 	if s.Err() == nil {
-		t.Error("an expression that grows with what it reads is not given up")
+		t.Error("a pathological expression did not exceed the budget")
 	}
 }

@@ -23,7 +23,7 @@ func TestPatterns(t *testing.T) {
 			}
 		}
 		if have := strings.Join(got, " "); have != c.want {
-			t.Errorf("%s %s means %q, want %q", c.colour, c.pattern, have, c.want)
+			t.Errorf("%s %s selects %q, want %q", c.colour, c.pattern, have, c.want)
 		}
 	}
 }
@@ -32,6 +32,6 @@ func TestPatterns(t *testing.T) {
 func TestCostlyTopicIsMeantAlone(t *testing.T) {
 	means := selects(state.Registration{Pattern: "white_list", Topics: []state.Subscription{{Topic: "s" + strings.Repeat(".?", 12_000) + "x", Threads: 1}}})
 	if costly, other := means("secret-topic"), means("open"); !costly || other {
-		t.Errorf("the costly one is meant: %t, another: %t", costly, other)
+		t.Errorf("costly topic selected: %t, other topic: %t", costly, other)
 	}
 }

@@ -51,7 +51,7 @@ func TestOtherResponses(t *testing.T) {
 			t.Fatalf("%q is not there", change[0])
 		}
 		if _, proof, err := Verify([]byte(r), nonceOf(toAlice), is("in wonderland")); err == nil || proof != nil {
-			t.Errorf("%s in place of %s was taken", change[1], change[0])
+			t.Errorf("%s in place of %s was accepted", change[1], change[0])
 		}
 	}
 }
@@ -70,7 +70,7 @@ func FuzzVerify(f *testing.F) {
 	f.Add([]byte(`username="a\"b" , nc = 1`))
 	f.Fuzz(func(t *testing.T, response []byte) {
 		if _, proof, err := Verify(response, "", is("secret")); err == nil || proof != nil {
-			t.Errorf("%q was taken", response)
+			t.Errorf("%q was accepted", response)
 		}
 	})
 }

@@ -59,7 +59,7 @@ func TestRoundTrip(t *testing.T) {
 				continue
 			}
 			if !errors.Is(err, jute.ErrShort) && !errors.Is(err, jute.ErrLength) {
-				t.Fatalf("%T cut at %d of %d: %v", r, cut, len(body), err)
+				t.Fatalf("%T truncated to %d of %d bytes: %v", r, cut, len(body), err)
 			}
 		}
 	}

@@ -122,7 +122,7 @@ func TestDocuments(t *testing.T) {
 			t.Errorf("%s: dataLength %d of %d", path, n.Stat.DataLength, len(n.Data))
 		}
 		if strings.HasPrefix(want, "{") && !json.Valid(n.Data) {
-			t.Errorf("%s is no JSON: %s", path, n.Data)
+			t.Errorf("%s is not valid JSON: %s", path, n.Data)
 		}
 	}
 	for _, path := range []string{"/brokers/ids/9", "/brokers/ids/01", "/brokers/ids/1/x", "/brokers/topics/x", "/brokers/topics/t/x",
@@ -252,7 +252,7 @@ func TestPlans(t *testing.T) {
 	}
 	for _, p := range []string{"t", "nothing"} {
 		if _, ok := m.view().Node("/admin/delete_topics/"+p, ztree.Observer{}); ok {
-			t.Error("an order that was carried out is still shown")
+			t.Error("a completed deletion request is still visible")
 		}
 	}
 }
@@ -405,7 +405,7 @@ func TestTopicsOfASessionInTwoGroups(t *testing.T) {
 		m.must(&statepb.Command{Body: &statepb.Command_CreatePartitions{CreatePartitions: &statepb.CreatePartitions{Name: topic, From: 1,
 			Assignments: []*statepb.Assignment{{Replicas: []int32{1}}}}}})
 		if _, gated := m.view().Gated("/brokers/topics/"+topic, o); !gated {
-			t.Errorf("%s is shown as it is, not as the generation says", topic)
+			t.Errorf("%s is read from the live tree instead of the generation", topic)
 		}
 		if n, ok := m.view().Node("/brokers/topics/"+topic, o); !ok || strings.Contains(string(n.Data), `"1":`) {
 			t.Errorf("%s: %s", topic, n.Data)
@@ -423,7 +423,7 @@ func TestReassignmentNodeShrinks(t *testing.T) {
 	leader, _ := m.s.View().Broker(1)
 	for n := range int32(2) {
 		if node, _ := m.view().Node(path, ztree.Observer{}); strings.Count(string(node.Data), `"topic"`) != int(2-n) {
-			t.Errorf("%d partitions have arrived: %s", n, node.Data)
+			t.Errorf("after %d partitions finished: %s", n, node.Data)
 		}
 		p, _ := m.s.View().Partition("t", n)
 		m.must(&statepb.Command{Body: &statepb.Command_AlterPartition{AlterPartition: &statepb.AlterPartition{TopicId: topic.ID[:], Partition: n, Broker: 1,
@@ -433,6 +433,6 @@ func TestReassignmentNodeShrinks(t *testing.T) {
 			Reassigned: []*statepb.Reassigned{{TopicId: topic.ID[:], Partition: n, PartitionEpoch: int32(p.Epoch)}}}}})
 	}
 	if node, ok := m.view().Node(path, ztree.Observer{}); ok {
-		t.Errorf("all have arrived: %s", node.Data)
+		t.Errorf("after all partitions finished: %s", node.Data)
 	}
 }
