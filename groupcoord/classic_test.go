@@ -33,7 +33,7 @@ func joinAs(member string, session time.Duration) *kmsg.JoinGroupRequest {
 func (w *world) asks(ctx context.Context, req kmsg.Request) <-chan kmsg.Response {
 	answer := make(chan kmsg.Response, 1)
 	go func() {
-		resp, err := w.at("a").Ask(ctx, "cli", acl.Client{Host: "h"}, req) // without a call while a leads
+		resp, err := w.at("a").Ask(ctx, "cli", acl.Client{Host: "h"}, req) // no RPC while a is the leader
 		if err != nil {
 			resp = nil
 		}
@@ -70,8 +70,7 @@ func (w *world) await(want string) {
 	}
 }
 
-// A JoinGroup and a SyncGroup are parked while their coordinator ends: their node repeats both to the next one, the generation goes
-// on, and nobody hears of it.
+// The client's node retries a pending JoinGroup or SyncGroup after a failover, so members see no error.
 func TestParkedMembersSurviveFailover(t *testing.T) {
 	w := newWorld(t, classic)
 	stop := w.lead("a")
@@ -104,7 +103,7 @@ func TestParkedMembersSurviveFailover(t *testing.T) {
 	w.await("Stable")
 }
 
-// A client that is gone while it waits is forgotten; a member that is silent is out by the driver's clock.
+// The driver's timer expires a silent member, and a pending join ends when its client disconnects.
 func TestSilentMembersExpire(t *testing.T) {
 	w := newWorld(t, classic)
 	defer w.lead("a")()
@@ -122,7 +121,7 @@ func TestSilentMembersExpire(t *testing.T) {
 	}
 }
 
-// Without a coordinator Ask gives up, so that the client looks elsewhere; a command waits.
+// Without a coordinator, Ask times out so that the client tries another broker.
 func TestAskGivesUp(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, classic)
@@ -132,7 +131,7 @@ func TestAskGivesUp(t *testing.T) {
 	}
 }
 
-// Many members commit at once while members come and go: no commit is taken of another generation, all are answered.
+// Commits that race with their member's leave either succeed or fail with UNKNOWN_MEMBER.
 func TestCommitsWhileRebalancing(t *testing.T) {
 	w := newWorld(t, classic)
 	defer w.lead("a")()
@@ -168,7 +167,7 @@ func TestCommitsWhileRebalancing(t *testing.T) {
 	}
 }
 
-// fromBuffer has a request share a buffer, as those from a connection do.
+// fromBuffer returns a copy of req that aliases buf, like one decoded from a connection.
 func fromBuffer(t *testing.T, req kmsg.Request, buf []byte) kmsg.Request {
 	t.Helper()
 	buf = req.AppendTo(buf[:0])
@@ -180,12 +179,12 @@ func fromBuffer(t *testing.T, req kmsg.Request, buf []byte) kmsg.Request {
 	return again
 }
 
-// A client of the coordinator's own node asks it without a call, and its connection's buffer may be used again when it is answered.
+// A request on the coordinator's node needs no RPC, and its buffer may be reused after the response.
 func TestRequestsGoStraight(t *testing.T) {
 	w := newWorld(t, classic)
 	stop := w.lead("a")
 	defer stop()
-	c := NewClient(ClientConfig{Leaders: w, Views: w, Self: "a", Local: w.drivers["a"]}) // it has nobody to call
+	c := NewClient(ClientConfig{Leaders: w, Views: w, Self: "a", Local: w.drivers["a"]}) // no Caller
 	buf := make([]byte, 1000)
 	ask := func(req kmsg.Request) kmsg.Response {
 		resp, err := c.Ask(within(t), "cli", acl.Client{Host: "h"}, fromBuffer(t, req, buf))
@@ -221,7 +220,7 @@ func TestRequestsGoStraight(t *testing.T) {
 	}
 }
 
-// A principal whose length does not fit does not come over as its beginning.
+// Truncating an oversized principal could turn it into another one.
 func TestLongPrincipalIsNotCut(t *testing.T) {
 	who := acl.Client{Principal: "User:admin" + strings.Repeat("x", 1<<16)}
 	if _, err := encodeRequest(&core.Request{Kafka: &core.KafkaRequest{Body: joinAs("m", time.Minute), Client: who}}); err == nil {

@@ -20,7 +20,7 @@ func commitOf(offset int64) *pb.CommitOffsets {
 	return &pb.CommitOffsets{Group: "h", Generation: -1, From: pb.OffsetOrigin_ORIGIN_KAFKA, Items: []*pb.OffsetItem{{Topic: "t", Offset: offset, LeaderEpoch: -1}}}
 }
 
-// untilTaken commits until the term of a driver that was told to lead has begun.
+// commitWhenReady retries a commit until the driver's term has begun.
 func untilTaken(t *testing.T, c *Client, cmd *pb.CommitOffsets) (res *pb.Result, err error) {
 	return untilTakenFor(t, c, cmd, time.Minute)
 }
@@ -34,8 +34,8 @@ func untilTakenFor(t *testing.T, c *Client, cmd *pb.CommitOffsets, limit time.Du
 	return res, err
 }
 
-// TestCommitIsNotRepeated: a commit whose answer was lost with its coordinator is not carried out by the next one, where the
-// client has committed a later offset since.
+// A commit with an unknown outcome is not retried at the next coordinator, where it could overwrite
+// a later offset.
 func TestCommitIsNotRepeated(t *testing.T) {
 	w := newWorld(t, func() core.Coordinator { return coordinator.New(core.Config{}) })
 	at := func() int64 {
@@ -78,7 +78,7 @@ func TestCommitIsNotRepeated(t *testing.T) {
 	}
 }
 
-// A commit that is not carried out in time ends; so does one whose client has gone.
+// A stalled commit ends at its timeout, or when its context is canceled.
 func TestCommitEndsInTime(t *testing.T) {
 	w := newWorld(t, func() core.Coordinator { return newParker(time.Hour) })
 	defer w.lead("a")()
@@ -99,8 +99,8 @@ func TestCommitEndsInTime(t *testing.T) {
 	}
 }
 
-// The coordinator is not asked for a commit. It is told of those that are something to it, a member's and those that were not taken whole, with
-// a view that has them, and before the client goes on.
+// Commits bypass the coordinator. It is notified of members' commits and partly rejected ones, with
+// a view that includes them.
 func TestCommitNotifiesTheCoordinator(t *testing.T) {
 	p := newParker(time.Hour)
 	w := newWorld(t, func() core.Coordinator { return p })
@@ -137,7 +137,7 @@ func TestCommitNotifiesTheCoordinator(t *testing.T) {
 	}
 }
 
-// slowCoordinator is a parker that is busy with a change until it is let go.
+// slowCoordinator blocks in Changed until free is closed.
 type slowCoordinator struct {
 	*parker
 	busy, free chan struct{}
@@ -160,7 +160,7 @@ func (m *slowCoordinator) Request(_ *state.View, r core.Request, _ time.Duration
 	return []core.Action{{Request: r.ID, Reply: &pb.Result{}}}
 }
 
-// What a client does after its commit was answered comes to the coordinator after the commit, however far the coordinator is behind.
+// Even a lagging coordinator sees a commit before the same client's next request.
 func TestCommitNotificationPrecedesLaterRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := &slowCoordinator{parker: newParker(time.Hour), busy: make(chan struct{}, 99), free: make(chan struct{}), order: make(chan string, 9)}
@@ -192,7 +192,7 @@ func TestCommitNotificationPrecedesLaterRequests(t *testing.T) {
 	})
 }
 
-// proposer tells the outcomes when it likes.
+// proposer lets the test deliver each proposal's outcome.
 type proposer struct {
 	*world
 	proposed chan func([]state.Settled, error)
@@ -202,8 +202,8 @@ func (p *proposer) ProposeAllInTerm(_ id.Term, cs []*pb.Command, done func(from,
 	p.proposed <- func(rs []state.Settled, err error) { done(0, len(cs), rs, err) }
 }
 
-// An outcome that comes after its client has gone holds nobody up; one that fits no entry is told as such; and the coordinator is told of a
-// commit whose entry it has seen long ago.
+// A late outcome does not block the proposer, ErrTooLarge reaches the caller, and the coordinator
+// is notified even if no new entry arrives.
 func TestCommitOutcomes(t *testing.T) {
 	p := newParker(time.Hour)
 	w := newWorld(t, func() core.Coordinator { return p })

@@ -21,7 +21,8 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// world is one state, and drivers that lead in turn; it is Proposer, Views, Caller and Leaders for all of them.
+// fakeCluster has one metadata state and two drivers that lead in turn. It implements Proposer,
+// Views, Caller and Leaders.
 type world struct {
 	t  *testing.T
 	mu sync.Mutex
@@ -33,7 +34,7 @@ type world struct {
 	changed  chan struct{}
 	drivers  map[id.DirectoryID]*Driver
 	loseNext bool // the next command is applied but its answer is lost
-	stalled  bool // what is proposed comes to nothing
+	stalled  bool // proposals never complete
 }
 
 func newWorld(t *testing.T, coordinator func() core.Coordinator) *world {
@@ -129,7 +130,7 @@ func (w *world) lead(n id.DirectoryID) (stop func()) {
 
 func (w *world) client() *Client { return NewClient(ClientConfig{Caller: w, Leaders: w, Views: w}) }
 
-// at is the client of a node that has a driver.
+// at returns a Client on node n.
 func (w *world) at(n id.DirectoryID) *Client {
 	return NewClient(ClientConfig{Caller: w, Leaders: w, Views: w, Self: n, Local: w.drivers[n]})
 }
@@ -158,7 +159,7 @@ func TestClaimsHaveOneOwner(t *testing.T) {
 	if err != nil || res.Code != pb.Code_OK {
 		t.Fatal(res, err)
 	}
-	for _, s := range []int64{a, b} { // a second claim of the same client is no repeat
+	for _, s := range []int64{a, b} { // a session's second claim is not a retry
 		if res, err = w.client().Do(within(t), claim(s)); err != nil || res.Code != pb.Code_NODE_EXISTS {
 			t.Fatal(res, err)
 		}
@@ -168,7 +169,7 @@ func TestClaimsHaveOneOwner(t *testing.T) {
 	}
 }
 
-// The coordinator applies a claim and dies before it answers: the next one is asked again and must not call it taken.
+// A claim is applied but its result is lost. The retry must not fail with NODE_EXISTS.
 func TestRepeatedClaimSucceeds(t *testing.T) {
 	w := newWorld(t, func() core.Coordinator { return coordinator.New(core.Config{}) })
 	s := w.session()
@@ -180,20 +181,21 @@ func TestRepeatedClaimSucceeds(t *testing.T) {
 	}
 }
 
-// told is what a parker was told of a commit, and where the view it was given has the offset.
+// commitNotice records a call of Committed. at is the offset in the view that it received.
 type told struct {
 	group, member string
 	at            int64
 }
 
-// parker is a coordinator that holds every claim until the group's version moves, a second passes, or it is cancelled.
+// parker is a fake coordinator. It holds each request until a znode's data changes, hold elapses or
+// the request is canceled.
 type parker struct {
 	held      map[core.RequestID]time.Duration
 	cancelled chan core.RequestID
 	parked    chan core.RequestID
 	committed chan told
 	hold      time.Duration
-	waited    time.Duration // of the last request, before it came
+	waited    time.Duration // Waited of the last request
 }
 
 func (p *parker) Request(_ *state.View, r core.Request, now time.Duration) []core.Action {
@@ -293,7 +295,7 @@ func TestParkedRequestIsCancelledWithItsClient(t *testing.T) {
 	p.leaves(t, func(ctx context.Context) error { _, err := w.client().Do(ctx, claim(1)); return err })
 }
 
-// leaves has a client go while its request is parked: the request ends, and the coordinator is told.
+// checkCancel cancels a parked request, and checks that it returns and the coordinator is notified.
 func (p *parker) leaves(t *testing.T, ask func(context.Context) error) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
@@ -309,7 +311,7 @@ func (p *parker) leaves(t *testing.T, ask func(context.Context) error) {
 	}
 }
 
-// The coordinator of a parked request is frozen: it neither answers nor ends. The request goes to the next one at once.
+// A parked request moves to the new leader immediately, even if the old one is frozen.
 func TestParkedRequestMovesToTheNextCoordinator(t *testing.T) {
 	for name, frozen := range map[string]bool{"ended": false, "frozen": true} {
 		t.Run(name, func(t *testing.T) {
@@ -325,7 +327,7 @@ func TestParkedRequestMovesToTheNextCoordinator(t *testing.T) {
 			} else {
 				defer stopA()
 			}
-			<-time.After(20 * time.Millisecond) // for so long it waits
+			<-time.After(20 * time.Millisecond) // must show up in Waited
 			waited := time.Since(begun)
 			q := newParker(time.Hour)
 			w.drivers["b"].cfg.NewCoordinator = func() core.Coordinator { return q }

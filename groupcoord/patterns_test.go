@@ -15,7 +15,7 @@ import (
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// examiner answers at once, and notes whether the expression that it was last asked about had been matched before.
+// matchProbe is a fake coordinator that records whether expression was matched before a request arrived.
 type examiner struct {
 	*parker
 	expression string
@@ -23,15 +23,15 @@ type examiner struct {
 }
 
 func (e *examiner) Request(_ *state.View, r core.Request, _ time.Duration) []core.Action {
-	e.matched = topicfilter.Check(e.expression, topicfilter.All) != nil // too complex, as only matching finds out
+	e.matched = topicfilter.Check(e.expression, topicfilter.All) != nil // only matching reveals that it is too complex
 	if r.Kafka != nil {
 		return []core.Action{{Request: r.ID, Answer: r.Kafka.Body.ResponseKind()}}
 	}
 	return []core.Action{{Request: r.ID, Reply: &pb.Result{}}}
 }
 
-// TestExpressionsAreMatchedBeforeTheCoordinator: all groups wait for the coordinator, so whatever brings an expression has it matched before, on its own
-// time, and a new coordinator matches those that it finds.
+// Matching on the coordinator's goroutine would block all groups. Callers match their regexes
+// first, and a new coordinator matches the stored ones in the background.
 func TestExpressionsAreMatchedBeforeTheCoordinator(t *testing.T) {
 	coordinator := &examiner{parker: newParker(time.Hour)}
 	w := newWorld(t, func() core.Coordinator { return coordinator })
@@ -83,7 +83,7 @@ func TestExpressionsAreMatchedBeforeTheCoordinator(t *testing.T) {
 	}
 }
 
-// A hidden topic is not matched: the time that it takes would tell of its name. Nor does it end the matching of the others.
+// Hidden topics are skipped, because the matching time could reveal their names.
 func TestHiddenTopicsAreNotMatched(t *testing.T) {
 	w := newWorld(t, nil)
 	w.apply(&pb.Command{Body: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{DirectoryId: "d", Nonce: "d", WantedId: 1, MinLevel: 1, MaxLevel: 1,

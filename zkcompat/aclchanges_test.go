@@ -20,11 +20,11 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
 
-// behind is a node that can be held: it goes on when its next command is in the log, behind what others have written meanwhile.
+// laggingNode can stop applying the log, so that it plans its next write on stale metadata.
 type behind struct {
 	*foldNode
 	held sync.Mutex
-	next chan *statepb.Command // what it was held for
+	next chan *statepb.Command // the proposal that ended the hold
 }
 
 func (n *behind) Propose(_ context.Context, c *statepb.Command) (*statepb.Result, error) {
@@ -38,7 +38,7 @@ func (n *behind) Propose(_ context.Context, c *statepb.Command) (*statepb.Result
 	return r, nil
 }
 
-// hold keeps the node as it is until it proposes something.
+// hold stops applying entries until the node's next proposal.
 func (n *behind) hold() {
 	n.held.Lock()
 	n.next = make(chan *statepb.Command, 1)
@@ -62,8 +62,8 @@ func (f *fold) behind(t *testing.T) *behind {
 	return n
 }
 
-// A write is carried out by the lists that znodes have in the log's order, not by those that the client's node knew: who is faster than the
-// news cannot take a znode that others have just made, or just closed.
+// A write is authorized by the znode's ACL at its position in the log, so a client of a lagging
+// node cannot modify a znode that was just created or restricted.
 func TestWritesObeyTheListsOfTheirMoment(t *testing.T) {
 	f := newFold(t, 1).raise(t, state.JudgedLevel)
 	late := f.behind(t)
@@ -111,7 +111,7 @@ func TestWritesObeyTheListsOfTheirMoment(t *testing.T) {
 	}
 }
 
-// A node that is behind refuses no write for what others have been told is over: writes are in one order, the refused ones too.
+// Rejected writes are linearizable too: a lagging node must not reject one based on stale metadata.
 func TestNoWriteIsRefusedByOldNews(t *testing.T) {
 	f := newFold(t, 1).raise(t, state.MaxLevel)
 	late := f.behind(t)
@@ -124,7 +124,7 @@ func TestNoWriteIsRefusedByOldNews(t *testing.T) {
 		before, meanwhile func(path string)
 	}{
 		"opened": {"/", func(p string) {
-			first.must(jute.OpCreate, &jute.CreateRequest{Path: p, ACL: []jute.ACL{{Perms: jute.PermAll &^ 2, Scheme: "world", ID: "anyone"}}}) // not to be written
+			first.must(jute.OpCreate, &jute.CreateRequest{Path: p, ACL: []jute.ACL{{Perms: jute.PermAll &^ 2, Scheme: "world", ID: "anyone"}}}) // no write permission
 		}, func(p string) {
 			first.must(jute.OpSetACL, &jute.SetACLRequest{Path: p, ACL: jute.OpenACL, Version: -1})
 		}},
@@ -163,7 +163,7 @@ func TestRootThatWasJustClosedStaysSo(t *testing.T) {
 	}
 }
 
-// An earlier build is told nothing that it does not know, or would judge in another way.
+// At feature level 1, commands contain nothing that an older release would apply differently.
 func TestWritesAtTheLevelOfAnEarlierBuild(t *testing.T) {
 	f := newFold(t, 2)
 	late := f.behind(t)
@@ -177,14 +177,14 @@ func TestWritesAtTheLevelOfAnEarlierBuild(t *testing.T) {
 	if c := <-late.next; c.Judged != nil || c.Level != 1 {
 		t.Errorf("%v", c)
 	}
-	late.next = nil // it is held no more
+	late.next = nil // ends the hold
 	move := []byte(`{"version":1,"partitions":[{"topic":"t","partition":0,"replicas":[2]}]}`)
 	if m, _ := client.call(jute.OpCreate, createReq("/admin/reassign_partitions", move, 0)); m.Err != jute.NoAuth {
 		t.Error(m)
 	}
 }
 
-// A right that goes while the coordinator holds a claim is missed before the claim is granted.
+// Revoking a permission while the coordinator holds a claim closes the claimant's session.
 func TestHeldClaimsNeedTheirRight(t *testing.T) {
 	f := newFold(t, 1)
 	n := f.node(t, 0)
@@ -209,7 +209,8 @@ func TestHeldClaimsNeedTheirRight(t *testing.T) {
 	}
 }
 
-// A session lives by connecting alone, and each connection may be over before it is looked at.
+// Reconnecting renews a session. An unauthorized client must not keep its claim by reconnecting
+// faster than its permissions are checked.
 func TestClaimsAreNotKeptByConnectingAgain(t *testing.T) {
 	b := newFold(t, 1).backend(t)
 	g := guard(t, b, b, func(c *zkcompat.Config) { withUsers(c); c.HandshakeTimeout = time.Hour })
@@ -231,7 +232,7 @@ func TestClaimsAreNotKeptByConnectingAgain(t *testing.T) {
 		})
 	}
 	leave(root)
-	// Who logs in may lose connections before he has.
+	// An authorized client may lose a few connections before it authenticates.
 	for _, logsIn := range []bool{false, false, true, false, false, true, false, false, false} {
 		c, err := comeBack()
 		if err != nil {
@@ -251,7 +252,8 @@ func TestClaimsAreNotKeptByConnectingAgain(t *testing.T) {
 	}
 }
 
-// What does not end with its session could not be taken back: it would keep a partition from its group for ever.
+// A persistent registration or claim cannot be revoked and would block a partition forever, so it
+// requires Alter on the cluster.
 func TestRegistrationsAndClaimsEndWithTheirSession(t *testing.T) {
 	b := newFold(t, 1).raise(t, state.MultiLevel).backend(t)
 	g := guard(t, b, b, nil)
@@ -273,7 +275,8 @@ func TestRegistrationsAndClaimsEndWithTheirSession(t *testing.T) {
 	}
 }
 
-// An old consumer with a topic filter looks at the list of topics when it is told to. A topic is mostly made before the right to it is given.
+// Wildcard consumers list topics only after a watch event, and a topic usually exists before its
+// ACL does. An ACL change must therefore fire the watch.
 func TestWatchersHearOfTopicsThatRightsShow(t *testing.T) {
 	b := newFold(t, 1).backend(t)
 	g := guard(t, b, b, withUsers)
@@ -295,7 +298,8 @@ func TestWatchersHearOfTopicsThatRightsShow(t *testing.T) {
 	}
 }
 
-// The group coordinator asks for the room that a topic filter takes. It is not asked about such nodes, and of a transaction about one part at a time.
+// The group coordinator reserves metadata space for topic filters. Registrations that would bypass
+// it are rejected: persistent or sequential ones, and several in one multi.
 func TestFiltersPassTheCoordinator(t *testing.T) {
 	b := newFold(t, 1).raise(t, state.MultiLevel).backend(t)
 	g := guard(t, b, b, nil)
@@ -314,7 +318,8 @@ func TestFiltersPassTheCoordinator(t *testing.T) {
 	}
 }
 
-// The coordinator goes by the rights of who wrote a topic filter. Else a member could borrow those of another by writing into its registration.
+// A topic filter is matched with its last writer's permissions. Otherwise a member could borrow
+// another's by overwriting its registration.
 func TestFiltersSayWhoWroteThem(t *testing.T) {
 	filter := []byte(`{"version":1,"subscription":{".*":1},"pattern":"white_list"}`)
 	for _, level := range []uint32{state.WriterLevel - 1, state.WriterLevel} {

@@ -15,7 +15,8 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 )
 
-// guarded is a state with two servers: to root everything is allowed, the other one has an authorizer.
+// aclFixture runs two servers on the same metadata: open skips all checks, and closed has an
+// authorizer. root is a client of open.
 type guarded struct {
 	t            *testing.T
 	root         *rawClient
@@ -36,7 +37,7 @@ func guard(t *testing.T, b, behind zkcompat.Backend, edit func(*zkcompat.Config)
 	return &guarded{t: t, root: session(t, open), open: open, closed: closed, server: server}
 }
 
-// make creates a node with all that is missing above it.
+// make creates or overwrites a znode, and creates missing parents.
 func (g *guarded) make(path, data string) {
 	g.t.Helper()
 	for i := range path {
@@ -51,7 +52,7 @@ func (g *guarded) make(path, data string) {
 	}
 }
 
-// grant has the lists allow everybody just this.
+// grant replaces the Kafka ACLs, so that every user has exactly the given permissions.
 func (g *guarded) grant(needs ...acl.Need) {
 	g.t.Helper()
 	lists := map[acl.Pattern][]acl.Entry{}
@@ -72,7 +73,7 @@ func (g *guarded) grant(needs ...acl.Need) {
 	g.lists = lists
 }
 
-// idle answers no write: those that come to it were allowed.
+// dryRunBackend applies no writes. It returns reachedBackend for those that passed authorization.
 type idle struct{ *zkcompat.StateBackend }
 
 const cameThrough = jute.OperationTimeout
@@ -81,7 +82,7 @@ func (idle) Write(context.Context, zkcompat.Caller, zkcompat.Write) (zkcompat.Re
 	return zkcompat.Result{Code: cameThrough}, nil
 }
 
-// anyOf is a list of rights of which one is enough; all needs one of each line.
+// anyOf requires one of its permissions. all requires each of its elements.
 type (
 	anyOf []acl.Need
 	all   []anyOf
@@ -97,8 +98,8 @@ var (
 	newTopic   = anyOf{topic(acl.Create), onCluster(acl.Create)}
 )
 
-// kafkasPaths are the nodes that Kafka has in ZooKeeper, with the rights to read, create, write and delete them. g is a group, t a topic that is there, n one
-// that is not.
+// kafkaPaths lists Kafka's znodes with the permissions needed to read, create, set and delete them.
+// g is a group, and t an existing topic.
 var kafkasPaths = []struct {
 	path                      string
 	read, create, set, remove all
@@ -124,7 +125,7 @@ var kafkasPaths = []struct {
 	{"/consumers/g/offsets/t", all{{group(acl.Describe)}, {topic(acl.Describe)}}, all{{group(acl.Read)}, {topic(acl.Read)}}, all{{group(acl.Read)}, {topic(acl.Read)}}, all{{group(acl.Delete)}}},
 	{"/consumers/g/offsets/t/0", all{{group(acl.Describe)}, {topic(acl.Describe)}}, all{{group(acl.Read)}, {topic(acl.Read)}}, all{{group(acl.Read)}, {topic(acl.Read)}}, all{{group(acl.Delete)}}},
 	{"/consumers/g/more", all{{group(acl.Describe)}}, all{{group(acl.Read)}}, all{{group(acl.Read)}}, all{{group(acl.Delete)}}},
-	{"/consumers/%g", clusters(acl.Describe), clusters(acl.Alter), clusters(acl.Alter), clusters(acl.Alter)}, // no group's name
+	{"/consumers/%g", clusters(acl.Describe), clusters(acl.Alter), clusters(acl.Alter), clusters(acl.Alter)}, // not a valid group name
 	{"/config", nil, clusters(acl.AlterConfigs), clusters(acl.AlterConfigs), clusters(acl.AlterConfigs)},
 	{"/config/topics", nil, clusters(acl.AlterConfigs), clusters(acl.AlterConfigs), clusters(acl.AlterConfigs)},
 	{"/config/topics/t", all{{topic(acl.DescribeConfigs)}}, all{{topic(acl.AlterConfigs)}}, all{{topic(acl.AlterConfigs)}}, all{{topic(acl.AlterConfigs)}}},
@@ -159,9 +160,10 @@ var kafkasPaths = []struct {
 	{"/delegation_token/tokens/x", superUsers, superUsers, superUsers, superUsers},
 }
 
-// operations have what each one needs, by the columns of kafkasPaths, and its body. Those without a body name no node, or several: they have tests of their own.
+// operations maps each opcode to its columns in kafkaPaths and a request body. Opcodes without a
+// body do not address a single znode, and are tested separately.
 var operations = map[jute.Op]struct {
-	column func(read, create, set, remove all) []all // one of them
+	column func(read, create, set, remove all) []all // alternatives
 	body   func(path string) appender
 }{
 	jute.OpExists:       {func(r, c, _, _ all) []all { return []all{r, c} }, pathWatch},
@@ -189,7 +191,7 @@ var operations = map[jute.Op]struct {
 func reads(r, _, _, _ all) []all     { return []all{r} }
 func pathWatch(path string) appender { return &jute.PathWatch{Path: path} }
 
-// everything are all rights to the things that the table names, and to others.
+// everything returns all permissions on the resources in kafkaPaths, and on unrelated ones.
 func everything() (out []acl.Need) {
 	for op := acl.Read; op <= acl.IdempotentWrite; op++ {
 		out = append(out, onCluster(op), topic(op), group(op), acl.Need{Operation: op, Type: acl.Topic, Name: "other"}, acl.Need{Operation: op, Type: acl.Group, Name: "other"})
@@ -197,7 +199,7 @@ func everything() (out []acl.Need) {
 	return out
 }
 
-// without are the rights of which none gives what is needed.
+// without returns all permissions that do not imply one of needed.
 func without(needed anyOf) []acl.Need {
 	return slices.DeleteFunc(everything(), func(n acl.Need) bool {
 		r := acl.NewRules(map[acl.Pattern][]acl.Entry{{Type: n.Type, Name: n.Name}: {{Principal: "User:*", Host: "*", Operation: n.Operation, Allow: true}}})
@@ -210,8 +212,8 @@ func without(needed anyOf) []acl.Need {
 	})
 }
 
-// TestRights goes through every operation on every kind of node: with no right, with all but the one that it needs, and with just that. It fails for an
-// operation or a node that has no row.
+// Tries every operation on every kind of znode with no permissions, with all but the required one,
+// and with only that one. An operation or znode missing from the tables fails the test.
 func TestRights(t *testing.T) {
 	b := newFold(t, 1).raise(t, state.TransientLevel).backend(t)
 	g := guard(t, b, idle{b}, nil)
@@ -233,9 +235,9 @@ func TestRights(t *testing.T) {
 			}
 		} else if o.body != nil {
 			for _, row := range kafkasPaths {
-				if row.path != "/" || !creating(op) && op != jute.OpDelete && op != jute.OpDropUnowned { // which nobody can
+				if row.path != "/" || !creating(op) && op != jute.OpDelete && op != jute.OpDropUnowned { // the root cannot be created or deleted
 					if kind := state.ParsePath(row.path).Kind; creating(op) && op != jute.OpCreate2 && (kind == state.PathMember || kind == state.PathOwner) {
-						row.create = slices.Concat(row.create, clusters(acl.Alter)) // it outlasts its session
+						row.create = slices.Concat(row.create, clusters(acl.Alter)) // not ephemeral
 					}
 					try.add(op, row.path, o.column(row.read, row.create, row.set, row.remove))
 				}
@@ -258,7 +260,7 @@ func creating(op jute.Op) bool {
 	return op == jute.OpCreate || op == jute.OpCreate2 || op == jute.OpContainer || op == jute.OpCreateTTL
 }
 
-// trials are what is to be tried with the same rights.
+// trials groups requests by the permissions to grant, to minimize ACL changes.
 type trials struct {
 	byRights map[string][]trial
 	rights   map[string][]acl.Need
@@ -276,7 +278,7 @@ func (tr trials) with(what string, rights []acl.Need, c trial) {
 	tr.byRights[what], tr.rights[what] = append(tr.byRights[what], c), rights
 }
 
-// add has an operation tried in each way. One of the ways is enough.
+// add adds the trials of an operation, which any one of ways authorizes.
 func (tr trials) add(op jute.Op, path string, ways []all) {
 	if slices.ContainsFunc(ways, func(way all) bool { return way == nil }) {
 		tr.with("no permissions", nil, trial{op, path, true})
@@ -320,7 +322,7 @@ func (g *guarded) everyNodeHasARow(path string) {
 	}
 }
 
-// names are what a client is shown below a path.
+// names returns the sorted children that are visible to c.
 func (g *guarded) names(c *rawClient, path string) []string {
 	g.t.Helper()
 	d := jute.NewDecoder(c.must(jute.OpGetChildren, &jute.PathWatch{Path: path}).body)
@@ -329,7 +331,8 @@ func (g *guarded) names(c *rawClient, path string) []string {
 	return names
 }
 
-// A quota counts and limits the nodes of others, Kafka's too. Everybody could make one if the list of /zookeeper/quota decided.
+// A quota limits other clients' znodes, including Kafka's, so it requires AlterConfigs on the
+// cluster even though /zookeeper/quota has an open ACL.
 func TestRightsToQuotas(t *testing.T) {
 	b := newFold(t, 1).raise(t, state.TransientLevel).backend(t)
 	g := guard(t, b, idle{b}, nil)

@@ -15,7 +15,7 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 )
 
-// holdingBackend answers no write.
+// holdingBackend blocks every write.
 func holdingBackend() *memBackend {
 	b := newMemBackend()
 	b.park = func(zkcompat.Write) <-chan struct{} { return make(chan struct{}) }
@@ -32,13 +32,13 @@ func awaitReceived(t *testing.T, s *zkcompat.Server, frames int64) {
 	})
 }
 
-// reportAll lets a moment go by, and tells the leader of all that was heard before it.
+// reportAll acknowledges a touch report that covers all client activity so far.
 func reportAll(s *zkcompat.Server, clk *bootClock) {
 	clk.add(time.Millisecond)
 	s.AckTouches(s.Touches())
 }
 
-// Behind thousands of requests that wait, a ping is heard, and so is silence.
+// Pings overtake queued requests, and queued requests do not keep a silent session alive.
 func TestPingsBehindManyRequests(t *testing.T) {
 	clk := &bootClock{at: time.Hour}
 	s, addr := serve(t, holdingBackend(), func(c *zkcompat.Config) { c.Clock = clk })
@@ -53,19 +53,20 @@ func TestPingsBehindManyRequests(t *testing.T) {
 	}
 }
 
-// A client sends more than its own queue takes, and freezes. The answers to all that do not renew its session.
+// A client overflows its queue into the shared buffer and then freezes. Working off that backlog
+// does not renew its session.
 func TestClientFreezesWithManyRequests(t *testing.T) {
 	const requests, size = 60, 100_000
 	clk, b, turn := &bootClock{at: time.Hour}, newMemBackend(), make(chan struct{})
 	b.park = func(zkcompat.Write) <-chan struct{} { return turn }
 	s, addr := serve(t, b, func(c *zkcompat.Config) { c.Clock, c.MaxBorrowed = clk, requests*size*2/3 })
-	for round := range int64(5) { // the room is enough for two clients at a time
+	for round := range int64(5) { // the shared buffer fits only two clients
 		c := session(t, addr)
 		for range requests {
 			c.send(jute.OpSetData, &jute.SetDataRequest{Path: "/held", Data: make([]byte, size)})
 		}
 		awaitReceived(t, s, (round+1)*requests)
-		if round < 2 { // these give the room back by leaving, the others as they are answered
+		if round < 2 { // frees the buffer by disconnecting instead of by responses
 			_ = c.nc.Close()
 			testtool.Eventually(t, time.Minute, func() error {
 				if s.Stats().Connections > 0 {
@@ -86,7 +87,7 @@ func TestClientFreezesWithManyRequests(t *testing.T) {
 	}
 }
 
-// A client that sends too much does not take all the room: the ping behind the requests of another is heard.
+// One client cannot exhaust the shared buffer and so block another's pings.
 func TestOneClientDoesNotBorrowAll(t *testing.T) {
 	const requests, size = 20, 1000
 	s, addr := serve(t, holdingBackend(), func(c *zkcompat.Config) {
@@ -104,14 +105,15 @@ func TestOneClientDoesNotBorrowAll(t *testing.T) {
 	other.must(jute.OpPing, nil)
 }
 
-// Each connection had megabytes of requests waiting, however many there were. Those give way that have much for long, and not who has one or the other.
+// MaxPending bounds queued requests across connections. Eviction picks backlogs that are both large
+// and old.
 func TestRequestsOfAllAreBounded(t *testing.T) {
 	const size, most, strangers = 10_000, 100_000, 12
 	clk := &bootClock{at: time.Hour}
 	s, addr := serve(t, holdingBackend(), func(c *zkcompat.Config) { c.Clock, c.MaxPending = clk, most })
 	hold := func(c *rawClient, bytes int) {
 		c.send(jute.OpSetData, &jute.SetDataRequest{Path: "/held", Data: make([]byte, bytes)})
-		c.must(jute.OpPing, nil) // it is read when the request waits
+		c.must(jute.OpPing, nil) // once this returns, the request is queued
 		clk.add(10 * time.Millisecond)
 	}
 	patient, large := session(t, addr), session(t, addr)
@@ -141,7 +143,8 @@ func TestRequestsOfAllAreBounded(t *testing.T) {
 	})
 }
 
-// A client whose queue is full may live or not. Its session is not renewed, and it is sent away in time to renew it by another connection.
+// A full queue hides whether the client is alive. Its session is not renewed, and it is
+// disconnected early enough to resume the session.
 func TestFullQueueRenewsNoSession(t *testing.T) {
 	const timeout = 300 * time.Millisecond
 	clk := &bootClock{at: time.Hour}
@@ -164,7 +167,7 @@ func TestFullQueueRenewsNoSession(t *testing.T) {
 	}
 }
 
-// trickle is a port whose clients take large answers byte by byte, one for each turn.
+// trickle is a listener whose connections write one byte of a large response per value on turns.
 type trickle struct {
 	net.Listener
 	turns chan struct{}
@@ -189,7 +192,7 @@ func (c trickleConn) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
-// A slow client's pings are not read while its answers pile up. That it takes them shows that it lives.
+// A slow client's pings are not read while its responses back up, so write progress renews its session.
 func TestSlowClientKeepsItsSession(t *testing.T) {
 	clk, turns := &bootClock{at: time.Hour}, make(chan struct{})
 	defer close(turns)
@@ -215,12 +218,12 @@ func TestSlowClientKeepsItsSession(t *testing.T) {
 func TestLastRequestOfAConnectionRenewsItsSession(t *testing.T) {
 	for name, c := range map[string]struct {
 		reported bool          // before the connection ends
-		later    time.Duration // the next report is made
+		later    time.Duration // delay until the next report
 		named    int
 	}{
 		"not reported yet":    {false, time.Millisecond, 1},
 		"reported already":    {true, time.Millisecond, 0},
-		"the node is cut off": {false, time.Minute, 0}, // such old news would keep a dead client's locks
+		"the node is cut off": {false, time.Minute, 0}, // a stale touch would keep a dead client's locks
 	} {
 		t.Run(name, func(t *testing.T) {
 			clk := &bootClock{at: time.Hour}
@@ -252,7 +255,7 @@ func TestLastRequestOfAConnectionRenewsItsSession(t *testing.T) {
 	}
 }
 
-// A large request may wait long for room behind small ones. While those are answered, its client is not taken for silent.
+// A large request may wait for queue space behind small ones. Progress on those renews the session.
 func TestQueueThatMovesRenewsItsSession(t *testing.T) {
 	const small, room = 5000, 900_000
 	clk, b, turn := &bootClock{at: time.Hour}, newMemBackend(), make(chan struct{}, 1)
@@ -275,13 +278,13 @@ func TestQueueThatMovesRenewsItsSession(t *testing.T) {
 		}
 		return nil
 	})
-	for range 8 { // two timeouts, and it is not sent away
+	for range 8 { // stays connected for two session timeouts
 		clk.add(time.Duration(c.resp.TimeoutMs) * time.Millisecond / 4)
 		answerOne()
 	}
 }
 
-// awaitMade waits until so many answers have been made, whether or not they may be sent.
+// awaitResponses waits until that many responses are built, though possibly not yet written.
 func awaitMade(t *testing.T, s *zkcompat.Server, answers int64) {
 	t.Helper()
 	testtool.Eventually(t, time.Minute, func() error {
@@ -292,7 +295,8 @@ func awaitMade(t *testing.T, s *zkcompat.Server, answers int64) {
 	})
 }
 
-// Each report is answered later than lease.AnswersFor, but soon enough for the broker's lease. An answer waits for one that was sent after it was made.
+// If the Raft leader takes longer than lease.AnswersFor to acknowledge touch reports, a response
+// waits for a report that was sent after it was built.
 func TestReportsAreAnsweredSlowly(t *testing.T) {
 	clk := &bootClock{at: time.Hour}
 	s, addr := serve(t, newMemBackend(), func(c *zkcompat.Config) { c.UngatedPings, c.Clock = false, clk })
@@ -326,7 +330,7 @@ func TestReportsAreAnsweredSlowly(t *testing.T) {
 	}
 }
 
-// A client whose answers wait for the leader is not one that does not take them.
+// Responses withheld for the Raft leader's acknowledgement do not mark their client as slow.
 func TestWhoWaitsForTheLeaderIsNotStalled(t *testing.T) {
 	clk := &bootClock{at: time.Hour}
 	s, addr := serve(t, newMemBackend(), func(c *zkcompat.Config) { c.UngatedPings, c.Clock, c.MaxUnsent = false, clk, 10_000 })
@@ -346,7 +350,8 @@ func TestWhoWaitsForTheLeaderIsNotStalled(t *testing.T) {
 	}
 }
 
-// After a pause, a report says how long ago a session was heard. The node counts its timeout from then, as the leader does.
+// After a pause, a report carries the age of each session's last activity. Both the node and the
+// leader count the timeout from that time.
 func TestReportAfterAPauseHasAges(t *testing.T) {
 	const timeout, pause = 21 * time.Second, 5 * time.Second
 	clk := &bootClock{at: time.Hour}

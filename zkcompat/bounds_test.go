@@ -19,7 +19,8 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
 
-// Anybody may prove any name, and the scheme auth makes an entry of each. What that becomes is bounded.
+// A client can add any number of digest identities, and the "auth" scheme expands to one ACL entry
+// for each. The expanded size is limited.
 func TestListsAreBounded(t *testing.T) {
 	_, addr := serve(t, newFold(t, 1).raise(t, state.MultiLevel).backend(t), nil)
 	c := session(t, addr)
@@ -50,7 +51,7 @@ func TestListsAreBounded(t *testing.T) {
 	}
 }
 
-// hastyClock is a second later whenever it is asked.
+// fastClock advances a second on every read.
 type hastyClock struct{ bootClock }
 
 func (c *hastyClock) Boot() time.Duration {
@@ -58,7 +59,8 @@ func (c *hastyClock) Boot() time.Duration {
 	return c.bootClock.Boot()
 }
 
-// Watches that stay are looked at for each part of a transaction, while the whole node waits. When that takes long, their clients have to connect again.
+// Watches that stay registered are checked for each operation of a multi, which blocks the node. If
+// that takes too long, their clients are disconnected.
 func TestWatchesThatStayDoNotStopTheNode(t *testing.T) {
 	for name, arm := range map[string]func(c *rawClient){
 		"persistent":   func(c *rawClient) { c.addWatch("/free", persistent) },
@@ -91,7 +93,7 @@ func TestWatchesThatStayDoNotStopTheNode(t *testing.T) {
 	}
 }
 
-// Node is slow for one path: the test says when it goes on.
+// Node blocks on /slow until the test receives from begun.
 func (t longTree) Node(path string, o ztree.Observer) (ztree.Node, bool) {
 	if path == "/slow" {
 		select {
@@ -102,7 +104,7 @@ func (t longTree) Node(path string, o ztree.Observer) (ztree.Node, bool) {
 	return t.Tree.Node(path, o)
 }
 
-// A client that comes back with many watches lets changes pass between them.
+// Other clients' writes are applied between the paths of a large setWatches request.
 func TestRestoredWatchesKeepNobodyWaiting(t *testing.T) {
 	b := longBackend{newMemBackend(), make(chan struct{}), make(chan struct{})}
 	_, addr := serve(t, b, nil)
@@ -128,7 +130,8 @@ func TestRestoredWatchesKeepNobodyWaiting(t *testing.T) {
 	t.Error("a write waited for the entire setWatches request")
 }
 
-// A byte is no request: who has sent no more gives his place to a new client. Who has a session keeps his.
+// At the connection limit, a client with an incomplete handshake is evicted, and one with a session
+// is not.
 func TestSlowStrangersGiveWay(t *testing.T) {
 	for _, secure := range []*tls.Config{nil, {}} {
 		places := connlimit.New(connlimit.Config{Max: 2, PerIP: 2, Asks: true, Mute: time.Nanosecond, Log: slog.New(slog.DiscardHandler)})
@@ -144,7 +147,8 @@ func TestSlowStrangersGiveWay(t *testing.T) {
 	}
 }
 
-// Few children with long names are listed for one client at a time, as many are: 30 connections that asked for 30 MB of names took 2.5 GB.
+// Large getChildren responses are built one at a time, even if there are few children. Otherwise 30
+// concurrent requests for 30 MB of names take 2.5 GB.
 func TestLongNamesAreListedInTurn(t *testing.T) {
 	s, addr := serve(t, newFold(t, 1).backend(t), nil)
 	c, other := session(t, addr), session(t, addr)
@@ -166,7 +170,7 @@ func TestLongNamesAreListedInTurn(t *testing.T) {
 	}
 }
 
-// Answers are made faster than it is found out who does not take them: 55 connections that asked for long names took 1.5 GB.
+// Unsent responses are bounded even if they are built faster than slow readers are detected.
 func TestAnswersDoNotPileUp(t *testing.T) {
 	const most = 2 << 20
 	s, addr := serve(t, newFold(t, 1).backend(t), func(c *zkcompat.Config) { c.MaxUnsent, c.TakeTimeout, c.Clock = most, time.Hour, &bootClock{} })
@@ -179,7 +183,7 @@ func TestAnswersDoNotPileUp(t *testing.T) {
 		deaf := session(t, addr)
 		_ = deaf.nc.(*net.TCPConn).SetReadBuffer(4 << 10)
 		deaf.send(jute.OpGetChildren, &jute.PathWatch{Path: "/long"})
-		_, _ = deaf.nc.Read(make([]byte, 1)) // it is answered, or closed
+		_, _ = deaf.nc.Read(make([]byte, 1)) // waits for the response or a close
 		done := s.AnswerMuch()
 		unsent := s.Unsent()
 		if done(); unsent > 4*most {

@@ -19,7 +19,7 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat"
 )
 
-// Unmodified clients on the port, over the state without brokers.
+// These tests run unmodified ZooKeeper clients against a server without Kafka brokers.
 
 func run(t *testing.T, cmd *exec.Cmd) string {
 	t.Helper()
@@ -37,7 +37,7 @@ func limit(t *testing.T) context.Context {
 	return ctx
 }
 
-// kafka-topics --zookeeper of 0.8.2.2 and 1.1.1: what they order happens, and what they show is what is.
+// kafka-topics --zookeeper creates, describes, alters and deletes a topic.
 func TestTopicCommand(t *testing.T) {
 	for _, version := range []testtool.Tool{testtool.Kafka082, testtool.Kafka111} {
 		t.Run(string(version), func(t *testing.T) {
@@ -80,7 +80,7 @@ func TestTopicCommand(t *testing.T) {
 	}
 }
 
-// The shells of 3.4.6 (44-byte connects aside, what 0.8 and 0.9 carry) and 3.9.5.
+// Runs the shells of ZooKeeper 3.4.6, which Kafka 0.8.2 and 0.9 bundle, and of 3.9.5.
 func TestZooKeeperShell(t *testing.T) {
 	for _, version := range []testtool.Tool{testtool.Kafka082, testtool.ZooKeeper395} {
 		t.Run(string(version), func(t *testing.T) {
@@ -98,7 +98,7 @@ func TestZooKeeperShell(t *testing.T) {
 	}
 }
 
-// The C client, by its shell. That waits for no answer, so each line is typed when the one before has had its own.
+// The C client's shell is asynchronous, so each command is sent after the previous one's output.
 func TestCClient(t *testing.T) {
 	shell := testtool.Need(t, testtool.ZooKeeperC)
 	_, addr := serve(t, newFold(t, 1).raise(t, state.MaxLevel).backend(t), nil)
@@ -190,7 +190,7 @@ b.stop(); b.close()
 print('kazoo is content')
 `
 
-// kazoo, which pykafka stands on.
+// pykafka uses kazoo.
 func TestKazoo(t *testing.T) {
 	python := testtool.Need(t, testtool.Python)
 	_, addr := serve(t, newFold(t, 2).backend(t), nil)
@@ -229,7 +229,7 @@ const P = (o, f, ...a) => new Promise((ok, no) => o[f](...a, (e, ...r) => e ? no
 })().catch(e => { console.error(e); process.exit(1); });
 `
 
-// node-zookeeper-client, which kafka-node stands on.
+// kafka-node uses node-zookeeper-client.
 func TestNodeClient(t *testing.T) {
 	dir := testtool.Need(t, testtool.Node)
 	_, addr := serve(t, newFold(t, 1).backend(t), nil)
@@ -244,7 +244,7 @@ func TestNodeClient(t *testing.T) {
 	}
 }
 
-// go-zookeeper/zk, the heir of samuel/go-zookeeper, which kazoo-go stands on.
+// go-zookeeper/zk is the successor of samuel/go-zookeeper, which kazoo-go uses.
 func TestGoClient(t *testing.T) {
 	f := newFold(t, 1)
 	var addrs []string

@@ -13,7 +13,7 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 )
 
-// fields of some JSON, by path, with the kind of their values.
+// fields records the type of each leaf of a JSON value in out, by path.
 func fields(path string, v any, out map[string]string) {
 	switch v := v.(type) {
 	case map[string]any:
@@ -38,8 +38,8 @@ func fields(path string, v any, out map[string]string) {
 	}
 }
 
-// What ZooKeeper 3.9.5 answered, with one client that had made an ephemeral node and watched it, is in testdata. Ours has no field that it has not, of the same
-// kind, and has all but what means nothing here.
+// testdata holds the AdminServer responses of ZooKeeper 3.9.5 with one client that watches its own
+// ephemeral znode. Ours have the same fields and types, except those listed in missing.
 func TestAdminCommands(t *testing.T) {
 	var real map[string]map[string]any
 	data, err := os.ReadFile("testdata/admincommands.json")
@@ -86,7 +86,7 @@ func TestAdminCommands(t *testing.T) {
 	}
 }
 
-// While two long answers are being sent no third one is made, on either port. Short ones are.
+// At most two large dumps run at once across the client and admin ports. Small commands do not wait.
 func TestLongAnswersTakeTurns(t *testing.T) {
 	s, addr := serve(t, newFold(t, 1).backend(t), func(c *zkcompat.Config) { c.Words = []string{"*"} })
 	session(t, addr)

@@ -15,8 +15,8 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat"
 )
 
-// lead does what the Raft leader does for sessions: takes every node's touch reports, and ends a session that no node
-// has heard from for its timeout.
+// lead simulates the Raft leader's session tracking: it acknowledges touch reports and expires
+// silent sessions.
 func (f *fold) lead(t testing.TB, servers ...*zkcompat.Server) {
 	stop := make(chan struct{})
 	var wg sync.WaitGroup
@@ -61,8 +61,8 @@ func (f *fold) lead(t testing.TB, servers ...*zkcompat.Server) {
 	t.Cleanup(func() { close(stop); wg.Wait() })
 }
 
-// Two members of Kafka 0.8.2.2's high-level consumer on two nodes share a topic by the znodes alone (no broker answers
-// them); one is killed, its session expires, and the other takes over; a clean end frees everything at once.
+// Two Kafka 0.8.2.2 high-level consumers on different nodes share a topic through znodes alone. One
+// takes over after the other is killed, and again after a clean shutdown.
 func TestHighLevelConsumer(t *testing.T) {
 	testtool.Need(t, testtool.Programs)
 	f := newFold(t, 2)

@@ -24,7 +24,7 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat"
 )
 
-// testCoordinator runs the group coordinator over a fold: one term after the other.
+// testCoordinator runs the real group coordinator on a fakeLog.
 type testCoordinator struct {
 	f      *fold
 	driver *groupcoord.Driver
@@ -104,7 +104,7 @@ func (c *testCoordinator) start(t testing.TB, clk clock.Clock, newCoordinator fu
 	t.Cleanup(c.stop)
 }
 
-// next ends the term and begins another: everything in the coordinator's memory is gone.
+// failover starts a new term, which discards the coordinator's in-memory state.
 func (c *testCoordinator) next() {
 	c.stop()
 	ctx, cancel := context.WithCancel(context.Background())
@@ -127,12 +127,12 @@ func (c *testCoordinator) stop() {
 	}
 }
 
-// Call is the cluster port of a node.
+// Call implements groupcoord.Caller.
 func (c *testCoordinator) Call(ctx context.Context, _ cluster.Target, _ string, payload []byte) ([]byte, error) {
 	return c.driver.Handle(ctx, cluster.Peer{}, payload)
 }
 
-// Leader never changes its name here: what is asked again goes to the next term.
+// Leader implements groupcoord.Leaders. The same node leads in every term.
 func (c *testCoordinator) Leader() (id.DirectoryID, <-chan struct{}) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -154,7 +154,7 @@ func (f *fold) coordinated(t testing.TB, c *testCoordinator, lag time.Duration) 
 	return n
 }
 
-// ProposeAllInTerm is groupcoord's.
+// ProposeAllInTerm implements term.Proposer.
 func (n *foldNode) ProposeAllInTerm(_ id.Term, cs []*statepb.Command, done func(from, to int, rs []state.Settled, err error)) {
 	go func() {
 		for i, c := range cs {
@@ -164,7 +164,7 @@ func (n *foldNode) ProposeAllInTerm(_ id.Term, cs []*statepb.Command, done func(
 	}()
 }
 
-// WaitIndex is groupcoord's.
+// WaitIndex implements groupcoord.Applied.
 func (n *foldNode) WaitIndex(ctx context.Context, i id.Index) error {
 	stop := context.AfterFunc(ctx, func() {
 		n.mu.Lock()

@@ -18,8 +18,8 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat"
 )
 
-// fold is the metadata state without Raft: commands are applied in the order in which they are proposed, one entry
-// each, and every node sees them in that order, each when it pleases.
+// fakeLog is the real metadata state machine without Raft. Each command becomes one entry, which
+// every node receives in order and asynchronously.
 type fold struct {
 	mu    sync.Mutex
 	s     *state.State
@@ -27,13 +27,13 @@ type fold struct {
 	nodes []*foldNode
 }
 
-// foldNode is one node's view of it: Proposer, Views and the feed of a backend.
+// fakeNode follows a fakeLog. It is a StateBackend's Proposer and Views.
 type foldNode struct {
 	f *fold
 	b *zkcompat.StateBackend
-	// applied is told of each entry before it can be read.
+	// applied is called for each entry before View returns it.
 	applied func(*state.View, []state.Change)
-	// faulty is the share of proposals whose outcome stays unknown: half of them are applied all the same.
+	// faulty is the fraction of proposals that fail with an unknown outcome. Half of those are applied.
 	faulty float64
 
 	mu   sync.Mutex
@@ -63,7 +63,7 @@ func newFold(t testing.TB, brokers int) *fold {
 	return f
 }
 
-// raise puts the state at a feature level.
+// raise sets the feature level.
 func (f *fold) raise(t testing.TB, level uint32) *fold {
 	t.Helper()
 	if r := f.apply(&statepb.Command{Body: &statepb.Command_RaiseLevel{RaiseLevel: &statepb.RaiseLevel{Level: level}}}); r.Code != statepb.Code_OK {
@@ -72,7 +72,7 @@ func (f *fold) raise(t testing.TB, level uint32) *fold {
 	return f
 }
 
-// view is the newest state. A node's own may lag behind what its clients have heard.
+// view returns the latest metadata. A node's View may lag behind its clients' responses.
 func (f *fold) view() *state.View {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -113,7 +113,7 @@ func (f *fold) node(t testing.TB, lag time.Duration) *foldNode {
 	return n
 }
 
-// join has a node follow the log from now on.
+// join starts delivering new entries to n.
 func (f *fold) join(t testing.TB, n *foldNode, lag time.Duration) {
 	if n.applied == nil {
 		n.applied = func(v *state.View, changes []state.Change) { n.b.Applied(v, changes) }
@@ -133,7 +133,7 @@ func (f *fold) join(t testing.TB, n *foldNode, lag time.Duration) {
 	})
 }
 
-// backend is a node that does not lag.
+// backend adds a node without artificial lag and returns its backend.
 func (f *fold) backend(t testing.TB) *zkcompat.StateBackend { return f.node(t, 0).b }
 
 func (n *foldNode) run(lag time.Duration) {

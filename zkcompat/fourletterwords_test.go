@@ -13,7 +13,7 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 )
 
-// say sends a four-letter word and returns the whole answer.
+// sendWord sends a four-letter word and returns the response.
 func say(t testing.TB, addr, word string) string {
 	t.Helper()
 	c := dialRaw(t, addr)
@@ -33,7 +33,8 @@ var (
 	lineName  = regexp.MustCompile(`(?m)^[^=\t:]+`)
 )
 
-// wordsAsZooKeeper compares what monitoring reads: texts but for their figures, and the names of those that are lists of names.
+// compareWords compares four-letter words with ZooKeeper's, ignoring numbers. For key-value output
+// it compares only the keys.
 func wordsAsZooKeeper(w *twins) {
 	p := w.open()
 	defer w.close(p)
@@ -98,7 +99,7 @@ func TestWordsThatAreNotAllowed(t *testing.T) {
 	}
 }
 
-// What is counted for `cons` and `srvr` begins anew when a word says so.
+// crst resets the counters of cons, and srst those of srvr.
 func TestFiguresBeginAnew(t *testing.T) {
 	_, addr := serve(t, newFold(t, 1).backend(t), nil)
 	c := session(t, addr)
@@ -121,7 +122,8 @@ func TestFiguresBeginAnew(t *testing.T) {
 	}
 }
 
-// Words tell of others' groups, sessions and addresses. They need the rights that they need at the admin port.
+// Four-letter words expose other clients' groups, sessions and addresses, so they require the same
+// permissions as on the admin port.
 func TestRightsToWords(t *testing.T) {
 	b := newFold(t, 1).backend(t)
 	g := guard(t, b, b, func(c *zkcompat.Config) { c.Words = []string{"*"} })

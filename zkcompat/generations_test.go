@@ -12,7 +12,7 @@ func jvmRegistration(topic string) []byte {
 	return []byte(`{"version":1,"subscription":{"` + topic + `":1},"pattern":"static","timestamp":"1"}`)
 }
 
-// group makes what a group's first consumer makes, and a topic.
+// group creates topic t with two partitions, and the directories of group g.
 func (f *fold) group(t *testing.T, a *rawClient) {
 	t.Helper()
 	a.create("/brokers/topics/t", `{"version":1,"partitions":{"0":[1],"1":[1]}}`, 0)
@@ -21,8 +21,8 @@ func (f *fold) group(t *testing.T, a *rawClient) {
 	}
 }
 
-// A held join and a held claim outlive the coordinator: the node repeats them to the next one. Members see nothing half done, tools
-// see the tree as it is, pings are answered all the while.
+// The node retries a held registration or claim after a coordinator failover. Meanwhile members see
+// only the published generation, tools see the live tree, and pings are answered.
 func TestHoldsOutliveTheCoordinator(t *testing.T) {
 	f := newFold(t, 1)
 	c := f.pausedCoordinator(t)
@@ -34,7 +34,7 @@ func TestHoldsOutliveTheCoordinator(t *testing.T) {
 	a.must(jute.OpGetChildren, &jute.PathWatch{Path: "/consumers/g/ids", Watch: true})
 	a.must(jute.OpCreate, createReq("/consumers/g/owners/t/0", []byte("a-0"), jute.FlagEphemeral))
 
-	// The first generation is not claimed whole: a second member is held, and seen by tools only.
+	// Generation 1 is incomplete, so b's registration is held and visible only to tools.
 	join := b.send(jute.OpCreate, createReq("/consumers/g/ids/b", jvmRegistration("t"), jute.FlagEphemeral))
 	for {
 		if m, _ := tool.call(jute.OpExists, &jute.PathWatch{Path: "/consumers/g/ids/b"}); m.Err == jute.OK {
@@ -49,7 +49,7 @@ func TestHoldsOutliveTheCoordinator(t *testing.T) {
 	if m := b.next(); m.Xid != jute.XidPing {
 		t.Fatal(m)
 	}
-	a.must(jute.OpCreate, createReq("/consumers/g/owners/t/1", []byte("a-0"), jute.FlagEphemeral)) // now it is whole
+	a.must(jute.OpCreate, createReq("/consumers/g/owners/t/1", []byte("a-0"), jute.FlagEphemeral)) // completes the generation
 	c.advanceToGeneration(t, 2)
 	if m := b.next(); m.Xid != join || m.Err != jute.OK {
 		t.Fatal(m)
@@ -61,7 +61,7 @@ func TestHoldsOutliveTheCoordinator(t *testing.T) {
 		t.Fatal(m)
 	}
 
-	// b claims what a still has, over a fail-over, until a releases it.
+	// b's claim waits for a's release, across a failover.
 	claim := b.send(jute.OpCreate, createReq("/consumers/g/owners/t/1", []byte("b-0"), jute.FlagEphemeral))
 	c.awaitHold(t)
 	b.sendXid(jute.XidPing, jute.OpPing, nil)
@@ -70,7 +70,7 @@ func TestHoldsOutliveTheCoordinator(t *testing.T) {
 	}
 	c.next()
 	c.awaitHold(t)
-	// A blind delete by another member finds nothing.
+	// A member that deletes another's owner znode gets NONODE.
 	d := session(t, addr)
 	held := d.send(jute.OpCreate, createReq("/consumers/g/ids/d", jvmRegistration("t"), jute.FlagEphemeral))
 	a.must(jute.OpDelete, &jute.PathVersion{Path: "/consumers/g/owners/t/1", Version: -1})
@@ -92,7 +92,7 @@ func TestHoldsOutliveTheCoordinator(t *testing.T) {
 	}
 }
 
-// With its gates off a group is as on any ZooKeeper.
+// With its gates off, a group gets plain ZooKeeper behavior.
 func TestGatesOff(t *testing.T) {
 	f := newFold(t, 1)
 	c := f.pausedCoordinator(t) // a held request would never return

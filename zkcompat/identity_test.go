@@ -24,7 +24,7 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 )
 
-// logIn answers the server's challenge, and returns the last reply.
+// authenticate performs SASL DIGEST-MD5 and returns the last reply.
 func (c *rawClient) logIn(user, password string) message {
 	c.t.Helper()
 	var token jute.Token
@@ -45,7 +45,8 @@ func withUsers(c *zkcompat.Config) {
 	c.Users = map[string]string{"root": "r", "alice": "a", "bob": "b"}
 }
 
-// Who logs in has the rights of its name. A wrong password ends the connection, since the client would go on as nobody.
+// An authenticated client has its user's permissions. A wrong password closes the connection, or
+// the client would continue anonymously.
 func TestLogin(t *testing.T) {
 	b := newFold(t, 1).backend(t)
 	g := guard(t, b, b, withUsers)
@@ -63,7 +64,7 @@ func TestLogin(t *testing.T) {
 	data(jute.NoNode)
 	for user, password := range map[string]string{"root": "wrong", "nobody": "r"} {
 		c = session(t, g.closed)
-		// Java's client does not look at the error. It fails by a token that is null, and connects again if there is none.
+		// The Java client ignores the error code. It fails on a null token, and reconnects if the body is missing.
 		if m := c.logIn(user, password); m.Err != jute.AuthFailed || string(m.body) != "\xff\xff\xff\xff" {
 			t.Errorf("%v", m)
 		}
@@ -73,7 +74,7 @@ func TestLogin(t *testing.T) {
 	}
 }
 
-// The log names the user of a wrong password. A name that is nobody's may be a password.
+// A failed authentication logs the user name only if it exists: an unknown one may be a password.
 func TestOnlyUsersAreNamedInTheLog(t *testing.T) {
 	var log testtool.Log
 	_, addr := serve(t, newMemBackend(), func(c *zkcompat.Config) {
@@ -87,7 +88,7 @@ func TestOnlyUsersAreNamedInTheLog(t *testing.T) {
 	}
 }
 
-// What ZooKeeper 3.9.5 answers where nobody can log in. Java's clients then say that the login failed.
+// Without users, ZooKeeper 3.9.5 returns a null token, which Java clients report as a failure.
 func TestLoginWithoutUsers(t *testing.T) {
 	_, addr := serve(t, newMemBackend(), nil)
 	if m := session(t, addr).must(jute.OpSASL, &jute.Token{Bytes: []byte{}}); string(m.body) != "\xff\xff\xff\xff" {
@@ -95,7 +96,7 @@ func TestLoginWithoutUsers(t *testing.T) {
 	}
 }
 
-// A client with a certificate is known by it, on the port that serves those without TLS too.
+// A client certificate identifies its client, on a port that also accepts plaintext.
 func TestCertificates(t *testing.T) {
 	public, key, err := ed25519.GenerateKey(nil)
 	if err != nil {
@@ -138,7 +139,7 @@ func TestCertificates(t *testing.T) {
 	}
 }
 
-// What is not Kafka's is ruled by the lists of the znodes, as in ZooKeeper: by address, by a digest that anybody can have made, and by login.
+// Outside Kafka's paths, znode ACLs apply as in ZooKeeper, with the ip, digest and sasl schemes.
 func TestListsOfZnodes(t *testing.T) {
 	b := newFold(t, 1).backend(t)
 	g := guard(t, b, b, withUsers)
@@ -193,7 +194,7 @@ func TestListsOfZnodes(t *testing.T) {
 	}
 }
 
-// A stored node among Kafka's paths needs both: what its list asks for, and with an authorizer Kafka's right.
+// A stored znode under Kafka's paths is protected by both its own ACL and Kafka's ACLs.
 func TestListsCountOnKafkasPaths(t *testing.T) {
 	b := newFold(t, 1).backend(t)
 	g := guard(t, b, b, nil)
@@ -218,7 +219,7 @@ func TestListsCountOnKafkasPaths(t *testing.T) {
 	}
 }
 
-// A list has the names that the client may know. A watch is silent about the others, and about what may not be read any more.
+// Child lists and watch events omit znodes that the client is not currently authorized to read.
 func TestWhatMayNotBeReadIsNotTold(t *testing.T) {
 	b := newFold(t, 1).backend(t)
 	g := guard(t, b, b, nil)
@@ -255,7 +256,8 @@ func TestWhatMayNotBeReadIsNotTold(t *testing.T) {
 	}
 }
 
-// Old tools write a topic's configuration first: who may make the topic may do that, and not change one that there is.
+// Old tools write a topic's configuration before creating it. Create permission allows that, but
+// not changing an existing topic's configuration.
 func TestConfigurationOfANewTopic(t *testing.T) {
 	b := newFold(t, 1).backend(t)
 	g := guard(t, b, b, nil)
@@ -266,7 +268,7 @@ func TestConfigurationOfANewTopic(t *testing.T) {
 	if m, _ := c.call(jute.OpSetData, &jute.SetDataRequest{Path: "/config/topics/n", Data: []byte(`{"version":1,"config":{}}`), Version: -1}); m.Err != jute.NoAuth {
 		t.Error(m)
 	}
-	// The name of a sequential node is longer than what was asked for: another group, and another right.
+	// The sequence suffix would make it a different group.
 	g.grant(group(acl.Read))
 	if m, _ := c.call(jute.OpCreate, &jute.CreateRequest{Path: "/consumers/g", ACL: jute.OpenACL, Flags: jute.FlagSequential}); m.Err != jute.NoAuth {
 		t.Error(m)
@@ -274,7 +276,7 @@ func TestConfigurationOfANewTopic(t *testing.T) {
 	c.create("/consumers/g", "", 0)
 }
 
-// A member that may not read any more is none, whatever it held: its session ends. One that keeps its rights goes on.
+// A member that loses Read on its group or topic loses its session. Other members are unaffected.
 func TestMembersThatLoseTheirRight(t *testing.T) {
 	b := newFold(t, 1).backend(t)
 	g := guard(t, b, b, withUsers)
@@ -309,7 +311,8 @@ func TestMembersThatLoseTheirRight(t *testing.T) {
 	other.must(jute.OpSync, &jute.Path{Path: "/"})
 }
 
-// Consumers of 0.9 to 1.1 that log in close what they make to all others. A member that is gone must not keep out those who have Kafka's right.
+// Authenticated consumers of Kafka 0.9 to 1.1 create their znodes with creator-only ACLs. These
+// must not lock out members that Kafka's ACLs authorize.
 func TestMembersCannotCloseTheirGroup(t *testing.T) {
 	b := newFold(t, 1).backend(t)
 	g := guard(t, b, b, nil)

@@ -8,8 +8,9 @@ import (
 	"github.com/go-zookeeper/zk"
 )
 
-// Old consumers list the members of their group and then read each registration by itself; one that is missing fails the whole
-// attempt. What a session was told of it can read, also when the next generation comes in between; a new list tells it the new one.
+// Old consumers list the members and then read each registration, and a missing one fails the
+// rebalance. A listed registration therefore stays readable until the session lists the members
+// again.
 func TestListedRegistrationsStay(t *testing.T) {
 	f := newFold(t, 1)
 	n := f.coordinated(t, f.coordinate(t), 0)

@@ -17,8 +17,8 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 )
 
-// Lock step: every request goes to a real ZooKeeper and to us over raw sockets, and whole streams of replies and
-// events are compared, with zxids, session ids and times mapped.
+// Differential tests: each request goes to both a real ZooKeeper and this server. Replies and
+// events must match, apart from timestamps and the numbering of zxids and sessions.
 
 // pair is one session on both servers.
 type pair struct {
@@ -29,7 +29,7 @@ type pair struct {
 // pairTimeoutMs is the longest that ZooKeeper grants: no session ends because the machine is busy.
 const pairTimeoutMs = 40_000
 
-// twins maps what may differ between the servers: equal things must stay equal on both.
+// lockstep drives both servers. fwd and back map their zxids and session IDs one-to-one.
 type twins struct {
 	t         testing.TB
 	realAddr  string
@@ -52,7 +52,7 @@ func (w *twins) fatalf(format string, args ...any) {
 	w.t.Fatalf("%s\nlast steps:\n%s", fmt.Sprintf(format, args...), strings.Join(tail, "\n"))
 }
 
-// same maps a number of the real server to ours.
+// same checks that ZooKeeper's value r always corresponds to our value o.
 func (w *twins) same(what string, r, o int64) {
 	w.t.Helper()
 	if r == 0 || o == 0 {
@@ -143,7 +143,7 @@ func (w *twins) call(p *pair, op jute.Op, rec appender) message {
 func (w *twins) compare(op jute.Op, r, o message) {
 	w.t.Helper()
 	if r.Err != jute.OK {
-		if len(r.body) != len(o.body) && op != jute.OpMultiRead { // ZooKeeper sends the parts that it had read, and no client looks
+		if len(r.body) != len(o.body) && op != jute.OpMultiRead { // ZooKeeper appends partial results, which clients ignore
 			w.fatalf("an error's body: real %x, ours %x", r.body, o.body)
 		}
 		return
@@ -180,7 +180,7 @@ func (w *twins) compareParts(rd, od *jute.Decoder) {
 	}
 }
 
-// compareBodies compares what two successful replies say.
+// compareBodies compares two successful replies.
 func (w *twins) compareBodies(op jute.Op, rd, od *jute.Decoder) {
 	w.t.Helper()
 	switch op {
@@ -254,7 +254,7 @@ func createReq(path string, data []byte, flags int32) *jute.CreateRequest {
 	return &jute.CreateRequest{Path: path, Data: data, ACL: jute.OpenACL, Flags: flags}
 }
 
-// script is every rule that is easy to get wrong, once.
+// compareEdgeCases runs a fixed sequence of requests.
 func script(w *twins) {
 	a, b := w.open(), w.open()
 	call := func(p *pair, op jute.Op, rec appender) { w.t.Helper(); w.call(p, op, rec) }
@@ -275,8 +275,8 @@ func script(w *twins) {
 	largest := &jute.SetDataRequest{Path: "/s1", Version: -1}
 	largest.Data = make([]byte, jute.MaxFrame-8-len(largest.Append(nil)))
 	call(a, jute.OpSetData, largest)
-	w.log = nil // nobody wants to read that
-	// Case 3: counters and the sequence suffix.
+	w.log = nil // keeps the large request out of failure messages
+	// Stat counters and the sequence suffix.
 	call(a, jute.OpCreate, createReq("/p", nil, 0))
 	for _, c := range []string{"/p/a", "/p/b"} {
 		call(a, jute.OpCreate, createReq(c, nil, 0))
@@ -292,7 +292,7 @@ func script(w *twins) {
 	call(a, jute.OpCreate, createReq("/p/", nil, 3))
 	call(a, jute.OpGetChildren2, path("/p"))
 	call(a, jute.OpDelete, ver("/p", -1)) // not empty
-	// Refusals, in ZooKeeper's order of checks.
+	// Errors, in ZooKeeper's order of checks.
 	for _, p := range []string{"", "/", "x", "x/y", "/none/y", "/p/", "/p//y", "/p/./y", "/p/.", "/none/.", "/p/..", "/p/a\x00", "/p/\x01",
 		"/p/\x7f", "/p/\u0085", "/p/\ue000", "/p/\U0001F600", "/p/ü", "/p/b'topic'", "/p/a\xff", "/snull/child"} {
 		for flags := int32(0); flags < 4; flags++ {
@@ -327,7 +327,7 @@ func script(w *twins) {
 	call(a, jute.OpSetACL, &jute.SetACLRequest{Path: "/p", ACL: jute.OpenACL, Version: 7})
 	call(a, jute.OpSetACL, &jute.SetACLRequest{Path: "/p", ACL: jute.OpenACL, Version: 0})
 	call(a, jute.OpGetACL, &jute.Path{Path: "/p"})
-	// Access lists.
+	// ACLs.
 	for _, acl := range [][]jute.ACL{nil, {{Perms: 31, Scheme: "world", ID: "x"}}, {{Perms: 31, Scheme: "auth"}}, {{Perms: 31, Scheme: "what"}},
 		{{Perms: 31, Scheme: "digest", ID: "nocolon"}}, {{Perms: 31, Scheme: "ip", ID: "300.1.1.1"}},
 		{jute.OpenACL[0], {Perms: 31, Scheme: "ip", ID: "127.0.0.1"}, jute.OpenACL[0], {Perms: 31, Scheme: "digest", ID: "u:p"}}} {
@@ -368,7 +368,7 @@ func script(w *twins) {
 	call(b, jute.OpSetWatches, &jute.SetWatches{Data: []string{"/p/own", "/p", "/gone"}, Exist: []string{"/p", "/not"}, Child: []string{"/p/own", "/p", "/gone"}})
 	call(a, jute.OpCreate, createReq("/not", nil, 0))
 	call(b, jute.OpSync, &jute.Path{Path: "/"})
-	// What clients of 3.5 and later ask.
+	// Operations added in ZooKeeper 3.5 and later.
 	call(a, jute.OpCreate2, createReq("/new", []byte("x"), 0))
 	call(a, jute.OpCreate2, createReq("/new", []byte("x"), 0))
 	call(a, jute.OpCreate2, createReq("/new/e-", nil, 3))
@@ -393,7 +393,7 @@ func script(w *twins) {
 			}
 		}
 	}
-	call(b, jute.OpSetData, &jute.SetDataRequest{Path: "/new", Version: -1}) // nobody hears of it
+	call(b, jute.OpSetData, &jute.SetDataRequest{Path: "/new", Version: -1}) // fires no watch
 	call(b, jute.OpCreate, createReq("/absent", nil, 0))
 	call(a, jute.OpSync, &jute.Path{Path: "/"})
 	transactions(w, a, b)
@@ -401,7 +401,7 @@ func script(w *twins) {
 	transients(w, a, b)
 	quotas(w, a)
 	servers(w, a)
-	// Bodies that end too early, and operations of ping's kind.
+	// Truncated bodies, and ping.
 	for _, op := range []jute.Op{jute.OpCreate, jute.OpDelete, jute.OpExists, jute.OpGetData, jute.OpSetData, jute.OpGetACL, jute.OpSetACL,
 		jute.OpGetChildren, jute.OpGetChildren2, jute.OpSync, jute.OpSetWatches, jute.OpCreate2, jute.OpDescendants, jute.OpEphemerals, jute.OpCheckWatches,
 		jute.OpDropWatches, jute.OpMulti, jute.OpMultiRead, jute.OpAddWatch, jute.OpSetWatches2,
@@ -466,7 +466,7 @@ func ttlReq(path string, flags int32, ttl int64) *jute.CreateTTLRequest {
 	return &jute.CreateTTLRequest{CreateRequest: *createReq(path, []byte("ttl"), flags), TTL: ttl}
 }
 
-// transients compares containers and nodes with a time to live, while they are there.
+// compareContainersAndTTLs compares container and TTL znodes before they expire.
 func transients(w *twins, a, b *pair) {
 	call := func(op jute.Op, rec appender) { w.t.Helper(); w.call(a, op, rec) }
 	call(jute.OpCreate, createReq("/t", nil, 0))
@@ -476,7 +476,7 @@ func transients(w *twins, a, b *pair) {
 		call(jute.OpContainer, createReq(path, []byte("c"), flags))
 		call(jute.OpContainer, createReq(path+"/below", nil, flags))
 		call(jute.OpExists, &jute.PathWatch{Path: path})
-		if flags > 4 || flags < 0 { // else a real server makes a node that it cannot bear
+		if flags > 4 || flags < 0 { // otherwise ZooKeeper creates a znode that it cannot handle
 			call(jute.OpCreateTTL, ttlReq(path, flags, -1))
 		}
 		for _, ttl := range []int64{0, 1, 3_600_000, 1<<40 - 1, 1 << 40} {
@@ -498,7 +498,7 @@ func transients(w *twins, a, b *pair) {
 	call(jute.OpGetChildren2, &jute.PathWatch{Path: "/t"})
 }
 
-// quotas compares what is counted below a path.
+// compareQuotas compares quota usage statistics.
 func quotas(w *twins, a *pair) {
 	create := func(path string, data string) { w.call(a, jute.OpCreate2, createReq(path, []byte(data), 0)) }
 	look := func() {
@@ -547,7 +547,7 @@ func quotas(w *twins, a *pair) {
 	hardLimits(w, a)
 }
 
-// hardLimits compares what a quota refuses.
+// compareHardLimits compares the writes that a quota rejects.
 func hardLimits(w *twins, a *pair) {
 	create := func(path string, data string) { w.call(a, jute.OpCreate2, createReq(path, []byte(data), 0)) }
 	set := func(path, data string, version int32) {
@@ -579,7 +579,8 @@ func hardLimits(w *twins, a *pair) {
 	}
 }
 
-// servers compares what a client is told that asks for the servers, or wants others. The node's Stat is that of no change at a real server.
+// compareConfig compares /zookeeper/config and reconfig. It ignores the Stat, which in ZooKeeper
+// belongs to no transaction.
 func servers(w *twins, a *pair) {
 	const path = "/zookeeper/config"
 	for op, rec := range map[jute.Op]appender{
@@ -631,7 +632,7 @@ func transactions(w *twins, a, b *pair) {
 		{create2("/m/e", 1), create("/m/e/below", 0)},                      // below an ephemeral
 		{create("/m/eph/below", 0)}, {check("/m/a", 2)}, {check("/m/a", 0)}, {check("/none", -1)}, {check("m", -1)}, {check("/m/", -1)},
 		{create("/m/none/x", 0), create("/m/c", 0)}, {create("/m//x", 0)}, {create("m", 0)}, {remove("/", -1)}, {set("", -1)}, {remove("/m/../a", -1)},
-		{create("/m/f", 0), create("/m/f/", 2), create("/m/f/g", 0), remove("/m/f/g", -1), create("/m/f/n", 2)}, // numbers go on
+		{create("/m/f", 0), create("/m/f/", 2), create("/m/f/g", 0), remove("/m/f/g", -1), create("/m/f/n", 2)}, // sequence numbers continue
 		{part(jute.OpCreate, &jute.CreateRequest{Path: "/m/acl"})},
 		{part(jute.OpCreate, &jute.CreateRequest{Path: "/m/acl", ACL: []jute.ACL{{Perms: 31, Scheme: "what"}}}), create("/m/c", 0)},
 		{create("/m/c", 100)}, {create("/m/c", -1)}, {create("/m/c", 0), data("/m")}, {data("/m"), create("/m/c", 0)}, {data("/m")},
@@ -648,11 +649,11 @@ func transactions(w *twins, a, b *pair) {
 	for _, parts := range [][]jute.Part{{}, {data("/m/a"), list("/m/a"), data("/none"), list("/none"), list("/m/eph")}, {create("/m/c", 0)}, {check("/m", -1)}} {
 		w.call(a, jute.OpMultiRead, &jute.Multi{Parts: parts})
 	}
-	w.call(b, jute.OpCreate, createReq("/m/a/unwatched", nil, 0)) // a read of several arms nothing
+	w.call(b, jute.OpCreate, createReq("/m/a/unwatched", nil, 0)) // multiRead sets no watches
 	w.call(a, jute.OpSync, &jute.Path{Path: "/"})
 }
 
-// handshakes compares what connects are answered, field by field, and what follows.
+// compareHandshakes compares connect responses, and whether the connection is then closed.
 func handshakes(w *twins) {
 	live := w.open()
 	passwords := [2][]byte{live.real.resp.Password, live.ours.resp.Password}
@@ -700,7 +701,7 @@ func handshakes(w *twins) {
 			w.t.Errorf("%s: real %+v (failed %v, ended %v), ours %+v (failed %v, ended %v)", name, r, failed[0], ended[0], o, failed[1], ended[1])
 		}
 	}
-	// Authentication, and what "auth" in a list then means.
+	// Authentication, and the expansion of the "auth" ACL scheme.
 	a := w.open()
 	auth := func(p *pair, scheme, id string) {
 		w.t.Helper()
@@ -767,7 +768,7 @@ func random(w *twins, r *rand.Rand, steps int, root string) {
 		case 20:
 			w.call(p, []jute.Op{jute.OpWhoAmI, jute.OpPing}[r.IntN(2)], nil)
 		case 19:
-			const kept = 1 | 8 | 16 // read and delete, for which ZooKeeper does not ask in setWatches and deleteContainer; admin, to open the node again
+			const kept = 1 | 8 | 16 // read and delete, which ZooKeeper skips in setWatches and deleteContainer; admin, to restore access
 			list := []jute.ACL{{Perms: kept | r.Int32N(32), Scheme: "world", ID: "anyone"}}
 			w.call(p, jute.OpSetACL, &jute.SetACLRequest{Path: path(), ACL: list, Version: version()})
 		case 18:
@@ -803,7 +804,7 @@ func random(w *twins, r *rand.Rand, steps int, root string) {
 			if r.IntN(4) > 0 {
 				continue
 			}
-			// Ephemerals go in no fixed order, so the streams that hear of it are compared as sets.
+			// Ephemerals are deleted in no fixed order, so their events are compared as sets.
 			w.unordered = true
 			w.close(p)
 			ps[i] = w.open()
@@ -820,7 +821,7 @@ func random(w *twins, r *rand.Rand, steps int, root string) {
 	w.unordered = false
 }
 
-// realZooKeeper returns the address of one that takes sessions.
+// realZooKeeper starts ZooKeeper, waits until it accepts sessions, and returns its address.
 func realZooKeeper(t *testing.T, settings ...string) string {
 	t.Helper()
 	real := reference.ZooKeeper(t, settings...).Addr
@@ -838,7 +839,7 @@ func realZooKeeper(t *testing.T, settings ...string) string {
 
 func TestLockStep(t *testing.T) {
 	_, ours := serve(t, newFold(t, 3).raise(t, state.MaxLevel).backend(t), func(c *zkcompat.Config) { c.Words = []string{"*"} })
-	t.Setenv("JAVA_TOOL_OPTIONS", "-Dznode.container.checkIntervalMs=86400000") // nodes go when the test says so
+	t.Setenv("JAVA_TOOL_OPTIONS", "-Dznode.container.checkIntervalMs=86400000") // no background deletion of containers
 	real := realZooKeeper(t, "extendedTypesEnabled=true", "enforceQuota=true")
 	w := newTwins(t, real, ours)
 	t.Run("handshakes", func(t *testing.T) { w.t = t; handshakes(w) })

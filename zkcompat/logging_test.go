@@ -17,7 +17,7 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 )
 
-// A client that sends garbage for ever must not fill the log, nor must one that is closed for it in a session.
+// Warnings about malformed input are rate-limited, separately for clients with and without a session.
 func TestBadConnectionsDoNotFillTheLog(t *testing.T) {
 	var log testtool.Log
 	_, addr := serve(t, newMemBackend(), func(c *zkcompat.Config) { c.Log = slog.New(slog.NewTextHandler(&log, nil)) })
@@ -28,7 +28,7 @@ func TestBadConnectionsDoNotFillTheLog(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		// Another length each time: what is said about it is no kind of its own.
+		// Varying the frame length must not defeat the limit.
 		if _, err := nc.Write([]byte{'G', 'E', byte(i >> 8), byte(i), 0}); err != nil {
 			t.Fatal(err)
 		}
@@ -55,7 +55,7 @@ func TestBadConnectionsDoNotFillTheLog(t *testing.T) {
 	}
 }
 
-// The log says of no client that it changed what it only looked at.
+// A multi's check operation is not logged as a change.
 func TestChecksAreNoChanges(t *testing.T) {
 	var log testtool.Log
 	_, addr := serve(t, newFold(t, 1).raise(t, state.MultiLevel).backend(t), func(c *zkcompat.Config) { c.Log = slog.New(slog.NewTextHandler(&log, nil)) })
@@ -65,7 +65,7 @@ func TestChecksAreNoChanges(t *testing.T) {
 	}
 }
 
-// Whichever way a client asks for what it may not have, the log says who, from where, what, and which right it lacks.
+// Every denied operation logs the principal, address, path and missing permission.
 func TestRefusalsAreInTheLog(t *testing.T) {
 	var log testtool.Log
 	b := newFold(t, 1).raise(t, state.TransientLevel).backend(t)
@@ -91,7 +91,7 @@ func TestRefusalsAreInTheLog(t *testing.T) {
 	}
 }
 
-// Connections cost nothing: what is said of a client is limited by its address.
+// Reconnecting is cheap, so warnings are rate-limited per address instead of per connection.
 func TestWarningsAreLimitedByAddress(t *testing.T) {
 	var log testtool.Log
 	_, addr := serve(t, newMemBackend(), func(c *zkcompat.Config) { c.Log = slog.New(slog.NewTextHandler(&log, nil)) })
@@ -110,7 +110,7 @@ func TestWarningsAreLimitedByAddress(t *testing.T) {
 	}
 }
 
-// A list that would go by itself would go without a line in the log.
+// An ephemeral, container or TTL znode would remove a Kafka ACL without an audit log line.
 func TestRightsDoNotGoByThemselves(t *testing.T) {
 	b := newFold(t, 1).raise(t, state.TransientLevel).backend(t)
 	g := guard(t, b, b, nil)

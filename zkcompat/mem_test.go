@@ -25,7 +25,7 @@ type memBackend struct {
 	tree *memTree
 	subs map[int]func(zkcompat.Update)
 	next int
-	// park, if set, is asked before a write; the write waits until the channel is closed.
+	// park, if set, is called before each write. The write waits on the returned channel unless that is nil.
 	park func(zkcompat.Write) <-chan struct{}
 }
 
@@ -87,9 +87,9 @@ func (t *memTree) Children(path string, _ ztree.Observer, names []string) ([]str
 	return slices.AppendSeq(names, maps.Keys(n.children)), n.shown(), true
 }
 
-// Gated is what gate says: the session sees the nodes themselves, but is told of them only by Shown.
 func (t *memTree) Listing(string, ztree.Observer) *state.Legacy { return nil }
 
+// Gated reports the path and session in t.gate, whose events are withheld until ztree.Shown.
 func (t *memTree) Gated(path string, o ztree.Observer) (id.ZXID, bool) {
 	if t.gate == nil || o.Session != t.gate.session || path != t.gate.path {
 		return 0, false

@@ -30,7 +30,7 @@ func removes(path string) jute.Part {
 	return jute.Part{Op: jute.OpDelete, Record: &jute.PathVersion{Path: path, Version: -1}}
 }
 
-// multi sends a transaction and returns what became of each part; none for all that were carried out.
+// multi sends a transaction. It returns nil on success, and otherwise each operation's error code.
 func (c *rawClient) multi(parts ...jute.Part) []jute.Code {
 	c.t.Helper()
 	m, _ := c.call(jute.OpMulti, &jute.Multi{Parts: parts})
@@ -62,7 +62,8 @@ func (c *rawClient) there(path string) bool {
 	return m.Err == jute.OK
 }
 
-// Topics, their partitions and configurations are made in one step with any other node, each part on the ground of those before it; or not at all.
+// A multi changes topics, configurations and ordinary znodes atomically. Each operation sees the
+// effects of the earlier ones.
 func TestMultiOnKafkasPaths(t *testing.T) {
 	_, addr := serve(t, newFold(t, 2).raise(t, state.MultiLevel).backend(t), nil)
 	c := session(t, addr)
@@ -104,7 +105,7 @@ func TestMultiOnKafkasPaths(t *testing.T) {
 	c.wantMulti(nil, many[:100]...)
 }
 
-// However often a request names a large node, the answer has a bound. What has no place in it fails by itself.
+// A multiRead response is bounded, however often the request names a large znode.
 func TestLargeAnswersToMultiRead(t *testing.T) {
 	_, addr := serve(t, newFold(t, 1).backend(t), nil)
 	c := session(t, addr)
@@ -122,7 +123,7 @@ func TestLargeAnswersToMultiRead(t *testing.T) {
 	}
 }
 
-// A transaction is answered when a generation shows the consumer that it registers.
+// A multi that registers a consumer returns once a generation includes it.
 func TestMultiRegistersAConsumer(t *testing.T) {
 	f := newFold(t, 1).raise(t, state.MultiLevel)
 	n := f.coordinated(t, f.coordinate(t), 0)
@@ -138,7 +139,7 @@ func TestMultiRegistersAConsumer(t *testing.T) {
 	}
 }
 
-// Libraries that assign partitions otherwise do not get into a group by coming together.
+// Client libraries with incompatible assignors cannot enter one group through a single multi.
 func TestMultiRegistersOneLibrary(t *testing.T) {
 	f := newFold(t, 1).raise(t, state.MultiLevel)
 	_, addr := serve(t, f.coordinated(t, f.coordinate(t), 0).b, nil)
@@ -194,7 +195,7 @@ func TestMultiWaitsForAClaim(t *testing.T) {
 	tool.wantMulti(nil, removes(owner(0)), claim(0))
 }
 
-// All nodes count what is below a quota's path when it is made, before they do anything else. So no transaction makes hundreds of quotas.
+// Creating a quota blocks every node while it scans the subtree, so such a multi must be small.
 func TestMultiMakesFewQuotas(t *testing.T) {
 	_, addr := serve(t, newFold(t, 1).raise(t, state.MaxLevel).backend(t), nil)
 	c := session(t, addr)
@@ -218,7 +219,7 @@ func TestMultiNeedsItsLevel(t *testing.T) {
 	c.wantMulti(nil, creates("/a", "", 0))
 }
 
-// Each part needs its right, by the lists as the parts before it leave them.
+// Each operation is authorized against the ACLs that the earlier ones leave.
 func TestRightsInMulti(t *testing.T) {
 	b := newFold(t, 1).raise(t, state.MultiLevel).backend(t)
 	g := guard(t, b, b, nil)
@@ -233,7 +234,7 @@ func TestRightsInMulti(t *testing.T) {
 	c.wantMulti([]jute.Code{0, jute.NoAuth}, creates("/free/a", "", 0), checks("/shut", -1))
 	c.wantMulti([]jute.Code{0, jute.NoAuth}, creates("/free/a", "", 0), creates("/shut/a", "", 0))
 	own := jute.Part{Op: jute.OpCreate, Record: &jute.CreateRequest{Path: "/free/own", ACL: closed}}
-	c.wantMulti([]jute.Code{0, jute.NoAuth}, own, creates("/free/own/a", "", 0)) // by the list that it has just made
+	c.wantMulti([]jute.Code{0, jute.NoAuth}, own, creates("/free/own/a", "", 0)) // denied by the ACL just created
 	c.wantMulti(nil, creates("/free/b", "", 0), creates("/free/b/c", "", 0), removes("/free/b/c"), own)
 	g.grant(topic(acl.AlterConfigs))
 	c.must(jute.OpSync, &jute.Path{Path: "/"})
@@ -249,7 +250,7 @@ func TestRightsInMulti(t *testing.T) {
 	}
 }
 
-// A transaction that was planned before the news came is carried out, or refused, by the state that it meets.
+// A multi planned on stale metadata succeeds or fails according to the state in which it is applied.
 func TestMultiMeetsAnotherState(t *testing.T) {
 	f := newFold(t, 1).raise(t, state.MultiLevel)
 	late := f.behind(t)
@@ -263,7 +264,7 @@ func TestMultiMeetsAnotherState(t *testing.T) {
 		g.root.must(jute.OpSetACL, &jute.SetACLRequest{Path: path, ACL: closed, Version: -1})
 	}
 	for i, test := range []struct {
-		before    string // a node that is there
+		before    string // a child that exists beforehand
 		meanwhile func(path string)
 		parts     func(path string) []jute.Part
 		want      []jute.Code
@@ -288,7 +289,7 @@ func TestMultiMeetsAnotherState(t *testing.T) {
 	}
 }
 
-// A part that has nothing to do needs no command. But a node that is behind must not think so by old news.
+// No-op operations are dropped from a multi. A lagging node must not decide that on stale metadata.
 func TestMultiSkipsNoPartByOldNews(t *testing.T) {
 	f := newFold(t, 2).raise(t, state.MaxLevel)
 	late := f.behind(t)

@@ -24,7 +24,7 @@ func (c *rawClient) addWatch(path string, mode int32) {
 	c.must(jute.OpAddWatch, &jute.PathKind{Path: path, Kind: mode})
 }
 
-// heard are the events that a client has got by now.
+// events syncs and returns the watch events received since the last reply.
 func (c *rawClient) heard() []jute.Event {
 	c.t.Helper()
 	_, events := c.call(jute.OpSync, &jute.Path{Path: "/"})
@@ -50,7 +50,7 @@ func TestPersistentWatchesUnderAChroot(t *testing.T) {
 	}
 }
 
-// A watch on everything tells what its client may read, as it may when it happens.
+// A recursive watch fires only for znodes that the client may read at the time of the change.
 func TestRecursiveWatchesTellWhatMayBeRead(t *testing.T) {
 	b := newFold(t, 1).backend(t)
 	g := guard(t, b, b, nil)
@@ -76,7 +76,7 @@ func TestRecursiveWatchesTellWhatMayBeRead(t *testing.T) {
 	}
 }
 
-// Who takes no events is let go before they fill the broker's memory: a persistent watch tells on without being asked.
+// Persistent watches produce output without requests, so a client that reads nothing is disconnected.
 func TestWatchersThatReadNothingAreLetGo(t *testing.T) {
 	_, addr := serve(t, newFold(t, 1).raise(t, state.MultiLevel).backend(t), func(c *zkcompat.Config) { c.MaxOutput = 1 << 10 })
 	a, w := session(t, addr), session(t, addr)
@@ -96,7 +96,8 @@ func TestWatchersThatReadNothingAreLetGo(t *testing.T) {
 	a.must(jute.OpExists, &jute.PathWatch{Path: "/"})
 }
 
-// Clients that take nothing of what they are told share a bound: the one with the most goes first, and who reads is not disturbed.
+// MaxUnsent bounds output across connections. Clients that do not read are evicted, and others are
+// unaffected.
 func TestUnreadAnswersAreBounded(t *testing.T) {
 	s, addr := serve(t, newFold(t, 1).backend(t), func(c *zkcompat.Config) { c.MaxUnsent, c.TakeTimeout = 10<<20, time.Hour })
 	a := session(t, addr)
@@ -117,7 +118,7 @@ func TestUnreadAnswersAreBounded(t *testing.T) {
 	})
 }
 
-// After a received snapshot nobody knows what happened below a node: the client has to connect again, and to look.
+// Events cannot be reconstructed from a snapshot, so clients with persistent watches must reconnect.
 func TestResetEndsPersistentWatches(t *testing.T) {
 	for mode := range int32(2) {
 		b := newMemBackend()
@@ -140,7 +141,8 @@ func TestResetEndsPersistentWatches(t *testing.T) {
 	}
 }
 
-// A node that comes and goes in one entry has its list in no tree. The node above it decides who hears its name.
+// A znode created and deleted in one entry has no stored ACL. Its ancestor's ACL decides who gets
+// the events.
 func TestNodesOfAMomentAreNotToldToAll(t *testing.T) {
 	b := newFold(t, 1).raise(t, state.MultiLevel).backend(t)
 	g := guard(t, b, b, nil)

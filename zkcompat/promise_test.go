@@ -14,19 +14,19 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 )
 
-// What a ZooKeeper promises, observed from outside: clients of three nodes that lag behind each other pipeline requests, move between nodes and
-// close, and check every message against what they were told before.
+// These tests check ZooKeeper's ordering guarantees. Clients of three lagging nodes pipeline
+// requests, move between nodes and close sessions.
 
-// witness is one client with a memory.
+// checkingClient sends random requests and checks each message against the earlier ones.
 type witness struct {
 	*rawClient
 	r     *rand.Rand
 	nodes []string
 	zxid  int64
 	sent  []sent
-	armed [2]map[string]shownNode // by table: what the client saw when it armed
+	armed [2]map[string]shownNode // data and child watches, with the state seen when each was set
 	mine  map[string]bool         // ephemerals it made and has not deleted
-	// closeUnknown: whether the session was closed is not known.
+	// closeUnknown is set if closeSession got no reply.
 	closeUnknown bool
 	fails        *failures
 }
@@ -38,7 +38,7 @@ type sent struct {
 	watch bool
 }
 
-// shownNode is what tells two states of a node apart.
+// nodeVersion identifies one state of a znode.
 type shownNode struct {
 	exists              bool
 	czxid, mzxid, pzxid int64
@@ -72,7 +72,7 @@ func (w *witness) move() {
 	w.resume()
 }
 
-// session opens one, however often that fails.
+// session opens a session, retrying until it succeeds.
 func (w *witness) session(addr string) *rawClient {
 	for {
 		c := dialRaw(w.t, addr)
@@ -83,8 +83,7 @@ func (w *witness) session(addr string) *rawClient {
 	}
 }
 
-// resume is what a client does after a broken connection: the same session at some node, its watches restored. What it
-// had not been answered is unknown.
+// resume reconnects to a random node and restores the watches. Unanswered requests have unknown outcomes.
 func (w *witness) resume() {
 	for _, s := range w.sent {
 		if s.op == jute.OpCreate || s.op == jute.OpDelete {
@@ -147,7 +146,7 @@ func (w *witness) take(m message) {
 		}
 		_, d := w.armed[0][e.Path]
 		_, c := w.armed[1][e.Path]
-		// As in ZooKeeper, setWatches tells of a deleted node once for its data watch and once for its child watch.
+		// As in ZooKeeper, setWatches reports a deletion once for the data watch and once for the child watch.
 		again := e.Type == jute.NodeDeleted && slices.ContainsFunc(w.sent, func(s sent) bool { return s.op == jute.OpSetWatches })
 		if again {
 			d, c = true, true
@@ -214,7 +213,7 @@ func (w *witness) check(s sent, m message) {
 	if w.mine[s.path] && !now.exists {
 		w.fails.add("own ephemeral %s is gone while its session lives", s.path)
 	}
-	// A watch that has not fired means that what it watches is as it was.
+	// A znode whose watch has not fired must be unchanged.
 	if a, ok := w.armed[0][s.path]; ok && (a.exists != now.exists || a.czxid != now.czxid || a.mzxid != now.mzxid) {
 		w.fails.add("%v shows %s as %+v, the data watch on %+v has not fired", s.op, s.path, now, a)
 	}
@@ -277,7 +276,7 @@ func (w *witness) live(me, steps int) {
 	w.end()
 }
 
-// end closes the session and sees from every node that its ephemerals are gone.
+// end closes the session and checks on every node that its ephemerals are gone.
 func (w *witness) end() {
 	w.drainReplies()
 	w.request(jute.OpClose, nil, "", false)
@@ -288,7 +287,7 @@ func (w *witness) end() {
 	}
 	for _, node := range w.nodes {
 		var c *rawClient
-		for c == nil { // fresh, whatever it takes
+		for c == nil { // retries until a sync succeeds
 			c = w.session(node)
 			xid := c.send(jute.OpSync, &jute.Path{Path: "/p"})
 			if m, err := c.tryNext(time.Minute); err != nil || m.Xid != xid || m.Err != jute.OK {
@@ -309,8 +308,7 @@ func (w *witness) end() {
 
 func TestPromises(t *testing.T) { promises(t, 0) }
 
-// The same while one proposal in thirty ends with "unknown": the client hears nothing but the end of its connection, and
-// everything it is told afterwards still holds together.
+// One proposal in thirty has an unknown outcome, which the client sees as a lost connection.
 func TestPromisesWithUnknownOutcomes(t *testing.T) { promises(t, 1.0/30) }
 
 func promises(t *testing.T, faulty float64) {
@@ -339,7 +337,7 @@ func promises(t *testing.T, faulty float64) {
 	}
 }
 
-// Case 15 and expiry: what goes with a session is what it owns, whoever made the path before.
+// Closing a session does not delete an ephemeral znode that another session has since recreated.
 func TestEphemeralsGoByOwner(t *testing.T) {
 	f := newFold(t, 1)
 	_, addr := serve(t, f.backend(t), nil)
@@ -361,7 +359,7 @@ func TestEphemeralsGoByOwner(t *testing.T) {
 	}
 }
 
-// Case 17's race: 10,000 changes, watched by one session that re-arms at each event; the last change is seen.
+// A client that sets its watch again after each event sees the last of many concurrent changes.
 func TestNoChangeIsMissed(t *testing.T) {
 	f := newFold(t, 1)
 	_, addr := serve(t, f.node(t, time.Millisecond).b, nil)
@@ -396,7 +394,7 @@ func TestNoChangeIsMissed(t *testing.T) {
 	wg.Wait()
 }
 
-// Idle sessions are one goroutine and little memory each.
+// An idle session costs one goroutine and little memory.
 func TestIdleSessionsAreCheap(t *testing.T) {
 	f := newFold(t, 1)
 	s, addr := serve(t, f.backend(t), nil)

@@ -20,13 +20,13 @@ func serve(t testing.TB, b zkcompat.Backend, edit func(*zkcompat.Config)) (*zkco
 	return serveThrough(t, b, edit, func(l net.Listener) net.Listener { return l })
 }
 
-// serveThrough has clients come by what through makes of the port.
+// serveThrough is serve with the listener wrapped by through.
 func serveThrough(t testing.TB, b zkcompat.Backend, edit func(*zkcompat.Config), through func(net.Listener) net.Listener) (*zkcompat.Server, string) {
 	t.Helper()
-	// Generous times: a busy machine is not what these tests are about.
+	// Long timeouts tolerate a busy machine.
 	cfg := zkcompat.Config{Backend: b, UngatedPings: true, HandshakeTimeout: time.Minute, ConnectTimeout: time.Minute,
 		Log: slog.New(slog.NewTextHandler(testLog{t}, nil))}
-	b.Subscribe(func(u zkcompat.Update) { cfg.SkipACL = u.Tree.State() == nil })() // a memTree has no lists
+	b.Subscribe(func(u zkcompat.Update) { cfg.SkipACL = u.Tree.State() == nil })() // a memTree cannot check ACLs
 	if edit != nil {
 		edit(&cfg)
 	}
@@ -59,7 +59,7 @@ func (l testLog) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// rawClient speaks frames: what it sends and reads is exactly what goes over the wire.
+// rawClient is a minimal ZooKeeper client that gives tests control over every frame.
 type rawClient struct {
 	t    testing.TB
 	nc   net.Conn
@@ -214,7 +214,7 @@ func (c *rawClient) create(path string, data string, flags int32) string {
 	return d.String()
 }
 
-// closed tells whether the server closes the connection within the time, and what it said before.
+// closed reports whether the server closes the connection within wait, and returns the messages received.
 func (c *rawClient) closed(wait time.Duration) (bool, []message) {
 	var got []message
 	for end := time.Now().Add(wait); time.Now().Before(end); {

@@ -18,7 +18,7 @@ func TestReadOnlyWithoutAQuorum(t *testing.T) {
 	writer := connect(t, addr, willing)
 	writer.create("/there", "", 0)
 
-	clk.add(time.Minute) // no report is answered
+	clk.add(time.Minute) // the Raft leader acknowledges nothing
 	if session(t, addr).resp.ReadOnly || connect(t, strict, willing).resp.ReadOnly {
 		t.Error("read-only, though the client or the server does not want it")
 	}

@@ -17,14 +17,15 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 )
 
-// Who reads the metadata can take no session with what it has. Sessions from before the level go on with their passwords.
+// Reading the metadata is not enough to hijack a session. Sessions from before SessionVerifierLevel
+// keep working.
 func TestMetadataHasNoPasswordOfASession(t *testing.T) {
 	f := newFold(t, 1)
 	n := f.node(t, 0)
 	_, addr := serve(t, n.b, nil)
 	earlier := session(t, addr).resp
 	f.raise(t, state.SessionVerifierLevel)
-	session(t, addr) // the node has heard of it after that
+	session(t, addr) // makes the node apply the new level
 	later := session(t, addr).resp
 	kept := func(of jute.ConnectResponse) []byte {
 		row, _ := n.View().Session(id.SessionID(of.SessionID))
@@ -44,7 +45,7 @@ func TestMetadataHasNoPasswordOfASession(t *testing.T) {
 	}
 }
 
-// uninformed is a node that has the metadata of some time ago, until it proposes something.
+// staleNode returns an old view until its next proposal.
 type uninformed struct {
 	*foldNode
 	old *state.View
@@ -57,7 +58,7 @@ func (n *uninformed) Propose(ctx context.Context, c *statepb.Command) (*statepb.
 	return n.foldNode.Propose(ctx, c)
 }
 
-// A node that has not heard of a session does not know what the metadata keeps of its password.
+// A node that has not yet applied a session cannot know whether its password or a verifier is stored.
 func TestSessionsMoveToNodesThatAreBehind(t *testing.T) {
 	for _, level := range []uint32{state.SessionVerifierLevel - 1, state.SessionVerifierLevel} {
 		f := newFold(t, 1).raise(t, level)
@@ -77,7 +78,8 @@ func TestSessionsMoveToNodesThatAreBehind(t *testing.T) {
 	}
 }
 
-// Old tools write passwords of brokers into their configuration. The metadata log would keep them.
+// Old tools write secrets into broker configurations. They are rejected, to keep them out of the
+// metadata log.
 func TestNoPasswordsInConfigurationsOfBrokers(t *testing.T) {
 	var log testtool.Log
 	_, addr := serve(t, newFold(t, 1).backend(t), func(c *zkcompat.Config) { c.Log = slog.New(slog.NewTextHandler(&log, nil)) })

@@ -37,7 +37,7 @@ func TestConnect(t *testing.T) {
 	}
 }
 
-// Case 1: a session goes on over a reconnect or is said to be over; a wrong password does not hurt it.
+// A reconnect resumes a session or reports its expiry. A wrong password does not affect the session.
 func TestReconnect(t *testing.T) {
 	b := newMemBackend()
 	_, addr := serve(t, b, nil)
@@ -103,7 +103,7 @@ func TestClientAhead(t *testing.T) {
 	}
 }
 
-// A parked head holds what is behind it, while pings and events flow; its connection's end cancels it.
+// A blocked request delays later requests, but not pings and events. Disconnecting cancels it.
 func TestParkedHead(t *testing.T) {
 	b := newMemBackend()
 	hold := make(chan struct{})
@@ -149,7 +149,7 @@ func TestParkedHead(t *testing.T) {
 	}
 }
 
-// What a client sends faster than it is answered stays in its socket.
+// The server stops reading from a client whose queue is full.
 func TestBackPressure(t *testing.T) {
 	b := newMemBackend()
 	hold := make(chan struct{})
@@ -179,7 +179,7 @@ func TestBackPressure(t *testing.T) {
 	wg.Wait()
 }
 
-// TestClientThatNeverReads is cut off, long before its session would end, and with it goes what waited for it.
+// A client that reads no responses is disconnected after TakeTimeout.
 func TestClientThatNeverReads(t *testing.T) {
 	s, addr := serve(t, newMemBackend(), func(c *zkcompat.Config) { c.TakeTimeout = 300 * time.Millisecond })
 	c := session(t, addr)
@@ -213,7 +213,7 @@ func TestWatchRules(t *testing.T) {
 	a.create("/d", "", 0)
 	a.create("/d/x", "", 0)
 	child := &jute.PathWatch{Path: "/d", Watch: true}
-	// Case 17: only a direct child fires, once.
+	// Only a direct child fires a child watch, and only once.
 	w.must(jute.OpGetChildren, child)
 	a.must(jute.OpSetData, &jute.SetDataRequest{Path: "/d/x", Version: -1})
 	expect("setData of a child", w)
@@ -223,7 +223,7 @@ func TestWatchRules(t *testing.T) {
 	expect("child", w, jute.Event{Type: jute.NodeChildrenChanged, Path: "/d"})
 	a.create("/d/zz", "", 0)
 	expect("second child", w)
-	// exists of a missing node arms, getData and getChildren do not.
+	// On a missing znode, exists sets a watch; getData and getChildren do not.
 	for op, want := range map[jute.Op]bool{jute.OpExists: true, jute.OpGetData: false, jute.OpGetChildren2: false} {
 		if m, _ := w.call(op, &jute.PathWatch{Path: "/late", Watch: true}); m.Err != jute.NoNode {
 			t.Fatal(m)
@@ -236,19 +236,19 @@ func TestWatchRules(t *testing.T) {
 		}
 		a.must(jute.OpDelete, &jute.PathVersion{Path: "/late", Version: -1})
 	}
-	// A deletion is told once to a session that has both watches on the node; the parent's comes after.
+	// A session with both watches gets one deletion event, followed by the parent's event.
 	w.must(jute.OpGetData, &jute.PathWatch{Path: "/d/z", Watch: true})
 	w.must(jute.OpGetChildren, &jute.PathWatch{Path: "/d/z", Watch: true})
 	w.must(jute.OpGetChildren, child)
 	a.must(jute.OpDelete, &jute.PathVersion{Path: "/d/z", Version: -1})
 	expect("delete", w, jute.Event{Type: jute.NodeDeleted, Path: "/d/z"}, jute.Event{Type: jute.NodeChildrenChanged, Path: "/d"})
-	// setACL is no event.
+	// setACL fires nothing.
 	w.must(jute.OpGetData, &jute.PathWatch{Path: "/d/x", Watch: true})
 	a.must(jute.OpSetACL, &jute.SetACLRequest{Path: "/d/x", ACL: jute.OpenACL, Version: -1})
 	expect("setACL", w)
 }
 
-// Paths that watches are armed on take memory as long as their clients like, whoever shares it: who holds the most of it goes, and nobody else.
+// MaxWatchBytes bounds watched paths across connections. Only the client that uses the most is evicted.
 func TestWatchesShareABoundOfMemory(t *testing.T) {
 	s, addr := serve(t, newMemBackend(), func(c *zkcompat.Config) { c.MaxWatchBytes = 8 << 20 })
 	normal := session(t, addr)
@@ -283,7 +283,7 @@ func TestWatchesShareABoundOfMemory(t *testing.T) {
 	}
 }
 
-// longBackend has trees in which it takes long to go through one directory.
+// slowBackend blocks reads of certain paths: it sends on begun and then waits for end.
 type longBackend struct {
 	*memBackend
 	begun, end chan struct{}
@@ -309,7 +309,7 @@ func (t longTree) Children(path string, o ztree.Observer, names []string) ([]str
 	return t.Tree.Children(path, o, names)
 }
 
-// One client that has the nodes of a large tree counted keeps nobody waiting: all changes of the metadata pass here.
+// Counting a large subtree must not block metadata updates.
 func TestCountingKeepsNobodyWaiting(t *testing.T) {
 	b := longBackend{newMemBackend(), make(chan struct{}), make(chan struct{})}
 	_, addr := serve(t, b, nil)
@@ -325,7 +325,8 @@ func TestCountingKeepsNobodyWaiting(t *testing.T) {
 	}
 }
 
-// Nor does one that lists it. That client hears of a change behind the answer, which is older: else its library would not know yet that it watches.
+// Listing children must not block updates either. A concurrent change's event must follow the
+// response, because client libraries register the watch only then.
 func TestListsKeepNobodyWaiting(t *testing.T) {
 	b := longBackend{newMemBackend(), make(chan struct{}), make(chan struct{})}
 	_, addr := serve(t, b, nil)
@@ -349,7 +350,7 @@ func TestListsKeepNobodyWaiting(t *testing.T) {
 	}
 }
 
-// Case 2: what a client missed while it was away, exactly once each.
+// setWatches fires each event that the client missed while disconnected exactly once.
 func TestSetWatches(t *testing.T) {
 	b := newMemBackend()
 	_, addr := serve(t, b, nil)
@@ -404,7 +405,7 @@ func TestSetWatches(t *testing.T) {
 	}
 }
 
-// What happens to a node that a session is shown by a generation is no event for it, until it is shown something else.
+// Changes to a znode that a session reads from a generation fire one event, when the next is published.
 func TestGatedEventsMerge(t *testing.T) {
 	b := newMemBackend()
 	_, addr := serve(t, b, nil)
@@ -428,7 +429,7 @@ func TestGatedEventsMerge(t *testing.T) {
 	if _, ev := w.call(jute.OpSync, &jute.Path{}); len(ev) != 1 || ev[0].Type != jute.NodeChildrenChanged {
 		t.Fatal("three changes became", ev)
 	}
-	// A watch from within the gate misses nothing when it ends.
+	// Leaving the group fires the events that were withheld.
 	w.must(jute.OpGetChildren, &jute.PathWatch{Path: "/ids", Watch: true})
 	a.create("/ids/d", "", 0)
 	b.change(func(t *memTree) ([]ztree.Event, []id.SessionID) {
@@ -440,7 +441,7 @@ func TestGatedEventsMerge(t *testing.T) {
 	}
 }
 
-// A session that was away hears of the generation that was published meanwhile, though what this one shows had changed before it went.
+// setWatches fires for a generation published during the disconnection, even if the znode changed earlier.
 func TestMissedGenerationIsTold(t *testing.T) {
 	b := newMemBackend()
 	_, addr := serve(t, b, nil)
@@ -464,7 +465,7 @@ func TestMissedGenerationIsTold(t *testing.T) {
 	}
 }
 
-// A tree that does not follow from the last one: every watch is compared.
+// After a snapshot, every watch is compared with the new tree.
 func TestReset(t *testing.T) {
 	b := newMemBackend()
 	_, addr := serve(t, b, nil)
@@ -504,7 +505,7 @@ func TestReset(t *testing.T) {
 	}
 }
 
-// bootClock stands still until told.
+// bootClock is a manual clock, advanced by add.
 type bootClock struct {
 	mu sync.Mutex
 	at time.Duration
@@ -566,7 +567,7 @@ func TestPingGate(t *testing.T) {
 	}
 }
 
-// A ping that comes just before its session expires gets no answer: the leader may hear of it too late. That other sessions are reported does not help.
+// A ping just before expiry gets no response, because its report may reach the Raft leader too late.
 func TestLatePing(t *testing.T) {
 	clk := &bootClock{at: time.Hour}
 	s, addr := serve(t, newMemBackend(), func(c *zkcompat.Config) { c.UngatedPings, c.Clock = false, clk })
@@ -592,12 +593,12 @@ func TestLatePing(t *testing.T) {
 	pass(6)
 	refused(late)
 	pass(2)
-	overdue.heard() // a request, which is reported when the expiry may be decided
+	overdue.heard() // this request may be reported after the leader decided on expiry
 	pass(1)
 	refused(overdue)
 }
 
-// Bad input ends its connection, costs nothing and hurts nobody else.
+// Malformed frames close only their own connection.
 func TestBadInput(t *testing.T) {
 	t.Parallel()
 	s, addr := serve(t, newMemBackend(), func(c *zkcompat.Config) { c.HandshakeTimeout = 5 * time.Second })
@@ -627,7 +628,7 @@ func TestBadInput(t *testing.T) {
 	if closed, _ := c.closed(time.Minute); !closed {
 		t.Error("a frame over the limit leaves the connection open")
 	}
-	// A cut-off body is the request's own error, and the connection goes on.
+	// A truncated body fails only its request.
 	for _, op := range []jute.Op{jute.OpCreate, jute.OpDelete, jute.OpExists, jute.OpGetData, jute.OpSetData, jute.OpGetACL,
 		jute.OpSetACL, jute.OpGetChildren, jute.OpGetChildren2, jute.OpSync, jute.OpSetWatches, jute.OpSASL, jute.OpCreate2, jute.OpDescendants,
 		jute.OpEphemerals, jute.OpCheckWatches, jute.OpDropWatches, jute.OpMulti, jute.OpMultiRead, jute.OpAddWatch, jute.OpSetWatches2,
@@ -651,7 +652,7 @@ type rawBody []byte
 
 func (r rawBody) Append(b []byte) []byte { return append(b, r...) }
 
-// A chroot is another name of the root, for everything that a client sends and hears.
+// A chroot is an alias of the root in requests, responses and events.
 func TestChroot(t *testing.T) {
 	_, addr := serve(t, newFold(t, 1).backend(t), func(c *zkcompat.Config) { c.Chroots = []string{"/kafka"} })
 	a, w := session(t, addr), session(t, addr)

@@ -18,7 +18,7 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 )
 
-// holder is a coordinator that holds claims of names in hold until it is told to let them go.
+// holdingCoordinator blocks claims of the owner znode named hold until it receives from letGo.
 type holder struct {
 	n         *foldNode
 	hold      string
@@ -93,7 +93,7 @@ func TestHeldClaims(t *testing.T) {
 	if m, _ := c.call(jute.OpExists, &jute.PathWatch{Path: "/consumers/g/owners/t/0"}); m.Err != jute.NoNode {
 		t.Fatal(m)
 	}
-	// And so it is when its connection breaks.
+	// A lost connection also cancels the claim.
 	a = session(t, addr)
 	a.send(jute.OpCreate, createReq("/consumers/g/owners/t/0", []byte("a"), jute.FlagEphemeral))
 	<-h.arrived
@@ -103,10 +103,10 @@ func TestHeldClaims(t *testing.T) {
 	}
 }
 
-// Znodes are in the memory of every node, and nobody takes them away: their data, names and lists have a bound, whoever makes them. Who takes some away
-// makes room, and consumers have some of their own.
+// zookeeper.max.bytes bounds znode data, names and ACLs. Shrinking a znode frees space, and
+// /consumers has extra headroom.
 func TestZnodesHaveABound(t *testing.T) {
-	large := strings.Repeat("x", 16_000) // a list may have no more
+	large := strings.Repeat("x", 16_000) // about the largest allowed ACL
 	for what, grow := range map[string]func(i int) (jute.Op, appender){
 		"data": func(i int) (jute.Op, appender) {
 			return jute.OpCreate, createReq(fmt.Sprint("/d", i), []byte(large), 0)
@@ -141,7 +141,7 @@ func TestZnodesHaveABound(t *testing.T) {
 				op, req := grow(i)
 				m, _ := a.call(op, req)
 				want := jute.OK
-				if i >= 3 { // and one is there
+				if i >= 3 { // /away already uses some space
 					want = jute.BadArguments
 				}
 				if m.Err != want {
@@ -159,7 +159,7 @@ func TestZnodesHaveABound(t *testing.T) {
 	}
 }
 
-// delete.topic.enable=false is kept on this port too.
+// delete.topic.enable=false also applies to the ZooKeeper port.
 func TestKeepTopics(t *testing.T) {
 	f := newFold(t, 1)
 	n := f.node(t, 0)
@@ -177,7 +177,7 @@ func TestKeepTopics(t *testing.T) {
 	a.must(jute.OpExists, &jute.PathWatch{Path: "/brokers/topics/t/partitions/0/state"})
 }
 
-// A value that no broker could follow is refused by this port too, with the reason in the log; names that are no settings are kept.
+// Invalid topic configuration values are rejected and logged. Unknown keys are stored.
 func TestWrongSettingsAreRefused(t *testing.T) {
 	f := newFold(t, 1)
 	n := f.node(t, 0)
@@ -210,7 +210,7 @@ func TestWrongSettingsAreRefused(t *testing.T) {
 	if row, ok := n.View().Config("topics", "t"); !ok || !slices.Equal(row.Entries, []state.KV{{Name: "flux", Value: "high"}, {Name: "retention.ms", Value: "1000"}}) {
 		t.Errorf("%+v", row)
 	}
-	a.create("/config/clients/c", string(doc("soon")), 0) // not a topic's
+	a.create("/config/clients/c", string(doc("soon")), 0) // only topic configurations are validated
 }
 
 // mute is a metadata log without a leader.
@@ -221,7 +221,8 @@ func (m mute) Propose(ctx context.Context, _ *statepb.Command) (*statepb.Result,
 	return nil, ctx.Err()
 }
 
-// Without a leader nobody is told that a session is over, nor given one: the connection is closed, soon.
+// Without a Raft leader, a connect request neither creates a session nor reports expiry. The
+// connection is closed.
 func TestNoLeader(t *testing.T) {
 	n := newFold(t, 1).node(t, 0)
 	b, err := zkcompat.NewStateBackend(zkcompat.StateConfig{Proposer: mute{n}, Views: n})
@@ -238,7 +239,7 @@ func TestNoLeader(t *testing.T) {
 	}
 }
 
-// Offsets that clients write as znodes have the bound of all offsets; those that are there can still be changed.
+// max.metadata.bytes limits new offset znodes. Existing ones stay writable.
 func TestOffsetsHaveABound(t *testing.T) {
 	n := newFold(t, 1).node(t, 0)
 	b, err := zkcompat.NewStateBackend(zkcompat.StateConfig{Proposer: n, Views: n, MaxMetadataBytes: 5000})
@@ -265,7 +266,7 @@ func TestOffsetsHaveABound(t *testing.T) {
 	a.must(jute.OpSetData, &jute.SetDataRequest{Path: "/consumers/g/offsets/t/0", Data: []byte("2"), Version: -1})
 }
 
-// A watch tells the same whether its node has applied the entries or received a snapshot.
+// Watches fire the same events whether the node applies entries or installs a snapshot.
 func TestWatchesOverASnapshot(t *testing.T) {
 	const clients, config = "/config/users/u/clients", `{"version":1,"config":{}}`
 	f := newFold(t, 1).raise(t, state.MultiLevel)
@@ -295,7 +296,8 @@ func TestWatchesOverASnapshot(t *testing.T) {
 	}
 }
 
-// A node may come and go within a snapshot. Who waits for it loses his connection, as at a ZooKeeper, and so knows that he may have missed it.
+// A snapshot may hide a znode's creation and deletion. As in ZooKeeper, a client with an exists
+// watch is disconnected, and so knows that it may have missed events.
 func TestNodeComesAndGoesWithinASnapshot(t *testing.T) {
 	f := newFold(t, 1).raise(t, state.MultiLevel)
 	ahead, behind := f.node(t, 0), f.node(t, 0)
@@ -313,7 +315,7 @@ func TestNodeComesAndGoesWithinASnapshot(t *testing.T) {
 	}
 }
 
-// The last owner is named in the command that completes a generation. What it calls itself need not be a text.
+// The command that completes a generation names the last owner, whose data may be invalid UTF-8.
 func TestOwnerOfAnyBytes(t *testing.T) {
 	f := newFold(t, 1)
 	_, addr := serve(t, f.coordinated(t, f.coordinate(t), 0).b, nil)

@@ -8,7 +8,7 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 )
 
-// A member of a group that reads without a pause is slowed down, and nobody else.
+// Only a group member that reads in a tight loop is throttled.
 func TestSpinningReads(t *testing.T) {
 	t.Parallel()
 	f := newFold(t, 1)
@@ -22,7 +22,7 @@ func TestSpinningReads(t *testing.T) {
 		spins.must(jute.OpExists, &jute.PathWatch{Path: "/"})
 	}
 	calm.must(jute.OpExists, &jute.PathWatch{Path: "/"})
-	// 97 at once, and three that waited: for the server no time goes by in which more would be allowed.
+	// The server's clock is stopped, so all reads beyond the burst of 97 wait.
 	st := s.Stats()
 	t.Logf("%d reads were held for %s", st.Slowed, st.SlowedFor)
 	if st.Slowed != 3 {

@@ -10,7 +10,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// The other tools of 1.1.1 that go to ZooKeeper.
+// Runs Kafka 1.1.1's ZooKeeper-based tools for configurations, elections, reassignments, ACLs and groups.
 func TestAdminTools(t *testing.T) {
 	testtool.Need(t, testtool.Kafka111)
 	f := newFold(t, 2)

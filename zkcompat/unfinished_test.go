@@ -26,7 +26,7 @@ func TestUnfinishedFramesShareABoundOfMemory(t *testing.T) {
 		}
 		return nil
 	})
-	for i := range 5 * fit { // what is whole counts no more
+	for i := range 5 * fit { // complete frames release their memory
 		good.create(fmt.Sprint("/large", i), strings.Repeat("x", 3*frame), 0)
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 )
 
-// Whoever waits for news of a path is told once, by whatever watch he hears of them.
+// Watching lists each session once, however many of its watches cover the path.
 func TestWatching(t *testing.T) {
 	s, addr := serve(t, newFold(t, 1).backend(t), nil)
 	who := map[id.SessionID]string{}

@@ -16,7 +16,7 @@ import (
 
 const noSettings = `{"version":1,"config":{}}`
 
-// overtaken is a node at which another command follows a write before that is answered, or comes between its plan and it.
+// racingNode applies other clients' commands just before and just after a proposal.
 type overtaken struct {
 	*foldNode
 	by, behind chan *statepb.Command
@@ -35,7 +35,8 @@ func (n overtaken) Propose(ctx context.Context, c *statepb.Command) (*statepb.Re
 	return r, err
 }
 
-// A write of a configuration is not told the version of a later one: its client would go on to overwrite what it has never seen.
+// A configuration write must not return a later write's version, or its client would overwrite data
+// that it never read.
 func TestWriteIsToldItsOwnVersion(t *testing.T) {
 	n := overtaken{newFold(t, 1).node(t, 0), make(chan *statepb.Command, 1), nil}
 	b, err := zkcompat.NewStateBackend(zkcompat.StateConfig{Proposer: n, Views: n})
@@ -60,7 +61,7 @@ func TestWriteIsToldItsOwnVersion(t *testing.T) {
 	}
 }
 
-// Nor is a write that names no version told that of an earlier one.
+// An unconditional write must not return an earlier write's version either.
 func TestWriteBetweenOthersIsToldItsOwnVersion(t *testing.T) {
 	n := overtaken{newFold(t, 1).raise(t, state.MultiLevel).node(t, 0), make(chan *statepb.Command, 1), make(chan *statepb.Command, 2)}
 	b, err := zkcompat.NewStateBackend(zkcompat.StateConfig{Proposer: n, Views: n})
@@ -76,7 +77,7 @@ func TestWriteBetweenOthersIsToldItsOwnVersion(t *testing.T) {
 	}
 	c.create(path, noSettings, 0)
 	for _, row := range []struct {
-		anew bool // the others delete and create it; else they set it twice
+		anew bool // other clients recreate the znode instead of setting it twice
 		want []int32
 	}{{false, []int32{3}}, {false, []int32{7, 8}}, {true, []int32{1}}, {true, []int32{1, 2}}} {
 		n.behind <- other(row.anew)
@@ -95,7 +96,7 @@ func TestWriteBetweenOthersIsToldItsOwnVersion(t *testing.T) {
 	}
 }
 
-// versionsOf is what the setData at the head of a multi are told.
+// versionsOf returns the versions in a multi response's leading setData results.
 func versionsOf(answer []byte) (versions []int32) {
 	for d := jute.NewDecoder(answer); jute.Op(d.Int()) == jute.OpSetData; {
 		d.Bool()
@@ -105,7 +106,7 @@ func versionsOf(answer []byte) (versions []int32) {
 	return versions
 }
 
-// Nor is a part of a transaction told what later parts have made of its node.
+// An operation of a multi does not return a later operation's version.
 func TestPartIsToldItsOwnVersion(t *testing.T) {
 	_, addr := serve(t, newFold(t, 1).raise(t, state.MultiLevel).backend(t), nil)
 	c := session(t, addr)
@@ -119,13 +120,13 @@ func TestPartIsToldItsOwnVersion(t *testing.T) {
 	}
 }
 
-// crowded is a node whose next write has a command of others before it, and one behind it.
+// contendedNode applies one command before its next write and one after, and records the write's Stat.
 type crowded struct {
 	*foldNode
-	bySnapshot bool // how it learns of all entries, and of their results
+	bySnapshot bool // entries and results arrive as snapshots
 	path       string
 	others     chan [2]*statepb.Command
-	made       chan ztree.Stat // what path was like between the write and the command behind it
+	made       chan ztree.Stat // the Stat of path immediately after the write
 }
 
 func newCrowded(t *testing.T, level uint32, bySnapshot bool, path string) (*crowded, string) {
@@ -174,7 +175,7 @@ func configure(typ, value string) *statepb.Command {
 		Entries: []*statepb.ConfigEntry{{Name: "k", Value: value}}}}}
 }
 
-// All of the Stat is what the write has made, whatever others do just before and after it.
+// A write returns exactly the Stat that it produced, despite concurrent writes.
 func TestWriteIsToldItsOwnStat(t *testing.T) {
 	const settings = `{"config": {"b": "\"", "a": "1"}, "version": 1}`
 	for _, learns := range []struct {
@@ -220,7 +221,8 @@ func TestWriteIsToldItsOwnStat(t *testing.T) {
 	}
 }
 
-// Snapshots of earlier builds do not have the Stat. Then the client is told none, as by a ZooKeeper that needs a snapshot.
+// Older releases' snapshots lack a write's Stat. The outcome is then reported as unknown, as when a
+// ZooKeeper server installs a snapshot.
 func TestStatThatNoSnapshotHasIsNotGuessed(t *testing.T) {
 	const path = "/config/topics/t"
 	for _, inMulti := range []bool{false, true} {
@@ -242,7 +244,7 @@ func TestStatThatNoSnapshotHasIsNotGuessed(t *testing.T) {
 	}
 }
 
-// A write that changes nothing is told the Stat of the data that it has written.
+// A write that changes nothing returns the topic's version at that point of the multi.
 func TestSamePartitionsAreToldTheirVersion(t *testing.T) {
 	const topic, one, two, three = "/brokers/topics/t", `{"partitions":{"0":[1,2]}}`, `{"partitions":{"0":[1,2],"1":[1]}}`, `{"partitions":{"0":[1,2],"1":[1],"2":[1]}}`
 	_, addr := newCrowded(t, state.MultiLevel, false, topic)
@@ -252,7 +254,7 @@ func TestSamePartitionsAreToldTheirVersion(t *testing.T) {
 	}
 }
 
-// Replicas are moved between the plan of a write and its turn in the log. The version that it names is the topic's no more.
+// A reassignment between planning and applying a conditional write makes it fail with BADVERSION.
 func TestTopicIsNotWrittenAtAnOldVersion(t *testing.T) {
 	const topic = "/brokers/topics/t"
 	part := jute.Part{Op: jute.OpSetData, Record: &jute.SetDataRequest{Path: topic, Data: []byte(`{"partitions":{"0":[1,2],"1":[3]}}`)}}

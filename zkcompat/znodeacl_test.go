@@ -9,7 +9,8 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 )
 
-// Every operation with every set of permissions, by a stranger, the owner and the super user, here and at ZooKeeper 3.9.5.
+// Compares every operation and permission set with ZooKeeper 3.9.5, for an unauthorized client, the
+// owner and the super user.
 func TestListsLikeZooKeeper(t *testing.T) {
 	const superDigest = "super:D/InIHSb7yEEbrWz8b9l71RjZJU=" // of super:test
 	for _, skip := range []string{"no", "yes"} {
@@ -34,7 +35,7 @@ func TestListsLikeZooKeeper(t *testing.T) {
 	}
 }
 
-// tryAll has the owner make a node on which he alone has some permissions, and somebody try everything with it.
+// tryAll creates a znode that grants perms only to owner, and tries every operation as who.
 func tryAll(w *twins, owner, who *pair, path string, perms int32) {
 	w.call(owner, jute.OpCreate, createReq(path, nil, 0))
 	w.call(owner, jute.OpCreate, createReq(path+"/old", nil, 0))
@@ -59,7 +60,7 @@ func tryAll(w *twins, owner, who *pair, path string, perms int32) {
 	}
 }
 
-// The root is Kafka's, but its list says who makes and deletes the topmost znodes. So not everybody may change it.
+// The root's ACL controls top-level znodes, so changing it requires that ACL's admin permission.
 func TestListOfTheRootGuardsItself(t *testing.T) {
 	t.Parallel()
 	_, addr := serve(t, newFold(t, 1).raise(t, state.MaxLevel).backend(t), func(c *zkcompat.Config) { c.Chroots = []string{"/kafka"} })

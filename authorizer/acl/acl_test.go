@@ -12,7 +12,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// drawn is a random choice from few, so that questions often meet lists.
+// generator draws from small sets, so that requests often match ACLs.
 type drawn struct{ *rand.Rand }
 
 func draw[T any](d drawn, from ...T) T { return from[d.IntN(len(from))] }
@@ -32,7 +32,7 @@ func (d drawn) lists() map[Pattern][]Entry {
 	return lists
 }
 
-// judged is the answer as one would give it who reads all lists from the first to the last line.
+// referenceAllowed decides by scanning every ACL.
 func judged(p *Policy, lists map[Pattern][]Entry, c Client, op kmsg.ACLOperation, typ kmsg.ACLResourceType, name string) bool {
 	implied := map[kmsg.ACLOperation]string{kmsg.ACLOperationDescribe: "READ WRITE DELETE ALTER", kmsg.ACLOperationDescribeConfigs: "ALTER_CONFIGS"}[op]
 	found, yes, no := false, false, false
@@ -74,7 +74,7 @@ func TestDecisionsAreThoseOfAPlainReading(t *testing.T) {
 		if got {
 			allowed++
 		}
-		// Whoever may do it to one resource may do it somewhere, unless it is only for want of lists.
+		// Allowed implies AllowedSomewhere, unless access is granted only because no ACL exists.
 		if got && !p.Open && (op == kmsg.ACLOperationWrite || op == kmsg.ACLOperationCreate) && !p.AllowedSomewhere(r, c, op, typ) {
 			t.Fatalf("%+v may %s %s %s, but AllowedSomewhere is false, with %+v and\n%+v", c, op, typ, name, p, lists)
 		}
@@ -123,7 +123,7 @@ func TestZnodesAreReadAsWritten(t *testing.T) {
 	}
 }
 
-// FuzzDecode: whatever clients write there, a list that is read is the one that is written.
+// FuzzDecode checks that any ACL that decodes survives a round trip.
 func FuzzDecode(f *testing.F) {
 	f.Add([]byte(`{"version":1,"acls":[{"principal":"User:a","permissionType":"Deny","operation":"Read","host":"*"}]}`))
 	f.Fuzz(func(t *testing.T, data []byte) {
@@ -137,7 +137,7 @@ func FuzzDecode(f *testing.F) {
 	})
 }
 
-// Lists from Kafka have addresses of IPv6 as Java writes them. One that denies has to count, however it is written.
+// ACLs migrated from Kafka spell IPv6 addresses as Java does. A deny must match in any spelling.
 func TestAddressesCountHoweverTheyAreWritten(t *testing.T) {
 	for _, c := range []struct {
 		listed, client string

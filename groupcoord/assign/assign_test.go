@@ -11,7 +11,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// Both assignors give each partition to one of its readers; uniform evenly, and without moving what need not move.
+// Both assignors give each partition to one subscriber. With equal subscriptions, uniform is also
+// balanced and sticky.
 func TestAssignors(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		partitions := map[id.TopicID][]int32{}

@@ -10,7 +10,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// Each partition that somebody reads has a member, each member that reads one has one, nobody has what it does not read, and nothing moves without need.
+// Every subscribed partition has a member, and every subscriber a partition. Members get only their
+// own topics, and the assignment is stable.
 func TestShared(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		partitions, readers := map[id.TopicID]int32{}, map[id.TopicID]int{}

@@ -11,7 +11,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// Each task has one worker, evenly, and copies in other processes; and when a worker comes or goes, the others keep what they need not give up.
+// Active tasks are balanced, standbys are in other processes, and stateful tasks stay in place when
+// another worker leaves.
 func TestTasks(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		var work []Work
@@ -46,7 +47,7 @@ func TestTasks(t *testing.T) {
 			}
 			return out
 		}
-		for _, w := range left { // one without state may have to make room for others with it
+		for _, w := range left { // stateless tasks may move to balance stateful ones
 			had, has := withState(w.Has.Active), withState(next[w.ID].Active)
 			for _, t := range had {
 				if !has.Has(t.Task) && len(has) > len(had) {

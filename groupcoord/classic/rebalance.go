@@ -88,7 +88,7 @@ func (c *Protocol) Complete(g *group.Group) {
 	switch {
 	case len(members) == 0:
 		if len(g.Members()) == 0 && g.Draft == nil {
-			g.Rebalance = nil // whoever began it has gone
+			g.Rebalance = nil // the member that triggered it has left
 			c.WatchUnused(g)
 			return
 		}

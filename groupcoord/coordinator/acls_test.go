@@ -19,7 +19,7 @@ import (
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// An expression means the topics that its member may see: he hears nothing of the others, and keeps their partitions from nobody. That follows the lists.
+// A regex subscription matches only topics that its member may describe, and follows ACL changes.
 func TestRegexesMatchOnlyAuthorizedTopics(t *testing.T) {
 	const grant = "/kafka-acl/Topic/secret"
 	granted := func(v *state.View) bool { _, ok := v.Znode(grant); return ok }
@@ -57,8 +57,7 @@ func TestRegexesMatchOnlyAuthorizedTopics(t *testing.T) {
 	settled("b may not see it any more", "secret:0,1,2,3", "open:0,1")
 }
 
-// The lists are looked up once for all topics. When they change meanwhile, another look costs as much as to read all of them, and every group waits for the
-// coordinator.
+// Each lookup may parse all ACLs while every group waits, so it must not be repeated per topic.
 func TestACLsAreLookedUpOnceForAllTopics(t *testing.T) {
 	looked := 0
 	s := newStory(t, core.Config{InitialDelay: -1, Settle: -1, Sees: func(*state.View, acl.Client) func(string) bool {
@@ -78,7 +77,7 @@ func TestACLsAreLookedUpOnceForAllTopics(t *testing.T) {
 	}
 }
 
-// costlyFor is an expression that is too complex for the topics that begin with some letters, and cheap for the others.
+// costlyFor returns a regex that exceeds the matching budget only for topics with the given prefix.
 func costlyFor(beginning string) string { return beginning + strings.Repeat(".?", 12_000) + "x|open" }
 
 // seesNoSecret hides a topic from all but one principal.
@@ -86,7 +85,7 @@ func seesNoSecret(_ *state.View, who acl.Client) func(string) bool {
 	return func(topic string) bool { return topic != "secret-topic" || who.Principal == "User:a" }
 }
 
-// Whether an expression is refused tells nothing of hidden topics, also when somebody who sees them has brought the same.
+// Rejecting a costly regex must not reveal hidden topics, even if an authorized client used the same one.
 func TestCostTellsNothingOfHiddenTopics(t *testing.T) {
 	s := newLargeWith(t, core.Config{Sees: seesNoSecret}, "", state.PartsLevel)
 	s.grow("open", 1)
@@ -105,7 +104,8 @@ func TestCostTellsNothingOfHiddenTopics(t *testing.T) {
 	}
 }
 
-// What consumers by ZooKeeper may see is not known. With an authorizer, nobody is refused for what their expressions cost.
+// The permissions of ZooKeeper-based consumers may be unknown. With an authorizer, the cost of
+// their filters therefore causes no rejection.
 func TestCostOfOldConsumersTellsNothingOfHiddenTopics(t *testing.T) {
 	for _, hides := range []bool{false, true} {
 		w := newMixedGroup(t)
@@ -127,7 +127,8 @@ func TestCostOfOldConsumersTellsNothingOfHiddenTopics(t *testing.T) {
 	}
 }
 
-// hide has an authorizer keep topics from the consumers by ZooKeeper. Their registrations say who they are, or not, as below state.WriterLevel.
+// hide hides topics from the ZooKeeper-based consumers. If known, registrations record their
+// principal, as they do from state.WriterLevel on.
 func (w *mixedGroup) hide(known bool, topics ...string) {
 	w.hidden = map[string]bool{}
 	for _, t := range topics {
@@ -145,7 +146,8 @@ func (w *mixedGroup) hide(known bool, topics ...string) {
 	w.failover()
 }
 
-// An old consumer fails at a placeholder with a topic that it may not see, and would learn its name. Round-robin deals otherwise with such a topic, too.
+// A placeholder must not subscribe to a hidden topic: that would leak its name, fail the old
+// consumers' rebalance and shift their round-robin assignment.
 func TestFiltersInMixedGroupsMeanNoHiddenTopics(t *testing.T) {
 	for _, deals := range predict.AnyAssignor.List() {
 		for _, known := range []bool{false, true} {
@@ -160,7 +162,7 @@ func TestFiltersInMixedGroupsMeanNoHiddenTopics(t *testing.T) {
 				old.start()
 				w.pass(3 * time.Second)
 				m := w.consumer("M1", "open")
-				if known { // else all members need the same rights
+				if known { // otherwise all members need the same permissions
 					m.topics = append(m.topics, "z-secret")
 				}
 				m.start()
@@ -173,7 +175,8 @@ func TestFiltersInMixedGroupsMeanNoHiddenTopics(t *testing.T) {
 	}
 }
 
-// A topic that the old consumers may see no more goes to the members that do, though its directory of owners stays. A new coordinator knows who they are.
+// A topic that becomes hidden from the ZooKeeper-based consumers moves to the other members, even
+// after a failover and although its owners directory remains.
 func TestMixedGroupsFollowACLChanges(t *testing.T) {
 	w := newMixedGroup(t)
 	w.hide(true)
@@ -194,7 +197,7 @@ func TestMixedGroupsFollowACLChanges(t *testing.T) {
 	w.want(t, "after revocation", "M1 open[1] small[0]; g_x open[0]")
 }
 
-// Who may describe the group reads its history.
+// Describe on the group is enough to read its rebalance history.
 func TestHistoryNamesNoHiddenTopic(t *testing.T) {
 	w := newMixedGroup(t)
 	w.check = func() {}
@@ -205,7 +208,7 @@ func TestHistoryNamesNoHiddenTopic(t *testing.T) {
 	old.start()
 	old.paused = true
 	w.apply(&pb.Command{Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: "/consumers/g/owners/open"}}})
-	for n := range int32(30) { // while it claims, the generation is not given up
+	for n := range int32(30) { // steady claims keep the generation open until its time limit
 		w.apply(&pb.Command{Origin: old.origin(), Body: &pb.Command_ClaimOwner{ClaimOwner: &pb.ClaimOwner{Group: "g", Topic: "open", Name: fmt.Sprint(n), Partition: n, Ephemeral: true}}})
 		w.pass(500 * time.Millisecond)
 	}

@@ -26,7 +26,8 @@ import (
 
 var update = flag.Bool("update", false, "rewrite the expected output of the scripts in testdata")
 
-// stage drives a coordinator over a real state: what is proposed is applied at once, unless it is held.
+// harness drives a Coordinator on the real metadata state machine with a manual clock. Proposals
+// are applied immediately, or queued until release if hold is set.
 type stage struct {
 	t           testing.TB
 	cfg         core.Config
@@ -43,13 +44,13 @@ type stage struct {
 	names   map[core.RequestID]string
 	asked   map[core.RequestID]time.Duration
 	hold    bool
-	lose    string // what becomes of the next proposal: applied or dropped, its outcome unknown
+	lose    string // "applied" or "dropped": the next proposal's fate, reported as unknown
 	held    []core.Action
 	entry   int // the largest command that fits into an entry of the log
 	inParts int // commands that were larger
 	out     bytes.Buffer
 	members map[string]string // id by name
-	gens    map[string]int32  // newest generation that a name was told
+	gens    map[string]int32  // latest generation received, by client name
 	onReply func(name string, r core.Request, resp kmsg.Response, res *pb.Result)
 	onApply func(*state.View, []state.Change)
 	counted map[string]int // rebalances by kind and reason
@@ -89,7 +90,7 @@ func (s *stage) apply(c *pb.Command) *pb.Result {
 	return a.Settled[0].Result
 }
 
-// waits reports whether a request of somebody is not answered.
+// waits reports whether a client has a pending request.
 func (s *stage) waits(name string) bool {
 	for r := range s.open {
 		if s.names[r] == name {
@@ -151,7 +152,7 @@ func (s *stage) settle(a core.Action) {
 	s.act(coordinator.Settled(s.s.View(), a.Request, res, s.now-s.start))
 }
 
-// propose has a command of the coordinator applied as raftmeta does it: one that is too large for an entry in parts, if the cluster knows them.
+// propose applies a command as raftmeta does: a large one is split if the feature level allows it.
 func (s *stage) propose(c *pb.Command) (res *pb.Result) {
 	if proto.Size(c) <= s.entry {
 		return s.apply(c)
@@ -205,7 +206,7 @@ func (s *stage) advance(d time.Duration) {
 	}
 }
 
-// failover begins a new term: the nodes repeat what is parked.
+// failover starts a new term and retries the pending requests.
 func (s *stage) failover() {
 	s.hold, s.held = false, nil
 	s.term++
@@ -234,7 +235,7 @@ func (s *stage) ask(name string, r core.Request) core.RequestID {
 	return r.ID
 }
 
-// commitAs commits as a broker does, past the coordinator.
+// commitAs applies a commit and then notifies the coordinator, as a broker does.
 func (s *stage) commitAs(name string, c *pb.CommitOffsets) {
 	r := core.Request{Command: &pb.Command{Term: uint64(s.term), Body: &pb.Command_CommitOffsets{CommitOffsets: c}}}
 	res := s.apply(r.Command)
@@ -301,7 +302,7 @@ func (s *stage) reply(name string, r core.Request, a core.Action) {
 	}
 }
 
-// line is one line of a story: a verb, a name, and key=value.
+// line is one line of a script: a command, a client name and key=value arguments.
 type line struct {
 	verb, name string
 	kv         map[string]string
@@ -442,7 +443,7 @@ func (s *stage) tell(l line) {
 			s.t.Fatal(err)
 		}
 		s.advance(d)
-	case "freeze": // the process stands still
+	case "freeze": // time passes without timers firing
 		d, _ := time.ParseDuration(l.name)
 		s.now += d
 	case "wake":
@@ -469,8 +470,8 @@ func (s *stage) tell(l line) {
 	}
 }
 
-// stories runs the files of a folder: lines that say what happens, and after each one, after >, what comes of it. begin sets the
-// stage by the whole text; what it returns does what a line says and tells what came of it.
+// runScripts runs golden files of commands, each followed by its expected output on lines that
+// start with ">". begin receives the file's text and returns a function that executes one command.
 func stories(t *testing.T, pattern string, begin func(t *testing.T, text string) func(line) string) {
 	files, err := filepath.Glob(pattern)
 	if err != nil || len(files) == 0 {
@@ -506,7 +507,7 @@ func stories(t *testing.T, pattern string, begin func(t *testing.T, text string)
 	}
 }
 
-// said is what was written since it was asked last.
+// takeOutput returns and clears the transcript.
 func (s *stage) said() string {
 	defer s.out.Reset()
 	return s.out.String()
@@ -526,7 +527,7 @@ func TestStories(t *testing.T) {
 	})
 }
 
-// Who brings more metadata than the group's row can hold is refused, with the reason; the others go on.
+// A member whose metadata exceeds the group's limit is rejected with a reason. Others are unaffected.
 func TestMembersThatTellTooMuch(t *testing.T) {
 	s := newStage(t, core.Config{InitialDelay: -1})
 	join := func(name string, kib int) {
@@ -542,7 +543,7 @@ func TestMembersThatTellTooMuch(t *testing.T) {
 	join("b", 300)
 	join("c", 300)
 	join("a", 300)
-	join("a", 600) // a member too
+	join("a", 600) // an existing member cannot grow either
 	s.tell(parse("sync a assign=a:0,b:1"))
 	said := s.said()
 	for _, name := range []string{"huge", "c", "a"} {
@@ -558,7 +559,7 @@ func TestMembersThatTellTooMuch(t *testing.T) {
 	}
 }
 
-// Each rebalance is counted once, by whose members it was and why.
+// Each rebalance is counted once, by group type and cause.
 func TestRebalancesAreCounted(t *testing.T) {
 	s := newStory(t, core.Config{InitialDelay: -1, Settle: -1})
 	s.grow("t", 2)

@@ -18,8 +18,8 @@ import (
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// reader is a client of a group that is rolled between the classic and the consumer protocol: it reads what it was told to read until
-// it has given it up.
+// rollingConsumer simulates a consumer that may restart with either the classic or the consumer
+// protocol. It reads its partitions until it has revoked them.
 type reader struct {
 	name, instance string
 	classic        bool
@@ -29,27 +29,27 @@ type reader struct {
 	epoch   int32 // or generation
 	phase   phase
 	asked   kmsg.Request
-	full    bool            // the next heartbeat tells everything
-	told    map[string]bool // topic/partition: as it was told last
+	full    bool            // the next heartbeat includes all fields
+	told    map[string]bool // latest assignment received, as topic/partition
 	reads   map[string]bool // what it reads now
 	leads   map[string][]string
 	revoked bool
 	leader  bool
-	seen    int // partitions that there were when it last led; another number has it ask for a rebalance
+	seen    int // partition count when it last assigned; a change triggers a rejoin
 }
 
 func (x *reader) reset() {
 	x.epoch, x.phase, x.told, x.reads, x.full, x.asked, x.leads = 0, isIdle, nil, map[string]bool{}, true, nil, nil
 }
 
-// flock is several readers at one coordinator.
+// kafkaGroup is a harness with topics and simulated Kafka-protocol consumers.
 type kafkaGroup struct {
 	*stage
 	rt      *rapid.T
 	readers []*reader
 	topics  map[string]int32
 	highest int32
-	epochs  map[string]int32 // highest that a member was told, by id
+	epochs  map[string]int32 // highest epoch received, by member ID
 	makers  int
 }
 
@@ -107,7 +107,7 @@ func (s *stage) must(c *pb.Command) {
 	}
 }
 
-// broker makes a broker for topics to live on.
+// broker registers broker 1.
 func (s *stage) broker() {
 	s.must(&pb.Command{Body: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{DirectoryId: "d", Nonce: "n", WantedId: 1, MinLevel: 1, MaxLevel: 1,
 		Endpoints: []*pb.Endpoint{{Listener: "PLAINTEXT", Host: "h", Port: 1}}}}})
@@ -122,7 +122,7 @@ func (f *kafkaGroup) name(t id.TopicID) string {
 
 func key(topic string, n int32) string { return fmt.Sprintf("%s/%d", topic, n) }
 
-// split makes topics and partitions of keys.
+// split groups topic/partition keys by topic.
 func split(set map[string]bool) map[string][]int32 {
 	out := map[string][]int32{}
 	for k := range set {
@@ -172,7 +172,7 @@ func (x *reader) in() *string {
 	return &x.instance
 }
 
-// settle gives up what a reader was told to give up and takes what it was given.
+// settle makes a consumer adopt its latest assignment.
 func (f *kafkaGroup) settle(x *reader) {
 	if x.told != nil {
 		x.reads = map[string]bool{}
@@ -248,7 +248,7 @@ func (f *kafkaGroup) sync(x *reader) {
 	f.kafka(x.name, req)
 }
 
-// lead is what a leader decides: in turn, and of a partition that another member says it owns, nothing yet.
+// lead assigns round-robin. A cooperative leader withholds partitions that another member still owns.
 func (f *kafkaGroup) lead(x *reader, members []kmsg.JoinGroupResponseMember) {
 	owner, all := map[string]string{}, []string{}
 	for _, m := range members {
@@ -283,7 +283,7 @@ func (f *kafkaGroup) lead(x *reader, members []kmsg.JoinGroupResponseMember) {
 	}
 }
 
-// fault is what clients do on an error; it reports whether there was one.
+// handleError reacts to an error code as a client would, and reports whether it is nonzero.
 func (f *kafkaGroup) fault(x *reader, code int16) bool {
 	switch code {
 	case 0:
@@ -312,7 +312,7 @@ func (f *kafkaGroup) fault(x *reader, code int16) bool {
 func (f *kafkaGroup) hear(name string, r core.Request, resp kmsg.Response, _ *pb.Result) {
 	i := slices.IndexFunc(f.readers, func(x *reader) bool { return x.name == name })
 	if i < 0 || r.Kafka == nil || f.readers[i].asked != r.Kafka.Body {
-		return // of a former life
+		return // sent before a restart
 	}
 	x := f.readers[i]
 	x.asked = nil
@@ -371,7 +371,8 @@ func (f *kafkaGroup) hear(name string, r core.Request, resp kmsg.Response, _ *pb
 	f.check()
 }
 
-// check: no partition is read, or may be, by two members of the group; generations only rise; the row holds for what it has told.
+// check verifies that no partition has two readers, generations never decrease, and the metadata
+// covers every assignment sent.
 func (f *kafkaGroup) check() {
 	row := f.row()
 	if row == nil {
@@ -400,7 +401,7 @@ func (f *kafkaGroup) check() {
 	for _, x := range f.readers {
 		m := row.Member(x.id)
 		if m == nil || x.id == "" {
-			continue // it was taken out and has not heard of it: what it commits is refused
+			continue // removed but not yet aware of it; its commits are rejected
 		}
 		set := map[string]bool{}
 		for k := range x.reads {
@@ -424,11 +425,11 @@ func (f *kafkaGroup) check() {
 func (f *kafkaGroup) fate() {
 	x := rapid.SampledFrom(f.readers).Draw(f.rt, "who")
 	switch rapid.IntRange(0, 19).Draw(f.rt, "fate") {
-	case 0: // the process ends without a word and starts anew
+	case 0: // crash and restart
 		f.tell(line{verb: "cancel", name: x.name})
 		x.reset()
 		x.id = f.newID(x)
-	case 1: // and with the other protocol
+	case 1: // restart with the other protocol
 		f.tell(line{verb: "cancel", name: x.name})
 		x.reset()
 		x.classic = !x.classic
@@ -486,8 +487,8 @@ func (f *kafkaGroup) leave(x *reader) {
 	x.id = f.newID(x)
 }
 
-// Whatever readers of both protocols, the clock, topics and coordinators do: nothing is read by two at a time, epochs only rise; and
-// when the faults end, each partition soon has one reader, evenly.
+// Under random faults and protocol switches, no partition has two readers and epochs never
+// decrease. Once the faults stop, the group converges on a balanced assignment.
 func TestConsumerGroups(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		f := newKafkaGroup(t, rt)

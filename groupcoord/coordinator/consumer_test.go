@@ -19,7 +19,7 @@ import (
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// story is a stage on which consumer groups live: its members remember their epoch and what they were told.
+// consumerScript runs scripts for consumer groups (KIP-848), tracking each member's epoch and assignment.
 type story struct {
 	*kafkaGroup
 	epoch map[string]int32
@@ -34,7 +34,7 @@ func newStory(t *testing.T, cfg core.Config) *story {
 	return s
 }
 
-// partitions are written as t:0,1;u:2 and - for none.
+// text formats partitions as t:0,1;u:2, or - for none.
 func (s *story) text(ps []kmsg.ConsumerGroupHeartbeatRequestTopic) string {
 	var out []string
 	for _, t := range ps {
@@ -107,19 +107,19 @@ func (s *story) heard(name string, _ core.Request, resp kmsg.Response, _ *pb.Res
 	}
 }
 
-// tell knows, beside the verbs of classic stories:
+// exec adds these commands to those of harness.exec:
 //
-//	topic t n=4            a topic is made, or grows
+//	topic t n=4            create or grow a topic
 //	unheard t n=4          the same while there is no coordinator
-//	config k is=v          a setting of the group; beats then tell the interval
-//	beat a [reads=t,u] [regex=...] [owns=t:0,1] [epoch=1] [as=instance] [assignor=range]   a heartbeat; owns=told: what it was told last
+//	config k is=v          set a group configuration
+//	beat a [reads=t,u] [regex=...] [owns=t:0,1] [epoch=1] [as=instance] [assignor=range]   a heartbeat; owns=told: its latest assignment
 //	enter d reads=t [owns=t:0]   a classic member joins, in version 9
-//	row                    what the state says
+//	row                    print the group's metadata
 func (s *story) tell(l line) {
 	switch l.verb {
 	case "topic":
 		s.grow(l.name, int32(l.num("n", 1)))
-	case "unheard": // a topic that is made, or grows, while there is no coordinator
+	case "unheard":
 		coordinator := s.coordinator
 		s.coordinator = nil
 		s.grow(l.name, int32(l.num("n", 1)))
@@ -197,7 +197,7 @@ func (s *story) show() {
 	}
 }
 
-// Each file is a story; see stories.
+// See runScripts for the file format.
 func TestConsumerStories(t *testing.T) {
 	stories(t, "testdata/consumer/*.txt", func(t *testing.T, text string) func(line) string {
 		cfg := core.Config{InitialDelay: -1, Settle: -1}
@@ -212,7 +212,7 @@ func TestConsumerStories(t *testing.T) {
 	})
 }
 
-// Thirty members that start at once are settled within three seconds, of either protocol, with the settings that are the default.
+// With default settings, thirty members that start together converge within three seconds.
 func TestThirtyMembersSettle(t *testing.T) {
 	for _, classic := range []bool{true, false} {
 		t.Run(fmt.Sprintf("classic %v", classic), func(t *testing.T) {
@@ -255,8 +255,8 @@ func TestThirtyMembersSettle(t *testing.T) {
 	}
 }
 
-// A request with texts that are none, or too long for the clients that may ask who is in the group, is refused before it can spoil a put of the
-// group, or an answer.
+// Strings that are invalid UTF-8 or too long for DescribeGroups are rejected before they can break
+// a group update or a response.
 func TestTextsThatNobodyCanBeTold(t *testing.T) {
 	long := strings.Repeat("x", state.MaxText+1)
 	for _, bad := range []string{"\xff", long} {
@@ -283,18 +283,18 @@ func TestTextsThatNobodyCanBeTold(t *testing.T) {
 		for _, join := range joins[:4] {
 			s.kafka("c", join)
 		}
-		s.ask("d", core.Request{Kafka: &core.KafkaRequest{Body: joins[4], ClientID: long}}) // of which its id would be made
+		s.ask("d", core.Request{Kafka: &core.KafkaRequest{Body: joins[4], ClientID: long}}) // becomes part of the member ID
 		every, matches := ".*", *beat
 		matches.MemberID, matches.SubscribedTopicNames, matches.SubscribedTopicRegex = "e", nil, &every
-		s.ask("e", core.Request{Kafka: &core.KafkaRequest{Body: &matches, Client: acl.Client{Principal: bad}}}) // which is kept with an expression
+		s.ask("e", core.Request{Kafka: &core.KafkaRequest{Body: &matches, Client: acl.Client{Principal: bad}}}) // stored with a regex subscription
 		if row := s.row(); len(row.Members) != 1 || len(s.open) > 0 {
 			t.Fatalf("%.5q: %d members, %d requests open\n%s", bad, len(row.Members), len(s.open), s.out.String())
 		}
 	}
 }
 
-// alone has members by Kafka's protocols take everything, whatever consumers by ZooKeeper have.
-type alone struct{ looked int } // topics that were looked at
+// noOthers offers all partitions to Kafka-protocol members, ignoring ZooKeeper-based owners.
+type alone struct{ looked int } // number of topics examined
 
 func (a *alone) Partitions(_ string, t *state.Topic) []int32 {
 	a.looked++
@@ -304,7 +304,7 @@ func (*alone) Free(string, id.TopicID, int32) bool { return true }
 func (*alone) Refusal(string) string               { return "" }
 func (*alone) Assigns(string) bool                 { return false }
 
-// A topic concerns the groups that read it. Others are not looked at: with thousands of topics that takes long.
+// A topic change replans only the groups that subscribe to it, since planning is expensive.
 func TestATopicConcernsItsReaders(t *testing.T) {
 	s := newStory(t, core.Config{InitialDelay: -1, Settle: -1})
 	others := &alone{}
@@ -330,8 +330,9 @@ func TestATopicConcernsItsReaders(t *testing.T) {
 	}
 }
 
-// A put that the state refuses though nothing has changed is decided again with pauses, and not for ever: its member is told to look for the
-// coordinator again. (The two disagree here because the test's engine gives what a znode consumer owns.)
+// A group update that Apply keeps rejecting is retried with back-off, until the member gets
+// COORDINATOR_NOT_AVAILABLE. noOthers provokes that by assigning a partition that has an owner
+// znode.
 func TestARefusedPutIsNotRepeatedForEver(t *testing.T) {
 	s := newStory(t, core.Config{InitialDelay: -1, Settle: -1})
 	s.coordinator.Others = &alone{}
@@ -350,8 +351,8 @@ func TestARefusedPutIsNotRepeatedForEver(t *testing.T) {
 	}
 }
 
-// However often the coordinator's process stands still: who sends heartbeats is never taken out for it, and who is dead goes in its session
-// timeout, the time for one heartbeat, and the time that the process stood still.
+// Stalls of the coordinator's process never expire a live member. A dead one expires within its
+// session timeout plus a heartbeat interval and the stalls.
 func TestSessionsDuringAProcessStall(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		w := newMixedGroup(t)
@@ -371,7 +372,7 @@ func TestSessionsDuringAProcessStall(t *testing.T) {
 			d := time.Duration(rapid.IntRange(0, 20_000).Draw(rt, "stalls for ms")) * time.Millisecond
 			stood += d
 			w.now += d
-			w.expire() // before anybody is heard
+			w.expire() // timers fire before any heartbeat arrives
 			if w.row().Member(was) == nil {
 				rt.Fatalf("a live member was removed after a stall of %s\n%s", d, w.out.String())
 			}

@@ -13,7 +13,7 @@ import (
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// meeting is what members of all kinds may ask of one group. All call themselves m.
+// protocolRequests are requests of all group protocols, for the same group and member ID.
 var meeting = []struct {
 	name string
 	do   func(*threads)
@@ -44,7 +44,7 @@ func consumerBeat(epoch int32) *kmsg.ConsumerGroupHeartbeatRequest {
 		SubscribedTopicNames: []string{"t"}, Topics: []kmsg.ConsumerGroupHeartbeatRequestTopic{}}
 }
 
-// threadBeat is of a thread that works on some partitions of t.
+// threadBeat returns the heartbeat of a stream thread that runs the given tasks of topic t.
 func threadBeat(epoch int32, has ...int32) *kmsg.StreamsGroupHeartbeatRequest {
 	req := &kmsg.StreamsGroupHeartbeatRequest{Version: 1, Group: "g", MemberID: "m", MemberEpoch: epoch, RebalanceTimeoutMillis: 20_000, ProcessID: new("p"),
 		ActiveTasks: []kmsg.TaskIDs{}, StandbyTasks: []kmsg.TaskIDs{}, WarmupTasks: []kmsg.TaskIDs{}}
@@ -58,7 +58,7 @@ func threadBeat(epoch int32, has ...int32) *kmsg.StreamsGroupHeartbeatRequest {
 	return req
 }
 
-// newMeeting has a topic t, and a coordinator that knows all kinds of members.
+// newAllProtocols returns a fixture with topic t, at a feature level that enables all protocols.
 func newMeeting(t *testing.T, cfg core.Config) *threads {
 	s := newThreads(t, cfg)
 	s.must(&pb.Command{Body: &pb.Command_RaiseLevel{RaiseLevel: &pb.RaiseLevel{Level: state.MaxLevel}}})
@@ -68,8 +68,8 @@ func newMeeting(t *testing.T, cfg core.Config) *threads {
 	return s
 }
 
-// Applications of several kinds may have the same group id by mistake, and start together. Whatever they ask in whichever order, each is answered, no change
-// of the group is refused, and nothing stays when they have gone.
+// Applications with different protocols may share a group ID by mistake. In any order, all requests
+// are answered, Apply rejects no update, and no members are left behind.
 func TestFamiliesMeetInOneGroup(t *testing.T) {
 	n := len(meeting)
 	for _, gathered := range []bool{true, false} {
@@ -80,7 +80,7 @@ func TestFamiliesMeetInOneGroup(t *testing.T) {
 			}
 			s := newMeeting(t, cfg)
 			s.hold = true
-			if !gathered { // then they wait behind a change that leaves the group empty
+			if !gathered { // queues the requests behind an update that empties the group
 				s.kafka("first", consumerBeat(0))
 				s.kafka("first", consumerBeat(-1))
 			}
@@ -98,7 +98,7 @@ func TestFamiliesMeetInOneGroup(t *testing.T) {
 	}
 }
 
-// What classic members ask does nothing to a streams group, as at Kafka.
+// As in Kafka, classic requests do not affect a streams group.
 func TestStreamsGroupKnowsNoClassicMembers(t *testing.T) {
 	s := newThreads(t, core.Config{})
 	s.grow("t", 2)
@@ -111,7 +111,7 @@ func TestStreamsGroupKnowsNoClassicMembers(t *testing.T) {
 	s.want(s.beat("m", "t", 0, 2), "epoch 2, tasks 0")
 }
 
-// The time that classic members had for their SyncGroup ends with them. A deadline that stayed would have the coordinator spin.
+// The SyncGroup deadline is cleared with the classic members, or the coordinator would spin on it.
 func TestTimeForSyncEndsWithClassicMembers(t *testing.T) {
 	s := newMeeting(t, core.Config{InitialDelay: -1, Settle: -1})
 	s.hold = true

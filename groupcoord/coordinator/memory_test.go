@@ -13,10 +13,10 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// mostKept is what sessions may keep with such a max.metadata.bytes.
+// sessionBudget is the memory limit of sessions when max.metadata.bytes is maxMetadata.
 const maxMetadata, mostKept = 16 << 20, 1 << 20
 
-// joinAs sends a JoinGroup of a version in which new members come twice. nil: it waits.
+// joinAs sends JoinGroup v5, which requires a member ID (KIP-394). The response is nil while pending.
 func (s *large) joinAs(who acl.Client, client, group, member string, data []byte) (core.RequestID, *kmsg.JoinGroupResponse) {
 	req := kmsg.NewPtrJoinGroupRequest()
 	req.Version, req.Group, req.MemberID, req.ProtocolType, req.SessionTimeoutMillis, req.RebalanceTimeoutMillis = 5, group, member, "consumer", 1_800_000, 60_000
@@ -29,7 +29,7 @@ func (s *large) joinAs(who acl.Client, client, group, member string, data []byte
 	return id, resp
 }
 
-// Ids that nobody uses have a bound over all groups. Who asks for most loses his, and the others join.
+// Pending member IDs are bounded across groups. Those of the heaviest client are evicted first.
 func TestUnusedMemberIDsAreBounded(t *testing.T) {
 	long := strings.Repeat("x", 32_000)
 	good := acl.Client{Principal: "User:good", Host: "h"}
@@ -80,7 +80,7 @@ func TestUnusedMemberIDsAreBounded(t *testing.T) {
 	}
 }
 
-// Each member of a streams group may say how far it is with each task. That has the same bound.
+// Task offsets reported by Streams members share that bound.
 func TestOffsetsOfTasksAreBounded(t *testing.T) {
 	const tasks, members = 200, 8
 	s := newLargeWith(t, core.Config{MaxMetadata: maxMetadata}, "", state.PartsLevel)
@@ -108,7 +108,7 @@ func TestOffsetsOfTasksAreBounded(t *testing.T) {
 	}
 }
 
-// When there is no room, a member that is there cannot tell more of itself either, though its group needs no new plan for it.
+// With metadata full, an existing member cannot grow its metadata, even if that needs no rebalance.
 func TestMembersThatAreThereDoNotGrow(t *testing.T) {
 	long := strings.Repeat("x", 10_000)
 	full := func(s *large) { s.coordinator.Config.MaxMetadata = s.s.View().ClientBytes() / 2 }
@@ -156,7 +156,7 @@ func TestMembersThatAreThereDoNotGrow(t *testing.T) {
 	})
 }
 
-// The history of a group grows with each rebalance and each refusal. It has no long ids, and it ends where there is no room.
+// The rebalance history truncates long IDs, and stops growing when metadata is full.
 func TestHistoryIsBounded(t *testing.T) {
 	s := newLargeWith(t, core.Config{}, "", state.PartsLevel)
 	long := strings.Repeat("x", 10_000)

@@ -9,9 +9,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// ---- mixed groups ----
-
-// apart holds what members by Kafka's protocol have against what consumers by ZooKeeper will claim, by what these are shown.
+// checkDisjoint fails if a Kafka-protocol member owns a partition that the published generation
+// assigns to a ZooKeeper-based consumer.
 func (w *mixedGroup) apart() {
 	w.oneOwner()
 	shown, _ := w.s.View().Legacy("g")
@@ -30,7 +29,7 @@ func (w *mixedGroup) apart() {
 	}
 }
 
-// Members by Kafka's protocol are given nothing that consumers by ZooKeeper will claim, though none of these owns it yet.
+// Kafka-protocol members get no partition that a ZooKeeper-based consumer has yet to claim.
 func TestNobodyIsGivenWhatOthersWillClaim(t *testing.T) {
 	w := newMixedGroup(t)
 	w.check = w.apart
@@ -53,7 +52,7 @@ func TestNobodyIsGivenWhatOthersWillClaim(t *testing.T) {
 	}
 }
 
-// slowModern is a member by Kafka's protocol that has everything and gives up nothing: it does not poll.
+// newStalledKafkaMember returns a group whose only member owns all partitions and has stopped polling.
 func slowModern(t *testing.T) *mixedGroup {
 	t.Helper()
 	w := newMixedGroup(t)
@@ -66,13 +65,13 @@ func slowModern(t *testing.T) *mixedGroup {
 	return w
 }
 
-// number is the generation that is published, 0 for none.
+// generationNumber returns the published generation, or 0.
 func (p *zkGroup) number() int32 {
 	g, _ := p.s.View().Legacy("g")
 	return g.Generation()
 }
 
-// published returns when the next generation was published.
+// awaitPublication runs until the next generation is published, and returns the time.
 func (w *mixedGroup) published(t *testing.T, limit time.Duration) time.Duration {
 	t.Helper()
 	before, begun := w.number(), w.now
@@ -85,9 +84,9 @@ func (w *mixedGroup) published(t *testing.T, limit time.Duration) time.Duration 
 	return w.now
 }
 
-// A generation waits for what members by Kafka's protocol are to give up, for as long as they may take or live.
+// A generation waits for Kafka-protocol members to revoke, up to their rebalance or session timeout.
 func TestMixedGenerationWaitsForMembers(t *testing.T) {
-	for dead, limit := range map[bool]time.Duration{false: time.Minute, true: 45 * time.Second} { // it heartbeats and does not poll; or it has not even heard
+	for dead, limit := range map[bool]time.Duration{false: time.Minute, true: 45 * time.Second} {
 		w := slowModern(t)
 		if dead {
 			w.modern("M1").kill()
@@ -100,7 +99,7 @@ func TestMixedGenerationWaitsForMembers(t *testing.T) {
 	}
 }
 
-// So it does when nobody waits for it any more: the client has gone away, and its session has not.
+// The generation is still published if the joining client disconnects but keeps its session.
 func TestMixedGenerationComesWithoutAJoin(t *testing.T) {
 	w := slowModern(t)
 	begun := w.now
@@ -115,7 +114,7 @@ func TestMixedGenerationComesWithoutAJoin(t *testing.T) {
 	}
 }
 
-// A join does not wait for those who claim longer than its bound, which counts from when the client asked first, at whatever coordinator.
+// A join's time limit includes the time it was held by earlier coordinators.
 func TestJoinIsBoundFromItsRequestOn(t *testing.T) {
 	w := newMixedGroup(t)
 	w.topic("t", 4)
@@ -132,7 +131,7 @@ func TestJoinIsBoundFromItsRequestOn(t *testing.T) {
 	}
 }
 
-// A consumer by ZooKeeper that leaves before it was ever shown leaves all to the others.
+// A ZooKeeper-based consumer that leaves before its first generation returns its share to the others.
 func TestMixedReplansWhenTheLastOneLeavesUnseen(t *testing.T) {
 	w := newMixedGroup(t)
 	w.topic("t", 4)
@@ -149,7 +148,7 @@ func TestMixedReplansWhenTheLastOneLeavesUnseen(t *testing.T) {
 	w.want(t, "alone again", "M1 t[0 1 2 3]")
 }
 
-// A consumer by ZooKeeper is not let in beside members that cannot share with it, whether they are in or are just joining.
+// A ZooKeeper-based consumer is rejected if current or joining members use an incompatible protocol.
 func TestNoConsumerBesideThoseThatCannotShare(t *testing.T) {
 	for _, c := range []struct {
 		name, protocolType string
@@ -184,7 +183,7 @@ func TestKafkaMemberTakesOverFromAnExpiredConsumer(t *testing.T) {
 	w.want(t, "alone", "M1 t[0 1 2 3]")
 }
 
-// A topic that grows, or is another one of the same name, is dealt out anew, whatever else there is to tell of the group.
+// Adding partitions redistributes a topic between both kinds of members.
 func TestLayoutFollowsTopics(t *testing.T) {
 	w := newMixedGroup(t)
 	w.topic("t", 4)

@@ -20,45 +20,45 @@ import (
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// town is a park with members by Kafka's protocols in the same group.
+// mixedGroup simulates a group with both ZooKeeper-based and Kafka-protocol members.
 type mixedGroup struct {
 	*zkGroup
 	moderns []*kafkaMember
 }
 
-// modern is a client by Kafka's protocols that does as real ones: by ConsumerGroupHeartbeat, or by JoinGroup (eager or cooperative).
+// kafkaMember simulates a client of the consumer protocol or the classic one (eager or cooperative).
 type kafkaMember struct {
 	w       *mixedGroup
 	name    string
 	topics  []string
 	classic bool
-	eager   bool          // a classic one that gives up everything before it joins again
-	polls   time.Duration // within that (max.poll.interval.ms), or it is taken out; 0: a minute
+	eager   bool          // classic: revokes everything before rejoining
+	polls   time.Duration // max.poll.interval.ms; 0 means a minute
 
 	up     bool
-	paused bool          // its application does not poll: nothing is given up, nothing is taken
+	paused bool          // the application does not poll, so ownership does not change
 	next   time.Duration // of the next heartbeat
 	asked  core.RequestID
 	id     string
 	epoch  int32
 	joined bool // classic: it has an assignment
 	owned  map[id.TopicPartition]bool
-	told   map[id.TopicPartition]bool // consumer: what it is to own
-	fresh  bool                       // consumer: what it owns was not said yet
+	told   map[id.TopicPartition]bool // consumer: assignment to adopt at the next poll
+	fresh  bool                       // consumer: owned has not been reported yet
 	errors []string
-	led    int32 // classic: of how many partitions it assigned as leader
+	led    int32 // classic: number of partitions that it assigned as leader
 }
 
 func newMixedGroup(t testing.TB) *mixedGroup {
 	w := &mixedGroup{zkGroup: newZKGroup(t)}
 	w.onReply = func(name string, r core.Request, resp kmsg.Response, res *pb.Result) {
 		if m := w.member(name); m != nil && m.asked != 0 {
-			if res.Code == pb.Code_STALE_TERM { // its node repeats what it does not know the outcome of
+			if res.Code == pb.Code_STALE_TERM { // the node retries after an unknown outcome
 				r.Repeat = true
 				w.ask(name, r)
 				return
 			}
-			m.asked = r.ID // a fail-over numbers it anew; everybody has one request at a time
+			m.asked = r.ID // a failover renumbers the member's only request
 			w.replied(name, r, res)
 			return
 		}
@@ -95,7 +95,7 @@ func (m *kafkaMember) start() *kafkaMember {
 	return m
 }
 
-// kill ends the process without a word: nothing is read any more.
+// kill stops the client without leaving the group.
 func (m *kafkaMember) kill() {
 	m.up, m.owned = false, nil
 	for r, n := range m.w.names {
@@ -106,7 +106,7 @@ func (m *kafkaMember) kill() {
 	}
 }
 
-// leave ends it cleanly.
+// leave shuts the client down cleanly.
 func (m *kafkaMember) leave() {
 	memberID, epoch := m.id, m.epoch
 	m.kill()
@@ -129,7 +129,7 @@ func (m *kafkaMember) topicID(name string) id.TopicID {
 	return t.ID
 }
 
-// step does what is due: heartbeats once a second, at once when there is something to say.
+// step sends a heartbeat every second or after an ownership change, and reports whether it acted.
 func (m *kafkaMember) step() bool {
 	if !m.up || m.asked != 0 {
 		return false
@@ -137,11 +137,11 @@ func (m *kafkaMember) step() bool {
 	if m.classic {
 		return m.stepClassic()
 	}
-	if m.paused { // the heartbeats go on, from another thread
+	if m.paused { // the heartbeat thread keeps running
 		if m.epoch == 0 || m.w.now < m.next {
 			return false
 		}
-	} else if m.told != nil && m.epoch > 0 { // a poll: give up, then take
+	} else if m.told != nil && m.epoch > 0 { // a poll adopts the new assignment
 		m.owned, m.told, m.fresh = m.told, nil, true
 		m.w.oneOwner()
 	}
@@ -183,10 +183,10 @@ func (m *kafkaMember) stepClassic() bool {
 	switch {
 	case m.w.now < m.next, m.paused && m.epoch == 0:
 		return false
-	case m.joined && !m.paused && m.led > 0 && m.led != m.w.partitions(): // a leader follows its topics
+	case m.joined && !m.paused && m.led > 0 && m.led != m.w.partitions(): // the leader rejoins when partitions are added
 		m.joined, m.led = false, 0
 		return true
-	case m.joined || m.paused: // from another thread, also when it is to join again
+	case m.joined || m.paused: // the heartbeat thread runs even if a rejoin is due
 		m.next = m.w.now + time.Second
 		req := kmsg.NewPtrHeartbeatRequest()
 		req.Version, req.Group, req.MemberID, req.Generation = 4, "g", m.id, m.epoch
@@ -212,7 +212,7 @@ func (m *kafkaMember) stepClassic() bool {
 	return true
 }
 
-// failed takes an error of the coordinator; true: there was one.
+// failed handles an error code, and reports whether it is nonzero.
 func (m *kafkaMember) failed(code int16) bool {
 	switch code {
 	case 0:
@@ -282,7 +282,7 @@ func (w *mixedGroup) partitions() (n int32) {
 	return n
 }
 
-// lead assigns as a client does: by turns. (Cooperative members give up what is not theirs and join again.)
+// lead assigns round-robin, as the group leader.
 func (m *kafkaMember) lead(resp *kmsg.JoinGroupResponse) (out []kmsg.SyncGroupRequestGroupAssignment) {
 	holder, readers := map[id.TopicPartition]string{}, map[string][]string{}
 	for _, o := range resp.Members {
@@ -308,7 +308,7 @@ func (m *kafkaMember) lead(resp *kmsg.JoinGroupResponse) (out []kmsg.SyncGroupRe
 		for n := range t.Partitions {
 			to := members[int(n)%len(members)]
 			if has := holder[id.TopicPartition{Topic: topic, Partition: n}]; has != "" && has != to {
-				continue // when it has given it up
+				continue // its owner must revoke it first
 			}
 			of[to].Topics = append(of[to].Topics, kmsg.ConsumerMemberAssignmentTopic{Topic: topic, Partitions: []int32{n}})
 		}
@@ -340,7 +340,7 @@ func (m *kafkaMember) synced(resp *kmsg.SyncGroupResponse) {
 	m.w.oneOwner()
 }
 
-// run and pass are the park's, with everybody.
+// run is zkGroup.run for both kinds of members.
 func (w *mixedGroup) run() {
 	for range 1000 {
 		acted := false
@@ -367,7 +367,7 @@ func (w *mixedGroup) pass(d time.Duration) {
 	}
 }
 
-// oneOwner looks by the state and by what clients do: at any moment a partition is read by one member, of whatever kind.
+// checkOneOwner fails if a partition has two owners, in the metadata or among the clients.
 func (w *mixedGroup) oneOwner() {
 	v := w.s.View()
 	row, _ := v.Group("g")
@@ -407,7 +407,7 @@ func (w *mixedGroup) oneOwner() {
 	}
 	for _, m := range w.moderns {
 		if row == nil || row.Member(m.id) == nil || !m.up {
-			continue // taken out: it may not commit any more
+			continue // removed, so it cannot commit
 		}
 		for tp := range m.owned {
 			own(tp, m.id)
@@ -422,7 +422,7 @@ func (w *mixedGroup) isReader(topic string) bool {
 	}) || slices.ContainsFunc(w.moderns, func(m *kafkaMember) bool { return m.up && slices.Contains(m.topics, topic) })
 }
 
-// read is who reads what: one word for each member, in order, with what nobody reads at the end.
+// assignments formats each member's partitions, followed by the unowned ones under "nobody".
 func (w *mixedGroup) read() string {
 	left, by := map[id.TopicPartition]bool{}, map[string]map[id.TopicPartition]bool{}
 	v := w.s.View()
@@ -469,7 +469,7 @@ func (w *mixedGroup) read() string {
 	return strings.Join(out, "; ")
 }
 
-// dealtOut is the assignment by roundrobin. (That it is what the real assignors compute is tested beside them.)
+// roundRobinAssignment relies on package predict, which is tested against the real assignors.
 func (m *zkMember) dealtOut(ids []string) ([]id.TopicPartition, bool) {
 	v, o := m.view(), m.observer()
 	all := m.matching(".*")

@@ -21,7 +21,8 @@ func (w *mixedGroup) want(t *testing.T, when, want string) {
 	w.out.Reset()
 }
 
-// The example of docs/design/mixed-groups.md: three legacy members, then two and three by Kafka's protocol.
+// The example of docs/design/mixed-groups.md: three ZooKeeper-based members, joined by two and then
+// three Kafka-protocol members.
 func TestMixedAsWorkedOut(t *testing.T) {
 	w := newMixedGroup(t)
 	w.topic("t", 12)
@@ -44,7 +45,8 @@ func TestMixedAsWorkedOut(t *testing.T) {
 	}
 }
 
-// Members by roundrobin, of two topics: how they deal is learnt from what they claim, and the placeholders get what they leave.
+// The coordinator infers the round-robin assignor from claims, and assigns the remaining partitions
+// to the Kafka-protocol members.
 func TestMixedWithRoundRobin(t *testing.T) {
 	for _, deals := range []predict.Assignor{predict.RoundRobin011, predict.RoundRobin10} {
 		for _, legacyFirst := range []bool{true, false} {
@@ -91,8 +93,8 @@ func TestMixedWithRoundRobin(t *testing.T) {
 	}
 }
 
-// With one topic, the two orders in which round-robin deals look alike as long as nobody else is there. It shows with the first placeholder, and
-// what nobody reads then does not wait until the generation is given up.
+// With one topic, the two round-robin variants look alike until a placeholder joins. A wrong guess
+// is corrected before the generation times out.
 func TestMixedLearnsSoon(t *testing.T) {
 	for _, deals := range []predict.Assignor{predict.Range, predict.RoundRobin011, predict.RoundRobin10} {
 		w := newMixedGroup(t)
@@ -112,8 +114,8 @@ func TestMixedLearnsSoon(t *testing.T) {
 	}
 }
 
-// A member that joins again while its group is being changed meets, behind that change, a group that a consumer by ZooKeeper has come into
-// and that nobody has taken over yet: its JoinGroup does so.
+// A classic member's rejoin is queued behind a group update while a ZooKeeper-based consumer
+// registers. That JoinGroup then converts the group to server-side assignment.
 func TestMixedRejoinTakesOver(t *testing.T) {
 	w := newMixedGroup(t)
 	w.topic("t", 1)
@@ -135,7 +137,8 @@ func TestMixedRejoinTakesOver(t *testing.T) {
 	w.want(t, "together", "M1 t[1]; g_a t[0]")
 }
 
-// A group whose leader assigns is taken over when a consumer by ZooKeeper comes, and goes on when that one has left.
+// A classic group switches to server-side assignment when a ZooKeeper-based consumer joins, and
+// keeps working after it leaves.
 func TestMixedTakesOverAClassicGroup(t *testing.T) {
 	for _, eager := range []bool{true, false} {
 		w := newMixedGroup(t)
@@ -162,7 +165,7 @@ func TestMixedTakesOverAClassicGroup(t *testing.T) {
 	}
 }
 
-// refusals are what the group's history says of members that were not let in.
+// refusals returns the rejections in the group's history.
 func (w *mixedGroup) refusals() (out []string) {
 	for _, r := range w.row().Rebalances {
 		if r.Cause == "refused" {
@@ -172,7 +175,7 @@ func (w *mixedGroup) refusals() (out []string) {
 	return out
 }
 
-// Members that cannot agree are refused, whoever comes second, and both the log and the group's history say why.
+// Of two incompatible members the second is rejected, with a reason in the log and the history.
 func TestMixedRefusesWhoCannotAgree(t *testing.T) {
 	pykafka := func(w *mixedGroup) { w.add("p", state.DialectPykafka, "t:1").start() }
 	modern := func(w *mixedGroup) { w.consumer("M1", "t").start() }
@@ -216,8 +219,8 @@ func TestMixedRefusesWhoCannotAgree(t *testing.T) {
 	})
 }
 
-// A member whose application is busy gives nothing up, and is waited for as long as it may be (max.poll.interval.ms): old consumers that come,
-// or are there, never claim in vain. One that is busy for longer is taken out.
+// A generation waits up to max.poll.interval.ms for a busy member, so that ZooKeeper-based
+// consumers do not waste their attempts. After that the member is removed.
 func TestMixedMemberThatDoesNotPoll(t *testing.T) {
 	for _, classic := range []bool{false, true} {
 		for _, beside := range []bool{false, true} { // an old consumer that was there before
@@ -251,8 +254,8 @@ func TestMixedMemberThatDoesNotPoll(t *testing.T) {
 	}
 }
 
-// The barrier cannot be switched off while members of both kinds are in a group: they share by the placeholders that it shows. Once it is off, the
-// other kind is not let in.
+// A mixed group needs generations to publish placeholders, so it ignores the disabling of the
+// barrier gate. Once it is no longer mixed, Kafka-protocol members are rejected.
 func TestMixedNeedsTheBarrier(t *testing.T) {
 	w := newMixedGroup(t)
 	w.topic("t", 4)
@@ -280,7 +283,7 @@ func TestMixedNeedsTheBarrier(t *testing.T) {
 	}
 }
 
-// restart starts a member anew; one that was refused still has its session.
+// restart starts a member again, first closing the session of one that was rejected.
 func (m *zkMember) restart() {
 	if m.act == actIdle && m.session != 0 {
 		m.quit(false)
@@ -288,7 +291,7 @@ func (m *zkMember) restart() {
 	m.start()
 }
 
-// fate is one random thing that happens to a town.
+// randomStep applies one random event or fault.
 func (w *mixedGroup) fate(rt *rapid.T) {
 	zk := w.members[rapid.IntRange(0, len(w.members)-1).Draw(rt, "who")]
 	m := w.moderns[rapid.IntRange(0, len(w.moderns)-1).Draw(rt, "whom")]
@@ -338,8 +341,8 @@ func (w *mixedGroup) fate(rt *rapid.T) {
 	w.out.Reset()
 }
 
-// Whatever members of all three kinds, the clock and coordinators do: a partition has one owner at every moment; and when the faults
-// end, everything is read again.
+// Under random faults, no partition of a mixed group ever has two owners. Once the faults stop, all
+// partitions are owned.
 func TestMembersOfAllKinds(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		w := newMixedGroup(t)
@@ -373,7 +376,7 @@ func TestMembersOfAllKinds(t *testing.T) {
 		for _, zk := range w.members {
 			zk.paused = false
 		}
-		for _, m := range w.moderns { // who has gone may stay away: what was its own is read by others
+		for _, m := range w.moderns { // some members stay down, and others must take over
 			if m.paused = false; !m.up && rapid.Bool().Draw(rt, "returns") {
 				m.start()
 			}
@@ -397,8 +400,8 @@ func TestMembersOfAllKinds(t *testing.T) {
 	})
 }
 
-// After each change to a group whose members read different topics, by whatever strategy its old consumers compute, it comes to rest as soon as
-// all members poll: then each partition of each topic that is read has a reader, and no old consumer had to give up.
+// For any assignor and subscriptions, the group converges after each change once all members poll,
+// and no ZooKeeper-based consumer exhausts its retries.
 func TestAtRestAllIsRead(t *testing.T) {
 	subscriptions := [][]string{{"t"}, {"u"}, {"t", "u"}}
 	rapid.Check(t, func(rt *rapid.T) {
@@ -407,7 +410,7 @@ func TestAtRestAllIsRead(t *testing.T) {
 		w.topic("u", rapid.IntRange(1, 8).Draw(rt, "u"))
 		deals := rapid.SampledFrom(predict.AnyAssignor.List()).Draw(rt, "strategy")
 		for i := range 3 {
-			topics := "t:1,u:1" // round-robin asks for the same of all
+			topics := "t:1,u:1" // round-robin requires identical subscriptions
 			if deals == predict.Range {
 				topics = rapid.SampledFrom([]string{"t:1,u:1", "t:2,u:1", "t:1", "u:1"}).Draw(rt, "old consumer reads")
 			}
@@ -453,14 +456,14 @@ func TestAtRestAllIsRead(t *testing.T) {
 	})
 }
 
-// rests lets time go by until all is read and nobody is on the way to anything, and for a while more.
+// awaitStable checks that the group converges soon and then stays stable.
 func (w *mixedGroup) rests(t interface{ Fatalf(string, ...any) }, what string) {
-	const soon, calm = 9 * time.Second, 12 * time.Second // the coordinator gives up after 10 s what nobody claims
+	const soon, calm = 9 * time.Second, 12 * time.Second // below and above zookeeper.CompleteWithin
 	w.out.Reset()
 	since := w.now
 	for begun := w.now; w.now-since < calm; w.pass(500 * time.Millisecond) {
 		l, ok := w.s.View().Legacy("g")
-		claimed := !ok || l.Complete // until then nobody joins, and who has not claimed anew gets no records
+		claimed := !ok || l.Complete
 		if !strings.Contains(w.read(), "nobody") && w.steady() && claimed {
 			continue
 		}
@@ -473,7 +476,7 @@ func (w *mixedGroup) rests(t interface{ Fatalf(string, ...any) }, what string) {
 	}
 }
 
-// dump is what the coordinator knows, for people.
+// dump formats the state for failure messages.
 func (w *mixedGroup) dump() string {
 	var b strings.Builder
 	row, l := w.row(), (*state.Legacy)(nil)
@@ -502,7 +505,7 @@ func (w *mixedGroup) dump() string {
 	return b.String()
 }
 
-// steady reports whether nobody is on the way to anything.
+// steady reports whether no member is joining or rebalancing.
 func (w *mixedGroup) steady() bool {
 	for _, zk := range w.members {
 		if zk.act != actSteady && zk.act != actGone {
@@ -517,15 +520,15 @@ func (w *mixedGroup) steady() bool {
 	return true
 }
 
-// An owner znode that nobody is registered for keeps a classic group what it is: the first consumer member is refused with the reason, and
-// let in when the znode is gone.
+// A stale owner znode blocks the conversion of a classic group. The first consumer protocol member
+// is rejected with a reason until the znode is deleted.
 func TestUpgradeBesideAStaleOwner(t *testing.T) {
 	w := newMixedGroup(t)
 	w.unreadTopic("t", 2)
 	for _, dir := range []string{"/consumers/g", "/consumers/g/ids", "/consumers/g/owners", "/consumers/g/owners/t"} {
 		w.must(&pb.Command{Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: dir, Null: true}}})
 	}
-	w.must(&pb.Command{Body: &pb.Command_ClaimOwner{ClaimOwner: &pb.ClaimOwner{Group: "g", Topic: "t", Name: "0", Data: []byte("M1-1")}}}) // so that there is one owner
+	w.must(&pb.Command{Body: &pb.Command_ClaimOwner{ClaimOwner: &pb.ClaimOwner{Group: "g", Topic: "t", Name: "0", Data: []byte("M1-1")}}}) // uses M1's member ID to satisfy checkOneOwner
 	m1, m2 := w.consumer("M1", "t"), w.consumer("M2", "t")
 	m1.classic = true
 	m1.start()
@@ -545,8 +548,8 @@ func TestUpgradeBesideAStaleOwner(t *testing.T) {
 	w.want(t, "the znode is gone", "M1 t[0]; M2 t[1]")
 }
 
-// Two members of 1.1.1 by round-robin claim what two of 0.10.2 would: which of both they are shows only beside placeholders, in claims of what the
-// others keep. What they leave then nobody waits for.
+// The round-robin variants of 0.10.2 and 1.1.1 may differ only in claims of partitions that
+// Kafka-protocol members own. Those claims are held, but still identify the variant.
 func TestMixedLearnsRoundRobinFromHeldClaims(t *testing.T) {
 	for _, deals := range []predict.Assignor{predict.RoundRobin011, predict.RoundRobin10} {
 		w := newMixedGroup(t)
@@ -569,7 +572,7 @@ func TestMixedLearnsRoundRobinFromHeldClaims(t *testing.T) {
 	}
 }
 
-// When a member of any kind comes or goes in good order, partitions lie unread for about a heartbeat of those who get them.
+// A clean join or leave of any member leaves partitions unowned for about one heartbeat interval.
 func TestMixedChangeCostsAboutASecond(t *testing.T) {
 	w := newMixedGroup(t)
 	w.topic("t", 12)

@@ -57,7 +57,7 @@ func cmpOr(a, b int64) int64 {
 	return b
 }
 
-// left lists group/topic of the offsets that are there.
+// left lists the remaining offsets as group/topic.
 func (s *stage) left() (out []string) {
 	v := s.s.View()
 	v.Groups(func(g *state.Group) bool {
@@ -80,7 +80,7 @@ func expiryStage(t *testing.T) *stage {
 	return newStage(t, core.Config{InitialDelay: -1, MaxSession: 300 * hour, OffsetsRetention: 10 * hour, OffsetsCheck: time.Minute})
 }
 
-// TestSimpleOffsetsExpire: of a group that never had members, each offset by itself; those of znodes never.
+// In a group that never had members, offsets expire individually. Those written as znodes never do.
 func TestSimpleOffsetsExpire(t *testing.T) {
 	s := expiryStage(t)
 	s.commit(commit{group: "g", topic: "old"})
@@ -102,7 +102,7 @@ func TestSimpleOffsetsExpire(t *testing.T) {
 	}
 }
 
-// TestGroupGoesWithItsLastOffset: what only commits have made is gone without a trace.
+// A group that was created only by commits is deleted with its last offset.
 func TestGroupGoesWithItsLastOffset(t *testing.T) {
 	s := expiryStage(t)
 	for i := range 2*maxExpired + 10 {
@@ -113,7 +113,7 @@ func TestGroupGoesWithItsLastOffset(t *testing.T) {
 	s.wantGone("g")
 }
 
-// TestQuietMembersKeepOffsets: a member that commits nothing for long loses nothing; the time begins when it has left.
+// Offsets of subscribed topics do not expire while the group has members.
 func TestQuietMembersKeepOffsets(t *testing.T) {
 	s := expiryStage(t)
 	meta := kmsg.ConsumerMemberMetadata{Topics: []string{"t"}}
@@ -133,7 +133,7 @@ func TestQuietMembersKeepOffsets(t *testing.T) {
 	s.tell(parse("leave a"))
 	s.pass(9 * hour)
 	s.wantLeft("soon after it left", "g/t")
-	s.commit(commit{group: "g", topic: "t"}) // an operator's reset begins the time anew
+	s.commit(commit{group: "g", topic: "t"}) // an offset reset restarts the retention period
 	s.pass(9 * hour)
 	s.wantLeft("soon after the reset", "g/t")
 	s.pass(3 * hour)
@@ -151,7 +151,6 @@ func (s *stage) wantGone(group string) {
 	}
 }
 
-// TestGroupGoesAfterItsOffsetsWereDeleted: by a tool, or with their topics.
 func TestGroupGoesAfterItsOffsetsWereDeleted(t *testing.T) {
 	s := expiryStage(t)
 	if res := s.apply(&pb.Command{Body: &pb.Command_RaiseLevel{RaiseLevel: &pb.RaiseLevel{Level: state.MaxLevel}}}); res.Code != pb.Code_OK {
@@ -172,7 +171,7 @@ func TestGroupGoesAfterItsOffsetsWereDeleted(t *testing.T) {
 	s.wantGone("tool")
 }
 
-// TestZnodeConsumersKeepOffsets: a live znode consumer keeps what it committed by Kafka's API; the time begins when it has gone.
+// A registered ZooKeeper-based consumer keeps offsets committed through the Kafka API from expiring.
 func TestZnodeConsumersKeepOffsets(t *testing.T) {
 	s := expiryStage(t)
 	for _, path := range []string{"/consumers/g", "/consumers/g/ids"} {
@@ -195,7 +194,7 @@ func TestZnodeConsumersKeepOffsets(t *testing.T) {
 	}
 }
 
-// TestExpiryMeetsCommit: what was committed, or joined, between the decision and its entry stays.
+// A commit or join between proposing and applying an expiry preserves the offset.
 func TestExpiryMeetsCommit(t *testing.T) {
 	s := expiryStage(t)
 	s.commit(commit{group: "g", topic: "a"})
@@ -221,7 +220,7 @@ func TestExpiryMeetsCommit(t *testing.T) {
 	s.wantLeft("after a consumer came", "g/a")
 }
 
-// TestOffsetsOfAMixedGroup: what members by Kafka's protocol do not read, consumers by ZooKeeper may.
+// ZooKeeper-based consumers may read topics that the Kafka-protocol members do not subscribe to.
 func TestOffsetsOfAMixedGroup(t *testing.T) {
 	s := expiryStage(t)
 	s.apply(&pb.Command{Body: &pb.Command_PutGroup{PutGroup: &pb.PutGroup{Group: "g", Generation: 2, State: pb.GroupState_GROUP_STABLE, ProtocolType: "consumer",
@@ -240,12 +239,12 @@ func TestOffsetsOfAMixedGroup(t *testing.T) {
 	s.wantLeft("when it has gone")
 }
 
-// TestOffsetsOfAJoiningMember: a member that is on its way into an empty group finds what is there.
+// A pending member keeps an empty group's offsets from expiring.
 func TestOffsetsOfAJoiningMember(t *testing.T) {
 	s := expiryStage(t)
 	s.commit(commit{group: "g", topic: "t"})
 	s.pass(9 * hour)
-	s.tell(parse("join a v=5 session=360000")) // it was given an id (79) and has not come back yet
+	s.tell(parse("join a v=5 session=360000")) // gets MEMBER_ID_REQUIRED and does not rejoin
 	s.pass(5 * hour)
 	s.wantLeft("while the member is pending", "g/t")
 	s.tell(parse("leave a"))
@@ -253,7 +252,7 @@ func TestOffsetsOfAJoiningMember(t *testing.T) {
 	s.wantLeft("after the member left")
 }
 
-// TestDirectoriesThatStayHoldNoExpiryUp: a client of ZooKeeper's may make the directory of a group's offsets as a container. Expiry does not remove that.
+// Expiry cannot remove offset directories that are container znodes. They must not starve other groups.
 func TestDirectoriesThatStayHoldNoExpiryUp(t *testing.T) {
 	s := expiryStage(t)
 	for i := range maxExpiring {

@@ -19,30 +19,30 @@ import (
 type phase int
 
 const (
-	isIdle    phase = iota // to join
-	isJoining              // waits for the answer
-	isJoined               // to sync
+	isIdle    phase = iota // must send JoinGroup
+	isJoining              // awaits the JoinGroup response
+	isJoined               // must send SyncGroup
 	isSyncing
 	isStable
 )
 
-// client is one that does as real ones do.
+// client simulates a classic consumer.
 type client struct {
 	name, instance string
 	version        int16
 	id             string
 	generation     int32
 	phase          phase
-	owns           string // what its last assignment says
+	owns           string // latest assignment
 	members        []string
 }
 
-// crowd is several consumers at one coordinator, and what has been told to whom.
+// classicGroup simulates a classic group and records the responses that its members receive.
 type crowd struct {
 	*stage
 	rt        *rapid.T
 	consumers []*client
-	lists     map[int32]string            // members of a generation, as its leader was told
+	lists     map[int32]string            // member list sent to each generation's leader
 	owners    map[int32]map[string]string // of a generation: partition to member
 	highest   int32
 }
@@ -85,7 +85,7 @@ func (c *crowd) told(name string, r core.Request, resp kmsg.Response, res *pb.Re
 		}
 	case *kmsg.JoinGroupResponse:
 		if x.phase != isJoining || r.ID != c.asked(x) {
-			return // an answer to a former life
+			return // sent before a restart
 		}
 		if x.fault(resp.ErrorCode) {
 			if resp.ErrorCode == kerr.MemberIDRequired.Code {
@@ -147,7 +147,7 @@ func (c *crowd) checkList(x *client, resp *kmsg.JoinGroupResponse) {
 	c.lists[x.generation] = list
 }
 
-// checkOwner: one owner for a partition in a generation. A static member's later self is the same owner.
+// checkOwner verifies one owner per partition and generation. A restarted static member is the same owner.
 func (c *crowd) checkOwner(x *client) {
 	if c.owners[x.generation] == nil {
 		c.owners[x.generation] = map[string]string{}
@@ -179,14 +179,14 @@ func (c *crowd) checkRow() {
 	if row.State != state.GroupEmpty && row.Member(row.Leader) == nil {
 		c.rt.Fatalf("leader %s is no member", row.Leader)
 	}
-	for _, m := range row.Members { // every member's end is watched
+	for _, m := range row.Members { // every member has a session timer
 		if g := c.coordinator.All["g"]; g == nil || g.Put == nil && g.Draft == nil && g.RetryAt == core.Never && g.Sessions[m.ID] == nil {
 			c.rt.Fatalf("member %s has no session", m.ID)
 		}
 	}
 }
 
-// do makes a consumer's next move.
+// do sends a consumer's next request.
 func (c *crowd) do(x *client) {
 	l := line{name: x.name, kv: map[string]string{"v": fmt.Sprint(x.version), "id": "-" + x.id, "session": "10", "rebalance": "20"}}
 	if x.instance != "" {
@@ -224,7 +224,7 @@ func (c *crowd) syncAsLeader(x *client) {
 	c.kafka(x.name, req)
 }
 
-// restart is a consumer's process that ends without a word, and starts anew.
+// restart simulates a crash and restart.
 func (c *crowd) restart(x *client) {
 	c.tell(line{verb: "cancel", name: x.name})
 	x.id, x.phase, x.owns, x.members = "", isIdle, "", nil
@@ -265,8 +265,8 @@ func (c *crowd) fate() {
 	c.checkRow()
 }
 
-// Whatever members, the clock and coordinators do: generations only rise, a partition has one owner in a generation, no commit
-// of another generation is taken; and when the faults end, all members are in one stable generation soon.
+// Under random faults, generations never decrease, a partition has one owner per generation, and
+// stale commits are rejected. Once the faults stop, the group becomes stable.
 func TestMembersOfOneGroup(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		c := newCrowd(t, rt)

@@ -15,16 +15,16 @@ import (
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// sharer is a member of a share group that follows Kafka's client.
+// shareConsumer simulates Kafka's share consumer.
 type sharer struct {
 	name, id string
 	epoch    int32
 	reads    []string
-	told     int // partitions
+	told     int // number of partitions
 	asked    *kmsg.ShareGroupHeartbeatRequest
 }
 
-// sharers are the members of a share group under random faults.
+// shareGroup simulates a share group under random faults.
 type sharers struct {
 	*kafkaGroup
 	all    []*sharer
@@ -73,7 +73,7 @@ func (s *sharers) beat(m *sharer, epoch int32) {
 func (s *sharers) hear(name string, r core.Request, resp kmsg.Response, _ *pb.Result) {
 	i := slices.IndexFunc(s.all, func(m *sharer) bool { return m.name == name })
 	if i < 0 || r.Kafka == nil || s.all[i].asked != r.Kafka.Body {
-		return // of a former life
+		return // sent before a restart
 	}
 	m := s.all[i]
 	m.asked = nil
@@ -100,7 +100,7 @@ func (s *sharers) hear(name string, r core.Request, resp kmsg.Response, _ *pb.Re
 func (s *sharers) fate() {
 	m := rapid.SampledFrom(s.all).Draw(s.rt, "who")
 	switch rapid.IntRange(0, 14).Draw(s.rt, "fate") {
-	case 0: // it ends without a word, and another one begins
+	case 0: // crash and restart
 		s.tell(line{verb: "cancel", name: m.name})
 		s.restart(m)
 	case 1:
@@ -130,8 +130,8 @@ func (s *sharers) fate() {
 	s.out.Reset()
 }
 
-// Whatever members, the clock, topics and coordinators do: epochs never go back, and when the faults end, each member soon has what the group's row says, and
-// each partition has a member.
+// Under random faults, epochs never decrease. Once the faults stop, each member has its stored
+// assignment and each subscribed partition has a member.
 func TestShareGroups(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		s := newSharers(t, rt)

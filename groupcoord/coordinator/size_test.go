@@ -14,13 +14,13 @@ import (
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// large is a group whose changes are too large for an entry of the log, which is small here.
+// largeGroup is a fixture whose group updates exceed its reduced Raft entry size.
 type large struct {
 	*threads
 	kind   string
 	topics []string
-	joined map[string]kmsg.Response // what a member was told last
-	tasks  map[string]int           // that it has
+	joined map[string]kmsg.Response // latest response, by client name
+	tasks  map[string]int           // number of active tasks, by client name
 }
 
 func newLarge(t *testing.T, kind string, level uint32) *large {
@@ -49,7 +49,7 @@ func newLargeWith(t *testing.T, cfg core.Config, kind string, level uint32) *lar
 	return s
 }
 
-// beat sends what a member sends when it joins, or its next heartbeat, and returns its error and what it has been given.
+// beat joins or sends the next heartbeat. It returns the error code and the assignment's size.
 func (s *large) beat(name string) (code int16, given int) {
 	switch s.kind {
 	case "consumer":
@@ -98,7 +98,7 @@ func (s *large) beat(name string) (code int16, given int) {
 	}
 	s.kafka(name, req)
 	resp := s.joined[name].(*kmsg.StreamsGroupHeartbeatResponse)
-	if resp.ActiveTasks != nil { // else they are as they were
+	if resp.ActiveTasks != nil { // nil means unchanged
 		s.tasks[name] = 0
 	}
 	for _, ts := range resp.ActiveTasks {
@@ -107,7 +107,7 @@ func (s *large) beat(name string) (code int16, given int) {
 	return resp.ErrorCode, s.tasks[name]
 }
 
-// A group that the coordinator assigns goes on when a change of it is larger than an entry of the log: nobody waits, and everything is given.
+// Groups with server-side assignment keep working when an update exceeds one Raft entry.
 func TestLargeGroupsGoOn(t *testing.T) {
 	const all = 1000
 	for _, kind := range []string{"consumer", "share", "streams"} {
@@ -122,7 +122,7 @@ func TestLargeGroupsGoOn(t *testing.T) {
 			s.beat("b")
 			s.failover()
 			given := map[string]int{}
-			for range 4 { // what a gives up is b's
+			for range 4 { // a revokes, then b receives
 				for _, name := range []string{"a", "b"} {
 					code, n := s.beat(name)
 					if given[name] = n; code != 0 {
@@ -137,8 +137,8 @@ func TestLargeGroupsGoOn(t *testing.T) {
 	}
 }
 
-// A cluster that cannot cut commands into parts yet refuses the member that makes its group too large, and says what to do. The members that are there go
-// on, and the coordinator does not try for ever.
+// Below PartsLevel, commands cannot be split. A member that makes its group too large is rejected
+// with a remedy, existing members continue, and retries are bounded.
 func TestLargeGroupsBeforeTheLevel(t *testing.T) {
 	s := newLarge(t, "consumer", 1)
 	few := s.topics[:10]
@@ -159,7 +159,7 @@ func TestLargeGroupsBeforeTheLevel(t *testing.T) {
 		t.Errorf("the log does not say what to do: %s", out)
 	}
 	s.topics = all
-	regex := ".*" // little to tell, and much to be given
+	regex := ".*" // a small subscription with a large assignment
 	req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 	req.Version, req.Group, req.MemberID, req.RebalanceTimeoutMillis, req.SubscribedTopicRegex = 1, "g", "c", 60_000, &regex
 	req.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
@@ -179,7 +179,8 @@ func TestLargeGroupsBeforeTheLevel(t *testing.T) {
 	}
 }
 
-// newLong is a consumer group before the level, whose members tell 150 KB each of topics that are not there, and read t.
+// newLongSubscriptions returns a consumer group below PartsLevel whose members subscribe to t and
+// to 150 KB of nonexistent topic names.
 func newLong(t *testing.T, partitions int32) *large {
 	s := newLargeWith(t, core.Config{}, "", 1)
 	s.kind, s.entry = "consumer", 1<<20
@@ -199,7 +200,7 @@ func (s *large) reads() (n int) {
 	return n
 }
 
-// Before the level a consumer group takes only as many members as one change of all of them has room for: all get what is new.
+// Below PartsLevel, a consumer group admits members only while an update of all of them fits one entry.
 func TestWholeGroupChangesBeforeTheLevel(t *testing.T) {
 	const most = 8
 	s := newLong(t, most)
@@ -212,7 +213,7 @@ func TestWholeGroupChangesBeforeTheLevel(t *testing.T) {
 		}
 	}
 	s.grow("t", 2*most)
-	for range 3 { // what some give up is for others
+	for range 3 { // revocations come first
 		for i := range members {
 			if code, _ := s.beat(fmt.Sprint("m", i)); code != 0 {
 				t.Fatalf("member %d of %d: %s", i, members, errName(code))
@@ -224,9 +225,9 @@ func TestWholeGroupChangesBeforeTheLevel(t *testing.T) {
 	}
 }
 
-// A consumer group that an earlier build let grow takes members before the level too: they come back when they are restarted.
+// A group that an older release let grow past that limit still admits members, so that they can restart.
 func TestLargeGroupTakesMembersBeforeTheLevel(t *testing.T) {
-	const members = 7 // they tell more than a command holds
+	const members = 7 // their subscriptions exceed one command
 	s := newLong(t, members)
 	topic, _ := s.s.View().Topic("t")
 	put := &pb.PutGroup{Group: "g", Generation: 2, State: pb.GroupState_GROUP_STABLE, ProtocolType: "consumer", Protocol: "uniform", Consumer: true}
@@ -250,8 +251,8 @@ func TestLargeGroupTakesMembersBeforeTheLevel(t *testing.T) {
 	}
 }
 
-// What members tell of themselves counts in max.metadata.bytes, of which they may take a quarter more than others. Who is there goes on, and who leaves
-// makes room.
+// Member metadata counts towards max.metadata.bytes, with 25% extra headroom. Existing members
+// continue at the limit, and departures free space.
 func TestMembersCountInMetadata(t *testing.T) {
 	const most, told = 200_000, 10_000
 	for _, kind := range []string{"consumer", "share", "classic"} {
@@ -289,7 +290,7 @@ func TestMembersCountInMetadata(t *testing.T) {
 			if code := join("m0"); code != 0 {
 				t.Errorf("existing member: %s", errName(code))
 			}
-			s.advance(2 * time.Minute) // all are silent, and go
+			s.advance(2 * time.Minute) // all sessions expire
 			if code := join("new"); code != 0 {
 				t.Errorf("after the others have gone: %s", errName(code))
 			}
@@ -297,7 +298,7 @@ func TestMembersCountInMetadata(t *testing.T) {
 	}
 }
 
-// A classic group whose members tell their leader a lot, and are told a lot by it, works.
+// A classic group works with large subscriptions and assignments.
 func TestLargeClassicGroup(t *testing.T) {
 	s := newLarge(t, "classic", state.PartsLevel)
 	const members = 30
@@ -314,7 +315,7 @@ func TestLargeClassicGroup(t *testing.T) {
 		if resp, ok := s.joined[fmt.Sprint(i)].(*kmsg.JoinGroupResponse); ok {
 			ids[i] = resp.MemberID
 		}
-		for j := range i { // the others are called
+		for j := range i { // the others rejoin
 			join(j)
 		}
 		for j := range i + 1 {
@@ -346,7 +347,7 @@ func TestLargeClassicGroup(t *testing.T) {
 	}
 }
 
-// What leaders assign counts in max.metadata.bytes too, though all members came while there was room. A usual assignment is always taken.
+// Leaders' assignments also count towards max.metadata.bytes. One of ordinary size is always accepted.
 func TestAssignmentsCountInMetadata(t *testing.T) {
 	const most, assigned, groups = 200_000, 50_000, 20
 	s := newLargeWith(t, core.Config{MaxMetadata: most}, "", state.PartsLevel)
@@ -376,7 +377,7 @@ func TestAssignmentsCountInMetadata(t *testing.T) {
 	}
 }
 
-// Nothing that a client can make long is without weight.
+// Member.Told, the size of a member's metadata, includes every field that a client can enlarge.
 func TestAllMemberMetadataCounts(t *testing.T) {
 	const size = 10_000
 	rack := strings.Repeat("x", size)

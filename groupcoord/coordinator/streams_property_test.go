@@ -17,7 +17,7 @@ import (
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// worker is a thread of an instance of a Streams application: it works on what it was told until it has given it up.
+// worker simulates a stream thread. It runs its tasks until it has revoked them.
 type worker struct {
 	name, instance string
 	process        string
@@ -25,11 +25,11 @@ type worker struct {
 	id    string
 	epoch int32
 	asked kmsg.Request
-	told  *workload // as it was told last
-	has   workload  // what it does now
+	told  *workload // latest assignment received
+	has   workload  // tasks that it runs now
 }
 
-// workload is what a worker does: tasks that it works on, and those whose state it follows.
+// workload is a worker's active and standby tasks.
 type workload struct{ works, follows map[string]bool }
 
 func shareOf(works, follows []kmsg.TaskIDs) workload {
@@ -53,7 +53,7 @@ func taskIDs(set map[string]bool) []kmsg.TaskIDs {
 	return out
 }
 
-// application is several workers at one coordinator. Subtopology 0 writes to 1, which has state, and 2 is for itself.
+// application simulates a Streams application. Subtopology 0 feeds the stateful 1, and 2 is independent.
 type application struct {
 	*kafkaGroup
 	workers  []*worker
@@ -88,7 +88,7 @@ func newApplication(t *testing.T, rt *rapid.T) *application {
 	return a
 }
 
-// restart has a worker begin anew, as a member that nobody knows.
+// restart gives a worker a new member ID and no tasks.
 func (a *application) restart(w *worker) {
 	a.makers++
 	w.id = fmt.Sprintf("%s~%d", w.name, a.makers)
@@ -99,7 +99,7 @@ func (w *worker) lose() {
 	w.epoch, w.asked, w.told, w.has = 0, nil, nil, workload{map[string]bool{}, map[string]bool{}}
 }
 
-// settle gives up what a worker was told to give up and takes what it was given.
+// settle makes a worker adopt its latest assignment.
 func (w *worker) settle() {
 	if w.told != nil {
 		w.has = *w.told
@@ -139,7 +139,7 @@ func (a *application) beat(w *worker) {
 func (a *application) hear(name string, r core.Request, resp kmsg.Response, _ *pb.Result) {
 	i := slices.IndexFunc(a.workers, func(w *worker) bool { return w.name == name })
 	if i < 0 || r.Kafka == nil || a.workers[i].asked != r.Kafka.Body {
-		return // of a former life
+		return // sent before a restart
 	}
 	w := a.workers[i]
 	w.asked = nil
@@ -164,7 +164,8 @@ func (a *application) hear(name string, r core.Request, resp kmsg.Response, _ *p
 	a.check()
 }
 
-// check: no task is worked on by two members, and none is twice in one process; generations only rise.
+// check verifies that no task is active twice or present twice in one process, and that generations
+// never decrease.
 func (a *application) check() {
 	row := a.row()
 	if row == nil {
@@ -177,7 +178,7 @@ func (a *application) check() {
 	works, here := map[string]string{}, map[string]string{}
 	for _, w := range a.workers {
 		if row.Member(w.id) == nil {
-			continue // it was taken out and has not heard of it: what it commits is refused
+			continue // removed but not yet aware of it; its commits are rejected
 		}
 		all := workload{maps.Clone(w.has.works), maps.Clone(w.has.follows)}
 		if w.told != nil {
@@ -203,7 +204,7 @@ func (a *application) check() {
 func (a *application) fate() {
 	w := rapid.SampledFrom(a.workers).Draw(a.rt, "who")
 	switch rapid.IntRange(0, 17).Draw(a.rt, "fate") {
-	case 0: // its process ends without a word, and another one begins
+	case 0: // its process crashes and restarts
 		a.makers++
 		process := fmt.Sprintf("p~%d", a.makers)
 		for _, o := range a.workers {
@@ -237,7 +238,7 @@ func (a *application) fate() {
 		a.advance(time.Duration(rapid.IntRange(1, 60_000).Draw(a.rt, "ms")) * time.Millisecond)
 	case 7, 8:
 		a.advance(time.Duration(rapid.IntRange(1, 1500).Draw(a.rt, "ms")) * time.Millisecond)
-	case 9: // an answer is lost: it joins again, with nothing
+	case 9: // a response is lost, and it rejoins without tasks
 		a.tell(line{verb: "cancel", name: w.name})
 		w.lose()
 	case 10:
@@ -254,8 +255,8 @@ func (a *application) fate() {
 	a.check()
 }
 
-// Whatever workers, the clock, topics and coordinators do: no task is worked on twice at a time; and when the faults end, each task soon has one worker,
-// evenly, and as many copies of its state as were asked for.
+// Under random faults, no task is active on two workers. Once the faults stop, tasks are balanced
+// and have the configured number of standbys.
 func TestStreamsGroups(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		a := newApplication(t, rt)

@@ -14,7 +14,7 @@ import (
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// threads are members of a streams group, whose heartbeats are answered at once.
+// streamsGroup is a fixture that answers Streams heartbeats without batching.
 type threads struct {
 	*kafkaGroup
 	last  kmsg.Response
@@ -31,7 +31,8 @@ func newThreads(t *testing.T, cfg core.Config) *threads {
 	return s
 }
 
-// beat sends a heartbeat of a member that reads a topic, has all that it was told, and has a topology of an epoch, and returns what it hears.
+// beat sends a heartbeat with the given source topic, topology epoch and member epoch, and
+// summarizes the response.
 func (s *threads) beat(name, topic string, topology, epoch int32) string {
 	s.t.Helper()
 	req := kmsg.NewPtrStreamsGroupHeartbeatRequest()
@@ -69,7 +70,7 @@ func (s *threads) want(got, want string) {
 	}
 }
 
-// A new group waits for more members when it is told to. A coordinator that comes meanwhile assigns it at once.
+// A new group waits for the initial rebalance delay (status 5). A failover ends the delay.
 func TestStreamsGroupWaitsForMembers(t *testing.T) {
 	for _, lost := range []bool{false, true} {
 		s := newThreads(t, core.Config{StreamsDelay: 3 * time.Second})
@@ -85,11 +86,12 @@ func TestStreamsGroupWaitsForMembers(t *testing.T) {
 		}
 		s.want(s.beat("a", "t", 0, 1), "epoch 3, tasks 2")
 		s.want(s.beat("b", "t", 0, 1), "epoch 3, tasks 2")
-		s.want(s.beat("c", "t", 0, 0), "epoch 4, tasks 0") // the group goes on: nobody waits
+		s.want(s.beat("c", "t", 0, 0), "epoch 4, tasks 0") // later members are not delayed
 	}
 }
 
-// A heartbeat that was carried out, and whose answer was lost, is answered when it is repeated word for word. The member itself has to say what it has.
+// A heartbeat that is retried after an unknown outcome succeeds. A new one with the previous epoch
+// is fenced unless it lists its tasks.
 func TestRepeatedStreamsHeartbeat(t *testing.T) {
 	s := newThreads(t, core.Config{})
 	s.grow("t", 2)
@@ -108,7 +110,7 @@ func TestRepeatedStreamsHeartbeat(t *testing.T) {
 	}
 }
 
-// How far the state of a task goes is kept while the member lives, for each task that there is: a member cannot fill the coordinator's memory with others.
+// Only offsets of existing tasks are kept, so that a member cannot fill the coordinator's memory.
 func TestOffsetsAreKeptOfTasksThatThereAre(t *testing.T) {
 	s := newThreads(t, core.Config{})
 	s.grow("t", 2)
@@ -133,7 +135,7 @@ func TestOffsetsAreKeptOfTasksThatThereAre(t *testing.T) {
 	}
 }
 
-// A member whose tags are too long for the log is not let in: with some of them a group could not change any more.
+// Oversized client tags are rejected, because they could make group updates too large for the log.
 func TestStreamsMemberHasFewTags(t *testing.T) {
 	s := newThreads(t, core.Config{})
 	s.grow("t", 2)
@@ -156,7 +158,8 @@ func TestStreamsMemberHasFewTags(t *testing.T) {
 	}
 }
 
-// A group keeps the topology of its first member as long as it has any: a member with an older one hears of it, one with another one is not let in.
+// A non-empty group keeps its first member's topology. An older one gets STALE_TOPOLOGY (status 0),
+// and a conflicting one is rejected.
 func TestStreamsGroupHasOneTopology(t *testing.T) {
 	s := newThreads(t, core.Config{})
 	s.grow("t", 4)
@@ -181,7 +184,7 @@ func TestStreamsGroupHasOneTopology(t *testing.T) {
 	}
 }
 
-// Consumers by ZooKeeper compute what each of them reads: there is no place for a Streams application among them.
+// A Streams application cannot share a group with ZooKeeper-based consumers.
 func TestStreamsMemberBesideConsumersByZooKeeper(t *testing.T) {
 	w := newMixedGroup(t)
 	w.topic("t", 4)
@@ -194,7 +197,7 @@ func TestStreamsMemberBesideConsumersByZooKeeper(t *testing.T) {
 	}
 }
 
-// An answer that gives tasks may be lost with its connection. The member says then what it has, and is told again. Else nobody would work on them.
+// An assignment is resent if the member reports that it lacks a task, which would otherwise never run.
 func TestLostStreamsResponseIsResent(t *testing.T) {
 	s := newThreads(t, core.Config{})
 	told := func(epoch int32, has ...int32) string {
@@ -213,7 +216,8 @@ func TestLostStreamsResponseIsResent(t *testing.T) {
 	s.want(told(3, 0, 1), "ok, epoch 3")
 }
 
-// A static member may come back in another process. It does not bring along a task of which that process has a copy: both would use the same files.
+// A static member that returns in another process loses tasks of which that process has a standby:
+// both would use the same state directory.
 func TestStaticStreamsMemberInAnotherProcess(t *testing.T) {
 	s := newThreads(t, core.Config{StreamsStandbys: 1})
 	s.grow("t", 1)

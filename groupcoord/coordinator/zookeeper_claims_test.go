@@ -15,11 +15,11 @@ import (
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// Rules of held requests that no other test would miss: each of these was broken on purpose, and everything else was green.
+// Tests of held claims (creations of owner znodes) and offset reads of ZooKeeper-based consumers.
 
 // ---- claims ----
 
-// tellAll has the story go on by some lines and returns what came of them.
+// execAll executes script lines and returns their output.
 func (p *zkScript) tellAll(lines ...string) string {
 	p.out.Reset()
 	for _, l := range lines {
@@ -28,7 +28,7 @@ func (p *zkScript) tellAll(lines ...string) string {
 	return p.said()
 }
 
-// answers fails the test unless exactly this was answered since the last look.
+// wantResponses checks the responses since the output was last read.
 func (p *zkScript) answers(when, want string) {
 	p.t.Helper()
 	var got []string
@@ -42,7 +42,7 @@ func (p *zkScript) answers(when, want string) {
 	}
 }
 
-// ending has time go by up to a moment before the end of something that began at a time, and then to it.
+// wantResponseAt checks that want arrives at begun+lasts, and nothing earlier.
 func (p *zkScript) ending(begun, lasts time.Duration, want string) {
 	p.t.Helper()
 	p.advance(begun + lasts - time.Millisecond - p.now)
@@ -51,7 +51,7 @@ func (p *zkScript) ending(begun, lasts time.Duration, want string) {
 	p.answers("at the bound", want)
 }
 
-// takes has an owner znode made though the coordinator has not been asked.
+// forceClaim creates an owner znode, bypassing the coordinator.
 func (p *zkScript) takes(name, of string) {
 	p.t.Helper()
 	topic, n := partitionOf(of)
@@ -59,7 +59,7 @@ func (p *zkScript) takes(name, of string) {
 	p.must(&pb.Command{Origin: p.origin(name), Body: &pb.Command_ClaimOwner{ClaimOwner: c}})
 }
 
-// held says that the last generation's account has a hold.
+// wantHold checks that the latest rebalance's history entry lists a hold.
 func (p *zkScript) accounts(want string) {
 	p.t.Helper()
 	all := p.row().Rebalances
@@ -68,7 +68,7 @@ func (p *zkScript) accounts(want string) {
 	}
 }
 
-// A claim that looked free, and that the state refuses since another came first, is held like any other: to its bound, or until the release.
+// A claim that loses a race in Apply is held until the release or its time limit.
 func TestClaimThatCameSecondIsHeld(t *testing.T) {
 	for _, released := range []bool{false, true} {
 		p := twoMembers(t)
@@ -90,7 +90,7 @@ func TestClaimThatCameSecondIsHeld(t *testing.T) {
 	}
 }
 
-// It is not proposed for ever: after five that came too late it is refused.
+// A claim that keeps losing races is rejected after five retries.
 func TestClaimThatAlwaysComesSecond(t *testing.T) {
 	p := twoMembers(t)
 	p.hold = true
@@ -107,12 +107,12 @@ func TestClaimThatAlwaysComesSecond(t *testing.T) {
 	p.answers("it was too late for the sixth time", "a: NODE_EXISTS")
 }
 
-// A claim that the state has carried out, and whose answer was lost, stands when it is repeated; what others, or the session itself, have
-// made of the node is not taken for it, whether the claim would be held or not.
+// A retried claim succeeds if its first attempt created the znode. A znode of another session or
+// thread is not mistaken for that, whether the gate is on or off.
 func TestRepeatedClaim(t *testing.T) {
 	for _, c := range []struct {
 		name, owner, node, data string
-		first                   bool // it is no repeat
+		first                   bool // not a retry
 		off, on                 string
 	}{
 		{"its own", "a", "0", "a-0", false, "a: OK", "a: OK"},
@@ -151,7 +151,7 @@ func TestRepeatedClaim(t *testing.T) {
 	}
 }
 
-// A claim that waits behind another one of the partition goes on when that one comes to nothing, though nothing has changed.
+// A claim queued behind another one proceeds when that one's proposal is lost.
 func TestClaimBehindOneThatIsLost(t *testing.T) {
 	p := twoMembers(t)
 	p.hold = true
@@ -162,7 +162,7 @@ func TestClaimBehindOneThatIsLost(t *testing.T) {
 	p.answers("the first is lost", "a: STALE_TERM, b: OK")
 }
 
-// What cannot be released by the end of a session is not waited for, nor does a session wait for itself.
+// A claim does not wait for a persistent owner znode, or for its own session.
 func TestClaimOfWhatNobodyWillRelease(t *testing.T) {
 	p := twoMembers(t)
 	p.must(&pb.Command{Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: "/consumers/g/owners/t/0", Data: []byte("tool")}}})
@@ -173,7 +173,7 @@ func TestClaimOfWhatNobodyWillRelease(t *testing.T) {
 	p.answers("its own node", "a: NODE_EXISTS")
 }
 
-// A claim is refused when its bound is over, and the account tells how long it was held.
+// A claim is rejected at its time limit, and the history records the hold.
 func TestClaimIsRefusedAtItsBound(t *testing.T) {
 	p := twoMembers(t)
 	p.tellAll("claim a of=t/0", "claim a of=t/1", "session c", "register c")
@@ -198,7 +198,8 @@ func TestClaimIsRefusedAtItsBound(t *testing.T) {
 	p.accounts("claim 1x, 1500 ms")
 }
 
-// With the gate of claims off, a claim is refused at once, and who gives up then is made to join anew as after a hold.
+// With the claim gate off, conflicts are rejected immediately. A member that then gives up is still
+// expired so that it rejoins.
 func TestExpiredAfterARefusalAtOnce(t *testing.T) {
 	p := twoMembers(t)
 	p.tellAll("gates g off=claim", "claim a of=t/0", "session c", "register c")
@@ -213,7 +214,7 @@ func TestExpiredAfterARefusalAtOnce(t *testing.T) {
 	}
 }
 
-// A read that has nothing to wait for is answered at once; one that is held is, at the latest, when its bound is over.
+// An offset read returns immediately if the partition has no owner, and otherwise by its time limit.
 func TestReadIsAnswered(t *testing.T) {
 	p := twoMembers(t)
 	p.said()
@@ -233,7 +234,7 @@ func TestReadIsAnswered(t *testing.T) {
 	}
 }
 
-// One that was refused a claim and then granted one has not given up, whatever it owns later.
+// A successful claim after a rejected one shows that the member has not given up.
 func TestNobodyIsExpiredAfterAGrant(t *testing.T) {
 	p := twoMembers(t)
 	p.tellAll("claim a of=t/0", "session c", "register c")
@@ -249,7 +250,7 @@ func TestNobodyIsExpiredAfterAGrant(t *testing.T) {
 	}
 }
 
-// What waits for a member by Kafka's protocol is no reservation.
+// Waiting for a Kafka-protocol member counts towards the claim gate, not the reservation gate.
 func TestClaimOfWhatAKafkaMemberKeepsIsNoReservation(t *testing.T) {
 	w := newMixedGroup(t)
 	w.topic("t", 4)
@@ -292,7 +293,7 @@ func TestHoldsOfAGenerationShareOneLimit(t *testing.T) {
 	}
 }
 
-// What binds clients is in docs/design/zookeeper-groups.md, in seconds.
+// Pins the limits that docs/design/zookeeper-groups.md documents.
 func TestBounds(t *testing.T) {
 	got := []time.Duration{zookeeper.SettleAfter, zookeeper.SettleAtMost, zookeeper.CompleteWithin, zookeeper.JoinBound, zookeeper.ClaimBound, zookeeper.FetchBound, zookeeper.GaveUpAfter}
 	want := []time.Duration{300 * time.Millisecond, 3 * time.Second, 10 * time.Second, 13 * time.Second, 8 * time.Second, 2 * time.Second, 4 * time.Second}
@@ -301,12 +302,12 @@ func TestBounds(t *testing.T) {
 	}
 }
 
-// A new coordinator shows members to each other whose clients nobody asks for any more.
+// A new coordinator publishes registered members even if their requests are not retried.
 func TestFailoverFindsMembers(t *testing.T) {
 	p := &zkScript{zkGroup: newZKGroup(t), raw: map[string]int64{}}
 	p.topic("t", 2)
 	p.tellAll("session a", "register a")
-	clear(p.open) // its client is with another node, and has not asked again
+	clear(p.open) // the request is not retried
 	p.failover()
 	p.advance(time.Second)
 	if p.number() != 1 {
@@ -314,7 +315,7 @@ func TestFailoverFindsMembers(t *testing.T) {
 	}
 }
 
-// A request of no member is answered.
+// A create that is not a registration is rejected.
 func TestRequestOfNoMember(t *testing.T) {
 	p := twoMembers(t)
 	p.said()
@@ -322,7 +323,8 @@ func TestRequestOfNoMember(t *testing.T) {
 	p.answers("no member", "a: INVALID")
 }
 
-// kafka-node's registration is judged by what it sets, not by the node without data that it made first.
+// kafka-node creates an empty registration and then sets its data, so setData is checked for
+// compatibility too.
 func TestDialectOfARegistrationBySetData(t *testing.T) {
 	p := &zkScript{zkGroup: newZKGroup(t), raw: map[string]int64{}}
 	p.topic("t", 2)
@@ -335,7 +337,7 @@ func TestDialectOfARegistrationBySetData(t *testing.T) {
 	p.ending(begun, 10*time.Second, "b: NODE_EXISTS")
 }
 
-// copier opens a transaction that decides about the offset of t/0, and returns what ends it.
+// openTransaction stages a transactional offset for t/0, and returns the command that commits it.
 func (p *zkScript) copier() (commit *pb.Command) {
 	p.t.Helper()
 	transactional := func(c *pb.Command) *pb.Command {
@@ -352,7 +354,7 @@ func (p *zkScript) copier() (commit *pb.Command) {
 		Id: "copier", Producer: r.Value, Epoch: int32(r.Epoch), Commit: true}}})
 }
 
-// aborted fails the test unless the copier's transaction was aborted and its producer fenced, or is as it was.
+// wantAborted checks whether that transaction was aborted and its producer fenced.
 func (p *zkScript) aborted(want bool) {
 	p.t.Helper()
 	x, _ := p.s.View().Transaction("copier")
@@ -361,8 +363,8 @@ func (p *zkScript) aborted(want bool) {
 	}
 }
 
-// A partition whose offset a transaction decides about goes to a consumer by ZooKeeper when that has ended. A transaction that lasts longer than a claim
-// can wait is aborted.
+// A claim waits for a transaction with a pending offset for the partition, and aborts it at the
+// time limit.
 func TestClaimWaitsForTransaction(t *testing.T) {
 	for _, ends := range []string{"committed", "never"} {
 		p := twoMembers(t)
@@ -383,7 +385,7 @@ func TestClaimWaitsForTransaction(t *testing.T) {
 	}
 }
 
-// JVM consumers read an offset before they claim: that waits as well, whether they read the znode or ask the coordinator.
+// JVM consumers read the offset before they claim, so znode reads and OffsetFetch wait too.
 func TestReadWaitsForTransaction(t *testing.T) {
 	for verb, bound := range map[string]time.Duration{"read": handover, "fetch-offset": 2 * time.Second} {
 		for _, ends := range []string{"committed", "never"} {
@@ -404,7 +406,7 @@ func TestReadWaitsForTransaction(t *testing.T) {
 	}
 }
 
-// A claim of what somebody still has is refused in the end, and the owner's transaction goes on.
+// A claim of an owned partition is rejected without aborting the owner's transaction.
 func TestClaimAbortsNoOwnersTransaction(t *testing.T) {
 	p := twoMembers(t)
 	p.takes("b", "t/0")

@@ -14,7 +14,7 @@ import (
 
 // ---- generations ----
 
-// What members do not see extends no settle window: they would wait 3 s for nothing.
+// Changes to unrelated topics do not extend the batching window.
 func TestOnlyWhatMembersSeeExtendsTheWindow(t *testing.T) {
 	p := newZKGroup(t)
 	p.topic("t", 2)
@@ -29,7 +29,7 @@ func TestOnlyWhatMembersSeeExtendsTheWindow(t *testing.T) {
 	}
 }
 
-// Who joins while a crash settles is waited for as ever.
+// A join extends the batching window that a session expiry opened.
 func TestJoinAfterADeathExtendsTheWindow(t *testing.T) {
 	p := newZKGroup(t)
 	p.coordinator.Config.Silence = func(id.SessionID) time.Duration { return 0 }
@@ -51,7 +51,7 @@ func TestJoinAfterADeathExtendsTheWindow(t *testing.T) {
 	}
 }
 
-// Members with a pattern are shown no internal topic, which nobody would ever claim, and what no pattern means is nothing to them.
+// A generation omits internal topics, which would never be claimed, and topics that no pattern matches.
 func TestPatternMeansWhatItSays(t *testing.T) {
 	p := newZKGroup(t)
 	p.topic("t1", 2)
@@ -77,8 +77,8 @@ func TestPatternMeansWhatItSays(t *testing.T) {
 	}
 }
 
-// What a member that died in a generation was to claim is waited for one second after the last claim of the others; so is what one that left, or
-// registered anew, was.
+// If a member expires, leaves or re-registers during a generation, the generation completes one
+// second after the last claim.
 func TestGenerationEndsASecondAfterADeath(t *testing.T) {
 	for _, how := range []string{"expire b", "stop b", `reregister b as={"version":1,"subscription":{"t":2},"pattern":"static","timestamp":"1"}`} {
 		p := twoMembers(t)
@@ -105,7 +105,7 @@ func TestGenerationEndsASecondAfterADeath(t *testing.T) {
 	}
 }
 
-// A group whose barrier is off from the beginning is never shown a generation.
+// No generation is published if the barrier gate is off from the start.
 func TestNoGenerationWhenTheGateIsOff(t *testing.T) {
 	p := &zkScript{zkGroup: newZKGroup(t), raw: map[string]int64{}}
 	p.topic("t", 2)
@@ -118,7 +118,7 @@ func TestNoGenerationWhenTheGateIsOff(t *testing.T) {
 	}
 }
 
-// People are told what the group does in Kafka's words.
+// State maps the progress of a generation to the states of DescribeGroups.
 func TestStateInKafkasWords(t *testing.T) {
 	p := &zkScript{zkGroup: newZKGroup(t), raw: map[string]int64{}}
 	p.topic("t", 1)
@@ -135,7 +135,7 @@ func TestStateInKafkasWords(t *testing.T) {
 	p.tellAll("register b")
 	is("another waits", "CompletingRebalance")
 	p.tellAll("claim a of=t/0")
-	is("all is claimed", "PreparingRebalance") // of the other's generation
+	is("all is claimed", "PreparingRebalance") // for b's generation
 	p.advance(time.Second)
 	is("the next generation", "CompletingRebalance")
 	p.tellAll("delete a of=t/0", "claim b of=t/0")
@@ -152,7 +152,7 @@ func TestStateInKafkasWords(t *testing.T) {
 	is("there never was a generation", "Stable")
 }
 
-// pykafka's members compute with the partitions that they are shown, not with those that their topic has got since.
+// pykafka's expected owners are computed from the generation's partition count, not the current one.
 func TestPykafkaGenerationOfATopicThatGrows(t *testing.T) {
 	p := &zkScript{zkGroup: newZKGroup(t), raw: map[string]int64{}}
 	p.topic("t", 2)
@@ -171,7 +171,7 @@ func TestPykafkaGenerationOfATopicThatGrows(t *testing.T) {
 
 // ---- joins ----
 
-// joins asks for a registration by a session.
+// joins sends a session's registration.
 func (p *zkScript) joins(session, memberID string, repeat bool) {
 	p.joinsAs(session, memberID, readsT, repeat)
 }
@@ -181,8 +181,8 @@ func (p *zkScript) joinsAs(session, memberID, data string, repeat bool) {
 		Path: "/consumers/g/ids/" + memberID, Data: []byte(data), Ephemeral: true}}}})
 }
 
-// A repeated create of an id joins the pending one, or has its success when that was published; one that is no repeat, or of a node that
-// another session has, is refused.
+// A session's second create of its registration waits with the pending one. Once published, only a
+// retry with the same data succeeds. Other sessions are always rejected.
 func TestRepeatedJoin(t *testing.T) {
 	p := twoMembers(t)
 	p.said()
@@ -202,13 +202,13 @@ func TestRepeatedJoin(t *testing.T) {
 	p.answers("it was published", "c: OK, c: OK")
 }
 
-// A join whose node somebody has taken away, or made anew, waits no longer.
+// A held registration returns once its znode is deleted or replaced.
 func TestJoinWhoseNodeIsGone(t *testing.T) {
 	for _, again := range []bool{false, true} {
 		p := twoMembers(t)
 		p.tellAll("session c", "register c", "session d")
 		remove := &pb.Command{Body: &pb.Command_DeleteZnode{DeleteZnode: &pb.DeleteZnode{Path: "/consumers/g/ids/c", Version: -1}}}
-		if again { // before the coordinator has looked
+		if again { // replaced before the coordinator sees the deletion
 			coordinator := p.coordinator
 			p.coordinator = nil
 			p.must(remove)
@@ -223,7 +223,7 @@ func TestJoinWhoseNodeIsGone(t *testing.T) {
 	}
 }
 
-// A publish or a completion that came to nothing is repeated soon, though nothing else happens.
+// A lost publication or completion is retried after a back-off, without further events.
 func TestLostPublishIsRepeated(t *testing.T) {
 	p := twoMembers(t)
 	p.tellAll("session c", "register c")
@@ -247,7 +247,7 @@ func TestLostPublishIsRepeated(t *testing.T) {
 	}
 }
 
-// A group whose barrier was switched off while a generation was being claimed has its next one at once when it is switched on again.
+// Enabling the barrier gate again publishes a generation, even if the withdrawn one was incomplete.
 func TestGenerationsOffAndOnAgain(t *testing.T) {
 	p := twoMembers(t)
 	p.tellAll("session c", "register c")
@@ -264,7 +264,7 @@ func TestGenerationsOffAndOnAgain(t *testing.T) {
 	}
 }
 
-// A registration that belongs to no session, as a tool makes it, is nobody whose silence is waited for.
+// A persistent registration has no session, so it does not count as a silent member after a crash.
 func TestRegistrationOfNoSession(t *testing.T) {
 	p := newZKGroup(t)
 	p.coordinator.Config.Silence = func(id.SessionID) time.Duration { return 0 }
@@ -282,7 +282,7 @@ func TestRegistrationOfNoSession(t *testing.T) {
 	}
 }
 
-// A generation of a group with members by Kafka's protocols is published only if none of them was given anything since it was decided.
+// In a mixed group, a publication is conditional on the group version that it was planned for.
 func TestPublishNamesTheGroupsVersion(t *testing.T) {
 	proposed := func(w *mixedGroup) *pb.PublishGeneration {
 		t.Helper()
@@ -292,7 +292,7 @@ func TestPublishNamesTheGroupsVersion(t *testing.T) {
 					return p
 				}
 			}
-			if w.hold = true; len(w.held) > 0 { // of the others
+			if w.hold = true; len(w.held) > 0 { // other proposals
 				w.release()
 			}
 		}
@@ -310,7 +310,7 @@ func TestPublishNamesTheGroupsVersion(t *testing.T) {
 	}
 }
 
-// What a member was refused in one generation does not count in the next.
+// A rejected claim does not count against its member in the next generation.
 func TestNobodyIsExpiredForTheGenerationBefore(t *testing.T) {
 	p := twoMembers(t)
 	p.tellAll("claim a of=t/0", "claim a of=t/1", "session c", "register c")
@@ -322,13 +322,13 @@ func TestNobodyIsExpiredForTheGenerationBefore(t *testing.T) {
 	if p.number() != 3 {
 		t.Fatalf("generation %d", p.number())
 	}
-	p.advance(30 * time.Second) // nobody claims: it is given up
+	p.advance(30 * time.Second) // the generation times out unclaimed
 	if _, alive := p.s.View().Session(id.SessionID(p.raw["b"])); !alive {
 		t.Errorf("the session was expired for an earlier generation: %s", p.said())
 	}
 }
 
-// What a member waited in one generation does not shorten its holds in the next.
+// Each generation has its own handover window.
 func TestBudgetIsOfAGeneration(t *testing.T) {
 	p := twoMembers(t)
 	p.tellAll("claim a of=t/0", "session c", "register c")
@@ -345,7 +345,7 @@ func TestBudgetIsOfAGeneration(t *testing.T) {
 	p.ending(begun, handover, "b: NODE_EXISTS")
 }
 
-// claiming is generation 2, of which nothing is claimed.
+// newUnclaimedGeneration returns a group that has just published generation 2.
 func claiming(t *testing.T, as string) *zkScript {
 	t.Helper()
 	p := twoMembers(t)
@@ -366,7 +366,7 @@ func (p *zkScript) complete(when string, want bool) {
 
 const readsT = `{"version":1,"subscription":{"t":1},"pattern":"static","timestamp":"1"}`
 
-// A generation is complete when each partition that somebody reads has an owner of it, and not before.
+// A generation is complete exactly when each subscribed partition has been claimed in it.
 func TestWhatCompletesAGeneration(t *testing.T) {
 	p := claiming(t, `{"version":1,"subscription":{"t":1,"u":0},"pattern":"static","timestamp":"1"}`)
 	p.tellAll("claim a of=t/0")
@@ -388,9 +388,9 @@ func TestWhatCompletesAGeneration(t *testing.T) {
 	p.complete("a nonexistent partition lost its owner", true)
 }
 
-// ---- outcomes that are lost, clients that go away, gates that are switched off ----
+// ---- lost proposals, disconnects and disabled gates ----
 
-// cancel tells the coordinator that the client of a request is gone.
+// cancel cancels a client's pending requests.
 func (p *zkScript) cancel(name string) {
 	for _, r := range sortedRequests(p.open) {
 		if p.names[r] == name {
@@ -400,7 +400,8 @@ func (p *zkScript) cancel(name string) {
 	}
 }
 
-// The end of a reservation whose command was lost is proposed again: partitions would be kept for ever.
+// Below feature level 7, an expired member's partitions stay reserved until ReleaseOwners, so a
+// lost one must be retried.
 func TestLostReleaseIsRepeated(t *testing.T) {
 	p := twoMembersAt(t, state.Release02Level)
 	p.tellAll("claim a of=t/0")
@@ -421,7 +422,7 @@ func TestLostReleaseIsRepeated(t *testing.T) {
 	}
 }
 
-// A claim under way whose client goes away leaves those behind it to themselves, and a held one is never granted.
+// Canceling a claim in flight unblocks those behind it. A canceled held claim is never granted.
 func TestClaimOfAClientThatGoesAway(t *testing.T) {
 	p := twoMembers(t)
 	p.hold = true
@@ -447,7 +448,7 @@ func TestClaimOfAClientThatGoesAway(t *testing.T) {
 	}
 }
 
-// A member that gave up is one also when its last claim was given up by its connection.
+// A member that gave up is expired even if it disconnected during its last claim.
 func TestWhoseLastClaimWasGivenUpIsExpired(t *testing.T) {
 	p := twoMembers(t)
 	p.tellAll("claim a of=t/0", "claim a of=t/1", "session c", "register c")
@@ -463,7 +464,7 @@ func TestWhoseLastClaimWasGivenUpIsExpired(t *testing.T) {
 	}
 }
 
-// What a gate holds goes on at once when the gate is switched off.
+// Disabling a gate releases its held requests immediately.
 func TestGateOffEndsItsWaits(t *testing.T) {
 	for gate, c := range map[string]struct{ ask, want string }{
 		"claim":   {"claim b of=t/0", "b: NODE_EXISTS"},
@@ -488,12 +489,12 @@ func TestGateOffEndsItsWaits(t *testing.T) {
 	}
 }
 
-// What is due while a command of the group is under way waits for that without asking to be called again and again.
+// A deadline that passes while a proposal is in flight does not make the coordinator spin.
 func TestOverdueWhileACommandIsUnderWay(t *testing.T) {
 	p := twoMembers(t)
 	p.tellAll("session c", "register c")
 	p.hold = true
-	p.advance(20 * time.Second) // the stage panics when a deadline does not go
+	p.advance(20 * time.Second) // panics if a deadline is never cleared
 	if len(p.held) != 1 || p.held[0].Propose.GetPublishGeneration() == nil {
 		t.Fatalf("under way: %v", p.held)
 	}
@@ -502,7 +503,7 @@ func TestOverdueWhileACommandIsUnderWay(t *testing.T) {
 	p.answers("it was published", "c: OK")
 }
 
-// What the coordinator proposes of its own has a number of its own: the outcome of one command would be taken for that of another.
+// The coordinator's own proposals need distinct request IDs, or their results would be confused.
 func TestProposalsHaveNumbersOfTheirOwn(t *testing.T) {
 	p := twoMembers(t)
 	p.tellAll("session e", "register e")
@@ -527,7 +528,7 @@ func TestProposalsHaveNumbersOfTheirOwn(t *testing.T) {
 	}
 }
 
-// The join that has waited longest has its generation in time, though it came to this coordinator last.
+// The join with the earliest deadline triggers the publication, regardless of arrival order.
 func TestJoinsBoundIsOfTheOldest(t *testing.T) {
 	p := twoMembers(t)
 	p.tellAll("session c", "register c")

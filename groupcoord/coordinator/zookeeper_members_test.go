@@ -10,15 +10,15 @@ import (
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// ---- members that are made to join anew ----
+// ---- members that are expired so that they rejoin ----
 
 func (p *zkScript) lives(name string) bool {
 	_, alive := p.s.View().Session(id.SessionID(p.raw[name]))
 	return alive
 }
 
-// One whose registration somebody has deleted, and who keeps its partitions, is made to join anew after 4 s, though nothing else happens; not
-// one that has registered again, nor one that has released them.
+// An owner whose registration was deleted is expired after 4 s, unless it registers again or
+// releases its partitions.
 func TestUnregisteredOwnersAreExpired(t *testing.T) {
 	for _, c := range []struct {
 		does  string
@@ -49,8 +49,8 @@ func TestUnregisteredOwnersAreExpired(t *testing.T) {
 	}
 }
 
-// One that was refused and owns nothing has 4 s to ask for something before its session is ended, and what it asks next begins them anew. When
-// nothing is left to be had it is let be.
+// A member without partitions is expired 4 s after its last rejected claim, unless all partitions
+// have been claimed.
 func TestWhoGaveUpHasItsTime(t *testing.T) {
 	for _, c := range []struct {
 		does []string
@@ -79,9 +79,9 @@ func TestWhoGaveUpHasItsTime(t *testing.T) {
 	}
 }
 
-// ---- members that cannot agree ----
+// ---- incompatible client libraries ----
 
-// Two registrations of different libraries are not let in because they come at the same moment; others are no hindrance.
+// A registration in flight blocks one from another library, if it is valid and in the same group.
 func TestRegistrationsOfTwoLibrariesAtOnce(t *testing.T) {
 	for _, c := range []struct {
 		group, as string
@@ -103,7 +103,8 @@ func TestRegistrationsOfTwoLibrariesAtOnce(t *testing.T) {
 	}
 }
 
-// The registration of a transaction is written later, by its node. Another library waits until it is clear that it does not come.
+// The client's node proposes a multi after the coordinator has admitted its registration. Another
+// library waits until that admission times out.
 func TestRegistrationOfATransactionKeepsOtherLibrariesOut(t *testing.T) {
 	p := &zkScript{zkGroup: newZKGroup(t), raw: map[string]int64{}}
 	p.topic("t", 2)
@@ -119,7 +120,7 @@ func TestRegistrationOfATransactionKeepsOtherLibrariesOut(t *testing.T) {
 	}
 }
 
-// A member alone may change its library.
+// A group's only member may change its library.
 func TestMemberChangesItsLibrary(t *testing.T) {
 	p := &zkScript{zkGroup: newZKGroup(t), raw: map[string]int64{}}
 	p.topic("t", 2)
@@ -131,14 +132,14 @@ func TestMemberChangesItsLibrary(t *testing.T) {
 	p.answers("it is alone", "a: OK")
 }
 
-// What was not held, but answered otherwise than asked, is counted too: late commits by Kafka's protocol; and refusals after a hold.
+// Dropped stale commits and rejected registrations appear in the gate metrics.
 func TestOtherGatesAreCounted(t *testing.T) {
 	p := twoMembers(t)
 	p.tellAll("claim b of=t/0", "commit k of=t/0 offset=6 by=c@10.0.0.1")
 	if n := p.gates[state.GateCommit].n; n != 0 {
 		t.Errorf("%d commits were not applied", n)
 	}
-	p.tellAll("commit k of=t/0 offset=1 by=c@10.0.0.2") // when the owner has shown who it is
+	p.tellAll("commit k of=t/0 offset=1 by=c@10.0.0.2") // from another host, after the owner has committed
 	if n := p.gates[state.GateCommit].n; n != 1 {
 		t.Errorf("%d commits were not applied, want 1", n)
 	}

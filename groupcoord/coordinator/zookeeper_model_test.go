@@ -21,8 +21,8 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
 
-// park is a group of consumers by ZooKeeper that do as the real ones (docs/design/old-consumers.md), at one coordinator over a real state. Members see
-// what ztree shows them, and are told of changes by watches as zkcompat fires them.
+// zkGroup simulates ZooKeeper-based consumers (docs/design/old-consumers.md). They read through
+// ztree, and their watches fire as in zkcompat.
 type zkGroup struct {
 	*stage
 	members   []*zkMember
@@ -32,17 +32,17 @@ type zkGroup struct {
 	check     func()
 	gone      []core.RequestID
 	hidden    map[string]bool // topics that members may not see
-	principal string          // that their registrations name
+	principal string          // recorded in their registrations
 }
 
 type act int
 
 const (
 	actIdle    act = iota // not registered
-	actJoining            // the create of its id is not answered
+	actJoining            // its registration is pending
 	actSteady
-	actRebalance // to begin an attempt
-	actReading   // an offset
+	actRebalance // about to start a rebalance attempt
+	actReading   // waiting for an offset read
 	actClaiming
 	actBackoff
 	actGivenUp // after four attempts
@@ -55,11 +55,11 @@ type zkMember struct {
 	dialect state.Dialect
 	topics  string // t:1,u:2; a pattern begins with ~
 	session int64
-	expired bool // the session, and the client does not know yet
+	expired bool // the session has expired, unknown to the client
 	act     act
 	paused  bool
 	watch   map[string]bool // armed, by path
-	reads   []string        // topics, as it saw the list of them last
+	reads   []string        // subscribed topics, as of its last rebalance
 	pending bool            // an event is on its way
 	want    []id.TopicPartition
 	owned   []id.TopicPartition // as the client believes
@@ -67,11 +67,11 @@ type zkMember struct {
 	deals   predict.Assignor // JVM: partition.assignment.strategy
 	tries   int
 	until   time.Duration
-	asked   core.RequestID // newest; a new coordinator is asked under another number
+	asked   core.RequestID // latest request; a failover renumbers it
 	waits   bool
 	seenGen int32
 	refused int
-	waited  time.Duration // at coordinators before
+	waited  time.Duration // time that its requests spent at earlier coordinators
 }
 
 func newZKGroup(t testing.TB) *zkGroup { return newZKGroupAt(t, 1) }
@@ -200,7 +200,7 @@ func (m *zkMember) ask(c *pb.Command) {
 	m.p.ask(m.name, core.Request{Command: c, Waited: m.waited})
 }
 
-// quit ends the session: cleanly, or because nobody heard of it.
+// quit closes or expires the session.
 func (m *zkMember) quit(expired bool) {
 	p := m.p
 	c := &pb.CloseSession{Session: m.session, AttachEpoch: m.origin().AttachEpoch}
@@ -234,7 +234,7 @@ func sortedRequests(m map[core.RequestID]core.Request) []core.RequestID {
 	return ids
 }
 
-// cancelGone tells the coordinator of connections that have ended.
+// cancelGone cancels the requests of closed connections.
 func (p *zkGroup) cancelGone() {
 	for len(p.gone) > 0 {
 		r := p.gone[0]
@@ -243,7 +243,7 @@ func (p *zkGroup) cancelGone() {
 	}
 }
 
-// applied fires watches as zkcompat does: raw changes for what is not gated, Shown for what is.
+// applied fires watches as zkcompat does: on publication for gated paths, and immediately for others.
 func (p *zkGroup) applied(v *state.View, changes []state.Change) {
 	events, _ := ztree.Events(v, changes, nil, nil)
 	for _, m := range p.members {
@@ -270,7 +270,7 @@ func (p *zkGroup) applied(v *state.View, changes []state.Change) {
 				}
 				p.events++
 				if path == "/brokers/topics" && slices.Equal(m.reads, m.shownTopics()) {
-					continue // it looks whether there are other topics for it, and watches on
+					continue // its matching topics are unchanged
 				}
 				delete(m.watch, path)
 				m.pending = true
@@ -285,7 +285,7 @@ func (p *zkGroup) applied(v *state.View, changes []state.Change) {
 func (p *zkGroup) replied(name string, r core.Request, res *pb.Result) {
 	m := p.member(name)
 	if m == nil || !m.waits || r.ID < m.asked {
-		return // an answer to a former life
+		return // sent before a restart
 	}
 	m.waits = false
 	switch m.act {
@@ -310,7 +310,7 @@ func (p *zkGroup) replied(name string, r core.Request, res *pb.Result) {
 	}
 }
 
-// arm is what a member watches: the ids, its topics, and with a pattern the list of topics.
+// arm watches the member list, the subscribed topics and, for a pattern, the topic list.
 func (m *zkMember) arm() {
 	m.watch = map[string]bool{"/consumers/g/ids": true}
 	m.reads = m.shownTopics()
@@ -333,7 +333,7 @@ func (m *zkMember) shownTopics() []string {
 	return out
 }
 
-// matching are the topics that the member is shown and an expression means, read as Java does.
+// matching returns the visible topics that a Java regex matches.
 func (m *zkMember) matching(re string) []string {
 	all, _, _ := m.view().Children("/brokers/topics", m.observer(), nil)
 	slices.Sort(all)
@@ -341,7 +341,7 @@ func (m *zkMember) matching(re string) []string {
 		if m.p.hidden[t] {
 			return true
 		}
-		if not, ok := strings.CutPrefix(re, "(?!"); ok { // which Go cannot
+		if not, ok := strings.CutPrefix(re, "(?!"); ok { // negative lookahead, which Go lacks
 			not, re, _ := strings.Cut(not, ")")
 			return strings.HasPrefix(t, not) || !means(re, t)
 		}
@@ -355,13 +355,13 @@ func means(re, topic string) bool {
 	return err != nil || filter.Match(topic)
 }
 
-// step does the next thing that a running client does by itself; false: nothing.
+// step performs the client's next action, and reports whether there was one.
 func (m *zkMember) step() bool {
 	if m.paused || m.act == actGone {
 		return false
 	}
 	m.p.cancelGone()
-	if m.expired { // it learns of it when it connects again
+	if m.expired { // it notices the expiry on reconnecting
 		m.start()
 		return true
 	}
@@ -468,7 +468,8 @@ func (m *zkMember) failed() {
 	m.until = m.p.now + 2*time.Second
 }
 
-// assignment is the range of Kafka over threads (JVM) or ids (the others), from what the member is shown.
+// assignment computes the member's partitions from its view. Range divides among threads for the
+// JVM consumer, and among member IDs for the others.
 func (m *zkMember) assignment() ([]id.TopicPartition, bool) {
 	v, o := m.view(), m.observer()
 	ids, _, ok := v.Children("/consumers/g/ids", o, nil)
@@ -546,7 +547,7 @@ func (m *zkMember) assignment() ([]id.TopicPartition, bool) {
 	return want, true
 }
 
-// run lets everybody act until nobody has anything to do.
+// run steps all members until they are idle.
 func (p *zkGroup) run() {
 	for range 1000 {
 		p.cancelGone()
@@ -561,7 +562,7 @@ func (p *zkGroup) run() {
 	p.t.Fatal("the members never become idle")
 }
 
-// pass lets time go by while everybody acts.
+// pass advances the clock while the members run.
 func (p *zkGroup) pass(d time.Duration) {
 	for end := p.now + d; ; {
 		p.run()
@@ -572,7 +573,7 @@ func (p *zkGroup) pass(d time.Duration) {
 	}
 }
 
-// owners is who has what: topic-partition=owner's datum, in order.
+// owners formats the owner znodes as topic/partition=data.
 func (p *zkGroup) owners() string {
 	var out []string
 	v := p.s.View()

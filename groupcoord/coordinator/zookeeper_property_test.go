@@ -11,8 +11,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// Whatever members, sessions, the coordinator and the clock do: no partition has two owners that live, nothing is held beyond its
-// bound, members' views are whole, and when all is calm every partition is owned as the members compute it.
+// Under random faults, no partition has two live owners and no hold exceeds its limit. Once the
+// faults stop, each member owns the partitions that it computes.
 func TestZooKeeperProperty(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		p := newZKGroupAt(t, rapid.SampledFrom([]uint32{state.Release02Level, state.Release03Level}).Draw(rt, "level"))
@@ -91,7 +91,7 @@ func TestZooKeeperProperty(t *testing.T) {
 	})
 }
 
-// checkOwners: no two live sessions believe that they have a partition, and each owner znode is of the member that believes so.
+// checkOwners verifies that no two live members believe that they own the same partition.
 func (p *zkGroup) checkOwners(rt *rapid.T) {
 	who := map[id.TopicPartition]string{}
 	for _, m := range p.members {
@@ -116,7 +116,7 @@ func (p *zkGroup) checkBounds(rt *rapid.T) {
 	}
 }
 
-// checkCalm: everybody is steady, in one complete generation, and all is owned.
+// checkConverged verifies that all members own their share of one complete, up-to-date generation.
 func (p *zkGroup) checkCalm(rt *rapid.T) {
 	g, _ := p.s.View().Legacy("g")
 	want := map[id.TopicPartition]string{}

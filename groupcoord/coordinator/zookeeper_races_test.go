@@ -13,7 +13,7 @@ import (
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// two sessions that are members of a complete generation.
+// twoMembers returns a group whose sessions a and b are in a complete generation, and own nothing.
 func twoMembers(t *testing.T) *zkScript { return twoMembersAt(t, state.Release03Level) }
 
 func twoMembersAt(t *testing.T, level uint32) *zkScript {
@@ -28,8 +28,8 @@ func twoMembersAt(t *testing.T, level uint32) *zkScript {
 	return p
 }
 
-// A claim that comes while another one of the same partition is being carried out waits for its outcome, and then for its release: a
-// refusal at once would cost an attempt.
+// A claim waits for a concurrent claim's outcome and then for the release. Rejecting it would cost
+// the consumer a rebalance attempt.
 func TestClaimBehindAClaimUnderWay(t *testing.T) {
 	p := twoMembers(t)
 	p.hold = true
@@ -49,7 +49,7 @@ func TestClaimBehindAClaimUnderWay(t *testing.T) {
 	}
 }
 
-// What registrations make us compute is bounded over all topics of a pattern and all members, not for each.
+// The limit on consumer threads applies to the total over all matching topics.
 func TestStreamsOfAllTopicsAreBounded(t *testing.T) {
 	topics := make([]string, 1000)
 	for i := range topics {
@@ -64,7 +64,7 @@ func TestStreamsOfAllTopicsAreBounded(t *testing.T) {
 	}
 }
 
-// Only a repeat is told apart from what was committed meanwhile: the first attempt must not be dropped because its node is behind.
+// Only a retried commit yields to newer ones. A first attempt must not be dropped because its node lags.
 func TestOnlyARepeatedCommitIsConditional(t *testing.T) {
 	c, v := New(core.Config{}), state.New().View()
 	for _, repeat := range []bool{false, true} {
@@ -76,7 +76,7 @@ func TestOnlyARepeatedCommitIsConditional(t *testing.T) {
 	}
 }
 
-// A commit by the znodes' face (OffsetCommit v0) comes through the coordinator, and a late one is counted like others.
+// OffsetCommit v0 passes through the coordinator, and is also counted when dropped as stale.
 func TestLateCommitsByTheCoordinatorAreCounted(t *testing.T) {
 	c, v := New(core.Config{}), state.New().View()
 	c.Request(v, core.Request{ID: 1, Command: &pb.Command{Body: &pb.Command_CommitOffsets{CommitOffsets: &pb.CommitOffsets{Group: "g"}}}}, time.Second)

@@ -15,7 +15,8 @@ import (
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// What consumers by ZooKeeper leave to others is computed over all topics and members: not with each claim of a group that has no others.
+// A mixed-group plan is expensive, so a group without Kafka-protocol members must not compute one
+// per claim.
 func TestClaimsOfConsumersAloneComputeNoPlan(t *testing.T) {
 	p := newZKGroup(t)
 	for i := range 30 {
@@ -40,8 +41,8 @@ func TestClaimsOfConsumersAloneComputeNoPlan(t *testing.T) {
 	}
 }
 
-// What a group of many members costs grows with what happens in it, not with that times its size: registrations are read once, and a
-// change looks only at what waits for it.
+// Work grows linearly with the group: registrations are cached, and a change rechecks only the
+// requests that wait for it.
 func TestWorkGrowsWithTheGroup(t *testing.T) {
 	work := func(members int) zookeeper.Work {
 		p := newZKGroup(t)
@@ -62,7 +63,7 @@ func TestWorkGrowsWithTheGroup(t *testing.T) {
 	}
 	small, large := work(40), work(160)
 	t.Logf("%+v, %+v", small, large)
-	if large.Parsed > 2*160 { // what it asks for, and its node
+	if large.Parsed > 2*160 { // once as a request and once as a znode
 		t.Errorf("%d registrations of 160 members were read", large.Parsed)
 	}
 	if large.Looked > 6*small.Looked {
@@ -70,7 +71,8 @@ func TestWorkGrowsWithTheGroup(t *testing.T) {
 	}
 }
 
-// A registration weighs the same however many partitions its topics have, and needs no right to them. What is remembered of them must be next to nothing.
+// A registration is not charged for its topics' partitions and needs no permission on them, so the
+// memory per partition must be tiny.
 func TestGroupsKeepLittleOfEachPartition(t *testing.T) {
 	const groups, partitions = 20, 5000
 	keepsLittle := func(what string, add func(group string)) {
@@ -106,7 +108,8 @@ func TestGroupsKeepLittleOfEachPartition(t *testing.T) {
 	runtime.KeepAlive(p)
 }
 
-// A generation with a topic filter has the names of all topics, and is weighed only when it is published. Many may be asked for before that.
+// A wildcard generation lists all topics but is charged only when published. Registrations
+// therefore reserve metadata space in advance.
 func TestFiltersAskForRoomAhead(t *testing.T) {
 	const most, groups = 1 << 20, 100
 	p := newZKGroup(t)
@@ -131,7 +134,7 @@ func TestFiltersAskForRoomAhead(t *testing.T) {
 	}
 }
 
-// The coordinator remembers of each topic of a generation that it is read, and what is not claimed. That is weighed with the generation.
+// A generation's accounted size covers the coordinator's memory per topic.
 func TestFiltersWeighWhatTheyTake(t *testing.T) {
 	const groups, topics = 40, 500
 	p := newZKGroup(t)

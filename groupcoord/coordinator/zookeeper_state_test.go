@@ -12,9 +12,9 @@ import (
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// What the state itself keeps of the rules for consumers by ZooKeeper, whoever asks: no hold stands before it here.
+// Tests of the rules for ZooKeeper-based consumers that the metadata state machine enforces by itself.
 
-// owner makes an owner znode of a session, or of none.
+// owner creates an owner znode, which is persistent if session is "".
 func (p *zkScript) owner(session, of, data string) {
 	p.t.Helper()
 	topic, name, _ := strings.Cut(of, "/")
@@ -26,7 +26,7 @@ func (p *zkScript) owner(session, of, data string) {
 	p.must(c)
 }
 
-// Members delete what is theirs, by session or by name; tools delete anything.
+// A member may delete an ephemeral owner znode only if its session or name matches. Tools may delete any.
 func TestWhoMayDeleteAnOwner(t *testing.T) {
 	for _, c := range []struct {
 		owner, data, by, off string
@@ -64,11 +64,12 @@ func (p *zkScript) reserved() string {
 	return strings.Join(all, ", ")
 }
 
-// Of an expired member's partitions those are kept that have a number, and each until it is released, or claimed by the same consumer.
+// Below feature level 7, an expired member's partitions are reserved until they are released or the
+// same consumer claims them again.
 func TestWhatIsReserved(t *testing.T) {
 	p := twoMembersAt(t, state.Release02Level)
 	p.topic("u", 1)
-	p.coordinator = nil // nobody ends reservations
+	p.coordinator = nil // it would release the reservations
 	p.owner("a", "t/0", "a-0")
 	p.owner("a", "t/1", "a-0")
 	p.owner("a", "u/0", "a-0")
@@ -126,7 +127,7 @@ func TestWhatIsReserved(t *testing.T) {
 	want("after the expiry of a member, with the gate off", "u/1 for b")
 }
 
-// A member that was registered in several groups leaves its partitions in each.
+// A session that was a member of several groups gets reservations in each.
 func TestReservationsOfTwoGroups(t *testing.T) {
 	p := twoMembersAt(t, state.Release02Level)
 	p.coordinator = nil
@@ -143,7 +144,7 @@ func TestReservationsOfTwoGroups(t *testing.T) {
 	}
 }
 
-// A fence goes when its member claims the partition again, in that group; others stay.
+// A claim lifts only the stored fetch fence of the same group, member and partition.
 func TestWhichFenceIsLifted(t *testing.T) {
 	p := twoMembers(t)
 	p.topic("u", 1)
@@ -166,8 +167,8 @@ func TestWhichFenceIsLifted(t *testing.T) {
 	}
 }
 
-// A member that lost a partition may write its offset as long as nobody else has since the partition was taken: not by what was committed
-// before that, nor by its own.
+// A former owner's offset write is dropped only if another client has committed since the current
+// owner's claim.
 func TestWhichWriteIsLate(t *testing.T) {
 	for _, c := range []struct {
 		name, off string
@@ -194,7 +195,7 @@ func TestWhichWriteIsLate(t *testing.T) {
 	}
 }
 
-// So may one that commits by Kafka's protocol without a name, at another address than the owner's.
+// The same applies to an OffsetCommit without a member ID from a host other than the owner's.
 func TestWhichCommitIsLate(t *testing.T) {
 	const owner, other = "by=c@10.0.0.1", "by=c@10.0.0.2"
 	for _, c := range []struct {
@@ -220,7 +221,7 @@ func TestWhichCommitIsLate(t *testing.T) {
 	}
 }
 
-// The owner's own host is never late, whatever client commits there.
+// A commit from the owner's host is never dropped, whatever its client ID.
 func TestCommitFromTheOwnersHost(t *testing.T) {
 	p := twoMembers(t)
 	p.tellAll("claim b of=t/0", "commit k of=t/0 offset=9 by=c@10.0.0.1", "commit k of=t/0 offset=7 by=d@10.0.0.1")
@@ -229,7 +230,8 @@ func TestCommitFromTheOwnersHost(t *testing.T) {
 	}
 }
 
-// What a member by Kafka's protocol holds a consumer by ZooKeeper may write as long as it was the last to do so.
+// A ZooKeeper-based consumer may write the offset of a Kafka-protocol member's partition until that
+// member commits.
 func TestWriteOfWhatAKafkaMemberHolds(t *testing.T) {
 	w := newMixedGroup(t)
 	w.unreadTopic("t", 4)
@@ -262,7 +264,7 @@ func TestWriteOfWhatAKafkaMemberHolds(t *testing.T) {
 	writes("8", "9")
 }
 
-// What members are shown as owners' reads of offsets waits for the release by those who give theirs up, and for no others.
+// An offset read waits only for another owner that is about to release the partition.
 func TestWhichReadWaits(t *testing.T) {
 	p := twoMembers(t)
 	p.tellAll("claim a of=t/0", "session c", "register c")
@@ -295,7 +297,8 @@ func TestWhichReadWaits(t *testing.T) {
 	waits("", false, "the generation is complete, and nothing is reserved")
 }
 
-// Whether an owner is to release a partition depends on its library, on when it claimed, and on whether its generation is shown.
+// Whether a release is expected depends on the owner's library, the time of its claim and the
+// barrier gate.
 func TestWhoGivesUp(t *testing.T) {
 	const kafkaNode = `{"version":1,"subscription":{"t": 1},"pattern":"white_list","timestamp":"1"}`
 	for _, c := range []struct {
@@ -344,7 +347,7 @@ func TestWhoGivesUp(t *testing.T) {
 	}
 }
 
-// Each item of a commit to a mixed group is judged by who owns its partition.
+// Each partition of a commit to a mixed group is validated against its owner.
 func TestItemsOfACommitToAMixedGroup(t *testing.T) {
 	w := newMixedGroup(t)
 	w.unreadTopic("t", 4)

@@ -17,7 +17,8 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
 
-// teller tells a story of consumers by ZooKeeper: members that act by themselves, and sessions that do what the story says.
+// zkScript runs scripts for ZooKeeper-based groups. "start" adds a simulated consumer, and
+// "session" a raw session that only executes commands.
 type zkScript struct {
 	*zkGroup
 	raw map[string]int64 // sessions by name
@@ -115,7 +116,7 @@ func (p *zkScript) tellRaw(l line, topic string, n int32) {
 		}
 		p.ask(l.name, core.Request{Command: &pb.Command{Origin: p.origin(l.name), Body: &pb.Command_AwaitOffsets{AwaitOffsets: &pb.AwaitOffsets{Group: "g",
 			Partitions: []*pb.OwnedPartition{{Topic: topic, Partition: n}}}}}})
-	case "fetch-offset": // by Kafka's protocol
+	case "fetch-offset": // OffsetFetch
 		p.ask(l.name, core.Request{Command: &pb.Command{Body: &pb.Command_AwaitOffsets{AwaitOffsets: &pb.AwaitOffsets{Group: "g", By: l.name,
 			Partitions: []*pb.OwnedPartition{{Topic: topic, Partition: n}}}}}})
 	case "write": // an offset's znode
@@ -126,7 +127,7 @@ func (p *zkScript) tellRaw(l line, topic string, n int32) {
 			r = p.apply(&pb.Command{Origin: p.origin(l.name), Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: path, Data: data}}})
 		}
 		p.say("%s %s", r.Code, r.Text)
-	case "commit": // by Kafka's protocol, without a member
+	case "commit": // OffsetCommit without a member ID
 		n64, _ := strconv.ParseInt(l.kv["offset"], 10, 64)
 		p.commitAs(l.name, &pb.CommitOffsets{Group: "g", Generation: -1, By: l.kv["by"],
 			From: pb.OffsetOrigin_ORIGIN_KAFKA, Items: []*pb.OffsetItem{{Topic: topic, Partition: n, Offset: n64}}})
@@ -167,8 +168,7 @@ func (p *zkScript) tellRaw(l line, topic string, n int32) {
 	}
 }
 
-// Each file of testdata/zookeeper is a story of consumers by ZooKeeper: lines that say what happens, and after each one, after >, what comes of
-// it. What members that act by themselves are granted is not told.
+// See runScripts for the file format. The output omits simulated consumers' successful responses.
 func TestZooKeeperStories(t *testing.T) {
 	stories(t, "testdata/zookeeper/*.txt", func(t *testing.T, text string) func(line) string {
 		p := &zkScript{zkGroup: newZKGroupAt(t, state.Release03Level), raw: map[string]int64{}}

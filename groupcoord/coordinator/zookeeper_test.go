@@ -14,7 +14,7 @@ import (
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// Eight consumers that come within a moment are one generation, and nobody is refused anything.
+// Eight consumers that start together form one generation, without a failed claim.
 func TestZooKeeperHerd(t *testing.T) {
 	p := newZKGroup(t)
 	p.topic("t", 16)
@@ -38,8 +38,8 @@ func TestZooKeeperHerd(t *testing.T) {
 	}
 }
 
-// Topics come, grow and go, and consumers read some of them, or none: each change is over when those whom it concerns have claimed, and of a
-// topic that nobody reads nobody hears. The coordinator would give up after 10 s what nobody claims, and until then nobody gets a record.
+// After a topic is created, grown or deleted, its subscribers converge well before the generation's
+// 10 s timeout. Unrelated topics cause no generation.
 func TestTopicsComeAndGo(t *testing.T) {
 	const soon = 4 * time.Second
 	reads := []string{"a1:1", "b1:1", "a1:1,b1:2", "~a.*", "~b.*", "~.*", "~(?!a).*", "~(?!c).*"}
@@ -66,7 +66,7 @@ func TestTopicsComeAndGo(t *testing.T) {
 			p.pass(soon)
 			concerns := false
 			for _, m := range p.members {
-				concerns = concerns || slices.Contains(m.reads, name) || strings.HasPrefix(m.topics, "~(?!") // of which nobody here can tell
+				concerns = concerns || slices.Contains(m.reads, name) || strings.HasPrefix(m.topics, "~(?!") // the coordinator cannot evaluate this pattern
 				for _, topic := range m.reads {
 					if row, ok := p.s.View().Topic(topic); ok {
 						for n := range row.Partitions {
@@ -88,8 +88,7 @@ func TestTopicsComeAndGo(t *testing.T) {
 	})
 }
 
-// A crash of several consumers is one generation: their sessions end by and by, each when its last ping is a timeout old, and the others
-// would have to begin again and again.
+// Consumers that crash together expire one by one. That causes one generation instead of one for each.
 func TestZooKeeperCrashOfSeveral(t *testing.T) {
 	p := newZKGroup(t)
 	p.topic("t", 24)
@@ -109,7 +108,7 @@ func TestZooKeeperCrashOfSeveral(t *testing.T) {
 	}
 }
 
-// When it is known who is silent, the generation after a crash comes with the end of the last session, and waits for nobody who lives.
+// With Config.Silence, the generation is published as soon as the last silent session expires.
 func TestZooKeeperCrashIsOneGenerationAtOnce(t *testing.T) {
 	p := newZKGroup(t)
 	silent := map[int64]time.Duration{} // since when
@@ -117,7 +116,7 @@ func TestZooKeeperCrashIsOneGenerationAtOnce(t *testing.T) {
 		if since, ok := silent[int64(s)]; ok {
 			return p.now - since
 		}
-		return time.Second // of others the last ping is never older than two
+		return time.Second // live clients ping every 2 s
 	}
 	p.topic("t", 24)
 	for i := range 12 {
@@ -126,7 +125,7 @@ func TestZooKeeperCrashIsOneGenerationAtOnce(t *testing.T) {
 	p.pass(2 * time.Second)
 	before, _ := p.s.View().Legacy("g")
 	crashed := p.now
-	for i, name := range []string{"b", "e", "h", "k"} { // each was heard at another moment before
+	for i, name := range []string{"b", "e", "h", "k"} { // their last pings are staggered
 		silent[p.member(name).session] = crashed - time.Duration(i)*450*time.Millisecond
 	}
 	frozen := p.member("c").session // is silent too, and comes back
@@ -152,7 +151,7 @@ func TestZooKeeperCrashIsOneGenerationAtOnce(t *testing.T) {
 	}
 }
 
-// Somebody who is silent, and does not end, is waited for 1.5 s at most.
+// A silent session that does not expire delays the generation by at most 1.5 s.
 func TestZooKeeperCrashWaitsForNobodyForEver(t *testing.T) {
 	p := newZKGroup(t)
 	p.coordinator.Config.Silence = func(id.SessionID) time.Duration { return 5 * time.Second }
@@ -173,8 +172,8 @@ func TestZooKeeperCrashWaitsForNobodyForEver(t *testing.T) {
 	}
 }
 
-// Twenty consumers come every half a second, each fourth from a process of its own that needs half a second longer: each batch lasts
-// the 1.5 s for which a join of a 6 s session may be held.
+// Twenty consumers join half a second apart, every fourth one late. Each batch lasts the 1.5 s for
+// which a join of a 6 s session may be held.
 func TestZooKeeperStreamOfJoins(t *testing.T) {
 	p := newZKGroup(t)
 	p.topic("t", 24)
@@ -201,7 +200,7 @@ func TestZooKeeperStreamOfJoins(t *testing.T) {
 	}
 }
 
-// A member that dies in a generation does not end it for those that are at work in it: it is over when they have claimed theirs.
+// A member's expiry does not interrupt the generation that the others are claiming.
 func TestZooKeeperDeathInAGeneration(t *testing.T) {
 	p := newZKGroup(t)
 	p.topic("t", 8)
@@ -225,7 +224,7 @@ func TestZooKeeperDeathInAGeneration(t *testing.T) {
 	}
 }
 
-// crash ends a member's session by its silence; nobody comes back.
+// crash expires a member's session without restarting the member.
 func crash(p *zkGroup, name string) {
 	m := p.member(name)
 	m.quit(true)

@@ -23,7 +23,8 @@ import (
 
 const parts = 5
 
-// world is a state, the topic's partitions, and two brokers that each follow the state at their own pace.
+// fakeCluster holds the metadata, the topic's partitions, and brokers that apply entries at their
+// own pace.
 type world struct {
 	t      rapidTB
 	s      *state.State
@@ -33,7 +34,7 @@ type world struct {
 	mu      sync.Mutex
 	leaders map[int32]id.BrokerID
 	log     map[int32][]Record
-	fail    string // what the next append comes to
+	fail    string // "lost" or "unknown": how the next append fails
 	reads   int
 
 	brokers []*broker
@@ -197,7 +198,7 @@ func (w *world) elect(p int32, leader int32) {
 		PartitionEpoch: int32(row.Epoch), Leader: leader}}}}})
 }
 
-// shown is what a reader that keeps the last value of each key has.
+// exported returns the last value of each key in the topic.
 func (w *world) shown() map[string]string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -218,7 +219,7 @@ func (w *world) shown() map[string]string {
 	return out
 }
 
-// wanted is what the state says; a group in the midst of a rebalance may show anything.
+// wanted returns the expected values, and the keys of rebalancing groups, which may have any value.
 func (w *world) wanted() (want map[string]string, any map[string]bool) {
 	want, any = map[string]string{}, map[string]bool{}
 	v := w.s.View()
@@ -262,7 +263,7 @@ func (w *world) records() (n int) {
 	return n
 }
 
-// step is one of a drawn story.
+// step is one random operation.
 type step struct {
 	op            int
 	group, topic  string
@@ -316,7 +317,7 @@ func (w *world) step(st step) {
 	}
 }
 
-// verdict is a test's end inside a bubble, where rapid's own cannot be.
+// bubbleFailure carries a failure out of a synctest bubble, where rapid.T cannot be used.
 type verdict struct{ why string }
 
 func (v *verdict) Helper() {}
@@ -325,8 +326,8 @@ func (v *verdict) Fatalf(format string, args ...any) {
 	panic(v)
 }
 
-// TestEndsWithTheState: commits, deletes, groups, leaders that move, brokers that lag or were restored from a snapshot, appends that
-// fail or whose outcome is unknown: who keeps the last value of each key ends with the state.
+// The topic converges on the metadata despite leader changes, lagging brokers, snapshots and failed
+// appends.
 func TestEndsWithTheState(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		steps := rapid.SliceOfN(rapid.Custom(drawStep), 1, 60).Draw(rt, "steps")
@@ -376,7 +377,7 @@ func TestResumesWithoutDuplicates(t *testing.T) {
 		if got := w.records(); got != n {
 			t.Fatalf("%d records were written again", got-n)
 		}
-		for range 1000 { // in one moment: one record
+		for range 1000 { // batched into one record
 			w.commit("g0", "t", 0, 99)
 		}
 		w.settle()
@@ -392,7 +393,7 @@ func TestResumesWithoutDuplicates(t *testing.T) {
 	})
 }
 
-// TestWaitsForTheIndexItCovers: a new leader whose view is behind what the old one exported does not go back.
+// A new leader whose view is older than the exported records does not overwrite them.
 func TestWaitsForTheIndexItCovers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
@@ -417,7 +418,7 @@ func TestWaitsForTheIndexItCovers(t *testing.T) {
 		synctest.Wait()
 		two.deliver(1) // it knows of offset 1
 		w.mu.Lock()
-		w.leaders[p] = 2 // and it leads, by what it is about to apply
+		w.leaders[p] = 2 // becomes leader while its view lags
 		w.mu.Unlock()
 		two.e.mu.Lock()
 		two.e.parts[p] = &partition{}
@@ -435,7 +436,7 @@ func TestWaitsForTheIndexItCovers(t *testing.T) {
 	})
 }
 
-// TestPartitionOf holds values of Java's String.hashCode.
+// Expected values follow Java's String.hashCode.
 func TestPartitionOf(t *testing.T) {
 	for group, want := range map[string]int32{
 		"":                     0,

@@ -95,7 +95,7 @@ func nestedClass(p string) bool {
 			}
 			in = true
 			if rest := strings.TrimPrefix(p[i+1:], "^"); strings.HasPrefix(rest, "]") {
-				return true // a literal ']' in Go, and for Java the class goes on
+				return true // Go reads a literal ']', while Java is still inside the class
 			}
 		case ']':
 			in = false

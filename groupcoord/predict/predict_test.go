@@ -52,7 +52,7 @@ func (s Shares) text() string {
 	return strings.Join(out, " ")
 }
 
-// What Kafka's own classes answered.
+// Expected values come from Kafka's assignor classes.
 func TestSharesAsWorkedOut(t *testing.T) {
 	for _, c := range []struct {
 		name       string
@@ -196,7 +196,7 @@ func TestStrategyIsLearnt(t *testing.T) {
 	}
 }
 
-// groupOf draws the legacy members of a group and its topics.
+// groupOf generates ZooKeeper-based members and their topics.
 func groupOf(t *rapid.T) ([]Member, map[string][]int32) {
 	partitions := map[string][]int32{}
 	for _, topic := range []string{"t", "orders", "clicks", "a-b_c.d"}[:rapid.IntRange(1, 4).Draw(t, "topics")] {
@@ -226,8 +226,7 @@ func groupOf(t *rapid.T) ([]Member, map[string][]int32) {
 	return members, partitions
 }
 
-// Whatever the members, their threads and topics: what the legacy members take and the placeholders' share are each partition of a
-// topic with legacy members exactly once.
+// Each subscribed partition goes to exactly one ZooKeeper-based member or placeholder.
 func TestLegacySharesAndPoolCoverEveryPartitionOnce(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		legacy, partitions := groupOf(t)
@@ -238,7 +237,7 @@ func TestLegacySharesAndPoolCoverEveryPartitionOnce(t *testing.T) {
 		}
 		sizes, err := sizesFor(s, legacy, partitions, modern)
 		if err != nil {
-			return // round-robin of unlike topics
+			return // round-robin with differing subscriptions
 		}
 		all, err := s.Share(append(slices.Clone(legacy), placeholders("g", sizes)...), partitions)
 		if err != nil {
@@ -274,13 +273,13 @@ func TestLegacySharesAndPoolCoverEveryPartitionOnce(t *testing.T) {
 	})
 }
 
-// Range: the placeholders have the tail of a topic, its size is near the modern members' fair part, and when modern members come or go,
-// or legacy ones, the block only grows or shrinks at its edge.
+// With range, the placeholders get a topic's last partitions. That share is roughly fair, and never
+// shrinks when Kafka-protocol members are added.
 func TestPoolOfRangeIsATail(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		legacy, partitions := groupOf(t)
 		for i := range legacy {
-			legacy[i].ID = strings.Map(func(r rune) rune { // ids as old clients make them, before '~'
+			legacy[i].ID = strings.Map(func(r rune) rune { // real member IDs sort before '~'
 				if r > 'z' {
 					return 'x'
 				}
@@ -314,7 +313,7 @@ func TestPoolOfRangeIsATail(t *testing.T) {
 	})
 }
 
-// Java and JavaScript sort by UTF-16 units: what is beyond the first plane comes before U+FFFF, and behind it by bytes.
+// Java and JavaScript sort by UTF-16 code units, which puts supplementary characters before U+FFFF.
 func TestThreadsAreSortedAsByTheirClients(t *testing.T) {
 	for _, c := range []struct {
 		a, b string
@@ -326,7 +325,7 @@ func TestThreadsAreSortedAsByTheirClients(t *testing.T) {
 	}
 }
 
-// leftBy is what the members will leave to the placeholders, by topic, in the order of the partitions. legacy are without placeholders.
+// leftBy returns the placeholders' partitions by topic. zkMembers must not include placeholders.
 func leftBy(s Assignor, group string, legacy []Member, partitions map[string][]int32, sizes map[string]int) (map[string][]int32, error) {
 	all, err := s.Share(append(slices.Clone(legacy), placeholders(group, sizes)...), partitions)
 	if err != nil {
@@ -339,7 +338,7 @@ func leftBy(s Assignor, group string, legacy []Member, partitions map[string][]i
 	return out, nil
 }
 
-// Where nobody can tell which topics consumers by ZooKeeper read, everything is theirs.
+// If the assignment cannot be predicted, ZooKeeper-based consumers keep every topic that they might read.
 func TestUnknownLayoutIsAllTheirs(t *testing.T) {
 	l := AllTheirs([]Consumer{{ID: "g_a", Registration: state.Registration{Pattern: "white_list", Topics: []state.Subscription{{Topic: "(?=x)", Threads: 1}}}}})
 	if l.Leaves("t", 0) {
@@ -351,7 +350,7 @@ func TestUnknownLayoutIsAllTheirs(t *testing.T) {
 	}
 }
 
-// Each stream has a name of its own, with its member's id in it.
+// Each thread's name repeats the member ID, so their total size is limited.
 func TestLongIDsAreNotMultiplied(t *testing.T) {
 	reg := state.Registration{Dialect: state.DialectJVM, Pattern: "static", Topics: []state.Subscription{{Topic: "t", Threads: maxStreams}}}
 	for length, taken := range map[int]bool{200: true, 100_000: false} {

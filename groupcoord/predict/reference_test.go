@@ -65,7 +65,7 @@ func read(t *testing.T, members []member, topics []string) ([]Member, error) {
 	return MembersOf(all, topics)
 }
 
-// shares is what all members say they would take; failed are members whose assignor throws.
+// shares returns the partitions that the members compute, and the number of members whose assignor threw.
 func (a *oldAssignors) shares(kind string, members []member, partitions map[string][]int32) (all Shares, failed int) {
 	var ask strings.Builder
 	ask.WriteString("clear\n")
@@ -123,7 +123,7 @@ func randomGroup(r *rand.Rand) ([]member, map[string][]int32) {
 	ids := []string{"g_h1-1700000000000-0a1b2c3d", "g_h1-1700000000000-0a1b2c3", "g_h10-1700000000000-ffffffff", "g_h2-1-a", "g_a", "g_a-1", "g_a-1-1", "g_Z",
 		"g_é", "g_\uffee", "g_😀", "g_~z", "g_a-10"}
 	r.Shuffle(len(ids), func(i, j int) { ids[i], ids[j] = ids[j], ids[i] })
-	few := func() int { // now and then more than ten: the order of numbers shows
+	few := func() int { // sometimes over ten, to exercise lexicographic order
 		if r.IntN(5) == 0 {
 			return 1 + r.IntN(12)
 		}
@@ -158,7 +158,7 @@ func randomGroup(r *rand.Rand) ([]member, map[string][]int32) {
 	return out, partitions
 }
 
-// withPlaceholders adds the placeholders of some modern members.
+// withPlaceholders adds placeholders for a random number of Kafka-protocol members.
 func withPlaceholders(r *rand.Rand, s Assignor, all []member, legacy []Member, partitions map[string][]int32) []member {
 	modern := map[string]int{}
 	for topic := range partitions {
@@ -179,7 +179,7 @@ func withPlaceholders(r *rand.Rand, s Assignor, all []member, legacy []Member, p
 	return all
 }
 
-// Our computation beside the assignors of three releases: the same share for every member, placeholders and patterns included.
+// Compares predictions with the assignors of three Kafka releases, including placeholders and patterns.
 func TestSharesBesideTheRealAssignors(t *testing.T) {
 	releases := []struct {
 		jars     testtool.Tool

@@ -11,7 +11,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// TestLikeRegexp: any expression means the topics that regexp finds it to match as a whole.
+// A Filter agrees with package regexp, anchored at both ends.
 func TestLikeRegexp(t *testing.T) {
 	piece := rapid.SampledFrom([]string{"a", "b", ".", "-", `\.`, "[ab]", "[^a]", "(a|b)", "(?:ab)", "|", "*", "+", "?", "{2}", "{1,3}", "^", "$", `\b`, `\B`, `\w`,
 		"(?i)", "(?i:A)", "(", ")", `\A`, `\z`, "*?", "_", "[[:alpha:]]", `\pL`, "(?m)", "(?s)"})
@@ -28,7 +28,7 @@ func TestLikeRegexp(t *testing.T) {
 		}
 		for range 5 {
 			name := rapid.StringMatching(`[abAB._-]{1,8}`).Draw(t, "topic")
-			for range 2 { // computed and remembered
+			for range 2 { // computed, then cached
 				if got := f.Match(name); got != re.MatchString(name) {
 					t.Fatalf("%q and %q: %t, regexp says %t", text, name, got, !got)
 				}
@@ -37,7 +37,7 @@ func TestLikeRegexp(t *testing.T) {
 	})
 }
 
-// topics are 300 names as long as they may be.
+// topics yields 300 names of nearly maximum length.
 func topics(yield func(string) bool) {
 	for i := range 300 {
 		if !yield(strings.Repeat("a", 245) + string(rune('a'+i%26)) + string(rune('a'+i/26))) {
@@ -46,7 +46,7 @@ func topics(yield func(string) bool) {
 	}
 }
 
-// TestCostIsBounded: expressions that grow with what they read are given up, and long lists of names are not.
+// Pathological expressions exceed the budget. Ordinary ones and long alternations do not.
 func TestCostIsBounded(t *testing.T) {
 	names := make([]string, 1500)
 	for i := range names {
@@ -103,7 +103,7 @@ func TestCacheIsBounded(t *testing.T) {
 	}
 }
 
-// The error goes to the client, who may have no right to know of the topic.
+// The error goes to a client that may not be authorized to describe the topic.
 func TestErrorNamesNoTopic(t *testing.T) {
 	f, err := Compile("[^m]" + strings.Repeat(".?", 12_000))
 	if err != nil {
@@ -115,7 +115,7 @@ func TestErrorNamesNoTopic(t *testing.T) {
 	}
 }
 
-// An expression is refused before it is built: 8 KB of it took 600 MB, or four seconds.
+// Expressions are rejected before expansion, in which 8 KB could take 600 MB or four seconds.
 func TestReadingIsBounded(t *testing.T) {
 	for _, part := range []string{`a{1000}`, `(a|b){1000}`, `a{0,1000}`, `a{1000,}`, `(a{10}){100}`, `\pL`, `[\PL\pN]`, `(?i:[B-\x{1E942}])`, "(?i:[B-\U0001E942])"} {
 		var before, after runtime.MemStats

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// TestSearchKeepsNothing: names that are no topics may be longer than any, and what they cost does not refuse the expression to groups.
+// A Search accepts names much longer than topics. Their cost must not affect the shared Filter.
 func TestSearchKeepsNothing(t *testing.T) {
 	const text = "copier-.*"
 	long := "copier-" + strings.Repeat("a", 32_000)

@@ -29,13 +29,13 @@ func created(p *Problem) map[string]int32 {
 	return out
 }
 
-// A topic between subtopologies has as many partitions as the largest that its writer reads, through any number of steps; and changelogs as their
-// subtopology has tasks.
+// A repartition topic has as many partitions as its writer's largest source, transitively. A
+// changelog has one per task.
 func TestPartitionsFollowTheSources(t *testing.T) {
 	app := &state.Topology{Subtopologies: []state.Subtopology{
-		{ID: "0", Repartitions: topics("r2"), Changelogs: topics("c")}, // decided last though it is first
+		{ID: "0", Repartitions: topics("r2"), Changelogs: topics("c")}, // resolved last
 		{ID: "1", Repartitions: topics("r1"), Sinks: []string{"r2"}},
-		{ID: "2", Sources: []string{"s", "l"}, Sinks: []string{"r1"}, Changelogs: topics("s")}, // which is its own changelog
+		{ID: "2", Sources: []string{"s", "l"}, Sinks: []string{"r1"}, Changelogs: topics("s")}, // s is both source and changelog
 	}}
 	counts := map[string]int32{"s": 3, "l": 5}
 	l, p := Of(app, there(counts))
@@ -70,8 +70,8 @@ func TestJoinedTopicsHaveEquallyManyPartitions(t *testing.T) {
 		app  *state.Topology
 		want map[string]int32
 	}{
-		{app(0, "o", "r"), map[string]int32{"r": 7, "q": 3}}, // what was there before decides
-		{app(4, "r", "q"), map[string]int32{"r": 4, "q": 4}}, // what the application says
+		{app(0, "o", "r"), map[string]int32{"r": 7, "q": 3}}, // follows the source topic
+		{app(4, "r", "q"), map[string]int32{"r": 4, "q": 4}}, // follows the explicit count
 		{app(0, "r", "q"), map[string]int32{"r": 3, "q": 3}},
 	} {
 		if _, p := Of(test.app, there(counts)); p == nil || !reflect.DeepEqual(created(p), test.want) {
@@ -95,8 +95,8 @@ func TestLoops(t *testing.T) {
 	}
 }
 
-// The coordinator lays a topology out at each heartbeat while something is missing, and nobody else is served meanwhile: the largest one that a member may
-// tell (2,000 topics) must not take it long, however its topics are linked.
+// While topics are missing, each heartbeat resolves the topology and blocks the coordinator. The
+// work must be linear for any shape.
 func TestLargestTopologiesAreLaidOutQuickly(t *testing.T) {
 	const n = 600
 	name := func(kind string, i int) string { return fmt.Sprintf("%s-%04d", kind, i) }
@@ -108,7 +108,7 @@ func TestLargestTopologiesAreLaidOutQuickly(t *testing.T) {
 	}
 	wide[1].Repartitions = topics(wide[0].Sinks...)
 	long := []state.Subtopology{{ID: name("0", n), Sources: []string{name("source", 0)}, Sinks: []string{name("sink", n-1)}}}
-	for i := range n { // each is decided after the one behind it
+	for i := range n { // each depends on the next
 		long = append(long, state.Subtopology{ID: name("0", i), Repartitions: topics(name("sink", i)), Sinks: []string{name("sink", i-1)}})
 	}
 	slices.SortFunc(long, func(a, b state.Subtopology) int { return strings.Compare(a.ID, b.ID) })
@@ -127,7 +127,7 @@ func TestLargestTopologiesAreLaidOutQuickly(t *testing.T) {
 	}
 }
 
-// A thousand subtopologies may all read one topic with thousands of partitions. The coordinator would make a task of each pair, and every node keep it.
+// Tasks multiply subtopologies by partitions, and every node stores them.
 func TestTasksAreBounded(t *testing.T) {
 	app := &state.Topology{}
 	for i := range 1000 {

@@ -7,7 +7,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// Expressions are read as Kafka's TopicFilter reads them; one that cannot be read here may mean any topic, in a list of either colour.
+// Patterns are parsed like Kafka's TopicFilter. An unsupported whitelist or blacklist selects all topics.
 func TestPatterns(t *testing.T) {
 	for _, c := range []struct {
 		colour, pattern string
@@ -28,7 +28,8 @@ func TestPatterns(t *testing.T) {
 	}
 }
 
-// A topic for which an expression is too costly may be meant. That changes nothing for the others: it may be a hidden one.
+// A topic that exceeds the matching budget counts as selected. It may be hidden, so it must not
+// affect the result for others.
 func TestCostlyTopicIsMeantAlone(t *testing.T) {
 	means := selects(state.Registration{Pattern: "white_list", Topics: []state.Subscription{{Topic: "s" + strings.Repeat(".?", 12_000) + "x", Threads: 1}}})
 	if costly, other := means("secret-topic"), means("open"); !costly || other {

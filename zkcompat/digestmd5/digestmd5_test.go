@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// What ZooKeeper 3.9.5's client answered to its own server, with passwords in ASCII, in ISO 8859-1 and beyond.
+// Responses captured from ZooKeeper 3.9.5's client, for ASCII, ISO 8859-1 and other Unicode passwords.
 const (
 	toAlice = `charset=utf-8,username="alice",realm="zk-sasl-md5",nonce="rDiTBKGOmx7JoxaOo6cRU6ekfKPzJAWc1xh4mvJ4",nc=00000001,cnonce="+vENK5hZU2xQi5kde3dAnkDv56TR36O22+3P0XiC",digest-uri="zookeeper/zk-sasl-md5",maxbuf=65536,response=30083a43fee4b1d6cb1e5b057e95fa63,qop=auth,authzid="alice"`
 	toBjö1  = `charset=utf-8,username="bjö",realm="zk-sasl-md5",nonce="4BQNWazQuPhuvE+J3aUrteO3aFNWURVJhN8O94ma",nc=00000001,cnonce="KgwZYuYJzsvhFidN1rsqjshrfR8J5akePuvdGQYo",digest-uri="zookeeper/zk-sasl-md5",maxbuf=65536,response=ae2a899dc99f5025f3fe45eaebaac18d,qop=auth,authzid="bjö"`
@@ -39,7 +39,6 @@ func TestWhatZooKeepersClientAnswers(t *testing.T) {
 	}
 }
 
-// Nothing but the right answer to this very challenge is taken.
 func TestOtherResponses(t *testing.T) {
 	for _, change := range [][2]string{
 		{"nonce", "once"}, {`nonce="r`, `nonce="s`}, {"nc=00000001", "nc=00000002"}, {`authzid="alice"`, `authzid="admin"`}, {"qop=auth", "qop=auth-conf"},

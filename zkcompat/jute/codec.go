@@ -22,7 +22,7 @@ var ErrShort = errors.New("jute: truncated record")
 var ErrLength = errors.New("jute: invalid length")
 
 // Decoder reads a body from its front. The first error sticks and every later read returns zero values, so a
-// record is read whole and Err is asked once.
+// caller reads all fields of a record and then checks Err once.
 type Decoder struct {
 	rest []byte
 	err  error
@@ -154,7 +154,7 @@ func AppendStrings(b []byte, v []string) []byte {
 	return b
 }
 
-// BeginFrame appends room for a frame's length; EndFrame fills it in.
+// BeginFrame reserves space for a frame's length, which EndFrame fills in.
 func BeginFrame(b []byte) (frame []byte, start int) { return append(b, 0, 0, 0, 0), len(b) }
 
 // EndFrame sets the length of the frame that BeginFrame started at start.

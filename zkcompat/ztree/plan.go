@@ -270,7 +270,8 @@ func assignments(data []byte) ([]*statepb.Assignment, error) {
 	return out, nil
 }
 
-// decode reads one JSON document and nothing after it.
+// decode reads one JSON document, and rejects a second value after it. It tolerates a stray closing
+// bracket: Kafka ignores all trailing data, and the znode is rendered from the parsed value.
 func decode(data []byte, into any) error {
 	d := json.NewDecoder(bytes.NewReader(data))
 	if err := d.Decode(into); err != nil {

@@ -16,7 +16,7 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
 
-// machine applies commands one entry each.
+// machine drives the metadata state machine without Raft.
 type machine struct {
 	t     testing.TB
 	s     *state.State
@@ -66,7 +66,7 @@ func (m *machine) must(c *statepb.Command) *statepb.Result {
 
 func (m *machine) view() ztree.View { return ztree.New(m.s.View()) }
 
-// write plans and carries out.
+// write plans and applies a write.
 func (m *machine) write(w ztree.Write) (statepb.Code, string) {
 	plan := m.view().Plan(w, fmt.Appendf(nil, "topic-%010d", m.index))
 	if plan.Command == nil {
@@ -268,8 +268,7 @@ func TestClaimsGoToTheCoordinator(t *testing.T) {
 	}
 }
 
-// What a view shows is a tree: each directory counts the children it lists, each child knows its place, Stats hold
-// together; and each change of what a view shows has its event.
+// After random commands, child lists and Stats are consistent, and every visible change has an event.
 func TestViewIsATreeAndEventsAreComplete(t *testing.T) {
 	rapid.Check(t, func(r *rapid.T) {
 		m := newMachine(t)
@@ -303,7 +302,7 @@ func TestViewIsATreeAndEventsAreComplete(t *testing.T) {
 	})
 }
 
-// shown collects a view and checks that it is a tree.
+// collect returns all znodes of a view, and panics if they are inconsistent.
 func shown(v ztree.View) map[string]ztree.Node {
 	all := map[string]ztree.Node{}
 	walk(v, "/", func(path string, n ztree.Node) {
@@ -328,7 +327,7 @@ func shown(v ztree.View) map[string]ztree.Node {
 	return all
 }
 
-// draw makes a command as a write through Plan or as another face of the state.
+// draw generates a planned znode write, an offset commit or a broker change.
 func draw(r *rapid.T, m *machine, names *rapid.Generator[string]) *statepb.Command {
 	name, sub := names.Draw(r, "name"), names.Draw(r, "sub")
 	data := []byte(rapid.SampledFrom([]string{"", "1", "2", `{"version":1,"config":{"k":"v"}}`, `{"partitions":{"0":[1,2]}}`,
@@ -383,7 +382,7 @@ func FuzzPlan(f *testing.F) {
 	})
 }
 
-// A session in two groups, as of one ZooKeeper client that several consumers share, is shown the topics of each by that group's generation.
+// A session shared by consumers of two groups sees each group's topics through that group's generation.
 func TestTopicsOfASessionInTwoGroups(t *testing.T) {
 	m := newMachine(t)
 	for _, topic := range []string{"t", "u"} {
@@ -413,7 +412,7 @@ func TestTopicsOfASessionInTwoGroups(t *testing.T) {
 	}
 }
 
-// The node of a reassignment lists the partitions that still move, and goes with the last one.
+// The reassignment znode lists the unfinished partitions, and disappears with the last one.
 func TestReassignmentNodeShrinks(t *testing.T) {
 	const path = "/admin/reassign_partitions"
 	m := newMachine(t)
