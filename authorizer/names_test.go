@@ -6,7 +6,7 @@ import (
 )
 
 // Expected values come from X500Principal.getName in Java 21.
-func TestDistinguishedNamesAreJavas(t *testing.T) {
+func TestDistinguishedNamesMatchJava(t *testing.T) {
 	for subject, want := range map[string]string{
 		"305d310b3009060355040613024652310a30080603550408130158310e300c06035504071305506172697331133011060355040a130a41636d652c20496e632e310c300a060355040b13034f7073310f300d06035504031306636c69656e74": `CN=client,OU=Ops,O=Acme\, Inc.,L=Paris,ST=X,C=FR`,
 		"3022310a3008060355040a1301633114300806035504031301613008060355040b130162":                                                                 `CN=a+OU=b,O=c`,

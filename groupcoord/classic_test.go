@@ -30,7 +30,7 @@ func joinAs(member string, session time.Duration) *kmsg.JoinGroupRequest {
 	return req
 }
 
-func (w *world) asks(ctx context.Context, req kmsg.Request) <-chan kmsg.Response {
+func (w *fakeCluster) askAsync(ctx context.Context, req kmsg.Request) <-chan kmsg.Response {
 	answer := make(chan kmsg.Response, 1)
 	go func() {
 		resp, err := w.at("a").Ask(ctx, "cli", acl.Client{Host: "h"}, req) // no RPC while a is the leader
@@ -42,26 +42,26 @@ func (w *world) asks(ctx context.Context, req kmsg.Request) <-chan kmsg.Response
 	return answer
 }
 
-func (w *world) join(ctx context.Context, member string) *kmsg.JoinGroupResponse {
+func (w *fakeCluster) join(ctx context.Context, member string) *kmsg.JoinGroupResponse {
 	w.t.Helper()
-	resp, ok := (<-w.asks(ctx, joinAs(member, time.Minute))).(*kmsg.JoinGroupResponse)
+	resp, ok := (<-w.askAsync(ctx, joinAs(member, time.Minute))).(*kmsg.JoinGroupResponse)
 	if !ok || resp.ErrorCode != 0 {
 		w.t.Fatalf("join: %+v", resp)
 	}
 	return resp
 }
 
-func (w *world) state() string {
+func (w *fakeCluster) state() string {
 	req := kmsg.NewPtrDescribeGroupsRequest()
 	req.Groups = []string{"g"}
-	resp, ok := (<-w.asks(within(w.t), req)).(*kmsg.DescribeGroupsResponse)
+	resp, ok := (<-w.askAsync(testContext(w.t), req)).(*kmsg.DescribeGroupsResponse)
 	if !ok {
 		w.t.Fatal("no answer")
 	}
 	return resp.Groups[0].State
 }
 
-func (w *world) await(want string) {
+func (w *fakeCluster) await(want string) {
 	w.t.Helper()
 	for end := time.Now().Add(time.Minute); w.state() != want; time.Sleep(2 * time.Millisecond) {
 		if time.Now().After(end) {
@@ -72,29 +72,29 @@ func (w *world) await(want string) {
 
 // The client's node retries a pending JoinGroup or SyncGroup after a failover, so members see no error.
 func TestParkedMembersSurviveFailover(t *testing.T) {
-	w := newWorld(t, classic)
+	w := newFakeCluster(t, classic)
 	stop := w.lead("a")
-	one := w.join(within(t), "")
-	second := w.asks(within(t), joinAs("", time.Minute))
+	one := w.join(testContext(t), "")
+	second := w.askAsync(testContext(t), joinAs("", time.Minute))
 	w.await("PreparingRebalance")
 	stop()
 	stop = w.lead("b")
 	w.await("PreparingRebalance")
-	again := w.join(within(t), one.MemberID)
+	again := w.join(testContext(t), one.MemberID)
 	two := (<-second).(*kmsg.JoinGroupResponse)
 	if two.ErrorCode != 0 || two.Generation != 2 || again.Generation != 2 || len(again.Members) != 2 {
 		t.Fatalf("%+v and %+v", again, two)
 	}
 	wait := kmsg.NewPtrSyncGroupRequest()
 	wait.Group, wait.MemberID, wait.Generation = "g", two.MemberID, 2
-	follower := w.asks(within(t), wait)
+	follower := w.askAsync(testContext(t), wait)
 	stop()
 	stop = w.lead("a")
 	defer func() { stop() }()
 	lead := kmsg.NewPtrSyncGroupRequest()
 	lead.Group, lead.MemberID, lead.Generation = "g", one.MemberID, 2
 	lead.GroupAssignment = []kmsg.SyncGroupRequestGroupAssignment{{MemberID: two.MemberID, MemberAssignment: []byte("all")}}
-	if got := (<-w.asks(within(t), lead)).(*kmsg.SyncGroupResponse); got.ErrorCode != 0 {
+	if got := (<-w.askAsync(testContext(t), lead)).(*kmsg.SyncGroupResponse); got.ErrorCode != 0 {
 		t.Fatalf("%+v", got)
 	}
 	if got := (<-follower).(*kmsg.SyncGroupResponse); got.ErrorCode != 0 || string(got.MemberAssignment) != "all" {
@@ -105,15 +105,15 @@ func TestParkedMembersSurviveFailover(t *testing.T) {
 
 // The driver's timer expires a silent member, and a pending join ends when its client disconnects.
 func TestSilentMembersExpire(t *testing.T) {
-	w := newWorld(t, classic)
+	w := newFakeCluster(t, classic)
 	defer w.lead("a")()
-	if got := (<-w.asks(within(t), joinAs("", time.Second))).(*kmsg.JoinGroupResponse); got.ErrorCode != 0 {
+	if got := (<-w.askAsync(testContext(t), joinAs("", time.Second))).(*kmsg.JoinGroupResponse); got.ErrorCode != 0 {
 		t.Fatalf("%+v", got)
 	}
 	w.await("Empty")
-	w.join(within(t), "")
+	w.join(testContext(t), "")
 	ctx, cancel := context.WithCancel(context.Background())
-	gone := w.asks(ctx, joinAs("", time.Minute))
+	gone := w.askAsync(ctx, joinAs("", time.Minute))
 	w.await("PreparingRebalance")
 	cancel()
 	if resp := <-gone; resp != nil {
@@ -124,26 +124,26 @@ func TestSilentMembersExpire(t *testing.T) {
 // Without a coordinator, Ask times out so that the client tries another broker.
 func TestAskGivesUp(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, classic)
+	w := newFakeCluster(t, classic)
 	begun := time.Now()
-	if resp := <-w.asks(within(t), kmsg.NewPtrHeartbeatRequest()); resp != nil || time.Since(begun) < findCoordinatorTimeout {
+	if resp := <-w.askAsync(testContext(t), kmsg.NewPtrHeartbeatRequest()); resp != nil || time.Since(begun) < findCoordinatorTimeout {
 		t.Fatalf("%+v after %v", resp, time.Since(begun))
 	}
 }
 
 // Commits that race with their member's leave either succeed or fail with UNKNOWN_MEMBER.
 func TestCommitsWhileRebalancing(t *testing.T) {
-	w := newWorld(t, classic)
+	w := newFakeCluster(t, classic)
 	defer w.lead("a")()
-	one := w.join(within(t), "")
+	one := w.join(testContext(t), "")
 	assign := kmsg.NewPtrSyncGroupRequest()
 	assign.Group, assign.MemberID, assign.Generation = "g", one.MemberID, one.Generation
-	<-w.asks(within(t), assign)
+	<-w.askAsync(testContext(t), assign)
 	c := w.at("a")
 	var wg sync.WaitGroup
 	for i := range 50 {
 		wg.Go(func() {
-			res, err := c.Commit(within(t), time.Minute, &pb.CommitOffsets{
+			res, err := c.Commit(testContext(t), time.Minute, &pb.CommitOffsets{
 				Group: "g", Member: one.MemberID, Generation: one.Generation, From: pb.OffsetOrigin_ORIGIN_KAFKA,
 				Items: []*pb.OffsetItem{{Topic: "t", Offset: int64(i)}}})
 			if err != nil || res.Code != pb.Code_OK && res.Code != pb.Code_UNKNOWN_MEMBER {
@@ -153,13 +153,13 @@ func TestCommitsWhileRebalancing(t *testing.T) {
 	}
 	leave := kmsg.NewPtrLeaveGroupRequest()
 	leave.Group, leave.MemberID = "g", one.MemberID
-	if got := (<-w.asks(within(t), leave)).(*kmsg.LeaveGroupResponse); got.ErrorCode != 0 {
+	if got := (<-w.askAsync(testContext(t), leave)).(*kmsg.LeaveGroupResponse); got.ErrorCode != 0 {
 		t.Fatalf("%+v", got)
 	}
 	wg.Wait()
 	beat := kmsg.NewPtrHeartbeatRequest()
 	beat.Group, beat.MemberID, beat.Generation = "g", one.MemberID, one.Generation
-	if got := (<-w.asks(within(t), beat)).(*kmsg.HeartbeatResponse); got.ErrorCode != kerr.UnknownMemberID.Code {
+	if got := (<-w.askAsync(testContext(t), beat)).(*kmsg.HeartbeatResponse); got.ErrorCode != kerr.UnknownMemberID.Code {
 		t.Fatalf("%+v", got)
 	}
 	if g, _ := w.View().Group("g"); g.State != state.GroupEmpty {
@@ -180,14 +180,14 @@ func fromBuffer(t *testing.T, req kmsg.Request, buf []byte) kmsg.Request {
 }
 
 // A request on the coordinator's node needs no RPC, and its buffer may be reused after the response.
-func TestRequestsGoStraight(t *testing.T) {
-	w := newWorld(t, classic)
+func TestLocalRequestsSkipRPC(t *testing.T) {
+	w := newFakeCluster(t, classic)
 	stop := w.lead("a")
 	defer stop()
 	c := NewClient(ClientConfig{Leaders: w, Views: w, Self: "a", Local: w.drivers["a"]}) // no Caller
 	buf := make([]byte, 1000)
 	ask := func(req kmsg.Request) kmsg.Response {
-		resp, err := c.Ask(within(t), "cli", acl.Client{Host: "h"}, fromBuffer(t, req, buf))
+		resp, err := c.Ask(testContext(t), "cli", acl.Client{Host: "h"}, fromBuffer(t, req, buf))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -210,18 +210,18 @@ func TestRequestsGoStraight(t *testing.T) {
 	if got := ask(beat).(*kmsg.HeartbeatResponse); got.ErrorCode != 0 {
 		t.Fatalf("%+v", got)
 	}
-	if _, err := c.Do(within(t), claim(1)); err != nil {
+	if _, err := c.Do(testContext(t), claim(1)); err != nil {
 		t.Fatal(err)
 	}
 	bad := claim(1)
 	bad.GetClaimOwner().Name = "\xff"
-	if _, err := c.Do(within(t), bad); cluster.CodeOf(err) != codeMalformed {
+	if _, err := c.Do(testContext(t), bad); cluster.CodeOf(err) != codeMalformed {
 		t.Fatalf("invalid UTF-8: %v", err)
 	}
 }
 
 // Truncating an oversized principal could turn it into another one.
-func TestLongPrincipalIsNotCut(t *testing.T) {
+func TestLongPrincipalIsNotTruncated(t *testing.T) {
 	who := acl.Client{Principal: "User:admin" + strings.Repeat("x", 1<<16)}
 	if _, err := encodeRequest(&core.Request{Kafka: &core.KafkaRequest{Body: joinAs("m", time.Minute), Client: who}}); err == nil {
 		t.Error("an oversized principal was encoded")

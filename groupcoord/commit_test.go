@@ -21,12 +21,12 @@ func commitOf(offset int64) *pb.CommitOffsets {
 }
 
 // commitWhenReady retries a commit until the driver's term has begun.
-func untilTaken(t *testing.T, c *Client, cmd *pb.CommitOffsets) (res *pb.Result, err error) {
-	return untilTakenFor(t, c, cmd, time.Minute)
+func commitWhenReady(t *testing.T, c *Client, cmd *pb.CommitOffsets) (res *pb.Result, err error) {
+	return commitWhenReadyWithin(t, c, cmd, time.Minute)
 }
 
-func untilTakenFor(t *testing.T, c *Client, cmd *pb.CommitOffsets, limit time.Duration) (res *pb.Result, err error) {
-	for ctx := within(t); ctx.Err() == nil; time.Sleep(time.Millisecond) {
+func commitWhenReadyWithin(t *testing.T, c *Client, cmd *pb.CommitOffsets, limit time.Duration) (res *pb.Result, err error) {
+	for ctx := testContext(t); ctx.Err() == nil; time.Sleep(time.Millisecond) {
 		if res, err = c.Commit(ctx, limit, cmd); !errors.Is(err, ErrNotCoordinator) {
 			break
 		}
@@ -37,7 +37,7 @@ func untilTakenFor(t *testing.T, c *Client, cmd *pb.CommitOffsets, limit time.Du
 // A commit with an unknown outcome is not retried at the next coordinator, where it could overwrite
 // a later offset.
 func TestCommitIsNotRepeated(t *testing.T) {
-	w := newWorld(t, func() core.Coordinator { return coordinator.New(core.Config{}) })
+	w := newFakeCluster(t, func() core.Coordinator { return coordinator.New(core.Config{}) })
 	at := func() int64 {
 		o, ok := w.View().Offset("h", "t", 0)
 		if !ok {
@@ -46,53 +46,53 @@ func TestCommitIsNotRepeated(t *testing.T) {
 		return int64(o.Offset)
 	}
 	a, b := w.at("a"), w.at("b")
-	if _, err := a.Commit(within(t), time.Minute, commitOf(1)); !errors.Is(err, ErrNotCoordinator) {
+	if _, err := a.Commit(testContext(t), time.Minute, commitOf(1)); !errors.Is(err, ErrNotCoordinator) {
 		t.Fatal("before its term:", err)
 	}
-	if _, err := w.client().Commit(within(t), time.Minute, commitOf(1)); !errors.Is(err, ErrNotCoordinator) {
+	if _, err := w.client().Commit(testContext(t), time.Minute, commitOf(1)); !errors.Is(err, ErrNotCoordinator) {
 		t.Fatal("without a coordinator:", err)
 	}
 	stop := w.lead("a")
-	if res, err := untilTaken(t, a, commitOf(1)); err != nil || res.Code != pb.Code_OK || at() != 1 {
+	if res, err := commitWhenReady(t, a, commitOf(1)); err != nil || res.Code != pb.Code_OK || at() != 1 {
 		t.Fatal(res, err, at())
 	}
 	w.mu.Lock()
 	w.loseNext = true
 	w.mu.Unlock()
-	if _, err := a.Commit(within(t), time.Minute, commitOf(2)); !errors.Is(err, ErrNotCoordinator) {
+	if _, err := a.Commit(testContext(t), time.Minute, commitOf(2)); !errors.Is(err, ErrNotCoordinator) {
 		t.Fatal("its outcome was lost:", err)
 	}
 	w.mu.Lock()
 	w.term++ // the next leader is elected, and a does not know yet
 	w.mu.Unlock()
-	if res, err := a.Commit(within(t), time.Minute, commitOf(4)); !errors.Is(err, ErrNotCoordinator) || at() != 2 {
+	if res, err := a.Commit(testContext(t), time.Minute, commitOf(4)); !errors.Is(err, ErrNotCoordinator) || at() != 2 {
 		t.Fatal("in the next term:", res, err, at())
 	}
 	stop()
 	defer w.lead("b")()
-	if res, err := untilTaken(t, b, commitOf(3)); err != nil || res.Code != pb.Code_OK {
+	if res, err := commitWhenReady(t, b, commitOf(3)); err != nil || res.Code != pb.Code_OK {
 		t.Fatal(res, err)
 	}
-	if _, err := a.Commit(within(t), time.Minute, commitOf(2)); !errors.Is(err, ErrNotCoordinator) || at() != 3 {
+	if _, err := a.Commit(testContext(t), time.Minute, commitOf(2)); !errors.Is(err, ErrNotCoordinator) || at() != 3 {
 		t.Fatal("at the old coordinator:", err, at())
 	}
 }
 
 // A stalled commit ends at its timeout, or when its context is canceled.
 func TestCommitEndsInTime(t *testing.T) {
-	w := newWorld(t, func() core.Coordinator { return newParker(time.Hour) })
+	w := newFakeCluster(t, func() core.Coordinator { return newParker(time.Hour) })
 	defer w.lead("a")()
 	c := w.at("a")
-	if _, err := untilTaken(t, c, commitOf(1)); err != nil {
+	if _, err := commitWhenReady(t, c, commitOf(1)); err != nil {
 		t.Fatal(err)
 	}
 	w.mu.Lock()
 	w.stalled = true
 	w.mu.Unlock()
-	if _, err := c.Commit(within(t), 20*time.Millisecond, commitOf(2)); !errors.Is(err, context.DeadlineExceeded) {
+	if _, err := c.Commit(testContext(t), 20*time.Millisecond, commitOf(2)); !errors.Is(err, context.DeadlineExceeded) {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithCancel(within(t))
+	ctx, cancel := context.WithCancel(testContext(t))
 	time.AfterFunc(20*time.Millisecond, cancel)
 	if _, err := c.Commit(ctx, time.Hour, commitOf(2)); !errors.Is(err, context.Canceled) {
 		t.Fatal(err)
@@ -103,11 +103,11 @@ func TestCommitEndsInTime(t *testing.T) {
 // a view that includes them.
 func TestCommitNotifiesTheCoordinator(t *testing.T) {
 	p := newParker(time.Hour)
-	w := newWorld(t, func() core.Coordinator { return p })
+	w := newFakeCluster(t, func() core.Coordinator { return p })
 	defer w.lead("a")()
 	c := w.at("a")
-	ctx := within(t)
-	if _, err := untilTaken(t, c, commitOf(1)); err != nil {
+	ctx := testContext(t)
+	if _, err := commitWhenReady(t, c, commitOf(1)); err != nil {
 		t.Fatal(err)
 	}
 	member := commitOf(2)
@@ -116,8 +116,8 @@ func TestCommitNotifiesTheCoordinator(t *testing.T) {
 	gone.Items[0].TopicId = make([]byte, 16) // of a topic that was deleted
 	for _, tc := range []struct {
 		cmd  *pb.CommitOffsets
-		want told
-	}{{member, told{"h", "m", 2}}, {gone, told{"h", "", 2}}} {
+		want commitNotice
+	}{{member, commitNotice{"h", "m", 2}}, {gone, commitNotice{"h", "", 2}}} {
 		if _, err := c.Commit(ctx, time.Minute, tc.cmd); err != nil {
 			t.Fatal(err)
 		}
@@ -164,20 +164,20 @@ func (m *slowCoordinator) Request(_ *state.View, r core.Request, _ time.Duration
 func TestCommitNotificationPrecedesLaterRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := &slowCoordinator{parker: newParker(time.Hour), busy: make(chan struct{}, 99), free: make(chan struct{}), order: make(chan string, 9)}
-		w := newWorld(t, func() core.Coordinator { return m })
+		w := newFakeCluster(t, func() core.Coordinator { return m })
 		stop := w.lead("a")
 		c := w.at("a")
-		if _, err := untilTaken(t, c, commitOf(1)); err != nil {
+		if _, err := commitWhenReady(t, c, commitOf(1)); err != nil {
 			t.Fatal(err)
 		}
 		<-m.busy // with that commit's entry
 		member := commitOf(2)
 		member.Member = "m"
-		if _, err := c.Commit(within(t), time.Minute, member); err != nil {
+		if _, err := c.Commit(testContext(t), time.Minute, member); err != nil {
 			t.Fatal(err)
 		}
 		ended := make(chan error, 1)
-		go func() { _, err := c.Do(within(t), claim(1)); ended <- err }()
+		go func() { _, err := c.Do(testContext(t), claim(1)); ended <- err }()
 		synctest.Wait() // until the request waits for the coordinator too
 		close(m.free)
 		for _, want := range []string{"commit of m", "request"} {
@@ -194,7 +194,7 @@ func TestCommitNotificationPrecedesLaterRequests(t *testing.T) {
 
 // proposer lets the test deliver each proposal's outcome.
 type proposer struct {
-	*world
+	*fakeCluster
 	proposed chan func([]state.Settled, error)
 }
 
@@ -206,31 +206,31 @@ func (p *proposer) ProposeAllInTerm(_ id.Term, cs []*pb.Command, done func(from,
 // is notified even if no new entry arrives.
 func TestCommitOutcomes(t *testing.T) {
 	p := newParker(time.Hour)
-	w := newWorld(t, func() core.Coordinator { return p })
+	w := newFakeCluster(t, func() core.Coordinator { return p })
 	out := &proposer{w, make(chan func([]state.Settled, error), 1)}
 	w.drivers["a"] = NewDriver(DriverConfig{Proposer: out, Views: w, Clock: clock.System{}, NewCoordinator: func() core.Coordinator { return p }})
 	defer w.lead("a")()
 	c := w.at("a")
-	if _, err := untilTakenFor(t, c, commitOf(1), 10*time.Millisecond); !errors.Is(err, context.DeadlineExceeded) {
+	if _, err := commitWhenReadyWithin(t, c, commitOf(1), 10*time.Millisecond); !errors.Is(err, context.DeadlineExceeded) {
 		t.Fatal(err)
 	}
 	ended := make(chan struct{})
 	go func() { defer close(ended); (<-out.proposed)(nil, errors.New("lost")) }()
 	select {
 	case <-ended:
-	case <-within(t).Done():
+	case <-testContext(t).Done():
 		t.Fatal("the proposer waits for a client that has gone")
 	}
 
 	go func() { (<-out.proposed)(nil, fmt.Errorf("encode: %w", state.ErrTooLarge)) }()
-	if _, err := c.Commit(within(t), time.Minute, commitOf(1)); !errors.Is(err, state.ErrTooLarge) {
+	if _, err := c.Commit(testContext(t), time.Minute, commitOf(1)); !errors.Is(err, state.ErrTooLarge) {
 		t.Fatal(err)
 	}
 
 	member := commitOf(2)
 	member.Member = "m"
 	go func() { (<-out.proposed)([]state.Settled{{Result: &pb.Result{}}}, nil) }()
-	if _, err := c.Commit(within(t), time.Minute, member); err != nil {
+	if _, err := c.Commit(testContext(t), time.Minute, member); err != nil {
 		t.Fatal(err)
 	}
 	select {
@@ -238,7 +238,7 @@ func TestCommitOutcomes(t *testing.T) {
 		if got.member != "m" {
 			t.Fatal(got)
 		}
-	case <-within(t).Done():
+	case <-testContext(t).Done():
 		t.Fatal("the coordinator was not notified")
 	}
 }

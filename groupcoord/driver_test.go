@@ -23,7 +23,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // fakeCluster has one metadata state and two drivers that lead in turn. It implements Proposer,
 // Views, Caller and Leaders.
-type world struct {
+type fakeCluster struct {
 	t  *testing.T
 	mu sync.Mutex
 
@@ -37,8 +37,8 @@ type world struct {
 	stalled  bool // proposals never complete
 }
 
-func newWorld(t *testing.T, coordinator func() core.Coordinator) *world {
-	w := &world{t: t, s: state.New(), term: 1, changed: make(chan struct{}), drivers: map[id.DirectoryID]*Driver{}}
+func newFakeCluster(t *testing.T, coordinator func() core.Coordinator) *fakeCluster {
+	w := &fakeCluster{t: t, s: state.New(), term: 1, changed: make(chan struct{}), drivers: map[id.DirectoryID]*Driver{}}
 	for _, n := range []id.DirectoryID{"a", "b"} {
 		w.drivers[n] = NewDriver(DriverConfig{Proposer: w, Views: w, Clock: clock.System{}, NewCoordinator: coordinator})
 	}
@@ -49,7 +49,7 @@ func newWorld(t *testing.T, coordinator func() core.Coordinator) *world {
 	return w
 }
 
-func (w *world) apply(c *pb.Command) *pb.Result {
+func (w *fakeCluster) apply(c *pb.Command) *pb.Result {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	c = proto.Clone(c).(*pb.Command)
@@ -66,15 +66,15 @@ func (w *world) apply(c *pb.Command) *pb.Result {
 	return a.Settled[0].Result
 }
 
-func (w *world) View() *state.View {
+func (w *fakeCluster) View() *state.View {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.s.View()
 }
 
-func (w *world) WaitIndex(context.Context, id.Index) error { return nil }
+func (w *fakeCluster) WaitIndex(context.Context, id.Index) error { return nil }
 
-func (w *world) ProposeAllInTerm(term id.Term, cs []*pb.Command, done func(from, to int, rs []state.Settled, err error)) {
+func (w *fakeCluster) ProposeAllInTerm(term id.Term, cs []*pb.Command, done func(from, to int, rs []state.Settled, err error)) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.stalled {
@@ -98,13 +98,13 @@ func (w *world) ProposeAllInTerm(term id.Term, cs []*pb.Command, done func(from,
 	}()
 }
 
-func (w *world) Leader() (id.DirectoryID, <-chan struct{}) {
+func (w *fakeCluster) Leader() (id.DirectoryID, <-chan struct{}) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.leader, w.changed
 }
 
-func (w *world) Call(ctx context.Context, t cluster.Target, method string, payload []byte) ([]byte, error) {
+func (w *fakeCluster) Call(ctx context.Context, t cluster.Target, method string, payload []byte) ([]byte, error) {
 	if method != Method {
 		w.t.Errorf("method %s", method)
 	}
@@ -112,7 +112,7 @@ func (w *world) Call(ctx context.Context, t cluster.Target, method string, paylo
 }
 
 // lead runs a driver until the returned function is called.
-func (w *world) lead(n id.DirectoryID) (stop func()) {
+func (w *fakeCluster) lead(n id.DirectoryID) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
 	w.mu.Lock()
@@ -128,10 +128,12 @@ func (w *world) lead(n id.DirectoryID) (stop func()) {
 	return func() { cancel(); <-done }
 }
 
-func (w *world) client() *Client { return NewClient(ClientConfig{Caller: w, Leaders: w, Views: w}) }
+func (w *fakeCluster) client() *Client {
+	return NewClient(ClientConfig{Caller: w, Leaders: w, Views: w})
+}
 
 // at returns a Client on node n.
-func (w *world) at(n id.DirectoryID) *Client {
+func (w *fakeCluster) at(n id.DirectoryID) *Client {
 	return NewClient(ClientConfig{Caller: w, Leaders: w, Views: w, Self: n, Local: w.drivers[n]})
 }
 
@@ -140,11 +142,11 @@ func claim(session int64) *pb.Command {
 		Group: "g", Topic: "t", Name: "0", Data: []byte("me"), Ephemeral: true}}}
 }
 
-func (w *world) session() int64 {
+func (w *fakeCluster) session() int64 {
 	return w.apply(&pb.Command{Body: &pb.Command_CreateSession{CreateSession: &pb.CreateSession{TimeoutMs: 6000, Password: make([]byte, 16)}}}).Value
 }
 
-func within(t *testing.T) context.Context {
+func testContext(t *testing.T) context.Context {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 	t.Cleanup(cancel)
 	return ctx
@@ -152,37 +154,37 @@ func within(t *testing.T) context.Context {
 
 func TestClaimsHaveOneOwner(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, func() core.Coordinator { return coordinator.New(core.Config{}) })
+	w := newFakeCluster(t, func() core.Coordinator { return coordinator.New(core.Config{}) })
 	a, b := w.session(), w.session()
 	defer w.lead("a")()
-	res, err := w.client().Do(within(t), claim(a))
+	res, err := w.client().Do(testContext(t), claim(a))
 	if err != nil || res.Code != pb.Code_OK {
 		t.Fatal(res, err)
 	}
 	for _, s := range []int64{a, b} { // a session's second claim is not a retry
-		if res, err = w.client().Do(within(t), claim(s)); err != nil || res.Code != pb.Code_NODE_EXISTS {
+		if res, err = w.client().Do(testContext(t), claim(s)); err != nil || res.Code != pb.Code_NODE_EXISTS {
 			t.Fatal(res, err)
 		}
 	}
-	if res, err = w.client().Do(within(t), &pb.Command{Body: &pb.Command_Tick{Tick: &pb.Tick{}}}); err != nil || res.Code != pb.Code_INVALID {
+	if res, err = w.client().Do(testContext(t), &pb.Command{Body: &pb.Command_Tick{Tick: &pb.Tick{}}}); err != nil || res.Code != pb.Code_INVALID {
 		t.Fatal(res, err)
 	}
 }
 
 // A claim is applied but its result is lost. The retry must not fail with NODE_EXISTS.
 func TestRepeatedClaimSucceeds(t *testing.T) {
-	w := newWorld(t, func() core.Coordinator { return coordinator.New(core.Config{}) })
+	w := newFakeCluster(t, func() core.Coordinator { return coordinator.New(core.Config{}) })
 	s := w.session()
 	w.loseNext = true
 	defer w.lead("a")()
-	res, err := w.client().Do(within(t), claim(s))
+	res, err := w.client().Do(testContext(t), claim(s))
 	if err != nil || res.Code != pb.Code_OK || res.Path != "/consumers/g/owners/t/0" {
 		t.Fatal(res, err)
 	}
 }
 
 // commitNotice records a call of Committed. at is the offset in the view that it received.
-type told struct {
+type commitNotice struct {
 	group, member string
 	at            int64
 }
@@ -193,7 +195,7 @@ type parker struct {
 	held      map[core.RequestID]time.Duration
 	cancelled chan core.RequestID
 	parked    chan core.RequestID
-	committed chan told
+	committed chan commitNotice
 	hold      time.Duration
 	waited    time.Duration // Waited of the last request
 }
@@ -213,7 +215,7 @@ func (p *parker) Committed(v *state.View, group, member string, _ *pb.Result, _ 
 	if o, ok := v.Offset(group, "t", 0); ok {
 		at = int64(o.Offset)
 	}
-	p.committed <- told{group, member, at}
+	p.committed <- commitNotice{group, member, at}
 	return nil
 }
 
@@ -257,15 +259,15 @@ func (p *parker) Expire(_ *state.View, now time.Duration) []core.Action {
 
 func newParker(hold time.Duration) *parker {
 	return &parker{held: map[core.RequestID]time.Duration{}, cancelled: make(chan core.RequestID, 9), parked: make(chan core.RequestID, 9),
-		committed: make(chan told, 9), hold: hold}
+		committed: make(chan commitNotice, 9), hold: hold}
 }
 
 func TestParkedRequestIsReleasedByAChange(t *testing.T) {
 	p := newParker(time.Hour)
-	w := newWorld(t, func() core.Coordinator { return p })
+	w := newFakeCluster(t, func() core.Coordinator { return p })
 	defer w.lead("a")()
 	got := make(chan *pb.Result, 1)
-	go func() { res, _ := w.client().Do(within(t), claim(1)); got <- res }()
+	go func() { res, _ := w.client().Do(testContext(t), claim(1)); got <- res }()
 	<-p.parked
 	select {
 	case res := <-got:
@@ -280,9 +282,9 @@ func TestParkedRequestIsReleasedByAChange(t *testing.T) {
 
 func TestParkedRequestEndsAtItsDeadline(t *testing.T) {
 	p := newParker(30 * time.Millisecond)
-	w := newWorld(t, func() core.Coordinator { return p })
+	w := newFakeCluster(t, func() core.Coordinator { return p })
 	defer w.lead("a")()
-	res, err := w.client().Do(within(t), claim(1))
+	res, err := w.client().Do(testContext(t), claim(1))
 	if err != nil || res.Code != pb.Code_NODE_EXISTS {
 		t.Fatal(res, err)
 	}
@@ -290,13 +292,13 @@ func TestParkedRequestEndsAtItsDeadline(t *testing.T) {
 
 func TestParkedRequestIsCancelledWithItsClient(t *testing.T) {
 	p := newParker(time.Hour)
-	w := newWorld(t, func() core.Coordinator { return p })
+	w := newFakeCluster(t, func() core.Coordinator { return p })
 	defer w.lead("a")()
-	p.leaves(t, func(ctx context.Context) error { _, err := w.client().Do(ctx, claim(1)); return err })
+	p.checkCancel(t, func(ctx context.Context) error { _, err := w.client().Do(ctx, claim(1)); return err })
 }
 
 // checkCancel cancels a parked request, and checks that it returns and the coordinator is notified.
-func (p *parker) leaves(t *testing.T, ask func(context.Context) error) {
+func (p *parker) checkCancel(t *testing.T, ask func(context.Context) error) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
 	got := make(chan error, 1)
@@ -316,10 +318,10 @@ func TestParkedRequestMovesToTheNextCoordinator(t *testing.T) {
 	for name, frozen := range map[string]bool{"ended": false, "frozen": true} {
 		t.Run(name, func(t *testing.T) {
 			p := newParker(time.Hour)
-			w := newWorld(t, func() core.Coordinator { return p })
+			w := newFakeCluster(t, func() core.Coordinator { return p })
 			stopA := w.lead("a")
 			got := make(chan *pb.Result, 1)
-			go func() { res, _ := w.client().Do(within(t), claim(1)); got <- res }()
+			go func() { res, _ := w.client().Do(testContext(t), claim(1)); got <- res }()
 			<-p.parked
 			begun := time.Now()
 			if !frozen {

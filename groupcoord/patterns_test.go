@@ -16,13 +16,13 @@ import (
 )
 
 // matchProbe is a fake coordinator that records whether expression was matched before a request arrived.
-type examiner struct {
+type matchProbe struct {
 	*parker
 	expression string
 	matched    bool
 }
 
-func (e *examiner) Request(_ *state.View, r core.Request, _ time.Duration) []core.Action {
+func (e *matchProbe) Request(_ *state.View, r core.Request, _ time.Duration) []core.Action {
 	e.matched = topicfilter.Check(e.expression, topicfilter.All) != nil // only matching reveals that it is too complex
 	if r.Kafka != nil {
 		return []core.Action{{Request: r.ID, Answer: r.Kafka.Body.ResponseKind()}}
@@ -33,8 +33,8 @@ func (e *examiner) Request(_ *state.View, r core.Request, _ time.Duration) []cor
 // Matching on the coordinator's goroutine would block all groups. Callers match their regexes
 // first, and a new coordinator matches the stored ones in the background.
 func TestExpressionsAreMatchedBeforeTheCoordinator(t *testing.T) {
-	coordinator := &examiner{parker: newParker(time.Hour)}
-	w := newWorld(t, func() core.Coordinator { return coordinator })
+	coordinator := &matchProbe{parker: newParker(time.Hour)}
+	w := newFakeCluster(t, func() core.Coordinator { return coordinator })
 	w.apply(&pb.Command{Body: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{DirectoryId: "d", Nonce: "d", WantedId: 1, MinLevel: 1, MaxLevel: 1,
 		Endpoints: []*pb.Endpoint{{Listener: "PLAINTEXT", Host: "h", Port: 1}}}}})
 	if r := w.apply(&pb.Command{Body: &pb.Command_CreateTopic{CreateTopic: &pb.CreateTopic{Name: strings.Repeat("a", 200), TopicId: []byte("0123456789abcdef"),
@@ -50,15 +50,15 @@ func TestExpressionsAreMatchedBeforeTheCoordinator(t *testing.T) {
 		func(re string) error {
 			req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 			req.Version, req.Group, req.MemberID, req.SubscribedTopicRegex = 1, "g", "m", &re
-			_, err := w.client().Ask(within(t), "c", acl.Client{Host: "h"}, req)
+			_, err := w.client().Ask(testContext(t), "c", acl.Client{Host: "h"}, req)
 			return err
 		},
 		func(re string) error {
-			_, err := w.client().Do(within(t), &pb.Command{Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: "/consumers/g/ids/m", Data: registration(re)}}})
+			_, err := w.client().Do(testContext(t), &pb.Command{Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: "/consumers/g/ids/m", Data: registration(re)}}})
 			return err
 		},
 		func(re string) error {
-			_, err := w.client().Do(within(t), &pb.Command{Body: &pb.Command_SetZnode{SetZnode: &pb.SetZnode{Path: "/consumers/g/ids/m", Data: registration(re)}}})
+			_, err := w.client().Do(testContext(t), &pb.Command{Body: &pb.Command_SetZnode{SetZnode: &pb.SetZnode{Path: "/consumers/g/ids/m", Data: registration(re)}}})
 			return err
 		},
 	} {
@@ -85,7 +85,7 @@ func TestExpressionsAreMatchedBeforeTheCoordinator(t *testing.T) {
 
 // Hidden topics are skipped, because the matching time could reveal their names.
 func TestHiddenTopicsAreNotMatched(t *testing.T) {
-	w := newWorld(t, nil)
+	w := newFakeCluster(t, nil)
 	w.apply(&pb.Command{Body: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{DirectoryId: "d", Nonce: "d", WantedId: 1, MinLevel: 1, MaxLevel: 1,
 		Endpoints: []*pb.Endpoint{{Listener: "PLAINTEXT", Host: "h", Port: 1}}}}})
 	const hidden, open = "hidden-topic-abc", "open-topic-abcde"

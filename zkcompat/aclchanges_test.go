@@ -21,13 +21,13 @@ import (
 )
 
 // laggingNode can stop applying the log, so that it plans its next write on stale metadata.
-type behind struct {
-	*foldNode
+type laggingNode struct {
+	*fakeNode
 	held sync.Mutex
 	next chan *statepb.Command // the proposal that ended the hold
 }
 
-func (n *behind) Propose(_ context.Context, c *statepb.Command) (*statepb.Result, error) {
+func (n *laggingNode) Propose(_ context.Context, c *statepb.Command) (*statepb.Result, error) {
 	r := n.f.apply(c)
 	select {
 	case n.next <- c:
@@ -39,14 +39,14 @@ func (n *behind) Propose(_ context.Context, c *statepb.Command) (*statepb.Result
 }
 
 // hold stops applying entries until the node's next proposal.
-func (n *behind) hold() {
+func (n *laggingNode) hold() {
 	n.held.Lock()
 	n.next = make(chan *statepb.Command, 1)
 }
 
-func (f *fold) behind(t *testing.T) *behind {
+func (f *fakeLog) laggingNode(t *testing.T) *laggingNode {
 	t.Helper()
-	n := &behind{foldNode: &foldNode{f: f}}
+	n := &laggingNode{fakeNode: &fakeNode{f: f}}
 	n.cond.L = &n.mu
 	b, err := zkcompat.NewStateBackend(zkcompat.StateConfig{Proposer: n, Views: n, Broker: func() id.BrokerID { return 1 }, Log: slog.New(slog.NewTextHandler(testLog{t}, nil))})
 	if err != nil {
@@ -58,16 +58,16 @@ func (f *fold) behind(t *testing.T) *behind {
 		defer n.held.Unlock()
 		b.Applied(v, changes)
 	}
-	f.join(t, n.foldNode, 0)
+	f.join(t, n.fakeNode, 0)
 	return n
 }
 
 // A write is authorized by the znode's ACL at its position in the log, so a client of a lagging
 // node cannot modify a znode that was just created or restricted.
-func TestWritesObeyTheListsOfTheirMoment(t *testing.T) {
-	f := newFold(t, 1).raise(t, state.JudgedLevel)
-	late := f.behind(t)
-	g := guard(t, f.backend(t), late.b, nil)
+func TestWritesAreAuthorizedInLogOrder(t *testing.T) {
+	f := newFakeLog(t, 1).raise(t, state.JudgedLevel)
+	late := f.laggingNode(t)
+	g := newACLFixture(t, f.backend(t), late.b, nil)
 	client := session(t, g.closed)
 	closed := []jute.ACL{{Perms: jute.PermAll, Scheme: "digest", ID: "owner:x"}}
 	create := func(path string, list []jute.ACL) {
@@ -112,9 +112,9 @@ func TestWritesObeyTheListsOfTheirMoment(t *testing.T) {
 }
 
 // Rejected writes are linearizable too: a lagging node must not reject one based on stale metadata.
-func TestNoWriteIsRefusedByOldNews(t *testing.T) {
-	f := newFold(t, 1).raise(t, state.MaxLevel)
-	late := f.behind(t)
+func TestStaleNodeRejectsNoValidWrite(t *testing.T) {
+	f := newFakeLog(t, 1).raise(t, state.MaxLevel)
+	late := f.laggingNode(t)
 	_, here := serve(t, f.backend(t), nil)
 	_, there := serve(t, late.b, nil)
 	first, second := session(t, here), session(t, there)
@@ -150,24 +150,24 @@ func TestNoWriteIsRefusedByOldNews(t *testing.T) {
 	}
 }
 
-func TestRootThatWasJustClosedStaysSo(t *testing.T) {
-	f := newFold(t, 1).raise(t, state.JudgedLevel)
-	late := f.behind(t)
+func TestStaleNodeEnforcesNewRootACL(t *testing.T) {
+	f := newFakeLog(t, 1).raise(t, state.JudgedLevel)
+	late := f.laggingNode(t)
 	_, here := serve(t, f.backend(t), nil)
 	_, there := serve(t, late.b, nil)
-	owner, stranger := session(t, here), session(t, there)
+	owner, unauthorized := session(t, here), session(t, there)
 	late.hold()
 	owner.must(jute.OpSetACL, &jute.SetACLRequest{Path: "/", ACL: []jute.ACL{{Perms: jute.PermAll, Scheme: "digest", ID: "owner:x"}}, Version: -1})
-	if m, _ := stranger.call(jute.OpSetACL, &jute.SetACLRequest{Path: "/", ACL: jute.OpenACL, Version: -1}); m.Err != jute.NoAuth {
+	if m, _ := unauthorized.call(jute.OpSetACL, &jute.SetACLRequest{Path: "/", ACL: jute.OpenACL, Version: -1}); m.Err != jute.NoAuth {
 		t.Error(m)
 	}
 }
 
 // At feature level 1, commands contain nothing that an older release would apply differently.
-func TestWritesAtTheLevelOfAnEarlierBuild(t *testing.T) {
-	f := newFold(t, 2)
-	late := f.behind(t)
-	g := guard(t, f.backend(t), late.b, func(c *zkcompat.Config) {
+func TestWritesAtFeatureLevel1(t *testing.T) {
+	f := newFakeLog(t, 2)
+	late := f.laggingNode(t)
+	g := newACLFixture(t, f.backend(t), late.b, func(c *zkcompat.Config) {
 		c.Authorizer = authorizer.New(acl.Policy{Open: true}, slog.New(slog.DiscardHandler))
 	})
 	g.make("/brokers/topics/t", `{"version":1,"partitions":{"0":[1]}}`)
@@ -185,16 +185,16 @@ func TestWritesAtTheLevelOfAnEarlierBuild(t *testing.T) {
 }
 
 // Revoking a permission while the coordinator holds a claim closes the claimant's session.
-func TestHeldClaimsNeedTheirRight(t *testing.T) {
-	f := newFold(t, 1)
+func TestRevocationCancelsHeldClaim(t *testing.T) {
+	f := newFakeLog(t, 1)
 	n := f.node(t, 0)
-	h := &holder{n: n, hold: "0", arrived: make(chan string, 1), letGo: make(chan struct{})}
+	h := &holdingCoordinator{n: n, hold: "0", arrived: make(chan string, 1), letGo: make(chan struct{})}
 	b, err := zkcompat.NewStateBackend(zkcompat.StateConfig{Proposer: n, Views: n, Coordinator: h})
 	if err != nil {
 		t.Fatal(err)
 	}
 	n.b = b
-	g := guard(t, b, b, nil)
+	g := newACLFixture(t, b, b, nil)
 	g.make("/consumers/g/owners/t", "")
 	g.grant(group(acl.Read), topic(acl.Read))
 	client := session(t, g.closed)
@@ -212,11 +212,11 @@ func TestHeldClaimsNeedTheirRight(t *testing.T) {
 // Reconnecting renews a session. An unauthorized client must not keep its claim by reconnecting
 // faster than its permissions are checked.
 func TestClaimsAreNotKeptByConnectingAgain(t *testing.T) {
-	b := newFold(t, 1).backend(t)
-	g := guard(t, b, b, func(c *zkcompat.Config) { withUsers(c); c.HandshakeTimeout = time.Hour })
+	b := newFakeLog(t, 1).backend(t)
+	g := newACLFixture(t, b, b, func(c *zkcompat.Config) { withUsers(c); c.HandshakeTimeout = time.Hour })
 	g.make("/consumers/g/owners/t", "")
 	root := session(t, g.closed)
-	root.logIn("root", "r")
+	root.authenticate("root", "r")
 	root.create("/consumers/g/owners/t/0", "m-0", jute.FlagEphemeral)
 	comeBack := func() (*rawClient, error) {
 		c := dialRaw(t, g.closed)
@@ -233,13 +233,13 @@ func TestClaimsAreNotKeptByConnectingAgain(t *testing.T) {
 	}
 	leave(root)
 	// An authorized client may lose a few connections before it authenticates.
-	for _, logsIn := range []bool{false, false, true, false, false, true, false, false, false} {
+	for _, authenticates := range []bool{false, false, true, false, false, true, false, false, false} {
 		c, err := comeBack()
 		if err != nil {
 			t.Fatal(err)
 		}
-		if logsIn {
-			c.logIn("root", "r")
+		if authenticates {
+			c.authenticate("root", "r")
 		}
 		leave(c)
 	}
@@ -255,8 +255,8 @@ func TestClaimsAreNotKeptByConnectingAgain(t *testing.T) {
 // A persistent registration or claim cannot be revoked and would block a partition forever, so it
 // requires Alter on the cluster.
 func TestRegistrationsAndClaimsEndWithTheirSession(t *testing.T) {
-	b := newFold(t, 1).raise(t, state.MultiLevel).backend(t)
-	g := guard(t, b, b, nil)
+	b := newFakeLog(t, 1).raise(t, state.MultiLevel).backend(t)
+	g := newACLFixture(t, b, b, nil)
 	g.make("/consumers/g/ids", "")
 	g.make("/consumers/g/owners/t", "")
 	g.grant(group(acl.Read), topic(acl.Read))
@@ -277,32 +277,32 @@ func TestRegistrationsAndClaimsEndWithTheirSession(t *testing.T) {
 
 // Wildcard consumers list topics only after a watch event, and a topic usually exists before its
 // ACL does. An ACL change must therefore fire the watch.
-func TestWatchersHearOfTopicsThatRightsShow(t *testing.T) {
-	b := newFold(t, 1).backend(t)
-	g := guard(t, b, b, withUsers)
+func TestACLChangeFiresTopicListWatch(t *testing.T) {
+	b := newFakeLog(t, 1).backend(t)
+	g := newACLFixture(t, b, b, withUsers)
 	g.make("/brokers/topics/t", `{"version":1,"partitions":{"0":[1]}}`)
 	c, root := session(t, g.closed), session(t, g.closed)
-	root.logIn("root", "r")
+	root.authenticate("root", "r")
 	watch := &jute.PathWatch{Path: "/brokers/topics", Watch: true}
 	root.must(jute.OpGetChildren, watch)
-	for _, rights := range [][]acl.Need{{topic(acl.Read)}, nil} {
+	for _, grants := range [][]acl.Need{{topic(acl.Read)}, nil} {
 		c.must(jute.OpGetChildren, watch)
-		g.grant(rights...)
+		g.grant(grants...)
 		m, err := c.tryNext(time.Minute)
 		if e, _ := m.event(); err != nil || e != (jute.Event{Type: jute.NodeChildrenChanged, Path: watch.Path}) {
-			t.Fatalf("with permissions %v: %+v, %v", rights, e, err)
+			t.Fatalf("with permissions %v: %+v, %v", grants, e, err)
 		}
 	}
-	if got := root.heard(); len(got) > 0 {
+	if got := root.events(); len(got) > 0 {
 		t.Errorf("a client whose visible topics did not change received %v", got)
 	}
 }
 
 // The group coordinator reserves metadata space for topic filters. Registrations that would bypass
 // it are rejected: persistent or sequential ones, and several in one multi.
-func TestFiltersPassTheCoordinator(t *testing.T) {
-	b := newFold(t, 1).raise(t, state.MultiLevel).backend(t)
-	g := guard(t, b, b, nil)
+func TestFiltersCannotBypassTheCoordinator(t *testing.T) {
+	b := newFakeLog(t, 1).raise(t, state.MultiLevel).backend(t)
+	g := newACLFixture(t, b, b, nil)
 	g.make("/consumers/g/ids", "")
 	filter := []byte(`{"version":1,"subscription":{".*":1},"pattern":"white_list"}`)
 	for _, flags := range []int32{0, jute.FlagSequential, jute.FlagSequential | jute.FlagEphemeral} {
@@ -320,12 +320,12 @@ func TestFiltersPassTheCoordinator(t *testing.T) {
 
 // A topic filter is matched with its last writer's permissions. Otherwise a member could borrow
 // another's by overwriting its registration.
-func TestFiltersSayWhoWroteThem(t *testing.T) {
+func TestFiltersRecordTheirWriter(t *testing.T) {
 	filter := []byte(`{"version":1,"subscription":{".*":1},"pattern":"white_list"}`)
 	for _, level := range []uint32{state.WriterLevel - 1, state.WriterLevel} {
-		f := newFold(t, 1).raise(t, level)
+		f := newFakeLog(t, 1).raise(t, level)
 		b := f.backend(t)
-		g := guard(t, b, b, withUsers)
+		g := newACLFixture(t, b, b, withUsers)
 		g.make("/consumers/g/ids", "")
 		g.grant(group(acl.Read))
 		want := func(path, principal string) {
@@ -341,7 +341,7 @@ func TestFiltersSayWhoWroteThem(t *testing.T) {
 		}
 		const alone, inMulti = "/consumers/g/ids/a", "/consumers/g/ids/b"
 		c, root := session(t, g.closed), session(t, g.closed)
-		root.logIn("root", "r")
+		root.authenticate("root", "r")
 		root.must(jute.OpCreate, createReq(alone, filter, jute.FlagEphemeral))
 		want(alone, "User:root")
 		root.wantMulti(nil, jute.Part{Op: jute.OpCreate, Record: createReq(inMulti, filter, jute.FlagEphemeral)})

@@ -120,17 +120,17 @@ func (c *conn) redactACL(t Tree, list []ztree.ACL, path string) []ztree.ACL {
 // logs the client behind such a write.
 func (c *conn) logChange(w *Write) {
 	top, _, _ := strings.Cut(strings.TrimPrefix(w.Path, "/"), "/")
-	tell := func(what string, more ...any) {
+	audit := func(what string, more ...any) {
 		c.s.cfg.Log.Info(what, append([]any{"principal", c.who.Load().Principal, "remote", c.nc.RemoteAddr(), "session", c.sessionName(), "op", w.Op, "path", w.Path}, more...)...)
 	}
 	switch top {
 	case "kafka-acl", "kafka-acl-extended":
-		tell("zookeeper: Kafka ACL changed", "to", string(w.Data))
+		audit("zookeeper: Kafka ACL changed", "to", string(w.Data))
 	case "brokers", "config", "admin", "delegation_token":
-		tell("zookeeper: cluster metadata changed by a client")
+		audit("zookeeper: cluster metadata changed by a client")
 	default:
 		if w.Op == jute.OpSetACL { // the ACL is not logged: it may contain password digests
-			tell("zookeeper: znode ACL changed")
+			audit("zookeeper: znode ACL changed")
 		}
 	}
 }

@@ -17,7 +17,7 @@ import (
 
 // aclFixture runs two servers on the same metadata: open skips all checks, and closed has an
 // authorizer. root is a client of open.
-type guarded struct {
+type aclFixture struct {
 	t            *testing.T
 	root         *rawClient
 	open, closed string           // addresses
@@ -25,20 +25,20 @@ type guarded struct {
 	lists        map[acl.Pattern][]acl.Entry
 }
 
-func guard(t *testing.T, b, behind zkcompat.Backend, edit func(*zkcompat.Config)) *guarded {
+func newACLFixture(t *testing.T, b, closedBackend zkcompat.Backend, edit func(*zkcompat.Config)) *aclFixture {
 	t.Helper()
 	_, open := serve(t, b, func(c *zkcompat.Config) { c.SkipACL = true })
-	server, closed := serve(t, behind, func(c *zkcompat.Config) {
+	server, closed := serve(t, closedBackend, func(c *zkcompat.Config) {
 		c.Authorizer = authorizer.New(acl.Policy{SuperUsers: []string{"User:root"}}, slog.New(slog.DiscardHandler))
 		if edit != nil {
 			edit(c)
 		}
 	})
-	return &guarded{t: t, root: session(t, open), open: open, closed: closed, server: server}
+	return &aclFixture{t: t, root: session(t, open), open: open, closed: closed, server: server}
 }
 
 // make creates or overwrites a znode, and creates missing parents.
-func (g *guarded) make(path, data string) {
+func (g *aclFixture) make(path, data string) {
 	g.t.Helper()
 	for i := range path {
 		if i > 0 && path[i] == '/' {
@@ -53,7 +53,7 @@ func (g *guarded) make(path, data string) {
 }
 
 // grant replaces the Kafka ACLs, so that every user has exactly the given permissions.
-func (g *guarded) grant(needs ...acl.Need) {
+func (g *aclFixture) grant(needs ...acl.Need) {
 	g.t.Helper()
 	lists := map[acl.Pattern][]acl.Entry{}
 	for _, n := range needs {
@@ -74,12 +74,12 @@ func (g *guarded) grant(needs ...acl.Need) {
 }
 
 // dryRunBackend applies no writes. It returns reachedBackend for those that passed authorization.
-type idle struct{ *zkcompat.StateBackend }
+type dryRunBackend struct{ *zkcompat.StateBackend }
 
-const cameThrough = jute.OperationTimeout
+const reachedBackend = jute.OperationTimeout
 
-func (idle) Write(context.Context, zkcompat.Caller, zkcompat.Write) (zkcompat.Result, error) {
-	return zkcompat.Result{Code: cameThrough}, nil
+func (dryRunBackend) Write(context.Context, zkcompat.Caller, zkcompat.Write) (zkcompat.Result, error) {
+	return zkcompat.Result{Code: reachedBackend}, nil
 }
 
 // anyOf requires one of its permissions. all requires each of its elements.
@@ -100,7 +100,7 @@ var (
 
 // kafkaPaths lists Kafka's znodes with the permissions needed to read, create, set and delete them.
 // g is a group, and t an existing topic.
-var kafkasPaths = []struct {
+var kafkaPaths = []struct {
 	path                      string
 	read, create, set, remove all
 }{
@@ -185,7 +185,7 @@ var operations = map[jute.Op]struct {
 	jute.OpRaiseCounter: {func(_, _, _, _ all) []all { return []all{clusters(acl.Alter)} }, func(p string) appender { return &jute.PathVersion{Path: p, Version: 1} }},
 	jute.OpSync:         {}, jute.OpAuth: {}, jute.OpSASL: {}, jute.OpSetWatches: {}, jute.OpPing: {}, jute.OpClose: {}, jute.OpReconfig: {},
 	jute.OpEphemerals: {}, jute.OpWhoAmI: {}, jute.OpCheckWatches: {}, jute.OpDropWatches: {},
-	jute.OpAddWatch: {}, jute.OpSetWatches2: {}, jute.OpMulti: {}, jute.OpMultiRead: {}, // TestRecursiveWatchesTellWhatMayBeRead, TestRightsInMulti
+	jute.OpAddWatch: {}, jute.OpSetWatches2: {}, jute.OpMulti: {}, jute.OpMultiRead: {}, // TestRecursiveWatchesRespectACLs, TestMultiAuthorization
 }
 
 func reads(r, _, _, _ all) []all     { return []all{r} }
@@ -214,9 +214,9 @@ func without(needed anyOf) []acl.Need {
 
 // Tries every operation on every kind of znode with no permissions, with all but the required one,
 // and with only that one. An operation or znode missing from the tables fails the test.
-func TestRights(t *testing.T) {
-	b := newFold(t, 1).raise(t, state.TransientLevel).backend(t)
-	g := guard(t, b, idle{b}, nil)
+func TestKafkaPathPermissions(t *testing.T) {
+	b := newFakeLog(t, 1).raise(t, state.TransientLevel).backend(t)
+	g := newACLFixture(t, b, dryRunBackend{b}, nil)
 	g.make("/brokers/topics/t", `{"version":1,"partitions":{"0":[1]}}`)
 	for _, path := range []string{"/consumers/g/ids/m", "/consumers/g/owners/t/0", "/config/changes/config_change_0000000000", "/kafka-acl/Topic/secret"} {
 		g.make(path, "")
@@ -234,7 +234,7 @@ func TestRights(t *testing.T) {
 				t.Errorf("%v is served and has no row", op)
 			}
 		} else if o.body != nil {
-			for _, row := range kafkasPaths {
+			for _, row := range kafkaPaths {
 				if row.path != "/" || !creating(op) && op != jute.OpDelete && op != jute.OpDropUnowned { // the root cannot be created or deleted
 					if kind := state.ParsePath(row.path).Kind; creating(op) && op != jute.OpCreate2 && (kind == state.PathMember || kind == state.PathOwner) {
 						row.create = slices.Concat(row.create, clusters(acl.Alter)) // not ephemeral
@@ -244,11 +244,11 @@ func TestRights(t *testing.T) {
 			}
 		}
 	}
-	for what, all := range try.byRights {
-		g.grant(try.rights[what]...)
+	for what, all := range try.byGrant {
+		g.grant(try.grants[what]...)
 		for _, c := range all {
 			m, _ := client.call(c.op, operations[c.op].body(c.path))
-			came := m.Err == jute.OK || m.Err == jute.NoNode || m.Err == cameThrough
+			came := m.Err == jute.OK || m.Err == jute.NoNode || m.Err == reachedBackend
 			if refused := m.Err == jute.NoAuth || creating(c.op) && m.Err == jute.NodeExists; came != c.allowed || refused == c.allowed {
 				t.Errorf("%v %s with %s: %v", c.op, c.path, what, m.Err)
 			}
@@ -262,8 +262,8 @@ func creating(op jute.Op) bool {
 
 // trials groups requests by the permissions to grant, to minimize ACL changes.
 type trials struct {
-	byRights map[string][]trial
-	rights   map[string][]acl.Need
+	byGrant map[string][]trial
+	grants  map[string][]acl.Need
 }
 
 type trial struct {
@@ -274,8 +274,8 @@ type trial struct {
 
 func newTrials() trials { return trials{map[string][]trial{}, map[string][]acl.Need{}} }
 
-func (tr trials) with(what string, rights []acl.Need, c trial) {
-	tr.byRights[what], tr.rights[what] = append(tr.byRights[what], c), rights
+func (tr trials) with(what string, grants []acl.Need, c trial) {
+	tr.byGrant[what], tr.grants[what] = append(tr.byGrant[what], c), grants
 }
 
 // add adds the trials of an operation, which any one of ways authorizes.
@@ -307,8 +307,8 @@ func (tr trials) add(op jute.Op, path string, ways []all) {
 	}
 }
 
-func (g *guarded) everyNodeHasARow(path string) {
-	known := slices.ContainsFunc(kafkasPaths, func(row struct {
+func (g *aclFixture) everyNodeHasARow(path string) {
+	known := slices.ContainsFunc(kafkaPaths, func(row struct {
 		path                      string
 		read, create, set, remove all
 	}) bool {
@@ -323,7 +323,7 @@ func (g *guarded) everyNodeHasARow(path string) {
 }
 
 // names returns the sorted children that are visible to c.
-func (g *guarded) names(c *rawClient, path string) []string {
+func (g *aclFixture) names(c *rawClient, path string) []string {
 	g.t.Helper()
 	d := jute.NewDecoder(c.must(jute.OpGetChildren, &jute.PathWatch{Path: path}).body)
 	names := d.Strings()
@@ -333,12 +333,12 @@ func (g *guarded) names(c *rawClient, path string) []string {
 
 // A quota limits other clients' znodes, including Kafka's, so it requires AlterConfigs on the
 // cluster even though /zookeeper/quota has an open ACL.
-func TestRightsToQuotas(t *testing.T) {
-	b := newFold(t, 1).raise(t, state.TransientLevel).backend(t)
-	g := guard(t, b, idle{b}, nil)
+func TestQuotaPermissions(t *testing.T) {
+	b := newFakeLog(t, 1).raise(t, state.TransientLevel).backend(t)
+	g := newACLFixture(t, b, dryRunBackend{b}, nil)
 	c, need := session(t, g.closed), onCluster(acl.AlterConfigs)
-	for want, rights := range map[jute.Code][]acl.Need{jute.NoAuth: without(anyOf{need}), cameThrough: {need}} {
-		g.grant(rights...)
+	for want, grants := range map[jute.Code][]acl.Need{jute.NoAuth: without(anyOf{need}), reachedBackend: {need}} {
+		g.grant(grants...)
 		for _, op := range []jute.Op{jute.OpCreate, jute.OpContainer, jute.OpCreateTTL, jute.OpSetData, jute.OpSetACL, jute.OpDelete} {
 			for _, path := range []string{"/zookeeper/more", "/zookeeper/quota/consumers/zookeeper_limits"} {
 				if m, _ := c.call(op, operations[op].body(path)); m.Err != want {

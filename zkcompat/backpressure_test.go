@@ -107,8 +107,8 @@ func TestOneClientDoesNotBorrowAll(t *testing.T) {
 
 // MaxPending bounds queued requests across connections. Eviction picks backlogs that are both large
 // and old.
-func TestRequestsOfAllAreBounded(t *testing.T) {
-	const size, most, strangers = 10_000, 100_000, 12
+func TestPendingRequestsAreBounded(t *testing.T) {
+	const size, most, flooders = 10_000, 100_000, 12
 	clk := &bootClock{at: time.Hour}
 	s, addr := serve(t, holdingBackend(), func(c *zkcompat.Config) { c.Clock, c.MaxPending = clk, most })
 	hold := func(c *rawClient, bytes int) {
@@ -119,7 +119,7 @@ func TestRequestsOfAllAreBounded(t *testing.T) {
 	patient, large := session(t, addr), session(t, addr)
 	hold(patient, 1)
 	all := []*rawClient{patient, large}
-	for range strangers {
+	for range flooders {
 		all = append(all, session(t, addr))
 		hold(all[len(all)-1], size)
 	}
@@ -257,15 +257,15 @@ func TestLastRequestOfAConnectionRenewsItsSession(t *testing.T) {
 
 // A large request may wait for queue space behind small ones. Progress on those renews the session.
 func TestQueueThatMovesRenewsItsSession(t *testing.T) {
-	const small, room = 5000, 900_000
+	const small, queueBytes = 5000, 900_000
 	clk, b, turn := &bootClock{at: time.Hour}, newMemBackend(), make(chan struct{}, 1)
 	b.park = func(zkcompat.Write) <-chan struct{} { return turn }
-	s, addr := serve(t, b, func(c *zkcompat.Config) { c.Clock, c.MaxQueuedBytes, c.MaxBorrowed = clk, room, 1 })
+	s, addr := serve(t, b, func(c *zkcompat.Config) { c.Clock, c.MaxQueuedBytes, c.MaxBorrowed = clk, queueBytes, 1 })
 	c := session(t, addr)
 	for range small {
 		c.send(jute.OpDelete, &jute.PathVersion{Path: "/held"})
 	}
-	c.send(jute.OpSetData, &jute.SetDataRequest{Path: "/large", Data: make([]byte, room)})
+	c.send(jute.OpSetData, &jute.SetDataRequest{Path: "/large", Data: make([]byte, queueBytes)})
 	awaitReceived(t, s, small+1)
 	reportAll(s, clk)
 	answerOne := func() {
@@ -285,7 +285,7 @@ func TestQueueThatMovesRenewsItsSession(t *testing.T) {
 }
 
 // awaitResponses waits until that many responses are built, though possibly not yet written.
-func awaitMade(t *testing.T, s *zkcompat.Server, answers int64) {
+func awaitResponses(t *testing.T, s *zkcompat.Server, answers int64) {
 	t.Helper()
 	testtool.Eventually(t, time.Minute, func() error {
 		if got := s.Stats().Sent; got < answers {
@@ -297,7 +297,7 @@ func awaitMade(t *testing.T, s *zkcompat.Server, answers int64) {
 
 // If the Raft leader takes longer than lease.AnswersFor to acknowledge touch reports, a response
 // waits for a report that was sent after it was built.
-func TestReportsAreAnsweredSlowly(t *testing.T) {
+func TestSlowTouchAcknowledgements(t *testing.T) {
 	clk := &bootClock{at: time.Hour}
 	s, addr := serve(t, newMemBackend(), func(c *zkcompat.Config) { c.UngatedPings, c.Clock = false, clk })
 	short, long := connect(t, addr, jute.ConnectRequest{TimeoutMs: 6000}), connect(t, addr, jute.ConnectRequest{TimeoutMs: 30_000})
@@ -305,7 +305,7 @@ func TestReportsAreAnsweredSlowly(t *testing.T) {
 	clk.add(lease.AnswersFor + time.Millisecond)
 	short.sendXid(jute.XidPing, jute.OpPing, nil)
 	long.sendXid(jute.XidPing, jute.OpPing, nil)
-	awaitMade(t, s, 2)
+	awaitResponses(t, s, 2)
 	s.AckTouches(before)
 	clk.add(2 * time.Second)
 	if closed, got := short.closed(time.Minute); !closed || len(got) > 0 {
@@ -331,14 +331,14 @@ func TestReportsAreAnsweredSlowly(t *testing.T) {
 }
 
 // Responses withheld for the Raft leader's acknowledgement do not mark their client as slow.
-func TestWhoWaitsForTheLeaderIsNotStalled(t *testing.T) {
+func TestWithheldResponsesDoNotEvictTheirClient(t *testing.T) {
 	clk := &bootClock{at: time.Hour}
 	s, addr := serve(t, newMemBackend(), func(c *zkcompat.Config) { c.UngatedPings, c.Clock, c.MaxUnsent = false, clk, 10_000 })
 	modest, greedy := connect(t, addr, jute.ConnectRequest{TimeoutMs: 30_000}), connect(t, addr, jute.ConnectRequest{TimeoutMs: 30_000})
 	greedy.create("/large", strings.Repeat("x", 100_000), 0)
 	clk.add(time.Second)
 	modest.sendXid(jute.XidPing, jute.OpPing, nil)
-	awaitMade(t, s, 2)
+	awaitResponses(t, s, 2)
 	clk.add(2 * time.Second)
 	greedy.send(jute.OpGetData, &jute.PathWatch{Path: "/large"})
 	if closed, _ := greedy.closed(time.Minute); !closed {

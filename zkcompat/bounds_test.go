@@ -21,8 +21,8 @@ import (
 
 // A client can add any number of digest identities, and the "auth" scheme expands to one ACL entry
 // for each. The expanded size is limited.
-func TestListsAreBounded(t *testing.T) {
-	_, addr := serve(t, newFold(t, 1).raise(t, state.MultiLevel).backend(t), nil)
+func TestACLSizeIsBounded(t *testing.T) {
+	_, addr := serve(t, newFakeLog(t, 1).raise(t, state.MultiLevel).backend(t), nil)
 	c := session(t, addr)
 	for i := range 100 {
 		c.must(jute.OpAuth, &jute.AuthRequest{Scheme: "digest", Auth: fmt.Appendf(nil, "%d:x", i)})
@@ -52,24 +52,24 @@ func TestListsAreBounded(t *testing.T) {
 }
 
 // fastClock advances a second on every read.
-type hastyClock struct{ bootClock }
+type fastClock struct{ bootClock }
 
-func (c *hastyClock) Boot() time.Duration {
+func (c *fastClock) Boot() time.Duration {
 	c.add(time.Second)
 	return c.bootClock.Boot()
 }
 
 // Watches that stay registered are checked for each operation of a multi, which blocks the node. If
 // that takes too long, their clients are disconnected.
-func TestWatchesThatStayDoNotStopTheNode(t *testing.T) {
+func TestPersistentWatchesDoNotStallTheNode(t *testing.T) {
 	for name, arm := range map[string]func(c *rawClient){
 		"persistent":   func(c *rawClient) { c.addWatch("/free", persistent) },
 		"recursive":    func(c *rawClient) { c.addWatch("/", recursive) },
 		"unauthorized": func(c *rawClient) { c.must(jute.OpExists, &jute.PathWatch{Path: "/shut", Watch: true}) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			b := newFold(t, 1).raise(t, state.MultiLevel).backend(t)
-			g := guard(t, b, b, func(c *zkcompat.Config) { c.Clock = &hastyClock{} })
+			b := newFakeLog(t, 1).raise(t, state.MultiLevel).backend(t)
+			g := newACLFixture(t, b, b, func(c *zkcompat.Config) { c.Clock = &fastClock{} })
 			g.make("/free", "")
 			g.make("/last", "")
 			g.make("/other", "")
@@ -86,7 +86,7 @@ func TestWatchesThatStayDoNotStopTheNode(t *testing.T) {
 					t.Fatal("the connection is still open")
 				}
 			}
-			if got := usual.heard(); len(got) != 1 {
+			if got := usual.events(); len(got) != 1 {
 				t.Errorf("an unrelated client received %v", got)
 			}
 		})
@@ -94,7 +94,7 @@ func TestWatchesThatStayDoNotStopTheNode(t *testing.T) {
 }
 
 // Node blocks on /slow until the test receives from begun.
-func (t longTree) Node(path string, o ztree.Observer) (ztree.Node, bool) {
+func (t slowTree) Node(path string, o ztree.Observer) (ztree.Node, bool) {
 	if path == "/slow" {
 		select {
 		case t.b.begun <- struct{}{}:
@@ -105,8 +105,8 @@ func (t longTree) Node(path string, o ztree.Observer) (ztree.Node, bool) {
 }
 
 // Other clients' writes are applied between the paths of a large setWatches request.
-func TestRestoredWatchesKeepNobodyWaiting(t *testing.T) {
-	b := longBackend{newMemBackend(), make(chan struct{}), make(chan struct{})}
+func TestSetWatchesDoesNotBlockWrites(t *testing.T) {
+	b := slowBackend{newMemBackend(), make(chan struct{}), make(chan struct{})}
 	_, addr := serve(t, b, nil)
 	t.Cleanup(func() { close(b.end) })
 	back, other := session(t, addr), session(t, addr)
@@ -132,7 +132,7 @@ func TestRestoredWatchesKeepNobodyWaiting(t *testing.T) {
 
 // At the connection limit, a client with an incomplete handshake is evicted, and one with a session
 // is not.
-func TestSlowStrangersGiveWay(t *testing.T) {
+func TestIncompleteHandshakesAreEvicted(t *testing.T) {
 	for _, secure := range []*tls.Config{nil, {}} {
 		places := connlimit.New(connlimit.Config{Max: 2, PerIP: 2, Asks: true, Mute: time.Nanosecond, Log: slog.New(slog.DiscardHandler)})
 		_, addr := serveThrough(t, newMemBackend(), nil, func(l net.Listener) net.Listener { return tlsfiles.Either(places.Listener(l), secure, nil) })
@@ -149,14 +149,14 @@ func TestSlowStrangersGiveWay(t *testing.T) {
 
 // Large getChildren responses are built one at a time, even if there are few children. Otherwise 30
 // concurrent requests for 30 MB of names take 2.5 GB.
-func TestLongNamesAreListedInTurn(t *testing.T) {
-	s, addr := serve(t, newFold(t, 1).backend(t), nil)
+func TestLargeChildListsAreSerialized(t *testing.T) {
+	s, addr := serve(t, newFakeLog(t, 1).backend(t), nil)
 	c, other := session(t, addr), session(t, addr)
 	c.create("/long", "", 0)
 	for _, letter := range []string{"a", "b"} {
 		c.create("/long/"+strings.Repeat(letter, jute.MaxFrame*2/5), "", 0)
 	}
-	done := s.AnswerMuch()
+	done := s.BlockLargeResponses()
 	c.send(jute.OpGetChildren, &jute.PathWatch{Path: "/long"})
 	for range 200 {
 		other.must(jute.OpGetChildren, &jute.PathWatch{Path: "/"})
@@ -171,9 +171,9 @@ func TestLongNamesAreListedInTurn(t *testing.T) {
 }
 
 // Unsent responses are bounded even if they are built faster than slow readers are detected.
-func TestAnswersDoNotPileUp(t *testing.T) {
+func TestLargeResponsesDoNotAccumulate(t *testing.T) {
 	const most = 2 << 20
-	s, addr := serve(t, newFold(t, 1).backend(t), func(c *zkcompat.Config) { c.MaxUnsent, c.TakeTimeout, c.Clock = most, time.Hour, &bootClock{} })
+	s, addr := serve(t, newFakeLog(t, 1).backend(t), func(c *zkcompat.Config) { c.MaxUnsent, c.TakeTimeout, c.Clock = most, time.Hour, &bootClock{} })
 	c := session(t, addr)
 	c.create("/long", "", 0)
 	for letter := range 6 {
@@ -184,7 +184,7 @@ func TestAnswersDoNotPileUp(t *testing.T) {
 		_ = deaf.nc.(*net.TCPConn).SetReadBuffer(4 << 10)
 		deaf.send(jute.OpGetChildren, &jute.PathWatch{Path: "/long"})
 		_, _ = deaf.nc.Read(make([]byte, 1)) // waits for the response or a close
-		done := s.AnswerMuch()
+		done := s.BlockLargeResponses()
 		unsent := s.Unsent()
 		if done(); unsent > 4*most {
 			t.Fatalf("another response could be built with %d bytes unsent", unsent)

@@ -30,7 +30,7 @@ func run(t *testing.T, cmd *exec.Cmd) string {
 	return string(out)
 }
 
-func limit(t *testing.T) context.Context {
+func toolContext(t *testing.T) context.Context {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	t.Cleanup(cancel)
@@ -42,11 +42,11 @@ func TestTopicCommand(t *testing.T) {
 	for _, version := range []testtool.Tool{testtool.Kafka082, testtool.Kafka111} {
 		t.Run(string(version), func(t *testing.T) {
 			testtool.Need(t, version)
-			f := newFold(t, 3)
+			f := newFakeLog(t, 3)
 			_, addr := serve(t, f.backend(t), nil)
 			tool := func(args ...string) string {
 				t.Helper()
-				return run(t, testtool.JavaCommand(limit(t), t, version, "kafka.admin.TopicCommand", append([]string{"--zookeeper", addr}, args...)...))
+				return run(t, testtool.JavaCommand(toolContext(t), t, version, "kafka.admin.TopicCommand", append([]string{"--zookeeper", addr}, args...)...))
 			}
 			has := func(out string, wants ...string) {
 				t.Helper()
@@ -85,8 +85,8 @@ func TestZooKeeperShell(t *testing.T) {
 	for _, version := range []testtool.Tool{testtool.Kafka082, testtool.ZooKeeper395} {
 		t.Run(string(version), func(t *testing.T) {
 			testtool.Need(t, version)
-			_, addr := serve(t, newFold(t, 1).backend(t), nil)
-			cmd := testtool.JavaCommand(limit(t), t, version, "org.apache.zookeeper.ZooKeeperMain", "-server", addr)
+			_, addr := serve(t, newFakeLog(t, 1).backend(t), nil)
+			cmd := testtool.JavaCommand(toolContext(t), t, version, "org.apache.zookeeper.ZooKeeperMain", "-server", addr)
 			cmd.Stdin = strings.NewReader("create /a one\ncreate -e /a/e two\ncreate -s /a/s three\nls /a\nset /a four\nget /a\nls /brokers/ids\nget /brokers/ids/1\ndelete /a/e\nls /a\nquit\n")
 			out := run(t, cmd)
 			for _, want := range []string{"Created /a", "Created /a/s0000000001", "[e, s0000000001]", "four", "[1]", `"port":1`, "[s0000000001]"} {
@@ -101,7 +101,7 @@ func TestZooKeeperShell(t *testing.T) {
 // The C client's shell is asynchronous, so each command is sent after the previous one's output.
 func TestCClient(t *testing.T) {
 	shell := testtool.Need(t, testtool.ZooKeeperC)
-	_, addr := serve(t, newFold(t, 1).raise(t, state.MaxLevel).backend(t), nil)
+	_, addr := serve(t, newFakeLog(t, 1).raise(t, state.MaxLevel).backend(t), nil)
 	cmd := exec.Command(shell, "-h", addr)
 	keys, err := cmd.StdinPipe()
 	if err != nil {
@@ -140,7 +140,7 @@ func TestCClient(t *testing.T) {
 	}
 	other := session(t, addr)
 	testtool.Eventually(t, time.Minute, func() error {
-		if other.there("/a/e") {
+		if other.exists("/a/e") {
 			return errors.New("its session was not closed")
 		}
 		return nil
@@ -180,7 +180,7 @@ try:
 except BadVersionError: pass
 assert a.create('/consumers/g/s', sequence=True) == '/consumers/g/s0000000002', a.get_children('/consumers/g')
 assert [b.get('/brokers/ids/' + i)[0] for i in b.get_children('/brokers/ids/')]
-a._connection._socket.shutdown(2)          # the connection breaks, the session goes on
+a._connection._socket.shutdown(2)          # the connection breaks, the session survives
 a.retry(a.exists, '/consumers/g')
 assert b.exists('/consumers/g/ids/host:1')
 a.stop(); a.close()
@@ -193,8 +193,8 @@ print('kazoo is content')
 // pykafka uses kazoo.
 func TestKazoo(t *testing.T) {
 	python := testtool.Need(t, testtool.Python)
-	_, addr := serve(t, newFold(t, 2).backend(t), nil)
-	if out := run(t, exec.CommandContext(limit(t), python, "-c", kazooScript, addr)); !strings.Contains(out, "kazoo is content") {
+	_, addr := serve(t, newFakeLog(t, 2).backend(t), nil)
+	if out := run(t, exec.CommandContext(toolContext(t), python, "-c", kazooScript, addr)); !strings.Contains(out, "kazoo is content") {
 		t.Error(out)
 	}
 }
@@ -215,7 +215,7 @@ const P = (o, f, ...a) => new Promise((ok, no) => o[f](...a, (e, ...r) => e ? no
   assert.equal(data.toString(), '{"pattern":"white_list"}'); assert.equal(stat.version, 1);
   assert.equal((await P(a, 'exists', '/nothing'))[0], null);
   await assert.rejects(P(a, 'getData', '/nothing'), e => e.getCode() === zk.Exception.NO_NODE);
-  // A broken connection: the client comes back with setWatches and hears what it missed.
+  // A broken connection: the client restores its watches with setWatches.
   let changed; const again = new Promise(ok => changed = ok);
   await P(a, 'getData', '/consumers/g/ids/g_1', changed);
   const back = new Promise(ok => a.once('connected', ok));
@@ -232,12 +232,12 @@ const P = (o, f, ...a) => new Promise((ok, no) => o[f](...a, (e, ...r) => e ? no
 // kafka-node uses node-zookeeper-client.
 func TestNodeClient(t *testing.T) {
 	dir := testtool.Need(t, testtool.Node)
-	_, addr := serve(t, newFold(t, 1).backend(t), nil)
+	_, addr := serve(t, newFakeLog(t, 1).backend(t), nil)
 	file := filepath.Join(t.TempDir(), "client.js")
 	if err := os.WriteFile(file, []byte(nodeScript), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	cmd := exec.CommandContext(limit(t), "node", file, addr)
+	cmd := exec.CommandContext(toolContext(t), "node", file, addr)
 	cmd.Env = append(os.Environ(), "NODE_PATH="+filepath.Join(dir, "node_modules"))
 	if out := run(t, cmd); !strings.Contains(out, "node is content") {
 		t.Error(out)
@@ -246,7 +246,7 @@ func TestNodeClient(t *testing.T) {
 
 // go-zookeeper/zk is the successor of samuel/go-zookeeper, which kazoo-go uses.
 func TestGoClient(t *testing.T) {
-	f := newFold(t, 1)
+	f := newFakeLog(t, 1)
 	var addrs []string
 	for range 2 {
 		_, addr := serve(t, f.node(t, time.Millisecond).b, func(c *zkcompat.Config) {})

@@ -49,7 +49,7 @@ func TestAdminCommands(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s, addr := serve(t, newFold(t, 1).backend(t), nil)
+	s, addr := serve(t, newFakeLog(t, 1).backend(t), nil)
 	c := session(t, addr)
 	c.must(jute.OpCreate, createReq("/word", []byte("x"), jute.FlagEphemeral))
 	c.must(jute.OpGetData, &jute.PathWatch{Path: "/word", Watch: true})
@@ -87,8 +87,8 @@ func TestAdminCommands(t *testing.T) {
 }
 
 // At most two large dumps run at once across the client and admin ports. Small commands do not wait.
-func TestLongAnswersTakeTurns(t *testing.T) {
-	s, addr := serve(t, newFold(t, 1).backend(t), func(c *zkcompat.Config) { c.Words = []string{"*"} })
+func TestConcurrentDumpsAreLimited(t *testing.T) {
+	s, addr := serve(t, newFakeLog(t, 1).backend(t), func(c *zkcompat.Config) { c.Words = []string{"*"} })
 	session(t, addr)
 	gone, cancel := context.WithCancel(t.Context())
 	cancel()
@@ -103,7 +103,7 @@ func TestLongAnswersTakeTurns(t *testing.T) {
 			s.Command(t.Context(), word, func(map[string]any) {
 				s.Command(gone, word, func(map[string]any) { t.Errorf("a third command %s is answered", word) })
 				_, _ = third.nc.Write([]byte(word))
-				if say(t, addr, "ruok") != "imok" || answered(20*time.Millisecond) {
+				if sendWord(t, addr, "ruok") != "imok" || answered(20*time.Millisecond) {
 					t.Errorf("ruok waits, or a third %s does not", word)
 				}
 			})

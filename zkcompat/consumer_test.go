@@ -17,15 +17,15 @@ import (
 
 // lead simulates the Raft leader's session tracking: it acknowledges touch reports and expires
 // silent sessions.
-func (f *fold) lead(t testing.TB, servers ...*zkcompat.Server) {
+func (f *fakeLog) lead(t testing.TB, servers ...*zkcompat.Server) {
 	stop := make(chan struct{})
 	var wg sync.WaitGroup
 	wg.Go(func() {
-		type heard struct {
+		type touch struct {
 			epoch uint64
 			at    time.Duration
 		}
-		last := map[id.SessionID]heard{}
+		last := map[id.SessionID]touch{}
 		clk := clock.System{}
 		for {
 			select {
@@ -38,7 +38,7 @@ func (f *fold) lead(t testing.TB, servers ...*zkcompat.Server) {
 				r := s.Touches()
 				for _, sid := range r.All() {
 					if h, ok := last[sid]; ok {
-						last[sid] = heard{h.epoch, clk.Boot()}
+						last[sid] = touch{h.epoch, clk.Boot()}
 					}
 				}
 				s.AckTouches(r)
@@ -47,7 +47,7 @@ func (f *fold) lead(t testing.TB, servers ...*zkcompat.Server) {
 			v.Sessions(func(s *state.Session) bool {
 				h, ok := last[s.ID]
 				if !ok || h.epoch != s.AttachEpoch {
-					last[s.ID] = heard{s.AttachEpoch, clk.Boot()}
+					last[s.ID] = touch{s.AttachEpoch, clk.Boot()}
 				} else if clk.Boot()-h.at > time.Duration(s.TimeoutMs)*time.Millisecond {
 					over = append(over, &statepb.CloseSession{Session: int64(s.ID), AttachEpoch: s.AttachEpoch})
 				}
@@ -65,9 +65,9 @@ func (f *fold) lead(t testing.TB, servers ...*zkcompat.Server) {
 // takes over after the other is killed, and again after a clean shutdown.
 func TestHighLevelConsumer(t *testing.T) {
 	testtool.Need(t, testtool.Programs)
-	f := newFold(t, 2)
+	f := newFakeLog(t, 2)
 	c := f.coordinate(t)
-	nodes := []*foldNode{f.coordinated(t, c, time.Millisecond), f.coordinated(t, c, time.Millisecond)}
+	nodes := []*fakeNode{f.coordinated(t, c, time.Millisecond), f.coordinated(t, c, time.Millisecond)}
 	var servers []*zkcompat.Server
 	var addrs []string
 	for _, n := range nodes {

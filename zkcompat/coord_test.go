@@ -26,9 +26,9 @@ import (
 
 // testCoordinator runs the real group coordinator on a fakeLog.
 type testCoordinator struct {
-	f      *fold
+	f      *fakeLog
 	driver *groupcoord.Driver
-	feed   *foldNode // what the coordinator has applied
+	feed   *fakeNode // what the coordinator has applied
 
 	mu     sync.Mutex
 	end    context.CancelFunc
@@ -40,7 +40,7 @@ type testCoordinator struct {
 }
 
 // coordinate starts a coordinator that runs in real time.
-func (f *fold) coordinate(t testing.TB) *testCoordinator {
+func (f *fakeLog) coordinate(t testing.TB) *testCoordinator {
 	c := &testCoordinator{f: f}
 	c.start(t, clock.System{}, func() core.Coordinator { return coordinator.New(core.Config{}) })
 	return c
@@ -48,7 +48,7 @@ func (f *fold) coordinate(t testing.TB) *testCoordinator {
 
 // pausedCoordinator starts a coordinator whose clock moves only in advanceToGeneration, so that no
 // hold times out on a slow machine.
-func (f *fold) pausedCoordinator(t testing.TB) *testCoordinator {
+func (f *fakeLog) pausedCoordinator(t testing.TB) *testCoordinator {
 	c := &testCoordinator{f: f, clock: &bootClock{}, held: make(chan struct{}, 16)}
 	c.start(t, c.clock, func() core.Coordinator { return holdObserver{coordinator.New(core.Config{}), c.held} })
 	return c
@@ -94,18 +94,18 @@ func (c *testCoordinator) advanceToGeneration(t testing.TB, n int32) {
 
 func (c *testCoordinator) start(t testing.TB, clk clock.Clock, newCoordinator func() core.Coordinator) {
 	c.change = make(chan struct{})
-	c.feed = &foldNode{f: c.f}
+	c.feed = &fakeNode{f: c.f}
 	c.feed.cond.L = &c.feed.mu
 	c.driver = groupcoord.NewDriver(groupcoord.DriverConfig{Proposer: c.feed, Views: c.feed, Clock: clk,
 		NewCoordinator: newCoordinator, Log: slog.New(slog.NewTextHandler(testLog{t}, nil))})
 	c.feed.applied = c.driver.Applied
 	c.f.join(t, c.feed, 0)
-	c.next()
+	c.failover()
 	t.Cleanup(c.stop)
 }
 
 // failover starts a new term, which discards the coordinator's in-memory state.
-func (c *testCoordinator) next() {
+func (c *testCoordinator) failover() {
 	c.stop()
 	ctx, cancel := context.WithCancel(context.Background())
 	c.mu.Lock()
@@ -140,8 +140,8 @@ func (c *testCoordinator) Leader() (id.DirectoryID, <-chan struct{}) {
 }
 
 // coordinated adds a node whose clients' requests go to a coordinator.
-func (f *fold) coordinated(t testing.TB, c *testCoordinator, lag time.Duration) *foldNode {
-	n := &foldNode{f: f}
+func (f *fakeLog) coordinated(t testing.TB, c *testCoordinator, lag time.Duration) *fakeNode {
+	n := &fakeNode{f: f}
 	n.cond.L = &n.mu
 	client := groupcoord.NewClient(groupcoord.ClientConfig{Caller: c, Leaders: c, Views: n})
 	b, err := zkcompat.NewStateBackend(zkcompat.StateConfig{Proposer: n, Views: n, Coordinator: client, Broker: func() id.BrokerID { return 1 },
@@ -155,7 +155,7 @@ func (f *fold) coordinated(t testing.TB, c *testCoordinator, lag time.Duration) 
 }
 
 // ProposeAllInTerm implements term.Proposer.
-func (n *foldNode) ProposeAllInTerm(_ id.Term, cs []*statepb.Command, done func(from, to int, rs []state.Settled, err error)) {
+func (n *fakeNode) ProposeAllInTerm(_ id.Term, cs []*statepb.Command, done func(from, to int, rs []state.Settled, err error)) {
 	go func() {
 		for i, c := range cs {
 			res, err := n.Propose(context.Background(), proto.Clone(c).(*statepb.Command))
@@ -165,7 +165,7 @@ func (n *foldNode) ProposeAllInTerm(_ id.Term, cs []*statepb.Command, done func(
 }
 
 // WaitIndex implements groupcoord.Applied.
-func (n *foldNode) WaitIndex(ctx context.Context, i id.Index) error {
+func (n *fakeNode) WaitIndex(ctx context.Context, i id.Index) error {
 	stop := context.AfterFunc(ctx, func() {
 		n.mu.Lock()
 		defer n.mu.Unlock()

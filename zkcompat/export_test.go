@@ -1,7 +1,7 @@
 package zkcompat
 
 // BlockLargeResponses holds the lock for building large responses until done is called.
-func (s *Server) AnswerMuch() (done func()) {
+func (s *Server) BlockLargeResponses() (done func()) {
 	s.large.Lock()
 	return s.large.Unlock
 }

@@ -20,16 +20,16 @@ import (
 
 // fakeLog is the real metadata state machine without Raft. Each command becomes one entry, which
 // every node receives in order and asynchronously.
-type fold struct {
+type fakeLog struct {
 	mu    sync.Mutex
 	s     *state.State
 	index id.Index
-	nodes []*foldNode
+	nodes []*fakeNode
 }
 
 // fakeNode follows a fakeLog. It is a StateBackend's Proposer and Views.
-type foldNode struct {
-	f *fold
+type fakeNode struct {
+	f *fakeLog
 	b *zkcompat.StateBackend
 	// applied is called for each entry before View returns it.
 	applied func(*state.View, []state.Change)
@@ -43,10 +43,10 @@ type foldNode struct {
 	done bool
 }
 
-// newFold bootstraps a state with brokers 1, 2, ...
-func newFold(t testing.TB, brokers int) *fold {
+// newFakeLog bootstraps a state with brokers 1, 2, ...
+func newFakeLog(t testing.TB, brokers int) *fakeLog {
 	t.Helper()
-	f := &fold{s: state.New()}
+	f := &fakeLog{s: state.New()}
 	must := func(c *statepb.Command) {
 		t.Helper()
 		if r := f.apply(c); r.Code != statepb.Code_OK {
@@ -64,7 +64,7 @@ func newFold(t testing.TB, brokers int) *fold {
 }
 
 // raise sets the feature level.
-func (f *fold) raise(t testing.TB, level uint32) *fold {
+func (f *fakeLog) raise(t testing.TB, level uint32) *fakeLog {
 	t.Helper()
 	if r := f.apply(&statepb.Command{Body: &statepb.Command_RaiseLevel{RaiseLevel: &statepb.RaiseLevel{Level: level}}}); r.Code != statepb.Code_OK {
 		t.Fatal(r)
@@ -73,13 +73,13 @@ func (f *fold) raise(t testing.TB, level uint32) *fold {
 }
 
 // view returns the latest metadata. A node's View may lag behind its clients' responses.
-func (f *fold) view() *state.View {
+func (f *fakeLog) view() *state.View {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.s.View()
 }
 
-func (f *fold) apply(c *statepb.Command) *statepb.Result {
+func (f *fakeLog) apply(c *statepb.Command) *statepb.Result {
 	c.Version = state.CommandVersion
 	data, err := proto.Marshal(&statepb.Entry{ClockStepMs: 1, WallMs: time.Now().UnixMilli(), Commands: []*statepb.Command{c}})
 	if err != nil {
@@ -99,9 +99,9 @@ func (f *fold) apply(c *statepb.Command) *statepb.Result {
 }
 
 // node adds a node that lags behind by up to lag per batch of entries.
-func (f *fold) node(t testing.TB, lag time.Duration) *foldNode {
+func (f *fakeLog) node(t testing.TB, lag time.Duration) *fakeNode {
 	t.Helper()
-	n := &foldNode{f: f}
+	n := &fakeNode{f: f}
 	n.cond.L = &n.mu
 	b, err := zkcompat.NewStateBackend(zkcompat.StateConfig{Proposer: n, Views: n, EnforceQuotas: true, Broker: func() id.BrokerID { return 1 },
 		Log: slog.New(slog.NewTextHandler(testLog{t}, nil))})
@@ -114,7 +114,7 @@ func (f *fold) node(t testing.TB, lag time.Duration) *foldNode {
 }
 
 // join starts delivering new entries to n.
-func (f *fold) join(t testing.TB, n *foldNode, lag time.Duration) {
+func (f *fakeLog) join(t testing.TB, n *fakeNode, lag time.Duration) {
 	if n.applied == nil {
 		n.applied = func(v *state.View, changes []state.Change) { n.b.Applied(v, changes) }
 	}
@@ -134,9 +134,9 @@ func (f *fold) join(t testing.TB, n *foldNode, lag time.Duration) {
 }
 
 // backend adds a node without artificial lag and returns its backend.
-func (f *fold) backend(t testing.TB) *zkcompat.StateBackend { return f.node(t, 0).b }
+func (f *fakeLog) backend(t testing.TB) *zkcompat.StateBackend { return f.node(t, 0).b }
 
-func (n *foldNode) run(lag time.Duration) {
+func (n *fakeNode) run(lag time.Duration) {
 	for {
 		n.mu.Lock()
 		for len(n.feed) == 0 && !n.done {
@@ -164,7 +164,7 @@ func (n *foldNode) run(lag time.Duration) {
 	}
 }
 
-func (n *foldNode) View() *state.View {
+func (n *fakeNode) View() *state.View {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.view
@@ -172,7 +172,7 @@ func (n *foldNode) View() *state.View {
 
 var errUnknown = errors.New("leadership lost while applying")
 
-func (n *foldNode) Propose(_ context.Context, c *statepb.Command) (*statepb.Result, error) {
+func (n *fakeNode) Propose(_ context.Context, c *statepb.Command) (*statepb.Result, error) {
 	fault := n.faulty > 0 && rand.Float64() < n.faulty
 	if fault && rand.IntN(2) == 0 {
 		return nil, errUnknown
@@ -185,7 +185,7 @@ func (n *foldNode) Propose(_ context.Context, c *statepb.Command) (*statepb.Resu
 	return r, nil
 }
 
-func (n *foldNode) await(index id.Index) {
+func (n *fakeNode) await(index id.Index) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for n.view.Index() < index && !n.done {

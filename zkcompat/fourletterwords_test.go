@@ -14,7 +14,7 @@ import (
 )
 
 // sendWord sends a four-letter word and returns the response.
-func say(t testing.TB, addr, word string) string {
+func sendWord(t testing.TB, addr, word string) string {
 	t.Helper()
 	c := dialRaw(t, addr)
 	if _, err := c.nc.Write([]byte(word)); err != nil {
@@ -35,7 +35,7 @@ var (
 
 // compareWords compares four-letter words with ZooKeeper's, ignoring numbers. For key-value output
 // it compares only the keys.
-func wordsAsZooKeeper(w *twins) {
+func compareWords(w *lockstep) {
 	p := w.open()
 	defer w.close(p)
 	w.call(p, jute.OpCreate, createReq("/word", nil, 1))
@@ -43,7 +43,7 @@ func wordsAsZooKeeper(w *twins) {
 	for _, word := range []string{"ruok", "isro", "srvr", "stat", "cons", "wchs", "wchc", "wchp", "crst", "srst"} {
 		var texts [2][]string
 		for i, addr := range []string{w.realAddr, w.oursAddr} {
-			for line := range strings.Lines(say(w.t, addr, word)) {
+			for line := range strings.Lines(sendWord(w.t, addr, word)) {
 				if strings.HasPrefix(line, "Zookeeper version") {
 					line = "version\n"
 				}
@@ -64,7 +64,7 @@ func wordsAsZooKeeper(w *twins) {
 		"conf": {"clientPort", "tickTime", "minSessionTimeout", "maxSessionTimeout", "serverId"},
 		"envi": {"Environment", "zookeeper.version", "host.name", "os.name"},
 	} {
-		real, ours := lineName.FindAllString(say(w.t, w.realAddr, word), -1), lineName.FindAllString(say(w.t, w.oursAddr, word), -1)
+		real, ours := lineName.FindAllString(sendWord(w.t, w.realAddr, word), -1), lineName.FindAllString(sendWord(w.t, w.oursAddr, word), -1)
 		for _, name := range ours {
 			if !slices.Contains(real, name) {
 				w.t.Errorf("%s: ZooKeeper has no %q", word, name)
@@ -76,13 +76,13 @@ func wordsAsZooKeeper(w *twins) {
 			}
 		}
 	}
-	if dump := say(w.t, w.oursAddr, "dump"); !strings.Contains(dump, "Sessions with Ephemerals (4):\n0x") || !strings.Contains(dump, "\t/brokers/ids/1\n") || !strings.Contains(dump, "\t/word\n") {
+	if dump := sendWord(w.t, w.oursAddr, "dump"); !strings.Contains(dump, "Sessions with Ephemerals (4):\n0x") || !strings.Contains(dump, "\t/brokers/ids/1\n") || !strings.Contains(dump, "\t/word\n") {
 		w.t.Errorf("dump: %s", dump)
 	}
 }
 
-func TestWordsThatAreNotAllowed(t *testing.T) {
-	f := newFold(t, 1)
+func TestFourLetterWordWhitelist(t *testing.T) {
+	f := newFakeLog(t, 1)
 	_, usual := serve(t, f.backend(t), nil)
 	_, few := serve(t, f.backend(t), func(c *zkcompat.Config) { c.Words = []string{"ruok"} })
 	_, all := serve(t, f.backend(t), func(c *zkcompat.Config) { c.Words = []string{"*"} })
@@ -92,7 +92,7 @@ func TestWordsThatAreNotAllowed(t *testing.T) {
 		all:   {"wchc": true, "wchp": true, "mntr": true},
 	} {
 		for word, want := range allowed {
-			if got := say(t, addr, word); (got == word+" is not executed because it is not in the whitelist.\n") == want {
+			if got := sendWord(t, addr, word); (got == word+" is not executed because it is not in the whitelist.\n") == want {
 				t.Errorf("%s: %q, allowed: %v", word, got, want)
 			}
 		}
@@ -100,43 +100,43 @@ func TestWordsThatAreNotAllowed(t *testing.T) {
 }
 
 // crst resets the counters of cons, and srst those of srvr.
-func TestFiguresBeginAnew(t *testing.T) {
-	_, addr := serve(t, newFold(t, 1).backend(t), nil)
+func TestStatisticsReset(t *testing.T) {
+	_, addr := serve(t, newFakeLog(t, 1).backend(t), nil)
 	c := session(t, addr)
 	for range 5 {
 		c.must(jute.OpExists, &jute.PathWatch{Path: "/"})
 	}
-	if got := say(t, addr, "cons"); !strings.Contains(got, "recved=5,sent=5") || !strings.Contains(got, "lop=EXIS") {
+	if got := sendWord(t, addr, "cons"); !strings.Contains(got, "recved=5,sent=5") || !strings.Contains(got, "lop=EXIS") {
 		t.Errorf("%s", got)
 	}
-	say(t, addr, "crst")
-	if got := say(t, addr, "cons"); strings.Contains(got, "recved=5") || !strings.Contains(got, ",sid=0x") {
+	sendWord(t, addr, "crst")
+	if got := sendWord(t, addr, "cons"); strings.Contains(got, "recved=5") || !strings.Contains(got, ",sid=0x") {
 		t.Errorf("%s", got)
 	}
-	if got := say(t, addr, "srvr"); !strings.Contains(got, "Received: 5\n") {
+	if got := sendWord(t, addr, "srvr"); !strings.Contains(got, "Received: 5\n") {
 		t.Errorf("%s", got)
 	}
-	say(t, addr, "srst")
-	if got := say(t, addr, "srvr"); !strings.Contains(got, "Received: 0\n") {
+	sendWord(t, addr, "srst")
+	if got := sendWord(t, addr, "srvr"); !strings.Contains(got, "Received: 0\n") {
 		t.Errorf("%s", got)
 	}
 }
 
 // Four-letter words expose other clients' groups, sessions and addresses, so they require the same
 // permissions as on the admin port.
-func TestRightsToWords(t *testing.T) {
-	b := newFold(t, 1).backend(t)
-	g := guard(t, b, b, func(c *zkcompat.Config) { c.Words = []string{"*"} })
+func TestFourLetterWordPermissions(t *testing.T) {
+	b := newFakeLog(t, 1).backend(t)
+	g := newACLFixture(t, b, b, func(c *zkcompat.Config) { c.Words = []string{"*"} })
 	steps := []struct {
-		right acl.Need
-		opens string
+		permission acl.Need
+		opens      string
 	}{{group(acl.Read), "ruok isro srvr mntr"}, {onCluster(acl.Describe), "conf cons dump envi stat wchc wchp wchs"}, {onCluster(acl.Alter), "crst srst"}}
 	for has, granted := range steps {
-		g.grant(granted.right)
+		g.grant(granted.permission)
 		for needs, step := range steps {
 			for word := range strings.FieldsSeq(step.opens) {
-				if got := say(t, g.closed, word); strings.Contains(got, "is not executed") != (has < needs) {
-					t.Errorf("%s with %v: %q", word, granted.right, got)
+				if got := sendWord(t, g.closed, word); strings.Contains(got, "is not executed") != (has < needs) {
+					t.Errorf("%s with %v: %q", word, granted.permission, got)
 				}
 			}
 		}

@@ -13,7 +13,7 @@ func jvmRegistration(topic string) []byte {
 }
 
 // group creates topic t with two partitions, and the directories of group g.
-func (f *fold) group(t *testing.T, a *rawClient) {
+func (f *fakeLog) group(t *testing.T, a *rawClient) {
 	t.Helper()
 	a.create("/brokers/topics/t", `{"version":1,"partitions":{"0":[1],"1":[1]}}`, 0)
 	for _, p := range []string{"/consumers/g", "/consumers/g/ids", "/consumers/g/owners", "/consumers/g/owners/t", "/consumers/g/offsets", "/consumers/g/offsets/t"} {
@@ -24,7 +24,7 @@ func (f *fold) group(t *testing.T, a *rawClient) {
 // The node retries a held registration or claim after a coordinator failover. Meanwhile members see
 // only the published generation, tools see the live tree, and pings are answered.
 func TestHoldsOutliveTheCoordinator(t *testing.T) {
-	f := newFold(t, 1)
+	f := newFakeLog(t, 1)
 	c := f.pausedCoordinator(t)
 	n := f.coordinated(t, c, 0)
 	_, addr := serve(t, n.b, nil)
@@ -44,7 +44,7 @@ func TestHoldsOutliveTheCoordinator(t *testing.T) {
 	if m, ev := a.call(jute.OpGetData, &jute.PathWatch{Path: "/consumers/g/ids/b"}); m.Err != jute.NoNode || len(ev) > 0 {
 		t.Fatal("a member saw what is not published:", m, ev)
 	}
-	c.next()
+	c.failover()
 	b.sendXid(jute.XidPing, jute.OpPing, nil)
 	if m := b.next(); m.Xid != jute.XidPing {
 		t.Fatal(m)
@@ -68,7 +68,7 @@ func TestHoldsOutliveTheCoordinator(t *testing.T) {
 	if m := b.next(); m.Xid != jute.XidPing {
 		t.Fatal(m)
 	}
-	c.next()
+	c.failover()
 	c.awaitHold(t)
 	// A member that deletes another's owner znode gets NONODE.
 	d := session(t, addr)
@@ -94,7 +94,7 @@ func TestHoldsOutliveTheCoordinator(t *testing.T) {
 
 // With its gates off, a group gets plain ZooKeeper behavior.
 func TestGatesOff(t *testing.T) {
-	f := newFold(t, 1)
+	f := newFakeLog(t, 1)
 	c := f.pausedCoordinator(t) // a held request would never return
 	n := f.coordinated(t, c, 0)
 	_, addr := serve(t, n.b, nil)

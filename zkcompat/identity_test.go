@@ -25,7 +25,7 @@ import (
 )
 
 // authenticate performs SASL DIGEST-MD5 and returns the last reply.
-func (c *rawClient) logIn(user, password string) message {
+func (c *rawClient) authenticate(user, password string) message {
 	c.t.Helper()
 	var token jute.Token
 	if err := token.Decode(c.must(jute.OpSASL, &jute.Token{Bytes: []byte{}}).body); err != nil {
@@ -47,9 +47,9 @@ func withUsers(c *zkcompat.Config) {
 
 // An authenticated client has its user's permissions. A wrong password closes the connection, or
 // the client would continue anonymously.
-func TestLogin(t *testing.T) {
-	b := newFold(t, 1).backend(t)
-	g := guard(t, b, b, withUsers)
+func TestSASLAuthentication(t *testing.T) {
+	b := newFakeLog(t, 1).backend(t)
+	g := newACLFixture(t, b, b, withUsers)
 	c := session(t, g.closed)
 	data := func(want jute.Code) {
 		t.Helper()
@@ -58,14 +58,14 @@ func TestLogin(t *testing.T) {
 		}
 	}
 	data(jute.NoAuth)
-	if m := c.logIn("root", "r"); m.Err != jute.OK || !strings.Contains(string(m.body), "rspauth=") {
+	if m := c.authenticate("root", "r"); m.Err != jute.OK || !strings.Contains(string(m.body), "rspauth=") {
 		t.Errorf("%v", m)
 	}
 	data(jute.NoNode)
 	for user, password := range map[string]string{"root": "wrong", "nobody": "r"} {
 		c = session(t, g.closed)
 		// The Java client ignores the error code. It fails on a null token, and reconnects if the body is missing.
-		if m := c.logIn(user, password); m.Err != jute.AuthFailed || string(m.body) != "\xff\xff\xff\xff" {
+		if m := c.authenticate(user, password); m.Err != jute.AuthFailed || string(m.body) != "\xff\xff\xff\xff" {
 			t.Errorf("%v", m)
 		}
 		if ended, more := c.closed(time.Minute); !ended || len(more) > 0 {
@@ -81,15 +81,15 @@ func TestOnlyUsersAreNamedInTheLog(t *testing.T) {
 		withUsers(c)
 		c.Log = slog.New(slog.NewTextHandler(&log, nil))
 	})
-	session(t, addr).logIn("secret", "alice")
-	session(t, addr).logIn("alice", "wrong")
+	session(t, addr).authenticate("secret", "alice")
+	session(t, addr).authenticate("alice", "wrong")
 	if text := log.String(); strings.Count(text, "authentication failed") != 2 || !strings.Contains(text, "user=alice") || strings.Contains(text, "secret") {
 		t.Error(text)
 	}
 }
 
 // Without users, ZooKeeper 3.9.5 returns a null token, which Java clients report as a failure.
-func TestLoginWithoutUsers(t *testing.T) {
+func TestSASLWithoutUsers(t *testing.T) {
 	_, addr := serve(t, newMemBackend(), nil)
 	if m := session(t, addr).must(jute.OpSASL, &jute.Token{Bytes: []byte{}}); string(m.body) != "\xff\xff\xff\xff" {
 		t.Errorf("%x", m.body)
@@ -111,9 +111,9 @@ func TestCertificates(t *testing.T) {
 	withTLS := func(l net.Listener) net.Listener {
 		return tlsfiles.Either(l, &tls.Config{Certificates: own, ClientAuth: tls.RequestClientCert}, nil)
 	}
-	_, byList := serveThrough(t, newFold(t, 1).backend(t), nil, withTLS)
+	_, byList := serveThrough(t, newFakeLog(t, 1).backend(t), nil, withTLS)
 	session(t, byList).must(jute.OpCreate, &jute.CreateRequest{Path: "/ops", ACL: []jute.ACL{{Perms: jute.PermAll, Scheme: "x509", ID: "CN=ops,O=Acme"}}})
-	_, byName := serveThrough(t, newFold(t, 1).backend(t), func(c *zkcompat.Config) {
+	_, byName := serveThrough(t, newFakeLog(t, 1).backend(t), func(c *zkcompat.Config) {
 		c.Authorizer = authorizer.New(acl.Policy{SuperUsers: []string{"User:CN=ops,O=Acme"}}, slog.New(slog.DiscardHandler))
 	}, withTLS)
 	const user = "/config/users/x"
@@ -140,13 +140,13 @@ func TestCertificates(t *testing.T) {
 }
 
 // Outside Kafka's paths, znode ACLs apply as in ZooKeeper, with the ip, digest and sasl schemes.
-func TestListsOfZnodes(t *testing.T) {
-	b := newFold(t, 1).backend(t)
-	g := guard(t, b, b, withUsers)
+func TestZnodeACLs(t *testing.T) {
+	b := newFakeLog(t, 1).backend(t)
+	g := newACLFixture(t, b, b, withUsers)
 	nobody, digest, alice, root := session(t, g.closed), session(t, g.closed), session(t, g.closed), session(t, g.closed)
 	digest.must(jute.OpAuth, &jute.AuthRequest{Scheme: "digest", Auth: []byte("x:y")})
 	for c, user := range map[*rawClient]string{alice: "alice", root: "root"} {
-		if m := c.logIn(user, user[:1]); m.Err != jute.OK {
+		if m := c.authenticate(user, user[:1]); m.Err != jute.OK {
 			t.Fatal(m)
 		}
 	}
@@ -195,9 +195,9 @@ func TestListsOfZnodes(t *testing.T) {
 }
 
 // A stored znode under Kafka's paths is protected by both its own ACL and Kafka's ACLs.
-func TestListsCountOnKafkasPaths(t *testing.T) {
-	b := newFold(t, 1).backend(t)
-	g := guard(t, b, b, nil)
+func TestZnodeACLsApplyToKafkaPaths(t *testing.T) {
+	b := newFakeLog(t, 1).backend(t)
+	g := newACLFixture(t, b, b, nil)
 	g.make("/consumers/g", "")
 	g.grant(acl.Need{Operation: acl.Read, Type: acl.Group, Name: "g"})
 	_, open := serve(t, b, nil)
@@ -220,9 +220,9 @@ func TestListsCountOnKafkasPaths(t *testing.T) {
 }
 
 // Child lists and watch events omit znodes that the client is not currently authorized to read.
-func TestWhatMayNotBeReadIsNotTold(t *testing.T) {
-	b := newFold(t, 1).backend(t)
-	g := guard(t, b, b, nil)
+func TestUnauthorizedZnodesAreHidden(t *testing.T) {
+	b := newFakeLog(t, 1).backend(t)
+	g := newACLFixture(t, b, b, nil)
 	const one = `{"version":1,"partitions":{"0":[1]}}`
 	for _, name := range []string{"t", "secret"} {
 		g.make("/brokers/topics/"+name, one)
@@ -259,8 +259,8 @@ func TestWhatMayNotBeReadIsNotTold(t *testing.T) {
 // Old tools write a topic's configuration before creating it. Create permission allows that, but
 // not changing an existing topic's configuration.
 func TestConfigurationOfANewTopic(t *testing.T) {
-	b := newFold(t, 1).backend(t)
-	g := guard(t, b, b, nil)
+	b := newFakeLog(t, 1).backend(t)
+	g := newACLFixture(t, b, b, nil)
 	g.grant(acl.OnCluster(acl.Create))
 	c := session(t, g.closed)
 	c.create("/config/topics/n", `{"version":1,"config":{}}`, 0)
@@ -277,16 +277,16 @@ func TestConfigurationOfANewTopic(t *testing.T) {
 }
 
 // A member that loses Read on its group or topic loses its session. Other members are unaffected.
-func TestMembersThatLoseTheirRight(t *testing.T) {
-	b := newFold(t, 1).backend(t)
-	g := guard(t, b, b, withUsers)
+func TestRevocationClosesMemberSession(t *testing.T) {
+	b := newFakeLog(t, 1).backend(t)
+	g := newACLFixture(t, b, b, withUsers)
 	g.make("/consumers/g/ids", "")
 	g.make("/consumers/g/owners/t", "")
 	g.make("/consumers/h/ids", "")
 	g.grant(group(acl.Read), topic(acl.Read), acl.Need{Operation: acl.Read, Type: acl.Group, Name: "h"})
 	other, root, watcher := session(t, g.closed), session(t, g.closed), connect(t, g.open, jute.ConnectRequest{TimeoutMs: 40_000, Password: make([]byte, 16)})
 	other.create("/consumers/h/ids/other", "x", jute.FlagEphemeral)
-	if m := root.logIn("root", "r"); m.Err != jute.OK {
+	if m := root.authenticate("root", "r"); m.Err != jute.OK {
 		t.Fatal(m)
 	}
 	root.create("/consumers/g/ids/root", "x", jute.FlagEphemeral)
@@ -313,9 +313,9 @@ func TestMembersThatLoseTheirRight(t *testing.T) {
 
 // Authenticated consumers of Kafka 0.9 to 1.1 create their znodes with creator-only ACLs. These
 // must not lock out members that Kafka's ACLs authorize.
-func TestMembersCannotCloseTheirGroup(t *testing.T) {
-	b := newFold(t, 1).backend(t)
-	g := guard(t, b, b, nil)
+func TestMembersCannotLockOutTheirGroup(t *testing.T) {
+	b := newFakeLog(t, 1).backend(t)
+	g := newACLFixture(t, b, b, nil)
 	g.grant(group(acl.Read), topic(acl.Read))
 	first, second := session(t, g.closed), session(t, g.closed)
 	first.must(jute.OpAuth, &jute.AuthRequest{Scheme: "digest", Auth: []byte("x:y")})

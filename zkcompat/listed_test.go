@@ -12,7 +12,7 @@ import (
 // rebalance. A listed registration therefore stays readable until the session lists the members
 // again.
 func TestListedRegistrationsStay(t *testing.T) {
-	f := newFold(t, 1)
+	f := newFakeLog(t, 1)
 	n := f.coordinated(t, f.coordinate(t), 0)
 	_, addr := serve(t, n.b, nil)
 	dial := func() *zk.Conn {

@@ -30,7 +30,7 @@ type pair struct {
 const pairTimeoutMs = 40_000
 
 // lockstep drives both servers. fwd and back map their zxids and session IDs one-to-one.
-type twins struct {
+type lockstep struct {
 	t         testing.TB
 	realAddr  string
 	oursAddr  string
@@ -39,11 +39,11 @@ type twins struct {
 	unordered bool // events of the current step may come in any order
 }
 
-func newTwins(t testing.TB, realAddr, oursAddr string) *twins {
-	return &twins{t: t, realAddr: realAddr, oursAddr: oursAddr, fwd: map[int64]int64{}, back: map[int64]int64{}}
+func newLockstep(t testing.TB, realAddr, oursAddr string) *lockstep {
+	return &lockstep{t: t, realAddr: realAddr, oursAddr: oursAddr, fwd: map[int64]int64{}, back: map[int64]int64{}}
 }
 
-func (w *twins) fatalf(format string, args ...any) {
+func (w *lockstep) fatalf(format string, args ...any) {
 	w.t.Helper()
 	tail := w.log
 	if len(tail) > 40 {
@@ -53,7 +53,7 @@ func (w *twins) fatalf(format string, args ...any) {
 }
 
 // same checks that ZooKeeper's value r always corresponds to our value o.
-func (w *twins) same(what string, r, o int64) {
+func (w *lockstep) same(what string, r, o int64) {
 	w.t.Helper()
 	if r == 0 || o == 0 {
 		if r != o {
@@ -70,7 +70,7 @@ func (w *twins) same(what string, r, o int64) {
 	w.fwd[r], w.back[o] = o, r
 }
 
-func (w *twins) open() *pair {
+func (w *lockstep) open() *pair {
 	w.t.Helper()
 	first := jute.ConnectRequest{TimeoutMs: pairTimeoutMs, Password: make([]byte, 16), HasReadOnly: true}
 	p := &pair{real: connect(w.t, w.realAddr, first), ours: connect(w.t, w.oursAddr, first)}
@@ -79,7 +79,7 @@ func (w *twins) open() *pair {
 }
 
 // resume reconnects both sides to their sessions.
-func (w *twins) resume(p *pair) {
+func (w *lockstep) resume(p *pair) {
 	w.t.Helper()
 	for i, c := range []*rawClient{p.real, p.ours} {
 		_ = c.nc.Close()
@@ -94,7 +94,7 @@ func (w *twins) resume(p *pair) {
 }
 
 // call sends a request to both and compares everything up to the replies.
-func (w *twins) call(p *pair, op jute.Op, rec appender) message {
+func (w *lockstep) call(p *pair, op jute.Op, rec appender) message {
 	w.t.Helper()
 	line := fmt.Sprintf("%x %v", p.ours.resp.SessionID, op)
 	if m, ok := rec.(*jute.Multi); ok {
@@ -140,7 +140,7 @@ func (w *twins) call(p *pair, op jute.Op, rec appender) message {
 	return o
 }
 
-func (w *twins) compare(op jute.Op, r, o message) {
+func (w *lockstep) compare(op jute.Op, r, o message) {
 	w.t.Helper()
 	if r.Err != jute.OK {
 		if len(r.body) != len(o.body) && op != jute.OpMultiRead { // ZooKeeper appends partial results, which clients ignore
@@ -161,7 +161,7 @@ func (w *twins) compare(op jute.Op, r, o message) {
 }
 
 // compareParts compares the results of a multi.
-func (w *twins) compareParts(rd, od *jute.Decoder) {
+func (w *lockstep) compareParts(rd, od *jute.Decoder) {
 	w.t.Helper()
 	for {
 		var ops [2]jute.Op
@@ -181,7 +181,7 @@ func (w *twins) compareParts(rd, od *jute.Decoder) {
 }
 
 // compareBodies compares two successful replies.
-func (w *twins) compareBodies(op jute.Op, rd, od *jute.Decoder) {
+func (w *lockstep) compareBodies(op jute.Op, rd, od *jute.Decoder) {
 	w.t.Helper()
 	switch op {
 	case jute.OpError, jute.OpAddWatch:
@@ -225,7 +225,7 @@ func (w *twins) compareBodies(op jute.Op, rd, od *jute.Decoder) {
 	}
 }
 
-func (w *twins) stats(r, o jute.Stat) {
+func (w *lockstep) stats(r, o jute.Stat) {
 	w.t.Helper()
 	w.same("czxid", r.Czxid, o.Czxid)
 	w.same("mzxid", r.Mzxid, o.Mzxid)
@@ -240,7 +240,7 @@ func (w *twins) stats(r, o jute.Stat) {
 }
 
 // close ends a session on both servers and checks that the reply comes before the end of the connection.
-func (w *twins) close(p *pair) {
+func (w *lockstep) close(p *pair) {
 	w.t.Helper()
 	w.call(p, jute.OpClose, nil)
 	for _, c := range []*rawClient{p.real, p.ours} {
@@ -255,7 +255,7 @@ func createReq(path string, data []byte, flags int32) *jute.CreateRequest {
 }
 
 // compareEdgeCases runs a fixed sequence of requests.
-func script(w *twins) {
+func compareEdgeCases(w *lockstep) {
 	a, b := w.open(), w.open()
 	call := func(p *pair, op jute.Op, rec appender) { w.t.Helper(); w.call(p, op, rec) }
 	path := func(p string) *jute.PathWatch { return &jute.PathWatch{Path: p} }
@@ -396,11 +396,11 @@ func script(w *twins) {
 	call(b, jute.OpSetData, &jute.SetDataRequest{Path: "/new", Version: -1}) // fires no watch
 	call(b, jute.OpCreate, createReq("/absent", nil, 0))
 	call(a, jute.OpSync, &jute.Path{Path: "/"})
-	transactions(w, a, b)
-	persistents(w, a, b)
-	transients(w, a, b)
-	quotas(w, a)
-	servers(w, a)
+	compareMultis(w, a, b)
+	comparePersistentWatches(w, a, b)
+	compareContainersAndTTLs(w, a, b)
+	compareQuotas(w, a)
+	compareConfig(w, a)
 	// Truncated bodies, and ping.
 	for _, op := range []jute.Op{jute.OpCreate, jute.OpDelete, jute.OpExists, jute.OpGetData, jute.OpSetData, jute.OpGetACL, jute.OpSetACL,
 		jute.OpGetChildren, jute.OpGetChildren2, jute.OpSync, jute.OpSetWatches, jute.OpCreate2, jute.OpDescendants, jute.OpEphemerals, jute.OpCheckWatches,
@@ -414,8 +414,7 @@ func script(w *twins) {
 	w.close(b)
 }
 
-// persistents compares persistent watches.
-func persistents(w *twins, a, b *pair) {
+func comparePersistentWatches(w *lockstep, a, b *pair) {
 	add := func(path string, mode int32) { w.call(b, jute.OpAddWatch, &jute.PathKind{Path: path, Kind: mode}) }
 	change := func() {
 		for _, p := range []string{"/w/a", "/w/a/b", "/w/a/b/c"} {
@@ -467,7 +466,7 @@ func ttlReq(path string, flags int32, ttl int64) *jute.CreateTTLRequest {
 }
 
 // compareContainersAndTTLs compares container and TTL znodes before they expire.
-func transients(w *twins, a, b *pair) {
+func compareContainersAndTTLs(w *lockstep, a, b *pair) {
 	call := func(op jute.Op, rec appender) { w.t.Helper(); w.call(a, op, rec) }
 	call(jute.OpCreate, createReq("/t", nil, 0))
 	w.call(b, jute.OpCreate, createReq("/t/eph", nil, 1))
@@ -499,7 +498,7 @@ func transients(w *twins, a, b *pair) {
 }
 
 // compareQuotas compares quota usage statistics.
-func quotas(w *twins, a *pair) {
+func compareQuotas(w *lockstep, a *pair) {
 	create := func(path string, data string) { w.call(a, jute.OpCreate2, createReq(path, []byte(data), 0)) }
 	look := func() {
 		for _, p := range []string{"/q", "/q/a/b"} {
@@ -544,11 +543,11 @@ func quotas(w *twins, a *pair) {
 		w.call(a, jute.OpDelete, &jute.PathVersion{Path: p, Version: -1})
 	}
 	create("/q/uncounted", "")
-	hardLimits(w, a)
+	compareHardLimits(w, a)
 }
 
 // compareHardLimits compares the writes that a quota rejects.
-func hardLimits(w *twins, a *pair) {
+func compareHardLimits(w *lockstep, a *pair) {
 	create := func(path string, data string) { w.call(a, jute.OpCreate2, createReq(path, []byte(data), 0)) }
 	set := func(path, data string, version int32) {
 		w.call(a, jute.OpSetData, &jute.SetDataRequest{Path: path, Data: []byte(data), Version: version})
@@ -581,7 +580,7 @@ func hardLimits(w *twins, a *pair) {
 
 // compareConfig compares /zookeeper/config and reconfig. It ignores the Stat, which in ZooKeeper
 // belongs to no transaction.
-func servers(w *twins, a *pair) {
+func compareConfig(w *lockstep, a *pair) {
 	const path = "/zookeeper/config"
 	for op, rec := range map[jute.Op]appender{
 		jute.OpGetData: &jute.PathWatch{Path: path}, jute.OpGetACL: &jute.Path{Path: path}, jute.OpGetChildren: &jute.PathWatch{Path: path},
@@ -597,8 +596,8 @@ func servers(w *twins, a *pair) {
 	}
 }
 
-// transactions compares multis, while b watches what they touch.
-func transactions(w *twins, a, b *pair) {
+// compareMultis compares multis, while b watches what they touch.
+func compareMultis(w *lockstep, a, b *pair) {
 	part := func(op jute.Op, rec jute.Record) jute.Part { return jute.Part{Op: op, Record: rec} }
 	create := func(path string, flags int32) jute.Part {
 		return part(jute.OpCreate, createReq(path, []byte("m"), flags))
@@ -654,7 +653,7 @@ func transactions(w *twins, a, b *pair) {
 }
 
 // compareHandshakes compares connect responses, and whether the connection is then closed.
-func handshakes(w *twins) {
+func compareHandshakes(w *lockstep) {
 	live := w.open()
 	passwords := [2][]byte{live.real.resp.Password, live.ours.resp.Password}
 	ids := [2]int64{live.real.resp.SessionID, live.ours.resp.SessionID}
@@ -729,8 +728,8 @@ func handshakes(w *twins) {
 	}
 }
 
-// random drives three sessions over a small tree.
-func random(w *twins, r *rand.Rand, steps int, root string) {
+// compareRandom drives three sessions over a small tree.
+func compareRandom(w *lockstep, r *rand.Rand, steps int, root string) {
 	ps := []*pair{w.open(), w.open(), w.open()}
 	w.call(ps[0], jute.OpCreate, createReq(root, nil, 0))
 	names := []string{"a", "b", "c"}
@@ -838,13 +837,13 @@ func realZooKeeper(t *testing.T, settings ...string) string {
 }
 
 func TestLockStep(t *testing.T) {
-	_, ours := serve(t, newFold(t, 3).raise(t, state.MaxLevel).backend(t), func(c *zkcompat.Config) { c.Words = []string{"*"} })
+	_, ours := serve(t, newFakeLog(t, 3).raise(t, state.MaxLevel).backend(t), func(c *zkcompat.Config) { c.Words = []string{"*"} })
 	t.Setenv("JAVA_TOOL_OPTIONS", "-Dznode.container.checkIntervalMs=86400000") // no background deletion of containers
 	real := realZooKeeper(t, "extendedTypesEnabled=true", "enforceQuota=true")
-	w := newTwins(t, real, ours)
-	t.Run("handshakes", func(t *testing.T) { w.t = t; handshakes(w) })
-	t.Run("script", func(t *testing.T) { w.t = t; script(w) })
-	t.Run("words", func(t *testing.T) { w.t = t; wordsAsZooKeeper(w) })
+	w := newLockstep(t, real, ours)
+	t.Run("handshakes", func(t *testing.T) { w.t = t; compareHandshakes(w) })
+	t.Run("script", func(t *testing.T) { w.t = t; compareEdgeCases(w) })
+	t.Run("words", func(t *testing.T) { w.t = t; compareWords(w) })
 	seeds, steps := uint64(8), 400
 	if os.Getenv("CI") == "true" {
 		seeds, steps = 20, 2000
@@ -852,7 +851,7 @@ func TestLockStep(t *testing.T) {
 	for seed := range seeds {
 		t.Run(fmt.Sprintf("seed %d", seed), func(t *testing.T) {
 			w.t = t
-			random(w, rand.New(rand.NewPCG(seed, 3)), steps, fmt.Sprintf("/r%d", seed))
+			compareRandom(w, rand.New(rand.NewPCG(seed, 3)), steps, fmt.Sprintf("/r%d", seed))
 		})
 	}
 }

@@ -56,9 +56,9 @@ func TestBadConnectionsDoNotFillTheLog(t *testing.T) {
 }
 
 // A multi's check operation is not logged as a change.
-func TestChecksAreNoChanges(t *testing.T) {
+func TestChecksAreNotLoggedAsChanges(t *testing.T) {
 	var log testtool.Log
-	_, addr := serve(t, newFold(t, 1).raise(t, state.MultiLevel).backend(t), func(c *zkcompat.Config) { c.Log = slog.New(slog.NewTextHandler(&log, nil)) })
+	_, addr := serve(t, newFakeLog(t, 1).raise(t, state.MultiLevel).backend(t), func(c *zkcompat.Config) { c.Log = slog.New(slog.NewTextHandler(&log, nil)) })
 	session(t, addr).wantMulti(nil, checks("/brokers", -1))
 	if strings.Contains(log.String(), "changed") {
 		t.Errorf("after a check: %s", log.String())
@@ -66,10 +66,10 @@ func TestChecksAreNoChanges(t *testing.T) {
 }
 
 // Every denied operation logs the principal, address, path and missing permission.
-func TestRefusalsAreInTheLog(t *testing.T) {
+func TestDenialsAreLogged(t *testing.T) {
 	var log testtool.Log
-	b := newFold(t, 1).raise(t, state.TransientLevel).backend(t)
-	g := guard(t, b, b, func(c *zkcompat.Config) { c.Log = slog.New(slog.NewTextHandler(&log, nil)) })
+	b := newFakeLog(t, 1).raise(t, state.TransientLevel).backend(t)
+	g := newACLFixture(t, b, b, func(c *zkcompat.Config) { c.Log = slog.New(slog.NewTextHandler(&log, nil)) })
 	c := session(t, g.closed)
 	for op, body := range map[jute.Op]func(path string) appender{
 		jute.OpGetData:     pathWatch,
@@ -111,9 +111,9 @@ func TestWarningsAreLimitedByAddress(t *testing.T) {
 }
 
 // An ephemeral, container or TTL znode would remove a Kafka ACL without an audit log line.
-func TestRightsDoNotGoByThemselves(t *testing.T) {
-	b := newFold(t, 1).raise(t, state.TransientLevel).backend(t)
-	g := guard(t, b, b, nil)
+func TestKafkaACLZnodesMustBePersistent(t *testing.T) {
+	b := newFakeLog(t, 1).raise(t, state.TransientLevel).backend(t)
+	g := newACLFixture(t, b, b, nil)
 	for _, dir := range []string{"/kafka-acl/Topic", "/kafka-acl-extended/prefixed/Topic"} {
 		g.make(dir, "")
 		list := jute.CreateRequest{Path: dir + "/t", ACL: jute.OpenACL}

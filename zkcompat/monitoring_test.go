@@ -13,7 +13,7 @@ import (
 )
 
 func TestMntrOfTheLeader(t *testing.T) {
-	s := &burstServer{foldNode: newFold(t, 3).node(t, 0), hold: make(chan chan struct{}, 1)}
+	s := &burstServer{fakeNode: newFakeLog(t, 3).node(t, 0), hold: make(chan chan struct{}, 1)}
 	var err error
 	if s.b, err = zkcompat.NewStateBackend(zkcompat.StateConfig{Proposer: s, Views: s}); err != nil {
 		t.Fatal(err)
@@ -22,7 +22,7 @@ func TestMntrOfTheLeader(t *testing.T) {
 	expect := func(line string) {
 		t.Helper()
 		testtool.Eventually(t, 20*time.Second, func() error {
-			if got := say(t, addr, "mntr"); !strings.Contains(got, line+"\n") {
+			if got := sendWord(t, addr, "mntr"); !strings.Contains(got, line+"\n") {
 				return fmt.Errorf("no %q in\n%s", line, got)
 			}
 			return nil

@@ -346,7 +346,7 @@ const maxMultiACLBytes = 4 << 20
 // rehearse plans a transaction by a dry run, in which each write sees the effects of earlier ones.
 func (b *StateBackend) rehearse(c Caller, ws []Write, examine func(Tree, *Write) jute.Code) *transaction {
 	before := b.view.Load() // never older than what the session has seen
-	stage, judged := before.Rehearse(), map[string]bool{}
+	stage, aclChecked := before.Rehearse(), map[string]bool{}
 	t := &transaction{}
 	refuse := func(r Result) *transaction {
 		r.Index = before.Index()
@@ -384,8 +384,8 @@ func (b *StateBackend) rehearse(c Caller, ws []Write, examine func(Tree, *Write)
 		if r.Code == plan.Known && r.Code != statepb.Code_OK {
 			continue
 		}
-		if w.Judged != nil && !judged[w.Judged.Path] {
-			plan.Command.Judged, judged[w.Judged.Path] = before.Judged(w.Judged.Path), true
+		if w.Judged != nil && !aclChecked[w.Judged.Path] {
+			plan.Command.Judged, aclChecked[w.Judged.Path] = before.Judged(w.Judged.Path), true
 		}
 		t.command.Parts, t.parts = append(t.command.Parts, plan.Command), append(t.parts, part{i, plan})
 		if r.Code != statepb.Code_OK {

@@ -34,10 +34,10 @@ func removes(path string) jute.Part {
 func (c *rawClient) multi(parts ...jute.Part) []jute.Code {
 	c.t.Helper()
 	m, _ := c.call(jute.OpMulti, &jute.Multi{Parts: parts})
-	return m.refusals()
+	return m.multiErrors()
 }
 
-func (m message) refusals() (codes []jute.Code) {
+func (m message) multiErrors() (codes []jute.Code) {
 	if m.Err != jute.OK {
 		return []jute.Code{m.Err}
 	}
@@ -56,7 +56,7 @@ func (c *rawClient) wantMulti(want []jute.Code, parts ...jute.Part) {
 	}
 }
 
-func (c *rawClient) there(path string) bool {
+func (c *rawClient) exists(path string) bool {
 	c.t.Helper()
 	m, _ := c.call(jute.OpExists, &jute.PathWatch{Path: path})
 	return m.Err == jute.OK
@@ -65,7 +65,7 @@ func (c *rawClient) there(path string) bool {
 // A multi changes topics, configurations and ordinary znodes atomically. Each operation sees the
 // effects of the earlier ones.
 func TestMultiOnKafkasPaths(t *testing.T) {
-	_, addr := serve(t, newFold(t, 2).raise(t, state.MultiLevel).backend(t), nil)
+	_, addr := serve(t, newFakeLog(t, 2).raise(t, state.MultiLevel).backend(t), nil)
 	c := session(t, addr)
 	topic := []jute.Part{
 		creates("/config/topics/t", `{"version":1,"config":{"retention.ms":"1000"}}`, 0),
@@ -80,16 +80,16 @@ func TestMultiOnKafkasPaths(t *testing.T) {
 	failed[len(topic)] = jute.NoNode
 	c.wantMulti(failed, append(slices.Clone(topic), checks("/none", -1))...)
 	for _, path := range []string{"/config/topics/t", "/brokers/topics/t", "/app"} {
-		if c.there(path) {
+		if c.exists(path) {
 			t.Errorf("%s was created by a failed multi", path)
 		}
 	}
 	c.wantMulti(nil, topic...)
-	if !c.there("/brokers/topics/t/partitions/1/state") || !c.there("/config/topics/t") || !c.there("/app") {
+	if !c.exists("/brokers/topics/t/partitions/1/state") || !c.exists("/config/topics/t") || !c.exists("/app") {
 		t.Error("a successful multi did not create all its znodes")
 	}
 	c.wantMulti(nil, creates("/admin/delete_topics/none", "", 0), creates("/admin/delete_topics/t", "", 0), sets("/app", "deleted t"))
-	if c.there("/brokers/topics/t") {
+	if c.exists("/brokers/topics/t") {
 		t.Error("the topic still exists")
 	}
 	c.wantMulti([]jute.Code{0, jute.NoAuth, jute.RuntimeInconsistency}, sets("/app", "1"), sets("/controller", ""), sets("/app", "2"))
@@ -106,8 +106,8 @@ func TestMultiOnKafkasPaths(t *testing.T) {
 }
 
 // A multiRead response is bounded, however often the request names a large znode.
-func TestLargeAnswersToMultiRead(t *testing.T) {
-	_, addr := serve(t, newFold(t, 1).backend(t), nil)
+func TestMultiReadResponseIsBounded(t *testing.T) {
+	_, addr := serve(t, newFakeLog(t, 1).backend(t), nil)
 	c := session(t, addr)
 	c.create("/large", strings.Repeat("x", 1_000_000), 0)
 	parts := make([]jute.Part, 1000)
@@ -118,14 +118,14 @@ func TestLargeAnswersToMultiRead(t *testing.T) {
 	if len(m.body) > 20<<20 {
 		t.Errorf("response of %d bytes", len(m.body))
 	}
-	if !c.there("/large") {
+	if !c.exists("/large") {
 		t.Error("the client is not served any more")
 	}
 }
 
 // A multi that registers a consumer returns once a generation includes it.
 func TestMultiRegistersAConsumer(t *testing.T) {
-	f := newFold(t, 1).raise(t, state.MultiLevel)
+	f := newFakeLog(t, 1).raise(t, state.MultiLevel)
 	n := f.coordinated(t, f.coordinate(t), 0)
 	_, addr := serve(t, n.b, nil)
 	c := session(t, addr)
@@ -141,7 +141,7 @@ func TestMultiRegistersAConsumer(t *testing.T) {
 
 // Client libraries with incompatible assignors cannot enter one group through a single multi.
 func TestMultiRegistersOneLibrary(t *testing.T) {
-	f := newFold(t, 1).raise(t, state.MultiLevel)
+	f := newFakeLog(t, 1).raise(t, state.MultiLevel)
 	_, addr := serve(t, f.coordinated(t, f.coordinate(t), 0).b, nil)
 	c := session(t, addr)
 	f.group(t, c)
@@ -160,7 +160,7 @@ func TestMultiRegistersOneLibrary(t *testing.T) {
 // coordinator failover, and is then applied exactly once. A non-member is rejected immediately, as
 // by ZooKeeper.
 func TestMultiWaitsForAClaim(t *testing.T) {
-	f := newFold(t, 1).raise(t, state.MultiLevel)
+	f := newFakeLog(t, 1).raise(t, state.MultiLevel)
 	coordinator := f.pausedCoordinator(t)
 	_, addr := serve(t, f.coordinated(t, coordinator, 0).b, nil)
 	tool, a, b := session(t, addr), session(t, addr), session(t, addr)
@@ -180,24 +180,24 @@ func TestMultiWaitsForAClaim(t *testing.T) {
 	tool.wantMulti([]jute.Code{0, jute.NodeExists}, takeOver...)
 	b.send(jute.OpMulti, &jute.Multi{Parts: takeOver})
 	coordinator.awaitHold(t)
-	coordinator.next()
+	coordinator.failover()
 	coordinator.awaitHold(t)
-	if tool.there("/done/0000000000") {
+	if tool.exists("/done/0000000000") {
 		t.Error("an operation was applied while the claim was held")
 	}
 	a.wantMulti(nil, removes(owner(1)))
-	if codes := b.next().refusals(); codes != nil {
+	if codes := b.next().multiErrors(); codes != nil {
 		t.Fatal("after the release:", codes)
 	}
-	if !tool.there("/done/0000000000") || tool.there("/done/0000000001") || !tool.there(owner(1)) {
+	if !tool.exists("/done/0000000000") || tool.exists("/done/0000000001") || !tool.exists(owner(1)) {
 		t.Error("the multi was not applied exactly once")
 	}
 	tool.wantMulti(nil, removes(owner(0)), claim(0))
 }
 
 // Creating a quota blocks every node while it scans the subtree, so such a multi must be small.
-func TestMultiMakesFewQuotas(t *testing.T) {
-	_, addr := serve(t, newFold(t, 1).raise(t, state.MaxLevel).backend(t), nil)
+func TestMultiLimitsQuotaCreation(t *testing.T) {
+	_, addr := serve(t, newFakeLog(t, 1).raise(t, state.MaxLevel).backend(t), nil)
 	c := session(t, addr)
 	const at = "/zookeeper/quota/a"
 	c.wantMulti(nil, creates("/a", "", 0), creates(at, "", 0), creates(at+"/zookeeper_limits", "count=1,bytes=1", 0), creates(at+"/zookeeper_stats", "", 0))
@@ -210,7 +210,7 @@ func TestMultiMakesFewQuotas(t *testing.T) {
 }
 
 func TestMultiNeedsItsLevel(t *testing.T) {
-	f := newFold(t, 1)
+	f := newFakeLog(t, 1)
 	_, addr := serve(t, f.backend(t), nil)
 	c := session(t, addr)
 	c.wantMulti([]jute.Code{jute.Unimplemented}, creates("/a", "", 0))
@@ -220,9 +220,9 @@ func TestMultiNeedsItsLevel(t *testing.T) {
 }
 
 // Each operation is authorized against the ACLs that the earlier ones leave.
-func TestRightsInMulti(t *testing.T) {
-	b := newFold(t, 1).raise(t, state.MultiLevel).backend(t)
-	g := guard(t, b, b, nil)
+func TestMultiAuthorization(t *testing.T) {
+	b := newFakeLog(t, 1).raise(t, state.MultiLevel).backend(t)
+	g := newACLFixture(t, b, b, nil)
 	g.make("/brokers/topics/t", `{"version":1,"partitions":{"0":[1]}}`)
 	g.make("/free", "")
 	g.make("/shut", "")
@@ -251,10 +251,10 @@ func TestRightsInMulti(t *testing.T) {
 }
 
 // A multi planned on stale metadata succeeds or fails according to the state in which it is applied.
-func TestMultiMeetsAnotherState(t *testing.T) {
-	f := newFold(t, 1).raise(t, state.MultiLevel)
-	late := f.behind(t)
-	g := guard(t, f.backend(t), late.b, func(c *zkcompat.Config) {
+func TestMultiPlannedOnStaleMetadata(t *testing.T) {
+	f := newFakeLog(t, 1).raise(t, state.MultiLevel)
+	late := f.laggingNode(t)
+	g := newACLFixture(t, f.backend(t), late.b, func(c *zkcompat.Config) {
 		c.Authorizer = authorizer.New(acl.Policy{Open: true}, slog.New(slog.DiscardHandler))
 	})
 	c := session(t, g.closed)
@@ -290,9 +290,9 @@ func TestMultiMeetsAnotherState(t *testing.T) {
 }
 
 // No-op operations are dropped from a multi. A lagging node must not decide that on stale metadata.
-func TestMultiSkipsNoPartByOldNews(t *testing.T) {
-	f := newFold(t, 2).raise(t, state.MaxLevel)
-	late := f.behind(t)
+func TestStaleNodeSkipsNoMultiOperation(t *testing.T) {
+	f := newFakeLog(t, 2).raise(t, state.MaxLevel)
+	late := f.laggingNode(t)
 	_, here := serve(t, f.backend(t), nil)
 	_, there := serve(t, late.b, nil)
 	first, second := session(t, here), session(t, there)
@@ -300,9 +300,9 @@ func TestMultiSkipsNoPartByOldNews(t *testing.T) {
 		part jute.Part
 		done func() bool
 	}{
-		"deleted": {creates("/admin/delete_topics/deleted", "", 0), func() bool { return !second.there("/brokers/topics/deleted") }},
+		"deleted": {creates("/admin/delete_topics/deleted", "", 0), func() bool { return !second.exists("/brokers/topics/deleted") }},
 		"moved": {creates(state.ReassignedPath, `{"version":1,"partitions":[{"topic":"moved","partition":0,"replicas":[2]}]}`, 0),
-			func() bool { return second.there(state.ReassignedPath) }},
+			func() bool { return second.exists(state.ReassignedPath) }},
 	} {
 		second.must(jute.OpSync, &jute.Path{Path: "/"})
 		late.hold()

@@ -15,7 +15,7 @@ import (
 // An offset znode keeps any data and stays the same znode. Only a number is a committed offset.
 func TestOffsetZnodeKeepsAnyData(t *testing.T) {
 	const dir, path = "/consumers/g/offsets/t", "/consumers/g/offsets/t/0"
-	f := newFold(t, 1).raise(t, state.Release02Level-1)
+	f := newFakeLog(t, 1).raise(t, state.Release02Level-1)
 	_, addr := serve(t, f.backend(t), nil)
 	c := session(t, addr)
 	for _, p := range []string{"/consumers/g", "/consumers/g/offsets", dir} {
@@ -66,7 +66,7 @@ func TestOffsetZnodeKeepsAnyData(t *testing.T) {
 
 // A __consumer_offsets that was created by version 0.1.0 appears in the tree when the feature level is raised.
 func TestOffsetsTopicAppearsWithTheLevel(t *testing.T) {
-	f := newFold(t, 1).raise(t, state.Release02Level-1)
+	f := newFakeLog(t, 1).raise(t, state.Release02Level-1)
 	check := func(want ...string) {
 		t.Helper()
 		if names, stat, _ := ztree.New(f.view()).Children("/brokers/topics", ztree.Observer{}, nil); !slices.Equal(names, want) || int(stat.NumChildren) != len(want) {

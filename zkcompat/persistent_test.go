@@ -25,14 +25,14 @@ func (c *rawClient) addWatch(path string, mode int32) {
 }
 
 // events syncs and returns the watch events received since the last reply.
-func (c *rawClient) heard() []jute.Event {
+func (c *rawClient) events() []jute.Event {
 	c.t.Helper()
 	_, events := c.call(jute.OpSync, &jute.Path{Path: "/"})
 	return events
 }
 
 func TestPersistentWatchesUnderAChroot(t *testing.T) {
-	_, addr := serve(t, newFold(t, 1).backend(t), func(c *zkcompat.Config) { c.Chroots = []string{"/kafka"} })
+	_, addr := serve(t, newFakeLog(t, 1).backend(t), func(c *zkcompat.Config) { c.Chroots = []string{"/kafka"} })
 	a, w := session(t, addr), session(t, addr)
 	a.create("/a", "", 0)
 	w.addWatch("/kafka", recursive)
@@ -40,36 +40,36 @@ func TestPersistentWatchesUnderAChroot(t *testing.T) {
 	w.addWatch("/a", persistent)
 	a.create("/a/b", "", 0)
 	want := []jute.Event{{Type: jute.NodeCreated, Path: "/kafka/a/b"}, {Type: jute.NodeChildrenChanged, Path: "/kafka/a"}, {Type: jute.NodeChildrenChanged, Path: "/a"}}
-	if got := w.heard(); !slices.Equal(got, want) {
+	if got := w.events(); !slices.Equal(got, want) {
 		t.Errorf("%v, want %v", got, want)
 	}
 	a.must(jute.OpSetData, &jute.SetDataRequest{Path: "/a", Version: -1})
 	want = []jute.Event{{Type: jute.NodeDataChanged, Path: "/kafka/a"}, {Type: jute.NodeDataChanged, Path: "/a"}}
-	if got := w.heard(); !slices.Equal(got, want) { // each name once
+	if got := w.events(); !slices.Equal(got, want) { // each name once
 		t.Errorf("%v, want %v", got, want)
 	}
 }
 
 // A recursive watch fires only for znodes that the client may read at the time of the change.
-func TestRecursiveWatchesTellWhatMayBeRead(t *testing.T) {
-	b := newFold(t, 1).backend(t)
-	g := guard(t, b, b, nil)
+func TestRecursiveWatchesRespectACLs(t *testing.T) {
+	b := newFakeLog(t, 1).backend(t)
+	g := newACLFixture(t, b, b, nil)
 	c := session(t, g.closed)
 	c.addWatch("/", recursive)
 	set := func(path string) { g.root.must(jute.OpSetData, &jute.SetDataRequest{Path: path, Version: -1}) }
 	g.make("/free", "")
 	g.make("/shut", "")
 	g.make("/brokers/topics/t", `{"version":1,"partitions":{"0":[1]}}`)
-	if got, want := c.heard(), []jute.Event{{Type: jute.NodeCreated, Path: "/free"}, {Type: jute.NodeCreated, Path: "/shut"}}; !slices.Equal(got, want) {
+	if got, want := c.events(), []jute.Event{{Type: jute.NodeCreated, Path: "/free"}, {Type: jute.NodeCreated, Path: "/shut"}}; !slices.Equal(got, want) {
 		t.Errorf("%v, want %v", got, want)
 	}
 	g.root.must(jute.OpSetACL, &jute.SetACLRequest{Path: "/shut", ACL: []jute.ACL{{Perms: jute.PermAll, Scheme: "digest", ID: "owner:x"}}, Version: -1})
 	g.grant(topic(acl.Describe))
-	c.heard()
+	c.events()
 	set("/free")
 	set("/shut")
 	g.make("/brokers/topics/t", `{"version":1,"partitions":{"0":[1],"1":[1]}}`)
-	got := c.heard()
+	got := c.events()
 	if slices.Contains(got, jute.Event{Type: jute.NodeDataChanged, Path: "/shut"}) || !slices.Contains(got, jute.Event{Type: jute.NodeDataChanged, Path: "/free"}) ||
 		!slices.Contains(got, jute.Event{Type: jute.NodeDataChanged, Path: "/brokers/topics/t"}) {
 		t.Errorf("%v", got)
@@ -77,8 +77,8 @@ func TestRecursiveWatchesTellWhatMayBeRead(t *testing.T) {
 }
 
 // Persistent watches produce output without requests, so a client that reads nothing is disconnected.
-func TestWatchersThatReadNothingAreLetGo(t *testing.T) {
-	_, addr := serve(t, newFold(t, 1).raise(t, state.MultiLevel).backend(t), func(c *zkcompat.Config) { c.MaxOutput = 1 << 10 })
+func TestStalledWatchersAreDisconnected(t *testing.T) {
+	_, addr := serve(t, newFakeLog(t, 1).raise(t, state.MultiLevel).backend(t), func(c *zkcompat.Config) { c.MaxOutput = 1 << 10 })
 	a, w := session(t, addr), session(t, addr)
 	path := "/" + strings.Repeat("a", 1000)
 	a.create(path, "", 0)
@@ -98,8 +98,8 @@ func TestWatchersThatReadNothingAreLetGo(t *testing.T) {
 
 // MaxUnsent bounds output across connections. Clients that do not read are evicted, and others are
 // unaffected.
-func TestUnreadAnswersAreBounded(t *testing.T) {
-	s, addr := serve(t, newFold(t, 1).backend(t), func(c *zkcompat.Config) { c.MaxUnsent, c.TakeTimeout = 10<<20, time.Hour })
+func TestUnreadResponsesAreBounded(t *testing.T) {
+	s, addr := serve(t, newFakeLog(t, 1).backend(t), func(c *zkcompat.Config) { c.MaxUnsent, c.TakeTimeout = 10<<20, time.Hour })
 	a := session(t, addr)
 	a.create("/large", strings.Repeat("x", 1000_000), 0)
 	const many = 20
@@ -143,9 +143,9 @@ func TestResetEndsPersistentWatches(t *testing.T) {
 
 // A znode created and deleted in one entry has no stored ACL. Its ancestor's ACL decides who gets
 // the events.
-func TestNodesOfAMomentAreNotToldToAll(t *testing.T) {
-	b := newFold(t, 1).raise(t, state.MultiLevel).backend(t)
-	g := guard(t, b, b, nil)
+func TestShortLivedZnodeEventsRespectACLs(t *testing.T) {
+	b := newFakeLog(t, 1).raise(t, state.MultiLevel).backend(t)
+	g := newACLFixture(t, b, b, nil)
 	shut := func(path string) jute.Part {
 		return jute.Part{Op: jute.OpCreate, Record: &jute.CreateRequest{Path: path, ACL: []jute.ACL{{Perms: jute.PermAll, Scheme: "sasl", ID: "owner"}}}}
 	}
@@ -153,7 +153,7 @@ func TestNodesOfAMomentAreNotToldToAll(t *testing.T) {
 	c.addWatch("/", recursive)
 	g.root.wantMulti(nil, shut("/shut"))
 	g.root.wantMulti(nil, shut("/shut/a"), shut("/shut/a/b"), removes("/shut/a/b"), removes("/shut/a"), creates("/free", "", 0), removes("/free"))
-	if got, want := c.heard(), []jute.Event{{Type: jute.NodeCreated, Path: "/free"}, {Type: jute.NodeDeleted, Path: "/free"}}; !slices.Equal(got, want) {
+	if got, want := c.events(), []jute.Event{{Type: jute.NodeCreated, Path: "/free"}, {Type: jute.NodeDeleted, Path: "/free"}}; !slices.Equal(got, want) {
 		t.Errorf("%v, want %v", got, want)
 	}
 }

@@ -47,8 +47,8 @@ func (c *conn) executePipelined() int {
 	if p == nil || len(p.requests) < 2 {
 		return 0
 	}
-	whole, results, err := p.propose(c.ctx)
-	if !c.awaitApplied(p.requests[0].request, whole, err) {
+	overall, results, err := p.propose(c.ctx)
+	if !c.awaitApplied(p.requests[0].request, overall, err) {
 		return len(p.requests)
 	}
 	for i, res := range results {
@@ -167,7 +167,7 @@ func (p *pipeline) plan(w *Write) (ztree.Plan, bool) {
 }
 
 // propose returns the outcome of the command, and the results of the requests that were applied. Those of a transaction end with the part that failed.
-func (p *pipeline) propose(ctx context.Context) (whole Result, results [][]Result, err error) {
+func (p *pipeline) propose(ctx context.Context) (overall Result, results [][]Result, err error) {
 	all, err := p.backend.propose(ctx, &statepb.Command{Level: state.Release02Level, Origin: p.caller.origin(),
 		Body: &statepb.Command_Multi{Multi: &statepb.Multi{Pipeline: p.steps}}})
 	if err != nil {

@@ -27,7 +27,7 @@ func setRequest(path, data string, version int32) rawRequest {
 
 // burstServer is a server with one client. It lets a test queue many requests before the first is executed.
 type burstServer struct {
-	*foldNode
+	*fakeNode
 	server               *zkcompat.Server
 	client               *rawClient
 	hold                 chan chan struct{}    // the next proposal waits until this is closed
@@ -36,7 +36,7 @@ type burstServer struct {
 }
 
 func newBurstServer(t *testing.T, level uint32, edit func(*zkcompat.Config)) *burstServer {
-	s := &burstServer{foldNode: newFold(t, 1).raise(t, level).node(t, 0), hold: make(chan chan struct{}, 1), rivals: make(chan *statepb.Command, 1)}
+	s := &burstServer{fakeNode: newFakeLog(t, 1).raise(t, level).node(t, 0), hold: make(chan chan struct{}, 1), rivals: make(chan *statepb.Command, 1)}
 	var err error
 	if s.b, err = zkcompat.NewStateBackend(zkcompat.StateConfig{Proposer: s, Views: s}); err != nil {
 		t.Fatal(err)
@@ -60,7 +60,7 @@ func (s *burstServer) Propose(ctx context.Context, c *statepb.Command) (*statepb
 			s.f.apply(<-s.rivals)
 		}
 	}
-	return s.foldNode.Propose(ctx, c)
+	return s.fakeNode.Propose(ctx, c)
 }
 
 // burst returns the responses to requests that were all queued at once.

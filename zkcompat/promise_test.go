@@ -18,14 +18,14 @@ import (
 // requests, move between nodes and close sessions.
 
 // checkingClient sends random requests and checks each message against the earlier ones.
-type witness struct {
+type checkingClient struct {
 	*rawClient
 	r     *rand.Rand
 	nodes []string
 	zxid  int64
 	sent  []sent
-	armed [2]map[string]shownNode // data and child watches, with the state seen when each was set
-	mine  map[string]bool         // ephemerals it made and has not deleted
+	armed [2]map[string]nodeVersion // data and child watches, with the state seen when each was set
+	mine  map[string]bool           // ephemerals it made and has not deleted
 	// closeUnknown is set if closeSession got no reply.
 	closeUnknown bool
 	fails        *failures
@@ -39,7 +39,7 @@ type sent struct {
 }
 
 // nodeVersion identifies one state of a znode.
-type shownNode struct {
+type nodeVersion struct {
 	exists              bool
 	czxid, mzxid, pzxid int64
 }
@@ -55,16 +55,16 @@ func (f *failures) add(format string, args ...any) {
 	f.all = append(f.all, fmt.Sprintf(format, args...))
 }
 
-func (w *witness) open() {
+func (w *checkingClient) open() {
 	w.rawClient = w.session(w.nodes[w.r.IntN(len(w.nodes))])
 	w.closeUnknown = false
-	w.armed = [2]map[string]shownNode{{}, {}}
+	w.armed = [2]map[string]nodeVersion{{}, {}}
 	w.mine = map[string]bool{}
 	w.zxid, w.sent = 0, nil
 }
 
 // move goes to another node with the same session.
-func (w *witness) move() {
+func (w *checkingClient) move() {
 	w.drainReplies()
 	if w.r.IntN(2) == 0 {
 		_ = w.nc.Close()
@@ -73,7 +73,7 @@ func (w *witness) move() {
 }
 
 // session opens a session, retrying until it succeeds.
-func (w *witness) session(addr string) *rawClient {
+func (w *checkingClient) session(addr string) *rawClient {
 	for {
 		c := dialRaw(w.t, addr)
 		if c.handshake(jute.ConnectRequest{TimeoutMs: 10_000, Password: make([]byte, 16), HasReadOnly: true}) == nil {
@@ -84,7 +84,7 @@ func (w *witness) session(addr string) *rawClient {
 }
 
 // resume reconnects to a random node and restores the watches. Unanswered requests have unknown outcomes.
-func (w *witness) resume() {
+func (w *checkingClient) resume() {
 	for _, s := range w.sent {
 		if s.op == jute.OpCreate || s.op == jute.OpDelete {
 			delete(w.mine, s.path)
@@ -118,11 +118,11 @@ func (w *witness) resume() {
 	w.request(jute.OpSetWatches, req, "", false)
 }
 
-func (w *witness) request(op jute.Op, rec appender, path string, watch bool) {
+func (w *checkingClient) request(op jute.Op, rec appender, path string, watch bool) {
 	w.sent = append(w.sent, sent{w.send(op, rec), op, path, watch})
 }
 
-func (w *witness) drainReplies() {
+func (w *checkingClient) drainReplies() {
 	for len(w.sent) > 0 {
 		m, err := w.tryNext(time.Minute)
 		switch {
@@ -138,7 +138,7 @@ func (w *witness) drainReplies() {
 }
 
 // take checks one message.
-func (w *witness) take(m message) {
+func (w *checkingClient) take(m message) {
 	if e, ok := m.event(); ok {
 		table := 0
 		if e.Type == jute.NodeChildrenChanged {
@@ -176,10 +176,10 @@ func (w *witness) take(m message) {
 	w.check(s, m)
 }
 
-func (w *witness) check(s sent, m message) {
+func (w *checkingClient) check(s sent, m message) {
 	d := jute.NewDecoder(m.body)
-	var now shownNode
-	fill := func(st jute.Stat) { now = shownNode{true, st.Czxid, st.Mzxid, st.Pzxid} }
+	var now nodeVersion
+	fill := func(st jute.Stat) { now = nodeVersion{true, st.Czxid, st.Mzxid, st.Pzxid} }
 	switch s.op {
 	case jute.OpCreate:
 		if m.Err == jute.OK {
@@ -229,7 +229,7 @@ func (w *witness) check(s sent, m message) {
 	}
 }
 
-func (w *witness) step(me int) {
+func (w *checkingClient) step(me int) {
 	path := fmt.Sprintf("/p/%d", w.r.IntN(6))
 	if w.r.IntN(3) == 0 {
 		path += fmt.Sprintf("/%d", w.r.IntN(3))
@@ -258,7 +258,7 @@ func (w *witness) step(me int) {
 	}
 }
 
-func (w *witness) live(me, steps int) {
+func (w *checkingClient) live(me, steps int) {
 	w.open()
 	for i := range steps {
 		w.step(me)
@@ -277,7 +277,7 @@ func (w *witness) live(me, steps int) {
 }
 
 // end closes the session and checks on every node that its ephemerals are gone.
-func (w *witness) end() {
+func (w *checkingClient) end() {
 	w.drainReplies()
 	w.request(jute.OpClose, nil, "", false)
 	w.drainReplies()
@@ -312,9 +312,9 @@ func TestPromises(t *testing.T) { promises(t, 0) }
 func TestPromisesWithUnknownOutcomes(t *testing.T) { promises(t, 1.0/30) }
 
 func promises(t *testing.T, faulty float64) {
-	f := newFold(t, 3)
+	f := newFakeLog(t, 3)
 	var nodes []string
-	var all []*foldNode
+	var all []*fakeNode
 	for range 3 {
 		n := f.node(t, 2*time.Millisecond)
 		_, addr := serve(t, n.b, nil)
@@ -328,7 +328,7 @@ func promises(t *testing.T, faulty float64) {
 	fails := &failures{}
 	var wg sync.WaitGroup
 	for me := range 6 {
-		w := &witness{rawClient: &rawClient{t: t}, r: rand.New(rand.NewPCG(seed, uint64(me))), nodes: nodes, fails: fails}
+		w := &checkingClient{rawClient: &rawClient{t: t}, r: rand.New(rand.NewPCG(seed, uint64(me))), nodes: nodes, fails: fails}
 		wg.Go(func() { w.live(me, 400) })
 	}
 	wg.Wait()
@@ -338,8 +338,8 @@ func promises(t *testing.T, faulty float64) {
 }
 
 // Closing a session does not delete an ephemeral znode that another session has since recreated.
-func TestEphemeralsGoByOwner(t *testing.T) {
-	f := newFold(t, 1)
+func TestEphemeralsAreDeletedByOwner(t *testing.T) {
+	f := newFakeLog(t, 1)
 	_, addr := serve(t, f.backend(t), nil)
 	a, b := session(t, addr), session(t, addr)
 	for _, p := range []string{"/consumers/g", "/consumers/g/ids"} {
@@ -361,7 +361,7 @@ func TestEphemeralsGoByOwner(t *testing.T) {
 
 // A client that sets its watch again after each event sees the last of many concurrent changes.
 func TestNoChangeIsMissed(t *testing.T) {
-	f := newFold(t, 1)
+	f := newFakeLog(t, 1)
 	_, addr := serve(t, f.node(t, time.Millisecond).b, nil)
 	_, addr2 := serve(t, f.node(t, time.Millisecond).b, nil)
 	a, w := session(t, addr), session(t, addr2)
@@ -396,7 +396,7 @@ func TestNoChangeIsMissed(t *testing.T) {
 
 // An idle session costs one goroutine and little memory.
 func TestIdleSessionsAreCheap(t *testing.T) {
-	f := newFold(t, 1)
+	f := newFakeLog(t, 1)
 	s, addr := serve(t, f.backend(t), nil)
 	session(t, addr)
 	goroutines, heap := runtime.NumGoroutine(), heapBytes()
@@ -448,7 +448,7 @@ func heapBytes() int64 {
 }
 
 func BenchmarkRead(b *testing.B) {
-	f := newFold(b, 3)
+	f := newFakeLog(b, 3)
 	_, addr := serve(b, f.backend(b), nil)
 	c := session(b, addr)
 	c.create("/brokers/topics/t", `{"version":1,"partitions":{"0":[1,2],"1":[2,1]}}`, 0)

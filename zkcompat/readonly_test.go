@@ -11,7 +11,7 @@ import (
 func TestReadOnlyWithoutAQuorum(t *testing.T) {
 	t.Parallel()
 	clk := &bootClock{at: time.Hour}
-	b := newFold(t, 1).backend(t)
+	b := newFakeLog(t, 1).backend(t)
 	s, addr := serve(t, b, func(c *zkcompat.Config) { c.ReadOnly, c.Clock = true, clk })
 	_, strict := serve(t, b, func(c *zkcompat.Config) { c.Clock = clk })
 	willing := jute.ConnectRequest{TimeoutMs: 10_000, Password: make([]byte, 16), HasReadOnly: true, ReadOnly: true}

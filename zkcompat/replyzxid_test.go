@@ -13,13 +13,13 @@ import (
 
 // overtakenNode applies another client's write after each proposal, before it returns the result.
 type overtakenNode struct {
-	*foldNode
+	*fakeNode
 	pause chan chan struct{} // the next proposal sends on this twice before it returns
 }
 
 func (n overtakenNode) Propose(ctx context.Context, c *statepb.Command) (*statepb.Result, error) {
 	result := n.f.apply(c)
-	_, err := n.foldNode.Propose(ctx, &statepb.Command{Body: &statepb.Command_SetZnode{SetZnode: &statepb.SetZnode{Path: "/other", Version: -1}}})
+	_, err := n.fakeNode.Propose(ctx, &statepb.Command{Body: &statepb.Command_SetZnode{SetZnode: &statepb.SetZnode{Path: "/other", Version: -1}}})
 	select {
 	case paused := <-n.pause:
 		paused <- struct{}{}
@@ -46,7 +46,7 @@ func checkOwnZxid(t *testing.T, op jute.Op, reply message) {
 }
 
 func TestWriteRepliesCarryTheirOwnZxid(t *testing.T) {
-	n := overtakenNode{newFold(t, 1).raise(t, state.Release02Level).node(t, 0), make(chan chan struct{}, 1)}
+	n := overtakenNode{newFakeLog(t, 1).raise(t, state.Release02Level).node(t, 0), make(chan chan struct{}, 1)}
 	var err error
 	if n.b, err = zkcompat.NewStateBackend(zkcompat.StateConfig{Proposer: n, Views: n}); err != nil {
 		t.Fatal(err)

@@ -20,7 +20,7 @@ import (
 // Reading the metadata is not enough to hijack a session. Sessions from before SessionVerifierLevel
 // keep working.
 func TestMetadataHasNoPasswordOfASession(t *testing.T) {
-	f := newFold(t, 1)
+	f := newFakeLog(t, 1)
 	n := f.node(t, 0)
 	_, addr := serve(t, n.b, nil)
 	earlier := session(t, addr).resp
@@ -46,24 +46,24 @@ func TestMetadataHasNoPasswordOfASession(t *testing.T) {
 }
 
 // staleNode returns an old view until its next proposal.
-type uninformed struct {
-	*foldNode
+type staleNode struct {
+	*fakeNode
 	old *state.View
 }
 
-func (n *uninformed) View() *state.View { return cmp.Or(n.old, n.foldNode.View()) }
+func (n *staleNode) View() *state.View { return cmp.Or(n.old, n.fakeNode.View()) }
 
-func (n *uninformed) Propose(ctx context.Context, c *statepb.Command) (*statepb.Result, error) {
+func (n *staleNode) Propose(ctx context.Context, c *statepb.Command) (*statepb.Result, error) {
 	n.old = nil
-	return n.foldNode.Propose(ctx, c)
+	return n.fakeNode.Propose(ctx, c)
 }
 
 // A node that has not yet applied a session cannot know whether its password or a verifier is stored.
 func TestSessionsMoveToNodesThatAreBehind(t *testing.T) {
 	for _, level := range []uint32{state.SessionVerifierLevel - 1, state.SessionVerifierLevel} {
-		f := newFold(t, 1).raise(t, level)
+		f := newFakeLog(t, 1).raise(t, level)
 		n := f.node(t, 0)
-		late := &uninformed{n, n.View()}
+		late := &staleNode{n, n.View()}
 		b, err := zkcompat.NewStateBackend(zkcompat.StateConfig{Proposer: late, Views: late, Broker: func() id.BrokerID { return 1 }, Log: slog.New(slog.DiscardHandler)})
 		if err != nil {
 			t.Fatal(err)
@@ -82,7 +82,7 @@ func TestSessionsMoveToNodesThatAreBehind(t *testing.T) {
 // metadata log.
 func TestNoPasswordsInConfigurationsOfBrokers(t *testing.T) {
 	var log testtool.Log
-	_, addr := serve(t, newFold(t, 1).backend(t), func(c *zkcompat.Config) { c.Log = slog.New(slog.NewTextHandler(&log, nil)) })
+	_, addr := serve(t, newFakeLog(t, 1).backend(t), func(c *zkcompat.Config) { c.Log = slog.New(slog.NewTextHandler(&log, nil)) })
 	c := session(t, addr)
 	with := func(key string) string { return `{"version":1,"config":{"` + key + `":"Marked"}}` }
 	for _, key := range []string{"ssl.key.password", "listener.name.a.ssl.keystore.key", "listener.name.a.plain.sasl.jaas.config", "password.encoder.secret"} {

@@ -407,8 +407,8 @@ func (s *Server) unbind(c *conn) {
 	s.gate.Lock()
 	if s.bySession[c.caller.Session] == c {
 		delete(s.bySession, c.caller.Session)
-		if heard := time.Duration(c.lastSeen.Load()); heard >= time.Duration(s.acked.Load()) {
-			s.disconnected.add(lastHeard{c.caller.Session, heard, c.timeout})
+		if lastSeen := time.Duration(c.lastSeen.Load()); lastSeen >= time.Duration(s.acked.Load()) {
+			s.disconnected.add(lastHeard{c.caller.Session, lastSeen, c.timeout})
 		}
 	}
 	s.gate.Unlock()
@@ -429,8 +429,8 @@ func (r TouchReport) All() []id.SessionID {
 	return slices.AppendSeq(slices.Clip(r.Sessions), maps.Keys(r.Earlier))
 }
 
-func (r *TouchReport) add(session id.SessionID, heard time.Duration) {
-	age := r.At - heard
+func (r *TouchReport) add(session id.SessionID, lastSeen time.Duration) {
+	age := r.At - lastSeen
 	if age <= lease.AnswersFor {
 		r.Sessions = append(r.Sessions, session)
 		return
@@ -448,8 +448,8 @@ func (s *Server) Touches() TouchReport {
 	s.gate.RLock()
 	defer s.gate.RUnlock()
 	for session, c := range s.bySession {
-		if heard := c.lastSeen.Load(); heard >= since {
-			r.add(session, time.Duration(heard))
+		if lastSeen := c.lastSeen.Load(); lastSeen >= since {
+			r.add(session, time.Duration(lastSeen))
 			r.conns = append(r.conns, c)
 		}
 	}
@@ -553,8 +553,8 @@ func (s *Server) shed() {
 const stallTimeout = time.Second
 
 // closeSlowest disconnects the stalled client with the most unsent output, if the total exceeds
-// beyond. With somebody set, it falls back to clients that have not stalled.
-func (s *Server) closeSlowest(beyond int, somebody bool) (closed bool) {
+// beyond. With force set, it falls back to clients that have not stalled.
+func (s *Server) closeSlowest(beyond int, force bool) (closed bool) {
 	if s.unsent.Load() <= int64(beyond) {
 		return false
 	}
@@ -569,7 +569,7 @@ func (s *Server) closeSlowest(beyond int, somebody bool) (closed bool) {
 			}
 		})
 	}
-	if look(false); slowest == nil && somebody {
+	if look(false); slowest == nil && force {
 		look(true)
 	}
 	if slowest == nil || s.unsent.Load() <= int64(beyond) { // the real offender may have closed during the scan

@@ -284,24 +284,24 @@ func TestWatchesShareABoundOfMemory(t *testing.T) {
 }
 
 // slowBackend blocks reads of certain paths: it sends on begun and then waits for end.
-type longBackend struct {
+type slowBackend struct {
 	*memBackend
 	begun, end chan struct{}
 }
 
-type longTree struct {
+type slowTree struct {
 	zkcompat.Tree
-	b longBackend
+	b slowBackend
 }
 
-func (b longBackend) Subscribe(f func(zkcompat.Update)) func() {
+func (b slowBackend) Subscribe(f func(zkcompat.Update)) func() {
 	return b.memBackend.Subscribe(func(u zkcompat.Update) {
-		u.Tree = longTree{u.Tree, b}
+		u.Tree = slowTree{u.Tree, b}
 		f(u)
 	})
 }
 
-func (t longTree) Children(path string, o ztree.Observer, names []string) ([]string, ztree.Stat, bool) {
+func (t slowTree) Children(path string, o ztree.Observer, names []string) ([]string, ztree.Stat, bool) {
 	if path == "/large" {
 		t.b.begun <- struct{}{}
 		<-t.b.end
@@ -310,8 +310,8 @@ func (t longTree) Children(path string, o ztree.Observer, names []string) ([]str
 }
 
 // Counting a large subtree must not block metadata updates.
-func TestCountingKeepsNobodyWaiting(t *testing.T) {
-	b := longBackend{newMemBackend(), make(chan struct{}), make(chan struct{})}
+func TestCountingDoesNotBlockWrites(t *testing.T) {
+	b := slowBackend{newMemBackend(), make(chan struct{}), make(chan struct{})}
 	_, addr := serve(t, b, nil)
 	t.Cleanup(func() { close(b.end) })
 	a, other := session(t, addr), session(t, addr)
@@ -327,8 +327,8 @@ func TestCountingKeepsNobodyWaiting(t *testing.T) {
 
 // Listing children must not block updates either. A concurrent change's event must follow the
 // response, because client libraries register the watch only then.
-func TestListsKeepNobodyWaiting(t *testing.T) {
-	b := longBackend{newMemBackend(), make(chan struct{}), make(chan struct{})}
+func TestListingDoesNotBlockWrites(t *testing.T) {
+	b := slowBackend{newMemBackend(), make(chan struct{}), make(chan struct{})}
 	_, addr := serve(t, b, nil)
 	slow, other := session(t, addr), session(t, addr)
 	other.create("/large", "", 0)
@@ -442,7 +442,7 @@ func TestGatedEventsMerge(t *testing.T) {
 }
 
 // setWatches fires for a generation published during the disconnection, even if the znode changed earlier.
-func TestMissedGenerationIsTold(t *testing.T) {
+func TestMissedGenerationFiresWatches(t *testing.T) {
 	b := newMemBackend()
 	_, addr := serve(t, b, nil)
 	a, w := session(t, addr), session(t, addr)
@@ -593,7 +593,7 @@ func TestLatePing(t *testing.T) {
 	pass(6)
 	refused(late)
 	pass(2)
-	overdue.heard() // this request may be reported after the leader decided on expiry
+	overdue.events() // this request may be reported after the leader decided on expiry
 	pass(1)
 	refused(overdue)
 }
@@ -654,7 +654,7 @@ func (r rawBody) Append(b []byte) []byte { return append(b, r...) }
 
 // A chroot is an alias of the root in requests, responses and events.
 func TestChroot(t *testing.T) {
-	_, addr := serve(t, newFold(t, 1).backend(t), func(c *zkcompat.Config) { c.Chroots = []string{"/kafka"} })
+	_, addr := serve(t, newFakeLog(t, 1).backend(t), func(c *zkcompat.Config) { c.Chroots = []string{"/kafka"} })
 	a, w := session(t, addr), session(t, addr)
 	w.must(jute.OpExists, &jute.PathWatch{Path: "/kafka"})
 	w.must(jute.OpGetData, &jute.PathWatch{Path: "/kafka/brokers/ids/1"})
@@ -712,7 +712,7 @@ func FuzzRequests(f *testing.F) {
 	} {
 		f.Add(int32(op), rec.Append(nil))
 	}
-	_, addr := serve(f, newFold(f, 2).raise(f, state.MaxLevel).backend(f), func(c *zkcompat.Config) { c.Chroots = []string{"/k"} })
+	_, addr := serve(f, newFakeLog(f, 2).raise(f, state.MaxLevel).backend(f), func(c *zkcompat.Config) { c.Chroots = []string{"/k"} })
 	f.Fuzz(func(t *testing.T, op int32, body []byte) {
 		c := session(t, addr)
 		c.sendXid(1, jute.Op(op), rawBody(body))

@@ -186,15 +186,15 @@ func (b *StateBackend) OpenSession(ctx context.Context, timeout time.Duration, h
 
 // AttachSession implements Backend.
 func (b *StateBackend) AttachSession(ctx context.Context, sid id.SessionID, password []byte, timeout time.Duration, host string) (Session, error) {
-	attach := func(proof []byte) (*statepb.Result, error) {
+	attach := func(credential []byte) (*statepb.Result, error) {
 		return b.propose(ctx, &statepb.Command{Body: &statepb.Command_AttachSession{AttachSession: &statepb.AttachSession{
-			Session: int64(sid), Password: proof, TimeoutMs: int32(timeout.Milliseconds()), Broker: int32(b.cfg.Broker()), Host: host}}})
+			Session: int64(sid), Password: credential, TimeoutMs: int32(timeout.Milliseconds()), Broker: int32(b.cfg.Broker()), Host: host}}})
 	}
-	proof, plain := password, keepsPassword(b.cfg.Views.View(), sid)
+	credential, plain := password, keepsPassword(b.cfg.Views.View(), sid)
 	if !plain {
-		proof = verifier(password)
+		credential = verifier(password)
 	}
-	r, err := attach(proof)
+	r, err := attach(credential)
 	if err == nil && r.Code == statepb.Code_NO_AUTH && !plain && keepsPassword(b.cfg.Views.View(), sid) { // the local view lacked the session at first
 		r, err = attach(password)
 	}
@@ -388,8 +388,8 @@ func (b *StateBackend) full(v *state.View, w *Write, c *statepb.Command) string 
 	for _, a := range w.ACL {
 		next.ACL = append(next.ACL, state.ACL(a))
 	}
-	room := most - v.ZnodeBytes()
-	if next.Size()+len(w.Path) <= room { // fits even as a new znode
+	free := most - v.ZnodeBytes()
+	if next.Size()+len(w.Path) <= free { // fits even as a new znode
 		return ""
 	}
 	if z, there := v.Znode(w.Path); there {
@@ -399,7 +399,7 @@ func (b *StateBackend) full(v *state.View, w *Write, c *statepb.Command) string 
 		case jute.OpSetData:
 			next.ACL = z.ACL
 		}
-		if next.Size()-z.Size() <= max(room, 0) {
+		if next.Size()-z.Size() <= max(free, 0) {
 			return ""
 		}
 	}

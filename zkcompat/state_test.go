@@ -19,15 +19,15 @@ import (
 )
 
 // holdingCoordinator blocks claims of the owner znode named hold until it receives from letGo.
-type holder struct {
-	n         *foldNode
+type holdingCoordinator struct {
+	n         *fakeNode
 	hold      string
 	arrived   chan string
 	letGo     chan struct{}
 	cancelled atomic.Int32
 }
 
-func (h *holder) Do(ctx context.Context, c *statepb.Command) (*statepb.Result, error) {
+func (h *holdingCoordinator) Do(ctx context.Context, c *statepb.Command) (*statepb.Result, error) {
 	claim := c.GetClaimOwner()
 	h.arrived <- claim.GetName()
 	if claim.GetName() == h.hold {
@@ -43,9 +43,9 @@ func (h *holder) Do(ctx context.Context, c *statepb.Command) (*statepb.Result, e
 
 // A claim that the coordinator holds keeps only its own session waiting, and a hold ends with its session.
 func TestHeldClaims(t *testing.T) {
-	f := newFold(t, 1)
+	f := newFakeLog(t, 1)
 	n := f.node(t, 0)
-	h := &holder{n: n, hold: "0", arrived: make(chan string, 8), letGo: make(chan struct{})}
+	h := &holdingCoordinator{n: n, hold: "0", arrived: make(chan string, 8), letGo: make(chan struct{})}
 	b, err := zkcompat.NewStateBackend(zkcompat.StateConfig{Proposer: n, Views: n, Coordinator: h})
 	if err != nil {
 		t.Fatal(err)
@@ -123,7 +123,7 @@ func TestZnodesHaveABound(t *testing.T) {
 		},
 	} {
 		t.Run(what, func(t *testing.T) {
-			n := newFold(t, 1).node(t, 0)
+			n := newFakeLog(t, 1).node(t, 0)
 			most := n.View().ZnodeBytes() + 5*len(large)
 			b, err := zkcompat.NewStateBackend(zkcompat.StateConfig{Proposer: n, Views: n, MaxZnodeBytes: most})
 			if err != nil {
@@ -161,7 +161,7 @@ func TestZnodesHaveABound(t *testing.T) {
 
 // delete.topic.enable=false also applies to the ZooKeeper port.
 func TestKeepTopics(t *testing.T) {
-	f := newFold(t, 1)
+	f := newFakeLog(t, 1)
 	n := f.node(t, 0)
 	b, err := zkcompat.NewStateBackend(zkcompat.StateConfig{Proposer: n, Views: n, KeepTopics: true})
 	if err != nil {
@@ -179,7 +179,7 @@ func TestKeepTopics(t *testing.T) {
 
 // Invalid topic configuration values are rejected and logged. Unknown keys are stored.
 func TestWrongSettingsAreRefused(t *testing.T) {
-	f := newFold(t, 1)
+	f := newFakeLog(t, 1)
 	n := f.node(t, 0)
 	b, err := zkcompat.NewStateBackend(zkcompat.StateConfig{Proposer: n, Views: n, CheckSetting: func(name, value string) error {
 		if name == "retention.ms" && value != "1000" {
@@ -213,10 +213,10 @@ func TestWrongSettingsAreRefused(t *testing.T) {
 	a.create("/config/clients/c", string(doc("soon")), 0) // only topic configurations are validated
 }
 
-// mute is a metadata log without a leader.
-type mute struct{ *foldNode }
+// leaderless is a metadata log without a leader.
+type leaderless struct{ *fakeNode }
 
-func (m mute) Propose(ctx context.Context, _ *statepb.Command) (*statepb.Result, error) {
+func (m leaderless) Propose(ctx context.Context, _ *statepb.Command) (*statepb.Result, error) {
 	<-ctx.Done()
 	return nil, ctx.Err()
 }
@@ -224,8 +224,8 @@ func (m mute) Propose(ctx context.Context, _ *statepb.Command) (*statepb.Result,
 // Without a Raft leader, a connect request neither creates a session nor reports expiry. The
 // connection is closed.
 func TestNoLeader(t *testing.T) {
-	n := newFold(t, 1).node(t, 0)
-	b, err := zkcompat.NewStateBackend(zkcompat.StateConfig{Proposer: mute{n}, Views: n})
+	n := newFakeLog(t, 1).node(t, 0)
+	b, err := zkcompat.NewStateBackend(zkcompat.StateConfig{Proposer: leaderless{n}, Views: n})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -241,7 +241,7 @@ func TestNoLeader(t *testing.T) {
 
 // max.metadata.bytes limits new offset znodes. Existing ones stay writable.
 func TestOffsetsHaveABound(t *testing.T) {
-	n := newFold(t, 1).node(t, 0)
+	n := newFakeLog(t, 1).node(t, 0)
 	b, err := zkcompat.NewStateBackend(zkcompat.StateConfig{Proposer: n, Views: n, MaxMetadataBytes: 5000})
 	if err != nil {
 		t.Fatal(err)
@@ -269,7 +269,7 @@ func TestOffsetsHaveABound(t *testing.T) {
 // Watches fire the same events whether the node applies entries or installs a snapshot.
 func TestWatchesOverASnapshot(t *testing.T) {
 	const clients, config = "/config/users/u/clients", `{"version":1,"config":{}}`
-	f := newFold(t, 1).raise(t, state.MultiLevel)
+	f := newFakeLog(t, 1).raise(t, state.MultiLevel)
 	ahead, behind := f.node(t, 0), f.node(t, 0)
 	_, addr := serve(t, ahead.b, nil)
 	_, other := serve(t, behind.b, nil)
@@ -284,7 +284,7 @@ func TestWatchesOverASnapshot(t *testing.T) {
 		c.must(jute.OpExists, &jute.PathWatch{Path: "/same", Watch: true})
 	}
 	f.mu.Lock()
-	f.nodes = []*foldNode{ahead}
+	f.nodes = []*fakeNode{ahead}
 	f.mu.Unlock()
 	writer.wantMulti(nil, removes(clients+"/c"), removes("/lock"), creates("/lock", "", 0))
 	behind.b.Reset(ahead.View())
@@ -299,14 +299,14 @@ func TestWatchesOverASnapshot(t *testing.T) {
 // A snapshot may hide a znode's creation and deletion. As in ZooKeeper, a client with an exists
 // watch is disconnected, and so knows that it may have missed events.
 func TestNodeComesAndGoesWithinASnapshot(t *testing.T) {
-	f := newFold(t, 1).raise(t, state.MultiLevel)
+	f := newFakeLog(t, 1).raise(t, state.MultiLevel)
 	ahead, behind := f.node(t, 0), f.node(t, 0)
 	_, addr := serve(t, ahead.b, nil)
 	_, other := serve(t, behind.b, nil)
 	writer, watcher := session(t, addr), session(t, other)
 	watcher.call(jute.OpExists, &jute.PathWatch{Path: "/ready", Watch: true})
 	f.mu.Lock()
-	f.nodes = []*foldNode{ahead}
+	f.nodes = []*fakeNode{ahead}
 	f.mu.Unlock()
 	writer.wantMulti(nil, creates("/ready", "", 0), removes("/ready"))
 	behind.b.Reset(ahead.View())
@@ -316,8 +316,8 @@ func TestNodeComesAndGoesWithinASnapshot(t *testing.T) {
 }
 
 // The command that completes a generation names the last owner, whose data may be invalid UTF-8.
-func TestOwnerOfAnyBytes(t *testing.T) {
-	f := newFold(t, 1)
+func TestOwnerWithInvalidUTF8(t *testing.T) {
+	f := newFakeLog(t, 1)
 	_, addr := serve(t, f.coordinated(t, f.coordinate(t), 0).b, nil)
 	first := session(t, addr)
 	f.group(t, first)

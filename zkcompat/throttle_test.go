@@ -11,7 +11,7 @@ import (
 // Only a group member that reads in a tight loop is throttled.
 func TestSpinningReads(t *testing.T) {
 	t.Parallel()
-	f := newFold(t, 1)
+	f := newFakeLog(t, 1)
 	s, addr := serve(t, f.backend(t), func(c *zkcompat.Config) { c.ReadRate, c.ReadBurst, c.Clock = 1, 97, &bootClock{at: time.Hour} })
 	calm, spins, other := session(t, addr), session(t, addr), session(t, addr)
 	f.group(t, other)

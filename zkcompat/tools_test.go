@@ -13,7 +13,7 @@ import (
 // Runs Kafka 1.1.1's ZooKeeper-based tools for configurations, elections, reassignments, ACLs and groups.
 func TestAdminTools(t *testing.T) {
 	testtool.Need(t, testtool.Kafka111)
-	f := newFold(t, 2)
+	f := newFakeLog(t, 2)
 	n := f.node(t, 0)
 	_, addr := serve(t, n.b, nil)
 	session(t, addr).create("/brokers/topics/t", `{"version":1,"partitions":{"0":[1,2],"1":[2,1]}}`, 0)
@@ -26,7 +26,7 @@ func TestAdminTools(t *testing.T) {
 	}
 	tool := func(want, class string, args ...string) {
 		t.Helper()
-		out, err := testtool.JavaCommand(limit(t), t, testtool.Kafka111, class, args...).CombinedOutput()
+		out, err := testtool.JavaCommand(toolContext(t), t, testtool.Kafka111, class, args...).CombinedOutput()
 		if !regexp.MustCompile(want).Match(out) {
 			t.Errorf("%s %v: %v, %q is missing in:\n%s", class, args, err, want, out)
 		}

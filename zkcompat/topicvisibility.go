@@ -14,11 +14,11 @@ func (s *Server) watchTopicACLs(ctx context.Context, from Tree) {
 	if s.cfg.Authorizer == nil {
 		return
 	}
-	told := s.cfg.Authorizer.Rules(from.State())
+	notified := s.cfg.Authorizer.Rules(from.State())
 	s.every(ctx, revokeInterval, func() {
-		if rules := s.cfg.Authorizer.Rules(s.published().State()); rules != told {
-			s.notifyTopicVisibility(told, rules)
-			told = rules
+		if rules := s.cfg.Authorizer.Rules(s.published().State()); rules != notified {
+			s.notifyTopicVisibility(notified, rules)
+			notified = rules
 		}
 	})
 }

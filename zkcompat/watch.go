@@ -122,13 +122,13 @@ func (w *watches) take(t table, path string, keep func(*watch) bool) []watch {
 }
 
 // persistent returns the persistent and recursive watches that match an event of kind t on path and
-// that hears accepts.
-func (w *watches) persistent(t table, path string, hears func(*watch) bool) (all []watch) {
+// that match accepts.
+func (w *watches) persistent(t table, path string, match func(*watch) bool) (all []watch) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	add := func(t table, path string) {
 		for i := range w.paths[t][path] {
-			if hears(&w.paths[t][path][i]) {
+			if match(&w.paths[t][path][i]) {
 				all = append(all, w.paths[t][path][i])
 			}
 		}
@@ -248,9 +248,9 @@ func (s *Server) fire(e ztree.Event, before Tree) {
 		s.send(childTable, parent, jute.NodeChildrenChanged, nil)
 	case ztree.Deleted:
 		node.tree = before
-		told := map[recipient]bool{}
-		s.send(dataTable, node, jute.NodeDeleted, told)
-		s.send(childTable, node, jute.NodeDeleted, told)
+		notified := map[recipient]bool{}
+		s.send(dataTable, node, jute.NodeDeleted, notified)
+		s.send(childTable, node, jute.NodeDeleted, notified)
 		s.send(childTable, parent, jute.NodeChildrenChanged, nil)
 	case ztree.Changed:
 		s.send(dataTable, node, jute.NodeDataChanged, nil)
@@ -296,9 +296,9 @@ func (p *watchBudget) spend(c clock.Clock) bool {
 	return !p.over
 }
 
-// send fires the matching watches, once per recipient. If told is not nil, it skips the recipients
+// send fires the matching watches, once per recipient. If notified is not nil, it skips the recipients
 // in it and adds the others. Clients whose watches exceed the watchBudget are disconnected.
-func (s *Server) send(t table, n notification, typ jute.EventType, told map[recipient]bool) {
+func (s *Server) send(t table, n notification, typ jute.EventType, notified map[recipient]bool) {
 	path := n.watched
 	var late []*conn
 	inTime := func(w *watch) bool {
@@ -317,16 +317,16 @@ func (s *Server) send(t table, n notification, typ jute.EventType, told map[reci
 		c.kill("a change triggered too many watches to process this client's in time")
 		s.watches.drop(c)
 	}
-	if len(stay) > 0 && told == nil {
-		told = map[recipient]bool{}
+	if len(stay) > 0 && notified == nil {
+		notified = map[recipient]bool{}
 	}
 	frame := jute.Event{Type: typ, Path: path}.AppendFrame(nil)
 	for _, w := range append(taken, stay...) {
-		if told != nil {
-			if told[recipient{w.c, w.chroot}] {
+		if notified != nil {
+			if notified[recipient{w.c, w.chroot}] {
 				continue
 			}
-			told[recipient{w.c, w.chroot}] = true
+			notified[recipient{w.c, w.chroot}] = true
 		}
 		if w.chroot != "" {
 			w.c.event(jute.Event{Type: typ, Path: underChroot(w.chroot, path)}.AppendFrame(nil))
@@ -416,11 +416,11 @@ func (s *Server) compare(t table, path string, before Tree) {
 
 // fireMissed fires the watches on path that have missed a change, and leaves the others armed.
 func (s *Server) fireMissed(t table, path string, skip func(*watch) bool) {
-	type told struct {
+	type firing struct {
 		watch
 		typ jute.EventType
 	}
-	var out []told
+	var out []firing
 	s.watches.take(t, path, func(w *watch) bool {
 		if skip != nil && skip(w) || !w.c.may(s.tree, ztree.Read, path) {
 			return true
@@ -429,7 +429,7 @@ func (s *Server) fireMissed(t table, path string, skip func(*watch) bool) {
 		if typ == 0 {
 			return true
 		}
-		out = append(out, told{*w, typ})
+		out = append(out, firing{*w, typ})
 		return false
 	})
 	for _, o := range out {

@@ -19,17 +19,17 @@ func (s *Server) Watching(path string) Watching {
 	s.watches.mu.Lock()
 	defer s.watches.mu.Unlock()
 	data, children := map[*conn]bool{}, map[*conn]bool{}
-	hear := func(who map[*conn]bool, t table, path string) {
+	collect := func(who map[*conn]bool, t table, path string) {
 		for i := range s.watches.paths[t][path] {
 			who[s.watches.paths[t][path][i].c] = true
 		}
 	}
-	hear(data, dataTable, path)
-	hear(children, childTable, path)
-	hear(data, persistentTable, path)
-	hear(children, persistentTable, path)
+	collect(data, dataTable, path)
+	collect(children, childTable, path)
+	collect(data, persistentTable, path)
+	collect(children, persistentTable, path)
 	for p := path; p != ""; p = ztree.Parent(p) {
-		hear(data, recursiveTable, p)
+		collect(data, recursiveTable, p)
 	}
 	for session, c := range s.bySession {
 		for _, paths := range c.armed {

@@ -17,19 +17,19 @@ import (
 const noSettings = `{"version":1,"config":{}}`
 
 // racingNode applies other clients' commands just before and just after a proposal.
-type overtaken struct {
-	*foldNode
-	by, behind chan *statepb.Command
+type racingNode struct {
+	*fakeNode
+	after, before chan *statepb.Command
 }
 
-func (n overtaken) Propose(ctx context.Context, c *statepb.Command) (*statepb.Result, error) {
-	for len(n.behind) > 0 {
-		n.f.apply(<-n.behind)
+func (n racingNode) Propose(ctx context.Context, c *statepb.Command) (*statepb.Result, error) {
+	for len(n.before) > 0 {
+		n.f.apply(<-n.before)
 	}
-	r, err := n.foldNode.Propose(ctx, c)
+	r, err := n.fakeNode.Propose(ctx, c)
 	select {
-	case next := <-n.by:
-		_, err = n.foldNode.Propose(ctx, next)
+	case next := <-n.after:
+		_, err = n.fakeNode.Propose(ctx, next)
 	default:
 	}
 	return r, err
@@ -37,8 +37,8 @@ func (n overtaken) Propose(ctx context.Context, c *statepb.Command) (*statepb.Re
 
 // A configuration write must not return a later write's version, or its client would overwrite data
 // that it never read.
-func TestWriteIsToldItsOwnVersion(t *testing.T) {
-	n := overtaken{newFold(t, 1).node(t, 0), make(chan *statepb.Command, 1), nil}
+func TestWriteReturnsItsOwnVersion(t *testing.T) {
+	n := racingNode{newFakeLog(t, 1).node(t, 0), make(chan *statepb.Command, 1), nil}
 	b, err := zkcompat.NewStateBackend(zkcompat.StateConfig{Proposer: n, Views: n})
 	if err != nil {
 		t.Fatal(err)
@@ -50,7 +50,7 @@ func TestWriteIsToldItsOwnVersion(t *testing.T) {
 		for _, deleted := range []bool{false, true} {
 			name := fmt.Sprint(deleted, version)
 			c.create("/config/clients/"+name, noSettings, 0)
-			n.by <- &statepb.Command{Version: state.CommandVersion, Body: &statepb.Command_SetConfig{SetConfig: &statepb.SetConfig{
+			n.after <- &statepb.Command{Version: state.CommandVersion, Body: &statepb.Command_SetConfig{SetConfig: &statepb.SetConfig{
 				Type: "clients", Name: name, ZnodeVersion: -1, RemoveRow: deleted}}}
 			m, _ := c.call(jute.OpSetData, &jute.SetDataRequest{Path: "/config/clients/" + name, Data: []byte(noSettings), Version: version})
 			d := jute.NewDecoder(m.body)
@@ -62,8 +62,8 @@ func TestWriteIsToldItsOwnVersion(t *testing.T) {
 }
 
 // An unconditional write must not return an earlier write's version either.
-func TestWriteBetweenOthersIsToldItsOwnVersion(t *testing.T) {
-	n := overtaken{newFold(t, 1).raise(t, state.MultiLevel).node(t, 0), make(chan *statepb.Command, 1), make(chan *statepb.Command, 2)}
+func TestUnconditionalWriteReturnsItsOwnVersion(t *testing.T) {
+	n := racingNode{newFakeLog(t, 1).raise(t, state.MultiLevel).node(t, 0), make(chan *statepb.Command, 1), make(chan *statepb.Command, 2)}
 	b, err := zkcompat.NewStateBackend(zkcompat.StateConfig{Proposer: n, Views: n})
 	if err != nil {
 		t.Fatal(err)
@@ -77,12 +77,12 @@ func TestWriteBetweenOthersIsToldItsOwnVersion(t *testing.T) {
 	}
 	c.create(path, noSettings, 0)
 	for _, row := range []struct {
-		anew bool // other clients recreate the znode instead of setting it twice
-		want []int32
+		recreate bool // other clients recreate the znode instead of setting it twice
+		want     []int32
 	}{{false, []int32{3}}, {false, []int32{7, 8}}, {true, []int32{1}}, {true, []int32{1, 2}}} {
-		n.behind <- other(row.anew)
-		n.behind <- other(false)
-		n.by <- other(false)
+		n.before <- other(row.recreate)
+		n.before <- other(false)
+		n.after <- other(false)
 		var got []int32
 		if len(row.want) == 1 {
 			d := jute.NewDecoder(c.must(jute.OpSetData, &jute.SetDataRequest{Path: path, Data: []byte(noSettings), Version: -1}).body)
@@ -107,8 +107,8 @@ func versionsOf(answer []byte) (versions []int32) {
 }
 
 // An operation of a multi does not return a later operation's version.
-func TestPartIsToldItsOwnVersion(t *testing.T) {
-	_, addr := serve(t, newFold(t, 1).raise(t, state.MultiLevel).backend(t), nil)
+func TestMultiOperationReturnsItsOwnVersion(t *testing.T) {
+	_, addr := serve(t, newFakeLog(t, 1).raise(t, state.MultiLevel).backend(t), nil)
 	c := session(t, addr)
 	const config, topic = "/config/clients/c", "/brokers/topics/t"
 	c.create(config, noSettings, 0)
@@ -121,19 +121,19 @@ func TestPartIsToldItsOwnVersion(t *testing.T) {
 }
 
 // contendedNode applies one command before its next write and one after, and records the write's Stat.
-type crowded struct {
-	*foldNode
+type contendedNode struct {
+	*fakeNode
 	bySnapshot bool // entries and results arrive as snapshots
 	path       string
 	others     chan [2]*statepb.Command
 	made       chan ztree.Stat // the Stat of path immediately after the write
 }
 
-func newCrowded(t *testing.T, level uint32, bySnapshot bool, path string) (*crowded, string) {
-	f := newFold(t, 3).raise(t, level)
+func newContendedNode(t *testing.T, level uint32, bySnapshot bool, path string) (*contendedNode, string) {
+	f := newFakeLog(t, 3).raise(t, level)
 	f.apply(&statepb.Command{Body: &statepb.Command_CreateTopic{CreateTopic: &statepb.CreateTopic{Name: "t", TopicId: make([]byte, 16),
 		Assignments: []*statepb.Assignment{{Replicas: []int32{1, 2}}}}}})
-	n := &crowded{&foldNode{f: f}, bySnapshot, path, make(chan [2]*statepb.Command, 1), make(chan ztree.Stat, 1)}
+	n := &contendedNode{&fakeNode{f: f}, bySnapshot, path, make(chan [2]*statepb.Command, 1), make(chan ztree.Stat, 1)}
 	n.cond.L = &n.mu
 	var err error
 	if n.b, err = zkcompat.NewStateBackend(zkcompat.StateConfig{Proposer: n, Views: n}); err != nil {
@@ -142,26 +142,26 @@ func newCrowded(t *testing.T, level uint32, bySnapshot bool, path string) (*crow
 	if bySnapshot {
 		n.applied = func(v *state.View, _ []state.Change) { n.b.Reset(v) }
 	}
-	f.join(t, n.foldNode, 0)
+	f.join(t, n.fakeNode, 0)
 	_, addr := serve(t, n.b, nil)
 	return n, addr
 }
 
-func (n *crowded) Propose(ctx context.Context, c *statepb.Command) (*statepb.Result, error) {
+func (n *contendedNode) Propose(ctx context.Context, c *statepb.Command) (*statepb.Result, error) {
 	if len(n.others) == 0 {
-		return n.foldNode.Propose(ctx, c)
+		return n.fakeNode.Propose(ctx, c)
 	}
 	others := <-n.others
 	n.f.apply(others[0])
 	broker, _ := n.View().Broker(1)
 	c.BrokerEpoch, c.Seq = uint64(broker.Epoch), 1
-	r, _ := n.foldNode.Propose(ctx, c)
+	r, _ := n.fakeNode.Propose(ctx, c)
 	node, _ := ztree.New(n.View()).Node(n.path, ztree.Observer{})
 	n.made <- node.Stat
 	if n.bySnapshot {
 		r, _, _ = n.f.s.SequenceResult(c.BrokerEpoch, c.Seq)
 	}
-	_, err := n.foldNode.Propose(ctx, others[1])
+	_, err := n.fakeNode.Propose(ctx, others[1])
 	return r, err
 }
 
@@ -176,7 +176,7 @@ func configure(typ, value string) *statepb.Command {
 }
 
 // A write returns exactly the Stat that it produced, despite concurrent writes.
-func TestWriteIsToldItsOwnStat(t *testing.T) {
+func TestWriteReturnsItsOwnStat(t *testing.T) {
 	const settings = `{"config": {"b": "\"", "a": "1"}, "version": 1}`
 	for _, learns := range []struct {
 		level      uint32
@@ -195,7 +195,7 @@ func TestWriteIsToldItsOwnStat(t *testing.T) {
 					{Body: &statepb.Command_DeleteTopic{DeleteTopic: &statepb.DeleteTopic{Name: "u"}}}}},
 			} {
 				t.Run(fmt.Sprintf("%+v multi %v %s", learns, inMulti, w.path), func(t *testing.T) {
-					n, addr := newCrowded(t, learns.level, learns.bySnapshot, w.path)
+					n, addr := newContendedNode(t, learns.level, learns.bySnapshot, w.path)
 					c, part := session(t, addr), sets(w.path, w.data)
 					if w.op == jute.OpCreate2 {
 						part = creates(w.path, w.data, 0)
@@ -212,8 +212,8 @@ func TestWriteIsToldItsOwnStat(t *testing.T) {
 						answer = answer[len(jute.AppendString(nil, w.path)):]
 					}
 					d := jute.NewDecoder(answer)
-					if told, made := ztree.Stat(d.Stat()), <-n.made; told != made {
-						t.Errorf("got  %+v\nwant %+v", told, made)
+					if got, made := ztree.Stat(d.Stat()), <-n.made; got != made {
+						t.Errorf("got  %+v\nwant %+v", got, made)
 					}
 				})
 			}
@@ -223,10 +223,10 @@ func TestWriteIsToldItsOwnStat(t *testing.T) {
 
 // Older releases' snapshots lack a write's Stat. The outcome is then reported as unknown, as when a
 // ZooKeeper server installs a snapshot.
-func TestStatThatNoSnapshotHasIsNotGuessed(t *testing.T) {
+func TestStatMissingFromSnapshotIsNotGuessed(t *testing.T) {
 	const path = "/config/topics/t"
 	for _, inMulti := range []bool{false, true} {
-		n, _ := newCrowded(t, state.KeptStatLevel-1, true, path)
+		n, _ := newContendedNode(t, state.KeptStatLevel-1, true, path)
 		ses, err := n.b.OpenSession(t.Context(), time.Minute, "")
 		if err != nil {
 			t.Fatal(err)
@@ -245,9 +245,9 @@ func TestStatThatNoSnapshotHasIsNotGuessed(t *testing.T) {
 }
 
 // A write that changes nothing returns the topic's version at that point of the multi.
-func TestSamePartitionsAreToldTheirVersion(t *testing.T) {
+func TestUnchangedAssignmentReturnsCurrentVersion(t *testing.T) {
 	const topic, one, two, three = "/brokers/topics/t", `{"partitions":{"0":[1,2]}}`, `{"partitions":{"0":[1,2],"1":[1]}}`, `{"partitions":{"0":[1,2],"1":[1],"2":[1]}}`
-	_, addr := newCrowded(t, state.MultiLevel, false, topic)
+	_, addr := newContendedNode(t, state.MultiLevel, false, topic)
 	m := session(t, addr).must(jute.OpMulti, &jute.Multi{Parts: []jute.Part{sets(topic, one), sets(topic, two), sets(topic, two), sets(topic, three)}})
 	if versions, want := versionsOf(m.body), []int32{0, 1, 1, 2}; !slices.Equal(versions, want) {
 		t.Errorf("versions %v, want %v", versions, want)
@@ -259,7 +259,7 @@ func TestTopicIsNotWrittenAtAnOldVersion(t *testing.T) {
 	const topic = "/brokers/topics/t"
 	part := jute.Part{Op: jute.OpSetData, Record: &jute.SetDataRequest{Path: topic, Data: []byte(`{"partitions":{"0":[1,2],"1":[3]}}`)}}
 	for _, inMulti := range []bool{false, true} {
-		n, addr := newCrowded(t, state.TopicVersionLevel, false, topic)
+		n, addr := newContendedNode(t, state.TopicVersionLevel, false, topic)
 		c, got := session(t, addr), jute.OK
 		n.others <- [2]*statepb.Command{reorder(2, 1), configure("topics", "1")}
 		if inMulti {

@@ -11,13 +11,13 @@ import (
 
 // Compares every operation and permission set with ZooKeeper 3.9.5, for an unauthorized client, the
 // owner and the super user.
-func TestListsLikeZooKeeper(t *testing.T) {
+func TestZnodeACLsMatchZooKeeper(t *testing.T) {
 	const superDigest = "super:D/InIHSb7yEEbrWz8b9l71RjZJU=" // of super:test
 	for _, skip := range []string{"no", "yes"} {
 		t.Run("skipACL="+skip, func(t *testing.T) {
 			real := realZooKeeper(t, "skipACL="+skip, "DigestAuthenticationProvider.superDigest="+superDigest, "forceSync=no")
-			_, ours := serve(t, newFold(t, 1).raise(t, state.MaxLevel).backend(t), func(c *zkcompat.Config) { c.SkipACL, c.SuperDigest = skip == "yes", superDigest })
-			w := newTwins(t, real, ours)
+			_, ours := serve(t, newFakeLog(t, 1).raise(t, state.MaxLevel).backend(t), func(c *zkcompat.Config) { c.SkipACL, c.SuperDigest = skip == "yes", superDigest })
+			w := newLockstep(t, real, ours)
 			as := func(login string) *pair {
 				p := w.open()
 				for _, c := range []*rawClient{p.real, p.ours} {
@@ -36,7 +36,7 @@ func TestListsLikeZooKeeper(t *testing.T) {
 }
 
 // tryAll creates a znode that grants perms only to owner, and tries every operation as who.
-func tryAll(w *twins, owner, who *pair, path string, perms int32) {
+func tryAll(w *lockstep, owner, who *pair, path string, perms int32) {
 	w.call(owner, jute.OpCreate, createReq(path, nil, 0))
 	w.call(owner, jute.OpCreate, createReq(path+"/old", nil, 0))
 	w.call(owner, jute.OpSetACL, &jute.SetACLRequest{Path: path, ACL: []jute.ACL{{Perms: perms, Scheme: "auth"}}, Version: -1})
@@ -61,19 +61,19 @@ func tryAll(w *twins, owner, who *pair, path string, perms int32) {
 }
 
 // The root's ACL controls top-level znodes, so changing it requires that ACL's admin permission.
-func TestListOfTheRootGuardsItself(t *testing.T) {
+func TestRootACLProtectsItself(t *testing.T) {
 	t.Parallel()
-	_, addr := serve(t, newFold(t, 1).raise(t, state.MaxLevel).backend(t), func(c *zkcompat.Config) { c.Chroots = []string{"/kafka"} })
-	owner, stranger := session(t, addr), session(t, addr)
+	_, addr := serve(t, newFakeLog(t, 1).raise(t, state.MaxLevel).backend(t), func(c *zkcompat.Config) { c.Chroots = []string{"/kafka"} })
+	owner, unauthorized := session(t, addr), session(t, addr)
 	owner.must(jute.OpAuth, &jute.AuthRequest{Scheme: "digest", Auth: []byte("owner:secret")})
 	owner.must(jute.OpSetACL, &jute.SetACLRequest{Path: "/", ACL: []jute.ACL{{Perms: 31, Scheme: "auth"}}, Version: -1})
 	for _, root := range []string{"/", "/kafka"} {
-		stranger.must(jute.OpGetChildren, &jute.PathWatch{Path: root})
-		if m, _ := stranger.call(jute.OpSetACL, &jute.SetACLRequest{Path: root, ACL: jute.OpenACL, Version: -1}); m.Err != jute.NoAuth {
+		unauthorized.must(jute.OpGetChildren, &jute.PathWatch{Path: root})
+		if m, _ := unauthorized.call(jute.OpSetACL, &jute.SetACLRequest{Path: root, ACL: jute.OpenACL, Version: -1}); m.Err != jute.NoAuth {
 			t.Errorf("unauthorized setACL of %s: %v", root, m.Err)
 		}
 	}
-	if m, _ := stranger.call(jute.OpCreate, createReq("/his", nil, 0)); m.Err != jute.NoAuth {
+	if m, _ := unauthorized.call(jute.OpCreate, createReq("/new", nil, 0)); m.Err != jute.NoAuth {
 		t.Errorf("unauthorized create: %v", m.Err)
 	}
 	owner.must(jute.OpSetACL, &jute.SetACLRequest{Path: "/", ACL: jute.OpenACL, Version: -1})

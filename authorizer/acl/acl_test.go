@@ -13,17 +13,17 @@ import (
 )
 
 // generator draws from small sets, so that requests often match ACLs.
-type drawn struct{ *rand.Rand }
+type generator struct{ *rand.Rand }
 
-func draw[T any](d drawn, from ...T) T { return from[d.IntN(len(from))] }
+func draw[T any](d generator, from ...T) T { return from[d.IntN(len(from))] }
 
-func (d drawn) name() string              { return draw(d, "a", "ab", "abc", "b", "*") }
-func (d drawn) principal() string         { return draw(d, "User:ann", "User:bob", "User:*") }
-func (d drawn) host() string              { return draw(d, "10.0.0.1", "10.0.0.2", "*") }
-func (d drawn) op() kmsg.ACLOperation     { return kmsg.ACLOperation(2 + d.IntN(13)) }
-func (d drawn) typ() kmsg.ACLResourceType { return kmsg.ACLResourceType(2 + d.IntN(2)) }
+func (d generator) name() string              { return draw(d, "a", "ab", "abc", "b", "*") }
+func (d generator) principal() string         { return draw(d, "User:ann", "User:bob", "User:*") }
+func (d generator) host() string              { return draw(d, "10.0.0.1", "10.0.0.2", "*") }
+func (d generator) op() kmsg.ACLOperation     { return kmsg.ACLOperation(2 + d.IntN(13)) }
+func (d generator) typ() kmsg.ACLResourceType { return kmsg.ACLResourceType(2 + d.IntN(2)) }
 
-func (d drawn) lists() map[Pattern][]Entry {
+func (d generator) lists() map[Pattern][]Entry {
 	lists := map[Pattern][]Entry{}
 	for range d.IntN(8) {
 		p := Pattern{Type: d.typ(), Name: d.name(), Prefixed: d.IntN(3) == 0}
@@ -33,7 +33,7 @@ func (d drawn) lists() map[Pattern][]Entry {
 }
 
 // referenceAllowed decides by scanning every ACL.
-func judged(p *Policy, lists map[Pattern][]Entry, c Client, op kmsg.ACLOperation, typ kmsg.ACLResourceType, name string) bool {
+func referenceAllowed(p *Policy, lists map[Pattern][]Entry, c Client, op kmsg.ACLOperation, typ kmsg.ACLResourceType, name string) bool {
 	implied := map[kmsg.ACLOperation]string{kmsg.ACLOperationDescribe: "READ WRITE DELETE ALTER", kmsg.ACLOperationDescribeConfigs: "ALTER_CONFIGS"}[op]
 	found, yes, no := false, false, false
 	for about, entries := range lists {
@@ -56,9 +56,9 @@ func judged(p *Policy, lists map[Pattern][]Entry, c Client, op kmsg.ACLOperation
 	return !no && (yes || !found && p.Open)
 }
 
-func TestDecisionsAreThoseOfAPlainReading(t *testing.T) {
+func TestDecisionsMatchReference(t *testing.T) {
 	seed := testtool.Seed(t)
-	d := drawn{rand.New(rand.NewPCG(seed, 0))}
+	d := generator{rand.New(rand.NewPCG(seed, 0))}
 	allowed := 0
 	const rounds = 100_000
 	for range rounds {
@@ -67,7 +67,7 @@ func TestDecisionsAreThoseOfAPlainReading(t *testing.T) {
 		c := Client{draw(d, "User:ann", "User:bob"), draw(d, "10.0.0.1", "10.0.0.2")}
 		op, typ, name := d.op(), d.typ(), draw(d, "a", "ab", "abc", "abcd", "b", "c")
 		r := NewRules(maps.Clone(lists))
-		got, want := p.Allowed(r, c, op, typ, name), judged(&p, lists, c, op, typ, name)
+		got, want := p.Allowed(r, c, op, typ, name), referenceAllowed(&p, lists, c, op, typ, name)
 		if got != want {
 			t.Fatalf("Allowed(%+v, %s, %s, %s) = %v, with %+v and\n%+v", c, op, typ, name, got, p, lists)
 		}
@@ -105,8 +105,8 @@ func TestAllowedSomewhere(t *testing.T) {
 	}
 }
 
-func TestZnodesAreReadAsWritten(t *testing.T) {
-	d := drawn{rand.New(rand.NewPCG(1, 1))}
+func TestZnodeEncodingRoundTrip(t *testing.T) {
+	d := generator{rand.New(rand.NewPCG(1, 1))}
 	for range 1000 {
 		for p, want := range d.lists() {
 			got, err := Decode(Encode(want))
@@ -138,7 +138,7 @@ func FuzzDecode(f *testing.F) {
 }
 
 // ACLs migrated from Kafka spell IPv6 addresses as Java does. A deny must match in any spelling.
-func TestAddressesCountHoweverTheyAreWritten(t *testing.T) {
+func TestIPv6SpellingsMatch(t *testing.T) {
 	for _, c := range []struct {
 		listed, client string
 		same           bool

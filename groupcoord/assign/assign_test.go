@@ -25,7 +25,7 @@ func TestAssignors(t *testing.T) {
 			}
 		}
 		same := rapid.Bool().Draw(rt, "same")
-		var seats []Member
+		var members []Member
 		for i := range rapid.IntRange(1, 6).Draw(rt, "members") {
 			s := Member{ID: fmt.Sprintf("m%d", i), Topics: topics}
 			if !same {
@@ -36,19 +36,19 @@ func TestAssignors(t *testing.T) {
 					}
 				}
 			}
-			seats = append(seats, s)
+			members = append(members, s)
 		}
 		assignor := rapid.SampledFrom(Assignors).Draw(rt, "assignor")
-		got := Partitions(assignor, seats, partitions)
-		checkAssigned(rt, seats, partitions, got, assignor == Uniform && same)
+		got := Partitions(assignor, members, partitions)
+		checkAssigned(rt, members, partitions, got, assignor == Uniform && same)
 		if assignor != Uniform || !same {
 			return
 		}
-		for i := range seats {
-			seats[i].Has = got[seats[i].ID]
+		for i := range members {
+			members[i].Has = got[members[i].ID]
 		}
-		gone := rapid.IntRange(0, len(seats)-1).Draw(rt, "gone")
-		left := slices.Delete(slices.Clone(seats), gone, gone+1)
+		gone := rapid.IntRange(0, len(members)-1).Draw(rt, "gone")
+		left := slices.Delete(slices.Clone(members), gone, gone+1)
 		if len(left) == 0 {
 			return
 		}
@@ -64,10 +64,10 @@ func TestAssignors(t *testing.T) {
 	})
 }
 
-func checkAssigned(rt *rapid.T, seats []Member, partitions map[id.TopicID][]int32, got map[string]state.PartitionSet, even bool) {
+func checkAssigned(rt *rapid.T, members []Member, partitions map[id.TopicID][]int32, got map[string]state.PartitionSet, even bool) {
 	owner := map[state.TopicIDPartition]string{}
 	least, most := 1<<30, 0
-	for _, s := range seats {
+	for _, s := range members {
 		n := 0
 		got[s.ID].Each(func(p state.TopicIDPartition, _ int32) {
 			n++
@@ -79,7 +79,7 @@ func checkAssigned(rt *rapid.T, seats []Member, partitions map[id.TopicID][]int3
 		least, most = min(least, n), max(most, n)
 	}
 	for t, ns := range partitions {
-		read := slices.ContainsFunc(seats, func(s Member) bool { return slices.Contains(s.Topics, t) })
+		read := slices.ContainsFunc(members, func(s Member) bool { return slices.Contains(s.Topics, t) })
 		for _, n := range ns {
 			if read && owner[state.TopicIDPartition{Topic: t, Partition: n}] == "" {
 				rt.Fatalf("%v-%d is unassigned", t, n)

@@ -37,9 +37,9 @@ func (c *Protocol) Plan(g *group.Group) {
 		}
 	}
 	c.Explain(g)
-	tell := d.Replies
+	replies := d.Replies
 	d.Replies, d.NewEpoch = nil, nil
-	for _, t := range tell {
+	for _, t := range replies {
 		c.Tell(g, t)
 	}
 }

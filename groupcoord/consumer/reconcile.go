@@ -7,11 +7,11 @@ import (
 )
 
 // advance reconciles a member and updates its revocation timer.
-func (c *Protocol) advance(g *group.Group, m *state.Member, owned state.PartitionSet, heard bool) *state.Member {
+func (c *Protocol) advance(g *group.Group, m *state.Member, owned state.PartitionSet, reported bool) *state.Member {
 	if group.Reconciled(g.Current(), m) {
 		return m
 	}
-	cm := reconcile(m.Consumer, g.Current().Generation, owned, heard, c.Free(g))
+	cm := reconcile(m.Consumer, g.Current().Generation, owned, reported, c.Free(g))
 	if cm == m.Consumer {
 		return m
 	}
@@ -49,13 +49,13 @@ func (c *Protocol) Free(g *group.Group) func(state.TopicIDPartition) bool {
 // reconcile moves a member one step toward its target (Kafka's CurrentAssignmentBuilder). It
 // receives free partitions only after it has acknowledged its revocations.
 //
-// epoch is the group epoch. owned is what the member reports owning, and is valid only if heard is
+// epoch is the group epoch. owned is what the member reports owning, and is valid only if reported is
 // set. reconcile returns m itself if nothing changes.
-func reconcile(m *state.ConsumerMember, epoch int32, owned state.PartitionSet, heard bool, free func(state.TopicIDPartition) bool) *state.ConsumerMember {
+func reconcile(m *state.ConsumerMember, epoch int32, owned state.PartitionSet, reported bool, free func(state.TopicIDPartition) bool) *state.ConsumerMember {
 	switch {
 	case m.State == state.MemberStable && m.Epoch == epoch:
 		return m
-	case m.State == state.MemberUnrevoked && stillOwns(m.Revoking, owned, heard):
+	case m.State == state.MemberUnrevoked && stillOwns(m.Revoking, owned, reported):
 		return m
 	}
 	var kept, revoking, coming state.PartitionSetBuilder
@@ -78,7 +78,7 @@ func reconcile(m *state.ConsumerMember, epoch int32, owned state.PartitionSet, h
 		}
 	})
 	n := *m
-	if r := revoking.Set(); len(r) > 0 && stillOwns(r, owned, heard) {
+	if r := revoking.Set(); len(r) > 0 && stillOwns(r, owned, reported) {
 		n.Previous, n.State, n.Assigned, n.Revoking = m.Epoch, state.MemberUnrevoked, kept.Set(), r
 		return &n
 	}
@@ -94,8 +94,8 @@ func reconcile(m *state.ConsumerMember, epoch int32, owned state.PartitionSet, h
 }
 
 // stillOwns reports whether a member may still be consuming any of ps.
-func stillOwns(ps, owned state.PartitionSet, heard bool) bool {
-	if !heard {
+func stillOwns(ps, owned state.PartitionSet, reported bool) bool {
+	if !reported {
 		return true
 	}
 	still := false

@@ -23,7 +23,7 @@ import (
 func TestRegexesMatchOnlyAuthorizedTopics(t *testing.T) {
 	const grant = "/kafka-acl/Topic/secret"
 	granted := func(v *state.View) bool { _, ok := v.Znode(grant); return ok }
-	s := newStory(t, core.Config{InitialDelay: -1, Settle: -1, Sees: func(v *state.View, who acl.Client) func(string) bool {
+	s := newConsumerScript(t, core.Config{InitialDelay: -1, Settle: -1, Sees: func(v *state.View, who acl.Client) func(string) bool {
 		return func(topic string) bool { return topic != "secret" || who.Principal == "User:a" || granted(v) }
 	}})
 	s.grow("open", 2)
@@ -45,7 +45,7 @@ func TestRegexesMatchOnlyAuthorizedTopics(t *testing.T) {
 			s.advance(400 * time.Millisecond) // often enough that the coordinator never idles
 		}
 		if got := []string{s.text(s.owns["a"]), s.text(s.owns["b"])}; !slices.Equal(got, []string{a, b}) {
-			t.Errorf("%s: a and b have %q, want %q and %q\n%s", when, got, a, b, s.said())
+			t.Errorf("%s: a and b have %q, want %q and %q\n%s", when, got, a, b, s.takeOutput())
 		}
 	}
 	settled("b may not see one topic", "secret:0,1,2,3", "open:0,1")
@@ -60,7 +60,7 @@ func TestRegexesMatchOnlyAuthorizedTopics(t *testing.T) {
 // Each lookup may parse all ACLs while every group waits, so it must not be repeated per topic.
 func TestACLsAreLookedUpOnceForAllTopics(t *testing.T) {
 	looked := 0
-	s := newStory(t, core.Config{InitialDelay: -1, Settle: -1, Sees: func(*state.View, acl.Client) func(string) bool {
+	s := newConsumerScript(t, core.Config{InitialDelay: -1, Settle: -1, Sees: func(*state.View, acl.Client) func(string) bool {
 		looked++
 		return func(string) bool { return true }
 	}})
@@ -86,8 +86,8 @@ func seesNoSecret(_ *state.View, who acl.Client) func(string) bool {
 }
 
 // Rejecting a costly regex must not reveal hidden topics, even if an authorized client used the same one.
-func TestCostTellsNothingOfHiddenTopics(t *testing.T) {
-	s := newLargeWith(t, core.Config{Sees: seesNoSecret}, "", state.PartsLevel)
+func TestRegexCostRevealsNoHiddenTopics(t *testing.T) {
+	s := newLargeGroupWith(t, core.Config{Sees: seesNoSecret}, "", state.PartsLevel)
 	s.grow("open", 1)
 	s.grow("secret-topic", 1)
 	expression := costlyFor("sec")
@@ -98,7 +98,7 @@ func TestCostTellsNothingOfHiddenTopics(t *testing.T) {
 		req.Version, req.Group, req.MemberID, req.RebalanceTimeoutMillis = 1, "g", name, 60_000
 		req.SubscribedTopicRegex, req.Topics = &expression, []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 		s.kafka(name, req)
-		if code := s.joined[name].(*kmsg.ConsumerGroupHeartbeatResponse).ErrorCode; code != want {
+		if code := s.responses[name].(*kmsg.ConsumerGroupHeartbeatResponse).ErrorCode; code != want {
 			t.Errorf("%s got %s", name, errName(code))
 		}
 	}
@@ -106,7 +106,7 @@ func TestCostTellsNothingOfHiddenTopics(t *testing.T) {
 
 // The permissions of ZooKeeper-based consumers may be unknown. With an authorizer, the cost of
 // their filters therefore causes no rejection.
-func TestCostOfOldConsumersTellsNothingOfHiddenTopics(t *testing.T) {
+func TestFilterCostRevealsNoHiddenTopics(t *testing.T) {
 	for _, hides := range []bool{false, true} {
 		w := newMixedGroup(t)
 		if w.check = func() {}; hides {
@@ -148,17 +148,17 @@ func (w *mixedGroup) hide(known bool, topics ...string) {
 
 // A placeholder must not subscribe to a hidden topic: that would leak its name, fail the old
 // consumers' rebalance and shift their round-robin assignment.
-func TestFiltersInMixedGroupsMeanNoHiddenTopics(t *testing.T) {
-	for _, deals := range predict.AnyAssignor.List() {
+func TestPlaceholdersOmitHiddenTopics(t *testing.T) {
+	for _, assignor := range predict.AnyAssignor.List() {
 		for _, known := range []bool{false, true} {
-			t.Run(fmt.Sprintf("%s, known %t", deals, known), func(t *testing.T) {
+			t.Run(fmt.Sprintf("%s, known %t", assignor, known), func(t *testing.T) {
 				w := newMixedGroup(t)
 				w.hide(known, "a-secret", "z-secret")
 				for _, name := range []string{"a-secret", "open", "z-secret"} {
 					w.topic(name, 7)
 				}
 				old := w.add("g_x", state.DialectJVM, "~.*")
-				old.deals = deals
+				old.assignor = assignor
 				old.start()
 				w.pass(3 * time.Second)
 				m := w.consumer("M1", "open")
@@ -167,7 +167,7 @@ func TestFiltersInMixedGroupsMeanNoHiddenTopics(t *testing.T) {
 				}
 				m.start()
 				w.pass(20 * time.Second)
-				if got := w.read(); strings.Contains(got, "nobody") || !w.steady() || w.failures > 0 || len(old.owned) == 0 || len(old.owned) == 7 {
+				if got := w.assignments(); strings.Contains(got, "nobody") || !w.steady() || w.failures > 0 || len(old.owned) == 0 || len(old.owned) == 7 {
 					t.Errorf("%s, %d attempts failed\n%s", got, w.failures, w.out.String())
 				}
 			})

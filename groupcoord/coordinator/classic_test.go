@@ -28,7 +28,7 @@ var update = flag.Bool("update", false, "rewrite the expected output of the scri
 
 // harness drives a Coordinator on the real metadata state machine with a manual clock. Proposals
 // are applied immediately, or queued until release if hold is set.
-type stage struct {
+type harness struct {
 	t           testing.TB
 	cfg         core.Config
 	s           *state.State
@@ -63,8 +63,8 @@ type gateUse struct {
 	total time.Duration
 }
 
-func newStage(t testing.TB, cfg core.Config) *stage {
-	s := &stage{t: t, cfg: cfg, s: state.New(), term: 1, entry: 1 << 20, open: map[core.RequestID]core.Request{}, names: map[core.RequestID]string{}, asked: map[core.RequestID]time.Duration{},
+func newHarness(t testing.TB, cfg core.Config) *harness {
+	s := &harness{t: t, cfg: cfg, s: state.New(), term: 1, entry: 1 << 20, open: map[core.RequestID]core.Request{}, names: map[core.RequestID]string{}, asked: map[core.RequestID]time.Duration{},
 		members: map[string]string{}, gens: map[string]int32{}, counted: map[string]int{}, gates: map[state.Gate]gateUse{}}
 	s.apply(&pb.Command{Body: &pb.Command_Bootstrap{Bootstrap: &pb.Bootstrap{ClusterId: "c", Level: 1}}})
 	s.coordinator = New(cfg)
@@ -72,7 +72,7 @@ func newStage(t testing.TB, cfg core.Config) *stage {
 	return s
 }
 
-func (s *stage) apply(c *pb.Command) *pb.Result {
+func (s *harness) apply(c *pb.Command) *pb.Result {
 	c = proto.Clone(c).(*pb.Command)
 	c.Version = state.CommandVersion
 	b, err := proto.Marshal(&pb.Entry{Commands: []*pb.Command{c}})
@@ -91,7 +91,7 @@ func (s *stage) apply(c *pb.Command) *pb.Result {
 }
 
 // waits reports whether a client has a pending request.
-func (s *stage) waits(name string) bool {
+func (s *harness) waits(name string) bool {
 	for r := range s.open {
 		if s.names[r] == name {
 			return true
@@ -100,12 +100,12 @@ func (s *stage) waits(name string) bool {
 	return false
 }
 
-func (s *stage) row() *state.Group {
+func (s *harness) row() *state.Group {
 	g, _ := s.s.View().Group("g")
 	return g
 }
 
-func (s *stage) act(acts []core.Action) {
+func (s *harness) act(acts []core.Action) {
 	for _, a := range acts {
 		if a.Count != nil && a.Count.Gate == "" {
 			s.counted[a.Count.Kind+" "+a.Count.Reason]++
@@ -138,7 +138,7 @@ func (s *stage) act(acts []core.Action) {
 	}
 }
 
-func (s *stage) settle(a core.Action) {
+func (s *harness) settle(a core.Action) {
 	res := &pb.Result{Code: pb.Code_STALE_TERM}
 	coordinator := s.coordinator
 	switch s.lose {
@@ -153,7 +153,7 @@ func (s *stage) settle(a core.Action) {
 }
 
 // propose applies a command as raftmeta does: a large one is split if the feature level allows it.
-func (s *stage) propose(c *pb.Command) (res *pb.Result) {
+func (s *harness) propose(c *pb.Command) (res *pb.Result) {
 	if proto.Size(c) <= s.entry {
 		return s.apply(c)
 	}
@@ -173,7 +173,7 @@ func (s *stage) propose(c *pb.Command) (res *pb.Result) {
 	return res
 }
 
-func (s *stage) release() {
+func (s *harness) release() {
 	held := s.held
 	s.hold, s.held = false, nil
 	for _, a := range held {
@@ -181,7 +181,7 @@ func (s *stage) release() {
 	}
 }
 
-func (s *stage) expire() {
+func (s *harness) expire() {
 	for range 100 {
 		at, ok := s.coordinator.Deadline()
 		if !ok || at > s.now-s.start {
@@ -193,7 +193,7 @@ func (s *stage) expire() {
 }
 
 // advance moves the clock, with a stop at every deadline.
-func (s *stage) advance(d time.Duration) {
+func (s *harness) advance(d time.Duration) {
 	end := s.now + d
 	for {
 		at, ok := s.coordinator.Deadline()
@@ -207,7 +207,7 @@ func (s *stage) advance(d time.Duration) {
 }
 
 // failover starts a new term and retries the pending requests.
-func (s *stage) failover() {
+func (s *harness) failover() {
 	s.hold, s.held = false, nil
 	s.term++
 	s.start = s.now
@@ -227,7 +227,7 @@ func (s *stage) failover() {
 	}
 }
 
-func (s *stage) ask(name string, r core.Request) core.RequestID {
+func (s *harness) ask(name string, r core.Request) core.RequestID {
 	s.next++
 	r.ID = s.next
 	s.open[r.ID], s.names[r.ID], s.asked[r.ID] = r, name, s.now
@@ -236,14 +236,14 @@ func (s *stage) ask(name string, r core.Request) core.RequestID {
 }
 
 // commitAs applies a commit and then notifies the coordinator, as a broker does.
-func (s *stage) commitAs(name string, c *pb.CommitOffsets) {
+func (s *harness) commitAs(name string, c *pb.CommitOffsets) {
 	r := core.Request{Command: &pb.Command{Term: uint64(s.term), Body: &pb.Command_CommitOffsets{CommitOffsets: c}}}
 	res := s.apply(r.Command)
 	s.act(s.coordinator.Committed(s.s.View(), c.Group, c.Member, res, s.now-s.start))
 	s.reply(name, r, core.Action{Reply: res})
 }
 
-func (s *stage) kafka(name string, body kmsg.Request) core.RequestID {
+func (s *harness) kafka(name string, body kmsg.Request) core.RequestID {
 	s.nonces++
 	return s.ask(name, core.Request{Kafka: &core.KafkaRequest{Body: body, ClientID: name, Client: acl.Client{Principal: "User:" + name, Host: "h"}, Nonce: strconv.Itoa(s.nonces)}})
 }
@@ -255,7 +255,7 @@ func errName(code int16) string {
 	return kerr.TypedErrorForCode(code).Message
 }
 
-func (s *stage) reply(name string, r core.Request, a core.Action) {
+func (s *harness) reply(name string, r core.Request, a core.Action) {
 	if s.onReply != nil {
 		s.onReply(name, r, a.Answer, a.Reply)
 	}
@@ -304,8 +304,8 @@ func (s *stage) reply(name string, r core.Request, a core.Action) {
 
 // line is one line of a script: a command, a client name and key=value arguments.
 type line struct {
-	verb, name string
-	kv         map[string]string
+	command, name string
+	kv            map[string]string
 }
 
 func parse(text string) line {
@@ -315,7 +315,7 @@ func parse(text string) line {
 		case ok:
 			l.kv[k] = v
 		case i == 0:
-			l.verb = f
+			l.command = f
 		default:
 			l.name = f
 		}
@@ -345,17 +345,17 @@ func (l line) instance() *string {
 	return nil
 }
 
-func (s *stage) member(l line) string {
+func (s *harness) member(l line) string {
 	if v, ok := l.kv["id"]; ok {
 		return strings.TrimPrefix(v, "-")
 	}
 	return s.members[l.name]
 }
 
-func (s *stage) generation(l line) int32 { return int32(l.num("gen", int(s.gens[l.name]))) }
+func (s *harness) generation(l line) int32 { return int32(l.num("gen", int(s.gens[l.name]))) }
 
-func (s *stage) tell(l line) {
-	switch l.verb {
+func (s *harness) exec(l line) {
+	switch l.command {
 	case "join":
 		req := kmsg.NewPtrJoinGroupRequest()
 		req.Version = int16(l.num("v", 5))
@@ -466,13 +466,13 @@ func (s *stage) tell(l line) {
 	case "forget":
 		delete(s.members, l.name)
 	default:
-		s.t.Fatalf("unknown command %q", l.verb)
+		s.t.Fatalf("unknown command %q", l.command)
 	}
 }
 
 // runScripts runs golden files of commands, each followed by its expected output on lines that
 // start with ">". begin receives the file's text and returns a function that executes one command.
-func stories(t *testing.T, pattern string, begin func(t *testing.T, text string) func(line) string) {
+func runScripts(t *testing.T, pattern string, begin func(t *testing.T, text string) func(line) string) {
 	files, err := filepath.Glob(pattern)
 	if err != nil || len(files) == 0 {
 		t.Fatal(files, err)
@@ -483,7 +483,7 @@ func stories(t *testing.T, pattern string, begin func(t *testing.T, text string)
 			if err != nil {
 				t.Fatal(err)
 			}
-			tell := begin(t, string(want))
+			exec := begin(t, string(want))
 			var got strings.Builder
 			for _, text := range strings.Split(strings.TrimSuffix(string(want), "\n"), "\n") {
 				if strings.HasPrefix(text, ">") {
@@ -491,7 +491,7 @@ func stories(t *testing.T, pattern string, begin func(t *testing.T, text string)
 				}
 				got.WriteString(text + "\n")
 				if text != "" && text[0] != '#' {
-					got.WriteString(tell(parse(text)))
+					got.WriteString(exec(parse(text)))
 				}
 			}
 			if *update {
@@ -508,13 +508,13 @@ func stories(t *testing.T, pattern string, begin func(t *testing.T, text string)
 }
 
 // takeOutput returns and clears the transcript.
-func (s *stage) said() string {
+func (s *harness) takeOutput() string {
 	defer s.out.Reset()
 	return s.out.String()
 }
 
-func TestStories(t *testing.T) {
-	stories(t, "testdata/classic/*.txt", func(t *testing.T, text string) func(line) string {
+func TestClassicScripts(t *testing.T) {
+	runScripts(t, "testdata/classic/*.txt", func(t *testing.T, text string) func(line) string {
 		cfg := core.Config{InitialDelay: -1}
 		if strings.Contains(text, "# initial delay") {
 			cfg.InitialDelay = 3 * time.Second
@@ -522,14 +522,14 @@ func TestStories(t *testing.T) {
 		if strings.Contains(text, "# at most two members") {
 			cfg.MaxSize = 2
 		}
-		s := newStage(t, cfg)
-		return func(l line) string { s.tell(l); return s.said() }
+		s := newHarness(t, cfg)
+		return func(l line) string { s.exec(l); return s.takeOutput() }
 	})
 }
 
 // A member whose metadata exceeds the group's limit is rejected with a reason. Others are unaffected.
-func TestMembersThatTellTooMuch(t *testing.T) {
-	s := newStage(t, core.Config{InitialDelay: -1})
+func TestOversizedMemberMetadata(t *testing.T) {
+	s := newHarness(t, core.Config{InitialDelay: -1})
 	join := func(name string, kib int) {
 		req := kmsg.NewPtrJoinGroupRequest()
 		req.Version, req.Group, req.MemberID, req.ProtocolType = 2, "g", s.members[name], "consumer"
@@ -539,15 +539,15 @@ func TestMembersThatTellTooMuch(t *testing.T) {
 	}
 	join("huge", 769)
 	join("a", 300)
-	s.tell(parse("sync a assign=a:0"))
+	s.exec(parse("sync a assign=a:0"))
 	join("b", 300)
 	join("c", 300)
 	join("a", 300)
 	join("a", 600) // an existing member cannot grow either
-	s.tell(parse("sync a assign=a:0,b:1"))
-	said := s.said()
+	s.exec(parse("sync a assign=a:0,b:1"))
+	output := s.takeOutput()
 	for _, name := range []string{"huge", "c", "a"} {
-		if !strings.Contains(said, "> "+name+" join: GROUP_MAX_SIZE_REACHED") {
+		if !strings.Contains(output, "> "+name+" join: GROUP_MAX_SIZE_REACHED") {
 			t.Errorf("%s was not refused", name)
 		}
 	}
@@ -561,13 +561,13 @@ func TestMembersThatTellTooMuch(t *testing.T) {
 
 // Each rebalance is counted once, by group type and cause.
 func TestRebalancesAreCounted(t *testing.T) {
-	s := newStory(t, core.Config{InitialDelay: -1, Settle: -1})
+	s := newConsumerScript(t, core.Config{InitialDelay: -1, Settle: -1})
 	s.grow("t", 2)
 	for _, text := range []string{"enter d", "enter d", "sync d", "beat c reads=t", "enter d", "sync d", "beat c", "beat c epoch=-1", "enter d", "sync d", "leave d"} {
-		s.tell(parse(text))
+		s.exec(parse(text))
 	}
 	want := map[string]int{"classic join": 1, "consumer join": 1, "classic leave": 2}
 	if !maps.Equal(s.counted, want) {
-		t.Errorf("%v, want %v\n%s", s.counted, want, s.said())
+		t.Errorf("%v, want %v\n%s", s.counted, want, s.takeOutput())
 	}
 }

@@ -20,37 +20,37 @@ import (
 
 // rollingConsumer simulates a consumer that may restart with either the classic or the consumer
 // protocol. It reads its partitions until it has revoked them.
-type reader struct {
+type rollingConsumer struct {
 	name, instance string
 	classic        bool
 	cooperative    bool
 
-	id      string
-	epoch   int32 // or generation
-	phase   phase
-	asked   kmsg.Request
-	full    bool            // the next heartbeat includes all fields
-	told    map[string]bool // latest assignment received, as topic/partition
-	reads   map[string]bool // what it reads now
-	leads   map[string][]string
-	revoked bool
-	leader  bool
-	seen    int // partition count when it last assigned; a change triggers a rejoin
+	id       string
+	epoch    int32 // or generation
+	phase    phase
+	asked    kmsg.Request
+	full     bool            // the next heartbeat includes all fields
+	assigned map[string]bool // latest assignment received, as topic/partition
+	reads    map[string]bool // what it reads now
+	leads    map[string][]string
+	revoked  bool
+	leader   bool
+	seen     int // partition count when it last assigned; a change triggers a rejoin
 }
 
-func (x *reader) reset() {
-	x.epoch, x.phase, x.told, x.reads, x.full, x.asked, x.leads = 0, isIdle, nil, map[string]bool{}, true, nil, nil
+func (x *rollingConsumer) reset() {
+	x.epoch, x.phase, x.assigned, x.reads, x.full, x.asked, x.leads = 0, isIdle, nil, map[string]bool{}, true, nil, nil
 }
 
 // kafkaGroup is a harness with topics and simulated Kafka-protocol consumers.
 type kafkaGroup struct {
-	*stage
+	*harness
 	rt      *rapid.T
-	readers []*reader
+	readers []*rollingConsumer
 	topics  map[string]int32
 	highest int32
 	epochs  map[string]int32 // highest epoch received, by member ID
-	makers  int
+	lastID  int
 }
 
 func newKafkaGroup(t *testing.T, rt *rapid.T) *kafkaGroup {
@@ -58,13 +58,13 @@ func newKafkaGroup(t *testing.T, rt *rapid.T) *kafkaGroup {
 	if rapid.Bool().Draw(rt, "settle") {
 		cfg.Settle = 0
 	}
-	f := &kafkaGroup{stage: newStage(t, cfg), rt: rt, topics: map[string]int32{}, epochs: map[string]int32{}}
-	f.onReply = f.hear
+	f := &kafkaGroup{harness: newHarness(t, cfg), rt: rt, topics: map[string]int32{}, epochs: map[string]int32{}}
+	f.onReply = f.receive
 	f.broker()
 	f.grow("t", int32(rapid.IntRange(1, 6).Draw(rt, "partitions")))
 	cooperative := rapid.Bool().Draw(rt, "cooperative")
 	for i := range rapid.IntRange(1, 5).Draw(rt, "readers") {
-		x := &reader{name: string(rune('a' + i)), cooperative: cooperative, classic: rapid.Bool().Draw(rt, "classic")}
+		x := &rollingConsumer{name: string(rune('a' + i)), cooperative: cooperative, classic: rapid.Bool().Draw(rt, "classic")}
 		if rapid.IntRange(0, 3).Draw(rt, "static") == 0 {
 			x.instance = "i" + x.name
 		}
@@ -75,12 +75,12 @@ func newKafkaGroup(t *testing.T, rt *rapid.T) *kafkaGroup {
 	return f
 }
 
-func (f *kafkaGroup) newID(x *reader) string {
+func (f *kafkaGroup) newID(x *rollingConsumer) string {
 	if x.classic {
 		return ""
 	}
-	f.makers++
-	return fmt.Sprintf("%s~%d", x.name, f.makers)
+	f.lastID++
+	return fmt.Sprintf("%s~%d", x.name, f.lastID)
 }
 
 // grow makes a topic or adds partitions to it.
@@ -101,14 +101,14 @@ func (f *kafkaGroup) grow(topic string, n int32) {
 	f.topics[topic] = n
 }
 
-func (s *stage) must(c *pb.Command) {
+func (s *harness) must(c *pb.Command) {
 	if r := s.apply(c); r.Code != pb.Code_OK {
 		s.t.Fatalf("%v: %v %s", c, r.Code, r.Text)
 	}
 }
 
 // broker registers broker 1.
-func (s *stage) broker() {
+func (s *harness) broker() {
 	s.must(&pb.Command{Body: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{DirectoryId: "d", Nonce: "n", WantedId: 1, MinLevel: 1, MaxLevel: 1,
 		Endpoints: []*pb.Endpoint{{Listener: "PLAINTEXT", Host: "h", Port: 1}}}}})
 }
@@ -136,7 +136,7 @@ func split(set map[string]bool) map[string][]int32 {
 	return out
 }
 
-func (f *kafkaGroup) do(x *reader) {
+func (f *kafkaGroup) do(x *rollingConsumer) {
 	switch {
 	case !x.classic:
 		f.beat(x)
@@ -152,7 +152,7 @@ func (f *kafkaGroup) do(x *reader) {
 			return
 		}
 		req := kmsg.NewPtrHeartbeatRequest()
-		req.Version, req.Group, req.MemberID, req.InstanceID, req.Generation = 4, "g", x.id, x.in(), x.epoch
+		req.Version, req.Group, req.MemberID, req.InstanceID, req.Generation = 4, "g", x.id, x.instanceID(), x.epoch
 		x.asked = req
 		f.kafka(x.name, req)
 	}
@@ -165,7 +165,7 @@ func (f *kafkaGroup) all() (n int) {
 	return n
 }
 
-func (x *reader) in() *string {
+func (x *rollingConsumer) instanceID() *string {
 	if x.instance == "" {
 		return nil
 	}
@@ -173,22 +173,22 @@ func (x *reader) in() *string {
 }
 
 // settle makes a consumer adopt its latest assignment.
-func (f *kafkaGroup) settle(x *reader) {
-	if x.told != nil {
+func (f *kafkaGroup) settle(x *rollingConsumer) {
+	if x.assigned != nil {
 		x.reads = map[string]bool{}
-		for k := range x.told {
+		for k := range x.assigned {
 			x.reads[k] = true
 		}
 	}
 }
 
-func (f *kafkaGroup) beat(x *reader) {
+func (f *kafkaGroup) beat(x *rollingConsumer) {
 	if x.asked != nil {
 		return // one request at a time
 	}
 	req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 	req.Version, req.Group, req.MemberID, req.MemberEpoch, req.RebalanceTimeoutMillis = 1, "g", x.id, x.epoch, -1
-	req.InstanceID = x.in()
+	req.InstanceID = x.instanceID()
 	if x.epoch != 0 {
 		f.settle(x)
 	}
@@ -209,9 +209,9 @@ func (f *kafkaGroup) beat(x *reader) {
 	f.kafka(x.name, req)
 }
 
-func (f *kafkaGroup) join(x *reader) {
+func (f *kafkaGroup) join(x *rollingConsumer) {
 	req := kmsg.NewPtrJoinGroupRequest()
-	req.Version, req.Group, req.MemberID, req.InstanceID, req.ProtocolType = 9, "g", x.id, x.in(), "consumer"
+	req.Version, req.Group, req.MemberID, req.InstanceID, req.ProtocolType = 9, "g", x.id, x.instanceID(), "consumer"
 	req.SessionTimeoutMillis, req.RebalanceTimeoutMillis = 10_000, 60_000
 	meta := kmsg.NewConsumerMemberMetadata()
 	meta.Version, meta.Topics, meta.Generation = 3, []string{"t", "u"}, x.epoch
@@ -224,15 +224,15 @@ func (f *kafkaGroup) join(x *reader) {
 	} else {
 		x.reads = map[string]bool{} // an eager member gives everything up first
 	}
-	x.told = nil
+	x.assigned = nil
 	req.Protocols = []kmsg.JoinGroupRequestProtocol{{Name: protocol, Metadata: meta.AppendTo(nil)}}
 	x.phase, x.asked = isJoining, req
 	f.kafka(x.name, req)
 }
 
-func (f *kafkaGroup) sync(x *reader) {
+func (f *kafkaGroup) sync(x *rollingConsumer) {
 	req := kmsg.NewPtrSyncGroupRequest()
-	req.Version, req.Group, req.MemberID, req.InstanceID, req.Generation = 5, "g", x.id, x.in(), x.epoch
+	req.Version, req.Group, req.MemberID, req.InstanceID, req.Generation = 5, "g", x.id, x.instanceID(), x.epoch
 	for m, ps := range x.leads {
 		a := kmsg.NewConsumerMemberAssignment()
 		set := map[string]bool{}
@@ -249,7 +249,7 @@ func (f *kafkaGroup) sync(x *reader) {
 }
 
 // lead assigns round-robin. A cooperative leader withholds partitions that another member still owns.
-func (f *kafkaGroup) lead(x *reader, members []kmsg.JoinGroupResponseMember) {
+func (f *kafkaGroup) lead(x *rollingConsumer, members []kmsg.JoinGroupResponseMember) {
 	owner, all := map[string]string{}, []string{}
 	for _, m := range members {
 		var meta kmsg.ConsumerMemberMetadata
@@ -284,7 +284,7 @@ func (f *kafkaGroup) lead(x *reader, members []kmsg.JoinGroupResponseMember) {
 }
 
 // handleError reacts to an error code as a client would, and reports whether it is nonzero.
-func (f *kafkaGroup) fault(x *reader, code int16) bool {
+func (f *kafkaGroup) handleError(x *rollingConsumer, code int16) bool {
 	switch code {
 	case 0:
 		return false
@@ -309,8 +309,8 @@ func (f *kafkaGroup) fault(x *reader, code int16) bool {
 	return true
 }
 
-func (f *kafkaGroup) hear(name string, r core.Request, resp kmsg.Response, _ *pb.Result) {
-	i := slices.IndexFunc(f.readers, func(x *reader) bool { return x.name == name })
+func (f *kafkaGroup) receive(name string, r core.Request, resp kmsg.Response, _ *pb.Result) {
+	i := slices.IndexFunc(f.readers, func(x *rollingConsumer) bool { return x.name == name })
 	if i < 0 || r.Kafka == nil || f.readers[i].asked != r.Kafka.Body {
 		return // sent before a restart
 	}
@@ -318,7 +318,7 @@ func (f *kafkaGroup) hear(name string, r core.Request, resp kmsg.Response, _ *pb
 	x.asked = nil
 	switch resp := resp.(type) {
 	case *kmsg.ConsumerGroupHeartbeatResponse:
-		if f.fault(x, resp.ErrorCode) {
+		if f.handleError(x, resp.ErrorCode) {
 			return
 		}
 		if resp.MemberEpoch < f.epochs[x.id] && resp.MemberEpoch >= 0 {
@@ -327,10 +327,10 @@ func (f *kafkaGroup) hear(name string, r core.Request, resp kmsg.Response, _ *pb
 		x.epoch, x.full = resp.MemberEpoch, false
 		f.epochs[x.id] = x.epoch
 		if resp.Assignment != nil {
-			x.told = map[string]bool{}
+			x.assigned = map[string]bool{}
 			for _, t := range resp.Assignment.Topics {
 				for _, n := range t.Partitions {
-					x.told[key(f.name(t.TopicID), n)] = true
+					x.assigned[key(f.name(t.TopicID), n)] = true
 				}
 			}
 		}
@@ -338,7 +338,7 @@ func (f *kafkaGroup) hear(name string, r core.Request, resp kmsg.Response, _ *pb
 		if resp.ErrorCode == kerr.MemberIDRequired.Code {
 			x.id = resp.MemberID
 		}
-		if f.fault(x, resp.ErrorCode) {
+		if f.handleError(x, resp.ErrorCode) {
 			return
 		}
 		x.id, x.epoch, x.phase, x.leads = resp.MemberID, resp.Generation, isJoined, nil
@@ -348,25 +348,25 @@ func (f *kafkaGroup) hear(name string, r core.Request, resp kmsg.Response, _ *pb
 			f.lead(x, resp.Members)
 		}
 	case *kmsg.SyncGroupResponse:
-		if f.fault(x, resp.ErrorCode) {
+		if f.handleError(x, resp.ErrorCode) {
 			return
 		}
 		var a kmsg.ConsumerMemberAssignment
 		if len(resp.MemberAssignment) > 0 && a.ReadFrom(resp.MemberAssignment) != nil {
 			f.rt.Fatalf("%s: its assignment does not decode", x.name)
 		}
-		told := map[string]bool{}
+		assigned := map[string]bool{}
 		for _, t := range a.Topics {
 			for _, n := range t.Partitions {
-				told[key(t.Topic, n)] = true
+				assigned[key(t.Topic, n)] = true
 			}
 		}
 		for k := range x.reads {
-			x.revoked = x.revoked || !told[k]
+			x.revoked = x.revoked || !assigned[k]
 		}
-		x.told, x.phase = told, isStable
+		x.assigned, x.phase = assigned, isStable
 	case *kmsg.HeartbeatResponse:
-		f.fault(x, resp.ErrorCode)
+		f.handleError(x, resp.ErrorCode)
 	}
 	f.check()
 }
@@ -407,7 +407,7 @@ func (f *kafkaGroup) check() {
 		for k := range x.reads {
 			set[k] = true
 		}
-		for k := range x.told {
+		for k := range x.assigned {
 			set[k] = true
 		}
 		for _, k := range slices.Sorted(maps.Keys(set)) {
@@ -422,15 +422,15 @@ func (f *kafkaGroup) check() {
 	}
 }
 
-func (f *kafkaGroup) fate() {
+func (f *kafkaGroup) randomStep() {
 	x := rapid.SampledFrom(f.readers).Draw(f.rt, "who")
 	switch rapid.IntRange(0, 19).Draw(f.rt, "fate") {
 	case 0: // crash and restart
-		f.tell(line{verb: "cancel", name: x.name})
+		f.exec(line{command: "cancel", name: x.name})
 		x.reset()
 		x.id = f.newID(x)
 	case 1: // restart with the other protocol
-		f.tell(line{verb: "cancel", name: x.name})
+		f.exec(line{command: "cancel", name: x.name})
 		x.reset()
 		x.classic = !x.classic
 		x.id = f.newID(x)
@@ -439,7 +439,7 @@ func (f *kafkaGroup) fate() {
 	case 3:
 		f.failover()
 	case 4:
-		f.stage.hold = true
+		f.harness.hold = true
 	case 5:
 		f.release()
 	case 6:
@@ -449,7 +449,7 @@ func (f *kafkaGroup) fate() {
 	case 8, 9:
 		f.advance(time.Duration(rapid.IntRange(1, 1500).Draw(f.rt, "ms")) * time.Millisecond)
 	case 10: // an answer is lost
-		f.tell(line{verb: "cancel", name: x.name})
+		f.exec(line{command: "cancel", name: x.name})
 		x.full = true
 		if x.asked = nil; x.classic && x.phase != isStable {
 			x.phase = isIdle
@@ -468,16 +468,16 @@ func (f *kafkaGroup) fate() {
 	f.check()
 }
 
-func (f *kafkaGroup) leave(x *reader) {
+func (f *kafkaGroup) leave(x *rollingConsumer) {
 	if x.id == "" || x.phase == isIdle && x.classic || x.asked != nil {
 		return
 	}
 	if x.classic {
 		f.members[x.name] = x.id
-		f.tell(line{verb: "leave", name: x.name, kv: map[string]string{}})
+		f.exec(line{command: "leave", name: x.name, kv: map[string]string{}})
 	} else {
 		req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
-		req.Version, req.Group, req.MemberID, req.MemberEpoch, req.InstanceID = 1, "g", x.id, -1, x.in()
+		req.Version, req.Group, req.MemberID, req.MemberEpoch, req.InstanceID = 1, "g", x.id, -1, x.instanceID()
 		if x.instance != "" && rapid.Bool().Draw(f.rt, "for a while") {
 			req.MemberEpoch = state.StaticLeft
 		}
@@ -493,7 +493,7 @@ func TestConsumerGroups(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		f := newKafkaGroup(t, rt)
 		for range rapid.IntRange(1, 100).Draw(rt, "steps") {
-			f.fate()
+			f.randomStep()
 		}
 		f.release()
 		f.lose = ""

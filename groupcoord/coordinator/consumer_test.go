@@ -20,22 +20,22 @@ import (
 )
 
 // consumerScript runs scripts for consumer groups (KIP-848), tracking each member's epoch and assignment.
-type story struct {
+type consumerScript struct {
 	*kafkaGroup
 	epoch map[string]int32
 	owns  map[string][]kmsg.ConsumerGroupHeartbeatRequestTopic
 }
 
-func newStory(t *testing.T, cfg core.Config) *story {
-	f := &kafkaGroup{stage: newStage(t, cfg), topics: map[string]int32{}, epochs: map[string]int32{}}
+func newConsumerScript(t *testing.T, cfg core.Config) *consumerScript {
+	f := &kafkaGroup{harness: newHarness(t, cfg), topics: map[string]int32{}, epochs: map[string]int32{}}
 	f.broker()
-	s := &story{kafkaGroup: f, epoch: map[string]int32{}, owns: map[string][]kmsg.ConsumerGroupHeartbeatRequestTopic{}}
-	f.onReply = s.heard
+	s := &consumerScript{kafkaGroup: f, epoch: map[string]int32{}, owns: map[string][]kmsg.ConsumerGroupHeartbeatRequestTopic{}}
+	f.onReply = s.receive
 	return s
 }
 
 // text formats partitions as t:0,1;u:2, or - for none.
-func (s *story) text(ps []kmsg.ConsumerGroupHeartbeatRequestTopic) string {
+func (s *consumerScript) text(ps []kmsg.ConsumerGroupHeartbeatRequestTopic) string {
 	var out []string
 	for _, t := range ps {
 		var ns []string
@@ -51,7 +51,7 @@ func (s *story) text(ps []kmsg.ConsumerGroupHeartbeatRequestTopic) string {
 	return strings.Join(out, ";")
 }
 
-func (s *story) read(text string) []kmsg.ConsumerGroupHeartbeatRequestTopic {
+func (s *consumerScript) read(text string) []kmsg.ConsumerGroupHeartbeatRequestTopic {
 	out := []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 	for _, part := range strings.Split(text, ";") {
 		name, ns, ok := strings.Cut(part, ":")
@@ -69,26 +69,26 @@ func (s *story) read(text string) []kmsg.ConsumerGroupHeartbeatRequestTopic {
 	return out
 }
 
-func (s *story) heard(name string, _ core.Request, resp kmsg.Response, _ *pb.Result) {
+func (s *consumerScript) receive(name string, _ core.Request, resp kmsg.Response, _ *pb.Result) {
 	switch resp := resp.(type) {
 	case *kmsg.ConsumerGroupHeartbeatResponse:
 		if resp.ErrorCode != 0 {
 			fmt.Fprintf(&s.out, "> %s: %s\n", name, errName(resp.ErrorCode))
 			return
 		}
-		told := ""
+		assigned := ""
 		if resp.Assignment != nil {
 			var ps []kmsg.ConsumerGroupHeartbeatRequestTopic
 			for _, t := range resp.Assignment.Topics {
 				ps = append(ps, kmsg.ConsumerGroupHeartbeatRequestTopic{TopicID: t.TopicID, Partitions: t.Partitions})
 			}
-			s.owns[name], told = ps, " "+s.text(ps)
+			s.owns[name], assigned = ps, " "+s.text(ps)
 		}
 		s.epoch[name] = resp.MemberEpoch
 		if every := resp.HeartbeatIntervalMillis; every != 1000 && every != 0 {
-			told += fmt.Sprintf(" every %d ms", every)
+			assigned += fmt.Sprintf(" every %d ms", every)
 		}
-		fmt.Fprintf(&s.out, "> %s: epoch %d%s\n", name, resp.MemberEpoch, told)
+		fmt.Fprintf(&s.out, "> %s: epoch %d%s\n", name, resp.MemberEpoch, assigned)
 	case *kmsg.SyncGroupResponse:
 		var a kmsg.ConsumerMemberAssignment
 		if len(resp.MemberAssignment) == 0 || a.ReadFrom(resp.MemberAssignment) != nil {
@@ -115,8 +115,8 @@ func (s *story) heard(name string, _ core.Request, resp kmsg.Response, _ *pb.Res
 //	beat a [reads=t,u] [regex=...] [owns=t:0,1] [epoch=1] [as=instance] [assignor=range]   a heartbeat; owns=told: its latest assignment
 //	enter d reads=t [owns=t:0]   a classic member joins, in version 9
 //	row                    print the group's metadata
-func (s *story) tell(l line) {
-	switch l.verb {
+func (s *consumerScript) exec(l line) {
+	switch l.command {
 	case "topic":
 		s.grow(l.name, int32(l.num("n", 1)))
 	case "unheard":
@@ -143,11 +143,11 @@ func (s *story) tell(l line) {
 	case "row":
 		s.show()
 	default:
-		s.stage.tell(l)
+		s.harness.exec(l)
 	}
 }
 
-func (s *story) beatOnce(l line) {
+func (s *consumerScript) beatOnce(l line) {
 	req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 	req.Version, req.Group, req.MemberID, req.RebalanceTimeoutMillis = 1, "g", l.str("id", l.name), -1
 	req.MemberEpoch = int32(l.num("epoch", int(s.epoch[l.name])))
@@ -174,7 +174,7 @@ func (s *story) beatOnce(l line) {
 	s.kafka(l.name, req)
 }
 
-func (s *story) show() {
+func (s *consumerScript) show() {
 	row := s.row()
 	if row == nil {
 		s.out.WriteString("> no group\n")
@@ -198,8 +198,8 @@ func (s *story) show() {
 }
 
 // See runScripts for the file format.
-func TestConsumerStories(t *testing.T) {
-	stories(t, "testdata/consumer/*.txt", func(t *testing.T, text string) func(line) string {
+func TestConsumerScripts(t *testing.T) {
+	runScripts(t, "testdata/consumer/*.txt", func(t *testing.T, text string) func(line) string {
 		cfg := core.Config{InitialDelay: -1, Settle: -1}
 		if strings.Contains(text, "# members are awaited") {
 			cfg.Settle = 0
@@ -207,8 +207,8 @@ func TestConsumerStories(t *testing.T) {
 		if strings.Contains(text, "# no upgrade") {
 			cfg.Migration = core.MigrateNone
 		}
-		s := newStory(t, cfg)
-		return func(l line) string { s.tell(l); return s.said() }
+		s := newConsumerScript(t, cfg)
+		return func(l line) string { s.exec(l); return s.takeOutput() }
 	})
 }
 
@@ -217,12 +217,12 @@ func TestThirtyMembersSettle(t *testing.T) {
 	for _, classic := range []bool{true, false} {
 		t.Run(fmt.Sprintf("classic %v", classic), func(t *testing.T) {
 			rapid.Check(t, func(rt *rapid.T) {
-				f := &kafkaGroup{stage: newStage(t, core.Config{}), rt: rt, topics: map[string]int32{}, epochs: map[string]int32{}}
-				f.onReply = f.hear
+				f := &kafkaGroup{harness: newHarness(t, core.Config{}), rt: rt, topics: map[string]int32{}, epochs: map[string]int32{}}
+				f.onReply = f.receive
 				f.broker()
 				f.grow("t", 60)
 				for i := range 30 {
-					x := &reader{name: fmt.Sprintf("m%02d", i), classic: classic}
+					x := &rollingConsumer{name: fmt.Sprintf("m%02d", i), classic: classic}
 					x.reset()
 					x.id = f.newID(x)
 					f.readers = append(f.readers, x)
@@ -239,7 +239,7 @@ func TestThirtyMembersSettle(t *testing.T) {
 						rt.Fatalf("not settled after %v: %d members", f.now, len(f.row().Members))
 					}
 					for _, x := range f.readers {
-						if x.asked == nil && (x.phase != isStable || len(x.reads) != len(x.told)) {
+						if x.asked == nil && (x.phase != isStable || len(x.reads) != len(x.assigned)) {
 							f.do(x)
 						}
 					}
@@ -257,12 +257,12 @@ func TestThirtyMembersSettle(t *testing.T) {
 
 // Strings that are invalid UTF-8 or too long for DescribeGroups are rejected before they can break
 // a group update or a response.
-func TestTextsThatNobodyCanBeTold(t *testing.T) {
+func TestInvalidStringsAreRejected(t *testing.T) {
 	long := strings.Repeat("x", state.MaxText+1)
 	for _, bad := range []string{"\xff", long} {
-		s := newStory(t, core.Config{InitialDelay: -1, Settle: -1})
+		s := newConsumerScript(t, core.Config{InitialDelay: -1, Settle: -1})
 		s.grow("t", 1)
-		s.tell(parse("beat a reads=t"))
+		s.exec(parse("beat a reads=t"))
 		beat := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 		beat.Version, beat.Group, beat.MemberID, beat.RebalanceTimeoutMillis = 1, "g", bad, 1000
 		beat.SubscribedTopicNames, beat.Topics = []string{"t"}, []kmsg.ConsumerGroupHeartbeatRequestTopic{}
@@ -294,20 +294,20 @@ func TestTextsThatNobodyCanBeTold(t *testing.T) {
 }
 
 // noOthers offers all partitions to Kafka-protocol members, ignoring ZooKeeper-based owners.
-type alone struct{ looked int } // number of topics examined
+type noOthers struct{ looked int } // number of topics examined
 
-func (a *alone) Partitions(_ string, t *state.Topic) []int32 {
+func (a *noOthers) Partitions(_ string, t *state.Topic) []int32 {
 	a.looked++
 	return state.AllPartitions(t.Partitions)
 }
-func (*alone) Free(string, id.TopicID, int32) bool { return true }
-func (*alone) Refusal(string) string               { return "" }
-func (*alone) Assigns(string) bool                 { return false }
+func (*noOthers) Free(string, id.TopicID, int32) bool { return true }
+func (*noOthers) Refusal(string) string               { return "" }
+func (*noOthers) Assigns(string) bool                 { return false }
 
 // A topic change replans only the groups that subscribe to it, since planning is expensive.
-func TestATopicConcernsItsReaders(t *testing.T) {
-	s := newStory(t, core.Config{InitialDelay: -1, Settle: -1})
-	others := &alone{}
+func TestTopicChangeReplansOnlySubscribers(t *testing.T) {
+	s := newConsumerScript(t, core.Config{InitialDelay: -1, Settle: -1})
+	others := &noOthers{}
 	s.coordinator.Others = others
 	for _, name := range []string{"a1", "a2", "b1"} {
 		s.grow(name, 1)
@@ -333,20 +333,20 @@ func TestATopicConcernsItsReaders(t *testing.T) {
 // A group update that Apply keeps rejecting is retried with back-off, until the member gets
 // COORDINATOR_NOT_AVAILABLE. noOthers provokes that by assigning a partition that has an owner
 // znode.
-func TestARefusedPutIsNotRepeatedForEver(t *testing.T) {
-	s := newStory(t, core.Config{InitialDelay: -1, Settle: -1})
-	s.coordinator.Others = &alone{}
+func TestRejectedUpdateHasBoundedRetries(t *testing.T) {
+	s := newConsumerScript(t, core.Config{InitialDelay: -1, Settle: -1})
+	s.coordinator.Others = &noOthers{}
 	s.grow("t", 1)
 	for _, path := range []string{"/consumers/g", "/consumers/g/owners", "/consumers/g/owners/t", "/consumers/g/owners/t/0"} {
 		s.must(&pb.Command{Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: path, Data: []byte("x-0")}}})
 	}
 	before := s.index
-	s.tell(parse("beat a reads=t"))
+	s.exec(parse("beat a reads=t"))
 	s.advance(5 * time.Second)
 	if tries := int(s.index - before); tries < 2 || tries > 2*maxRetries {
 		t.Errorf("%d puts in 5 s", tries)
 	}
-	if got := s.said(); !strings.Contains(got, "> a: COORDINATOR_NOT_AVAILABLE") {
+	if got := s.takeOutput(); !strings.Contains(got, "> a: COORDINATOR_NOT_AVAILABLE") {
 		t.Errorf("the member got %q", got)
 	}
 }
@@ -366,18 +366,18 @@ func TestSessionsDuringAProcessStall(t *testing.T) {
 		w.pass(5 * time.Second)
 		was, gone := live.id, dead.id
 		dead.kill()
-		begun, stood := w.now, time.Duration(0)
+		begun, stalled := w.now, time.Duration(0)
 		for w.row().Member(gone) != nil {
 			w.pass(time.Duration(rapid.IntRange(1, 5000).Draw(rt, "runs for ms")) * time.Millisecond)
 			d := time.Duration(rapid.IntRange(0, 20_000).Draw(rt, "stalls for ms")) * time.Millisecond
-			stood += d
+			stalled += d
 			w.now += d
 			w.expire() // timers fire before any heartbeat arrives
 			if w.row().Member(was) == nil {
 				rt.Fatalf("a live member was removed after a stall of %s\n%s", d, w.out.String())
 			}
-			if limit := session + session/3 + stood + 5*time.Second; w.now-begun > limit {
-				rt.Fatalf("a dead member remains after %s, including %s of stalls", w.now-begun, stood)
+			if limit := session + session/3 + stalled + 5*time.Second; w.now-begun > limit {
+				rt.Fatalf("a dead member remains after %s, including %s of stalls", w.now-begun, stalled)
 			}
 		}
 	})

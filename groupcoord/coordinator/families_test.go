@@ -14,21 +14,21 @@ import (
 )
 
 // protocolRequests are requests of all group protocols, for the same group and member ID.
-var meeting = []struct {
+var protocolRequests = []struct {
 	name string
-	do   func(*threads)
+	do   func(*streamsGroup)
 }{
-	{"a classic member joins", func(s *threads) { s.kafka("classic", classicJoin()) }},
-	{"a classic member joins and is gone", func(s *threads) {
+	{"a classic member joins", func(s *streamsGroup) { s.kafka("classic", classicJoin()) }},
+	{"a classic member joins and is gone", func(s *streamsGroup) {
 		s.kafka("gone", classicJoin())
-		s.tell(line{verb: "cancel", name: "gone"})
+		s.exec(line{command: "cancel", name: "gone"})
 	}},
-	{"LeaveGroup", func(s *threads) { s.kafka("leaver", &kmsg.LeaveGroupRequest{Group: "g", MemberID: "m"}) }},
-	{"a consumer joins", func(s *threads) { s.kafka("consumer", consumerBeat(0)) }},
-	{"a consumer leaves", func(s *threads) { s.kafka("consumer", consumerBeat(-1)) }},
-	{"a thread joins", func(s *threads) { s.kafka("thread", threadBeat(0)) }},
-	{"a thread leaves", func(s *threads) { s.kafka("thread", threadBeat(-1)) }},
-	{"a share consumer joins", func(s *threads) {
+	{"LeaveGroup", func(s *streamsGroup) { s.kafka("leaver", &kmsg.LeaveGroupRequest{Group: "g", MemberID: "m"}) }},
+	{"a consumer joins", func(s *streamsGroup) { s.kafka("consumer", consumerBeat(0)) }},
+	{"a consumer leaves", func(s *streamsGroup) { s.kafka("consumer", consumerBeat(-1)) }},
+	{"a thread joins", func(s *streamsGroup) { s.kafka("thread", threadBeat(0)) }},
+	{"a thread leaves", func(s *streamsGroup) { s.kafka("thread", threadBeat(-1)) }},
+	{"a share consumer joins", func(s *streamsGroup) {
 		s.kafka("sharer", &kmsg.ShareGroupHeartbeatRequest{Version: 1, GroupID: "g", MemberID: "m", SubscribedTopicNames: []string{"t"}})
 	}},
 }
@@ -59,8 +59,8 @@ func threadBeat(epoch int32, has ...int32) *kmsg.StreamsGroupHeartbeatRequest {
 }
 
 // newAllProtocols returns a fixture with topic t, at a feature level that enables all protocols.
-func newMeeting(t *testing.T, cfg core.Config) *threads {
-	s := newThreads(t, cfg)
+func newAllProtocols(t *testing.T, cfg core.Config) *streamsGroup {
+	s := newStreamsGroup(t, cfg)
 	s.must(&pb.Command{Body: &pb.Command_RaiseLevel{RaiseLevel: &pb.RaiseLevel{Level: state.MaxLevel}}})
 	s.grow("t", 2)
 	s.cfg = cfg
@@ -70,15 +70,15 @@ func newMeeting(t *testing.T, cfg core.Config) *threads {
 
 // Applications with different protocols may share a group ID by mistake. In any order, all requests
 // are answered, Apply rejects no update, and no members are left behind.
-func TestFamiliesMeetInOneGroup(t *testing.T) {
-	n := len(meeting)
+func TestProtocolsRaceForOneGroup(t *testing.T) {
+	n := len(protocolRequests)
 	for _, gathered := range []bool{true, false} {
 		for order := range n * n * n {
 			cfg := core.Config{}
 			if !gathered {
 				cfg.Settle = -1
 			}
-			s := newMeeting(t, cfg)
+			s := newAllProtocols(t, cfg)
 			s.hold = true
 			if !gathered { // queues the requests behind an update that empties the group
 				s.kafka("first", consumerBeat(0))
@@ -86,8 +86,8 @@ func TestFamiliesMeetInOneGroup(t *testing.T) {
 			}
 			what := fmt.Sprintf("gathered %v", gathered)
 			for _, i := range []int{order / n / n, order / n % n, order % n} {
-				what += ", " + meeting[i].name
-				meeting[i].do(s)
+				what += ", " + protocolRequests[i].name
+				protocolRequests[i].do(s)
 			}
 			s.release()
 			s.advance(2 * time.Minute)
@@ -100,7 +100,7 @@ func TestFamiliesMeetInOneGroup(t *testing.T) {
 
 // As in Kafka, classic requests do not affect a streams group.
 func TestStreamsGroupKnowsNoClassicMembers(t *testing.T) {
-	s := newThreads(t, core.Config{})
+	s := newStreamsGroup(t, core.Config{})
 	s.grow("t", 2)
 	s.want(s.beat("m", "t", 0, 0), "epoch 2, tasks 2")
 	s.out.Reset()
@@ -112,8 +112,8 @@ func TestStreamsGroupKnowsNoClassicMembers(t *testing.T) {
 }
 
 // The SyncGroup deadline is cleared with the classic members, or the coordinator would spin on it.
-func TestTimeForSyncEndsWithClassicMembers(t *testing.T) {
-	s := newMeeting(t, core.Config{InitialDelay: -1, Settle: -1})
+func TestSyncDeadlineEndsWithClassicMembers(t *testing.T) {
+	s := newAllProtocols(t, core.Config{InitialDelay: -1, Settle: -1})
 	s.hold = true
 	s.kafka("classic", classicJoin())
 	s.kafka("consumer", consumerBeat(0))

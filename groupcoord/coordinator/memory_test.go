@@ -14,18 +14,18 @@ import (
 )
 
 // sessionBudget is the memory limit of sessions when max.metadata.bytes is maxMetadata.
-const maxMetadata, mostKept = 16 << 20, 1 << 20
+const maxMetadata, sessionBudget = 16 << 20, 1 << 20
 
 // joinAs sends JoinGroup v5, which requires a member ID (KIP-394). The response is nil while pending.
-func (s *large) joinAs(who acl.Client, client, group, member string, data []byte) (core.RequestID, *kmsg.JoinGroupResponse) {
+func (s *largeGroup) joinAs(who acl.Client, client, group, member string, data []byte) (core.RequestID, *kmsg.JoinGroupResponse) {
 	req := kmsg.NewPtrJoinGroupRequest()
 	req.Version, req.Group, req.MemberID, req.ProtocolType, req.SessionTimeoutMillis, req.RebalanceTimeoutMillis = 5, group, member, "consumer", 1_800_000, 60_000
 	req.Protocols = []kmsg.JoinGroupRequestProtocol{{Name: "range", Metadata: (&kmsg.ConsumerMemberMetadata{UserData: data}).AppendTo(nil)}}
 	s.nonces++
-	delete(s.joined, "joins")
+	delete(s.responses, "joins")
 	id := s.ask("joins", core.Request{Kafka: &core.KafkaRequest{Body: req, ClientID: client, Client: who, Nonce: fmt.Sprint(s.nonces)}})
 	s.expire()
-	resp, _ := s.joined["joins"].(*kmsg.JoinGroupResponse)
+	resp, _ := s.responses["joins"].(*kmsg.JoinGroupResponse)
 	return id, resp
 }
 
@@ -46,12 +46,12 @@ func TestUnusedMemberIDsAreBounded(t *testing.T) {
 		"of joins that were given up": {"", func(int) acl.Client { return acl.Client{Principal: "User:bad", Host: "h"} }, func(int) string { return "g" }, true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := newLargeWith(t, core.Config{MaxMetadata: maxMetadata}, "", state.PartsLevel)
+			s := newLargeGroupWith(t, core.Config{MaxMetadata: maxMetadata}, "", state.PartsLevel)
 			if s.kind, s.topics = c.kind, []string{"t"}; c.kind != "" {
 				s.beat("member")
 			}
 			_, given := s.joinAs(good, long, "g", "", nil)
-			const asked = mostKept / 32_000 * 3
+			const asked = sessionBudget / 32_000 * 3
 			for i := range asked {
 				_, resp := s.joinAs(c.who(i), long, c.group(i), "", nil)
 				if resp.ErrorCode != kerr.MemberIDRequired.Code {
@@ -70,7 +70,7 @@ func TestUnusedMemberIDsAreBounded(t *testing.T) {
 					bytes += len(id)
 				}
 			}
-			if bytes > mostKept || len(s.coordinator.All) >= asked {
+			if bytes > sessionBudget || len(s.coordinator.All) >= asked {
 				t.Errorf("ids of %d bytes are kept, in %d groups", bytes, len(s.coordinator.All))
 			}
 			if _, resp := s.joinAs(good, long, "g", given.MemberID, nil); resp != nil && resp.ErrorCode != 0 {
@@ -83,17 +83,17 @@ func TestUnusedMemberIDsAreBounded(t *testing.T) {
 // Task offsets reported by Streams members share that bound.
 func TestOffsetsOfTasksAreBounded(t *testing.T) {
 	const tasks, members = 200, 8
-	s := newLargeWith(t, core.Config{MaxMetadata: maxMetadata}, "", state.PartsLevel)
+	s := newLargeGroupWith(t, core.Config{MaxMetadata: maxMetadata}, "", state.PartsLevel)
 	s.grow("t", tasks)
 	name := strings.Repeat("0", 1000)
-	told := make([]kmsg.TaskOffset, tasks)
-	for n := range told {
-		told[n] = kmsg.TaskOffset{SubtopologyID: name, Partition: int32(n)}
-		told[n].UnknownTags.Set(1, nil)
+	offsets := make([]kmsg.TaskOffset, tasks)
+	for n := range offsets {
+		offsets[n] = kmsg.TaskOffset{SubtopologyID: name, Partition: int32(n)}
+		offsets[n].UnknownTags.Set(1, nil)
 	}
 	for i := range members {
 		req, member := kmsg.NewPtrStreamsGroupHeartbeatRequest(), fmt.Sprint(i)
-		req.Version, req.Group, req.MemberID, req.RebalanceTimeoutMillis, req.ProcessID, req.TaskOffsets = 1, "g", member, 60_000, &member, told
+		req.Version, req.Group, req.MemberID, req.RebalanceTimeoutMillis, req.ProcessID, req.TaskOffsets = 1, "g", member, 60_000, &member, offsets
 		req.Topology = &kmsg.StreamsGroupHeartbeatRequestTopology{Subtopologies: []kmsg.StreamsGroupHeartbeatRequestTopologySubtopology{{SubtopologyID: name, SourceTopics: []string{"t"}}}}
 		s.kafka(member, req)
 	}
@@ -103,24 +103,24 @@ func TestOffsetsOfTasksAreBounded(t *testing.T) {
 			t.Error("unknown tags are kept")
 		}
 	}
-	if bytes == 0 || bytes > mostKept || len(sessions) != members {
+	if bytes == 0 || bytes > sessionBudget || len(sessions) != members {
 		t.Errorf("%d members have offsets of %d bytes", len(sessions), bytes)
 	}
 }
 
 // With metadata full, an existing member cannot grow its metadata, even if that needs no rebalance.
-func TestMembersThatAreThereDoNotGrow(t *testing.T) {
+func TestMembersCannotGrowWhenMetadataIsFull(t *testing.T) {
 	long := strings.Repeat("x", 10_000)
-	full := func(s *large) { s.coordinator.Config.MaxMetadata = s.s.View().ClientBytes() / 2 }
+	full := func(s *largeGroup) { s.coordinator.Config.MaxMetadata = s.s.View().ClientBytes() / 2 }
 	t.Run("a consumer's rack", func(t *testing.T) {
-		s := newLargeWith(t, core.Config{}, "", state.PartsLevel)
+		s := newLargeGroupWith(t, core.Config{}, "", state.PartsLevel)
 		s.kind, s.topics = "consumer", []string{"t"}
 		s.beat("a")
 		full(s)
 		req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 		req.Version, req.Group, req.MemberID, req.MemberEpoch, req.RebalanceTimeoutMillis, req.RackID = 1, "g", "a", s.row().Generation, -1, &long
 		s.kafka("grows", req)
-		if code := s.joined["grows"].(*kmsg.ConsumerGroupHeartbeatResponse).ErrorCode; code != kerr.GroupMaxSizeReached.Code {
+		if code := s.responses["grows"].(*kmsg.ConsumerGroupHeartbeatResponse).ErrorCode; code != kerr.GroupMaxSizeReached.Code {
 			t.Errorf("larger metadata: %s", errName(code))
 		}
 		if code, _ := s.beat("a"); code != 0 {
@@ -128,7 +128,7 @@ func TestMembersThatAreThereDoNotGrow(t *testing.T) {
 		}
 	})
 	t.Run("a classic member of a consumer group", func(t *testing.T) {
-		s := newLargeWith(t, core.Config{}, "", state.PartsLevel)
+		s := newLargeGroupWith(t, core.Config{}, "", state.PartsLevel)
 		s.kind, s.topics = "consumer", []string{"t"}
 		s.beat("a")
 		_, given := s.joinAs(acl.Client{}, "c", "g", "", nil)
@@ -142,7 +142,7 @@ func TestMembersThatAreThereDoNotGrow(t *testing.T) {
 		}
 	})
 	t.Run("a topology's description", func(t *testing.T) {
-		s := newLargeWith(t, core.Config{}, "", state.PartsLevel)
+		s := newLargeGroupWith(t, core.Config{}, "", state.PartsLevel)
 		s.grow("t", 1)
 		s.kind = "streams"
 		s.beat("a")
@@ -150,7 +150,7 @@ func TestMembersThatAreThereDoNotGrow(t *testing.T) {
 		req := kmsg.NewPtrStreamsGroupTopologyDescriptionUpdateRequest()
 		req.Group, req.MemberID = "g", "a"
 		s.kafka("describes", req)
-		if code := s.joined["describes"].(*kmsg.StreamsGroupTopologyDescriptionUpdateResponse).ErrorCode; code != kerr.StreamsTopologyDescriptionUpdateFailed.Code {
+		if code := s.responses["describes"].(*kmsg.StreamsGroupTopologyDescriptionUpdateResponse).ErrorCode; code != kerr.StreamsTopologyDescriptionUpdateFailed.Code {
 			t.Errorf("got %s", errName(code))
 		}
 	})
@@ -158,7 +158,7 @@ func TestMembersThatAreThereDoNotGrow(t *testing.T) {
 
 // The rebalance history truncates long IDs, and stops growing when metadata is full.
 func TestHistoryIsBounded(t *testing.T) {
-	s := newLargeWith(t, core.Config{}, "", state.PartsLevel)
+	s := newLargeGroupWith(t, core.Config{}, "", state.PartsLevel)
 	long := strings.Repeat("x", 10_000)
 	_, given := s.joinAs(acl.Client{}, long, "g", "", []byte{0})
 	s.joinAs(acl.Client{}, long, "g", given.MemberID, []byte{0})

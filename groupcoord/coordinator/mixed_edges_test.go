@@ -11,15 +11,15 @@ import (
 
 // checkDisjoint fails if a Kafka-protocol member owns a partition that the published generation
 // assigns to a ZooKeeper-based consumer.
-func (w *mixedGroup) apart() {
-	w.oneOwner()
+func (w *mixedGroup) checkDisjoint() {
+	w.checkOneOwner()
 	shown, _ := w.s.View().Legacy("g")
 	for _, old := range w.members {
 		if shown.Shows(old.name) == nil {
 			continue
 		}
 		want, _ := old.assignment()
-		for _, m := range w.moderns {
+		for _, m := range w.kafkaMembers {
 			for _, tp := range want {
 				if m.owned[tp] {
 					w.t.Fatalf("at %s %s-%d is %s's, and %s is about to claim it\n%s", w.now, tp.Topic, tp.Partition, m.name, old.name, w.out.String())
@@ -30,9 +30,9 @@ func (w *mixedGroup) apart() {
 }
 
 // Kafka-protocol members get no partition that a ZooKeeper-based consumer has yet to claim.
-func TestNobodyIsGivenWhatOthersWillClaim(t *testing.T) {
+func TestKafkaMembersAvoidPendingClaims(t *testing.T) {
 	w := newMixedGroup(t)
-	w.check = w.apart
+	w.check = w.checkDisjoint
 	w.topic("t", 12)
 	a := w.add("g_a", state.DialectJVM, "t:1")
 	a.start()
@@ -53,7 +53,7 @@ func TestNobodyIsGivenWhatOthersWillClaim(t *testing.T) {
 }
 
 // newStalledKafkaMember returns a group whose only member owns all partitions and has stopped polling.
-func slowModern(t *testing.T) *mixedGroup {
+func newStalledKafkaMember(t *testing.T) *mixedGroup {
 	t.Helper()
 	w := newMixedGroup(t)
 	w.topic("t", 4)
@@ -66,16 +66,16 @@ func slowModern(t *testing.T) *mixedGroup {
 }
 
 // generationNumber returns the published generation, or 0.
-func (p *zkGroup) number() int32 {
+func (p *zkGroup) generationNumber() int32 {
 	g, _ := p.s.View().Legacy("g")
 	return g.Generation()
 }
 
 // awaitPublication runs until the next generation is published, and returns the time.
-func (w *mixedGroup) published(t *testing.T, limit time.Duration) time.Duration {
+func (w *mixedGroup) awaitPublication(t *testing.T, limit time.Duration) time.Duration {
 	t.Helper()
-	before, begun := w.number(), w.now
-	for w.number() == before {
+	before, begun := w.generationNumber(), w.now
+	for w.generationNumber() == before {
 		if w.now-begun > limit {
 			t.Fatalf("no generation within %v", limit)
 		}
@@ -87,13 +87,13 @@ func (w *mixedGroup) published(t *testing.T, limit time.Duration) time.Duration 
 // A generation waits for Kafka-protocol members to revoke, up to their rebalance or session timeout.
 func TestMixedGenerationWaitsForMembers(t *testing.T) {
 	for dead, limit := range map[bool]time.Duration{false: time.Minute, true: 45 * time.Second} {
-		w := slowModern(t)
+		w := newStalledKafkaMember(t)
 		if dead {
-			w.modern("M1").kill()
+			w.kafkaMember("M1").kill()
 		}
 		begun := w.now
 		w.add("g_a", state.DialectJVM, "t:1").start()
-		if waited := w.published(t, 2*time.Minute) - begun; waited < limit-time.Second || waited > limit+2*time.Second {
+		if waited := w.awaitPublication(t, 2*time.Minute) - begun; waited < limit-time.Second || waited > limit+2*time.Second {
 			t.Errorf("a join was held for %v, want %v", waited, limit)
 		}
 	}
@@ -101,7 +101,7 @@ func TestMixedGenerationWaitsForMembers(t *testing.T) {
 
 // The generation is still published if the joining client disconnects but keeps its session.
 func TestMixedGenerationComesWithoutAJoin(t *testing.T) {
-	w := slowModern(t)
+	w := newStalledKafkaMember(t)
 	begun := w.now
 	a := w.add("g_a", state.DialectJVM, "t:1")
 	a.start()
@@ -109,13 +109,13 @@ func TestMixedGenerationComesWithoutAJoin(t *testing.T) {
 	a.paused = true
 	w.disconnect(a)
 	w.cancelGone()
-	if waited := w.published(t, 2*time.Minute) - begun; waited < time.Minute || waited > time.Minute+2*time.Second {
+	if waited := w.awaitPublication(t, 2*time.Minute) - begun; waited < time.Minute || waited > time.Minute+2*time.Second {
 		t.Errorf("a generation came after %v, want a minute", waited)
 	}
 }
 
 // A join's time limit includes the time it was held by earlier coordinators.
-func TestJoinIsBoundFromItsRequestOn(t *testing.T) {
+func TestJoinLimitSpansCoordinators(t *testing.T) {
 	w := newMixedGroup(t)
 	w.topic("t", 4)
 	a := w.add("g_a", state.DialectJVM, "t:1")
@@ -126,7 +126,7 @@ func TestJoinIsBoundFromItsRequestOn(t *testing.T) {
 	b := w.add("g_b", state.DialectJVM, "t:1")
 	b.waited = time.Second
 	b.start()
-	if waited := w.published(t, time.Minute) - begun + b.waited; waited < 1500*time.Millisecond || waited > 1600*time.Millisecond {
+	if waited := w.awaitPublication(t, time.Minute) - begun + b.waited; waited < 1500*time.Millisecond || waited > 1600*time.Millisecond {
 		t.Errorf("a join was held for %v, want a quarter of its session timeout", waited)
 	}
 }
@@ -140,7 +140,7 @@ func TestMixedReplansWhenTheLastOneLeavesUnseen(t *testing.T) {
 	a := w.add("g_a", state.DialectJVM, "t:1")
 	a.start()
 	w.pass(200 * time.Millisecond)
-	if w.number() != 0 {
+	if w.generationNumber() != 0 {
 		t.Fatal("a generation was already published")
 	}
 	a.quit(false)
@@ -149,7 +149,7 @@ func TestMixedReplansWhenTheLastOneLeavesUnseen(t *testing.T) {
 }
 
 // A ZooKeeper-based consumer is rejected if current or joining members use an incompatible protocol.
-func TestNoConsumerBesideThoseThatCannotShare(t *testing.T) {
+func TestIncompatibleProtocolBlocksRegistration(t *testing.T) {
 	for _, c := range []struct {
 		name, protocolType string
 		metadata           []byte
@@ -164,10 +164,10 @@ func TestNoConsumerBesideThoseThatCannotShare(t *testing.T) {
 		join.Version, join.Group, join.ProtocolType, join.SessionTimeoutMillis, join.RebalanceTimeoutMillis = 1, "g", c.protocolType, 60_000, 60_000
 		join.Protocols = []kmsg.JoinGroupRequestProtocol{{Name: "mine", Metadata: c.metadata}}
 		p.kafka("m", join)
-		p.tellAll("session a", "register a")
+		p.execAll("session a", "register a")
 		begun := p.now
-		p.answers(c.name, "")
-		p.ending(begun, 10*time.Second, "a: NODE_EXISTS")
+		p.wantResponses(c.name, "")
+		p.wantResponseAt(begun, 10*time.Second, "a: NODE_EXISTS")
 	}
 }
 

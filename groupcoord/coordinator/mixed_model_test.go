@@ -23,7 +23,7 @@ import (
 // mixedGroup simulates a group with both ZooKeeper-based and Kafka-protocol members.
 type mixedGroup struct {
 	*zkGroup
-	moderns []*kafkaMember
+	kafkaMembers []*kafkaMember
 }
 
 // kafkaMember simulates a client of the consumer protocol or the classic one (eager or cooperative).
@@ -33,20 +33,20 @@ type kafkaMember struct {
 	topics  []string
 	classic bool
 	eager   bool          // classic: revokes everything before rejoining
-	polls   time.Duration // max.poll.interval.ms; 0 means a minute
+	maxPoll time.Duration // max.poll.interval.ms; 0 means a minute
 
-	up     bool
-	paused bool          // the application does not poll, so ownership does not change
-	next   time.Duration // of the next heartbeat
-	asked  core.RequestID
-	id     string
-	epoch  int32
-	joined bool // classic: it has an assignment
-	owned  map[id.TopicPartition]bool
-	told   map[id.TopicPartition]bool // consumer: assignment to adopt at the next poll
-	fresh  bool                       // consumer: owned has not been reported yet
-	errors []string
-	led    int32 // classic: number of partitions that it assigned as leader
+	up       bool
+	paused   bool          // the application does not poll, so ownership does not change
+	next     time.Duration // of the next heartbeat
+	asked    core.RequestID
+	id       string
+	epoch    int32
+	joined   bool // classic: it has an assignment
+	owned    map[id.TopicPartition]bool
+	assigned map[id.TopicPartition]bool // consumer: assignment to adopt at the next poll
+	fresh    bool                       // consumer: owned has not been reported yet
+	errors   []string
+	led      int32 // classic: number of partitions that it assigned as leader
 }
 
 func newMixedGroup(t testing.TB) *mixedGroup {
@@ -62,23 +62,23 @@ func newMixedGroup(t testing.TB) *mixedGroup {
 			w.replied(name, r, res)
 			return
 		}
-		if m := w.modern(name); m != nil && m.asked != 0 {
+		if m := w.kafkaMember(name); m != nil && m.asked != 0 {
 			m.asked = 0
 			m.answered(resp)
 		}
 	}
-	w.check = w.oneOwner
+	w.check = w.checkOneOwner
 	return w
 }
 
 func (w *mixedGroup) consumer(name string, topics ...string) *kafkaMember {
 	m := &kafkaMember{w: w, name: name, topics: topics}
-	w.moderns = append(w.moderns, m)
+	w.kafkaMembers = append(w.kafkaMembers, m)
 	return m
 }
 
-func (w *mixedGroup) modern(name string) *kafkaMember {
-	for _, m := range w.moderns {
+func (w *mixedGroup) kafkaMember(name string) *kafkaMember {
+	for _, m := range w.kafkaMembers {
 		if m.name == name {
 			return m
 		}
@@ -87,7 +87,7 @@ func (w *mixedGroup) modern(name string) *kafkaMember {
 }
 
 func (m *kafkaMember) start() *kafkaMember {
-	*m = kafkaMember{w: m.w, name: m.name, topics: m.topics, classic: m.classic, eager: m.eager, polls: cmp.Or(m.polls, time.Minute), up: true, next: m.w.now, errors: m.errors,
+	*m = kafkaMember{w: m.w, name: m.name, topics: m.topics, classic: m.classic, eager: m.eager, maxPoll: cmp.Or(m.maxPoll, time.Minute), up: true, next: m.w.now, errors: m.errors,
 		owned: map[id.TopicPartition]bool{}}
 	if !m.classic {
 		m.id = fmt.Sprintf("%s.%d", m.name, m.w.nonces)
@@ -141,9 +141,9 @@ func (m *kafkaMember) step() bool {
 		if m.epoch == 0 || m.w.now < m.next {
 			return false
 		}
-	} else if m.told != nil && m.epoch > 0 { // a poll adopts the new assignment
-		m.owned, m.told, m.fresh = m.told, nil, true
-		m.w.oneOwner()
+	} else if m.assigned != nil && m.epoch > 0 { // a poll adopts the new assignment
+		m.owned, m.assigned, m.fresh = m.assigned, nil, true
+		m.w.checkOneOwner()
 	}
 	if m.w.now < m.next && !m.fresh {
 		return false
@@ -151,7 +151,7 @@ func (m *kafkaMember) step() bool {
 	req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 	req.Version, req.Group, req.MemberID, req.MemberEpoch, req.RebalanceTimeoutMillis = 1, "g", m.id, m.epoch, -1
 	if m.epoch == 0 {
-		req.RebalanceTimeoutMillis, req.SubscribedTopicNames, req.Topics = int32(m.polls.Milliseconds()), m.topics, []kmsg.ConsumerGroupHeartbeatRequestTopic{}
+		req.RebalanceTimeoutMillis, req.SubscribedTopicNames, req.Topics = int32(m.maxPoll.Milliseconds()), m.topics, []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 	} else if m.fresh {
 		req.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 		for topic, ps := range byTopic(m.owned) {
@@ -202,7 +202,7 @@ func (m *kafkaMember) stepClassic() bool {
 		meta.OwnedPartitions = append(meta.OwnedPartitions, kmsg.ConsumerMemberMetadataOwnedPartition{Topic: topic, Partitions: ps})
 	}
 	req := kmsg.NewPtrJoinGroupRequest()
-	req.Version, req.Group, req.MemberID, req.ProtocolType, req.SessionTimeoutMillis, req.RebalanceTimeoutMillis = 5, "g", m.id, "consumer", 10_000, int32(m.polls.Milliseconds())
+	req.Version, req.Group, req.MemberID, req.ProtocolType, req.SessionTimeoutMillis, req.RebalanceTimeoutMillis = 5, "g", m.id, "consumer", 10_000, int32(m.maxPoll.Milliseconds())
 	name := "cooperative-sticky"
 	if m.eager {
 		name = "range"
@@ -223,7 +223,7 @@ func (m *kafkaMember) failed(code int16) bool {
 		}
 	case kerr.MemberIDRequired.Code:
 	case kerr.UnknownMemberID.Code, kerr.FencedMemberEpoch.Code, kerr.IllegalGeneration.Code:
-		m.joined, m.epoch, m.told, m.fresh, m.next = false, 0, nil, false, m.w.now
+		m.joined, m.epoch, m.assigned, m.fresh, m.next = false, 0, nil, false, m.w.now
 		clear(m.owned)
 		if m.classic && code != kerr.IllegalGeneration.Code {
 			m.id = ""
@@ -243,12 +243,12 @@ func (m *kafkaMember) answered(resp kmsg.Response) {
 		}
 		m.epoch = resp.MemberEpoch
 		if resp.Assignment != nil {
-			m.told = map[id.TopicPartition]bool{}
+			m.assigned = map[id.TopicPartition]bool{}
 			for _, t := range resp.Assignment.Topics {
 				row, ok := m.w.s.View().TopicByID(t.TopicID)
 				for _, n := range t.Partitions {
 					if ok {
-						m.told[id.TopicPartition{Topic: row.Name, Partition: n}] = true
+						m.assigned[id.TopicPartition{Topic: row.Name, Partition: n}] = true
 					}
 				}
 			}
@@ -337,7 +337,7 @@ func (m *kafkaMember) synced(resp *kmsg.SyncGroupResponse) {
 	if !gives {
 		m.next += time.Second
 	}
-	m.w.oneOwner()
+	m.w.checkOneOwner()
 }
 
 // run is zkGroup.run for both kinds of members.
@@ -347,7 +347,7 @@ func (w *mixedGroup) run() {
 		for _, m := range w.members {
 			acted = m.step() || acted
 		}
-		for _, m := range w.moderns {
+		for _, m := range w.kafkaMembers {
 			acted = m.step() || acted
 		}
 		if !acted {
@@ -368,7 +368,7 @@ func (w *mixedGroup) pass(d time.Duration) {
 }
 
 // checkOneOwner fails if a partition has two owners, in the metadata or among the clients.
-func (w *mixedGroup) oneOwner() {
+func (w *mixedGroup) checkOneOwner() {
 	v := w.s.View()
 	row, _ := v.Group("g")
 	owner := map[id.TopicPartition]string{}
@@ -405,7 +405,7 @@ func (w *mixedGroup) oneOwner() {
 			}
 		}
 	}
-	for _, m := range w.moderns {
+	for _, m := range w.kafkaMembers {
 		if row == nil || row.Member(m.id) == nil || !m.up {
 			continue // removed, so it cannot commit
 		}
@@ -419,11 +419,11 @@ func (w *mixedGroup) oneOwner() {
 func (w *mixedGroup) isReader(topic string) bool {
 	return slices.ContainsFunc(w.members, func(m *zkMember) bool {
 		return m.act != actGone && (strings.Contains(m.topics, topic+":") || strings.HasPrefix(m.topics, "~") && !w.hidden[topic])
-	}) || slices.ContainsFunc(w.moderns, func(m *kafkaMember) bool { return m.up && slices.Contains(m.topics, topic) })
+	}) || slices.ContainsFunc(w.kafkaMembers, func(m *kafkaMember) bool { return m.up && slices.Contains(m.topics, topic) })
 }
 
 // assignments formats each member's partitions, followed by the unowned ones under "nobody".
-func (w *mixedGroup) read() string {
+func (w *mixedGroup) assignments() string {
 	left, by := map[id.TopicPartition]bool{}, map[string]map[id.TopicPartition]bool{}
 	v := w.s.View()
 	v.Topics(func(t *state.Topic) bool {
@@ -443,7 +443,7 @@ func (w *mixedGroup) read() string {
 			}
 		}
 	}
-	for _, m := range w.moderns {
+	for _, m := range w.kafkaMembers {
 		if m.up {
 			by[m.name] = m.owned
 		}
@@ -470,7 +470,7 @@ func (w *mixedGroup) read() string {
 }
 
 // roundRobinAssignment relies on package predict, which is tested against the real assignors.
-func (m *zkMember) dealtOut(ids []string) ([]id.TopicPartition, bool) {
+func (m *zkMember) roundRobinAssignment(ids []string) ([]id.TopicPartition, bool) {
 	v, o := m.view(), m.observer()
 	all := m.matching(".*")
 	var members []predict.Consumer
@@ -499,10 +499,10 @@ func (m *zkMember) dealtOut(ids []string) ([]id.TopicPartition, bool) {
 		}
 		partitions[topic] = state.AllPartitions(int32(len(doc.Partitions)))
 	}
-	if m.deals == predict.RoundRobin011 && !predict.Even(counted) {
+	if m.assignor == predict.RoundRobin011 && !predict.Even(counted) {
 		return nil, false // releases up to 0.10.1 throw
 	}
-	shares, err := m.deals.Share(counted, partitions)
+	shares, err := m.assignor.Share(counted, partitions)
 	if err != nil {
 		m.p.t.Fatal(err)
 	}

@@ -15,7 +15,7 @@ import (
 
 func (w *mixedGroup) want(t *testing.T, when, want string) {
 	t.Helper()
-	if got := w.read(); got != want {
+	if got := w.assignments(); got != want {
 		t.Errorf("%s: %s\nwant %s\n%s", when, got, want, w.out.String())
 	}
 	w.out.Reset()
@@ -23,7 +23,7 @@ func (w *mixedGroup) want(t *testing.T, when, want string) {
 
 // The example of docs/design/mixed-groups.md: three ZooKeeper-based members, joined by two and then
 // three Kafka-protocol members.
-func TestMixedAsWorkedOut(t *testing.T) {
+func TestMixedDocumentedExample(t *testing.T) {
 	w := newMixedGroup(t)
 	w.topic("t", 12)
 	for _, name := range []string{"g_L1", "g_L2", "g_L3"} {
@@ -48,42 +48,42 @@ func TestMixedAsWorkedOut(t *testing.T) {
 // The coordinator infers the round-robin assignor from claims, and assigns the remaining partitions
 // to the Kafka-protocol members.
 func TestMixedWithRoundRobin(t *testing.T) {
-	for _, deals := range []predict.Assignor{predict.RoundRobin011, predict.RoundRobin10} {
-		for _, legacyFirst := range []bool{true, false} {
-			t.Run(fmt.Sprintf("%s, legacy first %v", deals, legacyFirst), func(t *testing.T) {
+	for _, assignor := range []predict.Assignor{predict.RoundRobin011, predict.RoundRobin10} {
+		for _, zkFirst := range []bool{true, false} {
+			t.Run(fmt.Sprintf("%s, legacy first %v", assignor, zkFirst), func(t *testing.T) {
 				w := newMixedGroup(t)
 				w.topic("orders", 12)
 				w.topic("clicks", 5)
 				old := func() {
 					for _, name := range []string{"g_a", "g_b"} {
 						m := w.add(name, state.DialectJVM, "orders:1,clicks:1")
-						m.deals = deals
+						m.assignor = assignor
 						m.start()
 					}
 				}
-				modern := func() {
+				startKafka := func() {
 					w.consumer("M1", "orders", "clicks").start()
 					w.consumer("M2", "orders", "clicks").start()
 				}
-				if legacyFirst {
+				if zkFirst {
 					old()
 					w.pass(5 * time.Second)
-					modern()
+					startKafka()
 				} else {
-					modern()
+					startKafka()
 					w.pass(5 * time.Second)
 					old()
 				}
 				w.pass(60 * time.Second)
 				row, _ := w.s.View().Legacy("g")
-				got := w.read()
-				if strings.Contains(got, "nobody") || !w.steady() || predict.AssignorsOf(row) != deals.Only() && legacyFirst || w.coordinator.mixed.plan("g").assignors != deals.Only() {
+				got := w.assignments()
+				if strings.Contains(got, "nobody") || !w.steady() || predict.AssignorsOf(row) != assignor.Only() && zkFirst || w.coordinator.mixed.plan("g").assignors != assignor.Only() {
 					t.Errorf("%s\n%s\n%s", got, w.dump(), w.out.String())
 				}
-				if legacyFirst && w.failures > 0 {
+				if zkFirst && w.failures > 0 {
 					t.Errorf("%d attempts failed", w.failures)
 				}
-				for _, m := range w.moderns { // 17 partitions and four members
+				for _, m := range w.kafkaMembers { // 17 partitions and four members
 					if len(m.owned) < 3 || len(m.owned) > 6 {
 						t.Errorf("%s has %d partitions: %s", m.name, len(m.owned), got)
 					}
@@ -95,21 +95,21 @@ func TestMixedWithRoundRobin(t *testing.T) {
 
 // With one topic, the two round-robin variants look alike until a placeholder joins. A wrong guess
 // is corrected before the generation times out.
-func TestMixedLearnsSoon(t *testing.T) {
-	for _, deals := range []predict.Assignor{predict.Range, predict.RoundRobin011, predict.RoundRobin10} {
+func TestMixedInfersAssignorPromptly(t *testing.T) {
+	for _, assignor := range []predict.Assignor{predict.Range, predict.RoundRobin011, predict.RoundRobin10} {
 		w := newMixedGroup(t)
 		w.topic("t", 12)
 		for _, name := range []string{"g_a", "g_b"} {
 			m := w.add(name, state.DialectJVM, "t:1")
-			m.deals = deals
+			m.assignor = assignor
 			m.start()
 		}
 		w.pass(3 * time.Second)
 		w.consumer("M1", "t").start()
 		w.consumer("M2", "t").start()
 		w.pass(5 * time.Second)
-		if got := w.read(); strings.Contains(got, "nobody") || !w.steady() || w.failures > 0 {
-			t.Errorf("%s: %s, %d attempts failed\n%s\n%s", deals, got, w.failures, w.dump(), w.out.String())
+		if got := w.assignments(); strings.Contains(got, "nobody") || !w.steady() || w.failures > 0 {
+			t.Errorf("%s: %s, %d attempts failed\n%s\n%s", assignor, got, w.failures, w.dump(), w.out.String())
 		}
 	}
 }
@@ -176,32 +176,32 @@ func (w *mixedGroup) refusals() (out []string) {
 }
 
 // Of two incompatible members the second is rejected, with a reason in the log and the history.
-func TestMixedRefusesWhoCannotAgree(t *testing.T) {
+func TestMixedRejectsIncompatibleMembers(t *testing.T) {
 	pykafka := func(w *mixedGroup) { w.add("p", state.DialectPykafka, "t:1").start() }
-	modern := func(w *mixedGroup) { w.consumer("M1", "t").start() }
+	startKafka := func(w *mixedGroup) { w.consumer("M1", "t").start() }
 	pattern := func(w *mixedGroup) { w.add("g_x", state.DialectJVM, "~t(?=x)|t").start() }
 	for _, c := range []struct {
 		name          string
 		first, second func(*mixedGroup)
 		want          string
 	}{
-		{"pykafka first", pykafka, modern, "client M1 at h was refused: member p uses pykafka, whose assignment depends on partition leadership"},
-		{"pykafka second", modern, pykafka, "p was refused: the group has Kafka-protocol members, and member p uses pykafka, whose assignment depends on partition leadership"},
-		{"a pattern that is Java's own", pattern, modern, "client M1 at h was refused: the pattern of member g_x"},
+		{"pykafka first", pykafka, startKafka, "client M1 at h was refused: member p uses pykafka, whose assignment depends on partition leadership"},
+		{"pykafka second", startKafka, pykafka, "p was refused: the group has Kafka-protocol members, and member p uses pykafka, whose assignment depends on partition leadership"},
+		{"a pattern that is Java's own", pattern, startKafka, "client M1 at h was refused: the pattern of member g_x"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			w := newMixedGroup(t)
 			w.topic("t", 4)
 			c.first(w)
 			w.pass(3 * time.Second)
-			before := w.read()
+			before := w.assignments()
 			c.second(w)
 			w.pass(20 * time.Second)
 			refused := w.refusals()
 			if len(refused) == 0 || !strings.HasPrefix(refused[0], c.want) || !strings.Contains(w.out.String(), "log: a member was refused: ") {
 				t.Errorf("%q, want %q\n%s", refused, c.want, w.out.String())
 			}
-			if got := w.read(); !strings.HasPrefix(strings.ReplaceAll(got, "M1; ", ""), strings.TrimSuffix(before, ";")) {
+			if got := w.assignments(); !strings.HasPrefix(strings.ReplaceAll(got, "M1; ", ""), strings.TrimSuffix(before, ";")) {
 				t.Errorf("before %s, after %s", before, got)
 			}
 		})
@@ -209,7 +209,7 @@ func TestMixedRefusesWhoCannotAgree(t *testing.T) {
 	t.Run("another protocol", func(t *testing.T) {
 		w := newMixedGroup(t)
 		w.topic("t", 4)
-		w.tell(line{verb: "join", name: "w1", kv: map[string]string{"type": "connect", "v": "2", "session": "60"}})
+		w.exec(line{command: "join", name: "w1", kv: map[string]string{"type": "connect", "v": "2", "session": "60"}})
 		w.pass(time.Second)
 		w.add("g_a", state.DialectJVM, "t:1").start()
 		w.pass(12 * time.Second)
@@ -228,25 +228,25 @@ func TestMixedMemberThatDoesNotPoll(t *testing.T) {
 				w := newMixedGroup(t)
 				w.topic("t", 12)
 				m := w.consumer("M1", "t")
-				m.classic, m.polls = classic, polls
+				m.classic, m.maxPoll = classic, polls
 				m.start()
 				w.pass(5 * time.Second)
 				if beside {
 					w.add("g_a", state.DialectJVM, "t:1").start()
 					w.pass(10 * time.Second)
 				}
-				before, number := w.read(), w.number()
+				before, number := w.assignments(), w.generationNumber()
 				m.paused = true
 				w.add("g_b", state.DialectJVM, "t:1").start()
 				w.pass(polls - 5*time.Second)
-				if got := strings.ReplaceAll(w.read(), "; g_b", ""); got != before || w.number() != number {
+				if got := strings.ReplaceAll(w.assignments(), "; g_b", ""); got != before || w.generationNumber() != number {
 					t.Errorf("classic %v: %s while a member was busy, before %s\n%s", classic, got, before, w.out.String())
 				}
 				if polls > time.Minute {
 					m.paused = false
 				}
 				w.pass(10 * time.Second)
-				if got := w.read(); strings.Contains(got, "nobody") || strings.Contains(got, "g_b;") || w.number() == number || w.failures > 0 || w.row().Member(m.id) != nil == m.paused {
+				if got := w.assignments(); strings.Contains(got, "nobody") || strings.Contains(got, "g_b;") || w.generationNumber() == number || w.failures > 0 || w.row().Member(m.id) != nil == m.paused {
 					t.Errorf("classic %v, beside %v: %s, %d attempts failed\n%s\n%s", classic, beside, got, w.failures, w.dump(), w.out.String())
 				}
 			}
@@ -273,10 +273,10 @@ func TestMixedNeedsTheBarrier(t *testing.T) {
 	if row, _ := w.s.View().Legacy("g"); row.Withdrawn {
 		t.Error("the generation was withdrawn")
 	}
-	w.modern("M1").leave()
+	w.kafkaMember("M1").leave()
 	w.pass(10 * time.Second)
 	w.want(t, "alone", "g_a t[0 1 2 3]")
-	w.modern("M1").start()
+	w.kafkaMember("M1").start()
 	w.pass(5 * time.Second)
 	if got := w.refusals(); len(got) != 1 || !strings.Contains(got[0], `the group's gate "barrier" is off`) {
 		t.Errorf("%q", got)
@@ -292,9 +292,9 @@ func (m *zkMember) restart() {
 }
 
 // randomStep applies one random event or fault.
-func (w *mixedGroup) fate(rt *rapid.T) {
+func (w *mixedGroup) randomStep(rt *rapid.T) {
 	zk := w.members[rapid.IntRange(0, len(w.members)-1).Draw(rt, "who")]
-	m := w.moderns[rapid.IntRange(0, len(w.moderns)-1).Draw(rt, "whom")]
+	m := w.kafkaMembers[rapid.IntRange(0, len(w.kafkaMembers)-1).Draw(rt, "whom")]
 	idle := zk.act == actIdle || zk.act == actGone
 	switch rapid.IntRange(0, 15).Draw(rt, "fate") {
 	case 0, 1:
@@ -349,20 +349,20 @@ func TestMembersOfAllKinds(t *testing.T) {
 		w.topic("t", rapid.IntRange(1, 12).Draw(rt, "partitions"))
 		w.topic("u", 3)
 		dialect := rapid.SampledFrom([]state.Dialect{state.DialectJVM, state.DialectJVM, state.DialectKafkaNode}).Draw(rt, "dialect")
-		deals := predict.Range
+		assignor := predict.Range
 		if dialect == state.DialectJVM {
-			deals = rapid.SampledFrom(predict.AnyAssignor.List()).Draw(rt, "strategy")
+			assignor = rapid.SampledFrom(predict.AnyAssignor.List()).Draw(rt, "strategy")
 		}
-		dealt := rapid.SampledFrom([]string{"t:1", "t:1,u:1"}).Draw(rt, "topics of round-robin") // the same for all
+		sharedTopics := rapid.SampledFrom([]string{"t:1", "t:1,u:1"}).Draw(rt, "topics of round-robin") // the same for all
 		for i := range rapid.IntRange(1, 4).Draw(rt, "legacy") {
 			topics := "t:1"
-			if deals != predict.Range {
-				topics = dealt
+			if assignor != predict.Range {
+				topics = sharedTopics
 			}
-			if dialect == state.DialectJVM && deals == predict.Range {
+			if dialect == state.DialectJVM && assignor == predict.Range {
 				topics = rapid.SampledFrom([]string{"t:1", "t:2", "t:1,u:1", "~t|u"}).Draw(rt, "topics")
 			}
-			w.add(fmt.Sprintf("g_%c", 'a'+i), dialect, topics).deals = deals
+			w.add(fmt.Sprintf("g_%c", 'a'+i), dialect, topics).assignor = assignor
 		}
 		eager := rapid.Bool().Draw(rt, "eager") // Kafka does not let both into one group
 		for i := range rapid.IntRange(1, 4).Draw(rt, "modern") {
@@ -370,13 +370,13 @@ func TestMembersOfAllKinds(t *testing.T) {
 			m.classic, m.eager = rapid.Bool().Draw(rt, "classic"), eager
 		}
 		for range rapid.IntRange(1, 60).Draw(rt, "steps") {
-			w.fate(rt)
+			w.randomStep(rt)
 		}
 		w.lose = ""
 		for _, zk := range w.members {
 			zk.paused = false
 		}
-		for _, m := range w.moderns { // some members stay down, and others must take over
+		for _, m := range w.kafkaMembers { // some members stay down, and others must take over
 			if m.paused = false; !m.up && rapid.Bool().Draw(rt, "returns") {
 				m.start()
 			}
@@ -388,44 +388,44 @@ func TestMembersOfAllKinds(t *testing.T) {
 				}
 			}
 			w.pass(time.Second)
-			if !strings.Contains(w.read(), "nobody") && w.steady() {
+			if !strings.Contains(w.assignments(), "nobody") && w.steady() {
 				w.pass(3 * time.Second)
-				if !strings.Contains(w.read(), "nobody") && w.steady() {
+				if !strings.Contains(w.assignments(), "nobody") && w.steady() {
 					return
 				}
 			}
 			w.out.Reset()
 		}
-		rt.Fatalf("after three minutes: %s\n%s\n%s", w.read(), w.dump(), w.out.String())
+		rt.Fatalf("after three minutes: %s\n%s\n%s", w.assignments(), w.dump(), w.out.String())
 	})
 }
 
 // For any assignor and subscriptions, the group converges after each change once all members poll,
 // and no ZooKeeper-based consumer exhausts its retries.
-func TestAtRestAllIsRead(t *testing.T) {
+func TestMixedConvergesAfterEachChange(t *testing.T) {
 	subscriptions := [][]string{{"t"}, {"u"}, {"t", "u"}}
 	rapid.Check(t, func(rt *rapid.T) {
 		w := newMixedGroup(t)
 		w.topic("t", rapid.IntRange(1, 8).Draw(rt, "t"))
 		w.topic("u", rapid.IntRange(1, 8).Draw(rt, "u"))
-		deals := rapid.SampledFrom(predict.AnyAssignor.List()).Draw(rt, "strategy")
+		assignor := rapid.SampledFrom(predict.AnyAssignor.List()).Draw(rt, "strategy")
 		for i := range 3 {
 			topics := "t:1,u:1" // round-robin requires identical subscriptions
-			if deals == predict.Range {
+			if assignor == predict.Range {
 				topics = rapid.SampledFrom([]string{"t:1,u:1", "t:2,u:1", "t:1", "u:1"}).Draw(rt, "old consumer reads")
 			}
 			m := w.add(fmt.Sprintf("g_%c", 'a'+i), state.DialectJVM, topics)
-			m.deals, m.act = deals, actGone
+			m.assignor, m.act = assignor, actGone
 		}
 		for i := range 4 {
 			m := w.consumer(fmt.Sprintf("M%d", i), rapid.SampledFrom(subscriptions).Draw(rt, "member reads")...)
-			m.classic, m.polls = rapid.Bool().Draw(rt, "classic"), 5*time.Minute
+			m.classic, m.maxPoll = rapid.Bool().Draw(rt, "classic"), 5*time.Minute
 		}
 		for range rapid.IntRange(2, 12).Draw(rt, "changes") {
-			what, busy := "", w.moderns[rapid.IntRange(0, len(w.moderns)-1).Draw(rt, "who is busy")]
+			what, busy := "", w.kafkaMembers[rapid.IntRange(0, len(w.kafkaMembers)-1).Draw(rt, "who is busy")]
 			busy.paused = rapid.IntRange(0, 3).Draw(rt, "is busy") == 0
-			switch i := rapid.IntRange(0, len(w.members)+len(w.moderns)).Draw(rt, "who"); {
-			case i == len(w.members)+len(w.moderns):
+			switch i := rapid.IntRange(0, len(w.members)+len(w.kafkaMembers)).Draw(rt, "who"); {
+			case i == len(w.members)+len(w.kafkaMembers):
 				grows, _ := w.s.View().Topic(rapid.SampledFrom([]string{"t", "u"}).Draw(rt, "topic"))
 				what = grows.Name + " grows"
 				w.topic(grows.Name, int(grows.Partitions)+1)
@@ -438,7 +438,7 @@ func TestAtRestAllIsRead(t *testing.T) {
 					m.quit(false)
 				}
 			default:
-				if m := w.moderns[i-len(w.members)]; m.up {
+				if m := w.kafkaMembers[i-len(w.members)]; m.up {
 					what = m.name + " leaves"
 					m.leave()
 				} else {
@@ -451,24 +451,24 @@ func TestAtRestAllIsRead(t *testing.T) {
 				w.pass(100 * time.Second)
 			}
 			busy.paused = false
-			w.rests(rt, what)
+			w.awaitStable(rt, what)
 		}
 	})
 }
 
 // awaitStable checks that the group converges soon and then stays stable.
-func (w *mixedGroup) rests(t interface{ Fatalf(string, ...any) }, what string) {
+func (w *mixedGroup) awaitStable(t interface{ Fatalf(string, ...any) }, what string) {
 	const soon, calm = 9 * time.Second, 12 * time.Second // below and above zookeeper.CompleteWithin
 	w.out.Reset()
 	since := w.now
 	for begun := w.now; w.now-since < calm; w.pass(500 * time.Millisecond) {
 		l, ok := w.s.View().Legacy("g")
 		claimed := !ok || l.Complete
-		if !strings.Contains(w.read(), "nobody") && w.steady() && claimed {
+		if !strings.Contains(w.assignments(), "nobody") && w.steady() && claimed {
 			continue
 		}
 		if since = w.now; since-begun > soon {
-			t.Fatalf("%s, and after %s: %s\n%s\n%s", what, soon, w.read(), w.dump(), w.out.String())
+			t.Fatalf("%s, and after %s: %s\n%s\n%s", what, soon, w.assignments(), w.dump(), w.out.String())
 		}
 	}
 	if len(w.gaveUp) > 0 {
@@ -498,8 +498,8 @@ func (w *mixedGroup) dump() string {
 	for _, zk := range w.members {
 		fmt.Fprintf(&b, "%s act %d expired %v owned %v want %v\n", zk.name, zk.act, zk.expired, zk.owned, zk.want)
 	}
-	for _, m := range w.moderns {
-		fmt.Fprintf(&b, "%s up %v id %s epoch %d joined %v owned %v assigned %v errors %v\n", m.name, m.up, m.id, m.epoch, m.joined, m.owned, m.told, m.errors)
+	for _, m := range w.kafkaMembers {
+		fmt.Fprintf(&b, "%s up %v id %s epoch %d joined %v owned %v assigned %v errors %v\n", m.name, m.up, m.id, m.epoch, m.joined, m.owned, m.assigned, m.errors)
 	}
 	fmt.Fprintf(&b, "%s\n", w.owners())
 	return b.String()
@@ -512,7 +512,7 @@ func (w *mixedGroup) steady() bool {
 			return false
 		}
 	}
-	for _, m := range w.moderns {
+	for _, m := range w.kafkaMembers {
 		if m.up && (m.epoch == 0 || m.classic && !m.joined) {
 			return false
 		}
@@ -551,12 +551,12 @@ func TestUpgradeBesideAStaleOwner(t *testing.T) {
 // The round-robin variants of 0.10.2 and 1.1.1 may differ only in claims of partitions that
 // Kafka-protocol members own. Those claims are held, but still identify the variant.
 func TestMixedLearnsRoundRobinFromHeldClaims(t *testing.T) {
-	for _, deals := range []predict.Assignor{predict.RoundRobin011, predict.RoundRobin10} {
+	for _, assignor := range []predict.Assignor{predict.RoundRobin011, predict.RoundRobin10} {
 		w := newMixedGroup(t)
 		w.topic("t", 12)
 		for _, name := range []string{"g_a", "g_b"} {
 			m := w.add(name, state.DialectJVM, "t:1")
-			m.deals = deals
+			m.assignor = assignor
 			m.start()
 		}
 		w.pass(3 * time.Second)
@@ -566,8 +566,8 @@ func TestMixedLearnsRoundRobinFromHeldClaims(t *testing.T) {
 		m2.classic = true
 		m2.start()
 		w.pass(6 * time.Second)
-		if got := w.read(); strings.Contains(got, "nobody") || !w.steady() {
-			t.Errorf("%s: after six seconds %s\n%s\n%s", deals, got, w.dump(), w.out.String())
+		if got := w.assignments(); strings.Contains(got, "nobody") || !w.steady() {
+			t.Errorf("%s: after six seconds %s\n%s\n%s", assignor, got, w.dump(), w.out.String())
 		}
 	}
 }
@@ -589,18 +589,18 @@ func TestMixedChangeCostsAboutASecond(t *testing.T) {
 		{"a ZooKeeper-based member joins", func() { old.start() }},
 		{"a classic member joins", func() { classic.start() }},
 		{"a ZooKeeper-based member leaves", func() { old.quit(false) }},
-		{"a consumer protocol member leaves", func() { w.modern("M2").leave() }},
+		{"a consumer protocol member leaves", func() { w.kafkaMember("M2").leave() }},
 	} {
 		const step = 50 * time.Millisecond
-		before, unread := w.read(), time.Duration(0)
+		before, unread := w.assignments(), time.Duration(0)
 		c.do()
 		for range 10 * time.Second / step {
-			if w.pass(step); strings.Contains(w.read(), "nobody") {
+			if w.pass(step); strings.Contains(w.assignments(), "nobody") {
 				unread += step
 			}
 		}
-		if unread > 1500*time.Millisecond || w.read() == before || w.failures > 0 {
-			t.Errorf("%s: partitions were unread for %v, %d attempts failed; from %s to %s", c.name, unread, w.failures, before, w.read())
+		if unread > 1500*time.Millisecond || w.assignments() == before || w.failures > 0 {
+			t.Errorf("%s: partitions were unread for %v, %d attempts failed; from %s to %s", c.name, unread, w.failures, before, w.assignments())
 		}
 	}
 }

@@ -15,7 +15,7 @@ import (
 )
 
 // pass moves the cluster clock and the coordinator's by the same time.
-func (s *stage) pass(d time.Duration) {
+func (s *harness) pass(d time.Duration) {
 	for d > 0 {
 		step := min(d, time.Minute)
 		d -= step
@@ -35,7 +35,7 @@ type commit struct {
 	generation   int32
 }
 
-func (s *stage) commit(c commit) {
+func (s *harness) commit(c commit) {
 	s.t.Helper()
 	if c.from == 0 {
 		c.from = pb.OffsetOrigin_ORIGIN_KAFKA
@@ -58,7 +58,7 @@ func cmpOr(a, b int64) int64 {
 }
 
 // left lists the remaining offsets as group/topic.
-func (s *stage) left() (out []string) {
+func (s *harness) left() (out []string) {
 	v := s.s.View()
 	v.Groups(func(g *state.Group) bool {
 		v.Offsets(g.Name, func(topic string, _ *state.Offset) bool { out = append(out, g.Name+"/"+topic); return true })
@@ -67,7 +67,7 @@ func (s *stage) left() (out []string) {
 	return out
 }
 
-func (s *stage) wantLeft(when string, want ...string) {
+func (s *harness) wantLeft(when string, want ...string) {
 	s.t.Helper()
 	if got := s.left(); !slices.Equal(got, want) {
 		s.t.Fatalf("%s: offsets %v, want %v", when, got, want)
@@ -76,13 +76,13 @@ func (s *stage) wantLeft(when string, want ...string) {
 
 const hour = time.Hour
 
-func expiryStage(t *testing.T) *stage {
-	return newStage(t, core.Config{InitialDelay: -1, MaxSession: 300 * hour, OffsetsRetention: 10 * hour, OffsetsCheck: time.Minute})
+func newExpiryHarness(t *testing.T) *harness {
+	return newHarness(t, core.Config{InitialDelay: -1, MaxSession: 300 * hour, OffsetsRetention: 10 * hour, OffsetsCheck: time.Minute})
 }
 
 // In a group that never had members, offsets expire individually. Those written as znodes never do.
 func TestSimpleOffsetsExpire(t *testing.T) {
-	s := expiryStage(t)
+	s := newExpiryHarness(t)
 	s.commit(commit{group: "g", topic: "old"})
 	s.commit(commit{group: "g", topic: "short", retention: hour.Milliseconds()})
 	s.commit(commit{group: "g", topic: "long", retention: 30 * hour.Milliseconds()})
@@ -103,8 +103,8 @@ func TestSimpleOffsetsExpire(t *testing.T) {
 }
 
 // A group that was created only by commits is deleted with its last offset.
-func TestGroupGoesWithItsLastOffset(t *testing.T) {
-	s := expiryStage(t)
+func TestGroupExpiresWithItsLastOffset(t *testing.T) {
+	s := newExpiryHarness(t)
 	for i := range 2*maxExpired + 10 {
 		s.commit(commit{group: "g", topic: fmt.Sprintf("t%04d", i)})
 	}
@@ -115,14 +115,14 @@ func TestGroupGoesWithItsLastOffset(t *testing.T) {
 
 // Offsets of subscribed topics do not expire while the group has members.
 func TestQuietMembersKeepOffsets(t *testing.T) {
-	s := expiryStage(t)
+	s := newExpiryHarness(t)
 	meta := kmsg.ConsumerMemberMetadata{Topics: []string{"t"}}
 	req := kmsg.NewPtrJoinGroupRequest()
 	req.Version, req.Group, req.ProtocolType = 3, "g", "consumer"
 	req.SessionTimeoutMillis, req.RebalanceTimeoutMillis = int32((200 * hour).Milliseconds()), 60_000
 	req.Protocols = []kmsg.JoinGroupRequestProtocol{{Name: "range", Metadata: meta.AppendTo(nil)}}
 	s.kafka("a", req)
-	s.tell(parse("sync a assign=a:x"))
+	s.exec(parse("sync a assign=a:x"))
 	s.commit(commit{group: "g", topic: "t", member: s.members["a"], generation: 1})
 	s.commit(commit{group: "g", topic: "unread", member: s.members["a"], generation: 1})
 	s.commit(commit{group: "g", topic: "named", member: s.members["a"], generation: 1, retention: 60_000})
@@ -130,7 +130,7 @@ func TestQuietMembersKeepOffsets(t *testing.T) {
 	s.wantLeft("while it lives", "g/t", "g/unread")
 	s.pass(20 * hour)
 	s.wantLeft("unsubscribed topics expire", "g/t")
-	s.tell(parse("leave a"))
+	s.exec(parse("leave a"))
 	s.pass(9 * hour)
 	s.wantLeft("soon after it left", "g/t")
 	s.commit(commit{group: "g", topic: "t"}) // an offset reset restarts the retention period
@@ -141,7 +141,7 @@ func TestQuietMembersKeepOffsets(t *testing.T) {
 	s.wantGone("g")
 }
 
-func (s *stage) wantGone(group string) {
+func (s *harness) wantGone(group string) {
 	s.t.Helper()
 	if _, ok := s.s.View().Group(group); ok {
 		s.t.Errorf("group %s is still there", group)
@@ -151,14 +151,14 @@ func (s *stage) wantGone(group string) {
 	}
 }
 
-func TestGroupGoesAfterItsOffsetsWereDeleted(t *testing.T) {
-	s := expiryStage(t)
+func TestGroupExpiresAfterOffsetDeletion(t *testing.T) {
+	s := newExpiryHarness(t)
 	if res := s.apply(&pb.Command{Body: &pb.Command_RaiseLevel{RaiseLevel: &pb.RaiseLevel{Level: state.MaxLevel}}}); res.Code != pb.Code_OK {
 		t.Fatal(res)
 	}
-	s.tell(parse("join a topics=t"))
+	s.exec(parse("join a topics=t"))
 	s.commit(commit{group: "tool", topic: "t"})
-	s.tell(parse("leave a"))
+	s.exec(parse("leave a"))
 	s.commit(commit{group: "g", topic: "t"})
 	for _, group := range []string{"g", "tool"} {
 		if res := s.apply(&pb.Command{Body: &pb.Command_DeleteOffsets{DeleteOffsets: &pb.DeleteOffsets{Group: group,
@@ -173,7 +173,7 @@ func TestGroupGoesAfterItsOffsetsWereDeleted(t *testing.T) {
 
 // A registered ZooKeeper-based consumer keeps offsets committed through the Kafka API from expiring.
 func TestZnodeConsumersKeepOffsets(t *testing.T) {
-	s := expiryStage(t)
+	s := newExpiryHarness(t)
 	for _, path := range []string{"/consumers/g", "/consumers/g/ids"} {
 		s.apply(&pb.Command{Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: path}}})
 	}
@@ -195,8 +195,8 @@ func TestZnodeConsumersKeepOffsets(t *testing.T) {
 }
 
 // A commit or join between proposing and applying an expiry preserves the offset.
-func TestExpiryMeetsCommit(t *testing.T) {
-	s := expiryStage(t)
+func TestExpiryRacesWithCommit(t *testing.T) {
+	s := newExpiryHarness(t)
 	s.commit(commit{group: "g", topic: "a"})
 	s.commit(commit{group: "g", topic: "b"})
 	s.hold = true
@@ -222,7 +222,7 @@ func TestExpiryMeetsCommit(t *testing.T) {
 
 // ZooKeeper-based consumers may read topics that the Kafka-protocol members do not subscribe to.
 func TestOffsetsOfAMixedGroup(t *testing.T) {
-	s := expiryStage(t)
+	s := newExpiryHarness(t)
 	s.apply(&pb.Command{Body: &pb.Command_PutGroup{PutGroup: &pb.PutGroup{Group: "g", Generation: 2, State: pb.GroupState_GROUP_STABLE, ProtocolType: "consumer",
 		Protocol: "uniform", Consumer: true, Members: []*pb.GroupMember{{Id: "m", Client: "c", Host: "h", SessionMs: int32((200 * hour).Milliseconds()), RebalanceMs: 60_000,
 			Consumer: &pb.ConsumerMember{Epoch: 2, Previous: 2, Topics: []string{"other"}}}}}}})
@@ -241,20 +241,20 @@ func TestOffsetsOfAMixedGroup(t *testing.T) {
 
 // A pending member keeps an empty group's offsets from expiring.
 func TestOffsetsOfAJoiningMember(t *testing.T) {
-	s := expiryStage(t)
+	s := newExpiryHarness(t)
 	s.commit(commit{group: "g", topic: "t"})
 	s.pass(9 * hour)
-	s.tell(parse("join a v=5 session=360000")) // gets MEMBER_ID_REQUIRED and does not rejoin
+	s.exec(parse("join a v=5 session=360000")) // gets MEMBER_ID_REQUIRED and does not rejoin
 	s.pass(5 * hour)
 	s.wantLeft("while the member is pending", "g/t")
-	s.tell(parse("leave a"))
+	s.exec(parse("leave a"))
 	s.pass(2 * time.Minute)
 	s.wantLeft("after the member left")
 }
 
 // Expiry cannot remove offset directories that are container znodes. They must not starve other groups.
-func TestDirectoriesThatStayHoldNoExpiryUp(t *testing.T) {
-	s := expiryStage(t)
+func TestContainerDirectoriesDoNotBlockExpiry(t *testing.T) {
+	s := newExpiryHarness(t)
 	for i := range maxExpiring {
 		dir := state.GroupDir(fmt.Sprint("a", i))
 		for _, path := range []string{dir, dir + "/offsets"} {

@@ -38,8 +38,8 @@ type client struct {
 }
 
 // classicGroup simulates a classic group and records the responses that its members receive.
-type crowd struct {
-	*stage
+type classicGroup struct {
+	*harness
 	rt        *rapid.T
 	consumers []*client
 	lists     map[int32]string            // member list sent to each generation's leader
@@ -47,12 +47,12 @@ type crowd struct {
 	highest   int32
 }
 
-func newCrowd(t *testing.T, rt *rapid.T) *crowd {
+func newClassicGroup(t *testing.T, rt *rapid.T) *classicGroup {
 	cfg := core.Config{InitialDelay: -1}
 	if rapid.Bool().Draw(rt, "initial delay") {
 		cfg.InitialDelay = 3 * time.Second
 	}
-	c := &crowd{stage: newStage(t, cfg), rt: rt, lists: map[int32]string{}, owners: map[int32]map[string]string{}}
+	c := &classicGroup{harness: newHarness(t, cfg), rt: rt, lists: map[int32]string{}, owners: map[int32]map[string]string{}}
 	for i := range rapid.IntRange(1, 5).Draw(rt, "consumers") {
 		x := &client{name: string(rune('a' + i)), version: rapid.SampledFrom([]int16{0, 2, 4, 5, 9}).Draw(rt, "version")}
 		if x.version >= 5 && rapid.Bool().Draw(rt, "static") {
@@ -60,11 +60,11 @@ func newCrowd(t *testing.T, rt *rapid.T) *crowd {
 		}
 		c.consumers = append(c.consumers, x)
 	}
-	c.onReply = c.told
+	c.onReply = c.receive
 	return c
 }
 
-func (c *crowd) who(name string) *client {
+func (c *classicGroup) who(name string) *client {
 	for _, x := range c.consumers {
 		if x.name == name {
 			return x
@@ -73,7 +73,7 @@ func (c *crowd) who(name string) *client {
 	return nil
 }
 
-func (c *crowd) told(name string, r core.Request, resp kmsg.Response, res *pb.Result) {
+func (c *classicGroup) receive(name string, r core.Request, resp kmsg.Response, res *pb.Result) {
 	c.checkRow()
 	x := c.who(name)
 	switch resp := resp.(type) {
@@ -87,7 +87,7 @@ func (c *crowd) told(name string, r core.Request, resp kmsg.Response, res *pb.Re
 		if x.phase != isJoining || r.ID != c.asked(x) {
 			return // sent before a restart
 		}
-		if x.fault(resp.ErrorCode) {
+		if x.handleError(resp.ErrorCode) {
 			if resp.ErrorCode == kerr.MemberIDRequired.Code {
 				x.id = resp.MemberID
 			}
@@ -98,20 +98,20 @@ func (c *crowd) told(name string, r core.Request, resp kmsg.Response, res *pb.Re
 			c.checkList(x, resp)
 		}
 	case *kmsg.SyncGroupResponse:
-		if x.phase != isSyncing || r.ID != c.asked(x) || x.fault(resp.ErrorCode) {
+		if x.phase != isSyncing || r.ID != c.asked(x) || x.handleError(resp.ErrorCode) {
 			return
 		}
 		x.phase, x.owns = isStable, string(resp.MemberAssignment)
 		c.checkOwner(x)
 	case *kmsg.HeartbeatResponse:
 		if x.phase == isStable {
-			x.fault(resp.ErrorCode)
+			x.handleError(resp.ErrorCode)
 		}
 	}
 }
 
 // asked is the consumer's newest request.
-func (c *crowd) asked(x *client) core.RequestID {
+func (c *classicGroup) asked(x *client) core.RequestID {
 	newest := core.RequestID(0)
 	for r, n := range c.names {
 		if n == x.name && r > newest {
@@ -121,7 +121,7 @@ func (c *crowd) asked(x *client) core.RequestID {
 	return newest
 }
 
-func (x *client) fault(code int16) bool {
+func (x *client) handleError(code int16) bool {
 	switch code {
 	case 0:
 		return false
@@ -132,7 +132,7 @@ func (x *client) fault(code int16) bool {
 	return true
 }
 
-func (c *crowd) checkList(x *client, resp *kmsg.JoinGroupResponse) {
+func (c *classicGroup) checkList(x *client, resp *kmsg.JoinGroupResponse) {
 	for _, m := range resp.Members {
 		x.members = append(x.members, m.MemberID)
 	}
@@ -148,7 +148,7 @@ func (c *crowd) checkList(x *client, resp *kmsg.JoinGroupResponse) {
 }
 
 // checkOwner verifies one owner per partition and generation. A restarted static member is the same owner.
-func (c *crowd) checkOwner(x *client) {
+func (c *classicGroup) checkOwner(x *client) {
 	if c.owners[x.generation] == nil {
 		c.owners[x.generation] = map[string]string{}
 	}
@@ -160,7 +160,7 @@ func (c *crowd) checkOwner(x *client) {
 	}
 }
 
-func (c *crowd) checkRow() {
+func (c *classicGroup) checkRow() {
 	row := c.row()
 	if row == nil {
 		return
@@ -187,7 +187,7 @@ func (c *crowd) checkRow() {
 }
 
 // do sends a consumer's next request.
-func (c *crowd) do(x *client) {
+func (c *classicGroup) do(x *client) {
 	l := line{name: x.name, kv: map[string]string{"v": fmt.Sprint(x.version), "id": "-" + x.id, "session": "10", "rebalance": "20"}}
 	if x.instance != "" {
 		l.kv["as"] = x.instance
@@ -195,24 +195,24 @@ func (c *crowd) do(x *client) {
 	switch x.phase {
 	case isIdle:
 		x.phase = isJoining
-		l.verb = "join"
+		l.command = "join"
 	case isJoined:
 		x.phase = isSyncing
-		l.verb = "sync"
+		l.command = "sync"
 		l.kv["gen"] = fmt.Sprint(x.generation)
 		if len(x.members) > 0 {
 			c.syncAsLeader(x)
 			return
 		}
 	case isStable:
-		l.verb, l.kv["gen"] = "heartbeat", fmt.Sprint(x.generation)
+		l.command, l.kv["gen"] = "heartbeat", fmt.Sprint(x.generation)
 	default:
 		return
 	}
-	c.tell(l)
+	c.exec(l)
 }
 
-func (c *crowd) syncAsLeader(x *client) {
+func (c *classicGroup) syncAsLeader(x *client) {
 	req := kmsg.NewPtrSyncGroupRequest()
 	req.Version, req.Group, req.MemberID, req.Generation = 5, "g", x.id, x.generation
 	if x.instance != "" {
@@ -225,25 +225,25 @@ func (c *crowd) syncAsLeader(x *client) {
 }
 
 // restart simulates a crash and restart.
-func (c *crowd) restart(x *client) {
-	c.tell(line{verb: "cancel", name: x.name})
+func (c *classicGroup) restart(x *client) {
+	c.exec(line{command: "cancel", name: x.name})
 	x.id, x.phase, x.owns, x.members = "", isIdle, "", nil
 }
 
-func (c *crowd) fate() {
+func (c *classicGroup) randomStep() {
 	x := rapid.SampledFrom(c.consumers).Draw(c.rt, "who")
 	switch rapid.IntRange(0, 14).Draw(c.rt, "fate") {
 	case 0:
 		c.restart(x)
 	case 1:
 		if x.id != "" && x.phase == isStable {
-			c.tell(line{verb: "commit", name: x.name, kv: map[string]string{"id": x.id, "gen": fmt.Sprint(x.generation - int32(rapid.IntRange(0, 1).Draw(c.rt, "behind")))}})
+			c.exec(line{command: "commit", name: x.name, kv: map[string]string{"id": x.id, "gen": fmt.Sprint(x.generation - int32(rapid.IntRange(0, 1).Draw(c.rt, "behind")))}})
 		}
 	case 2:
 		if x.id != "" && x.instance == "" {
-			c.tell(line{verb: "cancel", name: x.name})
+			c.exec(line{command: "cancel", name: x.name})
 			c.members[x.name] = x.id
-			c.tell(line{verb: "leave", name: x.name, kv: map[string]string{}})
+			c.exec(line{command: "leave", name: x.name, kv: map[string]string{}})
 			x.id, x.phase, x.owns, x.members = "", isIdle, "", nil
 		}
 	case 3:
@@ -257,7 +257,7 @@ func (c *crowd) fate() {
 	case 7, 8:
 		c.advance(time.Duration(rapid.IntRange(1, 12_000).Draw(c.rt, "ms")) * time.Millisecond)
 	case 9:
-		c.tell(line{verb: "describe", kv: map[string]string{}})
+		c.exec(line{command: "describe", kv: map[string]string{}})
 	default:
 		c.do(x)
 	}
@@ -267,11 +267,11 @@ func (c *crowd) fate() {
 
 // Under random faults, generations never decrease, a partition has one owner per generation, and
 // stale commits are rejected. Once the faults stop, the group becomes stable.
-func TestMembersOfOneGroup(t *testing.T) {
+func TestClassicGroupUnderFaults(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
-		c := newCrowd(t, rt)
+		c := newClassicGroup(t, rt)
 		for range rapid.IntRange(1, 80).Draw(rt, "steps") {
-			c.fate()
+			c.randomStep()
 		}
 		c.release()
 		c.lose = ""
@@ -285,12 +285,12 @@ func TestMembersOfOneGroup(t *testing.T) {
 			c.advance(time.Second)
 		}
 		c.out.Reset()
-		c.tell(line{verb: "describe", kv: map[string]string{}})
+		c.exec(line{command: "describe", kv: map[string]string{}})
 		rt.Fatalf("not stable after a minute:\n%s", c.out.String())
 	})
 }
 
-func (c *crowd) settled() bool {
+func (c *classicGroup) settled() bool {
 	row, owned := c.row(), map[string]bool{}
 	for _, x := range c.consumers {
 		owned[x.owns] = true // its leader gives every member one partition

@@ -16,28 +16,28 @@ import (
 )
 
 // shareConsumer simulates Kafka's share consumer.
-type sharer struct {
+type shareConsumer struct {
 	name, id string
 	epoch    int32
 	reads    []string
-	told     int // number of partitions
+	assigned int // number of partitions
 	asked    *kmsg.ShareGroupHeartbeatRequest
 }
 
 // shareGroup simulates a share group under random faults.
-type sharers struct {
+type shareGroup struct {
 	*kafkaGroup
-	all    []*sharer
-	makers int
+	all    []*shareConsumer
+	lastID int
 }
 
-func newSharers(t *testing.T, rt *rapid.T) *sharers {
+func newShareGroup(t *testing.T, rt *rapid.T) *shareGroup {
 	cfg := core.Config{InitialDelay: -1, Settle: -1}
 	if rapid.Bool().Draw(rt, "settle") {
 		cfg.Settle = 0
 	}
-	s := &sharers{kafkaGroup: &kafkaGroup{stage: newStage(t, cfg), rt: rt, topics: map[string]int32{}, epochs: map[string]int32{}}}
-	s.onReply = s.hear
+	s := &shareGroup{kafkaGroup: &kafkaGroup{harness: newHarness(t, cfg), rt: rt, topics: map[string]int32{}, epochs: map[string]int32{}}}
+	s.onReply = s.receive
 	s.must(&pb.Command{Body: &pb.Command_RaiseLevel{RaiseLevel: &pb.RaiseLevel{Level: state.ShareLevel}}})
 	s.must(&pb.Command{Body: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{DirectoryId: "d", Nonce: "n", WantedId: 1, MinLevel: 1, MaxLevel: state.MaxLevel,
 		Endpoints: []*pb.Endpoint{{Listener: "PLAINTEXT", Host: "h", Port: 1}}}}})
@@ -45,19 +45,19 @@ func newSharers(t *testing.T, rt *rapid.T) *sharers {
 		s.grow(topic, int32(rapid.IntRange(1, 5).Draw(rt, "partitions")))
 	}
 	for i := range rapid.IntRange(1, 8).Draw(rt, "members") {
-		m := &sharer{name: string(rune('a' + i)), reads: []string{"t", "u"}[:rapid.IntRange(1, 2).Draw(rt, "reads")]}
+		m := &shareConsumer{name: string(rune('a' + i)), reads: []string{"t", "u"}[:rapid.IntRange(1, 2).Draw(rt, "reads")]}
 		s.restart(m)
 		s.all = append(s.all, m)
 	}
 	return s
 }
 
-func (s *sharers) restart(m *sharer) {
-	s.makers++
-	m.id, m.epoch, m.asked, m.told = fmt.Sprintf("%s~%d", m.name, s.makers), 0, nil, 0
+func (s *shareGroup) restart(m *shareConsumer) {
+	s.lastID++
+	m.id, m.epoch, m.asked, m.assigned = fmt.Sprintf("%s~%d", m.name, s.lastID), 0, nil, 0
 }
 
-func (s *sharers) beat(m *sharer, epoch int32) {
+func (s *shareGroup) beat(m *shareConsumer, epoch int32) {
 	if m.asked != nil {
 		return // one request at a time
 	}
@@ -70,8 +70,8 @@ func (s *sharers) beat(m *sharer, epoch int32) {
 	s.kafka(m.name, req)
 }
 
-func (s *sharers) hear(name string, r core.Request, resp kmsg.Response, _ *pb.Result) {
-	i := slices.IndexFunc(s.all, func(m *sharer) bool { return m.name == name })
+func (s *shareGroup) receive(name string, r core.Request, resp kmsg.Response, _ *pb.Result) {
+	i := slices.IndexFunc(s.all, func(m *shareConsumer) bool { return m.name == name })
 	if i < 0 || r.Kafka == nil || s.all[i].asked != r.Kafka.Body {
 		return // sent before a restart
 	}
@@ -84,24 +84,24 @@ func (s *sharers) hear(name string, r core.Request, resp kmsg.Response, _ *pb.Re
 		}
 		m.epoch, s.epochs[m.id] = resp.MemberEpoch, resp.MemberEpoch
 		if resp.Assignment != nil {
-			m.told = 0
+			m.assigned = 0
 			for _, t := range resp.Assignment.TopicPartitions {
-				m.told += len(t.Partitions)
+				m.assigned += len(t.Partitions)
 			}
 		}
 	case kerr.UnknownMemberID.Code, kerr.FencedMemberEpoch.Code:
-		m.epoch, m.told = 0, 0
+		m.epoch, m.assigned = 0, 0
 	case kerr.CoordinatorNotAvailable.Code:
 	default:
 		s.rt.Fatalf("%s got %s: %s", name, errName(resp.ErrorCode), *resp.ErrorMessage)
 	}
 }
 
-func (s *sharers) fate() {
+func (s *shareGroup) randomStep() {
 	m := rapid.SampledFrom(s.all).Draw(s.rt, "who")
 	switch rapid.IntRange(0, 14).Draw(s.rt, "fate") {
 	case 0: // crash and restart
-		s.tell(line{verb: "cancel", name: m.name})
+		s.exec(line{command: "cancel", name: m.name})
 		s.restart(m)
 	case 1:
 		if m.asked == nil && m.epoch > 0 {
@@ -111,7 +111,7 @@ func (s *sharers) fate() {
 	case 2:
 		s.failover()
 	case 3:
-		s.stage.hold = true
+		s.harness.hold = true
 	case 4:
 		s.release()
 	case 5:
@@ -134,9 +134,9 @@ func (s *sharers) fate() {
 // assignment and each subscribed partition has a member.
 func TestShareGroups(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
-		s := newSharers(t, rt)
+		s := newShareGroup(t, rt)
 		for range rapid.IntRange(1, 100).Draw(rt, "steps") {
-			s.fate()
+			s.randomStep()
 		}
 		s.release()
 		s.lose = ""
@@ -155,17 +155,17 @@ func TestShareGroups(t *testing.T) {
 	})
 }
 
-func (s *sharers) unsettled() string {
+func (s *shareGroup) unsettled() string {
 	row := s.row()
-	if row == nil || len(row.Members) != len(s.all) || len(s.open) > 0 || slices.ContainsFunc(s.all, func(m *sharer) bool { return row.Member(m.id) == nil }) {
+	if row == nil || len(row.Members) != len(s.all) || len(s.open) > 0 || slices.ContainsFunc(s.all, func(m *shareConsumer) bool { return row.Member(m.id) == nil }) {
 		return "members are missing"
 	}
 	given, read := map[state.TopicIDPartition]bool{}, map[string]bool{}
 	for _, m := range s.all {
 		has := 0
 		row.Member(m.id).Share.Assigned.Each(func(p state.TopicIDPartition, _ int32) { has++; given[p] = true })
-		if m.epoch != row.Generation || m.told != has || has == 0 {
-			return fmt.Sprintf("%s is in epoch %d of %d, and has %d partitions of %d", m.id, m.epoch, row.Generation, m.told, has)
+		if m.epoch != row.Generation || m.assigned != has || has == 0 {
+			return fmt.Sprintf("%s is in epoch %d of %d, and has %d partitions of %d", m.id, m.epoch, row.Generation, m.assigned, has)
 		}
 		for _, t := range m.reads {
 			read[t] = true

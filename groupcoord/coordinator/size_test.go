@@ -15,23 +15,23 @@ import (
 )
 
 // largeGroup is a fixture whose group updates exceed its reduced Raft entry size.
-type large struct {
-	*threads
-	kind   string
-	topics []string
-	joined map[string]kmsg.Response // latest response, by client name
-	tasks  map[string]int           // number of active tasks, by client name
+type largeGroup struct {
+	*streamsGroup
+	kind      string
+	topics    []string
+	responses map[string]kmsg.Response // latest response, by client name
+	tasks     map[string]int           // number of active tasks, by client name
 }
 
-func newLarge(t *testing.T, kind string, level uint32) *large {
-	return newLargeWith(t, core.Config{}, kind, level)
+func newLargeGroup(t *testing.T, kind string, level uint32) *largeGroup {
+	return newLargeGroupWith(t, core.Config{}, kind, level)
 }
 
-func newLargeWith(t *testing.T, cfg core.Config, kind string, level uint32) *large {
+func newLargeGroupWith(t *testing.T, cfg core.Config, kind string, level uint32) *largeGroup {
 	cfg.InitialDelay, cfg.Settle = -1, -1
-	s := &large{threads: &threads{kafkaGroup: &kafkaGroup{stage: newStage(t, cfg), topics: map[string]int32{}}}, kind: kind,
-		joined: map[string]kmsg.Response{}, tasks: map[string]int{}}
-	s.onReply = func(name string, _ core.Request, resp kmsg.Response, _ *pb.Result) { s.joined[name] = resp }
+	s := &largeGroup{streamsGroup: &streamsGroup{kafkaGroup: &kafkaGroup{harness: newHarness(t, cfg), topics: map[string]int32{}}}, kind: kind,
+		responses: map[string]kmsg.Response{}, tasks: map[string]int{}}
+	s.onReply = func(name string, _ core.Request, resp kmsg.Response, _ *pb.Result) { s.responses[name] = resp }
 	if level > 1 {
 		s.must(&pb.Command{Body: &pb.Command_RaiseLevel{RaiseLevel: &pb.RaiseLevel{Level: level}}})
 	}
@@ -50,21 +50,21 @@ func newLargeWith(t *testing.T, cfg core.Config, kind string, level uint32) *lar
 }
 
 // beat joins or sends the next heartbeat. It returns the error code and the assignment's size.
-func (s *large) beat(name string) (code int16, given int) {
+func (s *largeGroup) beat(name string) (code int16, given int) {
 	switch s.kind {
 	case "consumer":
 		req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 		req.Version, req.Group, req.MemberID, req.RebalanceTimeoutMillis = 1, "g", name, 60_000
 		req.SubscribedTopicNames, req.Topics = s.topics, []kmsg.ConsumerGroupHeartbeatRequestTopic{}
-		if last, ok := s.joined[name].(*kmsg.ConsumerGroupHeartbeatResponse); ok && last.ErrorCode == 0 {
+		if last, ok := s.responses[name].(*kmsg.ConsumerGroupHeartbeatResponse); ok && last.ErrorCode == 0 {
 			req.MemberEpoch, req.SubscribedTopicNames, req.RebalanceTimeoutMillis = last.MemberEpoch, nil, -1
 			for _, t := range last.Assignment.Topics {
 				req.Topics = append(req.Topics, kmsg.ConsumerGroupHeartbeatRequestTopic{TopicID: t.TopicID, Partitions: t.Partitions})
 			}
 		}
-		before := s.joined[name]
+		before := s.responses[name]
 		s.kafka(name, req)
-		resp := s.joined[name].(*kmsg.ConsumerGroupHeartbeatResponse)
+		resp := s.responses[name].(*kmsg.ConsumerGroupHeartbeatResponse)
 		if resp.ErrorCode != 0 {
 			return resp.ErrorCode, 0
 		}
@@ -75,18 +75,18 @@ func (s *large) beat(name string) (code int16, given int) {
 	case "share":
 		req := kmsg.NewPtrShareGroupHeartbeatRequest()
 		req.Version, req.GroupID, req.MemberID, req.SubscribedTopicNames = 1, "g", name, s.topics
-		if last, ok := s.joined[name].(*kmsg.ShareGroupHeartbeatResponse); ok && last.ErrorCode == 0 {
+		if last, ok := s.responses[name].(*kmsg.ShareGroupHeartbeatResponse); ok && last.ErrorCode == 0 {
 			req.MemberEpoch = last.MemberEpoch
 		}
 		s.kafka(name, req)
-		resp := s.joined[name].(*kmsg.ShareGroupHeartbeatResponse)
+		resp := s.responses[name].(*kmsg.ShareGroupHeartbeatResponse)
 		if resp.ErrorCode != 0 {
 			return resp.ErrorCode, 0
 		}
 		return 0, len(resp.Assignment.TopicPartitions)
 	}
 	epoch := int32(0)
-	if last, ok := s.joined[name].(*kmsg.StreamsGroupHeartbeatResponse); ok && last.ErrorCode == 0 {
+	if last, ok := s.responses[name].(*kmsg.StreamsGroupHeartbeatResponse); ok && last.ErrorCode == 0 {
 		epoch = last.MemberEpoch
 	}
 	req := kmsg.NewPtrStreamsGroupHeartbeatRequest()
@@ -97,7 +97,7 @@ func (s *large) beat(name string) (code int16, given int) {
 		req.Topology = &kmsg.StreamsGroupHeartbeatRequestTopology{Subtopologies: []kmsg.StreamsGroupHeartbeatRequestTopologySubtopology{{SubtopologyID: "0", SourceTopics: []string{"t"}}}}
 	}
 	s.kafka(name, req)
-	resp := s.joined[name].(*kmsg.StreamsGroupHeartbeatResponse)
+	resp := s.responses[name].(*kmsg.StreamsGroupHeartbeatResponse)
 	if resp.ActiveTasks != nil { // nil means unchanged
 		s.tasks[name] = 0
 	}
@@ -108,11 +108,11 @@ func (s *large) beat(name string) (code int16, given int) {
 }
 
 // Groups with server-side assignment keep working when an update exceeds one Raft entry.
-func TestLargeGroupsGoOn(t *testing.T) {
+func TestLargeGroupUpdatesAreSplit(t *testing.T) {
 	const all = 1000
 	for _, kind := range []string{"consumer", "share", "streams"} {
 		t.Run(kind, func(t *testing.T) {
-			s := newLarge(t, kind, state.PartsLevel)
+			s := newLargeGroup(t, kind, state.PartsLevel)
 			if code, given := s.beat("a"); code != 0 || given != all {
 				t.Fatalf("the first member: %s, %d partitions of %d", errName(code), given, all)
 			}
@@ -139,8 +139,8 @@ func TestLargeGroupsGoOn(t *testing.T) {
 
 // Below PartsLevel, commands cannot be split. A member that makes its group too large is rejected
 // with a remedy, existing members continue, and retries are bounded.
-func TestLargeGroupsBeforeTheLevel(t *testing.T) {
-	s := newLarge(t, "consumer", 1)
+func TestLargeGroupsBelowPartsLevel(t *testing.T) {
+	s := newLargeGroup(t, "consumer", 1)
 	few := s.topics[:10]
 	all := s.topics
 	s.topics = few
@@ -155,7 +155,7 @@ func TestLargeGroupsBeforeTheLevel(t *testing.T) {
 	if code, _ := s.beat("b"); code != kerr.GroupMaxSizeReached.Code {
 		t.Errorf("oversized subscription: %s", errName(code))
 	}
-	if out := s.said(); !strings.Contains(out, "barnabas cluster level") {
+	if out := s.takeOutput(); !strings.Contains(out, "barnabas cluster level") {
 		t.Errorf("the log does not say what to do: %s", out)
 	}
 	s.topics = all
@@ -164,11 +164,11 @@ func TestLargeGroupsBeforeTheLevel(t *testing.T) {
 	req.Version, req.Group, req.MemberID, req.RebalanceTimeoutMillis, req.SubscribedTopicRegex = 1, "g", "c", 60_000, &regex
 	req.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 	s.kafka("c", req)
-	if resp := s.joined["c"].(*kmsg.ConsumerGroupHeartbeatResponse); resp.ErrorCode != kerr.GroupMaxSizeReached.Code {
+	if resp := s.responses["c"].(*kmsg.ConsumerGroupHeartbeatResponse); resp.ErrorCode != kerr.GroupMaxSizeReached.Code {
 		t.Errorf("oversized assignment: %s", errName(resp.ErrorCode))
 	}
 	s.advance(5 * time.Second)
-	if out := s.said(); !strings.Contains(out, "code=TOO_LARGE") {
+	if out := s.takeOutput(); !strings.Contains(out, "code=TOO_LARGE") {
 		t.Errorf("the log does not say why: %s", out)
 	}
 	if code, n := s.beat("a"); code != 0 || n != len(few) {
@@ -181,8 +181,8 @@ func TestLargeGroupsBeforeTheLevel(t *testing.T) {
 
 // newLongSubscriptions returns a consumer group below PartsLevel whose members subscribe to t and
 // to 150 KB of nonexistent topic names.
-func newLong(t *testing.T, partitions int32) *large {
-	s := newLargeWith(t, core.Config{}, "", 1)
+func newLongSubscriptions(t *testing.T, partitions int32) *largeGroup {
+	s := newLargeGroupWith(t, core.Config{}, "", 1)
 	s.kind, s.entry = "consumer", 1<<20
 	for i := range 5 {
 		s.topics = append(s.topics, fmt.Sprint(i, strings.Repeat("x", 30_000)))
@@ -193,7 +193,7 @@ func newLong(t *testing.T, partitions int32) *large {
 }
 
 // reads counts the partitions that members have.
-func (s *large) reads() (n int) {
+func (s *largeGroup) reads() (n int) {
 	for _, m := range s.row().Members {
 		m.Consumer.Assigned.Each(func(state.TopicIDPartition, int32) { n++ })
 	}
@@ -201,9 +201,9 @@ func (s *large) reads() (n int) {
 }
 
 // Below PartsLevel, a consumer group admits members only while an update of all of them fits one entry.
-func TestWholeGroupChangesBeforeTheLevel(t *testing.T) {
+func TestFullUpdateFitsBelowPartsLevel(t *testing.T) {
 	const most = 8
-	s := newLong(t, most)
+	s := newLongSubscriptions(t, most)
 	members := 0
 	for ; members < most; members++ {
 		if code, _ := s.beat(fmt.Sprint("m", members)); code == kerr.GroupMaxSizeReached.Code {
@@ -226,9 +226,9 @@ func TestWholeGroupChangesBeforeTheLevel(t *testing.T) {
 }
 
 // A group that an older release let grow past that limit still admits members, so that they can restart.
-func TestLargeGroupTakesMembersBeforeTheLevel(t *testing.T) {
+func TestOversizedGroupAdmitsMembersBelowPartsLevel(t *testing.T) {
 	const members = 7 // their subscriptions exceed one command
-	s := newLong(t, members)
+	s := newLongSubscriptions(t, members)
 	topic, _ := s.s.View().Topic("t")
 	put := &pb.PutGroup{Group: "g", Generation: 2, State: pb.GroupState_GROUP_STABLE, ProtocolType: "consumer", Protocol: "uniform", Consumer: true}
 	for i := range int32(members) {
@@ -254,12 +254,12 @@ func TestLargeGroupTakesMembersBeforeTheLevel(t *testing.T) {
 // Member metadata counts towards max.metadata.bytes, with 25% extra headroom. Existing members
 // continue at the limit, and departures free space.
 func TestMembersCountInMetadata(t *testing.T) {
-	const most, told = 200_000, 10_000
+	const most, memberBytes = 200_000, 10_000
 	for _, kind := range []string{"consumer", "share", "classic"} {
 		t.Run(kind, func(t *testing.T) {
-			s := newLargeWith(t, core.Config{MaxMetadata: most}, "", state.PartsLevel)
+			s := newLargeGroupWith(t, core.Config{MaxMetadata: most}, "", state.PartsLevel)
 			if s.kind = kind; kind != "classic" {
-				s.topics = []string{strings.Repeat("x", told)}
+				s.topics = []string{strings.Repeat("x", memberBytes)}
 			}
 			join := func(name string) int16 {
 				if kind != "classic" {
@@ -268,23 +268,23 @@ func TestMembersCountInMetadata(t *testing.T) {
 				}
 				req := kmsg.NewPtrJoinGroupRequest()
 				req.Version, req.Group, req.MemberID, req.ProtocolType, req.SessionTimeoutMillis, req.RebalanceTimeoutMillis = 2, name, "", "other", 10_000, 60_000
-				if last, ok := s.joined[name].(*kmsg.JoinGroupResponse); ok {
+				if last, ok := s.responses[name].(*kmsg.JoinGroupResponse); ok {
 					req.MemberID = last.MemberID
 				}
-				req.Protocols = []kmsg.JoinGroupRequestProtocol{{Name: "p", Metadata: make([]byte, told)}}
+				req.Protocols = []kmsg.JoinGroupRequestProtocol{{Name: "p", Metadata: make([]byte, memberBytes)}}
 				s.kafka(name, req)
-				return s.joined[name].(*kmsg.JoinGroupResponse).ErrorCode
+				return s.responses[name].(*kmsg.JoinGroupResponse).ErrorCode
 			}
 			n := 0
 			for ; join(fmt.Sprint("m", n)) == 0; n++ {
-				if n > 2*most/told {
+				if n > 2*most/memberBytes {
 					t.Fatalf("%d members were admitted", n)
 				}
 			}
-			if bytes := s.s.View().ClientBytes(); bytes <= most+most/4 || bytes > most+most/4+3*told {
-				t.Errorf("%d members of %d bytes are accounted as %d", n, told, bytes)
+			if bytes := s.s.View().ClientBytes(); bytes <= most+most/4 || bytes > most+most/4+3*memberBytes {
+				t.Errorf("%d members of %d bytes are accounted as %d", n, memberBytes, bytes)
 			}
-			if code := s.joined[fmt.Sprint("m", n)]; !strings.Contains(fmt.Sprint(code), fmt.Sprint(kerr.GroupMaxSizeReached.Code)) {
+			if code := s.responses[fmt.Sprint("m", n)]; !strings.Contains(fmt.Sprint(code), fmt.Sprint(kerr.GroupMaxSizeReached.Code)) {
 				t.Errorf("the member over the limit got %+v", code)
 			}
 			if code := join("m0"); code != 0 {
@@ -300,7 +300,7 @@ func TestMembersCountInMetadata(t *testing.T) {
 
 // A classic group works with large subscriptions and assignments.
 func TestLargeClassicGroup(t *testing.T) {
-	s := newLarge(t, "classic", state.PartsLevel)
+	s := newLargeGroup(t, "classic", state.PartsLevel)
 	const members = 30
 	ids := make([]string, members)
 	long := strings.Repeat("x", 50_000)
@@ -312,21 +312,21 @@ func TestLargeClassicGroup(t *testing.T) {
 	}
 	for i := range members {
 		join(i)
-		if resp, ok := s.joined[fmt.Sprint(i)].(*kmsg.JoinGroupResponse); ok {
+		if resp, ok := s.responses[fmt.Sprint(i)].(*kmsg.JoinGroupResponse); ok {
 			ids[i] = resp.MemberID
 		}
 		for j := range i { // the others rejoin
 			join(j)
 		}
 		for j := range i + 1 {
-			if resp := s.joined[fmt.Sprint(j)].(*kmsg.JoinGroupResponse); resp.ErrorCode != 0 {
+			if resp := s.responses[fmt.Sprint(j)].(*kmsg.JoinGroupResponse); resp.ErrorCode != 0 {
 				t.Fatalf("member %d of %d: %s", j, i+1, errName(resp.ErrorCode))
 			} else {
 				ids[j] = resp.MemberID
 			}
 		}
 	}
-	leader := s.joined["0"].(*kmsg.JoinGroupResponse)
+	leader := s.responses["0"].(*kmsg.JoinGroupResponse)
 	for i := members - 1; i >= 0; i-- {
 		req := kmsg.NewPtrSyncGroupRequest()
 		req.Version, req.Group, req.MemberID, req.Generation = 2, "g", ids[i], leader.Generation
@@ -338,8 +338,8 @@ func TestLargeClassicGroup(t *testing.T) {
 		s.kafka(fmt.Sprint(i), req)
 	}
 	for i := range members {
-		if resp, ok := s.joined[fmt.Sprint(i)].(*kmsg.SyncGroupResponse); !ok || resp.ErrorCode != 0 || len(resp.MemberAssignment) != len(long) {
-			t.Fatalf("member %d did not receive its assignment: %T", i, s.joined[fmt.Sprint(i)])
+		if resp, ok := s.responses[fmt.Sprint(i)].(*kmsg.SyncGroupResponse); !ok || resp.ErrorCode != 0 || len(resp.MemberAssignment) != len(long) {
+			t.Fatalf("member %d did not receive its assignment: %T", i, s.responses[fmt.Sprint(i)])
 		}
 	}
 	if s.inParts == 0 {
@@ -350,7 +350,7 @@ func TestLargeClassicGroup(t *testing.T) {
 // Leaders' assignments also count towards max.metadata.bytes. One of ordinary size is always accepted.
 func TestAssignmentsCountInMetadata(t *testing.T) {
 	const most, assigned, groups = 200_000, 50_000, 20
-	s := newLargeWith(t, core.Config{MaxMetadata: most}, "", state.PartsLevel)
+	s := newLargeGroupWith(t, core.Config{MaxMetadata: most}, "", state.PartsLevel)
 	for i := range groups {
 		req := kmsg.NewPtrJoinGroupRequest()
 		req.Version, req.Group, req.ProtocolType, req.SessionTimeoutMillis, req.RebalanceTimeoutMillis = 2, fmt.Sprint(i), "other", 10_000, 60_000
@@ -358,12 +358,12 @@ func TestAssignmentsCountInMetadata(t *testing.T) {
 		s.kafka(req.Group, req)
 	}
 	sync := func(group, bytes int) int16 {
-		joined := s.joined[fmt.Sprint(group)].(*kmsg.JoinGroupResponse)
+		joined := s.responses[fmt.Sprint(group)].(*kmsg.JoinGroupResponse)
 		req := kmsg.NewPtrSyncGroupRequest()
 		req.Version, req.Group, req.MemberID, req.Generation = 2, fmt.Sprint(group), joined.MemberID, joined.Generation
 		req.GroupAssignment = []kmsg.SyncGroupRequestGroupAssignment{{MemberID: joined.MemberID, MemberAssignment: make([]byte, bytes)}}
 		s.kafka("sync", req)
-		return s.joined["sync"].(*kmsg.SyncGroupResponse).ErrorCode
+		return s.responses["sync"].(*kmsg.SyncGroupResponse).ErrorCode
 	}
 	var last int16
 	for i := range groups {

@@ -22,17 +22,17 @@ type worker struct {
 	name, instance string
 	process        string
 
-	id    string
-	epoch int32
-	asked kmsg.Request
-	told  *workload // latest assignment received
-	has   workload  // tasks that it runs now
+	id       string
+	epoch    int32
+	asked    kmsg.Request
+	assigned *workload // latest assignment received
+	has      workload  // tasks that it runs now
 }
 
 // workload is a worker's active and standby tasks.
-type workload struct{ works, follows map[string]bool }
+type workload struct{ active, standby map[string]bool }
 
-func shareOf(works, follows []kmsg.TaskIDs) workload {
+func workloadOf(active, standby []kmsg.TaskIDs) workload {
 	set := func(in []kmsg.TaskIDs) map[string]bool {
 		out := map[string]bool{}
 		for _, ts := range in {
@@ -42,7 +42,7 @@ func shareOf(works, follows []kmsg.TaskIDs) workload {
 		}
 		return out
 	}
-	return workload{set(works), set(follows)}
+	return workload{set(active), set(standby)}
 }
 
 func taskIDs(set map[string]bool) []kmsg.TaskIDs {
@@ -68,8 +68,8 @@ func newApplication(t *testing.T, rt *rapid.T) *application {
 	if rapid.Bool().Draw(rt, "delay") {
 		cfg.StreamsDelay = 3 * time.Second
 	}
-	a := &application{kafkaGroup: &kafkaGroup{stage: newStage(t, cfg), rt: rt, topics: map[string]int32{}, epochs: map[string]int32{}}, standbys: cfg.StreamsStandbys}
-	a.onReply = a.hear
+	a := &application{kafkaGroup: &kafkaGroup{harness: newHarness(t, cfg), rt: rt, topics: map[string]int32{}, epochs: map[string]int32{}}, standbys: cfg.StreamsStandbys}
+	a.onReply = a.receive
 	a.must(&pb.Command{Body: &pb.Command_RaiseLevel{RaiseLevel: &pb.RaiseLevel{Level: state.StreamsLevel}}})
 	a.must(&pb.Command{Body: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{DirectoryId: "d", Nonce: "n", WantedId: 1, MinLevel: 1, MaxLevel: state.MaxLevel,
 		Endpoints: []*pb.Endpoint{{Listener: "PLAINTEXT", Host: "h", Port: 1}}}}})
@@ -90,19 +90,19 @@ func newApplication(t *testing.T, rt *rapid.T) *application {
 
 // restart gives a worker a new member ID and no tasks.
 func (a *application) restart(w *worker) {
-	a.makers++
-	w.id = fmt.Sprintf("%s~%d", w.name, a.makers)
+	a.lastID++
+	w.id = fmt.Sprintf("%s~%d", w.name, a.lastID)
 	w.lose()
 }
 
 func (w *worker) lose() {
-	w.epoch, w.asked, w.told, w.has = 0, nil, nil, workload{map[string]bool{}, map[string]bool{}}
+	w.epoch, w.asked, w.assigned, w.has = 0, nil, nil, workload{map[string]bool{}, map[string]bool{}}
 }
 
 // settle makes a worker adopt its latest assignment.
 func (w *worker) settle() {
-	if w.told != nil {
-		w.has = *w.told
+	if w.assigned != nil {
+		w.has = *w.assigned
 	}
 }
 
@@ -130,13 +130,13 @@ func (a *application) beat(w *worker) {
 			{SubtopologyID: "2", SourceTopics: []string{"u"}}}}
 	}
 	if w.epoch == 0 || rapid.Bool().Draw(a.rt, "reports owned") {
-		req.ActiveTasks, req.StandbyTasks, req.WarmupTasks = taskIDs(w.has.works), taskIDs(w.has.follows), []kmsg.TaskIDs{}
+		req.ActiveTasks, req.StandbyTasks, req.WarmupTasks = taskIDs(w.has.active), taskIDs(w.has.standby), []kmsg.TaskIDs{}
 	}
 	w.asked = req
 	a.kafka(w.name, req)
 }
 
-func (a *application) hear(name string, r core.Request, resp kmsg.Response, _ *pb.Result) {
+func (a *application) receive(name string, r core.Request, resp kmsg.Response, _ *pb.Result) {
 	i := slices.IndexFunc(a.workers, func(w *worker) bool { return w.name == name })
 	if i < 0 || r.Kafka == nil || a.workers[i].asked != r.Kafka.Body {
 		return // sent before a restart
@@ -150,8 +150,8 @@ func (a *application) hear(name string, r core.Request, resp kmsg.Response, _ *p
 		}
 		w.epoch, a.epochs[w.id] = resp.MemberEpoch, resp.MemberEpoch
 		if resp.ActiveTasks != nil {
-			told := shareOf(resp.ActiveTasks, resp.StandbyTasks)
-			w.told = &told
+			assigned := workloadOf(resp.ActiveTasks, resp.StandbyTasks)
+			w.assigned = &assigned
 		}
 	case kerr.FencedMemberEpoch.Code, kerr.UnknownMemberID.Code:
 		w.lose()
@@ -175,24 +175,24 @@ func (a *application) check() {
 		a.rt.Fatalf("generation %d after %d", row.Generation, a.highest)
 	}
 	a.highest = row.Generation
-	works, here := map[string]string{}, map[string]string{}
+	active, here := map[string]string{}, map[string]string{}
 	for _, w := range a.workers {
 		if row.Member(w.id) == nil {
 			continue // removed but not yet aware of it; its commits are rejected
 		}
-		all := workload{maps.Clone(w.has.works), maps.Clone(w.has.follows)}
-		if w.told != nil {
-			maps.Copy(all.works, w.told.works)
-			maps.Copy(all.follows, w.told.follows)
+		all := workload{maps.Clone(w.has.active), maps.Clone(w.has.standby)}
+		if w.assigned != nil {
+			maps.Copy(all.active, w.assigned.active)
+			maps.Copy(all.standby, w.assigned.standby)
 		}
-		for _, t := range slices.Sorted(maps.Keys(all.works)) {
-			if works[t] != "" {
-				a.rt.Fatalf("%s and %s may work on %s", works[t], w.id, t)
+		for _, t := range slices.Sorted(maps.Keys(all.active)) {
+			if active[t] != "" {
+				a.rt.Fatalf("%s and %s may work on %s", active[t], w.id, t)
 			}
-			works[t] = w.id
+			active[t] = w.id
 		}
-		maps.Copy(all.follows, all.works)
-		for _, t := range slices.Sorted(maps.Keys(all.follows)) {
+		maps.Copy(all.standby, all.active)
+		for _, t := range slices.Sorted(maps.Keys(all.standby)) {
 			if other := here[w.process+t]; other != "" {
 				a.rt.Fatalf("%s and %s of process %s have %s", other, w.id, w.process, t)
 			}
@@ -201,20 +201,20 @@ func (a *application) check() {
 	}
 }
 
-func (a *application) fate() {
+func (a *application) randomStep() {
 	w := rapid.SampledFrom(a.workers).Draw(a.rt, "who")
 	switch rapid.IntRange(0, 17).Draw(a.rt, "fate") {
 	case 0: // its process crashes and restarts
-		a.makers++
-		process := fmt.Sprintf("p~%d", a.makers)
+		a.lastID++
+		process := fmt.Sprintf("p~%d", a.lastID)
 		for _, o := range a.workers {
 			if o != w && o.process == w.process {
-				a.tell(line{verb: "cancel", name: o.name})
+				a.exec(line{command: "cancel", name: o.name})
 				o.process = process
 				a.restart(o)
 			}
 		}
-		a.tell(line{verb: "cancel", name: w.name})
+		a.exec(line{command: "cancel", name: w.name})
 		w.process = process
 		a.restart(w)
 	case 1:
@@ -229,7 +229,7 @@ func (a *application) fate() {
 	case 2:
 		a.failover()
 	case 3:
-		a.stage.hold = true
+		a.harness.hold = true
 	case 4:
 		a.release()
 	case 5:
@@ -239,7 +239,7 @@ func (a *application) fate() {
 	case 7, 8:
 		a.advance(time.Duration(rapid.IntRange(1, 1500).Draw(a.rt, "ms")) * time.Millisecond)
 	case 9: // a response is lost, and it rejoins without tasks
-		a.tell(line{verb: "cancel", name: w.name})
+		a.exec(line{command: "cancel", name: w.name})
 		w.lose()
 	case 10:
 		if n := a.topics["u"]; n < 8 {
@@ -261,7 +261,7 @@ func TestStreamsGroups(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		a := newApplication(t, rt)
 		for range rapid.IntRange(1, 100).Draw(rt, "steps") {
-			a.fate()
+			a.randomStep()
 		}
 		a.release()
 		a.lose = ""
@@ -294,17 +294,17 @@ func (a *application) unsettled() string {
 	case (&group.Group{Row: row}).State() != "Stable":
 		return (&group.Group{Row: row}).State()
 	}
-	works, follows, processes, least, most := 0, 0, map[string]bool{}, 1<<30, 0
+	active, standby, processes, least, most := 0, 0, map[string]bool{}, 1<<30, 0
 	for _, w := range a.workers {
 		w.settle()
-		works, follows, processes[w.process] = works+len(w.has.works), follows+len(w.has.follows), true
-		least, most = min(least, len(w.has.works)), max(most, len(w.has.works))
+		active, standby, processes[w.process] = active+len(w.has.active), standby+len(w.has.standby), true
+		least, most = min(least, len(w.has.active)), max(most, len(w.has.active))
 	}
-	if want := int(2*a.topics["t"] + a.topics["u"]); works != want || most-least > 1 {
-		return fmt.Sprintf("%d of %d tasks are active, between %d and %d per worker", works, want, least, most)
+	if want := int(2*a.topics["t"] + a.topics["u"]); active != want || most-least > 1 {
+		return fmt.Sprintf("%d of %d tasks are active, between %d and %d per worker", active, want, least, most)
 	}
-	if want := int(a.topics["t"]) * min(a.standbys, len(processes)-1); follows != want {
-		return fmt.Sprintf("%d standby tasks, want %d", follows, want)
+	if want := int(a.topics["t"]) * min(a.standbys, len(processes)-1); standby != want {
+		return fmt.Sprintf("%d standby tasks, want %d", standby, want)
 	}
 	return ""
 }

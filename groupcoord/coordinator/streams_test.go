@@ -15,15 +15,15 @@ import (
 )
 
 // streamsGroup is a fixture that answers Streams heartbeats without batching.
-type threads struct {
+type streamsGroup struct {
 	*kafkaGroup
 	last  kmsg.Response
 	epoch map[string]int32
 }
 
-func newThreads(t *testing.T, cfg core.Config) *threads {
+func newStreamsGroup(t *testing.T, cfg core.Config) *streamsGroup {
 	cfg.InitialDelay, cfg.Settle = -1, -1
-	s := &threads{kafkaGroup: &kafkaGroup{stage: newStage(t, cfg), topics: map[string]int32{}}, epoch: map[string]int32{}}
+	s := &streamsGroup{kafkaGroup: &kafkaGroup{harness: newHarness(t, cfg), topics: map[string]int32{}}, epoch: map[string]int32{}}
 	s.onReply = func(_ string, _ core.Request, resp kmsg.Response, _ *pb.Result) { s.last = resp }
 	s.must(&pb.Command{Body: &pb.Command_RaiseLevel{RaiseLevel: &pb.RaiseLevel{Level: state.StreamsLevel}}})
 	s.must(&pb.Command{Body: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{DirectoryId: "d", Nonce: "n", WantedId: 1, MinLevel: 1, MaxLevel: state.MaxLevel,
@@ -33,7 +33,7 @@ func newThreads(t *testing.T, cfg core.Config) *threads {
 
 // beat sends a heartbeat with the given source topic, topology epoch and member epoch, and
 // summarizes the response.
-func (s *threads) beat(name, topic string, topology, epoch int32) string {
+func (s *streamsGroup) beat(name, topic string, topology, epoch int32) string {
 	s.t.Helper()
 	req := kmsg.NewPtrStreamsGroupHeartbeatRequest()
 	req.Version, req.Group, req.MemberID, req.MemberEpoch = 1, "g", name, epoch
@@ -63,7 +63,7 @@ func (s *threads) beat(name, topic string, topology, epoch int32) string {
 	return out
 }
 
-func (s *threads) want(got, want string) {
+func (s *streamsGroup) want(got, want string) {
 	s.t.Helper()
 	if got != want {
 		s.t.Errorf("%q, want %q", got, want)
@@ -73,7 +73,7 @@ func (s *threads) want(got, want string) {
 // A new group waits for the initial rebalance delay (status 5). A failover ends the delay.
 func TestStreamsGroupWaitsForMembers(t *testing.T) {
 	for _, lost := range []bool{false, true} {
-		s := newThreads(t, core.Config{StreamsDelay: 3 * time.Second})
+		s := newStreamsGroup(t, core.Config{StreamsDelay: 3 * time.Second})
 		s.grow("t", 4)
 		s.want(s.beat("a", "t", 0, 0), "epoch 1, tasks 0, status 5")
 		s.advance(time.Second)
@@ -93,7 +93,7 @@ func TestStreamsGroupWaitsForMembers(t *testing.T) {
 // A heartbeat that is retried after an unknown outcome succeeds. A new one with the previous epoch
 // is fenced unless it lists its tasks.
 func TestRepeatedStreamsHeartbeat(t *testing.T) {
-	s := newThreads(t, core.Config{})
+	s := newStreamsGroup(t, core.Config{})
 	s.grow("t", 2)
 	s.want(s.beat("a", "t", 0, 0), "epoch 2, tasks 2")
 	s.grow("t", 4)
@@ -111,8 +111,8 @@ func TestRepeatedStreamsHeartbeat(t *testing.T) {
 }
 
 // Only offsets of existing tasks are kept, so that a member cannot fill the coordinator's memory.
-func TestOffsetsAreKeptOfTasksThatThereAre(t *testing.T) {
-	s := newThreads(t, core.Config{})
+func TestOffsetsOfUnknownTasksAreDropped(t *testing.T) {
+	s := newStreamsGroup(t, core.Config{})
 	s.grow("t", 2)
 	s.want(s.beat("a", "t", 0, 0), "epoch 2, tasks 2")
 	req := kmsg.NewPtrStreamsGroupHeartbeatRequest()
@@ -136,8 +136,8 @@ func TestOffsetsAreKeptOfTasksThatThereAre(t *testing.T) {
 }
 
 // Oversized client tags are rejected, because they could make group updates too large for the log.
-func TestStreamsMemberHasFewTags(t *testing.T) {
-	s := newThreads(t, core.Config{})
+func TestStreamsClientTagsAreLimited(t *testing.T) {
+	s := newStreamsGroup(t, core.Config{})
 	s.grow("t", 2)
 	s.want(s.beat("a", "t", 0, 0), "epoch 2, tasks 2")
 	for _, test := range []struct {
@@ -161,7 +161,7 @@ func TestStreamsMemberHasFewTags(t *testing.T) {
 // A non-empty group keeps its first member's topology. An older one gets STALE_TOPOLOGY (status 0),
 // and a conflicting one is rejected.
 func TestStreamsGroupHasOneTopology(t *testing.T) {
-	s := newThreads(t, core.Config{})
+	s := newStreamsGroup(t, core.Config{})
 	s.grow("t", 4)
 	s.grow("u", 2)
 	s.want(s.beat("a", "t", 1, 0), "epoch 2, tasks 4")
@@ -185,12 +185,12 @@ func TestStreamsGroupHasOneTopology(t *testing.T) {
 }
 
 // A Streams application cannot share a group with ZooKeeper-based consumers.
-func TestStreamsMemberBesideConsumersByZooKeeper(t *testing.T) {
+func TestStreamsMemberCannotJoinZooKeeperGroup(t *testing.T) {
 	w := newMixedGroup(t)
 	w.topic("t", 4)
 	w.add("g_a", state.DialectJVM, "t:1").start()
 	w.pass(5 * time.Second)
-	s := &threads{kafkaGroup: &kafkaGroup{stage: w.stage}, epoch: map[string]int32{}}
+	s := &streamsGroup{kafkaGroup: &kafkaGroup{harness: w.harness}, epoch: map[string]int32{}}
 	w.onReply = func(_ string, _ core.Request, resp kmsg.Response, _ *pb.Result) { s.last = resp }
 	if got := s.beat("a", "t", 0, 0); !strings.HasPrefix(got, "GROUP_ID_NOT_FOUND") || !strings.Contains(got, "ZooKeeper") {
 		t.Error(got)
@@ -199,8 +199,8 @@ func TestStreamsMemberBesideConsumersByZooKeeper(t *testing.T) {
 
 // An assignment is resent if the member reports that it lacks a task, which would otherwise never run.
 func TestLostStreamsResponseIsResent(t *testing.T) {
-	s := newThreads(t, core.Config{})
-	told := func(epoch int32, has ...int32) string {
+	s := newStreamsGroup(t, core.Config{})
+	beat := func(epoch int32, has ...int32) string {
 		s.kafka("m", threadBeat(epoch, has...))
 		resp := s.last.(*kmsg.StreamsGroupHeartbeatResponse)
 		if resp.ActiveTasks == nil {
@@ -209,17 +209,17 @@ func TestLostStreamsResponseIsResent(t *testing.T) {
 		return fmt.Sprintf("%s, epoch %d, tasks %v", errName(resp.ErrorCode), resp.MemberEpoch, resp.ActiveTasks[0].Partitions)
 	}
 	s.grow("t", 1)
-	s.want(told(0), "ok, epoch 2, tasks [0]")
+	s.want(beat(0), "ok, epoch 2, tasks [0]")
 	s.grow("t", 2)
-	s.want(told(2, 0), "ok, epoch 3, tasks [0 1]") // lost
-	s.want(told(2, 0), "ok, epoch 3, tasks [0 1]")
-	s.want(told(3, 0, 1), "ok, epoch 3")
+	s.want(beat(2, 0), "ok, epoch 3, tasks [0 1]") // lost
+	s.want(beat(2, 0), "ok, epoch 3, tasks [0 1]")
+	s.want(beat(3, 0, 1), "ok, epoch 3")
 }
 
 // A static member that returns in another process loses tasks of which that process has a standby:
 // both would use the same state directory.
 func TestStaticStreamsMemberInAnotherProcess(t *testing.T) {
-	s := newThreads(t, core.Config{StreamsStandbys: 1})
+	s := newStreamsGroup(t, core.Config{StreamsStandbys: 1})
 	s.grow("t", 1)
 	beat := func(name, instance, process string, epoch int32) string {
 		req := threadBeat(epoch)
@@ -244,7 +244,7 @@ func TestStaticStreamsMemberInAnotherProcess(t *testing.T) {
 // remaining members get SHUTDOWN_APPLICATION (status 4) until the group is empty.
 func TestStreamsLeaveRequestsShutdown(t *testing.T) {
 	for _, epoch := range []int32{-1, state.StaticLeft} {
-		s := newThreads(t, core.Config{})
+		s := newStreamsGroup(t, core.Config{})
 		s.grow("t", 2)
 		s.beat("other", "t", 0, 0)
 		join, leave := threadBeat(0), threadBeat(epoch)
@@ -259,7 +259,7 @@ func TestStreamsLeaveRequestsShutdown(t *testing.T) {
 
 // The restarted application is not shut down, even if its first join is batched with the last leave.
 func TestStreamsShutdownEndsWithTheLastMember(t *testing.T) {
-	s := newThreads(t, core.Config{})
+	s := newStreamsGroup(t, core.Config{})
 	s.grow("t", 2)
 	join, leave, restarted := threadBeat(0), threadBeat(-1), threadBeat(0)
 	join.ShutdownApplication, leave.ShutdownApplication, restarted.MemberID = true, true, "restarted"

@@ -20,19 +20,19 @@ import (
 // ---- claims ----
 
 // execAll executes script lines and returns their output.
-func (p *zkScript) tellAll(lines ...string) string {
+func (p *zkScript) execAll(lines ...string) string {
 	p.out.Reset()
 	for _, l := range lines {
-		p.tell(parse(l))
+		p.exec(parse(l))
 	}
-	return p.said()
+	return p.takeOutput()
 }
 
 // wantResponses checks the responses since the output was last read.
-func (p *zkScript) answers(when, want string) {
+func (p *zkScript) wantResponses(when, want string) {
 	p.t.Helper()
 	var got []string
-	for out := range strings.Lines(p.said()) {
+	for out := range strings.Lines(p.takeOutput()) {
 		if out = strings.TrimSpace(out); !strings.HasPrefix(out, "> log:") {
 			got = append(got, strings.TrimPrefix(out, "> "))
 		}
@@ -43,16 +43,16 @@ func (p *zkScript) answers(when, want string) {
 }
 
 // wantResponseAt checks that want arrives at begun+lasts, and nothing earlier.
-func (p *zkScript) ending(begun, lasts time.Duration, want string) {
+func (p *zkScript) wantResponseAt(begun, lasts time.Duration, want string) {
 	p.t.Helper()
 	p.advance(begun + lasts - time.Millisecond - p.now)
-	p.answers("before the bound", "")
+	p.wantResponses("before the bound", "")
 	p.advance(2 * time.Millisecond)
-	p.answers("at the bound", want)
+	p.wantResponses("at the bound", want)
 }
 
 // forceClaim creates an owner znode, bypassing the coordinator.
-func (p *zkScript) takes(name, of string) {
+func (p *zkScript) forceClaim(name, of string) {
 	p.t.Helper()
 	topic, n := partitionOf(of)
 	c := &pb.ClaimOwner{Group: "g", Topic: topic, Name: of[strings.LastIndexByte(of, '/')+1:], Partition: n, Data: []byte(name + "-0"), Ephemeral: true}
@@ -60,7 +60,7 @@ func (p *zkScript) takes(name, of string) {
 }
 
 // wantHold checks that the latest rebalance's history entry lists a hold.
-func (p *zkScript) accounts(want string) {
+func (p *zkScript) wantHold(want string) {
 	p.t.Helper()
 	all := p.row().Rebalances
 	if holds := all[len(all)-1].Holds; !slices.Contains(holds, want) {
@@ -74,19 +74,19 @@ func TestClaimThatCameSecondIsHeld(t *testing.T) {
 		p := twoMembers(t)
 		begun := p.now
 		p.hold = true
-		p.tell(parse("claim a of=t/0"))
+		p.exec(parse("claim a of=t/0"))
 		p.advance(time.Second)
-		p.takes("b", "t/0")
+		p.forceClaim("b", "t/0")
 		p.release()
-		p.answers("the owner is another", "")
+		p.wantResponses("the owner is another", "")
 		if released {
-			p.tellAll("delete b of=t/0")
+			p.execAll("delete b of=t/0")
 			if got := p.owners(); got != "t/0=a-0" {
 				t.Errorf("after the release: %s", got)
 			}
 			continue
 		}
-		p.ending(begun, handover, "a: NODE_EXISTS")
+		p.wantResponseAt(begun, handover, "a: NODE_EXISTS")
 	}
 }
 
@@ -94,17 +94,17 @@ func TestClaimThatCameSecondIsHeld(t *testing.T) {
 func TestClaimThatAlwaysComesSecond(t *testing.T) {
 	p := twoMembers(t)
 	p.hold = true
-	p.tell(parse("claim a of=t/0"))
-	p.takes("b", "t/0")
+	p.exec(parse("claim a of=t/0"))
+	p.forceClaim("b", "t/0")
 	for range 5 {
 		p.release()
-		p.answers("it was too late", "")
+		p.wantResponses("it was too late", "")
 		p.hold = true
-		p.tellAll("delete b of=t/0") // and it is proposed again
-		p.takes("b", "t/0")
+		p.execAll("delete b of=t/0") // and it is proposed again
+		p.forceClaim("b", "t/0")
 	}
 	p.release()
-	p.answers("it was too late for the sixth time", "a: NODE_EXISTS")
+	p.wantResponses("it was too late for the sixth time", "a: NODE_EXISTS")
 }
 
 // A retried claim succeeds if its first attempt created the znode. A znode of another session or
@@ -127,7 +127,7 @@ func TestRepeatedClaim(t *testing.T) {
 			want := c.on
 			if off {
 				want = c.off
-				p.tellAll("gates g off=claim")
+				p.execAll("gates g off=claim")
 			}
 			claim := &pb.ClaimOwner{Group: "g", Topic: "t", Name: c.node, Data: []byte(c.data), Ephemeral: c.owner != ""}
 			origin := p.origin(c.owner)
@@ -143,7 +143,7 @@ func TestRepeatedClaim(t *testing.T) {
 				reply(name, r, resp, res)
 			}
 			p.ask("a", core.Request{Repeat: !c.first, Command: &pb.Command{Origin: p.origin("a"), Body: &pb.Command_ClaimOwner{ClaimOwner: mine}}})
-			p.answers(c.name, want)
+			p.wantResponses(c.name, want)
 			if want == "a: OK" && (answer.Path != "/consumers/g/owners/t/0" || answer.Zxid == 0) {
 				t.Errorf("%s: %v", c.name, answer)
 			}
@@ -155,103 +155,103 @@ func TestRepeatedClaim(t *testing.T) {
 func TestClaimBehindOneThatIsLost(t *testing.T) {
 	p := twoMembers(t)
 	p.hold = true
-	p.tell(parse("claim a of=t/0"))
-	p.tell(parse("claim b of=t/0"))
+	p.exec(parse("claim a of=t/0"))
+	p.exec(parse("claim b of=t/0"))
 	p.lose = "dropped"
 	p.release()
-	p.answers("the first is lost", "a: STALE_TERM, b: OK")
+	p.wantResponses("the first is lost", "a: STALE_TERM, b: OK")
 }
 
 // A claim does not wait for a persistent owner znode, or for its own session.
-func TestClaimOfWhatNobodyWillRelease(t *testing.T) {
+func TestClaimIsNotHeldWithoutExpectedRelease(t *testing.T) {
 	p := twoMembers(t)
 	p.must(&pb.Command{Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: "/consumers/g/owners/t/0", Data: []byte("tool")}}})
-	p.tellAll("claim a of=t/1")
-	p.tell(parse("claim b of=t/0"))
-	p.answers("a node of no session", "b: NODE_EXISTS")
-	p.tell(parse("claim a of=t/1"))
-	p.answers("its own node", "a: NODE_EXISTS")
+	p.execAll("claim a of=t/1")
+	p.exec(parse("claim b of=t/0"))
+	p.wantResponses("a node of no session", "b: NODE_EXISTS")
+	p.exec(parse("claim a of=t/1"))
+	p.wantResponses("its own node", "a: NODE_EXISTS")
 }
 
 // A claim is rejected at its time limit, and the history records the hold.
 func TestClaimIsRefusedAtItsBound(t *testing.T) {
 	p := twoMembers(t)
-	p.tellAll("claim a of=t/0", "claim a of=t/1", "session c", "register c")
+	p.execAll("claim a of=t/0", "claim a of=t/1", "session c", "register c")
 	p.advance(time.Second)
-	if p.number() != 2 {
-		t.Fatalf("generation %d", p.number())
+	if p.generationNumber() != 2 {
+		t.Fatalf("generation %d", p.generationNumber())
 	}
-	p.said()
+	p.takeOutput()
 	begun := p.now
-	p.tell(parse("claim b of=t/0"))
+	p.exec(parse("claim b of=t/0"))
 	var seen uint64
 	reply := p.onReply
 	p.onReply = func(name string, r core.Request, resp kmsg.Response, res *pb.Result) {
 		seen = res.Index
 		reply(name, r, resp, res)
 	}
-	p.ending(begun, handover, "b: NODE_EXISTS")
+	p.wantResponseAt(begun, handover, "b: NODE_EXISTS")
 	if seen != uint64(p.index) {
 		t.Errorf("the refusal is answered from index %d, the state is at %d", seen, p.index)
 	}
-	p.tellAll("delete a of=t/0", "delete a of=t/1", "claim b of=t/0", "claim c of=t/1")
-	p.accounts("claim 1x, 1500 ms")
+	p.execAll("delete a of=t/0", "delete a of=t/1", "claim b of=t/0", "claim c of=t/1")
+	p.wantHold("claim 1x, 1500 ms")
 }
 
 // With the claim gate off, conflicts are rejected immediately. A member that then gives up is still
 // expired so that it rejoins.
 func TestExpiredAfterARefusalAtOnce(t *testing.T) {
 	p := twoMembers(t)
-	p.tellAll("gates g off=claim", "claim a of=t/0", "session c", "register c")
+	p.execAll("gates g off=claim", "claim a of=t/0", "session c", "register c")
 	p.advance(time.Second)
-	p.said()
-	p.tell(parse("claim b of=t/0"))
-	p.answers("a's partition", "b: NODE_EXISTS")
+	p.takeOutput()
+	p.exec(parse("claim b of=t/0"))
+	p.wantResponses("a's partition", "b: NODE_EXISTS")
 	begun := p.now
 	p.advance(16 * time.Second)
 	if _, alive := p.s.View().Session(id.SessionID(p.raw["b"])); alive {
-		t.Errorf("an idle member's session is alive %v after its rejection: %s", p.now-begun, p.said())
+		t.Errorf("an idle member's session is alive %v after its rejection: %s", p.now-begun, p.takeOutput())
 	}
 }
 
 // An offset read returns immediately if the partition has no owner, and otherwise by its time limit.
 func TestReadIsAnswered(t *testing.T) {
 	p := twoMembers(t)
-	p.said()
-	p.tell(parse("fetch-offset x of=t/0"))
-	p.answers("nobody owns it", "x: OK")
+	p.takeOutput()
+	p.exec(parse("fetch-offset x of=t/0"))
+	p.wantResponses("nobody owns it", "x: OK")
 	for _, c := range []struct {
-		verb, name string
-		bound      time.Duration
+		command, name string
+		bound         time.Duration
 	}{{"read", "b", handover}, {"fetch-offset", "x", handover}} {
 		p := twoMembers(t)
-		p.tellAll("claim a of=t/0", "session c", "register c")
+		p.execAll("claim a of=t/0", "session c", "register c")
 		p.advance(time.Second)
-		p.said()
+		p.takeOutput()
 		begun := p.now
-		p.tell(parse(c.verb + " " + c.name + " of=t/0"))
-		p.ending(begun, c.bound, c.name+": OK")
+		p.exec(parse(c.command + " " + c.name + " of=t/0"))
+		p.wantResponseAt(begun, c.bound, c.name+": OK")
 	}
 }
 
 // A successful claim after a rejected one shows that the member has not given up.
 func TestNobodyIsExpiredAfterAGrant(t *testing.T) {
 	p := twoMembers(t)
-	p.tellAll("claim a of=t/0", "session c", "register c")
+	p.execAll("claim a of=t/0", "session c", "register c")
 	p.advance(time.Second)
-	p.said()
-	p.tell(parse("claim b of=t/0"))
+	p.takeOutput()
+	p.exec(parse("claim b of=t/0"))
 	p.advance(8 * time.Second)
-	p.answers("a keeps it", "b: NODE_EXISTS")
-	p.tellAll("claim b of=t/1", "delete b of=t/1")
+	p.wantResponses("a keeps it", "b: NODE_EXISTS")
+	p.execAll("claim b of=t/1", "delete b of=t/1")
 	p.advance(20 * time.Second)
 	if _, alive := p.s.View().Session(id.SessionID(p.raw["b"])); !alive {
-		t.Errorf("its session was ended: %s", p.said())
+		t.Errorf("its session was ended: %s", p.takeOutput())
 	}
 }
 
 // Waiting for a Kafka-protocol member counts towards the claim gate, not the reservation gate.
-func TestClaimOfWhatAKafkaMemberKeepsIsNoReservation(t *testing.T) {
+func TestWaitForKafkaMemberCountsAsClaimHold(t *testing.T) {
 	w := newMixedGroup(t)
 	w.topic("t", 4)
 	a := w.add("g_a", state.DialectJVM, "t:1")
@@ -275,21 +275,21 @@ const handover = 1500 * time.Millisecond
 // Holds do not add up over partitions, members, kinds of request or attempts.
 func TestHoldsOfAGenerationShareOneLimit(t *testing.T) {
 	p := twoMembers(t)
-	p.tellAll("claim a of=t/0", "claim a of=t/1", "session c", "register c")
+	p.execAll("claim a of=t/0", "claim a of=t/1", "session c", "register c")
 	p.advance(time.Second)
-	p.said()
+	p.takeOutput()
 	begun := p.now
-	p.tell(parse("read b of=t/0"))
+	p.exec(parse("read b of=t/0"))
 	p.advance(time.Second)
-	p.tellAll("delete a of=t/0")
-	p.tell(parse("claim b of=t/1"))
-	p.ending(begun, handover, "b: NODE_EXISTS")
+	p.execAll("delete a of=t/0")
+	p.exec(parse("claim b of=t/1"))
+	p.wantResponseAt(begun, handover, "b: NODE_EXISTS")
 	for range 3 {
 		p.advance(2 * time.Second)
 		for _, request := range []string{"fetch-offset x", "read b", "claim b", "claim c"} {
-			p.tell(parse(request + " of=t/1"))
+			p.exec(parse(request + " of=t/1"))
 		}
-		p.answers("a later attempt", "x: OK, b: OK, b: NODE_EXISTS, c: NODE_EXISTS")
+		p.wantResponses("a later attempt", "x: OK, b: OK, b: NODE_EXISTS, c: NODE_EXISTS")
 	}
 }
 
@@ -306,21 +306,21 @@ func TestBounds(t *testing.T) {
 func TestFailoverFindsMembers(t *testing.T) {
 	p := &zkScript{zkGroup: newZKGroup(t), raw: map[string]int64{}}
 	p.topic("t", 2)
-	p.tellAll("session a", "register a")
+	p.execAll("session a", "register a")
 	clear(p.open) // the request is not retried
 	p.failover()
 	p.advance(time.Second)
-	if p.number() != 1 {
-		t.Errorf("generation %d a second after the fail-over", p.number())
+	if p.generationNumber() != 1 {
+		t.Errorf("generation %d a second after the fail-over", p.generationNumber())
 	}
 }
 
 // A create that is not a registration is rejected.
-func TestRequestOfNoMember(t *testing.T) {
+func TestNonRegistrationIsRejected(t *testing.T) {
 	p := twoMembers(t)
-	p.said()
+	p.takeOutput()
 	p.ask("a", core.Request{Command: &pb.Command{Origin: p.origin("a"), Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: "/consumers/g/offsets/t"}}}})
-	p.answers("no member", "a: INVALID")
+	p.wantResponses("no member", "a: INVALID")
 }
 
 // kafka-node creates an empty registration and then sets its data, so setData is checked for
@@ -328,17 +328,17 @@ func TestRequestOfNoMember(t *testing.T) {
 func TestDialectOfARegistrationBySetData(t *testing.T) {
 	p := &zkScript{zkGroup: newZKGroup(t), raw: map[string]int64{}}
 	p.topic("t", 2)
-	p.tellAll("session a", "register a as=t", "session b")
+	p.execAll("session a", "register a as=t", "session b")
 	p.advance(15 * time.Second)
 	p.must(&pb.Command{Origin: p.origin("b"), Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: "/consumers/g/ids/b", Ephemeral: true, Null: true}}})
-	p.said()
+	p.takeOutput()
 	begun := p.now
-	p.tell(parse("reregister b as=" + readsT))
-	p.ending(begun, 10*time.Second, "b: NODE_EXISTS")
+	p.exec(parse("reregister b as=" + readsT))
+	p.wantResponseAt(begun, 10*time.Second, "b: NODE_EXISTS")
 }
 
 // openTransaction stages a transactional offset for t/0, and returns the command that commits it.
-func (p *zkScript) copier() (commit *pb.Command) {
+func (p *zkScript) openTransaction() (commit *pb.Command) {
 	p.t.Helper()
 	transactional := func(c *pb.Command) *pb.Command {
 		c.Level = state.TransactionsLevel
@@ -355,7 +355,7 @@ func (p *zkScript) copier() (commit *pb.Command) {
 }
 
 // wantAborted checks whether that transaction was aborted and its producer fenced.
-func (p *zkScript) aborted(want bool) {
+func (p *zkScript) wantAborted(want bool) {
 	p.t.Helper()
 	x, _ := p.s.View().Transaction("copier")
 	if got := x.Phase == state.Aborted && x.Producer.Epoch == 1; got != want {
@@ -368,40 +368,40 @@ func (p *zkScript) aborted(want bool) {
 func TestClaimWaitsForTransaction(t *testing.T) {
 	for _, ends := range []string{"committed", "never"} {
 		p := twoMembers(t)
-		commit := p.copier()
+		commit := p.openTransaction()
 		begun := p.now
-		p.tell(parse("claim a of=t/0"))
-		p.tell(parse("claim b of=t/1"))
-		p.answers("the other partition is free", "b: OK")
+		p.exec(parse("claim a of=t/0"))
+		p.exec(parse("claim b of=t/1"))
+		p.wantResponses("the other partition is free", "b: OK")
 		p.advance(time.Second)
-		p.answers("the transaction is open", "")
+		p.wantResponses("the transaction is open", "")
 		if ends == "committed" {
 			p.must(commit)
-			p.answers("it has ended", "a: OK")
+			p.wantResponses("it has ended", "a: OK")
 			continue
 		}
-		p.ending(begun, handover, "a: OK")
-		p.aborted(true)
+		p.wantResponseAt(begun, handover, "a: OK")
+		p.wantAborted(true)
 	}
 }
 
 // JVM consumers read the offset before they claim, so znode reads and OffsetFetch wait too.
 func TestReadWaitsForTransaction(t *testing.T) {
-	for verb, bound := range map[string]time.Duration{"read": handover, "fetch-offset": 2 * time.Second} {
+	for command, bound := range map[string]time.Duration{"read": handover, "fetch-offset": 2 * time.Second} {
 		for _, ends := range []string{"committed", "never"} {
-			p := claiming(t, readsT)
-			commit := p.copier()
+			p := newUnclaimedGeneration(t, readsT)
+			commit := p.openTransaction()
 			begun := p.now
-			p.tell(parse(verb + " a of=t/0"))
+			p.exec(parse(command + " a of=t/0"))
 			p.advance(bound - time.Second)
-			p.answers("the transaction is open", "")
+			p.wantResponses("the transaction is open", "")
 			if ends == "committed" {
 				p.must(commit)
-				p.answers("it has ended", "a: OK")
+				p.wantResponses("it has ended", "a: OK")
 				continue
 			}
-			p.ending(begun, bound, "a: OK")
-			p.aborted(true)
+			p.wantResponseAt(begun, bound, "a: OK")
+			p.wantAborted(true)
 		}
 	}
 }
@@ -409,10 +409,10 @@ func TestReadWaitsForTransaction(t *testing.T) {
 // A claim of an owned partition is rejected without aborting the owner's transaction.
 func TestClaimAbortsNoOwnersTransaction(t *testing.T) {
 	p := twoMembers(t)
-	p.takes("b", "t/0")
-	p.copier()
+	p.forceClaim("b", "t/0")
+	p.openTransaction()
 	begun := p.now
-	p.tell(parse("claim a of=t/0"))
-	p.ending(begun, handover, "a: NODE_EXISTS")
-	p.aborted(false)
+	p.exec(parse("claim a of=t/0"))
+	p.wantResponseAt(begun, handover, "a: NODE_EXISTS")
+	p.wantAborted(false)
 }

@@ -15,12 +15,12 @@ import (
 // ---- generations ----
 
 // Changes to unrelated topics do not extend the batching window.
-func TestOnlyWhatMembersSeeExtendsTheWindow(t *testing.T) {
+func TestUnrelatedTopicsDoNotExtendTheWindow(t *testing.T) {
 	p := newZKGroup(t)
 	p.topic("t", 2)
 	p.add("a", state.DialectJVM, "t:1").start()
 	begun := p.now
-	for n := 0; p.number() == 0; n++ {
+	for n := 0; p.generationNumber() == 0; n++ {
 		p.topic("other"+string(rune('a'+n)), 1)
 		p.pass(50 * time.Millisecond)
 	}
@@ -38,12 +38,12 @@ func TestJoinAfterADeathExtendsTheWindow(t *testing.T) {
 		p.add(name, state.DialectJVM, "t:1").start()
 	}
 	p.pass(5 * time.Second)
-	before := p.number()
+	before := p.generationNumber()
 	crash(p, "b")
 	p.pass(250 * time.Millisecond)
 	joined := p.now
 	p.add("c", state.DialectJVM, "t:1").start()
-	for p.number() == before {
+	for p.generationNumber() == before {
 		p.pass(10 * time.Millisecond)
 	}
 	if took := p.now - joined; took < zookeeper.SettleAfter {
@@ -52,7 +52,7 @@ func TestJoinAfterADeathExtendsTheWindow(t *testing.T) {
 }
 
 // A generation omits internal topics, which would never be claimed, and topics that no pattern matches.
-func TestPatternMeansWhatItSays(t *testing.T) {
+func TestGenerationListsOnlyMatchingTopics(t *testing.T) {
 	p := newZKGroup(t)
 	p.topic("t1", 2)
 	p.topic("__consumer_offsets", 2)
@@ -66,7 +66,7 @@ func TestPatternMeansWhatItSays(t *testing.T) {
 	}
 	p.topic("u", 3)
 	p.pass(time.Second)
-	if now := p.number(); now != 1 {
+	if now := p.generationNumber(); now != 1 {
 		t.Errorf("generation %d for a topic that nobody reads", now)
 	}
 	a.quit(false)
@@ -82,18 +82,18 @@ func TestPatternMeansWhatItSays(t *testing.T) {
 func TestGenerationEndsASecondAfterADeath(t *testing.T) {
 	for _, how := range []string{"expire b", "stop b", `reregister b as={"version":1,"subscription":{"t":2},"pattern":"static","timestamp":"1"}`} {
 		p := twoMembers(t)
-		p.tellAll("claim a of=t/0", "session c", "register c")
-		for p.number() == 1 {
+		p.execAll("claim a of=t/0", "session c", "register c")
+		for p.generationNumber() == 1 {
 			p.advance(10 * time.Millisecond)
 		}
-		p.tellAll("delete a of=t/0")
+		p.execAll("delete a of=t/0")
 		if how == "stop b" {
 			p.must(&pb.Command{Body: &pb.Command_CloseSession{CloseSession: &pb.CloseSession{Session: p.raw["b"], AttachEpoch: 1}}})
 		} else {
-			p.tell(parse(how))
+			p.exec(parse(how))
 		}
 		p.advance(500 * time.Millisecond)
-		p.tell(parse("claim a of=t/0"))
+		p.exec(parse("claim a of=t/0"))
 		p.advance(time.Second - time.Millisecond)
 		if g, _ := p.s.View().Legacy("g"); g.Number != 2 || g.Complete {
 			t.Errorf("%s: generation %d is complete before a second is over: %v", how, g.Number, g.Complete)
@@ -109,9 +109,9 @@ func TestGenerationEndsASecondAfterADeath(t *testing.T) {
 func TestNoGenerationWhenTheGateIsOff(t *testing.T) {
 	p := &zkScript{zkGroup: newZKGroup(t), raw: map[string]int64{}}
 	p.topic("t", 2)
-	p.tellAll("gates g off=barrier", "session a")
-	p.tell(parse("register a"))
-	p.answers("nothing is held", "a: OK")
+	p.execAll("gates g off=barrier", "session a")
+	p.exec(parse("register a"))
+	p.wantResponses("nothing is held", "a: OK")
 	p.advance(15 * time.Second)
 	if g, ok := p.s.View().Legacy("g"); ok {
 		t.Errorf("generation %d", g.Number)
@@ -119,7 +119,7 @@ func TestNoGenerationWhenTheGateIsOff(t *testing.T) {
 }
 
 // State maps the progress of a generation to the states of DescribeGroups.
-func TestStateInKafkasWords(t *testing.T) {
+func TestZooKeeperGroupState(t *testing.T) {
 	p := &zkScript{zkGroup: newZKGroup(t), raw: map[string]int64{}}
 	p.topic("t", 1)
 	is := func(when, want string) {
@@ -128,26 +128,26 @@ func TestStateInKafkasWords(t *testing.T) {
 			t.Errorf("%s: %s, want %s", when, got, want)
 		}
 	}
-	p.tellAll("session a", "session b", "register a")
+	p.execAll("session a", "session b", "register a")
 	is("the first registration", "PreparingRebalance")
 	p.advance(time.Second)
 	is("nothing is claimed", "CompletingRebalance")
-	p.tellAll("register b")
+	p.execAll("register b")
 	is("another waits", "CompletingRebalance")
-	p.tellAll("claim a of=t/0")
+	p.execAll("claim a of=t/0")
 	is("all is claimed", "PreparingRebalance") // for b's generation
 	p.advance(time.Second)
 	is("the next generation", "CompletingRebalance")
-	p.tellAll("delete a of=t/0", "claim b of=t/0")
+	p.execAll("delete a of=t/0", "claim b of=t/0")
 	is("it is claimed", "Stable")
-	p.tellAll("gates g off=barrier")
+	p.execAll("gates g off=barrier")
 	is("members see the raw tree", "Stable")
 	if got := p.coordinator.zookeeper.State("other"); got != "Stable" {
 		t.Errorf("unknown group: %s", got)
 	}
 	p = &zkScript{zkGroup: newZKGroup(t), raw: map[string]int64{}}
 	p.topic("t", 1)
-	p.tellAll("gates g off=barrier", "session a", "register a")
+	p.execAll("gates g off=barrier", "session a", "register a")
 	p.advance(time.Second)
 	is("there never was a generation", "Stable")
 }
@@ -156,9 +156,9 @@ func TestStateInKafkasWords(t *testing.T) {
 func TestPykafkaGenerationOfATopicThatGrows(t *testing.T) {
 	p := &zkScript{zkGroup: newZKGroup(t), raw: map[string]int64{}}
 	p.topic("t", 2)
-	p.tellAll("session a", "session b", "register a as=t", "register b as=t")
+	p.execAll("session a", "session b", "register a as=t", "register b as=t")
 	p.advance(time.Second)
-	p.tellAll("commit k of=t/2 offset=0") // or the new partition would be published immediately
+	p.execAll("commit k of=t/2 offset=0") // or the new partition would be published immediately
 	p.topic("t", 3)
 	for name, node := range map[string]string{"a": "1-0", "b": "1-1"} {
 		claim := &pb.ClaimOwner{Group: "g", Topic: "t", Name: node, Data: []byte(name), Ephemeral: true}
@@ -185,28 +185,28 @@ func (p *zkScript) joinsAs(session, memberID, data string, repeat bool) {
 // retry with the same data succeeds. Other sessions are always rejected.
 func TestRepeatedJoin(t *testing.T) {
 	p := twoMembers(t)
-	p.said()
+	p.takeOutput()
 	p.joins("a", "a", false)
-	p.answers("it is published, and this is no repeat", "a: NODE_EXISTS")
+	p.wantResponses("it is published, and this is no repeat", "a: NODE_EXISTS")
 	p.joins("a", "a", true)
-	p.answers("it is published, and this is a repeat", "a: OK")
+	p.wantResponses("it is published, and this is a repeat", "a: OK")
 	p.joins("b", "a", true)
-	p.answers("another session's", "b: NODE_EXISTS")
+	p.wantResponses("another session's", "b: NODE_EXISTS")
 	p.joinsAs("a", "a", `{"version":1,"subscription":{"t":2},"pattern":"static","timestamp":"1"}`, true)
-	p.answers("it registered something else", "a: NODE_EXISTS")
-	p.tellAll("session c", "register c")
+	p.wantResponses("it registered something else", "a: NODE_EXISTS")
+	p.execAll("session c", "register c")
 	p.joins("c", "c", false)
 	p.joins("a", "c", false)
-	p.answers("it is pending", "a: NODE_EXISTS")
+	p.wantResponses("it is pending", "a: NODE_EXISTS")
 	p.advance(time.Second)
-	p.answers("it was published", "c: OK, c: OK")
+	p.wantResponses("it was published", "c: OK, c: OK")
 }
 
 // A held registration returns once its znode is deleted or replaced.
 func TestJoinWhoseNodeIsGone(t *testing.T) {
 	for _, again := range []bool{false, true} {
 		p := twoMembers(t)
-		p.tellAll("session c", "register c", "session d")
+		p.execAll("session c", "register c", "session d")
 		remove := &pb.Command{Body: &pb.Command_DeleteZnode{DeleteZnode: &pb.DeleteZnode{Path: "/consumers/g/ids/c", Version: -1}}}
 		if again { // replaced before the coordinator sees the deletion
 			coordinator := p.coordinator
@@ -219,14 +219,14 @@ func TestJoinWhoseNodeIsGone(t *testing.T) {
 		} else {
 			p.must(remove)
 		}
-		p.answers("its node is gone", "c: OK")
+		p.wantResponses("its node is gone", "c: OK")
 	}
 }
 
 // A lost publication or completion is retried after a back-off, without further events.
 func TestLostPublishIsRepeated(t *testing.T) {
 	p := twoMembers(t)
-	p.tellAll("session c", "register c")
+	p.execAll("session c", "register c")
 	for _, what := range []string{"publish", "complete"} {
 		p.hold = true
 		for len(p.held) == 0 {
@@ -250,14 +250,14 @@ func TestLostPublishIsRepeated(t *testing.T) {
 // Enabling the barrier gate again publishes a generation, even if the withdrawn one was incomplete.
 func TestGenerationsOffAndOnAgain(t *testing.T) {
 	p := twoMembers(t)
-	p.tellAll("session c", "register c")
+	p.execAll("session c", "register c")
 	p.advance(time.Second)
-	p.tellAll("gates g off=barrier")
+	p.execAll("gates g off=barrier")
 	p.advance(time.Second)
 	if g, _ := p.s.View().Legacy("g"); !g.Withdrawn {
 		t.Fatalf("generation %d is not withdrawn", g.Number)
 	}
-	p.tellAll("gates g off=")
+	p.execAll("gates g off=")
 	p.advance(time.Second)
 	if g, _ := p.s.View().Legacy("g"); g.Withdrawn || len(g.Members) != 3 {
 		t.Errorf("generation %d with %d members, withdrawn %v", g.Number, len(g.Members), g.Withdrawn)
@@ -265,7 +265,7 @@ func TestGenerationsOffAndOnAgain(t *testing.T) {
 }
 
 // A persistent registration has no session, so it does not count as a silent member after a crash.
-func TestRegistrationOfNoSession(t *testing.T) {
+func TestPersistentRegistration(t *testing.T) {
 	p := newZKGroup(t)
 	p.coordinator.Config.Silence = func(id.SessionID) time.Duration { return 0 }
 	p.topic("t", 4)
@@ -274,10 +274,10 @@ func TestRegistrationOfNoSession(t *testing.T) {
 	b.start()
 	p.must(&pb.Command{Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: "/consumers/g/ids/x", Data: []byte(a.registration())}}})
 	p.pass(15 * time.Second)
-	before := p.number()
+	before := p.generationNumber()
 	crash(p, "b")
 	p.pass(zookeeper.SettleAfter + 50*time.Millisecond)
-	if now := p.number(); now != before+1 {
+	if now := p.generationNumber(); now != before+1 {
 		t.Errorf("generation %d after %d", now, before)
 	}
 }
@@ -299,9 +299,9 @@ func TestPublishNamesTheGroupsVersion(t *testing.T) {
 		t.Fatal("no generation is proposed")
 		return nil
 	}
-	alone, mixed := newMixedGroup(t), slowModern(t)
+	alone, mixed := newMixedGroup(t), newStalledKafkaMember(t)
 	alone.topic("t", 4)
-	mixed.modern("M1").paused = false
+	mixed.kafkaMember("M1").paused = false
 	for _, w := range []*mixedGroup{alone, mixed} {
 		w.add("g_a", state.DialectJVM, "t:1").start()
 		if got, want := proposed(w).GroupVersion, map[bool]uint64{false: 0, true: w.row().Version}[w == mixed]; got != want || w == mixed && got == 0 {
@@ -313,51 +313,51 @@ func TestPublishNamesTheGroupsVersion(t *testing.T) {
 // A rejected claim does not count against its member in the next generation.
 func TestNobodyIsExpiredForTheGenerationBefore(t *testing.T) {
 	p := twoMembers(t)
-	p.tellAll("claim a of=t/0", "claim a of=t/1", "session c", "register c")
+	p.execAll("claim a of=t/0", "claim a of=t/1", "session c", "register c")
 	p.advance(time.Second)
-	p.tell(parse("claim b of=t/0"))
+	p.exec(parse("claim b of=t/0"))
 	p.advance(2 * time.Second)
-	p.tellAll("session d", "register d")
+	p.execAll("session d", "register d")
 	p.advance(4 * time.Second)
-	if p.number() != 3 {
-		t.Fatalf("generation %d", p.number())
+	if p.generationNumber() != 3 {
+		t.Fatalf("generation %d", p.generationNumber())
 	}
 	p.advance(30 * time.Second) // the generation times out unclaimed
 	if _, alive := p.s.View().Session(id.SessionID(p.raw["b"])); !alive {
-		t.Errorf("the session was expired for an earlier generation: %s", p.said())
+		t.Errorf("the session was expired for an earlier generation: %s", p.takeOutput())
 	}
 }
 
 // Each generation has its own handover window.
-func TestBudgetIsOfAGeneration(t *testing.T) {
+func TestHandoverWindowIsPerGeneration(t *testing.T) {
 	p := twoMembers(t)
-	p.tellAll("claim a of=t/0", "session c", "register c")
+	p.execAll("claim a of=t/0", "session c", "register c")
 	p.advance(time.Second)
-	p.tell(parse("claim b of=t/0"))
+	p.exec(parse("claim b of=t/0"))
 	p.advance(time.Second)
-	p.tellAll("delete a of=t/0", "delete b of=t/0", "claim a of=t/0", "claim a of=t/1", "session d", "register d")
-	for p.number() == 2 {
+	p.execAll("delete a of=t/0", "delete b of=t/0", "claim a of=t/0", "claim a of=t/1", "session d", "register d")
+	for p.generationNumber() == 2 {
 		p.advance(10 * time.Millisecond)
 	}
-	p.said()
+	p.takeOutput()
 	begun := p.now
-	p.tell(parse("claim b of=t/0"))
-	p.ending(begun, handover, "b: NODE_EXISTS")
+	p.exec(parse("claim b of=t/0"))
+	p.wantResponseAt(begun, handover, "b: NODE_EXISTS")
 }
 
 // newUnclaimedGeneration returns a group that has just published generation 2.
-func claiming(t *testing.T, as string) *zkScript {
+func newUnclaimedGeneration(t *testing.T, as string) *zkScript {
 	t.Helper()
 	p := twoMembers(t)
 	p.topic("u", 1)
-	p.tellAll("session c", "register c as="+as)
-	for p.number() == 1 {
+	p.execAll("session c", "register c as="+as)
+	for p.generationNumber() == 1 {
 		p.advance(10 * time.Millisecond)
 	}
 	return p
 }
 
-func (p *zkScript) complete(when string, want bool) {
+func (p *zkScript) wantComplete(when string, want bool) {
 	p.t.Helper()
 	if g, _ := p.s.View().Legacy("g"); g.Number != 2 || g.Complete != want {
 		p.t.Errorf("%s: generation %d, complete %v", when, g.Number, g.Complete)
@@ -368,24 +368,24 @@ const readsT = `{"version":1,"subscription":{"t":1},"pattern":"static","timestam
 
 // A generation is complete exactly when each subscribed partition has been claimed in it.
 func TestWhatCompletesAGeneration(t *testing.T) {
-	p := claiming(t, `{"version":1,"subscription":{"t":1,"u":0},"pattern":"static","timestamp":"1"}`)
-	p.tellAll("claim a of=t/0")
-	p.complete("a partition has no owner", false)
-	p.tellAll("claim b of=t/1")
-	p.complete("only a topic with zero threads is unclaimed", true)
+	p := newUnclaimedGeneration(t, `{"version":1,"subscription":{"t":1,"u":0},"pattern":"static","timestamp":"1"}`)
+	p.execAll("claim a of=t/0")
+	p.wantComplete("a partition has no owner", false)
+	p.execAll("claim b of=t/1")
+	p.wantComplete("only a topic with zero threads is unclaimed", true)
 
-	p = claiming(t, readsT)
-	p.tellAll("claim a of=t/0", "delete a of=t/0", "claim b of=t/1")
-	p.complete("a claim was given back", false)
-	p.tellAll("claim c of=t/0")
-	p.complete("it was claimed again", true)
+	p = newUnclaimedGeneration(t, readsT)
+	p.execAll("claim a of=t/0", "delete a of=t/0", "claim b of=t/1")
+	p.wantComplete("a claim was given back", false)
+	p.execAll("claim c of=t/0")
+	p.wantComplete("it was claimed again", true)
 
-	p = claiming(t, readsT)
+	p = newUnclaimedGeneration(t, readsT)
 	stray := "/consumers/g/owners/t/2"
 	p.must(&pb.Command{Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: stray, Data: []byte("tool")}}})
 	p.must(&pb.Command{Body: &pb.Command_DeleteZnode{DeleteZnode: &pb.DeleteZnode{Path: stray, Version: -1}}})
-	p.tellAll("claim a of=t/0", "claim b of=t/1")
-	p.complete("a nonexistent partition lost its owner", true)
+	p.execAll("claim a of=t/0", "claim b of=t/1")
+	p.wantComplete("a nonexistent partition lost its owner", true)
 }
 
 // ---- lost proposals, disconnects and disabled gates ----
@@ -404,15 +404,15 @@ func (p *zkScript) cancel(name string) {
 // lost one must be retried.
 func TestLostReleaseIsRepeated(t *testing.T) {
 	p := twoMembersAt(t, state.Release02Level)
-	p.tellAll("claim a of=t/0")
+	p.execAll("claim a of=t/0")
 	p.hold = true
-	p.tellAll("expire a")
+	p.execAll("expire a")
 	if len(p.held) != 1 || p.held[0].Propose.GetReleaseOwners() == nil {
 		t.Fatalf("proposed: %v", p.held)
 	}
 	p.lose = "dropped"
 	p.release()
-	p.tell(parse("claim b of=t/0"))
+	p.exec(parse("claim b of=t/0"))
 	if g, _ := p.s.View().Legacy("g"); len(g.Reserved) != 1 {
 		t.Error("it is repeated without a pause")
 	}
@@ -426,8 +426,8 @@ func TestLostReleaseIsRepeated(t *testing.T) {
 func TestClaimOfAClientThatGoesAway(t *testing.T) {
 	p := twoMembers(t)
 	p.hold = true
-	p.tell(parse("claim a of=t/0"))
-	p.tell(parse("claim b of=t/0"))
+	p.exec(parse("claim a of=t/0"))
+	p.exec(parse("claim b of=t/0"))
 	p.cancel("a")
 	if len(p.held) != 2 {
 		t.Errorf("%d claims are under way after the first one's client has gone", len(p.held))
@@ -441,7 +441,7 @@ func TestClaimOfAClientThatGoesAway(t *testing.T) {
 	if n := p.gates[state.GateClaim]; n.n != 1 || n.total != time.Second {
 		t.Errorf("holds: %v", n)
 	}
-	p.tellAll("delete a of=t/0")
+	p.execAll("delete a of=t/0")
 	p.advance(10 * time.Second)
 	if got := p.owners(); got != "" {
 		t.Errorf("%s was granted after cancellation", got)
@@ -449,13 +449,13 @@ func TestClaimOfAClientThatGoesAway(t *testing.T) {
 }
 
 // A member that gave up is expired even if it disconnected during its last claim.
-func TestWhoseLastClaimWasGivenUpIsExpired(t *testing.T) {
+func TestMemberIsExpiredAfterCanceledClaim(t *testing.T) {
 	p := twoMembers(t)
-	p.tellAll("claim a of=t/0", "claim a of=t/1", "session c", "register c")
+	p.execAll("claim a of=t/0", "claim a of=t/1", "session c", "register c")
 	p.advance(time.Second)
-	p.tell(parse("claim b of=t/0"))
+	p.exec(parse("claim b of=t/0"))
 	p.advance(9500 * time.Millisecond)
-	p.tell(parse("claim b of=t/0"))
+	p.exec(parse("claim b of=t/0"))
 	p.advance(100 * time.Millisecond)
 	p.cancel("b")
 	p.advance(10 * time.Second)
@@ -473,16 +473,16 @@ func TestGateOffEndsItsWaits(t *testing.T) {
 		"dialect": {"register d as=t", ""}, // held for the generation now
 	} {
 		p := twoMembers(t)
-		p.tellAll("session c", "register c", "session d", "session e", "register e") // e's registration is the change
-		p.tellAll("claim a of=t/0", "session f", "register f", "claim f of=t/1")
+		p.execAll("session c", "register c", "session d", "session e", "register e") // e's registration is the change
+		p.execAll("claim a of=t/0", "session f", "register f", "claim f of=t/1")
 		p.advance(time.Second)
-		p.said()
-		p.tell(parse(c.ask))
-		p.answers(gate+" is on", "")
+		p.takeOutput()
+		p.exec(parse(c.ask))
+		p.wantResponses(gate+" is on", "")
 		_, before := p.s.View().Znode("/consumers/g/ids/d")
-		p.tell(parse("gates g off=" + gate))
+		p.exec(parse("gates g off=" + gate))
 		p.advance(time.Millisecond)
-		p.answers(gate+" is off", c.want)
+		p.wantResponses(gate+" is off", c.want)
 		if _, after := p.s.View().Znode("/consumers/g/ids/d"); gate == "dialect" && (before || !after) {
 			t.Errorf("another library's consumer is registered: %v, and %v after the gate is off", before, after)
 		}
@@ -492,26 +492,26 @@ func TestGateOffEndsItsWaits(t *testing.T) {
 // A deadline that passes while a proposal is in flight does not make the coordinator spin.
 func TestOverdueWhileACommandIsUnderWay(t *testing.T) {
 	p := twoMembers(t)
-	p.tellAll("session c", "register c")
+	p.execAll("session c", "register c")
 	p.hold = true
 	p.advance(20 * time.Second) // panics if a deadline is never cleared
 	if len(p.held) != 1 || p.held[0].Propose.GetPublishGeneration() == nil {
 		t.Fatalf("under way: %v", p.held)
 	}
-	p.said()
+	p.takeOutput()
 	p.release()
-	p.answers("it was published", "c: OK")
+	p.wantResponses("it was published", "c: OK")
 }
 
 // The coordinator's own proposals need distinct request IDs, or their results would be confused.
-func TestProposalsHaveNumbersOfTheirOwn(t *testing.T) {
+func TestProposalIDsAreUnique(t *testing.T) {
 	p := twoMembers(t)
-	p.tellAll("session e", "register e")
+	p.execAll("session e", "register e")
 	p.advance(time.Second)
-	p.tellAll("claim a of=t/0", "claim b of=t/1", "session x", "register x as=t", "session c")
+	p.execAll("claim a of=t/0", "claim b of=t/1", "session x", "register x as=t", "session c")
 	p.advance(9 * time.Second)
 	p.hold = true
-	p.tellAll("expire a", "expire b", "register c")
+	p.execAll("expire a", "expire b", "register c")
 	p.advance(7 * time.Second)
 	kinds, numbers := map[string]int{}, map[core.RequestID]bool{}
 	for _, a := range p.held {
@@ -529,12 +529,12 @@ func TestProposalsHaveNumbersOfTheirOwn(t *testing.T) {
 }
 
 // The join with the earliest deadline triggers the publication, regardless of arrival order.
-func TestJoinsBoundIsOfTheOldest(t *testing.T) {
+func TestOldestJoinSetsTheDeadline(t *testing.T) {
 	p := twoMembers(t)
-	p.tellAll("session c", "register c")
+	p.execAll("session c", "register c")
 	p.pass(time.Second) // a generation that nobody claims
 	for name, waited := range map[string]time.Duration{"d": time.Second, "e": 12500 * time.Millisecond} {
-		p.tellAll("session " + name)
+		p.execAll("session " + name)
 		p.ask(name, core.Request{Waited: waited, Repeat: true, Command: &pb.Command{Origin: p.origin(name), Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{
 			Path: "/consumers/g/ids/" + name, Data: []byte(`{"version":1,"subscription":{"t":1},"pattern":"static","timestamp":"1"}`), Ephemeral: true}}}})
 	}

@@ -27,7 +27,7 @@ func (p *zkScript) wantOwners(when, want string) {
 func TestPartitionsOfAnExpiredMemberAreTakenOverPromptly(t *testing.T) {
 	for _, level := range []uint32{state.Release02Level, state.Release03Level} {
 		p := &zkScript{zkGroup: newZKGroupAt(t, level)}
-		p.tellAll("topic t partitions=3", "start a", "start b", "start c", "pass 5s", "expire b and=dead", "expire c and=dead", "pass 1s")
+		p.execAll("topic t partitions=3", "start a", "start b", "start c", "pass 5s", "expire b and=dead", "expire c and=dead", "pass 1s")
 		p.wantOwners("1 s after the expiry", "t/0=a-0 t/1=a-0 t/2=a-0")
 	}
 }
@@ -35,15 +35,15 @@ func TestPartitionsOfAnExpiredMemberAreTakenOverPromptly(t *testing.T) {
 func TestPartitionsWithoutOffsetsAreNotBatched(t *testing.T) {
 	p := newScript(t)
 	p.unreadTopic("t", 1)
-	p.tellAll("start a reads=~t.*", "pass 0s")
+	p.execAll("start a reads=~t.*", "pass 0s")
 	p.wantOwners("a new group", "t/0=a-0")
-	p.tellAll("topic t1 partitions=1", "pass 0s")
+	p.execAll("topic t1 partitions=1", "pass 0s")
 	p.wantOwners("a new topic", "t/0=a-0 t1/0=a-0")
-	p.tellAll("topic t partitions=2", "pass 0s")
+	p.execAll("topic t partitions=2", "pass 0s")
 	p.wantOwners("a new partition", "t/0=a-0 t/1=a-0 t1/0=a-0")
-	p.tellAll("start b", "pass 5s", "expire b and=dead", "pass 0s")
+	p.execAll("start b", "pass 5s", "expire b and=dead", "pass 0s")
 	p.wantOwners("the owner died before its first commit", "t/0=a-0 t/1=a-0 t1/0=a-0")
-	p.tellAll("session idle", "register idle", "pass 2s", "topic t2 partitions=1", "pass 0s")
+	p.execAll("session idle", "register idle", "pass 2s", "topic t2 partitions=1", "pass 0s")
 	p.wantOwners("a new topic during a rebalance", "t/0=a-0 t1/0=a-0 t2/0=a-0")
 }
 
@@ -51,7 +51,7 @@ func TestNewGroupBatchesAllButItsFirstMember(t *testing.T) {
 	p := newScript(t)
 	p.unreadTopic("t", 8)
 	for _, name := range "abcdefgh" {
-		p.tellAll("start "+string(name), "pass 50ms")
+		p.execAll("start "+string(name), "pass 50ms")
 	}
 	p.pass(2 * time.Second)
 	if g, _ := p.s.View().Legacy("g"); g.Number != 2 || len(g.Members) != 8 || !g.Complete || p.failures > 0 {
@@ -61,8 +61,8 @@ func TestNewGroupBatchesAllButItsFirstMember(t *testing.T) {
 
 func TestUnknownLibrariesGetZooKeepersBehavior(t *testing.T) {
 	p := newScript(t)
-	p.tellAll("topic t partitions=1", "start jvm", "pass 1s", "stop jvm", "pass 1s", "session a", "session b")
-	got := p.tellAll("register a as={}", "register b as={}", "sees a", "sees b", "claim a of=t/0", "claim b of=t/0",
+	p.execAll("topic t partitions=1", "start jvm", "pass 1s", "stop jvm", "pass 1s", "session a", "session b")
+	got := p.execAll("register a as={}", "register b as={}", "sees a", "sees b", "claim a of=t/0", "claim b of=t/0",
 		"write a of=t/0 offset=9", "write b of=t/0 offset=7", "offset of=t/0", "delete b of=t/0", "claim a of=t/0", "unregister a")
 	want := "> a: OK > b: OK > [a b] > [a b] > a: OK > b: NODE_EXISTS > OK > OK > 7 > OK > a: OK > OK"
 	if got = strings.Join(strings.Fields(got), " "); got != want {
@@ -76,11 +76,11 @@ func TestUnknownLibrariesGetZooKeepersBehavior(t *testing.T) {
 func TestPykafkaClaimsUnderANewLeader(t *testing.T) {
 	p := newScript(t)
 	p.must(&pb.Command{Body: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{DirectoryId: "e", Nonce: "o", WantedId: 2, MinLevel: 1, MaxLevel: state.MaxLevel}}})
-	p.tellAll("topic t partitions=1", "session a", "session b", "register a as=t", "register b as=t", "pass 1s")
+	p.execAll("topic t partitions=1", "session a", "session b", "register a as=t", "register b as=t", "pass 1s")
 	p.owner("a", "t/1-0", "a") // abandoned
-	p.tellAll("commit k of=t/0 offset=5 by=c@10.0.0.1")
+	p.execAll("commit k of=t/0 offset=5 by=c@10.0.0.1")
 	p.owner("b", "t/2-0", "b")
-	p.tellAll("commit k of=t/0 offset=9 by=c@10.0.0.2")
+	p.execAll("commit k of=t/0 offset=9 by=c@10.0.0.2")
 	v := p.s.View()
 	if o, _ := v.Offset("g", "t", 0); v.Holding("g", "t", 0).Consumer != "b" || len(v.Claimed("g")) != 1 || o.Offset != 9 {
 		t.Errorf("claims %v, offset %d", v.Claimed("g"), o.Offset)
@@ -89,11 +89,11 @@ func TestPykafkaClaimsUnderANewLeader(t *testing.T) {
 
 func TestHoldsFitShortSessions(t *testing.T) {
 	p := twoMembers(t)
-	p.tellAll("claim a of=t/0", "session d", "register d", "pass 1s") // a never releases
+	p.execAll("claim a of=t/0", "session d", "register d", "pass 1s") // a never releases
 	p.raw["c"] = p.openSession(4000)
 	for _, c := range [][2]string{{"register c", "c: OK"}, {"claim c of=t/0", "c: NODE_EXISTS"}} {
-		p.tell(parse(c[0]))
-		p.ending(p.now, time.Second, c[1])
+		p.exec(parse(c[0]))
+		p.wantResponseAt(p.now, time.Second, c[1])
 	}
 }
 
@@ -101,9 +101,9 @@ func TestRegistrationIsNotHeldWithoutPings(t *testing.T) {
 	p := twoMembers(t)
 	begun := p.now
 	p.coordinator.Config.Silence = func(id.SessionID) time.Duration { return p.now - begun }
-	p.tellAll("session x", "register x as=t")
+	p.execAll("session x", "register x as=t")
 	p.advance(3200 * time.Millisecond) // the C client disconnects after 4 s
-	p.answers("an incompatible library", "x: NODE_EXISTS")
+	p.wantResponses("an incompatible library", "x: NODE_EXISTS")
 }
 
 func TestStoredFencesAreRemoved(t *testing.T) {
@@ -117,22 +117,22 @@ func TestStoredFencesAreRemoved(t *testing.T) {
 }
 
 func TestConflictOfAssignorsIsRefusedImmediately(t *testing.T) {
-	p := claiming(t, readsT)
-	p.tellAll("claim a of=t/0")
-	p.tell(parse("claim b of=t/0"))
-	p.answers("both follow the same generation", "b: NODE_EXISTS")
+	p := newUnclaimedGeneration(t, readsT)
+	p.execAll("claim a of=t/0")
+	p.exec(parse("claim b of=t/0"))
+	p.wantResponses("both follow the same generation", "b: NODE_EXISTS")
 }
 
 func TestChangeDuringAPublicationKeepsItsCause(t *testing.T) {
 	p := twoMembers(t)
-	p.tellAll("session c", "session d", "register c")
+	p.execAll("session c", "session d", "register c")
 	p.hold = true
-	p.tellAll("pass 1s")
+	p.execAll("pass 1s")
 	p.must(&pb.Command{Origin: p.origin("d"), Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: "/consumers/g/ids/d", Data: []byte(readsT), Ephemeral: true}}})
 	p.release()
 	p.advance(2 * time.Second)
 	if r := p.row().Rebalances; len(r) != 3 || r[2].Cause != "join" {
-		t.Errorf("rebalances: %s", p.tellAll("explain"))
+		t.Errorf("rebalances: %s", p.execAll("explain"))
 	}
 }
 
@@ -150,7 +150,7 @@ func TestNewPartitionsAreReadFromTheirStart(t *testing.T) {
 	} {
 		p := newScript(t)
 		p.unreadTopic("t", 2)
-		p.tellAll(c.setup...)
+		p.execAll(c.setup...)
 		p.pass(2 * time.Second)
 		p.unreadTopic("t", 3)
 		p.unreadTopic("t1", 1)

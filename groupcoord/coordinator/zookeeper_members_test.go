@@ -28,13 +28,13 @@ func TestUnregisteredOwnersAreExpired(t *testing.T) {
 	} {
 		p := &zkScript{zkGroup: newZKGroup(t), raw: map[string]int64{}}
 		p.topic("t", 1)
-		p.tellAll("session a", "register a")
+		p.execAll("session a", "register a")
 		p.advance(time.Second)
-		p.tellAll("claim a of=t/0", "unregister a")
+		p.execAll("claim a of=t/0", "unregister a")
 		begun := p.now
 		p.advance(time.Second)
 		if c.does != "" {
-			p.tell(parse(c.does))
+			p.exec(parse(c.does))
 		}
 		for p.lives("a") && p.now-begun < 30*time.Second {
 			p.advance(10 * time.Millisecond)
@@ -51,7 +51,7 @@ func TestUnregisteredOwnersAreExpired(t *testing.T) {
 
 // A member without partitions is expired 4 s after its last rejected claim, unless all partitions
 // have been claimed.
-func TestWhoGaveUpHasItsTime(t *testing.T) {
+func TestGracePeriodAfterRejectedClaim(t *testing.T) {
 	for _, c := range []struct {
 		does []string
 		ends time.Duration // after its claim; not before the generation is complete; 0: never
@@ -60,15 +60,15 @@ func TestWhoGaveUpHasItsTime(t *testing.T) {
 		{[]string{"delete a of=t/0", "delete a of=t/1", "claim a of=t/0", "claim a of=t/1"}, 0}, {[]string{"gates g off=ghost"}, 0},
 	} {
 		p := twoMembers(t)
-		p.tellAll("claim a of=t/0", "claim a of=t/1", "session c", "register c")
-		for p.number() == 1 {
+		p.execAll("claim a of=t/0", "claim a of=t/1", "session c", "register c")
+		for p.generationNumber() == 1 {
 			p.advance(10 * time.Millisecond)
 		}
 		begun := p.now
-		p.tell(parse("claim b of=t/0"))
+		p.exec(parse("claim b of=t/0"))
 		p.advance(9 * time.Second)
 		for _, does := range c.does {
-			p.tell(parse(does))
+			p.exec(parse(does))
 		}
 		for p.lives("b") && p.now-begun < 60*time.Second {
 			p.advance(10 * time.Millisecond)
@@ -89,7 +89,7 @@ func TestRegistrationsOfTwoLibrariesAtOnce(t *testing.T) {
 	}{{"g", readsT, 1}, {"other", readsT, 0}, {"g", "t", 0}, {"g", "{", 0}} {
 		p := &zkScript{zkGroup: newZKGroup(t), raw: map[string]int64{}}
 		p.topic("t", 2)
-		p.tellAll("session a", "session x")
+		p.execAll("session a", "session x")
 		for _, dir := range []string{"/consumers/g", "/consumers/g/ids", "/consumers/other", "/consumers/other/ids"} {
 			p.apply(&pb.Command{Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: dir, Null: true}}})
 		}
@@ -108,10 +108,10 @@ func TestRegistrationsOfTwoLibrariesAtOnce(t *testing.T) {
 func TestRegistrationOfATransactionKeepsOtherLibrariesOut(t *testing.T) {
 	p := &zkScript{zkGroup: newZKGroup(t), raw: map[string]int64{}}
 	p.topic("t", 2)
-	p.tellAll("session a", "session x")
+	p.execAll("session a", "session x")
 	part := &pb.Command{Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: "/consumers/g/ids/a", Data: []byte(readsT), Ephemeral: true}}}
 	p.ask("a", core.Request{Command: &pb.Command{Origin: p.origin("a"), Body: &pb.Command_Multi{Multi: &pb.Multi{Parts: []*pb.Command{part}}}}})
-	p.tellAll("register x as=t")
+	p.execAll("register x as=t")
 	for _, want := range []bool{false, true} {
 		p.advance(5 * time.Second)
 		if _, in := p.s.View().Znode("/consumers/g/ids/x"); in != want {
@@ -124,26 +124,26 @@ func TestRegistrationOfATransactionKeepsOtherLibrariesOut(t *testing.T) {
 func TestMemberChangesItsLibrary(t *testing.T) {
 	p := &zkScript{zkGroup: newZKGroup(t), raw: map[string]int64{}}
 	p.topic("t", 2)
-	p.tellAll("session a", "register a")
+	p.execAll("session a", "register a")
 	p.advance(15 * time.Second)
-	p.said()
-	p.tell(parse("reregister a as=t"))
+	p.takeOutput()
+	p.exec(parse("reregister a as=t"))
 	p.advance(time.Second)
-	p.answers("it is alone", "a: OK")
+	p.wantResponses("it is alone", "a: OK")
 }
 
 // Dropped stale commits and rejected registrations appear in the gate metrics.
 func TestOtherGatesAreCounted(t *testing.T) {
 	p := twoMembers(t)
-	p.tellAll("claim b of=t/0", "commit k of=t/0 offset=6 by=c@10.0.0.1")
+	p.execAll("claim b of=t/0", "commit k of=t/0 offset=6 by=c@10.0.0.1")
 	if n := p.gates[state.GateCommit].n; n != 0 {
 		t.Errorf("%d commits were not applied", n)
 	}
-	p.tellAll("commit k of=t/0 offset=1 by=c@10.0.0.2") // from another host, after the owner has committed
+	p.execAll("commit k of=t/0 offset=1 by=c@10.0.0.2") // from another host, after the owner has committed
 	if n := p.gates[state.GateCommit].n; n != 1 {
 		t.Errorf("%d commits were not applied, want 1", n)
 	}
-	p.tellAll("session x", "register x as=t")
+	p.execAll("session x", "register x as=t")
 	p.advance(11 * time.Second)
 	if n := p.gates[state.GateDialect]; n.n != 1 || n.total != 10*time.Second {
 		t.Errorf("registrations of another library: %v", n)

@@ -24,7 +24,7 @@ import (
 // zkGroup simulates ZooKeeper-based consumers (docs/design/old-consumers.md). They read through
 // ztree, and their watches fire as in zkcompat.
 type zkGroup struct {
-	*stage
+	*harness
 	members   []*zkMember
 	events    int // sent to members
 	failures  int // attempts that failed
@@ -50,35 +50,35 @@ const (
 )
 
 type zkMember struct {
-	p       *zkGroup
-	name    string // consumer id
-	dialect state.Dialect
-	topics  string // t:1,u:2; a pattern begins with ~
-	session int64
-	expired bool // the session has expired, unknown to the client
-	act     act
-	paused  bool
-	watch   map[string]bool // armed, by path
-	reads   []string        // subscribed topics, as of its last rebalance
-	pending bool            // an event is on its way
-	want    []id.TopicPartition
-	owned   []id.TopicPartition // as the client believes
-	threads map[id.TopicPartition]string
-	deals   predict.Assignor // JVM: partition.assignment.strategy
-	tries   int
-	until   time.Duration
-	asked   core.RequestID // latest request; a failover renumbers it
-	waits   bool
-	seenGen int32
-	refused int
-	waited  time.Duration // time that its requests spent at earlier coordinators
+	p        *zkGroup
+	name     string // consumer id
+	dialect  state.Dialect
+	topics   string // t:1,u:2; a pattern begins with ~
+	session  int64
+	expired  bool // the session has expired, unknown to the client
+	act      act
+	paused   bool
+	watch    map[string]bool // armed, by path
+	reads    []string        // subscribed topics, as of its last rebalance
+	pending  bool            // an event is on its way
+	want     []id.TopicPartition
+	owned    []id.TopicPartition // as the client believes
+	threads  map[id.TopicPartition]string
+	assignor predict.Assignor // JVM: partition.assignment.strategy
+	tries    int
+	until    time.Duration
+	asked    core.RequestID // latest request; a failover renumbers it
+	waits    bool
+	seenGen  int32
+	refused  int
+	waited   time.Duration // time that its requests spent at earlier coordinators
 }
 
 func newZKGroup(t testing.TB) *zkGroup { return newZKGroupAt(t, 1) }
 
 func newZKGroupAt(t testing.TB, level uint32) *zkGroup {
 	p := &zkGroup{}
-	p.stage = newStage(t, core.Config{InitialDelay: -1})
+	p.harness = newHarness(t, core.Config{InitialDelay: -1})
 	p.apply(&pb.Command{Body: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{DirectoryId: "d", Nonce: "n", WantedId: 1, MinLevel: 1, MaxLevel: state.MaxLevel}}})
 	p.onReply = func(name string, r core.Request, _ kmsg.Response, res *pb.Result) { p.replied(name, r, res) }
 	p.onApply = p.applied
@@ -343,14 +343,14 @@ func (m *zkMember) matching(re string) []string {
 		}
 		if not, ok := strings.CutPrefix(re, "(?!"); ok { // negative lookahead, which Go lacks
 			not, re, _ := strings.Cut(not, ")")
-			return strings.HasPrefix(t, not) || !means(re, t)
+			return strings.HasPrefix(t, not) || !filterMatches(re, t)
 		}
-		return !means(re, t)
+		return !filterMatches(re, t)
 	})
 }
 
-// means reports whether an old consumer's expression selects a topic.
-func means(re, topic string) bool {
+// filterMatches reports whether an old consumer's expression selects a topic.
+func filterMatches(re, topic string) bool {
 	filter, err := topicfilter.Compile(topicfilter.Old(re))
 	return err != nil || filter.Match(topic)
 }
@@ -482,8 +482,8 @@ func (m *zkMember) assignment() ([]id.TopicPartition, bool) {
 			return nil, false
 		}
 	}
-	if m.deals != predict.Range {
-		return m.dealtOut(ids)
+	if m.assignor != predict.Range {
+		return m.roundRobinAssignment(ids)
 	}
 	threads := map[string][]string{} // by topic
 	for _, memberID := range ids {

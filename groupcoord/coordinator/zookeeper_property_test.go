@@ -87,7 +87,7 @@ func TestZooKeeperProperty(t *testing.T) {
 			m.paused = false
 		}
 		p.pass(45 * time.Second)
-		p.checkCalm(rt)
+		p.checkConverged(rt)
 	})
 }
 
@@ -117,7 +117,7 @@ func (p *zkGroup) checkBounds(rt *rapid.T) {
 }
 
 // checkConverged verifies that all members own their share of one complete, up-to-date generation.
-func (p *zkGroup) checkCalm(rt *rapid.T) {
+func (p *zkGroup) checkConverged(rt *rapid.T) {
 	g, _ := p.s.View().Legacy("g")
 	want := map[id.TopicPartition]string{}
 	for _, m := range p.members {

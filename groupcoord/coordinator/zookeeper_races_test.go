@@ -21,7 +21,7 @@ func twoMembersAt(t *testing.T, level uint32) *zkScript {
 	p := &zkScript{zkGroup: newZKGroupAt(t, level), raw: map[string]int64{}}
 	p.topic("t", 2)
 	for _, text := range []string{"session a", "session b", "register a", "register b"} {
-		p.tell(parse(text))
+		p.exec(parse(text))
 	}
 	p.pass(12 * time.Second)
 	p.out.Reset()
@@ -33,8 +33,8 @@ func twoMembersAt(t *testing.T, level uint32) *zkScript {
 func TestClaimBehindAClaimUnderWay(t *testing.T) {
 	p := twoMembers(t)
 	p.hold = true
-	p.tell(parse("claim a of=t/0"))
-	p.tell(parse("claim b of=t/0"))
+	p.exec(parse("claim a of=t/0"))
+	p.exec(parse("claim b of=t/0"))
 	if out := p.out.String(); strings.Contains(out, "NODE_EXISTS") {
 		t.Fatal(out)
 	}

@@ -17,7 +17,7 @@ import (
 
 // A mixed-group plan is expensive, so a group without Kafka-protocol members must not compute one
 // per claim.
-func TestClaimsOfConsumersAloneComputeNoPlan(t *testing.T) {
+func TestUnmixedGroupComputesNoPlanPerClaim(t *testing.T) {
 	p := newZKGroup(t)
 	for i := range 30 {
 		p.topic(fmt.Sprintf("t%02d", i), 2)
@@ -73,7 +73,7 @@ func TestWorkGrowsWithTheGroup(t *testing.T) {
 
 // A registration is not charged for its topics' partitions and needs no permission on them, so the
 // memory per partition must be tiny.
-func TestGroupsKeepLittleOfEachPartition(t *testing.T) {
+func TestMemoryPerPartitionIsSmall(t *testing.T) {
 	const groups, partitions = 20, 5000
 	keepsLittle := func(what string, add func(group string)) {
 		before := heap()
@@ -110,7 +110,7 @@ func TestGroupsKeepLittleOfEachPartition(t *testing.T) {
 
 // A wildcard generation lists all topics but is charged only when published. Registrations
 // therefore reserve metadata space in advance.
-func TestFiltersAskForRoomAhead(t *testing.T) {
+func TestFiltersReserveMetadataSpace(t *testing.T) {
 	const most, groups = 1 << 20, 100
 	p := newZKGroup(t)
 	p.cfg.MaxMetadata = most
@@ -135,7 +135,7 @@ func TestFiltersAskForRoomAhead(t *testing.T) {
 }
 
 // A generation's accounted size covers the coordinator's memory per topic.
-func TestFiltersWeighWhatTheyTake(t *testing.T) {
+func TestFilterMemoryIsAccounted(t *testing.T) {
 	const groups, topics = 40, 500
 	p := newZKGroup(t)
 	for i := range topics {

@@ -36,7 +36,7 @@ func TestWhoMayDeleteAnOwner(t *testing.T) {
 		{"a", "b-0", "b", "", true}, {"a", "b", "b", "", true}, {"a", "bb-0", "b", "", false}, {"a", "x", "a", "", true}, {"", "a-0", "b", "", true},
 	} {
 		p := twoMembers(t)
-		p.tellAll("session tool", "gates g off="+c.off)
+		p.execAll("session tool", "gates g off="+c.off)
 		p.owner(c.owner, "t/0", c.data)
 		remove := &pb.Command{Body: &pb.Command_DeleteZnode{DeleteZnode: &pb.DeleteZnode{Path: "/consumers/g/owners/t/0", Version: -1}}}
 		if c.by != "" {
@@ -75,7 +75,7 @@ func TestWhatIsReserved(t *testing.T) {
 	p.owner("a", "u/0", "a-0")
 	p.owner("a", "t/x", "a-0")
 	p.owner("b", "u/1", "b-0")
-	p.tellAll("session stray", "expire a", "expire b")
+	p.execAll("session stray", "expire a", "expire b")
 	want := func(when, want string) {
 		t.Helper()
 		if got := p.reserved(); got != want {
@@ -97,7 +97,7 @@ func TestWhatIsReserved(t *testing.T) {
 	release(&pb.OwnedPartition{Topic: "t", Partition: 1}, &pb.OwnedPartition{Topic: "u", Partition: 1})
 	want("after the release of t/1", "t/0 for a, u/0 for a, u/1 for b")
 	first := p.raw["a"]
-	p.tellAll("session a")
+	p.execAll("session a")
 	p.must(&pb.Command{Origin: p.origin("a"), Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: "/consumers/g/ids/a", Data: []byte(readsT), Ephemeral: true}}})
 	if code := claim("a", "t/0"); code != pb.Code_OK {
 		t.Errorf("its own consumer claims it: %s", code)
@@ -106,14 +106,14 @@ func TestWhatIsReserved(t *testing.T) {
 	p.raw["a"] = first
 	release(&pb.OwnedPartition{Topic: "t", Partition: 0})
 	want("after a release of what is not reserved", "u/0 for a, u/1 for b")
-	p.tellAll("gates g off=reservation")
+	p.execAll("gates g off=reservation")
 	if code := claim("stray", "u/0"); code != pb.Code_OK {
 		t.Errorf("the gate is off: %s", code)
 	}
 	p.owner("stray", "t/1", "x-0")
-	p.tellAll("gates g off=", "expire stray")
+	p.execAll("gates g off=", "expire stray")
 	want("after a non-member expired", "u/1 for b")
-	p.tellAll("session a")
+	p.execAll("session a")
 	p.must(&pb.Command{Body: &pb.Command_DeleteZnode{DeleteZnode: &pb.DeleteZnode{Path: "/consumers/g/ids/a", Version: -1}}})
 	p.must(&pb.Command{Origin: p.origin("a"), Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: "/consumers/g/ids/a", Data: []byte(readsT), Ephemeral: true}}})
 	p.owner("a", "t/1", "a-0")
@@ -123,7 +123,7 @@ func TestWhatIsReserved(t *testing.T) {
 			t.Errorf("%s is reserved: %v", of, !there)
 		}
 	}
-	p.tellAll("gates g off=reservation", "expire a")
+	p.execAll("gates g off=reservation", "expire a")
 	want("after the expiry of a member, with the gate off", "u/1 for b")
 }
 
@@ -137,7 +137,7 @@ func TestReservationsOfTwoGroups(t *testing.T) {
 	p.must(&pb.Command{Origin: p.origin("a"), Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: "/consumers/h/ids/z", Data: []byte(readsT), Ephemeral: true}}})
 	p.owner("a", "t/0", "a-0")
 	p.must(&pb.Command{Origin: p.origin("a"), Body: &pb.Command_ClaimOwner{ClaimOwner: &pb.ClaimOwner{Group: "h", Topic: "t", Name: "1", Data: []byte("z-0"), Ephemeral: true}}})
-	p.tellAll("expire a")
+	p.execAll("expire a")
 	h, ok := p.s.View().Legacy("h")
 	if got := p.reserved(); got != "t/0 for a" || !ok || len(h.Reserved) != 1 || h.Reserved[0].Partition != 1 || h.Reserved[0].Member != "z" {
 		t.Errorf("reserved in g: %s, in h: %v", got, h)
@@ -184,11 +184,11 @@ func TestWhichWriteIsLate(t *testing.T) {
 		{"it owns it again", "", []string{"claim b of=t/0", "write b of=t/0 offset=9", "delete b of=t/0", "claim a of=t/0"}, 7},
 	} {
 		p := twoMembers(t)
-		p.tellAll("gates g off=" + c.off)
+		p.execAll("gates g off=" + c.off)
 		for _, does := range append([]string{"claim a of=t/0", "delete a of=t/0"}, c.does...) {
-			p.tell(parse(does))
+			p.exec(parse(does))
 		}
-		p.tell(parse("write a of=t/0 offset=7"))
+		p.exec(parse("write a of=t/0 offset=7"))
 		if o, _ := p.s.View().Offset("g", "t", 0); o.Offset != c.want {
 			t.Errorf("%s: the offset is %d, want %d", c.name, o.Offset, c.want)
 		}
@@ -211,9 +211,9 @@ func TestWhichCommitIsLate(t *testing.T) {
 		{"nobody owns it now", "", []string{"claim b of=t/0", "commit k of=t/0 offset=9 " + owner, "delete b of=t/0"}, 7},
 	} {
 		p := twoMembers(t)
-		p.tellAll("gates g off=" + c.off)
+		p.execAll("gates g off=" + c.off)
 		for _, does := range append(c.does, "commit k of=t/0 offset=7 "+other) {
-			p.tell(parse(does))
+			p.exec(parse(does))
 		}
 		if o, _ := p.s.View().Offset("g", "t", 0); o.Offset != c.want {
 			t.Errorf("%s: the offset is %d, want %d", c.name, o.Offset, c.want)
@@ -224,7 +224,7 @@ func TestWhichCommitIsLate(t *testing.T) {
 // A commit from the owner's host is never dropped, whatever its client ID.
 func TestCommitFromTheOwnersHost(t *testing.T) {
 	p := twoMembers(t)
-	p.tellAll("claim b of=t/0", "commit k of=t/0 offset=9 by=c@10.0.0.1", "commit k of=t/0 offset=7 by=d@10.0.0.1")
+	p.execAll("claim b of=t/0", "commit k of=t/0 offset=9 by=c@10.0.0.1", "commit k of=t/0 offset=7 by=d@10.0.0.1")
 	if o, _ := p.s.View().Offset("g", "t", 0); o.Offset != 7 {
 		t.Errorf("the offset is %d", o.Offset)
 	}
@@ -232,7 +232,7 @@ func TestCommitFromTheOwnersHost(t *testing.T) {
 
 // A ZooKeeper-based consumer may write the offset of a Kafka-protocol member's partition until that
 // member commits.
-func TestWriteOfWhatAKafkaMemberHolds(t *testing.T) {
+func TestOffsetWriteToKafkaMembersPartition(t *testing.T) {
 	w := newMixedGroup(t)
 	w.unreadTopic("t", 4)
 	a := w.add("g_a", state.DialectJVM, "t:1")
@@ -267,8 +267,8 @@ func TestWriteOfWhatAKafkaMemberHolds(t *testing.T) {
 // An offset read waits only for another owner that is about to release the partition.
 func TestWhichReadWaits(t *testing.T) {
 	p := twoMembers(t)
-	p.tellAll("claim a of=t/0", "session c", "register c")
-	for p.number() == 1 {
+	p.execAll("claim a of=t/0", "session c", "register c")
+	for p.generationNumber() == 1 {
 		p.advance(10 * time.Millisecond)
 	}
 	waits := func(session string, want bool, when string) {
@@ -286,20 +286,20 @@ func TestWhichReadWaits(t *testing.T) {
 	if v := p.s.View(); !v.GivesUp("g", "10.0.0.1", "t", 0) || v.GivesUp("g", "10.0.0.1", "t", 1) || v.GivesUp("h", "10.0.0.1", "t", 0) {
 		t.Error("GivesUp must be true only for t/0 of group g")
 	}
-	p.tellAll("gates g off=offset")
+	p.execAll("gates g off=offset")
 	waits("b", false, "the gate is off")
-	p.tellAll("gates g off=", "delete a of=t/0", "claim a of=t/0")
+	p.execAll("gates g off=", "delete a of=t/0", "claim a of=t/0")
 	waits("b", false, "it was claimed again")
-	p.tellAll("expire a")
+	p.execAll("expire a")
 	waits("b", false, "its owner has expired")
-	p.tellAll("claim b of=t/1")
+	p.execAll("claim b of=t/1")
 	p.advance(12 * time.Second)
 	waits("", false, "the generation is complete, and nothing is reserved")
 }
 
 // Whether a release is expected depends on the owner's library, the time of its claim and the
 // barrier gate.
-func TestWhoGivesUp(t *testing.T) {
+func TestWhenAReleaseIsExpected(t *testing.T) {
 	const kafkaNode = `{"version":1,"subscription":{"t": 1},"pattern":"white_list","timestamp":"1"}`
 	for _, c := range []struct {
 		name, as, node, does string
@@ -312,7 +312,7 @@ func TestWhoGivesUp(t *testing.T) {
 	} {
 		p := &zkScript{zkGroup: newZKGroup(t), raw: map[string]int64{}}
 		p.topic("t", 2)
-		p.tellAll("session a", "session b", "session c")
+		p.execAll("session a", "session b", "session c")
 		for _, dir := range []string{"", "/ids", "/owners", "/owners/t"} {
 			p.apply(&pb.Command{Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: "/consumers/g" + dir, Null: true}}})
 		}
@@ -325,12 +325,12 @@ func TestWhoGivesUp(t *testing.T) {
 			p.owner("a", "t/"+c.node, "a")
 		}
 		p.joinsAs("c", "c", c.as, false)
-		for p.number() == 1 {
+		for p.generationNumber() == 1 {
 			p.advance(10 * time.Millisecond)
 		}
 		for does := range strings.SplitSeq(c.does, ",") {
 			if does != "" {
-				p.tell(parse(does))
+				p.exec(parse(does))
 				p.advance(500 * time.Millisecond)
 			}
 		}

@@ -43,13 +43,13 @@ func (p *zkScript) origin(name string) *pb.Origin {
 	return &pb.Origin{Session: p.session(name), AttachEpoch: 1}
 }
 
-func (p *zkScript) say(format string, args ...any) { fmt.Fprintf(&p.out, "> "+format+"\n", args...) }
+func (p *zkScript) printf(format string, args ...any) { fmt.Fprintf(&p.out, "> "+format+"\n", args...) }
 
-func (p *zkScript) tell(l line) {
+func (p *zkScript) exec(l line) {
 	m := p.member(l.name)
 	tp := l.kv["of"]
 	topic, n := partitionOf(tp)
-	switch l.verb {
+	switch l.command {
 	case "topic":
 		p.topic(l.name, l.num("partitions", 1))
 	case "start":
@@ -82,12 +82,12 @@ func (p *zkScript) tell(l line) {
 		p.must(&pb.Command{Body: &pb.Command_SetConfig{SetConfig: &pb.SetConfig{Type: state.GroupConfigs, Name: "g", ZnodeVersion: -1,
 			Entries: []*pb.ConfigEntry{{Name: state.GatesOff, Value: l.kv["off"]}}}}})
 	default:
-		p.tellRaw(l, topic, n)
+		p.execRaw(l, topic, n)
 	}
 }
 
-func (p *zkScript) tellRaw(l line, topic string, n int32) {
-	switch l.verb {
+func (p *zkScript) execRaw(l line, topic string, n int32) {
+	switch l.command {
 	case "session":
 		p.raw[l.name] = p.openSession(6000)
 	case "register":
@@ -105,13 +105,13 @@ func (p *zkScript) tellRaw(l line, topic string, n int32) {
 			Name: strconv.Itoa(int(n)), Partition: n, Data: []byte(l.name + "-0"), Ephemeral: true}}}})
 	case "delete":
 		r := p.apply(&pb.Command{Origin: p.origin(l.name), Body: &pb.Command_DeleteZnode{DeleteZnode: &pb.DeleteZnode{Path: fmt.Sprintf("/consumers/g/owners/%s/%d", topic, n), Version: -1}}})
-		p.say("%s", r.Code)
+		p.printf("%s", r.Code)
 	case "unregister": // by a tool
 		r := p.apply(&pb.Command{Body: &pb.Command_DeleteZnode{DeleteZnode: &pb.DeleteZnode{Path: "/consumers/g/ids/" + l.name, Version: -1}}})
-		p.say("%s", r.Code)
+		p.printf("%s", r.Code)
 	case "read": // an offset
 		if !p.s.View().OffsetAwaited(id.SessionID(p.session(l.name)), "g", topic, n) {
-			p.say("%s: not held", l.name)
+			p.printf("%s: not held", l.name)
 			return
 		}
 		p.ask(l.name, core.Request{Command: &pb.Command{Origin: p.origin(l.name), Body: &pb.Command_AwaitOffsets{AwaitOffsets: &pb.AwaitOffsets{Group: "g",
@@ -126,64 +126,64 @@ func (p *zkScript) tellRaw(l line, topic string, n int32) {
 			p.apply(&pb.Command{Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: "/consumers/g/offsets/" + topic, Null: true}}})
 			r = p.apply(&pb.Command{Origin: p.origin(l.name), Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: path, Data: data}}})
 		}
-		p.say("%s %s", r.Code, r.Text)
+		p.printf("%s %s", r.Code, r.Text)
 	case "commit": // OffsetCommit without a member ID
 		n64, _ := strconv.ParseInt(l.kv["offset"], 10, 64)
 		p.commitAs(l.name, &pb.CommitOffsets{Group: "g", Generation: -1, By: l.kv["by"],
 			From: pb.OffsetOrigin_ORIGIN_KAFKA, Items: []*pb.OffsetItem{{Topic: topic, Partition: n, Offset: n64}}})
 	case "offset":
 		if o, ok := p.s.View().Offset("g", topic, n); ok {
-			p.say("%d", o.Offset)
+			p.printf("%d", o.Offset)
 		}
 	case "owners":
-		p.say("%s", p.owners())
+		p.printf("%s", p.owners())
 	case "sees":
 		o := ztree.Observer{Session: id.SessionID(p.session(l.name))}
 		ids, _, _ := ztree.New(p.s.View()).Children("/consumers/g/ids", o, nil)
 		slices.Sort(ids)
-		p.say("%v", ids)
+		p.printf("%v", ids)
 	case "members":
 		for _, m := range p.members {
-			p.say("%s %s tries %d", m.name, [...]string{"idle", "joining", "steady", "to rebalance", "reading", "claiming", "backing off", "given up", "gone"}[m.act], m.tries)
+			p.printf("%s %s tries %d", m.name, [...]string{"idle", "joining", "steady", "to rebalance", "reading", "claiming", "backing off", "given up", "gone"}[m.act], m.tries)
 		}
 	case "state":
 		g, ok := p.s.View().Legacy("g")
 		if !ok {
-			p.say("nothing")
+			p.printf("nothing")
 			return
 		}
 		var reserved []string
 		for _, r := range g.Reserved {
 			reserved = append(reserved, fmt.Sprintf("%s-%d for %s", r.Topic, r.Partition, r.Member))
 		}
-		p.say("generation %d complete %v withdrawn %v, %d members, reserved %v; %d events, %d failed attempts", g.Number, g.Complete, g.Withdrawn, len(g.Members),
+		p.printf("generation %d complete %v withdrawn %v, %d members, reserved %v; %d events, %d failed attempts", g.Number, g.Complete, g.Withdrawn, len(g.Members),
 			reserved, p.events, p.failures)
 	case "explain":
 		for _, r := range p.row().Rebalances {
-			p.say("%s %d %s: %s; %d -> %d, +%v -%v, waited %d ms for %s, holds %v", r.Kind, r.Generation, r.Cause, r.Text, r.Before, r.After, r.Joined, r.Left,
+			p.printf("%s %d %s: %s; %d -> %d, +%v -%v, waited %d ms for %s, holds %v", r.Kind, r.Generation, r.Cause, r.Text, r.Before, r.After, r.Joined, r.Left,
 				r.WaitedMs, r.WaitedFor, r.Holds)
 		}
 	default:
-		p.t.Fatalf("unknown command %q", l.verb)
+		p.t.Fatalf("unknown command %q", l.command)
 	}
 }
 
 // See runScripts for the file format. The output omits simulated consumers' successful responses.
-func TestZooKeeperStories(t *testing.T) {
-	stories(t, "testdata/zookeeper/*.txt", func(t *testing.T, text string) func(line) string {
+func TestZooKeeperScripts(t *testing.T) {
+	runScripts(t, "testdata/zookeeper/*.txt", func(t *testing.T, text string) func(line) string {
 		p := &zkScript{zkGroup: newZKGroupAt(t, state.Release03Level), raw: map[string]int64{}}
 		p.onReply = func(name string, r core.Request, _ kmsg.Response, res *pb.Result) { p.replied(name, r, res) }
 		return func(l line) string {
 			p.out.Reset()
-			p.tell(l)
-			var told strings.Builder
+			p.exec(l)
+			var output strings.Builder
 			for out := range strings.Lines(p.out.String()) {
 				name, code, _ := strings.Cut(strings.TrimPrefix(strings.TrimSpace(out), "> "), ": ")
 				if code != "OK" || p.member(name) == nil {
-					told.WriteString(out)
+					output.WriteString(out)
 				}
 			}
-			return told.String()
+			return output.String()
 		}
 	})
 }

@@ -54,7 +54,7 @@ func TestTopicsComeAndGo(t *testing.T) {
 		for range rapid.IntRange(1, 6).Draw(rt, "changes") {
 			name := rapid.SampledFrom([]string{"a", "b", "c"}).Draw(rt, "kind") + rapid.SampledFrom([]string{"1", "2", "3"}).Draw(rt, "topic")
 			row, there := p.s.View().Topic(name)
-			before, what := p.number(), name+" comes or grows"
+			before, what := p.generationNumber(), name+" comes or grows"
 			if there && rapid.Bool().Draw(rt, "deleted") {
 				what = name + " goes"
 				p.must(&pb.Command{Body: &pb.Command_DeleteTopic{DeleteTopic: &pb.DeleteTopic{Name: name, TopicId: row.ID[:]}}})
@@ -152,7 +152,7 @@ func TestZooKeeperCrashIsOneGenerationAtOnce(t *testing.T) {
 }
 
 // A silent session that does not expire delays the generation by at most 1.5 s.
-func TestZooKeeperCrashWaitsForNobodyForEver(t *testing.T) {
+func TestZooKeeperWaitForSilentMembersIsBounded(t *testing.T) {
 	p := newZKGroup(t)
 	p.coordinator.Config.Silence = func(id.SessionID) time.Duration { return 5 * time.Second }
 	p.topic("t", 4)

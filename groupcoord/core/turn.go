@@ -24,12 +24,12 @@ type Turn struct {
 	maxMetadata int
 	actions     []Action
 	last        RequestID // last ID returned by NewID
-	told        map[string]time.Duration
+	explained   map[string]time.Duration
 }
 
 // NewTurn returns the Turn for a new term.
 func NewTurn(cfg *Config) *Turn {
-	return &Turn{Next: Never, maxMetadata: cfg.MaxMetadata, last: ownIDs, told: map[string]time.Duration{}}
+	return &Turn{Next: Never, maxMetadata: cfg.MaxMetadata, last: ownIDs, explained: map[string]time.Duration{}}
 }
 
 // Begin starts the next call.
@@ -70,13 +70,13 @@ const explainAgain = time.Minute
 // ExplainRefusal records a member's rejection in the log and in the group's history.
 func (t *Turn) ExplainRefusal(group, member, text string) {
 	key := group + "\x00" + member
-	if at, ok := t.told[key]; ok && t.Now < at+explainAgain {
+	if at, ok := t.explained[key]; ok && t.Now < at+explainAgain {
 		return
 	}
-	if len(t.told) > 1000 {
-		clear(t.told)
+	if len(t.explained) > 1000 {
+		clear(t.explained)
 	}
-	t.told[key] = t.Now
+	t.explained[key] = t.Now
 	t.Do(Action{Note: &Note{"a member was refused: " + text, []any{"group", group, "member", member}}})
 	if !t.KeepsHistory() {
 		return

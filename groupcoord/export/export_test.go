@@ -25,7 +25,7 @@ const parts = 5
 
 // fakeCluster holds the metadata, the topic's partitions, and brokers that apply entries at their
 // own pace.
-type world struct {
+type fakeCluster struct {
 	t      rapidTB
 	s      *state.State
 	index  id.Index
@@ -47,15 +47,15 @@ type rapidTB interface {
 
 type broker struct {
 	self    id.BrokerID
-	w       *world
+	w       *fakeCluster
 	e       *Exporter
 	pending []state.Applied // not yet delivered
 	cancel  context.CancelFunc
 	done    chan struct{}
 }
 
-func newWorld(t rapidTB) *world {
-	w := &world{t: t, s: state.New(), leaders: map[int32]id.BrokerID{}, log: map[int32][]Record{}, epochs: map[int32]uint64{}}
+func newFakeCluster(t rapidTB) *fakeCluster {
+	w := &fakeCluster{t: t, s: state.New(), leaders: map[int32]id.BrokerID{}, log: map[int32][]Record{}, epochs: map[int32]uint64{}}
 	w.apply(&pb.Command{Body: &pb.Command_Bootstrap{Bootstrap: &pb.Bootstrap{ClusterId: "c", Level: 1}}})
 	for n := range int32(2) {
 		res := w.apply(&pb.Command{Body: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{
@@ -65,7 +65,7 @@ func newWorld(t rapidTB) *world {
 	return w
 }
 
-func (w *world) apply(c *pb.Command) *pb.Result {
+func (w *fakeCluster) apply(c *pb.Command) *pb.Result {
 	w.t.Helper()
 	c = proto.Clone(c).(*pb.Command)
 	c.Version = 1
@@ -88,7 +88,7 @@ func (w *world) apply(c *pb.Command) *pb.Result {
 	return a.Settled[0].Result
 }
 
-func (w *world) start(self id.BrokerID) *broker {
+func (w *fakeCluster) start(self id.BrokerID) *broker {
 	b := &broker{self: self, w: w, done: make(chan struct{})}
 	e, err := New(Config{Self: func() id.BrokerID { return self }, Log: b})
 	if err != nil {
@@ -103,7 +103,7 @@ func (w *world) start(self id.BrokerID) *broker {
 	return b
 }
 
-func (w *world) stop() {
+func (w *fakeCluster) stop() {
 	for _, b := range w.brokers {
 		b.cancel()
 		<-b.done
@@ -158,7 +158,7 @@ func (b *broker) restore() {
 	b.e.Reset(b.w.s.View())
 }
 
-func (w *world) createTopic() {
+func (w *fakeCluster) createTopic() {
 	c := &pb.CreateTopic{Name: state.OffsetsTopic, TopicId: bytes.Repeat([]byte{byte(w.index) + 1}, 16)}
 	for p := range int32(parts) {
 		c.Assignments = append(c.Assignments, &pb.Assignment{Replicas: []int32{p%2 + 1, 2 - p%2}})
@@ -166,12 +166,12 @@ func (w *world) createTopic() {
 	w.apply(&pb.Command{Body: &pb.Command_CreateTopic{CreateTopic: c}})
 }
 
-func (w *world) commit(group, topic string, p int32, offset int64) {
+func (w *fakeCluster) commit(group, topic string, p int32, offset int64) {
 	w.apply(&pb.Command{Body: &pb.Command_CommitOffsets{CommitOffsets: &pb.CommitOffsets{Group: group, Generation: -1, From: pb.OffsetOrigin_ORIGIN_KAFKA,
 		Items: []*pb.OffsetItem{{Topic: topic, Partition: p, Offset: offset, LeaderEpoch: 3, RetentionMs: -1, Metadata: "m"}}}}})
 }
 
-func (w *world) join(group string, members int, st pb.GroupState) {
+func (w *fakeCluster) join(group string, members int, st pb.GroupState) {
 	c := &pb.PutGroup{Group: group, Generation: 1, State: st, ProtocolType: "consumer"}
 	if row, ok := w.s.View().Group(group); ok {
 		c.GroupVersion, c.Generation = row.Version, row.Generation+1
@@ -187,7 +187,7 @@ func (w *world) join(group string, members int, st pb.GroupState) {
 	w.apply(&pb.Command{Body: &pb.Command_PutGroup{PutGroup: c}})
 }
 
-func (w *world) elect(p int32, leader int32) {
+func (w *fakeCluster) elect(p int32, leader int32) {
 	v := w.s.View()
 	t, ok := v.Topic(state.OffsetsTopic)
 	if !ok {
@@ -199,7 +199,7 @@ func (w *world) elect(p int32, leader int32) {
 }
 
 // exported returns the last value of each key in the topic.
-func (w *world) shown() map[string]string {
+func (w *fakeCluster) exported() map[string]string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	out := map[string]string{}
@@ -220,7 +220,7 @@ func (w *world) shown() map[string]string {
 }
 
 // wanted returns the expected values, and the keys of rebalancing groups, which may have any value.
-func (w *world) wanted() (want map[string]string, any map[string]bool) {
+func (w *fakeCluster) wanted() (want map[string]string, any map[string]bool) {
 	want, any = map[string]string{}, map[string]bool{}
 	v := w.s.View()
 	v.Groups(func(row *state.Group) bool {
@@ -236,14 +236,14 @@ func (w *world) wanted() (want map[string]string, any map[string]bool) {
 	return want, any
 }
 
-func (w *world) settle() {
+func (w *fakeCluster) settle() {
 	w.t.Helper()
 	for _, b := range w.brokers {
 		b.deliver(len(b.pending))
 	}
 	time.Sleep(3 * time.Minute)
 	synctest.Wait()
-	got := w.shown()
+	got := w.exported()
 	want, any := w.wanted()
 	maps.DeleteFunc(got, func(k, _ string) bool { return any[k] })
 	if _, ok := w.s.View().Topic(state.OffsetsTopic); !ok {
@@ -254,7 +254,7 @@ func (w *world) settle() {
 	}
 }
 
-func (w *world) records() (n int) {
+func (w *fakeCluster) records() (n int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, l := range w.log {
@@ -282,7 +282,7 @@ func drawStep(rt *rapid.T) step {
 		fail: rapid.SampledFrom([]string{"lost", "unknown"}).Draw(rt, "fail")}
 }
 
-func (w *world) step(st step) {
+func (w *fakeCluster) step(st step) {
 	b := w.brokers[st.broker]
 	switch st.op {
 	case 0, 1, 2, 3:
@@ -318,27 +318,27 @@ func (w *world) step(st step) {
 }
 
 // bubbleFailure carries a failure out of a synctest bubble, where rapid.T cannot be used.
-type verdict struct{ why string }
+type bubbleFailure struct{ why string }
 
-func (v *verdict) Helper() {}
-func (v *verdict) Fatalf(format string, args ...any) {
+func (v *bubbleFailure) Helper() {}
+func (v *bubbleFailure) Fatalf(format string, args ...any) {
 	v.why = fmt.Sprintf(format, args...)
 	panic(v)
 }
 
 // The topic converges on the metadata despite leader changes, lagging brokers, snapshots and failed
 // appends.
-func TestEndsWithTheState(t *testing.T) {
+func TestExportConverges(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		steps := rapid.SliceOfN(rapid.Custom(drawStep), 1, 60).Draw(rt, "steps")
-		v := &verdict{}
+		v := &bubbleFailure{}
 		synctest.Test(t, func(*testing.T) {
 			defer func() {
 				if r := recover(); r != nil && r != v {
 					panic(r)
 				}
 			}()
-			w := newWorld(v)
+			w := newFakeCluster(v)
 			w.start(1)
 			w.start(2)
 			defer w.stop()
@@ -356,7 +356,7 @@ func TestEndsWithTheState(t *testing.T) {
 // TestResumesWithoutDuplicates: a new leader, a restarted broker and a restored snapshot write nothing that is there already.
 func TestResumesWithoutDuplicates(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newFakeCluster(t)
 		w.createTopic()
 		w.start(1)
 		w.start(2)
@@ -396,7 +396,7 @@ func TestResumesWithoutDuplicates(t *testing.T) {
 // A new leader whose view is older than the exported records does not overwrite them.
 func TestWaitsForTheIndexItCovers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newFakeCluster(t)
 		w.createTopic()
 		one := w.start(1)
 		two := w.start(2)
@@ -483,7 +483,7 @@ func TestKeys(t *testing.T) {
 
 // Kafka writes GroupMetadata records only for classic groups.
 func TestShareGroupsAreNotExported(t *testing.T) {
-	w := &world{t: t, s: state.New()}
+	w := &fakeCluster{t: t, s: state.New()}
 	w.apply(&pb.Command{Body: &pb.Command_Bootstrap{Bootstrap: &pb.Bootstrap{ClusterId: "c", Level: state.ShareLevel}}})
 	put := &pb.PutGroup{Group: "g", Generation: 1, State: pb.GroupState_GROUP_EMPTY, ProtocolType: "share", Share: true}
 	if res := w.apply(&pb.Command{Level: state.ShareLevel, Body: &pb.Command_PutGroup{PutGroup: put}}); res.Code != pb.Code_OK {

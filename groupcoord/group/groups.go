@@ -170,18 +170,18 @@ func (c *Groups) NoRoom(g *Group, m *state.Member) string {
 			grows -= o.Told()
 		}
 	}
-	told, whose, most, hint := all+grows, "the group's member metadata", maxMemberMetadata, ""
+	size, whose, most, hint := all+grows, "the group's member metadata", maxMemberMetadata, ""
 	if c.View.Level() < state.PartsLevel {
 		most, hint = maxMemberMetadataUnsplit, "; feature level 2 raises the limit: run `barnabas cluster level` after upgrading all brokers"
 		if all > most && g.IsConsumer() && (g.Draft == nil || !g.Draft.KindChanged) { // an earlier build let it grow, and its members must be able to restart
-			told, whose = m.Told(), "the member's metadata"
+			size, whose = m.Told(), "the member's metadata"
 		}
 	}
 	switch {
 	case grows <= 0:
 		return ""
-	case told > most:
-		return fmt.Sprintf("%s would take %d bytes, over the limit of %d%s", whose, told, most, hint)
+	case size > most:
+		return fmt.Sprintf("%s would take %d bytes, over the limit of %d%s", whose, size, most, hint)
 	}
 	return c.View.FullForMembers(c.Config.MaxMetadata)
 }

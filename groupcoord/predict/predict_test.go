@@ -53,7 +53,7 @@ func (s Shares) text() string {
 }
 
 // Expected values come from Kafka's assignor classes.
-func TestSharesAsWorkedOut(t *testing.T) {
+func TestSharesMatchRecordedAssignments(t *testing.T) {
 	for _, c := range []struct {
 		name       string
 		strategy   Assignor
@@ -91,29 +91,29 @@ func TestSharesAsWorkedOut(t *testing.T) {
 }
 
 // The example of docs/design/mixed-groups.md.
-func TestPoolAsWorkedOut(t *testing.T) {
-	legacy := []Member{jvm("g_L1", "t:2"), jvm("g_L2", "t:2"), jvm("g_L3", "t:2")}
+func TestPlaceholderDocumentedExample(t *testing.T) {
+	zkMembers := []Member{jvm("g_L1", "t:2"), jvm("g_L2", "t:2"), jvm("g_L3", "t:2")}
 	partitions := map[string][]int32{"t": count(12)}
-	for modern, want := range map[int]string{
+	for kafkaMembers, want := range map[int]string{
 		2: "g_L1-0:t[0 1] g_L1-1:t[2 3] g_L2-0:t[4] g_L2-1:t[5] g_L3-0:t[6] g_L3-1:t[7] | 4: [8 9 10 11]",
 		3: "g_L1-0:t[0] g_L1-1:t[1] g_L2-0:t[2] g_L2-1:t[3] g_L3-0:t[4] g_L3-1:t[5] | 6: [6 7 8 9 10 11]",
 	} {
-		sizes, err := sizesFor(Range, legacy, partitions, map[string]int{"t": modern})
+		sizes, err := sizesFor(Range, zkMembers, partitions, map[string]int{"t": kafkaMembers})
 		if err != nil {
 			t.Fatal(err)
 		}
-		all, err := Range.Share(append(slices.Clone(legacy), placeholders("g", sizes)...), partitions)
+		all, err := Range.Share(append(slices.Clone(zkMembers), placeholders("g", sizes)...), partitions)
 		if err != nil {
 			t.Fatal(err)
 		}
-		block, err := leftBy(Range, "g", legacy, partitions, sizes)
+		block, err := leftBy(Range, "g", zkMembers, partitions, sizes)
 		for p, thread := range all["t"] {
 			if IsPlaceholder("g", thread) {
 				delete(all["t"], p)
 			}
 		}
 		if got := fmt.Sprintf("%s | %d: %v", all.text(), sizes["t"], block["t"]); err != nil || got != want {
-			t.Errorf("%d Kafka-protocol members: %s, %v; want %s", modern, got, err, want)
+			t.Errorf("%d Kafka-protocol members: %s, %v; want %s", kafkaMembers, got, err, want)
 		}
 	}
 	ids := []string{}
@@ -227,30 +227,30 @@ func groupOf(t *rapid.T) ([]Member, map[string][]int32) {
 }
 
 // Each subscribed partition goes to exactly one ZooKeeper-based member or placeholder.
-func TestLegacySharesAndPoolCoverEveryPartitionOnce(t *testing.T) {
+func TestMembersAndPlaceholdersCoverEveryPartitionOnce(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		legacy, partitions := groupOf(t)
+		zkMembers, partitions := groupOf(t)
 		s := rapid.SampledFrom(AnyAssignor.List()).Draw(t, "strategy")
-		modern := map[string]int{}
+		kafkaMembers := map[string]int{}
 		for topic := range partitions {
-			modern[topic] = rapid.IntRange(0, 9).Draw(t, "Kafka-protocol members")
+			kafkaMembers[topic] = rapid.IntRange(0, 9).Draw(t, "Kafka-protocol members")
 		}
-		sizes, err := sizesFor(s, legacy, partitions, modern)
+		sizes, err := sizesFor(s, zkMembers, partitions, kafkaMembers)
 		if err != nil {
 			return // round-robin with differing subscriptions
 		}
-		all, err := s.Share(append(slices.Clone(legacy), placeholders("g", sizes)...), partitions)
+		all, err := s.Share(append(slices.Clone(zkMembers), placeholders("g", sizes)...), partitions)
 		if err != nil {
 			t.Skip(err.Error())
 		}
-		block, err := leftBy(s, "g", legacy, partitions, sizes)
+		block, err := leftBy(s, "g", zkMembers, partitions, sizes)
 		if err != nil {
 			t.Fatal(err)
 		}
-		for topic := range threadsByTopic(legacy) {
+		for topic := range threadsByTopic(zkMembers) {
 			owners := map[int32]int{}
-			for i := range legacy {
-				mine := all.of(topic, func(thread string) bool { return slices.Contains(legacy[i].threads(topic), thread) })
+			for i := range zkMembers {
+				mine := all.of(topic, func(thread string) bool { return slices.Contains(zkMembers[i].threads(topic), thread) })
 				for _, p := range mine {
 					owners[p]++
 				}
@@ -260,14 +260,14 @@ func TestLegacySharesAndPoolCoverEveryPartitionOnce(t *testing.T) {
 			}
 			for _, p := range partitions[topic] {
 				if owners[p] != 1 {
-					t.Fatalf("%s-%d has %d owners of %v, placeholders %v", topic, p, owners[p], legacy, block)
+					t.Fatalf("%s-%d has %d owners of %v, placeholders %v", topic, p, owners[p], zkMembers, block)
 				}
 			}
 			if len(owners) != len(partitions[topic]) || sizes[topic] == 0 && len(block[topic]) > 0 {
 				t.Fatalf("%s: %v", topic, owners)
 			}
 		}
-		if s == RoundRobin011 && Even(legacy) && !Even(append(slices.Clone(legacy), placeholders("g", sizes)...)) {
+		if s == RoundRobin011 && Even(zkMembers) && !Even(append(slices.Clone(zkMembers), placeholders("g", sizes)...)) {
 			t.Fatal("members up to 0.10.1 would fail")
 		}
 	})
@@ -275,34 +275,34 @@ func TestLegacySharesAndPoolCoverEveryPartitionOnce(t *testing.T) {
 
 // With range, the placeholders get a topic's last partitions. That share is roughly fair, and never
 // shrinks when Kafka-protocol members are added.
-func TestPoolOfRangeIsATail(t *testing.T) {
+func TestRangePlaceholdersGetLastPartitions(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		legacy, partitions := groupOf(t)
-		for i := range legacy {
-			legacy[i].ID = strings.Map(func(r rune) rune { // real member IDs sort before '~'
+		zkMembers, partitions := groupOf(t)
+		for i := range zkMembers {
+			zkMembers[i].ID = strings.Map(func(r rune) rune { // real member IDs sort before '~'
 				if r > 'z' {
 					return 'x'
 				}
 				return r
-			}, legacy[i].ID) + fmt.Sprint("-", i)
+			}, zkMembers[i].ID) + fmt.Sprint("-", i)
 		}
-		for topic, threads := range threadsByTopic(legacy) {
+		for topic, threads := range threadsByTopic(zkMembers) {
 			before := 0
-			for modern := range 20 {
-				sizes, err := sizesFor(Range, legacy, partitions, map[string]int{topic: modern})
+			for kafkaMembers := range 20 {
+				sizes, err := sizesFor(Range, zkMembers, partitions, map[string]int{topic: kafkaMembers})
 				if err != nil {
 					t.Fatal(err)
 				}
-				block, err := leftBy(Range, "g", legacy, partitions, sizes)
+				block, err := leftBy(Range, "g", zkMembers, partitions, sizes)
 				if err != nil {
 					t.Fatal(err)
 				}
 				all := partitions[topic]
 				if got := block[topic]; len(got) < before || !slices.Equal(got, all[len(all)-len(got):]) {
-					t.Fatalf("%s of %d: %v with %d Kafka-protocol members, %d before", topic, len(all), got, modern, before)
+					t.Fatalf("%s of %d: %v with %d Kafka-protocol members, %d before", topic, len(all), got, kafkaMembers, before)
 				}
 				before = len(block[topic])
-				if modern > 0 {
+				if kafkaMembers > 0 {
 					n := sizes[topic]
 					if most := n * (len(all)/(len(threads)+n) + 1); before > most || (len(all)-before) > len(threads)*(len(all)/(len(threads)+n)+1) {
 						t.Fatalf("%d of %d for %d of %d threads", before, len(all), n, n+len(threads))
@@ -326,8 +326,8 @@ func TestThreadsAreSortedAsByTheirClients(t *testing.T) {
 }
 
 // leftBy returns the placeholders' partitions by topic. zkMembers must not include placeholders.
-func leftBy(s Assignor, group string, legacy []Member, partitions map[string][]int32, sizes map[string]int) (map[string][]int32, error) {
-	all, err := s.Share(append(slices.Clone(legacy), placeholders(group, sizes)...), partitions)
+func leftBy(s Assignor, group string, zkMembers []Member, partitions map[string][]int32, sizes map[string]int) (map[string][]int32, error) {
+	all, err := s.Share(append(slices.Clone(zkMembers), placeholders(group, sizes)...), partitions)
 	if err != nil {
 		return nil, err
 	}

@@ -159,12 +159,12 @@ func randomGroup(r *rand.Rand) ([]member, map[string][]int32) {
 }
 
 // withPlaceholders adds placeholders for a random number of Kafka-protocol members.
-func withPlaceholders(r *rand.Rand, s Assignor, all []member, legacy []Member, partitions map[string][]int32) []member {
-	modern := map[string]int{}
+func withPlaceholders(r *rand.Rand, s Assignor, all []member, zkMembers []Member, partitions map[string][]int32) []member {
+	kafkaMembers := map[string]int{}
 	for topic := range partitions {
-		modern[topic] = r.IntN(3)
+		kafkaMembers[topic] = r.IntN(3)
 	}
-	sizes, err := sizesFor(s, legacy, partitions, modern)
+	sizes, err := sizesFor(s, zkMembers, partitions, kafkaMembers)
 	if err != nil {
 		return all
 	}
@@ -180,11 +180,11 @@ func withPlaceholders(r *rand.Rand, s Assignor, all []member, legacy []Member, p
 }
 
 // Compares predictions with the assignors of three Kafka releases, including placeholders and patterns.
-func TestSharesBesideTheRealAssignors(t *testing.T) {
+func TestSharesMatchRealAssignors(t *testing.T) {
 	releases := []struct {
-		jars     testtool.Tool
-		dealt    Assignor
-		evenOnly bool // round-robin fails unless all topics have the same threads
+		jars       testtool.Tool
+		roundRobin Assignor
+		evenOnly   bool // round-robin fails unless all topics have the same threads
 	}{
 		{testtool.Kafka082, RoundRobin011, true},
 		{testtool.Kafka0102, RoundRobin011, false},
@@ -198,15 +198,15 @@ func TestSharesBesideTheRealAssignors(t *testing.T) {
 			for range 100 {
 				registered, partitions := randomGroup(r)
 				topics := slices.Sorted(maps.Keys(partitions))
-				legacy, err := read(t, registered, topics)
+				zkMembers, err := read(t, registered, topics)
 				if err != nil {
 					t.Fatal(err)
 				}
 				s, kind := Range, "range"
 				if r.IntN(2) == 0 {
-					s, kind = release.dealt, "roundrobin"
+					s, kind = release.roundRobin, "roundrobin"
 				}
-				registered = withPlaceholders(r, s, registered, legacy, partitions)
+				registered = withPlaceholders(r, s, registered, zkMembers, partitions)
 				members, err := read(t, registered, topics)
 				if err != nil {
 					t.Fatal(err)
@@ -226,7 +226,7 @@ func TestSharesBesideTheRealAssignors(t *testing.T) {
 				compared[s]++
 			}
 			t.Logf("compared: %v", compared)
-			if compared[Range] < 30 || compared[release.dealt] < 20 {
+			if compared[Range] < 30 || compared[release.roundRobin] < 20 {
 				t.Error("too few groups were compared")
 			}
 		})

@@ -200,9 +200,9 @@ func (c *Protocol) Plan(g *group.Group) {
 	}
 	c.Explain(g)
 	g.Converging = nil // there is nothing to reconcile
-	tell := d.Replies
+	replies := d.Replies
 	d.Replies, d.NewEpoch = nil, nil
-	for _, t := range tell {
+	for _, t := range replies {
 		c.respond(g, t)
 	}
 }

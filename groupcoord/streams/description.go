@@ -30,8 +30,8 @@ func (c *Protocol) Describe(g *group.Group, r core.Request, req *description) {
 		c.Refuse(r, kerr.InvalidRequest, fmt.Sprintf("The topology epoch is %d, the group's is %d.", req.TopologyEpoch, is))
 		return
 	}
-	told := description{TopologyDescription: req.TopologyDescription}
-	b := told.AppendTo(nil)
+	desc := description{TopologyDescription: req.TopologyDescription}
+	b := desc.AppendTo(nil)
 	if len(b) > maxDescription {
 		c.Refuse(r, kerr.StreamsTopologyDescriptionUpdateFailed, fmt.Sprintf("The description has %d bytes; the limit is %d.", len(b), maxDescription))
 		return
@@ -49,11 +49,11 @@ func (c *Protocol) Describe(g *group.Group, r core.Request, req *description) {
 
 // Described returns a group's stored description, or nil.
 func Described(s *state.StreamsGroup) *kmsg.StreamsGroupDescribeResponseGroupTopologyDescription {
-	var told description
-	if s.Description == nil || told.ReadFrom(s.Description) != nil {
+	var desc description
+	if s.Description == nil || desc.ReadFrom(s.Description) != nil {
 		return nil
 	}
 	out := kmsg.NewStreamsGroupDescribeResponseGroupTopologyDescription()
-	out.Subtopologies, out.GlobalStores = told.TopologyDescription.Subtopologies, told.TopologyDescription.GlobalStores
+	out.Subtopologies, out.GlobalStores = desc.TopologyDescription.Subtopologies, desc.TopologyDescription.GlobalStores
 	return &out
 }

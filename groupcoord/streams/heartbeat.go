@@ -231,8 +231,8 @@ func recordShutdown(g *group.Group, req *heartbeat) {
 
 // validOffsets drops duplicates and offsets of nonexistent tasks. Offsets are kept for the whole
 // session and scanned at every assignment, so the task count must bound them.
-func (c *Protocol) validOffsets(g *group.Group, told []kmsg.TaskOffset) (out []kmsg.TaskOffset) {
-	if len(told) == 0 {
+func (c *Protocol) validOffsets(g *group.Group, reported []kmsg.TaskOffset) (out []kmsg.TaskOffset) {
+	if len(reported) == 0 {
 		return nil
 	}
 	layout, _ := topology.Of(g.Current().Streams.Topology, c.partitions)
@@ -243,7 +243,7 @@ func (c *Protocol) validOffsets(g *group.Group, told []kmsg.TaskOffset) (out []k
 	for _, w := range layout.Work {
 		partitions[w.Subtopology] = w.Partitions
 	}
-	for _, o := range told {
+	for _, o := range reported {
 		if t := (state.Task{Subtopology: o.SubtopologyID, Partition: o.Partition}); t.Partition >= 0 && t.Partition < partitions[t.Subtopology] && !seen[t] {
 			seen[t] = true
 			out = append(out, kmsg.TaskOffset{SubtopologyID: o.SubtopologyID, Partition: o.Partition, Offset: o.Offset}) // without unknown tags
@@ -312,11 +312,11 @@ func (c *Protocol) topology(g *group.Group, req *heartbeat) *state.Topology {
 	if req.Topology == nil {
 		return is
 	}
-	told := topologyOf(req.Topology)
+	reported := topologyOf(req.Topology)
 	switch {
 	case is == nil:
-		return told
-	case told.Epoch < is.Epoch || told.Equal(is):
+		return reported
+	case reported.Epoch < is.Epoch || reported.Equal(is):
 		return is
 	}
 	return nil

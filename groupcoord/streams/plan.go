@@ -34,9 +34,9 @@ func (c *Protocol) Plan(g *group.Group) {
 	}
 	c.assign(g)
 	c.Explain(g)
-	tell := d.Replies
+	replies := d.Replies
 	d.Replies, d.NewEpoch = nil, nil
-	for _, t := range tell {
+	for _, t := range replies {
 		c.respond(g, t)
 	}
 }

@@ -116,7 +116,7 @@ func TestErrorNamesNoTopic(t *testing.T) {
 }
 
 // Expressions are rejected before expansion, in which 8 KB could take 600 MB or four seconds.
-func TestReadingIsBounded(t *testing.T) {
+func TestCompilationIsBounded(t *testing.T) {
 	for _, part := range []string{`a{1000}`, `(a|b){1000}`, `a{0,1000}`, `a{1000,}`, `(a{10}){100}`, `\pL`, `[\PL\pN]`, `(?i:[B-\x{1E942}])`, "(?i:[B-\U0001E942])"} {
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)

@@ -17,7 +17,7 @@ func topics(names ...string) (out []state.AppTopic) {
 	return out
 }
 
-func there(counts map[string]int32) Partitions {
+func existing(counts map[string]int32) Partitions {
 	return func(topic string) int32 { return counts[topic] }
 }
 
@@ -38,22 +38,22 @@ func TestPartitionsFollowTheSources(t *testing.T) {
 		{ID: "2", Sources: []string{"s", "l"}, Sinks: []string{"r1"}, Changelogs: topics("s")}, // s is both source and changelog
 	}}
 	counts := map[string]int32{"s": 3, "l": 5}
-	l, p := Of(app, there(counts))
+	l, p := Of(app, existing(counts))
 	if p == nil || p.Status != MissingInternal || !reflect.DeepEqual(created(p), map[string]int32{"r1": 5, "r2": 5, "c": 5}) || p.Text != "Internal topics are missing: c, r1, r2" {
 		t.Fatalf("%+v %+v", l, p)
 	}
 	for topic, n := range created(p) {
 		counts[topic] = n
 	}
-	if l, p = Of(app, there(counts)); p != nil || len(l.Work) != 3 || l.Work[0].Partitions != 5 || !l.Work[0].Stateful || l.Work[1].Stateful {
+	if l, p = Of(app, existing(counts)); p != nil || len(l.Work) != 3 || l.Work[0].Partitions != 5 || !l.Work[0].Stateful || l.Work[1].Stateful {
 		t.Errorf("%+v %+v", l, p)
 	}
 	counts["c"] = 4
-	if _, p = Of(app, there(counts)); p == nil || p.Status != WronglyPartitioned || p.Text != "Existing topic c has different number of partitions: expected 5, found 4" {
+	if _, p = Of(app, existing(counts)); p == nil || p.Status != WronglyPartitioned || p.Text != "Existing topic c has different number of partitions: expected 5, found 4" {
 		t.Errorf("%+v", p)
 	}
 	delete(counts, "l")
-	if _, p = Of(app, there(counts)); p == nil || p.Status != MissingSources || p.Text != "Source topics l are missing." {
+	if _, p = Of(app, existing(counts)); p == nil || p.Status != MissingSources || p.Text != "Source topics l are missing." {
 		t.Errorf("%+v", p)
 	}
 }
@@ -74,11 +74,11 @@ func TestJoinedTopicsHaveEquallyManyPartitions(t *testing.T) {
 		{app(4, "r", "q"), map[string]int32{"r": 4, "q": 4}}, // follows the explicit count
 		{app(0, "r", "q"), map[string]int32{"r": 3, "q": 3}},
 	} {
-		if _, p := Of(test.app, there(counts)); p == nil || !reflect.DeepEqual(created(p), test.want) {
+		if _, p := Of(test.app, existing(counts)); p == nil || !reflect.DeepEqual(created(p), test.want) {
 			t.Errorf("%+v, want %v", p, test.want)
 		}
 	}
-	if _, p := Of(app(4, "o", "q"), there(counts)); p == nil || p.Status != WronglyPartitioned || !strings.HasSuffix(p.Text, "[{o=7, q=4}]") {
+	if _, p := Of(app(4, "o", "q"), existing(counts)); p == nil || p.Status != WronglyPartitioned || !strings.HasSuffix(p.Text, "[{o=7, q=4}]") {
 		t.Errorf("%+v", p)
 	}
 }
@@ -86,11 +86,11 @@ func TestJoinedTopicsHaveEquallyManyPartitions(t *testing.T) {
 // A subtopology that reads what it writes has as many partitions as its other sources; one that reads only that cannot be laid out.
 func TestLoops(t *testing.T) {
 	app := &state.Topology{Subtopologies: []state.Subtopology{{ID: "0", Sources: []string{"s"}, Sinks: []string{"r"}, Repartitions: topics("r")}}}
-	if _, p := Of(app, there(map[string]int32{"s": 3})); p == nil || created(p)["r"] != 3 {
+	if _, p := Of(app, existing(map[string]int32{"s": 3})); p == nil || created(p)["r"] != 3 {
 		t.Errorf("%+v", p)
 	}
 	app.Subtopologies[0].Sources = nil
-	if _, p := Of(app, there(nil)); p == nil || p.Status != WronglyPartitioned {
+	if _, p := Of(app, existing(nil)); p == nil || p.Status != WronglyPartitioned {
 		t.Errorf("%+v", p)
 	}
 }
@@ -133,10 +133,10 @@ func TestTasksAreBounded(t *testing.T) {
 	for i := range 1000 {
 		app.Subtopologies = append(app.Subtopologies, state.Subtopology{ID: fmt.Sprint(i), Sources: []string{"s"}})
 	}
-	if l, p := Of(app, there(map[string]int32{"s": 100})); l == nil || p != nil {
+	if l, p := Of(app, existing(map[string]int32{"s": 100})); l == nil || p != nil {
 		t.Errorf("100,000 tasks: %+v", p)
 	}
-	if l, p := Of(app, there(map[string]int32{"s": 101})); l != nil || p == nil || p.Status != WronglyPartitioned {
+	if l, p := Of(app, existing(map[string]int32{"s": 101})); l != nil || p == nil || p.Status != WronglyPartitioned {
 		t.Errorf("101,000 tasks: %+v", p)
 	}
 }

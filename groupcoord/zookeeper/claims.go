@@ -146,8 +146,8 @@ func (c *Groups) abortFor(g *group, h *parked, of ...*statepb.OwnedPartition) bo
 // member's assignor (see waitedClaim).
 func (c *Groups) wakeForClaim(g *group, h *parked) {
 	g.wake(h.until)
-	if tells := h.since + waitedClaim; tells > c.Now {
-		g.wake(tells)
+	if evidenceAt := h.since + waitedClaim; evidenceAt > c.Now {
+		g.wake(evidenceAt)
 	}
 }
 

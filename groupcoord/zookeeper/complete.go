@@ -155,8 +155,8 @@ func (c *Groups) turnCompletion(g *group) {
 		why = c.firstMissing(g)
 	default:
 		g.wake(g.began + CompleteWithin)
-		if tells := g.claimedAt + waitedClaim; tells > c.Now && g.row.Placeholders() {
-			g.wake(tells)
+		if evidenceAt := g.claimedAt + waitedClaim; evidenceAt > c.Now && g.row.Placeholders() {
+			g.wake(evidenceAt)
 		}
 		if g.mayStayUnclaimed {
 			g.wake(g.claimedAt + completeDeaths)

@@ -10,29 +10,29 @@ import (
 // Patterns are parsed like Kafka's TopicFilter. An unsupported whitelist or blacklist selects all topics.
 func TestPatterns(t *testing.T) {
 	for _, c := range []struct {
-		colour, pattern string
-		want            string // of the topics a, b and ab
+		kind, pattern string
+		want          string // of the topics a, b and ab
 	}{
 		{"white_list", "a", "a"}, {"white_list", "a, b", "a b"}, {"white_list", `"a,b"`, "a b"}, {"white_list", "'a'", "a"}, {"white_list", "a.*", "a ab"},
 		{"black_list", "a", "b ab"}, {"black_list", `"a"`, "b ab"}, {"white_list", "(?=a)a", "a b ab"}, {"black_list", "(?=a)a", "a b ab"},
 	} {
 		var got []string
 		for _, topic := range []string{"a", "b", "ab"} {
-			if selects(state.Registration{Pattern: c.colour, Topics: []state.Subscription{{Topic: c.pattern, Threads: 1}}})(topic) {
+			if selects(state.Registration{Pattern: c.kind, Topics: []state.Subscription{{Topic: c.pattern, Threads: 1}}})(topic) {
 				got = append(got, topic)
 			}
 		}
 		if have := strings.Join(got, " "); have != c.want {
-			t.Errorf("%s %s selects %q, want %q", c.colour, c.pattern, have, c.want)
+			t.Errorf("%s %s selects %q, want %q", c.kind, c.pattern, have, c.want)
 		}
 	}
 }
 
 // A topic that exceeds the matching budget counts as selected. It may be hidden, so it must not
 // affect the result for others.
-func TestCostlyTopicIsMeantAlone(t *testing.T) {
-	means := selects(state.Registration{Pattern: "white_list", Topics: []state.Subscription{{Topic: "s" + strings.Repeat(".?", 12_000) + "x", Threads: 1}}})
-	if costly, other := means("secret-topic"), means("open"); !costly || other {
+func TestCostlyTopicDoesNotAffectOthers(t *testing.T) {
+	selected := selects(state.Registration{Pattern: "white_list", Topics: []state.Subscription{{Topic: "s" + strings.Repeat(".?", 12_000) + "x", Threads: 1}}})
+	if costly, other := selected("secret-topic"), selected("open"); !costly || other {
 		t.Errorf("costly topic selected: %t, other topic: %t", costly, other)
 	}
 }

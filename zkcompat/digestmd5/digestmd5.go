@@ -55,7 +55,7 @@ func Verify(response []byte, nonce string, password func(user string) (string, b
 		}
 		return hash(hash(session) + ":" + nonce + ":" + r["nc"] + ":" + r["cnonce"] + ":auth:" + hash(a2+":"+Service))
 	}
-	if right := subtle.ConstantTimeCompare([]byte(sum("AUTHENTICATE")), []byte(r["response"])); right != 1 || !known {
+	if equal := subtle.ConstantTimeCompare([]byte(sum("AUTHENTICATE")), []byte(r["response"])); equal != 1 || !known {
 		return user, nil, ErrPassword
 	}
 	return user, []byte("rspauth=" + sum("")), nil

@@ -19,27 +19,27 @@ func nonceOf(response string) string {
 	return nonce
 }
 
-func is(password string) func(string) (string, bool) {
+func withPassword(password string) func(string) (string, bool) {
 	return func(user string) (string, bool) { return password, user != "nobody" }
 }
 
-func TestWhatZooKeepersClientAnswers(t *testing.T) {
+func TestZooKeeperClientResponses(t *testing.T) {
 	for _, c := range []struct{ response, password, user, proof string }{
 		{toAlice, "in wonderland", "alice", "rspauth=f723321966c1453f009a78455f4dc87f"},
 		{toBjö1, "jürgen", "bjö", ""},
 		{toBjö2, "日本", "bjö", ""},
 	} {
-		user, proof, err := Verify([]byte(c.response), nonceOf(c.response), is(c.password))
+		user, proof, err := Verify([]byte(c.response), nonceOf(c.response), withPassword(c.password))
 		if err != nil || user != c.user || c.proof != "" && string(proof) != c.proof {
 			t.Errorf("%q %s %v", user, proof, err)
 		}
-		if _, proof, err = Verify([]byte(c.response), nonceOf(c.response), is("wrong")); !errors.Is(err, ErrPassword) || proof != nil {
+		if _, proof, err = Verify([]byte(c.response), nonceOf(c.response), withPassword("wrong")); !errors.Is(err, ErrPassword) || proof != nil {
 			t.Errorf("a wrong password: %s %v", proof, err)
 		}
 	}
 }
 
-func TestOtherResponses(t *testing.T) {
+func TestAlteredResponsesAreRejected(t *testing.T) {
 	for _, change := range [][2]string{
 		{"nonce", "once"}, {`nonce="r`, `nonce="s`}, {"nc=00000001", "nc=00000002"}, {`authzid="alice"`, `authzid="admin"`}, {"qop=auth", "qop=auth-conf"},
 		{"response=3", "response=4"}, {"response=30083a43fee4b1d6cb1e5b057e95fa63,", ""}, {"zookeeper/zk", "kafka/zk"}, {`realm="zk`, `realm="kz`}, {`username="alice"`, `username="nobody"`},
@@ -49,7 +49,7 @@ func TestOtherResponses(t *testing.T) {
 		if r == toAlice {
 			t.Fatalf("%q is not there", change[0])
 		}
-		if _, proof, err := Verify([]byte(r), nonceOf(toAlice), is("in wonderland")); err == nil || proof != nil {
+		if _, proof, err := Verify([]byte(r), nonceOf(toAlice), withPassword("in wonderland")); err == nil || proof != nil {
 			t.Errorf("%s in place of %s was accepted", change[1], change[0])
 		}
 	}
@@ -58,7 +58,7 @@ func TestOtherResponses(t *testing.T) {
 // Errors go to the log, and a client of another mechanism sends its password.
 func TestErrorsRepeatNoPassword(t *testing.T) {
 	for _, r := range []string{"\x00alice\x00secret", "\x00alice\x00secret=\"1"} {
-		if _, _, err := Verify([]byte(r), "n", is("secret")); err == nil || strings.Contains(err.Error(), "secret") {
+		if _, _, err := Verify([]byte(r), "n", withPassword("secret")); err == nil || strings.Contains(err.Error(), "secret") {
 			t.Errorf("%q: %v", r, err)
 		}
 	}
@@ -68,7 +68,7 @@ func FuzzVerify(f *testing.F) {
 	f.Add([]byte(toAlice))
 	f.Add([]byte(`username="a\"b" , nc = 1`))
 	f.Fuzz(func(t *testing.T, response []byte) {
-		if _, proof, err := Verify(response, "", is("secret")); err == nil || proof != nil {
+		if _, proof, err := Verify(response, "", withPassword("secret")); err == nil || proof != nil {
 			t.Errorf("%q was accepted", response)
 		}
 	})

@@ -87,8 +87,8 @@ func coversTopicPath(g *state.Legacy, rest string) bool {
 		return false
 	}
 	name, _, depth := topicPath(rest[1:])
-	_, told := g.Topic(name)
-	return told && (depth == 0 || depth == 1)
+	_, listed := g.Topic(name)
+	return listed && (depth == 0 || depth == 1)
 }
 
 // shownNode is Node for a member of g.

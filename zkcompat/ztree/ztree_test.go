@@ -273,7 +273,7 @@ func TestViewIsATreeAndEventsAreComplete(t *testing.T) {
 	rapid.Check(t, func(r *rapid.T) {
 		m := newMachine(t)
 		names := rapid.SampledFrom([]string{"a", "b", "c"})
-		before := shown(m.view())
+		before := collect(m.view())
 		for range rapid.IntRange(1, 25).Draw(r, "entries") {
 			var cs []*statepb.Command
 			for range rapid.IntRange(1, 3).Draw(r, "commands") {
@@ -281,19 +281,19 @@ func TestViewIsATreeAndEventsAreComplete(t *testing.T) {
 			}
 			m.apply(cs...)
 			events, _ := ztree.Events(m.s.View(), m.last.Changes, nil, nil)
-			after := shown(m.view())
-			told := map[string]bool{}
+			after := collect(m.view())
+			notified := map[string]bool{}
 			for _, e := range events {
-				told[e.Path] = true
+				notified[e.Path] = true
 			}
 			for path, n := range after {
 				old, was := before[path]
-				if (!was || old.Stat.Czxid != n.Stat.Czxid || old.Stat.Mzxid != n.Stat.Mzxid || string(old.Data) != string(n.Data)) && !told[path] {
+				if (!was || old.Stat.Czxid != n.Stat.Czxid || old.Stat.Mzxid != n.Stat.Mzxid || string(old.Data) != string(n.Data)) && !notified[path] {
 					r.Fatalf("%s changed without an event: %+v to %+v\n%v", path, old, n, events)
 				}
 			}
 			for path := range before {
-				if _, still := after[path]; !still && !told[path] {
+				if _, still := after[path]; !still && !notified[path] {
 					r.Fatalf("%s went without an event", path)
 				}
 			}
@@ -303,7 +303,7 @@ func TestViewIsATreeAndEventsAreComplete(t *testing.T) {
 }
 
 // collect returns all znodes of a view, and panics if they are inconsistent.
-func shown(v ztree.View) map[string]ztree.Node {
+func collect(v ztree.View) map[string]ztree.Node {
 	all := map[string]ztree.Node{}
 	walk(v, "/", func(path string, n ztree.Node) {
 		if _, twice := all[path]; twice {
