@@ -374,7 +374,7 @@ func TestNoChangeIsMissed(t *testing.T) {
 			a.create(fmt.Sprintf("/d/%d", i), "", 0)
 		}
 	})
-	for seen, events := 0, 0; seen < n; {
+	for seen := 0; seen < n; {
 		m, early := w.call(jute.OpGetChildren, &jute.PathWatch{Path: "/d", Watch: true})
 		d := jute.NewDecoder(m.body)
 		now := len(d.Strings())
@@ -389,7 +389,6 @@ func TestNoChangeIsMissed(t *testing.T) {
 				t.Fatal("no event, but", e)
 			}
 		}
-		events++
 	}
 	wg.Wait()
 }

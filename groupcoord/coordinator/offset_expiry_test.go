@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"testing"
@@ -44,17 +45,10 @@ func (s *harness) commit(c commit) {
 		c.generation = -1
 	}
 	res := s.apply(&pb.Command{Body: &pb.Command_CommitOffsets{CommitOffsets: &pb.CommitOffsets{Group: c.group, Member: c.member, Generation: c.generation,
-		From: c.from, Items: []*pb.OffsetItem{{Topic: c.topic, Offset: 7, LeaderEpoch: -1, RetentionMs: cmpOr(c.retention, -1)}}}}})
+		From: c.from, Items: []*pb.OffsetItem{{Topic: c.topic, Offset: 7, LeaderEpoch: -1, RetentionMs: cmp.Or(c.retention, -1)}}}}})
 	if res.Code != pb.Code_OK {
 		s.t.Fatalf("commit %+v: %v", c, res)
 	}
-}
-
-func cmpOr(a, b int64) int64 {
-	if a != 0 {
-		return a
-	}
-	return b
 }
 
 // left lists the remaining offsets as group/topic.
