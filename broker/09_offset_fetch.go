@@ -97,7 +97,7 @@ func (h *groupHandlers) awaitOffsets(ctx context.Context, c *call, req *kmsg.Off
 }
 
 // fetchGroup returns one group's offsets. A group-level error is repeated in every partition,
-// because v0 and v1 have no field for it. proof is the error code of the leadership check, or 0.
+// because v0 and v1 have no field for it. leadershipCode is the result of the leadership check.
 func (h *groupHandlers) fetchGroup(v *state.View, version, proof int16, stable bool, g *kmsg.OffsetFetchRequestGroup) kmsg.OffsetFetchResponseGroup {
 	out := kmsg.NewOffsetFetchResponseGroup()
 	out.Group, out.Topics = g.Group, []kmsg.OffsetFetchResponseGroupTopic{}

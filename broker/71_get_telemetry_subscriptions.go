@@ -13,7 +13,7 @@ import (
 
 var getTelemetrySubscriptionsAPI = register(71, 0, (*handlers).getTelemetrySubscriptions, unrestricted)
 
-// getTelemetrySubscriptions tells a client what to push, and gives a new one its instance id.
+// getTelemetrySubscriptions returns a client's subscription, and assigns a new client's instance ID.
 func (h *telemetryHandlers) getTelemetrySubscriptions(_ context.Context, c *call, req *kmsg.GetTelemetrySubscriptionsRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.GetTelemetrySubscriptionsResponse)
 	who := telemetryClient(c, req.ClientInstanceID)

@@ -78,7 +78,7 @@ func (h *groupHandlers) createInternal(ctx context.Context, c *call, group strin
 	})
 	var failed []string
 	for i, f := range faults {
-		if f != nil && f.code != kerr.TopicAlreadyExists.Code { // made for another member
+		if f != nil && f.code != kerr.TopicAlreadyExists.Code { // created concurrently for another member
 			failed = append(failed, fmt.Sprintf("%s (%s)", problem.Create[i].Name, f.text))
 		}
 	}

@@ -10,11 +10,11 @@ import (
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 )
 
-// What comes another way than through a listener has the rights of who asks, and gets records that stay as they are.
+// In-process requests are authorized as the given principal, and release their pooled memory.
 func TestAsk(t *testing.T) {
 	f := guarded(t)
 	if p := produced1(f.dial(t), produceOne(9, -1, "t", 0, batch(t, "a", "b"))); p.ErrorCode != kerr.TopicAuthorizationFailed.Code {
-		t.Fatalf("everybody may write: %+v", p)
+		t.Fatalf("Produce without an ACL was not denied: %+v", p)
 	}
 	f.grant(t, onT(acl.Write, acl.Topic))
 	if p := produced1(f.dial(t), produceOne(9, -1, "t", 0, batch(t, "a", "b"))); p.ErrorCode != 0 {
@@ -40,11 +40,12 @@ func TestAsk(t *testing.T) {
 		t.Errorf("version 100: %+v", resp)
 	}
 	if !f.unsentIsFree() {
-		t.Error("an answer still holds memory")
+		t.Error("response memory was not released")
 	}
 }
 
-// Clients are told apart by id, host and library; one that has asked nothing is none.
+// Clients are distinguished by client ID, host and library. A connection that has sent no request is
+// not listed.
 func TestClients(t *testing.T) {
 	f := start(t, nil)
 	f.dial(t)
@@ -69,8 +70,8 @@ func TestClients(t *testing.T) {
 	}
 }
 
-// The topics that a member subscribes to fit into what its library asks about them: a member that could not have their metadata would hold partitions, and read
-// nothing.
+// Any topic list that fits in a JoinGroup must fit in the other requests that a consumer sends.
+// Otherwise a member could be assigned partitions that it cannot consume.
 func TestSubscriptionsFitElsewhere(t *testing.T) {
 	for _, a := range []api{metadataAPI, offsetFetchAPI, offsetCommitAPI, listOffsetsAPI, fetchAPI, consumerGroupHeartbeatAPI, describeConfigsAPI, offsetDeleteAPI} {
 		if a.maxBytes < joinGroupAPI.maxBytes {

@@ -25,7 +25,8 @@ func metadataOf(version int16, names ...string) *kmsg.MetadataRequest {
 	return req
 }
 
-// A list of all topics has those that the client may see. Of a topic that is named it is told that it may not see it, and whether or not there is one.
+// Metadata for all topics omits the unauthorized ones. A topic requested by name gets
+// TOPIC_AUTHORIZATION_FAILED (29), whether or not it exists.
 func TestMetadataShowsWhatMayBeSeen(t *testing.T) {
 	f := guarded(t)
 	c := f.dial(t)
@@ -47,10 +48,10 @@ func TestMetadataShowsWhatMayBeSeen(t *testing.T) {
 		check([]string{"t 29", "none 29"}, "t", "none")
 		f.grant(t, onT(acl.Read, acl.Topic), permission{acl.Describe, acl.Topic, "none"})
 		check([]string{"t 0"})
-		check([]string{"t 0", "none 29"}, "t", "none") // it may be seen, and not be made
+		check([]string{"t 0", "none 29"}, "t", "none") // "none" may be described but not created
 	}
 	if _, ok := f.meta.View().Topic("none"); ok {
-		t.Error("a topic was made by one who may not")
+		t.Error("a topic was auto-created without the Create permission")
 	}
 	f.grant(t, permission{acl.Describe, acl.Topic, "none"}, permission{acl.Create, acl.Topic, "none"}, onCluster(acl.Describe))
 	got := ask[*kmsg.MetadataResponse](c, metadataOf(10, "none"))
@@ -59,7 +60,7 @@ func TestMetadataShowsWhatMayBeSeen(t *testing.T) {
 	}
 }
 
-// What a client may not do is refused; what else its request asks for is done.
+// The authorized topics of a request are processed even if others are denied.
 func TestPartsOfRequestsAreRefused(t *testing.T) {
 	f := guarded(t)
 	f.meta.must(t, &statepb.Command{Body: &statepb.Command_CreateTopic{CreateTopic: &statepb.CreateTopic{
@@ -105,7 +106,7 @@ func produceRequest(t testing.TB, version int16, topics ...string) *kmsg.Produce
 	return req
 }
 
-// A consumer that waits for records gets none that were written after it lost its right to them, with a session and without.
+// A waiting fetch, with or without a session, returns no records once Read is revoked.
 func TestLongPollIsReauthorized(t *testing.T) {
 	f := guarded(t)
 	f.meta.raise(t, state.FetchSessionsLevel)
@@ -129,18 +130,19 @@ func TestLongPollIsReauthorized(t *testing.T) {
 		if session == noSession {
 			continue
 		}
-		req.SessionID, req.SessionEpoch, req.Topics = got.SessionID, 1, nil // what the session has is looked at too
+		req.SessionID, req.SessionEpoch, req.Topics = got.SessionID, 1, nil // partitions cached in the session are authorized too
 		if got := ask[*kmsg.FetchResponse](c, req); len(got.Topics) != 1 || got.Topics[0].Partitions[0].ErrorCode != kerr.TopicAuthorizationFailed.Code {
 			t.Errorf("%+v", got)
 		}
 	}
 }
 
-// So it is with a member that waits for the others: it is told neither who they are nor what is its own.
+// A member that loses Read on its group while blocked in JoinGroup or SyncGroup receives neither the
+// member list nor its assignment.
 func TestWaitingMemberIsReauthorized(t *testing.T) {
 	for _, waitsFor := range []string{"members", "assignment"} {
 		f := guarded(t)
-		other := func(req kmsg.Request) kmsg.Response { // asks the coordinator itself
+		other := func(req kmsg.Request) kmsg.Response { // calls the coordinator directly, bypassing ACLs
 			t.Helper()
 			resp, err := f.meta.Ask(t.Context(), "other", acl.Client{Host: "h"}, req)
 			if err != nil {
@@ -148,7 +150,7 @@ func TestWaitingMemberIsReauthorized(t *testing.T) {
 			}
 			return resp
 		}
-		send := func(c *client, req kmsg.Request) { // and has it wait
+		send := func(c *client, req kmsg.Request) { // returns once the request is blocked
 			c.send(req)
 			waitFor(t, func() bool {
 				f.meta.groups.mu.Lock()
@@ -189,7 +191,7 @@ func TestWaitingMemberIsReauthorized(t *testing.T) {
 	}
 }
 
-// Lists are written and read by the requests and as znodes alike.
+// ACLs are created, described and deleted through the Kafka APIs, and stored in Kafka's znodes.
 func TestACLRequests(t *testing.T) {
 	f := guarded(t)
 	f.grant(t, onCluster(acl.Alter))
@@ -203,7 +205,7 @@ func TestACLRequests(t *testing.T) {
 	const literal, prefixed = kmsg.ACLResourcePatternTypeLiteral, kmsg.ACLResourcePatternTypePrefixed
 	add(acl.Topic, "pay", prefixed, "User:ann", acl.Read)
 	add(acl.Topic, "pay", prefixed, "User:ann", acl.Write)
-	add(acl.Topic, "pay", prefixed, "User:ann", acl.Write) // once more is once
+	add(acl.Topic, "pay", prefixed, "User:ann", acl.Write) // a duplicate is ignored
 	add(acl.Group, "a/b", literal, "User:ann", acl.Read)
 	add(acl.Group, "a", literal, "User:bob", acl.Read)
 	add(acl.Topic, "*", literal, "User:ann", acl.Describe)
@@ -255,7 +257,7 @@ func TestACLRequests(t *testing.T) {
 	}
 }
 
-// A znode that cannot be read may have denied something, so it denies everything.
+// A corrupt ACL znode may have held a Deny entry, so it denies all access to its resource.
 func TestCorruptACLDenies(t *testing.T) {
 	f := guarded(t)
 	f.grant(t, permission{acl.All, acl.Topic, "*"}, onT(acl.All, acl.Topic))
@@ -264,11 +266,11 @@ func TestCorruptACLDenies(t *testing.T) {
 		t.Error(got)
 	}
 	if log := strings.Join(f.lines.take(), "\n"); !strings.Contains(log, "/kafka-acl/Topic/t") {
-		t.Error("the log does not name it")
+		t.Error("the log does not name the corrupt znode")
 	}
 }
 
-// Who logs in is asked for by his name; what his connection may do changes with the lists at once, also for a request that was sent before the last was answered.
+// A SASL connection is authorized as its user, and ACL changes apply to it immediately.
 func TestRightsAreTheUsers(t *testing.T) {
 	f := guarded(t)
 	f.closed(t)
@@ -281,7 +283,7 @@ func TestRightsAreTheUsers(t *testing.T) {
 			t.Errorf("%d, want %d", got, want)
 		}
 	}
-	f.grant(t, onT(acl.Describe, acl.Topic)) // to those who did not log in
+	f.grant(t, onT(acl.Describe, acl.Topic)) // granted to User:ANONYMOUS only
 	see(kerr.TopicAuthorizationFailed.Code)
 	for _, allow := range []bool{true, false} {
 		p := acl.Pattern{Type: acl.Topic, Name: "t"}
@@ -293,7 +295,7 @@ func TestRightsAreTheUsers(t *testing.T) {
 	}
 }
 
-// polled says that a client waits for records.
+// polled reports whether a long poll has started since the last forgetPoll.
 func (f *fakePartitions) polled() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -306,7 +308,7 @@ func (f *fakePartitions) forgetPoll() {
 	f.last = partition.FetchRequest{}
 }
 
-// Lists of everything leave out what the client may not see, and a page of topics is full.
+// DescribeTopicPartitions omits unauthorized topics when it pages through all topics.
 func TestListsShowWhatMayBeSeen(t *testing.T) {
 	f := guarded(t)
 	for _, name := range []string{"a", "b", "c"} {

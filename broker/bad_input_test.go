@@ -61,7 +61,7 @@ func produced1(c *client, req *kmsg.ProduceRequest) kmsg.ProduceResponseTopicPar
 	return ask[*kmsg.ProduceResponse](c, req).Topics[0].Partitions[0]
 }
 
-// alive is the next client, which must be served whatever came before.
+// assertServing checks that the broker still serves a new connection.
 func (f *fixture) alive(t testing.TB) {
 	t.Helper()
 	c := f.dial(t)
@@ -72,7 +72,7 @@ func (f *fixture) alive(t testing.TB) {
 	}
 }
 
-// head is a request's first bytes: size, key, version, correlation id.
+// frameHeader encodes the start of a request: size, API key, version and correlation ID 9.
 func head(size uint32, key, version int16) []byte {
 	b := binary.BigEndian.AppendUint32(nil, size)
 	b = binary.BigEndian.AppendUint16(b, uint16(key))
@@ -86,7 +86,7 @@ func TestBrokenFramesCloseWithOneLine(t *testing.T) {
 	cases := []struct {
 		name string
 		send []byte
-		half bool // the client ends its sending side
+		half bool // half-close the connection after sending
 		want string
 	}{
 		{"two gigabytes announced", append(head(1<<31-1, 0, 7), client...), false, "at most 104857600"},
@@ -101,7 +101,7 @@ func TestBrokenFramesCloseWithOneLine(t *testing.T) {
 		{"negative version", append(head(13, 3, -1), client...), false, "Metadata version -1 is not supported"},
 		{"truncated", whole[:len(whole)-3], true, "middle of a request"},
 		{"truncated head", head(100, 0, 7)[:6], true, "middle of a request"},
-		{"cut-off body", func() []byte {
+		{"truncated body", func() []byte {
 			b := bytes.Clone(whole[:len(whole)-4])
 			binary.BigEndian.PutUint32(b, uint32(len(b)-4))
 			return b
@@ -139,12 +139,12 @@ func waitFor(t testing.TB, ok func() bool) {
 	t.Helper()
 	for end := time.Now().Add(time.Minute); !ok(); time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
-			t.Fatal("it did not happen within a minute")
+			t.Fatal("the condition was not met within a minute")
 		}
 	}
 }
 
-// heap is what is live after a collection.
+// liveHeap returns the heap size in bytes after a garbage collection.
 func heap() uint64 {
 	runtime.GC()
 	var m runtime.MemStats
@@ -201,7 +201,7 @@ func TestHostileArraysStaySmall(t *testing.T) {
 func TestUnknownApiVersionsVersionIsAnswered(t *testing.T) {
 	f := start(t, nil)
 	c := f.dial(t)
-	// Version 127 with a body that nobody knows.
+	// ApiVersions v127, with a body in an unknown format.
 	c.write(append(append(head(8+5+9, 18, 127), 0, 3, 'c', 'l', 'i'), "something"...))
 	corr, body, err := c.frame()
 	if err != nil || corr != 9 {
@@ -211,7 +211,7 @@ func TestUnknownApiVersionsVersionIsAnswered(t *testing.T) {
 	if !bytes.Equal(body, want) {
 		t.Errorf("got % x, want % x", body, want)
 	}
-	for _, v := range []int16{0, 3, 1, 4, 2} { // the connection goes on
+	for _, v := range []int16{0, 3, 1, 4, 2} { // the connection stays usable
 		req := kmsg.NewPtrApiVersionsRequest()
 		req.Version, req.ClientSoftwareName, req.ClientSoftwareVersion = v, "test", "1.0"
 		if got := ask[*kmsg.ApiVersionsResponse](c, req); got.ErrorCode != 0 || len(got.ApiKeys) != len(f.handlers.apis) {
@@ -254,7 +254,7 @@ func TestBadContentIsAnsweredWithKafkasErrors(t *testing.T) {
 		{"no such topic", "nope", 0, good, 3},
 		{"illegal topic", "a/b", 0, good, 3},
 		{"wrong CRC", "t", 0, wrongCRC, 2},
-		{"cut off", "t", 0, short, 2},
+		{"truncated batch", "t", 0, short, 2},
 		{"too large", "t", 0, large, 10},
 		{"wrong record count", "t", 0, countWrong, 2},
 		{"no records", "t", 0, nil, 2},
@@ -322,8 +322,8 @@ func TestAcksZeroErrorClosesTheConnection(t *testing.T) {
 	}
 }
 
-// Old producers ask for a number of replicas (request.required.acks=2): more than one means all that are in sync, which is
-// never less.
+// Old producers may send a replica count, such as request.required.acks=2. Any count above 1 is
+// treated as acks=all.
 func TestMoreThanOneAckMeansAll(t *testing.T) {
 	f := start(t, nil)
 	c := f.dial(t)
@@ -344,7 +344,7 @@ func TestMoreThanOneAckMeansAll(t *testing.T) {
 	}
 }
 
-// TestSlowSenderIsCutOff: a frame that has begun must end.
+// A connection that stalls in the middle of a frame is closed after FrameTimeout.
 func TestSlowSenderIsCutOff(t *testing.T) {
 	f := start(t, func(c *Config) { c.FrameTimeout = time.Second })
 	for _, n := range []int{1, 3, 4, 12} {
@@ -358,7 +358,7 @@ func TestSlowSenderIsCutOff(t *testing.T) {
 	}
 }
 
-// TestOneRequestIsBounded: what a request of some megabytes only has validated must cost neither gigabytes nor hours.
+// Validating an admin request of a few megabytes takes bounded time and memory.
 func TestOneRequestIsBounded(t *testing.T) {
 	f := start(t, nil)
 	many := createRequest(7)
@@ -375,7 +375,7 @@ func TestOneRequestIsBounded(t *testing.T) {
 			}
 		}
 	}
-	ops := make([]kmsg.IncrementalAlterConfigsRequestResourceConfig, 200_000) // to compare each with each would take minutes
+	ops := make([]kmsg.IncrementalAlterConfigsRequestResourceConfig, 200_000) // a quadratic duplicate check would take minutes
 	value := "1"
 	for i := range ops {
 		ops[i].Name, ops[i].Value = fmt.Sprintf("%08d", i), &value
@@ -393,7 +393,7 @@ func TestBudgetIsGivenBack(t *testing.T) {
 	}
 	big := batch(t, strings.Repeat("x", 900<<10))
 	for i := range 5 {
-		cut := f.dial(t) // takes budget and goes away
+		cut := f.dial(t) // reserves frame memory, then disconnects
 		b := frameOf(produceOne(7, 1, "t", 0, big), 1)
 		cut.write(b[:len(b)/2])
 		_ = cut.c.Close()
@@ -402,28 +402,28 @@ func TestBudgetIsGivenBack(t *testing.T) {
 		}
 	}
 	waitFor(t, func() bool { return f.Connections() == 1 })
-	waitFor(t, func() bool { // the last response may arrive before its frame's budget is given back
+	waitFor(t, func() bool { // a response can arrive before its frame's memory is released
 		return f.budget.Used() == 0 && f.budget.Waiting() == 0
 	})
 }
 
-// TestLargeRequestsMakeRoom: whoever keeps the memory of large requests, by whatever it does not do, leaves it to others who wait.
+// Stalled clients cannot hold the request memory pool while another large request waits for it.
 func TestLargeRequestsMakeRoom(t *testing.T) {
 	const most = 1 << 20
 	large := batch(t, strings.Repeat("x", 1000<<10))
 	frame := frameOf(produceOne(7, 1, "t", 0, large), 1)
 	half := func(c *client) { c.write(frame[:most/2]) }
 	for name, keep := range map[string]func(*client){
-		"they send no more": half,
-		"they send a little now and then": func(c *client) {
+		"sender stalls": half,
+		"sender trickles": func(c *client) {
 			half(c)
 			go func() {
-				for err := error(nil); err == nil; time.Sleep(100 * time.Millisecond) { // a slow client, not a wait
+				for err := error(nil); err == nil; time.Sleep(100 * time.Millisecond) { // simulates a slow client
 					_, err = c.c.Write([]byte{'x'})
 				}
 			}()
 		},
-		"what they asked before has no answer yet": func(c *client) {
+		"earlier requests are pending": func(c *client) {
 			for range 2 {
 				unanswered := produceOne(7, -1, "t", 0, batch(c.t, "x"))
 				unanswered.TimeoutMillis = 3_600_000

@@ -27,7 +27,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// tokens returns a listener's logins by OAUTHBEARER, and makes tokens for it.
+// newOAuthConfig returns an OAUTHBEARER listener configuration and a function that signs JWTs for
+// it.
 func tokens(t testing.TB) (*SASL, func(user string, lasts time.Duration) string) {
 	t.Helper()
 	public, private, err := ed25519.GenerateKey(nil)
@@ -57,7 +58,8 @@ func tokens(t testing.TB) (*SASL, func(user string, lasts time.Duration) string)
 	}
 }
 
-// A token lets its user in for as long as it is good. Of one that is no good the client learns as from Kafka: it confirms that, and is refused.
+// A valid JWT opens a session that lasts until the token expires. As in Kafka, an invalid one gets
+// an error challenge, and authentication fails once the client acknowledges it.
 func TestLoginByToken(t *testing.T) {
 	f := start(t, nil)
 	by, token := tokens(t)
@@ -105,12 +107,12 @@ func TestLoginByToken(t *testing.T) {
 			return strings.Contains(log, "OAUTHBEARER failed")
 		})
 		if !strings.Contains(log, "expired") || strings.Contains(log, old) {
-			t.Errorf("the log does not say why, or has the token: %s", log)
+			t.Errorf("the log lacks the reason or leaks the token: %s", log)
 		}
 	}
 }
 
-// FuzzLogin says anything to each mechanism. Nobody gets in who does not know a secret, and nothing breaks.
+// FuzzSASL sends arbitrary messages to each mechanism. None may panic or authenticate a user.
 func FuzzLogin(f *testing.F) {
 	by, token := tokens(f)
 	by.Mechanisms, by.Passwords = []string{"PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER"}, map[string]string{"ann": "a long secret that nobody guesses"}
@@ -133,12 +135,13 @@ func FuzzLogin(f *testing.F) {
 			}
 		}
 		if l.User != "" {
-			t.Errorf("%q and %q let %q in", first, second, l.User)
+			t.Errorf("%q and %q authenticated as %q", first, second, l.User)
 		}
 	})
 }
 
-// What is read of strangers by hand is what these say, which are Kafka's.
+// The parsers for OAUTHBEARER messages and client software names agree with Kafka's regular
+// expressions.
 func TestUnauthenticatedInputIsParsedLikeKafka(t *testing.T) {
 	form := regexp.MustCompile(`^n,(?:a=([^,]*))?,\x01(?:[A-Za-z]+=[\x21-\x7e \t\r\n]+\x01)+\x01$`)
 	bearer := regexp.MustCompile(`\x01auth=(?i:bearer) +([-_.A-Za-z0-9]+)\x01`)
@@ -163,22 +166,22 @@ func TestUnauthenticatedInputIsParsedLikeKafka(t *testing.T) {
 			good++
 		}
 		if softwareName(said) != software.MatchString(said) {
-			t.Fatalf("%q as a name of software: %t", said, softwareName(said))
+			t.Fatalf("softwareName(%q) = %t", said, softwareName(said))
 		}
 	}
 	if good == 0 {
-		t.Error("none was good")
+		t.Error("no valid message was generated")
 	}
 }
 
-// What is read before a login costs little more than to receive it.
+// The largest input accepted before authentication is cheap to parse.
 func TestUnauthenticatedInputIsCheapToParse(t *testing.T) {
 	long := strings.Repeat("aB0.", transport.SmallFrame/4)
 	for name, read := range map[string]func(){
 		"a token": func() { auth.ParseBearer("n,,\x01auth=Bearer " + long + "\x01\x01") }, "many pairs": func() {
 			auth.ParseBearer("n,," + strings.Repeat("\x01auth=Bearer a b", transport.SmallFrame/16) + "\x01\x01")
 		},
-		"a name of software": func() { softwareName(long + "x") },
+		"software name": func() { softwareName(long + "x") },
 	} {
 		best := time.Hour
 		for range 50 {
@@ -186,13 +189,14 @@ func TestUnauthenticatedInputIsCheapToParse(t *testing.T) {
 			read()
 			best = min(best, time.Since(begun))
 		}
-		if best > 20*time.Millisecond { // with the race detector and other work beside it; it is a tenth of one without
+		if best > 20*time.Millisecond { // about 0.1 ms on an idle machine without the race detector
 			t.Errorf("%s takes %s", name, best)
 		}
 	}
 }
 
-// A connection has one try. Else a stranger tries thousands of tokens a second, and the log says nothing.
+// A connection may present only one invalid token, and the failure is always logged. Otherwise a
+// client could try thousands per second unnoticed.
 func TestOneTokenForEachConnection(t *testing.T) {
 	f := start(t, nil)
 	by, token := tokens(t)
@@ -213,11 +217,11 @@ func TestOneTokenForEachConnection(t *testing.T) {
 	logIn(c, "OAUTHBEARER", bad)
 	c.send(handshake(1, "OAUTHBEARER"))
 	if _, _, err := c.frame(); err == nil {
-		t.Fatal("a second login may begin")
+		t.Fatal("a second handshake was accepted")
 	}
 	logged()
 
-	c = f.dial(t) // without a request around the token
+	c = f.dial(t) // handshake v0: the token has no SaslAuthenticate framing
 	ask[*kmsg.SASLHandshakeResponse](c, handshake(0, "OAUTHBEARER"))
 	c.write(append(binary.BigEndian.AppendUint32(nil, uint32(len(bad))), bad...))
 	if _, _, err := c.frame(); err != nil {

@@ -8,7 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// The broker's own share of a request: loopback, frame, decode, partitions in memory, encode.
+// These benchmarks measure framing, decoding and encoding over loopback, with in-memory partitions.
 
 func BenchmarkMetadata(b *testing.B) {
 	f := start(b, nil)
@@ -47,7 +47,7 @@ func BenchmarkProduce16K(b *testing.B) {
 	f := start(b, nil)
 	c := f.dial(b)
 	createTopic(c, 5, "t", 1, 1, nil)
-	frame := frameOf(produceOne(8, 1, "t", 7, batch(b, strings.Repeat("x", 16<<10))), 1) // refused: the log must not grow
+	frame := frameOf(produceOne(8, 1, "t", 7, batch(b, strings.Repeat("x", 16<<10))), 1) // an unknown partition, so that the log does not grow
 	b.SetBytes(int64(len(frame)))
 	for b.Loop() {
 		c.write(frame)

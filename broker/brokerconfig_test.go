@@ -9,8 +9,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// The defaults of topics are changed while brokers run, for all of them or for one: the nearest value is in force, and what is taken back gives way to
-// the next.
+// Topic defaults can be changed dynamically. A per-broker value overrides the cluster-wide one, and
+// deleting a value restores the next in order of precedence.
 func TestBrokersSettingsTakeEffect(t *testing.T) {
 	f := startReal(t, nil)
 	c := f.dial(t)
@@ -71,7 +71,7 @@ func TestBrokersSettingsTakeEffect(t *testing.T) {
 			t.Errorf("%s: error %d, want %d", name, got, code)
 		}
 	}
-	for _, name := range []string{"max.connections", "max.connections.per.ip"} { // nobody could connect to take it back
+	for _, name := range []string{"max.connections", "max.connections.per.ip"} { // so low a limit would lock out admin tools
 		for _, few := range []string{"0", "1", "4"} {
 			if got := set("", name, few); got != 42 {
 				t.Errorf("%s=%s: error %d, want 42", name, few, got)
@@ -85,7 +85,7 @@ func TestBrokersSettingsTakeEffect(t *testing.T) {
 		t.Errorf("default.replication.factor is %s", got)
 	}
 	if got := set("9", "log.retention.ms", "1"); got != 42 {
-		t.Errorf("a broker that is not there: error %d", got)
+		t.Errorf("unregistered broker: error %d", got)
 	}
 }
 

@@ -195,7 +195,8 @@ func TestOffsetsOfEveryVersion(t *testing.T) {
 	}
 }
 
-// A broker that cannot prove that it leads answers offsets to nobody, but by version 0, which means the znode and is served by every broker.
+// A coordinator that cannot confirm its leadership returns NOT_COORDINATOR. OffsetFetch v0 is
+// exempt: it has ZooKeeper semantics, and any broker serves it.
 func TestOffsetFetchConfirmsLeadership(t *testing.T) {
 	f := start(t, nil)
 	f.deps.ProveLeading = func(context.Context) error { return errors.New("deposed") }
@@ -324,12 +325,12 @@ func TestFetchOfEveryVersion(t *testing.T) {
 	empty := fetchOne(7, "t", 0, 60_000, 1)
 	empty.Topics, empty.SessionEpoch = nil, -1
 	if got := ask[*kmsg.FetchResponse](c, empty); got.ErrorCode != 0 || len(got.Topics) != 0 {
-		t.Errorf("a request for nothing: %+v", got)
+		t.Errorf("fetch without topics: %+v", got)
 	}
 	req := fetchOne(7, "t", 0, 100, 1)
 	req.SessionID, req.SessionEpoch = 5, 3
 	if got := ask[*kmsg.FetchResponse](c, req); got.ErrorCode != 70 {
-		t.Errorf("a session that nobody gave: %+v", got)
+		t.Errorf("unknown session ID: %+v", got)
 	}
 }
 
@@ -370,8 +371,8 @@ func TestListOffsetsAndEpochs(t *testing.T) {
 	}
 }
 
-// TestParkedFetch: a long poll holds nobody else up, is answered by the append, keeps the order of its connection, and ends with
-// its client.
+// A long poll completes on an append, preserves the response order of its connection, and ends when
+// the client disconnects.
 func TestParkedFetch(t *testing.T) {
 	f := start(t, nil)
 	parked, other := f.dial(t), f.dial(t)
@@ -382,7 +383,7 @@ func TestParkedFetch(t *testing.T) {
 	first := parked.send(fetch)
 	second := parked.send(kmsg.NewPtrApiVersionsRequest())
 	waitFor(t, func() bool { f.parts.mu.Lock(); defer f.parts.mu.Unlock(); return f.parts.last.MaxWait > 0 })
-	// A produce behind a parked fetch of its own connection is appended at once, which answers the fetch.
+	// A Produce pipelined behind the fetch is appended immediately, which completes the fetch.
 	parked.send(produceOne(7, -1, "t", 0, batch(t, "x")))
 	corr, _, err := parked.frame()
 	if err != nil || corr != first {
@@ -428,13 +429,14 @@ func TestStopFreesEverything(t *testing.T) {
 	}
 }
 
-// A broker that is cut off does not name itself as the leader of what others lead by now: its clients would come back to it for ever.
+// A broker without a lease does not advertise itself for partitions that have a new leader. Clients
+// would otherwise keep returning to it.
 func TestMetadataWithoutLease(t *testing.T) {
 	f := start(t, nil)
 	var cutOff atomic.Bool
 	f.deps.InTouch = func(context.Context) error {
 		if cutOff.Load() {
-			return errors.New("cut off")
+			return errors.New("no lease")
 		}
 		return nil
 	}
@@ -455,13 +457,14 @@ func TestMetadataWithoutLease(t *testing.T) {
 				leader = want
 			}
 			if got := topic.Partitions[0]; got.Leader != leader || (got.ErrorCode == 0) != (leader == 1) {
-				t.Errorf("cut off: %v, %s: %+v", cut, *topic.Topic, got)
+				t.Errorf("lease lost: %v, %s: %+v", cut, *topic.Topic, got)
 			}
 		}
 	}
 }
 
-// A client whose new connection merely ends takes the listener for one with TLS or a login, and gives up; a broken one it tries again elsewhere.
+// Stop resets new connections. Clients retry after a reset, but treat an early orderly close as a
+// fatal TLS or SASL mismatch.
 func TestNewConnectionsAreResetByStop(t *testing.T) {
 	f := start(t, nil)
 	f.parts.hold = make(chan struct{})
@@ -516,8 +519,8 @@ func TestPipelinedProduceKeepsOrder(t *testing.T) {
 	}
 }
 
-// TestRefusedProducesLeaveTheOrder: producers that are not idempotent send again what was refused, and lose their order by that. What is taken stays in
-// the order of the connection, whether requests wait for replicas or not.
+// When some pipelined Produce requests are rejected, the accepted ones are still appended in request
+// order, with any mix of acks.
 func TestRefusedProducesLeaveTheOrder(t *testing.T) {
 	f := startReal(t, nil)
 	c, other := f.dial(t), f.dial(t)
@@ -539,7 +542,7 @@ func TestRefusedProducesLeaveTheOrder(t *testing.T) {
 		}
 	}()
 	for i := range n {
-		if i%50 == 0 { // the last ten may find the one setting or the other
+		if i%50 == 0 { // toggle the size limit; up to ten requests in flight may see either value
 			waitFor(t, func() bool { return int(answered.Load()) >= i-10 })
 			most, want := "1000000", int16(0)
 			if i%100 == 50 {
@@ -568,11 +571,11 @@ func TestRefusedProducesLeaveTheOrder(t *testing.T) {
 		}
 	}
 	if refused < n/4 || taken < n/4 {
-		t.Errorf("%d were taken, %d refused", taken, refused)
+		t.Errorf("%d requests were accepted and %d rejected", taken, refused)
 	}
 }
 
-// TestProduceWaitsForAPartitionOnItsWay: a client comes straight from the broker that made the topic.
+// A Produce waits briefly for a new topic whose creation this broker has not applied yet.
 func TestProduceWaitsForAPartitionOnItsWay(t *testing.T) {
 	f := start(t, nil)
 	f.parts.second = func() { f.meta.must(t, createT()) }
@@ -632,7 +635,7 @@ func TestUnknownOutcomeIsTimedOutNotFailed(t *testing.T) {
 	}
 }
 
-// A replica is offline when its directory is lost, though its broker serves others.
+// A replica in a failed log directory is reported offline although its broker is live.
 func TestMetadataOfLostDirectories(t *testing.T) {
 	f := start(t, nil)
 	f.meta.register(t, 2, "127.0.0.1:2")
@@ -659,7 +662,7 @@ func TestMetadataOfLostDirectories(t *testing.T) {
 			again = append(again, p.OfflineReplicas)
 		}
 		if fmt.Sprint(out) != fmt.Sprint(again) {
-			t.Errorf("Metadata calls %v offline, DescribeTopicPartitions %v", out, again)
+			t.Errorf("offline replicas: %v in Metadata, %v in DescribeTopicPartitions", out, again)
 		}
 		return fmt.Sprint(out)
 	}
@@ -678,7 +681,8 @@ func TestMetadataOfLostDirectories(t *testing.T) {
 	}
 }
 
-// TestMetadataOfLostBrokers: what a client of version 0 sees must be in its list of brokers.
+// Metadata v0 omits replicas on fenced brokers, because its clients require every replica to be in
+// the broker list.
 func TestMetadataOfLostBrokers(t *testing.T) {
 	f := start(t, nil)
 	f.meta.register(t, 2, "127.0.0.1:2")

@@ -10,7 +10,7 @@ import (
 )
 
 func TestCompatibilityTable(t *testing.T) {
-	// The versions that were decided on; they may only grow.
+	// Each API must be supported up to at least this version.
 	wanted := map[string]int16{
 		"Produce": 13, "Fetch": 18, "ListOffsets": 11, "Metadata": 13, "OffsetCommit": 10, "OffsetFetch": 10, "FindCoordinator": 6, "ApiVersions": 5,
 		"CreateTopics": 7, "DeleteTopics": 6, "InitProducerId": 5, "CreatePartitions": 3, "DescribeLogDirs": 5, "DescribeConfigs": 4, "DescribeQuorum": 2, "DescribeCluster": 2,
@@ -31,7 +31,7 @@ func TestCompatibilityTable(t *testing.T) {
 		name := strings.NewReplacer("ProducerID", "ProducerId", "ACLs", "Acls").Replace(a.name) // as Kafka writes them
 		registered = append(registered, fmt.Sprintf("%d %s %d-%d", a.key, name, a.min, a.max))
 		if a.max < wanted[name] {
-			t.Errorf("%s is served up to version %d, decided was %d", name, a.max, wanted[name])
+			t.Errorf("%s is supported up to version %d, want at least %d", name, a.max, wanted[name])
 		}
 		delete(wanted, name)
 	}
@@ -39,6 +39,6 @@ func TestCompatibilityTable(t *testing.T) {
 		t.Errorf("not served: %v", wanted)
 	}
 	if !slices.Equal(documented, registered) {
-		t.Errorf("docs/COMPATIBILITY.md lists\n%q\nserved is\n%q", documented, registered)
+		t.Errorf("docs/COMPATIBILITY.md lists\n%q\nbut the broker supports\n%q", documented, registered)
 	}
 }

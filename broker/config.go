@@ -102,7 +102,7 @@ type Config struct {
 	Logger *slog.Logger
 	// Metrics is optional.
 	Metrics Metrics
-	// Left,, if set, is called when a client's connection ends. It must not block.
+	// Left, if set, is called when a client's connection ends. It must not block.
 	Left func(Client)
 }
 

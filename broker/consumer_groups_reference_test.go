@@ -11,8 +11,8 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool/reference"
 )
 
-// saga is the life of a consumer group over one broker, written down. Which partitions a member gets is not compared, only how many: the
-// order of members in Kafka is that of a hash.
+// consumerScenario drives a KIP-848 group and records the responses. It records partition counts
+// rather than assignments, which in Kafka depend on hash order.
 type saga struct {
 	*drama
 	topic [16]byte
@@ -26,7 +26,7 @@ func newSaga(t *testing.T, addr string) *saga {
 		owns: map[string][]int32{}}
 }
 
-// topics makes the topic that is read and learns its id.
+// createTopic creates the subscribed topic and stores its ID.
 func (s *saga) topics() {
 	s.t.Helper()
 	createTopic(s.at("tool"), 2, "t", 4, 1, nil)
@@ -52,13 +52,13 @@ func (s *saga) request(name string, shape func(*kmsg.ConsumerGroupHeartbeatReque
 	return req
 }
 
-// joining fills what a first heartbeat says.
+// joining sets the fields of a member's first heartbeat.
 func joining(req *kmsg.ConsumerGroupHeartbeatRequest) {
 	req.MemberEpoch, req.RebalanceTimeoutMillis = 0, 60_000
 	req.SubscribedTopicNames, req.Topics = []string{"t"}, []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 }
 
-// owning says that a member owns what it was told last.
+// owning makes a heartbeat report the member's last assignment as owned.
 func (s *saga) owning(name string) func(*kmsg.ConsumerGroupHeartbeatRequest) {
 	return func(req *kmsg.ConsumerGroupHeartbeatRequest) {
 		req.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
@@ -149,26 +149,26 @@ func (s *saga) fetches(name string, epoch int32) {
 func (s *saga) play() {
 	s.refusals()
 	s.beat("a", "joins", joining)
-	s.beat("a", "is content", nil)
-	s.beat("a", "tells all", func(r *kmsg.ConsumerGroupHeartbeatRequest) { joining(r); r.MemberEpoch = 2; s.owning("a")(r) })
+	s.beat("a", "sends a minimal heartbeat", nil)
+	s.beat("a", "sends a full heartbeat", func(r *kmsg.ConsumerGroupHeartbeatRequest) { joining(r); r.MemberEpoch = 2; s.owning("a")(r) })
 	s.describeConsumers()
 	s.beat("b", "joins", joining)
 	s.beat("b", "waits", s.owning("b"))
 	had := s.owns["a"]
-	s.beat("a", "is told to give up", nil)
+	s.beat("a", "is asked to revoke", nil)
 	s.describeConsumers()
 	fewer := s.owns["a"]
 	s.owns["a"] = had
-	s.beat("a", "has not given up", s.owning("a"))
+	s.beat("a", "has not revoked", s.owning("a"))
 	s.owns["a"] = fewer
 	s.beat("b", "still waits", nil)
-	s.beat("a", "has given up", s.owning("a"))
-	s.beat("b", "is given them", nil)
-	s.beat("b", "has them", s.owning("b"))
+	s.beat("a", "has revoked", s.owning("a"))
+	s.beat("b", "is assigned the revoked partitions", nil)
+	s.beat("b", "acknowledges its assignment", s.owning("b"))
 	s.describeConsumers()
 	for _, epoch := range []int32{1, 2, 4, 3} {
-		s.beat("a", fmt.Sprintf("comes with epoch %d", epoch), func(r *kmsg.ConsumerGroupHeartbeatRequest) { r.MemberEpoch = epoch; s.owning("a")(r) })
-		s.beat("b", fmt.Sprintf("comes with epoch %d and all", epoch), func(r *kmsg.ConsumerGroupHeartbeatRequest) {
+		s.beat("a", fmt.Sprintf("sends epoch %d", epoch), func(r *kmsg.ConsumerGroupHeartbeatRequest) { r.MemberEpoch = epoch; s.owning("a")(r) })
+		s.beat("b", fmt.Sprintf("sends epoch %d and claims all partitions", epoch), func(r *kmsg.ConsumerGroupHeartbeatRequest) {
 			r.MemberEpoch = epoch
 			r.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{{TopicID: s.topic, Partitions: []int32{0, 1, 2, 3}}}
 		})
@@ -217,32 +217,32 @@ func (s *saga) offsets() {
 
 func (s *saga) statics2() {
 	s.beat("C", "joins", joining)
-	s.beat("a", "hears of it", s.owning("a"))
-	s.beat("a", "has given up", s.owning("a"))
-	s.beat("b", "hears of it", s.owning("b"))
-	s.beat("b", "has given up", s.owning("b"))
-	s.beat("C", "has its share", s.owning("C"))
+	s.beat("a", "sees the rebalance", s.owning("a"))
+	s.beat("a", "has revoked", s.owning("a"))
+	s.beat("b", "sees the rebalance", s.owning("b"))
+	s.beat("b", "has revoked", s.owning("b"))
+	s.beat("C", "acknowledges its assignment", s.owning("C"))
 	s.ids["C"] = "second"
-	s.beat("C", "comes too early", joining)
-	s.beat("C", "was never here", func(r *kmsg.ConsumerGroupHeartbeatRequest) { r.MemberEpoch = 4 })
-	s.beat("C", "cannot leave for the first", func(r *kmsg.ConsumerGroupHeartbeatRequest) { r.MemberEpoch = -1 })
+	s.beat("C", "joins with an instance ID in use", joining)
+	s.beat("C", "heartbeats with an unknown member ID", func(r *kmsg.ConsumerGroupHeartbeatRequest) { r.MemberEpoch = 4 })
+	s.beat("C", "leaves with the wrong member ID", func(r *kmsg.ConsumerGroupHeartbeatRequest) { r.MemberEpoch = -1 })
 	s.ids["C"] = "C"
-	s.beat("C", "is away", func(r *kmsg.ConsumerGroupHeartbeatRequest) { r.MemberEpoch = -2 })
+	s.beat("C", "leaves temporarily", func(r *kmsg.ConsumerGroupHeartbeatRequest) { r.MemberEpoch = -2 })
 	s.describeConsumers()
 	s.ids["C"] = "second"
-	s.beat("C", "is back as another", joining)
+	s.beat("C", "rejoins with a new member ID", joining)
 	s.ids["C"] = "C"
 	s.beat("C", "is fenced", func(r *kmsg.ConsumerGroupHeartbeatRequest) { r.MemberEpoch = 4 })
 	s.ids["C"] = "second"
 	s.epoch["C"] = 4
 	s.beat("C", "leaves", func(r *kmsg.ConsumerGroupHeartbeatRequest) { r.MemberEpoch = -1 })
 	s.beat("C", "has left", func(r *kmsg.ConsumerGroupHeartbeatRequest) { r.MemberEpoch = -1 })
-	s.beat("a", "is content", s.owning("a"))
-	s.beat("b", "is content", s.owning("b"))
+	s.beat("a", "heartbeats after C left", s.owning("a"))
+	s.beat("b", "heartbeats after C left", s.owning("b"))
 	s.describeConsumers()
 }
 
-// mixed lets a classic member in, and the others go.
+// mixedProtocols adds a classic member, then removes the KIP-848 members.
 func (s *saga) mixed() {
 	s.join("d")
 	generation := s.lastGeneration()
@@ -250,10 +250,10 @@ func (s *saga) mixed() {
 	s.heartbeat("d", generation)
 	s.heartbeat("d", generation-1)
 	s.describeConsumers()
-	s.beat("a", "hears of d", s.owning("a"))
-	s.beat("a", "has given up for d", s.owning("a"))
-	s.beat("b", "hears of d", s.owning("b"))
-	s.beat("b", "has given up for d", s.owning("b"))
+	s.beat("a", "sees the rebalance for d", s.owning("a"))
+	s.beat("a", "has revoked for d", s.owning("a"))
+	s.beat("b", "sees the rebalance for d", s.owning("b"))
+	s.beat("b", "has revoked for d", s.owning("b"))
 	s.heartbeat("d", generation)
 	s.join("d")
 	s.syncs("d", s.lastGeneration())
@@ -261,12 +261,12 @@ func (s *saga) mixed() {
 	s.commits("d", 8, s.lastGeneration())
 	s.commits("d", 8, 99)
 	s.beat("a", "leaves", func(r *kmsg.ConsumerGroupHeartbeatRequest) { r.MemberEpoch = -1 })
-	s.join("d") // ours calls it with 27 at once, Kafka when it has computed the assignment, which this join has it do
+	s.join("d") // rejoin unprompted: unlike barnabas, Kafka signals a rebalance only after computing the assignment
 	s.syncs("d", s.lastGeneration())
 	s.describeConsumers()
 	for _, req := range []*kmsg.JoinGroupRequest{s.joinRequest("y", "connect", 10_000, "range"), s.joinRequest("y", "consumer", 10_000, "none")} {
 		s.at("tool").send(req)
-		s.note("cannot agree: %d", s.at("tool").receive(req).(*kmsg.JoinGroupResponse).ErrorCode)
+		s.note("inconsistent protocol: %d", s.at("tool").receive(req).(*kmsg.JoinGroupResponse).ErrorCode)
 	}
 	s.beat("b", "leaves", func(r *kmsg.ConsumerGroupHeartbeatRequest) { r.MemberEpoch = -1 })
 	s.describeConsumers()
@@ -278,7 +278,7 @@ func (s *saga) mixed() {
 	s.note("delete: %d", deleteGroup(s.at("tool"), 2, "g"))
 }
 
-// lastGeneration is the one that the last join told.
+// lastGeneration returns the generation in the last recorded JoinGroup response.
 func (s *saga) lastGeneration() int32 {
 	for _, l := range slices.Backward(s.lines) {
 		if _, rest, ok := strings.Cut(l, " join: generation "); ok {
@@ -307,7 +307,7 @@ func (s *saga) syncs(name string, generation int32) {
 	s.note("%s sync in %d: %d, %d partitions, version %d", name, generation, resp.ErrorCode, n, a.Version)
 }
 
-// The life of a consumer group at a real Kafka 4.4 and at ours reads the same.
+// The scenario produces the same transcript on Apache Kafka 4.4 and on barnabas.
 func TestConsumerGroupsLikeKafka(t *testing.T) {
 	theirs := newSaga(t, reference.Kafka44(t, "group.initial.rebalance.delay.ms=0", "offsets.topic.replication.factor=1", "offsets.topic.num.partitions=1",
 		"group.consumer.assignment.interval.ms=0").Addr)
@@ -328,7 +328,7 @@ func TestConsumerGroupsLikeKafka(t *testing.T) {
 	checkFeatures(t, theirs.at("tool"), ours.at("tool"))
 }
 
-// checkFeatures: group.version is finalised as Kafka has it.
+// checkFeatures compares the supported and finalized group.version with Kafka's.
 func checkFeatures(t *testing.T, theirs, ours *client) {
 	t.Helper()
 	for _, v := range []int16{3, 4} {
@@ -349,7 +349,7 @@ func checkFeatures(t *testing.T, theirs, ours *client) {
 			}
 		}
 		if told[0] != told[1] {
-			t.Errorf("ApiVersions v%d: Kafka 4.4 tells %q, ours %q", v, told[0], told[1])
+			t.Errorf("ApiVersions v%d: Kafka 4.4 reports %q, barnabas %q", v, told[0], told[1])
 		}
 	}
 }

@@ -33,8 +33,8 @@ func tagAll(v reflect.Value, with []byte) {
 	}
 }
 
-// Unknown tags refer to a buffer that other clients' frames come into. The description of a topology had them, and showed those frames to its author.
-// Fetch sessions kept them, without counting them.
+// Unknown tagged fields alias a frame buffer that other connections reuse. Echoing them would leak
+// other clients' requests, and caching them would bypass memory accounting.
 func TestUnknownTagsAreNotKept(t *testing.T) {
 	mark, tagged := []byte("an unknown tag"), 0
 	for _, a := range served() {
@@ -66,11 +66,11 @@ func TestTagsOfAProduceAreBounded(t *testing.T) {
 		req.UnknownTags.Set(uint32(i), nil)
 	}
 	if err := checkProduce(9, req.AppendTo(nil)); err == nil {
-		t.Error("they are decoded")
+		t.Error("a Produce with too many tags passed the check")
 	}
 }
 
-// A Produce that waits for its turn does not keep its frame.
+// A rejected Produce does not reference its frame while its response is queued.
 func TestRefusedRecordsAreNotKept(t *testing.T) {
 	f := withTokens(t)
 	for name, principal := range map[string]string{"t": "User:ann", state.OffsetsTopic: "User:root"} {
@@ -83,7 +83,7 @@ func TestRefusedRecordsAreNotKept(t *testing.T) {
 	}
 }
 
-// Requests count by what they take when they are decoded, as long as they wait.
+// Pending requests are charged to a shared pool at their decoded size.
 func TestUnansweredRequestsAreBounded(t *testing.T) {
 	const most = 1 << 20
 	f := start(t, func(c *Config) { c.UnansweredMaxBytes = most })
@@ -101,14 +101,15 @@ func TestUnansweredRequestsAreBounded(t *testing.T) {
 	first.receive(heavy)
 	waitFor(t, func() bool { return f.unanswered.Used() == 0 })
 
-	first.send(fetchOne(12, "t", 1, 3_600_000, 1)) // what waits behind it never has its turn
+	first.send(fetchOne(12, "t", 1, 3_600_000, 1)) // blocks the next request until the disconnect
 	first.send(heavy)
 	waitFor(t, func() bool { return f.unanswered.Used() > 0 })
 	_ = first.c.Close()
 	waitFor(t, func() bool { return f.unanswered.Used() == 0 })
 }
 
-// A large frame that may not be read ahead yet takes nothing of the budget: a hundred such would stop all producers of large batches.
+// A large frame that waits for read-ahead space reserves no pool memory. Otherwise a few such
+// connections could block all producers of large batches.
 func TestFramesThatWaitTakeNoBudget(t *testing.T) {
 	f := start(t, func(c *Config) { c.RequestMaxBytes, c.QueuedMaxBytes = listFrames, listFrames })
 	f.meta.must(t, createT())
@@ -121,7 +122,7 @@ func TestFramesThatWaitTakeNoBudget(t *testing.T) {
 	third := frameOf(long, 3)
 	go func() { _, _ = c.c.Write(third) }() // ends with the connection
 	other, large := f.dial(t), batch(t, strings.Repeat("x", 2*transport.SmallFrame))
-	for range 50 { // the third frame comes meanwhile
+	for range 50 { // gives the third frame time to arrive
 		if got := produced1(other, produceOne(7, 1, state.OffsetsTopic, 0, large)); got.ErrorCode != kerr.InvalidTopicException.Code {
 			t.Fatalf("%+v", got)
 		}
@@ -131,7 +132,7 @@ func TestFramesThatWaitTakeNoBudget(t *testing.T) {
 	}
 }
 
-// A share session keeps the names of its group and its member.
+// Group and member IDs are length-limited, because a share session retains them.
 func TestNamesOfShareSessionsAreBounded(t *testing.T) {
 	f := start(t, nil)
 	f.meta.raise(t, state.ShareLevel)
@@ -145,7 +146,8 @@ func TestNamesOfShareSessionsAreBounded(t *testing.T) {
 	}
 }
 
-// Errors, keys and commands have the name of a topic or a group once for each partition. A request of 160 KB made a command of 300 MB.
+// Errors, keys and commands repeat a topic or group name for each partition. Without a limit, a 160
+// KB request could produce a 300 MB command.
 func TestLongNamesAreNotMultiplied(t *testing.T) {
 	long, many := strings.Repeat("n", state.MaxText), make([]int32, 1000)
 	producers := func(topic string, partitions []int32) kmsg.Request {
@@ -171,7 +173,7 @@ func TestLongNamesAreNotMultiplied(t *testing.T) {
 	}
 }
 
-// A connection keeps what its client calls itself.
+// The client software name and version are truncated, because the connection retains them.
 func TestNamesOfSoftwareAreCut(t *testing.T) {
 	f := start(t, nil)
 	long := strings.Repeat("n", 100_000)
@@ -181,7 +183,7 @@ func TestNamesOfSoftwareAreCut(t *testing.T) {
 	}
 }
 
-// A request of a few bytes may stand for all partitions of a fetch session. They count while it waits.
+// An incremental fetch is charged for all partitions of its session, however small the request.
 func TestPartitionsOfSessionsCountWhileTheyWait(t *testing.T) {
 	const partitions = 1000
 	f := start(t, func(c *Config) { c.UnansweredMaxBytes = partitions * 300 })
@@ -197,16 +199,16 @@ func TestPartitionsOfSessionsCountWhileTheyWait(t *testing.T) {
 	if got := ask[*kmsg.FetchResponse](c, next); got.ErrorCode != 0 || got.SessionID == 0 {
 		t.Fatalf("error %d, session %d", got.ErrorCode, got.SessionID)
 	}
-	if n := f.unanswered.Used(); n != 0 || !f.unanswered.TryAcquire("127.0.0.1", partitions*200) { // as by the same session's request before
-		t.Fatalf("%d bytes are still taken", n)
+	if n := f.unanswered.Used(); n != 0 || !f.unanswered.TryAcquire("127.0.0.1", partitions*200) { // fill the pool, as an earlier fetch would
+		t.Fatalf("%d bytes are still reserved", n)
 	}
 	next.SessionEpoch++
 	if got := ask[*kmsg.FetchResponse](c, next); got.ErrorCode != kerr.FetchSessionIDNotFound.Code {
-		t.Errorf("without room: error %d", got.ErrorCode)
+		t.Errorf("with a full pool: error %d", got.ErrorCode)
 	}
 }
 
-// The client ids of requests that waited took 650 KB for each connection, and did not count.
+// A pending request is charged for its client ID, which can be 32 KB.
 func TestClientIDsCountWhileTheyWait(t *testing.T) {
 	f := start(t, nil)
 	f.meta.must(t, createT())
@@ -215,7 +217,7 @@ func TestClientIDsCountWhileTheyWait(t *testing.T) {
 	waitFor(t, func() bool { return f.unanswered.Used() >= int64(len(id)) })
 }
 
-// A connection reads only so many light requests ahead. The others are read when those are answered.
+// Small requests bypass the shared pool, so each connection limits how many it reads ahead.
 func TestLightRequestsAreBounded(t *testing.T) {
 	f := start(t, nil)
 	f.meta.must(t, createT())
@@ -227,7 +229,7 @@ func TestLightRequestsAreBounded(t *testing.T) {
 	for i := range sent {
 		frames = append(frames, frameOf(light, int32(i+1))...)
 	}
-	go func() { _, _ = c.c.Write(frames) }() // what is not read may not fit into the socket
+	go func() { _, _ = c.c.Write(frames) }() // blocks if the socket buffer fills
 	ahead := func() (n int) {
 		f.mu.Lock()
 		defer f.mu.Unlock()
@@ -237,7 +239,7 @@ func TestLightRequestsAreBounded(t *testing.T) {
 		return n
 	}
 	waitFor(t, func() bool { return ahead() > 1 })
-	for range 50 { // more would be read meanwhile
+	for range 50 { // gives the reader time to exceed the limit
 		ask[*kmsg.ApiVersionsResponse](other, kmsg.NewPtrApiVersionsRequest())
 	}
 	if n := ahead(); n > transport.LightBacklog/len(light.Rack)+1 {

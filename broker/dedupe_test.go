@@ -11,7 +11,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// again is how often each thing is named.
+// duplicateCount is the number of times that a request repeats an item.
 const again = 20_000
 
 func repeat[T any](one T) []T {
@@ -22,8 +22,8 @@ func repeat[T any](one T) []T {
 	return all
 }
 
-// repeated are requests that name one thing again and again, by API. Each API that is served is here: nil when it names only one thing, or
-// when all that it costs are the bytes that it brings.
+// duplicateRequests returns, for each API key, a request that repeats one item. The entry is nil if
+// the API has no list, or if its cost is proportional to the request size.
 func repeated(t string, topic id.TopicID) map[int16]kmsg.Request {
 	gates, group := "claim", "sharers"
 	return map[int16]kmsg.Request{
@@ -88,7 +88,7 @@ func repeated(t string, topic id.TopicID) map[int16]kmsg.Request {
 	}
 }
 
-// TestWhatIsNamedAgainCostsNothing: a request cannot multiply what it costs by naming one thing many times, whatever its API.
+// Repeating an item causes no extra proposals, log lookups or response data in any API.
 func TestWhatIsNamedAgainCostsNothing(t *testing.T) {
 	f := start(t, nil)
 	f.raiseLevel(t)
@@ -103,7 +103,7 @@ func TestWhatIsNamedAgainCostsNothing(t *testing.T) {
 	for _, a := range served() {
 		req, known := requests[a.key]
 		if !known {
-			t.Errorf("%s is not here: what does it cost to name one thing again and again?", a.name)
+			t.Errorf("%s has no entry in duplicateRequests", a.name)
 		}
 		if req == nil {
 			continue
@@ -123,9 +123,9 @@ func TestWhatIsNamedAgainCostsNothing(t *testing.T) {
 		asked := f.meta.asked
 		f.meta.mu.Unlock()
 		looks = f.parts.looks.Load() - looks
-		refused := a.key == 19 || a.key == 33 || a.key == 37 || a.key == 44 || a.key == 49 // each mention, with an error
+		refused := a.key == 19 || a.key == 33 || a.key == 37 || a.key == 44 || a.key == 49 // these APIs return an error for each duplicate
 		if asked > 1 || looks > 1 || len(body) > 10_000 && !refused || refused && asked > 0 {
-			t.Errorf("%s that names one thing %d times: %d proposals, %d searches, an answer of %d bytes", a.name, again, asked, looks, len(body))
+			t.Errorf("%s with %d duplicates: %d proposals, %d lookups, a response of %d bytes", a.name, again, asked, looks, len(body))
 		}
 	}
 	f.parts.mu.Lock()
@@ -135,7 +135,7 @@ func TestWhatIsNamedAgainCostsNothing(t *testing.T) {
 	}
 }
 
-// TestDistinctKeepsOrderAndTopics: librdkafka names a topic several times, with other partitions each time.
+// A topic may occur several times with different partitions, as librdkafka sends it.
 func TestDistinctKeepsOrderAndTopics(t *testing.T) {
 	type topic struct {
 		name  string
@@ -166,7 +166,7 @@ func TestDistinctKeepsOrderAndTopics(t *testing.T) {
 	}
 }
 
-// TestMarkersOfManyProducers: a partition is searched for hanging transactions once, however many producers are named for it.
+// WriteTxnMarkers scans a partition for hanging transactions once, for any number of producers.
 func TestMarkersOfManyProducers(t *testing.T) {
 	f := start(t, nil)
 	f.meta.must(t, createT())

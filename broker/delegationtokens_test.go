@@ -25,7 +25,7 @@ import (
 	"github.com/barnabas-mq/barnabas/broker/delegation"
 )
 
-// delegating is a broker with tokens, and with users whose password is "secret".
+// tokenFixture is a broker with delegation tokens enabled. Every user's password is "secret".
 type delegating struct {
 	*fixture
 	t *testing.T
@@ -33,7 +33,7 @@ type delegating struct {
 
 func (f delegating) as(by sasl.Mechanism) *kgo.Client {
 	f.t.Helper()
-	there := func(ctx context.Context, network, _ string) (net.Conn, error) { // Metadata names the open listener
+	there := func(ctx context.Context, network, _ string) (net.Conn, error) { // Metadata advertises only the PLAINTEXT listener
 		return new(net.Dialer).DialContext(ctx, network, f.addr)
 	}
 	cl, err := kgo.NewClient(kgo.SeedBrokers(f.addr), kgo.SASL(by), kgo.RequestRetries(0), kgo.Dialer(there))
@@ -48,7 +48,7 @@ func (f delegating) user(name string) *kgo.Client {
 	return f.as(plain.Auth{User: name, Pass: "secret"}.AsMechanism())
 }
 
-// allow adds a line to a list.
+// allow adds an Allow ACL for a principal.
 func (f delegating) allow(who string, n permission) {
 	f.t.Helper()
 	if fault := f.handlers.changeList(context.Background(), &call{}, acl.Pattern{Type: n.typ, Name: n.name}, func(now []acl.Entry) []acl.Entry {
@@ -110,7 +110,7 @@ func withTokens(t *testing.T) delegating {
 	return delegating{f, t}
 }
 
-// Who has a token is its owner, until it expires, but gets no further tokens.
+// Until it expires, a token authenticates as its owner. It cannot be used to create more tokens.
 func TestLoginByDelegationToken(t *testing.T) {
 	f := withTokens(t)
 	f.allow("User:ann", permission{acl.Describe, acl.Topic, "t"})
@@ -127,10 +127,10 @@ func TestLoginByDelegationToken(t *testing.T) {
 	for _, m := range []sasl.Mechanism{token.AsSha256Mechanism(), token.AsSha512Mechanism()} {
 		cl := f.as(m)
 		if got := tell[*kmsg.MetadataResponse](t, cl, metadataOf(12, "t")).Topics[0].ErrorCode; got != 0 {
-			t.Errorf("the owner's rights are not those of who has his token: %d", got)
+			t.Errorf("the token lacks its owner's permissions: error %d", got)
 		}
 		if got := tell[*kmsg.CreateDelegationTokenResponse](t, cl, createToken()).ErrorCode; got != kerr.DelegationTokenRequestNotAllowed.Code {
-			t.Errorf("a token gets another: %d", got)
+			t.Errorf("creating a token in a token session: error %d", got)
 		}
 	}
 	refused := func(what string, a scram.Auth) {
@@ -139,7 +139,7 @@ func TestLoginByDelegationToken(t *testing.T) {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
-	refused("a wrong proof", scram.Auth{User: made.TokenID, Pass: "x" + proof, IsToken: true})
+	refused("wrong HMAC", scram.Auth{User: made.TokenID, Pass: "x" + proof, IsToken: true})
 	refused("a token as a user", scram.Auth{User: made.TokenID, Pass: proof})
 	refused("a user as a token", scram.Auth{User: "ann", Pass: "secret", IsToken: true})
 	if got := tell[*kmsg.ExpireDelegationTokenResponse](t, f.user("ann"), expire(made.HMAC, -1)); got.ErrorCode != 0 {
@@ -147,7 +147,7 @@ func TestLoginByDelegationToken(t *testing.T) {
 	}
 	refused("an expired token", token)
 	if log := strings.Join(f.lines.take(), "\n"); strings.Contains(log, proof) || strings.Contains(log, "the key of") || !strings.Contains(log, "delegation token created") {
-		t.Errorf("the log has a secret, or not who made the token: %s", log)
+		t.Errorf("the log leaks a secret or lacks the token creation: %s", log)
 	}
 }
 
@@ -161,7 +161,8 @@ func TestDelegationTokensAreBounded(t *testing.T) {
 	}
 }
 
-// Tokens are seen and changed by those whom they belong to. Lists say who else may see some, and make them for others.
+// Owners and renewers can describe, renew and expire a token. Describing other users' tokens, or
+// creating tokens for them, requires an ACL.
 func TestDelegationTokens(t *testing.T) {
 	f := withTokens(t)
 	ann, bob, cat := f.user("ann"), f.user("bob"), f.user("cat")
@@ -223,7 +224,7 @@ func TestDelegationTokens(t *testing.T) {
 	}
 }
 
-// Who has not shown who he is gets nothing of tokens, and without a key there are none.
+// The token APIs reject unauthenticated clients, and are disabled without a secret key.
 func TestNoDelegationTokens(t *testing.T) {
 	f := start(t, nil)
 	check := func(c *client, want int16) {
@@ -249,7 +250,7 @@ func TestNoDelegationTokens(t *testing.T) {
 	check(c, kerr.DelegationTokenAuthDisabled.Code)
 }
 
-// A login by SCRAM may be begun, and kept for days. It does not end well with a password or a token that counts no more.
+// A SCRAM exchange fails if its password or token is revoked before the final message.
 func TestBegunLoginsEndWithTheirSecrets(t *testing.T) {
 	f := withTokens(t)
 	ann := f.user("ann")
@@ -261,7 +262,7 @@ func TestBegunLoginsEndWithTheirSecrets(t *testing.T) {
 	}{
 		{"a password", func([]byte) {}, false, 0},
 		{"a token", func([]byte) {}, true, 0},
-		{"a password that was set anew", func([]byte) { f.meta.must(t, scramUser(t, "ann")) }, false, kerr.SaslAuthenticationFailed.Code},
+		{"a password that was reset", func([]byte) { f.meta.must(t, scramUser(t, "ann")) }, false, kerr.SaslAuthenticationFailed.Code},
 		{"a token that was deleted", func(proof []byte) { tell[*kmsg.ExpireDelegationTokenResponse](t, ann, expire(proof, -1)) }, true, kerr.SaslAuthenticationFailed.Code},
 	} {
 		f.meta.must(t, scramUser(t, "ann"))

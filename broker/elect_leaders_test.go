@@ -54,7 +54,7 @@ func TestElectLeadersOverEveryVersion(t *testing.T) {
 			t.Errorf("v%d: broker %d leads", v, leader)
 		}
 		if got := elect(v, false, named); len(got) != 2 || got[0] != 84 || got[7] != 3 {
-			t.Errorf("v%d: what is led by its preferred leader, and what is not there: %v", v, got)
+			t.Errorf("v%d: want ELECTION_NOT_NEEDED and UNKNOWN_TOPIC_OR_PARTITION, got %v", v, got)
 		}
 		if v == 0 {
 			continue
@@ -72,7 +72,8 @@ func TestElectLeadersOverEveryVersion(t *testing.T) {
 	}
 }
 
-// Since metadata was lost, leaders wait for replicas that have not been seen. An operator who does without them need not name the partitions.
+// After a metadata recovery, leaders wait for the missing replicas. An unclean election of all
+// partitions includes these, although they have a leader.
 func TestElectLeadersAfterARecovery(t *testing.T) {
 	for _, level := range []uint32{state.MinLevel, state.MaxLevel} {
 		m := newMeta(t)
@@ -96,7 +97,7 @@ func TestElectLeadersAfterARecovery(t *testing.T) {
 	}
 }
 
-// TestElectLeadersWhileISRsChange: an election that was decided on an ISR that is no more is decided again, and the operator hears nothing of it.
+// An election that races with a partition epoch change is retried without returning an error.
 func TestElectLeadersWhileISRsChange(t *testing.T) {
 	f := start(t, nil)
 	f.meta.register(t, 2, "127.0.0.1:2")

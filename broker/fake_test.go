@@ -25,30 +25,31 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// fakeMeta is a metadata log without Raft: one state, applied at once.
+// fakeMeta is a metadata log without Raft. It applies commands synchronously.
 type fakeMeta struct {
 	mu     sync.Mutex
 	st     *state.State
 	index  id.Index
 	view   atomic.Pointer[state.View]
-	err    error                  // what Propose returns in place of applying
-	asked  int                    // commands that came
-	before func(*statepb.Command) // runs before a command of Do; may be nil
-	tell   func(state.Applied)    // hears every applied entry, in order; may be nil
+	err    error                  // if set, Propose fails with it
+	asked  int                    // number of Propose calls
+	before func(*statepb.Command) // optional hook at the start of Do
+	tell   func(state.Applied)    // optional hook, called for each applied entry in order
 
-	// during runs before a command that a client's request led to, with the request's context; may be nil.
+	// onPropose, if set, runs before each command that a handler proposes, with the request's
+	// context.
 	during func(context.Context)
 
-	// overtake returns a command that is applied before one that a client's request led to; nil: none.
+	// racingCommand, if set, may return a command to apply just before the handler's.
 	overtake func() *statepb.Command
 
 	groups  fakeGroups
-	changes []state.Change // that groups have not heard of
+	changes []state.Change // not yet passed to the group coordinator
 }
 
 func (m *fakeMeta) View() *state.View { return m.view.Load() }
 
-// changed returns what has changed since it was asked last.
+// takeChanges returns the changes since its previous call.
 func (m *fakeMeta) changed() []state.Change {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -80,7 +81,7 @@ func (m *fakeMeta) Propose(ctx context.Context, cmd *statepb.Command) (*statepb.
 	return a.Settled[0].Result, nil
 }
 
-// fakeProposer is how clients' requests come to the log: others may be faster.
+// fakeProposer is the handlers' Proposer. It runs the hooks with which tests inject races.
 type fakeProposer struct{ *fakeMeta }
 
 func (p fakeProposer) Propose(ctx context.Context, cmd *statepb.Command) (*statepb.Result, error) {
@@ -123,7 +124,7 @@ func (m *fakeMeta) raise(t testing.TB, level uint32) {
 	m.must(t, &statepb.Command{Body: &statepb.Command_RaiseLevel{RaiseLevel: &statepb.RaiseLevel{Level: level}}})
 }
 
-// newMeta makes the cluster cluster44 whose broker 1 is the controller.
+// newMeta bootstraps a cluster with ID cluster44, at feature level 1 and without brokers.
 func newMeta(t testing.TB) *fakeMeta {
 	m := &fakeMeta{st: state.New()}
 	m.view.Store(m.st.View())
@@ -146,9 +147,9 @@ func (m *fakeMeta) register(t testing.TB, b id.BrokerID, addr string) {
 	}}})
 }
 
-// fakePartitions keeps every partition of the view in memory; what is appended is visible at once.
+// fakePartitions keeps all partitions in memory. Appended records are readable immediately.
 type fakePartitions struct {
-	notYet error // answers the first question for the end of an epoch
+	notYet error // if set, returned by the first EndOffsetForEpoch
 
 	meta     *fakeMeta
 	mu       sync.Mutex
@@ -156,11 +157,11 @@ type fakePartitions struct {
 	news     chan struct{} // closed at each append
 	hold     chan struct{} // when set, acks wait until it is closed
 	disks    []partition.DiskInfo
-	gone     []uint64               // connections that ended
-	replaced string                 // a topic that others lead by now
+	gone     []uint64               // closed connections
+	replaced string                 // topic for which this broker is a deposed leader
 	acks     int16                  // of the last append
-	looks    atomic.Int64           // calls of ListOffset
-	second   func()                 // runs at the second of them, unless it is nil
+	looks    atomic.Int64           // counts ListOffset and other per-partition operations
+	second   func()                 // optional hook in ListOffset
 	last     partition.FetchRequest // the last long poll
 }
 
@@ -467,7 +468,7 @@ type fixture struct {
 	lines *lines
 }
 
-// newFixture has no listener yet.
+// newFixture returns a broker without a listener.
 func newFixture(t testing.TB, addr string, change func(*Config)) *fixture {
 	t.Helper()
 	f := &fixture{meta: newMeta(t), addr: addr, lines: &lines{}}
@@ -504,7 +505,7 @@ func start(t testing.TB, change func(*Config)) *fixture {
 	return f
 }
 
-// admin is a client of the broker, until the test ends.
+// admin returns an admin client that is closed when the test ends.
 func (f *fixture) admin(t testing.TB) *kadm.Client {
 	t.Helper()
 	cl, err := kgo.NewClient(kgo.SeedBrokers(f.addr))
@@ -515,7 +516,7 @@ func (f *fixture) admin(t testing.TB) *kadm.Client {
 	return kadm.NewClient(cl)
 }
 
-// command makes broker b the controller of the next term.
+// changeController returns the command that makes broker b the controller in term 2.
 func command(b int32) *statepb.Command {
 	return &statepb.Command{Term: 2, Body: &statepb.Command_TermStarted{TermStarted: &statepb.TermStarted{Broker: b}}}
 }
@@ -525,7 +526,7 @@ func fence(v *state.View, b id.BrokerID) *statepb.Command {
 	return &statepb.Command{Term: 1, Body: &statepb.Command_FenceBroker{FenceBroker: &statepb.FenceBroker{Broker: int32(b), Epoch: uint64(row.Epoch), Reason: "test"}}}
 }
 
-// createT makes the topic t with one partition on broker 1.
+// createT returns the command that creates topic "t" with one partition on broker 1.
 func createT() *statepb.Command {
 	return &statepb.Command{Body: &statepb.Command_CreateTopic{CreateTopic: &statepb.CreateTopic{
 		Name: "t", TopicId: []byte("0123456789abcdef"), Assignments: []*statepb.Assignment{{Replicas: []int32{1}}},

@@ -12,8 +12,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// A feature that comes with a feature level is announced once the cluster is there, in a higher epoch: clients ignore what comes in an old
-// one. UpdateFeatures raises the level, when every broker can follow.
+// UpdateFeatures raises the feature level once every broker supports it. ApiVersions then reports
+// the new features with a higher epoch, without which clients would ignore them.
 func TestFeaturesFollowTheFeatureLevel(t *testing.T) {
 	all := features
 	t.Cleanup(func() { features = all })
@@ -50,11 +50,11 @@ func TestFeaturesFollowTheFeatureLevel(t *testing.T) {
 	}
 	start("older", 1)
 	if got := update(false); got != kerr.InvalidUpdateVersion.Code {
-		t.Errorf("with a broker that cannot follow: error %d", got)
+		t.Errorf("with a broker that supports only level 1: error %d", got)
 	}
 	start("newer", state.MaxLevel)
 	if got := update(true); got != 0 || f.meta.View().Level() != 1 {
-		t.Errorf("asked only whether it can be: error %d, level %d", got, f.meta.View().Level())
+		t.Errorf("validate only: error %d, level %d", got, f.meta.View().Level())
 	}
 	if got := update(false); got != 0 {
 		t.Errorf("error %d", got)

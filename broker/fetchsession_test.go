@@ -12,7 +12,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// TestFetchSession goes through the life of a session as KIP-227 has it, with topics by name and by id.
+// TestFetchSession covers the KIP-227 session lifecycle, with topic names and with topic IDs.
 func TestFetchSession(t *testing.T) {
 	for _, version := range []int16{12, fetchAPI.max} {
 		t.Run(fmt.Sprint("v", version), func(t *testing.T) { testFetchSession(t, version) })
@@ -30,7 +30,8 @@ func testFetchSession(t *testing.T, version int16) {
 	}
 	id, epoch := int32(0), int32(0)
 	offsets := map[string]int64{}
-	// fetch names partitions ("a0"), at the offsets known, and returns the partitions answered, with how many bytes.
+	// fetch requests the named partitions, such as "a0", at their current offsets. It returns
+	// "partition:hasRecords:errorCode" for each partition in the response.
 	fetch := func(forget string, named ...string) (string, int16) {
 		t.Helper()
 		req := kmsg.NewPtrFetchRequest()
@@ -76,25 +77,25 @@ func testFetchSession(t *testing.T, version int16) {
 		}
 	}
 	all := []string{"a0", "a1", "b0"}
-	expect("the first answer names everything", "a0:false:0 a1:false:0 b0:false:0 ", "", all...)
+	expect("the first response lists all partitions", "a0:false:0 a1:false:0 b0:false:0 ", "", all...)
 	if id == 0 {
 		t.Fatal("there is no session")
 	}
 	expect("nothing is new", "", "")
 	produce("a1")
 	expect("records", "a1:true:0 ", "")
-	expect("the same records, since the client has not moved on", "a1:true:0 ", "")
+	expect("an unchanged fetch offset returns the same records", "a1:true:0 ", "")
 	offsets["a1"] = 1
-	expect("it has moved on", "", "", "a1")
+	expect("fetch offset advanced", "", "", "a1")
 	produce("b1")
-	expect("not of the session", "", "")
+	expect("records outside the session", "", "")
 	expect("one more partition", "b1:true:0 ", "", "b1")
 	produce("a1")
-	expect("what had records is behind", "a1:true:0 b1:true:0 ", "")
-	expect("one less", "b1:true:0 ", "a1")
+	expect("partitions that returned records move to the back", "a1:true:0 b1:true:0 ", "")
+	expect("forgotten partition", "b1:true:0 ", "a1")
 	offsets["b1"] = 7
-	expect("an error is told each time", "b1:false:1 ", "", "b1")
-	expect("an error is told each time", "b1:false:1 ", "")
+	expect("offset out of range", "b1:false:1 ", "", "b1")
+	expect("the error is repeated", "b1:false:1 ", "")
 	offsets["b1"] = 1
 	expect("the error has gone", "b1:false:0 ", "", "b1")
 	was := epoch
@@ -106,13 +107,13 @@ func testFetchSession(t *testing.T, version int16) {
 	mine := version
 	version = 12 + fetchAPI.max - mine
 	if _, code := fetch(""); code != kerr.FetchSessionTopicIDError.Code {
-		t.Errorf("topics named the other way: error %d", code)
+		t.Errorf("switch between topic names and IDs: error %d", code)
 	}
 	version = mine
 	expect("the session is still there", "", "")
 	old := id
 	epoch = 0
-	expect("a new one in place of the old", "a0:false:0 ", "", "a0")
+	expect("epoch 0 replaces the session", "a0:false:0 ", "", "a0")
 	if id == 0 || id == old {
 		t.Errorf("session %d after %d", id, old)
 	}
@@ -122,7 +123,8 @@ func testFetchSession(t *testing.T, version int16) {
 	}
 }
 
-// TestNoFetchSessionsBelowTheirLevel: nodes may go back to a build that refuses who has had one. Whoever brings one along is served without.
+// Below FetchSessionsLevel, fetches are served without a session, because the cluster may roll back
+// to a release that rejects session IDs.
 func TestNoFetchSessionsBelowTheirLevel(t *testing.T) {
 	f := start(t, nil)
 	c := f.dial(t)
@@ -146,11 +148,11 @@ func TestNoFetchSessionsBelowTheirLevel(t *testing.T) {
 	}
 	f.meta.raise(t, state.FetchSessionsLevel)
 	if got := fetch(0, beginSession); got.SessionID == 0 {
-		t.Errorf("no session at their level: %+v", got)
+		t.Errorf("no session at FetchSessionsLevel: %+v", got)
 	}
 }
 
-// TestFetchSessionsAreBounded: who finds no room fetches without one, and rested sessions make room.
+// When the session cache is full, a fetch gets no session unless an idle one can be evicted.
 func TestFetchSessionsAreBounded(t *testing.T) {
 	var fs fetchSessions
 	now := time.Now()
@@ -166,11 +168,11 @@ func TestFetchSessionsAreBounded(t *testing.T) {
 	first := begin()
 	for range maxFetchSessions - 1 {
 		if begin() == nil {
-			t.Fatal("no session though there is room")
+			t.Fatal("no session although the cache has space")
 		}
 	}
 	if begin() != nil {
-		t.Error("more sessions than there may be")
+		t.Error("the session limit was exceeded")
 	}
 	now = now.Add(sessionEvictionAge)
 	if begin() == nil || len(fs.all) != maxFetchSessions || fs.all[first.id] != nil && len(fs.all) > maxFetchSessions {
@@ -178,8 +180,8 @@ func TestFetchSessionsAreBounded(t *testing.T) {
 	}
 }
 
-// TestFetchSessionsMemoryIsBounded: however many partitions clients name, at once or little by little, under names as long as they like, the
-// sessions stay within their memory, and are told to begin anew. What goes gives its memory back.
+// Sessions stay within their memory limit for any number of partitions and length of topic names.
+// One that outgrows the limit is dropped, and its memory is released.
 func TestFetchSessionsMemoryIsBounded(t *testing.T) {
 	var fs fetchSessions
 	now := time.Now()
@@ -200,7 +202,7 @@ func TestFetchSessionsMemoryIsBounded(t *testing.T) {
 			}
 		}
 		if held != fs.held || held > fs.maxBytes() {
-			t.Fatalf("%d bytes in %d sessions, counted as %d; allowed are %d", held, len(fs.all), fs.held, fs.maxBytes())
+			t.Fatalf("%d bytes in %d sessions, accounted as %d; the limit is %d", held, len(fs.all), fs.held, fs.maxBytes())
 		}
 		return s, code
 	}
@@ -208,7 +210,7 @@ func TestFetchSessionsMemoryIsBounded(t *testing.T) {
 	long := strings.Repeat("n", 32_000)
 	grown, _ := fetch(0, 0, long, 0, 10)
 	if small == nil || grown == nil {
-		t.Fatal("no session though there is room")
+		t.Fatal("no session although the cache has space")
 	}
 	code := int16(0)
 	for epoch := int32(1); code == 0 && int(epoch) <= fs.maxBytes()/len(long)/100+1; epoch++ {
@@ -226,7 +228,7 @@ func TestFetchSessionsMemoryIsBounded(t *testing.T) {
 	for range 3 { // each takes more than half
 		now = now.Add(sessionEvictionAge)
 		if s, _ := fetch(0, 0, long, 0, fs.maxBytes()/len(long)*6/10); s == nil {
-			t.Error("a session that rested made no room")
+			t.Error("the idle session was not evicted")
 		}
 	}
 }

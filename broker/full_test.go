@@ -9,7 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// What clients make in the metadata lies in the memory of every node, and has a bound. Who has something there goes on, and what is deleted makes room.
+// At max.metadata.bytes, new offsets, transactional IDs and configurations are rejected. Existing
+// ones can still be updated, and deletions free space.
 func TestMetadataHasABound(t *testing.T) {
 	const most = 100_000
 	f := start(t, func(c *Config) { c.MaxMetadataBytes = most })
@@ -41,7 +42,7 @@ func TestMetadataHasABound(t *testing.T) {
 	groups := 0
 	for ; commit(strings.Repeat("g", groups+1), long) == 0; groups++ {
 		if groups > most/len(long) {
-			t.Fatalf("%d groups are taken", groups)
+			t.Fatalf("%d groups were accepted", groups)
 		}
 	}
 	logged := func(what string) {
@@ -52,7 +53,7 @@ func TestMetadataHasABound(t *testing.T) {
 	}
 	logged("an offset")
 	if p := begin(c, "new"); p.ErrorCode == 0 {
-		t.Error("a new transactional id is taken")
+		t.Error("a new transactional ID was accepted")
 	}
 	logged("a transactional id")
 	if code := commit("new", long); code != kerr.InvalidCommitOffsetSize.Code {
@@ -62,20 +63,20 @@ func TestMetadataHasABound(t *testing.T) {
 		t.Errorf("more metadata: %d", code)
 	}
 	if code := configure("new"); code == 0 {
-		t.Error("a new group's settings are taken")
+		t.Error("a new group configuration was accepted")
 	}
 	if code := commit("small", "b"); code != 0 {
-		t.Errorf("an offset that is there: %d", code)
+		t.Errorf("existing offset: error %d", code)
 	}
 	both := kmsg.NewPtrOffsetCommitRequest()
 	both.Version, both.Group, both.Generation = 7, "small", -1
 	both.Topics = []kmsg.OffsetCommitRequestTopic{{Topic: "u", Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: 1}}}, {Topic: "t", Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: 2}}}}
 	got := ask[*kmsg.OffsetCommitResponse](c, both).Topics
 	if a, b := got[0].Partitions[0].ErrorCode, got[1].Partitions[0].ErrorCode; a != kerr.InvalidCommitOffsetSize.Code || b != 0 {
-		t.Errorf("a new offset beside one that is there: %d and %d", a, b)
+		t.Errorf("new and existing offset in one request: errors %d and %d", a, b)
 	}
 	if p := begin(c, "known"); p.ErrorCode != 0 {
-		t.Errorf("a transactional id that is there: %d", p.ErrorCode)
+		t.Errorf("existing transactional ID: error %d", p.ErrorCode)
 	}
 	del := kmsg.NewPtrDeleteGroupsRequest()
 	del.Version, del.Groups = 2, []string{strings.Repeat("g", 1), strings.Repeat("g", 2)}
@@ -85,7 +86,7 @@ func TestMetadataHasABound(t *testing.T) {
 	}
 }
 
-// The offsets of share groups count too, each with the name of its group.
+// Share group offsets count toward max.metadata.bytes, each including its group name.
 func TestOffsetsOfShareGroupsHaveABound(t *testing.T) {
 	const most, name = 100_000, 10_000
 	f := start(t, func(c *Config) { c.MaxMetadataBytes = most })
@@ -98,15 +99,16 @@ func TestOffsetsOfShareGroupsHaveABound(t *testing.T) {
 	}
 	for groups := 0; alter(groups) == 0; groups++ {
 		if groups > most/(3*name) { // a group's row counts its name twice
-			t.Fatalf("%d groups are taken", groups+1)
+			t.Fatalf("%d groups were accepted", groups+1)
 		}
 	}
 	if code := alter(0); code != 0 {
-		t.Errorf("an offset that is there: %d", code)
+		t.Errorf("existing offset: error %d", code)
 	}
 }
 
-// An offset that is there can be committed when there is no room. So the client's id must not make it larger.
+// Existing offsets can be updated when the metadata is full, so a long client ID must not enlarge
+// them.
 func TestOffsetsDoNotKeepLongClientIDs(t *testing.T) {
 	f := start(t, nil)
 	f.upgrade(t)
@@ -125,17 +127,17 @@ func TestOffsetsDoNotKeepLongClientIDs(t *testing.T) {
 	a := asLong(plain).(*kmsg.OffsetCommitResponse).Topics[0].Partitions[0].ErrorCode
 	b := asLong(staged).(*kmsg.TxnOffsetCommitResponse).Topics[0].Partitions[0].ErrorCode
 	if bytes := f.meta.View().ClientBytes(); a != 0 || b != 0 || bytes > long {
-		t.Errorf("the commits are answered %d and %d, and take %d bytes", a, b, bytes)
+		t.Errorf("the commits returned errors %d and %d, and use %d bytes", a, b, bytes)
 	}
 }
 
-// Java's share consumer shows none of the words of a refusal, so the log has to.
+// The broker logs why it rejects a share partition, because the Java client hides the error message.
 func TestRefusedShareGroupsAreInTheLog(t *testing.T) {
 	f := start(t, func(c *Config) { c.MaxMetadataBytes = 1 })
 	f.raiseLevel(t)
 	req := f.shareGroup(t)
 	got := ask[*kmsg.ShareFetchResponse](f.dial(t), req)
-	if p := got.Topics[0].Partitions[0]; p.ErrorCode != kerr.UnknownServerError.Code { // any other ends that consumer, or is not shown
+	if p := got.Topics[0].Partitions[0]; p.ErrorCode != kerr.UnknownServerError.Code { // other codes are fatal to that client, or ignored
 		t.Errorf("%+v", p)
 	}
 	if log := strings.Join(f.lines.take(), "\n"); !strings.Contains(log, "max.metadata.bytes is 1") {

@@ -14,7 +14,7 @@ import (
 	"github.com/barnabas-mq/barnabas/partition"
 )
 
-// tape is a connection that plays bytes and then ends.
+// replayConn is a connection that returns fixed bytes and then EOF.
 type tape struct {
 	in  *bytes.Reader
 	out int
@@ -43,7 +43,7 @@ func quiet(t testing.TB) *Server {
 	return s
 }
 
-// FuzzConnection plays any bytes to a whole connection: frame reader, header, every decoder, every handler, every encoder.
+// FuzzConnection feeds arbitrary bytes through framing, decoding, the handlers and encoding.
 func FuzzConnection(f *testing.F) {
 	s := quiet(f)
 	f.Add([]byte("GET / HTTP/1.1\r\n\r\n"))
@@ -66,12 +66,12 @@ func FuzzConnection(f *testing.F) {
 	f.Fuzz(func(t *testing.T, data []byte) {
 		newConn(s, &tape{in: bytes.NewReader(data)}, Listener{Name: "PLAINTEXT"}).serve(context.Background())
 		if s.budget.Used() != 0 {
-			t.Fatalf("%d bytes of budget are not given back", s.budget.Used())
+			t.Fatalf("%d bytes of frame memory were not released", s.budget.Used())
 		}
 	})
 }
 
-// FuzzProduceCheck: whatever decodes passes the check that comes before, unless it is too large.
+// FuzzProduceCheck verifies that checkProduce accepts every decodable request within the limits.
 func FuzzProduceCheck(f *testing.F) {
 	for _, v := range []int16{0, 3, 9} {
 		f.Add(v, produceOne(v, 1, "t", 0, []byte("records")).AppendTo(nil))
@@ -84,17 +84,17 @@ func FuzzProduceCheck(f *testing.F) {
 		req.Version = version
 		if req.ReadFrom(body) == nil && len(body) < maxProduceParts {
 			if err := checkProduce(version, body); err != nil {
-				t.Fatalf("it decodes, but the check says %v", err)
+				t.Fatalf("checkProduce rejected a decodable request: %v", err)
 			}
 		}
 	})
 }
 
-// FuzzHandlers gives any body to a decoder, and what decodes to its handler; the answer must be readable.
+// FuzzHandlers passes every decodable body to its handler. The response must be decodable too.
 func FuzzHandlers(f *testing.F) {
 	s := quiet(f)
 	ctx, cancel := context.WithCancel(context.Background())
-	cancel() // nobody waits
+	cancel() // so that no handler blocks
 	for _, l := range goldenLines(f) {
 		if _, ok := s.apis[l.key]; ok && l.kind == "request" {
 			f.Add(l.key, l.version, append([]byte{0, 1, 'c'}, l.bytes...))

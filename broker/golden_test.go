@@ -15,8 +15,8 @@ import (
 	"github.com/barnabas-mq/barnabas/broker/internal/transport"
 )
 
-// kafkaNames gives the names that Kafka 1.1.1's schemas have for a kmsg field, where they are not the same but for case and
-// underscores. Fields of messages that those schemas lack are not set by them.
+// kafkaNames maps kmsg field names to those in Kafka 1.1.1's schemas, where they differ by more than
+// case and underscores.
 var kafkaNames = map[string][]string{
 	"Topic": {"topic", "topics"}, "Replicas": {"assignment"}, "CoordinatorKey": {"group_id"}, "ThrottleMillis": {"throttle_time_ms"}, "MaxWaitMillis": {"max_wait_time"},
 	"TransactionID": {"transactional_id"}, "TransactionalID": {"transactional_id"}, "TimeoutMillis": {"timeout"},
@@ -79,12 +79,12 @@ func (l *goldenLine) message() message {
 	return req.ResponseKind()
 }
 
-// TestBytesEqualKafkas: what Apache Kafka 1.1.1's own schemas write is read, every value into the field that it is meant for, and
-// written again to the same bytes.
+// Messages encoded by Apache Kafka 1.1.1 decode into the correct fields and re-encode to the same
+// bytes.
 func TestBytesEqualKafkas(t *testing.T) {
 	f := start(t, nil)
 	covered := map[int16]int{}
-	later := 0 // APIs that 1.1.1 has not
+	later := 0 // APIs added after 1.1.1
 	for _, a := range f.handlers.apis {
 		if a.key > 42 {
 			later++
@@ -114,7 +114,7 @@ func TestBytesEqualKafkas(t *testing.T) {
 		}
 		if l.kind == "request" && a.check != nil {
 			if err := a.check(l.version, l.bytes); err != nil {
-				t.Errorf("%s: its check says %v", what, err)
+				t.Errorf("%s: rejected before decoding: %v", what, err)
 			}
 		}
 	}
@@ -130,7 +130,8 @@ func fresh(l *goldenLine) message {
 	return m
 }
 
-// checkFields compares every value with what its field's name says it is. A value that is still its default was not in the bytes.
+// checkFields verifies that each field holds the value derived from its name: the name itself for
+// strings, and its CRC for numbers. Fields at their default are absent from this version.
 func checkFields(t *testing.T, what string, v, def reflect.Value) {
 	t.Helper()
 	for i := range v.NumField() {
@@ -226,7 +227,7 @@ func namesOf(field string) []string {
 	return append(kafkaNames[field], snake.String())
 }
 
-// A request that waits for its turn does not change when the buffer of its frame is used again.
+// A queued request is unaffected when its frame buffer is reused.
 func TestRequestsOutliveTheirFrames(t *testing.T) {
 	f := start(t, nil)
 	lines := goldenLines(t)

@@ -8,8 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// What a request would still have done is left undone once its client is gone: one that names thousands of new topics would flood the metadata
-// log, for nobody waits for one before the next.
+// A request stops proposing commands once its client disconnects. Proposals then return without
+// waiting, so a request for thousands of topics would flood the metadata log.
 func TestNothingMoreIsBegunForClientsThatAreGone(t *testing.T) {
 	const many = 500
 	var made []kmsg.CreateTopicsRequestTopic
@@ -43,7 +43,7 @@ func TestNothingMoreIsBegunForClientsThatAreGone(t *testing.T) {
 			waitFor(t, func() bool { f.meta.mu.Lock(); defer f.meta.mu.Unlock(); return f.meta.asked > before })
 			f.Stop()
 			if got := f.meta.asked - before; got > eachLimit {
-				t.Errorf("%d of %d changes were made after the client had gone", got, many)
+				t.Errorf("%d of %d commands were proposed after the disconnect", got, many)
 			}
 		})
 	}

@@ -14,17 +14,19 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool/reference"
 )
 
-// drama is a group's life over one broker, written down: every member has a connection, and ids are written as who has them.
+// scenario drives a classic group against one broker and records the responses in a transcript, for
+// comparison with Apache Kafka. Each member has its own connection, and generated member IDs are
+// recorded as the members' names. The scenarios of other protocols embed it.
 type drama struct {
 	t     testing.TB
 	addr  string
-	top   map[int16]int16 // newest version by key
+	top   map[int16]int16 // request version by API key
 	conns map[string]*client
 	ids   map[string]string // member id by name
 	lines []string
 }
 
-// reads checks that what was written down is the same as at a real Kafka 4.4.
+// assertMatches compares the transcript with the one recorded on Kafka 4.4.
 func (d *drama) reads(kafka *drama) {
 	d.t.Helper()
 	for i := range max(len(kafka.lines), len(d.lines)) {
@@ -108,7 +110,7 @@ func (d *drama) joined(name string, req *kmsg.JoinGroupRequest) {
 	d.note("%s join: generation %d, %s, leader %s, %d members, skip %v", name, resp.Generation, *resp.Protocol, d.mask(resp.LeaderID), len(resp.Members), resp.SkipAssignment)
 }
 
-// join joins, twice when it must; parks says that the answer comes later.
+// join completes a JoinGroup, retrying after MEMBER_ID_REQUIRED.
 func (d *drama) join(name string, protocols ...string) {
 	d.t.Helper()
 	req := d.enter(name, protocols...)
@@ -191,8 +193,9 @@ func (d *drama) leave(names ...string) {
 	d.note("%v leave: %v", names, codes)
 }
 
-// later does what 1.1.1 does in another way: there it is done and not written down. (In a generation without assignment 1.1.1 answers
-// 27 to every heartbeat and commit; a refused join has generation 0 there.)
+// unrecordedOn111 runs do, but omits it from the transcript for Kafka 1.1.1. Unlike later releases,
+// that one returns REBALANCE_IN_PROGRESS to heartbeats and commits until the assignment is synced,
+// and generation 0 for a rejected join.
 func (d *drama) later(do func()) {
 	n := len(d.lines)
 	if do(); d.top[11] < 5 {
@@ -222,7 +225,7 @@ func (d *drama) remove() {
 	d.note("delete: %d", deleteGroup(d.at("tool"), min(1, d.top[42]), "g"))
 }
 
-// play is the group's life. Kafka 1.1.1 has no static members and no deletion of offsets.
+// play runs the scenario. It skips static membership for Kafka 1.1.1.
 func (d *drama) play() {
 	d.heartbeat("x", 1)
 	d.commit("x", 1)
@@ -277,7 +280,8 @@ func (d *drama) play() {
 	d.remove()
 }
 
-// awaitRebalance returns when a member hears of a rebalance: then the join that was sent has arrived.
+// awaitRebalance heartbeats until REBALANCE_IN_PROGRESS, which shows that a pending join has
+// arrived.
 func (d *drama) awaitRebalance(name string, generation int32) {
 	d.t.Helper()
 	n := len(d.lines)
@@ -288,7 +292,7 @@ func (d *drama) awaitRebalance(name string, generation int32) {
 	})
 }
 
-// second lets another member in.
+// addSecondMember rebalances the group from one member to two.
 func (d *drama) second() {
 	b := d.enter("b", "range", "third")
 	d.awaitRebalance("a", 1)
@@ -311,7 +315,7 @@ func (d *drama) second() {
 	d.describe()
 	for _, req := range []*kmsg.JoinGroupRequest{d.joinRequest("y", "connect", 10_000, "range"), d.joinRequest("y", "consumer", 10_000, "none")} {
 		d.at("tool").send(req)
-		d.note("cannot agree: %d", d.at("tool").receive(req).(*kmsg.JoinGroupResponse).ErrorCode)
+		d.note("inconsistent protocol: %d", d.at("tool").receive(req).(*kmsg.JoinGroupResponse).ErrorCode)
 	}
 	d.remove()
 }
@@ -338,7 +342,7 @@ func (d *drama) statics() {
 	d.sync("b", 5, "b")
 }
 
-// The life of a group at a real Kafka and at ours reads the same.
+// The scenario produces the same transcript on Apache Kafka and on barnabas.
 func TestGroupsLikeKafka(t *testing.T) {
 	for name, ref := range map[string]struct {
 		start func(t *testing.T) string

@@ -18,7 +18,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// fakeGroups is a group coordinator whose proposals are applied at once; its clock stands still.
+// fakeGroups runs the real group coordinator with synchronous proposals and a frozen clock.
 type fakeGroups struct {
 	mu          sync.Mutex
 	coordinator *coordinator.Coordinator
@@ -77,7 +77,7 @@ func joinRequest(v int16, member string, instance *string) *kmsg.JoinGroupReques
 	return req
 }
 
-// joinAs joins, twice if it is asked to.
+// joinAs joins group "g", retrying after MEMBER_ID_REQUIRED.
 func joinAs(c *client, v int16, instance *string) *kmsg.JoinGroupResponse {
 	c.t.Helper()
 	resp := ask[*kmsg.JoinGroupResponse](c, joinRequest(v, "", instance))
@@ -87,7 +87,7 @@ func joinAs(c *client, v int16, instance *string) *kmsg.JoinGroupResponse {
 	return resp
 }
 
-// One member lives through a generation in every version of every request.
+// A member joins, syncs, heartbeats, commits and leaves, in every version of each request.
 func TestGroupsOfEveryVersion(t *testing.T) {
 	f := start(t, nil)
 	c := f.dial(t)
@@ -139,7 +139,7 @@ func checkMemberCommits(c *client, member string, generation int32) {
 	c.t.Helper()
 	for _, v := range versions(offsetCommitAPI.max) {
 		if v == 0 {
-			continue // names no member
+			continue // v0 has no member ID
 		}
 		for _, bad := range []struct {
 			member     string
@@ -165,7 +165,7 @@ func checkDescribed(c *client, member string) {
 			c.t.Fatalf("describe v%d: %+v", v, g)
 		}
 		if (nobody.ErrorCode == 69) != (v >= 6) || nobody.ErrorCode == 0 && nobody.State != "Dead" {
-			c.t.Fatalf("describe v%d of nobody: %+v", v, nobody)
+			c.t.Fatalf("describe v%d of an unknown group: %+v", v, nobody)
 		}
 	}
 	for _, v := range versions(listGroupsAPI.max) {
@@ -219,7 +219,7 @@ func TestDeletingGroupsAndOffsets(t *testing.T) {
 	}
 	ask[*kmsg.OffsetCommitResponse](c, commitRequest(8, joined.MemberID, joined.Generation))
 	if whole, part := deleteOffset(c, "g", "t"); whole != 0 || part != kerr.GroupSubscribedToTopic.Code {
-		t.Errorf("offset of a topic that is read: %d, %d", whole, part)
+		t.Errorf("offset of a subscribed topic: %d, %d", whole, part)
 	}
 	if whole, part := deleteOffset(c, "g", "missing"); whole != 0 || part != kerr.UnknownTopicOrPartition.Code {
 		t.Errorf("offset of a missing topic: %d, %d", whole, part)
@@ -250,12 +250,13 @@ func TestDeletingGroupsAndOffsets(t *testing.T) {
 			t.Errorf("second deletion v%d: %d", v, got)
 		}
 		if got := deleteGroup(c, v, "a\x00b"); got != kerr.InvalidGroupID.Code {
-			t.Errorf("deletion of a name that cannot be, v%d: %d", v, got)
+			t.Errorf("deletion of an invalid group ID, v%d: %d", v, got)
 		}
 	}
 }
 
-// A broker that is not the coordinator says so at once, in every version; a parked join ends with its connection.
+// A blocked JoinGroup is canceled on disconnect. After the coordinator moves, group requests get
+// NOT_COORDINATOR (16).
 func TestNotTheCoordinator(t *testing.T) {
 	f := start(t, nil)
 	c, parked := f.dial(t), f.dial(t)
@@ -311,7 +312,7 @@ func TestNotTheCoordinator(t *testing.T) {
 	}
 }
 
-// A member that subscribes between the decision and the deletion keeps its offsets: the deletion is decided again.
+// OffsetDelete is revalidated if a member subscribes between its check and its command.
 func TestOffsetDeleteRacesWithANewMember(t *testing.T) {
 	f := start(t, nil)
 	c := f.dial(t)
@@ -337,7 +338,7 @@ func TestOffsetDeleteRacesWithANewMember(t *testing.T) {
 	}
 }
 
-// Texts that are no UTF-8 are read as Kafka's brokers read them, and metadata is counted in Java's characters.
+// As in Kafka, invalid UTF-8 becomes U+FFFD, and offset metadata is measured in UTF-16 code units.
 func TestCommitWithInvalidUTF8(t *testing.T) {
 	f := start(t, nil)
 	c := f.dial(t)
@@ -362,13 +363,14 @@ func TestCommitWithInvalidUTF8(t *testing.T) {
 	for _, version := range []int16{2, 8} {
 		req := commitRequest(version, "m\xff", 3)
 		if got := ask[*kmsg.OffsetCommitResponse](c, req).Topics[0].Partitions[0].ErrorCode; got == kerr.RequestTimedOut.Code || got == 0 {
-			t.Errorf("a member that is no text, v%d: %d", version, got)
+			t.Errorf("member ID with invalid UTF-8, v%d: %d", version, got)
 		}
 	}
 }
 
-// A commit that fits no entry (1 MiB, as in Kafka's offsets topic) is refused for good: a client that is sent to look for the coordinator
-// would look for ever. Kafka's GroupMetadataManager says 28; 4.4 was asked, and says -1, which tells less.
+// A commit above the 1 MiB entry limit gets a permanent error, so that clients do not retry forever.
+// The code is that of Kafka's GroupMetadataManager; Kafka 4.4 returns the less specific
+// UNKNOWN_SERVER_ERROR.
 func TestCommitThatIsTooLarge(t *testing.T) {
 	if code := commitCode(nil, fmt.Errorf("encode: %w", state.ErrTooLarge)); code != kerr.InvalidCommitOffsetSize.Code {
 		t.Errorf("code %d", code)

@@ -14,7 +14,8 @@ func askTopic(c *client, name string, create bool) kmsg.MetadataResponseTopic {
 	return ask[*kmsg.MetadataResponse](c, req).Topics[0]
 }
 
-// TestOffsetsTopicIsMadeForItsReaders: whoever asks for it by name begins the export, and nobody but the cluster writes it.
+// A Metadata request for __consumer_offsets creates it. Clients cannot create it explicitly, produce
+// to it or add partitions.
 func TestOffsetsTopicIsMadeForItsReaders(t *testing.T) {
 	f := start(t, func(c *Config) { c.NoAutoCreate = true })
 	c := f.dial(t)
@@ -22,11 +23,11 @@ func TestOffsetsTopicIsMadeForItsReaders(t *testing.T) {
 		t.Fatalf("%+v", got)
 	}
 	if got := createTopic(c, 5, state.OffsetsTopic, 3, 1, nil); got.ErrorCode != 17 {
-		t.Errorf("made by a client: %+v", got)
+		t.Errorf("CreateTopics: %+v", got)
 	}
 	got := askTopic(c, state.OffsetsTopic, false)
 	if got.ErrorCode != 0 || !got.IsInternal || len(got.Partitions) != 50 {
-		t.Fatalf("asked for: code %d, internal %v, %d partitions", got.ErrorCode, got.IsInternal, len(got.Partitions))
+		t.Fatalf("Metadata: code %d, internal %v, %d partitions", got.ErrorCode, got.IsInternal, len(got.Partitions))
 	}
 	if got := askTopic(c, "t", false); got.IsInternal {
 		t.Error("t is internal")
@@ -58,7 +59,7 @@ func TestOffsetsTopicIsMadeForItsReaders(t *testing.T) {
 	}
 }
 
-// TestOffsetsTopicSwitchedOff: then it is not there, whatever may be created.
+// A disabled __consumer_offsets is not created, even with automatic topic creation.
 func TestOffsetsTopicSwitchedOff(t *testing.T) {
 	f := start(t, func(c *Config) { c.OffsetsTopic.Off = true })
 	c := f.dial(t)

@@ -22,8 +22,8 @@ import (
 // startKafka44 returns the address of a real Apache Kafka 4.4.
 var startKafka44 = func(t *testing.T) string { return reference.Kafka44(t).Addr }
 
-// TestAnswersLikeKafka44 sends the same requests to a real Apache Kafka 4.4 and to ours: the versions that 1.1.1 does not have. Answers
-// must be equal but for addresses, times, ids and the words of messages.
+// This test sends the request versions that Kafka 1.1.1 lacks to Apache Kafka 4.4 and to barnabas.
+// The responses must be equal except for addresses, times, IDs and error messages.
 func TestAnswersLikeKafka44(t *testing.T) {
 	conn, err := net.Dial("tcp", startKafka44(t))
 	if err != nil {
@@ -38,7 +38,7 @@ func TestAnswersLikeKafka44(t *testing.T) {
 		createTopic(c, 5, "keyed", 1, 1, map[string]string{"cleanup.policy": "compact"})
 		awaitTopics(c)
 		findOffsets(c)
-		waitFor(t, func() bool { // its leader is named before it leads
+		waitFor(t, func() bool { // Metadata names the leader before it serves requests
 			return ask[*kmsg.ListOffsetsResponse](c, offsetByTime(7, partition.TimestampLatest)).Topics[0].Partitions[0].ErrorCode == 0
 		})
 	}
@@ -69,13 +69,14 @@ func TestAnswersLikeKafka44(t *testing.T) {
 	}
 }
 
-// notServed44 are the requests of Kafka 4.4's clients and tools that have no answer here yet, by what they belong to.
+// notServed44 gives the reason for each Kafka 4.4 API that barnabas does not support.
 var notServed44 = map[int16]string{
-	80: "the cluster itself gives votes", 81: "the cluster itself gives votes",
-	83: "for brokers among themselves", 84: "for brokers among themselves", 85: "for brokers among themselves", 86: "for brokers among themselves", 87: "for brokers among themselves",
+	80: "voters are managed automatically", 81: "voters are managed automatically",
+	83: "inter-broker only", 84: "inter-broker only", 85: "inter-broker only", 86: "inter-broker only", 87: "inter-broker only",
 }
 
-// compareVersions: each API of Kafka 4.4 is served up to its newest version, or is on the list of what is not.
+// compareVersions checks that each Kafka 4.4 API is supported up to its latest version, or listed in
+// notServed44.
 func compareVersions(kafka, ours *client) {
 	req := kmsg.NewPtrApiVersionsRequest()
 	has := map[int16]int16{}
@@ -91,7 +92,8 @@ func compareVersions(kafka, ours *client) {
 	}
 }
 
-// findOffsets waits until the coordinators of groups and transactions are there: Kafka makes their topics first.
+// awaitCoordinators waits for the group and transaction coordinators, whose topics Kafka creates on
+// demand.
 func findOffsets(c *client) {
 	c.t.Helper()
 	waitFor(c.t, func() bool {
@@ -118,7 +120,7 @@ func offsetByTime(version int16, ts int64) *kmsg.ListOffsetsRequest {
 	return req
 }
 
-// cluster44 is the id of the reference's cluster; ours gets it too.
+// cluster44 is the cluster ID of both the reference Kafka and the test broker.
 const cluster44 = "AAAAAAAAAAAAAAAAAAAAAQ"
 
 func script44(t *testing.T) []step {
@@ -135,7 +137,7 @@ func script44(t *testing.T) []step {
 		add("produce to a missing topic", missing)
 	}
 	for v := int16(0); v <= 1; v++ {
-		add("a login where nobody logs in", handshake(v, "PLAIN"))
+		add("SASL handshake on a PLAINTEXT listener", handshake(v, "PLAIN"))
 	}
 	type set = kmsg.AlterUserSCRAMCredentialsRequestUpsertion
 	type gone = kmsg.AlterUserSCRAMCredentialsRequestDeletion
@@ -144,7 +146,7 @@ func script44(t *testing.T) []step {
 		for _, u := range users {
 			req.Users = append(req.Users, kmsg.DescribeUserSCRAMCredentialsRequestUser{Name: u})
 		}
-		add(fmt.Sprint("the passwords of ", users), req)
+		add(fmt.Sprint("SCRAM credentials of ", users), req)
 	}
 	good32 := set{Name: "ann", Mechanism: 1, Iterations: 4096, Salt: []byte("salt"), SaltedPassword: bytes.Repeat([]byte("p"), 32)}
 	other := func(change func(*set)) set { s := good32; change(&s); return s }
@@ -172,7 +174,7 @@ func script44(t *testing.T) []step {
 	good := record.Record{Timestamp: now, Key: []byte("k")}
 	for _, codec := range []record.Codec{record.None, record.LZ4} {
 		for i, records := range [][]record.Record{{good, noKey, good, noKey}, {good, good, future}, {noKey, good, future}, {noKey, noKey}} {
-			add(fmt.Sprintf("produce with refused records, %d packed by %v", i, codec), produceOne(8, -1, "keyed", 0, batchOf(t, codec, records...)))
+			add(fmt.Sprintf("produce with invalid records, case %d, codec %v", i, codec), produceOne(8, -1, "keyed", 0, batchOf(t, codec, records...)))
 		}
 	}
 	for v := int16(12); v <= 18; v++ {
@@ -229,7 +231,7 @@ func script44(t *testing.T) []step {
 	return out
 }
 
-// sortQuotas brings quotas into an order: Kafka has none.
+// sortQuotas sorts a response, since Kafka's order is unspecified.
 func sortQuotas(resp *kmsg.DescribeClientQuotasResponse) {
 	for _, e := range resp.Entries {
 		slices.SortFunc(e.Entity, func(a, b kmsg.DescribeClientQuotasResponseEntryEntity) int { return cmp.Compare(a.Type, b.Type) })
@@ -300,7 +302,7 @@ func scriptCluster44(add func(string, kmsg.Request, ...string)) {
 	for _, node := range []int32{-2, -1, 1, 2} {
 		for _, cluster := range []*string{nil, &wrong, &right} {
 			if node == -1 && cluster == nil || node == 1 && cluster == &right {
-				continue // answered with the keys of each
+				continue // succeeds, and the two brokers' API lists differ
 			}
 			req := kmsg.NewPtrApiVersionsRequest()
 			req.Version, req.ClientSoftwareName, req.ClientSoftwareVersion, req.NodeID, req.ClusterID = 5, "test", "1", node, cluster
@@ -313,7 +315,7 @@ func scriptCluster44(add func(string, kmsg.Request, ...string)) {
 			req.Version, req.Groups = v, []string{group}
 			differs := ""
 			if group == "" {
-				differs = "no group of ours has an empty name"
+				differs = "barnabas rejects an empty group ID"
 			}
 			add("delete group "+group, req, differs)
 		}
@@ -353,7 +355,7 @@ func scriptFeatures44(add func(string, kmsg.Request, ...string)) {
 				u.UpgradeType = 0
 			}
 			req.FeatureUpdates = append(req.FeatureUpdates, u)
-			add(fmt.Sprintf("%s to %d in way %d", u.Feature, u.MaxVersionLevel, u.UpgradeType), req)
+			add(fmt.Sprintf("%s to %d with upgrade type %d", u.Feature, u.MaxVersionLevel, u.UpgradeType), req)
 		}
 	}
 }

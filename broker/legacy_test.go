@@ -12,7 +12,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// Gates of a group's ZooKeeper consumers are the group's configuration, before it has members too.
+// A group can be configured before it has members. That includes disabling gates, the rebalance
+// safeguards for ZooKeeper-based consumers.
 func TestGroupConfigs(t *testing.T) {
 	f := start(t, nil)
 	c := f.dial(t)
@@ -29,7 +30,7 @@ func TestGroupConfigs(t *testing.T) {
 		name, value string
 		want        int16
 	}{
-		{state.GroupHeartbeat, "46000", kerr.InvalidConfig.Code}, // above the broker's session
+		{state.GroupHeartbeat, "46000", kerr.InvalidConfig.Code}, // exceeds the default session timeout
 		{state.GroupSession, "0", kerr.InvalidConfig.Code},
 		{state.GroupSession, "60000", 0},
 		{state.GroupHeartbeat, "46000", 0},
@@ -103,7 +104,8 @@ func TestPausedFetchIsOnlyDelayed(t *testing.T) {
 	}
 }
 
-// member is the only one of a group of znode consumers, from some host: what publishes a generation, and has it claim t/0.
+// addZooKeeperConsumer registers a group's only consumer. The returned functions publish a
+// generation and claim partition 0 of topic "t".
 func (f *fixture) member(t *testing.T, group, host string) (publish func(generation int32, others ...*statepb.Placeholder), claim func()) {
 	t.Helper()
 	ses := f.meta.must(t, &statepb.Command{Body: &statepb.Command_CreateSession{CreateSession: &statepb.CreateSession{TimeoutMs: 6000, Password: make([]byte, 16), Host: host}}})

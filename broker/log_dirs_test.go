@@ -56,7 +56,7 @@ func TestDeleteRecordsAndLogDirsOverEveryVersion(t *testing.T) {
 			t.Errorf("%d bytes are left", after)
 		}
 		if got := del(v, 5, -1); got.ErrorCode != 3 {
-			t.Errorf("v%d of no partition: %+v", v, got)
+			t.Errorf("v%d, unknown partition: %+v", v, got)
 		}
 	}
 	for v := range describeLogDirsAPI.max + 1 {
@@ -75,7 +75,7 @@ func TestDeleteRecordsAndLogDirsOverEveryVersion(t *testing.T) {
 	waitFor(t, func() bool { return del(2, 0, -1).ErrorCode == 44 }) // a compacted topic keeps its records
 }
 
-// Each directory has its replicas; a lost one has none, and an error.
+// DescribeLogDirs lists replicas by directory, and KAFKA_STORAGE_ERROR for a failed directory.
 func TestLogDirsOfSeveralDisks(t *testing.T) {
 	f := start(t, nil)
 	f.parts.disks = []partition.DiskInfo{{Dir: "/a", Total: 9, Usable: 5}, {Dir: "/b", Total: -1, Usable: -1, Lost: partition.ErrStorage}, {Dir: "/c"}}

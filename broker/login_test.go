@@ -25,7 +25,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// closed opens a second listener, where clients log in.
+// listenSASL opens a SASL listener, which later calls of dial connect to.
 func (f *fixture) closed(t *testing.T) {
 	t.Helper()
 	f.closedBy(t, &SASL{Mechanisms: []string{"PLAIN", "SCRAM-SHA-256"}, Passwords: map[string]string{"ann": "secret"}})
@@ -53,7 +53,7 @@ func authenticate(token string) *kmsg.SASLAuthenticateRequest {
 	return req
 }
 
-// ended waits until the broker has closed the connection, and nothing more is said.
+// expectEOF checks that the broker closes the connection without sending more data.
 func ended(t *testing.T, c *client) {
 	t.Helper()
 	if n, err := io.Copy(io.Discard, c.in); n > 0 || err != nil && !strings.Contains(err.Error(), "reset") {
@@ -61,7 +61,7 @@ func ended(t *testing.T, c *client) {
 	}
 }
 
-// Before a client has logged in, no request of any other API is read: the connection ends, and the log says what is missing.
+// Before authentication, any request other than ApiVersions and the SASL APIs closes the connection.
 func TestNothingBeforeTheLogin(t *testing.T) {
 	f := start(t, nil)
 	f.closed(t)
@@ -71,7 +71,7 @@ func TestNothingBeforeTheLogin(t *testing.T) {
 		}
 		for _, agreed := range []bool{false, true} {
 			c := f.dial(t)
-			if agreed { // half a login is none
+			if agreed { // a handshake alone does not authenticate
 				if got := ask[*kmsg.SASLHandshakeResponse](c, handshake(1, "SCRAM-SHA-256")); got.ErrorCode != 0 {
 					t.Fatal(got.ErrorCode)
 				}
@@ -86,7 +86,7 @@ func TestNothingBeforeTheLogin(t *testing.T) {
 	}
 }
 
-// Who begins a login again and again, and ends none, has the broker compute for nothing.
+// Unfinished SCRAM exchanges are limited per connection, since each may cost a password hash.
 func TestLoginsThatAreOnlyBegun(t *testing.T) {
 	f := start(t, nil)
 	f.closed(t)
@@ -110,8 +110,7 @@ func scramUser(t *testing.T, name string) *statepb.Command {
 	return cmd
 }
 
-// Each way to fail has Kafka's error, and the connection ends. After a success it serves.
-// asking counts what its connections are said to have asked.
+// slotListener counts calls of Asked, with which the broker protects a connection from eviction.
 type asking struct {
 	net.Listener
 	asked atomic.Int32
@@ -129,7 +128,7 @@ func (l *asking) Accept() (net.Conn, error) {
 	return askingConn{nc, l}, err
 }
 
-// Who has not logged in has asked nothing, however much it says: it gives its place to others.
+// A connection stays evictable until it authenticates, however many requests it sends.
 func TestStrangersKeepNoPlace(t *testing.T) {
 	f := start(t, nil)
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -147,12 +146,12 @@ func TestStrangersKeepNoPlace(t *testing.T) {
 		ask[*kmsg.SASLHandshakeResponse](c, handshake(1, "PLAIN"))
 	}
 	if n := places.asked.Load(); n != 0 {
-		t.Errorf("a stranger has asked %d times", n)
+		t.Errorf("an unauthenticated client reserved its slot %d times", n)
 	}
 	logIn(c, "PLAIN", "\x00ann\x00secret")
 	ask[*kmsg.ApiVersionsResponse](c, kmsg.NewPtrApiVersionsRequest())
 	if places.asked.Load() == 0 {
-		t.Error("who has logged in keeps no place")
+		t.Error("an authenticated client did not reserve its slot")
 	}
 }
 
@@ -160,7 +159,7 @@ func TestLogin(t *testing.T) {
 	f := start(t, nil)
 	open := f.dial(t)
 	if got := ask[*kmsg.SASLHandshakeResponse](open, handshake(1, "PLAIN")); got.ErrorCode != kerr.IllegalSaslState.Code {
-		t.Errorf("where nobody logs in: %d", got.ErrorCode)
+		t.Errorf("handshake on a PLAINTEXT listener: %d", got.ErrorCode)
 	}
 	f.closed(t)
 	c := f.dial(t)
@@ -185,7 +184,7 @@ func TestLogin(t *testing.T) {
 	if got := ask[*kmsg.MetadataResponse](c, kmsg.NewPtrMetadataRequest()); len(got.Brokers) != 1 {
 		t.Errorf("%+v", got)
 	}
-	// As clients before Kafka 1.0 do it: no request is around the token.
+	// Clients before Kafka 1.0 send the token without SaslAuthenticate framing.
 	for token, good := range map[string]bool{"\x00ann\x00secret": true, "\x00ann\x00wrong": false} {
 		c := f.dial(t)
 		ask[*kmsg.SASLHandshakeResponse](c, handshake(0, "PLAIN"))
@@ -204,7 +203,7 @@ func TestLogin(t *testing.T) {
 	}
 }
 
-// logIn logs in by a mechanism with one token, and returns what it is told.
+// saslExchange sends a handshake and one token, and returns the response to the token.
 func logIn(c *client, mechanism, token string) *kmsg.SASLAuthenticateResponse {
 	c.t.Helper()
 	if got := ask[*kmsg.SASLHandshakeResponse](c, handshake(1, mechanism)); got.ErrorCode != 0 {
@@ -213,7 +212,8 @@ func logIn(c *client, mechanism, token string) *kmsg.SASLAuthenticateResponse {
 	return ask[*kmsg.SASLAuthenticateResponse](c, authenticate(token))
 }
 
-// A login that does not last is renewed on its connection: by the same mechanism, for the same user, with nothing in between.
+// Re-authentication (KIP-368) must keep the mechanism and the user, and no other request may
+// interrupt it.
 func TestLoginIsRenewed(t *testing.T) {
 	const ann, bob = "\x00ann\x00secret", "\x00bob\x00secret"
 	f := start(t, nil)
@@ -245,7 +245,7 @@ func TestLoginIsRenewed(t *testing.T) {
 	ended(t, c)
 }
 
-// Who does not log in again in time is cut off when it sends something else. It may still log in then.
+// An expired session may still re-authenticate, but any other request closes the connection.
 func TestLoginExpires(t *testing.T) {
 	f := start(t, nil)
 	f.closedBy(t, &SASL{Mechanisms: []string{"PLAIN"}, Passwords: map[string]string{"ann": "secret"}, Lifetimes: map[string]time.Duration{"PLAIN": 1}})
@@ -262,7 +262,7 @@ func TestLoginExpires(t *testing.T) {
 	}
 }
 
-// Who guesses passwords waits after each of them, and nobody else does.
+// Only failed authentications are delayed.
 func TestRefusedLoginsWait(t *testing.T) {
 	const delay = 300 * time.Millisecond
 	f := start(t, func(c *Config) { c.RefusalDelay = delay })
@@ -278,18 +278,18 @@ func TestRefusedLoginsWait(t *testing.T) {
 		} else {
 			c.send(authenticate(token))
 		}
-		_, _ = c.in.ReadByte() // the answer, or the end
+		_, _ = c.in.ReadByte() // the response or EOF
 		return time.Since(begun)
 	}
 	for version := range int16(2) {
 		if wrong := took(version, "guess"); wrong < delay {
 			t.Errorf("version %d: a wrong password is refused after %s", version, wrong)
 		}
-		waitFor(t, func() bool { return took(version, "secret") < delay }) // a busy machine may need several
+		waitFor(t, func() bool { return took(version, "secret") < delay }) // retried, in case the machine is busy
 	}
 }
 
-// Fetches that were sent ahead would otherwise go on reading, one after the other, for minutes.
+// Pipelined fetches are not served after the SASL session expires.
 func TestFetchesEndWithTheLogin(t *testing.T) {
 	share := kmsg.NewPtrShareFetchRequest()
 	share.Version = 2
@@ -326,7 +326,7 @@ func testFetchesEndWithTheLogin(t *testing.T, next kmsg.Request) {
 	}
 }
 
-// A login that lasts cannot be followed by another, as in Kafka. The connection goes on.
+// As in Kafka, a session without an expiry cannot re-authenticate. The connection stays usable.
 func TestLoginThatLasts(t *testing.T) {
 	f := start(t, nil)
 	f.closed(t)
@@ -345,7 +345,8 @@ func TestLoginThatLasts(t *testing.T) {
 	}
 }
 
-// The log has a wrong password before its client is answered, who may not wait for that. It names the user, if there is one.
+// A wrong password is logged before the failure delay, which the client may not wait for. The log
+// names the user only if it exists.
 func TestRefusedLoginsAreLoggedAtOnce(t *testing.T) {
 	for _, version := range []int16{0, 1} {
 		for user, named := range map[string]bool{"ann": true, "s3cret": false} {
@@ -369,7 +370,7 @@ func TestRefusedLoginsAreLoggedAtOnce(t *testing.T) {
 	}
 }
 
-// piped is a client of a listener with logins, for tests whose time is not real. Ann's login lasts an hour.
+// dialPipe returns an in-memory SASL connection for synctest. Its sessions last an hour.
 func (f *fixture) piped(t *testing.T) *client {
 	mine, theirs := net.Pipe()
 	f.admit(theirs, Listener{Name: "SASL_PLAINTEXT", SASL: &SASL{Mechanisms: []string{"PLAIN"}, Passwords: map[string]string{"ann": "secret"},
@@ -377,7 +378,7 @@ func (f *fixture) piped(t *testing.T) *client {
 	return &client{t: t, c: mine, in: bufio.NewReader(mine)}
 }
 
-// withoutPort runs a test with a broker whose time is not real. It has the topic t.
+// withFakeTime runs a subtest under synctest, with a broker that has topic "t" and no listener.
 func withoutPort(t *testing.T, name string, test func(*testing.T, *fixture)) {
 	t.Run(name, func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
@@ -390,7 +391,8 @@ func withoutPort(t *testing.T, name string, test func(*testing.T, *fixture)) {
 	})
 }
 
-// Who does not end his login in time is cut off, whatever he says meanwhile.
+// A client that does not finish authenticating within LoginTimeout is disconnected, even if it keeps
+// sending requests.
 func TestLoginsHaveToEnd(t *testing.T) {
 	for name, c := range map[string]struct {
 		again bool
@@ -403,7 +405,7 @@ func TestLoginsHaveToEnd(t *testing.T) {
 			cl := f.piped(t)
 			if c.again {
 				logIn(cl, "PLAIN", "\x00ann\x00secret")
-				time.Sleep(50 * time.Second) // the time for the first login ends during the second
+				time.Sleep(50 * time.Second) // the first authentication's timer fires during the second
 			}
 			for i := range 3 {
 				if i == 0 || name != "again" {
@@ -411,7 +413,7 @@ func TestLoginsHaveToEnd(t *testing.T) {
 				}
 				synctest.Wait()
 				if f.Connections() != 1 {
-					t.Fatal("it is cut off too soon")
+					t.Fatal("disconnected before the timeout")
 				}
 				time.Sleep(25 * time.Second)
 			}
@@ -420,7 +422,7 @@ func TestLoginsHaveToEnd(t *testing.T) {
 			}
 		})
 	}
-	withoutPort(t, "the time begins when the client is answered", func(t *testing.T, f *fixture) {
+	withoutPort(t, "the timeout starts with the handshake response", func(t *testing.T, f *fixture) {
 		c, fetch := f.piped(t), fetchOne(7, "t", 0, 50_000, 1)
 		logIn(c, "PLAIN", "\x00ann\x00secret")
 		before := []kmsg.Request{fetch, fetch, handshake(1, "PLAIN")}
@@ -437,7 +439,7 @@ func TestLoginsHaveToEnd(t *testing.T) {
 	})
 }
 
-// A fetch waits no longer than its client's login lasts, and what was sent behind it is not carried out then.
+// A long poll ends when the SASL session expires, and requests pipelined behind it are dropped.
 func TestWaitsEndWithTheLogin(t *testing.T) {
 	group := "g"
 	for name, req := range map[string]kmsg.Request{
@@ -457,17 +459,18 @@ func TestWaitsEndWithTheLogin(t *testing.T) {
 			c.send(kmsg.NewPtrMetadataRequest())
 			c.receive(req)
 			if took := time.Since(begun); took != time.Hour {
-				t.Errorf("it is answered %s after the login", took)
+				t.Errorf("the response arrived %s after authentication, want 1h", took)
 			}
 			c.closed()
 		})
 	}
 }
 
-// A member that waits for others cannot log in again meanwhile. An error would fail its rebalance.
+// A JoinGroup succeeds even if the SASL session expires while it waits, because a blocked member
+// cannot re-authenticate.
 func TestRebalancesOutlastTheLogin(t *testing.T) {
 	withoutPort(t, "join", func(t *testing.T, f *fixture) {
-		other, err := f.meta.Ask(t.Context(), "other", acl.Client{Host: "h"}, joinRequest(3, "", nil)) // for whom a new member waits
+		other, err := f.meta.Ask(t.Context(), "other", acl.Client{Host: "h"}, joinRequest(3, "", nil)) // the next join blocks on this member
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -485,12 +488,12 @@ func TestRebalancesOutlastTheLogin(t *testing.T) {
 		}
 		logIn(c, "PLAIN", "\x00ann\x00secret")
 		if synced := ask[*kmsg.SyncGroupResponse](c, &kmsg.SyncGroupRequest{Group: "g", MemberID: joined.MemberID, Generation: joined.Generation}); synced.ErrorCode != 0 {
-			t.Errorf("after the next login: error %d", synced.ErrorCode)
+			t.Errorf("after re-authentication: error %d", synced.ErrorCode)
 		}
 	})
 }
 
-// A stranger is told the same for a user as for a name that is nobody's.
+// SCRAM responses do not reveal whether a user exists.
 func TestSCRAMTellsNobodyWhoIsAUser(t *testing.T) {
 	begin := func(f *fixture, name string) (c *client, nonce, salt, iterations string) {
 		t.Helper()
@@ -510,7 +513,7 @@ func TestSCRAMTellsNobodyWhoIsAUser(t *testing.T) {
 			Entries: []*statepb.ConfigEntry{{Name: "SCRAM-SHA-256", Value: auth.Format(auth.NewCredentials(sha256.New, []byte("secret"), []byte(salt), 5000))}}}}})
 		return f
 	}
-	for salt, form := range map[string]string{ // ours, Java's, and that of others
+	for salt, form := range map[string]string{ // salt formats of barnabas, Java and other tools
 		"MFRGGZDFMZTWQ2LKNNWG23TPOA": `^[A-Z2-7]{26}$`, "1k3f0a9zq8w7e6r5t4y3u2i1o0": `^1?[0-9a-z]{24,25}$`, strings.Repeat("\xfe", 40): `^[0-9a-f]{80}$`,
 	} {
 		f := node("ours", salt)
@@ -520,7 +523,7 @@ func TestSCRAMTellsNobodyWhoIsAUser(t *testing.T) {
 			shown = hex.EncodeToString([]byte(bob))
 		}
 		if !regexp.MustCompile(form).MatchString(shown) || iterations != "i=5000" {
-			t.Errorf("a user has the salt %q, and who is none %q with %s", salt, bob, iterations)
+			t.Errorf("the real salt is %q, but the decoy is %q with %s", salt, bob, iterations)
 		}
 		_, _, elsewhere, _ := begin(node("ours", salt), "bob")
 		_, _, guessed, _ := begin(node("guessed", salt), "bob")
@@ -543,18 +546,19 @@ func TestSCRAMTellsNobodyWhoIsAUser(t *testing.T) {
 		}
 	}
 	if len(told) != 1 {
-		t.Errorf("they are told %v", told)
+		t.Errorf("the error messages differ: %v", told)
 	}
 }
 
-// Records that were appended are acknowledged before an expired login ends their connection. Else a producer that is not idempotent sends them again.
+// Appended records are acknowledged before session expiry closes the connection. Otherwise a
+// non-idempotent producer would duplicate them.
 func TestAppendedRecordsAreAnsweredAfterTheLogin(t *testing.T) {
 	produce := func(t *testing.T) kmsg.Request {
 		req := produceOne(7, -1, "t", 0, batch(t, "x"))
 		req.TimeoutMillis = math.MaxInt32
 		return req
 	}
-	// Two batches wait for their followers when the login ends. Then the client sends more.
+	// The session expires while two batches await replication. The client then sends late.
 	begin := func(t *testing.T, f *fixture, late kmsg.Request) (c *client, followers chan struct{}) {
 		followers = make(chan struct{})
 		f.parts.hold = followers
@@ -578,11 +582,11 @@ func TestAppendedRecordsAreAnsweredAfterTheLogin(t *testing.T) {
 				}
 			}
 			if synctest.Wait(); f.Connections() != 1 {
-				t.Error("the end comes with the answers, and kafka-python drops them then")
+				t.Error("the connection closed together with the responses, which makes kafka-python drop them")
 			}
 			c.closed()
 			if l, _ := f.parts.log("t", 0); l.end != 2 {
-				t.Errorf("%d records are there", l.end)
+				t.Errorf("the log has %d records, want 2", l.end)
 			}
 		})
 	}
@@ -590,7 +594,7 @@ func TestAppendedRecordsAreAnsweredAfterTheLogin(t *testing.T) {
 		withoutPort(t, name, func(t *testing.T, f *fixture) {
 			f.parts.hold = make(chan struct{})
 			c, between := f.piped(t), kmsg.NewPtrMetadataRequest()
-			c.send(&kmsg.ApiVersionsRequest{Version: 99}) // as clients begin that are newer than the broker
+			c.send(&kmsg.ApiVersionsRequest{Version: 99}) // the first request of a client newer than the broker
 			c.receive(&kmsg.ApiVersionsRequest{})
 			logIn(c, "PLAIN", "\x00ann\x00secret")
 			time.Sleep(time.Hour - time.Second)
@@ -610,15 +614,15 @@ func TestAppendedRecordsAreAnsweredAfterTheLogin(t *testing.T) {
 			}
 			synctest.Wait()
 			if l, _ := f.parts.log("t", 0); l.end != answered {
-				t.Errorf("%d records are there, and %d were acknowledged", l.end, answered)
+				t.Errorf("%d records were appended, but %d acknowledged", l.end, answered)
 			}
 		})
 	}
-	withoutPort(t, "not for ever", func(t *testing.T, f *fixture) {
+	withoutPort(t, "the wait is bounded", func(t *testing.T, f *fixture) {
 		begin(t, f, produce(t))
 		time.Sleep(time.Minute)
 		if synctest.Wait(); f.Connections() != 0 {
-			t.Error("the connection stays")
+			t.Error("the connection is still open")
 		}
 	})
 }

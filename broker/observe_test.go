@@ -17,13 +17,13 @@ func TestSlowRequests(t *testing.T) {
 		api                kmsg.Key
 		arrived, took, own time.Duration
 		spent              spent
-		want               string // "": no line
+		want               string // suffix of the log line; empty if none is expected
 	}{
 		{"quick", kmsg.Produce, 0, s, s, spent{disk: s}, ""},
-		{"acks came while it stood in line", kmsg.Produce, 0, 6 * s, 0, spent{disk: 2 * s, followers: 3 * s}, "took=6s queue=1s disk=2s followers=3s other=0s"},
+		{"replicated while queued", kmsg.Produce, 0, 6 * s, 0, spent{disk: 2 * s, followers: 3 * s}, "took=6s queue=1s disk=2s followers=3s other=0s"},
 		{"the metadata log", kmsg.CreateTopics, 10 * s, 4 * s, 3 * s, spent{}, "took=4s queue=1s disk=0s followers=0s other=3s"},
 		{"a long poll", kmsg.Fetch, 20 * s, 9 * s, 9 * s, spent{parked: 9 * s}, ""},
-		{"behind that", kmsg.Metadata, 21 * s, 8 * s, 0, spent{}, ""},
+		{"queued behind a long poll", kmsg.Metadata, 21 * s, 8 * s, 0, spent{}, ""},
 		{"a long poll and a slow disk", kmsg.Fetch, 30 * s, 9 * s, 9 * s, spent{parked: 6 * s, disk: 3 * s}, "took=3s queue=0s disk=3s followers=0s other=0s"},
 		{"a rebalance", kmsg.JoinGroup, 40 * s, 9 * s, 9 * s, spent{}, ""},
 	} {

@@ -9,7 +9,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// A name with its password counts where one listener at least would take both.
+// A password is accepted if any listener has an enabled mechanism that would accept it.
 func TestRightPassword(t *testing.T) {
 	cmd, err := NewUser("al,ice", "wönder")
 	if err != nil {

@@ -15,7 +15,8 @@ func fakeQuorum(context.Context) Quorum {
 	}}
 }
 
-// TestDescribeQuorum: who votes, who follows, and who of them is there. Only the metadata log has a quorum.
+// DescribeQuorum reports the voters and observers with their progress, for the metadata partition
+// only.
 func TestDescribeQuorum(t *testing.T) {
 	f := start(t, nil)
 	req := &kmsg.DescribeQuorumRequest{Version: 2, Topics: []kmsg.DescribeQuorumRequestTopic{
@@ -33,10 +34,10 @@ func TestDescribeQuorum(t *testing.T) {
 		t.Errorf("a voter: %+v", one)
 	}
 	if two.ReplicaID != 2 || two.LogEndOffset != -1 || two.LastFetchTimestamp != -1 || two.LastCaughtUpTimestamp != -1 {
-		t.Errorf("a voter that does not answer: %+v", two)
+		t.Errorf("unreachable voter: %+v", two)
 	}
 	if three.ReplicaID != -1 || three.LastFetchTimestamp <= 0 || three.LastCaughtUpTimestamp != -1 {
-		t.Errorf("a follower that is behind: %+v", three)
+		t.Errorf("lagging observer: %+v", three)
 	}
 	if other.ErrorCode != kerr.UnknownTopicOrPartition.Code {
 		t.Errorf("another partition: %+v", other)

@@ -22,15 +22,16 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// step is one request that both brokers get. differs says why the answers may differ; such a step is only sent.
+// step is a request sent to both Kafka and barnabas. If differs is set, the responses must differ
+// for that reason.
 type step struct {
 	name    string
 	req     kmsg.Request
 	differs string
 }
 
-// TestAnswersLikeKafka111 sends the same requests to a real Apache Kafka 1.1.1 and to ours: every version that both have, and what
-// clients get wrong. Answers must be equal but for addresses, times and the words of messages.
+// This test sends valid and invalid requests, in every common version, to Apache Kafka 1.1.1 and to
+// barnabas. The responses must be equal except for addresses, times and error messages.
 func TestAnswersLikeKafka111(t *testing.T) {
 	zk := reference.ZooKeeper(t)
 	real := reference.Kafka(t, testtool.Kafka111, zk.Addr, "broker.id=1", "auto.create.topics.enable=false", "num.partitions=2",
@@ -65,8 +66,8 @@ func TestAnswersLikeKafka111(t *testing.T) {
 	}
 }
 
-// A batch whose base offset is not 0 is refused with the code that Kafka 4.4 gives, whatever becomes of the topic's records. Clients that do not know
-// the code get that of 1.1.1 (TestAnswersLikeKafka111).
+// A batch with a nonzero base offset gets Kafka 4.4's error code, under every cleanup policy.
+// TestResponsesLikeKafka111 covers the older request versions.
 func TestOtherBaseOffsetsLikeKafka44(t *testing.T) {
 	conn, err := net.Dial("tcp", reference.Kafka44(t).Addr)
 	if err != nil {
@@ -160,7 +161,8 @@ func awaitTopics(c *client) {
 	})
 }
 
-// normal is an answer as one line per field, without what may differ; lists of partitions in order.
+// normalize flattens a response to one line per field. It sorts partitions and omits the values that
+// may differ between brokers.
 func normal(resp kmsg.Response) []string {
 	var out []string
 	flatten(reflect.ValueOf(resp), strings.TrimPrefix(reflect.TypeOf(resp).String(), "*kmsg."), &out)
@@ -180,7 +182,7 @@ func flatten(v reflect.Value, path string, out *[]string) {
 			*out = append(*out, fmt.Sprintf("%s = %x", path, v.Bytes()))
 			return
 		}
-		if v.Type().Elem().Kind() == reflect.Struct { // 1.1.1 lists as its hash maps do
+		if v.Type().Elem().Kind() == reflect.Struct { // 1.1.1 returns lists in hash order
 			_, partitions := v.Type().Elem().FieldByName("Partition")
 			names := strings.HasSuffix(path, ".Configs")
 			sort.SliceStable(v.Interface(), func(i, j int) bool {
@@ -265,9 +267,9 @@ func scriptTopics(add func(string, kmsg.Request, ...string)) {
 		add("create unknown config", createRequest(v, topicOf("bad5", 1, 1, "no.such", "1")))
 		add("create assigned", createRequest(v, assigned(fmt.Sprintf("assigned%d", v), -1, -1, map[int32][]int32{0: {1}, 1: {1}})))
 		add("create assigned and counted", createRequest(v, assigned("bad6", 1, 1, map[int32][]int32{0: {1}})))
-		add("create assigned with a hole", createRequest(v, assigned("bad7", -1, -1, map[int32][]int32{0: {1}, 2: {1}})), "1.1.1 makes a topic with a hole on the first time")
+		add("create assigned with a hole", createRequest(v, assigned("bad7", -1, -1, map[int32][]int32{0: {1}, 2: {1}})), "1.1.1 accepts non-consecutive partition numbers")
 		add("create assigned twice", createRequest(v, assigned("bad8", -1, -1, map[int32][]int32{0: {1, 1}})))
-		// A replica that does not exist, or none, breaks the controller of 1.1.1: not asked.
+		// Unknown brokers and empty replica lists are not tested: they break the 1.1.1 controller.
 		if v > 0 {
 			only := createRequest(v, topicOf("bad11", 1, 1))
 			only.ValidateOnly = true
@@ -287,7 +289,7 @@ func scriptTopics(add func(string, kmsg.Request, ...string)) {
 		if v > 0 {
 			req := kmsg.NewPtrMetadataRequest()
 			req.Version, req.Topics = v, []kmsg.MetadataRequestTopic{}
-			add("metadata of nothing", req)
+			add("metadata without topics", req)
 		}
 	}
 	for v := int16(0); v <= 1; v++ {
@@ -310,8 +312,8 @@ func scriptTopics(add func(string, kmsg.Request, ...string)) {
 	add("grow", grow("made1", 3))
 	add("grow a missing topic", grow("missing", 3))
 	add("grow to fewer", grow("made1", 1))
-	add("grow to as many", grow("made1", 3))
-	add("grow to nothing", grow("made1", 0))
+	add("grow to the same count", grow("made1", 3))
+	add("grow to zero", grow("made1", 0))
 	both := grow("made1", 5)
 	both.Topics[0].Assignment = []kmsg.CreatePartitionsRequestTopicAssignment{{Replicas: []int32{1}}}
 	add("grow with too few assignments", both)
@@ -366,7 +368,7 @@ func scriptRecords(t *testing.T, add func(string, kmsg.Request, ...string)) {
 		if v >= 3 {
 			add("produce wrong CRC", produceOne(v, -1, "made0", 0, wrongCRC))
 			add("produce from offset 5", produceOne(v, -1, "made0", 0, bytes.Clone(behind)))
-			add("produce too much", produceOne(v, -1, "made0", 0, large))
+			add("produce an oversized batch", produceOne(v, -1, "made0", 0, large))
 		}
 	}
 	for v := int16(0); v <= 6; v++ {

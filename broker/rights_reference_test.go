@@ -22,7 +22,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool/reference"
 )
 
-// dialFrom connects from an address of this machine: lists tell clients apart by it.
+// dialFrom connects from the given loopback address, so that ACLs can distinguish clients by host.
 func dialFrom(t *testing.T, host, addr string) *client {
 	t.Helper()
 	d := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(host)}}
@@ -34,13 +34,13 @@ func dialFrom(t *testing.T, host, addr string) *client {
 	return &client{t: t, c: c, in: bufio.NewReader(c)}
 }
 
-// administered is a broker whose lists are changed by requests from 127.0.0.1, and bind clients from 127.0.0.2.
+// aclBroker is a broker whose ACLs are managed from 127.0.0.1 and tested from clientHost.
 type administered struct {
 	addr  string
 	admin *client
 }
 
-// guest is where the clients come from that the lists are for, stranger where none does.
+// The clients under test connect from clientHost. unusedHost occurs only in ACLs.
 const guest, stranger = "127.0.0.2", "10.0.0.1"
 
 type listed struct {
@@ -55,7 +55,7 @@ func allowed(host string, needs ...permission) (out []listed) {
 	return out
 }
 
-// set has the lists say just this of all but the administrator, and waits until the broker knows.
+// set replaces all ACLs except the administrator's, and waits until the broker has applied them.
 func (b *administered) set(t *testing.T, all []listed) {
 	t.Helper()
 	remove := kmsg.NewPtrDeleteACLsRequest()
@@ -106,7 +106,7 @@ func (b *administered) add(t *testing.T, all []listed) {
 	}
 }
 
-// TestRightsAreKafkas asks Apache Kafka 4.4 and this broker the same, with the same lists.
+// With the same ACLs, Apache Kafka 4.4 and barnabas make the same authorization decisions.
 func TestRightsAreKafkas(t *testing.T) {
 	f := start(t, func(c *Config) { c.Authorizer = authorizer.New(acl.Policy{Open: true}, slog.New(slog.DiscardHandler)) })
 	f.raiseLevel(t)
@@ -114,9 +114,9 @@ func TestRightsAreKafkas(t *testing.T) {
 	both := []*administered{{addr: real.Addr}, {addr: f.addr}}
 	for _, b := range both {
 		b.admin = dialFrom(t, "127.0.0.1", b.addr)
-		b.add(t, allowed("127.0.0.1", onCluster(acl.All))) // first what keeps the broker itself alive
+		b.add(t, allowed("127.0.0.1", onCluster(acl.All))) // first, because Kafka's internal requests need it
 		b.add(t, allowed("127.0.0.1", permission{acl.All, acl.Topic, "*"}, permission{acl.All, acl.Group, "*"}, permission{acl.All, acl.TransactionalID, "*"}))
-		for typ := range int8(2) { // its first client makes the topic of a coordinator
+		for typ := range int8(2) { // the first lookup creates the coordinator's topic
 			find := kmsg.NewPtrFindCoordinatorRequest()
 			find.Version, find.CoordinatorType, find.CoordinatorKeys = 4, typ, []string{"t"}
 			waitFor(t, func() bool { return ask[*kmsg.FindCoordinatorResponse](b.admin, find).Coordinators[0].ErrorCode == 0 })
@@ -126,7 +126,7 @@ func TestRightsAreKafkas(t *testing.T) {
 	t.Run("lists", func(t *testing.T) { sameDecisions(t, both) })
 }
 
-// sameDecisions compares what random lists allow: Metadata tells of each topic which operations the client may do.
+// compareRandomACLs compares the authorized operations that Metadata reports under random ACLs.
 func sameDecisions(t *testing.T, both []*administered) {
 	seed := testtool.Seed(t)
 	r := rand.New(rand.NewPCG(seed, 0))
@@ -162,7 +162,8 @@ func sameDecisions(t *testing.T, both []*administered) {
 	}
 }
 
-// sameRefusals compares each request without any right, without one of those that it needs, and with all.
+// compareAPIDenials compares each API's authorization errors with none, all but one, and all of its
+// required permissions.
 func sameRefusals(t *testing.T, both []*administered) {
 	versions := map[int16]int16{}
 	for _, k := range ask[*kmsg.ApiVersionsResponse](both[0].admin, kmsg.NewPtrApiVersionsRequest()).ApiKeys {
@@ -219,7 +220,7 @@ func sameRefusals(t *testing.T, both []*administered) {
 					}
 				}
 				slices.Sort(answers[i])
-				answers[i] = slices.Compact(answers[i]) // some say it once for the request and once for each part
+				answers[i] = slices.Compact(answers[i]) // some APIs repeat the top-level error for each item
 			}
 			if !slices.Equal(answers[0], answers[1]) {
 				t.Errorf("%s v%d with %v:\nKafka    %v %+v\nbarnabas %v %+v", a.name, min(a.max, newest), granted, answers[0], said[0], answers[1], said[1])
@@ -228,7 +229,8 @@ func sameRefusals(t *testing.T, both []*administered) {
 	}
 }
 
-// topic returns the id of the topic t. That and the group t, with an offset of it, are made again if the last request deleted them.
+// topic returns the ID of topic "t". It recreates the topic and the committed offset of group "t",
+// which the previous request may have deleted.
 func (b *administered) topic(t *testing.T) (id [16]byte) {
 	t.Helper()
 	waitFor(t, func() bool {
@@ -245,7 +247,7 @@ func (b *administered) topic(t *testing.T) (id [16]byte) {
 	return id
 }
 
-// named puts a topic's id where filled has put another.
+// setTopicIDs replaces the placeholder topic IDs that fillRequest set.
 func named(v reflect.Value, id [16]byte) {
 	switch v.Kind() {
 	case reflect.Slice:

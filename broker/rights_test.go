@@ -29,13 +29,13 @@ func guarded(t testing.TB) *fixture {
 	return f
 }
 
-// raiseLevel has the cluster do all that this build can.
+// raiseLevel raises the cluster to the highest feature level.
 func (f *fixture) raiseLevel(t testing.TB) {
 	t.Helper()
 	f.meta.raise(t, state.MaxLevel)
 }
 
-// grant has the lists say just this, for everybody.
+// grant replaces all ACLs with the given permissions for User:ANONYMOUS at 127.0.0.1.
 func (f *fixture) grant(t testing.TB, needs ...permission) {
 	t.Helper()
 	lists := map[acl.Pattern][]acl.Entry{}
@@ -53,7 +53,7 @@ func (f *fixture) grant(t testing.TB, needs ...permission) {
 	}
 }
 
-// filled puts t wherever a request names something, and one item into each list.
+// fillRequest sets every string in a request to "t", and adds one item to each list.
 func filled(v reflect.Value) {
 	switch v.Kind() {
 	case reflect.String:
@@ -109,7 +109,8 @@ func errorCodes(v reflect.Value) (codes []int16) {
 
 func onT(op kmsg.ACLOperation, typ kmsg.ACLResourceType) permission { return permission{op, typ, "t"} }
 
-// wanted is what a client needs for a request that names t everywhere: all of it. since is the first version that can carry the error.
+// requiredPermissions lists, by API key, all permissions needed for a request built by fillRequest.
+// since is the first version that can return the error, and change makes the request valid.
 var wanted = map[int16]struct {
 	needs  []permission
 	since  int16
@@ -174,7 +175,7 @@ var wanted = map[int16]struct {
 	35: {needs: []permission{onCluster(acl.Describe)}, since: 3},
 	36: {},
 	37: {needs: []permission{onT(acl.Alter, acl.Topic)}},
-	38: {}, // for oneself; see TestDelegationTokens
+	38: {}, // a client's own token needs no ACL; see TestDelegationTokens
 	39: {},
 	40: {},
 	41: {},
@@ -204,28 +205,28 @@ var wanted = map[int16]struct {
 	74: {needs: []permission{onCluster(acl.DescribeConfigs)}},
 	75: {needs: []permission{onT(acl.Describe, acl.Topic)}},
 	76: {needs: []permission{onT(acl.Read, acl.Group), onT(acl.Describe, acl.Topic)}, change: func(r kmsg.Request) {
-		r.(*kmsg.ShareGroupHeartbeatRequest).MemberEpoch = 1 // so that there is no group whose topics one must see to see it
+		r.(*kmsg.ShareGroupHeartbeatRequest).MemberEpoch = 1 // joining would add a subscription that ShareGroupDescribe must authorize
 	}},
 	77: {needs: []permission{onT(acl.Describe, acl.Group)}},
 	78: {needs: []permission{onT(acl.Read, acl.Group), onT(acl.Read, acl.Topic)}, change: func(r kmsg.Request) {
 		f := r.(*kmsg.ShareFetchRequest)
 		f.Topics[0].Partitions[0].AcknowledgementBatches, f.ForgottenTopicsData, f.MaxRecords = nil, nil, 1
 	}},
-	79: {needs: []permission{onT(acl.Read, acl.Group)}}, // the rights to topics are looked at in a session
+	79: {needs: []permission{onT(acl.Read, acl.Group)}}, // topics are authorized only within a session
 	88: {needs: []permission{onT(acl.Read, acl.Group), onT(acl.Describe, acl.Topic)}, change: func(r kmsg.Request) {
 		r.(*kmsg.StreamsGroupHeartbeatRequest).Topology = &kmsg.StreamsGroupHeartbeatRequestTopology{
 			Subtopologies: []kmsg.StreamsGroupHeartbeatRequestTopologySubtopology{{SubtopologyID: "0", SourceTopics: []string{"t"}}}}
 	}},
 	89: {needs: []permission{onT(acl.Describe, acl.Group)}},
 	90: {needs: []permission{onT(acl.Describe, acl.Group), onT(acl.Describe, acl.Topic)}},
-	91: {needs: []permission{onT(acl.Read, acl.Group)}}, // topics: TestRightsToShareOffsets
+	91: {needs: []permission{onT(acl.Read, acl.Group)}}, // topics: see TestShareOffsetPermissions
 	92: {needs: []permission{onT(acl.Delete, acl.Group)}},
 	93: {needs: []permission{onT(acl.Read, acl.Group)}},
 	94: {needs: []permission{onCluster(acl.Alter)}},
 }
 
-// Each API in each version: refused without any right, without one of those that it needs, with the right to something else, and with every right that is
-// not the one; served with just what it needs.
+// Every version of every API succeeds with exactly its required permissions. It is denied if one is
+// missing, even if other resources or other operations are granted instead.
 func TestEveryAPINeedsItsRights(t *testing.T) {
 	f := guarded(t)
 	f.raiseLevel(t)
@@ -241,7 +242,7 @@ func TestEveryAPINeedsItsRights(t *testing.T) {
 			try := func(what string, want bool, granted ...permission) {
 				t.Helper()
 				f.grant(t, granted...)
-				if _, ok := f.meta.View().Topic("t"); !ok { // the last one could delete it
+				if _, ok := f.meta.View().Topic("t"); !ok { // the previous request may have deleted it
 					f.meta.must(t, createT())
 				}
 				req := a.newRequest(v)
@@ -257,7 +258,7 @@ func TestEveryAPINeedsItsRights(t *testing.T) {
 					t.Errorf("%s v%d with %s: errors %v of %+v", a.name, v, what, codes, resp)
 				}
 			}
-			try("what it needs", true, row.needs...)
+			try("the required permissions", true, row.needs...)
 			if len(row.needs) == 0 || v < row.since {
 				continue
 			}
@@ -265,7 +266,7 @@ func TestEveryAPINeedsItsRights(t *testing.T) {
 			for i, n := range row.needs {
 				others := slices.Delete(slices.Clone(row.needs), i, i+1)
 				try(fmt.Sprintf("all but %v", n), false, others...)
-				try("the right to something else", false, append(others, permission{acl.All, n.typ, "tt"})...)
+				try("a permission on another resource", false, append(others, permission{acl.All, n.typ, "tt"})...)
 				for op := acl.Read; op <= acl.IdempotentWrite; op++ {
 					if op != n.op && !slices.Contains(implies[n.op], op) && !(a.key == 27 && op == acl.ClusterAction) {
 						others = append(others, permission{op, n.typ, n.name})
@@ -277,11 +278,11 @@ func TestEveryAPINeedsItsRights(t *testing.T) {
 	}
 	lines := strings.Join(f.lines.take(), "\n")
 	if n := strings.Count(lines, "request not authorized"); n == 0 || n > 20*len(wanted) || !strings.Contains(lines, "principal="+anonymous) {
-		t.Errorf("%d lines in the log say who is refused", n)
+		t.Errorf("%d denials were logged, want a rate-limited number that name the principal", n)
 	}
 }
 
-// The offsets of a share group are changed for topics that the client may read.
+// Altering or deleting share group offsets requires Read on the topic.
 func TestRightsToShareOffsets(t *testing.T) {
 	f := guarded(t)
 	f.raiseLevel(t)
@@ -303,17 +304,17 @@ func TestRightsToShareOffsets(t *testing.T) {
 	}
 }
 
-// Who loses the right to a topic while he waits for its records gets none of them, in a share group too. There they are the others'.
+// A waiting ShareFetch returns no records once Read on the topic is revoked. They stay available.
 func TestShareFetchAfterTheRightIsGone(t *testing.T) {
 	testShareFetchAfterTheRightIsGone(t, permission{acl.Write, acl.Topic, "t"}, kerr.TopicAuthorizationFailed.Code)
 }
 
-// So does who loses the right to the group.
+// Revoking Read on the group fails a waiting ShareFetch too.
 func TestShareFetchAfterTheGroupIsGone(t *testing.T) {
 	testShareFetchAfterTheRightIsGone(t, permission{acl.Describe, acl.Group, "g"}, kerr.GroupAuthorizationFailed.Code)
 }
 
-// left is all that the client may then do with its topic or its group.
+// left is the only permission that remains on the topic or group.
 func testShareFetchAfterTheRightIsGone(t *testing.T, left permission, want int16) {
 	f := start(t, func(c *Config) { c.Authorizer = authorizer.New(acl.Policy{Open: true}, slog.New(slog.DiscardHandler)) })
 	f.raiseLevel(t)
@@ -338,7 +339,7 @@ func testShareFetchAfterTheRightIsGone(t *testing.T, left permission, want int16
 			t.Errorf("%+v", p)
 		}
 	}
-	if left.typ == acl.Group { // the whole request is refused, and its client begins anew
+	if left.typ == acl.Group { // a top-level error, after which clients open a new session
 		if got.ErrorCode != want {
 			t.Errorf("error %d", got.ErrorCode)
 		}
@@ -351,6 +352,6 @@ func testShareFetchAfterTheRightIsGone(t *testing.T, left permission, want int16
 	e.asked["a"]++
 	again := e.fetch("a", "", nil, nil)
 	if len(again.Topics) != 1 || len(again.Topics[0].Partitions[0].AcquiredRecords) != 1 {
-		t.Errorf("with the right again: %+v", again)
+		t.Errorf("after Read was restored: %+v", again)
 	}
 }

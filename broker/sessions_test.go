@@ -28,7 +28,7 @@ func askAs[R kmsg.Response](t *testing.T, f *fixture, who acl.Client, req kmsg.R
 	return resp.(R)
 }
 
-// For others a session is not there: they learn nothing of it, and cannot end it.
+// A client with another principal or host can neither use nor close a fetch session.
 func TestFetchSessionsAreTheirOwners(t *testing.T) {
 	f := start(t, nil)
 	f.raiseLevel(t)
@@ -53,11 +53,11 @@ func TestFetchSessionsAreTheirOwners(t *testing.T) {
 		}
 	}
 	if got := fetch("ann", id, 1); got.ErrorCode != 0 || got.SessionID != id {
-		t.Errorf("its owner: %+v", got)
+		t.Errorf("the session's owner: %+v", got)
 	}
 }
 
-// shareFetchOf names so many partitions, and wants no records.
+// shareFetchOf returns a ShareFetch that adds consecutive partitions and requests no records.
 func shareFetchOf(member string, epoch int32, first, partitions int) *kmsg.ShareFetchRequest {
 	req := &kmsg.ShareFetchRequest{Version: 1, GroupID: new("g"), MemberID: &member, ShareSessionEpoch: epoch, Topics: make([]kmsg.ShareFetchRequestTopic, 1)}
 	for p := range partitions {
@@ -80,11 +80,11 @@ func TestShareSessionsAreTheirOwners(t *testing.T) {
 		}
 	}
 	if got := askAs[*shareFetchResponse](t, f, annHere, shareFetchOf("m", 1, 0, 0)); got.ErrorCode != 0 {
-		t.Errorf("its owner: %+v", got)
+		t.Errorf("the session's owner: %+v", got)
 	}
 }
 
-// Who has all the share sessions that he can get has left some: a user from all of his addresses, and an address whose clients do not log in.
+// One principal, or one host of anonymous clients, cannot use up all share sessions.
 func TestShareSessionsAreLeftForOthers(t *testing.T) {
 	for _, c := range []struct{ greedy, same, other acl.Client }{
 		{annHere, annThere, bobHere},
@@ -100,7 +100,7 @@ func TestShareSessionsAreLeftForOthers(t *testing.T) {
 			n++
 		}
 		if same, other := begins(c.same, "same"), begins(c.other, "other"); n != 2000 || same || !other {
-			t.Errorf("%v has %d sessions. He gets one more: %t. Another gets one: %t", c.greedy, n, same, other)
+			t.Errorf("%v opened %d sessions, want 2000; it can open more: %t; another client can: %t", c.greedy, n, same, other)
 		}
 		if log := strings.Join(f.lines.take(), "\n"); !strings.Contains(log, "share session rejected") || !strings.Contains(log, c.greedy.Principal) {
 			t.Errorf("the log does not say who is refused, and why: %s", log)
@@ -108,12 +108,13 @@ func TestShareSessionsAreLeftForOthers(t *testing.T) {
 		askAs[kmsg.Response](t, f, c.greedy, shareFetchOf("0", lastShareEpoch, 0, 0))
 		askAs[kmsg.Response](t, f, c.other, shareFetchOf("other", lastShareEpoch, 0, 0))
 		if !begins(c.same, "same") {
-			t.Error("sessions that have ended have made no room")
+			t.Error("closed sessions did not free their slots")
 		}
 	}
 }
 
-// Nor can he take all their memory. A session that does not grow stays, whoever comes later.
+// One principal cannot use up the share session memory. Its existing sessions survive when other
+// clients open theirs.
 func TestMemoryOfShareSessionsIsLeftForOthers(t *testing.T) {
 	f := start(t, nil)
 	f.raiseLevel(t)
@@ -129,7 +130,7 @@ func TestMemoryOfShareSessionsIsLeftForOthers(t *testing.T) {
 		t.Errorf("%d sessions", n)
 	}
 	if other, first := fetch(bobHere, n, beginSession), fetch(annHere, 0, 1); other != 0 || first != 0 {
-		t.Errorf("another has error %d, and then the first session %d", other, first)
+		t.Errorf("another user's new session: error %d; the first existing session: error %d", other, first)
 	}
 }
 

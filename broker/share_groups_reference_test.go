@@ -12,12 +12,13 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool/reference"
 )
 
-// shared is the life of share groups over one broker, written down. Which partitions a member gets is not compared, only how many.
+// shareScenario drives a share group (KIP-932) and records the responses. It records partition
+// counts rather than assignments. A step with an empty description is not recorded.
 type shared struct {
 	*drama
 	group string
-	epoch map[string]int32 // of members, as they were told last
-	asked map[string]int32 // epochs of share sessions
+	epoch map[string]int32 // last member epoch received, by member
+	asked map[string]int32 // next share session epoch, by member
 	topic id.TopicID
 }
 
@@ -66,7 +67,7 @@ func (e *shared) beat(name, what string, shape func(*shareBeat)) *kmsg.ShareGrou
 	return resp
 }
 
-// comes asks until a member has some partitions: at Kafka they are given some time after the answer.
+// awaitAssignment heartbeats until a member has that many partitions. Kafka assigns asynchronously.
 func (e *shared) comes(name string, partitions int) {
 	e.t.Helper()
 	waitFor(e.t, func() bool {
@@ -133,7 +134,7 @@ func (e *shared) offsets(topics ...string) {
 				return int(a.Partition - b.Partition)
 			})
 			for _, p := range t.Partitions {
-				e.note("  %s-%d: begun %v, lag %d, error %d", t.Topic, p.Partition, p.StartOffset >= 0, p.Lag, p.ErrorCode) // when Kafka moves the start, it knows alone
+				e.note("  %s-%d: begun %v, lag %d, error %d", t.Topic, p.Partition, p.StartOffset >= 0, p.Lag, p.ErrorCode) // Kafka advances the start offset at unpredictable times
 			}
 		}
 	}
@@ -141,7 +142,7 @@ func (e *shared) offsets(topics ...string) {
 
 type ackBatch = kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch
 
-func acks(of ...int64) (out []ackBatch) { // first, last, type
+func acks(of ...int64) (out []ackBatch) { // triples of first offset, last offset and type: 1 accept, 2 release, 3 reject, 4 renew
 	for ; len(of) > 0; of = of[3:] {
 		out = append(out, ackBatch{FirstOffset: of[0], LastOffset: of[1], AcknowledgeTypes: []int8{int8(of[2])}})
 	}
@@ -290,7 +291,7 @@ func (e *shared) refusals() {
 }
 
 func (e *shared) records() {
-	waitFor(e.t, func() bool { // Kafka begins with a partition some time after it is assigned
+	waitFor(e.t, func() bool { // Kafka initializes a share partition asynchronously
 		resp := e.fetch("a", "", nil, nil)
 		if len(resp.Topics) == 0 || len(resp.Topics[0].Partitions[0].AcquiredRecords) == 0 {
 			return false
@@ -300,24 +301,24 @@ func (e *shared) records() {
 	})
 	e.asked["a"] = 1
 	e.fetch("a", "finds nothing more", nil, nil)
-	e.fetch("a", "accepts some, and gives some back", acks(0, 3, 1, 4, 5, 2, 6, 6, 3), nil)
+	e.fetch("a", "accepts, releases and rejects", acks(0, 3, 1, 4, 5, 2, 6, 6, 3), nil)
 	e.offsets("t")
-	e.fetch("a", "accepts what it has not", acks(0, 0, 1), nil)
-	e.fetch("a", "accepts what is done", acks(6, 6, 1), nil)
-	e.fetch("a", "accepts what nobody has", acks(100, 100, 1), nil)
-	e.fetch("a", "accepts more than it has", acks(18, 21, 1), nil)
-	e.fetch("a", "accepts in no order", acks(9, 9, 1, 8, 8, 1), nil)
+	e.fetch("a", "accepts an accepted record", acks(0, 0, 1), nil)
+	e.fetch("a", "accepts a rejected record", acks(6, 6, 1), nil)
+	e.fetch("a", "accepts an undelivered offset", acks(100, 100, 1), nil)
+	e.fetch("a", "accepts beyond its acquired range", acks(18, 21, 1), nil)
+	e.fetch("a", "accepts out of order", acks(9, 9, 1, 8, 8, 1), nil)
 	e.fetch("a", "accepts twice", acks(8, 9, 1, 9, 9, 1), nil)
-	e.fetch("a", "says nothing known", acks(8, 8, 7), nil)
-	e.fetch("a", "renews without saying so", acks(8, 8, 4), nil)
+	e.fetch("a", "sends an unknown acknowledge type", acks(8, 8, 7), nil)
+	e.fetch("a", "renews without IsRenewAck", acks(8, 8, 4), nil)
 	e.fetch("a", "renews and fetches", acks(8, 8, 4), func(r *kmsg.ShareFetchRequest) { r.IsRenewAck = true })
 	e.fetch("a", "renews", acks(8, 8, 4), func(r *kmsg.ShareFetchRequest) {
 		r.IsRenewAck, r.MaxBytes, r.MaxRecords, r.MinBytes, r.MaxWaitMillis = true, 0, 0, 0, 0
 	})
 	e.acknowledge("a", "accepts", acks(4, 4, 1), nil)
-	e.acknowledge("a", "gives back again", acks(5, 5, 2), nil)
-	e.fetch("a", "has it for the last time", nil, nil)
-	e.acknowledge("a", "gives back once more", acks(5, 5, 2), nil)
+	e.acknowledge("a", "releases again", acks(5, 5, 2), nil)
+	e.fetch("a", "gets the last delivery", nil, nil)
+	e.acknowledge("a", "releases at the delivery limit", acks(5, 5, 2), nil)
 	e.fetch("a", "does not get it again", nil, nil)
 	e.acknowledge("a", "accepts nothing", nil, nil)
 	e.offsets("t")
@@ -328,28 +329,28 @@ func (e *shared) sessions() {
 		return func(r *kmsg.ShareFetchRequest) { r.ShareSessionEpoch = epoch }
 	}
 	now := e.asked["a"]
-	e.fetch("b", "comes without a session", nil, at(3))
-	e.fetch("a", "comes with an old epoch", nil, at(now-1))
+	e.fetch("b", "fetches without a session", nil, at(3))
+	e.fetch("a", "sends a stale session epoch", nil, at(now-1))
 	e.asked["a"] = now
-	e.fetch("a", "comes with a later epoch", nil, at(now+1))
+	e.fetch("a", "sends a future session epoch", nil, at(now+1))
 	e.asked["a"] = now
-	e.fetch("b", "begins and accepts", acks(8, 8, 1), at(0))
+	e.fetch("b", "acknowledges while opening a session", acks(8, 8, 1), at(0))
 	e.fetch("b", "begins", nil, at(0))
-	e.fetch("b", "accepts somebody else's", acks(8, 8, 1), nil)
-	e.acknowledge("b", "begins by accepting", acks(8, 8, 1), func(r *kmsg.ShareAcknowledgeRequest) { r.ShareSessionEpoch = 0 })
-	e.acknowledge("c", "ends no session", nil, func(r *kmsg.ShareAcknowledgeRequest) { r.ShareSessionEpoch = -1 })
+	e.fetch("b", "accepts another member's record", acks(8, 8, 1), nil)
+	e.acknowledge("b", "acknowledges with epoch 0", acks(8, 8, 1), func(r *kmsg.ShareAcknowledgeRequest) { r.ShareSessionEpoch = 0 })
+	e.acknowledge("c", "closes an unknown session", nil, func(r *kmsg.ShareAcknowledgeRequest) { r.ShareSessionEpoch = -1 })
 	e.acknowledge("a", "ends its session", acks(7, 7, 1), func(r *kmsg.ShareAcknowledgeRequest) { r.ShareSessionEpoch = -1 })
 	e.asked["a"] = now
-	e.fetch("a", "has none", nil, nil)
-	e.fetch("b", "is given what it had", nil, nil)
+	e.fetch("a", "fetches in the closed session", nil, nil)
+	e.fetch("b", "acquires the released records", nil, nil)
 	e.writes(4)
-	e.fetch("b", "is given six, and the rest of the batch", nil, func(r *kmsg.ShareFetchRequest) { r.MaxRecords = 6 })
-	e.fetch("b", "is given three, not more", nil, func(r *kmsg.ShareFetchRequest) { r.MaxRecords, r.ShareAcquireMode = 3, 1 })
-	e.fetch("b", "is given the others in parts", nil, func(r *kmsg.ShareFetchRequest) { r.BatchSize = 2 })
+	e.fetch("b", "acquires six, rounded up to a batch", nil, func(r *kmsg.ShareFetchRequest) { r.MaxRecords = 6 })
+	e.fetch("b", "acquires exactly three", nil, func(r *kmsg.ShareFetchRequest) { r.MaxRecords, r.ShareAcquireMode = 3, 1 })
+	e.fetch("b", "acquires the rest with a small batch size", nil, func(r *kmsg.ShareFetchRequest) { r.BatchSize = 2 })
 	e.offsets("t")
 }
 
-// others has members of other kinds come, and a share group come to theirs.
+// conflicts tries admin operations on a non-empty group, and joins across group types.
 func (e *shared) others() {
 	e.alter("of a group with members", e.group, "t", 3)
 	e.forget("of a group with members", "t")
@@ -366,10 +367,10 @@ func (e *shared) others() {
 	commit := commitRequest(9, "", -1)
 	commit.Group = e.group
 	e.note("an offset is committed: %d", ask[*kmsg.OffsetCommitResponse](e.at("tool"), commit).Topics[0].Partitions[0].ErrorCode)
-	e.note("a comes with a later epoch: %d", e.beat("a", "", func(r *shareBeat) { r.MemberEpoch += 100 }).ErrorCode)
+	e.note("a sends a future member epoch: %d", e.beat("a", "", func(r *shareBeat) { r.MemberEpoch += 100 }).ErrorCode)
 	commit.Group = "simple"
 	e.note("another group commits: %d", ask[*kmsg.OffsetCommitResponse](e.at("tool"), commit).Topics[0].Partitions[0].ErrorCode)
-	e.beat("a", "joins that", func(r *shareBeat) { e.joining(r); r.GroupID = "simple" })
+	e.beat("a", "joins a classic group", func(r *shareBeat) { e.joining(r); r.GroupID = "simple" })
 }
 
 func (e *shared) ends() {
@@ -377,8 +378,8 @@ func (e *shared) ends() {
 	e.beat("a", "has left", func(r *shareBeat) { r.MemberEpoch = -1 })
 	e.describe()
 	e.alter("", e.group, "t", 3)
-	e.alter("of no topic", e.group, "nowhere", 3)
-	e.alter("of no group", "somebody", "t", 3)
+	e.alter("of an unknown topic", e.group, "nowhere", 3)
+	e.alter("of an unknown group", "somebody", "t", 3)
 	e.offsets()
 	e.forget("", "t", "nowhere")
 	e.forget("again", "t")
@@ -387,7 +388,7 @@ func (e *shared) ends() {
 	e.describe()
 }
 
-// The lives of share groups at a real Kafka 4.4 and at ours read the same.
+// The scenario produces the same transcript on Apache Kafka 4.4 and on barnabas.
 func TestShareGroupsLikeKafka(t *testing.T) {
 	theirs := newShared(t, reference.Kafka44(t,
 		"group.share.assignment.interval.ms=0", "group.share.min.heartbeat.interval.ms=1000").Addr)

@@ -52,7 +52,7 @@ func (ss *shareSessions) usage() memory.Usage {
 type shareHolding struct{ sessions, bytes int }
 
 type shareSession struct {
-	owner acl.Client // the session is invisible to other clients
+	owner acl.Client // other clients cannot use or close the session
 	conn  uint64
 	epoch int32 // of the next request
 	parts []sharedPartition
@@ -71,8 +71,9 @@ func (s *shareSession) size(of shareMember) int {
 	return len(of.group) + len(of.member) + len(s.parts)*sharedPartitionBytes
 }
 
-// begin opens or advances the session of a ShareFetch, adding the partitions in adds and forgetting
-// those in gives. It returns the session's partitions in read order.
+// begin opens or advances the session of a ShareFetch, updates its partitions and returns them in
+// read order. As in Kafka, epoch 0 replaces the member's session whoever owns it, which lets a
+// member reconnect from another address. The caller has checked Read on the group.
 func (ss *shareSessions) begin(who shareMember, by acl.Client, conn uint64, epoch int32, adds, gives []sharedPartition) ([]sharedPartition, *kerr.Error) {
 	ss.mu.Lock()
 	defer ss.mu.Unlock()
@@ -142,7 +143,7 @@ func (s *shareSession) next(by acl.Client, epoch int32) *kerr.Error {
 	return nil
 }
 
-// update adds the partitions in adds and removes those in gives.
+// update adds the partitions in adds and removes those in forgotten.
 func (s *shareSession) update(adds, gives []sharedPartition) {
 	if len(adds) > 0 {
 		known := make(map[sharedPartition]bool, len(s.parts)+len(adds))

@@ -12,14 +12,14 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// epic is the life of groups of Streams applications over one broker, written down. Which tasks a member gets is not compared, only how many of each
-// subtopology.
+// streamsScenario drives streams groups (KIP-1071) and records the responses. It records task counts
+// per subtopology rather than assignments.
 type epic struct {
 	*drama
 	group string
 	epoch map[string]int32
-	works map[string]*kmsg.StreamsGroupHeartbeatResponse // as it was told last
-	knows map[string]int32                               // epoch of the endpoints
+	works map[string]*kmsg.StreamsGroupHeartbeatResponse // last response with tasks, by member
+	knows map[string]int32                               // by member
 }
 
 type streamsBeat = kmsg.StreamsGroupHeartbeatRequest
@@ -38,13 +38,13 @@ func newEpic(t *testing.T, addr string) *epic {
 	return e
 }
 
-// begin goes on with another group.
+// begin switches to a new group.
 func (e *epic) begin(group string) {
 	e.note("---- %s", group)
 	e.group, e.epoch, e.works, e.knows = group, map[string]int32{}, map[string]*kmsg.StreamsGroupHeartbeatResponse{}, map[string]int32{}
 }
 
-// counting is the topology of an application that reads a topic, groups its records anew, and counts them.
+// countTopology reads topic "t", repartitions it and keeps counts in a state store.
 func (e *epic) counting() *kmsg.StreamsGroupHeartbeatRequestTopology {
 	compact := []kmsg.TopicInfoConfig{{Key: "cleanup.policy", Value: "compact"}}
 	return &kmsg.StreamsGroupHeartbeatRequestTopology{Subtopologies: []kmsg.StreamsGroupHeartbeatRequestTopologySubtopology{
@@ -61,7 +61,7 @@ func (e *epic) joining(req *streamsBeat) {
 	req.ProcessID, req.ClientTags = &process, []kmsg.StreamsGroupHeartbeatRequestClientTag{}
 }
 
-// having says that a member works on what it was told last.
+// owning makes a heartbeat report the member's last assignment as owned.
 func (e *epic) having(name string) func(*streamsBeat) {
 	return func(req *streamsBeat) {
 		req.ActiveTasks, req.StandbyTasks, req.WarmupTasks = []kmsg.TaskIDs{}, []kmsg.TaskIDs{}, []kmsg.TaskIDs{}
@@ -90,7 +90,7 @@ func quoted(s *string) string {
 	return *s
 }
 
-// send sends a heartbeat and writes nothing down.
+// send sends a heartbeat without recording it.
 func (e *epic) send(name string, shape func(*streamsBeat)) *kmsg.StreamsGroupHeartbeatResponse {
 	e.t.Helper()
 	req := e.versioned(kmsg.NewPtrStreamsGroupHeartbeatRequest()).(*streamsBeat)
@@ -130,7 +130,7 @@ func (e *epic) heard(name, what string, resp *kmsg.StreamsGroupHeartbeatResponse
 		}
 		slices.Sort(works)
 		slices.Sort(follows)
-		served = append(served, fmt.Sprintf("  %s:%d answers for %v, and with copies for %v", p.UserEndpoint.Host, p.UserEndpoint.Port, works, follows))
+		served = append(served, fmt.Sprintf("  %s:%d is active for %v and standby for %v", p.UserEndpoint.Host, p.UserEndpoint.Port, works, follows))
 	}
 	slices.Sort(served)
 	e.lines = append(e.lines, served...)
@@ -141,8 +141,8 @@ func (e *epic) beat(name, what string, shape func(*streamsBeat)) {
 	e.heard(name, what, e.send(name, shape))
 }
 
-// comes asks until a member is given tasks: at Kafka topics are made, and heard of, some time after the answer. Epochs rise differently meanwhile, so
-// they are counted from here.
+// awaitTasks heartbeats until a member has tasks. Kafka creates internal topics asynchronously, so
+// the intermediate responses and epochs are not recorded.
 func (e *epic) comes(name, what string) {
 	e.t.Helper()
 	waitFor(e.t, func() bool {
@@ -193,7 +193,7 @@ func (e *epic) describe() {
 	}
 }
 
-// commits commits in an epoch counted from the present one.
+// commitAndFetch commits and fetches an offset, with the member's epoch plus ahead.
 func (e *epic) commits(name string, version int16, ahead int32) {
 	e.t.Helper()
 	epoch := e.epoch[name] + ahead
@@ -233,8 +233,8 @@ func (e *epic) play() {
 	e.beat("a", "still lacks it", nil)
 	e.describe()
 	createTopic(e.at("tool"), 2, "t", 4, 1, nil)
-	e.comes("a", "is given all")
-	e.beat("a", "has them", e.having("a"))
+	e.comes("a", "is assigned all tasks")
+	e.beat("a", "acknowledges its assignment", e.having("a"))
 	e.describe()
 	e.second()
 	e.epochs()
@@ -270,21 +270,21 @@ func (e *epic) refusals() {
 	}
 }
 
-// second has another member come, which gets half.
+// addSecondMember rebalances half of the tasks to a new member.
 func (e *epic) second() {
 	e.beat("b", "joins", e.joining)
 	e.beat("b", "waits", e.having("b"))
 	had := e.works["a"]
-	e.beat("a", "is told to give up", nil)
+	e.beat("a", "is asked to revoke", nil)
 	e.describe()
 	fewer := e.works["a"]
 	e.works["a"] = had
-	e.beat("a", "has not given up", e.having("a"))
+	e.beat("a", "has not revoked", e.having("a"))
 	e.works["a"] = fewer
 	e.beat("b", "still waits", nil)
-	e.beat("a", "has given up", e.having("a"))
-	e.beat("b", "is given them", nil)
-	e.beat("b", "has them", e.having("b"))
+	e.beat("a", "has revoked", e.having("a"))
+	e.beat("b", "is assigned the revoked tasks", nil)
+	e.beat("b", "acknowledges its assignment", e.having("b"))
 	e.describe()
 }
 
@@ -294,8 +294,8 @@ func (e *epic) epochs() {
 		for _, name := range []string{"a", "b"} {
 			e.commits(name, 9, ahead)
 		}
-		e.beat("a", fmt.Sprintf("comes %d ahead", ahead), func(r *streamsBeat) { e.having("a")(r); r.MemberEpoch = now + ahead })
-		e.beat("b", fmt.Sprintf("comes %d ahead and with all", ahead), func(r *streamsBeat) {
+		e.beat("a", fmt.Sprintf("sends its epoch plus %d", ahead), func(r *streamsBeat) { e.having("a")(r); r.MemberEpoch = now + ahead })
+		e.beat("b", fmt.Sprintf("sends its epoch plus %d and claims all tasks", ahead), func(r *streamsBeat) {
 			e.having("b")(r)
 			r.MemberEpoch, r.ActiveTasks = now+ahead, []kmsg.TaskIDs{{SubtopologyID: "0", Partitions: []int32{0, 1, 2, 3}}}
 		})
@@ -324,14 +324,14 @@ func (e *epic) topologies() {
 	e.note("a consumer joins: %d %s", resp.ErrorCode, quoted(resp.ErrorMessage))
 }
 
-// ends has one member want the whole application to end.
+// shutdown requests an application shutdown, then empties and deletes the group.
 func (e *epic) ends() {
-	e.beat("b", "wants all to end", func(r *streamsBeat) { e.having("b")(r); r.ShutdownApplication = true })
-	e.beat("a", "hears of it", e.having("a"))
+	e.beat("b", "requests shutdown", func(r *streamsBeat) { e.having("b")(r); r.ShutdownApplication = true })
+	e.beat("a", "sees the shutdown request", e.having("a"))
 	e.beat("b", "leaves", leaving)
 	e.beat("b", "has left", leaving)
-	e.beat("a", "is given all again", e.having("a"))
-	e.beat("a", "has them", e.having("a"))
+	e.beat("a", "is assigned all tasks", e.having("a"))
+	e.beat("a", "acknowledges its assignment", e.having("a"))
 	e.beat("a", "leaves", leaving)
 	e.describe()
 	e.commits("", 9, 0)
@@ -339,7 +339,7 @@ func (e *epic) ends() {
 	e.describe()
 }
 
-// statics has a static member go for a while and come back as another one, with copies of the tasks' state, and endpoints.
+// staticRejoin replaces a static member in a group with standby tasks and user endpoints.
 func (e *epic) statics() {
 	at := func(host string, shape func(*streamsBeat)) func(*streamsBeat) {
 		return func(r *streamsBeat) {
@@ -351,37 +351,37 @@ func (e *epic) statics() {
 	e.set("streams.num.standby.replicas", "many")
 	e.set("streams.heartbeat.interval.ms", "5000")
 	e.beat("S", "joins", at("first", e.joining))
-	e.comes("S", "is given all")
-	e.beat("S", "has them", e.having("S"))
+	e.comes("S", "is assigned all tasks")
+	e.beat("S", "acknowledges its assignment", e.having("S"))
 	e.beat("a", "joins", at("other", e.joining))
 	for range 3 {
-		e.beat("S", "goes on", nil)
-		e.beat("S", "has what it was told", e.having("S"))
-		e.beat("a", "goes on", nil)
-		e.beat("a", "has what it was told", e.having("a"))
+		e.beat("S", "heartbeats", nil)
+		e.beat("S", "acknowledges its assignment", e.having("S"))
+		e.beat("a", "heartbeats", nil)
+		e.beat("a", "acknowledges its assignment", e.having("a"))
 	}
 	e.describe()
 	e.ids["S"] = "second"
-	e.beat("S", "comes too early", at("second", e.joining))
-	e.beat("S", "cannot leave for the first", leaving)
+	e.beat("S", "joins with an instance ID in use", at("second", e.joining))
+	e.beat("S", "leaves with the wrong member ID", leaving)
 	e.ids["S"] = "S"
-	e.beat("S", "is away", func(r *streamsBeat) { r.MemberEpoch = -2 })
+	e.beat("S", "leaves temporarily", func(r *streamsBeat) { r.MemberEpoch = -2 })
 	e.describe()
 	e.ids["S"] = "second"
-	e.beat("S", "is back as another", at("second", e.joining))
-	e.beat("S", "has what it was told", e.having("S"))
+	e.beat("S", "rejoins with a new member ID", at("second", e.joining))
+	e.beat("S", "acknowledges its assignment", e.having("S"))
 	e.ids["S"] = "S"
 	e.beat("S", "is fenced", nil)
 	e.ids["S"] = "second"
-	e.beat("a", "goes on", nil)
+	e.beat("a", "heartbeats", nil)
 	e.describe()
 	e.beat("S", "leaves", leaving)
-	e.beat("a", "goes on", e.having("a"))
-	e.beat("a", "has all", e.having("a"))
+	e.beat("a", "heartbeats", e.having("a"))
+	e.beat("a", "acknowledges its assignment", e.having("a"))
 	e.describe()
 }
 
-// The lives of groups of Streams applications at a real Kafka 4.4 and at ours read the same.
+// The scenario produces the same transcript on Apache Kafka 4.4 and on barnabas.
 func TestStreamsGroupsLikeKafka(t *testing.T) {
 	theirs := newEpic(t, reference.Kafka44(t, "group.streams.initial.rebalance.delay.ms=0", "group.streams.assignment.interval.ms=0").Addr)
 	theirs.play()

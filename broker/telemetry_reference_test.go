@@ -13,17 +13,17 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool/reference"
 )
 
-// measured is the life of clients that push metrics to one broker, written down.
+// telemetryScenario drives client metrics (KIP-714) against one broker and records the responses.
 type measured struct {
 	*drama
-	clients map[string]*kmsg.GetTelemetrySubscriptionsResponse // as they were told last
+	clients map[string]*kmsg.GetTelemetrySubscriptionsResponse // last subscription received, by client
 }
 
 func newMeasured(t *testing.T, addr string) *measured {
 	return &measured{&drama{t: t, addr: addr, conns: map[string]*client{}}, map[string]*kmsg.GetTelemetrySubscriptionsResponse{}}
 }
 
-// asks has a client ask what to push; what is empty: it is not written down.
+// getSubscription sends GetTelemetrySubscriptions, and records the response unless what is empty.
 func (m *measured) asks(name, what string) *kmsg.GetTelemetrySubscriptionsResponse {
 	m.t.Helper()
 	req := kmsg.NewPtrGetTelemetrySubscriptionsRequest()
@@ -55,7 +55,8 @@ func (m *measured) pushes(name, what string, shape func(*kmsg.PushTelemetryReque
 	m.note("%s pushes %s: error %d", name, what, ask[*kmsg.PushTelemetryResponse](m.at(name), req).ErrorCode)
 }
 
-// sets changes a subscription: name=value, or name to remove it. Kafka has two errors for what is wrong, ours one.
+// alterSubscription applies "name=value" settings; a bare name deletes one. Only success or failure
+// is recorded, not the error code.
 func (m *measured) sets(name string, settings ...string) {
 	m.t.Helper()
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
@@ -75,7 +76,7 @@ func (m *measured) sets(name string, settings ...string) {
 	m.note("%s is set to %q: refused %v", name, settings, ask[*kmsg.IncrementalAlterConfigsResponse](m.at("tool"), req).Resources[0].ErrorCode != 0)
 }
 
-// until waits until new clients are told to push just these.
+// awaitMetrics waits until a new client is subscribed to exactly these metrics.
 func (m *measured) until(metrics ...string) {
 	m.t.Helper()
 	waitFor(m.t, func() bool {
@@ -99,19 +100,19 @@ func (m *measured) play() {
 	unknown := func(r *kmsg.PushTelemetryRequest) { r.SubscriptionID++ }
 	m.asks("a", "for the first time")
 	m.asks("a", "again")
-	m.pushes("a", "what it has to", nil)
+	m.pushes("a", "for its subscription", nil)
 	m.pushes("a", "again", nil)
-	m.pushes("a", "a last time", func(r *kmsg.PushTelemetryRequest) { r.Terminating = true })
-	m.pushes("a", "after the last time", nil)
+	m.pushes("a", "with Terminating", func(r *kmsg.PushTelemetryRequest) { r.Terminating = true })
+	m.pushes("a", "after Terminating", nil)
 	m.pushes("a", "once more", nil)
 	m.pushes("nobody", "without an id", nil)
 	m.pushes("nobody", "with a reserved id", func(r *kmsg.PushTelemetryRequest) { r.ClientInstanceID[15] = 1 })
-	m.pushes("stranger", "before it asked", func(r *kmsg.PushTelemetryRequest) { r.ClientInstanceID[0] = 1 })
+	m.pushes("unknown", "without a subscription", func(r *kmsg.PushTelemetryRequest) { r.ClientInstanceID[0] = 1 })
 
 	m.asks("b", "for the first time")
 	m.pushes("b", "for another subscription", unknown)
 	m.asks("b", "again")
-	m.pushes("b", "what it has to", nil)
+	m.pushes("b", "for its subscription", nil)
 	m.pushes("b", "a last time for another subscription", func(r *kmsg.PushTelemetryRequest) { unknown(r); r.Terminating = true })
 	for codec := int8(-1); codec <= 5; codec++ {
 		name := fmt.Sprint("codec ", codec)
@@ -137,10 +138,10 @@ func (m *measured) play() {
 	versions.Version, versions.ClientSoftwareName, versions.ClientSoftwareVersion = 3, "apache-kafka-java", "4.4.0"
 	ask[*kmsg.ApiVersionsResponse](m.at("java"), versions)
 	m.asks("java", "for the first time")
-	m.pushes("java", "what it has to", nil)
+	m.pushes("java", "for its subscription", nil)
 	m.sets("two", "metrics=x,*")
 	m.until("*")
-	m.pushes("java", "although there is more to push", nil)
+	m.pushes("java", "after its subscription changed", nil)
 	m.asks("java", "again")
 	m.asks("java", "a third time")
 	m.sets("two", "metrics")
@@ -151,10 +152,10 @@ func (m *measured) play() {
 	m.asks("d", "for the first time")
 	_ = m.at("d").c.Close()
 	delete(m.conns, "d")
-	waitFor(m.t, func() bool { return m.asks("d", "").ErrorCode == 0 }) // its broker forgets it with its connection
+	waitFor(m.t, func() bool { return m.asks("d", "").ErrorCode == 0 }) // a disconnect resets the client's state
 }
 
-// TestClientMetricsLikeKafka compares how clients are told what to push, and when a push is refused, with a real Kafka 4.4.
+// Subscriptions and push errors match those of Apache Kafka 4.4.
 func TestClientMetricsLikeKafka(t *testing.T) {
 	theirs := newMeasured(t, reference.Kafka44(t).Addr)
 	theirs.play()
@@ -165,7 +166,7 @@ func TestClientMetricsLikeKafka(t *testing.T) {
 	ours.reads(theirs.drama)
 }
 
-// Kafka 4.4's tools make, show and delete subscriptions.
+// Kafka 4.4's tools can create, describe and delete subscriptions.
 func TestKafka44ClientMetricsTools(t *testing.T) {
 	f := start(t, nil)
 	f.raiseLevel(t)

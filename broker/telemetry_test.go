@@ -10,7 +10,7 @@ import (
 	"github.com/barnabas-mq/barnabas/broker/telemetry"
 )
 
-// While a push is unpacked, others are judged, and connections end.
+// Decoding one push blocks neither the validation of others nor connection cleanup.
 func TestUnpackingAPushKeepsNobodyWaiting(t *testing.T) {
 	h := start(t, nil).handlers.telemetryHandlers
 	who := telemetry.Client{Instance: telemetry.InstanceID{1}}
@@ -24,7 +24,7 @@ func TestUnpackingAPushKeepsNobodyWaiting(t *testing.T) {
 			return 0
 		}
 	}
-	h.reading.Lock() // as if another push were large
+	h.reading.Lock() // simulates a slow decode
 	for conn := range uint64(2) {
 		go func() {
 			req := kmsg.NewPtrPushTelemetryRequest()
@@ -32,7 +32,7 @@ func TestUnpackingAPushKeepsNobodyWaiting(t *testing.T) {
 			answers <- h.pushTelemetry(t.Context(), &call{conn: conn + 1}, req).(*kmsg.PushTelemetryResponse).ErrorCode
 		}()
 	}
-	if code := answer(); code != kerr.ThrottlingQuotaExceeded.Code { // the later one
+	if code := answer(); code != kerr.ThrottlingQuotaExceeded.Code { // the second push violates the interval
 		t.Errorf("error %d", code)
 	}
 	h.connectionClosed(1)

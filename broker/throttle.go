@@ -140,7 +140,7 @@ func (t *throttle) chargeMutations(c *call, partitions int, knowsError bool) *fa
 }
 
 // connect charges a new connection. If ok is false, nothing was charged, and the caller must close
-// the connection after rest.
+// the connection after delay.
 func (t *throttle) connect(host string) (rest time.Duration, ok bool) {
 	rate, share, limited := t.quotas().OfAddress(host)
 	if !limited {
@@ -162,7 +162,7 @@ func (t *throttle) maxFetchBytes(c *call, most int) int {
 // user returns the principal's name in quota entities.
 func (c *call) user() string { return strings.TrimPrefix(c.principal, "User:") }
 
-// throttleFor raises the call's throttle time to at least rest.
+// throttleFor raises the call's throttle time to at least delay.
 func (c *call) throttleFor(rest time.Duration) { atLeast(&c.throttleTime, int64(rest)) }
 
 // charge accounts for the fetched bytes and request time. If a quota is exceeded, it sets the

@@ -38,13 +38,14 @@ func TestChangesOfQuotasAreInTheLog(t *testing.T) {
 	}
 }
 
-// A client that uses more than its quota is answered at once, told how long to rest, and not read before. Others are.
+// A client over its quota gets an immediate response with a throttle time, and its connection is
+// muted for that long. Other clients are unaffected.
 func TestClientsRestOverTheirQuotas(t *testing.T) {
 	const rate, window = 100_000, 100 * time.Millisecond
 	large := strings.Repeat("x", 50_000) // half a second's worth
 	topics := func(names ...string) *kmsg.CreateTopicsRequest {
 		req := kmsg.NewPtrCreateTopicsRequest()
-		req.Version = 5 // does not know that it may be refused
+		req.Version = 5 // predates THROTTLING_QUOTA_EXCEEDED
 		for _, n := range names {
 			topic := kmsg.NewCreateTopicsRequestTopic()
 			topic.Topic, topic.NumPartitions, topic.ReplicationFactor = n, 5, 1
@@ -59,7 +60,7 @@ func TestClientsRestOverTheirQuotas(t *testing.T) {
 		quota.Produced:    {rate, produceOne(8, -1, "t", 0, batch(t, large))},
 		quota.Consumed:    {rate, fetchOne(4, "t", 0, 0, 1)},
 		quota.Mutations:   {10, topics("a")},
-		quota.RequestTime: {0.000001, &kmsg.MetadataRequest{Version: 9}}, // anything is more
+		quota.RequestTime: {0.000001, &kmsg.MetadataRequest{Version: 9}}, // any request exceeds this rate
 	} {
 		t.Run(string(kind), func(t *testing.T) {
 			f := start(t, func(c *Config) { c.Quotas = Quotas{Window: window, MutationWindow: window} })
@@ -75,22 +76,22 @@ func TestClientsRestOverTheirQuotas(t *testing.T) {
 			greedy.write(kmsg.NewRequestFormatter(kmsg.FormatterClientID("greedy")).AppendRequest(nil, tt.req, greedy.corr))
 			told, _ := greedy.receive(tt.req).(kmsg.ThrottleResponse).Throttle()
 			if told < 50 {
-				t.Fatalf("it may go on after %d ms", told)
+				t.Fatalf("throttle time %d ms, want at least 50", told)
 			}
 			next := kmsg.NewPtrApiVersionsRequest()
 			greedy.send(next)
 			if other := ask[*kmsg.ApiVersionsResponse](f.dial(t), next); other.ThrottleMillis != 0 {
-				t.Errorf("another client rests %d ms", other.ThrottleMillis)
+				t.Errorf("another client was throttled for %d ms", other.ThrottleMillis)
 			}
 			greedy.receive(next)
 			if took := time.Since(begun); took < time.Duration(told)*time.Millisecond {
-				t.Errorf("read again after %v, and was told %d ms", took, told)
+				t.Errorf("unmuted after %v, but the throttle time was %d ms", took, told)
 			}
 		})
 	}
 }
 
-// Many connections get no more than one: who shares a quota that was used up gets no records until nothing is owed.
+// Connections with the same client ID share a quota, and get no records while it is exhausted.
 func TestOneQuotaForManyConnections(t *testing.T) {
 	f := start(t, func(c *Config) { c.Quotas = Quotas{Window: 100 * time.Millisecond} })
 	f.meta.must(t, createT())
@@ -108,18 +109,18 @@ func TestOneQuotaForManyConnections(t *testing.T) {
 		resp := c.receive(req).(*kmsg.FetchResponse)
 		told = max(told, resp.ThrottleMillis)
 		if end := resp.Topics[0].Partitions[0].HighWatermark; end != 1 {
-			t.Errorf("the partition ends at %d: its client thinks that it has read all", end)
+			t.Errorf("high watermark %d, want 1: the client would assume that it has caught up", end)
 		}
 		if len(resp.Topics[0].Partitions[0].RecordBatches) > 0 {
 			got++
 		}
 	}
 	if most := 2 + int(time.Since(begun)/time.Second); got > most || got == 0 || told < 50 {
-		t.Errorf("%d of %d connections got a second's worth within %v; they rest %d ms", got, connections, time.Since(begun), told)
+		t.Errorf("%d of %d connections each got a second of quota within %v; throttle time %d ms", got, connections, time.Since(begun), told)
 	}
 }
 
-// useUpQuotaDuring sends a fetch. While it waits its quota is used up, and then a record comes.
+// useUpQuotaDuring starts a long poll, exhausts the client's quota, and then produces a record.
 func (f *fixture) useUpQuotaDuring(t *testing.T, admin, c *client, req kmsg.Request) {
 	t.Helper()
 	setQuota(admin, quotaClient, "greedy", quota.Consumed, 1000)
@@ -130,11 +131,11 @@ func (f *fixture) useUpQuotaDuring(t *testing.T, admin, c *client, req kmsg.Requ
 		defer f.parts.mu.Unlock()
 		return f.parts.last.MaxWait > 0
 	})
-	f.throttle.take(quota.Consumed, &call{clientID: "greedy"}, 1e6) // as by another connection
+	f.throttle.take(quota.Consumed, &call{clientID: "greedy"}, 1e6) // simulates another connection
 	produced1(admin, produceOne(8, -1, "t", 0, batch(t, "x")))
 }
 
-// Fetches that wait together were all answered, whatever the first of them had used.
+// A fetch rechecks the quota after its long poll, since concurrent fetches may have used it up.
 func TestQuotaIsUsedUpWhileAFetchWaits(t *testing.T) {
 	f := start(t, nil)
 	f.meta.must(t, createT())
@@ -142,11 +143,11 @@ func TestQuotaIsUsedUpWhileAFetchWaits(t *testing.T) {
 	f.useUpQuotaDuring(t, admin, c, req)
 	resp := c.receive(req).(*kmsg.FetchResponse)
 	if p := resp.Topics[0].Partitions[0]; p.ErrorCode != 0 || len(p.RecordBatches) > 0 || resp.ThrottleMillis == 0 {
-		t.Errorf("%+v, and a rest of %d ms", p, resp.ThrottleMillis)
+		t.Errorf("%+v, throttle time %d ms", p, resp.ThrottleMillis)
 	}
 }
 
-// So were share fetches. The records stay for the next who asks, and have not been delivered.
+// A ShareFetch rechecks the quota too. It acquires no records, so delivery counts are unchanged.
 func TestQuotaIsUsedUpWhileAShareFetchWaits(t *testing.T) {
 	f := start(t, nil)
 	f.raiseLevel(t)
@@ -155,7 +156,7 @@ func TestQuotaIsUsedUpWhileAShareFetchWaits(t *testing.T) {
 	f.useUpQuotaDuring(t, admin, c, req)
 	resp := c.receive(req).(*kmsg.ShareFetchResponse)
 	if p := resp.Topics[0].Partitions[0]; p.ErrorCode != 0 || len(p.Records) > 0 || len(p.AcquiredRecords) > 0 || resp.ThrottleMillis == 0 {
-		t.Fatalf("%+v, and a rest of %d ms", p, resp.ThrottleMillis)
+		t.Fatalf("%+v, throttle time %d ms", p, resp.ThrottleMillis)
 	}
 	req.MemberID = new("other")
 	if got := ask[*kmsg.ShareFetchResponse](admin, req).Topics[0].Partitions[0].AcquiredRecords; len(got) != 1 || got[0].DeliveryCount != 1 {
@@ -163,7 +164,8 @@ func TestQuotaIsUsedUpWhileAShareFetchWaits(t *testing.T) {
 	}
 }
 
-// A client that knows THROTTLING_QUOTA_EXCEEDED is refused topics that are too many, and makes them later.
+// From v6, CreateTopics gets THROTTLING_QUOTA_EXCEEDED over the mutation quota, and a later retry
+// succeeds.
 func TestTopicsOverTheQuota(t *testing.T) {
 	f := start(t, func(c *Config) { c.Quotas = Quotas{Window: time.Second, MutationWindow: time.Second} })
 	admin := f.dial(t)
@@ -178,7 +180,7 @@ func TestTopicsOverTheQuota(t *testing.T) {
 	}
 	begun := time.Now()
 	if code, rest := create("one"); code != 0 || rest != 0 {
-		t.Fatalf("what fits into a window: error %d, rest %d ms", code, rest)
+		t.Fatalf("first topic: error %d, throttle time %d ms", code, rest)
 	}
 	refused := false
 	waitFor(t, func() bool {
@@ -189,11 +191,11 @@ func TestTopicsOverTheQuota(t *testing.T) {
 		return code == 0
 	})
 	if owed := 200 * time.Millisecond; !refused && time.Since(begun) < owed {
-		t.Error("the second topic came at once")
+		t.Error("the second topic was not throttled")
 	}
 }
 
-// Connections too many of an address are closed without an answer, and others let in.
+// Connections above an address's creation rate are closed. Other addresses are unaffected.
 func TestConnectionsOverTheQuota(t *testing.T) {
 	f := start(t, func(c *Config) { c.Quotas = Quotas{Window: time.Second, MutationWindow: time.Second} })
 	f.meta.raise(t, state.QuotasLevel)

@@ -35,8 +35,8 @@ func dialTLS(t *testing.T, addr string) *client {
 	return &client{t: t, c: c, in: bufio.NewReader(c)}
 }
 
-// TestTLSClients: large answers come whole, however slowly they are read; who takes nothing is cut off, and who speaks no TLS, or speaks it where
-// nobody else does, is told so in the log.
+// Over TLS, a slow reader receives a large response intact, and a stalled reader is disconnected. A
+// TLS or plaintext client on the wrong kind of listener is logged with the remedy.
 func TestTLSClients(t *testing.T) {
 	f := start(t, func(c *Config) { c.SendBuffer, c.StallTimeout = 16<<10, 2*time.Second })
 	f.fill(t, 8)
@@ -49,9 +49,9 @@ func TestTLSClients(t *testing.T) {
 		t.Errorf("%d bytes", len(got.Topics[0].Partitions[0].RecordBatches))
 	}
 	if time.Since(begun) < 2*time.Second {
-		t.Error("it was not slow")
+		t.Error("the read did not outlast StallTimeout")
 	}
-	for range 5 { // the connection is whole
+	for range 5 { // the connection is still usable
 		if got := ask[*kmsg.MetadataResponse](slow, kmsg.NewPtrMetadataRequest()); len(got.Brokers) != 1 {
 			t.Fatalf("%+v", got)
 		}
@@ -76,10 +76,10 @@ func TestTLSClients(t *testing.T) {
 	waitFor(t, f.unsentIsFree)
 }
 
-// slowly reads as a busy client does.
+// slowConn delays each read.
 type slowly struct{ net.Conn }
 
 func (s slowly) Read(b []byte) (int, error) {
-	time.Sleep(10 * time.Millisecond) // a slow client, not a wait
+	time.Sleep(10 * time.Millisecond) // simulates a slow client
 	return s.Conn.Read(b)
 }

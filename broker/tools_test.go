@@ -34,7 +34,8 @@ func (noPeers) Call(context.Context, id.BrokerID, string, []byte) ([]byte, error
 	return nil, errors.New("there are no peers")
 }
 
-// startReal is a broker over a real partition.Manager on a disk in memory; only the metadata has no Raft.
+// startReal starts a broker with a real partition.Manager on an in-memory file system. The metadata
+// log is still a fake.
 func startReal(t testing.TB, change func(*Config)) *fixture {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -117,7 +118,7 @@ func numbered(n int) []string {
 func sameLines(t *testing.T, what, got string, want []string) {
 	t.Helper()
 	have := slices.DeleteFunc(strings.Split(strings.TrimSpace(got), "\n"), func(l string) bool {
-		return strings.HasPrefix(l, "Terminating. Reached the end") // SimpleConsumerShell's own word
+		return strings.HasPrefix(l, "Terminating. Reached the end") // status line of SimpleConsumerShell
 	})
 	slices.Sort(have)
 	want = slices.Sorted(slices.Values(want))
@@ -154,7 +155,7 @@ func TestKcat(t *testing.T) {
 	}
 }
 
-// topics lists the topics that there are.
+// topics returns the names of all topics.
 func (f *fixture) topics() []string {
 	var out []string
 	f.meta.View().Topics(func(t *state.Topic) bool { out = append(out, t.Name); return true })
@@ -199,7 +200,8 @@ func TestKafka44Tools(t *testing.T) {
 	}
 }
 
-// kafka-transactions.sh shows a transaction that its producer left open, in the metadata and in the log, and aborts it: then readers of committed records go on.
+// kafka-transactions.sh lists, describes and aborts an open transaction, which unblocks
+// read_committed consumers.
 func TestKafka44TransactionsTool(t *testing.T) {
 	f := startReal(t, nil)
 	f.upgrade(t)

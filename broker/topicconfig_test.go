@@ -12,8 +12,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// What package partition does not read has no effect, and its documentation says so: nothing else reads settings of topics, but for the one that the
-// controller asks the state for.
+// A topic setting is documented as having no effect exactly if neither of the two files that read
+// topic settings mentions it.
 func TestSettingsWithoutEffectSaySo(t *testing.T) {
 	source, err := os.ReadFile("../partition/topicconfig.go")
 	if err != nil {
@@ -30,7 +30,7 @@ func TestSettingsWithoutEffectSaySo(t *testing.T) {
 	}
 }
 
-// TestTopicSettingsFitEachOther: what contradicts itself is refused whichever way it comes, also in two steps.
+// Conflicting settings are rejected, whether they are set together or in separate requests.
 func TestTopicSettingsFitEachOther(t *testing.T) {
 	f := start(t, nil)
 	c := f.dial(t)
@@ -57,7 +57,7 @@ func TestTopicSettingsFitEachOther(t *testing.T) {
 	}
 }
 
-// Each item was compared with all before it: a request of 160 KB took four seconds.
+// APPEND and SUBTRACT limit their item count, because their cost is quadratic.
 func TestLongListsAreNotAppended(t *testing.T) {
 	for _, op := range []kmsg.IncrementalAlterConfigOp{kmsg.IncrementalAlterConfigOpAppend, kmsg.IncrementalAlterConfigOpSubtract} {
 		for items, taken := range map[int]bool{maxListItemsPerOp: true, maxListItemsPerOp + 1: false} {
@@ -70,7 +70,8 @@ func TestLongListsAreNotAppended(t *testing.T) {
 	}
 }
 
-// Any name is that of a group, with all its settings: a request of 100 KB was answered with 22 MB. Topics have to be there.
+// DescribeConfigs limits the number of groups, because any name yields all defaults: a 100 KB
+// request would return 22 MB. Topics must exist, so they are exempt.
 func TestDescribedGroupsAreBounded(t *testing.T) {
 	f := start(t, nil)
 	f.meta.must(t, createT())

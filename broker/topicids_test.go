@@ -12,8 +12,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// A topic that was made again is another one: what is meant for the old one, by its id, reaches the new one neither by Produce nor by a
-// commit, and a Fetch reads nothing of it.
+// After a topic is recreated, Produce, Fetch and offset requests with the old ID get
+// UNKNOWN_TOPIC_ID.
 func TestRecreatedTopicHasANewID(t *testing.T) {
 	f := startReal(t, nil)
 	c := f.dial(t)
@@ -36,7 +36,7 @@ func TestRecreatedTopicHasANewID(t *testing.T) {
 		return out
 	}
 	if got := codes(); got != [4]int16{} {
-		t.Fatalf("while it is there: %v", got)
+		t.Fatalf("before deletion: %v", got)
 	}
 	drop := kmsg.NewPtrDeleteTopicsRequest()
 	drop.Version, drop.TopicNames, drop.TimeoutMillis = 5, []string{"t"}, 5000
@@ -46,7 +46,7 @@ func TestRecreatedTopicHasANewID(t *testing.T) {
 	createTopic(c, 7, "t", 1, 1, nil)
 	gone := kerr.UnknownTopicID.Code
 	if got := codes(); got != [4]int16{gone, gone, gone, gone} {
-		t.Errorf("after it was made again: %v", got)
+		t.Errorf("after recreation: %v", got)
 	}
 	if got := produced1(c, produceOne(13, -1, "t", 0, batch(t, "one"))); got.ErrorCode != 0 || got.BaseOffset != 0 {
 		t.Errorf("the new one: %+v", got)
@@ -56,7 +56,8 @@ func TestRecreatedTopicHasANewID(t *testing.T) {
 	}
 }
 
-// A client at the wrong broker is told where the partition is (KIP-951), if its version knows that; not when nobody leads.
+// NOT_LEADER_OR_FOLLOWER includes the current leader (KIP-951), if there is one and the version
+// supports it.
 func TestTheNewLeaderIsNamed(t *testing.T) {
 	f := startReal(t, nil)
 	f.meta.register(t, 2, "127.0.0.1:22")
@@ -97,7 +98,8 @@ func TestTheNewLeaderIsNamed(t *testing.T) {
 	both(13, 18, false)
 }
 
-// A consumer that comes to the old leader has an old epoch too. It gets the error with which all clients go to the new one.
+// From Fetch v16, a former leader returns NOT_LEADER_OR_FOLLOWER instead of FENCED_LEADER_EPOCH,
+// because all clients follow the leader hint with that error.
 func TestAReplacedLeaderSendsConsumersOn(t *testing.T) {
 	f := startReal(t, nil)
 	f.meta.register(t, 2, "127.0.0.1:22")

@@ -68,7 +68,7 @@ func TestTopicsOverEveryVersion(t *testing.T) {
 		if v >= 1 {
 			req.Topics = []kmsg.MetadataRequestTopic{}
 			if got := ask[*kmsg.MetadataResponse](c, req); len(got.Topics) != 0 || len(got.Brokers) != 2 {
-				t.Errorf("metadata v%d of nothing: %+v", v, got)
+				t.Errorf("metadata v%d without topics: %+v", v, got)
 			}
 		}
 	}
@@ -104,7 +104,7 @@ func TestPlaceSpreads(t *testing.T) {
 		seen := map[int32]bool{}
 		for _, r := range a.Replicas {
 			if seen[r] {
-				t.Fatalf("twice in one partition: %v", a.Replicas)
+				t.Fatalf("duplicate replica: %v", a.Replicas)
 			}
 			seen[r] = true
 		}
@@ -118,7 +118,7 @@ func TestPlaceSpreads(t *testing.T) {
 	if len(pairs) != 12 { // every broker is followed by every other
 		t.Errorf("a dead broker's load does not spread: %v", pairs)
 	}
-	// Each partition is in all racks, or in each of them as often as can be.
+	// Each partition spans as many racks as possible.
 	for racks, rf := range map[int]int{2: 2, 3: 3, 4: 3} {
 		var spread []*state.Broker
 		for i := range 9 {
@@ -144,7 +144,7 @@ func TestPlaceSpreads(t *testing.T) {
 	}
 }
 
-// TestMetadataMakesTopicsTogether: a client that names many topics which do not exist yet waits for one entry of the log, not for as many as there are names.
+// The topics that one Metadata request auto-creates are proposed concurrently.
 func TestMetadataMakesTopicsTogether(t *testing.T) {
 	f := start(t, nil)
 	const n = 20
@@ -171,7 +171,7 @@ func TestMetadataMakesTopicsTogether(t *testing.T) {
 	}
 }
 
-// A topic that is made while a broker is away has a replica there too, like any other. Those who went long ago get none.
+// With too few live brokers, a new topic gets replicas on the most recently registered offline ones.
 func TestTopicsMadeWhileABrokerIsAway(t *testing.T) {
 	f := start(t, nil)
 	for _, b := range []id.BrokerID{4, 5, 2, 3} {

@@ -19,18 +19,19 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// accounts is the life of some transactions over one broker, written down. Epochs are told from the first one on, since a broker may begin anywhere.
+// txnScenario runs transactions against one broker and records the responses. Epochs are recorded as
+// differences, since the initial epoch may vary.
 type accounts struct {
 	t         testing.TB
 	c         *client
 	topic     string
 	topicID   [16]byte
-	implicit  bool // the broker adds partitions by itself, and each transaction has an epoch (KIP-890)
+	implicit  bool // KIP-890: partitions are added implicitly, and each transaction bumps the epoch
 	producers map[string]*account
 	lines     []string
 }
 
-// account is a producer as its client sees it.
+// txnProducer is the client-side state of a transactional producer.
 type account struct {
 	id    string // transactional id
 	pid   int64
@@ -56,7 +57,8 @@ func (a *accounts) version(explicit, implicit int16) int16 {
 	return explicit
 }
 
-// settledCode repeats a request as clients do: while the coordinator loads, and while the last transaction is being ended.
+// settledCode retries on COORDINATOR_LOAD_IN_PROGRESS (14) and CONCURRENT_TRANSACTIONS (51), as
+// clients do.
 func settledCode(t testing.TB, ask func() int16) (code int16) {
 	waitFor(t, func() bool { code = ask(); return code != 51 && code != 14 })
 	return code
@@ -78,7 +80,7 @@ func (a *accounts) begin(name, id string, timeout time.Duration, as *account) {
 		for _, p := range a.producers {
 			if p.pid == resp.ProducerID {
 				newest = max(newest, p.epoch)
-				told = fmt.Sprintf("that of before, %d epochs later", resp.ProducerEpoch-newest)
+				told = fmt.Sprintf("unchanged, %d epochs later", resp.ProducerEpoch-newest)
 			}
 		}
 		a.producers[name] = &account{own, resp.ProducerID, resp.ProducerEpoch, map[int32]int32{}}
@@ -122,7 +124,7 @@ func (a *accounts) write(name string, n int32, values ...string) {
 	code := settledCode(a.t, func() int16 {
 		code := produced1(a.c, req).ErrorCode
 		if code == 6 {
-			return 51 // Kafka's leader asks the coordinator, and is not connected yet
+			return 51 // retry: Kafka's leader is not yet connected to the coordinator
 		}
 		return code
 	})
@@ -160,7 +162,7 @@ func (a *accounts) offset(group string, n int32, stable bool) {
 	a.note("%s has t-%d at %d (stable %t): error %d", group, n, g.Topics[0].Partitions[0].Offset, stable, g.Topics[0].Partitions[0].ErrorCode)
 }
 
-// stableOffsets asks for all that a group has.
+// stableOffsets fetches all of a group's offsets with RequireStable.
 func (a *accounts) stableOffsets(group string) {
 	req := kmsg.NewPtrOffsetFetchRequest()
 	req.Version, req.RequireStable = 8, true
@@ -172,7 +174,7 @@ func (a *accounts) stableOffsets(group string) {
 	}
 }
 
-// end waits until the transaction is over in all partitions when it is decided.
+// end sends EndTxn and waits for the markers.
 func (a *accounts) end(name string, commit bool) {
 	p := a.who(name)
 	req := kmsg.NewPtrEndTxnRequest()
@@ -191,7 +193,7 @@ func (a *accounts) end(name string, commit bool) {
 	a.over(p.id)
 }
 
-// over waits until a transaction that was decided is complete.
+// awaitCompletion waits until a transaction has left PrepareCommit or PrepareAbort.
 func (a *accounts) over(id string) {
 	waitFor(a.t, func() bool { return !strings.HasPrefix(a.describe(id).State, "Prepare") })
 }
@@ -212,7 +214,7 @@ func (a *accounts) show(id string) {
 	a.note("%s: error %d, state %s, timeout %d, began %t, in partitions %v", id, s.ErrorCode, s.State, s.TimeoutMillis, s.StartTimestamp > 0, in)
 }
 
-// read tells what a consumer of committed records gets of a partition.
+// read records what a read_committed consumer sees in a partition.
 func (a *accounts) read(n int32) {
 	latest := kmsg.NewPtrListOffsetsRequest()
 	latest.Version, latest.IsolationLevel = 5, 1
@@ -276,13 +278,14 @@ func (a *accounts) play() {
 	a.offset("g", 0, true)
 	a.read(0)
 
-	// An offset that comes after its transaction does not wait for the next one.
+	// An offset sent after its transaction has ended is not carried into the next one.
 	if !a.implicit {
 		a.sendOffset("teller", "g", 0, 9)
 		a.offset("g", 0, true)
 	}
 
-	// Of two transactions with an offset of one partition the later offset stays, whichever ends first.
+	// If two transactions commit an offset for one partition, the one sent last wins, whichever ends
+	// first.
 	a.begin("clerk", "branch", time.Minute, nil)
 	for i, order := range [][]string{{"teller", "clerk"}, {"clerk", "teller"}} {
 		a.commitOffset("teller", "g", 1, int64(10*i+1))
@@ -293,7 +296,7 @@ func (a *accounts) play() {
 		a.offset("g", 1, true)
 	}
 
-	// The next process has the id: who had it is fenced, and what it had open is aborted.
+	// A new producer with the same transactional ID fences the old one and aborts its transaction.
 	if !a.implicit {
 		a.add("teller", 1)
 	}
@@ -309,18 +312,19 @@ func (a *accounts) play() {
 	a.begin("teller again", "bank", time.Minute, a.producers["teller"])
 	a.begin("successor again", "bank", time.Minute, a.producers["successor"])
 
-	// Who made its producer id up.
-	a.producers["thief"] = &account{a.topic + "bank", 1 << 40, 0, map[int32]int32{}}
-	a.producers["stranger"] = &account{a.topic + "nobody", a.producers["successor"].pid, 0, map[int32]int32{}}
-	for _, name := range []string{"thief", "stranger"} {
+	// A forged producer ID, and an unknown transactional ID.
+	a.producers["forged"] = &account{a.topic + "bank", 1 << 40, 0, map[int32]int32{}}
+	a.producers["unknown"] = &account{a.topic + "nobody", a.producers["successor"].pid, 0, map[int32]int32{}}
+	for _, name := range []string{"forged", "unknown"} {
 		a.add(name, 0)
 		a.end(name, true)
 	}
-	a.commitOffset("thief", "g", 0, 13)
+	a.commitOffset("forged", "g", 0, 13)
 	a.read(0)
 }
 
-// Transactions at a real Kafka and at ours read the same, for clients before and since KIP-890.
+// The scenario produces the same transcript on Apache Kafka 4.4 and on barnabas, with and without
+// KIP-890.
 func TestTransactionsLikeKafka44(t *testing.T) {
 	addr := startKafka44(t)
 	for name, implicit := range map[string]bool{"before KIP-890": false, "KIP-890": true} {
@@ -341,7 +345,7 @@ func TestTransactionsLikeKafka44(t *testing.T) {
 				meta.Version, meta.Topics = 12, []kmsg.MetadataRequestTopic{{Topic: &a.topic}}
 				a.topicID = ask[*kmsg.MetadataResponse](c, meta).Topics[0].TopicID
 				findOffsets(c)
-				for _, id := range []string{"bank", "branch", "nobody"} { // Kafka has a coordinator for each, and they begin one after another
+				for _, id := range []string{"bank", "branch", "nobody"} { // Kafka loads each ID's coordinator partition separately
 					waitFor(t, func() bool { return a.describe(a.topic+id).ErrorCode == kerr.TransactionalIDNotFound.Code })
 				}
 				a.play()
@@ -354,7 +358,7 @@ func TestTransactionsLikeKafka44(t *testing.T) {
 	}
 }
 
-// leads says that the broker serves a partition.
+// leads reports whether the broker serves a partition as its leader.
 func leads(c *client, topic string, n int32) bool {
 	req := offsetByTime(7, partition.TimestampLatest)
 	req.Topics[0].Topic, req.Topics[0].Partitions[0].Partition = topic, n

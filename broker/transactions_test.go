@@ -19,14 +19,15 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// begin gives the client a producer of a transactional id.
+// initProducer sends InitProducerId for a transactional ID.
 func begin(c *client, name string) *kmsg.InitProducerIDResponse {
 	req := kmsg.NewPtrInitProducerIDRequest()
 	req.Version, req.TransactionalID, req.TransactionTimeoutMillis = 4, &name, 60_000
 	return ask[*kmsg.InitProducerIDResponse](c, req)
 }
 
-// A broker that stood still, or leads since a moment ago, may remember a transaction that has ended: what the client adds belongs to the next one.
+// A coordinator's stale view may show a completed transaction as open. AddPartitionsToTxn must still
+// start the next one.
 func TestPartitionsAreAddedToThePresentTransaction(t *testing.T) {
 	f := start(t, nil)
 	f.upgrade(t)
@@ -38,7 +39,7 @@ func TestPartitionsAreAddedToThePresentTransaction(t *testing.T) {
 	add.Topics = []kmsg.AddPartitionsToTxnRequestTopic{{Topic: "t", Partitions: []int32{0}}}
 	ask[*kmsg.AddPartitionsToTxnResponse](c, add)
 	first, _ := f.meta.View().Transaction("x")
-	f.meta.overtake = func() *statepb.Command { // while the broker looks at the view from before
+	f.meta.overtake = func() *statepb.Command { // completes the transaction after the handler has read its view
 		f.meta.overtake = nil
 		command := func(c *statepb.Command) {
 			c.Level = state.TransactionsLevel
@@ -52,11 +53,11 @@ func TestPartitionsAreAddedToThePresentTransaction(t *testing.T) {
 	}
 	code := ask[*kmsg.AddPartitionsToTxnResponse](c, add).Topics[0].Partitions[0].ErrorCode
 	if now, _ := f.meta.View().Transaction("x"); code != 0 || now.Phase != state.Ongoing || now.Began == first.Began {
-		t.Errorf("answered %d, and the transaction is %s, begun at %d as the first one at %d", code, now, now.Began, first.Began)
+		t.Errorf("error %d, transaction %s began at %d, the first at %d", code, now, now.Began, first.Began)
 	}
 }
 
-// A producer names itself whole or not at all: half a name would leave another process with its epoch.
+// The producer ID and epoch must be set together. Otherwise two producers could share an epoch.
 func TestInitProducerIDWithHalfAName(t *testing.T) {
 	f := start(t, nil)
 	f.upgrade(t)
@@ -78,7 +79,8 @@ func TestInitProducerIDWithHalfAName(t *testing.T) {
 	}
 }
 
-// A producer gives up on its coordinator, and goes on at the next. Its request arrives at the first one later. No epoch tells that it is late.
+// A request can reach the former coordinator after the producer has moved to the new one. The
+// producer epoch does not fence it, so it must get NOT_COORDINATOR.
 func TestFormerCoordinatorTakesNoLateRequests(t *testing.T) {
 	f := start(t, nil)
 	f.upgrade(t)
@@ -122,10 +124,11 @@ func TestFormerCoordinatorTakesNoLateRequests(t *testing.T) {
 	}
 }
 
-// A coordinator that is cut off sends its producers to the next one. One that is only slow keeps them: they would come back, and wait anew.
+// A coordinator without a lease aborts pending requests, so that producers find the new one. A slow
+// coordinator keeps waiting, since they would only return to it.
 func TestCoordinatorWithoutLease(t *testing.T) {
 	t.Parallel()
-	for name, touch := range map[string]error{"cut off": errors.New("no lease"), "slow": nil} {
+	for name, touch := range map[string]error{"partitioned": errors.New("no lease"), "slow": nil} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			f := start(t, nil)
@@ -154,7 +157,8 @@ func TestCoordinatorWithoutLease(t *testing.T) {
 	}
 }
 
-// A transactional id is any text, and what is none is read as Kafka's brokers read it: a client with such a name would ask for ever.
+// Any string works as a transactional ID. Invalid UTF-8 is replaced as in Kafka; clients would retry
+// a failure forever.
 func TestOddTransactionalIDs(t *testing.T) {
 	f := start(t, nil)
 	f.upgrade(t)
@@ -185,8 +189,8 @@ func TestOddTransactionalIDs(t *testing.T) {
 	}
 }
 
-// A Produce that opens a transaction (KIP-890) before the last one's markers are written, or while there is no Raft leader, is to be repeated: told that the
-// transaction is in a wrong state, its client would abort it.
+// A Produce must get a retriable error while the previous transaction's markers are pending
+// (KIP-890) or there is no Raft leader. INVALID_TXN_STATE would make the client abort.
 func TestProduceThatCannotJoinItsTransactionYet(t *testing.T) {
 	f := start(t, nil)
 	f.upgrade(t)
@@ -217,14 +221,14 @@ func TestProduceThatCannotJoinItsTransactionYet(t *testing.T) {
 		f.meta.err = c.down
 		f.meta.mu.Unlock()
 		impatient, cancel := context.WithCancel(t.Context())
-		f.meta.during = func(context.Context) { cancel() } // waits for nothing after the command
+		f.meta.during = func(context.Context) { cancel() } // skips the wait after the proposal
 		if got := f.handlers.joinTransaction(impatient, c.version, "x", items); got != c.tells {
-			t.Errorf("v%d, %v: the leader may judge: %t", c.version, c.down, got)
+			t.Errorf("v%d, proposal error %v: joinTransaction returned %t", c.version, c.down, got)
 		}
 	}
 }
 
-// What a producer writes stays in its order, also while a Produce waits for its transaction: what comes after it on the connection waits too.
+// While a Produce waits to join its transaction, later requests on the connection wait too.
 func TestNothingOvertakesAProduceThatWaits(t *testing.T) {
 	f := start(t, nil)
 	f.upgrade(t)
@@ -255,8 +259,8 @@ func TestNothingOvertakesAProduceThatWaits(t *testing.T) {
 	<-came
 	select {
 	case <-came:
-		t.Error("the second Produce is looked at while the first one waits")
-	case <-time.After(100 * time.Millisecond): // it is nowhere to be seen, and would be
+		t.Error("the second Produce was handled while the first was waiting")
+	case <-time.After(100 * time.Millisecond): // gives the second request time to overtake
 	}
 	close(release)
 	for i, req := range requests {
@@ -267,7 +271,7 @@ func TestNothingOvertakesAProduceThatWaits(t *testing.T) {
 	}
 }
 
-// The node tells of an entry before Views has it. Who begins to wait in between must not miss it.
+// Applied is called before Views publishes the entry. A wait that starts in between must see it.
 func TestWaitForATransactionSeesTheLastEntry(t *testing.T) {
 	f := start(t, nil)
 	f.upgrade(t)
@@ -282,11 +286,12 @@ func TestWaitForATransactionSeesTheLastEntry(t *testing.T) {
 	f.meta.view.Store(before)
 	f.Applied(after, f.meta.changed())
 	if !f.handlers.awaitTransaction(t.Context(), "x", 0, func(t *state.Transaction) bool { return t.Phase == state.Ongoing }) {
-		t.Error("it waits for what has come")
+		t.Error("the wait missed an applied entry")
 	}
 }
 
-// A leader may be so far behind the metadata that it has not heard of a transactional id. It catches up before it judges: the refusal would end the producer.
+// A lagging leader catches up with the metadata log before it rejects an unknown transactional ID,
+// because that error is fatal to the producer.
 func TestProduceOfAnUnknownTransactionalIDAsksTheLog(t *testing.T) {
 	f := start(t, nil)
 	f.upgrade(t)
@@ -301,12 +306,12 @@ func TestProduceOfAnUnknownTransactionalIDAsksTheLog(t *testing.T) {
 		before := f.meta.View().Index()
 		f.handlers.joinTransaction(t.Context(), version, "x", []partition.AppendItem{{Topic: "t", Records: b, Version: version, TransactionalID: "x"}})
 		if f.meta.View().Index() == before {
-			t.Errorf("v%d is judged by what this broker happens to know", version)
+			t.Errorf("v%d was validated against the local view without a read barrier", version)
 		}
 	}
 }
 
-// An expression meets no id that the client may not see: what it costs would tell of them.
+// The ListTransactions pattern is not run on unauthorized IDs, which its timing could reveal.
 func TestHiddenTransactionsAreNotMatched(t *testing.T) {
 	f := guarded(t)
 	f.raiseLevel(t)
@@ -326,7 +331,7 @@ func TestHiddenTransactionsAreNotMatched(t *testing.T) {
 	}
 }
 
-// An expression may take seconds of a processor, and much memory to be read. All clients together get one processor for that.
+// Only one pattern search runs at a time, since each can take seconds of CPU and much memory.
 func TestTransactionsAreSearchedInTurn(t *testing.T) {
 	withoutPort(t, "", func(t *testing.T, f *fixture) {
 		answered := func(pattern string) bool {
@@ -336,11 +341,11 @@ func TestTransactionsAreSearchedInTurn(t *testing.T) {
 			return err == nil
 		}
 		if !answered("(") || !answered("a") {
-			t.Fatal("a search has kept its turn")
+			t.Fatal("a finished search did not release the semaphore")
 		}
 		f.handlers.searching <- struct{}{}
 		if search, list := answered("a"), answered(""); search || !list {
-			t.Errorf("beside a search another is answered: %t, and a plain list: %t", search, list)
+			t.Errorf("during a search: another search completed: %t, a plain listing completed: %t", search, list)
 		}
 	})
 }

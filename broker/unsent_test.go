@@ -38,7 +38,8 @@ func (f *fixture) unsentIsFree() bool {
 	return f.unsent.Used() == 0 && f.unsent.Waiting() == 0
 }
 
-// TestClientsThatNeverRead: what they ask for shares one bound of memory, others are served beside them, and they are cut off.
+// Clients that never read share one bounded response pool and are eventually disconnected. Other
+// clients are still served.
 func TestClientsThatNeverRead(t *testing.T) {
 	const bound = 32 << 20
 	f := start(t, func(c *Config) {
@@ -58,21 +59,23 @@ func TestClientsThatNeverRead(t *testing.T) {
 	reader := f.dial(t)
 	for range 20 {
 		if got := ask[*kmsg.FetchResponse](reader, fetchAll()); len(got.Topics[0].Partitions[0].RecordBatches) == 0 {
-			t.Fatal("a client that reads gets nothing beside them")
+			t.Fatal("a reading client received no records")
 		}
 		look()
 	}
-	// What was read and what it was encoded to may both be there for a moment, and be larger than what they hold.
+	// The heap bound allows for read and encode buffers that coexist briefly, and for spare
+	// capacity.
 	if least < -1<<20 || most > 5*bound {
 		t.Errorf("40 clients that never read hold %d MiB, of the bound of %d MiB %d bytes are left", most>>20, bound>>20, least)
 	}
-	waitFor(t, f.unsentIsFree) // those whose little fits into the sockets may stay
+	waitFor(t, f.unsentIsFree) // responses that fit in the socket buffers need no disconnect
 	if got := strings.Join(f.lines.take(), "\n"); !strings.Contains(got, "has not read its responses") || !strings.Contains(got, "client=cli") {
-		t.Errorf("the log does not say who was cut off, and why: %q", got)
+		t.Errorf("the log lacks the disconnected client or the reason: %q", got)
 	}
 }
 
-// TestSlowReadersMakeRoom: when others wait for the memory, who takes nothing, or little, is cut off long before StallTimeout.
+// When others wait for response memory, stalled and slow readers are disconnected well before
+// StallTimeout.
 func TestSlowReadersMakeRoom(t *testing.T) {
 	for _, rate := range []int{0, 400 << 10} {
 		t.Run(fmt.Sprint(rate, " bytes a second"), func(t *testing.T) {
@@ -83,7 +86,7 @@ func TestSlowReadersMakeRoom(t *testing.T) {
 			c := f.dial(t)
 			if c.send(fetchAll()); rate > 0 {
 				go func() {
-					for err := error(nil); err == nil; time.Sleep(time.Second / 20) { // a slow client, not a wait
+					for err := error(nil); err == nil; time.Sleep(time.Second / 20) { // simulates a slow client
 						_, err = io.CopyN(io.Discard, c.in, int64(rate/20))
 					}
 				}()
@@ -99,7 +102,7 @@ func TestSlowReadersMakeRoom(t *testing.T) {
 	}
 }
 
-// TestShareKeepsAReserve: however many have a share of the memory, nobody waits long for a batch that is larger than what is left to share.
+// Non-blocking reservations leave a quarter of the pool free for batches that cannot be split.
 func TestShareKeepsAReserve(t *testing.T) {
 	b := memory.NewSemaphore(128 << 20)
 	for range 1000 {
@@ -110,7 +113,7 @@ func TestShareKeepsAReserve(t *testing.T) {
 	}
 }
 
-// TestMuchWaitsForMemory: an answer to a request for all that there is, is made when there is memory for it. Who asks for little does not wait.
+// A Metadata request for all topics waits for response memory. One for a single topic does not.
 func TestMuchWaitsForMemory(t *testing.T) {
 	f := start(t, nil)
 	for n := range 300 {
@@ -123,7 +126,7 @@ func TestMuchWaitsForMemory(t *testing.T) {
 	all.Version = 12
 	one := kmsg.NewPtrMetadataRequest()
 	one.Version, one.Topics = 12, []kmsg.MetadataRequestTopic{{Topic: kmsg.StringPtr("t0")}}
-	ask[*kmsg.MetadataResponse](f.dial(t), all) // so it is known how much that is
+	ask[*kmsg.MetadataResponse](f.dial(t), all) // primes the response size estimate
 	held := f.unsent.Size() - transport.SmallFrame
 	f.unsent.Force(held)
 	answered := make(chan int)
@@ -142,7 +145,7 @@ func TestMuchWaitsForMemory(t *testing.T) {
 	waitFor(t, f.unsentIsFree)
 }
 
-// TestLargeBatchesTakeTurns: answers that each need most of the memory wait for each other, and never for ever.
+// Responses that each need the entire pool are served one at a time, without deadlock.
 func TestLargeBatchesTakeTurns(t *testing.T) {
 	b := memory.NewSemaphore(1 << 20)
 	done := make(chan bool)
@@ -150,7 +153,7 @@ func TestLargeBatchesTakeTurns(t *testing.T) {
 		go func() {
 			l := transport.Loan{Pool: b}
 			l.Some(1 << 20)
-			ok := l.Whole(t.Context(), 2<<20) // more than there is at all: then all of it
+			ok := l.Whole(t.Context(), 2<<20) // capped at the pool size
 			l.Keep(2 << 20)
 			l.Drop()
 			done <- ok
@@ -163,11 +166,11 @@ func TestLargeBatchesTakeTurns(t *testing.T) {
 				t.Error("refused")
 			}
 		case <-time.After(time.Minute):
-			t.Fatal("they wait for each other")
+			t.Fatal("deadlock")
 		}
 	}
 	if b.Used() != 0 {
-		t.Errorf("%d bytes of %d are back", b.Size()-b.Used(), b.Size())
+		t.Errorf("only %d of %d bytes were released", b.Size()-b.Used(), b.Size())
 	}
 }
 
@@ -181,7 +184,7 @@ func TestRequestsLargerThanTheirPools(t *testing.T) {
 	waitFor(t, func() bool { return f.unsentIsFree() && f.budget.Used() == 0 })
 }
 
-// TestSlowReaderLives: a client that goes on taking something gets it all, however long that takes.
+// A client that keeps reading is not disconnected, even if the response outlasts StallTimeout.
 func TestSlowReaderLives(t *testing.T) {
 	f := start(t, func(c *Config) { c.SendBuffer, c.StallTimeout = 16<<10, 2*time.Second })
 	f.fill(t, 5)
@@ -191,11 +194,11 @@ func TestSlowReaderLives(t *testing.T) {
 	for buf := make([]byte, 128<<10); read < 4<<20; {
 		n, err := io.ReadFull(c.in, buf)
 		if read += n; err != nil {
-			t.Fatalf("cut off after %d bytes and %v: %v", read, time.Since(begun), err)
+			t.Fatalf("disconnected after %d bytes and %v: %v", read, time.Since(begun), err)
 		}
-		time.Sleep(80 * time.Millisecond) // a slow client, not a wait
+		time.Sleep(80 * time.Millisecond) // simulates a slow client
 	}
 	if time.Since(begun) < 2*time.Second {
-		t.Error("it was not slow")
+		t.Error("the read did not outlast StallTimeout")
 	}
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// client is a raw connection: it sends what it is told to.
+// client is a raw Kafka connection, without version negotiation or retries.
 type client struct {
 	t    testing.TB
 	c    net.Conn
@@ -66,7 +66,7 @@ func (c *client) frame() (int32, []byte, error) {
 	return int32(binary.BigEndian.Uint32(b)), b[4:], nil
 }
 
-// receive reads the response to req into its kind.
+// receive reads and decodes the response to req.
 func (c *client) receive(req kmsg.Request) kmsg.Response {
 	c.t.Helper()
 	_, body, err := c.frame()
@@ -90,8 +90,8 @@ func ask[R kmsg.Response](c *client, req kmsg.Request) R {
 	return c.receive(req).(R)
 }
 
-// identify gives topics that a request names, although its version has ids, the ids that Metadata tells. A missing topic has none.
-// What it returns takes them out again: the same request may go to another cluster.
+// resolveTopicIDs fills in topic IDs from Metadata if the request version uses them. The returned
+// function clears them, so that the request can be sent to another cluster.
 func (c *client) identify(req kmsg.Request) (forget func()) {
 	c.t.Helper()
 	var given []*[16]byte
@@ -134,11 +134,11 @@ func (c *client) identify(req kmsg.Request) (forget func()) {
 	}
 }
 
-// closed waits for the server to close the connection without an answer.
+// expectClosed checks that the broker closes the connection without a response.
 func (c *client) closed() {
 	c.t.Helper()
 	if _, b, err := c.frame(); err == nil {
-		c.t.Fatalf("an answer (% x) where the connection should be closed", b)
+		c.t.Fatalf("got a response (% x), want a closed connection", b)
 	}
 }
 

@@ -33,7 +33,7 @@ import (
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// lists is a state with access control lists.
+// stateWithACLs returns metadata that contains the given ACLs.
 func lists(t *testing.T, all map[acl.Pattern][]acl.Entry) *state.State {
 	t.Helper()
 	entry := &pb.Entry{Commands: []*pb.Command{{Version: 1, Body: &pb.Command_Bootstrap{Bootstrap: &pb.Bootstrap{ClusterId: "c", Level: 1}}}}}
@@ -58,7 +58,8 @@ func lists(t *testing.T, all map[acl.Pattern][]acl.Entry) *state.State {
 	return s
 }
 
-// ask sends a request and returns its status and answer.
+// httpDo sends a request and returns the status and body. A user name that starts with "false " gets
+// a wrong password.
 func ask(t *testing.T, client *http.Client, method, url, user string, headers ...string) (int, string) {
 	t.Helper()
 	req, err := http.NewRequest(method, url, nil)
@@ -83,7 +84,7 @@ func ask(t *testing.T, client *http.Client, method, url, user string, headers ..
 		t.Fatal(err)
 	}
 	if res.StatusCode == http.StatusUnauthorized && res.Header.Get("WWW-Authenticate") == "" {
-		t.Error("browsers are not asked for a login")
+		t.Error("the 401 response has no WWW-Authenticate header")
 	}
 	return res.StatusCode, string(b)
 }
@@ -97,10 +98,11 @@ func (zooKeeper) Command(_ context.Context, name string, send func(map[string]an
 	send(map[string]any{"command": name})
 }
 
-// Each path wants its right; health and metrics want none. The log says who was refused what, and who changed something.
+// Each route requires its permission, except health checks and metrics. Denials and changes are
+// logged with the principal.
 func TestRights(t *testing.T) {
 	s := lists(t, map[acl.Pattern][]acl.Entry{
-		{Type: acl.Cluster, Name: acl.ClusterName}: {{Principal: "User:looker", Host: "*", Operation: acl.Describe, Allow: true}},
+		{Type: acl.Cluster, Name: acl.ClusterName}: {{Principal: "User:viewer", Host: "*", Operation: acl.Describe, Allow: true}},
 		{Type: acl.Group, Name: "g"}:               {{Principal: "User:reader", Host: "127.0.0.1", Operation: acl.Read, Allow: true}},
 	})
 	lines := &testtool.Log{}
@@ -113,17 +115,17 @@ func TestRights(t *testing.T) {
 	}
 	defer c.Stop(context.Background())
 	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
-	ask(t, client, "GET", "http://"+c.Addr().String()+"/v1/status", "false secret") // a password where the name belongs
-	const all = "admin looker reader "
+	ask(t, client, "GET", "http://"+c.Addr().String()+"/v1/status", "false secret") // a password typed as the user name must not be logged
+	const all = "admin viewer reader "
 	for path, may := range map[string]string{
 		"GET /livez": all + "nobody", "GET /readyz": all + "nobody", "GET /healthz": all + "nobody", "GET /metrics": all + "nobody", "POST /v1/cluster/init": all + "nobody",
-		"GET /v1/status": "admin looker", "GET /v1/groups/g/rebalances": "admin reader",
+		"GET /v1/status": "admin viewer", "GET /v1/groups/g/rebalances": "admin reader",
 		"POST /v1/cluster/token": "admin", "POST /v1/cluster/level": "admin", "GET /v1/cluster/backup": "admin", "POST /v1/cluster/certify": "admin", "POST /v1/more": "admin",
-		"GET /commands/monitor": all + "nobody", "GET /commands/ruok": all + "nobody", "GET /commands/connections": "admin looker", "GET /commands/stat_reset": "admin",
+		"GET /commands/monitor": all + "nobody", "GET /commands/ruok": all + "nobody", "GET /commands/connections": "admin viewer", "GET /commands/stat_reset": "admin",
 		"GET /commands/crst": "admin", "GET /debug/pprof/": "admin", "GET /debug/pprof/heap": "admin",
 	} {
 		method, path, _ := strings.Cut(path, " ")
-		for _, user := range []string{"nobody", "admin", "looker", "reader", "false admin"} {
+		for _, user := range []string{"nobody", "admin", "viewer", "reader", "false admin"} {
 			as, refused := user, http.StatusForbidden
 			if user == "nobody" {
 				as, refused = "", http.StatusUnauthorized
@@ -141,8 +143,8 @@ func TestRights(t *testing.T) {
 			}
 		}
 	}
-	for _, want := range []string{`a client changed the cluster" principal=User:admin address=127.0.0.1:`, "path=/v1/cluster/token", `principal=User:looker`,
-		`reason="User:looker lacks the permission Alter on Cluster kafka-cluster"`, `user="false admin"`, `reason="invalid user name or password"`} {
+	for _, want := range []string{`a client changed the cluster" principal=User:admin address=127.0.0.1:`, "path=/v1/cluster/token", `principal=User:viewer`,
+		`reason="User:viewer lacks the permission Alter on Cluster kafka-cluster"`, `user="false admin"`, `reason="invalid user name or password"`} {
 		if !strings.Contains(lines.String(), want) {
 			t.Errorf("the log does not say %s", want)
 		}
@@ -152,7 +154,7 @@ func TestRights(t *testing.T) {
 	}
 }
 
-// Without an authorizer, whoever shows who he is may do everything, as on the Kafka port.
+// Without an authorizer, every authenticated user has access, as on the Kafka port.
 func TestLoginsWithoutAuthorizer(t *testing.T) {
 	c := New(Config{Listen: "127.0.0.1:0", Node: &fakeNode{}, Metrics: prometheus.NewRegistry(), Access: &Access{Password: known}})
 	if err := c.Start(); err != nil {
@@ -169,13 +171,13 @@ func TestLoginsWithoutAuthorizer(t *testing.T) {
 			}
 		}
 	}
-	// Nobody has been given the cluster, so who has a login changes it from its own machine alone.
+	// No ACL grants Alter on the cluster, so changes must come from the node's own host.
 	for _, header := range []string{"Forwarded", "X-Forwarded-For", "X-Real-IP"} {
 		if code, text := ask(t, client, "POST", "http://"+c.Addr().String()+"/v1/cluster/token", "alice", header, "10.1.2.3"); code != http.StatusForbidden || strings.Contains(text, "ticket") {
-			t.Errorf("from elsewhere, by %s: %d %s", header, code, text)
+			t.Errorf("proxied request with %s: %d %s", header, code, text)
 		}
 	}
-	// A browser sends its user's login along with what another site has it ask.
+	// Browsers attach credentials to cross-site requests, so these must be rejected.
 	for _, h := range [][]string{{"Sec-Fetch-Site", "cross-site"}, {"Origin", "https://elsewhere.example"}} {
 		if code, text := ask(t, client, "POST", "http://"+c.Addr().String()+"/v1/cluster/token", "alice", h...); code != http.StatusForbidden || strings.Contains(text, "ticket") {
 			t.Errorf("%s: %d %s", h, code, text)
@@ -183,8 +185,8 @@ func TestLoginsWithoutAuthorizer(t *testing.T) {
 	}
 }
 
-// What changes something or costs time is not done for another site that a browser of the operator's shows, whatever the method, and with a login or on the
-// node's own machine without one. He may open it himself.
+// Mutating and expensive routes reject cross-site requests for any method, with or without
+// authentication. Same-origin requests and direct navigation are allowed.
 func TestOtherSitesStartNothing(t *testing.T) {
 	for _, access := range []*Access{nil, {Password: known}} {
 		c := New(Config{Listen: "127.0.0.1:0", Node: &fakeNode{}, Metrics: prometheus.NewRegistry(), Access: access,
@@ -198,15 +200,15 @@ func TestOtherSitesStartNothing(t *testing.T) {
 			for site, want := range map[string]int{"cross-site": http.StatusForbidden, "same-site": http.StatusForbidden, "same-origin": http.StatusOK, "none": http.StatusOK} {
 				method, path, _ := strings.Cut(path, " ")
 				if code, text := ask(t, client, method, "http://"+c.Addr().String()+path, "alice", "Sec-Fetch-Site", site); code != want {
-					t.Errorf("%s %s, %s, with logins %v: %d %s", method, path, site, access != nil, code, clip(text))
+					t.Errorf("%s %s, %s, authentication %v: %d %s", method, path, site, access != nil, code, clip(text))
 				}
 			}
 		}
 	}
 }
 
-// A stranger's site may have its name lead a browser on the node's machine to this port. The browser then takes the answers for the site's own: it says
-// neither Origin nor Sec-Fetch-Site.
+// With DNS rebinding, a foreign site reaches this port from a local browser, without Origin or
+// Sec-Fetch-Site. Local-only routes must therefore check the Host header.
 func TestNamesOfOtherSitesAreNotThisMachine(t *testing.T) {
 	c := New(Config{Listen: "127.0.0.1:0", Node: &fakeNode{}, Metrics: prometheus.NewRegistry(),
 		Routes: map[string]http.HandlerFunc{"GET /v1/more": func(w http.ResponseWriter, _ *http.Request) { reply(w, http.StatusOK, nil) }}})
@@ -240,7 +242,8 @@ func TestNamesOfOtherSitesAreNotThisMachine(t *testing.T) {
 	}
 }
 
-// In the same network a stranger can give this machine a name without a dot. By that no browser gets what is for the node's own machine.
+// An attacker on the local network can claim a host name without a dot, so browsers cannot use such
+// a name for local-only routes.
 func TestShortNamesAreNotThisMachine(t *testing.T) {
 	c := New(Config{Listen: "127.0.0.1:0", Node: &fakeNode{}, Metrics: prometheus.NewRegistry()})
 	if err := c.Start(); err != nil {
@@ -249,7 +252,7 @@ func TestShortNamesAreNotThisMachine(t *testing.T) {
 	defer c.Stop(context.Background())
 	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
 	for _, path := range []string{"/v1/cluster/backup", "/debug/pprof/heap"} {
-		for asker, want := range map[[2]string]int{{"stranger:8080", "Mozilla/5.0"}: http.StatusForbidden, {"localhost:8080", "Mozilla/5.0"}: http.StatusOK, {"kafka1:8080", "curl/8"}: http.StatusOK} {
+		for asker, want := range map[[2]string]int{{"attacker:8080", "Mozilla/5.0"}: http.StatusForbidden, {"localhost:8080", "Mozilla/5.0"}: http.StatusOK, {"kafka1:8080", "curl/8"}: http.StatusOK} {
 			if code, _ := ask(t, client, "GET", "http://"+c.Addr().String()+path, "", "Host", asker[0], "User-Agent", asker[1]); code != want {
 				t.Errorf("%s, %q: %d, want %d", path, asker, code, want)
 			}
@@ -257,7 +260,8 @@ func TestShortNamesAreNotThisMachine(t *testing.T) {
 	}
 }
 
-// By such a name a browser reads nothing but health and metrics. Monitors and verbs may call the node what they like.
+// Under an unknown host name, a browser can read only health checks and metrics. Monitoring tools
+// and the CLI may use any name.
 func TestOtherSitesReadNothing(t *testing.T) {
 	for _, access := range []*Access{nil, {Authorizer: authorizer.New(acl.Policy{SuperUsers: []string{authorizer.Anonymous}}, slog.New(slog.DiscardHandler))}} {
 		c := New(Config{Listen: "127.0.0.1:0", Node: &fakeNode{}, Metrics: prometheus.NewRegistry(), View: lists(t, nil).View, ZooKeeper: zooKeeper{}, Access: access})
@@ -272,7 +276,7 @@ func TestOtherSitesReadNothing(t *testing.T) {
 				stranger bool
 			}{
 				{[]string{"Host", "site.example:8080", "User-Agent", "Mozilla/5.0"}, true},
-				{[]string{"Host", "site.example:8080", "User-Agent", "curl/8", "Accept-Language", ""}, true}, // the most that a script can hide
+				{[]string{"Host", "site.example:8080", "User-Agent", "curl/8", "Accept-Language", ""}, true}, // a script can blank this header but not remove it
 				{[]string{"Host", "localhost:8080", "User-Agent", "Mozilla/5.0", "Accept-Language", "en"}, false},
 				{[]string{"Host", "kafka1.example:8080", "User-Agent", "curl/8"}, false},
 			} {
@@ -285,7 +289,7 @@ func TestOtherSitesReadNothing(t *testing.T) {
 	}
 }
 
-// One password is checked at a time, and a wrong one takes its time, so that strangers cost little and try little.
+// Password checks are serialized and failures are delayed, which limits guessing and CPU use.
 func TestWrongPasswordsWait(t *testing.T) {
 	var at, most atomic.Int32
 	var mu sync.Mutex
@@ -323,7 +327,7 @@ func TestWrongPasswordsWait(t *testing.T) {
 	}
 }
 
-// With TLS a certificate says who a client is.
+// A TLS client certificate authenticates its subject.
 func TestCertificates(t *testing.T) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -354,8 +358,8 @@ func TestCertificates(t *testing.T) {
 			t.Errorf("%d %s, want %d", code, text, want)
 		}
 	}
-	// Who shows a certificate that nobody here has signed is refused, and the log says why.
-	template.Subject.CommonName = "stranger"
+	// A certificate from an unknown CA is rejected, and the reason is logged.
+	template.Subject.CommonName = "untrusted"
 	_, other, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
 		t.Fatal(err)
@@ -369,9 +373,9 @@ func TestCertificates(t *testing.T) {
 		}}}}
 	if res, err := stranger.Get("https://" + c.Addr().String() + "/livez"); err == nil {
 		_ = res.Body.Close()
-		t.Error("a stranger's certificate is taken")
+		t.Error("an untrusted certificate was accepted")
 	}
-	testtool.Eventually(t, time.Minute, func() error { // the client may hear of it first
+	testtool.Eventually(t, time.Minute, func() error { // the client may fail before the server logs
 		if said := lines.String(); !strings.Contains(said, "TLS handshake failed") || !strings.Contains(said, "certificate signed by unknown authority") {
 			return fmt.Errorf("the log does not say why: %s", said)
 		}
@@ -379,7 +383,7 @@ func TestCertificates(t *testing.T) {
 	})
 }
 
-// The password of a user takes longer to check than that of a name that is nobody's. The answer does not show it.
+// Checking a password takes longer if the user exists. The response time must not reveal that.
 func TestWrongPasswordsTakeTheSameTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for _, check := range []time.Duration{0, failedAuthDelay / 5} {

@@ -66,7 +66,7 @@ func TestConsole(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Stop(context.Background())
-	from := "" // the client whom a proxy names
+	from := "" // X-Forwarded-For, if not empty
 	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
 	ask := func(method, path string, code int, want string) {
 		t.Helper()
@@ -115,8 +115,8 @@ func TestConsole(t *testing.T) {
 	ask("POST", `/v1/cluster/init {"user":"u"}`, 400, "needs a name and a password")
 	ask("POST", "/v1/cluster/token", 200, `"token":"ticket"`)
 	ask("POST", "/v1/cluster/certify", 200, "broker 3")
-	n.initErr = errors.New("already founded")
-	ask("POST", "/v1/cluster/init", 409, "already founded")
+	n.initErr = errors.New("already initialized")
+	ask("POST", "/v1/cluster/init", 409, "already initialized")
 	ask("GET", "/v1/cluster/init", 405, "")
 	ask("POST", "/v1/cluster/level", 200, `"level":1`)
 	ask("POST", "/v1/cluster/level?level=2", 200, `"level":2`)

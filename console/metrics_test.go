@@ -16,7 +16,7 @@ import (
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// samples is what a registry shows, one sample a line.
+// samples formats a registry's metrics, one sample per line.
 func samples(t *testing.T, reg prometheus.Gatherer) string {
 	t.Helper()
 	families, err := reg.Gather()
@@ -40,8 +40,8 @@ func samples(t *testing.T, reg prometheus.Gatherer) string {
 	return b.String()
 }
 
-// TestGroupMetrics: a partition's series come from its leader alone, a group's members from the coordinator, lags from committed
-// offsets and high watermarks.
+// Only a partition's leader exports its offsets and lag, and only the coordinator exports group
+// membership and sums.
 func TestGroupMetrics(t *testing.T) {
 	s := state.New()
 	e, err := proto.Marshal(&pb.Entry{Commands: []*pb.Command{
@@ -101,18 +101,19 @@ func TestGroupMetrics(t *testing.T) {
 			}
 		}
 		if self == 2 && (strings.Contains(text, "members") || strings.Contains(text, "lag_sum") || strings.Contains(text, "kafka_brokers") || strings.Contains(text, "replica") || strings.Contains(text, `current_offset{consumergroup="g",partition="0"`)) {
-			t.Errorf("node 2 shows what is node 1's:\n%s", text)
+			t.Errorf("node 2 exports series that belong to node 1:\n%s", text)
 		}
 	}
 	ends[2] = -1
 	reg := prometheus.NewPedanticRegistry()
 	reg.MustRegister(node(1))
 	if text := samples(t, reg); strings.Contains(text, "lag_sum") {
-		t.Errorf("a part of the lag is shown as all of it:\n%s", text)
+		t.Errorf("lag_sum is exported although one partition's lag is unknown:\n%s", text)
 	}
 }
 
-// After a recovery a partition has a leader at once. It serves nobody while a broker is away that may have a longer log.
+// After a metadata recovery, a partition counts as offline while its leader waits for replicas that
+// may have a longer log.
 func TestPartitionsThatWaitAfterARecoveryAreOffline(t *testing.T) {
 	s := state.New()
 	apply := func(commands ...*pb.Command) {

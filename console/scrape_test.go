@@ -14,14 +14,14 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// However many scrape, metrics are gathered for one at a time. Nobody gets what is older than his request.
+// Only one collection runs at a time, and each scrape gets one that started after its request.
 func TestScrapesTakeTurns(t *testing.T) {
 	var asked, gathering atomic.Int64
 	reg := prometheus.NewRegistry()
 	reg.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "asked"}, func() float64 {
 		defer gathering.Add(-1)
 		if n := gathering.Add(1); n > 1 {
-			t.Errorf("%d gather at a time", n)
+			t.Errorf("%d concurrent collections", n)
 		}
 		now := asked.Load()
 		for range 10_000 {

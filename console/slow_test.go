@@ -12,20 +12,21 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// However slow strangers are, and in what part of a request, health is shown to others: who asks for it restarts a node that does not answer.
+// Clients that stall at any point of a request cannot block /livez. A failed probe would get the
+// node restarted.
 func TestSlowClientsKeepNobodyOut(t *testing.T) {
 	reg := prometheus.NewRegistry()
 	reg.MustRegister(prometheus.NewGauge(prometheus.GaugeOpts{Name: "large", Help: strings.Repeat("x", 1<<20)}))
 	const places = 8
 	for kind, said := range map[string]string{
-		"says nothing":            "",
+		"sends nothing":           "",
 		"half a line":             "G",
 		"a body that never comes": "POST /livez HTTP/1.1\r\nHost: x\r\nContent-Length: 9\r\n\r\n",
-		"another site's body":     "POST /v1/cluster/token HTTP/1.1\r\nHost: x\r\nSec-Fetch-Site: cross-site\r\nContent-Length: 9\r\n\r\n",
+		"missing cross-site body": "POST /v1/cluster/token HTTP/1.1\r\nHost: x\r\nSec-Fetch-Site: cross-site\r\nContent-Length: 9\r\n\r\n",
 		"half a chunk":            "POST /v1/status HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n9\r\nx",
 		"a large body":            "POST /livez HTTP/1.1\r\nHost: x\r\nContent-Length: 9999999\r\n\r\n" + strings.Repeat("x", 20000),
 		"no next request":         "GET /livez HTTP/1.1\r\nHost: x\r\n\r\n",
-		"answers that lie there":  strings.Repeat("GET /metrics HTTP/1.1\r\nHost: x\r\n\r\n", 200),
+		"unread responses":        strings.Repeat("GET /metrics HTTP/1.1\r\nHost: x\r\n\r\n", 200),
 	} {
 		t.Run(kind, func(t *testing.T) {
 			t.Parallel()
@@ -39,10 +40,10 @@ func TestSlowClientsKeepNobodyOut(t *testing.T) {
 				c.Stop(ctx)
 			}()
 			strangers := 2 * places
-			if said == "" { // it costs them least
+			if said == "" { // the cheapest attack, so use more connections
 				strangers = 40 * places
 			}
-			for i := range strangers { // of several addresses: one cannot take all places
+			for i := range strangers { // several addresses, because of the per-address limit
 				from := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, byte(2+i/2))}}
 				nc, err := from.Dial("tcp", c.Addr().String())
 				if err != nil {
@@ -60,12 +61,12 @@ func TestSlowClientsKeepNobodyOut(t *testing.T) {
 					return
 				}
 			}
-			t.Errorf("nobody else is served: %v", err)
+			t.Errorf("/livez stayed unreachable: %v", err)
 		})
 	}
 }
 
-// One address leaves places to the others, whatever it does with its own.
+// One address may use at most half of the connection slots.
 func TestOneAddressHasHalfThePlaces(t *testing.T) {
 	c := New(Config{Listen: "127.0.0.1:0", Node: &fakeNode{}, Metrics: prometheus.NewRegistry(), MaxConnections: 4})
 	if err := c.Start(); err != nil {
@@ -92,7 +93,8 @@ func TestOneAddressHasHalfThePlaces(t *testing.T) {
 	}
 }
 
-// A request keeps its place when it is whole, and not before: a stranger who begins many keeps nobody out, not even those of his own address.
+// Only a complete request protects a connection from eviction, so incomplete ones cannot lock out
+// other clients, even at the same address.
 func TestIncompleteRequestsAreEvicted(t *testing.T) {
 	entered, leave := make(chan struct{}), make(chan struct{})
 	c := New(Config{Listen: "127.0.0.1:0", Node: &fakeNode{}, Metrics: prometheus.NewRegistry(), MaxConnections: 4,
@@ -118,7 +120,7 @@ func TestIncompleteRequestsAreEvicted(t *testing.T) {
 	long := say("GET /long HTTP/1.1\r\nHost: localhost\r\n\r\n")
 	<-entered
 	gaveWay := false
-	for end := time.Now().Add(time.Minute); !gaveWay && time.Now().Before(end); { // on a slow machine the stranger's time may be over first, which he is told
+	for end := time.Now().Add(time.Minute); !gaveWay && time.Now().Before(end); { // retry if the body timeout fires before the eviction
 		stranger := say("POST /livez HTTP/1.1\r\nHost: x\r\nContent-Length: 9\r\n\r\n")
 		served := false
 		for ; !served && time.Now().Before(end); time.Sleep(firstRequestGrace / 4) {
@@ -127,10 +129,10 @@ func TestIncompleteRequestsAreEvicted(t *testing.T) {
 		gaveWay = !answered(stranger) && served
 	}
 	if !gaveWay {
-		t.Error("half a request keeps its place until its time is over")
+		t.Error("the incomplete request was not evicted")
 	}
 	if close(leave); !answered(long) {
-		t.Error("a whole request has lost its place")
+		t.Error("the complete request was evicted")
 	}
 }
 

@@ -13,7 +13,7 @@ import (
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// A transaction that somebody left open is shown with its producer, and one that is over is not.
+// Open transactions are exported with their producer ID and age. Completed ones are not.
 func TestOpenTransactionsAreShown(t *testing.T) {
 	s, index := state.New(), uint64(0)
 	do := func(c *pb.Command) *pb.Result {

@@ -23,8 +23,8 @@ type FetchRequest struct {
 	MaxBytes      int
 	MaxWait       time.Duration
 	Memory        partition.Memory // what the records are read into
-	// Rests, if not nil, is called after each wait. If it returns true, the fetch ends without
-	// acquiring records.
+	// Rests, if not nil, reports whether the client is throttled. It is called after each wait, and
+	// true ends the fetch without acquiring records.
 	Rests func() bool
 }
 

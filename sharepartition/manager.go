@@ -76,7 +76,7 @@ func New(deps Deps) *Manager {
 
 func (m *Manager) now() time.Duration { return time.Since(m.begun) }
 
-// ErrUnknownGroup: there is no such share group.
+// ErrUnknownGroup means that the share group does not exist.
 var ErrUnknownGroup = errors.New("share group not found")
 
 // sharePartition is the in-memory state of one group on one partition.

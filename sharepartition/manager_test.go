@@ -21,7 +21,7 @@ import (
 	"github.com/barnabas-mq/barnabas/sharepartition/inflight"
 )
 
-// cluster is a metadata log without Raft, and the log of each partition. Brokers 1 and 2 have the topic t.
+// cluster fakes the metadata log and the partition logs. Topic "t" is replicated on brokers 1 and 2.
 type cluster struct {
 	t    testing.TB
 	mu   sync.Mutex
@@ -30,11 +30,11 @@ type cluster struct {
 	view atomic.Pointer[state.View]
 
 	logs map[int32][]record.Batch
-	news chan struct{} // closed when there is more
+	news chan struct{} // closed on each append
 	set  Settings
-	down atomic.Bool // nobody answers proposals
+	down atomic.Bool // proposals fail
 
-	together chan struct{} // each proposal puts one in and waits until it is full
+	together chan struct{} // if set, proposals block until cap(barrier) of them are in flight
 }
 
 var topic = id.TopicID([]byte("0123456789abcdef"))
@@ -60,7 +60,7 @@ func (c *cluster) View() *state.View { return c.view.Load() }
 
 func (c *cluster) Propose(ctx context.Context, cmd *statepb.Command) (*statepb.Result, error) {
 	if c.down.Load() {
-		return nil, errors.New("nobody answers")
+		return nil, errors.New("no quorum")
 	}
 	if c.together != nil {
 		c.together <- struct{}{}
@@ -91,13 +91,13 @@ func (c *cluster) must(cmd *statepb.Command) {
 	}
 }
 
-// leader is a broker's Manager as it is when the broker starts.
+// leader returns the Manager of a newly started broker.
 func (c *cluster) leader(self id.BrokerID) *Manager {
 	return New(Deps{Self: self, Views: c, Proposer: c, Log: c, Settings: func(string) Settings { return c.set },
 		Full: func(*state.View, *statepb.Command) string { return "" }})
 }
 
-// fence has the other broker lead all that one leads.
+// fence fences a broker, which moves its leaderships to the other one.
 func (c *cluster) fence(b id.BrokerID) {
 	row, _ := c.View().Broker(b)
 	c.must(&statepb.Command{Body: &statepb.Command_FenceBroker{FenceBroker: &statepb.FenceBroker{Broker: int32(b), Epoch: uint64(row.Epoch)}}})
@@ -196,7 +196,7 @@ func accept(first, last id.Offset) []inflight.Acknowledgement {
 
 var part0 = Key{"g", topic, 0}
 
-// What was accepted and answered does not come again when another broker leads, or the same one after a restart. What a member had does.
+// After a restart or failover, accepted records are not redelivered, but acquired ones are.
 func TestLeaderIsLost(t *testing.T) {
 	c := newCluster(t, 1)
 	c.write(0, 4)
@@ -213,14 +213,14 @@ func TestLeaderIsLost(t *testing.T) {
 	}
 	c.fence(1)
 	if err := again.Acknowledge(t.Context(), part0, "b", accept(0, 1)); !errors.Is(err, partition.ErrNotLeader) {
-		t.Errorf("who leads no more takes an acceptance: %v", err)
+		t.Errorf("acknowledgement on the former leader: %v", err)
 	}
 	if got := fetched(t, c.leader(2), "b", 100); got != "[{0 2 1} {10 19 1}]" {
 		t.Errorf("another leader: %s", got)
 	}
 }
 
-// A leader that does not know yet that it was replaced cannot have its state written, and so answers no acceptance.
+// A deposed leader with a stale view cannot persist its state, so acknowledgements fail.
 func TestStaleLeader(t *testing.T) {
 	c := newCluster(t, 1)
 	c.write(0, 1)
@@ -234,7 +234,8 @@ func TestStaleLeader(t *testing.T) {
 	}
 }
 
-// What has to be written before records are given, of many partitions, is under way at once: then it shares an entry of the metadata log.
+// A fetch writes the state of its partitions concurrently, so that the writes can share a Raft
+// entry.
 func TestWritesOfAFetch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const partitions = 50
@@ -245,7 +246,7 @@ func TestWritesOfAFetch(t *testing.T) {
 			c.write(n, 1)
 			req.Items = append(req.Items, FetchItem{Topic: topic, Partition: n, MaxBytes: 1 << 20})
 		}
-		for _, what := range []string{"where the group begins", "how often records were given"} {
+		for _, what := range []string{"start offsets", "delivery counts"} {
 			c.together = make(chan struct{}, partitions)
 			for n, r := range m.Fetch(t.Context(), req) {
 				if r.Err != nil || len(r.Acquired) != 1 {
@@ -253,7 +254,7 @@ func TestWritesOfAFetch(t *testing.T) {
 				}
 			}
 			c.together = nil
-			time.Sleep(2 * c.set.Lock) // nobody accepts them
+			time.Sleep(2 * c.set.Lock) // the locks expire
 		}
 	})
 }
@@ -262,7 +263,7 @@ type stuck struct{ v *state.View }
 
 func (s stuck) View() *state.View { return s.v }
 
-// An acceptance whose write has an unknown outcome is not answered as a success, and the next write carries it.
+// An acknowledgement fails if its write has an unknown outcome. The next write persists it.
 func TestUnknownOutcome(t *testing.T) {
 	c := newCluster(t, 1)
 	c.write(0, 2)
@@ -270,10 +271,10 @@ func TestUnknownOutcome(t *testing.T) {
 	fetched(t, m, "a", 10)
 	c.down.Store(true)
 	if err := m.Acknowledge(t.Context(), part0, "a", accept(0, 4)); err == nil {
-		t.Error("accepted without a log")
+		t.Error("the acknowledgement succeeded without being persisted")
 	}
 	if err := m.Acknowledge(t.Context(), part0, "a", accept(0, 4)); err == nil {
-		t.Error("accepted without a log, when it is said again")
+		t.Error("the retried acknowledgement succeeded without being persisted")
 	}
 	c.down.Store(false)
 	if err := m.Acknowledge(t.Context(), part0, "a", accept(7, 7)); err != nil {
@@ -284,8 +285,8 @@ func TestUnknownOutcome(t *testing.T) {
 	}
 }
 
-// A group begins at the end unless it is told otherwise, and stays there when the leader is lost before a record has come. In partitions that come later it
-// begins with their first record.
+// By default a group starts at the log end, and that offset survives a leader restart. Partitions
+// added later are consumed from their start.
 func TestWhereAGroupBegins(t *testing.T) {
 	c := newCluster(t, 1)
 	c.set.Reset = Reset{}
@@ -306,7 +307,7 @@ func TestWhereAGroupBegins(t *testing.T) {
 	}
 }
 
-// A member that waits gets what another one gives back, and what one had whose session ends.
+// A waiting fetch wakes when records are released, a session ends or new records arrive.
 func TestWaiting(t *testing.T) {
 	c := newCluster(t, 1)
 	c.write(0, 2)
@@ -331,10 +332,10 @@ func TestWaiting(t *testing.T) {
 			t.Error(err)
 		}
 	}); got != "[{2 3 2}]" {
-		t.Errorf("given back: %s", got)
+		t.Errorf("after a release: %s", got)
 	}
 	if got := waits(func() { m.Release(part0, "a") }); got != "[{0 1 2} {4 9 2}]" {
-		t.Errorf("left behind: %s", got)
+		t.Errorf("after the session ended: %s", got)
 	}
 	if got := waits(func() { c.write(0, 1) }); got != "[{10 14 1}]" {
 		t.Errorf("new: %s", got)
@@ -345,7 +346,7 @@ func TestWaiting(t *testing.T) {
 		t.Error(err)
 	}
 	if m.Release(part0, "c"); len(m.parts) != 0 {
-		t.Errorf("%d partitions are remembered of which the rows say all", len(m.parts))
+		t.Errorf("%d idle, fully persisted partitions are still in memory", len(m.parts))
 	}
 }
 
@@ -397,7 +398,7 @@ func TestManyMembers(t *testing.T) {
 	}
 }
 
-// Members at read_committed do not get records of transactions that were aborted, and nobody gets markers.
+// Transaction markers are never delivered, nor are aborted records under read_committed.
 func TestHiddenBatches(t *testing.T) {
 	var data []byte
 	at := id.Offset(0)
@@ -434,12 +435,12 @@ func TestHiddenBatches(t *testing.T) {
 			}
 		}
 		if fmt.Sprint(hidden) != want || !slices.IsSorted(ends) || ends[len(ends)-1] != len(data) {
-			t.Errorf("aborted %v: hidden are %v, not %v", aborted, hidden, want)
+			t.Errorf("aborted %v: hidden offsets %v, want %v", aborted, hidden, want)
 		}
 	}
 }
 
-// When the metadata is full, a group goes on in the partitions that it has begun, and begins no other.
+// When the metadata is full, initialized share partitions keep working and new ones are rejected.
 func TestNewPartitionsNeedRoom(t *testing.T) {
 	c := newCluster(t, 2)
 	c.write(0, 2)
@@ -450,16 +451,16 @@ func TestNewPartitionsNeedRoom(t *testing.T) {
 	req.Items = append(req.Items, FetchItem{Topic: topic, Partition: 1, MaxBytes: 1 << 20})
 	got := m.Fetch(t.Context(), req)
 	if _, begun := c.View().SharePartition("g", topic, 1); begun || !errors.Is(got[1].Err, errFull) {
-		t.Errorf("a new partition: begun %t, %v", begun, got[1].Err)
+		t.Errorf("new partition: initialized %t, %v", begun, got[1].Err)
 	}
 	if got[0].Err != nil || len(got[0].Acquired) == 0 {
-		t.Errorf("one that was begun: %+v", got[0])
+		t.Errorf("initialized partition: %+v", got[0])
 	}
 	if err := m.Acknowledge(t.Context(), Key{"g", topic, 0}, "a", accept(0, 0)); err != nil {
 		t.Error(err)
 	}
 	req.Items = req.Items[1:]
 	if _, _, atOnce := (&fetch{FetchRequest: req, m: m}).planAll(t.Context(), nil); atOnce {
-		t.Error("the refusal ends the fetch's wait: its client would ask without a pause")
+		t.Error("the rejection ended the long poll, so the client would retry in a tight loop")
 	}
 }

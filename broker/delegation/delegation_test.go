@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// Znodes are those of Kafka's: as DelegationTokenManagerZk of 3.9 writes them, and as older ones did.
+// Token znodes match the format of Kafka 3.9's DelegationTokenManagerZk. Version 1 is readable too.
 func TestZnodes(t *testing.T) {
 	full := Token{ID: "abc", Owner: "User:ann", Requester: "User:CN=a b,O=c", Renewers: []string{"User:bob"}, Issued: 1, Ends: 3, Expires: 2}
 	const text = `{"version":3,"owner":"User%3Aann","tokenRequester":"User%3ACN%3Da%20b%2CO%3Dc","renewers":["User%3Abob"],"issueTimestamp":1,"maxTimestamp":3,"expiryTimestamp":2,"tokenId":"abc"}`
@@ -24,7 +24,7 @@ func TestZnodes(t *testing.T) {
 			t.Errorf("%s: %+v", bad, got)
 		}
 	}
-	// As `openssl dgst -sha512 -hmac key` has it of "id".
+	// The expected HMAC is the output of `openssl dgst -sha512 -hmac key` for "id".
 	const proof = "69203b2245b207c62f779403ea4167aa94ce5b14ad595376f89c7d4b5286bc444dafb56dcdbca6dba750b37510f39f0876e1ec96c0644b983642c179f758858c"
 	if got := hex.EncodeToString(Proof("key", "id")); got != proof {
 		t.Error(got)

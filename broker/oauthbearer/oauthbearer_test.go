@@ -49,7 +49,7 @@ func (p provider) sign(t testing.TB, claims map[string]any) string {
 	return text
 }
 
-// keySet is what providers publish, beside what a reader has to pass over.
+// keySet returns the providers' JWKS, plus an unknown and a symmetric key that must be skipped.
 func keySet(t testing.TB, all ...provider) []byte {
 	set := struct {
 		Keys []any `json:"keys"`
@@ -76,7 +76,8 @@ func config(from string) Config {
 		Skew: 30 * time.Second, ScopeClaim: "scope", SubClaim: "sub"}
 }
 
-// A token is good if one of the keys signed it, and if it is for this cluster, by the provider, and in its time. A user may be in another claim.
+// A JWT needs a valid signature, audience, issuer and validity period. The subject claim is
+// configurable.
 func TestJudge(t *testing.T) {
 	p := newProvider(t, "one")
 	file := filepath.Join(t.TempDir(), "keys.json")
@@ -106,28 +107,28 @@ func TestJudge(t *testing.T) {
 		cfg         Config
 		user, fault string
 	}{
-		{"a good one", p.sign(t, claims()), config("file://" + file), "ann", ""},
-		{"for several", p.sign(t, claims("aud", []string{"x", "logs"})), config("file://" + file), "ann", ""},
+		{"valid", p.sign(t, claims()), config("file://" + file), "ann", ""},
+		{"several audiences", p.sign(t, claims("aud", []string{"x", "logs"})), config("file://" + file), "ann", ""},
 		{"expired within the skew", p.sign(t, claims("exp", now.Add(-20*time.Second).Unix())), config("file://" + file), "ann", ""},
 		{"issued later than now", p.sign(t, claims("iat", now.Add(time.Hour).Unix())), config("file://" + file), "ann", ""},
 		{"with several scopes", p.sign(t, claims("scope", []string{"a", "b"})), config("file://" + file), "ann", ""},
 		{"without a scope", p.sign(t, claims("scope", nil)), config("file://" + file), "ann", ""},
-		{"for nobody in particular", p.sign(t, claims("aud", nil, "iss", nil)), open, "ann@x", ""},
-		{"of another than ann", p.sign(t, claims("sub", "\u2003ann\u00a0")), config("file://" + file), "\u2003ann\u00a0", ""},
-		{"for others", p.sign(t, claims("aud", "mail")), config("file://" + file), "", "aud"},
-		{"for nobody", p.sign(t, claims("aud", nil)), config("file://" + file), "", "aud"},
-		{"of others", p.sign(t, claims("iss", "https://id/")), config("file://" + file), "", "iss"},
+		{"no expected audience or issuer", p.sign(t, claims("aud", nil, "iss", nil)), open, "ann@x", ""},
+		{"Unicode spaces are not trimmed", p.sign(t, claims("sub", "\u2003ann\u00a0")), config("file://" + file), "\u2003ann\u00a0", ""},
+		{"wrong audience", p.sign(t, claims("aud", "mail")), config("file://" + file), "", "aud"},
+		{"no audience", p.sign(t, claims("aud", nil)), config("file://" + file), "", "aud"},
+		{"wrong issuer", p.sign(t, claims("iss", "https://id/")), config("file://" + file), "", "iss"},
 		{"expired", p.sign(t, claims("exp", now.Add(-40*time.Second).Unix())), config("file://" + file), "", "expired"},
-		{"not yet good", p.sign(t, claims("nbf", now.Add(40*time.Second).Unix())), config("file://" + file), "", "not valid yet"},
-		{"for ever", p.sign(t, claims("exp", nil)), config("file://" + file), "", "iat and exp"},
-		{"from nowhen", p.sign(t, claims("iat", nil)), config("file://" + file), "", "iat and exp"},
-		{"of nobody", p.sign(t, claims("sub", " ")), config("file://" + file), "", "missing or empty"},
-		{"of a number", p.sign(t, claims("sub", 7)), config("file://" + file), "", "number"},
+		{"nbf in the future", p.sign(t, claims("nbf", now.Add(40*time.Second).Unix())), config("file://" + file), "", "not valid yet"},
+		{"no exp", p.sign(t, claims("exp", nil)), config("file://" + file), "", "iat and exp"},
+		{"no iat", p.sign(t, claims("iat", nil)), config("file://" + file), "", "iat and exp"},
+		{"blank subject", p.sign(t, claims("sub", " ")), config("file://" + file), "", "missing or empty"},
+		{"numeric subject", p.sign(t, claims("sub", 7)), config("file://" + file), "", "number"},
 		{"with a scope twice", p.sign(t, claims("scope", []string{"a", "a"})), config("file://" + file), "", "scope"},
 		{"with a blank scope", p.sign(t, claims("scope", " ")), config("file://" + file), "", "scope"},
-		{"signed by another with the name", newProvider(t, "one").sign(t, claims()), config("file://" + file), "", "crypto"},
+		{"wrong key with a known key ID", newProvider(t, "one").sign(t, claims()), config("file://" + file), "", "crypto"},
 		{"changed", strings.Join(forged, "."), config("file://" + file), "", "crypto"},
-		{"signed by nobody", part(map[string]any{"alg": "none"}) + "." + part(claims()) + ".", config("file://" + file), "", "not a signed JWT"},
+		{"unsigned", part(map[string]any{"alg": "none"}) + "." + part(claims()) + ".", config("file://" + file), "", "not a signed JWT"},
 		{"signed with a shared secret", secret, config("file://" + file), "", "not a signed JWT"},
 		{"nothing", "", config("file://" + file), "", "not a signed JWT"},
 	} {
@@ -142,12 +143,13 @@ func TestJudge(t *testing.T) {
 		case c.fault != "" && (err == nil || user != "" || !strings.Contains(err.Error(), c.fault)):
 			t.Errorf("%s: %q, %v; want %q", c.what, user, err, c.fault)
 		case err != nil && c.token != "" && strings.Contains(err.Error(), c.token[:20]):
-			t.Errorf("%s: the error has the token: %v", c.what, err)
+			t.Errorf("%s: the error leaks the token: %v", c.what, err)
 		}
 	}
 }
 
-// Keys are read again when a token names an unknown one, but not as often as clients like, and every hour. What cannot be read changes nothing.
+// The JWKS is reloaded periodically and, with a rate limit, on an unknown key ID. A failed reload
+// keeps the previous keys.
 func TestNewKeysAreRead(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
@@ -173,7 +175,7 @@ func TestNewKeysAreRead(t *testing.T) {
 		}
 		write(t, file, keySet(t, three))
 		if good(three) {
-			t.Error("clients have keys read as often as they like")
+			t.Error("reloads are not rate-limited")
 		}
 		time.Sleep(minRefreshInterval)
 		if !good(three) || good(one) {
@@ -182,17 +184,17 @@ func TestNewKeysAreRead(t *testing.T) {
 		write(t, file, []byte("{}"))
 		time.Sleep(2 * time.Hour)
 		if !good(three) {
-			t.Error("a file without keys takes away those that are known")
+			t.Error("an empty JWKS discarded the previous keys")
 		}
 		write(t, file, keySet(t, one))
 		time.Sleep(10 * time.Second)
 		if !good(one) {
-			t.Error("after a failure, keys are not read soon")
+			t.Error("a failed reload was not retried within the backoff")
 		}
 	})
 }
 
-// A broker starts also while the provider does not answer, and knows the keys as soon as he does.
+// A Verifier starts while the JWKS endpoint is down, and loads the keys once it is up.
 func TestKeysFromAURL(t *testing.T) {
 	p := newProvider(t, "one")
 	var up atomic.Bool
@@ -226,17 +228,17 @@ func TestKeysFromAURL(t *testing.T) {
 	t.Error(err)
 }
 
-// A wrong file stops the start.
+// An invalid or missing JWKS file fails startup.
 func TestWrongKeys(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "keys.json")
 	for _, text := range []string{"", "[]", `{"keys":[]}`, string(keySet(t))} {
 		write(t, file, []byte(text))
 		if _, err := New(config("file://"+file), slog.New(slog.DiscardHandler)); err == nil {
-			t.Errorf("%q will do", text)
+			t.Errorf("JWKS %q was accepted", text)
 		}
 	}
 	if _, err := New(config("file:///nowhere"), slog.New(slog.DiscardHandler)); err == nil {
-		t.Error("a missing file will do")
+		t.Error("a missing file was accepted")
 	}
 }
 

@@ -15,7 +15,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// quotas makes them as they come from the log: each of the entities has its place in the list as its producer_byte_rate.
+// quotas builds Quotas from metadata in which each entity's producer_byte_rate is its position in
+// all, starting at 1.
 func quotas(t *testing.T, others map[Kind]float64, all ...Entity) *Quotas {
 	t.Helper()
 	s := state.New()
@@ -42,7 +43,7 @@ func commands(all []Entity) (out []*statepb.Command) {
 	return out
 }
 
-// The most special quota counts, in Kafka's order, and each whom a default is for has it alone.
+// The most specific quota applies, in Kafka's order. A default gives each name its own bucket.
 func TestWhoseQuota(t *testing.T) {
 	order := []Entity{
 		{User: "a b", Client: "c/d"}, {User: "a b", Client: Default}, {User: "a b"},
@@ -57,20 +58,20 @@ func TestWhoseQuota(t *testing.T) {
 	for first := range order {
 		q := quotas(t, map[Kind]float64{Produced: 99}, order[first:]...)
 		if rate, share, ok := q.Of(Produced, "a b", "c/d"); !ok || rate != 1 || share != (Share{Produced, shares[first]}) {
-			t.Errorf("of %+v and less special ones: %v for %+v, %t", order[first], rate, share, ok)
+			t.Errorf("most specific entity %+v: rate %v, bucket %+v, found %t", order[first], rate, share, ok)
 		}
 		if _, _, ok := q.Of(Consumed, "a b", "c/d"); ok {
-			t.Error("a rate that is no number is a quota")
+			t.Error("a non-numeric rate was applied")
 		}
 	}
 	q := quotas(t, map[Kind]float64{Produced: 99}, Entity{User: "somebody"}, Entity{IP: "10.0.0.1"})
 	if rate, share, ok := q.Of(Produced, "a b", "c/d"); !ok || rate != 99 || share.Entity != (Entity{Client: "c/d"}) {
-		t.Errorf("the file's default: %v for %+v, %t", rate, share, ok)
+		t.Errorf("static default: rate %v, bucket %+v, found %t", rate, share, ok)
 	}
 }
 
-// Whatever a client asks for and when, if it rests as long as it is told it gets no more than its rate and one window's worth, and it gets all of its
-// rate when it always has something to ask for.
+// A client that honors its throttle times never exceeds its rate plus one window of burst. A client
+// that is never idle reaches the full rate.
 func TestNobodyGetsMore(t *testing.T) {
 	seed := testtool.Seed(t)
 	r := rand.New(rand.NewPCG(seed, 0))
@@ -95,14 +96,14 @@ func TestNobodyGetsMore(t *testing.T) {
 	}
 }
 
-// What is kept for each client id that a default is for is small, however long the id.
+// Bucket keys stay short and distinct for client IDs of any length.
 func TestSharesHaveShortNames(t *testing.T) {
 	long := strings.Repeat("c", 30_000)
 	for _, q := range []*Quotas{quotas(t, nil, Entity{Client: Default}), quotas(t, nil, Entity{User: Default, Client: Default}), quotas(t, map[Kind]float64{Produced: 1})} {
 		_, one, _ := q.Of(Produced, "u", long+"1")
 		_, two, _ := q.Of(Produced, "u", long+"2")
 		if _, again, ok := q.Of(Produced, one.Entity.User, one.Entity.Client); len(one.Entity.Client) > 255 || one == two || !ok || again != one {
-			t.Errorf("a name of %d bytes; that of another id: %t; found again: %t", len(one.Entity.Client), one == two, ok && again == one)
+			t.Errorf("key of %d bytes; collides with another ID: %t; stable: %t", len(one.Entity.Client), one == two, ok && again == one)
 		}
 	}
 }

@@ -18,7 +18,7 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
-// message writes fields one after the other: messages, strings and numbers.
+// message encodes a protobuf message from pairs of field number and value.
 func message(all ...any) (out []byte) {
 	for i := 0; i < len(all); i += 2 {
 		n := protowire.Number(all[i].(int))
@@ -38,7 +38,7 @@ func message(all ...any) (out []byte) {
 	return out
 }
 
-// metrics is MetricsData with metrics in it.
+// metrics wraps encoded metrics in an OTLP MetricsData message.
 func metrics(all ...[]byte) []byte {
 	var scope []byte
 	for _, m := range all {
@@ -55,7 +55,7 @@ func gaugeOf(name string, values ...float64) []byte {
 	return message(5, points, 1, name)
 }
 
-// sumOf is a sum of temporality 1 (since the last push) or 2 (since the start).
+// sumOf encodes a sum with temporality 1 (delta) or 2 (cumulative).
 func sumOf(name string, temporality int, values ...int64) []byte {
 	var points []byte
 	for _, v := range values {
@@ -66,7 +66,7 @@ func sumOf(name string, temporality int, values ...int64) []byte {
 
 var start = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 
-// pusher is a client of Clients that pushes each second.
+// pusher simulates a client that pushes once per second.
 type pusher struct {
 	t    *testing.T
 	of   *Clients
@@ -108,7 +108,8 @@ func newPusher(t *testing.T) *pusher {
 	return &pusher{t: t, of: New(), who: Client{Instance: InstanceID{1}, ID: "c"}, conn: 1, now: start, subs: secondly, reader: NewReader()}
 }
 
-// A gauge shows its largest number, what is counted since the last push adds up, and what has no number is not shown.
+// A gauge exports its largest data point, and delta sums accumulate. Histograms, invalid names and
+// metrics without a finite value are not exported.
 func TestWhatIsShown(t *testing.T) {
 	p := newPusher(t)
 	for i, step := range []struct {
@@ -127,11 +128,11 @@ func TestWhatIsShown(t *testing.T) {
 		}
 	}
 	if _, dropped := p.of.Values(p.now); dropped != 3 {
-		t.Errorf("%d numbers were dropped, want 3", dropped)
+		t.Errorf("%d data points were dropped, want 3", dropped)
 	}
 }
 
-// Nothing is kept that no subscription asks for, whatever a client pushes.
+// Pushed metrics that match no subscription are discarded.
 func TestOnlyWhatIsWantedIsKept(t *testing.T) {
 	for _, c := range []struct {
 		metrics []string
@@ -151,7 +152,7 @@ func TestOnlyWhatIsWantedIsKept(t *testing.T) {
 			t.Fatal(refused)
 		}
 		if got := p.shown(); got != c.want {
-			t.Errorf("of %q there is kept: %s; want %s", c.metrics, got, c.want)
+			t.Errorf("subscription %q: stored %s, want %s", c.metrics, got, c.want)
 		}
 	}
 }
@@ -173,9 +174,9 @@ func TestBrokenPushes(t *testing.T) {
 		codec record.Codec
 		want  *kerr.Error
 	}{
-		{"its end is missing", append(bytes.Clone(whole), whole[:len(whole)-1]...), record.None, kerr.InvalidRecord},
-		{"not packed", whole, record.Zstd, kerr.InvalidRecord},
-		{"unpacks to much", bomb.Bytes(), record.Gzip, kerr.TelemetryTooLarge},
+		{"truncated", append(bytes.Clone(whole), whole[:len(whole)-1]...), record.None, kerr.InvalidRecord},
+		{"not compressed as declared", whole, record.Zstd, kerr.InvalidRecord},
+		{"too large after decompression", bomb.Bytes(), record.Gzip, kerr.TelemetryTooLarge},
 		{"large", make([]byte, MaxBytes+1), record.None, kerr.TelemetryTooLarge},
 		{"an unknown codec", whole, 5, kerr.UnsupportedCompressionType},
 	} {
@@ -188,7 +189,7 @@ func TestBrokenPushes(t *testing.T) {
 	}
 }
 
-// Whatever clients send, only so much is kept, and nothing of those who are gone.
+// The numbers of clients and values are bounded, and inactive clients expire.
 func TestWhatClientsMakeUpIsBounded(t *testing.T) {
 	p := newPusher(t)
 	var many [][]byte
@@ -200,7 +201,7 @@ func TestWhatClientsMakeUpIsBounded(t *testing.T) {
 	for i := range maxClients + 100 {
 		binary.BigEndian.PutUint32(p.who.Instance[:], uint32(i+1))
 		p.conn = uint64(i + 1)
-		if i == maxClients { // from now on those that were heard of longest ago make room
+		if i == maxClients { // from here on, the least recently seen clients are evicted
 			push = metrics(many...)
 		}
 		if refused := p.push(push, record.None); refused != nil {
@@ -221,7 +222,7 @@ func TestWhatClientsMakeUpIsBounded(t *testing.T) {
 	}
 }
 
-// However many clients come from one address, those of others find room.
+// Clients at one address cannot crowd out those at another.
 func TestOneAddressDoesNotTakeAllRoom(t *testing.T) {
 	p := newPusher(t)
 	var many [][]byte
@@ -266,7 +267,7 @@ func TestOneAddressDoesNotTakeAllRoom(t *testing.T) {
 	}
 }
 
-// A client that pushes to another broker by now leaves no old values here, but what it has counted.
+// When a client stops pushing to this broker, only its accumulated delta sums stay exported.
 func TestClientThatHasMovedOn(t *testing.T) {
 	p := newPusher(t)
 	p.subs = Subscriptions{{metrics: []string{everything}, interval: time.Hour}}
@@ -281,7 +282,7 @@ func TestClientThatHasMovedOn(t *testing.T) {
 	}
 }
 
-// Subscriptions that apply to a client add up.
+// All subscriptions that match a client are merged.
 func TestWhatIsWanted(t *testing.T) {
 	match := func(v string) []pattern {
 		all, err := parseMatch(v)
@@ -314,16 +315,16 @@ func TestWhatIsWanted(t *testing.T) {
 		ids[w.ID] = true
 	}
 	if len(ids) != 4 {
-		t.Errorf("%d subscription ids of 4", len(ids))
+		t.Errorf("%d distinct subscription IDs, want 4", len(ids))
 	}
 	for _, wrong := range []string{"client_id", "client_id=", "user=x", "client_id=a=b", "client_id=(", "client_id=a,,client_id=b"} {
 		if CheckMatch(wrong) == nil {
-			t.Errorf("%q is taken for a match", wrong)
+			t.Errorf("invalid match %q was accepted", wrong)
 		}
 	}
 }
 
-// FuzzPoints: whatever is pushed is read or refused, and no more is kept than may be.
+// FuzzPoints checks that arbitrary input yields only valid metrics, within the limit.
 func FuzzPoints(f *testing.F) {
 	f.Add(metrics(gaugeOf("g", 1, 2), sumOf("d", delta, 1), sumOf("c", 2, 1)))
 	f.Add(metrics(message(1, "h", 9, message(1, message(4, int64(3))))))
@@ -350,12 +351,13 @@ func TestNobodyEndsThePushesOfAnother(t *testing.T) {
 	}
 }
 
-// Anybody may read a client's instance id in /metrics. What he pushes with it is shown as his own, and does not hold the client up.
+// Instance IDs are public in /metrics. A push with the same ID from another address is stored
+// separately and does not throttle the real client.
 func TestNobodyPushesAsAnother(t *testing.T) {
 	p := newPusher(t)
 	p.who.Address = "client"
 	stranger := *p
-	stranger.who.Address, stranger.conn, stranger.now = "stranger", 2, p.now.Add(time.Second)
+	stranger.who.Address, stranger.conn, stranger.now = "impostor", 2, p.now.Add(time.Second)
 	for i, p := range []*pusher{p, &stranger, p} {
 		if refused := p.push(metrics(gaugeOf("lag", float64(i))), record.None); refused != nil {
 			t.Errorf("push %d: %v", i, refused)
@@ -366,12 +368,12 @@ func TestNobodyPushesAsAnother(t *testing.T) {
 	for _, v := range all {
 		got[v.Address] = v.Value
 	}
-	if got["client"] != 2 || got["stranger"] != 1 {
+	if got["client"] != 2 || got["impostor"] != 1 {
 		t.Errorf("shown: %v", got)
 	}
 }
 
-// To find room all clients are looked at. A request of 30 bytes must not get that done each time.
+// Eviction scans all clients, so it must free many entries at once.
 func TestRoomIsMadeForManyAtOnce(t *testing.T) {
 	c := New()
 	for i := range maxClients + 1 {
@@ -380,6 +382,6 @@ func TestRoomIsMadeForManyAtOnce(t *testing.T) {
 		c.Ask(start, &who, 1, nil)
 	}
 	if free := maxClients - len(c.all); free < 100 || free > 1000 {
-		t.Errorf("room for %d", free)
+		t.Errorf("%d entries are free, want 100 to 1000", free)
 	}
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
-// changing has a node count what it is asked to change.
+// countCreations makes the node accept CreateTopics, and counts the requests that are not dry runs.
 func changing(n *fakeNode) *int {
 	done := 0
 	n.answer = func(req kmsg.Request) kmsg.Response {
@@ -34,7 +34,7 @@ func changing(n *fakeNode) *int {
 	return &done
 }
 
-// A form leads to what will be done, and only from there it is done. Forms that are not filled in well come back as they were.
+// A change is previewed, and applied only on confirmation. An invalid form keeps its values.
 func TestChangesAreShownFirst(t *testing.T) {
 	n := newNode(t)
 	done := changing(n)
@@ -47,17 +47,18 @@ func TestChangesAreShownFirst(t *testing.T) {
 		`<code>barnabas topic create orders --config &#39;a=&#39;\&#39;&#39;b&#39;</code>`, "Create the topic", "!was created")
 	has(t, "back", send(http.MethodPost, at, "step=back&topic=orders", ""), 200, ">Preview<", `value="orders"`)
 	if *done != 0 {
-		t.Errorf("done %d times before it was confirmed", *done)
+		t.Errorf("applied %d times before confirmation", *done)
 	}
-	has(t, "the end", send(http.MethodPost, at, "step=do&topic=orders", ""), 200, "The topic orders was created.", `href="/topics/orders"`)
+	has(t, "confirmed", send(http.MethodPost, at, "step=do&topic=orders", ""), 200, "The topic orders was created.", `href="/topics/orders"`)
 	if *done != 1 {
-		t.Errorf("done %d times", *done)
+		t.Errorf("applied %d times, want 1", *done)
 	}
 	n.answer = nil
-	has(t, "nobody answers", send(http.MethodPost, at, "step=do&topic=orders", ""), 503, "The outcome is unknown")
+	has(t, "broker unreachable", send(http.MethodPost, at, "step=do&topic=orders", ""), 503, "The outcome is unknown")
 }
 
-// A console that is read-only changes nothing and offers nothing. One with logins wants to know who changes something, and none changes anything for other sites.
+// Changes are rejected on a read-only console, without required authentication, and from other
+// sites. A read-only console also hides the links to them.
 func TestWhoChangesNothing(t *testing.T) {
 	n := newNode(t, topic("orders", 1), committed("readers", "orders", 0))
 	done := changing(n)
@@ -68,7 +69,7 @@ func TestWhoChangesNothing(t *testing.T) {
 		for _, method := range []string{http.MethodGet, http.MethodPost} {
 			form := map[string]string{http.MethodPost: "step=do&topic=more"}[method]
 			has(t, "read-only: "+c.name, readOnly(method, c.path(), form, ""), 403, "The console is read-only")
-			has(t, "without a login: "+c.name, logins(method, c.path(), form, ""), 401, "Authentication required")
+			has(t, "unauthenticated: "+c.name, logins(method, c.path(), form, ""), 401, "Authentication required")
 			for _, headers := range [][]string{{"Sec-Fetch-Site", "cross-site"}, {"Sec-Fetch-Site", "same-site"}, {"Host", "evil.example"}, {"Host", "printer"}, {"X-Forwarded-For", "10.0.0.1"}} {
 				has(t, strings.Join(headers, " ")+": "+c.name, open(method, c.path(), form, "", headers...), 403, "Access denied")
 			}
@@ -84,21 +85,22 @@ func TestWhoChangesNothing(t *testing.T) {
 	has(t, "a topic", open(http.MethodGet, "/topics/orders", "", ""), 200, `href="/change/delete-topic?topic=orders"`)
 }
 
-// Names come from strangers, and people copy commands: a shell takes each as one word, and a terminal no part of it for a key press.
+// Users paste commands that contain untrusted names. Each name must be one shell word, without raw
+// control characters.
 func TestCommandsAreSafeToCopy(t *testing.T) {
 	for _, name := range []string{"plain", "two words", "it's", "$(id)", "a;b", "`id`", "\x03id\x0f", "line\nline\\'", "ü\u0085\x7f", ""} {
 		word := quoted(name)
 		if strings.ContainsFunc(word, unicode.IsControl) {
-			t.Errorf("%q has what a terminal takes for a key", word)
+			t.Errorf("%q contains a control character", word)
 		}
 		said, err := exec.Command("bash", "-c", "printf %s "+word).Output()
 		if err != nil || string(said) != name {
-			t.Errorf("%q is %s, which is %q: %v", name, word, said, err)
+			t.Errorf("%q was quoted as %s, which the shell reads as %q: %v", name, word, said, err)
 		}
 	}
 }
 
-// A link is about a name as it is; what is typed loses its spaces.
+// Names from links keep their surrounding spaces. Typed names are trimmed.
 func TestNamesKeepTheirSpaces(t *testing.T) {
 	n := newNode(t)
 	send := start(t, n, nil, false)
@@ -107,7 +109,8 @@ func TestNamesKeepTheirSpaces(t *testing.T) {
 	has(t, "typed", send(http.MethodPost, "/change/create-topic", "step=plan&topic=+orders+", ""), 200, `value="orders"`)
 }
 
-// The plan says where a group will go on. A leader that does not answer has not said that nothing is that new.
+// The preview shows the new offsets. A failed timestamp lookup is an error, not a reset to the log
+// end.
 func TestResetIsShownFirst(t *testing.T) {
 	n := newNode(t, topic("orders", 1), committed("readers", "orders", 2))
 	n.log(t, []record.Record{{Offset: 0}, {Offset: 1}, {Offset: 2}, {Offset: 3}, {Offset: 4}})
@@ -131,7 +134,7 @@ func TestResetIsShownFirst(t *testing.T) {
 		}
 		return resp
 	}
-	has(t, "nothing is that new", plan("2h"), 200, `<td class="n">5</td>`)
+	has(t, "timestamp after the last record", plan("2h"), 200, `<td class="n">5</td>`)
 	n.answer = func(req kmsg.Request) kmsg.Response {
 		if req, ok := req.(*kmsg.ListOffsetsRequest); ok && req.Topics[0].Partitions[0].Timestamp >= 0 {
 			return nil

@@ -32,7 +32,7 @@ func TestGuestsAreRemembered(t *testing.T) {
 			t.Helper()
 			time.Sleep(d)
 			if got := openBook(fs).Guests(); len(got) != want {
-				t.Errorf("a start %v later finds %v, want %d", d, got, want)
+				t.Errorf("reopened %v later: got %v, want %d clients", d, got, want)
 			}
 		}
 		b := openBook(fs)
@@ -53,6 +53,6 @@ func TestManyNamesLeaveOldClientsInTheBook(t *testing.T) {
 		b.Note(Client{ID: strconv.Itoa(n)})
 	}
 	if all := b.Guests(); len(all) > maxGuests || !slices.ContainsFunc(all, func(g Guest) bool { return g.Client == old }) {
-		t.Errorf("%d guests, or the old one is not among them", len(all))
+		t.Errorf("%d entries: the limit is exceeded, or the client with old protocols was evicted", len(all))
 	}
 }

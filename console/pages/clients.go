@@ -34,7 +34,8 @@ func (g *Guest) needs() cell {
 	return inState(severityWarning, g.Old)
 }
 
-// showClients lists current and past clients, and flags those that need legacy protocols.
+// showClients lists current and past clients. It flags those that need legacy protocols: ZooKeeper,
+// or request versions that Apache Kafka 4 has removed.
 func showClients(v *visit) (string, any, error) {
 	if need := acl.OnCluster(acl.Describe); !v.May(v.view, need) {
 		return "", nil, forbidden(v, need)

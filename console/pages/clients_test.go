@@ -17,12 +17,13 @@ func TestClients(t *testing.T) {
 	has(t, "filtered", open("/clients?q=produce", ""), 200, "1 of 2 clients", ">old</th>", "!librdkafka")
 
 	n.clients, n.silent = []Client{fresh}, []id.BrokerID{2}
-	has(t, "of one broker", open("/clients", ""), 200, "No known client needs legacy protocols", "Broker 2</strong> The broker did not respond")
+	has(t, "one broker unreachable", open("/clients", ""), 200, "No known client needs legacy protocols", "Broker 2</strong> The broker did not respond")
 	n.clients = nil
-	has(t, "nobody of one broker", open("/clients", ""), 200, "No client is known")
+	has(t, "no clients, one broker unreachable", open("/clients", ""), 200, "No client is known")
 }
 
-// In many countries a spreadsheet splits lines at semicolons.
+// CSV cells are escaped against formula injection, also after a semicolon, which many locales treat
+// as a separator.
 func TestNoFormula(t *testing.T) {
 	for name, want := range map[string]string{"": "", "orders-1": "orders-1", "a;b": "a;b", "-1": "'-1", "a;=1+1;@b": "a;'=1+1;'@b", "a\t=1": "a\t'=1", "a\n=1": "a\n'=1", `a;"=1`: `a;'"=1`, "\t=1": "\t'=1"} {
 		if got := noFormula(name); got != want {

@@ -12,7 +12,7 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
-// One address cannot keep all others from downloading.
+// One address may use only half of the download slots.
 func TestDownloadsShareThePlaces(t *testing.T) {
 	var d downloaders
 	for range 2 {
@@ -27,7 +27,7 @@ func TestDownloadsShareThePlaces(t *testing.T) {
 	}
 }
 
-// pieces keeps what it is given, and how much came at once.
+// chunkRecorder collects its input and tracks the largest write.
 type pieces struct {
 	all     []byte
 	largest int
@@ -38,7 +38,7 @@ func (p *pieces) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// The line of a large record is never whole in memory, and no character is cut between its pieces.
+// A large record is encoded in bounded chunks, without splitting a UTF-8 sequence.
 func TestLargeRecordIsExportedInPieces(t *testing.T) {
 	text, binary := strings.Repeat("\x01€😀\"<", 100_000), bytes.Repeat([]byte{0xff, 1}, 100_000)
 	r := record.Record{Key: binary, Value: []byte(text)}
@@ -55,9 +55,9 @@ func TestLargeRecordIsExportedInPieces(t *testing.T) {
 		HeadersLeftOut int
 	}
 	if err := json.Unmarshal(out.all, &got); err != nil || got.Value != text || !bytes.Equal(got.Key.Base64, binary) || len(got.Headers) != maxExportedHeaders || got.HeadersLeftOut != 3 {
-		t.Errorf("another record comes back: %v", err)
+		t.Errorf("the record did not round-trip: %v", err)
 	}
 	if out.largest > 6*exportPiece {
-		t.Errorf("%d bytes came at once", out.largest)
+		t.Errorf("the largest write was %d bytes", out.largest)
 	}
 }

@@ -24,22 +24,23 @@ func committed(group, topic string, offset int64) *pb.Command {
 	return &pb.Command{Body: &pb.Command_CommitOffsets{CommitOffsets: &pb.CommitOffsets{Group: group, Generation: -1, Items: []*pb.OffsetItem{{Topic: topic, Offset: offset}}}}}
 }
 
-// While there is no coordinator, the metadata says which groups there are, and nothing is made up.
+// Without a coordinator, groups are listed from the metadata, with an unknown state.
 func TestGroupsWithoutACoordinator(t *testing.T) {
 	n := newNode(t, topic("t", 1), committed("team/readers", "t", 5), committed("writers", "t", 7))
 	open := serve(t, n, nil)
 	has(t, "groups", open("/groups", ""), 200, `href="/groups/team%2Freaders">team/readers</a>`, "writers", "Unknown", "offsets only")
 	has(t, "filtered", open("/groups?q=write", ""), 200, "writers", "!readers</a>")
-	has(t, "a group", open("/groups/team%2Freaders", ""), 503, "Temporarily unavailable", "nobody answers")
+	has(t, "a group", open("/groups/team%2Freaders", ""), 503, "Temporarily unavailable", "broker unreachable")
 	has(t, "no group", open("/groups/others", ""), 404, "Unknown group others")
 	has(t, "no groups", serve(t, newNode(t), nil)("/groups", ""), 200, "There are no groups yet")
 
 	closed := serve(t, n, &console.Access{Password: func(string, string) bool { return true }, Authorizer: authorizer.New(acl.Policy{}, slog.New(slog.DiscardHandler))})
-	has(t, "without a right", closed("/groups", "alice"), 200, "!writers", "There are no groups yet")
-	has(t, "a group without the right to it", closed("/groups/writers", "alice"), 403, "lacks the permission Describe on Group writers")
+	has(t, "unauthorized list", closed("/groups", "alice"), 200, "!writers", "There are no groups yet")
+	has(t, "unauthorized group", closed("/groups/writers", "alice"), 403, "lacks the permission Describe on Group writers")
 }
 
-// tells has the node answer that each partition ends at 10 and takes 1000 bytes, and returns of how many partitions it was asked the ends.
+// serveOffsetsAndSizes makes every partition report end offset 10 and 1000 bytes. It returns a
+// counter of the offset lookups.
 func (n *fakeNode) tells() (ends *atomic.Int64) {
 	ends = &atomic.Int64{}
 	n.answer = func(req kmsg.Request) kmsg.Response {
@@ -73,7 +74,7 @@ func (n *fakeNode) tells() (ends *atomic.Int64) {
 	return ends
 }
 
-// What a silent broker would add is not taken for nothing.
+// A total that depends on an unreachable broker is shown as a lower bound or as unknown.
 func TestSumsWithoutABroker(t *testing.T) {
 	n := newNode(t, topic("one", 1), topic("two", 2), topic("both", 1, 2), committed("g", "one", 3), committed("g", "two", 4), committed("g", "gone", 5))
 	n.tells()
@@ -88,7 +89,7 @@ func TestSumsWithoutABroker(t *testing.T) {
 	}
 }
 
-// Only the groups that are shown are looked at closely, unless their lag decides which these are.
+// End offsets are fetched only for the visible groups, unless the list is sorted by lag.
 func TestLongListsOfGroups(t *testing.T) {
 	var commands []*pb.Command
 	for i := range listRows + 50 {
@@ -108,7 +109,8 @@ func TestLongListsOfGroups(t *testing.T) {
 	}
 }
 
-// Only so many visitors at a time make a node unpack records, or go through all there are of something. That of the cluster is for when things go wrong.
+// Expensive pages have a concurrency limit. The cluster page is exempt, so that it works during
+// incidents.
 func TestDearPagesWaitForAPlace(t *testing.T) {
 	n := newNode(t, topic("t", 1))
 	n.log(t, []record.Record{{Offset: 0}})
@@ -120,17 +122,17 @@ func TestDearPagesWaitForAPlace(t *testing.T) {
 		v := &visit{Request: r, node: n, view: n.View(), heavy: make(semaphore, 1), values: make(semaphore, 1)}
 		v.heavy <- struct{}{}
 		if _, _, err := pg.show(v); errors.Is(err, context.Canceled) != (pg.name != clusterPage.name) {
-			t.Errorf("%s without a place: %v", pg.name, err)
+			t.Errorf("%s without a free slot: %v", pg.name, err)
 		}
 		<-v.heavy
 		v.Request = r.WithContext(t.Context())
 		if _, _, err := pg.show(v); errors.Is(err, context.Canceled) || len(v.heavy) > 0 {
-			t.Errorf("%s with a place: %v; %d are taken", pg.name, err, len(v.heavy))
+			t.Errorf("%s with a free slot: %v; %d slots are still held", pg.name, err, len(v.heavy))
 		}
 	}
 }
 
-// Who may see a group sees of its members' topics only those that he may see too.
+// A group's page omits the topics that the user may not describe.
 func TestGroupsHideTopics(t *testing.T) {
 	secret, open := topic("secret", 1), topic("open", 1)
 	member := &pb.ShareMember{}

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// However many topics there are, rates are true and the memory is the same. What is gone is forgotten.
+// Rates stay correct and memory stays bounded for any number of topics. Deleted topics expire.
 func TestHistoryIsBounded(t *testing.T) {
 	for _, topics := range []int{1, 3 * finelySampled} {
 		var h History
@@ -24,7 +24,7 @@ func TestHistoryIsBounded(t *testing.T) {
 			t.Errorf("%d topics: %d samples of each, and %d of the node, such as %+v", topics, len(one), len(whole), whole[0])
 		}
 		if c := throughput([][]Sample{one})[0].Curve; c.Now != 7 || strings.Count(c.Line, " 2.0") != strings.Count(c.Line, " ") {
-			t.Errorf("%d topics: the curve of one is not level at 7: %+v", topics, c)
+			t.Errorf("%d topics: a topic's chart is not constant at 7: %+v", topics, c)
 		}
 		if h.add(at+int64(samples), readings{}); len(h.tracks) != 1 {
 			t.Errorf("%d tracks an hour later", len(h.tracks))
@@ -35,5 +35,5 @@ func TestHistoryIsBounded(t *testing.T) {
 func TestCurvesOfATopic(t *testing.T) {
 	n := newNode(t, topic("t", 1))
 	n.history.add(1, readings{map[Subject]Reading{{Topic: "t"}: {Written: 20_000, Stored: 5e6}, {Topic: "other"}: {Written: 1e9}}, sampleEvery})
-	has(t, "its own", serve(t, n, nil)("/topics/t", ""), 200, "peak 2.0 KB/s", "peak 5.0 MB")
+	has(t, "topic charts", serve(t, n, nil)("/topics/t", ""), 200, "peak 2.0 KB/s", "peak 5.0 MB")
 }

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// A long list is filtered, sorted and turned over by its address, and its links keep what is not theirs.
+// The query string filters, sorts and paginates a list. Links preserve unrelated parameters.
 func TestList(t *testing.T) {
 	for _, c := range []struct {
 		address, rows, by, earlier, later string

@@ -34,8 +34,8 @@ type fakeNode struct {
 	history History
 	clients []Client
 	guests  []Guest
-	answer  func(kmsg.Request) kmsg.Response // nil: nobody answers
-	silent  []id.BrokerID                    // they answer nothing
+	answer  func(kmsg.Request) kmsg.Response // handles Kafka requests; if nil, they fail
+	silent  []id.BrokerID                    // unreachable brokers
 	probe   func() error                     // nil: metadata writes commit
 }
 
@@ -68,7 +68,7 @@ func (n *fakeNode) Ask(_ context.Context, at id.BrokerID, _ acl.Client, req kmsg
 			return resp, nil
 		}
 	}
-	return nil, errors.New("nobody answers")
+	return nil, errors.New("broker unreachable")
 }
 
 func newNode(t *testing.T, more ...*pb.Command) *fakeNode {
@@ -101,7 +101,7 @@ func fence(n *fakeNode, b id.BrokerID) *pb.Command {
 	return &pb.Command{Version: 1, Term: 1, Body: &pb.Command_FenceBroker{FenceBroker: &pb.FenceBroker{Broker: int32(b), Epoch: uint64(row.Epoch), Reason: "test"}}}
 }
 
-// serve has a console show the pages.
+// serve starts a console and returns a function that sends GET requests to it.
 func serve(t *testing.T, n *fakeNode, access *console.Access) func(path, user string, headers ...string) *httptest.ResponseRecorder {
 	t.Helper()
 	send := start(t, n, access, false)
@@ -111,7 +111,7 @@ func serve(t *testing.T, n *fakeNode, access *console.Access) func(path, user st
 	}
 }
 
-// start starts a console, to which forms can be sent too.
+// start is like serve, but its function also takes a method and a form.
 func start(t *testing.T, n *fakeNode, access *console.Access, readOnly bool) func(method, path, form, user string, headers ...string) *httptest.ResponseRecorder {
 	t.Helper()
 	return startWith(t, n, access, New(n, readOnly, slog.New(slog.DiscardHandler)))
@@ -174,14 +174,14 @@ func has(t *testing.T, what string, got *httptest.ResponseRecorder, code int, te
 	}
 }
 
-// A checkup says what the page of the cluster does, and what could be better although nobody notices yet.
+// The checkup reports the cluster page's problems, and risks that do not affect clients yet.
 func TestCheckup(t *testing.T) {
 	both := topic("both", 1, 2)
 	strict := &pb.Command{Body: &pb.Command_SetConfig{SetConfig: &pb.SetConfig{Type: "topics", Name: "both", ZnodeVersion: -1, Entries: []*pb.ConfigEntry{{Name: "min.insync.replicas", Value: "2"}}}}}
 	upgraded := &pb.Command{Body: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{DirectoryId: "d2", Nonce: "m", WantedId: 2, Build: "v2", MinLevel: 1, MaxLevel: 2,
 		Zookeeper: &pb.Endpoint{Host: "127.0.0.1", Port: 2181}, Endpoints: []*pb.Endpoint{{Listener: "PLAINTEXT", Host: "kafka2.example", Port: 9092}}}}}
 	for _, c := range []struct {
-		want   string // of the one thing that is found; "": all is well
+		want   string // prefix of the only finding ("bad" is an error, "care" a warning); empty for none
 		more   []*pb.Command
 		change func(*fakeNode)
 	}{
@@ -235,11 +235,11 @@ func TestCheckup(t *testing.T) {
 	}
 }
 
-// The page of the cluster says first whether all is well, and else what is not, the worst first.
+// The cluster page shows an overall verdict, then the problems in order of severity.
 func TestClusterInOneSentence(t *testing.T) {
 	n := newNode(t, topic("both", 1, 2), topic("one", 2))
 	open := serve(t, n, nil)
-	has(t, "whole", open("/", ""), 200, "The cluster is healthy", "2 brokers, 2 topics, 2 partitions", "kafka2.example:9092", "!troubles")
+	has(t, "healthy", open("/", ""), 200, "The cluster is healthy", "2 brokers, 2 topics, 2 partitions", "kafka2.example:9092", "!troubles")
 	n.reports[0].Reasons = []console.Reason{{Name: "disk", Detail: "it is full"}}
 	has(t, "a reason", open("/", ""), 200, "1 problem needs attention", "Broker 1</strong> disk: it is full.")
 	b, err := proto.Marshal(&pb.Entry{Commands: []*pb.Command{fence(n, 2)}})
@@ -252,11 +252,11 @@ func TestClusterInOneSentence(t *testing.T) {
 	got := open("/", "")
 	has(t, "a dead broker", got, 200, "4 problems need attention", "1 partition without a leader", ": one-0.", "1 partition under-replicated", "Broker 2</strong> The broker does not respond", "!0 B</td>", "!0 B/s</td>")
 	if text := got.Body.String(); strings.Index(text, "without a leader") > strings.Index(text, "disk: it is full") {
-		t.Error("the worst is not first")
+		t.Error("problems are not sorted by severity")
 	}
 }
 
-// A page asks no other host, is in no other site's frame, and is told only to who calls the node by a name of its own.
+// Pages load nothing from other hosts, cannot be framed, and are served only under known host names.
 func TestPagesKeepToThemselves(t *testing.T) {
 	open := serve(t, newNode(t), nil)
 	got := open("/", "")
@@ -277,15 +277,15 @@ func TestPagesKeepToThemselves(t *testing.T) {
 	for name, code := range map[string]int{"kafka1.example:8080": 200, "kafka1": 200, "127.0.0.1:1": 200, "[::1]:8080": 200, "evil.example": 403, "evil.example:8080": 403} {
 		has(t, name, open("/", "", "Host", name), code)
 	}
-	has(t, "the doctor, by any name", open("/v1/checkup", "", "Host", "alias.example"), 200)
-	has(t, "a browser, by any name", open("/v1/checkup", "", "Host", "evil.example", "Accept-Language", "en"), 403)
+	has(t, "the CLI may use any host name", open("/v1/checkup", "", "Host", "alias.example"), 200)
+	has(t, "a browser with an unknown host name", open("/v1/checkup", "", "Host", "evil.example", "Accept-Language", "en"), 403)
 	file := strings.SplitN(strings.SplitN(got.Body.String(), `href="/assets/style.css`, 2)[1], `"`, 2)[0]
 	has(t, "the style", open("/assets/style.css"+file, ""), 200, "--paper")
-	has(t, "another cluster is meant", open("/v1/checkup", "", "Barnabas-Cluster", "d"), 409, "another cluster")
+	has(t, "wrong cluster ID", open("/v1/checkup", "", "Barnabas-Cluster", "d"), 409, "another cluster")
 	has(t, "no page", open("/nothing", ""), 404)
 }
 
-// What has not changed is not sent again.
+// An unchanged page returns 304 for its ETag.
 func TestUnchanged(t *testing.T) {
 	open := serve(t, newNode(t), nil)
 	part := open("/", "", partHeader, "main")
@@ -293,21 +293,21 @@ func TestUnchanged(t *testing.T) {
 	has(t, "the same again", open("/", "", partHeader, "main", "If-None-Match", part.Header().Get("ETag")), 304)
 }
 
-// Pages show what their visitor may see, and ask strangers to log in.
+// Pages require authentication and enforce the user's ACLs.
 func TestRightsToPages(t *testing.T) {
 	n := newNode(t)
 	access := &console.Access{Password: func(_, password string) bool { return password == "secret" },
 		Authorizer: authorizer.New(acl.Policy{SuperUsers: []string{"User:admin"}}, slog.New(slog.DiscardHandler))}
 	open := serve(t, n, access)
-	has(t, "a stranger", open("/", ""), 401, "Authentication required", "!kafka2.example")
+	has(t, "unauthenticated", open("/", ""), 401, "Authentication required", "!kafka2.example")
 	has(t, "admin", open("/", "admin"), 200, "The cluster is healthy")
 	has(t, "alice", open("/", "alice"), 403, "Access denied", "User:alice lacks the permission Describe on Cluster", "!kafka2.example")
-	has(t, "a stranger's checkup", open("/v1/checkup", ""), 401, "!kafka2.example")
+	has(t, "unauthenticated checkup", open("/v1/checkup", ""), 401, "!kafka2.example")
 	has(t, "alice's checkup", open("/v1/checkup", "alice"), 403, `{"error":"User:alice lacks the permission Describe on Cluster`)
 	has(t, "without an authorizer", serve(t, n, &console.Access{Password: access.Password})("/", "alice"), 200, "The cluster is healthy")
 }
 
-// What a page refuses by itself is in the log, as is what brokers refuse.
+// Denials by the console itself are logged, like those by brokers.
 func TestRefusedPagesAreInTheLog(t *testing.T) {
 	n := newNode(t, topic("t", 1))
 	access := &console.Access{Password: func(string, string) bool { return true }, Authorizer: authorizer.New(acl.Policy{}, slog.New(slog.DiscardHandler))}
@@ -328,7 +328,7 @@ func TestRefusedPagesAreInTheLog(t *testing.T) {
 }
 
 func TestSum(t *testing.T) {
-	a := []Sample{{At: 100, Written: 10}, {At: 101, Written: 20}, {At: 103, Written: 40}} // one is late
+	a := []Sample{{At: 100, Written: 10}, {At: 101, Written: 20}, {At: 103, Written: 40}} // sample 102 is missing
 	b := []Sample{{At: 102, Written: 1}, {At: 103, Written: 1}}
 	c := sum([][]Sample{a, b}, func(s Sample) int64 { return s.Written })
 	if c.Peak != 41 || c.Span != "last 5 minutes" {
@@ -374,7 +374,7 @@ func TestWords(t *testing.T) {
 	}
 }
 
-// Nobody is told that clients are served while producers are refused.
+// A partition below min.insync.replicas is an error, because acks=all writes fail.
 func TestTooFewInSync(t *testing.T) {
 	strict := &pb.Command{Body: &pb.Command_SetConfig{SetConfig: &pb.SetConfig{Type: "topics", Name: "strict", ZnodeVersion: -1, Entries: []*pb.ConfigEntry{{Name: "min.insync.replicas", Value: "2"}}}}}
 	n := newNode(t, topic("both", 1, 2), topic("strict", 1, 2), strict)
@@ -386,7 +386,7 @@ func TestTooFewInSync(t *testing.T) {
 	has(t, "the doctor", serve(t, n, nil)("/v1/checkup", ""), 200, `"bad","where":"Partitions","what":"1 partition with fewer in-sync replicas than min.insync.replicas`, ": strict-0.", "1 partition under-replicated")
 }
 
-// Clients choose the names of znodes, of any length and depth. A page is held in memory until its visitor has taken it.
+// Pages stay small for znode paths of any length and depth, since each page is buffered in memory.
 func TestLongNamesMakeSmallPages(t *testing.T) {
 	var all []*pb.Command
 	create := func(path string) {

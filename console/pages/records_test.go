@@ -20,7 +20,7 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
-// log has the node answer for the one partition of a topic, whose batches are given. It gives one batch at a time.
+// serveLog makes the node serve one partition with the given batches, one batch per fetch.
 func (n *fakeNode) log(t *testing.T, batches ...[]record.Record) {
 	t.Helper()
 	end := id.Offset(0)
@@ -77,22 +77,22 @@ func TestRecords(t *testing.T) {
 	last[2].SetHeaders([]record.Header{{Key: "trace", Value: []byte("x-17")}})
 	n.log(t, old, last)
 	got := open("/topics/t/records", "")
-	has(t, "the newest, behind others", got, 200, `{ &#34;a&#34;: [ 1, 2 ] }`, "00000000 00 01 02 ff", "&lt;b&gt;ü&lt;/b&gt;", "Header trace", "x-17", "old 99.", "old 53.", "!old 52.", "at=53&amp;from=before&amp;partition=0\">Older</a>", "!Newer")
+	has(t, "newest records across batches", got, 200, `{ &#34;a&#34;: [ 1, 2 ] }`, "00000000 00 01 02 ff", "&lt;b&gt;ü&lt;/b&gt;", "Header trace", "x-17", "old 99.", "old 53.", "!old 52.", "at=53&amp;from=before&amp;partition=0\">Older</a>", "!Newer")
 	if text := got.Body.String(); strings.Index(text, "0 / 102") > strings.Index(text, "0 / 101") || strings.Contains(text, "data-still") {
-		t.Error("the newest is not first, or the page stands still")
+		t.Error("the newest record is not first, or automatic refresh is off")
 	}
 	has(t, "the oldest", open("/topics/t/records?from=oldest", ""), 200, "old 0.", "old 49.", "!old 50.", "at=50&amp;from=offset", "!Older", "data-still")
 	has(t, "from an offset", open("/topics/t/records?from=offset&at=98&partition=0", ""), 200, "old 98.", "old 99.", "!old 97.", "Older", "Newer")
 	has(t, "from a time", open("/topics/t/records?from=time&at=2h", ""), 200, "old 1.", "!old 0.")
 	has(t, "as bytes", open("/topics/t/records?from=offset&at=100&as=hex", ""), 200, "7b 22 61 22")
-	has(t, "no offset", open("/topics/t/records?from=offset&at=x", ""), 200, "Enter the offset as a number")
-	has(t, "no time", open("/topics/t/records?from=time&at=soon", ""), 200, "Enter a time such as")
+	has(t, "invalid offset", open("/topics/t/records?from=offset&at=x", ""), 200, "Enter the offset as a number")
+	has(t, "invalid time", open("/topics/t/records?from=time&at=soon", ""), 200, "Enter a time such as")
 	has(t, "no topic", open("/topics/u/records", ""), 404, "Unknown topic u")
 	n.answer = nil
-	has(t, "no leader that answers", open("/topics/t/records", ""), 200, "no reachable leader", "!There are no records")
+	has(t, "unreachable leader", open("/topics/t/records", ""), 200, "no reachable leader", "!There are no records")
 }
 
-// Older leads to each record, whatever holes compaction has left.
+// Following the Older links reaches every record, across any gaps left by compaction.
 func TestOlderRecords(t *testing.T) {
 	n := newNode(t, topic("t", 1))
 	open := serve(t, n, nil)
@@ -131,7 +131,7 @@ func TestOlderRecords(t *testing.T) {
 	}
 }
 
-// Whoever can write records chooses what is in them. A page of them stays small.
+// A page stays small even for records crafted to expand when rendered.
 func TestPagesOfOddRecords(t *testing.T) {
 	n := newNode(t, topic("t", 1))
 	open := serve(t, n, nil)
@@ -208,7 +208,7 @@ func TestDownloadOfAValue(t *testing.T) {
 	}
 }
 
-// A large value is held until its visitor has taken it. So it counts among the downloads, of which there are few at a time.
+// A large value stays in memory until the client has read it, so it needs a download slot.
 func TestLargeValuesCountAsDownloads(t *testing.T) {
 	n := newNode(t, topic("t", 1))
 	n.log(t, []record.Record{{Offset: 0, Value: make([]byte, 2<<20)}, {Offset: 1, Value: []byte("small")}})
@@ -230,11 +230,11 @@ func TestLargeValuesCountAsDownloads(t *testing.T) {
 	}
 }
 
-// A download that has no place is refused before anything is read for it.
+// A download without a free slot is rejected before any fetch.
 func TestRefusedDownloadReadsNothing(t *testing.T) {
 	n := newNode(t, topic("t", 1))
 	n.answer = func(req kmsg.Request) kmsg.Response {
-		t.Errorf("a broker is asked: %T", req)
+		t.Errorf("unexpected broker request: %T", req)
 		return nil
 	}
 	p := New(n, true, slog.New(slog.DiscardHandler))
@@ -265,7 +265,7 @@ func TestValueIsReadAlone(t *testing.T) {
 	}
 }
 
-// A large value is not copied for its download, and the batches behind it are not unpacked.
+// Downloading a large value neither copies it nor decompresses later batches.
 func TestDownloadTakesTheMemoryOfOneBatch(t *testing.T) {
 	const size = 2 << 20
 	n := newNode(t, topic("t", 1))
@@ -298,10 +298,10 @@ func TestDownloadTakesTheMemoryOfOneBatch(t *testing.T) {
 	_, file, err := downloadValue(v)
 	runtime.ReadMemStats(&after)
 	if err != nil || !bytes.Equal(file.(*download).data, make([]byte, size)) {
-		t.Fatal("another value, or none:", err)
+		t.Fatal("wrong or missing value:", err)
 	}
 	if took := after.TotalAlloc - before.TotalAlloc; took >= 2*size {
-		t.Errorf("a value of %d bytes took %d", size, took)
+		t.Errorf("a value of %d bytes allocated %d", size, took)
 	}
 }
 
@@ -326,17 +326,17 @@ func TestDownloadOfRecords(t *testing.T) {
 		}
 	}
 	has(t, "a line", open(path+"oldest&with=is+7.", ""), 200, `{"topic":"t","partition":0,"offset":7,"timestamp":0,"key":{"base64":"/w=="},"value":"is 7.","headers":[{"key":"h","value":null}]}`)
-	has(t, "no offset", open(path+"offset&at=x", ""), 400, "Enter the offset as a number")
+	has(t, "invalid offset", open(path+"offset&at=x", ""), 400, "Enter the offset as a number")
 	n.answer = nil
 	has(t, "no leader", open(path+"oldest", ""), 503, "would be incomplete")
 }
 
-// A file has the partitions that were asked for, also where the page would show another.
+// A download covers the requested partitions, even where the page falls back to partition 0.
 func TestDownloadOfAWideTopic(t *testing.T) {
 	wide := topic("t", 1)
 	wide.GetCreateTopic().Assignments = slices.Repeat(wide.GetCreateTopic().Assignments, allPartitions+1)
 	n := newNode(t, wide)
-	n.log(t, []record.Record{{}}) // answers for partition 0 alone
+	n.log(t, []record.Record{{}}) // only partition 0 responds
 	open := serve(t, n, nil)
 	const path = "/topics/t/records?download&from=oldest"
 	has(t, "the link", open("/topics/t/records", ""), 200, `href="?download=&amp;from=oldest&amp;partition=0"`)

@@ -94,7 +94,7 @@ func findStored(v *visit, rows []topicRow) {
 	}
 }
 
-// askSizes requests replica sizes from all live brokers and passes them to told, serially. It
+// askSizes requests replica sizes from all live brokers and passes them to visitSize, serially. It
 // returns false if the user may not describe the cluster.
 func askSizes(v *visit, topics []string, told func(replica, int64)) (may bool) {
 	if !v.mayDescribeCluster() {

@@ -21,9 +21,9 @@ func TestTopics(t *testing.T) {
 	has(t, "no topics", serve(t, newNode(t), nil)("/topics", ""), 200, "There are no topics yet")
 
 	closed := serve(t, n, &console.Access{Password: func(string, string) bool { return true }, Authorizer: authorizer.New(acl.Policy{}, slog.New(slog.DiscardHandler))})
-	has(t, "without a right", closed("/topics", "alice"), 200, "!orders")
+	has(t, "unauthorized list", closed("/topics", "alice"), 200, "!orders")
 	for _, page := range []string{"/topics/orders", "/topics/orders/records"} {
-		has(t, "a topic without the right to it", closed(page, "alice"), 403, "lacks the permission Describe on Topic orders")
+		has(t, "unauthorized topic", closed(page, "alice"), 403, "lacks the permission Describe on Topic orders")
 	}
 }
 
@@ -36,11 +36,11 @@ func TestZooKeeper(t *testing.T) {
 	has(t, "no node", open("/zookeeper?path=/nothing", ""), 404, "Unknown znode /nothing")
 
 	closed := serve(t, n, &console.Access{Password: func(string, string) bool { return true }, Authorizer: authorizer.New(acl.Policy{}, slog.New(slog.DiscardHandler))})
-	has(t, "without a right", closed("/zookeeper?path=/consumers", "alice"), 200, "!readers")
-	has(t, "a node without the right to it", closed("/zookeeper?path=/consumers/readers", "alice"), 404, "or you may lack permission")
+	has(t, "unauthorized list", closed("/zookeeper?path=/consumers", "alice"), 200, "!readers")
+	has(t, "unauthorized znode", closed("/zookeeper?path=/consumers/readers", "alice"), 404, "or you may lack permission")
 }
 
-// A page that adds up many partitions is asked for less often.
+// Pages that query many partitions refresh less often.
 func TestPauses(t *testing.T) {
 	large := topic("large", 1)
 	large.GetCreateTopic().Assignments = slices.Repeat(large.GetCreateTopic().Assignments, 4000)

@@ -29,7 +29,8 @@ type stoppedClock struct {
 
 func (c *stoppedClock) Boot() time.Duration { return c.boot }
 
-// decodes wants JSON without spaces, a part of an error, or "" for no schema.
+// assertDecodes checks that the JSON without spaces, or else the error, contains want. An empty want
+// means no schema. The registry's user name must never appear.
 func decodes(t *testing.T, s *Schemas, subject, p, want string) {
 	t.Helper()
 	text, err := s.JSON(t.Context(), subject, []byte(p))
@@ -100,7 +101,7 @@ func TestRegistry(t *testing.T) {
 		}
 	}
 	if n := asked.Load(); n != 0 {
-		t.Errorf("the registry was asked %d times for what it had said", n)
+		t.Errorf("%d registry requests for cached schemas", n)
 	}
 	registry.Close()
 	decodes(t, s, "t-value", "\x00\x00\x00\x00\x06", "cannot fetch schema 6")
@@ -115,7 +116,7 @@ func withFile(t *testing.T, name, text string) *Schemas {
 	return New(Config{Folder: ".", FS: fs, Clock: &stoppedClock{}})
 }
 
-// What measures a record knows each type.
+// The size check before decoding handles every Avro type.
 func TestAllOfAvro(t *testing.T) {
 	s := withFile(t, "a.avsc", `{"type":"record","name":"A","namespace":"x.y","fields":[{"name":"b","type":"boolean"},{"name":"f","type":"float"},{"name":"d","type":"double"},
 		{"name":"x","type":{"type":"fixed","name":"z.X","size":2}},{"name":"m","type":{"type":"map","values":"z.X"}},{"name":"default","type":"bytes","default":""},
@@ -124,7 +125,7 @@ func TestAllOfAvro(t *testing.T) {
 	decodes(t, s, "a", one+"\x02"+one+"\x00", `"x":"ab","m":{"k":"cd"},"default":"z","e":"Q","next":null}}`)
 }
 
-// No schema makes much of a small record.
+// No schema can expand a small record into a large allocation or error message.
 func TestHostileSchemas(t *testing.T) {
 	array := func(of string) string { return `{"type":"array","items":` + of + `}` }
 	thousand := func(item string) string { return "\xd0\x0f" + strings.Repeat(item, 1000) + "\x00" }

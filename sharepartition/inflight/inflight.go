@@ -19,7 +19,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
-// Never is a deadline that does not come.
+// Never means that there is no deadline.
 const Never = time.Duration(math.MaxInt64)
 
 type status uint8

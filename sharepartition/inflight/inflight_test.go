@@ -43,18 +43,18 @@ func TestRecords(t *testing.T) {
 		then string
 	}{
 		{"a member gets whole batches", func(r *Records) any { return r.Acquire("a", 0, batches(3), Want{Records: 6, Batch: 100}, few, 0) }, "[{0 9 1}]", "from 0: 0-9 acquired1a"},
-		{"neighbours are told in parts", func(r *Records) any { return r.Acquire("a", 0, batches(2), Want{Records: 10, Batch: 5}, few, 0) }, "[{0 4 1} {5 9 1}]", "from 0: 0-9 acquired1a"},
-		{"or no more than it asks for", func(r *Records) any {
+		{"ranges are split at the batch size", func(r *Records) any { return r.Acquire("a", 0, batches(2), Want{Records: 10, Batch: 5}, few, 0) }, "[{0 4 1} {5 9 1}]", "from 0: 0-9 acquired1a"},
+		{"strict record limit", func(r *Records) any {
 			return r.Acquire("a", 0, batches(3), Want{Records: 6, Exactly: true, Batch: 100}, few, 0)
 		}, "[{0 5 1}]", "from 0: 0-5 acquired1a"},
-		{"the limit of locks ends with a batch", func(r *Records) any {
+		{"the last batch may exceed the lock limit", func(r *Records) any {
 			l := few
 			l.Locks = 7
 			got := r.Acquire("a", 0, batches(3), all, l, 0)
 			_, ok := r.Next(l)
 			return fmt.Sprint(got, ok)
 		}, "[{0 9 1}] false", "from 0: 0-9 acquired1a"},
-		{"markers, and what is not in the log, are nobody's", func(r *Records) any {
+		{"markers and gaps are skipped", func(r *Records) any {
 			return r.Acquire("a", 0, []Batch{{2, 3, false}, {4, 4, true}, {7, 8, false}, {9, 9, true}}, all, few, 0)
 		}, "[{2 3 1} {7 8 1}]", "from 2: 2-3 acquired1a 4-6 done0 7-8 acquired1a 9-9 done0"},
 		{"accepted in the middle", func(r *Records) any {
@@ -62,12 +62,12 @@ func TestRecords(t *testing.T) {
 			_, err := r.Acknowledge("a", each(Accept, 1, 2), few, 0)
 			return err
 		}, "<nil>", "from 0: 0-0 acquired1a 1-2 done0 3-4 acquired1a"},
-		{"one verdict for each", func(r *Records) any {
+		{"one acknowledge type per record", func(r *Records) any {
 			r.Acquire("a", 0, batches(1), all, few, 0)
 			given, err := r.Acknowledge("a", []Acknowledgement{{0, 4, []Verdict{Accept, Release, Reject, Gap, Renew}}}, few, time.Second)
 			return fmt.Sprint(given, err, r.Deadline())
 		}, "true <nil> 11s", "from 1: 1-1 available1 2-3 done0 4-4 acquired1a"},
-		{"somebody else's", func(r *Records) any {
+		{"acknowledging another member's records", func(r *Records) any {
 			r.Acquire("a", 0, batches(1), all, few, 0)
 			_, err := r.Acknowledge("b", each(Accept, 0, 4), few, 0)
 			return errors.Is(err, ErrNotAcquired)
@@ -83,12 +83,12 @@ func TestRecords(t *testing.T) {
 			_, again := r.Acknowledge("a", each(Accept, 2, 2), few, 0)
 			return fmt.Sprint(first, errors.Is(again, ErrNotAcquired))
 		}, "<nil> true", "from 0: 0-1 acquired1a 2-2 done0 3-4 acquired1a"},
-		{"too late", func(r *Records) any {
+		{"acknowledging after lock expiry", func(r *Records) any {
 			r.Acquire("a", 0, batches(1), all, few, 0)
 			_, err := r.Acknowledge("a", each(Accept, 0, 0), few, few.Lock)
 			return fmt.Sprint(errors.Is(err, ErrNotAcquired), r.Expire(few, few.Lock))
 		}, "true true", "from 0: 0-4 available1"},
-		{"given again, at most so often, and alone the last time", func(r *Records) any {
+		{"redelivery up to the limit, with the last attempt alone", func(r *Records) any {
 			var got []any
 			for i := range 4 {
 				at := time.Duration(i) * few.Lock
@@ -102,19 +102,19 @@ func TestRecords(t *testing.T) {
 			r.Acquire("a", 0, batches(1), all, few, 0)
 			return r.Release("a", few)
 		}, "true", "from 0: 0-4 available1"},
-		{"the log has lost its beginning", func(r *Records) any {
+		{"the log start advances", func(r *Records) any {
 			r.Acquire("a", 0, batches(2), all, few, 0)
 			r.LogStarts(7)
 			_, err := r.Acknowledge("a", each(Accept, 5, 8), few, 0)
 			return err
 		}, "<nil>", "from 9: 9-9 acquired1a"},
-		{"the log has lost more than members have had", func(r *Records) any { r.LogStarts(7); return r.End() }, "7", "from 7:"},
-		{"the log has lost its end", func(r *Records) any {
+		{"the log start passes all delivered records", func(r *Records) any { r.LogStarts(7); return r.End() }, "7", "from 7:"},
+		{"the log is truncated", func(r *Records) any {
 			r.Acquire("a", 0, batches(2), all, few, 0)
 			r.LogEnds(3)
 			return r.End()
 		}, "3", "from 0: 0-2 acquired1a"},
-		{"the next leader gives again what a member has", func(r *Records) any {
+		{"a new leader redelivers acquired records", func(r *Records) any {
 			r.Acquire("a", 0, batches(2), all, few, 0)
 			_, err := r.Acknowledge("a", append(each(Accept, 2, 3), each(Release, 4, 4)...), few, 0)
 			next, load := Load(r.Save())
@@ -123,10 +123,10 @@ func TestRecords(t *testing.T) {
 	} {
 		r := New(0)
 		if got := fmt.Sprint(c.do(r)); got != c.said {
-			t.Errorf("%s: %s, not %s", c.name, got, c.said)
+			t.Errorf("%s: got %s, want %s", c.name, got, c.said)
 		}
 		if got := r.String(); got != c.then {
-			t.Errorf("%s: then %s, not %s", c.name, got, c.then)
+			t.Errorf("%s: state %s, want %s", c.name, got, c.then)
 		}
 	}
 }
@@ -139,7 +139,7 @@ func TestDamagedSave(t *testing.T) {
 	}
 }
 
-// twin is the fate of each record by itself.
+// modelRecord is the expected state of one record.
 type twin struct {
 	member     string
 	until      time.Duration
@@ -152,7 +152,7 @@ func (x *twin) back(l Limits) {
 	x.done = x.deliveries >= l.Deliveries
 }
 
-// lost returns a record that the group is done with, though nobody has accepted or rejected it, and it may be delivered again.
+// lost finds a record that Records considers done although the model can still deliver it.
 func (v *life) lost() (id.Offset, bool) {
 	for at, x := range v.all {
 		if !x.done && at < v.r.Start() {
@@ -167,7 +167,7 @@ func (v *life) lost() (id.Offset, bool) {
 	return 0, false
 }
 
-// life is a random history of a partition in a share group.
+// simulation applies random operations to Records and to a per-record model.
 type life struct {
 	*rapid.T
 	l     Limits
@@ -175,7 +175,7 @@ type life struct {
 	r     *Records
 	log   []Batch
 	end   id.Offset
-	all   map[id.Offset]*twin // that members can have
+	all   map[id.Offset]*twin // deliverable records
 	saved Saved
 	done  map[id.Offset]bool // when it was saved
 }
@@ -207,17 +207,17 @@ func (v *life) fetch(member string, w Want) int {
 		for at := g.First; at <= g.Last; at++ {
 			x := v.all[at]
 			if x == nil || x.done || x.member != "" {
-				v.Fatalf("%s was given %d, which is %+v", member, at, x)
+				v.Fatalf("%s acquired offset %d, whose model state is %+v", member, at, x)
 			}
 			x.member, x.until = member, v.now+v.l.Lock
 			if x.deliveries++; x.deliveries != g.Deliveries || x.deliveries > v.l.Deliveries {
-				v.Fatalf("%d was delivered %d times, told were %d", at, x.deliveries, g.Deliveries)
+				v.Fatalf("offset %d was delivered %d times, but its delivery count is %d", at, x.deliveries, g.Deliveries)
 			}
 			n++
 		}
 	}
 	if w.Exactly && n > w.Records {
-		v.Fatalf("%d records for one who wants %d", n, w.Records)
+		v.Fatalf("acquired %d records with a strict limit of %d", n, w.Records)
 	}
 	return n
 }
@@ -230,7 +230,7 @@ func (v *life) acknowledge(member string, a Acknowledgement) {
 		}
 	}
 	if _, err := v.r.Acknowledge(member, []Acknowledgement{a}, v.l, v.now); (err == nil) != has {
-		v.Fatalf("%s says %v: %v, it has them: %v\n%v", member, a, err, has, v.r)
+		v.Fatalf("%s acknowledged %v: error %v, holds the records: %v\n%v", member, a, err, has, v.r)
 	}
 	for at := a.First; at <= a.Last && has; at++ {
 		if at < v.r.Start() && (v.all[at] == nil || v.all[at].done) {
@@ -268,7 +268,7 @@ func (v *life) save() {
 	}
 }
 
-// lose goes on with what was saved: what was done with by then is, and how often the others were delivered is known.
+// failover reloads the saved state, as a new leader does. Current acquisitions are forgotten.
 func (v *life) lose() {
 	v.save()
 	r, err := Load(v.saved)
@@ -293,8 +293,8 @@ func (v *life) release(member string) {
 	}
 }
 
-// Whatever members do, and however often the leader is lost: nobody is given a record that another one has, or that the group is done with; none is
-// given too often; and in the end the group is done with all.
+// Under random member actions and failovers, no record is lost, acquired by two members, or
+// delivered once done or beyond the limit. Eventually all records are done.
 func TestHistories(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		v := &life{T: rt, l: Limits{Locks: rapid.IntRange(1, 40).Draw(rt, "locks"), Deliveries: rapid.IntRange(2, 5).Draw(rt, "deliveries"), Lock: 10 * time.Second}, r: New(0), all: map[id.Offset]*twin{}}
@@ -342,6 +342,6 @@ func TestHistories(t *testing.T) {
 				}
 			}
 		}
-		rt.Fatalf("the group does not come to the end %d: %v", v.end, v.r)
+		rt.Fatalf("the group did not reach end offset %d: %v", v.end, v.r)
 	})
 }

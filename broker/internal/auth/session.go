@@ -182,7 +182,8 @@ func (l *Session) evaluate(ctx context.Context, v *state.View, token []byte) (an
 }
 
 // Lifetime returns the remaining session lifetime for a SaslAuthenticate response, or 0 if there is
-// no expiry.
+// no expiry. As in Kafka, a token that expired within the allowed clock skew also yields 0, and its
+// session is already expired.
 func (l *Session) Lifetime() time.Duration {
 	if l.Mechanism != "" || l.until.IsZero() {
 		return 0

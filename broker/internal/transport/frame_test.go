@@ -13,7 +13,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/memory"
 )
 
-// FuzzFrames: the reader returns what was framed, however it is cut.
+// FuzzFrames checks that a frame is read intact however the stream is fragmented.
 func FuzzFrames(f *testing.F) {
 	f.Add([]byte("body"), uint8(3))
 	f.Fuzz(func(t *testing.T, body []byte, cut uint8) {
@@ -33,7 +33,7 @@ func FuzzFrames(f *testing.F) {
 	})
 }
 
-// A frame that has come whole sets no deadline of its own; one that lacks a byte does.
+// Only a frame that is not fully buffered sets an additional read deadline.
 func TestFrameDeadlines(t *testing.T) {
 	framed := append(head(uint32(HeadSize+20)), make([]byte, 20)...)
 	for n, want := range map[int]int{len(framed): 1, len(framed) - 1: 2, len(framed) - 8: 2, 4: 2, 3: 3, 1: 3} {
@@ -48,7 +48,7 @@ func TestFrameDeadlines(t *testing.T) {
 	}
 }
 
-// chunks gives n bytes at a time.
+// chunks is a reader that returns at most n bytes per call.
 type chunks struct {
 	b []byte
 	n int
