@@ -72,19 +72,19 @@ func (h *partitionHandlers) fetchNamed(ctx context.Context, c *call, req *kmsg.F
 	if c.limited {
 		fr.MaxBytes = h.throttle.maxFetchBytes(c, fr.MaxBytes)
 	}
-	rests := h.throttle.fetchThrottled(c)
-	most := int32(math.MaxInt32) // bytes per partition
-	if rests {                   // still return end offsets, or the client would assume it has caught up
-		fr.MaxWait, most = 0, 0
+	throttled := h.throttle.fetchThrottled(c)
+	partitionLimit := int32(math.MaxInt32) // bytes per partition
+	if throttled {                         // still return end offsets, or the client would assume it has caught up
+		fr.MaxWait, partitionLimit = 0, 0
 	}
 	refused := 0
 	names := topicNames(h.deps.Views.View(), req)
 	if req.Version >= 3 {
 		fr.MaxBytes = min(fr.MaxBytes, int(max(req.MaxBytes, 1)))
 	}
-	asker := h.aclChecker(c)
+	acls := h.aclChecker(c)
 	for i := range req.Topics {
-		if asker.refusesFetch(names[i]) != 0 {
+		if acls.refusesFetch(names[i]) != 0 {
 			refused++
 			continue
 		}
@@ -92,7 +92,7 @@ func (h *partitionHandlers) fetchNamed(ctx context.Context, c *call, req *kmsg.F
 			p := &req.Topics[i].Partitions[j]
 			fr.Items = append(fr.Items, partition.FetchItem{
 				Topic: names[i], TopicID: req.Topics[i].TopicID, Partition: p.Partition, Offset: id.Offset(p.FetchOffset),
-				LeaderEpoch: id.LeaderEpoch(p.CurrentLeaderEpoch), MaxBytes: int(min(max(p.PartitionMaxBytes, 0), most)),
+				LeaderEpoch: id.LeaderEpoch(p.CurrentLeaderEpoch), MaxBytes: int(min(max(p.PartitionMaxBytes, 0), partitionLimit)),
 			})
 		}
 	}
@@ -109,10 +109,10 @@ func (h *partitionHandlers) fetchNamed(ctx context.Context, c *call, req *kmsg.F
 	}
 	asked := fr.Items
 	leaders := leaderHints{view: h.deps.Views.View(), self: h.cfg.ID, listener: c.listener}
-	asker = h.aclChecker(c)                       // ACLs may have changed during the long poll
-	rests = rests || h.throttle.fetchThrottled(c) // and other connections may have used up the quota
+	acls = h.aclChecker(c)                                // ACLs may have changed during the long poll
+	throttled = throttled || h.throttle.fetchThrottled(c) // and other connections may have used up the quota
 	for i := range req.Topics {
-		forbidden := asker.refusesFetch(names[i])
+		forbidden := acls.refusesFetch(names[i])
 		t := kmsg.NewFetchResponseTopic()
 		t.Topic, t.TopicID = req.Topics[i].Topic, req.Topics[i].TopicID
 		for j := range req.Topics[i].Partitions {
@@ -123,7 +123,7 @@ func (h *partitionHandlers) fetchNamed(ctx context.Context, c *call, req *kmsg.F
 			} else if forbidden == 0 { // authorized only since the read
 				forbidden = kerr.TopicAuthorizationFailed.Code
 			}
-			if rests {
+			if throttled {
 				r.Records, r.File, r.Aborted = nil, nil, nil
 			}
 			if forbidden != 0 {

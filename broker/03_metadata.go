@@ -118,7 +118,7 @@ func (h *topicHandlers) offsetsTopic(v *state.View) *topicSpec {
 // failures by topic.
 func (h *topicHandlers) autoCreate(ctx context.Context, c *call, req *kmsg.MetadataRequest) map[string]*fault {
 	v := h.deps.Views.View()
-	var wishes []*topicSpec
+	var specs []*topicSpec
 	for i := range req.Topics {
 		name := req.Topics[i].Topic
 		if name == nil || state.ValidTopicName(*name) != "" {
@@ -129,19 +129,19 @@ func (h *topicHandlers) autoCreate(ctx context.Context, c *call, req *kmsg.Metad
 		}
 		if state.InternalTopic(*name) {
 			if w := h.offsetsTopic(v); w != nil {
-				wishes = append(wishes, w)
+				specs = append(specs, w)
 			}
 		} else if h.mayCreate(req) {
-			wishes = append(wishes, &topicSpec{name: *name, partitions: -1, replication: -1})
+			specs = append(specs, &topicSpec{name: *name, partitions: -1, replication: -1})
 		}
 	}
-	faults := make([]*fault, len(wishes))
+	faults := make([]*fault, len(specs))
 	var full atomic.Pointer[fault] // set at the cluster's partition limit; skips the remaining topics
-	each(len(wishes), func(i int) {
+	each(len(specs), func(i int) {
 		if faults[i] = full.Load(); faults[i] != nil {
 			return
 		}
-		f := h.autoCreateOne(ctx, c, v, wishes[i])
+		f := h.autoCreateOne(ctx, c, v, specs[i])
 		if f != nil && f.code == kerr.PolicyViolation.Code && full.CompareAndSwap(nil, f) {
 			h.lines.Log(h.log, slog.LevelWarn, lineKind{c.host, "no room", c.api.key, c.version}, time.Now(), "automatic topic creation failed",
 				"client", c.clientID, "address", c.addr, "error", f)
@@ -151,7 +151,7 @@ func (h *topicHandlers) autoCreate(ctx context.Context, c *call, req *kmsg.Metad
 	missing := map[string]*fault{}
 	for i, f := range faults {
 		if f != nil {
-			missing[wishes[i].name] = f
+			missing[specs[i].name] = f
 		}
 	}
 	return missing

@@ -35,15 +35,15 @@ var offsetFetchAPI = deduplicated(register(9, 10, (*handlers).offsetFetch, offse
 func (h *groupHandlers) offsetFetch(ctx context.Context, c *call, req *kmsg.OffsetFetchRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.OffsetFetchResponse)
 	h.awaitOffsets(ctx, c, req)
-	proof := int16(0)
+	leadershipCode := int16(0)
 	if req.Version > 0 && h.deps.ProveLeading != nil && h.deps.ProveLeading(ctx) != nil {
-		proof = kerr.NotCoordinator.Code
+		leadershipCode = kerr.NotCoordinator.Code
 	}
 	v := h.deps.Views.View() // must be read after confirming leadership
 	if req.Version >= 8 {
 		tagForMirror(c, v, &resp.UnknownTags)
 		for i := range req.Groups {
-			resp.Groups = append(resp.Groups, h.fetchGroup(v, req.Version, proof, req.RequireStable, &req.Groups[i]))
+			resp.Groups = append(resp.Groups, h.fetchGroup(v, req.Version, leadershipCode, req.RequireStable, &req.Groups[i]))
 		}
 		return resp
 	}
@@ -54,7 +54,7 @@ func (h *groupHandlers) offsetFetch(ctx context.Context, c *call, req *kmsg.Offs
 	for _, t := range req.Topics {
 		g.Topics = append(g.Topics, kmsg.OffsetFetchRequestGroupTopic{Topic: t.Topic, Partitions: t.Partitions})
 	}
-	out := h.fetchGroup(v, req.Version, proof, req.RequireStable, &g)
+	out := h.fetchGroup(v, req.Version, leadershipCode, req.RequireStable, &g)
 	resp.ErrorCode = out.ErrorCode
 	for _, t := range out.Topics {
 		rt := kmsg.NewOffsetFetchResponseTopic()
@@ -98,14 +98,14 @@ func (h *groupHandlers) awaitOffsets(ctx context.Context, c *call, req *kmsg.Off
 
 // fetchGroup returns one group's offsets. A group-level error is repeated in every partition,
 // because v0 and v1 have no field for it. leadershipCode is the result of the leadership check.
-func (h *groupHandlers) fetchGroup(v *state.View, version, proof int16, stable bool, g *kmsg.OffsetFetchRequestGroup) kmsg.OffsetFetchResponseGroup {
+func (h *groupHandlers) fetchGroup(v *state.View, version, leadershipCode int16, stable bool, g *kmsg.OffsetFetchRequestGroup) kmsg.OffsetFetchResponseGroup {
 	out := kmsg.NewOffsetFetchResponseGroup()
 	out.Group, out.Topics = g.Group, []kmsg.OffsetFetchResponseGroupTopic{}
 	whole := h.refuseGroup(v, g.Group, version)
 	// Java consumers before 2.2 fetch offsets with an empty group ID when group.id is unset. That
 	// group has no offsets.
 	if whole == 0 || g.Group == "" {
-		whole = proof
+		whole = leadershipCode
 	}
 	if row, ok := v.Group(g.Group); whole == 0 && ok && version >= 9 {
 		whole = refuseMember(row, g.MemberID, g.MemberEpoch)

@@ -39,7 +39,7 @@ func (h *topicHandlers) createTopics(ctx context.Context, c *call, req *kmsg.Cre
 	for i := range req.Topics {
 		partitions += min(max(int(req.Topics[i].NumPartitions), 1), state.MaxPartitions) // an oversized topic gets its own error
 	}
-	whole := checkRequestLimits(len(req.Topics), partitions)
+	limitFault := checkRequestLimits(len(req.Topics), partitions)
 	each(len(req.Topics), func(i int) {
 		t := &req.Topics[i]
 		out := kmsg.NewCreateTopicsResponseTopic()
@@ -48,7 +48,7 @@ func (h *topicHandlers) createTopics(ctx context.Context, c *call, req *kmsg.Cre
 		var f *fault
 		if twice[t.Topic] {
 			f = faultOf(kerr.InvalidRequest, "duplicate topic in the request")
-		} else if f = whole; f == nil {
+		} else if f = limitFault; f == nil {
 			f = h.createTopic(ctx, c, req, t, &out)
 		}
 		if f != nil {

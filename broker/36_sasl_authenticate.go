@@ -36,11 +36,11 @@ func (h *securityHandlers) saslAuthenticate(ctx context.Context, c *call, req *k
 	} else if answer, err := c.login.Step(ctx, h.deps.Views.View(), req.SASLAuthBytes); err != nil {
 		refused = fmt.Sprintf("authentication with %s failed: %v", c.login.Mechanism, err)
 		silent = errors.Is(err, oauthbearer.ErrNoKeys) // clients retry a disconnect, but not an authentication error
-		told := refused
+		clientMessage := refused
 		if errors.As(err, new(auth.TokenError)) {
-			told = auth.InvalidToken
+			clientMessage = auth.InvalidToken
 		}
-		resp.ErrorCode, resp.ErrorMessage = kerr.SaslAuthenticationFailed.Code, &told
+		resp.ErrorCode, resp.ErrorMessage = kerr.SaslAuthenticationFailed.Code, &clientMessage
 		c.login.Refusal = refused
 	} else {
 		resp.SASLAuthBytes, resp.SessionLifetimeMillis = answer, c.login.Lifetime().Milliseconds()

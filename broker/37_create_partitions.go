@@ -30,7 +30,7 @@ func (h *topicHandlers) createPartitions(ctx context.Context, c *call, req *kmsg
 	for i := range req.Topics {
 		partitions += min(max(int(req.Topics[i].Count), 1), state.MaxPartitions)
 	}
-	whole := checkRequestLimits(len(req.Topics), partitions)
+	limitFault := checkRequestLimits(len(req.Topics), partitions)
 	each(len(req.Topics), func(i int) {
 		t := &req.Topics[i]
 		out := kmsg.NewCreatePartitionsResponseTopic()
@@ -38,7 +38,7 @@ func (h *topicHandlers) createPartitions(ctx context.Context, c *call, req *kmsg
 		var f *fault
 		if twice[t.Topic] {
 			f = faultOf(kerr.InvalidRequest, "duplicate topic in the request")
-		} else if f = whole; f == nil {
+		} else if f = limitFault; f == nil {
 			f = h.growTopic(ctx, c, req, t)
 		}
 		if f != nil {

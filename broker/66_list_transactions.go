@@ -55,13 +55,13 @@ func (h *transactionHandlers) listTransactions(ctx context.Context, c *call, req
 	for _, p := range req.ProducerIDFilters {
 		producers[p] = true
 	}
-	now, asker := time.Now().UnixMilli(), h.aclChecker(c)
+	now, acls := time.Now().UnixMilli(), h.aclChecker(c)
 	h.deps.Views.View().Transactions(func(t *state.Transaction) bool {
 		switch {
 		case len(req.StateFilters) > 0 && !states[t.String()]:
 		case len(req.ProducerIDFilters) > 0 && !producers[t.Producer.ID]:
 		case req.Version >= 1 && req.DurationFilterMillis >= 0 && (t.Phase != state.Ongoing || now-t.BeganWall <= req.DurationFilterMillis):
-		case !asker.can(permission{acl.Describe, acl.TransactionalID, t.ID}): // before the regex, whose timing could leak the ID
+		case !acls.can(permission{acl.Describe, acl.TransactionalID, t.ID}): // before the regex, whose timing could leak the ID
 		case wanted != nil && !wanted.Match(t.ID):
 		default:
 			out := kmsg.NewListTransactionsResponseTransactionState()

@@ -49,12 +49,12 @@ func reserved(id telemetry.InstanceID) bool {
 
 // telemetryClient returns the client attributes that subscriptions match against.
 func telemetryClient(c *call, instance telemetry.InstanceID) *telemetry.Client {
-	said := software{"unknown", "unknown"} // Kafka's defaults
+	reported := software{"unknown", "unknown"} // Kafka's defaults
 	if c.software != nil {
-		said = *c.software
+		reported = *c.software
 	}
 	_, port, _ := net.SplitHostPort(c.addr)
-	return &telemetry.Client{Instance: instance, ID: c.clientID, Software: said.name, Version: said.version, Address: c.host, Port: port}
+	return &telemetry.Client{Instance: instance, ID: c.clientID, Software: reported.name, Version: reported.version, Address: c.host, Port: port}
 }
 
 func (h *telemetryHandlers) connectionClosed(conn uint64) {

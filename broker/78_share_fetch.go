@@ -29,7 +29,7 @@ func (h *shareHandlers) shareFetch(ctx context.Context, c *call, req *kmsg.Share
 	resp := &shareFetchResponse{ShareFetchResponse: req.ResponseKind().(*kmsg.ShareFetchResponse)}
 	a := h.newShareRequest(c, req.GroupID, req.MemberID)
 	a.renews = req.IsRenewAck && h.shareRenews(a.who.group)
-	var adds, gives []sharedPartition
+	var adds, forgotten []sharedPartition
 	for i := range req.Topics {
 		for j := range req.Topics[i].Partitions {
 			p := &req.Topics[i].Partitions[j]
@@ -45,7 +45,7 @@ func (h *shareHandlers) shareFetch(ctx context.Context, c *call, req *kmsg.Share
 	}
 	for i := range req.ForgottenTopicsData {
 		for _, n := range req.ForgottenTopicsData[i].Partitions {
-			gives = append(gives, sharedPartition{req.ForgottenTopicsData[i].TopicID, n})
+			forgotten = append(forgotten, sharedPartition{req.ForgottenTopicsData[i].TopicID, n})
 		}
 	}
 	if begins := req.ShareSessionEpoch == beginSession && len(a.acks) > 0; a.fault == nil && (begins || req.IsRenewAck && fetches(req)) {
@@ -54,7 +54,7 @@ func (h *shareHandlers) shareFetch(ctx context.Context, c *call, req *kmsg.Share
 	var parts []sharedPartition
 	if a.fault == nil {
 		var e *kerr.Error
-		if parts, e = h.sessions.begin(a.who, c.who(), c.conn, req.ShareSessionEpoch, adds, gives); e != nil {
+		if parts, e = h.sessions.begin(a.who, c.who(), c.conn, req.ShareSessionEpoch, adds, forgotten); e != nil {
 			a.fault = &fault{code: e.Code}
 		}
 		if e == kerr.ShareSessionLimitReached {
@@ -67,21 +67,21 @@ func (h *shareHandlers) shareFetch(ctx context.Context, c *call, req *kmsg.Share
 		return resp
 	}
 	resp.AcquisitionLockTimeoutMillis = int32(a.settings.Lock.Milliseconds())
-	told := shareResponseBuilder{resp: resp, leaders: leaderHints{view: h.deps.Views.View(), self: h.cfg.ID, listener: c.listener}}
+	builder := shareResponseBuilder{resp: resp, leaders: leaderHints{view: h.deps.Views.View(), self: h.cfg.ID, listener: c.listener}}
 	for i, f := range a.applyAcks(ctx) {
-		p := told.of(a.acks[i].at)
+		p := builder.of(a.acks[i].at)
 		p.AcknowledgeErrorCode, p.AcknowledgeErrorMessage = f.codeAndMessage()
-		told.lead(a.acks[i].at, f, &p.CurrentLeader.LeaderID, &p.CurrentLeader.LeaderEpoch)
+		builder.lead(a.acks[i].at, f, &p.CurrentLeader.LeaderID, &p.CurrentLeader.LeaderEpoch)
 	}
-	for _, p := range gives {
+	for _, p := range forgotten {
 		h.manager.Leave(sharepartition.Key{Group: a.who.group, Topic: p.topic, Partition: p.partition})
 	}
 	if req.ShareSessionEpoch == lastShareEpoch {
 		h.endShareSession(a.who)
 	} else if req.MaxRecords > 0 && req.MaxBytes > 0 {
-		h.shareRecords(ctx, a, req, parts, &told)
+		h.shareRecords(ctx, a, req, parts, &builder)
 	}
-	told.end()
+	builder.end()
 	return resp
 }
 
@@ -91,7 +91,7 @@ func fetches(req *kmsg.ShareFetchRequest) bool {
 }
 
 // shareRecords acquires records from the session's partitions and adds them to the response.
-func (h *shareHandlers) shareRecords(ctx context.Context, a *shareRequest, req *kmsg.ShareFetchRequest, parts []sharedPartition, told *shareResponseBuilder) {
+func (h *shareHandlers) shareRecords(ctx context.Context, a *shareRequest, req *kmsg.ShareFetchRequest, parts []sharedPartition, builder *shareResponseBuilder) {
 	c := a.c
 	fr := sharepartition.FetchRequest{
 		Group: a.who.group, Member: a.who.member, Memory: &c.lent,
@@ -109,36 +109,36 @@ func (h *shareHandlers) shareRecords(ctx context.Context, a *shareRequest, req *
 	asked := parts[:0]
 	for _, p := range parts {
 		if code := a.refusesTopic(p.topic); code != 0 {
-			told.of(p).ErrorCode = code
+			builder.of(p).ErrorCode = code
 			continue
 		}
 		asked = append(asked, p)
 		fr.Items = append(fr.Items, sharepartition.FetchItem{Topic: p.topic, Partition: p.partition, MaxBytes: fr.MaxBytes})
 	}
-	if len(asked) == 0 || len(told.resp.Topics) > 0 && told.failed() { // report errors without delay
+	if len(asked) == 0 || len(builder.resp.Topics) > 0 && builder.failed() { // report errors without delay
 		fr.MaxWait = 0
 	}
 	results := h.manager.Fetch(ctx, &fr)
 	a.acls = h.aclChecker(c) // ACLs may have changed during the long poll
 	group := a.acls.refuses(permission{acl.Read, acl.Group, a.who.group})
-	told.resp.ErrorCode = group // clients expect this error only at the top level
+	builder.resp.ErrorCode = group // clients expect this error only at the top level
 	for i, r := range results {
 		if code := cmp.Or(group, a.refusesTopic(asked[i].topic)); code != 0 {
-			told.of(asked[i]).ErrorCode = code
+			builder.of(asked[i]).ErrorCode = code
 			h.manager.Release(sharepartition.Key{Group: a.who.group, Topic: asked[i].topic, Partition: asked[i].partition}, a.who.member)
 			continue
 		}
 		if r.Err == nil && len(r.Acquired) == 0 && req.ShareSessionEpoch != beginSession { // a session's first response lists all partitions
 			continue
 		}
-		p := told.of(asked[i])
+		p := builder.of(asked[i])
 		f := shareFault(r.Err)
 		p.ErrorCode, p.ErrorMessage = f.codeAndMessage()
-		told.lead(asked[i], f, &p.CurrentLeader.LeaderID, &p.CurrentLeader.LeaderEpoch)
+		builder.lead(asked[i], f, &p.CurrentLeader.LeaderID, &p.CurrentLeader.LeaderEpoch)
 		if r.Records != nil {
 			p.Records = r.Records
 		}
-		told.resp.records += len(r.Records)
+		builder.resp.records += len(r.Records)
 		for _, g := range r.Acquired {
 			p.AcquiredRecords = append(p.AcquiredRecords, kmsg.ShareFetchResponseTopicPartitionAcquiredRecord{FirstOffset: int64(g.First), LastOffset: int64(g.Last), DeliveryCount: int16(g.Deliveries)})
 		}
@@ -157,16 +157,16 @@ func (r *shareFetchResponse) size() int { return r.records }
 type shareResponseBuilder struct {
 	resp    *shareFetchResponse
 	leaders leaderHints
-	places  map[sharedPartition][2]int
+	indexes map[sharedPartition][2]int
 	topics  map[id.TopicID]int
 }
 
 // of returns a partition's entry in the response, adding it if needed.
 func (t *shareResponseBuilder) of(at sharedPartition) *kmsg.ShareFetchResponseTopicPartition {
-	if t.places == nil {
-		t.places, t.topics = map[sharedPartition][2]int{}, map[id.TopicID]int{}
+	if t.indexes == nil {
+		t.indexes, t.topics = map[sharedPartition][2]int{}, map[id.TopicID]int{}
 	}
-	place, ok := t.places[at]
+	index, ok := t.indexes[at]
 	if !ok {
 		i, known := t.topics[at.topic]
 		if !known {
@@ -179,11 +179,11 @@ func (t *shareResponseBuilder) of(at sharedPartition) *kmsg.ShareFetchResponseTo
 		p := kmsg.NewShareFetchResponseTopicPartition()
 		p.Partition, p.Records = at.partition, []byte{} // null crashes the Java client
 		topic := &t.resp.Topics[i]
-		place = [2]int{i, len(topic.Partitions)}
+		index = [2]int{i, len(topic.Partitions)}
 		topic.Partitions = append(topic.Partitions, p)
-		t.places[at] = place
+		t.indexes[at] = index
 	}
-	return &t.resp.Topics[place[0]].Partitions[place[1]]
+	return &t.resp.Topics[index[0]].Partitions[index[1]]
 }
 
 func (t *shareResponseBuilder) failed() bool {

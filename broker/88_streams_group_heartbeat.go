@@ -68,9 +68,9 @@ func (h *groupHandlers) createInternal(ctx context.Context, c *call, group strin
 		return "; Creation failed: " + f.text + "."
 	}
 	faults := make([]*fault, len(problem.Create))
-	asker := h.aclChecker(c)
+	acls := h.aclChecker(c)
 	each(len(problem.Create), func(i int) {
-		if asker.refusesNewTopic(problem.Create[i].Name) != 0 {
+		if acls.refusesNewTopic(problem.Create[i].Name) != 0 {
 			faults[i] = faultOf(kerr.TopicAuthorizationFailed, "the application is not authorized to create the topic")
 			return
 		}

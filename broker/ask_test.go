@@ -12,12 +12,12 @@ import (
 
 // In-process requests are authorized as the given principal, and release their pooled memory.
 func TestAsk(t *testing.T) {
-	f := guarded(t)
-	if p := produced1(f.dial(t), produceOne(9, -1, "t", 0, batch(t, "a", "b"))); p.ErrorCode != kerr.TopicAuthorizationFailed.Code {
+	f := startWithACLs(t)
+	if p := produceResult(f.dial(t), produceOne(9, -1, "t", 0, batch(t, "a", "b"))); p.ErrorCode != kerr.TopicAuthorizationFailed.Code {
 		t.Fatalf("Produce without an ACL was not denied: %+v", p)
 	}
 	f.grant(t, onT(acl.Write, acl.Topic))
-	if p := produced1(f.dial(t), produceOne(9, -1, "t", 0, batch(t, "a", "b"))); p.ErrorCode != 0 {
+	if p := produceResult(f.dial(t), produceOne(9, -1, "t", 0, batch(t, "a", "b"))); p.ErrorCode != 0 {
 		t.Fatalf("%+v", p)
 	}
 	fetch, topic, part := kmsg.NewPtrFetchRequest(), kmsg.NewFetchRequestTopic(), kmsg.NewFetchRequestTopicPartition()
@@ -54,16 +54,16 @@ func TestClients(t *testing.T) {
 		v := kmsg.NewPtrApiVersionsRequest()
 		v.SetVersion(3)
 		v.ClientSoftwareName, v.ClientSoftwareVersion = "a-library", "1.2"
-		ask[*kmsg.ApiVersionsResponse](c, v)
+		roundTrip[*kmsg.ApiVersionsResponse](c, v)
 	}
 	got := f.Clients()
 	if len(got) != 1 || got[0].Host != "127.0.0.1" || got[0].Software != "a-library 1.2" || got[0].ID == "" || got[0].Old != "" {
 		t.Errorf("%+v", got)
 	}
-	f.meta.must(t, createT())
+	f.meta.mustApply(t, createT())
 	c := f.dial(t)
 	for _, version := range []int16{2, 9, 1, 2} {
-		produced1(c, produceOne(version, -1, "t", 0, nil))
+		produceResult(c, produceOne(version, -1, "t", 0, nil))
 	}
 	if got := f.Clients(); !slices.ContainsFunc(got, func(c Client) bool { return c.Old == "Produce 1" }) || len(got) != 2 {
 		t.Errorf("%+v", got)
@@ -72,7 +72,7 @@ func TestClients(t *testing.T) {
 
 // Any topic list that fits in a JoinGroup must fit in the other requests that a consumer sends.
 // Otherwise a member could be assigned partitions that it cannot consume.
-func TestSubscriptionsFitElsewhere(t *testing.T) {
+func TestConsumerFrameLimitsCoverJoinGroup(t *testing.T) {
 	for _, a := range []api{metadataAPI, offsetFetchAPI, offsetCommitAPI, listOffsetsAPI, fetchAPI, consumerGroupHeartbeatAPI, describeConfigsAPI, offsetDeleteAPI} {
 		if a.maxBytes < joinGroupAPI.maxBytes {
 			t.Errorf("%s takes %d bytes, JoinGroup %d", a.name, a.maxBytes, joinGroupAPI.maxBytes)

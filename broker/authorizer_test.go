@@ -16,7 +16,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-func metadataOf(version int16, names ...string) *kmsg.MetadataRequest {
+func metadataRequest(version int16, names ...string) *kmsg.MetadataRequest {
 	req := kmsg.NewPtrMetadataRequest()
 	req.Version, req.AllowAutoTopicCreation, req.IncludeTopicAuthorizedOperations, req.IncludeClusterAuthorizedOperations = version, true, true, true
 	for i := range names {
@@ -27,12 +27,12 @@ func metadataOf(version int16, names ...string) *kmsg.MetadataRequest {
 
 // Metadata for all topics omits the unauthorized ones. A topic requested by name gets
 // TOPIC_AUTHORIZATION_FAILED (29), whether or not it exists.
-func TestMetadataShowsWhatMayBeSeen(t *testing.T) {
-	f := guarded(t)
+func TestMetadataHidesUnauthorizedTopics(t *testing.T) {
+	f := startWithACLs(t)
 	c := f.dial(t)
 	for _, v := range versions(metadataAPI.max) {
 		topics := func(names ...string) (got []string) {
-			for _, topic := range ask[*kmsg.MetadataResponse](c, metadataOf(v, names...)).Topics {
+			for _, topic := range roundTrip[*kmsg.MetadataResponse](c, metadataRequest(v, names...)).Topics {
 				got = append(got, fmt.Sprint(*topic.Topic, " ", topic.ErrorCode))
 			}
 			return got
@@ -54,22 +54,22 @@ func TestMetadataShowsWhatMayBeSeen(t *testing.T) {
 		t.Error("a topic was auto-created without the Create permission")
 	}
 	f.grant(t, permission{acl.Describe, acl.Topic, "none"}, permission{acl.Create, acl.Topic, "none"}, onCluster(acl.Describe))
-	got := ask[*kmsg.MetadataResponse](c, metadataOf(10, "none"))
+	got := roundTrip[*kmsg.MetadataResponse](c, metadataRequest(10, "none"))
 	if got.Topics[0].ErrorCode != 0 || got.Topics[0].AuthorizedOperations != 1<<acl.Describe|1<<acl.Create&topicOperations || got.AuthorizedOperations != 1<<acl.Describe {
 		t.Errorf("%+v", got)
 	}
 }
 
 // The authorized topics of a request are processed even if others are denied.
-func TestPartsOfRequestsAreRefused(t *testing.T) {
-	f := guarded(t)
-	f.meta.must(t, &statepb.Command{Body: &statepb.Command_CreateTopic{CreateTopic: &statepb.CreateTopic{
+func TestPartiallyAuthorizedRequests(t *testing.T) {
+	f := startWithACLs(t)
+	f.meta.mustApply(t, &statepb.Command{Body: &statepb.Command_CreateTopic{CreateTopic: &statepb.CreateTopic{
 		Name: "u", TopicId: []byte("fedcba9876543210"), Assignments: []*statepb.Assignment{{Replicas: []int32{1}}}}}})
 	f.grant(t, onT(acl.Write, acl.Topic), onT(acl.Read, acl.Topic), onT(acl.Read, acl.Group), permission{acl.Describe, acl.Topic, "u"})
 	c := f.dial(t)
 	for _, v := range versions(produceAPI.max)[3:] {
 		req := produceRequest(t, v, "u", "t")
-		got := ask[*kmsg.ProduceResponse](c, req)
+		got := roundTrip[*kmsg.ProduceResponse](c, req)
 		codes := map[string]int16{}
 		for i, topic := range got.Topics {
 			codes[fmt.Sprint(topic.Topic, topic.TopicID[:1])] = got.Topics[i].Partitions[0].ErrorCode
@@ -88,13 +88,13 @@ func TestPartsOfRequestsAreRefused(t *testing.T) {
 	for _, name := range []string{"u", "t"} {
 		commit.Topics = append(commit.Topics, kmsg.OffsetCommitRequestTopic{Topic: name, Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: 7}}})
 	}
-	if got := ask[*kmsg.OffsetCommitResponse](c, commit); got.Topics[0].Partitions[0].ErrorCode != 0 || got.Topics[1].Partitions[0].ErrorCode != kerr.TopicAuthorizationFailed.Code {
+	if got := roundTrip[*kmsg.OffsetCommitResponse](c, commit); got.Topics[0].Partitions[0].ErrorCode != 0 || got.Topics[1].Partitions[0].ErrorCode != kerr.TopicAuthorizationFailed.Code {
 		t.Errorf("%+v", got)
 	}
 	quiet := produceRequest(t, 7, "u")
 	quiet.Acks = 0
 	c.send(quiet)
-	c.closed()
+	c.expectClosed()
 }
 
 func produceRequest(t testing.TB, version int16, topics ...string) *kmsg.ProduceRequest {
@@ -108,7 +108,7 @@ func produceRequest(t testing.TB, version int16, topics ...string) *kmsg.Produce
 
 // A waiting fetch, with or without a session, returns no records once Read is revoked.
 func TestLongPollIsReauthorized(t *testing.T) {
-	f := guarded(t)
+	f := startWithACLs(t)
 	f.meta.raise(t, state.FetchSessionsLevel)
 	for i, session := range []int32{noSession, beginSession} {
 		f.grant(t, onT(acl.Read, acl.Topic))
@@ -120,7 +120,7 @@ func TestLongPollIsReauthorized(t *testing.T) {
 		c.send(req)
 		waitFor(t, f.parts.polled)
 		f.grant(t, onT(acl.Write, acl.Topic))
-		if got := ask[*kmsg.ProduceResponse](f.dial(t), produceRequest(t, 7, "t")); got.Topics[0].Partitions[0].ErrorCode != 0 {
+		if got := roundTrip[*kmsg.ProduceResponse](f.dial(t), produceRequest(t, 7, "t")); got.Topics[0].Partitions[0].ErrorCode != 0 {
 			t.Fatalf("%+v", got)
 		}
 		got := c.receive(req).(*kmsg.FetchResponse)
@@ -131,7 +131,7 @@ func TestLongPollIsReauthorized(t *testing.T) {
 			continue
 		}
 		req.SessionID, req.SessionEpoch, req.Topics = got.SessionID, 1, nil // partitions cached in the session are authorized too
-		if got := ask[*kmsg.FetchResponse](c, req); len(got.Topics) != 1 || got.Topics[0].Partitions[0].ErrorCode != kerr.TopicAuthorizationFailed.Code {
+		if got := roundTrip[*kmsg.FetchResponse](c, req); len(got.Topics) != 1 || got.Topics[0].Partitions[0].ErrorCode != kerr.TopicAuthorizationFailed.Code {
 			t.Errorf("%+v", got)
 		}
 	}
@@ -141,7 +141,7 @@ func TestLongPollIsReauthorized(t *testing.T) {
 // member list nor its assignment.
 func TestWaitingMemberIsReauthorized(t *testing.T) {
 	for _, waitsFor := range []string{"members", "assignment"} {
-		f := guarded(t)
+		f := startWithACLs(t)
 		other := func(req kmsg.Request) kmsg.Response { // calls the coordinator directly, bypassing ACLs
 			t.Helper()
 			resp, err := f.meta.Ask(t.Context(), "other", acl.Client{Host: "h"}, req)
@@ -193,7 +193,7 @@ func TestWaitingMemberIsReauthorized(t *testing.T) {
 
 // ACLs are created, described and deleted through the Kafka APIs, and stored in Kafka's znodes.
 func TestACLRequests(t *testing.T) {
-	f := guarded(t)
+	f := startWithACLs(t)
 	f.grant(t, onCluster(acl.Alter))
 	c := f.dial(t)
 	create := kmsg.NewPtrCreateACLsRequest()
@@ -216,7 +216,7 @@ func TestACLRequests(t *testing.T) {
 	add(acl.Topic, "t", literal, "ann", acl.Read)
 	add(acl.Topic, "t", literal, "User:ann", kmsg.ACLOperationAny)
 	add(acl.Group, "a/../b", literal, "User:ann", acl.Read)
-	for i, r := range ask[*kmsg.CreateACLsResponse](c, create).Results {
+	for i, r := range roundTrip[*kmsg.CreateACLsResponse](c, create).Results {
 		if (r.ErrorCode == 0) != (i < good) || i >= good && r.ErrorCode != kerr.InvalidRequest.Code {
 			t.Errorf("creation %d: %d", i, r.ErrorCode)
 		}
@@ -228,7 +228,7 @@ func TestACLRequests(t *testing.T) {
 	describe := func(typ kmsg.ACLResourceType, name *string, kind kmsg.ACLResourcePatternType) (got []string) {
 		req := kmsg.NewPtrDescribeACLsRequest()
 		req.Version, req.ResourceType, req.ResourceName, req.ResourcePatternType, req.Operation, req.PermissionType = 3, typ, name, kind, kmsg.ACLOperationAny, kmsg.ACLPermissionTypeAny
-		for _, r := range ask[*kmsg.DescribeACLsResponse](c, req).Resources {
+		for _, r := range roundTrip[*kmsg.DescribeACLsResponse](c, req).Resources {
 			for _, a := range r.ACLs {
 				got = append(got, fmt.Sprint(r.ResourcePatternType, " ", r.ResourceName, " ", a.Principal, " ", a.Operation))
 			}
@@ -245,41 +245,41 @@ func TestACLRequests(t *testing.T) {
 		{ResourceType: acl.Group, ResourcePatternType: literal, Operation: kmsg.ACLOperationAny, PermissionType: kmsg.ACLPermissionTypeAny},
 		{ResourceType: 99, ResourcePatternType: literal, Operation: kmsg.ACLOperationAny, PermissionType: kmsg.ACLPermissionTypeAny},
 	}
-	got := ask[*kmsg.DeleteACLsResponse](c, remove).Results
+	got := roundTrip[*kmsg.DeleteACLsResponse](c, remove).Results
 	if len(got[0].MatchingACLs) != 2 || len(got[1].MatchingACLs) != 2 || got[2].ErrorCode != kerr.InvalidRequest.Code {
 		t.Errorf("%+v", got)
 	}
 	if got, want := describe(kmsg.ACLResourceTypeAny, nil, kmsg.ACLResourcePatternTypeAny), []string{"PREFIXED pay User:ann WRITE", "LITERAL kafka-cluster " + anonymous + " ALTER", "LITERAL * User:ann DESCRIBE"}; !slices.Equal(got, want) {
 		t.Errorf("%q, want %q", got, want)
 	}
-	if log := strings.Join(f.lines.take(), "\n"); !strings.Contains(log, "ACL changed") || !strings.Contains(log, "principal="+anonymous) {
+	if log := strings.Join(f.logs.take(), "\n"); !strings.Contains(log, "ACL changed") || !strings.Contains(log, "principal="+anonymous) {
 		t.Errorf("the log does not say who changed what: %s", log)
 	}
 }
 
 // A corrupt ACL znode may have held a Deny entry, so it denies all access to its resource.
 func TestCorruptACLDenies(t *testing.T) {
-	f := guarded(t)
+	f := startWithACLs(t)
 	f.grant(t, permission{acl.All, acl.Topic, "*"}, onT(acl.All, acl.Topic))
-	f.meta.must(t, &statepb.Command{Body: &statepb.Command_SetZnode{SetZnode: &statepb.SetZnode{Path: "/kafka-acl/Topic/t", Data: []byte("{"), Version: -1}}})
-	if got := ask[*kmsg.MetadataResponse](f.dial(t), metadataOf(4, "t")).Topics[0].ErrorCode; got != kerr.TopicAuthorizationFailed.Code {
+	f.meta.mustApply(t, &statepb.Command{Body: &statepb.Command_SetZnode{SetZnode: &statepb.SetZnode{Path: "/kafka-acl/Topic/t", Data: []byte("{"), Version: -1}}})
+	if got := roundTrip[*kmsg.MetadataResponse](f.dial(t), metadataRequest(4, "t")).Topics[0].ErrorCode; got != kerr.TopicAuthorizationFailed.Code {
 		t.Error(got)
 	}
-	if log := strings.Join(f.lines.take(), "\n"); !strings.Contains(log, "/kafka-acl/Topic/t") {
+	if log := strings.Join(f.logs.take(), "\n"); !strings.Contains(log, "/kafka-acl/Topic/t") {
 		t.Error("the log does not name the corrupt znode")
 	}
 }
 
 // A SASL connection is authorized as its user, and ACL changes apply to it immediately.
-func TestRightsAreTheUsers(t *testing.T) {
-	f := guarded(t)
-	f.closed(t)
+func TestACLsApplyToSASLPrincipal(t *testing.T) {
+	f := startWithACLs(t)
+	f.listenSASL(t)
 	c := f.dial(t)
-	ask[*kmsg.SASLHandshakeResponse](c, handshake(1, "PLAIN"))
-	ask[*kmsg.SASLAuthenticateResponse](c, authenticate("\x00ann\x00secret"))
+	roundTrip[*kmsg.SASLHandshakeResponse](c, handshake(1, "PLAIN"))
+	roundTrip[*kmsg.SASLAuthenticateResponse](c, authenticate("\x00ann\x00secret"))
 	see := func(want int16) {
 		t.Helper()
-		if got := ask[*kmsg.MetadataResponse](c, metadataOf(4, "t")).Topics[0].ErrorCode; got != want {
+		if got := roundTrip[*kmsg.MetadataResponse](c, metadataRequest(4, "t")).Topics[0].ErrorCode; got != want {
 			t.Errorf("%d, want %d", got, want)
 		}
 	}
@@ -309,10 +309,10 @@ func (f *fakePartitions) forgetPoll() {
 }
 
 // DescribeTopicPartitions omits unauthorized topics when it pages through all topics.
-func TestListsShowWhatMayBeSeen(t *testing.T) {
-	f := guarded(t)
+func TestTopicPagesHideUnauthorizedTopics(t *testing.T) {
+	f := startWithACLs(t)
 	for _, name := range []string{"a", "b", "c"} {
-		f.meta.must(t, &statepb.Command{Body: &statepb.Command_CreateTopic{CreateTopic: &statepb.CreateTopic{
+		f.meta.mustApply(t, &statepb.Command{Body: &statepb.Command_CreateTopic{CreateTopic: &statepb.CreateTopic{
 			Name: name, TopicId: []byte(name + "edcba9876543210"), Assignments: []*statepb.Assignment{{Replicas: []int32{1}}}}}})
 	}
 	f.grant(t, permission{acl.Describe, acl.Topic, "b"}, onT(acl.Read, acl.Topic))
@@ -321,7 +321,7 @@ func TestListsShowWhatMayBeSeen(t *testing.T) {
 	req := kmsg.NewPtrDescribeTopicPartitionsRequest()
 	req.ResponsePartitionLimit = 1
 	for range 5 {
-		got := ask[*kmsg.DescribeTopicPartitionsResponse](c, req)
+		got := roundTrip[*kmsg.DescribeTopicPartitionsResponse](c, req)
 		for _, topic := range got.Topics {
 			seen = append(seen, *topic.Topic)
 		}

@@ -56,31 +56,31 @@ func produceOne(version, acks int16, topic string, partition int32, records []by
 	return req
 }
 
-func produced1(c *client, req *kmsg.ProduceRequest) kmsg.ProduceResponseTopicPartition {
+func produceResult(c *client, req *kmsg.ProduceRequest) kmsg.ProduceResponseTopicPartition {
 	c.t.Helper()
-	return ask[*kmsg.ProduceResponse](c, req).Topics[0].Partitions[0]
+	return roundTrip[*kmsg.ProduceResponse](c, req).Topics[0].Partitions[0]
 }
 
 // assertServing checks that the broker still serves a new connection.
-func (f *fixture) alive(t testing.TB) {
+func (f *fixture) assertServing(t testing.TB) {
 	t.Helper()
 	c := f.dial(t)
 	defer func() { _ = c.c.Close() }()
 	req := kmsg.NewPtrApiVersionsRequest()
-	if got := ask[*kmsg.ApiVersionsResponse](c, req); len(got.ApiKeys) != len(f.handlers.apis) {
+	if got := roundTrip[*kmsg.ApiVersionsResponse](c, req); len(got.ApiKeys) != len(f.handlers.apis) {
 		t.Fatalf("the next client is not served: %+v", got)
 	}
 }
 
 // frameHeader encodes the start of a request: size, API key, version and correlation ID 9.
-func head(size uint32, key, version int16) []byte {
+func frameHeader(size uint32, key, version int16) []byte {
 	b := binary.BigEndian.AppendUint32(nil, size)
 	b = binary.BigEndian.AppendUint16(b, uint16(key))
 	b = binary.BigEndian.AppendUint16(b, uint16(version))
 	return binary.BigEndian.AppendUint32(b, 9)
 }
 
-func TestBrokenFramesCloseWithOneLine(t *testing.T) {
+func TestMalformedFrameClosesConnectionAndLogsOnce(t *testing.T) {
 	client := append([]byte{0, 3}, "cli"...)
 	whole := frameOf(produceOne(7, 1, "t", 0, []byte("x")), 1)
 	cases := []struct {
@@ -89,31 +89,31 @@ func TestBrokenFramesCloseWithOneLine(t *testing.T) {
 		half bool // half-close the connection after sending
 		want string
 	}{
-		{"two gigabytes announced", append(head(1<<31-1, 0, 7), client...), false, "at most 104857600"},
-		{"a large admin frame", append(head(64<<20, 19, 5), client...), false, "at most 4194304"},
-		{"negative size", head(1<<31, 0, 7), false, "invalid request size"},
-		{"tiny size", head(7, 0, 7), false, "invalid request size"},
+		{"two gigabytes announced", append(frameHeader(1<<31-1, 0, 7), client...), false, "at most 104857600"},
+		{"a large admin frame", append(frameHeader(64<<20, 19, 5), client...), false, "at most 4194304"},
+		{"negative size", frameHeader(1<<31, 0, 7), false, "invalid request size"},
+		{"tiny size", frameHeader(7, 0, 7), false, "invalid request size"},
 		{"HTTP", []byte("GET / HTTP/1.1\r\nHost: kafka\r\n\r\n"), false, "API key 12064 is not supported"},
 		{"TLS hello", append([]byte{0x16, 3, 1, 2, 0, 1, 0, 1, 0xfc, 3, 3}, make([]byte, 500)...), false, "security.protocol=PLAINTEXT"},
-		{"unknown key", append(head(13, 999, 0), client...), false, "API key 999 is not supported"},
-		{"negative key", append(head(13, -5, 0), client...), false, "API key -5 is not supported"},
-		{"unknown version", append(head(13, 0, 99), client...), false, "Produce version 99 is not supported; use 0 to 13"},
-		{"negative version", append(head(13, 3, -1), client...), false, "Metadata version -1 is not supported"},
+		{"unknown key", append(frameHeader(13, 999, 0), client...), false, "API key 999 is not supported"},
+		{"negative key", append(frameHeader(13, -5, 0), client...), false, "API key -5 is not supported"},
+		{"unknown version", append(frameHeader(13, 0, 99), client...), false, "Produce version 99 is not supported; use 0 to 13"},
+		{"negative version", append(frameHeader(13, 3, -1), client...), false, "Metadata version -1 is not supported"},
 		{"truncated", whole[:len(whole)-3], true, "middle of a request"},
-		{"truncated head", head(100, 0, 7)[:6], true, "middle of a request"},
+		{"truncated head", frameHeader(100, 0, 7)[:6], true, "middle of a request"},
 		{"truncated body", func() []byte {
 			b := bytes.Clone(whole[:len(whole)-4])
 			binary.BigEndian.PutUint32(b, uint32(len(b)-4))
 			return b
 		}(), false, "cannot be decoded: truncated request"},
-		{"client id longer than the frame", append(head(10, 3, 1), 0x7f, 0xff), false, "cannot be decoded"},
-		{"array of two billion", append(append(head(17, 3, 1), client...), 0x7f, 0xff, 0xff, 0xff), false, "cannot be decoded: truncated field"},
-		{"header tags without end", append(append(head(18, 3, 9), client...), 0xff, 0xff, 0xff, 0xff, 0x0f), false, "cannot be decoded"},
+		{"client id longer than the frame", append(frameHeader(10, 3, 1), 0x7f, 0xff), false, "cannot be decoded"},
+		{"array of two billion", append(append(frameHeader(17, 3, 1), client...), 0x7f, 0xff, 0xff, 0xff), false, "cannot be decoded: truncated field"},
+		{"header tags without end", append(append(frameHeader(18, 3, 9), client...), 0xff, 0xff, 0xff, 0xff, 0x0f), false, "cannot be decoded"},
 	}
 	f := start(t, nil)
 	for _, tc := range cases {
 		t.Run(tc.name, func(t *testing.T) {
-			f.lines.take()
+			f.logs.take()
 			c := f.dial(t)
 			c.write(tc.send)
 			if tc.half {
@@ -121,16 +121,16 @@ func TestBrokenFramesCloseWithOneLine(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			c.closed()
+			c.expectClosed()
 			waitFor(t, func() bool { return f.Connections() == 0 })
-			got := f.lines.take()
+			got := f.logs.take()
 			if len(got) != 1 || !strings.Contains(got[0], tc.want) || !strings.Contains(got[0], c.c.LocalAddr().String()) {
 				t.Errorf("want one line with %q and the address, got %q", tc.want, got)
 			}
 			if strings.Contains(string(tc.send), "cli") && !strings.Contains(got[0], "client=cli") {
 				t.Errorf("the line does not name the client: %q", got)
 			}
-			f.alive(t)
+			f.assertServing(t)
 		})
 	}
 }
@@ -145,24 +145,24 @@ func waitFor(t testing.TB, ok func() bool) {
 }
 
 // liveHeap returns the heap size in bytes after a garbage collection.
-func heap() uint64 {
+func liveHeap() uint64 {
 	runtime.GC()
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
 	return m.HeapAlloc
 }
 
-func TestAnnouncedBytesCostNothing(t *testing.T) {
+func TestDeclaredFrameSizeIsNotPreallocated(t *testing.T) {
 	f := start(t, nil)
-	before := heap()
+	before := liveHeap()
 	for range 200 {
 		c := f.dial(t)
-		c.write(head(100<<20, 0, 7))           // 20 GB announced in all,
+		c.write(frameHeader(100<<20, 0, 7))    // 20 GB announced in all,
 		c.write(bytes.Repeat([]byte{0}, 1000)) // and a little sent
 	}
 	waitFor(t, func() bool { return f.Connections() == 200 })
-	f.alive(t)
-	if grown := int64(heap()) - int64(before); grown > 64<<20 {
+	f.assertServing(t)
+	if grown := int64(liveHeap()) - int64(before); grown > 64<<20 {
 		t.Errorf("200 connections that announced 100 MiB each hold %d MiB", grown>>20)
 	}
 }
@@ -171,7 +171,7 @@ func TestAnnouncedBytesCostNothing(t *testing.T) {
 func TestHostileArraysStaySmall(t *testing.T) {
 	f := start(t, func(c *Config) { c.NoAutoCreate = true })
 	body := func(key, version int16, prefix []byte, fill int) []byte {
-		b := append(head(0, key, version), 0, 3, 'c', 'l', 'i')
+		b := append(frameHeader(0, key, version), 0, 3, 'c', 'l', 'i')
 		b = append(b, prefix...)
 		b = append(b, make([]byte, fill)...)
 		binary.BigEndian.PutUint32(b, uint32(len(b)-4))
@@ -192,7 +192,7 @@ func TestHostileArraysStaySmall(t *testing.T) {
 		_, _, _ = c.frame()
 		_ = c.c.Close()
 	}
-	f.alive(t)
+	f.assertServing(t)
 	if grown := int64(peak()) - int64(before); grown > 700<<20 {
 		t.Errorf("hostile bodies took %d MiB", grown>>20)
 	}
@@ -202,7 +202,7 @@ func TestUnknownApiVersionsVersionIsAnswered(t *testing.T) {
 	f := start(t, nil)
 	c := f.dial(t)
 	// ApiVersions v127, with a body in an unknown format.
-	c.write(append(append(head(8+5+9, 18, 127), 0, 3, 'c', 'l', 'i'), "something"...))
+	c.write(append(append(frameHeader(8+5+9, 18, 127), 0, 3, 'c', 'l', 'i'), "something"...))
 	corr, body, err := c.frame()
 	if err != nil || corr != 9 {
 		t.Fatal(corr, err)
@@ -214,21 +214,21 @@ func TestUnknownApiVersionsVersionIsAnswered(t *testing.T) {
 	for _, v := range []int16{0, 3, 1, 4, 2} { // the connection stays usable
 		req := kmsg.NewPtrApiVersionsRequest()
 		req.Version, req.ClientSoftwareName, req.ClientSoftwareVersion = v, "test", "1.0"
-		if got := ask[*kmsg.ApiVersionsResponse](c, req); got.ErrorCode != 0 || len(got.ApiKeys) != len(f.handlers.apis) {
+		if got := roundTrip[*kmsg.ApiVersionsResponse](c, req); got.ErrorCode != 0 || len(got.ApiKeys) != len(f.handlers.apis) {
 			t.Errorf("v%d: %+v", v, got)
 		}
 	}
 	req := kmsg.NewPtrApiVersionsRequest()
 	req.Version, req.ClientSoftwareName, req.ClientSoftwareVersion = 3, "bad name", "1.0"
-	if got := ask[*kmsg.ApiVersionsResponse](c, req); got.ErrorCode != 42 {
+	if got := roundTrip[*kmsg.ApiVersionsResponse](c, req); got.ErrorCode != 42 {
 		t.Errorf("a software name with a space: %+v", got)
 	}
-	if got := f.lines.take(); len(got) != 0 {
+	if got := f.logs.take(); len(got) != 0 {
 		t.Errorf("log: %q", got)
 	}
 }
 
-func TestBadContentIsAnsweredWithKafkasErrors(t *testing.T) {
+func TestInvalidRequestsGetKafkaErrorCodes(t *testing.T) {
 	f := start(t, nil)
 	c := f.dial(t)
 	if got := createTopic(c, 5, "t", 2, 1, nil); got.ErrorCode != 0 {
@@ -260,7 +260,7 @@ func TestBadContentIsAnsweredWithKafkasErrors(t *testing.T) {
 		{"no records", "t", 0, nil, 2},
 		{"garbage", "t", 0, []byte("this is no batch at all, whatever it is"), 2},
 	} {
-		got := produced1(c, produceOne(7, -1, tc.topic, tc.partition, bytes.Clone(tc.records)))
+		got := produceResult(c, produceOne(7, -1, tc.topic, tc.partition, bytes.Clone(tc.records)))
 		if tc.want == 2 && (got.ErrorCode == 87 || got.ErrorCode == 43) {
 			t.Errorf("%s: code %d is unknown to Produce v7", tc.name, got.ErrorCode)
 		}
@@ -268,7 +268,7 @@ func TestBadContentIsAnsweredWithKafkasErrors(t *testing.T) {
 			t.Errorf("%s: %+v, want error %d", tc.name, got, tc.want)
 		}
 	}
-	if got := produced1(c, produceOne(7, -1, "t", 0, bytes.Clone(good))); got.ErrorCode != 0 || got.BaseOffset != 0 {
+	if got := produceResult(c, produceOne(7, -1, "t", 0, bytes.Clone(good))); got.ErrorCode != 0 || got.BaseOffset != 0 {
 		t.Errorf("a good batch after the bad ones: %+v", got)
 	}
 	for name, want := range map[string]int16{"": 17, ".": 17, "a b": 17, strings.Repeat("n", 250): 17, "ä": 17} {
@@ -277,7 +277,7 @@ func TestBadContentIsAnsweredWithKafkasErrors(t *testing.T) {
 		}
 		req := kmsg.NewPtrMetadataRequest()
 		req.Version, req.Topics, req.AllowAutoTopicCreation = 8, []kmsg.MetadataRequestTopic{{Topic: &name}}, true
-		if got := ask[*kmsg.MetadataResponse](c, req).Topics[0]; got.ErrorCode != want {
+		if got := roundTrip[*kmsg.MetadataResponse](c, req).Topics[0]; got.ErrorCode != want {
 			t.Errorf("metadata of %q: %+v", name, got)
 		}
 	}
@@ -312,8 +312,8 @@ func TestAcksZeroErrorClosesTheConnection(t *testing.T) {
 	}
 	c.send(produceOne(7, 0, "t", 0, batch(t, "kept")))
 	c.send(produceOne(7, 0, "t", 5, batch(t, "lost")))
-	c.closed()
-	if got := f.lines.take(); len(got) != 1 || !strings.Contains(got[0], "acks=0 failed: unknown topic") {
+	c.expectClosed()
+	if got := f.logs.take(); len(got) != 1 || !strings.Contains(got[0], "acks=0 failed: unknown topic") {
 		t.Errorf("log: %q", got)
 	}
 	l, _ := f.parts.log("t", 0)
@@ -332,7 +332,7 @@ func TestMoreThanOneAckMeansAll(t *testing.T) {
 	}
 	for _, acks := range []int16{1, 2, 3, 32767, -1} {
 		for _, version := range []int16{0, 2, 9} {
-			if got := produced1(c, produceOne(version, acks, "t", 0, batch(t, "x"))); got.ErrorCode != 0 {
+			if got := produceResult(c, produceOne(version, acks, "t", 0, batch(t, "x"))); got.ErrorCode != 0 {
 				t.Errorf("acks %d, version %d: error %d", acks, version, got.ErrorCode)
 			}
 			f.parts.mu.Lock()
@@ -345,21 +345,21 @@ func TestMoreThanOneAckMeansAll(t *testing.T) {
 }
 
 // A connection that stalls in the middle of a frame is closed after FrameTimeout.
-func TestSlowSenderIsCutOff(t *testing.T) {
+func TestSlowSenderIsDisconnected(t *testing.T) {
 	f := start(t, func(c *Config) { c.FrameTimeout = time.Second })
 	for _, n := range []int{1, 3, 4, 12} {
 		c := f.dial(t)
-		c.write(head(1000, 0, 7)[:n])
-		c.closed()
-		f.alive(t)
-		if got := f.lines.take(); len(got) != 1 || !strings.Contains(got[0], "timed out reading") {
+		c.write(frameHeader(1000, 0, 7)[:n])
+		c.expectClosed()
+		f.assertServing(t)
+		if got := f.logs.take(); len(got) != 1 || !strings.Contains(got[0], "timed out reading") {
 			t.Errorf("after %d bytes, log: %q", n, got)
 		}
 	}
 }
 
 // Validating an admin request of a few megabytes takes bounded time and memory.
-func TestOneRequestIsBounded(t *testing.T) {
+func TestAdminRequestWorkIsBounded(t *testing.T) {
 	f := start(t, nil)
 	many := createRequest(7)
 	for i := range maxTopics + 1 {
@@ -368,7 +368,7 @@ func TestOneRequestIsBounded(t *testing.T) {
 	wide := createRequest(7, topicOf("a", state.MaxPartitions, 1), topicOf("b", 1, 1))
 	for _, req := range []*kmsg.CreateTopicsRequest{many, wide} {
 		req.ValidateOnly = true
-		resp := ask[*kmsg.CreateTopicsResponse](f.dial(t), req)
+		resp := roundTrip[*kmsg.CreateTopicsResponse](f.dial(t), req)
 		for _, topic := range resp.Topics {
 			if topic.ErrorCode != kerr.PolicyViolation.Code {
 				t.Fatalf("%s of %d topics: error %d", topic.Topic, len(req.Topics), topic.ErrorCode)
@@ -385,7 +385,7 @@ func TestOneRequestIsBounded(t *testing.T) {
 	}
 }
 
-func TestBudgetIsGivenBack(t *testing.T) {
+func TestFrameMemoryIsReleased(t *testing.T) {
 	f := start(t, func(c *Config) { c.RequestMaxBytes, c.QueuedMaxBytes = 2<<20, 2<<20 })
 	c := f.dial(t)
 	if got := createTopic(c, 5, "t", 1, 1, nil); got.ErrorCode != 0 {
@@ -397,7 +397,7 @@ func TestBudgetIsGivenBack(t *testing.T) {
 		b := frameOf(produceOne(7, 1, "t", 0, big), 1)
 		cut.write(b[:len(b)/2])
 		_ = cut.c.Close()
-		if got := produced1(c, produceOne(7, 1, "t", 0, bytes.Clone(big))); got.ErrorCode != 0 || got.BaseOffset != int64(i) {
+		if got := produceResult(c, produceOne(7, 1, "t", 0, bytes.Clone(big))); got.ErrorCode != 0 || got.BaseOffset != int64(i) {
 			t.Fatalf("%d: %+v", i, got)
 		}
 	}
@@ -408,7 +408,7 @@ func TestBudgetIsGivenBack(t *testing.T) {
 }
 
 // Stalled clients cannot hold the request memory pool while another large request waits for it.
-func TestLargeRequestsMakeRoom(t *testing.T) {
+func TestStalledClientsCannotHoldRequestMemory(t *testing.T) {
 	const most = 1 << 20
 	large := batch(t, strings.Repeat("x", 1000<<10))
 	frame := frameOf(produceOne(7, 1, "t", 0, large), 1)
@@ -436,7 +436,7 @@ func TestLargeRequestsMakeRoom(t *testing.T) {
 			f := start(t, func(c *Config) {
 				c.RequestMaxBytes, c.QueuedMaxBytes, c.FrameTimeout, c.MaxInFlight = most, 4*most, time.Hour, 1
 			})
-			f.meta.must(t, createT())
+			f.meta.mustApply(t, createT())
 			f.parts.hold = make(chan struct{})
 			for range 4 {
 				keep(f.dial(t))
@@ -447,7 +447,7 @@ func TestLargeRequestsMakeRoom(t *testing.T) {
 				l, err := f.parts.log("t", 0)
 				return err == nil && l.end == 12 || f.budget.Size()-f.budget.Used() < most/2
 			})
-			if got := produced1(f.dial(t), produceOne(7, 1, "t", 0, large)); got.ErrorCode != 0 {
+			if got := produceResult(f.dial(t), produceOne(7, 1, "t", 0, large)); got.ErrorCode != 0 {
 				t.Errorf("%+v", got)
 			}
 		})

@@ -29,7 +29,7 @@ import (
 
 // newOAuthConfig returns an OAUTHBEARER listener configuration and a function that signs JWTs for
 // it.
-func tokens(t testing.TB) (*SASL, func(user string, lasts time.Duration) string) {
+func newOAuthConfig(t testing.TB) (*SASL, func(user string, lasts time.Duration) string) {
 	t.Helper()
 	public, private, err := ed25519.GenerateKey(nil)
 	if err != nil {
@@ -60,50 +60,50 @@ func tokens(t testing.TB) (*SASL, func(user string, lasts time.Duration) string)
 
 // A valid JWT opens a session that lasts until the token expires. As in Kafka, an invalid one gets
 // an error challenge, and authentication fails once the client acknowledges it.
-func TestLoginByToken(t *testing.T) {
+func TestOAuthBearerAuthentication(t *testing.T) {
 	f := start(t, nil)
-	by, token := tokens(t)
+	by, token := newOAuthConfig(t)
 	by.Lifetimes = map[string]time.Duration{"OAUTHBEARER": 2 * time.Hour}
-	f.closedBy(t, by)
+	f.listenSASLWith(t, by)
 	good := token("ann", time.Hour)
-	for _, said := range []string{
+	for _, input := range []string{
 		"n,,\x01auth=Bearer " + good + "\x01\x01", "n,a=ann,\x01auth=bearer  " + good + "\x01\x01", "n,,\x01traceId=1 2\x01auth=Bearer " + good + "\x01logicalCluster=x\x01\x01",
 	} {
 		c := f.dial(t)
-		if got := logIn(c, "OAUTHBEARER", said); got.ErrorCode != 0 || len(got.SASLAuthBytes) > 0 || got.SessionLifetimeMillis < 3_000_000 || got.SessionLifetimeMillis > 3_600_000 {
-			t.Errorf("%q: %+v", said, got)
+		if got := saslExchange(c, "OAUTHBEARER", input); got.ErrorCode != 0 || len(got.SASLAuthBytes) > 0 || got.SessionLifetimeMillis < 3_000_000 || got.SessionLifetimeMillis > 3_600_000 {
+			t.Errorf("%q: %+v", input, got)
 		}
-		if got := ask[*kmsg.MetadataResponse](c, kmsg.NewPtrMetadataRequest()); len(got.Brokers) != 1 {
+		if got := roundTrip[*kmsg.MetadataResponse](c, kmsg.NewPtrMetadataRequest()); len(got.Brokers) != 1 {
 			t.Errorf("%+v", got)
 		}
 	}
-	for _, said := range []string{"", "n,,", "n,,\x01\x01", "n,,\x01auth=Bearer " + good, "n,,\x01auth=Basic " + good + "\x01\x01", "y,,\x01auth=Bearer " + good + "\x01\x01",
+	for _, input := range []string{"", "n,,", "n,,\x01\x01", "n,,\x01auth=Bearer " + good, "n,,\x01auth=Basic " + good + "\x01\x01", "y,,\x01auth=Bearer " + good + "\x01\x01",
 		"n,a=bob,\x01auth=Bearer " + good + "\x01\x01", "\x01"} {
 		c := f.dial(t)
-		if got := logIn(c, "OAUTHBEARER", said); got.ErrorCode != kerr.SaslAuthenticationFailed.Code {
-			t.Errorf("%q: %+v", said, got)
+		if got := saslExchange(c, "OAUTHBEARER", input); got.ErrorCode != kerr.SaslAuthenticationFailed.Code {
+			t.Errorf("%q: %+v", input, got)
 		}
-		ended(t, c)
+		expectEOF(t, c)
 	}
-	f.lines.take()
+	f.logs.take()
 	const status = `{"status":"invalid_token"}`
 	for _, confirms := range []bool{true, false} {
 		c, old := f.dial(t), token("ann", -time.Hour)
-		if got := logIn(c, "OAUTHBEARER", "n,,\x01auth=Bearer "+old+"\x01\x01"); got.ErrorCode != 0 || string(got.SASLAuthBytes) != status || got.SessionLifetimeMillis != 0 {
+		if got := saslExchange(c, "OAUTHBEARER", "n,,\x01auth=Bearer "+old+"\x01\x01"); got.ErrorCode != 0 || string(got.SASLAuthBytes) != status || got.SessionLifetimeMillis != 0 {
 			t.Errorf("%+v", got)
 		}
 		if confirms {
-			if got := ask[*kmsg.SASLAuthenticateResponse](c, authenticate("\x01")); got.ErrorCode != kerr.SaslAuthenticationFailed.Code || got.ErrorMessage == nil || *got.ErrorMessage != status {
+			if got := roundTrip[*kmsg.SASLAuthenticateResponse](c, authenticate("\x01")); got.ErrorCode != kerr.SaslAuthenticationFailed.Code || got.ErrorMessage == nil || *got.ErrorMessage != status {
 				t.Errorf("%+v", got)
 			}
-			ended(t, c)
+			expectEOF(t, c)
 		} else {
 			c.send(kmsg.NewPtrMetadataRequest())
 			_, _ = io.Copy(io.Discard, c.in)
 		}
 		var log string
 		waitFor(t, func() bool {
-			log += strings.Join(f.lines.take(), "\n")
+			log += strings.Join(f.logs.take(), "\n")
 			return strings.Contains(log, "OAUTHBEARER failed")
 		})
 		if !strings.Contains(log, "expired") || strings.Contains(log, old) {
@@ -113,24 +113,24 @@ func TestLoginByToken(t *testing.T) {
 }
 
 // FuzzSASL sends arbitrary messages to each mechanism. None may panic or authenticate a user.
-func FuzzLogin(f *testing.F) {
-	by, token := tokens(f)
+func FuzzSASL(f *testing.F) {
+	by, token := newOAuthConfig(f)
 	by.Mechanisms, by.Passwords = []string{"PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER"}, map[string]string{"ann": "a long secret that nobody guesses"}
 	meta := newMeta(f)
 	c := auth.NewCredentials(sha256.New, []byte("a long secret"), []byte("salt"), auth.MinIterations)
-	meta.must(f, &statepb.Command{Body: &statepb.Command_SetConfig{SetConfig: &statepb.SetConfig{Type: "users", Name: "ann", ZnodeVersion: -1, Entries: []*statepb.ConfigEntry{
+	meta.mustApply(f, &statepb.Command{Body: &statepb.Command_SetConfig{SetConfig: &statepb.SetConfig{Type: "users", Name: "ann", ZnodeVersion: -1, Entries: []*statepb.ConfigEntry{
 		{Name: "SCRAM-SHA-256", Value: auth.Format(c)}}}}})
-	for i, said := range []string{"\x00ann\x00secret", "n,,n=ann,r=abc", "n,a=ann,n=ann,r=abc,tokenauth=true", "c=biws,r=abc,p=AAAA", "n,,\x01auth=Bearer " + token("ann", -time.Hour) + "\x01\x01", "\x01"} {
-		f.Add(uint8(i), []byte(said), []byte("\x01"))
-		f.Add(uint8(i/2), []byte(said), []byte(said))
+	for i, input := range []string{"\x00ann\x00secret", "n,,n=ann,r=abc", "n,a=ann,n=ann,r=abc,tokenauth=true", "c=biws,r=abc,p=AAAA", "n,,\x01auth=Bearer " + token("ann", -time.Hour) + "\x01\x01", "\x01"} {
+		f.Add(uint8(i), []byte(input), []byte("\x01"))
+		f.Add(uint8(i/2), []byte(input), []byte(input))
 	}
 	f.Fuzz(func(t *testing.T, which uint8, first, second []byte) {
 		l := &auth.Session{Config: (*auth.Config)(by), Secret: func() []byte { return nil }}
 		if !l.Begin(by.Mechanisms[int(which)%len(by.Mechanisms)], 1) {
 			t.Fatal("no such mechanism")
 		}
-		for _, said := range [][]byte{first, second} {
-			if _, err := l.Step(t.Context(), meta.View(), said); err != nil {
+		for _, input := range [][]byte{first, second} {
+			if _, err := l.Step(t.Context(), meta.View(), input); err != nil {
 				break
 			}
 		}
@@ -150,23 +150,23 @@ func TestUnauthenticatedInputIsParsedLikeKafka(t *testing.T) {
 	parts := []string{"n,", "a=", "a=bob", ",", "\x01", "\x01", "\x01\x01", "auth=", "auth=Bearer ", "\x01auth=bEARER  a.b-c_9", "auth=Bearer a b", "x=1", "=", " ", "\n", "\x00", "é", "1.2", "-", "K", "\xff", "@", "["}
 	good := 0
 	for range 50_000 {
-		said := ""
+		input := ""
 		if random.Intn(2) == 0 {
-			said = "n,,\x01auth=Bearer x"
+			input = "n,,\x01auth=Bearer x"
 		}
 		for range random.Intn(7) {
-			said += parts[random.Intn(len(parts))]
+			input += parts[random.Intn(len(parts))]
 		}
-		f, b := form.FindStringSubmatch(said), bearer.FindStringSubmatch(said)
-		as, token, ok := auth.ParseBearer(said)
+		f, b := form.FindStringSubmatch(input), bearer.FindStringSubmatch(input)
+		as, token, ok := auth.ParseBearer(input)
 		if want := f != nil && b != nil; ok != want || ok && (as != f[1] || token != b[1]) {
-			t.Fatalf("%q: %q %q %t, want %q %q", said, as, token, ok, f, b)
+			t.Fatalf("%q: %q %q %t, want %q %q", input, as, token, ok, f, b)
 		}
 		if ok {
 			good++
 		}
-		if softwareName(said) != software.MatchString(said) {
-			t.Fatalf("softwareName(%q) = %t", said, softwareName(said))
+		if softwareName(input) != software.MatchString(input) {
+			t.Fatalf("softwareName(%q) = %t", input, softwareName(input))
 		}
 	}
 	if good == 0 {
@@ -197,24 +197,24 @@ func TestUnauthenticatedInputIsCheapToParse(t *testing.T) {
 
 // A connection may present only one invalid token, and the failure is always logged. Otherwise a
 // client could try thousands per second unnoticed.
-func TestOneTokenForEachConnection(t *testing.T) {
+func TestOneBearerTokenAttemptPerConnection(t *testing.T) {
 	f := start(t, nil)
-	by, token := tokens(t)
-	f.closedBy(t, by)
+	by, token := newOAuthConfig(t)
+	f.listenSASLWith(t, by)
 	bad, good := "n,,\x01auth=Bearer "+token("ann", -time.Hour)+"\x01\x01", "n,,\x01auth=Bearer "+token("ann", time.Hour)+"\x01\x01"
 	logged := func() {
 		t.Helper()
-		waitFor(t, func() bool { return strings.Contains(strings.Join(f.lines.take(), "\n"), "token is expired") })
+		waitFor(t, func() bool { return strings.Contains(strings.Join(f.logs.take(), "\n"), "token is expired") })
 	}
 	c := f.dial(t)
-	logIn(c, "OAUTHBEARER", bad)
-	if got := ask[*kmsg.SASLAuthenticateResponse](c, authenticate(good)); got.ErrorCode != kerr.SaslAuthenticationFailed.Code {
+	saslExchange(c, "OAUTHBEARER", bad)
+	if got := roundTrip[*kmsg.SASLAuthenticateResponse](c, authenticate(good)); got.ErrorCode != kerr.SaslAuthenticationFailed.Code {
 		t.Fatalf("a second token: %+v", got)
 	}
 	logged()
 
 	c = f.dial(t)
-	logIn(c, "OAUTHBEARER", bad)
+	saslExchange(c, "OAUTHBEARER", bad)
 	c.send(handshake(1, "OAUTHBEARER"))
 	if _, _, err := c.frame(); err == nil {
 		t.Fatal("a second handshake was accepted")
@@ -222,7 +222,7 @@ func TestOneTokenForEachConnection(t *testing.T) {
 	logged()
 
 	c = f.dial(t) // handshake v0: the token has no SaslAuthenticate framing
-	ask[*kmsg.SASLHandshakeResponse](c, handshake(0, "OAUTHBEARER"))
+	roundTrip[*kmsg.SASLHandshakeResponse](c, handshake(0, "OAUTHBEARER"))
 	c.write(append(binary.BigEndian.AppendUint32(nil, uint32(len(bad))), bad...))
 	if _, _, err := c.frame(); err != nil {
 		t.Fatal(err)

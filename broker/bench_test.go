@@ -30,7 +30,7 @@ func BenchmarkFetchMegabyte(b *testing.B) {
 	c := f.dial(b)
 	createTopic(c, 5, "t", 1, 1, nil)
 	big := batch(b, strings.Repeat("x", 1000<<10))
-	if got := produced1(c, produceOne(8, 1, "t", 0, bytes.Clone(big))); got.ErrorCode != 0 {
+	if got := produceResult(c, produceOne(8, 1, "t", 0, bytes.Clone(big))); got.ErrorCode != 0 {
 		b.Fatal(got)
 	}
 	req := fetchOne(11, "t", 0, 0, 1)

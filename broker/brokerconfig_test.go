@@ -11,7 +11,7 @@ import (
 
 // Topic defaults can be changed dynamically. A per-broker value overrides the cluster-wide one, and
 // deleting a value restores the next in order of precedence.
-func TestBrokersSettingsTakeEffect(t *testing.T) {
+func TestDynamicBrokerConfigs(t *testing.T) {
 	f := startReal(t, nil)
 	c := f.dial(t)
 	createTopic(c, 5, "t", 1, 1, nil)
@@ -25,13 +25,13 @@ func TestBrokersSettingsTakeEffect(t *testing.T) {
 		req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 		req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: broker,
 			Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{op}}}
-		return ask[*kmsg.IncrementalAlterConfigsResponse](c, req).Resources[0].ErrorCode
+		return roundTrip[*kmsg.IncrementalAlterConfigsResponse](c, req).Resources[0].ErrorCode
 	}
 	describe := func(typ kmsg.ConfigResourceType, of, name string) string {
 		req := kmsg.NewPtrDescribeConfigsRequest()
 		req.Version = 4
 		req.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: typ, ResourceName: of, ConfigNames: []string{name}}}
-		got := ask[*kmsg.DescribeConfigsResponse](c, req).Resources[0].Configs
+		got := roundTrip[*kmsg.DescribeConfigsResponse](c, req).Resources[0].Configs
 		if len(got) == 0 {
 			return "-"
 		}
@@ -40,7 +40,7 @@ func TestBrokersSettingsTakeEffect(t *testing.T) {
 	large := func(want int16) {
 		t.Helper()
 		waitFor(t, func() bool {
-			return produced1(c, produceOne(8, -1, "t", 0, batch(t, strings.Repeat("x", 2000)))).ErrorCode == want
+			return produceResult(c, produceOne(8, -1, "t", 0, batch(t, strings.Repeat("x", 2000)))).ErrorCode == want
 		})
 	}
 	large(0)
@@ -90,13 +90,13 @@ func TestBrokersSettingsTakeEffect(t *testing.T) {
 }
 
 // Earlier builds kept the passwords that old tools wrote to /config/brokers.
-func TestPasswordsOfBrokersAreNotDescribed(t *testing.T) {
+func TestDescribeConfigsHidesBrokerPasswords(t *testing.T) {
 	f := start(t, nil)
-	f.meta.must(t, &statepb.Command{Body: &statepb.Command_SetConfig{SetConfig: &statepb.SetConfig{Type: "brokers", Name: "1", ZnodeVersion: -1,
+	f.meta.mustApply(t, &statepb.Command{Body: &statepb.Command_SetConfig{SetConfig: &statepb.SetConfig{Type: "brokers", Name: "1", ZnodeVersion: -1,
 		Entries: []*statepb.ConfigEntry{{Name: "ssl.key.password", Value: "hidden"}, {Name: "ssl.keystore.location", Value: "shown"}}}}})
 	req := &kmsg.DescribeConfigsRequest{Version: 4, IncludeSynonyms: true,
 		Resources: []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: "1"}}}
-	if got := string(ask[*kmsg.DescribeConfigsResponse](f.dial(t), req).AppendTo(nil)); strings.Contains(got, "hidden") || !strings.Contains(got, "shown") {
+	if got := string(roundTrip[*kmsg.DescribeConfigsResponse](f.dial(t), req).AppendTo(nil)); strings.Contains(got, "hidden") || !strings.Contains(got, "shown") {
 		t.Errorf("%q", got)
 	}
 }

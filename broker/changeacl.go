@@ -11,14 +11,14 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// listTries limits the compare-and-set attempts on an ACL or token znode.
-const listTries = 100
+// znodeUpdateTries limits the compare-and-set attempts on an ACL or token znode.
+const znodeUpdateTries = 100
 
 // changeList applies change to the ACL znode of a resource pattern by compare-and-set, retrying on
 // conflict.
 func (h *securityHandlers) changeList(ctx context.Context, c *call, p acl.Pattern, change func([]acl.Entry) []acl.Entry) *fault {
 	path := p.Path()
-	for range listTries {
+	for range znodeUpdateTries {
 		z, there := h.deps.Views.View().Znode(path)
 		var now []acl.Entry
 		if there {

@@ -180,7 +180,7 @@ func TestOffsetsOfEveryVersion(t *testing.T) {
 			rt.Partitions = append(rt.Partitions, rp)
 		}
 		req.Topics = append(req.Topics, rt)
-		got := ask[*kmsg.OffsetCommitResponse](c, req)
+		got := roundTrip[*kmsg.OffsetCommitResponse](c, req)
 		if got.Topics[0].Partitions[0].ErrorCode != 0 || got.Topics[0].Partitions[1].ErrorCode != 3 {
 			t.Fatalf("commit v%d: %+v", v, got)
 		}
@@ -206,7 +206,7 @@ func TestOffsetFetchConfirmsLeadership(t *testing.T) {
 		req.Version, req.Group = v, "g"
 		req.Topics = []kmsg.OffsetFetchRequestTopic{{Topic: "t", Partitions: []int32{0}}}
 		req.Groups = []kmsg.OffsetFetchRequestGroup{{Group: "g", Topics: []kmsg.OffsetFetchRequestGroupTopic{{Topic: "t", Partitions: []int32{0}}}}}
-		got, want := ask[*kmsg.OffsetFetchResponse](c, req), kerr.NotCoordinator.Code
+		got, want := roundTrip[*kmsg.OffsetFetchResponse](c, req), kerr.NotCoordinator.Code
 		code := got.ErrorCode
 		switch {
 		case v == 0:
@@ -237,7 +237,7 @@ func checkOffsetFetch(c *client, v int16, want int64) {
 			c.t.Errorf("fetch v%d: offset %d error %d, missing %d error %d", v, offset, code, none, noneCode)
 		}
 	}
-	got := ask[*kmsg.OffsetFetchResponse](c, req)
+	got := roundTrip[*kmsg.OffsetFetchResponse](c, req)
 	if v < 8 {
 		ps := got.Topics[0].Partitions
 		check(ps[0].Offset, ps[1].Offset, ps[0].ErrorCode, ps[1].ErrorCode)
@@ -249,7 +249,7 @@ func checkOffsetFetch(c *client, v int16, want int64) {
 		return
 	}
 	req.Topics, req.Groups[0].Topics = nil, nil
-	got = ask[*kmsg.OffsetFetchResponse](c, req)
+	got = roundTrip[*kmsg.OffsetFetchResponse](c, req)
 	n := len(got.Topics)
 	if v >= 8 {
 		n = len(got.Groups[0].Topics)
@@ -262,13 +262,13 @@ func checkOffsetFetch(c *client, v int16, want int64) {
 func TestOnlyTheCoordinatorServesGroups(t *testing.T) {
 	f := start(t, nil)
 	f.meta.register(t, 2, "127.0.0.1:2")
-	f.meta.must(t, command(2))
+	f.meta.mustApply(t, changeController(2))
 	c := f.dial(t)
 	for _, v := range versions(offsetFetchAPI.max) {
 		req := kmsg.NewPtrOffsetFetchRequest()
 		req.Version, req.Group, req.Topics = v, "g", []kmsg.OffsetFetchRequestTopic{{Topic: "t", Partitions: []int32{0}}}
 		req.Groups = []kmsg.OffsetFetchRequestGroup{{Group: "g"}}
-		got := ask[*kmsg.OffsetFetchResponse](c, req)
+		got := roundTrip[*kmsg.OffsetFetchResponse](c, req)
 		switch {
 		case v == 0 && got.Topics[0].Partitions[0].ErrorCode != 3,
 			v == 1 && got.Topics[0].Partitions[0].ErrorCode != 16,
@@ -280,7 +280,7 @@ func TestOnlyTheCoordinatorServesGroups(t *testing.T) {
 	for _, v := range versions(findCoordinatorAPI.max) {
 		req := kmsg.NewPtrFindCoordinatorRequest()
 		req.Version, req.CoordinatorKey, req.CoordinatorKeys = v, "g", []string{"g", "h"}
-		got := ask[*kmsg.FindCoordinatorResponse](c, req)
+		got := roundTrip[*kmsg.FindCoordinatorResponse](c, req)
 		if v < 4 && (got.NodeID != 2 || got.Port != 2) || v == 4 && (len(got.Coordinators) != 2 || got.Coordinators[1].NodeID != 2) {
 			t.Errorf("v%d: %+v", v, got)
 		}
@@ -305,31 +305,31 @@ func TestFetchOfEveryVersion(t *testing.T) {
 	if got := createTopic(c, 5, "t", 1, 1, nil); got.ErrorCode != 0 {
 		t.Fatalf("%+v", got)
 	}
-	if got := produced1(c, produceOne(8, -1, "t", 0, batch(t, "one", "two"))); got.ErrorCode != 0 {
+	if got := produceResult(c, produceOne(8, -1, "t", 0, batch(t, "one", "two"))); got.ErrorCode != 0 {
 		t.Fatalf("%+v", got)
 	}
 	for _, v := range versions(fetchAPI.max) {
-		got := ask[*kmsg.FetchResponse](c, fetchOne(v, "t", 0, 100, 1))
+		got := roundTrip[*kmsg.FetchResponse](c, fetchOne(v, "t", 0, 100, 1))
 		p := got.Topics[0].Partitions[0]
 		_, magic, err := record.Peek(p.RecordBatches)
 		if want := min(v/2, 2); err != nil || magic != int8(want) || p.HighWatermark != 2 || got.SessionID != 0 {
 			t.Errorf("v%d: magic %d, %+v, %v", v, magic, got, err)
 		}
-		if p := ask[*kmsg.FetchResponse](c, fetchOne(v, "t", 2, 0, 1)).Topics[0].Partitions[0]; p.ErrorCode != 0 || p.RecordBatches == nil || len(p.RecordBatches) != 0 {
+		if p := roundTrip[*kmsg.FetchResponse](c, fetchOne(v, "t", 2, 0, 1)).Topics[0].Partitions[0]; p.ErrorCode != 0 || p.RecordBatches == nil || len(p.RecordBatches) != 0 {
 			t.Errorf("v%d at the end: %+v", v, p)
 		}
-		if p := ask[*kmsg.FetchResponse](c, fetchOne(v, "t", 9, 100, 1)).Topics[0].Partitions[0]; p.ErrorCode != 1 || p.HighWatermark != -1 {
+		if p := roundTrip[*kmsg.FetchResponse](c, fetchOne(v, "t", 9, 100, 1)).Topics[0].Partitions[0]; p.ErrorCode != 1 || p.HighWatermark != -1 {
 			t.Errorf("v%d past the end: %+v", v, p)
 		}
 	}
 	empty := fetchOne(7, "t", 0, 60_000, 1)
 	empty.Topics, empty.SessionEpoch = nil, -1
-	if got := ask[*kmsg.FetchResponse](c, empty); got.ErrorCode != 0 || len(got.Topics) != 0 {
+	if got := roundTrip[*kmsg.FetchResponse](c, empty); got.ErrorCode != 0 || len(got.Topics) != 0 {
 		t.Errorf("fetch without topics: %+v", got)
 	}
 	req := fetchOne(7, "t", 0, 100, 1)
 	req.SessionID, req.SessionEpoch = 5, 3
-	if got := ask[*kmsg.FetchResponse](c, req); got.ErrorCode != 70 {
+	if got := roundTrip[*kmsg.FetchResponse](c, req); got.ErrorCode != 70 {
 		t.Errorf("unknown session ID: %+v", got)
 	}
 }
@@ -340,7 +340,7 @@ func TestListOffsetsAndEpochs(t *testing.T) {
 	if got := createTopic(c, 5, "t", 1, 1, nil); got.ErrorCode != 0 {
 		t.Fatalf("%+v", got)
 	}
-	if got := produced1(c, produceOne(8, -1, "t", 0, batch(t, "one", "two"))); got.ErrorCode != 0 {
+	if got := produceResult(c, produceOne(8, -1, "t", 0, batch(t, "one", "two"))); got.ErrorCode != 0 {
 		t.Fatalf("%+v", got)
 	}
 	for _, v := range versions(listOffsetsAPI.max) {
@@ -352,7 +352,7 @@ func TestListOffsetsAndEpochs(t *testing.T) {
 		rp.Timestamp, rp.MaxNumOffsets = -1, 10
 		rt.Partitions = append(rt.Partitions, rp)
 		req.Topics = append(req.Topics, rt)
-		got := ask[*kmsg.ListOffsetsResponse](c, req).Topics[0].Partitions[0]
+		got := roundTrip[*kmsg.ListOffsetsResponse](c, req).Topics[0].Partitions[0]
 		if got.ErrorCode != 0 || v == 0 && (len(got.OldStyleOffsets) != 2 || got.OldStyleOffsets[0] != 2) || v > 0 && got.Offset != 2 {
 			t.Errorf("v%d: %+v", v, got)
 		}
@@ -364,7 +364,7 @@ func TestListOffsetsAndEpochs(t *testing.T) {
 		rt.Topic = "t"
 		rt.Partitions = append(rt.Partitions, kmsg.NewOffsetForLeaderEpochRequestTopicPartition())
 		req.Topics = append(req.Topics, rt)
-		got := ask[*kmsg.OffsetForLeaderEpochResponse](c, req).Topics[0].Partitions[0]
+		got := roundTrip[*kmsg.OffsetForLeaderEpochResponse](c, req).Topics[0].Partitions[0]
 		if got.ErrorCode != 0 || got.EndOffset != 2 {
 			t.Errorf("v%d: %+v", v, got)
 		}
@@ -373,7 +373,7 @@ func TestListOffsetsAndEpochs(t *testing.T) {
 
 // A long poll completes on an append, preserves the response order of its connection, and ends when
 // the client disconnects.
-func TestParkedFetch(t *testing.T) {
+func TestLongPoll(t *testing.T) {
 	f := start(t, nil)
 	parked, other := f.dial(t), f.dial(t)
 	if got := createTopic(other, 5, "t", 1, 1, nil); got.ErrorCode != 0 {
@@ -401,8 +401,8 @@ func TestParkedFetch(t *testing.T) {
 	}
 	waitFor(t, func() bool { f.parts.mu.Lock(); defer f.parts.mu.Unlock(); return f.parts.last.Items[0].Offset == 1 })
 	_ = parked.c.Close()
-	waitFor(t, func() bool { f.parts.mu.Lock(); defer f.parts.mu.Unlock(); return len(f.parts.gone) == 1 })
-	f.alive(t)
+	waitFor(t, func() bool { f.parts.mu.Lock(); defer f.parts.mu.Unlock(); return len(f.parts.closedConns) == 1 })
+	f.assertServing(t)
 }
 
 func TestStopFreesEverything(t *testing.T) {
@@ -451,7 +451,7 @@ func TestMetadataWithoutLease(t *testing.T) {
 		cutOff.Store(cut)
 		req := kmsg.NewPtrMetadataRequest()
 		req.Version, req.Topics = 9, nil
-		for _, topic := range ask[*kmsg.MetadataResponse](c, req).Topics {
+		for _, topic := range roundTrip[*kmsg.MetadataResponse](c, req).Topics {
 			leader := int32(1)
 			if *topic.Topic == "moved" {
 				leader = want
@@ -474,7 +474,7 @@ func TestNewConnectionsAreResetByStop(t *testing.T) {
 	}
 	silent, asked, young := f.dial(t), f.dial(t), f.dial(t)
 	asked.send(fetchOne(7, "t", 0, 60_000, 1<<20))
-	ask[*kmsg.ApiVersionsResponse](young, kmsg.NewPtrApiVersionsRequest())
+	roundTrip[*kmsg.ApiVersionsResponse](young, kmsg.NewPtrApiVersionsRequest())
 	young.send(produceOne(7, -1, "t", 0, batch(t, "x")))
 	waitFor(t, func() bool { return f.Connections() == 4 })
 	f.Stop()
@@ -521,7 +521,7 @@ func TestPipelinedProduceKeepsOrder(t *testing.T) {
 
 // When some pipelined Produce requests are rejected, the accepted ones are still appended in request
 // order, with any mix of acks.
-func TestRefusedProducesLeaveTheOrder(t *testing.T) {
+func TestRejectedProducesPreserveOrder(t *testing.T) {
 	f := startReal(t, nil)
 	c, other := f.dial(t), f.dial(t)
 	createTopic(c, 5, "t", 1, 1, nil)
@@ -548,9 +548,9 @@ func TestRefusedProducesLeaveTheOrder(t *testing.T) {
 			if i%100 == 50 {
 				most, want = "20", kerr.MessageTooLarge.Code
 			}
-			f.meta.must(t, &statepb.Command{Body: &statepb.Command_SetConfig{SetConfig: &statepb.SetConfig{Type: "topics", Name: "t", ZnodeVersion: -1,
+			f.meta.mustApply(t, &statepb.Command{Body: &statepb.Command_SetConfig{SetConfig: &statepb.SetConfig{Type: "topics", Name: "t", ZnodeVersion: -1,
 				Entries: []*statepb.ConfigEntry{{Name: "max.message.bytes", Value: most}}}}})
-			waitFor(t, func() bool { return produced1(other, produceOne(7, -1, "t", 0, batch(t, "x"))).ErrorCode == want })
+			waitFor(t, func() bool { return produceResult(other, produceOne(7, -1, "t", 0, batch(t, "x"))).ErrorCode == want })
 		}
 		acks := int16(-1)
 		if i%3 == 0 {
@@ -576,28 +576,28 @@ func TestRefusedProducesLeaveTheOrder(t *testing.T) {
 }
 
 // A Produce waits briefly for a new topic whose creation this broker has not applied yet.
-func TestProduceWaitsForAPartitionOnItsWay(t *testing.T) {
+func TestProduceWaitsForNewPartition(t *testing.T) {
 	f := start(t, nil)
-	f.parts.second = func() { f.meta.must(t, createT()) }
+	f.parts.onSecondLookup = func() { f.meta.mustApply(t, createT()) }
 	c := f.dial(t)
 	c.send(produceOne(7, -1, "t", 0, batch(t, "x")))
 	resp := c.receive(produceOne(7, -1, "t", 0, nil)).(*kmsg.ProduceResponse)
 	if got := resp.Topics[0].Partitions[0]; got.ErrorCode != 0 {
 		t.Errorf("%+v", got)
 	}
-	if got := produced1(c, produceOne(7, -1, "never", 0, batch(t, "x"))); got.ErrorCode != 3 {
+	if got := produceResult(c, produceOne(7, -1, "never", 0, batch(t, "x"))); got.ErrorCode != 3 {
 		t.Errorf("%+v", got)
 	}
 }
 
-func TestEndOfAnEpochWaitsForALeaderThatTakesOver(t *testing.T) {
+func TestOffsetForLeaderEpochWaitsForNewLeader(t *testing.T) {
 	for _, notYet := range []error{partition.ErrUnknownLeaderEpoch, partition.ErrNotLeader, partition.ErrOffsetNotAvailable} {
 		f := start(t, nil)
-		f.parts.notYet = notYet
-		f.meta.must(t, createT())
+		f.parts.firstEpochErr = notYet
+		f.meta.mustApply(t, createT())
 		req := kmsg.NewPtrOffsetForLeaderEpochRequest()
 		req.Version, req.Topics = 4, []kmsg.OffsetForLeaderEpochRequestTopic{{Topic: "t", Partitions: make([]kmsg.OffsetForLeaderEpochRequestTopicPartition, 1)}}
-		if got := ask[*kmsg.OffsetForLeaderEpochResponse](f.dial(t), req).Topics[0].Partitions[0]; got.ErrorCode != 0 {
+		if got := roundTrip[*kmsg.OffsetForLeaderEpochResponse](f.dial(t), req).Topics[0].Partitions[0]; got.ErrorCode != 0 {
 			t.Errorf("%v: %+v", notYet, got)
 		}
 	}
@@ -615,11 +615,11 @@ func TestUnknownOutcomeIsTimedOutNotFailed(t *testing.T) {
 	name := "auto"
 	req := kmsg.NewPtrMetadataRequest()
 	req.Version, req.Topics = 1, []kmsg.MetadataRequestTopic{{Topic: &name}}
-	if got := ask[*kmsg.MetadataResponse](c, req).Topics[0]; got.ErrorCode != 5 {
+	if got := roundTrip[*kmsg.MetadataResponse](c, req).Topics[0]; got.ErrorCode != 5 {
 		t.Errorf("auto-create: %+v", got)
 	}
 	init := kmsg.NewPtrInitProducerIDRequest()
-	if got := ask[*kmsg.InitProducerIDResponse](c, init); got.ErrorCode != 14 || got.ProducerID != -1 {
+	if got := roundTrip[*kmsg.InitProducerIDResponse](c, init); got.ErrorCode != 14 || got.ProducerID != -1 {
 		t.Errorf("producer id: %+v", got)
 	}
 	f.meta.mu.Lock()
@@ -627,7 +627,7 @@ func TestUnknownOutcomeIsTimedOutNotFailed(t *testing.T) {
 	f.meta.mu.Unlock()
 	seen := map[int64]bool{}
 	for range producerBlock + 5 {
-		got := ask[*kmsg.InitProducerIDResponse](c, init)
+		got := roundTrip[*kmsg.InitProducerIDResponse](c, init)
 		if got.ErrorCode != 0 || seen[got.ProducerID] {
 			t.Fatalf("producer id: %+v", got)
 		}
@@ -636,10 +636,10 @@ func TestUnknownOutcomeIsTimedOutNotFailed(t *testing.T) {
 }
 
 // A replica in a failed log directory is reported offline although its broker is live.
-func TestMetadataOfLostDirectories(t *testing.T) {
+func TestMetadataWithFailedLogDir(t *testing.T) {
 	f := start(t, nil)
 	f.meta.register(t, 2, "127.0.0.1:2")
-	f.meta.must(t, &statepb.Command{Body: &statepb.Command_RaiseLevel{RaiseLevel: &statepb.RaiseLevel{Level: state.DirsLevel}}})
+	f.meta.mustApply(t, &statepb.Command{Body: &statepb.Command_RaiseLevel{RaiseLevel: &statepb.RaiseLevel{Level: state.DirsLevel}}})
 	c := f.dial(t)
 	if got := createTopic(c, 5, "t", 2, 2, nil); got.ErrorCode != 0 {
 		t.Fatalf("%+v", got)
@@ -652,13 +652,13 @@ func TestMetadataOfLostDirectories(t *testing.T) {
 		describe := kmsg.NewPtrDescribeTopicPartitionsRequest()
 		describe.Topics = []kmsg.DescribeTopicPartitionsRequestTopic{{Topic: name}}
 		var out, again [][]int32
-		for _, p := range ask[*kmsg.MetadataResponse](c, req).Topics[0].Partitions {
+		for _, p := range roundTrip[*kmsg.MetadataResponse](c, req).Topics[0].Partitions {
 			if p.ErrorCode != 0 || len(p.Replicas) != 2 {
 				t.Errorf("%+v", p)
 			}
 			out = append(out, p.OfflineReplicas)
 		}
-		for _, p := range ask[*kmsg.DescribeTopicPartitionsResponse](c, describe).Topics[0].Partitions {
+		for _, p := range roundTrip[*kmsg.DescribeTopicPartitionsResponse](c, describe).Topics[0].Partitions {
 			again = append(again, p.OfflineReplicas)
 		}
 		if fmt.Sprint(out) != fmt.Sprint(again) {
@@ -673,7 +673,7 @@ func TestMetadataOfLostDirectories(t *testing.T) {
 		Replicas: []*statepb.ReplicasInDir{{Dir: 1, Partitions: []*statepb.TopicPartitions{{TopicId: topic.ID[:], Partitions: []int32{1}}}}}}
 	for _, lost := range []bool{false, true, false} {
 		cmd.Dirs[1].Lost = lost
-		f.meta.must(t, &statepb.Command{Level: state.DirsLevel, Body: &statepb.Command_AssignReplicasToDirs{AssignReplicasToDirs: cmd}})
+		f.meta.mustApply(t, &statepb.Command{Level: state.DirsLevel, Body: &statepb.Command_AssignReplicasToDirs{AssignReplicasToDirs: cmd}})
 		want := map[bool]string{false: "[[] []]", true: "[[] [2]]"}[lost]
 		if got := offline(); got != want {
 			t.Errorf("lost %v: %s are offline, want %s", lost, got, want)
@@ -683,19 +683,19 @@ func TestMetadataOfLostDirectories(t *testing.T) {
 
 // Metadata v0 omits replicas on fenced brokers, because its clients require every replica to be in
 // the broker list.
-func TestMetadataOfLostBrokers(t *testing.T) {
+func TestMetadataWithFencedBroker(t *testing.T) {
 	f := start(t, nil)
 	f.meta.register(t, 2, "127.0.0.1:2")
 	c := f.dial(t)
 	if got := createTopic(c, 5, "t", 2, 2, nil); got.ErrorCode != 0 {
 		t.Fatalf("%+v", got)
 	}
-	f.meta.must(t, fence(f.meta.View(), 2))
+	f.meta.mustApply(t, fence(f.meta.View(), 2))
 	for _, v := range versions(metadataAPI.max) {
 		name := "t"
 		req := kmsg.NewPtrMetadataRequest()
 		req.Version, req.Topics = v, []kmsg.MetadataRequestTopic{{Topic: &name}}
-		got := ask[*kmsg.MetadataResponse](c, req)
+		got := roundTrip[*kmsg.MetadataResponse](c, req)
 		if len(got.Brokers) != 1 || got.Brokers[0].NodeID != 1 {
 			t.Errorf("v%d: brokers %+v", v, got.Brokers)
 		}

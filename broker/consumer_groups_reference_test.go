@@ -13,41 +13,41 @@ import (
 
 // consumerScenario drives a KIP-848 group and records the responses. It records partition counts
 // rather than assignments, which in Kafka depend on hash order.
-type saga struct {
-	*drama
+type consumerScenario struct {
+	*scenario
 	topic [16]byte
 	epoch map[string]int32
 	owns  map[string][]int32
 }
 
-func newSaga(t *testing.T, addr string) *saga {
+func newConsumerScenario(t *testing.T, addr string) *consumerScenario {
 	top := map[int16]int16{8: 9, 9: 9, 11: 9, 12: 4, 13: 5, 14: 5, 15: 5, 16: 5, 42: 2, 68: 1, 69: 1}
-	return &saga{drama: &drama{t: t, addr: addr, top: top, conns: map[string]*client{}, ids: map[string]string{}}, epoch: map[string]int32{},
+	return &consumerScenario{scenario: &scenario{t: t, addr: addr, versions: top, conns: map[string]*client{}, ids: map[string]string{}}, epoch: map[string]int32{},
 		owns: map[string][]int32{}}
 }
 
 // createTopic creates the subscribed topic and stores its ID.
-func (s *saga) topics() {
+func (s *consumerScenario) createTopic() {
 	s.t.Helper()
-	createTopic(s.at("tool"), 2, "t", 4, 1, nil)
+	createTopic(s.conn("tool"), 2, "t", 4, 1, nil)
 	waitFor(s.t, func() bool {
 		req := kmsg.NewPtrMetadataRequest()
 		name := "t"
 		req.Version, req.Topics = 12, []kmsg.MetadataRequestTopic{{Topic: &name}}
-		got := ask[*kmsg.MetadataResponse](s.at("tool"), req).Topics
+		got := roundTrip[*kmsg.MetadataResponse](s.conn("tool"), req).Topics
 		s.topic = got[0].TopicID
 		return got[0].ErrorCode == 0 && len(got[0].Partitions) == 4 && got[0].Partitions[0].Leader >= 0
 	})
 }
 
-func (s *saga) request(name string, shape func(*kmsg.ConsumerGroupHeartbeatRequest)) *kmsg.ConsumerGroupHeartbeatRequest {
+func (s *consumerScenario) request(name string, modify func(*kmsg.ConsumerGroupHeartbeatRequest)) *kmsg.ConsumerGroupHeartbeatRequest {
 	req := s.versioned(kmsg.NewPtrConsumerGroupHeartbeatRequest()).(*kmsg.ConsumerGroupHeartbeatRequest)
 	req.Group, req.MemberID, req.MemberEpoch, req.RebalanceTimeoutMillis = "g", s.id(name), s.epoch[name], -1
 	if name == strings.ToUpper(name) {
 		req.InstanceID = &name
 	}
-	if shape != nil {
-		shape(req)
+	if modify != nil {
+		modify(req)
 	}
 	return req
 }
@@ -59,7 +59,7 @@ func joining(req *kmsg.ConsumerGroupHeartbeatRequest) {
 }
 
 // owning makes a heartbeat report the member's last assignment as owned.
-func (s *saga) owning(name string) func(*kmsg.ConsumerGroupHeartbeatRequest) {
+func (s *consumerScenario) owning(name string) func(*kmsg.ConsumerGroupHeartbeatRequest) {
 	return func(req *kmsg.ConsumerGroupHeartbeatRequest) {
 		req.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 		if len(s.owns[name]) > 0 {
@@ -68,15 +68,15 @@ func (s *saga) owning(name string) func(*kmsg.ConsumerGroupHeartbeatRequest) {
 	}
 }
 
-func (s *saga) beat(name, what string, shape func(*kmsg.ConsumerGroupHeartbeatRequest)) {
+func (s *consumerScenario) beat(name, what string, modify func(*kmsg.ConsumerGroupHeartbeatRequest)) {
 	s.t.Helper()
-	req := s.request(name, shape)
-	resp := ask[*kmsg.ConsumerGroupHeartbeatResponse](s.at("tool"), req)
+	req := s.request(name, modify)
+	resp := roundTrip[*kmsg.ConsumerGroupHeartbeatResponse](s.conn("tool"), req)
 	if resp.ErrorCode != 0 {
 		s.note("%s %s: error %d, epoch %d, message %v", name, what, resp.ErrorCode, resp.MemberEpoch, resp.ErrorMessage != nil)
 		return
 	}
-	told := "nothing"
+	summary := "nothing"
 	if resp.Assignment != nil {
 		var ps []int32
 		for _, t := range resp.Assignment.Topics {
@@ -84,19 +84,19 @@ func (s *saga) beat(name, what string, shape func(*kmsg.ConsumerGroupHeartbeatRe
 		}
 		slices.Sort(ps)
 		s.owns[name] = ps
-		told = fmt.Sprintf("%d partitions", len(ps))
+		summary = fmt.Sprintf("%d partitions", len(ps))
 	}
 	if s.epoch[name] = max(0, resp.MemberEpoch); resp.MemberID != nil && *resp.MemberID != s.id(name) {
-		told += ", as another member"
+		summary += ", as another member"
 	}
-	s.note("%s %s: epoch %d, %s", name, what, resp.MemberEpoch, told)
+	s.note("%s %s: epoch %d, %s", name, what, resp.MemberEpoch, summary)
 }
 
-func (s *saga) describeConsumers() {
+func (s *consumerScenario) describeConsumers() {
 	s.t.Helper()
 	req := s.versioned(kmsg.NewPtrConsumerGroupDescribeRequest()).(*kmsg.ConsumerGroupDescribeRequest)
 	req.Groups = []string{"g", "nobody"}
-	for _, g := range ask[*kmsg.ConsumerGroupDescribeResponse](s.at("tool"), req).Groups {
+	for _, g := range roundTrip[*kmsg.ConsumerGroupDescribeResponse](s.conn("tool"), req).Groups {
 		s.note("describe %s: %d %s epoch %d assignment epoch %d %q", g.Group, g.ErrorCode, g.State, g.Epoch, g.AssignmentEpoch, g.AssignorName)
 		var members []string
 		size := func(a kmsg.Assignment) (n int) {
@@ -117,21 +117,21 @@ func (s *saga) describeConsumers() {
 		s.lines = append(s.lines, members...)
 	}
 	list := s.versioned(kmsg.NewPtrListGroupsRequest()).(*kmsg.ListGroupsRequest)
-	for _, g := range ask[*kmsg.ListGroupsResponse](s.at("tool"), list).Groups {
+	for _, g := range roundTrip[*kmsg.ListGroupsResponse](s.conn("tool"), list).Groups {
 		s.note("list: %s %s %s %s", g.Group, g.ProtocolType, g.GroupState, g.GroupType)
 	}
 }
 
-func (s *saga) commits(name string, version int16, epoch int32) {
+func (s *consumerScenario) commitOffset(name string, version int16, epoch int32) {
 	s.t.Helper()
 	req := commitRequest(version, s.id(name), epoch)
 	if name == "" {
 		req.MemberID = ""
 	}
-	s.note("%q commits in %d by v%d: %d", name, epoch, version, ask[*kmsg.OffsetCommitResponse](s.at("tool"), req).Topics[0].Partitions[0].ErrorCode)
+	s.note("%q commits in %d by v%d: %d", name, epoch, version, roundTrip[*kmsg.OffsetCommitResponse](s.conn("tool"), req).Topics[0].Partitions[0].ErrorCode)
 }
 
-func (s *saga) fetches(name string, epoch int32) {
+func (s *consumerScenario) fetchOffset(name string, epoch int32) {
 	s.t.Helper()
 	req := s.versioned(kmsg.NewPtrOffsetFetchRequest()).(*kmsg.OffsetFetchRequest)
 	g := kmsg.NewOffsetFetchRequestGroup()
@@ -142,12 +142,12 @@ func (s *saga) fetches(name string, epoch int32) {
 	}
 	g.Topics = []kmsg.OffsetFetchRequestGroupTopic{{Topic: "t", Partitions: []int32{0}}}
 	req.Groups = []kmsg.OffsetFetchRequestGroup{g}
-	got := ask[*kmsg.OffsetFetchResponse](s.at("tool"), req).Groups[0]
+	got := roundTrip[*kmsg.OffsetFetchResponse](s.conn("tool"), req).Groups[0]
 	s.note("%q fetches offsets in %d: %d, %d", name, epoch, got.ErrorCode, len(got.Topics))
 }
 
-func (s *saga) play() {
-	s.refusals()
+func (s *consumerScenario) play() {
+	s.invalidRequests()
 	s.beat("a", "joins", joining)
 	s.beat("a", "sends a minimal heartbeat", nil)
 	s.beat("a", "sends a full heartbeat", func(r *kmsg.ConsumerGroupHeartbeatRequest) { joining(r); r.MemberEpoch = 2; s.owning("a")(r) })
@@ -174,15 +174,15 @@ func (s *saga) play() {
 		})
 	}
 	s.offsets()
-	s.note("delete: %d", deleteGroup(s.at("tool"), 2, "g"))
-	s.statics2()
-	s.mixed()
+	s.note("delete: %d", deleteGroup(s.conn("tool"), 2, "g"))
+	s.staticMembers()
+	s.mixedProtocols()
 }
 
-func (s *saga) refusals() {
+func (s *consumerScenario) invalidRequests() {
 	type heartbeat = kmsg.ConsumerGroupHeartbeatRequest
 	none, bad := "", "("
-	for what, shape := range []func(*heartbeat){
+	for what, modify := range []func(*heartbeat){
 		func(r *heartbeat) { joining(r); r.RebalanceTimeoutMillis = -1 },
 		func(r *heartbeat) { joining(r); r.Topics = nil },
 		func(r *heartbeat) {
@@ -199,23 +199,23 @@ func (s *saga) refusals() {
 		func(r *heartbeat) { joining(r); r.MemberEpoch = -3 },
 		func(r *heartbeat) { joining(r); r.MemberEpoch = -2 },
 	} {
-		s.beat("x", fmt.Sprintf("refused %d", what), shape)
+		s.beat("x", fmt.Sprintf("refused %d", what), modify)
 	}
 }
 
-func (s *saga) offsets() {
+func (s *consumerScenario) offsets() {
 	for _, epoch := range []int32{0, 1, 2, 3, 4} {
-		s.commits("a", 9, epoch)
-		s.fetches("a", epoch)
+		s.commitOffset("a", 9, epoch)
+		s.fetchOffset("a", epoch)
 	}
-	s.commits("a", 8, 3)
-	s.commits("x", 9, 3)
-	s.commits("", 9, -1)
-	s.fetches("x", 2)
-	s.fetches("", -1)
+	s.commitOffset("a", 8, 3)
+	s.commitOffset("x", 9, 3)
+	s.commitOffset("", 9, -1)
+	s.fetchOffset("x", 2)
+	s.fetchOffset("", -1)
 }
 
-func (s *saga) statics2() {
+func (s *consumerScenario) staticMembers() {
 	s.beat("C", "joins", joining)
 	s.beat("a", "sees the rebalance", s.owning("a"))
 	s.beat("a", "has revoked", s.owning("a"))
@@ -243,10 +243,10 @@ func (s *saga) statics2() {
 }
 
 // mixedProtocols adds a classic member, then removes the KIP-848 members.
-func (s *saga) mixed() {
+func (s *consumerScenario) mixedProtocols() {
 	s.join("d")
 	generation := s.lastGeneration()
-	s.syncs("d", generation)
+	s.classicSync("d", generation)
 	s.heartbeat("d", generation)
 	s.heartbeat("d", generation-1)
 	s.describeConsumers()
@@ -256,17 +256,17 @@ func (s *saga) mixed() {
 	s.beat("b", "has revoked for d", s.owning("b"))
 	s.heartbeat("d", generation)
 	s.join("d")
-	s.syncs("d", s.lastGeneration())
+	s.classicSync("d", s.lastGeneration())
 	s.heartbeat("d", s.lastGeneration())
-	s.commits("d", 8, s.lastGeneration())
-	s.commits("d", 8, 99)
+	s.commitOffset("d", 8, s.lastGeneration())
+	s.commitOffset("d", 8, 99)
 	s.beat("a", "leaves", func(r *kmsg.ConsumerGroupHeartbeatRequest) { r.MemberEpoch = -1 })
 	s.join("d") // rejoin unprompted: unlike barnabas, Kafka signals a rebalance only after computing the assignment
-	s.syncs("d", s.lastGeneration())
+	s.classicSync("d", s.lastGeneration())
 	s.describeConsumers()
 	for _, req := range []*kmsg.JoinGroupRequest{s.joinRequest("y", "connect", 10_000, "range"), s.joinRequest("y", "consumer", 10_000, "none")} {
-		s.at("tool").send(req)
-		s.note("inconsistent protocol: %d", s.at("tool").receive(req).(*kmsg.JoinGroupResponse).ErrorCode)
+		s.conn("tool").send(req)
+		s.note("inconsistent protocol: %d", s.conn("tool").receive(req).(*kmsg.JoinGroupResponse).ErrorCode)
 	}
 	s.beat("b", "leaves", func(r *kmsg.ConsumerGroupHeartbeatRequest) { r.MemberEpoch = -1 })
 	s.describeConsumers()
@@ -275,11 +275,11 @@ func (s *saga) mixed() {
 	s.describeConsumers()
 	s.leave("d")
 	s.describeConsumers()
-	s.note("delete: %d", deleteGroup(s.at("tool"), 2, "g"))
+	s.note("delete: %d", deleteGroup(s.conn("tool"), 2, "g"))
 }
 
 // lastGeneration returns the generation in the last recorded JoinGroup response.
-func (s *saga) lastGeneration() int32 {
+func (s *consumerScenario) lastGeneration() int32 {
 	for _, l := range slices.Backward(s.lines) {
 		if _, rest, ok := strings.Cut(l, " join: generation "); ok {
 			var n int32
@@ -290,10 +290,10 @@ func (s *saga) lastGeneration() int32 {
 	return -1
 }
 
-func (s *saga) syncs(name string, generation int32) {
+func (s *consumerScenario) classicSync(name string, generation int32) {
 	s.t.Helper()
 	req := s.startSync(name, generation)
-	resp := s.at(name).receive(req).(*kmsg.SyncGroupResponse)
+	resp := s.conn(name).receive(req).(*kmsg.SyncGroupResponse)
 	var a kmsg.ConsumerMemberAssignment
 	n := 0
 	if len(resp.MemberAssignment) > 0 {
@@ -309,47 +309,47 @@ func (s *saga) syncs(name string, generation int32) {
 
 // The scenario produces the same transcript on Apache Kafka 4.4 and on barnabas.
 func TestConsumerGroupsLikeKafka(t *testing.T) {
-	theirs := newSaga(t, reference.Kafka44(t, "group.initial.rebalance.delay.ms=0", "offsets.topic.replication.factor=1", "offsets.topic.num.partitions=1",
+	kafka := newConsumerScenario(t, reference.Kafka44(t, "group.initial.rebalance.delay.ms=0", "offsets.topic.replication.factor=1", "offsets.topic.num.partitions=1",
 		"group.consumer.assignment.interval.ms=0").Addr)
-	awaitTopics(theirs.at("tool"))
-	theirs.topics()
+	awaitTopics(kafka.conn("tool"))
+	kafka.createTopic()
 	waitFor(t, func() bool { // until the coordinator is loaded
 		req := kmsg.NewPtrHeartbeatRequest()
 		req.Group = "other"
 		find := kmsg.NewPtrFindCoordinatorRequest()
 		find.Version, find.CoordinatorKey = 1, "g"
-		return ask[*kmsg.FindCoordinatorResponse](theirs.at("tool"), find).ErrorCode == 0 && ask[*kmsg.HeartbeatResponse](theirs.at("tool"), req).ErrorCode == 25
+		return roundTrip[*kmsg.FindCoordinatorResponse](kafka.conn("tool"), find).ErrorCode == 0 && roundTrip[*kmsg.HeartbeatResponse](kafka.conn("tool"), req).ErrorCode == 25
 	})
-	theirs.play()
-	ours := newSaga(t, start(t, nil).addr)
-	ours.topics()
+	kafka.play()
+	ours := newConsumerScenario(t, start(t, nil).addr)
+	ours.createTopic()
 	ours.play()
-	ours.reads(theirs.drama)
-	checkFeatures(t, theirs.at("tool"), ours.at("tool"))
+	ours.assertMatches(kafka.scenario)
+	checkFeatures(t, kafka.conn("tool"), ours.conn("tool"))
 }
 
 // checkFeatures compares the supported and finalized group.version with Kafka's.
-func checkFeatures(t *testing.T, theirs, ours *client) {
+func checkFeatures(t *testing.T, kafka, ours *client) {
 	t.Helper()
 	for _, v := range []int16{3, 4} {
-		var told [2]string
-		for i, c := range []*client{theirs, ours} {
+		var summary [2]string
+		for i, c := range []*client{kafka, ours} {
 			req := kmsg.NewPtrApiVersionsRequest()
 			req.Version, req.ClientSoftwareName, req.ClientSoftwareVersion = v, "test", "1"
-			resp := ask[*kmsg.ApiVersionsResponse](c, req)
+			resp := roundTrip[*kmsg.ApiVersionsResponse](c, req)
 			for _, f := range resp.SupportedFeatures {
 				if f.Name == "group.version" {
-					told[i] += fmt.Sprintf("supported %d to %d; ", f.MinVersion, f.MaxVersion)
+					summary[i] += fmt.Sprintf("supported %d to %d; ", f.MinVersion, f.MaxVersion)
 				}
 			}
 			for _, f := range resp.FinalizedFeatures {
 				if f.Name == "group.version" {
-					told[i] += fmt.Sprintf("finalised %d to %d, epoch known %v", f.MinVersionLevel, f.MaxVersionLevel, resp.FinalizedFeaturesEpoch >= 0)
+					summary[i] += fmt.Sprintf("finalised %d to %d, epoch known %v", f.MinVersionLevel, f.MaxVersionLevel, resp.FinalizedFeaturesEpoch >= 0)
 				}
 			}
 		}
-		if told[0] != told[1] {
-			t.Errorf("ApiVersions v%d: Kafka 4.4 reports %q, barnabas %q", v, told[0], told[1])
+		if summary[0] != summary[1] {
+			t.Errorf("ApiVersions v%d: Kafka 4.4 reports %q, barnabas %q", v, summary[0], summary[1])
 		}
 	}
 }

@@ -72,7 +72,7 @@ func TestTagsOfAProduceAreBounded(t *testing.T) {
 
 // A rejected Produce does not reference its frame while its response is queued.
 func TestRefusedRecordsAreNotKept(t *testing.T) {
-	f := withTokens(t)
+	f := startWithTokens(t)
 	for name, principal := range map[string]string{"t": "User:ann", state.OffsetsTopic: "User:root"} {
 		req := produceOne(9, 1, name, 0, batch(t, "x"))
 		p := &req.Topics[0].Partitions[0]
@@ -87,15 +87,15 @@ func TestRefusedRecordsAreNotKept(t *testing.T) {
 func TestUnansweredRequestsAreBounded(t *testing.T) {
 	const most = 1 << 20
 	f := start(t, func(c *Config) { c.UnansweredMaxBytes = most })
-	f.meta.must(t, createT())
+	f.meta.mustApply(t, createT())
 	heavy := fetchOne(12, "t", 0, 3_600_000, 1)
 	heavy.ForgottenTopics = make([]kmsg.FetchRequestForgottenTopic, most*2/3/reflect.TypeFor[kmsg.FetchRequestForgottenTopic]().Size())
 	first, second := f.dial(t), f.dial(t)
 	first.send(heavy)
 	waitFor(t, func() bool { return f.unanswered.Used() > most/2 })
 	second.send(heavy)
-	ended(t, second)
-	if got := produced1(f.dial(t), produceOne(7, 1, "t", 0, batch(t, "x"))); got.ErrorCode != 0 {
+	expectEOF(t, second)
+	if got := produceResult(f.dial(t), produceOne(7, 1, "t", 0, batch(t, "x"))); got.ErrorCode != 0 {
 		t.Fatalf("%+v", got)
 	}
 	first.receive(heavy)
@@ -110,9 +110,9 @@ func TestUnansweredRequestsAreBounded(t *testing.T) {
 
 // A large frame that waits for read-ahead space reserves no pool memory. Otherwise a few such
 // connections could block all producers of large batches.
-func TestFramesThatWaitTakeNoBudget(t *testing.T) {
+func TestBlockedFramesReserveNoMemory(t *testing.T) {
 	f := start(t, func(c *Config) { c.RequestMaxBytes, c.QueuedMaxBytes = listFrames, listFrames })
-	f.meta.must(t, createT())
+	f.meta.mustApply(t, createT())
 	long := fetchOne(12, "t", 0, 3_600_000, 1)
 	long.Rack = strings.Repeat("r", listFrames-1000)
 	c := f.dial(t)
@@ -123,7 +123,7 @@ func TestFramesThatWaitTakeNoBudget(t *testing.T) {
 	go func() { _, _ = c.c.Write(third) }() // ends with the connection
 	other, large := f.dial(t), batch(t, strings.Repeat("x", 2*transport.SmallFrame))
 	for range 50 { // gives the third frame time to arrive
-		if got := produced1(other, produceOne(7, 1, state.OffsetsTopic, 0, large)); got.ErrorCode != kerr.InvalidTopicException.Code {
+		if got := produceResult(other, produceOne(7, 1, state.OffsetsTopic, 0, large)); got.ErrorCode != kerr.InvalidTopicException.Code {
 			t.Fatalf("%+v", got)
 		}
 	}
@@ -133,14 +133,14 @@ func TestFramesThatWaitTakeNoBudget(t *testing.T) {
 }
 
 // Group and member IDs are length-limited, because a share session retains them.
-func TestNamesOfShareSessionsAreBounded(t *testing.T) {
+func TestShareSessionIDsAreBounded(t *testing.T) {
 	f := start(t, nil)
 	f.meta.raise(t, state.ShareLevel)
 	short, long := "x", strings.Repeat("x", state.MaxText+1)
 	for _, names := range [][2]*string{{&short, &long}, {&long, &short}} {
 		req := kmsg.NewPtrShareFetchRequest()
 		req.Version, req.GroupID, req.MemberID = 1, names[0], names[1]
-		if got := ask[*kmsg.ShareFetchResponse](f.dial(t), req); got.ErrorCode != kerr.InvalidRequest.Code {
+		if got := roundTrip[*kmsg.ShareFetchResponse](f.dial(t), req); got.ErrorCode != kerr.InvalidRequest.Code {
 			t.Errorf("a group of %d bytes, a member of %d: error %d", len(*names[0]), len(*names[1]), got.ErrorCode)
 		}
 	}
@@ -174,44 +174,44 @@ func TestLongNamesAreNotMultiplied(t *testing.T) {
 }
 
 // The client software name and version are truncated, because the connection retains them.
-func TestNamesOfSoftwareAreCut(t *testing.T) {
+func TestClientSoftwareIsTruncated(t *testing.T) {
 	f := start(t, nil)
 	long := strings.Repeat("n", 100_000)
-	ask[*kmsg.ApiVersionsResponse](f.dial(t), &kmsg.ApiVersionsRequest{Version: 3, ClientSoftwareName: long, ClientSoftwareVersion: long})
+	roundTrip[*kmsg.ApiVersionsResponse](f.dial(t), &kmsg.ApiVersionsRequest{Version: 3, ClientSoftwareName: long, ClientSoftwareVersion: long})
 	if got := f.Clients(); len(got) != 1 || len(got[0].Software) > 1000 {
 		t.Errorf("%.100v", got)
 	}
 }
 
 // An incremental fetch is charged for all partitions of its session, however small the request.
-func TestPartitionsOfSessionsCountWhileTheyWait(t *testing.T) {
+func TestPendingFetchIsChargedForItsSession(t *testing.T) {
 	const partitions = 1000
 	f := start(t, func(c *Config) { c.UnansweredMaxBytes = partitions * 300 })
 	f.meta.raise(t, state.FetchSessionsLevel)
-	f.meta.must(t, createT())
+	f.meta.mustApply(t, createT())
 	all := fetchOne(12, "t", 0, 0, 0)
 	for n := range int32(partitions - 1) {
 		all.Topics[0].Partitions = append(all.Topics[0].Partitions, kmsg.FetchRequestTopicPartition{Partition: n + 1})
 	}
 	all.SessionEpoch = beginSession
 	c := f.dial(t)
-	next := &kmsg.FetchRequest{Version: 12, ReplicaID: -1, SessionID: ask[*kmsg.FetchResponse](c, all).SessionID, SessionEpoch: 1}
-	if got := ask[*kmsg.FetchResponse](c, next); got.ErrorCode != 0 || got.SessionID == 0 {
+	next := &kmsg.FetchRequest{Version: 12, ReplicaID: -1, SessionID: roundTrip[*kmsg.FetchResponse](c, all).SessionID, SessionEpoch: 1}
+	if got := roundTrip[*kmsg.FetchResponse](c, next); got.ErrorCode != 0 || got.SessionID == 0 {
 		t.Fatalf("error %d, session %d", got.ErrorCode, got.SessionID)
 	}
 	if n := f.unanswered.Used(); n != 0 || !f.unanswered.TryAcquire("127.0.0.1", partitions*200) { // fill the pool, as an earlier fetch would
 		t.Fatalf("%d bytes are still reserved", n)
 	}
 	next.SessionEpoch++
-	if got := ask[*kmsg.FetchResponse](c, next); got.ErrorCode != kerr.FetchSessionIDNotFound.Code {
+	if got := roundTrip[*kmsg.FetchResponse](c, next); got.ErrorCode != kerr.FetchSessionIDNotFound.Code {
 		t.Errorf("with a full pool: error %d", got.ErrorCode)
 	}
 }
 
 // A pending request is charged for its client ID, which can be 32 KB.
-func TestClientIDsCountWhileTheyWait(t *testing.T) {
+func TestPendingRequestIsChargedForClientID(t *testing.T) {
 	f := start(t, nil)
-	f.meta.must(t, createT())
+	f.meta.mustApply(t, createT())
 	id := strings.Repeat("c", 2*transport.LightRequest-1)
 	f.dial(t).write(kmsg.NewRequestFormatter(kmsg.FormatterClientID(id)).AppendRequest(nil, fetchOne(12, "t", 0, 3_600_000, 1), 1))
 	waitFor(t, func() bool { return f.unanswered.Used() >= int64(len(id)) })
@@ -220,7 +220,7 @@ func TestClientIDsCountWhileTheyWait(t *testing.T) {
 // Small requests bypass the shared pool, so each connection limits how many it reads ahead.
 func TestLightRequestsAreBounded(t *testing.T) {
 	f := start(t, nil)
-	f.meta.must(t, createT())
+	f.meta.mustApply(t, createT())
 	light := fetchOne(12, "t", 0, 3_600_000, 1)
 	light.Rack = strings.Repeat("r", transport.LightRequest*7/8)
 	const sent = 12
@@ -240,12 +240,12 @@ func TestLightRequestsAreBounded(t *testing.T) {
 	}
 	waitFor(t, func() bool { return ahead() > 1 })
 	for range 50 { // gives the reader time to exceed the limit
-		ask[*kmsg.ApiVersionsResponse](other, kmsg.NewPtrApiVersionsRequest())
+		roundTrip[*kmsg.ApiVersionsResponse](other, kmsg.NewPtrApiVersionsRequest())
 	}
 	if n := ahead(); n > transport.LightBacklog/len(light.Rack)+1 {
 		t.Errorf("%d requests of %d bytes wait on one connection", n, len(light.Rack))
 	}
-	produced1(other, produceOne(7, 1, "t", 0, batch(t, "x")))
+	produceResult(other, produceOne(7, 1, "t", 0, batch(t, "x")))
 	for range sent {
 		c.corr++
 		c.receive(light)

@@ -12,10 +12,10 @@ import (
 )
 
 // duplicateCount is the number of times that a request repeats an item.
-const again = 20_000
+const duplicateCount = 20_000
 
 func repeat[T any](one T) []T {
-	all := make([]T, again)
+	all := make([]T, duplicateCount)
 	for i := range all {
 		all[i] = one
 	}
@@ -24,7 +24,7 @@ func repeat[T any](one T) []T {
 
 // duplicateRequests returns, for each API key, a request that repeats one item. The entry is nil if
 // the API has no list, or if its cost is proportional to the request size.
-func repeated(t string, topic id.TopicID) map[int16]kmsg.Request {
+func duplicateRequests(t string, topic id.TopicID) map[int16]kmsg.Request {
 	gates, group := "claim", "sharers"
 	return map[int16]kmsg.Request{
 		saslHandshakeKey: nil, saslAuthenticateKey: nil,
@@ -89,17 +89,17 @@ func repeated(t string, topic id.TopicID) map[int16]kmsg.Request {
 }
 
 // Repeating an item causes no extra proposals, log lookups or response data in any API.
-func TestWhatIsNamedAgainCostsNothing(t *testing.T) {
+func TestDuplicateItemsCauseNoExtraWork(t *testing.T) {
 	f := start(t, nil)
 	f.raiseLevel(t)
-	f.meta.must(t, createT())
-	f.meta.must(t, &statepb.Command{Body: &statepb.Command_PutGroup{PutGroup: &statepb.PutGroup{Group: "sharers", Generation: 1, ProtocolType: "share", Share: true}}})
+	f.meta.mustApply(t, createT())
+	f.meta.mustApply(t, &statepb.Command{Body: &statepb.Command_PutGroup{PutGroup: &statepb.PutGroup{Group: "sharers", Generation: 1, ProtocolType: "share", Share: true}}})
 	topic, _ := f.meta.View().Topic("t")
 	c := f.dial(t)
-	if got := produced1(c, produceOne(8, -1, "t", 0, batch(t, strings.Repeat("x", 500)))); got.ErrorCode != 0 {
+	if got := produceResult(c, produceOne(8, -1, "t", 0, batch(t, strings.Repeat("x", 500)))); got.ErrorCode != 0 {
 		t.Fatalf("%+v", got)
 	}
-	requests := repeated("t", topic.ID)
+	requests := duplicateRequests("t", topic.ID)
 	for _, a := range served() {
 		req, known := requests[a.key]
 		if !known {
@@ -109,9 +109,9 @@ func TestWhatIsNamedAgainCostsNothing(t *testing.T) {
 			continue
 		}
 		f.meta.mu.Lock()
-		f.meta.asked = 0
+		f.meta.proposals = 0
 		f.meta.mu.Unlock()
-		looks := f.parts.looks.Load()
+		looks := f.parts.lookups.Load()
 		c.send(req)
 		_, body, err := c.frame()
 		if err != nil {
@@ -120,12 +120,12 @@ func TestWhatIsNamedAgainCostsNothing(t *testing.T) {
 			continue
 		}
 		f.meta.mu.Lock()
-		asked := f.meta.asked
+		asked := f.meta.proposals
 		f.meta.mu.Unlock()
-		looks = f.parts.looks.Load() - looks
+		looks = f.parts.lookups.Load() - looks
 		refused := a.key == 19 || a.key == 33 || a.key == 37 || a.key == 44 || a.key == 49 // these APIs return an error for each duplicate
 		if asked > 1 || looks > 1 || len(body) > 10_000 && !refused || refused && asked > 0 {
-			t.Errorf("%s with %d duplicates: %d proposals, %d lookups, a response of %d bytes", a.name, again, asked, looks, len(body))
+			t.Errorf("%s with %d duplicates: %d proposals, %d lookups, a response of %d bytes", a.name, duplicateCount, asked, looks, len(body))
 		}
 	}
 	f.parts.mu.Lock()
@@ -169,9 +169,9 @@ func TestDistinctKeepsOrderAndTopics(t *testing.T) {
 // WriteTxnMarkers scans a partition for hanging transactions once, for any number of producers.
 func TestMarkersOfManyProducers(t *testing.T) {
 	f := start(t, nil)
-	f.meta.must(t, createT())
+	f.meta.mustApply(t, createT())
 	req := &kmsg.WriteTxnMarkersRequest{Version: 1}
-	for i := range again {
+	for i := range duplicateCount {
 		req.Markers = append(req.Markers, kmsg.WriteTxnMarkersRequestMarker{ProducerID: int64(i), Topics: []kmsg.WriteTxnMarkersRequestMarkerTopic{{Topic: "t", Partitions: []int32{0}}}})
 	}
 	c := f.dial(t)
@@ -179,7 +179,7 @@ func TestMarkersOfManyProducers(t *testing.T) {
 	if _, _, err := c.frame(); err != nil {
 		t.Fatal(err)
 	}
-	if n := f.parts.looks.Load(); n != 1 {
+	if n := f.parts.lookups.Load(); n != 1 {
 		t.Errorf("one partition was searched %d times", n)
 	}
 }

@@ -56,7 +56,7 @@ func (h *securityHandlers) changeToken(ctx context.Context, c *call, proof []byt
 	if code := h.refusesTokens(c); code != 0 {
 		return -1, code
 	}
-	for range listTries {
+	for range znodeUpdateTries {
 		now := time.Now().UnixMilli()
 		t, version, ok := h.tokenByHMAC(proof)
 		next := expires(now)

@@ -18,7 +18,7 @@ func TestElectLeadersOverEveryVersion(t *testing.T) {
 	c := f.dial(t)
 	cmd := createT()
 	cmd.GetCreateTopic().Assignments = []*statepb.Assignment{{Replicas: []int32{1, 2}}, {Replicas: []int32{2, 1}}}
-	f.meta.must(t, cmd)
+	f.meta.mustApply(t, cmd)
 	elect := func(version int16, unclean bool, topics ...kmsg.ElectLeadersRequestTopic) map[int32]int16 {
 		t.Helper()
 		req := kmsg.NewPtrElectLeadersRequest()
@@ -26,7 +26,7 @@ func TestElectLeadersOverEveryVersion(t *testing.T) {
 		if unclean {
 			req.ElectionType = uncleanElection
 		}
-		got := ask[*kmsg.ElectLeadersResponse](c, req)
+		got := roundTrip[*kmsg.ElectLeadersResponse](c, req)
 		codes := map[int32]int16{}
 		for _, t := range got.Topics {
 			for _, p := range t.Partitions {
@@ -45,7 +45,7 @@ func TestElectLeadersOverEveryVersion(t *testing.T) {
 	named := kmsg.ElectLeadersRequestTopic{Topic: "t", Partitions: []int32{0, 7}}
 	for v := range electLeadersAPI.max + 1 {
 		r, _ := f.meta.View().Partition("t", 0)
-		f.meta.must(t, &statepb.Command{Body: &statepb.Command_ElectLeaders{ElectLeaders: &statepb.ElectLeaders{Elections: []*statepb.Election{
+		f.meta.mustApply(t, &statepb.Command{Body: &statepb.Command_ElectLeaders{ElectLeaders: &statepb.ElectLeaders{Elections: []*statepb.Election{
 			{TopicId: cmd.GetCreateTopic().TopicId, PartitionEpoch: int32(r.Epoch), Leader: 2}}}}})
 		if got := elect(v, false); len(got) != 1 || got[0] != 0 {
 			t.Errorf("v%d: all preferred leaders: %v", v, got)
@@ -79,10 +79,10 @@ func TestElectLeadersAfterARecovery(t *testing.T) {
 		m := newMeta(t)
 		m.register(t, 1, "127.0.0.1:1")
 		m.register(t, 2, "127.0.0.1:2")
-		m.must(t, &statepb.Command{Body: &statepb.Command_RaiseLevel{RaiseLevel: &statepb.RaiseLevel{Level: level}}})
+		m.mustApply(t, &statepb.Command{Body: &statepb.Command_RaiseLevel{RaiseLevel: &statepb.RaiseLevel{Level: level}}})
 		cmd := createT()
 		cmd.GetCreateTopic().Assignments = []*statepb.Assignment{{Replicas: []int32{1, 2}}}
-		m.must(t, cmd)
+		m.mustApply(t, cmd)
 		if _, f := election(m.View(), "t", 0, true, true); f == nil || f.code != kerr.ElectionNotNeeded.Code {
 			t.Errorf("level %d, before: %+v", level, f)
 		}
@@ -103,16 +103,16 @@ func TestElectLeadersWhileISRsChange(t *testing.T) {
 	f.meta.register(t, 2, "127.0.0.1:2")
 	cmd := createT()
 	cmd.GetCreateTopic().Assignments = []*statepb.Assignment{{Replicas: []int32{1, 2}}}
-	f.meta.must(t, cmd)
+	f.meta.mustApply(t, cmd)
 	c := f.dial(t)
 	elect := func(to int32) *statepb.Command {
 		r, _ := f.meta.View().Partition("t", 0)
 		return &statepb.Command{Body: &statepb.Command_ElectLeaders{ElectLeaders: &statepb.ElectLeaders{Elections: []*statepb.Election{
 			{TopicId: cmd.GetCreateTopic().TopicId, PartitionEpoch: int32(r.Epoch), Leader: to}}}}}
 	}
-	f.meta.must(t, elect(2))
+	f.meta.mustApply(t, elect(2))
 	changes := electionTries - 1
-	f.meta.overtake = func() *statepb.Command {
+	f.meta.racingCommand = func() *statepb.Command {
 		if changes--; changes < 0 {
 			return nil
 		}
@@ -120,7 +120,7 @@ func TestElectLeadersWhileISRsChange(t *testing.T) {
 	}
 	req := kmsg.NewPtrElectLeadersRequest()
 	req.Version, req.Topics = 2, []kmsg.ElectLeadersRequestTopic{{Topic: "t", Partitions: []int32{0}}}
-	got := ask[*kmsg.ElectLeadersResponse](c, req).Topics[0].Partitions[0]
+	got := roundTrip[*kmsg.ElectLeadersResponse](c, req).Topics[0].Partitions[0]
 	if row, _ := f.meta.View().Partition("t", 0); got.ErrorCode != 0 || row.Leader != 1 || changes >= 0 {
 		t.Errorf("%+v; broker %d leads", got, row.Leader)
 	}

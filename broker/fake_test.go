@@ -27,21 +27,21 @@ import (
 
 // fakeMeta is a metadata log without Raft. It applies commands synchronously.
 type fakeMeta struct {
-	mu     sync.Mutex
-	st     *state.State
-	index  id.Index
-	view   atomic.Pointer[state.View]
-	err    error                  // if set, Propose fails with it
-	asked  int                    // number of Propose calls
-	before func(*statepb.Command) // optional hook at the start of Do
-	tell   func(state.Applied)    // optional hook, called for each applied entry in order
+	mu        sync.Mutex
+	st        *state.State
+	index     id.Index
+	view      atomic.Pointer[state.View]
+	err       error                  // if set, Propose fails with it
+	proposals int                    // number of Propose calls
+	beforeDo  func(*statepb.Command) // optional hook at the start of Do
+	onApply   func(state.Applied)    // optional hook, called for each applied entry in order
 
 	// onPropose, if set, runs before each command that a handler proposes, with the request's
 	// context.
-	during func(context.Context)
+	onPropose func(context.Context)
 
 	// racingCommand, if set, may return a command to apply just before the handler's.
-	overtake func() *statepb.Command
+	racingCommand func() *statepb.Command
 
 	groups  fakeGroups
 	changes []state.Change // not yet passed to the group coordinator
@@ -50,7 +50,7 @@ type fakeMeta struct {
 func (m *fakeMeta) View() *state.View { return m.view.Load() }
 
 // takeChanges returns the changes since its previous call.
-func (m *fakeMeta) changed() []state.Change {
+func (m *fakeMeta) takeChanges() []state.Change {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	changes := m.changes
@@ -61,7 +61,7 @@ func (m *fakeMeta) changed() []state.Change {
 func (m *fakeMeta) Propose(ctx context.Context, cmd *statepb.Command) (*statepb.Result, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.asked++
+	m.proposals++
 	if m.err != nil {
 		return nil, m.err
 	}
@@ -75,8 +75,8 @@ func (m *fakeMeta) Propose(ctx context.Context, cmd *statepb.Command) (*statepb.
 	a := m.st.Apply(m.index, id.Term(max(cmd.Term, 1)), data)
 	m.changes = append(m.changes, a.Changes...)
 	m.view.Store(a.View)
-	if m.tell != nil {
-		m.tell(a)
+	if m.onApply != nil {
+		m.onApply(a)
 	}
 	return a.Settled[0].Result, nil
 }
@@ -85,11 +85,11 @@ func (m *fakeMeta) Propose(ctx context.Context, cmd *statepb.Command) (*statepb.
 type fakeProposer struct{ *fakeMeta }
 
 func (p fakeProposer) Propose(ctx context.Context, cmd *statepb.Command) (*statepb.Result, error) {
-	if p.during != nil {
-		p.during(ctx)
+	if p.onPropose != nil {
+		p.onPropose(ctx)
 	}
-	if p.overtake != nil {
-		if first := p.overtake(); first != nil {
+	if p.racingCommand != nil {
+		if first := p.racingCommand(); first != nil {
 			if _, err := p.fakeMeta.Propose(ctx, first); err != nil {
 				return nil, err
 			}
@@ -99,8 +99,8 @@ func (p fakeProposer) Propose(ctx context.Context, cmd *statepb.Command) (*state
 }
 
 func (m *fakeMeta) Do(ctx context.Context, cmd *statepb.Command) (*statepb.Result, error) {
-	if m.before != nil {
-		m.before(cmd)
+	if m.beforeDo != nil {
+		m.beforeDo(cmd)
 	}
 	return m.Propose(ctx, cmd)
 }
@@ -109,7 +109,7 @@ func (m *fakeMeta) Commit(ctx context.Context, _ time.Duration, c *statepb.Commi
 	return m.Propose(ctx, &statepb.Command{Body: &statepb.Command_CommitOffsets{CommitOffsets: c}})
 }
 
-func (m *fakeMeta) must(t testing.TB, body *statepb.Command) *statepb.Result {
+func (m *fakeMeta) mustApply(t testing.TB, body *statepb.Command) *statepb.Result {
 	t.Helper()
 	r, err := m.Propose(context.Background(), body)
 	if err != nil || r.Code != statepb.Code_OK {
@@ -121,14 +121,14 @@ func (m *fakeMeta) must(t testing.TB, body *statepb.Command) *statepb.Result {
 // raise raises the feature level, which is 1 at first.
 func (m *fakeMeta) raise(t testing.TB, level uint32) {
 	t.Helper()
-	m.must(t, &statepb.Command{Body: &statepb.Command_RaiseLevel{RaiseLevel: &statepb.RaiseLevel{Level: level}}})
+	m.mustApply(t, &statepb.Command{Body: &statepb.Command_RaiseLevel{RaiseLevel: &statepb.RaiseLevel{Level: level}}})
 }
 
 // newMeta bootstraps a cluster with ID cluster44, at feature level 1 and without brokers.
 func newMeta(t testing.TB) *fakeMeta {
 	m := &fakeMeta{st: state.New()}
 	m.view.Store(m.st.View())
-	m.must(t, &statepb.Command{Body: &statepb.Command_Bootstrap{Bootstrap: &statepb.Bootstrap{ClusterId: cluster44, Level: 1}}})
+	m.mustApply(t, &statepb.Command{Body: &statepb.Command_Bootstrap{Bootstrap: &statepb.Bootstrap{ClusterId: cluster44, Level: 1}}})
 	return m
 }
 
@@ -141,7 +141,7 @@ func (m *fakeMeta) register(t testing.TB, b id.BrokerID, addr string) {
 	var n int32
 	_, _ = fmt.Sscan(port, &n)
 	dir := fmt.Sprintf("dir-%d", b)
-	m.must(t, &statepb.Command{Body: &statepb.Command_RegisterBroker{RegisterBroker: &statepb.RegisterBroker{
+	m.mustApply(t, &statepb.Command{Body: &statepb.Command_RegisterBroker{RegisterBroker: &statepb.RegisterBroker{
 		DirectoryId: dir, Nonce: dir, WantedId: int32(b), MinLevel: 1, MaxLevel: state.MaxLevel,
 		Endpoints: []*statepb.Endpoint{{Listener: "PLAINTEXT", Host: host, Port: n}},
 	}}})
@@ -149,32 +149,32 @@ func (m *fakeMeta) register(t testing.TB, b id.BrokerID, addr string) {
 
 // fakePartitions keeps all partitions in memory. Appended records are readable immediately.
 type fakePartitions struct {
-	notYet error // if set, returned by the first EndOffsetForEpoch
+	firstEpochErr error // if set, returned by the first EndOffsetForEpoch
 
-	meta     *fakeMeta
-	mu       sync.Mutex
-	logs     map[id.TopicPartition]*fakeLog
-	news     chan struct{} // closed at each append
-	hold     chan struct{} // when set, acks wait until it is closed
-	disks    []partition.DiskInfo
-	gone     []uint64               // closed connections
-	replaced string                 // topic for which this broker is a deposed leader
-	acks     int16                  // of the last append
-	looks    atomic.Int64           // counts ListOffset and other per-partition operations
-	second   func()                 // optional hook in ListOffset
-	last     partition.FetchRequest // the last long poll
+	meta           *fakeMeta
+	mu             sync.Mutex
+	logs           map[id.TopicPartition]*fakeLog
+	appended       chan struct{} // closed at each append
+	hold           chan struct{} // when set, acks wait until it is closed
+	disks          []partition.DiskInfo
+	closedConns    []uint64               // closed connections
+	replaced       string                 // topic for which this broker is a deposed leader
+	acks           int16                  // of the last append
+	lookups        atomic.Int64           // counts ListOffset and other per-partition operations
+	onSecondLookup func()                 // optional hook in ListOffset
+	last           partition.FetchRequest // the last long poll
 }
 
 type fakeLog struct {
-	data    []byte
-	end     id.Offset
-	bases   []id.Offset
-	starts  []int
-	stamped []int64
+	data       []byte
+	end        id.Offset
+	bases      []id.Offset
+	starts     []int
+	timestamps []int64
 }
 
 func newPartitions(m *fakeMeta) *fakePartitions {
-	return &fakePartitions{meta: m, logs: map[id.TopicPartition]*fakeLog{}, news: make(chan struct{})}
+	return &fakePartitions{meta: m, logs: map[id.TopicPartition]*fakeLog{}, appended: make(chan struct{})}
 }
 
 func (f *fakePartitions) log(topic string, p int32) (*fakeLog, error) {
@@ -194,7 +194,7 @@ func (f *fakePartitions) Producers(topic string, n int32) ([]partition.ProducerI
 }
 
 func (f *fakePartitions) AbortHanging(_ context.Context, in []id.TopicPartition) []error {
-	f.looks.Add(int64(len(in)))
+	f.lookups.Add(int64(len(in)))
 	return make([]error, len(in))
 }
 
@@ -209,8 +209,8 @@ func (f *fakePartitions) BeginAppend(items []partition.AppendItem, acks int16) A
 	for i := range items {
 		a.results = append(a.results, f.append(&items[i]))
 	}
-	close(f.news)
-	f.news = make(chan struct{})
+	close(f.appended)
+	f.appended = make(chan struct{})
 	return a
 }
 
@@ -237,7 +237,7 @@ func (f *fakePartitions) append(item *partition.AppendItem) partition.AppendResu
 			panic(err)
 		}
 		b.Assign(l.end, 0)
-		l.bases, l.starts, l.stamped = append(l.bases, l.end), append(l.starts, len(l.data)), append(l.stamped, b.MaxTimestamp())
+		l.bases, l.starts, l.timestamps = append(l.bases, l.end), append(l.starts, len(l.data)), append(l.timestamps, b.MaxTimestamp())
 		l.data = append(l.data, b...)
 		l.end = b.LastOffset() + 1
 	}
@@ -292,7 +292,7 @@ func (f *fakePartitions) Fetch(ctx context.Context, req *partition.FetchRequest)
 			size += len(out[i].Records)
 			failed = failed || out[i].Err != nil
 		}
-		news := f.news
+		news := f.appended
 		f.mu.Unlock()
 		req.Memory.Keep(size)
 		if size >= req.MinBytes || failed {
@@ -308,7 +308,7 @@ func (f *fakePartitions) Fetch(ctx context.Context, req *partition.FetchRequest)
 	}
 }
 
-func (f *fakePartitions) read(item *partition.FetchItem, left int, whole bool) partition.FetchResult {
+func (f *fakePartitions) read(item *partition.FetchItem, left int, atLeastOne bool) partition.FetchResult {
 	l, err := f.log(item.Topic, item.Partition)
 	if item.Topic == "" && item.TopicID != (id.TopicID{}) {
 		err = partition.ErrUnknownTopicID
@@ -330,7 +330,7 @@ func (f *fakePartitions) read(item *partition.FetchItem, left int, whole bool) p
 			to = l.starts[i+1]
 		}
 		b := l.data[l.starts[i]:to]
-		if len(r.Records)+len(b) > min(left, item.MaxBytes) && !(whole && len(r.Records) == 0) {
+		if len(r.Records)+len(b) > min(left, item.MaxBytes) && !(atLeastOne && len(r.Records) == 0) {
 			break
 		}
 		if record.Batch(b).LastOffset() >= item.Offset {
@@ -341,14 +341,14 @@ func (f *fakePartitions) read(item *partition.FetchItem, left int, whole bool) p
 }
 
 func (f *fakePartitions) DeleteRecords(_ context.Context, items []partition.DeleteItem, _ time.Duration) []partition.DeleteResult {
-	f.looks.Add(int64(len(items)))
+	f.lookups.Add(int64(len(items)))
 	return make([]partition.DeleteResult, len(items))
 }
 
 func (f *fakePartitions) Disks() []partition.DiskInfo { return f.disks }
 
 func (f *fakePartitions) MoveReplica(topic string, n int32, _ string) error {
-	f.looks.Add(1)
+	f.lookups.Add(1)
 	_, err := f.log(topic, n)
 	return err
 }
@@ -369,8 +369,8 @@ func (f *fakePartitions) Leads(topic string, p int32) error {
 }
 
 func (f *fakePartitions) ListOffset(topic string, p int32, ts int64, _ id.LeaderEpoch, _ partition.Isolation) (partition.TimedOffset, error) {
-	if f.looks.Add(1) == 2 && f.second != nil {
-		f.second()
+	if f.lookups.Add(1) == 2 && f.onSecondLookup != nil {
+		f.onSecondLookup()
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -384,7 +384,7 @@ func (f *fakePartitions) ListOffset(topic string, p int32, ts int64, _ id.Leader
 	case ts == partition.TimestampEarliest:
 		return partition.TimedOffset{Timestamp: -1}, nil
 	}
-	for i, at := range l.stamped {
+	for i, at := range l.timestamps {
 		if at >= ts {
 			return partition.TimedOffset{Offset: l.bases[i], Timestamp: at}, nil
 		}
@@ -407,8 +407,8 @@ func (f *fakePartitions) ListOffsetsV0(topic string, p int32, ts int64, n int) (
 }
 
 func (f *fakePartitions) EndOffsetForEpoch(topic string, p int32, _, epoch id.LeaderEpoch) (id.LeaderEpoch, id.Offset, error) {
-	if f.notYet != nil && f.looks.Add(1) == 1 {
-		return -1, -1, f.notYet
+	if f.firstEpochErr != nil && f.lookups.Add(1) == 1 {
+		return -1, -1, f.firstEpochErr
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -422,7 +422,7 @@ func (f *fakePartitions) EndOffsetForEpoch(topic string, p int32, _, epoch id.Le
 func (f *fakePartitions) ConnectionClosed(conn uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.gone = append(f.gone, conn)
+	f.closedConns = append(f.closedConns, conn)
 }
 
 func (f *fakePartitions) ends(_ context.Context, of []id.TopicPartition) (out []id.Offset) {
@@ -438,20 +438,20 @@ func (f *fakePartitions) ends(_ context.Context, of []id.TopicPartition) (out []
 	return out
 }
 
-// lines collects log lines.
-type lines struct {
+// logBuffer collects log lines.
+type logBuffer struct {
 	mu  sync.Mutex
 	all []string
 }
 
-func (l *lines) Write(p []byte) (int, error) {
+func (l *logBuffer) Write(p []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.all = append(l.all, strings.TrimSpace(string(p)))
 	return len(p), nil
 }
 
-func (l *lines) take() []string {
+func (l *logBuffer) take() []string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	out := l.all
@@ -465,17 +465,17 @@ type fixture struct {
 	meta  *fakeMeta
 	parts *fakePartitions
 	addr  string
-	lines *lines
+	logs  *logBuffer
 }
 
 // newFixture returns a broker without a listener.
 func newFixture(t testing.TB, addr string, change func(*Config)) *fixture {
 	t.Helper()
-	f := &fixture{meta: newMeta(t), addr: addr, lines: &lines{}}
+	f := &fixture{meta: newMeta(t), addr: addr, logs: &logBuffer{}}
 	f.parts = newPartitions(f.meta)
 	f.meta.register(t, 1, f.addr)
-	f.meta.must(t, &statepb.Command{Term: 1, Body: &statepb.Command_TermStarted{TermStarted: &statepb.TermStarted{Broker: 1}}})
-	cfg := Config{ID: 1, Logger: slog.New(slog.NewTextHandler(io.MultiWriter(f.lines), nil))}
+	f.meta.mustApply(t, &statepb.Command{Term: 1, Body: &statepb.Command_TermStarted{TermStarted: &statepb.TermStarted{Broker: 1}}})
+	cfg := Config{ID: 1, Logger: slog.New(slog.NewTextHandler(io.MultiWriter(f.logs), nil))}
 	if change != nil {
 		change(&cfg)
 	}
@@ -517,7 +517,7 @@ func (f *fixture) admin(t testing.TB) *kadm.Client {
 }
 
 // changeController returns the command that makes broker b the controller in term 2.
-func command(b int32) *statepb.Command {
+func changeController(b int32) *statepb.Command {
 	return &statepb.Command{Term: 2, Body: &statepb.Command_TermStarted{TermStarted: &statepb.TermStarted{Broker: b}}}
 }
 

@@ -20,10 +20,10 @@ func TestFeaturesFollowTheFeatureLevel(t *testing.T) {
 	features = append(features[:len(features):len(features)], feature{"test.version", 0, 2, func(level uint32) int16 { return int16(2 * (level - 1)) }})
 	f := start(t, nil)
 	c := f.dial(t)
-	told := func() (version int16, epoch int64) {
+	finalized := func() (version int16, epoch int64) {
 		req := kmsg.NewPtrApiVersionsRequest()
 		req.Version, req.ClientSoftwareName, req.ClientSoftwareVersion = 4, "test", "1"
-		resp := ask[*kmsg.ApiVersionsResponse](c, req)
+		resp := roundTrip[*kmsg.ApiVersionsResponse](c, req)
 		for _, f := range resp.FinalizedFeatures {
 			if f.Name == "test.version" {
 				version = f.MaxVersionLevel
@@ -35,16 +35,16 @@ func TestFeaturesFollowTheFeatureLevel(t *testing.T) {
 		req := kmsg.NewPtrUpdateFeaturesRequest()
 		req.Version, req.ValidateOnly = 2, validateOnly
 		req.FeatureUpdates = []kmsg.UpdateFeaturesRequestFeatureUpdate{{Feature: "group.version", MaxVersionLevel: 1, UpgradeType: 1}, {Feature: "test.version", MaxVersionLevel: 1, UpgradeType: 1}}
-		return ask[*kmsg.UpdateFeaturesResponse](c, req).ErrorCode
+		return roundTrip[*kmsg.UpdateFeaturesResponse](c, req).ErrorCode
 	}
-	if version, epoch := told(); version != 0 || epoch != 1 {
+	if version, epoch := finalized(); version != 0 || epoch != 1 {
 		t.Errorf("at level 1: version %d in epoch %d", version, epoch)
 	}
 	host, port, _ := net.SplitHostPort(f.addr)
 	var n int32
 	_, _ = fmt.Sscan(port, &n)
 	start := func(build string, newest uint32) {
-		f.meta.must(t, &statepb.Command{Body: &statepb.Command_RegisterBroker{RegisterBroker: &statepb.RegisterBroker{
+		f.meta.mustApply(t, &statepb.Command{Body: &statepb.Command_RegisterBroker{RegisterBroker: &statepb.RegisterBroker{
 			DirectoryId: "dir-1", Nonce: build, WantedId: 1, MinLevel: 1, MaxLevel: newest, Endpoints: []*statepb.Endpoint{{Listener: "PLAINTEXT", Host: host, Port: n}},
 		}}})
 	}
@@ -59,7 +59,7 @@ func TestFeaturesFollowTheFeatureLevel(t *testing.T) {
 	if got := update(false); got != 0 {
 		t.Errorf("error %d", got)
 	}
-	if version, epoch := told(); version != 2 || epoch != 2 {
+	if version, epoch := finalized(); version != 2 || epoch != 2 {
 		t.Errorf("at level 2: version %d in epoch %d", version, epoch)
 	}
 }

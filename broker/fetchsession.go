@@ -97,7 +97,7 @@ func (fs *fetchSessions) begin(who acl.Client, req *kmsg.FetchRequest, level uin
 		}
 		s = &fetchSession{owner: who, epoch: 1, used: now, byID: req.Version >= 13}
 		s.update(req)
-		if !fs.roomLocked(s.held, now) {
+		if !fs.makeSpaceLocked(s.held, now) {
 			return nil, 0
 		}
 		fs.addLocked(s)
@@ -130,8 +130,8 @@ func (fs *fetchSessions) begin(who acl.Client, req *kmsg.FetchRequest, level uin
 	return s, 0
 }
 
-// roomLocked reports whether a new session of size bytes fits, evicting idle sessions as needed.
-func (fs *fetchSessions) roomLocked(size int, now time.Time) bool {
+// makeSpaceLocked reports whether a new session of size bytes fits, evicting idle sessions as needed.
+func (fs *fetchSessions) makeSpaceLocked(size int, now time.Time) bool {
 	for len(fs.all) >= maxFetchSessions || fs.held+size > fs.maxBytes() {
 		var oldest *fetchSession
 		for _, s := range fs.all {

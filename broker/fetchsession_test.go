@@ -47,7 +47,7 @@ func testFetchSession(t *testing.T, version int16) {
 			ft.Topic, ft.Partitions = forget[:1], []int32{int32(forget[1] - '0')}
 			req.ForgottenTopics = append(req.ForgottenTopics, ft)
 		}
-		resp := ask[*kmsg.FetchResponse](c, req)
+		resp := roundTrip[*kmsg.FetchResponse](c, req)
 		if resp.ErrorCode != 0 {
 			return "", resp.ErrorCode
 		}
@@ -66,7 +66,7 @@ func testFetchSession(t *testing.T, version int16) {
 	}
 	produce := func(n string) {
 		t.Helper()
-		if got := produced1(c, produceOne(8, -1, n[:1], int32(n[1]-'0'), batch(t, "x"))); got.ErrorCode != 0 {
+		if got := produceResult(c, produceOne(8, -1, n[:1], int32(n[1]-'0'), batch(t, "x"))); got.ErrorCode != 0 {
 			t.Fatalf("%+v", got)
 		}
 	}
@@ -134,7 +134,7 @@ func TestNoFetchSessionsBelowTheirLevel(t *testing.T) {
 	fetch := func(id, epoch int32) *kmsg.FetchResponse {
 		req := fetchOne(12, "t", 0, 0, 0)
 		req.SessionID, req.SessionEpoch = id, epoch
-		return ask[*kmsg.FetchResponse](c, req)
+		return roundTrip[*kmsg.FetchResponse](c, req)
 	}
 	for _, id := range []int32{0, 5} {
 		for _, epoch := range []int32{beginSession, noSession} {
@@ -159,7 +159,7 @@ func TestFetchSessionsAreBounded(t *testing.T) {
 	begin := func() *fetchSession {
 		req := fetchOne(12, "t", 0, 0, 0)
 		req.SessionEpoch = 0
-		s, code := fs.begin(annHere, req, state.FetchSessionsLevel, now)
+		s, code := fs.begin(annAtHost1, req, state.FetchSessionsLevel, now)
 		if code != 0 {
 			t.Fatal(code)
 		}
@@ -194,7 +194,7 @@ func TestFetchSessionsMemoryIsBounded(t *testing.T) {
 			ask.Partition = int32(first + p)
 			req.Topics[0].Partitions = append(req.Topics[0].Partitions, ask)
 		}
-		s, code := fs.begin(annHere, req, state.FetchSessionsLevel, now)
+		s, code := fs.begin(annAtHost1, req, state.FetchSessionsLevel, now)
 		held := 0
 		for _, s := range fs.all {
 			for _, p := range s.parts {

@@ -11,20 +11,20 @@ import (
 
 // At max.metadata.bytes, new offsets, transactional IDs and configurations are rejected. Existing
 // ones can still be updated, and deletions free space.
-func TestMetadataHasABound(t *testing.T) {
-	const most = 100_000
-	f := start(t, func(c *Config) { c.MaxMetadataBytes = most })
+func TestMetadataSizeLimit(t *testing.T) {
+	const limit = 100_000
+	f := start(t, func(c *Config) { c.MaxMetadataBytes = limit })
 	f.upgrade(t)
-	f.meta.must(t, createT())
+	f.meta.mustApply(t, createT())
 	other := createT()
 	other.GetCreateTopic().Name, other.GetCreateTopic().TopicId = "u", bytes.Repeat([]byte{'u'}, 16)
-	f.meta.must(t, other)
+	f.meta.mustApply(t, other)
 	c := f.dial(t)
 	commit := func(group, metadata string) int16 {
 		req := kmsg.NewPtrOffsetCommitRequest()
 		req.Version, req.Group, req.Generation = 7, group, -1
 		req.Topics = []kmsg.OffsetCommitRequestTopic{{Topic: "t", Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: 1, Metadata: &metadata}}}}
-		return ask[*kmsg.OffsetCommitResponse](c, req).Topics[0].Partitions[0].ErrorCode
+		return roundTrip[*kmsg.OffsetCommitResponse](c, req).Topics[0].Partitions[0].ErrorCode
 	}
 	configure := func(group string) int16 {
 		interval := "1000"
@@ -32,27 +32,27 @@ func TestMetadataHasABound(t *testing.T) {
 		req.Version = 1
 		req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: group,
 			Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: "consumer.heartbeat.interval.ms", Value: &interval}}}}
-		return ask[*kmsg.IncrementalAlterConfigsResponse](c, req).Resources[0].ErrorCode
+		return roundTrip[*kmsg.IncrementalAlterConfigsResponse](c, req).Resources[0].ErrorCode
 	}
 	long := strings.Repeat("x", 4000)
 	if code := commit("small", "a"); code != 0 {
 		t.Fatalf("the first commit: %d", code)
 	}
-	begin(c, "known")
+	initProducer(c, "known")
 	groups := 0
 	for ; commit(strings.Repeat("g", groups+1), long) == 0; groups++ {
-		if groups > most/len(long) {
+		if groups > limit/len(long) {
 			t.Fatalf("%d groups were accepted", groups)
 		}
 	}
 	logged := func(what string) {
 		t.Helper()
-		if got := strings.Join(f.lines.take(), "\n"); !strings.Contains(got, "max.metadata.bytes is 100000") {
+		if got := strings.Join(f.logs.take(), "\n"); !strings.Contains(got, "max.metadata.bytes is 100000") {
 			t.Errorf("the log does not say why %s is refused: %s", what, got)
 		}
 	}
 	logged("an offset")
-	if p := begin(c, "new"); p.ErrorCode == 0 {
+	if p := initProducer(c, "new"); p.ErrorCode == 0 {
 		t.Error("a new transactional ID was accepted")
 	}
 	logged("a transactional id")
@@ -71,34 +71,34 @@ func TestMetadataHasABound(t *testing.T) {
 	both := kmsg.NewPtrOffsetCommitRequest()
 	both.Version, both.Group, both.Generation = 7, "small", -1
 	both.Topics = []kmsg.OffsetCommitRequestTopic{{Topic: "u", Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: 1}}}, {Topic: "t", Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: 2}}}}
-	got := ask[*kmsg.OffsetCommitResponse](c, both).Topics
+	got := roundTrip[*kmsg.OffsetCommitResponse](c, both).Topics
 	if a, b := got[0].Partitions[0].ErrorCode, got[1].Partitions[0].ErrorCode; a != kerr.InvalidCommitOffsetSize.Code || b != 0 {
 		t.Errorf("new and existing offset in one request: errors %d and %d", a, b)
 	}
-	if p := begin(c, "known"); p.ErrorCode != 0 {
+	if p := initProducer(c, "known"); p.ErrorCode != 0 {
 		t.Errorf("existing transactional ID: error %d", p.ErrorCode)
 	}
 	del := kmsg.NewPtrDeleteGroupsRequest()
 	del.Version, del.Groups = 2, []string{strings.Repeat("g", 1), strings.Repeat("g", 2)}
-	ask[*kmsg.DeleteGroupsResponse](c, del)
+	roundTrip[*kmsg.DeleteGroupsResponse](c, del)
 	if code := commit("new", long); code != 0 {
 		t.Errorf("after a deletion: %d", code)
 	}
 }
 
 // Share group offsets count toward max.metadata.bytes, each including its group name.
-func TestOffsetsOfShareGroupsHaveABound(t *testing.T) {
-	const most, name = 100_000, 10_000
-	f := start(t, func(c *Config) { c.MaxMetadataBytes = most })
+func TestMetadataSizeLimitCoversShareOffsets(t *testing.T) {
+	const limit, name = 100_000, 10_000
+	f := start(t, func(c *Config) { c.MaxMetadataBytes = limit })
 	f.upgrade(t)
-	f.meta.must(t, createT())
+	f.meta.mustApply(t, createT())
 	c := f.dial(t)
 	alter := func(n int) int16 {
-		return ask[*kmsg.AlterShareGroupOffsetsResponse](c, &kmsg.AlterShareGroupOffsetsRequest{GroupID: strings.Repeat("g", name+n),
+		return roundTrip[*kmsg.AlterShareGroupOffsetsResponse](c, &kmsg.AlterShareGroupOffsetsRequest{GroupID: strings.Repeat("g", name+n),
 			Topics: []kmsg.AlterShareGroupOffsetsRequestTopic{{Topic: "t", Partitions: make([]kmsg.AlterShareGroupOffsetsRequestTopicPartition, 1)}}}).ErrorCode
 	}
 	for groups := 0; alter(groups) == 0; groups++ {
-		if groups > most/(3*name) { // a group's row counts its name twice
+		if groups > limit/(3*name) { // a group's row counts its name twice
 			t.Fatalf("%d groups were accepted", groups+1)
 		}
 	}
@@ -112,9 +112,9 @@ func TestOffsetsOfShareGroupsHaveABound(t *testing.T) {
 func TestOffsetsDoNotKeepLongClientIDs(t *testing.T) {
 	f := start(t, nil)
 	f.upgrade(t)
-	f.meta.must(t, createT())
+	f.meta.mustApply(t, createT())
 	c := f.dial(t)
-	p := begin(c, "x")
+	p := initProducer(c, "x")
 	const long = 10_000
 	asLong := func(req kmsg.Request) kmsg.Response {
 		c.write(kmsg.NewRequestFormatter(kmsg.FormatterClientID(strings.Repeat("c", long))).AppendRequest(nil, req, 0))
@@ -132,15 +132,15 @@ func TestOffsetsDoNotKeepLongClientIDs(t *testing.T) {
 }
 
 // The broker logs why it rejects a share partition, because the Java client hides the error message.
-func TestRefusedShareGroupsAreInTheLog(t *testing.T) {
+func TestRejectedSharePartitionIsLogged(t *testing.T) {
 	f := start(t, func(c *Config) { c.MaxMetadataBytes = 1 })
 	f.raiseLevel(t)
 	req := f.shareGroup(t)
-	got := ask[*kmsg.ShareFetchResponse](f.dial(t), req)
+	got := roundTrip[*kmsg.ShareFetchResponse](f.dial(t), req)
 	if p := got.Topics[0].Partitions[0]; p.ErrorCode != kerr.UnknownServerError.Code { // other codes are fatal to that client, or ignored
 		t.Errorf("%+v", p)
 	}
-	if log := strings.Join(f.lines.take(), "\n"); !strings.Contains(log, "max.metadata.bytes is 1") {
+	if log := strings.Join(f.logs.take(), "\n"); !strings.Contains(log, "max.metadata.bytes is 1") {
 		t.Errorf("the log does not say why: %s", log)
 	}
 }

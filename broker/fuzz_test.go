@@ -15,26 +15,26 @@ import (
 )
 
 // replayConn is a connection that returns fixed bytes and then EOF.
-type tape struct {
+type replayConn struct {
 	in  *bytes.Reader
 	out int
 }
 
-func (t *tape) Read(b []byte) (int, error)         { return t.in.Read(b) }
-func (t *tape) Write(b []byte) (int, error)        { t.out += len(b); return len(b), nil }
-func (t *tape) Close() error                       { return nil }
-func (t *tape) LocalAddr() net.Addr                { return &net.TCPAddr{} }
-func (t *tape) RemoteAddr() net.Addr               { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 1} }
-func (t *tape) SetDeadline(time.Time) error        { return nil }
-func (t *tape) SetReadDeadline(_ time.Time) error  { return nil }
-func (t *tape) SetWriteDeadline(_ time.Time) error { return nil }
+func (t *replayConn) Read(b []byte) (int, error)         { return t.in.Read(b) }
+func (t *replayConn) Write(b []byte) (int, error)        { t.out += len(b); return len(b), nil }
+func (t *replayConn) Close() error                       { return nil }
+func (t *replayConn) LocalAddr() net.Addr                { return &net.TCPAddr{} }
+func (t *replayConn) RemoteAddr() net.Addr               { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 1} }
+func (t *replayConn) SetDeadline(time.Time) error        { return nil }
+func (t *replayConn) SetReadDeadline(_ time.Time) error  { return nil }
+func (t *replayConn) SetWriteDeadline(_ time.Time) error { return nil }
 
-var _ net.Conn = (*tape)(nil)
+var _ net.Conn = (*replayConn)(nil)
 
-func quiet(t testing.TB) *Server {
+func newFuzzServer(t testing.TB) *Server {
 	meta := newMeta(t)
 	meta.register(t, 1, "127.0.0.1:9092")
-	meta.must(t, createT())
+	meta.mustApply(t, createT())
 	meta.err = errors.New("nothing changes while fuzzing")
 	s, err := New(Config{ID: 1}, Deps{Views: meta, Proposer: meta, Partitions: newPartitions(meta), Groups: meta, Quorum: fakeQuorum, LogEnds: newPartitions(meta).ends})
 	if err != nil {
@@ -45,9 +45,9 @@ func quiet(t testing.TB) *Server {
 
 // FuzzConnection feeds arbitrary bytes through framing, decoding, the handlers and encoding.
 func FuzzConnection(f *testing.F) {
-	s := quiet(f)
+	s := newFuzzServer(f)
 	f.Add([]byte("GET / HTTP/1.1\r\n\r\n"))
-	f.Add(append(head(8+5, 18, 127), 0, 3, 'c', 'l', 'i'))
+	f.Add(append(frameHeader(8+5, 18, 127), 0, 3, 'c', 'l', 'i'))
 	f.Add(frameOf(produceOne(7, -1, "t", 0, batch(f, "one")), 1))
 	f.Add(frameOf(fetchOne(3, "t", 0, 10, 1), 1))
 	for _, l := range goldenLines(f) {
@@ -64,7 +64,7 @@ func FuzzConnection(f *testing.F) {
 		f.Add(frameOf(s.handlers.apis[i].newRequest(s.handlers.apis[i].max), 1))
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
-		newConn(s, &tape{in: bytes.NewReader(data)}, Listener{Name: "PLAINTEXT"}).serve(context.Background())
+		newConn(s, &replayConn{in: bytes.NewReader(data)}, Listener{Name: "PLAINTEXT"}).serve(context.Background())
 		if s.budget.Used() != 0 {
 			t.Fatalf("%d bytes of frame memory were not released", s.budget.Used())
 		}
@@ -92,7 +92,7 @@ func FuzzProduceCheck(f *testing.F) {
 
 // FuzzHandlers passes every decodable body to its handler. The response must be decodable too.
 func FuzzHandlers(f *testing.F) {
-	s := quiet(f)
+	s := newFuzzServer(f)
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel() // so that no handler blocks
 	for _, l := range goldenLines(f) {

@@ -81,7 +81,7 @@ func (l *goldenLine) message() message {
 
 // Messages encoded by Apache Kafka 1.1.1 decode into the correct fields and re-encode to the same
 // bytes.
-func TestBytesEqualKafkas(t *testing.T) {
+func TestEncodingMatchesKafka111(t *testing.T) {
 	f := start(t, nil)
 	covered := map[int16]int{}
 	later := 0 // APIs added after 1.1.1

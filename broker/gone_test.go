@@ -10,7 +10,7 @@ import (
 
 // A request stops proposing commands once its client disconnects. Proposals then return without
 // waiting, so a request for thousands of topics would flood the metadata log.
-func TestNothingMoreIsBegunForClientsThatAreGone(t *testing.T) {
+func TestDisconnectStopsProposals(t *testing.T) {
 	const many = 500
 	var made []kmsg.CreateTopicsRequestTopic
 	var drop []string
@@ -31,18 +31,18 @@ func TestNothingMoreIsBegunForClientsThatAreGone(t *testing.T) {
 			for i, name := range drop {
 				c := createT()
 				c.GetCreateTopic().Name, c.GetCreateTopic().TopicId = name, fmt.Appendf(nil, "%016d", i)
-				f.meta.must(t, c)
+				f.meta.mustApply(t, c)
 			}
 			c := f.dial(t)
-			f.meta.during = func(ctx context.Context) {
+			f.meta.onPropose = func(ctx context.Context) {
 				_ = c.c.Close()
 				<-ctx.Done()
 			}
-			before := f.meta.asked
+			before := f.meta.proposals
 			c.send(req)
-			waitFor(t, func() bool { f.meta.mu.Lock(); defer f.meta.mu.Unlock(); return f.meta.asked > before })
+			waitFor(t, func() bool { f.meta.mu.Lock(); defer f.meta.mu.Unlock(); return f.meta.proposals > before })
 			f.Stop()
-			if got := f.meta.asked - before; got > eachLimit {
+			if got := f.meta.proposals - before; got > eachLimit {
 				t.Errorf("%d of %d commands were proposed after the disconnect", got, many)
 			}
 		})

@@ -17,17 +17,17 @@ import (
 // scenario drives a classic group against one broker and records the responses in a transcript, for
 // comparison with Apache Kafka. Each member has its own connection, and generated member IDs are
 // recorded as the members' names. The scenarios of other protocols embed it.
-type drama struct {
-	t     testing.TB
-	addr  string
-	top   map[int16]int16 // request version by API key
-	conns map[string]*client
-	ids   map[string]string // member id by name
-	lines []string
+type scenario struct {
+	t        testing.TB
+	addr     string
+	versions map[int16]int16 // request version by API key
+	conns    map[string]*client
+	ids      map[string]string // member id by name
+	lines    []string
 }
 
 // assertMatches compares the transcript with the one recorded on Kafka 4.4.
-func (d *drama) reads(kafka *drama) {
+func (d *scenario) assertMatches(kafka *scenario) {
 	d.t.Helper()
 	for i := range max(len(kafka.lines), len(d.lines)) {
 		a, b := "", ""
@@ -46,7 +46,7 @@ func (d *drama) reads(kafka *drama) {
 	}
 }
 
-func (d *drama) at(name string) *client {
+func (d *scenario) conn(name string) *client {
 	if d.conns[name] == nil {
 		c, err := net.Dial("tcp", d.addr)
 		if err != nil {
@@ -58,14 +58,14 @@ func (d *drama) at(name string) *client {
 	return d.conns[name]
 }
 
-func (d *drama) id(name string) string {
+func (d *scenario) id(name string) string {
 	if id, ok := d.ids[name]; ok {
 		return id
 	}
 	return name
 }
 
-func (d *drama) mask(s string) string {
+func (d *scenario) mask(s string) string {
 	for name, id := range d.ids {
 		if id == s && id != "" {
 			return "<" + name + ">"
@@ -74,16 +74,16 @@ func (d *drama) mask(s string) string {
 	return s
 }
 
-func (d *drama) note(format string, args ...any) {
+func (d *scenario) note(format string, args ...any) {
 	d.lines = append(d.lines, fmt.Sprintf(format, args...))
 }
 
-func (d *drama) versioned(req kmsg.Request) kmsg.Request {
-	req.SetVersion(d.top[req.Key()])
+func (d *scenario) versioned(req kmsg.Request) kmsg.Request {
+	req.SetVersion(d.versions[req.Key()])
 	return req
 }
 
-func (d *drama) joinRequest(name, protocolType string, session int32, protocols ...string) *kmsg.JoinGroupRequest {
+func (d *scenario) joinRequest(name, protocolType string, session int32, protocols ...string) *kmsg.JoinGroupRequest {
 	req := d.versioned(kmsg.NewPtrJoinGroupRequest()).(*kmsg.JoinGroupRequest)
 	req.Group, req.MemberID, req.ProtocolType, req.SessionTimeoutMillis, req.RebalanceTimeoutMillis = "g", d.ids[name], protocolType, session, 60_000
 	if name == strings.ToUpper(name) && req.Version >= 5 { // static members have names in capitals
@@ -97,9 +97,9 @@ func (d *drama) joinRequest(name, protocolType string, session int32, protocols 
 	return req
 }
 
-func (d *drama) joined(name string, req *kmsg.JoinGroupRequest) {
+func (d *scenario) finishJoin(name string, req *kmsg.JoinGroupRequest) {
 	d.t.Helper()
-	resp := d.at(name).receive(req).(*kmsg.JoinGroupResponse)
+	resp := d.conn(name).receive(req).(*kmsg.JoinGroupResponse)
 	if resp.ErrorCode == 0 || resp.ErrorCode == 79 {
 		d.ids[name] = resp.MemberID
 	}
@@ -111,34 +111,34 @@ func (d *drama) joined(name string, req *kmsg.JoinGroupRequest) {
 }
 
 // join completes a JoinGroup, retrying after MEMBER_ID_REQUIRED.
-func (d *drama) join(name string, protocols ...string) {
+func (d *scenario) join(name string, protocols ...string) {
 	d.t.Helper()
-	req := d.enter(name, protocols...)
-	d.joined(name, req)
+	req := d.startJoin(name, protocols...)
+	d.finishJoin(name, req)
 }
 
-func (d *drama) enter(name string, protocols ...string) *kmsg.JoinGroupRequest {
+func (d *scenario) startJoin(name string, protocols ...string) *kmsg.JoinGroupRequest {
 	d.t.Helper()
 	if len(protocols) == 0 {
 		protocols = []string{"range", "other"}
 	}
 	req := d.joinRequest(name, "consumer", 60_000, protocols...)
 	if req.MemberID == "" && req.Version >= 4 && req.InstanceID == nil {
-		d.at(name).send(req)
-		d.joined(name, req)
+		d.conn(name).send(req)
+		d.finishJoin(name, req)
 		req.MemberID = d.ids[name]
 	}
-	d.at(name).send(req)
+	d.conn(name).send(req)
 	return req
 }
 
-func (d *drama) sync(name string, generation int32, assign ...string) {
+func (d *scenario) sync(name string, generation int32, assign ...string) {
 	d.t.Helper()
 	req := d.startSync(name, generation, assign...)
-	d.synced(name, req)
+	d.finishSync(name, req)
 }
 
-func (d *drama) startSync(name string, generation int32, assign ...string) kmsg.Request {
+func (d *scenario) startSync(name string, generation int32, assign ...string) kmsg.Request {
 	req := d.versioned(kmsg.NewPtrSyncGroupRequest()).(*kmsg.SyncGroupRequest)
 	req.Group, req.MemberID, req.Generation = "g", d.id(name), generation
 	if name == strings.ToUpper(name) && req.Version >= 3 {
@@ -151,30 +151,30 @@ func (d *drama) startSync(name string, generation int32, assign ...string) kmsg.
 	for _, a := range assign {
 		req.GroupAssignment = append(req.GroupAssignment, kmsg.SyncGroupRequestGroupAssignment{MemberID: d.id(a), MemberAssignment: []byte("for " + a)})
 	}
-	d.at(name).send(req)
+	d.conn(name).send(req)
 	return req
 }
 
-func (d *drama) synced(name string, req kmsg.Request) {
+func (d *scenario) finishSync(name string, req kmsg.Request) {
 	d.t.Helper()
-	resp := d.at(name).receive(req).(*kmsg.SyncGroupResponse)
+	resp := d.conn(name).receive(req).(*kmsg.SyncGroupResponse)
 	d.note("%s sync: %d %q", name, resp.ErrorCode, resp.MemberAssignment)
 }
 
-func (d *drama) heartbeat(name string, generation int32) {
+func (d *scenario) heartbeat(name string, generation int32) {
 	d.t.Helper()
 	req := d.versioned(kmsg.NewPtrHeartbeatRequest()).(*kmsg.HeartbeatRequest)
 	req.Group, req.MemberID, req.Generation = "g", d.id(name), generation
-	d.note("%s heartbeat in %d: %d", name, generation, ask[*kmsg.HeartbeatResponse](d.at("tool"), req).ErrorCode)
+	d.note("%s heartbeat in %d: %d", name, generation, roundTrip[*kmsg.HeartbeatResponse](d.conn("tool"), req).ErrorCode)
 }
 
-func (d *drama) commit(name string, generation int32) {
+func (d *scenario) commit(name string, generation int32) {
 	d.t.Helper()
 	req := d.versioned(commitRequest(0, d.id(name), generation)).(*kmsg.OffsetCommitRequest)
-	d.note("%q commit in %d: %d", name, generation, ask[*kmsg.OffsetCommitResponse](d.at("tool"), req).Topics[0].Partitions[0].ErrorCode)
+	d.note("%q commit in %d: %d", name, generation, roundTrip[*kmsg.OffsetCommitResponse](d.conn("tool"), req).Topics[0].Partitions[0].ErrorCode)
 }
 
-func (d *drama) leave(names ...string) {
+func (d *scenario) leave(names ...string) {
 	d.t.Helper()
 	req := d.versioned(kmsg.NewPtrLeaveGroupRequest()).(*kmsg.LeaveGroupRequest)
 	req.Group = "g"
@@ -185,7 +185,7 @@ func (d *drama) leave(names ...string) {
 			req.Members = append(req.Members, kmsg.LeaveGroupRequestMember{MemberID: d.id(n)})
 		}
 	}
-	resp := ask[*kmsg.LeaveGroupResponse](d.at("tool"), req)
+	resp := roundTrip[*kmsg.LeaveGroupResponse](d.conn("tool"), req)
 	codes := []int16{resp.ErrorCode}
 	for _, m := range resp.Members {
 		codes = append(codes, m.ErrorCode)
@@ -196,18 +196,18 @@ func (d *drama) leave(names ...string) {
 // unrecordedOn111 runs do, but omits it from the transcript for Kafka 1.1.1. Unlike later releases,
 // that one returns REBALANCE_IN_PROGRESS to heartbeats and commits until the assignment is synced,
 // and generation 0 for a rejected join.
-func (d *drama) later(do func()) {
+func (d *scenario) unrecordedOn111(do func()) {
 	n := len(d.lines)
-	if do(); d.top[11] < 5 {
+	if do(); d.versions[11] < 5 {
 		d.lines = d.lines[:n]
 	}
 }
 
-func (d *drama) describe() {
+func (d *scenario) describe() {
 	d.t.Helper()
 	req := d.versioned(kmsg.NewPtrDescribeGroupsRequest()).(*kmsg.DescribeGroupsRequest)
 	req.Groups = []string{"g"}
-	g := ask[*kmsg.DescribeGroupsResponse](d.at("tool"), req).Groups[0]
+	g := roundTrip[*kmsg.DescribeGroupsResponse](d.conn("tool"), req).Groups[0]
 	d.note("describe: %d %s %q %q", g.ErrorCode, g.State, g.ProtocolType, g.Protocol)
 	var members []string
 	for _, m := range g.Members {
@@ -220,13 +220,13 @@ func (d *drama) describe() {
 	d.lines = append(d.lines, members...)
 }
 
-func (d *drama) remove() {
+func (d *scenario) remove() {
 	d.t.Helper()
-	d.note("delete: %d", deleteGroup(d.at("tool"), min(1, d.top[42]), "g"))
+	d.note("delete: %d", deleteGroup(d.conn("tool"), min(1, d.versions[42]), "g"))
 }
 
 // play runs the scenario. It skips static membership for Kafka 1.1.1.
-func (d *drama) play() {
+func (d *scenario) play() {
 	d.heartbeat("x", 1)
 	d.commit("x", 1)
 	d.leave("x")
@@ -237,15 +237,15 @@ func (d *drama) play() {
 	d.ids["x"] = "x"
 	for _, req := range []*kmsg.JoinGroupRequest{d.joinRequest("x", "consumer", 10_000, "range"), d.joinRequest("y", "consumer", 1, "range"),
 		d.joinRequest("y", "consumer", 10_000_000, "range"), d.joinRequest("y", "consumer", 10_000), d.joinRequest("y", "", 10_000, "range")} {
-		d.at("tool").send(req)
-		resp := d.at("tool").receive(req).(*kmsg.JoinGroupResponse)
+		d.conn("tool").send(req)
+		resp := d.conn("tool").receive(req).(*kmsg.JoinGroupResponse)
 		d.note("refused: %d, protocol %v, leader %q", resp.ErrorCode, resp.Protocol == nil, resp.LeaderID)
-		d.later(func() { d.note("generation %d", resp.Generation) })
+		d.unrecordedOn111(func() { d.note("generation %d", resp.Generation) })
 	}
 	d.join("a")
 	d.describe()
 	d.commit("a", 1)
-	d.later(func() {
+	d.unrecordedOn111(func() {
 		for _, generation := range []int32{0, 1, 2} {
 			d.commit("a", generation)
 			d.heartbeat("a", generation)
@@ -261,14 +261,14 @@ func (d *drama) play() {
 			d.commit(who, generation)
 		}
 	}
-	d.second()
+	d.addSecondMember()
 	d.leave("x")
 	d.leave("a")
 	d.heartbeat("b", 2)
 	d.join("b")
 	d.sync("b", 3, "b")
-	if d.top[11] >= 5 {
-		d.statics()
+	if d.versions[11] >= 5 {
+		d.staticMembers()
 	}
 	d.leave("b")
 	d.describe()
@@ -282,7 +282,7 @@ func (d *drama) play() {
 
 // awaitRebalance heartbeats until REBALANCE_IN_PROGRESS, which shows that a pending join has
 // arrived.
-func (d *drama) awaitRebalance(name string, generation int32) {
+func (d *scenario) awaitRebalance(name string, generation int32) {
 	d.t.Helper()
 	n := len(d.lines)
 	waitFor(d.t, func() bool {
@@ -293,41 +293,41 @@ func (d *drama) awaitRebalance(name string, generation int32) {
 }
 
 // addSecondMember rebalances the group from one member to two.
-func (d *drama) second() {
-	b := d.enter("b", "range", "third")
+func (d *scenario) addSecondMember() {
+	b := d.startJoin("b", "range", "third")
 	d.awaitRebalance("a", 1)
 	d.commit("a", 1)
 	d.sync("a", 1)
 	d.describe()
 	d.remove()
 	d.join("a")
-	d.joined("b", b)
+	d.finishJoin("b", b)
 	d.commit("b", 2)
-	d.later(func() {
+	d.unrecordedOn111(func() {
 		d.commit("b", 1)
 		d.heartbeat("b", 2)
 	})
 	d.join("b", "range", "third")
 	wait := d.startSync("b", 2)
 	d.sync("a", 2, "a", "b")
-	d.synced("b", wait)
+	d.finishSync("b", wait)
 	d.join("b", "range", "third")
 	d.describe()
 	for _, req := range []*kmsg.JoinGroupRequest{d.joinRequest("y", "connect", 10_000, "range"), d.joinRequest("y", "consumer", 10_000, "none")} {
-		d.at("tool").send(req)
-		d.note("inconsistent protocol: %d", d.at("tool").receive(req).(*kmsg.JoinGroupResponse).ErrorCode)
+		d.conn("tool").send(req)
+		d.note("inconsistent protocol: %d", d.conn("tool").receive(req).(*kmsg.JoinGroupResponse).ErrorCode)
 	}
 	d.remove()
 }
 
-func (d *drama) statics() {
-	c := d.enter("C")
+func (d *scenario) staticMembers() {
+	c := d.startJoin("C")
 	d.awaitRebalance("b", 3)
 	d.join("b")
-	d.joined("C", c)
+	d.finishJoin("C", c)
 	wait := d.startSync("C", 4)
 	d.sync("b", 4, "b", "C")
-	d.synced("C", wait)
+	d.finishSync("C", wait)
 	former := d.ids["C"]
 	d.ids["C"] = ""
 	d.join("C")
@@ -364,20 +364,20 @@ func TestGroupsLikeKafka(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			theirs := &drama{t: t, addr: ref.start(t), top: ref.top, conns: map[string]*client{}, ids: map[string]string{}}
-			createTopic(theirs.at("tool"), 2, "t", 1, 1, nil)
-			awaitTopics(theirs.at("tool"))
+			theirs := &scenario{t: t, addr: ref.start(t), versions: ref.top, conns: map[string]*client{}, ids: map[string]string{}}
+			createTopic(theirs.conn("tool"), 2, "t", 1, 1, nil)
+			awaitTopics(theirs.conn("tool"))
 			waitFor(t, func() bool { // until the coordinator is loaded
 				req := kmsg.NewPtrHeartbeatRequest()
 				req.Group = "other"
 				find := kmsg.NewPtrFindCoordinatorRequest()
 				find.Version, find.CoordinatorKey = 1, "g"
-				return ask[*kmsg.FindCoordinatorResponse](theirs.at("tool"), find).ErrorCode == 0 && ask[*kmsg.HeartbeatResponse](theirs.at("tool"), req).ErrorCode == 25
+				return roundTrip[*kmsg.FindCoordinatorResponse](theirs.conn("tool"), find).ErrorCode == 0 && roundTrip[*kmsg.HeartbeatResponse](theirs.conn("tool"), req).ErrorCode == 25
 			})
 			theirs.play()
 			f := start(t, nil)
-			ours := &drama{t: t, addr: f.addr, top: ref.top, conns: map[string]*client{}, ids: map[string]string{}}
-			createTopic(ours.at("tool"), 2, "t", 1, 1, nil)
+			ours := &scenario{t: t, addr: f.addr, versions: ref.top, conns: map[string]*client{}, ids: map[string]string{}}
+			createTopic(ours.conn("tool"), 2, "t", 1, 1, nil)
 			ours.play()
 			if a, b := strings.Join(theirs.lines, "\n"), strings.Join(ours.lines, "\n"); a != b {
 				t.Errorf("Kafka %s:\n%s\n\nours:\n%s", name, a, b)

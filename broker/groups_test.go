@@ -32,7 +32,7 @@ func (m *fakeMeta) Ask(ctx context.Context, clientID string, who acl.Client, req
 	if g.coordinator == nil {
 		g.coordinator, g.open = coordinator.New(core.Config{InitialDelay: -1, Settle: -1}), map[core.RequestID]chan kmsg.Response{}
 	}
-	m.act(ctx, g.coordinator.Changed(m.View(), m.changed(), 0))
+	m.act(ctx, g.coordinator.Changed(m.View(), m.takeChanges(), 0))
 	g.last++
 	id, answer := g.last, make(chan kmsg.Response, 1)
 	g.open[id] = answer
@@ -80,9 +80,9 @@ func joinRequest(v int16, member string, instance *string) *kmsg.JoinGroupReques
 // joinAs joins group "g", retrying after MEMBER_ID_REQUIRED.
 func joinAs(c *client, v int16, instance *string) *kmsg.JoinGroupResponse {
 	c.t.Helper()
-	resp := ask[*kmsg.JoinGroupResponse](c, joinRequest(v, "", instance))
+	resp := roundTrip[*kmsg.JoinGroupResponse](c, joinRequest(v, "", instance))
 	if resp.ErrorCode == kerr.MemberIDRequired.Code {
-		resp = ask[*kmsg.JoinGroupResponse](c, joinRequest(v, resp.MemberID, instance))
+		resp = roundTrip[*kmsg.JoinGroupResponse](c, joinRequest(v, resp.MemberID, instance))
 	}
 	return resp
 }
@@ -102,7 +102,7 @@ func TestGroupsOfEveryVersion(t *testing.T) {
 			req := kmsg.NewPtrSyncGroupRequest()
 			req.Version, req.Group, req.MemberID, req.Generation = sv, "g", member, generation
 			req.GroupAssignment = []kmsg.SyncGroupRequestGroupAssignment{{MemberID: member, MemberAssignment: []byte("mine")}}
-			if got := ask[*kmsg.SyncGroupResponse](c, req); got.ErrorCode != 0 || string(got.MemberAssignment) != "mine" {
+			if got := roundTrip[*kmsg.SyncGroupResponse](c, req); got.ErrorCode != 0 || string(got.MemberAssignment) != "mine" {
 				t.Fatalf("sync v%d: %+v", sv, got)
 			}
 		}
@@ -110,7 +110,7 @@ func TestGroupsOfEveryVersion(t *testing.T) {
 			for want, gen := range map[int16]int32{0: generation, 22: generation - 1} {
 				req := kmsg.NewPtrHeartbeatRequest()
 				req.Version, req.Group, req.MemberID, req.Generation = hv, "g", member, gen
-				if got := ask[*kmsg.HeartbeatResponse](c, req); got.ErrorCode != want {
+				if got := roundTrip[*kmsg.HeartbeatResponse](c, req); got.ErrorCode != want {
 					t.Fatalf("heartbeat v%d: %d, want %d", hv, got.ErrorCode, want)
 				}
 			}
@@ -122,7 +122,7 @@ func TestGroupsOfEveryVersion(t *testing.T) {
 		if leave.Version >= 3 {
 			leave.Members = []kmsg.LeaveGroupRequestMember{{MemberID: member}}
 		}
-		if got := ask[*kmsg.LeaveGroupResponse](c, leave); got.ErrorCode != 0 || len(got.Members) > 0 && got.Members[0].ErrorCode != 0 {
+		if got := roundTrip[*kmsg.LeaveGroupResponse](c, leave); got.ErrorCode != 0 || len(got.Members) > 0 && got.Members[0].ErrorCode != 0 {
 			t.Fatalf("leave v%d: %+v", leave.Version, got)
 		}
 	}
@@ -146,7 +146,7 @@ func checkMemberCommits(c *client, member string, generation int32) {
 			generation int32
 			want       int16
 		}{{member, generation, 0}, {member, generation + 1, 22}, {"x", generation, 25}, {"", -1, 25}} {
-			got := ask[*kmsg.OffsetCommitResponse](c, commitRequest(v, bad.member, bad.generation))
+			got := roundTrip[*kmsg.OffsetCommitResponse](c, commitRequest(v, bad.member, bad.generation))
 			if code := got.Topics[0].Partitions[0].ErrorCode; code != bad.want {
 				c.t.Fatalf("commit v%d of %q in %d: %d, want %d", v, bad.member, bad.generation, code, bad.want)
 			}
@@ -159,7 +159,7 @@ func checkDescribed(c *client, member string) {
 	for _, v := range versions(describeGroupsAPI.max) {
 		req := kmsg.NewPtrDescribeGroupsRequest()
 		req.Version, req.Groups = v, []string{"g", "nobody"}
-		got := ask[*kmsg.DescribeGroupsResponse](c, req)
+		got := roundTrip[*kmsg.DescribeGroupsResponse](c, req)
 		g, nobody := got.Groups[0], got.Groups[1]
 		if g.State != "Stable" || g.Protocol != "range" || len(g.Members) != 1 || g.Members[0].MemberID != member || g.Members[0].ClientHost != "/127.0.0.1" {
 			c.t.Fatalf("describe v%d: %+v", v, g)
@@ -171,7 +171,7 @@ func checkDescribed(c *client, member string) {
 	for _, v := range versions(listGroupsAPI.max) {
 		req := kmsg.NewPtrListGroupsRequest()
 		req.Version = v
-		if got := ask[*kmsg.ListGroupsResponse](c, req); len(got.Groups) != 1 || got.Groups[0].Group != "g" || got.Groups[0].ProtocolType != "consumer" {
+		if got := roundTrip[*kmsg.ListGroupsResponse](c, req); len(got.Groups) != 1 || got.Groups[0].Group != "g" || got.Groups[0].ProtocolType != "consumer" {
 			c.t.Fatalf("list v%d: %+v", v, got)
 		}
 	}
@@ -180,18 +180,18 @@ func checkDescribed(c *client, member string) {
 func deleteGroup(c *client, v int16, group string) int16 {
 	req := kmsg.NewPtrDeleteGroupsRequest()
 	req.Version, req.Groups = v, []string{group}
-	return ask[*kmsg.DeleteGroupsResponse](c, req).Groups[0].ErrorCode
+	return roundTrip[*kmsg.DeleteGroupsResponse](c, req).Groups[0].ErrorCode
 }
 
-func deleteOffset(c *client, group, topic string) (whole, part int16) {
+func deleteOffset(c *client, group, topic string) (groupCode, partitionCode int16) {
 	req := kmsg.NewPtrOffsetDeleteRequest()
 	req.Group = group
 	req.Topics = []kmsg.OffsetDeleteRequestTopic{{Topic: topic, Partitions: []kmsg.OffsetDeleteRequestTopicPartition{{Partition: 0}}}}
-	got := ask[*kmsg.OffsetDeleteResponse](c, req)
+	got := roundTrip[*kmsg.OffsetDeleteResponse](c, req)
 	if len(got.Topics) > 0 {
-		part = got.Topics[0].Partitions[0].ErrorCode
+		partitionCode = got.Topics[0].Partitions[0].ErrorCode
 	}
-	return got.ErrorCode, part
+	return got.ErrorCode, partitionCode
 }
 
 func TestDeletingGroupsAndOffsets(t *testing.T) {
@@ -199,8 +199,8 @@ func TestDeletingGroupsAndOffsets(t *testing.T) {
 	c := f.dial(t)
 	createTopic(c, 5, "t", 2, 1, nil)
 	createTopic(c, 5, "u", 2, 1, nil)
-	if whole, _ := deleteOffset(c, "g", "t"); whole != kerr.GroupIDNotFound.Code {
-		t.Errorf("offsets of a group that does not exist: %d", whole)
+	if groupCode, _ := deleteOffset(c, "g", "t"); groupCode != kerr.GroupIDNotFound.Code {
+		t.Errorf("offsets of a group that does not exist: %d", groupCode)
 	}
 	one := "one"
 	joined := joinAs(c, 5, &one)
@@ -209,40 +209,40 @@ func TestDeletingGroupsAndOffsets(t *testing.T) {
 	}
 	sync := kmsg.NewPtrSyncGroupRequest()
 	sync.Version, sync.Group, sync.MemberID, sync.Generation, sync.InstanceID = 5, "g", joined.MemberID, joined.Generation, &one
-	if got := ask[*kmsg.SyncGroupResponse](c, sync); got.ErrorCode != 0 {
+	if got := roundTrip[*kmsg.SyncGroupResponse](c, sync); got.ErrorCode != 0 {
 		t.Fatalf("%+v", got)
 	}
 	fenced := commitRequest(8, "other", joined.Generation)
 	fenced.InstanceID = &one
-	if got := ask[*kmsg.OffsetCommitResponse](c, fenced); got.Topics[0].Partitions[0].ErrorCode != kerr.FencedInstanceID.Code {
+	if got := roundTrip[*kmsg.OffsetCommitResponse](c, fenced); got.Topics[0].Partitions[0].ErrorCode != kerr.FencedInstanceID.Code {
 		t.Errorf("a fenced member's commit: %+v", got)
 	}
-	ask[*kmsg.OffsetCommitResponse](c, commitRequest(8, joined.MemberID, joined.Generation))
-	if whole, part := deleteOffset(c, "g", "t"); whole != 0 || part != kerr.GroupSubscribedToTopic.Code {
-		t.Errorf("offset of a subscribed topic: %d, %d", whole, part)
+	roundTrip[*kmsg.OffsetCommitResponse](c, commitRequest(8, joined.MemberID, joined.Generation))
+	if groupCode, partitionCode := deleteOffset(c, "g", "t"); groupCode != 0 || partitionCode != kerr.GroupSubscribedToTopic.Code {
+		t.Errorf("offset of a subscribed topic: %d, %d", groupCode, partitionCode)
 	}
-	if whole, part := deleteOffset(c, "g", "missing"); whole != 0 || part != kerr.UnknownTopicOrPartition.Code {
-		t.Errorf("offset of a missing topic: %d, %d", whole, part)
+	if groupCode, partitionCode := deleteOffset(c, "g", "missing"); groupCode != 0 || partitionCode != kerr.UnknownTopicOrPartition.Code {
+		t.Errorf("offset of a missing topic: %d, %d", groupCode, partitionCode)
 	}
-	if whole, part := deleteOffset(c, "g", "u"); whole != 0 || part != 0 {
-		t.Errorf("offset of another topic: %d, %d", whole, part)
+	if groupCode, partitionCode := deleteOffset(c, "g", "u"); groupCode != 0 || partitionCode != 0 {
+		t.Errorf("offset of another topic: %d, %d", groupCode, partitionCode)
 	}
 	if got := deleteGroup(c, 2, "g"); got != kerr.NonEmptyGroup.Code {
 		t.Errorf("deletion of a live group: %d", got)
 	}
 	leave := kmsg.NewPtrLeaveGroupRequest()
 	leave.Version, leave.Group, leave.Members = 5, "g", []kmsg.LeaveGroupRequestMember{{InstanceID: &one}}
-	if got := ask[*kmsg.LeaveGroupResponse](c, leave); got.Members[0].ErrorCode != 0 {
+	if got := roundTrip[*kmsg.LeaveGroupResponse](c, leave); got.Members[0].ErrorCode != 0 {
 		t.Fatalf("%+v", got)
 	}
-	if whole, part := deleteOffset(c, "g", "t"); whole != 0 || part != 0 {
-		t.Errorf("offset of an empty group: %d, %d", whole, part)
+	if groupCode, partitionCode := deleteOffset(c, "g", "t"); groupCode != 0 || partitionCode != 0 {
+		t.Errorf("offset of an empty group: %d, %d", groupCode, partitionCode)
 	}
 	if _, ok := f.meta.View().Offset("g", "t", 0); ok {
 		t.Error("the offset is still there")
 	}
 	for _, v := range versions(deleteGroupsAPI.max) {
-		ask[*kmsg.OffsetCommitResponse](c, commitRequest(8, "", -1))
+		roundTrip[*kmsg.OffsetCommitResponse](c, commitRequest(8, "", -1))
 		if got := deleteGroup(c, v, "g"); got != 0 {
 			t.Errorf("deletion v%d: %d", v, got)
 		}
@@ -268,7 +268,7 @@ func TestNotTheCoordinator(t *testing.T) {
 	described := func() string {
 		req := kmsg.NewPtrDescribeGroupsRequest()
 		req.Groups = []string{"g"}
-		return ask[*kmsg.DescribeGroupsResponse](c, req).Groups[0].State
+		return roundTrip[*kmsg.DescribeGroupsResponse](c, req).Groups[0].State
 	}
 	for end := time.Now().Add(time.Minute); ; time.Sleep(5 * time.Millisecond) {
 		f.meta.groups.mu.Lock()
@@ -282,15 +282,15 @@ func TestNotTheCoordinator(t *testing.T) {
 		}
 	}
 	f.meta.register(t, 2, "127.0.0.1:2")
-	f.meta.must(t, command(2))
+	f.meta.mustApply(t, changeController(2))
 	for _, v := range versions(joinGroupAPI.max) {
-		if got := ask[*kmsg.JoinGroupResponse](c, joinRequest(v, "m", nil)); got.ErrorCode != 16 || got.MemberID != "m" || got.Generation != -1 {
+		if got := roundTrip[*kmsg.JoinGroupResponse](c, joinRequest(v, "m", nil)); got.ErrorCode != 16 || got.MemberID != "m" || got.Generation != -1 {
 			t.Errorf("join v%d: %+v", v, got)
 		}
 	}
 	for _, req := range []kmsg.Request{kmsg.NewPtrHeartbeatRequest(), kmsg.NewPtrSyncGroupRequest(), kmsg.NewPtrLeaveGroupRequest()} {
 		var code int16
-		switch resp := ask[kmsg.Response](c, req).(type) {
+		switch resp := roundTrip[kmsg.Response](c, req).(type) {
 		case *kmsg.HeartbeatResponse:
 			code = resp.ErrorCode
 		case *kmsg.SyncGroupResponse:
@@ -304,10 +304,10 @@ func TestNotTheCoordinator(t *testing.T) {
 	}
 	req := kmsg.NewPtrDescribeGroupsRequest()
 	req.Groups = []string{"g"}
-	if got := ask[*kmsg.DescribeGroupsResponse](c, req); got.Groups[0].ErrorCode != 16 {
+	if got := roundTrip[*kmsg.DescribeGroupsResponse](c, req); got.Groups[0].ErrorCode != 16 {
 		t.Errorf("describe: %+v", got)
 	}
-	if got := ask[*kmsg.ListGroupsResponse](c, kmsg.NewPtrListGroupsRequest()); got.ErrorCode != 0 || len(got.Groups) != 0 {
+	if got := roundTrip[*kmsg.ListGroupsResponse](c, kmsg.NewPtrListGroupsRequest()); got.ErrorCode != 0 || len(got.Groups) != 0 {
 		t.Errorf("list: %+v", got)
 	}
 }
@@ -317,21 +317,21 @@ func TestOffsetDeleteRacesWithANewMember(t *testing.T) {
 	f := start(t, nil)
 	c := f.dial(t)
 	createTopic(c, 5, "t", 2, 1, nil)
-	if got := ask[*kmsg.OffsetCommitResponse](c, commitRequest(8, "", -1)); got.Topics[0].Partitions[0].ErrorCode != 0 {
+	if got := roundTrip[*kmsg.OffsetCommitResponse](c, commitRequest(8, "", -1)); got.Topics[0].Partitions[0].ErrorCode != 0 {
 		t.Fatalf("%+v", got)
 	}
-	f.meta.before = func(cmd *statepb.Command) {
+	f.meta.beforeDo = func(cmd *statepb.Command) {
 		if cmd.GetDeleteOffsets() == nil {
 			return
 		}
-		f.meta.before = nil
-		s := f.meta.must(t, &statepb.Command{Body: &statepb.Command_CreateSession{CreateSession: &statepb.CreateSession{TimeoutMs: 6000, Password: make([]byte, 16)}}})
-		f.meta.must(t, &statepb.Command{Body: &statepb.Command_CreateZnode{CreateZnode: &statepb.CreateZnode{Path: "/consumers/g/ids", Null: true}}})
-		f.meta.must(t, &statepb.Command{Origin: &statepb.Origin{Session: s.Value, AttachEpoch: s.Epoch}, Body: &statepb.Command_CreateZnode{CreateZnode: &statepb.CreateZnode{
+		f.meta.beforeDo = nil
+		s := f.meta.mustApply(t, &statepb.Command{Body: &statepb.Command_CreateSession{CreateSession: &statepb.CreateSession{TimeoutMs: 6000, Password: make([]byte, 16)}}})
+		f.meta.mustApply(t, &statepb.Command{Body: &statepb.Command_CreateZnode{CreateZnode: &statepb.CreateZnode{Path: "/consumers/g/ids", Null: true}}})
+		f.meta.mustApply(t, &statepb.Command{Origin: &statepb.Origin{Session: s.Value, AttachEpoch: s.Epoch}, Body: &statepb.Command_CreateZnode{CreateZnode: &statepb.CreateZnode{
 			Path: "/consumers/g/ids/g_a", Data: []byte(`{"version":1,"subscription":{"t":1},"pattern":"static","timestamp":"1"}`), Ephemeral: true}}})
 	}
-	if whole, part := deleteOffset(c, "g", "t"); whole != 0 || part != kerr.GroupSubscribedToTopic.Code {
-		t.Errorf("%d, %d", whole, part)
+	if groupCode, partitionCode := deleteOffset(c, "g", "t"); groupCode != 0 || partitionCode != kerr.GroupSubscribedToTopic.Code {
+		t.Errorf("%d, %d", groupCode, partitionCode)
 	}
 	if _, ok := f.meta.View().Offset("g", "t", 0); !ok {
 		t.Error("the new member's offset is gone")
@@ -353,7 +353,7 @@ func TestCommitWithInvalidUTF8(t *testing.T) {
 	} {
 		req := commitRequest(8, "", -1)
 		req.Topics[0].Partitions[0].Metadata = &s.metadata
-		if got := ask[*kmsg.OffsetCommitResponse](c, req).Topics[0].Partitions[0].ErrorCode; got != s.code {
+		if got := roundTrip[*kmsg.OffsetCommitResponse](c, req).Topics[0].Partitions[0].ErrorCode; got != s.code {
 			t.Errorf("%.10q: code %d, want %d", s.metadata, got, s.code)
 		}
 		if o, ok := f.meta.View().Offset("g", "t", 0); s.code == 0 && (!ok || o.Metadata != s.want) {
@@ -362,7 +362,7 @@ func TestCommitWithInvalidUTF8(t *testing.T) {
 	}
 	for _, version := range []int16{2, 8} {
 		req := commitRequest(version, "m\xff", 3)
-		if got := ask[*kmsg.OffsetCommitResponse](c, req).Topics[0].Partitions[0].ErrorCode; got == kerr.RequestTimedOut.Code || got == 0 {
+		if got := roundTrip[*kmsg.OffsetCommitResponse](c, req).Topics[0].Partitions[0].ErrorCode; got == kerr.RequestTimedOut.Code || got == 0 {
 			t.Errorf("member ID with invalid UTF-8, v%d: %d", version, got)
 		}
 	}

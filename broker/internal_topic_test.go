@@ -8,15 +8,15 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-func askTopic(c *client, name string, create bool) kmsg.MetadataResponseTopic {
+func fetchTopicMetadata(c *client, name string, create bool) kmsg.MetadataResponseTopic {
 	req := kmsg.NewPtrMetadataRequest()
 	req.Version, req.Topics, req.AllowAutoTopicCreation = 9, []kmsg.MetadataRequestTopic{{Topic: &name}}, create
-	return ask[*kmsg.MetadataResponse](c, req).Topics[0]
+	return roundTrip[*kmsg.MetadataResponse](c, req).Topics[0]
 }
 
 // A Metadata request for __consumer_offsets creates it. Clients cannot create it explicitly, produce
 // to it or add partitions.
-func TestOffsetsTopicIsMadeForItsReaders(t *testing.T) {
+func TestOffsetsTopicIsCreatedOnDemand(t *testing.T) {
 	f := start(t, func(c *Config) { c.NoAutoCreate = true })
 	c := f.dial(t)
 	if got := createTopic(c, 5, "t", 1, 1, nil); got.ErrorCode != 0 {
@@ -25,11 +25,11 @@ func TestOffsetsTopicIsMadeForItsReaders(t *testing.T) {
 	if got := createTopic(c, 5, state.OffsetsTopic, 3, 1, nil); got.ErrorCode != 17 {
 		t.Errorf("CreateTopics: %+v", got)
 	}
-	got := askTopic(c, state.OffsetsTopic, false)
+	got := fetchTopicMetadata(c, state.OffsetsTopic, false)
 	if got.ErrorCode != 0 || !got.IsInternal || len(got.Partitions) != 50 {
 		t.Fatalf("Metadata: code %d, internal %v, %d partitions", got.ErrorCode, got.IsInternal, len(got.Partitions))
 	}
-	if got := askTopic(c, "t", false); got.IsInternal {
+	if got := fetchTopicMetadata(c, "t", false); got.IsInternal {
 		t.Error("t is internal")
 	}
 	conf, _ := f.meta.View().Config("topics", state.OffsetsTopic)
@@ -40,7 +40,7 @@ func TestOffsetsTopicIsMadeForItsReaders(t *testing.T) {
 	req := produceOne(7, -1, "t", 0, batch(t, "x"))
 	inner := produceOne(7, -1, state.OffsetsTopic, 3, batch(t, "x"))
 	req.Topics = append(inner.Topics, req.Topics...)
-	resp := ask[*kmsg.ProduceResponse](c, req)
+	resp := roundTrip[*kmsg.ProduceResponse](c, req)
 	if a, b := resp.Topics[0].Partitions[0], resp.Topics[1].Partitions[0]; a.ErrorCode != 17 || a.Partition != 3 || b.ErrorCode != 0 {
 		t.Errorf("produce: %+v, %+v", a, b)
 	}
@@ -54,7 +54,7 @@ func TestOffsetsTopicIsMadeForItsReaders(t *testing.T) {
 
 	grow := kmsg.NewPtrCreatePartitionsRequest()
 	grow.Version, grow.Topics = 1, []kmsg.CreatePartitionsRequestTopic{{Topic: state.OffsetsTopic, Count: 60}}
-	if got := ask[*kmsg.CreatePartitionsResponse](c, grow).Topics[0]; got.ErrorCode != 17 {
+	if got := roundTrip[*kmsg.CreatePartitionsResponse](c, grow).Topics[0]; got.ErrorCode != 17 {
 		t.Errorf("grow: %+v", got)
 	}
 }
@@ -63,7 +63,7 @@ func TestOffsetsTopicIsMadeForItsReaders(t *testing.T) {
 func TestOffsetsTopicSwitchedOff(t *testing.T) {
 	f := start(t, func(c *Config) { c.OffsetsTopic.Off = true })
 	c := f.dial(t)
-	if got := askTopic(c, state.OffsetsTopic, true); got.ErrorCode != 3 {
+	if got := fetchTopicMetadata(c, state.OffsetsTopic, true); got.ErrorCode != 3 {
 		t.Errorf("%+v", got)
 	}
 }

@@ -24,7 +24,7 @@ var startKafka44 = func(t *testing.T) string { return reference.Kafka44(t).Addr 
 
 // This test sends the request versions that Kafka 1.1.1 lacks to Apache Kafka 4.4 and to barnabas.
 // The responses must be equal except for addresses, times, IDs and error messages.
-func TestAnswersLikeKafka44(t *testing.T) {
+func TestResponsesLikeKafka44(t *testing.T) {
 	conn, err := net.Dial("tcp", startKafka44(t))
 	if err != nil {
 		t.Fatal(err)
@@ -37,22 +37,22 @@ func TestAnswersLikeKafka44(t *testing.T) {
 		createTopic(c, 5, "t", 2, 1, nil)
 		createTopic(c, 5, "keyed", 1, 1, map[string]string{"cleanup.policy": "compact"})
 		awaitTopics(c)
-		findOffsets(c)
+		awaitCoordinators(c)
 		waitFor(t, func() bool { // Metadata names the leader before it serves requests
-			return ask[*kmsg.ListOffsetsResponse](c, offsetByTime(7, partition.TimestampLatest)).Topics[0].Partitions[0].ErrorCode == 0
+			return roundTrip[*kmsg.ListOffsetsResponse](c, offsetByTime(7, partition.TimestampLatest)).Topics[0].Partitions[0].ErrorCode == 0
 		})
 	}
 	compareVersions(kafka, ours)
 	for _, s := range script44(t) {
 		what := fmt.Sprintf("%s (%s v%d)", s.name, kmsg.NameForKey(s.req.Key()), s.req.GetVersion())
 		answer := func(c *client) []string {
-			defer c.identify(s.req)()
+			defer c.resolveTopicIDs(s.req)()
 			c.send(s.req)
 			resp := c.receive(s.req)
 			if quotas, ok := resp.(*kmsg.DescribeClientQuotasResponse); ok {
 				sortQuotas(quotas)
 			}
-			return slices.DeleteFunc(normal(resp), func(line string) bool { return strings.Contains(line, "ErrorMessage") })
+			return slices.DeleteFunc(normalize(resp), func(line string) bool { return strings.Contains(line, "ErrorMessage") })
 		}
 		want, got := answer(kafka), answer(ours)
 		if s.differs == "" && !slices.Equal(want, got) {
@@ -80,10 +80,10 @@ var notServed44 = map[int16]string{
 func compareVersions(kafka, ours *client) {
 	req := kmsg.NewPtrApiVersionsRequest()
 	has := map[int16]int16{}
-	for _, k := range ask[*kmsg.ApiVersionsResponse](ours, req).ApiKeys {
+	for _, k := range roundTrip[*kmsg.ApiVersionsResponse](ours, req).ApiKeys {
 		has[k.ApiKey] = k.MaxVersion
 	}
-	for _, k := range ask[*kmsg.ApiVersionsResponse](kafka, req).ApiKeys {
+	for _, k := range roundTrip[*kmsg.ApiVersionsResponse](kafka, req).ApiKeys {
 		max, ok := has[k.ApiKey]
 		_, known := notServed44[k.ApiKey]
 		if ok == known || ok && max < k.MaxVersion && k.ApiKey != addPartitionsToTxnAPI.key {
@@ -94,19 +94,19 @@ func compareVersions(kafka, ours *client) {
 
 // awaitCoordinators waits for the group and transaction coordinators, whose topics Kafka creates on
 // demand.
-func findOffsets(c *client) {
+func awaitCoordinators(c *client) {
 	c.t.Helper()
 	waitFor(c.t, func() bool {
 		req := kmsg.NewPtrOffsetFetchRequest()
 		find := kmsg.NewPtrFindCoordinatorRequest()
 		find.Version, find.CoordinatorKeys = 4, []string{"g"}
 		for find.CoordinatorType = range 2 {
-			if ask[*kmsg.FindCoordinatorResponse](c, find).Coordinators[0].ErrorCode != 0 {
+			if roundTrip[*kmsg.FindCoordinatorResponse](c, find).Coordinators[0].ErrorCode != 0 {
 				return false
 			}
 		}
 		req.Version, req.Groups = 8, []kmsg.OffsetFetchRequestGroup{{Group: "g"}}
-		return ask[*kmsg.OffsetFetchResponse](c, req).Groups[0].ErrorCode == 0
+		return roundTrip[*kmsg.OffsetFetchResponse](c, req).Groups[0].ErrorCode == 0
 	})
 }
 

@@ -23,7 +23,7 @@ func TestGroupConfigs(t *testing.T) {
 		r.ResourceType, r.ResourceName = kmsg.ConfigResourceTypeGroupConfig, "g"
 		r.Configs = []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: name, Op: op, Value: &value}}
 		req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{r}
-		return ask[*kmsg.IncrementalAlterConfigsResponse](c, req).Resources[0].ErrorCode
+		return roundTrip[*kmsg.IncrementalAlterConfigsResponse](c, req).Resources[0].ErrorCode
 	}
 	set := func(op kmsg.IncrementalAlterConfigOp, value string) int16 { return setting(state.GatesOff, op, value) }
 	for _, own := range []struct {
@@ -58,7 +58,7 @@ func TestGroupConfigs(t *testing.T) {
 	r := kmsg.NewDescribeConfigsRequestResource()
 	r.ResourceType, r.ResourceName = kmsg.ConfigResourceTypeGroupConfig, "g"
 	req.Resources = []kmsg.DescribeConfigsRequestResource{r}
-	got := ask[*kmsg.DescribeConfigsResponse](c, req).Resources[0]
+	got := roundTrip[*kmsg.DescribeConfigsResponse](c, req).Resources[0]
 	if got.ErrorCode != 0 || len(got.Configs) != len(groupSettings) {
 		t.Fatalf("%+v", got)
 	}
@@ -83,17 +83,17 @@ func TestPausedFetchIsOnlyDelayed(t *testing.T) {
 		{"127.0.0.1", permission{acl.Describe, acl.Group, group}, 0},
 		{"10.0.0.9", permission{acl.Read, acl.Group, group}, 0},
 	} {
-		f := guarded(t)
+		f := startWithACLs(t)
 		f.grant(t, c.access, onT(acl.Read, acl.Topic), onT(acl.Write, acl.Topic))
 		client := f.dial(t)
-		if got := produced1(client, produceOne(3, 1, "t", 0, batch(t, "x"))); got.ErrorCode != 0 {
+		if got := produceResult(client, produceOne(3, 1, "t", 0, batch(t, "x"))); got.ErrorCode != 0 {
 			t.Fatal(got)
 		}
-		publish, claim := f.member(t, group, c.host)
+		publish, claim := f.addZooKeeperConsumer(t, group, c.host)
 		publish(1)
 		for _, step := range []func(){claim, func() { publish(2, &statepb.Placeholder{Id: "n", Topics: []string{"t"}}) }, func() {}} {
 			step()
-			p := ask[*kmsg.FetchResponse](client, fetchOne(3, "t", 0, 10_000, 1)).Topics[0].Partitions[0]
+			p := roundTrip[*kmsg.FetchResponse](client, fetchOne(3, "t", 0, 10_000, 1)).Topics[0].Partitions[0]
 			if p.ErrorCode != 0 || len(p.RecordBatches) == 0 || p.HighWatermark != 1 {
 				t.Errorf("%+v: %+v", c, p)
 			}
@@ -106,21 +106,21 @@ func TestPausedFetchIsOnlyDelayed(t *testing.T) {
 
 // addZooKeeperConsumer registers a group's only consumer. The returned functions publish a
 // generation and claim partition 0 of topic "t".
-func (f *fixture) member(t *testing.T, group, host string) (publish func(generation int32, others ...*statepb.Placeholder), claim func()) {
+func (f *fixture) addZooKeeperConsumer(t *testing.T, group, host string) (publish func(generation int32, others ...*statepb.Placeholder), claim func()) {
 	t.Helper()
-	ses := f.meta.must(t, &statepb.Command{Body: &statepb.Command_CreateSession{CreateSession: &statepb.CreateSession{TimeoutMs: 6000, Password: make([]byte, 16), Host: host}}})
+	ses := f.meta.mustApply(t, &statepb.Command{Body: &statepb.Command_CreateSession{CreateSession: &statepb.CreateSession{TimeoutMs: 6000, Password: make([]byte, 16), Host: host}}})
 	o := &statepb.Origin{Session: ses.Value, AttachEpoch: ses.Epoch}
 	for _, dir := range []string{"", "/ids", "/owners", "/owners/t"} {
-		f.meta.must(t, &statepb.Command{Body: &statepb.Command_CreateZnode{CreateZnode: &statepb.CreateZnode{Path: "/consumers/" + group + dir, Null: true}}})
+		f.meta.mustApply(t, &statepb.Command{Body: &statepb.Command_CreateZnode{CreateZnode: &statepb.CreateZnode{Path: "/consumers/" + group + dir, Null: true}}})
 	}
-	f.meta.must(t, &statepb.Command{Origin: o, Body: &statepb.Command_CreateZnode{CreateZnode: &statepb.CreateZnode{Path: "/consumers/" + group + "/ids/m", Ephemeral: true,
+	f.meta.mustApply(t, &statepb.Command{Origin: o, Body: &statepb.Command_CreateZnode{CreateZnode: &statepb.CreateZnode{Path: "/consumers/" + group + "/ids/m", Ephemeral: true,
 		Data: []byte(`{"version":1,"subscription":{"t":1},"pattern":"static","timestamp":"1"}`)}}})
 	publish = func(generation int32, others ...*statepb.Placeholder) {
-		f.meta.must(t, &statepb.Command{Body: &statepb.Command_PublishGeneration{PublishGeneration: &statepb.PublishGeneration{Group: group, Generation: generation,
+		f.meta.mustApply(t, &statepb.Command{Body: &statepb.Command_PublishGeneration{PublishGeneration: &statepb.PublishGeneration{Group: group, Generation: generation,
 			Members: []string{"m"}, Placeholders: others, Topics: []string{"t"}}}})
 	}
 	claim = func() {
-		f.meta.must(t, &statepb.Command{Origin: o, Body: &statepb.Command_ClaimOwner{ClaimOwner: &statepb.ClaimOwner{Group: group, Topic: "t", Name: "0",
+		f.meta.mustApply(t, &statepb.Command{Origin: o, Body: &statepb.Command_ClaimOwner{ClaimOwner: &statepb.ClaimOwner{Group: group, Topic: "t", Name: "0",
 			Data: []byte("m-0"), Ephemeral: true}}})
 	}
 	return publish, claim

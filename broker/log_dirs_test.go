@@ -11,20 +11,20 @@ import (
 
 func TestDeleteRecordsAndLogDirsOverEveryVersion(t *testing.T) {
 	f := startReal(t, nil)
-	f.meta.must(t, createT())
+	f.meta.mustApply(t, createT())
 	c := f.dial(t)
 	del := func(version int16, p int32, offset int64) kmsg.DeleteRecordsResponseTopicPartition {
 		t.Helper()
 		req := kmsg.NewPtrDeleteRecordsRequest()
 		req.Version, req.TimeoutMillis = version, 10_000
 		req.Topics = []kmsg.DeleteRecordsRequestTopic{{Topic: "t", Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Partition: p, Offset: offset}}}}
-		return ask[*kmsg.DeleteRecordsResponse](c, req).Topics[0].Partitions[0]
+		return roundTrip[*kmsg.DeleteRecordsResponse](c, req).Topics[0].Partitions[0]
 	}
 	size := func(version int16, topics []kmsg.DescribeLogDirsRequestTopic) int64 {
 		t.Helper()
 		req := kmsg.NewPtrDescribeLogDirsRequest()
 		req.Version, req.Topics = version, topics
-		got := ask[*kmsg.DescribeLogDirsResponse](c, req)
+		got := roundTrip[*kmsg.DescribeLogDirsResponse](c, req)
 		if len(got.Dirs) != 1 || got.Dirs[0].ErrorCode != 0 {
 			t.Fatalf("%+v", got)
 		}
@@ -35,7 +35,7 @@ func TestDeleteRecordsAndLogDirsOverEveryVersion(t *testing.T) {
 	}
 	for v := range deleteRecordsAPI.max + 1 {
 		for range 3 {
-			if got := produced1(c, produceOne(8, -1, "t", 0, batch(t, "x"))); got.ErrorCode != 0 {
+			if got := produceResult(c, produceOne(8, -1, "t", 0, batch(t, "x"))); got.ErrorCode != 0 {
 				t.Fatalf("%+v", got)
 			}
 		}
@@ -71,7 +71,7 @@ func TestDeleteRecordsAndLogDirsOverEveryVersion(t *testing.T) {
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: "t",
 		Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: "cleanup.policy", Value: &policy}}}}
-	ask[*kmsg.IncrementalAlterConfigsResponse](c, req)
+	roundTrip[*kmsg.IncrementalAlterConfigsResponse](c, req)
 	waitFor(t, func() bool { return del(2, 0, -1).ErrorCode == 44 }) // a compacted topic keeps its records
 }
 
@@ -79,7 +79,7 @@ func TestDeleteRecordsAndLogDirsOverEveryVersion(t *testing.T) {
 func TestLogDirsOfSeveralDisks(t *testing.T) {
 	f := start(t, nil)
 	f.parts.disks = []partition.DiskInfo{{Dir: "/a", Total: 9, Usable: 5}, {Dir: "/b", Total: -1, Usable: -1, Lost: partition.ErrStorage}, {Dir: "/c"}}
-	got := ask[*kmsg.DescribeLogDirsResponse](f.dial(t), &kmsg.DescribeLogDirsRequest{Version: 4})
+	got := roundTrip[*kmsg.DescribeLogDirsResponse](f.dial(t), &kmsg.DescribeLogDirsRequest{Version: 4})
 	if len(got.Dirs) != 3 || got.Dirs[0].Dir != "/a" || got.Dirs[0].TotalBytes != 9 || got.Dirs[0].UsableBytes != 5 ||
 		got.Dirs[1].ErrorCode != kerr.KafkaStorageError.Code || len(got.Dirs[0].Topics) != 0 || len(got.Dirs[2].Topics) != 1 || got.Dirs[2].Topics[0].Partitions[0].OffsetLag != 3 {
 		t.Errorf("%+v", got.Dirs)

@@ -26,12 +26,12 @@ import (
 )
 
 // listenSASL opens a SASL listener, which later calls of dial connect to.
-func (f *fixture) closed(t *testing.T) {
+func (f *fixture) listenSASL(t *testing.T) {
 	t.Helper()
-	f.closedBy(t, &SASL{Mechanisms: []string{"PLAIN", "SCRAM-SHA-256"}, Passwords: map[string]string{"ann": "secret"}})
+	f.listenSASLWith(t, &SASL{Mechanisms: []string{"PLAIN", "SCRAM-SHA-256"}, Passwords: map[string]string{"ann": "secret"}})
 }
 
-func (f *fixture) closedBy(t *testing.T, by *SASL) {
+func (f *fixture) listenSASLWith(t *testing.T, by *SASL) {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -54,7 +54,7 @@ func authenticate(token string) *kmsg.SASLAuthenticateRequest {
 }
 
 // expectEOF checks that the broker closes the connection without sending more data.
-func ended(t *testing.T, c *client) {
+func expectEOF(t *testing.T, c *client) {
 	t.Helper()
 	if n, err := io.Copy(io.Discard, c.in); n > 0 || err != nil && !strings.Contains(err.Error(), "reset") {
 		t.Errorf("%d bytes, %v", n, err)
@@ -62,24 +62,24 @@ func ended(t *testing.T, c *client) {
 }
 
 // Before authentication, any request other than ApiVersions and the SASL APIs closes the connection.
-func TestNothingBeforeTheLogin(t *testing.T) {
+func TestRequestsRequireAuthentication(t *testing.T) {
 	f := start(t, nil)
-	f.closed(t)
+	f.listenSASL(t)
 	for _, a := range f.handlers.apis {
 		if a.key == apiVersionsKey || a.key == saslHandshakeKey || a.key == saslAuthenticateKey {
 			continue
 		}
-		for _, agreed := range []bool{false, true} {
+		for _, afterHandshake := range []bool{false, true} {
 			c := f.dial(t)
-			if agreed { // a handshake alone does not authenticate
-				if got := ask[*kmsg.SASLHandshakeResponse](c, handshake(1, "SCRAM-SHA-256")); got.ErrorCode != 0 {
+			if afterHandshake { // a handshake alone does not authenticate
+				if got := roundTrip[*kmsg.SASLHandshakeResponse](c, handshake(1, "SCRAM-SHA-256")); got.ErrorCode != 0 {
 					t.Fatal(got.ErrorCode)
 				}
 			}
 			c.write(binary.BigEndian.AppendUint32(nil, 100))
 			c.write(append([]byte{0, byte(a.key), 0, byte(a.min)}, make([]byte, 96)...))
-			ended(t, c)
-			if got := strings.Join(f.lines.take(), "\n"); !strings.Contains(got, "before authentication") && !strings.Contains(got, "more such lines") && got != "" {
+			expectEOF(t, c)
+			if got := strings.Join(f.logs.take(), "\n"); !strings.Contains(got, "before authentication") && !strings.Contains(got, "more such lines") && got != "" {
 				t.Errorf("%s: %s", a.name, got)
 			}
 		}
@@ -87,18 +87,18 @@ func TestNothingBeforeTheLogin(t *testing.T) {
 }
 
 // Unfinished SCRAM exchanges are limited per connection, since each may cost a password hash.
-func TestLoginsThatAreOnlyBegun(t *testing.T) {
+func TestUnfinishedSCRAMExchangesAreLimited(t *testing.T) {
 	f := start(t, nil)
-	f.closed(t)
-	f.meta.must(t, scramUser(t, "ann"))
+	f.listenSASL(t)
+	f.meta.mustApply(t, scramUser(t, "ann"))
 	c := f.dial(t)
 	for i := range auth.MaxStarts + 1 {
-		ask[*kmsg.SASLHandshakeResponse](c, handshake(1, "SCRAM-SHA-256"))
-		if got := ask[*kmsg.SASLAuthenticateResponse](c, authenticate("n,,n=ann,r=x")); (got.ErrorCode == 0) != (i < auth.MaxStarts) {
+		roundTrip[*kmsg.SASLHandshakeResponse](c, handshake(1, "SCRAM-SHA-256"))
+		if got := roundTrip[*kmsg.SASLAuthenticateResponse](c, authenticate("n,,n=ann,r=x")); (got.ErrorCode == 0) != (i < auth.MaxStarts) {
 			t.Fatalf("start %d: %+v", i+1, got)
 		}
 	}
-	ended(t, c)
+	expectEOF(t, c)
 }
 
 func scramUser(t *testing.T, name string) *statepb.Command {
@@ -111,122 +111,122 @@ func scramUser(t *testing.T, name string) *statepb.Command {
 }
 
 // slotListener counts calls of Asked, with which the broker protects a connection from eviction.
-type asking struct {
+type slotListener struct {
 	net.Listener
 	asked atomic.Int32
 }
 
-type askingConn struct {
+type slotConn struct {
 	net.Conn
-	of *asking
+	of *slotListener
 }
 
-func (c askingConn) Asked() { c.of.asked.Add(1) }
+func (c slotConn) Asked() { c.of.asked.Add(1) }
 
-func (l *asking) Accept() (net.Conn, error) {
+func (l *slotListener) Accept() (net.Conn, error) {
 	nc, err := l.Listener.Accept()
-	return askingConn{nc, l}, err
+	return slotConn{nc, l}, err
 }
 
 // A connection stays evictable until it authenticates, however many requests it sends.
-func TestStrangersKeepNoPlace(t *testing.T) {
+func TestUnauthenticatedClientsReserveNoSlot(t *testing.T) {
 	f := start(t, nil)
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	places := &asking{Listener: ln}
+	slots := &slotListener{Listener: ln}
 	f.addr = ln.Addr().String()
 	go func() {
-		_ = f.Serve(places, Listener{Name: "SASL_PLAINTEXT", SASL: &SASL{Mechanisms: []string{"PLAIN"}, Passwords: map[string]string{"ann": "secret"}}})
+		_ = f.Serve(slots, Listener{Name: "SASL_PLAINTEXT", SASL: &SASL{Mechanisms: []string{"PLAIN"}, Passwords: map[string]string{"ann": "secret"}}})
 	}()
 	c := f.dial(t)
 	for range 3 {
-		ask[*kmsg.ApiVersionsResponse](c, kmsg.NewPtrApiVersionsRequest())
-		ask[*kmsg.SASLHandshakeResponse](c, handshake(1, "PLAIN"))
+		roundTrip[*kmsg.ApiVersionsResponse](c, kmsg.NewPtrApiVersionsRequest())
+		roundTrip[*kmsg.SASLHandshakeResponse](c, handshake(1, "PLAIN"))
 	}
-	if n := places.asked.Load(); n != 0 {
+	if n := slots.asked.Load(); n != 0 {
 		t.Errorf("an unauthenticated client reserved its slot %d times", n)
 	}
-	logIn(c, "PLAIN", "\x00ann\x00secret")
-	ask[*kmsg.ApiVersionsResponse](c, kmsg.NewPtrApiVersionsRequest())
-	if places.asked.Load() == 0 {
+	saslExchange(c, "PLAIN", "\x00ann\x00secret")
+	roundTrip[*kmsg.ApiVersionsResponse](c, kmsg.NewPtrApiVersionsRequest())
+	if slots.asked.Load() == 0 {
 		t.Error("an authenticated client did not reserve its slot")
 	}
 }
 
-func TestLogin(t *testing.T) {
+func TestSASLPlain(t *testing.T) {
 	f := start(t, nil)
 	open := f.dial(t)
-	if got := ask[*kmsg.SASLHandshakeResponse](open, handshake(1, "PLAIN")); got.ErrorCode != kerr.IllegalSaslState.Code {
+	if got := roundTrip[*kmsg.SASLHandshakeResponse](open, handshake(1, "PLAIN")); got.ErrorCode != kerr.IllegalSaslState.Code {
 		t.Errorf("handshake on a PLAINTEXT listener: %d", got.ErrorCode)
 	}
-	f.closed(t)
+	f.listenSASL(t)
 	c := f.dial(t)
-	if got := ask[*kmsg.SASLAuthenticateResponse](c, authenticate("\x00ann\x00secret")); got.ErrorCode != kerr.IllegalSaslState.Code {
+	if got := roundTrip[*kmsg.SASLAuthenticateResponse](c, authenticate("\x00ann\x00secret")); got.ErrorCode != kerr.IllegalSaslState.Code {
 		t.Errorf("without a mechanism: %d", got.ErrorCode)
 	}
-	if got := ask[*kmsg.SASLHandshakeResponse](c, handshake(1, "GSSAPI")); got.ErrorCode != kerr.UnsupportedSaslMechanism.Code || len(got.SupportedMechanisms) != 2 {
+	if got := roundTrip[*kmsg.SASLHandshakeResponse](c, handshake(1, "GSSAPI")); got.ErrorCode != kerr.UnsupportedSaslMechanism.Code || len(got.SupportedMechanisms) != 2 {
 		t.Errorf("%+v", got)
 	}
 	for _, token := range []string{"\x00ann\x00wrong", "\x00bob\x00", "\x00ann\x00", "", "ann", "bob\x00ann\x00secret", "\x00\x00", "n,,n=ann,r=x"} {
 		c := f.dial(t)
-		ask[*kmsg.SASLHandshakeResponse](c, handshake(1, "PLAIN"))
-		if got := ask[*kmsg.SASLAuthenticateResponse](c, authenticate(token)); got.ErrorCode != kerr.SaslAuthenticationFailed.Code {
+		roundTrip[*kmsg.SASLHandshakeResponse](c, handshake(1, "PLAIN"))
+		if got := roundTrip[*kmsg.SASLAuthenticateResponse](c, authenticate(token)); got.ErrorCode != kerr.SaslAuthenticationFailed.Code {
 			t.Errorf("%q: %d", token, got.ErrorCode)
 		}
-		ended(t, c)
+		expectEOF(t, c)
 	}
-	ask[*kmsg.SASLHandshakeResponse](c, handshake(1, "PLAIN"))
-	if got := ask[*kmsg.SASLAuthenticateResponse](c, authenticate("\x00ann\x00secret")); got.ErrorCode != 0 {
+	roundTrip[*kmsg.SASLHandshakeResponse](c, handshake(1, "PLAIN"))
+	if got := roundTrip[*kmsg.SASLAuthenticateResponse](c, authenticate("\x00ann\x00secret")); got.ErrorCode != 0 {
 		t.Fatalf("%+v", got)
 	}
-	if got := ask[*kmsg.MetadataResponse](c, kmsg.NewPtrMetadataRequest()); len(got.Brokers) != 1 {
+	if got := roundTrip[*kmsg.MetadataResponse](c, kmsg.NewPtrMetadataRequest()); len(got.Brokers) != 1 {
 		t.Errorf("%+v", got)
 	}
 	// Clients before Kafka 1.0 send the token without SaslAuthenticate framing.
 	for token, good := range map[string]bool{"\x00ann\x00secret": true, "\x00ann\x00wrong": false} {
 		c := f.dial(t)
-		ask[*kmsg.SASLHandshakeResponse](c, handshake(0, "PLAIN"))
+		roundTrip[*kmsg.SASLHandshakeResponse](c, handshake(0, "PLAIN"))
 		c.write(append(binary.BigEndian.AppendUint32(nil, uint32(len(token))), token...))
 		if !good {
-			ended(t, c)
+			expectEOF(t, c)
 			continue
 		}
 		var size [4]byte
 		if _, err := io.ReadFull(c.in, size[:]); err != nil || size != [4]byte{} {
 			t.Fatalf("%v %v", size, err)
 		}
-		if got := ask[*kmsg.MetadataResponse](c, kmsg.NewPtrMetadataRequest()); len(got.Brokers) != 1 {
+		if got := roundTrip[*kmsg.MetadataResponse](c, kmsg.NewPtrMetadataRequest()); len(got.Brokers) != 1 {
 			t.Errorf("%+v", got)
 		}
 	}
 }
 
 // saslExchange sends a handshake and one token, and returns the response to the token.
-func logIn(c *client, mechanism, token string) *kmsg.SASLAuthenticateResponse {
+func saslExchange(c *client, mechanism, token string) *kmsg.SASLAuthenticateResponse {
 	c.t.Helper()
-	if got := ask[*kmsg.SASLHandshakeResponse](c, handshake(1, mechanism)); got.ErrorCode != 0 {
+	if got := roundTrip[*kmsg.SASLHandshakeResponse](c, handshake(1, mechanism)); got.ErrorCode != 0 {
 		c.t.Fatalf("%+v", got)
 	}
-	return ask[*kmsg.SASLAuthenticateResponse](c, authenticate(token))
+	return roundTrip[*kmsg.SASLAuthenticateResponse](c, authenticate(token))
 }
 
 // Re-authentication (KIP-368) must keep the mechanism and the user, and no other request may
 // interrupt it.
-func TestLoginIsRenewed(t *testing.T) {
+func TestReauthentication(t *testing.T) {
 	const ann, bob = "\x00ann\x00secret", "\x00bob\x00secret"
 	f := start(t, nil)
-	f.closedBy(t, &SASL{Mechanisms: []string{"PLAIN", "SCRAM-SHA-256"}, Passwords: map[string]string{"ann": "secret", "bob": "secret"},
+	f.listenSASLWith(t, &SASL{Mechanisms: []string{"PLAIN", "SCRAM-SHA-256"}, Passwords: map[string]string{"ann": "secret", "bob": "secret"},
 		Lifetimes: map[string]time.Duration{"PLAIN": time.Hour}})
 	in := func() *client {
 		c := f.dial(t)
 		for range 2 {
-			got := logIn(c, "PLAIN", ann)
+			got := saslExchange(c, "PLAIN", ann)
 			if got.ErrorCode != 0 || got.SessionLifetimeMillis > 3_600_000 || got.SessionLifetimeMillis < 3_000_000 {
 				t.Fatalf("%+v", got)
 			}
-			if got := ask[*kmsg.MetadataResponse](c, kmsg.NewPtrMetadataRequest()); len(got.Brokers) != 1 {
+			if got := roundTrip[*kmsg.MetadataResponse](c, kmsg.NewPtrMetadataRequest()); len(got.Brokers) != 1 {
 				t.Fatalf("%+v", got)
 			}
 		}
@@ -234,42 +234,42 @@ func TestLoginIsRenewed(t *testing.T) {
 	}
 	for _, bad := range [][2]string{{"PLAIN", bob}, {"PLAIN", "\x00ann\x00wrong"}, {"SCRAM-SHA-256", "n,,n=ann,r=x"}} {
 		c := in()
-		if got := logIn(c, bad[0], bad[1]); got.ErrorCode != kerr.SaslAuthenticationFailed.Code {
+		if got := saslExchange(c, bad[0], bad[1]); got.ErrorCode != kerr.SaslAuthenticationFailed.Code {
 			t.Errorf("%q: %+v", bad, got)
 		}
-		ended(t, c)
+		expectEOF(t, c)
 	}
 	c := in()
-	ask[*kmsg.SASLHandshakeResponse](c, handshake(1, "PLAIN"))
+	roundTrip[*kmsg.SASLHandshakeResponse](c, handshake(1, "PLAIN"))
 	c.send(kmsg.NewPtrMetadataRequest())
-	ended(t, c)
+	expectEOF(t, c)
 }
 
 // An expired session may still re-authenticate, but any other request closes the connection.
-func TestLoginExpires(t *testing.T) {
+func TestSASLSessionExpires(t *testing.T) {
 	f := start(t, nil)
-	f.closedBy(t, &SASL{Mechanisms: []string{"PLAIN"}, Passwords: map[string]string{"ann": "secret"}, Lifetimes: map[string]time.Duration{"PLAIN": 1}})
+	f.listenSASLWith(t, &SASL{Mechanisms: []string{"PLAIN"}, Passwords: map[string]string{"ann": "secret"}, Lifetimes: map[string]time.Duration{"PLAIN": 1}})
 	c := f.dial(t)
 	for range 2 {
-		if got := logIn(c, "PLAIN", "\x00ann\x00secret"); got.ErrorCode != 0 {
+		if got := saslExchange(c, "PLAIN", "\x00ann\x00secret"); got.ErrorCode != 0 {
 			t.Fatalf("%+v", got)
 		}
 	}
 	c.send(kmsg.NewPtrMetadataRequest())
-	ended(t, c)
-	if got := strings.Join(f.lines.take(), "\n"); !strings.Contains(got, "the SASL session of ann expired") {
+	expectEOF(t, c)
+	if got := strings.Join(f.logs.take(), "\n"); !strings.Contains(got, "the SASL session of ann expired") {
 		t.Error(got)
 	}
 }
 
 // Only failed authentications are delayed.
-func TestRefusedLoginsWait(t *testing.T) {
+func TestFailedAuthenticationIsDelayed(t *testing.T) {
 	const delay = 300 * time.Millisecond
 	f := start(t, func(c *Config) { c.RefusalDelay = delay })
-	f.closedBy(t, &SASL{Mechanisms: []string{"PLAIN"}, Passwords: map[string]string{"ann": "secret"}})
+	f.listenSASLWith(t, &SASL{Mechanisms: []string{"PLAIN"}, Passwords: map[string]string{"ann": "secret"}})
 	took := func(version int16, password string) time.Duration {
 		c := f.dial(t)
-		if got := ask[*kmsg.SASLHandshakeResponse](c, handshake(version, "PLAIN")); got.ErrorCode != 0 {
+		if got := roundTrip[*kmsg.SASLHandshakeResponse](c, handshake(version, "PLAIN")); got.ErrorCode != 0 {
 			t.Fatalf("%+v", got)
 		}
 		begun := time.Now()
@@ -290,22 +290,22 @@ func TestRefusedLoginsWait(t *testing.T) {
 }
 
 // Pipelined fetches are not served after the SASL session expires.
-func TestFetchesEndWithTheLogin(t *testing.T) {
+func TestSessionExpiryDropsPipelinedFetches(t *testing.T) {
 	share := kmsg.NewPtrShareFetchRequest()
 	share.Version = 2
 	for name, next := range map[string]kmsg.Request{"fetch": fetchOne(7, "t", 0, 1500, 1), "share fetch": share} {
-		t.Run(name, func(t *testing.T) { testFetchesEndWithTheLogin(t, next) })
+		t.Run(name, func(t *testing.T) { testSessionExpiryDropsPipelinedFetches(t, next) })
 	}
 }
 
-func testFetchesEndWithTheLogin(t *testing.T, next kmsg.Request) {
+func testSessionExpiryDropsPipelinedFetches(t *testing.T, next kmsg.Request) {
 	f := start(t, nil)
 	if got := createTopic(f.dial(t), 5, "t", 1, 1, nil); got.ErrorCode != 0 {
 		t.Fatalf("%+v", got)
 	}
-	f.closedBy(t, &SASL{Mechanisms: []string{"PLAIN"}, Passwords: map[string]string{"ann": "secret"}, Lifetimes: map[string]time.Duration{"PLAIN": time.Second}})
+	f.listenSASLWith(t, &SASL{Mechanisms: []string{"PLAIN"}, Passwords: map[string]string{"ann": "secret"}, Lifetimes: map[string]time.Duration{"PLAIN": time.Second}})
 	c := f.dial(t)
-	logIn(c, "PLAIN", "\x00ann\x00secret")
+	saslExchange(c, "PLAIN", "\x00ann\x00secret")
 	var ahead []byte
 	for n, req := range []kmsg.Request{fetchOne(7, "t", 0, 1500, 1), next, next, next, next} {
 		ahead = append(ahead, frameOf(req, int32(n))...)
@@ -321,46 +321,46 @@ func testFetchesEndWithTheLogin(t *testing.T, next kmsg.Request) {
 	if answers > 1 {
 		t.Errorf("%d fetches were answered; only the first began in time", answers)
 	}
-	if got := strings.Join(f.lines.take(), "\n"); !strings.Contains(got, "expired and the client did not re-authenticate") {
+	if got := strings.Join(f.logs.take(), "\n"); !strings.Contains(got, "expired and the client did not re-authenticate") {
 		t.Error(got)
 	}
 }
 
 // As in Kafka, a session without an expiry cannot re-authenticate. The connection stays usable.
-func TestLoginThatLasts(t *testing.T) {
+func TestNoReauthenticationWithoutExpiry(t *testing.T) {
 	f := start(t, nil)
-	f.closed(t)
+	f.listenSASL(t)
 	c := f.dial(t)
-	if got := logIn(c, "PLAIN", "\x00ann\x00secret"); got.ErrorCode != 0 || got.SessionLifetimeMillis != 0 {
+	if got := saslExchange(c, "PLAIN", "\x00ann\x00secret"); got.ErrorCode != 0 || got.SessionLifetimeMillis != 0 {
 		t.Fatalf("%+v", got)
 	}
-	if got := ask[*kmsg.SASLHandshakeResponse](c, handshake(1, "PLAIN")); got.ErrorCode != kerr.IllegalSaslState.Code {
+	if got := roundTrip[*kmsg.SASLHandshakeResponse](c, handshake(1, "PLAIN")); got.ErrorCode != kerr.IllegalSaslState.Code {
 		t.Errorf("%+v", got)
 	}
-	if got := ask[*kmsg.SASLAuthenticateResponse](c, authenticate("\x00ann\x00secret")); got.ErrorCode != kerr.IllegalSaslState.Code {
+	if got := roundTrip[*kmsg.SASLAuthenticateResponse](c, authenticate("\x00ann\x00secret")); got.ErrorCode != kerr.IllegalSaslState.Code {
 		t.Errorf("%+v", got)
 	}
-	if got := ask[*kmsg.MetadataResponse](c, kmsg.NewPtrMetadataRequest()); len(got.Brokers) != 1 {
+	if got := roundTrip[*kmsg.MetadataResponse](c, kmsg.NewPtrMetadataRequest()); len(got.Brokers) != 1 {
 		t.Errorf("%+v", got)
 	}
 }
 
 // A wrong password is logged before the failure delay, which the client may not wait for. The log
 // names the user only if it exists.
-func TestRefusedLoginsAreLoggedAtOnce(t *testing.T) {
+func TestFailedAuthenticationIsLoggedImmediately(t *testing.T) {
 	for _, version := range []int16{0, 1} {
 		for user, named := range map[string]bool{"ann": true, "s3cret": false} {
 			f := start(t, func(c *Config) { c.RefusalDelay = time.Hour })
-			f.closed(t)
+			f.listenSASL(t)
 			c, token, line := f.dial(t), "\x00"+user+"\x00wrong", ""
-			ask[*kmsg.SASLHandshakeResponse](c, handshake(version, "PLAIN"))
+			roundTrip[*kmsg.SASLHandshakeResponse](c, handshake(version, "PLAIN"))
 			if version == 0 {
 				c.write(append(binary.BigEndian.AppendUint32(nil, uint32(len(token))), token...))
 			} else {
 				c.send(authenticate(token))
 			}
 			waitFor(t, func() bool {
-				line += strings.Join(f.lines.take(), "\n")
+				line += strings.Join(f.logs.take(), "\n")
 				return strings.Contains(line, auth.ErrCredentials.Error())
 			})
 			if strings.Contains(line, "user "+user) != named {
@@ -371,7 +371,7 @@ func TestRefusedLoginsAreLoggedAtOnce(t *testing.T) {
 }
 
 // dialPipe returns an in-memory SASL connection for synctest. Its sessions last an hour.
-func (f *fixture) piped(t *testing.T) *client {
+func (f *fixture) dialPipe(t *testing.T) *client {
 	mine, theirs := net.Pipe()
 	f.admit(theirs, Listener{Name: "SASL_PLAINTEXT", SASL: &SASL{Mechanisms: []string{"PLAIN"}, Passwords: map[string]string{"ann": "secret"},
 		Lifetimes: map[string]time.Duration{"PLAIN": time.Hour}}})
@@ -379,13 +379,13 @@ func (f *fixture) piped(t *testing.T) *client {
 }
 
 // withFakeTime runs a subtest under synctest, with a broker that has topic "t" and no listener.
-func withoutPort(t *testing.T, name string, test func(*testing.T, *fixture)) {
+func withFakeTime(t *testing.T, name string, test func(*testing.T, *fixture)) {
 	t.Run(name, func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			f := newFixture(t, "127.0.0.1:1", func(c *Config) { c.IdleTimeout, c.RefusalDelay = 24*time.Hour, 100*time.Millisecond })
 			defer f.Stop()
 			f.raiseLevel(t)
-			f.meta.must(t, createT())
+			f.meta.mustApply(t, createT())
 			test(t, f)
 		})
 	})
@@ -393,23 +393,23 @@ func withoutPort(t *testing.T, name string, test func(*testing.T, *fixture)) {
 
 // A client that does not finish authenticating within LoginTimeout is disconnected, even if it keeps
 // sending requests.
-func TestLoginsHaveToEnd(t *testing.T) {
+func TestAuthenticationTimeout(t *testing.T) {
 	for name, c := range map[string]struct {
 		again bool
-		says  kmsg.Request // every 25 s
+		sends kmsg.Request // every 25 s
 	}{
 		"versions": {false, kmsg.NewPtrApiVersionsRequest()}, "handshakes": {false, handshake(1, "PLAIN")},
 		"again": {true, handshake(1, "PLAIN")}, "again, by no mechanism": {true, handshake(1, "NONE")},
 	} {
-		withoutPort(t, name, func(t *testing.T, f *fixture) {
-			cl := f.piped(t)
+		withFakeTime(t, name, func(t *testing.T, f *fixture) {
+			cl := f.dialPipe(t)
 			if c.again {
-				logIn(cl, "PLAIN", "\x00ann\x00secret")
+				saslExchange(cl, "PLAIN", "\x00ann\x00secret")
 				time.Sleep(50 * time.Second) // the first authentication's timer fires during the second
 			}
 			for i := range 3 {
 				if i == 0 || name != "again" {
-					ask[kmsg.Response](cl, c.says)
+					roundTrip[kmsg.Response](cl, c.sends)
 				}
 				synctest.Wait()
 				if f.Connections() != 1 {
@@ -417,14 +417,14 @@ func TestLoginsHaveToEnd(t *testing.T) {
 				}
 				time.Sleep(25 * time.Second)
 			}
-			if got := strings.Join(f.lines.take(), "\n"); f.Connections() != 0 || !strings.Contains(got, "did not authenticate within 1m0s") {
+			if got := strings.Join(f.logs.take(), "\n"); f.Connections() != 0 || !strings.Contains(got, "did not authenticate within 1m0s") {
 				t.Errorf("%d connections; %s", f.Connections(), got)
 			}
 		})
 	}
-	withoutPort(t, "the timeout starts with the handshake response", func(t *testing.T, f *fixture) {
-		c, fetch := f.piped(t), fetchOne(7, "t", 0, 50_000, 1)
-		logIn(c, "PLAIN", "\x00ann\x00secret")
+	withFakeTime(t, "the timeout starts with the handshake response", func(t *testing.T, f *fixture) {
+		c, fetch := f.dialPipe(t), fetchOne(7, "t", 0, 50_000, 1)
+		saslExchange(c, "PLAIN", "\x00ann\x00secret")
 		before := []kmsg.Request{fetch, fetch, handshake(1, "PLAIN")}
 		for _, req := range before {
 			c.send(req)
@@ -433,27 +433,27 @@ func TestLoginsHaveToEnd(t *testing.T) {
 			c.receive(req)
 		}
 		time.Sleep(50 * time.Second)
-		ask[kmsg.Response](c, authenticate("\x00ann\x00secret"))
+		roundTrip[kmsg.Response](c, authenticate("\x00ann\x00secret"))
 		time.Sleep(30 * time.Minute)
-		ask[kmsg.Response](c, kmsg.NewPtrMetadataRequest())
+		roundTrip[kmsg.Response](c, kmsg.NewPtrMetadataRequest())
 	})
 }
 
 // A long poll ends when the SASL session expires, and requests pipelined behind it are dropped.
-func TestWaitsEndWithTheLogin(t *testing.T) {
+func TestSessionExpiryEndsLongPolls(t *testing.T) {
 	group := "g"
 	for name, req := range map[string]kmsg.Request{
 		"fetch": fetchOne(7, "t", 0, 50_000, 1),
 		"share fetch": &kmsg.ShareFetchRequest{Version: 1, GroupID: new("s"), MemberID: &group, MaxWaitMillis: 50_000, MaxBytes: 1 << 20, MaxRecords: 1,
 			Topics: []kmsg.ShareFetchRequestTopic{{Partitions: []kmsg.ShareFetchRequestTopicPartition{{}}}}},
 	} {
-		withoutPort(t, name, func(t *testing.T, f *fixture) {
+		withFakeTime(t, name, func(t *testing.T, f *fixture) {
 			if share, ok := req.(*kmsg.ShareFetchRequest); ok {
 				topic, _ := f.meta.View().Topic("t")
 				share.Topics[0].TopicID = topic.ID
 			}
-			c, begun := f.piped(t), time.Now()
-			logIn(c, "PLAIN", "\x00ann\x00secret")
+			c, begun := f.dialPipe(t), time.Now()
+			saslExchange(c, "PLAIN", "\x00ann\x00secret")
 			time.Sleep(time.Hour - time.Second)
 			c.send(req)
 			c.send(kmsg.NewPtrMetadataRequest())
@@ -461,21 +461,21 @@ func TestWaitsEndWithTheLogin(t *testing.T) {
 			if took := time.Since(begun); took != time.Hour {
 				t.Errorf("the response arrived %s after authentication, want 1h", took)
 			}
-			c.closed()
+			c.expectClosed()
 		})
 	}
 }
 
 // A JoinGroup succeeds even if the SASL session expires while it waits, because a blocked member
 // cannot re-authenticate.
-func TestRebalancesOutlastTheLogin(t *testing.T) {
-	withoutPort(t, "join", func(t *testing.T, f *fixture) {
+func TestJoinGroupSurvivesSessionExpiry(t *testing.T) {
+	withFakeTime(t, "join", func(t *testing.T, f *fixture) {
 		other, err := f.meta.Ask(t.Context(), "other", acl.Client{Host: "h"}, joinRequest(3, "", nil)) // the next join blocks on this member
 		if err != nil {
 			t.Fatal(err)
 		}
-		c, join := f.piped(t), joinRequest(3, "", nil)
-		logIn(c, "PLAIN", "\x00ann\x00secret")
+		c, join := f.dialPipe(t), joinRequest(3, "", nil)
+		saslExchange(c, "PLAIN", "\x00ann\x00secret")
 		time.Sleep(time.Hour - time.Second)
 		c.send(join)
 		time.Sleep(2 * time.Second)
@@ -486,19 +486,19 @@ func TestRebalancesOutlastTheLogin(t *testing.T) {
 		if joined.ErrorCode != 0 {
 			t.Fatalf("the join is answered with error %d", joined.ErrorCode)
 		}
-		logIn(c, "PLAIN", "\x00ann\x00secret")
-		if synced := ask[*kmsg.SyncGroupResponse](c, &kmsg.SyncGroupRequest{Group: "g", MemberID: joined.MemberID, Generation: joined.Generation}); synced.ErrorCode != 0 {
+		saslExchange(c, "PLAIN", "\x00ann\x00secret")
+		if synced := roundTrip[*kmsg.SyncGroupResponse](c, &kmsg.SyncGroupRequest{Group: "g", MemberID: joined.MemberID, Generation: joined.Generation}); synced.ErrorCode != 0 {
 			t.Errorf("after re-authentication: error %d", synced.ErrorCode)
 		}
 	})
 }
 
 // SCRAM responses do not reveal whether a user exists.
-func TestSCRAMTellsNobodyWhoIsAUser(t *testing.T) {
+func TestSCRAMPreventsUserEnumeration(t *testing.T) {
 	begin := func(f *fixture, name string) (c *client, nonce, salt, iterations string) {
 		t.Helper()
 		c = f.dial(t)
-		got := logIn(c, "SCRAM-SHA-256", "n,,n="+name+",r=x")
+		got := saslExchange(c, "SCRAM-SHA-256", "n,,n="+name+",r=x")
 		parts := strings.Split(string(got.SASLAuthBytes), ",")
 		if got.ErrorCode != 0 || len(parts) != 3 {
 			t.Fatalf("%s: %+v", name, got)
@@ -508,8 +508,8 @@ func TestSCRAMTellsNobodyWhoIsAUser(t *testing.T) {
 	}
 	node := func(secret, salt string) *fixture {
 		f := start(t, func(c *Config) { c.Secret = func() []byte { return []byte(secret) } })
-		f.closed(t)
-		f.meta.must(t, &statepb.Command{Body: &statepb.Command_SetConfig{SetConfig: &statepb.SetConfig{Type: "users", Name: "ann", ZnodeVersion: -1,
+		f.listenSASL(t)
+		f.meta.mustApply(t, &statepb.Command{Body: &statepb.Command_SetConfig{SetConfig: &statepb.SetConfig{Type: "users", Name: "ann", ZnodeVersion: -1,
 			Entries: []*statepb.ConfigEntry{{Name: "SCRAM-SHA-256", Value: auth.Format(auth.NewCredentials(sha256.New, []byte("secret"), []byte(salt), 5000))}}}}})
 		return f
 	}
@@ -532,27 +532,27 @@ func TestSCRAMTellsNobodyWhoIsAUser(t *testing.T) {
 			t.Errorf("salts: %q, on another node %q, with another secret %q, of another name %q", bob, elsewhere, guessed, cat)
 		}
 	}
-	told := map[string]bool{}
+	messages := map[string]bool{}
 	for name, why := range map[string]string{"ann": "for user ann", "s3cret": "the user has no credentials"} {
 		f := node("ours", "salt")
 		c, nonce, _, _ := begin(f, name)
-		got := ask[*kmsg.SASLAuthenticateResponse](c, authenticate("c=biws,"+nonce+",p="+base64.StdEncoding.EncodeToString(make([]byte, sha256.Size))))
+		got := roundTrip[*kmsg.SASLAuthenticateResponse](c, authenticate("c=biws,"+nonce+",p="+base64.StdEncoding.EncodeToString(make([]byte, sha256.Size))))
 		if got.ErrorCode != kerr.SaslAuthenticationFailed.Code {
 			t.Fatalf("%s: %+v", name, got)
 		}
-		told[*got.ErrorMessage] = true
-		if line := strings.Join(f.lines.take(), "\n"); !strings.Contains(line, why) || strings.Contains(line, "s3cret") {
+		messages[*got.ErrorMessage] = true
+		if line := strings.Join(f.logs.take(), "\n"); !strings.Contains(line, why) || strings.Contains(line, "s3cret") {
 			t.Errorf("%s: %s", name, line)
 		}
 	}
-	if len(told) != 1 {
-		t.Errorf("the error messages differ: %v", told)
+	if len(messages) != 1 {
+		t.Errorf("the error messages differ: %v", messages)
 	}
 }
 
 // Appended records are acknowledged before session expiry closes the connection. Otherwise a
 // non-idempotent producer would duplicate them.
-func TestAppendedRecordsAreAnsweredAfterTheLogin(t *testing.T) {
+func TestAppendsAreAcknowledgedAfterSessionExpiry(t *testing.T) {
 	produce := func(t *testing.T) kmsg.Request {
 		req := produceOne(7, -1, "t", 0, batch(t, "x"))
 		req.TimeoutMillis = math.MaxInt32
@@ -562,8 +562,8 @@ func TestAppendedRecordsAreAnsweredAfterTheLogin(t *testing.T) {
 	begin := func(t *testing.T, f *fixture, late kmsg.Request) (c *client, followers chan struct{}) {
 		followers = make(chan struct{})
 		f.parts.hold = followers
-		c = f.piped(t)
-		logIn(c, "PLAIN", "\x00ann\x00secret")
+		c = f.dialPipe(t)
+		saslExchange(c, "PLAIN", "\x00ann\x00secret")
 		time.Sleep(time.Hour - time.Second)
 		c.send(produce(t))
 		c.send(produce(t))
@@ -573,7 +573,7 @@ func TestAppendedRecordsAreAnsweredAfterTheLogin(t *testing.T) {
 		return c, followers
 	}
 	for name, late := range map[string]kmsg.Request{"produce": produce(t), "metadata": kmsg.NewPtrMetadataRequest()} {
-		withoutPort(t, name, func(t *testing.T, f *fixture) {
+		withFakeTime(t, name, func(t *testing.T, f *fixture) {
 			c, followers := begin(t, f, late)
 			close(followers)
 			for i := range int64(2) {
@@ -584,19 +584,19 @@ func TestAppendedRecordsAreAnsweredAfterTheLogin(t *testing.T) {
 			if synctest.Wait(); f.Connections() != 1 {
 				t.Error("the connection closed together with the responses, which makes kafka-python drop them")
 			}
-			c.closed()
+			c.expectClosed()
 			if l, _ := f.parts.log("t", 0); l.end != 2 {
 				t.Errorf("the log has %d records, want 2", l.end)
 			}
 		})
 	}
 	for name, lasts := range map[string]time.Duration{"behind a request that comes in time": 0, "behind one that comes too late": 2 * time.Second} {
-		withoutPort(t, name, func(t *testing.T, f *fixture) {
+		withFakeTime(t, name, func(t *testing.T, f *fixture) {
 			f.parts.hold = make(chan struct{})
-			c, between := f.piped(t), kmsg.NewPtrMetadataRequest()
+			c, between := f.dialPipe(t), kmsg.NewPtrMetadataRequest()
 			c.send(&kmsg.ApiVersionsRequest{Version: 99}) // the first request of a client newer than the broker
 			c.receive(&kmsg.ApiVersionsRequest{})
-			logIn(c, "PLAIN", "\x00ann\x00secret")
+			saslExchange(c, "PLAIN", "\x00ann\x00secret")
 			time.Sleep(time.Hour - time.Second)
 			c.send(produce(t))
 			c.send(between)
@@ -610,7 +610,7 @@ func TestAppendedRecordsAreAnsweredAfterTheLogin(t *testing.T) {
 				c.receive(produce(t))
 				answered++
 			} else {
-				c.closed()
+				c.expectClosed()
 			}
 			synctest.Wait()
 			if l, _ := f.parts.log("t", 0); l.end != answered {
@@ -618,7 +618,7 @@ func TestAppendedRecordsAreAnsweredAfterTheLogin(t *testing.T) {
 			}
 		})
 	}
-	withoutPort(t, "the wait is bounded", func(t *testing.T, f *fixture) {
+	withFakeTime(t, "the wait is bounded", func(t *testing.T, f *fixture) {
 		begin(t, f, produce(t))
 		time.Sleep(time.Minute)
 		if synctest.Wait(); f.Connections() != 0 {

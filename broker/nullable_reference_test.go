@@ -162,9 +162,9 @@ var nullableDifferences = map[string]string{
 func nullableOutcomes(c *client) (names, outcomes []string) {
 	topicID := createTopic(c, 7, "t", 2, 1, nil).TopicID
 	awaitTopics(c)
-	findOffsets(c)
+	awaitCoordinators(c)
 	waitFor(c.t, func() bool { // Kafka fetches its first block of producer IDs on demand
-		return ask[*kmsg.InitProducerIDResponse](c, kmsg.NewPtrInitProducerIDRequest()).ErrorCode == 0
+		return roundTrip[*kmsg.InitProducerIDResponse](c, kmsg.NewPtrInitProducerIDRequest()).ErrorCode == 0
 	})
 	for _, tc := range nullableCases(topicID) {
 		for _, path := range strings.Fields(tc.nullable) {

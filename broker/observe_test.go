@@ -28,7 +28,7 @@ func TestSlowRequests(t *testing.T) {
 		{"a rebalance", kmsg.JoinGroup, 40 * s, 9 * s, 9 * s, spent{}, ""},
 	} {
 		c.observe(&call{api: f.apis[int16(r.api)], arrived: begun.Add(r.arrived), took: r.own, spent: r.spent}, nil, r.took)
-		if got := strings.Join(f.lines.take(), "\n"); (got == "") != (r.want == "") || !strings.HasSuffix(got, r.want) {
+		if got := strings.Join(f.logs.take(), "\n"); (got == "") != (r.want == "") || !strings.HasSuffix(got, r.want) {
 			t.Errorf("%s: %q, want %q", r.what, got, r.want)
 		}
 	}

@@ -21,7 +21,7 @@ func TestDescribeQuorum(t *testing.T) {
 	f := start(t, nil)
 	req := &kmsg.DescribeQuorumRequest{Version: 2, Topics: []kmsg.DescribeQuorumRequestTopic{
 		{Topic: metadataTopic, Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{Partition: 0}, {Partition: 1}}}}}
-	got := ask[*kmsg.DescribeQuorumResponse](f.dial(t), req)
+	got := roundTrip[*kmsg.DescribeQuorumResponse](f.dial(t), req)
 	if got.ErrorCode != 0 || len(got.Topics) != 1 || len(got.Topics[0].Partitions) != 2 {
 		t.Fatalf("%+v", got)
 	}

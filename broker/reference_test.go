@@ -32,7 +32,7 @@ type step struct {
 
 // This test sends valid and invalid requests, in every common version, to Apache Kafka 1.1.1 and to
 // barnabas. The responses must be equal except for addresses, times and error messages.
-func TestAnswersLikeKafka111(t *testing.T) {
+func TestResponsesLikeKafka111(t *testing.T) {
 	zk := reference.ZooKeeper(t)
 	real := reference.Kafka(t, testtool.Kafka111, zk.Addr, "broker.id=1", "auto.create.topics.enable=false", "num.partitions=2",
 		"message.max.bytes=1048588")
@@ -46,9 +46,9 @@ func TestAnswersLikeKafka111(t *testing.T) {
 	for _, s := range script(t) {
 		what := fmt.Sprintf("%s (%s v%d)", s.name, kmsg.NameForKey(s.req.Key()), s.req.GetVersion())
 		kafka.send(s.req)
-		want := normal(kafka.receive(s.req))
+		want := normalize(kafka.receive(s.req))
 		ours.send(s.req)
-		got := normal(ours.receive(s.req))
+		got := normalize(ours.receive(s.req))
 		if s.differs == "" && !slices.Equal(want, got) {
 			for i := range max(len(want), len(got)) {
 				if i >= len(want) || i >= len(got) || want[i] != got[i] {
@@ -68,7 +68,7 @@ func TestAnswersLikeKafka111(t *testing.T) {
 
 // A batch with a nonzero base offset gets Kafka 4.4's error code, under every cleanup policy.
 // TestResponsesLikeKafka111 covers the older request versions.
-func TestOtherBaseOffsetsLikeKafka44(t *testing.T) {
+func TestNonzeroBaseOffsetLikeKafka44(t *testing.T) {
 	conn, err := net.Dial("tcp", reference.Kafka44(t).Addr)
 	if err != nil {
 		t.Fatal(err)
@@ -91,7 +91,7 @@ func TestOtherBaseOffsetsLikeKafka44(t *testing.T) {
 				ask := func(c *client) string {
 					var got kmsg.ProduceResponseTopicPartition
 					waitFor(c.t, func() bool { // Kafka names a leader before it is one
-						got = produced1(c, produceOne(version, -1, topic, 0, bytes.Clone(b)))
+						got = produceResult(c, produceOne(version, -1, topic, 0, bytes.Clone(b)))
 						return got.ErrorCode != kerr.NotLeaderForPartition.Code
 					})
 					return fmt.Sprintf("error %d, base offset %d", got.ErrorCode, got.BaseOffset)
@@ -129,7 +129,7 @@ func TestRecordsWithoutAKeyLikeKafka44(t *testing.T) {
 			ask := func(c *client) string {
 				var got kmsg.ProduceResponseTopicPartition
 				waitFor(c.t, func() bool {
-					got = produced1(c, produceOne(version, -1, "t", 0, bytes.Clone(b)))
+					got = produceResult(c, produceOne(version, -1, "t", 0, bytes.Clone(b)))
 					return got.ErrorCode != kerr.NotLeaderForPartition.Code
 				})
 				var blamed []int32
@@ -150,7 +150,7 @@ func awaitTopics(c *client) {
 	c.t.Helper()
 	waitFor(c.t, func() bool {
 		req := kmsg.NewPtrMetadataRequest()
-		for _, topic := range ask[*kmsg.MetadataResponse](c, req).Topics {
+		for _, topic := range roundTrip[*kmsg.MetadataResponse](c, req).Topics {
 			for _, p := range topic.Partitions {
 				if p.ErrorCode != 0 {
 					return false
@@ -163,7 +163,7 @@ func awaitTopics(c *client) {
 
 // normalize flattens a response to one line per field. It sorts partitions and omits the values that
 // may differ between brokers.
-func normal(resp kmsg.Response) []string {
+func normalize(resp kmsg.Response) []string {
 	var out []string
 	flatten(reflect.ValueOf(resp), strings.TrimPrefix(reflect.TypeOf(resp).String(), "*kmsg."), &out)
 	return out

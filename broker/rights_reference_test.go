@@ -35,55 +35,55 @@ func dialFrom(t *testing.T, host, addr string) *client {
 }
 
 // aclBroker is a broker whose ACLs are managed from 127.0.0.1 and tested from clientHost.
-type administered struct {
+type aclBroker struct {
 	addr  string
 	admin *client
 }
 
 // The clients under test connect from clientHost. unusedHost occurs only in ACLs.
-const guest, stranger = "127.0.0.2", "10.0.0.1"
+const clientHost, unusedHost = "127.0.0.2", "10.0.0.1"
 
-type listed struct {
+type aclBinding struct {
 	acl.Pattern
 	acl.Entry
 }
 
-func allowed(host string, needs ...permission) (out []listed) {
+func allowed(host string, needs ...permission) (out []aclBinding) {
 	for _, n := range needs {
-		out = append(out, listed{acl.Pattern{Type: n.typ, Name: n.name}, acl.Entry{Principal: anonymous, Host: host, Operation: n.op, Allow: true}})
+		out = append(out, aclBinding{acl.Pattern{Type: n.typ, Name: n.name}, acl.Entry{Principal: anonymous, Host: host, Operation: n.op, Allow: true}})
 	}
 	return out
 }
 
 // set replaces all ACLs except the administrator's, and waits until the broker has applied them.
-func (b *administered) set(t *testing.T, all []listed) {
+func (b *aclBroker) set(t *testing.T, all []aclBinding) {
 	t.Helper()
 	remove := kmsg.NewPtrDeleteACLsRequest()
 	remove.Version = 3
-	for _, host := range []string{guest, stranger, "*"} {
+	for _, host := range []string{clientHost, unusedHost, "*"} {
 		remove.Filters = append(remove.Filters, kmsg.DeleteACLsRequestFilter{ResourceType: kmsg.ACLResourceTypeAny, ResourcePatternType: kmsg.ACLResourcePatternTypeAny, Host: &host,
 			Operation: kmsg.ACLOperationAny, PermissionType: kmsg.ACLPermissionTypeAny})
 	}
-	for _, r := range ask[*kmsg.DeleteACLsResponse](b.admin, remove).Results {
+	for _, r := range roundTrip[*kmsg.DeleteACLsResponse](b.admin, remove).Results {
 		if r.ErrorCode != 0 {
 			t.Fatalf("%+v", r)
 		}
 	}
 	b.add(t, all)
-	look := kmsg.NewPtrDescribeACLsRequest()
-	look.Version, look.ResourceType, look.ResourcePatternType = 3, kmsg.ACLResourceTypeAny, kmsg.ACLResourcePatternTypeAny
-	look.Operation, look.PermissionType = kmsg.ACLOperationAny, kmsg.ACLPermissionTypeAny
+	describe := kmsg.NewPtrDescribeACLsRequest()
+	describe.Version, describe.ResourceType, describe.ResourcePatternType = 3, kmsg.ACLResourceTypeAny, kmsg.ACLResourcePatternTypeAny
+	describe.Operation, describe.PermissionType = kmsg.ACLOperationAny, kmsg.ACLPermissionTypeAny
 	waitFor(t, func() bool {
-		known := map[listed]bool{}
-		for _, r := range ask[*kmsg.DescribeACLsResponse](b.admin, look).Resources {
+		known := map[aclBinding]bool{}
+		for _, r := range roundTrip[*kmsg.DescribeACLsResponse](b.admin, describe).Resources {
 			for _, a := range r.ACLs {
 				if a.Host != "127.0.0.1" {
-					known[listed{acl.Pattern{Type: r.ResourceType, Name: r.ResourceName, Prefixed: r.ResourcePatternType == kmsg.ACLResourcePatternTypePrefixed},
+					known[aclBinding{acl.Pattern{Type: r.ResourceType, Name: r.ResourceName, Prefixed: r.ResourcePatternType == kmsg.ACLResourcePatternTypePrefixed},
 						acl.Entry{Principal: a.Principal, Host: a.Host, Operation: a.Operation, Allow: a.PermissionType == kmsg.ACLPermissionTypeAllow}}] = true
 				}
 			}
 		}
-		wanted := map[listed]bool{}
+		wanted := map[aclBinding]bool{}
 		for _, l := range all {
 			wanted[l] = true
 		}
@@ -91,7 +91,7 @@ func (b *administered) set(t *testing.T, all []listed) {
 	})
 }
 
-func (b *administered) add(t *testing.T, all []listed) {
+func (b *aclBroker) add(t *testing.T, all []aclBinding) {
 	t.Helper()
 	create := kmsg.NewPtrCreateACLsRequest()
 	create.Version = 3
@@ -99,7 +99,7 @@ func (b *administered) add(t *testing.T, all []listed) {
 		create.Creations = append(create.Creations, kmsg.CreateACLsRequestCreation{ResourceType: l.Type, ResourceName: l.Name, ResourcePatternType: l.Kind(),
 			Principal: l.Principal, Host: l.Host, Operation: l.Operation, PermissionType: l.Permission()})
 	}
-	for _, r := range ask[*kmsg.CreateACLsResponse](b.admin, create).Results {
+	for _, r := range roundTrip[*kmsg.CreateACLsResponse](b.admin, create).Results {
 		if r.ErrorCode != 0 {
 			t.Fatalf("%+v", r)
 		}
@@ -107,11 +107,11 @@ func (b *administered) add(t *testing.T, all []listed) {
 }
 
 // With the same ACLs, Apache Kafka 4.4 and barnabas make the same authorization decisions.
-func TestRightsAreKafkas(t *testing.T) {
+func TestAuthorizationLikeKafka44(t *testing.T) {
 	f := start(t, func(c *Config) { c.Authorizer = authorizer.New(acl.Policy{Open: true}, slog.New(slog.DiscardHandler)) })
 	f.raiseLevel(t)
 	real := reference.Kafka44(t, "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "allow.everyone.if.no.acl.found=true")
-	both := []*administered{{addr: real.Addr}, {addr: f.addr}}
+	both := []*aclBroker{{addr: real.Addr}, {addr: f.addr}}
 	for _, b := range both {
 		b.admin = dialFrom(t, "127.0.0.1", b.addr)
 		b.add(t, allowed("127.0.0.1", onCluster(acl.All))) // first, because Kafka's internal requests need it
@@ -119,42 +119,44 @@ func TestRightsAreKafkas(t *testing.T) {
 		for typ := range int8(2) { // the first lookup creates the coordinator's topic
 			find := kmsg.NewPtrFindCoordinatorRequest()
 			find.Version, find.CoordinatorType, find.CoordinatorKeys = 4, typ, []string{"t"}
-			waitFor(t, func() bool { return ask[*kmsg.FindCoordinatorResponse](b.admin, find).Coordinators[0].ErrorCode == 0 })
+			waitFor(t, func() bool {
+				return roundTrip[*kmsg.FindCoordinatorResponse](b.admin, find).Coordinators[0].ErrorCode == 0
+			})
 		}
 	}
-	t.Run("requests", func(t *testing.T) { sameRefusals(t, both) })
-	t.Run("lists", func(t *testing.T) { sameDecisions(t, both) })
+	t.Run("requests", func(t *testing.T) { compareAPIDenials(t, both) })
+	t.Run("lists", func(t *testing.T) { compareRandomACLs(t, both) })
 }
 
 // compareRandomACLs compares the authorized operations that Metadata reports under random ACLs.
-func sameDecisions(t *testing.T, both []*administered) {
+func compareRandomACLs(t *testing.T, both []*aclBroker) {
 	seed := testtool.Seed(t)
 	r := rand.New(rand.NewPCG(seed, 0))
 	draw := func(from ...string) string { return from[r.IntN(len(from))] }
 	names := []string{"a", "ab", "abc", "b"}
 	for _, b := range both {
 		waitFor(t, func() bool {
-			return !slices.ContainsFunc(ask[*kmsg.MetadataResponse](b.admin, metadataOf(12, names...)).Topics, func(m kmsg.MetadataResponseTopic) bool { return m.ErrorCode != 0 })
+			return !slices.ContainsFunc(roundTrip[*kmsg.MetadataResponse](b.admin, metadataRequest(12, names...)).Topics, func(m kmsg.MetadataResponseTopic) bool { return m.ErrorCode != 0 })
 		})
 	}
 	different := map[string]bool{}
 	for range 60 {
-		var all []listed
+		var all []aclBinding
 		for range r.IntN(7) {
-			all = append(all, listed{acl.Pattern{Type: acl.Topic, Name: draw("a", "ab", "abc", "b", "*"), Prefixed: r.IntN(3) == 0},
-				acl.Entry{Principal: draw(anonymous, anonymous, "User:*", "User:bob"), Host: draw(guest, "*", stranger), Operation: acl.All + kmsg.ACLOperation(r.IntN(10)), Allow: r.IntN(4) > 0}})
+			all = append(all, aclBinding{acl.Pattern{Type: acl.Topic, Name: draw("a", "ab", "abc", "b", "*"), Prefixed: r.IntN(3) == 0},
+				acl.Entry{Principal: draw(anonymous, anonymous, "User:*", "User:bob"), Host: draw(clientHost, "*", unusedHost), Operation: acl.All + kmsg.ACLOperation(r.IntN(10)), Allow: r.IntN(4) > 0}})
 		}
-		var said [2]string
+		var responses [2]string
 		for i, b := range both {
 			b.set(t, all)
-			topics := ask[*kmsg.MetadataResponse](dialFrom(t, guest, b.addr), metadataOf(12, names...)).Topics
+			topics := roundTrip[*kmsg.MetadataResponse](dialFrom(t, clientHost, b.addr), metadataRequest(12, names...)).Topics
 			slices.SortFunc(topics, func(a, b kmsg.MetadataResponseTopic) int { return strings.Compare(*a.Topic, *b.Topic) })
 			for _, m := range topics {
-				said[i] += fmt.Sprintf("%s: error %d, operations %b; ", *m.Topic, m.ErrorCode, m.AuthorizedOperations)
+				responses[i] += fmt.Sprintf("%s: error %d, operations %b; ", *m.Topic, m.ErrorCode, m.AuthorizedOperations)
 			}
 		}
-		if different[said[0]] = true; said[0] != said[1] {
-			t.Fatalf("%+v\nKafka    %s\nbarnabas %s", all, said[0], said[1])
+		if different[responses[0]] = true; responses[0] != responses[1] {
+			t.Fatalf("%+v\nKafka    %s\nbarnabas %s", all, responses[0], responses[1])
 		}
 	}
 	if len(different) < 15 {
@@ -164,14 +166,14 @@ func sameDecisions(t *testing.T, both []*administered) {
 
 // compareAPIDenials compares each API's authorization errors with none, all but one, and all of its
 // required permissions.
-func sameRefusals(t *testing.T, both []*administered) {
+func compareAPIDenials(t *testing.T, both []*aclBroker) {
 	versions := map[int16]int16{}
-	for _, k := range ask[*kmsg.ApiVersionsResponse](both[0].admin, kmsg.NewPtrApiVersionsRequest()).ApiKeys {
+	for _, k := range roundTrip[*kmsg.ApiVersionsResponse](both[0].admin, kmsg.NewPtrApiVersionsRequest()).ApiKeys {
 		versions[k.ApiKey] = k.MaxVersion
 	}
 	for _, a := range served() {
 		newest, known := versions[a.key]
-		row := wanted[a.key]
+		row := requiredPermissions[a.key]
 		if !known || len(row.needs) == 0 {
 			continue
 		}
@@ -183,18 +185,18 @@ func sameRefusals(t *testing.T, both []*administered) {
 		}
 		for _, granted := range cases {
 			var answers [2][]int16
-			var said [2]kmsg.Response
+			var responses [2]kmsg.Response
 			for i, b := range both {
-				b.set(t, allowed(guest, granted...))
+				b.set(t, allowed(clientHost, granted...))
 				topic := b.topic(t)
 				req := a.newRequest(min(a.max, newest))
-				filled(reflect.ValueOf(req).Elem())
+				fillRequest(reflect.ValueOf(req).Elem())
 				req.SetVersion(min(a.max, newest))
 				if row.change != nil {
 					row.change(req)
 				}
-				named(reflect.ValueOf(req).Elem(), topic)
-				c := dialFrom(t, guest, b.addr)
+				setTopicIDs(reflect.ValueOf(req).Elem(), topic)
+				c := dialFrom(t, clientHost, b.addr)
 				if p, ok := req.(*kmsg.ProduceRequest); ok {
 					p.Topics[0].Partitions[0].Records = batch(t, "x")
 				}
@@ -206,14 +208,14 @@ func sameRefusals(t *testing.T, both []*administered) {
 					t.Errorf("%s v%d with %v: %v from %d", a.name, req.GetVersion(), granted, err, i)
 					continue
 				}
-				said[i] = req.ResponseKind()
-				if said[i].IsFlexible() && a.key != apiVersionsKey {
+				responses[i] = req.ResponseKind()
+				if responses[i].IsFlexible() && a.key != apiVersionsKey {
 					body = body[1:]
 				}
-				if err := said[i].ReadFrom(body); err != nil {
+				if err := responses[i].ReadFrom(body); err != nil {
 					t.Errorf("%s v%d with %v: %v from %d", a.name, req.GetVersion(), granted, err, i)
 				}
-				for _, code := range errorCodes(reflect.ValueOf(said[i])) {
+				for _, code := range errorCodes(reflect.ValueOf(responses[i])) {
 					switch code {
 					case kerr.TopicAuthorizationFailed.Code, kerr.GroupAuthorizationFailed.Code, kerr.ClusterAuthorizationFailed.Code, kerr.TransactionalIDAuthorizationFailed.Code:
 						answers[i] = append(answers[i], code)
@@ -223,7 +225,7 @@ func sameRefusals(t *testing.T, both []*administered) {
 				answers[i] = slices.Compact(answers[i]) // some APIs repeat the top-level error for each item
 			}
 			if !slices.Equal(answers[0], answers[1]) {
-				t.Errorf("%s v%d with %v:\nKafka    %v %+v\nbarnabas %v %+v", a.name, min(a.max, newest), granted, answers[0], said[0], answers[1], said[1])
+				t.Errorf("%s v%d with %v:\nKafka    %v %+v\nbarnabas %v %+v", a.name, min(a.max, newest), granted, answers[0], responses[0], answers[1], responses[1])
 			}
 		}
 	}
@@ -231,10 +233,10 @@ func sameRefusals(t *testing.T, both []*administered) {
 
 // topic returns the ID of topic "t". It recreates the topic and the committed offset of group "t",
 // which the previous request may have deleted.
-func (b *administered) topic(t *testing.T) (id [16]byte) {
+func (b *aclBroker) topic(t *testing.T) (id [16]byte) {
 	t.Helper()
 	waitFor(t, func() bool {
-		got := ask[*kmsg.MetadataResponse](b.admin, metadataOf(12, "t")).Topics[0]
+		got := roundTrip[*kmsg.MetadataResponse](b.admin, metadataRequest(12, "t")).Topics[0]
 		id = got.TopicID
 		return got.ErrorCode == 0
 	})
@@ -242,17 +244,17 @@ func (b *administered) topic(t *testing.T) (id [16]byte) {
 	commit.Version, commit.Group, commit.Generation = 8, "t", -1
 	commit.Topics = []kmsg.OffsetCommitRequestTopic{{Topic: "t", Partitions: []kmsg.OffsetCommitRequestTopicPartition{{LeaderEpoch: -1}}}}
 	waitFor(t, func() bool {
-		return ask[*kmsg.OffsetCommitResponse](b.admin, commit).Topics[0].Partitions[0].ErrorCode == 0
+		return roundTrip[*kmsg.OffsetCommitResponse](b.admin, commit).Topics[0].Partitions[0].ErrorCode == 0
 	})
 	return id
 }
 
 // setTopicIDs replaces the placeholder topic IDs that fillRequest set.
-func named(v reflect.Value, id [16]byte) {
+func setTopicIDs(v reflect.Value, id [16]byte) {
 	switch v.Kind() {
 	case reflect.Slice:
 		for i := range v.Len() {
-			named(v.Index(i), id)
+			setTopicIDs(v.Index(i), id)
 		}
 	case reflect.Array:
 		if !v.IsZero() {
@@ -261,7 +263,7 @@ func named(v reflect.Value, id [16]byte) {
 	case reflect.Struct:
 		for i := range v.NumField() {
 			if v.Type().Field(i).Name != "UnknownTags" {
-				named(v.Field(i), id)
+				setTopicIDs(v.Field(i), id)
 			}
 		}
 	}

@@ -20,12 +20,12 @@ import (
 
 const anonymous = "User:ANONYMOUS"
 
-// guarded starts a broker with an authorizer, and with the topic t.
-func guarded(t testing.TB) *fixture {
+// startWithACLs starts a broker with an authorizer, and with the topic t.
+func startWithACLs(t testing.TB) *fixture {
 	f := start(t, func(c *Config) {
 		c.Authorizer = authorizer.New(acl.Policy{SuperUsers: []string{"User:root"}}, slog.New(slog.DiscardHandler))
 	})
-	f.meta.must(t, createT())
+	f.meta.mustApply(t, createT())
 	return f
 }
 
@@ -54,14 +54,14 @@ func (f *fixture) grant(t testing.TB, needs ...permission) {
 }
 
 // fillRequest sets every string in a request to "t", and adds one item to each list.
-func filled(v reflect.Value) {
+func fillRequest(v reflect.Value) {
 	switch v.Kind() {
 	case reflect.String:
 		v.SetString("t")
 	case reflect.Pointer:
 		if v.Type().Elem().Kind() == reflect.String {
 			v.Set(reflect.New(v.Type().Elem()))
-			filled(v.Elem())
+			fillRequest(v.Elem())
 		}
 	case reflect.Slice:
 		if v.Type().Elem().Kind() == reflect.Uint8 {
@@ -72,13 +72,13 @@ func filled(v reflect.Value) {
 		if d, ok := v.Index(0).Addr().Interface().(interface{ Default() }); ok {
 			d.Default()
 		}
-		filled(v.Index(0))
+		fillRequest(v.Index(0))
 	case reflect.Array:
 		reflect.Copy(v, reflect.ValueOf([]byte("0123456789abcdef")))
 	case reflect.Struct:
 		for i := range v.NumField() {
 			if v.Type().Field(i).Name != "UnknownTags" {
-				filled(v.Field(i))
+				fillRequest(v.Field(i))
 			}
 		}
 	}
@@ -111,7 +111,7 @@ func onT(op kmsg.ACLOperation, typ kmsg.ACLResourceType) permission { return per
 
 // requiredPermissions lists, by API key, all permissions needed for a request built by fillRequest.
 // since is the first version that can return the error, and change makes the request valid.
-var wanted = map[int16]struct {
+var requiredPermissions = map[int16]struct {
 	needs  []permission
 	since  int16
 	change func(kmsg.Request)
@@ -227,13 +227,13 @@ var wanted = map[int16]struct {
 
 // Every version of every API succeeds with exactly its required permissions. It is denied if one is
 // missing, even if other resources or other operations are granted instead.
-func TestEveryAPINeedsItsRights(t *testing.T) {
-	f := guarded(t)
+func TestEveryAPIRequiresItsPermissions(t *testing.T) {
+	f := startWithACLs(t)
 	f.raiseLevel(t)
 	refused := []int16{kerr.TopicAuthorizationFailed.Code, kerr.GroupAuthorizationFailed.Code, kerr.ClusterAuthorizationFailed.Code, kerr.TransactionalIDAuthorizationFailed.Code}
 	implies := map[kmsg.ACLOperation][]kmsg.ACLOperation{acl.Describe: {acl.Read, acl.Write, acl.Delete, acl.Alter}, acl.DescribeConfigs: {acl.AlterConfigs}}
 	for _, a := range served() {
-		row, ok := wanted[a.key]
+		row, ok := requiredPermissions[a.key]
 		if !ok || a.rule == nil {
 			t.Errorf("%s has no rule, or no row here", a.name)
 			continue
@@ -243,15 +243,15 @@ func TestEveryAPINeedsItsRights(t *testing.T) {
 				t.Helper()
 				f.grant(t, granted...)
 				if _, ok := f.meta.View().Topic("t"); !ok { // the previous request may have deleted it
-					f.meta.must(t, createT())
+					f.meta.mustApply(t, createT())
 				}
 				req := a.newRequest(v)
-				filled(reflect.ValueOf(req).Elem())
+				fillRequest(reflect.ValueOf(req).Elem())
 				req.SetVersion(v)
 				if row.change != nil {
 					row.change(req)
 				}
-				resp := ask[kmsg.Response](f.dial(t), req)
+				resp := roundTrip[kmsg.Response](f.dial(t), req)
 				codes := errorCodes(reflect.ValueOf(resp))
 				got := slices.ContainsFunc(codes, func(c int16) bool { return slices.Contains(refused, c) })
 				if got == want {
@@ -276,15 +276,15 @@ func TestEveryAPINeedsItsRights(t *testing.T) {
 			}
 		}
 	}
-	lines := strings.Join(f.lines.take(), "\n")
-	if n := strings.Count(lines, "request not authorized"); n == 0 || n > 20*len(wanted) || !strings.Contains(lines, "principal="+anonymous) {
+	lines := strings.Join(f.logs.take(), "\n")
+	if n := strings.Count(lines, "request not authorized"); n == 0 || n > 20*len(requiredPermissions) || !strings.Contains(lines, "principal="+anonymous) {
 		t.Errorf("%d denials were logged, want a rate-limited number that name the principal", n)
 	}
 }
 
 // Altering or deleting share group offsets requires Read on the topic.
-func TestRightsToShareOffsets(t *testing.T) {
-	f := guarded(t)
+func TestShareOffsetPermissions(t *testing.T) {
+	f := startWithACLs(t)
 	f.raiseLevel(t)
 	alter, forget := kmsg.NewPtrAlterShareGroupOffsetsRequest(), kmsg.NewPtrDeleteShareGroupOffsetsRequest()
 	alter.GroupID, alter.Topics = "t", []kmsg.AlterShareGroupOffsetsRequestTopic{{Topic: "t", Partitions: []kmsg.AlterShareGroupOffsetsRequestTopicPartition{{}}}}
@@ -295,34 +295,34 @@ func TestRightsToShareOffsets(t *testing.T) {
 			needs, want = append(needs, onT(acl.Read, acl.Topic)), 0
 		}
 		f.grant(t, needs...)
-		if got := ask[*kmsg.AlterShareGroupOffsetsResponse](f.dial(t), alter); got.ErrorCode != 0 || got.Topics[0].Partitions[0].ErrorCode != want {
+		if got := roundTrip[*kmsg.AlterShareGroupOffsetsResponse](f.dial(t), alter); got.ErrorCode != 0 || got.Topics[0].Partitions[0].ErrorCode != want {
 			t.Errorf("alter, may read %v: %+v", may, got)
 		}
-		if got := ask[*kmsg.DeleteShareGroupOffsetsResponse](f.dial(t), forget); got.ErrorCode != 0 || got.Topics[0].ErrorCode != want {
+		if got := roundTrip[*kmsg.DeleteShareGroupOffsetsResponse](f.dial(t), forget); got.ErrorCode != 0 || got.Topics[0].ErrorCode != want {
 			t.Errorf("delete, may read %v: %+v", may, got)
 		}
 	}
 }
 
 // A waiting ShareFetch returns no records once Read on the topic is revoked. They stay available.
-func TestShareFetchAfterTheRightIsGone(t *testing.T) {
-	testShareFetchAfterTheRightIsGone(t, permission{acl.Write, acl.Topic, "t"}, kerr.TopicAuthorizationFailed.Code)
+func TestShareFetchReauthorizesTopic(t *testing.T) {
+	testShareFetchReauthorizes(t, permission{acl.Write, acl.Topic, "t"}, kerr.TopicAuthorizationFailed.Code)
 }
 
 // Revoking Read on the group fails a waiting ShareFetch too.
-func TestShareFetchAfterTheGroupIsGone(t *testing.T) {
-	testShareFetchAfterTheRightIsGone(t, permission{acl.Describe, acl.Group, "g"}, kerr.GroupAuthorizationFailed.Code)
+func TestShareFetchReauthorizesGroup(t *testing.T) {
+	testShareFetchReauthorizes(t, permission{acl.Describe, acl.Group, "g"}, kerr.GroupAuthorizationFailed.Code)
 }
 
 // left is the only permission that remains on the topic or group.
-func testShareFetchAfterTheRightIsGone(t *testing.T, left permission, want int16) {
+func testShareFetchReauthorizes(t *testing.T, left permission, want int16) {
 	f := start(t, func(c *Config) { c.Authorizer = authorizer.New(acl.Policy{Open: true}, slog.New(slog.DiscardHandler)) })
 	f.raiseLevel(t)
-	e := newShared(t, f.addr)
-	e.topic = createTopic(e.at("tool"), 7, "t", 1, 1, nil).TopicID
+	e := newShareScenario(t, f.addr)
+	e.topic = createTopic(e.conn("tool"), 7, "t", 1, 1, nil).TopicID
 	e.begin("g")
 	e.beat("a", "joins", e.joining)
-	e.comes("a", 1)
+	e.awaitAssignment("a", 1)
 	e.fetch("a", "begins", nil, nil)
 	answer := make(chan *kmsg.ShareFetchResponse)
 	go func() {
@@ -330,7 +330,7 @@ func testShareFetchAfterTheRightIsGone(t *testing.T, left permission, want int16
 	}()
 	time.Sleep(100 * time.Millisecond) // it is to wait already; if it comes later, the test is only milder
 	f.grant(t, left)
-	if p := produced1(e.at("tool"), produceOne(9, -1, "t", 0, batch(t, "secret"))); p.ErrorCode != 0 {
+	if p := produceResult(e.conn("tool"), produceOne(9, -1, "t", 0, batch(t, "secret"))); p.ErrorCode != 0 {
 		t.Fatal(p.ErrorCode)
 	}
 	got := <-answer
@@ -349,7 +349,7 @@ func testShareFetchAfterTheRightIsGone(t *testing.T, left permission, want int16
 		t.Fatalf("%+v", got)
 	}
 	f.grant(t, permission{acl.Read, acl.Topic, "t"})
-	e.asked["a"]++
+	e.sessionEpoch["a"]++
 	again := e.fetch("a", "", nil, nil)
 	if len(again.Topics) != 1 || len(again.Topics[0].Partitions[0].AcquiredRecords) != 1 {
 		t.Errorf("after Read was restored: %+v", again)

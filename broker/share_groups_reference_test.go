@@ -14,61 +14,61 @@ import (
 
 // shareScenario drives a share group (KIP-932) and records the responses. It records partition
 // counts rather than assignments. A step with an empty description is not recorded.
-type shared struct {
-	*drama
-	group string
-	epoch map[string]int32 // last member epoch received, by member
-	asked map[string]int32 // next share session epoch, by member
-	topic id.TopicID
+type shareScenario struct {
+	*scenario
+	group        string
+	epoch        map[string]int32 // last member epoch received, by member
+	sessionEpoch map[string]int32 // next share session epoch, by member
+	topic        id.TopicID
 }
 
 type shareBeat = kmsg.ShareGroupHeartbeatRequest
 
-func newShared(t *testing.T, addr string) *shared {
+func newShareScenario(t *testing.T, addr string) *shareScenario {
 	top := map[int16]int16{8: 9, 9: 9, 11: 9, 15: 6, 16: 5, 42: 2, 68: 1, 69: 1, 76: 1, 77: 1, 78: 2, 79: 2, 90: 1, 91: 0, 92: 0}
-	e := &shared{drama: &drama{t: t, addr: addr, top: top, conns: map[string]*client{}, ids: map[string]string{}}}
-	awaitTopics(e.at("tool"))
+	e := &shareScenario{scenario: &scenario{t: t, addr: addr, versions: top, conns: map[string]*client{}, ids: map[string]string{}}}
+	awaitTopics(e.conn("tool"))
 	waitFor(t, func() bool { // until the coordinator is loaded
 		req := kmsg.NewPtrHeartbeatRequest()
 		req.Group = "other"
 		find := kmsg.NewPtrFindCoordinatorRequest()
 		find.Version, find.CoordinatorKey = 1, "g"
-		return ask[*kmsg.FindCoordinatorResponse](e.at("tool"), find).ErrorCode == 0 && ask[*kmsg.HeartbeatResponse](e.at("tool"), req).ErrorCode == 25
+		return roundTrip[*kmsg.FindCoordinatorResponse](e.conn("tool"), find).ErrorCode == 0 && roundTrip[*kmsg.HeartbeatResponse](e.conn("tool"), req).ErrorCode == 25
 	})
 	return e
 }
 
-func (e *shared) begin(group string) {
+func (e *shareScenario) begin(group string) {
 	e.note("---- %s", group)
-	e.group, e.epoch, e.asked = group, map[string]int32{}, map[string]int32{}
+	e.group, e.epoch, e.sessionEpoch = group, map[string]int32{}, map[string]int32{}
 }
 
-func (e *shared) joining(req *shareBeat) {
+func (e *shareScenario) joining(req *shareBeat) {
 	req.MemberEpoch, req.SubscribedTopicNames = 0, []string{"t"}
 }
 
-func (e *shared) beat(name, what string, shape func(*shareBeat)) *kmsg.ShareGroupHeartbeatResponse {
+func (e *shareScenario) beat(name, what string, modify func(*shareBeat)) *kmsg.ShareGroupHeartbeatResponse {
 	e.t.Helper()
 	req := e.versioned(kmsg.NewPtrShareGroupHeartbeatRequest()).(*shareBeat)
 	req.GroupID, req.MemberID, req.MemberEpoch = e.group, name, e.epoch[name]
-	if shape != nil {
-		shape(req)
+	if modify != nil {
+		modify(req)
 	}
-	resp := ask[*kmsg.ShareGroupHeartbeatResponse](e.at("tool"), req)
+	resp := roundTrip[*kmsg.ShareGroupHeartbeatResponse](e.conn("tool"), req)
 	if what == "" {
 		return resp
 	}
 	if resp.ErrorCode != 0 {
-		e.note("%s %s: error %d, epoch %d: %s", name, what, resp.ErrorCode, resp.MemberEpoch, quoted(resp.ErrorMessage))
+		e.note("%s %s: error %d, epoch %d: %s", name, what, resp.ErrorCode, resp.MemberEpoch, messageText(resp.ErrorMessage))
 		return resp
 	}
-	e.note("%s %s: epoch above 0 %v, member %s", name, what, resp.MemberEpoch > 0, quoted(resp.MemberID))
+	e.note("%s %s: epoch above 0 %v, member %s", name, what, resp.MemberEpoch > 0, messageText(resp.MemberID))
 	e.epoch[name] = max(0, resp.MemberEpoch)
 	return resp
 }
 
 // awaitAssignment heartbeats until a member has that many partitions. Kafka assigns asynchronously.
-func (e *shared) comes(name string, partitions int) {
+func (e *shareScenario) awaitAssignment(name string, partitions int) {
 	e.t.Helper()
 	waitFor(e.t, func() bool {
 		resp := e.beat(name, "", func(r *shareBeat) { r.SubscribedTopicNames = []string{"t"} })
@@ -84,12 +84,12 @@ func (e *shared) comes(name string, partitions int) {
 	e.note("%s has %d partitions", name, partitions)
 }
 
-func (e *shared) describe() {
+func (e *shareScenario) describe() {
 	e.t.Helper()
 	req := e.versioned(kmsg.NewPtrShareGroupDescribeRequest()).(*kmsg.ShareGroupDescribeRequest)
 	req.GroupIDs = []string{e.group, "nobody"}
-	for _, g := range ask[*kmsg.ShareGroupDescribeResponse](e.at("tool"), req).Groups {
-		e.note("describe %s: %d %s %s, assigned %v, by %s, operations %d", g.GroupID, g.ErrorCode, quoted(g.ErrorMessage), g.GroupState, g.GroupEpoch == g.AssignmentEpoch, g.Assignor, g.AuthorizedOperations)
+	for _, g := range roundTrip[*kmsg.ShareGroupDescribeResponse](e.conn("tool"), req).Groups {
+		e.note("describe %s: %d %s %s, assigned %v, by %s, operations %d", g.GroupID, g.ErrorCode, messageText(g.ErrorMessage), g.GroupState, g.GroupEpoch == g.AssignmentEpoch, g.Assignor, g.AuthorizedOperations)
 		var members []string
 		for _, m := range g.Members {
 			members = append(members, fmt.Sprintf("  %s %s %s rack %v reads %v, in the group's epoch %v, of %d topics", m.MemberID, m.ClientID, m.ClientHost, m.RackID != nil, m.SubscribedTopicNames,
@@ -99,24 +99,24 @@ func (e *shared) describe() {
 		e.lines = append(e.lines, members...)
 	}
 	list := e.versioned(kmsg.NewPtrListGroupsRequest()).(*kmsg.ListGroupsRequest)
-	for _, g := range ask[*kmsg.ListGroupsResponse](e.at("tool"), list).Groups {
+	for _, g := range roundTrip[*kmsg.ListGroupsResponse](e.conn("tool"), list).Groups {
 		if g.Group == e.group {
 			e.note("list: %s %s %s %s", g.Group, g.ProtocolType, g.GroupState, g.GroupType)
 		}
 	}
 	old := e.versioned(kmsg.NewPtrDescribeGroupsRequest()).(*kmsg.DescribeGroupsRequest)
 	old.Groups = []string{e.group}
-	for _, g := range ask[*kmsg.DescribeGroupsResponse](e.at("tool"), old).Groups {
+	for _, g := range roundTrip[*kmsg.DescribeGroupsResponse](e.conn("tool"), old).Groups {
 		e.note("as a classic group: %d %s", g.ErrorCode, g.State)
 	}
 	asConsumers := e.versioned(kmsg.NewPtrConsumerGroupDescribeRequest()).(*kmsg.ConsumerGroupDescribeRequest)
 	asConsumers.Groups = []string{e.group}
-	for _, g := range ask[*kmsg.ConsumerGroupDescribeResponse](e.at("tool"), asConsumers).Groups {
-		e.note("as a consumer group: %d %s", g.ErrorCode, quoted(g.ErrorMessage))
+	for _, g := range roundTrip[*kmsg.ConsumerGroupDescribeResponse](e.conn("tool"), asConsumers).Groups {
+		e.note("as a consumer group: %d %s", g.ErrorCode, messageText(g.ErrorMessage))
 	}
 }
 
-func (e *shared) offsets(topics ...string) {
+func (e *shareScenario) offsets(topics ...string) {
 	e.t.Helper()
 	req := e.versioned(kmsg.NewPtrDescribeShareGroupOffsetsRequest()).(*kmsg.DescribeShareGroupOffsetsRequest)
 	for _, name := range []string{e.group, "nobody"} {
@@ -127,8 +127,8 @@ func (e *shared) offsets(topics ...string) {
 		}
 		req.Groups = append(req.Groups, g)
 	}
-	for _, g := range ask[*kmsg.DescribeShareGroupOffsetsResponse](e.at("tool"), req).Groups {
-		e.note("offsets of %s in %v: %d %s", g.GroupID, topics, g.ErrorCode, quoted(g.ErrorMessage))
+	for _, g := range roundTrip[*kmsg.DescribeShareGroupOffsetsResponse](e.conn("tool"), req).Groups {
+		e.note("offsets of %s in %v: %d %s", g.GroupID, topics, g.ErrorCode, messageText(g.ErrorMessage))
 		for _, t := range g.Topics {
 			slices.SortFunc(t.Partitions, func(a, b kmsg.DescribeShareGroupOffsetsResponseGroupTopicPartition) int {
 				return int(a.Partition - b.Partition)
@@ -150,24 +150,24 @@ func acks(of ...int64) (out []ackBatch) { // triples of first offset, last offse
 }
 
 // fetch is a ShareFetch of partition 0.
-func (e *shared) fetch(name, what string, said []ackBatch, shape func(*kmsg.ShareFetchRequest)) *kmsg.ShareFetchResponse {
+func (e *shareScenario) fetch(name, what string, ackBatches []ackBatch, modify func(*kmsg.ShareFetchRequest)) *kmsg.ShareFetchResponse {
 	e.t.Helper()
 	req := e.versioned(kmsg.NewPtrShareFetchRequest()).(*kmsg.ShareFetchRequest)
-	req.GroupID, req.MemberID, req.ShareSessionEpoch = &e.group, &name, e.asked[name]
+	req.GroupID, req.MemberID, req.ShareSessionEpoch = &e.group, &name, e.sessionEpoch[name]
 	req.MaxWaitMillis, req.MinBytes, req.MaxBytes, req.MaxRecords, req.BatchSize = 500, 1, 1<<20, 500, 500
-	if e.asked[name] == 0 || said != nil {
-		req.Topics = []kmsg.ShareFetchRequestTopic{{TopicID: e.topic, Partitions: []kmsg.ShareFetchRequestTopicPartition{{AcknowledgementBatches: said}}}}
+	if e.sessionEpoch[name] == 0 || ackBatches != nil {
+		req.Topics = []kmsg.ShareFetchRequestTopic{{TopicID: e.topic, Partitions: []kmsg.ShareFetchRequestTopicPartition{{AcknowledgementBatches: ackBatches}}}}
 	}
-	if shape != nil {
-		shape(req)
+	if modify != nil {
+		modify(req)
 	}
-	resp := ask[*kmsg.ShareFetchResponse](e.at(name), req)
+	resp := roundTrip[*kmsg.ShareFetchResponse](e.conn(name), req)
 	if what == "" {
 		return resp
 	}
-	e.note("%s %s: %d %s, lock %d", name, what, resp.ErrorCode, quoted(resp.ErrorMessage), resp.AcquisitionLockTimeoutMillis)
+	e.note("%s %s: %d %s, lock %d", name, what, resp.ErrorCode, messageText(resp.ErrorMessage), resp.AcquisitionLockTimeoutMillis)
 	if resp.ErrorCode == 0 {
-		e.asked[name] = req.ShareSessionEpoch + 1
+		e.sessionEpoch[name] = req.ShareSessionEpoch + 1
 	}
 	for _, t := range resp.Topics {
 		for _, p := range t.Partitions {
@@ -185,22 +185,22 @@ func acquiredText(all []kmsg.ShareFetchResponseTopicPartitionAcquiredRecord) str
 	return strings.Join(out, " ")
 }
 
-func (e *shared) acknowledge(name, what string, said []ackBatch, shape func(*kmsg.ShareAcknowledgeRequest)) {
+func (e *shareScenario) acknowledge(name, what string, ackBatches []ackBatch, modify func(*kmsg.ShareAcknowledgeRequest)) {
 	e.t.Helper()
 	req := e.versioned(kmsg.NewPtrShareAcknowledgeRequest()).(*kmsg.ShareAcknowledgeRequest)
-	req.GroupID, req.MemberID, req.ShareSessionEpoch = &e.group, &name, e.asked[name]
+	req.GroupID, req.MemberID, req.ShareSessionEpoch = &e.group, &name, e.sessionEpoch[name]
 	p := kmsg.NewShareAcknowledgeRequestTopicPartition()
-	for _, b := range said {
+	for _, b := range ackBatches {
 		p.AcknowledgementBatches = append(p.AcknowledgementBatches, kmsg.ShareAcknowledgeRequestTopicPartitionAcknowledgementBatch(b))
 	}
 	req.Topics = []kmsg.ShareAcknowledgeRequestTopic{{TopicID: e.topic, Partitions: []kmsg.ShareAcknowledgeRequestTopicPartition{p}}}
-	if shape != nil {
-		shape(req)
+	if modify != nil {
+		modify(req)
 	}
-	resp := ask[*kmsg.ShareAcknowledgeResponse](e.at(name), req)
-	e.note("%s %s: %d %s, lock %d", name, what, resp.ErrorCode, quoted(resp.ErrorMessage), resp.AcquisitionLockTimeoutMillis)
+	resp := roundTrip[*kmsg.ShareAcknowledgeResponse](e.conn(name), req)
+	e.note("%s %s: %d %s, lock %d", name, what, resp.ErrorCode, messageText(resp.ErrorMessage), resp.AcquisitionLockTimeoutMillis)
 	if resp.ErrorCode == 0 {
-		e.asked[name] = req.ShareSessionEpoch + 1
+		e.sessionEpoch[name] = req.ShareSessionEpoch + 1
 	}
 	for _, t := range resp.Topics {
 		for _, p := range t.Partitions {
@@ -209,33 +209,33 @@ func (e *shared) acknowledge(name, what string, said []ackBatch, shape func(*kms
 	}
 }
 
-func (e *shared) alter(what, group, topic string, offset int64) {
+func (e *shareScenario) alterOffsets(what, group, topic string, offset int64) {
 	e.t.Helper()
 	req := kmsg.NewPtrAlterShareGroupOffsetsRequest()
 	req.GroupID, req.Topics = group, []kmsg.AlterShareGroupOffsetsRequestTopic{{Topic: topic, Partitions: []kmsg.AlterShareGroupOffsetsRequestTopicPartition{{StartOffset: offset}}}}
-	resp := ask[*kmsg.AlterShareGroupOffsetsResponse](e.at("tool"), req)
-	e.note("alter offsets %s: %d %s", what, resp.ErrorCode, quoted(resp.ErrorMessage))
+	resp := roundTrip[*kmsg.AlterShareGroupOffsetsResponse](e.conn("tool"), req)
+	e.note("alter offsets %s: %d %s", what, resp.ErrorCode, messageText(resp.ErrorMessage))
 	for _, t := range resp.Topics {
-		e.note("  %s: %d %s", t.Topic, t.Partitions[0].ErrorCode, quoted(t.Partitions[0].ErrorMessage))
+		e.note("  %s: %d %s", t.Topic, t.Partitions[0].ErrorCode, messageText(t.Partitions[0].ErrorMessage))
 	}
 }
 
-func (e *shared) forget(what string, topics ...string) {
+func (e *shareScenario) deleteOffsets(what string, topics ...string) {
 	e.t.Helper()
 	req := kmsg.NewPtrDeleteShareGroupOffsetsRequest()
 	req.GroupID = e.group
 	for _, t := range topics {
 		req.Topics = append(req.Topics, kmsg.DeleteShareGroupOffsetsRequestTopic{Topic: t})
 	}
-	resp := ask[*kmsg.DeleteShareGroupOffsetsResponse](e.at("tool"), req)
-	e.note("delete offsets %s: %d %s", what, resp.ErrorCode, quoted(resp.ErrorMessage))
+	resp := roundTrip[*kmsg.DeleteShareGroupOffsetsResponse](e.conn("tool"), req)
+	e.note("delete offsets %s: %d %s", what, resp.ErrorCode, messageText(resp.ErrorMessage))
 	slices.SortFunc(resp.Topics, func(a, b kmsg.DeleteShareGroupOffsetsResponseTopic) int { return strings.Compare(a.Topic, b.Topic) })
 	for _, t := range resp.Topics {
-		e.note("  %s: %d %s", t.Topic, t.ErrorCode, quoted(t.ErrorMessage))
+		e.note("  %s: %d %s", t.Topic, t.ErrorCode, messageText(t.ErrorMessage))
 	}
 }
 
-func (e *shared) set(name, value string) {
+func (e *shareScenario) set(name, value string) {
 	e.t.Helper()
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	req.Version = 1
@@ -243,54 +243,54 @@ func (e *shared) set(name, value string) {
 	r.ResourceType, r.ResourceName = kmsg.ConfigResourceTypeGroupConfig, e.group
 	r.Configs = []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: name, Value: &value}}
 	req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{r}
-	e.note("%s=%s: %d", name, value, ask[*kmsg.IncrementalAlterConfigsResponse](e.at("tool"), req).Resources[0].ErrorCode)
+	e.note("%s=%s: %d", name, value, roundTrip[*kmsg.IncrementalAlterConfigsResponse](e.conn("tool"), req).Resources[0].ErrorCode)
 }
 
-// writes appends batches of 5 records to partition 0 of t.
-func (e *shared) writes(batches int) {
+// produce appends batches of 5 records to partition 0 of t.
+func (e *shareScenario) produce(batches int) {
 	e.t.Helper()
 	for range batches {
-		if p := produced1(e.at("tool"), produceOne(9, -1, "t", 0, batch(e.t, "a", "b", "c", "d", "e"))); p.ErrorCode != 0 {
+		if p := produceResult(e.conn("tool"), produceOne(9, -1, "t", 0, batch(e.t, "a", "b", "c", "d", "e"))); p.ErrorCode != 0 {
 			e.t.Fatalf("produce: %d", p.ErrorCode)
 		}
 	}
 }
 
-func (e *shared) play() {
-	e.topic = createTopic(e.at("tool"), 7, "t", 2, 1, nil).TopicID
+func (e *shareScenario) play() {
+	e.topic = createTopic(e.conn("tool"), 7, "t", 2, 1, nil).TopicID
 	e.begin("g")
-	e.refusals()
+	e.invalidRequests()
 	for _, c := range [][2]string{{"share.auto.offset.reset", "earliest"}, {"share.auto.offset.reset", "first"}, {"share.auto.offset.reset", "by_duration:PT1H"}, {"share.auto.offset.reset", "by_duration:1H"},
 		{"share.auto.offset.reset", "earliest"}, {"share.record.lock.duration.ms", "15000"}, {"share.record.lock.duration.ms", "1"}, {"share.record.lock.duration.ms", "60000"}, {"share.isolation.level", "read_committed"}, {"share.isolation.level", "all"},
 		{"share.delivery.count.limit", "3"}, {"share.partition.max.record.locks", "1000"}, {"share.renew.acknowledge.enable", "true"}, {"share.session.timeout.ms", "46000"}, {"share.heartbeat.interval.ms", "6000"}} {
 		e.set(c[0], c[1])
 	}
 	e.beat("a", "joins", e.joining)
-	e.comes("a", 2)
+	e.awaitAssignment("a", 2)
 	e.describe()
 	e.offsets()
 	e.offsets("t", "nowhere")
-	e.writes(4)
+	e.produce(4)
 	e.records()
 	e.sessions()
-	e.others()
-	e.ends()
+	e.conflicts()
+	e.leaveAndDelete()
 }
 
-func (e *shared) refusals() {
+func (e *shareScenario) invalidRequests() {
 	none := ""
-	for what, shape := range []func(*shareBeat){
+	for what, modify := range []func(*shareBeat){
 		func(r *shareBeat) { e.joining(r); r.GroupID = "" },
 		func(r *shareBeat) { e.joining(r); r.RackID = &none },
 		func(r *shareBeat) { e.joining(r); r.SubscribedTopicNames = nil },
 		func(r *shareBeat) { e.joining(r); r.SubscribedTopicNames = []string{} },
 		func(r *shareBeat) { r.MemberEpoch = -2 },
 	} {
-		e.beat("x", fmt.Sprintf("refused %d", what), shape)
+		e.beat("x", fmt.Sprintf("refused %d", what), modify)
 	}
 }
 
-func (e *shared) records() {
+func (e *shareScenario) records() {
 	waitFor(e.t, func() bool { // Kafka initializes a share partition asynchronously
 		resp := e.fetch("a", "", nil, nil)
 		if len(resp.Topics) == 0 || len(resp.Topics[0].Partitions[0].AcquiredRecords) == 0 {
@@ -299,7 +299,7 @@ func (e *shared) records() {
 		e.note("a has %s", acquiredText(resp.Topics[0].Partitions[0].AcquiredRecords))
 		return true
 	})
-	e.asked["a"] = 1
+	e.sessionEpoch["a"] = 1
 	e.fetch("a", "finds nothing more", nil, nil)
 	e.fetch("a", "accepts, releases and rejects", acks(0, 3, 1, 4, 5, 2, 6, 6, 3), nil)
 	e.offsets("t")
@@ -324,26 +324,26 @@ func (e *shared) records() {
 	e.offsets("t")
 }
 
-func (e *shared) sessions() {
+func (e *shareScenario) sessions() {
 	at := func(epoch int32) func(*kmsg.ShareFetchRequest) {
 		return func(r *kmsg.ShareFetchRequest) { r.ShareSessionEpoch = epoch }
 	}
-	now := e.asked["a"]
+	now := e.sessionEpoch["a"]
 	e.fetch("b", "fetches without a session", nil, at(3))
 	e.fetch("a", "sends a stale session epoch", nil, at(now-1))
-	e.asked["a"] = now
+	e.sessionEpoch["a"] = now
 	e.fetch("a", "sends a future session epoch", nil, at(now+1))
-	e.asked["a"] = now
+	e.sessionEpoch["a"] = now
 	e.fetch("b", "acknowledges while opening a session", acks(8, 8, 1), at(0))
 	e.fetch("b", "begins", nil, at(0))
 	e.fetch("b", "accepts another member's record", acks(8, 8, 1), nil)
 	e.acknowledge("b", "acknowledges with epoch 0", acks(8, 8, 1), func(r *kmsg.ShareAcknowledgeRequest) { r.ShareSessionEpoch = 0 })
 	e.acknowledge("c", "closes an unknown session", nil, func(r *kmsg.ShareAcknowledgeRequest) { r.ShareSessionEpoch = -1 })
 	e.acknowledge("a", "ends its session", acks(7, 7, 1), func(r *kmsg.ShareAcknowledgeRequest) { r.ShareSessionEpoch = -1 })
-	e.asked["a"] = now
+	e.sessionEpoch["a"] = now
 	e.fetch("a", "fetches in the closed session", nil, nil)
 	e.fetch("b", "acquires the released records", nil, nil)
-	e.writes(4)
+	e.produce(4)
 	e.fetch("b", "acquires six, rounded up to a batch", nil, func(r *kmsg.ShareFetchRequest) { r.MaxRecords = 6 })
 	e.fetch("b", "acquires exactly three", nil, func(r *kmsg.ShareFetchRequest) { r.MaxRecords, r.ShareAcquireMode = 3, 1 })
 	e.fetch("b", "acquires the rest with a small batch size", nil, func(r *kmsg.ShareFetchRequest) { r.BatchSize = 2 })
@@ -351,51 +351,51 @@ func (e *shared) sessions() {
 }
 
 // conflicts tries admin operations on a non-empty group, and joins across group types.
-func (e *shared) others() {
-	e.alter("of a group with members", e.group, "t", 3)
-	e.forget("of a group with members", "t")
-	e.note("delete: %d", deleteGroup(e.at("tool"), 2, e.group))
+func (e *shareScenario) conflicts() {
+	e.alterOffsets("of a group with members", e.group, "t", 3)
+	e.deleteOffsets("of a group with members", "t")
+	e.note("delete: %d", deleteGroup(e.conn("tool"), 2, e.group))
 	join := e.joinRequest("d", "consumer", 10_000, "range")
 	join.Group, join.MemberID = e.group, ""
-	e.at("tool").send(join)
-	e.note("a classic member joins: %d", e.at("tool").receive(join).(*kmsg.JoinGroupResponse).ErrorCode)
+	e.conn("tool").send(join)
+	e.note("a classic member joins: %d", e.conn("tool").receive(join).(*kmsg.JoinGroupResponse).ErrorCode)
 	req := e.versioned(kmsg.NewPtrConsumerGroupHeartbeatRequest()).(*kmsg.ConsumerGroupHeartbeatRequest)
 	req.Group, req.MemberID = e.group, "k"
 	joining(req)
-	resp := ask[*kmsg.ConsumerGroupHeartbeatResponse](e.at("tool"), req)
-	e.note("a consumer joins: %d %s", resp.ErrorCode, quoted(resp.ErrorMessage))
+	resp := roundTrip[*kmsg.ConsumerGroupHeartbeatResponse](e.conn("tool"), req)
+	e.note("a consumer joins: %d %s", resp.ErrorCode, messageText(resp.ErrorMessage))
 	commit := commitRequest(9, "", -1)
 	commit.Group = e.group
-	e.note("an offset is committed: %d", ask[*kmsg.OffsetCommitResponse](e.at("tool"), commit).Topics[0].Partitions[0].ErrorCode)
+	e.note("an offset is committed: %d", roundTrip[*kmsg.OffsetCommitResponse](e.conn("tool"), commit).Topics[0].Partitions[0].ErrorCode)
 	e.note("a sends a future member epoch: %d", e.beat("a", "", func(r *shareBeat) { r.MemberEpoch += 100 }).ErrorCode)
 	commit.Group = "simple"
-	e.note("another group commits: %d", ask[*kmsg.OffsetCommitResponse](e.at("tool"), commit).Topics[0].Partitions[0].ErrorCode)
+	e.note("another group commits: %d", roundTrip[*kmsg.OffsetCommitResponse](e.conn("tool"), commit).Topics[0].Partitions[0].ErrorCode)
 	e.beat("a", "joins a classic group", func(r *shareBeat) { e.joining(r); r.GroupID = "simple" })
 }
 
-func (e *shared) ends() {
+func (e *shareScenario) leaveAndDelete() {
 	e.beat("a", "leaves", func(r *shareBeat) { r.MemberEpoch = -1 })
 	e.beat("a", "has left", func(r *shareBeat) { r.MemberEpoch = -1 })
 	e.describe()
-	e.alter("", e.group, "t", 3)
-	e.alter("of an unknown topic", e.group, "nowhere", 3)
-	e.alter("of an unknown group", "somebody", "t", 3)
+	e.alterOffsets("", e.group, "t", 3)
+	e.alterOffsets("of an unknown topic", e.group, "nowhere", 3)
+	e.alterOffsets("of an unknown group", "somebody", "t", 3)
 	e.offsets()
-	e.forget("", "t", "nowhere")
-	e.forget("again", "t")
+	e.deleteOffsets("", "t", "nowhere")
+	e.deleteOffsets("again", "t")
 	e.offsets()
-	e.note("delete: %d", deleteGroup(e.at("tool"), 2, e.group))
+	e.note("delete: %d", deleteGroup(e.conn("tool"), 2, e.group))
 	e.describe()
 }
 
 // The scenario produces the same transcript on Apache Kafka 4.4 and on barnabas.
 func TestShareGroupsLikeKafka(t *testing.T) {
-	theirs := newShared(t, reference.Kafka44(t,
+	kafka := newShareScenario(t, reference.Kafka44(t,
 		"group.share.assignment.interval.ms=0", "group.share.min.heartbeat.interval.ms=1000").Addr)
-	theirs.play()
+	kafka.play()
 	f := start(t, nil)
 	f.raiseLevel(t)
-	ours := newShared(t, f.addr)
+	ours := newShareScenario(t, f.addr)
 	ours.play()
-	ours.reads(theirs.drama)
+	ours.assertMatches(kafka.scenario)
 }

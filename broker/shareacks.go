@@ -66,30 +66,30 @@ func (a *shareRequest) refusesTopic(topic id.TopicID) int16 {
 
 // addAcks validates and records a partition's n acknowledgement batches.
 func (a *shareRequest) addAcks(at sharedPartition, n int, batch func(i int) (first, last int64, types []int8)) {
-	said := partitionAcks{at: at}
+	entry := partitionAcks{at: at}
 	end := int64(-1)
 	for i := range n {
 		first, last, types := batch(i)
 		ack := inflight.Acknowledgement{First: id.Offset(first), Last: id.Offset(last)}
 		switch {
 		case first > last || first < end:
-			said.fault = faultOf(kerr.InvalidRequest, "Acknowledgement batches are not in order.")
+			entry.fault = faultOf(kerr.InvalidRequest, "Acknowledgement batches are not in order.")
 		case first == end:
-			said.fault = faultOf(kerr.InvalidRecordState, "A record is acknowledged twice.")
+			entry.fault = faultOf(kerr.InvalidRecordState, "A record is acknowledged twice.")
 		case len(types) != 1 && int64(len(types)) != last-first+1:
-			said.fault = faultOf(kerr.InvalidRequest, "An acknowledgement batch must have either one type or one type per record.")
+			entry.fault = faultOf(kerr.InvalidRequest, "An acknowledgement batch must have either one type or one type per record.")
 		}
 		for _, t := range types {
 			v := inflight.Verdict(t)
 			if v < inflight.Gap || v > inflight.Renew || v == inflight.Renew && !a.renews {
-				said.fault = faultOf(kerr.InvalidRequest, fmt.Sprintf("Unknown acknowledge type %d.", t))
+				entry.fault = faultOf(kerr.InvalidRequest, fmt.Sprintf("Unknown acknowledge type %d.", t))
 			}
 			ack.Verdicts = append(ack.Verdicts, v)
 		}
 		end = max(end, last)
-		said.batches = append(said.batches, ack)
+		entry.batches = append(entry.batches, ack)
 	}
-	a.acks = append(a.acks, said)
+	a.acks = append(a.acks, entry)
 }
 
 // applyAcks applies the acknowledgements, waits until they are durable, and returns one result per
@@ -97,16 +97,16 @@ func (a *shareRequest) addAcks(at sharedPartition, n int, batch func(i int) (fir
 func (a *shareRequest) applyAcks(ctx context.Context) []*fault {
 	out := make([]*fault, len(a.acks))
 	each(len(a.acks), func(i int) {
-		said := &a.acks[i]
-		if out[i] = said.fault; out[i] != nil {
+		entry := &a.acks[i]
+		if out[i] = entry.fault; out[i] != nil {
 			return
 		}
-		if code := a.refusesTopic(said.at.topic); code != 0 {
+		if code := a.refusesTopic(entry.at.topic); code != 0 {
 			out[i] = faultOf(kerr.TopicAuthorizationFailed, "")
 			return
 		}
-		k := sharepartition.Key{Group: a.who.group, Topic: said.at.topic, Partition: said.at.partition}
-		out[i] = shareFault(a.h.manager.Acknowledge(ctx, k, a.who.member, said.batches))
+		k := sharepartition.Key{Group: a.who.group, Topic: entry.at.topic, Partition: entry.at.partition}
+		out[i] = shareFault(a.h.manager.Acknowledge(ctx, k, a.who.member, entry.batches))
 	})
 	return out
 }

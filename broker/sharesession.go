@@ -74,7 +74,7 @@ func (s *shareSession) size(of shareMember) int {
 // begin opens or advances the session of a ShareFetch, updates its partitions and returns them in
 // read order. As in Kafka, epoch 0 replaces the member's session whoever owns it, which lets a
 // member reconnect from another address. The caller has checked Read on the group.
-func (ss *shareSessions) begin(who shareMember, by acl.Client, conn uint64, epoch int32, adds, gives []sharedPartition) ([]sharedPartition, *kerr.Error) {
+func (ss *shareSessions) begin(who shareMember, by acl.Client, conn uint64, epoch int32, adds, forgotten []sharedPartition) ([]sharedPartition, *kerr.Error) {
 	ss.mu.Lock()
 	defer ss.mu.Unlock()
 	s, begins := ss.all[who], epoch == beginSession
@@ -91,7 +91,7 @@ func (ss *shareSessions) begin(who shareMember, by acl.Client, conn uint64, epoc
 		return nil, e
 	}
 	before := s.size(who)
-	s.update(adds, gives)
+	s.update(adds, forgotten)
 	grown := s.size(who) - before
 	has := ss.countLocked(s, 0, grown)
 	if begins && has.sessions > maxShareSessions-len(ss.all) || (begins || grown > 0) && has.bytes > ss.maxBytes()-ss.bytes {
@@ -144,7 +144,7 @@ func (s *shareSession) next(by acl.Client, epoch int32) *kerr.Error {
 }
 
 // update adds the partitions in adds and removes those in forgotten.
-func (s *shareSession) update(adds, gives []sharedPartition) {
+func (s *shareSession) update(adds, forgotten []sharedPartition) {
 	if len(adds) > 0 {
 		known := make(map[sharedPartition]bool, len(s.parts)+len(adds))
 		for _, p := range s.parts {
@@ -157,9 +157,9 @@ func (s *shareSession) update(adds, gives []sharedPartition) {
 			}
 		}
 	}
-	if len(gives) > 0 {
-		gone := make(map[sharedPartition]bool, len(gives))
-		for _, p := range gives {
+	if len(forgotten) > 0 {
+		gone := make(map[sharedPartition]bool, len(forgotten))
+		for _, p := range forgotten {
 			gone[p] = true
 		}
 		s.parts = slices.DeleteFunc(s.parts, func(p sharedPartition) bool { return gone[p] })

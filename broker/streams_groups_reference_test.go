@@ -14,38 +14,38 @@ import (
 
 // streamsScenario drives streams groups (KIP-1071) and records the responses. It records task counts
 // per subtopology rather than assignments.
-type epic struct {
-	*drama
-	group string
-	epoch map[string]int32
-	works map[string]*kmsg.StreamsGroupHeartbeatResponse // last response with tasks, by member
-	knows map[string]int32                               // by member
+type streamsScenario struct {
+	*scenario
+	group         string
+	epoch         map[string]int32
+	assignment    map[string]*kmsg.StreamsGroupHeartbeatResponse // last response with tasks, by member
+	endpointEpoch map[string]int32                               // by member
 }
 
 type streamsBeat = kmsg.StreamsGroupHeartbeatRequest
 
-func newEpic(t *testing.T, addr string) *epic {
+func newStreamsScenario(t *testing.T, addr string) *streamsScenario {
 	top := map[int16]int16{8: 9, 9: 9, 11: 9, 12: 4, 15: 5, 16: 5, 42: 2, 47: 0, 68: 1, 69: 1, 88: 1, 89: 1}
-	e := &epic{drama: &drama{t: t, addr: addr, top: top, conns: map[string]*client{}, ids: map[string]string{}}}
-	awaitTopics(e.at("tool"))
+	e := &streamsScenario{scenario: &scenario{t: t, addr: addr, versions: top, conns: map[string]*client{}, ids: map[string]string{}}}
+	awaitTopics(e.conn("tool"))
 	waitFor(t, func() bool { // until the coordinator is loaded
 		req := kmsg.NewPtrHeartbeatRequest()
 		req.Group = "other"
 		find := kmsg.NewPtrFindCoordinatorRequest()
 		find.Version, find.CoordinatorKey = 1, "g"
-		return ask[*kmsg.FindCoordinatorResponse](e.at("tool"), find).ErrorCode == 0 && ask[*kmsg.HeartbeatResponse](e.at("tool"), req).ErrorCode == 25
+		return roundTrip[*kmsg.FindCoordinatorResponse](e.conn("tool"), find).ErrorCode == 0 && roundTrip[*kmsg.HeartbeatResponse](e.conn("tool"), req).ErrorCode == 25
 	})
 	return e
 }
 
 // begin switches to a new group.
-func (e *epic) begin(group string) {
+func (e *streamsScenario) begin(group string) {
 	e.note("---- %s", group)
-	e.group, e.epoch, e.works, e.knows = group, map[string]int32{}, map[string]*kmsg.StreamsGroupHeartbeatResponse{}, map[string]int32{}
+	e.group, e.epoch, e.assignment, e.endpointEpoch = group, map[string]int32{}, map[string]*kmsg.StreamsGroupHeartbeatResponse{}, map[string]int32{}
 }
 
 // countTopology reads topic "t", repartitions it and keeps counts in a state store.
-func (e *epic) counting() *kmsg.StreamsGroupHeartbeatRequestTopology {
+func (e *streamsScenario) countTopology() *kmsg.StreamsGroupHeartbeatRequestTopology {
 	compact := []kmsg.TopicInfoConfig{{Key: "cleanup.policy", Value: "compact"}}
 	return &kmsg.StreamsGroupHeartbeatRequestTopology{Subtopologies: []kmsg.StreamsGroupHeartbeatRequestTopologySubtopology{
 		{SubtopologyID: "0", SourceTopics: []string{"t"}, RepartitionSinkTopics: []string{e.group + "-again"}},
@@ -54,18 +54,18 @@ func (e *epic) counting() *kmsg.StreamsGroupHeartbeatRequestTopology {
 	}}
 }
 
-func (e *epic) joining(req *streamsBeat) {
-	req.MemberEpoch, req.RebalanceTimeoutMillis, req.Topology, req.EndpointInformationEpoch = 0, 60_000, e.counting(), -1
+func (e *streamsScenario) joining(req *streamsBeat) {
+	req.MemberEpoch, req.RebalanceTimeoutMillis, req.Topology, req.EndpointInformationEpoch = 0, 60_000, e.countTopology(), -1
 	req.ActiveTasks, req.StandbyTasks, req.WarmupTasks = []kmsg.TaskIDs{}, []kmsg.TaskIDs{}, []kmsg.TaskIDs{}
 	process := "process of " + req.MemberID
 	req.ProcessID, req.ClientTags = &process, []kmsg.StreamsGroupHeartbeatRequestClientTag{}
 }
 
 // owning makes a heartbeat report the member's last assignment as owned.
-func (e *epic) having(name string) func(*streamsBeat) {
+func (e *streamsScenario) owning(name string) func(*streamsBeat) {
 	return func(req *streamsBeat) {
 		req.ActiveTasks, req.StandbyTasks, req.WarmupTasks = []kmsg.TaskIDs{}, []kmsg.TaskIDs{}, []kmsg.TaskIDs{}
-		if w := e.works[name]; w != nil {
+		if w := e.assignment[name]; w != nil {
 			req.ActiveTasks, req.StandbyTasks, req.WarmupTasks = w.ActiveTasks, w.StandbyTasks, w.WarmupTasks
 		}
 	}
@@ -83,7 +83,7 @@ func taskCounts(all []kmsg.TaskIDs) string {
 	return "{" + strings.Join(out, " ") + "}"
 }
 
-func quoted(s *string) string {
+func messageText(s *string) string {
 	if s == nil {
 		return "no message"
 	}
@@ -91,28 +91,28 @@ func quoted(s *string) string {
 }
 
 // send sends a heartbeat without recording it.
-func (e *epic) send(name string, shape func(*streamsBeat)) *kmsg.StreamsGroupHeartbeatResponse {
+func (e *streamsScenario) send(name string, modify func(*streamsBeat)) *kmsg.StreamsGroupHeartbeatResponse {
 	e.t.Helper()
 	req := e.versioned(kmsg.NewPtrStreamsGroupHeartbeatRequest()).(*streamsBeat)
-	req.Group, req.MemberID, req.MemberEpoch, req.RebalanceTimeoutMillis, req.EndpointInformationEpoch = e.group, e.id(name), e.epoch[name], -1, e.knows[name]
+	req.Group, req.MemberID, req.MemberEpoch, req.RebalanceTimeoutMillis, req.EndpointInformationEpoch = e.group, e.id(name), e.epoch[name], -1, e.endpointEpoch[name]
 	if name == strings.ToUpper(name) {
 		req.InstanceID = &name
 	}
-	if shape != nil {
-		shape(req)
+	if modify != nil {
+		modify(req)
 	}
-	return ask[*kmsg.StreamsGroupHeartbeatResponse](e.at("tool"), req)
+	return roundTrip[*kmsg.StreamsGroupHeartbeatResponse](e.conn("tool"), req)
 }
 
-func (e *epic) heard(name, what string, resp *kmsg.StreamsGroupHeartbeatResponse) {
+func (e *streamsScenario) record(name, what string, resp *kmsg.StreamsGroupHeartbeatResponse) {
 	if resp.ErrorCode != 0 {
-		e.note("%s %s: error %d, epoch %d: %s", name, what, resp.ErrorCode, resp.MemberEpoch, quoted(resp.ErrorMessage))
+		e.note("%s %s: error %d, epoch %d: %s", name, what, resp.ErrorCode, resp.MemberEpoch, messageText(resp.ErrorMessage))
 		return
 	}
 	if resp.ActiveTasks != nil {
-		e.works[name] = resp
+		e.assignment[name] = resp
 	}
-	e.epoch[name], e.knows[name] = max(0, resp.MemberEpoch), resp.EndpointInformationEpoch
+	e.epoch[name], e.endpointEpoch[name] = max(0, resp.MemberEpoch), resp.EndpointInformationEpoch
 	var status []string
 	for _, s := range resp.Status {
 		status = append(status, fmt.Sprintf("%d %s", s.StatusCode, s.StatusDetail))
@@ -121,49 +121,49 @@ func (e *epic) heard(name, what string, resp *kmsg.StreamsGroupHeartbeatResponse
 		taskCounts(resp.StandbyTasks), taskCounts(resp.WarmupTasks), status, resp.TaskOffsetIntervalMillis, resp.AcceptableRecoveryLag)
 	var served []string
 	for _, p := range resp.PartitionsByUserEndpoint {
-		var works, follows []string
+		var active, standby []string
 		for _, t := range p.ActivePartitions {
-			works = append(works, fmt.Sprintf("%d of %s", len(t.Partitions), t.Topic))
+			active = append(active, fmt.Sprintf("%d of %s", len(t.Partitions), t.Topic))
 		}
 		for _, t := range p.StandbyPartitions {
-			follows = append(follows, fmt.Sprintf("%d of %s", len(t.Partitions), t.Topic))
+			standby = append(standby, fmt.Sprintf("%d of %s", len(t.Partitions), t.Topic))
 		}
-		slices.Sort(works)
-		slices.Sort(follows)
-		served = append(served, fmt.Sprintf("  %s:%d is active for %v and standby for %v", p.UserEndpoint.Host, p.UserEndpoint.Port, works, follows))
+		slices.Sort(active)
+		slices.Sort(standby)
+		served = append(served, fmt.Sprintf("  %s:%d is active for %v and standby for %v", p.UserEndpoint.Host, p.UserEndpoint.Port, active, standby))
 	}
 	slices.Sort(served)
 	e.lines = append(e.lines, served...)
 }
 
-func (e *epic) beat(name, what string, shape func(*streamsBeat)) {
+func (e *streamsScenario) beat(name, what string, modify func(*streamsBeat)) {
 	e.t.Helper()
-	e.heard(name, what, e.send(name, shape))
+	e.record(name, what, e.send(name, modify))
 }
 
 // awaitTasks heartbeats until a member has tasks. Kafka creates internal topics asynchronously, so
 // the intermediate responses and epochs are not recorded.
-func (e *epic) comes(name, what string) {
+func (e *streamsScenario) awaitTasks(name, what string) {
 	e.t.Helper()
 	waitFor(e.t, func() bool {
 		resp := e.send(name, nil)
-		e.epoch[name], e.knows[name] = resp.MemberEpoch, resp.EndpointInformationEpoch
+		e.epoch[name], e.endpointEpoch[name] = resp.MemberEpoch, resp.EndpointInformationEpoch
 		if len(resp.ActiveTasks) == 0 {
 			return false
 		}
-		e.works[name] = resp
+		e.assignment[name] = resp
 		e.note("%s %s: active %s, standby %s, status %v", name, what, taskCounts(resp.ActiveTasks), taskCounts(resp.StandbyTasks), resp.Status)
 		return true
 	})
 }
 
-func (e *epic) describe() {
+func (e *streamsScenario) describe() {
 	e.t.Helper()
 	req := e.versioned(kmsg.NewPtrStreamsGroupDescribeRequest()).(*kmsg.StreamsGroupDescribeRequest)
 	req.Groups, req.IncludeTopologyDescription = []string{e.group, "nobody"}, true
-	for _, g := range ask[*kmsg.StreamsGroupDescribeResponse](e.at("tool"), req).Groups {
-		e.note("describe %s: %d %s %s, assigned %v, by %s, description %d", g.Group, g.ErrorCode, quoted(g.ErrorMessage), g.State, g.Epoch == g.AssignmentEpoch,
-			quoted(g.AssignorName), g.TopologyDescriptionStatus)
+	for _, g := range roundTrip[*kmsg.StreamsGroupDescribeResponse](e.conn("tool"), req).Groups {
+		e.note("describe %s: %d %s %s, assigned %v, by %s, description %d", g.Group, g.ErrorCode, messageText(g.ErrorMessage), g.State, g.Epoch == g.AssignmentEpoch,
+			messageText(g.AssignorName), g.TopologyDescriptionStatus)
 		if g.Topology != nil {
 			e.note("  topology %d", g.Topology.Epoch)
 			for _, s := range g.Topology.Subtopologies {
@@ -181,27 +181,27 @@ func (e *epic) describe() {
 		e.lines = append(e.lines, members...)
 	}
 	list := e.versioned(kmsg.NewPtrListGroupsRequest()).(*kmsg.ListGroupsRequest)
-	for _, g := range ask[*kmsg.ListGroupsResponse](e.at("tool"), list).Groups {
+	for _, g := range roundTrip[*kmsg.ListGroupsResponse](e.conn("tool"), list).Groups {
 		if g.Group == e.group {
 			e.note("list: %s %s %s %s", g.Group, g.ProtocolType, g.GroupState, g.GroupType)
 		}
 	}
 	asConsumers := e.versioned(kmsg.NewPtrConsumerGroupDescribeRequest()).(*kmsg.ConsumerGroupDescribeRequest)
 	asConsumers.Groups = []string{e.group}
-	for _, g := range ask[*kmsg.ConsumerGroupDescribeResponse](e.at("tool"), asConsumers).Groups {
-		e.note("as a consumer group: %d %s", g.ErrorCode, quoted(g.ErrorMessage))
+	for _, g := range roundTrip[*kmsg.ConsumerGroupDescribeResponse](e.conn("tool"), asConsumers).Groups {
+		e.note("as a consumer group: %d %s", g.ErrorCode, messageText(g.ErrorMessage))
 	}
 }
 
 // commitAndFetch commits and fetches an offset, with the member's epoch plus ahead.
-func (e *epic) commits(name string, version int16, ahead int32) {
+func (e *streamsScenario) commitAndFetch(name string, version int16, ahead int32) {
 	e.t.Helper()
 	epoch := e.epoch[name] + ahead
 	req := commitRequest(version, e.id(name), epoch)
 	if req.Group = e.group; name == "" {
 		req.MemberID, req.Generation = "", -1
 	}
-	e.note("%q commits %d ahead by v%d: %d", name, ahead, version, ask[*kmsg.OffsetCommitResponse](e.at("tool"), req).Topics[0].Partitions[0].ErrorCode)
+	e.note("%q commits %d ahead by v%d: %d", name, ahead, version, roundTrip[*kmsg.OffsetCommitResponse](e.conn("tool"), req).Topics[0].Partitions[0].ErrorCode)
 	fetch := e.versioned(kmsg.NewPtrOffsetFetchRequest()).(*kmsg.OffsetFetchRequest)
 	g := kmsg.NewOffsetFetchRequestGroup()
 	g.Group, g.MemberEpoch, g.Topics = e.group, req.Generation, []kmsg.OffsetFetchRequestGroupTopic{{Topic: "t", Partitions: []int32{0}}}
@@ -209,11 +209,11 @@ func (e *epic) commits(name string, version int16, ahead int32) {
 		g.MemberID = &req.MemberID
 	}
 	fetch.Groups = []kmsg.OffsetFetchRequestGroup{g}
-	got := ask[*kmsg.OffsetFetchResponse](e.at("tool"), fetch).Groups[0]
+	got := roundTrip[*kmsg.OffsetFetchResponse](e.conn("tool"), fetch).Groups[0]
 	e.note("%q fetches offsets %d ahead: %d, %d", name, ahead, got.ErrorCode, len(got.Topics))
 }
 
-func (e *epic) set(name, value string) {
+func (e *streamsScenario) set(name, value string) {
 	e.t.Helper()
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	req.Version = 1
@@ -221,32 +221,32 @@ func (e *epic) set(name, value string) {
 	r.ResourceType, r.ResourceName = kmsg.ConfigResourceTypeGroupConfig, e.group
 	r.Configs = []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: name, Value: &value}}
 	req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{r}
-	e.note("%s=%s: %d", name, value, ask[*kmsg.IncrementalAlterConfigsResponse](e.at("tool"), req).Resources[0].ErrorCode)
+	e.note("%s=%s: %d", name, value, roundTrip[*kmsg.IncrementalAlterConfigsResponse](e.conn("tool"), req).Resources[0].ErrorCode)
 }
 
 func leaving(req *streamsBeat) { req.MemberEpoch = -1 }
 
-func (e *epic) play() {
+func (e *streamsScenario) play() {
 	e.begin("g")
-	e.refusals()
+	e.invalidRequests()
 	e.beat("a", "joins without its topic", e.joining)
 	e.beat("a", "still lacks it", nil)
 	e.describe()
-	createTopic(e.at("tool"), 2, "t", 4, 1, nil)
-	e.comes("a", "is assigned all tasks")
-	e.beat("a", "acknowledges its assignment", e.having("a"))
+	createTopic(e.conn("tool"), 2, "t", 4, 1, nil)
+	e.awaitTasks("a", "is assigned all tasks")
+	e.beat("a", "acknowledges its assignment", e.owning("a"))
 	e.describe()
-	e.second()
+	e.addSecondMember()
 	e.epochs()
 	e.topologies()
-	e.ends()
+	e.shutdown()
 	e.begin("h")
-	e.statics()
+	e.staticRejoin()
 }
 
-func (e *epic) refusals() {
+func (e *streamsScenario) invalidRequests() {
 	none, some := "", []kmsg.TaskIDs{{SubtopologyID: "0", Partitions: []int32{0}}}
-	for what, shape := range []func(*streamsBeat){
+	for what, modify := range []func(*streamsBeat){
 		func(r *streamsBeat) { e.joining(r); r.RebalanceTimeoutMillis = -1 },
 		func(r *streamsBeat) { e.joining(r); r.ActiveTasks = some },
 		func(r *streamsBeat) { e.joining(r); r.StandbyTasks = some },
@@ -266,84 +266,84 @@ func (e *epic) refusals() {
 		func(r *streamsBeat) { r.MemberEpoch = -2 },
 		func(r *streamsBeat) { r.MemberEpoch = -3 },
 	} {
-		e.beat("x", fmt.Sprintf("refused %d", what), shape)
+		e.beat("x", fmt.Sprintf("refused %d", what), modify)
 	}
 }
 
 // addSecondMember rebalances half of the tasks to a new member.
-func (e *epic) second() {
+func (e *streamsScenario) addSecondMember() {
 	e.beat("b", "joins", e.joining)
-	e.beat("b", "waits", e.having("b"))
-	had := e.works["a"]
+	e.beat("b", "waits", e.owning("b"))
+	had := e.assignment["a"]
 	e.beat("a", "is asked to revoke", nil)
 	e.describe()
-	fewer := e.works["a"]
-	e.works["a"] = had
-	e.beat("a", "has not revoked", e.having("a"))
-	e.works["a"] = fewer
+	fewer := e.assignment["a"]
+	e.assignment["a"] = had
+	e.beat("a", "has not revoked", e.owning("a"))
+	e.assignment["a"] = fewer
 	e.beat("b", "still waits", nil)
-	e.beat("a", "has revoked", e.having("a"))
+	e.beat("a", "has revoked", e.owning("a"))
 	e.beat("b", "is assigned the revoked tasks", nil)
-	e.beat("b", "acknowledges its assignment", e.having("b"))
+	e.beat("b", "acknowledges its assignment", e.owning("b"))
 	e.describe()
 }
 
-func (e *epic) epochs() {
+func (e *streamsScenario) epochs() {
 	now := e.epoch["a"]
 	for _, ahead := range []int32{1, 0, -1, -2} {
 		for _, name := range []string{"a", "b"} {
-			e.commits(name, 9, ahead)
+			e.commitAndFetch(name, 9, ahead)
 		}
-		e.beat("a", fmt.Sprintf("sends its epoch plus %d", ahead), func(r *streamsBeat) { e.having("a")(r); r.MemberEpoch = now + ahead })
+		e.beat("a", fmt.Sprintf("sends its epoch plus %d", ahead), func(r *streamsBeat) { e.owning("a")(r); r.MemberEpoch = now + ahead })
 		e.beat("b", fmt.Sprintf("sends its epoch plus %d and claims all tasks", ahead), func(r *streamsBeat) {
-			e.having("b")(r)
+			e.owning("b")(r)
 			r.MemberEpoch, r.ActiveTasks = now+ahead, []kmsg.TaskIDs{{SubtopologyID: "0", Partitions: []int32{0, 1, 2, 3}}}
 		})
 	}
-	e.commits("a", 8, 0)
-	e.commits("x", 9, 0)
-	e.commits("", 9, 0)
-	e.note("delete: %d", deleteGroup(e.at("tool"), 2, e.group))
+	e.commitAndFetch("a", 8, 0)
+	e.commitAndFetch("x", 9, 0)
+	e.commitAndFetch("", 9, 0)
+	e.note("delete: %d", deleteGroup(e.conn("tool"), 2, e.group))
 	del := kmsg.NewPtrOffsetDeleteRequest()
 	del.Group, del.Topics = e.group, []kmsg.OffsetDeleteRequestTopic{{Topic: "t", Partitions: []kmsg.OffsetDeleteRequestTopicPartition{{Partition: 0}}}}
-	gone := ask[*kmsg.OffsetDeleteResponse](e.at("tool"), del)
+	gone := roundTrip[*kmsg.OffsetDeleteResponse](e.conn("tool"), del)
 	e.note("delete an offset: %d, %d", gone.ErrorCode, gone.Topics[0].Partitions[0].ErrorCode)
 }
 
-func (e *epic) topologies() {
+func (e *streamsScenario) topologies() {
 	e.beat("c", "joins with another topology", func(r *streamsBeat) { e.joining(r); r.Topology.Subtopologies = r.Topology.Subtopologies[:1] })
 	e.beat("c", "joins with a newer topology", func(r *streamsBeat) { e.joining(r); r.Topology.Epoch = 1 })
 	join := e.joinRequest("d", "consumer", 10_000, "range")
 	join.Group, join.MemberID = e.group, ""
-	e.at("tool").send(join)
-	e.note("a classic member joins: %d", e.at("tool").receive(join).(*kmsg.JoinGroupResponse).ErrorCode)
+	e.conn("tool").send(join)
+	e.note("a classic member joins: %d", e.conn("tool").receive(join).(*kmsg.JoinGroupResponse).ErrorCode)
 	req := e.versioned(kmsg.NewPtrConsumerGroupHeartbeatRequest()).(*kmsg.ConsumerGroupHeartbeatRequest)
 	req.Group, req.MemberID = e.group, "k"
 	joining(req)
-	resp := ask[*kmsg.ConsumerGroupHeartbeatResponse](e.at("tool"), req)
-	e.note("a consumer joins: %d %s", resp.ErrorCode, quoted(resp.ErrorMessage))
+	resp := roundTrip[*kmsg.ConsumerGroupHeartbeatResponse](e.conn("tool"), req)
+	e.note("a consumer joins: %d %s", resp.ErrorCode, messageText(resp.ErrorMessage))
 }
 
 // shutdown requests an application shutdown, then empties and deletes the group.
-func (e *epic) ends() {
-	e.beat("b", "requests shutdown", func(r *streamsBeat) { e.having("b")(r); r.ShutdownApplication = true })
-	e.beat("a", "sees the shutdown request", e.having("a"))
+func (e *streamsScenario) shutdown() {
+	e.beat("b", "requests shutdown", func(r *streamsBeat) { e.owning("b")(r); r.ShutdownApplication = true })
+	e.beat("a", "sees the shutdown request", e.owning("a"))
 	e.beat("b", "leaves", leaving)
 	e.beat("b", "has left", leaving)
-	e.beat("a", "is assigned all tasks", e.having("a"))
-	e.beat("a", "acknowledges its assignment", e.having("a"))
+	e.beat("a", "is assigned all tasks", e.owning("a"))
+	e.beat("a", "acknowledges its assignment", e.owning("a"))
 	e.beat("a", "leaves", leaving)
 	e.describe()
-	e.commits("", 9, 0)
-	e.note("delete: %d", deleteGroup(e.at("tool"), 2, e.group))
+	e.commitAndFetch("", 9, 0)
+	e.note("delete: %d", deleteGroup(e.conn("tool"), 2, e.group))
 	e.describe()
 }
 
 // staticRejoin replaces a static member in a group with standby tasks and user endpoints.
-func (e *epic) statics() {
-	at := func(host string, shape func(*streamsBeat)) func(*streamsBeat) {
+func (e *streamsScenario) staticRejoin() {
+	at := func(host string, modify func(*streamsBeat)) func(*streamsBeat) {
 		return func(r *streamsBeat) {
-			shape(r)
+			modify(r)
 			r.UserEndpoint = &kmsg.StreamsGroupHeartbeatRequestUserEndpoint{Host: host, Port: 80}
 		}
 	}
@@ -351,14 +351,14 @@ func (e *epic) statics() {
 	e.set("streams.num.standby.replicas", "many")
 	e.set("streams.heartbeat.interval.ms", "5000")
 	e.beat("S", "joins", at("first", e.joining))
-	e.comes("S", "is assigned all tasks")
-	e.beat("S", "acknowledges its assignment", e.having("S"))
+	e.awaitTasks("S", "is assigned all tasks")
+	e.beat("S", "acknowledges its assignment", e.owning("S"))
 	e.beat("a", "joins", at("other", e.joining))
 	for range 3 {
 		e.beat("S", "heartbeats", nil)
-		e.beat("S", "acknowledges its assignment", e.having("S"))
+		e.beat("S", "acknowledges its assignment", e.owning("S"))
 		e.beat("a", "heartbeats", nil)
-		e.beat("a", "acknowledges its assignment", e.having("a"))
+		e.beat("a", "acknowledges its assignment", e.owning("a"))
 	}
 	e.describe()
 	e.ids["S"] = "second"
@@ -369,25 +369,25 @@ func (e *epic) statics() {
 	e.describe()
 	e.ids["S"] = "second"
 	e.beat("S", "rejoins with a new member ID", at("second", e.joining))
-	e.beat("S", "acknowledges its assignment", e.having("S"))
+	e.beat("S", "acknowledges its assignment", e.owning("S"))
 	e.ids["S"] = "S"
 	e.beat("S", "is fenced", nil)
 	e.ids["S"] = "second"
 	e.beat("a", "heartbeats", nil)
 	e.describe()
 	e.beat("S", "leaves", leaving)
-	e.beat("a", "heartbeats", e.having("a"))
-	e.beat("a", "acknowledges its assignment", e.having("a"))
+	e.beat("a", "heartbeats", e.owning("a"))
+	e.beat("a", "acknowledges its assignment", e.owning("a"))
 	e.describe()
 }
 
 // The scenario produces the same transcript on Apache Kafka 4.4 and on barnabas.
 func TestStreamsGroupsLikeKafka(t *testing.T) {
-	theirs := newEpic(t, reference.Kafka44(t, "group.streams.initial.rebalance.delay.ms=0", "group.streams.assignment.interval.ms=0").Addr)
-	theirs.play()
+	kafka := newStreamsScenario(t, reference.Kafka44(t, "group.streams.initial.rebalance.delay.ms=0", "group.streams.assignment.interval.ms=0").Addr)
+	kafka.play()
 	f := start(t, nil)
 	f.meta.raise(t, state.StreamsLevel)
-	ours := newEpic(t, f.addr)
+	ours := newStreamsScenario(t, f.addr)
 	ours.play()
-	ours.reads(theirs.drama)
+	ours.assertMatches(kafka.scenario)
 }

@@ -11,7 +11,7 @@ import (
 )
 
 // Decoding one push blocks neither the validation of others nor connection cleanup.
-func TestUnpackingAPushKeepsNobodyWaiting(t *testing.T) {
+func TestDecodingAPushDoesNotBlockOthers(t *testing.T) {
 	h := start(t, nil).handlers.telemetryHandlers
 	who := telemetry.Client{Instance: telemetry.InstanceID{1}}
 	answers := make(chan int16, 2)

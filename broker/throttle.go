@@ -97,21 +97,21 @@ func (t *throttle) fetchThrottled(c *call) bool {
 	if !c.limited {
 		return false
 	}
-	var rest time.Duration
+	var delay time.Duration
 	if rate, share, ok := t.quotas().Of(quota.Consumed, c.user(), c.clientID); ok {
-		t.with(share, rate, func(u *quota.Use, now time.Time, window time.Duration) { rest = u.Take(now, rate, window, 0) })
+		t.with(share, rate, func(u *quota.Use, now time.Time, window time.Duration) { delay = u.Take(now, rate, window, 0) })
 	}
-	c.throttleFor(rest)
-	return rest > time.Millisecond
+	c.throttleFor(delay)
+	return delay > time.Millisecond
 }
 
 // take charges amount to the client's quota and returns the throttle time.
-func (t *throttle) take(kind quota.Kind, c *call, amount float64) (rest time.Duration) {
+func (t *throttle) take(kind quota.Kind, c *call, amount float64) (delay time.Duration) {
 	rate, share, ok := t.quotas().Of(kind, c.user(), c.clientID)
 	if ok && amount > 0 {
-		t.with(share, rate, func(u *quota.Use, now time.Time, window time.Duration) { rest = u.Take(now, rate, window, amount) })
+		t.with(share, rate, func(u *quota.Use, now time.Time, window time.Duration) { delay = u.Take(now, rate, window, amount) })
 	}
-	return rest
+	return delay
 }
 
 // chargeMutations charges created or deleted partitions. A client in debt is rejected if its
@@ -121,33 +121,33 @@ func (t *throttle) chargeMutations(c *call, partitions int, knowsError bool) *fa
 	if !ok {
 		return nil
 	}
-	var rest time.Duration
+	var delay time.Duration
 	t.with(share, rate, func(u *quota.Use, now time.Time, window time.Duration) {
 		if knowsError {
-			rest, ok = u.Try(now, rate, window, float64(partitions))
+			delay, ok = u.Try(now, rate, window, float64(partitions))
 		} else {
-			rest = u.Take(now, rate, window, float64(partitions))
+			delay = u.Take(now, rate, window, float64(partitions))
 		}
 	})
 	if !ok {
-		c.throttleFor(rest)
+		c.throttleFor(delay)
 		return faultOf(kerr.ThrottlingQuotaExceeded, "The throttling quota has been exceeded.")
 	}
 	if !knowsError {
-		c.throttleFor(rest)
+		c.throttleFor(delay)
 	}
 	return nil
 }
 
 // connect charges a new connection. If ok is false, nothing was charged, and the caller must close
 // the connection after delay.
-func (t *throttle) connect(host string) (rest time.Duration, ok bool) {
+func (t *throttle) connect(host string) (delay time.Duration, ok bool) {
 	rate, share, limited := t.quotas().OfAddress(host)
 	if !limited {
 		return 0, true
 	}
-	t.with(share, rate, func(u *quota.Use, now time.Time, window time.Duration) { rest, ok = u.Try(now, rate, window, 1) })
-	return rest, ok
+	t.with(share, rate, func(u *quota.Use, now time.Time, window time.Duration) { delay, ok = u.Try(now, rate, window, 1) })
+	return delay, ok
 }
 
 // maxFetchBytes caps most at one window of the consumer quota, since more would always throttle the
@@ -163,7 +163,7 @@ func (t *throttle) maxFetchBytes(c *call, most int) int {
 func (c *call) user() string { return strings.TrimPrefix(c.principal, "User:") }
 
 // throttleFor raises the call's throttle time to at least delay.
-func (c *call) throttleFor(rest time.Duration) { atLeast(&c.throttleTime, int64(rest)) }
+func (c *call) throttleFor(delay time.Duration) { atLeast(&c.throttleTime, int64(delay)) }
 
 // charge accounts for the fetched bytes and request time. If a quota is exceeded, it sets the
 // response's throttle time and mutes the connection.
@@ -177,20 +177,20 @@ func (c *conn) charge(cl *call, resp kmsg.Response) {
 	}
 	// As in Kafka, request time throttling is capped at one window.
 	cl.throttleFor(min(t.take(quota.RequestTime, cl, cl.worked().Seconds()*100), t.cfg.Window))
-	rest := time.Duration(cl.throttleTime.Load())
-	if rest <= 0 {
+	delay := time.Duration(cl.throttleTime.Load())
+	if delay <= 0 {
 		return
 	}
 	if r, ok := resp.(kmsg.SetThrottleResponse); ok {
-		r.SetThrottle(int32(rest.Milliseconds()))
+		r.SetThrottle(int32(delay.Milliseconds()))
 	}
-	c.muteFor(rest)
-	c.srv.cfg.Metrics.Throttled(rest)
+	c.muteFor(delay)
+	c.srv.cfg.Metrics.Throttled(delay)
 }
 
 // muteFor suspends reads from the connection.
-func (c *conn) muteFor(rest time.Duration) {
-	atLeast(&c.mutedUntil, int64(time.Since(c.begun)+rest))
+func (c *conn) muteFor(delay time.Duration) {
+	atLeast(&c.mutedUntil, int64(time.Since(c.begun)+delay))
 }
 
 // atLeast atomically raises to to n, if it is lower.
@@ -219,14 +219,14 @@ func (c *conn) awaitUnmute(ctx context.Context) error {
 
 // checkConnectionRate rejects the connection if its address exceeds connection_creation_rate.
 func (c *conn) checkConnectionRate(ctx context.Context) error {
-	rest, ok := c.srv.throttle.connect(c.host)
+	delay, ok := c.srv.throttle.connect(c.host)
 	if ok {
 		return nil
 	}
 	refused := transport.Refuse("connection rate", "address %s exceeded its connection creation rate quota", c.host)
 	c.srv.lines.Log(c.srv.log, slog.LevelWarn, lineKind{host: c.host, why: refused.Reason}, time.Now(), "connection closed: "+refused.Message, "address", c.addr, "listener", c.listener)
 	select { // so that the client does not try again at once
-	case <-time.After(rest):
+	case <-time.After(delay):
 	case <-ctx.Done():
 	}
 	return refused

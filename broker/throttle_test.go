@@ -19,7 +19,7 @@ func setQuota(c *client, typ, name string, kind quota.Kind, rate float64) {
 	if name != "" {
 		e.Name = &name
 	}
-	got := ask[*kmsg.AlterClientQuotasResponse](c, &kmsg.AlterClientQuotasRequest{Version: 1, Entries: []kmsg.AlterClientQuotasRequestEntry{{
+	got := roundTrip[*kmsg.AlterClientQuotasResponse](c, &kmsg.AlterClientQuotasRequest{Version: 1, Entries: []kmsg.AlterClientQuotasRequestEntry{{
 		Entity: []kmsg.AlterClientQuotasRequestEntryEntity{e}, Ops: []kmsg.AlterClientQuotasRequestEntryOp{{Key: string(kind), Value: rate}},
 	}}})
 	if got.Entries[0].ErrorCode != 0 {
@@ -27,10 +27,10 @@ func setQuota(c *client, typ, name string, kind quota.Kind, rate float64) {
 	}
 }
 
-func TestChangesOfQuotasAreInTheLog(t *testing.T) {
+func TestQuotaChangesAreLogged(t *testing.T) {
 	f := start(t, nil)
 	setQuota(f.dial(t), quotaClient, "greedy", quota.Produced, 1000)
-	log := strings.Join(f.lines.take(), "\n")
+	log := strings.Join(f.logs.take(), "\n")
 	for _, want := range []string{"client quota changed", "address=127.0.0.1:", "clients/greedy", "producer_byte_rate=1000"} {
 		if !strings.Contains(log, want) {
 			t.Errorf("the log does not say %q: %s", want, log)
@@ -40,7 +40,7 @@ func TestChangesOfQuotasAreInTheLog(t *testing.T) {
 
 // A client over its quota gets an immediate response with a throttle time, and its connection is
 // muted for that long. Other clients are unaffected.
-func TestClientsRestOverTheirQuotas(t *testing.T) {
+func TestClientsOverQuotaAreThrottled(t *testing.T) {
 	const rate, window = 100_000, 100 * time.Millisecond
 	large := strings.Repeat("x", 50_000) // half a second's worth
 	topics := func(names ...string) *kmsg.CreateTopicsRequest {
@@ -64,9 +64,9 @@ func TestClientsRestOverTheirQuotas(t *testing.T) {
 	} {
 		t.Run(string(kind), func(t *testing.T) {
 			f := start(t, func(c *Config) { c.Quotas = Quotas{Window: window, MutationWindow: window} })
-			f.meta.must(t, createT())
+			f.meta.mustApply(t, createT())
 			admin := f.dial(t)
-			if got := produced1(admin, produceOne(8, -1, "t", 0, batch(t, large))); got.ErrorCode != 0 {
+			if got := produceResult(admin, produceOne(8, -1, "t", 0, batch(t, large))); got.ErrorCode != 0 {
 				t.Fatalf("%+v", got)
 			}
 			setQuota(admin, quotaClient, "greedy", kind, tt.rate)
@@ -74,18 +74,18 @@ func TestClientsRestOverTheirQuotas(t *testing.T) {
 			begun := time.Now()
 			greedy.corr++
 			greedy.write(kmsg.NewRequestFormatter(kmsg.FormatterClientID("greedy")).AppendRequest(nil, tt.req, greedy.corr))
-			told, _ := greedy.receive(tt.req).(kmsg.ThrottleResponse).Throttle()
-			if told < 50 {
-				t.Fatalf("throttle time %d ms, want at least 50", told)
+			throttleMs, _ := greedy.receive(tt.req).(kmsg.ThrottleResponse).Throttle()
+			if throttleMs < 50 {
+				t.Fatalf("throttle time %d ms, want at least 50", throttleMs)
 			}
 			next := kmsg.NewPtrApiVersionsRequest()
 			greedy.send(next)
-			if other := ask[*kmsg.ApiVersionsResponse](f.dial(t), next); other.ThrottleMillis != 0 {
+			if other := roundTrip[*kmsg.ApiVersionsResponse](f.dial(t), next); other.ThrottleMillis != 0 {
 				t.Errorf("another client was throttled for %d ms", other.ThrottleMillis)
 			}
 			greedy.receive(next)
-			if took := time.Since(begun); took < time.Duration(told)*time.Millisecond {
-				t.Errorf("unmuted after %v, but the throttle time was %d ms", took, told)
+			if took := time.Since(begun); took < time.Duration(throttleMs)*time.Millisecond {
+				t.Errorf("unmuted after %v, but the throttle time was %d ms", took, throttleMs)
 			}
 		})
 	}
@@ -94,20 +94,20 @@ func TestClientsRestOverTheirQuotas(t *testing.T) {
 // Connections with the same client ID share a quota, and get no records while it is exhausted.
 func TestOneQuotaForManyConnections(t *testing.T) {
 	f := start(t, func(c *Config) { c.Quotas = Quotas{Window: 100 * time.Millisecond} })
-	f.meta.must(t, createT())
+	f.meta.mustApply(t, createT())
 	admin := f.dial(t)
-	if got := produced1(admin, produceOne(8, -1, "t", 0, batch(t, strings.Repeat("x", 50_000)))); got.ErrorCode != 0 {
+	if got := produceResult(admin, produceOne(8, -1, "t", 0, batch(t, strings.Repeat("x", 50_000)))); got.ErrorCode != 0 {
 		t.Fatalf("%+v", got)
 	}
 	setQuota(admin, quotaClient, "greedy", quota.Consumed, 50_000)
-	begun, got, told := time.Now(), 0, int32(0)
+	begun, got, throttleMs := time.Now(), 0, int32(0)
 	const connections = 8
 	for range connections {
 		c, req := f.dial(t), fetchOne(4, "t", 0, 0, 1)
 		c.corr++
 		c.write(kmsg.NewRequestFormatter(kmsg.FormatterClientID("greedy")).AppendRequest(nil, req, c.corr))
 		resp := c.receive(req).(*kmsg.FetchResponse)
-		told = max(told, resp.ThrottleMillis)
+		throttleMs = max(throttleMs, resp.ThrottleMillis)
 		if end := resp.Topics[0].Partitions[0].HighWatermark; end != 1 {
 			t.Errorf("high watermark %d, want 1: the client would assume that it has caught up", end)
 		}
@@ -115,8 +115,8 @@ func TestOneQuotaForManyConnections(t *testing.T) {
 			got++
 		}
 	}
-	if most := 2 + int(time.Since(begun)/time.Second); got > most || got == 0 || told < 50 {
-		t.Errorf("%d of %d connections each got a second of quota within %v; throttle time %d ms", got, connections, time.Since(begun), told)
+	if most := 2 + int(time.Since(begun)/time.Second); got > most || got == 0 || throttleMs < 50 {
+		t.Errorf("%d of %d connections each got a second of quota within %v; throttle time %d ms", got, connections, time.Since(begun), throttleMs)
 	}
 }
 
@@ -132,13 +132,13 @@ func (f *fixture) useUpQuotaDuring(t *testing.T, admin, c *client, req kmsg.Requ
 		return f.parts.last.MaxWait > 0
 	})
 	f.throttle.take(quota.Consumed, &call{clientID: "greedy"}, 1e6) // simulates another connection
-	produced1(admin, produceOne(8, -1, "t", 0, batch(t, "x")))
+	produceResult(admin, produceOne(8, -1, "t", 0, batch(t, "x")))
 }
 
 // A fetch rechecks the quota after its long poll, since concurrent fetches may have used it up.
 func TestQuotaIsUsedUpWhileAFetchWaits(t *testing.T) {
 	f := start(t, nil)
-	f.meta.must(t, createT())
+	f.meta.mustApply(t, createT())
 	admin, c, req := f.dial(t), f.dial(t), fetchOne(4, "t", 0, 3_600_000, 1)
 	f.useUpQuotaDuring(t, admin, c, req)
 	resp := c.receive(req).(*kmsg.FetchResponse)
@@ -159,7 +159,7 @@ func TestQuotaIsUsedUpWhileAShareFetchWaits(t *testing.T) {
 		t.Fatalf("%+v, throttle time %d ms", p, resp.ThrottleMillis)
 	}
 	req.MemberID = new("other")
-	if got := ask[*kmsg.ShareFetchResponse](admin, req).Topics[0].Partitions[0].AcquiredRecords; len(got) != 1 || got[0].DeliveryCount != 1 {
+	if got := roundTrip[*kmsg.ShareFetchResponse](admin, req).Topics[0].Partitions[0].AcquiredRecords; len(got) != 1 || got[0].DeliveryCount != 1 {
 		t.Errorf("another member gets %+v", got)
 	}
 }
@@ -175,17 +175,17 @@ func TestTopicsOverTheQuota(t *testing.T) {
 		topic := kmsg.NewCreateTopicsRequestTopic()
 		topic.Topic, topic.NumPartitions, topic.ReplicationFactor = name, 12, 1
 		req.Version, req.Topics = 7, append(req.Topics, topic)
-		got := ask[*kmsg.CreateTopicsResponse](admin, req)
+		got := roundTrip[*kmsg.CreateTopicsResponse](admin, req)
 		return got.Topics[0].ErrorCode, got.ThrottleMillis
 	}
 	begun := time.Now()
-	if code, rest := create("one"); code != 0 || rest != 0 {
-		t.Fatalf("first topic: error %d, throttle time %d ms", code, rest)
+	if code, delayMs := create("one"); code != 0 || delayMs != 0 {
+		t.Fatalf("first topic: error %d, throttle time %d ms", code, delayMs)
 	}
 	refused := false
 	waitFor(t, func() bool {
-		code, rest := create("two")
-		if code == kerr.ThrottlingQuotaExceeded.Code && rest > 0 {
+		code, delayMs := create("two")
+		if code == kerr.ThrottlingQuotaExceeded.Code && delayMs > 0 {
 			refused = true
 		}
 		return code == 0
@@ -200,10 +200,10 @@ func TestConnectionsOverTheQuota(t *testing.T) {
 	f := start(t, func(c *Config) { c.Quotas = Quotas{Window: time.Second, MutationWindow: time.Second} })
 	f.meta.raise(t, state.QuotasLevel)
 	admin := f.dial(t)
-	setQuota(admin, quotaIP, guest, quota.Connections, 1)
+	setQuota(admin, quotaIP, clientHost, quota.Connections, 1)
 	var answered, closed int
 	for range 8 {
-		c := dialFrom(t, guest, f.addr)
+		c := dialFrom(t, clientHost, f.addr)
 		c.send(kmsg.NewPtrApiVersionsRequest())
 		if _, err := c.in.ReadByte(); err == nil {
 			answered++
@@ -214,8 +214,8 @@ func TestConnectionsOverTheQuota(t *testing.T) {
 	if answered == 0 || closed == 0 {
 		t.Errorf("of 8 connections %d were answered and %d closed", answered, closed)
 	}
-	if log := strings.Join(f.lines.take(), "\n"); !strings.Contains(log, guest+" exceeded its connection creation rate quota") {
+	if log := strings.Join(f.logs.take(), "\n"); !strings.Contains(log, clientHost+" exceeded its connection creation rate quota") {
 		t.Errorf("the log does not say why: %s", log)
 	}
-	ask[*kmsg.ApiVersionsResponse](f.dial(t), kmsg.NewPtrApiVersionsRequest())
+	roundTrip[*kmsg.ApiVersionsResponse](f.dial(t), kmsg.NewPtrApiVersionsRequest())
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// secured opens a second listener, with TLS.
-func (f *fixture) secured(t *testing.T) (addr string) {
+// listenTLS opens a second listener, with TLS.
+func (f *fixture) listenTLS(t *testing.T) (addr string) {
 	t.Helper()
 	web := httptest.NewTLSServer(nil) // for its certificate
 	t.Cleanup(web.Close)
@@ -40,11 +40,11 @@ func dialTLS(t *testing.T, addr string) *client {
 func TestTLSClients(t *testing.T) {
 	f := start(t, func(c *Config) { c.SendBuffer, c.StallTimeout = 16<<10, 2*time.Second })
 	f.fill(t, 8)
-	addr := f.secured(t)
+	addr := f.listenTLS(t)
 	slow := dialTLS(t, addr)
 	slow.send(fetchAll())
 	begun := time.Now()
-	slow.in = bufio.NewReaderSize(slowly{slow.c}, 64<<10)
+	slow.in = bufio.NewReaderSize(slowConn{slow.c}, 64<<10)
 	if got := slow.receive(fetchAll()).(*kmsg.FetchResponse); len(got.Topics[0].Partitions[0].RecordBatches) < 4<<20 {
 		t.Errorf("%d bytes", len(got.Topics[0].Partitions[0].RecordBatches))
 	}
@@ -52,7 +52,7 @@ func TestTLSClients(t *testing.T) {
 		t.Error("the read did not outlast StallTimeout")
 	}
 	for range 5 { // the connection is still usable
-		if got := ask[*kmsg.MetadataResponse](slow, kmsg.NewPtrMetadataRequest()); len(got.Brokers) != 1 {
+		if got := roundTrip[*kmsg.MetadataResponse](slow, kmsg.NewPtrMetadataRequest()); len(got.Brokers) != 1 {
 			t.Fatalf("%+v", got)
 		}
 	}
@@ -63,7 +63,7 @@ func TestTLSClients(t *testing.T) {
 	log := ""
 	logged := func(what string) {
 		t.Helper()
-		waitFor(t, func() bool { log += strings.Join(f.lines.take(), "\n"); return strings.Contains(log, what) })
+		waitFor(t, func() bool { log += strings.Join(f.logs.take(), "\n"); return strings.Contains(log, what) })
 	}
 	logged("has not read its responses")
 	if _, err := tls.Dial("tcp", f.addr, &tls.Config{InsecureSkipVerify: true}); err == nil {
@@ -77,9 +77,9 @@ func TestTLSClients(t *testing.T) {
 }
 
 // slowConn delays each read.
-type slowly struct{ net.Conn }
+type slowConn struct{ net.Conn }
 
-func (s slowly) Read(b []byte) (int, error) {
+func (s slowConn) Read(b []byte) (int, error) {
 	time.Sleep(10 * time.Millisecond) // simulates a slow client
 	return s.Conn.Read(b)
 }

@@ -42,7 +42,7 @@ func startReal(t testing.TB, change func(*Config)) *fixture {
 	if err != nil {
 		t.Fatal(err)
 	}
-	f := &fixture{meta: newMeta(t), addr: ln.Addr().String(), lines: &lines{}}
+	f := &fixture{meta: newMeta(t), addr: ln.Addr().String(), logs: &logBuffer{}}
 	var epoch atomic.Uint64
 	var kafka atomic.Pointer[Server]
 	m, err := partition.New(partition.Config{Dirs: []partition.Dir{{Path: "data"}}, EndsDir: "raft"}, partition.Deps{
@@ -53,7 +53,7 @@ func startReal(t testing.TB, change func(*Config)) *fixture {
 	if err != nil {
 		t.Fatal(err)
 	}
-	f.meta.tell = func(a state.Applied) {
+	f.meta.onApply = func(a state.Applied) {
 		m.ApplyChanges(a.View, a.Changes)
 		if s := kafka.Load(); s != nil {
 			s.Applied(a.View, a.Changes)
@@ -72,8 +72,8 @@ func startReal(t testing.TB, change func(*Config)) *fixture {
 	b, _ := f.meta.View().Broker(1)
 	epoch.Store(uint64(b.Epoch))
 	m.SelfChanged()
-	f.meta.must(t, &statepb.Command{Term: 1, Body: &statepb.Command_TermStarted{TermStarted: &statepb.TermStarted{Broker: 1}}})
-	cfg := Config{ID: 1, Logger: slog.New(slog.NewTextHandler(io.MultiWriter(f.lines), nil))}
+	f.meta.mustApply(t, &statepb.Command{Term: 1, Body: &statepb.Command_TermStarted{TermStarted: &statepb.TermStarted{Broker: 1}}})
+	cfg := Config{ID: 1, Logger: slog.New(slog.NewTextHandler(io.MultiWriter(f.logs), nil))}
 	if change != nil {
 		change(&cfg)
 	}
@@ -150,7 +150,7 @@ func TestKcat(t *testing.T) {
 	if !strings.Contains(listed, `topic "t0" with 1 partitions`) || !strings.Contains(listed, "1 brokers") {
 		t.Errorf("kcat -L:\n%s", listed)
 	}
-	if got := f.lines.take(); len(got) != 0 {
+	if got := f.logs.take(); len(got) != 0 {
 		t.Errorf("log: %q", got)
 	}
 }
@@ -195,7 +195,7 @@ func TestKafka44Tools(t *testing.T) {
 		t.Errorf("kafka-delete-records: %q", got)
 	}
 	tool(nil, topics, "--delete", "--topic", "t")
-	if got := f.lines.take(); len(got) != 0 {
+	if got := f.logs.take(); len(got) != 0 {
 		t.Errorf("log: %q", got)
 	}
 }
@@ -207,8 +207,8 @@ func TestKafka44TransactionsTool(t *testing.T) {
 	f.upgrade(t)
 	c := f.dial(t)
 	createTopic(c, 5, "t", 1, 1, nil)
-	a := &accounts{t: t, c: c, topic: "t", producers: map[string]*account{}}
-	a.begin("left", "-left", time.Minute, nil)
+	a := &txnScenario{t: t, c: c, topic: "t", producers: map[string]*txnProducer{}}
+	a.initProducer("left", "-left", time.Minute, nil)
 	a.add("left", 0)
 	a.write("left", 0, "one", "two")
 	tool := func(args ...string) string {
@@ -217,9 +217,9 @@ func TestKafka44TransactionsTool(t *testing.T) {
 	}
 	const where = "--topic t --partition 0"
 	for _, look := range []struct{ args, want string }{
-		{"list", fmt.Sprintf(`t-left\s+1\s+%d\s+Ongoing`, a.who("left").pid)},
+		{"list", fmt.Sprintf(`t-left\s+1\s+%d\s+Ongoing`, a.producer("left").pid)},
 		{"describe --transactional-id t-left", `Ongoing\s+60000\s.*\st-0`},
-		{"describe-producers " + where, fmt.Sprintf(`%d\s+0\s.*\s1\s.*\s0\s*\n`, a.who("left").pid)},
+		{"describe-producers " + where, fmt.Sprintf(`%d\s+0\s.*\s1\s.*\s0\s*\n`, a.producer("left").pid)},
 	} {
 		if got := tool(strings.Fields(look.args)...); !regexp.MustCompile(look.want).MatchString(got) {
 			t.Errorf("%s says\n%s\nwant %s", look.args, got, look.want)
@@ -253,7 +253,7 @@ func TestKafka082Tools(t *testing.T) {
 			t.Errorf("GetOffsetShell: %q", got)
 		}
 	}
-	if got := f.lines.take(); len(got) != 0 {
+	if got := f.logs.take(); len(got) != 0 {
 		t.Errorf("log: %q", got)
 	}
 }

@@ -14,7 +14,7 @@ import (
 
 // A topic setting is documented as having no effect exactly if neither of the two files that read
 // topic settings mentions it.
-func TestSettingsWithoutEffectSaySo(t *testing.T) {
+func TestIgnoredSettingsAreDocumented(t *testing.T) {
 	source, err := os.ReadFile("../partition/topicconfig.go")
 	if err != nil {
 		t.Fatal(err)
@@ -31,7 +31,7 @@ func TestSettingsWithoutEffectSaySo(t *testing.T) {
 }
 
 // Conflicting settings are rejected, whether they are set together or in separate requests.
-func TestTopicSettingsFitEachOther(t *testing.T) {
+func TestConflictingTopicSettings(t *testing.T) {
 	f := start(t, nil)
 	c := f.dial(t)
 	contradiction := map[string]string{"min.compaction.lag.ms": "100", "max.compaction.lag.ms": "1"}
@@ -47,7 +47,7 @@ func TestTopicSettingsFitEachOther(t *testing.T) {
 		r.Configs = []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: name, Value: &value}}
 		req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 		req.Version, req.Resources = 1, append(req.Resources, r)
-		return ask[*kmsg.IncrementalAlterConfigsResponse](c, req).Resources[0].ErrorCode
+		return roundTrip[*kmsg.IncrementalAlterConfigsResponse](c, req).Resources[0].ErrorCode
 	}
 	if code := set("min.compaction.lag.ms", "100"); code != 0 {
 		t.Errorf("the first: error %d", code)
@@ -60,10 +60,10 @@ func TestTopicSettingsFitEachOther(t *testing.T) {
 // APPEND and SUBTRACT limit their item count, because their cost is quadratic.
 func TestLongListsAreNotAppended(t *testing.T) {
 	for _, op := range []kmsg.IncrementalAlterConfigOp{kmsg.IncrementalAlterConfigOpAppend, kmsg.IncrementalAlterConfigOpSubtract} {
-		for items, taken := range map[int]bool{maxListItemsPerOp: true, maxListItemsPerOp + 1: false} {
+		for items, accepted := range map[int]bool{maxListItemsPerOp: true, maxListItemsPerOp + 1: false} {
 			value := strings.Repeat("compact,", items-1) + "compact"
 			_, f := increment(&state.Config{}, configKinds[kmsg.ConfigResourceTypeTopic], &kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: "cleanup.policy", Op: op, Value: &value})
-			if (f == nil) != taken {
+			if (f == nil) != accepted {
 				t.Errorf("operation %d with %d items: %v", op, items, f)
 			}
 		}
@@ -74,13 +74,13 @@ func TestLongListsAreNotAppended(t *testing.T) {
 // request would return 22 MB. Topics must exist, so they are exempt.
 func TestDescribedGroupsAreBounded(t *testing.T) {
 	f := start(t, nil)
-	f.meta.must(t, createT())
+	f.meta.mustApply(t, createT())
 	req := &kmsg.DescribeConfigsRequest{Version: 4}
 	for i := range maxNonTopicResources + 1 {
 		req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: strconv.Itoa(i), ConfigNames: []string{"none"}})
 	}
 	req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: "t"})
-	got := ask[*kmsg.DescribeConfigsResponse](f.dial(t), req).Resources[maxNonTopicResources-1:]
+	got := roundTrip[*kmsg.DescribeConfigsResponse](f.dial(t), req).Resources[maxNonTopicResources-1:]
 	if got[0].ErrorCode != 0 || got[1].ErrorCode != kerr.InvalidRequest.Code || got[2].ErrorCode != 0 {
 		t.Errorf("the last group within the bound: %d, the next: %d, a topic: %d", got[0].ErrorCode, got[1].ErrorCode, got[2].ErrorCode)
 	}

@@ -25,7 +25,7 @@ func createTopic(c *client, version int16, name string, partitions int32, rf int
 		rt.Configs = append(rt.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: k, Value: &v})
 	}
 	req.Topics = append(req.Topics, rt)
-	return ask[*kmsg.CreateTopicsResponse](c, req).Topics[0]
+	return roundTrip[*kmsg.CreateTopicsResponse](c, req).Topics[0]
 }
 
 func TestTopicsOverEveryVersion(t *testing.T) {
@@ -51,7 +51,7 @@ func TestTopicsOverEveryVersion(t *testing.T) {
 		if v == 0 {
 			req.Topics = []kmsg.MetadataRequestTopic{}
 		}
-		got := ask[*kmsg.MetadataResponse](c, req)
+		got := roundTrip[*kmsg.MetadataResponse](c, req)
 		if len(got.Topics) != 8 || len(got.Brokers) != 2 || v > 0 && got.ControllerID != 1 {
 			t.Fatalf("metadata v%d: %+v", v, got)
 		}
@@ -62,12 +62,12 @@ func TestTopicsOverEveryVersion(t *testing.T) {
 		}
 		name := "missing"
 		req.Topics = []kmsg.MetadataRequestTopic{{Topic: &name}}
-		if got := ask[*kmsg.MetadataResponse](c, req); len(got.Topics) != 1 || got.Topics[0].ErrorCode != 3 {
+		if got := roundTrip[*kmsg.MetadataResponse](c, req); len(got.Topics) != 1 || got.Topics[0].ErrorCode != 3 {
 			t.Errorf("metadata v%d of a missing topic: %+v", v, got.Topics)
 		}
 		if v >= 1 {
 			req.Topics = []kmsg.MetadataRequestTopic{}
-			if got := ask[*kmsg.MetadataResponse](c, req); len(got.Topics) != 0 || len(got.Brokers) != 2 {
+			if got := roundTrip[*kmsg.MetadataResponse](c, req); len(got.Topics) != 0 || len(got.Brokers) != 2 {
 				t.Errorf("metadata v%d without topics: %+v", v, got)
 			}
 		}
@@ -83,7 +83,7 @@ func TestTopicsOverEveryVersion(t *testing.T) {
 			missing := "missing"
 			req.Topics = []kmsg.DeleteTopicsRequestTopic{{TopicID: row.ID}, {Topic: &missing}}
 		}
-		got := ask[*kmsg.DeleteTopicsResponse](c, req)
+		got := roundTrip[*kmsg.DeleteTopicsResponse](c, req)
 		if got.Topics[0].ErrorCode != 0 || *got.Topics[0].Topic != name || got.Topics[1].ErrorCode != 3 {
 			t.Errorf("delete v%d: %+v", v, got.Topics)
 		}
@@ -145,13 +145,13 @@ func TestPlaceSpreads(t *testing.T) {
 }
 
 // The topics that one Metadata request auto-creates are proposed concurrently.
-func TestMetadataMakesTopicsTogether(t *testing.T) {
+func TestAutoCreationIsConcurrent(t *testing.T) {
 	f := start(t, nil)
 	const n = 20
-	var came atomic.Int32
+	var proposed atomic.Int32
 	all := make(chan struct{})
-	f.meta.during = func(ctx context.Context) {
-		if came.Add(1) == n {
+	f.meta.onPropose = func(ctx context.Context) {
+		if proposed.Add(1) == n {
 			close(all)
 		}
 		select {
@@ -164,7 +164,7 @@ func TestMetadataMakesTopicsTogether(t *testing.T) {
 	for i := range n {
 		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: kmsg.StringPtr(fmt.Sprint("t", i))})
 	}
-	for _, topic := range ask[*kmsg.MetadataResponse](f.dial(t), req).Topics {
+	for _, topic := range roundTrip[*kmsg.MetadataResponse](f.dial(t), req).Topics {
 		if topic.ErrorCode != 0 || len(topic.Partitions) != 1 {
 			t.Errorf("%s: error %d, %d partitions", *topic.Topic, topic.ErrorCode, len(topic.Partitions))
 		}
@@ -172,13 +172,13 @@ func TestMetadataMakesTopicsTogether(t *testing.T) {
 }
 
 // With too few live brokers, a new topic gets replicas on the most recently registered offline ones.
-func TestTopicsMadeWhileABrokerIsAway(t *testing.T) {
+func TestTopicCreationWithOfflineBrokers(t *testing.T) {
 	f := start(t, nil)
 	for _, b := range []id.BrokerID{4, 5, 2, 3} {
 		f.meta.register(t, b, fmt.Sprint("127.0.0.1:", b))
 	}
 	for _, b := range []id.BrokerID{3, 4, 5} {
-		f.meta.must(t, fence(f.meta.View(), b))
+		f.meta.mustApply(t, fence(f.meta.View(), b))
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()

@@ -21,36 +21,36 @@ import (
 
 // txnScenario runs transactions against one broker and records the responses. Epochs are recorded as
 // differences, since the initial epoch may vary.
-type accounts struct {
+type txnScenario struct {
 	t         testing.TB
 	c         *client
 	topic     string
 	topicID   [16]byte
 	implicit  bool // KIP-890: partitions are added implicitly, and each transaction bumps the epoch
-	producers map[string]*account
+	producers map[string]*txnProducer
 	lines     []string
 }
 
 // txnProducer is the client-side state of a transactional producer.
-type account struct {
+type txnProducer struct {
 	id    string // transactional id
 	pid   int64
 	epoch int16
 	seq   map[int32]int32
 }
 
-func (a *accounts) note(format string, args ...any) {
+func (a *txnScenario) note(format string, args ...any) {
 	a.lines = append(a.lines, fmt.Sprintf(format, args...))
 }
 
-func (a *accounts) who(name string) *account {
+func (a *txnScenario) producer(name string) *txnProducer {
 	if a.producers[name] == nil {
 		a.t.Fatalf("%s has no producer id:\n%s", name, strings.Join(a.lines, "\n"))
 	}
 	return a.producers[name]
 }
 
-func (a *accounts) version(explicit, implicit int16) int16 {
+func (a *txnScenario) version(explicit, implicit int16) int16 {
 	if a.implicit {
 		return implicit
 	}
@@ -64,7 +64,7 @@ func settledCode(t testing.TB, ask func() int16) (code int16) {
 	return code
 }
 
-func (a *accounts) begin(name, id string, timeout time.Duration, as *account) {
+func (a *txnScenario) initProducer(name, id string, timeout time.Duration, as *txnProducer) {
 	req := kmsg.NewPtrInitProducerIDRequest()
 	own := a.topic + id // the two tests share a Kafka
 	req.Version, req.TransactionalID, req.TransactionTimeoutMillis = a.version(3, 5), &own, int32(timeout.Milliseconds())
@@ -72,31 +72,31 @@ func (a *accounts) begin(name, id string, timeout time.Duration, as *account) {
 		req.ProducerID, req.ProducerEpoch = as.pid, as.epoch
 	}
 	var resp *kmsg.InitProducerIDResponse
-	code := settledCode(a.t, func() int16 { resp = ask[*kmsg.InitProducerIDResponse](a.c, req); return resp.ErrorCode })
-	told := "none"
+	code := settledCode(a.t, func() int16 { resp = roundTrip[*kmsg.InitProducerIDResponse](a.c, req); return resp.ErrorCode })
+	result := "none"
 	if code == 0 {
-		told = "a new one"
+		result = "a new one"
 		newest := int16(-1)
 		for _, p := range a.producers {
 			if p.pid == resp.ProducerID {
 				newest = max(newest, p.epoch)
-				told = fmt.Sprintf("unchanged, %d epochs later", resp.ProducerEpoch-newest)
+				result = fmt.Sprintf("unchanged, %d epochs later", resp.ProducerEpoch-newest)
 			}
 		}
-		a.producers[name] = &account{own, resp.ProducerID, resp.ProducerEpoch, map[int32]int32{}}
+		a.producers[name] = &txnProducer{own, resp.ProducerID, resp.ProducerEpoch, map[int32]int32{}}
 	}
-	a.note("%s begins as %q: error %d, producer %s", name, id, code, told)
+	a.note("%s begins as %q: error %d, producer %s", name, id, code, result)
 }
 
-func (a *accounts) add(name string, partitions ...int32) {
-	p := a.who(name)
+func (a *txnScenario) add(name string, partitions ...int32) {
+	p := a.producer(name)
 	req := kmsg.NewPtrAddPartitionsToTxnRequest()
 	req.Version, req.TransactionalID, req.ProducerID, req.ProducerEpoch = 3, p.id, p.pid, p.epoch
 	req.Topics = []kmsg.AddPartitionsToTxnRequestTopic{{Topic: a.topic, Partitions: partitions}}
 	var codes []int16
 	settledCode(a.t, func() int16 {
 		codes = nil
-		for _, out := range ask[*kmsg.AddPartitionsToTxnResponse](a.c, req).Topics[0].Partitions {
+		for _, out := range roundTrip[*kmsg.AddPartitionsToTxnResponse](a.c, req).Topics[0].Partitions {
 			codes = append(codes, out.ErrorCode)
 		}
 		slices.Sort(codes)
@@ -105,8 +105,8 @@ func (a *accounts) add(name string, partitions ...int32) {
 	a.note("%s adds %v: %v", name, partitions, codes)
 }
 
-func (a *accounts) write(name string, n int32, values ...string) {
-	p := a.who(name)
+func (a *txnScenario) write(name string, n int32, values ...string) {
+	p := a.producer(name)
 	var rs []record.Record
 	for i, v := range values {
 		rs = append(rs, record.Record{Offset: id.Offset(i), Timestamp: time.Now().UnixMilli(), Value: []byte(v)})
@@ -122,7 +122,7 @@ func (a *accounts) write(name string, n int32, values ...string) {
 		req.TransactionID = &p.id
 	}
 	code := settledCode(a.t, func() int16 {
-		code := produced1(a.c, req).ErrorCode
+		code := produceResult(a.c, req).ErrorCode
 		if code == 6 {
 			return 51 // retry: Kafka's leader is not yet connected to the coordinator
 		}
@@ -134,40 +134,40 @@ func (a *accounts) write(name string, n int32, values ...string) {
 	a.note("%s writes %v to t-%d: error %d", name, values, n, code)
 }
 
-func (a *accounts) commitOffset(name, group string, n int32, at int64) {
-	p := a.who(name)
+func (a *txnScenario) commitOffset(name, group string, n int32, at int64) {
+	p := a.producer(name)
 	if !a.implicit {
 		add := kmsg.NewPtrAddOffsetsToTxnRequest()
 		add.Version, add.TransactionalID, add.ProducerID, add.ProducerEpoch, add.Group = 3, p.id, p.pid, p.epoch, group
-		a.note("%s adds offsets of %s: error %d", name, group, settledCode(a.t, func() int16 { return ask[*kmsg.AddOffsetsToTxnResponse](a.c, add).ErrorCode }))
+		a.note("%s adds offsets of %s: error %d", name, group, settledCode(a.t, func() int16 { return roundTrip[*kmsg.AddOffsetsToTxnResponse](a.c, add).ErrorCode }))
 	}
 	a.sendOffset(name, group, n, at)
 }
 
-func (a *accounts) sendOffset(name, group string, n int32, at int64) {
-	p := a.who(name)
+func (a *txnScenario) sendOffset(name, group string, n int32, at int64) {
+	p := a.producer(name)
 	req := kmsg.NewPtrTxnOffsetCommitRequest()
 	req.Version, req.TransactionalID, req.ProducerID, req.ProducerEpoch, req.Group, req.Generation = a.version(3, 6), p.id, p.pid, p.epoch, group, -1
 	req.Topics = []kmsg.TxnOffsetCommitRequestTopic{{Topic: a.topic, TopicID: a.topicID, Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Partition: n, Offset: at, LeaderEpoch: -1}}}}
 	a.note("%s commits %d for t-%d: error %d", name, at, n, settledCode(a.t, func() int16 {
-		return ask[*kmsg.TxnOffsetCommitResponse](a.c, req).Topics[0].Partitions[0].ErrorCode
+		return roundTrip[*kmsg.TxnOffsetCommitResponse](a.c, req).Topics[0].Partitions[0].ErrorCode
 	}))
 }
 
-func (a *accounts) offset(group string, n int32, stable bool) {
+func (a *txnScenario) offset(group string, n int32, stable bool) {
 	req := kmsg.NewPtrOffsetFetchRequest()
 	req.Version, req.RequireStable = 8, stable
 	req.Groups = []kmsg.OffsetFetchRequestGroup{{Group: group, MemberEpoch: -1, Topics: []kmsg.OffsetFetchRequestGroupTopic{{Topic: a.topic, Partitions: []int32{n}}}}}
-	g := ask[*kmsg.OffsetFetchResponse](a.c, req).Groups[0]
+	g := roundTrip[*kmsg.OffsetFetchResponse](a.c, req).Groups[0]
 	a.note("%s has t-%d at %d (stable %t): error %d", group, n, g.Topics[0].Partitions[0].Offset, stable, g.Topics[0].Partitions[0].ErrorCode)
 }
 
 // stableOffsets fetches all of a group's offsets with RequireStable.
-func (a *accounts) stableOffsets(group string) {
+func (a *txnScenario) stableOffsets(group string) {
 	req := kmsg.NewPtrOffsetFetchRequest()
 	req.Version, req.RequireStable = 8, true
 	req.Groups = []kmsg.OffsetFetchRequestGroup{{Group: group, MemberEpoch: -1}}
-	for _, t := range ask[*kmsg.OffsetFetchResponse](a.c, req).Groups[0].Topics {
+	for _, t := range roundTrip[*kmsg.OffsetFetchResponse](a.c, req).Groups[0].Topics {
 		if t.Topic == a.topic {
 			a.note("among all, %s has t-%d at %d: error %d", group, t.Partitions[0].Partition, t.Partitions[0].Offset, t.Partitions[0].ErrorCode)
 		}
@@ -175,12 +175,12 @@ func (a *accounts) stableOffsets(group string) {
 }
 
 // end sends EndTxn and waits for the markers.
-func (a *accounts) end(name string, commit bool) {
-	p := a.who(name)
+func (a *txnScenario) end(name string, commit bool) {
+	p := a.producer(name)
 	req := kmsg.NewPtrEndTxnRequest()
 	req.Version, req.TransactionalID, req.ProducerID, req.ProducerEpoch, req.Commit = a.version(3, 5), p.id, p.pid, p.epoch, commit
 	var resp *kmsg.EndTxnResponse
-	code := settledCode(a.t, func() int16 { resp = ask[*kmsg.EndTxnResponse](a.c, req); return resp.ErrorCode })
+	code := settledCode(a.t, func() int16 { resp = roundTrip[*kmsg.EndTxnResponse](a.c, req); return resp.ErrorCode })
 	next := "as before"
 	if code == 0 && a.implicit {
 		next = fmt.Sprintf("%d epochs later", resp.ProducerEpoch-p.epoch)
@@ -190,21 +190,21 @@ func (a *accounts) end(name string, commit bool) {
 		p.epoch = resp.ProducerEpoch
 	}
 	a.note("%s ends with commit %t: error %d, %s", name, commit, code, next)
-	a.over(p.id)
+	a.awaitCompletion(p.id)
 }
 
 // awaitCompletion waits until a transaction has left PrepareCommit or PrepareAbort.
-func (a *accounts) over(id string) {
+func (a *txnScenario) awaitCompletion(id string) {
 	waitFor(a.t, func() bool { return !strings.HasPrefix(a.describe(id).State, "Prepare") })
 }
 
-func (a *accounts) describe(id string) kmsg.DescribeTransactionsResponseTransactionState {
+func (a *txnScenario) describe(id string) kmsg.DescribeTransactionsResponseTransactionState {
 	req := kmsg.NewPtrDescribeTransactionsRequest()
 	req.TransactionalIDs = []string{id}
-	return ask[*kmsg.DescribeTransactionsResponse](a.c, req).TransactionStates[0]
+	return roundTrip[*kmsg.DescribeTransactionsResponse](a.c, req).TransactionStates[0]
 }
 
-func (a *accounts) show(id string) {
+func (a *txnScenario) show(id string) {
 	s := a.describe(a.topic + id)
 	var in []int32
 	for _, t := range s.Topics {
@@ -215,19 +215,19 @@ func (a *accounts) show(id string) {
 }
 
 // read records what a read_committed consumer sees in a partition.
-func (a *accounts) read(n int32) {
+func (a *txnScenario) read(n int32) {
 	latest := kmsg.NewPtrListOffsetsRequest()
 	latest.Version, latest.IsolationLevel = 5, 1
 	latest.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: a.topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{{Partition: n, CurrentLeaderEpoch: -1, Timestamp: -1}}}}
-	end := ask[*kmsg.ListOffsetsResponse](a.c, latest).Topics[0].Partitions[0].Offset
+	end := roundTrip[*kmsg.ListOffsetsResponse](a.c, latest).Topics[0].Partitions[0].Offset
 	req := fetchOne(11, a.topic, 0, 0, 1)
 	req.IsolationLevel, req.Topics[0].Partitions[0].Partition = 1, n
-	p := ask[*kmsg.FetchResponse](a.c, req).Topics[0].Partitions[0]
-	var gone []string
+	p := roundTrip[*kmsg.FetchResponse](a.c, req).Topics[0].Partitions[0]
+	var abortedTxns []string
 	for _, x := range p.AbortedTransactions {
 		for name, who := range a.producers {
 			if who.pid == x.ProducerID {
-				gone = append(gone, fmt.Sprintf("%s from %d", name, x.FirstOffset))
+				abortedTxns = append(abortedTxns, fmt.Sprintf("%s from %d", name, x.FirstOffset))
 				break
 			}
 		}
@@ -241,12 +241,12 @@ func (a *accounts) read(n int32) {
 		batches = append(batches, fmt.Sprintf("%d-%d control %t", b.BaseOffset(), b.LastOffset(), b.IsControl()))
 		rest = more
 	}
-	a.note("t-%d: stable up to %d, %d; high watermark %d; aborted %d; batches %v", n, end, p.LastStableOffset, p.HighWatermark, len(gone), batches)
+	a.note("t-%d: stable up to %d, %d; high watermark %d; aborted %d; batches %v", n, end, p.LastStableOffset, p.HighWatermark, len(abortedTxns), batches)
 }
 
-func (a *accounts) play() {
-	a.begin("too long", "bank", 24*time.Hour, nil)
-	a.begin("teller", "bank", time.Minute, nil)
+func (a *txnScenario) play() {
+	a.initProducer("too long", "bank", 24*time.Hour, nil)
+	a.initProducer("teller", "bank", time.Minute, nil)
 	a.show("bank")
 	a.show("nobody")
 	if !a.implicit {
@@ -286,7 +286,7 @@ func (a *accounts) play() {
 
 	// If two transactions commit an offset for one partition, the one sent last wins, whichever ends
 	// first.
-	a.begin("clerk", "branch", time.Minute, nil)
+	a.initProducer("clerk", "branch", time.Minute, nil)
 	for i, order := range [][]string{{"teller", "clerk"}, {"clerk", "teller"}} {
 		a.commitOffset("teller", "g", 1, int64(10*i+1))
 		a.commitOffset("clerk", "g", 1, int64(10*i+2))
@@ -301,7 +301,7 @@ func (a *accounts) play() {
 		a.add("teller", 1)
 	}
 	a.write("teller", 1, "four")
-	a.begin("successor", "bank", time.Minute, nil)
+	a.initProducer("successor", "bank", time.Minute, nil)
 	a.read(1)
 	a.write("teller", 1, "five")
 	if !a.implicit {
@@ -309,12 +309,12 @@ func (a *accounts) play() {
 	}
 	a.end("teller", true)
 	a.commitOffset("teller", "g", 0, 11)
-	a.begin("teller again", "bank", time.Minute, a.producers["teller"])
-	a.begin("successor again", "bank", time.Minute, a.producers["successor"])
+	a.initProducer("teller again", "bank", time.Minute, a.producers["teller"])
+	a.initProducer("successor again", "bank", time.Minute, a.producers["successor"])
 
 	// A forged producer ID, and an unknown transactional ID.
-	a.producers["forged"] = &account{a.topic + "bank", 1 << 40, 0, map[int32]int32{}}
-	a.producers["unknown"] = &account{a.topic + "nobody", a.producers["successor"].pid, 0, map[int32]int32{}}
+	a.producers["forged"] = &txnProducer{a.topic + "bank", 1 << 40, 0, map[int32]int32{}}
+	a.producers["unknown"] = &txnProducer{a.topic + "nobody", a.producers["successor"].pid, 0, map[int32]int32{}}
 	for _, name := range []string{"forged", "unknown"} {
 		a.add(name, 0)
 		a.end(name, true)
@@ -336,23 +336,23 @@ func TestTransactionsLikeKafka44(t *testing.T) {
 			t.Cleanup(func() { _ = conn.Close() })
 			f := startReal(t, nil)
 			f.upgrade(t)
-			var told [2]string
+			var result [2]string
 			for i, c := range []*client{{t: t, c: conn, in: bufio.NewReader(conn)}, f.dial(t)} {
-				a := &accounts{t: t, c: c, topic: strconv.FormatBool(implicit), implicit: implicit, producers: map[string]*account{}}
+				a := &txnScenario{t: t, c: c, topic: strconv.FormatBool(implicit), implicit: implicit, producers: map[string]*txnProducer{}}
 				createTopic(c, 5, a.topic, 2, 1, nil)
 				waitFor(t, func() bool { return leads(c, a.topic, 0) && leads(c, a.topic, 1) })
 				meta := kmsg.NewPtrMetadataRequest()
 				meta.Version, meta.Topics = 12, []kmsg.MetadataRequestTopic{{Topic: &a.topic}}
-				a.topicID = ask[*kmsg.MetadataResponse](c, meta).Topics[0].TopicID
-				findOffsets(c)
+				a.topicID = roundTrip[*kmsg.MetadataResponse](c, meta).Topics[0].TopicID
+				awaitCoordinators(c)
 				for _, id := range []string{"bank", "branch", "nobody"} { // Kafka loads each ID's coordinator partition separately
 					waitFor(t, func() bool { return a.describe(a.topic+id).ErrorCode == kerr.TransactionalIDNotFound.Code })
 				}
 				a.play()
-				told[i] = strings.Join(a.lines, "\n")
+				result[i] = strings.Join(a.lines, "\n")
 			}
-			if told[0] != told[1] {
-				t.Errorf("Kafka 4.4:\n%s\n\nours:\n%s", told[0], told[1])
+			if result[0] != result[1] {
+				t.Errorf("Kafka 4.4:\n%s\n\nours:\n%s", result[0], result[1])
 			}
 		})
 	}
@@ -362,7 +362,7 @@ func TestTransactionsLikeKafka44(t *testing.T) {
 func leads(c *client, topic string, n int32) bool {
 	req := offsetByTime(7, partition.TimestampLatest)
 	req.Topics[0].Topic, req.Topics[0].Partitions[0].Partition = topic, n
-	return ask[*kmsg.ListOffsetsResponse](c, req).Topics[0].Partitions[0].ErrorCode == 0
+	return roundTrip[*kmsg.ListOffsetsResponse](c, req).Topics[0].Partitions[0].ErrorCode == 0
 }
 
 // upgrade raises the feature level to the newest.

@@ -20,10 +20,10 @@ import (
 )
 
 // initProducer sends InitProducerId for a transactional ID.
-func begin(c *client, name string) *kmsg.InitProducerIDResponse {
+func initProducer(c *client, name string) *kmsg.InitProducerIDResponse {
 	req := kmsg.NewPtrInitProducerIDRequest()
 	req.Version, req.TransactionalID, req.TransactionTimeoutMillis = 4, &name, 60_000
-	return ask[*kmsg.InitProducerIDResponse](c, req)
+	return roundTrip[*kmsg.InitProducerIDResponse](c, req)
 }
 
 // A coordinator's stale view may show a completed transaction as open. AddPartitionsToTxn must still
@@ -31,19 +31,19 @@ func begin(c *client, name string) *kmsg.InitProducerIDResponse {
 func TestPartitionsAreAddedToThePresentTransaction(t *testing.T) {
 	f := start(t, nil)
 	f.upgrade(t)
-	f.meta.must(t, createT())
+	f.meta.mustApply(t, createT())
 	c := f.dial(t)
-	p := begin(c, "x")
+	p := initProducer(c, "x")
 	add := kmsg.NewPtrAddPartitionsToTxnRequest()
 	add.Version, add.TransactionalID, add.ProducerID, add.ProducerEpoch = 3, "x", p.ProducerID, p.ProducerEpoch
 	add.Topics = []kmsg.AddPartitionsToTxnRequestTopic{{Topic: "t", Partitions: []int32{0}}}
-	ask[*kmsg.AddPartitionsToTxnResponse](c, add)
+	roundTrip[*kmsg.AddPartitionsToTxnResponse](c, add)
 	first, _ := f.meta.View().Transaction("x")
-	f.meta.overtake = func() *statepb.Command { // completes the transaction after the handler has read its view
-		f.meta.overtake = nil
+	f.meta.racingCommand = func() *statepb.Command { // completes the transaction after the handler has read its view
+		f.meta.racingCommand = nil
 		command := func(c *statepb.Command) {
 			c.Level = state.TransactionsLevel
-			f.meta.must(t, c)
+			f.meta.mustApply(t, c)
 		}
 		command(&statepb.Command{Body: &statepb.Command_EndTransaction{EndTransaction: &statepb.EndTransaction{Id: "x", Producer: p.ProducerID, Epoch: int32(p.ProducerEpoch), Commit: true}}})
 		topic, _ := f.meta.View().Topic("t")
@@ -51,18 +51,18 @@ func TestPartitionsAreAddedToThePresentTransaction(t *testing.T) {
 			Id: "x", Producer: p.ProducerID, Epoch: int32(p.ProducerEpoch), Partitions: []*statepb.TopicPartitions{{TopicId: topic.ID[:], Partitions: []int32{0}}}}}}}})
 		return nil
 	}
-	code := ask[*kmsg.AddPartitionsToTxnResponse](c, add).Topics[0].Partitions[0].ErrorCode
+	code := roundTrip[*kmsg.AddPartitionsToTxnResponse](c, add).Topics[0].Partitions[0].ErrorCode
 	if now, _ := f.meta.View().Transaction("x"); code != 0 || now.Phase != state.Ongoing || now.Began == first.Began {
 		t.Errorf("error %d, transaction %s began at %d, the first at %d", code, now, now.Began, first.Began)
 	}
 }
 
 // The producer ID and epoch must be set together. Otherwise two producers could share an epoch.
-func TestInitProducerIDWithHalfAName(t *testing.T) {
+func TestInitProducerIDRequiresIDAndEpochTogether(t *testing.T) {
 	f := start(t, nil)
 	f.upgrade(t)
 	c := f.dial(t)
-	first := begin(c, "x")
+	first := initProducer(c, "x")
 	for _, half := range []struct {
 		id    int64
 		epoch int16
@@ -70,35 +70,35 @@ func TestInitProducerIDWithHalfAName(t *testing.T) {
 		req := kmsg.NewPtrInitProducerIDRequest()
 		name := "x"
 		req.Version, req.TransactionalID, req.TransactionTimeoutMillis, req.ProducerID, req.ProducerEpoch = 4, &name, 60_000, half.id, half.epoch
-		if got := ask[*kmsg.InitProducerIDResponse](c, req); got.ErrorCode != kerr.InvalidRequest.Code {
+		if got := roundTrip[*kmsg.InitProducerIDResponse](c, req); got.ErrorCode != kerr.InvalidRequest.Code {
 			t.Errorf("%+v: %+v", half, got)
 		}
 	}
-	if next := begin(c, "x"); next.ProducerEpoch != first.ProducerEpoch+1 {
+	if next := initProducer(c, "x"); next.ProducerEpoch != first.ProducerEpoch+1 {
 		t.Errorf("the next process has epoch %d after %d", next.ProducerEpoch, first.ProducerEpoch)
 	}
 }
 
 // A request can reach the former coordinator after the producer has moved to the new one. The
 // producer epoch does not fence it, so it must get NOT_COORDINATOR.
-func TestFormerCoordinatorTakesNoLateRequests(t *testing.T) {
+func TestFormerCoordinatorRejectsLateRequests(t *testing.T) {
 	f := start(t, nil)
 	f.upgrade(t)
-	f.meta.must(t, createT())
+	f.meta.mustApply(t, createT())
 	c := f.dial(t)
 	name := "x"
-	first := begin(c, name)
+	first := initProducer(c, name)
 	again := &kmsg.InitProducerIDRequest{Version: 4, TransactionalID: &name, TransactionTimeoutMillis: 60_000, ProducerID: first.ProducerID, ProducerEpoch: first.ProducerEpoch}
-	p := ask[*kmsg.InitProducerIDResponse](c, again)
+	p := roundTrip[*kmsg.InitProducerIDResponse](c, again)
 	group := &kmsg.AddOffsetsToTxnRequest{Version: 3, TransactionalID: name, ProducerID: p.ProducerID, ProducerEpoch: p.ProducerEpoch, Group: "g"}
-	if got := ask[*kmsg.AddOffsetsToTxnResponse](c, group); got.ErrorCode != 0 {
+	if got := roundTrip[*kmsg.AddOffsetsToTxnResponse](c, group); got.ErrorCode != 0 {
 		t.Fatal(got.ErrorCode)
 	}
-	f.meta.must(t, command(2))
+	f.meta.mustApply(t, changeController(2))
 	partitions := &kmsg.AddPartitionsToTxnRequest{Version: 3, TransactionalID: name, ProducerID: p.ProducerID, ProducerEpoch: p.ProducerEpoch,
 		Topics: []kmsg.AddPartitionsToTxnRequestTopic{{Topic: "t", Partitions: []int32{0}}}}
 	offsets := func(version int16) int16 {
-		return ask[*kmsg.TxnOffsetCommitResponse](c, &kmsg.TxnOffsetCommitRequest{Version: version, TransactionalID: name, ProducerID: p.ProducerID, ProducerEpoch: p.ProducerEpoch,
+		return roundTrip[*kmsg.TxnOffsetCommitResponse](c, &kmsg.TxnOffsetCommitRequest{Version: version, TransactionalID: name, ProducerID: p.ProducerID, ProducerEpoch: p.ProducerEpoch,
 			Group: "g", Generation: -1, Topics: []kmsg.TxnOffsetCommitRequestTopic{{Topic: "t", Partitions: make([]kmsg.TxnOffsetCommitRequestTopicPartition, 1)}},
 		}).Topics[0].Partitions[0].ErrorCode
 	}
@@ -109,11 +109,11 @@ func TestFormerCoordinatorTakesNoLateRequests(t *testing.T) {
 	}{
 		{"old offsets are in the next transaction", offsets(4)},
 		{"old offsets replace newer ones of their transaction", offsets(5)},
-		{"half of the next transaction is committed", ask[*kmsg.EndTxnResponse](c, end).ErrorCode},
-		{"a group opens a transaction that nobody ends", ask[*kmsg.AddOffsetsToTxnResponse](c, group).ErrorCode},
-		{"a partition opens a transaction that nobody ends", ask[*kmsg.AddPartitionsToTxnResponse](c, partitions).Topics[0].Partitions[0].ErrorCode},
-		{"the first transaction of the new epoch is aborted", ask[*kmsg.InitProducerIDResponse](c, again).ErrorCode},
-		{"the producer is fenced by itself", begin(c, name).ErrorCode},
+		{"half of the next transaction is committed", roundTrip[*kmsg.EndTxnResponse](c, end).ErrorCode},
+		{"a group opens a transaction that nobody ends", roundTrip[*kmsg.AddOffsetsToTxnResponse](c, group).ErrorCode},
+		{"a partition opens a transaction that nobody ends", roundTrip[*kmsg.AddPartitionsToTxnResponse](c, partitions).Topics[0].Partitions[0].ErrorCode},
+		{"the first transaction of the new epoch is aborted", roundTrip[*kmsg.InitProducerIDResponse](c, again).ErrorCode},
+		{"the producer is fenced by itself", initProducer(c, name).ErrorCode},
 	} {
 		if late.code != kerr.NotCoordinator.Code {
 			t.Errorf("%s: code %d", late.harm, late.code)
@@ -128,19 +128,19 @@ func TestFormerCoordinatorTakesNoLateRequests(t *testing.T) {
 // coordinator keeps waiting, since they would only return to it.
 func TestCoordinatorWithoutLease(t *testing.T) {
 	t.Parallel()
-	for name, touch := range map[string]error{"partitioned": errors.New("no lease"), "slow": nil} {
+	for name, leaseErr := range map[string]error{"partitioned": errors.New("no lease"), "slow": nil} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			f := start(t, nil)
 			f.upgrade(t)
-			looked, ended := make(chan struct{}), make(chan error, 1)
+			leaseChecked, ended := make(chan struct{}), make(chan error, 1)
 			f.deps.InTouch = func(context.Context) error {
-				close(looked)
-				return touch
+				close(leaseChecked)
+				return leaseErr
 			}
-			f.meta.during = func(ctx context.Context) {
-				wait := looked
-				if touch != nil {
+			f.meta.onPropose = func(ctx context.Context) {
+				wait := leaseChecked
+				if leaseErr != nil {
 					wait = nil
 				}
 				select {
@@ -149,9 +149,9 @@ func TestCoordinatorWithoutLease(t *testing.T) {
 				}
 				ended <- context.Cause(ctx)
 			}
-			begin(f.dial(t), "x")
-			if why := <-ended; why != touch {
-				t.Errorf("the request's wait ended with %v, want %v", why, touch)
+			initProducer(f.dial(t), "x")
+			if why := <-ended; why != leaseErr {
+				t.Errorf("the request's wait ended with %v, want %v", why, leaseErr)
 			}
 		})
 	}
@@ -162,27 +162,27 @@ func TestCoordinatorWithoutLease(t *testing.T) {
 func TestOddTransactionalIDs(t *testing.T) {
 	f := start(t, nil)
 	f.upgrade(t)
-	f.meta.must(t, createT())
+	f.meta.mustApply(t, createT())
 	c := f.dial(t)
 	for _, name := range []string{"caf\xe9", "a\x00b", "/", "%", strings.Repeat("x", math.MaxInt16)} {
-		p := begin(c, name)
+		p := initProducer(c, name)
 		add := kmsg.NewPtrAddPartitionsToTxnRequest()
 		add.Version, add.TransactionalID, add.ProducerID, add.ProducerEpoch = 3, name, p.ProducerID, p.ProducerEpoch
 		add.Topics = []kmsg.AddPartitionsToTxnRequestTopic{{Topic: "t", Partitions: []int32{0}}}
-		added := ask[*kmsg.AddPartitionsToTxnResponse](c, add).Topics[0].Partitions[0].ErrorCode
+		added := roundTrip[*kmsg.AddPartitionsToTxnResponse](c, add).Topics[0].Partitions[0].ErrorCode
 		offsets := kmsg.NewPtrAddOffsetsToTxnRequest()
 		offsets.Version, offsets.TransactionalID, offsets.ProducerID, offsets.ProducerEpoch, offsets.Group = 3, name, p.ProducerID, p.ProducerEpoch, "g"
-		opened := ask[*kmsg.AddOffsetsToTxnResponse](c, offsets).ErrorCode
+		opened := roundTrip[*kmsg.AddOffsetsToTxnResponse](c, offsets).ErrorCode
 		commit := kmsg.NewPtrTxnOffsetCommitRequest()
 		commit.Version, commit.TransactionalID, commit.ProducerID, commit.ProducerEpoch, commit.Group, commit.Generation = 3, name, p.ProducerID, p.ProducerEpoch, "g", -1
 		commit.Topics = []kmsg.TxnOffsetCommitRequestTopic{{Topic: "t", Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Offset: 7, LeaderEpoch: -1}}}}
-		staged := ask[*kmsg.TxnOffsetCommitResponse](c, commit).Topics[0].Partitions[0].ErrorCode
+		staged := roundTrip[*kmsg.TxnOffsetCommitResponse](c, commit).Topics[0].Partitions[0].ErrorCode
 		describe := kmsg.NewPtrDescribeTransactionsRequest()
 		describe.TransactionalIDs = []string{name}
-		state := ask[*kmsg.DescribeTransactionsResponse](c, describe).TransactionStates[0].State
+		state := roundTrip[*kmsg.DescribeTransactionsResponse](c, describe).TransactionStates[0].State
 		end := kmsg.NewPtrEndTxnRequest()
 		end.Version, end.TransactionalID, end.ProducerID, end.ProducerEpoch, end.Commit = 3, name, p.ProducerID, p.ProducerEpoch, true
-		ended := ask[*kmsg.EndTxnResponse](c, end).ErrorCode
+		ended := roundTrip[*kmsg.EndTxnResponse](c, end).ErrorCode
 		if p.ErrorCode != 0 || added != 0 || opened != 0 || staged != 0 || state != "Ongoing" || ended != 0 {
 			t.Errorf("%.20q: begun %d, partition %d, offsets %d, %d, %s, ended %d", name, p.ErrorCode, added, opened, staged, state, ended)
 		}
@@ -194,8 +194,8 @@ func TestOddTransactionalIDs(t *testing.T) {
 func TestProduceThatCannotJoinItsTransactionYet(t *testing.T) {
 	f := start(t, nil)
 	f.upgrade(t)
-	f.meta.must(t, createT())
-	p := begin(f.dial(t), "x")
+	f.meta.mustApply(t, createT())
+	p := initProducer(f.dial(t), "x")
 	h := record.PlainHeader()
 	h.Transactional, h.ProducerID, h.ProducerEpoch = true, p.ProducerID, p.ProducerEpoch+1
 	b, err := record.NewCodecs(0).Build(nil, h, []record.Record{{Value: []byte("a")}})
@@ -210,19 +210,19 @@ func TestProduceThatCannotJoinItsTransactionYet(t *testing.T) {
 		{Body: &statepb.Command_EndTransaction{EndTransaction: &statepb.EndTransaction{Id: "x", Producer: p.ProducerID, Epoch: int32(p.ProducerEpoch), Commit: true, NextEpoch: true}}},
 	} {
 		c.Level = state.TransactionsLevel
-		f.meta.must(t, c)
+		f.meta.mustApply(t, c)
 	}
 	for _, c := range []struct {
-		version int16
-		down    error
-		tells   bool
+		version   int16
+		down      error
+		wantKnown bool
 	}{{12, nil, false}, {12, errors.New("no leader"), false}, {11, errors.New("no leader"), false}, {11, nil, true}} {
 		f.meta.mu.Lock()
 		f.meta.err = c.down
 		f.meta.mu.Unlock()
-		impatient, cancel := context.WithCancel(t.Context())
-		f.meta.during = func(context.Context) { cancel() } // skips the wait after the proposal
-		if got := f.handlers.joinTransaction(impatient, c.version, "x", items); got != c.tells {
+		canceled, cancel := context.WithCancel(t.Context())
+		f.meta.onPropose = func(context.Context) { cancel() } // skips the wait after the proposal
+		if got := f.handlers.joinTransaction(canceled, c.version, "x", items); got != c.wantKnown {
 			t.Errorf("v%d, proposal error %v: joinTransaction returned %t", c.version, c.down, got)
 		}
 	}
@@ -232,17 +232,17 @@ func TestProduceThatCannotJoinItsTransactionYet(t *testing.T) {
 func TestNothingOvertakesAProduceThatWaits(t *testing.T) {
 	f := start(t, nil)
 	f.upgrade(t)
-	f.meta.must(t, createT())
-	came, release := make(chan struct{}, 3), make(chan struct{})
+	f.meta.mustApply(t, createT())
+	proposed, release := make(chan struct{}, 3), make(chan struct{})
 	var commands atomic.Int32
-	f.meta.during = func(context.Context) {
-		if came <- struct{}{}; commands.Add(1) == 2 {
+	f.meta.onPropose = func(context.Context) {
+		if proposed <- struct{}{}; commands.Add(1) == 2 {
 			<-release
 		}
 	}
 	c := f.dial(t)
-	p := begin(c, "x")
-	<-came
+	p := initProducer(c, "x")
+	<-proposed
 	requests := make([]*kmsg.ProduceRequest, 2)
 	for i := range requests {
 		h := record.PlainHeader()
@@ -256,9 +256,9 @@ func TestNothingOvertakesAProduceThatWaits(t *testing.T) {
 		requests[i].Topics = []kmsg.ProduceRequestTopic{{Topic: "t", Partitions: []kmsg.ProduceRequestTopicPartition{{Records: b}}}}
 		c.send(requests[i])
 	}
-	<-came
+	<-proposed
 	select {
-	case <-came:
+	case <-proposed:
 		t.Error("the second Produce was handled while the first was waiting")
 	case <-time.After(100 * time.Millisecond): // gives the second request time to overtake
 	}
@@ -275,16 +275,16 @@ func TestNothingOvertakesAProduceThatWaits(t *testing.T) {
 func TestWaitForATransactionSeesTheLastEntry(t *testing.T) {
 	f := start(t, nil)
 	f.upgrade(t)
-	f.meta.must(t, createT())
-	p := begin(f.dial(t), "x")
+	f.meta.mustApply(t, createT())
+	p := initProducer(f.dial(t), "x")
 	before := f.meta.View()
 	topic, _ := before.Topic("t")
-	f.meta.changed()
-	f.meta.must(t, &statepb.Command{Level: state.TransactionsLevel, Body: &statepb.Command_AddToTransaction{AddToTransaction: &statepb.AddToTransaction{
+	f.meta.takeChanges()
+	f.meta.mustApply(t, &statepb.Command{Level: state.TransactionsLevel, Body: &statepb.Command_AddToTransaction{AddToTransaction: &statepb.AddToTransaction{
 		Id: "x", Producer: p.ProducerID, Epoch: int32(p.ProducerEpoch), Partitions: []*statepb.TopicPartitions{{TopicId: topic.ID[:], Partitions: []int32{0}}}}}})
 	after := f.meta.View()
 	f.meta.view.Store(before)
-	f.Applied(after, f.meta.changed())
+	f.Applied(after, f.meta.takeChanges())
 	if !f.handlers.awaitTransaction(t.Context(), "x", 0, func(t *state.Transaction) bool { return t.Phase == state.Ongoing }) {
 		t.Error("the wait missed an applied entry")
 	}
@@ -292,10 +292,10 @@ func TestWaitForATransactionSeesTheLastEntry(t *testing.T) {
 
 // A lagging leader catches up with the metadata log before it rejects an unknown transactional ID,
 // because that error is fatal to the producer.
-func TestProduceOfAnUnknownTransactionalIDAsksTheLog(t *testing.T) {
+func TestUnknownTransactionalIDForcesReadBarrier(t *testing.T) {
 	f := start(t, nil)
 	f.upgrade(t)
-	f.meta.must(t, createT())
+	f.meta.mustApply(t, createT())
 	h := record.PlainHeader()
 	h.Transactional, h.ProducerID, h.ProducerEpoch = true, 7, 0
 	b, err := record.NewCodecs(0).Build(nil, h, []record.Record{{Value: []byte("a")}})
@@ -313,7 +313,7 @@ func TestProduceOfAnUnknownTransactionalIDAsksTheLog(t *testing.T) {
 
 // The ListTransactions pattern is not run on unauthorized IDs, which its timing could reveal.
 func TestHiddenTransactionsAreNotMatched(t *testing.T) {
-	f := guarded(t)
+	f := startWithACLs(t)
 	f.raiseLevel(t)
 	c, long := f.dial(t), strings.Repeat("a", 32_000)
 	for _, name := range []string{long + "1", long + "2", long + "3", "seen"} {
@@ -324,7 +324,7 @@ func TestHiddenTransactionsAreNotMatched(t *testing.T) {
 	}
 	f.grant(t, permission{acl.Describe, acl.TransactionalID, "seen"})
 	for _, pattern := range []string{"", "seen|" + strings.Repeat(".*a.{1000}", 25)} {
-		got := ask[*kmsg.ListTransactionsResponse](c, &kmsg.ListTransactionsRequest{Version: 2, DurationFilterMillis: -1, TransactionalIDPattern: &pattern})
+		got := roundTrip[*kmsg.ListTransactionsResponse](c, &kmsg.ListTransactionsRequest{Version: 2, DurationFilterMillis: -1, TransactionalIDPattern: &pattern})
 		if got.ErrorCode != 0 || len(got.TransactionStates) != 1 || got.TransactionStates[0].TransactionalID != "seen" {
 			t.Errorf("%.20q: error %d, %d ids", pattern, got.ErrorCode, len(got.TransactionStates))
 		}
@@ -332,12 +332,12 @@ func TestHiddenTransactionsAreNotMatched(t *testing.T) {
 }
 
 // Only one pattern search runs at a time, since each can take seconds of CPU and much memory.
-func TestTransactionsAreSearchedInTurn(t *testing.T) {
-	withoutPort(t, "", func(t *testing.T, f *fixture) {
+func TestTransactionSearchesAreSerialized(t *testing.T) {
+	withFakeTime(t, "", func(t *testing.T, f *fixture) {
 		answered := func(pattern string) bool {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
-			_, err := f.Ask(ctx, annHere, "cli", &kmsg.ListTransactionsRequest{Version: 2, TransactionalIDPattern: &pattern})
+			_, err := f.Ask(ctx, annAtHost1, "cli", &kmsg.ListTransactionsRequest{Version: 2, TransactionalIDPattern: &pattern})
 			return err == nil
 		}
 		if !answered("(") || !answered("a") {

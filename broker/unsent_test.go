@@ -18,11 +18,11 @@ import (
 // fill writes n batches of about a megabyte to the topic t.
 func (f *fixture) fill(t testing.TB, n int) {
 	t.Helper()
-	f.meta.must(t, createT())
+	f.meta.mustApply(t, createT())
 	c := f.dial(t)
 	defer c.c.Close()
 	for range n {
-		if got := produced1(c, produceOne(8, -1, "t", 0, batch(t, strings.Repeat("x", 1<<20-200)))); got.ErrorCode != 0 {
+		if got := produceResult(c, produceOne(8, -1, "t", 0, batch(t, strings.Repeat("x", 1<<20-200)))); got.ErrorCode != 0 {
 			t.Fatalf("%+v", got)
 		}
 	}
@@ -46,37 +46,37 @@ func TestClientsThatNeverRead(t *testing.T) {
 		c.RequestMaxBytes, c.UnsentMaxBytes, c.StallTimeout = 4<<20, bound, time.Second
 	})
 	f.fill(t, 40)
-	before := heap()
+	before := liveHeap()
 	for range 40 {
 		f.dial(t).send(fetchAll())
 	}
-	least, most := int64(bound), int64(0)
-	look := func() {
-		least = min(least, f.unsent.Size()-f.unsent.Used())
-		most = max(most, int64(heap())-int64(before))
+	minFree, maxHeap := int64(bound), int64(0)
+	sample := func() {
+		minFree = min(minFree, f.unsent.Size()-f.unsent.Used())
+		maxHeap = max(maxHeap, int64(liveHeap())-int64(before))
 	}
-	waitFor(t, func() bool { look(); return least < bound*3/4 })
+	waitFor(t, func() bool { sample(); return minFree < bound*3/4 })
 	reader := f.dial(t)
 	for range 20 {
-		if got := ask[*kmsg.FetchResponse](reader, fetchAll()); len(got.Topics[0].Partitions[0].RecordBatches) == 0 {
+		if got := roundTrip[*kmsg.FetchResponse](reader, fetchAll()); len(got.Topics[0].Partitions[0].RecordBatches) == 0 {
 			t.Fatal("a reading client received no records")
 		}
-		look()
+		sample()
 	}
 	// The heap bound allows for read and encode buffers that coexist briefly, and for spare
 	// capacity.
-	if least < -1<<20 || most > 5*bound {
-		t.Errorf("40 clients that never read hold %d MiB, of the bound of %d MiB %d bytes are left", most>>20, bound>>20, least)
+	if minFree < -1<<20 || maxHeap > 5*bound {
+		t.Errorf("40 clients that never read hold %d MiB, of the bound of %d MiB %d bytes are left", maxHeap>>20, bound>>20, minFree)
 	}
 	waitFor(t, f.unsentIsFree) // responses that fit in the socket buffers need no disconnect
-	if got := strings.Join(f.lines.take(), "\n"); !strings.Contains(got, "has not read its responses") || !strings.Contains(got, "client=cli") {
+	if got := strings.Join(f.logs.take(), "\n"); !strings.Contains(got, "has not read its responses") || !strings.Contains(got, "client=cli") {
 		t.Errorf("the log lacks the disconnected client or the reason: %q", got)
 	}
 }
 
 // When others wait for response memory, stalled and slow readers are disconnected well before
 // StallTimeout.
-func TestSlowReadersMakeRoom(t *testing.T) {
+func TestSlowReadersAreEvictedUnderPressure(t *testing.T) {
 	for _, rate := range []int{0, 400 << 10} {
 		t.Run(fmt.Sprint(rate, " bytes a second"), func(t *testing.T) {
 			f := start(t, func(c *Config) {
@@ -103,7 +103,7 @@ func TestSlowReadersMakeRoom(t *testing.T) {
 }
 
 // Non-blocking reservations leave a quarter of the pool free for batches that cannot be split.
-func TestShareKeepsAReserve(t *testing.T) {
+func TestPartialReservationsLeaveAReserve(t *testing.T) {
 	b := memory.NewSemaphore(128 << 20)
 	for range 1000 {
 		b.AcquireUpTo(1 << 30)
@@ -114,28 +114,28 @@ func TestShareKeepsAReserve(t *testing.T) {
 }
 
 // A Metadata request for all topics waits for response memory. One for a single topic does not.
-func TestMuchWaitsForMemory(t *testing.T) {
+func TestLargeResponseWaitsForMemory(t *testing.T) {
 	f := start(t, nil)
 	for n := range 300 {
 		create := createT()
 		topic := create.GetCreateTopic()
 		topic.Name, topic.TopicId, topic.Assignments = fmt.Sprint("t", n), fmt.Appendf(nil, "%016d", n), slices.Repeat(topic.Assignments, 30)
-		f.meta.must(t, create)
+		f.meta.mustApply(t, create)
 	}
 	all := kmsg.NewPtrMetadataRequest()
 	all.Version = 12
 	one := kmsg.NewPtrMetadataRequest()
 	one.Version, one.Topics = 12, []kmsg.MetadataRequestTopic{{Topic: kmsg.StringPtr("t0")}}
-	ask[*kmsg.MetadataResponse](f.dial(t), all) // primes the response size estimate
+	roundTrip[*kmsg.MetadataResponse](f.dial(t), all) // primes the response size estimate
 	held := f.unsent.Size() - transport.SmallFrame
 	f.unsent.Force(held)
 	answered := make(chan int)
 	waits := f.dial(t)
-	go func() { answered <- len(ask[*kmsg.MetadataResponse](waits, all).Topics) }()
+	go func() { answered <- len(roundTrip[*kmsg.MetadataResponse](waits, all).Topics) }()
 	waitFor(t, func() bool {
 		return f.unsent.Waiting() == 1 && f.QueuedRequests() == 1
 	})
-	if got := ask[*kmsg.MetadataResponse](f.dial(t), one); len(got.Topics) != 1 {
+	if got := roundTrip[*kmsg.MetadataResponse](f.dial(t), one); len(got.Topics) != 1 {
 		t.Errorf("%+v", got)
 	}
 	f.unsent.Release(held)
@@ -146,7 +146,7 @@ func TestMuchWaitsForMemory(t *testing.T) {
 }
 
 // Responses that each need the entire pool are served one at a time, without deadlock.
-func TestLargeBatchesTakeTurns(t *testing.T) {
+func TestLargeBatchesDoNotDeadlock(t *testing.T) {
 	b := memory.NewSemaphore(1 << 20)
 	done := make(chan bool)
 	for range 20 {
@@ -178,14 +178,14 @@ func TestLargeBatchesTakeTurns(t *testing.T) {
 func TestRequestsLargerThanTheirPools(t *testing.T) {
 	f := start(t, func(c *Config) { c.QueuedMaxBytes, c.UnsentMaxBytes = 2*transport.SmallFrame, 2*transport.SmallFrame })
 	f.fill(t, 3)
-	if got := ask[*kmsg.FetchResponse](f.dial(t), fetchAll()); len(got.Topics[0].Partitions[0].RecordBatches) < 1<<20-200 {
+	if got := roundTrip[*kmsg.FetchResponse](f.dial(t), fetchAll()); len(got.Topics[0].Partitions[0].RecordBatches) < 1<<20-200 {
 		t.Error("the batch was not returned")
 	}
 	waitFor(t, func() bool { return f.unsentIsFree() && f.budget.Used() == 0 })
 }
 
 // A client that keeps reading is not disconnected, even if the response outlasts StallTimeout.
-func TestSlowReaderLives(t *testing.T) {
+func TestSlowReaderStaysConnected(t *testing.T) {
 	f := start(t, func(c *Config) { c.SendBuffer, c.StallTimeout = 16<<10, 2*time.Second })
 	f.fill(t, 5)
 	c := f.dial(t)

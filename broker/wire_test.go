@@ -83,16 +83,16 @@ func (c *client) receive(req kmsg.Request) kmsg.Response {
 	return resp
 }
 
-func ask[R kmsg.Response](c *client, req kmsg.Request) R {
+func roundTrip[R kmsg.Response](c *client, req kmsg.Request) R {
 	c.t.Helper()
-	defer c.identify(req)()
+	defer c.resolveTopicIDs(req)()
 	c.send(req)
 	return c.receive(req).(R)
 }
 
 // resolveTopicIDs fills in topic IDs from Metadata if the request version uses them. The returned
 // function clears them, so that the request can be sent to another cluster.
-func (c *client) identify(req kmsg.Request) (forget func()) {
+func (c *client) resolveTopicIDs(req kmsg.Request) (forget func()) {
 	c.t.Helper()
 	var given []*[16]byte
 	give := func(since int16, name string, tid *[16]byte) {
@@ -101,7 +101,7 @@ func (c *client) identify(req kmsg.Request) (forget func()) {
 		}
 		m := kmsg.NewPtrMetadataRequest()
 		m.Version, m.Topics = 12, []kmsg.MetadataRequestTopic{{Topic: &name}}
-		*tid = ask[*kmsg.MetadataResponse](c, m).Topics[0].TopicID
+		*tid = roundTrip[*kmsg.MetadataResponse](c, m).Topics[0].TopicID
 		given = append(given, tid)
 	}
 	switch r := req.(type) {
@@ -135,7 +135,7 @@ func (c *client) identify(req kmsg.Request) (forget func()) {
 }
 
 // expectClosed checks that the broker closes the connection without a response.
-func (c *client) closed() {
+func (c *client) expectClosed() {
 	c.t.Helper()
 	if _, b, err := c.frame(); err == nil {
 		c.t.Fatalf("got a response (% x), want a closed connection", b)

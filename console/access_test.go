@@ -34,7 +34,7 @@ import (
 )
 
 // stateWithACLs returns metadata that contains the given ACLs.
-func lists(t *testing.T, all map[acl.Pattern][]acl.Entry) *state.State {
+func stateWithACLs(t *testing.T, all map[acl.Pattern][]acl.Entry) *state.State {
 	t.Helper()
 	entry := &pb.Entry{Commands: []*pb.Command{{Version: 1, Body: &pb.Command_Bootstrap{Bootstrap: &pb.Bootstrap{ClusterId: "c", Level: 1}}}}}
 	add := func(path string, data []byte) {
@@ -60,7 +60,7 @@ func lists(t *testing.T, all map[acl.Pattern][]acl.Entry) *state.State {
 
 // httpDo sends a request and returns the status and body. A user name that starts with "false " gets
 // a wrong password.
-func ask(t *testing.T, client *http.Client, method, url, user string, headers ...string) (int, string) {
+func httpDo(t *testing.T, client *http.Client, method, url, user string, headers ...string) (int, string) {
 	t.Helper()
 	req, err := http.NewRequest(method, url, nil)
 	if err != nil {
@@ -89,7 +89,7 @@ func ask(t *testing.T, client *http.Client, method, url, user string, headers ..
 	return res.StatusCode, string(b)
 }
 
-func known(user, password string) bool { return password == "secret of "+user }
+func checkPassword(user, password string) bool { return password == "secret of "+user }
 
 type zooKeeper struct{}
 
@@ -100,24 +100,24 @@ func (zooKeeper) Command(_ context.Context, name string, send func(map[string]an
 
 // Each route requires its permission, except health checks and metrics. Denials and changes are
 // logged with the principal.
-func TestRights(t *testing.T) {
-	s := lists(t, map[acl.Pattern][]acl.Entry{
+func TestRoutePermissions(t *testing.T) {
+	s := stateWithACLs(t, map[acl.Pattern][]acl.Entry{
 		{Type: acl.Cluster, Name: acl.ClusterName}: {{Principal: "User:viewer", Host: "*", Operation: acl.Describe, Allow: true}},
 		{Type: acl.Group, Name: "g"}:               {{Principal: "User:reader", Host: "127.0.0.1", Operation: acl.Read, Allow: true}},
 	})
 	lines := &testtool.Log{}
 	c := New(Config{Listen: "127.0.0.1:0", Node: &fakeNode{}, Metrics: prometheus.NewRegistry(), View: s.View, Log: slog.New(slog.NewTextHandler(lines, nil)),
 		ZooKeeper: zooKeeper{}, Routes: map[string]http.HandlerFunc{"POST /v1/more": func(w http.ResponseWriter, _ *http.Request) { reply(w, http.StatusOK, nil) }},
-		Access: &Access{Password: known, IsUser: func(user string) bool { return user == "false admin" },
+		Access: &Access{Password: checkPassword, IsUser: func(user string) bool { return user == "false admin" },
 			Authorizer: authorizer.New(acl.Policy{SuperUsers: []string{"User:admin"}}, slog.New(slog.DiscardHandler))}})
 	if err := c.Start(); err != nil {
 		t.Fatal(err)
 	}
 	defer c.Stop(context.Background())
 	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
-	ask(t, client, "GET", "http://"+c.Addr().String()+"/v1/status", "false secret") // a password typed as the user name must not be logged
+	httpDo(t, client, "GET", "http://"+c.Addr().String()+"/v1/status", "false secret") // a password typed as the user name must not be logged
 	const all = "admin viewer reader "
-	for path, may := range map[string]string{
+	for path, allowedUsers := range map[string]string{
 		"GET /livez": all + "nobody", "GET /readyz": all + "nobody", "GET /healthz": all + "nobody", "GET /metrics": all + "nobody", "POST /v1/cluster/init": all + "nobody",
 		"GET /v1/status": "admin viewer", "GET /v1/groups/g/rebalances": "admin reader",
 		"POST /v1/cluster/token": "admin", "POST /v1/cluster/level": "admin", "GET /v1/cluster/backup": "admin", "POST /v1/cluster/certify": "admin", "POST /v1/more": "admin",
@@ -131,13 +131,13 @@ func TestRights(t *testing.T) {
 				as, refused = "", http.StatusUnauthorized
 			}
 			if user == "false admin" {
-				if may == all+"nobody" {
+				if allowedUsers == all+"nobody" {
 					continue
 				}
 				refused = http.StatusUnauthorized
 			}
-			code, text := ask(t, client, method, "http://"+c.Addr().String()+path, as)
-			allowed := strings.Contains(" "+may+" ", " "+user+" ")
+			code, text := httpDo(t, client, method, "http://"+c.Addr().String()+path, as)
+			allowed := strings.Contains(" "+allowedUsers+" ", " "+user+" ")
 			if allowed && code != http.StatusOK && code != http.StatusNotFound || !allowed && code != refused {
 				t.Errorf("%s %s as %s: %d %s", method, path, user, code, text)
 			}
@@ -155,8 +155,8 @@ func TestRights(t *testing.T) {
 }
 
 // Without an authorizer, every authenticated user has access, as on the Kafka port.
-func TestLoginsWithoutAuthorizer(t *testing.T) {
-	c := New(Config{Listen: "127.0.0.1:0", Node: &fakeNode{}, Metrics: prometheus.NewRegistry(), Access: &Access{Password: known}})
+func TestAuthenticationWithoutAuthorizer(t *testing.T) {
+	c := New(Config{Listen: "127.0.0.1:0", Node: &fakeNode{}, Metrics: prometheus.NewRegistry(), Access: &Access{Password: checkPassword}})
 	if err := c.Start(); err != nil {
 		t.Fatal(err)
 	}
@@ -166,20 +166,20 @@ func TestLoginsWithoutAuthorizer(t *testing.T) {
 		method, path, _ := strings.Cut(path, " ")
 		url := "http://" + c.Addr().String() + path
 		for user, want := range map[string]int{"": http.StatusUnauthorized, "false alice": http.StatusUnauthorized, "alice": http.StatusOK} {
-			if code, text := ask(t, client, method, url, user); code != want {
+			if code, text := httpDo(t, client, method, url, user); code != want {
 				t.Errorf("%s as %q: %d %s", path, user, code, text)
 			}
 		}
 	}
 	// No ACL grants Alter on the cluster, so changes must come from the node's own host.
 	for _, header := range []string{"Forwarded", "X-Forwarded-For", "X-Real-IP"} {
-		if code, text := ask(t, client, "POST", "http://"+c.Addr().String()+"/v1/cluster/token", "alice", header, "10.1.2.3"); code != http.StatusForbidden || strings.Contains(text, "ticket") {
+		if code, text := httpDo(t, client, "POST", "http://"+c.Addr().String()+"/v1/cluster/token", "alice", header, "10.1.2.3"); code != http.StatusForbidden || strings.Contains(text, "ticket") {
 			t.Errorf("proxied request with %s: %d %s", header, code, text)
 		}
 	}
 	// Browsers attach credentials to cross-site requests, so these must be rejected.
 	for _, h := range [][]string{{"Sec-Fetch-Site", "cross-site"}, {"Origin", "https://elsewhere.example"}} {
-		if code, text := ask(t, client, "POST", "http://"+c.Addr().String()+"/v1/cluster/token", "alice", h...); code != http.StatusForbidden || strings.Contains(text, "ticket") {
+		if code, text := httpDo(t, client, "POST", "http://"+c.Addr().String()+"/v1/cluster/token", "alice", h...); code != http.StatusForbidden || strings.Contains(text, "ticket") {
 			t.Errorf("%s: %d %s", h, code, text)
 		}
 	}
@@ -187,8 +187,8 @@ func TestLoginsWithoutAuthorizer(t *testing.T) {
 
 // Mutating and expensive routes reject cross-site requests for any method, with or without
 // authentication. Same-origin requests and direct navigation are allowed.
-func TestOtherSitesStartNothing(t *testing.T) {
-	for _, access := range []*Access{nil, {Password: known}} {
+func TestCrossSiteRequestsAreRejected(t *testing.T) {
+	for _, access := range []*Access{nil, {Password: checkPassword}} {
 		c := New(Config{Listen: "127.0.0.1:0", Node: &fakeNode{}, Metrics: prometheus.NewRegistry(), Access: access,
 			Routes: map[string]http.HandlerFunc{"GET /v1/more": func(w http.ResponseWriter, _ *http.Request) { reply(w, http.StatusOK, nil) }}})
 		if err := c.Start(); err != nil {
@@ -199,7 +199,7 @@ func TestOtherSitesStartNothing(t *testing.T) {
 		for _, path := range []string{"POST /v1/cluster/token", "GET /v1/more", "GET /debug/pprof/", "GET /debug/pprof/heap", "GET /debug/pprof/profile?seconds=1"} {
 			for site, want := range map[string]int{"cross-site": http.StatusForbidden, "same-site": http.StatusForbidden, "same-origin": http.StatusOK, "none": http.StatusOK} {
 				method, path, _ := strings.Cut(path, " ")
-				if code, text := ask(t, client, method, "http://"+c.Addr().String()+path, "alice", "Sec-Fetch-Site", site); code != want {
+				if code, text := httpDo(t, client, method, "http://"+c.Addr().String()+path, "alice", "Sec-Fetch-Site", site); code != want {
 					t.Errorf("%s %s, %s, authentication %v: %d %s", method, path, site, access != nil, code, clip(text))
 				}
 			}
@@ -209,7 +209,7 @@ func TestOtherSitesStartNothing(t *testing.T) {
 
 // With DNS rebinding, a foreign site reaches this port from a local browser, without Origin or
 // Sec-Fetch-Site. Local-only routes must therefore check the Host header.
-func TestNamesOfOtherSitesAreNotThisMachine(t *testing.T) {
+func TestLocalRoutesRejectDNSRebinding(t *testing.T) {
 	c := New(Config{Listen: "127.0.0.1:0", Node: &fakeNode{}, Metrics: prometheus.NewRegistry(),
 		Routes: map[string]http.HandlerFunc{"GET /v1/more": func(w http.ResponseWriter, _ *http.Request) { reply(w, http.StatusOK, nil) }}})
 	if err := c.Start(); err != nil {
@@ -244,7 +244,7 @@ func TestNamesOfOtherSitesAreNotThisMachine(t *testing.T) {
 
 // An attacker on the local network can claim a host name without a dot, so browsers cannot use such
 // a name for local-only routes.
-func TestShortNamesAreNotThisMachine(t *testing.T) {
+func TestLocalRoutesRejectDotlessHosts(t *testing.T) {
 	c := New(Config{Listen: "127.0.0.1:0", Node: &fakeNode{}, Metrics: prometheus.NewRegistry()})
 	if err := c.Start(); err != nil {
 		t.Fatal(err)
@@ -252,9 +252,9 @@ func TestShortNamesAreNotThisMachine(t *testing.T) {
 	defer c.Stop(context.Background())
 	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
 	for _, path := range []string{"/v1/cluster/backup", "/debug/pprof/heap"} {
-		for asker, want := range map[[2]string]int{{"attacker:8080", "Mozilla/5.0"}: http.StatusForbidden, {"localhost:8080", "Mozilla/5.0"}: http.StatusOK, {"kafka1:8080", "curl/8"}: http.StatusOK} {
-			if code, _ := ask(t, client, "GET", "http://"+c.Addr().String()+path, "", "Host", asker[0], "User-Agent", asker[1]); code != want {
-				t.Errorf("%s, %q: %d, want %d", path, asker, code, want)
+		for caller, want := range map[[2]string]int{{"attacker:8080", "Mozilla/5.0"}: http.StatusForbidden, {"localhost:8080", "Mozilla/5.0"}: http.StatusOK, {"kafka1:8080", "curl/8"}: http.StatusOK} {
+			if code, _ := httpDo(t, client, "GET", "http://"+c.Addr().String()+path, "", "Host", caller[0], "User-Agent", caller[1]); code != want {
+				t.Errorf("%s, %q: %d, want %d", path, caller, code, want)
 			}
 		}
 	}
@@ -262,27 +262,27 @@ func TestShortNamesAreNotThisMachine(t *testing.T) {
 
 // Under an unknown host name, a browser can read only health checks and metrics. Monitoring tools
 // and the CLI may use any name.
-func TestOtherSitesReadNothing(t *testing.T) {
+func TestReadRoutesRejectDNSRebinding(t *testing.T) {
 	for _, access := range []*Access{nil, {Authorizer: authorizer.New(acl.Policy{SuperUsers: []string{authorizer.Anonymous}}, slog.New(slog.DiscardHandler))}} {
-		c := New(Config{Listen: "127.0.0.1:0", Node: &fakeNode{}, Metrics: prometheus.NewRegistry(), View: lists(t, nil).View, ZooKeeper: zooKeeper{}, Access: access})
+		c := New(Config{Listen: "127.0.0.1:0", Node: &fakeNode{}, Metrics: prometheus.NewRegistry(), View: stateWithACLs(t, nil).View, ZooKeeper: zooKeeper{}, Access: access})
 		if err := c.Start(); err != nil {
 			t.Fatal(err)
 		}
 		defer c.Stop(context.Background())
 		client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
 		for path, open := range map[string]bool{"/v1/status": false, "/commands/dump": false, "/v1/groups/g/rebalances": false, "/healthz": true, "/metrics": true, "/commands/ruok": true} {
-			for _, asker := range []struct {
-				headers  []string
-				stranger bool
+			for _, caller := range []struct {
+				headers   []string
+				untrusted bool
 			}{
 				{[]string{"Host", "site.example:8080", "User-Agent", "Mozilla/5.0"}, true},
 				{[]string{"Host", "site.example:8080", "User-Agent", "curl/8", "Accept-Language", ""}, true}, // a script can blank this header but not remove it
 				{[]string{"Host", "localhost:8080", "User-Agent", "Mozilla/5.0", "Accept-Language", "en"}, false},
 				{[]string{"Host", "kafka1.example:8080", "User-Agent", "curl/8"}, false},
 			} {
-				code, text := ask(t, client, "GET", "http://"+c.Addr().String()+path, "", asker.headers...)
-				if refused := asker.stranger && !open; refused && code != http.StatusForbidden || !refused && code != http.StatusOK && code != http.StatusNotFound {
-					t.Errorf("%s, %q, with an authorizer %v: %d %s", path, asker.headers, access != nil, code, clip(text))
+				code, text := httpDo(t, client, "GET", "http://"+c.Addr().String()+path, "", caller.headers...)
+				if refused := caller.untrusted && !open; refused && code != http.StatusForbidden || !refused && code != http.StatusOK && code != http.StatusNotFound {
+					t.Errorf("%s, %q, with an authorizer %v: %d %s", path, caller.headers, access != nil, code, clip(text))
 				}
 			}
 		}
@@ -290,7 +290,7 @@ func TestOtherSitesReadNothing(t *testing.T) {
 }
 
 // Password checks are serialized and failures are delayed, which limits guessing and CPU use.
-func TestWrongPasswordsWait(t *testing.T) {
+func TestPasswordChecksAreRateLimited(t *testing.T) {
 	var at, most atomic.Int32
 	var mu sync.Mutex
 	var begun []time.Time
@@ -313,7 +313,7 @@ func TestWrongPasswordsWait(t *testing.T) {
 	asked := time.Now()
 	for range 4 {
 		wg.Go(func() {
-			if code, _ := ask(t, client, "GET", "http://"+c.Addr().String()+"/v1/status", "alice"); code != http.StatusUnauthorized {
+			if code, _ := httpDo(t, client, "GET", "http://"+c.Addr().String()+"/v1/status", "alice"); code != http.StatusUnauthorized {
 				t.Errorf("%d", code)
 			}
 		})
@@ -345,16 +345,16 @@ func TestCertificates(t *testing.T) {
 	pool, own := x509.NewCertPool(), []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: key}}
 	pool.AddCert(cert)
 	lines := &testtool.Log{}
-	c := New(Config{Listen: "127.0.0.1:0", Node: &fakeNode{}, Metrics: prometheus.NewRegistry(), View: lists(t, nil).View, Log: slog.New(slog.NewTextHandler(lines, nil)),
+	c := New(Config{Listen: "127.0.0.1:0", Node: &fakeNode{}, Metrics: prometheus.NewRegistry(), View: stateWithACLs(t, nil).View, Log: slog.New(slog.NewTextHandler(lines, nil)),
 		Secure: &tls.Config{Certificates: own, ClientAuth: tls.VerifyClientCertIfGiven, ClientCAs: pool},
-		Access: &Access{Password: known, Authorizer: authorizer.New(acl.Policy{SuperUsers: []string{"User:CN=ops"}}, slog.New(slog.DiscardHandler))}})
+		Access: &Access{Password: checkPassword, Authorizer: authorizer.New(acl.Policy{SuperUsers: []string{"User:CN=ops"}}, slog.New(slog.DiscardHandler))}})
 	if err := c.Start(); err != nil {
 		t.Fatal(err)
 	}
 	defer c.Stop(context.Background())
 	for want, shown := range map[int][]tls.Certificate{http.StatusOK: own, http.StatusUnauthorized: nil} {
 		client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true, Certificates: shown}}}
-		if code, text := ask(t, client, "POST", "https://"+c.Addr().String()+"/v1/cluster/token", ""); code != want {
+		if code, text := httpDo(t, client, "POST", "https://"+c.Addr().String()+"/v1/cluster/token", ""); code != want {
 			t.Errorf("%d %s, want %d", code, text, want)
 		}
 	}
@@ -367,17 +367,17 @@ func TestCertificates(t *testing.T) {
 	if der, err = x509.CreateCertificate(rand.Reader, template, template, other.Public(), other); err != nil {
 		t.Fatal(err)
 	}
-	stranger := &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true,
+	untrusted := &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true,
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
 			return &tls.Certificate{Certificate: [][]byte{der}, PrivateKey: other}, nil
 		}}}}
-	if res, err := stranger.Get("https://" + c.Addr().String() + "/livez"); err == nil {
+	if res, err := untrusted.Get("https://" + c.Addr().String() + "/livez"); err == nil {
 		_ = res.Body.Close()
 		t.Error("an untrusted certificate was accepted")
 	}
 	testtool.Eventually(t, time.Minute, func() error { // the client may fail before the server logs
-		if said := lines.String(); !strings.Contains(said, "TLS handshake failed") || !strings.Contains(said, "certificate signed by unknown authority") {
-			return fmt.Errorf("the log does not say why: %s", said)
+		if logged := lines.String(); !strings.Contains(logged, "TLS handshake failed") || !strings.Contains(logged, "certificate signed by unknown authority") {
+			return fmt.Errorf("the log does not say why: %s", logged)
 		}
 		return nil
 	})

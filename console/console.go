@@ -181,8 +181,8 @@ func (c *Console) Start() error {
 		c.refuse(w, r, http.StatusForbidden, crossSiteRejected)
 	}))
 	most := c.cfg.MaxConnections
-	places := connlimit.New(connlimit.Config{Clients: "admin port", Max: most, PerIP: max(most/2, 1), Few: browserConnections, Mute: firstRequestGrace, Idle: idleGrace, Wait: true, Asks: true, Log: c.cfg.Log})
-	c.ln = tlsfiles.Either(deadlineListener{places.Listener(ln)}, c.cfg.Secure, func(client net.Addr, err error) {
+	limiter := connlimit.New(connlimit.Config{Clients: "admin port", Max: most, PerIP: max(most/2, 1), Few: browserConnections, Mute: firstRequestGrace, Idle: idleGrace, Wait: true, Asks: true, Log: c.cfg.Log})
+	c.ln = tlsfiles.Either(deadlineListener{limiter.Listener(ln)}, c.cfg.Secure, func(client net.Addr, err error) {
 		host, _, _ := net.SplitHostPort(client.String())
 		c.lines.Log(c.cfg.Log, slog.LevelWarn, refusal{host: host}, time.Now(), "console: TLS handshake failed", "address", client, "error", err)
 	})

@@ -15,7 +15,7 @@ import (
 )
 
 // Only one collection runs at a time, and each scrape gets one that started after its request.
-func TestScrapesTakeTurns(t *testing.T) {
+func TestCollectionsAreSerialized(t *testing.T) {
 	var asked, gathering atomic.Int64
 	reg := prometheus.NewRegistry()
 	reg.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "asked"}, func() float64 {
@@ -38,8 +38,8 @@ func TestScrapesTakeTurns(t *testing.T) {
 		var all sync.WaitGroup
 		for i := range 20 {
 			all.Go(func() {
-				packed, mine := i%2 == 0, asked.Add(1)
-				client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true, DisableCompression: !packed}}
+				gzipped, mine := i%2 == 0, asked.Add(1)
+				client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true, DisableCompression: !gzipped}}
 				res, err := client.Get("http://" + c.Addr().String() + path)
 				if err != nil {
 					t.Error(err)
@@ -48,7 +48,7 @@ func TestScrapesTakeTurns(t *testing.T) {
 				defer res.Body.Close()
 				text, err := io.ReadAll(res.Body)
 				_, value, _ := strings.Cut(string(text), "\nasked ")
-				if got, _ := strconv.ParseInt(strings.TrimSpace(value), 10, 64); err != nil || got < mine || res.Uncompressed != packed {
+				if got, _ := strconv.ParseInt(strings.TrimSpace(value), 10, 64); err != nil || got < mine || res.Uncompressed != gzipped {
 					t.Errorf("scrape %d of %s: %q, %v", mine, path, text, err)
 				}
 			})

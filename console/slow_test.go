@@ -14,11 +14,11 @@ import (
 
 // Clients that stall at any point of a request cannot block /livez. A failed probe would get the
 // node restarted.
-func TestSlowClientsKeepNobodyOut(t *testing.T) {
+func TestSlowClientsCannotBlockHealthChecks(t *testing.T) {
 	reg := prometheus.NewRegistry()
 	reg.MustRegister(prometheus.NewGauge(prometheus.GaugeOpts{Name: "large", Help: strings.Repeat("x", 1<<20)}))
-	const places = 8
-	for kind, said := range map[string]string{
+	const slots = 8
+	for kind, sent := range map[string]string{
 		"sends nothing":           "",
 		"half a line":             "G",
 		"a body that never comes": "POST /livez HTTP/1.1\r\nHost: x\r\nContent-Length: 9\r\n\r\n",
@@ -30,7 +30,7 @@ func TestSlowClientsKeepNobodyOut(t *testing.T) {
 	} {
 		t.Run(kind, func(t *testing.T) {
 			t.Parallel()
-			c := New(Config{Listen: "127.0.0.1:0", Node: &fakeNode{}, Metrics: reg, MaxConnections: places})
+			c := New(Config{Listen: "127.0.0.1:0", Node: &fakeNode{}, Metrics: reg, MaxConnections: slots})
 			if err := c.Start(); err != nil {
 				t.Fatal(err)
 			}
@@ -39,18 +39,18 @@ func TestSlowClientsKeepNobodyOut(t *testing.T) {
 				cancel()
 				c.Stop(ctx)
 			}()
-			strangers := 2 * places
-			if said == "" { // the cheapest attack, so use more connections
-				strangers = 40 * places
+			slowClients := 2 * slots
+			if sent == "" { // the cheapest attack, so use more connections
+				slowClients = 40 * slots
 			}
-			for i := range strangers { // several addresses, because of the per-address limit
+			for i := range slowClients { // several addresses, because of the per-address limit
 				from := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, byte(2+i/2))}}
 				nc, err := from.Dial("tcp", c.Addr().String())
 				if err != nil {
 					t.Skip("this system has one loopback address:", err)
 				}
 				defer nc.Close()
-				_, _ = nc.Write([]byte(said))
+				_, _ = nc.Write([]byte(sent))
 			}
 			client := &http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{DisableKeepAlives: true}}
 			err := error(nil)
@@ -67,7 +67,7 @@ func TestSlowClientsKeepNobodyOut(t *testing.T) {
 }
 
 // One address may use at most half of the connection slots.
-func TestOneAddressHasHalfThePlaces(t *testing.T) {
+func TestOneAddressGetsHalfTheConnectionSlots(t *testing.T) {
 	c := New(Config{Listen: "127.0.0.1:0", Node: &fakeNode{}, Metrics: prometheus.NewRegistry(), MaxConnections: 4})
 	if err := c.Start(); err != nil {
 		t.Fatal(err)
@@ -103,7 +103,7 @@ func TestIncompleteRequestsAreEvicted(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Stop(context.Background())
-	say := func(text string) net.Conn {
+	send := func(text string) net.Conn {
 		nc, err := net.Dial("tcp", c.Addr().String())
 		if err != nil {
 			t.Fatal(err)
@@ -117,18 +117,18 @@ func TestIncompleteRequestsAreEvicted(t *testing.T) {
 		n, _ := nc.Read(make([]byte, 1))
 		return n == 1
 	}
-	long := say("GET /long HTTP/1.1\r\nHost: localhost\r\n\r\n")
+	long := send("GET /long HTTP/1.1\r\nHost: localhost\r\n\r\n")
 	<-entered
-	gaveWay := false
-	for end := time.Now().Add(time.Minute); !gaveWay && time.Now().Before(end); { // retry if the body timeout fires before the eviction
-		stranger := say("POST /livez HTTP/1.1\r\nHost: x\r\nContent-Length: 9\r\n\r\n")
+	evicted := false
+	for end := time.Now().Add(time.Minute); !evicted && time.Now().Before(end); { // retry if the body timeout fires before the eviction
+		incomplete := send("POST /livez HTTP/1.1\r\nHost: x\r\nContent-Length: 9\r\n\r\n")
 		served := false
 		for ; !served && time.Now().Before(end); time.Sleep(firstRequestGrace / 4) {
-			served = answered(say("GET /livez HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"))
+			served = answered(send("GET /livez HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"))
 		}
-		gaveWay = !answered(stranger) && served
+		evicted = !answered(incomplete) && served
 	}
-	if !gaveWay {
+	if !evicted {
 		t.Error("the incomplete request was not evicted")
 	}
 	if close(leave); !answered(long) {

@@ -29,18 +29,18 @@ type cluster struct {
 	at   id.Index
 	view atomic.Pointer[state.View]
 
-	logs map[int32][]record.Batch
-	news chan struct{} // closed on each append
-	set  Settings
-	down atomic.Bool // proposals fail
+	logs     map[int32][]record.Batch
+	appended chan struct{} // closed on each append
+	set      Settings
+	down     atomic.Bool // proposals fail
 
-	together chan struct{} // if set, proposals block until cap(barrier) of them are in flight
+	barrier chan struct{} // if set, proposals block until cap(barrier) of them are in flight
 }
 
 var topic = id.TopicID([]byte("0123456789abcdef"))
 
 func newCluster(t testing.TB, partitions int) *cluster {
-	c := &cluster{t: t, st: state.New(), logs: map[int32][]record.Batch{}, news: make(chan struct{})}
+	c := &cluster{t: t, st: state.New(), logs: map[int32][]record.Batch{}, appended: make(chan struct{})}
 	c.set = Settings{Limits: inflight.Limits{Locks: 100, Deliveries: 5, Lock: time.Minute}, Reset: Reset{Earliest: true}}
 	c.must(&statepb.Command{Body: &statepb.Command_Bootstrap{Bootstrap: &statepb.Bootstrap{ClusterId: "cluster", Level: state.ShareLevel}}})
 	for n := range int32(2) {
@@ -62,9 +62,9 @@ func (c *cluster) Propose(ctx context.Context, cmd *statepb.Command) (*statepb.R
 	if c.down.Load() {
 		return nil, errors.New("no quorum")
 	}
-	if c.together != nil {
-		c.together <- struct{}{}
-		for len(c.together) < cap(c.together) {
+	if c.barrier != nil {
+		c.barrier <- struct{}{}
+		for len(c.barrier) < cap(c.barrier) {
 			if time.Sleep(time.Millisecond); ctx.Err() != nil {
 				return nil, ctx.Err()
 			}
@@ -124,8 +124,8 @@ func (c *cluster) write(n int32, batches int) {
 		c.mu.Lock()
 		record.Batch(b).Assign(c.end(n), 0)
 		c.logs[n] = append(c.logs[n], b)
-		close(c.news)
-		c.news = make(chan struct{})
+		close(c.appended)
+		c.appended = make(chan struct{})
 		c.mu.Unlock()
 	}
 }
@@ -136,7 +136,7 @@ func (c *cluster) Fetch(ctx context.Context, req *partition.FetchRequest) []part
 	for {
 		out, found := make([]partition.FetchResult, len(req.Items)), false
 		c.mu.Lock()
-		news := c.news
+		news := c.appended
 		for i, item := range req.Items {
 			for _, b := range c.logs[item.Partition] {
 				if b.LastOffset() >= item.Offset {
@@ -167,18 +167,18 @@ func (c *cluster) ListOffset(_ string, n int32, ts int64, _ id.LeaderEpoch, _ pa
 	return partition.TimedOffset{Offset: c.end(n)}, nil
 }
 
-type plenty struct{}
+type unlimitedMemory struct{}
 
-func (plenty) Some(n int) int                  { return n }
-func (plenty) Whole(context.Context, int) bool { return true }
-func (plenty) Buffer(n int) []byte             { return make([]byte, n) }
-func (plenty) Hold(*partition.Stretch)         {}
-func (plenty) Drop()                           {}
-func (plenty) Keep(int)                        {}
+func (unlimitedMemory) Some(n int) int                  { return n }
+func (unlimitedMemory) Whole(context.Context, int) bool { return true }
+func (unlimitedMemory) Buffer(n int) []byte             { return make([]byte, n) }
+func (unlimitedMemory) Hold(*partition.Stretch)         {}
+func (unlimitedMemory) Drop()                           {}
+func (unlimitedMemory) Keep(int)                        {}
 
 func request(member string, records int, wait time.Duration) *FetchRequest {
 	return &FetchRequest{Group: "g", Member: member, Items: []FetchItem{{Topic: topic, MaxBytes: 1 << 20}}, Want: inflight.Want{Records: records, Batch: 100}, MinBytes: 1, MaxBytes: 1 << 20,
-		MaxWait: wait, Memory: plenty{}}
+		MaxWait: wait, Memory: unlimitedMemory{}}
 }
 
 func fetched(t testing.TB, m *Manager, member string, records int) string {
@@ -228,7 +228,7 @@ func TestStaleLeader(t *testing.T) {
 	fetched(t, m, "a", 5)
 	behind := c.View()
 	c.fence(1)
-	m.deps.Views = stuck{behind}
+	m.deps.Views = fixedView{behind}
 	if err := m.Acknowledge(t.Context(), part0, "a", accept(0, 4)); !errors.Is(err, partition.ErrNotLeader) {
 		t.Errorf("%v", err)
 	}
@@ -236,7 +236,7 @@ func TestStaleLeader(t *testing.T) {
 
 // A fetch writes the state of its partitions concurrently, so that the writes can share a Raft
 // entry.
-func TestWritesOfAFetch(t *testing.T) {
+func TestFetchWritesStateConcurrently(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const partitions = 50
 		c := newCluster(t, partitions)
@@ -247,21 +247,21 @@ func TestWritesOfAFetch(t *testing.T) {
 			req.Items = append(req.Items, FetchItem{Topic: topic, Partition: n, MaxBytes: 1 << 20})
 		}
 		for _, what := range []string{"start offsets", "delivery counts"} {
-			c.together = make(chan struct{}, partitions)
+			c.barrier = make(chan struct{}, partitions)
 			for n, r := range m.Fetch(t.Context(), req) {
 				if r.Err != nil || len(r.Acquired) != 1 {
 					t.Fatalf("%s, partition %d: %+v", what, n, r)
 				}
 			}
-			c.together = nil
+			c.barrier = nil
 			time.Sleep(2 * c.set.Lock) // the locks expire
 		}
 	})
 }
 
-type stuck struct{ v *state.View }
+type fixedView struct{ v *state.View }
 
-func (s stuck) View() *state.View { return s.v }
+func (s fixedView) View() *state.View { return s.v }
 
 // An acknowledgement fails if its write has an unknown outcome. The next write persists it.
 func TestUnknownOutcome(t *testing.T) {
@@ -287,7 +287,7 @@ func TestUnknownOutcome(t *testing.T) {
 
 // By default a group starts at the log end, and that offset survives a leader restart. Partitions
 // added later are consumed from their start.
-func TestWhereAGroupBegins(t *testing.T) {
+func TestInitialStartOffset(t *testing.T) {
 	c := newCluster(t, 1)
 	c.set.Reset = Reset{}
 	c.write(0, 1)
@@ -308,7 +308,7 @@ func TestWhereAGroupBegins(t *testing.T) {
 }
 
 // A waiting fetch wakes when records are released, a session ends or new records arrive.
-func TestWaiting(t *testing.T) {
+func TestWaitingFetchWakes(t *testing.T) {
 	c := newCluster(t, 1)
 	c.write(0, 2)
 	m := c.leader(1)
@@ -441,7 +441,7 @@ func TestHiddenBatches(t *testing.T) {
 }
 
 // When the metadata is full, initialized share partitions keep working and new ones are rejected.
-func TestNewPartitionsNeedRoom(t *testing.T) {
+func TestFullMetadataRejectsNewPartitions(t *testing.T) {
 	c := newCluster(t, 2)
 	c.write(0, 2)
 	m := c.leader(1)

@@ -25,8 +25,8 @@ func TestZnodes(t *testing.T) {
 		}
 	}
 	// The expected HMAC is the output of `openssl dgst -sha512 -hmac key` for "id".
-	const proof = "69203b2245b207c62f779403ea4167aa94ce5b14ad595376f89c7d4b5286bc444dafb56dcdbca6dba750b37510f39f0876e1ec96c0644b983642c179f758858c"
-	if got := hex.EncodeToString(Proof("key", "id")); got != proof {
+	const wantHMAC = "69203b2245b207c62f779403ea4167aa94ce5b14ad595376f89c7d4b5286bc444dafb56dcdbca6dba750b37510f39f0876e1ec96c0644b983642c179f758858c"
+	if got := hex.EncodeToString(Proof("key", "id")); got != wantHMAC {
 		t.Error(got)
 	}
 }

@@ -78,7 +78,7 @@ func config(from string) Config {
 
 // A JWT needs a valid signature, audience, issuer and validity period. The subject claim is
 // configurable.
-func TestJudge(t *testing.T) {
+func TestJWTValidation(t *testing.T) {
 	p := newProvider(t, "one")
 	file := filepath.Join(t.TempDir(), "keys.json")
 	write(t, file, keySet(t, newProvider(t, "two"), p))
@@ -229,7 +229,7 @@ func TestKeysFromAURL(t *testing.T) {
 }
 
 // An invalid or missing JWKS file fails startup.
-func TestWrongKeys(t *testing.T) {
+func TestInvalidJWKSFile(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "keys.json")
 	for _, text := range []string{"", "[]", `{"keys":[]}`, string(keySet(t))} {
 		write(t, file, []byte(text))

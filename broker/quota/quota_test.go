@@ -44,7 +44,7 @@ func commands(all []Entity) (out []*statepb.Command) {
 }
 
 // The most specific quota applies, in Kafka's order. A default gives each name its own bucket.
-func TestWhoseQuota(t *testing.T) {
+func TestQuotaPrecedence(t *testing.T) {
 	order := []Entity{
 		{User: "a b", Client: "c/d"}, {User: "a b", Client: Default}, {User: "a b"},
 		{User: Default, Client: "c/d"}, {User: Default, Client: Default}, {User: Default},
@@ -72,7 +72,7 @@ func TestWhoseQuota(t *testing.T) {
 
 // A client that honors its throttle times never exceeds its rate plus one window of burst. A client
 // that is never idle reaches the full rate.
-func TestNobodyGetsMore(t *testing.T) {
+func TestTokenBucketEnforcesRate(t *testing.T) {
 	seed := testtool.Seed(t)
 	r := rand.New(rand.NewPCG(seed, 0))
 	for range 200 {
@@ -82,22 +82,22 @@ func TestNobodyGetsMore(t *testing.T) {
 		u := Begin(now, rate, window)
 		for range 500 {
 			last = rate * r.Float64() * 3
-			rest := u.Take(now, rate, window, last)
+			throttleTime := u.Take(now, rate, window, last)
 			used += last
-			now = now.Add(rest)
+			now = now.Add(throttleTime)
 			if !busy {
 				now = now.Add(time.Duration(r.Int64N(int64(10 * time.Second))))
 			}
 		}
-		most := rate * (now.Sub(begun) + window).Seconds()
-		if used > most*1.0001 || busy && used < most*0.9999-last {
-			t.Fatalf("used %v of %v with %v a second, busy %t", used, most, rate, busy)
+		limit := rate * (now.Sub(begun) + window).Seconds()
+		if used > limit*1.0001 || busy && used < limit*0.9999-last {
+			t.Fatalf("used %v of %v with %v a second, busy %t", used, limit, rate, busy)
 		}
 	}
 }
 
 // Bucket keys stay short and distinct for client IDs of any length.
-func TestSharesHaveShortNames(t *testing.T) {
+func TestBucketKeysAreBounded(t *testing.T) {
 	long := strings.Repeat("c", 30_000)
 	for _, q := range []*Quotas{quotas(t, nil, Entity{Client: Default}), quotas(t, nil, Entity{User: Default, Client: Default}), quotas(t, map[Kind]float64{Produced: 1})} {
 		_, one, _ := q.Of(Produced, "u", long+"1")

@@ -134,7 +134,7 @@ func (c *Clients) Keep(now time.Time, who *Client, w *Wanted, push *Pushed) {
 		}
 	}
 	c.empty(cl)
-	if !c.hasRoom(now, cl, len(pushed)) {
+	if !c.hasCapacity(now, cl, len(pushed)) {
 		dropped, pushed = dropped+len(pushed), nil
 	}
 	cl.stale = now.Add(max(minRetention, w.Interval*3/2))
@@ -146,7 +146,7 @@ func (c *Clients) Keep(now time.Time, who *Client, w *Wanted, push *Pushed) {
 func (c *Clients) client(now time.Time, who *Client, conn uint64, w *Wanted) *client {
 	cl := c.all[who.key()]
 	if cl == nil {
-		c.makeRoom(now)
+		c.evictIfFull(now)
 		cl = &client{}
 		c.all[who.key()] = cl
 	}
@@ -190,9 +190,9 @@ func (c *Clients) empty(cl *client) {
 	cl.values = nil
 }
 
-// hasRoom reports whether cl may store more values. It may evict those of the address that has the
+// hasCapacity reports whether cl may store more values. It may evict those of the address that has the
 // most, so that no address can monopolize the limit.
-func (c *Clients) hasRoom(now time.Time, cl *client, more int) bool {
+func (c *Clients) hasCapacity(now time.Time, cl *client, more int) bool {
 	if c.values+more > maxValues {
 		c.forget(now)
 	}
@@ -231,9 +231,9 @@ func largest(sums map[string]int) (address string) {
 	return address
 }
 
-// makeRoom frees an entry if maxClients is reached. From the address with the most clients it
+// evictIfFull frees an entry if maxClients is reached. From the address with the most clients it
 // evicts the 1/64 closest to expiry, which amortizes the scan.
-func (c *Clients) makeRoom(now time.Time) {
+func (c *Clients) evictIfFull(now time.Time) {
 	if len(c.all) < maxClients {
 		return
 	}

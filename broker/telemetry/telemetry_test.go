@@ -68,35 +68,35 @@ var start = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 
 // pusher simulates a client that pushes once per second.
 type pusher struct {
-	t    *testing.T
-	of   *Clients
-	who  Client
-	conn uint64
-	now  time.Time
-	subs Subscriptions
+	t       *testing.T
+	clients *Clients
+	who     Client
+	conn    uint64
+	now     time.Time
+	subs    Subscriptions
 
 	reader *Reader
 }
 
-var secondly = Subscriptions{{metrics: []string{everything}, interval: time.Second}}
+var everySecond = Subscriptions{{metrics: []string{everything}, interval: time.Second}}
 
 func (p *pusher) push(data []byte, codec record.Codec) *kerr.Error {
 	p.now = p.now.Add(time.Second)
 	req := &kmsg.PushTelemetryRequest{SubscriptionID: p.subs.Of(&p.who).ID, CompressionType: int8(codec), Metrics: data}
-	w, refused := p.of.Push(p.now, &p.who, p.conn, p.subs, req)
+	w, refused := p.clients.Push(p.now, &p.who, p.conn, p.subs, req)
 	if refused != nil {
 		return refused
 	}
 	pushed, refused := p.reader.Read(&w, req)
 	if pushed != nil {
-		p.of.Keep(p.now, &p.who, &w, pushed)
+		p.clients.Keep(p.now, &p.who, &w, pushed)
 	}
 	return refused
 }
 
-func (p *pusher) shown() string {
+func (p *pusher) exported() string {
 	var out []string
-	all, _ := p.of.Values(p.now)
+	all, _ := p.clients.Values(p.now)
 	for _, v := range all {
 		out = append(out, fmt.Sprintf("%s %v", v.Metric, v.Value))
 	}
@@ -105,12 +105,12 @@ func (p *pusher) shown() string {
 }
 
 func newPusher(t *testing.T) *pusher {
-	return &pusher{t: t, of: New(), who: Client{Instance: InstanceID{1}, ID: "c"}, conn: 1, now: start, subs: secondly, reader: NewReader()}
+	return &pusher{t: t, clients: New(), who: Client{Instance: InstanceID{1}, ID: "c"}, conn: 1, now: start, subs: everySecond, reader: NewReader()}
 }
 
 // A gauge exports its largest data point, and delta sums accumulate. Histograms, invalid names and
 // metrics without a finite value are not exported.
-func TestWhatIsShown(t *testing.T) {
+func TestMetricAggregation(t *testing.T) {
 	p := newPusher(t)
 	for i, step := range []struct {
 		push [][]byte
@@ -123,17 +123,17 @@ func TestWhatIsShown(t *testing.T) {
 		if refused := p.push(metrics(step.push...), record.None); refused != nil {
 			t.Fatalf("push %d: %v", i, refused)
 		}
-		if got := p.shown(); got != step.want {
+		if got := p.exported(); got != step.want {
 			t.Errorf("after push %d: %s; want %s", i, got, step.want)
 		}
 	}
-	if _, dropped := p.of.Values(p.now); dropped != 3 {
+	if _, dropped := p.clients.Values(p.now); dropped != 3 {
 		t.Errorf("%d data points were dropped, want 3", dropped)
 	}
 }
 
 // Pushed metrics that match no subscription are discarded.
-func TestOnlyWhatIsWantedIsKept(t *testing.T) {
+func TestOnlySubscribedMetricsAreStored(t *testing.T) {
 	for _, c := range []struct {
 		metrics []string
 		want    string
@@ -151,7 +151,7 @@ func TestOnlyWhatIsWantedIsKept(t *testing.T) {
 		if refused := p.push(metrics(gaugeOf("org.a.x", 1), gaugeOf("org.b.x", 2), sumOf("other", delta, 3)), record.None); refused != nil {
 			t.Fatal(refused)
 		}
-		if got := p.shown(); got != c.want {
+		if got := p.exported(); got != c.want {
 			t.Errorf("subscription %q: stored %s, want %s", c.metrics, got, c.want)
 		}
 	}
@@ -160,8 +160,8 @@ func TestOnlyWhatIsWantedIsKept(t *testing.T) {
 // A push that cannot be read changes nothing.
 func TestBrokenPushes(t *testing.T) {
 	p := newPusher(t)
-	whole := metrics(sumOf("d", delta, 1))
-	if refused := p.push(whole, record.None); refused != nil {
+	valid := metrics(sumOf("d", delta, 1))
+	if refused := p.push(valid, record.None); refused != nil {
 		t.Fatal(refused)
 	}
 	var bomb bytes.Buffer
@@ -174,23 +174,23 @@ func TestBrokenPushes(t *testing.T) {
 		codec record.Codec
 		want  *kerr.Error
 	}{
-		{"truncated", append(bytes.Clone(whole), whole[:len(whole)-1]...), record.None, kerr.InvalidRecord},
-		{"not compressed as declared", whole, record.Zstd, kerr.InvalidRecord},
+		{"truncated", append(bytes.Clone(valid), valid[:len(valid)-1]...), record.None, kerr.InvalidRecord},
+		{"not compressed as declared", valid, record.Zstd, kerr.InvalidRecord},
 		{"too large after decompression", bomb.Bytes(), record.Gzip, kerr.TelemetryTooLarge},
 		{"large", make([]byte, MaxBytes+1), record.None, kerr.TelemetryTooLarge},
-		{"an unknown codec", whole, 5, kerr.UnsupportedCompressionType},
+		{"an unknown codec", valid, 5, kerr.UnsupportedCompressionType},
 	} {
 		if got := p.push(c.data, c.codec); got != c.want {
 			t.Errorf("%s: %v, want %v", c.what, got, c.want)
 		}
 	}
-	if got := p.shown(); got != "d 1" {
+	if got := p.exported(); got != "d 1" {
 		t.Errorf("shown: %s", got)
 	}
 }
 
 // The numbers of clients and values are bounded, and inactive clients expire.
-func TestWhatClientsMakeUpIsBounded(t *testing.T) {
+func TestStoredTelemetryIsBounded(t *testing.T) {
 	p := newPusher(t)
 	var many [][]byte
 	for i := range maxMetrics + 10 {
@@ -209,21 +209,21 @@ func TestWhatClientsMakeUpIsBounded(t *testing.T) {
 		}
 		p.now = p.now.Add(time.Microsecond - time.Second)
 	}
-	all, dropped := p.of.Values(p.now)
-	if len(p.of.all) > maxClients || len(p.of.all) < maxClients-maxClients/64 || len(all) > maxValues || len(all) < maxValues-maxMetrics || dropped < maxValues {
-		t.Errorf("%d clients with %d values, %d dropped", len(p.of.all), len(all), dropped)
+	all, dropped := p.clients.Values(p.now)
+	if len(p.clients.all) > maxClients || len(p.clients.all) < maxClients-maxClients/64 || len(all) > maxValues || len(all) < maxValues-maxMetrics || dropped < maxValues {
+		t.Errorf("%d clients with %d values, %d dropped", len(p.clients.all), len(all), dropped)
 	}
 	if id := all[0].ClientID; len(id) > maxName {
 		t.Errorf("a client id of %d bytes is shown", len(id))
 	}
-	p.of.Closed(p.now, uint64(maxClients+100))
-	if all, _ := p.of.Values(p.now.Add(minRetention + time.Second)); len(all) != 0 || len(p.of.all) != 0 || p.of.values != 0 {
-		t.Errorf("later there are %d clients with %d values, counted as %d", len(p.of.all), len(all), p.of.values)
+	p.clients.Closed(p.now, uint64(maxClients+100))
+	if all, _ := p.clients.Values(p.now.Add(minRetention + time.Second)); len(all) != 0 || len(p.clients.all) != 0 || p.clients.values != 0 {
+		t.Errorf("later there are %d clients with %d values, counted as %d", len(p.clients.all), len(all), p.clients.values)
 	}
 }
 
 // Clients at one address cannot crowd out those at another.
-func TestOneAddressDoesNotTakeAllRoom(t *testing.T) {
+func TestLimitsAreFairAcrossAddresses(t *testing.T) {
 	p := newPusher(t)
 	var many [][]byte
 	for i := range maxMetrics {
@@ -241,7 +241,7 @@ func TestOneAddressDoesNotTakeAllRoom(t *testing.T) {
 	has := func(address string, want int) {
 		t.Helper()
 		got := 0
-		all, _ := p.of.Values(p.now)
+		all, _ := p.clients.Values(p.now)
 		for _, v := range all {
 			if v.Address == address {
 				got++
@@ -262,13 +262,13 @@ func TestOneAddressDoesNotTakeAllRoom(t *testing.T) {
 	has("other", maxMetrics)
 	push("greedy", maxClients+2, metrics(many...))
 	has("other", maxMetrics)
-	if len(p.of.all) > maxClients || p.of.values > maxValues {
-		t.Errorf("%d clients with %d values", len(p.of.all), p.of.values)
+	if len(p.clients.all) > maxClients || p.clients.values > maxValues {
+		t.Errorf("%d clients with %d values", len(p.clients.all), p.clients.values)
 	}
 }
 
 // When a client stops pushing to this broker, only its accumulated delta sums stay exported.
-func TestClientThatHasMovedOn(t *testing.T) {
+func TestStaleClientKeepsOnlyDeltaSums(t *testing.T) {
 	p := newPusher(t)
 	p.subs = Subscriptions{{metrics: []string{everything}, interval: time.Hour}}
 	if refused := p.push(metrics(gaugeOf("g", 3), sumOf("c", 2, 10), sumOf("d", delta, 2)), record.None); refused != nil {
@@ -276,14 +276,14 @@ func TestClientThatHasMovedOn(t *testing.T) {
 	}
 	for _, want := range []string{"c 10, d 2, g 3", "d 2"} {
 		p.now = p.now.Add(time.Hour)
-		if got := p.shown(); got != want {
+		if got := p.exported(); got != want {
 			t.Errorf("after %v: %s; want %s", p.now.Sub(start), got, want)
 		}
 	}
 }
 
 // All subscriptions that match a client are merged.
-func TestWhatIsWanted(t *testing.T) {
+func TestSubscriptionMatching(t *testing.T) {
 	match := func(v string) []pattern {
 		all, err := parseMatch(v)
 		if err != nil {
@@ -341,7 +341,7 @@ func FuzzPoints(f *testing.F) {
 	})
 }
 
-func TestNobodyEndsThePushesOfAnother(t *testing.T) {
+func TestOtherConnectionCannotTerminateClient(t *testing.T) {
 	c, who, now := New(), &Client{Instance: InstanceID{1}}, time.Unix(1e9, 0)
 	var subs Subscriptions
 	w, _ := c.Ask(now, who, 1, subs)
@@ -353,18 +353,18 @@ func TestNobodyEndsThePushesOfAnother(t *testing.T) {
 
 // Instance IDs are public in /metrics. A push with the same ID from another address is stored
 // separately and does not throttle the real client.
-func TestNobodyPushesAsAnother(t *testing.T) {
+func TestInstanceIDCannotBeSpoofed(t *testing.T) {
 	p := newPusher(t)
 	p.who.Address = "client"
-	stranger := *p
-	stranger.who.Address, stranger.conn, stranger.now = "impostor", 2, p.now.Add(time.Second)
-	for i, p := range []*pusher{p, &stranger, p} {
+	impostor := *p
+	impostor.who.Address, impostor.conn, impostor.now = "impostor", 2, p.now.Add(time.Second)
+	for i, p := range []*pusher{p, &impostor, p} {
 		if refused := p.push(metrics(gaugeOf("lag", float64(i))), record.None); refused != nil {
 			t.Errorf("push %d: %v", i, refused)
 		}
 	}
 	got := map[string]float64{}
-	all, _ := p.of.Values(p.now)
+	all, _ := p.clients.Values(p.now)
 	for _, v := range all {
 		got[v.Address] = v.Value
 	}
@@ -374,7 +374,7 @@ func TestNobodyPushesAsAnother(t *testing.T) {
 }
 
 // Eviction scans all clients, so it must free many entries at once.
-func TestRoomIsMadeForManyAtOnce(t *testing.T) {
+func TestEvictionIsBatched(t *testing.T) {
 	c := New()
 	for i := range maxClients + 1 {
 		var who Client

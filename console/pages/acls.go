@@ -142,12 +142,12 @@ var addACL = change{name: "add-right", title: "Add an ACL", up: toACLs,
 		if err != nil {
 			return nil, err
 		}
-		permission, verb := kmsg.ACLPermissionTypeAllow, "allow"
+		permission, subcommand := kmsg.ACLPermissionTypeAllow, "allow"
 		if s.get("rule") == "deny" {
-			permission, verb = kmsg.ACLPermissionTypeDeny, "deny"
+			permission, subcommand = kmsg.ACLPermissionTypeDeny, "deny"
 		}
-		p := &plan{Does: fmt.Sprintf("This adds %s for %s, effective on all ports within a second.", display.Count(r.Len(), "ACL"), r.Principal), Command: command{args: append([]string{"acl", verb}, args...)},
-			Button: map[string]string{"allow": "Allow", "deny": "Deny"}[verb], Done: "The ACLs were added.", Next: toACLs(s)}
+		p := &plan{Does: fmt.Sprintf("This adds %s for %s, effective on all ports within a second.", display.Count(r.Len(), "ACL"), r.Principal), Command: command{args: append([]string{"acl", subcommand}, args...)},
+			Button: map[string]string{"allow": "Allow", "deny": "Deny"}[subcommand], Done: "The ACLs were added.", Next: toACLs(s)}
 		p.do = func() error {
 			req := r.Add(permission)
 			req.SetVersion(3)

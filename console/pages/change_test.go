@@ -15,9 +15,9 @@ import (
 )
 
 // countCreations makes the node accept CreateTopics, and counts the requests that are not dry runs.
-func changing(n *fakeNode) *int {
+func countCreations(n *fakeNode) *int {
 	done := 0
-	n.answer = func(req kmsg.Request) kmsg.Response {
+	n.respond = func(req kmsg.Request) kmsg.Response {
 		create, ok := req.(*kmsg.CreateTopicsRequest)
 		if !ok {
 			return nil
@@ -35,54 +35,54 @@ func changing(n *fakeNode) *int {
 }
 
 // A change is previewed, and applied only on confirmation. An invalid form keeps its values.
-func TestChangesAreShownFirst(t *testing.T) {
+func TestChangesArePreviewed(t *testing.T) {
 	n := newNode(t)
-	done := changing(n)
+	done := countCreations(n)
 	send := start(t, n, nil, false)
 	const at = "/change/create-topic"
-	has(t, "the form", send(http.MethodGet, at, "", ""), 200, ">Preview<", "!Command line")
-	has(t, "no name", send(http.MethodPost, at, "step=plan&topic=", ""), 200, "Name is required.")
-	has(t, "no number", send(http.MethodPost, at, "step=plan&topic=orders&partitions=many", ""), 200, "Partitions: &#34;many&#34; is not a positive integer.", `value="orders"`)
-	has(t, "the plan", send(http.MethodPost, at, "step=plan&topic=orders&settings=a%3D%27b", ""), 200, "This creates the topic orders with 12 partitions, replication factor 3.",
+	assertPage(t, "the form", send(http.MethodGet, at, "", ""), 200, ">Preview<", "!Command line")
+	assertPage(t, "no name", send(http.MethodPost, at, "step=plan&topic=", ""), 200, "Name is required.")
+	assertPage(t, "no number", send(http.MethodPost, at, "step=plan&topic=orders&partitions=many", ""), 200, "Partitions: &#34;many&#34; is not a positive integer.", `value="orders"`)
+	assertPage(t, "the plan", send(http.MethodPost, at, "step=plan&topic=orders&settings=a%3D%27b", ""), 200, "This creates the topic orders with 12 partitions, replication factor 3.",
 		`<code>barnabas topic create orders --config &#39;a=&#39;\&#39;&#39;b&#39;</code>`, "Create the topic", "!was created")
-	has(t, "back", send(http.MethodPost, at, "step=back&topic=orders", ""), 200, ">Preview<", `value="orders"`)
+	assertPage(t, "back", send(http.MethodPost, at, "step=back&topic=orders", ""), 200, ">Preview<", `value="orders"`)
 	if *done != 0 {
 		t.Errorf("applied %d times before confirmation", *done)
 	}
-	has(t, "confirmed", send(http.MethodPost, at, "step=do&topic=orders", ""), 200, "The topic orders was created.", `href="/topics/orders"`)
+	assertPage(t, "confirmed", send(http.MethodPost, at, "step=do&topic=orders", ""), 200, "The topic orders was created.", `href="/topics/orders"`)
 	if *done != 1 {
 		t.Errorf("applied %d times, want 1", *done)
 	}
-	n.answer = nil
-	has(t, "broker unreachable", send(http.MethodPost, at, "step=do&topic=orders", ""), 503, "The outcome is unknown")
+	n.respond = nil
+	assertPage(t, "broker unreachable", send(http.MethodPost, at, "step=do&topic=orders", ""), 503, "The outcome is unknown")
 }
 
 // Changes are rejected on a read-only console, without required authentication, and from other
 // sites. A read-only console also hides the links to them.
-func TestWhoChangesNothing(t *testing.T) {
+func TestUnauthorizedChangesAreRejected(t *testing.T) {
 	n := newNode(t, topic("orders", 1), committed("readers", "orders", 0))
-	done := changing(n)
+	done := countCreations(n)
 	readOnly := start(t, n, nil, true)
-	logins := start(t, n, &console.Access{Password: func(string, string) bool { return true }}, false)
+	withAuth := start(t, n, &console.Access{Password: func(string, string) bool { return true }}, false)
 	open := start(t, n, nil, false)
 	for _, c := range changes {
 		for _, method := range []string{http.MethodGet, http.MethodPost} {
 			form := map[string]string{http.MethodPost: "step=do&topic=more"}[method]
-			has(t, "read-only: "+c.name, readOnly(method, c.path(), form, ""), 403, "The console is read-only")
-			has(t, "unauthenticated: "+c.name, logins(method, c.path(), form, ""), 401, "Authentication required")
+			assertPage(t, "read-only: "+c.name, readOnly(method, c.path(), form, ""), 403, "The console is read-only")
+			assertPage(t, "unauthenticated: "+c.name, withAuth(method, c.path(), form, ""), 401, "Authentication required")
 			for _, headers := range [][]string{{"Sec-Fetch-Site", "cross-site"}, {"Sec-Fetch-Site", "same-site"}, {"Host", "evil.example"}, {"Host", "printer"}, {"X-Forwarded-For", "10.0.0.1"}} {
-				has(t, strings.Join(headers, " ")+": "+c.name, open(method, c.path(), form, "", headers...), 403, "Access denied")
+				assertPage(t, strings.Join(headers, " ")+": "+c.name, open(method, c.path(), form, "", headers...), 403, "Access denied")
 			}
 		}
-		has(t, "an older browser: "+c.name, open(http.MethodPost, c.path(), "step=do&topic=more", "", "Origin", "https://evil.example"), 403)
+		assertPage(t, "an older browser: "+c.name, open(http.MethodPost, c.path(), "step=do&topic=more", "", "Origin", "https://evil.example"), 403)
 	}
 	if *done != 0 {
 		t.Errorf("%d topics were made", *done)
 	}
 	for _, path := range []string{"/topics", "/topics/orders", "/groups"} {
-		has(t, "read-only: "+path, readOnly(http.MethodGet, path, "", ""), 200, "!/change/")
+		assertPage(t, "read-only: "+path, readOnly(http.MethodGet, path, "", ""), 200, "!/change/")
 	}
-	has(t, "a topic", open(http.MethodGet, "/topics/orders", "", ""), 200, `href="/change/delete-topic?topic=orders"`)
+	assertPage(t, "a topic", open(http.MethodGet, "/topics/orders", "", ""), 200, `href="/change/delete-topic?topic=orders"`)
 }
 
 // Users paste commands that contain untrusted names. Each name must be one shell word, without raw
@@ -93,9 +93,9 @@ func TestCommandsAreSafeToCopy(t *testing.T) {
 		if strings.ContainsFunc(word, unicode.IsControl) {
 			t.Errorf("%q contains a control character", word)
 		}
-		said, err := exec.Command("bash", "-c", "printf %s "+word).Output()
-		if err != nil || string(said) != name {
-			t.Errorf("%q was quoted as %s, which the shell reads as %q: %v", name, word, said, err)
+		output, err := exec.Command("bash", "-c", "printf %s "+word).Output()
+		if err != nil || string(output) != name {
+			t.Errorf("%q was quoted as %s, which the shell reads as %q: %v", name, word, output, err)
 		}
 	}
 }
@@ -104,28 +104,28 @@ func TestCommandsAreSafeToCopy(t *testing.T) {
 func TestNamesKeepTheirSpaces(t *testing.T) {
 	n := newNode(t)
 	send := start(t, n, nil, false)
-	has(t, "a link", send(http.MethodGet, "/change/abort-transaction?id=payments+", "", ""), 200, "!payments</")
-	changing(n)
-	has(t, "typed", send(http.MethodPost, "/change/create-topic", "step=plan&topic=+orders+", ""), 200, `value="orders"`)
+	assertPage(t, "a link", send(http.MethodGet, "/change/abort-transaction?id=payments+", "", ""), 200, "!payments</")
+	countCreations(n)
+	assertPage(t, "typed", send(http.MethodPost, "/change/create-topic", "step=plan&topic=+orders+", ""), 200, `value="orders"`)
 }
 
 // The preview shows the new offsets. A failed timestamp lookup is an error, not a reset to the log
 // end.
-func TestResetIsShownFirst(t *testing.T) {
+func TestOffsetResetPreview(t *testing.T) {
 	n := newNode(t, topic("orders", 1), committed("readers", "orders", 2))
-	n.log(t, []record.Record{{Offset: 0}, {Offset: 1}, {Offset: 2}, {Offset: 3}, {Offset: 4}})
+	n.serveLog(t, []record.Record{{Offset: 0}, {Offset: 1}, {Offset: 2}, {Offset: 3}, {Offset: 4}})
 	send := start(t, n, nil, false)
 	plan := func(to string) *httptest.ResponseRecorder {
 		t.Helper()
 		return send(http.MethodPost, "/change/reset-offsets", "step=plan&group=readers&topic=orders&to="+to, "")
 	}
 	for to, at := range map[string]string{"earliest": "0", "latest": "5", "3": "3", "99": "5", "2h": "1"} {
-		has(t, to, plan(to), 200, `orders 0</th><td class="n">2</td><td class="n">`+at+"</td>", "barnabas group reset-offsets readers --topic orders --to "+to)
+		assertPage(t, to, plan(to), 200, `orders 0</th><td class="n">2</td><td class="n">`+at+"</td>", "barnabas group reset-offsets readers --topic orders --to "+to)
 	}
-	has(t, "nowhere", plan("there"), 200, "&#34;there&#34; is not earliest, latest")
-	whole := n.answer
-	n.answer = func(req kmsg.Request) kmsg.Response {
-		resp := whole(req)
+	assertPage(t, "nowhere", plan("there"), 200, "&#34;there&#34; is not earliest, latest")
+	original := n.respond
+	n.respond = func(req kmsg.Request) kmsg.Response {
+		resp := original(req)
 		if req, ok := req.(*kmsg.ListOffsetsRequest); ok {
 			p := &resp.(*kmsg.ListOffsetsResponse).Topics[0].Partitions[0]
 			if asked := req.Topics[0].Partitions[0].Timestamp; asked >= 0 {
@@ -134,12 +134,12 @@ func TestResetIsShownFirst(t *testing.T) {
 		}
 		return resp
 	}
-	has(t, "timestamp after the last record", plan("2h"), 200, `<td class="n">5</td>`)
-	n.answer = func(req kmsg.Request) kmsg.Response {
+	assertPage(t, "timestamp after the last record", plan("2h"), 200, `<td class="n">5</td>`)
+	n.respond = func(req kmsg.Request) kmsg.Response {
 		if req, ok := req.(*kmsg.ListOffsetsRequest); ok && req.Topics[0].Partitions[0].Timestamp >= 0 {
 			return nil
 		}
-		return whole(req)
+		return original(req)
 	}
-	has(t, "no answer", plan("2h"), 200, "Cannot get offsets", "!New offset")
+	assertPage(t, "no answer", plan("2h"), 200, "Cannot get offsets", "!New offset")
 }

@@ -11,7 +11,7 @@ import (
 
 func TestCheckupProvesAWrite(t *testing.T) {
 	n := newNode(t)
-	has(t, "committed", serve(t, n, nil)("/v1/checkup", ""), 200, `"metadataWrite":"committed"`, `"found":[]`)
+	assertPage(t, "committed", serve(t, n, nil)("/v1/checkup", ""), 200, `"metadataWrite":"committed"`, `"found":[]`)
 
 	// The stall is detected only while the write is pending, so health must be collected after it.
 	n = newNode(t)
@@ -19,13 +19,13 @@ func TestCheckupProvesAWrite(t *testing.T) {
 		n.reports[1] = Report{Broker: 2, Reasons: []console.Reason{{Name: "disk", Detail: "/data is stalled"}}}
 		return context.DeadlineExceeded
 	}
-	has(t, "hung", serve(t, n, nil)("/v1/checkup", ""), 200, `"metadataWrite":"failed"`, `"bad","where":"Metadata"`, `"Broker 2","what":"disk: /data is stalled."`)
+	assertPage(t, "hung", serve(t, n, nil)("/v1/checkup", ""), 200, `"metadataWrite":"failed"`, `"bad","where":"Metadata"`, `"Broker 2","what":"disk: /data is stalled."`)
 }
 
 func TestCheckupShowsConfigurationWarnings(t *testing.T) {
 	n := newNode(t)
 	n.reports[1].Warnings = []string{"some.key=100% is not in force"}
-	has(t, "warning", serve(t, n, nil)("/v1/checkup", ""), 200, `"care","where":"Broker 2","what":"configuration: some.key=100% is not in force."`)
+	assertPage(t, "warning", serve(t, n, nil)("/v1/checkup", ""), 200, `"care","where":"Broker 2","what":"configuration: some.key=100% is not in force."`)
 }
 
 func TestCheckupOfRacksAndListeners(t *testing.T) {
@@ -41,6 +41,6 @@ func TestCheckupOfRacksAndListeners(t *testing.T) {
 		`"care","where":"Listeners"`: {broker(2, "", "SSL")},
 		`"note","where":"Listeners"`: {broker(1, "", "SSL"), broker(2, "", "SSL")},
 	} {
-		has(t, want, serve(t, newNode(t, commands...), nil)("/v1/checkup", ""), 200, want)
+		assertPage(t, want, serve(t, newNode(t, commands...), nil)("/v1/checkup", ""), 200, want)
 	}
 }

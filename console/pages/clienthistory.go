@@ -16,11 +16,11 @@ import (
 )
 
 const (
-	guestsKept  = 90 * 24 * time.Hour
-	maxGuests   = 4000 // bounded because clients choose their names
-	longestName = 200
-	lookEvery   = time.Minute // interval for polling connected clients
-	saveEvery   = time.Hour   // a new client is saved at the next poll
+	historyRetention   = 90 * 24 * time.Hour
+	maxHistoryClients  = 4000 // bounded because clients choose their names
+	longestName        = 200
+	clientPollInterval = time.Minute // interval for polling connected clients
+	saveEvery          = time.Hour   // a new client is saved at the next poll
 )
 
 // Guest is an entry of the client history.
@@ -76,7 +76,7 @@ func (b *GuestBook) Note(clients ...Client) {
 		b.dirty = b.dirty || b.seen[c] == 0
 		b.seen[c] = now
 	}
-	if len(b.seen) > maxGuests {
+	if len(b.seen) > maxHistoryClients {
 		b.evictLocked()
 	}
 }
@@ -88,7 +88,7 @@ func (b *GuestBook) evictLocked() {
 	slices.SortFunc(all, func(x, y Guest) int {
 		return cmp.Or(cmp.Compare(y.legacyRank(), x.legacyRank()), cmp.Compare(y.Seen, x.Seen))
 	})
-	for _, g := range all[min(len(all), maxGuests*3/4):] {
+	for _, g := range all[min(len(all), maxHistoryClients*3/4):] {
 		delete(b.seen, g.Client)
 	}
 }
@@ -101,7 +101,7 @@ func (b *GuestBook) Guests() []Guest {
 }
 
 func (b *GuestBook) guestsLocked() (all []Guest) {
-	first := b.clock.Now().Add(-guestsKept).UnixMilli()
+	first := b.clock.Now().Add(-historyRetention).UnixMilli()
 	for c, seen := range b.seen {
 		if seen < first {
 			delete(b.seen, c)
@@ -115,7 +115,7 @@ func (b *GuestBook) guestsLocked() (all []Guest) {
 // Run periodically records the connected clients and saves the history, with a final save when ctx
 // ends.
 func (b *GuestBook) Run(ctx context.Context, connected func() []Client) {
-	beat := clock.NewBeat(b.clock, lookEvery)
+	beat := clock.NewBeat(b.clock, clientPollInterval)
 	defer beat.Stop()
 	for saved, last := b.clock.Boot(), false; !last; {
 		select {

@@ -18,11 +18,11 @@ type bubbleClock struct{}
 func (bubbleClock) Now() time.Time      { return time.Now() }
 func (bubbleClock) Boot() time.Duration { return time.Duration(time.Now().UnixNano()) }
 
-func openBook(fs vfs.FS) *GuestBook {
+func openClientHistory(fs vfs.FS) *GuestBook {
 	return OpenGuestBook(fs, "clients.json", bubbleClock{}, slog.New(slog.DiscardHandler))
 }
 
-func TestGuestsAreRemembered(t *testing.T) {
+func TestClientHistoryPersistsAndExpires(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fs := vfs.NewMem(nil)
 		if err := vfs.WriteFileAtomic(fs, "clients.json", []byte("damaged")); err != nil {
@@ -31,28 +31,28 @@ func TestGuestsAreRemembered(t *testing.T) {
 		after := func(d time.Duration, want int) {
 			t.Helper()
 			time.Sleep(d)
-			if got := openBook(fs).Guests(); len(got) != want {
+			if got := openClientHistory(fs).Guests(); len(got) != want {
 				t.Errorf("reopened %v later: got %v, want %d clients", d, got, want)
 			}
 		}
-		b := openBook(fs)
+		b := openClientHistory(fs)
 		ctx, stop := context.WithCancel(t.Context())
 		go b.Run(ctx, func() []Client { return []Client{{ID: "stays"}} })
-		after(2*lookEvery+time.Second, 1)
+		after(2*clientPollInterval+time.Second, 1)
 		b.Note(Client{ID: "just before the end"})
 		stop()
-		after(guestsKept-time.Hour, 2)
+		after(historyRetention-time.Hour, 2)
 		after(2*time.Hour, 0)
 	})
 }
 
-func TestManyNamesLeaveOldClientsInTheBook(t *testing.T) {
-	b, old := openBook(vfs.NewMem(nil)), Client{ID: "old", Old: "Fetch 0"}
+func TestClientHistoryEvictsModernClientsFirst(t *testing.T) {
+	b, old := openClientHistory(vfs.NewMem(nil)), Client{ID: "old", Old: "Fetch 0"}
 	b.Note(old)
-	for n := range 3 * maxGuests {
+	for n := range 3 * maxHistoryClients {
 		b.Note(Client{ID: strconv.Itoa(n)})
 	}
-	if all := b.Guests(); len(all) > maxGuests || !slices.ContainsFunc(all, func(g Guest) bool { return g.Client == old }) {
+	if all := b.Guests(); len(all) > maxHistoryClients || !slices.ContainsFunc(all, func(g Guest) bool { return g.Client == old }) {
 		t.Errorf("%d entries: the limit is exceeded, or the client with old protocols was evicted", len(all))
 	}
 }

@@ -13,7 +13,7 @@ import (
 )
 
 // One address may use only half of the download slots.
-func TestDownloadsShareThePlaces(t *testing.T) {
+func TestDownloadSlotsPerAddress(t *testing.T) {
 	var d downloaders
 	for range 2 {
 		for i, host := range []string{"a", "a", "a", "b", "b", "c"} {
@@ -28,12 +28,12 @@ func TestDownloadsShareThePlaces(t *testing.T) {
 }
 
 // chunkRecorder collects its input and tracks the largest write.
-type pieces struct {
+type chunkRecorder struct {
 	all     []byte
 	largest int
 }
 
-func (p *pieces) Write(b []byte) (int, error) {
+func (p *chunkRecorder) Write(b []byte) (int, error) {
 	p.all, p.largest = append(p.all, b...), max(p.largest, len(b))
 	return len(b), nil
 }
@@ -43,7 +43,7 @@ func TestLargeRecordIsExportedInPieces(t *testing.T) {
 	text, binary := strings.Repeat("\x01€😀\"<", 100_000), bytes.Repeat([]byte{0xff, 1}, 100_000)
 	r := record.Record{Key: binary, Value: []byte(text)}
 	r.SetHeaders(slices.Repeat([]record.Header{{Key: "h", Value: []byte{}}}, maxExportedHeaders+3))
-	var out pieces
+	var out chunkRecorder
 	w := bufio.NewWriter(&out)
 	if err := writeLine(w, id.TopicPartition{Topic: "t"}, &r); err != nil || w.Flush() != nil {
 		t.Fatal(err)

@@ -28,43 +28,43 @@ func committed(group, topic string, offset int64) *pb.Command {
 func TestGroupsWithoutACoordinator(t *testing.T) {
 	n := newNode(t, topic("t", 1), committed("team/readers", "t", 5), committed("writers", "t", 7))
 	open := serve(t, n, nil)
-	has(t, "groups", open("/groups", ""), 200, `href="/groups/team%2Freaders">team/readers</a>`, "writers", "Unknown", "offsets only")
-	has(t, "filtered", open("/groups?q=write", ""), 200, "writers", "!readers</a>")
-	has(t, "a group", open("/groups/team%2Freaders", ""), 503, "Temporarily unavailable", "broker unreachable")
-	has(t, "no group", open("/groups/others", ""), 404, "Unknown group others")
-	has(t, "no groups", serve(t, newNode(t), nil)("/groups", ""), 200, "There are no groups yet")
+	assertPage(t, "groups", open("/groups", ""), 200, `href="/groups/team%2Freaders">team/readers</a>`, "writers", "Unknown", "offsets only")
+	assertPage(t, "filtered", open("/groups?q=write", ""), 200, "writers", "!readers</a>")
+	assertPage(t, "a group", open("/groups/team%2Freaders", ""), 503, "Temporarily unavailable", "broker unreachable")
+	assertPage(t, "no group", open("/groups/others", ""), 404, "Unknown group others")
+	assertPage(t, "no groups", serve(t, newNode(t), nil)("/groups", ""), 200, "There are no groups yet")
 
-	closed := serve(t, n, &console.Access{Password: func(string, string) bool { return true }, Authorizer: authorizer.New(acl.Policy{}, slog.New(slog.DiscardHandler))})
-	has(t, "unauthorized list", closed("/groups", "alice"), 200, "!writers", "There are no groups yet")
-	has(t, "unauthorized group", closed("/groups/writers", "alice"), 403, "lacks the permission Describe on Group writers")
+	restricted := serve(t, n, &console.Access{Password: func(string, string) bool { return true }, Authorizer: authorizer.New(acl.Policy{}, slog.New(slog.DiscardHandler))})
+	assertPage(t, "unauthorized list", restricted("/groups", "alice"), 200, "!writers", "There are no groups yet")
+	assertPage(t, "unauthorized group", restricted("/groups/writers", "alice"), 403, "lacks the permission Describe on Group writers")
 }
 
 // serveOffsetsAndSizes makes every partition report end offset 10 and 1000 bytes. It returns a
 // counter of the offset lookups.
-func (n *fakeNode) tells() (ends *atomic.Int64) {
+func (n *fakeNode) serveOffsetsAndSizes() (ends *atomic.Int64) {
 	ends = &atomic.Int64{}
-	n.answer = func(req kmsg.Request) kmsg.Response {
+	n.respond = func(req kmsg.Request) kmsg.Response {
 		switch req := req.(type) {
 		case *kmsg.ListOffsetsRequest:
 			resp := req.ResponseKind().(*kmsg.ListOffsetsResponse)
 			for _, t := range req.Topics {
-				told := kmsg.ListOffsetsResponseTopic{Topic: t.Topic}
+				result := kmsg.ListOffsetsResponseTopic{Topic: t.Topic}
 				for _, p := range t.Partitions {
 					ends.Add(1)
-					told.Partitions = append(told.Partitions, kmsg.ListOffsetsResponseTopicPartition{Partition: p.Partition, Offset: 10})
+					result.Partitions = append(result.Partitions, kmsg.ListOffsetsResponseTopicPartition{Partition: p.Partition, Offset: 10})
 				}
-				resp.Topics = append(resp.Topics, told)
+				resp.Topics = append(resp.Topics, result)
 			}
 			return resp
 		case *kmsg.DescribeLogDirsRequest:
 			resp := req.ResponseKind().(*kmsg.DescribeLogDirsResponse)
 			var dir kmsg.DescribeLogDirsResponseDir
 			for _, t := range req.Topics {
-				told := kmsg.DescribeLogDirsResponseDirTopic{Topic: t.Topic}
+				result := kmsg.DescribeLogDirsResponseDirTopic{Topic: t.Topic}
 				for _, p := range t.Partitions {
-					told.Partitions = append(told.Partitions, kmsg.DescribeLogDirsResponseDirTopicPartition{Partition: p, Size: 1000})
+					result.Partitions = append(result.Partitions, kmsg.DescribeLogDirsResponseDirTopicPartition{Partition: p, Size: 1000})
 				}
-				dir.Topics = append(dir.Topics, told)
+				dir.Topics = append(dir.Topics, result)
 			}
 			resp.Dirs = append(resp.Dirs, dir)
 			return resp
@@ -77,15 +77,15 @@ func (n *fakeNode) tells() (ends *atomic.Int64) {
 // A total that depends on an unreachable broker is shown as a lower bound or as unknown.
 func TestSumsWithoutABroker(t *testing.T) {
 	n := newNode(t, topic("one", 1), topic("two", 2), topic("both", 1, 2), committed("g", "one", 3), committed("g", "two", 4), committed("g", "gone", 5))
-	n.tells()
+	n.serveOffsetsAndSizes()
 	open := serve(t, n, nil)
 	for _, c := range []struct {
 		silent      []id.BrokerID
 		lag, stored string
 	}{{nil, "13", "2.0 KB"}, {[]id.BrokerID{2}, "at least 7", "at least 1.0 KB"}, {[]id.BrokerID{1, 2}, "unknown", "unknown"}} {
 		n.silent = c.silent
-		has(t, fmt.Sprint("groups without ", c.silent), open("/groups", ""), 200, `<td class="n">`+c.lag+"</td>")
-		has(t, fmt.Sprint("topics without ", c.silent), open("/topics?q=both", ""), 200, `<td class="n">`+c.stored+"</td>")
+		assertPage(t, fmt.Sprint("groups without ", c.silent), open("/groups", ""), 200, `<td class="n">`+c.lag+"</td>")
+		assertPage(t, fmt.Sprint("topics without ", c.silent), open("/topics?q=both", ""), 200, `<td class="n">`+c.stored+"</td>")
 	}
 }
 
@@ -97,13 +97,13 @@ func TestLongListsOfGroups(t *testing.T) {
 		commands = append(commands, topic(name, 1), committed("g"+name, name, int64(i%10)))
 	}
 	n := newNode(t, commands...)
-	ends := n.tells()
+	ends := n.serveOffsetsAndSizes()
 	open := serve(t, n, nil)
-	has(t, "the first", open("/groups", ""), 200, "g000", "!g100")
+	assertPage(t, "the first", open("/groups", ""), 200, "g000", "!g100")
 	if got := ends.Swap(0); got != listRows {
 		t.Errorf("asked for the ends of %d partitions", got)
 	}
-	has(t, "by lag", open("/groups?sort=lag", ""), 200, "g140", "!g009")
+	assertPage(t, "by lag", open("/groups?sort=lag", ""), 200, "g140", "!g009")
 	if got := ends.Load(); got != listRows+50 {
 		t.Errorf("by lag: asked for the ends of %d partitions", got)
 	}
@@ -111,13 +111,13 @@ func TestLongListsOfGroups(t *testing.T) {
 
 // Expensive pages have a concurrency limit. The cluster page is exempt, so that it works during
 // incidents.
-func TestDearPagesWaitForAPlace(t *testing.T) {
+func TestExpensivePagesWaitForASlot(t *testing.T) {
 	n := newNode(t, topic("t", 1))
-	n.log(t, []record.Record{{Offset: 0}})
-	gone, cancel := context.WithCancel(t.Context())
+	n.serveLog(t, []record.Record{{Offset: 0}})
+	canceled, cancel := context.WithCancel(t.Context())
 	cancel()
 	for _, pg := range all {
-		r := httptest.NewRequestWithContext(gone, http.MethodGet, "/", nil)
+		r := httptest.NewRequestWithContext(canceled, http.MethodGet, "/", nil)
 		r.SetPathValue("topic", "t")
 		v := &visit{Request: r, node: n, view: n.View(), heavy: make(semaphore, 1), values: make(semaphore, 1)}
 		v.heavy <- struct{}{}
@@ -145,7 +145,7 @@ func TestGroupsHideTopics(t *testing.T) {
 		commands = append(commands, &pb.Command{Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: path, Data: []byte(`{"version":1,"acls":[{"principal":"User:bob","permissionType":"Allow","operation":"Describe","host":"*"}]}`)}}})
 	}
 	n := newNode(t, append(commands, committed("h", "secret", 5), committed("h", "open", 1))...)
-	n.answer = func(req kmsg.Request) kmsg.Response {
+	n.respond = func(req kmsg.Request) kmsg.Response {
 		if req.Key() == kmsg.DescribeGroups.Int16() {
 			return &kmsg.DescribeGroupsResponse{Groups: make([]kmsg.DescribeGroupsResponseGroup, 1)}
 		}
@@ -154,10 +154,10 @@ func TestGroupsHideTopics(t *testing.T) {
 	n.history.add(1, readings{of: Lags(n.View(), map[id.TopicPartition]id.Offset{{Topic: "secret"}: 47})})
 	show := serve(t, n, &console.Access{Password: func(string, string) bool { return true },
 		Authorizer: authorizer.New(acl.Policy{Open: true}, slog.New(slog.DiscardHandler))})
-	has(t, "bob", show("/groups/g", "bob"), 200, "reader", "open", "secret")
-	has(t, "alice", show("/groups/g", "alice"), 200, "reader", "open", "!secret")
-	has(t, "the lag for bob", show("/groups/h", "bob"), 200, "peak 42<")
-	has(t, "the lag for alice", show("/groups/h", "alice"), 200, "!peak")
+	assertPage(t, "bob", show("/groups/g", "bob"), 200, "reader", "open", "secret")
+	assertPage(t, "alice", show("/groups/g", "alice"), 200, "reader", "open", "!secret")
+	assertPage(t, "the lag for bob", show("/groups/h", "bob"), 200, "peak 42<")
+	assertPage(t, "the lag for alice", show("/groups/h", "alice"), 200, "!peak")
 }
 
 func TestSentence(t *testing.T) {

@@ -42,8 +42,8 @@ type History struct {
 	tracks map[Subject][]Sample // oldest first
 
 	// Only Run uses these.
-	whole, parts readings // baselines of the node's and the subjects' latest samples
-	wait         int64    // ticks until topics and groups are sampled again
+	node, subjects readings // baselines of the node's and the subjects' latest samples
+	wait           int64    // ticks until topics and groups are sampled again
 }
 
 // readings holds the Reading of every subject at one time on the boot clock.
@@ -61,8 +61,8 @@ func (r readings) since(before readings, s Subject) Sample {
 
 // Run measures until ctx ends.
 func (h *History) Run(ctx context.Context, c clock.Clock, measure func() map[Subject]Reading) {
-	h.whole = readings{measure(), c.Boot()}
-	h.parts = h.whole
+	h.node = readings{measure(), c.Boot()}
+	h.subjects = h.node
 	beat := clock.NewBeat(c, sampleEvery)
 	defer beat.Stop()
 	for {
@@ -85,20 +85,20 @@ func (h *History) add(at int64, now readings) {
 	h.forget(at)
 	whole := Sample{At: at}
 	for s := range now.of {
-		part := now.since(h.whole, s)
+		part := now.since(h.node, s)
 		whole.Written, whole.Read, whole.Stored = whole.Written+part.Written, whole.Read+part.Read, whole.Stored+part.Stored
 	}
-	h.whole, h.tracks[Subject{}] = now, append(h.tracks[Subject{}], whole)
+	h.node, h.tracks[Subject{}] = now, append(h.tracks[Subject{}], whole)
 	if h.wait--; h.wait > 0 {
 		return
 	}
 	h.wait = int64(min(1+len(now.of)/finelySampled, samples))
 	for s := range now.of {
-		part := now.since(h.parts, s)
+		part := now.since(h.subjects, s)
 		part.At, part.For = at, h.wait
 		h.tracks[s] = append(h.tracks[s], part)
 	}
-	h.parts = now
+	h.subjects = now
 }
 
 // forget drops samples that are an hour old, or in the future after the clock was set back.

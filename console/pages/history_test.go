@@ -19,11 +19,11 @@ func TestHistoryIsBounded(t *testing.T) {
 			}
 			h.add(at, now)
 		}
-		whole, one := h.Samples(Subject{}), h.Samples(Subject{Topic: "0"})
-		if len(whole) != samples || len(one)*topics > finelySampled*samples || whole[0].Written != int64(7*topics) {
-			t.Errorf("%d topics: %d samples of each, and %d of the node, such as %+v", topics, len(one), len(whole), whole[0])
+		ofNode, ofTopic := h.Samples(Subject{}), h.Samples(Subject{Topic: "0"})
+		if len(ofNode) != samples || len(ofTopic)*topics > finelySampled*samples || ofNode[0].Written != int64(7*topics) {
+			t.Errorf("%d topics: %d samples of each, and %d of the node, such as %+v", topics, len(ofTopic), len(ofNode), ofNode[0])
 		}
-		if c := throughput([][]Sample{one})[0].Curve; c.Now != 7 || strings.Count(c.Line, " 2.0") != strings.Count(c.Line, " ") {
+		if c := throughput([][]Sample{ofTopic})[0].Curve; c.Now != 7 || strings.Count(c.Line, " 2.0") != strings.Count(c.Line, " ") {
 			t.Errorf("%d topics: a topic's chart is not constant at 7: %+v", topics, c)
 		}
 		if h.add(at+int64(samples), readings{}); len(h.tracks) != 1 {
@@ -35,5 +35,5 @@ func TestHistoryIsBounded(t *testing.T) {
 func TestCurvesOfATopic(t *testing.T) {
 	n := newNode(t, topic("t", 1))
 	n.history.add(1, readings{map[Subject]Reading{{Topic: "t"}: {Written: 20_000, Stored: 5e6}, {Topic: "other"}: {Written: 1e9}}, sampleEvery})
-	has(t, "topic charts", serve(t, n, nil)("/topics/t", ""), 200, "peak 2.0 KB/s", "peak 5.0 MB")
+	assertPage(t, "topic charts", serve(t, n, nil)("/topics/t", ""), 200, "peak 2.0 KB/s", "peak 5.0 MB")
 }

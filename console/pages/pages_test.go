@@ -34,7 +34,7 @@ type fakeNode struct {
 	history History
 	clients []Client
 	guests  []Guest
-	answer  func(kmsg.Request) kmsg.Response // handles Kafka requests; if nil, they fail
+	respond func(kmsg.Request) kmsg.Response // handles Kafka requests; if nil, they fail
 	silent  []id.BrokerID                    // unreachable brokers
 	probe   func() error                     // nil: metadata writes commit
 }
@@ -63,8 +63,8 @@ func (n *fakeNode) Histories(_ context.Context, of Subject) [][]Sample {
 func (n *fakeNode) Decode(context.Context, string, []byte) ([]byte, error) { return nil, nil }
 
 func (n *fakeNode) Ask(_ context.Context, at id.BrokerID, _ acl.Client, req kmsg.Request) (kmsg.Response, error) {
-	if n.answer != nil && !slices.Contains(n.silent, at) {
-		if resp := n.answer(req); resp != nil {
+	if n.respond != nil && !slices.Contains(n.silent, at) {
+		if resp := n.respond(req); resp != nil {
 			return resp, nil
 		}
 	}
@@ -160,7 +160,7 @@ func startWith(t *testing.T, n *fakeNode, access *console.Access, p *Pages) func
 	}
 }
 
-func has(t *testing.T, what string, got *httptest.ResponseRecorder, code int, texts ...string) {
+func assertPage(t *testing.T, what string, got *httptest.ResponseRecorder, code int, texts ...string) {
 	t.Helper()
 	body := strings.Join(strings.Fields(got.Body.String()), " ")
 	for _, text := range texts {
@@ -225,23 +225,23 @@ func TestCheckup(t *testing.T) {
 		if err := json.Unmarshal(got.Body.Bytes(), &answer); err != nil || got.Code != http.StatusOK || answer.Brokers != 2 {
 			t.Fatalf("%s: %d %s: %v", c.want, got.Code, got.Body, err)
 		}
-		said := ""
+		findings := ""
 		for _, f := range answer.Found {
-			said += f.Mood + " " + f.Where + ": " + f.What
+			findings += f.Mood + " " + f.Where + ": " + f.What
 		}
-		if len(answer.Found) > 1 || (c.want == "") != (said == "") || !strings.HasPrefix(said, c.want) {
-			t.Errorf("want %q, got %q", c.want, said)
+		if len(answer.Found) > 1 || (c.want == "") != (findings == "") || !strings.HasPrefix(findings, c.want) {
+			t.Errorf("want %q, got %q", c.want, findings)
 		}
 	}
 }
 
 // The cluster page shows an overall verdict, then the problems in order of severity.
-func TestClusterInOneSentence(t *testing.T) {
+func TestClusterHealthSummary(t *testing.T) {
 	n := newNode(t, topic("both", 1, 2), topic("one", 2))
 	open := serve(t, n, nil)
-	has(t, "healthy", open("/", ""), 200, "The cluster is healthy", "2 brokers, 2 topics, 2 partitions", "kafka2.example:9092", "!troubles")
+	assertPage(t, "healthy", open("/", ""), 200, "The cluster is healthy", "2 brokers, 2 topics, 2 partitions", "kafka2.example:9092", "!troubles")
 	n.reports[0].Reasons = []console.Reason{{Name: "disk", Detail: "it is full"}}
-	has(t, "a reason", open("/", ""), 200, "1 problem needs attention", "Broker 1</strong> disk: it is full.")
+	assertPage(t, "a reason", open("/", ""), 200, "1 problem needs attention", "Broker 1</strong> disk: it is full.")
 	b, err := proto.Marshal(&pb.Entry{Commands: []*pb.Command{fence(n, 2)}})
 	if err != nil {
 		t.Fatal(err)
@@ -250,14 +250,14 @@ func TestClusterInOneSentence(t *testing.T) {
 	n.reports = n.reports[:1]
 	n.reports[0].Free = 1e9
 	got := open("/", "")
-	has(t, "a dead broker", got, 200, "4 problems need attention", "1 partition without a leader", ": one-0.", "1 partition under-replicated", "Broker 2</strong> The broker does not respond", "!0 B</td>", "!0 B/s</td>")
+	assertPage(t, "a dead broker", got, 200, "4 problems need attention", "1 partition without a leader", ": one-0.", "1 partition under-replicated", "Broker 2</strong> The broker does not respond", "!0 B</td>", "!0 B/s</td>")
 	if text := got.Body.String(); strings.Index(text, "without a leader") > strings.Index(text, "disk: it is full") {
 		t.Error("problems are not sorted by severity")
 	}
 }
 
 // Pages load nothing from other hosts, cannot be framed, and are served only under known host names.
-func TestPagesKeepToThemselves(t *testing.T) {
+func TestPageSecurityPolicy(t *testing.T) {
 	open := serve(t, newNode(t), nil)
 	got := open("/", "")
 	if policy := got.Header().Get("Content-Security-Policy"); !strings.Contains(policy, "default-src 'none'") || !strings.Contains(policy, "frame-ancestors 'none'") {
@@ -273,42 +273,42 @@ func TestPagesKeepToThemselves(t *testing.T) {
 			t.Errorf("with Sec-Fetch-Site %q the policy for openers is %q", site, policy)
 		}
 	}
-	has(t, "another node's console", got, 200, `href="//kafka2.example:8080/"`)
+	assertPage(t, "another node's console", got, 200, `href="//kafka2.example:8080/"`)
 	for name, code := range map[string]int{"kafka1.example:8080": 200, "kafka1": 200, "127.0.0.1:1": 200, "[::1]:8080": 200, "evil.example": 403, "evil.example:8080": 403} {
-		has(t, name, open("/", "", "Host", name), code)
+		assertPage(t, name, open("/", "", "Host", name), code)
 	}
-	has(t, "the CLI may use any host name", open("/v1/checkup", "", "Host", "alias.example"), 200)
-	has(t, "a browser with an unknown host name", open("/v1/checkup", "", "Host", "evil.example", "Accept-Language", "en"), 403)
+	assertPage(t, "the CLI may use any host name", open("/v1/checkup", "", "Host", "alias.example"), 200)
+	assertPage(t, "a browser with an unknown host name", open("/v1/checkup", "", "Host", "evil.example", "Accept-Language", "en"), 403)
 	file := strings.SplitN(strings.SplitN(got.Body.String(), `href="/assets/style.css`, 2)[1], `"`, 2)[0]
-	has(t, "the style", open("/assets/style.css"+file, ""), 200, "--paper")
-	has(t, "wrong cluster ID", open("/v1/checkup", "", "Barnabas-Cluster", "d"), 409, "another cluster")
-	has(t, "no page", open("/nothing", ""), 404)
+	assertPage(t, "the style", open("/assets/style.css"+file, ""), 200, "--paper")
+	assertPage(t, "wrong cluster ID", open("/v1/checkup", "", "Barnabas-Cluster", "d"), 409, "another cluster")
+	assertPage(t, "no page", open("/nothing", ""), 404)
 }
 
 // An unchanged page returns 304 for its ETag.
-func TestUnchanged(t *testing.T) {
+func TestETag(t *testing.T) {
 	open := serve(t, newNode(t), nil)
 	part := open("/", "", partHeader, "main")
-	has(t, "a part", part, 200, "The cluster is healthy", "!<html")
-	has(t, "the same again", open("/", "", partHeader, "main", "If-None-Match", part.Header().Get("ETag")), 304)
+	assertPage(t, "a part", part, 200, "The cluster is healthy", "!<html")
+	assertPage(t, "the same again", open("/", "", partHeader, "main", "If-None-Match", part.Header().Get("ETag")), 304)
 }
 
 // Pages require authentication and enforce the user's ACLs.
-func TestRightsToPages(t *testing.T) {
+func TestPagePermissions(t *testing.T) {
 	n := newNode(t)
 	access := &console.Access{Password: func(_, password string) bool { return password == "secret" },
 		Authorizer: authorizer.New(acl.Policy{SuperUsers: []string{"User:admin"}}, slog.New(slog.DiscardHandler))}
 	open := serve(t, n, access)
-	has(t, "unauthenticated", open("/", ""), 401, "Authentication required", "!kafka2.example")
-	has(t, "admin", open("/", "admin"), 200, "The cluster is healthy")
-	has(t, "alice", open("/", "alice"), 403, "Access denied", "User:alice lacks the permission Describe on Cluster", "!kafka2.example")
-	has(t, "unauthenticated checkup", open("/v1/checkup", ""), 401, "!kafka2.example")
-	has(t, "alice's checkup", open("/v1/checkup", "alice"), 403, `{"error":"User:alice lacks the permission Describe on Cluster`)
-	has(t, "without an authorizer", serve(t, n, &console.Access{Password: access.Password})("/", "alice"), 200, "The cluster is healthy")
+	assertPage(t, "unauthenticated", open("/", ""), 401, "Authentication required", "!kafka2.example")
+	assertPage(t, "admin", open("/", "admin"), 200, "The cluster is healthy")
+	assertPage(t, "alice", open("/", "alice"), 403, "Access denied", "User:alice lacks the permission Describe on Cluster", "!kafka2.example")
+	assertPage(t, "unauthenticated checkup", open("/v1/checkup", ""), 401, "!kafka2.example")
+	assertPage(t, "alice's checkup", open("/v1/checkup", "alice"), 403, `{"error":"User:alice lacks the permission Describe on Cluster`)
+	assertPage(t, "without an authorizer", serve(t, n, &console.Access{Password: access.Password})("/", "alice"), 200, "The cluster is healthy")
 }
 
 // Denials by the console itself are logged, like those by brokers.
-func TestRefusedPagesAreInTheLog(t *testing.T) {
+func TestDeniedPagesAreLogged(t *testing.T) {
 	n := newNode(t, topic("t", 1))
 	access := &console.Access{Password: func(string, string) bool { return true }, Authorizer: authorizer.New(acl.Policy{}, slog.New(slog.DiscardHandler))}
 	for path, why := range map[string]string{
@@ -355,7 +355,7 @@ func TestSum(t *testing.T) {
 	}
 }
 
-func TestWords(t *testing.T) {
+func TestFormatting(t *testing.T) {
 	for in, want := range map[int64]string{0: "0 B", 999: "999 B", 1000: "1.0 KB", 9949: "9.9 KB", 9951: "10 KB", 999_499: "999 KB", 999_500: "1.0 MB", 1_234_567_890: "1.2 GB"} {
 		if got := inBytes(in); got != want {
 			t.Errorf("%d: %s, want %s", in, got, want)
@@ -375,7 +375,7 @@ func TestWords(t *testing.T) {
 }
 
 // A partition below min.insync.replicas is an error, because acks=all writes fail.
-func TestTooFewInSync(t *testing.T) {
+func TestCheckupReportsUnderMinISR(t *testing.T) {
 	strict := &pb.Command{Body: &pb.Command_SetConfig{SetConfig: &pb.SetConfig{Type: "topics", Name: "strict", ZnodeVersion: -1, Entries: []*pb.ConfigEntry{{Name: "min.insync.replicas", Value: "2"}}}}}
 	n := newNode(t, topic("both", 1, 2), topic("strict", 1, 2), strict)
 	b, err := proto.Marshal(&pb.Entry{Commands: []*pb.Command{fence(n, 2)}})
@@ -383,7 +383,7 @@ func TestTooFewInSync(t *testing.T) {
 		t.Fatal(err)
 	}
 	n.state.Apply(2, 1, b)
-	has(t, "the doctor", serve(t, n, nil)("/v1/checkup", ""), 200, `"bad","where":"Partitions","what":"1 partition with fewer in-sync replicas than min.insync.replicas`, ": strict-0.", "1 partition under-replicated")
+	assertPage(t, "the doctor", serve(t, n, nil)("/v1/checkup", ""), 200, `"bad","where":"Partitions","what":"1 partition with fewer in-sync replicas than min.insync.replicas`, ": strict-0.", "1 partition under-replicated")
 }
 
 // Pages stay small for znode paths of any length and depth, since each page is buffered in memory.

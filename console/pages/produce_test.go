@@ -20,6 +20,6 @@ func TestProduceForm(t *testing.T) {
 		{"headers=" + strings.Repeat("a=1%0A", maxHeaders+1), "accepts 100 headers"},
 		{"value=%FF", "only UTF-8"},
 	} {
-		has(t, c.want, send("POST", "/change/write-record", "step=plan&topic=t&"+c.form, ""), 200, html.EscapeString(c.want))
+		assertPage(t, c.want, send("POST", "/change/write-record", "step=plan&topic=t&"+c.form, ""), 200, html.EscapeString(c.want))
 	}
 }

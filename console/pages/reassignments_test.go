@@ -7,7 +7,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-func TestAMoveIsAsFarAsItsSlowestCopy(t *testing.T) {
+func TestReassignmentProgressFollowsSlowestReplica(t *testing.T) {
 	m := move{row: &state.Partition{Leader: 1, Replicas: []id.BrokerID{2, 3, 1}, Adding: []id.BrokerID{2, 3}, Removing: []id.BrokerID{1}}}
 	sizes := map[replica]int64{}
 	for i, want := range []string{"unknown", "Waiting for broker 2", "Waiting for broker 3", "20 B"} {

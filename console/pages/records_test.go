@@ -21,7 +21,7 @@ import (
 )
 
 // serveLog makes the node serve one partition with the given batches, one batch per fetch.
-func (n *fakeNode) log(t *testing.T, batches ...[]record.Record) {
+func (n *fakeNode) serveLog(t *testing.T, batches ...[]record.Record) {
 	t.Helper()
 	end := id.Offset(0)
 	var all []record.Batch
@@ -32,7 +32,7 @@ func (n *fakeNode) log(t *testing.T, batches ...[]record.Record) {
 		}
 		all, end = append(all, raw), b[len(b)-1].Offset+1
 	}
-	n.answer = func(req kmsg.Request) kmsg.Response {
+	n.respond = func(req kmsg.Request) kmsg.Response {
 		switch req := req.(type) {
 		case *kmsg.ListOffsetsRequest:
 			resp := req.ResponseKind().(*kmsg.ListOffsetsResponse)
@@ -66,8 +66,8 @@ func (n *fakeNode) log(t *testing.T, batches ...[]record.Record) {
 func TestRecords(t *testing.T) {
 	n := newNode(t, topic("t", 1))
 	open := serve(t, n, nil)
-	n.log(t, []record.Record{{Offset: 0}})
-	has(t, "null", open("/topics/t/records", ""), 200, "0 / 0", ">null</code>")
+	n.serveLog(t, []record.Record{{Offset: 0}})
+	assertPage(t, "null", open("/topics/t/records", ""), 200, "0 / 0", ">null</code>")
 
 	var old, last []record.Record
 	for o := range id.Offset(100) {
@@ -75,21 +75,21 @@ func TestRecords(t *testing.T) {
 	}
 	last = []record.Record{{Offset: 100, Timestamp: 2000, Key: []byte("k"), Value: []byte(`{"a":[1,2]}`)}, {Offset: 101, Timestamp: 3000, Value: []byte{0, 1, 2, 255}}, {Offset: 102, Timestamp: 4000, Value: []byte("<b>ü</b>")}}
 	last[2].SetHeaders([]record.Header{{Key: "trace", Value: []byte("x-17")}})
-	n.log(t, old, last)
+	n.serveLog(t, old, last)
 	got := open("/topics/t/records", "")
-	has(t, "newest records across batches", got, 200, `{ &#34;a&#34;: [ 1, 2 ] }`, "00000000 00 01 02 ff", "&lt;b&gt;ü&lt;/b&gt;", "Header trace", "x-17", "old 99.", "old 53.", "!old 52.", "at=53&amp;from=before&amp;partition=0\">Older</a>", "!Newer")
+	assertPage(t, "newest records across batches", got, 200, `{ &#34;a&#34;: [ 1, 2 ] }`, "00000000 00 01 02 ff", "&lt;b&gt;ü&lt;/b&gt;", "Header trace", "x-17", "old 99.", "old 53.", "!old 52.", "at=53&amp;from=before&amp;partition=0\">Older</a>", "!Newer")
 	if text := got.Body.String(); strings.Index(text, "0 / 102") > strings.Index(text, "0 / 101") || strings.Contains(text, "data-still") {
 		t.Error("the newest record is not first, or automatic refresh is off")
 	}
-	has(t, "the oldest", open("/topics/t/records?from=oldest", ""), 200, "old 0.", "old 49.", "!old 50.", "at=50&amp;from=offset", "!Older", "data-still")
-	has(t, "from an offset", open("/topics/t/records?from=offset&at=98&partition=0", ""), 200, "old 98.", "old 99.", "!old 97.", "Older", "Newer")
-	has(t, "from a time", open("/topics/t/records?from=time&at=2h", ""), 200, "old 1.", "!old 0.")
-	has(t, "as bytes", open("/topics/t/records?from=offset&at=100&as=hex", ""), 200, "7b 22 61 22")
-	has(t, "invalid offset", open("/topics/t/records?from=offset&at=x", ""), 200, "Enter the offset as a number")
-	has(t, "invalid time", open("/topics/t/records?from=time&at=soon", ""), 200, "Enter a time such as")
-	has(t, "no topic", open("/topics/u/records", ""), 404, "Unknown topic u")
-	n.answer = nil
-	has(t, "unreachable leader", open("/topics/t/records", ""), 200, "no reachable leader", "!There are no records")
+	assertPage(t, "the oldest", open("/topics/t/records?from=oldest", ""), 200, "old 0.", "old 49.", "!old 50.", "at=50&amp;from=offset", "!Older", "data-still")
+	assertPage(t, "from an offset", open("/topics/t/records?from=offset&at=98&partition=0", ""), 200, "old 98.", "old 99.", "!old 97.", "Older", "Newer")
+	assertPage(t, "from a time", open("/topics/t/records?from=time&at=2h", ""), 200, "old 1.", "!old 0.")
+	assertPage(t, "as bytes", open("/topics/t/records?from=offset&at=100&as=hex", ""), 200, "7b 22 61 22")
+	assertPage(t, "invalid offset", open("/topics/t/records?from=offset&at=x", ""), 200, "Enter the offset as a number")
+	assertPage(t, "invalid time", open("/topics/t/records?from=time&at=soon", ""), 200, "Enter a time such as")
+	assertPage(t, "no topic", open("/topics/u/records", ""), 404, "Unknown topic u")
+	n.respond = nil
+	assertPage(t, "unreachable leader", open("/topics/t/records", ""), 200, "no reachable leader", "!There are no records")
 }
 
 // Following the Older links reaches every record, across any gaps left by compaction.
@@ -110,7 +110,7 @@ func TestOlderRecords(t *testing.T) {
 		"sparse":       {batch(0, 100, 170)},
 		"few":          {batch(0, 1, 1), batch(5000, 1, 1), batch(90_000, 1, 1)},
 	} {
-		n.log(t, log...)
+		n.serveLog(t, log...)
 		seen, want, pages, query := map[string]bool{}, 0, 0, "?partition=0"
 		for _, b := range log {
 			want += len(b)
@@ -148,7 +148,7 @@ func TestPagesOfOddRecords(t *testing.T) {
 		if name == "headers" {
 			r.SetHeaders(headers)
 		}
-		n.log(t, []record.Record{r})
+		n.serveLog(t, []record.Record{r})
 		if got := open("/topics/t/records", ""); got.Code != 200 || got.Body.Len() > 200_000 {
 			t.Errorf("%s: %d, a page of %d bytes", name, got.Code, got.Body.Len())
 		}
@@ -188,30 +188,30 @@ func TestSearchingRecords(t *testing.T) {
 	batches[2][0].Key = []byte("a needle")
 	batches[4][0].Value = []byte(strings.Repeat(".", maxShownBytes) + "needle")
 	batches[maxFetches+1][0].SetHeaders([]record.Header{{Key: "h", Value: []byte("needle")}})
-	n.log(t, batches...)
+	n.serveLog(t, batches...)
 	open := serveSearch(t, n, time.Hour)
-	has(t, "all", open("/topics/t/records?from=oldest&with=needle", ""), 200, "0 / 2", "0 / 4", "0 / 9", "Found 3 in 10 records. Search complete.")
-	has(t, "the rest", open("/topics/t/records?from=offset&at=8&with=needle", ""), 200, "0 / 9", "Found 1 in 2 records", "!Newer")
+	assertPage(t, "all", open("/topics/t/records?from=oldest&with=needle", ""), 200, "0 / 2", "0 / 4", "0 / 9", "Found 3 in 10 records. Search complete.")
+	assertPage(t, "the rest", open("/topics/t/records?from=offset&at=8&with=needle", ""), 200, "0 / 9", "Found 1 in 2 records", "!Newer")
 }
 
 func TestDownloadOfAValue(t *testing.T) {
 	n := newNode(t, topic("t", 1))
 	value := strings.Repeat("<html>\xff", maxShownBytes)
-	n.log(t, []record.Record{{Offset: 0}, {Offset: 2, Value: []byte(value)}, {Offset: 3}})
+	n.serveLog(t, []record.Record{{Offset: 0}, {Offset: 2, Value: []byte(value)}, {Offset: 3}})
 	open := serve(t, n, nil)
-	has(t, "the link", open("/topics/t/records", ""), 200, `href="/topics/t/records/0/2"`)
+	assertPage(t, "the link", open("/topics/t/records", ""), 200, `href="/topics/t/records/0/2"`)
 	if got := open("/topics/t/records/0/2", ""); got.Body.String() != value || got.Header().Get("Content-Disposition") != "attachment; filename=t-0-2" {
 		t.Errorf("%d bytes, with %v", got.Body.Len(), got.Header())
 	}
 	for _, place := range []string{"0/1", "0/4", "1/2", "0/2x"} {
-		has(t, place, open("/topics/t/records/"+place, ""), 404, "Record not found")
+		assertPage(t, place, open("/topics/t/records/"+place, ""), 404, "Record not found")
 	}
 }
 
 // A large value stays in memory until the client has read it, so it needs a download slot.
 func TestLargeValuesCountAsDownloads(t *testing.T) {
 	n := newNode(t, topic("t", 1))
-	n.log(t, []record.Record{{Offset: 0, Value: make([]byte, 2<<20)}, {Offset: 1, Value: []byte("small")}})
+	n.serveLog(t, []record.Record{{Offset: 0, Value: make([]byte, 2<<20)}, {Offset: 1, Value: []byte("small")}})
 	p := New(n, true, slog.New(slog.DiscardHandler))
 	send := startWith(t, n, nil, p)
 	for range maxExports / 2 {
@@ -233,7 +233,7 @@ func TestLargeValuesCountAsDownloads(t *testing.T) {
 // A download without a free slot is rejected before any fetch.
 func TestRefusedDownloadReadsNothing(t *testing.T) {
 	n := newNode(t, topic("t", 1))
-	n.answer = func(req kmsg.Request) kmsg.Response {
+	n.respond = func(req kmsg.Request) kmsg.Response {
 		t.Errorf("unexpected broker request: %T", req)
 		return nil
 	}
@@ -243,25 +243,25 @@ func TestRefusedDownloadReadsNothing(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	has(t, "the third", startWith(t, n, nil, p)("GET", "/topics/t/records?download&from=oldest", "", ""), 503, "too many downloads")
+	assertPage(t, "the third", startWith(t, n, nil, p)("GET", "/topics/t/records?download&from=oldest", "", ""), 503, "too many downloads")
 }
 
 // Values are read one at a time.
 func TestValueIsReadAlone(t *testing.T) {
 	n := newNode(t, topic("t", 1))
-	n.log(t, []record.Record{{Value: []byte("v")}})
-	p, logged := New(n, true, slog.New(slog.DiscardHandler)), n.answer
-	n.answer = func(req kmsg.Request) kmsg.Response {
+	n.serveLog(t, []record.Record{{Value: []byte("v")}})
+	p, original := New(n, true, slog.New(slog.DiscardHandler)), n.respond
+	n.respond = func(req kmsg.Request) kmsg.Response {
 		select {
 		case p.values <- struct{}{}:
 			t.Error("another value could be read meanwhile")
 		default:
 		}
-		return logged(req)
+		return original(req)
 	}
 	send := startWith(t, n, nil, p)
 	for range 2 {
-		has(t, "a value", send("GET", "/topics/t/records/0/0", "", ""), 200, "v")
+		assertPage(t, "a value", send("GET", "/topics/t/records/0/0", "", ""), 200, "v")
 	}
 }
 
@@ -269,7 +269,7 @@ func TestValueIsReadAlone(t *testing.T) {
 func TestDownloadTakesTheMemoryOfOneBatch(t *testing.T) {
 	const size = 2 << 20
 	n := newNode(t, topic("t", 1))
-	n.log(t, []record.Record{{}})
+	n.serveLog(t, []record.Record{{}})
 	var batches []byte
 	for o := range 8 {
 		h := record.PlainHeader()
@@ -280,9 +280,9 @@ func TestDownloadTakesTheMemoryOfOneBatch(t *testing.T) {
 		}
 		batches = append(batches, b...)
 	}
-	logged := n.answer
-	n.answer = func(req kmsg.Request) kmsg.Response {
-		resp := logged(req)
+	original := n.respond
+	n.respond = func(req kmsg.Request) kmsg.Response {
+		resp := original(req)
 		if f, ok := resp.(*kmsg.FetchResponse); ok {
 			f.Topics[0].Partitions[0].RecordBatches = batches
 		}
@@ -315,20 +315,20 @@ func TestDownloadOfRecords(t *testing.T) {
 	}
 	batches[0][7].Key = []byte{0xff}
 	batches[0][7].SetHeaders([]record.Header{{Key: "h"}})
-	n.log(t, batches...)
+	n.serveLog(t, batches...)
 	open := serve(t, n, nil)
 	const path = "/topics/t/records?download&from="
-	has(t, "the link", open("/topics/t/records?with=is", ""), 200, `href="?download=&amp;from=oldest&amp;with=is">Download all that match`)
+	assertPage(t, "the link", open("/topics/t/records?with=is", ""), 200, `href="?download=&amp;from=oldest&amp;with=is">Download all that match`)
 	for from, want := range map[string]int{"oldest": all, "offset&at=150": all - 150, "oldest&with=0.": all / 10, "offset&at=99999": 0} {
 		got := open(path+from, "")
 		if lines := strings.Count(got.Body.String(), "\n"); lines != want || got.Header().Get("Content-Disposition") != "attachment; filename=t.jsonl" {
 			t.Errorf("%s: %d lines, want %d, with %v", from, lines, want, got.Header())
 		}
 	}
-	has(t, "a line", open(path+"oldest&with=is+7.", ""), 200, `{"topic":"t","partition":0,"offset":7,"timestamp":0,"key":{"base64":"/w=="},"value":"is 7.","headers":[{"key":"h","value":null}]}`)
-	has(t, "invalid offset", open(path+"offset&at=x", ""), 400, "Enter the offset as a number")
-	n.answer = nil
-	has(t, "no leader", open(path+"oldest", ""), 503, "would be incomplete")
+	assertPage(t, "a line", open(path+"oldest&with=is+7.", ""), 200, `{"topic":"t","partition":0,"offset":7,"timestamp":0,"key":{"base64":"/w=="},"value":"is 7.","headers":[{"key":"h","value":null}]}`)
+	assertPage(t, "invalid offset", open(path+"offset&at=x", ""), 400, "Enter the offset as a number")
+	n.respond = nil
+	assertPage(t, "no leader", open(path+"oldest", ""), 503, "would be incomplete")
 }
 
 // A download covers the requested partitions, even where the page falls back to partition 0.
@@ -336,11 +336,11 @@ func TestDownloadOfAWideTopic(t *testing.T) {
 	wide := topic("t", 1)
 	wide.GetCreateTopic().Assignments = slices.Repeat(wide.GetCreateTopic().Assignments, allPartitions+1)
 	n := newNode(t, wide)
-	n.log(t, []record.Record{{}}) // only partition 0 responds
+	n.serveLog(t, []record.Record{{}}) // only partition 0 responds
 	open := serve(t, n, nil)
 	const path = "/topics/t/records?download&from=oldest"
-	has(t, "the link", open("/topics/t/records", ""), 200, `href="?download=&amp;from=oldest&amp;partition=0"`)
-	has(t, "one", open(path+"&partition=0", ""), 200, `"offset":0`)
-	has(t, "all", open(path, ""), 503, "would be incomplete")
-	has(t, "none", open(path+"&partition=999", ""), 404, "no partition 999")
+	assertPage(t, "the link", open("/topics/t/records", ""), 200, `href="?download=&amp;from=oldest&amp;partition=0"`)
+	assertPage(t, "one", open(path+"&partition=0", ""), 200, `"offset":0`)
+	assertPage(t, "all", open(path, ""), 503, "would be incomplete")
+	assertPage(t, "none", open(path+"&partition=999", ""), 404, "no partition 999")
 }

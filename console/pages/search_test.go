@@ -56,7 +56,7 @@ func nodeWithLogs(t *testing.T, logs []fakeLog) *fakeNode {
 	create := topic("t", 1)
 	create.GetCreateTopic().Assignments = slices.Repeat(create.GetCreateTopic().Assignments, len(logs))
 	n := newNode(t, create)
-	n.answer = func(req kmsg.Request) kmsg.Response {
+	n.respond = func(req kmsg.Request) kmsg.Response {
 		if req, ok := req.(*kmsg.ListOffsetsRequest); ok {
 			out := kmsg.ListOffsetsResponseTopic{Topic: "t"}
 			for _, p := range req.Topics[0].Partitions {
@@ -130,7 +130,7 @@ func TestSearchFindsEveryMatchOnce(t *testing.T) {
 			if slices.Sort(got); !slices.Equal(got, want) {
 				t.Errorf("seed %d, step %v: got %q, want %q", seed, step, got, want)
 			}
-			has(t, "last page", page, 200, fmt.Sprintf("Found %d in %d records. Search complete.", len(want), records))
+			assertPage(t, "last page", page, 200, fmt.Sprintf("Found %d in %d records. Search complete.", len(want), records))
 		}
 	}
 }
@@ -142,10 +142,10 @@ func TestSearchWhileTheLogChanges(t *testing.T) {
 	}
 	open := serveSearch(t, nodeWithLogs(t, logs), 0)
 	page := open("/topics/t/records?with=x", "")
-	has(t, "first step", page, 200, "Found 1 in 1 record. 25% searched.")
+	assertPage(t, "first step", page, 200, "Found 1 in 1 record. 25% searched.")
 	logs[0].start = 3
 	logs[0].append(t, record.None, "x")
-	has(t, "after retention and a write", open(searchLink(page, "Continue"), ""), 200, "0 / 3", "Found 2 in 2 records. Search complete.")
+	assertPage(t, "after retention and a write", open(searchLink(page, "Continue"), ""), 200, "0 / 3", "Found 2 in 2 records. Search complete.")
 }
 
 func TestSearchReportsUnreadablePartitions(t *testing.T) {
@@ -156,12 +156,12 @@ func TestSearchReportsUnreadablePartitions(t *testing.T) {
 		}
 		open := serveSearch(t, nodeWithLogs(t, logs), time.Hour)
 		page := open(searchLink(open("/topics/t/records?with=x", ""), "Continue"), "")
-		has(t, "stopped", page, 200, "Cannot search partition 1", "!Search complete", `!rel="next"`)
-		has(t, "skipped", open(searchLink(page, "Skip this partition"), ""), 200, "Found 2 in", "1 partition skipped", "!Search complete")
+		assertPage(t, "stopped", page, 200, "Cannot search partition 1", "!Search complete", `!rel="next"`)
+		assertPage(t, "skipped", open(searchLink(page, "Skip this partition"), ""), 200, "Found 2 in", "1 partition skipped", "!Search complete")
 		logs[1].listCode, logs[1].fetchCode = 0, 0
-		has(t, "retried", open(searchLink(page, "Retry"), ""), 200, "Found 3 in 3 records. Search complete.")
+		assertPage(t, "retried", open(searchLink(page, "Retry"), ""), 200, "Found 3 in 3 records. Search complete.")
 		logs[0].fetchCode = kerr.TopicAuthorizationFailed.Code
-		has(t, "no Read permission", open("/topics/t/records?with=x", ""), 403, "Access denied")
+		assertPage(t, "no Read permission", open("/topics/t/records?with=x", ""), 403, "Access denied")
 	}
 }
 
@@ -170,7 +170,7 @@ func TestSearchConditions(t *testing.T) {
 		"items": [{"sku": "a1"}], "log.level": "warn", "@type": "sale", "note": null}`)}
 	r.SetHeaders([]record.Header{{Key: "trace", Value: []byte("t1")}, {Key: "trace", Value: []byte("t2")}, {Key: "retry"}})
 	n := newNode(t, topic("t", 1))
-	n.log(t, []record.Record{r, {Offset: 1}, {Offset: 2, Value: []byte("plain")}})
+	n.serveLog(t, []record.Record{r, {Offset: 1}, {Offset: 2, Value: []byte("plain")}})
 	open := serveSearch(t, n, time.Hour)
 	for query, want := range map[string]int{
 		"in=key&with=order-1": 1, "in=key&with=order-1&match=equals": 0, "in=key&with=order-17&match=equals": 1,
@@ -186,7 +186,7 @@ func TestSearchConditions(t *testing.T) {
 		"in=json&name=note&with=null": 1, "in=json&name=id": 0,
 	} {
 		page := open("/topics/t/records?"+query, "")
-		has(t, query, page, 200, fmt.Sprintf("Found %d in 3 records", want))
+		assertPage(t, query, page, 200, fmt.Sprintf("Found %d in 3 records", want))
 		if got := strings.Count(open(searchLink(page, "Download all that match"), "").Body.String(), "\n"); got != want {
 			t.Errorf("%s: downloaded %d records, want %d", query, got, want)
 		}
@@ -201,7 +201,7 @@ func TestSearchConditions(t *testing.T) {
 		{"in=body&download", 400, "Cannot search in"}, {"match=regex", 200, "Unknown match"}, {"partition=9", 404, "no partition 9"},
 		{"cursor=1", 400, "malformed"}, {"cursor=0.0.0.0.-1.0.0", 400, "malformed"},
 	} {
-		has(t, c.query, open("/topics/t/records?with=x&"+c.query, ""), c.code, c.want)
+		assertPage(t, c.query, open("/topics/t/records?with=x&"+c.query, ""), c.code, c.want)
 	}
 }
 

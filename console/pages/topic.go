@@ -33,19 +33,19 @@ type topicBody struct {
 type partitionRow struct {
 	Number      int32
 	Leader      id.BrokerID
-	Copies      []copyRow
+	Copies      []replicaRow
 	Start, End  id.Offset // -1: not known
 	Size        int64     // bytes of the largest replica; -1 if unknown
 	Mood, State string
 }
 
-// copyRow is one replica.
-type copyRow struct {
+// replicaRow is one replica.
+type replicaRow struct {
 	Broker id.BrokerID
 	InSync bool
 }
 
-func (r *partitionRow) copies() (c cell) {
+func (r *partitionRow) replicasCell() (c cell) {
 	for i, at := range r.Copies {
 		p := piece{Text: strconv.Itoa(int(at.Broker))}
 		if !at.InSync {
@@ -96,7 +96,7 @@ func showTopic(v *visit) (string, any, error) {
 		copies = max(copies, len(p.Target()))
 		r := partitionRow{Number: n, Leader: p.Leader, Start: -1, End: -1, Size: -1}
 		for _, at := range p.Replicas {
-			r.Copies = append(r.Copies, copyRow{at, slices.Contains(p.ISR, at)})
+			r.Copies = append(r.Copies, replicaRow{at, slices.Contains(p.ISR, at)})
 		}
 		var one display.Partitions
 		display.Add(&one, p.Leader, p.Replicas, p.ISR)
@@ -120,7 +120,7 @@ func showTopic(v *visit) (string, any, error) {
 		}},
 		{name: "State", render: func(r *partitionRow) cell { return inState(r.Mood, r.State) }},
 		{name: "Leader", render: func(r *partitionRow) cell { return numberOr(r.Leader, "none") }},
-		{name: "Replicas", help: "Brokers that host a replica. Those in brackets are out of sync.", render: (*partitionRow).copies},
+		{name: "Replicas", help: "Brokers that host a replica. Those in brackets are out of sync.", render: (*partitionRow).replicasCell},
 		{name: "Start offset", class: "n wide", render: func(r *partitionRow) cell { return numberOr(r.Start, "–") }},
 		{name: "End offset", class: "n", render: func(r *partitionRow) cell { return numberOr(r.End, "–") }},
 		{name: "Size", class: "n wide", render: func(r *partitionRow) cell { return bytesOr(r.Size, "–") }},

@@ -96,7 +96,7 @@ func findStored(v *visit, rows []topicRow) {
 
 // askSizes requests replica sizes from all live brokers and passes them to visitSize, serially. It
 // returns false if the user may not describe the cluster.
-func askSizes(v *visit, topics []string, told func(replica, int64)) (may bool) {
+func askSizes(v *visit, topics []string, visitSize func(replica, int64)) (may bool) {
 	if !v.mayDescribeCluster() {
 		return false
 	}
@@ -127,7 +127,7 @@ func askSizes(v *visit, topics []string, told func(replica, int64)) (may bool) {
 				for _, t := range d.Topics {
 					for _, p := range t.Partitions {
 						if !p.IsFuture {
-							told(replica{id.TopicPartition{Topic: t.Topic, Partition: p.Partition}, b.ID}, p.Size)
+							visitSize(replica{id.TopicPartition{Topic: t.Topic, Partition: p.Partition}, b.ID}, p.Size)
 						}
 					}
 				}

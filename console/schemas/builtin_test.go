@@ -26,7 +26,7 @@ func TestBuiltinTypes(t *testing.T) {
 	}`
 	record := field(1, "\x0a\x01\x7b\x10\x03\x18\x02") + field(2, "\x08\xea\x0f\x10\x01\x18\x1f") + "\x18\x06"
 	const want = `{"price":{"value":"ew==","precision":3,"scale":2},"day":{"year":2026,"month":1,"day":31},"weekday":"SATURDAY"}`
-	decodes(t, withFile(t, "s.proto", schema), "s", record, want)
+	assertDecodes(t, withFile(t, "s.proto", schema), "s", record, want)
 
 	decode, err := parts{{name: "s", Schema: schema, SchemaType: "PROTOBUF"}}.decoder(t.Context(), "s")
 	if err != nil {
@@ -35,7 +35,7 @@ func TestBuiltinTypes(t *testing.T) {
 	if got, err := decode([]byte("\x00" + record)); err != nil || strings.ReplaceAll(string(got), " ", "") != want {
 		t.Errorf("from the registry: %s, %v", got, err)
 	}
-	decodes(t, withFile(t, "s.proto", `import "google/type/none.proto"; message M {}`), "s", "", "invalid schema")
+	assertDecodes(t, withFile(t, "s.proto", `import "google/type/none.proto"; message M {}`), "s", "", "invalid schema")
 }
 
 func TestAnyHoldsTypesOfTheSchema(t *testing.T) {
@@ -45,9 +45,9 @@ func TestAnyHoldsTypesOfTheSchema(t *testing.T) {
 	event := func(name, value string) string {
 		return field(1, field(1, "type.googleapis.com/"+name)+field(2, value))
 	}
-	decodes(t, s, "s", event("Item", "\x08\x07"), `/Item","n":7}`)
-	decodes(t, s, "s", event("google.type.Money", field(1, "EUR")), `"currency_code":"EUR"`)
-	decodes(t, s, "s", event("google.protobuf.Duration", "\x08\x07"), `"value":"7s"`)
-	decodes(t, s, "s", event("Other", ""), "does not match")
-	decodes(t, s, "s", event("Wide", strings.Repeat("\x0a\x00", 1000)), "too large")
+	assertDecodes(t, s, "s", event("Item", "\x08\x07"), `/Item","n":7}`)
+	assertDecodes(t, s, "s", event("google.type.Money", field(1, "EUR")), `"currency_code":"EUR"`)
+	assertDecodes(t, s, "s", event("google.protobuf.Duration", "\x08\x07"), `"value":"7s"`)
+	assertDecodes(t, s, "s", event("Other", ""), "does not match")
+	assertDecodes(t, s, "s", event("Wide", strings.Repeat("\x0a\x00", 1000)), "too large")
 }

@@ -31,7 +31,7 @@ func (c *stoppedClock) Boot() time.Duration { return c.boot }
 
 // assertDecodes checks that the JSON without spaces, or else the error, contains want. An empty want
 // means no schema. The registry's user name must never appear.
-func decodes(t *testing.T, s *Schemas, subject, p, want string) {
+func assertDecodes(t *testing.T, s *Schemas, subject, p, want string) {
 	t.Helper()
 	text, err := s.JSON(t.Context(), subject, []byte(p))
 	got := strings.ReplaceAll(string(text), " ", "")
@@ -55,16 +55,16 @@ func TestFiles(t *testing.T) {
 	write("item.proto", itemProto)
 	write("wrong.avsc", "{")
 	s := New(Config{Folder: ".", FS: fs, Clock: now})
-	decodes(t, s, "a", "\x0e\x02\x04hi", `{"n":7,"note":"hi"}`)
-	decodes(t, s, "a", "\x0e\x00..", "2 trailing bytes")
-	decodes(t, s, "p", "\x0a\x02\x08\x07", `{"item":{"n":7}}`)
-	decodes(t, s, "p", "\x28\x07", "unknown fields of Order")
-	decodes(t, s, "none", "\x00\x00\x00\x00\x01x", "")
-	decodes(t, s, "../a", "x", "outside the schema directory")
-	decodes(t, s, "wrong", "\x0e", "invalid schema")
+	assertDecodes(t, s, "a", "\x0e\x02\x04hi", `{"n":7,"note":"hi"}`)
+	assertDecodes(t, s, "a", "\x0e\x00..", "2 trailing bytes")
+	assertDecodes(t, s, "p", "\x0a\x02\x08\x07", `{"item":{"n":7}}`)
+	assertDecodes(t, s, "p", "\x28\x07", "unknown fields of Order")
+	assertDecodes(t, s, "none", "\x00\x00\x00\x00\x01x", "")
+	assertDecodes(t, s, "../a", "x", "outside the schema directory")
+	assertDecodes(t, s, "wrong", "\x0e", "invalid schema")
 	write("wrong.avsc", `"int"`)
 	now.boot += cacheTTL
-	decodes(t, s, "wrong", "\x0e", "7")
+	assertDecodes(t, s, "wrong", "\x0e", "7")
 }
 
 func TestRegistry(t *testing.T) {
@@ -97,14 +97,14 @@ func TestRegistry(t *testing.T) {
 			"\x02\x00\x0a\x02\x08\x07": `{"item":{"n":7}}`, "\x02\x04\x02\x00\x0a\x01x": `{"its_name":"x"}`, "\x02\x02\x04": "index not found", "\x02": "index not found",
 			"\x03[1]": "[1]", "\x04": "cannot fetch schema 4", "\x05": "schema 5 from the Schema Registry: 404",
 		} {
-			decodes(t, s, "t-value", "\x00\x00\x00\x00"+p, want)
+			assertDecodes(t, s, "t-value", "\x00\x00\x00\x00"+p, want)
 		}
 	}
 	if n := asked.Load(); n != 0 {
 		t.Errorf("%d registry requests for cached schemas", n)
 	}
 	registry.Close()
-	decodes(t, s, "t-value", "\x00\x00\x00\x00\x06", "cannot fetch schema 6")
+	assertDecodes(t, s, "t-value", "\x00\x00\x00\x00\x06", "cannot fetch schema 6")
 }
 
 func withFile(t *testing.T, name, text string) *Schemas {
@@ -117,12 +117,12 @@ func withFile(t *testing.T, name, text string) *Schemas {
 }
 
 // The size check before decoding handles every Avro type.
-func TestAllOfAvro(t *testing.T) {
+func TestAllAvroTypes(t *testing.T) {
 	s := withFile(t, "a.avsc", `{"type":"record","name":"A","namespace":"x.y","fields":[{"name":"b","type":"boolean"},{"name":"f","type":"float"},{"name":"d","type":"double"},
 		{"name":"x","type":{"type":"fixed","name":"z.X","size":2}},{"name":"m","type":{"type":"map","values":"z.X"}},{"name":"default","type":"bytes","default":""},
 		{"name":"e","type":{"type":"enum","name":"E","symbols":["P","Q"]}},{"name":"next","type":["null","A"],"default":null}]}`)
 	one := "\x01" + strings.Repeat("\x00", 12) + "ab" + "\x01\x08\x02kcd\x00" + "\x02z" + "\x02"
-	decodes(t, s, "a", one+"\x02"+one+"\x00", `"x":"ab","m":{"k":"cd"},"default":"z","e":"Q","next":null}}`)
+	assertDecodes(t, s, "a", one+"\x02"+one+"\x00", `"x":"ab","m":{"k":"cd"},"default":"z","e":"Q","next":null}}`)
 }
 
 // No schema can expand a small record into a large allocation or error message.

@@ -12,7 +12,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
-var few = Limits{Locks: 10, Deliveries: 3, Lock: 10 * time.Second}
+var testLimits = Limits{Locks: 10, Deliveries: 3, Lock: 10 * time.Second}
 
 func (r *Records) String() string {
 	out := []string{fmt.Sprintf("from %d:", r.start)}
@@ -22,7 +22,7 @@ func (r *Records) String() string {
 	return strings.Join(out, " ")
 }
 
-func each(verdict Verdict, first, last id.Offset) []Acknowledgement {
+func ackRange(verdict Verdict, first, last id.Offset) []Acknowledgement {
 	return []Acknowledgement{{first, last, []Verdict{verdict}}}
 }
 
@@ -37,101 +37,103 @@ func batches(n int) (out []Batch) {
 func TestRecords(t *testing.T) {
 	all := Want{Records: 100, Batch: 100}
 	for _, c := range []struct {
-		name string
-		do   func(r *Records) any
-		said string
-		then string
+		name       string
+		do         func(r *Records) any
+		wantResult string
+		wantState  string
 	}{
-		{"a member gets whole batches", func(r *Records) any { return r.Acquire("a", 0, batches(3), Want{Records: 6, Batch: 100}, few, 0) }, "[{0 9 1}]", "from 0: 0-9 acquired1a"},
-		{"ranges are split at the batch size", func(r *Records) any { return r.Acquire("a", 0, batches(2), Want{Records: 10, Batch: 5}, few, 0) }, "[{0 4 1} {5 9 1}]", "from 0: 0-9 acquired1a"},
+		{"a member gets whole batches", func(r *Records) any {
+			return r.Acquire("a", 0, batches(3), Want{Records: 6, Batch: 100}, testLimits, 0)
+		}, "[{0 9 1}]", "from 0: 0-9 acquired1a"},
+		{"ranges are split at the batch size", func(r *Records) any { return r.Acquire("a", 0, batches(2), Want{Records: 10, Batch: 5}, testLimits, 0) }, "[{0 4 1} {5 9 1}]", "from 0: 0-9 acquired1a"},
 		{"strict record limit", func(r *Records) any {
-			return r.Acquire("a", 0, batches(3), Want{Records: 6, Exactly: true, Batch: 100}, few, 0)
+			return r.Acquire("a", 0, batches(3), Want{Records: 6, Exactly: true, Batch: 100}, testLimits, 0)
 		}, "[{0 5 1}]", "from 0: 0-5 acquired1a"},
 		{"the last batch may exceed the lock limit", func(r *Records) any {
-			l := few
+			l := testLimits
 			l.Locks = 7
 			got := r.Acquire("a", 0, batches(3), all, l, 0)
 			_, ok := r.Next(l)
 			return fmt.Sprint(got, ok)
 		}, "[{0 9 1}] false", "from 0: 0-9 acquired1a"},
 		{"markers and gaps are skipped", func(r *Records) any {
-			return r.Acquire("a", 0, []Batch{{2, 3, false}, {4, 4, true}, {7, 8, false}, {9, 9, true}}, all, few, 0)
+			return r.Acquire("a", 0, []Batch{{2, 3, false}, {4, 4, true}, {7, 8, false}, {9, 9, true}}, all, testLimits, 0)
 		}, "[{2 3 1} {7 8 1}]", "from 2: 2-3 acquired1a 4-6 done0 7-8 acquired1a 9-9 done0"},
 		{"accepted in the middle", func(r *Records) any {
-			r.Acquire("a", 0, batches(1), all, few, 0)
-			_, err := r.Acknowledge("a", each(Accept, 1, 2), few, 0)
+			r.Acquire("a", 0, batches(1), all, testLimits, 0)
+			_, err := r.Acknowledge("a", ackRange(Accept, 1, 2), testLimits, 0)
 			return err
 		}, "<nil>", "from 0: 0-0 acquired1a 1-2 done0 3-4 acquired1a"},
 		{"one acknowledge type per record", func(r *Records) any {
-			r.Acquire("a", 0, batches(1), all, few, 0)
-			given, err := r.Acknowledge("a", []Acknowledgement{{0, 4, []Verdict{Accept, Release, Reject, Gap, Renew}}}, few, time.Second)
+			r.Acquire("a", 0, batches(1), all, testLimits, 0)
+			given, err := r.Acknowledge("a", []Acknowledgement{{0, 4, []Verdict{Accept, Release, Reject, Gap, Renew}}}, testLimits, time.Second)
 			return fmt.Sprint(given, err, r.Deadline())
 		}, "true <nil> 11s", "from 1: 1-1 available1 2-3 done0 4-4 acquired1a"},
 		{"acknowledging another member's records", func(r *Records) any {
-			r.Acquire("a", 0, batches(1), all, few, 0)
-			_, err := r.Acknowledge("b", each(Accept, 0, 4), few, 0)
+			r.Acquire("a", 0, batches(1), all, testLimits, 0)
+			_, err := r.Acknowledge("b", ackRange(Accept, 0, 4), testLimits, 0)
 			return errors.Is(err, ErrNotAcquired)
 		}, "true", "from 0: 0-4 acquired1a"},
 		{"all or nothing", func(r *Records) any {
-			r.Acquire("a", 0, batches(1), all, few, 0)
-			_, err := r.Acknowledge("a", append(each(Accept, 0, 1), each(Accept, 3, 5)...), few, 0)
+			r.Acquire("a", 0, batches(1), all, testLimits, 0)
+			_, err := r.Acknowledge("a", append(ackRange(Accept, 0, 1), ackRange(Accept, 3, 5)...), testLimits, 0)
 			return errors.Is(err, ErrNeverGiven)
 		}, "true", "from 0: 0-4 acquired1a"},
 		{"accepted twice", func(r *Records) any {
-			r.Acquire("a", 0, batches(1), all, few, 0)
-			_, first := r.Acknowledge("a", each(Accept, 2, 2), few, 0)
-			_, again := r.Acknowledge("a", each(Accept, 2, 2), few, 0)
+			r.Acquire("a", 0, batches(1), all, testLimits, 0)
+			_, first := r.Acknowledge("a", ackRange(Accept, 2, 2), testLimits, 0)
+			_, again := r.Acknowledge("a", ackRange(Accept, 2, 2), testLimits, 0)
 			return fmt.Sprint(first, errors.Is(again, ErrNotAcquired))
 		}, "<nil> true", "from 0: 0-1 acquired1a 2-2 done0 3-4 acquired1a"},
 		{"acknowledging after lock expiry", func(r *Records) any {
-			r.Acquire("a", 0, batches(1), all, few, 0)
-			_, err := r.Acknowledge("a", each(Accept, 0, 0), few, few.Lock)
-			return fmt.Sprint(errors.Is(err, ErrNotAcquired), r.Expire(few, few.Lock))
+			r.Acquire("a", 0, batches(1), all, testLimits, 0)
+			_, err := r.Acknowledge("a", ackRange(Accept, 0, 0), testLimits, testLimits.Lock)
+			return fmt.Sprint(errors.Is(err, ErrNotAcquired), r.Expire(testLimits, testLimits.Lock))
 		}, "true true", "from 0: 0-4 available1"},
 		{"redelivery up to the limit, with the last attempt alone", func(r *Records) any {
 			var got []any
 			for i := range 4 {
-				at := time.Duration(i) * few.Lock
-				r.Expire(few, at)
-				from, _ := r.Next(few)
-				got = append(got, r.Acquire("a", from, batches(1), all, few, at))
+				at := time.Duration(i) * testLimits.Lock
+				r.Expire(testLimits, at)
+				from, _ := r.Next(testLimits)
+				got = append(got, r.Acquire("a", from, batches(1), all, testLimits, at))
 			}
 			return got
 		}, "[[{0 4 1}] [{0 4 2}] [{0 0 3}] [{1 1 3}]]", "from 1: 1-1 acquired3a 2-4 available2"},
 		{"a member's session ends", func(r *Records) any {
-			r.Acquire("a", 0, batches(1), all, few, 0)
-			return r.Release("a", few)
+			r.Acquire("a", 0, batches(1), all, testLimits, 0)
+			return r.Release("a", testLimits)
 		}, "true", "from 0: 0-4 available1"},
 		{"the log start advances", func(r *Records) any {
-			r.Acquire("a", 0, batches(2), all, few, 0)
+			r.Acquire("a", 0, batches(2), all, testLimits, 0)
 			r.LogStarts(7)
-			_, err := r.Acknowledge("a", each(Accept, 5, 8), few, 0)
+			_, err := r.Acknowledge("a", ackRange(Accept, 5, 8), testLimits, 0)
 			return err
 		}, "<nil>", "from 9: 9-9 acquired1a"},
 		{"the log start passes all delivered records", func(r *Records) any { r.LogStarts(7); return r.End() }, "7", "from 7:"},
 		{"the log is truncated", func(r *Records) any {
-			r.Acquire("a", 0, batches(2), all, few, 0)
+			r.Acquire("a", 0, batches(2), all, testLimits, 0)
 			r.LogEnds(3)
 			return r.End()
 		}, "3", "from 0: 0-2 acquired1a"},
 		{"a new leader redelivers acquired records", func(r *Records) any {
-			r.Acquire("a", 0, batches(2), all, few, 0)
-			_, err := r.Acknowledge("a", append(each(Accept, 2, 3), each(Release, 4, 4)...), few, 0)
+			r.Acquire("a", 0, batches(2), all, testLimits, 0)
+			_, err := r.Acknowledge("a", append(ackRange(Accept, 2, 3), ackRange(Release, 4, 4)...), testLimits, 0)
 			next, load := Load(r.Save())
 			return fmt.Sprint(err, load, next, next.inFlight())
 		}, "<nil> <nil> from 0: 0-1 available0 2-3 done0 4-4 available1 3", "from 0: 0-1 acquired1a 2-3 done0 4-4 available1 5-9 acquired1a"},
 	} {
 		r := New(0)
-		if got := fmt.Sprint(c.do(r)); got != c.said {
-			t.Errorf("%s: got %s, want %s", c.name, got, c.said)
+		if got := fmt.Sprint(c.do(r)); got != c.wantResult {
+			t.Errorf("%s: got %s, want %s", c.name, got, c.wantResult)
 		}
-		if got := r.String(); got != c.then {
-			t.Errorf("%s: state %s, want %s", c.name, got, c.then)
+		if got := r.String(); got != c.wantState {
+			t.Errorf("%s: state %s, want %s", c.name, got, c.wantState)
 		}
 	}
 }
 
-func TestDamagedSave(t *testing.T) {
+func TestLoadRejectsCorruptState(t *testing.T) {
 	for _, b := range [][]byte{{0x80}, {1}, {0, 1}, {5, 0x80}, {0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1, 1}} {
 		if r, err := Load(Saved{Start: 3, Records: b}); err == nil {
 			t.Errorf("%x is loaded as %v", b, r)
@@ -140,20 +142,20 @@ func TestDamagedSave(t *testing.T) {
 }
 
 // modelRecord is the expected state of one record.
-type twin struct {
+type modelRecord struct {
 	member     string
 	until      time.Duration
 	deliveries int
 	done       bool
 }
 
-func (x *twin) back(l Limits) {
+func (x *modelRecord) release(l Limits) {
 	x.member = ""
 	x.done = x.deliveries >= l.Deliveries
 }
 
 // lost finds a record that Records considers done although the model can still deliver it.
-func (v *life) lost() (id.Offset, bool) {
+func (v *simulation) lost() (id.Offset, bool) {
 	for at, x := range v.all {
 		if !x.done && at < v.r.Start() {
 			return at, true
@@ -168,30 +170,30 @@ func (v *life) lost() (id.Offset, bool) {
 }
 
 // simulation applies random operations to Records and to a per-record model.
-type life struct {
+type simulation struct {
 	*rapid.T
 	l     Limits
 	now   time.Duration
 	r     *Records
 	log   []Batch
 	end   id.Offset
-	all   map[id.Offset]*twin // deliverable records
+	all   map[id.Offset]*modelRecord // deliverable records
 	saved Saved
 	done  map[id.Offset]bool // when it was saved
 }
 
-func (v *life) produce() {
+func (v *simulation) produce() {
 	for range rapid.IntRange(1, 4).Draw(v.T, "batches") {
 		v.end += id.Offset(rapid.SampledFrom([]int{0, 0, 0, 1, 7}).Draw(v.T, "hole"))
 		b := Batch{First: v.end, Last: v.end + id.Offset(rapid.IntRange(0, 9).Draw(v.T, "size")), Hidden: rapid.IntRange(0, 4).Draw(v.T, "hidden") == 0}
 		v.log, v.end = append(v.log, b), b.Last+1
 		for at := b.First; at <= b.Last && !b.Hidden; at++ {
-			v.all[at] = &twin{}
+			v.all[at] = &modelRecord{}
 		}
 	}
 }
 
-func (v *life) fetch(member string, w Want) int {
+func (v *simulation) fetch(member string, w Want) int {
 	from, ok := v.r.Next(v.l)
 	if !ok || from >= v.end {
 		return 0
@@ -222,7 +224,7 @@ func (v *life) fetch(member string, w Want) int {
 	return n
 }
 
-func (v *life) acknowledge(member string, a Acknowledgement) {
+func (v *simulation) acknowledge(member string, a Acknowledgement) {
 	has := a.Last < v.r.End()
 	for at := max(a.First, v.r.Start()); at <= a.Last; at++ {
 		if x := v.all[at]; x == nil || x.done || x.member != member || x.until <= v.now {
@@ -242,7 +244,7 @@ func (v *life) acknowledge(member string, a Acknowledgement) {
 		}
 		switch x := v.all[at]; verdict {
 		case Release:
-			x.back(v.l)
+			x.release(v.l)
 		case Renew:
 			x.until = v.now + v.l.Lock
 		default:
@@ -251,17 +253,17 @@ func (v *life) acknowledge(member string, a Acknowledgement) {
 	}
 }
 
-func (v *life) expire() {
+func (v *simulation) expire() {
 	v.now += time.Duration(rapid.IntRange(0, 6).Draw(v.T, "seconds")) * time.Second
 	v.r.Expire(v.l, v.now)
 	for _, x := range v.all {
 		if x.member != "" && x.until <= v.now {
-			x.back(v.l)
+			x.release(v.l)
 		}
 	}
 }
 
-func (v *life) save() {
+func (v *simulation) save() {
 	v.saved, v.done = v.r.Save(), map[id.Offset]bool{}
 	for at, x := range v.all {
 		v.done[at] = x.done
@@ -269,7 +271,7 @@ func (v *life) save() {
 }
 
 // failover reloads the saved state, as a new leader does. Current acquisitions are forgotten.
-func (v *life) lose() {
+func (v *simulation) failover() {
 	v.save()
 	r, err := Load(v.saved)
 	if err != nil {
@@ -284,11 +286,11 @@ func (v *life) lose() {
 	}
 }
 
-func (v *life) release(member string) {
+func (v *simulation) release(member string) {
 	v.r.Release(member, v.l)
 	for _, x := range v.all {
 		if x.member == member {
-			x.back(v.l)
+			x.release(v.l)
 		}
 	}
 }
@@ -297,7 +299,7 @@ func (v *life) release(member string) {
 // delivered once done or beyond the limit. Eventually all records are done.
 func TestHistories(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
-		v := &life{T: rt, l: Limits{Locks: rapid.IntRange(1, 40).Draw(rt, "locks"), Deliveries: rapid.IntRange(2, 5).Draw(rt, "deliveries"), Lock: 10 * time.Second}, r: New(0), all: map[id.Offset]*twin{}}
+		v := &simulation{T: rt, l: Limits{Locks: rapid.IntRange(1, 40).Draw(rt, "locks"), Deliveries: rapid.IntRange(2, 5).Draw(rt, "deliveries"), Lock: 10 * time.Second}, r: New(0), all: map[id.Offset]*modelRecord{}}
 		for range rapid.IntRange(1, 60).Draw(rt, "steps") {
 			member := rapid.SampledFrom([]string{"a", "b", "c"}).Draw(rt, "member")
 			switch rapid.IntRange(0, 9).Draw(rt, "step") {
@@ -320,7 +322,7 @@ func TestHistories(t *testing.T) {
 				v.expire()
 			case 9:
 				if rapid.Bool().Draw(rt, "lost") {
-					v.lose()
+					v.failover()
 				} else {
 					v.release(member)
 				}

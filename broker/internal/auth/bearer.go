@@ -20,10 +20,10 @@ type TokenError struct{ error }
 // ParseBearer parses an OAUTHBEARER client response (RFC 7628): `n,a=user,` followed by
 // %x01-delimited pairs such as `auth=Bearer <token>`. It avoids regular expressions, which would
 // take 10 ms on the 64 KB that an unauthenticated client may send.
-func ParseBearer(said string) (as, token string, ok bool) {
-	said, ended := strings.CutSuffix(said, "\x01\x01")
-	said, begun := strings.CutPrefix(said, "n,")
-	who, pairs, _ := strings.Cut(said, ",")
+func ParseBearer(message string) (as, token string, ok bool) {
+	message, ended := strings.CutSuffix(message, "\x01\x01")
+	message, begun := strings.CutPrefix(message, "n,")
+	who, pairs, _ := strings.Cut(message, ",")
 	as, named := strings.CutPrefix(who, "a=")
 	pairs, paired := strings.CutPrefix(pairs, "\x01")
 	if !begun || !ended || !named && who != "" || !paired {
@@ -53,11 +53,11 @@ func ConsistsOf(s, others string) bool {
 }
 
 // bearer processes one OAUTHBEARER client message.
-func (l *Session) bearer(ctx context.Context, said string) (answer []byte, who identity, err error) {
+func (l *Session) bearer(ctx context.Context, message string) (answer []byte, who identity, err error) {
 	if l.Denied != nil { // the error challenge was sent, and the exchange cannot be retried
 		return nil, who, TokenError{l.Denied}
 	}
-	as, token, ok := ParseBearer(said)
+	as, token, ok := ParseBearer(message)
 	if !ok {
 		return nil, who, ErrCredentials
 	}
