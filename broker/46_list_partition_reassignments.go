@@ -6,7 +6,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
-	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -30,7 +29,7 @@ func (h *topicHandlers) listPartitionReassignments(_ context.Context, _ *call, r
 			out = &resp.Topics[len(resp.Topics)-1]
 		}
 		out.Partitions = append(out.Partitions, kmsg.ListPartitionReassignmentsResponseTopicPartition{
-			Partition: n, Replicas: numbers(p.Replicas), AddingReplicas: numbers(p.Arriving()), RemovingReplicas: numbers(p.Removing)})
+			Partition: n, Replicas: brokerIDs(p.Replicas), AddingReplicas: brokerIDs(p.Arriving()), RemovingReplicas: brokerIDs(p.Removing)})
 	}
 	for _, t := range req.Topics {
 		for _, n := range t.Partitions {
@@ -46,12 +45,4 @@ func (h *topicHandlers) listPartitionReassignments(_ context.Context, _ *call, r
 		})
 	}
 	return resp
-}
-
-func numbers(brokers []id.BrokerID) []int32 {
-	out := make([]int32, len(brokers))
-	for i, b := range brokers {
-		out[i] = int32(b)
-	}
-	return out
 }

@@ -2,6 +2,8 @@ package broker
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 	"strconv"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -99,7 +101,7 @@ var brokerConfigs = configKind{
 	},
 	setting: brokerSetting,
 	check: func(set map[string]string) *fault {
-		for _, name := range sortedKeys(set) {
+		for _, name := range slices.Sorted(maps.Keys(set)) {
 			if _, ok := brokerSetting(name); !ok {
 				return faultOf(kerr.InvalidRequest, fmt.Sprintf("%s is not a dynamic broker configuration; check the name, or set it in the configuration file and restart the broker", clip(name)))
 			}

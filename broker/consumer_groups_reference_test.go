@@ -313,13 +313,7 @@ func TestConsumerGroupsLikeKafka(t *testing.T) {
 		"group.consumer.assignment.interval.ms=0").Addr)
 	awaitTopics(kafka.conn("tool"))
 	kafka.createTopic()
-	waitFor(t, func() bool { // until the coordinator is loaded
-		req := kmsg.NewPtrHeartbeatRequest()
-		req.Group = "other"
-		find := kmsg.NewPtrFindCoordinatorRequest()
-		find.Version, find.CoordinatorKey = 1, "g"
-		return roundTrip[*kmsg.FindCoordinatorResponse](kafka.conn("tool"), find).ErrorCode == 0 && roundTrip[*kmsg.HeartbeatResponse](kafka.conn("tool"), req).ErrorCode == 25
-	})
+	kafka.awaitCoordinator()
 	kafka.play()
 	ours := newConsumerScenario(t, start(t, nil).addr)
 	ours.createTopic()

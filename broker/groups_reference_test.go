@@ -1,13 +1,12 @@
 package broker
 
 import (
-	"bufio"
 	"fmt"
-	"net"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/internal/testtool"
@@ -46,16 +45,21 @@ func (d *scenario) assertMatches(kafka *scenario) {
 	}
 }
 
+// conn returns a member's connection. Requests that never block use the one named "tool".
 func (d *scenario) conn(name string) *client {
 	if d.conns[name] == nil {
-		c, err := net.Dial("tcp", d.addr)
-		if err != nil {
-			d.t.Fatal(err)
-		}
-		d.t.Cleanup(func() { _ = c.Close() })
-		d.conns[name] = &client{t: d.t, c: c, in: bufio.NewReader(c)}
+		d.conns[name] = dial(d.t, d.addr)
 	}
 	return d.conns[name]
+}
+
+// awaitCoordinator waits until the group coordinator has loaded.
+func (d *scenario) awaitCoordinator() {
+	c := d.conn("tool")
+	waitFor(d.t, func() bool {
+		return roundTrip[*kmsg.FindCoordinatorResponse](c, &kmsg.FindCoordinatorRequest{Version: 1, CoordinatorKey: "g"}).ErrorCode == 0 &&
+			roundTrip[*kmsg.HeartbeatResponse](c, &kmsg.HeartbeatRequest{Group: "other"}).ErrorCode == kerr.UnknownMemberID.Code
+	})
 }
 
 func (d *scenario) id(name string) string {
@@ -367,13 +371,7 @@ func TestGroupsLikeKafka(t *testing.T) {
 			theirs := &scenario{t: t, addr: ref.start(t), versions: ref.top, conns: map[string]*client{}, ids: map[string]string{}}
 			createTopic(theirs.conn("tool"), 2, "t", 1, 1, nil)
 			awaitTopics(theirs.conn("tool"))
-			waitFor(t, func() bool { // until the coordinator is loaded
-				req := kmsg.NewPtrHeartbeatRequest()
-				req.Group = "other"
-				find := kmsg.NewPtrFindCoordinatorRequest()
-				find.Version, find.CoordinatorKey = 1, "g"
-				return roundTrip[*kmsg.FindCoordinatorResponse](theirs.conn("tool"), find).ErrorCode == 0 && roundTrip[*kmsg.HeartbeatResponse](theirs.conn("tool"), req).ErrorCode == 25
-			})
+			theirs.awaitCoordinator()
 			theirs.play()
 			f := start(t, nil)
 			ours := &scenario{t: t, addr: f.addr, versions: ref.top, conns: map[string]*client{}, ids: map[string]string{}}

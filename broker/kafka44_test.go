@@ -1,11 +1,9 @@
 package broker
 
 import (
-	"bufio"
 	"bytes"
 	"cmp"
 	"fmt"
-	"net"
 	"slices"
 	"strings"
 	"testing"
@@ -25,14 +23,9 @@ var startKafka44 = func(t *testing.T) string { return reference.Kafka44(t).Addr 
 // This test sends the request versions that Kafka 1.1.1 lacks to Apache Kafka 4.4 and to barnabas.
 // The responses must be equal except for addresses, times, IDs and error messages.
 func TestResponsesLikeKafka44(t *testing.T) {
-	conn, err := net.Dial("tcp", startKafka44(t))
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = conn.Close() })
 	f := startReal(t, nil)
 	f.meta.raise(t, state.MaxLevel)
-	kafka, ours := &client{t: t, c: conn, in: bufio.NewReader(conn)}, f.dial(t)
+	kafka, ours := dial(t, startKafka44(t)), f.dial(t)
 	for _, c := range []*client{kafka, ours} {
 		createTopic(c, 5, "t", 2, 1, nil)
 		createTopic(c, 5, "keyed", 1, 1, map[string]string{"cleanup.policy": "compact"})

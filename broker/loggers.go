@@ -2,6 +2,8 @@ package broker
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -30,7 +32,7 @@ func (h *configHandlers) describeLoggers(req *kmsg.DescribeConfigsRequest, r *km
 	}
 	levels := h.deps.Loggers.Levels()
 	var out []kmsg.DescribeConfigsResponseResourceConfig
-	for _, name := range sortedKeys(levels) {
+	for _, name := range slices.Sorted(maps.Keys(levels)) {
 		if wants(r, name) {
 			// Kafka reports neither a type nor synonyms for loggers.
 			c := described(req, name, 0, "", false, []synonym{{name, levels[name], kmsg.ConfigSourceDynamicBrokerLoggerConfig}})

@@ -14,7 +14,7 @@ import (
 func TestMetadataSizeLimit(t *testing.T) {
 	const limit = 100_000
 	f := start(t, func(c *Config) { c.MaxMetadataBytes = limit })
-	f.upgrade(t)
+	f.raiseLevel(t)
 	f.meta.mustApply(t, createT())
 	other := createT()
 	other.GetCreateTopic().Name, other.GetCreateTopic().TopicId = "u", bytes.Repeat([]byte{'u'}, 16)
@@ -90,7 +90,7 @@ func TestMetadataSizeLimit(t *testing.T) {
 func TestMetadataSizeLimitCoversShareOffsets(t *testing.T) {
 	const limit, name = 100_000, 10_000
 	f := start(t, func(c *Config) { c.MaxMetadataBytes = limit })
-	f.upgrade(t)
+	f.raiseLevel(t)
 	f.meta.mustApply(t, createT())
 	c := f.dial(t)
 	alter := func(n int) int16 {
@@ -111,7 +111,7 @@ func TestMetadataSizeLimitCoversShareOffsets(t *testing.T) {
 // them.
 func TestOffsetsDoNotKeepLongClientIDs(t *testing.T) {
 	f := start(t, nil)
-	f.upgrade(t)
+	f.raiseLevel(t)
 	f.meta.mustApply(t, createT())
 	c := f.dial(t)
 	p := initProducer(c, "x")

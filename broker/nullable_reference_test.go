@@ -1,9 +1,7 @@
 package broker
 
 import (
-	"bufio"
 	"fmt"
-	"net"
 	"reflect"
 	"slices"
 	"strings"
@@ -134,12 +132,7 @@ func TestNullAndEmptyLikeKafka44(t *testing.T) {
 	f := startReal(t, nil)
 	f.meta.raise(t, state.MaxLevel)
 	names, got := nullableOutcomes(f.dial(t))
-	conn, err := net.Dial("tcp", startKafka44(t))
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = conn.Close() })
-	_, want := nullableOutcomes(&client{t: t, c: conn, in: bufio.NewReader(conn)})
+	_, want := nullableOutcomes(dial(t, startKafka44(t)))
 	for i, name := range names {
 		if reason, deliberate := nullableDifferences[name]; deliberate == (got[i] == want[i]) {
 			t.Errorf("%s: got %s, Kafka %s; expected difference: %q", name, got[i], want[i], reason)

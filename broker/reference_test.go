@@ -1,10 +1,8 @@
 package broker
 
 import (
-	"bufio"
 	"bytes"
 	"fmt"
-	"net"
 	"reflect"
 	"slices"
 	"sort"
@@ -37,12 +35,7 @@ func TestResponsesLikeKafka111(t *testing.T) {
 	real := reference.Kafka(t, testtool.Kafka111, zk.Addr, "broker.id=1", "auto.create.topics.enable=false", "num.partitions=2",
 		"message.max.bytes=1048588")
 	f := startReal(t, func(c *Config) { c.NoAutoCreate, c.NumPartitions = true, 2 })
-	conn, err := net.Dial("tcp", real.Addr)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = conn.Close() })
-	kafka, ours := &client{t: t, c: conn, in: bufio.NewReader(conn)}, f.dial(t)
+	kafka, ours := dial(t, real.Addr), f.dial(t)
 	for _, s := range script(t) {
 		what := fmt.Sprintf("%s (%s v%d)", s.name, kmsg.NameForKey(s.req.Key()), s.req.GetVersion())
 		kafka.send(s.req)
@@ -69,12 +62,7 @@ func TestResponsesLikeKafka111(t *testing.T) {
 // A batch with a nonzero base offset gets Kafka 4.4's error code, under every cleanup policy.
 // TestResponsesLikeKafka111 covers the older request versions.
 func TestNonzeroBaseOffsetLikeKafka44(t *testing.T) {
-	conn, err := net.Dial("tcp", reference.Kafka44(t).Addr)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = conn.Close() })
-	kafka, ours := &client{t: t, c: conn, in: bufio.NewReader(conn)}, startReal(t, nil).dial(t)
+	kafka, ours := dial(t, reference.Kafka44(t).Addr), startReal(t, nil).dial(t)
 	for _, policy := range []string{"delete", "compact", "compact,delete"} {
 		topic := strings.ReplaceAll(policy, ",", "-")
 		for _, c := range []*client{kafka, ours} {
@@ -106,12 +94,7 @@ func TestNonzeroBaseOffsetLikeKafka44(t *testing.T) {
 
 // Records without a key are refused for a compacted topic, and the answer names them, as Kafka 4.4's does (KIP-467).
 func TestRecordsWithoutAKeyLikeKafka44(t *testing.T) {
-	conn, err := net.Dial("tcp", reference.Kafka44(t).Addr)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = conn.Close() })
-	kafka, ours := &client{t: t, c: conn, in: bufio.NewReader(conn)}, startReal(t, nil).dial(t)
+	kafka, ours := dial(t, reference.Kafka44(t).Addr), startReal(t, nil).dial(t)
 	for _, c := range []*client{kafka, ours} {
 		createTopic(c, 2, "t", 1, 1, map[string]string{"cleanup.policy": "compact"})
 		awaitTopics(c)

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -71,7 +72,7 @@ func findSetting(settings []setting, name string) (*setting, bool) {
 // depends on the kind of resource.
 func checkConfigs(configs map[string]string, find func(string) (*setting, bool), kind string, code *kerr.Error) *fault {
 	var faults []string
-	for _, name := range sortedKeys(configs) {
+	for _, name := range slices.Sorted(maps.Keys(configs)) {
 		if err := checkConfig(name, configs[name], find, kind); err != nil {
 			faults = append(faults, err.Error())
 		}

@@ -28,13 +28,7 @@ func newShareScenario(t *testing.T, addr string) *shareScenario {
 	top := map[int16]int16{8: 9, 9: 9, 11: 9, 15: 6, 16: 5, 42: 2, 68: 1, 69: 1, 76: 1, 77: 1, 78: 2, 79: 2, 90: 1, 91: 0, 92: 0}
 	e := &shareScenario{scenario: &scenario{t: t, addr: addr, versions: top, conns: map[string]*client{}, ids: map[string]string{}}}
 	awaitTopics(e.conn("tool"))
-	waitFor(t, func() bool { // until the coordinator is loaded
-		req := kmsg.NewPtrHeartbeatRequest()
-		req.Group = "other"
-		find := kmsg.NewPtrFindCoordinatorRequest()
-		find.Version, find.CoordinatorKey = 1, "g"
-		return roundTrip[*kmsg.FindCoordinatorResponse](e.conn("tool"), find).ErrorCode == 0 && roundTrip[*kmsg.HeartbeatResponse](e.conn("tool"), req).ErrorCode == 25
-	})
+	e.awaitCoordinator()
 	return e
 }
 

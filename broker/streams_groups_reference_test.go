@@ -28,13 +28,7 @@ func newStreamsScenario(t *testing.T, addr string) *streamsScenario {
 	top := map[int16]int16{8: 9, 9: 9, 11: 9, 12: 4, 15: 5, 16: 5, 42: 2, 47: 0, 68: 1, 69: 1, 88: 1, 89: 1}
 	e := &streamsScenario{scenario: &scenario{t: t, addr: addr, versions: top, conns: map[string]*client{}, ids: map[string]string{}}}
 	awaitTopics(e.conn("tool"))
-	waitFor(t, func() bool { // until the coordinator is loaded
-		req := kmsg.NewPtrHeartbeatRequest()
-		req.Group = "other"
-		find := kmsg.NewPtrFindCoordinatorRequest()
-		find.Version, find.CoordinatorKey = 1, "g"
-		return roundTrip[*kmsg.FindCoordinatorResponse](e.conn("tool"), find).ErrorCode == 0 && roundTrip[*kmsg.HeartbeatResponse](e.conn("tool"), req).ErrorCode == 25
-	})
+	e.awaitCoordinator()
 	return e
 }
 

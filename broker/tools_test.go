@@ -204,7 +204,7 @@ func TestKafka44Tools(t *testing.T) {
 // read_committed consumers.
 func TestKafka44TransactionsTool(t *testing.T) {
 	f := startReal(t, nil)
-	f.upgrade(t)
+	f.raiseLevel(t)
 	c := f.dial(t)
 	createTopic(c, 5, "t", 1, 1, nil)
 	a := &txnScenario{t: t, c: c, topic: "t", producers: map[string]*txnProducer{}}

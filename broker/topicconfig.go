@@ -3,6 +3,8 @@ package broker
 import (
 	"cmp"
 	"fmt"
+	"maps"
+	"slices"
 	"strconv"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -119,7 +121,7 @@ func (b *broker) topicSynonyms(v *state.View, def *setting, entries *state.Confi
 // configEntries turns a map into rows in order of name.
 func configEntries(configs map[string]string) *state.Config {
 	c := &state.Config{Type: "topics"}
-	for _, name := range sortedKeys(configs) {
+	for _, name := range slices.Sorted(maps.Keys(configs)) {
 		c.Entries = append(c.Entries, state.KV{Name: name, Value: configs[name]})
 	}
 	return c
@@ -127,7 +129,7 @@ func configEntries(configs map[string]string) *state.Config {
 
 func protoEntries(configs map[string]string) []*statepb.ConfigEntry {
 	var out []*statepb.ConfigEntry
-	for _, name := range sortedKeys(configs) {
+	for _, name := range slices.Sorted(maps.Keys(configs)) {
 		out = append(out, &statepb.ConfigEntry{Name: name, Value: configs[name]})
 	}
 	return out

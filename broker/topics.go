@@ -162,12 +162,3 @@ func validateAssignments(v *state.View, byPartition map[int32][]int32, from int3
 	}
 	return out, nil
 }
-
-func sortedKeys[V any](m map[string]V) []string {
-	keys := make([]string, 0, len(m))
-	for k := range m {
-		keys = append(keys, k)
-	}
-	slices.Sort(keys)
-	return keys
-}

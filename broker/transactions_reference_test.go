@@ -1,9 +1,7 @@
 package broker
 
 import (
-	"bufio"
 	"fmt"
-	"net"
 	"slices"
 	"strconv"
 	"strings"
@@ -16,7 +14,6 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/partition"
 	"github.com/barnabas-mq/barnabas/partition/record"
-	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 // txnScenario runs transactions against one broker and records the responses. Epochs are recorded as
@@ -329,15 +326,10 @@ func TestTransactionsLikeKafka44(t *testing.T) {
 	addr := startKafka44(t)
 	for name, implicit := range map[string]bool{"before KIP-890": false, "KIP-890": true} {
 		t.Run(name, func(t *testing.T) {
-			conn, err := net.Dial("tcp", addr)
-			if err != nil {
-				t.Fatal(err)
-			}
-			t.Cleanup(func() { _ = conn.Close() })
 			f := startReal(t, nil)
-			f.upgrade(t)
+			f.raiseLevel(t)
 			var result [2]string
-			for i, c := range []*client{{t: t, c: conn, in: bufio.NewReader(conn)}, f.dial(t)} {
+			for i, c := range []*client{dial(t, addr), f.dial(t)} {
 				a := &txnScenario{t: t, c: c, topic: strconv.FormatBool(implicit), implicit: implicit, producers: map[string]*txnProducer{}}
 				createTopic(c, 5, a.topic, 2, 1, nil)
 				waitFor(t, func() bool { return leads(c, a.topic, 0) && leads(c, a.topic, 1) })
@@ -363,10 +355,4 @@ func leads(c *client, topic string, n int32) bool {
 	req := offsetByTime(7, partition.TimestampLatest)
 	req.Topics[0].Topic, req.Topics[0].Partitions[0].Partition = topic, n
 	return roundTrip[*kmsg.ListOffsetsResponse](c, req).Topics[0].Partitions[0].ErrorCode == 0
-}
-
-// upgrade raises the feature level to the newest.
-func (f *fixture) upgrade(t testing.TB) {
-	t.Helper()
-	f.meta.raise(t, state.MaxLevel)
 }

@@ -30,7 +30,7 @@ func initProducer(c *client, name string) *kmsg.InitProducerIDResponse {
 // start the next one.
 func TestPartitionsAreAddedToThePresentTransaction(t *testing.T) {
 	f := start(t, nil)
-	f.upgrade(t)
+	f.raiseLevel(t)
 	f.meta.mustApply(t, createT())
 	c := f.dial(t)
 	p := initProducer(c, "x")
@@ -60,7 +60,7 @@ func TestPartitionsAreAddedToThePresentTransaction(t *testing.T) {
 // The producer ID and epoch must be set together. Otherwise two producers could share an epoch.
 func TestInitProducerIDRequiresIDAndEpochTogether(t *testing.T) {
 	f := start(t, nil)
-	f.upgrade(t)
+	f.raiseLevel(t)
 	c := f.dial(t)
 	first := initProducer(c, "x")
 	for _, half := range []struct {
@@ -83,7 +83,7 @@ func TestInitProducerIDRequiresIDAndEpochTogether(t *testing.T) {
 // producer epoch does not fence it, so it must get NOT_COORDINATOR.
 func TestFormerCoordinatorRejectsLateRequests(t *testing.T) {
 	f := start(t, nil)
-	f.upgrade(t)
+	f.raiseLevel(t)
 	f.meta.mustApply(t, createT())
 	c := f.dial(t)
 	name := "x"
@@ -132,7 +132,7 @@ func TestCoordinatorWithoutLease(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			f := start(t, nil)
-			f.upgrade(t)
+			f.raiseLevel(t)
 			leaseChecked, ended := make(chan struct{}), make(chan error, 1)
 			f.deps.InTouch = func(context.Context) error {
 				close(leaseChecked)
@@ -161,7 +161,7 @@ func TestCoordinatorWithoutLease(t *testing.T) {
 // a failure forever.
 func TestOddTransactionalIDs(t *testing.T) {
 	f := start(t, nil)
-	f.upgrade(t)
+	f.raiseLevel(t)
 	f.meta.mustApply(t, createT())
 	c := f.dial(t)
 	for _, name := range []string{"caf\xe9", "a\x00b", "/", "%", strings.Repeat("x", math.MaxInt16)} {
@@ -193,7 +193,7 @@ func TestOddTransactionalIDs(t *testing.T) {
 // (KIP-890) or there is no Raft leader. INVALID_TXN_STATE would make the client abort.
 func TestProduceThatCannotJoinItsTransactionYet(t *testing.T) {
 	f := start(t, nil)
-	f.upgrade(t)
+	f.raiseLevel(t)
 	f.meta.mustApply(t, createT())
 	p := initProducer(f.dial(t), "x")
 	h := record.PlainHeader()
@@ -231,7 +231,7 @@ func TestProduceThatCannotJoinItsTransactionYet(t *testing.T) {
 // While a Produce waits to join its transaction, later requests on the connection wait too.
 func TestNothingOvertakesAProduceThatWaits(t *testing.T) {
 	f := start(t, nil)
-	f.upgrade(t)
+	f.raiseLevel(t)
 	f.meta.mustApply(t, createT())
 	proposed, release := make(chan struct{}, 3), make(chan struct{})
 	var commands atomic.Int32
@@ -274,7 +274,7 @@ func TestNothingOvertakesAProduceThatWaits(t *testing.T) {
 // Applied is called before Views publishes the entry. A wait that starts in between must see it.
 func TestWaitForATransactionSeesTheLastEntry(t *testing.T) {
 	f := start(t, nil)
-	f.upgrade(t)
+	f.raiseLevel(t)
 	f.meta.mustApply(t, createT())
 	p := initProducer(f.dial(t), "x")
 	before := f.meta.View()
@@ -294,7 +294,7 @@ func TestWaitForATransactionSeesTheLastEntry(t *testing.T) {
 // because that error is fatal to the producer.
 func TestUnknownTransactionalIDForcesReadBarrier(t *testing.T) {
 	f := start(t, nil)
-	f.upgrade(t)
+	f.raiseLevel(t)
 	f.meta.mustApply(t, createT())
 	h := record.PlainHeader()
 	h.Transactional, h.ProducerID, h.ProducerEpoch = true, 7, 0

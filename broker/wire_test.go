@@ -22,7 +22,12 @@ type client struct {
 
 func (f *fixture) dial(t testing.TB) *client {
 	t.Helper()
-	c, err := net.Dial("tcp", f.addr)
+	return dial(t, f.addr)
+}
+
+func dial(t testing.TB, addr string) *client {
+	t.Helper()
+	c, err := net.Dial("tcp", addr)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -83,6 +88,7 @@ func (c *client) receive(req kmsg.Request) kmsg.Response {
 	return resp
 }
 
+// roundTrip sends a request and returns its response.
 func roundTrip[R kmsg.Response](c *client, req kmsg.Request) R {
 	c.t.Helper()
 	defer c.resolveTopicIDs(req)()

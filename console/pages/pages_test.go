@@ -160,6 +160,8 @@ func startWith(t *testing.T, n *fakeNode, access *console.Access, p *Pages) func
 	}
 }
 
+// assertPage checks the status, and that the body contains each text. A text that starts with "!"
+// must be absent.
 func assertPage(t *testing.T, what string, got *httptest.ResponseRecorder, code int, texts ...string) {
 	t.Helper()
 	body := strings.Join(strings.Fields(got.Body.String()), " ")
