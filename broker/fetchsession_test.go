@@ -165,8 +165,7 @@ func TestFetchSessionsAreBounded(t *testing.T) {
 		}
 		return s
 	}
-	first := begin()
-	for range maxFetchSessions - 1 {
+	for range maxFetchSessions {
 		if begin() == nil {
 			t.Fatal("no session although the cache has space")
 		}
@@ -175,7 +174,7 @@ func TestFetchSessionsAreBounded(t *testing.T) {
 		t.Error("the session limit was exceeded")
 	}
 	now = now.Add(sessionEvictionAge)
-	if begin() == nil || len(fs.all) != maxFetchSessions || fs.all[first.id] != nil && len(fs.all) > maxFetchSessions {
+	if begin() == nil || len(fs.all) != maxFetchSessions {
 		t.Errorf("%d sessions", len(fs.all))
 	}
 }

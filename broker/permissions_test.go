@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -324,11 +323,12 @@ func testShareFetchReauthorizes(t *testing.T, left permission, want int16) {
 	e.beat("a", "joins", e.joining)
 	e.awaitAssignment("a", 1)
 	e.fetch("a", "begins", nil, nil)
+	f.parts.forgetPoll()
 	answer := make(chan *kmsg.ShareFetchResponse)
 	go func() {
 		answer <- e.fetch("a", "", nil, func(r *kmsg.ShareFetchRequest) { r.MaxWaitMillis = 60_000 })
 	}()
-	time.Sleep(100 * time.Millisecond) // it is to wait already; if it comes later, the test is only milder
+	waitFor(t, f.parts.polled)
 	f.grant(t, left)
 	if p := produceResult(e.conn("tool"), produceOne(9, -1, "t", 0, batch(t, "secret"))); p.ErrorCode != 0 {
 		t.Fatal(p.ErrorCode)

@@ -68,7 +68,11 @@ func TestSlowClientsCannotBlockHealthChecks(t *testing.T) {
 
 // One address may use at most half of the connection slots.
 func TestOneAddressGetsHalfTheConnectionSlots(t *testing.T) {
-	c := New(Config{Listen: "127.0.0.1:0", Node: &fakeNode{}, Metrics: prometheus.NewRegistry(), MaxConnections: 4})
+	c := New(Config{Listen: "127.0.0.1:0", Node: &fakeNode{}, Metrics: prometheus.NewRegistry(), MaxConnections: 4,
+		Routes: map[string]http.HandlerFunc{"GET /long": func(w http.ResponseWriter, r *http.Request) {
+			_ = http.NewResponseController(w).Flush()
+			<-r.Context().Done() // an idle connection could be evicted
+		}}})
 	if err := c.Start(); err != nil {
 		t.Fatal(err)
 	}
@@ -81,7 +85,7 @@ func TestOneAddressGetsHalfTheConnectionSlots(t *testing.T) {
 		}
 		defer nc.Close()
 		_ = nc.SetDeadline(time.Now().Add(10 * time.Second))
-		if _, err := nc.Write([]byte("GET /livez HTTP/1.1\r\nHost: x\r\n\r\n")); err != nil {
+		if _, err := nc.Write([]byte("GET /long HTTP/1.1\r\nHost: localhost\r\n\r\n")); err != nil {
 			continue
 		}
 		if n, _ := nc.Read(make([]byte, 1)); n == 1 {

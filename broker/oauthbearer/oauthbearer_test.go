@@ -53,7 +53,7 @@ func (p provider) sign(t testing.TB, claims map[string]any) string {
 func keySet(t testing.TB, all ...provider) []byte {
 	set := struct {
 		Keys []any `json:"keys"`
-	}{[]any{map[string]any{"kty": "LATTICE", "kid": "new"}, map[string]any{"kty": "oct", "kid": "shared", "k": "c2VjcmV0"}}}
+	}{[]any{map[string]any{"kty": "LATTICE", "kid": "new"}, map[string]any{"kty": "oct", "kid": "shared", "k": strings.Repeat("c2VjcmV0", 6)}}}
 	for _, p := range all {
 		set.Keys = append(set.Keys, jose.JSONWebKey{Key: p.key.Public(), KeyID: p.name, Use: "sig", Algorithm: "ES256"})
 	}
@@ -97,10 +97,13 @@ func TestJWTValidation(t *testing.T) {
 	part := func(c any) string { b, _ := json.Marshal(c); return base64.RawURLEncoding.EncodeToString(b) }
 	forged := strings.Split(p.sign(t, claims()), ".")
 	forged[1] = part(claims("sub", "root"))
-	shared, err := jose.NewSigner(jose.SigningKey{Algorithm: jose.HS256, Key: jose.JSONWebKey{Key: []byte("secret"), KeyID: "shared"}}, &jose.SignerOptions{})
-	secret := ""
-	if err == nil { // go-jose may find the secret too short
-		secret, _ = jwt.Signed(shared).Claims(claims()).Serialize()
+	shared, err := jose.NewSigner(jose.SigningKey{Algorithm: jose.HS256, Key: jose.JSONWebKey{Key: []byte(strings.Repeat("secret", 6)), KeyID: "shared"}}, &jose.SignerOptions{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	secret, err := jwt.Signed(shared).Claims(claims()).Serialize()
+	if err != nil {
+		t.Fatal(err)
 	}
 	for _, c := range []struct {
 		what, token string

@@ -200,7 +200,13 @@ func TestCheckup(t *testing.T) {
 		{"care Broker 2: /data has 5.0 GB free of 100 GB.", nil, func(n *fakeNode) { n.reports[1].Disks[0].Free = 5e9 }},
 		{"care Broker 2: Its clock is 1h0m", nil, func(n *fakeNode) { n.reports[1].Clock = time.Now().Add(time.Hour + 30*time.Second).UnixMilli() }},
 		{"care Broker 2: Its clock is 1h0m", nil, func(n *fakeNode) { n.reports[1].Clock = time.Now().Add(-time.Hour - time.Second).UnixMilli() }},
-		{"care Broker 1: Its clock is 1h0m0s behind that of broker 2.", nil, func(n *fakeNode) { n.self, n.reports[0].Clock = 2, time.Now().Add(-time.Hour).UnixMilli() }},
+		{"care Broker 1: Its clock is 1h0m0s behind that of broker 2.", nil, func(n *fakeNode) {
+			n.self = 2
+			n.probe = func() error { // read the clock during the checkup, so that startup time adds no skew
+				n.reports[0].Clock = time.Now().Add(-time.Hour).UnixMilli()
+				return nil
+			}
+		}},
 		{"care Broker 2: The open file limit is 1,024", nil, func(n *fakeNode) { n.reports[1].Files = 1024 }},
 		{"care Broker 2: Offsets, groups, transactional ids and settings use", []*pb.Command{{Body: &pb.Command_SetConfig{SetConfig: &pb.SetConfig{Type: "clients", Name: "c", ZnodeVersion: -1}}}},
 			func(n *fakeNode) { n.reports[0].MaxMetadata, n.reports[1].MaxMetadata = 1<<20, 100 }},
