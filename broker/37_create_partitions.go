@@ -26,11 +26,13 @@ func (h *topicHandlers) createPartitions(ctx context.Context, c *call, req *kmsg
 	resp := req.ResponseKind().(*kmsg.CreatePartitionsResponse)
 	resp.Topics = make([]kmsg.CreatePartitionsResponseTopic, len(req.Topics))
 	twice := appearsTwice(req.Topics, func(t *kmsg.CreatePartitionsRequestTopic) string { return t.Topic })
-	partitions := 0
+	v, added := h.deps.Views.View(), 0
 	for i := range req.Topics {
-		partitions += min(max(int(req.Topics[i].Count), 1), state.MaxPartitions)
+		if t, ok := v.Topic(req.Topics[i].Topic); ok && req.Topics[i].Count > t.Partitions {
+			added += int(min(req.Topics[i].Count, state.MaxPartitions) - t.Partitions)
+		}
 	}
-	limitFault := checkRequestLimits(len(req.Topics), partitions)
+	limitFault := checkRequestLimits(len(req.Topics), added)
 	each(len(req.Topics), func(i int) {
 		t := &req.Topics[i]
 		out := kmsg.NewCreatePartitionsResponseTopic()

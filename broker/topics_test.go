@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
@@ -200,6 +201,19 @@ func TestTopicCreationWithOfflineBrokers(t *testing.T) {
 			if !ok || len(row.Replicas) != replicas || len(row.ISR) != 2 || slices.Max(row.Replicas) > 3 || slices.Max(row.ISR) > 2 || row.Leader > 2 {
 				t.Errorf("%s-%d: %+v", topic, p, row)
 			}
+		}
+	}
+}
+
+func TestCreatePartitionsLimitCountsNewPartitions(t *testing.T) {
+	c := start(t, nil).dial(t)
+	createTopic(c, 5, "a", 10, 1, nil)
+	createTopic(c, 5, "b", 10, 1, nil)
+	for added, want := range map[int32]int16{state.MaxPartitions / 2: 0, state.MaxPartitions/2 + 1: kerr.PolicyViolation.Code} {
+		req := &kmsg.CreatePartitionsRequest{Version: 3, ValidateOnly: true,
+			Topics: []kmsg.CreatePartitionsRequestTopic{{Topic: "a", Count: 10 + added}, {Topic: "b", Count: 10 + added}}}
+		if got := roundTrip[*kmsg.CreatePartitionsResponse](c, req).Topics; got[0].ErrorCode != want || got[1].ErrorCode != want {
+			t.Errorf("adding %d partitions to each topic: %+v, want error %d", added, got, want)
 		}
 	}
 }
