@@ -74,7 +74,7 @@ func (h *groupHandlers) createInternal(ctx context.Context, c *call, group strin
 			faults[i] = faultOf(kerr.TopicAuthorizationFailed, "the application is not authorized to create the topic")
 			return
 		}
-		faults[i] = h.createFor(ctx, v, &problem.Create[i])
+		faults[i] = h.createInternalTopic(ctx, c, v, &problem.Create[i])
 	})
 	var failed []string
 	for i, f := range faults {
@@ -88,7 +88,7 @@ func (h *groupHandlers) createInternal(ctx context.Context, c *call, group strin
 	return "; Creation failed: " + strings.Join(failed, ", ") + "."
 }
 
-func (h *groupHandlers) createFor(ctx context.Context, v *state.View, t *state.AppTopic) *fault {
+func (h *groupHandlers) createInternalTopic(ctx context.Context, c *call, v *state.View, t *state.AppTopic) *fault {
 	w := topicSpec{name: t.Name, partitions: t.Partitions, replication: t.Replication, configs: map[string]string{}}
 	if w.replication <= 0 {
 		w.replication = -1
@@ -101,6 +101,10 @@ func (h *groupHandlers) createFor(ctx context.Context, v *state.View, t *state.A
 	}
 	plan, f := h.planTopic(v, &w)
 	if f != nil {
+		return f
+	}
+	// Charge a separate call: muting the heartbeat's connection could expire the member's session.
+	if f := h.throttle.chargeMutations(&call{principal: c.principal, clientID: c.clientID}, len(plan.assignments), true); f != nil {
 		return f
 	}
 	return resultFault(h.propose(ctx, int32(groupWait.Milliseconds()), plan.command()))

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -218,4 +219,27 @@ func TestConnectionsOverTheQuota(t *testing.T) {
 		t.Errorf("the log does not say why: %s", log)
 	}
 	roundTrip[*kmsg.ApiVersionsResponse](f.dial(t), kmsg.NewPtrApiVersionsRequest())
+}
+
+// The first of a topology's two internal topics exhausts the quota, so the second must wait. The
+// heartbeats are not throttled.
+func TestStreamsInternalTopicsUseMutationQuota(t *testing.T) {
+	f := start(t, nil)
+	f.raiseLevel(t)
+	f.meta.mustApply(t, createT())
+	e := newStreamsScenario(t, f.addr)
+	e.begin("g")
+	setQuota(f.dial(t), quotaUser, "ANONYMOUS", quota.Mutations, 0.0001)
+	resp := e.send("a", e.joining)
+	if resp.ErrorCode != 0 || resp.ThrottleMillis != 0 || !strings.Contains(fmt.Sprint(resp.Status), "quota has been exceeded") {
+		t.Fatalf("error %d, throttle time %d ms, status %v", resp.ErrorCode, resp.ThrottleMillis, resp.Status)
+	}
+	_, repartition := f.meta.View().Topic("g-again")
+	_, changelog := f.meta.View().Topic("g-counts")
+	if repartition == changelog {
+		t.Errorf("topics %v, want exactly one internal topic of the group", f.topics())
+	}
+	setQuota(f.dial(t), quotaUser, "ANONYMOUS", quota.Mutations, 1e9)
+	e.epoch["a"] = resp.MemberEpoch
+	e.awaitTasks("a", "is assigned tasks")
 }
