@@ -172,6 +172,9 @@ func (r *Records) Acquire(member string, from id.Offset, found []Batch, w Want, 
 			x.status, x.member, x.until = acquired, member, now+l.Lock
 			x.deliveries++
 			left -= x.count()
+			if x.deliveries == l.Deliveries { // later batches must not accompany a last attempt either
+				left = 0
+			}
 			got = appendAcquired(got, x, w.Batch)
 		})
 		if last < b.Last {

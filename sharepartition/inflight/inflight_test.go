@@ -100,6 +100,14 @@ func TestRecords(t *testing.T) {
 			}
 			return got
 		}, "[[{0 4 1}] [{0 4 2}] [{0 0 3}] [{1 1 3}]]", "from 1: 1-1 acquired3a 2-4 available2"},
+		{"a last attempt at the end of a batch is delivered without the next batch", func(r *Records) any {
+			log := []Batch{{First: 0, Last: 0}, {First: 1, Last: 4}}
+			for range testLimits.Deliveries - 1 {
+				r.Acquire("a", 0, log[:1], all, testLimits, 0)
+				r.Release("a", testLimits)
+			}
+			return r.Acquire("a", 0, log, all, testLimits, 0)
+		}, "[{0 0 3}]", "from 0: 0-0 acquired3a"},
 		{"a member's session ends", func(r *Records) any {
 			r.Acquire("a", 0, batches(1), all, testLimits, 0)
 			return r.Release("a", testLimits)
@@ -204,7 +212,7 @@ func (v *simulation) fetch(member string, w Want) int {
 			found = append(found, b)
 		}
 	}
-	n := 0
+	n, lastAttempt := 0, false
 	for _, g := range v.r.Acquire(member, from, found, w, v.l, v.now) {
 		for at := g.First; at <= g.Last; at++ {
 			x := v.all[at]
@@ -216,7 +224,11 @@ func (v *simulation) fetch(member string, w Want) int {
 				v.Fatalf("offset %d was delivered %d times, but its delivery count is %d", at, x.deliveries, g.Deliveries)
 			}
 			n++
+			lastAttempt = lastAttempt || x.deliveries == v.l.Deliveries
 		}
+	}
+	if lastAttempt && n > 1 {
+		v.Fatalf("a last attempt was delivered with %d other records", n-1)
 	}
 	if w.Exactly && n > w.Records {
 		v.Fatalf("acquired %d records with a strict limit of %d", n, w.Records)
