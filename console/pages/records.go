@@ -262,14 +262,14 @@ func parseTime(text string, now time.Time) (time.Time, bool) {
 
 // read fetches one page of records. Only for the newest does it continue to the end offsets.
 func (b *recordsBody) read(v *visit, t *state.Topic, from, ends map[id.TopicPartition]id.Offset) error {
-	size := 0
+	size, onePartition := 0, len(from) == 1
 	for range maxFetches {
 		some, next, n, err := fetch(v, t, from, func(*record.Record) bool { return true })
 		if err != nil {
 			return err
 		}
 		b.Records = append(b.Records, some...)
-		b.choose()
+		b.keepPage(onePartition)
 		if size += n; size >= readBytes {
 			b.Still = true // too expensive to repeat every 2 s
 			break
@@ -396,9 +396,13 @@ func (m *recordRow) write(v *visit, topic, as string) {
 	}
 }
 
-// choose sorts the records by timestamp, descending for "newest", and keeps one page.
-func (b *recordsBody) choose() {
+// keepPage sorts the records, descending for "newest", and keeps one page. Several partitions are
+// merged by timestamp. A single one is sorted by offset, so that paging skips no record.
+func (b *recordsBody) keepPage(onePartition bool) {
 	slices.SortStableFunc(b.Records, func(x, y recordRow) int {
+		if onePartition {
+			return cmp.Compare(x.Offset, y.Offset)
+		}
 		return cmp.Or(cmp.Compare(x.raw.at, y.raw.at), cmp.Compare(x.Partition, y.Partition), cmp.Compare(x.Offset, y.Offset))
 	})
 	if b.From == "newest" {

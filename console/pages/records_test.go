@@ -344,3 +344,25 @@ func TestDownloadOfAWideTopic(t *testing.T) {
 	assertPage(t, "all", open(path, ""), 503, "would be incomplete")
 	assertPage(t, "none", open(path+"&partition=999", ""), 404, "no partition 999")
 }
+
+// Records that arrive while the newest page is read can overfill it. It must then drop the lowest
+// offsets whatever their timestamps, because the Older link continues below the page.
+func TestNewestPageHasNoOffsetGaps(t *testing.T) {
+	n := newNode(t, topic("t", 1))
+	var records []record.Record
+	for o := range id.Offset(maxRecords + 10) {
+		records = append(records, record.Record{Offset: o, Timestamp: 1000 + int64(o)})
+	}
+	records[30].Timestamp = 1
+	n.serveLog(t, records[:20], records[20:])
+	original := n.respond
+	n.respond = func(req kmsg.Request) kmsg.Response {
+		resp := original(req)
+		if offsets, ok := resp.(*kmsg.ListOffsetsResponse); ok { // the last nine records arrive later
+			p := &offsets.Topics[0].Partitions[0]
+			p.Offset = min(p.Offset, maxRecords+1)
+		}
+		return resp
+	}
+	assertPage(t, "newest", serve(t, n, nil)("/topics/t/records", ""), 200, ">0 / 59<", ">0 / 30<", ">0 / 10<", "!>0 / 9<", "at=10&amp;from=before")
+}
