@@ -238,7 +238,7 @@ func (fs *fetchSessions) end(s *fetchSession, full bool, resp *fetchResponse) {
 	}
 	topics, files, next, moved := resp.Topics[:0], resp.files[:0], 0, false
 	for _, t := range resp.Topics {
-		told := t.Partitions[:0]
+		reported := t.Partitions[:0]
 		for _, r := range t.Partitions {
 			file := resp.files[next]
 			next++
@@ -252,10 +252,10 @@ func (fs *fetchSessions) end(s *fetchSession, full bool, resp *fetchResponse) {
 				}
 			}
 			if news {
-				told, files = append(told, r), append(files, file)
+				reported, files = append(reported, r), append(files, file)
 			}
 		}
-		if t.Partitions = told; len(told) > 0 {
+		if t.Partitions = reported; len(reported) > 0 {
 			topics = append(topics, t)
 		}
 	}

@@ -307,14 +307,14 @@ func (m *Manager) propose(ctx context.Context, row *statepb.WriteSharePartition)
 // Acknowledge applies a member's acknowledgements atomically, and returns once they are persisted.
 // Errors: inflight.ErrNotAcquired, inflight.ErrNeverGiven, ErrUnknownGroup, and those of package
 // partition.
-func (m *Manager) Acknowledge(ctx context.Context, k Key, member string, said []inflight.Acknowledgement) error {
+func (m *Manager) Acknowledge(ctx context.Context, k Key, member string, acks []inflight.Acknowledgement) error {
 	p, err := m.open(ctx, k)
 	if err != nil {
 		return err
 	}
 	records, limits := p.records, m.deps.Settings(k.Group).Limits
 	_, free := records.Next(limits)
-	given, err := records.Acknowledge(member, said, limits, m.now())
+	given, err := records.Acknowledge(member, acks, limits, m.now())
 	changes, saved := records.Changes(), p.saved
 	if _, now := records.Next(limits); given || now && !free {
 		p.wakeLocked()

@@ -168,7 +168,7 @@ func (s Subscriptions) Of(c *Client) Wanted {
 	if slices.Contains(w.Metrics, everything) {
 		w.Metrics = []string{everything}
 	}
-	said := binary.BigEndian.AppendUint64(c.Instance[:len(c.Instance):len(c.Instance)], uint64(w.Interval))
-	w.ID = int32(crc32.ChecksumIEEE(append(said, strings.Join(w.Metrics, ",")...)))
+	prefixBytes := binary.BigEndian.AppendUint64(c.Instance[:len(c.Instance):len(c.Instance)], uint64(w.Interval))
+	w.ID = int32(crc32.ChecksumIEEE(append(prefixBytes, strings.Join(w.Metrics, ",")...)))
 	return w
 }

@@ -100,7 +100,7 @@ var setTopic = change{name: "set-topic", title: "Change a setting", up: toTopic,
 		value := input{Name: "value", Label: "Value", Value: s.get("value"), Optional: true, Wide: true, Help: "Leave empty for the broker default."}
 		for _, one := range all {
 			in.Choices = append(in.Choices, choice{one.Name, one.Name, one.Name == in.Value})
-			if _, said := s["value"]; one.Name == in.Value && !said {
+			if _, submitted := s["value"]; one.Name == in.Value && !submitted {
 				value.Value = one.Value
 			}
 		}

@@ -137,10 +137,10 @@ func (a *advice) brokers(reports []Report) {
 			}
 		}
 		if r.Clock > 0 {
-			said := time.UnixMilli(r.Clock)
-			if ahead := said.Sub(a.ended); ahead > clockMayDiffer {
+			brokerTime := time.UnixMilli(r.Clock)
+			if ahead := brokerTime.Sub(a.ended); ahead > clockMayDiffer {
 				a.add(severityWarning, where, "Its clock is %s ahead of that of broker %d. Synchronize both with NTP: record timestamps depend on it.", ahead.Round(time.Second), a.self)
-			} else if behind := a.begun.Sub(said); behind > clockMayDiffer {
+			} else if behind := a.begun.Sub(brokerTime); behind > clockMayDiffer {
 				a.add(severityWarning, where, "Its clock is %s behind that of broker %d. Synchronize both with NTP: record timestamps depend on it.", behind.Round(time.Second), a.self)
 			}
 		}

@@ -122,7 +122,7 @@ func examine(v *visit) (*clusterBody, []Report, error) {
 	return b, reports, nil
 }
 
-// count counts topics and partitions, and returns the names of those that nobody leads.
+// count counts topics and partitions, and returns the names of the leaderless partitions.
 func (b *clusterBody) count(v *state.View) (offline []string) {
 	v.Topics(func(t *state.Topic) bool {
 		b.Topics++

@@ -105,27 +105,27 @@ var setQuota = change{name: "set-quota", title: "Set a quota", up: func(formValu
 	},
 	plan: func(v *visit, s formValues) (*plan, error) {
 		w, key, rates := request.Whose{User: s.get("user"), ClientID: s.get("client"), IP: s.get("ip")}, s.get("key"), map[string]*float64{}
-		verb, setting := "unset", key
+		subcommand, setting := "unset", key
 		rates[key] = nil
 		if s.get("rate") != "" {
 			rate, err := request.ParseRate(s.get("rate"))
 			if err != nil {
 				return nil, err
 			}
-			verb, setting, rates[key] = "set", key+"="+s.get("rate"), &rate
+			subcommand, setting, rates[key] = "set", key+"="+s.get("rate"), &rate
 		}
 		req, err := w.Alter(rates)
 		if err != nil {
 			return nil, err
 		}
-		args := []string{"quota", verb}
+		args := []string{"quota", subcommand}
 		for _, of := range [][2]string{{"--user", w.User}, {"--client-id", w.ClientID}, {"--ip", w.IP}} {
 			if of[1] != "" {
 				args = append(args, of[0], of[1])
 			}
 		}
 		p := &plan{Does: fmt.Sprintf("This sets a quota for %s: %s.", quotaEntity(w), setting), Command: command{args: append(args, setting)}, Button: "Set the quota", Done: "The quota was set.", Next: pageLink{"Quotas", link("quotas")}}
-		if verb == "unset" {
+		if subcommand == "unset" {
 			p.Does, p.Button, p.Done = fmt.Sprintf("This removes a quota for %s: %s.", quotaEntity(w), key), "Remove the quota", "The quota was removed."
 		}
 		return p.withDryRun(func(trial bool) error {

@@ -37,14 +37,14 @@ var (
 
 // Acknowledge applies all of a member's acknowledgements, or none. given reports whether records
 // became available again.
-func (r *Records) Acknowledge(member string, said []Acknowledgement, l Limits, now time.Duration) (given bool, err error) {
-	for _, a := range said {
+func (r *Records) Acknowledge(member string, acks []Acknowledgement, l Limits, now time.Duration) (given bool, err error) {
+	for _, a := range acks {
 		if err := r.checkAcquired(member, a, now); err != nil {
 			return false, err
 		}
 	}
 	changed := false
-	for _, a := range said {
+	for _, a := range acks {
 		first := max(a.First, r.start)
 		if first > a.Last {
 			continue

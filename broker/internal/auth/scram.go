@@ -135,8 +135,8 @@ var saslName = strings.NewReplacer("=2C", ",", "=3D", "=")
 
 // begin parses the client-first message, `n,,n=user,r=nonce[,extensions]`, and returns the
 // server-first message.
-func (l *scramLogin) begin(v *state.View, mechanism, said string) ([]byte, error) {
-	parts := strings.SplitN(said, ",", 3)
+func (l *scramLogin) begin(v *state.View, mechanism, clientMessage string) ([]byte, error) {
+	parts := strings.SplitN(clientMessage, ",", 3)
 	if len(parts) < 3 || parts[0] != "n" && parts[0] != "y" {
 		return nil, ErrCredentials
 	}
@@ -164,8 +164,8 @@ func (l *scramLogin) begin(v *state.View, mechanism, said string) ([]byte, error
 
 // end verifies the client-final message, `c=binding,r=nonce,p=proof`, and returns the server
 // signature.
-func (l *scramLogin) end(said string) ([]byte, error) {
-	signed, proof, _ := strings.Cut(said, ",p=")
+func (l *scramLogin) end(clientMessage string) ([]byte, error) {
+	signed, proof, _ := strings.Cut(clientMessage, ",p=")
 	bind, rest, _ := strings.Cut(signed, ",")
 	nonce, _, _ := strings.Cut(rest, ",")
 	key, err := base64.StdEncoding.DecodeString(proof)

@@ -13,7 +13,7 @@ async function refresh() {
     try {
       const answer = await fetch(location.href, { headers: { "Barnabas-Part": "main", "If-None-Match": known }, cache: "no-store", signal: ask.signal });
       if (answer.status === 401) location.reload();
-      if (answer.status < 500 && answer.status !== 304) { // what cannot be told for a moment stays as it was
+      if (answer.status < 500 && answer.status !== 304) { // keep the current content during a server error
         const page = new DOMParser().parseFromString("<main>" + await answer.text() + "</main>", "text/html"); // else it begins without its first spaces, and no node is where it was
         children(main, page.body.firstChild);
         known = answer.headers.get("ETag") ?? "";
