@@ -1,4 +1,5 @@
-// While the page is seen, it is fetched again every 2 s or when the node says, and what differs is changed in place: focus, selection and scrolling stay.
+// A visible page is refetched every 2 s, or at the interval that the server sets. It is patched in
+// place, which preserves focus, selection and scroll position.
 "use strict";
 
 const main = document.getElementById("main"), lost = document.getElementById("lost");
@@ -14,14 +15,14 @@ async function refresh() {
       const answer = await fetch(location.href, { headers: { "Barnabas-Part": "main", "If-None-Match": known }, cache: "no-store", signal: ask.signal });
       if (answer.status === 401) location.reload();
       if (answer.status < 500 && answer.status !== 304) { // keep the current content during a server error
-        const page = new DOMParser().parseFromString("<main>" + await answer.text() + "</main>", "text/html"); // else it begins without its first spaces, and no node is where it was
+        const page = new DOMParser().parseFromString("<main>" + await answer.text() + "</main>", "text/html"); // the wrapper keeps leading whitespace, so that node positions match
         children(main, page.body.firstChild);
         known = answer.headers.get("ETag") ?? "";
       }
       pause = Number(answer.headers.get("Barnabas-Pause") ?? 2);
       lost.hidden = true;
     } catch {
-      if (ask !== asking) return; // another one is under way
+      if (ask !== asking) return; // superseded by a newer request
       lost.hidden = false;
     }
     clearTimeout(late);
@@ -29,7 +30,7 @@ async function refresh() {
   if (ask === asking) due = setTimeout(refresh, 1000 * pause);
 }
 
-// children makes the nodes below one as those below another.
+// children patches the child nodes of one element to match those of another.
 function children(old, now) {
   const were = [...old.childNodes], are = [...now.childNodes];
   are.forEach((is, i) => i < were.length ? become(were[i], is) : old.append(is));
@@ -81,7 +82,7 @@ main.addEventListener("click", event => {
 });
 resumeSearch(main.querySelector(nextStep));
 
-// A filter counts while it is typed.
+// Filters apply as the user types.
 main.addEventListener("input", event => {
   const form = event.target.closest("form[data-live]");
   if (!form) return;
