@@ -91,8 +91,8 @@ var brokerConfigs = configKind{
 			return nil
 		}
 		n, err := strconv.ParseInt(name, 10, 32)
-		if err != nil || n < 0 {
-			return faultOf(kerr.InvalidRequest, fmt.Sprintf("invalid broker ID %s", clip(name)))
+		if err != nil || n < 0 || name != strconv.FormatInt(n, 10) { // no broker would read "01"
+			return faultOf(kerr.InvalidRequest, fmt.Sprintf("invalid broker ID %s; use a number without a sign or leading zeros", clip(name)))
 		}
 		if _, ok := v.Broker(id.BrokerID(n)); !ok {
 			return faultOf(kerr.InvalidRequest, fmt.Sprintf("broker %d is not registered", n))

@@ -84,6 +84,11 @@ func TestDynamicBrokerConfigs(t *testing.T) {
 	if got := describe(kmsg.ConfigResourceTypeBroker, "1", "default.replication.factor"); got != "1 DEFAULT_CONFIG" {
 		t.Errorf("default.replication.factor is %s", got)
 	}
+	for _, name := range []string{"01", "+1"} {
+		if got := set(name, "log.retention.ms", "1"); got != 42 {
+			t.Errorf("broker %q: error %d, want 42", name, got)
+		}
+	}
 	if got := set("9", "log.retention.ms", "1"); got != 42 {
 		t.Errorf("unregistered broker: error %d", got)
 	}
