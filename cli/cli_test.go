@@ -219,10 +219,10 @@ func TestConsumeAsMember(t *testing.T) {
 	root := New(Streams{Out: brokenPipe{}, Err: io.Discard}, "")
 	root.SetArgs([]string{"consume", "-b", b, "-t", "t", "--group", "broken", "--from-beginning", "-n", "2"})
 	if err := root.Execute(); !errors.Is(err, io.ErrClosedPipe) {
-		t.Errorf("a consumer whose output is gone ends with %v", err)
+		t.Errorf("consume with a broken pipe returned %v", err)
 	}
 	if got := ok(t, "", "consume", "-b", b, "-t", "t", "--group", "broken", "--from-beginning", "-n", "1"); got != "a\n" {
-		t.Errorf("after a member whose output was gone: %q", got)
+		t.Errorf("after a member with a broken pipe: %q", got)
 	}
 }
 
@@ -389,7 +389,7 @@ func (w *waiter) waitFor(t *testing.T, n int) {
 		select {
 		case <-w.grew:
 		case <-time.After(time.Minute):
-			t.Fatalf("%d of %d bytes came", len(w.String()), n)
+			t.Fatalf("received %d of %d bytes", len(w.String()), n)
 		}
 	}
 }
@@ -399,15 +399,15 @@ func TestClusterInit(t *testing.T) {
 		"good": func(w http.ResponseWriter, _ *http.Request) {
 			fmt.Fprint(w, `{"clusterId":"abc","join":"kafka1:7946","token":"x.y"}`)
 		},
-		"good from afar": func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, `{"clusterId":"abc"}`) },
+		"no join token": func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, `{"clusterId":"abc"}`) },
 		"not ready": func(w http.ResponseWriter, _ *http.Request) {
 			fmt.Fprint(w, `{"clusterId":"abc","unready":"no port"}`)
 		},
 		"refuses": func(w http.ResponseWriter, _ *http.Request) {
 			w.WriteHeader(http.StatusConflict)
-			fmt.Fprint(w, `{"error":"it has begun already"}`)
+			fmt.Fprint(w, `{"error":"already initialized"}`)
 		},
-		"stranger": func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "<html>") },
+		"not an admin port": func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "<html>") },
 	}
 	for name, h := range answers {
 		mux := http.NewServeMux()
@@ -420,7 +420,7 @@ func TestClusterInit(t *testing.T) {
 			if r.failure != nil || !strings.HasPrefix(r.out, "cluster abc initialized\n") || !strings.HasSuffix(r.out, "\n  barnabas server --join kafka1:7946 --token x.y\n") {
 				t.Errorf("%+v", r)
 			}
-		case "good from afar":
+		case "no join token":
 			if r.failure != nil || !strings.Contains(r.out, "`barnabas cluster token`") {
 				t.Errorf("%+v", r)
 			}
@@ -429,7 +429,7 @@ func TestClusterInit(t *testing.T) {
 				t.Errorf("%+v", r)
 			}
 		case "refuses":
-			if r.failure == nil || !strings.Contains(r.failure.Error(), "it has begun already") {
+			if r.failure == nil || !strings.Contains(r.failure.Error(), "already initialized") {
 				t.Errorf("%+v", r)
 			}
 		default:

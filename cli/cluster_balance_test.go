@@ -26,10 +26,10 @@ func loginAs(t *testing.T, user string) string {
 // Who may change the cluster, and may not see all topics, is not told that a broker with replicas of those is not needed any more.
 func TestPlansNeedAllTopics(t *testing.T) {
 	addr := fake(t, kfake.EnableSASL(), kfake.EnableACLs(), kfake.Superuser("PLAIN", "admin", "pw"), kfake.User("PLAIN", "ops", "pw", onCluster), kfake.SeedTopics(3, "hidden"))
-	for _, verb := range [][]string{{"cluster", "remove", "1", "--yes"}, {"cluster", "balance"}} {
-		r := run(t, "", append(verb, "-b", addr, "--command-config", loginAs(t, "ops"))...)
+	for _, args := range [][]string{{"cluster", "remove", "1", "--yes"}, {"cluster", "balance"}} {
+		r := run(t, "", append(args, "-b", addr, "--command-config", loginAs(t, "ops"))...)
 		if r.failure == nil || !strings.Contains(r.failure.Error(), "topic hidden") || r.out != "" {
-			t.Errorf("%v: %v\n%s", verb, r.failure, r.out)
+			t.Errorf("%v: %v\n%s", args, r.failure, r.out)
 		}
 	}
 	ok(t, "", "cluster", "balance", "-b", addr, "--command-config", loginAs(t, "admin"))
@@ -60,24 +60,24 @@ func TestRemovingOfflineBrokerNeedsAllTopics(t *testing.T) {
 
 // Nobody is told that a broker is not needed while the cluster would stand still without its vote.
 func TestRemoveKnowsWhoseVoteIsNeeded(t *testing.T) {
-	const away = -1
+	const offline = -1
 	for name, c := range map[string]struct {
 		ends   []int64 // of the voters 1, 2, ...
 		broker int32
 		needed bool
 	}{
-		"the only voter":      {[]int64{5}, 1, true},
-		"one of two":          {[]int64{5, 5}, 2, true},
-		"another one is away": {[]int64{5, 5, away}, 1, true},
-		"one of three":        {[]int64{5, 5, 5}, 1, false},
-		"it has no vote":      {[]int64{5}, 2, false},
+		"the only voter":         {[]int64{5}, 1, true},
+		"one of two":             {[]int64{5, 5}, 2, true},
+		"another one is offline": {[]int64{5, 5, offline}, 1, true},
+		"one of three":           {[]int64{5, 5, 5}, 1, false},
+		"not a voter":            {[]int64{5}, 2, false},
 	} {
 		q := new(kmsg.DescribeQuorumResponseTopicPartition)
 		for i, end := range c.ends {
 			q.CurrentVoters = append(q.CurrentVoters, kmsg.DescribeQuorumResponseTopicPartitionReplicaState{ReplicaID: int32(i + 1), LogEndOffset: end})
 		}
-		if said := drainedAdvice(c.broker, q); strings.Contains(said, "is drained") == c.needed {
-			t.Errorf("%s: %s", name, said)
+		if advice := drainedAdvice(c.broker, q); strings.Contains(advice, "is drained") == c.needed {
+			t.Errorf("%s: %s", name, advice)
 		}
 	}
 }

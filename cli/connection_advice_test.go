@@ -68,7 +68,7 @@ func TestCommandsWithoutACluster(t *testing.T) {
 	}
 	walk(New(Streams{}, ""), "")
 	if asked < 15 {
-		t.Errorf("only %d verbs were asked", asked)
+		t.Errorf("only %d subcommands were tested", asked)
 	}
 }
 

@@ -57,22 +57,22 @@ func TestLogFiles(t *testing.T) {
 		t.Fatal(err)
 	}
 	newest := segments[len(segments)-1]
-	whole, err := os.ReadFile(newest)
+	intact, err := os.ReadFile(newest)
 	if err != nil {
 		t.Fatal(err)
 	}
-	rotten := slices.Clone(whole)
-	rotten[len(rotten)-3] ^= 1
-	if err := os.WriteFile(newest, rotten, 0o640); err != nil {
+	corrupt := slices.Clone(intact)
+	corrupt[len(corrupt)-3] ^= 1
+	if err := os.WriteFile(newest, corrupt, 0o640); err != nil {
 		t.Fatal(err)
 	}
 	if r := run(t, "", "log", "verify", data); r.failure == nil || !strings.Contains(r.out, "CORRUPT") {
-		t.Errorf("verify of a log that was closed in order, with a bad last batch: %+v", r)
+		t.Errorf("verify of a cleanly closed log with a corrupt last batch: %+v", r)
 	}
 	if r := run(t, "", "log", "dump", dir); r.failure == nil || strings.Count(r.out, "\n") != 8 {
 		t.Errorf("dump of the same: %+v", r)
 	}
-	if err := os.WriteFile(newest, whole, 0o640); err != nil {
+	if err := os.WriteFile(newest, intact, 0o640); err != nil {
 		t.Fatal(err)
 	}
 	if l, _, err = log.Open(vfs.OS(), dir, log.Config{}, 0); err != nil {
@@ -118,7 +118,7 @@ func TestLogFiles(t *testing.T) {
 		t.Fatal(err)
 	}
 	if r := run(t, "", "log", "verify", data); r.failure == nil || !strings.Contains(r.out, "CORRUPT") {
-		t.Errorf("verify of a damaged log: %+v", r)
+		t.Errorf("verify of a corrupt log: %+v", r)
 	}
 	lock, err := vfs.OS().Lock(filepath.Join(data, ".lock"))
 	if err != nil {

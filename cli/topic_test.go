@@ -14,15 +14,15 @@ import (
 // TestErrorText: what a broker says of an error stands in the place of what is always said.
 func TestErrorText(t *testing.T) {
 	for _, c := range []struct {
-		err        error
-		said, want string
+		err           error
+		message, want string
 	}{
 		{kerr.InvalidConfig, "invalid value 1", "INVALID_CONFIG: invalid value 1"},
 		{kerr.InvalidConfig, "", kerr.InvalidConfig.Error()},
 		{errors.New("cut off"), "by whom", "cut off: by whom"},
 		{errors.New("cut off by whom"), "by whom", "cut off by whom"},
 	} {
-		if got := errorText(c.err, c.said); got != c.want {
+		if got := errorText(c.err, c.message); got != c.want {
 			t.Errorf("%q, want %q", got, c.want)
 		}
 	}
@@ -77,7 +77,7 @@ func TestTrim(t *testing.T) {
 		t.Errorf("%q", got)
 	}
 	if got := ok(t, "", "topic", "trim", "t", "--to", "1", "-b", addr, "-o", "json"); !strings.Contains(got, `"begins": 1`) || !strings.Contains(got, `"begins": 4`) {
-		t.Errorf("another offset than that of the first record: %s", got)
+		t.Errorf("wrong log start offsets: %s", got)
 	}
 }
 

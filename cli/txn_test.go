@@ -42,8 +42,8 @@ func TestTxnListOfManyIds(t *testing.T) {
 // TestConfigOfBrokers: the defaults of topics are set for one broker, or for all.
 func TestConfigOfBrokers(t *testing.T) {
 	b := fake(t)
-	for name, said := range map[string]string{"0": "changed 0\n", allBrokers: "changed all brokers' settings\n"} {
-		if got := ok(t, "", "config", "set", "broker", name, "log.retention.ms=1000", "-b", b); got != said {
+	for name, want := range map[string]string{"0": "changed 0\n", allBrokers: "changed all brokers' settings\n"} {
+		if got := ok(t, "", "config", "set", "broker", name, "log.retention.ms=1000", "-b", b); got != want {
 			t.Error(got)
 		}
 		for _, of := range []string{"0", name} {

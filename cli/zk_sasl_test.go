@@ -10,12 +10,12 @@ import (
 func TestDigestResponse(t *testing.T) {
 	for user, password := range map[string]string{"alice": "in wonderland", `a"l\ice`: `"\`, "bjö": "jürgen", "日本": "日本"} {
 		response, proof := digestResponse(string(digestmd5.Challenge("once")), user, password, "mine")
-		who, said, err := digestmd5.Verify([]byte(response), "once", func(string) (string, bool) { return password, true })
-		if err != nil || who != user || string(said) != "rspauth="+proof {
-			t.Errorf("%s: %s, %v: %s, want %s", user, who, err, said, proof)
+		who, reply, err := digestmd5.Verify([]byte(response), "once", func(string) (string, bool) { return password, true })
+		if err != nil || who != user || string(reply) != "rspauth="+proof {
+			t.Errorf("%s: %s, %v: %s, want %s", user, who, err, reply, proof)
 		}
 		if _, _, err := digestmd5.Verify([]byte(response), "once", func(string) (string, bool) { return password + "x", true }); err == nil {
-			t.Errorf("%s: another password is right too", user)
+			t.Errorf("%s: a wrong password was accepted", user)
 		}
 	}
 }

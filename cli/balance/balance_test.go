@@ -57,7 +57,7 @@ func TestANewBrokerGetsItsShare(t *testing.T) {
 		}
 	}
 	if copied > 47 { // its share is 45
-		t.Errorf("%d copies are made", copied)
+		t.Errorf("the plan copies %d replicas, want at most 47", copied)
 	}
 }
 
@@ -67,7 +67,7 @@ func TestOfflineBrokerKeepsItsReplicas(t *testing.T) {
 		parts = append(parts, Partition{Topic: "t", Number: i, Bytes: 100, Replicas: []int32{i%3 + 1, (i+1)%3 + 1}})
 	}
 	if moves, short := Plan(parts, brokers(2, 0)); len(short) > 0 || slices.ContainsFunc(moves, func(m Move) bool { return len(m.Copied()) > 0 }) {
-		t.Errorf("broker 3 is only away: %v, %v", moves, short)
+		t.Errorf("replicas of offline broker 3 were reassigned: %v, %v", moves, short)
 	}
 }
 
@@ -81,7 +81,7 @@ func TestWhoLeavesMovesOnlyItsOwn(t *testing.T) {
 		t.Errorf("%d moves: %v", len(moves), moves)
 	}
 	if moves, _ := Plan(alike(20, 1, 3), all); len(moves) > 0 {
-		t.Errorf("broker 4 has nothing, and %d partitions move", len(moves))
+		t.Errorf("removing empty broker 4 moves %d partitions", len(moves))
 	}
 }
 
@@ -110,7 +110,7 @@ func TestPlansAreSound(t *testing.T) {
 		moves, short := Plan(parts, all)
 		again, _ := Plan(parts, all)
 		if fmt.Sprint(moves) != fmt.Sprint(again) {
-			t.Fatalf("seed %d: two plans for the same", seed)
+			t.Fatalf("seed %d: the plan is not deterministic", seed)
 		}
 		for _, m := range moves {
 			sorted := slices.Sorted(slices.Values(m.To))
@@ -124,7 +124,7 @@ func TestPlansAreSound(t *testing.T) {
 		for _, p := range after(parts, moves) {
 			isShort := slices.ContainsFunc(short, func(s Partition) bool { return s.Number == p.Number })
 			if leaves && slices.Contains(p.Replicas, 1) != isShort {
-				t.Fatalf("seed %d: broker 1 leaves, and %v has its place (too few brokers: %v)", seed, p, isShort)
+				t.Fatalf("seed %d: wrong replicas %v after removing broker 1 (too few brokers: %v)", seed, p, isShort)
 			}
 		}
 		spread := func(parts []Partition) int64 {
@@ -132,7 +132,7 @@ func TestPlansAreSound(t *testing.T) {
 			return slices.MaxFunc(loads, func(a, b Load) int { return int(a.Bytes - b.Bytes) }).Bytes
 		}
 		if more, _ := Plan(after(parts, moves), all); len(more) > 0 {
-			t.Fatalf("seed %d: after the plan there is another one: %v", seed, more)
+			t.Fatalf("seed %d: a second pass still moves partitions: %v", seed, more)
 		}
 		if all[0].Rack != all[1].Rack { // a move to another rack may fill a broker, so the bound is for partitions that need none
 			most := map[string]bool{}

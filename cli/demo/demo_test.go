@@ -11,7 +11,7 @@ import (
 // The demo, in small: it must go through with Java members and with our own, whichever broker dies.
 func TestDemo(t *testing.T) {
 	if testing.Short() {
-		t.Skip("runs whole clusters: not in the short run")
+		t.Skip("starts clusters; skipped with -short")
 	}
 	bin := filepath.Join(t.TempDir(), "barnabas")
 	if out, err := testtool.BuildCommand(t, bin).CombinedOutput(); err != nil {

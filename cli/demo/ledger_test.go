@@ -45,7 +45,7 @@ func TestFaults(t *testing.T) {
 		"null, not empty": {func(l *ledger) { l.receive(0, 1, 0, 2, digest{-1, 0}) }, func(a totals) bool { return a.corrupt == 1 }},
 		"never sent":      {func(l *ledger) { l.receive(0, 0, 5, 99, dig("")) }, func(a totals) bool { return a.unknownRecords == 1 }},
 		"two keys":        {func(l *ledger) { l.receive(0, 0, 0, 3, dig("c")) }, func(a totals) bool { return a.contradictory >= 1 }},
-		"wrong place":     {func(l *ledger) { l.send([]byte("d")); l.ack(0, 1, 4); l.receive(0, 0, 1, 3, dig("c")) }, func(a totals) bool { return a.contradictory >= 1 }},
+		"wrong offset":    {func(l *ledger) { l.send([]byte("d")); l.ack(0, 1, 4); l.receive(0, 0, 1, 3, dig("c")) }, func(a totals) bool { return a.contradictory >= 1 }},
 	} {
 		l := filled()
 		c.plant(l)

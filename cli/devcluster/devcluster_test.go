@@ -43,7 +43,7 @@ func fakeServer(config string) error {
 		return err
 	}
 	if os.Getenv("BARNABAS_LOG_DIRS") != "" {
-		return errors.New("a key that each node has for itself reached it from the environment of dev")
+		return errors.New("the node inherited a per-node setting from the environment")
 	}
 	if want := os.Getenv("FAKE_WANT"); want != "" && os.Getenv("BARNABAS_NUM_PARTITIONS")+" "+os.Getenv("BARNABAS_LOG_RETENTION_HOURS") != want {
 		return fmt.Errorf("the settings of dev did not reach the node: %q, want %s", os.Environ(), want)
@@ -51,7 +51,7 @@ func fakeServer(config string) error {
 	switch os.Getenv("FAKE_MODE") {
 	case "die":
 		return errors.New("fake fault")
-	case "deaf":
+	case "ignore-sigterm":
 		signal.Ignore(syscall.SIGTERM)
 		ctx = context.Background()
 	}
@@ -151,7 +151,7 @@ func TestThreeNodes(t *testing.T) {
 		t.Fatal(err)
 	}
 	if fmt.Sprint(got) != fmt.Sprint(r.cluster) || len(got.Nodes) != 3 {
-		t.Fatalf("cluster.json %+v, told %+v", got, r.cluster)
+		t.Fatalf("cluster.json %+v, reported %+v", got, r.cluster)
 	}
 	n := got.Nodes[1]
 	want := Node{ID: 2, PID: n.PID, Kafka: fmt.Sprintf("127.0.0.1:%d", c.KafkaPort+1), ZooKeeper: fmt.Sprintf("127.0.0.1:%d", c.ZooKeeperPort+1),
@@ -228,7 +228,7 @@ func TestSameDirectoryAgain(t *testing.T) {
 	}
 	r.stop(t)
 	if now, _ := os.ReadFile(file); !bytes.Equal(now, edited) {
-		t.Errorf("what was edited by hand is gone:\n%s", now)
+		t.Errorf("manual edits were lost:\n%s", now)
 	}
 	for change, want := range map[string]Config{
 		"created with 3 node(s), not 1": {Dir: c.Dir, Nodes: 1}, "--kafka-port": {Dir: c.Dir, KafkaPort: c.KafkaPort + 1},
@@ -263,10 +263,10 @@ func TestRefusals(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := run(t, c); err == nil || !strings.Contains(err.Error(), "thesis.tex") {
-		t.Errorf("a directory of somebody else: %v", err)
+		t.Errorf("directory with unrelated files: %v", err)
 	}
 	if entries, _ := os.ReadDir(c.Dir); len(entries) != 1 {
-		t.Errorf("it was written into: %v", entries)
+		t.Errorf("the unrelated directory was modified: %v", entries)
 	}
 
 	c = local(t, 3)
@@ -300,7 +300,7 @@ func TestNodeFails(t *testing.T) {
 }
 
 func TestNodeThatDoesNotStopIsKilled(t *testing.T) {
-	t.Setenv("FAKE_MODE", "deaf")
+	t.Setenv("FAKE_MODE", "ignore-sigterm")
 	c := local(t, 1)
 	c.StopTimeout = 200 * time.Millisecond
 	r, err := run(t, c)

@@ -8,7 +8,7 @@ func TestKeysWithCapitals(t *testing.T) {
 		t.Error(err)
 	}
 	if CheckSettings([]string{"Node.ID=7"}) == nil {
-		t.Error("all nodes may get one id")
+		t.Error("a node.id for all nodes was accepted")
 	}
 }
 

@@ -66,11 +66,11 @@ func TestPartitionWithoutReaderIsFound(t *testing.T) {
 	t.Parallel()
 	gs, _, produce := withTwoPartitions(t)
 	gs.o.Patience = 50 * time.Millisecond
-	whole, half := gs.add("whole"), gs.add("half")
+	complete, half := gs.add("complete"), gs.add("half")
 	produce(0)
 	produce(1)
-	whole.receive(check.Record{Partition: 0})
-	whole.receive(check.Record{Partition: 1})
+	complete.receive(check.Record{Partition: 0})
+	complete.receive(check.Record{Partition: 1})
 	half.receive(check.Record{Partition: 0})
 	var faults []check.Fault
 	for len(faults) == 0 && gs.readers.ctx.Err() == nil { // the ends may be told too late

@@ -22,12 +22,12 @@ func TestOrderOfCommits(t *testing.T) {
 		history
 		faults int
 	}{
-		"side by side":              {history{commit(1, 0, 9), commit(2, 0, 9), fetch(1, 10)}, 0},
-		"late, and without answer":  {history{commit(1, 0, never), commit(2, 2, 3), fetch(2, 4), fetch(1, 6)}, 0},
-		"never, and without answer": {history{commit(1, 0, never), fetch(noOffset, 2)}, 0},
-		"lost":                      {history{commit(1, 0, 1), fetch(noOffset, 2)}, 1},
-		"from a node behind":        {history{commit(1, 0, 1), commit(2, 2, 3), fetch(1, 4)}, 1},
-		"applied twice":             {history{commit(1, 0, never), fetch(1, 1), commit(2, 3, 4), fetch(1, 5)}, 1},
+		"concurrent commits":       {history{commit(1, 0, 9), commit(2, 0, 9), fetch(1, 10)}, 0},
+		"timed out, applied late":  {history{commit(1, 0, never), commit(2, 2, 3), fetch(2, 4), fetch(1, 6)}, 0},
+		"timed out, never applied": {history{commit(1, 0, never), fetch(noOffset, 2)}, 0},
+		"lost":                     {history{commit(1, 0, 1), fetch(noOffset, 2)}, 1},
+		"stale read":               {history{commit(1, 0, 1), commit(2, 2, 3), fetch(1, 4)}, 1},
+		"applied twice":            {history{commit(1, 0, never), fetch(1, 1), commit(2, 3, 4), fetch(1, 5)}, 1},
 	} {
 		var v Verdict
 		cs := commits{history: map[string]history{"g": c.history}}
@@ -41,17 +41,17 @@ func TestOrderOfCommits(t *testing.T) {
 }
 
 func TestOrderOfZnodeWrites(t *testing.T) {
-	set := func(expects int32, told answer, from, to int64) porcupine.Operation {
-		return porcupine.Operation{Input: expects, Output: told, Call: from, Return: to}
+	set := func(expects int32, result answer, from, to int64) porcupine.Operation {
+		return porcupine.Operation{Input: expects, Output: result, Call: from, Return: to}
 	}
 	for name, c := range map[string]struct {
 		history
 		faults int
 	}{
-		"one wins":            {history{set(0, done, 0, 9), set(0, refused, 0, 9)}, 0},
-		"without an answer":   {history{set(0, unknown, 0, never), set(1, done, 2, 3)}, 0},
-		"both win":            {history{set(0, done, 0, 9), set(0, done, 0, 9)}, 1},
-		"refused, and stayed": {history{set(0, refused, 0, 1), set(1, done, 2, 3)}, 1},
+		"one wins":             {history{set(0, done, 0, 9), set(0, refused, 0, 9)}, 0},
+		"unknown outcome":      {history{set(0, unknown, 0, never), set(1, done, 2, 3)}, 0},
+		"both win":             {history{set(0, done, 0, 9), set(0, done, 0, 9)}, 1},
+		"rejected but applied": {history{set(0, refused, 0, 1), set(1, done, 2, 3)}, 1},
 	} {
 		var v Verdict
 		zs := znodes{all: []*znode{{history: c.history}}}

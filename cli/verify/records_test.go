@@ -27,7 +27,7 @@ func TestUnansweredRecordsAreAFault(t *testing.T) {
 	}
 	testtool.Eventually(t, time.Minute, func() error {
 		if r.Numbers().Stall == 0 {
-			return errors.New("no record waits")
+			return errors.New("no record is pending")
 		}
 		return nil
 	})
@@ -36,6 +36,6 @@ func TestUnansweredRecordsAreAFault(t *testing.T) {
 		t.Error(faults)
 	}
 	if _, expected := r.progress.now()["the records of p"]; !expected {
-		t.Error("nobody waits for the producer to go on")
+		t.Error("the producer's progress is not monitored")
 	}
 }

@@ -105,7 +105,7 @@ func TestLiesOfZooKeeperAreFound(t *testing.T) {
 			zs.write(s, z, seen)
 		}
 	}
-	writeAndJudge := func(l *load, s *session) {
+	writeAndVerify := func(l *load, s *session) {
 		zs := &znodes{load: l, all: []*znode{{path: "/z"}}}
 		zs.write(s, zs.all[0], &sightings{})
 		if err := zs.readFinal(l.writers.ctx, s); err != nil {
@@ -136,20 +136,20 @@ func TestLiesOfZooKeeperAreFound(t *testing.T) {
 		{"an event on the next connection", "", watch, script{opGetData: {data(1), hangUp, data(2)}, opSetWatches: {withEvent(said{})}}},
 		{"an event, and then a server that is behind", "", watch, script{opGetData: {data(1), withEvent(hangUp), data(1)}}},
 		{"no event", "change before its event", watch, script{opGetData: {data(1), data(2)}}},
-		{"an event for nothing", "event without a change", watch, script{opGetData: {data(1), withEvent(data(1))}}},
+		{"a spurious event", "event without a change", watch, script{opGetData: {data(1), withEvent(data(1))}}},
 		{"watches that are not set again", "event lost", watch, script{opGetData: {data(1), hangUp, data(2)}}},
 		{"an older version", "went back", write(""), script{opGetData: {data(2), data(1)}, opSetData: {badVersion}}},
 		{"not its own write", "went back", write(""), script{opGetData: {data(1)}, opSetData: {stat(2)}}},
 		{"before the znode was made", "went back", write(""), script{opGetData: {data(0), noNode}, opSetData: {badVersion}, opCreate: {exists}}},
-		{"a whole multi", "", write("/twin"), script{opGetData: {data(0), data(1)}, opMulti: {multi(1, 1), multi(2, 2)}}},
-		{"a part of a refused multi stays", "torn multi", write("/twin"), script{opGetData: {data(0), data(1)}, opMulti: {multi(1, 1), multi(3, 2)}}},
-		{"the last write stays", "", writeAndJudge, script{opGetData: {data(0), data(1)}, opSetData: {stat(1)}}},
-		{"the last write is lost", "no order of writes", writeAndJudge, script{opGetData: {data(0)}, opSetData: {stat(1)}}},
-		{"the znode is lost", "no order of writes", writeAndJudge, script{opGetData: {data(0), noNode}, opSetData: {stat(1)}}},
-		{"a living session without its node", "ephemeral lost", die(0), script{opSetData: {noNode}}},
+		{"an atomic multi", "", write("/twin"), script{opGetData: {data(0), data(1)}, opMulti: {multi(1, 1), multi(2, 2)}}},
+		{"a rejected multi is partly applied", "torn multi", write("/twin"), script{opGetData: {data(0), data(1)}, opMulti: {multi(1, 1), multi(3, 2)}}},
+		{"the last write stays", "", writeAndVerify, script{opGetData: {data(0), data(1)}, opSetData: {stat(1)}}},
+		{"the last write is lost", "no order of writes", writeAndVerify, script{opGetData: {data(0)}, opSetData: {stat(1)}}},
+		{"the znode is lost", "no order of writes", writeAndVerify, script{opGetData: {data(0), noNode}, opSetData: {stat(1)}}},
+		{"a live session loses its ephemeral znode", "ephemeral lost", die(0), script{opSetData: {noNode}}},
 		{"a session ends after its time", "", die(time.Hour), script{opSetData: {badVersion}, opExists: {noNode}}},
 		{"a session ends with its connection", "session ended early", die(time.Hour), script{opSetData: {stat(1)}, opExists: {stat(1), stat(1), noNode}}},
-		{"a number is given twice", "sequence went back", untilFault, script{opCreate: {{body: encode("/e-0000000001")}}, opSetData: {stat(1)}, opExists: {stat(1)}}},
+		{"a sequence number is reused", "sequence went back", untilFault, script{opCreate: {{body: encode("/e-0000000001")}}, opSetData: {stat(1)}, opExists: {stat(1)}}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()

@@ -90,7 +90,7 @@ func TestRangeGivesEveryPartitionToOneThread(t *testing.T) {
 
 func TestPlanForUnregisteredMember(t *testing.T) {
 	if _, err := plan("a", map[string]map[string]int{"b": {"t": 1}}, nil); err == nil {
-		t.Error("a member that is not listed made a plan")
+		t.Error("an unregistered member computed an assignment")
 	}
 }
 

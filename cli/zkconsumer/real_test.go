@@ -52,7 +52,7 @@ func onEach(t *testing.T, test func(*testing.T, *peer)) {
 	})
 	t.Run("barnabas", func(t *testing.T) {
 		if testing.Short() {
-			t.Skip("runs a broker: not in the short run")
+			t.Skip("starts a broker; skipped with -short")
 		}
 		first := testtool.FreePorts(t, 4)
 		at := func(n int) string { return fmt.Sprintf("127.0.0.1:%d", first+n) }

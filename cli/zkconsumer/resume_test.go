@@ -16,9 +16,9 @@ func TestResponsesWaitForSetWatches(t *testing.T) {
 		then    uint32 // is sent a moment after a read was answered
 		want    time.Duration
 	}{
-		"a new session":         {0, getData, 0},
-		"one with watches":      {7, setWatches, time.Millisecond},
-		"one that has no watch": {7, getData, setWatchesTimeout},
+		"a new session":           {0, getData, 0},
+		"resumed with watches":    {7, setWatches, time.Millisecond},
+		"resumed without watches": {7, getData, setWatchesTimeout},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -37,12 +37,12 @@ func TestResponsesWaitForSetWatches(t *testing.T) {
 					return time.Since(began)
 				}
 				if took := ask(binary.BigEndian.AppendUint64(make([]byte, 20), c.session)); took != 0 {
-					t.Errorf("the answer to the connect request waited %v", took)
+					t.Errorf("the connect response was delayed by %v", took)
 				}
 				time.AfterFunc(time.Millisecond, func() { _, _ = client.Write(request(c.then)) })
 				for range 2 {
 					if took := ask(request(getData)); took != c.want {
-						t.Errorf("an answer came after %v, want %v", took, c.want)
+						t.Errorf("a response arrived after %v, want %v", took, c.want)
 					}
 				}
 			})
@@ -52,19 +52,19 @@ func TestResponsesWaitForSetWatches(t *testing.T) {
 
 // A frozen server takes connections and answers nothing. A session goes on to the next one while it lives.
 func TestNoSessionWaitsForAFrozenServer(t *testing.T) {
-	const answerIn, library = time.Second, time.Minute
-	for session, wants := range map[uint64][]time.Duration{0: {library}, 7: {answerIn, library}} { // for the connect request, and for later ones
+	const connectTimeout, readTimeout = time.Second, time.Minute
+	for session, wants := range map[uint64][]time.Duration{0: {readTimeout}, 7: {connectTimeout, readTimeout}} { // for the connect request, and for later ones
 		synctest.Test(t, func(t *testing.T) {
 			near, server := net.Pipe()
 			defer near.Close()
 			go func() { _, _ = io.Copy(io.Discard, server) }()
-			client, _ := watchesFirst(func(string, string, time.Duration) (net.Conn, error) { return near, nil }, answerIn)("", "", 0)
+			client, _ := watchesFirst(func(string, string, time.Duration) (net.Conn, error) { return near, nil }, connectTimeout)("", "", 0)
 			_, _ = client.Write(binary.BigEndian.AppendUint64(make([]byte, 20), session))
 			for _, want := range wants {
 				began := time.Now()
-				_ = client.SetReadDeadline(began.Add(library))
+				_ = client.SetReadDeadline(began.Add(readTimeout))
 				if _, err := client.Read(make([]byte, 1)); err == nil || time.Since(began) != want {
-					t.Errorf("session %d: %v after %v, want an end after %v", session, err, time.Since(began), want)
+					t.Errorf("session %d: %v after %v, want a timeout after %v", session, err, time.Since(began), want)
 				}
 			}
 		})

@@ -30,14 +30,14 @@ func TestChaos(t *testing.T) {
 		t.Error(r.Logs, r.text("-"))
 	}
 	if len(r.Events) != len(plan) || r.Verdict.Acked < 1000 || r.Verdict.Groups != 3 {
-		t.Errorf("%d of %d faults struck; %s", len(r.Events), len(plan), r.text("-"))
+		t.Errorf("%d of %d faults were injected; %s", len(r.Events), len(plan), r.text("-"))
 	}
 	file := filepath.Join(t.TempDir(), "page.html")
 	if err := r.write(file); err != nil {
 		t.Fatal(err)
 	}
 	if page, err := os.ReadFile(file); err != nil || !strings.Contains(string(page), "Raft leader") || strings.Contains(string(page), "ZgotmplZ") {
-		t.Errorf("the page: %v\n%.2000s", err, page)
+		t.Errorf("HTML report: %v\n%.2000s", err, page)
 	}
 }
 

@@ -22,7 +22,7 @@ type limits struct {
 
 // countRebalances waits until the groups have formed. The returned function checks the number of
 // rebalances since then.
-func (c *chaos) countRebalances(ctx context.Context) (judge func()) {
+func (c *chaos) countRebalances(ctx context.Context) (verifyCount func()) {
 	c.load.AwaitProgress(ctx) // stalled clients are reported at the end
 	before := c.load.Numbers().Rebalances
 	return func() {

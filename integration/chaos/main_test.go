@@ -35,33 +35,33 @@ func program(t *testing.T, args string, env ...string) *testtool.Process {
 	return testtool.Start(t, "chaos", cmd)
 }
 
-func endsWith(t *testing.T, p *testtool.Process, code int, said string) {
+func endsWith(t *testing.T, p *testtool.Process, code int, want string) {
 	t.Helper()
 	var exit *exec.ExitError
-	if err := p.WaitFor(5 * harness.StartLimit); !errors.As(err, &exit) || exit.ExitCode() != code || !strings.Contains(p.Tail(10), said) {
-		t.Errorf("it ended with %v, want %d and %q", err, code, said)
+	if err := p.WaitFor(5 * harness.StartLimit); !errors.As(err, &exit) || exit.ExitCode() != code || !strings.Contains(p.Tail(10), want) {
+		t.Errorf("it ended with %v, want %d and %q", err, code, want)
 	}
 }
 
 func TestWrongChoicesAreRefused(t *testing.T) {
-	for args, said := range map[string]string{
+	for args, want := range map[string]string{
 		"-faults kill freeze":          `unexpected argument "freeze"`,
 		"-scenario S09 -time 1h":       "leave out TIME",
 		"-scenario S01,S13 -kafka":     "S13 is not supported",
 		"-faults kill,kill,cut -kafka": "cut is not supported",
 	} {
-		endsWith(t, program(t, args), 2, said)
+		endsWith(t, program(t, args), 2, want)
 	}
 }
 
 // A terminal sends its signals to all processes of the group. The nodes must outlive a Ctrl-C, and no signal leaves their folder behind.
 func TestSignalsOfATerminal(t *testing.T) {
-	for signal, said := range map[syscall.Signal]string{syscall.SIGINT: "PASSED", syscall.SIGHUP: "ended without a verdict"} {
+	for signal, want := range map[syscall.Signal]string{syscall.SIGINT: "PASSED", syscall.SIGHUP: "ended without a verdict"} {
 		t.Run(signal.String(), func(t *testing.T) {
 			t.Parallel()
-			heard := make(chan os.Signal, 1)
-			ossignal.Notify(heard, signal) // what this process ignores, as under nohup, the program would ignore too
-			defer ossignal.Stop(heard)
+			caught := make(chan os.Signal, 1)
+			ossignal.Notify(caught, signal) // what this process ignores, as under nohup, the program would ignore too
+			defer ossignal.Stop(caught)
 			folders := testtool.Folder(t)
 			p := program(t, "-seed 1 -time 1h -faults delay -rate 100", "BARNABAS_BIN="+harness.StruckBinary(t), "BARNABAS_LOGS="+folders, "BARNABAS_KEEP=")
 			testtool.Eventually(t, 2*harness.StartLimit, func() error {
@@ -73,7 +73,7 @@ func TestSignalsOfATerminal(t *testing.T) {
 			if err := syscall.Kill(-p.Pid(), signal); err != nil {
 				t.Fatal(err)
 			}
-			endsWith(t, p, interrupted, said)
+			endsWith(t, p, interrupted, want)
 			if left, err := os.ReadDir(folders); err != nil || len(left) > 0 {
 				t.Errorf("left behind: %v, %v", left, err)
 			}
@@ -108,9 +108,9 @@ func TestFailureIsTold(t *testing.T) {
 		if err := page.Execute(&html, r); err != nil || !strings.Contains(html.String(), "the end of a log") {
 			t.Errorf("the page has no logs: %v", err)
 		}
-		for _, said := range []string{r.text("-"), html.String()} {
-			if !strings.Contains(said, why) || !strings.Contains(said, "the-folder") || strings.Contains(said, "PASSED") {
-				t.Errorf("%s:\n%s", why, said)
+		for _, output := range []string{r.text("-"), html.String()} {
+			if !strings.Contains(output, why) || !strings.Contains(output, "the-folder") || strings.Contains(output, "PASSED") {
+				t.Errorf("%s:\n%s", why, output)
 			}
 		}
 	}

@@ -24,28 +24,28 @@ func TestTheSameSeedDrawsTheSameFaults(t *testing.T) {
 	}
 	plan := draw(7, time.Hour)
 	if !slices.Equal(plan, draw(7, time.Hour)) {
-		t.Error("one seed, two plans")
+		t.Error("the same seed produced different plans")
 	}
 	if slices.Equal(plan, draw(8, time.Hour)) {
-		t.Error("two seeds, one plan")
+		t.Error("different seeds produced the same plan")
 	}
 	if short := draw(7, time.Minute); !slices.Equal(short, plan[:len(short)]) {
-		t.Error("a shorter run has other faults")
+		t.Error("a shorter plan is not a prefix of the longer one")
 	}
-	struck, leaders, sum := map[string]int{}, 0, time.Duration(0)
+	byKind, leaders, sum := map[string]int{}, 0, time.Duration(0)
 	for _, s := range plan {
 		k := kinds[s.kind]
 		if s.lasts < k.least || s.lasts > k.most || s.node < 0 || s.node > 3 {
 			t.Errorf("%+v", s)
 		}
-		struck[s.kind]++
+		byKind[s.kind]++
 		if s.node == leader {
 			leaders++
 		}
 		sum += s.after + s.lasts
 	}
-	if len(struck) != len(names) || leaders < len(plan)/3 || leaders > len(plan)*2/3 || sum > time.Hour || sum < 50*time.Minute {
-		t.Errorf("%v, %d of %d at leaders, %v", struck, leaders, len(plan), sum)
+	if len(byKind) != len(names) || leaders < len(plan)/3 || leaders > len(plan)*2/3 || sum > time.Hour || sum < 50*time.Minute {
+		t.Errorf("%v, %d of %d at leaders, %v", byKind, leaders, len(plan), sum)
 	}
 }
 
@@ -58,7 +58,7 @@ func TestScenariosNameFaultsThatExist(t *testing.T) {
 		}
 	}
 	if _, err := choose("kill,flood"); err == nil {
-		t.Error("a fault that does not exist is taken")
+		t.Error("an unknown fault name was accepted")
 	}
 }
 

@@ -33,14 +33,14 @@ import (
 func TestStatesThatPartAreFound(t *testing.T) {
 	hashes := func(dir string, each func(id.Index, id.Term, uint64)) error {
 		each(1, 1, 10)
-		each(2, map[string]id.Term{"deposed": 1, "sound": 2, "parted": 2}[dir], uint64(len(dir)))
+		each(2, map[string]id.Term{"deposed": 1, "valid": 2, "diverged": 2}[dir], uint64(len(dir)))
 		return nil
 	}
-	if err := sameStates([]string{"sound", "deposed", "sound"}, hashes); err != nil {
+	if err := sameStates([]string{"valid", "deposed", "valid"}, hashes); err != nil {
 		t.Error(err)
 	}
-	if sameStates([]string{"sound", "sound", "parted"}, hashes) == nil {
-		t.Error("another hash after the same entry is taken")
+	if sameStates([]string{"valid", "valid", "diverged"}, hashes) == nil {
+		t.Error("different state hashes at the same entry were not detected")
 	}
 }
 
@@ -65,7 +65,7 @@ func TestReplicasThatDifferAreFound(t *testing.T) {
 	}
 	for what, dir := range map[string]string{"another value": replica(0, "axc"), "another epoch": replica(1, "abc"), "a short log": replica(0, "ab")} {
 		if sameBytes([]string{sound, dir}, 3, false) == nil {
-			t.Errorf("%s is taken", what)
+			t.Errorf("%s was not detected", what)
 		}
 		if err := sameBytes([]string{sound, dir}, 3, true); (err == nil) != (what == "another epoch") {
 			t.Errorf("%s, after a bit was changed: %v", what, err)
@@ -75,7 +75,7 @@ func TestReplicasThatDifferAreFound(t *testing.T) {
 		t.Error(err)
 	}
 	if err := os.Truncate(filepath.Join(sound, "00000000000000000000.log"), 100); err != nil || repaired(sound) == nil {
-		t.Errorf("a damaged replica counts as repaired: %v", err)
+		t.Errorf("a corrupt replica counts as repaired: %v", err)
 	}
 }
 
@@ -99,21 +99,21 @@ func TestStormsAndLeaksAreFound(t *testing.T) {
 }
 
 func TestWhoIsNotReplacedIsFound(t *testing.T) {
-	const struck = 1
+	const faulty = 1
 	for _, c := range []struct {
 		controller, leader int32
 		isr                []int32
 		want               string
 	}{
 		{2, 3, []int32{2, 3}, "<nil>"},
-		{2, -1, []int32{struck}, "<nil>"},
-		{struck, 3, []int32{2, 3}, "no other node leads the quorum"},
+		{2, -1, []int32{faulty}, "<nil>"},
+		{faulty, 3, []int32{2, 3}, "no other node leads the quorum"},
 		{-1, 3, []int32{2, 3}, "no other node leads the quorum"},
-		{2, struck, []int32{struck, 2}, "no other node leads t-0"},
+		{2, faulty, []int32{faulty, 2}, "no other node leads t-0"},
 		{2, -1, []int32{2}, "no other node leads t-0"},
 	} {
 		topic := kmsg.MetadataResponseTopic{Topic: new("t"), Partitions: []kmsg.MetadataResponseTopicPartition{{Leader: c.leader, ISR: c.isr}}}
-		if got := replaced(struck, &kmsg.MetadataResponse{ControllerID: c.controller, Topics: []kmsg.MetadataResponseTopic{topic}}); fmt.Sprint(got) != c.want {
+		if got := replaced(faulty, &kmsg.MetadataResponse{ControllerID: c.controller, Topics: []kmsg.MetadataResponseTopic{topic}}); fmt.Sprint(got) != c.want {
 			t.Errorf("%+v: %v", c, got)
 		}
 	}
@@ -122,24 +122,24 @@ func TestWhoIsNotReplacedIsFound(t *testing.T) {
 func TestWhatIsLeftOverAndWhoHasEndedAreFound(t *testing.T) {
 	c := inspection{cluster: &cluster{Cluster: harness.Start(t, harness.Options{}), t: &standaloneT{}}}
 	if err := os.MkdirAll(c.replicaDir(1, "verify-1-gone", 0), 0o755); err != nil || c.nothingLeftOver(nil) == nil {
-		t.Errorf("the folder of a deleted topic is taken: %v", err)
+		t.Errorf("the directory of a deleted topic was not detected: %v", err)
 	}
 	c.checkNoExits()
 	n := c.Node(1)
 	for _, name := range []string{"barnabas_raft_term", "go_goroutines", "process_open_fds", "process_cpu_seconds_total"} {
-		if _, told := c.metrics(n)[name]; !told {
-			t.Errorf("%s is judged, and no node tells it", name)
+		if _, ok := c.metrics(n)[name]; !ok {
+			t.Errorf("the checks use %s, but the node does not export it", name)
 		}
 	}
 	testtool.Eventually(t, harness.StartLimit, func() error {
 		if n.Alive() {
-			return fmt.Errorf("it runs: %v", syscall.Kill(n.Pid(), syscall.SIGKILL))
+			return fmt.Errorf("the node is still running: %v", syscall.Kill(n.Pid(), syscall.SIGKILL))
 		}
 		return nil
 	})
 	defer func() {
 		if _, found := recover().(fatalError); !found {
-			t.Error("a node that has ended is taken")
+			t.Error("an unexpected exit was not detected")
 		}
 	}()
 	c.checkNoExits()
@@ -182,16 +182,16 @@ func TestFaultsOfSessionsAndTablesAreFound(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	stranger, _, err := zk.Connect([]string{c.ZooKeeper()}, time.Minute, zk.WithLogInfo(false))
+	tamperer, _, err := zk.Connect([]string{c.ZooKeeper()}, time.Minute, zk.WithLogInfo(false))
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer stranger.Close()
+	defer tamperer.Close()
 	admin, deleted := kadm.NewClient(harness.Client(t, c.Brokers())), 0
 	testtool.Eventually(t, harness.StartLimit, func() error {
-		names, _, _ := stranger.Children(root)
+		names, _, _ := tamperer.Children(root)
 		for _, name := range names {
-			if strings.HasPrefix(name, "ephemeral-") && stranger.Delete(root+"/"+name, 0) == nil {
+			if strings.HasPrefix(name, "ephemeral-") && tamperer.Delete(root+"/"+name, 0) == nil {
 				deleted++
 			}
 		}
@@ -200,7 +200,7 @@ func TestFaultsOfSessionsAndTablesAreFound(t *testing.T) {
 		}
 		return nil
 	})
-	_, err = stranger.Create(root+"/ephemeral-of-nobody", nil, 0, zk.WorldACL(zk.PermAll))
+	_, err = tamperer.Create(root+"/ephemeral-of-nobody", nil, 0, zk.WorldACL(zk.PermAll))
 	_, err2 := admin.AlterTopicConfigs(t.Context(), []kadm.AlterConfig{{Name: "cleanup.policy", Value: new("delete")}}, "verify-1-table")
 	if err := errors.Join(err, err2); err != nil {
 		t.Fatal(err)

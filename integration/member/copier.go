@@ -76,11 +76,11 @@ func copySession(ctx context.Context, o Options, out *lineWriter) error {
 		for _, r := range copies(records, o.Into, transaction) {
 			s.Produce(ctx, r, written.Promise())
 		}
-		whole := written.Err() == nil
-		if whole {
+		commit := written.Err() == nil
+		if commit {
 			out.event(Asked, transaction)
 		}
-		committed, err := s.End(context.WithoutCancel(ctx), kgo.TransactionEndTry(whole))
+		committed, err := s.End(context.WithoutCancel(ctx), kgo.TransactionEndTry(commit))
 		switch {
 		case err != nil:
 			return fmt.Errorf("end transaction %s: %w", transaction, err)

@@ -64,11 +64,11 @@ func franz(ctx context.Context, o Options, out *lineWriter) error {
 			o.Busy = 0
 		}
 		z.checkResumed(ctx)
-		whole := ctx
+		parent := ctx
 		if o.Careful {
-			whole = context.WithoutCancel(ctx)
+			parent = context.WithoutCancel(ctx)
 		}
-		commit, cancel := context.WithTimeout(whole, 5*time.Second)
+		commit, cancel := context.WithTimeout(parent, 5*time.Second)
 		err := client.CommitUncommittedOffsets(commit)
 		cancel()
 		if err != nil && ctx.Err() == nil {
@@ -96,13 +96,13 @@ func (z *zombie) checkResumed(ctx context.Context) {
 	if !z.o.Zombie {
 		return
 	}
-	stood := time.Since(z.looked) > 2*time.Second // SIGCONT is pending, and the client may already have rejoined
+	suspended := time.Since(z.looked) > 2*time.Second // SIGCONT is pending, and the client may already have rejoined
 	z.looked = time.Now()
 	select {
 	case <-z.thawed:
 		z.commit(ctx)
 	default:
-		if committed := z.client.CommittedOffsets()[z.o.Topic]; len(committed) > 0 && !stood {
+		if committed := z.client.CommittedOffsets()[z.o.Topic]; len(committed) > 0 && !suspended {
 			z.member, z.generation = z.client.GroupMetadata()
 			z.owned = slices.Collect(maps.Keys(committed))
 		}

@@ -48,7 +48,7 @@ func TestDirectivesDoNotDependOnTheCodeTheyChange(t *testing.T) {
 // A rule that never breaks proves nothing.
 func TestFindsPlantedFaults(t *testing.T) {
 	if testing.Short() {
-		t.Skip("it builds another binary, and plays many histories")
+		t.Skip("builds the simulator and runs many histories")
 	}
 	some := simulated
 	if os.Getenv("BARNABAS_LONG") == "" {

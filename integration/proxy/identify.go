@@ -36,7 +36,7 @@ func ClusterPeer(names map[string]string) Identify {
 			return named(serverName(io.MultiReader(bytes.NewReader(head[:]), r)))
 		}
 		if string(head[1:4]) != "bnb" {
-			return "", fmt.Errorf("no hello of a node: % x", head)
+			return "", fmt.Errorf("not a cluster handshake: % x", head)
 		}
 		body := make([]byte, binary.BigEndian.Uint16(head[5:]))
 		if _, err := io.ReadFull(r, body); err != nil {
@@ -45,7 +45,7 @@ func ClusterPeer(names map[string]string) Identify {
 		var directory string
 		for range 3 { // wanted, cluster id, own directory
 			if len(body) < 2 || len(body) < 2+int(binary.BigEndian.Uint16(body)) {
-				return "", fmt.Errorf("a hello that is too short")
+				return "", errors.New("truncated cluster handshake")
 			}
 			size := int(binary.BigEndian.Uint16(body))
 			directory, body = string(body[2:2+size]), body[2+size:]
@@ -67,7 +67,7 @@ func Successor(directory string) string {
 func serverName(r io.Reader) (name string) {
 	_ = tls.Server(readOnlyConn{r: r}, &tls.Config{GetConfigForClient: func(h *tls.ClientHelloInfo) (*tls.Config, error) {
 		name = h.ServerName
-		return nil, errors.New("heard enough")
+		return nil, errors.New("handshake aborted after reading SNI")
 	}}).Handshake()
 	return name
 }

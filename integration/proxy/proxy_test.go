@@ -66,7 +66,7 @@ func hears(t *testing.T, c net.Conn, r *bufio.Reader, want string) {
 	t.Helper()
 	_ = c.SetReadDeadline(time.Now().Add(time.Minute))
 	if got, err := r.ReadString('\n'); err != nil || got != want+"\n" {
-		t.Fatalf("heard %q, %v; want %q", got, err, want)
+		t.Fatalf("read %q, %v; want %q", got, err, want)
 	}
 }
 
@@ -74,7 +74,7 @@ func hearsNothing(t *testing.T, c net.Conn, r *bufio.Reader) {
 	t.Helper()
 	_ = c.SetReadDeadline(time.Now().Add(50 * time.Millisecond))
 	if got, err := r.Peek(1); !isTimeout(err) {
-		t.Fatalf("heard %q, %v; want nothing", got, err)
+		t.Fatalf("read %q, %v; want nothing", got, err)
 	}
 }
 
@@ -126,11 +126,11 @@ func TestDownRefusesAndUpServesTheSameAddress(t *testing.T) {
 	n.Down("b")
 	_ = conn.SetReadDeadline(time.Now().Add(time.Minute))
 	if _, err := r.ReadByte(); err == nil || isTimeout(err) {
-		t.Fatalf("the connection to a dead end lives: %v", err)
+		t.Fatalf("the connection is still open after Down: %v", err)
 	}
 	if c, err := net.Dial("tcp", addr); err == nil {
 		c.Close()
-		t.Fatal("a dead end accepts")
+		t.Fatal("a connection was accepted after Down")
 	}
 	n.Heal()
 	if err := n.Up("b"); err != nil {
@@ -186,7 +186,7 @@ func TestClusterPeer(t *testing.T) {
 		t.Errorf("identify = %q, %v with TLS; want a", name, err)
 	}
 	if name, err := identify(secure(Successor(Successor("dirA")))); name != "a" || err != nil {
-		t.Errorf("identify = %q, %v for what took the place of a; want a", name, err)
+		t.Errorf("identify = %q, %v for a's replacement directory; want a", name, err)
 	}
 	if name, err := identify(secure("dirC")); err == nil {
 		t.Errorf("an unknown directory with TLS is identified as %q", name)

@@ -18,7 +18,7 @@ import (
 func (r *rules) checkStable(s *replica) {
 	was, end := &r.stable[s.partition], s.log.FirstUnstable(s.hw)
 	if end < was.end {
-		s.n.w.failf("marks do not fall: %s has partition %d stable up to %d, and %d was shown before", s.n.name, s.partition, end, was.end)
+		s.n.w.failf("monotonic offsets: %s exposes partition %d up to last stable offset %d, previously %d", s.n.name, s.partition, end, was.end)
 		return
 	}
 	from := was.end
@@ -59,11 +59,11 @@ func (r *rules) saw(s *replica, b record.Batch, now fate) {
 	x, value := r.transactions[uint64(b.BaseTimestamp())], b.BaseTimestamp()
 	switch {
 	case now == readable && !x.commitRequested:
-		s.n.w.failf("no aborted record: record %d in partition %d at %d can be read, and its transaction %d of %s was never to be committed", value, s.partition, b.BaseOffset(), x.number, x.by)
+		s.n.w.failf("aborted read: record %d in partition %d at %d is visible, but transaction %d of %s never requested a commit", value, s.partition, b.BaseOffset(), x.number, x.by)
 	case now == skipped && x.committed:
-		s.n.w.failf("acknowledged is kept: record %d in partition %d at %d was aborted, and its transaction %d of %s was committed", value, s.partition, b.BaseOffset(), x.number, x.by)
+		s.n.w.failf("durability: record %d in partition %d at %d was aborted, but transaction %d of %s was committed", value, s.partition, b.BaseOffset(), x.number, x.by)
 	case x.seen != "" && x.seen != now:
-		s.n.w.failf("no torn transaction: record %d in partition %d at %d %s, and another one of transaction %d of %s %s", value, s.partition, b.BaseOffset(), now, x.number, x.by, x.seen)
+		s.n.w.failf("atomicity: record %d in partition %d at %d %s, but another record of transaction %d of %s %s", value, s.partition, b.BaseOffset(), now, x.number, x.by, x.seen)
 	}
 	x.seen = now
 }
@@ -72,10 +72,10 @@ func (r *rules) saw(s *replica, b record.Batch, now fate) {
 func (r *rules) committed(w *world, x *transaction) {
 	x.committed = true
 	if x.seen == skipped {
-		w.failf("acknowledged is kept: transaction %d of %s was committed, and its records were aborted", x.number, x.by)
+		w.failf("durability: transaction %d of %s was committed, but its records were aborted", x.number, x.by)
 	}
 	if has := r.offsets[x.by].of; has < id.Offset(x.number) {
-		w.failf("no torn transaction: %d of %s was committed, and its offset was not: the group has that of %d", x.number, x.by, has)
+		w.failf("atomicity: transaction %d of %s committed without its offset; the group is at %d", x.number, x.by, has)
 	}
 }
 
@@ -86,10 +86,10 @@ func (w *world) offsetsDecided(transactional string, v *state.View) {
 		return
 	}
 	if x := w.rules.transactions[uint64(row.Offset)]; !x.commitRequested {
-		w.failf("no aborted record: the offset of transaction %d of %s was committed, which was never to be", x.number, x.by)
+		w.failf("aborted read: the offset of transaction %d of %s was committed without a commit request", x.number, x.by)
 	}
 	if row.Offset < w.rules.offsets[transactional].of {
-		w.failf("no torn transaction: the offset of %s falls from that of transaction %d to that of %d", transactional, w.rules.offsets[transactional].of, row.Offset)
+		w.failf("atomicity: the committed offset of %s decreased from %d to %d", transactional, w.rules.offsets[transactional].of, row.Offset)
 	}
 	w.rules.offsets[transactional] = decided{row.Offset, w.now}
 }
@@ -104,12 +104,12 @@ type decided struct {
 func (w *world) checkTransactionLiveness() {
 	for p, s := range w.rules.stable {
 		if s.end < w.rules.highWatermarks[p] && w.now-s.rose > 2*transactionTimeout {
-			w.failf("none hangs: readers of committed records wait in partition %d at %d for %v", p, s.end, w.now-s.rose)
+			w.failf("hanging transaction: the last stable offset of partition %d stayed at %d for %v", p, s.end, w.now-s.rose)
 		}
 	}
 	for _, t := range w.writers {
 		if idle := w.now - w.rules.offsets[t.transactional].at; idle > 2*transactionTimeout {
-			w.failf("none hangs: no transaction of %s was committed for %v", t.transactional, idle)
+			w.failf("hanging transaction: %s has committed nothing for %v", t.transactional, idle)
 		}
 	}
 }

@@ -27,7 +27,7 @@ func (r *rules) checkElectable(w *world, p int32) {
 	row := r.rows[p]
 	for _, b := range slices.Concat(row.ISR, row.Eligible) {
 		if n := w.cluster[b]; !n.replicas[p].hasDurably(r.last[p]) && n.knownTo(r.newest) {
-			w.failf("acknowledged is kept: %s may lead partition %d (ISR %v, eligible %v), and does not have offset %d on disk", n.name, p, row.ISR, row.Eligible, r.last[p].end-1)
+			w.failf("durability: %s is electable for partition %d (ISR %v, eligible %v), but lacks offset %d on disk", n.name, p, row.ISR, row.Eligible, r.last[p].end-1)
 		}
 	}
 }
@@ -42,7 +42,7 @@ func (r *rules) checkRedundancy(s *replica) {
 		}
 	}
 	if disks < minISR && last.epoch == s.leads.epoch {
-		w.failf("acknowledged is kept: %s promises offset %d of partition %d, which %d disk has", s.n.name, last.end-1, s.partition, disks)
+		w.failf("durability: %s committed offset %d of partition %d with only %d durable replicas", s.n.name, last.end-1, s.partition, disks)
 	}
 }
 
@@ -59,7 +59,7 @@ func (w *world) fenced(b id.BrokerID, v *state.View) {
 func (r *rules) registered(w *world, b id.BrokerID, v *state.View) {
 	row, _ := v.Broker(b)
 	if other, given := r.epochs[row.Epoch]; given && other != row.Nonce {
-		w.failf("one order: %s gets broker epoch %d, which another incarnation had", w.cluster[b].name, row.Epoch)
+		w.failf("consistency: %s registered with reused broker epoch %d", w.cluster[b].name, row.Epoch)
 	}
 	r.epochs[row.Epoch] = row.Nonce
 }
@@ -67,7 +67,7 @@ func (r *rules) registered(w *world, b id.BrokerID, v *state.View) {
 // checkElectionSafety checks that a Raft term has at most one leader.
 func (r *rules) checkElectionSafety(n *node) {
 	if other := r.terms[n.disk.term]; other != nil {
-		n.w.failf("one order: %s and %s both lead the cluster in term %d", other.name, n.name, n.disk.term)
+		n.w.failf("election safety: %s and %s are both Raft leader in term %d", other.name, n.name, n.disk.term)
 	}
 	r.terms[n.disk.term] = n
 }

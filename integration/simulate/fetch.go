@@ -95,7 +95,7 @@ func (r *replica) applyFetch(pos replication.Position, res *replication.Response
 		return false
 	case replication.Truncate:
 		if d.Offset < r.hw {
-			r.n.w.failf("%s cuts partition %d to %d, below its high watermark %d", r.n.name, r.partition, d.Offset, r.hw)
+			r.n.w.failf("%s truncates partition %d to %d, below its high watermark %d", r.n.name, r.partition, d.Offset, r.hw)
 		}
 		_, err = r.log.TruncateTo(d.Offset)
 	case replication.Append, replication.NoRecords:
@@ -104,7 +104,7 @@ func (r *replica) applyFetch(pos replication.Position, res *replication.Response
 		}
 		r.hw, _ = res.Committed(r.hw, r.log.LogEnd())
 	default: // only retention, compaction or lost metadata justify the others
-		r.n.w.failf("%s gives up its log of partition %d: %+v", r.n.name, r.partition, d)
+		r.n.w.failf("%s discards its log of partition %d: %+v", r.n.name, r.partition, d)
 	}
 	if err != nil {
 		panic(err)
@@ -167,7 +167,7 @@ func (r *replica) completeFetches() {
 				panic(err)
 			}
 		case p.ask.Offset > r.log.LogEnd():
-			r.n.w.failf("a follower of partition %d has %d records, its leader %s %d, and nothing tells where they part", r.partition, p.ask.Offset, r.n.name, r.log.LogEnd())
+			r.n.w.failf("a follower of partition %d is at offset %d and its leader %s at %d, but no diverging epoch was found", r.partition, p.ask.Offset, r.n.name, r.log.LogEnd())
 		case min(x.HighWatermark, p.ask.Offset) > p.ask.hw:
 		case r.n.w.now < p.until:
 			return false

@@ -20,11 +20,11 @@ func TestLostAnswerIsAskedForAgain(t *testing.T) {
 	n.askGroups(core.Request{Kafka: &core.KafkaRequest{Body: kmsg.NewPtrListGroupsRequest()}}, func(*reply) { answered = true })
 	w.run(w.now + 7*time.Second) // TCP sends it again every 200 ms at most, and half of the times it gives up
 	if answered {
-		t.Fatal("an answer came over a link that is cut")
+		t.Fatal("a response crossed the network partition")
 	}
 	way.cuts--
 	w.run(w.now + keptAlive + time.Second)
 	if !answered || w.controllerNode() != l || w.violation != "" {
-		t.Fatalf("answered %v, the same leader %v, broken %q", answered, w.controllerNode() == l, w.violation)
+		t.Fatalf("responded %v, same leader %v, violation %q", answered, w.controllerNode() == l, w.violation)
 	}
 }

@@ -60,12 +60,12 @@ func (m *machine) kill() {
 
 func (m *machine) stop() {
 	m.stopped = true
-	m.w.logf("%s stands still", m.name)
+	m.w.logf("%s is suspended", m.name)
 }
 
 // resume runs the deferred events in random order, to model thread scheduling.
 func (m *machine) resume() {
-	m.w.logf("%s goes on", m.name)
+	m.w.logf("%s resumes", m.name)
 	missed := m.missed
 	m.stopped, m.missed = false, nil
 	m.w.random.Shuffle(len(missed), func(i, j int) { missed[i], missed[j] = missed[j], missed[i] })

@@ -32,21 +32,21 @@ import (
 )
 
 func main() {
-	seed := flag.Uint64("seed", rand.Uint64()>>32, "of the first history; each next one has the next")
-	total := flag.Duration("time", time.Minute, "how long histories are played, such as 90s or 10m")
-	faults := flag.String("faults", "", "only these of the seed's history, by their numbers, such as 3,8; only that history is played")
-	most := flag.Int("histories", 0, "play so many, however long it takes")
-	whole := flag.Bool("whole", false, "tell a history that breaks a rule as it is, and look for no shorter one")
+	seed := flag.Uint64("seed", rand.Uint64()>>32, "seed of the first history; later histories use consecutive seeds")
+	total := flag.Duration("time", time.Minute, "how long to run, such as 90s or 10m")
+	faults := flag.String("faults", "", "run only the seed's history, with only these fault numbers, such as 3,8")
+	most := flag.Int("histories", 0, "number of histories to run; overrides -time")
+	whole := flag.Bool("whole", false, "print a failing history without shrinking it")
 	flag.Parse()
 	seeded := false
 	flag.Visit(func(f *flag.Flag) { seeded = seeded || f.Name == "seed" })
 	switch {
 	case flag.NArg() > 0:
-		usageError("%q belongs to nothing: lists have commas, and no spaces", flag.Arg(0))
+		usageError("unexpected argument %q: separate list items with commas, without spaces", flag.Arg(0))
 	case *total <= 0 || *most < 0:
-		usageError("that leaves no time for a history")
+		usageError("-time must be positive, and -histories must not be negative")
 	case *faults != "" && !seeded:
-		usageError("FAULTS are the numbers of faults in the history of a SEED: name that too")
+		usageError("FAULTS selects faults of one history, so it requires SEED")
 	case *faults != "":
 		h, err := draw(*seed).chosen(*faults)
 		if err != nil {

@@ -37,7 +37,7 @@ func (n *node) produceIn(adds bool, p int32, b recordBatch, answer func(*statepb
 			case errNotLeader:
 				answer(nil)
 			default:
-				n.w.failf("producers are not blamed: %s refuses record %d of %s: %v", n.name, b.value, b.transactional, err)
+				n.w.failf("spurious producer error: %s rejects record %d of %s: %v", n.name, b.value, b.transactional, err)
 			}
 		})
 	}
@@ -118,7 +118,7 @@ func (r *replica) endHanging() {
 		ending := replication.Ending(r.n.view, r.id())
 		for _, t := range r.log.OpenTransactions() {
 			if !ending(state.ProducerEpoch{ID: t.ProducerID, Epoch: t.Epoch}) {
-				r.n.w.failf("none hangs: producer %d has a transaction open in partition %d, of which the metadata does not know", t.ProducerID, r.partition)
+				r.n.w.failf("hanging transaction: producer %d has an open transaction in partition %d that is not in the metadata", t.ProducerID, r.partition)
 			}
 		}
 	})

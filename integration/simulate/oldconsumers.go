@@ -160,7 +160,7 @@ func (o *oldConsumer) register() {
 		data := fmt.Sprintf(`{"version":1,"subscription":{"%s":1},"pattern":"static","timestamp":"%d"}`, topic, o.w.now.Milliseconds())
 		o.write(ztree.Write{Op: ztree.OpCreate, Path: memberDir + "/" + o.id, Data: []byte(data), Ephemeral: true}, func(code statepb.Code) {
 			if code != statepb.Code_OK && code != statepb.Code_NODE_EXISTS { // NODE_EXISTS follows a lost response
-				o.w.failf("ZooKeeper's word: %s cannot register: %v", o.name, code)
+				o.w.failf("ZooKeeper guarantee: %s cannot register: %v", o.name, code)
 			}
 			o.rebalance()
 		})

@@ -23,13 +23,13 @@ func TestOldConsumerOutlivesFencedBroker(t *testing.T) {
 	asks := func(p *proposal) bool { return id.SessionID(p.command.GetOrigin().GetSession()) == o.session }
 	for !slices.ContainsFunc(at.sequence, asks) {
 		if w.run(w.now + 50*time.Microsecond); w.now > 31*time.Second || w.violation != "" {
-			t.Fatalf("it does not give up what it has: %s", w.violation)
+			t.Fatalf("the consumer did not release its partitions: %s", w.violation)
 		}
 	}
 	at.nonce = "" // as when the state says that this incarnation is over
 	at.updateRegistration()
 	w.run(w.now + 20*time.Second)
 	if w.violation != "" || o.busy || !slices.Equal(o.owned, had) {
-		t.Fatalf("%s read %v, and reads %v 20 s after its broker was fenced; busy %v, broken %q", o.name, had, o.owned, o.busy, w.violation)
+		t.Fatalf("%s read %v, and reads %v 20 s after its broker was fenced; busy %v, violation %q", o.name, had, o.owned, o.busy, w.violation)
 	}
 }

@@ -82,7 +82,7 @@ func (c *client) sendBatch(p int32, b recordBatch) {
 						case err == errNotLeader:
 							done(100*time.Millisecond, again)
 						case !over:
-							c.w.failf("producers are not blamed: %s refuses record %d of %s: %v", leader.name, b.value, c.name, err)
+							c.w.failf("spurious producer error: %s rejects record %d of %s: %v", leader.name, b.value, c.name, err)
 						}
 					})
 				})

@@ -45,7 +45,7 @@ func (r *rules) applied(n *node, a state.Applied) {
 	}
 	if r.hashes[i] != 0 {
 		if r.hashes[i] != hash {
-			n.w.failf("one order: after entry %d the state of %s is not that of others", i, n.name)
+			n.w.failf("consistency: after entry %d the state of %s differs from the other nodes", i, n.name)
 		}
 		return
 	}
@@ -56,7 +56,7 @@ func (r *rules) applied(n *node, a state.Applied) {
 			n.w.sessionEnded(c.Session, a.View)
 		case state.ZnodeDeleted:
 			if _, lives := a.View.Session(c.Session); c.Session != 0 && lives && !strings.HasPrefix(c.Path, ownerDir) { // consumers delete owner znodes themselves
-				n.w.failf("ZooKeeper's word: %s went before its session", c.Path)
+				n.w.failf("ZooKeeper guarantee: %s was deleted while its session is alive", c.Path)
 			}
 		case state.TransactionChanged:
 			n.w.offsetsDecided(c.Name, a.View)
@@ -87,11 +87,11 @@ func (r *rules) applied(n *node, a state.Applied) {
 // recent response from a broker.
 func (w *world) sessionEnded(s id.SessionID, v *state.View) {
 	if left := v.Ephemerals(s); len(left) > 0 {
-		w.failf("ZooKeeper's word: %v outlived their session", left)
+		w.failf("ZooKeeper guarantee: %v outlived their session", left)
 	}
 	for _, c := range w.clients {
 		if c.up && c.session == s && w.now-c.heard < c.timeout/4 {
-			w.failf("ZooKeeper's word: the session of %s was expired %v after it had asked a broker, which answered (timeout %v)", c.name, w.now-c.heard, c.timeout)
+			w.failf("ZooKeeper guarantee: the session of %s expired %v after a successful request (timeout %v)", c.name, w.now-c.heard, c.timeout)
 		}
 	}
 }
@@ -148,7 +148,7 @@ func (r *rules) check(w *world) {
 			switch {
 			case !l.mayServe():
 			case serves != nil:
-				w.failf("one leader: %s and %s both answer for partition %d, at epochs %d and %d", serves.n.name, l.n.name, p, serves.leads.epoch, l.leads.epoch)
+				w.failf("one leader: %s and %s both serve partition %d, at epochs %d and %d", serves.n.name, l.n.name, p, serves.leads.epoch, l.leads.epoch)
 			default:
 				serves = l
 			}
@@ -165,7 +165,7 @@ func (r *rules) check(w *world) {
 func (r *rules) checkVisible(s *replica) {
 	switch was := r.highWatermarks[s.partition]; {
 	case s.hw < was:
-		s.n.w.failf("marks do not fall: %s shows partition %d up to %d, and %d was shown before", s.n.name, s.partition, s.hw, was)
+		s.n.w.failf("monotonic offsets: %s exposes partition %d up to high watermark %d, previously %d", s.n.name, s.partition, s.hw, was)
 	case s.hw > was:
 		r.highWatermarks[s.partition] = s.hw
 		for i, value := range s.values(was, s.hw) {
@@ -183,11 +183,11 @@ func (r *rules) promise(s *replica, at id.Offset, value uint64) {
 	}
 	if was := &r.promised[s.partition][at]; *was == 0 {
 		if before := slices.Index(r.promised[s.partition], value); before >= 0 {
-			s.n.w.failf("acknowledged is kept: record %d is in partition %d at %d and at %d", value, s.partition, before, at)
+			s.n.w.failf("duplicate: record %d is in partition %d at %d and at %d", value, s.partition, before, at)
 		}
 		*was = value
 	} else if *was != value {
-		s.n.w.failf("acknowledged is kept: at offset %d of partition %d was record %d, and %s has %d there", at, s.partition, *was, s.n.name, value)
+		s.n.w.failf("durability: offset %d of partition %d held record %d, but %s has %d there", at, s.partition, *was, s.n.name, value)
 	}
 	if at >= r.last[s.partition].end {
 		r.last[s.partition] = lastRecord{at + 1, s.log.EpochAt(at)}
@@ -206,7 +206,7 @@ func (r *rules) tookOver(s *replica) {
 	values := s.values(0, end)
 	for at, value := range r.promised[s.partition] {
 		if value != 0 && (id.Offset(at) >= end || values[at] != value) {
-			s.n.w.failf("acknowledged is kept: %s leads partition %d, and does not have record %d at offset %d; its log ends at %d", s.n.name, s.partition, value, at, end)
+			s.n.w.failf("durability: %s leads partition %d, but lacks record %d at offset %d; its log ends at %d", s.n.name, s.partition, value, at, end)
 			return
 		}
 	}
@@ -271,7 +271,7 @@ func (w *world) checkLiveness() {
 			}
 		}
 		for _, m := range w.members {
-			w.logf("%s: id %q, epoch %d, reads %v, told %v, settled %v, asked %d", m.name, m.id, m.epoch, m.owned, m.assigned, m.settled, m.asked)
+			w.logf("%s: id %q, epoch %d, reads %v, assigned %v, settled %v, asked %d", m.name, m.id, m.epoch, m.owned, m.assigned, m.settled, m.asked)
 		}
 		for _, o := range w.oldConsumers {
 			w.logf("%s: id %q, reads %v, is to read %v, %d attempts", o.name, o.id, o.owned, o.want, o.attempts)

@@ -22,7 +22,7 @@ func TestHistories(t *testing.T) {
 			t.Parallel()
 			for seed := first; seed < histories; seed += sideBySide {
 				if w := draw(seed).play(); w.violation != "" {
-					t.Fatalf("%s\n%s\nto see it, and for a shorter history: make simulate SEED=%d", strings.Join(w.lines[max(0, len(w.lines)-40):], "\n"), w.violation, seed)
+					t.Fatalf("%s\n%s\nto reproduce and shrink: make simulate SEED=%d", strings.Join(w.lines[max(0, len(w.lines)-40):], "\n"), w.violation, seed)
 				}
 			}
 		})
@@ -46,7 +46,7 @@ func TestOnlyFaultsOfTheSeedAreChosen(t *testing.T) {
 	}
 	for _, list := range []string{"999", "0,-1", "kill", "0,"} {
 		if _, err := draw(1).chosen(list); err == nil {
-			t.Errorf("%s is taken", list)
+			t.Errorf("%s was accepted", list)
 		}
 	}
 }

@@ -29,7 +29,7 @@ func TestCurator(t *testing.T) {
 						t.Fatalf("the recipes failed %s", round)
 					}
 					if !strings.Contains("\n"+recipes.Tail(1000), "\n"+round) {
-						return fmt.Errorf("the recipes do not end %s", round)
+						return fmt.Errorf("the recipes have not finished %s", round)
 					}
 					return nil
 				})

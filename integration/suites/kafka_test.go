@@ -106,7 +106,7 @@ func TestVerifiableConsumer(t *testing.T) {
 				c.AwaitServing()
 			}
 			if err := producer.Stop(time.Minute); err != nil {
-				t.Logf("it was asked to end: %v", err)
+				t.Logf("stop: %v", err)
 			}
 			acknowledged := events(t, producer, "producer_send_success")
 			testtool.Eventually(t, 2*time.Minute, func() error {
@@ -224,7 +224,7 @@ func TestStreamsExactlyOnce(t *testing.T) {
 	}
 	for _, p := range []*testtool.Process{producer, first, second} {
 		if err := p.Stop(2 * time.Minute); err != nil {
-			t.Logf("it was asked to end: %v", err)
+			t.Logf("stop: %v", err)
 		}
 	}
 	verify := run("verifier", "verify")

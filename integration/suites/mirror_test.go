@@ -112,11 +112,11 @@ func groupMoves(t *testing.T, source, target *kadm.Client, copied map[int32][]*k
 		for p, records := range copied {
 			at, ok := there.Lookup("from.orders", p)
 			if !ok {
-				return fmt.Errorf("partition %d: the group has no place in the copy", p)
+				return fmt.Errorf("partition %d: the group has no offset at the target", p)
 			}
 			next := slices.IndexFunc(records, func(r *kgo.Record) bool { return r.Offset >= at.At }) // -1: it would miss the last
 			if next < 0 || next > len(records)-10 {
-				t.Fatalf("partition %d: the group had read %d records, and goes on with %d in the copy", p, len(records)-10, next)
+				t.Fatalf("partition %d: the group had read %d records, but resumes at record %d of the target", p, len(records)-10, next)
 			}
 			if again := len(records) - 10 - next; again > lag {
 				return fmt.Errorf("partition %d: the group would read %d records again", p, again)

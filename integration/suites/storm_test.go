@@ -88,7 +88,7 @@ func TestStormBesideSpark(t *testing.T) {
 		awaitLines(t, file, sent)
 		for _, line := range lines(t, file)[len(before):] {
 			if i, err := strconv.Atoi(line); err != nil || int64(i/partitions) < noted[i%partitions] {
-				t.Fatalf("Storm read record %q again after it had noted offsets %v", line, noted)
+				t.Fatalf("Storm read record %q again after it had committed offsets %v", line, noted)
 			}
 		}
 		n.Start()

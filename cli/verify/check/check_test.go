@@ -32,7 +32,7 @@ func TestCheckersCatchPlantedFaults(t *testing.T) {
 	}
 	acks, reads := sound(300)
 	if faults := all(acks, reads); len(faults) > 0 {
-		t.Fatalf("a sound history has faults: %v", faults)
+		t.Fatalf("a valid history has violations: %v", faults)
 	}
 	r := rand.New(rand.NewPCG(1, 2))
 	without := func(reads []Record, p Place) (kept []Record) {
@@ -55,7 +55,7 @@ func TestCheckersCatchPlantedFaults(t *testing.T) {
 			a[i].CRC ^= 1
 			return a, rd
 		}, "lost two values"},
-		"an acked record was cut off and its offset used again": {func(a, rd []Record) ([]Record, []Record) {
+		"an acked record was truncated and its offset reused": {func(a, rd []Record) ([]Record, []Record) {
 			p := a[r.IntN(len(a))].Place()
 			rd = append(without(rd, p), NewRecord("a", p.Topic, p.Partition, p.Offset, []byte("new"), []byte("x")))
 			return a, rd
@@ -91,7 +91,7 @@ func TestCheckersCatchPlantedFaults(t *testing.T) {
 			}
 		}
 		if got := strings.Join(rules, " "); got != c.rules {
-			t.Errorf("%s: %q speak, want %q", name, got, c.rules)
+			t.Errorf("%s: violations %q, want %q", name, got, c.rules)
 		}
 	}
 }
@@ -144,7 +144,7 @@ func TestSightingsOfAllKinds(t *testing.T) {
 		{"two at one moment", []map[int32][]string{{0: {"zookeeper"}}, {0: {"zookeeper", "consumer"}}, {0: {"consumer"}}}, nil, 1, 0},
 		{"two from the beginning", []map[int32][]string{{0: {"classic", "consumer"}}}, nil, 1, 0},
 		{"three", []map[int32][]string{{0: {"classic", "consumer", "zookeeper"}}, {0: {"classic", "consumer", "zookeeper"}}}, nil, 3, 0},
-		{"who lost it reads on", []map[int32][]string{{0: {"zookeeper"}}, {0: {"consumer"}}, {0: {"consumer"}}, {0: {"consumer"}}, {0: {"consumer"}}},
+		{"the previous owner keeps reading", []map[int32][]string{{0: {"zookeeper"}}, {0: {"consumer"}}, {0: {"consumer"}}, {0: {"consumer"}}, {0: {"consumer"}}},
 			map[int]string{2: "consumer", 4: "zookeeper"}, 0, 1},
 	} {
 		s := Sightings{Topic: "t"}
@@ -183,7 +183,7 @@ func TestReadByOwner(t *testing.T) {
 		{"a zombie", "a", 15, 1},
 		{"before its claim", "b", 5, 1},
 		{"between owners", "b", 10.5, 0},
-		{"a stranger", "c", 20, 1},
+		{"never an owner", "c", 20, 1},
 	} {
 		receipts := []Receipt{{Owner: c.owner, Topic: "t", Partition: 0, At: second(c.at)}, {Owner: c.owner, Topic: "t", Partition: 1, At: second(c.at)}}
 		if got := ReadByOwner(append(receipts, receipts...), owned, 2*time.Second); len(got) != c.want {

@@ -77,18 +77,18 @@ func TestReadOrder(t *testing.T) {
 	}
 	for i := int64(5); i < 9; i++ {
 		if !read(0, i) || !read(1, i+100) {
-			t.Fatal("a sound order is a fault")
+			t.Fatal("consecutive offsets were reported as a violation")
 		}
 	}
 	if read(0, 10) {
-		t.Error("a record was left out, and nobody says so")
+		t.Error("a skipped offset was not detected")
 	}
 	if read(1, 108) {
-		t.Error("a record was read twice, and nobody says so")
+		t.Error("a repeated offset was not detected")
 	}
 	o.Forget(map[string][]int32{"t": {0}})
 	if !read(0, 3) || read(1, 3) {
-		t.Error("only a partition that was given up may begin anew")
+		t.Error("only a revoked partition may restart at another offset")
 	}
 }
 

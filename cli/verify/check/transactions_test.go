@@ -31,7 +31,7 @@ func TestCheckersOfTransactionsCatchPlantedFaults(t *testing.T) {
 	}
 	source, copies, outcomes := soundCopy(300)
 	if faults := all(source, copies, outcomes); len(faults) > 0 {
-		t.Fatalf("a sound copy has faults: %v", faults)
+		t.Fatalf("a valid copy has violations: %v", faults)
 	}
 	of := func(copies []Written, transaction string) []Written {
 		return slices.DeleteFunc(slices.Clone(copies), func(c Written) bool { return c.Transaction != transaction })
@@ -55,7 +55,7 @@ func TestCheckersOfTransactionsCatchPlantedFaults(t *testing.T) {
 			again.Transaction = "6, first attempt"
 			return append(all, again)
 		}, "aborted, copied twice, torn"},
-		"a transaction is read that nobody asked to commit": {func(all []Written, outcomes map[string]Outcome) []Written {
+		"an uncommitted transaction is read": {func(all []Written, outcomes map[string]Outcome) []Written {
 			delete(outcomes, "7")
 			return all
 		}, "aborted"},
@@ -63,7 +63,7 @@ func TestCheckersOfTransactionsCatchPlantedFaults(t *testing.T) {
 			return slices.DeleteFunc(all, func(c Written) bool { return c.Transaction == "8" && c.Partition == 1 })
 		}, "not copied, torn"},
 		"a committed transaction is lost, its offsets are not": {func(all []Written, _ map[string]Outcome) []Written { return without(all, "9") }, "not copied, torn"},
-		"a transaction without an answer was committed, its offsets were not": {func(all []Written, outcomes map[string]Outcome) []Written {
+		"an indeterminate transaction commits without its offsets": {func(all []Written, outcomes map[string]Outcome) []Written {
 			again := of(all, "10")
 			for i := range again {
 				again[i].Transaction, again[i].Offset = "10, second attempt", again[i].Offset+1000
@@ -82,23 +82,23 @@ func TestCheckersOfTransactionsCatchPlantedFaults(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			source, copies, outcomes := soundCopy(300)
 			copies = c.plant(copies, outcomes)
-			var spoke []string
+			var violated []string
 			for _, f := range all(source, copies, outcomes) {
-				if !slices.Contains(spoke, f.Rule) {
-					spoke = append(spoke, f.Rule)
+				if !slices.Contains(violated, f.Rule) {
+					violated = append(violated, f.Rule)
 				}
 			}
-			slices.Sort(spoke)
-			if got := strings.Join(spoke, ", "); got != c.rules {
-				t.Errorf("the rules that spoke are %q, want %q", got, c.rules)
+			slices.Sort(violated)
+			if got := strings.Join(violated, ", "); got != c.rules {
+				t.Errorf("violations %q, want %q", got, c.rules)
 			}
 		})
 	}
-	t.Run("the transaction without an answer did not come to be", func(t *testing.T) {
+	t.Run("an indeterminate transaction is aborted", func(t *testing.T) {
 		source, copies, outcomes := soundCopy(300)
 		source, copies = source[:290], without(copies, "29")
 		if faults := all(source, copies, outcomes); len(faults) > 0 {
-			t.Errorf("it may go either way: %v", faults)
+			t.Errorf("either outcome is valid, but got %v", faults)
 		}
 	})
 }
