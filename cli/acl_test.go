@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// Rights are given, listed and taken back; what is not there cannot be taken back, and what is wrong is named.
+// ACLs can be added, listed and deleted. Invalid arguments and deleting a missing ACL are errors.
 func TestACLs(t *testing.T) {
 	b := fake(t)
 	acl := func(args ...string) string {

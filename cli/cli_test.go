@@ -28,7 +28,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// result is what one run of the command gave.
+// result holds a command's standard output, standard error and returned error.
 type result struct {
 	out, err string
 	failure  error
@@ -57,7 +57,7 @@ func ok(t *testing.T, stdin string, args ...string) string {
 	return r.out
 }
 
-// fake starts brokers of franz-go's kfake and returns how to reach them.
+// fakeCluster starts three in-memory kfake brokers and returns their bootstrap addresses.
 func fake(t *testing.T, opts ...kfake.Opt) string {
 	t.Helper()
 	c, err := kfake.NewCluster(append([]kfake.Opt{kfake.NumBrokers(3), kfake.DefaultNumPartitions(1), kfake.AllowAutoTopicCreation()}, opts...)...)
@@ -68,7 +68,7 @@ func fake(t *testing.T, opts ...kfake.Opt) string {
 	return strings.Join(c.ListenAddrs(), ",")
 }
 
-// A setting that barnabas keeps for its operator, and does not follow, is shown as one.
+// `config get` shows the broker's note that a setting is stored but has no effect.
 func TestConfigsAreExplained(t *testing.T) {
 	c, err := kfake.NewCluster(kfake.NumBrokers(1))
 	if err != nil {
@@ -149,7 +149,7 @@ func TestTopics(t *testing.T) {
 	}
 }
 
-// What goes in by produce comes out by consume: empty lines, long lines, bytes that are no text, no newline at the end.
+// Empty, long, binary and unterminated lines survive a round trip through produce and consume.
 func TestProduceConsume(t *testing.T) {
 	b := fake(t)
 	long := strings.Repeat("x", 1_400_000)
@@ -195,7 +195,7 @@ type brokenPipe struct{}
 
 func (brokenPipe) Write([]byte) (int, error) { return 0, io.ErrClosedPipe }
 
-// A group goes on where it has stopped.
+// A group resumes from its committed offsets.
 func TestConsumeAsMember(t *testing.T) {
 	b := fake(t)
 	ok(t, "a\nb\nc\n", "produce", "-b", b, "-t", "t")
@@ -215,7 +215,7 @@ func TestConsumeAsMember(t *testing.T) {
 		t.Errorf("without a group: %q", got)
 	}
 
-	// What could not be written is not committed.
+	// Records that could not be printed are not committed.
 	root := New(Streams{Out: brokenPipe{}, Err: io.Discard}, "")
 	root.SetArgs([]string{"consume", "-b", b, "-t", "t", "--group", "broken", "--from-beginning", "-n", "2"})
 	if err := root.Execute(); !errors.Is(err, io.ErrClosedPipe) {
@@ -268,7 +268,7 @@ func TestUsageErrors(t *testing.T) {
 	}
 }
 
-// Of a wrong verb the flags are unknown too. It is the verb that has to be told.
+// The flags of an unknown subcommand are unknown too, but the error must name the subcommand.
 func TestUnknownCommandWithFlags(t *testing.T) {
 	r := run(t, "", "acl", "remove", "User:alice", "-b", "kafka1:9092")
 	if !errors.Is(r.failure, ErrUsage) || !strings.Contains(r.failure.Error(), `unknown command "remove"`) {
@@ -282,7 +282,7 @@ func TestVersion(t *testing.T) {
 	}
 }
 
-// Every verb says what it is for; every leaf has examples or takes no thought.
+// Every command has a summary, and every shell has a completion script.
 func TestHelp(t *testing.T) {
 	var walk func(*cobra.Command)
 	walk = func(c *cobra.Command) {
@@ -358,7 +358,7 @@ func TestConsumerFollowsTheLeader(t *testing.T) {
 	}
 }
 
-// waiter is a buffer that tells when it has grown to a length.
+// outputBuffer collects a running command's output, and lets a test wait for it.
 type waiter struct {
 	mu   sync.Mutex
 	b    bytes.Buffer
@@ -440,7 +440,7 @@ func TestClusterInit(t *testing.T) {
 	}
 }
 
-// The zk verbs and the group consumer against a real ZooKeeper and a real Kafka.
+// Runs the zk subcommands and the ZooKeeper-based consumer against Apache ZooKeeper and Kafka.
 func TestZooKeeperVerbs(t *testing.T) {
 	zk := reference.ZooKeeper(t)
 	kafka := reference.Kafka(t, testtool.Kafka111, zk.Addr+"/k")
@@ -460,7 +460,7 @@ func TestZooKeeperVerbs(t *testing.T) {
 		t.Errorf("%+v", r)
 	}
 	ok(t, "a\nb\nc\n", "produce", "-b", kafka.Addr, "-t", "t")
-	for _, want := range []string{"a\nb\n", "c\n"} { // the second member goes on where the first stopped
+	for _, want := range []string{"a\nb\n", "c\n"} { // the second member resumes after the first
 		n := fmt.Sprint(strings.Count(want, "\n"))
 		if got := ok(t, "", "consume", "-z", zk.Addr+"/k", "-g", "g", "-t", "t", "--from-beginning", "-n", n); got != want {
 			t.Errorf("got %q, want %q", got, want)
@@ -468,7 +468,7 @@ func TestZooKeeperVerbs(t *testing.T) {
 	}
 }
 
-// A Ctrl-C gives what was read to the broker before it ends.
+// After Ctrl-C, produce reports the lines that it has written.
 func TestInterruptedProduceKeepsWhatItHasRead(t *testing.T) {
 	b := fake(t)
 	in, feed := io.Pipe()
@@ -499,8 +499,8 @@ func TestInterruptedProduceKeepsWhatItHasRead(t *testing.T) {
 	}
 }
 
-// What fails one line for good fails all: produce says so once and stops, however much input there is. A line of its own fault
-// leaves the others alone.
+// produce stops reading after an error that affects every record, but continues after one that
+// affects a single line.
 func TestProduceStopsWhenTheTopicCannotBeWritten(t *testing.T) {
 	b := fake(t)
 	ok(t, "", "topic", "create", "t", "-b", b, "-p", "1", "-r", "1")
@@ -543,7 +543,7 @@ func TestUnknownTopic(t *testing.T) {
 	}
 }
 
-// The newest level is explained, before it is asked for and afterwards.
+// `cluster level` describes the newest feature level, both in its help and in its result.
 func TestLevelSaysWhatItUnlocks(t *testing.T) {
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintf(w, `{"level":%d}`, state.MaxLevel) }))
 	defer srv.Close()

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// Somebody has put a file where a backup might be begun. He does not get to read it.
+// A world-readable file at a predictable temporary name must not expose the backup.
 func TestBackupIsItsOwnersAlone(t *testing.T) {
 	name := filepath.Join(t.TempDir(), "metadata")
 	if err := os.WriteFile(name+".part", nil, 0o666); err != nil {

@@ -12,7 +12,7 @@ import (
 
 var onCluster = kfake.ACL{Resource: kmsg.ACLResourceTypeCluster, Name: "kafka-cluster", Pattern: kmsg.ACLResourcePatternTypeLiteral, Operation: kmsg.ACLOperationAll, Allow: true}
 
-// loginAs writes a file for --command-config.
+// clientConfigFor writes a --command-config file with the user's credentials.
 func loginAs(t *testing.T, user string) string {
 	file := filepath.Join(t.TempDir(), "client.properties")
 	text := "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\n" +
@@ -23,7 +23,8 @@ func loginAs(t *testing.T, user string) string {
 	return file
 }
 
-// Who may change the cluster, and may not see all topics, is not told that a broker with replicas of those is not needed any more.
+// Planning fails if ACLs hide a topic from the user. Otherwise a broker that still has replicas of
+// that topic could be reported as drained.
 func TestPlansNeedAllTopics(t *testing.T) {
 	addr := fake(t, kfake.EnableSASL(), kfake.EnableACLs(), kfake.Superuser("PLAIN", "admin", "pw"), kfake.User("PLAIN", "ops", "pw", onCluster), kfake.SeedTopics(3, "hidden"))
 	for _, args := range [][]string{{"cluster", "remove", "1", "--yes"}, {"cluster", "balance"}} {
@@ -35,7 +36,8 @@ func TestPlansNeedAllTopics(t *testing.T) {
 	ok(t, "", "cluster", "balance", "-b", addr, "--command-config", loginAs(t, "admin"))
 }
 
-// A broker that is away does not tell what it has, and may have all replicas of a topic. So who removes it must be allowed to see any topic.
+// An offline broker cannot list its logs, and may hold every replica of a hidden topic. Removing it
+// therefore requires Describe on all topics.
 func TestRemovingOfflineBrokerNeedsAllTopics(t *testing.T) {
 	onTopic := func(name string, pattern kmsg.ACLResourcePatternType, allow bool) kfake.ACL {
 		return kfake.ACL{Resource: kmsg.ACLResourceTypeTopic, Name: name, Pattern: pattern, Operation: kmsg.ACLOperationDescribe, Allow: allow}
@@ -58,11 +60,11 @@ func TestRemovingOfflineBrokerNeedsAllTopics(t *testing.T) {
 	}
 }
 
-// Nobody is told that a broker is not needed while the cluster would stand still without its vote.
+// A broker is not reported as drained while the Raft quorum depends on its vote.
 func TestRemoveKnowsWhoseVoteIsNeeded(t *testing.T) {
 	const offline = -1
 	for name, c := range map[string]struct {
-		ends   []int64 // of the voters 1, 2, ...
+		ends   []int64 // log end offsets of voters 1, 2, ...
 		broker int32
 		needed bool
 	}{

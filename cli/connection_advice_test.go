@@ -18,13 +18,13 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// nobody is an address that refuses connections.
+// closedAddr returns a loopback address that refuses connections.
 func nobody(t *testing.T) string { return fmt.Sprintf("127.0.0.1:%d", testtool.FreePort(t)) }
 
-// Every verb that begins at an address says, when nobody is there, how to start a broker and which flag names another; or, when that flag was given,
-// that it may be wrong. A verb that is added is in this test by itself.
+// Every subcommand suggests a remedy when it cannot connect, both at its default address and at one
+// given by a flag. The test walks the command tree, so it covers new subcommands too.
 func TestCommandsWithoutACluster(t *testing.T) {
-	needs := map[string][]string{ // arguments that a verb insists on
+	needs := map[string][]string{ // required arguments by subcommand
 		"topic create": {"t"}, "topic delete": {"t"}, "topic describe": {"t"}, "topic alter": {"t", "--partitions", "2"}, "topic trim": {"t", "--to", "latest"}, "produce": {"-t", "t"}, "consume": {"-t", "t"},
 		"group describe": {"g"}, "group explain": {"g"}, "group delete": {"g"}, "group reset-offsets": {"g", "--topic", "t", "--to", "1"},
 		"cluster init": {"--wait", "200ms"}, "group move": {"g", "--to", "new"}, "cluster remove": {"2"}, "cluster voters": {"5"}, "cluster backup": {filepath.Join(t.TempDir(), "b")}, "config get": {"topic", "t"}, "config list": {"topic"}, "config set": {"topic", "t", "a=b"}, "config unset": {"topic", "t", "a"},
@@ -58,7 +58,7 @@ func TestCommandsWithoutACluster(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			_ = sub.Flags().Lookup(e.flag).Value.Set(nobody(t)) // as if nobody were at the default
+			_ = sub.Flags().Lookup(e.flag).Value.Set(nobody(t)) // simulates an unreachable default
 			root.SetArgs(args)
 			if err := root.ExecuteContext(t.Context()); err == nil || !strings.HasSuffix(err.Error(), e.otherwise) {
 				t.Errorf("%s without --%s: %v", path, e.flag, err)
@@ -72,7 +72,8 @@ func TestCommandsWithoutACluster(t *testing.T) {
 	}
 }
 
-// A broker that is reached, and sends its clients where nobody is, is not the wrong broker: another one is dead, or its advertised.listeners are wrong.
+// If the bootstrap broker advertises an unreachable address, the advice names advertised.listeners
+// instead of -b.
 func TestWrongAdvertisedListener(t *testing.T) {
 	c, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(1, "t"))
 	if err != nil {
@@ -96,7 +97,7 @@ func TestWrongAdvertisedListener(t *testing.T) {
 	}
 }
 
-// produce and consume do not wait in silence for a leader.
+// produce explains that it is waiting for a partition leader.
 func TestWaitsAreTold(t *testing.T) {
 	c, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(1, "t"))
 	if err != nil {
@@ -116,7 +117,7 @@ func TestWaitsAreTold(t *testing.T) {
 		resp.Brokers, resp.Topics, resp.ControllerID = append(resp.Brokers, b), append(resp.Topics, tt), -1
 		return resp, nil, true
 	})
-	c.ControlKey(0, func(req kmsg.Request) (kmsg.Response, error, bool) { // where the client tries its luck
+	c.ControlKey(0, func(req kmsg.Request) (kmsg.Response, error, bool) { // the client may produce anyway
 		c.KeepControl()
 		resp := req.ResponseKind().(*kmsg.ProduceResponse)
 		for _, asked := range req.(*kmsg.ProduceRequest).Topics {
@@ -134,7 +135,7 @@ func TestWaitsAreTold(t *testing.T) {
 	}
 }
 
-// What keeps brokers from answering differs from one attempt to the next; whoever waits reads it once, with what to do.
+// Connection errors vary between attempts, but the stall and its remedy are printed only once.
 func TestUnreachableBrokersAreReportedOnce(t *testing.T) {
 	c, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(1, "t"))
 	if err != nil {
@@ -145,7 +146,7 @@ func TestUnreachableBrokersAreReportedOnce(t *testing.T) {
 	c.ControlKey(3, func(kmsg.Request) (kmsg.Response, error, bool) {
 		c.KeepControl()
 		asked++
-		if asked == 1 { // the verb's first look
+		if asked == 1 { // let the initial Metadata request succeed
 			return nil, nil, false
 		}
 		return nil, fmt.Errorf("trouble %d", asked), true // closes the connection
@@ -156,7 +157,7 @@ func TestUnreachableBrokersAreReportedOnce(t *testing.T) {
 	}
 }
 
-// A producer that waits for brokers whose disks are full is told so, whether or not they can still be led.
+// produce explains that it is waiting for a broker with a full disk.
 func TestFullDisksAreReported(t *testing.T) {
 	c, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(1, "t"))
 	if err != nil {
@@ -178,7 +179,7 @@ func TestFullDisksAreReported(t *testing.T) {
 	c.ControlKey(35, func(req kmsg.Request) (kmsg.Response, error, bool) {
 		c.KeepControl()
 		resp := req.ResponseKind().(*kmsg.DescribeLogDirsResponse)
-		if looks++; looks == 2 { // one look that finds nothing is no reason to say it again
+		if looks++; looks == 2 { // one inconclusive check must not cause a second report
 			return resp, nil, true
 		}
 		d := kmsg.NewDescribeLogDirsResponseDir()

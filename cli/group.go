@@ -39,7 +39,7 @@ type groupView struct {
 
 type memberView struct {
 	ID         string `json:"id"`
-	Kind       string `json:"kind"` // a member kind from package tell, such as display.Classic
+	Kind       string `json:"kind"` // a member kind from package display, such as display.Classic
 	Instance   string `json:"instance,omitempty"`
 	Client     string `json:"client"`
 	Host       string `json:"host"`

@@ -16,7 +16,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/display"
 )
 
-// --watch shows the same again, also what is wrong, until it is interrupted.
+// --watch repeats the command, even after errors, until it is interrupted.
 func TestWatch(t *testing.T) {
 	addr := fake(t)
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
@@ -160,7 +160,7 @@ func TestMoveOfAGroup(t *testing.T) {
 	}
 }
 
-// The doctor passes what a node has found on, and fails if clients notice something.
+// `cluster doctor` prints a node's findings, and fails only if one is an error.
 func TestDoctor(t *testing.T) {
 	answer := ""
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

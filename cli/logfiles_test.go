@@ -14,7 +14,7 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
-// The files of a stopped broker are checked and shown; those of a running one are left alone.
+// `log verify` and `log dump` read a stopped broker's segments, and refuse those of a running one.
 func TestLogFiles(t *testing.T) {
 	data := t.TempDir()
 	dir := filepath.Join(data, "partitions", "t-0")
@@ -34,7 +34,7 @@ func TestLogFiles(t *testing.T) {
 	if err := l.Close(); err != nil {
 		t.Fatal(err)
 	}
-	for _, left := range []string{"t-1.id-future", "t-2.id-delete"} { // by a kill
+	for _, left := range []string{"t-1.id-future", "t-2.id-delete"} { // left behind by a crash
 		half := filepath.Join(data, "partitions", left)
 		if err := errors.Join(os.Mkdir(half, 0o755), os.WriteFile(filepath.Join(half, "00000000000000000000.log"), nil, 0o644),
 			os.WriteFile(filepath.Join(half, "00000000000000000005.log"), nil, 0o644)); err != nil {

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// Quotas are set, listed and removed, for one and for each who has none.
+// Quotas can be set, listed and removed, for a named entity or as the default.
 func TestQuotas(t *testing.T) {
 	b := fake(t)
 	quota := func(args ...string) string {

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// A file of client settings is read as Java reads it, in each form in which Kafka's documentation writes them.
+// Client properties are parsed as in Java, in each syntax that Kafka's documentation uses.
 func TestCommandConfig(t *testing.T) {
 	const module = "org.apache.kafka.common.security.scram.ScramLoginModule required"
 	conf := filepath.Join(t.TempDir(), "krb5.conf")

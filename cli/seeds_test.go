@@ -14,8 +14,8 @@ import (
 	"time"
 )
 
-// frozen accepts connections and answers nothing, as the kernel does for a process that was stopped; met counts those that sent
-// something with the word in it.
+// frozenServer accepts connections but never responds, like a process after SIGSTOP. hits counts the
+// closed connections whose data contained word.
 func frozen(t *testing.T, word string) (addr string, hits *atomic.Int32) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -63,12 +63,12 @@ func TestResponsiveSeeds(t *testing.T) {
 	}
 }
 
-// A verb begins with a seed that answers.
+// Commands bootstrap from a responsive seed broker.
 func TestFrozenSeedIsPassedOver(t *testing.T) {
 	one, hits := frozen(t, "barnabas-cli")
 	two, moreHits := frozen(t, "barnabas-cli")
 	b := one + "," + two + "," + fake(t)
-	for range 12 { // each begins with a seed by chance
+	for range 12 { // the client picks its first seed at random
 		ok(t, "", "cluster", "status", "-b", b)
 		if n := hits.Load() + moreHits.Load(); n > 0 {
 			t.Fatal("a command used a frozen seed")
@@ -76,7 +76,7 @@ func TestFrozenSeedIsPassedOver(t *testing.T) {
 	}
 }
 
-// A node that is silent costs a moment when others are named.
+// An admin request moves on to the next address if a node does not respond.
 func TestExplainAsksTheNextNode(t *testing.T) {
 	hung, hits := frozen(t, "GET /v1/groups/g/rebalances")
 	up := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

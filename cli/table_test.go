@@ -6,7 +6,8 @@ import (
 	"unicode/utf8"
 )
 
-// A table fits each terminal that has room for a heading and a name. It breaks no name, and loses nothing.
+// A table fits any terminal that is wide enough for one heading and one name, without splitting names
+// or dropping cells.
 func TestTablesFit(t *testing.T) {
 	name := strings.Repeat("ü", 70)
 	rows := [][]string{{"MEMBER", "IN SYNC", "READS"}, {name, "1234567890", strings.Repeat("x 10,11,", 9)}, {"a", "0", ""}}
@@ -29,7 +30,8 @@ func TestTablesFit(t *testing.T) {
 	}
 }
 
-// Clients choose their names. None of them gives orders to the operator's terminal, or makes a line of its own.
+// Control characters in client-chosen names are escaped, so they cannot inject terminal sequences or
+// lines.
 func TestNamesDoNotReachTheTerminal(t *testing.T) {
 	const name, shown = "ü\x1b[2J\n\t\u009b", `ü\x1b[2J\n\t\u009b`
 	var b strings.Builder

@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// TestErrorText: what a broker says of an error stands in the place of what is always said.
+// The broker's error message replaces the generic description of the error code.
 func TestErrorText(t *testing.T) {
 	for _, c := range []struct {
 		err           error
@@ -28,7 +28,8 @@ func TestErrorText(t *testing.T) {
 	}
 }
 
-// TestCompactedTopicsSayWhy: the answers of Kafka's protocol have no room for why a compacted topic refuses, or its client does not pass it on.
+// trim and produce explain why a compacted topic rejects them, because the protocol or the client
+// library provides only an error code.
 func TestCompactedTopicsSayWhy(t *testing.T) {
 	c, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(1, "t"))
 	if err != nil {
@@ -56,7 +57,7 @@ func TestCompactedTopicsSayWhy(t *testing.T) {
 	}
 }
 
-// Records are deleted where somebody asked for it, and nowhere else: a partition that is not there, or ends before, is an error, and nothing is deleted.
+// Trimming a missing partition, or beyond the log end offset, fails and deletes nothing.
 func TestTrim(t *testing.T) {
 	addr := fake(t)
 	ok(t, "", "topic", "create", "t", "-p", "2", "-r", "1", "-b", addr)

@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// TestTxnListOfManyIds: transactional ids that do not fit into one request are shown all the same.
+// `txn list` shows all transactional IDs, even if describing them takes several requests.
 func TestTxnListOfManyIds(t *testing.T) {
 	b := fake(t)
 	cl, err := kgo.NewClient(kgo.SeedBrokers(strings.Split(b, ",")...))
@@ -39,7 +39,7 @@ func TestTxnListOfManyIds(t *testing.T) {
 	}
 }
 
-// TestConfigOfBrokers: the defaults of topics are set for one broker, or for all.
+// Dynamic broker settings can be set for one broker or cluster-wide.
 func TestConfigOfBrokers(t *testing.T) {
 	b := fake(t)
 	for name, want := range map[string]string{"0": "changed 0\n", allBrokers: "changed all brokers' settings\n"} {
@@ -55,7 +55,7 @@ func TestConfigOfBrokers(t *testing.T) {
 	}
 }
 
-// TestTxnAbort: each transaction that is named is aborted, whatever becomes of the others.
+// `txn abort` continues with the remaining IDs after one fails.
 func TestTxnAbort(t *testing.T) {
 	b := fake(t)
 	cl, err := kgo.NewClient(kgo.SeedBrokers(strings.Split(b, ",")...), kgo.TransactionalID("left"), kgo.DefaultProduceTopic("t"), kgo.AllowAutoTopicCreation())

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// A user is made, gets another password, is listed and deleted; no password appears in what is printed.
+// A SCRAM user can be created, updated, listed and deleted. Passwords are never printed.
 func TestUsers(t *testing.T) {
 	b := fake(t)
 	for _, password := range []string{"first secret\n", "second secret"} {

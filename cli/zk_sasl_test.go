@@ -6,7 +6,8 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/digestmd5"
 )
 
-// What the client's part of DIGEST-MD5 answers is right for the server's, whose tests have answers of ZooKeeper's own client.
+// The client's DIGEST-MD5 response is checked with the server implementation, which is itself tested
+// against responses of ZooKeeper's Java client.
 func TestDigestResponse(t *testing.T) {
 	for user, password := range map[string]string{"alice": "in wonderland", `a"l\ice`: `"\`, "bjö": "jürgen", "日本": "日本"} {
 		response, proof := digestResponse(string(digestmd5.Challenge("once")), user, password, "mine")

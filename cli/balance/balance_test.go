@@ -18,7 +18,7 @@ func brokers(n int, racks int) (all []Broker) {
 	return all
 }
 
-// after are the partitions as they are when all has moved.
+// applyMoves returns the assignment that results from the moves.
 func after(parts []Partition, moves []Move) []Partition {
 	out := slices.Clone(parts)
 	for _, m := range moves {
@@ -71,7 +71,7 @@ func TestOfflineBrokerKeepsItsReplicas(t *testing.T) {
 	}
 }
 
-// However unevenly the rest lies: only the replicas of the broker that leaves move, and after them nothing.
+// Removing a broker moves only its own replicas, even if the rest of the cluster is unbalanced.
 func TestWhoLeavesMovesOnlyItsOwn(t *testing.T) {
 	all := brokers(4, 2)
 	all[3].Leave = true
@@ -85,7 +85,8 @@ func TestWhoLeavesMovesOnlyItsOwn(t *testing.T) {
 	}
 }
 
-// Whatever there is: no broker twice, no fewer racks, nothing on those that leave, nothing left to do, and nobody much fuller than before.
+// On random clusters, a plan is deterministic, keeps replicas on distinct brokers and racks, empties
+// a leaving broker, needs no second pass, and raises the highest disk usage by at most 10%.
 func TestPlansAreSound(t *testing.T) {
 	for seed := range uint64(300) {
 		r := rand.New(rand.NewPCG(seed, 0))
@@ -148,7 +149,7 @@ func TestPlansAreSound(t *testing.T) {
 	}
 }
 
-// alike are partitions of one size on the same brokers.
+// uniformPartitions returns n partitions of equal size on the same brokers.
 func alike(n int32, replicas ...int32) (parts []Partition) {
 	for i := range n {
 		parts = append(parts, Partition{Topic: "t", Number: i, Bytes: 1000, Replicas: replicas})

@@ -8,7 +8,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// The demo, in small: it must go through with Java members and with our own, whichever broker dies.
+// A short demo run must pass with Java and with Go consumers while a broker is killed.
 func TestDemo(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts clusters; skipped with -short")

@@ -9,7 +9,7 @@ import (
 
 func dig(s string) digest { return digest{int32(len(s)), crc32.ChecksumIEEE([]byte(s))} }
 
-// filled is a ledger in which three lines were sent, acked and received.
+// cleanLedger returns a ledger in which three lines were sent, acked and received.
 func filled() *ledger {
 	l := newLedger(2, 2, 3)
 	for _, s := range []string{"a", "", "c"} {
@@ -32,7 +32,7 @@ func TestCleanAccount(t *testing.T) {
 	}
 }
 
-// Each planted fault is found, and by its own name.
+// Each injected violation increments the matching counter.
 func TestFaults(t *testing.T) {
 	for name, c := range map[string]struct {
 		plant func(*ledger)

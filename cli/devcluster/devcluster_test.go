@@ -169,7 +169,8 @@ func TestThreeNodes(t *testing.T) {
 		t.Errorf("second dev: %v", err)
 	}
 
-	// A node that dies is left dead, with one line that says how to start it; started by hand it gives its new pid.
+	// A dead node is not restarted, but the log shows the command. A manual restart updates the PID in
+	// cluster.json.
 	if err := syscall.Kill(n.PID, syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
@@ -239,7 +240,7 @@ func TestSameDirectoryAgain(t *testing.T) {
 			t.Errorf("%s: %v", change, err)
 		}
 	}
-	// A moved directory keeps its ids and gets its paths.
+	// After the directory is moved, the IDs are kept and the paths are updated.
 	moved := c.Dir + "-moved"
 	if err := os.Rename(c.Dir, moved); err != nil {
 		t.Fatal(err)

@@ -2,7 +2,8 @@ package devcluster
 
 import "testing"
 
-// Keys are taken as a node takes them: ZooKeeper's own have capitals.
+// Keys are validated as a node does it: ZooKeeper's camel-case keys are accepted, and a per-node key
+// is rejected in any case.
 func TestKeysWithCapitals(t *testing.T) {
 	if err := CheckSettings([]string{"zookeeper.enforceQuota=true", "zookeeper.skipACL=yes"}); err != nil {
 		t.Error(err)

@@ -16,7 +16,8 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/clock"
 )
 
-// withTwoPartitions has no groups yet.
+// withTwoPartitions returns a group workload without groups, on a kfake broker whose topics have two
+// partitions.
 func withTwoPartitions(t *testing.T) (gs *groups, c *kfake.Cluster, produce func(partition int32)) {
 	c, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(2, "verify-0-records", "verify-0-transactions"),
 		kfake.BrokerConfigs(map[string]string{"group.consumer.heartbeat.interval.ms": "100"}))
@@ -41,7 +42,8 @@ func withTwoPartitions(t *testing.T) (gs *groups, c *kfake.Cluster, produce func
 	}
 }
 
-// Two groups stand for one whose coordinator is split: each gives the partitions to its member, and takes its commits.
+// Two groups that share an ownership history simulate a split-brain coordinator: each assigns all
+// partitions to its member and accepts its commits.
 func TestTwoOwnersAreFound(t *testing.T) {
 	t.Parallel()
 	gs, _, produce := withTwoPartitions(t)
@@ -73,7 +75,7 @@ func TestPartitionWithoutReaderIsFound(t *testing.T) {
 	complete.receive(check.Record{Partition: 1})
 	half.receive(check.Record{Partition: 0})
 	var faults []check.Fault
-	for len(faults) == 0 && gs.readers.ctx.Err() == nil { // the ends may be told too late
+	for len(faults) == 0 && gs.readers.ctx.Err() == nil { // ListOffsets may miss the short timeout
 		faults = gs.awaitProgress(gs.readers.ctx)
 	}
 	if got := fmt.Sprint(faults); got != "[no reader: group verify-0-half stalled at offset 0 of verify-0-records-1 for 50ms, and the end was 1]" {

@@ -10,7 +10,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// Each member that joins makes a rebalance. No more are counted than the coordinator has had.
+// Each join counts as a rebalance, and the count never exceeds the group's epoch.
 func TestRebalancesAreCounted(t *testing.T) {
 	t.Parallel()
 	for protocol, balancer := range map[string]kgo.Opt{"classic": kgo.Balancers(kgo.CooperativeStickyBalancer()), "consumer": kgo.ServerSideBalancer()} {

@@ -9,7 +9,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// Nothing is lost of what was never acknowledged. But a cluster that takes no records has not passed.
+// A cluster that acknowledges nothing loses nothing, but must still fail verification.
 func TestUnansweredRecordsAreAFault(t *testing.T) {
 	hangsUp, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -16,20 +16,21 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/clock"
 )
 
-// Requests of ZooKeeper's protocol.
+// ZooKeeper opcodes.
 const (
 	opCreate, opExists, opGetData, opSetData, opMulti, opSetWatches = 1, 3, 4, 5, 14, 101
 )
 
-// said is what a scripted server does about one request.
+// scriptedReply is the fake server's reaction to one request.
 type said struct {
-	event  bool // before the reply
+	event  bool // send a watch event before the reply
 	code   int32
 	body   []byte
-	hangUp bool // in place of the reply
+	hangUp bool // close the connection instead of replying
 }
 
-// script has the answers to each kind of request, in their order. The last one is repeated. Others get an empty reply.
+// script lists the replies to each opcode in order. The last one repeats, and unlisted opcodes get an
+// empty reply.
 type script map[int32][]said
 
 func encode(fields ...any) (b []byte) {
@@ -87,7 +88,8 @@ func (s script) serve(t *testing.T, root string) (address string) {
 	return l.Addr().String()
 }
 
-// Each rule of ZooKeeper's word finds the server that breaks it, and passes what only looks alike.
+// Each check of ZooKeeper's guarantees detects a server that violates it, and accepts similar but
+// legal behaviour.
 func TestLiesOfZooKeeperAreFound(t *testing.T) {
 	stat := func(version int32) said { return said{body: encode(zk.Stat{Version: version})} }
 	data := func(version int32) said { return said{body: encode("", zk.Stat{Version: version})} }
@@ -117,7 +119,7 @@ func TestLiesOfZooKeeperAreFound(t *testing.T) {
 	}
 	die := func(ago time.Duration) func(*load, *session) {
 		return func(l *load, s *session) {
-			s.Exists("/e") // it has a session then
+			s.Exists("/e") // establishes the session
 			sessions{l}.holdEphemeral(s, "/e", time.Now().Add(-ago), true)
 		}
 	}
@@ -157,7 +159,7 @@ func TestLiesOfZooKeeperAreFound(t *testing.T) {
 			defer cancel()
 			l := newLoad(ctx, Options{})
 			address := c.serve(t, l.znodeRoot())
-			l.o.ZooKeeper = address + "," + address // the library rests when it has tried all
+			l.o.ZooKeeper = address + "," + address // the client sleeps after trying every address
 			s, err := l.dialZooKeeper()
 			if err != nil {
 				t.Fatal(err)

@@ -12,7 +12,8 @@ import (
 	"github.com/barnabas-mq/barnabas/cli/verify/check"
 )
 
-// Two transactions of three records are committed. Of a third one the producer had no answer, and it did not come to be.
+// The baseline has two committed transactions of three records. A third was aborted, but its producer
+// does not know the outcome.
 func TestRecordsOfTransactionsAreJudged(t *testing.T) {
 	type records = []*kgo.Record
 	sent := func() (all records) {

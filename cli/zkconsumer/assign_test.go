@@ -18,7 +18,7 @@ func partitions(n int) []int32 {
 	return out
 }
 
-// shares writes what each thread gets as thread:{p,...}, threads in their order.
+// formatAssignment returns the range assignment as "thread:[partitions]", in thread order.
 func shares(topic string, counts map[string]map[string]int, n int) string {
 	threads := threadsOf(topic, counts)
 	got := rangeAssign(threads, partitions(n))
@@ -53,7 +53,7 @@ func TestRangeWorkedExamples(t *testing.T) {
 	}
 }
 
-// Range takes partitions by position: a hole in the ids does not leave anybody without.
+// The range assignor works on positions in the sorted list, so gaps in partition IDs do not matter.
 func TestRangeByPosition(t *testing.T) {
 	got := rangeAssign([]string{"a-0", "b-0"}, []int32{9, 1, 5})
 	want := map[string][]int32{"a-0": {1, 5}, "b-0": {9}}

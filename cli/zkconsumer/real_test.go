@@ -34,7 +34,7 @@ const (
 	limit = time.Minute
 )
 
-// peer is a ZooKeeper and a Kafka with one topic, which lie below a chroot.
+// testCluster is a ZooKeeper server and a broker under the chroot /kafka, with one topic.
 type peer struct {
 	zookeeper, kafka string // zookeeper without the chroot
 	producer         *kgo.Client
@@ -42,8 +42,7 @@ type peer struct {
 	next             int
 }
 
-// onEach runs a test against the real thing, Apache ZooKeeper 3.9.5 and Apache Kafka 1.1.1, and against barnabas: what holds
-// there must hold here.
+// onKafkaAndBarnabas runs a test against Kafka 1.1.1 with ZooKeeper 3.9.5, and against barnabas.
 func onEach(t *testing.T, test func(*testing.T, *peer)) {
 	t.Run("apache", func(t *testing.T) {
 		zkServer := reference.ZooKeeper(t)
@@ -156,7 +155,7 @@ func (l *ledger) wait(t *testing.T, want int) {
 	})
 }
 
-// goMember is a running consumer of ours.
+// goMember is a running zkconsumer.Consumer.
 type goMember struct {
 	name   string
 	cancel context.CancelFunc
@@ -239,8 +238,8 @@ func (p *peer) committed() (sum int64) {
 	return sum
 }
 
-// Members of ours and one of Apache Kafka 0.8.2.2's Java share a group: each record arrives, and once, while members join
-// and leave cleanly.
+// Go members share a group with Kafka 0.8.2.2's Java consumer. Each record is delivered exactly once
+// while members join and leave cleanly.
 func TestWithJavaMembers(t *testing.T) {
 	testtool.Need(t, testtool.Programs)
 	onEach(t, withJavaMembers)
@@ -262,7 +261,7 @@ func withJavaMembers(t *testing.T, p *peer) {
 	out := filepath.Join(t.TempDir(), "java")
 	java := testtool.Start(t, "java", testtool.JavaCommand(context.Background(), t, testtool.Programs, "HighLevelConsumer082",
 		"--zookeeper", chroot, "--group", "g", "--topic", topic, "--id", "c", "--auto-commit-ms", "3600000", "--output", out,
-		"--session-timeout-ms", "20000", "--property", "rebalance.backoff.ms=500", "--property", "rebalance.max.retries=20")) // it stops only after so many, when it is told to during a rebalance
+		"--session-timeout-ms", "20000", "--property", "rebalance.backoff.ms=500", "--property", "rebalance.max.retries=20")) // a shutdown during a rebalance waits for these retries
 	waitOwned(t, parts/3, a, b)
 	testtool.Eventually(t, limit, func() error {
 		if owner := p.node("/consumers/g/owners/t/5"); owner != "g_c-0" {
@@ -320,7 +319,8 @@ func countRecords(t *testing.T, file string) (n int) {
 	return n
 }
 
-// A member that loses ZooKeeper for longer than its session stops reading, another takes over, and it comes back.
+// A member that is disconnected beyond its session timeout stops reading and loses its partitions. It
+// rejoins after reconnecting.
 func TestSessionExpiry(t *testing.T) {
 	onEach(t, sessionExpiry)
 }
@@ -363,7 +363,7 @@ func (l *ledger) count(who string) int {
 	return l.by[who]
 }
 
-// A reconnect within the session disturbs nobody: nothing is read twice and nothing is claimed again.
+// A reconnect within the session timeout causes no duplicates and keeps the watches.
 func TestReconnect(t *testing.T) {
 	onEach(t, reconnect)
 }
@@ -440,7 +440,7 @@ func TestNoZooKeeper(t *testing.T) {
 	}
 }
 
-// proxy passes TCP on until it is cut: then every connection breaks and new ones are refused.
+// proxy forwards TCP connections. While cut, it closes existing and new ones.
 type proxy struct {
 	addr, to string
 	mu       sync.Mutex
@@ -510,7 +510,7 @@ func (p *proxy) serve(in net.Conn) {
 	wg.Wait()
 }
 
-// built is the barnabas binary of this run, made when the first test asks for it.
+// built caches the barnabas binary, which is compiled on first use.
 var built struct {
 	once sync.Once
 	dir  string
@@ -536,7 +536,7 @@ func barnabas(t *testing.T) string {
 func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m, goleak.Cleanup(func(code int) {
 		if built.dir != "" {
-			_ = os.RemoveAll(built.dir) // a left-over folder for temporary files
+			_ = os.RemoveAll(built.dir) // best effort
 		}
 		os.Exit(code)
 	}))

@@ -13,7 +13,7 @@ func TestResponsesWaitForSetWatches(t *testing.T) {
 	const getData, setWatches = 4, 101
 	for name, c := range map[string]struct {
 		session uint64
-		then    uint32 // is sent a moment after a read was answered
+		then    uint32 // opcode sent 1 ms after the first response is available
 		want    time.Duration
 	}{
 		"a new session":           {0, getData, 0},
@@ -50,7 +50,8 @@ func TestResponsesWaitForSetWatches(t *testing.T) {
 	}
 }
 
-// A frozen server takes connections and answers nothing. A session goes on to the next one while it lives.
+// A frozen server accepts connections but never responds. Resuming a session must time out early, so
+// that the client can reach another server before the session expires.
 func TestNoSessionWaitsForAFrozenServer(t *testing.T) {
 	const connectTimeout, readTimeout = time.Second, time.Minute
 	for session, wants := range map[uint64][]time.Duration{0: {readTimeout}, 7: {connectTimeout, readTimeout}} { // for the connect request, and for later ones

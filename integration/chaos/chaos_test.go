@@ -12,7 +12,7 @@ import (
 	"github.com/barnabas-mq/barnabas/integration/harness"
 )
 
-// One fault of each kind, the same ones each time, and one that stays.
+// Injects each kind of fault once in a fixed order, then a long outage of the Raft leader.
 func TestChaos(t *testing.T) {
 	t.Parallel()
 	const seed = 1
@@ -41,7 +41,7 @@ func TestChaos(t *testing.T) {
 	}
 }
 
-// A machine comes and gets its share, and the Raft leader's is taken away.
+// A new node joins and receives replicas, then the Raft leader is removed from the cluster.
 func TestMachinesComeAndGo(t *testing.T) {
 	t.Parallel()
 	c := &chaos{screen: verify.NewScreen(io.Discard)}

@@ -27,7 +27,7 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-// program starts this one as a terminal would: in a group of processes of its own.
+// startChaos runs the test binary as the chaos command in its own process group, as a shell would.
 func program(t *testing.T, args string, env ...string) *testtool.Process {
 	cmd := exec.Command(os.Args[0], append([]string{"-report", filepath.Join(t.TempDir(), "chaos.html")}, strings.Fields(args)...)...)
 	cmd.Env = append(append(os.Environ(), asProgram+"=1"), env...)
@@ -54,13 +54,14 @@ func TestWrongChoicesAreRefused(t *testing.T) {
 	}
 }
 
-// A terminal sends its signals to all processes of the group. The nodes must outlive a Ctrl-C, and no signal leaves their folder behind.
+// A terminal signals the entire process group. The nodes must survive Ctrl-C until the verdict, and
+// their directories must be removed after either signal.
 func TestSignalsOfATerminal(t *testing.T) {
 	for signal, want := range map[syscall.Signal]string{syscall.SIGINT: "PASSED", syscall.SIGHUP: "ended without a verdict"} {
 		t.Run(signal.String(), func(t *testing.T) {
 			t.Parallel()
 			caught := make(chan os.Signal, 1)
-			ossignal.Notify(caught, signal) // what this process ignores, as under nohup, the program would ignore too
+			ossignal.Notify(caught, signal) // the child would inherit an ignored signal, as under nohup
 			defer ossignal.Stop(caught)
 			folders := testtool.Folder(t)
 			p := program(t, "-seed 1 -time 1h -faults delay -rate 100", "BARNABAS_BIN="+harness.StruckBinary(t), "BARNABAS_LOGS="+folders, "BARNABAS_KEEP=")
@@ -94,7 +95,7 @@ func TestPicture(t *testing.T) {
 	}
 }
 
-// The terminal and the page say why a run has failed, and where its logs are. Neither says that it has passed.
+// The text and HTML reports of a failed run give the cause and the log directory, and never "PASSED".
 func TestFailureIsTold(t *testing.T) {
 	for why, r := range map[string]report{
 		"node 3 has panicked": {Broken: []string{"node 3 has panicked"}, Verdict: verify.Verdict{Acked: 5, Groups: 3}},

@@ -62,7 +62,7 @@ func TestScenariosNameFaultsThatExist(t *testing.T) {
 	}
 }
 
-// `go test -run` passes when it finds nothing.
+// The tests that scenarios name must exist, because `go test -run` passes if nothing matches.
 func TestEachScenarioIsThere(t *testing.T) {
 	for i := 1; i <= 32; i++ {
 		if name := fmt.Sprintf("S%02d", i); scenarios[name] == nil && scenarioTests[name] == nil {

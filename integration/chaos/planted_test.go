@@ -28,7 +28,8 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
-// Each checker finds the fault that is planted for it. Those of records are in cli/verify/check.
+// These tests inject a violation for each checker. The record checkers are tested in
+// cli/verify/check.
 
 func TestStatesThatPartAreFound(t *testing.T) {
 	hashes := func(dir string, each func(id.Index, id.Term, uint64)) error {
@@ -145,7 +146,7 @@ func TestWhatIsLeftOverAndWhoHasEndedAreFound(t *testing.T) {
 	c.checkNoExits()
 }
 
-// withoutEvents is a ZooKeeper port that loses the events of one znode.
+// withoutEvents starts a ZooKeeper proxy that drops the watch events of one znode.
 func withoutEvents(t *testing.T, server, path string) string {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -174,7 +175,7 @@ func withoutEvents(t *testing.T, server, path string) string {
 	return l.Addr().String()
 }
 
-// A stranger does behind the clients' backs what a faulty broker would.
+// Another client simulates a faulty broker by tampering with the workload's znodes and topics.
 func TestFaultsOfSessionsAndTablesAreFound(t *testing.T) {
 	const root = "/verify-1"
 	c := harness.Start(t, harness.Options{})

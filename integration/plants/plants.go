@@ -7,7 +7,7 @@ type plant struct{ name, what string }
 
 var plants = slices.Concat(simulated, unsimulated)
 
-// simulated are those that the simulator finds.
+// simulated lists the bugs that the simulator detects.
 var simulated = []plant{
 	{"lease-receipt", "a broker lease starts when the response arrives, not when the request was sent"},
 	{"fetch-receipt", "a leader lease starts when a fetch arrives, not at its echoed timestamp"},

@@ -13,7 +13,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// always are looked for in every run of the tests, the others with BARNABAS_LONG=1.
+// always lists the bugs that every run tests. The others need BARNABAS_LONG=1.
 var always = []string{"replaced-judges", "cut-at-mark", "leader-unsynced"}
 
 func TestPlantsHaveTheirPlaces(t *testing.T) {
@@ -45,7 +45,7 @@ func TestDirectivesDoNotDependOnTheCodeTheyChange(t *testing.T) {
 	}
 }
 
-// A rule that never breaks proves nothing.
+// The simulator must detect each planted bug, which shows that its invariant checks can fail.
 func TestFindsPlantedFaults(t *testing.T) {
 	if testing.Short() {
 		t.Skip("builds the simulator and runs many histories")

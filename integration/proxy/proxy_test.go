@@ -16,7 +16,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// echo starts a server "b" that answers each line, behind a network in which "a" reaches it; it returns a connection of a.
+// echo starts an echo server "b" behind a Network, and returns a connection to it from "a".
 func echo(t *testing.T) (*Network, net.Conn, *bufio.Reader) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -61,7 +61,7 @@ func say(t *testing.T, c net.Conn, line string) {
 	}
 }
 
-// hears reads a line and fails when it is another.
+// expectLine fails unless the next line is want.
 func hears(t *testing.T, c net.Conn, r *bufio.Reader, want string) {
 	t.Helper()
 	_ = c.SetReadDeadline(time.Now().Add(time.Minute))
@@ -104,7 +104,7 @@ func TestDelayIsLatencyNotLessBandwidth(t *testing.T) {
 	const delay = 200 * time.Millisecond
 	n.Delay("a", "b", delay)
 	start := time.Now()
-	for range 50 { // one after the other they would take 10 s
+	for range 50 { // 10 s if the delays added up
 		say(t, conn, strings.Repeat("x", 1000))
 		time.Sleep(time.Millisecond)
 	}
@@ -121,7 +121,7 @@ func TestDownRefusesAndUpServesTheSameAddress(t *testing.T) {
 	addr := conn.RemoteAddr().String()
 	say(t, conn, "x")
 	hears(t, conn, r, "x")
-	n.Cut("a", "b") // a held byte does not keep the connection
+	n.Cut("a", "b") // undelivered data must not keep the connection open
 	say(t, conn, "held")
 	n.Down("b")
 	_ = conn.SetReadDeadline(time.Now().Add(time.Minute))

@@ -1,5 +1,5 @@
-// Command replay applies entries of a metadata log to the state and prints the state's hash after each. Built from the sources of two builds, it
-// shows whether their states part.
+// Command replay applies metadata log entries to the state machine and prints the state hash after
+// each. Building it from two versions and comparing the output shows whether they diverge.
 package main
 
 import (
@@ -15,7 +15,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// entry is one of the log's; the file of entries is a gob of them.
+// entry is a metadata log entry. The input file holds gob-encoded entries.
 type entry struct {
 	Index, Term uint64
 	Data        []byte

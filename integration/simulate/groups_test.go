@@ -9,16 +9,17 @@ import (
 	"github.com/barnabas-mq/barnabas/groupcoord/core"
 )
 
-// What the group coordinator answers may be lost with the connection. The node asks again, though the same node leads.
+// If the coordinator's response is lost with its connection, the node retries even though the Raft
+// leader has not changed.
 func TestLostAnswerIsAskedForAgain(t *testing.T) {
 	w := newWorld(1, voters+1)
 	w.run(10 * time.Second)
-	n, l := w.cluster[voters], w.controllerNode() // a node that does not vote elects nobody else
+	n, l := w.cluster[voters], w.controllerNode() // a non-voter cannot cause an election
 	answered := false
 	way := &w.links[l.number][n.number]
 	way.cuts++
 	n.askGroups(core.Request{Kafka: &core.KafkaRequest{Body: kmsg.NewPtrListGroupsRequest()}}, func(*reply) { answered = true })
-	w.run(w.now + 7*time.Second) // TCP sends it again every 200 ms at most, and half of the times it gives up
+	w.run(w.now + 7*time.Second) // long enough for the simulated retransmissions to give up
 	if answered {
 		t.Fatal("a response crossed the network partition")
 	}

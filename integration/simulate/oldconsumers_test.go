@@ -8,8 +8,8 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
-// A broker that is fenced does not know what came of its clients' writes. An old consumer that was giving up a partition then asks another broker, and
-// claims again.
+// A fenced broker cannot know the outcome of pending writes. A ZooKeeper-based consumer that was
+// releasing a partition must reconnect to another broker and complete its rebalance.
 func TestOldConsumerOutlivesFencedBroker(t *testing.T) {
 	w := newWorld(1, 3)
 	w.run(30 * time.Second)
@@ -26,7 +26,7 @@ func TestOldConsumerOutlivesFencedBroker(t *testing.T) {
 			t.Fatalf("the consumer did not release its partitions: %s", w.violation)
 		}
 	}
-	at.nonce = "" // as when the state says that this incarnation is over
+	at.nonce = "" // simulates fencing
 	at.updateRegistration()
 	w.run(w.now + 20*time.Second)
 	if w.violation != "" || o.busy || !slices.Equal(o.owned, had) {

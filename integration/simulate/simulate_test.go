@@ -7,12 +7,12 @@ import (
 	"testing"
 )
 
-// TestHistories plays the same histories each time: a change that has nothing to do with a fault is not refused for it. `make simulate` plays others.
+// TestHistories uses fixed seeds, so that it does not fail at random. `make simulate` tries new ones.
 func TestHistories(t *testing.T) {
 	const sideBySide = 2
 	histories := uint64(64)
 	if os.Getenv("BARNABAS_LONG") != "" {
-		histories = 190 // two minutes of one processor
+		histories = 190 // about two CPU minutes
 	}
 	if testing.Short() {
 		histories = 4
@@ -29,7 +29,7 @@ func TestHistories(t *testing.T) {
 	}
 }
 
-// A seed makes the same history again, event by event.
+// A seed reproduces exactly the same events.
 func TestSeedReplays(t *testing.T) {
 	for seed := range uint64(3) {
 		a, b := draw(seed).play(), draw(seed).play()
@@ -39,7 +39,7 @@ func TestSeedReplays(t *testing.T) {
 	}
 }
 
-// A fault that the seed does not have is refused: the history without it would pass.
+// An unknown fault number is an error. Ignoring it would make the replay pass misleadingly.
 func TestOnlyFaultsOfTheSeedAreChosen(t *testing.T) {
 	if h, err := draw(1).chosen("0,2"); err != nil || len(h.faults) != 2 {
 		t.Errorf("%v, %v", h.faults, err)

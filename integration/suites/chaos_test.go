@@ -10,7 +10,8 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// `make chaos KAFKA=1` finds nothing wrong with an Apache Kafka that is restarted. It runs as a program, where less of package testing works than in a test.
+// `make chaos KAFKA=1` must pass while Apache Kafka is restarted. It runs as a separate program,
+// which exercises its partial implementation of testing.TB.
 func TestChaosStrikesKafka(t *testing.T) {
 	testtool.Need(t, testtool.Kafka44)
 	cmd := exec.Command("go", "run", "./integration/chaos", "-kafka", "-seed=1", "-time=20s", "-faults=restart", "-rate=10", "-report", filepath.Join(t.TempDir(), "chaos.html"))

@@ -20,7 +20,7 @@ import (
 
 const kafkaConnect testtool.Tool = "kafka-connect-4.3.1"
 
-// worker is a distributed worker of Kafka Connect, over all its runs.
+// worker is a distributed Kafka Connect worker that can be restarted.
 type worker struct {
 	*testtool.Process
 	t      *testing.T
@@ -35,7 +35,7 @@ func startWorker(t *testing.T, c *harness.Cluster) *worker {
 		"config.storage.topic=connect-configs", "offset.storage.topic=connect-offsets", "status.storage.topic=connect-status",
 		"key.converter=org.apache.kafka.connect.storage.StringConverter", "value.converter=org.apache.kafka.connect.storage.StringConverter",
 		"exactly.once.source.support=enabled", "consumer.isolation.level=read_committed", "offset.flush.interval.ms=1000",
-		"scheduled.rebalance.max.delay.ms=0") // else it gives a lost worker five minutes to come back
+		"scheduled.rebalance.max.delay.ms=0") // the default waits five minutes for a lost worker
 	w.start()
 	return w
 }
@@ -45,7 +45,7 @@ func (w *worker) start() {
 	w.Process = java(w.t, "worker", kafkaConnect, "org.apache.kafka.connect.cli.ConnectDistributed", w.config)
 }
 
-// configure makes a connector, or changes it.
+// configure creates or updates a connector.
 func (w *worker) configure(name string, settings map[string]string) {
 	w.t.Helper()
 	body, err := json.Marshal(settings)
@@ -70,11 +70,12 @@ func (w *worker) configure(name string, settings map[string]string) {
 	})
 }
 
-// A source that writes exactly once moves the lines of a file into a topic while they are written, and a sink writes them into another file. Each broker is
-// killed meanwhile, and then the worker. At last the worker is frozen, and goes on after another one has taken its place. The topic has each line once, in order,
-// and the file has all of them.
+// An exactly-once source connector tails a file into a topic, and a sink writes the topic to another
+// file. Each broker is killed, then the worker. Finally the worker is frozen, and resumes as a zombie
+// after its replacement has started. The topic must have every line once and in order, and the output
+// file must have every line.
 func TestConnectExactlyOnce(t *testing.T) {
-	const part = 6000 // lines for each broker
+	const part = 6000 // lines per broker kill
 	c := start(t, nil)
 	harness.CreateTopic(t, c.Brokers(), "lines", 1, 3, nil)
 	dir := testtool.Folder(t)
@@ -86,7 +87,7 @@ func TestConnectExactlyOnce(t *testing.T) {
 	w := startWorker(t, c)
 	source := map[string]string{"connector.class": "org.apache.kafka.connect.file.FileStreamSourceConnector", "file": in.Name(), "topic": "lines",
 		"exactly.once.support": "required", "transaction.boundary": "poll",
-		"producer.override.transaction.timeout.ms": "5000"} // a worker does not start before a transaction that the last one left open has ended
+		"producer.override.transaction.timeout.ms": "5000"} // a new worker waits for its predecessor's open transaction
 	w.configure("source", source)
 	out := filepath.Join(dir, "out")
 	w.configure("sink", map[string]string{"connector.class": "org.apache.kafka.connect.file.FileStreamSinkConnector", "file": out, "topics": "lines"})
@@ -119,7 +120,7 @@ func TestConnectExactlyOnce(t *testing.T) {
 		w.Kill()
 		t.Logf("the worker was killed when %d of %d lines were through", len(reader.Reads()), lines)
 		w.start()
-		// With a new configuration the worker fences the producers that wrote for the old one.
+		// A configuration change makes the worker fence the previous tasks' producers.
 		source["batch.size"] = fmt.Sprint(3000 + i)
 		w.configure("source", source)
 		flow(part / 3)

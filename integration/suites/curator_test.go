@@ -11,7 +11,8 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// Curator's recipes work while each node in turn is dead. 4.2 is in its mode for ZooKeeper 3.4, for it has that client.
+// Curator's recipes work while each node in turn is down. Curator 4.2 runs in ZooKeeper 3.4
+// compatibility mode, to match its client library.
 func TestCurator(t *testing.T) {
 	c := startWithZooKeeper(t)
 	for _, release := range []string{"curator-2.12", "curator-4.2", "curator-5.9"} {

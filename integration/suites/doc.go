@@ -1,3 +1,3 @@
-// Package suites runs other projects' programs, and the test suites of their clients, unmodified, against a cluster of three nodes: `make compat`. They take
-// too long for `make test-all`, so they are built with the tag compat alone.
+// Package suites runs unmodified third-party applications and client test suites against a three-node
+// cluster. They are too slow for `make test-all`, so they need the compat build tag: `make compat`.
 package suites

@@ -17,10 +17,10 @@ import (
 
 const flink testtool.Tool = "flink-2.2"
 
-// A Flink job copies a topic with its exactly-once sink. Each broker is killed while records go through, and then the job, which goes on from its last
-// checkpoint. The copy has each record once.
+// A Flink job copies a topic with its exactly-once sink. Each broker is killed under load, and then
+// the job, which resumes from its last checkpoint. The copy must have each record exactly once.
 func TestFlinkExactlyOnce(t *testing.T) {
-	const part = 20_000 // records for each broker
+	const part = 20_000 // records per broker kill
 	c := start(t, nil)
 	harness.CreateTopic(t, c.Brokers(), "orders", 2, 3, nil)
 	harness.CreateTopic(t, c.Brokers(), "copy", 2, 3, nil)

@@ -18,7 +18,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// The programs with which Apache Kafka's own system tests drive a cluster. A broker is killed while they run.
+// These tests run the tools of Apache Kafka's own system tests while brokers are killed.
 
 const kafkaStreams testtool.Tool = "kafka-streams-3.9.1"
 
@@ -56,13 +56,13 @@ func TestTransactionalMessageCopier(t *testing.T) {
 	}
 }
 
-// event is a line of what VerifiableProducer and VerifiableConsumer write.
+// event is an output line of VerifiableProducer or VerifiableConsumer.
 type event struct {
 	Name, Value string
 	Success     bool
 }
 
-// events returns the values of the events with a name; of commits only those that succeeded.
+// events returns the values of the named events, omitting failed commits.
 func events(t *testing.T, p *testtool.Process, name string) (values []string) {
 	t.Helper()
 	data, err := os.ReadFile(p.Log)
@@ -78,7 +78,8 @@ func events(t *testing.T, p *testtool.Process, name string) (values []string) {
 	return values
 }
 
-// VerifiableConsumer is given every acknowledged record while each broker is killed, and its commits go on.
+// VerifiableConsumer receives every acknowledged record and keeps committing while each broker is
+// killed.
 func TestVerifiableConsumer(t *testing.T) {
 	c := start(t, nil)
 	for _, protocol := range []string{"classic", "consumer"} {
@@ -101,7 +102,7 @@ func TestVerifiableConsumer(t *testing.T) {
 			commits(1)
 			for _, n := range c.Nodes {
 				n.Kill()
-				commits(2) // the first may have been answered before the kill
+				commits(2) // the first may have completed before the kill
 				n.Start()
 				c.AwaitServing()
 			}
@@ -126,7 +127,8 @@ func TestVerifiableConsumer(t *testing.T) {
 	}
 }
 
-// What Apache Kafka 4.4's clients expect of a broker of their age. No broker is killed: the program counts the nodes, and gives up 10 s after its start.
+// Checks the broker features that Kafka 4.4's clients expect. No broker is killed, because the tool
+// counts the nodes and times out after 10 s.
 func TestClientCompatibility(t *testing.T) {
 	c := start(t, nil)
 	harness.CreateTopic(t, c.Brokers(), "compat", 1, 3, nil)
@@ -180,10 +182,11 @@ func streams(t *testing.T, c *harness.Cluster, class string) func(name, command 
 	}
 }
 
-// Two instances of an application with windows, joins, tables and suppressed results work through what its driver writes, while each broker and one instance are
-// killed. The driver finds each result right.
+// Two Streams instances with windows, joins, tables and suppression process the driver's input while
+// each broker and one instance are killed. The driver verifies all results.
 func TestStreamsSmoke(t *testing.T) {
-	// The driver closes the windows of a day by records of the day after tomorrow. Brokers of Kafka 4 refuse these by default, as ours do.
+	// The driver closes its daily windows with timestamps two days ahead, which Kafka 4 and barnabas
+	// reject by default.
 	c := start(t, map[string]string{"log.message.timestamp.after.max.ms": "604800000"})
 	for _, topic := range []string{"data", "fk", "echo", "max", "min", "min-suppressed", "min-raw", "dif", "sum", "sws-raw", "sws-suppressed", "cnt", "avg", "tagg"} {
 		harness.CreateTopic(t, c.Brokers(), topic, 5, 3, nil)

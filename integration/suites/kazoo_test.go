@@ -12,10 +12,10 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// atZooKeeper says that ZooKeeper 3.9.5 is judged in place of barnabas.
+// againstZooKeeper runs the suite against ZooKeeper 3.9.5 instead of barnabas.
 var atZooKeeper = os.Getenv("BARNABAS_JUDGED") == "zookeeper-3.9.5"
 
-// kazoo's own tests start three servers, and stop them as they like.
+// Runs kazoo's test suite, which starts and stops three servers itself.
 func TestKazoo(t *testing.T) {
 	env := []string{"CI=", "ZOOKEEPER_VERSION=3.9.5", fmt.Sprint("ZOOKEEPER_PORT_OFFSET=", testtool.FreePorts(t, 30)),
 		"ZOOKEEPER_CLASSPATH=" + filepath.Join(testtool.Need(t, testtool.ZooKeeper395), "*")}

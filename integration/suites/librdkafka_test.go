@@ -14,7 +14,9 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// shareGroups are not run: they take a quarter of an hour. By hand, with TEST_KAFKA_VERSION=4.2.0, most of those up to 0181 were seen to pass, and none to fail but a part of 0171 that wants zstd.
+// shareGroups lists tests that are left out because they take 15 minutes. In a separate run with
+// TEST_KAFKA_VERSION=4.2.0, most up to 0181 passed, and the only failure seen was a part of 0171 that
+// needs zstd.
 var shareGroups = []string{
 	"0170_share_consumer_subscription", "0171_share_consumer_consume", "0172_share_consumer_acknowledge", "0173_share_consumer_commit_async",
 	"0174_share_consumer_concurrency", "0175_share_consumer_groups", "0176_share_consumer_commit_sync", "0177_share_consumer_transactions",
@@ -22,9 +24,10 @@ var shareGroups = []string{
 	"0184_share_consumer_topic_recreate", "0185_share_consumer_max_poll_interval", "0186_share_consumer_fatal_error", "0190_share_consumer_telemetry",
 }
 
-// librdkafka's tests that need a broker: in a cluster that makes topics when a client names them, and in one that does not, for tests that want that.
-// Those that cut and delay connections run by themselves, for they harm others of their process: 0076 closes a socket that librdkafka goes on reading. The next
-// socket gets its number, and the answers to another client are lost there, as if a node did not give them. 0055, which measures latency, is with them.
+// Runs librdkafka's broker tests, with or without topic auto-creation as each requires. Tests that
+// drop or delay connections run separately, because they disturb others in the same process: 0076
+// closes a socket that librdkafka keeps reading, so a client that reuses the descriptor loses
+// responses. 0055 runs with them because it measures latency.
 func TestLibrdkafka(t *testing.T) {
 	for _, run := range []struct {
 		name, autoCreate string
@@ -41,7 +44,8 @@ func TestLibrdkafka(t *testing.T) {
 		{"noautocreate", "false", []string{"TEST_SCENARIO=noautocreate"}, []string{"-p2"}, nil},
 	} {
 		t.Run(run.name, func(t *testing.T) {
-			// min.insync.replicas is Kafka's: with more, a slow follower makes producers send again, and those that are not idempotent lose their order.
+			// min.insync.replicas has Kafka's default. With a higher value, a slow follower causes retries, which
+			// reorder the records of non-idempotent producers.
 			c := start(t, map[string]string{"num.partitions": "4", "min.insync.replicas": "1", "auto.create.topics.enable": run.autoCreate})
 			out := librdkafka(t, c, run.env, run.args...)
 			out = regexp.MustCompile(`(?m)^\|.*(Filtered due to negative test flags|included in TESTS_SKIP list).*$`).ReplaceAllString(out, "")
@@ -58,13 +62,13 @@ func TestLibrdkafkaRacks(t *testing.T) {
 	verdict(t, librdkafka(t, c, []string{"TESTS=0101"}), summary, nil)
 }
 
-// guarded is a cluster whose lists forbid nothing until a test writes one.
+// startWithAuthorizer starts a cluster that allows everything until a test creates an ACL.
 func guarded(t *testing.T) *harness.Cluster {
 	return start(t, map[string]string{"num.partitions": "4", "min.insync.replicas": "1",
 		"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "allow.everyone.if.no.acl.found": "true"})
 }
 
-// Those of librdkafka's tests that write access control lists, with Kafka's own tool.
+// Runs the librdkafka tests that create ACLs with Kafka's command line tool.
 func TestLibrdkafkaACLs(t *testing.T) {
 	verdict(t, librdkafka(t, guarded(t), []string{"TESTS=0109,0115,0119"}, "-p1"), summary, nil)
 }
@@ -77,18 +81,18 @@ func TestLibrdkafkaAdmin(t *testing.T) {
 // summary is a line of the table at the end of librdkafka's output.
 const summary = `(?m)^\|\S* (?P<name>\w+) +\| +(?P<outcome>\w+) \|`
 
-// librdkafka runs the tests that the environment names, but for those of its own mock broker and those that are known to fail.
+// librdkafka runs the tests that env selects, except mock broker tests and known failures.
 func librdkafka(t *testing.T, c *harness.Cluster, env []string, args ...string) string {
 	t.Helper()
 	tree, dir := testtool.Need(t, testtool.Librdkafka), t.TempDir()
 	config := filepath.Join(dir, "test.conf")
-	// One test that takes too long ends them all, and on a busy machine some do.
+	// A single timeout aborts the entire run, which is likely on a busy machine.
 	if err := os.WriteFile(config, []byte("bootstrap.servers="+c.Bootstrap()+"\ntest.timeout.multiplier=3\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	env = append(env, "RDKAFKA_TEST_CONF="+config, "BROKERS="+c.Bootstrap(), "KAFKA_PATH="+scripts(t), "TEST_KAFKA_VERSION=4.0.0",
 		"LD_LIBRARY_PATH="+filepath.Join(tree, "src")+":"+filepath.Join(tree, "src-cpp"))
-	out := output(t, filepath.Join(tree, "tests"), env, "stdbuf", append([]string{"-oL", "./test-runner", "-L", "-K"}, args...)...) // it aborts when a test has failed, with what it buffers
+	out := output(t, filepath.Join(tree, "tests"), env, "stdbuf", append([]string{"-oL", "./test-runner", "-L", "-K"}, args...)...) // an abort would lose buffered output
 	if !regexp.MustCompile(summary).MatchString(out) {
 		t.Errorf("%s: librdkafka's tests ended without a summary; their last lines:\n%s", env[:2], out[max(0, len(out)-2000):])
 	}

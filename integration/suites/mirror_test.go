@@ -14,9 +14,10 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// MirrorMaker 2 copies one cluster to another, with exactly-once writes. Each broker of both is killed while records go through, and then MirrorMaker. The copy
-// has each record once, in the order of its partition. It has the topic's settings, also those that change, and the places of a group, from which the group
-// misses nothing and reads no more again than MirrorMaker says (offset.lag.max).
+// MirrorMaker 2 replicates a cluster with exactly-once writes. Each broker of both clusters is killed
+// under load, and then MirrorMaker. The target must have each record once and in order, and follow
+// changes to the topic's settings. A group's translated offsets must skip nothing and repeat at most
+// offset.lag.max records.
 func TestMirrorMaker2(t *testing.T) {
 	const (
 		partitions = 3
@@ -94,7 +95,7 @@ func TestMirrorMaker2(t *testing.T) {
 	settingsFollow(t, kadm.NewClient(source), target)
 }
 
-// groupMoves commits places of a group near the end of the source, and follows them to the copy.
+// checkOffsetTranslation commits offsets near the end of the source, and verifies them at the target.
 func groupMoves(t *testing.T, source, target *kadm.Client, copied map[int32][]*kgo.Record, lag int) {
 	t.Helper()
 	places := kadm.Offsets{}
@@ -126,7 +127,7 @@ func groupMoves(t *testing.T, source, target *kadm.Client, copied map[int32][]*k
 	})
 }
 
-// settingsFollow changes the source's topic, and waits for the same of the copy.
+// checkSettingsSync alters the source topic and waits for the target to match.
 func settingsFollow(t *testing.T, source, target *kadm.Client) {
 	t.Helper()
 	retention := "80000000"

@@ -17,7 +17,7 @@ import (
 
 var releases = []string{"0.8.1.1", "0.8.2.2", "0.9.0.1", "0.10.2.2", "1.1.1", "2.8.2", "3.9.1"}
 
-// oldTools are Kafka's tools that use ZooKeeper, with the first and the last of the releases in which they do.
+// oldTools lists Kafka's ZooKeeper-based tools, with the first and last release that has each.
 var oldTools = []struct {
 	name, first, last string
 	try               func(*runbook)
@@ -36,7 +36,7 @@ type runbook struct {
 	*harness.Cluster
 	t       *testing.T
 	release string
-	name    string // of the topic, and of whatever else needs one
+	name    string // used for the topic and all other resources
 }
 
 func TestToolsOfEveryRelease(t *testing.T) {
@@ -72,7 +72,7 @@ func (r *runbook) file(lines ...string) string {
 	return properties(r.t, "file", r.fill(strings.Join(lines, "\n")))
 }
 
-// run fails unless the tool prints what is wanted: old ones exit with 0 whatever happens.
+// run checks the tool's output, because old tools exit with status 0 even on failure.
 func (r *runbook) run(line, want string) {
 	r.t.Helper()
 	args := strings.Fields(r.fill(line))
@@ -86,7 +86,7 @@ func (r *runbook) start(line string) *testtool.Process {
 	return java(r.t, "tool", r.jars(), args[0], args[1:]...)
 }
 
-// await returns when a Kafka client sees what is wanted.
+// await waits until the expected change is visible through the Kafka protocol.
 func (r *runbook) await(want string, see func() any) {
 	r.t.Helper()
 	testtool.Eventually(r.t, harness.StartLimit, func() error {
@@ -111,7 +111,7 @@ func (r *runbook) topics() {
 
 func (r *runbook) configs() {
 	kind, key, value := "topics", "retention.ms=", "123456789"
-	if r.release == "3.9.1" { // by ZooKeeper it sets only passwords, and brokers that do not run
+	if r.release == "3.9.1" { // its --zookeeper supports only SCRAM credentials and stopped brokers
 		kind, key, value = "users", "SCRAM-SHA-256=", "[password=secret]"
 	}
 	tool := "kafka.admin.ConfigCommand --zookeeper $zookeeper --entity-name $name --entity-type " + kind
@@ -159,7 +159,7 @@ func (r *runbook) consume() {
 	}
 	member := r.start(console + " --zookeeper $zookeeper --topic $name --from-beginning")
 	r.await("2", committed)
-	if r.within("0.10.2.2", "1.1.1") { // earlier ones find fault with every group, also at a ZooKeeper
+	if r.within("0.10.2.2", "1.1.1") { // earlier releases fail for every group, even with Apache ZooKeeper
 		r.run("kafka.tools.VerifyConsumerRebalance --zookeeper.connect $zookeeper --group $name", "successful")
 	}
 	if r.release == "0.8.1.1" {
@@ -168,7 +168,7 @@ func (r *runbook) consume() {
 		r.run("kafka.tools.ConsumerOffsetChecker --zookeeper $zookeeper --group $name", "$name 0 2 2 0")
 	}
 	if r.within("0.9.0.1", "1.1.1") {
-		r.run("kafka.admin.ConsumerGroupCommand --zookeeper $zookeeper --describe --group $name", "$name_") // how the owner's name begins
+		r.run("kafka.admin.ConsumerGroupCommand --zookeeper $zookeeper --describe --group $name", "$name_") // prefix of the owner's ID
 	}
 	_ = member.Stop(harness.StartLimit) // a JVM ends with 143
 

@@ -19,7 +19,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// How tests start Java programs, and see what they wrote.
+// Helpers that start Java programs and check their output.
 
 // java starts a program of a release of Kafka.
 func java(t *testing.T, name string, jars testtool.Tool, class string, args ...string) *testtool.Process {
@@ -27,7 +27,7 @@ func java(t *testing.T, name string, jars testtool.Tool, class string, args ...s
 	return testtool.Start(t, name, testtool.JavaCommand(t.Context(), t, jars, class, args...))
 }
 
-// opened are options with which old programs run on a new JVM: they reflect on classes of its own.
+// addOpens holds the JVM options that let old programs use reflection on JDK classes.
 var opened = func() (options []string) {
 	for _, p := range []string{"java.io", "java.lang", "java.lang.invoke", "java.lang.reflect", "java.net", "java.nio", "java.util", "java.util.concurrent",
 		"java.util.concurrent.atomic", "sun.nio.ch", "sun.nio.cs", "sun.security.action", "sun.util.calendar"} {
@@ -40,7 +40,7 @@ var opened = func() (options []string) {
 type program struct {
 	jars  testtool.Tool
 	class string
-	dir   string // has its classes, and whatever it leaves behind
+	dir   string // holds its classes and working files
 }
 
 func compile(t *testing.T, jars testtool.Tool, class string) program {
@@ -80,7 +80,7 @@ func properties(t *testing.T, name string, lines ...string) string {
 	return file
 }
 
-// printed is nil when a text is among the last lines that a program wrote.
+// printed returns nil if the program's recent output contains text.
 func printed(p *testtool.Process, text string) error {
 	if !strings.Contains(p.Tail(200), text) {
 		return fmt.Errorf("%s has not written %q", p.Name, text)
@@ -109,7 +109,7 @@ func awaitLines(t *testing.T, file string, n int) {
 	})
 }
 
-// committed reads a topic as consumers of committed records do, and returns the records of each partition.
+// readCommitted returns a topic's records by partition, read with read_committed.
 func committed(t *testing.T, c *harness.Cluster, topic string) map[int32][]*kgo.Record {
 	t.Helper()
 	client := harness.Client(t, c.Brokers(), kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.FetchIsolationLevel(kgo.ReadCommitted()),

@@ -29,13 +29,14 @@ const (
 	spark testtool.Tool = "spark-3.5.10"
 )
 
-// Storm's old spout, which finds brokers and notes its offsets in ZooKeeper, streams a topic while Spark reads ranges of it in batches. Storm's own state is in
-// ZooKeeper too. Each broker is killed meanwhile, and then Storm; the first job of Spark too. Spark gets each record of its range once. Storm gets all, and again only what came after the
-// offsets that it had noted.
+// Storm's ZooKeeper-based spout streams a topic while Spark reads offset ranges in batches. Storm
+// also keeps its own state in ZooKeeper. Each broker is killed, as are Storm and the first Spark job.
+// Spark must get each record of its range once. Storm must get all records, and may repeat only those
+// after its committed offsets.
 func TestStormBesideSpark(t *testing.T) {
 	const (
 		partitions = 3
-		part       = 15_000 // records for each broker
+		part       = 15_000 // records per broker kill
 	)
 	if atKafka {
 		t.Skip("Apache Kafka 4.4 has no ZooKeeper, and this spout needs one")
@@ -119,7 +120,7 @@ func lines(t *testing.T, file string) []string {
 	return strings.Fields(string(text))
 }
 
-// notedOffsets are those that Storm's spout has in ZooKeeper; 0 before it notes the first.
+// spoutOffsets returns the offsets that Storm has committed to ZooKeeper, or 0 where it has none.
 func notedOffsets(t *testing.T, c *harness.Cluster, partitions int) []int64 {
 	t.Helper()
 	conn, _, err := zk.Connect(strings.Split(c.ZooKeeper(), ","), 20*time.Second, zk.WithLogInfo(false))
@@ -142,7 +143,7 @@ func notedOffsets(t *testing.T, c *harness.Cluster, partitions int) []int64 {
 	return all
 }
 
-// offsets is a place in each partition, as Spark wants it.
+// offsets formats the same offset for every partition, in Spark's syntax.
 func offsets(at int) string {
 	return fmt.Sprintf(`{"events":{"0":%d,"1":%[1]d,"2":%[1]d}}`, at)
 }

@@ -27,7 +27,7 @@ func TestFranzGo(t *testing.T) {
 	})
 }
 
-// atKafka says that Apache Kafka 4.4 is judged in place of barnabas.
+// againstKafka runs the suites against Apache Kafka 4.4 instead of barnabas.
 var atKafka = os.Getenv("BARNABAS_JUDGED") == "kafka-4.4"
 
 func start(t *testing.T, properties map[string]string, prepare ...func(*harness.Node)) *harness.Cluster {
@@ -43,7 +43,7 @@ func start(t *testing.T, properties map[string]string, prepare ...func(*harness.
 	return c
 }
 
-// copyOf copies a folder that may not be written to.
+// copyOf returns a writable copy of a read-only directory.
 func copyOf(t *testing.T, folder string) string {
 	t.Helper()
 	to := filepath.Join(t.TempDir(), "suite")
@@ -54,8 +54,8 @@ func copyOf(t *testing.T, folder string) string {
 	return to
 }
 
-// output runs a program to its end. What it returns says whether all is well, not its exit code: a suite that fails tells which test did. Who cannot wait finds
-// it in the test's folder.
+// output runs a program and returns its output, which is also streamed to a file in the test's
+// directory. The exit status is only logged, because callers check the result of each test.
 func output(t *testing.T, dir string, env []string, program string, args ...string) string {
 	t.Helper()
 	file, err := os.Create(filepath.Join(testtool.Folder(t), "output"))
@@ -75,8 +75,9 @@ func output(t *testing.T, dir string, env []string, program string, args ...stri
 	return string(out)
 }
 
-// verdict counts a suite's tests, by lines that match: the groups outcome and name. Those that cannot pass yet are named; one that fails, or passes though it
-// is named, is an error. Of Apache Kafka all are expected.
+// checkResults parses a suite's output with the pattern line, which has the groups "outcome" and
+// "name". The tests in without must not pass, and all others must. Against Apache Kafka, all must
+// pass.
 func verdict(t *testing.T, out, line string, without []string) {
 	t.Helper()
 	passed, others, form := 0, []string(nil), regexp.MustCompile(line)

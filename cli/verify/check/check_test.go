@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// sound returns the history of a run without faults: n records on three partitions, each acked, and read by two readers.
+// validHistory returns n records on three partitions, each acked and then read by two consumers.
 func sound(n int) (acks, reads []Record) {
 	for i := range n {
 		key := []byte(fmt.Sprint(i))
@@ -23,7 +23,7 @@ func sound(n int) (acks, reads []Record) {
 	return acks, reads
 }
 
-// plant changes one record of the history in one way.
+// plant injects one violation into a history.
 type plant func(acks, reads []Record) ([]Record, []Record)
 
 func TestCheckersCatchPlantedFaults(t *testing.T) {
@@ -45,7 +45,7 @@ func TestCheckersCatchPlantedFaults(t *testing.T) {
 	}
 	for name, c := range map[string]struct {
 		plant plant
-		rules string // the rules that must speak, in this order
+		rules string // expected violations, in order
 	}{
 		"an acked record is gone": {func(a, rd []Record) ([]Record, []Record) {
 			return a, without(rd, a[r.IntN(len(a))].Place())
@@ -127,16 +127,16 @@ func TestOneOwner(t *testing.T) {
 	}
 }
 
-// Members of all kinds are one group: a partition that one has by a znode and another by its assignment, a record that both get, is
-// caught by what was seen of either.
+// Overlapping ownership and consumption are detected across group protocols: ZooKeeper-based, classic
+// and KIP-848.
 func TestSightingsOfAllKinds(t *testing.T) {
 	start := time.Unix(1000, 0)
 	second := func(n int) time.Time { return start.Add(time.Duration(n) * time.Second) }
 	for _, c := range []struct {
 		name            string
-		seen            []map[int32][]string // a second apart
-		reads           map[int]string       // who received from partition 0, by second
-		owners, readers int                  // faults
+		seen            []map[int32][]string // owners by partition, sampled once per second
+		reads           map[int]string       // consumer of partition 0, by second
+		owners, readers int                  // expected violations
 	}{
 		{"handed over", []map[int32][]string{{0: {"zookeeper"}, 1: {"consumer"}}, {0: {"zookeeper"}}, {}, {0: {"consumer"}}, {0: {"consumer"}}, {0: {"consumer"}}},
 			map[int]string{0: "zookeeper", 2: "zookeeper", 4: "consumer", 5: "consumer"}, 0, 0},

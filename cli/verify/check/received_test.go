@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// numbered are n records of one producer on two partitions.
+// numbered returns n sequential records from one producer, spread over two partitions.
 func numbered(n int) (all []Record) {
 	for i := range n {
 		key := []byte(fmt.Sprint("producer-1-", i))

@@ -7,8 +7,9 @@ import (
 	"testing"
 )
 
-// soundCopy returns a run without faults: n records, copied ten to a transaction, each transaction to two partitions. Every third one
-// was aborted and done again, and the last one's client had no answer.
+// validCopy returns the history of a correct exactly-once copy of n records, in transactions of ten
+// across two partitions. Every third transaction was aborted and retried, and the outcome of the last
+// is unknown to its producer.
 func soundCopy(n int) (source []Record, copies []Written, outcomes map[string]Outcome) {
 	source, _ = sound(n)
 	outcomes = map[string]Outcome{}
@@ -41,7 +42,7 @@ func TestCheckersOfTransactionsCatchPlantedFaults(t *testing.T) {
 	}
 	for name, c := range map[string]struct {
 		plant func(copies []Written, outcomes map[string]Outcome) []Written
-		rules string // those that speak
+		rules string // expected violations, sorted
 	}{
 		"an aborted transaction is read": {func(all []Written, outcomes map[string]Outcome) []Written {
 			again := of(all, "3")
