@@ -90,13 +90,32 @@ func discoverAdminPort(ctx context.Context, one brokers) (admin, cluster string,
 	return "", "", fmt.Errorf("cannot discover the admin port of %s, which requires the DescribeConfigs permission on the cluster: specify it with --admin host:8080", one.list)
 }
 
-// post sends a POST request to one node. verb is the command name for error messages.
+// firstReachable calls send for each address until one accepts the connection. Any other error is
+// final, because the request may have taken effect.
+func (p *adminPort) firstReachable(send func(admin string) error) error {
+	err := usagef("--admin is empty")
+	for _, admin := range splitList(p.list) {
+		if err = send(admin); !isDialError(err) {
+			break
+		}
+	}
+	return err
+}
+
+func isDialError(err error) bool {
+	op, ok := errors.AsType[*net.OpError](err)
+	return ok && op.Op == "dial"
+}
+
+// post sends a POST request to the first reachable node. verb prefixes error messages.
 func (p *adminPort) post(ctx context.Context, verb, path string, body, answer any) error {
 	who, err := p.prepare(ctx)
 	if err != nil {
 		return err
 	}
-	return who.askAdmin(ctx, 30*time.Second, http.MethodPost, verb, p.list, path, body, answer)
+	return p.firstReachable(func(admin string) error {
+		return who.askAdmin(ctx, 30*time.Second, http.MethodPost, verb, admin, path, body, answer)
+	})
 }
 
 // get sends a GET request to each node in turn until one succeeds.
@@ -179,7 +198,8 @@ func (who adminCaller) callAdmin(ctx context.Context, method, verb, admin, path 
 		}
 		req.SetBasicAuth(who.user, who.password)
 	}
-	client := &http.Client{Transport: &http.Transport{TLSClientConfig: who.tls}}
+	dialer := net.Dialer{Timeout: 15 * time.Second} // below post's timeout, so that a dead host is skipped
+	client := &http.Client{Transport: &http.Transport{TLSClientConfig: who.tls, DialContext: dialer.DialContext}}
 	defer client.CloseIdleConnections()
 	resp, err := client.Do(req)
 	if err != nil {

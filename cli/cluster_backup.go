@@ -27,16 +27,18 @@ func (a *app) clusterBackup() *cobra.Command {
 			}
 			const verb = "cluster backup"
 			var size int64
-			err = who.callAdmin(cmd.Context(), http.MethodGet, verb, admin.list, "/v1/cluster/backup", nil, func(ok bool, from io.Reader) error {
-				if !ok {
-					text, _ := io.ReadAll(io.LimitReader(from, 1<<16)) // a truncated body fails to parse below
-					if why := adminErrorMessage(text); why != "" {
-						return fmt.Errorf("%s: request rejected: %s", verb, why)
+			err = admin.firstReachable(func(addr string) error {
+				return who.callAdmin(cmd.Context(), http.MethodGet, verb, addr, "/v1/cluster/backup", nil, func(ok bool, from io.Reader) error {
+					if !ok {
+						text, _ := io.ReadAll(io.LimitReader(from, 1<<16)) // a truncated body fails to parse below
+						if why := adminErrorMessage(text); why != "" {
+							return fmt.Errorf("%s: request rejected: %s", verb, why)
+						}
+						return notAdmin(verb, addr)
 					}
-					return notAdmin(verb, admin.list)
-				}
-				size, err = writeFileAtomically(args[0], from)
-				return err
+					size, err = writeFileAtomically(args[0], from)
+					return err
+				})
 			})
 			if err != nil {
 				return err

@@ -2,9 +2,7 @@ package cli
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"net"
 	"strings"
 	"time"
 
@@ -33,6 +31,9 @@ func (a *app) clusterInit() *cobra.Command {
 	cmd := &cobra.Command{Use: "init", Short: "Initialize a new cluster on a running, empty node", Long: initHelp, Args: cobra.NoArgs,
 		Example: "  barnabas cluster init\n  barnabas cluster init --if-not-exists --wait 2m\n  barnabas cluster init --user admin < password.txt",
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
+			if len(splitList(admin.list)) > 1 { // falling back to another node could create a second cluster
+				return usagef("%s lists several nodes: name the one to initialize with --admin host:port", originOf(cmd, "admin"))
+			}
 			if first.User != "" {
 				if first.Password, err = a.readPassword(cmd.Context()); err != nil {
 					return err
@@ -68,7 +69,7 @@ func (a *app) retryDial(ctx context.Context, wait time.Duration, addr string, se
 	deadline := time.Now().Add(wait)
 	for first := true; ; first = false {
 		err := send()
-		if op := (*net.OpError)(nil); !errors.As(err, &op) || op.Op != "dial" || !time.Now().Before(deadline) {
+		if !isDialError(err) || !time.Now().Before(deadline) {
 			return err
 		}
 		if first {

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"net/url"
 	"strings"
@@ -84,12 +83,11 @@ func (c *mirrorCall) send() (*api.Response, error) {
 		method, path = http.MethodPost, path+"/"+string(c.action)
 	}
 	resp := &api.Response{}
-	err = usagef("--admin is empty")
-	for _, admin := range splitList(c.admin.list) {
+	err = c.admin.firstReachable(func(admin string) error {
 		if c.req.Credentials != nil && who.tls == nil && who.mechanism != "PLAIN" && !isLoopback((&url.URL{Host: admin}).Hostname()) {
-			return nil, usagef("--from-config would be sent to %s in plain text: use TLS in --command-config, or run the command on a node with --admin localhost:PORT", admin)
+			return usagef("--from-config would be sent to %s in plain text: use TLS in --command-config, or run the command on a node with --admin localhost:PORT", admin)
 		}
-		err = who.callAdmin(ctx, method, what, admin, path, c.req, func(ok bool, from io.Reader) error {
+		return who.callAdmin(ctx, method, what, admin, path, c.req, func(ok bool, from io.Reader) error {
 			text, err := io.ReadAll(io.LimitReader(from, 256<<20))
 			switch why := adminErrorMessage(text); {
 			case strings.HasPrefix(why, api.ErrUnavailable.Error()):
@@ -101,10 +99,7 @@ func (c *mirrorCall) send() (*api.Response, error) {
 			}
 			return err
 		})
-		if op, ok := errors.AsType[*net.OpError](err); !ok || op.Op != "dial" {
-			break
-		}
-	}
+	})
 	return resp, err
 }
 
