@@ -1,8 +1,11 @@
 package cli
 
 import (
+	"bytes"
 	"cmp"
+	"encoding/json"
 	"fmt"
+	"io"
 	"maps"
 	"os"
 	"slices"
@@ -25,13 +28,21 @@ var securityKeys = []string{
 	"ssl.endpoint.identification.algorithm", "ssl.ca.location", "ssl.key.location", "ssl.certificate.location",
 }
 
-// clientProperties reads a properties file, if one is named, and applies the client variables in environ.
+// clientProperties reads a properties file or JSON object, if one is named, and applies the client
+// variables in environ.
 func clientProperties(file string, environ []string) (map[string]string, error) {
 	settings := map[string]string{}
 	if file != "" {
 		data, err := os.ReadFile(file)
 		if err != nil {
 			return nil, err
+		}
+		text, _ := io.ReadAll(decodeUTF16(bytes.NewReader(data))) // reads from memory
+		if text = bytes.TrimLeft(text, byteOrderMark+" \t\r\n"); bytes.HasPrefix(text, []byte("{")) {
+			if err := json.Unmarshal(text, &settings); err != nil {
+				return nil, fmt.Errorf("%s: expected a JSON object with string values, as printed by `profile show -o json`: %w", file, err)
+			}
+			data = nil // no properties follow
 		}
 		properties, err := javaconf.Properties(data)
 		if err != nil {

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"bufio"
+	"fmt"
 	"strings"
 	"testing"
 
@@ -73,10 +74,17 @@ func TestPasswordFileForms(t *testing.T) {
 
 func TestImportOfShownProfileKeepsSecrets(t *testing.T) {
 	t.Setenv("XDG_CONFIG_HOME", t.TempDir())
-	ok(t, "", "profile", "set", "p", "sasl.username=u", "sasl.password=secret")
-	ok(t, "", "profile", "set", "p", "--from-file", fileWith(t, ok(t, "", "profile", "show", "p")))
-	if p, err := loadProfile("p"); err != nil || p.settings["sasl.password"] != "secret" {
-		t.Errorf("%v, %v", p, err)
+	ok(t, "", "profile", "set", "p", `sasl.username=a\b`, "sasl.password=secret")
+	text, asJSON := ok(t, "", "profile", "show", "p"), ok(t, "", "profile", "show", "p", "-o", "json")
+	for _, shown := range []string{text, asJSON, "\ufeff" + asJSON + "\r\n", asUTF16(asJSON)} {
+		ok(t, "", "profile", "set", "p", "sasl.username=changed")
+		ok(t, "", "profile", "set", "p", "--from-file", fileWith(t, shown))
+		if p, err := loadProfile("p"); err != nil || p.settings["sasl.username"] != `a\b` || p.settings["sasl.password"] != "secret" {
+			t.Errorf("%q: %v, %v", shown, p, err)
+		}
+	}
+	if r := run(t, "", "profile", "set", "p", "--from-file", fileWith(t, `{"sasl.username":1}`)); !strings.Contains(fmt.Sprint(r.failure), "string values") {
+		t.Errorf("malformed JSON: %+v", r)
 	}
 }
 

@@ -74,7 +74,7 @@ func (a *app) profileSet() *cobra.Command {
 			}
 			return a.printResult(map[string]string{"profile": args[0], "file": p.file}, "saved profile %s in %s\n", args[0], p.file)
 		}}
-	cmd.Flags().StringVar(&from, "from-file", "", "copy the settings of this client properties file")
+	cmd.Flags().StringVar(&from, "from-file", "", "copy the settings of this client properties file, or saved output of profile show")
 	cmd.Flags().StringArrayVar(&unset, "unset", nil, "remove this key; may be repeated")
 	return cmd
 }
