@@ -85,6 +85,15 @@ func (f *zkImportFlags) ensemble(ctx context.Context, flag, list, config string)
 	return s, err
 }
 
+// dialAnonymous connects with the account's TLS settings, but without SASL or a client certificate.
+func (who account) dialAnonymous(ctx context.Context, addr string) (net.Conn, error) {
+	anonymous := account{tls: who.tls.Clone()}
+	if anonymous.tls != nil {
+		anonymous.tls.Certificates, anonymous.tls.GetClientCertificate = nil, nil
+	}
+	return anonymous.dialZooKeeper(ctx, func(error) {})("tcp", addr, 10*time.Second)
+}
+
 // readAuth reads addauth credentials from a file with one "scheme credential" pair per line.
 func readAuth(name string) (out []zkimport.Proof, err error) {
 	if name == "" {
@@ -116,6 +125,11 @@ func (a *app) importZnodes(ctx context.Context, f *zkImportFlags) error {
 	if c.To, err = f.ensemble(ctx, "--zookeeper", f.to.list, f.to.config); err != nil {
 		return err
 	}
+	who, err := readAccount(f.to.config)
+	if err != nil {
+		return err
+	}
+	c.DialAnonymous = who.dialAnonymous
 	if f.dryRun && a.output == "text" {
 		c.Planned = func(what, path string) { fmt.Fprintln(a.Out, "would", what, path) }
 	}

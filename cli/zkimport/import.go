@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"net"
 	"path"
 	"slices"
 	"strings"
@@ -27,6 +28,9 @@ type Config struct {
 	KafkaSettings bool
 	// Planned is called for each change that DryRun skips. Calls are serialized.
 	Planned func(what, path string)
+	// DialAnonymous connects to the target without SASL or a client certificate, to check what
+	// unauthenticated clients may read. The default is plain TCP.
+	DialAnonymous func(ctx context.Context, addr string) (net.Conn, error)
 }
 
 // Import copies a tree. Each comparison walks the whole tree and writes only the differences, so an
@@ -62,7 +66,10 @@ func (f *Figures) String() string {
 
 // New returns an import that connects on first use. The caller must close it.
 func New(c Config) *Import {
-	im := &Import{Config: c, anonymous: newEnsemble(c.To.withoutLogin(), 0, nil)}
+	if c.DialAnonymous == nil {
+		c.DialAnonymous = zkclient.Dial
+	}
+	im := &Import{Config: c, anonymous: newEnsemble(Servers{Addrs: c.To.Addrs, Chroot: c.To.Chroot, Dial: c.DialAnonymous}, 0, nil)}
 	for i := range im.to {
 		im.to[i] = newEnsemble(c.To, i, nil)
 	}

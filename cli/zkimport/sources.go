@@ -24,11 +24,6 @@ type Servers struct {
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
 }
 
-// withoutLogin returns settings for an anonymous plaintext connection to the same servers.
-func (s *Servers) withoutLogin() Servers {
-	return Servers{Addrs: s.Addrs, Chroot: s.Chroot, Dial: zkclient.Dial}
-}
-
 func (s *Servers) at(path string) string { return (*zkclient.Servers)(s).At(path) }
 
 // ensemble adapts a client to Source.
