@@ -99,6 +99,7 @@ func TestWrongAdvertisedListener(t *testing.T) {
 
 // produce explains that it is waiting for a partition leader.
 func TestWaitsAreTold(t *testing.T) {
+	t.Parallel()
 	c, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(1, "t"))
 	if err != nil {
 		t.Fatal(err)
@@ -137,6 +138,7 @@ func TestWaitsAreTold(t *testing.T) {
 
 // Connection errors vary between attempts, but the stall and its remedy are printed only once.
 func TestUnreachableBrokersAreReportedOnce(t *testing.T) {
+	t.Parallel()
 	c, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(1, "t"))
 	if err != nil {
 		t.Fatal(err)
@@ -159,6 +161,7 @@ func TestUnreachableBrokersAreReportedOnce(t *testing.T) {
 
 // produce explains that it is waiting for a broker with a full disk.
 func TestFullDisksAreReported(t *testing.T) {
+	t.Parallel()
 	c, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(1, "t"))
 	if err != nil {
 		t.Fatal(err)

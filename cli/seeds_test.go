@@ -2,6 +2,7 @@ package cli
 
 import (
 	"bytes"
+	"errors"
 	"io"
 	"net"
 	"net/http"
@@ -12,6 +13,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
 // frozenServer accepts connections but never responds, like a process after SIGSTOP. hits counts the
@@ -44,12 +47,7 @@ func frozen(t *testing.T, word string) (addr string, hits *atomic.Int32) {
 
 func TestResponsiveSeeds(t *testing.T) {
 	hung, _ := frozen(t, "")
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	gone := l.Addr().String()
-	l.Close()
+	gone := nobody(t)
 	up := strings.Split(fake(t), ",")
 	got := responsiveSeeds([]string{hung, up[0], gone}, time.Minute)
 	if !slices.Equal(got, up[:1]) {
@@ -84,7 +82,13 @@ func TestExplainAsksTheNextNode(t *testing.T) {
 	}))
 	defer up.Close()
 	got := ok(t, "", "group", "explain", "g", "-o", "json", "-a", hung+","+strings.TrimPrefix(up.URL, "http://"))
-	if !strings.Contains(got, `"generation": 3`) || hits.Load() == 0 {
-		t.Errorf("%s, the silent node was asked %d times", got, hits.Load())
+	if !strings.Contains(got, `"generation": 3`) {
+		t.Error(got)
 	}
+	testtool.Eventually(t, time.Minute, func() error { // counted when the server sees the connection close
+		if hits.Load() == 0 {
+			return errors.New("the frozen node received no request")
+		}
+		return nil
+	})
 }
