@@ -36,11 +36,11 @@ func parseRule(r *request.Rule, args []string) error {
 	return nil
 }
 
-func (a *app) aclAdd(verb string, permission kmsg.ACLPermissionType) *cobra.Command {
+func (a *app) aclAdd(action string, permission kmsg.ACLPermissionType) *cobra.Command {
 	var b brokers
 	var r request.Rule
-	cmd := &cobra.Command{Use: verb + aclArgs, Short: map[string]string{"allow": "Add ACLs that allow operations", "deny": "Add ACLs that deny operations; deny overrides allow"}[verb],
-		Example: "  barnabas acl " + verb + " User:alice read,describe topic orders\n  barnabas acl " + verb + " User:ANONYMOUS read group billing --prefixed --host 10.1.2.3",
+	cmd := &cobra.Command{Use: action + aclArgs, Short: map[string]string{"allow": "Add ACLs that allow operations", "deny": "Add ACLs that deny operations; deny overrides allow"}[action],
+		Example: "  barnabas acl " + action + " User:alice read,describe topic orders\n  barnabas acl " + action + " User:ANONYMOUS read group billing --prefixed --host 10.1.2.3",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := parseRule(&r, args); err != nil {
 				return err
@@ -52,13 +52,13 @@ func (a *app) aclAdd(verb string, permission kmsg.ACLPermissionType) *cobra.Comm
 			defer cl.Close()
 			resp, err := r.Add(permission).RequestWith(cmd.Context(), cl)
 			if err != nil {
-				return fmt.Errorf("%s %s: %w", verb, r.Principal, err)
+				return fmt.Errorf("%s %s: %w", action, r.Principal, err)
 			}
 			for i := range resp.Results {
 				err = errors.Join(err, kafkaError(resp.Results[i].ErrorCode, resp.Results[i].ErrorMessage))
 			}
 			if err != nil {
-				return fmt.Errorf("%s %s: %w", verb, r.Principal, err)
+				return fmt.Errorf("%s %s: %w", action, r.Principal, err)
 			}
 			return a.printResult(map[string]any{"principal": r.Principal, "changed": r.Len()}, "changed %s of %s\n", display.Count(r.Len(), "ACL"), r.Principal)
 		}}

@@ -8,10 +8,10 @@ import (
 
 // ACLs can be added, listed and deleted. Invalid arguments and deleting a missing ACL are errors.
 func TestACLs(t *testing.T) {
-	b := fake(t)
+	b := fakeCluster(t)
 	acl := func(args ...string) string {
 		t.Helper()
-		return ok(t, "", append([]string{"acl"}, append(args, "-b", b)...)...)
+		return mustRun(t, "", append([]string{"acl"}, append(args, "-b", b)...)...)
 	}
 	if got := acl("allow", "User:alice", "read,describe-configs", "topic", "orders"); got != "changed 2 ACLs of User:alice\n" {
 		t.Error(got)

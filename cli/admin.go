@@ -107,19 +107,19 @@ func isDialError(err error) bool {
 	return ok && op.Op == "dial"
 }
 
-// post sends a POST request to the first reachable node. verb prefixes error messages.
-func (p *adminPort) post(ctx context.Context, verb, path string, body, answer any) error {
+// post sends a POST request to the first reachable node. command prefixes error messages.
+func (p *adminPort) post(ctx context.Context, command, path string, body, answer any) error {
 	who, err := p.prepare(ctx)
 	if err != nil {
 		return err
 	}
 	return p.firstReachable(func(admin string) error {
-		return who.askAdmin(ctx, 30*time.Second, http.MethodPost, verb, admin, path, body, answer)
+		return who.askAdmin(ctx, 30*time.Second, http.MethodPost, command, admin, path, body, answer)
 	})
 }
 
 // get sends a GET request to each node in turn until one succeeds.
-func (p *adminPort) get(ctx context.Context, verb, path string, answer any) error {
+func (p *adminPort) get(ctx context.Context, command, path string, answer any) error {
 	who, err := p.prepare(ctx)
 	if err != nil {
 		return err
@@ -133,7 +133,7 @@ func (p *adminPort) get(ctx context.Context, verb, path string, answer any) erro
 		if i == len(all)-1 {
 			limit = 10 * time.Second
 		}
-		if err = who.askAdmin(ctx, limit+p.extraTimeout, http.MethodGet, verb, admin, path, nil, answer); err == nil || ctx.Err() != nil {
+		if err = who.askAdmin(ctx, limit+p.extraTimeout, http.MethodGet, command, admin, path, nil, answer); err == nil || ctx.Err() != nil {
 			return err
 		}
 	}
@@ -144,19 +144,19 @@ func (p *adminPort) get(ctx context.Context, verb, path string, answer any) erro
 }
 
 // askAdmin sends a request to one node and decodes the JSON response into answer.
-func (who adminCaller) askAdmin(ctx context.Context, limit time.Duration, method, verb, admin, path string, body, answer any) error {
+func (who adminCaller) askAdmin(ctx context.Context, limit time.Duration, method, command, admin, path string, body, answer any) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	return who.callAdmin(ctx, method, verb, admin, path, body, func(ok bool, from io.Reader) error {
+	return who.callAdmin(ctx, method, command, admin, path, body, func(ok bool, from io.Reader) error {
 		text, err := io.ReadAll(io.LimitReader(from, 4<<20))
 		if err != nil {
-			return fmt.Errorf("%s: %w", verb, err)
+			return fmt.Errorf("%s: %w", command, err)
 		}
 		if why := adminErrorMessage(text); why != "" {
-			return fmt.Errorf("%s: request rejected: %s", verb, why)
+			return fmt.Errorf("%s: request rejected: %s", command, why)
 		}
 		if !ok || json.Unmarshal(text, answer) != nil {
-			return notAdmin(verb, admin)
+			return notAdmin(command, admin)
 		}
 		return nil
 	})
@@ -173,16 +173,16 @@ func adminErrorMessage(text []byte) string {
 
 // callAdmin sends a request to one node and passes the response body to read, with ok set if the
 // status is 200.
-func (who adminCaller) callAdmin(ctx context.Context, method, verb, admin, path string, body any, read func(ok bool, from io.Reader) error) error {
+func (who adminCaller) callAdmin(ctx context.Context, method, command, admin, path string, body any, read func(ok bool, from io.Reader) error) error {
 	scheme := "http://"
 	if who.tls != nil {
 		scheme = "https://"
 	}
-	said, err := json.Marshal(body)
+	payload, err := json.Marshal(body)
 	if err != nil {
 		return err
 	}
-	req, err := http.NewRequestWithContext(ctx, method, scheme+admin+path, bytes.NewReader(said))
+	req, err := http.NewRequestWithContext(ctx, method, scheme+admin+path, bytes.NewReader(payload))
 	if err != nil {
 		return usagef("--admin %q is not host:port", admin)
 	}
@@ -203,7 +203,7 @@ func (who adminCaller) callAdmin(ctx context.Context, method, verb, admin, path 
 	defer client.CloseIdleConnections()
 	resp, err := client.Do(req)
 	if err != nil {
-		return fmt.Errorf("%s: %w", verb, err)
+		return fmt.Errorf("%s: %w", command, err)
 	}
 	defer resp.Body.Close()
 	return read(resp.StatusCode == http.StatusOK, resp.Body)
@@ -213,4 +213,6 @@ func isLoopback(host string) bool { return host == "localhost" || net.ParseIP(ho
 
 var errNotAdmin = errors.New("sent an unexpected response: is it the admin port?")
 
-func notAdmin(verb, admin string) error { return fmt.Errorf("%s: %s %w", verb, admin, errNotAdmin) }
+func notAdmin(command, admin string) error {
+	return fmt.Errorf("%s: %s %w", command, admin, errNotAdmin)
+}

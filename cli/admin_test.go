@@ -26,10 +26,10 @@ func TestAdminAddressList(t *testing.T) {
 		first      string
 		wantServed int32
 	}{
-		{[]string{"cluster", "level"}, nobody(t), 1},
-		{[]string{"cluster", "backup", filepath.Join(t.TempDir(), "backup")}, nobody(t), 1},
-		{[]string{"cluster", "level"}, drops, 0},    // the first node may have applied the request
-		{[]string{"cluster", "init"}, nobody(t), 0}, // the first node may already have a cluster
+		{[]string{"cluster", "level"}, closedAddr(t), 1},
+		{[]string{"cluster", "backup", filepath.Join(t.TempDir(), "backup")}, closedAddr(t), 1},
+		{[]string{"cluster", "level"}, drops, 0},        // the first node may have applied the request
+		{[]string{"cluster", "init"}, closedAddr(t), 0}, // the first node may already have a cluster
 	} {
 		r := run(t, "", append(c.args, "--admin", c.first+","+up+","+up)...)
 		if got := served.Swap(0); got != c.wantServed || (r.failure == nil) != (got == 1) {

@@ -48,7 +48,7 @@ func run(t *testing.T, stdin string, args ...string) result {
 	return result{out.String(), errs.String(), err}
 }
 
-func ok(t *testing.T, stdin string, args ...string) string {
+func mustRun(t *testing.T, stdin string, args ...string) string {
 	t.Helper()
 	r := run(t, stdin, args...)
 	if r.failure != nil {
@@ -58,7 +58,7 @@ func ok(t *testing.T, stdin string, args ...string) string {
 }
 
 // fakeCluster starts three in-memory kfake brokers and returns their bootstrap addresses.
-func fake(t *testing.T, opts ...kfake.Opt) string {
+func fakeCluster(t *testing.T, opts ...kfake.Opt) string {
 	t.Helper()
 	c, err := kfake.NewCluster(append([]kfake.Opt{kfake.NumBrokers(3), kfake.DefaultNumPartitions(1), kfake.AllowAutoTopicCreation()}, opts...)...)
 	if err != nil {
@@ -89,69 +89,69 @@ func TestConfigsAreExplained(t *testing.T) {
 		resp.Resources = append(resp.Resources, resource)
 		return resp, nil, true
 	})
-	if got := ok(t, "", "config", "get", "topic", "orders", "-b", c.ListenAddrs()[0]); !strings.Contains(got, "without effect") {
+	if got := mustRun(t, "", "config", "get", "topic", "orders", "-b", c.ListenAddrs()[0]); !strings.Contains(got, "without effect") {
 		t.Error(got)
 	}
 }
 
 func TestTopics(t *testing.T) {
-	b := fake(t)
-	if got := ok(t, "", "topic", "create", "orders", "-b", b, "-p", "12", "-r", "3", "--config", "max.message.bytes=4194304"); !strings.HasPrefix(got, "created orders") {
+	b := fakeCluster(t)
+	if got := mustRun(t, "", "topic", "create", "orders", "-b", b, "-p", "12", "-r", "3", "--config", "max.message.bytes=4194304"); !strings.HasPrefix(got, "created orders") {
 		t.Error(got)
 	}
 	r := run(t, "", "topic", "create", "orders", "new", "-b", b)
 	if r.failure == nil || !strings.Contains(r.err, "orders: TOPIC_ALREADY_EXISTS") || !strings.Contains(r.out, "created new") || r.failure.Error() != "1 of 2 failed" {
 		t.Errorf("%+v", r)
 	}
-	ok(t, "", "topic", "create", "orders", "-b", b, "--if-not-exists")
-	if got := ok(t, "", "topic", "list", "-b", b); !strings.Contains(got, "orders  12          3") {
+	mustRun(t, "", "topic", "create", "orders", "-b", b, "--if-not-exists")
+	if got := mustRun(t, "", "topic", "list", "-b", b); !strings.Contains(got, "orders  12          3") {
 		t.Error(got)
 	}
-	ok(t, "", "topic", "alter", "orders", "-b", b, "-p", "13")
+	mustRun(t, "", "topic", "alter", "orders", "-b", b, "-p", "13")
 	var views []topicView
-	if err := json.Unmarshal([]byte(ok(t, "", "topic", "describe", "orders", "-b", b, "-o", "json")), &views); err != nil {
+	if err := json.Unmarshal([]byte(mustRun(t, "", "topic", "describe", "orders", "-b", b, "-o", "json")), &views); err != nil {
 		t.Fatal(err)
 	}
 	if len(views) != 1 || len(views[0].Partitions) != 13 || views[0].Configs["max.message.bytes"] != "4194304" {
 		t.Errorf("%+v", views)
 	}
-	if got := ok(t, "", "topic", "describe", "orders", "-b", b); !strings.Contains(got, "configuration: max.message.bytes=4194304") {
+	if got := mustRun(t, "", "topic", "describe", "orders", "-b", b); !strings.Contains(got, "configuration: max.message.bytes=4194304") {
 		t.Error(got)
 	}
-	if got := ok(t, "", "config", "get", "topic", "orders", "-b", b); !strings.Contains(got, "max.message.bytes") {
+	if got := mustRun(t, "", "config", "get", "topic", "orders", "-b", b); !strings.Contains(got, "max.message.bytes") {
 		t.Error(got)
 	}
-	if got := ok(t, "", "config", "set", "topic", "orders", "max.message.bytes=5000000", "retention.ms=1000", "-b", b); got != "changed orders\n" {
+	if got := mustRun(t, "", "config", "set", "topic", "orders", "max.message.bytes=5000000", "retention.ms=1000", "-b", b); got != "changed orders\n" {
 		t.Error(got)
 	}
-	ok(t, "", "config", "unset", "topic", "orders", "retention.ms", "-b", b)
-	if got := ok(t, "", "config", "set", "group", "billing", "consumer.session.timeout.ms=20000", "-b", b); got != "changed billing\n" {
+	mustRun(t, "", "config", "unset", "topic", "orders", "retention.ms", "-b", b)
+	if got := mustRun(t, "", "config", "set", "group", "billing", "consumer.session.timeout.ms=20000", "-b", b); got != "changed billing\n" {
 		t.Error(got)
 	}
-	if got := ok(t, "", "config", "get", "group", "billing", "-b", b); !strings.Contains(got, "20000") || strings.Contains(got, "heartbeat") {
+	if got := mustRun(t, "", "config", "get", "group", "billing", "-b", b); !strings.Contains(got, "20000") || strings.Contains(got, "heartbeat") {
 		t.Error(got)
 	}
-	if got := ok(t, "", "config", "get", "group", "billing", "-b", b, "--all"); !strings.Contains(got, "consumer.heartbeat.interval.ms") {
+	if got := mustRun(t, "", "config", "get", "group", "billing", "-b", b, "--all"); !strings.Contains(got, "consumer.heartbeat.interval.ms") {
 		t.Error(got)
 	}
-	if got := ok(t, "", "config", "get", "topic", "orders", "-b", b); !strings.Contains(got, "5000000") || strings.Contains(got, "retention.ms") {
+	if got := mustRun(t, "", "config", "get", "topic", "orders", "-b", b); !strings.Contains(got, "5000000") || strings.Contains(got, "retention.ms") {
 		t.Error(got)
 	}
-	if got := ok(t, "", "cluster", "status", "-b", b); !strings.Contains(got, "2 topics, 14 partitions, 0 under-replicated") || !strings.Contains(got, "controller") {
+	if got := mustRun(t, "", "cluster", "status", "-b", b); !strings.Contains(got, "2 topics, 14 partitions, 0 under-replicated") || !strings.Contains(got, "controller") {
 		t.Error(got)
 	}
-	ok(t, "", "topic", "delete", "orders", "new", "-b", b)
+	mustRun(t, "", "topic", "delete", "orders", "new", "-b", b)
 	if r := run(t, "", "topic", "describe", "orders", "-b", b); r.failure == nil {
 		t.Errorf("a deleted topic was described: %+v", r)
 	}
-	if got := ok(t, "", "topic", "list", "-b", b, "-o", "json"); strings.TrimSpace(got) != "[]" {
+	if got := mustRun(t, "", "topic", "list", "-b", b, "-o", "json"); strings.TrimSpace(got) != "[]" {
 		t.Error(got)
 	}
 }
 
 // Empty, long, binary and unterminated lines survive a round trip through produce and consume.
 func TestProduceConsume(t *testing.T) {
-	b := fake(t)
+	b := fakeCluster(t)
 	long := strings.Repeat("x", 1_400_000)
 	dir := t.TempDir()
 	one, two := filepath.Join(dir, "one"), filepath.Join(dir, "two")
@@ -160,10 +160,10 @@ func TestProduceConsume(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	ok(t, "", "topic", "create", "lines", "-b", b, "-p", "1", "-r", "1", "--config", "max.message.bytes=4194304")
+	mustRun(t, "", "topic", "create", "lines", "-b", b, "-p", "1", "-r", "1", "--config", "max.message.bytes=4194304")
 	acks := filepath.Join(dir, "acks")
 	var sum produceSummary
-	got := ok(t, "", "produce", "-b", b, "-t", "lines", "-k", "number", "--keep-cr", "--max-message-bytes", "2000000", "--acks-file", acks, "-o", "json", one, two)
+	got := mustRun(t, "", "produce", "-b", b, "-t", "lines", "-k", "number", "--keep-cr", "--max-message-bytes", "2000000", "--acks-file", acks, "-o", "json", one, two)
 	if err := json.Unmarshal([]byte(got), &sum); err != nil || sum.Read != 6 || sum.Acked != 6 || sum.Failed != 0 {
 		t.Errorf("%s %v", got, err)
 	}
@@ -171,22 +171,22 @@ func TestProduceConsume(t *testing.T) {
 		t.Errorf("%s %v", text, err)
 	}
 	want := "first\n\n\xff\xfe\n" + long + "\nno newline\nlast\r\n"
-	if got := ok(t, "", "consume", "-b", b, "-t", "lines", "-p", "0", "--offset", "earliest", "-e"); got != want {
+	if got := mustRun(t, "", "consume", "-b", b, "-t", "lines", "-p", "0", "--offset", "earliest", "-e"); got != want {
 		t.Errorf("%d bytes, want %d", len(got), len(want))
 	}
-	digest := ok(t, "", "consume", "-b", b, "-t", "lines", "--offset", "1", "-n", "1", "-f", "digest")
+	digest := mustRun(t, "", "consume", "-b", b, "-t", "lines", "--offset", "1", "-n", "1", "-f", "digest")
 	if digest != `{"partition":0,"offset":1,"key":"2","len":0,"crc":0}`+"\n" {
 		t.Error(digest)
 	}
-	if got := ok(t, "", "consume", "-b", b, "-t", "lines", "--offset", "5", "-e", "-o", "json"); !strings.Contains(got, `"offset":5`) || !strings.Contains(got, `"key":"6","value":"last\r"`) {
+	if got := mustRun(t, "", "consume", "-b", b, "-t", "lines", "--offset", "5", "-e", "-o", "json"); !strings.Contains(got, `"offset":5`) || !strings.Contains(got, `"key":"6","value":"last\r"`) {
 		t.Error(got)
 	}
 	for _, empty := range []string{"latest", "6", "@" + fmt.Sprint(time.Now().Add(time.Hour).UnixMilli())} {
-		if got := ok(t, "", "consume", "-b", b, "-t", "lines", "--offset", empty, "-e"); got != "" {
+		if got := mustRun(t, "", "consume", "-b", b, "-t", "lines", "--offset", empty, "-e"); got != "" {
 			t.Errorf("from %s: %q", empty, got)
 		}
 	}
-	if got := ok(t, "", "consume", "-b", b, "-t", "lines", "--offset", "@0", "-n", "2", "-f", "key-value"); got != "1\tfirst\n2\t\n" {
+	if got := mustRun(t, "", "consume", "-b", b, "-t", "lines", "--offset", "@0", "-n", "2", "-f", "key-value"); got != "1\tfirst\n2\t\n" {
 		t.Errorf("%q", got)
 	}
 }
@@ -197,21 +197,21 @@ func (brokenPipe) Write([]byte) (int, error) { return 0, io.ErrClosedPipe }
 
 // A group resumes from its committed offsets.
 func TestConsumeAsMember(t *testing.T) {
-	b := fake(t)
-	ok(t, "a\nb\nc\n", "produce", "-b", b, "-t", "t")
+	b := fakeCluster(t)
+	mustRun(t, "a\nb\nc\n", "produce", "-b", b, "-t", "t")
 	for _, want := range []string{"a\nb\n", "c\n"} {
 		n := fmt.Sprint(strings.Count(want, "\n"))
-		if got := ok(t, "", "consume", "-b", b, "-t", "t", "--group", "g", "--from-beginning", "-n", n); got != want {
+		if got := mustRun(t, "", "consume", "-b", b, "-t", "t", "--group", "g", "--from-beginning", "-n", n); got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}
-	if got := ok(t, "", "consume", "-b", b, "-t", "t", "--group", "h", "--from-beginning", "--no-commit", "-n", "1"); got != "a\n" {
+	if got := mustRun(t, "", "consume", "-b", b, "-t", "t", "--group", "h", "--from-beginning", "--no-commit", "-n", "1"); got != "a\n" {
 		t.Errorf("got %q", got)
 	}
-	if got := ok(t, "", "consume", "-b", b, "-t", "t", "--group", "h", "--from-beginning", "-n", "1"); got != "a\n" {
+	if got := mustRun(t, "", "consume", "-b", b, "-t", "t", "--group", "h", "--from-beginning", "-n", "1"); got != "a\n" {
 		t.Errorf("after a member that did not commit: %q", got)
 	}
-	if got := ok(t, "", "consume", "-b", b, "-t", "t", "--from-beginning", "-e"); got != "a\nb\nc\n" {
+	if got := mustRun(t, "", "consume", "-b", b, "-t", "t", "--from-beginning", "-e"); got != "a\nb\nc\n" {
 		t.Errorf("without a group: %q", got)
 	}
 
@@ -221,32 +221,32 @@ func TestConsumeAsMember(t *testing.T) {
 	if err := root.Execute(); !errors.Is(err, io.ErrClosedPipe) {
 		t.Errorf("consume with a broken pipe returned %v", err)
 	}
-	if got := ok(t, "", "consume", "-b", b, "-t", "t", "--group", "broken", "--from-beginning", "-n", "1"); got != "a\n" {
+	if got := mustRun(t, "", "consume", "-b", b, "-t", "t", "--group", "broken", "--from-beginning", "-n", "1"); got != "a\n" {
 		t.Errorf("after a member with a broken pipe: %q", got)
 	}
 }
 
 func TestProduceKeys(t *testing.T) {
-	b := fake(t)
-	ok(t, "a=1\nplain\n=x\n", "produce", "-b", b, "-t", "k", "--key", "split", "--key-separator", "=", "--compression", "zstd")
-	got := ok(t, "", "consume", "-b", b, "-t", "k", "--offset", "earliest", "-e", "-o", "json")
+	b := fakeCluster(t)
+	mustRun(t, "a=1\nplain\n=x\n", "produce", "-b", b, "-t", "k", "--key", "split", "--key-separator", "=", "--compression", "zstd")
+	got := mustRun(t, "", "consume", "-b", b, "-t", "k", "--offset", "earliest", "-e", "-o", "json")
 	for _, want := range []string{`"key":"a","value":"1"`, `"key":null,"value":"plain"`, `"key":"","value":"x"`} {
 		if !strings.Contains(got, want) {
 			t.Errorf("no %s in\n%s", want, got)
 		}
 	}
-	ok(t, "", "topic", "create", "four", "-b", b, "-p", "4", "-r", "1")
-	ok(t, "only\nhere\n", "produce", "-b", b, "-t", "four", "-p", "3", "--acks", "1")
-	if got := ok(t, "", "consume", "-b", b, "-t", "four", "-p", "3", "--offset", "earliest", "-n", "2"); got != "only\nhere\n" {
+	mustRun(t, "", "topic", "create", "four", "-b", b, "-p", "4", "-r", "1")
+	mustRun(t, "only\nhere\n", "produce", "-b", b, "-t", "four", "-p", "3", "--acks", "1")
+	if got := mustRun(t, "", "consume", "-b", b, "-t", "four", "-p", "3", "--offset", "earliest", "-n", "2"); got != "only\nhere\n" {
 		t.Error(got)
 	}
-	if got := ok(t, "", "consume", "-b", b, "-t", "four", "--offset", "earliest", "-e"); got != "only\nhere\n" {
+	if got := mustRun(t, "", "consume", "-b", b, "-t", "four", "--offset", "earliest", "-e"); got != "only\nhere\n" {
 		t.Error(got)
 	}
 }
 
 func TestALineThatIsTooLongFails(t *testing.T) {
-	b := fake(t)
+	b := fakeCluster(t)
 	r := run(t, strings.Repeat("x", 3000)+"\nshort\n", "produce", "-b", b, "-t", "small", "--max-message-bytes", "2000")
 	if r.failure == nil || !strings.Contains(r.failure.Error(), "1 line not written") || !strings.Contains(r.err, "1 line written, 1 failed") {
 		t.Errorf("%+v", r)
@@ -277,7 +277,7 @@ func TestUnknownCommandWithFlags(t *testing.T) {
 }
 
 func TestVersion(t *testing.T) {
-	if got := ok(t, "", "version"); !strings.HasPrefix(got, "barnabas v1.2.3 (go") {
+	if got := mustRun(t, "", "version"); !strings.HasPrefix(got, "barnabas v1.2.3 (go") {
 		t.Error(got)
 	}
 }
@@ -295,7 +295,7 @@ func TestHelp(t *testing.T) {
 	}
 	walk(New(Streams{}, ""))
 	for _, shell := range []string{"bash", "zsh", "fish", "powershell"} {
-		if got := ok(t, "", "completion", shell); len(got) < 1000 {
+		if got := mustRun(t, "", "completion", shell); len(got) < 1000 {
 			t.Errorf("completion for %s: %q", shell, got)
 		}
 	}
@@ -330,7 +330,7 @@ func TestConsumerFollowsTheLeader(t *testing.T) {
 	t.Cleanup(c.Close)
 	b := strings.Join(c.ListenAddrs(), ",")
 	const moves, each = 6, 50
-	out := newWaiter()
+	out := newOutputBuffer()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	root := New(Streams{In: strings.NewReader(""), Out: out, Err: os.Stderr}, "")
@@ -346,7 +346,7 @@ func TestConsumerFollowsTheLeader(t *testing.T) {
 		for n := range each {
 			fmt.Fprintf(&lines, "line %d\n", m*each+n)
 		}
-		ok(t, lines.String(), "produce", "-b", b, "-t", "t")
+		mustRun(t, lines.String(), "produce", "-b", b, "-t", "t")
 		want += lines.String()
 		out.waitFor(t, len(want))
 	}
@@ -359,15 +359,15 @@ func TestConsumerFollowsTheLeader(t *testing.T) {
 }
 
 // outputBuffer collects a running command's output, and lets a test wait for it.
-type waiter struct {
+type outputBuffer struct {
 	mu   sync.Mutex
 	b    bytes.Buffer
 	grew chan struct{}
 }
 
-func newWaiter() *waiter { return &waiter{grew: make(chan struct{}, 1)} }
+func newOutputBuffer() *outputBuffer { return &outputBuffer{grew: make(chan struct{}, 1)} }
 
-func (w *waiter) Write(p []byte) (int, error) {
+func (w *outputBuffer) Write(p []byte) (int, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	select {
@@ -377,13 +377,13 @@ func (w *waiter) Write(p []byte) (int, error) {
 	return w.b.Write(p)
 }
 
-func (w *waiter) String() string {
+func (w *outputBuffer) String() string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.b.String()
 }
 
-func (w *waiter) waitFor(t *testing.T, n int) {
+func (w *outputBuffer) waitFor(t *testing.T, n int) {
 	t.Helper()
 	for len(w.String()) < n {
 		select {
@@ -441,28 +441,28 @@ func TestClusterInit(t *testing.T) {
 }
 
 // Runs the zk subcommands and the ZooKeeper-based consumer against Apache ZooKeeper and Kafka.
-func TestZooKeeperVerbs(t *testing.T) {
+func TestZooKeeperSubcommands(t *testing.T) {
 	zk := reference.ZooKeeper(t)
 	kafka := reference.Kafka(t, testtool.Kafka111, zk.Addr+"/k")
-	if got := ok(t, "", "zk", "ls", "-z", zk.Addr+"/k", "/brokers"); got != "ids\nseqid\ntopics\n" {
+	if got := mustRun(t, "", "zk", "ls", "-z", zk.Addr+"/k", "/brokers"); got != "ids\nseqid\ntopics\n" {
 		t.Error(got)
 	}
-	if got := ok(t, "", "zk", "ls", "-R", "-z", zk.Addr, "/k/brokers"); !strings.Contains(got, "/k/brokers/ids/0\n") {
+	if got := mustRun(t, "", "zk", "ls", "-R", "-z", zk.Addr, "/k/brokers"); !strings.Contains(got, "/k/brokers/ids/0\n") {
 		t.Error(got)
 	}
-	if got := ok(t, "", "zk", "get", "-z", zk.Addr+"/k", "/brokers/ids/0"); !strings.Contains(got, `"port":`) {
+	if got := mustRun(t, "", "zk", "get", "-z", zk.Addr+"/k", "/brokers/ids/0"); !strings.Contains(got, `"port":`) {
 		t.Error(got)
 	}
-	if got := ok(t, "", "zk", "stat", "-z", zk.Addr, "/k/brokers/ids/0"); !strings.Contains(got, "numChildren     0") {
+	if got := mustRun(t, "", "zk", "stat", "-z", zk.Addr, "/k/brokers/ids/0"); !strings.Contains(got, "numChildren     0") {
 		t.Error(got)
 	}
 	if r := run(t, "", "zk", "get", "-z", zk.Addr, "/none"); r.failure == nil || !strings.Contains(r.failure.Error(), "/none: zk: node does not exist") {
 		t.Errorf("%+v", r)
 	}
-	ok(t, "a\nb\nc\n", "produce", "-b", kafka.Addr, "-t", "t")
+	mustRun(t, "a\nb\nc\n", "produce", "-b", kafka.Addr, "-t", "t")
 	for _, want := range []string{"a\nb\n", "c\n"} { // the second member resumes after the first
 		n := fmt.Sprint(strings.Count(want, "\n"))
-		if got := ok(t, "", "consume", "-z", zk.Addr+"/k", "-g", "g", "-t", "t", "--from-beginning", "-n", n); got != want {
+		if got := mustRun(t, "", "consume", "-z", zk.Addr+"/k", "-g", "g", "-t", "t", "--from-beginning", "-n", n); got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}
@@ -470,7 +470,7 @@ func TestZooKeeperVerbs(t *testing.T) {
 
 // After Ctrl-C, produce reports the lines that it has written.
 func TestInterruptedProduceKeepsWhatItHasRead(t *testing.T) {
-	b := fake(t)
+	b := fakeCluster(t)
 	in, feed := io.Pipe()
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
@@ -502,8 +502,8 @@ func TestInterruptedProduceKeepsWhatItHasRead(t *testing.T) {
 // produce stops reading after an error that affects every record, but continues after one that
 // affects a single line.
 func TestProduceStopsWhenTheTopicCannotBeWritten(t *testing.T) {
-	b := fake(t)
-	ok(t, "", "topic", "create", "t", "-b", b, "-p", "1", "-r", "1")
+	b := fakeCluster(t)
+	mustRun(t, "", "topic", "create", "t", "-b", b, "-p", "1", "-r", "1")
 	endless, feed := io.Pipe()
 	go func() { // ends when the reader is closed
 		for {
@@ -527,12 +527,12 @@ func TestProduceStopsWhenTheTopicCannotBeWritten(t *testing.T) {
 }
 
 func TestUnknownTopic(t *testing.T) {
-	b := fake(t)
+	b := fakeCluster(t)
 	r := run(t, "", "consume", "-b", b, "-t", "nowhere", "-e")
 	if r.failure == nil || !strings.Contains(r.failure.Error(), "offsets of topic nowhere: UNKNOWN_TOPIC_OR_PARTITION") {
 		t.Errorf("%v", r.failure)
 	}
-	ok(t, "", "topic", "create", "t", "-b", b, "-p", "3", "-r", "1")
+	mustRun(t, "", "topic", "create", "t", "-b", b, "-p", "3", "-r", "1")
 	r = run(t, "", "consume", "-b", b, "-t", "t", "-p", "3", "-e")
 	if r.failure == nil || r.failure.Error() != "topic t has no partition 3; it has 0 to 2" {
 		t.Errorf("%v", r.failure)
@@ -544,11 +544,11 @@ func TestUnknownTopic(t *testing.T) {
 }
 
 // `cluster level` describes the newest feature level, both in its help and in its result.
-func TestLevelSaysWhatItUnlocks(t *testing.T) {
+func TestFeatureLevelIsExplained(t *testing.T) {
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintf(w, `{"level":%d}`, state.MaxLevel) }))
 	defer srv.Close()
 	for flag, warning := range map[string]string{"--help": "cannot be undone", "--admin=" + srv.Listener.Addr().String(): "cannot be undone"} {
-		if got := ok(t, "", "cluster", "level", flag); !strings.Contains(got, fmt.Sprintf("Level %d enables", state.MaxLevel)) || !strings.Contains(got, warning) {
+		if got := mustRun(t, "", "cluster", "level", flag); !strings.Contains(got, fmt.Sprintf("Level %d enables", state.MaxLevel)) || !strings.Contains(got, warning) {
 			t.Errorf("%s:\n%s", flag, got)
 		}
 	}

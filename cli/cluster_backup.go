@@ -25,16 +25,16 @@ func (a *app) clusterBackup() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			const verb = "cluster backup"
+			const command = "cluster backup"
 			var size int64
 			err = admin.firstReachable(func(addr string) error {
-				return who.callAdmin(cmd.Context(), http.MethodGet, verb, addr, "/v1/cluster/backup", nil, func(ok bool, from io.Reader) error {
+				return who.callAdmin(cmd.Context(), http.MethodGet, command, addr, "/v1/cluster/backup", nil, func(ok bool, from io.Reader) error {
 					if !ok {
 						text, _ := io.ReadAll(io.LimitReader(from, 1<<16)) // a truncated body fails to parse below
 						if why := adminErrorMessage(text); why != "" {
-							return fmt.Errorf("%s: request rejected: %s", verb, why)
+							return fmt.Errorf("%s: request rejected: %s", command, why)
 						}
-						return notAdmin(verb, addr)
+						return notAdmin(command, addr)
 					}
 					size, err = writeFileAtomically(args[0], from)
 					return err

@@ -8,7 +8,7 @@ import (
 )
 
 // A world-readable file at a predictable temporary name must not expose the backup.
-func TestBackupIsItsOwnersAlone(t *testing.T) {
+func TestBackupIsReadableOnlyByOwner(t *testing.T) {
 	name := filepath.Join(t.TempDir(), "metadata")
 	if err := os.WriteFile(name+".part", nil, 0o666); err != nil {
 		t.Fatal(err)

@@ -13,7 +13,7 @@ import (
 var onCluster = kfake.ACL{Resource: kmsg.ACLResourceTypeCluster, Name: "kafka-cluster", Pattern: kmsg.ACLResourcePatternTypeLiteral, Operation: kmsg.ACLOperationAll, Allow: true}
 
 // clientConfigFor writes a --command-config file with the user's credentials.
-func loginAs(t *testing.T, user string) string {
+func clientConfigFor(t *testing.T, user string) string {
 	file := filepath.Join(t.TempDir(), "client.properties")
 	text := "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\n" +
 		`sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required username="` + user + `" password="pw";`
@@ -26,14 +26,14 @@ func loginAs(t *testing.T, user string) string {
 // Planning fails if ACLs hide a topic from the user. Otherwise a broker that still has replicas of
 // that topic could be reported as drained.
 func TestPlansNeedAllTopics(t *testing.T) {
-	addr := fake(t, kfake.EnableSASL(), kfake.EnableACLs(), kfake.Superuser("PLAIN", "admin", "pw"), kfake.User("PLAIN", "ops", "pw", onCluster), kfake.SeedTopics(3, "hidden"))
+	addr := fakeCluster(t, kfake.EnableSASL(), kfake.EnableACLs(), kfake.Superuser("PLAIN", "admin", "pw"), kfake.User("PLAIN", "ops", "pw", onCluster), kfake.SeedTopics(3, "hidden"))
 	for _, args := range [][]string{{"cluster", "remove", "1", "--yes"}, {"cluster", "balance"}} {
-		r := run(t, "", append(args, "-b", addr, "--command-config", loginAs(t, "ops"))...)
+		r := run(t, "", append(args, "-b", addr, "--command-config", clientConfigFor(t, "ops"))...)
 		if r.failure == nil || !strings.Contains(r.failure.Error(), "topic hidden") || r.out != "" {
 			t.Errorf("%v: %v\n%s", args, r.failure, r.out)
 		}
 	}
-	ok(t, "", "cluster", "balance", "-b", addr, "--command-config", loginAs(t, "admin"))
+	mustRun(t, "", "cluster", "balance", "-b", addr, "--command-config", clientConfigFor(t, "admin"))
 }
 
 // An offline broker cannot list its logs, and may hold every replica of a hidden topic. Removing it
@@ -44,24 +44,24 @@ func TestRemovingOfflineBrokerNeedsAllTopics(t *testing.T) {
 	}
 	const literal, prefixed = kmsg.ACLResourcePatternTypeLiteral, kmsg.ACLResourcePatternTypePrefixed
 	all := onTopic("*", literal, true)
-	addr := fake(t, kfake.EnableSASL(), kfake.EnableACLs(), kfake.Superuser("PLAIN", "admin", "pw"),
+	addr := fakeCluster(t, kfake.EnableSASL(), kfake.EnableACLs(), kfake.Superuser("PLAIN", "admin", "pw"),
 		kfake.User("PLAIN", "all", "pw", onCluster, all),
 		kfake.User("PLAIN", "some", "pw", onCluster, onTopic("pay", prefixed, true), onTopic("wages", literal, true)),
 		kfake.User("PLAIN", "not-one", "pw", onCluster, all, onTopic("wages", literal, false)),
 		kfake.User("PLAIN", "not-many", "pw", onCluster, all, onTopic("pay", prefixed, false)))
 	for user, lacks := range map[string]string{"some": "every topic", "not-one": "topic wages", "not-many": "topics with the prefix pay"} {
-		r := run(t, "", "cluster", "remove", "9", "-b", addr, "--command-config", loginAs(t, user))
+		r := run(t, "", "cluster", "remove", "9", "-b", addr, "--command-config", clientConfigFor(t, user))
 		if r.failure == nil || !strings.Contains(r.failure.Error(), "not authorized to describe "+lacks) || r.out != "" {
 			t.Errorf("%s: %v\n%s", user, r.failure, r.out)
 		}
 	}
 	for _, user := range []string{"all", "admin"} {
-		ok(t, "", "cluster", "remove", "9", "-b", addr, "--command-config", loginAs(t, user))
+		mustRun(t, "", "cluster", "remove", "9", "-b", addr, "--command-config", clientConfigFor(t, user))
 	}
 }
 
 // A broker is not reported as drained while the Raft quorum depends on its vote.
-func TestRemoveKnowsWhoseVoteIsNeeded(t *testing.T) {
+func TestRemoveWarnsAboutQuorum(t *testing.T) {
 	const offline = -1
 	for name, c := range map[string]struct {
 		ends   []int64 // log end offsets of voters 1, 2, ...

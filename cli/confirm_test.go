@@ -12,24 +12,24 @@ import (
 
 func TestConflictingAddresses(t *testing.T) {
 	t.Setenv("XDG_CONFIG_HOME", t.TempDir())
-	prod := fake(t, kfake.ClusterID("prod-id"), kfake.SeedTopics(1, "orders"))
-	staging := splitList(fake(t, kfake.ClusterID("staging-id"), kfake.SeedTopics(1, "orders", "drafts")))
+	prod := fakeCluster(t, kfake.ClusterID("prod-id"), kfake.SeedTopics(1, "orders"))
+	staging := splitList(fakeCluster(t, kfake.ClusterID("staging-id"), kfake.SeedTopics(1, "orders", "drafts")))
 	file := fileWith(t, "bootstrap.servers="+staging[0])
-	if got := ok(t, "", "topic", "list", "--command-config", file); !strings.Contains(got, "drafts") {
+	if got := mustRun(t, "", "topic", "list", "--command-config", file); !strings.Contains(got, "drafts") {
 		t.Errorf("the file's address is not the default: %s", got)
 	}
-	ok(t, "", "profile", "set", "prod", "bootstrap.servers="+prod)
-	ok(t, "", "profile", "use", "prod")
-	unreachable := fileWith(t, "bootstrap.servers="+nobody(t))
+	mustRun(t, "", "profile", "set", "prod", "bootstrap.servers="+prod)
+	mustRun(t, "", "profile", "use", "prod")
+	unreachable := fileWith(t, "bootstrap.servers="+closedAddr(t))
 	for _, flags := range [][]string{{"--command-config", file}, {"--command-config", unreachable}, {"--command-config", file, "-b", prod},
 		{"--command-config", file, "--profile", "prod"}, {"--profile", "prod", "-b", staging[0]}} {
 		if r := run(t, "", append([]string{"topic", "delete", "orders"}, flags...)...); !errors.Is(r.failure, ErrUsage) {
 			t.Errorf("%v: %+v", flags, r)
 		}
 	}
-	ok(t, "", "topic", "delete", "orders", "--command-config", file, "-b", staging[1])
-	ok(t, "", "topic", "describe", "orders", "--command-config", file, "-b", prod)
-	ok(t, "", "topic", "create", "new", "--command-config", unreachable, "-b", prod)
+	mustRun(t, "", "topic", "delete", "orders", "--command-config", file, "-b", staging[1])
+	mustRun(t, "", "topic", "describe", "orders", "--command-config", file, "-b", prod)
+	mustRun(t, "", "topic", "create", "new", "--command-config", unreachable, "-b", prod)
 	if r := run(t, "", "topic", "delete", "orders"); r.out != "deleted orders\n" || !strings.Contains(r.err, "cluster prod-id at "+prod+" (bootstrap.servers in profile prod)") {
 		t.Errorf("%+v", r)
 	}
@@ -41,12 +41,12 @@ func TestConflictingAddresses(t *testing.T) {
 		_, _ = w.Write([]byte("{}"))
 	}))
 	defer admin.Close()
-	ok(t, "", "mirror", "delete", "east", "--command-config", file, "-a", admin.Listener.Addr().String())
+	mustRun(t, "", "mirror", "delete", "east", "--command-config", file, "-a", admin.Listener.Addr().String())
 }
 
 func TestDryRunsChangeNothing(t *testing.T) {
-	b := fake(t, kfake.SeedTopics(1, "t"))
-	do := against(t, b)
+	b := fakeCluster(t, kfake.SeedTopics(1, "t"))
+	do := runnerFor(t, b)
 	do("a\nb\n", "produce -t t")
 	do("", "group reset-offsets g -t t --to 1")
 	do("secret", "user set u")
@@ -68,8 +68,8 @@ func TestDryRunsChangeNothing(t *testing.T) {
 }
 
 func TestClampedPositionsAreReported(t *testing.T) {
-	b := fake(t, kfake.SeedTopics(1, "t"))
-	do := against(t, b)
+	b := fakeCluster(t, kfake.SeedTopics(1, "t"))
+	do := runnerFor(t, b)
 	do(strings.Repeat(`{"timestamp":1000,"value":"x"}`+"\n", 10), "produce -t t -f json")
 	do("", "topic trim t --to 2")
 	const reset = "group reset-offsets g -t t --to "

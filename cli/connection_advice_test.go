@@ -19,7 +19,7 @@ import (
 )
 
 // closedAddr returns a loopback address that refuses connections.
-func nobody(t *testing.T) string { return fmt.Sprintf("127.0.0.1:%d", testtool.FreePort(t)) }
+func closedAddr(t *testing.T) string { return fmt.Sprintf("127.0.0.1:%d", testtool.FreePort(t)) }
 
 // Every subcommand suggests a remedy when it cannot connect, both at its default address and at one
 // given by a flag. The test walks the command tree, so it covers new subcommands too.
@@ -29,8 +29,8 @@ func TestCommandsWithoutACluster(t *testing.T) {
 		"group describe": {"g"}, "group explain": {"g"}, "group delete": {"g"}, "group reset-offsets": {"g", "--topic", "t", "--to", "1"},
 		"cluster init": {"--wait", "200ms"}, "group move": {"g", "--to", "new"}, "cluster remove": {"2"}, "cluster voters": {"5"}, "cluster backup": {filepath.Join(t.TempDir(), "b")}, "config get": {"topic", "t"}, "config list": {"topic"}, "config set": {"topic", "t", "a=b"}, "config unset": {"topic", "t", "a"},
 		"acl allow": {"User:u", "read", "topic", "t"}, "acl deny": {"User:u", "read", "topic", "t"}, "acl delete": {"User:u", "read", "topic", "t"},
-		"quota set": {"--user", "u", "producer_byte_rate=1"}, "quota unset": {"--user", "u", "producer_byte_rate"}, "txn describe": {"x"}, "txn abort": {"x"}, "user set": {"u"}, "user delete": {"u"}, "zk ls": {"/"}, "zk get": {"/"}, "zk set": {"/a", "b"}, "zk create": {"/a"}, "zk delete": {"/a"}, "zk stat": {"/a"}, "zk import": {"--from", nobody(t)},
-		"mirror create": {"m", "--from", nobody(t)}, "mirror alter": {"m", "--acls"}, "mirror describe": {"m"}, "mirror verify": {"m"}, "mirror pause": {"m"}, "mirror resume": {"m"}, "mirror promote": {"m"}, "mirror failover": {"m"}, "mirror delete": {"m"},
+		"quota set": {"--user", "u", "producer_byte_rate=1"}, "quota unset": {"--user", "u", "producer_byte_rate"}, "txn describe": {"x"}, "txn abort": {"x"}, "user set": {"u"}, "user delete": {"u"}, "zk ls": {"/"}, "zk get": {"/"}, "zk set": {"/a", "b"}, "zk create": {"/a"}, "zk delete": {"/a"}, "zk stat": {"/a"}, "zk import": {"--from", closedAddr(t)},
+		"mirror create": {"m", "--from", closedAddr(t)}, "mirror alter": {"m", "--acls"}, "mirror describe": {"m"}, "mirror verify": {"m"}, "mirror pause": {"m"}, "mirror resume": {"m"}, "mirror promote": {"m"}, "mirror failover": {"m"}, "mirror delete": {"m"},
 	}
 	t.Setenv("XDG_CONFIG_HOME", t.TempDir()) // a developer's default profile would supply a real cluster
 	for _, name := range []string{"PROFILE", "BOOTSTRAP_SERVER", "ADMIN", "ZOOKEEPER"} {
@@ -49,7 +49,7 @@ func TestCommandsWithoutACluster(t *testing.T) {
 			}
 			asked++
 			args := append(strings.Fields(path), needs[path]...)
-			r := run(t, "a line\n", append(args, "--"+e.flag, nobody(t))...)
+			r := run(t, "a line\n", append(args, "--"+e.flag, closedAddr(t))...)
 			if r.failure == nil || !strings.HasSuffix(r.failure.Error(), ": start that broker, or correct --"+e.flag) {
 				t.Errorf("%s: %v", path, r.failure)
 			}
@@ -58,7 +58,7 @@ func TestCommandsWithoutACluster(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			_ = sub.Flags().Lookup(e.flag).Value.Set(nobody(t)) // simulates an unreachable default
+			_ = sub.Flags().Lookup(e.flag).Value.Set(closedAddr(t)) // simulates an unreachable default
 			root.SetArgs(args)
 			if err := root.ExecuteContext(t.Context()); err == nil || !strings.HasSuffix(err.Error(), e.otherwise) {
 				t.Errorf("%s without --%s: %v", path, e.flag, err)
@@ -80,7 +80,7 @@ func TestWrongAdvertisedListener(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(c.Close)
-	wrong := nobody(t)
+	wrong := closedAddr(t)
 	host, port, _ := net.SplitHostPort(wrong)
 	c.ControlKey(3, func(req kmsg.Request) (kmsg.Response, error, bool) {
 		c.KeepControl()
@@ -98,7 +98,7 @@ func TestWrongAdvertisedListener(t *testing.T) {
 }
 
 // produce explains that it is waiting for a partition leader.
-func TestWaitsAreTold(t *testing.T) {
+func TestMissingLeaderIsReported(t *testing.T) {
 	t.Parallel()
 	c, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(1, "t"))
 	if err != nil {

@@ -84,11 +84,11 @@ func (a *app) moveGroup(ctx context.Context, adm *kadm.Client, name, to string, 
 	}
 	ends := time.Now().Add(wait)
 	missing := remainingMoveSteps(now, to)
-	told := ""
+	reported := ""
 	for !check && len(missing) > 0 && time.Now().Before(ends) {
-		if line := moveLine(now); line != told && a.output != "json" {
+		if line := moveLine(now); line != reported && a.output != "json" {
 			a.printf("%s  %s; waiting for: %s\n", time.Now().Format(time.TimeOnly), line, strings.Join(missing, "; "))
-			told = line
+			reported = line
 		}
 		select {
 		case <-ctx.Done():

@@ -18,7 +18,7 @@ import (
 
 // --watch repeats the command, even after errors, until it is interrupted.
 func TestWatch(t *testing.T) {
-	addr := fake(t)
+	addr := fakeCluster(t)
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	out, in := io.Pipe()
@@ -41,8 +41,8 @@ func TestWatch(t *testing.T) {
 		t.Fatalf("no line has %q", text)
 	}
 	await("group later does not exist")
-	ok(t, "", "topic", "create", "t", "-r", "1", "-b", addr)
-	ok(t, "", "group", "reset-offsets", "later", "-t", "t", "--to", "earliest", "-b", addr)
+	mustRun(t, "", "topic", "create", "t", "-r", "1", "-b", addr)
+	mustRun(t, "", "group", "reset-offsets", "later", "-t", "t", "--to", "earliest", "-b", addr)
 	await("later: ")
 	go func() { _, _ = io.Copy(io.Discard, out) }()
 	cancel()
@@ -52,14 +52,14 @@ func TestWatch(t *testing.T) {
 }
 
 func TestGroups(t *testing.T) {
-	addr := fake(t)
-	ok(t, "", "topic", "create", "t", "-p", "2", "-r", "1", "-b", addr)
-	ok(t, "a\nb\nc\nd\n", "produce", "-t", "t", "-p", "1", "-b", addr)
-	if got := ok(t, "", "group", "list", "-b", addr); got != "GROUP  TYPE  STATE  MEMBERS  LAG\n" {
+	addr := fakeCluster(t)
+	mustRun(t, "", "topic", "create", "t", "-p", "2", "-r", "1", "-b", addr)
+	mustRun(t, "a\nb\nc\nd\n", "produce", "-t", "t", "-p", "1", "-b", addr)
+	if got := mustRun(t, "", "group", "list", "-b", addr); got != "GROUP  TYPE  STATE  MEMBERS  LAG\n" {
 		t.Errorf("%q", got)
 	}
 	reset := func(args ...string) string {
-		return ok(t, "", append([]string{"group", "reset-offsets", "g", "-b", addr}, args...)...)
+		return mustRun(t, "", append([]string{"group", "reset-offsets", "g", "-b", addr}, args...)...)
 	}
 	if got := reset("-t", "t:1", "--to", "1"); got != "TOPIC  PARTITION  OFFSET\nt      1          1\n" {
 		t.Errorf("%q", got)
@@ -67,7 +67,7 @@ func TestGroups(t *testing.T) {
 	if got := reset("-t", "t", "--to", "latest", "--dry-run"); !strings.HasSuffix(got, "t      0          0\nt      1          4\n") {
 		t.Errorf("%q", got)
 	}
-	if got := ok(t, "", "group", "describe", "g", "-b", addr); !strings.Contains(got, "Empty, 0 members, lag 3\n") || !strings.Contains(got, "t      1          1          4    3") {
+	if got := mustRun(t, "", "group", "describe", "g", "-b", addr); !strings.Contains(got, "Empty, 0 members, lag 3\n") || !strings.Contains(got, "t      1          1          4    3") {
 		t.Errorf("%q", got)
 	}
 	for to, want := range map[string]string{"99": "4", "earliest": "0", "1h": "0", "2001-01-31T12:00:00Z": "0"} {
@@ -96,24 +96,24 @@ func TestGroups(t *testing.T) {
 			t.Fatal(ctx.Err())
 		}
 	}
-	if got := ok(t, "", "group", "describe", "g", "-b", addr); !strings.Contains(got, "g: classic, Stable") || !strings.Contains(got, "t(0,1)") {
+	if got := mustRun(t, "", "group", "describe", "g", "-b", addr); !strings.Contains(got, "g: classic, Stable") || !strings.Contains(got, "t(0,1)") {
 		t.Errorf("%q", got)
 	}
 	if r := run(t, "", "group", "reset-offsets", "g", "-t", "t", "--to", "0", "-b", addr); r.failure == nil || !strings.Contains(r.failure.Error(), "stop them first") {
 		t.Errorf("%+v", r)
 	}
-	if got := ok(t, "", "group", "move", "g", "--to", "new", "-b", addr); !strings.Contains(got, "group g: moved\n") {
+	if got := mustRun(t, "", "group", "move", "g", "--to", "new", "-b", addr); !strings.Contains(got, "group g: moved\n") {
 		t.Errorf("%q", got)
 	}
 	if r := run(t, "", "group", "move", "g", "--to", "zookeeper", "--wait", "0s", "-b", addr); r.failure == nil || !strings.Contains(r.failure.Error(), "1 old member to stop; a new member to start") {
 		t.Errorf("%+v", r)
 	}
-	if got := ok(t, "", "group", "move", "g", "--to", "zookeeper", "--check", "-o", "json", "-b", addr); !strings.Contains(got, `"done": false`) {
+	if got := mustRun(t, "", "group", "move", "g", "--to", "zookeeper", "--check", "-o", "json", "-b", addr); !strings.Contains(got, `"done": false`) {
 		t.Errorf("%q", got)
 	}
 	cl.LeaveGroup()
 	cl.Close()
-	if got := ok(t, "", "group", "delete", "g", "-b", addr); got != "deleted g\n" {
+	if got := mustRun(t, "", "group", "delete", "g", "-b", addr); got != "deleted g\n" {
 		t.Errorf("%q", got)
 	}
 	if r := run(t, "", "group", "delete", "g", "-b", addr); r.failure == nil {
@@ -131,7 +131,7 @@ func TestGroupExplain(t *testing.T) {
 			"holds":["2 claims, 1.2s"]}]}`))
 	}))
 	defer srv.Close()
-	got := ok(t, "", "group", "explain", "my group", "-a", strings.TrimPrefix(srv.URL, "http://"))
+	got := mustRun(t, "", "group", "explain", "my group", "-a", strings.TrimPrefix(srv.URL, "http://"))
 	if !strings.Contains(got, "  legacy generation 2  leave: member a left\n    members 2 -> 1, waited 1.5s, longest for b\n    left: a\n    held: 2 claims, 1.2s\n") {
 		t.Errorf("%q", got)
 	}
@@ -173,15 +173,15 @@ func TestDoctor(t *testing.T) {
 	defer srv.Close()
 	admin := strings.TrimPrefix(srv.URL, "http://")
 	answer = `{"brokers":3,"topics":1,"found":[]}` // of version 0.1.0
-	if got := ok(t, "", "cluster", "doctor", "-a", admin); !strings.HasPrefix(got, "WARN  Metadata: Writes were not tested") {
+	if got := mustRun(t, "", "cluster", "doctor", "-a", admin); !strings.HasPrefix(got, "WARN  Metadata: Writes were not tested") {
 		t.Errorf("%q", got)
 	}
 	answer = `{"brokers":3,"topics":1,"metadataWrite":"committed","found":[]}`
-	if got := ok(t, "", "cluster", "doctor", "-a", admin); got != "3 brokers, 1 topic: no problems found\n" {
+	if got := mustRun(t, "", "cluster", "doctor", "-a", admin); got != "3 brokers, 1 topic: no problems found\n" {
 		t.Errorf("%q", got)
 	}
 	answer = `{"brokers":3,"topics":1,"metadataWrite":"committed","found":[{"mood":"care","where":"Topics","what":"one"}]}`
-	if got := ok(t, "", "cluster", "doctor", "-a", admin); got != "WARN  Topics: one\n" {
+	if got := mustRun(t, "", "cluster", "doctor", "-a", admin); got != "WARN  Topics: one\n" {
 		t.Errorf("%q", got)
 	}
 	answer = `{"brokers":3,"topics":1,"metadataWrite":"committed","found":[{"mood":"bad","where":"Broker 1","what":"gone"},{"mood":"note","where":"Clients","what":"old"}]}`
@@ -191,7 +191,7 @@ func TestDoctor(t *testing.T) {
 }
 
 func TestUncommittedPartitionsHaveNoLag(t *testing.T) {
-	do := against(t, fake(t))
+	do := runnerFor(t, fakeCluster(t))
 	do("", "topic create t -p 2")
 	do("a\nb\nc\n", "produce -t t -p 0")
 	do("a\nb\nc\n", "produce -t t -p 1")
@@ -202,14 +202,14 @@ func TestUncommittedPartitionsHaveNoLag(t *testing.T) {
 }
 
 func TestConsumersNoticeARecreatedTopic(t *testing.T) {
-	b := fake(t)
-	do := against(t, b)
+	b := fakeCluster(t)
+	do := runnerFor(t, b)
 	do("old\n", "produce -t t")
 	do("", "group reset-offsets g -t t --to earliest")
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	start := func(flag string) (*waiter, chan error) {
-		out, done := newWaiter(), make(chan error, 1)
+	start := func(flag string) (*outputBuffer, chan error) {
+		out, done := newOutputBuffer(), make(chan error, 1)
 		root := New(Streams{Out: out, Err: io.Discard}, "")
 		root.SetArgs([]string{"consume", "-t", "t", "-n", "3", "-b", b, flag})
 		go func() { done <- root.ExecuteContext(ctx) }()

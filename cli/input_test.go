@@ -15,7 +15,7 @@ func asUTF16(ascii string) string {
 }
 
 func TestProduceInputForms(t *testing.T) {
-	do := against(t, fake(t))
+	do := runnerFor(t, fakeCluster(t))
 	const record = `{"key":"k","value":"v"}` + "\r\n"
 	for i, c := range []struct{ flags, in, want string }{
 		{"", "\ufeffa\n\ufeffb\n\n", "=a;=\ufeffb;=;"},
@@ -44,7 +44,7 @@ func TestLongLinesAreDiscarded(t *testing.T) {
 	if line, err := readLine(bufio.NewReader(strings.NewReader(long+"\n")), 1000); err != nil || !line.tooLong || line.text != nil {
 		t.Errorf("kept %d bytes: %v", len(line.text), err)
 	}
-	r := run(t, "short\n"+long, "produce", "-t", "t", "-b", fake(t))
+	r := run(t, "short\n"+long, "produce", "-t", "t", "-b", fakeCluster(t))
 	if r.failure == nil || !strings.Contains(r.failure.Error(), "line 2 is too long") || !strings.Contains(r.err, "1 line written, 1 failed") {
 		t.Errorf("%+v", r)
 	}
@@ -74,11 +74,11 @@ func TestPasswordFileForms(t *testing.T) {
 
 func TestImportOfShownProfileKeepsSecrets(t *testing.T) {
 	t.Setenv("XDG_CONFIG_HOME", t.TempDir())
-	ok(t, "", "profile", "set", "p", `sasl.username=a\b`, "sasl.password=secret")
-	text, asJSON := ok(t, "", "profile", "show", "p"), ok(t, "", "profile", "show", "p", "-o", "json")
+	mustRun(t, "", "profile", "set", "p", `sasl.username=a\b`, "sasl.password=secret")
+	text, asJSON := mustRun(t, "", "profile", "show", "p"), mustRun(t, "", "profile", "show", "p", "-o", "json")
 	for _, shown := range []string{text, asJSON, "\ufeff" + asJSON + "\r\n", asUTF16(asJSON)} {
-		ok(t, "", "profile", "set", "p", "sasl.username=changed")
-		ok(t, "", "profile", "set", "p", "--from-file", fileWith(t, shown))
+		mustRun(t, "", "profile", "set", "p", "sasl.username=changed")
+		mustRun(t, "", "profile", "set", "p", "--from-file", fileWith(t, shown))
 		if p, err := loadProfile("p"); err != nil || p.settings["sasl.username"] != `a\b` || p.settings["sasl.password"] != "secret" {
 			t.Errorf("%q: %v, %v", shown, p, err)
 		}
@@ -89,11 +89,11 @@ func TestImportOfShownProfileKeepsSecrets(t *testing.T) {
 }
 
 func TestCompletionOffersTopicsAndGroups(t *testing.T) {
-	t.Setenv("BARNABAS_BOOTSTRAP_SERVER", fake(t, kfake.SeedTopics(1, "orders", "refunds")))
-	ok(t, "", "group", "reset-offsets", "billing", "-t", "orders", "--to", "0")
+	t.Setenv("BARNABAS_BOOTSTRAP_SERVER", fakeCluster(t, kfake.SeedTopics(1, "orders", "refunds")))
+	mustRun(t, "", "group", "reset-offsets", "billing", "-t", "orders", "--to", "0")
 	for line, want := range map[string]string{"topic describe o": "orders\n", "topic delete orders ": "refunds\n", "produce -t r": "refunds\n",
 		"consume -g ": "billing\n", "group explain ": "billing\n", "group reset-offsets billing ": "", "config get topic o": "orders\n"} {
-		if got := ok(t, "", strings.Split("__complete "+line, " ")...); got != want+":4\n" {
+		if got := mustRun(t, "", strings.Split("__complete "+line, " ")...); got != want+":4\n" {
 			t.Errorf("%q: %q", line, got)
 		}
 	}

@@ -6,7 +6,7 @@ import (
 )
 
 func TestManual(t *testing.T) {
-	page := ok(t, "", "manual")
+	page := mustRun(t, "", "manual")
 	for _, want := range []string{".TH BARNABAS 1", ".SS\nbarnabas topic create", `\-b, \-\-bootstrap\-server string`, "(default localhost:9092)", `barnabas consume \-\-topic greetings`} {
 		if !strings.Contains(page, want) {
 			t.Errorf("the page lacks %q", want)

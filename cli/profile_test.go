@@ -11,7 +11,7 @@ import (
 
 func TestAddressPrecedence(t *testing.T) {
 	t.Setenv("XDG_CONFIG_HOME", t.TempDir())
-	cluster := func(topic string) string { return fake(t, kfake.NumBrokers(1), kfake.SeedTopics(1, topic)) }
+	cluster := func(topic string) string { return fakeCluster(t, kfake.NumBrokers(1), kfake.SeedTopics(1, topic)) }
 	reaches := func(topic string, flags ...string) {
 		t.Helper()
 		if r := run(t, "", append([]string{"topic", "list"}, flags...)...); r.failure != nil || !strings.Contains(r.out, topic) || r.err != "" {
@@ -19,9 +19,9 @@ func TestAddressPrecedence(t *testing.T) {
 		}
 	}
 	for _, name := range []string{"first", "second"} {
-		ok(t, "", "profile", "set", name, "bootstrap.servers="+cluster(name))
+		mustRun(t, "", "profile", "set", name, "bootstrap.servers="+cluster(name))
 	}
-	ok(t, "", "profile", "use", "first")
+	mustRun(t, "", "profile", "use", "first")
 	reaches("first")
 	t.Setenv("BARNABAS_PROFILE", "second")
 	reaches("second")
@@ -30,9 +30,9 @@ func TestAddressPrecedence(t *testing.T) {
 	reaches("first", "--profile", "first")
 	reaches("flag", "--profile", "first", "-b", cluster("flag"))
 
-	t.Setenv("BARNABAS_ZOOKEEPER", nobody(t))
-	t.Setenv("BARNABAS_ADMIN", nobody(t))
-	ok(t, "", "consume", "-t", "variable", "-e") // not a ZooKeeper-based consumer
+	t.Setenv("BARNABAS_ZOOKEEPER", closedAddr(t))
+	t.Setenv("BARNABAS_ADMIN", closedAddr(t))
+	mustRun(t, "", "consume", "-t", "variable", "-e") // not a ZooKeeper-based consumer
 	for line, want := range map[string]string{"zk ls": "correct BARNABAS_ZOOKEEPER", "cluster token": "correct BARNABAS_ADMIN", "zk ls --profile first": "has no zookeeper.connect"} {
 		if r := run(t, "", strings.Fields(line)...); r.failure == nil || !strings.Contains(r.failure.Error(), want) {
 			t.Errorf("%s: %+v", line, r)
@@ -43,32 +43,32 @@ func TestAddressPrecedence(t *testing.T) {
 func TestCredentialSources(t *testing.T) {
 	t.Setenv("XDG_CONFIG_HOME", t.TempDir())
 	const password = `sé\cret=#1`
-	secured := fake(t, kfake.NumBrokers(1), kfake.EnableSASL(), kfake.Superuser("PLAIN", "alice", password))
+	secured := fakeCluster(t, kfake.NumBrokers(1), kfake.EnableSASL(), kfake.Superuser("PLAIN", "alice", password))
 	stale := fileWith(t, "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\n"+`sasl.jaas.config=PlainLoginModule required username="alice" password="stale";`)
-	ok(t, "", "profile", "set", "prod", "--from-file", stale, "bootstrap.servers="+secured, "sasl.password="+password)
-	ok(t, "", "profile", "use", "prod")
-	ok(t, "", "topic", "list")
-	ok(t, "", "topic", "list", "-b", fake(t)) // fails if it attempts SASL
-	if shown := ok(t, "", "profile", "show", "prod"); strings.Contains(shown, "cret") || strings.Contains(shown, "stale") || !strings.Contains(shown, secured) {
+	mustRun(t, "", "profile", "set", "prod", "--from-file", stale, "bootstrap.servers="+secured, "sasl.password="+password)
+	mustRun(t, "", "profile", "use", "prod")
+	mustRun(t, "", "topic", "list")
+	mustRun(t, "", "topic", "list", "-b", fakeCluster(t)) // fails if it attempts SASL
+	if shown := mustRun(t, "", "profile", "show", "prod"); strings.Contains(shown, "cret") || strings.Contains(shown, "stale") || !strings.Contains(shown, secured) {
 		t.Error(shown)
 	}
 	p, _ := loadProfile("prod")
 	if info, err := os.Stat(p.file); err != nil || info.Mode().Perm() != 0o600 {
 		t.Errorf("%v, %v", info, err)
 	}
-	ok(t, "", "profile", "delete", "prod")
-	if name, err := defaultProfile(); name != "" || err != nil || ok(t, "", "profile", "list", "-o", "json") != "[]\n" {
+	mustRun(t, "", "profile", "delete", "prod")
+	if name, err := defaultProfile(); name != "" || err != nil || mustRun(t, "", "profile", "list", "-o", "json") != "[]\n" {
 		t.Errorf("after the deletion the default is %q, %v", name, err)
 	}
 
 	t.Setenv("BARNABAS_COMMAND_CONFIG", stale)
 	t.Setenv("BARNABAS_CLIENT_SASL_PASSWORD", password)
-	ok(t, "", "topic", "list", "-b", secured)
+	mustRun(t, "", "topic", "list", "-b", secured)
 	t.Setenv("BARNABAS_COMMAND_CONFIG", "")
 	t.Setenv("BARNABAS_CLIENT_SECURITY_PROTOCOL", "SASL_PLAINTEXT")
 	t.Setenv("BARNABAS_CLIENT_SASL_MECHANISM", "PLAIN")
 	t.Setenv("BARNABAS_CLIENT_SASL_USERNAME", "alice")
-	ok(t, "", "topic", "list", "-b", secured)
+	mustRun(t, "", "topic", "list", "-b", secured)
 }
 
 func TestProfileMistakes(t *testing.T) {
@@ -82,7 +82,7 @@ func TestProfileMistakes(t *testing.T) {
 }
 
 func TestIgnoredInputIsReported(t *testing.T) {
-	b := fake(t, kfake.SeedTopics(2, "t"))
+	b := fakeCluster(t, kfake.SeedTopics(2, "t"))
 	for _, c := range []struct{ line, properties, want string }{
 		{"topic list", "request.timeout.ms=1", "ignoring request.timeout.ms;"},
 		{"group list", "isolation.level=read_committed\nssl.trustore.location=a", "ignoring isolation.level, ssl.trustore.location;"},

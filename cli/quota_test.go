@@ -8,10 +8,10 @@ import (
 
 // Quotas can be set, listed and removed, for a named entity or as the default.
 func TestQuotas(t *testing.T) {
-	b := fake(t)
+	b := fakeCluster(t)
 	quota := func(args ...string) string {
 		t.Helper()
-		return ok(t, "", append([]string{"quota"}, append(args, "-b", b)...)...)
+		return mustRun(t, "", append([]string{"quota"}, append(args, "-b", b)...)...)
 	}
 	quota("set", "--user", "alice", "consumer_byte_rate=1048576", "request_percentage=12.5")
 	quota("set", "--client-id", "*", "producer_byte_rate=5")

@@ -21,17 +21,17 @@ func fileWith(t *testing.T, content string) string {
 	return name
 }
 
-// against runs command lines, split at spaces, against one cluster.
-func against(t *testing.T, brokers string) func(stdin, line string, more ...string) string {
+// runnerFor returns a function that runs space-separated command lines against one cluster.
+func runnerFor(t *testing.T, brokers string) func(stdin, line string, more ...string) string {
 	return func(stdin, line string, more ...string) string {
 		t.Helper()
-		return ok(t, stdin, slices.Concat(strings.Fields(line), more, []string{"-b", brokers})...)
+		return mustRun(t, stdin, slices.Concat(strings.Fields(line), more, []string{"-b", brokers})...)
 	}
 }
 
 func TestLinesBecomeRecords(t *testing.T) {
-	b := fake(t, kfake.SeedTopics(1, "t"))
-	do := against(t, b)
+	b := fakeCluster(t, kfake.SeedTopics(1, "t"))
+	do := runnerFor(t, b)
 	for _, c := range []struct{ flags, in, want string }{
 		{"", "a\rb\r\n", `"key":null,"value":"a\rb"}`},
 		{"--key-separator =", "k=v\n", `"key":"k","value":"v"}`},
@@ -53,7 +53,7 @@ func TestLinesBecomeRecords(t *testing.T) {
 }
 
 func TestFlagsAreNotIgnored(t *testing.T) {
-	b := fake(t)
+	b := fakeCluster(t)
 	for _, line := range []string{"produce -t a -t b", "produce -t a -k number --key-separator =", "produce -t a -f json -k split", "produce -t a -H name",
 		"consume -t a --isolation-level committed", "consume -t a --offset +2", "consume -t a -g g --last 1", "topic trim a --to +2",
 		"consume -t a -p -2", "produce -t a -p 4294967296", "produce -t a --timeout -1s"} {
@@ -64,8 +64,8 @@ func TestFlagsAreNotIgnored(t *testing.T) {
 }
 
 func TestJSONRoundTrip(t *testing.T) {
-	b := fake(t, kfake.SeedTopics(1, "from", "to"))
-	do := against(t, b)
+	b := fakeCluster(t, kfake.SeedTopics(1, "from", "to"))
+	do := runnerFor(t, b)
 	do(`{"timestamp":1700000000000,"keyBase64":"/wo=","value":null,"headers":[{"key":"h","valueBase64":"gA=="},{"key":"","value":null}]}
 		{"timestamp":1700000000001,"key":"","value":"a\r\n"}`, "produce -t from -f json")
 	printed := do("", "consume -t from --from-beginning -e -f json")
@@ -84,7 +84,7 @@ func TestJSONRoundTrip(t *testing.T) {
 }
 
 func TestConsumeSeveralTopics(t *testing.T) {
-	do := against(t, fake(t, kfake.SeedTopics(1, "a", "b")))
+	do := runnerFor(t, fakeCluster(t, kfake.SeedTopics(1, "a", "b")))
 	do("1\n", "produce -t a")
 	do("2\n3\n", "produce -t b")
 	for _, mode := range []string{"-e", "-g g -n 3"} {
@@ -96,7 +96,7 @@ func TestConsumeSeveralTopics(t *testing.T) {
 }
 
 func TestConsumeReadCommitted(t *testing.T) {
-	b := fake(t, kfake.SeedTopics(1, "t"))
+	b := fakeCluster(t, kfake.SeedTopics(1, "t"))
 	cl, err := kgo.NewClient(kgo.SeedBrokers(splitList(b)...), kgo.TransactionalID("x"), kgo.DefaultProduceTopic("t"))
 	if err != nil {
 		t.Fatal(err)
@@ -113,15 +113,15 @@ func TestConsumeReadCommitted(t *testing.T) {
 	}
 	config := fileWith(t, "isolation.level=read_committed\n")
 	for mode, want := range map[string]string{"-e": "committed\n", "-g g -n 1": "committed\n", "-e --isolation-level read_uncommitted": "aborted\ncommitted\naborted\nopen\n"} {
-		if got := against(t, b)("", "consume -t t --from-beginning "+mode, "--command-config", config); got != want {
+		if got := runnerFor(t, b)("", "consume -t t --from-beginning "+mode, "--command-config", config); got != want {
 			t.Errorf("%s: %q", mode, got)
 		}
 	}
 }
 
 func TestResetByShiftTimeAndFile(t *testing.T) {
-	b := fake(t, kfake.SeedTopics(1, "t", "unread"))
-	do := against(t, b)
+	b := fakeCluster(t, kfake.SeedTopics(1, "t", "unread"))
+	do := runnerFor(t, b)
 	do(strings.Repeat("x\n", 10), "produce -t t")
 	do("", "consume -t t -g g --from-beginning -n 5")
 	for _, c := range []struct{ flags, want string }{{"-t t --to +2", "7"}, {"--all-topics --to -3", "4"}, {"-t t --to +99", "10"}, {"-t t --to @1700000000000", "0"}} {
@@ -150,8 +150,8 @@ func TestResetByShiftTimeAndFile(t *testing.T) {
 }
 
 func TestJSONKeepsPartitions(t *testing.T) {
-	b := fake(t, kfake.SeedTopics(4, "from", "to"), kfake.SeedTopics(1, "small"))
-	do := against(t, b)
+	b := fakeCluster(t, kfake.SeedTopics(4, "from", "to"), kfake.SeedTopics(1, "small"))
+	do := runnerFor(t, b)
 	for _, p := range []string{"0", "1", "2", "3"} {
 		do(p, "produce -t from --fixed-key same -p "+p)
 	}
@@ -169,7 +169,7 @@ func TestJSONKeepsPartitions(t *testing.T) {
 
 // The log ends with aborted records, a record of an open transaction, and the abort marker.
 func TestLastCountsVisibleRecords(t *testing.T) {
-	b := fake(t, kfake.SeedTopics(1, "t"))
+	b := fakeCluster(t, kfake.SeedTopics(1, "t"))
 	begin := func(id string, values ...string) *kgo.Client {
 		cl, err := kgo.NewClient(kgo.SeedBrokers(splitList(b)...), kgo.TransactionalID(id), kgo.DefaultProduceTopic("t"))
 		if err != nil {
@@ -193,7 +193,7 @@ func TestLastCountsVisibleRecords(t *testing.T) {
 	}
 	const committed = " --isolation-level read_committed"
 	for flags, want := range map[string]string{"--last 1": "o", "--last 2" + committed: "bc", "--last 99" + committed: "abc", "--from-beginning" + committed: "abc", "--offset 5" + committed: ""} {
-		if got := against(t, b)("", "consume -t t -e -f %v "+flags); got != want {
+		if got := runnerFor(t, b)("", "consume -t t -e -f %v "+flags); got != want {
 			t.Errorf("%s: %q, want %q", flags, got, want)
 		}
 	}

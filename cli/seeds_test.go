@@ -19,7 +19,7 @@ import (
 
 // frozenServer accepts connections but never responds, like a process after SIGSTOP. hits counts the
 // closed connections whose data contained word.
-func frozen(t *testing.T, word string) (addr string, hits *atomic.Int32) {
+func frozenServer(t *testing.T, word string) (addr string, hits *atomic.Int32) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -46,9 +46,9 @@ func frozen(t *testing.T, word string) (addr string, hits *atomic.Int32) {
 }
 
 func TestResponsiveSeeds(t *testing.T) {
-	hung, _ := frozen(t, "")
-	gone := nobody(t)
-	up := strings.Split(fake(t), ",")
+	hung, _ := frozenServer(t, "")
+	gone := closedAddr(t)
+	up := strings.Split(fakeCluster(t), ",")
 	got := responsiveSeeds([]string{hung, up[0], gone}, time.Minute)
 	if !slices.Equal(got, up[:1]) {
 		t.Errorf("%v, want %v", got, up[:1])
@@ -62,12 +62,12 @@ func TestResponsiveSeeds(t *testing.T) {
 }
 
 // Commands bootstrap from a responsive seed broker.
-func TestFrozenSeedIsPassedOver(t *testing.T) {
-	one, hits := frozen(t, "barnabas-cli")
-	two, moreHits := frozen(t, "barnabas-cli")
-	b := one + "," + two + "," + fake(t)
+func TestFrozenSeedIsSkipped(t *testing.T) {
+	one, hits := frozenServer(t, "barnabas-cli")
+	two, moreHits := frozenServer(t, "barnabas-cli")
+	b := one + "," + two + "," + fakeCluster(t)
 	for range 12 { // the client picks its first seed at random
-		ok(t, "", "cluster", "status", "-b", b)
+		mustRun(t, "", "cluster", "status", "-b", b)
 		if n := hits.Load() + moreHits.Load(); n > 0 {
 			t.Fatal("a command used a frozen seed")
 		}
@@ -76,12 +76,12 @@ func TestFrozenSeedIsPassedOver(t *testing.T) {
 
 // An admin request moves on to the next address if a node does not respond.
 func TestExplainAsksTheNextNode(t *testing.T) {
-	hung, hits := frozen(t, "GET /v1/groups/g/rebalances")
+	hung, hits := frozenServer(t, "GET /v1/groups/g/rebalances")
 	up := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, _ = w.Write([]byte(`{"group":"g","generation":3,"rebalances":[]}`))
 	}))
 	defer up.Close()
-	got := ok(t, "", "group", "explain", "g", "-o", "json", "-a", hung+","+strings.TrimPrefix(up.URL, "http://"))
+	got := mustRun(t, "", "group", "explain", "g", "-o", "json", "-a", hung+","+strings.TrimPrefix(up.URL, "http://"))
 	if !strings.Contains(got, `"generation": 3`) {
 		t.Error(got)
 	}

@@ -26,7 +26,7 @@ func reportStalls(w io.Writer, cl *kgo.Client, topic string, writing bool, still
 	ctx, cancel := context.WithCancel(context.Background())
 	var done sync.WaitGroup
 	done.Go(func() {
-		told := map[string]bool{} // causes reported during the current stall
+		reported := map[string]bool{} // causes reported during the current stall
 		tick := time.NewTicker(stallCheckInterval)
 		defer tick.Stop()
 		for {
@@ -36,10 +36,10 @@ func reportStalls(w io.Writer, cl *kgo.Client, topic string, writing bool, still
 			case <-tick.C:
 			}
 			if still() <= stallThreshold {
-				clear(told)
-			} else if why := diagnoseStall(ctx, cl, topic, writing); why != "" && !told[why] && ctx.Err() == nil {
+				clear(reported)
+			} else if why := diagnoseStall(ctx, cl, topic, writing); why != "" && !reported[why] && ctx.Err() == nil {
 				fmt.Fprintf(w, "waiting: %s\n", why)
-				told[why] = true
+				reported[why] = true
 			}
 		}
 	})

@@ -28,17 +28,17 @@ func columnsOf(w io.Writer) int {
 	return 0
 }
 
-func writeTable(out io.Writer, rows [][]string, room int) error {
+func writeTable(out io.Writer, rows [][]string, maxWidth int) error {
 	shown := make([][]string, len(rows))
 	for r, row := range rows {
 		for _, cell := range row {
 			shown[r] = append(shown[r], escapeControls(cell))
 		}
 	}
-	widths, fits := fit(shown, room)
+	widths, fits := fit(shown, maxWidth)
 	if !fits && len(shown) > 1 {
 		shown = stacked(shown)
-		widths, _ = fit(shown, room)
+		widths, _ = fit(shown, maxWidth)
 	}
 	w := tabwriter.NewWriter(out, 0, 8, columnGap, ' ', 0)
 	for _, row := range shown {
@@ -71,18 +71,18 @@ func stacked(rows [][]string) (out [][]string) {
 	return out[1:]
 }
 
-// fit narrows the widest columns until the table is at most room characters wide (0 for no limit).
+// fit narrows the widest columns until the table is at most maxWidth characters wide (0 for no limit).
 // It never splits headings, words or the first column. If the table cannot fit, it returns the full
 // widths and false.
-func fit(rows [][]string, room int) (widths []int, fits bool) {
-	var whole, least []int
+func fit(rows [][]string, maxWidth int) (widths []int, fits bool) {
+	var natural, least []int
 	for r, row := range rows {
 		for i, cell := range row {
-			if i == len(whole) {
-				whole, least = append(whole, 0), append(least, 1)
+			if i == len(natural) {
+				natural, least = append(natural, 0), append(least, 1)
 			}
 			n := utf8.RuneCountInString(cell)
-			whole[i] = max(whole[i], n)
+			natural[i] = max(natural[i], n)
 			if r == 0 || i == 0 {
 				least[i] = max(least[i], n)
 			}
@@ -91,18 +91,18 @@ func fit(rows [][]string, room int) (widths []int, fits bool) {
 			}
 		}
 	}
-	widths = make([]int, len(whole))
-	for most := room; most > 0; most-- {
+	widths = make([]int, len(natural))
+	for most := maxWidth; most > 0; most-- {
 		all := -columnGap
 		for i := range widths {
-			widths[i] = max(min(whole[i], most), least[i])
+			widths[i] = max(min(natural[i], most), least[i])
 			all += widths[i] + columnGap
 		}
-		if all <= room {
+		if all <= maxWidth {
 			return widths, true
 		}
 	}
-	return whole, room == 0
+	return natural, maxWidth == 0
 }
 
 // firstLine splits off at most width characters, breaking at a space or comma if possible.

@@ -32,7 +32,7 @@ func TestTablesFit(t *testing.T) {
 
 // Control characters in client-chosen names are escaped, so they cannot inject terminal sequences or
 // lines.
-func TestNamesDoNotReachTheTerminal(t *testing.T) {
+func TestControlCharactersAreEscaped(t *testing.T) {
 	const name, shown = "ü\x1b[2J\n\t\u009b", `ü\x1b[2J\n\t\u009b`
 	var b strings.Builder
 	a := app{Streams: Streams{Out: &b}}

@@ -33,7 +33,7 @@ func openTerminal(t *testing.T) (keyboard, tty *os.File) {
 }
 
 func TestConfirmationOnATerminal(t *testing.T) {
-	b := fake(t, kfake.SeedTopics(1, "t", "u"))
+	b := fakeCluster(t, kfake.SeedTopics(1, "t", "u"))
 	for _, c := range []struct {
 		line, reply string
 		want        error
@@ -79,8 +79,8 @@ func TestPasswordIsNotEchoed(t *testing.T) {
 }
 
 func TestIdleMemberLeavesWhenItsPipeCloses(t *testing.T) {
-	b := fake(t)
-	do := against(t, b)
+	b := fakeCluster(t)
+	do := runnerFor(t, b)
 	do("a\n", "produce -t t")
 	r, w, err := os.Pipe()
 	if err != nil {

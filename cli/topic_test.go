@@ -30,7 +30,7 @@ func TestErrorText(t *testing.T) {
 
 // trim and produce explain why a compacted topic rejects them, because the protocol or the client
 // library provides only an error code.
-func TestCompactedTopicsSayWhy(t *testing.T) {
+func TestCompactedTopicErrorsAreExplained(t *testing.T) {
 	c, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(1, "t"))
 	if err != nil {
 		t.Fatal(err)
@@ -59,10 +59,10 @@ func TestCompactedTopicsSayWhy(t *testing.T) {
 
 // Trimming a missing partition, or beyond the log end offset, fails and deletes nothing.
 func TestTrim(t *testing.T) {
-	addr := fake(t)
-	ok(t, "", "topic", "create", "t", "-p", "2", "-r", "1", "-b", addr)
+	addr := fakeCluster(t)
+	mustRun(t, "", "topic", "create", "t", "-p", "2", "-r", "1", "-b", addr)
 	for _, p := range []string{"0", "1"} {
-		ok(t, "a\nb\nc\nd\n", "produce", "-t", "t", "-p", p, "-b", addr)
+		mustRun(t, "a\nb\nc\nd\n", "produce", "-t", "t", "-p", p, "-b", addr)
 	}
 	for _, c := range []struct{ what, to, want string }{
 		{"t:0", "5", "t-0 ends at 4"},
@@ -74,19 +74,19 @@ func TestTrim(t *testing.T) {
 			t.Errorf("%s to %s: %+v", c.what, c.to, r)
 		}
 	}
-	if got := ok(t, "", "topic", "trim", "t:1", "--to", "4", "-b", addr); got != "trimmed t-1: log start offset is 4\n" {
+	if got := mustRun(t, "", "topic", "trim", "t:1", "--to", "4", "-b", addr); got != "trimmed t-1: log start offset is 4\n" {
 		t.Errorf("%q", got)
 	}
-	if got := ok(t, "", "topic", "trim", "t", "--to", "1", "-b", addr, "-o", "json"); !strings.Contains(got, `"begins": 1`) || !strings.Contains(got, `"begins": 4`) {
+	if got := mustRun(t, "", "topic", "trim", "t", "--to", "1", "-b", addr, "-o", "json"); !strings.Contains(got, `"begins": 1`) || !strings.Contains(got, `"begins": 4`) {
 		t.Errorf("wrong log start offsets: %s", got)
 	}
 }
 
 func TestDescribeShowsSizes(t *testing.T) {
-	addr := fake(t)
-	ok(t, "", "topic", "create", "t", "-p", "2", "-r", "1", "-b", addr)
-	ok(t, "a\n", "produce", "-t", "t", "-p", "1", "-b", addr)
-	if got := ok(t, "", "topic", "describe", "t", "-b", addr); !regexp.MustCompile(`BYTES +START +END\n.* 0 +\d+ +\d+\n.* [1-9]\d+ +\d+ +\d+\n`).MatchString(got) {
+	addr := fakeCluster(t)
+	mustRun(t, "", "topic", "create", "t", "-p", "2", "-r", "1", "-b", addr)
+	mustRun(t, "a\n", "produce", "-t", "t", "-p", "1", "-b", addr)
+	if got := mustRun(t, "", "topic", "describe", "t", "-b", addr); !regexp.MustCompile(`BYTES +START +END\n.* 0 +\d+ +\d+\n.* [1-9]\d+ +\d+ +\d+\n`).MatchString(got) {
 		t.Error(got)
 	}
 }

@@ -14,7 +14,7 @@ import (
 
 // `txn list` shows all transactional IDs, even if describing them takes several requests.
 func TestTxnListOfManyIds(t *testing.T) {
-	b := fake(t)
+	b := fakeCluster(t)
 	cl, err := kgo.NewClient(kgo.SeedBrokers(strings.Split(b, ",")...))
 	if err != nil {
 		t.Fatal(err)
@@ -34,30 +34,30 @@ func TestTxnListOfManyIds(t *testing.T) {
 		}
 	}
 	var got []txnView
-	if err := json.Unmarshal([]byte(ok(t, "", "txn", "list", "-b", b, "-o", "json")), &got); err != nil || len(got) != ids {
+	if err := json.Unmarshal([]byte(mustRun(t, "", "txn", "list", "-b", b, "-o", "json")), &got); err != nil || len(got) != ids {
 		t.Errorf("%d of %d ids: %v", len(got), ids, err)
 	}
 }
 
 // Dynamic broker settings can be set for one broker or cluster-wide.
 func TestConfigOfBrokers(t *testing.T) {
-	b := fake(t)
+	b := fakeCluster(t)
 	for name, want := range map[string]string{"0": "changed 0\n", allBrokers: "changed all brokers' settings\n"} {
-		if got := ok(t, "", "config", "set", "broker", name, "log.retention.ms=1000", "-b", b); got != want {
+		if got := mustRun(t, "", "config", "set", "broker", name, "log.retention.ms=1000", "-b", b); got != want {
 			t.Error(got)
 		}
 		for _, of := range []string{"0", name} {
-			if got := ok(t, "", "config", "get", "broker", of, "-b", b); !strings.Contains(got, "log.retention.ms") {
+			if got := mustRun(t, "", "config", "get", "broker", of, "-b", b); !strings.Contains(got, "log.retention.ms") {
 				t.Errorf("set for %s, and got for %s: %s", name, of, got)
 			}
 		}
-		ok(t, "", "config", "unset", "broker", name, "log.retention.ms", "-b", b)
+		mustRun(t, "", "config", "unset", "broker", name, "log.retention.ms", "-b", b)
 	}
 }
 
 // `txn abort` continues with the remaining IDs after one fails.
 func TestTxnAbort(t *testing.T) {
-	b := fake(t)
+	b := fakeCluster(t)
 	cl, err := kgo.NewClient(kgo.SeedBrokers(strings.Split(b, ",")...), kgo.TransactionalID("left"), kgo.DefaultProduceTopic("t"), kgo.AllowAutoTopicCreation())
 	if err != nil {
 		t.Fatal(err)
@@ -69,7 +69,7 @@ func TestTxnAbort(t *testing.T) {
 	if err := cl.ProduceSync(t.Context(), kgo.StringRecord("x")).FirstErr(); err != nil {
 		t.Fatal(err)
 	}
-	if got := ok(t, "", "txn", "abort", "left", "--dry-run", "-b", b); got != "would abort left\n" {
+	if got := mustRun(t, "", "txn", "abort", "left", "--dry-run", "-b", b); got != "would abort left\n" {
 		t.Error(got)
 	}
 	notice := func(ids string) string {

@@ -7,16 +7,16 @@ import (
 
 // A SCRAM user can be created, updated, listed and deleted. Passwords are never printed.
 func TestUsers(t *testing.T) {
-	b := fake(t)
+	b := fakeCluster(t)
 	for _, password := range []string{"first secret\n", "second secret"} {
-		if got := ok(t, password, "user", "set", "alice", "-b", b); got != "changed alice\n" {
+		if got := mustRun(t, password, "user", "set", "alice", "-b", b); got != "changed alice\n" {
 			t.Error(got)
 		}
 	}
-	if got := ok(t, "", "user", "list", "-b", b); !strings.Contains(got, "alice  SCRAM-SHA-256, SCRAM-SHA-512") {
+	if got := mustRun(t, "", "user", "list", "-b", b); !strings.Contains(got, "alice  SCRAM-SHA-256, SCRAM-SHA-512") {
 		t.Error(got)
 	}
-	if got := ok(t, "", "user", "delete", "alice", "-b", b); got != "deleted alice\n" {
+	if got := mustRun(t, "", "user", "delete", "alice", "-b", b); got != "deleted alice\n" {
 		t.Error(got)
 	}
 	for want, args := range map[string][]string{"no password": {"set", "alice"}, `user "alice" does not exist`: {"delete", "alice"}} {

@@ -19,7 +19,7 @@ func brokers(n int, racks int) (all []Broker) {
 }
 
 // applyMoves returns the assignment that results from the moves.
-func after(parts []Partition, moves []Move) []Partition {
+func applyMoves(parts []Partition, moves []Move) []Partition {
 	out := slices.Clone(parts)
 	for _, m := range moves {
 		for i := range out {
@@ -51,7 +51,7 @@ func TestANewBrokerGetsItsShare(t *testing.T) {
 	for _, m := range moves {
 		copied += len(m.Copied())
 	}
-	for _, l := range Loads(after(parts, moves), brokers(4, 0)) {
+	for _, l := range Loads(applyMoves(parts, moves), brokers(4, 0)) {
 		if l.Replicas < 43 || l.Replicas > 47 || l.Leaders < 14 || l.Leaders > 16 {
 			t.Errorf("%+v", l)
 		}
@@ -72,22 +72,22 @@ func TestOfflineBrokerKeepsItsReplicas(t *testing.T) {
 }
 
 // Removing a broker moves only its own replicas, even if the rest of the cluster is unbalanced.
-func TestWhoLeavesMovesOnlyItsOwn(t *testing.T) {
+func TestRemovalMovesOnlyThatBrokersReplicas(t *testing.T) {
 	all := brokers(4, 2)
 	all[3].Leave = true
-	parts := append(alike(20, 1, 3), Partition{Topic: "u", Bytes: 1000, Replicas: []int32{1, 4}})
+	parts := append(uniformPartitions(20, 1, 3), Partition{Topic: "u", Bytes: 1000, Replicas: []int32{1, 4}})
 	moves, _ := Plan(parts, all)
 	if len(moves) != 1 || moves[0].Topic != "u" || !slices.Equal(moves[0].To, []int32{1, 2}) {
 		t.Errorf("%d moves: %v", len(moves), moves)
 	}
-	if moves, _ := Plan(alike(20, 1, 3), all); len(moves) > 0 {
+	if moves, _ := Plan(uniformPartitions(20, 1, 3), all); len(moves) > 0 {
 		t.Errorf("removing empty broker 4 moves %d partitions", len(moves))
 	}
 }
 
 // On random clusters, a plan is deterministic, keeps replicas on distinct brokers and racks, empties
 // a leaving broker, needs no second pass, and raises the highest disk usage by at most 10%.
-func TestPlansAreSound(t *testing.T) {
+func TestPlanInvariants(t *testing.T) {
 	for seed := range uint64(300) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		all := brokers(2+r.IntN(9), r.IntN(4))
@@ -122,7 +122,7 @@ func TestPlansAreSound(t *testing.T) {
 				t.Fatalf("seed %d: fewer racks: %+v", seed, m)
 			}
 		}
-		for _, p := range after(parts, moves) {
+		for _, p := range applyMoves(parts, moves) {
 			isShort := slices.ContainsFunc(short, func(s Partition) bool { return s.Number == p.Number })
 			if leaves && slices.Contains(p.Replicas, 1) != isShort {
 				t.Fatalf("seed %d: wrong replicas %v after removing broker 1 (too few brokers: %v)", seed, p, isShort)
@@ -132,7 +132,7 @@ func TestPlansAreSound(t *testing.T) {
 			loads := Loads(parts, all)
 			return slices.MaxFunc(loads, func(a, b Load) int { return int(a.Bytes - b.Bytes) }).Bytes
 		}
-		if more, _ := Plan(after(parts, moves), all); len(more) > 0 {
+		if more, _ := Plan(applyMoves(parts, moves), all); len(more) > 0 {
 			t.Fatalf("seed %d: a second pass still moves partitions: %v", seed, more)
 		}
 		if all[0].Rack != all[1].Rack { // a move to another rack may fill a broker, so the bound is for partitions that need none
@@ -143,33 +143,33 @@ func TestPlansAreSound(t *testing.T) {
 			parts = slices.DeleteFunc(parts, func(p Partition) bool { return racksOf(p.Replicas) < min(len(p.Replicas), len(most)) })
 			moves, _ = Plan(parts, all)
 		}
-		if !leaves && spread(after(parts, moves)) > spread(parts)*11/10+1 {
-			t.Fatalf("seed %d: the fullest broker had %d bytes and has %d", seed, spread(parts), spread(after(parts, moves)))
+		if !leaves && spread(applyMoves(parts, moves)) > spread(parts)*11/10+1 {
+			t.Fatalf("seed %d: the fullest broker had %d bytes and has %d", seed, spread(parts), spread(applyMoves(parts, moves)))
 		}
 	}
 }
 
 // uniformPartitions returns n partitions of equal size on the same brokers.
-func alike(n int32, replicas ...int32) (parts []Partition) {
+func uniformPartitions(n int32, replicas ...int32) (parts []Partition) {
 	for i := range n {
 		parts = append(parts, Partition{Topic: "t", Number: i, Bytes: 1000, Replicas: replicas})
 	}
 	return parts
 }
 
-func TestShares(t *testing.T) {
+func TestReplicaDistribution(t *testing.T) {
 	for name, c := range map[string]struct {
 		parts   []Partition
 		brokers []Broker
 		want    []int // replicas
 	}{
-		"a larger disk gets more":             {alike(40, 1), []Broker{{ID: 1, Disk: 1e6}, {ID: 2, Disk: 3e6}}, []int{10, 30}},
-		"one disk of unknown size":            {alike(40, 1), []Broker{{ID: 1, Disk: 1e6}, {ID: 2}}, []int{20, 20}},
-		"a new rack gets a replica of each":   {alike(40, 1, 3), brokers(3, 2), []int{20, 40, 20}},
-		"the fullest broker can give nothing": {alike(40, 1, 2), brokers(3, 2), []int{20, 40, 20}},
+		"a larger disk gets more":             {uniformPartitions(40, 1), []Broker{{ID: 1, Disk: 1e6}, {ID: 2, Disk: 3e6}}, []int{10, 30}},
+		"one disk of unknown size":            {uniformPartitions(40, 1), []Broker{{ID: 1, Disk: 1e6}, {ID: 2}}, []int{20, 20}},
+		"a new rack gets a replica of each":   {uniformPartitions(40, 1, 3), brokers(3, 2), []int{20, 40, 20}},
+		"the fullest broker can give nothing": {uniformPartitions(40, 1, 2), brokers(3, 2), []int{20, 40, 20}},
 	} {
 		moves, _ := Plan(c.parts, c.brokers)
-		for i, l := range Loads(after(c.parts, moves), c.brokers) {
+		for i, l := range Loads(applyMoves(c.parts, moves), c.brokers) {
 			if max(l.Replicas-c.want[i], c.want[i]-l.Replicas) > 1 {
 				t.Errorf("%s: %+v, want %d replicas", name, l, c.want[i])
 			}

@@ -7,10 +7,10 @@ import (
 	"testing"
 )
 
-func dig(s string) digest { return digest{int32(len(s)), crc32.ChecksumIEEE([]byte(s))} }
+func digestOf(s string) digest { return digest{int32(len(s)), crc32.ChecksumIEEE([]byte(s))} }
 
 // cleanLedger returns a ledger in which three lines were sent, acked and received.
-func filled() *ledger {
+func cleanLedger() *ledger {
 	l := newLedger(2, 2, 3)
 	for _, s := range []string{"a", "", "c"} {
 		l.send([]byte(s))
@@ -18,14 +18,14 @@ func filled() *ledger {
 	l.ack(0, 0, 1)
 	l.ack(1, 0, 2)
 	l.ack(1, 1, 3)
-	l.receive(0, 0, 0, 1, dig("a"))
-	l.receive(1, 1, 0, 2, dig(""))
-	l.receive(1, 1, 1, 3, dig("c"))
+	l.receive(0, 0, 0, 1, digestOf("a"))
+	l.receive(1, 1, 0, 2, digestOf(""))
+	l.receive(1, 1, 1, 3, digestOf("c"))
 	return l
 }
 
-func TestCleanAccount(t *testing.T) {
-	a := filled().total()
+func TestCleanLedger(t *testing.T) {
+	a := cleanLedger().total()
 	want := totals{sent: 3, acked: 3, received: 3, members: []int64{1, 2}}
 	if !reflect.DeepEqual(a, want) || a.bad() {
 		t.Errorf("%+v", a)
@@ -40,14 +40,14 @@ func TestFaults(t *testing.T) {
 	}{
 		"lost":            {func(l *ledger) { l.send([]byte("d")); l.ack(0, 1, 4) }, func(a totals) bool { return a.lost == 1 && strings.Contains(a.firstFault, "never received") }},
 		"not acked":       {func(l *ledger) { l.send([]byte("d")) }, func(a totals) bool { return a.acked != a.sent && a.lost == 0 }},
-		"written twice":   {func(l *ledger) { l.receive(0, 0, 1, 1, dig("a")) }, func(a totals) bool { return a.keysTwice == 1 && a.unacked == 1 }},
-		"corrupt":         {func(l *ledger) { l.receive(0, 0, 0, 1, dig("b")) }, func(a totals) bool { return a.corrupt == 1 }},
+		"written twice":   {func(l *ledger) { l.receive(0, 0, 1, 1, digestOf("a")) }, func(a totals) bool { return a.keysTwice == 1 && a.unacked == 1 }},
+		"corrupt":         {func(l *ledger) { l.receive(0, 0, 0, 1, digestOf("b")) }, func(a totals) bool { return a.corrupt == 1 }},
 		"null, not empty": {func(l *ledger) { l.receive(0, 1, 0, 2, digest{-1, 0}) }, func(a totals) bool { return a.corrupt == 1 }},
-		"never sent":      {func(l *ledger) { l.receive(0, 0, 5, 99, dig("")) }, func(a totals) bool { return a.unknownRecords == 1 }},
-		"two keys":        {func(l *ledger) { l.receive(0, 0, 0, 3, dig("c")) }, func(a totals) bool { return a.contradictory >= 1 }},
-		"wrong offset":    {func(l *ledger) { l.send([]byte("d")); l.ack(0, 1, 4); l.receive(0, 0, 1, 3, dig("c")) }, func(a totals) bool { return a.contradictory >= 1 }},
+		"never sent":      {func(l *ledger) { l.receive(0, 0, 5, 99, digestOf("")) }, func(a totals) bool { return a.unknownRecords == 1 }},
+		"two keys":        {func(l *ledger) { l.receive(0, 0, 0, 3, digestOf("c")) }, func(a totals) bool { return a.contradictory >= 1 }},
+		"wrong offset":    {func(l *ledger) { l.send([]byte("d")); l.ack(0, 1, 4); l.receive(0, 0, 1, 3, digestOf("c")) }, func(a totals) bool { return a.contradictory >= 1 }},
 	} {
-		l := filled()
+		l := cleanLedger()
 		c.plant(l)
 		if a := l.total(); !c.check(a) || !a.bad() || name != "not acked" && a.firstFault == "" {
 			t.Errorf("%s: %+v", name, a)
@@ -56,8 +56,8 @@ func TestFaults(t *testing.T) {
 }
 
 func TestRedeliveryIsNoFault(t *testing.T) {
-	l := filled()
-	l.receive(1, 0, 0, 1, dig("a"))
+	l := cleanLedger()
+	l.receive(1, 0, 0, 1, digestOf("a"))
 	if a := l.total(); a.redelivered != 1 || a.bad() {
 		t.Errorf("%+v", a)
 	}

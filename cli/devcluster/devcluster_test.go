@@ -90,7 +90,7 @@ type running struct {
 	log     *testtool.Log
 }
 
-func local(t *testing.T, nodes int) Config {
+func testConfig(t *testing.T, nodes int) Config {
 	t.Helper()
 	exe, err := os.Executable()
 	if err != nil {
@@ -140,7 +140,7 @@ func TestThreeNodes(t *testing.T) {
 	t.Setenv("BARNABAS_LOG_DIRS", "/somewhere")
 	t.Setenv("BARNABAS_NUM_PARTITIONS", "6")
 	t.Setenv("FAKE_WANT", "6 1")
-	c := local(t, 3)
+	c := testConfig(t, 3)
 	c.Set = []string{"log.retention.hours=1"}
 	r, err := run(t, c)
 	if err != nil {
@@ -204,8 +204,8 @@ func startServer(t *testing.T, exe, config string) *testtool.Process {
 	return testtool.Start(t, "by-hand", exec.Command(exe, "server", "--config", config))
 }
 
-func TestSameDirectoryAgain(t *testing.T) {
-	c := local(t, 3)
+func TestRestartReusesDirectory(t *testing.T) {
+	c := testConfig(t, 3)
 	r, err := run(t, c)
 	if err != nil {
 		t.Fatal(err)
@@ -255,8 +255,8 @@ func TestSameDirectoryAgain(t *testing.T) {
 	}
 }
 
-func TestRefusals(t *testing.T) {
-	c := local(t, 1)
+func TestDirectoryAndPortConflicts(t *testing.T) {
+	c := testConfig(t, 1)
 	if err := os.MkdirAll(c.Dir, 0o755); err != nil {
 		t.Fatal(err)
 	}
@@ -270,7 +270,7 @@ func TestRefusals(t *testing.T) {
 		t.Errorf("the unrelated directory was modified: %v", entries)
 	}
 
-	c = local(t, 3)
+	c = testConfig(t, 3)
 	l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", c.ZooKeeperPort+2))
 	if err != nil {
 		t.Fatal(err)
@@ -279,7 +279,7 @@ func TestRefusals(t *testing.T) {
 	if _, err := run(t, c); err == nil || !strings.Contains(err.Error(), fmt.Sprintf("port %d (ZooKeeper of node 3)", c.ZooKeeperPort+2)) {
 		t.Errorf("a port that is taken: %v", err)
 	}
-	c = local(t, 3)
+	c = testConfig(t, 3)
 	c.ZooKeeperPort = c.KafkaPort + 2
 	if _, err := run(t, c); err == nil || !strings.Contains(err.Error(), "would be both ZooKeeper of node 1 and Kafka of node 3") {
 		t.Errorf("ports that overlap: %v", err)
@@ -288,12 +288,12 @@ func TestRefusals(t *testing.T) {
 
 func TestNodeFails(t *testing.T) {
 	t.Setenv("FAKE_MODE", "die")
-	c := local(t, 3)
+	c := testConfig(t, 3)
 	if _, err := run(t, c); err == nil || !strings.Contains(err.Error(), "fake fault") || !strings.Contains(err.Error(), "exit status 1") {
 		t.Errorf("%v", err)
 	}
 	t.Setenv("FAKE_MODE", "slow")
-	c = local(t, 1)
+	c = testConfig(t, 1)
 	c.ReadyTimeout = 15 * time.Second
 	if _, err := run(t, c); err == nil || !strings.Contains(err.Error(), "not ready within 15s: no leader") {
 		t.Errorf("%v", err)
@@ -302,7 +302,7 @@ func TestNodeFails(t *testing.T) {
 
 func TestNodeThatDoesNotStopIsKilled(t *testing.T) {
 	t.Setenv("FAKE_MODE", "ignore-sigterm")
-	c := local(t, 1)
+	c := testConfig(t, 1)
 	c.StopTimeout = 200 * time.Millisecond
 	r, err := run(t, c)
 	if err != nil {
@@ -326,7 +326,7 @@ func TestAnnounceOutsideOfACluster(t *testing.T) {
 // A Ctrl-C while the nodes start leaves nothing running.
 func TestInterruptedStart(t *testing.T) {
 	t.Setenv("FAKE_MODE", "slow")
-	c := local(t, 3)
+	c := testConfig(t, 3)
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() { done <- Run(ctx, c, func(Cluster) { t.Error("a cluster that never served was reported") }) }()

@@ -58,7 +58,7 @@ func (a *acksOne) start(ctx context.Context) error {
 	return nil
 }
 
-func (a *acksOne) judge(ctx context.Context, v *Verdict) error {
+func (a *acksOne) verify(ctx context.Context, v *Verdict) error {
 	final, err := a.readAll(ctx, a.topic())
 	if err != nil {
 		return fmt.Errorf("final read of the acks=1 topic: %w", err)

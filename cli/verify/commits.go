@@ -128,8 +128,8 @@ func (c *commits) fetchOffset(ctx context.Context, admin *kadm.Client, group str
 	return true
 }
 
-// judge (C7) checks that offset commits and fetches are linearizable.
-func (c *commits) judge(_ context.Context, v *Verdict) error {
+// verify (C7) checks that offset commits and fetches are linearizable.
+func (c *commits) verify(_ context.Context, v *Verdict) error {
 	for group, history := range c.history {
 		fetched := map[any]bool{}
 		for _, op := range history {

@@ -146,7 +146,7 @@ func (gs *groups) receive(g *group, name string, order *check.ReadOrder, rec *kg
 	if rec.Topic != gs.recordsTopic {
 		w := written(name, rec)
 		g.committed.Add(w.Record)
-		gs.transactions.judgeRead(w)
+		gs.transactions.verifyRead(w)
 		return
 	}
 	seen := recordOf(name, rec)
@@ -266,8 +266,8 @@ func (gs *groups) awaitFinal(ctx context.Context) {
 	}
 }
 
-// judge (C3) checks that each group received exactly the records of the final read.
-func (gs *groups) judge(_ context.Context, v *Verdict) error {
+// verify (C3) checks that each group received exactly the records of the final read.
+func (gs *groups) verify(_ context.Context, v *Verdict) error {
 	committed := gs.transactions.finalRecords()
 	for _, g := range gs.all {
 		missing := g.received.Missing(gs.records.final)
@@ -279,14 +279,14 @@ func (gs *groups) judge(_ context.Context, v *Verdict) error {
 			v.Faults = append(v.Faults, g.committed.Missing(committed)...)
 		}
 	}
-	gs.judgeOwners(v)
+	gs.verifyOwners(v)
 	return nil
 }
 
-// judgeOwners (C8) checks that no two members owned a partition at the same time.
-func (gs *groups) judgeOwners(v *Verdict) {
+// verifyOwners (C8) checks that no two members owned a partition at the same time.
+func (gs *groups) verifyOwners(v *Verdict) {
 	for _, g := range gs.all {
-		v.Faults = append(v.Faults, g.owners.judge()...)
+		v.Faults = append(v.Faults, g.owners.verify()...)
 	}
 }
 

@@ -57,7 +57,7 @@ func TestTwoOwnersAreFound(t *testing.T) {
 	var v Verdict
 	for len(v.Faults) == 0 && clock.Sleep(gs.readers.ctx, 10*time.Millisecond) {
 		produce(0)
-		gs.judgeOwners(&v)
+		gs.verifyOwners(&v)
 	}
 	if len(v.Faults) == 0 || v.Faults[0].Rule != "two owners" {
 		t.Error(v.Faults)
@@ -83,7 +83,7 @@ func TestPartitionWithoutReaderIsFound(t *testing.T) {
 	}
 }
 
-func TestGroupThatCannotCommitStandsStill(t *testing.T) {
+func TestGroupThatCannotCommitIsStalled(t *testing.T) {
 	t.Parallel()
 	gs, c, produce := withTwoPartitions(t)
 	c.ControlKey(int16(kmsg.OffsetCommit), func(kmsg.Request) (kmsg.Response, error, bool) {

@@ -96,7 +96,7 @@ func (s *session) createWithParents(name, data string, flags int32) error {
 	return err
 }
 
-func (handovers) judge(context.Context, *Verdict) error { return nil }
+func (handovers) verify(context.Context, *Verdict) error { return nil }
 
 func (h handovers) left() (left leftovers) {
 	if h.enabled() {

@@ -21,14 +21,14 @@ type ledger struct {
 	events   int // of watches
 	moves    int // of partitions
 	faults   []check.Fault
-	told     map[string]int // faults by rule
+	byRule   map[string]int // faults by rule
 }
 
 // wait is a record that is not acknowledged yet.
 type wait struct{ since time.Time }
 
 func (l *ledger) begin() {
-	l.begun, l.waiting, l.told = time.Now(), map[*wait]struct{}{}, map[string]int{}
+	l.begun, l.waiting, l.byRule = time.Now(), map[*wait]struct{}{}, map[string]int{}
 }
 
 func (l *ledger) sent() *wait {
@@ -52,10 +52,10 @@ func (l *ledger) answered(w *wait, err error) {
 	l.last, l.longest = max(l.last, took), max(l.longest, took)
 }
 
-func (l *ledger) got(n int)  { l.mu.Lock(); l.received += n; l.mu.Unlock() }
-func (l *ledger) heard()     { l.mu.Lock(); l.events++; l.mu.Unlock() }
-func (l *ledger) moved()     { l.mu.Lock(); l.moves++; l.mu.Unlock() }
-func (l *ledger) wroteNode() { l.mu.Lock(); l.writes++; l.mu.Unlock() }
+func (l *ledger) got(n int)   { l.mu.Lock(); l.received += n; l.mu.Unlock() }
+func (l *ledger) countEvent() { l.mu.Lock(); l.events++; l.mu.Unlock() }
+func (l *ledger) moved()      { l.mu.Lock(); l.moves++; l.mu.Unlock() }
+func (l *ledger) wroteNode()  { l.mu.Lock(); l.writes++; l.mu.Unlock() }
 
 // maxFaultsPerRule limits the faults kept during a run. The earliest are the most informative.
 const maxFaultsPerRule = 100
@@ -63,7 +63,7 @@ const maxFaultsPerRule = 100
 func (l *ledger) fault(f check.Fault) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.told[f.Rule]++; l.told[f.Rule] <= maxFaultsPerRule {
+	if l.byRule[f.Rule]++; l.byRule[f.Rule] <= maxFaultsPerRule {
 		l.faults = append(l.faults, f)
 	}
 }

@@ -40,11 +40,11 @@ func describeViolation(model porcupine.Model, history []porcupine.Operation) str
 			first = op
 		}
 	}
-	tell := func(op porcupine.Operation) string {
+	describe := func(op porcupine.Operation) string {
 		return fmt.Sprintf("%s at %.1f s", model.DescribeOperation(op.Input, op.Output), time.Duration(op.Call).Seconds())
 	}
 	if len(longest) == 0 {
-		return tell(first) + " cannot be the first"
+		return describe(first) + " cannot be the first"
 	}
-	return tell(first) + " cannot follow " + tell(history[longest[len(longest)-1]])
+	return describe(first) + " cannot follow " + describe(history[longest[len(longest)-1]])
 }

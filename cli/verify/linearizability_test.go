@@ -11,7 +11,7 @@ type history = []porcupine.Operation
 
 const never = math.MaxInt64
 
-func TestOrderOfCommits(t *testing.T) {
+func TestCommitLinearizability(t *testing.T) {
 	commit := func(offset, from, to int64) porcupine.Operation {
 		return porcupine.Operation{Input: offset, Call: from, Return: to}
 	}
@@ -31,7 +31,7 @@ func TestOrderOfCommits(t *testing.T) {
 	} {
 		var v Verdict
 		cs := commits{history: map[string]history{"g": c.history}}
-		if err := cs.judge(t.Context(), &v); err != nil || len(v.Faults) != c.faults {
+		if err := cs.verify(t.Context(), &v); err != nil || len(v.Faults) != c.faults {
 			t.Errorf("%s: %v", name, v.Faults)
 		}
 	}
@@ -40,8 +40,8 @@ func TestOrderOfCommits(t *testing.T) {
 	}
 }
 
-func TestOrderOfZnodeWrites(t *testing.T) {
-	set := func(expects int32, result answer, from, to int64) porcupine.Operation {
+func TestZnodeLinearizability(t *testing.T) {
+	set := func(expects int32, result writeOutcome, from, to int64) porcupine.Operation {
 		return porcupine.Operation{Input: expects, Output: result, Call: from, Return: to}
 	}
 	for name, c := range map[string]struct {
@@ -55,7 +55,7 @@ func TestOrderOfZnodeWrites(t *testing.T) {
 	} {
 		var v Verdict
 		zs := znodes{all: []*znode{{history: c.history}}}
-		if zs.judgeWrites(&v); len(v.Faults) != c.faults {
+		if zs.verifyWrites(&v); len(v.Faults) != c.faults {
 			t.Errorf("%s: %v", name, v.Faults)
 		}
 	}

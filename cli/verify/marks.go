@@ -32,12 +32,12 @@ func (m marks) watch(name string, list func(context.Context, ...string) (kadm.Li
 	for clock.Sleep(m.writers.ctx, m.paced(20)) {
 		asked := time.Now()
 		ctx, cancel := context.WithTimeout(m.writers.ctx, 5*time.Second)
-		told, _ := list(ctx, topic) // some brokers may have answered
+		listed, _ := list(ctx, topic) // some brokers may have answered
 		cancel()
 		if until := m.staleUntil.Load(); until != nil && asked.Before(*until) {
 			continue
 		}
-		told.Each(func(o kadm.ListedOffset) {
+		listed.Each(func(o kadm.ListedOffset) {
 			if o.Err != nil {
 				return
 			}
@@ -48,5 +48,5 @@ func (m marks) watch(name string, list func(context.Context, ...string) (kadm.Li
 	}
 }
 
-func (marks) judge(context.Context, *Verdict) error { return nil }
-func (marks) left() leftovers                       { return leftovers{} }
+func (marks) verify(context.Context, *Verdict) error { return nil }
+func (marks) left() leftovers                        { return leftovers{} }

@@ -54,5 +54,5 @@ func (m moves) move(partition int32, replicas int16, random *rand.Rand) (begun b
 	return begun
 }
 
-func (moves) judge(context.Context, *Verdict) error { return nil }
-func (moves) left() leftovers                       { return leftovers{} }
+func (moves) verify(context.Context, *Verdict) error { return nil }
+func (moves) left() leftovers                        { return leftovers{} }

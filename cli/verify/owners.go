@@ -67,7 +67,7 @@ func (o *owners) commit(ctx context.Context, member string, client *kgo.Client) 
 	return nil
 }
 
-func (o *owners) judge() []check.Fault {
+func (o *owners) verify() []check.Fault {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	var owned []check.Ownership

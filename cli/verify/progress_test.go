@@ -9,7 +9,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/clock"
 )
 
-func TestWhoStandsStillIsFound(t *testing.T) {
+func TestStalledClientsAreDetected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRun(newLoad(t.Context(), Options{Rate: 20, Patience: time.Minute}))
 		busy, stuck := r.progress.expect("the busy"), r.progress.expect("the stuck")

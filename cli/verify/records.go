@@ -89,7 +89,7 @@ func (r *records) readFinal(ctx context.Context) (err error) {
 	return nil
 }
 
-func (r *records) judge(_ context.Context, v *Verdict) error {
+func (r *records) verify(_ context.Context, v *Verdict) error {
 	v.Final, v.Acks = r.final, r.acks.Acks()
 	v.Faults = append(v.Faults, onceInOrder(v.Acks, r.final)...)
 	return nil

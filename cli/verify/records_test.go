@@ -10,7 +10,7 @@ import (
 )
 
 // A cluster that acknowledges nothing loses nothing, but must still fail verification.
-func TestUnansweredRecordsAreAFault(t *testing.T) {
+func TestUnacknowledgedRecordsAreAFault(t *testing.T) {
 	hangsUp, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

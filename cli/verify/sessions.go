@@ -58,16 +58,16 @@ func (ss sessions) holdEphemerals() {
 }
 
 // holdEphemeral checks that an ephemeral znode exists while its session can write. If dies is set,
-// it then simulates a client crash and checks that the session does not expire early. heard is when
+// it then simulates a client crash and checks that the session does not expire early. lastContact is when
 // the last successful request was sent.
-func (ss sessions) holdEphemeral(s *session, path string, heard time.Time, dies bool) {
+func (ss sessions) holdEphemeral(s *session, path string, lastContact time.Time, dies bool) {
 	owner, timeout := s.SessionID(), time.Duration(s.timeoutMs.Load())*time.Millisecond
 	for i := 0; i < ephemeralWrites && s.SessionID() == owner && clock.Sleep(ss.writers.ctx, ss.paced(40)); i++ {
 		asked := time.Now()
 		switch _, err := s.Set(path, nil, -1); {
 		case s.SessionID() != owner:
 		case err == nil:
-			heard = asked
+			lastContact = asked
 		case errors.Is(err, zk.ErrNoNode):
 			ss.ledger.fault(check.Fault{Rule: "ephemeral lost", What: fmt.Sprintf("%s was deleted although its session %#x is alive", path, owner)})
 			return
@@ -80,9 +80,9 @@ func (ss sessions) holdEphemeral(s *session, path string, heard time.Time, dies 
 	s.Close()
 	// Clients rely on only two thirds of the timeout, because a ZooKeeper leader learns of activity
 	// at its followers with a delay.
-	if ss.goesBefore(path, heard.Add(timeout*2/3)) {
+	if ss.goesBefore(path, lastContact.Add(timeout*2/3)) {
 		ss.ledger.fault(check.Fault{Rule: "session ended early", What: fmt.Sprintf("session %#x has a timeout of %v, and %s was gone %v after it had written",
-			owner, timeout, path, time.Since(heard).Round(time.Millisecond))})
+			owner, timeout, path, time.Since(lastContact).Round(time.Millisecond))})
 	}
 }
 
@@ -107,8 +107,8 @@ func (ss sessions) goesBefore(path string, limit time.Time) bool {
 	}
 }
 
-// judgeEphemerals (C11) checks that all ephemeral znodes are deleted after their sessions end.
-func (ss sessions) judgeEphemerals(ctx context.Context, s *session) []check.Fault {
+// verifyEphemerals (C11) checks that all ephemeral znodes are deleted after their sessions end.
+func (ss sessions) verifyEphemerals(ctx context.Context, s *session) []check.Fault {
 	for begun := time.Now(); ; {
 		names, _, err := s.Children(ss.znodeRoot())
 		names = slices.DeleteFunc(names, func(name string) bool { return !strings.HasPrefix(name, ephemeralName) })
@@ -135,22 +135,22 @@ func (ss sessions) touchRoot(s *session, _ int) {
 // changes.
 func (ss sessions) watchRoot(s *session, _ int) {
 	for ss.watchOnce(s) {
-		ss.ledger.heard()
+		ss.ledger.countEvent()
 	}
 }
 
 // watchOnce reads the znode until its watch has had an event. On a connection that has the watch,
 // the event comes before any reply that shows the change.
-func (ss sessions) watchOnce(s *session) (heard bool) {
+func (ss sessions) watchOnce(s *session) (fired bool) {
 	first := max(1, s.dialed.Load()) // the first dial may be in progress
 	_, armed, events, err := s.GetW(ss.znodeRoot())
 	if err != nil || s.dialed.Load() != first {
 		return false
 	}
 	for clock.Sleep(ss.writers.ctx, ss.paced(10)) {
-		on, told := max(first, s.rewatched.Load()), len(events) > 0
+		on, notified := max(first, s.rewatched.Load()), len(events) > 0
 		if s.State() != zk.StateHasSession || s.dialed.Load() != on { // a read could overtake the library's SetWatches
-			if told {
+			if notified {
 				return (<-events).Err == nil
 			}
 			continue
@@ -163,7 +163,7 @@ func (ss sessions) watchOnce(s *session) (heard bool) {
 		switch changed := now.Version != armed.Version; {
 		case s.dialed.Load() != on:
 			return false // the read may have overtaken SetWatches
-		case !changed && !told:
+		case !changed && !notified:
 			continue
 		case !changed:
 			rule = "event without a change"

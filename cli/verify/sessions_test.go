@@ -22,7 +22,7 @@ const (
 )
 
 // scriptedReply is the fake server's reaction to one request.
-type said struct {
+type scriptedReply struct {
 	event  bool // send a watch event before the reply
 	code   int32
 	body   []byte
@@ -31,7 +31,7 @@ type said struct {
 
 // script lists the replies to each opcode in order. The last one repeats, and unlisted opcodes get an
 // empty reply.
-type script map[int32][]said
+type script map[int32][]scriptedReply
 
 func encode(fields ...any) (b []byte) {
 	for _, f := range fields {
@@ -50,7 +50,7 @@ func (s script) serve(t *testing.T, root string) (address string) {
 	}
 	t.Cleanup(func() { l.Close() })
 	var mu sync.Mutex
-	next := func(op int32) (say said) {
+	next := func(op int32) (say scriptedReply) {
 		mu.Lock()
 		defer mu.Unlock()
 		if left := s[op]; len(left) > 0 {
@@ -90,14 +90,14 @@ func (s script) serve(t *testing.T, root string) (address string) {
 
 // Each check of ZooKeeper's guarantees detects a server that violates it, and accepts similar but
 // legal behaviour.
-func TestLiesOfZooKeeperAreFound(t *testing.T) {
-	stat := func(version int32) said { return said{body: encode(zk.Stat{Version: version})} }
-	data := func(version int32) said { return said{body: encode("", zk.Stat{Version: version})} }
-	multi := func(twin, own int32) said {
-		return said{body: encode(int32(opSetData), false, int32(0), zk.Stat{Version: twin}, int32(opSetData), false, int32(0), zk.Stat{Version: own}, int32(-1), true, int32(-1))}
+func TestZooKeeperViolationsAreDetected(t *testing.T) {
+	stat := func(version int32) scriptedReply { return scriptedReply{body: encode(zk.Stat{Version: version})} }
+	data := func(version int32) scriptedReply { return scriptedReply{body: encode("", zk.Stat{Version: version})} }
+	multi := func(twin, own int32) scriptedReply {
+		return scriptedReply{body: encode(int32(opSetData), false, int32(0), zk.Stat{Version: twin}, int32(opSetData), false, int32(0), zk.Stat{Version: own}, int32(-1), true, int32(-1))}
 	}
-	withEvent := func(s said) said { s.event = true; return s }
-	noNode, badVersion, exists, hangUp := said{code: -101}, said{code: -103}, said{code: -110}, said{hangUp: true}
+	withEvent := func(s scriptedReply) scriptedReply { s.event = true; return s }
+	noNode, badVersion, exists, hangUp := scriptedReply{code: -101}, scriptedReply{code: -103}, scriptedReply{code: -110}, scriptedReply{hangUp: true}
 
 	watch := func(l *load, s *session) { sessions{l}.watchOnce(s) }
 	write := func(twin string) func(*load, *session) {
@@ -114,7 +114,7 @@ func TestLiesOfZooKeeperAreFound(t *testing.T) {
 			t.Error(err)
 		}
 		var v Verdict
-		zs.judgeWrites(&v)
+		zs.verifyWrites(&v)
 		l.ledger.faults = v.Faults
 	}
 	die := func(ago time.Duration) func(*load, *session) {
@@ -135,7 +135,7 @@ func TestLiesOfZooKeeperAreFound(t *testing.T) {
 		script
 	}{
 		{"an event in time", "", watch, script{opGetData: {data(1), data(1), withEvent(data(2))}}},
-		{"an event on the next connection", "", watch, script{opGetData: {data(1), hangUp, data(2)}, opSetWatches: {withEvent(said{})}}},
+		{"an event on the next connection", "", watch, script{opGetData: {data(1), hangUp, data(2)}, opSetWatches: {withEvent(scriptedReply{})}}},
 		{"an event, and then a server that is behind", "", watch, script{opGetData: {data(1), withEvent(hangUp), data(1)}}},
 		{"no event", "change before its event", watch, script{opGetData: {data(1), data(2)}}},
 		{"a spurious event", "event without a change", watch, script{opGetData: {data(1), withEvent(data(1))}}},

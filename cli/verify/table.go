@@ -50,8 +50,8 @@ func (t *table) start(ctx context.Context) error {
 	return nil
 }
 
-// judge checks that compaction kept each key's latest record at its offset.
-func (t *table) judge(ctx context.Context, v *Verdict) error {
+// verify checks that compaction kept each key's latest record at its offset.
+func (t *table) verify(ctx context.Context, v *Verdict) error {
 	if final, err := t.readAll(ctx, t.topic()); err != nil {
 		v.Faults = append(v.Faults, check.Fault{Rule: "unanswered", What: err.Error()})
 	} else {

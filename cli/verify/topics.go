@@ -50,8 +50,8 @@ func (ts *topics) makeAndDelete() {
 	}
 }
 
-// judge checks that created topics exist with all their partitions, and that deleted ones do not.
-func (ts *topics) judge(ctx context.Context, v *Verdict) error {
+// verify checks that created topics exist with all their partitions, and that deleted ones do not.
+func (ts *topics) verify(ctx context.Context, v *Verdict) error {
 	var there kadm.TopicDetails
 	err := ts.retry(ctx, func() (err error) {
 		asked, cancel := context.WithTimeout(ctx, 10*time.Second)

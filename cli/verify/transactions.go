@@ -139,9 +139,9 @@ func written(client string, rec *kgo.Record) check.Written {
 	return w
 }
 
-// judgeRead checks that a record just read with read_committed is not from an aborted or open
+// verifyRead checks that a record just read with read_committed is not from an aborted or open
 // transaction.
-func (t *transactions) judgeRead(w check.Written) {
+func (t *transactions) verifyRead(w check.Written) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, f := range check.NoAborted([]check.Written{w}, t.outcomes) {
@@ -167,7 +167,7 @@ func (t *transactions) finalRecords() (final []check.Record) {
 	return final
 }
 
-func (t *transactions) judge(_ context.Context, v *Verdict) error {
+func (t *transactions) verify(_ context.Context, v *Verdict) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, o := range t.outcomes {

@@ -14,7 +14,7 @@ import (
 
 // The baseline has two committed transactions of three records. A third was aborted, but its producer
 // does not know the outcome.
-func TestRecordsOfTransactionsAreJudged(t *testing.T) {
+func TestTransactionalRecordsAreVerified(t *testing.T) {
 	type records = []*kgo.Record
 	sent := func() (all records) {
 		for i := range 9 {
@@ -59,7 +59,7 @@ func TestRecordsOfTransactionsAreJudged(t *testing.T) {
 			r.transactions.final = append(r.transactions.final, written("final", rec))
 		}
 		v := r.ledger.verdict()
-		if err := errors.Join(r.groups.judge(t.Context(), &v), r.transactions.judge(t.Context(), &v)); err != nil {
+		if err := errors.Join(r.groups.verify(t.Context(), &v), r.transactions.verify(t.Context(), &v)); err != nil {
 			t.Fatal(err)
 		}
 		var rules []string

@@ -57,9 +57,9 @@ type workload interface {
 	// start launches the clients; ctx bounds only the setup. Faults found while running go to the
 	// ledger.
 	start(ctx context.Context) error
-	// judge adds its results to v after all clients have stopped. An error leaves the verdict
+	// verify adds its results to v after all clients have stopped. An error leaves the verdict
 	// unfinished.
-	judge(ctx context.Context, v *Verdict) error
+	verify(ctx context.Context, v *Verdict) error
 	// left returns the resources to clean up. It must work even if start was not called.
 	left() leftovers
 }
@@ -162,7 +162,7 @@ func (r *Run) Abandon(ctx context.Context) {
 func (r *Run) Finish(ctx context.Context) (Verdict, error) {
 	defer r.admin.Close()
 	defer r.endClients()
-	v, err := r.judge(ctx)
+	v, err := r.verify(ctx)
 	if err != nil {
 		v = r.ledger.verdict()
 		v.Unfinished = true
@@ -175,7 +175,7 @@ func (r *Run) Finish(ctx context.Context) (Verdict, error) {
 	return v, err
 }
 
-func (r *Run) judge(ctx context.Context) (Verdict, error) {
+func (r *Run) verify(ctx context.Context) (Verdict, error) {
 	for _, f := range r.AwaitProgress(ctx) {
 		r.ledger.fault(f)
 	}
@@ -192,7 +192,7 @@ func (r *Run) judge(ctx context.Context) (Verdict, error) {
 
 	v := r.ledger.verdict()
 	for _, k := range r.workloads {
-		if err := k.judge(ctx, &v); err != nil {
+		if err := k.verify(ctx, &v); err != nil {
 			return Verdict{}, err
 		}
 	}

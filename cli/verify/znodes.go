@@ -34,11 +34,11 @@ type znode struct {
 	history []porcupine.Operation
 }
 
-// answer is the outcome of a znode operation.
-type answer int
+// writeOutcome is the outcome of a znode operation.
+type writeOutcome int
 
 const (
-	unknown answer = iota // no response: the write may take effect at any later time
+	unknown writeOutcome = iota // no response: the write may take effect at any later time
 	done
 	refused // BadVersion
 	found   // the final read, whose input is the observed version
@@ -225,21 +225,21 @@ func (zs *znodes) set(conn *session, z *znode, expects int32) (*zk.Stat, error) 
 	return own, nil
 }
 
-// judge checks the final state from a new session, which must see all earlier writes.
-func (zs *znodes) judge(ctx context.Context, v *Verdict) error {
+// verify checks the final state from a new session, which must see all earlier writes.
+func (zs *znodes) verify(ctx context.Context, v *Verdict) error {
 	if zs.o.ZooKeeper == "" {
 		return nil
 	}
 	s, err := zs.dialZooKeeper()
 	if err == nil {
 		defer s.Close()
-		v.Faults = append(v.Faults, sessions{zs.load}.judgeEphemerals(ctx, s)...)
+		v.Faults = append(v.Faults, sessions{zs.load}.verifyEphemerals(ctx, s)...)
 		err = zs.readFinal(ctx, s)
 	}
 	if err != nil {
 		v.Faults = append(v.Faults, check.Fault{Rule: "unanswered", What: err.Error()})
 	}
-	zs.judgeWrites(v)
+	zs.verifyWrites(v)
 	return nil
 }
 
@@ -260,8 +260,8 @@ func (zs *znodes) readFinal(ctx context.Context, s *session) error {
 	return nil
 }
 
-// judgeWrites (C9) checks that each znode's history is linearizable.
-func (zs *znodes) judgeWrites(v *Verdict) {
+// verifyWrites (C9) checks that each znode's history is linearizable.
+func (zs *znodes) verifyWrites(v *Verdict) {
 	for _, z := range zs.all {
 		checkLinearizable(v, versions.ToModel(), z.history, z.path)
 	}

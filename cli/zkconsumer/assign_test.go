@@ -19,7 +19,7 @@ func partitions(n int) []int32 {
 }
 
 // formatAssignment returns the range assignment as "thread:[partitions]", in thread order.
-func shares(topic string, counts map[string]map[string]int, n int) string {
+func formatAssignment(topic string, counts map[string]map[string]int, n int) string {
 	threads := threadsOf(topic, counts)
 	got := rangeAssign(threads, partitions(n))
 	var out []string
@@ -47,7 +47,7 @@ func TestRangeWorkedExamples(t *testing.T) {
 			"a-0:[0,1] c-0:[2]"},
 		{"more threads than partitions", "t", map[string]map[string]int{"a": {"t": 2}, "b": {"t": 2}}, 3, "a-0:[0] a-1:[1] b-0:[2] b-1:[]"},
 	} {
-		if got := shares(c.topic, c.counts, c.n); got != c.want {
+		if got := formatAssignment(c.topic, c.counts, c.n); got != c.want {
 			t.Errorf("%s:\n got  %s\n want %s", c.name, got, c.want)
 		}
 	}

@@ -15,7 +15,7 @@ import (
 
 func TestOffsetsThatWouldSkipRecordsAreNotCommitted(t *testing.T) {
 	cluster := barnabastest.Start(t)
-	p := newPeer(t, cluster.ZooKeeper()[0], cluster.Brokers()[0])
+	p := newTestCluster(t, cluster.ZooKeeper()[0], cluster.Brokers()[0])
 	p.produce(t, 1)
 	admin := kadm.NewClient(p.producer)
 	for _, c := range []struct {

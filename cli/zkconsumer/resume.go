@@ -18,15 +18,15 @@ const setWatchesTimeout = 500 * time.Millisecond
 // SetWatches. go-zookeeper sends its last seen zxid in that request while it concurrently reads
 // responses, so an early response would advance the zxid and hide missed changes.
 //
-// A resumed session also waits at most answerIn for the ConnectResponse. The library would otherwise
+// A resumed session also waits at most connectTimeout for the ConnectResponse. The library would otherwise
 // wait on a frozen server until the session had expired.
-func watchesFirst(dial zk.Dialer, answerIn time.Duration) zk.Dialer {
+func watchesFirst(dial zk.Dialer, connectTimeout time.Duration) zk.Dialer {
 	return func(network, address string, limit time.Duration) (net.Conn, error) {
 		nc, err := dial(network, address, limit)
 		if err != nil {
 			return nil, err
 		}
-		c := &resumingConn{Conn: nc, connectTimeout: answerIn, released: make(chan struct{})}
+		c := &resumingConn{Conn: nc, connectTimeout: connectTimeout, released: make(chan struct{})}
 		c.release = sync.OnceFunc(func() { close(c.released) })
 		return c, nil
 	}

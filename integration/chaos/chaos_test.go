@@ -42,11 +42,11 @@ func TestChaos(t *testing.T) {
 }
 
 // A new node joins and receives replicas, then the Raft leader is removed from the cluster.
-func TestMachinesComeAndGo(t *testing.T) {
+func TestNodesJoinAndLeave(t *testing.T) {
 	t.Parallel()
 	c := &chaos{screen: verify.NewScreen(io.Discard)}
 	plan := []step{{kind: "join", node: maxNodes, after: time.Second}, {kind: "remove", node: leader, after: time.Second}}
-	r := report{Again: "go test -run TestMachinesComeAndGo ./integration/chaos"}
+	r := report{Again: "go test -run TestNodesJoinAndLeave ./integration/chaos"}
 	r.Verdict, r.Broken = c.run(t.Context(), plan, verify.Options{Seed: 1, Rate: 50, Replicas: 3, Patience: harness.StartLimit})
 	if r.collect(c); r.Failed() || len(r.Events) != len(plan) {
 		t.Error(r.Logs, r.text("-"))

@@ -28,14 +28,14 @@ func TestMain(m *testing.M) {
 }
 
 // startChaos runs the test binary as the chaos command in its own process group, as a shell would.
-func program(t *testing.T, args string, env ...string) *testtool.Process {
+func startChaos(t *testing.T, args string, env ...string) *testtool.Process {
 	cmd := exec.Command(os.Args[0], append([]string{"-report", filepath.Join(t.TempDir(), "chaos.html")}, strings.Fields(args)...)...)
 	cmd.Env = append(append(os.Environ(), asProgram+"=1"), env...)
 	platform.OwnGroup(cmd)
 	return testtool.Start(t, "chaos", cmd)
 }
 
-func endsWith(t *testing.T, p *testtool.Process, code int, want string) {
+func expectExit(t *testing.T, p *testtool.Process, code int, want string) {
 	t.Helper()
 	var exit *exec.ExitError
 	if err := p.WaitFor(5 * harness.StartLimit); !errors.As(err, &exit) || exit.ExitCode() != code || !strings.Contains(p.Tail(10), want) {
@@ -43,14 +43,14 @@ func endsWith(t *testing.T, p *testtool.Process, code int, want string) {
 	}
 }
 
-func TestWrongChoicesAreRefused(t *testing.T) {
+func TestInvalidFlagsAreRejected(t *testing.T) {
 	for args, want := range map[string]string{
 		"-faults kill freeze":          `unexpected argument "freeze"`,
 		"-scenario S09 -time 1h":       "leave out TIME",
 		"-scenario S01,S13 -kafka":     "S13 is not supported",
 		"-faults kill,kill,cut -kafka": "cut is not supported",
 	} {
-		endsWith(t, program(t, args), 2, want)
+		expectExit(t, startChaos(t, args), 2, want)
 	}
 }
 
@@ -64,7 +64,7 @@ func TestSignalsOfATerminal(t *testing.T) {
 			ossignal.Notify(caught, signal) // the child would inherit an ignored signal, as under nohup
 			defer ossignal.Stop(caught)
 			folders := testtool.Folder(t)
-			p := program(t, "-seed 1 -time 1h -faults delay -rate 100", "BARNABAS_BIN="+harness.StruckBinary(t), "BARNABAS_LOGS="+folders, "BARNABAS_KEEP=")
+			p := startChaos(t, "-seed 1 -time 1h -faults delay -rate 100", "BARNABAS_BIN="+harness.StruckBinary(t), "BARNABAS_LOGS="+folders, "BARNABAS_KEEP=")
 			testtool.Eventually(t, 2*harness.StartLimit, func() error {
 				if !strings.Contains(p.Tail(100), "brokers are running") {
 					return errors.New("no broker runs")
@@ -74,7 +74,7 @@ func TestSignalsOfATerminal(t *testing.T) {
 			if err := syscall.Kill(-p.Pid(), signal); err != nil {
 				t.Fatal(err)
 			}
-			endsWith(t, p, interrupted, want)
+			expectExit(t, p, interrupted, want)
 			if left, err := os.ReadDir(folders); err != nil || len(left) > 0 {
 				t.Errorf("left behind: %v, %v", left, err)
 			}
@@ -82,7 +82,7 @@ func TestSignalsOfATerminal(t *testing.T) {
 	}
 }
 
-func TestPicture(t *testing.T) {
+func TestStatusLine(t *testing.T) {
 	for want, named := range map[string][]int32{
 		"nodes: 1 up, 2 Raft leader, 3 up":     {1, 2, 2},
 		"nodes: 1 SILENT, 2 up, 3 Raft leader": {silent, 3, 3},
@@ -96,7 +96,7 @@ func TestPicture(t *testing.T) {
 }
 
 // The text and HTML reports of a failed run give the cause and the log directory, and never "PASSED".
-func TestFailureIsTold(t *testing.T) {
+func TestFailureIsReported(t *testing.T) {
 	for why, r := range map[string]report{
 		"node 3 has panicked": {Broken: []string{"node 3 has panicked"}, Verdict: verify.Verdict{Acked: 5, Groups: 3}},
 		"stands still: all":   {Verdict: verify.Verdict{Faults: []check.Fault{{Rule: "stands still", What: "all"}}}},

@@ -63,7 +63,7 @@ func TestScenariosNameFaultsThatExist(t *testing.T) {
 }
 
 // The tests that scenarios name must exist, because `go test -run` passes if nothing matches.
-func TestEachScenarioIsThere(t *testing.T) {
+func TestEveryScenarioIsImplemented(t *testing.T) {
 	for i := 1; i <= 32; i++ {
 		if name := fmt.Sprintf("S%02d", i); scenarios[name] == nil && scenarioTests[name] == nil {
 			t.Errorf("%s has neither a plan nor a test", name)

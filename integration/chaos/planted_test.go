@@ -31,7 +31,7 @@ import (
 // These tests inject a violation for each checker. The record checkers are tested in
 // cli/verify/check.
 
-func TestStatesThatPartAreFound(t *testing.T) {
+func TestDivergedStatesAreDetected(t *testing.T) {
 	hashes := func(dir string, each func(id.Index, id.Term, uint64)) error {
 		each(1, 1, 10)
 		each(2, map[string]id.Term{"deposed": 1, "valid": 2, "diverged": 2}[dir], uint64(len(dir)))
@@ -99,7 +99,7 @@ func TestStormsAndLeaksAreFound(t *testing.T) {
 	}
 }
 
-func TestWhoIsNotReplacedIsFound(t *testing.T) {
+func TestMissingFailoverIsDetected(t *testing.T) {
 	const faulty = 1
 	for _, c := range []struct {
 		controller, leader int32
@@ -120,7 +120,7 @@ func TestWhoIsNotReplacedIsFound(t *testing.T) {
 	}
 }
 
-func TestWhatIsLeftOverAndWhoHasEndedAreFound(t *testing.T) {
+func TestStrayReplicasAndExitsAreDetected(t *testing.T) {
 	c := inspection{cluster: &cluster{Cluster: harness.Start(t, harness.Options{}), t: &standaloneT{}}}
 	if err := os.MkdirAll(c.replicaDir(1, "verify-1-gone", 0), 0o755); err != nil || c.nothingLeftOver(nil) == nil {
 		t.Errorf("the directory of a deleted topic was not detected: %v", err)

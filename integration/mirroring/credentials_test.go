@@ -70,7 +70,7 @@ func TestCredentialsStayOffTheDisk(t *testing.T) {
 	to.await("mirror create m -r 2 --from "+from.secure+from.config("hunter2-old"), "created|already exists")
 	absent.Start()
 	from.reaches(to)
-	testtool.Eventually(t, patience, func() error {
+	testtool.Eventually(t, waitTimeout, func() error {
 		_, err := os.Stat(keyDir(absent))
 		return err
 	})
@@ -121,7 +121,7 @@ func TestUpgradeEncryptsCredentials(t *testing.T) {
 	from.reaches(to)
 	n.Exchange(harness.Binary(t, false))
 	to.run("cluster level")
-	testtool.Eventually(t, patience, func() error {
+	testtool.Eventually(t, waitTimeout, func() error {
 		if n.Logged("encrypted a mirror's credentials") == 0 {
 			return errors.New("the credentials are not encrypted")
 		}

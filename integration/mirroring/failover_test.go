@@ -99,7 +99,7 @@ func lagBehindPipelines(from, to *site) (stop func()) {
 	stop = from.startPipelines()
 	progress := func(n int64) {
 		want := from.committed(pipelines[0], "in") + n
-		testtool.Eventually(to.t, patience, func() error {
+		testtool.Eventually(to.t, waitTimeout, func() error {
 			if at := to.committed(pipelines[0], "in"); at < want {
 				return fmt.Errorf("the copied offset is %d, want %d", at, want)
 			}
@@ -122,7 +122,7 @@ func (s *site) awaitNextCheckpoint(mirror string) {
 		return s.await("mirror describe -o json "+mirror, `"checkpoint":\s*{\s*"time":\s*"(.*?)"`)[1]
 	}
 	before := current()
-	testtool.Eventually(s.t, patience, func() error {
+	testtool.Eventually(s.t, waitTimeout, func() error {
 		if current() == before {
 			return errors.New("the checkpoint does not advance")
 		}

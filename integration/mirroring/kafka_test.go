@@ -55,7 +55,7 @@ func fromKafkaWithZooKeeper(t *testing.T, release reference.Release, opts ...kgo
 func moveFrom(from *site, release reference.Release, flags string) *site {
 	t := from.t
 	to := start(t, harness.Options{Properties: map[string]string{"authorizer.class.name": "kafka.security.auth.SimpleAclAuthorizer", "super.users": "User:ANONYMOUS"}})
-	testtool.Eventually(t, patience, func() error {
+	testtool.Eventually(t, waitTimeout, func() error {
 		ends, err := from.admin.ListEndOffsets(from.ctx(), "orders")
 		return errors.Join(err, ends.Error())
 	})

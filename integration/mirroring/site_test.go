@@ -23,7 +23,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-const patience = 90 * time.Second
+const waitTimeout = 90 * time.Second
 
 // site is a cluster with a client. Cluster is nil for Kafka.
 type site struct {
@@ -54,7 +54,7 @@ func (s *site) newClient(opts ...kgo.Opt) *kgo.Client {
 }
 
 func (s *site) ctx() context.Context {
-	ctx, cancel := context.WithTimeout(s.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(s.t.Context(), waitTimeout)
 	s.t.Cleanup(cancel)
 	return ctx
 }
@@ -103,7 +103,7 @@ func (s *site) fails(line, want string) {
 // await repeats a command until its output matches, and returns the submatches.
 func (s *site) await(line, pattern string) (match []string) {
 	s.t.Helper()
-	testtool.Eventually(s.t, patience, func() error {
+	testtool.Eventually(s.t, waitTimeout, func() error {
 		out, _ := s.try(line)
 		if match = regexp.MustCompile(pattern).FindStringSubmatch(out); match == nil {
 			return fmt.Errorf("%s: no %q in\n%s", line, pattern, out)
@@ -167,14 +167,14 @@ func sameRecords(a, b *site, topic string, n int) {
 
 func (s *site) commit(group, topic string, offset int64) {
 	s.t.Helper()
-	testtool.Eventually(s.t, patience, func() error {
+	testtool.Eventually(s.t, waitTimeout, func() error {
 		return s.admin.CommitAllOffsets(s.ctx(), group, kadm.Offsets{topic: {0: {Topic: topic, At: offset, LeaderEpoch: -1}}})
 	})
 }
 
 func (s *site) awaitOffset(group, topic string, want int64) {
 	s.t.Helper()
-	testtool.Eventually(s.t, patience, func() error {
+	testtool.Eventually(s.t, waitTimeout, func() error {
 		all, err := s.admin.FetchOffsets(s.ctx(), group)
 		if got, ok := all.Lookup(topic, 0); !ok || got.At != want {
 			return fmt.Errorf("group %s is at %+v (%v), want %d", group, got, err, want)
@@ -200,7 +200,7 @@ func createZnode(t *testing.T, addr, path, data string) {
 
 func (s *site) setShareOffset(group, topic string, offset int64) {
 	s.t.Helper()
-	testtool.Eventually(s.t, patience, func() error {
+	testtool.Eventually(s.t, waitTimeout, func() error {
 		req := &kmsg.AlterShareGroupOffsetsRequest{GroupID: group, Topics: []kmsg.AlterShareGroupOffsetsRequestTopic{{Topic: topic,
 			Partitions: []kmsg.AlterShareGroupOffsetsRequestTopicPartition{{StartOffset: offset}}}}}
 		resp, err := req.RequestWith(s.ctx(), s.client)

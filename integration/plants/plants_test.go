@@ -16,7 +16,7 @@ import (
 // always lists the bugs that every run tests. The others need BARNABAS_LONG=1.
 var always = []string{"replaced-judges", "cut-at-mark", "leader-unsynced"}
 
-func TestPlantsHaveTheirPlaces(t *testing.T) {
+func TestPlantedBrokerCompiles(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it compiles the broker")
 	}

@@ -54,7 +54,7 @@ func dial(t *testing.T, addr string) net.Conn {
 	return c
 }
 
-func say(t *testing.T, c net.Conn, line string) {
+func sendLine(t *testing.T, c net.Conn, line string) {
 	t.Helper()
 	if _, err := io.WriteString(c, line+"\n"); err != nil {
 		t.Fatal(err)
@@ -62,7 +62,7 @@ func say(t *testing.T, c net.Conn, line string) {
 }
 
 // expectLine fails unless the next line is want.
-func hears(t *testing.T, c net.Conn, r *bufio.Reader, want string) {
+func expectLine(t *testing.T, c net.Conn, r *bufio.Reader, want string) {
 	t.Helper()
 	_ = c.SetReadDeadline(time.Now().Add(time.Minute))
 	if got, err := r.ReadString('\n'); err != nil || got != want+"\n" {
@@ -70,7 +70,7 @@ func hears(t *testing.T, c net.Conn, r *bufio.Reader, want string) {
 	}
 }
 
-func hearsNothing(t *testing.T, c net.Conn, r *bufio.Reader) {
+func expectNoData(t *testing.T, c net.Conn, r *bufio.Reader) {
 	t.Helper()
 	_ = c.SetReadDeadline(time.Now().Add(50 * time.Millisecond))
 	if got, err := r.Peek(1); !isTimeout(err) {
@@ -86,16 +86,16 @@ func isTimeout(err error) bool {
 func TestCutHoldsOneDirectionAndHealDelivers(t *testing.T) {
 	for _, c := range []struct{ from, to string }{{"a", "b"}, {"b", "a"}} {
 		n, conn, r := echo(t)
-		say(t, conn, "before")
-		hears(t, conn, r, "before")
+		sendLine(t, conn, "before")
+		expectLine(t, conn, r, "before")
 		n.Cut(c.to+"x", c.from)
 		n.Cut(c.from, c.to)
-		say(t, conn, "held")
-		hearsNothing(t, conn, r)
-		say(t, conn, "and this")
+		sendLine(t, conn, "held")
+		expectNoData(t, conn, r)
+		sendLine(t, conn, "and this")
 		n.Restore(c.from, c.to)
-		hears(t, conn, r, "held")
-		hears(t, conn, r, "and this")
+		expectLine(t, conn, r, "held")
+		expectLine(t, conn, r, "and this")
 	}
 }
 
@@ -105,11 +105,11 @@ func TestDelayIsLatencyNotLessBandwidth(t *testing.T) {
 	n.Delay("a", "b", delay)
 	start := time.Now()
 	for range 50 { // 10 s if the delays added up
-		say(t, conn, strings.Repeat("x", 1000))
+		sendLine(t, conn, strings.Repeat("x", 1000))
 		time.Sleep(time.Millisecond)
 	}
 	for range 50 {
-		hears(t, conn, r, strings.Repeat("x", 1000))
+		expectLine(t, conn, r, strings.Repeat("x", 1000))
 	}
 	if took := time.Since(start); took < delay || took > 45*delay {
 		t.Errorf("50 lines took %v with a delay of %v", took, delay)
@@ -119,10 +119,10 @@ func TestDelayIsLatencyNotLessBandwidth(t *testing.T) {
 func TestDownRefusesAndUpServesTheSameAddress(t *testing.T) {
 	n, conn, r := echo(t)
 	addr := conn.RemoteAddr().String()
-	say(t, conn, "x")
-	hears(t, conn, r, "x")
+	sendLine(t, conn, "x")
+	expectLine(t, conn, r, "x")
 	n.Cut("a", "b") // undelivered data must not keep the connection open
-	say(t, conn, "held")
+	sendLine(t, conn, "held")
 	n.Down("b")
 	_ = conn.SetReadDeadline(time.Now().Add(time.Minute))
 	if _, err := r.ReadByte(); err == nil || isTimeout(err) {
@@ -137,17 +137,17 @@ func TestDownRefusesAndUpServesTheSameAddress(t *testing.T) {
 		t.Fatal(err)
 	}
 	again := dial(t, addr)
-	say(t, again, "hello")
-	hears(t, again, bufio.NewReader(again), "hello")
+	sendLine(t, again, "hello")
+	expectLine(t, again, bufio.NewReader(again), "hello")
 }
 
 func TestHalfCloseIsPassedOn(t *testing.T) {
 	_, conn, r := echo(t)
-	say(t, conn, "last words")
+	sendLine(t, conn, "last words")
 	if err := conn.(*net.TCPConn).CloseWrite(); err != nil {
 		t.Fatal(err)
 	}
-	hears(t, conn, r, "last words")
+	expectLine(t, conn, r, "last words")
 	if _, err := r.ReadByte(); !errors.Is(err, io.EOF) {
 		t.Fatalf("after the half close: %v, want EOF", err)
 	}
@@ -155,11 +155,11 @@ func TestHalfCloseIsPassedOn(t *testing.T) {
 
 func TestResetClosesTheLinksOfTwoEnds(t *testing.T) {
 	n, conn, r := echo(t)
-	say(t, conn, "x")
-	hears(t, conn, r, "x")
+	sendLine(t, conn, "x")
+	expectLine(t, conn, r, "x")
 	n.Reset("a", "c")
-	say(t, conn, "y")
-	hears(t, conn, r, "y")
+	sendLine(t, conn, "y")
+	expectLine(t, conn, r, "y")
 	n.Reset("b", "a")
 	_ = conn.SetReadDeadline(time.Now().Add(time.Minute))
 	if _, err := r.ReadByte(); err == nil || isTimeout(err) {

@@ -11,7 +11,7 @@ import (
 
 // If the coordinator's response is lost with its connection, the node retries even though the Raft
 // leader has not changed.
-func TestLostAnswerIsAskedForAgain(t *testing.T) {
+func TestLostCoordinatorResponseIsRetried(t *testing.T) {
 	w := newWorld(1, voters+1)
 	w.run(10 * time.Second)
 	n, l := w.cluster[voters], w.controllerNode() // a non-voter cannot cause an election

@@ -12,7 +12,7 @@ import (
 
 // `make chaos KAFKA=1` must pass while Apache Kafka is restarted. It runs as a separate program,
 // which exercises its partial implementation of testing.TB.
-func TestChaosStrikesKafka(t *testing.T) {
+func TestChaosAgainstKafka(t *testing.T) {
 	testtool.Need(t, testtool.Kafka44)
 	cmd := exec.Command("go", "run", "./integration/chaos", "-kafka", "-seed=1", "-time=20s", "-faults=restart", "-rate=10", "-report", filepath.Join(t.TempDir(), "chaos.html"))
 	cmd.Dir = testtool.Root(t)

@@ -139,7 +139,7 @@ func TestConnectExactlyOnce(t *testing.T) {
 	reader.Await(t, lines)
 	reader.AwaitEnd(t)
 
-	got := committed(t, c, "lines")[0]
+	got := readCommitted(t, c, "lines")[0]
 	for i, r := range got {
 		if string(r.Value) != fmt.Sprint(i) {
 			t.Fatalf("line %d of the topic is %q", i, r.Value)

@@ -48,7 +48,7 @@ func TestCurator(t *testing.T) {
 
 func startWithZooKeeper(t *testing.T) *harness.Cluster {
 	t.Helper()
-	if atKafka {
+	if againstKafka {
 		t.Skip("Apache Kafka 4.4 has no ZooKeeper")
 	}
 	return start(t, nil)

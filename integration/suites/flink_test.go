@@ -55,7 +55,7 @@ func TestFlinkExactlyOnce(t *testing.T) {
 	}
 	reader.AwaitEnd(t)
 	seen := map[string]int{}
-	for _, records := range committed(t, c, "copy") {
+	for _, records := range readCommitted(t, c, "copy") {
 		for _, r := range records {
 			seen[string(r.Value)]++
 		}

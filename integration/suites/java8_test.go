@@ -56,7 +56,7 @@ const eventPartitions = 3
 // startWithEvents starts a cluster whose listeners have a custom name, with the topic "events".
 func startWithEvents(t *testing.T) *harness.Cluster {
 	t.Helper()
-	if atKafka {
+	if againstKafka {
 		t.Skip("Apache Kafka 4.4 has no ZooKeeper")
 	}
 	c := start(t, map[string]string{"listener.security.protocol.map": "INTERNAL:PLAINTEXT", "inter.broker.listener.name": "INTERNAL",
@@ -139,7 +139,7 @@ func (p program) onJava8(t *testing.T, args ...string) *exec.Cmd {
 	t.Helper()
 	cmd := p.command(t, args...)
 	cmd.Path = fetched(t, "java-8", "bin/java")
-	cmd.Args = slices.DeleteFunc(cmd.Args, func(arg string) bool { return slices.Contains(opened, arg) })
+	cmd.Args = slices.DeleteFunc(cmd.Args, func(arg string) bool { return slices.Contains(addOpens, arg) })
 	cmd.Args[0] = cmd.Path
 	return cmd
 }

@@ -46,7 +46,7 @@ func TestTransactionalMessageCopier(t *testing.T) {
 		t.Fatal(err)
 	}
 	seen := map[string]int{}
-	for _, r := range committed(t, c, "output")[0] {
+	for _, r := range readCommitted(t, c, "output")[0] {
 		seen[string(r.Value)]++
 	}
 	for i := range messages {

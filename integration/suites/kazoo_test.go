@@ -13,7 +13,7 @@ import (
 )
 
 // againstZooKeeper runs the suite against ZooKeeper 3.9.5 instead of barnabas.
-var atZooKeeper = os.Getenv("BARNABAS_JUDGED") == "zookeeper-3.9.5"
+var againstZooKeeper = os.Getenv("BARNABAS_JUDGED") == "zookeeper-3.9.5"
 
 // Runs kazoo's test suite, which starts and stops three servers itself.
 func TestKazoo(t *testing.T) {
@@ -21,12 +21,12 @@ func TestKazoo(t *testing.T) {
 		"ZOOKEEPER_CLASSPATH=" + filepath.Join(testtool.Need(t, testtool.ZooKeeper395), "*")}
 	args := []string{"-B", "-m", "pytest", "--pyargs", "kazoo.tests", "-rA", "--show-capture=no"}
 	var without []string
-	if !atZooKeeper {
+	if !againstZooKeeper {
 		env = append(env, "BARNABAS_BIN="+harness.Binary(t, false), "PYTHONPATH="+filepath.Join(testtool.Root(t), "integration", "suites", "python"))
 		args = append(args, "-p", "barnabas_servers")
 		without = []string{ // they need reconfigEnabled
 			"TestReconfig::test_no_super_auth", "TestReconfig::test_add_remove_observer", "TestReconfig::test_bad_input"}
 	}
 	out := output(t, t.TempDir(), env, testtool.Need(t, testtool.KazooTests), args...)
-	verdict(t, out, `(?m)^(?P<outcome>PASSED|FAILED|ERROR) \S*?::(?P<name>\S+)`, without)
+	checkResults(t, out, `(?m)^(?P<outcome>PASSED|FAILED|ERROR) \S*?::(?P<name>\S+)`, without)
 }

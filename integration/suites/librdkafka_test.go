@@ -49,7 +49,7 @@ func TestLibrdkafka(t *testing.T) {
 			c := start(t, map[string]string{"num.partitions": "4", "min.insync.replicas": "1", "auto.create.topics.enable": run.autoCreate})
 			out := librdkafka(t, c, run.env, run.args...)
 			out = regexp.MustCompile(`(?m)^\|.*(Filtered due to negative test flags|included in TESTS_SKIP list).*$`).ReplaceAllString(out, "")
-			verdict(t, out, summary, run.without)
+			checkResults(t, out, summary, run.without)
 		})
 	}
 }
@@ -59,23 +59,23 @@ func TestLibrdkafkaRacks(t *testing.T) {
 	c := start(t, map[string]string{"replica.selector.class": "org.apache.kafka.common.replica.RackAwareReplicaSelector"}, func(n *harness.Node) {
 		n.Configure(map[string]string{"broker.rack": "RACK" + n.Name})
 	})
-	verdict(t, librdkafka(t, c, []string{"TESTS=0101"}), summary, nil)
+	checkResults(t, librdkafka(t, c, []string{"TESTS=0101"}), summary, nil)
 }
 
 // startWithAuthorizer starts a cluster that allows everything until a test creates an ACL.
-func guarded(t *testing.T) *harness.Cluster {
+func startWithAuthorizer(t *testing.T) *harness.Cluster {
 	return start(t, map[string]string{"num.partitions": "4", "min.insync.replicas": "1",
 		"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "allow.everyone.if.no.acl.found": "true"})
 }
 
 // Runs the librdkafka tests that create ACLs with Kafka's command line tool.
 func TestLibrdkafkaACLs(t *testing.T) {
-	verdict(t, librdkafka(t, guarded(t), []string{"TESTS=0109,0115,0119"}, "-p1"), summary, nil)
+	checkResults(t, librdkafka(t, startWithAuthorizer(t), []string{"TESTS=0109,0115,0119"}, "-p1"), summary, nil)
 }
 
 // librdkafka's test of its administration client.
 func TestLibrdkafkaAdmin(t *testing.T) {
-	verdict(t, librdkafka(t, guarded(t), []string{"TESTS=0081"}), summary, nil)
+	checkResults(t, librdkafka(t, startWithAuthorizer(t), []string{"TESTS=0081"}), summary, nil)
 }
 
 // summary is a line of the table at the end of librdkafka's output.

@@ -79,7 +79,7 @@ func TestMirrorMaker2(t *testing.T) {
 		to.AwaitServing()
 	}
 	reader.AwaitEnd(t)
-	copied := committed(t, to, "from.orders")
+	copied := readCommitted(t, to, "from.orders")
 	for p := range int32(partitions) {
 		for i, r := range copied[p] {
 			if string(r.Value) != fmt.Sprint(i) {
@@ -91,12 +91,12 @@ func TestMirrorMaker2(t *testing.T) {
 		t.Fatalf("%d records were copied, want %d", n, sent)
 	}
 
-	groupMoves(t, kadm.NewClient(source), target, copied, lag)
-	settingsFollow(t, kadm.NewClient(source), target)
+	checkOffsetTranslation(t, kadm.NewClient(source), target, copied, lag)
+	checkSettingsSync(t, kadm.NewClient(source), target)
 }
 
 // checkOffsetTranslation commits offsets near the end of the source, and verifies them at the target.
-func groupMoves(t *testing.T, source, target *kadm.Client, copied map[int32][]*kgo.Record, lag int) {
+func checkOffsetTranslation(t *testing.T, source, target *kadm.Client, copied map[int32][]*kgo.Record, lag int) {
 	t.Helper()
 	places := kadm.Offsets{}
 	for p, records := range copied {
@@ -128,7 +128,7 @@ func groupMoves(t *testing.T, source, target *kadm.Client, copied map[int32][]*k
 }
 
 // checkSettingsSync alters the source topic and waits for the target to match.
-func settingsFollow(t *testing.T, source, target *kadm.Client) {
+func checkSettingsSync(t *testing.T, source, target *kadm.Client) {
 	t.Helper()
 	retention := "80000000"
 	if _, err := source.AlterTopicConfigs(t.Context(), []kadm.AlterConfig{{Op: kadm.SetConfig, Name: "retention.ms", Value: &retention}}, "orders"); err != nil {

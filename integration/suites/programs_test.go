@@ -28,7 +28,7 @@ func java(t *testing.T, name string, jars testtool.Tool, class string, args ...s
 }
 
 // addOpens holds the JVM options that let old programs use reflection on JDK classes.
-var opened = func() (options []string) {
+var addOpens = func() (options []string) {
 	for _, p := range []string{"java.io", "java.lang", "java.lang.invoke", "java.lang.reflect", "java.net", "java.nio", "java.util", "java.util.concurrent",
 		"java.util.concurrent.atomic", "sun.nio.ch", "sun.nio.cs", "sun.security.action", "sun.util.calendar"} {
 		options = append(options, "--add-opens=java.base/"+p+"=ALL-UNNAMED")
@@ -65,7 +65,7 @@ func (p program) command(t *testing.T, args ...string) *exec.Cmd {
 	cmd := testtool.JavaCommand(t.Context(), t, p.jars, p.class, args...)
 	at := slices.Index(cmd.Args, "-cp")
 	cmd.Args[at+1] = p.dir + string(os.PathListSeparator) + cmd.Args[at+1]
-	cmd.Args = slices.Insert(cmd.Args, at, append([]string{"-Xmx1g", "-Djava.io.tmpdir=" + p.dir}, opened...)...)
+	cmd.Args = slices.Insert(cmd.Args, at, append([]string{"-Xmx1g", "-Djava.io.tmpdir=" + p.dir}, addOpens...)...)
 	cmd.Dir = p.dir
 	return cmd
 }
@@ -110,7 +110,7 @@ func awaitLines(t *testing.T, file string, n int) {
 }
 
 // readCommitted returns a topic's records by partition, read with read_committed.
-func committed(t *testing.T, c *harness.Cluster, topic string) map[int32][]*kgo.Record {
+func readCommitted(t *testing.T, c *harness.Cluster, topic string) map[int32][]*kgo.Record {
 	t.Helper()
 	client := harness.Client(t, c.Brokers(), kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
 		kgo.KeepControlRecords())

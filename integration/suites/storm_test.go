@@ -38,7 +38,7 @@ func TestStormBesideSpark(t *testing.T) {
 		partitions = 3
 		part       = 15_000 // records per broker kill
 	)
-	if atKafka {
+	if againstKafka {
 		t.Skip("Apache Kafka 4.4 has no ZooKeeper, and this spout needs one")
 	}
 	c := start(t, nil)
@@ -80,7 +80,7 @@ func TestStormBesideSpark(t *testing.T) {
 		n.Kill()
 		send(part / 2)
 		stream.Kill()
-		before, noted := lines(t, file), notedOffsets(t, c, partitions)
+		before, noted := lines(t, file), spoutOffsets(t, c, partitions)
 		stream = run()
 		if err := reading.WaitFor(harness.StartLimit); err != nil {
 			t.Fatal(err)
@@ -121,7 +121,7 @@ func lines(t *testing.T, file string) []string {
 }
 
 // spoutOffsets returns the offsets that Storm has committed to ZooKeeper, or 0 where it has none.
-func notedOffsets(t *testing.T, c *harness.Cluster, partitions int) []int64 {
+func spoutOffsets(t *testing.T, c *harness.Cluster, partitions int) []int64 {
 	t.Helper()
 	conn, _, err := zk.Connect(strings.Split(c.ZooKeeper(), ","), 20*time.Second, zk.WithLogInfo(false))
 	if err != nil {

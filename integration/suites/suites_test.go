@@ -21,18 +21,18 @@ func TestFranzGo(t *testing.T) {
 	tree := copyOf(t, strings.TrimSpace(output(t, testtool.Root(t), nil, "go", "list", "-m", "-f", "{{.Dir}}", "github.com/twmb/franz-go")))
 	out := output(t, tree, []string{"KGO_SEEDS=" + c.Brokers()[0], "KGO_TEST_RF=3", "KGO_TEST_RECORDS=50000", "KGO_TEST_MAX_TOPIC_PARTS=5"},
 		"go", "test", "./pkg/kgo", "-count=1", "-v", "-timeout", "40m")
-	verdict(t, out, `(?m)^--- (?P<outcome>PASS|FAIL|SKIP): (?P<name>\w+)`, []string{
+	checkResults(t, out, `(?m)^--- (?P<outcome>PASS|FAIL|SKIP): (?P<name>\w+)`, []string{
 		"TestOAuthAuth", "TestSCRAMAuth", "TestSCRAMAuthBadCredentials", // security
 		"TestIssueProduceBrokerTooOldFailsRecords", // for old brokers
 	})
 }
 
 // againstKafka runs the suites against Apache Kafka 4.4 instead of barnabas.
-var atKafka = os.Getenv("BARNABAS_JUDGED") == "kafka-4.4"
+var againstKafka = os.Getenv("BARNABAS_JUDGED") == "kafka-4.4"
 
 func start(t *testing.T, properties map[string]string, prepare ...func(*harness.Node)) *harness.Cluster {
 	t.Helper()
-	c := harness.Prepare(t, harness.Options{Nodes: 3, Properties: properties, Kafka44: atKafka})
+	c := harness.Prepare(t, harness.Options{Nodes: 3, Properties: properties, Kafka44: againstKafka})
 	for _, n := range c.Nodes {
 		for _, do := range prepare {
 			do(n)
@@ -78,7 +78,7 @@ func output(t *testing.T, dir string, env []string, program string, args ...stri
 // checkResults parses a suite's output with the pattern line, which has the groups "outcome" and
 // "name". The tests in without must not pass, and all others must. Against Apache Kafka, all must
 // pass.
-func verdict(t *testing.T, out, line string, without []string) {
+func checkResults(t *testing.T, out, line string, without []string) {
 	t.Helper()
 	passed, others, form := 0, []string(nil), regexp.MustCompile(line)
 	for _, m := range form.FindAllStringSubmatch(out, -1) {
@@ -89,12 +89,12 @@ func verdict(t *testing.T, out, line string, without []string) {
 		} else {
 			others = append(others, name+" "+outcome)
 		}
-		if ok == named && !atKafka {
+		if ok == named && !againstKafka {
 			t.Errorf("%s: %s", name, outcome)
 		}
 	}
 	t.Logf("%d tests passed, %d did not: %s", passed, len(others), strings.Join(others, ", "))
-	if passed == 0 || t.Failed() || len(others) > 0 && atKafka {
+	if passed == 0 || t.Failed() || len(others) > 0 && againstKafka {
 		t.Fatalf("the end of the suite's output:\n%s", out[max(0, len(out)-3000):])
 	}
 }

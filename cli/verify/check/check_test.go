@@ -9,7 +9,7 @@ import (
 )
 
 // validHistory returns n records on three partitions, each acked and then read by two consumers.
-func sound(n int) (acks, reads []Record) {
+func validHistory(n int) (acks, reads []Record) {
 	for i := range n {
 		key := []byte(fmt.Sprint(i))
 		a := NewRecord("producer", "t", int32(i%3), int64(i/3), key, append([]byte("value "), key...))
@@ -30,7 +30,7 @@ func TestCheckersCatchPlantedFaults(t *testing.T) {
 	all := func(acks, reads []Record) []Fault {
 		return append(append(NoLoss(acks, reads), NoDuplicate(reads)...), OffsetUnique(acks, reads)...)
 	}
-	acks, reads := sound(300)
+	acks, reads := validHistory(300)
 	if faults := all(acks, reads); len(faults) > 0 {
 		t.Fatalf("a valid history has violations: %v", faults)
 	}
@@ -81,7 +81,7 @@ func TestCheckersCatchPlantedFaults(t *testing.T) {
 			return a, rd
 		}, "lost two values"},
 	} {
-		a, rd := sound(300)
+		a, rd := validHistory(300)
 		a, rd = c.plant(a, rd)
 		seen, rules := map[string]bool{}, []string{}
 		for _, f := range all(a, rd) {
@@ -96,8 +96,8 @@ func TestCheckersCatchPlantedFaults(t *testing.T) {
 	}
 }
 
-func TestReadingOnePlaceTwiceIsNoDuplicate(t *testing.T) {
-	_, reads := sound(10)
+func TestRereadingAnOffsetIsNotADuplicate(t *testing.T) {
+	_, reads := validHistory(10)
 	if faults := NoDuplicate(append(reads, reads...)); len(faults) > 0 {
 		t.Error(faults)
 	}
@@ -129,7 +129,7 @@ func TestOneOwner(t *testing.T) {
 
 // Overlapping ownership and consumption are detected across group protocols: ZooKeeper-based, classic
 // and KIP-848.
-func TestSightingsOfAllKinds(t *testing.T) {
+func TestOwnershipAcrossProtocols(t *testing.T) {
 	start := time.Unix(1000, 0)
 	second := func(n int) time.Time { return start.Add(time.Duration(n) * time.Second) }
 	for _, c := range []struct {

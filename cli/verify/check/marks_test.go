@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestMarksThatFallAreFound(t *testing.T) {
+func TestDecreasingHighWatermarkIsDetected(t *testing.T) {
 	m := Marks{Name: "high watermark"}
 	var faults []Fault
 	for _, at := range []Place{{"t", 0, 5}, {"t", 1, 2}, {"u", 0, 1}, {"t", 0, 5}, {"t", 0, 4}, {"t", 0, 4}, {"t", 1, 3}} {

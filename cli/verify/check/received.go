@@ -85,10 +85,10 @@ func (g *Received) Missing(final []Record) []Fault {
 			}
 		}
 	}
-	return slices.Concat(g.tell("not received", "never received", missing), g.tell("two values", "received with another content", other), g.tell("gone", "received, and are gone", gone))
+	return slices.Concat(g.summarize("not received", "never received", missing), g.summarize("two values", "received with another content", other), g.summarize("gone", "received, and are gone", gone))
 }
 
-func (g *Received) tell(rule, how string, at map[Place][]int64) (faults []Fault) {
+func (g *Received) summarize(rule, how string, at map[Place][]int64) (faults []Fault) {
 	for p, offsets := range at {
 		slices.Sort(offsets)
 		faults = append(faults, Fault{rule, fmt.Sprintf("group %s: %d records of %s-%d were %s, the first at offset %d, the last at %d",
@@ -147,7 +147,7 @@ func InOrder(final []Record) []Fault {
 		number int
 		at     Place
 	}
-	last, told := map[source]sent{}, map[source]bool{}
+	last, reported := map[source]sent{}, map[source]bool{}
 	var faults []Fault
 	for _, r := range final {
 		cut := strings.LastIndexByte(r.Key, '-')
@@ -157,8 +157,8 @@ func InOrder(final []Record) []Fault {
 			continue
 		}
 		from := source{r.Topic, r.Partition, r.Key[:cut]}
-		if was, ok := last[from]; ok && n < was.number && !told[from] {
-			told[from] = true
+		if was, ok := last[from]; ok && n < was.number && !reported[from] {
+			reported[from] = true
 			faults = append(faults, Fault{"order of writes", fmt.Sprintf("%s sent %d before %d, but they are at %s and %s", from.producer, n, was.number, r.Place(), was.at)})
 		}
 		last[from] = sent{n, r.Place()}

@@ -10,8 +10,8 @@ import (
 // validCopy returns the history of a correct exactly-once copy of n records, in transactions of ten
 // across two partitions. Every third transaction was aborted and retried, and the outcome of the last
 // is unknown to its producer.
-func soundCopy(n int) (source []Record, copies []Written, outcomes map[string]Outcome) {
-	source, _ = sound(n)
+func validCopy(n int) (source []Record, copies []Written, outcomes map[string]Outcome) {
+	source, _ = validHistory(n)
 	outcomes = map[string]Outcome{}
 	for i, r := range source {
 		number := i / 10
@@ -30,7 +30,7 @@ func TestCheckersOfTransactionsCatchPlantedFaults(t *testing.T) {
 	all := func(source []Record, copies []Written, outcomes map[string]Outcome) []Fault {
 		return slices.Concat(NoAborted(copies, outcomes), Whole(copies, outcomes), ExactCopy(source, copies))
 	}
-	source, copies, outcomes := soundCopy(300)
+	source, copies, outcomes := validCopy(300)
 	if faults := all(source, copies, outcomes); len(faults) > 0 {
 		t.Fatalf("a valid copy has violations: %v", faults)
 	}
@@ -81,7 +81,7 @@ func TestCheckersOfTransactionsCatchPlantedFaults(t *testing.T) {
 		}, "from nowhere"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			source, copies, outcomes := soundCopy(300)
+			source, copies, outcomes := validCopy(300)
 			copies = c.plant(copies, outcomes)
 			var violated []string
 			for _, f := range all(source, copies, outcomes) {
@@ -96,7 +96,7 @@ func TestCheckersOfTransactionsCatchPlantedFaults(t *testing.T) {
 		})
 	}
 	t.Run("an indeterminate transaction is aborted", func(t *testing.T) {
-		source, copies, outcomes := soundCopy(300)
+		source, copies, outcomes := validCopy(300)
 		source, copies = source[:290], without(copies, "29")
 		if faults := all(source, copies, outcomes); len(faults) > 0 {
 			t.Errorf("either outcome is valid, but got %v", faults)

@@ -35,7 +35,7 @@ const (
 )
 
 // testCluster is a ZooKeeper server and a broker under the chroot /kafka, with one topic.
-type peer struct {
+type testCluster struct {
 	zookeeper, kafka string // zookeeper without the chroot
 	producer         *kgo.Client
 	zk               *zk.Conn
@@ -43,11 +43,11 @@ type peer struct {
 }
 
 // onKafkaAndBarnabas runs a test against Kafka 1.1.1 with ZooKeeper 3.9.5, and against barnabas.
-func onEach(t *testing.T, test func(*testing.T, *peer)) {
+func onKafkaAndBarnabas(t *testing.T, test func(*testing.T, *testCluster)) {
 	t.Run("apache", func(t *testing.T) {
 		zkServer := reference.ZooKeeper(t)
 		kafka := reference.Kafka(t, testtool.Kafka111, zkServer.Addr+"/kafka")
-		test(t, newPeer(t, zkServer.Addr, kafka.Addr))
+		test(t, newTestCluster(t, zkServer.Addr, kafka.Addr))
 	})
 	t.Run("barnabas", func(t *testing.T) {
 		if testing.Short() {
@@ -74,13 +74,13 @@ func onEach(t *testing.T, test func(*testing.T, *peer)) {
 			return nil
 		})
 		http.DefaultClient.CloseIdleConnections()
-		test(t, newPeer(t, at(1), at(0)))
+		test(t, newTestCluster(t, at(1), at(0)))
 	})
 }
 
-func newPeer(t *testing.T, zookeeper, kafka string) *peer {
+func newTestCluster(t *testing.T, zookeeper, kafka string) *testCluster {
 	t.Helper()
-	p := &peer{zookeeper: zookeeper, kafka: kafka}
+	p := &testCluster{zookeeper: zookeeper, kafka: kafka}
 	var err error
 	if p.producer, err = kgo.NewClient(kgo.SeedBrokers(kafka), kgo.RecordPartitioner(kgo.ManualPartitioner())); err != nil {
 		t.Fatal(err)
@@ -99,7 +99,7 @@ func newPeer(t *testing.T, zookeeper, kafka string) *peer {
 }
 
 // produce writes n records to each partition.
-func (p *peer) produce(t *testing.T, n int) {
+func (p *testCluster) produce(t *testing.T, n int) {
 	t.Helper()
 	for range n {
 		for part := range parts {
@@ -112,7 +112,7 @@ func (p *peer) produce(t *testing.T, n int) {
 	}
 }
 
-func (p *peer) node(path string) string {
+func (p *testCluster) node(path string) string {
 	data, _, err := p.zk.Get("/kafka" + path)
 	if err != nil {
 		return err.Error()
@@ -164,7 +164,7 @@ type goMember struct {
 	claims []zkconsumer.Claim
 }
 
-func (p *peer) start(t *testing.T, l *ledger, name, zookeeper string, change func(*zkconsumer.Config)) *goMember {
+func (p *testCluster) start(t *testing.T, l *ledger, name, zookeeper string, change func(*zkconsumer.Config)) *goMember {
 	t.Helper()
 	m := &goMember{name: name, done: make(chan error, 1)}
 	cfg := zkconsumer.Config{
@@ -230,7 +230,7 @@ func waitOwned(t *testing.T, want int, members ...*goMember) {
 	})
 }
 
-func (p *peer) committed() (sum int64) {
+func (p *testCluster) committed() (sum int64) {
 	for part := range parts {
 		n, _ := strconv.ParseInt(p.node(fmt.Sprintf("/consumers/g/offsets/%s/%d", topic, part)), 10, 64)
 		sum += n
@@ -242,10 +242,10 @@ func (p *peer) committed() (sum int64) {
 // while members join and leave cleanly.
 func TestWithJavaMembers(t *testing.T) {
 	testtool.Need(t, testtool.Programs)
-	onEach(t, withJavaMembers)
+	onKafkaAndBarnabas(t, withJavaMembers)
 }
 
-func withJavaMembers(t *testing.T, p *peer) {
+func withJavaMembers(t *testing.T, p *testCluster) {
 	l := newLedger()
 	chroot := p.zookeeper + "/kafka"
 	p.produce(t, 100)
@@ -322,10 +322,10 @@ func countRecords(t *testing.T, file string) (n int) {
 // A member that is disconnected beyond its session timeout stops reading and loses its partitions. It
 // rejoins after reconnecting.
 func TestSessionExpiry(t *testing.T) {
-	onEach(t, sessionExpiry)
+	onKafkaAndBarnabas(t, sessionExpiry)
 }
 
-func sessionExpiry(t *testing.T, p *peer) {
+func sessionExpiry(t *testing.T, p *testCluster) {
 	proxy := startProxy(t, p.zookeeper)
 	l := newLedger()
 	p.produce(t, 10)
@@ -365,10 +365,10 @@ func (l *ledger) count(who string) int {
 
 // A reconnect within the session timeout causes no duplicates and keeps the watches.
 func TestReconnect(t *testing.T) {
-	onEach(t, reconnect)
+	onKafkaAndBarnabas(t, reconnect)
 }
 
-func reconnect(t *testing.T, p *peer) {
+func reconnect(t *testing.T, p *testCluster) {
 	proxy := startProxy(t, p.zookeeper)
 	l := newLedger()
 	a := p.start(t, l, "a", proxy.addr+"/kafka", func(c *zkconsumer.Config) { c.SessionTimeout = 20 * time.Second })
@@ -398,10 +398,10 @@ func reconnect(t *testing.T, p *peer) {
 
 // A failing handler ends the member, and its record is read again by the next.
 func TestHandlerFails(t *testing.T) {
-	onEach(t, handlerFails)
+	onKafkaAndBarnabas(t, handlerFails)
 }
 
-func handlerFails(t *testing.T, p *peer) {
+func handlerFails(t *testing.T, p *testCluster) {
 	l := newLedger()
 	p.produce(t, 10)
 	boom := fmt.Errorf("boom")
