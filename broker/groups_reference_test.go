@@ -53,6 +53,13 @@ func (d *scenario) conn(name string) *client {
 	return d.conns[name]
 }
 
+func (d *scenario) setGroupConfig(group, name, value string) {
+	req := &kmsg.IncrementalAlterConfigsRequest{Version: 1, Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
+		ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: group,
+		Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: name, Value: &value}}}}}
+	d.note("%s=%s: %d", name, value, roundTrip[*kmsg.IncrementalAlterConfigsResponse](d.conn("tool"), req).Resources[0].ErrorCode)
+}
+
 // awaitCoordinator waits until the group coordinator has loaded.
 func (d *scenario) awaitCoordinator() {
 	c := d.conn("tool")

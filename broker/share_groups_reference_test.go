@@ -229,17 +229,6 @@ func (e *shareScenario) deleteOffsets(what string, topics ...string) {
 	}
 }
 
-func (e *shareScenario) set(name, value string) {
-	e.t.Helper()
-	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
-	req.Version = 1
-	r := kmsg.NewIncrementalAlterConfigsRequestResource()
-	r.ResourceType, r.ResourceName = kmsg.ConfigResourceTypeGroupConfig, e.group
-	r.Configs = []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: name, Value: &value}}
-	req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{r}
-	e.note("%s=%s: %d", name, value, roundTrip[*kmsg.IncrementalAlterConfigsResponse](e.conn("tool"), req).Resources[0].ErrorCode)
-}
-
 // produce appends batches of 5 records to partition 0 of t.
 func (e *shareScenario) produce(batches int) {
 	e.t.Helper()
@@ -257,7 +246,7 @@ func (e *shareScenario) play() {
 	for _, c := range [][2]string{{"share.auto.offset.reset", "earliest"}, {"share.auto.offset.reset", "first"}, {"share.auto.offset.reset", "by_duration:PT1H"}, {"share.auto.offset.reset", "by_duration:1H"},
 		{"share.auto.offset.reset", "earliest"}, {"share.record.lock.duration.ms", "15000"}, {"share.record.lock.duration.ms", "1"}, {"share.record.lock.duration.ms", "60000"}, {"share.isolation.level", "read_committed"}, {"share.isolation.level", "all"},
 		{"share.delivery.count.limit", "3"}, {"share.partition.max.record.locks", "1000"}, {"share.renew.acknowledge.enable", "true"}, {"share.session.timeout.ms", "46000"}, {"share.heartbeat.interval.ms", "6000"}} {
-		e.set(c[0], c[1])
+		e.setGroupConfig(e.group, c[0], c[1])
 	}
 	e.beat("a", "joins", e.joining)
 	e.awaitAssignment("a", 2)

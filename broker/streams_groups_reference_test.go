@@ -207,17 +207,6 @@ func (e *streamsScenario) commitAndFetch(name string, version int16, ahead int32
 	e.note("%q fetches offsets %d ahead: %d, %d", name, ahead, got.ErrorCode, len(got.Topics))
 }
 
-func (e *streamsScenario) set(name, value string) {
-	e.t.Helper()
-	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
-	req.Version = 1
-	r := kmsg.NewIncrementalAlterConfigsRequestResource()
-	r.ResourceType, r.ResourceName = kmsg.ConfigResourceTypeGroupConfig, e.group
-	r.Configs = []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: name, Value: &value}}
-	req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{r}
-	e.note("%s=%s: %d", name, value, roundTrip[*kmsg.IncrementalAlterConfigsResponse](e.conn("tool"), req).Resources[0].ErrorCode)
-}
-
 func leaving(req *streamsBeat) { req.MemberEpoch = -1 }
 
 func (e *streamsScenario) play() {
@@ -341,9 +330,9 @@ func (e *streamsScenario) staticRejoin() {
 			r.UserEndpoint = &kmsg.StreamsGroupHeartbeatRequestUserEndpoint{Host: host, Port: 80}
 		}
 	}
-	e.set("streams.num.standby.replicas", "1")
-	e.set("streams.num.standby.replicas", "many")
-	e.set("streams.heartbeat.interval.ms", "5000")
+	e.setGroupConfig(e.group, "streams.num.standby.replicas", "1")
+	e.setGroupConfig(e.group, "streams.num.standby.replicas", "many")
+	e.setGroupConfig(e.group, "streams.heartbeat.interval.ms", "5000")
 	e.beat("S", "joins", at("first", e.joining))
 	e.awaitTasks("S", "is assigned all tasks")
 	e.beat("S", "acknowledges its assignment", e.owning("S"))
