@@ -196,3 +196,17 @@ func (n *Node) campaignIfNewAndAlone() {
 		return len(members) == 1 && members[0].ID == n.cfg.ID
 	})
 }
+
+// campaignWhileDemoted starts an election on a node whose demotion may be uncommitted, which Raft
+// allows (Ongaro's thesis, 4.2.2) but the library's timers never do. The library counts only the
+// remaining voters, and steps down once it has committed the demotion.
+func (n *Node) campaignWhileDemoted() {
+	i := n.inst.Load()
+	if i == nil {
+		return
+	}
+	i.transport.TimeoutNowIf(func() bool {
+		return i.r.State() == raft.Follower && time.Since(i.r.LastContact()) > n.cfg.HeartbeatTimeout &&
+			max(i.r.CommitIndex(), n.applied()) < n.stores.Log.Configuration().IDs().Index
+	})
+}

@@ -103,6 +103,9 @@ func (d *recoveryDriver) pollPeer(peer id.DirectoryID, first bool) (sent recover
 func (d *recoveryDriver) exchange(peer id.DirectoryID, record bool) (sent recovery.Progress, response recovery.PeerReport, err error) {
 	request := d.report()
 	request.Receiver, request.Record = d.n.stores.Peers.Progress(peer), record
+	d.mu.Lock()
+	request.Campaign = d.machine.NeedsCampaignBy(peer)
+	d.mu.Unlock()
 	ctx, cancel := idle.WithTimeout(d.n.ctx, reportTimeout)
 	defer cancel()
 	b, err := json.Marshal(request)
@@ -132,6 +135,9 @@ func (d *recoveryDriver) handleReport(_ context.Context, peer id.DirectoryID, pa
 	}
 	if err := d.checkRollback(peer, request.Receiver); err != nil {
 		return nil, err
+	}
+	if request.Campaign {
+		d.n.campaignWhileDemoted()
 	}
 	response := d.report()
 	response.Receiver = d.n.stores.Peers.Progress(peer)

@@ -38,11 +38,10 @@ func TestRandomFaults(t *testing.T) {
 func pick[T any](rng *rand.Rand, choices ...T) T { return choices[rng.IntN(len(choices))] }
 
 // injector applies overlapping faults, within the limits in docs/design/raft.md: one node at a time
-// has lost state, it is not the only voter, and no demotion is in progress meanwhile.
+// has lost state, and it is not the only voter.
 type injector struct {
 	*cluster
 	replicated  bool     // two voters have committed a write
-	demoting    bool     // the outcome of a demotion is unknown
 	corrupted   *host    // until it has recovered
 	corruptedAt id.Index // the leader's index at that time
 }
@@ -182,9 +181,8 @@ func (f *injector) changeMembership(h *host, up bool) {
 		err = p.AddNonvoter(ctx, h.Server)
 	case nonvoter:
 		err = p.RemoveServer(ctx, h.ID)
-	case voters > 2 && f.allIntact():
+	case voters > 2:
 		err = p.DemoteVoter(ctx, h.ID)
-		f.demoting = err != nil
 	}
 	f.tracef("membership of %s, up %v: %v", h.ID, up, err)
 }
@@ -203,12 +201,6 @@ func (f *injector) corrupt(rng *rand.Rand, h *host) {
 	leader, p := f.leader(), h.process.Load()
 	if !f.replicated || !f.allIntact() || leader == nil || p == nil || len(p.Members()) == 0 {
 		return
-	}
-	if f.demoting {
-		if _, committed := f.write(leader, 1); !committed {
-			return
-		}
-		f.demoting = false
 	}
 	f.corrupted, f.corruptedAt = h, max(leader.process.Load().View().Index(), p.View().Index())+1
 	stopped := pick(rng, []*host{h}, f.hosts)

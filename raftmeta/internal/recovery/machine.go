@@ -205,6 +205,16 @@ func (m *Machine) nextCatchingUp(l Local) Action {
 	return Activate
 }
 
+// NeedsCampaignBy reports whether peer must campaign although its log names it as a non-voter. That
+// is so if only demoted nodes have reached the catch-up target: this node can vote for no other.
+func (m *Machine) NeedsCampaignBy(peer id.DirectoryID) bool {
+	electable := func(v id.DirectoryID) bool {
+		return m.reports[v].Intact && m.permissions.MayVote(v, m.reports[v].logEnd())
+	}
+	campaigns := func(v id.DirectoryID) bool { return electable(v) && slices.Contains(m.reports[v].Voters, v) }
+	return m.permissions.Phase == CatchingUp && electable(peer) && !slices.ContainsFunc(m.permissions.Voters, campaigns)
+}
+
 // coversLoss reports whether the reports account for all that this node may have forgotten. A voter
 // needs every other voter: its vote or acknowledgement may be in flight to any of them.
 func (m *Machine) coversLoss(l Local, voters []id.DirectoryID) bool {
@@ -252,17 +262,25 @@ func (m *Machine) latestConfig(l Local) Config {
 
 // possibleVoters returns the voters of each configuration that may be in force: the latest; that of
 // the longest log among its voters, as the latest may belong to a deposed leader; and a later one
-// that the local log has lost.
+// that the local log has lost. Until a change of voters has reached one of the new voters, entries
+// that precede it may survive only on a demoted node, so the previous voters count too.
 func (m *Machine) possibleVoters(l Local) []id.DirectoryID {
 	latest := m.latestConfig(l)
 	voters, longest := latest.Voters, m.longestLog(latest.Voters)
 	for _, v := range latest.Voters {
-		if r := m.reports[v]; r.logEnd() == longest && !longest.Before(l.LogEnd) {
+		if r := m.reports[v]; r.logEnd() == longest && (!longest.Before(l.LogEnd) || l.Config.Index < latest.Index) {
 			voters = union(voters, r.Voters)
 		}
 	}
+	if longest.Before(l.LogEnd) {
+		voters = union(voters, l.Config.Voters)
+	}
 	if l.VotersIndex > latest.Index {
 		voters = union(voters, l.Voters)
+	}
+	hasChange := func(v id.DirectoryID) bool { return m.reports[v].ConfigIndex >= l.VotersIndex }
+	if l.Config.Index < l.VotersIndex && !slices.ContainsFunc(union(l.Voters, latest.Voters), hasChange) {
+		voters = union(voters, l.PreviousVoters)
 	}
 	return voters
 }

@@ -34,9 +34,11 @@ type State struct {
 	Overtaken string `json:"overtaken,omitempty"` // the node that has a later, conflicting recovery
 
 	// Voters duplicates the last voter set stored in the log, at VotersIndex, so that corruption of
-	// the log cannot hide a voter. Versions before 0.3.0 ignore and drop both fields.
-	Voters      []id.DirectoryID `json:"voters,omitempty"`
-	VotersIndex uint64           `json:"votersIndex,omitempty"`
+	// the log cannot hide a voter. PreviousVoters is the set that it replaced. Versions before
+	// 0.3.0 ignore and drop these fields.
+	Voters         []id.DirectoryID `json:"voters,omitempty"`
+	VotersIndex    uint64           `json:"votersIndex,omitempty"`
+	PreviousVoters []id.DirectoryID `json:"previousVoters,omitempty"`
 }
 
 // Progress is a node's position as its peers record it. It decreases only if the node's directory
@@ -86,7 +88,8 @@ type PeerReport struct {
 	Available   bool             `json:"goesOn,omitempty"`    // its cluster has a leader, or it is the sole voter
 	Recovered   uint64           `json:"recovered,omitempty"` // see State
 	Recoveries  state.Recoveries `json:"recoveries,omitempty"`
-	Established bool             `json:"stands,omitempty"` // see Local.established
+	Established bool             `json:"stands,omitempty"`   // see Local.established
+	Campaign    bool             `json:"campaign,omitempty"` // see Machine.NeedsCampaignBy
 }
 
 func (r PeerReport) logEnd() EntryID { return EntryID{r.EndIndex, r.EndTerm} }

@@ -169,8 +169,8 @@ func (l *LogStore) append(entries []*raft.Log, configs []Configuration) error {
 	if entries[0].Index != prev.Index+1 {
 		return fmt.Errorf("%w: entry %d after %d", errGap, entries[0].Index, prev.Index)
 	}
-	if n := len(configs); n > 0 {
-		if err := l.state.recordVoters(configs[n-1].IDs()); err != nil {
+	for _, c := range configs {
+		if err := l.state.recordVoters(c.IDs()); err != nil {
 			return l.wal.report(err)
 		}
 	}

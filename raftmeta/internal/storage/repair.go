@@ -71,7 +71,8 @@ func (s *Stores) Discard() error {
 		return err
 	}
 	return s.State.Update(func(r *Record) {
-		r.Generation, r.Recovered, r.Discard, r.Voters, r.VotersIndex = r.Generation+1, 0, false, nil, 0
+		r.Generation, r.Recovered, r.Discard = r.Generation+1, 0, false
+		r.PreviousVoters, r.Voters, r.VotersIndex = nil, nil, 0
 	})
 }
 

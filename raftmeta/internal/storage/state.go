@@ -319,5 +319,5 @@ func (b *StateStore) recordVoters(c recovery.Config) error {
 	if p := b.Load(); slices.Equal(p.Voters, c.Voters) || p.Lost != "" && c.Index < p.VotersIndex {
 		return nil
 	}
-	return b.Update(func(p *Record) { p.Voters, p.VotersIndex = c.Voters, c.Index })
+	return b.Update(func(p *Record) { p.PreviousVoters, p.Voters, p.VotersIndex = p.Voters, c.Voters, c.Index })
 }

@@ -77,6 +77,7 @@ func (t *Transport) filter(request any) (response any, err error) {
 		if !may.MayCampaign() {
 			return t.catchUpPreVoteResponse(q, may), nil
 		}
+		t.skipVoterCheck(&q.RPCHeader, q.LastLogIndex)
 	case *raft.RequestVoteRequest:
 		if !may.MayVote(id.DirectoryID(q.ID), recovery.EntryID{Index: q.LastLogIndex, Term: q.LastLogTerm}) {
 			return t.voteRefusal(), nil
@@ -84,6 +85,7 @@ func (t *Transport) filter(request any) (response any, err error) {
 		if !may.MayCampaign() {
 			skipDisruptionChecks(q)
 		}
+		t.skipVoterCheck(&q.RPCHeader, q.LastLogIndex)
 	case *raft.TimeoutNowRequest:
 		return nil, t.mayCampaign()
 	}

@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -122,6 +123,23 @@ func (t *Transport) catchUpPreVoteResponse(q *raft.RequestPreVoteRequest, may re
 // Safety: those checks only prevent needless elections (Ongaro's thesis, 4.1 and 4.2.3). Raft still
 // compares terms and logs, and stores one vote per term, under the candidate's address.
 func skipDisruptionChecks(q *raft.RequestVoteRequest) { q.ID, q.LeadershipTransfer = nil, true }
+
+// skipVoterCheck lets the library consider a non-voter whose log is longer, and may therefore hold
+// a promotion that this node has missed. It substitutes a voter's ID, which the library only looks
+// up in its configuration. Candidates from beyond a `cluster recover` stay excluded.
+//
+// Safety: as for skipDisruptionChecks.
+func (t *Transport) skipVoterCheck(h *raft.RPCHeader, candidateEnd uint64) {
+	if end := t.raft.LastIndex(); candidateEnd <= end || recovery.LeapsOver(recovery.EntryID{Index: candidateEnd}, end) {
+		return
+	}
+	members := servers(t.raft)
+	voter := slices.IndexFunc(members, func(s raft.Server) bool { return s.Suffrage == raft.Voter })
+	isCandidate := func(s raft.Server) bool { return s.Suffrage != raft.Voter && s.ID == raft.ServerID(h.ID) }
+	if voter >= 0 && slices.ContainsFunc(members, isCandidate) {
+		h.ID = []byte(members[voter].ID)
+	}
+}
 
 // termAdoption raises a leader's term to that of a member with an empty log, which a discarded
 // `cluster recover` can leave far ahead. The library steps down on such a response but keeps its
