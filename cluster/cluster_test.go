@@ -258,10 +258,10 @@ func TestHandshakeRefusals(t *testing.T) {
 		t.Errorf("wrong cluster id: %v", err)
 	}
 	if _, err := stranger.Call(ctx, to(a), "open", nil); err != nil {
-		t.Errorf("open method for a stranger: %v", err)
+		t.Errorf("open method for a non-member: %v", err)
 	}
 	if _, err := stranger.Call(ctx, to(a), "closed", nil); CodeOf(err) != CodeStranger {
-		t.Errorf("closed method for a stranger: %v", err)
+		t.Errorf("restricted method for a non-member: %v", err)
 	}
 	stranger.SetClusterID(testCluster) // the open connection becomes a member's
 	if _, err := stranger.Call(ctx, to(a), "closed", nil); err != nil {
@@ -652,7 +652,7 @@ func TestSilentStrangersKeepNobodyOut(t *testing.T) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if len(b.sockets) > maxHandshakes {
-		t.Errorf("%d connections that have not said who they are", len(b.sockets))
+		t.Errorf("%d unauthenticated connections", len(b.sockets))
 	}
 }
 

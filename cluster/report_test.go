@@ -347,7 +347,7 @@ func TestLargeRegistryIsReportedInParts(t *testing.T) {
 			told = len(now)
 			for _, x := range now {
 				if x.Conn > uint64(told) {
-					t.Fatalf("line %d is told before others: %d are", x.Conn, told)
+					t.Fatalf("row %d was reported out of order, among the first %d", x.Conn, told)
 				}
 			}
 			c.now += lease.ReportEvery

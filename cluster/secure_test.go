@@ -100,7 +100,7 @@ func TestStrangersGetNothing(t *testing.T) {
 				continue // signed by the authority: it is told why, and nothing else
 			}
 			if len(got) > 0 {
-				t.Errorf("a stranger %s gets %q for a connection of kind %c", name, got, kind)
+				t.Errorf("an unauthenticated peer %s got %q on a connection of kind %c", name, got, kind)
 			}
 		}
 	}
@@ -350,7 +350,7 @@ func TestRecheck(t *testing.T) {
 			t.Errorf("%s: a call ends with %v", tt.why, err)
 		}
 		if _, err := raft.Read(make([]byte, 1)); err == nil {
-			t.Errorf("%s: a stream goes on", tt.why)
+			t.Errorf("%s: a stream is still open", tt.why)
 		}
 		if _, err := b.Call(testCtx(t), ToAddr(a.Addr().String()), "echo", nil); (err == nil) != (tt.from != a) {
 			t.Errorf("%s: a call to node a: %v", tt.why, err)
@@ -420,7 +420,7 @@ func TestCertificatesExpireOnOpenConnections(t *testing.T) {
 	}
 	for err := error(ErrLost); errors.Is(err, ErrLost); { // until it has found out that it was cut off
 		if err = call(stranger, "late"); err == nil {
-			t.Error("a node that nobody knows is served after its certificate has ended")
+			t.Error("an unknown node is served after its certificate expired")
 		}
 	}
 }
@@ -512,7 +512,7 @@ func FuzzAccept(f *testing.F) {
 		}()
 		go io.Copy(io.Discard, x)
 		if _, _, _, err := b.handshake(y); err == nil {
-			t.Errorf("%x is taken", first)
+			t.Errorf("%x was accepted", first)
 		}
 		y.Close()
 	})

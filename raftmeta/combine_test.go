@@ -134,7 +134,7 @@ func TestFollowersAreNotifiedOfCommits(t *testing.T) {
 				var told []uint64
 				c.notifyCommit = func(o outcome) {
 					if told = append(told, o.index); time.Since(ended) != tc.told {
-						t.Errorf("told of entry %d after %v, want %v", o.index, time.Since(ended), tc.told)
+						t.Errorf("notified of entry %d after %v, want %v", o.index, time.Since(ended), tc.told)
 					}
 				}
 				c.clock = func() (time.Duration, time.Time) { return 0, time.Time{} }
@@ -153,7 +153,7 @@ func TestFollowersAreNotifiedOfCommits(t *testing.T) {
 				time.Sleep(time.Minute)
 				synctest.Wait()
 				if !slices.Equal(told, tc.want) {
-					t.Errorf("told of entries %d, want %d", told, tc.want)
+					t.Errorf("notified of entries %d, want %d", told, tc.want)
 				}
 			})
 		})

@@ -60,7 +60,7 @@ func TestRecoveredNodeFollowsAClusterThatGoesOn(t *testing.T) {
 			c.start(c.ids[2], nil)
 			c.write(2)
 			late := c.start(c.ids[0], nil)
-			eventually(t, "it ends, and says why", func() bool { return late.Err() != nil })
+			eventually(t, "the node stops with the reason", func() bool { return late.Err() != nil })
 			c.revive()
 			if former := c.node(c.ids[0]).FormerMembers(); len(former) != len(c.ids) || former[1].Addr == "" {
 				t.Errorf("it has dropped its log, and knows of the others only %v", former)
@@ -156,7 +156,7 @@ func TestOperatorChoosesBetweenTwoRecoveries(t *testing.T) {
 				n := c.node(x)
 				eventually(t, x+" ends", func() bool { return n.Err() != nil })
 				if _, kept := n.View().Znode(c.acked[4]); !kept || !strings.Contains(n.Err().Error(), "was run twice") {
-					t.Fatalf("%s has its metadata: %t; it says %v", x, kept, n.Err())
+					t.Fatalf("%s has its metadata: %t; error: %v", x, kept, n.Err())
 				}
 				if !with.snapshot {
 					wantNoHarmFrom(t, n.Node, b.Node)
@@ -204,7 +204,7 @@ func wantNoHarmFrom(t *testing.T, yielded, other *Node) {
 		t.Errorf("%s gives its log up for that of %s, which has yielded", other.cfg.ID, yielded.cfg.ID)
 	}
 	if other.recovery.mayInstall(yielded.cfg.ID) == nil {
-		t.Errorf("%s takes a snapshot of %s, which has yielded", other.cfg.ID, yielded.cfg.ID)
+		t.Errorf("%s accepts a snapshot from %s, which lost the conflict", other.cfg.ID, yielded.cfg.ID)
 	}
 }
 

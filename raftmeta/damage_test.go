@@ -143,7 +143,7 @@ func (c *damagedCluster) until(what string, f func() bool) {
 func (c *damagedCluster) check() {
 	c.t.Helper()
 	c.write(1)
-	c.until("three whole nodes with equal states", func() bool {
+	c.until("three intact nodes with equal states", func() bool {
 		ns := c.up()
 		return len(ns) == 3 && !slices.ContainsFunc(ns, func(n *testNode) bool { return !n.recovery.active() || n.View().Index() != ns[0].View().Index() })
 	})
@@ -272,7 +272,7 @@ func TestDamageIsNotSent(t *testing.T) {
 			must(t, err)
 			unnoticed := snapshot && len(kept) == 0 || !snapshot && len(c.told) == 0
 			if unnoticed && term != 0 && leader.leaderTerm() == term { // otherwise another may have led, and sent what is sound
-				t.Error("nobody has noticed")
+				t.Error("the corruption was not detected")
 			}
 		})
 	}
@@ -366,7 +366,7 @@ func TestWitnessComesLate(t *testing.T) {
 			must(t, os.Rename(older, c.dirs[back]))
 			n := c.start(back, nil)
 			c.start(blind, nil)
-			c.until("the two go on", func() bool { return n.leaderTerm() > 0 && n.View().Index() > 0 || c.node(blind).leaderTerm() > 0 })
+			c.until("the two nodes make progress", func() bool { return n.leaderTerm() > 0 && n.View().Index() > 0 || c.node(blind).leaderTerm() > 0 })
 			if n.RolledBack() {
 				t.Fatal("it was found out already: the test is blind")
 			}
@@ -404,10 +404,10 @@ func TestLossIsAcceptedByAnOperator(t *testing.T) {
 	c.hurtEntry(hurt, lost)
 	c.start(other, nil)
 	n := c.start(hurt, nil)
-	c.until("it says for whom it waits", func() bool { return strings.Contains(n.Hole(), gone+" (test: cut)") })
+	c.until("the node names the missing voter", func() bool { return strings.Contains(n.Hole(), gone+" (test: cut)") })
 	time.Sleep(time.Second) // for an election that must not be
 	if c.node(other).leaderTerm()+n.leaderTerm() != 0 {
-		t.Fatal("they go on without what was acknowledged")
+		t.Fatal("the cluster resumed without an acknowledged write")
 	}
 	c.stop(hurt)
 	must(t, os.WriteFile(filepath.Join(c.dirs[hurt], storage.AcceptLossFile), nil, 0o600))

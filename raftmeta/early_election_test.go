@@ -54,7 +54,7 @@ func TestPromiseRelease(t *testing.T) {
 	p.promise("A", ask, follower, now)
 	p.release("B") // not its own
 	if p.promise("B", ask, follower, now) {
-		t.Error("A's promise was taken back for B")
+		t.Error("B released A's promise")
 	}
 	p.release("A")
 	if !p.promise("B", ask, follower, now) {
@@ -109,7 +109,7 @@ func TestFailoverByPromises(t *testing.T) {
 		n.LeaderIsDead(old.id2())
 		n.LeaderIsDead("nobody")
 	}
-	eventually(t, "nobody asks any more", func() bool {
+	eventually(t, "all early elections end", func() bool {
 		for _, n := range c.up() {
 			n.mu.Lock()
 			busy := n.electing

@@ -58,7 +58,7 @@ func TestOneLeader(t *testing.T) {
 		switch after := changes.Load(); {
 		case leader.ID == "" || f.Leader() != leader: // a real change: once more
 		case after != before:
-			t.Fatalf("the leader %+v was taken for another %d times during 20 commands", leader, after-before)
+			t.Fatalf("leader %+v appeared to change %d times during 20 commands", leader, after-before)
 		default:
 			return
 		}

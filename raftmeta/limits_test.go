@@ -51,7 +51,7 @@ func TestCutOffVoterRaisesNoTerm(t *testing.T) {
 	c.m.isolate(f.id, c.ids)
 	r := f.inst.Load().r
 	candidate := func() bool { return r.State() == raft.Candidate }
-	eventually(t, "it stands for election", candidate)
+	eventually(t, "the isolated voter campaigns", candidate)
 	term := r.CurrentTerm()
 	time.Sleep(10 * f.cfg.HeartbeatTimeout)   // time for more tries; too little of it only hides a fault
 	if now := r.CurrentTerm(); now > term+1 { // one election may have begun before it was cut off

@@ -70,7 +70,7 @@ func TestSubscribeOrderAndRestart(t *testing.T) {
 		t.Errorf("%d views were visible before their events", before.Load())
 	}
 	if last != n.View().Index() {
-		t.Errorf("told up to %d of %d", last, n.View().Index())
+		t.Errorf("notified up to index %d of %d", last, n.View().Index())
 	}
 	index, hash := n.Hash()
 	c.stop(n.id)

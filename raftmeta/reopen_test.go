@@ -116,7 +116,7 @@ func TestReopenAfterConflictingSnapshot(t *testing.T) {
 			t.Errorf("reset without the new state: %v", u)
 		}
 	default:
-		t.Error("no reset was told")
+		t.Error("the subscriber got no reset")
 	}
 	if _, err := old.Propose(c.ctx(), createZnode("/old-goes-on", false)); err != nil {
 		t.Fatal(err)
@@ -175,13 +175,13 @@ func TestFullDisk(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	go func() { _, _ = n.ProposeRaw(ctx, createZnode("/x", false)) }()
-	eventually(t, "it says what it waits for", func() bool {
+	eventually(t, "the full disk is reported", func() bool {
 		return strings.Contains(n.Full(), "19 MiB free") && strings.HasSuffix(n.Full(), "20 MiB needed to resume")
 	})
 	term := n.inst.Load().r.CurrentTerm()
 	eventually(t, "it has tried again", func() bool { return n.inst.Load().r.CurrentTerm() > term+1 })
 	if err := n.Err(); err != nil {
-		t.Errorf("it ends before there is room: %v", err)
+		t.Errorf("the node stopped before space was freed: %v", err)
 	}
 	full.Store(false)
 	c.register(n)

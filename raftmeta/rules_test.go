@@ -298,7 +298,7 @@ func TestDecodeBatch(t *testing.T) {
 	}
 	for n := range good {
 		if _, err := decodeBatch(good[:n]); err == nil {
-			t.Errorf("a batch cut to %d of %d bytes is taken", n, len(good))
+			t.Errorf("a batch truncated to %d of %d bytes was accepted", n, len(good))
 		}
 	}
 	for field, raw := range map[string][]byte{

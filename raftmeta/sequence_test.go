@@ -122,7 +122,7 @@ func TestSequenceGapAndRepeat(t *testing.T) {
 	second := l.batch()
 	l.accepted(second)
 	if !l.settle(applyBatch(st, 2, second).Settled) {
-		t.Fatal("no gap told")
+		t.Fatal("the gap was not reported")
 	}
 	l.gap()
 	again := l.batch()

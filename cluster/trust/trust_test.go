@@ -94,7 +94,7 @@ func TestTokensAreNotShown(t *testing.T) {
 	}
 	for _, forged := range [][]byte{nil, []byte("answer"), guessed.Seal([]byte("answer")), append(sealed, '!')} {
 		if _, err := token.Open(forged); err == nil {
-			t.Errorf("%q is taken for the cluster's answer", forged)
+			t.Errorf("%q was accepted as the cluster's response", forged)
 		}
 	}
 }

@@ -148,12 +148,12 @@ func TestLeaderWhomNobodyReachesBlamesNobody(t *testing.T) {
 	f.run(10*second, 1, 3)
 	for b, live := range map[id.BrokerID]bool{1: true, 2: false, 3: true, 4: false} {
 		if (f.row(b).Liveness == state.Live) != live {
-			t.Errorf("broker %d, when a majority is heard again: live is %v", b, !live)
+			t.Errorf("broker %d, after a majority resumed heartbeats: live is %v", b, !live)
 		}
 	}
 	f.run(lease.ReportEvery, 1, 3)
 	if f.c.Deaf(f.now) {
-		t.Error("deaf, though a majority is heard")
+		t.Error("the controller counts as unreachable despite heartbeats from a majority")
 	}
 }
 
@@ -214,7 +214,7 @@ func TestBrokerWhoseMetadataStandsStillIsFenced(t *testing.T) {
 		applied++
 	}
 	if f.row(2).Liveness != state.Live {
-		t.Fatal("fenced, though it goes on")
+		t.Fatal("fenced despite making progress")
 	}
 	start := f.now
 	run(3 * StandsStillAfter)
@@ -734,7 +734,7 @@ func (f *fixture) step(rt *rapid.T, leased map[id.BrokerID]time.Duration, touche
 				rt.Fatalf("broker %d fenced at %v, its lease lasts until %v", b, f.now, leased[b])
 			}
 			if body.FenceBroker.Proven && !dead[b] {
-				rt.Fatalf("broker %d fenced with a proof that nobody gave", b)
+				rt.Fatalf("broker %d was fenced as dead without evidence", b)
 			}
 		case *statepb.Command_ExpireSessions:
 			for _, s := range body.ExpireSessions.Sessions {

@@ -80,7 +80,7 @@ func TestTransactionsEndByThemselves(t *testing.T) {
 	phase("short", state.Aborted)
 	f.run(15*time.Minute, 1)
 	if _, ok := f.v.Transaction("short"); ok {
-		t.Error("an id that nobody uses stays")
+		t.Error("an unused transactional ID did not expire")
 	}
 	phase("long", state.Aborted) // its marker is not written
 

@@ -114,7 +114,7 @@ func TestReplicasInDirs(t *testing.T) {
 		t.Errorf("the directories of the one that was replaced: %v", b.Dirs)
 	}
 	if keys, _ := f.s.dirs.collect(""); len(keys) > 0 {
-		t.Errorf("rows that nobody reads: %q", keys)
+		t.Errorf("orphaned rows: %q", keys)
 	}
 }
 

@@ -47,7 +47,7 @@ func TestEveryGroupHasADirectory(t *testing.T) {
 		t.Error("the longest id has no directory of its own")
 	}
 	if ValidGroupID(longest+"/") == "" { // one such group, and older clients could not read the list of groups
-		t.Error("an id is let in that has more bytes than older versions of the protocol can tell")
+		t.Error("accepted a group ID too long for older protocol versions")
 	}
 }
 

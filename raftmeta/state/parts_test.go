@@ -33,12 +33,12 @@ func TestCommandInParts(t *testing.T) {
 			t.Fatalf("it is there before part %d", i)
 		}
 		if r := f.ok(p); there() && r.Path != "/large" {
-			t.Errorf("the last part comes to %v", r)
+			t.Errorf("result of the last part: %v", r)
 		}
 		f.s = roundTrip(t, f.s)
 	}
 	if z, ok := f.s.View().Znode("/large"); !ok || len(z.Data) != 2*partSize {
-		t.Fatal("the command was not carried out whole")
+		t.Fatal("the command was not fully applied")
 	}
 	var last *pb.Result
 	for _, p := range cut(t, 8, "/large") {

@@ -54,7 +54,7 @@ func TestEqualLogsEqualStates(t *testing.T) {
 				rt.Fatalf("hashes differ at index %d", a.index)
 			}
 			if x, y := a.s.View(), b.s.View(); x.ClientBytes() != y.ClientBytes() || x.ZnodeBytes() != y.ZnodeBytes() {
-				rt.Fatalf("the weights are %d and %d, and through snapshots %d and %d", x.ClientBytes(), x.ZnodeBytes(), y.ClientBytes(), y.ZnodeBytes())
+				rt.Fatalf("sizes are %d and %d, but %d and %d via snapshots", x.ClientBytes(), x.ZnodeBytes(), y.ClientBytes(), y.ZnodeBytes())
 			}
 		}
 		checkCounts(rt, a.s)
@@ -71,7 +71,7 @@ func TestEqualLogsEqualStates(t *testing.T) {
 		}
 	}
 	if names := missing(); len(names) > 0 {
-		t.Errorf("no command %v was ever taken: %v", names, done)
+		t.Errorf("commands %v never succeeded: %v", names, done)
 	}
 }
 
@@ -221,7 +221,7 @@ func checkCounts(t *rapid.T, s *State) {
 				t.Fatalf("%s-%d: a replica in sync, eligible or known as the last is only one of these: %+v", tp.Name, n, p)
 			}
 			if p.Leader == id.NoBroker && slices.ContainsFunc(p.Eligible, s.liveBroker) {
-				t.Fatalf("%s-%d: an eligible replica lives, and nobody leads: %+v", tp.Name, n, p)
+				t.Fatalf("%s-%d: no leader despite a live eligible replica: %+v", tp.Name, n, p)
 			}
 			if len(p.Target()) == 0 || len(p.ISR) == 0 && p.Leader != id.NoBroker || len(slices.Compact(slices.Sorted(slices.Values(p.Replicas)))) != len(p.Replicas) {
 				t.Fatalf("%s-%d: %+v", tp.Name, n, p)
@@ -270,7 +270,7 @@ func checkCounts(t *rapid.T, s *State) {
 	s.groups.rows.Scan(func(_ string, g *Group) bool {
 		for _, m := range g.Members {
 			if m.bytes != m.size() {
-				t.Fatalf("member %s of group %s is weighed as %d bytes, and has %d", m.ID, g.Name, m.bytes, m.size())
+				t.Fatalf("member %s of group %s has a cached size of %d bytes, want %d", m.ID, g.Name, m.bytes, m.size())
 			}
 		}
 		bytes += g.size()
@@ -378,6 +378,6 @@ func TestSequenceResultAfterRestore(t *testing.T) {
 	}
 	f.broker(1, "b")
 	if _, _, ended := f.s.SequenceResult(l, 1); !ended {
-		t.Fatal("the sequence of a replaced incarnation goes on")
+		t.Fatal("the sequence of a replaced broker epoch is still open")
 	}
 }

@@ -63,7 +63,7 @@ func TestResumeGivesNoNumberTwice(t *testing.T) {
 			known := roundTrip(t, backup)
 			next := known.Resume(after, term, c.now)
 			if next.Index() <= f.index || next.Term() <= f.term {
-				t.Errorf("it goes on at entry %d of term %d, and entry %d of term %d was there", next.Index(), next.Term(), f.index, f.term)
+				t.Errorf("resumed at entry %d of term %d, but entry %d of term %d existed", next.Index(), next.Term(), f.index, f.term)
 			}
 			f = &fold{t: t, s: roundTrip(t, known), index: next.Index(), term: next.Term()}
 			if p := f.part("a", 0); p.Leader != id.NoBroker {
@@ -73,10 +73,10 @@ func TestResumeGivesNoNumberTwice(t *testing.T) {
 				t.Error("a broker that has not registered is not waited for")
 			}
 			if x, _ := f.s.View().Transaction("x"); x.Producer.ID == first || x.Phase == Ongoing {
-				t.Errorf("a producer whose epochs may have been given goes on: %+v", x)
+				t.Errorf("a producer whose epochs may be reused was not fenced: %+v", x)
 			}
 			if _, ok := f.s.View().Session(id.SessionID(lock)); ok {
-				t.Error("a session that may have lost a lock goes on")
+				t.Error("a session that may have lost a lock is still open")
 			}
 			for what, now := range given(f, -1) {
 				if now <= lost[what] {
@@ -94,6 +94,6 @@ func TestResumeTwiceInOneSecond(t *testing.T) {
 	now := time.Date(2026, 12, 24, 14, 0, 0, 0, time.UTC)
 	one, other := roundTrip(t, f.s).Resume(0, 0, now), roundTrip(t, f.s).Resume(0, 0, now.Add(3*time.Millisecond))
 	if one.Index() == other.Index() {
-		t.Errorf("both go on at entry %d", one.Index())
+		t.Errorf("both resume at entry %d", one.Index())
 	}
 }

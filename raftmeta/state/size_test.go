@@ -54,7 +54,7 @@ func TestTransactionsHaveABound(t *testing.T) {
 			taken++
 		}
 		if taken == 0 || taken*partitions*200 > most/2 {
-			t.Fatalf("%s: %d transactions are taken beyond %d bytes", name, taken, most)
+			t.Fatalf("%s: %d transactions were accepted beyond %d bytes", name, taken, most)
 		}
 		if !try(grow(producers[0])) {
 			t.Errorf("%s: a repeat is refused", name)
@@ -93,7 +93,7 @@ func TestOneCommandDoesNotMultiplyAName(t *testing.T) {
 		"of a group": commits, "of a group in a transaction": stages,
 	} {
 		if f.s.View().Full(c, most) == "" {
-			t.Errorf("the name %s is taken for each partition", name)
+			t.Errorf("the name %s was accepted for each partition", name)
 		}
 	}
 }
@@ -157,9 +157,9 @@ func TestGenerationsAreWeighed(t *testing.T) {
 	f.ok(c)
 	v, joins := f.s.View(), create("/consumers/g/ids/b", string(jvm("t")))
 	if v.ClientBytes() < 100*200 {
-		t.Errorf("the group weighs %d bytes", v.ClientBytes())
+		t.Errorf("the group's size is %d bytes", v.ClientBytes())
 	}
 	if v.Full(joins, v.ClientBytes()-1) != "" || v.Full(joins, v.ClientBytes()/2) == "" {
-		t.Error("a consumer does not have the room of a member")
+		t.Error("a ZooKeeper-based consumer is not limited like other members")
 	}
 }

@@ -108,7 +108,7 @@ func TestSessionEndTakesItsEphemeralsInOneEntry(t *testing.T) {
 		t.Fatal("the ephemeral outlived its session")
 	}
 	if _, ok := v.Znode("/theirs"); !ok || len(v.Ephemerals(id.SessionID(b.Value))) != 1 {
-		t.Fatal("another session's ephemeral went")
+		t.Fatal("another session's ephemeral znode was deleted")
 	}
 }
 
@@ -395,7 +395,7 @@ func TestDeleteTopicTakesOffsetsAndConfig(t *testing.T) {
 		t.Fatal("offset directory left")
 	}
 	if _, ok := v.Offset("g", "u", 1); !ok {
-		t.Fatal("another topic's offset went")
+		t.Fatal("another topic's offset was deleted")
 	}
 	if _, ok := v.Config("topics", "t"); ok {
 		t.Fatal("config left")
@@ -753,7 +753,7 @@ func TestOffsetsBelowAnEphemeralDirectory(t *testing.T) {
 		}
 		f.ok(&pb.Command{Body: &pb.Command_CloseSession{CloseSession: &pb.CloseSession{Session: ses, AttachEpoch: 1}}})
 		if _, ok := f.s.View().Offset("g", "t", 0); !ok {
-			t.Errorf("%s: the offset went with a session", dir)
+			t.Errorf("%s: the offset was deleted with a session", dir)
 		}
 		for _, path := range []string{"/consumers/g/offsets/t/0", "/consumers/g/offsets/t", "/consumers/g/offsets", "/consumers/g"} {
 			f.ok(del(path, -1))
@@ -927,7 +927,7 @@ func TestStatsOfRowsAreKeptFromTheirLevelOn(t *testing.T) {
 				told, kept = told.Parts[1], kept.Parts[1]
 			}
 			if told.Stat == nil || (kept.Stat != nil) != (level >= KeptStatLevel) {
-				t.Errorf("level %d, %v: told %v, kept %v", level, c, told, kept)
+				t.Errorf("level %d, %v: returned %v, stored %v", level, c, told, kept)
 			}
 		}
 	}

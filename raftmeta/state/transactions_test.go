@@ -86,7 +86,7 @@ func TestOffsetsComeWithTheOutcome(t *testing.T) {
 			t.Fatal("an offset shows before its transaction is committed")
 		}
 		if of, ok := f.s.View().OffsetStaged("g", "t", 1); !ok || of.ID != "x" {
-			t.Fatal("nobody is told that the offset waits")
+			t.Fatal("the offset is not reported as pending")
 		}
 		f.s = roundTrip(t, f.s)
 		f.ok(p.end(commits, false))

@@ -66,7 +66,7 @@ func TestWalksEnd(t *testing.T) {
 		t.Errorf("while an entry is applied a session with two ids is %q, %v", m, ok)
 	}
 	if _, ok := v.MemberOf(id.SessionID(ses), "g0"); ok {
-		t.Error("an owner is taken for a member")
+		t.Error("an owner is reported as a member")
 	}
 }
 

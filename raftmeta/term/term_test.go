@@ -164,7 +164,7 @@ func TestNoEntryIsMissed(t *testing.T) {
 		end()
 		<-done
 		if l.d.Term() != nil || term.Post(func(*witness, time.Duration) { t.Error("called after the end") }) {
-			t.Error("the term goes on after its end")
+			t.Error("the term is still active after its end")
 		}
 	}
 	close(stop)
@@ -196,7 +196,7 @@ func TestResults(t *testing.T) {
 	l.lose = true
 	l.read.Unlock()
 	if a, b := ask(); a.res != nil || b.res != nil {
-		t.Fatalf("lost, and told as %+v, %+v", a, b)
+		t.Fatalf("results of lost commands: %+v, %+v", a, b)
 	}
 	l.read.Lock()
 	l.lose = false
@@ -205,7 +205,7 @@ func TestResults(t *testing.T) {
 	term, end = l.begin(2) // entries are still of term 1
 	defer end()
 	if a, b := ask(); a.res != nil || b.res != nil {
-		t.Fatalf("of another term, and told as %+v, %+v", a, b)
+		t.Fatalf("results of another term's commands: %+v, %+v", a, b)
 	}
 }
 

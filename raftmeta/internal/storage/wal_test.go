@@ -339,11 +339,11 @@ func TestWALEndThatCannotBeNoted(t *testing.T) {
 		l.onWriteError = func(err error) { reported = err }
 		broken.Store(true)
 		if err := l.StoreLogs(cmds(1, 3)); err != nil || !errors.Is(reported, disk) {
-			t.Errorf("%v at an append: raft hears %v, the node %v", disk, err, reported)
+			t.Errorf("%v during an append: Raft got %v, the node %v", disk, err, reported)
 		}
 		reported = nil
 		if err := l.DeleteRange(3, 3); err == nil || !errors.Is(reported, disk) {
-			t.Errorf("%v at a cut: raft hears %v, the node %v", disk, err, reported)
+			t.Errorf("%v during a truncation: Raft got %v, the node %v", disk, err, reported)
 		}
 		broken.Store(false)
 		must(t, l.StoreLogs(cmds(4, 5)))

@@ -43,7 +43,7 @@ func (h *history) check(fs vfs.FS) error {
 		return fmt.Errorf("ends at %d, acknowledged up to %d", last, sure)
 	}
 	if l.endCorrupt || l.stored.Index > last && l.stored.Index >= h.frontAtMost {
-		return fmt.Errorf("the log ends at %d, and its file of the end (lost: %v) says %d", last, l.endCorrupt, l.stored.Index)
+		return fmt.Errorf("the log ends at %d, but its checkpoint (lost: %v) at %d", last, l.endCorrupt, l.stored.Index)
 	}
 	if last > 0 && first > max(h.first, h.frontAtMost) {
 		return fmt.Errorf("begins at %d, deleted up to %d", first, max(h.first, h.frontAtMost))

@@ -104,7 +104,7 @@ func aheadTest(t *testing.T) {
 			break
 		}
 		if !slices.Equal(got, want) {
-			t.Fatalf("%s: raft was told %v, want %v", what, got, want)
+			t.Fatalf("%s: Raft received %v, want %v", what, got, want)
 		}
 	}
 	b.ahead(message(1, 7, 1))
