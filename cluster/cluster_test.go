@@ -28,7 +28,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 const testCluster = "c1"
 
-// patience is for what must happen soon; the machine is shared.
+// testTimeout bounds waits for events that must happen. It allows for a loaded machine.
 const patience = 2 * time.Minute
 
 func testCtx(t testing.TB) context.Context {
@@ -37,7 +37,7 @@ func testCtx(t testing.TB) context.Context {
 	return ctx
 }
 
-// keysOf are those of a node of the cluster that all tests share.
+// keysOf returns a node's keys, signed by the CA that all tests share.
 func keysOf(t testing.TB, dir string) *trust.Keys {
 	t.Helper()
 	a, err := trust.SharedAuthority(testCluster, "secret")
@@ -292,8 +292,8 @@ func TestPeerLearnsRegistrationOnOpenConnection(t *testing.T) {
 	}
 }
 
-// A broker that registers again while it dials must not be taken for its former incarnation on that connection for ever: its
-// replica fetches would all be refused as stale.
+// If a broker registers again during a handshake, the peer must learn the new broker epoch. It
+// would otherwise reject every replica fetch on that connection as stale.
 func TestPeerLearnsRegistrationMadeDuringTheHandshake(t *testing.T) {
 	ctx := testCtx(t)
 	said, registered := make(chan struct{}), make(chan struct{})
@@ -612,7 +612,7 @@ func FuzzFrame(f *testing.F) {
 	})
 }
 
-// A scanner, or a client that takes the port for another, must not fill the log.
+// Port scanners and misconfigured clients must not flood the log.
 func TestRefusedConnectionsDoNotFillTheLog(t *testing.T) {
 	var text testtool.Log
 	a := start(t, "a", func(c *Config) { c.Logger = slog.New(slog.NewTextHandler(&text, nil)) })
@@ -635,7 +635,7 @@ func TestRefusedConnectionsDoNotFillTheLog(t *testing.T) {
 	}
 }
 
-// TestSilentStrangersKeepNobodyOut: nodes find the port free, however many connect there and say nothing.
+// Members can connect however many unauthenticated connections sit idle.
 func TestSilentStrangersKeepNobodyOut(t *testing.T) {
 	a, b := pair(t)
 	b.Handle("echo", echo)
@@ -656,7 +656,7 @@ func TestSilentStrangersKeepNobodyOut(t *testing.T) {
 	}
 }
 
-// from is a connection that only says where it comes from.
+// remoteAddrConn is a fake connection with a given remote address.
 type from struct {
 	net.Conn
 	addr net.TCPAddr
@@ -665,7 +665,7 @@ type from struct {
 func (f *from) RemoteAddr() net.Addr { return &f.addr }
 func (f *from) Close() error         { return nil }
 
-// A stranger who connects faster than a node shakes hands takes his own places.
+// A host that floods the port evicts its own pending handshakes, not a member's.
 func TestHastyStrangersKeepNobodyOut(t *testing.T) {
 	node := &from{addr: net.TCPAddr{IP: net.IPv4(10, 0, 0, 1)}}
 	c := &Cluster{sockets: map[net.Conn]time.Time{node: time.Unix(0, 0)}}

@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// connPair is a conn, whose runWriter the test starts if it wants one, and the other end of its socket.
+// connPair returns a conn whose writer is not started, and the other end of its socket.
 func connPair(t *testing.T, cfg Config) (*conn, *net.TCPConn) {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -41,7 +41,8 @@ func (c *conn) startWriter(t *testing.T) {
 	t.Cleanup(func() { c.fail(ErrStopped); wg.Wait() })
 }
 
-// wants reads frames and expects of each sender (the call's upper half) its numbers in order, and payloads that are whole.
+// expectFrames checks that each sender's frames arrive intact and in order. The upper half of the
+// call ID identifies the sender.
 func wants(t *testing.T, br *bufio.Reader, frames int, next map[uint32]uint32) {
 	t.Helper()
 	for range frames {
@@ -70,7 +71,7 @@ func sendNumbered(ctx context.Context, c *conn, who, n uint32, size int) error {
 	return c.enqueue(ctx, frameReply, uint64(who)<<32|uint64(n), nil, p)
 }
 
-// On a calm connection the caller writes: nobody else runs here.
+// On an idle connection the caller writes directly, so no writer goroutine is needed.
 func TestIdleConnectionIsWrittenByItsCaller(t *testing.T) {
 	c, far := connPair(t, Config{})
 	br, next := bufio.NewReader(far), map[uint32]uint32{}
@@ -104,7 +105,7 @@ func TestIdleConnectionIsWrittenByItsCaller(t *testing.T) {
 	wants(t, br, 2, next)
 }
 
-// Whoever writes, each caller's frames come in order and whole.
+// Each caller's frames arrive intact and in order, whether it or the writer goroutine sends them.
 func TestFramesKeepTheirOrder(t *testing.T) {
 	c, far := connPair(t, Config{})
 	c.startWriter(t)
@@ -122,7 +123,7 @@ func TestFramesKeepTheirOrder(t *testing.T) {
 					t.Error(err)
 					return
 				}
-				if rand.IntN(4) == 0 { // calm for a moment, now and then
+				if rand.IntN(4) == 0 { // let the connection go idle occasionally
 					time.Sleep(2 * directWriteAfter)
 				}
 			}
@@ -132,7 +133,7 @@ func TestFramesKeepTheirOrder(t *testing.T) {
 	wg.Wait()
 }
 
-// A peer that reads nothing holds no caller in a write; what the socket took in part is gone on with by the writer.
+// A peer that stops reading blocks no caller. The writer goroutine completes a partial write.
 func TestSlowPeerDoesNotBlockCallers(t *testing.T) {
 	c, far := connPair(t, Config{MaxQueuedBytes: 64 << 10})
 	n, calm := uint32(0), func() {
@@ -162,7 +163,7 @@ func TestSlowPeerDoesNotBlockCallers(t *testing.T) {
 	wants(t, bufio.NewReader(far), int(n)-1, map[uint32]uint32{})
 }
 
-// A peer that takes nothing for WriteTimeout is given up, though the first write to it was its caller's.
+// WriteTimeout also closes a connection whose stalled write was started by a caller.
 func TestWriteTimeoutAfterPartOfAFrame(t *testing.T) {
 	c, _ := connPair(t, Config{WriteTimeout: 50 * time.Millisecond})
 	c.startWriter(t)
@@ -176,7 +177,7 @@ func TestWriteTimeoutAfterPartOfAFrame(t *testing.T) {
 	}
 }
 
-// A connection that ends while frames are written is told to all their callers, by whichever side.
+// Either side may close the connection.
 func TestEndWhileWriting(t *testing.T) {
 	for name, end := range map[string]func(*conn, *net.TCPConn){
 		"here":  func(c *conn, _ *net.TCPConn) { c.fail(ErrStopped) },
@@ -219,10 +220,10 @@ func TestEndWhileWriting(t *testing.T) {
 	}
 }
 
-// noTCP hides what is below, as TLS does.
+// noTCP hides the underlying TCP connection, as TLS does.
 type noTCP struct{ net.Conn }
 
-// Only a bare TCP connection is written to below net.Conn.
+// Raw socket writes are used only on an unwrapped TCP connection.
 func TestWrappedConnectionIsWrittenThrough(t *testing.T) {
 	c, far := connPair(t, Config{})
 	cfg := Config{}.withDefaults()
@@ -237,7 +238,7 @@ func TestWrappedConnectionIsWrittenThrough(t *testing.T) {
 	wants(t, bufio.NewReader(far), 1, map[uint32]uint32{})
 }
 
-// TestSlowLineCarriesLargePayloads: the write timeout is for a peer that takes nothing, not for one whose line is slow.
+// The write timeout applies to a stalled peer, not to a slow link.
 func TestSlowLineCarriesLargePayloads(t *testing.T) { synctest.Test(t, slowLineCarriesLargePayloads) }
 
 func slowLineCarriesLargePayloads(t *testing.T) {
@@ -255,7 +256,7 @@ func slowLineCarriesLargePayloads(t *testing.T) {
 		if left -= n; err != nil {
 			t.Fatalf("the connection ended %v later, with %d bytes to come: %v", time.Since(begun), left, c.cause())
 		}
-		time.Sleep(15 * time.Millisecond) // the line, not a wait
+		time.Sleep(15 * time.Millisecond) // limits the bandwidth
 	}
 	if time.Since(begun) < cfg.WriteTimeout {
 		t.Error("it was not slow")

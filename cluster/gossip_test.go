@@ -77,7 +77,8 @@ func TestGossipFindsEverybodyFromOneSeed(t *testing.T) {
 	}
 }
 
-// Nodes that know each other from before need no seed: a newcomer finds all of them through any.
+// Nodes in each other's address book need no seed, and a new node discovers all of them through any
+// one.
 func TestGossipFindsWhomTheAddressBookNames(t *testing.T) {
 	a, b, c := start(t, "a", nil), start(t, "b", nil), start(t, "c", nil)
 	a.SetAddress("b", b.Addr().String())

@@ -25,7 +25,7 @@ type fakeClock struct{ start time.Time }
 func (c fakeClock) Now() time.Time      { return time.Now() }
 func (c fakeClock) Boot() time.Duration { return time.Hour + time.Since(c.start) }
 
-// fakeLeader is the caller of a reporter and the collector behind it.
+// fakeLeader connects a reporter directly to a collector.
 type fakeLeader struct {
 	mu       sync.Mutex
 	col      *Collector
@@ -39,7 +39,7 @@ type fakeLeader struct {
 	leader   id.DirectoryID
 }
 
-// handClock stands still until it is set.
+// manualClock advances only when set.
 type handClock struct{ now time.Duration }
 
 func (c *handClock) Now() time.Time      { return time.Unix(0, 0) }
@@ -208,7 +208,7 @@ func TestLeaveEndsTheLease(t *testing.T) {
 		if err := r.Leave(context.Background()); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(time.Second) // reports go on and grant nothing any more
+		time.Sleep(time.Second) // reports continue, but no longer renew the lease
 		if _, held := r.Lease().Held(c.Boot()); held || len(f.left) != 1 || f.left[0] != 4 {
 			t.Fatal(held, f.left)
 		}
@@ -250,8 +250,8 @@ func TestTouchesAreAnsweredOnlyWithProof(t *testing.T) {
 	})
 }
 
-// The leader's registry ends equal to the broker's whatever is lost on the way: who is open and closed, and when a fetch was that is not
-// the latest of one that goes on.
+// Despite lost messages, the leader's fetch registry converges on the broker's. Only the latest
+// fetch time of an active consumer may lag.
 func TestRegistryFollows(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		c := &handClock{now: time.Hour}
@@ -264,7 +264,7 @@ func TestRegistryFollows(t *testing.T) {
 		var r *Reporter
 		r = NewReporter(ReporterConfig{Caller: f, Clock: c, Self: func() (id.BrokerID, id.BrokerEpoch) { return 4, 9 }, Leader: f.Leader,
 			Applied: func() id.Index { return 1 }, Fetches: func() (out []Fetch) {
-				r.Lease() // whoever is asked may want to know
+				r.Lease() // the callback may read the lease
 				for _, x := range have {
 					x.Age = c.now - x.last
 					out = append(out, x.Fetch)
@@ -298,7 +298,7 @@ func TestRegistryFollows(t *testing.T) {
 				f.col.Begin(3, f)
 			}
 		}
-		for range 3 { // a lost change, a reset, the whole
+		for range 3 { // a lost delta, a reset, then the full registry
 			if err := report(); err != nil {
 				rt.Fatal(err)
 			}
@@ -311,7 +311,7 @@ func TestRegistryFollows(t *testing.T) {
 				if !ok || w.ClientID != x.ClientID || w.Closed != x.Closed || w.End != x.End || x.Broker != 4 {
 					rt.Fatalf("the leader has %+v", x)
 				}
-				// What one that goes on did in the last moments may not be known yet.
+				// An active consumer's latest fetches may not be reported yet.
 				exact := w.Closed || c.now-w.last > registryIdle
 				if late := w.last - x.Last; late < 0 || exact && late > 0 {
 					rt.Fatalf("the leader has %+v, its last fetch was at %v, it is %v", x, w.last, c.now)
@@ -324,9 +324,9 @@ func TestRegistryFollows(t *testing.T) {
 	})
 }
 
-// A registry that is too large for one report is told in several, in its order, and the lease is held meanwhile.
+// A registry that exceeds one report is split in order, without interrupting the lease.
 func TestLargeRegistryIsReportedInParts(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) { // its time stands still while a slow machine encodes
+	synctest.Test(t, func(t *testing.T) { // fake time does not advance during encoding
 		c := &handClock{now: time.Hour}
 		f := newFakeLeader(c)
 		var lines []Fetch
@@ -358,7 +358,7 @@ func TestLargeRegistryIsReportedInParts(t *testing.T) {
 	})
 }
 
-// sized refuses what the port would.
+// sizeLimitedCaller enforces the cluster port's payload limit.
 type sized struct {
 	t *testing.T
 	Caller
@@ -387,7 +387,7 @@ func FuzzDecodeReport(f *testing.F) {
 	})
 }
 
-// The vote in a report reaches the proof, with the directory that sent it.
+// The leadership check receives a report's vote and its sender's directory ID.
 func TestReportCarriesVote(t *testing.T) {
 	var voter id.DirectoryID
 	var voted id.Term
@@ -412,7 +412,7 @@ func (grantAll) Heard(*Report) bool                                         { re
 func (grantAll) MayGrant(*Report) bool                                      { return true }
 func (grantAll) Goodbye(context.Context, id.BrokerID, id.BrokerEpoch) error { return nil }
 
-// runReporter runs a reporter of its own in a bubble for some time.
+// runReporter runs a new reporter in a synctest bubble.
 func runReporter(f *fakeLeader, cfg ReporterConfig, steps ...func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
@@ -428,7 +428,8 @@ func runReporter(f *fakeLeader, cfg ReporterConfig, steps ...func()) {
 	<-done
 }
 
-// A voter must not go on voting for a leader that does not answer: the next leader counts from the last vote.
+// A voter stops confirming an unresponsive leader, because the next leader's lease wait starts at
+// the last confirmation.
 func TestVotesOnlyAfterAnAnswer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := fakeClock{time.Now()}
@@ -464,7 +465,8 @@ func TestVotesOnlyAfterAnAnswer(t *testing.T) {
 	})
 }
 
-// The leader's reports to itself, each with a proof round, are rarer, and as frequent as the others when one fails.
+// The leader reports to itself less often, since each report costs a quorum round. After a failure
+// it uses the normal interval.
 func TestReportsToItselfAreRarer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := fakeClock{time.Now()}

@@ -29,7 +29,7 @@ func authority(t testing.TB, secret string) *trust.Authority {
 	return a
 }
 
-// signed are keys whose certificate was signed at that time, for one who was a member after entry 7.
+// signed returns keys with a certificate issued at the given time and at log index 7.
 func signed(t testing.TB, a *trust.Authority, dir string, at time.Time) *trust.Keys {
 	t.Helper()
 	k, err := trust.Found(a, id.DirectoryID(dir), time.Now())
@@ -44,7 +44,7 @@ func signed(t testing.TB, a *trust.Authority, dir string, at time.Time) *trust.K
 	return k
 }
 
-// answers returns all that a node says to what is sent, after TLS if conf is set.
+// rawExchange sends bytes to a node, over TLS if conf is set, and returns the full response.
 func answers(t *testing.T, addr string, conf *tls.Config, say []byte) []byte {
 	t.Helper()
 	nc, err := net.Dial("tcp", addr)
@@ -64,7 +64,7 @@ func answers(t *testing.T, addr string, conf *tls.Config, say []byte) []byte {
 	return got
 }
 
-// Whoever has no certificate of the cluster gets nothing, however well it speaks.
+// A valid handshake is not enough without a certificate from the cluster's CA.
 func TestStrangersGetNothing(t *testing.T) {
 	b := start(t, "b", nil)
 	b.HandleOpen("open", echo)
@@ -97,7 +97,7 @@ func TestStrangersGetNothing(t *testing.T) {
 			}
 			got := answers(t, addr, conf, hello.Bytes())
 			if known := strings.Contains(name, "expired") || strings.Contains(name, "another node"); known && len(got) > 3 && got[0] == statusNotMember {
-				continue // signed by the authority: it is told why, and nothing else
+				continue // a peer signed by the CA gets only the reason
 			}
 			if len(got) > 0 {
 				t.Errorf("an unauthenticated peer %s got %q on a connection of kind %c", name, got, kind)
@@ -124,7 +124,8 @@ func trustBlank(t *testing.T) *trust.Keys {
 	return k
 }
 
-// A node without a certificate asks only the cluster that its token names, and says nothing else to anybody: nodes with certificates would warn of it.
+// A node without a certificate sends only join requests, and only to the cluster that its token
+// names. Other traffic would cause warnings on its peers.
 func TestAskToJoin(t *testing.T) {
 	b := start(t, "b", nil)
 	b.HandleJoin(func(_ context.Context, question []byte) ([]byte, error) { return append(question, '!'), nil })
@@ -154,7 +155,8 @@ func TestAskToJoin(t *testing.T) {
 	}
 }
 
-// Members that were off until their certificates had expired speak Raft, and what gets them new ones. One that was removed is told so.
+// A member whose certificate expired while it was down may still use Raft and renew it. A removed
+// member gets an error that says so.
 func TestExpiredAndRemovedMembers(t *testing.T) {
 	standing := func(d id.DirectoryID, _ id.Index) Standing {
 		return map[id.DirectoryID]Standing{"a": Member, "b": Member, "gone": Removed, "back": Unregistered}[d]
@@ -205,7 +207,7 @@ func TestExpiredAndRemovedMembers(t *testing.T) {
 	}
 }
 
-// A first certificate is worth what a token is, and no longer: also one that names a member.
+// An initial certificate expires like a join token, even if it names a member.
 func TestFirstCertificateOfAMemberEnds(t *testing.T) {
 	k, err := trust.Found(authority(t, "secret"), "a", time.Now().Add(-2*trust.FirstLifetime))
 	if err != nil {
@@ -224,7 +226,7 @@ func TestFirstCertificateOfAMemberEnds(t *testing.T) {
 	}
 }
 
-// A plain cluster gets certificates node by node, and no call is lost by it. In the end plain text is not taken any more.
+// A plaintext cluster enables TLS node by node without losing calls, and then rejects plaintext.
 func TestChangeToCertificates(t *testing.T) {
 	plain := func(c *Config) { c.Keys = nil }
 	a, b := start(t, "a", plain), start(t, "b", plain)
@@ -273,7 +275,7 @@ func TestChangeToCertificates(t *testing.T) {
 	}
 }
 
-// A member that has lost its cluster.pem speaks plain text. Why it is refused says what brings it back.
+// A member that has lost its cluster.pem uses plaintext. The rejection includes the remedy.
 func TestPlainTextIsRefusedWithAdvice(t *testing.T) {
 	a := start(t, "a", func(c *Config) { c.Keys = keysOf(t, "a") })
 	dialer, here := net.Pipe()
@@ -285,7 +287,7 @@ func TestPlainTextIsRefusedWithAdvice(t *testing.T) {
 	}
 }
 
-// What was taken once is closed when it would not be taken any more: a thief does not stay because he is connected.
+// Open connections are closed once their credentials are no longer acceptable.
 func TestRecheck(t *testing.T) {
 	var gone atomic.Bool
 	a := start(t, "a", func(c *Config) { c.Keys = signed(t, authority(t, "secret"), "a", time.Now()) })
@@ -362,7 +364,7 @@ func TestRecheck(t *testing.T) {
 	}
 }
 
-// A certificate that ends while a connection is open ends what it is served there, as on a new one. Who has renewed it in time does not notice.
+// Expiry restricts open connections as it does new ones. A node that renewed in time is unaffected.
 func TestCertificatesExpireOnOpenConnections(t *testing.T) {
 	b := start(t, "b", func(c *Config) {
 		c.Standing = func(d id.DirectoryID, _ id.Index) Standing {
@@ -386,7 +388,7 @@ func TestCertificatesExpireOnOpenConnections(t *testing.T) {
 	}
 	var end time.Time
 	open := func(dir string) *Cluster {
-		for left := 2 * time.Second; ; left *= 2 { // on a busy machine the first ones may end before they are seen
+		for left := 2 * time.Second; ; left *= 2 { // on a loaded machine, short-lived certificates may expire before use
 			k := signed(t, authority(t, "secret"), dir, time.Now().Add(left-trust.Lifetime))
 			c := start(t, dir, func(c *Config) { c.Keys = k })
 			c.SetAddress("b", b.Addr().String())
@@ -425,7 +427,7 @@ func TestCertificatesExpireOnOpenConnections(t *testing.T) {
 	}
 }
 
-// Two authorities count while one takes the place of the other.
+// Both CAs are trusted during a rotation.
 func TestTwoAuthorities(t *testing.T) {
 	first, second := authority(t, "secret"), authority(t, "second")
 	a, b := pair(t)
@@ -446,7 +448,7 @@ func TestTwoAuthorities(t *testing.T) {
 	}
 }
 
-// distant is a connection on which each answer takes a while.
+// delayedConn adds latency to each response.
 type distant struct {
 	net.Conn
 	trip  time.Duration
@@ -466,7 +468,7 @@ func (d *distant) Read(b []byte) (int, error) {
 	return d.Conn.Read(b)
 }
 
-// A handshake is three round trips. Each has the whole timeout, and a node that is silent is given up after one.
+// The timeout applies separately to each of the handshake's three round trips.
 func TestHandshakeOverASlowLink(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := func(dir string, dial func(context.Context, string) (net.Conn, error)) *Cluster {
@@ -498,7 +500,7 @@ func TestHandshakeOverASlowLink(t *testing.T) {
 	})
 }
 
-// FuzzAccept has a node read what a stranger may send first.
+// FuzzAccept fuzzes the first bytes from an unauthenticated peer.
 func FuzzAccept(f *testing.F) {
 	b := start(f, "b", nil)
 	f.Add([]byte{tlsRecord, 3, 1, 0, 5, 1, 0, 0, 1, 3})

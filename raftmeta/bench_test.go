@@ -11,8 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// BenchmarkPropose is creates per second and their latency, answered after local apply, with three nodes in this process
-// on the real disk: go test -run - -bench Propose -benchtime 3s ./raftmeta
+// BenchmarkPropose measures throughput and latency of znode creation up to the local apply, with
+// three in-process nodes on the real disk.
 func BenchmarkPropose(b *testing.B) {
 	for _, where := range []string{"leader", "follower"} {
 		for _, proposers := range []int{1, 32, 256} {
@@ -65,7 +65,7 @@ func BenchmarkPropose(b *testing.B) {
 	}
 }
 
-// cpuTime is what this process has used; of all figures it suffers least from a busy machine.
+// cpuTime returns the process's CPU time, the figure least affected by other load.
 func cpuTime(b *testing.B) time.Duration {
 	var r unix.Rusage
 	if err := unix.Getrusage(unix.RUSAGE_SELF, &r); err != nil {

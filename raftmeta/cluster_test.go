@@ -21,14 +21,16 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	// raft leaves these to its own time limits: the monitor of a snapshot transfer and the metrics of the log; and futures without an answer.
+	// The library leaks its snapshot monitor and log metrics until they time out, and leaves some
+	// futures unresolved.
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/armon/go-metrics.(*InmemSink).AddSample"),
 		goleak.IgnoreAnyFunction("github.com/barnabas-mq/barnabas/raftmeta.(*Node).await.func1"))
 }
 
 var errCut = errors.New("test: cut")
 
-// mesh joins the nodes of a test: raft connections over loopback, calls in memory. cut stops what from asks of to.
+// mesh is the test network: Raft connections use loopback, and RPCs are in memory. Links can be
+// blocked in one direction.
 type mesh struct {
 	mu     sync.Mutex
 	cuts   map[[2]string]bool
@@ -38,7 +40,7 @@ type mesh struct {
 	faults func(from, to, method string) fault // nil: none
 }
 
-// fault is what becomes of one call.
+// fault describes the failure injected into one call.
 type fault struct {
 	dropRequest, dropAnswer, twice bool
 	delay                          time.Duration
@@ -166,7 +168,7 @@ type testCluster struct {
 	beforeStart func(*Node)
 }
 
-// newCluster starts n nodes that bootstrap together, and has the first of them stand for election.
+// newCluster bootstraps n nodes, and starts an election on the first.
 func newCluster(t testing.TB, n int, tune func(*Config)) *testCluster {
 	t.Helper()
 	c := &testCluster{t: t, tune: tune, dirs: map[string]string{}, addr: map[string]string{},
@@ -190,9 +192,9 @@ func newCluster(t testing.TB, n int, tune func(*Config)) *testCluster {
 	return c
 }
 
-// elect has the survivor with the longest log stand for election now, with TimeoutNow as raft's own transfer of leadership does;
-// gone is the leader that was stopped or cut off, if there was one. It is for tests that are not about the timers, which would take
-// seconds; when this election fails they decide as ever, so a caller still waits for the leader.
+// elect starts an election on the survivor with the longest log, to save waiting for Raft's timers.
+// gone is the stopped or isolated leader, if any. The election may fail, so callers must still wait
+// for a leader.
 func (c *testCluster) elect(gone string) {
 	c.t.Helper()
 	var next *testNode
@@ -206,7 +208,7 @@ func (c *testCluster) elect(gone string) {
 		f := next.raftStatus()
 		return f.state == raft.Follower && (f.leader == "" || f.leader == id.DirectoryID(gone))
 	}
-	for !next.inst.Load().transport.TimeoutNowIf(misses) && misses() { // a machine that stands still for 20 ms does not ask at all
+	for !next.inst.Load().transport.TimeoutNowIf(misses) && misses() { // the request is dropped if the machine stalls for 20 ms
 	}
 }
 
@@ -310,7 +312,7 @@ func (c *testCluster) bootstrapState() {
 	r, err := c.leader().ProposeRaw(c.ctx(), &statepb.Command{Body: &statepb.Command_Bootstrap{
 		Bootstrap: &statepb.Bootstrap{ClusterId: "AAAAAAAAAAAAAAAAAAAAAA", Level: 1}}})
 	must(c.t, err)
-	// ProposeRaw asks again when a leader was lost meanwhile, on a busy machine, and what it asked for may be there then.
+	// ProposeRaw retries after a leader change, so the command may already be applied.
 	if r.Code != statepb.Code_OK && !strings.Contains(r.Text, "already has the id AAAAAAAAAAAAAAAAAAAAAA") {
 		c.t.Fatalf("bootstrap: %v", r)
 	}
@@ -322,7 +324,7 @@ func (c *testCluster) ctx() context.Context {
 	return ctx
 }
 
-// register registers a new incarnation of a node's broker and starts its sequence.
+// register registers a node's broker with a new epoch, and starts its command sequence.
 func (c *testCluster) register(n *testNode) {
 	c.t.Helper()
 	r, err := n.ProposeRaw(c.ctx(), &statepb.Command{Level: 1, Body: &statepb.Command_RegisterBroker{RegisterBroker: &statepb.RegisterBroker{

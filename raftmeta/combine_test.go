@@ -16,7 +16,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// One entry is under way, and what comes meanwhile goes together.
+// Commands that arrive while an entry is in flight are batched into the next.
 func TestQueuedCommandsShareAnEntry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCombiner()
@@ -48,13 +48,14 @@ func TestQueuedCommandsShareAnEntry(t *testing.T) {
 	})
 }
 
-// After a well-filled entry the next one waits for most of those that are under way, but not for ever, and not for more than fill one.
+// After a large batch, the next entry lingers for most of its proposers, until it is full or times
+// out.
 func TestEntryGathersProposers(t *testing.T) {
 	for _, tc := range []struct {
 		name               string
-		first, during, now int           // commands of the first entry, that come while it is under way, and 1 ms after its end
-		after              time.Duration // of its end
-		want               int           // commands of the next
+		first, during, now int           // commands in the first entry, arriving during it, and 1 ms after it
+		after              time.Duration // expected delay after the first entry
+		want               int           // commands in the second entry
 	}{
 		{"all but a few are back", 40, 10, 33, time.Millisecond, 43},
 		{"too few come back", 40, 10, 32, 4 * time.Millisecond, 42},
@@ -106,14 +107,14 @@ func TestEntryGathersProposers(t *testing.T) {
 	}
 }
 
-// Followers are told that an entry is committed at once, unless nobody at another node waits for it: then the next entry tells them, or, if none comes
-// soon, they are told after all.
+// Followers are notified of a commit at once if a remote proposer waits for it. Otherwise the next
+// entry carries the commit index, or a delayed notification does.
 func TestFollowersAreNotifiedOfCommits(t *testing.T) {
 	for _, tc := range []struct {
 		name string
-		here bool          // nobody at another node waits
-		next time.Duration // after the end of the entry another command comes; 0: none
-		told time.Duration // after its end; 0: at once
+		here bool          // all proposers are local
+		next time.Duration // delay until the next command; 0 for none
+		told time.Duration // expected delay of the notification
 		want []uint64      // entries
 	}{
 		{"somebody waits elsewhere", false, 0, 0, []uint64{1}},
@@ -160,10 +161,10 @@ func TestFollowersAreNotifiedOfCommits(t *testing.T) {
 	}
 }
 
-// Commands proposed together come to their results in order; one that is too large for an entry fails alone, or goes in parts where the cluster knows
-// them; another term's do not begin.
+// Results arrive in proposal order. An oversized command fails alone, or is split if the feature
+// level allows. Commands for another term are not proposed.
 func TestProposeAllInTerm(t *testing.T) {
-	c := newCluster(t, 1, nil) // which does not lose its leader
+	c := newCluster(t, 1, nil) // a single node keeps its leadership
 	c.bootstrapState()
 	l := c.leader()
 	proposeAll(t, l, ErrTooLarge)
@@ -171,7 +172,7 @@ func TestProposeAllInTerm(t *testing.T) {
 	proposeAll(t, l, nil)
 }
 
-// raiseLevel is for a cluster with brokers of no other build.
+// raiseLevel raises the feature level. All brokers must run this build.
 func (c *testCluster) raiseLevel(l *testNode) {
 	c.t.Helper()
 	c.register(l)
@@ -180,9 +181,10 @@ func (c *testCluster) raiseLevel(l *testNode) {
 	}
 }
 
-// Other commands do not wait for a large one, but for one part of it at most; and two large ones at once do not harm each other.
+// Other commands wait for at most one part of a large command, and concurrent large commands both
+// succeed.
 func TestLargeCommandLetsOthersThrough(t *testing.T) {
-	c := newCluster(t, 1, nil) // which does not lose its leader
+	c := newCluster(t, 1, nil) // a single node keeps its leadership
 	c.bootstrapState()
 	l := c.leader()
 	c.raiseLevel(l)
@@ -222,7 +224,8 @@ func TestLargeCommandLetsOthersThrough(t *testing.T) {
 	}
 }
 
-// What is proposed after a large commit or deletion of offsets is applied after all of it: nothing old replaces a later offset. So it is at each feature level.
+// At every feature level, a large offset commit or deletion is fully applied before later commands,
+// so it cannot overwrite a newer offset.
 func TestOffsetsAreNotOvertaken(t *testing.T) {
 	const partitions = 600 // of 4 kB each
 	offsets := func(at int64, metadata int) *statepb.CommitOffsets {
@@ -235,7 +238,7 @@ func TestOffsetsAreNotOvertaken(t *testing.T) {
 	commit := func(c *statepb.CommitOffsets) *statepb.Command {
 		return &statepb.Command{Body: &statepb.Command_CommitOffsets{CommitOffsets: c}}
 	}
-	c := newCluster(t, 1, nil) // which does not lose its leader
+	c := newCluster(t, 1, nil) // a single node keeps its leadership
 	c.bootstrapState()
 	l := c.leader()
 	for _, raised := range []bool{false, true} {
@@ -327,7 +330,8 @@ func proposeAll(t *testing.T, l *testNode, tooLarge error) {
 	}
 }
 
-// Followers are told of an entry before its chunks are answered, for an answer may name it.
+// Followers are notified of a commit before results are returned, since a result may refer to its
+// index.
 func TestCommitNotificationPrecedesResults(t *testing.T) {
 	c := newCombiner()
 	c.apply = func([]byte) (outcome, error) { return outcome{index: 1, settled: make([]state.Settled, 1)}, nil }

@@ -16,7 +16,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// recoveredOn has three nodes that do not run, and recovers some in turn. The first one lacks the last three of six writes.
+// recoveredOn returns three stopped nodes, after running `cluster recover` on the given ones. The
+// first node lacks the last three of six writes.
 func recoveredOn(t *testing.T, level uint32, recovered ...int) *damagedCluster {
 	c := smallWounded(t, 3)
 	_, err := c.leader().ProposeRaw(c.ctx(), &statepb.Command{Body: &statepb.Command_RaiseLevel{RaiseLevel: &statepb.RaiseLevel{Level: level}}})
@@ -41,7 +42,7 @@ func (c *damagedCluster) recover(x string, ahead time.Duration) {
 	must(c.t, r.Close())
 }
 
-// raiseTerm has a node that does not run win against the others when Raft compares terms.
+// raiseTerm gives a stopped node a higher term than the others.
 func (c *damagedCluster) raiseTerm(x string) {
 	s, err := storage.Open(storage.Options{Dir: c.dirs[x]})
 	must(c.t, err)
@@ -49,7 +50,8 @@ func (c *damagedCluster) raiseTerm(x string) {
 	must(c.t, s.Close())
 }
 
-// The one that starts second follows the first, whichever was recovered later. What the first has ordered meanwhile stays.
+// The node that starts second follows the first, regardless of recovery order. The first one's
+// writes survive.
 func TestRecoveredNodeFollowsAClusterThatGoesOn(t *testing.T) {
 	for name, recovered := range map[string][]int{"it was recovered earlier": {0, 1}, "it was recovered later": {1, 0}, "the others were not lost": {0}} {
 		t.Run(name, func(t *testing.T) {
@@ -83,7 +85,7 @@ func TestDiscardedRecoveryWithAFastClockRejoins(t *testing.T) {
 	c.check()
 }
 
-// Neither leads before they have met. The newer metadata goes on.
+// If two recovered nodes meet before either leads, the newer metadata wins.
 func TestNewerOfTwoRecoveredNodesGoesOn(t *testing.T) {
 	t.Parallel()
 	c := recoveredOn(t, state.MaxLevel, 1, 0)
@@ -97,9 +99,10 @@ func TestNewerOfTwoRecoveredNodesGoesOn(t *testing.T) {
 	c.check()
 }
 
-// Both have led before they meet, at a level that knows no recoveries. One's metadata goes, and all nodes end with the other's.
+// Both nodes lead before they meet, at a feature level without recovery history. All nodes converge
+// on the metadata of one.
 func TestRecoveredNodesThatMeetLateAgree(t *testing.T) {
-	for _, higher := range []int{0, 1} { // whose term is
+	for _, higher := range []int{0, 1} { // the node with the higher term
 		t.Run([]string{"the earlier one leads", "the later one leads"}[higher], func(t *testing.T) {
 			t.Parallel()
 			c := recoveredOn(t, state.RecoveriesLevel-1, 0)
@@ -120,11 +123,12 @@ func TestRecoveredNodesThatMeetLateAgree(t *testing.T) {
 	}
 }
 
-// Both have led before they meet. The nodes of the earlier recovery end, and lose nothing until an operator has chosen.
+// Both nodes lead before they meet. Those of the earlier recovery stop, and keep their data until
+// an operator chooses.
 func TestOperatorChoosesBetweenTwoRecoveries(t *testing.T) {
 	for name, with := range map[string]struct {
-		higher     int  // whose term is
-		snapshot   bool // it comes before any other word
+		higher     int  // the node with the higher term
+		snapshot   bool // a snapshot is the first message
 		keepsFirst bool
 	}{
 		"the earlier one has the higher term":    {higher: 0},
@@ -208,7 +212,8 @@ func wantNoHarmFrom(t *testing.T, yielded, other *Node) {
 	}
 }
 
-// An operator has chosen a side by recovering it again. The other side is started first all the same.
+// An operator chooses a side by recovering it again. The choice holds even if the other side starts
+// first.
 func TestChosenRecoveryStaysWhoeverStartsFirst(t *testing.T) {
 	t.Parallel()
 	c := recoveredOn(t, state.MaxLevel, 0)
@@ -225,7 +230,7 @@ func TestChosenRecoveryStaysWhoeverStartsFirst(t *testing.T) {
 	c.stop(other)
 }
 
-// The lost voters are back, learn the new term, and elect a leader in a later one. What was ordered since the recovery stays.
+// The lost voters return and elect a leader in a later term. Writes since the recovery survive.
 func TestLostVotersDoNotUndoARecovery(t *testing.T) {
 	t.Parallel()
 	c := recoveredOn(t, state.MaxLevel, 2)

@@ -24,7 +24,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// A vote does not stay in one copy. After a power cut and one changed byte, the older copy would count.
+// If only one copy were durable, a power cut and one corrupt byte would restore the previous vote.
 func TestVoteIsSoonDurableTwice(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, func(cfg *Config) { cfg.FS = vfs.WithHeldWrites(vfs.OS(), nil) })
@@ -38,7 +38,7 @@ func TestVoteIsSoonDurableTwice(t *testing.T) {
 	})
 }
 
-// spoil does something to a file that a disk or a person may do.
+// corruptFile applies a random kind of corruption to a file.
 func spoil(t testing.TB, rng *rand.Rand, name string) string {
 	t.Helper()
 	b, err := os.ReadFile(name)
@@ -72,15 +72,15 @@ func spoil(t testing.TB, rng *rand.Rand, name string) string {
 	return what
 }
 
-// damagedCluster runs a cluster of which one node's disk is damaged again and again.
+// damagedCluster is a test cluster that tracks acknowledged writes across disk corruption.
 type damagedCluster struct {
 	*testCluster
 	rng   *rand.Rand
 	acked []string
-	told  []string // what happened, for a failure
+	told  []string // printed on failure
 }
 
-// revive starts nodes again that have ended because they were found to be damaged while they took part.
+// revive restarts nodes that stopped after detecting corruption.
 func (c *damagedCluster) revive() {
 	for _, n := range c.up() {
 		select {
@@ -97,7 +97,7 @@ func (c *damagedCluster) note(format string, args ...any) {
 	c.told = append(c.told, fmt.Sprintf(format, args...))
 }
 
-// write has the leader order some znodes, and remembers those that were acknowledged.
+// write creates znodes, and records those that were acknowledged.
 func (c *damagedCluster) write(count int) {
 	c.t.Helper()
 	for range count {
@@ -139,7 +139,7 @@ func (c *damagedCluster) until(what string, f func() bool) {
 	}
 }
 
-// check has all nodes agree, with all that was ever acknowledged.
+// check verifies that all nodes converge and have every acknowledged write.
 func (c *damagedCluster) check() {
 	c.t.Helper()
 	c.write(1)
@@ -157,14 +157,14 @@ func (c *damagedCluster) check() {
 	}
 }
 
-// remembers says whether a node remembers more of another than a copy of its directory holds.
+// remembers reports whether n's record of a peer is ahead of a copy of that peer's directory.
 func (n *testNode) remembers(of string, copied recovery.Progress) bool {
 	r := n.stores.Peers.Progress(id.DirectoryID(of))
 	return r.Starts > copied.Starts || r.Index > copied.Index
 }
 
-// Whatever happens to the disk of one node, nothing that was acknowledged is lost or changed, and the cluster goes on when all are there.
-// The other two differ: one of them lacks the newest entries, which are on the damaged node and the third alone.
+// Acknowledged writes survive any corruption of one disk, and the cluster resumes once all nodes
+// run. One of the two intact nodes lacks the newest entries.
 func TestWoundsOfOneNode(t *testing.T) {
 	t.Parallel()
 	rounds := 8
@@ -222,7 +222,7 @@ func TestWoundsOfOneNode(t *testing.T) {
 		for _, x := range start {
 			if c.node(x) == nil {
 				c.start(x, nil)
-				time.Sleep(time.Duration(c.rng.IntN(3)*c.rng.IntN(400)) * time.Millisecond) // for an election that must not be
+				time.Sleep(time.Duration(c.rng.IntN(3)*c.rng.IntN(400)) * time.Millisecond) // allow time for an unsafe election
 			}
 		}
 		c.check()
@@ -230,8 +230,7 @@ func TestWoundsOfOneNode(t *testing.T) {
 	}
 }
 
-// What is damaged while the node runs is not sent to a follower that lacks it: the node ends, and learns it anew; or takes another
-// snapshot.
+// A leader that finds a corrupt entry stops and refetches it. A corrupt snapshot is replaced.
 func TestDamageIsNotSent(t *testing.T) {
 	t.Parallel()
 	type place struct {
@@ -271,14 +270,14 @@ func TestDamageIsNotSent(t *testing.T) {
 			kept, err := filepath.Glob(f.Name() + ".damaged")
 			must(t, err)
 			unnoticed := snapshot && len(kept) == 0 || !snapshot && len(c.told) == 0
-			if unnoticed && term != 0 && leader.leaderTerm() == term { // otherwise another may have led, and sent what is sound
+			if unnoticed && term != 0 && leader.leaderTerm() == term { // otherwise another leader may have sent intact data
 				t.Error("the corruption was not detected")
 			}
 		})
 	}
 }
 
-// copyOf copies a running node's directory, and returns how far the copy reaches at most.
+// copyOf copies a running node's directory, and returns an upper bound of the copy's progress.
 func (c *damagedCluster) copyOf(x, to string) recovery.Progress {
 	c.t.Helper()
 	eventually(c.t, "a copy of "+x, func() bool { // files may go meanwhile
@@ -291,7 +290,7 @@ func (c *damagedCluster) copyOf(x, to string) recovery.Progress {
 	return copied
 }
 
-// hurtEntry changes a byte of what a command of that name left in a stopped node's log.
+// corruptEntry changes a byte of the named command in a stopped node's log.
 func (c *damagedCluster) hurtEntry(x, path string) {
 	c.t.Helper()
 	files, err := filepath.Glob(filepath.Join(c.dirs[x], "wal", "*.wal"))
@@ -315,7 +314,7 @@ func smallWounded(t *testing.T, nodes int) *damagedCluster {
 	return c
 }
 
-// A voter that has lost its whole log, or an early copy of which names fewer voters, hears from the others who votes.
+// A voter whose log is lost, or rolled back to fewer voters, learns the voter set from its peers.
 func TestVotersAreLearntFromOthers(t *testing.T) {
 	t.Parallel()
 	c := smallWounded(t, 3)
@@ -340,8 +339,9 @@ func TestVotersAreLearntFromOthers(t *testing.T) {
 	}
 }
 
-// A node that was put back beside one that knows nothing of its later life takes part, until the third is back: then it ends, and learns
-// anew what the others have. The third knows of committed entries that the two have not; its state does not part from theirs.
+// A rolled-back node participates until the only peer with a record of its progress returns, and
+// then stops and recovers. That peer has committed entries that the others lack, but must converge
+// with them.
 func TestWitnessComesLate(t *testing.T) {
 	t.Parallel()
 	for _, runs := range []bool{false, true} {
@@ -354,7 +354,7 @@ func TestWitnessComesLate(t *testing.T) {
 			older := filepath.Join(t.TempDir(), "copy")
 			copied := c.copyOf(back, older)
 			c.write(4)
-			c.acked = c.acked[:2] // of these the two that go on know nothing
+			c.acked = c.acked[:2] // the two running nodes lack the later writes
 			c.until("the witness knows", func() bool { return c.node(late).remembers(back, copied) })
 			if runs {
 				c.m.isolate(late, c.ids)
@@ -385,8 +385,8 @@ func TestWitnessComesLate(t *testing.T) {
 	}
 }
 
-// With the third voter gone a voter with a hole waits, and says for whom. It goes on only when an operator accepts the loss, and nobody
-// takes the node for one that was put back then.
+// A voter that has lost entries waits for the missing third voter and names it. After an operator
+// accepts the loss, it resumes and is not treated as rolled back.
 func TestLossIsAcceptedByAnOperator(t *testing.T) {
 	t.Parallel()
 	c := smallWounded(t, 3)
@@ -405,7 +405,7 @@ func TestLossIsAcceptedByAnOperator(t *testing.T) {
 	c.start(other, nil)
 	n := c.start(hurt, nil)
 	c.until("the node names the missing voter", func() bool { return strings.Contains(n.Hole(), gone+" (test: cut)") })
-	time.Sleep(time.Second) // for an election that must not be
+	time.Sleep(time.Second) // allow time for an unsafe election
 	if c.node(other).leaderTerm()+n.leaderTerm() != 0 {
 		t.Fatal("the cluster resumed without an acknowledged write")
 	}
@@ -451,7 +451,7 @@ func TestSoleVoterDoesNotLoseSilently(t *testing.T) {
 	}
 }
 
-// damage spoils a random file of a node's Raft directory.
+// damage corrupts a random file of a node's Raft directory.
 func (c *damagedCluster) damage(x string) {
 	var files []string
 	must(c.t, filepath.WalkDir(c.dirs[x], func(p string, d fs.DirEntry, err error) error {

@@ -11,8 +11,8 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
-// A node whose log is damaged becomes the only voter with what is left of it. The others have more, and are a majority of the voters that were:
-// when they come back all the same, they follow it, and nothing of theirs returns.
+// A node is recovered as sole voter from the readable part of its log. The former majority follows
+// it on returning, and its extra entries do not reappear.
 func TestOneVoterGoesOnWithWhatItHas(t *testing.T) {
 	t.Parallel()
 	c := smallWounded(t, 3)
@@ -42,14 +42,14 @@ func TestOneVoterGoesOnWithWhatItHas(t *testing.T) {
 		return c.node(c.ids[1]).Leader().ID == id.DirectoryID(left) && c.node(c.ids[2]).Leader().ID == id.DirectoryID(left)
 	})
 	c.check()
-	for _, path := range lost[4:] { // the names before are used anew
+	for _, path := range lost[4:] { // the earlier names were reused
 		if _, ok := c.leader().View().Znode(path); ok {
 			t.Errorf("%s was lost, and is there again", path)
 		}
 	}
 }
 
-// A backup has everything that was acknowledged before, or there is none: a node that is alone does not know what is missing.
+// A node without a leader cannot know what it lacks, so its backup fails.
 func TestBackupIsOfNow(t *testing.T) {
 	t.Parallel()
 	c := smallWounded(t, 3)

@@ -45,7 +45,7 @@ func TestPromiseRules(t *testing.T) {
 	}
 }
 
-// Two that ask at once have each promised themselves: whoever fails takes that back.
+// Two simultaneous candidates each hold their own promise, and release it when their round fails.
 func TestPromiseRelease(t *testing.T) {
 	now := time.Unix(1000, 0)
 	ask := candidacy{term: 5, dead: "L"}
@@ -72,7 +72,8 @@ func TestCandidacyCodec(t *testing.T) {
 	}
 }
 
-// Long before any timer the survivors have a new leader, however many learn of the death at once.
+// The survivors elect a leader well before Raft's timers fire, even if several detect the failure
+// at once.
 func TestFailoverByPromises(t *testing.T) {
 	const timers = 20 * time.Second
 	c := newCluster(t, 3, func(k *Config) { k.HeartbeatTimeout, k.Lease = timers, timers/2 })
@@ -103,7 +104,7 @@ func TestFailoverByPromises(t *testing.T) {
 	if _, err := next.Propose(c.ctx(), createZnode("/after", false)); err != nil {
 		t.Fatal(err)
 	}
-	// A proof of a death that has been dealt with, or of a node that does not lead, changes nothing.
+	// Reporting a former leader or a follower as dead has no effect.
 	term = next.leaderTerm()
 	for _, n := range c.up() {
 		n.LeaderIsDead(old.id2())

@@ -76,7 +76,7 @@ func TestSequencesUnderFaults(t *testing.T) {
 	close(stop)
 	wg.Wait()
 	c.leader()
-	for _, x := range c.ids { // what was given up as unknown comes true or not before a sequence's next command
+	for _, x := range c.ids { // one more command settles all earlier ones with unknown outcomes
 		if n := c.node(x); n != nil && n.registered() {
 			if _, err := n.Propose(c.ctx(), createZnode("/end-"+x, false)); err != nil && !errors.Is(err, ErrFenced) {
 				t.Fatal(err)
@@ -182,7 +182,7 @@ func (h *faultHistory) disturb(c *testCluster, rng *rand.Rand, stop chan struct{
 		cancel()
 	case 2, 3:
 		c.m.isolate(x, c.ids)
-		if rng.IntN(3) == 0 { // a false proof costs a term at most
+		if rng.IntN(3) == 0 { // a false death report costs at most one term
 			c.node(c.ids[rng.IntN(3)]).LeaderIsDead(id.DirectoryID(x))
 		}
 		pause(100, 900)

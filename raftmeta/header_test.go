@@ -12,7 +12,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// byName is a stream layer and address provider whose addresses are ids, as the cluster port's are: not what it listens at.
+// byName is a stream layer and address provider that uses node IDs as addresses, like the cluster
+// port.
 type byName struct {
 	raft.StreamLayer
 	addrs map[raft.ServerAddress]raft.ServerAddress
@@ -26,8 +27,8 @@ func (b byName) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
 	return raft.ServerAddress(id), nil
 }
 
-// TestOneLeader: pushes and entries sent ahead name the leader as raft does. When they did not, each was a change of leaders to a
-// follower, whose sequence then sent again all that it waited for.
+// Commit notifications and entries sent ahead must identify the leader exactly as Raft does.
+// Otherwise followers see a leader change and resend all pending commands.
 func TestOneLeader(t *testing.T) {
 	c := newCluster(t, 3, func(cfg *Config) {
 		b := byName{cfg.Stream, map[raft.ServerAddress]raft.ServerAddress{}}
@@ -39,7 +40,7 @@ func TestOneLeader(t *testing.T) {
 	c.bootstrapState()
 	f := c.follower()
 	c.register(f)
-	var changes atomic.Int64 // of leaders, in raft's eyes
+	var changes atomic.Int64 // leader changes observed by Raft
 	f.inst.Load().r.RegisterObserver(raft.NewObserver(nil, false, func(o *raft.Observation) bool {
 		if _, ok := o.Data.(raft.LeaderObservation); ok {
 			changes.Add(1)

@@ -10,7 +10,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/internal/storage"
 )
 
-// What bounds raft's memory is counted in entries, and an entry holds up to a MiB; snapshots are ours to order.
+// The library limits memory in entries, each of up to 1 MiB. Its automatic snapshots must be off.
 func TestRaftLimits(t *testing.T) {
 	k := (&Node{cfg: Config{Logger: quiet()}.withDefaults()}).raftConfig(nil)
 	if k.MaxAppendEntries != 16 || storage.CachedEntries != 256 || entryTarget != 64<<10 || entryMax != 1<<20 {
@@ -24,7 +24,8 @@ func TestRaftLimits(t *testing.T) {
 	}
 }
 
-// The next snapshot waits for as much log as twice the last one: a large state is not written over and over.
+// A snapshot is due after the log grows by twice the last one's size, which bounds write
+// amplification.
 func TestSnapshotsWaitForTwiceTheirSize(t *testing.T) {
 	c := newCluster(t, 1, func(k *Config) { k.SnapshotBytes = 1 << 10 })
 	c.bootstrapState()
@@ -42,8 +43,8 @@ func TestSnapshotsWaitForTwiceTheirSize(t *testing.T) {
 	}
 }
 
-// Pre-vote stays on through our transport (raft drops it silently for one that lacks it): a voter that is cut off stands
-// again and again, and raises no term, so it deposes nobody when it is back.
+// An isolated voter must not raise its term. The library silently disables pre-vote if the
+// transport lacks it.
 func TestCutOffVoterRaisesNoTerm(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, func(k *Config) { k.HeartbeatTimeout = 200 * time.Millisecond })
@@ -59,7 +60,7 @@ func TestCutOffVoterRaisesNoTerm(t *testing.T) {
 	}
 }
 
-// A node without a vote never stands, whoever is dead.
+// A non-voter ignores a report that the leader is dead.
 func TestNoVoteNoPromises(t *testing.T) {
 	c := newCluster(t, 1, nil)
 	n := c.leader()

@@ -42,8 +42,8 @@ func TestProposeEverywhere(t *testing.T) {
 	c.converge()
 }
 
-// Subscribers have an entry's events before the view shows it, in order, without holes; after a restart from disk the
-// state is the same.
+// Subscribers receive every entry's events in order, before the view includes it. A restart
+// restores the same state.
 func TestSubscribeOrderAndRestart(t *testing.T) {
 	c := newCluster(t, 1, func(k *Config) { k.TickEvery = 10 * time.Second }) // a tick would raise the index
 	c.bootstrapState()
@@ -82,7 +82,7 @@ func TestSubscribeOrderAndRestart(t *testing.T) {
 	}
 }
 
-// steady is for tests whose leader is to stay: a lease of 500 ms ends in any pause of a busy machine.
+// steady lengthens the timeouts, so that a stall of the machine does not depose the leader.
 func steady(k *Config) { k.HeartbeatTimeout = 4 * time.Second }
 
 func TestLeaderRunsAfterBarrier(t *testing.T) {
@@ -132,7 +132,7 @@ func TestLeaderRunsAfterBarrier(t *testing.T) {
 	c.converge()
 }
 
-// A new leader may have committed entries that it has not applied: what it decides waits for them.
+// WhileLeading functions start only after the new leader has applied all committed entries.
 func TestLeaderWaitsForWhatWasCommitted(t *testing.T) {
 	c := newCluster(t, 3, steady)
 	c.stopAll()
@@ -178,7 +178,7 @@ func TestLeaderWaitsForWhatWasCommitted(t *testing.T) {
 		}
 		return next != nil
 	})
-	time.Sleep(100 * time.Millisecond) // for one that does not wait; too little of it only hides a fault
+	time.Sleep(100 * time.Millisecond) // allow time for a premature start
 	release()
 	for s := range started {
 		if s.at == l.Node {
@@ -234,7 +234,7 @@ func TestCancelIsUnknown(t *testing.T) {
 	if err := <-got; !errors.Is(err, ErrUnknown) || !errors.Is(err, context.Canceled) {
 		t.Fatalf("cancelled: %v", err)
 	}
-	c.m.heal() // numbers have no holes, so it still comes true, before the next one
+	c.m.heal() // sequences have no gaps, so the cancelled command applies before the next
 	if _, err := f.Propose(c.ctx(), createZnode("/next", false)); err != nil {
 		t.Fatal(err)
 	}
@@ -261,7 +261,8 @@ func TestProve(t *testing.T) {
 	}
 }
 
-// A vote that came with a request proves without a round, but only with a voter's vote for the term of this leader.
+// A vote attached to a request saves the quorum round, if it is from a voter and for the current
+// term.
 func TestProveWithVote(t *testing.T) {
 	c := newCluster(t, 3, steady)
 	l, f := c.leader(), c.follower()
@@ -285,7 +286,7 @@ func TestProveWithVote(t *testing.T) {
 			t.Errorf("%s: proven in term %d", name, term)
 		}
 	}
-	// Whoever leads next finds that its quorum took part in the proof.
+	// The next leader's quorum includes a voter that confirmed the old term.
 	c.elect(l.id)
 	eventually(t, "another leader", func() bool { return f.Vote() > voted })
 	if since := f.voter.confirm(uint64(f.Vote()), f.cfg.Clock.Boot()); since > time.Minute {
@@ -296,7 +297,7 @@ func TestProveWithVote(t *testing.T) {
 	}
 }
 
-// Stop ends although an entry waits for the FSM, which raft forgets when it is shut down.
+// Stop returns although Raft never resolves entries that are queued for the FSM at shutdown.
 func TestStopWhileAnEntryWaitsForTheFSM(t *testing.T) {
 	c := newCluster(t, 1, nil)
 	c.bootstrapState()
@@ -313,14 +314,14 @@ func TestStopWhileAnEntryWaitsForTheFSM(t *testing.T) {
 	r := l.inst.Load().r
 	first, err := encodeCommand(createZnode("/first", false), entryMax)
 	must(t, err)
-	r.Apply(appendCommand(nil, first, 0), 0) // as one of an earlier leader, it is nobody's here
+	r.Apply(appendCommand(nil, first, 0), 0) // has no local waiter, like an earlier leader's entry
 	<-busy
 	queue := func(what string, add func()) { // as a batch of its own
 		before := r.AppliedIndex() // what raft has handed to the FSM
 		add()
 		eventually(t, what+" waits for the FSM", func() bool { return r.AppliedIndex() > before })
 	}
-	for range 10 { // before each of them the FSM may notice that raft ends, by chance
+	for range 10 { // the FSM may notice the shutdown before any of them
 		queue("a barrier", func() { r.Barrier(0) })
 	}
 	answered := make(chan error, 1)

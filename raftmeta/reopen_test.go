@@ -23,8 +23,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// A leader that was cut off with a long tail of its own gets a snapshot that ends below that tail: raft is opened again
-// in this process, the node goes on, and its subscriber is told of the jump.
+// An isolated leader with a long uncommitted tail receives a snapshot that ends within that tail.
+// Raft is reopened in process, and subscribers are notified of the restore.
 func TestReopenAfterConflictingSnapshot(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, func(k *Config) { k.SnapshotBytes, k.TrailingBytes = 4<<10, 1 })
@@ -71,7 +71,7 @@ func TestReopenAfterConflictingSnapshot(t *testing.T) {
 		}
 		return other != nil
 	})
-	compacted := func() bool { // so an append can not reach back to what all have
+	compacted := func() bool { // so that the common prefix is no longer in the log
 		for _, n := range c.up() {
 			lo, err := n.stores.Log.FirstIndex()
 			must(t, err)
@@ -106,7 +106,7 @@ func TestReopenAfterConflictingSnapshot(t *testing.T) {
 	if other.inst.Load().r.LastIndex() >= tail {
 		t.Fatalf("the old leader's tail ends at %d, the new one's log at %d", tail, other.inst.Load().r.LastIndex())
 	}
-	c.stop(other.id) // so that no append of its term is still on its way: it could cut the tail off as usual
+	c.stop(other.id) // an append still in flight could truncate the tail
 	c.m.heal()
 	c.converge()
 	eventually(t, "raft was opened again", func() bool { return old.inst.Load() != first })
@@ -128,7 +128,7 @@ func TestReopenAfterConflictingSnapshot(t *testing.T) {
 	}
 }
 
-// A node whose metadata cannot be written ends, whatever the disk says, but for want of room: that may pass.
+// Any write error stops the node, except for a full disk, which may be temporary.
 func TestFailedDiskEndsTheNode(t *testing.T) {
 	for disk, ends := range map[syscall.Errno]bool{syscall.EIO: true, syscall.EROFS: true, syscall.ENOSPC: false, syscall.EDQUOT: false} {
 		n := &Node{cfg: Config{Dir: t.TempDir()}.withDefaults(), failed: make(chan struct{})}
@@ -146,7 +146,8 @@ func TestFailedDiskEndsTheNode(t *testing.T) {
 	}
 }
 
-// The log of a node on a small disk has small files, so that it goes on in the room that records leave free. What it waits for, it says.
+// A small disk gets small log segments, which fit in the space that records leave free. A full disk
+// is reported.
 func TestFullDisk(t *testing.T) {
 	var full atomic.Bool
 	c := newCluster(t, 1, func(cfg *Config) {
@@ -238,7 +239,7 @@ func TestReplayLeavesTheStateUnchanged(t *testing.T) {
 	must(t, err)
 }
 
-// A node that cannot save Raft's term, since its disk has failed, ends in good order; raft by itself would panic.
+// A node that cannot store Raft's term stops cleanly, where the library would panic.
 func TestTermThatCannotBeSaved(t *testing.T) {
 	var broken atomic.Bool
 	c := newCluster(t, 3, func(cfg *Config) {

@@ -12,8 +12,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// A follower that was away while much was written has all of it soon after it is back, though nothing is written any more: raft's
-// pipeline would bring it a message each second or two.
+// A returning follower catches up quickly on an idle cluster. The library's pipeline alone would
+// send one message every second or two.
 func TestReturnedFollowerCatchesUp(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, nil)
@@ -39,7 +39,7 @@ func TestReturnedFollowerCatchesUp(t *testing.T) {
 	}
 }
 
-// A commit reaches an idle follower by push, long before CommitTimeout would tell it, in most of many tries.
+// An idle follower usually learns of a commit well before CommitTimeout.
 func TestPushReachesFollowers(t *testing.T) {
 	c := newCluster(t, 3, nil)
 	c.bootstrapState()
@@ -67,8 +67,8 @@ func TestPushReachesFollowers(t *testing.T) {
 	}
 }
 
-// A leader that dies before it has written what it sent ahead: the others have it, and it is decided as any entry of a dead leader
-// that a quorum holds.
+// A leader dies after sending an entry but before storing it. A quorum holds the entry, so the next
+// leader commits it.
 func TestAheadOutlivesItsLeader(t *testing.T) {
 	t.Parallel()
 	for range 10 {
@@ -104,7 +104,7 @@ func aheadThenStop(t *testing.T) bool {
 		}
 		return n == 2
 	})
-	// It carries no commit index above the entry before: a follower applies up to its last entry, and nobody has decided this one.
+	// The commit index must precede this entry, or followers would apply it uncommitted.
 	for _, f := range c.up() {
 		if got := f.inst.Load().r.CommitIndex(); got > last && mine() {
 			t.Fatalf("%s counts entry %d as committed", f.id, got)

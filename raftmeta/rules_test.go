@@ -39,7 +39,7 @@ func TestVerifyLeaderIsNotUsed(t *testing.T) {
 	}
 }
 
-// One voter with any number of non-voters around it, and both other voters gone, proves nothing.
+// Non-voters cannot confirm the leadership in place of two missing voters.
 func TestProofAsksVotersOnly(t *testing.T) {
 	c := newCluster(t, 3, nil)
 	for _, x := range []string{"o1", "o2"} {
@@ -87,13 +87,13 @@ func TestProofAsksVotersOnly(t *testing.T) {
 	}
 }
 
-// add has the leader take a new node in, until it does: a busy machine changes leaders.
+// add adds a member, retrying across leader changes.
 func (c *testCluster) add(x string, how func(*Node, context.Context, Server) error) {
 	c.t.Helper()
 	eventually(c.t, "join of "+x, func() bool { return how(c.leader().Node, c.ctx(), Server{id.DirectoryID(x), c.addr[x]}) == nil })
 }
 
-// Nodes get votes one by one.
+// Voters are added one at a time.
 func TestAddedVoters(t *testing.T) {
 	c := newCluster(t, 1, nil)
 	c.bootstrapState()
@@ -138,8 +138,8 @@ func TestVoterMemory(t *testing.T) {
 	at(7, 121, 1)
 }
 
-// The cluster clock: it moves by what passes on the boot clock within one term, is clamped, never goes back, and starts
-// at nothing in a new term; wall time is only carried along.
+// The cluster clock advances by the boot clock's elapsed time within a term, in clamped steps, and
+// never goes back. Wall time does not affect it.
 func TestClockStamps(t *testing.T) {
 	c := newCombiner()
 	var boot time.Duration
@@ -201,7 +201,8 @@ func TestIdleLeaderTicks(t *testing.T) {
 	eventually(t, "the clock moves", func() bool { return n.View().ClockMs() > was+100 })
 }
 
-// Entries hold up to the target, one large command alone, and no command larger than the maximum is taken.
+// Entries are filled up to the target size. A large command gets its own entry, and an oversized
+// one is rejected.
 func TestEntrySizes(t *testing.T) {
 	c := newCombiner()
 	var wg sync.WaitGroup

@@ -69,7 +69,7 @@ func TestSequenceResultsFromRestoredState(t *testing.T) {
 			t.Errorf("command %d: %v %v, want %v", i, got.r, got.err, want.Settled[i].Result)
 		}
 	}
-	next := l.batch() // the third is still to be sent, and says what was seen
+	next := l.batch() // resends the third command, and acknowledges the results seen
 	if next.first != 3 || next.last != 3 {
 		t.Fatalf("next batch %d..%d", next.first, next.last)
 	}
@@ -86,7 +86,8 @@ func TestSequenceResultsFromRestoredState(t *testing.T) {
 	}
 }
 
-// The sequence's end within skipped entries leaves what waits unknown; its end in an entry that was seen does not.
+// Pending commands have an unknown outcome if a snapshot skips the end of their sequence, and a
+// known one if the node applies that entry.
 func TestSequenceEndKnownAndUnknown(t *testing.T) {
 	fence := func(st *state.State, l *sequence) state.Applied {
 		return st.Apply(5, 1, mustMarshal(&statepb.Entry{Commands: []*statepb.Command{{Version: 1, Level: 1,
@@ -112,7 +113,7 @@ func TestSequenceEndKnownAndUnknown(t *testing.T) {
 	}
 }
 
-// A batch that was lost is told by the gap that the next one leaves; repeats and old results change nothing.
+// A lost batch is detected by the gap before the next. Duplicates and old results have no effect.
 func TestSequenceGapAndRepeat(t *testing.T) {
 	st, l := sequenceState(t)
 	a := l.start(t, "/x-")

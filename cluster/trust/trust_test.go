@@ -22,7 +22,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// given is a token as a node has it.
+// parsedToken returns a token in the form that a joining node holds.
 func given(t *testing.T, token Token) Token {
 	t.Helper()
 	token, err := ParseToken(token.Text())
@@ -69,7 +69,8 @@ func TestTokens(t *testing.T) {
 	}
 }
 
-// A node that joins may ask one that was removed. That one gets nothing by the question, and cannot answer it.
+// A joining node may contact a removed one, which must be unable to reuse the request or forge a
+// response.
 func TestTokensAreNotShown(t *testing.T) {
 	a, err := NewAuthority("c")
 	must(t, err)
@@ -99,7 +100,8 @@ func TestTokensAreNotShown(t *testing.T) {
 	}
 }
 
-// Older builds send what is before the dot, and know no seal. The first token here is one that such a build has made.
+// Older builds send the part before the dot and do not support seals. The first token is from such
+// a build.
 func TestTokensOfOlderBuilds(t *testing.T) {
 	a, err := SharedAuthority("c", "s")
 	must(t, err)
@@ -116,7 +118,8 @@ func TestTokensOfOlderBuilds(t *testing.T) {
 	}
 }
 
-// Who has a copy of a node's first certificate can register with it, as with the token: nobody could say that the node was replaced since. So it lasts no longer.
+// A copy of a node's initial certificate allows registration just as the token does, so it must not
+// outlive the token.
 func TestFirstCertificateLastsNoLongerThanAToken(t *testing.T) {
 	a, err := NewAuthority("c")
 	must(t, err)
@@ -128,7 +131,7 @@ func TestFirstCertificateLastsNoLongerThanAToken(t *testing.T) {
 	}
 }
 
-// All first nodes make the same authority of the same secret, and no other one.
+// Founding nodes derive the same CA if and only if they have the same secret.
 func TestSharedAuthority(t *testing.T) {
 	print := func(cluster, secret string) string {
 		a, err := SharedAuthority(cluster, secret)
@@ -165,7 +168,7 @@ func TestFileOfANode(t *testing.T) {
 	}
 }
 
-// An operator's file has what openssl writes, in any order, and an authority in between.
+// An operator's file holds openssl output in any order, including an intermediate CA.
 func TestFileOfAnOperator(t *testing.T) {
 	type pair struct {
 		cert *x509.Certificate
@@ -222,7 +225,7 @@ func TestFileOfAnOperator(t *testing.T) {
 	}
 }
 
-// FuzzToken: nobody gets in with a token that the authority has not made.
+// FuzzToken checks that only tokens issued by the CA are accepted.
 func FuzzToken(f *testing.F) {
 	a, err := NewAuthority("c")
 	if err != nil {
@@ -239,7 +242,7 @@ func FuzzToken(f *testing.F) {
 	})
 }
 
-// Five certificates that have signed each other make a hundred signatures to check, 70 ms with P-521.
+// Five cross-signed certificates would need a hundred signature checks, or 70 ms with P-521.
 func TestStrangersChainsAreNotFollowed(t *testing.T) {
 	k, err := Blank()
 	must(t, err)

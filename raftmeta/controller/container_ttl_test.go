@@ -7,7 +7,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// The leader removes what nobody needs, also what an earlier one has seen, and never a node whose time to live goes on.
+// The controller removes unused container and TTL znodes, also after a leader change, but never
+// before the TTL expires.
 func TestUnusedZnodesGo(t *testing.T) {
 	f := newFixture(t, 1)
 	do := func(c *statepb.Command) {

@@ -23,7 +23,7 @@ type fixture struct {
 	v     *state.View
 	index uint64
 	now   time.Duration
-	last  time.Duration // entry
+	last  time.Duration // time of the last entry
 	c     *Controller
 	epoch map[id.BrokerID]id.BrokerEpoch
 }
@@ -83,8 +83,8 @@ func (f *fixture) begin(youngest time.Duration) {
 	f.c = New(f.v, f.now, youngest, id.Index(f.index))
 }
 
-// run passes time in steps, with reports of the brokers named, until d has passed; it applies what is decided and
-// returns that.
+// run advances time by d with heartbeats from the given brokers. It applies and returns the
+// controller's commands.
 func (f *fixture) run(d time.Duration, reporting ...id.BrokerID) (decided []*statepb.Command) {
 	for end := f.now + d; f.now < end; {
 		for _, b := range reporting {
@@ -130,8 +130,8 @@ func (f *fixture) part(topic string) *state.Partition {
 	return p
 }
 
-// Who leads has the answers of a majority of voters. If it hears reports from fewer, they do not reach it: it fences nobody for that, or the ISRs
-// would shrink to the one broker that the others do not find.
+// A Raft leader that gets heartbeats from less than a majority of voters is itself unreachable.
+// Fencing the others would shrink every ISR to that unreachable broker.
 func TestLeaderWhomNobodyReachesBlamesNobody(t *testing.T) {
 	f := newFixture(t, 4)
 	f.topic("t", 2, 1, 3)
@@ -186,7 +186,8 @@ func TestSilentBrokerIsFencedWhenItsLeaseHasEnded(t *testing.T) {
 	}
 }
 
-// A broker that reports, and cannot follow the log, would lead partitions without knowing it. One that is only behind stays.
+// A broker that heartbeats but applies no entries would not learn of its leaderships. One that
+// merely lags is not fenced.
 func TestBrokerWhoseMetadataStandsStillIsFenced(t *testing.T) {
 	f := newFixture(t, 5)
 	f.topic("t", 2, 1, 3)
@@ -231,7 +232,7 @@ func TestBrokerWhoseMetadataStandsStillIsFenced(t *testing.T) {
 	}
 }
 
-// Nobody got entries from a leader that was stopped.
+// Brokers cannot make progress while the leader is paused.
 func TestPausedLeaderRestartsStallTimeouts(t *testing.T) {
 	f := newFixture(t, 2)
 	f.begin(0)
@@ -248,7 +249,7 @@ func TestProofFencesAtOnce(t *testing.T) {
 	f.topic("t", 2, 1, 3)
 	f.begin(0)
 	f.run(second, 1, 2, 3)
-	f.c.Dead(2, f.epoch[2]-1) // of an older incarnation: nothing new
+	f.c.Dead(2, f.epoch[2]-1) // an older broker epoch is ignored
 	if cmds := f.decide(); len(cmds) != 0 {
 		t.Fatal(cmds)
 	}
@@ -293,7 +294,7 @@ func TestNewTermWaitsForFormerLeases(t *testing.T) {
 	f := newFixture(t, 3)
 	for youngest, want := range map[time.Duration]time.Duration{0: lease.FenceAfter, second: second, time.Hour: lease.Settle} {
 		f.begin(youngest)
-		f.c.lastRun = f.now + want - 1 // it was not stopped, it only heard nothing
+		f.c.lastRun = f.now + want - 1 // the controller kept running, but received no heartbeats
 		if ds, _ := f.c.Decide(f.now + want - 1); len(ds) != 0 {
 			t.Errorf("youngest proof %v ago: fences before %v", youngest, want)
 		}
@@ -421,8 +422,8 @@ func TestLeaderlessPartitionWaitsForItsISR(t *testing.T) {
 	}
 }
 
-// With unclean.leader.election.enable, of the node or of the topic, which goes before it, any live replica leads when none of the ISR lives; and
-// no other than the ISR's while one of it does.
+// With unclean.leader.election.enable, any live replica may lead, but only if no ISR member is
+// live. The topic's setting overrides the node's.
 func TestUncleanElections(t *testing.T) {
 	for name, c := range map[string]struct {
 		node    bool
@@ -446,7 +447,7 @@ func TestUncleanElections(t *testing.T) {
 			}
 			f.c.Dead(2, f.epoch[2])
 			if !c.node {
-				f.decide() // what is set later takes effect on a partition that waits already
+				f.decide() // a new setting applies to an already leaderless partition
 			}
 			if c.topic != "" {
 				f.apply(&statepb.Command{Body: &statepb.Command_SetConfig{SetConfig: &statepb.SetConfig{Type: "topics", Name: "t", ZnodeVersion: -1,
@@ -461,7 +462,7 @@ func TestUncleanElections(t *testing.T) {
 	}
 }
 
-// After a recovery those that have not been seen since may have more: no unclean election takes place before they have come.
+// A replica that has not registered since a metadata recovery may have the longest log.
 func TestNoUncleanElectionBeforeAllHaveCome(t *testing.T) {
 	f := newFixture(t, 3)
 	f.apply(&statepb.Command{Body: &statepb.Command_RaiseLevel{RaiseLevel: &statepb.RaiseLevel{Level: state.MaxLevel}}})
@@ -483,7 +484,7 @@ func TestNoUncleanElectionBeforeAllHaveCome(t *testing.T) {
 	}
 }
 
-// A new leader does not know when the last one heard of a session.
+// A new leader does not know when a session was last active.
 func TestNewTermGivesSessionsTheirWholeTimeout(t *testing.T) {
 	f := newFixture(t, 1)
 	s := f.session(4 * second)
@@ -514,7 +515,7 @@ func TestSessionsExpireByTouches(t *testing.T) {
 	if _, ok := f.v.Session(b); ok {
 		t.Fatal("an untouched session lives")
 	}
-	// Attached elsewhere between decision and apply: the command meets another attach epoch, the session lives on.
+	// The session reattaches between decision and apply, so the expiry has a stale attach epoch.
 	f.now += 5 * second
 	f.c.lastRun, f.c.brokers[1].heard = f.now, f.now
 	f.c.Heard(1, f.epoch[1], f.v.Index(), nil, f.now)
@@ -532,7 +533,8 @@ func TestSessionsExpireByTouches(t *testing.T) {
 	}
 }
 
-// A broker answers a ping, and is gone before it reports that. The session has its whole timeout from the ping on, and less than a second more.
+// A broker acknowledges a ping and dies before reporting it. The session lasts its full timeout
+// from the ping, plus less than a second.
 func TestLastPingOfABrokerThatIsGone(t *testing.T) {
 	for name, goes := range map[string]func(*fixture){
 		"killed":  func(f *fixture) { f.c.Dead(1, f.epoch[1]) },
@@ -558,7 +560,7 @@ func TestLastPingOfABrokerThatIsGone(t *testing.T) {
 	}
 }
 
-// A broker that is cut off answers pings for a moment more.
+// An isolated broker briefly continues to acknowledge pings.
 func TestLastPingOfABrokerThatIsCutOff(t *testing.T) {
 	const timeout = 30 * second
 	for name, reports := range map[string]time.Duration{"in this term": second, "before this term": 0} {
@@ -582,7 +584,7 @@ func TestLastPingOfABrokerThatIsCutOff(t *testing.T) {
 	}
 }
 
-// expiry runs until a session has ended, while something happens again and again, and returns when that was.
+// expiry repeats an action until a session expires, and returns the time of expiry.
 func (f *fixture) expiry(s id.SessionID, meanwhile func()) time.Duration {
 	for begun := f.now; f.now < begun+time.Hour; meanwhile() {
 		if _, ok := f.v.Session(s); !ok {
@@ -593,7 +595,7 @@ func (f *fixture) expiry(s id.SessionID, meanwhile func()) time.Duration {
 	return 0
 }
 
-// A client is dead, and its broker is lost again and again. That does not keep its session for ever.
+// Repeated broker failures do not keep a dead client's session alive forever.
 func TestSessionOfABrokerThatComesAndGoes(t *testing.T) {
 	const timeout, round = 30 * second, 4 * second
 	for name, c := range map[string]struct {
@@ -621,7 +623,7 @@ func TestSessionOfABrokerThatComesAndGoes(t *testing.T) {
 	}
 }
 
-// A broker answers a ping that no report ever names, though this leader does not fence it.
+// A ping can go unreported even though this controller never fences the broker.
 func TestLastPingOfABrokerThatIsNotFenced(t *testing.T) {
 	for name, c := range map[string]struct {
 		timeout time.Duration
@@ -630,7 +632,7 @@ func TestLastPingOfABrokerThatIsNotFenced(t *testing.T) {
 		"the former leader has fenced it": {30 * second, func(f *fixture) time.Duration {
 			f.run(3*second, 2, 3)
 			f.begin(0)
-			return f.now // a new leader counts from its begin
+			return f.now // a new leader counts from the start of its term
 		}},
 		"it starts again before it has reported to a new leader": {30 * second, func(f *fixture) time.Duration {
 			f.begin(0)
@@ -673,9 +675,9 @@ func TestQuietNamesWhoIsWorthAProbe(t *testing.T) {
 	}
 }
 
-// Whatever reports arrive and whatever proposals come to: no broker is fenced without proof while it may hold a lease, no
-// session expires within its timeout, nobody is elected outside the ISR, the last broker stays shown, and no decision is
-// made twice for nothing.
+// For any heartbeats and proposal outcomes: a broker that may hold a lease is fenced only if known
+// dead, no session expires early, leaders come from the ISR, the last broker stays listed, and no
+// decision is needlessly repeated.
 func TestControllerProperties(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		f := newFixture(rt, 3)
@@ -781,7 +783,8 @@ func (f *fixture) step(rt *rapid.T, leased map[id.BrokerID]time.Duration, touche
 	}
 }
 
-// A partition moves to other brokers: its leadership first, and its places when the new leader has waited out the old one.
+// A reassignment moves leadership first. It changes the replica set once the new leader has waited
+// out the old one's lease.
 func TestReassignmentIsCompleted(t *testing.T) {
 	f := newFixture(t, 4)
 	for b := range int32(4) {
@@ -822,7 +825,7 @@ func TestReassignmentIsCompleted(t *testing.T) {
 	}
 }
 
-// After a restart leaderships go back to the first replicas, once so many are elsewhere that it is worth it.
+// Leadership returns to the preferred replicas once the imbalance exceeds the threshold.
 func TestLeadershipsSpreadAgain(t *testing.T) {
 	f := newFixture(t, 2)
 	for i := range 10 {
@@ -860,7 +863,8 @@ func TestLeadershipsSpreadAgain(t *testing.T) {
 	}
 }
 
-// A broker reports again after a pause, and names a session that it heard long ago. The timeout counts from then.
+// After a pause a broker reports old session activity. The timeout runs from the activity, not from
+// the report.
 func TestSessionThatWasHeardBeforeAPause(t *testing.T) {
 	const timeout = 21 * second
 	f := newFixture(t, 2)

@@ -9,8 +9,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// What old tools write below /config/changes is read by nobody, and goes after a quarter of an hour, as Kafka's controller sees to.
-// What else is there stays, and a new leader begins to count anew.
+// As in Kafka, notifications under /config/changes are deleted after 15 minutes. Other znodes there
+// remain, and a new leader restarts the timer.
 func TestConfigNotificationsExpire(t *testing.T) {
 	f := newFixture(t, 1)
 	write := func(path string, sequential bool) {
@@ -58,7 +58,7 @@ func TestConfigNotificationsExpire(t *testing.T) {
 	f.c.Settled(ds[0].ID, nil, f.now)
 	f.run(KeepNotices+time.Second, 1)
 	kept("mine")
-	// Many at once go in turns.
+	// A large backlog is deleted in batches.
 	for range 3 * maxNotices {
 		write("/config/changes/config_change_", true)
 	}

@@ -12,8 +12,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// A transaction whose producer is silent ends at its timeout, whoever leads by then, and its producer is fenced. One that began anew counts
-// anew. An id that nobody uses goes.
+// An idle transaction is aborted at its timeout, even across leader changes, and its producer is
+// fenced. Each transaction has its own timer. Unused transactional IDs expire.
 func TestTransactionsEndByThemselves(t *testing.T) {
 	f := newFixture(t, 1)
 	f.apply(&statepb.Command{Body: &statepb.Command_RegisterBroker{RegisterBroker: &statepb.RegisterBroker{
@@ -84,7 +84,7 @@ func TestTransactionsEndByThemselves(t *testing.T) {
 	}
 	phase("long", state.Aborted) // its marker is not written
 
-	// However long they are, they fit into an entry of the log.
+	// Even with long IDs, the command fits into one log entry.
 	f.c.TransactionalIDExpiry = 100 * time.Hour
 	for i := range 40 {
 		f.apply(&statepb.Command{Body: &statepb.Command_InitTransactionalId{InitTransactionalId: &statepb.InitTransactionalId{

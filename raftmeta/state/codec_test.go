@@ -6,10 +6,10 @@ import (
 	"testing"
 )
 
-// fill sets every field below v to a value of its own that is not the zero one.
+// fill recursively sets every field of v to a distinct non-zero value.
 func fill(t *testing.T, v reflect.Value, n *int) {
 	*n++
-	if v.Type() == reflect.TypeFor[Dialect]() { // there are not so many
+	if v.Type() == reflect.TypeFor[Dialect]() { // an enum with few values
 		v.Set(reflect.ValueOf(DialectWvanbergen))
 		return
 	}
@@ -34,7 +34,7 @@ func fill(t *testing.T, v reflect.Value, n *int) {
 		}
 	case reflect.Struct:
 		for i := range v.NumField() {
-			if v.Type().Field(i).IsExported() { // others are made of these
+			if v.Type().Field(i).IsExported() { // unexported fields are derived
 				fill(t, v.Field(i), n)
 			}
 		}
@@ -43,8 +43,8 @@ func fill(t *testing.T, v reflect.Value, n *int) {
 	}
 }
 
-// Each field of each row comes back from its encoding. (A snapshot that is read back hashes like the state even if both lack it: the hash is
-// over the encoding.)
+// Every field survives encoding. Snapshot tests would miss an omitted field, because the state hash
+// covers only the encoding.
 func TestEveryFieldOfARowIsEncoded(t *testing.T) {
 	for _, r := range []interface {
 		encode(*enc)

@@ -58,7 +58,7 @@ func wrap(num protowire.Number, b []byte) []byte {
 	return protowire.AppendBytes(protowire.AppendTag(nil, num, protowire.BytesType), b)
 }
 
-// What is written by hand is what protobuf writes, and it is read as protobuf reads it.
+// The custom offset commit codec matches protobuf in both directions.
 func TestCommitsAreProtobuf(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		e := &pb.Entry{ClockStepMs: rapid.Uint64Max(300).Draw(t, "step"), WallMs: numbers.Draw(t, "wall")}
@@ -103,7 +103,7 @@ func TestCommitsOfEveryLength(t *testing.T) {
 	}
 }
 
-// Whoever adds a field to one of these messages must add it to commits.go too, or it is left out without a word.
+// A field added to these messages must be added to commits.go, or it is silently dropped.
 func TestCommitsKnowTheirFields(t *testing.T) {
 	for _, m := range []struct {
 		message proto.Message
@@ -122,7 +122,7 @@ func TestCommitsKnowTheirFields(t *testing.T) {
 	}
 }
 
-// FuzzEntry: any bytes come to what protobuf makes of them.
+// FuzzEntry compares the custom decoder with protobuf.
 func FuzzEntry(f *testing.F) {
 	for _, c := range []*pb.Command{
 		{Version: 1, Term: 3, Body: &pb.Command_CommitOffsets{CommitOffsets: &pb.CommitOffsets{Group: "g", Member: "m", Generation: -1, By: "c@h", From: pb.OffsetOrigin_ORIGIN_KAFKA,
@@ -137,7 +137,7 @@ func FuzzEntry(f *testing.F) {
 		f.Add(b)
 	}
 	body := func(b []byte) []byte { return wrap(3, append(protowire.AppendVarint([]byte{8}, 1), b...)) }
-	for _, b := range [][]byte{ // what the usual way is for
+	for _, b := range [][]byte{ // inputs that need the generic decoder
 		body(slices.Concat(wrap(61, wrap(1, []byte("g"))), wrap(61, wrap(2, []byte("m"))))),                   // bodies of one kind merge
 		body(slices.Concat(wrap(61, wrap(1, []byte("g"))), wrap(17, nil))),                                    // the last one counts
 		body(slices.Concat(wrap(17, nil), wrap(61, wrap(1, []byte("g"))))),                                    //
@@ -146,7 +146,7 @@ func FuzzEntry(f *testing.F) {
 		body(wrap(61, wrap(6, wrap(1, []byte("\xff"))))),                                                      //
 		body(wrap(61, wrap(6, protowire.AppendVarint(protowire.AppendTag(nil, 7, protowire.VarintType), 1)))), // of another type
 		body(wrap(61, wrap(200, []byte("x")))),                                                                // of a newer build
-		body(wrap(61, []byte{0x0a, 9, 'x'})),                                                                  // cut
+		body(wrap(61, []byte{0x0a, 9, 'x'})),                                                                  // truncated
 		wrap(3, []byte{0xff}), wrap(3, wrap(17, []byte{0xff})), wrap(4, []byte("x")), {0x18, 1},
 	} {
 		f.Add(b)
@@ -165,7 +165,7 @@ func FuzzEntry(f *testing.F) {
 	})
 }
 
-// Whatever is refused of a commit, all else is stored as it was said, and the group can be deleted and used again.
+// Rejected items do not affect the rest of a commit, and the group can be deleted and reused.
 func TestPartlyRefusedCommits(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		f := newFold(t)

@@ -38,7 +38,7 @@ func (f *fold) groupVersion() uint64 {
 	return row.Version
 }
 
-// A delta changes the members that it names, takes out those gone, and leaves the others; the row comes back from a snapshot.
+// A delta updates or removes only the members that it names. The row survives a snapshot.
 func TestConsumerGroupRows(t *testing.T) {
 	f := newFold(t)
 	f.ok(consumerGroup(f, 0, 2, false, nil, consumerMember("a", 2, 0, 1), consumerMember("b", 2, 2)))

@@ -26,7 +26,8 @@ func timed(path string, ttlMs int64) *pb.Command {
 	return &pb.Command{Level: TransientLevel, Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: path, TtlMs: ttlMs}}}
 }
 
-// Containers go once they had children and have none, other nodes when nobody has written them for their time to live. Never sooner, whoever says so.
+// A container is removable only after losing its last child, and a TTL znode only after going
+// unmodified for its TTL.
 func TestUnusedZnodesGo(t *testing.T) {
 	f := newFold(t)
 	there := func(want ...string) {
@@ -65,10 +66,10 @@ func TestUnusedZnodesGo(t *testing.T) {
 		there("/t", "/t/x")
 	}
 	f.ok(del("/t/x", -1))
-	there() // its time was over already
+	there() // its TTL had already expired
 }
 
-// However many there are that may not be removed after all, the others have their turn.
+// Znodes that cannot be removed do not starve the others.
 func TestUnusedZnodesInPortions(t *testing.T) {
 	f := newFold(t)
 	want := []string{"/a", "/b", "/c", "/d", "/e"}

@@ -9,7 +9,8 @@ import (
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// inDirs has a broker tell its directories, a lost one with a leading "!", and which partitions of a topic lie in the last.
+// inDirs builds a broker's report of its log directories, with the given partitions in the last. A
+// leading "!" marks an offline directory.
 func (f *fold) inDirs(b int32, topic byte, partitions []int32, dirs ...string) *pb.Command {
 	row, _ := f.s.View().Broker(id.BrokerID(b))
 	c := &pb.AssignReplicasToDirs{Broker: b, BrokerEpoch: uint64(row.Epoch)}
@@ -23,7 +24,7 @@ func (f *fold) inDirs(b int32, topic byte, partitions []int32, dirs ...string) *
 	return &pb.Command{Level: DirsLevel, Body: &pb.Command_AssignReplicasToDirs{AssignReplicasToDirs: c}}
 }
 
-// The metadata knows which directory a replica lies in, for as long as the replica, the topic and the directories are there.
+// A replica's directory is recorded for as long as the replica, topic and directory exist.
 func TestReplicasInDirs(t *testing.T) {
 	f := newFold(t)
 	for n := int32(1); n <= 3; n++ {
@@ -73,7 +74,7 @@ func TestReplicasInDirs(t *testing.T) {
 	is(1, "[t3:1 t69:1 u0:1] lost [t3 t69 u0]")
 	b, _ := f.s.View().Broker(1)
 	f.ok(&pb.Command{Body: &pb.Command_FenceBroker{FenceBroker: &pb.FenceBroker{Broker: 1, Epoch: uint64(b.Epoch)}}})
-	is(1, "[t3:1 t69:1 u0:1] lost [t3 t69 u0]") // which a dead broker cannot tell any more
+	is(1, "[t3:1 t69:1 u0:1] lost [t3 t69 u0]") // still known while the broker is down
 	stale := f.inDirs(1, 0, nil, "/a", "/b")
 	f.want(pb.Code_FENCED, stale)
 	f.broker(1, "again")
@@ -98,7 +99,7 @@ func TestReplicasInDirs(t *testing.T) {
 	refused.GetAssignReplicasToDirs().Replicas[0].Dir = 3
 	f.want(pb.Code_INVALID, refused)
 	is(2, "[u0:1] lost []")
-	f.ok(f.inDirs(2, 0, nil, "/a", "/c")) // what is at this place in the list now is another disk
+	f.ok(f.inDirs(2, 0, nil, "/a", "/c")) // another disk now has this position
 	is(2, "[] lost []")
 	f.ok(f.inDirs(2, 2, []int32{0}, "/a", "/c"))
 	f.ok(f.inDirs(2, 0, nil))
@@ -118,7 +119,7 @@ func TestReplicasInDirs(t *testing.T) {
 	}
 }
 
-// Below the level of the command the state is what the earlier build makes.
+// Below the command's feature level, the state must match that of older builds.
 func TestDirsNeedTheirLevel(t *testing.T) {
 	f := foundedAt(t, DirsLevel-1)
 	f.broker(1, "n")

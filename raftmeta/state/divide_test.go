@@ -11,7 +11,7 @@ import (
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// The pieces have all that the whole command has, in order.
+// The pieces of a divided command hold all its items, in order.
 func TestDivide(t *testing.T) {
 	var items []*pb.OffsetItem
 	for p := range int32(500) {

@@ -14,13 +14,14 @@ import (
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// drawer makes random commands that meet: names are few, and versions are often those of the state that the command is decided on.
+// drawer generates random commands that are likely to interact: it uses few names, and usually the
+// current versions.
 type drawer struct {
 	*rapid.T
 	v *View
 }
 
-// begin makes a cluster in which commands find something.
+// begin populates the state, so that random commands have targets.
 func (f *fold) begin() {
 	for n := range int32(3) {
 		f.broker(n+1, "nonce0")
@@ -146,7 +147,8 @@ func (d drawer) putGroup() *pb.Command {
 	return c
 }
 
-// sharePartition is what a leader writes, mostly the present one, and mostly of a group that was not told to go on elsewhere.
+// sharePartition draws a share partition write, usually from the current leader and not invalidated
+// by an offset reset.
 func (d drawer) sharePartition() *pb.WriteSharePartition {
 	name, t := d.topic()
 	c := &pb.WriteSharePartition{Group: d.name("g", 1), TopicId: t.ID[:], Partition: d.n("partition", 0, 3), Start: int64(d.n("start", 0, 100)), Records: []byte{1, 2}, Done: 1}
@@ -504,7 +506,7 @@ func kindOf(c *pb.Command) protoreflect.Name {
 	return m.WhichOneof(m.Descriptor().Oneofs().ByName("body")).Name()
 }
 
-// A kind of command that is not drawn would be tested by nothing below.
+// The property tests cover only the commands in kinds.
 func TestEveryKindOfCommandIsDrawn(t *testing.T) {
 	fields := (&pb.Command{}).ProtoReflect().Descriptor().Oneofs().ByName("body").Fields()
 	for i := range fields.Len() {

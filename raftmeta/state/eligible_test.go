@@ -9,10 +9,19 @@ import (
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// replicas drives t-0, which brokers 1, 2 and 3 have, by words: -2 and 2 are broker 2 fenced and back with its log; "2 unsure" is back without all that it had
-// acknowledged, "2 new" with another directory, "2 alone" goes on alone where it can; isr=1,2 is the leader's change, "isr=1 alone" one that goes on without the others, "isr=1 begun"
-// one of an unclean leader that has compared its log; "min=1" the topic's
-// min.insync.replicas; "lead=2 unclean" an operator's election; "lead=2 isr=2" a leader that hands over because of its disk.
+// replicas applies scripted steps to partition t-0 on brokers 1, 2 and 3:
+//
+//	-2              broker 2 is fenced
+//	2               it registers with its log intact
+//	2 unsure        it registers, and may have lost acknowledged records
+//	2 new           it registers with a new directory
+//	2 alone         it registers, and continues alone where it can
+//	isr=1,2         the leader changes the ISR
+//	isr=1 alone     the leader continues without the others
+//	isr=1 begun     an unclean leader has finished comparing logs
+//	min=1           sets the topic's min.insync.replicas
+//	lead=2 unclean  an operator forces an election
+//	lead=2 isr=2    the leader resigns because of its disk
 type replicas struct {
 	*fold
 	nonce int
@@ -65,10 +74,10 @@ func (f *replicas) step(step string, minISR int32) {
 	}
 }
 
-// Who is eligible to lead, and who leads, after what happened to three replicas with min.insync.replicas 2 in the brokers' configuration.
+// Checks the leader and eligible replicas (KIP-966) after each script, with min.insync.replicas=2.
 func TestEligibleReplicas(t *testing.T) {
 	for _, c := range []struct{ steps, want string }{
-		{"-3", "leader 1 isr [1 2] eligible [] last []"}, // two go on
+		{"-3", "leader 1 isr [1 2] eligible [] last []"}, // the ISR still has the minimum size
 		{"-3; -2", "leader 1 isr [1] eligible [2] last []"},
 		{"-3; -2; 2", "leader 1 isr [1] eligible [2] last []"}, // until the leader says that it is in sync
 		{"-3; -2; 2; isr=1,2", "leader 1 isr [1 2] eligible [] last []"},
@@ -104,16 +113,16 @@ func TestEligibleReplicas(t *testing.T) {
 		{"min=1; 1 unsure; 2 unsure; 3 unsure; 3", "leader 3 isr [3] eligible [] last [] unsure"}, // it is restarted while it compares logs
 		{"min=3; -3; -2; -1; 1 unsure", "leader -1 isr [3] eligible [2] last [1] unsure"},
 		{"min=3; -3; -2; -1; 1 unsure; 2", "leader 2 isr [2] eligible [3] last [1] unsure"},
-		{"-3; 2 unsure", "leader 1 isr [1] eligible [] last [2]"}, // back before anybody had missed it
+		{"-3; 2 unsure", "leader 1 isr [1] eligible [] last [2]"}, // restarted before it was fenced
 		{"-3; 2", "leader 1 isr [1 2] eligible [] last []"},
-		{"-3; -2; 2; 1", "leader 1 isr [1] eligible [2] last []"}, // a leader that is back at once leads on: it may have more
+		{"-3; -2; 2; 1", "leader 1 isr [1] eligible [2] last []"}, // a quickly restarted leader stays, as its log may be longer
 		{"-3; -2; 2; 1 unsure", "leader 2 isr [2] eligible [] last [1]"},
 		{"-3; -2; 3; lead=3 unclean", "leader 3 isr [3] eligible [] last [] unclean"},
 		{"-3; -2; 3; lead=3 unclean; 3", "leader 3 isr [3] eligible [] last [] unclean"}, // it is restarted while it compares logs
 		{"-3; -2; 3; lead=3 unclean; 3 unsure", "leader 3 isr [3] eligible [] last [] unclean"},
 		{"-3; -2; 3; lead=3 unclean; -3; 3", "leader 3 isr [3] eligible [] last [] unclean"},
 		{"-3; -2; 3; lead=3 unclean; isr=3 begun; 3", "leader 3 isr [3] eligible [] last []"},
-		{"-3; -2; 2; lead=2 isr=2", "leader 2 isr [2] eligible [] last []"}, // who handed over has a disk that is not to be trusted
+		{"-3; -2; 2; lead=2 isr=2", "leader 2 isr [2] eligible [] last []"}, // the resigned leader's disk is suspect
 	} {
 		t.Run(c.steps, func(t *testing.T) {
 			f := &replicas{fold: newFold(t)}
@@ -140,7 +149,7 @@ func TestEligibleReplicas(t *testing.T) {
 	}
 }
 
-// Builds that know no eligible replicas, and no unclean leader that has begun, make the same state until the feature level is raised.
+// Until the feature level is raised, the state must match that of older builds.
 func TestNobodyIsEligibleBeforeItsLevel(t *testing.T) {
 	f := &replicas{fold: newFold(t)}
 	f.s.meta.Level = EligibleLevel - 1

@@ -60,7 +60,7 @@ func TestPutGroupIsConditional(t *testing.T) {
 	}
 }
 
-// Who may commit, by the group's state.
+// The group's state determines which commits are accepted.
 func TestCommitsAreFenced(t *testing.T) {
 	f := newFold(t)
 	f.ok(memberCommit("", "", -1))
@@ -88,7 +88,7 @@ func TestCommitsAreFenced(t *testing.T) {
 	f.want(pb.Code_ILLEGAL_GENERATION, c)
 }
 
-// While members live that are no znodes, old tools and old members cannot take the group apart.
+// ZooKeeper clients cannot dismantle a group that has Kafka-protocol members.
 func TestZnodeFaceBesideClassicMembers(t *testing.T) {
 	f := newFold(t)
 	f.ok(commit("g", "t", 0, 5))
@@ -108,7 +108,7 @@ func TestZnodeFaceBesideClassicMembers(t *testing.T) {
 		t.Fatalf("%+v", g)
 	}
 	f.ok(put("g", g.Version, 2, pb.GroupState_GROUP_EMPTY))
-	f.want(pb.Code_NOT_EMPTY, dropGroup("g", false)) // the old member
+	f.want(pb.Code_NOT_EMPTY, dropGroup("g", false)) // the ZooKeeper-based member remains
 	f.ok(del("/consumers/g/ids/old", -1))
 	f.want(pb.Code_NOT_EMPTY, dropGroup("g", true))
 	f.ok(dropGroup("g", false))
@@ -121,7 +121,7 @@ func TestZnodeFaceBesideClassicMembers(t *testing.T) {
 	f.want(pb.Code_UNKNOWN_GROUP, dropGroup("g", false))
 }
 
-// Whatever was below its directory goes with a group, as with Kafka's tools: what a tool or an old client left there too.
+// As with Kafka's tools, deleting a group deletes every znode under its path.
 func TestDeleteGroupLeavesNothing(t *testing.T) {
 	f := newFold(t)
 	f.ok(commit("g", "t", 0, 5))
@@ -153,7 +153,7 @@ func TestDeleteGroupLeavesNothing(t *testing.T) {
 	f.want(pb.Code_UNKNOWN_GROUP, dropGroup("", false))
 }
 
-// A topic's end takes its offsets out of every group.
+// Deleting a topic deletes its offsets in every group.
 func TestTopicDeletionTakesOffsetsOfClassicGroups(t *testing.T) {
 	f := newFold(t)
 	f.broker(1, "a")
@@ -166,8 +166,8 @@ func TestTopicDeletionTakesOffsetsOfClassicGroups(t *testing.T) {
 	}
 }
 
-// A repeated commit does not lower what was committed since it was asked first, and offsets are deleted only while the members are those
-// that the deletion was decided on.
+// A retried commit does not lower an offset committed since its first attempt. An offset deletion
+// fails if the membership has changed.
 func TestRepeatedCommitAndConditionalDelete(t *testing.T) {
 	f, who := mixedFold(t)
 	commit := func(offset, notSince int64) []pb.Code {

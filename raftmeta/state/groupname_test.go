@@ -10,10 +10,10 @@ import (
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// oddGroups are ids that Kafka takes and that are no name of a znode, or look like what stands for one.
+// oddGroups are valid Kafka group IDs that are invalid znode names, or resemble escaped ones.
 var oddGroups = []string{"team/app", "/", "a//b/", ".", "..", "\t", "a\nb", "\u0085", "\ufffe", "%team%2Fapp", "%", "%%2E", "%2F", "é/ü", "x/ids/y"}
 
-// Each group id has a directory of its own, by a name that ZooKeeper takes; what can be a name is its own.
+// Each group ID maps to a distinct valid znode name, which is the ID itself where possible.
 func TestEveryGroupHasADirectory(t *testing.T) {
 	ids := rapid.OneOf(rapid.SampledFrom(append(oddGroups, "g", "team-app", "a%2Fb", "...", "ü")), rapid.StringOfN(rapid.SampledFrom([]rune("a./%2F\t\u0085é")), 1, 8, -1), rapid.StringN(1, 20, -1))
 	rapid.Check(t, func(t *rapid.T) {
@@ -51,7 +51,8 @@ func TestEveryGroupHasADirectory(t *testing.T) {
 	}
 }
 
-// A group is one whatever it is called: members by Kafka's protocol, znodes and offsets meet in it, and it goes as a whole.
+// Members, znodes and offsets belong to one group, and are deleted with it, even if its ID needs
+// escaping.
 func TestOddGroupsAreGroups(t *testing.T) {
 	for _, g := range oddGroups {
 		f := newFold(t)

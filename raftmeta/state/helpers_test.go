@@ -11,7 +11,7 @@ import (
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// fold drives a State as raftmeta does, one command an entry unless told otherwise.
+// fixture drives a State as raftmeta does, by default with one command per entry.
 type fold struct {
 	t     testing.TB
 	s     *State
@@ -22,7 +22,7 @@ type fold struct {
 
 func newFold(t testing.TB) *fold { return foundedAt(t, newestLevel) }
 
-// foundedAt is a cluster that was founded at a feature level.
+// foundedAt returns a cluster bootstrapped at a feature level.
 func foundedAt(t testing.TB, level uint32) *fold {
 	f := &fold{t: t, s: New(), term: 1}
 	f.s.TrackHash()

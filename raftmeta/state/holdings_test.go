@@ -8,7 +8,7 @@ import (
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// However a library spells topic, partition and owner: a group is described as its partitions are held.
+// A group's description matches its owner znodes in every client library's naming scheme.
 func TestClaimedIsWhatIsHeld(t *testing.T) {
 	for name, spelt := range map[string]struct{ topic, partition, owner string }{
 		"JVM":             {"t", "1", "a-1-0"},
@@ -34,7 +34,7 @@ func TestClaimedIsWhatIsHeld(t *testing.T) {
 	}
 }
 
-// Who owns a partition is found without the group's name, also after a snapshot.
+// A partition's owner can be found without the group's name, also after a restore.
 func TestClaimedFrom(t *testing.T) {
 	for dir, name := range map[string]string{"t": "1", "b't'": "1-1"} {
 		f := newFold(t)

@@ -87,7 +87,8 @@ func TestGenerations(t *testing.T) {
 	}
 }
 
-// The partitions of an expired session are nobody else's until they are released; those of a closed one are free.
+// An expired session's partitions stay reserved until released. A closed session's are free at
+// once.
 func TestReservations(t *testing.T) {
 	f := newFold(t)
 	f.s.meta.Level = Release02Level // the last with reservations
@@ -109,7 +110,7 @@ func TestReservations(t *testing.T) {
 	if v := f.s.View(); v.Fence(1, 5, 9, "t", 0) == nil || v.Fence(1, 6, 9, "t", 0) != nil || v.Fence(1, 5, 9, "t", 1) != nil {
 		t.Fatal("fences")
 	}
-	// The same consumer in a new session has it at once, and its connections fetch again.
+	// The same consumer can reclaim it at once from a new session, and may fetch again.
 	r := f.ok(&pb.Command{Body: &pb.Command_CreateSession{CreateSession: &pb.CreateSession{TimeoutMs: 6000, Password: make([]byte, 16)}}})
 	again := &pb.Origin{Session: r.Value, AttachEpoch: r.Epoch}
 	f.ok(&pb.Command{Origin: again, Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: "/consumers/g/ids/a", Data: jvm("t"), Ephemeral: true}}})
@@ -145,7 +146,7 @@ func TestRegistrations(t *testing.T) {
 	}
 }
 
-// Long client ids are kept short, and apart.
+// Long client IDs map to short, distinct keys.
 func TestClientKey(t *testing.T) {
 	long := strings.Repeat("ü", 5000)
 	a, b := ClientKey(long+"a"), ClientKey(long+"b")

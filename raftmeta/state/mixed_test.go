@@ -10,7 +10,8 @@ import (
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// mixedFold is a group g with consumers by ZooKeeper a and b, of which a owns t-0, and the consumer member m, which owns t-1.
+// mixedFixture creates group g with ZooKeeper-based consumers a (owning t-0) and b, and the KIP-848
+// member m (owning t-1).
 func mixedFold(t *testing.T) (*fold, map[string]*pb.Origin) {
 	f := newFold(t)
 	f.broker(1, "n")
@@ -25,7 +26,7 @@ func mixedFold(t *testing.T) (*fold, map[string]*pb.Origin) {
 	return f, who
 }
 
-// give has a member own some partitions of t in epoch 3, beside what others own.
+// give builds a command that assigns partitions of t to a member in epoch 3.
 func (f *fold) give(member string, partitions ...int32) *pb.Command {
 	g, _ := f.s.View().Group("g")
 	return &pb.Command{Body: &pb.Command_PutGroup{PutGroup: &pb.PutGroup{Group: "g", GroupVersion: g.Version, Generation: 3, State: pb.GroupState_GROUP_STABLE,
@@ -50,7 +51,7 @@ func (f *fold) offset(p int32) int64 {
 	return int64(o.Offset)
 }
 
-// codes are those of a commit's items; a whole refusal counts for all.
+// codes returns the result code of each item. A rejection of the command applies to all.
 func codes(r *pb.Result, n int) []pb.Code {
 	out := make([]pb.Code, n)
 	for i := range out {
@@ -61,7 +62,7 @@ func codes(r *pb.Result, n int) []pb.Code {
 	return out
 }
 
-// Whatever the coordinator proposes: a partition has one owner, of one kind.
+// The state enforces exclusive ownership, whatever the coordinator proposes.
 func TestAPartitionHasOneOwnerOfAllKinds(t *testing.T) {
 	f, who := mixedFold(t)
 	f.s.meta.Level = Release02Level // the last with reservations
@@ -99,7 +100,7 @@ func TestAPartitionHasOneOwnerOfAllKinds(t *testing.T) {
 	f.ok(claimAs(who["a"], "1", "a-0")) // m gave it up
 	holders("a a m m")
 
-	// What a member is to give up is still its own.
+	// A member still owns partitions that are pending revocation.
 	c := f.give("m", 3)
 	c.GetPutGroup().Members[0].Consumer.Revoking = []*pb.TopicPartitions{{TopicId: topicID(1), Partitions: []int32{2}}}
 	f.ok(c)
@@ -109,7 +110,7 @@ func TestAPartitionHasOneOwnerOfAllKinds(t *testing.T) {
 	f.ok(claimAs(who["a"], "2", "a-0"))
 }
 
-// Commits are judged by the owner's kind, item by item.
+// Each item of a commit is validated by the protocol of its partition's owner.
 func TestCommitsOfAMixedGroup(t *testing.T) {
 	const kafka, znode = pb.OffsetOrigin_ORIGIN_KAFKA, pb.OffsetOrigin_ORIGIN_ZNODE
 	f, who := mixedFold(t)
@@ -137,7 +138,7 @@ func TestCommitsOfAMixedGroup(t *testing.T) {
 		t.Errorf("offsets %d %d %d", f.offset(0), f.offset(1), f.offset(2))
 	}
 
-	// A write of the znode by a consumer that lost the partition is answered and not applied; a tool's always wins.
+	// A former owner's znode write is acknowledged but ignored. A tool's write always applies.
 	set := func(o *pb.Origin, p, data string) *pb.Command {
 		return &pb.Command{Origin: o, Body: &pb.Command_SetZnode{SetZnode: &pb.SetZnode{Path: "/consumers/g/offsets/t/" + p, Data: []byte(data), Version: -1}}}
 	}
@@ -152,14 +153,14 @@ func TestCommitsOfAMixedGroup(t *testing.T) {
 		t.Errorf("a tool's write is not applied: %d", f.offset(1))
 	}
 
-	// When the last consumer by ZooKeeper has gone, nobody but members may commit.
+	// After the last ZooKeeper-based consumer leaves, only members may commit.
 	for _, o := range who {
 		f.ok(&pb.Command{Body: &pb.Command_CloseSession{CloseSession: &pb.CloseSession{Session: o.Session, AttachEpoch: o.AttachEpoch}}})
 	}
 	f.want(pb.Code_UNKNOWN_MEMBER, commitOf("", -1, kafka, "g@10.0.0.0", 40, 2))
 }
 
-// A refusal is told beside the rebalances and changes nothing else.
+// A refusal is recorded in the rebalance history, and changes nothing else.
 func TestRefusalIsExplained(t *testing.T) {
 	f, _ := mixedFold(t)
 	before, _ := f.s.View().Group("g")
@@ -172,7 +173,8 @@ func TestRefusalIsExplained(t *testing.T) {
 	f.want(pb.Code_UNKNOWN_GROUP, &pb.Command{Body: &pb.Command_ExplainRefusal{ExplainRefusal: &pb.ExplainRefusal{Group: "none", Rebalance: &pb.Rebalance{}}}})
 }
 
-// A generation's explanation counts and names consumers by ZooKeeper; the placeholders that stand for the others are nobody.
+// A generation's record lists ZooKeeper-based consumers, but not the placeholders for other
+// members.
 func TestThePoolIsNoMember(t *testing.T) {
 	f, _ := mixedFold(t)
 	publish := func(n int32, members []string, placeholders ...string) {
@@ -185,7 +187,7 @@ func TestThePoolIsNoMember(t *testing.T) {
 	publish(1, []string{"a", "b"})
 	publish(2, []string{"b"}, "g_~barnabas-000", "g_~barnabas-001")
 	publish(3, []string{"a", "b"}, "g_~barnabas-001")
-	defer func() { // a group of znode consumers keeps no more explanations than any other
+	defer func() { // the usual history limit applies
 		for n := int32(4); n < MaxRebalances+10; n++ {
 			publish(n, []string{"a"})
 		}
@@ -202,7 +204,7 @@ func TestThePoolIsNoMember(t *testing.T) {
 	}
 }
 
-// Results go into snapshots, and a commit has one for each item. Whatever a znode holds, they can be encoded and are small.
+// Results are stored in snapshots, so they must be small and encodable for any znode data.
 func TestRefusalsQuoteAnyData(t *testing.T) {
 	const kafka = pb.OffsetOrigin_ORIGIN_KAFKA
 	for _, data := range []string{"\xff", strings.Repeat("x", 100_000), strings.Repeat("€", 10_000)} {

@@ -36,8 +36,8 @@ func (d drawer) multiParts() (parts []*pb.Command) {
 	return parts
 }
 
-// A transaction comes to what its parts come to one after the other, with one zxid, or the state is as if nobody had asked. A rehearsal foretells it,
-// and changes nothing.
+// A multi either equals its operations applied in order under one zxid, or has no effect. A
+// rehearsal (dry run) predicts the result without changing the state.
 func TestMultiIsAllOrNothing(t *testing.T) {
 	taken, refused := 0, 0
 	rapid.Check(t, func(rt *rapid.T) {
@@ -102,7 +102,7 @@ func contents(s *State) (out string) {
 	return out
 }
 
-// A refusal that the proposer only took for granted is no answer.
+// A multi must not report a failure that its proposer predicted but that did not occur.
 func TestUnfinishedMulti(t *testing.T) {
 	f := newFold(t)
 	c := multi(create("/a", ""), create("/a/b", ""))
@@ -119,7 +119,7 @@ func TestUnfinishedMulti(t *testing.T) {
 	}
 }
 
-// The lists that parts were judged by are those before the transaction, whatever it makes of them.
+// ACL versions are checked against the state before the multi, even if it changes them.
 func TestMultiChecksACLVersionsFirst(t *testing.T) {
 	f := newFold(t)
 	f.ok(create("/a", ""))

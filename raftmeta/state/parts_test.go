@@ -24,7 +24,8 @@ func cut(t *testing.T, id uint64, path string) []*pb.Command {
 	return parts
 }
 
-// A command in parts becomes true with the last of them, also when a snapshot was taken meanwhile, and comes to what it would have come to in one piece.
+// A split command applies with its last part, even across a snapshot, and has the same result as
+// the unsplit one.
 func TestCommandInParts(t *testing.T) {
 	f := newFold(t)
 	there := func() bool { _, ok := f.s.View().Znode("/large"); return ok }
@@ -49,7 +50,7 @@ func TestCommandInParts(t *testing.T) {
 	}
 }
 
-// A command of which a part is missing does nothing, whatever else comes, and what is kept of it goes with the next one.
+// A command with a missing part has no effect. The next split command discards its buffered parts.
 func TestMissingParts(t *testing.T) {
 	a, b := cut(t, 1, "/a"), cut(t, 2, "/b")
 	started := &pb.Command{Body: &pb.Command_TermStarted{TermStarted: &pb.TermStarted{Broker: 1}}}

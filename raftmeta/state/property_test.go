@@ -13,11 +13,11 @@ import (
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// Equal logs give equal hashes, whether replayed in one go or through snapshots taken anywhere; directories count what
-// they hold; a (group, partition) has one owner because a name is a key.
+// Equal logs give equal hashes, with or without snapshots in between. Child counts are correct, and
+// a partition has one owner per group.
 func TestEqualLogsEqualStates(t *testing.T) {
 	done := map[protoreflect.Name]int{}
-	missing := func() (names []protoreflect.Name) { // never taken
+	missing := func() (names []protoreflect.Name) { // commands that never succeeded
 		for name := range kinds {
 			if done[name] == 0 && name != "bootstrap" && name != "await_offsets" { // which are always refused
 				names = append(names, name)
@@ -60,7 +60,7 @@ func TestEqualLogsEqualStates(t *testing.T) {
 		checkCounts(rt, a.s)
 	}
 	rapid.Check(t, check)
-	for round := range 20 { // some are taken a few times in a hundred draws only
+	for round := range 20 { // some succeed in only a few percent of draws
 		if len(missing()) > 0 && !t.Failed() {
 			rapid.Check(t, func(rt *rapid.T) {
 				for range round + 1 { // with a fixed seed, every round would otherwise draw the same commands
@@ -75,7 +75,8 @@ func TestEqualLogsEqualStates(t *testing.T) {
 	}
 }
 
-// Whatever directories sessions make of a group's paths, and whoever deletes them: what holds a child stays, and counts it.
+// A group's znode survives with a correct count while it has children, whichever session creates or
+// deletes it.
 func TestDirectoriesOutliveTheirMakers(t *testing.T) {
 	paths := []string{"/consumers/g", "/consumers/g/ids", "/consumers/g/ids/m", "/consumers/g/owners", "/consumers/g/owners/t", "/consumers/g/owners/t/0",
 		"/consumers/g/offsets", "/consumers/g/offsets/t", "/consumers/g/offsets/t/0", "/consumers/g/x", "/consumers/g/offsets/t/q", "/consumers/g/offsets/t/0/x"}
@@ -123,7 +124,7 @@ func TestDirectoriesOutliveTheirMakers(t *testing.T) {
 	})
 }
 
-// Clients make and delete what they like at the cluster's own paths while the cluster goes on: nothing it stands on goes.
+// Random client writes to Kafka's paths never remove a znode that the cluster needs.
 func TestOwnPathsUnderClients(t *testing.T) {
 	var paths []string
 	f := newFold(t)

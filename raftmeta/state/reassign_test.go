@@ -21,7 +21,7 @@ func (f *fold) complete(topic string) *pb.Result {
 		Reassigned: []*pb.Reassigned{{TopicId: t.ID[:], PartitionEpoch: int32(f.part(topic, 0).Epoch)}}}}}).Parts[0]
 }
 
-// inSync has the leader say who is in sync, and that it has waited out earlier ones.
+// inSync sets the ISR as the leader, confirming that earlier leaders' leases have expired.
 func (f *fold) inSync(topic string, isr ...int32) {
 	f.t.Helper()
 	t, _ := f.s.View().Topic(topic)
@@ -94,7 +94,7 @@ func TestReassignment(t *testing.T) {
 	}
 	is("[4 2 5]+[]-[] isr [2 4 5]")
 
-	// It goes back, or elsewhere, while it is under way.
+	// A reassignment in progress is cancelled or redirected.
 	part(reassign(1, 1, 2))
 	is("[1 2 4 5]+[1]-[4 5] isr [2 4 5]")
 	part(reassign(1, 1, 3))
@@ -106,7 +106,7 @@ func TestReassignment(t *testing.T) {
 	}
 	is("[2 4 5]+[]-[] isr [2 4 5]")
 
-	// What has been begun once is not taken for done: no copy goes while one that stays is not in sync.
+	// No replica is removed while a target replica is out of sync.
 	part(reassign(1, 1, 3))
 	f.inSync("t", 2, 4, 5, 1)
 	part(reassign(1))
@@ -131,7 +131,7 @@ func TestReassignment(t *testing.T) {
 	f.complete("t")
 	is("[2 4 5]+[]-[] isr [2 4 5]")
 
-	// Only the order changes: nothing is to be waited for.
+	// Reordering replicas completes at once.
 	part(reassign(1, 5, 4, 2))
 	is("[5 4 2]+[]-[] isr [2 4 5]")
 
@@ -142,7 +142,7 @@ func TestReassignment(t *testing.T) {
 	}
 }
 
-// What clients make and delete under the znode's name does no harm.
+// Clients can safely create and delete the reassignment znode.
 func TestReassignmentsZnodeByHand(t *testing.T) {
 	f := newFold(t)
 	f.broker(1, "n")

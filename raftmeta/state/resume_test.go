@@ -9,7 +9,7 @@ import (
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// given is what a cluster gives out in one run, the last of each.
+// issuedNumbers returns the last value that the cluster issues from each counter in one run.
 func given(f *fold, run int) map[string]int64 {
 	f.term++
 	epoch := f.broker(1, fmt.Sprint(f.term, run)).Epoch
@@ -22,8 +22,8 @@ func given(f *fold, run int) map[string]int64 {
 		"zxid": int64(f.s.View().ZXID()), "leader epoch": int64(f.part("a", 0).LeaderEpoch), "partition epoch": int64(f.part("a", 0).Epoch), "generation": int64(generation)}
 }
 
-// Whoever was given a number by an entry that is lost still has it. So nothing that the cluster counts may come to the same number again, however often
-// metadata is lost and put back from the same backup.
+// Clients still hold IDs and epochs issued by lost entries. None may be reissued, however often the
+// same backup is restored.
 func TestResumeGivesNoNumberTwice(t *testing.T) {
 	f := newFold(t)
 	f.broker(1, "first")
@@ -39,7 +39,7 @@ func TestResumeGivesNoNumberTwice(t *testing.T) {
 	now := time.Date(2026, 12, 24, 14, 0, 0, 0, time.UTC)
 	for _, c := range []struct {
 		name  string
-		knows bool // the node has the log that ends last
+		knows bool // the node has the most recent log
 		now   time.Time
 	}{
 		{"the first time", true, now},
@@ -87,7 +87,8 @@ func TestResumeGivesNoNumberTwice(t *testing.T) {
 	}
 }
 
-// Raft takes two snapshots with one index and term for the same. So nodes that are recovered in the same second go on at different entries.
+// Raft treats snapshots with equal index and term as identical, so recoveries in the same second
+// must resume at different indexes.
 func TestResumeTwiceInOneSecond(t *testing.T) {
 	f := newFold(t)
 	f.broker(1, "first")

@@ -29,7 +29,8 @@ func setShare(partition int32, offset int64, forget ...string) *pb.Command {
 	return &pb.Command{Body: &pb.Command_SetShareOffsets{SetShareOffsets: c}}
 }
 
-// Only the leader of a partition writes how far a share group is in it, and only as long as nobody has told the group to go on elsewhere.
+// Only a partition's leader may write a share group's progress, and an offset reset fences its
+// writes.
 func TestSharePartitionRows(t *testing.T) {
 	f := newFold(t)
 	f.broker(1, "nonce0")
@@ -48,7 +49,7 @@ func TestSharePartitionRows(t *testing.T) {
 	epoch := f.part("t", 0).LeaderEpoch
 	f.ok(writeShare(0, epoch, 0, 5))
 	began := row(0).Began
-	f.want(pb.Code_STALE, writeShare(0, epoch, 0, 6)) // who begins comes too late
+	f.want(pb.Code_STALE, writeShare(0, epoch, 0, 6)) // already initialized
 	f.ok(writeShare(0, epoch, began, 7))
 	f.want(pb.Code_STALE, writeShare(0, epoch-1, began, 8))
 	f.ok(&pb.Command{Body: &pb.Command_FenceBroker{FenceBroker: &pb.FenceBroker{Broker: 1, Epoch: uint64(func() id.BrokerEpoch { b, _ := f.s.View().Broker(1); return b.Epoch }())}}})

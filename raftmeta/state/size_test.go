@@ -10,7 +10,7 @@ import (
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// wideFold has a topic t of many partitions, and returns their numbers.
+// wideFixture creates topic t with many partitions, and returns their numbers.
 func wideFold(t *testing.T, partitions int32) (*fold, []int32) {
 	f := newFold(t)
 	f.broker(1, "a")
@@ -22,7 +22,8 @@ func wideFold(t *testing.T, partitions int32) (*fold, []int32) {
 	return f, AllPartitions(partitions)
 }
 
-// Transactions of ids that are there go on when the metadata is full, but not without end. Those that take much leave room for usual ones.
+// Existing transactional IDs may exceed the metadata limit by a bounded amount. Large transactions
+// leave space for ordinary ones.
 func TestTransactionsHaveABound(t *testing.T) {
 	const ids, partitions = 30, 400
 	f, all := wideFold(t, partitions)
@@ -77,7 +78,7 @@ func TestTransactionsHaveABound(t *testing.T) {
 	}
 }
 
-// A name that would be repeated for each partition is weighed before it is.
+// A name that is stored per partition is checked against the limit before it is copied.
 func TestOneCommandDoesNotMultiplyAName(t *testing.T) {
 	const most = 100_000
 	f, all := wideFold(t, 100)
@@ -98,7 +99,7 @@ func TestOneCommandDoesNotMultiplyAName(t *testing.T) {
 	}
 }
 
-// An offset says who has committed it, which must not make it large.
+// An offset records its committer in bounded space.
 func TestOffsetsDoNotKeepLongConsumerIDs(t *testing.T) {
 	long := strings.Repeat("x", 10_000)
 	for _, level := range []uint32{CommitterLevel - 1, CommitterLevel} {
@@ -110,14 +111,14 @@ func TestOffsetsDoNotKeepLongConsumerIDs(t *testing.T) {
 		}
 		f.ok(claimAs(who["b"], "0", "b-0"))
 		write(long, create("/consumers/g/offsets/t/0", "1"))
-		write(long, set("/consumers/g/offsets/t/0", "2", -1)) // it is known again: nobody else has committed
+		write(long, set("/consumers/g/offsets/t/0", "2", -1)) // the committer is still recognized
 		if o, _ := f.s.View().Offset("g", "t", 0); o.Offset != 2 || (o.By == long) != (level < CommitterLevel) {
 			t.Errorf("level %d: offset %d by an id of %d bytes", level, o.Offset, len(o.By))
 		}
 	}
 }
 
-// An offset that was replaced is not weighed, so it must be free, also while others of its commit stay.
+// A replaced offset no longer counts, so other offsets of its commit must not keep it in memory.
 func TestReplacedOffsetsAreFree(t *testing.T) {
 	f := transactionalFold(t)
 	f.ok(commitOf("", -1, pb.OffsetOrigin_ORIGIN_KAFKA, "c@h", 1, 0, 1))
@@ -130,7 +131,7 @@ func TestReplacedOffsetsAreFree(t *testing.T) {
 	runtime.KeepAlive(f)
 }
 
-// Nothing that a client can make long in a group is without weight.
+// Every group field whose length a client controls counts towards the metadata limit.
 func TestAllOfAGroupIsWeighed(t *testing.T) {
 	long := strings.Repeat("x", 10_000)
 	for name, bytes := range map[string]int{
@@ -146,7 +147,8 @@ func TestAllOfAGroupIsWeighed(t *testing.T) {
 	}
 }
 
-// What old consumers are shown has a copy of their registrations, and may list all topics. It counts, and new consumers need room as other members do.
+// A generation copies the registrations of ZooKeeper-based consumers and may list all topics. The
+// limit applies to it and to new consumers.
 func TestGenerationsAreWeighed(t *testing.T) {
 	f := transactionalFold(t)
 	f.consumers("g", "a")

@@ -16,7 +16,8 @@ import (
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// A parent counts what becomes of its children as ZooKeeper does: a create and a delete, but no setData.
+// As in ZooKeeper, creating or deleting a child updates the parent's counters, but setData does
+// not.
 func TestParentCounters(t *testing.T) {
 	f := newFold(t)
 	f.ok(create("/p", ""))
@@ -151,8 +152,7 @@ func TestFenceMovesEverythingAtOnce(t *testing.T) {
 	}
 }
 
-// A grace outlives the leader that was in it: one that dies before it has waited the earlier leader out hands the wait on
-// (internal/lease: the model's fault "grace forgotten by the next election").
+// If a leader dies while waiting out its predecessor's lease, the next leader inherits the wait.
 func TestGraceStaysUntilALeaderHasWaited(t *testing.T) {
 	f := newFold(t)
 	var epochs [4]uint64
@@ -228,7 +228,7 @@ func TestAlterPartitionIsCompareAndSet(t *testing.T) {
 		t.Fatalf("%+v", p)
 	}
 	f.ok(&pb.Command{Body: &pb.Command_ElectLeaders{ElectLeaders: &pb.ElectLeaders{Elections: []*pb.Election{{TopicId: topicID(1), PartitionEpoch: 2, Leader: 2}}}}})
-	for _, pe := range []int32{2, 3} { // a leader that was replaced, and lives
+	for _, pe := range []int32{2, 3} { // a deposed leader that is still running
 		f.want(pb.Code_STALE, alter(pe, []int32{1, 2}, nil))
 	}
 }
@@ -248,8 +248,8 @@ func TestBrokerZnodesNeverEmpty(t *testing.T) {
 	}
 }
 
-// A broker that is back before its znode went is no change in /brokers/ids: old clients rebalance on every one. At another
-// address it is.
+// A quick restart leaves /brokers/ids unchanged unless the address differs, because ZooKeeper-based
+// clients rebalance on every change.
 func TestQuickRestartKeepsTheBrokersZnode(t *testing.T) {
 	f := newFold(t)
 	f.broker(1, "a")
@@ -277,8 +277,8 @@ func TestQuickRestartKeepsTheBrokersZnode(t *testing.T) {
 	}
 }
 
-// Of two brokers that tell clients the same address one is registered, at every start and not at the first alone. It does not matter once the other
-// is gone, or when it is the same node with an empty directory.
+// Every registration is rejected if another live broker advertises the same address, unless that is
+// the same node with an empty directory.
 func TestBrokersShareNoAddress(t *testing.T) {
 	f := newFold(t)
 	at := func(n, cluster, client int32) *pb.Command {
@@ -297,13 +297,13 @@ func TestBrokersShareNoAddress(t *testing.T) {
 		t.Error(r.Text)
 	}
 	f.ok(at(1, 1, 9001))
-	f.ok(at(3, 1, 9001)) // where broker 1 has just ended
+	f.ok(at(3, 1, 9001)) // the address of the stopped broker 1
 	f.ok(at(3, 3, 9003))
 	e1 := f.ok(at(1, 1, 9001)).Epoch
 	f.ok(&pb.Command{Body: &pb.Command_FenceBroker{FenceBroker: &pb.FenceBroker{Broker: 1, Epoch: e1}}})
 	f.ok(at(2, 2, 9001))
 	f.want(pb.Code_ADDRESS_TAKEN, at(1, 1, 9001))
-	f.s.meta.Level = AddressesLevel - 1 // builds that do not look take it
+	f.s.meta.Level = AddressesLevel - 1 // older builds do not check
 	f.ok(at(1, 1, 9001))
 }
 
@@ -347,7 +347,8 @@ func TestOffsetFaces(t *testing.T) {
 	roundTrip(t, f.s)
 }
 
-// Brokers that were away hear by a snapshot which topics were deleted: the last ones. Below their feature level none is remembered.
+// Snapshots list recently deleted topics for brokers that were down, once the feature level allows
+// it.
 func TestDeletedTopicsAreRemembered(t *testing.T) {
 	f := newFold(t)
 	f.broker(1, "a")
@@ -371,7 +372,7 @@ func TestDeletedTopicsAreRemembered(t *testing.T) {
 	}
 }
 
-// Offsets and configuration go with the topic.
+// Offsets and configuration are deleted with the topic.
 func TestDeleteTopicTakesOffsetsAndConfig(t *testing.T) {
 	f := newFold(t)
 	f.broker(1, "a")
@@ -493,7 +494,7 @@ func TestLevels(t *testing.T) {
 	}
 }
 
-// A command that was judged by an access list is refused once there is another one at its path, and changes nothing then.
+// A command is rejected without effect if the ACL that authorized it has changed.
 func TestCommandsCheckTheirACLVersion(t *testing.T) {
 	f := newFold(t)
 	judged := func(j *pb.Judged) *pb.Command {
@@ -506,7 +507,7 @@ func TestCommandsCheckTheirACLVersion(t *testing.T) {
 	first := f.s.View().Judged("/a")
 	f.want(pb.Code_STALE, judged(none))
 	f.ok(create("/a/b", ""))
-	f.ok(judged(first)) // children and data are not the list
+	f.ok(judged(first)) // children and data do not affect the ACL version
 	f.ok(judged(first))
 	f.ok(&pb.Command{Body: &pb.Command_SetAcl{SetAcl: &pb.SetAcl{Path: "/a", Version: -1}}})
 	second := f.s.View().Judged("/a")
@@ -593,9 +594,9 @@ func TestTopicNames(t *testing.T) {
 	}
 }
 
-// A new data directory may take the id of a fenced broker whose own is lost; a copied configuration does not take a broker's
-// place while it restarts. The new one has none of the old one's records, so it leaves every ISR in the
-// same entry; where the old one was the last of an ISR, nobody leads until an operator decides.
+// A new data directory may take over a fenced broker's ID, but a copied configuration cannot
+// displace a restarting broker. The replacement has no records, so it leaves every ISR in the same
+// entry. Where it was the last member, the partition stays leaderless until an operator decides.
 func TestNewDirectoryTakesAFencedID(t *testing.T) {
 	f := newFold(t)
 	first := f.broker(1, "a")
@@ -625,8 +626,8 @@ func TestNewDirectoryTakesAFencedID(t *testing.T) {
 	roundTrip(t, f.s)
 }
 
-// A broker that does not come back is forgotten: tools do not see it, and another directory may have its id. It keeps its place in partitions, and comes
-// back as it was if it does.
+// An unregistered broker is hidden from tools, and its ID can be reused. It stays in replica sets,
+// and may return.
 func TestUnregisteredBroker(t *testing.T) {
 	unregister := func(b int32) *pb.Command {
 		return &pb.Command{Level: UnregisterLevel, Body: &pb.Command_UnregisterBroker{UnregisterBroker: &pb.UnregisterBroker{Broker: b}}}
@@ -666,7 +667,7 @@ func TestUnregisteredBroker(t *testing.T) {
 	})
 }
 
-// Kept results are bounded: a proposer that never says what it has seen is refused, and goes on when it does.
+// A proposer with too many unacknowledged results is rejected until it acknowledges them.
 func TestSequenceResultsAreBounded(t *testing.T) {
 	f := newFold(t)
 	l := f.broker(1, "a").Epoch
@@ -686,11 +687,11 @@ func TestSequenceResultsAreBounded(t *testing.T) {
 	}
 	f.want(pb.Code_OUT_OF_ORDER_SEQUENCE, tick(MaxUnseenResults+1, 0))
 	f.ok(tick(MaxUnseenResults+1, MaxUnseenResults/2))
-	f.want(pb.Code_OUT_OF_ORDER_SEQUENCE, tick(MaxUnseenResults/2, 0)) // its result was seen: there is nothing to answer
+	f.want(pb.Code_OUT_OF_ORDER_SEQUENCE, tick(MaxUnseenResults/2, 0)) // its result was acknowledged and discarded
 	roundTrip(t, f.s)
 }
 
-// Owners of the brokers' znodes are no sessions: no session ever has such an id, and none can own such a node.
+// The ephemeral owner IDs of broker znodes never collide with session IDs.
 func TestBrokerZnodesHaveReservedOwners(t *testing.T) {
 	f := newFold(t)
 	f.broker(7, "a")
@@ -707,7 +708,7 @@ func TestBrokerZnodesHaveReservedOwners(t *testing.T) {
 	}
 }
 
-// What a newer build wrote is refused by name, not skipped: an unknown section, format, level, field of a header or row.
+// An unknown section, format, level or field causes an error that names it.
 func TestSnapshotOfANewerBuildIsRefused(t *testing.T) {
 	f := newFold(t)
 	f.ok(create("/a", "1"))
@@ -734,7 +735,7 @@ func TestSnapshotOfANewerBuildIsRefused(t *testing.T) {
 	}
 }
 
-// A session may make a directory of a group ephemeral, which no client does: what others commit below it outlives the session.
+// Offsets survive the end of a session that created their parent znode as ephemeral.
 func TestOffsetsBelowAnEphemeralDirectory(t *testing.T) {
 	for _, dir := range []string{"/consumers/g", "/consumers/g/offsets", "/consumers/g/offsets/t"} {
 		f := newFold(t)
@@ -761,10 +762,10 @@ func TestOffsetsBelowAnEphemeralDirectory(t *testing.T) {
 	}
 }
 
-// A data directory outlives the build that wrote it. If this fails, the form of keys or rows has changed: then snapshotFormat must be
-// raised, and older snapshots be read too.
+// If this fails, the encoding of keys or rows has changed. Raise snapshotFormat, and keep reading
+// older snapshots.
 func TestSnapshotsKeepTheirForm(t *testing.T) {
-	f := foundedAt(t, 1) // by those who wrote it first
+	f := foundedAt(t, 1) // the level of the first release
 	for n, nonce := range []string{"a", "b"} {
 		c := register(int32(n+1), fmt.Sprintf("dir-%d", n+1), nonce)
 		c.GetRegisterBroker().MaxLevel = 1
@@ -794,7 +795,7 @@ func TestSnapshotsKeepTheirForm(t *testing.T) {
 	}
 }
 
-// The cluster's partitions are counted over all topics, whatever came and went, and over a snapshot.
+// The cluster-wide partition count stays correct across creations, deletions and snapshots.
 func TestPartitionLimit(t *testing.T) {
 	f := newFold(t)
 	f.broker(1, "a")
@@ -831,7 +832,7 @@ func raiseCounter(path string, creates int32) *pb.Command {
 	return &pb.Command{Level: CounterLevel, Body: &pb.Command_RaiseCounter{RaiseCounter: &pb.RaiseCounter{Path: path, Creates: creates}}}
 }
 
-// Sequential names go on from where they were elsewhere, and never back.
+// The counter for sequential znodes can be raised to an imported value, but never lowered.
 func TestRaisedCounter(t *testing.T) {
 	f := newFold(t)
 	next := func(path, want string) {
@@ -857,7 +858,8 @@ func TestRaisedCounter(t *testing.T) {
 	f.want(pb.Code_LEVEL, raiseCounter("/q", 3_000_000))
 }
 
-// A registration proves that the incarnation before it is dead. One that lay in the network proves nothing of a later one.
+// A registration implies that the broker's previous process is dead. A delayed one must not fence a
+// later process.
 func TestOvertakenRegistrationIsRefused(t *testing.T) {
 	f := newFold(t)
 	f.s.meta.Level = SuccessionLevel
@@ -873,11 +875,11 @@ func TestOvertakenRegistrationIsRefused(t *testing.T) {
 		f.want(pb.Code_STALE, late)
 		f.ok(c) // a repeat
 	}
-	f.s.meta.Level = SuccessionLevel - 1 // builds that do not look take it
+	f.s.meta.Level = SuccessionLevel - 1 // older builds do not check
 	f.ok(late)
 }
 
-// Brokers register in one entry, and again in the next ones, whether they were fenced or not. No epoch comes twice, and each keeps its own sequence.
+// Broker epochs are unique, even within one entry, and each has its own command sequence.
 func TestBrokerEpochsRise(t *testing.T) {
 	rapid.Check(t, func(r *rapid.T) {
 		f, newest, nonce := newFold(t), uint64(0), 0
@@ -908,7 +910,8 @@ func TestBrokerEpochsRise(t *testing.T) {
 	})
 }
 
-// The write of a topic or configuration is told its Stat at every level. Kept results are state, so they have it only where no build lacks it.
+// Topic and configuration writes return a Stat at every level. Stored results are replicated state,
+// so they include it only once all builds do.
 func TestStatsOfRowsAreKeptFromTheirLevelOn(t *testing.T) {
 	for _, level := range []uint32{KeptStatLevel - 1, KeptStatLevel} {
 		f := foundedAt(t, level)

@@ -17,8 +17,8 @@ func streamsMember(name string, epoch int32, works ...int32) *pb.GroupMember {
 	return &pb.GroupMember{Id: name, Client: "c", Host: "h", SessionMs: 45_000, RebalanceMs: 60_000, Streams: m}
 }
 
-// A streams group keeps its topology until it is told another one, and comes back from a snapshot. Its members commit what they work on, in the epochs in which
-// they did.
+// A streams group keeps its topology until it is replaced, and survives a snapshot. Members may
+// commit for the tasks that they held in the given epoch.
 func TestStreamsGroupRows(t *testing.T) {
 	f := newFold(t)
 	f.broker(1, "nonce0")

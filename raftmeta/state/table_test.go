@@ -11,7 +11,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// What was published stays as it was, whatever is written afterwards, and may be read meanwhile.
+// A published table is immutable, and can be read during later writes.
 func TestPublishedTablesNeverChange(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		type version struct {
@@ -29,7 +29,7 @@ func TestPublishedTablesNeverChange(t *testing.T) {
 		for range rapid.IntRange(1, 20).Draw(rt, "entries") {
 			first, n := rapid.IntRange(0, 2900).Draw(rt, "first"), rapid.IntRange(0, 700).Draw(rt, "run")
 			put := rapid.Bool().Draw(rt, "put")
-			for i := first; i < min(first+n, 3000); i++ { // whole nodes come, split, empty and merge
+			for i := first; i < min(first+n, 3000); i++ { // enough to create, split, empty and merge B-tree nodes
 				k, r := fmt.Sprintf("%04d", i), new(Znode)
 				if put {
 					table.put(k, r)

@@ -29,7 +29,7 @@ func TestTablesAreRegistered(t *testing.T) {
 	}
 }
 
-// What a table is called in snapshots and in the state hash never changes: builds of different age compare and exchange them.
+// Table numbers appear in snapshots and the state hash, which different versions exchange.
 func TestSnapshotBytesStay(t *testing.T) {
 	s := New()
 	s.TrackHash()

@@ -26,7 +26,7 @@ func initCommand(name string, pid int64, epoch int32) *pb.Command {
 	return &pb.Command{Body: &pb.Command_InitTransactionalId{InitTransactionalId: &pb.InitTransactionalId{Id: name, Producer: pid, Epoch: epoch, TimeoutMs: 1000}}}
 }
 
-// start is a process that begins with a transactional id, and asks until the last transaction has ended.
+// start initializes a producer, retrying until the ID's previous transaction has ended.
 func (f *fold) start(name string) *producer {
 	f.t.Helper()
 	r := f.do(initCommand(name, -1, -1))[0]
@@ -51,7 +51,7 @@ func (p *producer) stage(group string, partition int32, offset int64) *pb.Comman
 		Offsets: commit(group, "t", partition, offset).GetCommitOffsets()}}}
 }
 
-// writeMarkers has each partition's leader write all that it lacks.
+// writeMarkers records all pending transaction markers as written.
 func (f *fold) writeMarkers() {
 	f.t.Helper()
 	var all []*pb.WrittenMarkers
@@ -75,7 +75,8 @@ func transactionalFold(t testing.TB) *fold {
 	return f
 }
 
-// The outcome and the offsets become true in one entry; before it, and after an abort, nobody sees the offsets.
+// Staged offsets become visible in the entry that commits the transaction, and never after an
+// abort.
 func TestOffsetsComeWithTheOutcome(t *testing.T) {
 	f := transactionalFold(t)
 	p := f.start("x")
@@ -100,7 +101,7 @@ func TestOffsetsComeWithTheOutcome(t *testing.T) {
 	}
 }
 
-// A commit that came after the staged one, by whatever way, is newer than it.
+// Any commit made after an offset was staged takes precedence over it.
 func TestStagedOffsetsDoNotLowerNewerOnes(t *testing.T) {
 	f := transactionalFold(t)
 	p := f.start("x")
@@ -112,8 +113,8 @@ func TestStagedOffsetsDoNotLowerNewerOnes(t *testing.T) {
 	}
 }
 
-// Whoever deletes offsets, by whatever way, deletes those too that a transaction has on their way. A group that goes by itself, because nothing is left
-// of it, takes none with it.
+// Every way of deleting offsets also deletes staged ones. Automatic removal of an empty group does
+// not.
 func TestDeletedOffsetsDoNotComeBack(t *testing.T) {
 	deleted := func(path string) *pb.Command {
 		return &pb.Command{Body: &pb.Command_DeleteZnode{DeleteZnode: &pb.DeleteZnode{Path: path, Version: -1}}}
@@ -197,7 +198,7 @@ func TestTransactionsWaitForMarkers(t *testing.T) {
 	}
 }
 
-// Topics that are deleted lack no markers.
+// A transaction does not wait for markers on deleted topics.
 func TestDeletedTopicsLackNoMarkers(t *testing.T) {
 	remove := &pb.Command{Body: &pb.Command_DeleteTopic{DeleteTopic: &pb.DeleteTopic{Name: "t"}}}
 	for name, ended := range map[string]bool{"while it is open": false, "after it has ended": true} {
@@ -219,7 +220,7 @@ func TestDeletedTopicsLackNoMarkers(t *testing.T) {
 	}
 }
 
-// Who has a transactional id is the last process that asked for it; every repeated request gets the first answer.
+// The last producer to initialize a transactional ID owns it. Retries get the original response.
 func TestProducersAreFenced(t *testing.T) {
 	f := transactionalFold(t)
 	old := f.start("x")
@@ -261,7 +262,7 @@ func TestEachTransactionHasAnEpoch(t *testing.T) {
 	f.writeMarkers()
 	p.epoch++
 	f.want(pb.Code_TRANSACTION_STATE, p.end(true, true)) // nothing is open
-	f.ok(p.end(false, true))                             // what may be on its way is fenced
+	f.ok(p.end(false, true))                             // fences requests in flight
 }
 
 // After its last epoch a producer gets another id. The marker of the last transaction still has an epoch that fences it.
@@ -287,7 +288,7 @@ func TestProducerRunsOutOfEpochs(t *testing.T) {
 	}
 }
 
-// A transactional id goes only when nobody has used it since somebody looked.
+// A transactional ID expires only if it was not used after the expiry was decided.
 func TestForgottenTransactionalIDs(t *testing.T) {
 	f := transactionalFold(t)
 	p := f.start("x")
@@ -307,8 +308,8 @@ func TestForgottenTransactionalIDs(t *testing.T) {
 	f.want(pb.Code_UNKNOWN_PRODUCER, p.add(0))
 }
 
-// Whatever clients, zombies and leaders send in whatever order: markers are missing exactly where ended transactions say so, offsets wait
-// only for open ones, and a producer's epoch never falls.
+// For any order of commands: pending markers match the ended transactions, only open transactions
+// have staged offsets, and producer epochs never decrease.
 func TestTransactionsAtRandom(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		f := newFold(t)

@@ -9,7 +9,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
-// Walks go in order and end when they are told to, also within a row.
+// Iteration is ordered, and stops when the callback returns false, even within a row.
 func TestWalksEnd(t *testing.T) {
 	f := newFold(t)
 	f.broker(1, "a")
@@ -70,7 +70,7 @@ func TestWalksEnd(t *testing.T) {
 	}
 }
 
-// A request may ask a hundred thousand times for partitions of a topic with a name as long as a request: looking for them takes no memory.
+// One request can look up 100,000 partitions of a topic with a huge name.
 func TestPartitionsOfImpossibleNamesCostNothing(t *testing.T) {
 	v, name := New().View(), strings.Repeat("x", 32_000)
 	if n := testing.AllocsPerRun(10, func() {

@@ -8,7 +8,7 @@ import (
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// Whatever happens, a quota tells what there is below its path, but for what is below a quota of its own.
+// A quota's usage always matches its subtree, excluding subtrees with their own quota.
 func TestZnodeQuotasCount(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		f := newFold(t)
@@ -27,7 +27,7 @@ func TestZnodeQuotasCount(t *testing.T) {
 	})
 }
 
-// The figures of an earlier build's cluster are left alone until all nodes can count.
+// Usage is not updated until the feature level guarantees that all nodes track it.
 func TestZnodeQuotasNeedTheirLevel(t *testing.T) {
 	f := foundedAt(t, 1)
 	for _, path := range []string{"/a", "/zookeeper/quota/a", "/zookeeper/quota/a/zookeeper_limits", "/zookeeper/quota/a/zookeeper_stats", "/a/b"} {
@@ -48,7 +48,7 @@ func TestZnodeQuotasNeedTheirLevel(t *testing.T) {
 	}
 }
 
-// The deepest quota counts alone. What a client writes in place of the figures stays.
+// Only the deepest quota counts a znode. Data that a client writes over the usage is kept.
 func TestZnodeQuotasBelowEachOther(t *testing.T) {
 	f := newFold(t)
 	for _, path := range []string{"/a", "/a/b", "/zookeeper/quota/a", "/zookeeper/quota/a/b", "/zookeeper/quotas", "/zookeeper/quotas/zookeeper_stats"} {

@@ -17,16 +17,16 @@ import (
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// ledger is a state whose entries are fed to a driver before its view can be read, as raftmeta does.
+// fakeLog passes each entry to the driver before publishing its view, as raftmeta does.
 type ledger struct {
 	t  *testing.T
-	mu sync.Mutex // whoever applies has it
+	mu sync.Mutex // held while applying
 	s  *state.State
 	d  *Driver[*witness]
 
 	read sync.Mutex
 	view *state.View
-	lose bool // outcomes are not told
+	lose bool // report outcomes as unknown
 }
 
 func newLedger(t *testing.T) *ledger {
@@ -76,14 +76,14 @@ func tick() *pb.Command {
 	return &pb.Command{Version: state.CommandVersion, Body: &pb.Command_Tick{Tick: &pb.Tick{}}}
 }
 
-// witness checks what a service is promised.
+// checkingService verifies the guarantees that the driver gives a service.
 type witness struct {
 	t    *testing.T
 	term *Term[*witness]
 	busy sync.Mutex
 	at   id.Index
 	due  time.Duration // 0: never
-	runs int           // of what was due
+	runs int           // deadlines that fired
 }
 
 func (w *witness) alone() func() {
@@ -145,7 +145,7 @@ func TestNoEntryIsMissed(t *testing.T) {
 			t.Error("the driver does not know its term")
 		}
 		asked, done := make(chan struct{}), make(chan struct{})
-		go func() { // until the end, and beyond
+		go func() { // continues after the term ends
 			defer close(done)
 			for first, open := true, true; open; first = false {
 				shown := l.View().Index()
@@ -171,7 +171,8 @@ func TestNoEntryIsMissed(t *testing.T) {
 	<-stopped
 }
 
-// A result comes after its entry, commands of one turn share an entry, and of a lost or late one the service learns that too.
+// Results follow their entry, and commands proposed together share one. Lost and late commands also
+// get a result.
 func TestResults(t *testing.T) {
 	l := newLedger(t)
 	term, end := l.begin(1)
@@ -214,7 +215,7 @@ type bubbleClock struct{ start time.Time }
 func (c bubbleClock) Now() time.Time      { return time.Now() }
 func (c bubbleClock) Boot() time.Duration { return time.Since(c.start) }
 
-// What is due runs at its time, also when that is set from outside, and only once.
+// A deadline fires once and on time, even if set from another goroutine.
 func TestDeadlines(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLedger(t)

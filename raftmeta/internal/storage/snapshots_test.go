@@ -101,8 +101,8 @@ func TestSnapshotCorruption(t *testing.T) {
 	}
 }
 
-// A power cut at every operation of a sink: the older snapshot is there whole, or both are; nothing
-// else counts.
+// A power cut at any operation of a sink leaves the older snapshot intact, and the newer one intact
+// or absent.
 func TestSnapshotPowerCut(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 1))
 	old, body := []byte("the old state"), bytes.Repeat([]byte("the new state "), 3000)

@@ -192,7 +192,7 @@ func TestWALDeletedPrefix(t *testing.T) {
 	must(t, readable(l, 7, 10))
 }
 
-// A tail that has lost all that was not deleted from the front.
+// The tail segment retains only entries that were already compacted.
 func TestWALEndsBeforeItBegins(t *testing.T) {
 	dir := t.TempDir()
 	l, err := openWAL(vfs.OS(), dir, smallSegment, quiet())

@@ -12,8 +12,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
-// A file that is filled with zeros ahead of what is appended holds what was appended and keeps its
-// size, also when it is opened again where the end was lost.
+// A zero-filled file keeps its size and appended data, even when reopened after losing its tail.
 func TestWALFileHoldsWhatWasAppended(t *testing.T) {
 	dir := t.TempDir()
 	n := 0

@@ -14,8 +14,8 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
-// olderDir is what an older build has left: the log without checksums, its segments, term and vote
-// in bolt.
+// olderDir creates a directory in the old format: entries without checksums, and the segment list,
+// term and vote in bolt.
 func olderDir(t *testing.T) string {
 	t.Helper()
 	dir := filepath.Join(t.TempDir(), "raft")
@@ -41,8 +41,7 @@ func olderDir(t *testing.T) string {
 	return dir
 }
 
-// The directory of an older build opens with all that it held, wherever a kill interrupts that, and
-// is checked from then on.
+// Migration from the old format loses nothing if killed at any step, and adds checksums.
 func TestOlderBuildsDirectory(t *testing.T) {
 	dir := olderDir(t)
 	base := filepath.Dir(dir)
