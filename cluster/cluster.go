@@ -168,7 +168,7 @@ func (c *Cluster) SetRegistration(b id.BrokerID, e id.BrokerEpoch) {
 func (c *Cluster) changeSelf(change func(*Identity)) {
 	c.mu.Lock()
 	change(&c.self)
-	told := c.onSelfChange
+	listeners := c.onSelfChange
 	body := c.self.append(nil)
 	// Pushed under the lock, as in serve and runPeer, so that each connection receives every change
 	// since its handshake, in order.
@@ -181,7 +181,7 @@ func (c *Cluster) changeSelf(change func(*Identity)) {
 		}
 	}
 	c.mu.Unlock()
-	for _, f := range told {
+	for _, f := range listeners {
 		f()
 	}
 }

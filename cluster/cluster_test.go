@@ -29,10 +29,10 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 const testCluster = "c1"
 
 // testTimeout bounds waits for events that must happen. It allows for a loaded machine.
-const patience = 2 * time.Minute
+const testTimeout = 2 * time.Minute
 
 func testCtx(t testing.TB) context.Context {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	t.Cleanup(cancel)
 	return ctx
 }
@@ -247,8 +247,8 @@ func TestCallSelfNeedsNoNetwork(t *testing.T) {
 func TestHandshakeRefusals(t *testing.T) {
 	a := start(t, "a", nil)
 	other := start(t, "o", func(c *Config) { c.ClusterID = "c2" })
-	stranger := start(t, "s", func(c *Config) { c.ClusterID = "" })
-	for _, c := range []*Cluster{a, other, stranger} {
+	nonMember := start(t, "s", func(c *Config) { c.ClusterID = "" })
+	for _, c := range []*Cluster{a, other, nonMember} {
 		c.Handle("closed", echo)
 		c.HandleOpen("open", echo)
 	}
@@ -257,18 +257,18 @@ func TestHandshakeRefusals(t *testing.T) {
 	if _, err := other.Call(ctx, to(a), "open", nil); !errors.Is(err, ErrHandshake) {
 		t.Errorf("wrong cluster id: %v", err)
 	}
-	if _, err := stranger.Call(ctx, to(a), "open", nil); err != nil {
+	if _, err := nonMember.Call(ctx, to(a), "open", nil); err != nil {
 		t.Errorf("open method for a non-member: %v", err)
 	}
-	if _, err := stranger.Call(ctx, to(a), "closed", nil); CodeOf(err) != CodeStranger {
+	if _, err := nonMember.Call(ctx, to(a), "closed", nil); CodeOf(err) != CodeStranger {
 		t.Errorf("restricted method for a non-member: %v", err)
 	}
-	stranger.SetClusterID(testCluster) // the open connection becomes a member's
-	if _, err := stranger.Call(ctx, to(a), "closed", nil); err != nil {
+	nonMember.SetClusterID(testCluster) // the open connection becomes a member's
+	if _, err := nonMember.Call(ctx, to(a), "closed", nil); err != nil {
 		t.Errorf("after joining: %v", err)
 	}
 	a.SetAddress("z", other.Addr().String())
-	a.SetAddress("y", stranger.Addr().String())
+	a.SetAddress("y", nonMember.Addr().String())
 	if _, err := a.Call(ctx, ToDirectory("y"), "closed", nil); !errors.Is(err, ErrWrongPeer) || !errors.Is(err, ErrUnreachable) {
 		t.Errorf("another directory at the address: %v", err)
 	}
@@ -368,7 +368,7 @@ func TestGarbageIsRefusedAndTheNextPeerServed(t *testing.T) {
 		if name == "hello cut" || name == "kind only" {
 			nc.(*net.TCPConn).CloseWrite()
 		}
-		nc.SetReadDeadline(time.Now().Add(patience))
+		nc.SetReadDeadline(time.Now().Add(testTimeout))
 		if _, err := io.Copy(io.Discard, nc); errors.Is(err, context.DeadlineExceeded) || isTimeout(err) {
 			t.Errorf("%s: connection was not closed", name)
 		}
@@ -508,7 +508,7 @@ func TestStreamLayerCarriesRaftStreams(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	nc, err := la.Dial(addr, patience)
+	nc, err := la.Dial(addr, testTimeout)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -521,7 +521,7 @@ func TestStreamLayerCarriesRaftStreams(t *testing.T) {
 	if _, err := lb.Accept(); !errors.Is(err, ErrStopped) {
 		t.Fatal(err)
 	}
-	if _, err := la.Dial(addr, patience); !errors.Is(err, ErrHandshake) {
+	if _, err := la.Dial(addr, testTimeout); !errors.Is(err, ErrHandshake) {
 		t.Fatalf("dial of a closed layer: %v", err)
 	}
 	if _, err := a.AddressProvider().ServerAddr("q"); err == nil {
@@ -636,7 +636,7 @@ func TestRefusedConnectionsDoNotFillTheLog(t *testing.T) {
 }
 
 // Members can connect however many unauthenticated connections sit idle.
-func TestSilentStrangersKeepNobodyOut(t *testing.T) {
+func TestIdleConnectionsDoNotBlockMembers(t *testing.T) {
 	a, b := pair(t)
 	b.Handle("echo", echo)
 	for range 4 * maxHandshakes {
@@ -657,23 +657,23 @@ func TestSilentStrangersKeepNobodyOut(t *testing.T) {
 }
 
 // remoteAddrConn is a fake connection with a given remote address.
-type from struct {
+type remoteAddrConn struct {
 	net.Conn
 	addr net.TCPAddr
 }
 
-func (f *from) RemoteAddr() net.Addr { return &f.addr }
-func (f *from) Close() error         { return nil }
+func (f *remoteAddrConn) RemoteAddr() net.Addr { return &f.addr }
+func (f *remoteAddrConn) Close() error         { return nil }
 
 // A host that floods the port evicts its own pending handshakes, not a member's.
 func TestHastyStrangersKeepNobodyOut(t *testing.T) {
-	node := &from{addr: net.TCPAddr{IP: net.IPv4(10, 0, 0, 1)}}
+	node := &remoteAddrConn{addr: net.TCPAddr{IP: net.IPv4(10, 0, 0, 1)}}
 	c := &Cluster{sockets: map[net.Conn]time.Time{node: time.Unix(0, 0)}}
 	for i := range 4 * maxHandshakes {
 		if len(c.sockets) >= maxHandshakes {
 			c.dropSlowestLocked()
 		}
-		c.sockets[&from{addr: net.TCPAddr{IP: net.IPv4(10, 0, 1, byte(i%8)), Port: i}}] = time.Unix(int64(i+1), 0)
+		c.sockets[&remoteAddrConn{addr: net.TCPAddr{IP: net.IPv4(10, 0, 1, byte(i%8)), Port: i}}] = time.Unix(int64(i+1), 0)
 	}
 	if _, ok := c.sockets[node]; !ok || len(c.sockets) > maxHandshakes {
 		t.Errorf("the node has a place: %t, of %d", ok, len(c.sockets))

@@ -312,10 +312,10 @@ func (c *conn) write(b *batch) (err error) {
 // writeSealed encrypts and writes segs in chunks.
 func (c *conn) writeSealed(segs [][]byte) error {
 	var next [][]byte
-	room := encryptChunk
+	free := encryptChunk
 	flush := func() error {
 		out, err := c.tls.seal(next...)
-		next, room = next[:0], encryptChunk
+		next, free = next[:0], encryptChunk
 		if err != nil {
 			return err
 		}
@@ -323,9 +323,9 @@ func (c *conn) writeSealed(segs [][]byte) error {
 	}
 	for _, seg := range segs {
 		for len(seg) > 0 {
-			n := min(len(seg), room)
-			next, room, seg = append(next, seg[:n]), room-n, seg[n:]
-			if room > 0 {
+			n := min(len(seg), free)
+			next, free, seg = append(next, seg[:n]), free-n, seg[n:]
+			if free > 0 {
 				continue
 			}
 			if err := flush(); err != nil {

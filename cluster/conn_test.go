@@ -43,7 +43,7 @@ func (c *conn) startWriter(t *testing.T) {
 
 // expectFrames checks that each sender's frames arrive intact and in order. The upper half of the
 // call ID identifies the sender.
-func wants(t *testing.T, br *bufio.Reader, frames int, next map[uint32]uint32) {
+func expectFrames(t *testing.T, br *bufio.Reader, frames int, next map[uint32]uint32) {
 	t.Helper()
 	for range frames {
 		f, err := readFrame(br, maxFrame, false)
@@ -82,7 +82,7 @@ func TestIdleConnectionIsWrittenByItsCaller(t *testing.T) {
 		if err := sendNumbered(testCtx(t), c, 1, n, 100); err != nil {
 			t.Fatal(err)
 		}
-		wants(t, br, 1, next)
+		expectFrames(t, br, 1, next)
 	}
 	// A payload that is not copied, and a busy connection, are left to the writer.
 	c.mu.Lock()
@@ -102,7 +102,7 @@ func TestIdleConnectionIsWrittenByItsCaller(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.startWriter(t)
-	wants(t, br, 2, next)
+	expectFrames(t, br, 2, next)
 }
 
 // Each caller's frames arrive intact and in order, whether it or the writer goroutine sends them.
@@ -129,7 +129,7 @@ func TestFramesKeepTheirOrder(t *testing.T) {
 			}
 		})
 	}
-	wants(t, bufio.NewReader(far), senders*each, map[uint32]uint32{})
+	expectFrames(t, bufio.NewReader(far), senders*each, map[uint32]uint32{})
 	wg.Wait()
 }
 
@@ -160,7 +160,7 @@ func TestSlowPeerDoesNotBlockCallers(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.startWriter(t)
-	wants(t, bufio.NewReader(far), int(n)-1, map[uint32]uint32{})
+	expectFrames(t, bufio.NewReader(far), int(n)-1, map[uint32]uint32{})
 }
 
 // WriteTimeout also closes a connection whose stalled write was started by a caller.
@@ -178,7 +178,7 @@ func TestWriteTimeoutAfterPartOfAFrame(t *testing.T) {
 }
 
 // Either side may close the connection.
-func TestEndWhileWriting(t *testing.T) {
+func TestCloseDuringWritesFailsAllCallers(t *testing.T) {
 	for name, end := range map[string]func(*conn, *net.TCPConn){
 		"here":  func(c *conn, _ *net.TCPConn) { c.fail(ErrStopped) },
 		"there": func(_ *conn, far *net.TCPConn) { _ = far.SetLinger(0); _ = far.Close() },
@@ -235,7 +235,7 @@ func TestWrappedConnectionIsWrittenThrough(t *testing.T) {
 	if err := sendNumbered(testCtx(t), w, 1, 0, 10); err != nil {
 		t.Fatal(err)
 	}
-	wants(t, bufio.NewReader(far), 1, map[uint32]uint32{})
+	expectFrames(t, bufio.NewReader(far), 1, map[uint32]uint32{})
 }
 
 // The write timeout applies to a stalled peer, not to a slow link.

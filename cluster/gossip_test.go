@@ -26,7 +26,7 @@ func startGossip(t *testing.T, c *Cluster, seeds ...string) *Gossip {
 // until waits for a state of the peers.
 func until(t *testing.T, g *Gossip, what string, ok func([]Identity) bool) {
 	t.Helper()
-	deadline := time.After(patience)
+	deadline := time.After(testTimeout)
 	for {
 		peers, changed := g.Peers()
 		if ok(peers) {
@@ -79,7 +79,7 @@ func TestGossipFindsEverybodyFromOneSeed(t *testing.T) {
 
 // Nodes in each other's address book need no seed, and a new node discovers all of them through any
 // one.
-func TestGossipFindsWhomTheAddressBookNames(t *testing.T) {
+func TestGossipJoinsAddressBookPeers(t *testing.T) {
 	a, b, c := start(t, "a", nil), start(t, "b", nil), start(t, "c", nil)
 	a.SetAddress("b", b.Addr().String())
 	a.SetAddress("gone", "127.0.0.1:1")
@@ -152,7 +152,7 @@ func TestGossipWriteToNeverBlocks(t *testing.T) {
 	}()
 	select {
 	case <-done:
-	case <-time.After(patience):
+	case <-time.After(testTimeout):
 		t.Error("blocked")
 	}
 	if _, err := g.t.WriteTo(make([]byte, maxPacket+1), "127.0.0.1:1"); err == nil {
@@ -183,7 +183,7 @@ func TestGossipLogsOnlyProblems(t *testing.T) {
 	}
 }
 
-func TestGossipDoesNotLookForWhoIsGone(t *testing.T) {
+func TestGossipSkipsDepartedNodes(t *testing.T) {
 	c := start(t, "a", nil)
 	c.SetAddress("away", "127.0.0.1:1")
 	c.SetAddress("removed", "127.0.0.1:2")

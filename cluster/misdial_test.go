@@ -27,7 +27,7 @@ func TestBothSidesDetectAnotherCluster(t *testing.T) {
 		if _, err := member.Probe(testCtx(t), ToAddr(founder.Addr().String())); !errors.Is(err, ErrOtherCluster) {
 			t.Errorf("%s: %v", name, err)
 		}
-		testtool.Eventually(t, patience, func() error {
+		testtool.Eventually(t, testTimeout, func() error {
 			if m, ok := founder.LastMisdial(); !ok || m.Directory != "old" || !m.From.IsLoopback() {
 				return fmt.Errorf("%s: misdial %+v", name, m)
 			}

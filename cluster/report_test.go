@@ -40,10 +40,10 @@ type fakeLeader struct {
 }
 
 // manualClock advances only when set.
-type handClock struct{ now time.Duration }
+type manualClock struct{ now time.Duration }
 
-func (c *handClock) Now() time.Time      { return time.Unix(0, 0) }
-func (c *handClock) Boot() time.Duration { return c.now }
+func (c *manualClock) Now() time.Time      { return time.Unix(0, 0) }
+func (c *manualClock) Boot() time.Duration { return c.now }
 
 func newFakeLeader(c clock.Clock) *fakeLeader {
 	f := &fakeLeader{proofs: true, grants: true, changed: make(chan struct{}), leader: "l"}
@@ -221,7 +221,7 @@ func TestLeaveEndsTheLease(t *testing.T) {
 	})
 }
 
-func TestTouchesAreAnsweredOnlyWithProof(t *testing.T) {
+func TestSessionTouchesNeedConfirmedLeadership(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := fakeClock{time.Now()}
 		f := newFakeLeader(c)
@@ -252,9 +252,9 @@ func TestTouchesAreAnsweredOnlyWithProof(t *testing.T) {
 
 // Despite lost messages, the leader's fetch registry converges on the broker's. Only the latest
 // fetch time of an active consumer may lag.
-func TestRegistryFollows(t *testing.T) {
+func TestFetchRegistryConverges(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
-		c := &handClock{now: time.Hour}
+		c := &manualClock{now: time.Hour}
 		f := newFakeLeader(c)
 		type line struct {
 			Fetch
@@ -327,13 +327,13 @@ func TestRegistryFollows(t *testing.T) {
 // A registry that exceeds one report is split in order, without interrupting the lease.
 func TestLargeRegistryIsReportedInParts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // fake time does not advance during encoding
-		c := &handClock{now: time.Hour}
+		c := &manualClock{now: time.Hour}
 		f := newFakeLeader(c)
 		var lines []Fetch
 		for i := range 30_000 {
 			lines = append(lines, Fetch{Conn: uint64(i + 1), ClientID: strings.Repeat("x", 255), Host: "h", Closed: true, TopicPartition: id.TopicPartition{Topic: "t"}})
 		}
-		r := NewReporter(ReporterConfig{Caller: sized{t, f}, Clock: c, Self: func() (id.BrokerID, id.BrokerEpoch) { return 4, 9 }, Leader: f.Leader,
+		r := NewReporter(ReporterConfig{Caller: sizeLimitedCaller{t, f}, Clock: c, Self: func() (id.BrokerID, id.BrokerEpoch) { return 4, 9 }, Leader: f.Leader,
 			Applied: func() id.Index { return 1 }, Fetches: func() []Fetch { return lines }})
 		reports := 0
 		for told := 0; told < len(lines); reports++ {
@@ -359,12 +359,12 @@ func TestLargeRegistryIsReportedInParts(t *testing.T) {
 }
 
 // sizeLimitedCaller enforces the cluster port's payload limit.
-type sized struct {
+type sizeLimitedCaller struct {
 	t *testing.T
 	Caller
 }
 
-func (s sized) Call(ctx context.Context, to Target, method string, p []byte) ([]byte, error) {
+func (s sizeLimitedCaller) Call(ctx context.Context, to Target, method string, p []byte) ([]byte, error) {
 	if len(p) > registryBytes+1<<10 {
 		s.t.Errorf("a report of %d bytes", len(p))
 	}

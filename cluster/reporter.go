@@ -331,19 +331,19 @@ func (r *Reporter) registryDelta(leader id.DirectoryID, rep *Report, now time.Du
 	next := make(map[FetchKey]reportedFetch, len(s.known))
 	for _, f := range r.cfg.Fetches() {
 		k := FetchKey{f.Conn, f.TopicPartition}
-		told, known := s.known[k]
-		moved := f.Age <= now-told.at && (now-told.at > registryRefresh || f.Age > registryIdle)
-		if !known || moved || f.Closed != told.closed || f.End != told.end {
+		reported, known := s.known[k]
+		moved := f.Age <= now-reported.at && (now-reported.at > registryRefresh || f.Age > registryIdle)
+		if !known || moved || f.Closed != reported.closed || f.End != reported.end {
 			if size += f.size(); size > s.budget && len(rep.Fetches) > 0 { // defer to a later report
 				if known {
-					next[k] = told
+					next[k] = reported
 				}
 				continue
 			}
 			rep.Fetches = append(rep.Fetches, f)
-			told = reportedFetch{now, f.Closed, f.End}
+			reported = reportedFetch{now, f.Closed, f.End}
 		}
-		next[k] = told
+		next[k] = reported
 	}
 	for k := range s.known {
 		if _, ok := next[k]; !ok {

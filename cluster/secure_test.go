@@ -45,14 +45,14 @@ func signed(t testing.TB, a *trust.Authority, dir string, at time.Time) *trust.K
 }
 
 // rawExchange sends bytes to a node, over TLS if conf is set, and returns the full response.
-func answers(t *testing.T, addr string, conf *tls.Config, say []byte) []byte {
+func rawExchange(t *testing.T, addr string, conf *tls.Config, say []byte) []byte {
 	t.Helper()
 	nc, err := net.Dial("tcp", addr)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer nc.Close()
-	_ = nc.SetDeadline(time.Now().Add(patience))
+	_ = nc.SetDeadline(time.Now().Add(testTimeout))
 	if conf != nil {
 		nc = tls.Client(nc, conf)
 	}
@@ -95,7 +95,7 @@ func TestStrangersGetNothing(t *testing.T) {
 			if err := writeHello(&hello, kind, "b", Identity{ClusterID: testCluster, Directory: "a", Incarnation: 5, Addr: "h:1"}); err != nil {
 				t.Fatal(err)
 			}
-			got := answers(t, addr, conf, hello.Bytes())
+			got := rawExchange(t, addr, conf, hello.Bytes())
 			if known := strings.Contains(name, "expired") || strings.Contains(name, "another node"); known && len(got) > 3 && got[0] == statusNotMember {
 				continue // a peer signed by the CA gets only the reason
 			}
@@ -105,13 +105,13 @@ func TestStrangersGetNothing(t *testing.T) {
 		}
 	}
 	question := func(s string) []byte { return append([]byte{kindJoin, 0, byte(len(s))}, s...) }
-	if got := answers(t, addr, nil, question("plain")); len(got) > 0 || len(asked) > 0 {
+	if got := rawExchange(t, addr, nil, question("plain")); len(got) > 0 || len(asked) > 0 {
 		t.Errorf("a join in plain text gets %q, and is asked %d times", got, len(asked))
 	}
-	if got := answers(t, addr, strangers["without a certificate"], question("wrong")); len(got) > 0 || <-asked != "wrong" {
+	if got := rawExchange(t, addr, strangers["without a certificate"], question("wrong")); len(got) > 0 || <-asked != "wrong" {
 		t.Errorf("a wrong token gets %q", got)
 	}
-	if got := answers(t, addr, strangers["without a certificate"], question("late")); !strings.HasSuffix(string(got), "the token has expired") {
+	if got := rawExchange(t, addr, strangers["without a certificate"], question("late")); !strings.HasSuffix(string(got), "the token has expired") {
 		t.Errorf("an expired token gets %q", got)
 	}
 }
@@ -178,7 +178,7 @@ func TestExpiredAndRemovedMembers(t *testing.T) {
 	if _, err := a.Call(testCtx(t), ToDirectory("b"), "usual", nil); CodeOf(err) != CodeStranger {
 		t.Errorf("what does not: %v", err)
 	}
-	raft, err := a.StreamLayer().Dial("b", patience)
+	raft, err := a.StreamLayer().Dial("b", testTimeout)
 	if err != nil {
 		t.Fatalf("Raft: %v", err)
 	}
@@ -227,7 +227,7 @@ func TestFirstCertificateOfAMemberEnds(t *testing.T) {
 }
 
 // A plaintext cluster enables TLS node by node without losing calls, and then rejects plaintext.
-func TestChangeToCertificates(t *testing.T) {
+func TestRollingSwitchToTLS(t *testing.T) {
 	plain := func(c *Config) { c.Keys = nil }
 	a, b := start(t, "a", plain), start(t, "b", plain)
 	a.SetAddress("b", b.Addr().String())
@@ -310,7 +310,7 @@ func TestRecheck(t *testing.T) {
 			_, err := from.Call(testCtx(t), ToAddr(b.Addr().String()), "wait", nil)
 			call <- err
 		}()
-		raft, err := layers[from].Dial(hraft.ServerAddress(b.Addr().String()), patience)
+		raft, err := layers[from].Dial(hraft.ServerAddress(b.Addr().String()), testTimeout)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -449,18 +449,18 @@ func TestTwoAuthorities(t *testing.T) {
 }
 
 // delayedConn adds latency to each response.
-type distant struct {
+type delayedConn struct {
 	net.Conn
 	trip  time.Duration
 	asked bool
 }
 
-func (d *distant) Write(b []byte) (int, error) {
+func (d *delayedConn) Write(b []byte) (int, error) {
 	d.asked = true
 	return d.Conn.Write(b)
 }
 
-func (d *distant) Read(b []byte) (int, error) {
+func (d *delayedConn) Read(b []byte) (int, error) {
 	if d.asked {
 		d.asked = false
 		time.Sleep(d.trip)
@@ -488,7 +488,7 @@ func TestHandshakeOverASlowLink(t *testing.T) {
 			go b.greet(y)
 			const trip = 900 * time.Millisecond
 			time.Sleep(trip)
-			return &distant{Conn: x, trip: trip}, nil
+			return &delayedConn{Conn: x, trip: trip}, nil
 		})
 		if _, err := a.Probe(t.Context(), ToAddr("slow:1")); err != nil {
 			t.Error(err)

@@ -71,12 +71,12 @@ func newCombiner() *combiner {
 // submit queues a chunk, blocking while the queue is full. After an error nothing was queued.
 func (c *combiner) submit(ctx context.Context, stopped <-chan struct{}, k chunk) error {
 	for {
-		room, err := c.offer(k, queueMaxBytes)
-		if room == nil {
+		drained, err := c.offer(k, queueMaxBytes)
+		if drained == nil {
 			return err
 		}
 		select {
-		case <-room:
+		case <-drained:
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-stopped:
@@ -87,7 +87,7 @@ func (c *combiner) submit(ctx context.Context, stopped <-chan struct{}, k chunk)
 
 // offer queues a chunk unless the queue would exceed limit bytes, in which case it returns a
 // channel that is closed when space is freed.
-func (c *combiner) offer(k chunk, limit int) (room chan struct{}, err error) {
+func (c *combiner) offer(k chunk, limit int) (drained chan struct{}, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.closed {

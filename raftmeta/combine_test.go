@@ -183,7 +183,7 @@ func (c *testCluster) raiseLevel(l *testNode) {
 
 // Other commands wait for at most one part of a large command, and concurrent large commands both
 // succeed.
-func TestLargeCommandLetsOthersThrough(t *testing.T) {
+func TestLargeCommandDoesNotBlockOthers(t *testing.T) {
 	c := newCluster(t, 1, nil) // a single node keeps its leadership
 	c.bootstrapState()
 	l := c.leader()

@@ -155,7 +155,7 @@ var (
 	ErrUnknown = errors.New("raftmeta: the outcome is unknown")
 	// ErrNotLeader says that this node is not the leader (of that term); nothing was proposed.
 	ErrNotLeader = errors.New("raftmeta: not the leader of that term")
-	// ErrFenced says that this incarnation was fenced: register again and start a new sequence. The
+	// ErrFenced means that this broker epoch was fenced: register again and start a new sequence. The
 	// command was not and will not be applied, unless the error is ErrUnknown too.
 	ErrFenced = errors.New("raftmeta: the broker was fenced and must register again")
 	// ErrNotRegistered says that the sequence was not started before the context ended; nothing was

@@ -19,7 +19,7 @@ import (
 // recoveredOn returns three stopped nodes, after running `cluster recover` on the given ones. The
 // first node lacks the last three of six writes.
 func recoveredOn(t *testing.T, level uint32, recovered ...int) *damagedCluster {
-	c := smallWounded(t, 3)
+	c := smallDamagedCluster(t, 3)
 	_, err := c.leader().ProposeRaw(c.ctx(), &statepb.Command{Body: &statepb.Command_RaiseLevel{RaiseLevel: &statepb.RaiseLevel{Level: level}}})
 	must(t, err)
 	c.write(3)
@@ -86,7 +86,7 @@ func TestDiscardedRecoveryWithAFastClockRejoins(t *testing.T) {
 }
 
 // If two recovered nodes meet before either leads, the newer metadata wins.
-func TestNewerOfTwoRecoveredNodesGoesOn(t *testing.T) {
+func TestNewerOfTwoRecoveredNodesWins(t *testing.T) {
 	t.Parallel()
 	c := recoveredOn(t, state.MaxLevel, 1, 0)
 	met := make(chan struct{})

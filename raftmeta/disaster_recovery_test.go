@@ -13,9 +13,9 @@ import (
 
 // A node is recovered as sole voter from the readable part of its log. The former majority follows
 // it on returning, and its extra entries do not reappear.
-func TestOneVoterGoesOnWithWhatItHas(t *testing.T) {
+func TestRecoverFromCorruptLog(t *testing.T) {
 	t.Parallel()
-	c := smallWounded(t, 3)
+	c := smallDamagedCluster(t, 3)
 	c.write(3)
 	c.converge()
 	left := c.ids[0]
@@ -23,7 +23,7 @@ func TestOneVoterGoesOnWithWhatItHas(t *testing.T) {
 	c.write(6)
 	lost := c.acked[2:]
 	c.stopAll()
-	c.hurtEntry(left, lost[0])
+	c.corruptEntry(left, lost[0])
 
 	r, err := OpenRemains(c.dirs[left], quiet())
 	must(t, err)
@@ -50,9 +50,9 @@ func TestOneVoterGoesOnWithWhatItHas(t *testing.T) {
 }
 
 // A node without a leader cannot know what it lacks, so its backup fails.
-func TestBackupIsOfNow(t *testing.T) {
+func TestBackupIncludesAllAcknowledgedWrites(t *testing.T) {
 	t.Parallel()
-	c := smallWounded(t, 3)
+	c := smallDamagedCluster(t, 3)
 	c.write(3)
 	c.converge()
 	x := c.ids[0]

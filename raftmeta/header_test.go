@@ -29,7 +29,7 @@ func (b byName) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
 
 // Commit notifications and entries sent ahead must identify the leader exactly as Raft does.
 // Otherwise followers see a leader change and resend all pending commands.
-func TestOneLeader(t *testing.T) {
+func TestSynthesizedRequestsNameTheSameLeader(t *testing.T) {
 	c := newCluster(t, 3, func(cfg *Config) {
 		b := byName{cfg.Stream, map[raft.ServerAddress]raft.ServerAddress{}}
 		for _, s := range cfg.Bootstrap {

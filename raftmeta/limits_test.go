@@ -60,8 +60,8 @@ func TestCutOffVoterRaisesNoTerm(t *testing.T) {
 	}
 }
 
-// A non-voter ignores a report that the leader is dead.
-func TestNoVoteNoPromises(t *testing.T) {
+// Neither a leader nor a node outside the voter set collects promises.
+func TestNonvoterStartsNoEarlyElection(t *testing.T) {
 	c := newCluster(t, 1, nil)
 	n := c.leader()
 	f := n.raftStatus()
@@ -69,9 +69,9 @@ func TestNoVoteNoPromises(t *testing.T) {
 	if n.collectPromises(t.Context(), ask) {
 		t.Error("a leader got promises to take its own place")
 	}
-	stranger := &Node{cfg: Config{ID: id.DirectoryID("o")}}
-	stranger.inst.Store(n.inst.Load())
-	if stranger.collectPromises(t.Context(), ask) {
+	nonMember := &Node{cfg: Config{ID: id.DirectoryID("o")}}
+	nonMember.inst.Store(n.inst.Load())
+	if nonMember.collectPromises(t.Context(), ask) {
 		t.Error("a node without a vote got promises")
 	}
 }

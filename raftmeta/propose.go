@@ -331,8 +331,8 @@ func (n *Node) handleRaw(ctx context.Context, _ id.DirectoryID, p []byte) ([]byt
 // runSequence forwards the sequence's commands to the leader in order, one batch at a time. It
 // resends after a leader change, a sequence gap or a timeout.
 func (n *Node) runSequence(l *sequence) {
-	heard := time.NewTimer(n.cfg.ResendAfter) // runs while commands wait for results
-	defer heard.Stop()
+	resendTimer := time.NewTimer(n.cfg.ResendAfter) // runs while commands wait for results
+	defer resendTimer.Stop()
 	running := true
 	var last Leader
 	var before uint64
@@ -361,14 +361,14 @@ func (n *Node) runSequence(l *sequence) {
 		}
 		if !running && !l.idle() {
 			// Resending a large command that is still being replicated would congest a slow link.
-			heard.Reset(n.cfg.ResendAfter + transport.DrainTime(l.oldestSize()))
+			resendTimer.Reset(n.cfg.ResendAfter + transport.DrainTime(l.oldestSize()))
 			running = true
 		}
 		select {
 		case <-wake:
 		case <-pause:
 		case <-change:
-		case <-heard.C:
+		case <-resendTimer.C:
 			running = false
 			seen := l.progress()
 			if stuck && seen == before && !l.idle() {

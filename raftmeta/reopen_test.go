@@ -129,7 +129,7 @@ func TestReopenAfterConflictingSnapshot(t *testing.T) {
 }
 
 // Any write error stops the node, except for a full disk, which may be temporary.
-func TestFailedDiskEndsTheNode(t *testing.T) {
+func TestFailedDiskStopsTheNode(t *testing.T) {
 	for disk, ends := range map[syscall.Errno]bool{syscall.EIO: true, syscall.EROFS: true, syscall.ENOSPC: false, syscall.EDQUOT: false} {
 		n := &Node{cfg: Config{Dir: t.TempDir()}.withDefaults(), failed: make(chan struct{})}
 		n.onWriteError(&fs.PathError{Op: "write", Path: "wal", Err: disk})

@@ -123,7 +123,7 @@ func TestAddedVoters(t *testing.T) {
 	c.converge()
 }
 
-func TestVoterMemory(t *testing.T) {
+func TestVoterTracksConfirmedTerms(t *testing.T) {
 	v := confirmations{proofs: lease.NewProofs(100 * time.Second)}
 	at := func(term uint64, now time.Duration, want time.Duration) {
 		t.Helper()

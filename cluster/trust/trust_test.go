@@ -23,7 +23,7 @@ func must(t *testing.T, err error) {
 }
 
 // parsedToken returns a token in the form that a joining node holds.
-func given(t *testing.T, token Token) Token {
+func parsedToken(t *testing.T, token Token) Token {
 	t.Helper()
 	token, err := ParseToken(token.Text())
 	must(t, err)
@@ -38,7 +38,7 @@ func TestTokens(t *testing.T) {
 	now, key := time.Now(), []byte("key")
 	ends := now.Add(time.Hour)
 	for _, token := range []Token{a.Token(ends, ""), a.Token(ends, "dir"), a.OldToken(ends)} {
-		if token = given(t, token); token.Fingerprint != Fingerprint(a.Certificate) {
+		if token = parsedToken(t, token); token.Fingerprint != Fingerprint(a.Certificate) {
 			t.Errorf("the fingerprint is %s", token.Fingerprint)
 		}
 		proof := token.Proof("dir", key)
@@ -75,7 +75,7 @@ func TestTokensAreNotShown(t *testing.T) {
 	a, err := NewAuthority("c")
 	must(t, err)
 	now, key, theirs := time.Now(), []byte("key"), []byte("their key")
-	token := given(t, a.Token(now.Add(time.Hour), ""))
+	token := parsedToken(t, a.Token(now.Add(time.Hour), ""))
 	heard := token.Proof("dir", key)
 	guessed, err := ParseToken(heard + "." + token.Fingerprint)
 	must(t, err)
@@ -107,7 +107,7 @@ func TestTokensOfOlderBuilds(t *testing.T) {
 	must(t, err)
 	ends := time.Unix(2e9, 0)
 	const old = "o42ziac42eddacivnolgempcwxpftf4x"
-	if got := given(t, a.OldToken(ends)).Proof("dir", nil); got != old {
+	if got := parsedToken(t, a.OldToken(ends)).Proof("dir", nil); got != old {
 		t.Errorf("an older build is shown %s", got)
 	}
 	newer, _, _ := strings.Cut(a.Token(ends, "dir").Text(), ".")
@@ -144,7 +144,7 @@ func TestSharedAuthority(t *testing.T) {
 	}
 }
 
-func TestFileOfANode(t *testing.T) {
+func TestNodePEMFile(t *testing.T) {
 	a, err := NewAuthority("c")
 	must(t, err)
 	other, err := NewAuthority("c")
@@ -169,7 +169,7 @@ func TestFileOfANode(t *testing.T) {
 }
 
 // An operator's file holds openssl output in any order, including an intermediate CA.
-func TestFileOfAnOperator(t *testing.T) {
+func TestOperatorPEMFile(t *testing.T) {
 	type pair struct {
 		cert *x509.Certificate
 		key  *ecdsa.PrivateKey
@@ -243,7 +243,7 @@ func FuzzToken(f *testing.F) {
 }
 
 // Five cross-signed certificates would need a hundred signature checks, or 70 ms with P-521.
-func TestStrangersChainsAreNotFollowed(t *testing.T) {
+func TestUntrustedChainVerificationIsBounded(t *testing.T) {
 	k, err := Blank()
 	must(t, err)
 	key, err := NewKey()

@@ -9,7 +9,7 @@ import (
 
 // The controller removes unused container and TTL znodes, also after a leader change, but never
 // before the TTL expires.
-func TestUnusedZnodesGo(t *testing.T) {
+func TestUnusedZnodesAreRemoved(t *testing.T) {
 	f := newFixture(t, 1)
 	do := func(c *statepb.Command) {
 		t.Helper()

@@ -120,10 +120,10 @@ type broker struct {
 	absentSince time.Duration
 	pending     bool // a command about it is pending
 
-	heard        time.Duration // last accepted heartbeat; 0 if none in this term
-	applied      id.Index      // the highest that it has reported
-	waitingSince time.Duration // first heartbeat that lagged at this index; 0 if none
-	stalled      bool          // as of its last report
+	lastHeartbeat time.Duration // last accepted heartbeat; 0 if none in this term
+	applied       id.Index      // the highest that it has reported
+	waitingSince  time.Duration // first heartbeat that lagged at this index; 0 if none
+	stalled       bool          // as of its last report
 }
 
 // reported records the broker's applied index and detects a stall. newest is the leader's index.
@@ -221,10 +221,10 @@ func (c *Controller) Heard(b id.BrokerID, epoch id.BrokerEpoch, applied id.Index
 		if m.reported(applied, c.view.Index(), now, c.applyTimeout); m.stalled {
 			return false
 		}
-		if last := max(m.heard, m.absentSince); now-last > Quiet {
+		if last := max(m.lastHeartbeat, m.absentSince); now-last > Quiet {
 			c.reportsResumed(b, last, now)
 		}
-		m.heard = now
+		m.lastHeartbeat = now
 	}
 	c.book.Heard(b, applied, now)
 	for _, s := range touched {
@@ -553,11 +553,11 @@ func (c *Controller) reportsEnded(b id.BrokerID, now time.Duration, replaced boo
 		until = now
 	}
 	c.sessions.onBroker(b, func(r *session) {
-		if r.unreported(m.heard, until); ended {
+		if r.unreported(m.lastHeartbeat, until); ended {
 			r.broker = id.NoBroker
 		}
 	})
-	m.heard = 0
+	m.lastHeartbeat = 0
 }
 
 // reportsResumed extends a broker's sessions after a gap in its heartbeats. A heartbeat omits
@@ -576,7 +576,7 @@ func (c *Controller) decideSessions(out []Decision, now time.Duration, at func(t
 	}
 	due, next := c.sessions.expired(now, func(b id.BrokerID) bool {
 		m := c.brokers[b]
-		return m != nil && m.heard != 0 && now-m.heard > Quiet
+		return m != nil && m.lastHeartbeat != 0 && now-m.lastHeartbeat > Quiet
 	})
 	if next > 0 {
 		at(next)

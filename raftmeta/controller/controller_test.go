@@ -244,7 +244,7 @@ func TestPausedLeaderRestartsStallTimeouts(t *testing.T) {
 	}
 }
 
-func TestProofFencesAtOnce(t *testing.T) {
+func TestDeadBrokerIsFencedAtOnce(t *testing.T) {
 	f := newFixture(t, 3)
 	f.topic("t", 2, 1, 3)
 	f.begin(0)
@@ -267,7 +267,7 @@ func TestProofFencesAtOnce(t *testing.T) {
 	}
 }
 
-func TestGoodbyeHidesAtOnceButNotTheLast(t *testing.T) {
+func TestShutdownUnlistsAllButTheLastBroker(t *testing.T) {
 	f := newFixture(t, 2)
 	f.begin(0)
 	f.run(second, 1, 2)
@@ -463,7 +463,7 @@ func TestUncleanElections(t *testing.T) {
 }
 
 // A replica that has not registered since a metadata recovery may have the longest log.
-func TestNoUncleanElectionBeforeAllHaveCome(t *testing.T) {
+func TestUncleanElectionWaitsForAllReplicasAfterRecovery(t *testing.T) {
 	f := newFixture(t, 3)
 	f.apply(&statepb.Command{Body: &statepb.Command_RaiseLevel{RaiseLevel: &statepb.RaiseLevel{Level: state.MaxLevel}}})
 	f.topic("t", 2, 3)
@@ -517,7 +517,7 @@ func TestSessionsExpireByTouches(t *testing.T) {
 	}
 	// The session reattaches between decision and apply, so the expiry has a stale attach epoch.
 	f.now += 5 * second
-	f.c.lastRun, f.c.brokers[1].heard = f.now, f.now
+	f.c.lastRun, f.c.brokers[1].lastHeartbeat = f.now, f.now
 	f.c.Heard(1, f.epoch[1], f.v.Index(), nil, f.now)
 	ds, _ := f.c.Decide(f.now)
 	if len(ds) != 1 {
@@ -535,7 +535,7 @@ func TestSessionsExpireByTouches(t *testing.T) {
 
 // A broker acknowledges a ping and dies before reporting it. The session lasts its full timeout
 // from the ping, plus less than a second.
-func TestLastPingOfABrokerThatIsGone(t *testing.T) {
+func TestUnreportedPingOnDeadBroker(t *testing.T) {
 	for name, goes := range map[string]func(*fixture){
 		"killed":  func(f *fixture) { f.c.Dead(1, f.epoch[1]) },
 		"stopped": func(f *fixture) { f.c.Goodbye(1, f.epoch[1]) },
@@ -561,7 +561,7 @@ func TestLastPingOfABrokerThatIsGone(t *testing.T) {
 }
 
 // An isolated broker briefly continues to acknowledge pings.
-func TestLastPingOfABrokerThatIsCutOff(t *testing.T) {
+func TestUnreportedPingOnIsolatedBroker(t *testing.T) {
 	const timeout = 30 * second
 	for name, reports := range map[string]time.Duration{"in this term": second, "before this term": 0} {
 		t.Run(name, func(t *testing.T) {
@@ -596,7 +596,7 @@ func (f *fixture) expiry(s id.SessionID, meanwhile func()) time.Duration {
 }
 
 // Repeated broker failures do not keep a dead client's session alive forever.
-func TestSessionOfABrokerThatComesAndGoes(t *testing.T) {
+func TestSessionExpiresOnFlappingBroker(t *testing.T) {
 	const timeout, round = 30 * second, 4 * second
 	for name, c := range map[string]struct {
 		goes func(*fixture)
@@ -624,7 +624,7 @@ func TestSessionOfABrokerThatComesAndGoes(t *testing.T) {
 }
 
 // A ping can go unreported even though this controller never fences the broker.
-func TestLastPingOfABrokerThatIsNotFenced(t *testing.T) {
+func TestUnreportedPingOnUnfencedBroker(t *testing.T) {
 	for name, c := range map[string]struct {
 		timeout time.Duration
 		happens func(*fixture) (ping time.Duration)
@@ -666,7 +666,7 @@ func TestLastPingOfABrokerThatIsNotFenced(t *testing.T) {
 	}
 }
 
-func TestQuietNamesWhoIsWorthAProbe(t *testing.T) {
+func TestQuietListsBrokersToProbe(t *testing.T) {
 	f := newFixture(t, 2)
 	f.begin(0)
 	f.run(second, 1)
@@ -865,7 +865,7 @@ func TestLeadershipsSpreadAgain(t *testing.T) {
 
 // After a pause a broker reports old session activity. The timeout runs from the activity, not from
 // the report.
-func TestSessionThatWasHeardBeforeAPause(t *testing.T) {
+func TestSessionTimeoutCountsFromReportedActivity(t *testing.T) {
 	const timeout = 21 * second
 	f := newFixture(t, 2)
 	s := f.session(timeout)

@@ -147,37 +147,37 @@ func (s *State) showTopics(g *Legacy, c *statepb.PublishGeneration, zx id.ZXID, 
 
 // notifyGeneration emits GenerationShown for each path whose content changes for members.
 func (s *State) notifyGeneration(old, g *Legacy, zx id.ZXID) {
-	tell := func(path string) { s.changed(Change{Kind: GenerationShown, ZXID: zx, Group: g.Group, Path: path}) }
+	notify := func(path string) { s.changed(Change{Kind: GenerationShown, ZXID: zx, Group: g.Group, Path: path}) }
 	all := old.Number == 0 || old.Withdrawn || g.Withdrawn // switching from or to the live tree
 	ids := GroupDir(g.Group) + "/ids"
 	if all || old.IDs.Pzxid != g.IDs.Pzxid {
-		tell(ids)
+		notify(ids)
 	}
 	for _, m := range g.Members {
 		if o := old.Shows(m.ID); !all && o != nil && o.Node.Stat.Mzxid != m.Node.Stat.Mzxid {
-			tell(ids + "/" + m.ID)
+			notify(ids + "/" + m.ID)
 		}
 	}
 	for _, m := range old.Members {
 		if g.Shows(m.ID) == nil {
-			tell(ids + "/" + m.ID)
+			notify(ids + "/" + m.ID)
 		}
 	}
 	for _, t := range g.Topics {
 		if o, ok := old.Topic(t.Name); all || !ok || o != t {
-			tell("/brokers/topics/" + t.Name)
-			tell("/brokers/topics/" + t.Name + "/partitions")
+			notify("/brokers/topics/" + t.Name)
+			notify("/brokers/topics/" + t.Name + "/partitions")
 		}
 	}
 	for _, t := range old.Topics {
 		if _, ok := g.Topic(t.Name); !ok {
-			tell("/brokers/topics/" + t.Name)
-			tell("/brokers/topics/" + t.Name + "/partitions")
+			notify("/brokers/topics/" + t.Name)
+			notify("/brokers/topics/" + t.Name + "/partitions")
 		}
 	}
 	if old.AllTopics || g.AllTopics {
 		if all || old.AllTopics != g.AllTopics || old.AllZxid != g.AllZxid {
-			tell("/brokers/topics")
+			notify("/brokers/topics")
 		}
 	}
 }
@@ -219,11 +219,11 @@ func (s *State) completeGeneration(c *statepb.CompleteGeneration) *statepb.Resul
 	if ok && c.Rebalance != nil {
 		for i := len(head.Rebalances) - 1; i >= 0; i-- {
 			if r := head.Rebalances[i]; r.Kind == KindLegacy && r.Generation == c.Generation {
-				told := *r
-				told.WaitedMs, told.WaitedFor, told.Holds = c.Rebalance.WaitedMs, c.Rebalance.WaitedFor, c.Rebalance.Holds
+				updated := *r
+				updated.WaitedMs, updated.WaitedFor, updated.Holds = c.Rebalance.WaitedMs, c.Rebalance.WaitedFor, c.Rebalance.Holds
 				h := *head
 				h.Rebalances = slices.Clone(head.Rebalances)
-				h.Rebalances[i] = &told
+				h.Rebalances[i] = &updated
 				s.putGroupRow(&h)
 				break
 			}

@@ -15,11 +15,11 @@ const ReassignedPath = "/admin/reassign_partitions"
 // (raftmeta/controller/reassignments.go).
 func (s *State) reassignPartitions(c *statepb.ReassignPartitions) *statepb.Result {
 	res := &statepb.Result{}
-	told := ""
+	notified := ""
 	for _, r := range c.Reassignments {
 		t, part := s.reassign(r)
-		if res.Parts = append(res.Parts, part); part.Code == statepb.Code_OK && t.Name != told { // proposers sort by topic
-			told = t.Name
+		if res.Parts = append(res.Parts, part); part.Code == statepb.Code_OK && t.Name != notified { // proposers sort by topic
+			notified = t.Name
 			s.replicasChanged(t)
 		}
 	}

@@ -14,7 +14,7 @@ import (
 func BenchmarkApplyCreate(b *testing.B) {
 	for _, batch := range []int{1, 32, 256} {
 		b.Run(fmt.Sprintf("batch=%d", batch), func(b *testing.B) {
-			f := newFold(b)
+			f := newFixture(b)
 			f.s = roundTrip(b, f.s)
 			s, err := Restore(snapshotBytes(b, f.s), false)
 			if err != nil {
@@ -76,7 +76,7 @@ func BenchmarkCommits(b *testing.B) {
 
 // BenchmarkRehearsal plans a transaction of ten creates beside 100,000 znodes.
 func BenchmarkRehearsal(b *testing.B) {
-	stage := newFold(b).s.View().Rehearse()
+	stage := newFixture(b).s.View().Rehearse()
 	stage.Do(0, create("/a", ""))
 	for i := range 100_000 {
 		stage.Do(0, create(fmt.Sprint("/a/", i), ""))

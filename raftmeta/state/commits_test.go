@@ -104,7 +104,7 @@ func TestCommitsOfEveryLength(t *testing.T) {
 }
 
 // A field added to these messages must be added to commits.go, or it is silently dropped.
-func TestCommitsKnowTheirFields(t *testing.T) {
+func TestCommitCodecCoversAllFields(t *testing.T) {
 	for _, m := range []struct {
 		message proto.Message
 		below   protowire.Number // of those that commits.go writes
@@ -168,7 +168,7 @@ func FuzzEntry(f *testing.F) {
 // Rejected items do not affect the rest of a commit, and the group can be deleted and reused.
 func TestPartlyRefusedCommits(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
-		f := newFold(t)
+		f := newFixture(t)
 		f.broker(1, "n")
 		as := make([]*pb.Assignment, 3*offsetChunk)
 		for p := range as {

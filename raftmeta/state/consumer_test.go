@@ -8,7 +8,7 @@ import (
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-func consumerGroup(f *fold, version uint64, generation int32, delta bool, gone []string, members ...*pb.GroupMember) *pb.Command {
+func consumerGroup(f *fixture, version uint64, generation int32, delta bool, gone []string, members ...*pb.GroupMember) *pb.Command {
 	st := pb.GroupState_GROUP_STABLE
 	row, _ := f.s.View().Group("g")
 	left := len(members)
@@ -33,14 +33,14 @@ func consumerMember(name string, epoch int32, given ...int32) *pb.GroupMember {
 		Target:   []*pb.TopicPartitions{{TopicId: topicID(1), Partitions: given}}}}
 }
 
-func (f *fold) groupVersion() uint64 {
+func (f *fixture) groupVersion() uint64 {
 	row, _ := f.s.View().Group("g")
 	return row.Version
 }
 
 // A delta updates or removes only the members that it names. The row survives a snapshot.
 func TestConsumerGroupRows(t *testing.T) {
-	f := newFold(t)
+	f := newFixture(t)
 	f.ok(consumerGroup(f, 0, 2, false, nil, consumerMember("a", 2, 0, 1), consumerMember("b", 2, 2)))
 	f.ok(consumerGroup(f, f.groupVersion(), 3, true, []string{"a"}, consumerMember("b", 3, 0, 1, 2), consumerMember("c", 3)))
 	row, _ := f.s.View().Group("g")
@@ -72,7 +72,7 @@ func idOf(n byte) (t [16]byte) { copy(t[:], bytes.Repeat([]byte{n}, 16)); return
 
 // A member commits in its epoch, or in an older one for partitions that it had then; nobody else does.
 func TestConsumerCommits(t *testing.T) {
-	f := newFold(t)
+	f := newFixture(t)
 	f.ok(register(1, "d", "n"))
 	f.ok(mkTopic("t", 1, []int32{1}, []int32{1}))
 	f.ok(consumerGroup(f, 0, 2, false, nil, consumerMember("a", 2, 0)))

@@ -28,8 +28,8 @@ func timed(path string, ttlMs int64) *pb.Command {
 
 // A container is removable only after losing its last child, and a TTL znode only after going
 // unmodified for its TTL.
-func TestUnusedZnodesGo(t *testing.T) {
-	f := newFold(t)
+func TestUnusedZnodesAreRemoved(t *testing.T) {
+	f := newFixture(t)
 	there := func(want ...string) {
 		t.Helper()
 		all := []string{"/c", "/c/x", "/t", "/t/x"}
@@ -70,8 +70,8 @@ func TestUnusedZnodesGo(t *testing.T) {
 }
 
 // Znodes that cannot be removed do not starve the others.
-func TestUnusedZnodesInPortions(t *testing.T) {
-	f := newFold(t)
+func TestUnusedZnodesAreListedInBatches(t *testing.T) {
+	f := newFixture(t)
 	want := []string{"/a", "/b", "/c", "/d", "/e"}
 	for _, path := range want {
 		f.ok(timed(path, 1))
@@ -87,7 +87,7 @@ func TestUnusedZnodesInPortions(t *testing.T) {
 }
 
 func TestDeleteOfWhatNoSessionOwns(t *testing.T) {
-	f := newFold(t)
+	f := newFixture(t)
 	s := f.ok(session()).Value
 	f.ok(ephemeral(s, 1, "/e"))
 	f.ok(container("/c"))

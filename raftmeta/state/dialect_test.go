@@ -15,7 +15,7 @@ func TestDialects(t *testing.T) {
 		DialectWvanbergen: `{"pattern":"static","subscription":{"t":1},"timestamp":1400000000,"version":1}`,
 		DialectUnknown:    `{"nonsense`,
 	} {
-		f := newFold(t)
+		f := newFixture(t)
 		ses := f.ok(session())
 		for _, path := range []string{"/consumers/g", "/consumers/g/ids", "/consumers/g/owners", "/consumers/g/owners/t"} {
 			f.ok(create(path, ""))

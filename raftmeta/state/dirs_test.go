@@ -11,7 +11,7 @@ import (
 
 // inDirs builds a broker's report of its log directories, with the given partitions in the last. A
 // leading "!" marks an offline directory.
-func (f *fold) inDirs(b int32, topic byte, partitions []int32, dirs ...string) *pb.Command {
+func (f *fixture) inDirs(b int32, topic byte, partitions []int32, dirs ...string) *pb.Command {
 	row, _ := f.s.View().Broker(id.BrokerID(b))
 	c := &pb.AssignReplicasToDirs{Broker: b, BrokerEpoch: uint64(row.Epoch)}
 	for _, d := range dirs {
@@ -26,7 +26,7 @@ func (f *fold) inDirs(b int32, topic byte, partitions []int32, dirs ...string) *
 
 // A replica's directory is recorded for as long as the replica, topic and directory exist.
 func TestReplicasInDirs(t *testing.T) {
-	f := newFold(t)
+	f := newFixture(t)
 	for n := int32(1); n <= 3; n++ {
 		f.broker(n, "n")
 	}

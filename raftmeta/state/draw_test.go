@@ -22,7 +22,7 @@ type drawer struct {
 }
 
 // begin populates the state, so that random commands have targets.
-func (f *fold) begin() {
+func (f *fixture) begin() {
 	for n := range int32(3) {
 		f.broker(n+1, "nonce0")
 	}
@@ -37,7 +37,7 @@ func (f *fold) begin() {
 }
 
 // beginTransaction opens a transaction. Random commands seldom get far enough to end one otherwise.
-func (f *fold) beginTransaction() {
+func (f *fixture) beginTransaction() {
 	f.ok(&pb.Command{Body: &pb.Command_InitTransactionalId{InitTransactionalId: &pb.InitTransactionalId{Id: "x0", Producer: -1, Epoch: -1, TimeoutMs: 1000}}})
 	t, _ := f.s.View().Transaction("x0")
 	f.ok(&pb.Command{Body: &pb.Command_AddToTransaction{AddToTransaction: &pb.AddToTransaction{Id: t.ID, Producer: t.Producer.ID, Epoch: int32(t.Producer.Epoch),

@@ -23,7 +23,7 @@ import (
 //	lead=2 unclean  an operator forces an election
 //	lead=2 isr=2    the leader resigns because of its disk
 type replicas struct {
-	*fold
+	*fixture
 	nonce int
 }
 
@@ -125,7 +125,7 @@ func TestEligibleReplicas(t *testing.T) {
 		{"-3; -2; 2; lead=2 isr=2", "leader 2 isr [2] eligible [] last []"}, // the resigned leader's disk is suspect
 	} {
 		t.Run(c.steps, func(t *testing.T) {
-			f := &replicas{fold: newFold(t)}
+			f := &replicas{fixture: newFixture(t)}
 			for b := range int32(3) {
 				f.register(b+1, fmt.Sprintf("dir-%d", b+1), "", 2)
 			}
@@ -150,8 +150,8 @@ func TestEligibleReplicas(t *testing.T) {
 }
 
 // Until the feature level is raised, the state must match that of older builds.
-func TestNobodyIsEligibleBeforeItsLevel(t *testing.T) {
-	f := &replicas{fold: newFold(t)}
+func TestEligibleReplicasNeedTheirLevel(t *testing.T) {
+	f := &replicas{fixture: newFixture(t)}
 	f.s.meta.Level = EligibleLevel - 1
 	for b := range int32(3) {
 		f.register(b+1, fmt.Sprintf("dir-%d", b+1), "", 2)

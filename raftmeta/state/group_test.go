@@ -27,7 +27,7 @@ func dropGroup(group string, unused bool) *pb.Command {
 	return &pb.Command{Body: &pb.Command_DeleteGroup{DeleteGroup: &pb.DeleteGroup{Group: group, OnlyUnused: unused}}}
 }
 
-func (f *fold) version(group string) uint64 {
+func (f *fixture) version(group string) uint64 {
 	g, ok := f.s.View().Group(group)
 	if !ok {
 		f.t.Fatalf("no group %s", group)
@@ -36,7 +36,7 @@ func (f *fold) version(group string) uint64 {
 }
 
 func TestPutGroupIsConditional(t *testing.T) {
-	f := newFold(t)
+	f := newFixture(t)
 	f.want(pb.Code_STALE, put("g", 9, 1, pb.GroupState_GROUP_STABLE, "m"))
 	f.ok(put("g", 0, 1, pb.GroupState_GROUP_COMPLETING, "m"))
 	f.want(pb.Code_STALE, put("g", 0, 2, pb.GroupState_GROUP_STABLE, "m"))
@@ -62,7 +62,7 @@ func TestPutGroupIsConditional(t *testing.T) {
 
 // The group's state determines which commits are accepted.
 func TestCommitsAreFenced(t *testing.T) {
-	f := newFold(t)
+	f := newFixture(t)
 	f.ok(memberCommit("", "", -1))
 	f.want(pb.Code_UNKNOWN_MEMBER, memberCommit("m", "", 3)) // the group has a row by now, but no such member
 	f.ok(put("g", f.version("g"), 4, pb.GroupState_GROUP_STABLE, "m"))
@@ -89,8 +89,8 @@ func TestCommitsAreFenced(t *testing.T) {
 }
 
 // ZooKeeper clients cannot dismantle a group that has Kafka-protocol members.
-func TestZnodeFaceBesideClassicMembers(t *testing.T) {
-	f := newFold(t)
+func TestZnodeWritesToClassicGroup(t *testing.T) {
+	f := newFixture(t)
 	f.ok(commit("g", "t", 0, 5))
 	for _, p := range []string{"/consumers/g/owners", "/consumers/g/owners/t", "/consumers/g/ids"} {
 		f.ok(create(p, ""))
@@ -123,7 +123,7 @@ func TestZnodeFaceBesideClassicMembers(t *testing.T) {
 
 // As with Kafka's tools, deleting a group deletes every znode under its path.
 func TestDeleteGroupLeavesNothing(t *testing.T) {
-	f := newFold(t)
+	f := newFixture(t)
 	f.ok(commit("g", "t", 0, 5))
 	f.ok(commit("gg", "t", 0, 5))
 	for _, path := range []string{"/notes", "/notes/deep", "/owners", "/owners/t", "/owners/t/0", "/ids", "/offsets/t/name", "/offsets/u"} {
@@ -155,7 +155,7 @@ func TestDeleteGroupLeavesNothing(t *testing.T) {
 
 // Deleting a topic deletes its offsets in every group.
 func TestTopicDeletionTakesOffsetsOfClassicGroups(t *testing.T) {
-	f := newFold(t)
+	f := newFixture(t)
 	f.broker(1, "a")
 	f.ok(mkTopic("t", 1, []int32{1}))
 	f.ok(put("g", 0, 1, pb.GroupState_GROUP_STABLE, "m"))
@@ -169,7 +169,7 @@ func TestTopicDeletionTakesOffsetsOfClassicGroups(t *testing.T) {
 // A retried commit does not lower an offset committed since its first attempt. An offset deletion
 // fails if the membership has changed.
 func TestRepeatedCommitAndConditionalDelete(t *testing.T) {
-	f, who := mixedFold(t)
+	f, who := mixedFixture(t)
 	commit := func(offset, notSince int64) []pb.Code {
 		c := commitOf("", -1, pb.OffsetOrigin_ORIGIN_ZNODE, "kafka-node-client@10.0.0.1", offset, 2, 3)
 		c.GetCommitOffsets().NotSince = notSince

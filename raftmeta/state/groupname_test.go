@@ -53,9 +53,9 @@ func TestEveryGroupHasADirectory(t *testing.T) {
 
 // Members, znodes and offsets belong to one group, and are deleted with it, even if its ID needs
 // escaping.
-func TestOddGroupsAreGroups(t *testing.T) {
+func TestGroupsWithEscapedNames(t *testing.T) {
 	for _, g := range oddGroups {
-		f := newFold(t)
+		f := newFixture(t)
 		dir := GroupDir(g)
 		f.ok(commit(g, "t", 0, 5))
 		f.ok(set(dir+"/offsets/t/0", "9", -1))

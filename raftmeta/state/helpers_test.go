@@ -12,7 +12,7 @@ import (
 )
 
 // fixture drives a State as raftmeta does, by default with one command per entry.
-type fold struct {
+type fixture struct {
 	t     testing.TB
 	s     *State
 	index id.Index
@@ -20,11 +20,11 @@ type fold struct {
 	last  Applied
 }
 
-func newFold(t testing.TB) *fold { return foundedAt(t, newestLevel) }
+func newFixture(t testing.TB) *fixture { return foundedAt(t, newestLevel) }
 
 // foundedAt returns a cluster bootstrapped at a feature level.
-func foundedAt(t testing.TB, level uint32) *fold {
-	f := &fold{t: t, s: New(), term: 1}
+func foundedAt(t testing.TB, level uint32) *fixture {
+	f := &fixture{t: t, s: New(), term: 1}
 	f.s.TrackHash()
 	f.ok(&pb.Command{Body: &pb.Command_Bootstrap{Bootstrap: &pb.Bootstrap{ClusterId: "clusterclusterclusterc", Level: level}}})
 	return f
@@ -44,7 +44,7 @@ func encode(t testing.TB, cmds ...*pb.Command) []byte {
 	return b
 }
 
-func (f *fold) do(cmds ...*pb.Command) []*pb.Result {
+func (f *fixture) do(cmds ...*pb.Command) []*pb.Result {
 	f.t.Helper()
 	f.index++
 	f.last = f.s.Apply(f.index, f.term, encode(f.t, cmds...))
@@ -55,7 +55,7 @@ func (f *fold) do(cmds ...*pb.Command) []*pb.Result {
 	return rs
 }
 
-func (f *fold) ok(c *pb.Command) *pb.Result {
+func (f *fixture) ok(c *pb.Command) *pb.Result {
 	f.t.Helper()
 	r := f.do(c)[0]
 	if r.Code != pb.Code_OK {
@@ -64,7 +64,7 @@ func (f *fold) ok(c *pb.Command) *pb.Result {
 	return r
 }
 
-func (f *fold) want(code pb.Code, c *pb.Command) *pb.Result {
+func (f *fixture) want(code pb.Code, c *pb.Command) *pb.Result {
 	f.t.Helper()
 	r := f.do(c)[0]
 	if r.Code != code {
@@ -73,12 +73,12 @@ func (f *fold) want(code pb.Code, c *pb.Command) *pb.Result {
 	return r
 }
 
-func (f *fold) broker(n int32, nonce string) *pb.Result {
+func (f *fixture) broker(n int32, nonce string) *pb.Result {
 	f.t.Helper()
 	return f.ok(register(n, fmt.Sprintf("dir-%d", n), nonce))
 }
 
-func (f *fold) part(topic string, p int32) *Partition {
+func (f *fixture) part(topic string, p int32) *Partition {
 	f.t.Helper()
 	row, ok := f.s.View().Partition(topic, p)
 	if !ok {

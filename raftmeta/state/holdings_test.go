@@ -9,14 +9,14 @@ import (
 )
 
 // A group's description matches its owner znodes in every client library's naming scheme.
-func TestClaimedIsWhatIsHeld(t *testing.T) {
+func TestClaimedMatchesOwnerZnodes(t *testing.T) {
 	for name, spelt := range map[string]struct{ topic, partition, owner string }{
 		"JVM":             {"t", "1", "a-1-0"},
 		"pykafka":         {"b't'", "1-1", "a-1"},
 		"by session only": {"t", "1", "other words"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			f := newFold(t)
+			f := newFixture(t)
 			f.broker(1, "a")
 			f.ok(mkTopic("t", 1, []int32{1}, []int32{1}))
 			claim := claimAs(f.consumers("g", "a", "a-1")["a-1"], spelt.partition, spelt.owner)
@@ -37,7 +37,7 @@ func TestClaimedIsWhatIsHeld(t *testing.T) {
 // A partition's owner can be found without the group's name, also after a restore.
 func TestClaimedFrom(t *testing.T) {
 	for dir, name := range map[string]string{"t": "1", "b't'": "1-1"} {
-		f := newFold(t)
+		f := newFixture(t)
 		f.broker(1, "a")
 		f.ok(mkTopic("t", 1, []int32{1}, []int32{1}))
 		owner := f.consumers("g", "a", "b")["b"]
@@ -63,7 +63,7 @@ func TestClaimedFrom(t *testing.T) {
 
 // A fetch with a rack asks this for each of its partitions. Here 2,000 groups own the partition, and none from the host that asks.
 func BenchmarkClaimedFrom(b *testing.B) {
-	f := newFold(b)
+	f := newFixture(b)
 	f.broker(1, "a")
 	f.ok(mkTopic("t", 1, []int32{1}))
 	for n := range 2000 {

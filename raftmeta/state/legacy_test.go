@@ -16,7 +16,7 @@ func jvm(topic string) []byte {
 }
 
 // consumers makes a group with members, each in a session of its own, at 10.0.0.<n>.
-func (f *fold) consumers(group string, members ...string) map[string]*pb.Origin {
+func (f *fixture) consumers(group string, members ...string) map[string]*pb.Origin {
 	f.t.Helper()
 	for _, dir := range []string{"", "/ids", "/owners", "/owners/t", "/offsets", "/offsets/t"} {
 		f.ok(&pb.Command{Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: "/consumers/" + group + dir, Null: true}}})
@@ -44,7 +44,7 @@ func expireSession(o *pb.Origin) *pb.Command {
 }
 
 func TestGenerations(t *testing.T) {
-	f := newFold(t)
+	f := newFixture(t)
 	f.broker(1, "n")
 	f.ok(&pb.Command{Body: &pb.Command_CreateTopic{CreateTopic: &pb.CreateTopic{Name: "t", TopicId: topicID(1), Assignments: []*pb.Assignment{{Replicas: []int32{1}}, {Replicas: []int32{1}}}}}})
 	f.want(pb.Code_UNKNOWN_GROUP, publish(1, "a"))
@@ -90,7 +90,7 @@ func TestGenerations(t *testing.T) {
 // An expired session's partitions stay reserved until released. A closed session's are free at
 // once.
 func TestReservations(t *testing.T) {
-	f := newFold(t)
+	f := newFixture(t)
 	f.s.meta.Level = Release02Level // the last with reservations
 	f.broker(1, "n")
 	who := f.consumers("g", "a", "b", "c")

@@ -29,7 +29,7 @@ func mirroredOffset(group, topic string, offset int64) *pb.Command {
 }
 
 // beginMirror adds a topic that a failback has just taken over.
-func (f *fold) beginMirror() {
+func (f *fixture) beginMirror() {
 	f.ok(newMirror(true))
 	f.ok(mkTopic("copy", 200, []int32{1, 2}))
 	f.ok(mirrored(mkTopic("copy", 200)))
@@ -73,7 +73,7 @@ func init() {
 
 func TestMirrorLifecycle(t *testing.T) {
 	foundedAt(t, Release02Level-1).want(pb.Code_LEVEL, newMirror(false))
-	f := newFold(t)
+	f := newFixture(t)
 	f.begin()
 	f.ok(newMirror(false))
 	f.want(pb.Code_STALE, newMirror(true))
@@ -97,7 +97,7 @@ func TestMirrorLifecycle(t *testing.T) {
 }
 
 func TestMirroredOffsetsYieldToLocalProgress(t *testing.T) {
-	f := newFold(t)
+	f := newFixture(t)
 	f.begin()
 	f.ok(newMirror(false))
 	f.ok(mirrored(mkTopic("copy", 1, []int32{1})))
@@ -126,7 +126,7 @@ func checkpointOfCopy(topic byte, failover bool) *pb.Command {
 }
 
 func TestFailoverFreezesMirroredOffsets(t *testing.T) {
-	f := newFold(t)
+	f := newFixture(t)
 	f.begin()
 	f.ok(newMirror(false))
 	f.ok(mirrored(mkTopic("copy", 1, []int32{1})))

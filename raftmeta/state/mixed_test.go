@@ -12,8 +12,8 @@ import (
 
 // mixedFixture creates group g with ZooKeeper-based consumers a (owning t-0) and b, and the KIP-848
 // member m (owning t-1).
-func mixedFold(t *testing.T) (*fold, map[string]*pb.Origin) {
-	f := newFold(t)
+func mixedFixture(t *testing.T) (*fixture, map[string]*pb.Origin) {
+	f := newFixture(t)
 	f.broker(1, "n")
 	var as []*pb.Assignment
 	for range 4 {
@@ -27,7 +27,7 @@ func mixedFold(t *testing.T) (*fold, map[string]*pb.Origin) {
 }
 
 // give builds a command that assigns partitions of t to a member in epoch 3.
-func (f *fold) give(member string, partitions ...int32) *pb.Command {
+func (f *fixture) give(member string, partitions ...int32) *pb.Command {
 	g, _ := f.s.View().Group("g")
 	return &pb.Command{Body: &pb.Command_PutGroup{PutGroup: &pb.PutGroup{Group: "g", GroupVersion: g.Version, Generation: 3, State: pb.GroupState_GROUP_STABLE,
 		ProtocolType: "consumer", Protocol: "uniform", Consumer: true, Delta: g.Consumer, Members: []*pb.GroupMember{{Id: member, Client: "c", Host: "h", SessionMs: 45_000, RebalanceMs: 60_000,
@@ -43,7 +43,7 @@ func commitOf(member string, epoch int32, from pb.OffsetOrigin, by string, offse
 	return &pb.Command{Body: &pb.Command_CommitOffsets{CommitOffsets: c}}
 }
 
-func (f *fold) offset(p int32) int64 {
+func (f *fixture) offset(p int32) int64 {
 	o, ok := f.s.View().Offset("g", "t", p)
 	if !ok {
 		return -1
@@ -63,8 +63,8 @@ func codes(r *pb.Result, n int) []pb.Code {
 }
 
 // The state enforces exclusive ownership, whatever the coordinator proposes.
-func TestAPartitionHasOneOwnerOfAllKinds(t *testing.T) {
-	f, who := mixedFold(t)
+func TestPartitionHasOneOwnerAcrossProtocols(t *testing.T) {
+	f, who := mixedFixture(t)
 	f.s.meta.Level = Release02Level // the last with reservations
 	holders := func(want string) {
 		t.Helper()
@@ -113,7 +113,7 @@ func TestAPartitionHasOneOwnerOfAllKinds(t *testing.T) {
 // Each item of a commit is validated by the protocol of its partition's owner.
 func TestCommitsOfAMixedGroup(t *testing.T) {
 	const kafka, znode = pb.OffsetOrigin_ORIGIN_KAFKA, pb.OffsetOrigin_ORIGIN_ZNODE
-	f, who := mixedFold(t)
+	f, who := mixedFixture(t)
 	f.ok(commitOf("m", 3, kafka, "c@h", 10, 1))
 	for _, c := range []struct {
 		name   string
@@ -162,7 +162,7 @@ func TestCommitsOfAMixedGroup(t *testing.T) {
 
 // A refusal is recorded in the rebalance history, and changes nothing else.
 func TestRefusalIsExplained(t *testing.T) {
-	f, _ := mixedFold(t)
+	f, _ := mixedFixture(t)
 	before, _ := f.s.View().Group("g")
 	f.ok(&pb.Command{Body: &pb.Command_ExplainRefusal{ExplainRefusal: &pb.ExplainRefusal{Group: "g", Rebalance: &pb.Rebalance{Generation: 3, Cause: "refused", Text: "why"}}}})
 	after, _ := f.s.View().Group("g")
@@ -175,8 +175,8 @@ func TestRefusalIsExplained(t *testing.T) {
 
 // A generation's record lists ZooKeeper-based consumers, but not the placeholders for other
 // members.
-func TestThePoolIsNoMember(t *testing.T) {
-	f, _ := mixedFold(t)
+func TestRebalanceHistoryOmitsPlaceholders(t *testing.T) {
+	f, _ := mixedFixture(t)
 	publish := func(n int32, members []string, placeholders ...string) {
 		c := &pb.PublishGeneration{Group: "g", Generation: n, Members: members, Topics: []string{"t"}, Rebalance: &pb.Rebalance{Cause: "members"}}
 		for _, id := range placeholders {
@@ -208,7 +208,7 @@ func TestThePoolIsNoMember(t *testing.T) {
 func TestRefusalsQuoteAnyData(t *testing.T) {
 	const kafka = pb.OffsetOrigin_ORIGIN_KAFKA
 	for _, data := range []string{"\xff", strings.Repeat("x", 100_000), strings.Repeat("€", 10_000)} {
-		f, who := mixedFold(t)
+		f, who := mixedFixture(t)
 		f.ok(claimAs(who["a"], "2", data))
 		f.ok(commitOf("", -1, kafka, "g@10.0.0.0", 1, 2))
 		for what, c := range map[string]*pb.Command{

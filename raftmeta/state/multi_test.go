@@ -41,7 +41,7 @@ func (d drawer) multiParts() (parts []*pb.Command) {
 func TestMultiIsAllOrNothing(t *testing.T) {
 	taken, refused := 0, 0
 	rapid.Check(t, func(rt *rapid.T) {
-		together, alone := newFold(t), newFold(t)
+		together, alone := newFixture(t), newFixture(t)
 		together.begin()
 		alone.begin()
 		for range rapid.IntRange(1, 10).Draw(rt, "transactions") {
@@ -104,7 +104,7 @@ func contents(s *State) (out string) {
 
 // A multi must not report a failure that its proposer predicted but that did not occur.
 func TestUnfinishedMulti(t *testing.T) {
-	f := newFold(t)
+	f := newFixture(t)
 	c := multi(create("/a", ""), create("/a/b", ""))
 	c.GetMulti().Unfinished = true
 	f.want(pb.Code_STALE, c)
@@ -121,7 +121,7 @@ func TestUnfinishedMulti(t *testing.T) {
 
 // ACL versions are checked against the state before the multi, even if it changes them.
 func TestMultiChecksACLVersionsFirst(t *testing.T) {
-	f := newFold(t)
+	f := newFixture(t)
 	f.ok(create("/a", ""))
 	v := f.s.View()
 	judged := func(c *pb.Command, path string) *pb.Command { c.Judged = v.Judged(path); return c }
@@ -133,7 +133,7 @@ func TestMultiChecksACLVersionsFirst(t *testing.T) {
 }
 
 func TestCheckZnode(t *testing.T) {
-	f := newFold(t)
+	f := newFixture(t)
 	f.broker(1, "a")
 	f.ok(mkTopic("t", 1, []int32{1}))
 	f.ok(commit("g", "t", 0, 5))

@@ -27,7 +27,7 @@ func cut(t *testing.T, id uint64, path string) []*pb.Command {
 // A split command applies with its last part, even across a snapshot, and has the same result as
 // the unsplit one.
 func TestCommandInParts(t *testing.T) {
-	f := newFold(t)
+	f := newFixture(t)
 	there := func() bool { _, ok := f.s.View().Znode("/large"); return ok }
 	for i, p := range cut(t, 7, "/large") {
 		if there() {
@@ -62,7 +62,7 @@ func TestMissingParts(t *testing.T) {
 		"a new term":        {a[0], a[1], started, a[2]},
 		"the last of each":  {a[0], a[1], b[0], b[1], a[0], a[1]},
 	} {
-		f := newFold(t)
+		f := newFixture(t)
 		f.broker(1, "nonce")
 		for _, c := range order {
 			if c == started {
@@ -83,7 +83,7 @@ func TestMissingParts(t *testing.T) {
 			t.Errorf("%s was missing, and the next command is not carried out", name)
 		}
 	}
-	f := newFold(t)
+	f := newFixture(t)
 	f.s.meta.Level = PartsLevel - 1
 	f.want(pb.Code_LEVEL, a[0])
 }

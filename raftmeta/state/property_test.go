@@ -26,8 +26,8 @@ func TestEqualLogsEqualStates(t *testing.T) {
 		return names
 	}
 	check := func(rt *rapid.T) {
-		a := newFold(t)
-		b := newFold(t)
+		a := newFixture(t)
+		b := newFixture(t)
 		a.begin()
 		b.begin()
 		a.beginMirror()
@@ -77,7 +77,7 @@ func TestEqualLogsEqualStates(t *testing.T) {
 
 // A group's znode survives with a correct count while it has children, whichever session creates or
 // deletes it.
-func TestDirectoriesOutliveTheirMakers(t *testing.T) {
+func TestGroupZnodesWithChildrenSurvive(t *testing.T) {
 	paths := []string{"/consumers/g", "/consumers/g/ids", "/consumers/g/ids/m", "/consumers/g/owners", "/consumers/g/owners/t", "/consumers/g/owners/t/0",
 		"/consumers/g/offsets", "/consumers/g/offsets/t", "/consumers/g/offsets/t/0", "/consumers/g/x", "/consumers/g/offsets/t/q", "/consumers/g/offsets/t/0/x"}
 	data := rapid.SampledFrom([]string{"1", "01", "", "x"})
@@ -125,9 +125,9 @@ func TestDirectoriesOutliveTheirMakers(t *testing.T) {
 }
 
 // Random client writes to Kafka's paths never remove a znode that the cluster needs.
-func TestOwnPathsUnderClients(t *testing.T) {
+func TestClientsCannotRemoveClusterZnodes(t *testing.T) {
 	var paths []string
-	f := newFold(t)
+	f := newFixture(t)
 	keys, _ := f.s.znodes.collect("")
 	for _, k := range keys[1:] { // the root is first
 		path, _ := znodePath(k)
@@ -137,7 +137,7 @@ func TestOwnPathsUnderClients(t *testing.T) {
 		"/config/topics/t", "/brokers/ids/1", "/controller", "/admin/delete_topics/t", "/config/changes/c", "/consumers/g")
 	types := []string{"topics", "brokers", "clients", "users"}
 	rapid.Check(t, func(rt *rapid.T) {
-		f := newFold(t)
+		f := newFixture(t)
 		ses := f.ok(session()).Value
 		for range rapid.IntRange(3, 40).Draw(rt, "steps") {
 			path := rapid.SampledFrom(paths).Draw(rt, "path")
@@ -300,7 +300,7 @@ func checkCounts(t *rapid.T, s *State) {
 // and in order, and a repeat gets the first answer.
 func TestSequencesUnderDisorder(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
-		f := newFold(t)
+		f := newFixture(t)
 		sequences := []uint64{f.broker(1, "a").Epoch, f.broker(2, "a").Epoch}
 		f.ok(create("/q", ""))
 		const total = 12
@@ -367,7 +367,7 @@ func TestSequencesUnderDisorder(t *testing.T) {
 }
 
 func TestSequenceResultAfterRestore(t *testing.T) {
-	f := newFold(t)
+	f := newFixture(t)
 	l := f.broker(1, "a").Epoch
 	f.do(&pb.Command{BrokerEpoch: l, Seq: 1, Body: create("/x", "").Body})
 	f.s = roundTrip(t, f.s)

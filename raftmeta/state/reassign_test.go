@@ -14,7 +14,7 @@ func reassign(topic byte, replicas ...int32) *pb.Command {
 		Reassignments: []*pb.Reassignment{{TopicId: topicID(topic), Replicas: replicas}}}}}
 }
 
-func (f *fold) complete(topic string) *pb.Result {
+func (f *fixture) complete(topic string) *pb.Result {
 	f.t.Helper()
 	t, _ := f.s.View().Topic(topic)
 	return f.ok(&pb.Command{Level: ReassignLevel, Body: &pb.Command_CompleteReassignments{CompleteReassignments: &pb.CompleteReassignments{
@@ -22,7 +22,7 @@ func (f *fold) complete(topic string) *pb.Result {
 }
 
 // inSync sets the ISR as the leader, confirming that earlier leaders' leases have expired.
-func (f *fold) inSync(topic string, isr ...int32) {
+func (f *fixture) inSync(topic string, isr ...int32) {
 	f.t.Helper()
 	t, _ := f.s.View().Topic(topic)
 	p := f.part(topic, 0)
@@ -31,25 +31,25 @@ func (f *fold) inSync(topic string, isr ...int32) {
 		LeaderEpoch: int32(p.LeaderEpoch), PartitionEpoch: int32(p.Epoch), Isr: isr, Waited: true}}})
 }
 
-func (f *fold) lead(topic string, b int32) {
+func (f *fixture) lead(topic string, b int32) {
 	f.t.Helper()
 	t, _ := f.s.View().Topic(topic)
 	f.ok(&pb.Command{Body: &pb.Command_ElectLeaders{ElectLeaders: &pb.ElectLeaders{Elections: []*pb.Election{{TopicId: t.ID[:], Leader: b, PartitionEpoch: int32(f.part(topic, 0).Epoch)}}}}})
 }
 
-func placesOf(p *Partition) string {
+func placementOf(p *Partition) string {
 	return fmt.Sprintf("%v+%v-%v isr %v", p.Replicas, p.Adding, p.Removing, p.ISR)
 }
 
 func TestReassignment(t *testing.T) {
-	f := newFold(t)
+	f := newFixture(t)
 	for n := int32(1); n <= 5; n++ {
 		f.broker(n, "n")
 	}
 	f.ok(mkTopic("t", 1, []int32{1, 2, 3}))
 	is := func(want string) {
 		t.Helper()
-		if got := placesOf(f.part("t", 0)); got != want {
+		if got := placementOf(f.part("t", 0)); got != want {
 			t.Errorf("%s, want %s", got, want)
 		}
 		_, shown := f.s.View().Znode(ReassignedPath)
@@ -144,7 +144,7 @@ func TestReassignment(t *testing.T) {
 
 // Clients can safely create and delete the reassignment znode.
 func TestReassignmentsZnodeByHand(t *testing.T) {
-	f := newFold(t)
+	f := newFixture(t)
 	f.broker(1, "n")
 	f.broker(2, "n")
 	f.ok(mkTopic("t", 1, []int32{1}))

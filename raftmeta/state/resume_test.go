@@ -10,7 +10,7 @@ import (
 )
 
 // issuedNumbers returns the last value that the cluster issues from each counter in one run.
-func given(f *fold, run int) map[string]int64 {
+func issuedNumbers(f *fixture, run int) map[string]int64 {
 	f.term++
 	epoch := f.broker(1, fmt.Sprint(f.term, run)).Epoch
 	ids := f.ok(&pb.Command{Body: &pb.Command_AllocateProducerIds{AllocateProducerIds: &pb.AllocateProducerIds{Count: 1000}}})
@@ -24,8 +24,8 @@ func given(f *fold, run int) map[string]int64 {
 
 // Clients still hold IDs and epochs issued by lost entries. None may be reissued, however often the
 // same backup is restored.
-func TestResumeGivesNoNumberTwice(t *testing.T) {
-	f := newFold(t)
+func TestResumeNeverReusesNumbers(t *testing.T) {
+	f := newFixture(t)
 	f.broker(1, "first")
 	f.ok(mkTopic("a", 1, []int32{1}))
 	f.ok(consumerGroup(f, 0, 2, false, nil, consumerMember("a", 2, 0)))
@@ -34,7 +34,7 @@ func TestResumeGivesNoNumberTwice(t *testing.T) {
 		Partitions: []*pb.TopicPartitions{{TopicId: topicID(1), Partitions: []int32{0}}}}}})
 	lock := f.ok(session()).Value
 	backup := f.s
-	f = &fold{t: t, s: roundTrip(t, backup), index: f.index, term: f.term}
+	f = &fixture{t: t, s: roundTrip(t, backup), index: f.index, term: f.term}
 
 	now := time.Date(2026, 12, 24, 14, 0, 0, 0, time.UTC)
 	for _, c := range []struct {
@@ -54,7 +54,7 @@ func TestResumeGivesNoNumberTwice(t *testing.T) {
 			f.t = t
 			var lost map[string]int64
 			for run := range 100 {
-				lost = given(f, run)
+				lost = issuedNumbers(f, run)
 			}
 			after, term := f.index, f.term
 			if !c.knows {
@@ -65,7 +65,7 @@ func TestResumeGivesNoNumberTwice(t *testing.T) {
 			if next.Index() <= f.index || next.Term() <= f.term {
 				t.Errorf("resumed at entry %d of term %d, but entry %d of term %d existed", next.Index(), next.Term(), f.index, f.term)
 			}
-			f = &fold{t: t, s: roundTrip(t, known), index: next.Index(), term: next.Term()}
+			f = &fixture{t: t, s: roundTrip(t, known), index: next.Index(), term: next.Term()}
 			if p := f.part("a", 0); p.Leader != id.NoBroker {
 				t.Errorf("broker %d leads before it has registered", p.Leader)
 			}
@@ -78,7 +78,7 @@ func TestResumeGivesNoNumberTwice(t *testing.T) {
 			if _, ok := f.s.View().Session(id.SessionID(lock)); ok {
 				t.Error("a session that may have lost a lock is still open")
 			}
-			for what, now := range given(f, -1) {
+			for what, now := range issuedNumbers(f, -1) {
 				if now <= lost[what] {
 					t.Errorf("%s %d was given before: %d", what, now, lost[what])
 				}
@@ -90,7 +90,7 @@ func TestResumeGivesNoNumberTwice(t *testing.T) {
 // Raft treats snapshots with equal index and term as identical, so recoveries in the same second
 // must resume at different indexes.
 func TestResumeTwiceInOneSecond(t *testing.T) {
-	f := newFold(t)
+	f := newFixture(t)
 	f.broker(1, "first")
 	now := time.Date(2026, 12, 24, 14, 0, 0, 0, time.UTC)
 	one, other := roundTrip(t, f.s).Resume(0, 0, now), roundTrip(t, f.s).Resume(0, 0, now.Add(3*time.Millisecond))

@@ -32,7 +32,7 @@ func setShare(partition int32, offset int64, forget ...string) *pb.Command {
 // Only a partition's leader may write a share group's progress, and an offset reset fences its
 // writes.
 func TestSharePartitionRows(t *testing.T) {
-	f := newFold(t)
+	f := newFixture(t)
 	f.broker(1, "nonce0")
 	f.broker(2, "nonce0")
 	f.ok(mkTopic("t", 1, []int32{1, 2}, []int32{1}))

@@ -11,8 +11,8 @@ import (
 )
 
 // wideFixture creates topic t with many partitions, and returns their numbers.
-func wideFold(t *testing.T, partitions int32) (*fold, []int32) {
-	f := newFold(t)
+func wideFixture(t *testing.T, partitions int32) (*fixture, []int32) {
+	f := newFixture(t)
 	f.broker(1, "a")
 	var replicas [][]int32
 	for range partitions {
@@ -26,7 +26,7 @@ func wideFold(t *testing.T, partitions int32) (*fold, []int32) {
 // leave space for ordinary ones.
 func TestTransactionsHaveABound(t *testing.T) {
 	const ids, partitions = 30, 400
-	f, all := wideFold(t, partitions)
+	f, all := wideFixture(t, partitions)
 	f.ok(commitOf("", -1, pb.OffsetOrigin_ORIGIN_KAFKA, "c@h", 1, all...))
 	var producers []*producer
 	for i := range ids {
@@ -81,7 +81,7 @@ func TestTransactionsHaveABound(t *testing.T) {
 // A name that is stored per partition is checked against the limit before it is copied.
 func TestOneCommandDoesNotMultiplyAName(t *testing.T) {
 	const most = 100_000
-	f, all := wideFold(t, 100)
+	f, all := wideFixture(t, 100)
 	long := strings.Repeat("x", 10_000)
 	shares := &pb.SetShareOffsets{Group: long}
 	for _, n := range all {
@@ -119,8 +119,8 @@ func TestOffsetsDoNotKeepLongConsumerIDs(t *testing.T) {
 }
 
 // A replaced offset no longer counts, so other offsets of its commit must not keep it in memory.
-func TestReplacedOffsetsAreFree(t *testing.T) {
-	f := transactionalFold(t)
+func TestReplacedOffsetsAreCollected(t *testing.T) {
+	f := transactionalFixture(t)
 	f.ok(commitOf("", -1, pb.OffsetOrigin_ORIGIN_KAFKA, "c@h", 1, 0, 1))
 	o, _ := f.s.View().Offset("g", "t", 0)
 	first := weak.Make(o)
@@ -149,8 +149,8 @@ func TestAllOfAGroupIsWeighed(t *testing.T) {
 
 // A generation copies the registrations of ZooKeeper-based consumers and may list all topics. The
 // limit applies to it and to new consumers.
-func TestGenerationsAreWeighed(t *testing.T) {
-	f := transactionalFold(t)
+func TestGenerationsCountTowardsTheLimit(t *testing.T) {
+	f := transactionalFixture(t)
 	f.consumers("g", "a")
 	c := publish(1, "a")
 	for i := range 100 {

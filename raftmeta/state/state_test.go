@@ -19,7 +19,7 @@ import (
 // As in ZooKeeper, creating or deleting a child updates the parent's counters, but setData does
 // not.
 func TestParentCounters(t *testing.T) {
-	f := newFold(t)
+	f := newFixture(t)
 	f.ok(create("/p", ""))
 	f.ok(create("/p/a", ""))
 	f.ok(create("/p/b", ""))
@@ -46,7 +46,7 @@ func TestParentCounters(t *testing.T) {
 }
 
 func TestZnodeRefusals(t *testing.T) {
-	f := newFold(t)
+	f := newFixture(t)
 	ses := f.ok(session())
 	f.ok(create("/a", "1"))
 	f.ok(create("/a/b", "1"))
@@ -85,7 +85,7 @@ func TestZnodeRefusals(t *testing.T) {
 }
 
 func TestSessionEndTakesItsEphemeralsInOneEntry(t *testing.T) {
-	f := newFold(t)
+	f := newFixture(t)
 	a, b := f.ok(session()), f.ok(session())
 	if a.Value == b.Value || a.Value == 0 {
 		t.Fatal("session ids are not unique")
@@ -116,7 +116,7 @@ func TestSessionEndTakesItsEphemeralsInOneEntry(t *testing.T) {
 // A fenced broker's leaderships move in the same entry; its sequence ends; the new leader waits unless the death is proven.
 func TestFenceMovesEverythingAtOnce(t *testing.T) {
 	for _, proven := range []bool{true, false} {
-		f := newFold(t)
+		f := newFixture(t)
 		var epochs [4]uint64
 		for n := int32(1); n <= 3; n++ {
 			epochs[n] = f.broker(n, "n1").Epoch
@@ -154,7 +154,7 @@ func TestFenceMovesEverythingAtOnce(t *testing.T) {
 
 // If a leader dies while waiting out its predecessor's lease, the next leader inherits the wait.
 func TestGraceStaysUntilALeaderHasWaited(t *testing.T) {
-	f := newFold(t)
+	f := newFixture(t)
 	var epochs [4]uint64
 	for n := int32(1); n <= 3; n++ {
 		epochs[n] = f.broker(n, "n1").Epoch
@@ -185,7 +185,7 @@ func TestGraceStaysUntilALeaderHasWaited(t *testing.T) {
 
 // All brokers are killed and two return. They may serve; nobody waits for the third, which is found dead.
 func TestAllRestartTwoReturn(t *testing.T) {
-	f := newFold(t)
+	f := newFixture(t)
 	var third uint64
 	for n := int32(1); n <= 3; n++ {
 		third = f.broker(n, "n1").Epoch
@@ -210,7 +210,7 @@ func TestAllRestartTwoReturn(t *testing.T) {
 }
 
 func TestAlterPartitionIsCompareAndSet(t *testing.T) {
-	f := newFold(t)
+	f := newFixture(t)
 	e1, e2 := f.broker(1, "a").Epoch, f.broker(2, "a").Epoch
 	f.ok(mkTopic("t", 1, []int32{1, 2}))
 	alter := func(pe int32, isr []int32, epochs []uint64) *pb.Command {
@@ -234,7 +234,7 @@ func TestAlterPartitionIsCompareAndSet(t *testing.T) {
 }
 
 func TestBrokerZnodesNeverEmpty(t *testing.T) {
-	f := newFold(t)
+	f := newFixture(t)
 	e1, e2 := f.broker(1, "a").Epoch, f.broker(2, "a").Epoch
 	hide := func(n int32, e uint64) *pb.Command {
 		return &pb.Command{Body: &pb.Command_SetBrokerVisible{SetBrokerVisible: &pb.SetBrokerVisible{Broker: n, Epoch: e}}}
@@ -251,7 +251,7 @@ func TestBrokerZnodesNeverEmpty(t *testing.T) {
 // A quick restart leaves /brokers/ids unchanged unless the address differs, because ZooKeeper-based
 // clients rebalance on every change.
 func TestQuickRestartKeepsTheBrokersZnode(t *testing.T) {
-	f := newFold(t)
+	f := newFixture(t)
 	f.broker(1, "a")
 	shown := func() (n int) {
 		for _, c := range f.last.Changes {
@@ -280,7 +280,7 @@ func TestQuickRestartKeepsTheBrokersZnode(t *testing.T) {
 // Every registration is rejected if another live broker advertises the same address, unless that is
 // the same node with an empty directory.
 func TestBrokersShareNoAddress(t *testing.T) {
-	f := newFold(t)
+	f := newFixture(t)
 	at := func(n, cluster, client int32) *pb.Command {
 		c := register(n, fmt.Sprintf("dir-%d", n), fmt.Sprint(f.index))
 		r := c.GetRegisterBroker()
@@ -308,7 +308,7 @@ func TestBrokersShareNoAddress(t *testing.T) {
 }
 
 func TestOffsetFaces(t *testing.T) {
-	f := newFold(t)
+	f := newFixture(t)
 	f.ok(commit("g", "t", 0, 42))
 	f.ok(commit("g", "t", 17, 1))
 	v := f.s.View()
@@ -350,7 +350,7 @@ func TestOffsetFaces(t *testing.T) {
 // Snapshots list recently deleted topics for brokers that were down, once the feature level allows
 // it.
 func TestDeletedTopicsAreRemembered(t *testing.T) {
-	f := newFold(t)
+	f := newFixture(t)
 	f.broker(1, "a")
 	remove := func(n byte) map[id.TopicID]bool {
 		f.ok(mkTopic("t", n, []int32{1}))
@@ -374,7 +374,7 @@ func TestDeletedTopicsAreRemembered(t *testing.T) {
 
 // Offsets and configuration are deleted with the topic.
 func TestDeleteTopicTakesOffsetsAndConfig(t *testing.T) {
-	f := newFold(t)
+	f := newFixture(t)
 	f.broker(1, "a")
 	f.ok(&pb.Command{Body: &pb.Command_SetConfig{SetConfig: &pb.SetConfig{Type: "topics", Name: "t", CreateOnly: true, ZnodeVersion: -1,
 		Entries: []*pb.ConfigEntry{{Name: "retention.ms", Value: "1"}}}}})
@@ -408,7 +408,7 @@ func TestDeleteTopicTakesOffsetsAndConfig(t *testing.T) {
 }
 
 func TestOneOwner(t *testing.T) {
-	f := newFold(t)
+	f := newFixture(t)
 	a, b := f.ok(session()), f.ok(session())
 	for _, p := range []string{"/consumers/g", "/consumers/g/owners", "/consumers/g/owners/t"} {
 		f.ok(create(p, ""))
@@ -429,7 +429,7 @@ func TestOneOwner(t *testing.T) {
 }
 
 func TestZxidFollowsTheTerm(t *testing.T) {
-	f := newFold(t)
+	f := newFixture(t)
 	f.term = 5
 	if r := f.ok(create("/a", "")); r.Zxid != 5<<32 {
 		t.Fatalf("%x", r.Zxid)
@@ -449,7 +449,7 @@ func TestZxidFollowsTheTerm(t *testing.T) {
 }
 
 func TestLeadersCommandsNeedTheirTerm(t *testing.T) {
-	f := newFold(t)
+	f := newFixture(t)
 	f.term = 3
 	c := &pb.Command{Term: 2, Body: &pb.Command_TermStarted{TermStarted: &pb.TermStarted{Broker: 1}}}
 	f.want(pb.Code_STALE_TERM, c)
@@ -466,7 +466,7 @@ func TestLeadersCommandsNeedTheirTerm(t *testing.T) {
 }
 
 func TestClusterClockIsClamped(t *testing.T) {
-	f := newFold(t)
+	f := newFixture(t)
 	before := f.s.View().ClockMs()
 	b, err := proto.Marshal(&pb.Entry{ClockStepMs: 3_600_000})
 	if err != nil {
@@ -481,7 +481,7 @@ func TestClusterClockIsClamped(t *testing.T) {
 
 // A level is raised only when every live broker serves it; before that its commands are refused, not applied.
 func TestLevels(t *testing.T) {
-	f := newFold(t)
+	f := newFixture(t)
 	f.broker(1, "a") // serves no level above
 	const next = newestLevel + 1
 	f.want(pb.Code_LEVEL, &pb.Command{Level: next, Body: &pb.Command_Annotate{Annotate: &pb.Annotate{Note: "x"}}})
@@ -496,7 +496,7 @@ func TestLevels(t *testing.T) {
 
 // A command is rejected without effect if the ACL that authorized it has changed.
 func TestCommandsCheckTheirACLVersion(t *testing.T) {
-	f := newFold(t)
+	f := newFixture(t)
 	judged := func(j *pb.Judged) *pb.Command {
 		c := set("/a", "x", -1)
 		c.Level, c.Judged = JudgedLevel, j
@@ -530,7 +530,7 @@ func TestUnknownCommandsCrash(t *testing.T) {
 		"no kind":         encode(t, &pb.Command{}),
 	} {
 		t.Run(name, func(t *testing.T) {
-			f := newFold(t)
+			f := newFixture(t)
 			defer func() {
 				if recover() == nil {
 					t.Fatal("guessed instead of stopping")
@@ -542,7 +542,7 @@ func TestUnknownCommandsCrash(t *testing.T) {
 }
 
 func TestCorruptSnapshotIsRejected(t *testing.T) {
-	f := newFold(t)
+	f := newFixture(t)
 	f.broker(1, "a")
 	f.ok(mkTopic("t", 1, []int32{1}))
 	f.ok(commit("g", "t", 0, 1))
@@ -598,7 +598,7 @@ func TestTopicNames(t *testing.T) {
 // displace a restarting broker. The replacement has no records, so it leaves every ISR in the same
 // entry. Where it was the last member, the partition stays leaderless until an operator decides.
 func TestNewDirectoryTakesAFencedID(t *testing.T) {
-	f := newFold(t)
+	f := newFixture(t)
 	first := f.broker(1, "a")
 	f.broker(2, "a")
 	f.ok(mkTopic("t", 1, []int32{1, 2}, []int32{1}))
@@ -632,8 +632,8 @@ func TestUnregisteredBroker(t *testing.T) {
 	unregister := func(b int32) *pb.Command {
 		return &pb.Command{Level: UnregisterLevel, Body: &pb.Command_UnregisterBroker{UnregisterBroker: &pb.UnregisterBroker{Broker: b}}}
 	}
-	away := func(t *testing.T) *fold {
-		f := newFold(t)
+	away := func(t *testing.T) *fixture {
+		f := newFixture(t)
 		first := f.broker(1, "a")
 		f.broker(2, "a")
 		f.ok(mkTopic("t", 1, []int32{1, 2}, []int32{1}))
@@ -669,7 +669,7 @@ func TestUnregisteredBroker(t *testing.T) {
 
 // A proposer with too many unacknowledged results is rejected until it acknowledges them.
 func TestSequenceResultsAreBounded(t *testing.T) {
-	f := newFold(t)
+	f := newFixture(t)
 	l := f.broker(1, "a").Epoch
 	tick := func(seq, seen uint64) *pb.Command {
 		return &pb.Command{BrokerEpoch: l, Seq: seq, Seen: seen, Body: &pb.Command_Tick{Tick: &pb.Tick{}}}
@@ -693,7 +693,7 @@ func TestSequenceResultsAreBounded(t *testing.T) {
 
 // The ephemeral owner IDs of broker znodes never collide with session IDs.
 func TestBrokerZnodesHaveReservedOwners(t *testing.T) {
-	f := newFold(t)
+	f := newFixture(t)
 	f.broker(7, "a")
 	f.ok(&pb.Command{Term: uint64(f.term), Body: &pb.Command_TermStarted{TermStarted: &pb.TermStarted{Broker: 7}}})
 	ses := f.ok(session())
@@ -710,7 +710,7 @@ func TestBrokerZnodesHaveReservedOwners(t *testing.T) {
 
 // An unknown section, format, level or field causes an error that names it.
 func TestSnapshotOfANewerBuildIsRefused(t *testing.T) {
-	f := newFold(t)
+	f := newFixture(t)
 	f.ok(create("/a", "1"))
 	good := snapshotBytes(t, f.s).Bytes()
 	end := len(good) - 33 // the closing zero and the checksum
@@ -738,7 +738,7 @@ func TestSnapshotOfANewerBuildIsRefused(t *testing.T) {
 // Offsets survive the end of a session that created their parent znode as ephemeral.
 func TestOffsetsBelowAnEphemeralDirectory(t *testing.T) {
 	for _, dir := range []string{"/consumers/g", "/consumers/g/offsets", "/consumers/g/offsets/t"} {
-		f := newFold(t)
+		f := newFixture(t)
 		f.broker(1, "a")
 		f.ok(mkTopic("t", 1, []int32{1}))
 		ses := f.ok(session()).Value
@@ -764,7 +764,7 @@ func TestOffsetsBelowAnEphemeralDirectory(t *testing.T) {
 
 // If this fails, the encoding of keys or rows has changed. Raise snapshotFormat, and keep reading
 // older snapshots.
-func TestSnapshotsKeepTheirForm(t *testing.T) {
+func TestSnapshotFormatIsStable(t *testing.T) {
 	f := foundedAt(t, 1) // the level of the first release
 	for n, nonce := range []string{"a", "b"} {
 		c := register(int32(n+1), fmt.Sprintf("dir-%d", n+1), nonce)
@@ -797,7 +797,7 @@ func TestSnapshotsKeepTheirForm(t *testing.T) {
 
 // The cluster-wide partition count stays correct across creations, deletions and snapshots.
 func TestPartitionLimit(t *testing.T) {
-	f := newFold(t)
+	f := newFixture(t)
 	f.broker(1, "a")
 	topic := func(name string, n byte, most int32, partitions int) *pb.Command {
 		c := mkTopic(name, n, slices.Repeat([][]int32{{1}}, partitions)...)
@@ -834,7 +834,7 @@ func raiseCounter(path string, creates int32) *pb.Command {
 
 // The counter for sequential znodes can be raised to an imported value, but never lowered.
 func TestRaisedCounter(t *testing.T) {
-	f := newFold(t)
+	f := newFixture(t)
 	next := func(path, want string) {
 		t.Helper()
 		c := create(path, "")
@@ -861,7 +861,7 @@ func TestRaisedCounter(t *testing.T) {
 // A registration implies that the broker's previous process is dead. A delayed one must not fence a
 // later process.
 func TestOvertakenRegistrationIsRefused(t *testing.T) {
-	f := newFold(t)
+	f := newFixture(t)
 	f.s.meta.Level = SuccessionLevel
 	next := func(nonce string) *pb.Command {
 		return &pb.Command{Body: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{DirectoryId: "d", Nonce: nonce, WantedId: 1, MinLevel: MinLevel, MaxLevel: MaxLevel,
@@ -882,7 +882,7 @@ func TestOvertakenRegistrationIsRefused(t *testing.T) {
 // Broker epochs are unique, even within one entry, and each has its own command sequence.
 func TestBrokerEpochsRise(t *testing.T) {
 	rapid.Check(t, func(r *rapid.T) {
-		f, newest, nonce := newFold(t), uint64(0), 0
+		f, newest, nonce := newFixture(t), uint64(0), 0
 		for range 6 {
 			var entry []*pb.Command
 			for _, b := range f.s.View().LiveBrokers() {
@@ -912,7 +912,7 @@ func TestBrokerEpochsRise(t *testing.T) {
 
 // Topic and configuration writes return a Stat at every level. Stored results are replicated state,
 // so they include it only once all builds do.
-func TestStatsOfRowsAreKeptFromTheirLevelOn(t *testing.T) {
+func TestStoredStatsNeedTheirLevel(t *testing.T) {
 	for _, level := range []uint32{KeptStatLevel - 1, KeptStatLevel} {
 		f := foundedAt(t, level)
 		epoch := f.broker(1, "a").Epoch

@@ -20,7 +20,7 @@ func streamsMember(name string, epoch int32, works ...int32) *pb.GroupMember {
 // A streams group keeps its topology until it is replaced, and survives a snapshot. Members may
 // commit for the tasks that they held in the given epoch.
 func TestStreamsGroupRows(t *testing.T) {
-	f := newFold(t)
+	f := newFixture(t)
 	f.broker(1, "nonce0")
 	f.ok(mkTopic("t", 1, []int32{1}, []int32{1}))
 	topic := &pb.StreamsTopic{Name: "r", Partitions: 2, Replication: -1, Configs: []*pb.ConfigEntry{{Name: "cleanup.policy", Value: "delete"}}}

@@ -30,7 +30,7 @@ func TestTablesAreRegistered(t *testing.T) {
 }
 
 // Table numbers appear in snapshots and the state hash, which different versions exchange.
-func TestSnapshotBytesStay(t *testing.T) {
+func TestTableNumbersAreStable(t *testing.T) {
 	s := New()
 	s.TrackHash()
 	s.index, s.term, s.meta.ClusterID, s.meta.Level = 9, 2, "clusterclusterclusterc", 1

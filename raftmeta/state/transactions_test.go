@@ -16,7 +16,7 @@ import (
 
 // producer is a client's side of a transactional id.
 type producer struct {
-	f     *fold
+	f     *fixture
 	id    string
 	pid   int64
 	epoch int32
@@ -27,7 +27,7 @@ func initCommand(name string, pid int64, epoch int32) *pb.Command {
 }
 
 // start initializes a producer, retrying until the ID's previous transaction has ended.
-func (f *fold) start(name string) *producer {
+func (f *fixture) start(name string) *producer {
 	f.t.Helper()
 	r := f.do(initCommand(name, -1, -1))[0]
 	if r.Code == pb.Code_MARKERS_MISSING {
@@ -52,7 +52,7 @@ func (p *producer) stage(group string, partition int32, offset int64) *pb.Comman
 }
 
 // writeMarkers records all pending transaction markers as written.
-func (f *fold) writeMarkers() {
+func (f *fixture) writeMarkers() {
 	f.t.Helper()
 	var all []*pb.WrittenMarkers
 	f.s.View().Transactions(func(t *Transaction) bool {
@@ -68,8 +68,8 @@ func (f *fold) writeMarkers() {
 	f.ok(&pb.Command{Body: &pb.Command_MarkersWritten{MarkersWritten: &pb.MarkersWritten{Transactions: all}}})
 }
 
-func transactionalFold(t testing.TB) *fold {
-	f := newFold(t)
+func transactionalFixture(t testing.TB) *fixture {
+	f := newFixture(t)
 	f.broker(1, "a")
 	f.ok(mkTopic("t", 1, []int32{1}, []int32{1}, []int32{1}))
 	return f
@@ -77,8 +77,8 @@ func transactionalFold(t testing.TB) *fold {
 
 // Staged offsets become visible in the entry that commits the transaction, and never after an
 // abort.
-func TestOffsetsComeWithTheOutcome(t *testing.T) {
-	f := transactionalFold(t)
+func TestOffsetsCommitWithTheTransaction(t *testing.T) {
+	f := transactionalFixture(t)
 	p := f.start("x")
 	for _, commits := range []bool{false, true} {
 		f.ok(p.add(0))
@@ -103,7 +103,7 @@ func TestOffsetsComeWithTheOutcome(t *testing.T) {
 
 // Any commit made after an offset was staged takes precedence over it.
 func TestStagedOffsetsDoNotLowerNewerOnes(t *testing.T) {
-	f := transactionalFold(t)
+	f := transactionalFixture(t)
 	p := f.start("x")
 	f.ok(p.stage("g", 1, 7))
 	f.ok(commit("g", "t", 1, 9))
@@ -139,7 +139,7 @@ func TestDeletedOffsetsDoNotComeBack(t *testing.T) {
 		"one staged offset":    {remove: items(1), left: []int32{0}},
 		"one offset's znode":   {remove: deleted("/consumers/g/offsets/t/0"), committed: true, left: []int32{1}},
 	} {
-		f := transactionalFold(t)
+		f := transactionalFixture(t)
 		p := f.start("x")
 		if c.committed {
 			f.ok(commit("g", "t", 0, 3))
@@ -162,7 +162,7 @@ func TestDeletedOffsetsDoNotComeBack(t *testing.T) {
 
 // The next transaction waits for all markers of the last one: a late marker would end it.
 func TestTransactionsWaitForMarkers(t *testing.T) {
-	f := transactionalFold(t)
+	f := transactionalFixture(t)
 	p := f.start("x")
 	f.ok(p.add(0, 2))
 	f.ok(p.end(true, false))
@@ -199,11 +199,11 @@ func TestTransactionsWaitForMarkers(t *testing.T) {
 }
 
 // A transaction does not wait for markers on deleted topics.
-func TestDeletedTopicsLackNoMarkers(t *testing.T) {
+func TestDeletedTopicsNeedNoMarkers(t *testing.T) {
 	remove := &pb.Command{Body: &pb.Command_DeleteTopic{DeleteTopic: &pb.DeleteTopic{Name: "t"}}}
 	for name, ended := range map[string]bool{"while it is open": false, "after it has ended": true} {
 		t.Run(name, func(t *testing.T) {
-			f := transactionalFold(t)
+			f := transactionalFixture(t)
 			p := f.start("x")
 			f.ok(p.add(0, 1))
 			if ended {
@@ -222,7 +222,7 @@ func TestDeletedTopicsLackNoMarkers(t *testing.T) {
 
 // The last producer to initialize a transactional ID owns it. Retries get the original response.
 func TestProducersAreFenced(t *testing.T) {
-	f := transactionalFold(t)
+	f := transactionalFixture(t)
 	old := f.start("x")
 	f.ok(old.add(0))
 	next := f.start("x")
@@ -247,7 +247,7 @@ func TestProducersAreFenced(t *testing.T) {
 
 // KIP-890: each transaction has an epoch of its own, decided with the outcome. Repeats get the same answer, and the other outcome is refused.
 func TestEachTransactionHasAnEpoch(t *testing.T) {
-	f := transactionalFold(t)
+	f := transactionalFixture(t)
 	p := f.start("x")
 	f.ok(p.add(0))
 	first, again := f.ok(p.end(true, true)), f.ok(p.end(true, true))
@@ -267,7 +267,7 @@ func TestEachTransactionHasAnEpoch(t *testing.T) {
 
 // After its last epoch a producer gets another id. The marker of the last transaction still has an epoch that fences it.
 func TestProducerRunsOutOfEpochs(t *testing.T) {
-	f := transactionalFold(t)
+	f := transactionalFixture(t)
 	p := f.start("x")
 	x, _ := f.s.transactions.get("x")
 	row := *x
@@ -290,7 +290,7 @@ func TestProducerRunsOutOfEpochs(t *testing.T) {
 
 // A transactional ID expires only if it was not used after the expiry was decided.
 func TestForgottenTransactionalIDs(t *testing.T) {
-	f := transactionalFold(t)
+	f := transactionalFixture(t)
 	p := f.start("x")
 	forget := func() {
 		x, _ := f.s.View().Transaction("x")
@@ -312,7 +312,7 @@ func TestForgottenTransactionalIDs(t *testing.T) {
 // have staged offsets, and producer epochs never decrease.
 func TestTransactionsAtRandom(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
-		f := newFold(t)
+		f := newFixture(t)
 		f.begin()
 		epochs := map[ProducerEpoch]string{}
 		last := map[string]ProducerEpoch{}
@@ -355,7 +355,7 @@ func TestMemoryOfTransactionalIDs(t *testing.T) {
 		runtime.ReadMemStats(&m)
 		return int64(m.HeapAlloc)
 	}
-	s := transactionalFold(t).s
+	s := transactionalFixture(t).s
 	before := heap()
 	for i := range 10_000 {
 		p := &producer{id: fmt.Sprintf("application-%036d", i)}

@@ -15,7 +15,7 @@ func undelete(n byte, replace bool) *pb.Command {
 }
 
 // consumedTopic has a topic t in which group g and share group s are at offset 7 of partition 69.
-func consumedTopic(t *testing.T, level uint32) *fold {
+func consumedTopic(t *testing.T, level uint32) *fixture {
 	f := foundedAt(t, level)
 	f.broker(1, "a")
 	f.broker(2, "a")
@@ -27,13 +27,13 @@ func consumedTopic(t *testing.T, level uint32) *fold {
 	return f
 }
 
-func (f *fold) deleteWithDelay(ms int64) *fold {
+func (f *fixture) deleteWithDelay(ms int64) *fixture {
 	f.ok(&pb.Command{Body: &pb.Command_DeleteTopic{DeleteTopic: &pb.DeleteTopic{Name: "t", DefaultDelayMs: ms}}})
 	f.s = roundTrip(f.t, f.s)
 	return f
 }
 
-func (f *fold) wantPositions(want id.Offset) {
+func (f *fixture) wantPositions(want id.Offset) {
 	f.t.Helper()
 	v := roundTrip(f.t, f.s).View()
 	o, ok := v.Offset("g", "t", 69)

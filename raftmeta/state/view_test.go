@@ -10,8 +10,8 @@ import (
 )
 
 // Iteration is ordered, and stops when the callback returns false, even within a row.
-func TestWalksEnd(t *testing.T) {
-	f := newFold(t)
+func TestIterationStopsEarly(t *testing.T) {
+	f := newFixture(t)
 	f.broker(1, "a")
 	f.ok(mkTopic("t", 1, []int32{1}))
 	f.ok(mkTopic("u", 2, []int32{1}))
@@ -71,7 +71,7 @@ func TestWalksEnd(t *testing.T) {
 }
 
 // One request can look up 100,000 partitions of a topic with a huge name.
-func TestPartitionsOfImpossibleNamesCostNothing(t *testing.T) {
+func TestOversizedTopicLookupDoesNotAllocate(t *testing.T) {
 	v, name := New().View(), strings.Repeat("x", 32_000)
 	if n := testing.AllocsPerRun(10, func() {
 		if _, ok := v.Partition(name, 1); ok {

@@ -11,7 +11,7 @@ import (
 // A quota's usage always matches its subtree, excluding subtrees with their own quota.
 func TestZnodeQuotasCount(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
-		f := newFold(t)
+		f := newFixture(t)
 		f.begin()
 		for _, path := range []string{"/zookeeper/quota/a", "/zookeeper/quota/a/zookeeper_limits", "/zookeeper/quota/a/zookeeper_stats"} {
 			f.ok(create(path, "count=1,bytes=1"))
@@ -49,8 +49,8 @@ func TestZnodeQuotasNeedTheirLevel(t *testing.T) {
 }
 
 // Only the deepest quota counts a znode. Data that a client writes over the usage is kept.
-func TestZnodeQuotasBelowEachOther(t *testing.T) {
-	f := newFold(t)
+func TestNestedZnodeQuotas(t *testing.T) {
+	f := newFixture(t)
 	for _, path := range []string{"/a", "/a/b", "/zookeeper/quota/a", "/zookeeper/quota/a/b", "/zookeeper/quotas", "/zookeeper/quotas/zookeeper_stats"} {
 		f.ok(create(path, "1"))
 	}

@@ -18,32 +18,32 @@ import (
 )
 
 // fakeLog passes each entry to the driver before publishing its view, as raftmeta does.
-type ledger struct {
+type fakeLog struct {
 	t  *testing.T
 	mu sync.Mutex // held while applying
 	s  *state.State
-	d  *Driver[*witness]
+	d  *Driver[*checkingService]
 
 	read sync.Mutex
 	view *state.View
 	lose bool // report outcomes as unknown
 }
 
-func newLedger(t *testing.T) *ledger {
-	l := &ledger{t: t, s: state.New()}
+func newFakeLog(t *testing.T) *fakeLog {
+	l := &fakeLog{t: t, s: state.New()}
 	l.view = l.s.View()
-	l.d = New[*witness](Config{Clock: clock.System{}, Proposer: l, Views: l, Log: slog.New(slog.DiscardHandler)})
+	l.d = New[*checkingService](Config{Clock: clock.System{}, Proposer: l, Views: l, Log: slog.New(slog.DiscardHandler)})
 	l.apply(&pb.Command{Version: state.CommandVersion, Body: &pb.Command_Bootstrap{Bootstrap: &pb.Bootstrap{ClusterId: "c", Level: 1}}})
 	return l
 }
 
-func (l *ledger) View() *state.View {
+func (l *fakeLog) View() *state.View {
 	l.read.Lock()
 	defer l.read.Unlock()
 	return l.view
 }
 
-func (l *ledger) apply(cs ...*pb.Command) []state.Settled {
+func (l *fakeLog) apply(cs ...*pb.Command) []state.Settled {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	data, err := proto.Marshal(&pb.Entry{Commands: cs})
@@ -58,7 +58,7 @@ func (l *ledger) apply(cs ...*pb.Command) []state.Settled {
 	return a.Settled
 }
 
-func (l *ledger) ProposeAllInTerm(term id.Term, cs []*pb.Command, done func(from, to int, rs []state.Settled, err error)) {
+func (l *fakeLog) ProposeAllInTerm(term id.Term, cs []*pb.Command, done func(from, to int, rs []state.Settled, err error)) {
 	for _, c := range cs {
 		c.Term = uint64(term)
 	}
@@ -77,16 +77,16 @@ func tick() *pb.Command {
 }
 
 // checkingService verifies the guarantees that the driver gives a service.
-type witness struct {
+type checkingService struct {
 	t    *testing.T
-	term *Term[*witness]
+	term *Term[*checkingService]
 	busy sync.Mutex
 	at   id.Index
 	due  time.Duration // 0: never
 	runs int           // deadlines that fired
 }
 
-func (w *witness) alone() func() {
+func (w *checkingService) alone() func() {
 	if !w.busy.TryLock() {
 		w.t.Error("the service is called twice at once")
 		return func() {}
@@ -94,7 +94,7 @@ func (w *witness) alone() func() {
 	return w.busy.Unlock
 }
 
-func (w *witness) Applied(v *state.View, _ []state.Change, _ time.Duration) {
+func (w *checkingService) Applied(v *state.View, _ []state.Change, _ time.Duration) {
 	defer w.alone()()
 	if v.Index() != w.at+1 {
 		w.t.Errorf("entry %d comes after entry %d", v.Index(), w.at)
@@ -102,7 +102,7 @@ func (w *witness) Applied(v *state.View, _ []state.Change, _ time.Duration) {
 	w.at = v.Index()
 }
 
-func (w *witness) Due(now time.Duration) time.Duration {
+func (w *checkingService) Due(now time.Duration) time.Duration {
 	defer w.alone()()
 	if w.due == 0 {
 		return Never
@@ -115,9 +115,9 @@ func (w *witness) Due(now time.Duration) time.Duration {
 	return w.due
 }
 
-func (l *ledger) begin(n id.Term) (t *Term[*witness], end func()) {
-	t = l.d.Begin(n, func(t *Term[*witness], v *state.View, _ time.Duration) *witness {
-		return &witness{t: l.t, term: t, at: v.Index()}
+func (l *fakeLog) begin(n id.Term) (t *Term[*checkingService], end func()) {
+	t = l.d.Begin(n, func(t *Term[*checkingService], v *state.View, _ time.Duration) *checkingService {
+		return &checkingService{t: l.t, term: t, at: v.Index()}
 	})
 	ctx, cancel := context.WithCancel(context.Background())
 	go l.d.Run(ctx, t)
@@ -126,7 +126,7 @@ func (l *ledger) begin(n id.Term) (t *Term[*witness], end func()) {
 
 // Terms begin and end while entries are applied: each service sees every entry after its first view, once and in order.
 func TestNoEntryIsMissed(t *testing.T) {
-	l := newLedger(t)
+	l := newFakeLog(t)
 	stop, stopped := make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(stopped)
@@ -149,7 +149,7 @@ func TestNoEntryIsMissed(t *testing.T) {
 			defer close(done)
 			for first, open := true, true; open; first = false {
 				shown := l.View().Index()
-				open = term.Do(func(w *witness, _ time.Duration) {
+				open = term.Do(func(w *checkingService, _ time.Duration) {
 					defer w.alone()()
 					if w.at < shown {
 						t.Errorf("entry %d can be read, and the service is at %d", shown, w.at)
@@ -163,7 +163,7 @@ func TestNoEntryIsMissed(t *testing.T) {
 		<-asked
 		end()
 		<-done
-		if l.d.Term() != nil || term.Post(func(*witness, time.Duration) { t.Error("called after the end") }) {
+		if l.d.Term() != nil || term.Post(func(*checkingService, time.Duration) { t.Error("called after the end") }) {
 			t.Error("the term is still active after its end")
 		}
 	}
@@ -174,7 +174,7 @@ func TestNoEntryIsMissed(t *testing.T) {
 // Results follow their entry, and commands proposed together share one. Lost and late commands also
 // get a result.
 func TestResults(t *testing.T) {
-	l := newLedger(t)
+	l := newFakeLog(t)
 	term, end := l.begin(1)
 	defer end()
 	type told struct {
@@ -183,7 +183,7 @@ func TestResults(t *testing.T) {
 	}
 	ask := func() (a, b told) {
 		out := make(chan told, 2)
-		term.Post(func(w *witness, _ time.Duration) {
+		term.Post(func(w *checkingService, _ time.Duration) {
 			for range 2 {
 				w.term.Propose(tick(), func(res *pb.Result, _ time.Duration) { out <- told{res, w.at} })
 			}
@@ -218,16 +218,16 @@ func (c bubbleClock) Boot() time.Duration { return time.Since(c.start) }
 // A deadline fires once and on time, even if set from another goroutine.
 func TestDeadlines(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLedger(t)
-		l.d = New[*witness](Config{Clock: bubbleClock{time.Now()}, Proposer: l, Views: l, Log: slog.New(slog.DiscardHandler)})
+		l := newFakeLog(t)
+		l.d = New[*checkingService](Config{Clock: bubbleClock{time.Now()}, Proposer: l, Views: l, Log: slog.New(slog.DiscardHandler)})
 		term, end := l.begin(1)
 		defer end()
 		time.Sleep(time.Minute)
-		term.Do(func(w *witness, now time.Duration) { w.due = now + time.Second })
+		term.Do(func(w *checkingService, now time.Duration) { w.due = now + time.Second })
 		for _, want := range []int{0, 1, 1} {
 			time.Sleep(600 * time.Millisecond)
 			synctest.Wait()
-			term.Do(func(w *witness, _ time.Duration) {
+			term.Do(func(w *checkingService, _ time.Duration) {
 				if w.runs != want {
 					t.Errorf("ran %d times, not %d", w.runs, want)
 				}

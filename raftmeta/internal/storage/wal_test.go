@@ -296,7 +296,7 @@ func (m *fullMeta) CommitState(s types.PersistentState) error {
 }
 
 // After a failed rotation raft-wal must be reopened.
-func TestWALSegmentThatCannotEnd(t *testing.T) {
+func TestWALRotationFails(t *testing.T) {
 	dir := t.TempDir()
 	m := &fullMeta{walMeta: &walMeta{fs: vfs.OS()}}
 	l, err := openWALWith(vfs.OS(), dir, m, smallSegment, quiet())
@@ -324,7 +324,7 @@ func TestWALSegmentThatCannotEnd(t *testing.T) {
 
 // A failed checkpoint is reported to the node, but does not fail an append whose entries are
 // stored.
-func TestWALEndThatCannotBeNoted(t *testing.T) {
+func TestWALCheckpointFails(t *testing.T) {
 	for _, disk := range []syscall.Errno{syscall.EIO, syscall.ENOSPC} {
 		var broken atomic.Bool
 		fs := vfs.WithFaults(vfs.OS(), func(op vfs.Op) error {

@@ -25,7 +25,7 @@ import (
 )
 
 // If only one copy were durable, a power cut and one corrupt byte would restore the previous vote.
-func TestVoteIsSoonDurableTwice(t *testing.T) {
+func TestVoteIsSyncedToBothCopies(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, func(cfg *Config) { cfg.FS = vfs.WithHeldWrites(vfs.OS(), nil) })
 	n := c.leader()
@@ -39,7 +39,7 @@ func TestVoteIsSoonDurableTwice(t *testing.T) {
 }
 
 // corruptFile applies a random kind of corruption to a file.
-func spoil(t testing.TB, rng *rand.Rand, name string) string {
+func corruptFile(t testing.TB, rng *rand.Rand, name string) string {
 	t.Helper()
 	b, err := os.ReadFile(name)
 	must(t, err)
@@ -77,7 +77,7 @@ type damagedCluster struct {
 	*testCluster
 	rng   *rand.Rand
 	acked []string
-	told  []string // printed on failure
+	trace []string // printed on failure
 }
 
 // revive restarts nodes that stopped after detecting corruption.
@@ -94,7 +94,7 @@ func (c *damagedCluster) revive() {
 }
 
 func (c *damagedCluster) note(format string, args ...any) {
-	c.told = append(c.told, fmt.Sprintf(format, args...))
+	c.trace = append(c.trace, fmt.Sprintf(format, args...))
 }
 
 // write creates znodes, and records those that were acknowledged.
@@ -134,7 +134,7 @@ func (c *damagedCluster) until(what string, f func() bool) {
 			for _, n := range c.up() {
 				c.note("%s: %v, phase %d, hole %q, leader %v", n.id, n.raftStatus(), n.recovery.permissions().Phase, n.Hole(), n.Leader())
 			}
-			c.t.Fatalf("never: %s; %s", what, strings.Join(c.told, "\n"))
+			c.t.Fatalf("never: %s; %s", what, strings.Join(c.trace, "\n"))
 		}
 	}
 }
@@ -151,7 +151,7 @@ func (c *damagedCluster) check() {
 	for _, n := range c.up() {
 		for _, path := range c.acked {
 			if _, ok := n.View().Znode(path); !ok {
-				c.t.Fatalf("%s was acknowledged, and is gone from %s;\n%s", path, n.id, strings.Join(c.told, "\n"))
+				c.t.Fatalf("%s was acknowledged, and is gone from %s;\n%s", path, n.id, strings.Join(c.trace, "\n"))
 			}
 		}
 	}
@@ -180,7 +180,7 @@ func TestWoundsOfOneNode(t *testing.T) {
 	})
 	c.bootstrapState()
 	for round := range rounds {
-		c.told = nil
+		c.trace = nil
 		order := c.rng.Perm(3)
 		victim, behind := c.ids[order[0]], c.ids[order[1]]
 		c.note("round %d: %s is damaged, %s behind", round, victim, behind)
@@ -226,12 +226,12 @@ func TestWoundsOfOneNode(t *testing.T) {
 			}
 		}
 		c.check()
-		t.Log(strings.Join(c.told, "; "))
+		t.Log(strings.Join(c.trace, "; "))
 	}
 }
 
 // A leader that finds a corrupt entry stops and refetches it. A corrupt snapshot is replaced.
-func TestDamageIsNotSent(t *testing.T) {
+func TestCorruptionIsNotReplicated(t *testing.T) {
 	t.Parallel()
 	type place struct {
 		files string
@@ -269,7 +269,7 @@ func TestDamageIsNotSent(t *testing.T) {
 			c.check()
 			kept, err := filepath.Glob(f.Name() + ".damaged")
 			must(t, err)
-			unnoticed := snapshot && len(kept) == 0 || !snapshot && len(c.told) == 0
+			unnoticed := snapshot && len(kept) == 0 || !snapshot && len(c.trace) == 0
 			if unnoticed && term != 0 && leader.leaderTerm() == term { // otherwise another leader may have sent intact data
 				t.Error("the corruption was not detected")
 			}
@@ -291,7 +291,7 @@ func (c *damagedCluster) copyOf(x, to string) recovery.Progress {
 }
 
 // corruptEntry changes a byte of the named command in a stopped node's log.
-func (c *damagedCluster) hurtEntry(x, path string) {
+func (c *damagedCluster) corruptEntry(x, path string) {
 	c.t.Helper()
 	files, err := filepath.Glob(filepath.Join(c.dirs[x], "wal", "*.wal"))
 	must(c.t, err)
@@ -307,7 +307,7 @@ func (c *damagedCluster) hurtEntry(x, path string) {
 	c.t.Fatalf("%s is not in the log", path)
 }
 
-func smallWounded(t *testing.T, nodes int) *damagedCluster {
+func smallDamagedCluster(t *testing.T, nodes int) *damagedCluster {
 	c := &damagedCluster{rng: rand.New(rand.NewPCG(testtool.Seed(t), 1))}
 	c.testCluster = newCluster(t, nodes, func(k *Config) { k.HeartbeatTimeout, k.TickEvery = 200*time.Millisecond, 50*time.Millisecond })
 	c.bootstrapState()
@@ -317,7 +317,7 @@ func smallWounded(t *testing.T, nodes int) *damagedCluster {
 // A voter whose log is lost, or rolled back to fewer voters, learns the voter set from its peers.
 func TestVotersAreLearntFromOthers(t *testing.T) {
 	t.Parallel()
-	c := smallWounded(t, 3)
+	c := smallDamagedCluster(t, 3)
 	c.write(3)
 	x := c.ids[0]
 	c.stop(x)
@@ -342,11 +342,11 @@ func TestVotersAreLearntFromOthers(t *testing.T) {
 // A rolled-back node participates until the only peer with a record of its progress returns, and
 // then stops and recovers. That peer has committed entries that the others lack, but must converge
 // with them.
-func TestWitnessComesLate(t *testing.T) {
+func TestRollbackDetectedLate(t *testing.T) {
 	t.Parallel()
 	for _, runs := range []bool{false, true} {
 		t.Run(fmt.Sprintf("witness runs on: %v", runs), func(t *testing.T) {
-			c := smallWounded(t, 3)
+			c := smallDamagedCluster(t, 3)
 			c.write(2)
 			c.converge()
 			back, late, blind := c.ids[0], c.ids[1], c.ids[2]
@@ -389,7 +389,7 @@ func TestWitnessComesLate(t *testing.T) {
 // accepts the loss, it resumes and is not treated as rolled back.
 func TestLossIsAcceptedByAnOperator(t *testing.T) {
 	t.Parallel()
-	c := smallWounded(t, 3)
+	c := smallDamagedCluster(t, 3)
 	c.write(3)
 	c.converge()
 	hurt, other, gone := c.ids[0], c.ids[1], c.ids[2]
@@ -401,7 +401,7 @@ func TestLossIsAcceptedByAnOperator(t *testing.T) {
 	c.until("the one that will be gone knows of it", func() bool { return c.node(gone).stores.Peers.Progress(id.DirectoryID(hurt)).Index >= far.Index })
 	c.stop(gone)
 	c.stop(hurt)
-	c.hurtEntry(hurt, lost)
+	c.corruptEntry(hurt, lost)
 	c.start(other, nil)
 	n := c.start(hurt, nil)
 	c.until("the node names the missing voter", func() bool { return strings.Contains(n.Hole(), gone+" (test: cut)") })
@@ -418,19 +418,19 @@ func TestLossIsAcceptedByAnOperator(t *testing.T) {
 	c.stop(hurt)
 	c.start(hurt, nil)
 	c.check()
-	if len(c.told) > 0 {
-		t.Errorf("%q", c.told)
+	if len(c.trace) > 0 {
+		t.Errorf("%q", c.trace)
 	}
 }
 
 // A sole voter that has lost entries does not start, and nothing of its directory is changed, until an operator accepts that.
 func TestSoleVoterDoesNotLoseSilently(t *testing.T) {
 	t.Parallel()
-	c := smallWounded(t, 1)
+	c := smallDamagedCluster(t, 1)
 	c.write(5)
 	x := c.ids[0]
 	c.stop(x)
-	c.hurtEntry(x, c.acked[3])
+	c.corruptEntry(x, c.acked[3])
 	for range 2 {
 		n, err := New(Config{Dir: c.dirs[x], ID: id.DirectoryID(x), Stream: newLayer(t), Peers: meshPeers{c.m, x}})
 		must(t, err)
@@ -461,5 +461,5 @@ func (c *damagedCluster) damage(x string) {
 		return err
 	}))
 	f := files[c.rng.IntN(len(files))]
-	c.note("%s of %s", spoil(c.t, c.rng, f), f[len(c.dirs[x])+1:])
+	c.note("%s of %s", corruptFile(c.t, c.rng, f), f[len(c.dirs[x])+1:])
 }
