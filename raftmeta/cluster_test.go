@@ -16,6 +16,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/raftmeta/internal/rafttest"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -179,7 +180,7 @@ func newCluster(t testing.TB, n int, tune func(*Config)) *testCluster {
 		x := fmt.Sprintf("n%d", i)
 		c.ids, c.dirs[x] = append(c.ids, x), filepath.Join(base, x)
 		ln, err := net.Listen("tcp", "127.0.0.1:0")
-		must(t, err)
+		rafttest.Must(t, err)
 		layers[x] = &meshLayer{ln, c.m, x}
 		c.addr[x] = ln.Addr().String()
 		c.m.addrs[c.addr[x]] = x
@@ -224,7 +225,7 @@ func (c *testCluster) start(x string, layer *meshLayer) *testNode {
 	c.t.Helper()
 	if layer == nil {
 		var ln net.Listener
-		eventually(c.t, "the port of "+x+" is free", func() (ok bool) {
+		rafttest.Eventually(c.t, "the port of "+x+" is free", func() (ok bool) {
 			var err error
 			ln, err = net.Listen("tcp", c.addr[x])
 			return err == nil
@@ -232,17 +233,17 @@ func (c *testCluster) start(x string, layer *meshLayer) *testNode {
 		layer = &meshLayer{ln, c.m, x}
 	}
 	cfg := Config{Dir: c.dirs[x], ID: id.DirectoryID(x), Bootstrap: c.servers(), Stream: layer, Peers: meshPeers{c.m, x},
-		Logger: quiet(), TrackHash: true, HeartbeatTimeout: 800 * time.Millisecond, SegmentBytes: 1 << 20}
+		Logger: rafttest.DiscardLogger(), TrackHash: true, HeartbeatTimeout: 800 * time.Millisecond, SegmentBytes: 1 << 20}
 	if c.tune != nil {
 		c.tune(&cfg)
 	}
 	n, err := New(cfg)
-	must(c.t, err)
+	rafttest.Must(c.t, err)
 	tn := &testNode{n, x}
 	if c.beforeStart != nil {
 		c.beforeStart(n)
 	}
-	must(c.t, n.Start())
+	rafttest.Must(c.t, n.Start())
 	c.m.mu.Lock()
 	c.m.nodes[x] = tn
 	c.m.mu.Unlock()
@@ -261,7 +262,7 @@ func (c *testCluster) stop(x string) {
 	delete(c.m.nodes, x)
 	c.m.mu.Unlock()
 	if n != nil {
-		must(c.t, n.Stop())
+		rafttest.Must(c.t, n.Stop())
 	}
 }
 
@@ -283,7 +284,7 @@ func (c *testCluster) up() (ns []*testNode) {
 func (c *testCluster) leader() *testNode {
 	c.t.Helper()
 	var best *testNode
-	eventually(c.t, "a leader", func() bool {
+	rafttest.Eventually(c.t, "a leader", func() bool {
 		best = nil
 		for _, n := range c.up() {
 			if t := n.leaderTerm(); t != 0 && (best == nil || t > best.leaderTerm()) {
@@ -311,7 +312,7 @@ func (c *testCluster) bootstrapState() {
 	c.t.Helper()
 	r, err := c.leader().ProposeRaw(c.ctx(), &statepb.Command{Body: &statepb.Command_Bootstrap{
 		Bootstrap: &statepb.Bootstrap{ClusterId: "AAAAAAAAAAAAAAAAAAAAAA", Level: 1}}})
-	must(c.t, err)
+	rafttest.Must(c.t, err)
 	// ProposeRaw retries after a leader change, so the command may already be applied.
 	if r.Code != statepb.Code_OK && !strings.Contains(r.Text, "already has the id AAAAAAAAAAAAAAAAAAAAAA") {
 		c.t.Fatalf("bootstrap: %v", r)
@@ -329,11 +330,11 @@ func (c *testCluster) register(n *testNode) {
 	c.t.Helper()
 	r, err := n.ProposeRaw(c.ctx(), &statepb.Command{Level: 1, Body: &statepb.Command_RegisterBroker{RegisterBroker: &statepb.RegisterBroker{
 		DirectoryId: n.id, Nonce: fmt.Sprint(rand.Uint64()), WantedId: -1, MinLevel: state.MinLevel, MaxLevel: state.MaxLevel}}})
-	must(c.t, err)
+	rafttest.Must(c.t, err)
 	if r.Code != statepb.Code_OK {
 		c.t.Fatalf("register %s: %v", n.id, r)
 	}
-	must(c.t, n.StartSequence(id.BrokerEpoch(r.Epoch)))
+	rafttest.Must(c.t, n.StartSequence(id.BrokerEpoch(r.Epoch)))
 }
 
 func createZnode(path string, seq bool) *statepb.Command {
@@ -343,7 +344,7 @@ func createZnode(path string, seq bool) *statepb.Command {
 // converge waits until all nodes have the same index and checks that their hashes are equal.
 func (c *testCluster) converge() {
 	c.t.Helper()
-	eventually(c.t, "equal indexes", func() bool {
+	rafttest.Eventually(c.t, "equal indexes", func() bool {
 		var index id.Index
 		var hash uint64
 		for k, n := range c.up() {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/raftmeta/internal/rafttest"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -34,7 +35,7 @@ func TestQueuedCommandsShareAnEntry(t *testing.T) {
 		var wg sync.WaitGroup
 		wg.Go(func() { c.run(stop, time.Hour) })
 		for range 4 {
-			must(t, c.submit(t.Context(), nil, chunk{data: tickChunk, count: 1}))
+			rafttest.Must(t, c.submit(t.Context(), nil, chunk{data: tickChunk, count: 1}))
 			synctest.Wait()
 		}
 		end <- struct{}{}
@@ -83,16 +84,16 @@ func TestEntryGathersProposers(t *testing.T) {
 				defer wg.Wait()
 				defer close(stop)
 				start := time.Now()
-				must(t, c.submit(t.Context(), nil, chunk{data: bytes.Repeat(tickChunk, tc.first), count: tc.first}))
+				rafttest.Must(t, c.submit(t.Context(), nil, chunk{data: bytes.Repeat(tickChunk, tc.first), count: tc.first}))
 				synctest.Wait()
 				for range tc.during {
-					must(t, c.submit(t.Context(), nil, chunk{data: tickChunk, count: 1}))
+					rafttest.Must(t, c.submit(t.Context(), nil, chunk{data: tickChunk, count: 1}))
 				}
 				if tc.first >= lingerMinCommands {
 					time.Sleep(3 * time.Millisecond)
 				}
 				for range tc.now {
-					must(t, c.submit(t.Context(), nil, chunk{data: tickChunk, count: 1}))
+					rafttest.Must(t, c.submit(t.Context(), nil, chunk{data: tickChunk, count: 1}))
 				}
 				time.Sleep(time.Second)
 				synctest.Wait()
@@ -146,10 +147,10 @@ func TestFollowersAreNotifiedOfCommits(t *testing.T) {
 				defer wg.Wait()
 				defer close(stop)
 				k := chunk{data: tickChunk, count: 1, localOnly: tc.here}
-				must(t, c.submit(t.Context(), nil, k))
+				rafttest.Must(t, c.submit(t.Context(), nil, k))
 				if tc.next > 0 {
 					time.Sleep(2*time.Millisecond + tc.next)
-					must(t, c.submit(t.Context(), nil, k))
+					rafttest.Must(t, c.submit(t.Context(), nil, k))
 				}
 				time.Sleep(time.Minute)
 				synctest.Wait()

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/raftmeta/internal/rafttest"
 	"github.com/barnabas-mq/barnabas/raftmeta/internal/storage"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
@@ -21,7 +22,7 @@ import (
 func recoveredOn(t *testing.T, level uint32, recovered ...int) *damagedCluster {
 	c := smallDamagedCluster(t, 3)
 	_, err := c.leader().ProposeRaw(c.ctx(), &statepb.Command{Body: &statepb.Command_RaiseLevel{RaiseLevel: &statepb.RaiseLevel{Level: level}}})
-	must(t, err)
+	rafttest.Must(t, err)
 	c.write(3)
 	c.converge()
 	c.stop(c.ids[0])
@@ -36,18 +37,18 @@ func recoveredOn(t *testing.T, level uint32, recovered ...int) *damagedCluster {
 
 // recover runs `cluster recover` on a node, as if the clock were ahead by so much.
 func (c *damagedCluster) recover(x string, ahead time.Duration) {
-	r, err := OpenRemains(c.dirs[x], quiet())
-	must(c.t, err)
-	must(c.t, r.recoverAt(Server{ID: id.DirectoryID(x), Addr: c.addr[x]}, time.Now().Add(ahead)))
-	must(c.t, r.Close())
+	r, err := OpenRemains(c.dirs[x], rafttest.DiscardLogger())
+	rafttest.Must(c.t, err)
+	rafttest.Must(c.t, r.recoverAt(Server{ID: id.DirectoryID(x), Addr: c.addr[x]}, time.Now().Add(ahead)))
+	rafttest.Must(c.t, r.Close())
 }
 
 // raiseTerm gives a stopped node a higher term than the others.
 func (c *damagedCluster) raiseTerm(x string) {
 	s, err := storage.Open(storage.Options{Dir: c.dirs[x]})
-	must(c.t, err)
-	must(c.t, s.State.Update(func(p *storage.Record) { p.Term += 1 << 20 }))
-	must(c.t, s.Close())
+	rafttest.Must(c.t, err)
+	rafttest.Must(c.t, s.State.Update(func(p *storage.Record) { p.Term += 1 << 20 }))
+	rafttest.Must(c.t, s.Close())
 }
 
 // The node that starts second follows the first, regardless of recovery order. The first one's
@@ -62,7 +63,7 @@ func TestRecoveredNodeFollowsAClusterThatGoesOn(t *testing.T) {
 			c.start(c.ids[2], nil)
 			c.write(2)
 			late := c.start(c.ids[0], nil)
-			eventually(t, "the node stops with the reason", func() bool { return late.Err() != nil })
+			rafttest.Eventually(t, "the node stops with the reason", func() bool { return late.Err() != nil })
 			c.revive()
 			if former := c.node(c.ids[0]).FormerMembers(); len(former) != len(c.ids) || former[1].Addr == "" {
 				t.Errorf("it has dropped its log, and knows of the others only %v", former)
@@ -81,7 +82,7 @@ func TestDiscardedRecoveryWithAFastClockRejoins(t *testing.T) {
 	c.start(c.ids[2], nil)
 	c.write(2)
 	late := c.start(c.ids[0], nil)
-	eventually(t, "it exits to discard its log", func() bool { return late.Err() != nil })
+	rafttest.Eventually(t, "it exits to discard its log", func() bool { return late.Err() != nil })
 	c.check()
 }
 
@@ -154,11 +155,11 @@ func TestOperatorChoosesBetweenTwoRecoveries(t *testing.T) {
 			}
 			b := c.start(later, nil)
 			c.tune = tune
-			eventually(t, "both lead", func() bool { return b.leaderTerm() > 0 })
+			rafttest.Eventually(t, "both lead", func() bool { return b.leaderTerm() > 0 })
 			c.m.heal()
 			for _, x := range []string{earlier, follower} {
 				n := c.node(x)
-				eventually(t, x+" ends", func() bool { return n.Err() != nil })
+				rafttest.Eventually(t, x+" ends", func() bool { return n.Err() != nil })
 				if _, kept := n.View().Znode(c.acked[4]); !kept || !strings.Contains(n.Err().Error(), "was run twice") {
 					t.Fatalf("%s has its metadata: %t; error: %v", x, kept, n.Err())
 				}
@@ -167,7 +168,7 @@ func TestOperatorChoosesBetweenTwoRecoveries(t *testing.T) {
 				}
 				c.stop(x)
 				again, err := New(n.cfg)
-				must(t, err)
+				rafttest.Must(t, err)
 				if err := again.Start(); err == nil || !strings.Contains(err.Error(), storage.AcceptLossFile) {
 					t.Fatalf("%s at its next start: %v", x, err)
 				}
@@ -177,13 +178,15 @@ func TestOperatorChoosesBetweenTwoRecoveries(t *testing.T) {
 			}
 			c.stop(later)
 
-			giveUp := func(x string) { must(t, os.WriteFile(filepath.Join(c.dirs[x], storage.AcceptLossFile), nil, 0o600)) }
+			giveUp := func(x string) {
+				rafttest.Must(t, os.WriteFile(filepath.Join(c.dirs[x], storage.AcceptLossFile), nil, 0o600))
+			}
 			if with.keepsFirst {
 				c.recover(earlier, 0)
 				a := c.start(earlier, nil)
-				eventually(t, "the earlier one leads again", func() bool { return a.leaderTerm() > 0 })
+				rafttest.Eventually(t, "the earlier one leads again", func() bool { return a.leaderTerm() > 0 })
 				b := c.start(later, nil)
-				eventually(t, "the later one ends", func() bool { return b.Err() != nil })
+				rafttest.Eventually(t, "the later one ends", func() bool { return b.Err() != nil })
 				c.stop(later)
 				giveUp(later)
 			} else {
@@ -221,9 +224,9 @@ func TestChosenRecoveryStaysWhoeverStartsFirst(t *testing.T) {
 	c.recover(other, time.Minute)
 	c.recover(chosen, 0)
 	b := c.start(other, nil)
-	eventually(t, "the other one leads", func() bool { return b.leaderTerm() > 0 })
+	rafttest.Eventually(t, "the other one leads", func() bool { return b.leaderTerm() > 0 })
 	a := c.start(chosen, nil)
-	eventually(t, "one ends", func() bool { return a.Err() != nil || b.Err() != nil })
+	rafttest.Eventually(t, "one ends", func() bool { return a.Err() != nil || b.Err() != nil })
 	if a.Err() != nil {
 		t.Fatalf("the chosen one has ended: %v", a.Err())
 	}

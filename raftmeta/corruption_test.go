@@ -19,6 +19,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/raftmeta/internal/rafttest"
 	"github.com/barnabas-mq/barnabas/raftmeta/internal/recovery"
 	"github.com/barnabas-mq/barnabas/raftmeta/internal/storage"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
@@ -29,11 +30,11 @@ func TestVoteIsSyncedToBothCopies(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, func(cfg *Config) { cfg.FS = vfs.WithHeldWrites(vfs.OS(), nil) })
 	n := c.leader()
-	eventually(t, "both copies have the vote", func() bool {
+	rafttest.Eventually(t, "both copies have the vote", func() bool {
 		synced, err := os.ReadFile(filepath.Join(c.dirs[n.id], "vote"))
-		must(t, err)
+		rafttest.Must(t, err)
 		record, err := json.Marshal(n.stores.State.Load())
-		must(t, err)
+		rafttest.Must(t, err)
 		return bytes.Count(synced, record) == 2
 	})
 }
@@ -42,7 +43,7 @@ func TestVoteIsSyncedToBothCopies(t *testing.T) {
 func corruptFile(t testing.TB, rng *rand.Rand, name string) string {
 	t.Helper()
 	b, err := os.ReadFile(name)
-	must(t, err)
+	rafttest.Must(t, err)
 	used := len(bytes.TrimRight(b, "\x00"))
 	at := rng.IntN(max(used, 1))
 	if rng.IntN(10) > 0 { // seldom where nothing was written
@@ -65,10 +66,10 @@ func corruptFile(t testing.TB, rng *rand.Rand, name string) string {
 		b = b[:at]
 		what = fmt.Sprintf("cut to %d bytes", at)
 	default:
-		must(t, os.Remove(name))
+		rafttest.Must(t, os.Remove(name))
 		return "removal"
 	}
-	must(t, os.WriteFile(name, b, 0o600))
+	rafttest.Must(t, os.WriteFile(name, b, 0o600))
 	return what
 }
 
@@ -171,7 +172,7 @@ func TestWoundsOfOneNode(t *testing.T) {
 	if v := os.Getenv("BARNABAS_WOUNDS"); v != "" {
 		var err error
 		rounds, err = strconv.Atoi(v)
-		must(t, err)
+		rafttest.Must(t, err)
 	}
 	c := &damagedCluster{rng: rand.New(rand.NewPCG(testtool.Seed(t), 1))}
 	c.testCluster = newCluster(t, 3, func(k *Config) {
@@ -210,8 +211,8 @@ func TestWoundsOfOneNode(t *testing.T) {
 		}
 		c.m.heal()
 		if back != "" {
-			must(t, os.RemoveAll(c.dirs[victim]))
-			must(t, os.Rename(back, c.dirs[victim]))
+			rafttest.Must(t, os.RemoveAll(c.dirs[victim]))
+			rafttest.Must(t, os.Rename(back, c.dirs[victim]))
 		} else {
 			c.damage(victim)
 		}
@@ -254,21 +255,21 @@ func TestCorruptionIsNotReplicated(t *testing.T) {
 			term := leader.leaderTerm()
 			snapshot := what != "a log entry"
 			if snapshot {
-				must(t, leader.snapshot())
+				rafttest.Must(t, leader.snapshot())
 			}
 			files, err := filepath.Glob(filepath.Join(c.dirs[leader.id], p.files))
-			must(t, err)
+			rafttest.Must(t, err)
 			f, err := os.OpenFile(files[len(files)-1], os.O_RDWR, 0)
-			must(t, err)
+			rafttest.Must(t, err)
 			b, err := os.ReadFile(f.Name())
-			must(t, err)
+			rafttest.Must(t, err)
 			at := p.at(b)
 			_, err = f.WriteAt([]byte{b[at] ^ 1}, int64(at))
-			must(t, errors.Join(err, f.Close()))
+			rafttest.Must(t, errors.Join(err, f.Close()))
 			c.start(away, nil)
 			c.check()
 			kept, err := filepath.Glob(f.Name() + ".damaged")
-			must(t, err)
+			rafttest.Must(t, err)
 			unnoticed := snapshot && len(kept) == 0 || !snapshot && len(c.trace) == 0
 			if unnoticed && term != 0 && leader.leaderTerm() == term { // otherwise another leader may have sent intact data
 				t.Error("the corruption was not detected")
@@ -280,7 +281,7 @@ func TestCorruptionIsNotReplicated(t *testing.T) {
 // copyOf copies a running node's directory, and returns an upper bound of the copy's progress.
 func (c *damagedCluster) copyOf(x, to string) recovery.Progress {
 	c.t.Helper()
-	eventually(c.t, "a copy of "+x, func() bool { // files may go meanwhile
+	rafttest.Eventually(c.t, "a copy of "+x, func() bool { // files may go meanwhile
 		// The record of the log end must not be newer than the segments, or the copy is corrupt.
 		end, err := os.ReadFile(filepath.Join(c.dirs[x], "wal", "end"))
 		return errors.Join(err, os.RemoveAll(to), os.CopyFS(to, os.DirFS(c.dirs[x])), os.WriteFile(filepath.Join(to, "wal", "end"), end, 0o600)) == nil
@@ -294,13 +295,13 @@ func (c *damagedCluster) copyOf(x, to string) recovery.Progress {
 func (c *damagedCluster) corruptEntry(x, path string) {
 	c.t.Helper()
 	files, err := filepath.Glob(filepath.Join(c.dirs[x], "wal", "*.wal"))
-	must(c.t, err)
+	rafttest.Must(c.t, err)
 	for _, f := range files {
 		b, err := os.ReadFile(f)
-		must(c.t, err)
+		rafttest.Must(c.t, err)
 		if at := bytes.Index(b, []byte(path)); at >= 0 {
 			b[at+1] ^= 1
-			must(c.t, os.WriteFile(f, b, 0o600))
+			rafttest.Must(c.t, os.WriteFile(f, b, 0o600))
 			return
 		}
 	}
@@ -322,9 +323,9 @@ func TestVotersAreLearntFromOthers(t *testing.T) {
 	x := c.ids[0]
 	c.stop(x)
 	files, err := filepath.Glob(filepath.Join(c.dirs[x], "wal", "*.wal"))
-	must(t, err)
+	rafttest.Must(t, err)
 	for _, f := range files {
-		must(t, os.Remove(f))
+		rafttest.Must(t, os.Remove(f))
 	}
 	c.tune = func(k *Config) { k.Bootstrap = nil }
 	c.m.isolate(x, c.ids) // until it has been looked at
@@ -362,8 +363,8 @@ func TestRollbackDetectedLate(t *testing.T) {
 				c.stop(late)
 			}
 			c.stop(back)
-			must(t, os.RemoveAll(c.dirs[back]))
-			must(t, os.Rename(older, c.dirs[back]))
+			rafttest.Must(t, os.RemoveAll(c.dirs[back]))
+			rafttest.Must(t, os.Rename(older, c.dirs[back]))
 			n := c.start(back, nil)
 			c.start(blind, nil)
 			c.until("the two nodes make progress", func() bool { return n.leaderTerm() > 0 && n.View().Index() > 0 || c.node(blind).leaderTerm() > 0 })
@@ -380,7 +381,7 @@ func TestRollbackDetectedLate(t *testing.T) {
 				t.Errorf("it ended because of: %v", n.Err())
 			}
 			c.check()
-			must(t, c.node(back).RollbackSettled())
+			rafttest.Must(t, c.node(back).RollbackSettled())
 		})
 	}
 }
@@ -410,7 +411,7 @@ func TestLossIsAcceptedByAnOperator(t *testing.T) {
 		t.Fatal("the cluster resumed without an acknowledged write")
 	}
 	c.stop(hurt)
-	must(t, os.WriteFile(filepath.Join(c.dirs[hurt], storage.AcceptLossFile), nil, 0o600))
+	rafttest.Must(t, os.WriteFile(filepath.Join(c.dirs[hurt], storage.AcceptLossFile), nil, 0o600))
 	c.start(hurt, nil)
 	c.write(3)
 	c.start(gone, nil)
@@ -432,14 +433,14 @@ func TestSoleVoterDoesNotLoseSilently(t *testing.T) {
 	c.stop(x)
 	c.corruptEntry(x, c.acked[3])
 	for range 2 {
-		n, err := New(Config{Dir: c.dirs[x], ID: id.DirectoryID(x), Stream: newLayer(t), Peers: meshPeers{c.m, x}})
-		must(t, err)
+		n, err := New(Config{Dir: c.dirs[x], ID: id.DirectoryID(x), Stream: rafttest.NewTCPLayer(t), Peers: meshPeers{c.m, x}})
+		rafttest.Must(t, err)
 		if err := n.Start(); err == nil || !strings.Contains(err.Error(), storage.AcceptLossFile) {
 			t.Fatalf("start: %v", err)
 		}
-		must(t, n.Stop())
+		rafttest.Must(t, n.Stop())
 	}
-	must(t, os.WriteFile(filepath.Join(c.dirs[x], storage.AcceptLossFile), nil, 0o600))
+	rafttest.Must(t, os.WriteFile(filepath.Join(c.dirs[x], storage.AcceptLossFile), nil, 0o600))
 	c.start(x, nil)
 	c.acked = c.acked[:3]
 	c.write(1)
@@ -454,7 +455,7 @@ func TestSoleVoterDoesNotLoseSilently(t *testing.T) {
 // damage corrupts a random file of a node's Raft directory.
 func (c *damagedCluster) damage(x string) {
 	var files []string
-	must(c.t, filepath.WalkDir(c.dirs[x], func(p string, d fs.DirEntry, err error) error {
+	rafttest.Must(c.t, filepath.WalkDir(c.dirs[x], func(p string, d fs.DirEntry, err error) error {
 		if err == nil && !d.IsDir() && d.Name() != ".lock" {
 			files = append(files, p)
 		}

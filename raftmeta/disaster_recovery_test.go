@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/raftmeta/internal/rafttest"
 )
 
 // A node is recovered as sole voter from the readable part of its log. The former majority follows
@@ -25,13 +26,13 @@ func TestRecoverFromCorruptLog(t *testing.T) {
 	c.stopAll()
 	c.corruptEntry(left, lost[0])
 
-	r, err := OpenRemains(c.dirs[left], quiet())
-	must(t, err)
+	r, err := OpenRemains(c.dirs[left], rafttest.DiscardLogger())
+	rafttest.Must(t, err)
 	if got := r.Voters(); len(got) != 3 {
 		t.Errorf("voters %v", got)
 	}
-	must(t, r.Recover(Server{ID: id.DirectoryID(left), Addr: c.addr[left]}))
-	must(t, r.Close())
+	rafttest.Must(t, r.Recover(Server{ID: id.DirectoryID(left), Addr: c.addr[left]}))
+	rafttest.Must(t, r.Close())
 	c.acked = c.acked[:2]
 	c.start(left, nil)
 	c.write(1)
@@ -57,18 +58,18 @@ func TestBackupIncludesAllAcknowledgedWrites(t *testing.T) {
 	c.converge()
 	x := c.ids[0]
 	var early bytes.Buffer
-	must(t, c.node(x).Backup(c.ctx(), &early))
+	rafttest.Must(t, c.node(x).Backup(c.ctx(), &early))
 	c.write(3)
 	for _, n := range c.up() { // at once: nobody may have applied all of it yet
 		var file bytes.Buffer
-		must(t, n.Backup(c.ctx(), &file))
+		rafttest.Must(t, n.Backup(c.ctx(), &file))
 		name := filepath.Join(t.TempDir(), "backup")
-		must(t, os.WriteFile(name, file.Bytes(), 0o600))
-		r, err := OpenRemains(t.TempDir(), quiet())
-		must(t, err)
-		must(t, r.TakeBackup(name))
+		rafttest.Must(t, os.WriteFile(name, file.Bytes(), 0o600))
+		r, err := OpenRemains(t.TempDir(), rafttest.DiscardLogger())
+		rafttest.Must(t, err)
+		rafttest.Must(t, r.TakeBackup(name))
 		_, ok := r.View().Znode(c.acked[len(c.acked)-1])
-		must(t, r.Close())
+		rafttest.Must(t, r.Close())
 		if !ok {
 			t.Error("the last change is not in the backup")
 		}

@@ -7,6 +7,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/raftmeta/internal/rafttest"
 )
 
 func TestPromiseRules(t *testing.T) {
@@ -87,7 +88,7 @@ func TestFailoverByPromises(t *testing.T) {
 		n.LeaderIsDead(old.id2())
 	}
 	var next *testNode
-	eventually(t, "a new leader", func() bool {
+	rafttest.Eventually(t, "a new leader", func() bool {
 		for _, n := range c.up() {
 			if n.leaderTerm() > term {
 				next = n
@@ -110,7 +111,7 @@ func TestFailoverByPromises(t *testing.T) {
 		n.LeaderIsDead(old.id2())
 		n.LeaderIsDead("nobody")
 	}
-	eventually(t, "all early elections end", func() bool {
+	rafttest.Eventually(t, "all early elections end", func() bool {
 		for _, n := range c.up() {
 			n.mu.Lock()
 			busy := n.electing

@@ -13,6 +13,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
+	"github.com/barnabas-mq/barnabas/raftmeta/internal/rafttest"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -26,7 +27,7 @@ func TestSequencesUnderFaults(t *testing.T) {
 	if v := os.Getenv("BARNABAS_RAFT_FAULTS"); v != "" {
 		var err error
 		duration, err = time.ParseDuration(v)
-		must(t, err)
+		rafttest.Must(t, err)
 	}
 	seed := testtool.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 1))
@@ -37,7 +38,7 @@ func TestSequencesUnderFaults(t *testing.T) {
 	c.bootstrapState()
 	c.register(c.leader())
 	_, err := c.leader().Propose(c.ctx(), createZnode("/q", false))
-	must(t, err)
+	rafttest.Must(t, err)
 	c.m.mu.Lock()
 	c.m.faults = func(_, _, method string) (f fault) {
 		if method != MethodForward {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/barnabas-mq/barnabas/raftmeta/internal/rafttest"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
@@ -51,7 +52,7 @@ func TestSynthesizedRequestsNameTheSameLeader(t *testing.T) {
 		leader, before := f.Leader(), changes.Load()
 		for i := range 20 {
 			r, err := f.Propose(c.ctx(), createZnode(fmt.Sprintf("/of-%d-%d", try, i), false))
-			must(t, err)
+			rafttest.Must(t, err)
 			if r.Code != statepb.Code_OK {
 				t.Fatal(r)
 			}

@@ -7,12 +7,13 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/raftmeta/internal/rafttest"
 	"github.com/barnabas-mq/barnabas/raftmeta/internal/storage"
 )
 
 // The library limits memory in entries, each of up to 1 MiB. Its automatic snapshots must be off.
 func TestRaftLimits(t *testing.T) {
-	k := (&Node{cfg: Config{Logger: quiet()}.withDefaults()}).raftConfig(nil)
+	k := (&Node{cfg: Config{Logger: rafttest.DiscardLogger()}.withDefaults()}).raftConfig(nil)
 	if k.MaxAppendEntries != 16 || storage.CachedEntries != 256 || entryTarget != 64<<10 || entryMax != 1<<20 {
 		t.Errorf("%d entries a message, %d cached, entries of %d to %d bytes", k.MaxAppendEntries, storage.CachedEntries, entryTarget, entryMax)
 	}
@@ -34,10 +35,10 @@ func TestSnapshotsWaitForTwiceTheirSize(t *testing.T) {
 	big := createZnode("/big", false)
 	big.GetCreateZnode().Data = make([]byte, 200<<10)
 	_, err := n.Propose(c.ctx(), big)
-	must(t, err)
-	must(t, n.snapshot())
+	rafttest.Must(t, err)
+	rafttest.Must(t, n.snapshot())
 	m, err := n.stores.Snapshots.List()
-	must(t, err)
+	rafttest.Must(t, err)
 	if got, want := n.snapshotThreshold.Load(), 2*m[0].Size; got != want || m[0].Size < 200<<10 {
 		t.Errorf("the next snapshot is due after %d bytes of log; the last one has %d", got, m[0].Size)
 	}
@@ -52,7 +53,7 @@ func TestCutOffVoterRaisesNoTerm(t *testing.T) {
 	c.m.isolate(f.id, c.ids)
 	r := f.inst.Load().r
 	candidate := func() bool { return r.State() == raft.Candidate }
-	eventually(t, "the isolated voter campaigns", candidate)
+	rafttest.Eventually(t, "the isolated voter campaigns", candidate)
 	term := r.CurrentTerm()
 	time.Sleep(10 * f.cfg.HeartbeatTimeout)   // time for more tries; too little of it only hides a fault
 	if now := r.CurrentTerm(); now > term+1 { // one election may have begun before it was cut off

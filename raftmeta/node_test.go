@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/raftmeta/internal/rafttest"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -63,7 +64,7 @@ func TestSubscribeOrderAndRestart(t *testing.T) {
 	c.register(n)
 	for i := range 50 {
 		_, err := n.Propose(c.ctx(), createZnode(fmt.Sprintf("/a%d", i), false))
-		must(t, err)
+		rafttest.Must(t, err)
 	}
 	cancel()
 	if before.Load() > 0 {
@@ -76,7 +77,7 @@ func TestSubscribeOrderAndRestart(t *testing.T) {
 	c.stop(n.id)
 	n = c.start(n.id, nil)
 	c.elect("")
-	must(t, n.WaitIndex(c.ctx(), index))
+	rafttest.Must(t, n.WaitIndex(c.ctx(), index))
 	if i, h := n.Hash(); i != index || h != hash {
 		t.Errorf("after the restart %x at %d, want %x at %d", h, i, hash, index)
 	}
@@ -117,7 +118,7 @@ func TestLeaderRunsAfterBarrier(t *testing.T) {
 	if _, err := c.follower().ProposeInTerm(c.ctx(), first, createZnode("/mind3", false)); !errors.Is(err, ErrNotLeader) {
 		t.Fatalf("a follower: %v", err)
 	}
-	eventually(t, "the leadership is handed over", func() bool { return l.TransferLeadership(c.ctx()) == nil })
+	rafttest.Eventually(t, "the leadership is handed over", func() bool { return l.TransferLeadership(c.ctx()) == nil })
 	second := <-started
 	if second <= first {
 		t.Fatalf("term %d after %d", second, first)
@@ -170,7 +171,7 @@ func TestLeaderWaitsForWhatWasCommitted(t *testing.T) {
 	c.m.isolate(l.id, c.ids)
 	c.elect(l.id)
 	var next *testNode
-	eventually(t, "another leader", func() bool {
+	rafttest.Eventually(t, "another leader", func() bool {
 		for _, n := range c.up() {
 			if n.id != l.id && n.leaderTerm() != 0 {
 				next = n
@@ -206,7 +207,7 @@ func TestSequenceEndsWithFencing(t *testing.T) {
 	n.View().Brokers(func(x *state.Broker) bool { b = x; return true })
 	_, err := n.ProposeRaw(c.ctx(), &statepb.Command{Level: 1, Body: &statepb.Command_FenceBroker{FenceBroker: &statepb.FenceBroker{
 		Broker: int32(b.ID), Epoch: uint64(b.Epoch), Reason: "test"}}})
-	must(t, err)
+	rafttest.Must(t, err)
 	<-ended
 	if _, err := n.Propose(c.ctx(), createZnode("/late", false)); !errors.Is(err, ErrFenced) {
 		t.Fatalf("after fencing: %v", err)
@@ -229,7 +230,7 @@ func TestCancelIsUnknown(t *testing.T) {
 	f.mu.Lock()
 	l := f.sequence
 	f.mu.Unlock()
-	eventually(t, "it waits", func() bool { return !l.idle() })
+	rafttest.Eventually(t, "it waits", func() bool { return !l.idle() })
 	cancel()
 	if err := <-got; !errors.Is(err, ErrUnknown) || !errors.Is(err, context.Canceled) {
 		t.Fatalf("cancelled: %v", err)
@@ -247,7 +248,7 @@ func TestProve(t *testing.T) {
 	c := newCluster(t, 3, steady)
 	l := c.leader()
 	p, err := l.Prove(c.ctx())
-	must(t, err)
+	rafttest.Must(t, err)
 	if uint64(p.Term) != l.leaderTerm() {
 		t.Fatalf("proof of term %d", p.Term)
 	}
@@ -267,7 +268,7 @@ func TestProveWithVote(t *testing.T) {
 	c := newCluster(t, 3, steady)
 	l, f := c.leader(), c.follower()
 	fid := id.DirectoryID(f.id)
-	eventually(t, "the follower's vote", func() bool { return uint64(f.Vote()) == l.leaderTerm() })
+	rafttest.Eventually(t, "the follower's vote", func() bool { return uint64(f.Vote()) == l.leaderTerm() })
 	voted := f.Vote()
 	older := l.voter.confirm(uint64(voted), l.cfg.Clock.Boot())
 	c.m.isolate(l.id, c.ids) // a round would fail from here on; the vote was made before
@@ -288,7 +289,7 @@ func TestProveWithVote(t *testing.T) {
 	}
 	// The next leader's quorum includes a voter that confirmed the old term.
 	c.elect(l.id)
-	eventually(t, "another leader", func() bool { return f.Vote() > voted })
+	rafttest.Eventually(t, "another leader", func() bool { return f.Vote() > voted })
 	if since := f.voter.confirm(uint64(f.Vote()), f.cfg.Clock.Boot()); since > time.Minute {
 		t.Errorf("the vote is forgotten: %v", since)
 	}
@@ -313,13 +314,13 @@ func TestStopWhileAnEntryWaitsForTheFSM(t *testing.T) {
 	defer cancel()
 	r := l.inst.Load().r
 	first, err := encodeCommand(createZnode("/first", false), entryMax)
-	must(t, err)
+	rafttest.Must(t, err)
 	r.Apply(appendCommand(nil, first, 0), 0) // has no local waiter, like an earlier leader's entry
 	<-busy
 	queue := func(what string, add func()) { // as a batch of its own
 		before := r.AppliedIndex() // what raft has handed to the FSM
 		add()
-		eventually(t, what+" waits for the FSM", func() bool { return r.AppliedIndex() > before })
+		rafttest.Eventually(t, what+" waits for the FSM", func() bool { return r.AppliedIndex() > before })
 	}
 	for range 10 { // the FSM may notice the shutdown before any of them
 		queue("a barrier", func() { r.Barrier(0) })
@@ -330,7 +331,7 @@ func TestStopWhileAnEntryWaitsForTheFSM(t *testing.T) {
 	})
 	stopped := make(chan struct{})
 	go func() { defer close(stopped); c.stop(l.id) }()
-	eventually(t, "raft is shut down", func() bool { return r.State() == raft.Shutdown })
+	rafttest.Eventually(t, "raft is shut down", func() bool { return r.State() == raft.Shutdown })
 	close(free)
 	<-stopped
 	if err := <-answered; err != nil && !errors.Is(err, ErrUnknown) {

@@ -20,6 +20,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/raftmeta/internal/rafttest"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
@@ -63,7 +64,7 @@ func TestReopenAfterConflictingSnapshot(t *testing.T) {
 
 	c.elect(old.id)
 	var other *testNode
-	eventually(t, "another leader", func() bool {
+	rafttest.Eventually(t, "another leader", func() bool {
 		for _, n := range c.up() {
 			if n.id != old.id && n.leaderTerm() > 0 {
 				other = n
@@ -74,7 +75,7 @@ func TestReopenAfterConflictingSnapshot(t *testing.T) {
 	compacted := func() bool { // so that the common prefix is no longer in the log
 		for _, n := range c.up() {
 			lo, err := n.stores.Log.FirstIndex()
-			must(t, err)
+			rafttest.Must(t, err)
 			if n.id != old.id && lo <= common+1 {
 				return false
 			}
@@ -87,14 +88,14 @@ func TestReopenAfterConflictingSnapshot(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		_, err := other.Propose(ctx, c)
 		cancel()
-		must(t, err)
-		eventuallyOr(compacted)
+		rafttest.Must(t, err)
+		rafttest.WaitBriefly(compacted)
 	}
 	if !compacted() {
 		t.Fatal("the logs of the new leader and its follower were not compacted")
 	}
 	// Another leader, whose first append to the old one is made from the compacted log.
-	eventually(t, "the third node leads", func() bool {
+	rafttest.Eventually(t, "the third node leads", func() bool {
 		_ = other.TransferLeadership(c.ctx()) // a busy machine may need several
 		for _, n := range c.up() {
 			if n.id != old.id && n.id != other.id && n.leaderTerm() > 0 {
@@ -109,7 +110,7 @@ func TestReopenAfterConflictingSnapshot(t *testing.T) {
 	c.stop(other.id) // an append still in flight could truncate the tail
 	c.m.heal()
 	c.converge()
-	eventually(t, "raft was opened again", func() bool { return old.inst.Load() != first })
+	rafttest.Eventually(t, "raft was opened again", func() bool { return old.inst.Load() != first })
 	select {
 	case u := <-resets:
 		if _, ok := u.View.Znode("/after-0"); !ok || u.Changes != nil {
@@ -168,7 +169,7 @@ func TestFullDisk(t *testing.T) {
 	n := c.leader()
 	c.bootstrapState()
 	files, err := filepath.Glob(filepath.Join(n.cfg.Dir, "wal", "*.wal"))
-	must(t, err)
+	rafttest.Must(t, err)
 	if info, err := os.Stat(files[0]); err != nil || info.Size() != 10<<20 {
 		t.Errorf("on a disk of 400 MiB: %v, %v", info, err)
 	}
@@ -176,11 +177,11 @@ func TestFullDisk(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	go func() { _, _ = n.ProposeRaw(ctx, createZnode("/x", false)) }()
-	eventually(t, "the full disk is reported", func() bool {
+	rafttest.Eventually(t, "the full disk is reported", func() bool {
 		return strings.Contains(n.Full(), "19 MiB free") && strings.HasSuffix(n.Full(), "20 MiB needed to resume")
 	})
 	term := n.inst.Load().r.CurrentTerm()
-	eventually(t, "it has tried again", func() bool { return n.inst.Load().r.CurrentTerm() > term+1 })
+	rafttest.Eventually(t, "it has tried again", func() bool { return n.inst.Load().r.CurrentTerm() > term+1 })
 	if err := n.Err(); err != nil {
 		t.Errorf("the node stopped before space was freed: %v", err)
 	}
@@ -207,7 +208,7 @@ func TestFailedRotationRestartsTheNode(t *testing.T) {
 	c.bootstrapState()
 	n := c.leader()
 	full.Store(true)
-	eventually(t, "the node fails", func() bool {
+	rafttest.Eventually(t, "the node fails", func() bool {
 		_, _ = n.ProposeInTerm(t.Context(), n.Leader().Term, createZnode("/x", true))
 		return n.Err() != nil
 	})
@@ -219,24 +220,24 @@ func TestFailedRotationRestartsTheNode(t *testing.T) {
 }
 
 func TestReplayLeavesTheStateUnchanged(t *testing.T) {
-	n, err := New(Config{Dir: "unused", ID: "n0", Stream: tcpLayer{}, Peers: mutePeers{}})
-	must(t, err)
+	n, err := New(Config{Dir: "unused", ID: "n0", Stream: rafttest.TCPLayer{}, Peers: mutePeers{}})
+	rafttest.Must(t, err)
 	apply := func(index uint64) { n.fsm.Apply(&raft.Log{Index: index, Term: 1, Data: tickChunk}) }
 	apply(1)
 	var snapshot bytes.Buffer
 	_, err = n.fsm.st.Snapshot().WriteTo(&snapshot)
-	must(t, err)
+	rafttest.Must(t, err)
 	apply(2)
 	apply(3)
 	n.Subscribe(func(u Update) { t.Errorf("the replay published index %d", u.View.Index()) })
-	must(t, n.fsm.Restore(io.NopCloser(&snapshot)))
+	rafttest.Must(t, n.fsm.Restore(io.NopCloser(&snapshot)))
 	apply(2)
 	if _, err := n.fsm.Snapshot(); err == nil || n.applied() != 3 {
 		t.Errorf("during the replay: snapshot error %v, applied index %d", err, n.applied())
 	}
 	apply(3)
 	_, err = n.fsm.Snapshot()
-	must(t, err)
+	rafttest.Must(t, err)
 }
 
 // A node that cannot store Raft's term stops cleanly, where the library would panic.
@@ -253,7 +254,7 @@ func TestTermThatCannotBeSaved(t *testing.T) {
 	gone := c.leader().id
 	broken.Store(true)
 	c.stop(gone) // so that one of the others begins a new term
-	eventually(t, "one of them ends", func() bool {
+	rafttest.Eventually(t, "one of them ends", func() bool {
 		return slices.ContainsFunc(c.up(), func(n *testNode) bool { return errors.Is(n.Err(), syscall.EIO) })
 	})
 	c.stopAll()

@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/barnabas-mq/barnabas/raftmeta/internal/rafttest"
 	"github.com/barnabas-mq/barnabas/raftmeta/internal/recovery"
 	"github.com/barnabas-mq/barnabas/raftmeta/internal/transport"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
@@ -24,7 +25,7 @@ func TestReturnedFollowerCatchesUp(t *testing.T) {
 	const entries = 30 * transport.MaxAppendEntries
 	for i := range entries {
 		r, err := l.Propose(c.ctx(), createZnode(fmt.Sprintf("/n%d", i), false))
-		must(t, err)
+		rafttest.Must(t, err)
 		if r.Code != statepb.Code_OK {
 			t.Fatal(r)
 		}
@@ -32,7 +33,7 @@ func TestReturnedFollowerCatchesUp(t *testing.T) {
 	last := l.View().Index()
 	begun := time.Now()
 	back := c.start(away.id, nil)
-	must(t, back.WaitIndex(c.ctx(), last))
+	rafttest.Must(t, back.WaitIndex(c.ctx(), last))
 	// The pipeline alone would need at least a commitTimeout for each of the 30 messages; as it is, all is there within two.
 	if took := time.Since(begun); took > 25*commitTimeout {
 		t.Errorf("%d entries took a follower %v", entries, took)
@@ -56,7 +57,7 @@ func TestPushReachesFollowers(t *testing.T) {
 		}
 		index, _ := f.Hash()
 		for _, n := range c.up() {
-			must(t, n.WaitIndex(c.ctx(), index))
+			rafttest.Must(t, n.WaitIndex(c.ctx(), index))
 		}
 		if time.Since(start) < commitTimeout/2 {
 			others++
@@ -86,12 +87,12 @@ func aheadThenStop(t *testing.T) bool {
 	l := c.leader()
 	term, last := l.leaderTerm(), l.inst.Load().r.LastIndex()
 	var prev raft.Log
-	must(t, l.stores.Log.GetLog(last, &prev))
+	rafttest.Must(t, l.stores.Log.GetLog(last, &prev))
 	raw, err := encodeCommand(createZnode("/ahead", false), entryMax)
-	must(t, err)
+	rafttest.Must(t, err)
 	entry := []*raft.Log{{Index: last + 1, Term: term, Type: raft.LogCommand, Data: appendCommand(nil, raw, 0)}}
 	mine := func() bool { return l.leaderTerm() == term && l.inst.Load().r.LastIndex() == last }
-	eventually(t, "both followers have it", func() bool {
+	rafttest.Eventually(t, "both followers have it", func() bool {
 		if !mine() {
 			return true
 		}
@@ -119,7 +120,7 @@ func aheadThenStop(t *testing.T) bool {
 	}
 	c.stop(l.id)
 	c.elect(l.id)
-	eventually(t, "the others apply it", func() bool {
+	rafttest.Eventually(t, "the others apply it", func() bool {
 		for _, f := range c.up() {
 			if _, ok := f.View().Znode("/ahead"); !ok {
 				return false

@@ -18,6 +18,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/lease"
+	"github.com/barnabas-mq/barnabas/raftmeta/internal/rafttest"
 	"github.com/barnabas-mq/barnabas/raftmeta/internal/storage"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
@@ -26,13 +27,13 @@ import (
 // raft's VerifyLeader counts non-voters: it is not used anywhere here.
 func TestVerifyLeaderIsNotUsed(t *testing.T) {
 	files, err := filepath.Glob("*.go")
-	must(t, err)
+	rafttest.Must(t, err)
 	for _, f := range files {
 		if strings.HasSuffix(f, "_test.go") {
 			continue
 		}
 		b, err := os.ReadFile(f)
-		must(t, err)
+		rafttest.Must(t, err)
 		if strings.Contains(string(b), "VerifyLeader(") {
 			t.Errorf("%s calls VerifyLeader", f)
 		}
@@ -46,7 +47,7 @@ func TestProofAsksVotersOnly(t *testing.T) {
 		c.ids = append(c.ids, x)
 		c.dirs[x] = filepath.Join(t.TempDir(), x)
 		ln, err := net.Listen("tcp", "127.0.0.1:0")
-		must(t, err)
+		rafttest.Must(t, err)
 		c.addr[x] = ln.Addr().String()
 		c.m.mu.Lock()
 		c.m.addrs[c.addr[x]] = x
@@ -60,7 +61,7 @@ func TestProofAsksVotersOnly(t *testing.T) {
 		c.add(x, (*Node).AddNonvoter) // a repeat changes nothing
 	}
 	l, voters := c.leader(), 0
-	eventually(t, "five members", func() bool {
+	rafttest.Eventually(t, "five members", func() bool {
 		l, voters = c.leader(), 0
 		for _, m := range l.Members() {
 			if m.Voter {
@@ -72,7 +73,7 @@ func TestProofAsksVotersOnly(t *testing.T) {
 	if voters != 3 {
 		t.Fatalf("%d voters", voters)
 	}
-	eventually(t, "proof of a leader whose term all are in", func() bool { // on a busy machine it changes
+	rafttest.Eventually(t, "proof of a leader whose term all are in", func() bool { // on a busy machine it changes
 		l = c.leader()
 		p, err := l.Prove(c.ctx())
 		return err == nil && !slices.ContainsFunc(c.up(), func(n *testNode) bool { return n.Vote() != p.Term })
@@ -90,7 +91,7 @@ func TestProofAsksVotersOnly(t *testing.T) {
 // add adds a member, retrying across leader changes.
 func (c *testCluster) add(x string, how func(*Node, context.Context, Server) error) {
 	c.t.Helper()
-	eventually(c.t, "join of "+x, func() bool { return how(c.leader().Node, c.ctx(), Server{id.DirectoryID(x), c.addr[x]}) == nil })
+	rafttest.Eventually(c.t, "join of "+x, func() bool { return how(c.leader().Node, c.ctx(), Server{id.DirectoryID(x), c.addr[x]}) == nil })
 }
 
 // Voters are added one at a time.
@@ -100,7 +101,7 @@ func TestAddedVoters(t *testing.T) {
 	for _, x := range []string{"j1", "j2"} {
 		c.dirs[x] = filepath.Join(t.TempDir(), x)
 		ln, err := net.Listen("tcp", "127.0.0.1:0")
-		must(t, err)
+		rafttest.Must(t, err)
 		c.addr[x] = ln.Addr().String()
 		c.ids = append(c.ids, x)
 		c.m.mu.Lock()
@@ -155,7 +156,7 @@ func TestClockStamps(t *testing.T) {
 			return outcome{}, raft.ErrLeadershipLost
 		}
 		var e statepb.Entry
-		must(t, proto.Unmarshal(b, &e))
+		rafttest.Must(t, proto.Unmarshal(b, &e))
 		if e.WallMs != wall.UnixMilli() || len(e.Commands) != 1 {
 			t.Errorf("entry %v", &e)
 		}
@@ -198,7 +199,7 @@ func TestIdleLeaderTicks(t *testing.T) {
 	c.bootstrapState()
 	n := c.leader()
 	was := n.View().ClockMs()
-	eventually(t, "the clock moves", func() bool { return n.View().ClockMs() > was+100 })
+	rafttest.Eventually(t, "the clock moves", func() bool { return n.View().ClockMs() > was+100 })
 }
 
 // Entries are filled up to the target size. A large command gets its own entry, and an oversized
@@ -207,7 +208,7 @@ func TestEntrySizes(t *testing.T) {
 	c := newCombiner()
 	var wg sync.WaitGroup
 	for _, size := range []int{40 << 10, 20 << 10, 10 << 10, 900 << 10, 1} {
-		must(t, c.submit(t.Context(), nil, chunk{data: make([]byte, size), count: 1}))
+		rafttest.Must(t, c.submit(t.Context(), nil, chunk{data: make([]byte, size), count: 1}))
 	}
 	var got []int
 	for {
@@ -226,7 +227,7 @@ func TestEntrySizes(t *testing.T) {
 		t.Errorf("a command of %d bytes: %v", proto.Size(big), err)
 	}
 	// A full queue makes submitters wait, and ends with their context.
-	must(t, c.submit(t.Context(), nil, chunk{data: make([]byte, queueMaxBytes), count: 1}))
+	rafttest.Must(t, c.submit(t.Context(), nil, chunk{data: make([]byte, queueMaxBytes), count: 1}))
 	ctx, cancel := context.WithCancel(t.Context())
 	wg.Go(func() {
 		if err := c.submit(ctx, nil, chunk{data: []byte{1}, count: 1}); !errors.Is(err, context.Canceled) {
@@ -235,7 +236,7 @@ func TestEntrySizes(t *testing.T) {
 	})
 	cancel()
 	wg.Wait()
-	wg.Go(func() { must(t, c.submit(t.Context(), nil, chunk{data: []byte{1}, count: 1})) })
+	wg.Go(func() { rafttest.Must(t, c.submit(t.Context(), nil, chunk{data: []byte{1}, count: 1})) })
 	c.take()
 	wg.Wait()
 }
@@ -260,10 +261,10 @@ func TestTinySnapshotsAndLostLeadership(t *testing.T) {
 				}
 			})
 		}
-		eventuallyOr(func() bool { m, _ := l.stores.Snapshots.List(); return len(m) == 2 })
+		rafttest.WaitBriefly(func() bool { m, _ := l.stores.Snapshots.List(); return len(m) == 2 })
 		c.m.isolate(l.id, c.ids)
-		eventually(t, "the old leader knows", func() bool { return l.leaderTerm() == 0 && l.Leader().ID == "" })
-		eventually(t, "another leads", func() bool {
+		rafttest.Eventually(t, "the old leader knows", func() bool { return l.leaderTerm() == 0 && l.Leader().ID == "" })
+		rafttest.Eventually(t, "another leads", func() bool {
 			for _, n := range c.up() {
 				if n.id != l.id && n.leaderTerm() > 0 {
 					return true
@@ -288,8 +289,8 @@ func TestDecodeBatch(t *testing.T) {
 	l := newSequence(9, 0)
 	for i := range 3 {
 		raw, err := encodeCommand(createZnode("/x", i == 1), entryMax)
-		must(t, err)
-		must(t, l.enqueue(raw, &proposal{done: make(chan struct{})}))
+		rafttest.Must(t, err)
+		rafttest.Must(t, l.enqueue(raw, &proposal{done: make(chan struct{})}))
 	}
 	b := l.batch()
 	good := encodeBatch(b)
@@ -335,22 +336,22 @@ func TestUnreadableSnapshotStopsStart(t *testing.T) {
 	c := newCluster(t, 1, nil)
 	c.bootstrapState()
 	n := c.leader()
-	must(t, n.snapshot())
+	rafttest.Must(t, n.snapshot())
 	index, _ := n.Hash()
 	c.stop(n.id)
 	s, err := storage.Open(storage.Options{Dir: c.dirs[n.id]})
-	must(t, err)
+	rafttest.Must(t, err)
 	sink, err := s.Snapshots.Create(1, uint64(index)+1, 9, configuration(c.servers()), 1, nil)
-	must(t, err)
+	rafttest.Must(t, err)
 	_, err = sink.Write([]byte("of a newer build"))
-	must(t, errors.Join(err, sink.Close(), s.Close()))
-	cfg := Config{Dir: c.dirs[n.id], ID: id.DirectoryID(n.id), Stream: newLayer(t), Peers: meshPeers{c.m, n.id}}
+	rafttest.Must(t, errors.Join(err, sink.Close(), s.Close()))
+	cfg := Config{Dir: c.dirs[n.id], ID: id.DirectoryID(n.id), Stream: rafttest.NewTCPLayer(t), Peers: meshPeers{c.m, n.id}}
 	again, err := New(cfg)
-	must(t, err)
+	rafttest.Must(t, err)
 	if err := again.Start(); !errors.Is(err, state.ErrSnapshot) {
 		t.Fatalf("start: %v", err)
 	}
-	must(t, again.Stop())
+	rafttest.Must(t, again.Stop())
 }
 
 // TrailingBytes of log stay behind a snapshot, so that a follower a little behind needs no snapshot.
@@ -364,14 +365,14 @@ func TestTrailingLogByBytes(t *testing.T) {
 	cmd.GetCreateZnode().Data = make([]byte, 1<<10)
 	for range 200 {
 		_, err := n.Propose(c.ctx(), cmd)
-		must(t, err)
+		rafttest.Must(t, err)
 	}
-	must(t, n.snapshot())
+	rafttest.Must(t, n.snapshot())
 	m, err := n.stores.Snapshots.List()
-	must(t, err)
+	rafttest.Must(t, err)
 	last := n.stores.Log.End().Index
 	first, err := n.stores.Log.FirstIndex()
-	must(t, err)
+	rafttest.Must(t, err)
 	if len(m) != 1 || last-first < 14 || last-first > 22 { // an entry is a little over 1 KiB
 		t.Errorf("snapshots %v, log %d..%d", m, first, last)
 	}

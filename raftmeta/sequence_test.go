@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/raftmeta/internal/rafttest"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -41,7 +42,7 @@ func (l *sequence) start(t *testing.T, path string) chan proposed {
 		r, err := l.propose(context.Background(), nil, createZnode(path, true))
 		ch <- proposed{r, err}
 	}()
-	eventually(t, "queued", func() bool { return l.queued() > before })
+	rafttest.Eventually(t, "queued", func() bool { return l.queued() > before })
 	return ch
 }
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/raftmeta/internal/rafttest"
 )
 
 // withSyncHook calls before ahead of every sync of a node.
@@ -53,7 +54,7 @@ func TestWithdrawnLeaderWithHungDiskIsReplaced(t *testing.T) {
 	old, other := c.leader(), c.follower()
 	hung.Store(old.id)
 	old.inst.Load().r.Barrier(0)
-	eventually(t, "a sync hangs", blocked.Load)
+	rafttest.Eventually(t, "a sync hangs", blocked.Load)
 	old.Withdraw(true)
 	if _, err := old.ProveWith(c.ctx(), other.cfg.ID, other.Vote()); err == nil {
 		t.Error("a withdrawn leader can grant leases")
@@ -71,10 +72,10 @@ func TestElectionTimeoutIsLongOnlyWhileTheCandidateCanWin(t *testing.T) {
 	c.bootstrapState()
 	c.converge()
 	extended := func(n *testNode) bool { return n.inst.Load().r.ReloadableConfig().ElectionTimeout == time.Hour }
-	eventually(t, "the winner has the short timeout", func() bool { return !extended(c.leader()) })
+	rafttest.Eventually(t, "the winner has the short timeout", func() bool { return !extended(c.leader()) })
 	n := c.follower()
 	c.m.isolate(n.id, c.ids)
 	i := n.inst.Load()
-	eventually(t, "an election starts", func() bool { return i.transport.TimeoutNowIf(func() bool { return true }) })
-	eventually(t, "the candidate has the long timeout", func() bool { return extended(n) })
+	rafttest.Eventually(t, "an election starts", func() bool { return i.transport.TimeoutNowIf(func() bool { return true }) })
+	rafttest.Eventually(t, "the candidate has the long timeout", func() bool { return extended(n) })
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/raftmeta/internal/rafttest"
 )
 
 // A snapshot serializes the whole state, so a failing one must not be repeated for every new entry.
@@ -35,15 +36,15 @@ func TestFailedSnapshotIsRetriedAfterAPause(t *testing.T) {
 		create := createZnode(fmt.Sprint("/", i), false)
 		create.GetCreateZnode().Data = make([]byte, 8<<10)
 		_, err := n.Propose(c.ctx(), create)
-		must(t, err)
+		rafttest.Must(t, err)
 	}
-	eventually(t, "a snapshot fails", func() bool { return failures.Load() > 0 })
+	rafttest.Eventually(t, "a snapshot fails", func() bool { return failures.Load() > 0 })
 	if got, elapsed := failures.Load(), time.Since(start); got > 1+int64(elapsed/snapshotRetry) {
 		t.Errorf("%d attempts in %v", got, elapsed)
 	}
 
 	repaired.Store(true)
-	eventually(t, "a snapshot is taken without further entries", func() bool {
+	rafttest.Eventually(t, "a snapshot is taken without further entries", func() bool {
 		snapshots, err := n.stores.Snapshots.List()
 		return err == nil && len(snapshots) > 0
 	})

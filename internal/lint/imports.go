@@ -67,6 +67,7 @@ var Components = []Component{
 	{Dir: "sharepartition/inflight"},
 	{Dir: "raftmeta", Imports: []string{"raftmeta/internal/raftlog", "raftmeta/internal/recovery", "raftmeta/internal/storage", "raftmeta/internal/transport", "raftmeta/state", "raftmeta/controller", "cluster", "internal/vfs"}},
 	{Dir: "raftmeta/internal/raftlog", Imports: []string{"raftmeta/internal/recovery"}},
+	{Dir: "raftmeta/internal/rafttest"},
 	{Dir: "raftmeta/internal/recovery", Imports: []string{"raftmeta/state"}},
 	{Dir: "raftmeta/internal/storage", Imports: []string{"raftmeta/internal/raftlog", "raftmeta/internal/recovery", "internal/vfs"}},
 	{Dir: "raftmeta/internal/transport", Imports: []string{"raftmeta/internal/raftlog", "raftmeta/internal/recovery"}},

@@ -12,24 +12,25 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/raftmeta/internal/rafttest"
 )
 
 // Corruption of one copy is repaired, and corruption of both is detected.
 func TestDualCopySurvivesAnyByte(t *testing.T) {
 	name := filepath.Join(t.TempDir(), "twin")
 	tw, _, err := openDualCopy(vfs.OS(), name, []byte("first"))
-	must(t, err)
+	rafttest.Must(t, err)
 	for _, v := range []string{"second", "third"} {
-		must(t, tw.write([]byte(v), true))
+		rafttest.Must(t, tw.write([]byte(v), true))
 	}
-	must(t, tw.close())
+	rafttest.Must(t, tw.close())
 	sound, err := os.ReadFile(name)
-	must(t, err)
+	rafttest.Must(t, err)
 	read := func(b []byte) (string, error) {
-		must(t, os.WriteFile(name, b, 0o600))
+		rafttest.Must(t, os.WriteFile(name, b, 0o600))
 		tw, v, err := openDualCopy(vfs.OS(), name, nil)
 		if tw != nil {
-			must(t, tw.close())
+			rafttest.Must(t, tw.close())
 		}
 		return string(v), err
 	}
@@ -58,9 +59,9 @@ func TestPowerCutSparesNewDualCopy(t *testing.T) {
 	for seed := range uint64(500) {
 		m := vfs.NewMem(nil)
 		tw, _, err := openDualCopy(m, "/twin", nil)
-		must(t, err)
+		rafttest.Must(t, err)
 		for n := range byte(3) {
-			must(t, tw.write(bytes.Repeat([]byte{n}, 16), false))
+			rafttest.Must(t, tw.write(bytes.Repeat([]byte{n}, 16), false))
 		}
 		if _, _, err := openDualCopy(m.CrashClone(rand.New(rand.NewPCG(seed, 1)), vfs.Crash{Keep: 0.5, Torn: true}), "/twin", nil); err != nil {
 			t.Fatalf("seed %d: %v", seed, err)
@@ -74,18 +75,18 @@ func TestDualCopyPowerCut(t *testing.T) {
 	for range 300 {
 		m := vfs.NewMem(time.Now)
 		tw, _, err := openDualCopy(m, "/twin", []byte("0"))
-		must(t, err)
+		rafttest.Must(t, err)
 		synced, last := 0, rng.IntN(6)
 		for i := 1; i <= last; i++ {
-			must(t, tw.write([]byte(strconv.Itoa(i)), true))
+			rafttest.Must(t, tw.write([]byte(strconv.Itoa(i)), true))
 			synced = i
 		}
 		// The next write is under way: its first copy is not synced.
 		b := encodeCopy(tw.seq+1, []byte(strconv.Itoa(last+1)))
 		_, err = tw.f.WriteAt(b, int64(tw.seq+1)%2*copyCapacity)
-		must(t, err)
+		rafttest.Must(t, err)
 		_, v, err := openDualCopy(m.CrashClone(rng, vfs.Crash{Keep: rng.Float64()}), "/twin", nil)
-		must(t, err)
+		rafttest.Must(t, err)
 		if got, _ := strconv.Atoi(string(v)); got < synced {
 			t.Fatalf("%q after %d was synced", v, synced)
 		}
@@ -98,13 +99,13 @@ func TestSegmentsOutliveAPowerCutAndAByte(t *testing.T) {
 		disk := vfs.NewMem(nil)
 		m := &walMeta{fs: vfs.WithHeldWrites(disk, nil)}
 		st, err := m.Load(".")
-		must(t, err)
+		rafttest.Must(t, err)
 		st.NextSegmentID = 7
-		must(t, m.CommitState(st))
+		rafttest.Must(t, m.CommitState(st))
 		f, err := disk.OpenRW(walSegmentsFile)
-		must(t, err)
+		rafttest.Must(t, err)
 		_, err = f.WriteAt([]byte{0xff}, at+copyHeaderSize)
-		must(t, err)
+		rafttest.Must(t, err)
 		if st, err = (&walMeta{fs: disk}).Load("."); err != nil || st.NextSegmentID != 7 {
 			t.Errorf("the copy at %d is damaged: %+v, %v", at, st, err)
 		}

@@ -5,9 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"maps"
-	"net"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
@@ -20,6 +18,7 @@ import (
 	wal "github.com/hashicorp/raft-wal"
 
 	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/raftmeta/internal/rafttest"
 	"github.com/barnabas-mq/barnabas/raftmeta/internal/recovery"
 	"github.com/barnabas-mq/barnabas/raftmeta/internal/transport"
 )
@@ -107,7 +106,7 @@ type fakeLeader struct {
 
 func newFakeLeader(t testing.TB, id string, conf raft.Configuration) *fakeLeader {
 	g := &fakeLeader{raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-		Stream: newLayer(t), MaxPool: 3, Timeout: time.Minute, Logger: hclog.NewNullLogger(),
+		Stream: rafttest.NewTCPLayer(t), MaxPool: 3, Timeout: time.Minute, Logger: hclog.NewNullLogger(),
 	}), t, id, conf}
 	t.Cleanup(func() { g.CloseStreams(); _ = g.Close() })
 	return g
@@ -142,7 +141,7 @@ func (g *fakeLeader) append(to raft.ServerAddress, term, prev, prevTerm, commit 
 		}
 	}
 	var r raft.AppendEntriesResponse
-	must(g.t, g.AppendEntries("x", to, q, &r))
+	rafttest.Must(g.t, g.AppendEntries("x", to, q, &r))
 	return r
 }
 
@@ -197,33 +196,33 @@ func openFollower(t testing.TB, o followerOptions) (*follower, error) {
 		stable, l.log, snaps = l.stores.State, l.stores.Log, l.stores.Snapshots
 		closers = append(closers, l.stores.Close)
 	} else {
-		must(t, vfs.EnsureDir(vfs.OS(), o.dir))
+		rafttest.Must(t, vfs.EnsureDir(vfs.OS(), o.dir))
 		bolt, err := boltdb.New(boltdb.Options{Path: filepath.Join(o.dir, "raft.db")})
-		must(t, err)
+		rafttest.Must(t, err)
 		stable, l.log = bolt, bolt
 		closers = append(closers, bolt.Close)
 		if o.kind == "wal" {
-			must(t, vfs.EnsureDir(vfs.OS(), filepath.Join(o.dir, "wal")))
+			rafttest.Must(t, vfs.EnsureDir(vfs.OS(), filepath.Join(o.dir, "wal")))
 			meta := &walMeta{fs: vfs.OS()}
 			w, err := wal.Open(filepath.Join(o.dir, "wal"), wal.WithMetaStore(meta), wal.WithSegmentSize(64<<10), wal.WithLogger(hclog.NewNullLogger()))
-			must(t, err)
+			rafttest.Must(t, err)
 			l.log = w
 			closers = append([]func() error{w.Close, meta.Close}, closers...)
 		}
 		s, err := bareSnapshots(vfs.OS(), o.dir)
-		must(t, err)
+		rafttest.Must(t, err)
 		snaps = s
 	}
 	if len(o.seed) > 0 {
-		must(t, l.log.StoreLogs(o.seed))
-		must(t, stable.SetUint64([]byte("CurrentTerm"), o.term))
+		rafttest.Must(t, l.log.StoreLogs(o.seed))
+		rafttest.Must(t, stable.SetUint64([]byte("CurrentTerm"), o.term))
 	}
 	if o.layer == nil {
-		o.layer = newLayer(t)
+		o.layer = rafttest.NewTCPLayer(t)
 	}
 	l.addr = raft.ServerAddress(o.layer.Addr().String())
 	no := func() bool { return false }
-	network = transport.New(transport.Options{ID: raft.ServerID(o.id), Stream: o.layer, Logger: quiet(), HeartbeatTimeout: o.timeout,
+	network = transport.New(transport.Options{ID: raft.ServerID(o.id), Stream: o.layer, Logger: rafttest.DiscardLogger(), HeartbeatTimeout: o.timeout,
 		Permissions: func() recovery.Permissions { return recovery.Permissions{Phase: recovery.Active} },
 		Admit:       func(any) error { return nil }, Withdrawn: no, SlowDisk: no, Applied: applied, Snapshot: snapshot})
 	l.transport = network.Open()
@@ -243,10 +242,10 @@ func openFollower(t testing.TB, o followerOptions) (*follower, error) {
 	l.transport.Serve()
 	l.close = func() {
 		l.transport.Suspend()
-		must(t, l.r.Shutdown().Error())
-		must(t, network.Close())
+		rafttest.Must(t, l.r.Shutdown().Error())
+		rafttest.Must(t, network.Close())
 		for _, c := range closers {
-			must(t, c())
+			rafttest.Must(t, c())
 		}
 	}
 	t.Cleanup(l.stop)
@@ -256,7 +255,7 @@ func openFollower(t testing.TB, o followerOptions) (*follower, error) {
 func startFollower(t testing.TB, o followerOptions) *follower {
 	t.Helper()
 	l, err := openFollower(t, o)
-	must(t, err)
+	rafttest.Must(t, err)
 	return l
 }
 
@@ -275,46 +274,6 @@ func servers(ids ...string) (c raft.Configuration) {
 		c.Servers = append(c.Servers, raft.Server{ID: raft.ServerID(id), Address: raft.ServerAddress(id)})
 	}
 	return c
-}
-
-func quiet() *slog.Logger { return slog.New(slog.DiscardHandler) }
-
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
-// eventually polls a condition. The deadline is far above what a loaded machine needs.
-func eventually(t testing.TB, what string, f func() bool) {
-	t.Helper()
-	for end := time.Now().Add(2 * time.Minute); !f(); time.Sleep(2 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("never: %s", what)
-		}
-	}
-}
-
-// tcpLayer is a raft.StreamLayer on loopback.
-type tcpLayer struct{ net.Listener }
-
-func (tcpLayer) Dial(a raft.ServerAddress, d time.Duration) (net.Conn, error) {
-	return net.DialTimeout("tcp", string(a), d)
-}
-
-func newLayer(t testing.TB) tcpLayer {
-	t.Helper()
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
-	return tcpLayer{ln}
-}
-
-// eventuallyOr gives an event that may not come some time.
-func eventuallyOr(f func() bool) {
-	for end := time.Now().Add(200 * time.Millisecond); !f() && time.Now().Before(end); {
-		time.Sleep(time.Millisecond)
-	}
 }
 
 func bareSnapshots(fs vfs.FS, dir string) (*SnapshotStore, error) {

@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/raftmeta/internal/rafttest"
 )
 
 // The library keeps stale entries below an installed snapshot, and replicates them once it leads.
@@ -24,7 +25,7 @@ func TestStaleEntriesBelowSnapshot(t *testing.T) {
 		wrong int
 	}{{"bolt", 16}, {"ours", 0}} {
 		t.Run(c.kind, func(t *testing.T) {
-			fl, dl := newLayer(t), newLayer(t)
+			fl, dl := rafttest.NewTCPLayer(t), rafttest.NewTCPLayer(t)
 			conf := raft.Configuration{Servers: []raft.Server{
 				{ID: "F", Address: raft.ServerAddress(fl.Addr().String())},
 				{ID: "D", Address: raft.ServerAddress(dl.Addr().String())},
@@ -46,8 +47,8 @@ func TestStaleEntriesBelowSnapshot(t *testing.T) {
 			d := startFollower(t, followerOptions{kind: c.kind, dir: t.TempDir(), id: "D", layer: dl, timeout: 5 * time.Second,
 				seed: entries(conf, span{2, 74, 1}), term: 3})
 			var tr raft.TimeoutNowResponse
-			must(t, g.TimeoutNow("F", f.addr, &raft.TimeoutNowRequest{RPCHeader: g.header()}, &tr))
-			eventually(t, "D applies 101", func() bool { return d.f.copy()[101] != "" })
+			rafttest.Must(t, g.TimeoutNow("F", f.addr, &raft.TimeoutNowRequest{RPCHeader: g.header()}, &tr))
+			rafttest.Eventually(t, "D applies 101", func() bool { return d.f.copy()[101] != "" })
 			wrong := 0
 			d.f.mu.Lock()
 			for _, v := range d.f.ever {
@@ -153,7 +154,7 @@ func TestInstallAtOrBelowApplied(t *testing.T) {
 	if r := g.append(f.addr, 1, 1, 1, 60, span{2, 60, 1}); !r.Success {
 		t.Fatalf("append: %+v", r)
 	}
-	eventually(t, "60 applied", func() bool { return f.f.copy()[60] != "" })
+	rafttest.Eventually(t, "60 applied", func() bool { return f.f.copy()[60] != "" })
 	for _, index := range []uint64{30, 60} {
 		ok, err := g.install(f.addr, 1, index, 1, body(span{2, index, 9})) // its content would show
 		if err != nil || !ok {
@@ -195,7 +196,7 @@ func TestKillAtEveryStepOfInstall(t *testing.T) {
 			var kills []string
 			step := func(s string) {
 				to := filepath.Join(t.TempDir(), fmt.Sprintf("%02d-%s", len(kills), s))
-				must(t, os.CopyFS(to, os.DirFS(dir)))
+				rafttest.Must(t, os.CopyFS(to, os.DirFS(dir)))
 				kills = append(kills, to)
 			}
 			var opened atomic.Bool
@@ -251,7 +252,7 @@ func checkAfterKill(t *testing.T, dir string, g *fakeLeader, truth []span, tail 
 			f = startFollower(t, followerOptions{kind: "ours", dir: dir, id: "F"})
 		}
 	}
-	eventually(t, dir+": 101 applied", func() bool { return f.f.copy()[101] != "" })
+	rafttest.Eventually(t, dir+": 101 applied", func() bool { return f.f.copy()[101] != "" })
 	want := map[uint64]string{}
 	for _, s := range append(truth, span{101, 101, 3}) {
 		for i := s.from; i <= s.to; i++ {
@@ -266,32 +267,32 @@ func checkAfterKill(t *testing.T, dir string, g *fakeLeader, truth []span, tail 
 // seedState creates the state file, whose absence would count as a loss.
 func seedState(t *testing.T, dir string) {
 	t.Helper()
-	must(t, vfs.EnsureDir(vfs.OS(), dir))
+	rafttest.Must(t, vfs.EnsureDir(vfs.OS(), dir))
 	b, err := openStateStore(vfs.OS(), dir)
-	must(t, err)
-	must(t, b.close())
+	rafttest.Must(t, err)
+	rafttest.Must(t, b.close())
 }
 
 func seedSnapshot(t *testing.T, dir string, conf raft.Configuration, index, term uint64, body []byte) {
 	t.Helper()
 	seedState(t, dir)
 	s, err := bareSnapshots(vfs.OS(), dir)
-	must(t, err)
+	rafttest.Must(t, err)
 	k, err := s.Create(1, index, term, conf, 1, nil)
-	must(t, err)
+	rafttest.Must(t, err)
 	_, err = k.Write(body)
-	must(t, err)
-	must(t, k.Close())
+	rafttest.Must(t, err)
+	rafttest.Must(t, k.Close())
 }
 
 func seedWAL(t *testing.T, dir string, logs []*raft.Log) {
 	t.Helper()
 	seedState(t, dir)
-	must(t, vfs.EnsureDir(vfs.OS(), filepath.Join(dir, "wal")))
-	l, err := openWAL(vfs.OS(), filepath.Join(dir, "wal"), 64<<10, quiet())
-	must(t, err)
-	must(t, l.StoreLogs(logs))
-	must(t, l.Close())
+	rafttest.Must(t, vfs.EnsureDir(vfs.OS(), filepath.Join(dir, "wal")))
+	l, err := openWAL(vfs.OS(), filepath.Join(dir, "wal"), 64<<10, rafttest.DiscardLogger())
+	rafttest.Must(t, err)
+	rafttest.Must(t, l.StoreLogs(logs))
+	rafttest.Must(t, l.Close())
 }
 
 // Commit notifications may be early, late, repeated, of another term, or meet a conflicting tail.
@@ -317,7 +318,7 @@ func TestPushAtFollower(t *testing.T) {
 	if r := push(8, 3); !r.Success {
 		t.Fatalf("push: %+v", r)
 	}
-	eventually(t, "8 applied", func() bool { return f.f.copy()[8] == data(8, 3) })
+	rafttest.Eventually(t, "8 applied", func() bool { return f.f.copy()[8] == data(8, 3) })
 	n := applied(f)
 	for range 3 { // repeated, and an older one
 		if r := push(8, 3); !r.Success {

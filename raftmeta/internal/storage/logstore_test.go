@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/raftmeta/internal/rafttest"
 )
 
 // disk is an in-memory directory with injectable errors.
@@ -36,7 +37,7 @@ func (d *disk) open() *Stores {
 		Applied: func() uint64 { return d.applied }, Installing: func() uint64 { return d.installing },
 		OnStale: func() { d.stale = true }, OnFatal: func(err error) { d.fatal = err },
 	})
-	must(d.t, err)
+	rafttest.Must(d.t, err)
 	d.t.Cleanup(func() { _ = s.Close() }) // the test may have closed it
 	return s
 }
@@ -57,7 +58,7 @@ func (d *disk) failing(kind vfs.OpKind, suffix string, write func() error) {
 }
 
 func (d *disk) restart(s *Stores) *Stores {
-	must(d.t, s.Close())
+	rafttest.Must(d.t, s.Close())
 	return d.open()
 }
 
@@ -92,7 +93,7 @@ func TestReopenedStoresAreDurable(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			d := newDisk(t)
 			s := d.open()
-			must(t, s.Log.StoreLogs(cmds(1, 5)))
+			rafttest.Must(t, s.Log.StoreLogs(cmds(1, 5)))
 			d.failing(c.kind, c.file, func() error { return c.write(s) })
 			wantEnd(t, d.restart(s), 9)
 			wantEnd(t, d.powerCut(), 9)
@@ -104,8 +105,8 @@ func TestReopenedStoresAreDurable(t *testing.T) {
 func TestReopenedDirectoriesAreDurable(t *testing.T) {
 	for _, dir := range []string{"/raft", "/raft/snapshots"} {
 		d := newDisk(t)
-		must(t, errors.Join(d.open().Close(), vfs.RemoveAll(d.mem, dir), d.mem.SyncDir(filepath.Dir(dir)), d.mem.MkdirAll(dir)))
-		must(t, d.receive(d.open(), 9, 1))
+		rafttest.Must(t, errors.Join(d.open().Close(), vfs.RemoveAll(d.mem, dir), d.mem.SyncDir(filepath.Dir(dir)), d.mem.MkdirAll(dir)))
+		rafttest.Must(t, d.receive(d.open(), 9, 1))
 		wantEnd(t, d.powerCut(), 9)
 	}
 }
@@ -113,8 +114,8 @@ func TestReopenedDirectoriesAreDurable(t *testing.T) {
 func TestLossOfAReceivedSnapshotIsDetected(t *testing.T) {
 	d := newDisk(t)
 	s := d.open()
-	must(t, d.receive(s, 9, 1))
-	must(t, d.mem.Remove(s.Snapshots.Path(s.Log.Snapshot())))
+	rafttest.Must(t, d.receive(s, 9, 1))
+	rafttest.Must(t, d.mem.Remove(s.Snapshots.Path(s.Log.Snapshot())))
 	if s.Reload() == nil {
 		t.Error("Raft may be reopened without its snapshot")
 	}
@@ -126,26 +127,26 @@ func TestLossOfAReceivedSnapshotIsDetected(t *testing.T) {
 func TestFailedAppendAfterTruncationReopensRaft(t *testing.T) {
 	d := newDisk(t)
 	s := d.open()
-	must(t, s.Log.StoreLogs(cmds(1, 5)))
+	rafttest.Must(t, s.Log.StoreLogs(cmds(1, 5)))
 	d.failing(vfs.OpWriteAt, ".wal", func() error { return s.Log.StoreLogs(cmds(6, 6)) })
 	if wantEnd(t, s, 5); d.stale {
 		t.Fatal("a failed append alone reopens Raft")
 	}
-	must(t, s.Log.DeleteRange(4, 5))
+	rafttest.Must(t, s.Log.DeleteRange(4, 5))
 	d.failing(vfs.OpWriteAt, ".wal", func() error { return s.Log.StoreLogs(cmds(4, 4)) })
 	if err := s.Log.StoreLogs(cmds(4, 4)); !d.stale || !errors.Is(err, errStale) {
 		t.Fatalf("reopen requested: %v; the next append returned %v", d.stale, err)
 	}
-	must(t, s.Reload())
-	must(t, s.Log.StoreLogs(cmds(4, 4)))
+	rafttest.Must(t, s.Reload())
+	rafttest.Must(t, s.Log.StoreLogs(cmds(4, 4)))
 }
 
 func TestFailedTruncationDoesNotHideLaterAppends(t *testing.T) {
 	d := newDisk(t)
 	s := d.open()
-	must(t, s.Log.StoreLogs(cmds(1, 5)))
+	rafttest.Must(t, s.Log.StoreLogs(cmds(1, 5)))
 	d.failing(vfs.OpSync, walSegmentsFile, func() error { return s.Log.DeleteRange(4, 5) })
-	must(t, s.Log.StoreLogs(cmds(6, 7)))
+	rafttest.Must(t, s.Log.StoreLogs(cmds(6, 7)))
 	wantEnd(t, d.restart(s), 7)
 }
 
@@ -155,7 +156,7 @@ func TestFailedAppendLeavesNoRemains(t *testing.T) {
 	failed := cmds(1, 3)
 	failed[2].Data = []byte("remains")
 	d.failing(vfs.OpSync, ".wal", func() error { return s.Log.StoreLogs(failed) })
-	must(t, s.Log.StoreLogs(cmds(1, 1)))
+	rafttest.Must(t, s.Log.StoreLogs(cmds(1, 1)))
 	if d.contains("/raft/wal", "remains") {
 		t.Error("the segment still has a part of the failed append")
 	}
@@ -163,19 +164,19 @@ func TestFailedAppendLeavesNoRemains(t *testing.T) {
 
 func (d *disk) contains(dir, text string) bool {
 	names, err := d.mem.ReadDir(dir)
-	must(d.t, err)
+	rafttest.Must(d.t, err)
 	return slices.ContainsFunc(names, func(name string) bool {
 		data, err := vfs.ReadFile(d.mem, filepath.Join(dir, name))
-		must(d.t, err)
+		rafttest.Must(d.t, err)
 		return bytes.Contains(data, []byte(text))
 	})
 }
 
 func TestCompactedEntriesAreNotReturned(t *testing.T) {
 	s := newDisk(t).open()
-	must(t, s.Log.StoreLogs(cmds(1, 12)))
-	must(t, writeSnap(s.Snapshots, 10, 1, nil))
-	must(t, s.Log.DeleteRange(1, 10))
+	rafttest.Must(t, s.Log.StoreLogs(cmds(1, 12)))
+	rafttest.Must(t, writeSnap(s.Snapshots, 10, 1, nil))
+	rafttest.Must(t, s.Log.DeleteRange(1, 10))
 	var e raft.Log
 	if err := s.Log.GetLog(10, &e); err != raft.ErrLogNotFound { // Raft compares with ==
 		t.Errorf("the last entry of the snapshot reads as %+v, %v", e, err)
@@ -199,19 +200,19 @@ func TestReceivedSnapshotKeepsOnlyAMatchingLog(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			d := newDisk(t)
 			s := d.open()
-			must(t, s.Log.StoreLogs(entries(servers("a"), c.log)))
-			must(t, d.receive(s, 100, 3))
+			rafttest.Must(t, s.Log.StoreLogs(entries(servers("a"), c.log)))
+			rafttest.Must(t, d.receive(s, 100, 3))
 			if kept := readable(s.Log, 2, 2) == nil; d.stale != c.reopen || kept != (c.end > 100) {
 				t.Errorf("reopen requested: %v, log kept: %v", d.stale, kept)
 			}
-			must(t, s.Reload())
+			rafttest.Must(t, s.Reload())
 			wantEnd(t, s, c.end)
 			for _, index := range []uint64{1, c.end + 2} {
 				if err := s.Log.StoreLog(&raft.Log{Index: index, Term: 3}); !errors.Is(err, errGap) {
 					t.Errorf("append of %d: %v", index, err)
 				}
 			}
-			must(t, s.Log.StoreLog(&raft.Log{Index: c.end + 1, Term: 3}))
+			rafttest.Must(t, s.Log.StoreLog(&raft.Log{Index: c.end + 1, Term: 3}))
 			wantEnd(t, d.restart(s), c.end+1)
 		})
 	}
@@ -220,10 +221,10 @@ func TestReceivedSnapshotKeepsOnlyAMatchingLog(t *testing.T) {
 func TestOvertakenLocalSnapshotFails(t *testing.T) {
 	d := newDisk(t)
 	s := d.open()
-	must(t, s.Log.StoreLogs(cmds(1, 5)))
+	rafttest.Must(t, s.Log.StoreLogs(cmds(1, 5)))
 	local, err := s.Snapshots.Create(1, 5, 1, servers("a"), 1, nil)
-	must(t, err)
-	must(t, d.receive(s, 100, 3))
+	rafttest.Must(t, err)
+	rafttest.Must(t, d.receive(s, 100, 3))
 	if err := local.Close(); !errors.Is(err, errSnapshotStale) {
 		t.Errorf("Close returned %v", err)
 	}
@@ -233,9 +234,9 @@ func TestOvertakenLocalSnapshotFails(t *testing.T) {
 func TestAppliedEntriesAreNotOverwritten(t *testing.T) {
 	d := newDisk(t)
 	s := d.open()
-	must(t, s.Log.StoreLogs(cmds(1, 5)))
+	rafttest.Must(t, s.Log.StoreLogs(cmds(1, 5)))
 	d.applied = 4
-	must(t, s.Log.DeleteRange(5, 5))
+	rafttest.Must(t, s.Log.DeleteRange(5, 5))
 	if err := s.Log.DeleteRange(4, 4); err == nil || d.fatal == nil || !s.State.Load().Diverged {
 		t.Errorf("truncation returned %v, and stopped the node with %v", err, d.fatal)
 	}
@@ -245,10 +246,10 @@ func TestAppliedEntriesAreNotOverwritten(t *testing.T) {
 func TestEndIncludesAnAppendInProgress(t *testing.T) {
 	d := newDisk(t)
 	s := d.open()
-	must(t, d.receive(s, 9, 1))
+	rafttest.Must(t, d.receive(s, 9, 1))
 	var got []EntryID
 	s.Log.opts.BeforeAppend = func(prev EntryID, _ []*raft.Log) { got = append(got, prev, s.Log.End()) }
-	must(t, s.Log.StoreLog(&raft.Log{Index: 10, Term: 2}))
+	rafttest.Must(t, s.Log.StoreLog(&raft.Log{Index: 10, Term: 2}))
 	if want := []EntryID{{Index: 9, Term: 1}, {Index: 10, Term: 2}}; !slices.Equal(got, want) {
 		t.Errorf("previous entry and end: %v, want %v", got, want)
 	}
@@ -256,9 +257,9 @@ func TestEndIncludesAnAppendInProgress(t *testing.T) {
 
 func TestReplayDoesNotLowerRecordedVoters(t *testing.T) {
 	s := newDisk(t).open()
-	must(t, s.State.recordVoters(Configuration{servers("a", "b", "c"), 7}.IDs()))
-	must(t, s.State.recordLoss("test", true))
-	must(t, s.Log.StoreLogs(entries(servers("a"))))
+	rafttest.Must(t, s.State.recordVoters(Configuration{servers("a", "b", "c"), 7}.IDs()))
+	rafttest.Must(t, s.State.recordLoss("test", true))
+	rafttest.Must(t, s.Log.StoreLogs(entries(servers("a"))))
 	if r := s.State.Load(); len(r.Voters) != 3 {
 		t.Errorf("recorded voters: %v", r.Voters)
 	}
@@ -272,15 +273,15 @@ func TestAbandonedLogIsSetAside(t *testing.T) {
 		},
 		"accept loss": func(s *Stores) error {
 			s.wal.hidden.Store(1)
-			must(t, vfs.WriteFileAtomic(s.opts.FS, s.path(AcceptLossFile), nil))
+			rafttest.Must(t, vfs.WriteFileAtomic(s.opts.FS, s.path(AcceptLossFile), nil))
 			_, err := s.AcceptLoss()
 			return err
 		},
 	} {
 		d := newDisk(t)
 		s := d.open()
-		must(t, s.Log.StoreLog(&raft.Log{Index: 1, Term: 1, Data: []byte("only copy")}))
-		must(t, abandon(s))
+		rafttest.Must(t, s.Log.StoreLog(&raft.Log{Index: 1, Term: 1, Data: []byte("only copy")}))
+		rafttest.Must(t, abandon(s))
 		if readable(d.powerCut().Log, 1, 1) == nil || !d.contains("/raft/wal.damaged-0", "only copy") {
 			t.Errorf("%s: the entry was not moved out of the log", name)
 		}

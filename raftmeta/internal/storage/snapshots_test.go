@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/raftmeta/internal/rafttest"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -34,7 +35,7 @@ func writeSnap(s *SnapshotStore, index, term uint64, body []byte) error {
 func memSnaps(t *testing.T, fs vfs.FS) *SnapshotStore {
 	t.Helper()
 	s, err := bareSnapshots(fs, "/d")
-	must(t, err)
+	rafttest.Must(t, err)
 	return s
 }
 
@@ -44,28 +45,28 @@ func TestSnapshotRoundTrip(t *testing.T) {
 	bodies := map[uint64][]byte{}
 	for i := uint64(1); i <= 4; i++ {
 		bodies[i] = bytes.Repeat([]byte{byte(i)}, int(10000*i))
-		must(t, writeSnap(s, i*10, i, bodies[i]))
+		rafttest.Must(t, writeSnap(s, i*10, i, bodies[i]))
 	}
 	metas, err := s.List()
-	must(t, err)
+	rafttest.Must(t, err)
 	if len(metas) != snapKeep || metas[0].Index != 40 || metas[1].Index != 30 {
 		t.Fatalf("kept %v", metas)
 	}
 	meta, r, err := s.Open(metas[0].ID)
-	must(t, err)
+	rafttest.Must(t, err)
 	got, err := io.ReadAll(r)
-	must(t, errors.Join(err, r.Close()))
+	rafttest.Must(t, errors.Join(err, r.Close()))
 	if !bytes.Equal(got, bodies[4]) || meta.Size != int64(len(got)) || meta.Term != 4 || len(meta.Configuration.Servers) != 2 {
 		t.Errorf("read %d bytes, meta %+v", len(got), meta)
 	}
 	// An unfinished snapshot is removed at the next open.
 	k, err := s.Create(1, 50, 5, raft.Configuration{}, 1, nil)
-	must(t, err)
+	rafttest.Must(t, err)
 	_, err = k.Write([]byte("half"))
-	must(t, err)
+	rafttest.Must(t, err)
 	s = memSnaps(t, fs)
 	names, err := fs.ReadDir(s.dir)
-	must(t, err)
+	rafttest.Must(t, err)
 	if strings.Contains(strings.Join(names, " "), snapTmp) || len(names) != 2 {
 		t.Errorf("left: %v", names)
 	}
@@ -75,27 +76,27 @@ func TestSnapshotRoundTrip(t *testing.T) {
 func TestSnapshotCorruption(t *testing.T) {
 	fs := vfs.NewMem(time.Now)
 	s := memSnaps(t, fs)
-	must(t, writeSnap(s, 10, 1, bytes.Repeat([]byte("body"), 500)))
+	rafttest.Must(t, writeSnap(s, 10, 1, bytes.Repeat([]byte("body"), 500)))
 	name := snapName(10, 1)
 	whole, err := vfs.ReadFile(fs, filepath.Join(s.dir, name))
-	must(t, err)
+	rafttest.Must(t, err)
 	for at := range whole {
 		bad := bytes.Clone(whole)
 		bad[at] ^= 0x40
-		must(t, vfs.WriteFileAtomic(fs, filepath.Join(s.dir, name), bad))
+		rafttest.Must(t, vfs.WriteFileAtomic(fs, filepath.Join(s.dir, name), bad))
 		if _, _, err := s.Open(name); !errors.Is(err, ErrSnapshotCorrupt) {
 			t.Fatalf("byte %d of %d: %v", at, len(whole), err)
 		}
 	}
-	must(t, vfs.WriteFileAtomic(fs, filepath.Join(s.dir, name), whole[:len(snapMagic)]))
+	rafttest.Must(t, vfs.WriteFileAtomic(fs, filepath.Join(s.dir, name), whole[:len(snapMagic)]))
 	if _, _, err := s.Open(name); !errors.Is(err, ErrSnapshotCorrupt) {
 		t.Fatalf("zero header length and checksum: %v", err)
 	}
-	must(t, vfs.WriteFileAtomic(fs, filepath.Join(s.dir, name), whole[:len(whole)-1]))
+	rafttest.Must(t, vfs.WriteFileAtomic(fs, filepath.Join(s.dir, name), whole[:len(whole)-1]))
 	if _, _, err := s.Open(name); !errors.Is(err, ErrSnapshotCorrupt) {
 		t.Fatalf("cut: %v", err)
 	}
-	must(t, vfs.WriteFileAtomic(fs, filepath.Join(s.dir, name), whole[:len(whole)-1])) // Open has set it aside
+	rafttest.Must(t, vfs.WriteFileAtomic(fs, filepath.Join(s.dir, name), whole[:len(whole)-1])) // Open has set it aside
 	if metas, err := s.List(); err != nil || len(metas) != 0 {
 		t.Fatalf("List shows it: %v %v", metas, err)
 	}
@@ -109,17 +110,17 @@ func TestSnapshotPowerCut(t *testing.T) {
 	for _, keep := range []float64{0, 0.5, 1} {
 		base := vfs.NewMem(time.Now)
 		s := memSnaps(t, base)
-		must(t, writeSnap(s, 10, 1, old))
+		rafttest.Must(t, writeSnap(s, 10, 1, old))
 		var clones []*vfs.Mem
 		s.fs = vfs.WithFaults(base, func(vfs.Op) error {
 			clones = append(clones, base.CrashClone(rng, vfs.Crash{Keep: keep, Torn: true}))
 			return nil
 		})
-		must(t, writeSnap(s, 20, 2, body))
+		rafttest.Must(t, writeSnap(s, 20, 2, body))
 		clones = append(clones, base.CrashClone(rng, vfs.Crash{Keep: keep, Torn: true}))
 		for i, m := range clones {
 			ref, corrupt, err := memSnaps(t, m).newest()
-			must(t, err)
+			rafttest.Must(t, err)
 			if len(corrupt) > 0 || ref.end != (EntryID{Index: 10, Term: 1}) && ref.end != (EntryID{Index: 20, Term: 2}) {
 				t.Fatalf("keep %v, operation %d: %v, corrupt %v", keep, i, ref, corrupt)
 			}
@@ -136,7 +137,7 @@ func TestSnapshotDiskFault(t *testing.T) {
 	for fail := 0; ; fail++ {
 		base := vfs.NewMem(time.Now)
 		s := memSnaps(t, base)
-		must(t, writeSnap(s, 10, 1, []byte("old")))
+		rafttest.Must(t, writeSnap(s, 10, 1, []byte("old")))
 		n, finished := 0, false
 		s.onStored = func(snapshotInfo, bool) error { finished = true; return nil }
 		s.fs = vfs.WithFaults(base, func(op vfs.Op) error {
@@ -169,9 +170,9 @@ func TestCorruptNewestSnapshot(t *testing.T) {
 	damage := func(dir string, index, term uint64) {
 		p := filepath.Join(dir, "snapshots", snapName(index, term))
 		b, err := vfs.ReadFile(vfs.OS(), p)
-		must(t, err)
+		rafttest.Must(t, err)
 		b[len(b)-1] ^= 1
-		must(t, vfs.WriteFileAtomic(vfs.OS(), p, b))
+		rafttest.Must(t, vfs.WriteFileAtomic(vfs.OS(), p, b))
 	}
 	conf := servers("F", "D", "L")
 	for name, c := range map[string]struct {
@@ -200,11 +201,11 @@ func TestDescribeState(t *testing.T) {
 	st := state.New()
 	entry, err := proto.Marshal(&statepb.Entry{Commands: []*statepb.Command{{Version: 1, Body: &statepb.Command_Bootstrap{
 		Bootstrap: &statepb.Bootstrap{ClusterId: "AAAAAAAAAAAAAAAAAAAAAA", Level: 1}}}}})
-	must(t, err)
+	rafttest.Must(t, err)
 	st.Apply(7, 3, entry)
 	var b bytes.Buffer
 	_, err = st.Snapshot().WriteTo(&b)
-	must(t, err)
+	rafttest.Must(t, err)
 	level, cluster, err := DescribeState(bytes.NewReader(b.Bytes()))
 	if err != nil || level != 1 || cluster != "AAAAAAAAAAAAAAAAAAAAAA" {
 		t.Errorf("level %d, cluster %q, %v", level, cluster, err)

@@ -10,20 +10,21 @@ import (
 	"testing"
 
 	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/raftmeta/internal/rafttest"
 )
 
 func castVote(t *testing.T, b *StateStore, term uint64, candidate string) {
 	t.Helper()
-	must(t, b.SetUint64([]byte(keyTerm), term))
-	must(t, b.SetUint64([]byte(keyVotedIn), term))
-	must(t, b.Set([]byte(keyVotedFor), []byte(candidate)))
+	rafttest.Must(t, b.SetUint64([]byte(keyTerm), term))
+	rafttest.Must(t, b.SetUint64([]byte(keyVotedIn), term))
+	rafttest.Must(t, b.Set([]byte(keyVotedFor), []byte(candidate)))
 }
 
 func storedVote(t *testing.T, dir string) Record {
 	t.Helper()
 	b, err := openStateStore(vfs.OS(), dir)
-	must(t, err)
-	must(t, b.close())
+	rafttest.Must(t, err)
+	rafttest.Must(t, b.close())
 	return b.Load()
 }
 
@@ -35,24 +36,24 @@ func isVote(p Record, term uint64, candidate string) bool {
 func afterKill(t *testing.T, dir string) string {
 	t.Helper()
 	to := t.TempDir()
-	must(t, os.CopyFS(to, os.DirFS(dir)))
+	rafttest.Must(t, os.CopyFS(to, os.DirFS(dir)))
 	return to
 }
 
 func TestVoteMigratesToBolt(t *testing.T) {
 	dir := t.TempDir()
 	b, err := openStateStore(vfs.OS(), dir)
-	must(t, err)
-	defer func() { must(t, b.close()) }()
+	rafttest.Must(t, err)
+	defer func() { rafttest.Must(t, b.close()) }()
 	castVote(t, b, 6, "A")
 	if _, value, _ := b.file.read(0); string(value) != `{"term":6,"votedIn":6,"votedFor":"QQ==","starts":0}` {
 		t.Errorf("before the migration the file is not that of version 0.1.0: %s", value)
 	}
-	must(t, b.openStable())
+	rafttest.Must(t, b.openStable())
 	castVote(t, b, 7, "B")
 	var filed Record
 	_, value, _ := b.file.read(0)
-	if must(t, json.Unmarshal(value, &filed)); filed.Term != 6 {
+	if rafttest.Must(t, json.Unmarshal(value, &filed)); filed.Term != 6 {
 		t.Errorf("the election waited for the vote file: %+v", filed)
 	}
 	if p := storedVote(t, afterKill(t, dir)); !isVote(p, 7, "B") {
@@ -69,7 +70,7 @@ func TestVoteSurvivesFailedMigration(t *testing.T) {
 			}
 			return nil
 		}), dir)
-		must(t, err)
+		rafttest.Must(t, err)
 		castVote(t, b, 6, "A")
 		left = step
 		failed := b.openStable()
@@ -81,8 +82,8 @@ func TestVoteSurvivesFailedMigration(t *testing.T) {
 		if p := storedVote(t, afterKill(t, dir)); !isVote(p, 7, "B") {
 			t.Errorf("a vote after a failure at step %d: %+v", step, p)
 		}
-		must(t, b.openStable())
-		must(t, b.close())
+		rafttest.Must(t, b.openStable())
+		rafttest.Must(t, b.close())
 		if p := storedVote(t, dir); !isVote(p, 7, "B") || !p.InStable {
 			t.Errorf("the retry after step %d: %+v", step, p)
 		}
@@ -97,20 +98,20 @@ func TestCorruptOrRolledBackStableStoreIsDetected(t *testing.T) {
 	dir := t.TempDir()
 	name := filepath.Join(dir, stableFile)
 	b, err := openStateStore(vfs.OS(), dir)
-	must(t, err)
-	must(t, b.openStable())
+	rafttest.Must(t, err)
+	rafttest.Must(t, b.openStable())
 	castVote(t, b, 6, "A")
 	older, err := os.ReadFile(name)
-	must(t, err)
+	rafttest.Must(t, err)
 	castVote(t, b, 7, "B")
-	must(t, b.close())
+	rafttest.Must(t, b.close())
 	intact, err := os.ReadFile(name)
-	must(t, err)
+	rafttest.Must(t, err)
 
 	detected := ""
 	try := func(content []byte) {
 		t.Helper()
-		must(t, os.WriteFile(name, content, 0o600))
+		rafttest.Must(t, os.WriteFile(name, content, 0o600))
 		p := storedVote(t, dir)
 		if detected += p.Lost; p.Lost == "" && !isVote(p, 7, "B") {
 			t.Fatalf("undetected: %+v", p)
@@ -130,7 +131,7 @@ func TestCorruptOrRolledBackStableStoreIsDetected(t *testing.T) {
 		try(intact[:size])
 	}
 	try(older)
-	must(t, os.Remove(name))
+	rafttest.Must(t, os.Remove(name))
 	if p := storedVote(t, dir); p.Lost == "" {
 		t.Errorf("a deleted store is not detected: %+v", p)
 	}

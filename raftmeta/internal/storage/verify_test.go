@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/barnabas-mq/barnabas/internal/testtool"
+	"github.com/barnabas-mq/barnabas/raftmeta/internal/rafttest"
 )
 
 // stored is what a node has on its disk, as raft reads it.
@@ -25,14 +26,14 @@ type stored struct {
 func readStored(t testing.TB, dir string) stored {
 	t.Helper()
 	s, err := Open(Options{Dir: dir, SegmentBytes: smallSegment})
-	must(t, err)
-	defer func() { must(t, s.Close()) }()
+	rafttest.Must(t, err)
+	defer func() { rafttest.Must(t, s.Close()) }()
 	got := stored{map[uint64]string{}, s.Log.Snapshot(), s.State.Load()}
 	first, last, err := bounds(s.Log)
-	must(t, err)
+	rafttest.Must(t, err)
 	for i := first; i > 0 && i <= last; i++ {
 		var e raft.Log
-		must(t, s.Log.GetLog(i, &e))
+		rafttest.Must(t, s.Log.GetLog(i, &e))
 		got.log[i] = fmt.Sprintf("%d/%d/%d/%s/%s", e.Index, e.Term, e.Type, e.Data, e.Extensions)
 	}
 	return got
@@ -45,27 +46,27 @@ func TestAnyCorruptionIsDetected(t *testing.T) {
 	rng := rand.New(rand.NewPCG(testtool.Seed(t), 1))
 	intact := filepath.Join(t.TempDir(), "sound")
 	s, err := Open(Options{Dir: intact, SegmentBytes: smallSegment})
-	must(t, err)
+	rafttest.Must(t, err)
 	es := cmds(1, 60)
 	for i, e := range es {
 		e.Data, e.Term = bytes.Repeat([]byte(fmt.Sprintf("topic-%d.", i)), 40), 1+e.Index/20
 	}
 	es[31].Type, es[31].Data = raft.LogConfiguration, raft.EncodeConfiguration(servers("A", "B", "C"))
 	for at := 0; at < len(es); at += 3 {
-		must(t, s.Log.StoreLogs(es[at:at+3]))
+		rafttest.Must(t, s.Log.StoreLogs(es[at:at+3]))
 	}
-	must(t, s.State.SetUint64([]byte(keyTerm), 7))
-	must(t, s.State.SetUint64([]byte(keyVotedIn), 7))
-	must(t, s.State.Set([]byte(keyVotedFor), []byte("B")))
-	must(t, writeSnap(s.Snapshots, 30, es[29].Term, []byte("state")))
-	must(t, s.Log.DeleteRange(1, 20))
-	must(t, s.Close())
+	rafttest.Must(t, s.State.SetUint64([]byte(keyTerm), 7))
+	rafttest.Must(t, s.State.SetUint64([]byte(keyVotedIn), 7))
+	rafttest.Must(t, s.State.Set([]byte(keyVotedFor), []byte("B")))
+	rafttest.Must(t, writeSnap(s.Snapshots, 30, es[29].Term, []byte("state")))
+	rafttest.Must(t, s.Log.DeleteRange(1, 20))
+	rafttest.Must(t, s.Close())
 	want := readStored(t, intact)
 	if len(want.log) != 40 || want.vote.Lost != "" {
 		t.Fatalf("%d entries, %+v", len(want.log), want.vote)
 	}
 	var files []string
-	must(t, filepath.WalkDir(intact, func(p string, d fs.DirEntry, err error) error {
+	rafttest.Must(t, filepath.WalkDir(intact, func(p string, d fs.DirEntry, err error) error {
 		if err == nil && !d.IsDir() && d.Name() != ".lock" {
 			files = append(files, p[len(intact)+1:])
 		}
@@ -74,7 +75,7 @@ func TestAnyCorruptionIsDetected(t *testing.T) {
 	losses := 0
 	for round := range 400 {
 		dir := filepath.Join(t.TempDir(), strconv.Itoa(round))
-		must(t, os.CopyFS(dir, os.DirFS(intact)))
+		rafttest.Must(t, os.CopyFS(dir, os.DirFS(intact)))
 		file := files[round%len(files)]
 		what := corruptFile(t, rng, filepath.Join(dir, file))
 		got := readStored(t, dir)
@@ -97,7 +98,7 @@ func TestAnyCorruptionIsDetected(t *testing.T) {
 			losses++
 			refetch(t, dir, what+" of "+file)
 		}
-		must(t, os.RemoveAll(dir))
+		rafttest.Must(t, os.RemoveAll(dir))
 	}
 	t.Logf("%d of 400 damaged files caused a loss", losses)
 	if losses == 0 {
@@ -109,23 +110,23 @@ func TestAnyCorruptionIsDetected(t *testing.T) {
 func refetch(t testing.TB, dir, what string) {
 	t.Helper()
 	s, err := Open(Options{Dir: dir, SegmentBytes: smallSegment})
-	must(t, err)
-	must(t, s.TruncateCorrupt())
+	rafttest.Must(t, err)
+	rafttest.Must(t, s.TruncateCorrupt())
 	first, last, err := bounds(s.Log)
-	must(t, err)
+	rafttest.Must(t, err)
 	end := s.Log.End()
 	if last > 0 {
-		must(t, readable(s.Log, first, last))
+		rafttest.Must(t, readable(s.Log, first, last))
 	}
 	next := cmds(max(last, s.Log.Snapshot().Index)+1, end.Index+60)
 	for _, e := range next {
 		e.Term = 9
 	}
-	must(t, s.Log.StoreLogs(next))
-	must(t, s.Close())
+	rafttest.Must(t, s.Log.StoreLogs(next))
+	rafttest.Must(t, s.Close())
 	s, err = Open(Options{Dir: dir, SegmentBytes: smallSegment})
-	must(t, err)
-	defer func() { must(t, s.Close()) }()
+	rafttest.Must(t, err)
+	defer func() { rafttest.Must(t, s.Close()) }()
 	if now := s.Log.End(); now != (EntryID{Index: end.Index + 60, Term: 9}) || s.wal.hidden.Load() != 0 {
 		t.Fatalf("%s: the log ended at %v, 60 entries later at %v (hidden from %d)", what, end, now, s.wal.hidden.Load())
 	}
@@ -135,7 +136,7 @@ func refetch(t testing.TB, dir, what string) {
 func corruptFile(t testing.TB, rng *rand.Rand, name string) string {
 	t.Helper()
 	b, err := os.ReadFile(name)
-	must(t, err)
+	rafttest.Must(t, err)
 	used := len(bytes.TrimRight(b, "\x00"))
 	at := rng.IntN(max(used, 1))
 	if rng.IntN(10) > 0 { // seldom where nothing was written
@@ -158,9 +159,9 @@ func corruptFile(t testing.TB, rng *rand.Rand, name string) string {
 		b = b[:at]
 		what = fmt.Sprintf("cut to %d bytes", at)
 	default:
-		must(t, os.Remove(name))
+		rafttest.Must(t, os.Remove(name))
 		return "removal"
 	}
-	must(t, os.WriteFile(name, b, 0o600))
+	rafttest.Must(t, os.WriteFile(name, b, 0o600))
 	return what
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft-wal/types"
 
 	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/raftmeta/internal/rafttest"
 )
 
 const smallSegment = 8 << 10
@@ -36,7 +37,7 @@ func summed(ls []*raft.Log) []*raft.Log {
 func openBareWAL(t *testing.T, dir string, meta types.MetaStore) *wal.WAL {
 	t.Helper()
 	w, err := wal.Open(dir, wal.WithMetaStore(meta), wal.WithSegmentSize(smallSegment), wal.WithLogger(hclog.NewNullLogger()))
-	must(t, err)
+	rafttest.Must(t, err)
 	return w
 }
 
@@ -53,12 +54,12 @@ func readable(l raft.LogStore, from, to uint64) error {
 // A truncated tail, then a restart.
 func TestWALTruncatedSegmentAfterReopen(t *testing.T) {
 	seed := func(dir string) {
-		l, err := openWAL(vfs.OS(), dir, smallSegment, quiet())
-		must(t, err)
-		must(t, l.StoreLogs(cmds(1, 10)))
-		must(t, l.DeleteRange(8, 10))
-		must(t, l.StoreLogs(cmds(8, 9)))
-		must(t, l.Close())
+		l, err := openWAL(vfs.OS(), dir, smallSegment, rafttest.DiscardLogger())
+		rafttest.Must(t, err)
+		rafttest.Must(t, l.StoreLogs(cmds(1, 10)))
+		rafttest.Must(t, l.DeleteRange(8, 10))
+		rafttest.Must(t, l.StoreLogs(cmds(8, 9)))
+		rafttest.Must(t, l.Close())
 	}
 	bare := t.TempDir()
 	seed(bare)
@@ -67,20 +68,20 @@ func TestWALTruncatedSegmentAfterReopen(t *testing.T) {
 	if readable(w, 1, 9) == nil {
 		t.Error("raft-wal reads a segment without an index: walFiler.Open is obsolete")
 	}
-	must(t, w.Close())
-	must(t, meta.Close())
-	l, err := openWAL(vfs.OS(), bare, smallSegment, quiet())
-	must(t, err)
-	must(t, readable(l, 1, 9))
+	rafttest.Must(t, w.Close())
+	rafttest.Must(t, meta.Close())
+	l, err := openWAL(vfs.OS(), bare, smallSegment, rafttest.DiscardLogger())
+	rafttest.Must(t, err)
+	rafttest.Must(t, readable(l, 1, 9))
 	if readable(l, 10, 10) == nil {
 		t.Error("entry 10 came back")
 	}
-	must(t, l.StoreLogs(cmds(10, 60))) // over more rotations
-	must(t, l.Close())
-	l, err = openWAL(vfs.OS(), bare, smallSegment, quiet())
-	must(t, err)
-	must(t, readable(l, 1, 60))
-	must(t, l.Close())
+	rafttest.Must(t, l.StoreLogs(cmds(10, 60))) // over more rotations
+	rafttest.Must(t, l.Close())
+	l, err = openWAL(vfs.OS(), bare, smallSegment, rafttest.DiscardLogger())
+	rafttest.Must(t, err)
+	rafttest.Must(t, readable(l, 1, 60))
+	rafttest.Must(t, l.Close())
 }
 
 // blockedMeta stops at the commit of a rotation, as a kill there would.
@@ -107,9 +108,9 @@ func TestWALKillBeforeRotation(t *testing.T) {
 	m.on = true
 	next := uint64(1)
 	for sealed := false; !sealed; next++ {
-		must(t, w.StoreLogs(summed(cmds(next, next))))
+		rafttest.Must(t, w.StoreLogs(summed(cmds(next, next))))
 		files, err := filepath.Glob(filepath.Join(dir, "*.wal"))
-		must(t, err)
+		rafttest.Must(t, err)
 		if len(files) != 1 {
 			t.Fatalf("segments: %v", files)
 		}
@@ -118,107 +119,107 @@ func TestWALKillBeforeRotation(t *testing.T) {
 			t.Fatal("no rotation")
 		}
 		if next*400 > smallSegment-3*400 && !sealed { // give the rotation goroutine its turn
-			eventuallyOr(func() bool { return len(m.reached) == 1 })
+			rafttest.WaitBriefly(func() bool { return len(m.reached) == 1 })
 			sealed = len(m.reached) == 1
 		}
 	}
 	last := next - 1
 	copies := []string{filepath.Join(t.TempDir(), "bare"), filepath.Join(t.TempDir(), "ours")}
 	for _, c := range copies {
-		must(t, os.CopyFS(c, os.DirFS(dir)))
+		rafttest.Must(t, os.CopyFS(c, os.DirFS(dir)))
 	}
 	close(m.goOn)
-	must(t, w.StoreLogs(summed(cmds(next, next)))) // waits for the rotation
-	must(t, w.Close())
-	must(t, m.Close())
+	rafttest.Must(t, w.StoreLogs(summed(cmds(next, next)))) // waits for the rotation
+	rafttest.Must(t, w.Close())
+	rafttest.Must(t, m.Close())
 
 	meta := &walMeta{fs: vfs.OS()}
 	b := openBareWAL(t, copies[0], meta)
 	if err := b.StoreLogs(cmds(last+1, last+1)); err == nil {
 		t.Error("the fault is gone from raft-wal: finishRotation may go too")
 	}
-	must(t, b.Close())
-	must(t, meta.Close())
-	l, err := openWAL(vfs.OS(), copies[1], smallSegment, quiet())
-	must(t, err)
-	must(t, readable(l, 1, last))
-	must(t, l.StoreLogs(cmds(last+1, last+50)))
-	must(t, l.Close())
-	l, err = openWAL(vfs.OS(), copies[1], smallSegment, quiet())
-	must(t, err)
-	must(t, readable(l, 1, last+50))
-	must(t, l.Close())
+	rafttest.Must(t, b.Close())
+	rafttest.Must(t, meta.Close())
+	l, err := openWAL(vfs.OS(), copies[1], smallSegment, rafttest.DiscardLogger())
+	rafttest.Must(t, err)
+	rafttest.Must(t, readable(l, 1, last))
+	rafttest.Must(t, l.StoreLogs(cmds(last+1, last+50)))
+	rafttest.Must(t, l.Close())
+	l, err = openWAL(vfs.OS(), copies[1], smallSegment, rafttest.DiscardLogger())
+	rafttest.Must(t, err)
+	rafttest.Must(t, readable(l, 1, last+50))
+	rafttest.Must(t, l.Close())
 }
 
 // Truncations right after appends that seal a segment.
 func TestWALDeleteDuringRotation(t *testing.T) {
 	dir := t.TempDir()
-	l, err := openWAL(vfs.OS(), dir, smallSegment, quiet())
-	must(t, err)
+	l, err := openWAL(vfs.OS(), dir, smallSegment, rafttest.DiscardLogger())
+	rafttest.Must(t, err)
 	last := uint64(0)
 	for round := range 60 {
-		must(t, l.StoreLogs(cmds(last+1, last+9)))
+		rafttest.Must(t, l.StoreLogs(cmds(last+1, last+9)))
 		last += 9
 		if round%2 == 0 {
-			must(t, l.DeleteRange(last-1, last))
+			rafttest.Must(t, l.DeleteRange(last-1, last))
 			last -= 2
 		}
 		if got, _ := l.LastIndex(); got != last {
 			t.Fatalf("round %d: last %d, want %d", round, got, last)
 		}
 	}
-	must(t, readable(l, 1, last))
-	must(t, l.Close())
-	l, err = openWAL(vfs.OS(), dir, smallSegment, quiet())
-	must(t, err)
-	must(t, readable(l, 1, last))
-	must(t, l.StoreLogs(cmds(last+1, last+9)))
-	must(t, l.Close())
+	rafttest.Must(t, readable(l, 1, last))
+	rafttest.Must(t, l.Close())
+	l, err = openWAL(vfs.OS(), dir, smallSegment, rafttest.DiscardLogger())
+	rafttest.Must(t, err)
+	rafttest.Must(t, readable(l, 1, last))
+	rafttest.Must(t, l.StoreLogs(cmds(last+1, last+9)))
+	rafttest.Must(t, l.Close())
 }
 
 // Entries deleted from the front of the tail segment.
 func TestWALDeletedPrefix(t *testing.T) {
-	l, err := openWAL(vfs.OS(), t.TempDir(), smallSegment, quiet())
-	must(t, err)
-	defer func() { must(t, l.Close()) }()
-	must(t, l.StoreLogs(cmds(1, 10)))
-	must(t, l.DeleteRange(1, 6))
+	l, err := openWAL(vfs.OS(), t.TempDir(), smallSegment, rafttest.DiscardLogger())
+	rafttest.Must(t, err)
+	defer func() { rafttest.Must(t, l.Close()) }()
+	rafttest.Must(t, l.StoreLogs(cmds(1, 10)))
+	rafttest.Must(t, l.DeleteRange(1, 6))
 	if readable(l.WAL, 6, 6) != nil {
 		t.Error("the fault is gone from raft-wal: walLog.GetLog may go too")
 	}
 	if readable(l, 6, 6) == nil {
 		t.Error("entry 6 is still there")
 	}
-	must(t, readable(l, 7, 10))
+	rafttest.Must(t, readable(l, 7, 10))
 }
 
 // The tail segment retains only entries that were already compacted.
 func TestWALEndsBeforeItBegins(t *testing.T) {
 	dir := t.TempDir()
-	l, err := openWAL(vfs.OS(), dir, smallSegment, quiet())
-	must(t, err)
-	must(t, l.StoreLogs(cmds(1, 5)))
+	l, err := openWAL(vfs.OS(), dir, smallSegment, rafttest.DiscardLogger())
+	rafttest.Must(t, err)
+	rafttest.Must(t, l.StoreLogs(cmds(1, 5)))
 	older, err := os.ReadFile(onlySegment(t, dir))
-	must(t, err)
-	must(t, l.StoreLogs(cmds(6, 10)))
-	must(t, l.DeleteRange(1, 7))
-	must(t, l.Close())
-	must(t, os.WriteFile(onlySegment(t, dir), older, 0o600))
-	l, err = openWAL(vfs.OS(), dir, smallSegment, quiet())
-	must(t, err)
+	rafttest.Must(t, err)
+	rafttest.Must(t, l.StoreLogs(cmds(6, 10)))
+	rafttest.Must(t, l.DeleteRange(1, 7))
+	rafttest.Must(t, l.Close())
+	rafttest.Must(t, os.WriteFile(onlySegment(t, dir), older, 0o600))
+	l, err = openWAL(vfs.OS(), dir, smallSegment, rafttest.DiscardLogger())
+	rafttest.Must(t, err)
 	first, _ := l.FirstIndex()
 	if last, _ := l.LastIndex(); first != 0 || last != 0 || l.stored.Index != 10 {
 		t.Errorf("log %d..%d, %v was stored", first, last, l.stored)
 	}
-	must(t, l.StoreLogs(cmds(20, 25)))
-	must(t, readable(l, 20, 25))
-	must(t, l.Close())
+	rafttest.Must(t, l.StoreLogs(cmds(20, 25)))
+	rafttest.Must(t, readable(l, 20, 25))
+	rafttest.Must(t, l.Close())
 }
 
 func onlySegment(t *testing.T, dir string) string {
 	t.Helper()
 	files, err := filepath.Glob(filepath.Join(dir, "*.wal"))
-	must(t, err)
+	rafttest.Must(t, err)
 	if len(files) != 1 {
 		t.Fatalf("segments: %v", files)
 	}
@@ -229,27 +230,27 @@ func onlySegment(t *testing.T, dir string) string {
 func TestWALSegmentThatCannotBegin(t *testing.T) {
 	next := func(dir string) string { // the second segment's file, once the first is full
 		files, err := filepath.Glob(filepath.Join(dir, "*.wal"))
-		must(t, err)
+		rafttest.Must(t, err)
 		if len(files) < 2 {
 			return ""
 		}
 		return filepath.Base(files[1])
 	}
 	probe, dir := t.TempDir(), t.TempDir()
-	l, err := openWAL(vfs.OS(), probe, smallSegment, quiet())
-	must(t, err)
+	l, err := openWAL(vfs.OS(), probe, smallSegment, rafttest.DiscardLogger())
+	rafttest.Must(t, err)
 	for i := uint64(1); i < 100 && next(probe) == ""; i++ {
-		must(t, l.StoreLogs(cmds(i, i)))
-		must(t, l.WAL.DeleteRange(i+1, i+1)) // deletes nothing, but waits for a rotation
+		rafttest.Must(t, l.StoreLogs(cmds(i, i)))
+		rafttest.Must(t, l.WAL.DeleteRange(i+1, i+1)) // deletes nothing, but waits for a rotation
 	}
-	must(t, l.Close())
+	rafttest.Must(t, l.Close())
 	inTheWay := filepath.Join(dir, next(probe))
 	for _, restart := range []bool{false, true} {
-		must(t, os.RemoveAll(dir))
-		must(t, os.Mkdir(dir, 0o755))
-		l, err = openWAL(vfs.OS(), dir, smallSegment, quiet())
-		must(t, err)
-		must(t, os.Mkdir(inTheWay, 0o755))
+		rafttest.Must(t, os.RemoveAll(dir))
+		rafttest.Must(t, os.Mkdir(dir, 0o755))
+		l, err = openWAL(vfs.OS(), dir, smallSegment, rafttest.DiscardLogger())
+		rafttest.Must(t, err)
+		rafttest.Must(t, os.Mkdir(inTheWay, 0o755))
 		last := uint64(0)
 		for ; err == nil && last < 100; last++ {
 			err = l.StoreLogs(cmds(last+1, last+1))
@@ -264,21 +265,21 @@ func TestWALSegmentThatCannotBegin(t *testing.T) {
 		if got, err := l.LastIndex(); err != nil || got != last {
 			t.Errorf("last entry %d, %v, want %d", got, err, last)
 		}
-		must(t, readable(l, 1, last))
-		must(t, os.Remove(inTheWay))
+		rafttest.Must(t, readable(l, 1, last))
+		rafttest.Must(t, os.Remove(inTheWay))
 		if restart {
-			must(t, l.Close())
-			l, err = openWAL(vfs.OS(), dir, smallSegment, quiet())
-			must(t, err)
+			rafttest.Must(t, l.Close())
+			l, err = openWAL(vfs.OS(), dir, smallSegment, rafttest.DiscardLogger())
+			rafttest.Must(t, err)
 		}
-		must(t, l.StoreLogs(cmds(last+1, last+50)))
-		must(t, readable(l, 1, last+50))
-		must(t, l.DeleteRange(last, last+50))
-		must(t, l.Close())
-		l, err = openWAL(vfs.OS(), dir, smallSegment, quiet())
-		must(t, err)
-		must(t, readable(l, 1, last-1))
-		must(t, l.Close())
+		rafttest.Must(t, l.StoreLogs(cmds(last+1, last+50)))
+		rafttest.Must(t, readable(l, 1, last+50))
+		rafttest.Must(t, l.DeleteRange(last, last+50))
+		rafttest.Must(t, l.Close())
+		l, err = openWAL(vfs.OS(), dir, smallSegment, rafttest.DiscardLogger())
+		rafttest.Must(t, err)
+		rafttest.Must(t, readable(l, 1, last-1))
+		rafttest.Must(t, l.Close())
 	}
 }
 
@@ -299,8 +300,8 @@ func (m *fullMeta) CommitState(s types.PersistentState) error {
 func TestWALRotationFails(t *testing.T) {
 	dir := t.TempDir()
 	m := &fullMeta{walMeta: &walMeta{fs: vfs.OS()}}
-	l, err := openWALWith(vfs.OS(), dir, m, smallSegment, quiet())
-	must(t, err)
+	l, err := openWALWith(vfs.OS(), dir, m, smallSegment, rafttest.DiscardLogger())
+	rafttest.Must(t, err)
 	m.on.Store(true)
 	last := uint64(0)
 	for ; err == nil && last < 100; last++ {
@@ -314,12 +315,12 @@ func TestWALRotationFails(t *testing.T) {
 	if l.StoreLogs(cmds(last+1, last+1)) == nil {
 		t.Error("the fault is gone from raft-wal: the log need not be opened again")
 	}
-	must(t, l.Close())
-	l, err = openWAL(vfs.OS(), dir, smallSegment, quiet())
-	must(t, err)
-	must(t, l.StoreLogs(cmds(last+1, last+1)))
-	must(t, readable(l, 1, last+1))
-	must(t, l.Close())
+	rafttest.Must(t, l.Close())
+	l, err = openWAL(vfs.OS(), dir, smallSegment, rafttest.DiscardLogger())
+	rafttest.Must(t, err)
+	rafttest.Must(t, l.StoreLogs(cmds(last+1, last+1)))
+	rafttest.Must(t, readable(l, 1, last+1))
+	rafttest.Must(t, l.Close())
 }
 
 // A failed checkpoint is reported to the node, but does not fail an append whose entries are
@@ -333,8 +334,8 @@ func TestWALCheckpointFails(t *testing.T) {
 			}
 			return nil
 		})
-		l, err := openWAL(fs, t.TempDir(), smallSegment, quiet())
-		must(t, err)
+		l, err := openWAL(fs, t.TempDir(), smallSegment, rafttest.DiscardLogger())
+		rafttest.Must(t, err)
 		var reported error
 		l.onWriteError = func(err error) { reported = err }
 		broken.Store(true)
@@ -346,8 +347,8 @@ func TestWALCheckpointFails(t *testing.T) {
 			t.Errorf("%v during a truncation: Raft got %v, the node %v", disk, err, reported)
 		}
 		broken.Store(false)
-		must(t, l.StoreLogs(cmds(4, 5)))
-		must(t, readable(l, 1, 5))
-		must(t, l.Close())
+		rafttest.Must(t, l.StoreLogs(cmds(4, 5)))
+		rafttest.Must(t, readable(l, 1, 5))
+		rafttest.Must(t, l.Close())
 	}
 }

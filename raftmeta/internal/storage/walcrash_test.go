@@ -12,6 +12,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/raftmeta/internal/rafttest"
 )
 
 // history is what was done to a log, and what of it was acknowledged.
@@ -26,7 +27,7 @@ type history struct {
 
 // check verifies that the log has all acknowledged entries, no unknown ones, and accepts appends.
 func (h *history) check(fs vfs.FS) error {
-	l, err := openWAL(fs, "/wal", smallSegment, quiet())
+	l, err := openWAL(fs, "/wal", smallSegment, rafttest.DiscardLogger())
 	if err != nil {
 		return err
 	}
@@ -85,9 +86,9 @@ func TestWALPowerCuts(t *testing.T) {
 			}
 			return nil
 		})
-		must(t, vfs.EnsureDir(mem, "/wal"))
-		l, err := openWAL(fs, "/wal", smallSegment, quiet())
-		must(t, err)
+		rafttest.Must(t, vfs.EnsureDir(mem, "/wal"))
+		l, err := openWAL(fs, "/wal", smallSegment, rafttest.DiscardLogger())
+		rafttest.Must(t, err)
 		term := uint64(1)
 		begin := func(f func()) { h.mu.Lock(); defer h.mu.Unlock(); f() }
 		for range 25 {
@@ -97,12 +98,12 @@ func TestWALPowerCuts(t *testing.T) {
 				from := next - 1 - rng.Uint64N(uint64(min(len(h.entries)-1, 20)))
 				term++
 				begin(func() { h.uncertain = from })
-				must(t, l.DeleteRange(from, next-1))
+				rafttest.Must(t, l.DeleteRange(from, next-1))
 				begin(func() { h.entries, h.uncertain = h.entries[:from-h.first], 0 })
 			case what == 1 && len(h.entries) > 3: // a snapshot holds the first ones
 				to := h.first + rng.Uint64N(uint64(len(h.entries)-1))
 				begin(func() { h.frontAtMost = to + 1 })
-				must(t, l.DeleteRange(h.first, to))
+				rafttest.Must(t, l.DeleteRange(h.first, to))
 				begin(func() { h.entries, h.first, h.frontAtMost = h.entries[to+1-h.first:], to+1, 0 })
 			default:
 				var es []*raft.Log
@@ -110,11 +111,11 @@ func TestWALPowerCuts(t *testing.T) {
 					es = append(es, &raft.Log{Index: next + i, Term: term, Data: bytes.Repeat([]byte{byte(rng.Uint32())}, rng.IntN(900))})
 				}
 				begin(func() { h.writing = es })
-				must(t, l.StoreLogs(es))
+				rafttest.Must(t, l.StoreLogs(es))
 				begin(func() { h.entries, h.writing = append(h.entries, es...), nil })
 			}
 		}
-		must(t, l.Close())
+		rafttest.Must(t, l.Close())
 		if failed != nil {
 			r.Fatal(failed)
 		}

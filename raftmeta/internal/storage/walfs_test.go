@@ -10,6 +10,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/raftmeta/internal/rafttest"
 )
 
 // A zero-filled file keeps its size and appended data, even when reopened after losing its tail.
@@ -22,27 +23,27 @@ func TestWALFileHoldsWhatWasAppended(t *testing.T) {
 		name := filepath.Base(t.Name()) + string(rune('a'+n%26)) + ".wal"
 		defer os.Remove(filepath.Join(dir, name))
 		w := walFS{vfs.OS()}
-		open := func() types.WritableFile { f, err := w.OpenWriter(dir, name); must(t, err); return f }
+		open := func() types.WritableFile { f, err := w.OpenWriter(dir, name); rafttest.Must(t, err); return f }
 		f, err := w.Create(dir, name, uint64(size))
-		must(t, err)
+		rafttest.Must(t, err)
 		want, at := make([]byte, size), 0
 		for range rapid.IntRange(1, 30).Draw(r, "steps") {
 			switch p := bytes.Repeat([]byte{byte(at%250) + 1}, min(rapid.SampledFrom([]int{1, 700, 100_000}).Draw(r, "bytes"), size-at)); {
 			case rapid.IntRange(0, 9).Draw(r, "reopen") == 0:
-				must(t, f.Close())
+				rafttest.Must(t, f.Close())
 				f = open()
 			case rapid.IntRange(0, 9).Draw(r, "lose") == 0: // raft-wal appends again after the last entry that it finds whole
 				at -= min(at, 50)
 			default:
 				_, err := f.WriteAt(p, int64(at))
-				must(t, err)
-				must(t, f.Sync())
+				rafttest.Must(t, err)
+				rafttest.Must(t, f.Sync())
 				at += copy(want[at:], p)
 			}
 		}
-		must(t, f.Close())
+		rafttest.Must(t, f.Close())
 		got, err := os.ReadFile(filepath.Join(dir, name))
-		must(t, err)
+		rafttest.Must(t, err)
 		if len(got) != size || !bytes.Equal(got[:at], want[:at]) {
 			r.Fatalf("%d of %d bytes reserved, and the %d appended differ", len(got), size, at)
 		}

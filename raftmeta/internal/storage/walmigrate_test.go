@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft-wal/metadb"
 
 	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/raftmeta/internal/rafttest"
 )
 
 // olderDir creates a directory in the old format: entries without checksums, and the segment list,
@@ -19,25 +20,25 @@ import (
 func olderDir(t *testing.T) string {
 	t.Helper()
 	dir := filepath.Join(t.TempDir(), "raft")
-	must(t, vfs.EnsureDir(vfs.OS(), filepath.Join(dir, "wal")))
+	rafttest.Must(t, vfs.EnsureDir(vfs.OS(), filepath.Join(dir, "wal")))
 	seedSnapshot(t, dir, servers("A", "B"), 120, 1, []byte("state"))
-	must(t, os.Remove(filepath.Join(dir, stateFile)))
+	rafttest.Must(t, os.Remove(filepath.Join(dir, stateFile)))
 	b, err := boltdb.NewBoltStore(filepath.Join(dir, legacyBoltFile))
-	must(t, err)
-	must(t, b.SetUint64([]byte(keyTerm), 7))
-	must(t, b.SetUint64([]byte(keyVotedIn), 6))
-	must(t, b.Set([]byte(keyVotedFor), []byte("B")))
-	must(t, b.Close())
+	rafttest.Must(t, err)
+	rafttest.Must(t, b.SetUint64([]byte(keyTerm), 7))
+	rafttest.Must(t, b.SetUint64([]byte(keyVotedIn), 6))
+	rafttest.Must(t, b.Set([]byte(keyVotedFor), []byte("B")))
+	rafttest.Must(t, b.Close())
 	meta := &metadb.BoltMetaDB{}
 	w, err := wal.Open(filepath.Join(dir, "wal"), wal.WithMetaStore(meta), wal.WithSegmentSize(smallSegment), wal.WithLogger(hclog.NewNullLogger()))
-	must(t, err)
-	must(t, w.StoreLogs(cmds(1, 400)[:10]))
+	rafttest.Must(t, err)
+	rafttest.Must(t, w.StoreLogs(cmds(1, 400)[:10]))
 	for i := uint64(11); i <= 400; i += 10 {
-		must(t, w.StoreLogs(cmds(i, i+9)))
+		rafttest.Must(t, w.StoreLogs(cmds(i, i+9)))
 	}
-	must(t, w.DeleteRange(1, 100))
-	must(t, w.Close())
-	must(t, meta.Close())
+	rafttest.Must(t, w.DeleteRange(1, 100))
+	rafttest.Must(t, w.Close())
+	rafttest.Must(t, meta.Close())
 	return dir
 }
 
@@ -45,21 +46,21 @@ func olderDir(t *testing.T) string {
 func TestOlderBuildsDirectory(t *testing.T) {
 	dir := olderDir(t)
 	base := filepath.Dir(dir)
-	must(t, os.CopyFS(filepath.Join(base, "before"), os.DirFS(dir)))
+	rafttest.Must(t, os.CopyFS(filepath.Join(base, "before"), os.DirFS(dir)))
 	check := func(what, dir string) {
 		t.Helper()
 		s, err := Open(Options{Dir: dir, SegmentBytes: smallSegment})
-		must(t, err)
-		defer func() { must(t, s.Close()) }()
+		rafttest.Must(t, err)
+		defer func() { rafttest.Must(t, s.Close()) }()
 		if first, last, err := bounds(s.Log); err != nil || first != 101 || last != 400 {
 			t.Fatalf("%s: log %d..%d, %v", what, first, last, err)
 		}
-		must(t, readable(s.Log, 101, 400))
+		rafttest.Must(t, readable(s.Log, 101, 400))
 		if p := s.State.Load(); p.Lost != "" || p.Term != 7 || p.VotedIn != 6 || string(p.VotedFor) != "B" {
 			t.Errorf("%s: vote %+v", what, p)
 		}
 		names, err := os.ReadDir(dir)
-		must(t, err)
+		rafttest.Must(t, err)
 		for _, n := range names {
 			if strings.HasPrefix(n.Name(), "wal.") || n.Name() == legacyBoltFile {
 				t.Errorf("%s: %s is left", what, n.Name())
@@ -69,18 +70,20 @@ func TestOlderBuildsDirectory(t *testing.T) {
 	check("opened", dir)
 	check("opened again", dir)
 	for what, kill := range map[string]func(dir, wal string){
-		"while it was copied": func(_, wal string) { must(t, os.CopyFS(wal+walNewSuffix, os.DirFS(filepath.Join(dir, "wal")))) },
+		"while it was copied": func(_, wal string) {
+			rafttest.Must(t, os.CopyFS(wal+walNewSuffix, os.DirFS(filepath.Join(dir, "wal"))))
+		},
 		"between the renames": func(_, wal string) {
-			must(t, os.Rename(wal, wal+walOldSuffix))
-			must(t, os.CopyFS(wal+walNewSuffix, os.DirFS(filepath.Join(dir, "wal"))))
+			rafttest.Must(t, os.Rename(wal, wal+walOldSuffix))
+			rafttest.Must(t, os.CopyFS(wal+walNewSuffix, os.DirFS(filepath.Join(dir, "wal"))))
 		},
 		"before the old one was removed": func(_, wal string) {
-			must(t, os.Rename(wal, wal+walOldSuffix))
-			must(t, os.CopyFS(wal, os.DirFS(filepath.Join(dir, "wal"))))
+			rafttest.Must(t, os.Rename(wal, wal+walOldSuffix))
+			rafttest.Must(t, os.CopyFS(wal, os.DirFS(filepath.Join(dir, "wal"))))
 		},
 	} {
 		d := filepath.Join(base, strings.ReplaceAll(what, " ", "-"))
-		must(t, os.CopyFS(d, os.DirFS(filepath.Join(base, "before"))))
+		rafttest.Must(t, os.CopyFS(d, os.DirFS(filepath.Join(base, "before"))))
 		kill(d, filepath.Join(d, "wal"))
 		check("killed "+what, d)
 	}

@@ -2,7 +2,6 @@ package transport
 
 import (
 	"errors"
-	"log/slog"
 	"net"
 	"sync/atomic"
 	"testing"
@@ -11,47 +10,15 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/barnabas-mq/barnabas/raftmeta/internal/rafttest"
 	"github.com/barnabas-mq/barnabas/raftmeta/internal/recovery"
 )
 
-func quiet() *slog.Logger { return slog.New(slog.DiscardHandler) }
-
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
-// eventually polls a condition. The deadline is far above what a loaded machine needs.
-func eventually(t testing.TB, what string, f func() bool) {
-	t.Helper()
-	for end := time.Now().Add(2 * time.Minute); !f(); time.Sleep(2 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("never: %s", what)
-		}
-	}
-}
-
-// tcpLayer is a raft.StreamLayer on loopback.
-type tcpLayer struct{ net.Listener }
-
-func (tcpLayer) Dial(a raft.ServerAddress, d time.Duration) (net.Conn, error) {
-	return net.DialTimeout("tcp", string(a), d)
-}
-
-func newLayer(t testing.TB) tcpLayer {
-	t.Helper()
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
-	return tcpLayer{ln}
-}
-
 // patientLayer disables deadlines, so that a busy machine does not fail a test.
-type patientLayer struct{ tcpLayer }
+type patientLayer struct{ rafttest.TCPLayer }
 
 func (l patientLayer) Dial(a raft.ServerAddress, _ time.Duration) (net.Conn, error) {
-	c, err := l.tcpLayer.Dial(a, time.Minute)
+	c, err := l.TCPLayer.Dial(a, time.Minute)
 	if err != nil {
 		return nil, err
 	}
@@ -103,20 +70,20 @@ func (r *fakeRaft) Configuration() raft.Configuration {
 // transport returns a transport that does not serve yet.
 func (r *fakeRaft) transport(t *testing.T, name raft.ServerID, stream raft.StreamLayer) *Transport {
 	n := New(Options{
-		ID: name, Stream: stream, Logger: quiet(), HeartbeatTimeout: time.Second, ElectionTimeout: time.Hour,
+		ID: name, Stream: stream, Logger: rafttest.DiscardLogger(), HeartbeatTimeout: time.Second, ElectionTimeout: time.Hour,
 		Permissions: func() recovery.Permissions { return *r.may.Load() }, Admit: func(any) error { return nil },
 		Withdrawn: r.withdrawn.Load, SlowDisk: func() bool { return r.slowDisk }, Applied: r.applied.Load,
 		Snapshot: func() recovery.EntryID { return recovery.EntryID{} },
 	})
 	tr := n.Open()
 	tr.Attach(r)
-	t.Cleanup(func() { must(t, errors.Join(tr.Close(), n.Close())) })
+	t.Cleanup(func() { rafttest.Must(t, errors.Join(tr.Close(), n.Close())) })
 	return tr
 }
 
 // tcpPair returns two transports on loopback. Neither serves.
 func tcpPair(t *testing.T) (a, b *Transport) {
-	return newFakeRaft().transport(t, "a", patientLayer{newLayer(t)}), newFakeRaft().transport(t, "b", patientLayer{newLayer(t)})
+	return newFakeRaft().transport(t, "a", patientLayer{rafttest.NewTCPLayer(t)}), newFakeRaft().transport(t, "b", patientLayer{rafttest.NewTCPLayer(t)})
 }
 
 // pipeLayer is one end of an in-memory network of two nodes.

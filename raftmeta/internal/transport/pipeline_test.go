@@ -11,6 +11,8 @@ import (
 
 	"github.com/hashicorp/raft"
 	"pgregory.net/rapid"
+
+	"github.com/barnabas-mq/barnabas/raftmeta/internal/rafttest"
 )
 
 // wire is a pipeline whose responses the test controls.
@@ -72,7 +74,7 @@ func TestAhead(t *testing.T) { synctest.Test(t, aheadTest) }
 func aheadTest(t *testing.T) {
 	w := &wire{answers: make(chan raft.AppendFuture)}
 	b := newPipeline(w, anyTerm)
-	defer func() { must(t, b.Close()) }()
+	defer func() { rafttest.Must(t, b.Close()) }()
 	next := 0 // of what was sent, to be answered
 	answer := func() {
 		w.answers <- answered{q: w.sent[next]}
@@ -82,7 +84,7 @@ func aheadTest(t *testing.T) {
 	asks := func(q *raft.AppendEntriesRequest) {
 		t.Helper()
 		_, err := b.AppendEntries(q, new(raft.AppendEntriesResponse))
-		must(t, err)
+		rafttest.Must(t, err)
 		synctest.Wait()
 	}
 	sent := func(what string, want ...string) {
@@ -173,7 +175,7 @@ func aheadNeverWaits(t *testing.T) {
 	if got := w.spans(); len(got) != 1 {
 		t.Errorf("sent %v", got)
 	}
-	must(t, b.Close())
+	rafttest.Must(t, b.Close())
 }
 
 // In any order of writes, sends and reads, the follower gets every entry, and Raft gets each
@@ -186,8 +188,8 @@ func TestAheadKeepsThePipeline(t *testing.T) {
 		leader.raft.(*fakeRaft).term.Store(term)
 		p := leader
 		raw, err := p.AppendEntriesPipeline("b", follower.network.net.LocalAddr())
-		must(t, err)
-		defer func() { must(t, raw.Close()) }()
+		rafttest.Must(t, err)
+		defer func() { rafttest.Must(t, raw.Close()) }()
 		have := uint64(1) // the follower's last entry
 		done := make(chan struct{})
 		var wg sync.WaitGroup
@@ -215,7 +217,7 @@ func TestAheadKeepsThePipeline(t *testing.T) {
 		delivered, seen := uint64(1), map[string]bool{}
 		ask := func(upTo uint64) {
 			_, err := raw.AppendEntries(message(term, sent, int(upTo-sent)), new(raft.AppendEntriesResponse))
-			must(t, err)
+			rafttest.Must(t, err)
 			sent = upTo
 		}
 		take := func(f raft.AppendFuture) {
@@ -273,7 +275,7 @@ func TestNewestPipelineIsSentAhead(t *testing.T) {
 	p := leader
 	open := func() *pipeline {
 		b, err := p.AppendEntriesPipeline("b", follower.network.net.LocalAddr())
-		must(t, err)
+		rafttest.Must(t, err)
 		return b.(*pipeline)
 	}
 	newest := func(what string, want *pipeline) {
@@ -287,9 +289,9 @@ func TestNewestPipelineIsSentAhead(t *testing.T) {
 	newest("the first", first)
 	second := open()
 	newest("the second", second)
-	must(t, first.Close())
+	rafttest.Must(t, first.Close())
 	newest("the second, when the first has ended", second)
-	must(t, second.Close())
+	rafttest.Must(t, second.Close())
 	newest("none, when both have", nil)
 }
 
@@ -336,13 +338,13 @@ func TestRefusedPipelineDoesNotBlock(t *testing.T) {
 		}
 	}
 	raw, err := leader.network.net.AppendEntriesPipeline("b", follower.network.net.LocalAddr())
-	must(t, err)
+	rafttest.Must(t, err)
 	if sends(raw, time.Second) {
 		t.Error("the fault is gone from raft: the buffer may go too")
 	}
 	o := leader
 	ours, err := o.AppendEntriesPipeline("b", follower.network.net.LocalAddr())
-	must(t, err)
+	rafttest.Must(t, err)
 	if !sends(ours, time.Minute) {
 		t.Error("the buffered pipeline blocks")
 	}

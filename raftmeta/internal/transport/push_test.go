@@ -6,6 +6,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/barnabas-mq/barnabas/raftmeta/internal/rafttest"
 	"github.com/barnabas-mq/barnabas/raftmeta/internal/recovery"
 )
 
@@ -60,13 +61,13 @@ func TestPushNewestOnly(t *testing.T) {
 	p := newPusher(s.send)
 	defer p.close()
 	p.push(recovery.EntryID{Index: 1, Term: 1}, oneFollower)
-	eventually(t, "the first push", func() bool { return len(s.sent()) == 1 })
+	rafttest.Eventually(t, "the first push", func() bool { return len(s.sent()) == 1 })
 	for i := uint64(2); i <= 9; i++ {
 		p.push(recovery.EntryID{Index: i, Term: 1}, oneFollower)
 	}
 	p.push(recovery.EntryID{Index: 3, Term: 1}, oneFollower) // an older one changes nothing
 	close(s.gate)
-	eventually(t, "the newest", func() bool { g := s.sent(); return g[len(g)-1] == recovery.EntryID{Index: 9, Term: 1} })
+	rafttest.Eventually(t, "the newest", func() bool { g := s.sent(); return g[len(g)-1] == recovery.EntryID{Index: 9, Term: 1} })
 	if g := s.sent(); len(g) != 2 || s.most != 1 {
 		t.Fatalf("sent %v, %d at once", g, s.most)
 	}
@@ -79,27 +80,27 @@ func TestPushRefused(t *testing.T) {
 	p := newPusher(s.send)
 	defer p.close()
 	p.push(recovery.EntryID{Index: 5, Term: 7}, oneFollower)
-	eventually(t, "many tries", func() bool { return len(s.sent()) > 2*pushTries })
+	rafttest.Eventually(t, "many tries", func() bool { return len(s.sent()) > 2*pushTries })
 	s.mu.Lock()
 	s.answers = []raft.AppendEntriesResponse{{Term: 7, Success: true}}
 	s.mu.Unlock()
 	p.push(recovery.EntryID{Index: 6, Term: 7}, oneFollower)
-	eventually(t, "the newest", func() bool { g := s.sent(); return g[len(g)-1] == recovery.EntryID{Index: 6, Term: 7} })
+	rafttest.Eventually(t, "the newest", func() bool { g := s.sent(); return g[len(g)-1] == recovery.EntryID{Index: 6, Term: 7} })
 	s.mu.Lock()
 	s.got, s.answers = nil, []raft.AppendEntriesResponse{{Term: 8}}
 	s.mu.Unlock()
 	p.push(recovery.EntryID{Index: 7, Term: 7}, oneFollower)
-	eventually(t, "the one refused in a later term", func() bool { return len(s.sent()) == 1 })
+	rafttest.Eventually(t, "the one refused in a later term", func() bool { return len(s.sent()) == 1 })
 	s.mu.Lock()
 	s.dead = true
 	s.mu.Unlock()
 	p.push(recovery.EntryID{Index: 8, Term: 7}, oneFollower)
-	eventually(t, "all tries at a dead peer", func() bool { return len(s.sent()) == 2+pushTries })
+	rafttest.Eventually(t, "all tries at a dead peer", func() bool { return len(s.sent()) == 2+pushTries })
 	s.mu.Lock()
 	s.dead, s.answers = false, nil
 	s.mu.Unlock()
 	p.push(recovery.EntryID{Index: 9, Term: 7}, oneFollower)
-	eventually(t, "the next", func() bool { return len(s.sent()) == 3+pushTries })
+	rafttest.Eventually(t, "the next", func() bool { return len(s.sent()) == 3+pushTries })
 	if g := s.sent(); g[1] != (recovery.EntryID{Index: 8, Term: 7}) || g[len(g)-2] != (recovery.EntryID{Index: 8, Term: 7}) {
 		t.Fatalf("a push was repeated that should not be: %v", g)
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/raftmeta/internal/rafttest"
 	"github.com/barnabas-mq/barnabas/raftmeta/internal/recovery"
 )
 
@@ -19,7 +20,7 @@ import (
 func TestStalledSnapshotReader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		in, out := net.Pipe()
-		defer func() { must(t, errors.Join(in.Close(), out.Close())) }()
+		defer func() { rafttest.Must(t, errors.Join(in.Close(), out.Close())) }()
 		r := &stallReader{c: out, limit: time.Minute}
 		go func() { _, _ = in.Write([]byte("half")) }()
 		b := make([]byte, 16)
@@ -55,12 +56,12 @@ func TestVotesWhileCatchingUp(t *testing.T) {
 		header := p.a.network.header()
 		preVote := func(end uint64) bool {
 			r, err := p.b.filter(&raft.RequestPreVoteRequest{RPCHeader: header, Term: 2, LastLogIndex: end, LastLogTerm: 1})
-			must(t, err)
+			rafttest.Must(t, err)
 			return r.(*raft.RequestPreVoteResponse).Granted
 		}
 		for end, want := range map[uint64]bool{8: false, 9: true} {
 			r, err := p.b.filter(&raft.RequestVoteRequest{RPCHeader: header, Term: 2, LastLogIndex: end, LastLogTerm: 1})
-			must(t, err)
+			rafttest.Must(t, err)
 			if (r == nil) != want || r != nil && r.(*raft.RequestVoteResponse).Granted || preVote(end) != want {
 				t.Errorf("log end %d: vote response %+v, pre-vote %v", end, r, preVote(end))
 			}
@@ -146,7 +147,7 @@ func TestHeartbeatsDoNotWaitForTheMainLoop(t *testing.T) {
 	withPair(t, func(t *testing.T, p pair) {
 		p.b.SetHeartbeatHandler(func(raft.RPC) { t.Error("a heartbeat reached Raft outside its main loop") })
 		for range 5 {
-			must(t, <-p.append(message(1, 0, 0)))
+			rafttest.Must(t, <-p.append(message(1, 0, 0)))
 		}
 		if q := next(p.b).Command.(*raft.AppendEntriesRequest); !isHeartbeat(q) || string(q.ID) != "a" {
 			t.Errorf("the main loop received %+v", q)
@@ -171,7 +172,7 @@ func TestEarlyCommitStopsAtThePreviousEntry(t *testing.T) {
 			}
 			r.Respond(&raft.AppendEntriesResponse{Success: true}, nil)
 		}
-		must(t, <-done)
+		rafttest.Must(t, <-done)
 	})
 }
 
@@ -210,7 +211,7 @@ func TestAheadIsWhatRaftWouldSend(t *testing.T) {
 			b := newPipeline(w, anyTerm)
 			b.term, b.last, p.a.pipelines["b"] = entries[0].Term, 7, b
 			p.a.BeforeAppend(recovery.EntryID{Index: 7, Term: 1}, entries)
-			must(t, b.Close())
+			rafttest.Must(t, b.Close())
 			return w.sent
 		}
 		e := &raft.Log{Index: 8, Term: 1, Data: make([]byte, maxAheadBytes)}
@@ -240,8 +241,8 @@ func TestAheadIsWhatRaftWouldSend(t *testing.T) {
 func TestNoAppendAfterTheTermHasEnded(t *testing.T) {
 	withPair(t, func(t *testing.T, p pair) {
 		b, err := p.a.AppendEntriesPipeline("b", "b")
-		must(t, err)
-		defer func() { must(t, b.Close()) }()
+		rafttest.Must(t, err)
+		defer func() { rafttest.Must(t, b.Close()) }()
 		p.leader.term.Store(2)
 		_, err = b.AppendEntries(message(1, 7, 1), new(raft.AppendEntriesResponse))
 		if plain := <-p.append(message(1, 7, 1)); !errors.Is(err, errTermEnded) || !errors.Is(plain, errTermEnded) {
