@@ -666,7 +666,7 @@ func (f *remoteAddrConn) RemoteAddr() net.Addr { return &f.addr }
 func (f *remoteAddrConn) Close() error         { return nil }
 
 // A host that floods the port evicts its own pending handshakes, not a member's.
-func TestHastyStrangersKeepNobodyOut(t *testing.T) {
+func TestConnectionFloodEvictsOnlyItsSource(t *testing.T) {
 	node := &remoteAddrConn{addr: net.TCPAddr{IP: net.IPv4(10, 0, 0, 1)}}
 	c := &Cluster{sockets: map[net.Conn]time.Time{node: time.Unix(0, 0)}}
 	for i := range 4 * maxHandshakes {

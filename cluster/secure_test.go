@@ -65,7 +65,7 @@ func rawExchange(t *testing.T, addr string, conf *tls.Config, say []byte) []byte
 }
 
 // A valid handshake is not enough without a certificate from the cluster's CA.
-func TestStrangersGetNothing(t *testing.T) {
+func TestUnauthenticatedPeersAreRejected(t *testing.T) {
 	b := start(t, "b", nil)
 	b.HandleOpen("open", echo)
 	for _, kind := range []byte{kindRaft, kindPacket, kindStream} {
@@ -208,7 +208,7 @@ func TestExpiredAndRemovedMembers(t *testing.T) {
 }
 
 // An initial certificate expires like a join token, even if it names a member.
-func TestFirstCertificateOfAMemberEnds(t *testing.T) {
+func TestInitialCertificateExpires(t *testing.T) {
 	k, err := trust.Found(authority(t, "secret"), "a", time.Now().Add(-2*trust.FirstLifetime))
 	if err != nil {
 		t.Fatal(err)

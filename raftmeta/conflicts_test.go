@@ -53,7 +53,7 @@ func (c *damagedCluster) raiseTerm(x string) {
 
 // The node that starts second follows the first, regardless of recovery order. The first one's
 // writes survive.
-func TestRecoveredNodeFollowsAClusterThatGoesOn(t *testing.T) {
+func TestRecoveredNodeJoinsRunningCluster(t *testing.T) {
 	for name, recovered := range map[string][]int{"it was recovered earlier": {0, 1}, "it was recovered later": {1, 0}, "the others were not lost": {0}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -166,7 +166,7 @@ func (n *testNode) remembers(of string, copied recovery.Progress) bool {
 
 // Acknowledged writes survive any corruption of one disk, and the cluster resumes once all nodes
 // run. One of the two intact nodes lacks the newest entries.
-func TestWoundsOfOneNode(t *testing.T) {
+func TestCorruptionOfOneNodeLosesNothing(t *testing.T) {
 	t.Parallel()
 	rounds := 8
 	if v := os.Getenv("BARNABAS_WOUNDS"); v != "" {

@@ -71,7 +71,7 @@ func TestTokens(t *testing.T) {
 
 // A joining node may contact a removed one, which must be unable to reuse the request or forge a
 // response.
-func TestTokensAreNotShown(t *testing.T) {
+func TestJoinRequestDoesNotRevealToken(t *testing.T) {
 	a, err := NewAuthority("c")
 	must(t, err)
 	now, key, theirs := time.Now(), []byte("key"), []byte("their key")

@@ -132,7 +132,7 @@ func (f *fixture) part(topic string) *state.Partition {
 
 // A Raft leader that gets heartbeats from less than a majority of voters is itself unreachable.
 // Fencing the others would shrink every ISR to that unreachable broker.
-func TestLeaderWhomNobodyReachesBlamesNobody(t *testing.T) {
+func TestUnreachableControllerFencesNoBroker(t *testing.T) {
 	f := newFixture(t, 4)
 	f.topic("t", 2, 1, 3)
 	f.begin(0)
@@ -188,7 +188,7 @@ func TestSilentBrokerIsFencedWhenItsLeaseHasEnded(t *testing.T) {
 
 // A broker that heartbeats but applies no entries would not learn of its leaderships. One that
 // merely lags is not fenced.
-func TestBrokerWhoseMetadataStandsStillIsFenced(t *testing.T) {
+func TestBrokerWithStalledMetadataIsFenced(t *testing.T) {
 	f := newFixture(t, 5)
 	f.topic("t", 2, 1, 3)
 	f.begin(0)
@@ -485,7 +485,7 @@ func TestUncleanElectionWaitsForAllReplicasAfterRecovery(t *testing.T) {
 }
 
 // A new leader does not know when a session was last active.
-func TestNewTermGivesSessionsTheirWholeTimeout(t *testing.T) {
+func TestNewTermRestartsSessionTimeouts(t *testing.T) {
 	f := newFixture(t, 1)
 	s := f.session(4 * second)
 	f.now += time.Hour
@@ -826,7 +826,7 @@ func TestReassignmentIsCompleted(t *testing.T) {
 }
 
 // Leadership returns to the preferred replicas once the imbalance exceeds the threshold.
-func TestLeadershipsSpreadAgain(t *testing.T) {
+func TestPreferredLeadersAreRestored(t *testing.T) {
 	f := newFixture(t, 2)
 	for i := range 10 {
 		f.topic(fmt.Sprint("t", i), int32(1+i%2), int32(2-i%2))

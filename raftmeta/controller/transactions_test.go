@@ -14,7 +14,7 @@ import (
 
 // An idle transaction is aborted at its timeout, even across leader changes, and its producer is
 // fenced. Each transaction has its own timer. Unused transactional IDs expire.
-func TestTransactionsEndByThemselves(t *testing.T) {
+func TestTransactionsAndIDsExpire(t *testing.T) {
 	f := newFixture(t, 1)
 	f.apply(&statepb.Command{Body: &statepb.Command_RegisterBroker{RegisterBroker: &statepb.RegisterBroker{
 		DirectoryId: "d1", Nonce: "newer", WantedId: 1, MinLevel: 1, MaxLevel: state.MaxLevel}}})

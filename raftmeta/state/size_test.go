@@ -132,7 +132,7 @@ func TestReplacedOffsetsAreCollected(t *testing.T) {
 }
 
 // Every group field whose length a client controls counts towards the metadata limit.
-func TestAllOfAGroupIsWeighed(t *testing.T) {
+func TestGroupSizeCountsClientFields(t *testing.T) {
 	long := strings.Repeat("x", 10_000)
 	for name, bytes := range map[string]int{
 		"the type of protocol": (&Group{ProtocolType: long}).size(),

@@ -307,7 +307,7 @@ func TestBrokersShareNoAddress(t *testing.T) {
 	f.ok(at(1, 1, 9001))
 }
 
-func TestOffsetFaces(t *testing.T) {
+func TestOffsetsAcrossProtocols(t *testing.T) {
 	f := newFixture(t)
 	f.ok(commit("g", "t", 0, 42))
 	f.ok(commit("g", "t", 17, 1))

@@ -194,7 +194,7 @@ func TestWALDeletedPrefix(t *testing.T) {
 }
 
 // The tail segment retains only entries that were already compacted.
-func TestWALEndsBeforeItBegins(t *testing.T) {
+func TestWALTailLosesAllLiveEntries(t *testing.T) {
 	dir := t.TempDir()
 	l, err := openWAL(vfs.OS(), dir, smallSegment, rafttest.DiscardLogger())
 	rafttest.Must(t, err)
@@ -227,7 +227,7 @@ func onlySegment(t *testing.T, dir string) string {
 }
 
 // If a segment cannot be created, appends fail until it can.
-func TestWALSegmentThatCannotBegin(t *testing.T) {
+func TestWALSegmentCreationFails(t *testing.T) {
 	next := func(dir string) string { // the second segment's file, once the first is full
 		files, err := filepath.Glob(filepath.Join(dir, "*.wal"))
 		rafttest.Must(t, err)
