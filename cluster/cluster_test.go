@@ -150,9 +150,15 @@ func TestParkedCallEndsWithItsCaller(t *testing.T) {
 		t.Fatalf("handler: %v", err)
 	}
 	// A deadline crosses the wire too.
-	short, cancel2 := context.WithTimeout(testCtx(t), 20*time.Millisecond)
-	defer cancel2()
-	_, err := a.Call(short, ToDirectory("b"), "park", nil)
+	var err error
+	for limit := 20 * time.Millisecond; limit < testTimeout; limit *= 2 {
+		short, cancel := context.WithTimeout(testCtx(t), limit)
+		_, err = a.Call(short, ToDirectory("b"), "park", nil)
+		cancel()
+		if !NotSent(err) { // on a loaded machine the deadline may pass first
+			break
+		}
+	}
 	if !errors.Is(err, ErrTimeout) || !errors.Is(err, context.DeadlineExceeded) || NotSent(err) {
 		t.Fatalf("timed out call: %v", err)
 	}
