@@ -73,7 +73,7 @@ func BenchmarkFetch(b *testing.B) {
 			b.Fatal(res.Err)
 		}
 	}
-	eventually(b, "all to be shown", func() bool { return leader.fetch("t", 0, 0).HighWatermark == 20_000 })
+	eventually(b, "all records to be committed", func() bool { return leader.fetch("t", 0, 0).HighWatermark == 20_000 })
 	b.ReportAllocs()
 	b.ResetTimer()
 	from := id.Offset(0)

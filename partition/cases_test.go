@@ -33,7 +33,7 @@ func (c *cluster) setConfig(topic string, kv ...string) {
 	c.do(&statepb.Command{Body: &statepb.Command_SetConfig{SetConfig: cmd}})
 }
 
-// conf waits until a topic's configuration has reached a replica.
+// awaitConfig waits until a topic's configuration has reached a replica.
 func (b *broker) conf(topic string, ok func(*replica.TopicConfig) bool) {
 	b.c.t.Helper()
 	eventually(b.c.t, "the configuration", func() bool {
@@ -147,7 +147,7 @@ func testTopicConfiguration(t *testing.T) {
 	c.leader("t", 1)
 }
 
-// KIP-903, and bytes that are no fetch.
+// Replica fetches with a stale broker epoch (KIP-903) or invalid contents are rejected.
 func TestReplicaFetchRefused(t *testing.T) { synctest.Test(t, testReplicaFetchRefused) }
 
 func testReplicaFetchRefused(t *testing.T) {
@@ -161,7 +161,7 @@ func testReplicaFetchRefused(t *testing.T) {
 	req.Version = peerwire.Version
 	payload := req.AppendTo(binary.BigEndian.AppendUint16(nil, peerwire.Version))
 	if _, err := b.m.HandleReplicaFetch(context.Background(), 2, old, payload); !errors.Is(err, ErrStaleBrokerEpoch) {
-		t.Errorf("dead incarnation: %v", err)
+		t.Errorf("stale broker epoch: %v", err)
 	}
 	now := id.BrokerEpoch(c.brokers[2].epoch.Load())
 	if _, err := b.m.HandleReplicaFetch(context.Background(), 2, now, payload); err != nil {
@@ -212,7 +212,8 @@ func testReplicaFetchRefused(t *testing.T) {
 	}
 }
 
-// A follower whose log the leader no longer reaches starts anew; one with a flipped bit in an old segment fetches it again.
+// A follower refetches a corrupt segment, and resets its log if that ends below the leader's log
+// start offset.
 func TestFollowerRepairs(t *testing.T) { synctest.Test(t, testFollowerRepairs) }
 
 func testFollowerRepairs(t *testing.T) {
@@ -227,9 +228,9 @@ func testFollowerRepairs(t *testing.T) {
 	flip(t, f.disk, "data/t-0/00000000000000000000.log", 300)
 	c.elect("t", 0, 2)
 	if res := c.leader("t", 0).fetch("t", 0, 2); !errors.Is(res.Err, ErrStorage) && !errors.Is(res.Err, ErrNotLeader) {
-		t.Fatalf("damaged bytes: %+v", res)
+		t.Fatalf("fetch of corrupt bytes: %+v", res)
 	}
-	eventually(t, "the damaged leader to resign", func() bool { return c.row("t", 0).Leader == 1 })
+	eventually(t, "the corrupt leader to resign", func() bool { return c.row("t", 0).Leader == 1 })
 	b = c.leader("t", 0)
 	eventually(t, "the follower to leave the ISR, fetch again, and return", func() bool {
 		damaged := r.Status().CorruptFrom >= 0
@@ -273,7 +274,6 @@ func flip(t *testing.T, fsys vfs.FS, name string, at int64) {
 	}
 }
 
-// A leader with damage does not serve the damaged bytes, and serves the rest.
 func TestLeaderWithDamage(t *testing.T) { synctest.Test(t, testLeaderWithDamage) }
 
 func testLeaderWithDamage(t *testing.T) {
@@ -285,7 +285,7 @@ func testLeaderWithDamage(t *testing.T) {
 	}
 	flip(t, b.disk, "data/t-0/00000000000000000000.log", 300)
 	if res := b.fetch("t", 0, 1); !errors.Is(res.Err, ErrStorage) {
-		t.Errorf("damaged bytes: %+v", res)
+		t.Errorf("fetch of corrupt bytes: %+v", res)
 	}
 	if got, err := b.read("t", 0, 30); err != nil || len(got) != 30 {
 		t.Errorf("the rest: %d, %v", len(got), err)
@@ -296,7 +296,6 @@ func testLeaderWithDamage(t *testing.T) {
 	}
 }
 
-// The last of an ISR whose disk lost what was durable does not lead as if nothing had been.
 func TestLostRecordsAreNotLed(t *testing.T) { synctest.Test(t, testLostRecordsAreNotLed) }
 
 func testLostRecordsAreNotLed(t *testing.T) {
@@ -329,7 +328,7 @@ func testLostRecordsAreNotLed(t *testing.T) {
 		time.Sleep(time.Millisecond)
 	}
 	b.stop()
-	b.start() // that is no answer: whoever starts brokers anew may know nothing of it
+	b.start() // a restart does not mean that the operator accepts the loss
 	time.Sleep(time.Second)
 	if res := b.fetch("t", 0, 0); !errors.Is(res.Err, ErrNotLeader) {
 		t.Fatalf("led after a restart: %+v", res)
@@ -343,7 +342,6 @@ func testLostRecordsAreNotLed(t *testing.T) {
 	}
 }
 
-// A hundred parked consumers are woken by one append and leave nothing behind.
 func TestManyParked(t *testing.T) { synctest.Test(t, testManyParked) }
 
 func testManyParked(t *testing.T) {
@@ -360,7 +358,7 @@ func testManyParked(t *testing.T) {
 		}()
 	}
 	eventually(t, "all to be parked", func() bool { return r.Status().Waiters == n })
-	if got := b.m.Fetches(); len(got) != 2*n+2 { // and who is gone, of each partition
+	if got := b.m.Fetches(); len(got) != 2*n+2 { // plus one entry per partition for closed connections
 		t.Errorf("%d fetches", len(got))
 	}
 	mustProduce(t, b, "t", 1, "x")
@@ -418,7 +416,6 @@ func FuzzReplicaFetch(f *testing.F) {
 	})
 }
 
-// The only replica comes back by itself when its disk does.
 func TestOnlyReplicaComesBack(t *testing.T) { synctest.Test(t, testOnlyReplicaComesBack) }
 
 func testOnlyReplicaComesBack(t *testing.T) {
@@ -444,7 +441,7 @@ func testOnlyReplicaComesBack(t *testing.T) {
 	mustProduce(t, b, "t", 0, "c")
 }
 
-// The limits may keep an answer below MinBytes. It is full then, and does not wait.
+// A response that size limits keep below MinBytes is returned without waiting.
 func TestMinBytesBeyondTheLimits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, Config{SegmentBytes: 50_000})

@@ -23,7 +23,7 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
-var chaosFor = flag.Duration("chaos", 8*time.Second, "how long TestChaos makes faults")
+var chaosFor = flag.Duration("chaos", 8*time.Second, "how long TestChaos injects faults")
 
 // history is what clients saw of one partition.
 type history struct {
@@ -80,8 +80,8 @@ func (c *cluster) produceAll(ctx context.Context, t *testing.T, p int32, h *hist
 	}
 }
 
-// observe asks any broker for marks and data until ctx ends: for one observer the marks never fall, and what an offset holds
-// never changes.
+// observe reads offsets and records from random brokers until ctx ends. It checks that the high
+// watermark never decreases and that the record at an offset never changes.
 func (c *cluster) observe(ctx context.Context, p int32, h *history, rng *rand.Rand) {
 	var hw id.Offset
 	var next id.Offset
@@ -143,7 +143,7 @@ func (c *cluster) observe(ctx context.Context, p int32, h *history, rng *rand.Ra
 	}
 }
 
-// fault makes one fault and, after a while, heals it.
+// fault injects one random fault and heals it after a pause.
 func (c *cluster) fault(t *testing.T, rng *rand.Rand) {
 	b := c.brokers[id.BrokerID(1+rng.IntN(len(c.brokers)))]
 	other := c.brokers[id.BrokerID(1+rng.IntN(len(c.brokers)))]
@@ -157,31 +157,31 @@ func (c *cluster) fault(t *testing.T, rng *rand.Rand) {
 		}
 	}
 	if rng.IntN(4) == 0 {
-		b.plain.Store(!b.plain.Load()) // as if it were another build now
+		b.plain.Store(!b.plain.Load()) // simulate an upgrade or rollback
 	}
-	for _, b := range c.brokers { // what was acknowledged is on the disk in any case
+	for _, b := range c.brokers { // either is safe, since acknowledged records are synced
 		b.keeps = rng.IntN(4) != 0
 	}
 	switch rng.IntN(10) {
-	case 0: // power loss, seen at once
+	case 0: // power loss, fenced immediately
 		c.t.Logf("crash %d", b.id)
 		b.crash(rng, rng.Float64())
 		c.fence(b.id, true)
 		time.Sleep(pause)
 		b.start()
-	case 1: // power loss, and back before anybody noticed: registration fences the old incarnation
+	case 1: // undetected power loss: registration fences the old broker epoch
 		c.t.Logf("quick crash %d", b.id)
 		b.crash(rng, rng.Float64())
 		b.start()
-	case 2: // cut from another, one way
+	case 2: // one-way network partition
 		c.t.Logf("cut %d -> %d", b.id, other.id)
 		b.cut.Store(other.id, struct{}{})
 		time.Sleep(pause)
 		b.cut.Delete(other.id)
-	case 3: // planned moves
+	case 3: // planned leader changes
 		elect()
 		time.Sleep(pause)
-	case 4: // cut from the metadata: fenced when its lease has surely ended
+	case 4: // isolated from the metadata quorum, and fenced after its lease expires
 		c.t.Logf("lag %d", b.id)
 		b.lag(true)
 		if rng.IntN(2) == 0 {
@@ -189,7 +189,7 @@ func (c *cluster) fault(t *testing.T, rng *rand.Rand) {
 			c.fence(b.id, false)
 			time.Sleep(pause)
 			b.lag(false)
-			b.crash(rng, 1) // it must register anew
+			b.crash(rng, 1) // it must register again
 			b.start()
 		} else {
 			elect()
@@ -209,7 +209,7 @@ func (c *cluster) fault(t *testing.T, rng *rand.Rand) {
 		healthy := b.fault.Swap(&broken)
 		time.Sleep(pause)
 		b.fault.Store(healthy)
-	case 8, 9: // power loss of all but one: fewer than min.insync.replicas are left; and then of that one, which comes back last
+	case 8, 9: // all but one lose power; optionally that one too, and it restarts last
 		last := rng.IntN(2) == 0
 		c.t.Logf("crash all but %d, then it: %v", b.id, last)
 		for _, dead := range c.brokers {
@@ -251,8 +251,8 @@ func (c *cluster) fault(t *testing.T, rng *rand.Rand) {
 	}
 }
 
-// TestChaos: with acks=all nothing acked is lost, whatever changes hands; no observer sees a mark fall or an offset change; an
-// idempotent producer writes nothing twice.
+// Under random faults, no acks=all write is lost or duplicated, the high watermark never decreases,
+// and committed records never change.
 func TestChaos(t *testing.T) {
 	seed := testtool.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 1))
@@ -286,7 +286,7 @@ func TestChaos(t *testing.T) {
 	}
 	cancel()
 	wg.Wait()
-	// What is checked in the end is the settled cluster.
+	// Let the cluster settle before the final checks.
 	c.flaky.Store(false)
 	for _, b := range c.brokers {
 		b.fault.Store(nil)
@@ -322,7 +322,7 @@ func (c *cluster) checkHistory(t *testing.T, p int32, h *history) {
 	if lost > 0 || len(h.faults) > 0 || len(h.acked) == 0 {
 		t.Errorf("partition %d: %d acked records lost, %d acked, faults: %q", p, lost, len(h.acked), h.faults[:min(len(h.faults), 10)])
 	}
-	// C12: equal bytes everywhere.
+	// All replicas must be byte-identical.
 	var want []byte
 	for _, n := range []id.BrokerID{1, 2, 3} {
 		got, err := readAll(c.brokers[n].m.replicas.Find(id.TopicPartition{Topic: "t", Partition: p}), 0, id.Offset(len(all)))
@@ -332,7 +332,7 @@ func (c *cluster) checkHistory(t *testing.T, p int32, h *history) {
 		if want == nil {
 			want = got
 		} else if !slices.Equal(want, got) {
-			t.Errorf("partition %d: broker %d holds other bytes", p, n)
+			t.Errorf("partition %d: the log of broker %d differs", p, n)
 		}
 	}
 }
@@ -356,14 +356,14 @@ func readAll(r *replica.Replica, from, to id.Offset) ([]byte, error) {
 	}
 }
 
-// What a broker of the tests syncs after its power loss is acknowledged to nobody: its disk does not have it.
+// This checks the harness: syncs after a simulated power loss must not acknowledge anything.
 func TestNothingIsAcknowledgedAfterPowerLoss(t *testing.T) {
 	c := newCluster(t, 2, Config{MinISR: 2})
 	c.createTopic("t", 1, []int32{1, 2})
 	mustProduce(t, c.leader("t", 0), "t", 0, "on both")
 	b := c.brokers[2]
 	lost := make(chan *vfs.Mem, 1)
-	power := func(op vfs.Op) error { // as crash does it, just before the sync
+	power := func(op vfs.Op) error { // like broker.crash, just before the sync
 		if op.Kind == vfs.OpSync && strings.HasPrefix(op.Name, "data/t-0/") && strings.HasSuffix(op.Name, ".log") && b.up.Swap(false) {
 			lost <- b.disk.CrashClone(rand.New(rand.NewPCG(1, 1)), vfs.Crash{})
 		}
@@ -375,7 +375,7 @@ func TestNothingIsAcknowledgedAfterPowerLoss(t *testing.T) {
 	b.disk = <-lost
 	b.fault.Store(nil)
 	if res.Err == nil {
-		t.Error("acknowledged by a disk that does not have it")
+		t.Error("a write was acknowledged although the follower lost it")
 	}
 	b.start()
 }

@@ -27,7 +27,7 @@ func keyValue(t testing.TB, key, value string) []byte {
 	return keyValueWith(t, record.PlainHeader(), key, value)
 }
 
-// keyValueWith makes a delete of an empty value.
+// keyValueWith builds a one-record batch. An empty value makes it a tombstone.
 func keyValueWith(t testing.TB, h record.BatchHeader, key, value string) []byte {
 	t.Helper()
 	rec := record.Record{Timestamp: time.Now().UnixMilli(), Key: []byte(key)}
@@ -41,8 +41,8 @@ func keyValueWith(t testing.TB, h record.BatchHeader, key, value string) []byte 
 	return out
 }
 
-// A compacted topic keeps the newest record of each key, on every replica; a replica that begins anew gets the same; and it all stays
-// readable when the topic's policy changes.
+// Every replica, including a rebuilt one, keeps the latest record of each key. The log stays
+// readable after cleanup.policy changes.
 func TestCompactedTopic(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cfg := quick
@@ -66,7 +66,7 @@ func TestCompactedTopic(t *testing.T) {
 		small := func(when string) {
 			t.Helper()
 			for n, b := range c.brokers {
-				eventually(t, fmt.Sprintf("broker %d to be small %s", n, when), func() bool {
+				eventually(t, fmt.Sprintf("the log of broker %d to be compacted %s", n, when), func() bool {
 					r := b.m.replicas.Find(id.TopicPartition{Topic: "t"})
 					return r != nil && r.Status().Log.Size() < 2500
 				})
@@ -106,8 +106,8 @@ func TestCompactedTopic(t *testing.T) {
 	})
 }
 
-// A replica has a record, and never sees its delete, nor the end of a transaction: compaction dropped both meanwhile. It can compact its log all the same,
-// and when it leads, the record is deleted and the transaction aborted.
+// A replica misses a tombstone and an abort marker that compaction then removes. It must still
+// compact its log, and as leader must not serve the deleted or aborted record.
 func TestMissedDeletesStayDeleted(t *testing.T) {
 	for name, miss := range map[string]func(t *testing.T, b *broker, meanwhile func()){
 		"away": func(_ *testing.T, b *broker, meanwhile func()) {
@@ -116,12 +116,12 @@ func TestMissedDeletesStayDeleted(t *testing.T) {
 			meanwhile()
 			b.start()
 		},
-		"put back from a copy": func(_ *testing.T, b *broker, meanwhile func()) {
+		"restored from a backup": func(_ *testing.T, b *broker, meanwhile func()) {
 			putBack(b, meanwhile)
 			b.rolledBack = true
 			b.start()
 		},
-		"put back from a copy, and still in the ISR": func(t *testing.T, b *broker, meanwhile func()) {
+		"restored from a backup while in the ISR": func(t *testing.T, b *broker, meanwhile func()) {
 			putBack(b, meanwhile)
 			b.start()
 			if !slices.Contains(b.c.row("t", 0).ISR, b.id) {
@@ -136,7 +136,7 @@ func TestMissedDeletesStayDeleted(t *testing.T) {
 	}
 }
 
-// putBack stops a broker, and gives it its disk as it was before.
+// restoreOldDisk runs meanwhile, then stops the broker and reverts its disk to the earlier state.
 func putBack(b *broker, meanwhile func()) {
 	b.keeps = true
 	b.stop()
@@ -168,7 +168,7 @@ func testMissedDeletes(t *testing.T, miss func(*testing.T, *broker, func())) {
 		w.end(false)
 		eventually(t, "the end of the transaction", w.over)
 		put(record.PlainHeader(), "", "gone", "")
-		eventually(t, "the deletes to go", func() bool {
+		eventually(t, "the tombstones to be removed", func() bool {
 			c.overwrite()
 			return b.m.replicas.Find(id.TopicPartition{Topic: "t"}).Status().Log.DeletesFrom() > 4
 		})
@@ -192,7 +192,7 @@ func testMissedDeletes(t *testing.T, miss func(*testing.T, *broker, func())) {
 	}
 }
 
-// A compaction reads and writes no faster than log.cleaner.io.max.bytes.per.second.
+// Compaction obeys log.cleaner.io.max.bytes.per.second.
 func TestCompactionKeepsToItsPace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cfg := quick
@@ -211,14 +211,14 @@ func TestCompactionKeepsToItsPace(t *testing.T) {
 		before, began := size(), time.Now()
 		c.setConfig("t", "cleanup.policy", "compact")
 		eventually(t, "the log to be small", func() bool { return size() < 5000 })
-		least := time.Duration(2*(before-5000)/1000) * time.Second // read twice, but for the newest segment
+		least := time.Duration(2*(before-5000)/1000) * time.Second // all but the active segment is read twice
 		if took := time.Since(began); took < least || took > 2*least {
 			t.Errorf("a log of %d bytes was compacted within %v, want %v", before, took, least)
 		}
 	})
 }
 
-// As many logs are compacted at a time as log.cleaner.threads says.
+// log.cleaner.threads sets the number of concurrent compactions.
 func TestCleanerThreads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, Config{SegmentBytes: 200, CleanupPolicy: "compact", Cleaner: Cleaner{Threads: 2, Every: time.Minute, BytesPerSecond: 1}})
@@ -234,7 +234,7 @@ func TestCleanerThreads(t *testing.T) {
 			return nil
 		}
 		c.brokers[1].fault.Store(&note)
-		time.Sleep(2 * time.Minute) // at that pace none is done yet
+		time.Sleep(2 * time.Minute) // the throttle keeps them from finishing
 		begun := 0
 		for range read.Range {
 			begun++
@@ -245,7 +245,7 @@ func TestCleanerThreads(t *testing.T) {
 	})
 }
 
-// compacting is three brokers with a topic "t" that is compacted all the time.
+// compacting starts three brokers with a continuously compacted topic "t".
 func compacting(t *testing.T, settings ...string) *cluster {
 	cfg := quick
 	cfg.Cleaner.Every = time.Second
@@ -257,7 +257,7 @@ func compacting(t *testing.T, settings ...string) *cluster {
 	return c
 }
 
-// overwrite writes the same few keys for some compactions.
+// overwrite rewrites a few keys for long enough that several compactions run.
 func (c *cluster) overwrite() {
 	for i := range 40 {
 		must(c.t, c.leader("t", 0).produce("t", 0, -1, time.Minute, keyValue(c.t, fmt.Sprint("k", i%3), fmt.Sprint("v", i))).Err)
@@ -265,7 +265,8 @@ func (c *cluster) overwrite() {
 	}
 }
 
-// A replica is elected with an empty log, and hands over to one that has more. The first batch that it gets then lies behind a hole, and is older than its own epoch.
+// A replica is elected with an empty log and hands over to a longer one. The first batch that it
+// then fetches follows a compaction gap and is older than its own leader epoch.
 func TestWhoLedWithoutRecordsIsFilledFromACompactedLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := compacting(t)
@@ -299,8 +300,9 @@ func TestWhoLedWithoutRecordsIsFilledFromACompactedLog(t *testing.T) {
 	})
 }
 
-// A leader dies with a record that nobody else has. Compaction drops the first records of its successor, so a replica that is filled afterwards does not
-// see where that one began. When it leads, the old leader loses its record all the same.
+// A leader dies with an unreplicated record. Compaction removes its successor's first records, so a
+// rebuilt replica cannot see where that epoch began. When that replica leads, the old leader must
+// still truncate the record.
 func TestEpochThatBeganInAHole(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := compacting(t)
@@ -329,10 +331,10 @@ func TestEpochThatBeganInAHole(t *testing.T) {
 	})
 }
 
-// While a replica is away, the records of a transaction are deleted and its marker is dropped. The transaction does not stay open there: that log would
-// never be compacted again.
+// While a replica is offline, a transaction's records are deleted and its marker is compacted away.
+// The transaction must not stay open there, since that would block compaction forever.
 func TestMissedMarkerOfDeletedRecords(t *testing.T) {
-	for _, behind := range []int{0, 1} { // records that the replica has behind those deleted
+	for _, behind := range []int{0, 1} { // records that the replica has after the deleted ones
 		synctest.Test(t, func(t *testing.T) {
 			c := compacting(t, "delete.retention.ms", "100")
 			b, away, w := c.leader("t", 0), c.brokers[3], c.writer("w")
@@ -348,18 +350,19 @@ func TestMissedMarkerOfDeletedRecords(t *testing.T) {
 			c.away(away.id)
 			w.end(true)
 			must(t, b.m.DeleteRecords(t.Context(), []DeleteItem{{Topic: "t", Offset: 1}}, time.Minute)[0].Err)
-			eventually(t, "the marker to go", func() bool { c.overwrite(); return l.DeletesFrom() > 0 })
+			eventually(t, "the marker to be removed", func() bool { c.overwrite(); return l.DeletesFrom() > 0 })
 			away.start()
 			c.waitISR("t", 0, 3)
 			if open := away.m.replicas.Find(id.TopicPartition{Topic: "t"}).Status().Log.OpenTransactions(); len(open) > 0 {
-				t.Errorf("with %d records behind: open are %v", behind, open)
+				t.Errorf("with %d later records: open transactions %v", behind, open)
 			}
 		})
 	}
 }
 
-// Compaction has dropped a record for a later one, and an unclean election takes the later one away. The new leader still has the first. So has a replica
-// that follows it, whether it had compacted its log itself or was filled from a compacted one.
+// An unclean election loses a record whose predecessor was already compacted away. Followers must
+// get the predecessor back from the new leader, whether they compacted their own log or replicated
+// a compacted one.
 func TestUncleanElectionBelowWhatWasCompacted(t *testing.T) {
 	for i := range 4 {
 		filled, killed := i&1 != 0, i&2 != 0
@@ -404,7 +407,8 @@ func TestUncleanElectionBelowWhatWasCompacted(t *testing.T) {
 	}
 }
 
-// The same, and the follower's disk stops at each step of getting rid of its log. What is left is never taken for a part of the leader's.
+// As above, but the follower's disk fails at each step of discarding its log. The remainder must
+// not be mistaken for a prefix of the leader's log.
 func TestStopWhileACompactedLogIsEmptied(t *testing.T) {
 	for step, over := int32(1), false; !over; step++ {
 		synctest.Test(t, func(t *testing.T) {

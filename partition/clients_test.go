@@ -13,8 +13,9 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// Whoever fetched a partition from its leader and has gone is told: by its client id and host, or as one of the others, with an end above
-// all that it may have got. What is remembered of a partition is bounded, and a new leadership begins anew.
+// Fetches reports every closed connection, by client ID and host or in an aggregate entry, with an
+// end offset above anything it may have read. The entries per partition are bounded, and are reset
+// when leadership changes.
 func TestClosedConnectionsAreRemembered(t *testing.T) {
 	tp := id.TopicPartition{Topic: "t"}
 	rapid.Check(t, func(rt *rapid.T) {
@@ -27,7 +28,7 @@ func TestClosedConnectionsAreRemembered(t *testing.T) {
 		for i := range rapid.IntRange(1, 150).Draw(rt, "steps") {
 			now, conn := time.Duration(i), uint64(rapid.IntRange(1, 40).Draw(rt, "conn"))
 			switch rapid.IntRange(0, 100).Draw(rt, "what") / 5 {
-			case 20: // one time in a hundred: between two leaderships more close than are told apart
+			case 20: // rare, so that more than maxClosed connections close in between
 				r.leads = false
 				if rapid.Bool().Draw(rt, "is seen") {
 					m.Fetches()
@@ -66,20 +67,20 @@ func TestClosedConnectionsAreRemembered(t *testing.T) {
 		}
 		for k, end := range gone {
 			if told[k] < end && others < end {
-				rt.Fatalf("%v got what is below %d: told %v, others below %d", k, end, told, others)
+				rt.Fatalf("%v may have read up to %d; reported %v, aggregate end %d", k, end, told, others)
 			}
 		}
 		if len(open) > 0 || closed > maxClosed || any && others < r.start {
-			rt.Fatalf("not told: %v; %d closed of %d, others %v", open, closed, len(gone), others)
+			rt.Fatalf("unreported: %v; %d closed of %d, aggregate end %v", open, closed, len(gone), others)
 		}
 		clear(replicas)
 		if got := m.Fetches(); len(got)+len(m.clients.closed) > 0 {
-			t.Errorf("of a partition that is gone: %v, %v", got, m.clients.closed)
+			t.Errorf("entries for a deleted partition: %v, %v", got, m.clients.closed)
 		}
 	})
 }
 
-// Whatever is told while connections come and go, one that has fetched is told as open or as closed at every moment.
+// A connection that is being closed is always reported, as either open or closed.
 func TestConnectionIsOpenOrClosed(t *testing.T) {
 	const conns = 500
 	m, replicas := withFakeReplicas()
@@ -108,13 +109,12 @@ func TestConnectionIsOpenOrClosed(t *testing.T) {
 		}
 		for i := range n {
 			if !told[i] {
-				t.Fatalf("of %d connections the one of partition %d is told neither as open nor as closed", n, i)
+				t.Fatalf("after %d connections, the one for partition %d is not reported", n, i)
 			}
 		}
 	}
 }
 
-// A client that names partitions that do not exist leaves nothing behind.
 func TestInventedPartitionsAreNotRegistered(t *testing.T) {
 	m, _ := withFakeReplicas()
 	req := &FetchRequest{Client: Client{Conn: 1}}

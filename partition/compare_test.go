@@ -16,8 +16,9 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// recoveredCluster has lost all metadata, and goes on with a backup that knows nothing of the last leaders. The brokers behind have 1 of 10 records, the others
-// of 1, 2 and 3 have all. None runs.
+// recoveredCluster returns three stopped brokers whose metadata was restored from a backup that
+// predates the last leaders. The brokers in behind have 1 of the 10 records, and the others have
+// all.
 func recoveredCluster(t *testing.T, level uint32, behind ...id.BrokerID) *cluster {
 	c := newClusterAt(t, level, 3, Config{MinISR: 3 - len(behind)})
 	c.createTopic("t", 1, []int32{1, 2, 3})
@@ -50,7 +51,7 @@ func (c *cluster) backup() *state.State {
 	return known
 }
 
-// resume stops all brokers, and goes on with older metadata.
+// restoreMetadata stops all brokers and replaces the metadata with a backup.
 func (c *cluster) resume(known *state.State) {
 	for _, b := range c.brokers {
 		b.stop()
@@ -67,8 +68,8 @@ func (c *cluster) wantRecords(want int) {
 	}
 }
 
-// After a recovery the broker that starts first had fallen behind. It does not lead before the others have come, however late that is, and nothing
-// that was acknowledged is cut.
+// After a metadata recovery, a lagging broker starts first. It waits indefinitely for the others,
+// and no acknowledged record is truncated.
 func TestOldBackupLosesNoRecords(t *testing.T) {
 	for _, level := range []uint32{state.MinLevel, state.MaxLevel} {
 		for _, pause := range []time.Duration{3 * time.Second, time.Hour} {
@@ -98,7 +99,8 @@ func TestOldBackupLosesNoRecords(t *testing.T) {
 	}
 }
 
-// After a recovery the broker with the longest log comes, and is gone again before the last one is there. It is still waited for, and /readyz can say so.
+// After a metadata recovery, the broker with the longest log starts and stops again before the last
+// one starts. The partition still waits for it, and reports that for /readyz.
 func TestLongestLogIsAwaitedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := recoveredCluster(t, state.MaxLevel, 1, 3)
@@ -118,7 +120,8 @@ func TestLongestLogIsAwaitedAgain(t *testing.T) {
 	})
 }
 
-// A leader that has compared its log says so when the ISR has all of it: until then the next one has to compare too.
+// The leader clears the Unsure flag only when the ISR has its entire log. Until then a successor
+// must compare logs too.
 func TestUnsureUntilTheISRHasAll(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := recoveredCluster(t, state.MaxLevel, 1, 3)
@@ -126,7 +129,7 @@ func TestUnsureUntilTheISRHasAll(t *testing.T) {
 		for _, b := range []id.BrokerID{1, 2, 3} {
 			c.brokers[b].start()
 		}
-		eventually(t, "the metadata to know that somebody leads", func() bool { return !c.row("t", 0).Unsure })
+		eventually(t, "the Unsure flag to be cleared", func() bool { return !c.row("t", 0).Unsure })
 		for _, b := range c.row("t", 0).ISR {
 			if end := c.brokers[b].m.replicas.Find(id.TopicPartition{Topic: "t"}).Status().Log.LogEnd(); end != 10 {
 				t.Errorf("broker %d is in the ISR, and has %d of 10 records", b, end)
@@ -135,7 +138,8 @@ func TestUnsureUntilTheISRHasAll(t *testing.T) {
 	})
 }
 
-// With flush.on.ack=false all brokers lose power, and one disk lacks the newest records. Whoever is back last, none that another disk has is cut.
+// With flush.on.ack=false, all brokers lose power and one loses its newest records. Whichever it
+// is, the records that survive elsewhere are kept.
 func TestLongestLogLeadsAfterAPowerLoss(t *testing.T) {
 	for _, shortest := range []id.BrokerID{1, 2, 3} {
 		for _, minISR := range []int{1, 2} {
@@ -166,7 +170,8 @@ func TestLongestLogLeadsAfterAPowerLoss(t *testing.T) {
 	}
 }
 
-// The last of the ISR has lost power, and may lack records that it had acknowledged. Replicas that are dead had left the ISR before: nobody waits for them.
+// The last ISR member loses power and may lack acknowledged records. It does not wait for dead
+// replicas, which left the ISR earlier.
 func TestPowerLossWaitsForNoDeadReplica(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, Config{UnsyncedAcks: true, MinISR: 1})
@@ -177,7 +182,7 @@ func TestPowerLossWaitsForNoDeadReplica(t *testing.T) {
 			c.fence(b, true)
 		}
 		c.brokers[1].crash(rand.New(rand.NewPCG(1, 2)), 1)
-		var unsure atomic.Bool // for a moment only: the leader has nobody to compare with
+		var unsure atomic.Bool // set only briefly, as there is no log to compare with
 		c.mu.Lock()
 		c.applied = func(v *state.View) {
 			if row, _ := v.Partition("t", 0); row.Unsure {
@@ -187,18 +192,19 @@ func TestPowerLossWaitsForNoDeadReplica(t *testing.T) {
 		c.mu.Unlock()
 		c.brokers[1].start()
 		if !unsure.Load() {
-			t.Error("it is not known that it may lack records")
+			t.Error("the partition was never marked Unsure")
 		}
 		c.wantRecords(1)
 	})
 }
 
-// A disk is lost for good with the metadata. The partition waits for it and says so, until an operator does without it: then the longest log that is left leads.
+// One disk is permanently lost along with the metadata. The partition reports that it is waiting
+// until an operator accepts the loss. Then the longest remaining log leads.
 func TestOperatorDoesWithoutALostDisk(t *testing.T) {
 	unregister := &statepb.Command{Body: &statepb.Command_UnregisterBroker{UnregisterBroker: &statepb.UnregisterBroker{Broker: 3}}}
 	for name, decide := range map[string]func(*cluster) *statepb.Command{
-		"by an unclean election":   uncleanElection,
-		"by forgetting its broker": func(*cluster) *statepb.Command { return unregister },
+		"by an unclean election":      uncleanElection,
+		"by unregistering its broker": func(*cluster) *statepb.Command { return unregister },
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -212,7 +218,7 @@ func TestOperatorDoesWithoutALostDisk(t *testing.T) {
 				time.Sleep(time.Hour)
 				leads := c.brokers[c.row("t", 0).Leader]
 				if _, err := leads.read("t", 0, 0); err == nil {
-					t.Error("somebody leads without knowing the log of broker 3")
+					t.Error("a leader serves without having compared its log with broker 3")
 				}
 				if waiting, brokers := leads.m.Awaited(); len(waiting) != 1 || !slices.Equal(brokers, []id.BrokerID{3}) {
 					t.Errorf("%v wait for %v", waiting, brokers)
@@ -222,7 +228,7 @@ func TestOperatorDoesWithoutALostDisk(t *testing.T) {
 				}
 				c.wantRecords(10)
 				leads = c.leader("t", 0)
-				eventually(t, "the metadata to know that it leads", func() bool { return !c.row("t", 0).Unsure })
+				eventually(t, "the Unsure flag to be cleared", func() bool { return !c.row("t", 0).Unsure })
 				leads.stop()
 				leads.start()
 				c.wantRecords(10) // it is not waited for again
@@ -231,8 +237,9 @@ func TestOperatorDoesWithoutALostDisk(t *testing.T) {
 	}
 }
 
-// A backup is older than a move, and names only brokers that have deleted their logs. The partition does not begin empty, until an operator says so.
-// Sent to the brokers that it had moved to, it has all its records.
+// A metadata backup predates a reassignment and lists only brokers that have deleted their logs.
+// The partition stays offline until an operator accepts an empty log or reassigns it to the brokers
+// with the records.
 func TestBackupFromBeforeAMove(t *testing.T) {
 	for _, from := range [][]int32{{1}, {1, 2}} {
 		for _, found := range []bool{true, false} {
@@ -255,7 +262,7 @@ func TestBackupFromBeforeAMove(t *testing.T) {
 						time.Sleep(time.Hour)
 						leads := c.brokers[c.row("t", 0).Leader]
 						if _, err := leads.read("t", 0, 0); err == nil || len(leads.m.Astray()) != 1 {
-							t.Fatalf("a reader is told %v, and an operator %v", err, leads.m.Astray())
+							t.Fatalf("read error %v, Astray %v; want an error and one partition", err, leads.m.Astray())
 						}
 					}
 					if found {
@@ -273,7 +280,7 @@ func TestBackupFromBeforeAMove(t *testing.T) {
 	}
 }
 
-// A partition without records is no partition that has moved.
+// An empty partition is not mistaken for one that was reassigned.
 func TestEmptyPartitionBeginsAfterARecovery(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, Config{})
@@ -286,7 +293,7 @@ func TestEmptyPartitionBeginsAfterARecovery(t *testing.T) {
 	})
 }
 
-// uncleanElection is what an operator's comes to (broker/43_elect_leaders.go).
+// uncleanElection returns the command for an operator's unclean ElectLeaders request.
 func uncleanElection(c *cluster) *statepb.Command {
 	row, tid := c.row("t", 0), id.TopicID{1, 1}
 	return &statepb.Command{Body: &statepb.Command_ElectLeaders{ElectLeaders: &statepb.ElectLeaders{Elections: []*statepb.Election{
@@ -294,8 +301,8 @@ func uncleanElection(c *cluster) *statepb.Command {
 	}}}}
 }
 
-// After a backup a partition goes on without its newest records: with the old log of a broker that was away during a move, or empty. Then it is sent to the broker
-// that has them. Its log is set aside, not cut.
+// After a metadata recovery, a partition continues with a stale or empty log. When it is reassigned
+// to the broker with the newer records, that log is set aside rather than truncated.
 func TestReassignmentCutsNoLogFromBeforeARecovery(t *testing.T) {
 	for _, with := range []struct {
 		stale            bool // an old log leads
@@ -349,8 +356,8 @@ func TestReassignmentCutsNoLogFromBeforeARecovery(t *testing.T) {
 	}
 }
 
-// The reconciler is at work when an election is applied, and sees the view before the replica has got its row. The new leader shows its records all
-// the same, though nobody writes and no follower fetches.
+// The reconciler sees an election before the replica receives its new partition state. The new
+// leader must serve its records without a write or fetch to prompt it.
 func TestReconcilerIsAheadOfTheRow(t *testing.T) {
 	for name, elect := range map[string]func(*cluster){
 		"a follower takes over": func(c *cluster) {

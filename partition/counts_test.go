@@ -9,7 +9,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
-// What followers copy is no traffic of clients.
+// Replication does not count as client traffic.
 func TestTrafficByTopic(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, Config{})
@@ -31,7 +31,7 @@ func TestTrafficByTopic(t *testing.T) {
 	})
 }
 
-// An append knows whose disk it has waited for.
+// Took attributes an append's latency to the leader's disk or to the followers.
 func TestTook(t *testing.T) {
 	const delay = 200 * time.Millisecond
 	slow := func(op vfs.Op) error {

@@ -21,7 +21,7 @@ func fillSegments(t *testing.T, size int64, replicas ...int32) *cluster {
 		mustProduce(t, c.leader("t", 0), "t", 0, five...)
 	}
 	c.waitISR("t", 0, len(replicas))
-	time.Sleep(time.Minute) // nothing is read from memory any more
+	time.Sleep(time.Minute) // let the cache of recent batches expire
 	return c
 }
 
@@ -29,7 +29,8 @@ var five = []string{"a", "b", "c", "d", "e"}
 
 func segmentAt(base int) string { return fmt.Sprintf("data/t-0/%020d.log", base) }
 
-// No replica gets past damage in the only copy. The operator is told what to delete, for each damaged place, and then all are in sync.
+// Corruption in the only replica blocks replication. The failure names the trim command for each
+// corrupt batch, after which new replicas catch up.
 func TestWayPastDamageInTheOnlyCopy(t *testing.T) {
 	advice := regexp.MustCompile(`barnabas topic trim t:0 --to (\d+)`)
 	for name, within := range map[string]int{"offset": 7, "records": 70} {
@@ -46,11 +47,11 @@ func TestWayPastDamageInTheOnlyCopy(t *testing.T) {
 					time.Sleep(time.Minute)
 					told, to := fmt.Sprint(b.m.DescribeLogs()[0].Failure), 5*(batch+1)
 					if m := advice.FindStringSubmatch(told); m == nil || m[1] != strconv.Itoa(to) {
-						t.Errorf("records are sound from %d on, and the operator reads: %s", to, told)
+						t.Errorf("want advice to trim to %d, got: %s", to, told)
 					}
 					must(t, b.m.DeleteRecords(t.Context(), []DeleteItem{{Topic: "t", Offset: id.Offset(to)}}, time.Minute)[0].Err)
 				}
-				eventually(t, "three sound replicas", func() bool { return b.m.DescribeLogs()[0].Failure == nil && len(c.row("t", 0).ISR) == 3 })
+				eventually(t, "three healthy replicas", func() bool { return b.m.DescribeLogs()[0].Failure == nil && len(c.row("t", 0).ISR) == 3 })
 				if got, err := c.leader("t", 0).read("t", 0, 105); err != nil || len(got) != 95 {
 					t.Errorf("%d records: %v", len(got), err)
 				}
@@ -59,25 +60,25 @@ func TestWayPastDamageInTheOnlyCopy(t *testing.T) {
 	}
 }
 
-// Damage is forgotten with its segment. So the log is checked again, and what else is damaged is found.
+// Deleting a corrupt segment clears the failure, so that scrubbing resumes and finds the next.
 func TestDamageGoesWithItsSegment(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := fillSegments(t, 150, 1).brokers[1]
 		for _, base := range []int{10, 100} {
 			flip(t, b.disk, segmentAt(base), 70)
-			eventually(t, "the damage to be told", func() bool { return b.m.DescribeLogs()[0].Failure != nil })
+			eventually(t, "the corruption to be reported", func() bool { return b.m.DescribeLogs()[0].Failure != nil })
 			must(t, b.m.DeleteRecords(t.Context(), []DeleteItem{{Topic: "t", Offset: id.Offset(base + 5)}}, time.Minute)[0].Err)
 			must(t, b.m.DescribeLogs()[0].Failure)
 		}
 	})
 }
 
-// Damage that was found in the only copy is not taken for a torn end after a kill.
+// Recovery does not mistake known corruption for a torn write.
 func TestRecordsBehindKnownDamageOutlastAKill(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := fillSegments(t, 1<<20, 1)
 		b := c.brokers[1]
-		for range 100 { // behind a damaged length only the index finds a batch
+		for range 100 { // only the index can locate batches after a corrupt length
 			mustProduce(t, b, "t", 0, five...)
 		}
 		flip(t, b.disk, segmentAt(0), int64(3*len(batchOf(t, five...))+9))
@@ -91,7 +92,7 @@ func TestRecordsBehindKnownDamageOutlastAKill(t *testing.T) {
 	})
 }
 
-// Damage that the start after a kill finds in the newest segment ends the log. What is behind it stays on the disk.
+// Recovery truncates the active segment at corruption, and saves the removed bytes.
 func TestRecordsBehindADamagedLengthAreKept(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := fillSegments(t, 1<<20, 1).brokers[1]
@@ -106,7 +107,8 @@ func TestRecordsBehindADamagedLengthAreKept(t *testing.T) {
 	})
 }
 
-// Two of three replicas find damage at the same time, at different offsets. The third heals both, also if it is away at first.
+// Two replicas are corrupt at different offsets. The third repairs both, even if it is offline at
+// first.
 func TestTwoDamagedReplicasHeal(t *testing.T) {
 	for _, order := range [][3]id.BrokerID{{1, 2, 3}, {2, 1, 3}, {2, 3, 1}} {
 		for _, away := range []bool{false, true} {
@@ -125,7 +127,7 @@ func TestTwoDamagedReplicasHeal(t *testing.T) {
 						sound.start()
 					}
 					eventually(t, "both to heal", func() bool {
-						synctest.Wait() // no segment goes while they are read
+						synctest.Wait() // so that no segment is removed during the comparison
 						return len(c.row("t", 0).ISR) == 3 && bytes.Equal(segmentBytes(t, early), want) && bytes.Equal(segmentBytes(t, late), want)
 					})
 				})
@@ -134,7 +136,7 @@ func TestTwoDamagedReplicasHeal(t *testing.T) {
 	}
 }
 
-// Every replica has damage, each in other records. All heal, and no record is lost.
+// Every replica has a different corrupt batch. No record is lost.
 func TestReplicasThatAreAllDamagedHeal(t *testing.T) {
 	size := len(batchOf(t, five...))
 	for name, within := range map[string]int{"offset": 7, "length": 11, "checksum": 18, "count": 26, "records": 70} {
@@ -150,7 +152,7 @@ func TestReplicasThatAreAllDamagedHeal(t *testing.T) {
 					c.waitISR("t", 0, len(batches))
 					for _, b := range c.row("t", 0).ISR {
 						if !bytes.Equal(segmentBytes(t, c.brokers[b]), want) {
-							t.Errorf("broker %d has other bytes than were written", b)
+							t.Errorf("the log of broker %d differs from the original", b)
 						}
 					}
 				})
@@ -159,7 +161,7 @@ func TestReplicasThatAreAllDamagedHeal(t *testing.T) {
 	}
 }
 
-// The leader has lost a whole segment, which no patch brings back. A damaged follower keeps its copy of it.
+// A lost segment cannot be patched, so a corrupt follower must not truncate the only copy.
 func TestDamagedFollowerKeepsWhatItsLeaderCannotRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := fillSegments(t, 150, 1, 2)
@@ -183,7 +185,7 @@ func TestDamagedFollowerKeepsWhatItsLeaderCannotRead(t *testing.T) {
 	})
 }
 
-// A leader of an older build cannot be asked what it can read. Its damaged follower heals all the same.
+// Repair works even if the leader's build lacks MethodCheck.
 func TestDamagedFollowerOfAnOlderBuildHeals(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := fillSegments(t, 150, 1, 2)

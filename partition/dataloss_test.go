@@ -27,7 +27,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// wounds are what may happen to one broker's data while it is down. older is its disk as it was before the newest records.
+// diskFaults modify the data of a stopped broker. older is its disk before the newest records.
 var wounds = map[string]func(t *testing.T, rng *rand.Rand, b *broker, older *vfs.Mem){
 	"nothing": func(*testing.T, *rand.Rand, *broker, *vfs.Mem) {},
 	"the directory is lost": func(t *testing.T, _ *rand.Rand, b *broker, _ *vfs.Mem) {
@@ -70,7 +70,7 @@ var wounds = map[string]func(t *testing.T, rng *rand.Rand, b *broker, older *vfs
 	"a changed byte in any file": func(t *testing.T, rng *rand.Rand, b *broker, _ *vfs.Mem) {
 		change(t, rng, b.disk, anyFile(t, rng, b.disk))
 	},
-	"any file is cut": func(t *testing.T, rng *rand.Rand, b *broker, _ *vfs.Mem) {
+	"a random file is truncated": func(t *testing.T, rng *rand.Rand, b *broker, _ *vfs.Mem) {
 		f, err := b.disk.OpenRW(anyFile(t, rng, b.disk))
 		must(t, err)
 		size, _ := f.Size()
@@ -100,7 +100,7 @@ var wounds = map[string]func(t *testing.T, rng *rand.Rand, b *broker, older *vfs
 		must(t, err)
 		must(t, b.disk.Remove(filepath.Join("data/t-0", names[slices.IndexFunc(names, func(n string) bool { return filepath.Ext(n) == ".log" })])))
 	},
-	"a cut log": func(t *testing.T, rng *rand.Rand, b *broker, _ *vfs.Mem) {
+	"a truncated log": func(t *testing.T, rng *rand.Rand, b *broker, _ *vfs.Mem) {
 		f, err := b.disk.OpenRW(segmentOf(t, b.disk))
 		must(t, err)
 		size, _ := f.Size()
@@ -131,7 +131,7 @@ func change(t *testing.T, rng *rand.Rand, disk *vfs.Mem, name string) {
 	must(t, err)
 }
 
-// anyFile is one of a replica's files, or that of log ends.
+// anyFile picks one of the replica's files or the log end checkpoint.
 func anyFile(t *testing.T, rng *rand.Rand, disk *vfs.Mem) string {
 	if rng.IntN(6) == 0 {
 		return filepath.Join("raft", logdir.CheckpointFile)
@@ -174,7 +174,7 @@ func copyDir(t *testing.T, from, to *vfs.Mem, dir string) {
 	}
 }
 
-// histories runs a test with different random numbers, and says how to repeat the one that fails.
+// runSeeded runs a test n times with different random streams, and logs the seed of a failure.
 func histories(t *testing.T, n uint64, test func(*testing.T, *rand.Rand)) {
 	seed := testtool.Seed(t)
 	for i := range n {
@@ -185,8 +185,8 @@ func histories(t *testing.T, n uint64, test func(*testing.T, *rand.Rand)) {
 	}
 }
 
-// No wound of one broker's disk harms what the others hold: whatever happened to it while it was down, and in whatever order the brokers
-// come back, every acknowledged record is read, and the replicas are equal in the end.
+// After any fault on one stopped broker's disk, and for any restart order, all acknowledged records
+// are readable and the replicas converge.
 func TestWoundedDisks(t *testing.T) {
 	seed := testtool.Seed(t)
 	for name, wound := range wounds {
@@ -207,7 +207,7 @@ func TestWoundedDisks(t *testing.T) {
 func testWoundedDisk(t *testing.T, rng *rand.Rand, how int, wound func(*testing.T, *rand.Rand, *broker, *vfs.Mem)) {
 	cfg := quick
 	cfg.ReplicaFetchBytes, cfg.ReplicaReplyBytes = 1, 1 // a batch at a time
-	cfg.MinISR = 1 + rng.IntN(3)                        // above 1, who leaves the ISR may be eligible to lead
+	cfg.MinISR = 1 + rng.IntN(3)                        // above 1, a replica that leaves the ISR may stay eligible
 	cfg.SegmentBytes = []int64{200, 1000, 0}[rng.IntN(3)]
 	c := newCluster(t, 3, cfg)
 	c.latency = time.Duration(rng.IntN(2)) * time.Millisecond
@@ -257,7 +257,7 @@ func testWoundedDisk(t *testing.T, rng *rand.Rand, how int, wound func(*testing.
 		for _, i := range rng.Perm(3) {
 			if b := c.brokers[id.BrokerID(i+1)]; also(b) {
 				b.crash(rng, keep)
-				if how > 0 && c.anyUp() && (how == 1 || rng.IntN(2) == 0) { // else nobody is left to do it
+				if how > 0 && c.anyUp() && (how == 1 || rng.IntN(2) == 0) { // fencing needs a live controller
 					c.fence(b.id, true)
 				}
 			}
@@ -265,7 +265,7 @@ func testWoundedDisk(t *testing.T, rng *rand.Rand, how int, wound func(*testing.
 	}
 	others := func(b *broker) bool { return b != victim }
 	moment := func(most time.Duration) { time.Sleep(time.Duration(rng.Int64N(int64(most)))) }
-	if how > 0 { // whoever comes back without the others knows what it lacks from the file of log ends alone, which is a second behind
+	if how > 0 { // a broker that restarts alone detects loss by the log end checkpoint, which lags by a second
 		time.Sleep(2 * time.Second)
 	}
 	switch how {
@@ -277,7 +277,7 @@ func testWoundedDisk(t *testing.T, rng *rand.Rand, how int, wound func(*testing.
 		moment(time.Second)
 		kill(func(b *broker) bool { return b == victim })
 		wound(t, rng, victim, older[victim.id])
-	default: // it comes back to the others, who may be new to their roles, and they die before it has fetched what it lacks
+	default: // the victim restarts, and the others die before it has caught up
 		kill(func(b *broker) bool { return how == 2 || b == victim })
 		wound(t, rng, victim, older[victim.id])
 		moment(time.Second)
@@ -299,7 +299,7 @@ func testWoundedDisk(t *testing.T, rng *rand.Rand, how int, wound func(*testing.
 	}
 	eventually(t, "all replicas to be in sync", func() bool { return len(c.row("t", 0).ISR) == 3 })
 	var got map[id.Offset]string
-	eventually(t, "the records to be read", func() (ok bool) { // who finds damage in its log hands over
+	eventually(t, "the records to be read", func() (ok bool) { // a leader that finds corruption hands over
 		var err error
 		got, err = c.leader("t", 0).read("t", 0, start)
 		return err == nil
@@ -313,7 +313,7 @@ func testWoundedDisk(t *testing.T, rng *rand.Rand, how int, wound func(*testing.
 		t.Errorf("records below %d were deleted, and the log starts at %d (victim %d, %v)", start, marks.LogStart, victim.id, err)
 	}
 	if at := mustProduce(t, c.leader("t", 0), "t", 0, "new"); at < end {
-		t.Errorf("the log ended at %d, and goes on at %d (victim %d)", end, at, victim.id)
+		t.Errorf("the log ended at %d, but continues at %d (victim %d)", end, at, victim.id)
 	}
 	for n, b := range c.brokers {
 		eventually(t, "the replicas to be equal", func() bool {
@@ -326,7 +326,8 @@ func testWoundedDisk(t *testing.T, rng *rand.Rand, how int, wound func(*testing.
 	}
 }
 
-// The power fails while a replica fetches what its disk has lost. What had not become durable is no more trusted for having been so before.
+// Power fails while a replica refetches lost records. Unsynced data must not be trusted just
+// because those offsets were durable before.
 func TestPowerLossWhileRefetching(t *testing.T) {
 	histories(t, 40, testPowerLossWhileRefetching)
 }
@@ -342,7 +343,7 @@ func testPowerLossWhileRefetching(t *testing.T, rng *rand.Rand) {
 		mustProduce(t, c.leader("t", 0), "t", 0, strings.Repeat(fmt.Sprint("v", i), 3000))
 	}
 	c.waitISR("t", 0, 2)
-	time.Sleep(2 * time.Second) // until it is noted how far the logs reach
+	time.Sleep(2 * time.Second) // wait for the log end checkpoint
 	b := c.brokers[2]
 	b.keeps = true
 	b.stop()
@@ -360,7 +361,7 @@ func testPowerLossWhileRefetching(t *testing.T, rng *rand.Rand) {
 		if op.Kind == vfs.OpSync && strings.HasPrefix(op.Name, "data/t-0") && filepath.Ext(op.Name) == ".log" {
 			if left--; left == 0 {
 				lost <- b.disk.CrashClone(rng, vfs.Crash{Keep: 0.8, Torn: true})
-				b.cut.Store(id.BrokerID(1), true) // nobody hears of what follows
+				b.cut.Store(id.BrokerID(1), true) // later writes must not be acknowledged
 			}
 		}
 		return nil
@@ -383,7 +384,8 @@ func testPowerLossWhileRefetching(t *testing.T, rng *rand.Rand) {
 	}
 }
 
-// A digit has changed in a leader's list of epochs. Its followers cut nothing for that: theirs may be the only good copies.
+// A corrupt leader-epoch-checkpoint on the leader must not truncate followers, which may have the
+// only intact logs.
 func TestCorruptLeaderEpochsTruncateNoFollower(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, Config{})
@@ -402,7 +404,7 @@ func TestCorruptLeaderEpochsTruncateNoFollower(t *testing.T) {
 			b.keeps = true
 			b.stop()
 		}
-		l, _, err := log.Open(c.brokers[1].disk, "data/t-0", log.Config{}, 0) // the list is written when a log is closed by itself
+		l, _, err := log.Open(c.brokers[1].disk, "data/t-0", log.Config{}, 0) // Log.Close writes the epoch checkpoint
 		must(t, err)
 		must(t, l.Close())
 		const name = "data/t-0/leader-epoch-checkpoint"
@@ -430,7 +432,8 @@ func TestCorruptLeaderEpochsTruncateNoFollower(t *testing.T) {
 	})
 }
 
-// A bit changes in the leader epoch of a follower's last batch, which the start after a kill believes. What the leader has behind it seems older.
+// A bit flip raises the leader epoch of a follower's last batch, and crash recovery accepts it. The
+// leader's next batches then seem to have a stale epoch.
 func TestChangedLastEpochIsRepaired(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, quick)
@@ -456,8 +459,8 @@ func TestChangedLastEpochIsRepaired(t *testing.T) {
 	})
 }
 
-// A leader dies with a batch that nobody else has, and another replica has a different one at its offset. Then the disk changes the leader epoch of the first
-// into that of the second, upwards or downwards. The two logs do not match for that, whichever of them leads.
+// Two replicas have different batches at one offset, and corruption makes their leader epochs
+// equal. The divergence must be detected whichever of them leads.
 func TestChangedEpochHidesNoDivergence(t *testing.T) {
 	for name, how := range map[string]struct{ ownEpoch, stoppedBefore, stoppedAfter, leads bool }{
 		"upwards": {}, "downwards": {ownEpoch: true}, "after a clean start": {stoppedBefore: true},
@@ -473,7 +476,7 @@ func TestChangedEpochHidesNoDivergence(t *testing.T) {
 					eventually(t, "an election", func() bool { return c.row("t", 0).Leader == x.id || c.elect("t", 0, x.id) })
 					c.leader("t", 0)
 				}
-				alone := func(x *broker, value string) { // it leads, and writes what nobody fetches
+				alone := func(x *broker, value string) { // x becomes leader and appends an unreplicated record
 					lead(x)
 					for _, follower := range c.brokers {
 						follower.cut.Store(x.id, true)
@@ -538,7 +541,8 @@ func TestChangedEpochHidesNoDivergence(t *testing.T) {
 	}
 }
 
-// A follower comes back, and is behind. The leader reads that one's last batch once, and serves the partition meanwhile.
+// When a lagging follower returns, the leader reads the batch at its tail once, without blocking
+// the partition.
 func TestTailIsReadOnceWithoutBlocking(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, Config{MinISR: 1})
@@ -571,7 +575,8 @@ func TestTailIsReadOnceWithoutBlocking(t *testing.T) {
 	})
 }
 
-// A bit changes in the sequence of a producer's last batch, of which the start after a kill reads only the header. The next batch is no repeat of that one.
+// A bit flips in the sequence of a producer's last batch, whose CRC recovery does not check. The
+// next batch must not be dropped as a duplicate.
 func TestChangedSequenceSwallowsNoRecord(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, quick)
@@ -587,7 +592,7 @@ func TestChangedSequenceSwallowsNoRecord(t *testing.T) {
 			return res
 		}
 		send(0, "first")
-		time.Sleep(2 * time.Second) // until it is noted how far the log reaches
+		time.Sleep(2 * time.Second) // wait for the log end checkpoint
 		b := c.brokers[1]
 		b.crash(rand.New(rand.NewPCG(1, 1)), 1)
 		c.fence(b.id, true)
@@ -604,7 +609,8 @@ func TestChangedSequenceSwallowsNoRecord(t *testing.T) {
 	})
 }
 
-// A member of the ISR that comes back without committed records leaves it at once, whatever the minimum: it must not be elected.
+// An ISR member that restarts without committed records leaves immediately, regardless of
+// min.insync.replicas, so that it cannot be elected.
 func TestMemberWithoutCommittedRecordsLeaves(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, Config{MinISR: 2})
@@ -625,7 +631,7 @@ func TestMemberWithoutCommittedRecordsLeaves(t *testing.T) {
 		other.start()
 		eventually(t, "broker 2 to leave the ISR", func() bool { return !slices.Contains(c.row("t", 0).ISR, 2) })
 		if waited := time.Since(began); waited > time.Second {
-			t.Errorf("it left after %v, for its lag", waited)
+			t.Errorf("it left the ISR after %v, want immediately", waited)
 		}
 	})
 }
@@ -667,7 +673,8 @@ func TestLeadersThatCannotLeadHandOver(t *testing.T) {
 	}
 }
 
-// A leader that cannot lead hands over to nobody who is dead, though the metadata still holds him live: the partition would have to wait for him.
+// A failed leader does not hand over to a broker that is dead but not yet fenced, since the
+// partition would then wait for that broker.
 func TestNoLeadershipTransferToDeadBroker(t *testing.T) {
 	for name, why := range map[string]error{"its disk fails": unix.EIO, "its disk is full": unix.ENOSPC} {
 		t.Run(name, func(t *testing.T) {
@@ -687,7 +694,7 @@ func TestNoLeadershipTransferToDeadBroker(t *testing.T) {
 				_ = c.brokers[1].produce("t", 0, 1, time.Second, batchOf(t, "no"))
 				time.Sleep(quick.ReplicaLagMax / 4)
 				if l := c.row("t", 0).Leader; l != 1 {
-					t.Errorf("broker %d is to lead", l)
+					t.Errorf("leadership moved to broker %d", l)
 				}
 				c.fence(2, true)
 				time.Sleep(time.Second)
@@ -700,7 +707,7 @@ func TestNoLeadershipTransferToDeadBroker(t *testing.T) {
 	}
 }
 
-// What no disk has room for is refused; who can write is not kept from it by a leader that cannot.
+// A leader with a full disk hands over. Writes fail only if all disks are full.
 func TestLeadersWithFullDisksHandOver(t *testing.T) {
 	full := func(op vfs.Op) error {
 		if op.Kind == vfs.OpWriteAt && op.Name != "raft/"+logdir.CheckpointFile {
@@ -728,7 +735,7 @@ func TestLeadersWithFullDisksHandOver(t *testing.T) {
 				if l := c.row("t", 0).Leader; l == 1 {
 					t.Errorf("broker %d leads", l)
 				}
-				// With all disks full the leadership comes to rest, and there is somebody to read from.
+				// With all disks full, leadership stops moving and reads still work.
 				for _, b := range c.brokers {
 					b.fault.Store(&full)
 				}
@@ -744,7 +751,7 @@ func TestLeadersWithFullDisksHandOver(t *testing.T) {
 					time.Sleep(time.Second)
 				}
 				if now := c.row("t", 0).LeaderEpoch; now != epoch {
-					t.Errorf("the leadership goes round: epoch %d, then %d", epoch, now)
+					t.Errorf("leadership keeps moving: epoch %d, then %d", epoch, now)
 				}
 				if res := c.leader("t", 0).fetch("t", 0, 0); res.Err != nil {
 					t.Errorf("fetch: %v", res.Err)
@@ -759,7 +766,7 @@ func TestLeadersWithFullDisksHandOver(t *testing.T) {
 	}
 }
 
-// A follower whose disk is full holds nobody up for long, and is back in the ISR when there is room.
+// A follower with a full disk leaves the ISR promptly, and rejoins once space is freed.
 func TestFullFollowerDoesNotBlockWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, Config{})
@@ -784,7 +791,7 @@ func TestFullFollowerDoesNotBlockWrites(t *testing.T) {
 	})
 }
 
-// A process is killed before its last records were synced, and starts again: what it shows then is on the disk, whatever happens next.
+// Unsynced records that survive a kill in the page cache are synced before they are served.
 func TestRecordsOfAKilledProcessAreSynced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, quick)
@@ -805,12 +812,13 @@ func TestRecordsOfAKilledProcessAreSynced(t *testing.T) {
 		b.start()
 		c.leader("t", 0)
 		if end := b.m.replicas.Find(id.TopicPartition{Topic: "t"}).Status().Log.LogEnd(); end != 2 {
-			t.Errorf("after a power cut the log ends at %d, it was shown up to 2", end)
+			t.Errorf("after a power loss the log ends at %d, want 2", end)
 		}
 	})
 }
 
-// Somebody removed the oldest file of every replica, to make room. Nobody has those records any more: once they are deleted in name too, all goes on.
+// An operator removes the oldest segment file on every replica. The partition recovers once
+// DeleteRecords moves the log start offset past it.
 func TestOldestSegmentIsLostEverywhere(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, Config{SegmentBytes: 500, MinISR: 2})
@@ -819,7 +827,7 @@ func TestOldestSegmentIsLostEverywhere(t *testing.T) {
 			mustProduce(t, c.leader("t", 0), "t", 0, fmt.Sprint("value ", n))
 		}
 		c.waitISR("t", 0, 3)
-		time.Sleep(2 * time.Second) // the log ends are noted
+		time.Sleep(2 * time.Second) // wait for the log end checkpoint
 		segments, err := c.leader("t", 0).m.replicas.Find(id.TopicPartition{Topic: "t"}).Status().Log.Segments()
 		must(t, err)
 		for _, b := range c.brokers {

@@ -18,7 +18,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// places are the directories of a broker's replicas, as the metadata has them and as they are; a lost one has a "!".
+// replicaDirs returns each replica's log directory according to the metadata and the broker.
+// Offline directories end in "!".
 func (b *broker) places() (told, are map[id.TopicPartition]string) {
 	told, are = map[id.TopicPartition]string{}, map[id.TopicPartition]string{}
 	v := b.c.view()
@@ -39,10 +40,11 @@ func (b *broker) places() (told, are map[id.TopicPartition]string) {
 	return told, are
 }
 
-// awaitTold waits until the metadata knows where a broker's replicas lie, and returns how many lie in a lost directory.
+// awaitDirsReported waits until the metadata has the broker's directory assignments, and returns
+// the number of replicas in offline directories.
 func (b *broker) awaitTold() (lost int) {
 	b.c.t.Helper()
-	eventually(b.c.t, "the metadata to know where replicas lie", func() bool {
+	eventually(b.c.t, "directory assignments to be reported", func() bool {
 		told, are := b.places()
 		lost = 0
 		for tp, dir := range are {
@@ -58,8 +60,8 @@ func (b *broker) awaitTold() (lost int) {
 	return lost
 }
 
-// Whatever becomes of directories, and of the replicas in them, the metadata knows it soon: from the feature level on that allows it, and whatever
-// is lost on the way there.
+// From DirsLevel on, the metadata follows every change of log directories and assignments, even if
+// proposals are lost.
 func TestMetadataKnowsDirectories(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const partitions = 9
@@ -70,7 +72,7 @@ func TestMetadataKnowsDirectories(t *testing.T) {
 		}
 		b := c.brokers[1]
 		if told, are := b.places(); len(are) != partitions || slices.ContainsFunc(dirsOf(told), func(dir string) bool { return dir != "data" }) {
-			t.Fatalf("%v was told below the level for it, of %v", told, are)
+			t.Fatalf("reported %v below DirsLevel; actual %v", told, are)
 		}
 		c.flaky.Store(true)
 		c.do(&statepb.Command{Body: &statepb.Command_RaiseLevel{RaiseLevel: &statepb.RaiseLevel{Level: state.DirsLevel}}})
@@ -79,7 +81,7 @@ func TestMetadataKnowsDirectories(t *testing.T) {
 		}
 		told, _ := b.places()
 		if dirs := dirsOf(told); len(slices.Compact(dirs)) != 3 {
-			t.Fatalf("replicas lie in %v", dirs)
+			t.Fatalf("replicas are in %v, want three directories", dirs)
 		}
 
 		c.createTopic("u", 2, rotated(partitions)...)
@@ -104,7 +106,7 @@ func TestMetadataKnowsDirectories(t *testing.T) {
 		b.fault.Store(nil)
 		eventually(t, "the directory to work again", func() bool { return b.m.Disks()[1].Lost == nil })
 		if n := b.awaitTold(); n != 0 {
-			t.Errorf("%d replicas are called lost, and their directory works again", n)
+			t.Errorf("%d replicas are still offline after their directory recovered", n)
 		}
 
 		for _, dirs := range [][]Dir{{threeDirs[0], threeDirs[2], threeDirs[1]}, {threeDirs[0], threeDirs[1]}, {threeDirs[0]}, threeDirs} {
@@ -131,7 +133,6 @@ func dirsOf(places map[id.TopicPartition]string) (dirs []string) {
 	return dirs
 }
 
-// Thousands of replicas are told in several commands, once.
 func TestDirectoryAssignmentsAreBatched(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, Config{Dirs: threeDirs[:2]})
@@ -172,14 +173,14 @@ func TestSeveralMissingDirectories(t *testing.T) {
 		_, now := b.places()
 		for tp, dir := range before {
 			if strings.TrimSuffix(now[tp], "!") != dir {
-				t.Errorf("%v lay in %s, and is said to be in %s", tp, dir, now[tp])
+				t.Errorf("%v was in %s, but is now in %s", tp, dir, now[tp])
 			}
 		}
 	})
 }
 
-// A broker dies before it has noted that a log has records, and comes back without that directory. The replica is not made anew: it would give the same
-// offsets out again, and later take the place of the first one.
+// A broker crashes before checkpointing a log's first records, and restarts without that directory.
+// Recreating the replica would reuse offsets and later replace the original.
 func TestFirstRecordsAreInAMissingDirectory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, Config{Dirs: threeDirs[:2]})
@@ -196,7 +197,7 @@ func TestFirstRecordsAreInAMissingDirectory(t *testing.T) {
 		b.start()
 		synctest.Wait()
 		if res := b.produce("t", 0, -1, time.Minute, batchOf(t, "other")); res.Err == nil {
-			t.Errorf("offset %d is given out again", res.BaseOffset)
+			t.Errorf("offset %d was reused", res.BaseOffset)
 		}
 		b.stop()
 		c.cfg.Dirs = threeDirs[:2]

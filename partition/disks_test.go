@@ -16,7 +16,7 @@ import (
 
 var threeDirs = []Dir{{Path: "data"}, {Path: "b/data"}, {Path: "c/data"}}
 
-// dirOf is where a broker has a replica.
+// dirOf returns the log directory of a replica, or "".
 func (b *broker) dirOf(topic string, p int32) string {
 	r := b.m.replicas.Find(id.TopicPartition{Topic: topic, Partition: p})
 	if r == nil {
@@ -32,8 +32,8 @@ func rotated(partitions int) (out [][]int32) {
 	return out
 }
 
-// However a directory is lost, only the replicas in it are: they leave ISRs and leaderships, writers hardly wait, and all others serve on. New
-// replicas go elsewhere. When it works again it is used again.
+// Replicas in a failed directory promptly give up leadership and leave the ISR, and new replicas
+// avoid it. Other replicas are unaffected. The directory is used again once it recovers.
 func TestLostDirectoryCostsOnlyItsReplicas(t *testing.T) {
 	const partitions = 9
 	write := []vfs.OpKind{vfs.OpCreate, vfs.OpWriteAt, vfs.OpSync, vfs.OpTruncate, vfs.OpRename, vfs.OpRemove, vfs.OpMkdirAll, vfs.OpLock}
@@ -45,7 +45,7 @@ func TestLostDirectoryCostsOnlyItsReplicas(t *testing.T) {
 			}
 			return nil
 		},
-		"unmounted": func(op vfs.Op) error { // what is open goes on, and a directory can be made in the place of the disk
+		"unmounted": func(op vfs.Op) error { // open files still work, and so does mkdir at the mount point
 			if op.Kind >= vfs.OpReadAt || op.Kind == vfs.OpMkdirAll {
 				return nil
 			}
@@ -81,7 +81,7 @@ func TestLostDirectoryCostsOnlyItsReplicas(t *testing.T) {
 						}
 					}
 				}
-				eventually(t, "the loss to be told", func() bool { return b.m.Disks()[1].Lost != nil })
+				eventually(t, "the directory to be reported offline", func() bool { return b.m.Disks()[1].Lost != nil })
 				for p := range int32(partitions) {
 					if lost[p] {
 						eventually(t, "the replica to leave", func() bool {
@@ -92,7 +92,7 @@ func TestLostDirectoryCostsOnlyItsReplicas(t *testing.T) {
 						t.Errorf("partition %d is not on the lost disk, and is %+v", p, row)
 					}
 				}
-				for p := range int32(partitions) { // nobody waits for what is lost
+				for p := range int32(partitions) { // DeleteRecords does not wait for offline replicas
 					must(t, c.leader("t", p).m.DeleteRecords(t.Context(), []DeleteItem{{Topic: "t", Partition: p, Offset: 2}}, time.Minute)[0].Err)
 				}
 				c.createTopic("u", 2, rotated(4)...)
@@ -107,14 +107,15 @@ func TestLostDirectoryCostsOnlyItsReplicas(t *testing.T) {
 					c.waitISR("t", p, 3)
 				}
 				if disk := b.m.Disks()[1]; disk.Lost != nil {
-					t.Errorf("it works again, and is called lost: %v", disk.Lost)
+					t.Errorf("the recovered directory is still offline: %v", disk.Lost)
 				}
 			})
 		})
 	}
 }
 
-// A directory that is missing at the start keeps its replicas: they are not made anew elsewhere, and serve when it is back at the next start.
+// Replicas in a directory that is missing at startup are not recreated elsewhere. They serve again
+// after a restart with the directory.
 func TestDirectoryMissingAtStart(t *testing.T) {
 	for name, keeps := range map[string]bool{"in the ISR over the restart": true, "out of it": false} {
 		t.Run(name, func(t *testing.T) {
@@ -150,7 +151,7 @@ func TestDirectoryMissingAtStart(t *testing.T) {
 				for p := range int32(3) {
 					if dirs[p] == "b/data" {
 						if res := b.produce("alone", p, -1, time.Second, batchOf(t, "w")); res.Err == nil {
-							t.Error("the only replica is lost, and takes records")
+							t.Error("an offline replica accepted a write")
 						}
 						continue
 					}
@@ -174,8 +175,8 @@ func TestDirectoryMissingAtStart(t *testing.T) {
 	}
 }
 
-// An empty disk in the place of a lost one is used: its replicas are made anew, where the fewest are, and filled by the others. When the old disk
-// comes back too, the longer copy of each replica is kept.
+// After a disk is replaced, its replicas are recreated in the least used directory. If the old disk
+// returns too, the longer copy of each replica is kept.
 func TestReplacedDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const partitions = 6
@@ -219,7 +220,7 @@ func TestReplacedDisk(t *testing.T) {
 	})
 }
 
-// A full disk keeps only its own replicas from taking records.
+// A full disk affects only its own replicas.
 func TestFullDiskOfSeveral(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const partitions = 9
@@ -245,7 +246,7 @@ func TestFullDiskOfSeveral(t *testing.T) {
 			if b.dirOf("t", p) == "b/data" {
 				eventually(t, "the replica to leave", func() bool { row := c.row("t", p); return row.Leader != 1 && !slices.Contains(row.ISR, 1) })
 			} else if row := c.row("t", p); len(row.ISR) != 3 || row.Leader != row.Replicas[0] {
-				t.Errorf("partition %d is on a disk with room, and is %+v", p, row)
+				t.Errorf("partition %d is not on the full disk, but changed: %+v", p, row)
 			}
 		}
 		if disks := b.m.Disks(); disks[0].Full != nil || disks[1].Full == nil || disks[1].Lost != nil || disks[2].Full != nil {

@@ -22,7 +22,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// away stops brokers one after the other, and has the metadata know. Their disks keep what they acknowledged.
+// stopAndFence stops and fences brokers in order. Their disks keep all acknowledged records.
 func (c *cluster) away(brokers ...id.BrokerID) {
 	for _, b := range brokers {
 		c.brokers[b].keeps = true
@@ -31,7 +31,7 @@ func (c *cluster) away(brokers ...id.BrokerID) {
 	}
 }
 
-// brokenLog lets nobody use the log of t-0.
+// brokenLog fails all I/O on the log of t-0.
 func brokenLog(op vfs.Op) error {
 	if strings.HasPrefix(op.Name, "data/t-0") {
 		return unix.EIO
@@ -39,7 +39,7 @@ func brokenLog(op vfs.Op) error {
 	return nil
 }
 
-// refuseRecords lets nobody write to the log of t-0.
+// failLogWrites fails writes to the log of t-0.
 func (b *broker) refuseRecords() {
 	fault := func(op vfs.Op) error {
 		if op.Kind == vfs.OpWriteAt {
@@ -50,8 +50,9 @@ func (b *broker) refuseRecords() {
 	b.fault.Store(&fault)
 }
 
-// While fewer than min.insync.replicas are in sync nothing is committed. So when the last of them is dead or cannot be opened, the one that left the ISR before it
-// leads at once, though a third does not come back. That third one, which left while others went on, does not lead.
+// Nothing is committed below min.insync.replicas, so the replica whose departure shrank the ISR
+// that far stays eligible (KIP-966). It leads when the last ISR member fails. A replica that left
+// earlier does not.
 func TestEligibleReplicaLeads(t *testing.T) {
 	for _, dead := range []bool{true, false} {
 		for _, third := range []bool{true, false} {
@@ -77,7 +78,7 @@ func TestEligibleReplicaLeads(t *testing.T) {
 						c.brokers[3].start()
 						time.Sleep(time.Minute)
 						if row := c.row("t", 0); row.Leader != before {
-							t.Fatalf("who lacks a record leads: %+v", row)
+							t.Fatalf("a replica that lacks a committed record leads: %+v", row)
 						}
 					}
 					c.brokers[2].start()
@@ -102,8 +103,8 @@ func TestEligibleReplicaLeads(t *testing.T) {
 	}
 }
 
-// Of two replicas one is away, and the other goes on. Whatever it committed, showed or deleted then, the first never leads without: it waits for the last
-// in-sync replica.
+// An offline replica that lacks records which the leader has committed or served must not lead. The
+// partition waits for the last ISR member.
 func TestNotEligibleAnyMore(t *testing.T) {
 	commit := func(t *testing.T, c *cluster) { mustProduce(t, c.leader("t", 0), "t", 0, "of one alone") }
 	brokers := func(c *cluster, name, minISR string) {
@@ -134,7 +135,7 @@ func TestNotEligibleAnyMore(t *testing.T) {
 			c.setConfig("t", "min.insync.replicas", "2")
 			c.brokers[1].conf("t", func(conf *replica.TopicConfig) bool { return conf.MinISR == 2 })
 		}},
-		"that of all brokers was lowered": {2, func(t *testing.T, c *cluster) {
+		"the cluster default was lowered": {2, func(t *testing.T, c *cluster) {
 			brokers(c, "<default>", "1")
 			commit(t, c)
 		}},
@@ -147,7 +148,7 @@ func TestNotEligibleAnyMore(t *testing.T) {
 			restart(c)
 			commit(t, c)
 		}},
-		"the leader showed what it had taken over": {2, func(t *testing.T, c *cluster) {
+		"the leader served inherited records": {2, func(t *testing.T, c *cluster) {
 			if res := c.leader("t", 0).produce("t", 0, 1, time.Second, batchOf(t, "not committed")); res.Err != nil {
 				t.Fatal(res.Err)
 			}
@@ -187,10 +188,10 @@ func TestNotEligibleAnyMore(t *testing.T) {
 					for range 60 {
 						time.Sleep(time.Second)
 						if got, err := other.read("t", 0, 0); err == nil {
-							t.Fatalf("who lacks records leads, and shows %d of %d", len(got), want)
+							t.Fatalf("an incomplete replica leads and serves %d of %d records", len(got), want)
 						}
 					}
-					other.stop() // what it is stays known over a restart
+					other.stop() // it stays ineligible across a restart
 					c.fence(2, true)
 					other.start()
 				}
@@ -204,7 +205,7 @@ func TestNotEligibleAnyMore(t *testing.T) {
 	}
 }
 
-// What was deleted stays deleted: no eligible replica leads with a lower log start than the last leader showed.
+// An eligible replica never leads with a lower log start offset than the last leader exposed.
 func TestEligibleReplicaHasDeletedToo(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, Config{MinISR: 2})
@@ -231,7 +232,8 @@ func TestEligibleReplicaHasDeletedToo(t *testing.T) {
 	})
 }
 
-// A leader that may go on alone by its configuration does not before the metadata says that nobody else is eligible: another may be elected until then.
+// After min.insync.replicas is lowered, the leader commits alone only once the metadata lists no
+// eligible replica, since one could be elected until then.
 func TestEligibleReplicaCountsUntilItIsNone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, Config{MinISR: 2})
@@ -240,7 +242,7 @@ func TestEligibleReplicaCountsUntilItIsNone(t *testing.T) {
 		c.away(2)
 		b := c.leader("t", 0)
 		r := b.m.replicas.Find(id.TopicPartition{Topic: "t"})
-		b.lag(true) // it gets no answer from the metadata
+		b.lag(true) // its proposals fail
 		c.setConfig("t", "min.insync.replicas", "1")
 		synctest.Wait()
 		conf := *r.Config()
@@ -252,12 +254,13 @@ func TestEligibleReplicaCountsUntilItIsNone(t *testing.T) {
 		b.lag(false)
 		eventually(t, "the record to be committed", func() bool { return b.fetch("t", 0, 0).HighWatermark == 2 })
 		if row := c.row("t", 0); len(row.Eligible) > 0 {
-			t.Errorf("committed by one alone, and %v is eligible", row.Eligible)
+			t.Errorf("the leader committed alone while %v is eligible", row.Eligible)
 		}
 	})
 }
 
-// A follower that cannot write has lost nothing. So it leads when the last replica in sync is gone, unless its log is not what it seems to be.
+// A follower that cannot write has lost nothing, so it stays eligible unless it is corrupt or
+// missed a deletion.
 func TestFollowerThatCannotWriteStaysEligible(t *testing.T) {
 	littleFree := func(b *broker) {
 		b.usable.Store(logdir.ReservedBytes - 1)
@@ -266,7 +269,7 @@ func TestFollowerThatCannotWriteStaysEligible(t *testing.T) {
 	for name, it := range map[string]struct {
 		strike    func(*broker)
 		meanwhile func(*testing.T, *cluster)
-		start     id.Offset // of the next leader's log; -1: there is none
+		start     id.Offset // the next leader's log start offset, or -1 for no leader
 	}{
 		"its disk is full":                {func(b *broker) { b.fill(true) }, func(*testing.T, *cluster) {}, 0},
 		"its disk refuses records":        {(*broker).refuseRecords, func(*testing.T, *cluster) {}, 0},
@@ -298,7 +301,7 @@ func TestFollowerThatCannotWriteStaysEligible(t *testing.T) {
 					return
 				}
 				if got, err := c.leader("t", 0).read("t", 0, it.start); err != nil || id.Offset(len(got)) != 10-it.start {
-					t.Errorf("it shows %v, %v", got, err)
+					t.Errorf("read %v, %v", got, err)
 				}
 				c.wantStart(it.start)
 				c.brokers[3].start()
@@ -310,7 +313,8 @@ func TestFollowerThatCannotWriteStaysEligible(t *testing.T) {
 	}
 }
 
-// Two disks of three are full, from any moment on, and the third node is lost before they have room again. Each partition goes on, with all that was acknowledged.
+// Two of three disks fill up at random times, and the third node is lost before space is freed.
+// Every partition recovers with all acknowledged records.
 func TestThirdNodeIsLostAfterTwoFullDisks(t *testing.T) {
 	for seed := range uint64(12) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
@@ -333,7 +337,7 @@ func TestThirdNodeIsLostAfterTwoFullDisks(t *testing.T) {
 					})
 				}
 				time.Sleep(time.Second)
-				if seed%2 == 1 { // leaders hear of it late, and it lacks their last records
+				if seed%2 == 1 { // broker 2 reports its full disk late and misses the last records
 					c.brokers[2].cut.Store(id.BrokerID(1), true)
 					c.brokers[2].cut.Store(id.BrokerID(3), true)
 				}
@@ -361,7 +365,7 @@ func TestThirdNodeIsLostAfterTwoFullDisks(t *testing.T) {
 	}
 }
 
-// A leader whose disk refuses records hands over each time that it comes to lead: by an operator's wish, or as the one that is eligible.
+// A replica that cannot write hands over whether an operator elected it or it was the eligible one.
 func TestReplicaThatRefusesHandsOverAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := tenRecords(t, Config{MinISR: 2})
@@ -391,7 +395,7 @@ func TestReplicaThatRefusesHandsOverAgain(t *testing.T) {
 	})
 }
 
-// Two disks refuse records, and each has led. One of the two leads when the third is lost.
+// Two former leaders cannot write. One of them leads when the third broker is lost.
 func TestLeaderThatRefusesStaysEligible(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := tenRecords(t, Config{MinISR: 2})

@@ -10,7 +10,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// What is sent in pieces is, byte for byte, what kmsg makes of the same response.
+// The vectored encoding of a response is byte-identical to kmsg's.
 func TestFetchResponseInPieces(t *testing.T) {
 	seed := testtool.Seed(t)
 	rnd := rand.New(rand.NewPCG(seed, 0))

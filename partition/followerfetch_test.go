@@ -11,8 +11,8 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
-// A consumer is sent to the replica in its rack, and reads there what is committed, as soon as that replica hears of it. A follower that may lack something sends
-// it back to the leader.
+// A consumer is redirected to the replica in its rack (KIP-392), which serves committed records
+// promptly. A follower that may be stale returns ErrNotLeader.
 func TestReadingNearby(t *testing.T) { synctest.Test(t, testReadingNearby) }
 
 func testReadingNearby(t *testing.T) {
@@ -32,11 +32,11 @@ func testReadingNearby(t *testing.T) {
 	rack := fmt.Sprint("rack-", near.id)
 	eventually(t, "the follower to know what is committed", func() bool { return fetch(near, 11, rack, 0, 0).HighWatermark == 5 })
 	if told := near.m.Fetches(); len(told) != 1 || told[0].Conn != 7 {
-		t.Errorf("a group could not fence the follower's reader: it tells of %+v", told)
+		t.Errorf("the follower does not track its consumer for group fencing: %+v", told)
 	}
 
 	if res := fetch(leader, 11, rack, 0, time.Hour); res.Err != nil || res.Nearby == nil || *res.Nearby != near.id || len(res.Records) > 0 {
-		t.Errorf("the leader answers %+v, and does not name broker %d", res, near.id)
+		t.Errorf("got %+v, want broker %d as the preferred read replica", res, near.id)
 	}
 	for _, other := range []struct {
 		version int16
@@ -48,11 +48,11 @@ func testReadingNearby(t *testing.T) {
 	}
 	for version, rack := range map[int16]string{10: rack, 11: ""} {
 		if res := fetch(near, version, rack, 0, 0); !errors.Is(res.Err, ErrNotLeader) {
-			t.Errorf("v%d from rack %q, which nobody sent to a follower: %v", version, rack, res.Err)
+			t.Errorf("v%d from rack %q at a follower: %v, want ErrNotLeader", version, rack, res.Err)
 		}
 	}
 
-	// Who waits at the follower hears of the next record.
+	// The next committed record wakes a fetch that is parked at the follower.
 	told := make(chan FetchResult, 1)
 	go func() { told <- fetch(near, 11, rack, 5, time.Hour) }()
 	synctest.Wait()
@@ -62,15 +62,15 @@ func testReadingNearby(t *testing.T) {
 		t.Errorf("after %v: %+v", time.Since(begun), res)
 	}
 
-	// It hears nothing of the leader any more, and leaves the ISR; or it has no lease.
+	// A follower rejects fetches when it is outside the ISR or has no lease.
 	near.cut.Store(leader.id, struct{}{})
 	eventually(t, "the follower to leave the ISR", func() bool { return len(c.row("t", 0).ISR) == 2 })
-	eventually(t, "a refusal out of the ISR", func() bool { return errors.Is(fetch(near, 11, rack, 0, 0).Err, ErrNotLeader) })
+	eventually(t, "the follower to reject fetches", func() bool { return errors.Is(fetch(near, 11, rack, 0, 0).Err, ErrNotLeader) })
 	if res := fetch(leader, 11, rack, 0, 0); res.Nearby != nil {
 		t.Errorf("readers are sent to broker %d, which is not in sync", *res.Nearby)
 	}
 	near.cut.Delete(leader.id)
-	eventually(t, "answers again", func() bool { return fetch(near, 11, rack, 0, 0).Err == nil })
+	eventually(t, "the follower to serve fetches again", func() bool { return fetch(near, 11, rack, 0, 0).Err == nil })
 	near.leased.Store(false)
 	near.lost.Store(1)
 	if err := fetch(near, 11, rack, 0, 0).Err; !errors.Is(err, ErrNotLeader) {

@@ -17,7 +17,7 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/internal/logdir"
 )
 
-// fill fills the broker's disk, or gives it room again.
+// setDiskFull sets whether writes fail with ENOSPC.
 func (b *broker) fill(full bool) {
 	fault := func(op vfs.Op) error {
 		if full && (op.Kind == vfs.OpWriteAt || op.Kind == vfs.OpCreate) {
@@ -28,7 +28,8 @@ func (b *broker) fill(full bool) {
 	b.fault.Store(&fault)
 }
 
-// produceAnywhere writes as a client does: where the partition is led now, until it is acknowledged. It returns how long that took.
+// produceAnywhere retries a write at the current leader until it is acknowledged, and returns the
+// elapsed time.
 func (c *cluster) produceAnywhere(topic string, p int32) time.Duration {
 	c.t.Helper()
 	began := time.Now()
@@ -47,8 +48,8 @@ func (c *cluster) leads(b id.BrokerID, topic string, partitions int32) (n int) {
 	return n
 }
 
-// A broker whose disk is full leads nothing and is in no ISR, whichever of its replicas noticed it; producers hardly wait. It comes back when there has been
-// room for a while, and not before.
+// A broker with a full disk promptly gives up all leaderships and leaves all ISRs. It rejoins only
+// after space has been available for a while.
 func TestFullDiskGivesLeadershipsAway(t *testing.T) {
 	for name, victim := range map[string]func(*broker, bool){
 		"writes fail": (*broker).fill,
@@ -86,7 +87,7 @@ func TestFullDiskGivesLeadershipsAway(t *testing.T) {
 				}
 				eventually(t, "broker 1 to leave", away)
 				if disk := b.m.Disks()[0]; disk.Full == nil || disk.Usable != 0 {
-					t.Errorf("it has room for %d bytes, and says %v", disk.Usable, disk.Full)
+					t.Errorf("%d usable bytes and error %v, want a full disk", disk.Usable, disk.Full)
 				}
 				c.createTopic("u", 2, []int32{1, 2, 3})
 				began := time.Now()
@@ -104,7 +105,7 @@ func TestFullDiskGivesLeadershipsAway(t *testing.T) {
 					c.waitISR("t", p, 3)
 				}
 				if why := b.m.dirs.All[0].Full(); why != nil {
-					t.Errorf("there is room, and it says %v", why)
+					t.Errorf("the disk is still reported full: %v", why)
 				}
 				c.elect("t", 0, 1)
 				mustProduce(t, c.leader("t", 0), "t", 0, "back")
@@ -116,7 +117,8 @@ func TestFullDiskGivesLeadershipsAway(t *testing.T) {
 	}
 }
 
-// Where nobody can write the leaders stay and serve readers: nothing goes to and fro. Whoever has room first gets all.
+// If all disks are full, leadership is stable and reads work. The first broker to regain space
+// takes over all partitions.
 func TestFullDisksKeepTheirLeaders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, Config{})
@@ -131,7 +133,7 @@ func TestFullDisksKeepTheirLeaders(t *testing.T) {
 			for p := range int32(3) {
 				b := c.leader("t", p)
 				if res := b.produce("t", p, 1, time.Second, batchOf(t, "no")); !errors.Is(res.Err, ErrStorage) && !errors.Is(res.Err, ErrNotLeader) {
-					t.Errorf("a full disk answers %v", res.Err)
+					t.Errorf("produce to a full disk: %v", res.Err)
 				}
 			}
 		}
@@ -156,12 +158,12 @@ func TestFullDisksKeepTheirLeaders(t *testing.T) {
 			}
 		}
 		c.brokers[2].fill(false)
-		eventually(t, "the one with room to lead all that it has", func() bool { return c.leads(2, "t", 3) == 3 })
+		eventually(t, "the broker with free space to lead all partitions", func() bool { return c.leads(2, "t", 3) == 3 })
 	})
 }
 
-// A follower whose disk is full is not sent what it cannot keep, and is not taken for one that has all: where it may not leave the ISR by itself, it leaves
-// for its lag.
+// A follower with a full disk does not fetch in a busy loop or count as caught up. If it may not
+// leave the ISR voluntarily, it is removed for lag.
 func TestFullFollowersAreNotInSync(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, Config{})
@@ -183,10 +185,11 @@ func TestFullFollowersAreNotInSync(t *testing.T) {
 	})
 }
 
-// A compaction that has no room for its new segment gives up before the disk is full. Else each attempt would stop the writes to all topics, on all replicas at once.
+// A compaction aborts before its output fills the disk. Otherwise each attempt would stop writes to
+// all topics, on all replicas at once.
 func TestCompactionFillsNoDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const plenty, scale = 8 * logdir.ReservedBytes, 100 // a byte of a new segment counts for so many
+		const plenty, scale = 8 * logdir.ReservedBytes, 100 // scale multiplies the space that the output uses
 		cfg := quick
 		cfg.Cleaner.Every = time.Second
 		c := newCluster(t, 1, cfg)
@@ -220,6 +223,6 @@ func TestCompactionFillsNoDisk(t *testing.T) {
 			t.Fatalf("%d MiB were left of the disk, and %d of %d bytes of the log", least.Load()>>20, l.Size(), size)
 		}
 		room.Store(4 * plenty)
-		eventually(t, "a compaction with room", func() bool { return l.Size() < size })
+		eventually(t, "a compaction to succeed", func() bool { return l.Size() < size })
 	})
 }

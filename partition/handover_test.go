@@ -10,7 +10,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
-// What a leader acknowledges alone, before its hand-over or during it, is at the next one.
+// The next leader has all acks=1 writes acknowledged before or during the handover.
 func TestHandOverKeepsWhatOneAcknowledged(t *testing.T) {
 	for _, during := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
@@ -33,11 +33,11 @@ func TestHandOverKeepsWhatOneAcknowledged(t *testing.T) {
 			var writer sync.WaitGroup
 			writer.Go(func() { write(fmt.Sprint("during: ", during)) })
 			synctest.Wait()
-			if !during { // the heir is late; else it never gets the record
+			if !during { // the successor fetches late; otherwise it never gets the record
 				time.AfterFunc(50*time.Millisecond, func() { c.brokers[2].cut.Clear() })
 			}
 			if given := old.m.HandOver(t.Context()); given != 1 {
-				t.Fatalf("%d leaderships went", given)
+				t.Fatalf("%d leaderships were transferred, want 1", given)
 			}
 			writer.Wait()
 			c.brokers[2].cut.Clear()
@@ -55,7 +55,6 @@ func TestHandOverKeepsWhatOneAcknowledged(t *testing.T) {
 	}
 }
 
-// A leadership goes to nobody who stops too, or is dead before the metadata knows it.
 func TestHandOverGoesToThoseWhoStay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 4, Config{})
@@ -74,7 +73,7 @@ func TestHandOverGoesToThoseWhoStay(t *testing.T) {
 	})
 }
 
-// A producer with acks=1 does not reckon with a wait, so its timeout may be none at all.
+// An acks=1 producer does not expect to wait for replication, so its timeout may be zero.
 func TestHandOverOutlastsTheTimeoutOfOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, Config{})

@@ -27,10 +27,10 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// cluster is some brokers' partitions over one real metadata state, in one process: every applied command is handed to every
-// broker that is up and not held back, in order.
+// cluster runs several Managers in one process on a real metadata state machine. Commands are
+// delivered in order to every running broker, unless holdMetadata delays them.
 type cluster struct {
-	tells bool // in the test's log, what happens to partitions
+	tells bool // log partition state changes
 	t     testing.TB
 	cfg   Config
 	clock *testClock
@@ -43,12 +43,12 @@ type cluster struct {
 	brokers map[id.BrokerID]*broker
 	flaky   atomic.Bool                                // the outcome of some proposals is unknown
 	latency time.Duration                              // of each call between brokers
-	tap     func(req *kmsg.FetchRequest, reply []byte) // sees each answered replica fetch
-	told    func(by id.BrokerID, r slog.Record)        // hears the lines of all logs
+	tap     func(req *kmsg.FetchRequest, reply []byte) // observes each successful replica fetch
+	told    func(by id.BrokerID, r slog.Record)        // observes all log records
 	applied func(*state.View)                          // sees each view before a broker can act on it
 }
 
-// broker is one node: its disk outlives its incarnations.
+// broker is one node. Its disk survives restarts.
 type broker struct {
 	c    *cluster
 	id   id.BrokerID
@@ -57,30 +57,30 @@ type broker struct {
 	m     *Manager
 	epoch atomic.Uint64
 	nonce int
-	keeps bool // it stays in the ISRs over a restart: its acks were on disk
-	// rolledBack: the disk is an older copy, and the next incarnation knows it.
+	keeps bool // register as having synced all acks, to stay in the ISRs
+	// rolledBack makes the next start report that the disk was restored from a backup.
 	rolledBack bool
 	cancel     context.CancelFunc
 	done       chan error
 	up         atomic.Bool
 	inc        atomic.Pointer[incarnation] // as m, for other brokers' goroutines
 	leased     atomic.Bool                 // the broker lease is held
-	lost       atomic.Int64                // Boot time at which it was last granted, while applied entries are held back; 0: now
+	lost       atomic.Int64                // Boot time of the last grant while metadata is held; 0 means now
 	fault      atomic.Pointer[func(vfs.Op) error]
-	usable     atomic.Int64 // bytes of a disk of 10 GiB that are free; 0: unknown
-	cut        sync.Map     // id.BrokerID -> struct{}: calls from here to there fail
+	usable     atomic.Int64 // free bytes of a 10 GiB disk; 0 means unknown
+	cut        sync.Map     // set of broker IDs to which calls fail
 	calls      atomic.Int64
-	plain      atomic.Bool // its build knows no replica fetch sessions
+	plain      atomic.Bool // supports only MethodFetch, without sessions
 	lagging    bool        // applied entries are held back, guarded by c.mu
 	held       []state.Applied
 	view       atomic.Pointer[state.View]
 }
 
-// testClock is package time's clock, a synctest bubble's in one. It can jump, as a machine's does that was frozen.
+// testClock follows package time, including under synctest. It can jump to simulate a freeze.
 type testClock struct {
 	began time.Time
 	jump  atomic.Int64
-	wall  atomic.Int64 // how far the wall clock alone is off
+	wall  atomic.Int64 // offset of the wall clock only
 }
 
 func newTestClock() *testClock { return &testClock{began: time.Now()} }
@@ -94,7 +94,7 @@ func (c *testClock) Boot() time.Duration {
 
 type incarnation struct {
 	m    *Manager
-	dead context.Context // ends with it
+	dead context.Context // cancelled when the process stops
 }
 
 func newCluster(t testing.TB, n int, cfg Config) *cluster {
@@ -125,7 +125,8 @@ func newClusterAt(t testing.TB, level uint32, n int, cfg Config) *cluster {
 // do applies one command everywhere and returns its result.
 func (c *cluster) do(cmd *statepb.Command) *statepb.Result { return c.doAfter(0, cmd) }
 
-// doAfter moves the cluster's clock too, by a minute at most. The commands are one entry, and the result is that of the first.
+// doAfter applies the commands as one entry that advances the cluster clock by step, at most a
+// minute. It returns the first command's result.
 func (c *cluster) doAfter(step time.Duration, cmds ...*statepb.Command) *statepb.Result {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -158,7 +159,8 @@ func (c *cluster) doAfter(step time.Duration, cmds ...*statepb.Command) *statepb
 	return a.Settled[0].Result
 }
 
-// startAhead restarts a broker just after many others have registered in one entry. So its epoch is ahead of the log.
+// startAhead restarts a broker after many others have registered in one entry, so that its broker
+// epoch exceeds the Raft index.
 func (b *broker) startAhead() {
 	b.c.t.Helper()
 	var many []*statepb.Command
@@ -171,7 +173,7 @@ func (b *broker) startAhead() {
 	b.start()
 }
 
-// tell logs what a command did to partitions.
+// logChanges logs a command's partition state changes.
 func (c *cluster) tell(cmd *statepb.Command, before, after *state.View) {
 	after.Topics(func(t *state.Topic) bool {
 		after.Partitions(t.Name, func(n int32, p *state.Partition) bool {
@@ -189,7 +191,7 @@ func (b *broker) apply(a state.Applied) {
 	b.m.ApplyChanges(a.View, a.Changes)
 }
 
-// lag holds back applied entries, or lets them through.
+// holdMetadata pauses or resumes the delivery of applied entries.
 func (b *broker) lag(on bool) {
 	b.c.mu.Lock()
 	defer b.c.mu.Unlock()
@@ -287,14 +289,14 @@ func encodeFetch(req *kmsg.FetchRequest) []byte {
 	return req.AppendTo(binary.BigEndian.AppendUint16(nil, peerwire.Version))
 }
 
-// withoutSession is a fetch as an earlier build sends it, and reads it.
+// withoutSession removes the session fields, which older builds neither send nor read.
 func withoutSession(payload []byte) []byte {
 	req := decodeFetch(payload)
 	req.SessionID, req.SessionEpoch, req.ForgottenTopics = 0, peerwire.NoSession, nil
 	return encodeFetch(req)
 }
 
-// start begins an incarnation on the broker's disk and registers it.
+// start runs a new Manager on the broker's disk and registers it.
 func (b *broker) start() {
 	c := b.c
 	c.t.Helper()
@@ -360,7 +362,7 @@ func (b *broker) start() {
 	m.SelfChanged()
 }
 
-// stop ends the incarnation in order.
+// stop shuts the broker down cleanly.
 func (b *broker) stop() {
 	if b.up.Swap(false) {
 		b.end()
@@ -386,8 +388,8 @@ func (b *broker) end() {
 	}
 }
 
-// crash ends the incarnation as a power loss does: what was not synced may be gone. Nothing that it does after the loss reaches
-// anybody.
+// crash simulates a power loss that keeps the given fraction of unsynced data. Nothing that the
+// process does afterwards is visible.
 func (b *broker) crash(rng *rand.Rand, keep float64) {
 	if !b.up.Swap(false) {
 		return
@@ -406,7 +408,7 @@ func (c *cluster) anyUp() bool {
 	return false
 }
 
-// fence is what the controller does with a broker that is gone.
+// fence fences a broker as the controller would. proven means that its process is known to be dead.
 func (c *cluster) fence(b id.BrokerID, proven bool) {
 	row, _ := c.view().Broker(b)
 	if row.Liveness == state.Live {
@@ -453,11 +455,11 @@ func (c *cluster) row(topic string, p int32) *state.Partition {
 	return row
 }
 
-// leader waits until a partition is led and answers.
+// leader waits until the partition's leader serves reads.
 func (c *cluster) leader(topic string, p int32) *broker {
 	c.t.Helper()
 	var b *broker
-	eventually(c.t, "a leader that answers", func() bool {
+	eventually(c.t, "a serving leader", func() bool {
 		row := c.row(topic, p)
 		if row == nil || row.Leader == id.NoBroker || !c.brokers[row.Leader].up.Load() {
 			return false

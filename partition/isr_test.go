@@ -10,7 +10,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/lease"
 )
 
-// changes returns how often the row of t-0 changed while fn ran, and its ISR after that.
+// changes returns the number of state changes of t-0 during fn, and the resulting ISR.
 func (c *cluster) changes(fn func()) (int, []id.BrokerID) {
 	before := c.row("t", 0).Epoch
 	fn()
@@ -18,7 +18,7 @@ func (c *cluster) changes(fn func()) (int, []id.BrokerID) {
 	return int(row.Epoch - before), row.ISR
 }
 
-// The time for which a leader parks fetches is no lag, however long followers ask for and however short the allowed lag is.
+// Time that a fetch is parked does not count as lag, even if it exceeds the lag limit.
 func TestIdleFollowersStayInTheISR(t *testing.T) {
 	for _, lag := range []time.Duration{100 * time.Millisecond, time.Second, 10 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {
@@ -37,7 +37,7 @@ func TestIdleFollowersStayInTheISR(t *testing.T) {
 	}
 }
 
-// A follower that falls silent leaves after the allowed lag; one that is there again joins.
+// An unreachable follower leaves the ISR after the lag limit, and rejoins when it reconnects.
 func TestSilentFollowerLeavesInTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const lag = 10 * time.Second
@@ -46,9 +46,9 @@ func TestSilentFollowerLeavesInTime(t *testing.T) {
 		mustProduce(t, c.leader("t", 0), "t", 0, "a")
 		c.brokers[3].cut.Store(id.BrokerID(1), struct{}{})
 		if n, isr := c.changes(func() { time.Sleep(lag - 2*time.Second) }); n != 0 {
-			t.Fatalf("it left before its time: ISR %v", isr)
+			t.Fatalf("the follower left early: ISR %v", isr)
 		}
-		// Its last fetch was parked for up to a second, and the housekeeper comes every second.
+		// Its last fetch was parked for up to a second, and lag is checked once a second.
 		if _, isr := c.changes(func() { time.Sleep(5 * time.Second) }); !slices.Equal(isr, []id.BrokerID{1, 2}) {
 			t.Fatalf("ISR %v", isr)
 		}
@@ -59,7 +59,7 @@ func TestSilentFollowerLeavesInTime(t *testing.T) {
 	})
 }
 
-// A leader that did not run for longer than the allowed lag has nobody to blame for it.
+// Time that the leader was frozen does not count as follower lag.
 func TestFrozenLeaderKeepsItsISR(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, Config{ReplicaLagMax: 10 * time.Second})
@@ -74,7 +74,7 @@ func TestFrozenLeaderKeepsItsISR(t *testing.T) {
 		if n != 0 || len(isr) != 3 {
 			t.Fatalf("%d changes, ISR %v", n, isr)
 		}
-		// One that is silent leaves all the same.
+		// An unreachable follower is still removed.
 		c.brokers[3].cut.Store(id.BrokerID(1), struct{}{})
 		c.clock.jump.Add(int64(30 * time.Second))
 		if _, isr := c.changes(func() { time.Sleep(15 * time.Second) }); !slices.Equal(isr, []id.BrokerID{1, 2}) {

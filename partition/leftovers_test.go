@@ -13,7 +13,8 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
-// A broker loses power at each step of making a log, and the topic is deleted before it is back. Nothing of it stays.
+// A broker loses power at each step of creating a log, and the topic is deleted before it restarts.
+// No files remain.
 func TestHalfMadeLogsGoWithTheirTopic(t *testing.T) {
 	for step, whole := int32(0), false; !whole; step++ {
 		for _, keep := range []float64{0, 0.5, 1} {
@@ -46,7 +47,7 @@ func TestHalfMadeLogsGoWithTheirTopic(t *testing.T) {
 	}
 }
 
-// A directory without a topic's id may have a replica's name by chance.
+// A directory without a topic ID may be named like a partition by coincidence.
 func TestFilesOfOthersStay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, Config{})

@@ -48,11 +48,12 @@ func (c *cluster) wantStart(want id.Offset) {
 	c.t.Helper()
 	leader := c.leader("t", 0)
 	if marks, err := leader.m.Marks("t", 0); err != nil || marks.LogStart != want {
-		c.t.Errorf("broker %d shows %+v, %v; want a log start of %d", leader.id, marks, err, want)
+		c.t.Errorf("broker %d reports %+v, %v; want a log start of %d", leader.id, marks, err, want)
 	}
 }
 
-// A follower whose disk refuses the new log start leaves the ISR, also below min.insync.replicas. Else the next leader shows nothing for as long as that lasts.
+// A follower that cannot persist a new log start offset leaves the ISR, even below
+// min.insync.replicas. Otherwise the next leader could not serve reads.
 func TestFollowerThatCannotDeleteHidesNothing(t *testing.T) {
 	for _, refusal := range []error{unix.EIO, unix.ENOSPC} {
 		for _, minISR := range []int{2, 3} {
@@ -67,7 +68,7 @@ func TestFollowerThatCannotDeleteHidesNothing(t *testing.T) {
 					}
 					c.brokers[3].fault.Store(&noNewFiles)
 					if c.deleteBelow(5) == nil {
-						t.Fatal("DeleteRecords is answered, and broker 3 has not deleted")
+						t.Fatal("DeleteRecords succeeded before broker 3 deleted the records")
 					}
 					c.elect("t", 0, 2)
 					c.wantStart(5)
@@ -76,7 +77,7 @@ func TestFollowerThatCannotDeleteHidesNothing(t *testing.T) {
 					c.waitISR("t", 0, 3)
 					r := c.brokers[3].m.replicas.Find(id.TopicPartition{Topic: "t"})
 					if r.Status().Problem != nil {
-						t.Errorf("its disk works again, and it still tells of %v", r.Status().Problem)
+						t.Errorf("the recovered replica still reports %v", r.Status().Problem)
 					}
 				})
 			})
@@ -84,11 +85,11 @@ func TestFollowerThatCannotDeleteHidesNothing(t *testing.T) {
 	}
 }
 
-// A replica is away with an empty log, while an unclean leader writes other records at offsets that were deleted there. It gets them, and has them when it leads.
-// One that was filled anew does not know the epoch of its last record.
+// While a replica with an empty log is offline, an unclean leader reuses offsets below its log
+// start. The replica must fetch them, even if it was reset and does not know its last epoch.
 func TestEmptyLogSkipsNothingOfAnUncleanLeader(t *testing.T) {
 	for _, anew := range []bool{false, true} {
-		t.Run(fmt.Sprintf("filled anew: %v", anew), func(t *testing.T) {
+		t.Run(fmt.Sprintf("reset: %v", anew), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := tenRecords(t, Config{MinISR: 1})
 				c.away(3)
@@ -118,7 +119,8 @@ func TestEmptyLogSkipsNothingOfAnUncleanLeader(t *testing.T) {
 	}
 }
 
-// A follower deletes before its leader does. Its readers hear of no log start until all who may lead have it.
+// A follower deletes before its leader, but exposes the new log start offset only once all
+// electable replicas have it.
 func TestNearbyReadersSeeAnAgreedLogStart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, Config{ReadNearby: true})
@@ -132,23 +134,23 @@ func TestNearbyReadersSeeAnAgreedLogStart(t *testing.T) {
 				Items: []FetchItem{{Topic: "t", Offset: 7, LeaderEpoch: -1, MaxBytes: 1 << 20}}})[0]
 		}
 		c.brokers[3].cut.Store(id.BrokerID(1), struct{}{})
-		time.Sleep(2 * fetchsession.MaxWait) // its last fetch is answered
+		time.Sleep(2 * fetchsession.MaxWait) // let its parked fetch complete
 		leader.m.DeleteRecords(context.Background(), []DeleteItem{{Topic: "t", Offset: 5}}, time.Second)
 		if res := shown(); res.Err != nil || res.LogStart != -1 || c.logStart(2) != 5 {
-			t.Errorf("its log begins at %d, and it shows %d, %v", c.logStart(2), res.LogStart, res.Err)
+			t.Errorf("log start is %d, exposed as %d, %v", c.logStart(2), res.LogStart, res.Err)
 		}
 		c.brokers[3].cut.Clear()
 		eventually(t, "the follower to show the log start", func() bool { return shown().LogStart == 5 })
 	})
 }
 
-// A disk refuses every write, even over what is there, and deleting makes no room on it. The log start that was shown outlasts a crash.
+// An exposed log start offset survives a crash even if all writes fail and deleting frees no space.
 func TestLogStartOutlastsACrashOnAFullDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, Config{SegmentBytes: 200})
 		c.createTopic("t", 1, []int32{1})
 		c.write(10)
-		time.Sleep(2 * time.Second) // the file of log ends knows the log
+		time.Sleep(2 * time.Second) // wait for the log end checkpoint
 		b := c.leader("t", 0)
 		b.fill(true)
 		for _, start := range []id.Offset{5, 9} {
@@ -165,13 +167,14 @@ func TestLogStartOutlastsACrashOnAFullDisk(t *testing.T) {
 	})
 }
 
-// A new leader takes records before its log start is agreed. Producers do not hear of that start: the next leader may begin lower.
+// Produce responses omit the log start offset until it is agreed, since the next leader's may be
+// lower.
 func TestProducersSeeAnAgreedLogStart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := tenRecords(t, Config{})
 		c.brokers[3].cut.Store(id.BrokerID(1), struct{}{})
 		c.brokers[3].cut.Store(id.BrokerID(2), struct{}{})
-		time.Sleep(2 * fetchsession.MaxWait) // its last fetch is answered
+		time.Sleep(2 * fetchsession.MaxWait) // let its parked fetch complete
 		if err := c.deleteBelow(5); err == nil || c.logStart(2) != 5 || c.logStart(3) != 0 {
 			t.Fatalf("the followers begin at %d and %d, %v", c.logStart(2), c.logStart(3), err)
 		}
@@ -187,7 +190,7 @@ func TestProducersSeeAnAgreedLogStart(t *testing.T) {
 	})
 }
 
-// A leader that was replaced, and does not know it, still answers some producers. Its successor may have shown a higher log start.
+// A deposed leader may still acknowledge writes, but its log start offset may be stale.
 func TestReplacedLeaderTellsProducersNoLogStart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := tenRecords(t, Config{})
@@ -210,8 +213,8 @@ func TestReplacedLeaderTellsProducersNoLogStart(t *testing.T) {
 	})
 }
 
-// A replica was filled anew when all records had been deleted. Its empty log beats one that is merely behind, so that nothing deleted comes back.
-// It does not beat one that has got records in a later epoch, though that ends lower.
+// A replica is reset after all records were deleted. Its empty log wins against a lagging one, so
+// that deleted records stay deleted, but loses against a shorter one with a later epoch.
 func TestEmptyLogIsComparedByItsEpoch(t *testing.T) {
 	for _, later := range []bool{false, true} {
 		t.Run(fmt.Sprintf("records of a later epoch: %v", later), func(t *testing.T) {
@@ -247,12 +250,13 @@ func TestEmptyLogIsComparedByItsEpoch(t *testing.T) {
 	}
 }
 
-// A leader dies with records that nobody else has. Its successor writes others there, and deletes all. So the two logs name different epochs for the record before
-// their start, and neither has a record to cut off. When the first leads again, the other follows it all the same.
+// A leader dies with unreplicated records. Its successor reuses those offsets and deletes
+// everything, so the two empty logs disagree on the epoch before their start. Replication must
+// still work when the first leads again.
 func TestEmptyLogsWithDifferentEpochs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, Config{})
-		c.latency = 10 * time.Millisecond // else a loop of fetches would stop the clock
+		c.latency = 10 * time.Millisecond // otherwise a fetch loop would stall the fake clock
 		c.createTopic("t", 1, []int32{1, 2, 3})
 		c.write(10)
 		for _, b := range []id.BrokerID{2, 3} {

@@ -12,12 +12,12 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
-// little is a Memory of which there is little at once.
+// scarceMemory is a Memory with a small budget.
 type little struct {
 	t     *testing.T
-	some  int // what Some lends at most
+	some  int // maximum that Some grants
 	lent  int
-	whole []int // what was waited for
+	whole []int // sizes of blocking reservations
 	gone  bool
 }
 
@@ -37,12 +37,12 @@ func (m *little) Buffer(n int) []byte { return make([]byte, n) }
 
 func (m *little) Keep(n int) {
 	if n > m.lent {
-		m.t.Errorf("an answer of %d bytes, %d were lent", n, m.lent)
+		m.t.Errorf("response of %d bytes, but only %d reserved", n, m.lent)
 	}
 }
 
-// TestFetchKeepsToItsMemory: when little is free an answer is smaller, whatever its version, a batch that alone is larger is waited for, and
-// an old client does not take it for a message above its own limit, which is the end of old consumers.
+// When memory is scarce, responses shrink and an oversized batch waits for memory. Old consumers
+// must not get a partial message, which they treat as fatal.
 func TestFetchKeepsToItsMemory(t *testing.T) { synctest.Test(t, testFetchKeepsToItsMemory) }
 
 func testFetchKeepsToItsMemory(t *testing.T) {
@@ -81,8 +81,8 @@ func testFetchKeepsToItsMemory(t *testing.T) {
 	}
 }
 
-// TestOldClientsWaitForWhatTheyGet: however much an old client may take, it waits for the memory of one batch, as that is for it: one that keeps all the memory
-// waiting for itself, and then reads nothing, would keep it from all others.
+// A down-converted fetch waits for one batch's memory, not for its MaxBytes. Otherwise one stalled
+// client could hold the entire pool.
 func TestOldClientsWaitForWhatTheyGet(t *testing.T) {
 	synctest.Test(t, testOldClientsWaitForWhatTheyGet)
 }
@@ -115,7 +115,7 @@ func testOldClientsWaitForWhatTheyGet(t *testing.T) {
 	}
 }
 
-// leaving is the context of a client that goes away at the nth look.
+// countdownContext is cancelled after a number of calls to Err.
 type leaving struct {
 	context.Context
 	looks int
@@ -128,7 +128,7 @@ func (l *leaving) Err() error {
 	return nil
 }
 
-// TestFetchEndsWithItsClient: of a long list nothing more is read.
+// A cancelled fetch does not read its remaining partitions.
 func TestFetchEndsWithItsClient(t *testing.T) { synctest.Test(t, testFetchEndsWithItsClient) }
 
 func testFetchEndsWithItsClient(t *testing.T) {
@@ -143,6 +143,6 @@ func testFetchEndsWithItsClient(t *testing.T) {
 	ctx := &leaving{context.Background(), 10}
 	out := b.m.Fetch(ctx, &FetchRequest{Version: 12, MaxBytes: 1 << 30, Items: items})
 	if res := out[len(out)-1]; !errors.Is(res.Err, context.Canceled) || len(res.Records) > 0 || ctx.looks < -3 {
-		t.Errorf("the last of %d partitions was read for a client that had gone: %+v, after %d looks", len(items), res, 10-ctx.looks)
+		t.Errorf("the last of %d partitions was read after cancellation: %+v, after %d checks", len(items), res, 10-ctx.looks)
 	}
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
-// Whatever takes the ISR below min.insync.replicas, with a new leader or an old one: what was shown or acked stays readable, nothing
-// new is shown or acked, and no mark falls, until enough replicas are back.
+// Below min.insync.replicas, committed records stay readable and the high watermark holds, even
+// across leader changes. Nothing new is committed until enough replicas return.
 func TestReadableBelowMinISR(t *testing.T) {
 	everyone := func(c *cluster) { // a total stop, of which only broker 2 comes back
 		for _, b := range c.brokers {
@@ -62,10 +62,10 @@ func testReadableBelowMinISR(t *testing.T, replicas, minISR int, strike func(*cl
 			t.Fatal(res.Err)
 		}
 	}
-	eventually(t, "the old leader to show all", func() bool { return old.fetch("t", 0, 0).HighWatermark == 10 })
+	eventually(t, "the old leader to commit all records", func() bool { return old.fetch("t", 0, 0).HighWatermark == 10 })
 	strike(c)
-	b := c.leader("t", 0) // it answers
-	synctest.Wait()       // and knows that it is alone
+	b := c.leader("t", 0)
+	synctest.Wait() // let it apply the smaller ISR
 	if b.id != 2 || len(c.row("t", 0).ISR) >= minISR {
 		t.Fatalf("broker %d leads, ISR %v", b.id, c.row("t", 0).ISR)
 	}
@@ -94,14 +94,14 @@ func testReadableBelowMinISR(t *testing.T, replicas, minISR int, strike func(*cl
 		}
 	}
 	c.waitISR("t", 0, replicas)
-	eventually(t, "the new record to be shown", func() bool { return b.fetch("t", 0, 10).HighWatermark == 11 })
+	eventually(t, "the new record to be committed", func() bool { return b.fetch("t", 0, 10).HighWatermark == 11 })
 	if res := b.produce("t", 0, -1, 20*time.Second, batchOf(t, "next")); res.Err != nil || res.BaseOffset != 11 {
 		t.Errorf("with all replicas: %+v", res)
 	}
 }
 
-// What a new leader shows though too few replicas are left is not acked by that: a producer that repeats its last batch waits for
-// enough replicas to have it.
+// A new leader serves inherited records below min.insync.replicas, but a producer's retry of them
+// still waits for enough replicas.
 func TestTakenOverIsNotAckedBelowMinISR(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, Config{MinISR: 2, ReplicaLagMax: time.Hour})
@@ -127,7 +127,7 @@ func TestTakenOverIsNotAckedBelowMinISR(t *testing.T) {
 		c.fence(3, true)
 		c.leader("t", 0)
 		if got, err := b.read("t", 0, 0); err != nil || len(got) != 2 {
-			t.Errorf("the last of three shows %v, %v", got, err)
+			t.Errorf("the last replica serves %v, %v", got, err)
 		}
 		synctest.Wait()
 		if repeat.Settled() {

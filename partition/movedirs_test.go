@@ -18,7 +18,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// home is the directory where a broker's replica of t-0 lies, "" while it is not open.
+// logDir returns the log directory of t-0, or "" while the replica is not open.
 func (b *broker) home() string {
 	for _, l := range b.m.DescribeLogs() {
 		if l.Topic == "t" && l.Role != "failed" {
@@ -28,7 +28,7 @@ func (b *broker) home() string {
 	return ""
 }
 
-// elsewhere is another directory than that where the replica lies.
+// otherLogDir returns a log directory that does not hold t-0.
 func (b *broker) elsewhere() string {
 	for _, d := range b.m.Disks() {
 		if d.Dir != b.home() {
@@ -90,10 +90,10 @@ func TestReplicasMoveBetweenDirectories(t *testing.T) {
 		}
 		b := c.brokers[1]
 		if err := b.m.MoveReplica("t", 0, "nowhere"); !errors.Is(err, ErrLogDirNotFound) {
-			t.Errorf("to a directory that there is not: %v", err)
+			t.Errorf("unknown directory: %v", err)
 		}
 		if err := b.m.MoveReplica("other", 0, b.elsewhere()); !errors.Is(err, ErrUnknownTopicOrPartition) {
-			t.Errorf("a partition that there is not: %v", err)
+			t.Errorf("unknown partition: %v", err)
 		}
 	})
 }
@@ -108,7 +108,7 @@ func TestMoveCopiesAhead(t *testing.T) {
 			mustProduce(t, b, "t", 0, "v")
 		}
 		var mu sync.Mutex
-		copies := map[bool][]string{} // by whether the leader answered meanwhile
+		copies := map[bool][]string{} // keyed by whether the leader was serving
 		watch := func(op vfs.Op) error {
 			if op.Kind == vfs.OpWriteAt && strings.Contains(op.Name, "-future") && strings.HasSuffix(op.Name, ".log") {
 				_, err := b.m.Marks("t", 0)
@@ -130,10 +130,10 @@ func TestMoveCopiesAhead(t *testing.T) {
 	})
 }
 
-// A leader whose log has moved leads on at a new epoch, even if the log could not be closed in order and has forgotten the last one.
+// A moved leader continues in a new epoch, even if an unclean close lost its previous one.
 func TestMovedLeaderBeginsANewEpoch(t *testing.T) {
 	for _, closes := range []bool{true, false} {
-		t.Run(fmt.Sprint("its log is closed in order: ", closes), func(t *testing.T) {
+		t.Run(fmt.Sprint("clean close: ", closes), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := newCluster(t, 1, Config{Dirs: threeDirs})
 				c.createTopic("t", 1, []int32{1})
@@ -159,14 +159,15 @@ func TestMovedLeaderBeginsANewEpoch(t *testing.T) {
 				must(t, b.m.MoveReplica("t", 0, to))
 				eventually(t, "the replica to be in "+to, func() bool { return b.home() == to })
 				if c.leader("t", 0); !led.Load() || c.row("t", 0).LeaderEpoch != 2 {
-					t.Errorf("an epoch began while the log was copied: %v; the leader goes on at %+v", led.Load(), c.row("t", 0))
+					t.Errorf("new epoch during the copy: %v; final state %+v", led.Load(), c.row("t", 0))
 				}
 			})
 		})
 	}
 }
 
-// Power is lost, the disk fails, or has no room, at each step of a move. All that was acknowledged is there afterwards, in one directory.
+// After a power loss or I/O error at a random step of a move, one directory has all acknowledged
+// records.
 func TestMoveThatFails(t *testing.T) {
 	histories(t, 60, testMoveThatFails)
 }
@@ -216,7 +217,7 @@ func testMoveThatFails(t *testing.T, rng *rand.Rand) {
 		b.disk = left
 		b.start()
 	}
-	time.Sleep(time.Minute) // what failed is tried again
+	time.Sleep(time.Minute) // allow for retries
 	write(5)
 	got, err := c.leader("t", 0).read("t", 0, 0)
 	must(t, err)
@@ -232,11 +233,11 @@ func testMoveThatFails(t *testing.T, rng *rand.Rand) {
 		}
 	}
 	if len(places) != 1 {
-		t.Errorf("the replica lies in %v", places)
+		t.Errorf("the replica is in %v, want one directory", places)
 	}
 }
 
-// A move is no fault of a disk: the leader stays, and has what it alone has acknowledged.
+// A move does not transfer leadership or lose acks=1 writes.
 func TestMovedLeaderStays(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, Config{Dirs: threeDirs})
@@ -257,7 +258,7 @@ func TestMovedLeaderStays(t *testing.T) {
 	})
 }
 
-// A move between directories takes as long as its throttle says, and a new rate counts at once.
+// A move obeys its throttle, and a new rate applies immediately.
 func TestMoveBetweenDirectoriesIsThrottled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, Config{Dirs: threeDirs})

@@ -15,7 +15,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// reassign asks for other replicas.
+// reassign starts a reassignment of partition 0.
 func (c *cluster) reassign(topic string, replicas ...int32) {
 	c.t.Helper()
 	t, _ := c.view().Topic(topic)
@@ -26,12 +26,12 @@ func (c *cluster) reassign(topic string, replicas ...int32) {
 	}
 }
 
-// settle does what the controller does when the new replicas are in sync.
+// completeReassignment acts as the controller once the new replicas are in sync.
 func (c *cluster) settle(topic string) {
 	c.t.Helper()
 	eventually(c.t, "the new replicas in sync", func() bool { return c.row(topic, 0).Ready() })
 	if row := c.row(topic, 0); !slices.Contains(row.Target(), row.Leader) {
-		eventually(c.t, "a leader that stays", func() bool { return c.elect(topic, 0, row.Target()[0]) })
+		eventually(c.t, "a leader among the target replicas", func() bool { return c.elect(topic, 0, row.Target()[0]) })
 	}
 	eventually(c.t, "the end of the move", func() bool {
 		t, _ := c.view().Topic(topic)
@@ -41,7 +41,7 @@ func (c *cluster) settle(topic string) {
 	})
 }
 
-// A broker whose epoch is ahead of the log deletes what has moved away, like any other.
+// A broker whose epoch exceeds the Raft index still deletes reassigned logs.
 func TestEpochAheadOfTheLogKeepsNoLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, Config{})
@@ -54,8 +54,8 @@ func TestEpochAheadOfTheLogKeepsNoLog(t *testing.T) {
 	})
 }
 
-// A partition moves to brokers that had nothing of it, while records are written. Those that it left delete their logs, and take it back later
-// like any other.
+// A partition is reassigned repeatedly under writes. Removed replicas delete their logs and can be
+// added again.
 func TestPartitionMoves(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 4, Config{})
@@ -76,7 +76,7 @@ func TestPartitionMoves(t *testing.T) {
 			c.settle("t")
 			write(5)
 			for b := id.BrokerID(1); b <= 4; b++ {
-				eventually(t, fmt.Sprintf("%v: what broker %d has of it", to, b), func() bool { return has(b) == slices.Contains(to, int32(b)) })
+				eventually(t, fmt.Sprintf("%v: the log of broker %d to match the assignment", to, b), func() bool { return has(b) == slices.Contains(to, int32(b)) })
 			}
 			got, err := c.leader("t", 0).read("t", 0, 0)
 			if err != nil || len(got) != written || got[id.Offset(written-1)] != fmt.Sprint(written-1) {
@@ -86,7 +86,8 @@ func TestPartitionMoves(t *testing.T) {
 	})
 }
 
-// A log that is to be deleted is not put in order first. Hundreds leave at once, and their syncs would hold up leaderships and the metadata log.
+// A reassigned log is not checkpointed before deletion. Hundreds may be removed at once, and their
+// syncs would delay elections and the metadata log.
 func TestLeavingLogIsNotWrittenTo(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, Config{})
@@ -105,7 +106,7 @@ func TestLeavingLogIsNotWrittenTo(t *testing.T) {
 	})
 }
 
-// moveWhileAway stops broker 1, and has the partition leave it.
+// moveWhileAway stops broker 1 and reassigns the partition to the others.
 func (c *cluster) moveWhileAway() (away *broker) {
 	c.brokers[1].stop()
 	c.fence(1, true)
@@ -114,7 +115,7 @@ func (c *cluster) moveWhileAway() (away *broker) {
 	return c.brokers[1]
 }
 
-// A broker that was away when the partition left it deletes the log. A directory of that name stays if it is another topic's.
+// A directory with the same name but another topic ID is kept.
 func TestWhoWasAwayDeletesItsLog(t *testing.T) {
 	for _, foreign := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
@@ -137,7 +138,7 @@ func TestWhoWasAwayDeletesItsLog(t *testing.T) {
 	}
 }
 
-// A broker that replays the metadata log sees a partition leave. It may have come back since, so the log stays.
+// Replaying an old reassignment deletes nothing, since a later entry may assign the replica again.
 func TestReplayDeletesNoLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, Config{})
@@ -153,8 +154,8 @@ func TestReplayDeletesNoLog(t *testing.T) {
 	})
 }
 
-// Metadata that was recovered may have forgotten that a replica came to a broker. So that one keeps what it finds.
-// It says so until the directory is gone, or is a replica again.
+// Recovered metadata may lack an assignment, so the broker keeps the log. It reports the directory
+// until that is removed or assigned again.
 func TestWhoWasAwayKeepsItsLogAfterARecovery(t *testing.T) {
 	testWhoWasAwayKeepsItsLog(t, func(c *cluster) { must(c.t, vfs.RemoveAll(c.brokers[1].disk, "data/t-0")) })
 	testWhoWasAwayKeepsItsLog(t, func(c *cluster) { c.reassign("t", 1, 2) })
@@ -181,7 +182,7 @@ func testWhoWasAwayKeepsItsLog(t *testing.T, then func(*cluster)) {
 	})
 }
 
-// The log may begin within a batch, which a new replica gets as a whole.
+// The log start offset may be inside a batch, which a new replica fetches in full.
 func TestPartitionMovesAfterADeletionWithinABatch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, Config{})

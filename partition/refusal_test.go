@@ -9,7 +9,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
-// A disk refuses every other write of a partition that nobody else can lead. The broker's fetches for other partitions are not given up for that.
+// Intermittent write errors on one partition do not cancel the broker's fetches for others.
 func TestRefusalsLeaveFetchesAlone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, Config{MinISR: 1})
@@ -21,19 +21,19 @@ func TestRefusalsLeaveFetchesAlone(t *testing.T) {
 		for range 100 {
 			b.refuseRecords()
 			if b.produce("t", 0, 1, time.Second, batchOf(t, "refused")).Err == nil {
-				t.Fatal("the disk took it")
+				t.Fatal("the write succeeded despite the disk error")
 			}
 			b.fault.Store(nil)
 			mustProduce(t, b, "t", 0, "taken")
 			time.Sleep(time.Millisecond)
 		}
 		if n := b.calls.Load() - before; n > 10 {
-			t.Errorf("%d fetches during 100 refusals", n)
+			t.Errorf("%d fetches during 100 write errors", n)
 		}
 	})
 }
 
-// A leader whose disk refuses records hands over, also while another disk of its broker does not answer.
+// A leader with write errors hands over even while another of its disks hangs.
 func TestHandOverWaitsForNoDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := tenRecords(t, Config{MinISR: 2, Dirs: []Dir{{Path: "data"}, {Path: "hangs"}}})
@@ -50,9 +50,9 @@ func TestHandOverWaitsForNoDisk(t *testing.T) {
 			return nil
 		}
 		b.fault.Store(&fault)
-		time.Sleep(2 * time.Second) // the disks are looked at
+		time.Sleep(2 * time.Second) // let the periodic disk check block
 		if b.produce("t", 0, -1, time.Second, batchOf(t, "refused")).Err == nil {
-			t.Fatal("the disk took it")
+			t.Fatal("the write succeeded despite the disk error")
 		}
 		eventually(t, "another replica to lead", func() bool { return c.row("t", 0).Leader != b.id })
 	})

@@ -15,9 +15,9 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
-var repairs = flag.Uint64("repairs", 12, "how many histories TestRepairsLoseNothing makes")
+var repairs = flag.Uint64("repairs", 12, "number of seeds for TestRepairsLoseNothing")
 
-// storedBatch is a batch, and where it lies on each replica.
+// storedBatch is a batch and its file position, which is the same on all replicas.
 type storedBatch struct {
 	record.Batch
 	file string
@@ -42,7 +42,8 @@ func storedBatches(t *testing.T, b *broker) (all []storedBatch) {
 	return all
 }
 
-// Each replica has changed bytes, in batches that the others have whole. Readers meet them in any order, and brokers die and are elected meanwhile.
+// Each replica has corrupt batches that are intact elsewhere. No batch is lost under random reads,
+// crashes and elections.
 func TestRepairsLoseNothing(t *testing.T) {
 	for seed := range *repairs {
 		kind := []string{"plain", "transactions", "compacted"}[seed%3]
@@ -68,7 +69,7 @@ func fillForRepairs(t *testing.T, c *cluster, kind string, rng *rand.Rand) {
 		c.setConfig("t", "cleanup.policy", "compact")
 	}
 	time.Sleep(20 * time.Second)
-	c.setConfig("t", "cleanup.policy", "delete") // so the bytes stay
+	c.setConfig("t", "cleanup.policy", "delete") // stop further rewrites
 	synctest.Wait()
 }
 
@@ -88,7 +89,7 @@ func testRepairs(t *testing.T, kind string, rng *rand.Rand) {
 		b, s := c.brokers[id.BrokerID(i%n+1)], batches[k]
 		within := min(places[rng.IntN(len(places))], len(s.Batch)-1)
 		if moved := s.BaseOffset() ^ 4; within == 7 && kind == "compacted" && (k == 0 || moved > batches[k-1].LastOffset()) && k+1 < len(batches) && moved < batches[k+1].BaseOffset() {
-			continue // into a hole, which nothing tells
+			continue // a shift into a gap is undetectable
 		}
 		t.Logf("broker %d: byte %d of offset %d in %s", b.id, within, s.BaseOffset(), s.file)
 		flip(t, b.disk, s.file, int64(s.at+within))
@@ -112,19 +113,19 @@ func testRepairs(t *testing.T, kind string, rng *rand.Rand) {
 	}
 	inLogs := len(all)
 	for _, b := range c.brokers {
-		all = append(all, bytesOfFiles(t, b, ".damaged")...) // cut off by the start after a kill
+		all = append(all, bytesOfFiles(t, b, ".damaged")...) // saved by crash recovery
 	}
 	for _, s := range batches {
 		if !bytes.Contains(all, s.Batch) {
 			t.Fatalf("no replica has offset %d any more", s.BaseOffset())
 		}
 	}
-	if isr := c.row("t", 0).ISR; !headers || len(isr) == n && len(all) == inLogs { // a damaged header may hide the good copy of a batch behind it
+	if isr := c.row("t", 0).ISR; !headers || len(isr) == n && len(all) == inLogs { // a corrupt header may hide intact batches after it
 		t.Errorf("not healed: ISR %v of %d", isr, n)
 	}
 }
 
-// strike reads, kills and elects for a while. Then all brokers run.
+// injectRandomFaults runs random reads, crashes and elections, then starts all brokers.
 func strike(t *testing.T, c *cluster, batches []storedBatch, rng *rand.Rand) {
 	for range 40 {
 		b := c.brokers[id.BrokerID(1+rng.IntN(len(c.brokers)))]
@@ -150,7 +151,8 @@ func strike(t *testing.T, c *cluster, batches []storedBatch, rng *rand.Rand) {
 	}
 }
 
-// A reader meets the later of two damaged batches. The cut will begin at the earlier one, and the next leader has damage between them.
+// A read finds the later of two corrupt batches. Truncation would start at the earlier one, and the
+// next leader is corrupt in between.
 func TestDamageBeforeTheKnownOneIsCheckedToo(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := fillSegments(t, 1<<20, 1, 2)
@@ -167,7 +169,7 @@ func TestDamageBeforeTheKnownOneIsCheckedToo(t *testing.T) {
 	})
 }
 
-// A follower that waits for its repair keeps what is behind its damage over a kill, as a leader does.
+// A follower awaiting repair keeps the records after the corruption, as a leader does.
 func TestKnownDamageOfAFollowerOutlastsAKill(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := fillSegments(t, 1<<20, 1, 2).brokers[2]
@@ -183,7 +185,6 @@ func TestKnownDamageOfAFollowerOutlastsAKill(t *testing.T) {
 	})
 }
 
-// The start after a kill cannot read the marker of a committed transaction. That does not abort the transaction.
 func TestDamagedMarkerAbortsNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, Config{})

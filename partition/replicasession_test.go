@@ -31,13 +31,13 @@ func decodeReply(t testing.TB, reply []byte) *kmsg.FetchResponse {
 	return res
 }
 
-// talk counts how often replica fetches and their replies spoke of each partition.
+// fetchCounts counts how often each partition appears in replica fetches and their responses.
 type talk struct {
 	fetches     int
 	asked, told map[int32]int
 }
 
-// listen returns a function that says what was spoken since its last call.
+// countFetches returns a function that yields the counts since its previous call.
 func (c *cluster) listen() func() talk {
 	var mu sync.Mutex
 	now := talk{asked: map[int32]int{}, told: map[int32]int{}}
@@ -65,8 +65,7 @@ func (c *cluster) listen() func() talk {
 	}
 }
 
-// Idle partitions cost nothing on the wire, whatever the others do, and their leader keeps all that fetches give it: its ISR, and the right to serve
-// without a lease of its broker.
+// Idle partitions are left out of fetches, which still maintain their ISR and leader lease.
 func TestFetchesSpeakOfWhatChanged(t *testing.T) { synctest.Test(t, testFetchesSpeakOfWhatChanged) }
 
 func testFetchesSpeakOfWhatChanged(t *testing.T) {
@@ -91,7 +90,7 @@ func testFetchesSpeakOfWhatChanged(t *testing.T) {
 	for _, b := range c.brokers {
 		b.leased.Store(false)
 	}
-	for range 600 { // more often than idle partitions are looked at
+	for range 600 { // more often than idle partitions are checked
 		mustProduce(t, b, "t", 0, "b")
 		time.Sleep(5 * time.Millisecond)
 		if res := b.fetch("t", 7, 0); res.Err != nil {
@@ -108,7 +107,8 @@ func testFetchesSpeakOfWhatChanged(t *testing.T) {
 	}
 }
 
-// A follower that was refused takes the partition out of its session for a while. It names it again, though the fetch that took it out was given up.
+// A follower removes a rejected partition from its session during the backoff. It adds it again
+// even if the removing fetch was cancelled.
 func TestRefusedPartitionsAreNamedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, Config{})
@@ -118,18 +118,19 @@ func TestRefusedPartitionsAreNamedAgain(t *testing.T) {
 		leader.lag(true) // it does not know yet that it leads
 		c.createTopic("t", 2, []int32{1, 2})
 		for range 40 {
-			time.Sleep(time.Millisecond) // less than the rest of a refused partition
+			time.Sleep(time.Millisecond) // less than the backoff
 			m.fetchers.RefreshAll()
 		}
 		leader.lag(false)
 		mustProduce(t, c.leader("t", 0), "t", 0, "a")
 		if row := c.row("t", 0); len(row.ISR) != 2 {
-			t.Errorf("ISR %v: the follower does not pull", row.ISR)
+			t.Errorf("ISR %v: the follower is not fetching", row.ISR)
 		}
 	})
 }
 
-// Each fetch counts for the leader's right to serve a partition, also one that does not name it. So a follower that takes over waits from there on.
+// Every fetch of a session extends the leases of all its partitions, so a new leader waits from its
+// last fetch, even one that omitted the partition.
 func TestTakeoverWaitsForUnnamedFetches(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, Config{})
@@ -148,7 +149,7 @@ func TestTakeoverWaitsForUnnamedFetches(t *testing.T) {
 	})
 }
 
-// A reply that the follower has not received is told again; a fetch that it has given up does nothing once a later one is there.
+// The contents of a lost response are sent again, and a later fetch supersedes a parked one.
 func TestLostResponsesAreResent(t *testing.T) { synctest.Test(t, testLostResponsesAreResent) }
 
 func testLostResponsesAreResent(t *testing.T) {
@@ -199,7 +200,7 @@ func testLostResponsesAreResent(t *testing.T) {
 			}
 		}
 		if err != nil || res.ErrorCode != 0 || fmt.Sprint(got) != fmt.Sprint(partitions) {
-			t.Fatalf("%s: told of %v, want %v, %v", what, got, partitions, err)
+			t.Fatalf("%s: got partitions %v, want %v, %v", what, got, partitions, err)
 		}
 	}
 	res, err := fetch(0, peerwire.InitialEpoch, time.Second, at(0, 1), at(1, 0))
@@ -226,7 +227,7 @@ func testLostResponsesAreResent(t *testing.T) {
 	res, err = fetch(session, 5, 0)
 	want("a later fetch", res, err)
 	if err := <-overtaken; !errors.Is(err, fetchsession.ErrSuperseded) {
-		t.Errorf("a fetch that was given up: %v", err)
+		t.Errorf("superseded fetch: %v", err)
 	}
 	for _, wrong := range [][2]int32{{session, 9}, {session + 1, 6}} {
 		if res, err := fetch(wrong[0], wrong[1], 0); err != nil || res.ErrorCode == 0 || res.SessionID != 0 {
@@ -235,7 +236,7 @@ func testLostResponsesAreResent(t *testing.T) {
 	}
 }
 
-// Brokers with and without sessions replicate from each other, and go on when one is replaced by another build.
+// Replication works between builds with and without sessions, through upgrade and rollback.
 func TestSessionsAndEarlierBuilds(t *testing.T) { synctest.Test(t, testSessionsAndEarlierBuilds) }
 
 func testSessionsAndEarlierBuilds(t *testing.T) {
@@ -260,8 +261,8 @@ func testSessionsAndEarlierBuilds(t *testing.T) {
 	mustProduce(t, c.leader("t", 0), "t", 0, "a")
 }
 
-// A leader refuses fetches of an epoch that it has not applied yet, and followers give up fetches whenever their partitions change. In whatever order
-// both come, each partition is fetched again.
+// Leaders reject fetches for epochs that they have not applied, and followers cancel fetches when
+// their partitions change. No interleaving leaves a partition unfetched.
 func TestRefusedPartitionsAreFetchedAgain(t *testing.T) {
 	seed := testtool.Seed(t)
 	synctest.Test(t, func(t *testing.T) { testRefusedPartitionsAreFetchedAgain(t, rand.New(rand.NewPCG(seed, 1))) })

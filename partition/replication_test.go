@@ -23,7 +23,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// quick shrinks ISRs soon.
+// shortTimeouts makes ISRs shrink and failed logs reopen quickly.
 var quick = Config{ReplicaLagMax: 300 * time.Millisecond, RetryFailed: 100 * time.Millisecond}
 
 func (c *cluster) waitISR(topic string, p int32, n int) {
@@ -91,12 +91,12 @@ func testAckWaitsForTheFollowersSync(t *testing.T) {
 	follower := c.brokers[2].m.replicas.Find(id.TopicPartition{Topic: "t"})
 	eventually(t, "the follower to append", func() bool { return follower.Status().Log.LogEnd() == 2 })
 	eventually(t, "the leader to sync", func() bool { return b.m.replicas.Find(id.TopicPartition{Topic: "t"}).Status().Log.SyncedEnd() == 2 })
-	synctest.Wait() // whatever the follower may say before its sync, it has said
+	synctest.Wait() // let any premature fetch arrive
 	if pending.Settled() {
 		t.Error("acked before the follower's sync")
 	}
 	if res := b.fetch("t", 0, 1); res.HighWatermark != 1 || len(res.Records) > 0 {
-		t.Errorf("shown before the follower's sync: %+v", res)
+		t.Errorf("visible before the follower's sync: %+v", res)
 	}
 	close(release)
 	if res := pending.Wait(context.Background(), 20*time.Second)[0]; res.Err != nil || res.BaseOffset != 1 {
@@ -104,7 +104,7 @@ func testAckWaitsForTheFollowersSync(t *testing.T) {
 	}
 }
 
-// The leader's own sync counts as a follower's: what is on no disk is neither acked nor shown, also what was sent with acks=1.
+// Records are committed only after the leader's own sync, including those written with acks=1.
 func TestAckWaitsForTheLeadersSync(t *testing.T) { synctest.Test(t, testAckWaitsForTheLeadersSync) }
 
 func testAckWaitsForTheLeadersSync(t *testing.T) {
@@ -131,7 +131,7 @@ func testAckWaitsForTheLeadersSync(t *testing.T) {
 		t.Error("acked before the leader's sync")
 	}
 	if res := b.fetch("t", 0, 1); res.HighWatermark != 1 || len(res.Records) > 0 {
-		t.Errorf("shown before the leader's sync: %+v", res)
+		t.Errorf("visible before the leader's sync: %+v", res)
 	}
 	close(release)
 	if res := pending.Wait(context.Background(), 20*time.Second)[0]; res.Err != nil || res.BaseOffset != 2 {
@@ -170,7 +170,6 @@ func testUnsyncedAcksDoNotWaitForTheDisk(t *testing.T) {
 	}
 }
 
-// Many appends to many partitions share syncs, and a sync never comes before what it covers.
 func TestCommitTickIsShared(t *testing.T) { synctest.Test(t, testCommitTickIsShared) }
 
 func testCommitTickIsShared(t *testing.T) {
@@ -256,7 +255,7 @@ func testMinISR(t *testing.T) {
 	for _, f := range []id.BrokerID{2, 3} {
 		c.brokers[f].cut.Store(id.BrokerID(1), struct{}{})
 	}
-	// Appended while the ISR is whole, then it shrinks below the minimum.
+	// Appended with a full ISR, which then shrinks below the minimum.
 	res := b.produce("t", 0, -1, time.Second, batchOf(t, "after"))
 	if !errors.Is(res.Err, ErrNotEnoughReplicasAfterAppend) {
 		t.Errorf("appended before the shrink: %v", res.Err)
@@ -271,12 +270,12 @@ func testMinISR(t *testing.T) {
 	}
 	// KIP-966: the high watermark stays.
 	if got := b.fetch("t", 0, 1); got.Err != nil || got.HighWatermark != 1 || len(got.Records) > 0 {
-		t.Errorf("below the minimum shown: %+v", got)
+		t.Errorf("fetch below the minimum: %+v", got)
 	}
 	c.brokers[2].cut.Delete(id.BrokerID(1))
 	c.waitISR("t", 0, 2)
-	eventually(t, "the high watermark to go on", func() bool { return b.fetch("t", 0, 1).HighWatermark == 3 })
-	// A lower minimum counts at once.
+	eventually(t, "the high watermark to advance", func() bool { return b.fetch("t", 0, 1).HighWatermark == 3 })
+	// A lower minimum applies immediately.
 	c.brokers[2].cut.Store(id.BrokerID(1), struct{}{})
 	c.waitISR("t", 0, 1)
 	c.do(&statepb.Command{Body: &statepb.Command_SetConfig{SetConfig: &statepb.SetConfig{
@@ -287,8 +286,8 @@ func testMinISR(t *testing.T) {
 	})
 }
 
-// Requests of one connection are answered one after the other. All that wait for the same replicas are given up at the same time: else the last, and whatever
-// the client asks after it, would be answered minutes later.
+// Responses are sent in order, so each timeout must run from its append. Otherwise the timeouts
+// would add up and block the connection for minutes.
 func TestWaitingProducesAreGivenUpTogether(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, Config{MinISR: 2, ReplicaLagMax: time.Hour})
@@ -355,10 +354,10 @@ func testEpochFencing(t *testing.T) {
 	if e, end, err := b.m.EndOffsetForEpoch("t", 0, -1, epoch); err != nil || e != epoch || end != 1 {
 		t.Errorf("epoch %d ends at %d of %d, %v", epoch, end, e, err)
 	}
-	// When it hears of it, it cuts its tail off and follows.
+	// Once it applies the election, it truncates and follows.
 	old.lag(false)
 	if res := old.fetch("t", 0, 0); !errors.Is(res.Err, ErrNotLeader) {
-		t.Errorf("the moment it knows: %v", res.Err)
+		t.Errorf("fetch after applying the election: %v", res.Err)
 	}
 	r := old.m.replicas.Find(id.TopicPartition{Topic: "t"})
 	eventually(t, "the old leader to follow", func() bool {
@@ -366,7 +365,7 @@ func testEpochFencing(t *testing.T) {
 	})
 }
 
-// A new leader whose predecessor may still answer waits for that one's leases.
+// A new leader waits for its predecessor's lease to expire.
 func TestNewLeaderWaitsOutTheOldOne(t *testing.T) { synctest.Test(t, testNewLeaderWaitsOutTheOldOne) }
 
 func testNewLeaderWaitsOutTheOldOne(t *testing.T) {
@@ -374,14 +373,14 @@ func testNewLeaderWaitsOutTheOldOne(t *testing.T) {
 	c.createTopic("t", 1, []int32{1, 2})
 	mustProduce(t, c.leader("t", 0), "t", 0, "a")
 	old, next := c.brokers[1], c.brokers[2]
-	old.lag(true) // it goes on leading, by its lease
+	old.lag(true) // it keeps serving under its lease
 	c.elect("t", 0, 2)
 	r := next.m.replicas.Find(id.TopicPartition{Topic: "t"})
 	eventually(t, "the new leader", func() bool {
 		return r.Status().Role == replica.Leading
 	})
 	if _, err := next.m.Marks("t", 0); !errors.Is(err, ErrOffsetNotAvailable) {
-		t.Errorf("a new leader shows its marks at once: %v", err)
+		t.Errorf("the new leader serves offsets immediately: %v", err)
 	}
 	if waits := next.m.WaitsFor(); !slices.Equal(waits, []id.BrokerID{1}) {
 		t.Errorf("waits for %v", waits)
@@ -389,7 +388,7 @@ func testNewLeaderWaitsOutTheOldOne(t *testing.T) {
 	if len(c.row("t", 0).ISR) != 2 {
 		t.Fatal("the ISR changed")
 	}
-	// Proof of death ends the wait; the mark then needs the ISR, in which the dead one still is.
+	// The wait ends once the old leader's process is known to be dead.
 	next.m.ProvenDead(1, id.BrokerEpoch(old.epoch.Load()), c.clock.Boot())
 	if waits := next.m.WaitsFor(); len(waits) != 0 {
 		t.Errorf("still waits for %v", waits)
@@ -399,7 +398,8 @@ func testNewLeaderWaitsOutTheOldOne(t *testing.T) {
 	mustProduce(t, c.leader("t", 0), "t", 0, "b")
 }
 
-// Only a registration after the takeover proves that the old leader is gone. An epoch that is ahead of the log does not.
+// Only a registration after the election shows that the old leader's process is gone. A broker
+// epoch above the Raft index does not.
 func TestEpochAheadOfTheLogEndsNoWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, Config{MinISR: 1})
@@ -407,7 +407,7 @@ func TestEpochAheadOfTheLogEndsNoWait(t *testing.T) {
 		old.startAhead()
 		c.createTopic("t", 1, []int32{1, 2})
 		mustProduce(t, c.leader("t", 0), "t", 0, "a")
-		old.lag(true) // it goes on leading, by its lease
+		old.lag(true) // it keeps serving under its lease
 		c.elect("t", 0, 2)
 		synctest.Wait()
 		c.fence(3, true)
@@ -470,8 +470,8 @@ func testIdempotentRetryAfterFailover(t *testing.T) {
 	}
 }
 
-// A leader that was replaced a moment ago still has the right to answer consumers, but its successor takes records already. Who follows old
-// metadata back to it must not be told that its sequence is wrong: that ends a producer.
+// A deposed leader may still hold its lease while its successor accepts writes. A producer with
+// stale metadata must get a retriable error from it, since a sequence error is fatal.
 func TestReplacedLeaderJudgesNoProducer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, Config{})
@@ -483,7 +483,7 @@ func TestReplacedLeaderJudgesNoProducer(t *testing.T) {
 		if err := old.produce("t", 0, -1, 20*time.Second, batchWith(t, idempotent(77, 0, 0), "a")).Err; err != nil {
 			t.Fatal(err)
 		}
-		c.waitISR("t", 0, 3) // all have the record: else who is elected gives way to one that has it
+		c.waitISR("t", 0, 3) // otherwise the new leader would hand over to a longer log
 		old.lag(true)
 		next := c.brokers[old.id%3+1]
 		if !c.elect("t", 0, next.id) {
@@ -491,7 +491,7 @@ func TestReplacedLeaderJudgesNoProducer(t *testing.T) {
 		}
 		eventually(t, "the successor to take records", func() bool { return produce(next, 1) == nil })
 		if err := produce(old, 2); !errors.Is(err, ErrNotLeader) {
-			t.Errorf("the old leader says: %v", err)
+			t.Errorf("old leader: %v, want ErrNotLeader", err)
 		}
 		if err := produce(next, 2); err != nil {
 			t.Error(err)
@@ -499,8 +499,8 @@ func TestReplacedLeaderJudgesNoProducer(t *testing.T) {
 	})
 }
 
-// Both followers of a leader lose power. Their ports refuse connections, and the Raft leader is gone too. They come back with their
-// logs, and so in the ISR, but do not reach it. Whoever leads next must not answer beside it.
+// Both followers lose power while the leader has no metadata quorum. They return as ISR members but
+// cannot reach it. The old and new leaders must never serve at the same time.
 func TestReturnedFollowersReplaceTheLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, Config{})
@@ -538,16 +538,16 @@ func TestReturnedFollowersReplaceTheLeader(t *testing.T) {
 		for range 200 {
 			time.Sleep(50 * time.Millisecond)
 			if answers(next) && answers(old) {
-				t.Fatalf("brokers %d and %d both answer", old.id, next.id)
+				t.Fatalf("brokers %d and %d both serve reads", old.id, next.id)
 			}
 		}
 		if !answers(next) {
-			t.Error("the next leader never answers")
+			t.Error("the new leader never serves reads")
 		}
 	})
 }
 
-// An idle cluster's followers are parked at their leaders, and an append answers them.
+// Idle fetches wait at the leader until an append wakes them.
 func TestParkedFetches(t *testing.T) { synctest.Test(t, testParkedFetches) }
 
 func testParkedFetches(t *testing.T) {
@@ -589,7 +589,8 @@ func testParkedFetches(t *testing.T) {
 	}
 }
 
-// A poll of nothing (Kafka 4.4's clients send one when they close) waits like another: it neither spins nor outlives its client.
+// A fetch without partitions, which Kafka 4.4 clients send on close, waits for MaxWait or
+// cancellation.
 func TestEmptyPollWaits(t *testing.T) { synctest.Test(t, testEmptyPollWaits) }
 
 func testEmptyPollWaits(t *testing.T) {
@@ -671,7 +672,7 @@ func testFetchVersions(t *testing.T) {
 		t.Errorf("v3: %d bytes, magic %d", len(res.Records), res.Records[16])
 	}
 	for _, v := range []int16{0, 1, 2} {
-		if res := at(v, 100, 0); res.Err != nil || len(res.Records) != 100 { // cut off, which tells the client its size is too small
+		if res := at(v, 100, 0); res.Err != nil || len(res.Records) != 100 { // a partial message signals that the fetch size is too small
 			t.Errorf("v%d: %d bytes, %v", v, len(res.Records), res.Err)
 		}
 		res := at(v, 1<<20, 0)
@@ -690,15 +691,15 @@ func testFetchVersions(t *testing.T) {
 	}
 }
 
-// metadataWounds are what may become of partition.metadata.
+// metadataFaults corrupt partition.metadata.
 var metadataWounds = map[string]func(t *testing.T, disk *vfs.Mem, file string){
-	"whole":   func(*testing.T, *vfs.Mem, string) {},
+	"intact":  func(*testing.T, *vfs.Mem, string) {},
 	"gone":    func(t *testing.T, disk *vfs.Mem, file string) { must(t, disk.Remove(file)) },
 	"empty":   func(t *testing.T, disk *vfs.Mem, file string) { must(t, vfs.WriteFileAtomic(disk, file, nil)) },
 	"changed": func(t *testing.T, disk *vfs.Mem, file string) { change(t, rand.New(rand.NewPCG(1, 1)), disk, file) },
 }
 
-// A partition that has only one replica, and no record yet, is led again whatever became of that file.
+// An empty single-replica partition recovers from a corrupt partition.metadata.
 func TestUnusedTopicWithCorruptMetadataFile(t *testing.T) {
 	for name, wound := range metadataWounds {
 		t.Run(name, func(t *testing.T) {
@@ -716,7 +717,8 @@ func TestUnusedTopicWithCorruptMetadataFile(t *testing.T) {
 	}
 }
 
-// A topic that was made again while a broker was down has none of the old one's records there, whatever became of the file that tells them apart.
+// A topic recreated while a broker was down has none of the old records, even if partition.metadata
+// is corrupt.
 func TestRecreatedTopicWithCorruptMetadataFile(t *testing.T) {
 	for name, wound := range metadataWounds {
 		t.Run(name, func(t *testing.T) {
@@ -754,7 +756,8 @@ func testDirectories(t *testing.T) {
 	mustProduce(t, c.leader("a", 0), "a", 0, "old")
 	mustProduce(t, c.leader("b", 0), "b", 0, "old")
 	b.stop()
-	// While it is down: a is deleted and made again; b is deleted. It hears of neither delete, only of the outcome. Of c the metadata has never heard.
+	// While the broker is down, a is recreated and b is deleted. It sees only the final state.
+	// Topic c never existed.
 	c.deleteTopic("a")
 	c.createTopic("a", 3, []int32{1})
 	c.deleteTopic("b")
@@ -770,7 +773,8 @@ func testDirectories(t *testing.T) {
 	}
 }
 
-// Topics of every length of name are deleted and made again, here and behind the broker's back, and a disk that refuses is asked again.
+// Topics with names of any length can be deleted and recreated, also while the broker is down.
+// Failed deletions are retried.
 func TestDirectoriesOfLongNames(t *testing.T) { synctest.Test(t, testDirectoriesOfLongNames) }
 
 func testDirectoriesOfLongNames(t *testing.T) {
@@ -797,7 +801,7 @@ func testDirectoriesOfLongNames(t *testing.T) {
 		b.stop()
 		c.deleteTopic(name)
 		b.start()
-		create() // this broker never heard of the end of the old one
+		create() // the broker missed the deletion
 		for _, kind := range []vfs.OpKind{vfs.OpRename, vfs.OpRemove, vfs.OpReadDir, vfs.OpSyncDir} {
 			broken := func(op vfs.Op) error {
 				if op.Kind == kind {
@@ -807,9 +811,9 @@ func testDirectoriesOfLongNames(t *testing.T) {
 			}
 			b.fault.Store(&broken)
 			c.deleteTopic(name)
-			time.Sleep(time.Second) // of the bubble's: it has tried
+			time.Sleep(time.Second) // let the first attempt fail
 			b.fault.Store(nil)
-			eventually(t, "it to be gone all the same", func() bool { return dirs() == before })
+			eventually(t, "the deletion to be retried", func() bool { return dirs() == before })
 			create()
 		}
 		c.deleteTopic(name)
@@ -817,7 +821,7 @@ func testDirectoriesOfLongNames(t *testing.T) {
 	}
 }
 
-// Where a file system takes "T-0" and "t-0" for one, as a Mac's does, the second topic gets nothing of the first one's records.
+// On a case-insensitive file system, topic t must not use the directory of topic T.
 func TestNamesThatDifferByCase(t *testing.T) { synctest.Test(t, testNamesThatDifferByCase) }
 
 func testNamesThatDifferByCase(t *testing.T) {
@@ -837,7 +841,7 @@ func testNamesThatDifferByCase(t *testing.T) {
 		t.Error("the second topic is served")
 	}
 	if _, why := b.m.Failed(); why == nil || !strings.Contains(why.Error(), "belongs to topic T") {
-		t.Errorf("what is said of it: %v", why)
+		t.Errorf("reported failure: %v", why)
 	}
 	if got := b.dirs(); !slices.Equal(got, []string{"T-0", "t-0"}) {
 		t.Errorf("the first topic's directory was renamed: %v", got)
@@ -845,7 +849,7 @@ func testNamesThatDifferByCase(t *testing.T) {
 	mustProduce(t, b, "T", 0, "b")
 }
 
-// A leader that is to hand over, and whose heir dies or whose disk has room again before it could, leads on.
+// A leader stays if its successor dies or its disk recovers before the handover commits.
 func TestHandOverThatIsNotToBe(t *testing.T) {
 	full := func(op vfs.Op) error {
 		if op.Kind == vfs.OpWriteAt {
@@ -853,14 +857,14 @@ func TestHandOverThatIsNotToBe(t *testing.T) {
 		}
 		return nil
 	}
-	for name, damaged := range map[string]bool{"its heir dies": true, "its disk has room again": false} {
+	for name, damaged := range map[string]bool{"its successor dies": true, "its disk has space again": false} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := newCluster(t, 2, Config{MinISR: 1})
 				c.createTopic("t", 1, []int32{1, 2})
 				b, other := c.leader("t", 0), c.brokers[2]
 				mustProduce(t, b, "t", 0, "a")
-				b.lag(true) // it proposes in vain
+				b.lag(true) // its proposals fail
 				if damaged {
 					r := b.m.replicas.Find(id.TopicPartition{Topic: "t"})
 					_ = r.CheckError("read", r.Status().Log, &log.CorruptError{Offset: r.Status().Log.LogEnd(), Cause: record.ErrCorrupt})
@@ -893,8 +897,8 @@ func TestHandOverThatIsNotToBe(t *testing.T) {
 	}
 }
 
-// A disk that refuses an append says why, until one succeeds, and another replica leads; a sync that fails ends the leadership, and what was
-// acked stays.
+// A write error is reported until a write succeeds, and moves leadership. A sync error takes the
+// replica offline. Acknowledged records survive both.
 func TestDiskErrors(t *testing.T) { synctest.Test(t, testDiskErrors) }
 
 func testDiskErrors(t *testing.T) {
@@ -913,7 +917,7 @@ func testDiskErrors(t *testing.T) {
 		t.Errorf("refused write: %v", res.Err)
 	}
 	if why := b.m.DescribeLogs()[0].Failure; why == nil || !strings.Contains(why.Error(), unix.EIO.Error()) {
-		t.Errorf("refusing disk of a leader, described as %v", why)
+		t.Errorf("the leader reports %v, want EIO", why)
 	}
 	eventually(t, "another replica to lead", func() bool { return c.row("t", 0).Leader != b.id })
 	mustProduce(t, c.leader("t", 0), "t", 0, "b")
@@ -926,13 +930,13 @@ func testDiskErrors(t *testing.T) {
 	if why := b.m.DescribeLogs()[0].Failure; why != nil {
 		t.Errorf("described as %v after a write", why)
 	}
-	// A follower whose disk refuses writes leaves the ISR, says why, and comes back by itself.
+	// A follower with write errors leaves the ISR, reports them, and rejoins by itself.
 	f := c.brokers[3]
 	f.fault.Store(&refuses)
 	mustProduce(t, b, "t", 0, "b2")
 	c.waitISR("t", 0, 2)
 	if why := f.m.DescribeLogs()[0].Failure; why == nil || !strings.Contains(why.Error(), unix.EIO.Error()) {
-		t.Errorf("refusing disk of a follower, described as %v", why)
+		t.Errorf("the follower reports %v, want EIO", why)
 	}
 	f.fault.Store(nil)
 	c.waitISR("t", 0, 3)
@@ -961,7 +965,7 @@ func testDiskErrors(t *testing.T) {
 	mustProduce(t, c.leader("t", 0), "t", 0, "c")
 }
 
-// Fail-over is driven by events: it waits for no poll to run out, however many partitions change hands at once.
+// Failover does not wait for parked fetches to time out.
 func TestFailoverWaitsForNothing(t *testing.T) { synctest.Test(t, testFailoverWaitsForNothing) }
 
 func testFailoverWaitsForNothing(t *testing.T) {
@@ -994,7 +998,7 @@ func testFailoverWaitsForNothing(t *testing.T) {
 	}
 }
 
-// Losing the Raft leader does not stop the data: fetches keep the right to serve, and without them it ends.
+// Without the broker lease, followers' fetches keep the leader lease alive.
 func TestFetchesReplaceTheLease(t *testing.T) { synctest.Test(t, testFetchesReplaceTheLease) }
 
 func testFetchesReplaceTheLease(t *testing.T) {
@@ -1014,7 +1018,7 @@ func testFetchesReplaceTheLease(t *testing.T) {
 		}
 	}
 	c.brokers[3].cut.Store(id.BrokerID(1), struct{}{})
-	eventually(t, "the right to end with the fetches of one member", func() bool {
+	eventually(t, "the lease to expire when one follower stops fetching", func() bool {
 		return errors.Is(b.fetch("t", 0, 0).Err, ErrNotLeader)
 	})
 	if res := b.produce("t", 0, 1, 0, batchOf(t, "y")); res.Err != nil {
@@ -1022,7 +1026,7 @@ func testFetchesReplaceTheLease(t *testing.T) {
 	}
 	c.brokers[3].cut.Delete(id.BrokerID(1))
 	c.leader("t", 0)
-	// The last of an ISR serves while an eligible replica cannot have been elected; and whatever happens if there is none.
+	// The last ISR member needs the broker lease only while another replica is eligible.
 	for _, b := range c.brokers {
 		b.leased.Store(true)
 	}
@@ -1036,14 +1040,14 @@ func testFetchesReplaceTheLease(t *testing.T) {
 		t.Errorf("while %v may lead: %v", c.row("t", 0).Eligible, res.Err)
 	}
 	c.setConfig("t", "min.insync.replicas", "1")
-	eventually(t, "the rows to be adopted", func() bool { return b.fetch("t", 0, 0).Err == nil })
+	eventually(t, "the new partition state to be applied", func() bool { return b.fetch("t", 0, 0).Err == nil })
 	time.Sleep(lease.Duration)
 	if res := b.fetch("t", 0, 0); res.Err != nil {
 		t.Errorf("the last of the ISR: %v", res.Err)
 	}
 }
 
-// A poll at a new leader that waits for the old one's lease is parked, not refused, and answered when the wait ends.
+// The new leader parks the fetch rather than rejecting it.
 func TestPollWaitsOutTheGrace(t *testing.T) { synctest.Test(t, testPollWaitsOutTheGrace) }
 
 func testPollWaitsOutTheGrace(t *testing.T) {
@@ -1066,8 +1070,8 @@ func testPollWaitsOutTheGrace(t *testing.T) {
 	c.fence(1, true)
 }
 
-// A leader that neither the Raft leader nor its followers reach sends its waiting producers away once somebody else surely leads: else they
-// wait for as long as it is cut off.
+// An isolated leader fails waiting produce requests once it must have been replaced, so that
+// clients retry elsewhere.
 func TestIsolatedLeaderFailsWaitingProducers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, Config{})
@@ -1075,7 +1079,7 @@ func TestIsolatedLeaderFailsWaitingProducers(t *testing.T) {
 		b := c.leader("t", 0)
 		mustProduce(t, b, "t", 0, "a")
 		if b.m.Replaced("t", 0) {
-			t.Error("it is replaced, and nobody is cut off")
+			t.Error("Replaced is true before the network partition")
 		}
 		b.leased.Store(false)
 		for _, f := range []id.BrokerID{2, 3} {
@@ -1087,27 +1091,27 @@ func TestIsolatedLeaderFailsWaitingProducers(t *testing.T) {
 			t.Errorf("%v", res.Err)
 		}
 		if took := time.Since(begun); took < replica.MinAckWait || took > replica.MinAckWait+2*time.Second {
-			t.Errorf("told after %v", took)
+			t.Errorf("the request failed after %v", took)
 		}
 		if !b.m.Replaced("t", 0) {
-			t.Error("it still says that it leads")
+			t.Error("Replaced is false on the isolated leader")
 		}
 		for _, f := range []id.BrokerID{2, 3} {
 			c.brokers[f].cut.Delete(b.id)
 		}
 		mustProduce(t, b, "t", 0, "c")
-		eventually(t, "it to say that it leads again", func() bool { return !b.m.Replaced("t", 0) })
+		eventually(t, "Replaced to be cleared", func() bool { return !b.m.Replaced("t", 0) })
 	})
 }
 
-// A disk that refused one write works again. Its replica comes back, though no record comes that could prove it.
+// After a transient write error the replica rejoins the ISR, even without further writes.
 func TestRefusedAppendIsTriedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := tenRecords(t, Config{MinISR: 2})
 		b := c.leader("t", 0)
 		b.refuseRecords()
 		if res := b.produce("t", 0, -1, time.Second, batchOf(t, "refused")); res.Err == nil {
-			t.Error("the disk took it")
+			t.Error("the write succeeded despite the disk error")
 		}
 		c.waitISR("t", 0, 2)
 		b.fault.Store(nil)
@@ -1115,7 +1119,8 @@ func TestRefusedAppendIsTriedAgain(t *testing.T) {
 	})
 }
 
-// Where all disks refuse records, each replica leads once in Config.RetryFailed. So those that work again are found.
+// If all disks fail writes, each replica leads once per Config.RetryFailed, so that a recovered one
+// is found.
 func TestRefusingDisksAreTriedInTurn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := tenRecords(t, Config{MinISR: 2})

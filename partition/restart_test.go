@@ -13,7 +13,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
-// A broker with thousands of logs starts soon: it reads none that has not changed since it was stopped, even if it was killed later.
+// Startup reads no log that is unchanged since the last clean shutdown, even after a later kill.
 func TestStartReadsNoUnchangedLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const partitions = 5
@@ -66,7 +66,7 @@ func TestStartReadsNoUnchangedLog(t *testing.T) {
 	})
 }
 
-// The bound of small segments holds for a topic, also after a restart.
+// The limit on small segments applies to replicas, also after a restart.
 func TestTopicsHaveFewSmallSegments(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cfg := quick
@@ -89,7 +89,7 @@ func TestTopicsHaveFewSmallSegments(t *testing.T) {
 	})
 }
 
-// A broker has no more files open than it may, whatever the number of its logs: while they are made, written and read, and when it starts again.
+// Config.OpenFiles holds during log creation, writes, reads and restarts.
 func TestOpenFilesAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const partitions, most = 100, 8
@@ -102,7 +102,7 @@ func TestOpenFilesAreBounded(t *testing.T) {
 			switch op.Kind {
 			case vfs.OpOpen, vfs.OpOpenRW:
 				if _, err := b.disk.Stat(op.Name); err != nil {
-					return nil // nor will it open
+					return nil // the open will fail
 				}
 				fallthrough
 			case vfs.OpCreate:

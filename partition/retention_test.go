@@ -23,7 +23,7 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
-// at makes a payload of one record of a size with a timestamp.
+// batchAt builds a one-record batch with the given timestamp and value size.
 func at(t testing.TB, when time.Time, size int) []byte {
 	t.Helper()
 	out, err := record.NewCodecs(0).Build(nil, record.PlainHeader(), []record.Record{{Timestamp: when.UnixMilli(), Value: make([]byte, size)}})
@@ -39,8 +39,8 @@ func (c *cluster) logStart(b id.BrokerID) id.Offset {
 
 var keeping = Config{ReplicaLagMax: 300 * time.Millisecond, RetentionCheck: time.Second}
 
-// Segments go when their newest record is older than retention.ms, the active one too; on every replica; and what is read goes on. A topic's
-// setting counts from its change on.
+// Every replica deletes segments, including the active one, whose newest record is older than
+// retention.ms. Configuration changes apply immediately.
 func TestRetentionByTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, keeping)
@@ -79,12 +79,12 @@ func TestRetentionByTime(t *testing.T) {
 	})
 }
 
-// What retention must not do, and what it does with odd timestamps.
+// Retention handles extreme timestamps, old message formats and clock jumps.
 func TestRetentionOfOddTimestamps(t *testing.T) {
 	for name, c := range map[string]struct {
 		when   time.Duration // of the record, from now
 		jump   time.Duration // of this broker's clock
-		after  time.Duration // it is gone by then, and not a minute before
+		after  time.Duration // expected deletion time, within a minute
 		format string        // log.message.format.version
 	}{
 		"of 1970":                          {when: -time.Duration(time.Now().UnixNano()), after: time.Second},
@@ -128,7 +128,7 @@ func TestRetentionOfOddTimestamps(t *testing.T) {
 	}
 }
 
-// A machine whose clock was behind when the broker started, and was set right a moment later, deletes old records in time.
+// Retention stays accurate if the clock was behind at startup and corrected soon after.
 func TestRetentionAfterAClockThatWasBehind(t *testing.T) {
 	for _, behind := range []time.Duration{10 * time.Hour, time.Duration(time.Now().UnixNano())} {
 		synctest.Test(t, func(t *testing.T) {
@@ -154,7 +154,7 @@ func TestRetentionAfterAClockThatWasBehind(t *testing.T) {
 	}
 }
 
-// Whole segments go, from the oldest on, while the rest is as large as retention.bytes; none above the high watermark.
+// The oldest segments are deleted as long as at least retention.bytes remain.
 func TestRetentionBySize(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cfg := keeping
@@ -181,7 +181,7 @@ func TestRetentionBySize(t *testing.T) {
 	})
 }
 
-// What is not committed stays, to the record, however little is to be kept. Each record has a segment of its own here.
+// Uncommitted records are never deleted. Each record has its own segment here.
 func TestRetentionStopsAtTheHighWatermark(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, keeping)
@@ -199,15 +199,15 @@ func TestRetentionStopsAtTheHighWatermark(t *testing.T) {
 		}
 		c.waitISR("t", 0, 1)
 		c.setConfig("t", "retention.bytes", "0")
-		eventually(t, "what is committed to go", func() bool { return c.logStart(b.id) >= 5 })
-		time.Sleep(10 * time.Second) // ten looks
+		eventually(t, "committed records to be deleted", func() bool { return c.logStart(b.id) >= 5 })
+		time.Sleep(10 * time.Second) // ten retention checks
 		if m, err := b.m.Marks("t", 0); err != nil || m.LogStart != 5 || m.HighWatermark != 5 || m.LogEnd != 10 {
 			t.Errorf("%+v, %v", m, err)
 		}
 	})
 }
 
-// Each replica's log tells once of all that it deletes: what, how much and why.
+// Each replica logs every deletion once, with its range, size and reason.
 func TestDeletionsAreTold(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cfg := keeping
@@ -243,11 +243,11 @@ func TestDeletionsAreTold(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		c.brokers[3].cut.Delete(b.id)
 		eventually(t, "old segments to go", func() bool { return c.logStart(1) > 0 && c.logStart(2) > 0 && c.logStart(3) > 0 })
-		synctest.Wait() // each tells it after it has deleted
+		synctest.Wait() // the message follows the deletion
 		mu.Lock()
 		for n, b := range c.brokers {
 			if left := b.m.replicas.Find(id.TopicPartition{Topic: "t"}).Status().Log.Size(); start[n] != int64(c.logStart(n)) || bytes[n] != size-left {
-				t.Errorf("broker %d deleted %d bytes up to %d, and says %d up to %d", n, size-left, c.logStart(n), bytes[n], start[n])
+				t.Errorf("broker %d deleted %d bytes up to %d, but logged %d up to %d", n, size-left, c.logStart(n), bytes[n], start[n])
 			}
 		}
 		for _, f := range faults {
@@ -255,11 +255,11 @@ func TestDeletionsAreTold(t *testing.T) {
 		}
 		mu.Unlock()
 		c.deleteTopic("t")
-		eventually(t, "the topic's end to be told", func() bool { mu.Lock(); defer mu.Unlock(); return len(gone) == 3 })
+		eventually(t, "the topic deletion to be logged", func() bool { mu.Lock(); defer mu.Unlock(); return len(gone) == 3 })
 	})
 }
 
-// A disk without any room is no reason to keep what is to be deleted, also when the broker crashed and is started again on it.
+// Retention works on a full disk, also after a crash.
 func TestRetentionOnAFullDisk(t *testing.T) {
 	t.Run("running", func(t *testing.T) { testRetentionOnAFullDisk(t, false) })
 	t.Run("started again", func(t *testing.T) { testRetentionOnAFullDisk(t, true) })
@@ -295,7 +295,7 @@ func testRetentionOnAFullDisk(t *testing.T, again bool) {
 			}
 		}
 		c.setConfig("t", "retention.bytes", "2000")
-		eventually(t, "room", func() bool {
+		eventually(t, "space to be freed", func() bool {
 			return c.logStart(1) > 0 && b.m.replicas.Find(id.TopicPartition{Topic: "t"}).Status().Log.Size() < 3000
 		})
 		start := c.logStart(1)
@@ -308,7 +308,8 @@ func testRetentionOnAFullDisk(t *testing.T, again bool) {
 	})
 }
 
-// Nobody who has seen a log start sees a lower one later, though the leader that showed it dies before its followers heard of it.
+// The exposed log start offset never decreases, even if the leader dies before its followers learn
+// of a deletion.
 func TestLogStartDoesNotFallWithItsLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, Config{})
@@ -349,8 +350,7 @@ func TestLogStartDoesNotFallWithItsLeader(t *testing.T) {
 	})
 }
 
-// However many partitions a deleted topic had, and however slow its disk is: nothing of it is made durable any more, and other topics do not wait
-// until it is gone.
+// Deleting a topic syncs none of its logs, and a slow deletion does not delay other topics.
 func TestDeletionDoesNotBlockOtherTopics(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const partitions = 20
@@ -386,8 +386,8 @@ func TestDeletionDoesNotBlockOtherTopics(t *testing.T) {
 	})
 }
 
-// Records are deleted up to an offset in the middle of a batch of a log with holes, and the broker is killed before it notes where its log ends. What is left of the
-// batch is there afterwards.
+// DeleteRecords ends inside a batch of a compacted log, and the broker is killed before the next
+// log end checkpoint. The rest of the batch survives.
 func TestDeletionWithinABatchOutlivesAKill(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cfg := quick
@@ -413,7 +413,7 @@ func TestDeletionWithinABatchOutlivesAKill(t *testing.T) {
 		}
 		r := b.m.replicas.Find(id.TopicPartition{Topic: "t"})
 		eventually(t, "a compaction", func() bool { return r.Status().Log.Size() < 3000 })
-		time.Sleep(5 * time.Second) // the end of the log is noted
+		time.Sleep(5 * time.Second) // wait for the log end checkpoint
 		last := write(10)
 		if res := b.m.DeleteRecords(context.Background(), []DeleteItem{{Topic: "t", Offset: last + 5}}, time.Minute)[0]; res.Err != nil {
 			t.Fatal(res.Err)
@@ -428,7 +428,7 @@ func TestDeletionWithinABatchOutlivesAKill(t *testing.T) {
 	})
 }
 
-// A lost file takes no room. Retention goes on with the next one.
+// A missing segment file does not block retention.
 func TestRetentionPassesALostSegment(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, Config{SegmentBytes: 500, RetentionBytes: 1000, RetentionCheck: time.Minute})
@@ -437,7 +437,7 @@ func TestRetentionPassesALostSegment(t *testing.T) {
 			mustProduce(t, c.leader("t", 0), "t", 0, fmt.Sprint("value ", n))
 		}
 		b := c.brokers[1]
-		time.Sleep(2 * time.Second) // its log end is noted
+		time.Sleep(2 * time.Second) // wait for the log end checkpoint
 		b.stop()
 		must(t, b.disk.Remove("data/t-0/00000000000000000000.log"))
 		b.start()
@@ -460,7 +460,7 @@ func TestDeleteRecordsWaitsForEveryLiveReplica(t *testing.T) {
 		mustProduce(t, c.brokers[1], "t", 0, "v")
 		c.waitISR("t", 0, 2)
 		if err := remove(10); !errors.Is(err, ErrRequestTimedOut) {
-			t.Errorf("answered while broker 3 has the records: %v", err)
+			t.Errorf("DeleteRecords did not wait for broker 3: %v", err)
 		}
 		away.cut.Clear()
 		must(t, remove(201))
@@ -477,7 +477,8 @@ func TestDeleteRecordsWaitsForEveryLiveReplica(t *testing.T) {
 	})
 }
 
-// The file of a deleted segment stays for file.delete.delay.ms, but outlasts neither its broker nor the room on its disk.
+// A deleted segment's file stays for file.delete.delay.ms, unless the broker restarts or the disk
+// fills up.
 func TestDeletedSegmentsStayForTheDelay(t *testing.T) {
 	for name, end := range map[string]func(*broker){
 		"time": func(*broker) { time.Sleep(time.Minute) },
@@ -511,7 +512,7 @@ func TestDeletedSegmentsStayForTheDelay(t *testing.T) {
 	}
 }
 
-// A replica that cannot open its log deletes nothing. No leader waits for it, be it one that came after the failure.
+// DeleteRecords does not wait for a replica whose log cannot be opened, even after a leader change.
 func TestDeleteRecordsWaitsForNoFailedReplica(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := fillSegments(t, 150, 1, 2, 3)
@@ -532,7 +533,7 @@ func TestDeleteRecordsWaitsForNoFailedReplica(t *testing.T) {
 	})
 }
 
-// Records of old producers have no timestamp. They stay for retention.ms, also beside an older record that has one.
+// Records without timestamps stay for retention.ms, even in a segment with an older timestamp.
 func TestRetentionOfRecordsWithoutTimestamps(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cfg := keeping
@@ -551,8 +552,9 @@ func TestRetentionOfRecordsWithoutTimestamps(t *testing.T) {
 	})
 }
 
-// One follower has deleted and the other has not when the leader dies. The first one leads, and shows its log start only when the second has it too, or may
-// not lead any more. A deletion that all had done leaves the second one eligible.
+// The leader dies when only one follower has deleted. That follower leads, and exposes its log
+// start offset only once the other has it too or is ineligible. After a completed deletion the
+// other stays eligible.
 func TestLogStartDoesNotFallWithTwoLeaders(t *testing.T) {
 	for _, done := range []bool{false, true} {
 		t.Run(fmt.Sprintf("all had deleted: %v", done), func(t *testing.T) {
@@ -563,15 +565,15 @@ func TestLogStartDoesNotFallWithTwoLeaders(t *testing.T) {
 				for range 10 {
 					mustProduce(t, first, "t", 0, "v")
 				}
-				time.Sleep(2 * fetchsession.MaxWait) // followers hear of the high watermark
+				time.Sleep(2 * fetchsession.MaxWait) // followers learn the high watermark
 				if !done {
 					c.brokers[3].cut.Store(id.BrokerID(1), struct{}{})
-					time.Sleep(2 * fetchsession.MaxWait) // its last fetch is answered
+					time.Sleep(2 * fetchsession.MaxWait) // let its parked fetch complete
 				}
 				if err := first.m.DeleteRecords(context.Background(), []DeleteItem{{Topic: "t", Offset: 5}}, time.Second)[0].Err; (err == nil) != done {
 					t.Fatalf("DeleteRecords: %v", err)
 				}
-				time.Sleep(2 * fetchsession.MaxWait) // followers hear that it is done
+				time.Sleep(2 * fetchsession.MaxWait) // followers learn that the log start is agreed
 				c.brokers[3].cut.Store(id.BrokerID(2), struct{}{})
 				c.away(1, 3)
 				if marks, err := c.leader("t", 0).m.Marks("t", 0); err != nil || marks.LogStart != 5 {

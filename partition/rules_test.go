@@ -11,8 +11,8 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/internal/replica"
 )
 
-// KIP-497: a replica counts as in sync from the moment its leader asks to add it, and until the leader knows that it was
-// removed. So no record is committed that a member of an ISR which may come true does not have.
+// KIP-497: while an ISR change is pending, the high watermark waits for the members of both the old
+// and the proposed ISR.
 func TestISRChangesOfUnknownOutcomeCount(t *testing.T) {
 	synctest.Test(t, testISRChangesOfUnknownOutcomeCount)
 }
@@ -22,7 +22,7 @@ func testISRChangesOfUnknownOutcomeCount(t *testing.T) {
 	c.createTopic("t", 1, []int32{1, 2, 3})
 	b := c.leader("t", 0)
 	mustProduce(t, b, "t", 0, "a")
-	// ask has the leader ask for 3 to be added, or removed, and leaves it without an answer.
+	// ask makes the leader propose adding or removing broker 3, and withholds the result.
 	ask := func(add bool) {
 		r, third := b.m.replicas.Find(id.TopicPartition{Topic: "t"}), c.brokers[3]
 		reach := func(ok bool) {
@@ -32,7 +32,7 @@ func testISRChangesOfUnknownOutcomeCount(t *testing.T) {
 				third.cut.Store(b.id, struct{}{})
 			}
 		}
-		for found := false; !found; { // it may ask for something else first, on a busy machine
+		for found := false; !found; { // it may propose another change first
 			b.lag(false)
 			reach(!add)
 			eventually(t, "the ISR to be as before", func() bool { return slices.Contains(c.row("t", 0).ISR, 3) != add })
@@ -62,8 +62,8 @@ func testISRChangesOfUnknownOutcomeCount(t *testing.T) {
 	eventually(t, "all to be committed", func() bool { return b.fetch("t", 0, 0).HighWatermark == 3 })
 }
 
-// KIP-207: a new leader does not know how far its predecessor had committed. Until its own high watermark has reached what it took
-// over, it shows none: one that fell would be a consumer's lost record.
+// KIP-207: a new leader exposes no high watermark until that reaches the inherited log end, since
+// its predecessor may have exposed a higher one.
 func TestNewLeaderShowsNoOlderHighWatermark(t *testing.T) {
 	synctest.Test(t, testNewLeaderShowsNoOlderHighWatermark)
 }
@@ -73,9 +73,9 @@ func testNewLeaderShowsNoOlderHighWatermark(t *testing.T) {
 	c.createTopic("t", 1, []int32{1, 2, 3})
 	b, next := c.leader("t", 0), c.brokers[2]
 	mustProduce(t, b, "t", 0, "a")
-	time.Sleep(5 * time.Second) // the followers hear of it
+	time.Sleep(5 * time.Second) // followers learn the high watermark
 	mustProduce(t, b, "t", 0, "b")
-	// Acked and shown; the followers hear of that with the next reply, which does not come.
+	// The record is committed, but the followers never learn that.
 	for _, other := range []id.BrokerID{1, 3} {
 		c.brokers[other].cut.Store(next.id, struct{}{})
 	}
@@ -88,7 +88,7 @@ func testNewLeaderShowsNoOlderHighWatermark(t *testing.T) {
 	}
 	time.Sleep(5 * time.Second) // no lease of the earlier leader is left
 	if res := next.fetch("t", 0, 0); !errors.Is(res.Err, ErrOffsetNotAvailable) {
-		t.Errorf("shown before anybody confirmed it: high watermark %d, %v", res.HighWatermark, res.Err)
+		t.Errorf("unconfirmed high watermark %d was exposed, %v", res.HighWatermark, res.Err)
 	}
 	if at, err := next.m.ListOffset("t", 0, TimestampLatest, -1, ReadUncommitted); !errors.Is(err, ErrOffsetNotAvailable) {
 		t.Errorf("the end is listed as %d, %v", at.Offset, err)
@@ -105,8 +105,8 @@ func testNewLeaderShowsNoOlderHighWatermark(t *testing.T) {
 	})
 }
 
-// KIP-101: a follower that restarts cuts its log where it parts from the leader's, never at the high watermark that it knew. Else
-// the record that was acked a moment ago is gone when it leads next.
+// KIP-101: a restarted follower truncates by leader epoch. Truncating to its high watermark would
+// lose the last acknowledged record.
 func TestRestartedFollowerKeepsWhatWasAcked(t *testing.T) {
 	synctest.Test(t, testRestartedFollowerKeepsWhatWasAcked)
 }
@@ -118,7 +118,7 @@ func testRestartedFollowerKeepsWhatWasAcked(t *testing.T) {
 	mustProduce(t, b, "t", 0, "a")
 	time.Sleep(5 * time.Second)
 	mustProduce(t, b, "t", 0, "b")
-	follower.cut.Store(b.id, struct{}{}) // it does not hear that the second record is committed, now or later
+	follower.cut.Store(b.id, struct{}{}) // it never learns that the second record is committed
 	follower.stop()
 	follower.keeps = true
 	follower.start()

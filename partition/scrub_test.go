@@ -18,7 +18,7 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/log"
 )
 
-// segmentBytes is all that a broker's segments hold.
+// segmentBytes concatenates a broker's segments of t-0.
 func segmentBytes(t *testing.T, b *broker) []byte { return bytesOfFiles(t, b, ".log") }
 
 func bytesOfFiles(t *testing.T, b *broker, suffix string) (all []byte) {
@@ -29,7 +29,7 @@ func bytesOfFiles(t *testing.T, b *broker, suffix string) (all []byte) {
 		if strings.HasSuffix(name, suffix) {
 			data, err := vfs.ReadFile(b.disk, "data/t-0/"+name)
 			if errors.Is(err, vfs.ErrNotExist) {
-				continue // a repair has just cut it off
+				continue // just removed by a repair
 			}
 			must(t, err)
 			all = append(all, data...)
@@ -38,8 +38,8 @@ func bytesOfFiles(t *testing.T, b *broker, suffix string) (all []byte) {
 	return all
 }
 
-// A byte changes in any file of a replica that nobody reads, be it the leader's or a follower's. Whoever leads shows no other record than was written,
-// and the next pass finds the damage: the replica gets the records from another one.
+// A bit flips in each file of a leader or follower in turn. No wrong record is served, and the next
+// scrub pass triggers a repair.
 func TestScrubHeals(t *testing.T) {
 	seed := testtool.Seed(t)
 	for _, victim := range []id.BrokerID{1, 2} {
@@ -59,7 +59,7 @@ func TestScrubHeals(t *testing.T) {
 						got, err := c.leader("t", 0).read("t", 0, at)
 						for o, v := range got {
 							if want[o] != v {
-								t.Fatalf("%q is shown at %d, written was %q", v, o, want[o])
+								t.Fatalf("read %q at %d, want %q", v, o, want[o])
 							}
 						}
 						if all && (err != nil || len(got) != len(want)-int(at)) {
@@ -75,7 +75,7 @@ func TestScrubHeals(t *testing.T) {
 					c.elect("t", 0, 1)
 					c.leader("t", 0)
 					if now, _ := b.disk.ReadDir("data/t-0"); !slices.Contains(now, name) {
-						continue // the log was cut and filled again, and its segments begin elsewhere
+						continue // a repair changed the segment boundaries
 					}
 					change(t, rng, b.disk, "data/t-0/"+name)
 					check(false)
@@ -97,7 +97,7 @@ func TestScrubHeals(t *testing.T) {
 	}
 }
 
-// The leader's only copy is not cut: what is whole is served on, and the operator is told.
+// A corrupt only replica is not truncated. It reports the failure and serves its intact records.
 func TestScrubOfTheOnlyReplica(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, Config{SegmentBytes: 500, ScrubBytesPerSecond: 1 << 20, ScrubEvery: time.Minute})
@@ -113,12 +113,12 @@ func TestScrubOfTheOnlyReplica(t *testing.T) {
 		must(t, err)
 		wounded := segmentBytes(t, b)
 		if bytes.Equal(before, wounded) {
-			t.Fatal("no wound")
+			t.Fatal("the segment was not corrupted")
 		}
-		eventually(t, "the damage to be told", func() bool { return b.m.DescribeLogs()[0].Failure != nil })
+		eventually(t, "the corruption to be reported", func() bool { return b.m.DescribeLogs()[0].Failure != nil })
 		mustProduce(t, c.leader("t", 0), "t", 0, "w")
 		if got, err := b.read("t", 0, 10); err != nil || len(got) != 11 {
-			t.Errorf("%d records behind the damage: %v", len(got), err)
+			t.Errorf("%d records after the corruption: %v", len(got), err)
 		}
 		if !bytes.HasPrefix(segmentBytes(t, b), wounded) {
 			t.Error("the only copy was changed")
@@ -126,7 +126,7 @@ func TestScrubOfTheOnlyReplica(t *testing.T) {
 	})
 }
 
-// Damage that could not be repaired yet is known again soon after a restart, and not only when the next pass is due.
+// Unrepaired corruption is found again without waiting for the next scrub pass.
 func TestKnownDamageOutlivesARestart(t *testing.T) {
 	for _, finder := range []string{"the scrub", "a reader"} {
 		t.Run(finder, func(t *testing.T) {
@@ -147,7 +147,7 @@ func TestKnownDamageOutlivesARestart(t *testing.T) {
 				must(t, errors.Join(err, f.Sync()))
 				b.start()
 				if c.leader("t", 0); damaged() {
-					t.Fatal("the start has read all of the log")
+					t.Fatal("startup already found the corruption")
 				}
 				if finder == "a reader" {
 					b.fetch("t", 0, 0)
@@ -155,12 +155,12 @@ func TestKnownDamageOutlivesARestart(t *testing.T) {
 					time.Sleep(every)
 				}
 				if synctest.Wait(); !damaged() {
-					t.Fatal("the damage is not found")
+					t.Fatal("the corruption was not found")
 				}
 				for range 2 {
 					b.crash(rand.New(rand.NewPCG(1, 1)), 0)
 					b.start()
-					eventually(t, "the damage to be known again", damaged)
+					eventually(t, "the corruption to be reported again", damaged)
 					synctest.Wait()
 				}
 			})
@@ -168,7 +168,7 @@ func TestKnownDamageOutlivesARestart(t *testing.T) {
 	}
 }
 
-// A list of aborted transactions that is older than its segment is made anew, and nobody is shown as committed what was aborted.
+// Scrubbing rebuilds a stale transaction index, which would expose aborted records.
 func TestScrubRepairsTransactionIndexes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const every = 10 * time.Hour
@@ -193,7 +193,7 @@ func TestScrubRepairsTransactionIndexes(t *testing.T) {
 		must(t, vfs.WriteFileAtomic(b.disk, "data/t-0/00000000000000000001.txnindex", make([]byte, 4))) // no entry, and its checksum
 		b.start()
 		if c.leader("t", 0); listed() == 5 {
-			t.Fatal("the start has read all of the log")
+			t.Fatal("startup already rebuilt the index")
 		}
 		if time.Sleep(every); listed() != 5 {
 			t.Errorf("%d of 5 aborted transactions are listed after all was read again", listed())
@@ -201,7 +201,7 @@ func TestScrubRepairsTransactionIndexes(t *testing.T) {
 	})
 }
 
-// A restart does not begin the pass anew, and the next pass begins when it is due.
+// A scrub pass resumes after a restart, and the next one starts on schedule.
 func TestScrubResumes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const every, rate = 10 * time.Hour, 10
@@ -210,7 +210,7 @@ func TestScrubResumes(t *testing.T) {
 		b := c.brokers[1]
 		var read atomic.Int64
 		fault := func(op vfs.Op) error {
-			if op.Kind == vfs.OpReadAt && strings.HasSuffix(op.Name, ".log") && op.Len > 5000 { // less is read at each start
+			if op.Kind == vfs.OpReadAt && strings.HasSuffix(op.Name, ".log") && op.Len > 5000 { // excludes the small reads at startup
 				read.Add(int64(op.Len))
 			}
 			return nil
@@ -225,7 +225,7 @@ func TestScrubResumes(t *testing.T) {
 		for _, l := range b.m.DescribeLogs() {
 			size += l.Size
 		}
-		time.Sleep(every / 2) // the first pass was over when there was hardly anything
+		time.Sleep(every / 2) // the first pass ran on nearly empty logs
 		read.Store(0)
 		time.Sleep(every / 2)
 		for range 10 {
@@ -244,7 +244,7 @@ func TestScrubResumes(t *testing.T) {
 	})
 }
 
-// Who is elected with damage that is known already hands over, and is healed too.
+// A replica elected with known corruption hands over and is repaired.
 func TestDamagedReplicaHandsOver(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, Config{SegmentBytes: 500})
@@ -276,7 +276,6 @@ func TestDamagedReplicaHandsOver(t *testing.T) {
 	})
 }
 
-// A replica that is out of the ISR already is repaired like any other.
 func TestDamageIsRepairedOutOfTheISR(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, Config{SegmentBytes: 500, ScrubBytesPerSecond: 1 << 20, ScrubEvery: time.Minute})

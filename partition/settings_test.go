@@ -12,7 +12,7 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
-// Each setting of a topic reaches its replicas. What the log does with its part is tested there.
+// Each topic setting reaches the replica. Package log tests the effects of its own settings.
 func TestSettingsReachTheReplica(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, quick)
@@ -41,7 +41,7 @@ func TestSettingsReachTheReplica(t *testing.T) {
 			{"segment.ms", "77", func(c *replica.TopicConfig) bool { return c.Log.SegmentMs == 77 }},
 		} {
 			if s.reached(b.m.replicas.Find(id.TopicPartition{Topic: "t"}).Config()) {
-				t.Errorf("%s is as if it had been set", s.name)
+				t.Errorf("%s already has the test value", s.name)
 			}
 			c.setConfig("t", s.name, s.value)
 			b.conf("t", s.reached)
@@ -49,7 +49,7 @@ func TestSettingsReachTheReplica(t *testing.T) {
 	})
 }
 
-// When a record that a later one replaced goes from a compacted topic: the topic's settings say how early and how late.
+// Topic settings bound how early and how late a superseded record is removed.
 func TestWhenRecordsAreCompacted(t *testing.T) {
 	const hour = "3600000"
 	for name, tt := range map[string]struct {
@@ -57,7 +57,7 @@ func TestWhenRecordsAreCompacted(t *testing.T) {
 		first    time.Duration // timestamp of the first record, from now
 		skew     time.Duration // added to all timestamps
 		plain    bool          // the records have no timestamps, as those of old producers
-		after    time.Duration // it stays so long; 0: it goes at once
+		after    time.Duration // minimum lifetime; 0 means none
 	}{
 		"at once":               {settings: []string{"segment.bytes", "100"}},
 		"min.compaction.lag.ms": {settings: []string{"segment.bytes", "100", "min.compaction.lag.ms", hour, "min.cleanable.dirty.ratio", "0"}, after: time.Hour},
@@ -91,8 +91,8 @@ func TestWhenRecordsAreCompacted(t *testing.T) {
 					}
 				}
 				write("a", time.Now().Add(tt.first))
-				// What counts is the time of the oldest record. The odd half minute keeps the writes apart from the cleaner's rounds:
-				// between two of them it would clean the first alone, and half of what it then found would be clean.
+				// The extra half minute keeps a cleaner run from falling between the two writes,
+				// which would change the dirty ratio.
 				time.Sleep(30*time.Minute + 30*time.Second)
 				write("a", time.Now())
 				write("b", time.Now())
@@ -107,15 +107,15 @@ func TestWhenRecordsAreCompacted(t *testing.T) {
 				if tt.after > 0 {
 					time.Sleep(min(tt.after, 2*time.Hour) - 31*time.Minute)
 					if !there() {
-						t.Fatal("it went too early")
+						t.Fatal("the record was compacted too early")
 					}
 					if tt.after == math.MaxInt64 {
 						return
 					}
 				}
-				time.Sleep(35 * time.Minute) // the second record of a segment may be as much younger
+				time.Sleep(35 * time.Minute) // the segment's second record may be this much newer
 				if there() {
-					t.Error("it is still there")
+					t.Error("the record was not compacted")
 				}
 			})
 		})
@@ -164,7 +164,7 @@ func TestTimestampLimits(t *testing.T) {
 	})
 }
 
-// Who stamps records is the broker's to say, and a topic's to say otherwise.
+// A topic's message.timestamp.type overrides the broker's default.
 func TestTimestampTypeOfTheBroker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cfg := quick

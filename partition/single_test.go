@@ -34,7 +34,7 @@ func testOneNodeServes(t *testing.T) {
 	if res := b.fetch("t", 1, 0); !errors.Is(res.Err, ErrUnknownTopicOrPartition) {
 		t.Errorf("fetch of no partition: %v", res.Err)
 	}
-	// Who names the topic by its id means no other of the same name.
+	// A request with a topic ID must not match another topic of the same name.
 	for asked, want := range map[id.TopicID]error{tid: nil, {9}: ErrUnknownTopicID} {
 		read := b.m.Fetch(t.Context(), &FetchRequest{Version: 13, Items: []FetchItem{{Topic: "t", TopicID: asked, LeaderEpoch: -1, MaxBytes: 100}}})
 		wrote := b.m.Append(t.Context(), []AppendItem{{Topic: "t", TopicID: asked, Version: 13}}, 1, 0)

@@ -17,8 +17,8 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/internal/replica"
 )
 
-// Brokers with so many logs that these are closed together are stopped in order, all at once, and something comes in between: a kill, a power loss, a full disk. All
-// that was acknowledged is read afterwards.
+// A kill, power loss or full disk interrupts the shutdown of brokers with enough logs for a file
+// system sync. All acknowledged records survive.
 func TestStopsThatFail(t *testing.T) {
 	histories(t, 10, testStopsThatFail)
 }
@@ -87,7 +87,7 @@ func testStopsThatFail(t *testing.T, rng *rand.Rand) {
 	}
 }
 
-// Records that were acknowledged out of the page cache outlive a power loss after a stop that says so, and a stop whose disk failed does not.
+// A clean shutdown makes unsynced records durable, and Synced reports whether it succeeded.
 func TestAStopSyncsWhatWasNot(t *testing.T) {
 	for name, c := range map[string]struct {
 		fails vfs.OpKind

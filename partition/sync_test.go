@@ -13,8 +13,8 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/internal/replica"
 )
 
-// A system tells once that it could not write a file, to whoever syncs the file system next. That may be a round that began before the file was written to. So
-// after it no record counts as durable but by a sync of its own file.
+// syncfs reports a writeback error only once, possibly to a round that began before the failed
+// write. After such an error, only per-file syncs can be trusted.
 func TestVolumeSyncErrorFallsBackToFileSyncs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const partitions = 3 * replica.VolumeSyncThreshold
@@ -63,7 +63,7 @@ func TestVolumeSyncErrorFallsBackToFileSyncs(t *testing.T) {
 			defer mu.Unlock()
 			return together, told
 		}
-		// How many logs a round finds is up to the scheduler, and few of them are synced one by one.
+		// A round uses syncfs only if it finds enough dirty logs, which depends on scheduling.
 		for range 10_000 {
 			if _, told := seen(); told {
 				break

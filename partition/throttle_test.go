@@ -11,7 +11,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// A replica that is made anew is copied no faster than its broker or its leader's may, if its topic lists it; writes and replicas in sync do not feel it.
+// Leader and follower throttles limit the catch-up of listed replicas, but not producers or in-sync
+// replicas.
 func TestCopiesAreThrottled(t *testing.T) {
 	const rate, size = 100_000, 1_000_000
 	for name, c := range map[string]struct {

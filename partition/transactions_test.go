@@ -30,7 +30,7 @@ type writer struct {
 	as  state.ProducerEpoch
 	seq map[id.TopicPartition]int32
 
-	epochs bool // each transaction has its own (KIP-890)
+	epochs bool // bump the epoch with each transaction (KIP-890)
 }
 
 func (c *cluster) writer(name string) *writer {
@@ -86,7 +86,8 @@ func (w *writer) over() bool {
 	return t.Phase != state.Ongoing && !t.MarkersMissing()
 }
 
-// committed tells what a reader of committed records sees: up to where, and how many transactions it is to leave out.
+// committed describes a read_committed fetch as "up to <last stable offset> without <number of
+// aborted transactions>".
 func (b *broker) committed(topic string, p int32) string {
 	res := b.m.Fetch(context.Background(), &FetchRequest{Version: 12, MaxBytes: 1 << 20, Isolation: ReadCommitted,
 		Items: []FetchItem{{Topic: topic, Partition: p, LeaderEpoch: -1, MaxBytes: 1 << 20}}})[0]
@@ -99,7 +100,8 @@ func (b *broker) committed(topic string, p int32) string {
 	return fmt.Sprintf("up to %d without %d", res.LastStable, len(res.Aborted))
 }
 
-// Markers are written and told without a pause: the next transaction of the producer waits for them.
+// Markers are written and reported without delay, since the producer's next transaction waits for
+// them.
 func TestMarkersComeAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, Config{})
@@ -118,8 +120,8 @@ func TestMarkersComeAtOnce(t *testing.T) {
 	})
 }
 
-// The leader dies, or hears nothing, when the outcome is decided and the marker is not written. The next one writes it, in every partition, and only then
-// the transaction is over.
+// The leader dies after the outcome is decided but before writing its marker. The transaction
+// completes only once the next leader has written it.
 func TestNextLeaderWritesMarkers(t *testing.T) { synctest.Test(t, testNextLeaderWritesMarkers) }
 
 func testNextLeaderWritesMarkers(t *testing.T) {
@@ -157,7 +159,8 @@ func testNextLeaderWritesMarkers(t *testing.T) {
 	}
 }
 
-// A batch that comes after its transaction has ended is refused, wherever the next one of its producer is: nothing would end what it began.
+// A batch that arrives after its transaction ended is rejected, since it would start a hanging
+// transaction.
 func TestLateBatchIsRefused(t *testing.T) { synctest.Test(t, testLateBatchIsRefused) }
 
 func testLateBatchIsRefused(t *testing.T) {
@@ -188,7 +191,7 @@ func testLateBatchIsRefused(t *testing.T) {
 	if err := w.write(b, "t", 0, "late"); !errors.Is(err, ErrTransactionState) {
 		t.Errorf("while the next one is open elsewhere: %v", err)
 	}
-	c.writer("w") // the next process; what the former one had open is aborted first
+	c.writer("w") // a new producer instance aborts the old one's transaction
 	if err := w.write(b, "t", 1, "zombie"); !errors.Is(err, ErrInvalidProducerEpoch) {
 		t.Errorf("a fenced producer: %v", err)
 	}
@@ -197,7 +200,7 @@ func testLateBatchIsRefused(t *testing.T) {
 	}
 }
 
-// A leader may come upon a marker that it has written when the next transaction is open already: that one goes on.
+// A stale marker request does not end the producer's next transaction.
 func TestLateMarkerEndsNothing(t *testing.T) { synctest.Test(t, testLateMarkerEndsNothing) }
 
 func testLateMarkerEndsNothing(t *testing.T) {
@@ -220,7 +223,8 @@ func testLateMarkerEndsNothing(t *testing.T) {
 	}
 }
 
-// A leader that has not heard of a transaction yet may be the last to know. It says so only when it leads for sure, and has asked; else the producer asks again.
+// A leader returns the fatal ErrTransactionState only if its metadata is known to be current.
+// Otherwise the error is retriable.
 func TestOnlyWhoKnowsJudgesTransactions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, Config{})
@@ -232,15 +236,15 @@ func TestOnlyWhoKnowsJudgesTransactions(t *testing.T) {
 			return leader.m.Append(t.Context(), []AppendItem{{Topic: "t", Records: batchWith(t, h, "a"), Version: 9, TransactionalID: w.id, Behind: behind}}, -1, time.Second)[0].Err
 		}
 		if err := write(false); !errors.Is(err, ErrTransactionState) {
-			t.Errorf("there is none: %v", err)
+			t.Errorf("without a transaction: %v", err)
 		}
 		leader.lag(true)
 		w.add("t", 0)
 		if err := write(true); !errors.Is(err, ErrNotLeader) {
-			t.Errorf("it could not ask: %v", err)
+			t.Errorf("with stale metadata: %v", err)
 		}
 		if err := write(false); !errors.Is(err, ErrNotLeader) {
-			t.Errorf("it may have been replaced since it asked: %v", err)
+			t.Errorf("with unconfirmed leadership: %v", err)
 		}
 	})
 }
@@ -263,14 +267,15 @@ func (w *writer) abortWithoutMarker(leader *broker, topic id.TopicID) {
 	synctest.Wait()
 }
 
-// A transaction that is open in a log alone, since its marker was lost, is aborted by the next leader. One that the metadata knows stays open.
+// A new leader aborts a transaction whose marker was lost, but not one that is open in the
+// metadata.
 func TestHangingTransactionsEnd(t *testing.T) { synctest.Test(t, testHangingTransactionsEnd) }
 
 func testHangingTransactionsEnd(t *testing.T) {
 	c := newCluster(t, 3, Config{})
 	topic := c.createTopic("t", 1, []int32{1, 2, 3})
 	c.leader("t", 0)
-	synctest.Wait() // it has looked, and found nothing
+	synctest.Wait() // let the initial check for hanging transactions finish
 	lost, open := c.writer("lost"), c.writer("open")
 	for _, w := range []*writer{lost, open} {
 		w.add("t", 0)
@@ -291,7 +296,7 @@ func testHangingTransactionsEnd(t *testing.T) {
 	eventually(t, "the open one's", func() bool { return c.leader("t", 0).committed("t", 0) == "up to 4 without 1" })
 }
 
-// An unclean election loses a marker. Who is elected compares its log with the others' first, and then ends the transaction.
+// An unclean election loses a marker. The new leader compares logs, then aborts the transaction.
 func TestUncleanLeaderEndsHangingTransactions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, Config{MinISR: 1, ReplicaLagMax: time.Second})
@@ -318,7 +323,7 @@ func TestUncleanLeaderEndsHangingTransactions(t *testing.T) {
 	})
 }
 
-// Only records and markers take offsets: a new topic whose leader changed five times is empty, and a transaction of one record ends at 2.
+// Only records and markers consume offsets.
 func TestWhatTakesAnOffset(t *testing.T) { synctest.Test(t, testWhatTakesAnOffset) }
 
 func testWhatTakesAnOffset(t *testing.T) {
@@ -350,7 +355,7 @@ func testWhatTakesAnOffset(t *testing.T) {
 	ends(2, 1)
 }
 
-// Consumers from before transactions read what was aborted too, and no markers: these have no form in the old formats.
+// Fetch v0 to v3 returns aborted records but no markers, which old formats cannot represent.
 func TestOldConsumersReadWhatWasAborted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, Config{})
@@ -386,7 +391,7 @@ func TestOldConsumersReadWhatWasAborted(t *testing.T) {
 	})
 }
 
-// A leader that was behind gets a snapshot in place of the entries, so nobody tells it which transactions have ended meanwhile.
+// A leader that catches up from a snapshot must find the transactions that ended meanwhile.
 func TestMarkersAfterASnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, Config{})
@@ -409,8 +414,8 @@ func TestMarkersAfterASnapshot(t *testing.T) {
 	})
 }
 
-// That a marker is written may be told twice: when the answer was lost, or by two leaders. The second time it does not count for the producer's next
-// transaction, which has the same epoch. That one would get no marker, and end as the one after it does.
+// A marker may be reported twice, after a lost response or a leader change. The duplicate must not
+// complete the producer's next transaction in the same epoch, which would then get no marker.
 func TestDuplicateMarkerReportIsIgnored(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, Config{})
@@ -433,15 +438,16 @@ func TestDuplicateMarkerReportIsIgnored(t *testing.T) {
 			eventually(t, "the end of the transaction", w.over)
 		}
 		if got, err := r.Status().Log.Aborted(0, log.All); err != nil || !slices.Equal(got, []AbortedTransaction{{ProducerID: w.as.ID, First: 2}}) {
-			t.Errorf("aborted are %v, %v", got, err)
+			t.Errorf("aborted transactions %v, %v", got, err)
 		}
 		if n := len(markers.Merge(late)); n != 3 {
-			t.Errorf("three transactions are told as %d", n)
+			t.Errorf("three transactions were merged into %d reports", n)
 		}
 	})
 }
 
-// Records are deleted just when a fetch has read them, and with them what says that they were aborted. They are not shown as committed.
+// Aborted records and their transaction index are deleted during a fetch. They must not be served
+// as committed.
 func TestAbortedRecordsAreDeletedDuringAFetch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, Config{})
@@ -467,8 +473,8 @@ func TestAbortedRecordsAreDeletedDuringAFetch(t *testing.T) {
 	})
 }
 
-// A leader was replaced with a record that nobody else has. Its successor has nothing to abort. The first one is still in sync, and leads again before it
-// has cut its log: the record must not become part of the next transaction.
+// A deposed leader has an unreplicated transactional record, so its successor has nothing to abort.
+// It leads again before truncating. The record must not join the next transaction.
 func TestAbortedRecordOfAFormerLeaderStaysAborted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, Config{ReplicaLagMax: time.Minute})
@@ -478,7 +484,7 @@ func TestAbortedRecordOfAFormerLeaderStaysAborted(t *testing.T) {
 			t.Fatal(err)
 		}
 		w.add("t", 0)
-		time.Sleep(2 * fetchsession.MaxWait) // followers hear of the high watermark
+		time.Sleep(2 * fetchsession.MaxWait) // followers learn the high watermark
 		old.lag(true)
 		old.cut.Store(id.BrokerID(2), struct{}{})
 		if !c.elect("t", 0, 2) {
@@ -512,7 +518,8 @@ func TestAbortedRecordOfAFormerLeaderStaysAborted(t *testing.T) {
 	})
 }
 
-// The marker of an aborted transaction is lost, and its producer is in the next epoch before a leader has looked. What it commits then is without the old records.
+// An abort marker is lost, and the producer starts its next epoch before a leader notices. Its next
+// commit must exclude the aborted records.
 func TestNextTransactionDoesNotCommitAHangingOne(t *testing.T) {
 	for writes, want := range map[bool]string{true: "up to 4 without 1", false: "up to 2 without 1"} {
 		t.Run(fmt.Sprint("it writes: ", writes), func(t *testing.T) {
@@ -520,7 +527,7 @@ func TestNextTransactionDoesNotCommitAHangingOne(t *testing.T) {
 				c := newCluster(t, 1, Config{})
 				topic := c.createTopic("t", 1, []int32{1})
 				leader, w := c.leader("t", 0), c.writer("w")
-				synctest.Wait() // it has looked, and found nothing
+				synctest.Wait() // let the initial check for hanging transactions finish
 				w.epochs = true
 				w.add("t", 0)
 				must(t, w.write(leader, "t", 0, "aborted"))
@@ -539,7 +546,8 @@ func TestNextTransactionDoesNotCommitAHangingOne(t *testing.T) {
 	}
 }
 
-// The metadata that is left has a committed transaction without its markers. They end that one, and not the next one of its producer.
+// Recovered metadata has a committed transaction with pending markers. They must not commit the
+// producer's next transaction.
 func TestRecoveryCommitsNoOpenTransaction(t *testing.T) {
 	for _, x := range []struct{ epochs, backup, wentOn bool }{
 		{backup: true, wentOn: true},
@@ -576,9 +584,9 @@ func TestRecoveryCommitsNoOpenTransaction(t *testing.T) {
 				b.start()
 				eventually(t, "its end", w.over)
 				l := c.leader("t", 0).m.replicas.Find(id.TopicPartition{Topic: "t"}).Status().Log
-				eventually(t, "the end of all in the log", func() bool { return len(l.OpenTransactions()) == 0 })
+				eventually(t, "all transactions in the log to end", func() bool { return len(l.OpenTransactions()) == 0 })
 				if got, err := l.Aborted(0, l.LogEnd()); err != nil || !slices.Equal(got, aborted) {
-					t.Errorf("aborted are %v, want %v: %v", got, aborted, err)
+					t.Errorf("aborted transactions %v, want %v: %v", got, aborted, err)
 				}
 			})
 		})

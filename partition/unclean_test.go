@@ -15,8 +15,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// The last in-sync replica cannot lead, though its broker lives. With unclean.leader.election.enable a replica that has less leads; without it
-// the partition waits for an operator.
+// The last ISR member is live but cannot lead. With unclean.leader.election.enable a lagging
+// replica takes over. Otherwise the partition waits for an operator.
 func TestUncleanElectionIsAllowed(t *testing.T) {
 	for name, wound := range map[string]func(*testing.T, *broker){
 		"its directory cannot be used": func(_ *testing.T, b *broker) {
@@ -33,7 +33,7 @@ func TestUncleanElectionIsAllowed(t *testing.T) {
 		for _, allowed := range []string{"false", "true"} {
 			t.Run(name+", "+allowed, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
-					c := newCluster(t, 3, Config{UncleanElection: allowed == "false"}) // the topic's own setting goes before it
+					c := newCluster(t, 3, Config{UncleanElection: allowed == "false"}) // the topic setting overrides this
 					c.createTopic("t", 1, []int32{1, 2, 3})
 					c.setConfig("t", "unclean.leader.election.enable", allowed, "min.insync.replicas", "1")
 					c.brokers[1].conf("t", func(conf *replica.TopicConfig) bool { return conf.MinISR == 1 })
@@ -55,13 +55,13 @@ func TestUncleanElectionIsAllowed(t *testing.T) {
 					wound(t, last)
 					last.start()
 					if name == "its directory cannot be used" {
-						eventually(t, "it to say that a log cannot be used", func() bool { n, why := last.m.Failed(); return n == 1 && why != nil })
+						eventually(t, "the log failure to be reported", func() bool { n, why := last.m.Failed(); return n == 1 && why != nil })
 					}
 					c.brokers[3].start()
 					if allowed == "false" {
 						time.Sleep(time.Minute)
 						if _, err := last.read("t", 0, 0); err == nil || c.row("t", 0).Leader != 1 {
-							t.Errorf("it has begun: %v, %+v", err, c.row("t", 0))
+							t.Errorf("the partition did not wait: %v, %+v", err, c.row("t", 0))
 						}
 						row, tid := c.row("t", 0), id.TopicID{1, 1}
 						c.do(&statepb.Command{Body: &statepb.Command_ElectLeaders{ElectLeaders: &statepb.ElectLeaders{Elections: []*statepb.Election{
@@ -77,8 +77,8 @@ func TestUncleanElectionIsAllowed(t *testing.T) {
 	}
 }
 
-// Who is elected uncleanly looks for the longest log first, though it was whole once: the controller cannot know whose that is. So it does when it is
-// restarted before it has heard of the others' logs.
+// The controller cannot know which log is longest, so an uncleanly elected leader compares logs
+// first, even if it restarts in between.
 func TestUncleanLeaderComparesFirst(t *testing.T) {
 	t.Run("at once", func(t *testing.T) { testUncleanLeader(t, func(*cluster) {}) })
 	for _, keeps := range []bool{true, false} {
@@ -98,7 +98,8 @@ func TestUncleanLeaderComparesFirst(t *testing.T) {
 	}
 }
 
-// testUncleanLeader elects broker 2, which lacks a record that 3 has. meanwhile happens before 2 hears of 3.
+// testUncleanLeader elects broker 2, which lacks a record that 3 has. meanwhile runs before 3
+// fetches from 2.
 func testUncleanLeader(t *testing.T, meanwhile func(*cluster)) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, Config{MinISR: 1})

@@ -1,4 +1,4 @@
-// Package commit commits offsets, one after the other, for benchmarks.
+// Package commit is a minimal synchronous OffsetCommit client for benchmarks.
 package commit
 
 import (
@@ -16,8 +16,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Conn is a connection to a group's coordinator. It shares the machine with the servers: a client library costs twice as much for a request
-// as this does, and would take a quarter of what is measured.
+// Conn is a connection to a group's coordinator. A client library would use twice the CPU per
+// request, a quarter of the total, on a machine that it shares with the brokers.
 type Conn struct {
 	net.Conn
 	form    *kmsg.RequestFormatter
@@ -25,10 +25,11 @@ type Conn struct {
 	out, in []byte
 }
 
-// Dial finds the coordinator and commits a first offset of the topic's partition 0. ctx's deadline is that of every commit too.
+// Dial finds the coordinator and commits an initial offset for the topic's partition 0. The
+// deadline of ctx also applies to later commits.
 func Dial(ctx context.Context, admin *kadm.Client, group, topic string) (*Conn, error) {
 	c := &Conn{form: kmsg.NewRequestFormatter(kmsg.FormatterClientID(group)), request: kmsg.NewPtrOffsetCommitRequest()}
-	c.request.Version = 7 // the last one without tags, of which a response's header has one more
+	c.request.Version = 7 // the last version without tagged fields in the response header
 	c.request.Group = group
 	t := kmsg.NewOffsetCommitRequestTopic()
 	t.Topic, t.Partitions = topic, []kmsg.OffsetCommitRequestTopicPartition{kmsg.NewOffsetCommitRequestTopicPartition()}
@@ -51,7 +52,7 @@ func Dial(ctx context.Context, admin *kadm.Client, group, topic string) (*Conn, 
 	return c, nil
 }
 
-// Commit returns when the commit is answered; an error is the answer's, or the connection's.
+// Commit commits an offset and waits for the response.
 func (c *Conn) Commit(offset int64) error {
 	c.request.Topics[0].Partitions[0].Offset = offset
 	c.out = c.form.AppendRequest(c.out[:0], c.request, int32(offset))
@@ -65,7 +66,7 @@ func (c *Conn) Commit(offset int64) error {
 	}
 	size := 4 + int(binary.BigEndian.Uint32(c.in))
 	if id := int32(binary.BigEndian.Uint32(c.in[4:])); size > len(c.in) || id != int32(offset) {
-		return fmt.Errorf("an answer of %d bytes to request %d, after request %d", size, id, int32(offset))
+		return fmt.Errorf("unexpected response of %d bytes with correlation ID %d, want %d", size, id, int32(offset))
 	}
 	if n < size {
 		if _, err := io.ReadFull(c, c.in[n:size]); err != nil {

@@ -1,10 +1,11 @@
-// Package failover measures how long producers stand still when one of three brokers is killed, frozen or restarted: `make bench-failover`.
-// Apache Kafka 4.4 and builds of barnabas take turns.
+// Package failover measures how long clients stall when one of three brokers is killed, frozen or
+// restarted: `make bench-failover`. Runs alternate between Apache Kafka 4.4 and barnabas builds.
 //
-// "cluster" is the time until new clients, which start from the other two brokers, have had a record acknowledged by every partition. The other
-// figures are the longest that a record of an idempotent franz-go producer waited: one that is told new leaders (KIP-951), and one that asks for them.
-// "consumer" is the longest that a partition had no new record for a reader. After a freeze
-// these are mostly the clients' own patience, for a frozen broker keeps its connections open.
+// "cluster" is the time until every partition acknowledges a record from a new client that
+// bootstraps from the other two brokers. The producer figures are the highest record latency of an
+// idempotent franz-go producer, with and without leader hints (KIP-951). "consumer" is the longest
+// gap between two records of a partition. A frozen broker keeps its connections open, so client
+// timeouts dominate those figures.
 package failover
 
 import (
@@ -29,23 +30,23 @@ import (
 
 var (
 	systems  = flag.String("systems", "kafka,barnabas", "kafka, barnabas, or paths of other builds; ratios are to the first")
-	kinds    = flag.String("kinds", "kill,kill-leader,freeze,freeze-leader,restart,restart-leader,return,roll", "what to measure; -leader strikes the Raft leader")
-	runs     = flag.Int("runs", 5, "of each kind")
-	patience = flag.Duration("patience", time.Second, "how long producers wait for an answer before they ask elsewhere; more for a busy machine")
+	kinds    = flag.String("kinds", "kill,kill-leader,freeze,freeze-leader,restart,restart-leader,return,roll", "faults to measure; the suffix -leader targets the Raft leader")
+	runs     = flag.Int("runs", 5, "runs per fault")
+	patience = flag.Duration("patience", time.Second, "producer request timeout; increase it on a busy machine")
 )
 
 const (
 	topic      = "failover"
 	partitions = 12
-	calm       = 500                    // records of each producer before and after a fault: a second
+	calm       = 500                    // records per producer before and after a fault (one second)
 	backoff    = 100 * time.Millisecond // retry.backoff.ms of Kafka's clients
 )
 
 type fault struct {
 	begin, end func(*harness.Node)
-	planned    bool // the broker hands over before it ends, so new clients come too late to see a pause
-	returns    bool // the measurement goes on until the broker leads its share again
-	rolls      bool // then the other brokers follow, one by one
+	planned    bool // controlled shutdown, so new clients see no pause
+	returns    bool // measure until the broker is the preferred leader again
+	rolls      bool // restart the other brokers too, one at a time
 }
 
 var faults = map[string]fault{
@@ -56,7 +57,7 @@ var faults = map[string]fault{
 	"roll":    {begin: (*harness.Node).Stop, end: (*harness.Node).Start, planned: true, rolls: true},
 }
 
-// witnesses name the figures of a run.
+// observers names the measurements of a run.
 var witnesses = [...]string{"cluster", "producer with KIP-951", "producer without", "consumer"}
 
 type figures [len(witnesses)]time.Duration
@@ -71,12 +72,12 @@ func BenchmarkFailover(b *testing.B) {
 		name, leader := strings.CutSuffix(kind, "-leader")
 		f, ok := faults[name]
 		if !ok {
-			b.Fatalf("-kinds has %q: kill, freeze, restart, return or roll, each also with -leader", kind)
+			b.Fatalf("invalid -kinds value %q: use kill, freeze, restart, return or roll, optionally with -leader", kind)
 		}
 		seen := make([][]figures, len(all))
 		for run := range *runs {
 			for turn := range all {
-				i := (run + turn) % len(all) // another is the first each time
+				i := (run + turn) % len(all) // rotate the order
 				seen[i] = append(seen[i], all[i].once(f, leader))
 			}
 		}
@@ -121,7 +122,7 @@ func start(b *testing.B, name string) *system {
 	return &system{c, b, filepath.Base(name), harness.Client(b, c.Brokers())}
 }
 
-// settle returns when all brokers are in sync, and each leads its share.
+// settle waits until all replicas are in sync and the preferred leaders lead.
 func (s *system) settle() {
 	s.AwaitServing()
 	testtool.Eventually(s.b, harness.StartLimit, func() error {
@@ -143,7 +144,7 @@ func (s *system) raftLeader() (leader int) {
 	return leader
 }
 
-// impatient are the options of clients that live through a fault.
+// shortTimeouts returns the options for clients that run during a fault.
 func impatient() []kgo.Opt {
 	return []kgo.Opt{kgo.ProduceRequestTimeout(*patience / 2), kgo.RequestTimeoutOverhead(*patience / 2),
 		kgo.RetryBackoffFn(func(int) time.Duration { return backoff }), kgo.MetadataMinAge(backoff)}
@@ -154,7 +155,7 @@ func (s *system) produce(versions *kversion.Versions) *harness.Producer {
 		Opts: append(impatient(), kgo.MaxVersions(versions), kgo.RecordPartitioner(kgo.RoundRobinPartitioner()))})
 }
 
-// once strikes one broker under load, and measures until it is in sync again.
+// once injects a fault into one broker under load and measures until it is in sync again.
 func (s *system) once(f fault, leader bool) (seen figures) {
 	s.settle()
 	producers := []*harness.Producer{s.produce(kversion.Stable()), s.produce(kversion.V3_6_0())}
@@ -189,7 +190,8 @@ func (s *system) once(f fault, leader bool) (seen figures) {
 	return seen
 }
 
-// strike returns when the victim is in sync again. It tells how long new clients could not write.
+// inject applies the fault, waits until the victim is in sync again, and returns how long new
+// clients could not write.
 func (s *system) strike(f fault, victim *harness.Node, producers []*harness.Producer) time.Duration {
 	began := time.Now()
 	f.begin(victim)
@@ -203,7 +205,8 @@ func (s *system) strike(f fault, victim *harness.Node, producers []*harness.Prod
 	return took
 }
 
-// read returns when a consumer gets records of all partitions. What it returns ends the consumer, and tells its longest pause.
+// read starts a consumer and waits for records from all partitions. end stops it and returns its
+// longest pause.
 func (s *system) read() (end func() time.Duration) {
 	client := harness.Client(s.b, s.Brokers(), append(impatient(), kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtEnd()),
 		kgo.FetchMaxWait(*patience/2))...)
@@ -235,8 +238,8 @@ func (s *system) read() (end func() time.Duration) {
 	}
 }
 
-// awaitWrites tells when every partition first took a record from a client that does not know the victim. A new client comes again and again,
-// whether or not those before it are through: how long one waits does not blur the figure.
+// awaitWrites returns when every partition first accepted a record from a new client. Clients start
+// at a fixed rate and overlap, so that their timeouts do not affect the result.
 func (s *system) awaitWrites(victim *harness.Node) (at time.Time) {
 	others := slices.DeleteFunc(s.Brokers(), func(addr string) bool { return addr == victim.Kafka })
 	ctx, cancel := context.WithTimeout(s.b.Context(), harness.StartLimit)
@@ -250,12 +253,12 @@ func (s *system) awaitWrites(victim *harness.Node) (at time.Time) {
 		})
 	}
 	if clients.Wait(); at.IsZero() {
-		s.b.Fatalf("%s: no new client got through without broker %d", s.name, victim.ID)
+		s.b.Fatalf("%s: no new client could write without broker %d", s.name, victim.ID)
 	}
 	return at
 }
 
-// writeToAll has a new client send a record to every partition, in a short time.
+// writeToAll sends a record to every partition from a new client with a short timeout.
 func writeToAll(ctx context.Context, brokers []string) error {
 	ctx, cancel := context.WithTimeout(ctx, *patience*2/5)
 	defer cancel()

@@ -16,14 +16,13 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// What the commits part does.
+// Parameters of BenchmarkCommits.
 const (
 	commitTopic  = "commits"
 	commitLength = 10 * time.Second
 )
 
-// BenchmarkCommits has groups commit one partition's offset in each request, one after the other, as fast as they are answered: 64
-// groups, then one alone.
+// BenchmarkCommits measures synchronous single-partition commits by 64 groups, then by one.
 func BenchmarkCommits(b *testing.B) {
 	type result struct {
 		rate     float64
@@ -36,7 +35,7 @@ func BenchmarkCommits(b *testing.B) {
 			s := start(b)
 			s.topic(b, commitTopic, 1)
 			names, results[s.name] = append(names, s.name), map[int]result{}
-			s.commits(b, 64, commitLength/2) // the JVM gets warm
+			s.commits(b, 64, commitLength/2) // warm up the JVM
 			for _, groups := range []int{64, 1} {
 				took := s.commits(b, groups, commitLength)
 				slices.Sort(took)
@@ -63,7 +62,7 @@ func (s system) commits(b *testing.B, groups int, length time.Duration) []time.D
 	admin := kadm.NewClient(s.client(b))
 	all := make([]*commit.Conn, groups)
 	for g := range all {
-		testtool.Eventually(b, startLimit, func() (err error) { // Kafka makes its offsets topic first
+		testtool.Eventually(b, startLimit, func() (err error) { // Kafka must create __consumer_offsets first
 			all[g], err = commit.Dial(ctx, admin, fmt.Sprint("committer-", g), commitTopic)
 			return err
 		})

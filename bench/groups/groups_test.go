@@ -1,4 +1,4 @@
-// Package groups compares groups of old and new members with Apache Kafka's, both in one run: `make bench-groups`.
+// Package groups compares consumer group performance with Apache Kafka's: `make bench-groups`.
 //
 // Legacy: 20 unmodified high-level consumers of 0.8.2.2 join one by one, 5 are killed, 5 join again, under load, on a real Kafka
 // 1.1.1 with a real ZooKeeper and on three barnabas nodes. Modern: 30 franz-go members start at once over 60 partitions, by
@@ -23,7 +23,7 @@ func BenchmarkLegacy(b *testing.B) {
 			names, all = append(names, s.name), append(all, legacy(b, s))
 		})
 	}
-	if len(all) > 0 { // one, when a pattern has left the other out
+	if len(all) > 0 { // -bench may select only one system
 		table(names, all)
 	}
 }
@@ -44,8 +44,8 @@ func table(names []string, all []outcome) {
 		row("failed attempts", func(o outcome) any { return o.failed[phase] })
 		row("ConsumerRebalanceFailedException", func(o outcome) any { return o.gaveUp[phase] })
 		row("records received twice", func(o outcome) any { return o.duplicates[phase] })
-		row("of them handed out by the client after its own last commit", func(o outcome) any { return o.own[phase] })
-		row("last change after its begin", func(o outcome) any { return o.settled[phase].Round(10 * time.Millisecond) })
+		row("of which delivered by the client after its last commit", func(o outcome) any { return o.own[phase] })
+		row("time until the last ownership change", func(o outcome) any { return o.settled[phase].Round(10 * time.Millisecond) })
 	}
 	row("all partitions owned again after the kill", func(o outcome) any { return o.ownedAfterKill.Round(10 * time.Millisecond) })
 	row("records sent", func(o outcome) any { return o.sent })

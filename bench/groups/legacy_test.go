@@ -20,7 +20,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// What the legacy part does.
+// Parameters of BenchmarkLegacy, which uses ZooKeeper-based consumers.
 const (
 	partitions     = 24
 	records        = 200_000
@@ -29,7 +29,7 @@ const (
 	killed         = 5
 	joinEvery      = 500 * time.Millisecond
 	sessionTimeout = 6 * time.Second
-	calm           = 3 * time.Second // without any change: a phase has settled
+	calm           = 3 * time.Second // a phase has settled after this long without changes
 	phaseLimit     = 90 * time.Second
 	legacyTopic    = "work"
 	legacyGroup    = "old"
@@ -68,7 +68,7 @@ type line struct {
 	Offset, At             int64
 }
 
-// lines reads what the host wrote: whole lines alone.
+// lines parses the complete lines of the host's output.
 func (h *host) lines(b *testing.B) []line {
 	b.Helper()
 	data, err := os.ReadFile(h.output)
@@ -89,14 +89,14 @@ func (h *host) lines(b *testing.B) []line {
 // outcome is one column of the table.
 type outcome struct {
 	rounds, failed, gaveUp, duplicates [3]int // by phase: joins, kills, restarts
-	own                                [3]int // of the duplicates, those that the client handed out after its own last commit
+	own                                [3]int // duplicates that the client delivered after its own last commit
 
 	ownedAfterKill time.Duration
 	settled        [3]time.Duration
 	sent, lost     int
 }
 
-// legacy runs the story on one side.
+// legacy runs the join, kill and rejoin phases on one system.
 func legacy(b *testing.B, s system) outcome {
 	s.topic(b, legacyTopic, partitions)
 	dir := testtool.Folder(b)
@@ -127,7 +127,7 @@ func legacy(b *testing.B, s system) outcome {
 	}
 
 	began[0] = time.Now()
-	for i := range members { // the doomed are spread over the order of joins
+	for i := range members { // every fourth member will be killed
 		if i%4 == 3 {
 			doomed[i/4].join(b, memberName(i))
 		} else {
@@ -171,13 +171,14 @@ func legacy(b *testing.B, s system) outcome {
 
 func memberName(i int) string { return fmt.Sprintf("m%02d", i) }
 
-// place is where a record lies.
+// position identifies a record.
 type place struct {
 	partition int32
 	offset    int64
 }
 
-// produce sends the records at their pace; the channel gives where they lie when all are acknowledged.
+// produce sends records at a fixed rate. The channel yields their positions once all are
+// acknowledged.
 func produce(b *testing.B, s system) <-chan []place {
 	client := s.client(b, kgo.DefaultProduceTopic(legacyTopic), kgo.RecordPartitioner(kgo.RoundRobinPartitioner()), kgo.ProducerLinger(5*time.Millisecond))
 	done := make(chan []place, 1)
@@ -211,7 +212,8 @@ func produce(b *testing.B, s system) <-chan []place {
 	return done
 }
 
-// receive waits until every record was received, or nothing more comes, and returns all that the members wrote, by time.
+// receive waits until all records are consumed or progress stops, and returns the members' output
+// in time order.
 func (o *outcome) receive(b *testing.B, hosts []*host, acked []place) (all []line) {
 	read := func() (missing int) {
 		all = nil
@@ -244,7 +246,7 @@ func (o *outcome) receive(b *testing.B, hosts []*host, acked []place) (all []lin
 	return all
 }
 
-// count counts what the members wrote, by the phase in which it came.
+// count tallies the members' events by phase.
 func (o *outcome) count(b *testing.B, all []line, began [3]time.Time, history []moment) {
 	seen := map[place]line{}
 	var twice []again

@@ -14,7 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// What the modern part does.
+// Parameters of BenchmarkModern.
 const (
 	modernTopic      = "many"
 	modernPartitions = 60
@@ -22,7 +22,7 @@ const (
 	modernRounds     = 3
 )
 
-// BenchmarkModern starts 30 members at once, three times by each protocol on each side.
+// BenchmarkModern starts 30 members at once, three times per protocol and system.
 func BenchmarkModern(b *testing.B) {
 	took := map[string]map[string][]time.Duration{}
 	var names []string
@@ -63,8 +63,8 @@ func BenchmarkModern(b *testing.B) {
 	}
 }
 
-// serves848 tells whether the brokers know ConsumerGroupHeartbeat in the version that the client wants; without it the client
-// would fall back to the classic protocol and say nothing.
+// serves848 reports whether the brokers support ConsumerGroupHeartbeat v1. Without it the client
+// silently falls back to the classic protocol.
 func (s system) serves848(b *testing.B) bool {
 	b.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), startLimit)
@@ -81,7 +81,8 @@ func (s system) serves848(b *testing.B) bool {
 	return true
 }
 
-// settle starts the members of a new group together and returns after how long the last change was made to what they hold.
+// settle starts the members of a new group at once and returns the time until the last assignment
+// change.
 func (s system) settle(b *testing.B, group string, consumer bool) time.Duration {
 	b.Helper()
 	var mu sync.Mutex

@@ -18,7 +18,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool/reference"
 )
 
-// startLimit is how long a server may take, on a busy machine, until it serves.
+// startLimit is the startup timeout of a server.
 const startLimit = 2 * time.Minute
 
 // system is one side of the comparison.
@@ -27,23 +27,23 @@ type system struct {
 	brokers   []string
 	zookeeper string // host:port,...; empty without one
 	replicas  int16
-	logs      []string // of the nodes; none of a real Kafka
+	logs      []string // log files; empty for Kafka
 }
 
-// kafka111 is a real Apache Kafka 1.1.1 with a real ZooKeeper 3.9.5, as they come.
+// kafka111 starts Apache Kafka 1.1.1 and ZooKeeper 3.9.5 with default settings.
 func kafka111(b *testing.B) system {
 	zk := reference.ZooKeeper(b)
 	kafka := reference.Kafka(b, testtool.Kafka111, zk.Addr, "group.initial.rebalance.delay.ms=3000")
 	return system{name: "Kafka 1.1.1 + ZooKeeper 3.9.5", brokers: []string{kafka.Addr}, zookeeper: zk.Addr, replicas: 1}
 }
 
-// kafka44 is a real Apache Kafka 4.4 with what it has by default, one node that replicates nothing.
+// kafka44 starts a single Apache Kafka 4.4 broker with default settings.
 func kafka44(b *testing.B) system {
 	kafka := reference.Kafka44(b, "group.initial.rebalance.delay.ms=3000")
 	return system{name: "Kafka 4.4, 1 node", brokers: []string{kafka.Addr}, replicas: 1}
 }
 
-// kafka44x3 is three of them, with an offsets topic as it comes: 50 partitions, of which each is on all.
+// kafka44x3 starts three brokers with the default offsets topic: 50 partitions, 3 replicas.
 func kafka44x3(b *testing.B) system {
 	s := system{name: "Kafka 4.4, 3 nodes", replicas: 3}
 	for _, kafka := range reference.Kafka44Nodes(b, 3, "offsets.topic.num.partitions=50") {
@@ -52,7 +52,7 @@ func kafka44x3(b *testing.B) system {
 	return s
 }
 
-// barnabas is three nodes with what they have by default.
+// barnabas starts three nodes with default settings.
 func barnabas(b *testing.B) system {
 	b.Helper()
 	bin := os.Getenv("BARNABAS_BIN")
@@ -66,7 +66,7 @@ func barnabas(b *testing.B) system {
 		args = append(args, flag, fmt.Sprint(first+3*i))
 	}
 	dev := testtool.Start(b, "barnabas", exec.Command(bin, args...))
-	b.Cleanup(func() { // dev stops its nodes; were it killed they would live on
+	b.Cleanup(func() { // killing dev would orphan its nodes
 		if err := dev.Stop(startLimit); err != nil {
 			b.Logf("barnabas dev: %v", err)
 		}
@@ -79,7 +79,7 @@ func barnabas(b *testing.B) system {
 	}
 	testtool.Eventually(b, startLimit, func() error {
 		if !dev.Alive() {
-			b.Fatalf("barnabas ended while it started:\n%s", dev.Tail(20))
+			b.Fatalf("barnabas exited during startup:\n%s", dev.Tail(20))
 		}
 		data, err := os.ReadFile(filepath.Join(dir, "cluster.json"))
 		if err == nil {

@@ -10,19 +10,19 @@ import (
 	"time"
 )
 
-// again is a record that was received twice.
+// duplicate is a record that was received twice.
 type again struct {
 	phase         int
 	first, second line
 }
 
-// told is one line of a timeline.
+// timelineEntry is one line of a timeline.
 type told struct {
 	at   time.Time
 	text string
 }
 
-// of is the member that an event of a consumer's log is of: it begins with "[<group>_<member>], ".
+// member returns the member that logged the line. Messages begin with "[<group>_<member>], ".
 func (l line) of() string {
 	if l.Member != "" {
 		return l.Member
@@ -31,21 +31,21 @@ func (l line) of() string {
 	return memberOf(name)
 }
 
-// What a consumer's log says of the steps of a rebalance.
+// Consumer log messages that mark the steps of a rebalance.
 const (
 	saysCommits  = "Committing all offsets"
 	saysReleases = "Releasing partition ownership"
 )
 
-// story is what is known of how a partition went from the member that first received a record to the next one.
+// handover describes how a partition moved from a record's first consumer to the next owner.
 type story struct {
-	taken, gone, claimed time.Time // when the first owner had it, had it no more, and the next owner had it
-	commits, releases    int64     // when the first owner began to, the last time before it was gone; ms
-	committed            int64     // the last offset that ZooKeeper acknowledged to the first owner, or what it found; -1: none
-	found                int64     // the offset's znode when the next owner claimed; -1: none
+	taken, gone, claimed time.Time // first owner's claim and release, and next owner's claim
+	commits, releases    int64     // start of the first owner's last commit and release, in ms
+	committed            int64     // first owner's last acknowledged commit or initial offset, or -1
+	found                int64     // committed offset at the next owner's claim, or -1
 }
 
-// storyOf finds out what happened to a partition after the first receipt of a record.
+// handoverOf reconstructs the handover that followed the first delivery of a record.
 func storyOf(d again, all []line, history []moment) story {
 	s := story{committed: -1, found: -1}
 	for _, m := range history {
@@ -83,14 +83,15 @@ func storyOf(d again, all []line, history []moment) story {
 	return s
 }
 
-// own reports whether the first owner itself is the cause: it gave the partition up in good order, the offset that it committed last is
-// what the next one found, and it gave the record to its application after it had begun that commit, which does not include it. A consumer
-// of 0.8.2.2 clears its queues before it commits, but what its iterator has taken from them already it goes on to hand out.
+// causedByClient reports whether the first owner released the partition cleanly but delivered the
+// record after starting its last commit. A 0.8.2.2 consumer clears its queues before committing,
+// but still delivers what its iterator has already dequeued.
 func (s story) own(d again) bool {
 	return s.commits > 0 && s.releases >= s.commits && d.first.At >= s.commits && s.committed == s.found && d.first.Offset >= s.committed
 }
 
-// tellDuplicates writes the story of each run of records that were received twice, and returns which of them are the clients' own.
+// logDuplicates logs the handover behind each run of duplicates, and returns which ones the client
+// caused.
 func tellDuplicates(b *testing.B, twice []again, all []line, history []moment, began time.Time) []bool {
 	own := make([]bool, len(twice))
 	ms := func(at int64) string { return fmt.Sprintf("+%.3f", float64(at-began.UnixMilli())/1000) }
@@ -131,7 +132,7 @@ func tellDuplicates(b *testing.B, twice []again, all []line, history []moment, b
 	return own
 }
 
-// timeline is what happened to a partition and to members in a span of time.
+// timeline returns the events of a partition and some members in a time range.
 func timeline(all []line, history []moment, partition int32, members []string, from, to time.Time) []told {
 	var out []told
 	for _, l := range all {
@@ -156,7 +157,7 @@ func timeline(all []line, history []moment, partition int32, members []string, f
 	return out
 }
 
-// tellKill writes how the partitions of the killed members came to have owners again.
+// logKill logs how the killed members' partitions were reassigned.
 func tellKill(b *testing.B, s system, all []line, history []moment, killed, owned time.Time) {
 	since := func(at time.Time) string { return fmt.Sprintf("+%.3f", at.Sub(killed).Seconds()) }
 	end := owned.Add(2 * time.Second)
@@ -207,7 +208,7 @@ func tellKill(b *testing.B, s system, all []line, history []moment, killed, owne
 	}
 }
 
-// missing lists the words of one text that the other has not.
+// missing lists the words of the first string that are not in the second.
 func missing(from, of string) string {
 	has := strings.Fields(of)
 	return fmt.Sprint(slices.DeleteFunc(strings.Fields(from), func(w string) bool { return slices.Contains(has, w) }))

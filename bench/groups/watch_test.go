@@ -14,16 +14,16 @@ import (
 	"github.com/go-zookeeper/zk"
 )
 
-// moment is one change of what the watcher watches.
+// znodeChange is one observed change.
 type moment struct {
 	at        time.Time
 	what      string // owner, offset or ids
 	partition int32
-	value     string // the owner's member, the offset, the members; empty: gone
+	value     string // owner, offset or member list; empty if deleted
 }
 
-// watcher follows the owner znodes, the offsets and the members' ids by watches: it costs the servers little, and knows each change
-// when it is told of it. One goroutine for each znode, ended by close.
+// watcher tracks the group's owner, offset and member znodes. It uses watches to keep the server
+// load low, with one goroutine per znode until close.
 type watcher struct {
 	conn *zk.Conn
 	stop chan struct{}
@@ -32,8 +32,8 @@ type watcher struct {
 	mu      sync.Mutex
 	owner   map[int32]string // partition to member
 	members int
-	changed time.Time // when any of it last changed
-	history []moment  // nobody adds any more after close
+	changed time.Time // last change of owners or members
+	history []moment  // immutable after close
 }
 
 type quiet struct{}
@@ -66,7 +66,7 @@ func watch(b *testing.B, s system) *watcher {
 	return w
 }
 
-// memberOf is the name that a member was told to join by, of its consumer or thread id.
+// memberOf strips the group prefix from a consumer or thread ID.
 func memberOf(id string) string { return strings.TrimPrefix(id, legacyGroup+"_") }
 
 func (w *watcher) close() {
@@ -75,7 +75,7 @@ func (w *watcher) close() {
 	w.work.Wait()
 }
 
-// save writes what was seen to a file, for a run that is looked at later (BARNABAS_KEEP).
+// save writes the history to a file for later inspection (BARNABAS_KEEP).
 func (w *watcher) save(b *testing.B, file string) {
 	var text strings.Builder
 	for _, m := range w.history {
@@ -99,7 +99,7 @@ func (w *watcher) follow(path string, read func() (string, <-chan zk.Event, erro
 		value, events, err := read()
 		if err == zk.ErrNoNode {
 			value = ""
-			_, _, events, err = w.conn.ExistsW(path) // one that came in between is an event, or is there and read again
+			_, _, events, err = w.conn.ExistsW(path) // the znode may have been created meanwhile
 			if err == nil {
 				if there, _, _ := w.conn.Exists(path); there {
 					continue
@@ -160,7 +160,8 @@ func (w *watcher) add(what string, p int32, value string) {
 
 func (w *watcher) lastChange() time.Time { w.mu.Lock(); defer w.mu.Unlock(); return w.changed }
 
-// settle returns when the group has had so many members, and all partitions an owner, without a change for a while.
+// settle waits until the group has want members, every partition has an owner, and nothing has
+// changed for quietPeriod.
 func (w *watcher) settle(b *testing.B, want int) {
 	b.Helper()
 	begun := time.Now()
@@ -198,7 +199,7 @@ func (w *watcher) allOwnedWithout(b *testing.B, gone []string) time.Time {
 	return time.Now()
 }
 
-// serverLines are the lines of the nodes' logs about groups and sessions in a span of time, by time.
+// serverLines returns the nodes' log lines about groups and sessions in a time range.
 func (s system) serverLines(read func(string) ([]byte, error), from, to time.Time) []told {
 	var out []told
 	for _, file := range s.logs {

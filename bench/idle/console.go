@@ -12,7 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 )
 
-// withConsole gives each topic a group, and measures while one page after the other is open at node 1. None is open at first, and at last.
+// withConsole creates a group per topic and measures with each console page open on node 1. The
+// first and last measurements have no page open.
 func withConsole(ctx context.Context, port, dev int, nodes []int, settle, length time.Duration) error {
 	if err := admin(port, func(a *kadm.Client) error { return addGroups(ctx, a) }); err != nil {
 		return err
@@ -46,7 +47,7 @@ func addGroups(ctx context.Context, a *kadm.Client) error {
 	return nil
 }
 
-// look asks as often as the script of a page does.
+// pollPage requests a page as often as its script would.
 func look(url string, until <-chan struct{}) error {
 	for {
 		resp, err := http.Get(url)
@@ -57,7 +58,7 @@ func look(url string, until <-chan struct{}) error {
 		if err = errors.Join(err, resp.Body.Close()); err != nil || resp.StatusCode != http.StatusOK {
 			return errors.Join(err, fmt.Errorf("%s: %s", url, resp.Status))
 		}
-		pause, _ := strconv.Atoi(resp.Header.Get("Barnabas-Pause")) // older builds do not say
+		pause, _ := strconv.Atoi(resp.Header.Get("Barnabas-Pause")) // absent in older builds
 		select {
 		case <-until:
 			return nil

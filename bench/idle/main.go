@@ -1,7 +1,6 @@
-// Command idle measures what barnabas costs when nobody uses it: the size of the binary, the time from the start of a
-// three-node cluster to its first topic, and the CPU and memory of its idle processes, without topics and with one of 12
-// partitions and three replicas (or as the flags say). With -restart also the time to start again.
-// Linux only: it reads /proc. Run it by `make bench-idle`, on a machine that does nothing else.
+// Command idle measures the binary size, the time from starting a three-node cluster to its first
+// topic, and idle CPU and memory with and without topics. With -restart it also measures restarts.
+// It reads /proc, so it needs Linux. Run `make bench-idle` on an otherwise idle machine.
 package main
 
 import (
@@ -45,11 +44,11 @@ func run() error {
 	base := flag.Int("port", 23200, "first of 40 free ports")
 	settle := flag.Duration("settle", 15*time.Second, "pause before a measurement")
 	length := flag.Duration("time", 60*time.Second, "length of a measurement")
-	flag.IntVar(&topics, "topics", 1, "how many topics the second measurement has")
-	flag.IntVar(&partitions, "partitions", 12, "how many partitions each has")
+	flag.IntVar(&topics, "topics", 1, "number of topics in the second measurement")
+	flag.IntVar(&partitions, "partitions", 12, "partitions per topic")
 	restart := flag.Bool("restart", false, "measure how long the cluster takes to start again with all partitions")
 	console := flag.Bool("console", false, "measure again with each large page of the web console open")
-	data := flag.Int64("data", 0, "MB of records that are written before that")
+	data := flag.Int64("data", 0, "MB of records to write before -restart")
 	commits := flag.Int("commits", 0, "measure restarts while this many offsets are committed, -partitions of them per request")
 	groups := flag.Int("groups", 32, "groups that commit concurrently")
 	flag.Parse()
@@ -72,7 +71,7 @@ func run() error {
 	}
 	defer func() {
 		if dev != nil {
-			_ = dev.Process.Signal(syscall.SIGTERM) // by pid: only what this program started
+			_ = dev.Process.Signal(syscall.SIGTERM)
 			_ = dev.Wait()
 		}
 	}()
@@ -80,7 +79,7 @@ func run() error {
 		return err
 	}
 	fmt.Printf("%-34s %v (goal 2s)\n", "start to the first topic", time.Since(began).Round(10*time.Millisecond))
-	nodes, err := nodePIDs(dir) // when all serve
+	nodes, err := nodePIDs(dir) // waits until all nodes are ready
 	if err != nil {
 		return err
 	}
@@ -123,7 +122,7 @@ func run() error {
 func start(bin, dir string, port int) (*exec.Cmd, error) {
 	args := []string{"dev", "--nodes", "3", "--dir", filepath.Join(dir, "cluster")}
 	for i, flag := range []string{"--kafka-port", "--zk-port", "--admin-port", "--cluster-port"} {
-		args = append(args, flag, strconv.Itoa(port+10*i)) // dev says so when one is taken
+		args = append(args, flag, strconv.Itoa(port+10*i)) // dev fails if a port is in use
 	}
 	dev := exec.Command(bin, args...)
 	dev.Stdout, dev.Stderr = io.Discard, os.Stderr
@@ -138,7 +137,7 @@ func seeds(port int) kgo.Opt {
 	return kgo.SeedBrokers(all...)
 }
 
-// admin makes a client that is gone before anything is measured.
+// admin runs do with a temporary client, so that no connection is open during measurements.
 func admin(port int, do func(*kadm.Client) error) error {
 	c, err := kgo.NewClient(seeds(port), kgo.RequestRetries(0))
 	if err != nil {
@@ -148,7 +147,7 @@ func admin(port int, do func(*kadm.Client) error) error {
 	return do(kadm.NewClient(c))
 }
 
-// create makes the topic, as soon as a broker takes the request.
+// create creates the topic, retrying until a broker accepts the request.
 func create(ctx context.Context, port, topic int) error {
 	for end := time.Now().Add(startLimit); ; {
 		err := admin(port, func(a *kadm.Client) error {
@@ -161,15 +160,15 @@ func create(ctx context.Context, port, topic int) error {
 			return nil
 		}
 		if ctx.Err() != nil || time.Now().After(end) {
-			return fmt.Errorf("no broker made the topic within %v: %w", startLimit, err)
+			return fmt.Errorf("failed to create the topic within %v: %w", startLimit, err)
 		}
-		time.Sleep(10 * time.Millisecond) // the ports are not open yet: there is no event to wait for
+		time.Sleep(10 * time.Millisecond) // the ports are not open yet
 	}
 }
 
 func name(topic int) string { return fmt.Sprintf("idle-%d", topic) }
 
-// made waits until all replicas have their directories: a topic is there earlier.
+// awaitReplicas waits until all replicas have created their directories.
 func made(ctx context.Context, port int) error {
 	return admin(port, func(a *kadm.Client) error {
 		for ctx.Err() == nil {
@@ -182,7 +181,7 @@ func made(ctx context.Context, port int) error {
 			if n >= topics*partitions*replicas {
 				return nil
 			}
-			time.Sleep(time.Second) // there is no event to wait for
+			time.Sleep(time.Second)
 		}
 		return ctx.Err()
 	})
@@ -195,7 +194,8 @@ func remove(ctx context.Context, port int) error {
 	})
 }
 
-// nodePIDs waits until dev has written which processes serve; the first topic needs fewer. After a restart the file is there from before.
+// nodePIDs waits until dev's cluster file lists running processes. After a restart the file is
+// stale at first.
 func nodePIDs(dir string) (pids []int, err error) {
 	for end := time.Now().Add(startLimit); ; time.Sleep(10 * time.Millisecond) {
 		c, err := devcluster.Read(filepath.Join(dir, "cluster"))
@@ -212,7 +212,7 @@ func nodePIDs(dir string) (pids []int, err error) {
 	}
 }
 
-// idle prints the figures of one state of the cluster.
+// idle measures and prints the cluster's CPU and memory use.
 func idle(ctx context.Context, with string, dev int, nodes []int, settle, length time.Duration) error {
 	pause := func(d time.Duration) error {
 		select {
@@ -259,7 +259,7 @@ func idle(ctx context.Context, with string, dev int, nodes []int, settle, length
 	return nil
 }
 
-// used is what a process has used: time on a CPU, and how often one of its threads was put on one.
+// cpuUsage is a process's CPU time and the number of times its threads were scheduled.
 type used struct {
 	cpu  time.Duration
 	runs int64
@@ -276,7 +276,7 @@ func usedByAll(pids []int) (us []used, at time.Time, err error) {
 	return us, time.Now(), nil
 }
 
-// usedBy sums the threads. Those of Go's runtime stay, so none is lost between two readings.
+// usedBy sums over a process's threads. Go's threads do not exit, so readings are comparable.
 func usedBy(pid int) (u used, err error) {
 	files, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/schedstat", pid))
 	if err != nil || len(files) == 0 {

@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// restarts prints how long a cluster with all its partitions takes to start, after it was stopped and after all nodes were killed.
+// restarts prints the cluster's startup time after a clean shutdown and after SIGKILL.
 func restarts(ctx context.Context, dev *exec.Cmd, bin, dir string, port int, megabytes int64) (*exec.Cmd, error) {
 	began := time.Now()
 	const size = 100_000
@@ -22,7 +22,7 @@ func restarts(ctx context.Context, dev *exec.Cmd, bin, dir string, port int, meg
 	fmt.Printf("%-34s %d MB in %v\n", "written", megabytes, time.Since(began).Round(time.Second))
 	for _, how := range []syscall.Signal{syscall.SIGTERM, syscall.SIGKILL} {
 		nodes, err := nodePIDs(dir)
-		if err == nil && how == syscall.SIGKILL { // a log that has not changed since the last start costs less
+		if err == nil && how == syscall.SIGKILL { // unmodified logs would recover faster
 			err = fill(ctx, port, topics*partitions, 100)
 		}
 		if err != nil {
@@ -38,7 +38,7 @@ func restarts(ctx context.Context, dev *exec.Cmd, bin, dir string, port int, meg
 		if err := led(ctx, port); err != nil {
 			return dev, err
 		}
-		fmt.Printf("%-34s %v until all partitions are led (end took %v)\n", "start after "+how.String(), time.Since(began).Round(10*time.Millisecond), stopped.Round(10*time.Millisecond))
+		fmt.Printf("%-34s %v until all partitions have leaders (shutdown took %v)\n", "start after "+how.String(), time.Since(began).Round(10*time.Millisecond), stopped.Round(10*time.Millisecond))
 		if err := whole(ctx, port); err != nil {
 			return dev, err
 		}
@@ -47,13 +47,13 @@ func restarts(ctx context.Context, dev *exec.Cmd, bin, dir string, port int, meg
 	return dev, nil
 }
 
-// stop signals the cluster and waits for its end.
+// stop signals the cluster and waits until it exits.
 func stop(dev *exec.Cmd, nodes []int, how syscall.Signal) {
 	_ = dev.Process.Signal(how)
-	if how == syscall.SIGKILL { // after dev, which would start them anew
+	if how == syscall.SIGKILL { // dev is killed first, or it would restart the nodes
 		for _, pid := range nodes {
 			for syscall.Kill(pid, how) == nil {
-				time.Sleep(time.Millisecond) // it is no child of ours that could be waited for
+				time.Sleep(time.Millisecond) // not a child process, so Wait is unavailable
 			}
 		}
 	}
@@ -88,7 +88,7 @@ func fill(ctx context.Context, port, records, size int) error {
 	return nil
 }
 
-// led waits until each partition says where it ends.
+// awaitLeaders waits until ListOffsets succeeds for every partition.
 func led(ctx context.Context, port int) error {
 	return eventually(ctx, port, func(a *kadm.Client) (int, error) {
 		n := 0
@@ -102,7 +102,7 @@ func led(ctx context.Context, port int) error {
 	})
 }
 
-// whole waits until each partition has all its replicas in sync.
+// awaitInSync waits until every ISR is full.
 func whole(ctx context.Context, port int) error {
 	return eventually(ctx, port, func(a *kadm.Client) (int, error) {
 		n := 0
@@ -123,7 +123,7 @@ func eventually(ctx context.Context, port int, count func(*kadm.Client) (int, er
 		if admin(port, func(a *kadm.Client) error { n, err = count(a); return nil }) == nil && err == nil && n == topics*partitions {
 			return nil
 		}
-		time.Sleep(50 * time.Millisecond) // there is no event to wait for
+		time.Sleep(50 * time.Millisecond)
 	}
 	return fmt.Errorf("%d of %d partitions after %v: %w", n, topics*partitions, limit, err)
 }

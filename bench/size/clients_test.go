@@ -26,10 +26,11 @@ const (
 	sessionTimeout = 18 * time.Second
 )
 
-// arriveEvery spreads new clients, and so what they do regularly.
+// arriveEvery staggers new clients, and thus their periodic requests.
 const arriveEvery = 5 * time.Millisecond
 
-// member is alone in a consumer group (KIP-848), with a connection of its own. It sends heartbeats and commits offsets of one topic, and fetches nothing.
+// member is the only member of a KIP-848 group, with its own client. It sends heartbeats and
+// commits offsets for one topic, but does not fetch.
 type member struct {
 	client    *kgo.Client
 	topic     kadm.TopicDetail
@@ -62,7 +63,8 @@ func (c *cluster) addGroups(until int) {
 	}
 }
 
-// run goes on after errors, for brokers are killed, unless the member has lost its group.
+// run returns when ctx ends or the member is fenced. Other errors are expected while brokers are
+// killed.
 func (m *member) run(ctx context.Context) (expelled bool) {
 	for commits := time.Tick(commitEvery); ; {
 		var err error
@@ -114,7 +116,7 @@ func (m *member) commit(ctx context.Context, offset int64) error {
 	return kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode)
 }
 
-// addSessions makes sessions that have an ephemeral node, watch it, and ping.
+// addSessions opens ZooKeeper sessions that each create and watch an ephemeral znode.
 func (c *cluster) addSessions(until int) {
 	var servers []string
 	for _, n := range c.Nodes {
@@ -145,7 +147,8 @@ func (c *cluster) addSessions(until int) {
 	}
 }
 
-// awaitSuccessors returns when another replica of each partition tells where it ends. All are asked: metadata of so many topics would cost more than the fail-over.
+// awaitSuccessors waits until another replica serves ListOffsets for each partition. It asks all
+// replicas, because a Metadata request for so many topics would take longer than the failover.
 func (c *cluster) awaitSuccessors(client *kgo.Client, partitions []kadm.PartitionDetail) {
 	const sample = 100 // polled first, because polling all partitions would slow the failover down
 	if len(partitions) > sample {
@@ -189,7 +192,7 @@ func (c *cluster) awaitSuccessors(client *kgo.Client, partitions []kadm.Partitio
 			}
 		}
 		if len(open) > 0 {
-			return fmt.Errorf("nobody answers for %d partitions", len(open))
+			return fmt.Errorf("%d partitions have no leader", len(open))
 		}
 		return nil
 	})

@@ -1,5 +1,6 @@
-// Package size measures what grows with a cluster: `make bench-size`. One cluster gets brokers, then partitions, then groups, then ZooKeeper sessions.
-// After each step it is left alone, and a row tells what its nodes use. At the end processes are killed. docs/SCALING.md has the figures.
+// Package size measures how resource use scales: `make bench-size`. It adds brokers, partitions,
+// groups and ZooKeeper sessions to one cluster in steps, and prints CPU and memory use after each.
+// Finally it measures failovers. The results are in docs/SCALING.md.
 package size
 
 import (
@@ -19,26 +20,26 @@ import (
 )
 
 var (
-	brokers    = flag.Int("brokers", 10, "at the end")
-	partitions = flag.Int("partitions", 10_000, "at the end, with three replicas each")
+	brokers    = flag.Int("brokers", 10, "final number of brokers")
+	partitions = flag.Int("partitions", 10_000, "final number of partitions, with three replicas each")
 	perTopic   = flag.Int("topic-size", 10, "partitions of each topic")
-	groups     = flag.Int("groups", 2000, "at the end, with one member each")
-	sessions   = flag.Int("sessions", 5000, "of ZooKeeper clients at the end")
-	steps      = flag.Int("steps", 2, "in which each of these grows")
-	length     = flag.Duration("time", 20*time.Second, "of a measurement; the cluster rests for half as long before")
-	kills      = flag.Int("kills", 3, "of the Raft leader, and of another broker")
+	groups     = flag.Int("groups", 2000, "final number of groups, with one member each")
+	sessions   = flag.Int("sessions", 5000, "final number of ZooKeeper sessions")
+	steps      = flag.Int("steps", 2, "number of steps in which each quantity grows")
+	length     = flag.Duration("time", 20*time.Second, "length of a measurement, which follows a pause of half that")
+	kills      = flag.Int("kills", 3, "number of times to kill the Raft leader, and another broker")
 )
 
 const replicas = 3
 
-// cluster is what has grown so far.
+// cluster is the cluster under test and its current size.
 type cluster struct {
 	*harness.Cluster
 	b     *testing.B
 	admin *kadm.Client
 
 	brokers, topics, groups, sessions int
-	expelled                          atomic.Int64 // members that have lost their group, and sessions that have expired
+	expelled                          atomic.Int64 // fenced members and expired sessions
 }
 
 func BenchmarkSize(b *testing.B) {
@@ -135,11 +136,12 @@ func (c *cluster) measure() {
 	fmt.Printf("| %d | %d | %d | %d | %.1f %% | %.1f %% | %.1f %% | %.0f MB | %.0f MB |\n", c.brokers, *perTopic*c.topics, c.groups, c.sessions,
 		leaderCPU, otherCPU, leaderCPU+otherCPU*float64(len(others)), leaderMB, otherMB)
 	if more := c.epochs() - epochs; more > 0 || c.leader().Pid() != leader[0] {
-		c.b.Errorf("the cluster is not steady: %d elections of partitions; node %d leads Raft", more, c.leader().ID)
+		c.b.Errorf("the cluster is unstable: %d partition leader elections; the Raft leader is node %d", more, c.leader().ID)
 	}
 }
 
-// meter begins to measure. What it returns tells the means of the processes: percent of a core since then, and MB.
+// meter starts a measurement. The returned function gives the mean per process of CPU use in
+// percent of a core, and of resident memory in MB.
 func (c *cluster) meter(pids []int) func() (cpu, memory float64) {
 	began := time.Now()
 	before, err := usage.CPU(pids)
@@ -160,7 +162,7 @@ func (c *cluster) epochs() (sum int) {
 	return sum
 }
 
-// kill prints a row, and returns when the node leads its share again.
+// kill measures a node's failover and restart, then restores the preferred leaders.
 func (c *cluster) kill(who string, victim *harness.Node) {
 	var led []kadm.PartitionDetail
 	harness.AwaitInSync(c.b, c.running()).EachPartition(func(p kadm.PartitionDetail) {

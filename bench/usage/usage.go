@@ -1,4 +1,4 @@
-// Package usage tells what processes have used of the processors. Linux only: it reads /proc.
+// Package usage reads the CPU and memory use of processes from /proc. Linux only.
 package usage
 
 import (
@@ -12,7 +12,7 @@ import (
 // ticksPerSecond is USER_HZ, which is 100 on every Linux that Go runs on.
 const ticksPerSecond = 100
 
-// CPU is what processes have used since they started.
+// CPU returns the total CPU time of the processes.
 func CPU(pids []int) (total time.Duration, err error) {
 	for _, pid := range pids {
 		b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
@@ -32,10 +32,10 @@ func CPU(pids []int) (total time.Duration, err error) {
 	return total, nil
 }
 
-// Resident is the memory that processes have now, in bytes.
+// Resident returns the total resident memory of the processes, in bytes.
 func Resident(pids []int) (int64, error) { return memory(pids, "VmRSS:") }
 
-// Peak is the sum of the most memory that each of the processes has had, in bytes.
+// Peak returns the sum of the processes' peak resident memory, in bytes.
 func Peak(pids []int) (int64, error) { return memory(pids, "VmHWM:") }
 
 func memory(pids []int, field string) (total int64, err error) {

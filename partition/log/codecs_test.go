@@ -9,8 +9,8 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
-// TestBombsTakeTurns: of batches that unpack to very much one is held at a time, of others as many as there are turns. Whoever brings
-// plain batches waits for none of them, and who appends for nobody who reads.
+// Very large batches are decompressed one at a time, and others up to the number of slots.
+// Uncompressed batches need no slot, and producers do not wait for consumers.
 func TestBombsTakeTurns(t *testing.T) {
 	packed := func(size int, codec record.Codec) record.Batch {
 		h := record.PlainHeader()
@@ -49,7 +49,7 @@ func TestBombsTakeTurns(t *testing.T) {
 		}
 		all.Wait()
 		if most.Load() > c.most {
-			t.Errorf("%d %s are unpacked at once, %d may be", most.Load(), c.name, c.most)
+			t.Errorf("%d %s were decompressed at once, limit %d", most.Load(), c.name, c.most)
 		}
 	}
 	for range cap(ToRead.turns) {

@@ -19,10 +19,10 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
-// kv is a record as it was written. value "": a delete.
+// kv is a written record. An empty value is a tombstone.
 type kv struct{ key, value string }
 
-// keyed is a log beside what was written to it.
+// keyedLog is a log with a model of the keyed records written to it.
 type keyed struct {
 	t       *testing.T
 	rng     *rand.Rand
@@ -35,8 +35,8 @@ type keyed struct {
 	epoch   map[int64]int16
 	cfg     Config
 	codecs  *record.Codecs
-	keys    int // how many there are
-	most    int // records of a batch
+	keys    int // number of distinct keys
+	most    int // per batch
 }
 
 func newKeyed(t *testing.T, seed uint64) *keyed {
@@ -55,7 +55,7 @@ func (k *keyed) write(batches int) {
 	}
 }
 
-// Producers 1 to 3 only number their records, 4 and 5 write in transactions.
+// Producers 1 to 3 are idempotent, and 4 and 5 are transactional.
 const (
 	producersOfKeyed = 5
 	transacts        = 4
@@ -63,7 +63,7 @@ const (
 
 // end appends a marker, whether there is a transaction or not.
 func (k *keyed) end(pid int64) error {
-	if k.rng.IntN(2) == 0 { // as the second version of transactions does with each
+	if k.rng.IntN(2) == 0 { // transactions v2 bumps the epoch with each marker
 		k.epoch[pid]++
 		k.seq[pid] = 0
 	}
@@ -80,7 +80,7 @@ func (k *keyed) endAll() {
 	}
 }
 
-// forget drops what was written at an offset before it was cut off.
+// forget removes a truncated offset from the model.
 func (k *keyed) forget(at id.Offset) {
 	delete(k.written, at)
 	delete(k.txns, at)
@@ -95,7 +95,7 @@ const (
 	undecided
 )
 
-// fates tells what became of each record by the markers below an offset.
+// outcomes returns each record's transaction outcome, given the markers below an offset.
 func (k *keyed) fates(below id.Offset) map[id.Offset]fate {
 	out, open := map[id.Offset]fate{}, map[int64][]id.Offset{}
 	for at := range below {
@@ -146,7 +146,7 @@ func (k *keyed) put() error {
 	return err
 }
 
-// read is what a reader gets who goes on from each batch's end, from an offset on.
+// read consumes the log from an offset, and checks what a read_committed consumer would see.
 func (k *keyed) read(l *Log, from id.Offset) map[id.Offset]kv {
 	k.t.Helper()
 	got, committedOnly := map[id.Offset]kv{}, map[id.Offset]kv{}
@@ -160,10 +160,10 @@ func (k *keyed) read(l *Log, from id.Offset) map[id.Offset]kv {
 	for next := from; next < l.LogEnd(); {
 		data, err := l.Read(Fetch{Offset: next, MaxBytes: 500, UpTo: All, MinOneBatch: true})
 		must(k.t, err)
-		if len(data) == 0 { // who reads until the end would wait for ever
+		if len(data) == 0 { // a consumer would never reach the log end
 			k.t.Fatalf("nothing at %d, the log ends at %d", next, l.LogEnd())
 		}
-		// What follows is how Apache Kafka's consumer leaves out what was aborted (CompletedFetch), with each answer anew.
+		// Filter aborted records per response, as Kafka's CompletedFetch does.
 		clear(skip)
 		list, err := l.Aborted(next, LastOffset(data)+1)
 		must(k.t, err)
@@ -204,14 +204,15 @@ func (k *keyed) read(l *Log, from id.Offset) map[id.Offset]kv {
 	for at := range got {
 		_, shown := committedOnly[at]
 		if shown != (at < stable && fates[at] == committed) {
-			k.t.Fatalf("offset %d, fate %d: a consumer of what is committed gets it: %t; stable up to %d", at, fates[at], shown, stable)
+			k.t.Fatalf("offset %d, outcome %d: visible to read_committed: %t; last stable offset %d", at, fates[at], shown, stable)
 		}
 	}
 	return got
 }
 
-// check compares a log with what was written: nothing is other than it was, all from dirty on is there, and of what is before, the newest
-// of each key, unless that is a delete and deletes may be gone. dirty All: up to where it is compacted is not known.
+// check compares a log with the model. No record may be altered. All records from dirty on must
+// exist, and below it the latest of each key, except for tombstones if deletesGone. Pass All if the
+// first dirty offset is unknown.
 func (k *keyed) check(l *Log, dirty id.Offset, deletesGone bool) {
 	k.t.Helper()
 	got, fates := k.read(l, 0), k.fates(l.LogEnd())
@@ -244,17 +245,18 @@ func (k *keyed) rules() CompactRules {
 	return CompactRules{UpTo: All, Now: now, DeletesKept: 1000, MemoryBytes: 1 << 20, DeletesTo: All}
 }
 
-// What was compacted holds the newest record of each key and none other; the producers' state is found again; a follower ends up with the same.
+// Compaction keeps only the latest record of each key. Producer state survives restarts, and a
+// follower replicates the result.
 func TestCompaction(t *testing.T) {
 	seed := testtool.Seed(t)
 	for i := range uint64(24) {
 		k := newKeyed(t, seed+i)
-		slow := k.rng.IntN(2) == 0 // deletes and markers go meanwhile
+		slow := k.rng.IntN(2) == 0 // let tombstones and markers expire between rounds
 		if k.rng.IntN(2) == 0 {
-			k.keys = 300 // many stay for long
+			k.keys = 300 // most keys are rarely overwritten
 		}
 		k.epoch[9] = 7
-		must(t, k.end(9)) // all that is ever heard of this producer
+		must(t, k.end(9)) // a producer that has only a marker
 		for round := range 5 {
 			k.write(20 + k.rng.IntN(40))
 			must(t, k.l.Roll(now))
@@ -311,12 +313,12 @@ func TestCompaction(t *testing.T) {
 			t.Fatalf("the follower has %d records, the leader %d", len(got), len(want))
 		}
 		if got, want := follower.OpenTransactions(), k.l.OpenTransactions(); !slices.EqualFunc(got, want, func(a, b OpenTransaction) bool { return a.First == b.First }) {
-			t.Fatalf("open are %v at the follower, %v at the leader", got, want)
+			t.Fatalf("open transactions: follower %v, leader %v", got, want)
 		}
 	}
 }
 
-// log.cleaner.io.max.bytes.per.second counts what is read, twice over, and what is written.
+// The throttle is charged for two read passes and the bytes written.
 func TestCompactionReportsItsIO(t *testing.T) {
 	k := newKeyed(t, 1)
 	k.write(100)
@@ -326,11 +328,11 @@ func TestCompactionReportsItsIO(t *testing.T) {
 	done, err := k.l.Compact(context.Background(), r)
 	must(t, err)
 	if want := 2*done.Before + done.After; done.After == 0 || told != want {
-		t.Errorf("%d bytes are told, want %d: %+v", told, want, done)
+		t.Errorf("%d bytes reported, want %d: %+v", told, want, done)
 	}
 }
 
-// Deletes stay for a while after their first compaction, and go then.
+// Tombstones stay for delete.retention.ms after their first compaction.
 func TestDeletesGoInTime(t *testing.T) {
 	k := newKeyed(t, 1)
 	k.write(60)
@@ -353,19 +355,20 @@ func TestDeletesGoInTime(t *testing.T) {
 	}
 	compact(now)
 	if deletes() == 0 {
-		t.Fatal("no deletes are left")
+		t.Fatal("no tombstones are left")
 	}
 	compact(now + 900)
 	k.check(k.l, k.l.LogEnd(), false)
 	compact(now + 1_000_000)
 	k.check(k.l, k.l.LogEnd(), true)
 	if n := deletes(); n > 1 { // those of the newest batch
-		t.Errorf("%d deletes are still there", n)
+		t.Errorf("%d tombstones are left", n)
 	}
 }
 
-// Deletes that a follower is still to get stay, however old; so do those that no compaction of this log has seen before. How far they have gone is known
-// after a start, whatever closed the log, and forgotten with what is cut off.
+// A tombstone stays while a follower still needs it, and in the first local compaction that sees
+// it. DeletesFrom, below which tombstones may be missing, survives restarts and is lowered by
+// truncation.
 func TestDeletesFrom(t *testing.T) {
 	k := newKeyed(t, 1)
 	compact := func(at int64, to id.Offset) {
@@ -381,7 +384,7 @@ func TestDeletesFrom(t *testing.T) {
 	expect := func(when string, ok func(id.Offset) bool) {
 		t.Helper()
 		if got := k.l.DeletesFrom(); !ok(got) {
-			t.Fatalf("%s: all deletes are there from %d on", when, got)
+			t.Fatalf("%s: DeletesFrom is %d", when, got)
 		}
 	}
 	none := func(from id.Offset) bool { return from == 0 }
@@ -389,7 +392,7 @@ func TestDeletesFrom(t *testing.T) {
 	expect("after the first compaction", none)
 	follower, _, err := Open(k.fs, "data/f-0", k.cfg, now)
 	must(t, err)
-	for _, b := range readAll(t, k.l) { // with the times at which their deletes are to go
+	for _, b := range readAll(t, k.l) { // these carry the leader's delete horizons
 		_, err := follower.AppendAsFollower(b, now)
 		must(t, err)
 	}
@@ -416,17 +419,17 @@ func TestDeletesFrom(t *testing.T) {
 	closed := ReadClosed(k.fs, "data")
 	defer closed.Close()
 	if k.l = closed.Open(k.fs, "data/t-0", k.cfg, now); k.l == nil {
-		t.Fatal("the log's description is not taken")
+		t.Fatal("the log was not opened from its clean shutdown record")
 	}
 	expect("after a start with the file of closed logs", same)
 	must(t, k.l.TruncateFullyAndStartAt(3, now))
-	expect("of a log that begins anew", func(from id.Offset) bool { return from == 3 })
+	expect("after a reset", func(from id.Offset) bool { return from == 3 })
 	must(t, k.l.FilledFrom(100, 0))
 	must(t, k.l.BeginEpoch(1000))
-	expect("of a log that leads before it is filled", func(from id.Offset) bool { return from == 3 })
+	expect("after becoming leader before catching up", func(from id.Offset) bool { return from == 3 })
 }
 
-// Readers at any offset go on undisturbed while segments are replaced, also where that is slow, and files are closed and opened again all the time.
+// Reads succeed while segments are slowly replaced and files are evicted and reopened.
 func TestReadersBesideCompactions(t *testing.T) {
 	k := newKeyed(t, testtool.Seed(t))
 	must(t, k.l.Close())
@@ -461,7 +464,7 @@ func TestReadersBesideCompactions(t *testing.T) {
 	readers.Wait()
 }
 
-// slowToReplace takes its time when files go or get another name.
+// slowToReplace delays removals and renames.
 func slowToReplace(fs vfs.FS) vfs.FS {
 	return vfs.WithFaults(fs, func(op vfs.Op) error {
 		if op.Kind == vfs.OpRemove || op.Kind == vfs.OpRename {
@@ -471,7 +474,7 @@ func slowToReplace(fs vfs.FS) vfs.FS {
 	})
 }
 
-// A compaction whose segments are deleted meanwhile, as cleanup.policy=compact,delete has it, is no fault.
+// With cleanup.policy=compact,delete, segments may be deleted during a compaction.
 func TestCompactionBesideRetention(t *testing.T) {
 	k := newKeyed(t, testtool.Seed(t))
 	must(t, k.l.Close())
@@ -492,7 +495,7 @@ func TestCompactionBesideRetention(t *testing.T) {
 	}
 }
 
-// A key that was deleted does not come back with an older value, whatever retention deletes while the log is compacted.
+// Retention during a compaction never resurrects an older value of a deleted key.
 func TestDeletedKeysStayDeleted(t *testing.T) {
 	seed := testtool.Seed(t)
 	for i := range uint64(40) {
@@ -530,7 +533,7 @@ func TestDeletedKeysStayDeleted(t *testing.T) {
 	}
 }
 
-// What is cut off while it is compacted does not count as compacted: other records take its offsets.
+// A range truncated during compaction does not count as clean, since its offsets are reused.
 func TestTruncationDuringCompaction(t *testing.T) {
 	seed := testtool.Seed(t)
 	for i := range uint64(40) {
@@ -554,7 +557,7 @@ func TestTruncationDuringCompaction(t *testing.T) {
 	}
 }
 
-// A gap that no segment can span does not stop a follower.
+// A follower accepts an offset gap wider than a segment can span.
 func TestWideHole(t *testing.T) {
 	for _, before := range []int{0, 3} {
 		fsys := vfs.NewMem(nil)
@@ -576,8 +579,8 @@ func TestWideHole(t *testing.T) {
 	}
 }
 
-// Whatever bit changes in a segment, a compaction does not copy it: it leaves the segment alone and says what is damaged. No checksum covers a
-// batch's offset (Kafka's format): next to a hole a batch may move into it.
+// Compaction reports a corrupt segment and leaves it unchanged. Base offsets in logs with gaps are
+// excluded: the CRC does not cover them, so a batch can shift into a gap undetected.
 func TestCompactionCopiesNoDamage(t *testing.T) {
 	seed := testtool.Seed(t)
 	for _, holes := range []bool{false, true} {
@@ -612,7 +615,7 @@ func TestCompactionCopiesNoDamage(t *testing.T) {
 			var corrupt *CorruptError
 			if errors.As(err, &corrupt) {
 				if corrupt.Offset >= k.l.LogEnd() {
-					t.Fatalf("bit %d: a cut at %d would not heal it", at, corrupt.Offset)
+					t.Fatalf("byte %d: truncating at %d would not remove the corruption", at, corrupt.Offset)
 				}
 				found++
 				continue
@@ -621,12 +624,13 @@ func TestCompactionCopiesNoDamage(t *testing.T) {
 			k.check(k.l, done.To, false)
 		}
 		if found < 40 {
-			t.Errorf("holes %v: damage was found %d times", holes, found)
+			t.Errorf("holes %v: corruption was found only %d times", holes, found)
 		}
 	}
 }
 
-// A compaction takes no more keys than log.cleaner.dedupe.buffer.size has room for. The next ones go on from there.
+// A pass indexes only as many keys as fit log.cleaner.dedupe.buffer.size. The next pass continues
+// from there.
 func TestCompactionKeepsToItsMemory(t *testing.T) {
 	const keys, room = 500, 100
 	l, _ := open(t, vfs.NewMem(nil), Config{})
@@ -646,7 +650,7 @@ func TestCompactionKeepsToItsMemory(t *testing.T) {
 	}
 }
 
-// putKey appends one record. A value "" is a delete.
+// putKey appends one record. An empty value is a tombstone.
 func putKey(t *testing.T, l *Log, h record.BatchHeader, key, value string) {
 	t.Helper()
 	rec := record.Record{Timestamp: now, Key: []byte(key)}
@@ -659,7 +663,7 @@ func putKey(t *testing.T, l *Log, h record.BatchHeader, key, value string) {
 	must(t, err)
 }
 
-// compactOften compacts until all has gone that may go, each time a day later and with a new record.
+// compactOften runs compactions a day apart until everything removable is gone.
 func compactOften(t *testing.T, l *Log, deletesKept int64) {
 	t.Helper()
 	for day := range int64(4) {
@@ -686,7 +690,7 @@ func valuesOf(t *testing.T, l *Log, key string) (values []string) {
 	return values
 }
 
-// The largest delete.retention.ms is how operators say "for ever". A shorter one counts when it is set.
+// The maximum delete.retention.ms keeps tombstones forever. Lowering it later takes effect.
 func TestDeletesKeptForEver(t *testing.T) {
 	l, _ := open(t, vfs.NewMem(nil), Config{})
 	putKey(t, l, record.PlainHeader(), "k", "")
@@ -702,7 +706,8 @@ func TestDeletesKeptForEver(t *testing.T) {
 	}
 }
 
-// What a log has lost at its end is fetched anew, perhaps as it was before any compaction. Did it count as compacted, its deletes would go and their values stay.
+// Refetched segments may be uncompacted. If they counted as clean, their tombstones would be
+// removed while the deleted values stayed.
 func TestRefetchedSegmentsAreCompactedAgain(t *testing.T) {
 	fsys := vfs.NewMem(nil)
 	cfg := Config{SegmentBytes: 300}
@@ -733,14 +738,14 @@ func TestRefetchedSegmentsAreCompactedAgain(t *testing.T) {
 	}
 }
 
-// A file of producers knows a transaction as open whose marker compaction has dropped since. A log that goes back to that file does not take it for open: it would
-// never be compacted again, and its readers of committed records would wait.
+// A producer snapshot lists an open transaction whose marker was since compacted away. Restoring
+// that snapshot must not reopen it, which would block compaction and read_committed consumers.
 func TestDroppedMarkerLeavesNothingOpen(t *testing.T) {
 	l, _ := open(t, vfs.NewMem(nil), Config{SegmentBytes: 600})
 	h := record.PlainHeader()
 	h.ProducerID, h.ProducerEpoch, h.BaseSequence, h.Transactional = 1, 0, 0, true
 	putKey(t, l, h, "k", "replaced")
-	putKey(t, l, record.PlainHeader(), "large", strings.Repeat("v", 300)) // so its segment stays one of its own
+	putKey(t, l, record.PlainHeader(), "large", strings.Repeat("v", 300)) // keeps this segment from being merged
 	must(t, l.Roll(now))
 	_, err := l.AppendMarker(marker(1, 1, true), 0, now)
 	must(t, err)
@@ -753,11 +758,12 @@ func TestDroppedMarkerLeavesNothingOpen(t *testing.T) {
 	end, err := l.TruncateTo(4) // as a repair does
 	must(t, err)
 	if open := l.OpenTransactions(); len(open) > 0 || l.FirstUnstable(end) != end {
-		t.Errorf("open are %v, and %d of %d are stable", open, l.FirstUnstable(end), end)
+		t.Errorf("open transactions %v, last stable offset %d, log end %d", open, l.FirstUnstable(end), end)
 	}
 }
 
-// Wherever a kill meets a compaction, an inspection finds no damage, and the batches that the next start has.
+// After a kill at any step of a compaction, Inspect reports no corruption and sees the same batches
+// as Open.
 func TestInspectionOfAnInterruptedCompaction(t *testing.T) {
 	k := newKeyed(t, 1)
 	var kills []*vfs.Mem

@@ -14,7 +14,8 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
-// Whatever happens to one file of a log while it is closed: its records are as they were, and so is what became of their transactions; or it says that it is damaged.
+// After any one file of a closed log is lost or corrupted, the log either serves the same records
+// and transaction outcomes or reports corruption.
 func TestOneCorruptFile(t *testing.T) {
 	seed := testtool.Seed(t)
 	for i := range uint64(1000) {
@@ -25,7 +26,7 @@ func TestOneCorruptFile(t *testing.T) {
 	}
 }
 
-// oneWoundedFile opens the log as a broker does, which knows from where to where it reached.
+// testOneCorruptFile reopens the log with its checkpointed offset range, as a broker does.
 func oneWoundedFile(t *testing.T, seed uint64) {
 	k := newKeyed(t, seed)
 	k.cfg.SegmentBytes = 600
@@ -54,7 +55,7 @@ func oneWoundedFile(t *testing.T, seed uint64) {
 	}
 	end, err := k.l.Sync()
 	must(t, err)
-	whole := k.l.LogStart() == 0 && !compacted // else who has no record left is known by the files alone
+	whole := k.l.LogStart() == 0 && !compacted // otherwise some producers exist only in snapshots
 	want, err := tells(k.l, whole)
 	must(t, err)
 	disk, how := k.fs.CrashClone(k.rng, vfs.Crash{Keep: 1}), "killed"
@@ -73,7 +74,7 @@ func oneWoundedFile(t *testing.T, seed uint64) {
 	name := filepath.Join(k.l.dir, names[k.rng.IntN(len(names))])
 	wound := k.rng.IntN(4)
 	if compacted && filepath.Ext(name) == logSuffix && wound%2 == 1 {
-		return // a batch may move into a hole, and an older copy has more records
+		return // a batch may shift into a gap, and an older copy has more records
 	}
 	switch wound {
 	case 0:
@@ -101,7 +102,7 @@ func oneWoundedFile(t *testing.T, seed uint64) {
 		must(t, cut(disk, name, size))
 		how += ", cut " + name
 	case 3:
-		if older == nil || filepath.Ext(name) == txnIndexSuffix { // which does not say how far it is the segment's
+		if older == nil || filepath.Ext(name) == txnIndexSuffix { // a stale transaction index cannot be detected at open
 			return
 		}
 		data, err := vfs.ReadFile(older, name)
@@ -129,17 +130,17 @@ func oneWoundedFile(t *testing.T, seed uint64) {
 		return
 	}
 	if err != nil || got != want {
-		t.Errorf("compacted %t, %s: %v\n%s, said\n%s", compacted, how, err, got, want)
+		t.Errorf("compacted %t, %s: %v\n%s, want\n%s", compacted, how, err, got, want)
 	}
 }
 
-// No checksum covers the offset of a batch. In a log with holes one that claims another is noticed all the same, if it lies before the batch in front of it, or is
-// the last one and was known to be on disk.
+// The CRC does not cover base offsets. In a log with gaps, a wrong one is still detected if it
+// overlaps the previous batch or contradicts the checkpointed log end.
 func TestMisplacedBatches(t *testing.T) {
 	for _, c := range []struct{ batch, claims id.Offset }{{6, 2}, {6, 1}, {9, 9 + 1<<20}, {9, 10}, {9, 3}} {
 		fsys, cfg := vfs.NewMem(nil), Config{DurableTo: 12}
 		l, _ := open(t, fsys, Config{})
-		for _, at := range []id.Offset{0, 3, 6, 9} { // each of two records, and a hole but behind the last
+		for _, at := range []id.Offset{0, 3, 6, 9} { // gaps between the batches, but not after the last
 			n := 2
 			if at == 9 {
 				n = 3
@@ -171,7 +172,7 @@ func TestMisplacedBatches(t *testing.T) {
 		if c.claims > c.batch {
 			continue
 		}
-		must(t, l.Roll(now)) // what a start does not scan is found by reading
+		must(t, l.Roll(now)) // sealed segments are checked on read
 		must(t, l.Close())
 		f, err := fsys.OpenRW(name)
 		must(t, err)
@@ -180,12 +181,12 @@ func TestMisplacedBatches(t *testing.T) {
 		l, r = open(t, fsys, cfg)
 		var corrupt *CorruptError
 		if _, err := l.Read(Fetch{Offset: c.batch, UpTo: All, MinOneBatch: true}); !errors.As(err, &corrupt) && len(r.Damaged) == 0 {
-			t.Errorf("batch %d claims %d, and who reads it gets: %v", c.batch, c.claims, err)
+			t.Errorf("batch %d with base offset %d: read error %v, want corruption", c.batch, c.claims, err)
 		}
 	}
 }
 
-// tells is what readers are told, and if asked for, producers.
+// visibleState describes what consumers see, and optionally the producer state.
 func tells(l *Log, producers bool) (string, error) {
 	aborted, err := l.Aborted(l.LogStart(), All)
 	if err != nil {
@@ -229,13 +230,13 @@ func tells(l *Log, producers bool) (string, error) {
 	return out, nil
 }
 
-// What a kill leaves at the end of the newest segment is no damage. Anything else is, also there: a bad batch before good ones, and whatever is missing of a
-// log that was closed in order.
+// Only an invalid end of the active segment after a kill is a torn write. A bad batch before valid
+// ones, or any loss after a clean close, is corruption.
 func TestInspectTellsRotFromATornTail(t *testing.T) {
 	for _, c := range []struct {
 		name          string
 		kill          bool
-		wound         func(log []byte, batch int) []byte // of which each batch has that size
+		wound         func(log []byte, batch int) []byte // batch is the size of each batch
 		torn, damaged bool
 	}{
 		{"nothing", false, func(log []byte, _ int) []byte { return log }, false, false},
@@ -282,8 +283,8 @@ func TestInspectTellsRotFromATornTail(t *testing.T) {
 	}
 }
 
-// One bit changes in a header of a log with a hole, and the log is read, or opened after a kill. No batch is shown with another offset than it had.
-// What is left after a cut at the damage is the beginning of what was written, and the log ends where that does.
+// A bit flips in a batch header of a log with a gap. No batch is served at a wrong offset, and
+// truncating at the corruption leaves a prefix of the original log.
 func TestChangedHeaderLeavesASoundBeginning(t *testing.T) {
 	for seed := range uint64(400) {
 		rng, fsys := newRand(seed), vfs.NewMem(nil)
@@ -297,7 +298,7 @@ func TestChangedHeaderLeavesASoundBeginning(t *testing.T) {
 			must(t, err)
 			written = append(written, b)
 		}
-		victim := 1 + rng.IntN(len(written)-1) // the first one could move into the hole, which nothing tells
+		victim := 1 + rng.IntN(len(written)-1) // the first could shift into the gap undetected
 		change(t, fsys, segmentPath(l.dir, 0, logSuffix), int64(victim*len(written[0])+[]int{1, 7, 7, 11, 18}[rng.IntN(5)]), 1<<rng.IntN(5))
 		if cfg.DurableTo = l.LogEnd(); seed%2 == 0 {
 			l, _ = open(t, fsys.CrashClone(rng, vfs.Crash{Keep: 1}), cfg)
@@ -309,10 +310,10 @@ func TestChangedHeaderLeavesASoundBeginning(t *testing.T) {
 				break
 			}
 			if next = want.LastOffset() + 1; !slices.Equal(got, want) {
-				t.Errorf("seed %d: batch %d is shown at %d", seed, want.BaseOffset(), record.Batch(got).BaseOffset())
+				t.Errorf("seed %d: batch %d was served at %d", seed, want.BaseOffset(), record.Batch(got).BaseOffset())
 			}
 		}
-		end, err := l.TruncateTo(min(written[victim].BaseOffset()+id.Offset(rng.IntN(3)), 21)) // a reader may meet the damage on its way to the next batch
+		end, err := l.TruncateTo(min(written[victim].BaseOffset()+id.Offset(rng.IntN(3)), 21)) // the corruption may be found while seeking to the next batch
 		if err != nil || end != written[victim].BaseOffset() || l.Size() != int64(victim*len(written[0])) {
 			t.Errorf("seed %d: batch %d is damaged, and %d bytes are left up to offset %d: %v", seed, written[victim].BaseOffset(), l.Size(), end, err)
 		}

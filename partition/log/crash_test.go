@@ -16,20 +16,20 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
-// life is a short life of a compacted log, and what must be left of it, whenever it ends.
+// workload runs random operations on a compacted log, and tracks what must survive a crash.
 type life struct {
 	*keyed
-	hw      id.Offset // what is below was committed; a compaction may have replaced it by what is below, too
-	durable id.Offset // up to here it was synced
-	start   id.Offset // the log start that was asked for last; before the operation under way it was from
+	hw      id.Offset // high watermark, and the limit for compaction
+	durable id.Offset // synced end offset
+	start   id.Offset // last requested log start offset; from is the last one exposed
 	from    id.Offset
 	ends    []id.Offset // of batches
 	deleted bool        // or being deleted
-	// compactions there have been
+	// compactions counts the compactions so far.
 	compactions int64
 }
 
-// steps are what may happen in a life. One that fails is the last, unless the log goes on.
+// steps are the workload's operations. An error ends it unless canContinue.
 var steps = []func(l *life) error{
 	(*life).append, (*life).append, (*life).append, (*life).sync, (*life).sync, (*life).compact, (*life).compact, (*life).retain, (*life).truncate, (*life).restart,
 	func(l *life) error { return l.l.Roll(now) },
@@ -45,7 +45,7 @@ func (l *life) append() error {
 	return nil
 }
 
-// sync makes all durable, and commits some of it.
+// sync syncs the log and advances the high watermark by a random amount.
 func (l *life) sync() error {
 	end, err := l.l.Sync()
 	if err == nil {
@@ -55,7 +55,7 @@ func (l *life) sync() error {
 	return err
 }
 
-// boundary is the end of a batch that is durable and not below the high watermark.
+// boundary returns a random batch end between the high watermark and the synced end.
 func (l *life) boundary() id.Offset {
 	var may []id.Offset
 	for _, end := range l.ends {
@@ -73,7 +73,7 @@ func (l *life) compact() error {
 	l.hw = l.boundary()
 	r := l.rules()
 	l.compactions++
-	r.UpTo, r.Now = l.hw, now+l.compactions*r.DeletesKept // deletes and markers go with the next one
+	r.UpTo, r.Now = l.hw, now+l.compactions*r.DeletesKept // tombstones and markers expire by the next compaction
 	_, err := l.l.Compact(context.Background(), r)
 	if err == nil {
 		must(l.t, l.whole(l.l))
@@ -94,7 +94,7 @@ func (l *life) retain() error {
 	return err
 }
 
-// truncate cuts off what was not committed, as a follower does.
+// truncate removes uncommitted records, as a follower does.
 func (l *life) truncate() error {
 	to := l.boundary()
 	l.durable = min(l.durable, to)
@@ -103,7 +103,7 @@ func (l *life) truncate() error {
 		return err
 	}
 	if end != to {
-		l.t.Fatalf("cut to %d, the log ends at %d", to, end)
+		l.t.Fatalf("truncated to %d, but the log ends at %d", to, end)
 	}
 	for at := range l.written {
 		if at >= to {
@@ -120,7 +120,7 @@ func (l *life) truncate() error {
 	return nil
 }
 
-// resume lets the producers go on from what is in the log.
+// resume reloads the producers' sequences and epochs from the log.
 func (l *life) resume() {
 	clear(l.seq)
 	for _, p := range l.l.Producers() {
@@ -128,7 +128,7 @@ func (l *life) resume() {
 	}
 }
 
-// goesOn says whether a log lives on after what a step ended with.
+// canContinue reports whether the log is still usable after a step returned err.
 func (l *life) goesOn(err error) bool {
 	if err == nil {
 		return true
@@ -140,7 +140,7 @@ func (l *life) goesOn(err error) bool {
 	return true
 }
 
-// restart is that of this build or of an earlier one, which knows no barnabas.closed.
+// restart closes and reopens the log, sometimes without barnabas.closed, as older builds do.
 func (l *life) restart() error {
 	if err := l.stop(); err != nil {
 		return err
@@ -188,7 +188,7 @@ func (l *life) delete() error {
 	return err
 }
 
-// live lets a log live until an operation of its disk ends it, or to the end.
+// runWorkload runs a seeded workload until it ends or fails. before may fail any disk operation.
 func live(t *testing.T, codecs *record.Codecs, seed uint64, before func(fs *vfs.Mem, op vfs.Op) error) *life {
 	k := newKeyed(t, seed)
 	k.codecs, k.cfg.SegmentBytes, k.keys, k.most = codecs, 250, 4, 2
@@ -207,7 +207,7 @@ func live(t *testing.T, codecs *record.Codecs, seed uint64, before func(fs *vfs.
 	return l
 }
 
-// examine opens what is left, and checks that it is what it must be, and a log that works.
+// verifyRecovery reopens the log, checks its contents and appends to it.
 func (l *life) examine(fs vfs.FS) error {
 	if _, err := fs.Stat("data/t-0"); l.deleted && errors.Is(err, vfs.ErrNotExist) {
 		return nil
@@ -232,7 +232,8 @@ func (l *life) examine(fs vfs.FS) error {
 	return log.Close()
 }
 
-// whole checks the records: all that are not committed, or of a transaction that has not ended, are there, and of the others the newest of each key.
+// checkRecords requires all records above the high watermark or in open transactions, and the
+// latest committed record of each key.
 func (l *life) whole(log *Log) error {
 	got, newest, fates := l.read(log, log.LogStart()), map[string]id.Offset{}, l.fates(l.hw)
 	for at, w := range l.written {
@@ -265,11 +266,11 @@ func (l *life) replaced(at, below id.Offset) bool {
 	return false
 }
 
-// The disk fails, fills up or loses power at each moment of a log's life: appends, compaction, retention, truncation, restarts, deletion. Nothing that
-// was committed is lost, and nothing is deleted that was to stay. Most lives are the same in each run, a few are new: BARNABAS_SEED replays those.
+// An I/O error, full disk or power loss at any disk operation of a workload loses no committed
+// record. Most seeds are fixed; BARNABAS_SEED replays the random ones.
 func TestDiskFaultsAtEachMoment(t *testing.T) {
 	codecs := record.NewCodecs(0)
-	var lives []uint64 // their seeds
+	var lives []uint64
 	for seed := range uint64(20) {
 		lives = append(lives, seed)
 	}
@@ -295,8 +296,8 @@ func TestDiskFaultsAtEachMoment(t *testing.T) {
 	}
 }
 
-// Retention runs twice on a disk that takes no write, and the power is lost or the process killed at each moment of it. The log start that readers have seen stays,
-// and nothing is missed. The log opens while the disk is still full, and has made room.
+// A crash interrupts retention on a full disk at each operation. The exposed log start offset and
+// all later records survive, and reopening on the full disk frees the space.
 func TestCrashWhileRetentionMakesRoom(t *testing.T) {
 	codecs := record.NewCodecs(0)
 	seeds := []uint64{testtool.FreshSeed(t), 0, 1, 2, 3, 4, 5, 6, 7}
@@ -377,7 +378,8 @@ const (
 	fullDisk  = "a full disk"
 )
 
-// faultAt makes a fault at one operation that changes the disk, and examines what is left. over: there were fewer.
+// faultAt injects a fault at the given mutating disk operation and verifies recovery. over means
+// that the workload had fewer operations.
 func faultAt(t *testing.T, codecs *record.Codecs, seed uint64, fault string, moment int) (over bool, err error) {
 	changes := []vfs.OpKind{vfs.OpCreate, vfs.OpRemove, vfs.OpRename, vfs.OpSyncDir, vfs.OpWriteAt, vfs.OpSync, vfs.OpTruncate}
 	n, errLost := 0, errors.New("power lost")

@@ -17,7 +17,7 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
-// A full disk refuses appends, tears nothing, and once freed all goes on.
+// Appends to a full disk fail without leaving partial batches, and resume once space is freed.
 func TestFullDisk(t *testing.T) {
 	mem := vfs.NewMem(nil)
 	var full func(vfs.Op) error
@@ -42,7 +42,7 @@ func TestFullDisk(t *testing.T) {
 		}
 		var err error
 		good := 0
-		for err == nil { // a full directory only hurts at the next roll
+		for err == nil { // create and rename errors occur only at the next roll
 			good++
 			_, err = l.AppendAsLeader(batch(t, 2, 90, "x", nil), 0, now)
 		}
@@ -66,7 +66,7 @@ func TestFullDisk(t *testing.T) {
 	readAll(t, l)
 }
 
-// After a failed fsync nobody knows what is on disk: no ack, no more writes, reads go on.
+// After a failed fsync the disk's contents are unknown, so writes and syncs fail. Reads still work.
 func TestFailedSyncEndsWriting(t *testing.T) {
 	mem := vfs.NewMem(nil)
 	var broken atomic.Bool
@@ -107,7 +107,7 @@ func flip(t *testing.T, fsys vfs.FS, name string, at int64) {
 	change(t, fsys, name, at, 0x10)
 }
 
-// change inverts bits of one byte.
+// flipBits inverts bits of one byte.
 func change(t *testing.T, fsys vfs.FS, name string, at int64, bits byte) {
 	t.Helper()
 	f, err := fsys.OpenRW(name)
@@ -121,8 +121,8 @@ func change(t *testing.T, fsys vfs.FS, name string, at int64, bits byte) {
 	must(t, f.Close())
 }
 
-// Whatever bit of a segment flips, damage is told and never served; what lies before and behind stays readable; cutting at the
-// damage and fetching again heals.
+// A flipped bit in a segment is reported and never served. Truncating there and refetching repairs
+// the log.
 func TestBitRotIsNeverServed(t *testing.T) {
 	for bit := range int64(300 * 8) {
 		at := bit / 8
@@ -189,7 +189,6 @@ func TestBitRotIsNeverServed(t *testing.T) {
 	}
 }
 
-// A damaged index costs time, not answers.
 func TestDamagedIndexIsOnlyAHint(t *testing.T) {
 	fsys := vfs.NewMem(nil)
 	l, _ := open(t, fsys, Config{SegmentBytes: 2000, IndexIntervalBytes: 100})
@@ -214,7 +213,7 @@ func TestDamagedIndexIsOnlyAHint(t *testing.T) {
 	}
 }
 
-// The last bytes of the newest segment are gone, or of an older one.
+// Open detects missing bytes at the end of the active or a sealed segment.
 func TestTruncatedSegmentFiles(t *testing.T) {
 	for cut := int64(1); cut < 400; cut += 13 {
 		for _, newest := range []bool{true, false} {
@@ -245,7 +244,7 @@ func TestTruncatedSegmentFiles(t *testing.T) {
 			}
 			d := r.Damaged[0]
 			if _, err := l.Read(Fetch{Offset: d.Offset, MaxBytes: 1000, UpTo: All}); !errors.Is(err, record.ErrCorrupt) {
-				t.Fatalf("cut %d: read at the damage: %v", cut, err)
+				t.Fatalf("%d bytes removed: read error %v, want ErrCorrupt", cut, err)
 			}
 			if _, err := l.Read(Fetch{Offset: segs[1].Base, MaxBytes: 1000, UpTo: All}); err != nil {
 				t.Fatal(err)
@@ -254,7 +253,7 @@ func TestTruncatedSegmentFiles(t *testing.T) {
 	}
 }
 
-// Something stands behind the last batch of a file: nothing is missing, and the next Open has nothing to mend.
+// Extra bytes after a segment's last batch lose no records, and the second Open is clean.
 func TestLongFiles(t *testing.T) {
 	for n := range 4 {
 		fsys := vfs.NewMem(nil)
@@ -270,7 +269,7 @@ func TestLongFiles(t *testing.T) {
 			f, err := fsys.OpenRW(segmentPath(l.dir, seg.Base, logSuffix))
 			must(t, err)
 			more := make([]byte, seg.Size)
-			if n > 0 { // an older batch, whole or not, or several
+			if n > 0 { // copies of earlier batches, possibly partial
 				_, err := f.ReadAt(more, 0)
 				must(t, err)
 				more = more[:int(seg.Size)*n/3]
@@ -288,7 +287,7 @@ func TestLongFiles(t *testing.T) {
 	}
 }
 
-// Whatever has become of the files of a log: one that is cut at its first damage, and filled again, has none.
+// After misdirected writes, truncating at the first corruption and refilling gives a valid log.
 func TestCutAtTheDamageHeals(t *testing.T) {
 	for seed := range uint64(300) {
 		rng, fsys, cfg := newRand(seed), vfs.NewMem(nil), Config{SegmentBytes: 800}
@@ -321,7 +320,7 @@ func TestCutAtTheDamageHeals(t *testing.T) {
 		}
 		l, r := open(t, fsys, cfg)
 		damaged := r.Damaged
-		for next := id.Offset(0); len(damaged) == 0 && next < l.LogEnd(); next++ { // what is not scanned is found by reading
+		for next := id.Offset(0); len(damaged) == 0 && next < l.LogEnd(); next++ { // reads find corruption that Open did not scan for
 			var corrupt *CorruptError
 			if _, err := l.Read(Fetch{Offset: next, UpTo: All, MinOneBatch: true}); errors.As(err, &corrupt) {
 				damaged = append(damaged, corrupt)
@@ -343,7 +342,7 @@ func TestCutAtTheDamageHeals(t *testing.T) {
 	}
 }
 
-// Good batches behind a bad one in the newest segment: they are cut, since a log has no hole, but kept aside.
+// Valid batches after a corrupt one in the active segment are truncated, but saved to a file.
 func TestRotInTheNewestSegmentIsKeptAside(t *testing.T) {
 	fsys := vfs.NewMem(nil)
 	l, _ := open(t, fsys, Config{})
@@ -405,7 +404,6 @@ func TestMissingAndBrokenHelpers(t *testing.T) {
 	}
 }
 
-// Readers, a syncer and a writer that appends, rolls, truncates and closes.
 func TestReadersBesideTheWriter(t *testing.T) {
 	l, _ := open(t, vfs.NewMem(nil), Config{SegmentBytes: 2000, IndexIntervalBytes: 200})
 	var wg sync.WaitGroup
@@ -467,7 +465,8 @@ func TestReadersBesideTheWriter(t *testing.T) {
 	must(t, l.Close())
 }
 
-// Thousands of partitions are made at once, and most stay empty: a new log costs few syncs, its close and its next start hardly any.
+// Thousands of mostly empty partitions may be created at once, so creating, closing and reopening
+// an empty log must need few syncs.
 func TestEmptyLogIsCheap(t *testing.T) {
 	syncs := 0
 	mem := vfs.NewMem(nil)
@@ -478,7 +477,7 @@ func TestEmptyLogIsCheap(t *testing.T) {
 		return nil
 	})
 	l, _ := open(t, fsys, Config{TopicID: id.TopicID{1}})
-	if syncs > 6 { // three of them for directories that a later log finds
+	if syncs > 6 { // three are for parent directories, which later logs share
 		t.Errorf("%d syncs for a new log", syncs)
 	}
 	syncs = 0
@@ -499,7 +498,8 @@ func TestEmptyLogIsCheap(t *testing.T) {
 	}
 }
 
-// No checksum covers a batch's leader epoch. A changed one is neither believed nor handed on.
+// The CRC does not cover a batch's leader epoch. A corrupt one is corrected on read and in
+// recovery.
 func TestChangedEpochs(t *testing.T) {
 	written := []id.LeaderEpoch{1, 1, 1, 3, 3, 3}
 	write := func() (*vfs.Mem, *Log, int64) {
@@ -527,7 +527,7 @@ func TestChangedEpochs(t *testing.T) {
 				t.Fatalf("batch %d, bit %d: %d batches are left", i, bit, len(got))
 			}
 			for j, b := range got {
-				// Where an epoch begins or ends, one that fits cannot be told from a true one.
+				// At an epoch boundary, a plausible wrong value is undetectable.
 				if e := b.LeaderEpoch(); e != written[j] && (j < i-1 || j > i || e < 0 || e > 3) {
 					t.Fatalf("batch %d, bit %d: epoch %d in batch %d", i, bit, e, j)
 				}
@@ -536,11 +536,12 @@ func TestChangedEpochs(t *testing.T) {
 	}
 }
 
-// A log can be opened on a full disk, after a crash and without its checkpoint: what it would write spares the next Open a scan, and misleads none.
+// A log opens on a full disk after a crash and without its checkpoint. The failed writes do not
+// mislead the next Open.
 func TestOpenOnAFullDisk(t *testing.T) {
 	mem := vfs.NewMem(nil)
 	full := vfs.WithFaults(mem, func(op vfs.Op) error {
-		if op.Kind == vfs.OpWriteAt && !strings.HasSuffix(op.Name, indexSuffix) { // the last room goes to these
+		if op.Kind == vfs.OpWriteAt && !strings.HasSuffix(op.Name, indexSuffix) { // only the offset indexes fit
 			return unix.ENOSPC
 		}
 		return nil
@@ -563,13 +564,13 @@ func TestOpenOnAFullDisk(t *testing.T) {
 				t.Errorf("record %d by its time: %v, %t, %v", i, at, found, err)
 			}
 		}
-		l.fs = mem // there is room again
+		l.fs = mem // space is available again
 		must(t, l.writeCheckpoint(checkpoint{recovery: want}))
 		must(t, l.closeFiles(l.view.Load()))
 	}
 }
 
-// A follower that is to begin anew on a full disk finds room in what it deletes.
+// A reset deletes segments before it writes, so it works on a full disk.
 func TestResetOnAFullDisk(t *testing.T) {
 	mem, full := vfs.NewMem(nil), false
 	l, _ := open(t, vfs.WithFaults(mem, func(op vfs.Op) error {
@@ -593,12 +594,12 @@ func TestResetOnAFullDisk(t *testing.T) {
 	}
 }
 
-// The disk fails at each step of shortening a log. The log can be used and closed without a panic, and opened again.
+// After an I/O error at any step of a truncation, the log does not panic and can be reopened.
 func TestErrorWhileALogIsShortened(t *testing.T) {
 	for name, shorten := range map[string]func(*Log) error{
-		"anew above": func(l *Log) error { return l.TruncateFullyAndStartAt(100, now) },
-		"anew at 0":  func(l *Log) error { return l.TruncateFullyAndStartAt(0, now) },
-		"cut":        func(l *Log) error { _, err := l.TruncateTo(2); return err },
+		"reset above the end": func(l *Log) error { return l.TruncateFullyAndStartAt(100, now) },
+		"reset to 0":          func(l *Log) error { return l.TruncateFullyAndStartAt(0, now) },
+		"cut":                 func(l *Log) error { _, err := l.TruncateTo(2); return err },
 	} {
 		t.Run(name, func(t *testing.T) {
 			for step, left := 0, -1; left < 1; step++ {
@@ -630,10 +631,12 @@ func TestErrorWhileALogIsShortened(t *testing.T) {
 	}
 }
 
-// A log start that only a name tells counts for all who read the directory, and no longer than the log starts there.
+// On a full disk the log start offset is stored in a file name. Open, Inspect and moves honour it,
+// and a reset invalidates it.
 func TestLogStartInAName(t *testing.T) {
 	cfg := Config{SegmentBytes: 800}
-	// marked is a log that has deleted on a full disk, which has room again. With noNames the disk takes a new name only after an old one has gone.
+	// marked advances a log's start offset on a full disk, then lifts the fault. With noNames,
+	// renames fail until a file has been removed.
 	marked := func(t *testing.T, noNames bool) (l *Log, mem *vfs.Mem, start id.Offset) {
 		mem, full := vfs.NewMem(nil), false
 		l, _ = open(t, vfs.WithFaults(mem, func(op vfs.Op) error {
@@ -652,7 +655,7 @@ func TestLogStartInAName(t *testing.T) {
 		size := l.Size()
 		must(t, l.SetLogStart(start, now))
 		if full = false; sizeOf(mem, l.dir) >= size {
-			t.Fatal("no room was made")
+			t.Fatal("no space was freed")
 		}
 		return l, mem, start
 	}
@@ -667,7 +670,7 @@ func TestLogStartInAName(t *testing.T) {
 			t.Errorf("opened: it starts at %d, want %d; %+v", l.LogStart(), start, r)
 		}
 	}
-	t.Run("no room for a name", func(t *testing.T) {
+	t.Run("no space for a directory entry", func(t *testing.T) {
 		l, mem, start := marked(t, true)
 		want(t, mem, l.dir, start)
 	})
@@ -679,7 +682,7 @@ func TestLogStartInAName(t *testing.T) {
 		must(t, m.End(func(int) error { return nil }))
 		want(t, mem, m.to, start)
 	})
-	t.Run("stopped, and begun anew below", func(t *testing.T) {
+	t.Run("reset to a lower offset after a restart", func(t *testing.T) {
 		l, mem, _ := marked(t, false)
 		c := CloseAll(mem, "data")
 		must(t, errors.Join(c.Close(l), c.End()))
@@ -690,7 +693,7 @@ func TestLogStartInAName(t *testing.T) {
 	})
 }
 
-// The system does not tell that it has changed a byte of a time index while the log is open. Whoever searches by time finds the same all the same.
+// Silent corruption of an open log's time index does not change lookup results.
 func TestSearchByTimeBesideChangedIndex(t *testing.T) {
 	fsys := vfs.NewMem(nil)
 	l, _ := open(t, fsys, Config{IndexIntervalBytes: 200})

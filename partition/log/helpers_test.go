@@ -9,7 +9,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
-// answers is all that a log says beside its records.
+// derivedState describes a log's offsets, epochs, transactions, producers and segment timestamps.
 func answers(t *testing.T, l *Log) string {
 	t.Helper()
 	aborted, err := l.Aborted(l.LogStart(), All)
@@ -24,13 +24,13 @@ func answers(t *testing.T, l *Log) string {
 		out += fmt.Sprintf(", producer %d epoch %d up to %d", p.ID, p.Epoch, p.LastSequence)
 	}
 	segments, err := l.Segments()
-	for _, s := range segments { // retention goes by it
+	for _, s := range segments { // retention depends on these
 		out += fmt.Sprint(", newest of ", s.Base, " ", s.MaxTimestamp, err)
 	}
 	return out
 }
 
-// One byte of a file beside the segments changes, or its end is lost. The log says after a restart what it said before.
+// A bit flip or truncation in any file other than a segment does not change the recovered state.
 func TestCorruptAuxiliaryFiles(t *testing.T) {
 	for _, closed := range []bool{true, false} {
 		fsys := vfs.NewMem(nil)
@@ -92,7 +92,7 @@ func TestCorruptAuxiliaryFiles(t *testing.T) {
 				if left < 0 {
 					continue
 				}
-				check(fmt.Sprint("cut to ", left), func(fs vfs.FS) {
+				check(fmt.Sprint("truncated to ", left), func(fs vfs.FS) {
 					f, err := fs.OpenRW(name)
 					must(t, err)
 					must(t, f.Truncate(left))

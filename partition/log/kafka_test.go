@@ -27,10 +27,10 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
-// Kafka's own tool reads what we write: every batch, every record, and both indexes, before a compaction and after it.
+// kafka-dump-log validates our batches, records and indexes, before and after compaction.
 //
-// That of 1.1.1 says of .index "Index offset: 615, log offset: 609": until 1.1 an entry held a batch's first offset, and since 2.0 the last. We write the
-// last; either broker looks up either kind rightly.
+// The tool of 1.1.1 reports index mismatches, because entries held a batch's first offset until 1.1
+// and hold its last since 2.0, as ours do. Brokers accept both.
 func TestKafkaReadsOurLogs(t *testing.T) {
 	testtool.Need(t, testtool.Kafka44)
 	dir := filepath.Join(t.TempDir(), "t-0")
@@ -45,7 +45,7 @@ func TestKafkaReadsOurLogs(t *testing.T) {
 		records += len(recs)
 		h := record.PlainHeader()
 		h.Codec = record.Codec(i % 5)
-		if i%3 == 0 { // one producer: of a batch that stays without records, for the state of its producer, the tool says that its timestamp is missing
+		if i%3 == 0 { // only one producer: the tool complains about the timestamp of emptied batches
 			h.ProducerID, h.ProducerEpoch, h.BaseSequence = 1, int16(i), 0
 		}
 		b, err := record.NewCodecs(0).Build(nil, h, recs)
@@ -68,7 +68,8 @@ func TestKafkaReadsOurLogs(t *testing.T) {
 	dumped(t, dir, batches, 300)
 }
 
-// dumped has kafka-dump-log read a log, and returns what it says of aborted transactions.
+// checkWithKafkaDump runs kafka-dump-log, checks its counts and returns its transaction index
+// lines.
 func dumped(t *testing.T, dir string, batches, records int) (aborted []string) {
 	t.Helper()
 	var files []string
@@ -104,7 +105,7 @@ func dumped(t *testing.T, dir string, batches, records int) (aborted []string) {
 	return aborted
 }
 
-// held is a record as a log holds it.
+// storedRecord is a record in comparable form.
 type held struct{ key, value, headers, timestamp string }
 
 func holds(t *testing.T, fsys vfs.FS, dir string, below id.Offset) map[id.Offset]held {
@@ -141,14 +142,15 @@ func holds(t *testing.T, fsys vfs.FS, dir string, below id.Offset) map[id.Offset
 	return out
 }
 
-// Apache Kafka 4.4 and we keep the same records of the same batches, packed and plain, with several keys, headers and deletes, over several compactions.
+// Repeated compactions keep the same records as Apache Kafka 4.4, with all codecs, headers and
+// tombstones.
 func TestCompactsAsKafkaDoes(t *testing.T) {
 	kafka := reference.Kafka44(t, "log.cleaner.backoff.ms=50", "log.cleaner.threads=1")
 	client, err := kgo.NewClient(kgo.SeedBrokers(kafka.Addr), kgo.MaxVersions(kversion.V3_0_0()))
 	must(t, err)
 	t.Cleanup(client.Close)
 	seed := testtool.Seed(t)
-	for _, kept := range []int64{0, 24 * time.Hour.Milliseconds()} { // how long deletes stay
+	for _, kept := range []int64{0, 24 * time.Hour.Milliseconds()} { // delete.retention.ms
 		topic := fmt.Sprint("deletes-", kept)
 		setting := func(v any) *string { return kadm.StringPtr(fmt.Sprint(v)) }
 		_, err := kadm.NewClient(client).CreateTopic(t.Context(), 1, 1, map[string]*string{"cleanup.policy": setting("compact"), "segment.ms": setting(1000),
@@ -160,7 +162,7 @@ func TestCompactsAsKafkaDoes(t *testing.T) {
 		first := time.Now().UnixMilli() - 100_000
 		for round := range int64(3) {
 			roll := k.l.LogEnd()
-			must(t, k.l.Roll(now)) // as Kafka does, since the next batch is so much younger
+			must(t, k.l.Roll(now)) // Kafka rolls here because of segment.ms
 			for i := range 30 {
 				b := k.random(first + 10_000*round + int64(i))
 				produceTo(t, client, topic, b)
@@ -238,6 +240,6 @@ func produceTo(t *testing.T, client *kgo.Client, topic string, batch []byte) {
 		if !errors.Is(err, kerr.NotLeaderForPartition) && !errors.Is(err, kerr.UnknownTopicOrPartition) {
 			must(t, err)
 		}
-		return err // Kafka answers CreateTopics before it leads
+		return err // CreateTopics returns before the partition has a leader
 	})
 }

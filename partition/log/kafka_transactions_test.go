@@ -23,19 +23,20 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
-// beside is a topic of Apache Kafka, and our copy of it.
+// kafkaPair is a partition in Apache Kafka and a local log with the same batches.
 type beside struct {
 	*keyed
 	kafka  *reference.Server
 	client *kgo.Client
 	topic  string
-	clock  int64 // of the records; a step of more than segment.ms makes Kafka begin a segment
+	clock  int64 // record timestamp; advancing it by more than segment.ms rolls a segment
 	open   map[int64]bool
 }
 
 const rollsAfter = 5000 // segment.ms
 
-// transact writes a batch of one of three producers, or ends its transaction, as a second version of transactions does or the first.
+// transact writes a batch for one of three producers, or ends its transaction with or without an
+// epoch bump.
 func (k *beside) transact() {
 	pid := 100 + int64(k.rng.IntN(3))
 	if k.open[pid] && k.rng.IntN(3) == 0 {
@@ -79,7 +80,8 @@ func (k *beside) end(pid int64) {
 
 func (k *beside) dir() string { return filepath.Join(k.kafka.Dir, "data", k.topic+"-0") }
 
-// copy takes over what is new, segment by segment, and returns where the last one begins.
+// copy appends Kafka's new batches with the same segment boundaries, and returns the last base
+// offset.
 func (k *beside) copy() (last id.Offset) {
 	bases, err := offsetsOf(vfs.OS(), k.dir(), logSuffix)
 	must(k.t, err)
@@ -104,7 +106,7 @@ func (k *beside) copy() (last id.Offset) {
 	return bases[len(bases)-1]
 }
 
-// inside describes what a log's directory holds below an offset.
+// describeSegments lists the batches below an offset, and all aborted transactions.
 func inside(t *testing.T, fsys vfs.FS, dir string, below id.Offset) (out []string) {
 	t.Helper()
 	bases, err := offsetsOf(fsys, dir, logSuffix)
@@ -138,7 +140,7 @@ func inside(t *testing.T, fsys vfs.FS, dir string, below id.Offset) (out []strin
 	return out
 }
 
-// Kafka's own tool reads markers, and our lists of aborted transactions.
+// kafka-dump-log reads our markers and transaction indexes.
 func TestKafkaReadsOurTransactions(t *testing.T) {
 	testtool.Need(t, testtool.Kafka44)
 	dir := filepath.Join(t.TempDir(), "t-0")
@@ -160,7 +162,7 @@ func TestKafkaReadsOurTransactions(t *testing.T) {
 	}
 }
 
-// Apache Kafka 4.4's cleaner and ours leave the same batches, records, markers and lists of aborted transactions, compaction after compaction.
+// Repeated compactions leave the same batches, markers and transaction indexes as Apache Kafka 4.4.
 func TestCompactsTransactionsAsKafkaDoes(t *testing.T) {
 	kafka := reference.Kafka44(t, "log.cleaner.backoff.ms=50", "log.cleaner.threads=1", "transaction.partition.verification.enable=false")
 	client, err := kgo.NewClient(kgo.SeedBrokers(kafka.Addr), kgo.MaxVersions(kversion.V3_0_0()))
@@ -182,7 +184,7 @@ func TestCompactsTransactionsAsKafkaDoes(t *testing.T) {
 			res, err := admin.AlterTopicConfigs(t.Context(), []kadm.AlterConfig{{Name: "min.cleanable.dirty.ratio", Value: setting(ratio)}}, k.topic)
 			must(t, err)
 			must(t, res[0].Err)
-			testtool.Eventually(t, time.Minute, func() error { // the broker hears of it later
+			testtool.Eventually(t, time.Minute, func() error { // the broker applies the change asynchronously
 				got, err := admin.DescribeTopicConfigs(t.Context(), k.topic)
 				must(t, err)
 				for _, c := range got[0].Configs {

@@ -23,7 +23,7 @@ func must(t tb, err error) {
 	}
 }
 
-// batch makes a magic 2 batch of n records with values of size bytes that tell them apart by tag.
+// batch builds a magic 2 batch of n records whose values have size bytes and start with tag.
 func batch(t tb, n, size int, tag string, change func(*record.BatchHeader)) []byte {
 	t.Helper()
 	return batchAt(t, n, size, tag, now, change)
@@ -228,7 +228,7 @@ func TestReadLimits(t *testing.T) {
 	}
 	buf := make([]byte, 0, 10*one)
 	l.Forget()
-	l.Forget() // the second time nothing was appended since
+	l.Forget() // the second call without an append empties the cache
 	data, err := l.Read(Fetch{Offset: 4, MaxBytes: 3 * one, UpTo: All, Buffer: func(n int) []byte { return buf[:n] }})
 	if err != nil || &data[0] != &buf[:1][0] {
 		t.Fatal("the buffer was not used", err)
@@ -275,12 +275,12 @@ func TestFollowerRefusesWhatDoesNotFit(t *testing.T) {
 	if a, err := l.AppendAsFollower(bad, now); !errors.Is(err, record.ErrCorrupt) || a.Last != 3 || l.LogEnd() != 4 {
 		t.Fatal(a, err)
 	}
-	// Cut off, as a fetch may be.
+	// A partial batch, as at the end of a fetch response.
 	l = fresh()
 	if a, err := l.AppendAsFollower(bytes.Clone(data[:one+one/2]), now); !errors.Is(err, record.ErrCorrupt) || a.Last != 1 {
 		t.Fatal(a, err)
 	}
-	// Epochs that fall.
+	// A decreasing leader epoch.
 	l = fresh()
 	appendN(t, l, 2, 3)
 	falling := record.Batch(batch(t, 1, 1, "x", nil))
@@ -288,7 +288,7 @@ func TestFollowerRefusesWhatDoesNotFit(t *testing.T) {
 	if _, err := l.AppendAsFollower(falling, now); !errors.Is(err, ErrStaleEpoch) {
 		t.Fatal(err)
 	}
-	// An epoch that was begun without records gives way.
+	// An epoch without records is replaced.
 	l = fresh()
 	must(t, l.BeginEpoch(9))
 	if _, err := l.AppendAsFollower(bytes.Clone(data), now); err != nil || l.LatestEpoch() != 2 {
@@ -322,7 +322,7 @@ func TestRollByAge(t *testing.T) {
 	}
 }
 
-// segment.jitter.ms closes segments earlier, by no more than it says, and not all at the same age.
+// segment.jitter.ms rolls segments early by a varying, bounded amount.
 func TestRollWithJitter(t *testing.T) {
 	l, _ := open(t, vfs.NewMem(nil), Config{SegmentMs: 20, JitterMs: 10})
 	for ms := range int64(200) {
@@ -381,7 +381,7 @@ func TestDelete(t *testing.T) {
 	}
 }
 
-// Every name that Kafka allows can be set aside and deleted, in both orders, and no two meet on the way.
+// Suffixed names stay within the file name limit and do not collide.
 func TestNamesOfGoneDirectories(t *testing.T) {
 	ids := []string{strings.Repeat("a", 22), strings.Repeat("b", 22)}
 	for _, n := range []int{1, 217, 218, 219, 223, 224, 248, 249} {
@@ -424,7 +424,7 @@ func TestBadConfigNamesEveryFault(t *testing.T) {
 	}
 }
 
-// The name of a new segment is on disk with its first records.
+// Sync also makes a new segment's directory entry durable.
 func TestNewSegmentOutlivesAPowerCut(t *testing.T) {
 	fsys := vfs.NewMem(time.Now)
 	l, _ := open(t, fsys, Config{})

@@ -9,7 +9,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
-// What lay below a mark when the whole file system was synced survives a crash; a log that was cut meanwhile is not taken for synced.
+// A file system sync makes a log durable up to its Mark, unless the log was truncated since.
 func TestMark(t *testing.T) {
 	fs := vfs.NewMem(nil)
 	volume, err := vfs.OpenVolume(vfs.Bounded(fs, 4), "/")

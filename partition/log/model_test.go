@@ -15,8 +15,8 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
-// model is the simplest thing that behaves like a Log: a list of batches. TestAgainstModel drives both with random operations, crashes
-// among them, and compares all that can be seen.
+// model is a reference Log: a list of batches. TestAgainstModel applies random operations and
+// crashes to both, and compares their visible state.
 type model struct {
 	start   id.Offset
 	base    id.Offset // where the list begins: the offset of the last TruncateFullyAndStartAt
@@ -31,7 +31,7 @@ func (m *model) end() id.Offset {
 	return m.base
 }
 
-// cut drops batches that hold offset or later.
+// truncate drops batches that hold offset or later.
 func (m *model) cut(offset id.Offset) {
 	if offset >= m.end() {
 		m.cutBegun(offset)
@@ -71,7 +71,8 @@ func (m *model) epochs() (out []EpochStart) {
 	return cutEpochsBelow(out, m.start)
 }
 
-// remembered are the batches of a producer that a resend must find, and its epoch, or -1. A marker of a newer epoch lets all be forgotten.
+// remembered returns the batches that are cached for a producer's duplicate detection, and its
+// epoch or -1. A newer epoch clears the cache.
 func (m *model) remembered(pid int64) (out []record.Batch, epoch int16) {
 	epoch = -1
 	for _, b := range slices.Backward(m.batches) {
@@ -94,15 +95,15 @@ func (m *model) remembered(pid int64) (out []record.Batch, epoch int16) {
 type machine struct {
 	t     *rapid.T
 	fsys  *vfs.Mem
-	hook  func(vfs.Op) error // asked before each disk operation
+	hook  func(vfs.Op) error // called before each disk operation
 	cfg   Config
 	l     *Log
 	m     model
 	epoch id.LeaderEpoch
 	n     int
 	rng   *rand.Rand
-	hw    id.Offset // the largest that FirstUnstable was asked with
-	lost  bool      // what the records do not say is not known of all segments: the log must keep its first record
+	hw    id.Offset // largest argument to FirstUnstable so far
+	lost  bool      // auxiliary files were lost, so the log start must not advance
 }
 
 func (x *machine) must(err error) {
@@ -264,7 +265,7 @@ func (x *machine) actions() map[string]func(*rapid.T) {
 	}
 }
 
-// forget allows what a crash may do to epochs without records: they are gone, or, at the log end, still there.
+// forget updates the model after a crash, which may drop or keep epochs without records.
 func (x *machine) forget() {
 	x.m.begun = slices.DeleteFunc(x.m.begun, func(e EpochStart) bool { return !slices.Contains(x.l.Epochs(), e) })
 	if n := len(x.l.Epochs()); n > 0 {
@@ -274,7 +275,8 @@ func (x *machine) forget() {
 	}
 }
 
-// resend repeats remembered batches that were not aborted: each must be answered with its first offset. A gap must be refused.
+// resend checks that retries of cached, unaborted batches return their original offsets, and that a
+// sequence gap is rejected.
 func (x *machine) resend(*rapid.T) {
 	for pid := int64(0); pid <= 1; pid++ {
 		last, _ := x.m.remembered(pid)
@@ -368,8 +370,8 @@ func TestAgainstModel(t *testing.T) {
 	})
 }
 
-// TestPowerLossInsideOperations takes the power at a random disk operation within a random action, and looks at what is left: it must
-// be the log before or the log after, cut at most at what was not synced.
+// A power loss at a random disk operation of an action leaves the state before or after it, less
+// any unsynced records.
 func TestPowerLossInsideOperations(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		x := &machine{t: t, fsys: vfs.NewMem(nil), rng: rand.New(rand.NewPCG(rapid.Uint64().Draw(t, "seed"), 1))}
@@ -406,7 +408,7 @@ func TestPowerLossInsideOperations(t *testing.T) {
 	})
 }
 
-// examine opens what a power loss left within an action that led from the state before to x.m.
+// examine checks recovery from a power loss during the transition from before to x.m.
 func (x *machine) examine(fsys *vfs.Mem, before *model, synced id.Offset) {
 	x.t.Helper()
 	cfg := x.cfg
@@ -415,7 +417,7 @@ func (x *machine) examine(fsys *vfs.Mem, before *model, synced id.Offset) {
 	}
 	l, r, err := Open(fsys, "data/t-0", cfg, now)
 	x.must(err)
-	if r.LostBelow != 0 || len(r.Damaged) != 0 { // Rot may be: of what was not synced, the front may be lost alone
+	if r.LostBelow != 0 || len(r.Damaged) != 0 { // Rot is allowed: unsynced pages may be lost in any order
 		x.t.Fatalf("power loss: %+v", r)
 	}
 	anew := x.m.base != before.base
@@ -436,7 +438,7 @@ func (x *machine) examine(fsys *vfs.Mem, before *model, synced id.Offset) {
 	}
 	end := l.LogEnd()
 	if anew && l.LogStart() == end && end == x.m.base && end > before.end() && (len(l.Producers()) > 0 || len(l.Epochs()) > 0) {
-		x.t.Fatalf("power loss: started anew at %d, but knows producers %v and epochs %v", end, l.Producers(), l.Epochs())
+		x.t.Fatalf("power loss: reset to %d, but kept producers %v and epochs %v", end, l.Producers(), l.Epochs())
 	}
 	for _, e := range l.Epochs() {
 		if e.Start > end {

@@ -12,14 +12,14 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
-// modelTransaction is a transaction as a look through all batches finds it.
+// modelTransaction is a transaction found by scanning all batches.
 type modelTransaction struct {
 	pid           int64
 	first, marker id.Offset // marker All: it is open
 	commit        bool
 }
 
-// transactionsIn looks through batches from the first that there ever was. The oldest marker comes first, and open transactions after all.
+// transactionsIn returns the transactions of a complete log in marker order, then the open ones.
 func transactionsIn(batches []record.Batch) []modelTransaction {
 	var open, out []modelTransaction
 	for _, b := range batches {
@@ -58,12 +58,12 @@ func (x *machine) marker(t *rapid.T) {
 	x.put(t, b)
 }
 
-// compareTransactions compares all that a log says of transactions with a look through its batches.
+// compareTransactions checks the log's transaction state against the model.
 func (x *machine) compareTransactions() {
 	x.t.Helper()
 	all := transactionsIn(x.m.batches)
 	x.sameOpen(x.l, all)
-	x.hw = min(x.hw, x.m.end()) // a cut below it is not Kafka's, but a new beginning
+	x.hw = min(x.hw, x.m.end()) // a truncation may have lowered it
 	for _, hw := range []id.Offset{x.hw, x.hw + (x.m.end()-x.hw)/2, x.m.end() - 1} {
 		if hw < x.hw {
 			continue
@@ -106,11 +106,11 @@ func (x *machine) sameOpen(l *Log, all []modelTransaction) {
 		got = append(got, modelTransaction{o.ProducerID, o.First, All, false})
 	}
 	if !slices.Equal(got, want) {
-		x.t.Fatalf("open are %v, want %v", got, want)
+		x.t.Fatalf("open transactions %v, want %v", got, want)
 	}
 }
 
-// examineTransactions does it for what a power loss left of a log.
+// examineTransactions checks the transaction state recovered after a power loss.
 func (x *machine) examineTransactions(l *Log, before *model) {
 	x.t.Helper()
 	left := readAll(x.t, l)
@@ -130,14 +130,14 @@ func (x *machine) examineTransactions(l *Log, before *model) {
 	x.must(err)
 	found = slices.DeleteFunc(found, func(t modelTransaction) bool { return t.marker == All || t.commit || t.marker < l.LogStart() })
 	if !slices.EqualFunc(got, found, func(a AbortedTransaction, t modelTransaction) bool { return a == AbortedTransaction{t.pid, t.first} }) {
-		x.t.Fatalf("aborted are %v, want %v", got, found)
+		x.t.Fatalf("aborted transactions %v, want %v", got, found)
 	}
 }
 
-// lose takes some of the files away, or breaks them, that say what the records say too.
+// lose removes or corrupts random transaction indexes and producer snapshots.
 func (x *machine) lose(t *rapid.T) {
 	if x.m.start != x.m.base {
-		t.Skip() // what was deleted cannot be read again
+		t.Skip() // state cannot be rebuilt from deleted records
 	}
 	x.lost = true
 	if rapid.Bool().Draw(t, "closed") {

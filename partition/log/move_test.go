@@ -8,7 +8,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
-// Whichever file is being copied when a compaction removes it, nothing of it arrives.
+// A file that compaction removes while it is being copied does not remain at the destination.
 func TestMoveBesideACompaction(t *testing.T) {
 	for moment, reached := 0, true; reached; moment++ {
 		k := newKeyed(t, 1)
@@ -17,7 +17,7 @@ func TestMoveBesideACompaction(t *testing.T) {
 			k.endAll()
 			must(t, k.l.Roll(now))
 		}
-		m, err := BeginMove(vfs.Bounded(k.fs, 1), k.l.dir, "other", "x") // which opens files again by their names
+		m, err := BeginMove(vfs.Bounded(k.fs, 1), k.l.dir, "other", "x") // forces files to be reopened by name
 		must(t, err)
 		pieces := 0
 		must(t, m.Ahead(k.l, func(int) (err error) {
@@ -37,7 +37,7 @@ func TestMoveBesideACompaction(t *testing.T) {
 	}
 }
 
-// A compaction finds the log closed, and removes what it has written, while the rest of the log is being copied.
+// An aborted compaction may remove its temporary file during the final copy.
 func TestMoveEndsACompaction(t *testing.T) {
 	k := newKeyed(t, 1)
 	k.write(2)

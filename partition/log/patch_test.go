@@ -12,8 +12,9 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
-// A run of bytes is zeroed, anywhere in a log. A replica with the same batches mends it. One that is compacted otherwise may not, and
-// then changes nothing. Nor do batches of another leader epoch.
+// Patch repairs a zeroed byte range from a replica with the same batches. With a differently
+// compacted replica it restores the same records or writes nothing. It ignores batches of another
+// leader epoch.
 func TestPatchRestoresTheRecordsOrWritesNone(t *testing.T) {
 	base := testtool.Seed(t)
 	for seed := base; seed < base+24; seed++ {

@@ -58,7 +58,7 @@ func TestRetriesGetTheFirstAnswer(t *testing.T) {
 		_, err := send(0, seq, 1)
 		must(t, err)
 	}
-	for seq := range int32(10) { // a client that counts from 0 again must not take its new records for written
+	for seq := range int32(10) { // a client that restarts its sequence must not get false duplicates
 		if _, err := send(0, seq, 1); !errors.Is(err, ErrOutOfOrderSequence) || l.LogEnd() != 15 {
 			t.Fatalf("sequence %d is older than what is remembered: %v, log end %d", seq, err, l.LogEnd())
 		}
@@ -74,7 +74,7 @@ func TestRetriesGetTheFirstAnswer(t *testing.T) {
 	}
 }
 
-// A producer that nobody knows any more is let in, whatever its sequence.
+// An expired producer may continue with any sequence number.
 func TestUnknownProducerBeginsAnywhere(t *testing.T) {
 	l, _ := open(t, vfs.NewMem(nil), Config{})
 	for seq := range int32(7) {
@@ -115,7 +115,7 @@ func TestSequencesWrap(t *testing.T) {
 	}
 }
 
-// A follower takes what its leader took, and answers retries once it leads.
+// A follower builds producer state, and detects duplicates once it leads.
 func TestFollowerKnowsTheProducers(t *testing.T) {
 	leader, _ := open(t, vfs.NewMem(nil), Config{})
 	for seq := range int32(3) {
@@ -148,7 +148,7 @@ func FuzzDecodeProducers(f *testing.F) {
 	})
 }
 
-// Made-up producer ids cost a bounded amount of memory, and nobody who wrote lately or has an open transaction pays for them.
+// Producer state is bounded. Eviction spares recent producers and open transactions.
 func TestTooManyProducers(t *testing.T) {
 	ps := producers{}
 	for pid := range int64(maxProducers) {
@@ -165,6 +165,6 @@ func TestTooManyProducers(t *testing.T) {
 		}
 	}
 	if ps[1] != nil {
-		t.Error("the one that was silent the longest is remembered")
+		t.Error("the least recently used producer was not evicted")
 	}
 }

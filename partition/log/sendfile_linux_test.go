@@ -9,7 +9,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
-// What has left memory is read and checked before it is sent from its file again.
+// Data evicted from the page cache must be verified by a Read before sendfile is used again.
 func TestStretchAfterPageCacheEviction(t *testing.T) {
 	dir := t.TempDir()
 	l, _, err := Open(vfs.OS(), dir, Config{SegmentBytes: 400 << 10}, now)
@@ -22,15 +22,15 @@ func TestStretchAfterPageCacheEviction(t *testing.T) {
 	must(t, err)
 	defer f.Close()
 	must(t, f.Sync())
-	must(t, unix.Fadvise(int(f.Fd()), 300<<10, 0, unix.FADV_DONTNEED)) // the end, which the system would read ahead
+	must(t, unix.Fadvise(int(f.Fd()), 300<<10, 0, unix.FADV_DONTNEED)) // evict only the part that read-ahead would load
 	from := Fetch{MaxBytes: 100 << 10, UpTo: All}
 	if s := l.Stretch(from); s != nil {
-		t.Error("the system reads what has left memory, and nobody checks it")
+		t.Error("sendfile would read unverified data from disk")
 	}
 	_, err = l.Read(Fetch{MaxBytes: 400 << 10, UpTo: All})
 	must(t, err)
 	if s := l.Stretch(from); s == nil {
-		t.Error("what was read and checked again is not sent from its file")
+		t.Error("sendfile is not used for reverified data")
 	} else {
 		s.Close()
 	}

@@ -18,7 +18,7 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
-// sent is what a client gets of a stretch.
+// sent sends a Stretch over a socket and returns the received bytes.
 func sent(t *testing.T, s *Stretch) []byte {
 	t.Helper()
 	defer s.Close()
@@ -44,7 +44,8 @@ func sent(t *testing.T, s *Stretch) []byte {
 	return got
 }
 
-// A stretch is what Read finds at the same place, never reaches the limit, and is made of what this process wrote or has checked, only.
+// A Stretch, a file range for sendfile, has the same bytes as Read and stays below UpTo. It covers
+// only data that this process wrote or verified.
 func TestStretch(t *testing.T) {
 	seed := testtool.Seed(t)
 	rnd := rand.New(rand.NewPCG(seed, 0))
@@ -75,7 +76,7 @@ func TestStretch(t *testing.T) {
 			for rest := got; len(rest) > record.HeaderSize; {
 				b, after, err := record.Next(rest)
 				if err != nil {
-					break // cut off
+					break // partial batch
 				}
 				if b.LastOffset() >= f.UpTo {
 					t.Fatalf("%+v: offset %d was sent", f, b.LastOffset())
@@ -92,12 +93,12 @@ func TestStretch(t *testing.T) {
 	l = open()
 	defer l.Close()
 	if s := l.Stretch(Fetch{MaxBytes: 1 << 20, UpTo: All}); s != nil {
-		t.Error("what another process wrote was sent unseen")
+		t.Error("sendfile is used for unverified data after a restart")
 	}
 	_, err := l.Read(Fetch{MaxBytes: 1 << 20, UpTo: All})
 	must(t, err)
 	if s := l.Stretch(Fetch{MaxBytes: 1 << 20, UpTo: All}); s == nil {
-		t.Error("what was read and checked is not sent from its file")
+		t.Error("sendfile is not used for verified data")
 	} else {
 		s.Close()
 	}
@@ -106,12 +107,10 @@ func TestStretch(t *testing.T) {
 		t.Errorf("a changed byte: %v", err)
 	}
 	if s := l.Stretch(Fetch{MaxBytes: 1 << 20, UpTo: All}); s != nil {
-		t.Error("what is known to be damaged is sent from its file")
+		t.Error("sendfile is used for a corrupt segment")
 	}
 }
 
-// What was good when it was written or checked may have changed since. It is not sent from its file when somebody else has written there, nor when it
-// comes from the disk again: Read checks it.
 func TestStretchOfWhatHasChanged(t *testing.T) {
 	const flipped = 150 << 10
 	all := Fetch{MaxBytes: 300 << 10, UpTo: All}
@@ -139,10 +138,10 @@ func TestStretchOfWhatHasChanged(t *testing.T) {
 				}
 				name := segmentPath(dir, 0, logSuffix)
 				flip(t, vfs.OS(), name, flipped)
-				later := time.Now().Add(time.Second) // some file systems count in ticks
+				later := time.Now().Add(time.Second) // some file systems have coarse timestamps
 				must(t, os.Chtimes(name, later, later))
 				if s := l.Stretch(all); s != nil {
-					t.Error("what somebody else has changed is sent from its file")
+					t.Error("sendfile is used for an externally modified file")
 				}
 			})
 		}

@@ -6,7 +6,8 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
-// However a log is made to begin segments, it has no more small ones than it may. Then they grow, and when old ones have gone they may be small again.
+// The number of small segments is limited, whatever triggers the rolls. At the limit the active
+// segment grows instead, until old ones are deleted.
 func TestSmallSegmentsAreBounded(t *testing.T) {
 	const week = 7 * 24 * 3600 * 1000
 	for name, c := range map[string]struct {
@@ -43,7 +44,7 @@ func TestSmallSegmentsAreBounded(t *testing.T) {
 	}
 }
 
-// When all logs together have as many as they may, each still gets some. Those of a closed log do not count, and do again when it is opened.
+// At the broker-wide limit each log still gets its own minimum. Only open logs count.
 func TestSmallSegmentsOfAllLogsAreBounded(t *testing.T) {
 	cfg := Config{SegmentBytes: 14, Small: &SmallSegments{Own: 2, Each: 5, All: 8}}
 	fill := func(fsys vfs.FS, want int) *Log {
@@ -66,7 +67,8 @@ func TestSmallSegmentsOfAllLogsAreBounded(t *testing.T) {
 	fill(vfs.NewMem(nil), 3)
 }
 
-// The index of the newest segment is in memory, and would have an entry for each batch.
+// The active segment's index is in memory, so a tiny index.interval.bytes must not grow it without
+// bound.
 func TestDenseIndexesAreBounded(t *testing.T) {
 	l, _ := open(t, vfs.NewMem(nil), Config{IndexIntervalBytes: 1})
 	one := batch(t, 1, 1, "x", nil)

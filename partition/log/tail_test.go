@@ -7,7 +7,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
-// At a change of leaders thousands of logs are compared at once. Those that are equal open no segment for it, whatever happened to them last.
+// A failover compares thousands of logs at once, so comparing equal tails must not read segments.
 func TestTailNeedsNoDisk(t *testing.T) {
 	stop := func(l *Log) {
 		closing := CloseAll(l.fs, "data")
@@ -16,7 +16,7 @@ func TestTailNeedsNoDisk(t *testing.T) {
 	}
 	for name, how := range map[string]struct {
 		end     func(*Log) // nil: it stays open
-		unread  bool       // the start reads no segment either
+		unread  bool       // reopening must not read segments either
 		cutBack bool
 	}{
 		"stopped":                     {end: stop, unread: true},
@@ -55,8 +55,8 @@ func TestTailNeedsNoDisk(t *testing.T) {
 	}
 }
 
-// Compaction drops and rewrites batches above ReplacedBy too, when its memory ends within a segment. And a log may not know its ReplacedBy.
-// Still no replica contradicts another, wherever that one ends.
+// Tails never mismatch because of compaction, even if a full key map made it rewrite batches above
+// ReplacedBy, or ReplacedBy was lost.
 func TestCompactionContradictsNobody(t *testing.T) {
 	for _, forgets := range []bool{false, true} {
 		for seed := range uint64(4) {
@@ -101,7 +101,8 @@ func TestCompactionContradictsNobody(t *testing.T) {
 	}
 }
 
-// A start after a kill reads only the headers of what was durable. A changed checksum there must not have a follower cut off the good copy.
+// Recovery reads only the headers of synced batches. A corrupt CRC there must not make a follower
+// truncate its intact copy.
 func TestDamagedTailContradictsNobody(t *testing.T) {
 	disk := vfs.NewMem(nil)
 	l, _, err := Open(disk, "data/t-0", Config{}, now)

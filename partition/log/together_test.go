@@ -15,7 +15,8 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
-// Many logs are closed as one. Wherever the power goes meanwhile, each says afterwards what it said before; when it is done, none is scanned.
+// A power loss during CloseAll changes no log's state. After it completes, logs open without a
+// scan.
 func TestClosedTogether(t *testing.T) {
 	seed := testtool.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
@@ -59,12 +60,12 @@ func TestClosedTogether(t *testing.T) {
 			l, r, err := openAgain(disk, dir(i), cfg)
 			must(t, err)
 			if got := bytes.Join(asBytes(readAll(t, l)), nil); !bytes.Equal(got, want[i]) || answers(t, l) != says[i] || clean && !r.Clean {
-				t.Errorf("log %d: %d bytes of %d, clean %t, %s, said %s", i, len(got), len(want[i]), r.Clean, answers(t, l), says[i])
+				t.Errorf("log %d: %d bytes of %d, clean %t, %s, want %s", i, len(got), len(want[i]), r.Clean, answers(t, l), says[i])
 			}
 		}
 	}
 	if len(clones) < 10 {
-		t.Fatalf("the power went %d times", len(clones))
+		t.Fatalf("only %d power losses were simulated", len(clones))
 	}
 	for _, c := range clones {
 		check(c, false)
@@ -72,8 +73,8 @@ func TestClosedTogether(t *testing.T) {
 	check(disk.CrashClone(rng, vfs.Crash{}), true)
 }
 
-// What is lost while a log is closed is found when it is opened, not when somebody reads it: any segment but the newest that is gone, or cut, be it between
-// two batches, in a log with holes too. Until it is repaired the log begins where it did: whoever follows it would delete what is missing here.
+// Open detects a sealed segment that was removed or truncated at a batch boundary, even in a
+// compacted log. The log start offset must not advance, or followers would delete their copies.
 func TestLostWhileClosed(t *testing.T) {
 	seed := testtool.Seed(t)
 	for i := range uint64(200) {
@@ -120,15 +121,15 @@ func TestLostWhileClosed(t *testing.T) {
 			must(t, cut(disk, name, int64(size)))
 			how += fmt.Sprintf(", then a segment is cut from %d to %d bytes", len(data), size)
 		}
-		for range 2 { // the second time nobody has repaired it either
+		for range 2 { // the loss is reported again until it is repaired
 			l, r, err := openAgain(disk, k.l.dir, k.cfg)
 			must(t, err)
 			if len(r.Damaged) == 0 || l.LogStart() != start {
-				t.Errorf("compacted %t, %s: the log began at %d and begins at %d; found is %+v", compacted, how, start, l.LogStart(), r)
+				t.Errorf("compacted %t, %s: log start was %d, is %d; recovery %+v", compacted, how, start, l.LogStart(), r)
 			}
 			var corrupt *CorruptError
 			if _, err := l.Read(Fetch{Offset: lost.next - 1, UpTo: All, MinOneBatch: true}); lost.next > start && !errors.As(err, &corrupt) {
-				t.Errorf("compacted %t, %s: who reads there gets %v", compacted, how, err)
+				t.Errorf("compacted %t, %s: read error %v, want corruption", compacted, how, err)
 			}
 			must(t, l.Close())
 		}
@@ -143,8 +144,7 @@ func cut(d *vfs.Mem, name string, size int64) error {
 	return errors.Join(f.Truncate(size), f.Close())
 }
 
-// A log is opened and closed again and again, by itself or with others, written to or not. Wherever a kill or a power loss ends that, it says afterwards
-// what it said before, also who searches it by time.
+// A kill or power loss during Close or CloseAll changes neither records nor timestamp lookups.
 func TestEndedWhileClosing(t *testing.T) {
 	seed := testtool.Seed(t)
 	for history := range uint64(40) {
@@ -197,13 +197,13 @@ func endedWhileClosing(t *testing.T, rng *rand.Rand) {
 			l, r, err := openAgain(disk, "data/t-0", cfg)
 			must(t, err)
 			if got := contents(t, l); got != want {
-				t.Errorf("together %t, clean %t:\n%s, said\n%s", together, r.Clean, got, want)
+				t.Errorf("together %t, clean %t:\n%s, want\n%s", together, r.Clean, got, want)
 			}
 		}
 	}
 }
 
-// openAgain opens a log as a broker does that starts.
+// openAgain opens a log as a starting broker does, from the clean shutdown record if possible.
 func openAgain(fsys vfs.FS, dir string, cfg Config) (*Log, Recovery, error) {
 	c := ReadClosed(fsys, filepath.Dir(dir))
 	defer c.Close()
@@ -213,7 +213,7 @@ func openAgain(fsys vfs.FS, dir string, cfg Config) (*Log, Recovery, error) {
 	return Open(fsys, dir, cfg, now)
 }
 
-// contents is what readers are told of the records; unlike answers, it leaves out epochs without any.
+// contents describes what consumers see. Unlike derivedState, it omits epochs without records.
 func contents(t *testing.T, l *Log) string {
 	t.Helper()
 	aborted, err := l.Aborted(l.LogStart(), All)
@@ -229,7 +229,7 @@ func contents(t *testing.T, l *Log) string {
 	return out
 }
 
-// What was on disk before a kill is not read again; what came later is.
+// Crash recovery scans only the records above DurableTo.
 func TestDurableIsNotScanned(t *testing.T) {
 	disk := vfs.NewMem(nil)
 	cfg := Config{IndexIntervalBytes: 100}
@@ -247,11 +247,10 @@ func TestDurableIsNotScanned(t *testing.T) {
 		t.Errorf("%d bytes are scanned, of %d", some.ScannedBytes, r.ScannedBytes)
 	}
 	if got := bytes.Join(asBytes(readAll(t, l)), nil); !bytes.Equal(got, want) || answers(t, l) != said {
-		t.Errorf("%d bytes of %d, %s, said %s", len(got), len(want), answers(t, l), said)
+		t.Errorf("%d bytes of %d, %s, want %s", len(got), len(want), answers(t, l), said)
 	}
 }
 
-// A start after a kill reads nothing of what the log had when it was closed.
 func TestOnlyWhatIsNewIsRead(t *testing.T) {
 	disk := vfs.NewMem(nil)
 	l, _, err := openAgain(disk, "data/t-0", Config{})
@@ -285,7 +284,7 @@ func TestOnlyWhatIsNewIsRead(t *testing.T) {
 	}
 }
 
-// A log that does not reach as far as it did is another copy, and may be torn anywhere.
+// A log that ends below DurableTo may be a restored copy, so it is scanned in full.
 func TestShorterThanDurable(t *testing.T) {
 	disk := vfs.NewMem(nil)
 	l, _ := open(t, disk, Config{})

@@ -13,7 +13,7 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
-// transacted is a batch of a transaction.
+// txnBatch builds a transactional batch.
 func transacted(t testing.TB, pid int64, epoch int16, seq int32, n int) []byte {
 	return batch(t, n, 10, "t", func(h *record.BatchHeader) {
 		h.ProducerID, h.ProducerEpoch, h.BaseSequence, h.Transactional = pid, epoch, seq, true
@@ -64,7 +64,7 @@ func TestTransactionsOfALog(t *testing.T) {
 			t.Errorf("%s: producer 7 has %d %t", when, epoch, open)
 		}
 		if got := l.OpenTransactions(); !slices.Equal(got, []OpenTransaction{{2, 0, 9, now}}) {
-			t.Errorf("%s: open are %v", when, got)
+			t.Errorf("%s: open transactions %v", when, got)
 		}
 		for _, c := range []struct {
 			from, upTo id.Offset
@@ -82,12 +82,12 @@ func TestTransactionsOfALog(t *testing.T) {
 			t.Errorf("%s: %d producers expired", when, n)
 		}
 	}
-	l, _ = open(t, fsys, Config{}) // what was passed is not asked for again
+	l, _ = open(t, fsys, Config{})
 	check("after a kill")
 	must(t, l.Close())
 	l, _ = open(t, fsys, Config{})
 	if l.ExpireProducers(now + 1); len(l.Producers()) != 1 {
-		t.Errorf("left are %v, want the one with an open transaction", l.Producers())
+		t.Errorf("producers %v, want only the one with an open transaction", l.Producers())
 	}
 	if got := l.FirstUnstable(11); got != 9 {
 		t.Errorf("last stable offset %d", got)
@@ -113,7 +113,7 @@ func TestTransactionsOfALog(t *testing.T) {
 	put(transacted(t, 2, 1, 0, 1))
 }
 
-// A list of aborted transactions that was put back from an older copy is whole by itself. The records know better.
+// A stale transaction index has a valid checksum, so only a scan of the records detects it.
 func TestOlderListOfAbortedTransactions(t *testing.T) {
 	fsys := vfs.NewMem(nil)
 	l, _ := open(t, fsys, Config{})
@@ -136,27 +136,27 @@ func TestOlderListOfAbortedTransactions(t *testing.T) {
 	want, err := l.Aborted(0, All)
 	must(t, err)
 	if n, err := l.MendAborted(func() error { return nil }); n != 0 || err != nil || len(want) != 3 {
-		t.Errorf("%d lists of a sound log are written anew, %v; it says %v", n, err, want)
+		t.Errorf("rebuilt %d indexes of an intact log, %v; aborted %v", n, err, want)
 	}
 	must(t, l.Close())
 	must(t, vfs.WriteFileAtomic(fsys, file, older))
 	l, _ = open(t, fsys, Config{})
 	if got, err := l.Aborted(0, All); err != nil || len(got) != 2 {
-		t.Fatalf("with the older list: %v, %v", got, err)
+		t.Fatalf("with the stale index: %v, %v", got, err)
 	}
 	if n, err := l.MendAborted(func() error { return nil }); n != 1 || err != nil {
-		t.Errorf("%d lists are written anew, %v", n, err)
+		t.Errorf("rebuilt %d indexes, want 1: %v", n, err)
 	}
 	for range 2 {
 		if got, err := l.Aborted(0, All); err != nil || !slices.Equal(got, want) {
-			t.Errorf("the log says %v, %v, want %v", got, err, want)
+			t.Errorf("aborted transactions %v, %v, want %v", got, err, want)
 		}
 		must(t, l.Close())
 		l, _ = open(t, fsys, Config{})
 	}
 }
 
-// A cut that takes a marker opens the transaction again; one that takes its first batch forgets it.
+// Truncating a marker reopens its transaction. Truncating the first batch removes it.
 func TestTruncationOfTransactions(t *testing.T) {
 	for _, segment := range []int64{0, 100} {
 		l, _ := open(t, vfs.NewMem(nil), Config{SegmentBytes: segment})
@@ -173,11 +173,11 @@ func TestTruncationOfTransactions(t *testing.T) {
 			_, err := l.TruncateTo(c.to)
 			must(t, err)
 			if got := l.OpenTransactions(); !slices.Equal(got, c.want) {
-				t.Errorf("segments of %d bytes, cut to %d: open are %v, want %v", segment, c.to, got, c.want)
+				t.Errorf("segments of %d bytes, truncated to %d: open %v, want %v", segment, c.to, got, c.want)
 			}
 			got, err := l.Aborted(0, All)
 			if want := c.to == 4; err != nil || want != (len(got) == 1) {
-				t.Errorf("segments of %d bytes, cut to %d: aborted are %v, %v", segment, c.to, got, err)
+				t.Errorf("segments of %d bytes, truncated to %d: aborted %v, %v", segment, c.to, got, err)
 			}
 		}
 	}
@@ -212,7 +212,7 @@ func TestTransactionAcrossTheLogStart(t *testing.T) {
 	}
 }
 
-// A marker stays while there is a batch of its transaction, and then as long as a delete does.
+// A marker stays while its transaction has batches, and then for delete.retention.ms.
 func TestMarkersGoInTime(t *testing.T) {
 	l, _ := open(t, vfs.NewMem(nil), Config{})
 	put := func(pid int64, seq int32, key string) {
@@ -243,9 +243,9 @@ func TestMarkersGoInTime(t *testing.T) {
 		want    []id.Offset // of the first four
 		aborted int
 	}{
-		{0, []id.Offset{2, 3}, 1},  // the records are gone; a reader may have them still
-		{0, []id.Offset{2, 3}, 0},  // no batch is met: their time begins
-		{99, []id.Offset{2, 3}, 0}, // and is not over
+		{0, []id.Offset{2, 3}, 1},  // the records are removed, but a consumer may have read them
+		{0, []id.Offset{2, 3}, 0},  // no batches remain, so the delete horizon is set
+		{99, []id.Offset{2, 3}, 0}, // just before the horizon
 		{1, nil, 0},
 	} {
 		put(1, seq, "a")
@@ -265,19 +265,20 @@ func TestMarkersGoInTime(t *testing.T) {
 		}
 		aborted, err := l.Aborted(0, All)
 		if err != nil || !slices.Equal(got, c.want) || len(aborted) != c.aborted {
-			t.Errorf("after %d ms: left are %v, want %v; aborted are %v %v, want %d", at, got, c.want, aborted, err, c.aborted)
+			t.Errorf("after %d ms: batches %v, want %v; aborted %v %v, want %d", at, got, c.want, aborted, err, c.aborted)
 		}
 	}
 }
 
-// A client is told that its batch was not written when the leader was replaced before all had it; the next leader has it all the same. If the client aborts then,
-// librdkafka gives the batch's sequence numbers to the next transaction. What that one is acknowledged must be in the log, once, and not in what was aborted.
+// A write may fail during a leader change and still reach the log. If librdkafka then aborts, it
+// reuses the sequence numbers in its next transaction. Those records must be appended once, and not
+// be mistaken for duplicates of the aborted ones.
 func TestSequencesOfAbortedTransactionsComeAgain(t *testing.T) {
 	for seed := range uint64(300) {
 		rng := rand.New(rand.NewPCG(seed, 0))
 		fsys := vfs.NewMem(nil)
 		l, _ := open(t, fsys, Config{SegmentBytes: int64(rng.IntN(2) * 300)})
-		next := int32(0) // as the client counts
+		next := int32(0) // the client's next sequence number
 		var story []string
 		say := func(format string, args ...any) { story = append(story, fmt.Sprintf(format, args...)) }
 		send := func(seq int32, n int) Appended {
@@ -288,17 +289,17 @@ func TestSequencesOfAbortedTransactionsComeAgain(t *testing.T) {
 			}
 			return a
 		}
-		committed := id.Offset(-1) // the last offset that the client was told
+		committed := id.Offset(-1) // last offset acknowledged to the client
 		for range 8 {
 			seq, acked, aborts := next, []Appended{}, false
 			for range 1 + rng.IntN(4) {
 				n := 1 + rng.IntN(2)
 				switch rng.IntN(5) {
-				case 0: // written, and answered that it was not; the client gives up
+				case 0: // appended but reported as failed; the client aborts
 					say("%d records from %d are written, and the client gives up", n, seq)
 					send(seq, n)
 					if rng.IntN(2) == 0 {
-						send(seq+int32(n), 1) // what was under way behind it
+						send(seq+int32(n), 1) // a pipelined batch
 					}
 					aborts = true
 				case 1: // the same, and sent again
@@ -330,7 +331,7 @@ func TestSequencesOfAbortedTransactionsComeAgain(t *testing.T) {
 				gone, err := l.Aborted(a.Base, a.Last+1)
 				must(t, err)
 				if a.Base <= committed || len(gone) > 0 {
-					t.Fatalf("seed %d: what was committed is said to be at %d, in the log before or aborted %v\n%s", seed, a.Base, gone, strings.Join(story, "\n"))
+					t.Fatalf("seed %d: committed records were acknowledged at old or aborted offset %d; aborted %v\n%s", seed, a.Base, gone, strings.Join(story, "\n"))
 				}
 				committed = a.Last
 			}
@@ -346,14 +347,13 @@ func TestSequencesOfAbortedTransactionsComeAgain(t *testing.T) {
 	}
 }
 
-// A later batch that comes first would put the records in another order.
 func TestSequencesOfAbortedTransactionsComeInOrder(t *testing.T) {
 	l, _ := open(t, vfs.NewMem(nil), Config{})
 	_, err := l.AppendAsLeader(transacted(t, 1, 0, 0, 2), 0, now)
 	must(t, err)
 	_, err = l.AppendMarker(marker(1, 0, false), 0, now)
 	must(t, err)
-	_, err = l.AppendAsLeader(transacted(t, 1, 0, 2, 2), 0, now) // nobody can know that it is not the next one
+	_, err = l.AppendAsLeader(transacted(t, 1, 0, 2, 2), 0, now) // indistinguishable from the next batch
 	must(t, err)
 	if a, err := l.AppendAsLeader(transacted(t, 1, 0, 0, 2), 0, now); !errors.Is(err, ErrOutOfOrderSequence) {
 		t.Errorf("%+v %v", a, err)

@@ -14,9 +14,9 @@ import (
 
 // The golden files come from Apache Kafka 1.1.1's own classes: testdata/GenerateGolden.java.
 
-// writeOurs writes what we make of the golden records, for GenerateGolden.java dump. Tried on 2026-11-29: kafka-clients 1.1.1
-// read all 14 files (magic 0-2; none, gzip, snappy, lz4; zstd converted down) with the CRCs, offsets, timestamps, keys and values
-// that it shows for its own files; 4.4.0 also the zstd one.
+// writeOurs saves our encodings of the golden records for `GenerateGolden.java dump`. kafka-clients
+// 1.1.1 decodes them like its own files, except for magic 2 with zstd, which was checked with
+// 4.4.0.
 var writeOurs = flag.String("write-ours", "", "directory to write our own encodings to")
 
 const goldenTime = 1500000000000
@@ -300,7 +300,7 @@ func TestConvertsUpWhatOldClientsWrite(t *testing.T) {
 }
 
 func TestWriteOurs(t *testing.T) {
-	dir := cmp.Or(*writeOurs, t.TempDir()) // without the flag nobody looks at it
+	dir := cmp.Or(*writeOurs, t.TempDir())
 	c := NewCodecs(0)
 	for _, codec := range []Codec{None, Gzip, Snappy, LZ4, Zstd} {
 		h := PlainHeader()
@@ -325,8 +325,8 @@ func TestWriteOurs(t *testing.T) {
 	}
 }
 
-// What Kafka 0.8.2.2's own classes write (testdata/OldClient.java) is taken; they read what we convert down: tried on 2026-11-29 with
-// the magic 0 files of TestWriteOurs, all five.
+// The input comes from Kafka 0.8.2.2's classes (testdata/OldClient.java), which can also read the
+// magic 0 files of TestWriteOurs.
 func TestConvertsUpWhatKafka082Writes(t *testing.T) {
 	square := func(i int) byte { return byte(i * i / 7) }
 	want := []Record{

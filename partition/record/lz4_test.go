@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// The blocks of a frame may refer to those before them. Never to those of another batch: its producer may be somebody else.
+// An LZ4 back-reference must not reach into an earlier batch, which may be another producer's.
 func TestLZ4RefersToNoOtherBatch(t *testing.T) {
 	const linked, independent, stored = 0x40, 0x60, 1 << 31
 	frame := func(flags byte, kind uint32, block []byte) []byte {
@@ -15,7 +15,7 @@ func TestLZ4RefersToNoOtherBatch(t *testing.T) {
 		return append(append(b, block...), 0, 0, 0, 0)
 	}
 	secret := bytes.Repeat([]byte("secret"), 100)
-	back := append([]byte{0x1f, 'x', 100, 0, 20, 0xc0}, "twelve bytes"...) // one byte, and then 39 from 100 before
+	back := append([]byte{0x1f, 'x', 100, 0, 20, 0xc0}, "twelve bytes"...) // one literal, then a 39-byte match at distance 100
 	for _, flags := range []byte{linked, independent} {
 		c := NewCodecs(0)
 		if got, err := c.Unpack(LZ4, frame(linked, stored, secret)); err != nil || !bytes.Equal(got, secret) {

@@ -47,7 +47,7 @@ func FuzzMarker(f *testing.F) {
 	f.Add(b)
 	f.Fuzz(func(_ *testing.T, data []byte) {
 		if len(data) >= HeaderSize {
-			Batch(data).Marker() // a scan of headers asks before any checksum
+			Batch(data).Marker() // header scans call it before checking the CRC
 		}
 	})
 }

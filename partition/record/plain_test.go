@@ -7,7 +7,8 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// What skipPlain passes over, Next finds good, and leaves the same state behind: on batches of all kinds, whole and with any byte changed.
+// The fast path skipPlain skips only records that Next accepts, and leaves the same state, on valid
+// and corrupt batches.
 func TestSkipPlainAgreesWithNext(t *testing.T) {
 	seed := testtool.Seed(t)
 	rnd := rand.New(rand.NewPCG(seed, 0))

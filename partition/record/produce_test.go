@@ -178,7 +178,6 @@ func TestDeepLooksIntoPackedBatches(t *testing.T) {
 	}
 }
 
-// A small request must not unpack to a large one.
 func TestBombs(t *testing.T) {
 	zeros := make([]byte, 1<<20)
 	inner := set(message{magic: 1, timestamp: testNow, value: zeros})
@@ -199,14 +198,14 @@ func TestBombs(t *testing.T) {
 			t.Errorf("%v: %v", codec, err)
 		}
 	}
-	// Lies about the size allocate nothing.
+	// A false size prefix must not cause an allocation.
 	lie := binary.AppendUvarint(nil, 1<<31)
 	if _, err := NewCodecs(0).decompress(Snappy, 2, append(lie, "abc"...)); err == nil {
 		t.Error("raw snappy of 2 GB from 8 bytes")
 	}
 }
 
-// Raw snappy, as clients that are not of the JVM write it.
+// Non-JVM clients write Snappy without xerial framing.
 func TestRawSnappy(t *testing.T) {
 	w := message{magic: 0, codec: Snappy, value: s2.EncodeSnappy(nil, set(message{offset: 0, value: []byte("a")}, message{offset: 1, value: []byte("b")}))}
 	p, err := NewCodecs(0).PrepareProduce(set(w), ProduceRules{Version: 0, MaxBatchBytes: 1000})
@@ -216,7 +215,7 @@ func TestRawSnappy(t *testing.T) {
 	}
 }
 
-// A producer of old limits each message, not the set: the set may become several batches.
+// Old producers limit the size of each message, not of the set.
 func TestLargeSetsBecomeSeveralBatches(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	for _, codec := range []Codec{None, Gzip} {
@@ -337,7 +336,7 @@ func TestDownConvertLimits(t *testing.T) {
 	}
 }
 
-// However well it is packed, much is converted in parts.
+// Highly compressed data is converted over several calls.
 func TestDownConvertEndsSoon(t *testing.T) {
 	const batches = 10
 	c, h := NewCodecs(0), PlainHeader()
@@ -363,7 +362,7 @@ func TestDownConvertEndsSoon(t *testing.T) {
 	}
 }
 
-// Up, then down to the same magic, is the same set; down from magic 2 keeps all but headers.
+// Converting up and back down to the same magic preserves the records.
 func TestRoundTrips(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		c := NewCodecs(0)
@@ -442,7 +441,7 @@ func TestAddSequence(t *testing.T) {
 	}
 }
 
-// No allocation per record, nor any but the iterator's, in what every produced batch goes through.
+// Validating a batch allocates only the iterator.
 func TestPrepareAllocatesNothing(t *testing.T) {
 	recs := make([]Record, 500)
 	for i := range recs {
@@ -460,7 +459,7 @@ func TestPrepareAllocatesNothing(t *testing.T) {
 	}
 }
 
-// FuzzProduce: whatever comes in, no panic; what is accepted is good, and converts down.
+// FuzzProduce checks that any accepted payload is valid and can be down-converted.
 func FuzzProduce(f *testing.F) {
 	for magic := 0; magic <= 2; magic++ {
 		for _, codec := range []string{"none", "gzip", "snappy", "lz4"} {
@@ -491,7 +490,7 @@ func FuzzProduce(f *testing.F) {
 			if _, ok := Code(err); !ok {
 				t.Fatalf("error without a code: %v", err)
 			}
-			return // a packed batch of magic 2 may hold anything
+			return // compressed magic 2 records are not validated without Deep
 		}
 		for magic := int8(0); magic <= 1; magic++ {
 			d, err := c.DownConvert(nil, p.Batches, DownRules{Magic: magic, MaxBytes: 1 << 26})
@@ -572,7 +571,7 @@ func FuzzSet(f *testing.F) {
 	})
 }
 
-// What an old consumer costs: 500 records of 32 bytes to magic 0.
+// BenchmarkDownConvert converts 500 records of 32 bytes to magic 0.
 func BenchmarkDownConvert(b *testing.B) {
 	recs := make([]Record, 500)
 	for i := range recs {
@@ -595,7 +594,6 @@ func BenchmarkDownConvert(b *testing.B) {
 	}
 }
 
-// TestManyBombsInOneSet: the bound of what is unpacked is for a set, not for each of its messages.
 func TestManyBombsInOneSet(t *testing.T) {
 	const most = 1 << 20
 	bomb := wrap(t, Gzip, message{magic: 0}, set(message{magic: 0, value: make([]byte, most/2)}))
@@ -608,11 +606,11 @@ func TestManyBombsInOneSet(t *testing.T) {
 		bombs[i] = bomb
 	}
 	if p, err := c.PrepareProduce(set(bombs...), ProduceRules{Version: 0, MaxBatchBytes: most, Now: testNow}); !errors.Is(err, ErrTooLarge) {
-		t.Errorf("%d, each with half of what may be unpacked: %d records, %v", len(bombs), p.Records, err)
+		t.Errorf("%d wrappers of half the limit each: %d records, %v", len(bombs), p.Records, err)
 	}
 }
 
-// Messages without a key and a value take memory too, and pack best.
+// Empty messages count towards the decompression limit, since they use memory too.
 func TestEmptyMessagesCount(t *testing.T) {
 	const most = 1 << 20
 	bomb := set(wrap(t, Gzip, message{magic: 0}, bytes.Repeat(set(message{magic: 0}), most/2/msgOverhead(0))))
@@ -625,7 +623,7 @@ func TestEmptyMessagesCount(t *testing.T) {
 	}
 }
 
-// The records for which a batch is refused are named, whether it is packed or not; too many are not.
+// The error lists the invalid records of a batch, up to maxRecordErrors.
 func TestProduceBlamesRecords(t *testing.T) {
 	good, keyless, late := Record{Timestamp: testNow, Key: []byte("k")}, Record{Timestamp: testNow}, Record{Timestamp: testNow + 1001, Key: []byte("k")}
 	for _, codec := range []Codec{None, Gzip, LZ4} {
@@ -651,7 +649,7 @@ func TestProduceBlamesRecords(t *testing.T) {
 	}
 }
 
-// Whatever the header says of the largest timestamp, the records count, as at Apache Kafka 4.4. sarama always says -1.
+// As in Apache Kafka 4.4, the header's value is replaced. sarama always sends -1.
 func TestLargestTimestampIsTheRecords(t *testing.T) {
 	rules := ProduceRules{Version: 3, MaxBatchBytes: 1000, Now: testNow, MaxBefore: 1000, MaxAfter: 1000, Deep: true}
 	for _, codec := range []Codec{None, Gzip} {
@@ -667,7 +665,7 @@ func TestLargestTimestampIsTheRecords(t *testing.T) {
 					b.seal()
 					return NewCodecs(0).PrepareProduce(b, rules)
 				}
-				name := fmt.Sprintf("%v, %d headers, said %d", codec, len(headers), said)
+				name := fmt.Sprintf("%v, %d headers, declared %d", codec, len(headers), said)
 				for middle, want := range map[int64]int64{testNow + 5: testNow + 5, NoTimestamp: testNow + 1} {
 					p, err := produce(middle)
 					must(t, err)

@@ -48,12 +48,12 @@ func TestHighWatermark(t *testing.T) {
 		change func(*Leader)
 		want   id.Offset
 	}{
-		{"all have all", func(*Leader) {}, 10},
+		{"all replicas are caught up", func(*Leader) {}, 10},
 		{"the leader has not synced", func(l *Leader) { l.Synced = 8 }, 8},
 		{"a member is behind", func(l *Leader) { l.Followers[3].End = 7 }, 7},
 		{"one that left long ago is behind", func(l *Leader) { l.ISR, l.Followers[3].End, l.Followers[3].caughtUp = []id.BrokerID{1, 2}, 7, 0 }, 10},
 		{"one that is about to join is behind", func(l *Leader) { l.ISR, l.Followers[3].End = []id.BrokerID{1, 2}, 7 }, 7},
-		{"one that was asked to be added is behind", func(l *Leader) {
+		{"a proposed ISR member is behind", func(l *Leader) {
 			l.ISR, l.Asked, l.Followers[3].End, l.Followers[3].caughtUp = []id.BrokerID{1, 2}, l.Replicas, 7, 0
 		}, 7},
 		{"too few are in sync", func(l *Leader) { l.ISR, l.Took, l.Followers = []id.BrokerID{1}, 4, nil }, 4},
@@ -79,7 +79,7 @@ func TestNextISR(t *testing.T) {
 		{"one is silent", func(l *Leader) { l.Followers[2].caughtUp, l.Followers[2].fetched = 0, 1 }, true, []id.BrokerID{1, 3}},
 		{"one wants to leave", func(l *Leader) { l.Followers[2].Leaving = true }, true, []id.BrokerID{1, 3}},
 		{"two want to leave, and two must stay", func(l *Leader) { l.Followers[2].Leaving, l.Followers[3].Leaving = true, true }, true, []id.BrokerID{1, 3}},
-		{"two want to leave, and one lacks what was taken over", func(l *Leader) {
+		{"two want to leave, and one lacks inherited records", func(l *Leader) {
 			l.Followers[2].Leaving, l.Followers[3].Leaving, l.Took, l.Followers[3].End = true, true, 10, 9
 		}, true, []id.BrokerID{1, 2}},
 		{"two want to leave, and one is unfit", func(l *Leader) {
@@ -90,10 +90,10 @@ func TestNextISR(t *testing.T) {
 		{"the same, and the leader is enough", func(l *Leader) { unheard(l); l.Followers[2].Leaving, l.MinISR = true, 1 }, true, []id.BrokerID{1, 3}},
 		{"one has caught up", out, true, []id.BrokerID{1, 2, 3}},
 		{"one has caught up, and an earlier leader may still serve", out, false, []id.BrokerID{1, 2}},
-		{"one has all up to the high watermark, not to what was taken over", func(l *Leader) { out(l); l.Took, l.Followers[3].End = 10, 9 }, true, []id.BrokerID{1, 2}},
+		{"one is at the high watermark, but below the epoch start", func(l *Leader) { out(l); l.Took, l.Followers[3].End = 10, 9 }, true, []id.BrokerID{1, 2}},
 		{"one has records that are deleted here", func(l *Leader) { out(l); l.Start = 5 }, true, []id.BrokerID{1, 2}},
-		{"one lacks deletes", func(l *Leader) { out(l); l.DeletesFrom, l.Followers[3].End, l.Followers[3].filled = 10, 9, false }, true, []id.BrokerID{1, 2}},
-		{"an earlier incarnation has caught up", func(l *Leader) { out(l); l.Followers[3].Epoch-- }, true, []id.BrokerID{1, 2}},
+		{"one missed tombstones", func(l *Leader) { out(l); l.DeletesFrom, l.Followers[3].End, l.Followers[3].filled = 10, 9, false }, true, []id.BrokerID{1, 2}},
+		{"one caught up under an earlier broker epoch", func(l *Leader) { out(l); l.Followers[3].Epoch-- }, true, []id.BrokerID{1, 2}},
 	} {
 		l := leader(t)
 		c.change(l)
@@ -103,7 +103,8 @@ func TestNextISR(t *testing.T) {
 	}
 }
 
-// Broker 2 has left the ISR because it cannot write, and is eligible.
+// Broker 2 left the ISR because it cannot write. GoesAlone decides whether it loses its
+// eligibility.
 func TestGoesAlone(t *testing.T) {
 	for _, c := range []struct {
 		name   string
@@ -114,7 +115,7 @@ func TestGoesAlone(t *testing.T) {
 		{"it has all that is committed", func(*Leader, *Follower) {}, 0, false},
 		{"it is unfit", func(_ *Leader, f *Follower) { f.Unfit = true }, 0, true},
 		{"it lacks committed records", func(_ *Leader, f *Follower) { f.End = 7 }, 0, true},
-		{"it lacks what was taken over", func(l *Leader, _ *Follower) { l.Took = 9 }, 0, true},
+		{"it lacks inherited records", func(l *Leader, _ *Follower) { l.Took = 9 }, 0, true},
 		{"it has not deleted yet", func(*Leader, *Follower) {}, 5, false},
 		{"it has not deleted, and is silent", func(_ *Leader, f *Follower) { f.fetched = 1 }, 5, true},
 	} {
@@ -128,19 +129,18 @@ func TestGoesAlone(t *testing.T) {
 	}
 }
 
-// What a new incarnation has on disk is not known before it has fetched, and a log that was cut has nobody's trust.
 func TestFollowerBeginsAnew(t *testing.T) {
 	l := leader(t)
 	l.Followers[2].Epoch--
 	l.End, l.Synced = 12, 12
 	l.Fetched(lease.Member{Broker: 2, Epoch: l.Followers[2].Epoch + 1}, 10)
 	if got := l.NextISR(10, yes); !slices.Equal(got, []id.BrokerID{1, 3}) {
-		t.Error("it is behind, and the former one's being in sync counts:", got)
+		t.Error("a restarted, lagging follower stays in the ISR:", got)
 	}
 	l = leader(t)
 	l.Fetched(lease.Member{Broker: 3, Epoch: l.Followers[3].Epoch}, 6)
 	if got := l.NextISR(6, yes); !slices.Equal(got, []id.BrokerID{1, 2}) {
-		t.Error("it was cut:", got)
+		t.Error("a truncated follower stays in the ISR:", got)
 	}
 }
 
@@ -149,7 +149,7 @@ func TestCut(t *testing.T) {
 		name        string
 		last        id.LeaderEpoch
 		end         id.Offset
-		leader, own EpochEnd // of the epoch that was asked for, of that which the leader named
+		leader, own EpochEnd // ends of the requested epoch and of the epoch that the leader returned
 		parts       bool
 		cut         id.Offset
 	}{
@@ -164,12 +164,13 @@ func TestCut(t *testing.T) {
 			t.Errorf("%s: parts: %v", c.name, got)
 		}
 		if got := CutAt(c.leader, c.own, c.end); c.parts && got != c.cut {
-			t.Errorf("%s: cut at %d, want %d", c.name, got, c.cut)
+			t.Errorf("%s: truncate at %d, want %d", c.name, got, c.cut)
 		}
 	}
 }
 
-// A consumer reads in its own rack if somebody in sync there has what it asks for, and can be reached by it.
+// The preferred read replica is an ISR member in the consumer's rack that has the offset and the
+// listener.
 func TestNearby(t *testing.T) {
 	for _, c := range []struct {
 		name           string
@@ -181,10 +182,10 @@ func TestNearby(t *testing.T) {
 		{"another rack", "b", "L", 5, func(*Leader) {}, 2},
 		{"the leader's own", "a", "L", 5, func(*Leader) {}, id.NoBroker},
 		{"nobody's", "c", "L", 5, func(*Leader) {}, id.NoBroker},
-		{"a listener that it has not", "b", "M", 5, func(*Leader) {}, id.NoBroker},
-		{"who has more", "b", "L", 5, func(l *Leader) { l.Followers[2].End = 9 }, 3},
-		{"who is in sync", "b", "L", 5, func(l *Leader) { l.ISR = []id.BrokerID{1, 3} }, 3},
-		{"who wants to leave", "b", "L", 5, func(l *Leader) { l.Followers[2].Leaving = true }, 3},
+		{"unknown listener", "b", "M", 5, func(*Leader) {}, id.NoBroker},
+		{"prefers the longer log", "b", "L", 5, func(l *Leader) { l.Followers[2].End = 9 }, 3},
+		{"skips a replica outside the ISR", "b", "L", 5, func(l *Leader) { l.ISR = []id.BrokerID{1, 3} }, 3},
+		{"skips a leaving replica", "b", "L", 5, func(l *Leader) { l.Followers[2].Leaving = true }, 3},
 		{"the end", "b", "L", 10, func(*Leader) {}, 2},
 		{"above what they have", "b", "L", 10, func(l *Leader) { l.Followers[2].End, l.Followers[3].End = 9, 9 }, id.NoBroker},
 		{"below what they have", "b", "L", 5, func(l *Leader) { l.Followers[2].Start, l.Followers[3].Start = 6, 5 }, 3},
@@ -197,27 +198,28 @@ func TestNearby(t *testing.T) {
 	}
 }
 
-// Compaction drops no delete that a live follower still has to get. Whoever was away and lacks one takes the log from the start on.
+// Compaction keeps tombstones that a live follower has yet to fetch. A follower that missed one
+// while offline must refetch the log.
 func TestLacksDeletes(t *testing.T) {
 	l := leader(t)
 	fetches := func(offset id.Offset) { l.Fetched(lease.Member{Broker: 3, Epoch: l.Followers[3].Epoch}, offset) }
 	expect := func(when string, to id.Offset, lacks bool) {
 		t.Helper()
 		if got := l.DeletesTo(); got != to || l.Lacks(3) != lacks {
-			t.Errorf("%s: deletes may go up to %d, want %d; it lacks some: %v", when, got, to, l.Lacks(3))
+			t.Errorf("%s: DeletesTo is %d, want %d; Lacks is %v", when, got, to, l.Lacks(3))
 		}
 	}
 	fetches(6)
 	expect("it is behind", 6, false)
 	l.DeletesFrom = 6
-	expect("it has those that went", 6, false)
+	expect("it has the removed tombstones", 6, false)
 	l.DeletesFrom = 8
 	expect("it was away", 6, true)
 	fetches(0)
 	fetches(4)
-	expect("it has begun anew", 4, false)
+	expect("it refetches from the start", 4, false)
 	fetches(2)
-	expect("it was cut", 2, true)
+	expect("it was truncated", 2, true)
 	fetches(0)
 	fetches(4)
 	live := l.View
@@ -225,12 +227,12 @@ func TestLacksDeletes(t *testing.T) {
 	expect("it is dead, and nobody waits for it", 10, true)
 	l.View = live
 	fetches(5)
-	expect("it goes on where it was", 5, true)
+	expect("it resumes at its old offset", 5, true)
 	fetches(-1)
 	expect("its disk is lost", 10, true)
 	fetches(-1)
 	fetches(5)
 	expect("its disk is back, with what it had", 5, true)
 	l.Followers[3] = &Follower{End: -1}
-	expect("it is live, and unheard", -1, false)
+	expect("it is live, but has not fetched", -1, false)
 }

@@ -6,21 +6,22 @@ import (
 	"time"
 )
 
-// A clock that has jumped does not count before it has kept to its new time for an hour, nor while the Raft leader's says another.
+// Retention adopts a clock jump only after it has been stable for an hour and the Raft leader's
+// clock agrees.
 func TestJumpsOfTheClock(t *testing.T) {
 	const minute, day = int64(60_000), int64(24 * 3600_000)
 	forGood := func(int64) int64 { return day }
 	for _, c := range []struct {
 		name  string
-		off   func(minute int64) int64 // how far the clock is off
-		alone bool                     // the Raft leader's is right
-		want  int64                    // how far the time that counts is off after two hours
+		off   func(minute int64) int64 // system clock offset in ms
+		alone bool                     // the Raft leader's clock did not jump
+		want  int64                    // retention clock offset after two hours
 	}{
-		{"for good", forGood, false, day},
-		{"for good, alone", forGood, true, 0},
-		{"back, for good", func(int64) int64 { return -day }, false, -day},
+		{"permanent", forGood, false, day},
+		{"permanent, local only", forGood, true, 0},
+		{"permanent, backwards", func(int64) int64 { return -day }, false, -day},
 		{"for less than an hour", func(m int64) int64 { return day * min(1, (59-m%60)/9) }, false, 0},
-		{"time and again", func(m int64) int64 { return day * (m / 50) }, false, 0},
+		{"repeated", func(m int64) int64 { return day * (m / 50) }, false, 0},
 	} {
 		w := retentionClock{}
 		w.own.Store(&reading{})
@@ -34,7 +35,7 @@ func TestJumpsOfTheClock(t *testing.T) {
 			w.watch(now, boot, slog.New(slog.DiscardHandler))
 		}
 		if got := w.own.Load().at(2*time.Hour) - 120*minute; got != c.want {
-			t.Errorf("%s: the time that counts is off by %d ms, want %d", c.name, got, c.want)
+			t.Errorf("%s: the retention clock is off by %d ms, want %d", c.name, got, c.want)
 		}
 	}
 }

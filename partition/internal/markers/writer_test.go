@@ -9,7 +9,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// However many markers are written while the metadata log is slow, what is told of them fits its entries, and nothing is told twice or not at all.
+// A backlog of written markers is split into commands that fit a Raft entry, and none is left out.
 func TestWrittenMarkersAreToldInPortions(t *testing.T) {
 	const transactions, partitions = 20, 2000
 	var written []*statepb.WrittenMarkers
@@ -32,6 +32,6 @@ func TestWrittenMarkersAreToldInPortions(t *testing.T) {
 		written = written[n:]
 	}
 	if len(told) != transactions*partitions {
-		t.Errorf("%d of %d markers are told", len(told), transactions*partitions)
+		t.Errorf("%d of %d markers were reported", len(told), transactions*partitions)
 	}
 }
