@@ -34,7 +34,7 @@ func (c *cluster) setConfig(topic string, kv ...string) {
 }
 
 // awaitConfig waits until a topic's configuration has reached a replica.
-func (b *broker) conf(topic string, ok func(*replica.TopicConfig) bool) {
+func (b *broker) awaitConfig(topic string, ok func(*replica.TopicConfig) bool) {
 	b.c.t.Helper()
 	eventually(b.c.t, "the configuration", func() bool {
 		r := b.m.replicas.Find(id.TopicPartition{Topic: topic})
@@ -95,7 +95,7 @@ func testOffsetForLeaderEpoch(t *testing.T) {
 	c := newCluster(t, 2, Config{MinISR: 1})
 	c.createTopic("t", 1, []int32{1, 2})
 	mustProduce(t, c.leader("t", 0), "t", 0, make([]string, 10)...)
-	first := c.row("t", 0).LeaderEpoch
+	first := c.partitionState("t", 0).LeaderEpoch
 	c.elect("t", 0, 2)
 	c.elect("t", 0, 1)
 	mustProduce(t, c.leader("t", 0), "t", 0, make([]string, 15)...)
@@ -121,7 +121,7 @@ func testTopicConfiguration(t *testing.T) {
 	c.createTopic("t", 1, []int32{1})
 	b := c.leader("t", 0)
 	c.setConfig("t", "max.message.bytes", "500", "message.timestamp.type", "LogAppendTime", "segment.bytes", "rubbish")
-	b.conf("t", func(c *replica.TopicConfig) bool { return c.MaxMessageBytes == 500 })
+	b.awaitConfig("t", func(c *replica.TopicConfig) bool { return c.MaxMessageBytes == 500 })
 	if res := b.produce("t", 0, 1, 0, batchOf(t, string(make([]byte, 600)))); Code(res.Err) != 10 {
 		t.Errorf("too large: %v", res.Err)
 	}
@@ -194,7 +194,7 @@ func testReplicaFetchRefused(t *testing.T) {
 		t.Fatal("no election")
 	}
 	synctest.Wait()
-	epoch := c.row("t", 0).LeaderEpoch
+	epoch := c.partitionState("t", 0).LeaderEpoch
 	for _, tt := range []struct {
 		name      string
 		topic     byte
@@ -230,11 +230,11 @@ func testFollowerRepairs(t *testing.T) {
 	if res := c.leader("t", 0).fetch("t", 0, 2); !errors.Is(res.Err, ErrStorage) && !errors.Is(res.Err, ErrNotLeader) {
 		t.Fatalf("fetch of corrupt bytes: %+v", res)
 	}
-	eventually(t, "the corrupt leader to resign", func() bool { return c.row("t", 0).Leader == 1 })
+	eventually(t, "the corrupt leader to resign", func() bool { return c.partitionState("t", 0).Leader == 1 })
 	b = c.leader("t", 0)
 	eventually(t, "the follower to leave the ISR, fetch again, and return", func() bool {
 		damaged := r.Status().CorruptFrom >= 0
-		return !damaged && len(c.row("t", 0).ISR) == 2
+		return !damaged && len(c.partitionState("t", 0).ISR) == 2
 	})
 	if got := r.Status().Log.LogEnd(); got != 120 {
 		t.Errorf("log end %d", got)
@@ -274,9 +274,11 @@ func flip(t *testing.T, fsys vfs.FS, name string, at int64) {
 	}
 }
 
-func TestLeaderWithDamage(t *testing.T) { synctest.Test(t, testLeaderWithDamage) }
+func TestLeaderServesAroundCorruption(t *testing.T) {
+	synctest.Test(t, testLeaderServesAroundCorruption)
+}
 
-func testLeaderWithDamage(t *testing.T) {
+func testLeaderServesAroundCorruption(t *testing.T) {
 	c := newCluster(t, 1, Config{SegmentBytes: 2000})
 	c.createTopic("t", 1, []int32{1})
 	b := c.leader("t", 0)
@@ -296,9 +298,11 @@ func testLeaderWithDamage(t *testing.T) {
 	}
 }
 
-func TestLostRecordsAreNotLed(t *testing.T) { synctest.Test(t, testLostRecordsAreNotLed) }
+func TestLastISRMemberWithDataLossDoesNotLead(t *testing.T) {
+	synctest.Test(t, testLastISRMemberWithDataLossDoesNotLead)
+}
 
-func testLostRecordsAreNotLed(t *testing.T) {
+func testLastISRMemberWithDataLossDoesNotLead(t *testing.T) {
 	c := newCluster(t, 1, Config{})
 	c.createTopic("t", 1, []int32{1})
 	b := c.leader("t", 0)
@@ -333,7 +337,7 @@ func testLostRecordsAreNotLed(t *testing.T) {
 	if res := b.fetch("t", 0, 0); !errors.Is(res.Err, ErrNotLeader) {
 		t.Fatalf("led after a restart: %+v", res)
 	}
-	row, tid := c.row("t", 0), id.TopicID{1, 1}
+	row, tid := c.partitionState("t", 0), id.TopicID{1, 1}
 	c.do(&statepb.Command{Body: &statepb.Command_ElectLeaders{ElectLeaders: &statepb.ElectLeaders{Elections: []*statepb.Election{
 		{TopicId: tid[:], PartitionEpoch: int32(row.Epoch), Leader: 1, Unclean: true}, // the operator accepts the loss
 	}}}})
@@ -342,9 +346,9 @@ func testLostRecordsAreNotLed(t *testing.T) {
 	}
 }
 
-func TestManyParked(t *testing.T) { synctest.Test(t, testManyParked) }
+func TestAppendWakesAllParkedFetches(t *testing.T) { synctest.Test(t, testAppendWakesAllParkedFetches) }
 
-func testManyParked(t *testing.T) {
+func testAppendWakesAllParkedFetches(t *testing.T) {
 	c := newCluster(t, 1, Config{})
 	c.createTopic("t", 1, []int32{1}, []int32{1})
 	b := c.leader("t", 1)
@@ -416,10 +420,12 @@ func FuzzReplicaFetch(f *testing.F) {
 	})
 }
 
-func TestOnlyReplicaComesBack(t *testing.T) { synctest.Test(t, testOnlyReplicaComesBack) }
+func TestOnlyReplicaRecoversWithItsDisk(t *testing.T) {
+	synctest.Test(t, testOnlyReplicaRecoversWithItsDisk)
+}
 
-func testOnlyReplicaComesBack(t *testing.T) {
-	c := newCluster(t, 1, quick)
+func testOnlyReplicaRecoversWithItsDisk(t *testing.T) {
+	c := newCluster(t, 1, shortTimeouts)
 	c.createTopic("t", 1, []int32{1})
 	b := c.leader("t", 0)
 	mustProduce(t, b, "t", 0, "a")

@@ -46,7 +46,7 @@ func (c *cluster) produceAll(ctx context.Context, t *testing.T, p int32, h *hist
 	for seq := int32(0); ctx.Err() == nil; seq++ {
 		value := fmt.Sprintf("p%d-%d", p, seq)
 		for {
-			row := c.row("t", p)
+			row := c.partitionState("t", p)
 			b := c.brokers[row.Leader]
 			if b == nil || rng.IntN(20) == 0 { // stale metadata
 				b = c.brokers[id.BrokerID(1+rng.IntN(len(c.brokers)))]
@@ -150,17 +150,17 @@ func (c *cluster) fault(t *testing.T, rng *rand.Rand) {
 	pause := time.Duration(rng.IntN(200)) * time.Millisecond
 	elect := func() {
 		for p := range int32(2) {
-			row := c.row("t", p)
+			row := c.partitionState("t", p)
 			to := row.ISR[rng.IntN(len(row.ISR))]
 			c.t.Logf("elect %d for %d", to, p)
 			c.elect("t", p, to)
 		}
 	}
 	if rng.IntN(4) == 0 {
-		b.plain.Store(!b.plain.Load()) // simulate an upgrade or rollback
+		b.oldBuild.Store(!b.oldBuild.Load()) // simulate an upgrade or rollback
 	}
 	for _, b := range c.brokers { // either is safe, since acknowledged records are synced
-		b.keeps = rng.IntN(4) != 0
+		b.keepsISR = rng.IntN(4) != 0
 	}
 	switch rng.IntN(10) {
 	case 0: // power loss, fenced immediately
@@ -175,26 +175,26 @@ func (c *cluster) fault(t *testing.T, rng *rand.Rand) {
 		b.start()
 	case 2: // one-way network partition
 		c.t.Logf("cut %d -> %d", b.id, other.id)
-		b.cut.Store(other.id, struct{}{})
+		b.unreachable.Store(other.id, struct{}{})
 		time.Sleep(pause)
-		b.cut.Delete(other.id)
+		b.unreachable.Delete(other.id)
 	case 3: // planned leader changes
 		elect()
 		time.Sleep(pause)
 	case 4: // isolated from the metadata quorum, and fenced after its lease expires
 		c.t.Logf("lag %d", b.id)
-		b.lag(true)
+		b.holdMetadata(true)
 		if rng.IntN(2) == 0 {
 			time.Sleep(lease.FenceAfter)
 			c.fence(b.id, false)
 			time.Sleep(pause)
-			b.lag(false)
+			b.holdMetadata(false)
 			b.crash(rng, 1) // it must register again
 			b.start()
 		} else {
 			elect()
 			time.Sleep(5 * pause)
-			b.lag(false)
+			b.holdMetadata(false)
 		}
 	case 5:
 		time.Sleep(pause)
@@ -258,7 +258,7 @@ func TestChaos(t *testing.T) {
 	rng := rand.New(rand.NewPCG(seed, 1))
 	c := newCluster(t, 3, Config{ReplicaLagMax: 200 * time.Millisecond, RetryFailed: 50 * time.Millisecond, SegmentBytes: 20_000, OpenFiles: 4})
 	c.flaky.Store(true)
-	c.tells = true
+	c.logsChanges = true
 	slow := func(op vfs.Op) error {
 		if op.Kind == vfs.OpSync {
 			time.Sleep(time.Duration(rand.IntN(3)) * time.Millisecond)
@@ -318,7 +318,7 @@ func (c *cluster) checkHistory(t *testing.T, p int32, h *history) {
 			lost++
 		}
 	}
-	t.Logf("partition %d: %d acked, %d at the end, epoch %d", p, len(h.acked), len(all), c.row("t", p).LeaderEpoch)
+	t.Logf("partition %d: %d acked, %d at the end, epoch %d", p, len(h.acked), len(all), c.partitionState("t", p).LeaderEpoch)
 	if lost > 0 || len(h.faults) > 0 || len(h.acked) == 0 {
 		t.Errorf("partition %d: %d acked records lost, %d acked, faults: %q", p, lost, len(h.acked), h.faults[:min(len(h.faults), 10)])
 	}

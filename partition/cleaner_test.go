@@ -45,13 +45,13 @@ func keyValueWith(t testing.TB, h record.BatchHeader, key, value string) []byte 
 // readable after cleanup.policy changes.
 func TestCompactedTopic(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cfg := quick
+		cfg := shortTimeouts
 		cfg.Cleaner.Every = time.Second
 		c := newCluster(t, 3, cfg)
 		c.createTopic("t", 1, []int32{1, 2, 3})
 		c.setConfig("t", "cleanup.policy", "compact", "segment.bytes", "500", "min.cleanable.dirty.ratio", "0.1")
 		b := c.leader("t", 0)
-		b.conf("t", func(c *replica.TopicConfig) bool { return c.Compacts })
+		b.awaitConfig("t", func(c *replica.TopicConfig) bool { return c.Compacts })
 		newest := map[string]id.Offset{}
 		write := func(n int) {
 			for i := range n {
@@ -87,13 +87,13 @@ func TestCompactedTopic(t *testing.T) {
 			t.Errorf("a record without a key: %v", res.Err)
 		}
 		c.setConfig("t", "cleanup.policy", "delete")
-		b.conf("t", func(c *replica.TopicConfig) bool { return !c.Compacts })
+		b.awaitConfig("t", func(c *replica.TopicConfig) bool { return !c.Compacts })
 		other := c.brokers[b.id%3+1]
 		other.stop()
 		must(t, vfs.RemoveAll(other.disk, "data/t-0"))
 		other.start()
 		write(20)
-		eventually(t, "the new replica to be in sync", func() bool { return len(c.row("t", 0).ISR) == 3 })
+		eventually(t, "the new replica to be in sync", func() bool { return len(c.partitionState("t", 0).ISR) == 3 })
 		c.elect("t", 0, other.id)
 		small("at the new replica")
 		for _, b := range c.brokers {
@@ -117,17 +117,17 @@ func TestMissedDeletesStayDeleted(t *testing.T) {
 			b.start()
 		},
 		"restored from a backup": func(_ *testing.T, b *broker, meanwhile func()) {
-			putBack(b, meanwhile)
+			restoreOldDisk(b, meanwhile)
 			b.rolledBack = true
 			b.start()
 		},
 		"restored from a backup while in the ISR": func(t *testing.T, b *broker, meanwhile func()) {
-			putBack(b, meanwhile)
+			restoreOldDisk(b, meanwhile)
 			b.start()
-			if !slices.Contains(b.c.row("t", 0).ISR, b.id) {
+			if !slices.Contains(b.c.partitionState("t", 0).ISR, b.id) {
 				t.Error("it is out of the ISR")
 			}
-			eventually(t, "it to leave the ISR", func() bool { return !slices.Contains(b.c.row("t", 0).ISR, b.id) })
+			eventually(t, "it to leave the ISR", func() bool { return !slices.Contains(b.c.partitionState("t", 0).ISR, b.id) })
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -137,8 +137,8 @@ func TestMissedDeletesStayDeleted(t *testing.T) {
 }
 
 // restoreOldDisk runs meanwhile, then stops the broker and reverts its disk to the earlier state.
-func putBack(b *broker, meanwhile func()) {
-	b.keeps = true
+func restoreOldDisk(b *broker, meanwhile func()) {
+	b.keepsISR = true
 	b.stop()
 	old := b.disk.CrashClone(rand.New(rand.NewPCG(1, 1)), vfs.Crash{Keep: 1})
 	b.start()
@@ -159,14 +159,14 @@ func testMissedDeletes(t *testing.T, miss func(*testing.T, *broker, func())) {
 	put(record.PlainHeader(), "", "gone", "deleted")
 	w := c.writer("w")
 	w.add("t", 0)
-	h := idempotent(w.as.ID, w.as.Epoch, 0)
+	h := idempotent(w.producer.ID, w.producer.Epoch, 0)
 	h.Transactional = true
 	put(h, "w", "never", "aborted")
 	put(record.PlainHeader(), "", "k0", "v")
 	away := c.brokers[3]
 	miss(t, away, func() {
 		w.end(false)
-		eventually(t, "the end of the transaction", w.over)
+		eventually(t, "the end of the transaction", w.completed)
 		put(record.PlainHeader(), "", "gone", "")
 		eventually(t, "the tombstones to be removed", func() bool {
 			c.overwrite()
@@ -193,15 +193,15 @@ func testMissedDeletes(t *testing.T, miss func(*testing.T, *broker, func())) {
 }
 
 // Compaction obeys log.cleaner.io.max.bytes.per.second.
-func TestCompactionKeepsToItsPace(t *testing.T) {
+func TestCompactionIsThrottled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cfg := quick
+		cfg := shortTimeouts
 		cfg.Cleaner.Every, cfg.Cleaner.BytesPerSecond = time.Second, 1000
 		c := newCluster(t, 1, cfg)
 		c.createTopic("t", 1, []int32{1})
 		c.setConfig("t", "segment.bytes", "5000")
 		b := c.leader("t", 0)
-		b.conf("t", func(c *replica.TopicConfig) bool { return c.Log.SegmentBytes == 5000 })
+		b.awaitConfig("t", func(c *replica.TopicConfig) bool { return c.Log.SegmentBytes == 5000 })
 		for range 200 {
 			if res := b.produce("t", 0, -1, time.Minute, keyValue(t, "k", "v")); res.Err != nil {
 				t.Fatal(res.Err)
@@ -247,13 +247,13 @@ func TestCleanerThreads(t *testing.T) {
 
 // compacting starts three brokers with a continuously compacted topic "t".
 func compacting(t *testing.T, settings ...string) *cluster {
-	cfg := quick
+	cfg := shortTimeouts
 	cfg.Cleaner.Every = time.Second
 	c := newCluster(t, 3, cfg)
 	c.latency = time.Millisecond
 	c.createTopic("t", 1, []int32{1, 2, 3})
 	c.setConfig("t", append([]string{"cleanup.policy", "compact,delete", "segment.bytes", "500", "min.cleanable.dirty.ratio", "0.01"}, settings...)...)
-	c.leader("t", 0).conf("t", func(c *replica.TopicConfig) bool { return c.Compacts })
+	c.leader("t", 0).awaitConfig("t", func(c *replica.TopicConfig) bool { return c.Compacts })
 	return c
 }
 
@@ -267,11 +267,11 @@ func (c *cluster) overwrite() {
 
 // A replica is elected with an empty log and hands over to a longer one. The first batch that it
 // then fetches follows a compaction gap and is older than its own leader epoch.
-func TestWhoLedWithoutRecordsIsFilledFromACompactedLog(t *testing.T) {
+func TestEmptyFormerLeaderReplicatesCompactedLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := compacting(t)
 		c.overwrite()
-		c.resume(c.backup())
+		c.restoreMetadata(c.backup())
 		emptied := c.brokers[1]
 		must(t, vfs.RemoveAll(emptied.disk, "data/t-0"))
 		emptied.start()
@@ -303,19 +303,19 @@ func TestWhoLedWithoutRecordsIsFilledFromACompactedLog(t *testing.T) {
 // A leader dies with an unreplicated record. Compaction removes its successor's first records, so a
 // rebuilt replica cannot see where that epoch began. When that replica leads, the old leader must
 // still truncate the record.
-func TestEpochThatBeganInAHole(t *testing.T) {
+func TestEpochStartInsideCompactionGap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := compacting(t)
 		old, filled := c.brokers[1], c.brokers[3]
 		must(t, old.produce("t", 0, -1, time.Minute, keyValue(t, "key", "acknowledged")).Err)
-		c.brokers[2].cut.Store(old.id, struct{}{})
-		filled.cut.Store(old.id, struct{}{})
+		c.brokers[2].unreachable.Store(old.id, struct{}{})
+		filled.unreachable.Store(old.id, struct{}{})
 		must(t, old.produce("t", 0, 1, time.Minute, keyValue(t, "key", "never committed")).Err)
-		c.away(old.id)
-		c.brokers[2].cut.Clear()
-		filled.cut.Clear()
+		c.stopAndFence(old.id)
+		c.brokers[2].unreachable.Clear()
+		filled.unreachable.Clear()
 		c.overwrite()
-		c.away(filled.id)
+		c.stopAndFence(filled.id)
 		must(t, vfs.RemoveAll(filled.disk, "data/t-0"))
 		filled.start()
 		c.waitISR("t", 0, 2)
@@ -339,7 +339,7 @@ func TestMissedMarkerOfDeletedRecords(t *testing.T) {
 			c := compacting(t, "delete.retention.ms", "100")
 			b, away, w := c.leader("t", 0), c.brokers[3], c.writer("w")
 			w.add("t", 0)
-			h := idempotent(w.as.ID, w.as.Epoch, 0)
+			h := idempotent(w.producer.ID, w.producer.Epoch, 0)
 			h.Transactional = true
 			must(t, b.m.Append(t.Context(), []AppendItem{{Topic: "t", Records: keyValueWith(t, h, "key", "v"), Version: 9, TransactionalID: w.id}}, -1, time.Minute)[0].Err)
 			l := b.m.replicas.Find(id.TopicPartition{Topic: "t"}).Status().Log
@@ -347,7 +347,7 @@ func TestMissedMarkerOfDeletedRecords(t *testing.T) {
 			for range behind {
 				must(t, b.produce("t", 0, -1, time.Minute, keyValue(t, "k0", "v")).Err)
 			}
-			c.away(away.id)
+			c.stopAndFence(away.id)
 			w.end(true)
 			must(t, b.m.DeleteRecords(t.Context(), []DeleteItem{{Topic: "t", Offset: 1}}, time.Minute)[0].Err)
 			eventually(t, "the marker to be removed", func() bool { c.overwrite(); return l.DeletesFrom() > 0 })
@@ -363,7 +363,7 @@ func TestMissedMarkerOfDeletedRecords(t *testing.T) {
 // An unclean election loses a record whose predecessor was already compacted away. Followers must
 // get the predecessor back from the new leader, whether they compacted their own log or replicated
 // a compacted one.
-func TestUncleanElectionBelowWhatWasCompacted(t *testing.T) {
+func TestUncleanElectionRestoresCompactedRecord(t *testing.T) {
 	for i := range 4 {
 		filled, killed := i&1 != 0, i&2 != 0
 		t.Run(fmt.Sprintf("filled: %v, killed: %v", filled, killed), func(t *testing.T) {
@@ -374,9 +374,9 @@ func TestUncleanElectionBelowWhatWasCompacted(t *testing.T) {
 				}
 				put("key", "first")
 				put("other", "stays")
-				c.away(3)
+				c.stopAndFence(3)
 				if filled {
-					c.away(2)
+					c.stopAndFence(2)
 					must(t, vfs.RemoveAll(c.brokers[2].disk, "data/t-0"))
 				}
 				put("key", "second")
@@ -392,7 +392,7 @@ func TestUncleanElectionBelowWhatWasCompacted(t *testing.T) {
 				if killed {
 					c.brokers[2].crash(rand.New(rand.NewPCG(1, 1)), 0)
 				}
-				c.away(2, 1)
+				c.stopAndFence(2, 1)
 				c.brokers[3].start()
 				c.electUnclean(3)
 				put("third", "v")
@@ -409,7 +409,7 @@ func TestUncleanElectionBelowWhatWasCompacted(t *testing.T) {
 
 // As above, but the follower's disk fails at each step of discarding its log. The remainder must
 // not be mistaken for a prefix of the leader's log.
-func TestStopWhileACompactedLogIsEmptied(t *testing.T) {
+func TestDiskFailureWhileDiscardingCompactedLog(t *testing.T) {
 	for step, over := int32(1), false; !over; step++ {
 		synctest.Test(t, func(t *testing.T) {
 			c := compacting(t, "min.insync.replicas", "1", "segment.bytes", "100")
@@ -419,7 +419,7 @@ func TestStopWhileACompactedLogIsEmptied(t *testing.T) {
 			put("key", "first")
 			put("other", strings.Repeat("stays", 4))
 			put("another", strings.Repeat("stays", 4))
-			c.away(3)
+			c.stopAndFence(3)
 			put("key", "second")
 			put("last", "v")
 			put("last", "v")
@@ -428,7 +428,7 @@ func TestStopWhileACompactedLogIsEmptied(t *testing.T) {
 				t.Fatalf("not compacted: %v, %v", got, err)
 			}
 			c.setConfig("t", "cleanup.policy", "delete")
-			c.away(2, 1)
+			c.stopAndFence(2, 1)
 			c.brokers[3].start()
 			c.electUnclean(3)
 			put("third", "v")

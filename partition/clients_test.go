@@ -50,7 +50,7 @@ func TestClosedConnectionsAreRemembered(t *testing.T) {
 			open[conn] = f
 			m.recordFetch(&FetchRequest{Client: f.Client, Items: []FetchItem{{Topic: "t"}, {Topic: "unknown"}}}, now)
 		}
-		told, others, closed, any := map[[2]string]id.Offset{}, id.Offset(-1), 0, len(open)+len(gone) > 0
+		reported, others, closed, any := map[[2]string]id.Offset{}, id.Offset(-1), 0, len(open)+len(gone) > 0
 		for _, f := range m.Fetches() {
 			switch {
 			case f.TopicPartition != tp:
@@ -60,14 +60,14 @@ func TestClosedConnectionsAreRemembered(t *testing.T) {
 			case f.Closed && f.Host == "":
 				others = f.End
 			case f.Closed:
-				told[[2]string{f.ClientID, f.Host}] = f.End
+				reported[[2]string{f.ClientID, f.Host}] = f.End
 				closed++
 			}
 			delete(open, f.Conn)
 		}
 		for k, end := range gone {
-			if told[k] < end && others < end {
-				rt.Fatalf("%v may have read up to %d; reported %v, aggregate end %d", k, end, told, others)
+			if reported[k] < end && others < end {
+				rt.Fatalf("%v may have read up to %d; reported %v, aggregate end %d", k, end, reported, others)
 			}
 		}
 		if len(open) > 0 || closed > maxClosed || any && others < r.start {
@@ -103,19 +103,19 @@ func TestConnectionIsOpenOrClosed(t *testing.T) {
 	for last := false; !last; {
 		n := fetched.Load()
 		last = n == conns
-		told := map[int32]bool{}
+		reported := map[int32]bool{}
 		for _, f := range m.Fetches() {
-			told[f.Partition] = told[f.Partition] || f.Host != ""
+			reported[f.Partition] = reported[f.Partition] || f.Host != ""
 		}
 		for i := range n {
-			if !told[i] {
+			if !reported[i] {
 				t.Fatalf("after %d connections, the one for partition %d is not reported", n, i)
 			}
 		}
 	}
 }
 
-func TestInventedPartitionsAreNotRegistered(t *testing.T) {
+func TestFetchesOfUnknownPartitionsAreNotTracked(t *testing.T) {
 	m, _ := withFakeReplicas()
 	req := &FetchRequest{Client: Client{Conn: 1}}
 	for i := range int32(100) {

@@ -35,7 +35,7 @@ func recoveredCluster(t *testing.T, level uint32, behind ...id.BrokerID) *cluste
 		c.elect("t", 0, ahead[n%len(ahead)])
 		mustProduce(t, c.leader("t", 0), "t", 0, fmt.Sprint(n))
 	}
-	c.resume(backup)
+	c.restoreMetadata(backup)
 	return c
 }
 
@@ -52,7 +52,7 @@ func (c *cluster) backup() *state.State {
 }
 
 // restoreMetadata stops all brokers and replaces the metadata with a backup.
-func (c *cluster) resume(known *state.State) {
+func (c *cluster) restoreMetadata(known *state.State) {
 	for _, b := range c.brokers {
 		b.stop()
 	}
@@ -111,7 +111,7 @@ func TestLongestLogIsAwaitedAgain(t *testing.T) {
 		c.fence(2, true)
 		c.brokers[3].start()
 		time.Sleep(time.Hour)
-		if waiting, brokers := c.brokers[c.row("t", 0).Leader].m.Awaited(); len(waiting) != 1 || !slices.Equal(brokers, []id.BrokerID{2}) {
+		if waiting, brokers := c.brokers[c.partitionState("t", 0).Leader].m.Awaited(); len(waiting) != 1 || !slices.Equal(brokers, []id.BrokerID{2}) {
 			t.Errorf("%v wait for %v", waiting, brokers)
 		}
 		c.brokers[2].start()
@@ -129,8 +129,8 @@ func TestUnsureUntilTheISRHasAll(t *testing.T) {
 		for _, b := range []id.BrokerID{1, 2, 3} {
 			c.brokers[b].start()
 		}
-		eventually(t, "the Unsure flag to be cleared", func() bool { return !c.row("t", 0).Unsure })
-		for _, b := range c.row("t", 0).ISR {
+		eventually(t, "the Unsure flag to be cleared", func() bool { return !c.partitionState("t", 0).Unsure })
+		for _, b := range c.partitionState("t", 0).ISR {
 			if end := c.brokers[b].m.replicas.Find(id.TopicPartition{Topic: "t"}).Status().Log.LogEnd(); end != 10 {
 				t.Errorf("broker %d is in the ISR, and has %d of 10 records", b, end)
 			}
@@ -200,7 +200,7 @@ func TestPowerLossWaitsForNoDeadReplica(t *testing.T) {
 
 // One disk is permanently lost along with the metadata. The partition reports that it is waiting
 // until an operator accepts the loss. Then the longest remaining log leads.
-func TestOperatorDoesWithoutALostDisk(t *testing.T) {
+func TestOperatorAcceptsLostDisk(t *testing.T) {
 	unregister := &statepb.Command{Body: &statepb.Command_UnregisterBroker{UnregisterBroker: &statepb.UnregisterBroker{Broker: 3}}}
 	for name, decide := range map[string]func(*cluster) *statepb.Command{
 		"by an unclean election":      uncleanElection,
@@ -216,7 +216,7 @@ func TestOperatorDoesWithoutALostDisk(t *testing.T) {
 				}
 				c.brokers[2].start()
 				time.Sleep(time.Hour)
-				leads := c.brokers[c.row("t", 0).Leader]
+				leads := c.brokers[c.partitionState("t", 0).Leader]
 				if _, err := leads.read("t", 0, 0); err == nil {
 					t.Error("a leader serves without having compared its log with broker 3")
 				}
@@ -228,7 +228,7 @@ func TestOperatorDoesWithoutALostDisk(t *testing.T) {
 				}
 				c.wantRecords(10)
 				leads = c.leader("t", 0)
-				eventually(t, "the Unsure flag to be cleared", func() bool { return !c.row("t", 0).Unsure })
+				eventually(t, "the Unsure flag to be cleared", func() bool { return !c.partitionState("t", 0).Unsure })
 				leads.stop()
 				leads.start()
 				c.wantRecords(10) // it is not waited for again
@@ -250,24 +250,24 @@ func TestBackupFromBeforeAMove(t *testing.T) {
 					mustProduce(t, c.leader("t", 0), "t", 0, "0")
 					backup := c.backup()
 					c.reassign("t", 3, 4)
-					c.settle("t")
+					c.completeReassignment("t")
 					mustProduce(t, c.leader("t", 0), "t", 0, "1")
 					time.Sleep(time.Minute)
-					c.resume(backup)
+					c.restoreMetadata(backup)
 					for range 2 { // the second start finds the directories that the first has made
 						for b := range id.BrokerID(4) {
 							c.brokers[b+1].stop()
 							c.brokers[b+1].start()
 						}
 						time.Sleep(time.Hour)
-						leads := c.brokers[c.row("t", 0).Leader]
+						leads := c.brokers[c.partitionState("t", 0).Leader]
 						if _, err := leads.read("t", 0, 0); err == nil || len(leads.m.Astray()) != 1 {
 							t.Fatalf("read error %v, Astray %v; want an error and one partition", err, leads.m.Astray())
 						}
 					}
 					if found {
 						c.reassign("t", 3, 4)
-						c.settle("t")
+						c.completeReassignment("t")
 						c.wantRecords(2)
 					} else {
 						c.do(uncleanElection(c))
@@ -286,7 +286,7 @@ func TestEmptyPartitionBeginsAfterARecovery(t *testing.T) {
 		c := newCluster(t, 2, Config{})
 		c.createTopic("t", 1, []int32{1, 2})
 		c.wantRecords(0)
-		c.resume(c.backup())
+		c.restoreMetadata(c.backup())
 		c.brokers[1].start()
 		c.brokers[2].start()
 		mustProduce(t, c.leader("t", 0), "t", 0, "0")
@@ -295,7 +295,7 @@ func TestEmptyPartitionBeginsAfterARecovery(t *testing.T) {
 
 // uncleanElection returns the command for an operator's unclean ElectLeaders request.
 func uncleanElection(c *cluster) *statepb.Command {
-	row, tid := c.row("t", 0), id.TopicID{1, 1}
+	row, tid := c.partitionState("t", 0), id.TopicID{1, 1}
 	return &statepb.Command{Body: &statepb.Command_ElectLeaders{ElectLeaders: &statepb.ElectLeaders{Elections: []*statepb.Election{
 		{TopicId: tid[:], PartitionEpoch: int32(row.Epoch), Leader: int32(row.Leader), Unclean: true},
 	}}}}
@@ -303,7 +303,7 @@ func uncleanElection(c *cluster) *statepb.Command {
 
 // After a metadata recovery, a partition continues with a stale or empty log. When it is reassigned
 // to the broker with the newer records, that log is set aside rather than truncated.
-func TestReassignmentCutsNoLogFromBeforeARecovery(t *testing.T) {
+func TestReassignmentSetsAsidePreRecoveryLog(t *testing.T) {
 	for _, with := range []struct {
 		stale            bool // an old log leads
 		written, deleted int  // records, before the reassignment
@@ -317,13 +317,13 @@ func TestReassignmentCutsNoLogFromBeforeARecovery(t *testing.T) {
 				c.waitISR("t", 0, 2)
 				backup := c.backup()
 				if stale {
-					c.away(2)
+					c.stopAndFence(2)
 				}
 				c.reassign("t", 3)
-				c.settle("t")
+				c.completeReassignment("t")
 				mustProduce(t, c.leader("t", 0), "t", 0, "only here")
 				time.Sleep(time.Minute)
-				c.resume(backup)
+				c.restoreMetadata(backup)
 				for b := range id.BrokerID(3) {
 					c.brokers[b+1].start()
 				}
@@ -339,7 +339,7 @@ func TestReassignmentCutsNoLogFromBeforeARecovery(t *testing.T) {
 					must(t, c.deleteBelow(id.Offset(with.deleted)))
 				}
 				c.reassign("t", 3)
-				c.settle("t")
+				c.completeReassignment("t")
 				mustProduce(t, c.leader("t", 0), "t", 0, "next")
 
 				b := c.brokers[3]
@@ -358,18 +358,18 @@ func TestReassignmentCutsNoLogFromBeforeARecovery(t *testing.T) {
 
 // The reconciler sees an election before the replica receives its new partition state. The new
 // leader must serve its records without a write or fetch to prompt it.
-func TestReconcilerIsAheadOfTheRow(t *testing.T) {
+func TestReconcilerSeesElectionBeforeReplica(t *testing.T) {
 	for name, elect := range map[string]func(*cluster){
 		"a follower takes over": func(c *cluster) {
-			c.away(2)
-			c.brokers[3].lag(true)
-			c.away(1)
+			c.stopAndFence(2)
+			c.brokers[3].holdMetadata(true)
+			c.stopAndFence(1)
 		},
 		"an unclean election": func(c *cluster) {
-			c.away(3, 2, 1)
+			c.stopAndFence(3, 2, 1)
 			c.brokers[3].start()
 			synctest.Wait()
-			c.brokers[3].lag(true)
+			c.brokers[3].holdMetadata(true)
 			c.electUnclean(3)
 		},
 	} {
@@ -383,7 +383,7 @@ func TestReconcilerIsAheadOfTheRow(t *testing.T) {
 				b.m.env.SetView(b.held[len(b.held)-1].View) // the first step of ApplyChanges
 				b.m.SelfChanged()
 				synctest.Wait()
-				b.lag(false)
+				b.holdMetadata(false)
 				c.wantRecords(1)
 			})
 		})

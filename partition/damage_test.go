@@ -31,7 +31,7 @@ func segmentAt(base int) string { return fmt.Sprintf("data/t-0/%020d.log", base)
 
 // Corruption in the only replica blocks replication. The failure names the trim command for each
 // corrupt batch, after which new replicas catch up.
-func TestWayPastDamageInTheOnlyCopy(t *testing.T) {
+func TestTrimAdviceSkipsCorruptionInOnlyReplica(t *testing.T) {
 	advice := regexp.MustCompile(`barnabas topic trim t:0 --to (\d+)`)
 	for name, within := range map[string]int{"offset": 7, "records": 70} {
 		t.Run(name, func(t *testing.T) {
@@ -45,13 +45,13 @@ func TestWayPastDamageInTheOnlyCopy(t *testing.T) {
 				c.reassign("t", 1, 2, 3)
 				for _, batch := range damaged {
 					time.Sleep(time.Minute)
-					told, to := fmt.Sprint(b.m.DescribeLogs()[0].Failure), 5*(batch+1)
-					if m := advice.FindStringSubmatch(told); m == nil || m[1] != strconv.Itoa(to) {
-						t.Errorf("want advice to trim to %d, got: %s", to, told)
+					failure, to := fmt.Sprint(b.m.DescribeLogs()[0].Failure), 5*(batch+1)
+					if m := advice.FindStringSubmatch(failure); m == nil || m[1] != strconv.Itoa(to) {
+						t.Errorf("want advice to trim to %d, got: %s", to, failure)
 					}
 					must(t, b.m.DeleteRecords(t.Context(), []DeleteItem{{Topic: "t", Offset: id.Offset(to)}}, time.Minute)[0].Err)
 				}
-				eventually(t, "three healthy replicas", func() bool { return b.m.DescribeLogs()[0].Failure == nil && len(c.row("t", 0).ISR) == 3 })
+				eventually(t, "three healthy replicas", func() bool { return b.m.DescribeLogs()[0].Failure == nil && len(c.partitionState("t", 0).ISR) == 3 })
 				if got, err := c.leader("t", 0).read("t", 0, 105); err != nil || len(got) != 95 {
 					t.Errorf("%d records: %v", len(got), err)
 				}
@@ -61,7 +61,7 @@ func TestWayPastDamageInTheOnlyCopy(t *testing.T) {
 }
 
 // Deleting a corrupt segment clears the failure, so that scrubbing resumes and finds the next.
-func TestDamageGoesWithItsSegment(t *testing.T) {
+func TestDeletingCorruptSegmentClearsFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := fillSegments(t, 150, 1).brokers[1]
 		for _, base := range []int{10, 100} {
@@ -74,7 +74,7 @@ func TestDamageGoesWithItsSegment(t *testing.T) {
 }
 
 // Recovery does not mistake known corruption for a torn write.
-func TestRecordsBehindKnownDamageOutlastAKill(t *testing.T) {
+func TestRecordsAfterKnownCorruptionSurviveCrash(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := fillSegments(t, 1<<20, 1)
 		b := c.brokers[1]
@@ -93,7 +93,7 @@ func TestRecordsBehindKnownDamageOutlastAKill(t *testing.T) {
 }
 
 // Recovery truncates the active segment at corruption, and saves the removed bytes.
-func TestRecordsBehindADamagedLengthAreKept(t *testing.T) {
+func TestRecordsAfterCorruptLengthAreSaved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := fillSegments(t, 1<<20, 1).brokers[1]
 		size := int64(len(batchOf(t, five...)))
@@ -109,26 +109,26 @@ func TestRecordsBehindADamagedLengthAreKept(t *testing.T) {
 
 // Two replicas are corrupt at different offsets. The third repairs both, even if it is offline at
 // first.
-func TestTwoDamagedReplicasHeal(t *testing.T) {
+func TestTwoCorruptReplicasAreRepaired(t *testing.T) {
 	for _, order := range [][3]id.BrokerID{{1, 2, 3}, {2, 1, 3}, {2, 3, 1}} {
 		for _, away := range []bool{false, true} {
 			t.Run(fmt.Sprint(order, away), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					c := fillSegments(t, 150, 1, 2, 3)
-					early, late, sound := c.brokers[order[0]], c.brokers[order[1]], c.brokers[order[2]]
-					want := segmentBytes(t, sound)
+					early, late, intact := c.brokers[order[0]], c.brokers[order[1]], c.brokers[order[2]]
+					want := segmentBytes(t, intact)
 					if away {
-						sound.stop()
-						c.fence(sound.id, true)
+						intact.stop()
+						c.fence(intact.id, true)
 					}
 					flip(t, early.disk, segmentAt(10), 70)
 					flip(t, late.disk, segmentAt(100), 70)
 					if time.Sleep(time.Minute); away {
-						sound.start()
+						intact.start()
 					}
 					eventually(t, "both to heal", func() bool {
 						synctest.Wait() // so that no segment is removed during the comparison
-						return len(c.row("t", 0).ISR) == 3 && bytes.Equal(segmentBytes(t, early), want) && bytes.Equal(segmentBytes(t, late), want)
+						return len(c.partitionState("t", 0).ISR) == 3 && bytes.Equal(segmentBytes(t, early), want) && bytes.Equal(segmentBytes(t, late), want)
 					})
 				})
 			})
@@ -137,7 +137,7 @@ func TestTwoDamagedReplicasHeal(t *testing.T) {
 }
 
 // Every replica has a different corrupt batch. No record is lost.
-func TestReplicasThatAreAllDamagedHeal(t *testing.T) {
+func TestCorruptReplicasRepairEachOther(t *testing.T) {
 	size := len(batchOf(t, five...))
 	for name, within := range map[string]int{"offset": 7, "length": 11, "checksum": 18, "count": 26, "records": 70} {
 		for _, batches := range [][]int{{3, 19}, {0, 39}, {19, 3}, {3, 4, 30}} {
@@ -150,7 +150,7 @@ func TestReplicasThatAreAllDamagedHeal(t *testing.T) {
 					}
 					time.Sleep(3 * time.Minute)
 					c.waitISR("t", 0, len(batches))
-					for _, b := range c.row("t", 0).ISR {
+					for _, b := range c.partitionState("t", 0).ISR {
 						if !bytes.Equal(segmentBytes(t, c.brokers[b]), want) {
 							t.Errorf("the log of broker %d differs from the original", b)
 						}
@@ -162,7 +162,7 @@ func TestReplicasThatAreAllDamagedHeal(t *testing.T) {
 }
 
 // A lost segment cannot be patched, so a corrupt follower must not truncate the only copy.
-func TestDamagedFollowerKeepsWhatItsLeaderCannotRead(t *testing.T) {
+func TestCorruptFollowerKeepsSegmentThatLeaderLost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := fillSegments(t, 150, 1, 2)
 		leader, follower := c.brokers[1], c.brokers[2]
@@ -186,10 +186,10 @@ func TestDamagedFollowerKeepsWhatItsLeaderCannotRead(t *testing.T) {
 }
 
 // Repair works even if the leader's build lacks MethodCheck.
-func TestDamagedFollowerOfAnOlderBuildHeals(t *testing.T) {
+func TestCorruptFollowerOfOldLeaderIsRepaired(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := fillSegments(t, 150, 1, 2)
-		c.brokers[1].plain.Store(true)
+		c.brokers[1].oldBuild.Store(true)
 		flip(t, c.brokers[2].disk, segmentAt(10), 70)
 		eventually(t, "the follower to heal", func() bool {
 			synctest.Wait()

@@ -28,7 +28,7 @@ import (
 )
 
 // diskFaults modify the data of a stopped broker. older is its disk before the newest records.
-var wounds = map[string]func(t *testing.T, rng *rand.Rand, b *broker, older *vfs.Mem){
+var diskFaults = map[string]func(t *testing.T, rng *rand.Rand, b *broker, older *vfs.Mem){
 	"nothing": func(*testing.T, *rand.Rand, *broker, *vfs.Mem) {},
 	"the directory is lost": func(t *testing.T, _ *rand.Rand, b *broker, _ *vfs.Mem) {
 		must(t, vfs.RemoveAll(b.disk, "data/t-0"))
@@ -65,10 +65,10 @@ var wounds = map[string]func(t *testing.T, rng *rand.Rand, b *broker, older *vfs
 		must(t, vfs.RemoveAll(b.disk, "raft"))
 	},
 	"a changed character in partition.metadata": func(t *testing.T, rng *rand.Rand, b *broker, _ *vfs.Mem) {
-		change(t, rng, b.disk, "data/t-0/partition.metadata")
+		flipRandomBit(t, rng, b.disk, "data/t-0/partition.metadata")
 	},
 	"a changed byte in any file": func(t *testing.T, rng *rand.Rand, b *broker, _ *vfs.Mem) {
-		change(t, rng, b.disk, anyFile(t, rng, b.disk))
+		flipRandomBit(t, rng, b.disk, anyFile(t, rng, b.disk))
 	},
 	"a random file is truncated": func(t *testing.T, rng *rand.Rand, b *broker, _ *vfs.Mem) {
 		f, err := b.disk.OpenRW(anyFile(t, rng, b.disk))
@@ -93,7 +93,7 @@ var wounds = map[string]func(t *testing.T, rng *rand.Rand, b *broker, older *vfs
 		}
 	},
 	"a changed byte in the log": func(t *testing.T, rng *rand.Rand, b *broker, _ *vfs.Mem) {
-		change(t, rng, b.disk, segmentOf(t, b.disk))
+		flipRandomBit(t, rng, b.disk, segmentOf(t, b.disk))
 	},
 	"the oldest segment is lost": func(t *testing.T, _ *rand.Rand, b *broker, _ *vfs.Mem) {
 		names, err := b.disk.ReadDir("data/t-0")
@@ -115,7 +115,7 @@ func must(t testing.TB, err error) {
 	}
 }
 
-func change(t *testing.T, rng *rand.Rand, disk *vfs.Mem, name string) {
+func flipRandomBit(t *testing.T, rng *rand.Rand, disk *vfs.Mem, name string) {
 	f, err := disk.OpenRW(name)
 	must(t, err)
 	size, _ := f.Size()
@@ -175,7 +175,7 @@ func copyDir(t *testing.T, from, to *vfs.Mem, dir string) {
 }
 
 // runSeeded runs a test n times with different random streams, and logs the seed of a failure.
-func histories(t *testing.T, n uint64, test func(*testing.T, *rand.Rand)) {
+func runSeeded(t *testing.T, n uint64, test func(*testing.T, *rand.Rand)) {
 	seed := testtool.Seed(t)
 	for i := range n {
 		synctest.Test(t, func(t *testing.T) { test(t, rand.New(rand.NewPCG(seed, i))) })
@@ -187,9 +187,9 @@ func histories(t *testing.T, n uint64, test func(*testing.T, *rand.Rand)) {
 
 // After any fault on one stopped broker's disk, and for any restart order, all acknowledged records
 // are readable and the replicas converge.
-func TestWoundedDisks(t *testing.T) {
+func TestOneDiskFaultLosesNoRecords(t *testing.T) {
 	seed := testtool.Seed(t)
-	for name, wound := range wounds {
+	for name, inject := range diskFaults {
 		t.Run(name, func(t *testing.T) {
 			i := uint64(0)
 			defer func() {
@@ -198,21 +198,21 @@ func TestWoundedDisks(t *testing.T) {
 				}
 			}()
 			for ; i < 12; i++ {
-				synctest.Test(t, func(t *testing.T) { testWoundedDisk(t, rand.New(rand.NewPCG(seed, i)), int(i%5), wound) })
+				synctest.Test(t, func(t *testing.T) { testDiskFault(t, rand.New(rand.NewPCG(seed, i)), int(i%5), inject) })
 			}
 		})
 	}
 }
 
-func testWoundedDisk(t *testing.T, rng *rand.Rand, how int, wound func(*testing.T, *rand.Rand, *broker, *vfs.Mem)) {
-	cfg := quick
+func testDiskFault(t *testing.T, rng *rand.Rand, how int, inject func(*testing.T, *rand.Rand, *broker, *vfs.Mem)) {
+	cfg := shortTimeouts
 	cfg.ReplicaFetchBytes, cfg.ReplicaReplyBytes = 1, 1 // a batch at a time
 	cfg.MinISR = 1 + rng.IntN(3)                        // above 1, a replica that leaves the ISR may stay eligible
 	cfg.SegmentBytes = []int64{200, 1000, 0}[rng.IntN(3)]
 	c := newCluster(t, 3, cfg)
 	c.latency = time.Duration(rng.IntN(2)) * time.Millisecond
 	for _, b := range c.brokers {
-		b.keeps = true
+		b.keepsISR = true
 	}
 	c.createTopic("t", 1, []int32{1, 2, 3})
 	acked := map[id.Offset]string{}
@@ -237,7 +237,7 @@ func testWoundedDisk(t *testing.T, rng *rand.Rand, how int, wound func(*testing.
 	start, end := id.Offset(0), id.Offset(len(acked))
 	victim := c.brokers[id.BrokerID(1+rng.IntN(3))]
 	if rng.IntN(2) == 0 {
-		victim = c.brokers[c.row("t", 0).Leader]
+		victim = c.brokers[c.partitionState("t", 0).Leader]
 	}
 	if rng.IntN(2) == 0 { // some or all records are deleted, and another replica may never have had them
 		start = id.Offset(1 + rng.Int64N(int64(end)))
@@ -250,7 +250,7 @@ func testWoundedDisk(t *testing.T, rng *rand.Rand, how int, wound func(*testing.
 		c.fence(b.id, true)
 		must(t, vfs.RemoveAll(b.disk, "data/t-0"))
 		b.start()
-		eventually(t, "it to be back", func() bool { return len(c.row("t", 0).ISR) == 3 })
+		eventually(t, "it to be back", func() bool { return len(c.partitionState("t", 0).ISR) == 3 })
 	}
 	keep := []float64{1, rng.Float64()}[rng.IntN(2)]
 	kill := func(also func(*broker) bool) {
@@ -264,40 +264,40 @@ func testWoundedDisk(t *testing.T, rng *rand.Rand, how int, wound func(*testing.
 		}
 	}
 	others := func(b *broker) bool { return b != victim }
-	moment := func(most time.Duration) { time.Sleep(time.Duration(rng.Int64N(int64(most)))) }
+	randomPause := func(most time.Duration) { time.Sleep(time.Duration(rng.Int64N(int64(most)))) }
 	if how > 0 { // a broker that restarts alone detects loss by the log end checkpoint, which lags by a second
 		time.Sleep(2 * time.Second)
 	}
 	switch how {
 	case 0: // all at once
 		kill(func(*broker) bool { return true })
-		wound(t, rng, victim, older[victim.id])
+		inject(t, rng, victim, older[victim.id])
 	case 1: // the victim is the last in the ISR
 		kill(others)
-		moment(time.Second)
+		randomPause(time.Second)
 		kill(func(b *broker) bool { return b == victim })
-		wound(t, rng, victim, older[victim.id])
+		inject(t, rng, victim, older[victim.id])
 	default: // the victim restarts, and the others die before it has caught up
 		kill(func(b *broker) bool { return how == 2 || b == victim })
-		wound(t, rng, victim, older[victim.id])
-		moment(time.Second)
+		inject(t, rng, victim, older[victim.id])
+		randomPause(time.Second)
 		for _, b := range c.brokers {
 			if b != victim && !b.up.Load() && rng.IntN(3) > 0 {
 				b.start()
 			}
 		}
 		victim.start()
-		moment(20 * time.Millisecond)
+		randomPause(20 * time.Millisecond)
 		kill(others)
-		moment(time.Second)
+		randomPause(time.Second)
 	}
 	for _, i := range rng.Perm(3) {
 		if b := c.brokers[id.BrokerID(i+1)]; !b.up.Load() {
 			b.start()
-			moment(200 * time.Millisecond)
+			randomPause(200 * time.Millisecond)
 		}
 	}
-	eventually(t, "all replicas to be in sync", func() bool { return len(c.row("t", 0).ISR) == 3 })
+	eventually(t, "all replicas to be in sync", func() bool { return len(c.partitionState("t", 0).ISR) == 3 })
 	var got map[id.Offset]string
 	eventually(t, "the records to be read", func() (ok bool) { // a leader that finds corruption hands over
 		var err error
@@ -329,11 +329,11 @@ func testWoundedDisk(t *testing.T, rng *rand.Rand, how int, wound func(*testing.
 // Power fails while a replica refetches lost records. Unsynced data must not be trusted just
 // because those offsets were durable before.
 func TestPowerLossWhileRefetching(t *testing.T) {
-	histories(t, 40, testPowerLossWhileRefetching)
+	runSeeded(t, 40, testPowerLossWhileRefetching)
 }
 
 func testPowerLossWhileRefetching(t *testing.T, rng *rand.Rand) {
-	cfg := quick
+	cfg := shortTimeouts
 	cfg.ReplicaFetchBytes, cfg.ReplicaReplyBytes = 1, 1 // a batch at a time
 	c := newCluster(t, 2, cfg)
 	c.latency = time.Duration(rng.IntN(300)) * time.Millisecond
@@ -345,7 +345,7 @@ func testPowerLossWhileRefetching(t *testing.T, rng *rand.Rand) {
 	c.waitISR("t", 0, 2)
 	time.Sleep(2 * time.Second) // wait for the log end checkpoint
 	b := c.brokers[2]
-	b.keeps = true
+	b.keepsISR = true
 	b.stop()
 	c.fence(b.id, true)
 	if rng.IntN(2) == 0 {
@@ -361,7 +361,7 @@ func testPowerLossWhileRefetching(t *testing.T, rng *rand.Rand) {
 		if op.Kind == vfs.OpSync && strings.HasPrefix(op.Name, "data/t-0") && filepath.Ext(op.Name) == ".log" {
 			if left--; left == 0 {
 				lost <- b.disk.CrashClone(rng, vfs.Crash{Keep: 0.8, Torn: true})
-				b.cut.Store(id.BrokerID(1), true) // later writes must not be acknowledged
+				b.unreachable.Store(id.BrokerID(1), true) // later writes must not be acknowledged
 			}
 		}
 		return nil
@@ -372,7 +372,7 @@ func testPowerLossWhileRefetching(t *testing.T, rng *rand.Rand) {
 	b.stop()
 	b.disk = disk
 	b.fault.Store(nil)
-	b.cut.Clear()
+	b.unreachable.Clear()
 	c.fence(b.id, true)
 	b.start()
 	c.waitISR("t", 0, 2)
@@ -392,16 +392,16 @@ func TestCorruptLeaderEpochsTruncateNoFollower(t *testing.T) {
 		c.latency = 10 * time.Millisecond
 		c.createTopic("t", 1, []int32{1, 2, 3})
 		for _, leader := range []id.BrokerID{1, 2, 1, 2, 1} {
-			if c.row("t", 0).Leader != leader && !c.elect("t", 0, leader) {
+			if c.partitionState("t", 0).Leader != leader && !c.elect("t", 0, leader) {
 				t.Fatal("no election")
 			}
-			if epoch := c.row("t", 0).LeaderEpoch; epoch == 0 || epoch == 2 {
+			if epoch := c.partitionState("t", 0).LeaderEpoch; epoch == 0 || epoch == 2 {
 				mustProduce(t, c.leader("t", 0), "t", 0, "a", "b", "c")
 			}
 			c.leader("t", 0)
 		}
 		for _, b := range c.brokers {
-			b.keeps = true
+			b.keepsISR = true
 			b.stop()
 		}
 		l, _, err := log.Open(c.brokers[1].disk, "data/t-0", log.Config{}, 0) // Log.Close writes the epoch checkpoint
@@ -426,7 +426,7 @@ func TestCorruptLeaderEpochsTruncateNoFollower(t *testing.T) {
 				}
 			}
 		}
-		if l := c.row("t", 0).Leader; l != 1 {
+		if l := c.partitionState("t", 0).Leader; l != 1 {
 			t.Errorf("broker %d leads", l)
 		}
 	})
@@ -436,7 +436,7 @@ func TestCorruptLeaderEpochsTruncateNoFollower(t *testing.T) {
 // leader's next batches then seem to have a stale epoch.
 func TestChangedLastEpochIsRepaired(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 3, quick)
+		c := newCluster(t, 3, shortTimeouts)
 		c.createTopic("t", 1, []int32{1, 2, 3})
 		mustProduce(t, c.leader("t", 0), "t", 0, "a")
 		b := c.brokers[3]
@@ -449,7 +449,7 @@ func TestChangedLastEpochIsRepaired(t *testing.T) {
 		mustProduce(t, c.leader("t", 0), "t", 0, "d")
 		f, err := b.disk.OpenRW(segmentOf(t, b.disk))
 		must(t, err)
-		_, err = f.WriteAt([]byte{byte(c.row("t", 0).LeaderEpoch)}, last+15)
+		_, err = f.WriteAt([]byte{byte(c.partitionState("t", 0).LeaderEpoch)}, last+15)
 		must(t, err)
 		b.start()
 		c.waitISR("t", 0, 3)
@@ -473,20 +473,20 @@ func TestChangedEpochHidesNoDivergence(t *testing.T) {
 				b, other := c.leader("t", 0), c.brokers[2]
 				mustProduce(t, b, "t", 0, "a")
 				lead := func(x *broker) {
-					eventually(t, "an election", func() bool { return c.row("t", 0).Leader == x.id || c.elect("t", 0, x.id) })
+					eventually(t, "an election", func() bool { return c.partitionState("t", 0).Leader == x.id || c.elect("t", 0, x.id) })
 					c.leader("t", 0)
 				}
 				alone := func(x *broker, value string) { // x becomes leader and appends an unreplicated record
 					lead(x)
 					for _, follower := range c.brokers {
-						follower.cut.Store(x.id, true)
+						follower.unreachable.Store(x.id, true)
 					}
 					time.Sleep(2 * time.Second)
 					x.produce("t", 0, -1, 100*time.Millisecond, batchOf(t, value))
 				}
 				heal := func() {
 					for _, x := range c.brokers {
-						x.cut.Clear()
+						x.unreachable.Clear()
 					}
 				}
 				if how.stoppedBefore {
@@ -497,7 +497,7 @@ func TestChangedEpochHidesNoDivergence(t *testing.T) {
 				last := int64(len(segmentBytes(t, b)))
 				if how.ownEpoch {
 					alone(other, "the other")
-					other.cut.Store(b.id, true)
+					other.unreachable.Store(b.id, true)
 				}
 				alone(b, "never acknowledged")
 				b.crash(rand.New(rand.NewPCG(1, 1)), 1)
@@ -505,7 +505,7 @@ func TestChangedEpochHidesNoDivergence(t *testing.T) {
 					t.Fatal("it has no batch of its own")
 				}
 				if how.leads {
-					c.away(2, 3)
+					c.stopAndFence(2, 3)
 				} else {
 					c.fence(b.id, true)
 					lead(other)
@@ -516,14 +516,14 @@ func TestChangedEpochHidesNoDivergence(t *testing.T) {
 				must(t, err)
 				_, err = f.WriteAt(segmentBytes(t, other)[last+12:last+16], last+12)
 				must(t, err)
-				b.cut.Store(other.id, true) // it does not follow yet
+				b.unreachable.Store(other.id, true) // it does not follow yet
 				b.start()
 				switch {
 				case how.stoppedAfter:
 					b.stop()
 					b.start()
 				case how.leads:
-					c.brokers[3].cut.Clear()
+					c.brokers[3].unreachable.Clear()
 					c.brokers[3].start()
 					c.leader("t", 0)
 					other.start()
@@ -549,7 +549,7 @@ func TestTailIsReadOnceWithoutBlocking(t *testing.T) {
 		c.createTopic("t", 1, []int32{1, 2})
 		b := c.leader("t", 0)
 		mustProduce(t, b, "t", 0, "a")
-		c.away(2)
+		c.stopAndFence(2)
 		r := b.m.replicas.Find(id.TopicPartition{Topic: "t"})
 		l, err := r.LeaderLog(-1)
 		must(t, err)
@@ -577,9 +577,9 @@ func TestTailIsReadOnceWithoutBlocking(t *testing.T) {
 
 // A bit flips in the sequence of a producer's last batch, whose CRC recovery does not check. The
 // next batch must not be dropped as a duplicate.
-func TestChangedSequenceSwallowsNoRecord(t *testing.T) {
+func TestCorruptSequenceCausesNoFalseDuplicate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 3, quick)
+		c := newCluster(t, 3, shortTimeouts)
 		c.createTopic("t", 1, []int32{1, 2, 3})
 		send := func(sequence int32, value string) (res AppendResult) {
 			eventually(t, "an acknowledgement", func() bool {
@@ -602,7 +602,7 @@ func TestChangedSequenceSwallowsNoRecord(t *testing.T) {
 		must(t, err)
 		b.start()
 		c.waitISR("t", 0, 3)
-		eventually(t, "its election", func() bool { return c.row("t", 0).Leader == b.id || c.elect("t", 0, b.id) })
+		eventually(t, "its election", func() bool { return c.partitionState("t", 0).Leader == b.id || c.elect("t", 0, b.id) })
 		if at := send(1, "second").BaseOffset; at != 1 {
 			t.Errorf("the second record is acknowledged at offset %d", at)
 		}
@@ -617,7 +617,7 @@ func TestMemberWithoutCommittedRecordsLeaves(t *testing.T) {
 		c.createTopic("t", 1, []int32{1, 2})
 		leader, other := c.leader("t", 0), c.brokers[2]
 		mustProduce(t, leader, "t", 0, "a")
-		other.keeps = true
+		other.keepsISR = true
 		other.crash(rand.New(rand.NewPCG(1, 1)), 1)
 		must(t, vfs.RemoveAll(other.disk, "data/t-0"))
 		full := func(op vfs.Op) error {
@@ -629,7 +629,7 @@ func TestMemberWithoutCommittedRecordsLeaves(t *testing.T) {
 		other.fault.Store(&full)
 		began := time.Now()
 		other.start()
-		eventually(t, "broker 2 to leave the ISR", func() bool { return !slices.Contains(c.row("t", 0).ISR, 2) })
+		eventually(t, "broker 2 to leave the ISR", func() bool { return !slices.Contains(c.partitionState("t", 0).ISR, 2) })
 		if waited := time.Since(began); waited > time.Second {
 			t.Errorf("it left the ISR after %v, want immediately", waited)
 		}
@@ -638,7 +638,7 @@ func TestMemberWithoutCommittedRecordsLeaves(t *testing.T) {
 
 // A leader that may not or cannot lead hands over to another in-sync replica, whatever its reason.
 func TestLeadersThatCannotLeadHandOver(t *testing.T) {
-	for name, wound := range map[string]func(*testing.T, *broker){
+	for name, inject := range map[string]func(*testing.T, *broker){
 		"its log cannot be opened": func(_ *testing.T, b *broker) {
 			broken := func(op vfs.Op) error {
 				if strings.HasPrefix(op.Name, "data/t-0") {
@@ -654,14 +654,14 @@ func TestLeadersThatCannotLeadHandOver(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := newCluster(t, 3, quick)
+				c := newCluster(t, 3, shortTimeouts)
 				c.createTopic("t", 1, []int32{1, 2, 3})
 				mustProduce(t, c.leader("t", 0), "t", 0, "a")
 				for _, b := range c.brokers {
-					b.keeps = true
+					b.keepsISR = true
 					b.stop()
 				}
-				wound(t, c.brokers[1])
+				inject(t, c.brokers[1])
 				for n := id.BrokerID(1); n <= 3; n++ { // the first gets the leadership
 					c.brokers[n].start()
 				}
@@ -679,7 +679,7 @@ func TestNoLeadershipTransferToDeadBroker(t *testing.T) {
 	for name, why := range map[string]error{"its disk fails": unix.EIO, "its disk is full": unix.ENOSPC} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := newCluster(t, 2, quick)
+				c := newCluster(t, 2, shortTimeouts)
 				c.createTopic("t", 1, []int32{1, 2})
 				mustProduce(t, c.leader("t", 0), "t", 0, "a")
 				c.waitISR("t", 0, 2)
@@ -692,8 +692,8 @@ func TestNoLeadershipTransferToDeadBroker(t *testing.T) {
 				}
 				c.brokers[1].fault.Store(&fault)
 				_ = c.brokers[1].produce("t", 0, 1, time.Second, batchOf(t, "no"))
-				time.Sleep(quick.ReplicaLagMax / 4)
-				if l := c.row("t", 0).Leader; l != 1 {
+				time.Sleep(shortTimeouts.ReplicaLagMax / 4)
+				if l := c.partitionState("t", 0).Leader; l != 1 {
 					t.Errorf("leadership moved to broker %d", l)
 				}
 				c.fence(2, true)
@@ -718,13 +718,13 @@ func TestLeadersWithFullDisksHandOver(t *testing.T) {
 	for name, before := range map[string]bool{"the topic is older": false, "the topic is made on the full disk": true} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := newCluster(t, 3, quick)
+				c := newCluster(t, 3, shortTimeouts)
 				if before {
 					c.brokers[1].fault.Store(&full)
 				}
 				c.createTopic("t", 1, []int32{1, 2, 3})
 				write := func() error {
-					row := c.row("t", 0)
+					row := c.partitionState("t", 0)
 					return c.brokers[row.Leader].produce("t", 0, -1, time.Second, batchOf(t, "a")).Err
 				}
 				if !before {
@@ -732,7 +732,7 @@ func TestLeadersWithFullDisksHandOver(t *testing.T) {
 					c.brokers[1].fault.Store(&full)
 				}
 				eventually(t, "a leader that writes", func() bool { return write() == nil })
-				if l := c.row("t", 0).Leader; l == 1 {
+				if l := c.partitionState("t", 0).Leader; l == 1 {
 					t.Errorf("broker %d leads", l)
 				}
 				// With all disks full, leadership stops moving and reads still work.
@@ -743,14 +743,14 @@ func TestLeadersWithFullDisksHandOver(t *testing.T) {
 					_ = write()
 					time.Sleep(time.Second)
 				}
-				epoch := c.row("t", 0).LeaderEpoch
+				epoch := c.partitionState("t", 0).LeaderEpoch
 				for range 100 {
 					if write() == nil {
 						t.Fatal("written to a full disk")
 					}
 					time.Sleep(time.Second)
 				}
-				if now := c.row("t", 0).LeaderEpoch; now != epoch {
+				if now := c.partitionState("t", 0).LeaderEpoch; now != epoch {
 					t.Errorf("leadership keeps moving: epoch %d, then %d", epoch, now)
 				}
 				if res := c.leader("t", 0).fetch("t", 0, 0); res.Err != nil {
@@ -787,14 +787,14 @@ func TestFullFollowerDoesNotBlockWrites(t *testing.T) {
 			t.Errorf("a write waited %v for the full disk", waited)
 		}
 		other.fault.Store(nil)
-		eventually(t, "the follower to be in sync again", func() bool { return len(c.row("t", 0).ISR) == 3 })
+		eventually(t, "the follower to be in sync again", func() bool { return len(c.partitionState("t", 0).ISR) == 3 })
 	})
 }
 
 // Unsynced records that survive a kill in the page cache are synced before they are served.
 func TestRecordsOfAKilledProcessAreSynced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1, quick)
+		c := newCluster(t, 1, shortTimeouts)
 		c.createTopic("t", 1, []int32{1})
 		b := c.leader("t", 0)
 		mustProduce(t, b, "t", 0, "a", "b")
@@ -852,7 +852,7 @@ func TestMismatchedTailIsReadOutsideReplicaLock(t *testing.T) {
 		c := newCluster(t, 2, Config{MinISR: 1})
 		c.createTopic("t", 1, []int32{1, 2})
 		b := c.leader("t", 0)
-		c.away(2)
+		c.stopAndFence(2)
 		mustProduce(t, b, "t", 0, "a")
 		r := b.m.replicas.Find(id.TopicPartition{Topic: "t"})
 		l, err := r.LeaderLog(-1)

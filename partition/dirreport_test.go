@@ -20,35 +20,35 @@ import (
 
 // replicaDirs returns each replica's log directory according to the metadata and the broker.
 // Offline directories end in "!".
-func (b *broker) places() (told, are map[id.TopicPartition]string) {
-	told, are = map[id.TopicPartition]string{}, map[id.TopicPartition]string{}
+func (b *broker) replicaDirs() (reported, actual map[id.TopicPartition]string) {
+	reported, actual = map[id.TopicPartition]string{}, map[id.TopicPartition]string{}
 	v := b.c.view()
 	row, _ := v.Broker(b.id)
 	for _, r := range b.m.replicas.All() {
-		are[r.ID] = r.Dir.Path
+		actual[r.ID] = r.Dir.Path
 		if r.Dir.Offline() != nil {
-			are[r.ID] += "!"
+			actual[r.ID] += "!"
 		}
-		told[r.ID] = "data"
+		reported[r.ID] = "data"
 		if row.Dirs != nil {
-			told[r.ID] = strings.TrimPrefix(row.Dirs[v.DirOf(b.id, r.TopicID, r.ID.Partition)].Path+"/data", "./")
+			reported[r.ID] = strings.TrimPrefix(row.Dirs[v.DirOf(b.id, r.TopicID, r.ID.Partition)].Path+"/data", "./")
 		}
 		if v.InLostDir(row, r.TopicID, r.ID.Partition) {
-			told[r.ID] += "!"
+			reported[r.ID] += "!"
 		}
 	}
-	return told, are
+	return reported, actual
 }
 
 // awaitDirsReported waits until the metadata has the broker's directory assignments, and returns
 // the number of replicas in offline directories.
-func (b *broker) awaitTold() (lost int) {
+func (b *broker) awaitDirsReported() (lost int) {
 	b.c.t.Helper()
 	eventually(b.c.t, "directory assignments to be reported", func() bool {
-		told, are := b.places()
+		reported, actual := b.replicaDirs()
 		lost = 0
-		for tp, dir := range are {
-			if told[tp] != dir {
+		for tp, dir := range actual {
+			if reported[tp] != dir {
 				return false
 			}
 			if strings.HasSuffix(dir, "!") {
@@ -71,26 +71,26 @@ func TestMetadataKnowsDirectories(t *testing.T) {
 			c.produceAnywhere("t", p)
 		}
 		b := c.brokers[1]
-		if told, are := b.places(); len(are) != partitions || slices.ContainsFunc(dirsOf(told), func(dir string) bool { return dir != "data" }) {
-			t.Fatalf("reported %v below DirsLevel; actual %v", told, are)
+		if reported, actual := b.replicaDirs(); len(actual) != partitions || slices.ContainsFunc(dirsOf(reported), func(dir string) bool { return dir != "data" }) {
+			t.Fatalf("reported %v below DirsLevel; actual %v", reported, actual)
 		}
 		c.flaky.Store(true)
 		c.do(&statepb.Command{Body: &statepb.Command_RaiseLevel{RaiseLevel: &statepb.RaiseLevel{Level: state.DirsLevel}}})
 		for _, b := range c.brokers {
-			b.awaitTold()
+			b.awaitDirsReported()
 		}
-		told, _ := b.places()
-		if dirs := dirsOf(told); len(slices.Compact(dirs)) != 3 {
+		reported, _ := b.replicaDirs()
+		if dirs := dirsOf(reported); len(slices.Compact(dirs)) != 3 {
 			t.Fatalf("replicas are in %v, want three directories", dirs)
 		}
 
 		c.createTopic("u", 2, rotated(partitions)...)
 		eventually(t, "the new replicas", func() bool { return b.dirOf("u", partitions-1) != "" })
-		b.awaitTold()
+		b.awaitDirsReported()
 		was := b.dirOf("t", 0)
 		must(t, b.m.MoveReplica("t", 0, map[string]string{"data": "b", "b/data": "c", "c/data": "."}[was]))
 		eventually(t, "the replica to move", func() bool { now := b.dirOf("t", 0); return now != "" && now != was })
-		b.awaitTold()
+		b.awaitDirsReported()
 
 		fault := func(op vfs.Op) error {
 			if strings.HasPrefix(op.Name, "b/") {
@@ -100,12 +100,12 @@ func TestMetadataKnowsDirectories(t *testing.T) {
 		}
 		b.fault.Store(&fault)
 		eventually(t, "the loss", func() bool { return b.m.Disks()[1].Lost != nil })
-		if b.awaitTold() == 0 {
+		if b.awaitDirsReported() == 0 {
 			t.Error("no replica is lost with its directory")
 		}
 		b.fault.Store(nil)
 		eventually(t, "the directory to work again", func() bool { return b.m.Disks()[1].Lost == nil })
-		if n := b.awaitTold(); n != 0 {
+		if n := b.awaitDirsReported(); n != 0 {
 			t.Errorf("%d replicas are still offline after their directory recovered", n)
 		}
 
@@ -116,7 +116,7 @@ func TestMetadataKnowsDirectories(t *testing.T) {
 			for p := range int32(partitions) {
 				c.produceAnywhere("t", p)
 			}
-			b.awaitTold()
+			b.awaitDirsReported()
 			eventually(t, "the directories to be known", func() bool {
 				row, _ := c.view().Broker(1)
 				return len(row.Dirs) == len(dirs) || len(row.Dirs) == 0 && len(dirs) == 1
@@ -137,14 +137,14 @@ func TestDirectoryAssignmentsAreBatched(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, Config{Dirs: threeDirs[:2]})
 		b := c.brokers[1]
-		b.awaitTold()
+		b.awaitDirsReported()
 		all := make([][]int32, 2*maintenance.MaxAssignments+200)
 		for i := range all {
 			all[i] = []int32{1}
 		}
 		c.createTopic("t", 1, all...)
 		eventually(t, "the replicas", func() bool { return len(b.m.replicas.All()) == len(all) })
-		b.awaitTold()
+		b.awaitDirsReported()
 		if cmds := maintenance.NewDirReporter(b.m.env, b.m.replicas, b.m.dirs).Corrections(); len(cmds) > 0 {
 			t.Errorf("%d commands are left", len(cmds))
 		}
@@ -161,16 +161,16 @@ func TestSeveralMissingDirectories(t *testing.T) {
 			c.produceAnywhere("t", p)
 		}
 		b := c.brokers[1]
-		b.awaitTold()
-		_, before := b.places()
+		b.awaitDirsReported()
+		_, before := b.replicaDirs()
 		b.stop()
 		away := errors.New("nothing is mounted there")
 		c.cfg.Dirs = []Dir{threeDirs[0], {Path: "b/data", Lost: away}, {Path: "c/data", Lost: away}}
 		b.start()
-		if n := b.awaitTold(); n != 6 {
+		if n := b.awaitDirsReported(); n != 6 {
 			t.Errorf("%d replicas are lost, want 6", n)
 		}
-		_, now := b.places()
+		_, now := b.replicaDirs()
 		for tp, dir := range before {
 			if strings.TrimSuffix(now[tp], "!") != dir {
 				t.Errorf("%v was in %s, but is now in %s", tp, dir, now[tp])
@@ -185,12 +185,12 @@ func TestFirstRecordsAreInAMissingDirectory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, Config{Dirs: threeDirs[:2]})
 		b := c.brokers[1]
-		b.keeps = true
+		b.keepsISR = true
 		for i, topic := range []string{"first", "t"} {
 			c.createTopic(topic, byte(i+1), []int32{1})
 			c.leader(topic, 0)
 		}
-		b.awaitTold()
+		b.awaitDirsReported()
 		mustProduce(t, b, "t", 0, "acknowledged")
 		b.crash(rand.New(rand.NewPCG(1, 1)), 1)
 		c.cfg.Dirs = []Dir{threeDirs[0], {Path: "b/data", Lost: errors.New("nothing is mounted there")}}

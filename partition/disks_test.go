@@ -34,7 +34,7 @@ func rotated(partitions int) (out [][]int32) {
 
 // Replicas in a failed directory promptly give up leadership and leave the ISR, and new replicas
 // avoid it. Other replicas are unaffected. The directory is used again once it recovers.
-func TestLostDirectoryCostsOnlyItsReplicas(t *testing.T) {
+func TestOfflineDirectoryAffectsOnlyItsReplicas(t *testing.T) {
 	const partitions = 9
 	write := []vfs.OpKind{vfs.OpCreate, vfs.OpWriteAt, vfs.OpSync, vfs.OpTruncate, vfs.OpRename, vfs.OpRemove, vfs.OpMkdirAll, vfs.OpLock}
 	for name, broken := range map[string]func(vfs.Op) error{
@@ -62,7 +62,7 @@ func TestLostDirectoryCostsOnlyItsReplicas(t *testing.T) {
 				b := c.brokers[1]
 				lost, rows := map[int32]bool{}, map[int32]id.LeaderEpoch{}
 				for p := range int32(partitions) {
-					lost[p], rows[p] = b.dirOf("t", p) == "b/data", c.row("t", p).LeaderEpoch
+					lost[p], rows[p] = b.dirOf("t", p) == "b/data", c.partitionState("t", p).LeaderEpoch
 				}
 				if n := b.m.dirs.All[1].AddReplicas(0); n != partitions/3 {
 					t.Fatalf("%d of %d replicas are in one of three directories", n, partitions)
@@ -85,10 +85,10 @@ func TestLostDirectoryCostsOnlyItsReplicas(t *testing.T) {
 				for p := range int32(partitions) {
 					if lost[p] {
 						eventually(t, "the replica to leave", func() bool {
-							row := c.row("t", p)
+							row := c.partitionState("t", p)
 							return row.Leader != 1 && !slices.Contains(row.ISR, 1)
 						})
-					} else if row := c.row("t", p); len(row.ISR) != 3 || row.LeaderEpoch != rows[p] {
+					} else if row := c.partitionState("t", p); len(row.ISR) != 3 || row.LeaderEpoch != rows[p] {
 						t.Errorf("partition %d is not on the lost disk, and is %+v", p, row)
 					}
 				}
@@ -131,7 +131,7 @@ func TestDirectoryMissingAtStart(t *testing.T) {
 					mustProduce(t, c.leader("alone", p), "alone", p, "v")
 				}
 				b := c.brokers[1]
-				b.keeps = keeps
+				b.keepsISR = keeps
 				dirs := map[int32]string{}
 				for p := range int32(3) {
 					dirs[p] = b.dirOf("alone", p)
@@ -244,8 +244,8 @@ func TestFullDiskOfSeveral(t *testing.T) {
 		}
 		for p := range int32(partitions) {
 			if b.dirOf("t", p) == "b/data" {
-				eventually(t, "the replica to leave", func() bool { row := c.row("t", p); return row.Leader != 1 && !slices.Contains(row.ISR, 1) })
-			} else if row := c.row("t", p); len(row.ISR) != 3 || row.Leader != row.Replicas[0] {
+				eventually(t, "the replica to leave", func() bool { row := c.partitionState("t", p); return row.Leader != 1 && !slices.Contains(row.ISR, 1) })
+			} else if row := c.partitionState("t", p); len(row.ISR) != 3 || row.Leader != row.Replicas[0] {
 				t.Errorf("partition %d is not on the full disk, but changed: %+v", p, row)
 			}
 		}

@@ -23,9 +23,9 @@ import (
 )
 
 // stopAndFence stops and fences brokers in order. Their disks keep all acknowledged records.
-func (c *cluster) away(brokers ...id.BrokerID) {
+func (c *cluster) stopAndFence(brokers ...id.BrokerID) {
 	for _, b := range brokers {
-		c.brokers[b].keeps = true
+		c.brokers[b].keepsISR = true
 		c.brokers[b].stop()
 		c.fence(b, true)
 	}
@@ -40,7 +40,7 @@ func brokenLog(op vfs.Op) error {
 }
 
 // failLogWrites fails writes to the log of t-0.
-func (b *broker) refuseRecords() {
+func (b *broker) failLogWrites() {
 	fault := func(op vfs.Op) error {
 		if op.Kind == vfs.OpWriteAt {
 			return brokenLog(op)
@@ -61,29 +61,29 @@ func TestEligibleReplicaLeads(t *testing.T) {
 					c := newCluster(t, 3, Config{MinISR: 2})
 					c.createTopic("t", 1, []int32{1, 2, 3})
 					mustProduce(t, c.leader("t", 0), "t", 0, "a")
-					c.away(3)
+					c.stopAndFence(3)
 					mustProduce(t, c.leader("t", 0), "t", 0, "b")
-					c.away(2)
+					c.stopAndFence(2)
 					last := c.leader("t", 0)
 					if res := last.produce("t", 0, 1, time.Second, batchOf(t, "not committed")); res.Err != nil {
 						t.Fatal(res.Err)
 					}
-					if c.away(1); !dead {
+					if c.stopAndFence(1); !dead {
 						broken := brokenLog
 						last.fault.Store(&broken)
 						last.start()
 					}
 					if third {
-						before := c.row("t", 0).Leader
+						before := c.partitionState("t", 0).Leader
 						c.brokers[3].start()
 						time.Sleep(time.Minute)
-						if row := c.row("t", 0); row.Leader != before {
+						if row := c.partitionState("t", 0); row.Leader != before {
 							t.Fatalf("a replica that lacks a committed record leads: %+v", row)
 						}
 					}
 					c.brokers[2].start()
-					if got, err := c.leader("t", 0).read("t", 0, 0); err != nil || len(got) != 2 || got[1] != "b" || c.row("t", 0).Leader != 2 {
-						t.Errorf("%v %v, %+v", got, err, c.row("t", 0))
+					if got, err := c.leader("t", 0).read("t", 0, 0); err != nil || len(got) != 2 || got[1] != "b" || c.partitionState("t", 0).Leader != 2 {
+						t.Errorf("%v %v, %+v", got, err, c.partitionState("t", 0))
 					}
 					if last.fault.Store(nil); dead {
 						last.start()
@@ -105,20 +105,20 @@ func TestEligibleReplicaLeads(t *testing.T) {
 
 // An offline replica that lacks records which the leader has committed or served must not lead. The
 // partition waits for the last ISR member.
-func TestNotEligibleAnyMore(t *testing.T) {
+func TestReplicaLosesEligibility(t *testing.T) {
 	commit := func(t *testing.T, c *cluster) { mustProduce(t, c.leader("t", 0), "t", 0, "of one alone") }
 	brokers := func(c *cluster, name, minISR string) {
 		c.do(&statepb.Command{Body: &statepb.Command_SetConfig{SetConfig: &statepb.SetConfig{Type: "brokers", Name: name, ZnodeVersion: -1,
 			Entries: []*statepb.ConfigEntry{{Name: "min.insync.replicas", Value: minISR}}}}})
 	}
 	restart := func(c *cluster) {
-		c.brokers[1].keeps = true
+		c.brokers[1].keepsISR = true
 		c.brokers[1].stop()
 		c.brokers[1].start()
 	}
 	for name, it := range map[string]struct {
 		minISR int
-		strike func(*testing.T, *cluster)
+		inject func(*testing.T, *cluster)
 	}{
 		"min.insync.replicas was lowered": {2, func(t *testing.T, c *cluster) {
 			c.setConfig("t", "min.insync.replicas", "1")
@@ -128,12 +128,12 @@ func TestNotEligibleAnyMore(t *testing.T) {
 			c.setConfig("t", "min.insync.replicas", "1")
 			commit(t, c)
 			c.setConfig("t", "min.insync.replicas", "2")
-			c.brokers[1].conf("t", func(conf *replica.TopicConfig) bool { return conf.MinISR == 2 })
+			c.brokers[1].awaitConfig("t", func(conf *replica.TopicConfig) bool { return conf.MinISR == 2 })
 		}},
 		"min.insync.replicas was raised": {1, func(t *testing.T, c *cluster) {
 			commit(t, c)
 			c.setConfig("t", "min.insync.replicas", "2")
-			c.brokers[1].conf("t", func(conf *replica.TopicConfig) bool { return conf.MinISR == 2 })
+			c.brokers[1].awaitConfig("t", func(conf *replica.TopicConfig) bool { return conf.MinISR == 2 })
 		}},
 		"the cluster default was lowered": {2, func(t *testing.T, c *cluster) {
 			brokers(c, "<default>", "1")
@@ -157,10 +157,10 @@ func TestNotEligibleAnyMore(t *testing.T) {
 				t.Fatalf("%v, %v", got, err)
 			}
 		}},
-		"the other comes back with a new disk": {2, func(_ *testing.T, c *cluster) { c.brokers[2].disk, c.brokers[2].keeps = vfs.NewMem(nil), false }},
+		"the other comes back with a new disk": {2, func(_ *testing.T, c *cluster) { c.brokers[2].disk, c.brokers[2].keepsISR = vfs.NewMem(nil), false }},
 		"the other is being filled again on a new disk": {2, func(_ *testing.T, c *cluster) {
 			c.latency = time.Second
-			c.brokers[2].disk, c.brokers[2].keeps = vfs.NewMem(nil), false
+			c.brokers[2].disk, c.brokers[2].keepsISR = vfs.NewMem(nil), false
 			c.brokers[2].start()
 			eventually(c.t, "some records on the new disk", func() bool {
 				logs := c.brokers[2].m.DescribeLogs()
@@ -176,10 +176,10 @@ func TestNotEligibleAnyMore(t *testing.T) {
 				for range 10 {
 					mustProduce(t, c.leader("t", 0), "t", 0, "of both")
 				}
-				c.away(2)
-				it.strike(t, c)
+				c.stopAndFence(2)
+				it.inject(t, c)
 				want := c.brokers[1].m.DescribeLogs()[0].LogEnd
-				c.away(1)
+				c.stopAndFence(1)
 				other := c.brokers[2]
 				if !other.up.Load() {
 					other.start()
@@ -213,11 +213,11 @@ func TestEligibleReplicaHasDeletedToo(t *testing.T) {
 		for range 10 {
 			mustProduce(t, c.leader("t", 0), "t", 0, "a")
 		}
-		c.away(2)
+		c.stopAndFence(2)
 		if err := c.leader("t", 0).m.DeleteRecords(context.Background(), []DeleteItem{{Topic: "t", Offset: 8}}, time.Minute)[0].Err; err != nil {
 			t.Fatal(err)
 		}
-		c.away(1)
+		c.stopAndFence(1)
 		c.brokers[2].start()
 		for range 60 {
 			time.Sleep(time.Second)
@@ -234,26 +234,26 @@ func TestEligibleReplicaHasDeletedToo(t *testing.T) {
 
 // After min.insync.replicas is lowered, the leader commits alone only once the metadata lists no
 // eligible replica, since one could be elected until then.
-func TestEligibleReplicaCountsUntilItIsNone(t *testing.T) {
+func TestLeaderWaitsUntilEligibilityIsRevoked(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, Config{MinISR: 2})
 		c.createTopic("t", 1, []int32{1, 2})
 		mustProduce(t, c.leader("t", 0), "t", 0, "a")
-		c.away(2)
+		c.stopAndFence(2)
 		b := c.leader("t", 0)
 		r := b.m.replicas.Find(id.TopicPartition{Topic: "t"})
-		b.lag(true) // its proposals fail
+		b.holdMetadata(true) // its proposals fail
 		c.setConfig("t", "min.insync.replicas", "1")
 		synctest.Wait()
 		conf := *r.Config()
 		conf.MinISR = 1
 		r.Configure(&conf) // as if it had applied that
 		if res := b.produce("t", 0, -1, time.Minute, batchOf(t, "b")); res.Err == nil {
-			t.Errorf("acked though %v may lead: %+v", c.row("t", 0).Eligible, res)
+			t.Errorf("acked though %v may lead: %+v", c.partitionState("t", 0).Eligible, res)
 		}
-		b.lag(false)
+		b.holdMetadata(false)
 		eventually(t, "the record to be committed", func() bool { return b.fetch("t", 0, 0).HighWatermark == 2 })
-		if row := c.row("t", 0); len(row.Eligible) > 0 {
+		if row := c.partitionState("t", 0); len(row.Eligible) > 0 {
 			t.Errorf("the leader committed alone while %v is eligible", row.Eligible)
 		}
 	})
@@ -267,15 +267,15 @@ func TestFollowerThatCannotWriteStaysEligible(t *testing.T) {
 		eventually(b.c.t, "the disk to count as full", func() bool { return b.m.dirs.All[0].Full() != nil })
 	}
 	for name, it := range map[string]struct {
-		strike    func(*broker)
+		inject    func(*broker)
 		meanwhile func(*testing.T, *cluster)
 		start     id.Offset // the next leader's log start offset, or -1 for no leader
 	}{
-		"its disk is full":                {func(b *broker) { b.fill(true) }, func(*testing.T, *cluster) {}, 0},
-		"its disk refuses records":        {(*broker).refuseRecords, func(*testing.T, *cluster) {}, 0},
+		"its disk is full":                {func(b *broker) { b.setDiskFull(true) }, func(*testing.T, *cluster) {}, 0},
+		"its disk refuses records":        {(*broker).failLogWrites, func(*testing.T, *cluster) {}, 0},
 		"it deletes what the leader does": {littleFree, func(t *testing.T, c *cluster) { must(t, c.deleteBelow(5)) }, 5},
 		"it cannot delete": {littleFree, func(t *testing.T, c *cluster) {
-			c.brokers[2].fill(true)
+			c.brokers[2].setDiskFull(true)
 			_ = c.deleteBelow(5) // it waits for every live replica
 			c.wantStart(5)
 		}, -1},
@@ -287,15 +287,15 @@ func TestFollowerThatCannotWriteStaysEligible(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := tenRecords(t, Config{MinISR: 2})
-				c.away(3)
+				c.stopAndFence(3)
 				other := c.brokers[2]
-				it.strike(other)
+				it.inject(other)
 				must(t, c.leader("t", 0).produce("t", 0, 1, time.Second, batchOf(t, "not committed")).Err)
 				c.waitISR("t", 0, 1)
 				it.meanwhile(t, c)
 				time.Sleep(2 * time.Second)
-				if c.away(1); it.start < 0 {
-					if row := c.row("t", 0); row.Leader != id.NoBroker {
+				if c.stopAndFence(1); it.start < 0 {
+					if row := c.partitionState("t", 0); row.Leader != id.NoBroker {
 						t.Errorf("it leads: %+v", row)
 					}
 					return
@@ -330,7 +330,7 @@ func TestThirdNodeIsLostAfterTwoFullDisks(t *testing.T) {
 					c.produceAnywhere("t", p)
 					producers.Go(func() {
 						for ; time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
-							if res := c.brokers[c.row("t", p).Leader].produce("t", p, -1, time.Second, batchOf(t, "acked")); res.Err == nil {
+							if res := c.brokers[c.partitionState("t", p).Leader].produce("t", p, -1, time.Second, batchOf(t, "acked")); res.Err == nil {
 								acked[p] = res.BaseOffset
 							}
 						}
@@ -338,21 +338,21 @@ func TestThirdNodeIsLostAfterTwoFullDisks(t *testing.T) {
 				}
 				time.Sleep(time.Second)
 				if seed%2 == 1 { // broker 2 reports its full disk late and misses the last records
-					c.brokers[2].cut.Store(id.BrokerID(1), true)
-					c.brokers[2].cut.Store(id.BrokerID(3), true)
+					c.brokers[2].unreachable.Store(id.BrokerID(1), true)
+					c.brokers[2].unreachable.Store(id.BrokerID(3), true)
 				}
 				for _, b := range []id.BrokerID{2, 3} {
 					time.Sleep(time.Duration(rng.Int64N(int64(time.Second) >> rng.IntN(12))))
-					c.brokers[b].fill(true)
+					c.brokers[b].setDiskFull(true)
 				}
 				time.Sleep(2 * time.Second)
-				c.brokers[2].cut.Clear()
+				c.brokers[2].unreachable.Clear()
 				producers.Wait()
-				c.away(1)
-				c.brokers[2].fill(false)
-				c.brokers[3].fill(false)
+				c.stopAndFence(1)
+				c.brokers[2].setDiskFull(false)
+				c.brokers[3].setDiskFull(false)
 				for p, last := range acked {
-					if row := c.row("t", int32(p)); row.Leader == id.NoBroker {
+					if row := c.partitionState("t", int32(p)); row.Leader == id.NoBroker {
 						t.Fatalf("partition %d has no leader: %+v", p, row)
 					}
 					c.produceAnywhere("t", int32(p))
@@ -366,11 +366,11 @@ func TestThirdNodeIsLostAfterTwoFullDisks(t *testing.T) {
 }
 
 // A replica that cannot write hands over whether an operator elected it or it was the eligible one.
-func TestReplicaThatRefusesHandsOverAgain(t *testing.T) {
+func TestUnwritableReplicaHandsOverAfterEachElection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := tenRecords(t, Config{MinISR: 2})
-		c.away(3)
-		c.brokers[1].refuseRecords()
+		c.stopAndFence(3)
+		c.brokers[1].failLogWrites()
 		fails := func() {
 			if c.leader("t", 0).produce("t", 0, -1, time.Second, batchOf(t, "not committed")).Err == nil {
 				t.Fatal("a write is acknowledged")
@@ -378,17 +378,17 @@ func TestReplicaThatRefusesHandsOverAgain(t *testing.T) {
 		}
 		for range 2 {
 			fails()
-			eventually(t, "broker 2 to lead", func() bool { return c.row("t", 0).Leader == 2 })
+			eventually(t, "broker 2 to lead", func() bool { return c.partitionState("t", 0).Leader == 2 })
 			time.Sleep(time.Minute)
 			if !c.elect("t", 0, 1) {
-				t.Fatalf("broker 1 cannot be elected: %+v", c.row("t", 0))
+				t.Fatalf("broker 1 cannot be elected: %+v", c.partitionState("t", 0))
 			}
 		}
 		fails()
-		eventually(t, "broker 2 to lead", func() bool { return c.row("t", 0).Leader == 2 })
+		eventually(t, "broker 2 to lead", func() bool { return c.partitionState("t", 0).Leader == 2 })
 		fails()
 		c.waitISR("t", 0, 1)
-		c.away(2)
+		c.stopAndFence(2)
 		c.brokers[2].start()
 		c.brokers[3].start()
 		c.produceAnywhere("t", 0)
@@ -396,17 +396,17 @@ func TestReplicaThatRefusesHandsOverAgain(t *testing.T) {
 }
 
 // Two former leaders cannot write. One of them leads when the third broker is lost.
-func TestLeaderThatRefusesStaysEligible(t *testing.T) {
+func TestUnwritableLeaderStaysEligible(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := tenRecords(t, Config{MinISR: 2})
-		c.brokers[1].refuseRecords()
-		c.brokers[2].refuseRecords()
+		c.brokers[1].failLogWrites()
+		c.brokers[2].failLogWrites()
 		eventually(t, "broker 3 to be alone", func() bool {
-			row := c.row("t", 0)
+			row := c.partitionState("t", 0)
 			c.brokers[row.Leader].produce("t", 0, -1, time.Second, batchOf(t, "not committed"))
 			return slices.Equal(row.ISR, []id.BrokerID{3})
 		})
-		c.away(3)
+		c.stopAndFence(3)
 		if got, err := c.leader("t", 0).read("t", 0, 0); err != nil || len(got) != 10 {
 			t.Errorf("%v, %v", got, err)
 		}

@@ -13,10 +13,10 @@ import (
 
 // A consumer is redirected to the replica in its rack (KIP-392), which serves committed records
 // promptly. A follower that may be stale returns ErrNotLeader.
-func TestReadingNearby(t *testing.T) { synctest.Test(t, testReadingNearby) }
+func TestFetchFromFollower(t *testing.T) { synctest.Test(t, testFetchFromFollower) }
 
-func testReadingNearby(t *testing.T) {
-	cfg := quick
+func testFetchFromFollower(t *testing.T) {
+	cfg := shortTimeouts
 	cfg.ReadNearby, cfg.MinISR = true, 2
 	c := newCluster(t, 3, cfg)
 	c.createTopic("t", 1, []int32{1, 2, 3})
@@ -31,8 +31,8 @@ func testReadingNearby(t *testing.T) {
 	near := c.brokers[leader.id%3+1]
 	rack := fmt.Sprint("rack-", near.id)
 	eventually(t, "the follower to know what is committed", func() bool { return fetch(near, 11, rack, 0, 0).HighWatermark == 5 })
-	if told := near.m.Fetches(); len(told) != 1 || told[0].Conn != 7 {
-		t.Errorf("the follower does not track its consumer for group fencing: %+v", told)
+	if got := near.m.Fetches(); len(got) != 1 || got[0].Conn != 7 {
+		t.Errorf("the follower does not track its consumer for group fencing: %+v", got)
 	}
 
 	if res := fetch(leader, 11, rack, 0, time.Hour); res.Err != nil || res.Nearby == nil || *res.Nearby != near.id || len(res.Records) > 0 {
@@ -53,26 +53,26 @@ func testReadingNearby(t *testing.T) {
 	}
 
 	// The next committed record wakes a fetch that is parked at the follower.
-	told := make(chan FetchResult, 1)
-	go func() { told <- fetch(near, 11, rack, 5, time.Hour) }()
+	got := make(chan FetchResult, 1)
+	go func() { got <- fetch(near, 11, rack, 5, time.Hour) }()
 	synctest.Wait()
 	begun := time.Now()
 	mustProduce(t, leader, "t", 0, "next")
-	if res := <-told; res.Err != nil || res.HighWatermark != 6 || len(res.Records) == 0 || time.Since(begun) > 100*time.Millisecond {
+	if res := <-got; res.Err != nil || res.HighWatermark != 6 || len(res.Records) == 0 || time.Since(begun) > 100*time.Millisecond {
 		t.Errorf("after %v: %+v", time.Since(begun), res)
 	}
 
 	// A follower rejects fetches when it is outside the ISR or has no lease.
-	near.cut.Store(leader.id, struct{}{})
-	eventually(t, "the follower to leave the ISR", func() bool { return len(c.row("t", 0).ISR) == 2 })
+	near.unreachable.Store(leader.id, struct{}{})
+	eventually(t, "the follower to leave the ISR", func() bool { return len(c.partitionState("t", 0).ISR) == 2 })
 	eventually(t, "the follower to reject fetches", func() bool { return errors.Is(fetch(near, 11, rack, 0, 0).Err, ErrNotLeader) })
 	if res := fetch(leader, 11, rack, 0, 0); res.Nearby != nil {
 		t.Errorf("readers are sent to broker %d, which is not in sync", *res.Nearby)
 	}
-	near.cut.Delete(leader.id)
+	near.unreachable.Delete(leader.id)
 	eventually(t, "the follower to serve fetches again", func() bool { return fetch(near, 11, rack, 0, 0).Err == nil })
 	near.leased.Store(false)
-	near.lost.Store(1)
+	near.leaseGrantedAt.Store(1)
 	if err := fetch(near, 11, rack, 0, 0).Err; !errors.Is(err, ErrNotLeader) {
 		t.Errorf("without a lease: %v", err)
 	}

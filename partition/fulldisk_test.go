@@ -18,7 +18,7 @@ import (
 )
 
 // setDiskFull sets whether writes fail with ENOSPC.
-func (b *broker) fill(full bool) {
+func (b *broker) setDiskFull(full bool) {
 	fault := func(op vfs.Op) error {
 		if full && (op.Kind == vfs.OpWriteAt || op.Kind == vfs.OpCreate) {
 			return unix.ENOSPC
@@ -34,14 +34,14 @@ func (c *cluster) produceAnywhere(topic string, p int32) time.Duration {
 	c.t.Helper()
 	began := time.Now()
 	eventually(c.t, "an ack", func() bool {
-		return c.brokers[c.row(topic, p).Leader].produce(topic, p, -1, 30*time.Second, batchOf(c.t, "v")).Err == nil
+		return c.brokers[c.partitionState(topic, p).Leader].produce(topic, p, -1, 30*time.Second, batchOf(c.t, "v")).Err == nil
 	})
 	return time.Since(began)
 }
 
 func (c *cluster) leads(b id.BrokerID, topic string, partitions int32) (n int) {
 	for p := range partitions {
-		if c.row(topic, p).Leader == b {
+		if c.partitionState(topic, p).Leader == b {
 			n++
 		}
 	}
@@ -52,7 +52,7 @@ func (c *cluster) leads(b id.BrokerID, topic string, partitions int32) (n int) {
 // after space has been available for a while.
 func TestFullDiskGivesLeadershipsAway(t *testing.T) {
 	for name, victim := range map[string]func(*broker, bool){
-		"writes fail": (*broker).fill,
+		"writes fail": (*broker).setDiskFull,
 		"little is free": func(b *broker, full bool) {
 			b.usable.Store(5 << 30)
 			if full {
@@ -79,7 +79,7 @@ func TestFullDiskGivesLeadershipsAway(t *testing.T) {
 				}
 				away := func() bool {
 					for p := range int32(partitions) {
-						if row := c.row("t", p); row.Leader == 1 || slices.Contains(row.ISR, 1) {
+						if row := c.partitionState("t", p); row.Leader == 1 || slices.Contains(row.ISR, 1) {
 							return false
 						}
 					}
@@ -91,7 +91,7 @@ func TestFullDiskGivesLeadershipsAway(t *testing.T) {
 				}
 				c.createTopic("u", 2, []int32{1, 2, 3})
 				began := time.Now()
-				eventually(t, "another to lead a new topic", func() bool { return c.row("u", 0).Leader != 1 })
+				eventually(t, "another to lead a new topic", func() bool { return c.partitionState("u", 0).Leader != 1 })
 				if waited := time.Since(began); waited > 2*time.Second {
 					t.Errorf("a new topic was led there for %v", waited)
 				}
@@ -109,7 +109,7 @@ func TestFullDiskGivesLeadershipsAway(t *testing.T) {
 				}
 				c.elect("t", 0, 1)
 				mustProduce(t, c.leader("t", 0), "t", 0, "back")
-				if row := c.row("t", 0); row.Leader != 1 {
+				if row := c.partitionState("t", 0); row.Leader != 1 {
 					t.Errorf("led by %d", row.Leader)
 				}
 			})
@@ -127,7 +127,7 @@ func TestFullDisksKeepTheirLeaders(t *testing.T) {
 			c.produceAnywhere("t", p)
 		}
 		for _, b := range c.brokers {
-			b.fill(true)
+			b.setDiskFull(true)
 		}
 		refused := func() {
 			for p := range int32(3) {
@@ -143,21 +143,21 @@ func TestFullDisksKeepTheirLeaders(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		var epochs [3]id.LeaderEpoch
 		for p := range epochs {
-			epochs[p] = c.row("t", int32(p)).LeaderEpoch
+			epochs[p] = c.partitionState("t", int32(p)).LeaderEpoch
 		}
 		for range 10 {
 			time.Sleep(7 * time.Second)
 			refused()
 		}
 		for p := range epochs {
-			if now := c.row("t", int32(p)).LeaderEpoch; now != epochs[p] {
+			if now := c.partitionState("t", int32(p)).LeaderEpoch; now != epochs[p] {
 				t.Errorf("partition %d went from epoch %d to %d", p, epochs[p], now)
 			}
 			if got, err := c.leader("t", int32(p)).read("t", int32(p), 0); err != nil || got[0] != "v" {
 				t.Errorf("read %v, %v", got, err)
 			}
 		}
-		c.brokers[2].fill(false)
+		c.brokers[2].setDiskFull(false)
 		eventually(t, "the broker with free space to lead all partitions", func() bool { return c.leads(2, "t", 3) == 3 })
 	})
 }
@@ -169,8 +169,8 @@ func TestFullFollowersAreNotInSync(t *testing.T) {
 		c := newCluster(t, 3, Config{})
 		c.createTopic("t", 1, []int32{1, 2, 3})
 		c.produceAnywhere("t", 0)
-		c.brokers[2].fill(true)
-		c.brokers[3].fill(true)
+		c.brokers[2].setDiskFull(true)
+		c.brokers[3].setDiskFull(true)
 		began := time.Now()
 		c.brokers[1].produce("t", 0, 1, time.Minute, batchOf(t, "v"))
 		c.waitISR("t", 0, 1)
@@ -190,7 +190,7 @@ func TestFullFollowersAreNotInSync(t *testing.T) {
 func TestCompactionFillsNoDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const plenty, scale = 8 * logdir.ReservedBytes, 100 // scale multiplies the space that the output uses
-		cfg := quick
+		cfg := shortTimeouts
 		cfg.Cleaner.Every = time.Second
 		c := newCluster(t, 1, cfg)
 		c.createTopic("t", 1, []int32{1})
@@ -201,8 +201,8 @@ func TestCompactionFillsNoDisk(t *testing.T) {
 		l := b.m.replicas.Find(id.TopicPartition{Topic: "t"}).Status().Log
 		must(t, l.Roll(0))
 		size := l.Size()
-		var room, least, attempts atomic.Int64
-		room.Store(plenty)
+		var free, least, attempts atomic.Int64
+		free.Store(plenty)
 		least.Store(plenty)
 		b.usable.Store(plenty)
 		fault := func(op vfs.Op) error {
@@ -211,7 +211,7 @@ func TestCompactionFillsNoDisk(t *testing.T) {
 			case op.Kind == vfs.OpWriteAt:
 				least.Store(min(least.Load(), b.usable.Add(-500_000*scale)))
 			case op.Kind == vfs.OpRemove, op.Kind == vfs.OpRename:
-				b.usable.Store(room.Load())
+				b.usable.Store(free.Load())
 				attempts.Add(1)
 			}
 			return nil
@@ -222,7 +222,7 @@ func TestCompactionFillsNoDisk(t *testing.T) {
 		if least.Load() < 2*logdir.ReservedBytes || l.Size() != size {
 			t.Fatalf("%d MiB were left of the disk, and %d of %d bytes of the log", least.Load()>>20, l.Size(), size)
 		}
-		room.Store(4 * plenty)
+		free.Store(4 * plenty)
 		eventually(t, "a compaction to succeed", func() bool { return l.Size() < size })
 	})
 }

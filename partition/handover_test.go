@@ -11,7 +11,7 @@ import (
 )
 
 // The next leader has all acks=1 writes acknowledged before or during the handover.
-func TestHandOverKeepsWhatOneAcknowledged(t *testing.T) {
+func TestHandOverKeepsAcksOneWrites(t *testing.T) {
 	for _, during := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			c := newCluster(t, 3, Config{MinISR: 2})
@@ -29,18 +29,18 @@ func TestHandOverKeepsWhatOneAcknowledged(t *testing.T) {
 			if during {
 				old.m.replicas.BeginShutdown()
 			}
-			c.brokers[2].cut.Store(old.id, struct{}{})
+			c.brokers[2].unreachable.Store(old.id, struct{}{})
 			var writer sync.WaitGroup
 			writer.Go(func() { write(fmt.Sprint("during: ", during)) })
 			synctest.Wait()
 			if !during { // the successor fetches late; otherwise it never gets the record
-				time.AfterFunc(50*time.Millisecond, func() { c.brokers[2].cut.Clear() })
+				time.AfterFunc(50*time.Millisecond, func() { c.brokers[2].unreachable.Clear() })
 			}
 			if given := old.m.HandOver(t.Context()); given != 1 {
 				t.Fatalf("%d leaderships were transferred, want 1", given)
 			}
 			writer.Wait()
-			c.brokers[2].cut.Clear()
+			c.brokers[2].unreachable.Clear()
 			next := c.leader("t", 0)
 			got, err := next.read("t", 0, 0)
 			if err != nil || next == old || !during && len(acked) == 0 {
@@ -55,7 +55,7 @@ func TestHandOverKeepsWhatOneAcknowledged(t *testing.T) {
 	}
 }
 
-func TestHandOverGoesToThoseWhoStay(t *testing.T) {
+func TestHandOverSkipsStoppingAndDeadBrokers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 4, Config{})
 		c.createTopic("t", 1, []int32{1, 2, 3, 4}, []int32{1, 2, 3})
@@ -67,14 +67,14 @@ func TestHandOverGoesToThoseWhoStay(t *testing.T) {
 		c.brokers[2].m.HandOver(t.Context())
 		c.brokers[3].stop()
 		c.brokers[1].m.HandOver(t.Context())
-		if first, second := c.row("t", 0).Leader, c.row("t", 1).Leader; first != 4 || second != 1 {
+		if first, second := c.partitionState("t", 0).Leader, c.partitionState("t", 1).Leader; first != 4 || second != 1 {
 			t.Errorf("brokers %d and %d lead, want 4 and 1", first, second)
 		}
 	})
 }
 
 // An acks=1 producer does not expect to wait for replication, so its timeout may be zero.
-func TestHandOverOutlastsTheTimeoutOfOne(t *testing.T) {
+func TestHandOverIgnoresAcksOneTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, Config{})
 		c.createTopic("t", 1, []int32{1, 2})

@@ -30,10 +30,10 @@ import (
 // cluster runs several Managers in one process on a real metadata state machine. Commands are
 // delivered in order to every running broker, unless holdMetadata delays them.
 type cluster struct {
-	tells bool // log partition state changes
-	t     testing.TB
-	cfg   Config
-	clock *testClock
+	logsChanges bool // log partition state changes
+	t           testing.TB
+	cfg         Config
+	clock       *testClock
 
 	noQuorum atomic.Bool // proposals fail and no broker holds a lease
 
@@ -44,7 +44,7 @@ type cluster struct {
 	flaky   atomic.Bool                                // the outcome of some proposals is unknown
 	latency time.Duration                              // of each call between brokers
 	tap     func(req *kmsg.FetchRequest, reply []byte) // observes each successful replica fetch
-	told    func(by id.BrokerID, r slog.Record)        // observes all log records
+	onLog   func(by id.BrokerID, r slog.Record)        // observes all log records
 	applied func(*state.View)                          // sees each view before a broker can act on it
 }
 
@@ -54,26 +54,26 @@ type broker struct {
 	id   id.BrokerID
 	disk *vfs.Mem
 
-	m     *Manager
-	epoch atomic.Uint64
-	nonce int
-	keeps bool // register as having synced all acks, to stay in the ISRs
+	m        *Manager
+	epoch    atomic.Uint64
+	nonce    int
+	keepsISR bool // register as having synced all acks, to stay in the ISRs
 	// rolledBack makes the next start report that the disk was restored from a backup.
-	rolledBack bool
-	cancel     context.CancelFunc
-	done       chan error
-	up         atomic.Bool
-	inc        atomic.Pointer[incarnation] // as m, for other brokers' goroutines
-	leased     atomic.Bool                 // the broker lease is held
-	lost       atomic.Int64                // Boot time of the last grant while metadata is held; 0 means now
-	fault      atomic.Pointer[func(vfs.Op) error]
-	usable     atomic.Int64 // free bytes of a 10 GiB disk; 0 means unknown
-	cut        sync.Map     // set of broker IDs to which calls fail
-	calls      atomic.Int64
-	plain      atomic.Bool // supports only MethodFetch, without sessions
-	lagging    bool        // applied entries are held back, guarded by c.mu
-	held       []state.Applied
-	view       atomic.Pointer[state.View]
+	rolledBack     bool
+	cancel         context.CancelFunc
+	done           chan error
+	up             atomic.Bool
+	process        atomic.Pointer[process] // as m, for other brokers' goroutines
+	leased         atomic.Bool             // the broker lease is held
+	leaseGrantedAt atomic.Int64            // Boot time of the last grant while metadata is held; 0 means now
+	fault          atomic.Pointer[func(vfs.Op) error]
+	usable         atomic.Int64 // free bytes of a 10 GiB disk; 0 means unknown
+	unreachable    sync.Map     // set of broker IDs to which calls fail
+	calls          atomic.Int64
+	oldBuild       atomic.Bool // supports only MethodFetch, without sessions
+	lagging        bool        // applied entries are held back, guarded by c.mu
+	held           []state.Applied
+	view           atomic.Pointer[state.View]
 }
 
 // testClock follows package time, including under synctest. It can jump to simulate a freeze.
@@ -92,7 +92,7 @@ func (c *testClock) Boot() time.Duration {
 	return time.Hour + time.Since(c.began) + time.Duration(c.jump.Load())
 }
 
-type incarnation struct {
+type process struct {
 	m    *Manager
 	dead context.Context // cancelled when the process stops
 }
@@ -140,8 +140,8 @@ func (c *cluster) doAfter(step time.Duration, cmds ...*statepb.Command) *statepb
 	c.index++
 	before := c.st.View()
 	a := c.st.Apply(c.index, 1, data)
-	if c.tells {
-		c.tell(cmds[0], before, a.View)
+	if c.logsChanges {
+		c.logChanges(cmds[0], before, a.View)
 	}
 	if c.applied != nil {
 		c.applied(a.View)
@@ -174,7 +174,7 @@ func (b *broker) startAhead() {
 }
 
 // logChanges logs a command's partition state changes.
-func (c *cluster) tell(cmd *statepb.Command, before, after *state.View) {
+func (c *cluster) logChanges(cmd *statepb.Command, before, after *state.View) {
 	after.Topics(func(t *state.Topic) bool {
 		after.Partitions(t.Name, func(n int32, p *state.Partition) bool {
 			if old, ok := before.Partition(t.Name, n); !ok || old.Epoch != p.Epoch || old.LeaderEpoch != p.LeaderEpoch {
@@ -192,14 +192,14 @@ func (b *broker) apply(a state.Applied) {
 }
 
 // holdMetadata pauses or resumes the delivery of applied entries.
-func (b *broker) lag(on bool) {
+func (b *broker) holdMetadata(on bool) {
 	b.c.mu.Lock()
 	defer b.c.mu.Unlock()
 	b.lagging = on
 	if on {
-		b.lost.Store(int64(b.c.clock.Boot()))
+		b.leaseGrantedAt.Store(int64(b.c.clock.Boot()))
 	} else {
-		b.lost.Store(0)
+		b.leaseGrantedAt.Store(0)
 		for _, a := range b.held {
 			b.apply(a)
 		}
@@ -234,21 +234,21 @@ func (b *broker) isLagging() bool {
 	return b.lagging
 }
 
-var errCut = errors.New("cut")
+var errUnreachable = errors.New("cut")
 
 func (b *broker) Call(ctx context.Context, to id.BrokerID, method string, payload []byte) ([]byte, error) {
 	b.calls.Add(1)
 	peer := b.c.brokers[to]
-	self := b.inc.Load()
-	if _, cut := b.cut.Load(to); cut || !b.up.Load() || peer == nil || !peer.up.Load() {
-		return nil, errCut
+	self := b.process.Load()
+	if _, cut := b.unreachable.Load(to); cut || !b.up.Load() || peer == nil || !peer.up.Load() {
+		return nil, errUnreachable
 	}
 	if b.c.latency > 0 {
 		time.Sleep(b.c.latency)
 	}
-	at := peer.inc.Load()
+	at := peer.process.Load()
 	switch {
-	case method != MethodFetch && peer.plain.Load():
+	case method != MethodFetch && peer.oldBuild.Load():
 		return nil, ErrNoMethod
 	case method == MethodCheck:
 		return at.m.HandleCheck(payload)
@@ -262,12 +262,12 @@ func (b *broker) Call(ctx context.Context, to id.BrokerID, method string, payloa
 	defer context.AfterFunc(at.dead, cancel)()
 	defer context.AfterFunc(self.dead, cancel)()
 	epoch := id.BrokerEpoch(b.epoch.Load())
-	if b.plain.Load() || peer.plain.Load() {
+	if b.oldBuild.Load() || peer.oldBuild.Load() {
 		payload = withoutSession(payload)
 	}
 	res, err := at.m.HandleReplicaFetch(ctx, b.id, epoch, payload)
-	if _, cut := b.cut.Load(to); cut || !peer.up.Load() || !b.up.Load() || peer.inc.Load() != at {
-		return nil, errCut
+	if _, cut := b.unreachable.Load(to); cut || !peer.up.Load() || !b.up.Load() || peer.process.Load() != at {
+		return nil, errUnreachable
 	}
 	reply := bytes.Join(res, nil)
 	if b.c.tap != nil && err == nil {
@@ -325,7 +325,7 @@ func (b *broker) start() {
 		FS: fsys, Clock: c.clock, Logger: slog.New(testLog{c, b.id}), Views: b, Proposer: b, Peers: b,
 		Lease: func() lease.Lease {
 			var l lease.Lease
-			if lost := b.lost.Load(); lost != 0 {
+			if lost := b.leaseGrantedAt.Load(); lost != 0 {
 				l.Answered(time.Duration(lost))
 			} else if b.leased.Load() && !c.noQuorum.Load() {
 				l.Answered(c.clock.Boot())
@@ -339,11 +339,11 @@ func (b *broker) start() {
 	}
 	c.mu.Lock()
 	b.m, b.lagging, b.held = m, false, nil
-	b.lost.Store(0)
+	b.leaseGrantedAt.Store(0)
 	b.view.Store(c.st.View())
 	ctx, cancel := context.WithCancel(context.Background())
 	b.cancel, b.done = cancel, make(chan error, 1)
-	b.inc.Store(&incarnation{m: m, dead: ctx})
+	b.process.Store(&process{m: m, dead: ctx})
 	b.up.Store(true)
 	c.mu.Unlock()
 	go func() { b.done <- m.Run(ctx) }()
@@ -352,7 +352,7 @@ func (b *broker) start() {
 	}
 	res := c.do(&statepb.Command{Body: &statepb.Command_RegisterBroker{RegisterBroker: &statepb.RegisterBroker{
 		DirectoryId: fmt.Sprintf("dir-%d", b.id), Nonce: fmt.Sprint(b.nonce), WantedId: int32(b.id), MinLevel: state.MinLevel, MaxLevel: state.MaxLevel,
-		KeepsLog: b.keeps && !rolledBack, Alone: b.keeps && !rolledBack && m.Sound(), MinIsr: int32(c.cfg.MinISR),
+		KeepsLog: b.keepsISR && !rolledBack, Alone: b.keepsISR && !rolledBack && m.Sound(), MinIsr: int32(c.cfg.MinISR),
 		Rack: fmt.Sprint("rack-", b.id), Endpoints: []*statepb.Endpoint{{Listener: "L", Host: "h", Port: int32(b.id)}},
 	}}})
 	if res.Code != statepb.Code_OK {
@@ -450,7 +450,7 @@ func (c *cluster) elect(topic string, p int32, to id.BrokerID) bool {
 	return res.Parts[0].Code == statepb.Code_OK
 }
 
-func (c *cluster) row(topic string, p int32) *state.Partition {
+func (c *cluster) partitionState(topic string, p int32) *state.Partition {
 	row, _ := c.view().Partition(topic, p)
 	return row
 }
@@ -460,7 +460,7 @@ func (c *cluster) leader(topic string, p int32) *broker {
 	c.t.Helper()
 	var b *broker
 	eventually(c.t, "a serving leader", func() bool {
-		row := c.row(topic, p)
+		row := c.partitionState(topic, p)
 		if row == nil || row.Leader == id.NoBroker || !c.brokers[row.Leader].up.Load() {
 			return false
 		}
@@ -473,11 +473,11 @@ func (c *cluster) leader(topic string, p int32) *broker {
 
 func eventually(t testing.TB, what string, ok func() bool) {
 	t.Helper()
-	const patience = 2 * time.Minute
+	const timeout = 2 * time.Minute
 	began := time.Now()
 	for !ok() {
-		if time.Since(began) > patience {
-			t.Fatalf("waited %v for %s", patience, what)
+		if time.Since(began) > timeout {
+			t.Fatalf("waited %v for %s", timeout, what)
 		}
 		time.Sleep(max(2*time.Millisecond, time.Since(began)/500)) // a long wait needs less precision
 	}
@@ -561,14 +561,14 @@ type testLog struct {
 }
 
 func (l testLog) Enabled(_ context.Context, level slog.Level) bool {
-	return (testing.Verbose() || l.c.told != nil) && level >= slog.LevelInfo
+	return (testing.Verbose() || l.c.onLog != nil) && level >= slog.LevelInfo
 }
 
 func (l testLog) Handle(_ context.Context, r slog.Record) error {
 	line := fmt.Sprintf("[%d] %v %s", l.id, r.Level, r.Message)
 	r.Attrs(func(a slog.Attr) bool { line += " " + a.String(); return true })
-	if l.c.told != nil {
-		l.c.told(l.id, r)
+	if l.c.onLog != nil {
+		l.c.onLog(l.id, r)
 	}
 	l.c.t.Log(line)
 	return nil

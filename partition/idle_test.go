@@ -60,8 +60,8 @@ func TestIdleReplicasAreNotVisited(t *testing.T) {
 		b.start()
 		c.wantIdle()
 		logs := b.m.DescribeLogs()
-		if got, want := b.m.StoredBytes()["t"], logs[0].Size+logs[1].Size; got != want || len(c.row("t", 1).ISR) != 3 {
-			t.Errorf("%d bytes stored, want %d; ISR %v", got, want, c.row("t", 1).ISR)
+		if got, want := b.m.StoredBytes()["t"], logs[0].Size+logs[1].Size; got != want || len(c.partitionState("t", 1).ISR) != 3 {
+			t.Errorf("%d bytes stored, want %d; ISR %v", got, want, c.partitionState("t", 1).ISR)
 		}
 	})
 }
@@ -69,23 +69,23 @@ func TestIdleReplicasAreNotVisited(t *testing.T) {
 func TestIdleLeaderRemovesASilentFollower(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, b := idleCluster(t, Config{ReplicaLagMax: 10 * time.Second})
-		c.brokers[3].cut.Store(b.id, struct{}{})
+		c.brokers[3].unreachable.Store(b.id, struct{}{})
 		for _, want := range []int{3, 2} {
-			if time.Sleep(7 * time.Second); len(c.row("t", 0).ISR) != want {
-				t.Fatalf("ISR %v, want %d members", c.row("t", 0).ISR, want)
+			if time.Sleep(7 * time.Second); len(c.partitionState("t", 0).ISR) != want {
+				t.Fatalf("ISR %v, want %d members", c.partitionState("t", 0).ISR, want)
 			}
 		}
 		c.wantIdle()
-		c.brokers[3].cut.Delete(b.id)
-		eventually(t, "the follower to rejoin", func() bool { return len(c.row("t", 0).ISR) == 3 })
+		c.brokers[3].unreachable.Delete(b.id)
+		eventually(t, "the follower to rejoin", func() bool { return len(c.partitionState("t", 0).ISR) == 3 })
 	})
 }
 
 func TestIdleLeaderNoticesItsIsolation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, b := idleCluster(t, Config{})
-		b.lag(true)
-		c.brokers[3].cut.Store(b.id, struct{}{})
+		b.holdMetadata(true)
+		c.brokers[3].unreachable.Store(b.id, struct{}{})
 		if time.Sleep(4 * time.Second); !b.m.Replaced("t", 0) {
 			t.Error("the isolated leader still advertises itself")
 		}
@@ -96,7 +96,7 @@ func TestIdleLeaderNoticesItsIsolation(t *testing.T) {
 func TestHeartbeatCoversOnlyPartitionsInTheSession(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, old := idleCluster(t, Config{})
-		old.lag(true)
+		old.holdMetadata(true)
 		c.elect("t", 0, 2)
 		c.leader("t", 0)
 		if moved, kept := old.fetch("t", 0, 0).Err, old.fetch("t", 1, 0).Err; !errors.Is(moved, ErrNotLeader) || kept != nil {

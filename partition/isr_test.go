@@ -12,9 +12,9 @@ import (
 
 // changes returns the number of state changes of t-0 during fn, and the resulting ISR.
 func (c *cluster) changes(fn func()) (int, []id.BrokerID) {
-	before := c.row("t", 0).Epoch
+	before := c.partitionState("t", 0).Epoch
 	fn()
-	row := c.row("t", 0)
+	row := c.partitionState("t", 0)
 	return int(row.Epoch - before), row.ISR
 }
 
@@ -44,7 +44,7 @@ func TestSilentFollowerLeavesInTime(t *testing.T) {
 		c := newCluster(t, 3, Config{ReplicaLagMax: lag})
 		c.createTopic("t", 1, []int32{1, 2, 3})
 		mustProduce(t, c.leader("t", 0), "t", 0, "a")
-		c.brokers[3].cut.Store(id.BrokerID(1), struct{}{})
+		c.brokers[3].unreachable.Store(id.BrokerID(1), struct{}{})
 		if n, isr := c.changes(func() { time.Sleep(lag - 2*time.Second) }); n != 0 {
 			t.Fatalf("the follower left early: ISR %v", isr)
 		}
@@ -52,7 +52,7 @@ func TestSilentFollowerLeavesInTime(t *testing.T) {
 		if _, isr := c.changes(func() { time.Sleep(5 * time.Second) }); !slices.Equal(isr, []id.BrokerID{1, 2}) {
 			t.Fatalf("ISR %v", isr)
 		}
-		c.brokers[3].cut.Delete(id.BrokerID(1))
+		c.brokers[3].unreachable.Delete(id.BrokerID(1))
 		if n, isr := c.changes(func() { time.Sleep(time.Minute) }); n != 1 || len(isr) != 3 {
 			t.Fatalf("%d changes, ISR %v", n, isr)
 		}
@@ -75,7 +75,7 @@ func TestFrozenLeaderKeepsItsISR(t *testing.T) {
 			t.Fatalf("%d changes, ISR %v", n, isr)
 		}
 		// An unreachable follower is still removed.
-		c.brokers[3].cut.Store(id.BrokerID(1), struct{}{})
+		c.brokers[3].unreachable.Store(id.BrokerID(1), struct{}{})
 		c.clock.jump.Add(int64(30 * time.Second))
 		if _, isr := c.changes(func() { time.Sleep(15 * time.Second) }); !slices.Equal(isr, []id.BrokerID{1, 2}) {
 			t.Fatalf("ISR %v", isr)

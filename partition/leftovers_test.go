@@ -15,8 +15,8 @@ import (
 
 // A broker loses power at each step of creating a log, and the topic is deleted before it restarts.
 // No files remain.
-func TestHalfMadeLogsGoWithTheirTopic(t *testing.T) {
-	for step, whole := int32(0), false; !whole; step++ {
+func TestPartlyCreatedLogsAreDeletedWithTheirTopic(t *testing.T) {
+	for step, completed := int32(0), false; !completed; step++ {
 		for _, keep := range []float64{0, 0.5, 1} {
 			synctest.Test(t, func(t *testing.T) {
 				c := newCluster(t, 2, Config{})
@@ -32,7 +32,7 @@ func TestHalfMadeLogsGoWithTheirTopic(t *testing.T) {
 				b.fault.Store(&off)
 				c.createTopic("t", 1, []int32{2, 1})
 				synctest.Wait()
-				whole = done.Load() <= step
+				completed = done.Load() <= step
 				b.crash(rand.New(rand.NewPCG(uint64(step), 0)), keep)
 				b.fault.Store(nil)
 				c.fence(1, true)
@@ -48,7 +48,7 @@ func TestHalfMadeLogsGoWithTheirTopic(t *testing.T) {
 }
 
 // A directory without a topic ID may be named like a partition by coincidence.
-func TestFilesOfOthersStay(t *testing.T) {
+func TestForeignDirectoriesAreKept(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, Config{})
 		b := c.brokers[1]

@@ -38,7 +38,7 @@ func (c *cluster) deleteBelow(offset id.Offset) error {
 
 // electUnclean is an operator's unclean election for t-0.
 func (c *cluster) electUnclean(b id.BrokerID) {
-	row, tid := c.row("t", 0), id.TopicID{1, 1}
+	row, tid := c.partitionState("t", 0), id.TopicID{1, 1}
 	c.do(&statepb.Command{Body: &statepb.Command_ElectLeaders{ElectLeaders: &statepb.ElectLeaders{Elections: []*statepb.Election{
 		{TopicId: tid[:], PartitionEpoch: int32(row.Epoch), Leader: int32(b), Unclean: true},
 	}}}})
@@ -54,7 +54,7 @@ func (c *cluster) wantStart(want id.Offset) {
 
 // A follower that cannot persist a new log start offset leaves the ISR, even below
 // min.insync.replicas. Otherwise the next leader could not serve reads.
-func TestFollowerThatCannotDeleteHidesNothing(t *testing.T) {
+func TestFollowerThatCannotDeleteLeavesISR(t *testing.T) {
 	for _, refusal := range []error{unix.EIO, unix.ENOSPC} {
 		for _, minISR := range []int{2, 3} {
 			t.Run(fmt.Sprintf("%v, min.insync.replicas %d", refusal, minISR), func(t *testing.T) {
@@ -88,28 +88,28 @@ func TestFollowerThatCannotDeleteHidesNothing(t *testing.T) {
 // While a replica with an empty log is offline, an unclean leader reuses offsets below its log
 // start. The replica must fetch them, even if it was reset and does not know its last epoch.
 func TestEmptyLogSkipsNothingOfAnUncleanLeader(t *testing.T) {
-	for _, anew := range []bool{false, true} {
-		t.Run(fmt.Sprintf("reset: %v", anew), func(t *testing.T) {
+	for _, reset := range []bool{false, true} {
+		t.Run(fmt.Sprintf("reset: %v", reset), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := tenRecords(t, Config{MinISR: 1})
-				c.away(3)
-				if anew {
-					c.away(2)
+				c.stopAndFence(3)
+				if reset {
+					c.stopAndFence(2)
 				}
 				c.write(5)
 				must(t, c.deleteBelow(15))
-				if anew {
+				if reset {
 					c.brokers[2].start()
 					c.waitISR("t", 0, 2)
 				}
-				c.away(2, 1)
+				c.stopAndFence(2, 1)
 				c.brokers[3].start()
 				c.electUnclean(3)
 				c.write(10)
 				c.brokers[2].start()
 				c.waitISR("t", 0, 2)
 				if !c.elect("t", 0, 2) {
-					t.Fatalf("broker 2 cannot lead: %+v", c.row("t", 0))
+					t.Fatalf("broker 2 cannot lead: %+v", c.partitionState("t", 0))
 				}
 				if got, err := c.leader("t", 0).read("t", 0, 10); err != nil || len(got) != 10 {
 					t.Errorf("%d are left of the 10 records that the unclean leader acknowledged, %v", len(got), err)
@@ -121,7 +121,7 @@ func TestEmptyLogSkipsNothingOfAnUncleanLeader(t *testing.T) {
 
 // A follower deletes before its leader, but exposes the new log start offset only once all
 // electable replicas have it.
-func TestNearbyReadersSeeAnAgreedLogStart(t *testing.T) {
+func TestFollowerFetchSeesOnlyAgreedLogStart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, Config{ReadNearby: true})
 		c.createTopic("t", 1, []int32{1, 2, 3})
@@ -133,13 +133,13 @@ func TestNearbyReadersSeeAnAgreedLogStart(t *testing.T) {
 			return c.brokers[2].m.Fetch(context.Background(), &FetchRequest{Version: 11, MaxBytes: 1 << 20, Rack: "rack-2", Listener: "L",
 				Items: []FetchItem{{Topic: "t", Offset: 7, LeaderEpoch: -1, MaxBytes: 1 << 20}}})[0]
 		}
-		c.brokers[3].cut.Store(id.BrokerID(1), struct{}{})
+		c.brokers[3].unreachable.Store(id.BrokerID(1), struct{}{})
 		time.Sleep(2 * fetchsession.MaxWait) // let its parked fetch complete
 		leader.m.DeleteRecords(context.Background(), []DeleteItem{{Topic: "t", Offset: 5}}, time.Second)
 		if res := shown(); res.Err != nil || res.LogStart != -1 || c.logStart(2) != 5 {
 			t.Errorf("log start is %d, exposed as %d, %v", c.logStart(2), res.LogStart, res.Err)
 		}
-		c.brokers[3].cut.Clear()
+		c.brokers[3].unreachable.Clear()
 		eventually(t, "the follower to show the log start", func() bool { return shown().LogStart == 5 })
 	})
 }
@@ -152,7 +152,7 @@ func TestLogStartOutlastsACrashOnAFullDisk(t *testing.T) {
 		c.write(10)
 		time.Sleep(2 * time.Second) // wait for the log end checkpoint
 		b := c.leader("t", 0)
-		b.fill(true)
+		b.setDiskFull(true)
 		for _, start := range []id.Offset{5, 9} {
 			if err := c.deleteBelow(start); err != nil {
 				t.Errorf("delete below %d: %v", start, err)
@@ -172,8 +172,8 @@ func TestLogStartOutlastsACrashOnAFullDisk(t *testing.T) {
 func TestProducersSeeAnAgreedLogStart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := tenRecords(t, Config{})
-		c.brokers[3].cut.Store(id.BrokerID(1), struct{}{})
-		c.brokers[3].cut.Store(id.BrokerID(2), struct{}{})
+		c.brokers[3].unreachable.Store(id.BrokerID(1), struct{}{})
+		c.brokers[3].unreachable.Store(id.BrokerID(2), struct{}{})
 		time.Sleep(2 * fetchsession.MaxWait) // let its parked fetch complete
 		if err := c.deleteBelow(5); err == nil || c.logStart(2) != 5 || c.logStart(3) != 0 {
 			t.Fatalf("the followers begin at %d and %d, %v", c.logStart(2), c.logStart(3), err)
@@ -183,7 +183,7 @@ func TestProducersSeeAnAgreedLogStart(t *testing.T) {
 		if res := c.brokers[2].produce("t", 0, 0, time.Second, batchOf(t, "v")); res.Err != nil || res.LogStart != -1 { // acks=1 would wait for the first fetch of broker 3
 			t.Errorf("before it is agreed: %+v", res)
 		}
-		c.brokers[3].cut.Clear()
+		c.brokers[3].unreachable.Clear()
 		if res := c.leader("t", 0).produce("t", 0, 1, time.Second, batchOf(t, "v")); res.Err != nil || res.LogStart != 5 {
 			t.Errorf("when it is agreed: %+v", res)
 		}
@@ -191,7 +191,7 @@ func TestProducersSeeAnAgreedLogStart(t *testing.T) {
 }
 
 // A deposed leader may still acknowledge writes, but its log start offset may be stale.
-func TestReplacedLeaderTellsProducersNoLogStart(t *testing.T) {
+func TestDeposedLeaderOmitsLogStartFromProduce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := tenRecords(t, Config{})
 		old := c.brokers[1]
@@ -199,7 +199,7 @@ func TestReplacedLeaderTellsProducersNoLogStart(t *testing.T) {
 		if res := old.produce("t", 0, -1, time.Second, repeated()); res.Err != nil || res.LogStart != 0 {
 			t.Fatalf("while it leads: %+v", res)
 		}
-		old.lag(true)
+		old.holdMetadata(true)
 		old.leased.Store(false)
 		c.fence(1, false)
 		must(t, c.deleteBelow(5))
@@ -220,30 +220,30 @@ func TestEmptyLogIsComparedByItsEpoch(t *testing.T) {
 		t.Run(fmt.Sprintf("records of a later epoch: %v", later), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := tenRecords(t, Config{MinISR: 1})
-				c.away(3, 2)
+				c.stopAndFence(3, 2)
 				c.write(10)
 				must(t, c.deleteBelow(20))
 				c.brokers[2].start()
 				c.waitISR("t", 0, 2)
 				c.brokers[2].crash(rand.New(rand.NewPCG(1, 1)), 0)
 				c.fence(2, true)
-				c.away(1)
+				c.stopAndFence(1)
 				want := id.Offset(20)
 				if later {
 					c.brokers[3].start()
 					c.electUnclean(3)
 					c.write(2)
-					c.away(3)
+					c.stopAndFence(3)
 					want = 0
 				}
-				c.brokers[2].cut.Store(id.BrokerID(3), struct{}{})
-				c.brokers[3].cut.Store(id.BrokerID(2), struct{}{})
+				c.brokers[2].unreachable.Store(id.BrokerID(3), struct{}{})
+				c.brokers[3].unreachable.Store(id.BrokerID(2), struct{}{})
 				c.brokers[2].start()
 				c.brokers[3].start()
 				c.electUnclean(2)
 				synctest.Wait()
-				c.brokers[2].cut.Clear()
-				c.brokers[3].cut.Clear()
+				c.brokers[2].unreachable.Clear()
+				c.brokers[3].unreachable.Clear()
 				c.wantStart(want)
 			})
 		})
@@ -260,21 +260,21 @@ func TestEmptyLogsWithDifferentEpochs(t *testing.T) {
 		c.createTopic("t", 1, []int32{1, 2, 3})
 		c.write(10)
 		for _, b := range []id.BrokerID{2, 3} {
-			c.brokers[b].cut.Store(id.BrokerID(1), struct{}{})
+			c.brokers[b].unreachable.Store(id.BrokerID(1), struct{}{})
 		}
 		must(t, c.brokers[1].produce("t", 0, 1, time.Minute, batchOf(t, "never", "committed")).Err)
-		c.away(1)
-		c.brokers[2].cut.Clear()
-		c.brokers[3].cut.Clear()
+		c.stopAndFence(1)
+		c.brokers[2].unreachable.Clear()
+		c.brokers[3].unreachable.Clear()
 		c.write(2)
 		must(t, c.deleteBelow(12))
 		c.brokers[1].start()
 		c.waitISR("t", 0, 3)
 		if !c.elect("t", 0, 1) {
-			t.Fatalf("broker 1 cannot lead: %+v", c.row("t", 0))
+			t.Fatalf("broker 1 cannot lead: %+v", c.partitionState("t", 0))
 		}
 		c.write(1)
-		if isr := c.row("t", 0).ISR; len(isr) != 3 {
+		if isr := c.partitionState("t", 0).ISR; len(isr) != 3 {
 			t.Errorf("the ISR is %v", isr)
 		}
 	})

@@ -13,29 +13,29 @@ import (
 )
 
 // scarceMemory is a Memory with a small budget.
-type little struct {
+type scarceMemory struct {
 	t     *testing.T
 	some  int // maximum that Some grants
 	lent  int
-	whole []int // sizes of blocking reservations
+	waits []int // sizes of blocking reservations
 	gone  bool
 }
 
-func (m *little) Some(n int) int { m.lent = min(n, m.some); return m.lent }
+func (m *scarceMemory) Some(n int) int { m.lent = min(n, m.some); return m.lent }
 
-func (m *little) Whole(_ context.Context, n int) bool {
+func (m *scarceMemory) Whole(_ context.Context, n int) bool {
 	if n <= m.lent {
 		m.t.Errorf("waits for %d bytes and has been lent %d", n, m.lent)
 	}
-	m.whole, m.lent = append(m.whole, n), n
+	m.waits, m.lent = append(m.waits, n), n
 	return !m.gone
 }
 
-func (m *little) Hold(*Stretch)       {}
-func (m *little) Drop()               { m.Keep(0) }
-func (m *little) Buffer(n int) []byte { return make([]byte, n) }
+func (m *scarceMemory) Hold(*Stretch)       {}
+func (m *scarceMemory) Drop()               { m.Keep(0) }
+func (m *scarceMemory) Buffer(n int) []byte { return make([]byte, n) }
 
-func (m *little) Keep(n int) {
+func (m *scarceMemory) Keep(n int) {
 	if n > m.lent {
 		m.t.Errorf("response of %d bytes, but only %d reserved", n, m.lent)
 	}
@@ -56,12 +56,12 @@ func testFetchKeepsToItsMemory(t *testing.T) {
 	}
 	for _, v := range []int16{0, 1, 2, 3, 4, 9, 12} {
 		for _, some := range []int{100, 2500} {
-			m := &little{t: t, some: some}
+			m := &scarceMemory{t: t, some: some}
 			req := &FetchRequest{Version: v, MaxBytes: 50_000, Memory: m, Items: []FetchItem{
 				{Topic: "t", LeaderEpoch: -1, MaxBytes: 20_000}, {Topic: "t", Partition: 1, LeaderEpoch: -1, MaxBytes: 20_000}}}
 			out := b.m.Fetch(context.Background(), req)
-			if (len(m.whole) == 1) != (some == 100) {
-				t.Errorf("v%d with %d bytes: waited for %v", v, some, m.whole)
+			if (len(m.waits) == 1) != (some == 100) {
+				t.Errorf("v%d with %d bytes: waited for %v", v, some, m.waits)
 			}
 			for i, res := range out {
 				n := 0
@@ -76,18 +76,18 @@ func testFetchKeepsToItsMemory(t *testing.T) {
 	}
 	gone, end := context.WithCancel(context.Background())
 	end()
-	if res := b.m.Fetch(gone, &FetchRequest{Version: 12, Memory: &little{t: t, some: 100, gone: true}, Items: []FetchItem{{Topic: "t", LeaderEpoch: -1, MaxBytes: 20_000}}})[0]; len(res.Records) > 0 {
+	if res := b.m.Fetch(gone, &FetchRequest{Version: 12, Memory: &scarceMemory{t: t, some: 100, gone: true}, Items: []FetchItem{{Topic: "t", LeaderEpoch: -1, MaxBytes: 20_000}}})[0]; len(res.Records) > 0 {
 		t.Errorf("%d bytes for a client that went away while it waited for memory", len(res.Records))
 	}
 }
 
 // A down-converted fetch waits for one batch's memory, not for its MaxBytes. Otherwise one stalled
 // client could hold the entire pool.
-func TestOldClientsWaitForWhatTheyGet(t *testing.T) {
-	synctest.Test(t, testOldClientsWaitForWhatTheyGet)
+func TestOldFetchReservesOnlyOneBatch(t *testing.T) {
+	synctest.Test(t, testOldFetchReservesOnlyOneBatch)
 }
 
-func testOldClientsWaitForWhatTheyGet(t *testing.T) {
+func testOldFetchReservesOnlyOneBatch(t *testing.T) {
 	c := newCluster(t, 1, Config{})
 	const value = 100_000
 	for _, codec := range []record.Codec{record.None, record.Gzip, record.Zstd} {
@@ -102,13 +102,13 @@ func testOldClientsWaitForWhatTheyGet(t *testing.T) {
 			}
 		}
 		for v := range int16(3) {
-			m := &little{t: t, some: 20}
+			m := &scarceMemory{t: t, some: 20}
 			res := b.m.Fetch(context.Background(), &FetchRequest{Version: v, MaxBytes: 50 << 20, Memory: m, Items: []FetchItem{{Topic: topic, LeaderEpoch: -1, MaxBytes: 50 << 20}}})[0]
 			n := 0
 			if err := record.NewCodecs(0).MessageSet(res.Records, func(*record.Record) error { n++; return nil }); err != nil || res.Err != nil || n == 0 {
 				t.Errorf("v%d, codec %v: %d messages, %v, %v", v, codec, n, res.Err, err)
 			}
-			if most := slices.Max(m.whole); most > 4*value {
+			if most := slices.Max(m.waits); most > 4*value {
 				t.Errorf("v%d, codec %v: waits for %d bytes, to get %d", v, codec, most, len(res.Records))
 			}
 		}
@@ -116,13 +116,13 @@ func testOldClientsWaitForWhatTheyGet(t *testing.T) {
 }
 
 // countdownContext is cancelled after a number of calls to Err.
-type leaving struct {
+type countdownContext struct {
 	context.Context
-	looks int
+	checks int
 }
 
-func (l *leaving) Err() error {
-	if l.looks--; l.looks < 0 {
+func (l *countdownContext) Err() error {
+	if l.checks--; l.checks < 0 {
 		return context.Canceled
 	}
 	return nil
@@ -140,9 +140,9 @@ func testFetchEndsWithItsClient(t *testing.T) {
 	for i := range items {
 		items[i] = FetchItem{Topic: "t", LeaderEpoch: -1, MaxBytes: 100}
 	}
-	ctx := &leaving{context.Background(), 10}
+	ctx := &countdownContext{context.Background(), 10}
 	out := b.m.Fetch(ctx, &FetchRequest{Version: 12, MaxBytes: 1 << 30, Items: items})
-	if res := out[len(out)-1]; !errors.Is(res.Err, context.Canceled) || len(res.Records) > 0 || ctx.looks < -3 {
-		t.Errorf("the last of %d partitions was read after cancellation: %+v, after %d checks", len(items), res, 10-ctx.looks)
+	if res := out[len(out)-1]; !errors.Is(res.Err, context.Canceled) || len(res.Records) > 0 || ctx.checks < -3 {
+		t.Errorf("the last of %d partitions was read after cancellation: %+v, after %d checks", len(items), res, 10-ctx.checks)
 	}
 }

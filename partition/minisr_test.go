@@ -15,7 +15,7 @@ import (
 func TestReadableBelowMinISR(t *testing.T) {
 	everyone := func(c *cluster) { // a total stop, of which only broker 2 comes back
 		for _, b := range c.brokers {
-			b.keeps = true
+			b.keepsISR = true
 			b.stop()
 		}
 		for _, b := range []id.BrokerID{1, 3} {
@@ -35,23 +35,23 @@ func TestReadableBelowMinISR(t *testing.T) {
 	}
 	restarted := func(c *cluster) { // the one that is left begins another epoch
 		others(c)
-		c.brokers[2].keeps = true
+		c.brokers[2].keepsISR = true
 		c.brokers[2].stop()
 		c.brokers[2].start()
 	}
 	for _, replicas := range []int{2, 3} {
 		for minISR := 2; minISR <= replicas; minISR++ {
-			for name, strike := range map[string]func(*cluster){"others die": others, "total stop": everyone, "the last restarts": restarted} {
+			for name, inject := range map[string]func(*cluster){"others die": others, "total stop": everyone, "the last restarts": restarted} {
 				t.Run(fmt.Sprintf("%d of %d, %s", minISR, replicas, name), func(t *testing.T) {
-					synctest.Test(t, func(t *testing.T) { testReadableBelowMinISR(t, replicas, minISR, strike) })
+					synctest.Test(t, func(t *testing.T) { testReadableBelowMinISR(t, replicas, minISR, inject) })
 				})
 			}
 		}
 	}
 }
 
-func testReadableBelowMinISR(t *testing.T, replicas, minISR int, strike func(*cluster)) {
-	c := newCluster(t, replicas, Config{MinISR: minISR, ReplicaLagMax: quick.ReplicaLagMax})
+func testReadableBelowMinISR(t *testing.T, replicas, minISR int, inject func(*cluster)) {
+	c := newCluster(t, replicas, Config{MinISR: minISR, ReplicaLagMax: shortTimeouts.ReplicaLagMax})
 	all := []int32{1, 2, 3}[:replicas]
 	c.createTopic("t", 1, all)
 	old := c.leader("t", 0)
@@ -63,11 +63,11 @@ func testReadableBelowMinISR(t *testing.T, replicas, minISR int, strike func(*cl
 		}
 	}
 	eventually(t, "the old leader to commit all records", func() bool { return old.fetch("t", 0, 0).HighWatermark == 10 })
-	strike(c)
+	inject(c)
 	b := c.leader("t", 0)
 	synctest.Wait() // let it apply the smaller ISR
-	if b.id != 2 || len(c.row("t", 0).ISR) >= minISR {
-		t.Fatalf("broker %d leads, ISR %v", b.id, c.row("t", 0).ISR)
+	if b.id != 2 || len(c.partitionState("t", 0).ISR) >= minISR {
+		t.Fatalf("broker %d leads, ISR %v", b.id, c.partitionState("t", 0).ISR)
 	}
 	check := func(when string) {
 		t.Helper()
@@ -102,18 +102,18 @@ func testReadableBelowMinISR(t *testing.T, replicas, minISR int, strike func(*cl
 
 // A new leader serves inherited records below min.insync.replicas, but a producer's retry of them
 // still waits for enough replicas.
-func TestTakenOverIsNotAckedBelowMinISR(t *testing.T) {
+func TestInheritedRecordsAreNotAckedBelowMinISR(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, Config{MinISR: 2, ReplicaLagMax: time.Hour})
 		c.createTopic("t", 1, []int32{1, 2, 3})
 		old := c.leader("t", 0)
 		mustProduce(t, old, "t", 0, "a")
-		c.brokers[3].cut.Store(id.BrokerID(1), struct{}{}) // 3 stays in the ISR without the next one
+		c.brokers[3].unreachable.Store(id.BrokerID(1), struct{}{}) // 3 stays in the ISR without the next one
 		payload := func() []byte { return batchWith(t, idempotent(7, 0, 0), "b") }
 		if res := old.produce("t", 0, -1, time.Second, payload()); !errors.Is(res.Err, ErrRequestTimedOut) {
 			t.Fatalf("with a replica cut off: %v", res.Err)
 		}
-		c.brokers[3].cut.Store(id.BrokerID(2), struct{}{})
+		c.brokers[3].unreachable.Store(id.BrokerID(2), struct{}{})
 		old.stop()
 		c.fence(1, true)
 		b := c.brokers[2]
@@ -133,7 +133,7 @@ func TestTakenOverIsNotAckedBelowMinISR(t *testing.T) {
 		if repeat.Settled() {
 			t.Errorf("acked by one of at least two replicas: %+v", repeat.Wait(t.Context(), 0))
 		}
-		c.brokers[3].cut.Clear()
+		c.brokers[3].unreachable.Clear()
 		c.brokers[3].start()
 		if res := repeat.Wait(t.Context(), time.Minute)[0]; res.Err != nil || res.BaseOffset != 1 {
 			t.Errorf("with two replicas: %+v", res)

@@ -79,7 +79,7 @@ func TestMirrorCopiesAgainAfterMissingADeletion(t *testing.T) {
 			f.awaitCaughtUp()
 			f.replace(0, c.after)
 			f.awaitCaughtUp()
-			if r := f.row("t", 0).Rewind; (r != nil && r.From == 0) != c.again {
+			if r := f.partitionState("t", 0).Rewind; (r != nil && r.From == 0) != c.again {
 				t.Fatalf("set aside: %+v", r)
 			}
 			if name == "tombstone" {
@@ -104,7 +104,7 @@ func TestMirrorFollowsAPurge(t *testing.T) {
 	f.deleteBelow(20)
 	f.checkpoint(&statepb.CheckpointPartition{Start: 20, Stable: 20, End: 20}, false)
 	f.expect(20, nil)
-	if r := f.row("t", 0).Rewind; r != nil {
+	if r := f.partitionState("t", 0).Rewind; r != nil {
 		t.Errorf("set aside: %+v", r)
 	}
 }
@@ -127,7 +127,7 @@ func TestMirrorRollsBackToACheckpoint(t *testing.T) {
 			t.Errorf("broker %d ends at %d", n, end)
 		}
 	}
-	if r := f.row("t", 0).Rewind; r.From != 4 || r.To != 7 || r.Records != 1 {
+	if r := f.partitionState("t", 0).Rewind; r.From != 4 || r.To != 7 || r.Records != 1 {
 		t.Errorf("set aside: %+v", r)
 	}
 	f.command(&statepb.Command{Body: &statepb.Command_PromoteTopics{PromoteTopics: &statepb.PromoteTopics{Mirror: "m",

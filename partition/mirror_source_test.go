@@ -22,7 +22,7 @@ func TestEndAtSeparatesCommits(t *testing.T) {
 			}
 		}
 		indexes := []id.Index{c.view().Index()}
-		b.lag(true)
+		b.holdMetadata(true)
 		for _, w := range writers {
 			w.end(true)
 			indexes = append(indexes, c.view().Index())
@@ -30,9 +30,9 @@ func TestEndAtSeparatesCommits(t *testing.T) {
 		if at, err := b.m.ListOffset("t", 0, extension.EndAt(indexes[1]), -1, ReadUncommitted); !errors.Is(err, ErrOffsetNotAvailable) {
 			t.Errorf("before the markers: %v, %v", at, err)
 		}
-		b.lag(false)
+		b.holdMetadata(false)
 		for _, w := range writers {
-			eventually(t, "the marker", w.over)
+			eventually(t, "the marker", w.completed)
 		}
 		synctest.Wait()
 		for i, index := range indexes {

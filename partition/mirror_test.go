@@ -111,7 +111,7 @@ func (f *mirrorFixture) expect(start id.Offset, want map[id.Offset]string) {
 	f.t.Helper()
 	for _, b := range []id.BrokerID{1, 2, 3, 1} {
 		eventually(f.t, "the mirrored records", func() bool {
-			if f.row("t", 0).Leader != b {
+			if f.partitionState("t", 0).Leader != b {
 				f.elect("t", 0, b)
 			}
 			marks, err := f.brokers[b].m.Marks("t", 0)
@@ -121,7 +121,7 @@ func (f *mirrorFixture) expect(start id.Offset, want map[id.Offset]string) {
 			got, err := f.brokers[b].read("t", 0, start)
 			return err == nil && maps.Equal(got, want)
 		})
-		if isr := f.row("t", 0).ISR; len(isr) != 3 {
+		if isr := f.partitionState("t", 0).ISR; len(isr) != 3 {
 			f.t.Fatalf("ISR %v", isr)
 		}
 	}
@@ -143,7 +143,7 @@ func TestMirrorKeepsGapsAndEpochs(t *testing.T) {
 	f.begin()
 	f.expect(11, map[id.Offset]string{11: "a", 20: "b", 30: "c"})
 	f.put(31, 70000, batchOf(t, "d"))
-	b, current := f.leader("t", 0), f.row("t", 0).LeaderEpoch
+	b, current := f.leader("t", 0), f.partitionState("t", 0).LeaderEpoch
 	eventually(t, "the next record", func() bool { return len(b.fetch("t", 0, 31).Records) > 0 })
 	for asked, want := range map[id.LeaderEpoch]id.Offset{3: 20, 5: 30, 70000: 32, current: 32, current + 1: -1} {
 		if _, end, err := b.m.EndOffsetForEpoch("t", 0, -1, asked); err != nil || end != want || current <= 70000 {
@@ -163,7 +163,7 @@ func TestMirrorStartsAtTheOffsetOfAnEmptySource(t *testing.T) {
 			for _, b := range f.brokers {
 				b.stop()
 				b.start()
-				eventually(t, "a full ISR", func() bool { return len(f.row("t", 0).ISR) == 3 })
+				eventually(t, "a full ISR", func() bool { return len(f.partitionState("t", 0).ISR) == 3 })
 			}
 			f.expect(start, map[id.Offset]string{start: "a"})
 		})
@@ -186,7 +186,7 @@ func TestMirrorSetsDivergedRecordsAside(t *testing.T) {
 
 	f.resync()
 	f.expect(0, map[id.Offset]string{0: "a", 1: "b", 2: "c", 3: "d"})
-	r := f.row("t", 0).Rewind
+	r := f.partitionState("t", 0).Rewind
 	data, err := vfs.ReadFile(f.brokers[r.Broker].disk, filepath.Join(r.File, "00000000000000000001.log"))
 	if r.From != 1 || r.To != 3 || r.Records != 2 || !bytes.Equal(data, lost) {
 		t.Errorf("%+v: %q, %v", r, data, err)

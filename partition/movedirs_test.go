@@ -19,7 +19,7 @@ import (
 )
 
 // logDir returns the log directory of t-0, or "" while the replica is not open.
-func (b *broker) home() string {
+func (b *broker) logDir() string {
 	for _, l := range b.m.DescribeLogs() {
 		if l.Topic == "t" && l.Role != "failed" {
 			return l.Dir
@@ -29,9 +29,9 @@ func (b *broker) home() string {
 }
 
 // otherLogDir returns a log directory that does not hold t-0.
-func (b *broker) elsewhere() string {
+func (b *broker) otherLogDir() string {
 	for _, d := range b.m.Disks() {
-		if d.Dir != b.home() {
+		if d.Dir != b.logDir() {
 			return d.Dir
 		}
 	}
@@ -61,9 +61,9 @@ func TestReplicasMoveBetweenDirectories(t *testing.T) {
 		time.Sleep(time.Second)
 		for range 3 {
 			for _, b := range c.brokers {
-				from, to := b.home(), b.elsewhere()
+				from, to := b.logDir(), b.otherLogDir()
 				must(t, b.m.MoveReplica("t", 0, to))
-				eventually(t, "the replica to be in "+to, func() bool { return b.home() == to })
+				eventually(t, "the replica to be in "+to, func() bool { return b.logDir() == to })
 				eventually(t, "the old directory to be gone", func() bool {
 					names, err := b.disk.ReadDir(filepath.Join(from, "data"))
 					for _, n := range names {
@@ -77,7 +77,7 @@ func TestReplicasMoveBetweenDirectories(t *testing.T) {
 		}
 		close(stop)
 		writer.Wait()
-		eventually(t, "all to be in sync", func() bool { return len(c.row("t", 0).ISR) == 3 })
+		eventually(t, "all to be in sync", func() bool { return len(c.partitionState("t", 0).ISR) == 3 })
 		got, err := c.leader("t", 0).read("t", 0, 0)
 		must(t, err)
 		for at, value := range acked {
@@ -92,7 +92,7 @@ func TestReplicasMoveBetweenDirectories(t *testing.T) {
 		if err := b.m.MoveReplica("t", 0, "nowhere"); !errors.Is(err, ErrLogDirNotFound) {
 			t.Errorf("unknown directory: %v", err)
 		}
-		if err := b.m.MoveReplica("other", 0, b.elsewhere()); !errors.Is(err, ErrUnknownTopicOrPartition) {
+		if err := b.m.MoveReplica("other", 0, b.otherLogDir()); !errors.Is(err, ErrUnknownTopicOrPartition) {
 			t.Errorf("unknown partition: %v", err)
 		}
 	})
@@ -119,9 +119,9 @@ func TestMoveCopiesAhead(t *testing.T) {
 			return nil
 		}
 		b.fault.Store(&watch)
-		to := b.elsewhere()
+		to := b.otherLogDir()
 		must(t, b.m.MoveReplica("t", 0, to))
-		eventually(t, "the replica to be in "+to, func() bool { return b.home() == to })
+		eventually(t, "the replica to be in "+to, func() bool { return b.logDir() == to })
 		mu.Lock()
 		defer mu.Unlock()
 		if len(copies[true]) < 5 || len(copies[false]) > 0 {
@@ -139,7 +139,7 @@ func TestMovedLeaderBeginsANewEpoch(t *testing.T) {
 				c.createTopic("t", 1, []int32{1})
 				b := c.leader("t", 0)
 				mustProduce(t, b, "t", 0, "v")
-				epochs, to := filepath.Join(b.dirOf("t", 0), "t-0", "leader-epoch-checkpoint"), b.elsewhere()
+				epochs, to := filepath.Join(b.dirOf("t", 0), "t-0", "leader-epoch-checkpoint"), b.otherLogDir()
 				var copying sync.Once
 				var led atomic.Bool
 				fault := func(op vfs.Op) error {
@@ -157,9 +157,9 @@ func TestMovedLeaderBeginsANewEpoch(t *testing.T) {
 				}
 				b.fault.Store(&fault)
 				must(t, b.m.MoveReplica("t", 0, to))
-				eventually(t, "the replica to be in "+to, func() bool { return b.home() == to })
-				if c.leader("t", 0); !led.Load() || c.row("t", 0).LeaderEpoch != 2 {
-					t.Errorf("new epoch during the copy: %v; final state %+v", led.Load(), c.row("t", 0))
+				eventually(t, "the replica to be in "+to, func() bool { return b.logDir() == to })
+				if c.leader("t", 0); !led.Load() || c.partitionState("t", 0).LeaderEpoch != 2 {
+					t.Errorf("new epoch during the copy: %v; final state %+v", led.Load(), c.partitionState("t", 0))
 				}
 			})
 		})
@@ -169,7 +169,7 @@ func TestMovedLeaderBeginsANewEpoch(t *testing.T) {
 // After a power loss or I/O error at a random step of a move, one directory has all acknowledged
 // records.
 func TestMoveThatFails(t *testing.T) {
-	histories(t, 60, testMoveThatFails)
+	runSeeded(t, 60, testMoveThatFails)
 }
 
 func testMoveThatFails(t *testing.T, rng *rand.Rand) {
@@ -187,20 +187,20 @@ func testMoveThatFails(t *testing.T, rng *rand.Rand) {
 	var mu sync.Mutex
 	var left *vfs.Mem
 	steps, power := rng.IntN(150), rng.IntN(2) == 0
-	dice, crash := rand.New(rand.NewPCG(rng.Uint64(), 0)), vfs.Crash{Keep: rng.Float64(), Torn: true}
+	crashRNG, crash := rand.New(rand.NewPCG(rng.Uint64(), 0)), vfs.Crash{Keep: rng.Float64(), Torn: true}
 	fault := func(op vfs.Op) error {
 		mu.Lock()
 		defer mu.Unlock()
 		switch steps--; {
 		case steps != 0:
 		case power:
-			left = b.disk.CrashClone(dice, crash)
+			left = b.disk.CrashClone(crashRNG, crash)
 		default:
 			return errors.New("disk error")
 		}
 		return nil
 	}
-	to := b.elsewhere()
+	to := b.otherLogDir()
 	b.fault.Store(&fault)
 	must(t, b.m.MoveReplica("t", 0, to))
 	time.Sleep(10 * time.Second)
@@ -211,7 +211,7 @@ func testMoveThatFails(t *testing.T, rng *rand.Rand) {
 		left = b.disk.CrashClone(rng, vfs.Crash{})
 	}
 	if rng.IntN(4) > 0 {
-		b.keeps = true
+		b.keepsISR = true
 		b.up.Store(false)
 		b.end()
 		b.disk = left
@@ -226,14 +226,14 @@ func testMoveThatFails(t *testing.T, rng *rand.Rand) {
 			t.Errorf("offset %d was acknowledged with %q and holds %q", at, value, got[at])
 		}
 	}
-	var places []string
+	var dirs []string
 	for _, d := range threeDirs {
 		if _, err := b.disk.Stat(filepath.Join(d.Path, "t-0")); err == nil {
-			places = append(places, d.Path)
+			dirs = append(dirs, d.Path)
 		}
 	}
-	if len(places) != 1 {
-		t.Errorf("the replica is in %v, want one directory", places)
+	if len(dirs) != 1 {
+		t.Errorf("the replica is in %v, want one directory", dirs)
 	}
 }
 
@@ -244,14 +244,14 @@ func TestMovedLeaderStays(t *testing.T) {
 		c.createTopic("t", 1, []int32{1, 2, 3})
 		b := c.leader("t", 0)
 		mustProduce(t, b, "t", 0, "first")
-		c.brokers[2].cut.Store(b.id, struct{}{})
+		c.brokers[2].unreachable.Store(b.id, struct{}{})
 		must(t, b.produce("t", 0, 1, 0, batchOf(t, "second")).Err)
-		must(t, b.m.MoveReplica("t", 0, b.elsewhere()))
-		eventually(t, "a new epoch", func() bool { return c.row("t", 0).LeaderEpoch > 0 })
-		if row := c.row("t", 0); row.Leader != b.id || len(row.ISR) != 3 {
+		must(t, b.m.MoveReplica("t", 0, b.otherLogDir()))
+		eventually(t, "a new epoch", func() bool { return c.partitionState("t", 0).LeaderEpoch > 0 })
+		if row := c.partitionState("t", 0); row.Leader != b.id || len(row.ISR) != 3 {
 			t.Errorf("after the move: %+v", row)
 		}
-		c.brokers[2].cut.Clear()
+		c.brokers[2].unreachable.Clear()
 		if at := mustProduce(t, c.leader("t", 0), "t", 0, "third"); at != 2 {
 			t.Errorf("the third record is at offset %d", at)
 		}
@@ -271,12 +271,12 @@ func TestMoveBetweenDirectoriesIsThrottled(t *testing.T) {
 			synctest.Wait()
 		}
 		throttle("1")
-		to := b.elsewhere()
+		to := b.otherLogDir()
 		must(t, b.m.MoveReplica("t", 0, to))
 		time.Sleep(time.Minute)
 		throttle("10000")
 		began := time.Now()
-		eventually(t, "the replica to arrive", func() bool { return b.home() == to })
+		eventually(t, "the replica to arrive", func() bool { return b.logDir() == to })
 		if took := time.Since(began); took < 9*time.Second || took > 13*time.Second {
 			t.Errorf("100 kB at 10 kB a second took %v", took)
 		}
@@ -291,7 +291,7 @@ func TestFailedMoveDoesNotCancelNewerRequest(t *testing.T) {
 		mustProduce(t, b, "t", 0, "v")
 		var others []string
 		for _, d := range b.m.Disks() {
-			if d.Dir != b.home() {
+			if d.Dir != b.logDir() {
 				others = append(others, d.Dir)
 			}
 		}
@@ -304,6 +304,6 @@ func TestFailedMoveDoesNotCancelNewerRequest(t *testing.T) {
 		}
 		b.fault.Store(&fault)
 		must(t, b.m.MoveReplica("t", 0, others[0]))
-		eventually(t, "the second move to complete", func() bool { return b.home() == others[1] })
+		eventually(t, "the second move to complete", func() bool { return b.logDir() == others[1] })
 	})
 }

@@ -38,7 +38,7 @@ func TestOnlyLastingCommitStallsAreOutages(t *testing.T) {
 		c.createTopic("t", 1, []int32{1, 2})
 		leader, follower := c.leader("t", 0), c.brokers[2]
 		mustProduce(t, leader, "t", 0, "a")
-		follower.cut.Store(leader.id, true)
+		follower.unreachable.Store(leader.id, true)
 		time.Sleep(2 * time.Second)
 		leader.produce("t", 0, -1, time.Second, batchOf(t, "b"))
 		scan := leader.m.OutageScanner()
@@ -48,7 +48,7 @@ func TestOnlyLastingCommitStallsAreOutages(t *testing.T) {
 		if got := scanOutagesFor(10*time.Second, scan); len(got) != 1 || got[0].Offline {
 			t.Errorf("after 20 s: %+v", got)
 		}
-		follower.cut.Delete(leader.id)
+		follower.unreachable.Delete(leader.id)
 		if got := scanOutagesFor(20*time.Second, scan); got != nil {
 			t.Errorf("after the link is restored: %+v", got)
 		}

@@ -27,16 +27,16 @@ func (c *cluster) reassign(topic string, replicas ...int32) {
 }
 
 // completeReassignment acts as the controller once the new replicas are in sync.
-func (c *cluster) settle(topic string) {
+func (c *cluster) completeReassignment(topic string) {
 	c.t.Helper()
-	eventually(c.t, "the new replicas in sync", func() bool { return c.row(topic, 0).Ready() })
-	if row := c.row(topic, 0); !slices.Contains(row.Target(), row.Leader) {
+	eventually(c.t, "the new replicas in sync", func() bool { return c.partitionState(topic, 0).Ready() })
+	if row := c.partitionState(topic, 0); !slices.Contains(row.Target(), row.Leader) {
 		eventually(c.t, "a leader among the target replicas", func() bool { return c.elect(topic, 0, row.Target()[0]) })
 	}
 	eventually(c.t, "the end of the move", func() bool {
 		t, _ := c.view().Topic(topic)
 		r := c.do(&statepb.Command{Level: state.ReassignLevel, Body: &statepb.Command_CompleteReassignments{CompleteReassignments: &statepb.CompleteReassignments{
-			Reassigned: []*statepb.Reassigned{{TopicId: t.ID[:], PartitionEpoch: int32(c.row(topic, 0).Epoch)}}}}})
+			Reassigned: []*statepb.Reassigned{{TopicId: t.ID[:], PartitionEpoch: int32(c.partitionState(topic, 0).Epoch)}}}}})
 		return r.Parts[0].Code == statepb.Code_OK
 	})
 }
@@ -49,7 +49,7 @@ func TestEpochAheadOfTheLogKeepsNoLog(t *testing.T) {
 		c.createTopic("t", 1, []int32{1})
 		mustProduce(t, c.leader("t", 0), "t", 0, "a")
 		c.reassign("t", 2)
-		c.settle("t")
+		c.completeReassignment("t")
 		eventually(t, "the log to be deleted", func() bool { return len(c.brokers[1].dirs()) == 0 })
 	})
 }
@@ -73,7 +73,7 @@ func TestPartitionMoves(t *testing.T) {
 		for _, to := range [][]int32{{3, 4}, {1, 3}, {2}, {4, 1, 2}} {
 			c.reassign("t", to...)
 			write(5)
-			c.settle("t")
+			c.completeReassignment("t")
 			write(5)
 			for b := id.BrokerID(1); b <= 4; b++ {
 				eventually(t, fmt.Sprintf("%v: the log of broker %d to match the assignment", to, b), func() bool { return has(b) == slices.Contains(to, int32(b)) })
@@ -101,7 +101,7 @@ func TestLeavingLogIsNotWrittenTo(t *testing.T) {
 		}
 		c.brokers[2].fault.Store(&watch)
 		c.reassign("t", 1, 3)
-		c.settle("t")
+		c.completeReassignment("t")
 		eventually(t, "the log to go", func() bool { _, err := c.brokers[2].disk.Stat("data/t-0"); return err != nil })
 	})
 }
@@ -111,12 +111,12 @@ func (c *cluster) moveWhileAway() (away *broker) {
 	c.brokers[1].stop()
 	c.fence(1, true)
 	c.reassign("t", 2, 3)
-	c.settle("t")
+	c.completeReassignment("t")
 	return c.brokers[1]
 }
 
 // A directory with the same name but another topic ID is kept.
-func TestWhoWasAwayDeletesItsLog(t *testing.T) {
+func TestLogReassignedWhileOfflineIsDeleted(t *testing.T) {
 	for _, foreign := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			c := newCluster(t, 3, Config{})
@@ -132,7 +132,7 @@ func TestWhoWasAwayDeletesItsLog(t *testing.T) {
 				t.Errorf("of another topic: %v; the directory: %v; it reports %v", foreign, err, away.m.Unknown())
 			}
 			c.reassign("t", 1)
-			c.settle("t")
+			c.completeReassignment("t")
 			c.wantRecords(1)
 		})
 	}
@@ -147,7 +147,7 @@ func TestReplayDeletesNoLog(t *testing.T) {
 		replaying := c.brokers[1]
 		replaying.epoch.Store(1 << 40) // its registration is further on in the log
 		c.reassign("t", 2, 3)
-		c.settle("t")
+		c.completeReassignment("t")
 		time.Sleep(time.Minute)
 		_, err := replaying.disk.Stat(segmentAt(0))
 		must(t, err)
@@ -156,12 +156,12 @@ func TestReplayDeletesNoLog(t *testing.T) {
 
 // Recovered metadata may lack an assignment, so the broker keeps the log. It reports the directory
 // until that is removed or assigned again.
-func TestWhoWasAwayKeepsItsLogAfterARecovery(t *testing.T) {
-	testWhoWasAwayKeepsItsLog(t, func(c *cluster) { must(c.t, vfs.RemoveAll(c.brokers[1].disk, "data/t-0")) })
-	testWhoWasAwayKeepsItsLog(t, func(c *cluster) { c.reassign("t", 1, 2) })
+func TestReassignedLogIsKeptAfterARecovery(t *testing.T) {
+	testReassignedLogIsKept(t, func(c *cluster) { must(c.t, vfs.RemoveAll(c.brokers[1].disk, "data/t-0")) })
+	testReassignedLogIsKept(t, func(c *cluster) { c.reassign("t", 1, 2) })
 }
 
-func testWhoWasAwayKeepsItsLog(t *testing.T, then func(*cluster)) {
+func testReassignedLogIsKept(t *testing.T, then func(*cluster)) {
 	synctest.Test(t, func(t *testing.T) {
 		c := recoveredCluster(t, state.MaxLevel, 1)
 		for _, b := range []id.BrokerID{1, 2, 3} {
@@ -191,7 +191,7 @@ func TestPartitionMovesAfterADeletionWithinABatch(t *testing.T) {
 		must(t, c.leader("t", 0).m.DeleteRecords(t.Context(), []DeleteItem{{Topic: "t", Offset: 5}}, time.Minute)[0].Err)
 		mustProduce(t, c.leader("t", 0), "t", 0, "10")
 		c.reassign("t", 1, 3)
-		c.settle("t")
+		c.completeReassignment("t")
 		c.elect("t", 0, 3)
 		leader := c.leader("t", 0)
 		eventually(t, "the log to begin where the former leader's does", func() bool { marks, err := leader.m.Marks("t", 0); return err == nil && marks.LogStart == 5 })

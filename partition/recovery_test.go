@@ -46,12 +46,12 @@ func loseByUncleanElection(t *testing.T, level uint32) *cluster {
 	c := newClusterAt(t, level, 2, Config{MinISR: 1, SegmentBytes: 100})
 	c.createTopic("t", 1, []int32{1, 2})
 	mustProduce(t, c.leader("t", 0), "t", 0, "common")
-	c.away(2)
+	c.stopAndFence(2)
 	mustProduce(t, c.leader("t", 0), "t", 0, "precious")
 	c.commitOffset("ahead", 2)
 	c.commitOffset("odd/name", 2)
 	c.commitOffset("behind", 0)
-	c.away(1)
+	c.stopAndFence(1)
 	c.brokers[2].start()
 	c.electUnclean(2)
 	for range 3 {
@@ -75,16 +75,16 @@ func TestUncleanElectionSetsRecordsAside(t *testing.T) {
 
 func TestOnlyCopySurvivesOtherRemovals(t *testing.T) {
 	for name, meanwhile := range map[string]func(*cluster){
-		"reassignment": func(c *cluster) { c.reassign("t", 2); c.settle("t") },
+		"reassignment": func(c *cluster) { c.reassign("t", 2); c.completeReassignment("t") },
 		"corruption": func(c *cluster) {
 			must(c.t, vfs.WriteFileAtomic(c.brokers[1].disk, segmentAt(0), []byte("garbage")))
 		},
 		"higher log start": func(c *cluster) { must(c.t, c.deleteBelow(4)) },
 		"reassignment while disconnected": func(c *cluster) {
-			c.brokers[1].cut.Store(id.BrokerID(2), struct{}{})
+			c.brokers[1].unreachable.Store(id.BrokerID(2), struct{}{})
 			c.brokers[1].start()
 			c.reassign("t", 2)
-			c.settle("t")
+			c.completeReassignment("t")
 			time.Sleep(time.Minute)
 			c.brokers[1].stop()
 		},
@@ -110,9 +110,9 @@ func TestReassignmentDeletesALogThatFollowedTheUncleanLeader(t *testing.T) {
 		b := c.brokers[1]
 		b.start()
 		c.waitISR("t", 0, 2)
-		c.away(1)
+		c.stopAndFence(1)
 		c.reassign("t", 2)
-		c.settle("t")
+		c.completeReassignment("t")
 		b.start()
 		if time.Sleep(time.Minute); b.stores("other") || !b.stores("precious") {
 			t.Errorf("directories %v", b.dirs())
@@ -126,11 +126,11 @@ func TestCleanFailoverSetsNothingAside(t *testing.T) {
 		c.createTopic("t", 1, []int32{1, 2})
 		b := c.leader("t", 0)
 		mustProduce(t, b, "t", 0, "common")
-		c.brokers[2].cut.Store(b.id, struct{}{})
+		c.brokers[2].unreachable.Store(b.id, struct{}{})
 		if res := b.produce("t", 0, -1, time.Millisecond, batchOf(t, "uncommitted")); res.Err == nil || !b.stores("uncommitted") {
 			t.Fatalf("%+v", res)
 		}
-		c.away(1)
+		c.stopAndFence(1)
 		mustProduce(t, c.leader("t", 0), "t", 0, "other")
 		b.start()
 		if c.waitISR("t", 0, 2); b.stores("uncommitted") {
@@ -163,7 +163,7 @@ func TestPartitionAddedAgainAfterARestore(t *testing.T) {
 			grow(1)
 			b := c.leader("t", 1)
 			mustProduce(t, b, "t", 1, "precious")
-			c.resume(backup)
+			c.restoreMetadata(backup)
 			b.start()
 			c.brokers[2].start()
 			grow(replicas...)
@@ -188,7 +188,7 @@ func TestRetentionWaitsAfterARecovery(t *testing.T) {
 		c.setConfig("t", "retention.ms", "-1")
 		b := c.leader("t", 0)
 		mustProduce(t, b, "t", 0, "precious")
-		c.resume(backup)
+		c.restoreMetadata(backup)
 		b.start()
 		time.Sleep(20 * time.Minute)
 		c.wantRecords(1)
@@ -213,7 +213,7 @@ func TestCompactionWaitsAfterARecovery(t *testing.T) {
 		for range 4 {
 			must(t, b.produce("t", 0, -1, time.Minute, keyValue(t, "k", "v")).Err)
 		}
-		c.resume(backup)
+		c.restoreMetadata(backup)
 		b.start()
 		time.Sleep(time.Minute)
 		c.wantRecords(4)

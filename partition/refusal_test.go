@@ -10,7 +10,7 @@ import (
 )
 
 // Intermittent write errors on one partition do not cancel the broker's fetches for others.
-func TestRefusalsLeaveFetchesAlone(t *testing.T) {
+func TestWriteErrorsDoNotRestartReplicaFetches(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, Config{MinISR: 1})
 		c.createTopic("t", 1, []int32{1}, []int32{2, 1})
@@ -19,7 +19,7 @@ func TestRefusalsLeaveFetchesAlone(t *testing.T) {
 		time.Sleep(time.Second)
 		before := b.calls.Load()
 		for range 100 {
-			b.refuseRecords()
+			b.failLogWrites()
 			if b.produce("t", 0, 1, time.Second, batchOf(t, "refused")).Err == nil {
 				t.Fatal("the write succeeded despite the disk error")
 			}
@@ -38,11 +38,11 @@ func TestHandOverWaitsForNoDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := tenRecords(t, Config{MinISR: 2, Dirs: []Dir{{Path: "data"}, {Path: "hangs"}}})
 		b := c.leader("t", 0)
-		answers := make(chan struct{})
-		defer close(answers)
+		unblock := make(chan struct{})
+		defer close(unblock)
 		fault := func(op vfs.Op) error {
 			if strings.HasPrefix(op.Name, "hangs") {
-				<-answers
+				<-unblock
 			}
 			if op.Kind == vfs.OpWriteAt {
 				return brokenLog(op)
@@ -54,6 +54,6 @@ func TestHandOverWaitsForNoDisk(t *testing.T) {
 		if b.produce("t", 0, -1, time.Second, batchOf(t, "refused")).Err == nil {
 			t.Fatal("the write succeeded despite the disk error")
 		}
-		eventually(t, "another replica to lead", func() bool { return c.row("t", 0).Leader != b.id })
+		eventually(t, "another replica to lead", func() bool { return c.partitionState("t", 0).Leader != b.id })
 	})
 }

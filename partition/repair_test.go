@@ -60,7 +60,7 @@ func fillForRepairs(t *testing.T, c *cluster, kind string, rng *rand.Rand) {
 			w.add("t", 0)
 			must(t, w.write(b, "t", 0, five...))
 			w.end(rng.IntN(2) == 0)
-			eventually(t, "the marker", w.over)
+			eventually(t, "the marker", w.completed)
 		} else {
 			must(t, b.produce("t", 0, -1, time.Minute, keyValue(t, fmt.Sprint(rng.IntN(40)), "v")).Err)
 		}
@@ -77,17 +77,17 @@ func testRepairs(t *testing.T, kind string, rng *rand.Rand) {
 	n := 2 + rng.IntN(2)
 	c := newCluster(t, n, Config{ScrubBytesPerSecond: 1 << 20, ScrubEvery: 10 * time.Second, SegmentBytes: 1000, IndexIntervalBytes: 1 << rng.IntN(12),
 		MinISR: 1 + rng.IntN(n-1)})
-	c.latency, c.tells = 20*time.Millisecond, true
+	c.latency, c.logsChanges = 20*time.Millisecond, true
 	c.createTopic("t", 1, []int32{1, 2, 3}[:n])
 	fillForRepairs(t, c, kind, rng)
 	batches, want := storedBatches(t, c.brokers[1]), segmentBytes(t, c.brokers[1])
-	places, headers := []int{18, 65}, rng.IntN(2) == 0 // checksum, records
+	positions, headers := []int{18, 65}, rng.IntN(2) == 0 // checksum, records
 	if headers {
-		places = append(places, 1, 7, 11, 26) // offset, length, count
+		positions = append(positions, 1, 7, 11, 26) // offset, length, count
 	}
 	for i, k := range rng.Perm(len(batches))[:2*n] {
 		b, s := c.brokers[id.BrokerID(i%n+1)], batches[k]
-		within := min(places[rng.IntN(len(places))], len(s.Batch)-1)
+		within := min(positions[rng.IntN(len(positions))], len(s.Batch)-1)
 		if moved := s.BaseOffset() ^ 4; within == 7 && kind == "compacted" && (k == 0 || moved > batches[k-1].LastOffset()) && k+1 < len(batches) && moved < batches[k+1].BaseOffset() {
 			continue // a shift into a gap is undetectable
 		}
@@ -98,7 +98,7 @@ func testRepairs(t *testing.T, kind string, rng *rand.Rand) {
 		must(t, f.Sync())
 		must(t, f.Close())
 	}
-	strike(t, c, batches, rng)
+	injectRandomFaults(t, c, batches, rng)
 	var all []byte
 	for range 90 {
 		time.Sleep(time.Second)
@@ -107,7 +107,7 @@ func testRepairs(t *testing.T, kind string, rng *rand.Rand) {
 		for _, b := range c.brokers {
 			all = append(all, segmentBytes(t, b)...)
 		}
-		if len(c.row("t", 0).ISR) == n && bytes.Equal(all, bytes.Repeat(want, n)) {
+		if len(c.partitionState("t", 0).ISR) == n && bytes.Equal(all, bytes.Repeat(want, n)) {
 			return
 		}
 	}
@@ -120,13 +120,13 @@ func testRepairs(t *testing.T, kind string, rng *rand.Rand) {
 			t.Fatalf("no replica has offset %d any more", s.BaseOffset())
 		}
 	}
-	if isr := c.row("t", 0).ISR; !headers || len(isr) == n && len(all) == inLogs { // a corrupt header may hide intact batches after it
+	if isr := c.partitionState("t", 0).ISR; !headers || len(isr) == n && len(all) == inLogs { // a corrupt header may hide intact batches after it
 		t.Errorf("not healed: ISR %v of %d", isr, n)
 	}
 }
 
 // injectRandomFaults runs random reads, crashes and elections, then starts all brokers.
-func strike(t *testing.T, c *cluster, batches []storedBatch, rng *rand.Rand) {
+func injectRandomFaults(t *testing.T, c *cluster, batches []storedBatch, rng *rand.Rand) {
 	for range 40 {
 		b := c.brokers[id.BrokerID(1+rng.IntN(len(c.brokers)))]
 		switch step := rng.IntN(20); {
@@ -134,7 +134,7 @@ func strike(t *testing.T, c *cluster, batches []storedBatch, rng *rand.Rand) {
 			b.start()
 		case step == 0:
 			t.Logf("broker %d is killed", b.id)
-			b.keeps = true
+			b.keepsISR = true
 			b.crash(rng, 0)
 			c.fence(b.id, true)
 		case step < 3:
@@ -153,7 +153,7 @@ func strike(t *testing.T, c *cluster, batches []storedBatch, rng *rand.Rand) {
 
 // A read finds the later of two corrupt batches. Truncation would start at the earlier one, and the
 // next leader is corrupt in between.
-func TestDamageBeforeTheKnownOneIsCheckedToo(t *testing.T) {
+func TestRepairChecksForEarlierCorruption(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := fillSegments(t, 1<<20, 1, 2)
 		want, size := segmentBytes(t, c.brokers[1]), len(batchOf(t, five...))
@@ -170,10 +170,10 @@ func TestDamageBeforeTheKnownOneIsCheckedToo(t *testing.T) {
 }
 
 // A follower awaiting repair keeps the records after the corruption, as a leader does.
-func TestKnownDamageOfAFollowerOutlastsAKill(t *testing.T) {
+func TestCorruptFollowerKeepsRecordsAcrossCrash(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := fillSegments(t, 1<<20, 1, 2).brokers[2]
-		b.cut.Store(id.BrokerID(1), struct{}{})
+		b.unreachable.Store(id.BrokerID(1), struct{}{})
 		flip(t, b.disk, segmentAt(0), int64(3*len(batchOf(t, five...))+9))
 		time.Sleep(2 * time.Minute)
 		want := len(segmentBytes(t, b))
@@ -185,7 +185,7 @@ func TestKnownDamageOfAFollowerOutlastsAKill(t *testing.T) {
 	})
 }
 
-func TestDamagedMarkerAbortsNothing(t *testing.T) {
+func TestCorruptCommitMarkerDoesNotAbortTransaction(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, Config{})
 		c.createTopic("t", 1, []int32{1, 2})
@@ -196,7 +196,7 @@ func TestDamagedMarkerAbortsNothing(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		c.brokers[2].stop()
 		c.fence(2, true)
-		b.keeps = true
+		b.keepsISR = true
 		b.crash(rand.New(rand.NewPCG(1, 1)), 1)
 		marker := storedBatches(t, b)[1]
 		flip(t, b.disk, marker.file, int64(marker.at+65))

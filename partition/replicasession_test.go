@@ -32,15 +32,15 @@ func decodeReply(t testing.TB, reply []byte) *kmsg.FetchResponse {
 }
 
 // fetchCounts counts how often each partition appears in replica fetches and their responses.
-type talk struct {
-	fetches     int
-	asked, told map[int32]int
+type fetchCounts struct {
+	fetches         int
+	asked, returned map[int32]int
 }
 
 // countFetches returns a function that yields the counts since its previous call.
-func (c *cluster) listen() func() talk {
+func (c *cluster) countFetches() func() fetchCounts {
 	var mu sync.Mutex
-	now := talk{asked: map[int32]int{}, told: map[int32]int{}}
+	now := fetchCounts{asked: map[int32]int{}, returned: map[int32]int{}}
 	c.tap = func(req *kmsg.FetchRequest, reply []byte) {
 		mu.Lock()
 		defer mu.Unlock()
@@ -52,25 +52,27 @@ func (c *cluster) listen() func() talk {
 		}
 		for _, topic := range decodeReply(c.t, reply).Topics {
 			for _, p := range topic.Partitions {
-				now.told[p.Partition]++
+				now.returned[p.Partition]++
 			}
 		}
 	}
-	return func() talk {
+	return func() fetchCounts {
 		mu.Lock()
 		defer mu.Unlock()
 		was := now
-		now = talk{asked: map[int32]int{}, told: map[int32]int{}}
+		now = fetchCounts{asked: map[int32]int{}, returned: map[int32]int{}}
 		return was
 	}
 }
 
 // Idle partitions are left out of fetches, which still maintain their ISR and leader lease.
-func TestFetchesSpeakOfWhatChanged(t *testing.T) { synctest.Test(t, testFetchesSpeakOfWhatChanged) }
+func TestIncrementalFetchesOmitIdlePartitions(t *testing.T) {
+	synctest.Test(t, testIncrementalFetchesOmitIdlePartitions)
+}
 
-func testFetchesSpeakOfWhatChanged(t *testing.T) {
+func testIncrementalFetchesOmitIdlePartitions(t *testing.T) {
 	c := newCluster(t, 3, Config{ReplicaLagMax: 2 * time.Second})
-	spoken := c.listen()
+	counts := c.countFetches()
 	const partitions = 20
 	var assignments [][]int32
 	for range partitions {
@@ -82,9 +84,9 @@ func testFetchesSpeakOfWhatChanged(t *testing.T) {
 		mustProduce(t, c.leader("t", p), "t", p, "a")
 	}
 	time.Sleep(3 * time.Second) // the high watermarks are known
-	spoken()
+	counts()
 	time.Sleep(time.Minute)
-	if s := spoken(); len(s.asked) > 0 || len(s.told) > 0 || s.fetches == 0 {
+	if s := counts(); len(s.asked) > 0 || len(s.returned) > 0 || s.fetches == 0 {
 		t.Errorf("an idle minute: %+v", s)
 	}
 	for _, b := range c.brokers {
@@ -97,11 +99,11 @@ func testFetchesSpeakOfWhatChanged(t *testing.T) {
 			t.Fatalf("an idle partition, without the broker's lease: %v", res.Err)
 		}
 	}
-	if s := spoken(); len(s.asked) != 1 || s.asked[0] < 600 || len(s.told) != 1 {
+	if s := counts(); len(s.asked) != 1 || s.asked[0] < 600 || len(s.returned) != 1 {
 		t.Errorf("one busy partition: %+v", s)
 	}
 	for p := range int32(partitions) {
-		if row := c.row("t", p); len(row.ISR) != 3 {
+		if row := c.partitionState("t", p); len(row.ISR) != 3 {
 			t.Errorf("partition %d: ISR %v", p, row.ISR)
 		}
 	}
@@ -115,15 +117,15 @@ func TestRefusedPartitionsAreNamedAgain(t *testing.T) {
 		c.createTopic("before", 1, []int32{1, 2})
 		mustProduce(t, c.leader("before", 0), "before", 0, "a")
 		leader, m := c.brokers[1], c.brokers[2].m
-		leader.lag(true) // it does not know yet that it leads
+		leader.holdMetadata(true) // it does not know yet that it leads
 		c.createTopic("t", 2, []int32{1, 2})
 		for range 40 {
 			time.Sleep(time.Millisecond) // less than the backoff
 			m.fetchers.RefreshAll()
 		}
-		leader.lag(false)
+		leader.holdMetadata(false)
 		mustProduce(t, c.leader("t", 0), "t", 0, "a")
-		if row := c.row("t", 0); len(row.ISR) != 2 {
+		if row := c.partitionState("t", 0); len(row.ISR) != 2 {
 			t.Errorf("ISR %v: the follower is not fetching", row.ISR)
 		}
 	})
@@ -141,7 +143,7 @@ func TestTakeoverWaitsForUnnamedFetches(t *testing.T) {
 		synctest.Wait()
 		sent := c.clock.Boot()
 		mustProduce(t, b, "t", 1, "b") // acknowledged by a fetch that does not name partition 0
-		b.lag(true)
+		b.holdMetadata(true)
 		c.fence(b.id, false)
 		if next := c.leader("t", 0); next == b || c.clock.Boot() < sent+lease.TakeOver {
 			t.Errorf("the last fetch was sent at %v, and broker %d serves at %v", sent, next.id, c.clock.Boot())
@@ -185,7 +187,7 @@ func testLostResponsesAreResent(t *testing.T) {
 	}
 	at := func(partition int32, offset id.Offset) kmsg.FetchRequestTopicPartition {
 		part := kmsg.NewFetchRequestTopicPartition()
-		part.Partition, part.CurrentLeaderEpoch, part.FetchOffset, part.PartitionMaxBytes = partition, int32(c.row("t", partition).LeaderEpoch), int64(offset), 1<<20
+		part.Partition, part.CurrentLeaderEpoch, part.FetchOffset, part.PartitionMaxBytes = partition, int32(c.partitionState("t", partition).LeaderEpoch), int64(offset), 1<<20
 		part.LogStartOffset = 0
 		return part
 	}
@@ -244,19 +246,19 @@ func testSessionsAndEarlierBuilds(t *testing.T) {
 	c.createTopic("t", 1, []int32{1, 2, 3}, []int32{2, 3, 1}, []int32{3, 1, 2})
 	for upgraded := range 4 {
 		for i := 1; i <= 3; i++ {
-			c.brokers[id.BrokerID(i)].plain.Store(i > upgraded)
+			c.brokers[id.BrokerID(i)].oldBuild.Store(i > upgraded)
 		}
 		for p := range int32(3) {
 			for range 3 {
 				mustProduce(t, c.leader("t", p), "t", p, "a")
 				time.Sleep(time.Second)
 			}
-			if row := c.row("t", p); len(row.ISR) != 3 {
+			if row := c.partitionState("t", p); len(row.ISR) != 3 {
 				t.Errorf("%d of 3 upgraded: ISR %v", upgraded, row.ISR)
 			}
 		}
 	}
-	c.brokers[2].plain.Store(true) // and back
+	c.brokers[2].oldBuild.Store(true) // and back
 	mustProduce(t, c.leader("t", 1), "t", 1, "a")
 	mustProduce(t, c.leader("t", 0), "t", 0, "a")
 }
@@ -279,12 +281,12 @@ func testRefusedPartitionsAreFetchedAgain(t *testing.T, rng *rand.Rand) {
 	c.createTopic("t", 1, assignments...)
 	for round := range 50 {
 		late := c.brokers[id.BrokerID(1+rng.IntN(3))]
-		late.lag(true)
+		late.holdMetadata(true)
 		for range 10 {
 			c.elect("t", rng.Int32N(partitions), id.BrokerID(1+rng.IntN(3)))
 			time.Sleep(time.Duration(rng.IntN(20)) * time.Millisecond)
 		}
-		late.lag(false)
+		late.holdMetadata(false)
 		for p := range int32(partitions) {
 			if res := c.leader("t", p).produce("t", p, -1, 2*time.Second, batchOf(t, "a")); res.Err != nil {
 				t.Fatalf("round %d, partition %d: %v", round, p, res.Err)

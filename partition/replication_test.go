@@ -24,11 +24,11 @@ import (
 )
 
 // shortTimeouts makes ISRs shrink and failed logs reopen quickly.
-var quick = Config{ReplicaLagMax: 300 * time.Millisecond, RetryFailed: 100 * time.Millisecond}
+var shortTimeouts = Config{ReplicaLagMax: 300 * time.Millisecond, RetryFailed: 100 * time.Millisecond}
 
 func (c *cluster) waitISR(topic string, p int32, n int) {
 	c.t.Helper()
-	eventually(c.t, fmt.Sprintf("an ISR of %d", n), func() bool { return len(c.row(topic, p).ISR) == n })
+	eventually(c.t, fmt.Sprintf("an ISR of %d", n), func() bool { return len(c.partitionState(topic, p).ISR) == n })
 }
 
 // mustProduce produces until it is acked; on a busy machine a slow follower may be out of the ISR for a moment.
@@ -170,9 +170,9 @@ func testUnsyncedAcksDoNotWaitForTheDisk(t *testing.T) {
 	}
 }
 
-func TestCommitTickIsShared(t *testing.T) { synctest.Test(t, testCommitTickIsShared) }
+func TestConcurrentAppendsShareSyncs(t *testing.T) { synctest.Test(t, testConcurrentAppendsShareSyncs) }
 
-func testCommitTickIsShared(t *testing.T) {
+func testConcurrentAppendsShareSyncs(t *testing.T) {
 	c := newCluster(t, 1, Config{})
 	c.createTopic("t", 1, []int32{1})
 	b := c.leader("t", 0)
@@ -203,19 +203,19 @@ func testCommitTickIsShared(t *testing.T) {
 func TestISRShrinksAndGrows(t *testing.T) { synctest.Test(t, testISRShrinksAndGrows) }
 
 func testISRShrinksAndGrows(t *testing.T) {
-	c := newCluster(t, 3, quick)
+	c := newCluster(t, 3, shortTimeouts)
 	c.createTopic("t", 1, []int32{1, 2, 3})
 	b := c.leader("t", 0)
 	mustProduce(t, b, "t", 0, "a")
-	c.brokers[3].cut.Store(id.BrokerID(1), struct{}{})
+	c.brokers[3].unreachable.Store(id.BrokerID(1), struct{}{})
 	// Waits until the lagging member is out, then is acked by the two that are left.
 	if at := mustProduce(t, b, "t", 0, "b"); at != 1 {
 		t.Fatalf("offset %d", at)
 	}
-	if isr := c.row("t", 0).ISR; len(isr) != 2 || slices.Contains(isr, 3) {
+	if isr := c.partitionState("t", 0).ISR; len(isr) != 2 || slices.Contains(isr, 3) {
 		t.Fatalf("ISR %v", isr)
 	}
-	c.brokers[3].cut.Delete(id.BrokerID(1))
+	c.brokers[3].unreachable.Delete(id.BrokerID(1))
 	c.waitISR("t", 0, 3)
 	mustProduce(t, b, "t", 0, "c")
 }
@@ -232,7 +232,7 @@ func testFencedReplicaLeavesAndReturns(t *testing.T) {
 	mustProduce(t, b, "t", 0, "a")
 	c.brokers[2].stop()
 	c.fence(2, true)
-	if isr := c.row("t", 0).ISR; len(isr) != 2 {
+	if isr := c.partitionState("t", 0).ISR; len(isr) != 2 {
 		t.Fatalf("ISR %v", isr)
 	}
 	for range 10 {
@@ -248,12 +248,12 @@ func testFencedReplicaLeavesAndReturns(t *testing.T) {
 func TestMinISR(t *testing.T) { synctest.Test(t, testMinISR) }
 
 func testMinISR(t *testing.T) {
-	c := newCluster(t, 3, quick)
+	c := newCluster(t, 3, shortTimeouts)
 	c.createTopic("t", 1, []int32{1, 2, 3})
 	b := c.leader("t", 0)
 	mustProduce(t, b, "t", 0, "a")
 	for _, f := range []id.BrokerID{2, 3} {
-		c.brokers[f].cut.Store(id.BrokerID(1), struct{}{})
+		c.brokers[f].unreachable.Store(id.BrokerID(1), struct{}{})
 	}
 	// Appended with a full ISR, which then shrinks below the minimum.
 	res := b.produce("t", 0, -1, time.Second, batchOf(t, "after"))
@@ -272,11 +272,11 @@ func testMinISR(t *testing.T) {
 	if got := b.fetch("t", 0, 1); got.Err != nil || got.HighWatermark != 1 || len(got.Records) > 0 {
 		t.Errorf("fetch below the minimum: %+v", got)
 	}
-	c.brokers[2].cut.Delete(id.BrokerID(1))
+	c.brokers[2].unreachable.Delete(id.BrokerID(1))
 	c.waitISR("t", 0, 2)
 	eventually(t, "the high watermark to advance", func() bool { return b.fetch("t", 0, 1).HighWatermark == 3 })
 	// A lower minimum applies immediately.
-	c.brokers[2].cut.Store(id.BrokerID(1), struct{}{})
+	c.brokers[2].unreachable.Store(id.BrokerID(1), struct{}{})
 	c.waitISR("t", 0, 1)
 	c.do(&statepb.Command{Body: &statepb.Command_SetConfig{SetConfig: &statepb.SetConfig{
 		Type: "topics", Name: "t", ZnodeVersion: -1, Entries: []*statepb.ConfigEntry{{Name: "min.insync.replicas", Value: "1"}},
@@ -288,14 +288,14 @@ func testMinISR(t *testing.T) {
 
 // Responses are sent in order, so each timeout must run from its append. Otherwise the timeouts
 // would add up and block the connection for minutes.
-func TestWaitingProducesAreGivenUpTogether(t *testing.T) {
+func TestPipelinedProducesTimeOutTogether(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, Config{MinISR: 2, ReplicaLagMax: time.Hour})
 		c.createTopic("t", 1, []int32{1, 2, 3})
 		b := c.leader("t", 0)
 		mustProduce(t, b, "t", 0, "a")
 		for _, f := range []id.BrokerID{2, 3} {
-			c.brokers[f].cut.Store(id.BrokerID(1), struct{}{})
+			c.brokers[f].unreachable.Store(id.BrokerID(1), struct{}{})
 		}
 		begun := time.Now()
 		var pending []*Appending
@@ -316,13 +316,13 @@ func TestWaitingProducesAreGivenUpTogether(t *testing.T) {
 func TestEpochFencing(t *testing.T) { synctest.Test(t, testEpochFencing) }
 
 func testEpochFencing(t *testing.T) {
-	c := newCluster(t, 3, quick)
+	c := newCluster(t, 3, shortTimeouts)
 	c.createTopic("t", 1, []int32{1, 2, 3})
 	old := c.leader("t", 0)
 	mustProduce(t, old, "t", 0, "a")
-	epoch := c.row("t", 0).LeaderEpoch
+	epoch := c.partitionState("t", 0).LeaderEpoch
 	// The old leader learns nothing; its lease is gone, and its followers leave it.
-	old.lag(true)
+	old.holdMetadata(true)
 	c.elect("t", 0, 2)
 	b := c.leader("t", 0)
 	if b.id != 2 {
@@ -344,7 +344,7 @@ func testEpochFencing(t *testing.T) {
 	for _, tt := range []struct {
 		epoch id.LeaderEpoch
 		want  error
-	}{{epoch, ErrFencedLeaderEpoch}, {epoch + 5, ErrUnknownLeaderEpoch}, {c.row("t", 0).LeaderEpoch, nil}, {-1, nil}} {
+	}{{epoch, ErrFencedLeaderEpoch}, {epoch + 5, ErrUnknownLeaderEpoch}, {c.partitionState("t", 0).LeaderEpoch, nil}, {-1, nil}} {
 		res := b.m.Fetch(context.Background(), &FetchRequest{Version: 12, Items: []FetchItem{{Topic: "t", LeaderEpoch: tt.epoch, MaxBytes: 100}}})[0]
 		if !errors.Is(res.Err, tt.want) {
 			t.Errorf("fetch at epoch %d: %v", tt.epoch, res.Err)
@@ -355,7 +355,7 @@ func testEpochFencing(t *testing.T) {
 		t.Errorf("epoch %d ends at %d of %d, %v", epoch, end, e, err)
 	}
 	// Once it applies the election, it truncates and follows.
-	old.lag(false)
+	old.holdMetadata(false)
 	if res := old.fetch("t", 0, 0); !errors.Is(res.Err, ErrNotLeader) {
 		t.Errorf("fetch after applying the election: %v", res.Err)
 	}
@@ -373,7 +373,7 @@ func testNewLeaderWaitsOutTheOldOne(t *testing.T) {
 	c.createTopic("t", 1, []int32{1, 2})
 	mustProduce(t, c.leader("t", 0), "t", 0, "a")
 	old, next := c.brokers[1], c.brokers[2]
-	old.lag(true) // it keeps serving under its lease
+	old.holdMetadata(true) // it keeps serving under its lease
 	c.elect("t", 0, 2)
 	r := next.m.replicas.Find(id.TopicPartition{Topic: "t"})
 	eventually(t, "the new leader", func() bool {
@@ -385,7 +385,7 @@ func testNewLeaderWaitsOutTheOldOne(t *testing.T) {
 	if waits := next.m.WaitsFor(); !slices.Equal(waits, []id.BrokerID{1}) {
 		t.Errorf("waits for %v", waits)
 	}
-	if len(c.row("t", 0).ISR) != 2 {
+	if len(c.partitionState("t", 0).ISR) != 2 {
 		t.Fatal("the ISR changed")
 	}
 	// The wait ends once the old leader's process is known to be dead.
@@ -407,7 +407,7 @@ func TestEpochAheadOfTheLogEndsNoWait(t *testing.T) {
 		old.startAhead()
 		c.createTopic("t", 1, []int32{1, 2})
 		mustProduce(t, c.leader("t", 0), "t", 0, "a")
-		old.lag(true) // it keeps serving under its lease
+		old.holdMetadata(true) // it keeps serving under its lease
 		c.elect("t", 0, 2)
 		synctest.Wait()
 		c.fence(3, true)
@@ -415,7 +415,7 @@ func TestEpochAheadOfTheLogEndsNoWait(t *testing.T) {
 		if waits := next.m.WaitsFor(); !slices.Equal(waits, []id.BrokerID{1}) {
 			t.Errorf("it waits for %v", waits)
 		}
-		old.cut.Store(next.id, true)
+		old.unreachable.Store(next.id, true)
 		old.stop()
 		old.start()
 		synctest.Wait()
@@ -472,7 +472,7 @@ func testIdempotentRetryAfterFailover(t *testing.T) {
 
 // A deposed leader may still hold its lease while its successor accepts writes. A producer with
 // stale metadata must get a retriable error from it, since a sequence error is fatal.
-func TestReplacedLeaderJudgesNoProducer(t *testing.T) {
+func TestDeposedLeaderReturnsNoSequenceError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, Config{})
 		c.createTopic("t", 1, []int32{1, 2, 3})
@@ -484,7 +484,7 @@ func TestReplacedLeaderJudgesNoProducer(t *testing.T) {
 			t.Fatal(err)
 		}
 		c.waitISR("t", 0, 3) // otherwise the new leader would hand over to a longer log
-		old.lag(true)
+		old.holdMetadata(true)
 		next := c.brokers[old.id%3+1]
 		if !c.elect("t", 0, next.id) {
 			t.Fatal("not elected")
@@ -508,16 +508,16 @@ func TestReturnedFollowersReplaceTheLeader(t *testing.T) {
 		old := c.leader("t", 0)
 		mustProduce(t, old, "t", 0, "a")
 		c.waitISR("t", 0, 3)
-		answers := func(b *broker) bool { return b.fetch("t", 0, 0).Err == nil }
+		serves := func(b *broker) bool { return b.fetch("t", 0, 0).Err == nil }
 		var others []*broker
 		for _, b := range c.brokers {
 			if b != old {
 				others = append(others, b)
-				b.keeps = true
+				b.keepsISR = true
 				b.crash(rand.New(rand.NewPCG(1, 1)), 0)
 			}
 		}
-		old.lag(true)
+		old.holdMetadata(true)
 		for range 20 { // their ports refuse connections, again and again
 			asked := c.clock.Boot()
 			time.Sleep(200 * time.Millisecond)
@@ -525,23 +525,23 @@ func TestReturnedFollowersReplaceTheLeader(t *testing.T) {
 				old.m.ProvenDead(b.id, id.BrokerEpoch(b.epoch.Load()), asked)
 			}
 		}
-		if answers(old) {
+		if serves(old) {
 			t.Error("refused connections renewed the lease")
 		}
 		for _, b := range others {
-			b.cut.Store(old.id, struct{}{})
+			b.unreachable.Store(old.id, struct{}{})
 			b.start()
 		}
 		time.Sleep(2 * time.Second)
 		c.fence(old.id, false)
-		next := c.brokers[c.row("t", 0).Leader]
+		next := c.brokers[c.partitionState("t", 0).Leader]
 		for range 200 {
 			time.Sleep(50 * time.Millisecond)
-			if answers(next) && answers(old) {
+			if serves(next) && serves(old) {
 				t.Fatalf("brokers %d and %d both serve reads", old.id, next.id)
 			}
 		}
-		if !answers(next) {
+		if !serves(next) {
 			t.Error("the new leader never serves reads")
 		}
 	})
@@ -692,24 +692,26 @@ func testFetchVersions(t *testing.T) {
 }
 
 // metadataFaults corrupt partition.metadata.
-var metadataWounds = map[string]func(t *testing.T, disk *vfs.Mem, file string){
-	"intact":  func(*testing.T, *vfs.Mem, string) {},
-	"gone":    func(t *testing.T, disk *vfs.Mem, file string) { must(t, disk.Remove(file)) },
-	"empty":   func(t *testing.T, disk *vfs.Mem, file string) { must(t, vfs.WriteFileAtomic(disk, file, nil)) },
-	"changed": func(t *testing.T, disk *vfs.Mem, file string) { change(t, rand.New(rand.NewPCG(1, 1)), disk, file) },
+var metadataFaults = map[string]func(t *testing.T, disk *vfs.Mem, file string){
+	"intact": func(*testing.T, *vfs.Mem, string) {},
+	"gone":   func(t *testing.T, disk *vfs.Mem, file string) { must(t, disk.Remove(file)) },
+	"empty":  func(t *testing.T, disk *vfs.Mem, file string) { must(t, vfs.WriteFileAtomic(disk, file, nil)) },
+	"changed": func(t *testing.T, disk *vfs.Mem, file string) {
+		flipRandomBit(t, rand.New(rand.NewPCG(1, 1)), disk, file)
+	},
 }
 
 // An empty single-replica partition recovers from a corrupt partition.metadata.
 func TestUnusedTopicWithCorruptMetadataFile(t *testing.T) {
-	for name, wound := range metadataWounds {
+	for name, corrupt := range metadataFaults {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := newCluster(t, 1, quick)
+				c := newCluster(t, 1, shortTimeouts)
 				c.createTopic("t", 1, []int32{1})
 				b := c.leader("t", 0)
 				time.Sleep(2 * time.Second)
 				b.stop()
-				wound(t, b.disk, "data/t-0/partition.metadata")
+				corrupt(t, b.disk, "data/t-0/partition.metadata")
 				b.start()
 				mustProduce(t, c.leader("t", 0), "t", 0, "a")
 			})
@@ -720,10 +722,10 @@ func TestUnusedTopicWithCorruptMetadataFile(t *testing.T) {
 // A topic recreated while a broker was down has none of the old records, even if partition.metadata
 // is corrupt.
 func TestRecreatedTopicWithCorruptMetadataFile(t *testing.T) {
-	for name, wound := range metadataWounds {
+	for name, corrupt := range metadataFaults {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := newCluster(t, 2, quick)
+				c := newCluster(t, 2, shortTimeouts)
 				c.createTopic("t", 1, []int32{1, 2})
 				for range 3 {
 					mustProduce(t, c.leader("t", 0), "t", 0, "old")
@@ -731,12 +733,12 @@ func TestRecreatedTopicWithCorruptMetadataFile(t *testing.T) {
 				b := c.brokers[2]
 				b.stop()
 				c.fence(2, true)
-				wound(t, b.disk, "data/t-0/partition.metadata")
+				corrupt(t, b.disk, "data/t-0/partition.metadata")
 				c.deleteTopic("t")
 				c.createTopic("t", 2, []int32{1, 2})
 				mustProduce(t, c.leader("t", 0), "t", 0, "new")
 				b.start()
-				eventually(t, "broker 2 to be in sync", func() bool { return len(c.row("t", 0).ISR) == 2 })
+				eventually(t, "broker 2 to be in sync", func() bool { return len(c.partitionState("t", 0).ISR) == 2 })
 				c.elect("t", 0, 2)
 				if got, err := c.leader("t", 0).read("t", 0, 0); err != nil || len(got) != 1 || got[0] != "new" {
 					t.Errorf("the new topic shows %v, %v", got, err)
@@ -778,7 +780,7 @@ func testDirectories(t *testing.T) {
 func TestDirectoriesOfLongNames(t *testing.T) { synctest.Test(t, testDirectoriesOfLongNames) }
 
 func testDirectoriesOfLongNames(t *testing.T) {
-	c := newCluster(t, 1, quick)
+	c := newCluster(t, 1, shortTimeouts)
 	b := c.brokers[1]
 	tid := byte(0)
 	dirs := func() int { return len(b.dirs()) }
@@ -825,7 +827,7 @@ func testDirectoriesOfLongNames(t *testing.T) {
 func TestNamesThatDifferByCase(t *testing.T) { synctest.Test(t, testNamesThatDifferByCase) }
 
 func testNamesThatDifferByCase(t *testing.T) {
-	c := newCluster(t, 1, quick)
+	c := newCluster(t, 1, shortTimeouts)
 	b := c.brokers[1]
 	first := c.createTopic("T", 1, []int32{1})
 	mustProduce(t, c.leader("T", 0), "T", 0, "a")
@@ -850,7 +852,7 @@ func testNamesThatDifferByCase(t *testing.T) {
 }
 
 // A leader stays if its successor dies or its disk recovers before the handover commits.
-func TestHandOverThatIsNotToBe(t *testing.T) {
+func TestAbandonedHandOver(t *testing.T) {
 	full := func(op vfs.Op) error {
 		if op.Kind == vfs.OpWriteAt {
 			return unix.ENOSPC
@@ -864,7 +866,7 @@ func TestHandOverThatIsNotToBe(t *testing.T) {
 				c.createTopic("t", 1, []int32{1, 2})
 				b, other := c.leader("t", 0), c.brokers[2]
 				mustProduce(t, b, "t", 0, "a")
-				b.lag(true) // its proposals fail
+				b.holdMetadata(true) // its proposals fail
 				if damaged {
 					r := b.m.replicas.Find(id.TopicPartition{Topic: "t"})
 					_ = r.CheckError("read", r.Status().Log, &log.CorruptError{Offset: r.Status().Log.LogEnd(), Cause: record.ErrCorrupt})
@@ -880,9 +882,9 @@ func TestHandOverThatIsNotToBe(t *testing.T) {
 					b.fault.Store(nil)
 					eventually(t, "the disk to count as free", func() bool { return b.m.dirs.All[0].Full() == nil })
 				}
-				b.lag(false)
+				b.holdMetadata(false)
 				time.Sleep(time.Minute)
-				if row := c.row("t", 0); row.Leader != b.id {
+				if row := c.partitionState("t", 0); row.Leader != b.id {
 					t.Errorf("it has handed over: %+v", row)
 				}
 				if got, err := c.leader("t", 0).read("t", 0, 0); err != nil || got[0] != "a" {
@@ -902,7 +904,7 @@ func TestHandOverThatIsNotToBe(t *testing.T) {
 func TestDiskErrors(t *testing.T) { synctest.Test(t, testDiskErrors) }
 
 func testDiskErrors(t *testing.T) {
-	c := newCluster(t, 3, quick)
+	c := newCluster(t, 3, shortTimeouts)
 	c.createTopic("t", 1, []int32{1, 2, 3})
 	b := c.leader("t", 0)
 	mustProduce(t, b, "t", 0, "a")
@@ -919,7 +921,7 @@ func testDiskErrors(t *testing.T) {
 	if why := b.m.DescribeLogs()[0].Failure; why == nil || !strings.Contains(why.Error(), unix.EIO.Error()) {
 		t.Errorf("the leader reports %v, want EIO", why)
 	}
-	eventually(t, "another replica to lead", func() bool { return c.row("t", 0).Leader != b.id })
+	eventually(t, "another replica to lead", func() bool { return c.partitionState("t", 0).Leader != b.id })
 	mustProduce(t, c.leader("t", 0), "t", 0, "b")
 	b.fault.Store(nil)
 	c.waitISR("t", 0, 3)
@@ -957,7 +959,7 @@ func testDiskErrors(t *testing.T) {
 		t.Errorf("fetch after a failed sync: %v", res.Err)
 	}
 	b.fault.Store(nil)
-	eventually(t, "the leadership to be handed over", func() bool { return c.row("t", 0).Leader != 1 })
+	eventually(t, "the leadership to be handed over", func() bool { return c.partitionState("t", 0).Leader != 1 })
 	if got, err := c.leader("t", 0).read("t", 0, 0); err != nil || got[0] != "a" || got[1] != "b" {
 		t.Errorf("read %v, %v", got, err)
 	}
@@ -1017,14 +1019,14 @@ func testFetchesReplaceTheLease(t *testing.T) {
 			t.Fatalf("without the broker's lease, after %d polls: %v", i, res.Err)
 		}
 	}
-	c.brokers[3].cut.Store(id.BrokerID(1), struct{}{})
+	c.brokers[3].unreachable.Store(id.BrokerID(1), struct{}{})
 	eventually(t, "the lease to expire when one follower stops fetching", func() bool {
 		return errors.Is(b.fetch("t", 0, 0).Err, ErrNotLeader)
 	})
 	if res := b.produce("t", 0, 1, 0, batchOf(t, "y")); res.Err != nil {
 		t.Errorf("writes need no lease: %v", res.Err)
 	}
-	c.brokers[3].cut.Delete(id.BrokerID(1))
+	c.brokers[3].unreachable.Delete(id.BrokerID(1))
 	c.leader("t", 0)
 	// The last ISR member needs the broker lease only while another replica is eligible.
 	for _, b := range c.brokers {
@@ -1037,7 +1039,7 @@ func testFetchesReplaceTheLease(t *testing.T) {
 	b.leased.Store(false)
 	time.Sleep(lease.Duration)
 	if res := b.fetch("t", 0, 0); !errors.Is(res.Err, ErrNotLeader) {
-		t.Errorf("while %v may lead: %v", c.row("t", 0).Eligible, res.Err)
+		t.Errorf("while %v may lead: %v", c.partitionState("t", 0).Eligible, res.Err)
 	}
 	c.setConfig("t", "min.insync.replicas", "1")
 	eventually(t, "the new partition state to be applied", func() bool { return b.fetch("t", 0, 0).Err == nil })
@@ -1048,13 +1050,15 @@ func testFetchesReplaceTheLease(t *testing.T) {
 }
 
 // The new leader parks the fetch rather than rejecting it.
-func TestPollWaitsOutTheGrace(t *testing.T) { synctest.Test(t, testPollWaitsOutTheGrace) }
+func TestFetchWaitsForPreviousLeadersLease(t *testing.T) {
+	synctest.Test(t, testFetchWaitsForPreviousLeadersLease)
+}
 
-func testPollWaitsOutTheGrace(t *testing.T) {
+func testFetchWaitsForPreviousLeadersLease(t *testing.T) {
 	c := newCluster(t, 2, Config{MinISR: 1, ReplicaLagMax: 300 * time.Millisecond})
 	c.createTopic("t", 1, []int32{1, 2})
 	mustProduce(t, c.leader("t", 0), "t", 0, "a")
-	c.brokers[1].lag(true)
+	c.brokers[1].holdMetadata(true)
 	c.elect("t", 0, 2)
 	next := c.brokers[2]
 	r := next.m.replicas.Find(id.TopicPartition{Topic: "t"})
@@ -1083,7 +1087,7 @@ func TestIsolatedLeaderFailsWaitingProducers(t *testing.T) {
 		}
 		b.leased.Store(false)
 		for _, f := range []id.BrokerID{2, 3} {
-			c.brokers[f].cut.Store(b.id, struct{}{})
+			c.brokers[f].unreachable.Store(b.id, struct{}{})
 		}
 		time.Sleep(lease.Duration)
 		begun := time.Now()
@@ -1097,7 +1101,7 @@ func TestIsolatedLeaderFailsWaitingProducers(t *testing.T) {
 			t.Error("Replaced is false on the isolated leader")
 		}
 		for _, f := range []id.BrokerID{2, 3} {
-			c.brokers[f].cut.Delete(b.id)
+			c.brokers[f].unreachable.Delete(b.id)
 		}
 		mustProduce(t, b, "t", 0, "c")
 		eventually(t, "Replaced to be cleared", func() bool { return !b.m.Replaced("t", 0) })
@@ -1109,7 +1113,7 @@ func TestRefusedAppendIsTriedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := tenRecords(t, Config{MinISR: 2})
 		b := c.leader("t", 0)
-		b.refuseRecords()
+		b.failLogWrites()
 		if res := b.produce("t", 0, -1, time.Second, batchOf(t, "refused")); res.Err == nil {
 			t.Error("the write succeeded despite the disk error")
 		}
@@ -1125,12 +1129,12 @@ func TestRefusingDisksAreTriedInTurn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := tenRecords(t, Config{MinISR: 2})
 		for _, b := range c.brokers {
-			b.refuseRecords()
+			b.failLogWrites()
 		}
 		for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
 			c.leader("t", 0).produce("t", 0, -1, time.Second, batchOf(t, "refused"))
 		}
-		row := c.row("t", 0)
+		row := c.partitionState("t", 0)
 		if row.LeaderEpoch > 3*7 {
 			t.Errorf("%d leaders in a minute", row.LeaderEpoch)
 		}

@@ -17,7 +17,7 @@ import (
 func TestStartReadsNoUnchangedLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const partitions = 5
-		c := newCluster(t, 1, quick)
+		c := newCluster(t, 1, shortTimeouts)
 		b := c.brokers[1]
 		c.createTopic("t", 1, []int32{1}, []int32{1}, []int32{1}, []int32{1}, []int32{1})
 		for p := range int32(partitions) {
@@ -69,7 +69,7 @@ func TestStartReadsNoUnchangedLog(t *testing.T) {
 // The limit on small segments applies to replicas, also after a restart.
 func TestTopicsHaveFewSmallSegments(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cfg := quick
+		cfg := shortTimeouts
 		cfg.SegmentBytes = 14
 		c := newCluster(t, 1, cfg)
 		b := c.brokers[1]
@@ -93,7 +93,7 @@ func TestTopicsHaveFewSmallSegments(t *testing.T) {
 func TestOpenFilesAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const partitions, most = 100, 8
-		cfg := quick
+		cfg := shortTimeouts
 		cfg.OpenFiles = most
 		c := newCluster(t, 1, cfg)
 		b := c.brokers[1]

@@ -24,7 +24,7 @@ import (
 )
 
 // batchAt builds a one-record batch with the given timestamp and value size.
-func at(t testing.TB, when time.Time, size int) []byte {
+func batchAt(t testing.TB, when time.Time, size int) []byte {
 	t.Helper()
 	out, err := record.NewCodecs(0).Build(nil, record.PlainHeader(), []record.Record{{Timestamp: when.UnixMilli(), Value: make([]byte, size)}})
 	if err != nil {
@@ -37,18 +37,18 @@ func (c *cluster) logStart(b id.BrokerID) id.Offset {
 	return c.brokers[b].m.replicas.Find(id.TopicPartition{Topic: "t"}).Status().Log.LogStart()
 }
 
-var keeping = Config{ReplicaLagMax: 300 * time.Millisecond, RetentionCheck: time.Second}
+var fastRetention = Config{ReplicaLagMax: 300 * time.Millisecond, RetentionCheck: time.Second}
 
 // Every replica deletes segments, including the active one, whose newest record is older than
 // retention.ms. Configuration changes apply immediately.
 func TestRetentionByTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 3, keeping)
+		c := newCluster(t, 3, fastRetention)
 		c.createTopic("t", 1, []int32{1, 2, 3})
 		b := c.leader("t", 0)
 		c.setConfig("t", "segment.bytes", "1000")
 		write := func(when time.Time) {
-			if res := b.produce("t", 0, -1, time.Minute, at(t, when, 400)); res.Err != nil {
+			if res := b.produce("t", 0, -1, time.Minute, batchAt(t, when, 400)); res.Err != nil {
 				t.Fatal(res.Err)
 			}
 		}
@@ -99,19 +99,19 @@ func TestRetentionOfOddTimestamps(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				cfg := keeping
+				cfg := fastRetention
 				cfg.RetentionMs = time.Hour.Milliseconds()
 				cfg.BrokerDefaults = map[string]string{"log.message.format.version": c.format}
 				cl := newCluster(t, 1, cfg)
 				cl.createTopic("t", 1, []int32{1})
 				cl.setConfig("t", "message.timestamp.after.max.ms", "9000000000000000000")
 				b := cl.leader("t", 0)
-				b.conf("t", func(c *replica.TopicConfig) bool { return c.After > time.Hour.Milliseconds() })
+				b.awaitConfig("t", func(c *replica.TopicConfig) bool { return c.After > time.Hour.Milliseconds() })
 				when := time.Now().Add(c.when)
 				if when.Unix() < 1 {
 					when = time.UnixMilli(1)
 				}
-				if res := b.produce("t", 0, -1, time.Minute, at(t, when, 10)); res.Err != nil {
+				if res := b.produce("t", 0, -1, time.Minute, batchAt(t, when, 10)); res.Err != nil {
 					t.Fatal(res.Err)
 				}
 				cl.clock.wall.Store(int64(c.jump))
@@ -132,7 +132,7 @@ func TestRetentionOfOddTimestamps(t *testing.T) {
 func TestRetentionAfterAClockThatWasBehind(t *testing.T) {
 	for _, behind := range []time.Duration{10 * time.Hour, time.Duration(time.Now().UnixNano())} {
 		synctest.Test(t, func(t *testing.T) {
-			cfg := keeping
+			cfg := fastRetention
 			cfg.RetentionMs = 2 * time.Hour.Milliseconds()
 			cl := newCluster(t, 1, cfg)
 			cl.createTopic("t", 1, []int32{1})
@@ -141,7 +141,7 @@ func TestRetentionAfterAClockThatWasBehind(t *testing.T) {
 			cl.clock.wall.Store(-int64(behind))
 			b.start()
 			cl.clock.wall.Store(0)
-			must(t, cl.leader("t", 0).produce("t", 0, -1, time.Minute, at(t, time.Now(), 10)).Err)
+			must(t, cl.leader("t", 0).produce("t", 0, -1, time.Minute, batchAt(t, time.Now(), 10)).Err)
 			time.Sleep(2*time.Hour - time.Minute)
 			if cl.logStart(1) != 0 {
 				t.Errorf("%v behind: deleted early", behind)
@@ -157,15 +157,15 @@ func TestRetentionAfterAClockThatWasBehind(t *testing.T) {
 // The oldest segments are deleted as long as at least retention.bytes remain.
 func TestRetentionBySize(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cfg := keeping
+		cfg := fastRetention
 		cfg.RetentionBytes = 5000
 		c := newCluster(t, 3, cfg)
 		c.createTopic("t", 1, []int32{1, 2, 3})
 		c.setConfig("t", "segment.bytes", "1000")
 		b := c.leader("t", 0)
-		b.conf("t", func(c *replica.TopicConfig) bool { return c.Log.SegmentBytes == 1000 })
+		b.awaitConfig("t", func(c *replica.TopicConfig) bool { return c.Log.SegmentBytes == 1000 })
 		for i := range 100 {
-			if res := b.produce("t", 0, -1, time.Minute, at(t, time.Now(), 400)); res.Err != nil || res.BaseOffset != id.Offset(i) {
+			if res := b.produce("t", 0, -1, time.Minute, batchAt(t, time.Now(), 400)); res.Err != nil || res.BaseOffset != id.Offset(i) {
 				t.Fatal(res)
 			}
 			if i%10 == 0 {
@@ -184,16 +184,16 @@ func TestRetentionBySize(t *testing.T) {
 // Uncommitted records are never deleted. Each record has its own segment here.
 func TestRetentionStopsAtTheHighWatermark(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 3, keeping)
+		c := newCluster(t, 3, fastRetention)
 		c.createTopic("t", 1, []int32{1, 2, 3})
 		c.setConfig("t", "segment.bytes", "100")
 		b := c.leader("t", 0)
-		b.conf("t", func(c *replica.TopicConfig) bool { return c.Log.SegmentBytes == 100 })
+		b.awaitConfig("t", func(c *replica.TopicConfig) bool { return c.Log.SegmentBytes == 100 })
 		for range 5 {
 			mustProduce(t, b, "t", 0, fmt.Sprintf("%090d", 1))
 		}
-		c.brokers[2].cut.Store(b.id, struct{}{})
-		c.brokers[3].cut.Store(b.id, struct{}{})
+		c.brokers[2].unreachable.Store(b.id, struct{}{})
+		c.brokers[3].unreachable.Store(b.id, struct{}{})
 		for range 5 {
 			b.produce("t", 0, 1, time.Minute, batchOf(t, fmt.Sprintf("%090d", 2)))
 		}
@@ -208,28 +208,28 @@ func TestRetentionStopsAtTheHighWatermark(t *testing.T) {
 }
 
 // Each replica logs every deletion once, with its range, size and reason.
-func TestDeletionsAreTold(t *testing.T) {
+func TestDeletionsAreLogged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cfg := keeping
+		cfg := fastRetention
 		cfg.SegmentBytes, cfg.ReplicaLagMax = 1000, 10*time.Second
 		c := newCluster(t, 3, cfg)
 		var mu sync.Mutex
 		start, bytes := map[id.BrokerID]int64{}, map[id.BrokerID]int64{}
 		var faults, gone []string
-		c.told = func(by id.BrokerID, r slog.Record) {
+		c.onLog = func(by id.BrokerID, r slog.Record) {
 			mu.Lock()
 			defer mu.Unlock()
-			said := map[string]slog.Value{}
-			r.Attrs(func(a slog.Attr) bool { said[a.Key] = a.Value; return true })
+			attrs := map[string]slog.Value{}
+			r.Attrs(func(a slog.Attr) bool { attrs[a.Key] = a.Value; return true })
 			switch {
-			case r.Message == "partition deleted" && said["bytes"].Int64() > 0 && said["reason"].String() != "":
-				gone = append(gone, said["directory"].String())
+			case r.Message == "partition deleted" && attrs["bytes"].Int64() > 0 && attrs["reason"].String() != "":
+				gone = append(gone, attrs["directory"].String())
 			case r.Message != "old records deleted":
-			case said["from"].Int64() != start[by] || said["reason"].String() == "":
-				faults = append(faults, fmt.Sprintf("broker %d: %v, after %d", by, said, start[by]))
+			case attrs["from"].Int64() != start[by] || attrs["reason"].String() == "":
+				faults = append(faults, fmt.Sprintf("broker %d: %v, after %d", by, attrs, start[by]))
 			default:
-				start[by] = said["to"].Int64()
-				bytes[by] += said["bytes"].Int64()
+				start[by] = attrs["to"].Int64()
+				bytes[by] += attrs["bytes"].Int64()
 			}
 		}
 		c.createTopic("t", 1, []int32{1, 2, 3})
@@ -238,10 +238,10 @@ func TestDeletionsAreTold(t *testing.T) {
 			mustProduce(t, b, "t", 0, fmt.Sprintf("%0300d", 1))
 		}
 		size := b.m.replicas.Find(id.TopicPartition{Topic: "t"}).Status().Log.Size()
-		c.brokers[3].cut.Store(b.id, struct{}{}) // the others wait for it, over several rounds of retention
+		c.brokers[3].unreachable.Store(b.id, struct{}{}) // the others wait for it, over several rounds of retention
 		c.setConfig("t", "retention.bytes", "2000")
 		time.Sleep(5 * time.Second)
-		c.brokers[3].cut.Delete(b.id)
+		c.brokers[3].unreachable.Delete(b.id)
 		eventually(t, "old segments to go", func() bool { return c.logStart(1) > 0 && c.logStart(2) > 0 && c.logStart(3) > 0 })
 		synctest.Wait() // the message follows the deletion
 		mu.Lock()
@@ -267,21 +267,21 @@ func TestRetentionOnAFullDisk(t *testing.T) {
 
 func testRetentionOnAFullDisk(t *testing.T, again bool) {
 	synctest.Test(t, func(t *testing.T) {
-		cfg := keeping
+		cfg := fastRetention
 		cfg.SegmentBytes = 1000
 		c := newCluster(t, 1, cfg)
 		c.createTopic("t", 1, []int32{1})
 		b := c.leader("t", 0)
-		b.conf("t", func(c *replica.TopicConfig) bool { return c.Log.SegmentBytes == 1000 })
+		b.awaitConfig("t", func(c *replica.TopicConfig) bool { return c.Log.SegmentBytes == 1000 })
 		for range 20 {
 			mustProduce(t, b, "t", 0, fmt.Sprintf("%0300d", 1))
 		}
-		var room atomic.Int32 // segments that were removed
+		var removed atomic.Int32 // segments that were removed
 		full := func(op vfs.Op) error {
 			switch {
 			case op.Kind == vfs.OpRemove && len(op.Name) > 4 && op.Name[len(op.Name)-4:] == ".log":
-				room.Add(1)
-			case (op.Kind == vfs.OpCreate || op.Kind == vfs.OpWriteAt) && room.Load() < 2:
+				removed.Add(1)
+			case (op.Kind == vfs.OpCreate || op.Kind == vfs.OpWriteAt) && removed.Load() < 2:
 				return unix.ENOSPC
 			}
 			return nil
@@ -318,7 +318,7 @@ func TestLogStartDoesNotFallWithItsLeader(t *testing.T) {
 		for range 10 {
 			mustProduce(t, leader, "t", 0, "v")
 		}
-		deaf := func(b id.BrokerID) { c.brokers[b].cut.Store(id.BrokerID(1), struct{}{}) }
+		deaf := func(b id.BrokerID) { c.brokers[b].unreachable.Store(id.BrokerID(1), struct{}{}) }
 		seen := id.Offset(0)
 		remove := func(to id.Offset) error {
 			err := leader.m.DeleteRecords(context.Background(), []DeleteItem{{Topic: "t", Offset: to}}, time.Second)[0].Err
@@ -354,7 +354,7 @@ func TestLogStartDoesNotFallWithItsLeader(t *testing.T) {
 func TestDeletionDoesNotBlockOtherTopics(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const partitions = 20
-		c := newCluster(t, 1, quick)
+		c := newCluster(t, 1, shortTimeouts)
 		b := c.brokers[1]
 		c.createTopic("t", 1, slices.Repeat([][]int32{{1}}, partitions)...)
 		for p := range int32(partitions) {
@@ -390,13 +390,13 @@ func TestDeletionDoesNotBlockOtherTopics(t *testing.T) {
 // log end checkpoint. The rest of the batch survives.
 func TestDeletionWithinABatchOutlivesAKill(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cfg := quick
+		cfg := shortTimeouts
 		cfg.Cleaner.Every = time.Second
 		c := newCluster(t, 1, cfg)
 		c.createTopic("t", 1, []int32{1})
 		c.setConfig("t", "cleanup.policy", "compact,delete", "segment.bytes", "500", "min.cleanable.dirty.ratio", "0.1")
 		b := c.leader("t", 0)
-		b.conf("t", func(c *replica.TopicConfig) bool { return c.Compacts })
+		b.awaitConfig("t", func(c *replica.TopicConfig) bool { return c.Compacts })
 		write := func(n int) id.Offset {
 			var records []record.Record
 			for i := range n {
@@ -419,7 +419,7 @@ func TestDeletionWithinABatchOutlivesAKill(t *testing.T) {
 			t.Fatal(res.Err)
 		}
 		b.crash(rand.New(rand.NewPCG(1, 2)), 1)
-		b.keeps = true
+		b.keepsISR = true
 		b.start()
 		got, err := c.leader("t", 0).read("t", 0, last+5)
 		if err != nil || len(got) < 5 {
@@ -456,13 +456,13 @@ func TestDeleteRecordsWaitsForEveryLiveReplica(t *testing.T) {
 			return c.brokers[1].m.DeleteRecords(t.Context(), []DeleteItem{{Topic: "t", Offset: to}}, time.Minute)[0].Err
 		}
 		away := c.brokers[3]
-		away.cut.Store(id.BrokerID(1), struct{}{})
+		away.unreachable.Store(id.BrokerID(1), struct{}{})
 		mustProduce(t, c.brokers[1], "t", 0, "v")
 		c.waitISR("t", 0, 2)
 		if err := remove(10); !errors.Is(err, ErrRequestTimedOut) {
 			t.Errorf("DeleteRecords did not wait for broker 3: %v", err)
 		}
-		away.cut.Clear()
+		away.unreachable.Clear()
 		must(t, remove(201))
 		if left := segmentBytes(t, away); len(left) > 0 {
 			t.Errorf("broker 3 still has %d bytes", len(left))
@@ -495,7 +495,7 @@ func TestDeletedSegmentsStayForTheDelay(t *testing.T) {
 				c := fillSegments(t, 150, 1)
 				b := c.brokers[1]
 				c.setConfig("t", "file.delete.delay.ms", "120000")
-				b.conf("t", func(c *replica.TopicConfig) bool { return c.Log.KeepsDeleted })
+				b.awaitConfig("t", func(c *replica.TopicConfig) bool { return c.Log.KeepsDeleted })
 				synctest.Wait()
 				must(t, b.m.DeleteRecords(t.Context(), []DeleteItem{{Topic: "t", Offset: 10}}, time.Minute)[0].Err)
 				must(t, b.disk.SyncDir("data/t-0"))
@@ -536,13 +536,13 @@ func TestDeleteRecordsWaitsForNoFailedReplica(t *testing.T) {
 // Records without timestamps stay for retention.ms, even in a segment with an older timestamp.
 func TestRetentionOfRecordsWithoutTimestamps(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cfg := keeping
+		cfg := fastRetention
 		cfg.RetentionMs = time.Minute.Milliseconds()
 		c := newCluster(t, 1, cfg)
 		c.createTopic("t", 1, []int32{1})
 		b := c.leader("t", 0)
-		must(t, b.produce("t", 0, -1, time.Minute, at(t, time.Now().Add(-50*time.Second), 10)).Err)
-		must(t, b.produce("t", 0, -1, time.Minute, at(t, time.UnixMilli(record.NoTimestamp), 10)).Err)
+		must(t, b.produce("t", 0, -1, time.Minute, batchAt(t, time.Now().Add(-50*time.Second), 10)).Err)
+		must(t, b.produce("t", 0, -1, time.Minute, batchAt(t, time.UnixMilli(record.NoTimestamp), 10)).Err)
 		time.Sleep(50 * time.Second)
 		if got := c.logStart(1); got != 0 {
 			t.Fatalf("before its time is over, the log starts at %d", got)
@@ -567,23 +567,23 @@ func TestLogStartDoesNotFallWithTwoLeaders(t *testing.T) {
 				}
 				time.Sleep(2 * fetchsession.MaxWait) // followers learn the high watermark
 				if !done {
-					c.brokers[3].cut.Store(id.BrokerID(1), struct{}{})
+					c.brokers[3].unreachable.Store(id.BrokerID(1), struct{}{})
 					time.Sleep(2 * fetchsession.MaxWait) // let its parked fetch complete
 				}
 				if err := first.m.DeleteRecords(context.Background(), []DeleteItem{{Topic: "t", Offset: 5}}, time.Second)[0].Err; (err == nil) != done {
 					t.Fatalf("DeleteRecords: %v", err)
 				}
 				time.Sleep(2 * fetchsession.MaxWait) // followers learn that the log start is agreed
-				c.brokers[3].cut.Store(id.BrokerID(2), struct{}{})
-				c.away(1, 3)
+				c.brokers[3].unreachable.Store(id.BrokerID(2), struct{}{})
+				c.stopAndFence(1, 3)
 				if marks, err := c.leader("t", 0).m.Marks("t", 0); err != nil || marks.LogStart != 5 {
 					t.Fatalf("the second leader shows %+v, %v", marks, err)
 				}
-				c.away(2)
-				c.brokers[3].cut.Clear()
+				c.stopAndFence(2)
+				c.brokers[3].unreachable.Clear()
 				c.brokers[3].start()
 				time.Sleep(time.Minute)
-				if row := c.row("t", 0); (row.Leader == 3) != done {
+				if row := c.partitionState("t", 0); (row.Leader == 3) != done {
 					t.Errorf("broker 3 is back with a log from %d on: %+v", c.logStart(3), row)
 				}
 				c.brokers[2].start()

@@ -18,7 +18,7 @@ func TestISRChangesOfUnknownOutcomeCount(t *testing.T) {
 }
 
 func testISRChangesOfUnknownOutcomeCount(t *testing.T) {
-	c := newCluster(t, 3, quick)
+	c := newCluster(t, 3, shortTimeouts)
 	c.createTopic("t", 1, []int32{1, 2, 3})
 	b := c.leader("t", 0)
 	mustProduce(t, b, "t", 0, "a")
@@ -27,16 +27,16 @@ func testISRChangesOfUnknownOutcomeCount(t *testing.T) {
 		r, third := b.m.replicas.Find(id.TopicPartition{Topic: "t"}), c.brokers[3]
 		reach := func(ok bool) {
 			if ok {
-				third.cut.Delete(b.id)
+				third.unreachable.Delete(b.id)
 			} else {
-				third.cut.Store(b.id, struct{}{})
+				third.unreachable.Store(b.id, struct{}{})
 			}
 		}
 		for found := false; !found; { // it may propose another change first
-			b.lag(false)
+			b.holdMetadata(false)
 			reach(!add)
-			eventually(t, "the ISR to be as before", func() bool { return slices.Contains(c.row("t", 0).ISR, 3) != add })
-			b.lag(true)
+			eventually(t, "the ISR to be as before", func() bool { return slices.Contains(c.partitionState("t", 0).ISR, 3) != add })
+			b.holdMetadata(true)
 			reach(add)
 			eventually(t, "a change of the ISR to be asked for", func() bool {
 				p := r.Status().ProposedISR
@@ -54,11 +54,11 @@ func testISRChangesOfUnknownOutcomeCount(t *testing.T) {
 	}
 	ask(false)
 	notAcked("while its removal is unknown", "b")
-	b.lag(false)
+	b.holdMetadata(false)
 	eventually(t, "those that are left to be enough", func() bool { return b.fetch("t", 0, 0).HighWatermark == 2 })
 	ask(true)
 	notAcked("while its return is unknown", "c")
-	b.lag(false)
+	b.holdMetadata(false)
 	eventually(t, "all to be committed", func() bool { return b.fetch("t", 0, 0).HighWatermark == 3 })
 }
 
@@ -77,9 +77,9 @@ func testNewLeaderShowsNoOlderHighWatermark(t *testing.T) {
 	mustProduce(t, b, "t", 0, "b")
 	// The record is committed, but the followers never learn that.
 	for _, other := range []id.BrokerID{1, 3} {
-		c.brokers[other].cut.Store(next.id, struct{}{})
+		c.brokers[other].unreachable.Store(next.id, struct{}{})
 	}
-	next.cut.Store(b.id, struct{}{})
+	next.unreachable.Store(b.id, struct{}{})
 	if res := b.fetch("t", 0, 0); res.HighWatermark != 2 {
 		t.Fatalf("%+v", res)
 	}
@@ -94,7 +94,7 @@ func testNewLeaderShowsNoOlderHighWatermark(t *testing.T) {
 		t.Errorf("the end is listed as %d, %v", at.Offset, err)
 	}
 	for _, other := range []id.BrokerID{1, 3} {
-		c.brokers[other].cut.Delete(next.id)
+		c.brokers[other].unreachable.Delete(next.id)
 	}
 	eventually(t, "the high watermark to be shown", func() bool {
 		res := next.fetch("t", 0, 0)
@@ -118,9 +118,9 @@ func testRestartedFollowerKeepsWhatWasAcked(t *testing.T) {
 	mustProduce(t, b, "t", 0, "a")
 	time.Sleep(5 * time.Second)
 	mustProduce(t, b, "t", 0, "b")
-	follower.cut.Store(b.id, struct{}{}) // it never learns that the second record is committed
+	follower.unreachable.Store(b.id, struct{}{}) // it never learns that the second record is committed
 	follower.stop()
-	follower.keeps = true
+	follower.keepsISR = true
 	follower.start()
 	eventually(t, "the follower to follow", func() bool {
 		r := follower.m.replicas.Find(id.TopicPartition{Topic: "t"})

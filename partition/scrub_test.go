@@ -77,7 +77,7 @@ func TestScrubHeals(t *testing.T) {
 					if now, _ := b.disk.ReadDir("data/t-0"); !slices.Contains(now, name) {
 						continue // a repair changed the segment boundaries
 					}
-					change(t, rng, b.disk, "data/t-0/"+name)
+					flipRandomBit(t, rng, b.disk, "data/t-0/"+name)
 					check(false)
 					time.Sleep(2 * time.Minute)
 					c.waitISR("t", 0, 3)
@@ -87,7 +87,7 @@ func TestScrubHeals(t *testing.T) {
 					t.Errorf("only %d files", len(names))
 				}
 				for _, leader := range c.brokers {
-					if !c.elect("t", 0, leader.id) && c.row("t", 0).Leader != leader.id {
+					if !c.elect("t", 0, leader.id) && c.partitionState("t", 0).Leader != leader.id {
 						t.Fatal("it cannot lead")
 					}
 					check(true)
@@ -111,8 +111,8 @@ func TestScrubOfTheOnlyReplica(t *testing.T) {
 		must(t, err)
 		_, err = f.WriteAt([]byte{0xff}, 70)
 		must(t, err)
-		wounded := segmentBytes(t, b)
-		if bytes.Equal(before, wounded) {
+		corrupted := segmentBytes(t, b)
+		if bytes.Equal(before, corrupted) {
 			t.Fatal("the segment was not corrupted")
 		}
 		eventually(t, "the corruption to be reported", func() bool { return b.m.DescribeLogs()[0].Failure != nil })
@@ -120,14 +120,14 @@ func TestScrubOfTheOnlyReplica(t *testing.T) {
 		if got, err := b.read("t", 0, 10); err != nil || len(got) != 11 {
 			t.Errorf("%d records after the corruption: %v", len(got), err)
 		}
-		if !bytes.HasPrefix(segmentBytes(t, b), wounded) {
+		if !bytes.HasPrefix(segmentBytes(t, b), corrupted) {
 			t.Error("the only copy was changed")
 		}
 	})
 }
 
 // Unrepaired corruption is found again without waiting for the next scrub pass.
-func TestKnownDamageOutlivesARestart(t *testing.T) {
+func TestKnownCorruptionIsReportedAfterRestart(t *testing.T) {
 	for _, finder := range []string{"the scrub", "a reader"} {
 		t.Run(finder, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -179,7 +179,7 @@ func TestScrubRepairsTransactionIndexes(t *testing.T) {
 			w.add("t", 0)
 			must(t, w.write(c.leader("t", 0), "t", 0, "aborted"))
 			w.end(false)
-			eventually(t, "the marker", w.over)
+			eventually(t, "the marker", w.completed)
 		}
 		b := c.leader("t", 0)
 		listed := func() int {
@@ -245,7 +245,7 @@ func TestScrubResumes(t *testing.T) {
 }
 
 // A replica elected with known corruption hands over and is repaired.
-func TestDamagedReplicaHandsOver(t *testing.T) {
+func TestCorruptReplicaHandsOver(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, Config{SegmentBytes: 500})
 		c.createTopic("t", 1, []int32{1, 2, 3})
@@ -254,7 +254,7 @@ func TestDamagedReplicaHandsOver(t *testing.T) {
 		}
 		c.waitISR("t", 0, 3)
 		b := c.brokers[1]
-		b.keeps = true
+		b.keepsISR = true
 		for _, other := range c.brokers { // it is elected as soon as it is back
 			other.stop()
 		}
@@ -267,7 +267,7 @@ func TestDamagedReplicaHandsOver(t *testing.T) {
 			c.brokers[id.BrokerID(i+1)].start()
 		}
 		eventually(t, "the replica to heal", func() bool {
-			return len(c.row("t", 0).ISR) == 3 && bytes.Equal(segmentBytes(t, b), segmentBytes(t, c.brokers[2]))
+			return len(c.partitionState("t", 0).ISR) == 3 && bytes.Equal(segmentBytes(t, b), segmentBytes(t, c.brokers[2]))
 		})
 		c.elect("t", 0, 1)
 		if got, err := c.leader("t", 0).read("t", 0, 0); err != nil || len(got) != 20 {
@@ -276,7 +276,7 @@ func TestDamagedReplicaHandsOver(t *testing.T) {
 	})
 }
 
-func TestDamageIsRepairedOutOfTheISR(t *testing.T) {
+func TestCorruptReplicaOutsideISRIsRepaired(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, Config{SegmentBytes: 500, ScrubBytesPerSecond: 1 << 20, ScrubEvery: time.Minute})
 		c.createTopic("t", 1, []int32{1, 2, 3})
@@ -285,12 +285,12 @@ func TestDamageIsRepairedOutOfTheISR(t *testing.T) {
 		}
 		c.waitISR("t", 0, 3)
 		b, leader := c.brokers[3], c.leader("t", 0)
-		b.cut.Store(leader.id, struct{}{})
+		b.unreachable.Store(leader.id, struct{}{})
 		mustProduce(t, leader, "t", 0, "without it")
 		c.waitISR("t", 0, 2)
-		change(t, rand.New(rand.NewPCG(1, 1)), b.disk, "data/t-0/00000000000000000000.log")
+		flipRandomBit(t, rand.New(rand.NewPCG(1, 1)), b.disk, "data/t-0/00000000000000000000.log")
 		time.Sleep(2 * time.Minute)
-		b.cut.Delete(leader.id)
+		b.unreachable.Delete(leader.id)
 		c.waitISR("t", 0, 3)
 	})
 }

@@ -15,7 +15,7 @@ import (
 // Each topic setting reaches the replica. Package log tests the effects of its own settings.
 func TestSettingsReachTheReplica(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1, quick)
+		c := newCluster(t, 1, shortTimeouts)
 		c.createTopic("t", 1, []int32{1})
 		b := c.leader("t", 0)
 		for _, s := range []struct {
@@ -44,7 +44,7 @@ func TestSettingsReachTheReplica(t *testing.T) {
 				t.Errorf("%s already has the test value", s.name)
 			}
 			c.setConfig("t", s.name, s.value)
-			b.conf("t", s.reached)
+			b.awaitConfig("t", s.reached)
 		}
 	})
 }
@@ -75,7 +75,7 @@ func TestWhenRecordsAreCompacted(t *testing.T) {
 				c.createTopic("t", 1, []int32{1})
 				c.setConfig("t", append(tt.settings, "cleanup.policy", "compact")...)
 				b := c.leader("t", 0)
-				b.conf("t", func(c *replica.TopicConfig) bool { return c.Compacts })
+				b.awaitConfig("t", func(c *replica.TopicConfig) bool { return c.Compacts })
 				write := func(key string, when time.Time) {
 					t.Helper()
 					rec := record.Record{Timestamp: when.Add(tt.skew).UnixMilli(), Key: []byte(key), Value: []byte("v")}
@@ -125,11 +125,11 @@ func TestWhenRecordsAreCompacted(t *testing.T) {
 // How far a timestamp may be from now, for each of the three settings.
 func TestTimestampLimits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1, quick)
+		c := newCluster(t, 1, shortTimeouts)
 		c.createTopic("t", 1, []int32{1})
 		b := c.leader("t", 0)
 		refused := func(when time.Duration) bool {
-			res := b.produce("t", 0, -1, time.Minute, at(t, time.Now().Add(when), 10))
+			res := b.produce("t", 0, -1, time.Minute, batchAt(t, time.Now().Add(when), 10))
 			if res.Err != nil && (!errors.Is(res.Err, record.ErrInvalidTimestamp) || Code(res.Err) != 32) {
 				t.Fatal(res.Err)
 			}
@@ -167,13 +167,13 @@ func TestTimestampLimits(t *testing.T) {
 // A topic's message.timestamp.type overrides the broker's default.
 func TestTimestampTypeOfTheBroker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cfg := quick
+		cfg := shortTimeouts
 		cfg.TimestampType = record.LogAppendTime
 		c := newCluster(t, 1, cfg)
 		c.createTopic("t", 1, []int32{1})
 		b := c.leader("t", 0)
-		b.conf("t", func(c *replica.TopicConfig) bool { return c.TimestampType == record.LogAppendTime })
+		b.awaitConfig("t", func(c *replica.TopicConfig) bool { return c.TimestampType == record.LogAppendTime })
 		c.setConfig("t", "message.timestamp.type", "CreateTime")
-		b.conf("t", func(c *replica.TopicConfig) bool { return c.TimestampType == record.CreateTime })
+		b.awaitConfig("t", func(c *replica.TopicConfig) bool { return c.TimestampType == record.CreateTime })
 	})
 }

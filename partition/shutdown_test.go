@@ -26,9 +26,9 @@ func (c *cluster) produceAcksOne(partitions int32) (verify func()) {
 		acked[p] = map[id.Offset][]string{}
 		producers.Go(func() {
 			for i := 0; !stop.Load(); i++ {
-				if b := c.brokers[c.row("t", p).Leader]; b != nil && b.up.Load() {
+				if b := c.brokers[c.partitionState("t", p).Leader]; b != nil && b.up.Load() {
 					items := []AppendItem{{Topic: "t", Partition: p, Records: batchOf(c.t, fmt.Sprint(i)), Version: 9}}
-					if res := b.inc.Load().m.Append(c.t.Context(), items, 1, time.Second)[0]; res.Err == nil {
+					if res := b.process.Load().m.Append(c.t.Context(), items, 1, time.Second)[0]; res.Err == nil {
 						acked[p][res.BaseOffset] = append(acked[p][res.BaseOffset], fmt.Sprint(i))
 					}
 				}
@@ -40,7 +40,7 @@ func (c *cluster) produceAcksOne(partitions int32) (verify func()) {
 		stop.Store(true)
 		producers.Wait()
 		for p := range partitions {
-			c.waitISR("t", p, len(c.row("t", p).Replicas))
+			c.waitISR("t", p, len(c.partitionState("t", p).Replicas))
 			c.produceAnywhere("t", p)
 			got, err := c.leader("t", p).read("t", p, 0)
 			lost := 0
@@ -72,7 +72,7 @@ func (c *cluster) updateQuorum() {
 }
 
 func TestPlannedStopsKeepAcksOne(t *testing.T) {
-	histories(t, 12, func(t *testing.T, rng *rand.Rand) {
+	runSeeded(t, 12, func(t *testing.T, rng *rand.Rand) {
 		c := newCluster(t, 3, Config{MinISR: rng.IntN(4), ReadBelowMinISR: rng.IntN(4) == 0})
 		c.latency = 100 * time.Millisecond // followers are always behind
 		c.createTopic("t", 1, []int32{1}, []int32{1, 2}, []int32{2, 3}, []int32{1, 2, 3}, []int32{3, 1, 2})
@@ -88,7 +88,7 @@ func TestPlannedStopsKeepAcksOne(t *testing.T) {
 				}
 				stops.Go(func() {
 					b.m.HandOver(t.Context())
-					b.keeps = true
+					b.keepsISR = true
 					if b.stop(); reported && !c.noQuorum.Load() {
 						c.fence(b.id, true)
 					}
@@ -126,7 +126,7 @@ func TestElectionsUnderLoadKeepAcksOne(t *testing.T) {
 		for i, to := range []id.BrokerID{2, 3, 1, 3} {
 			time.Sleep(3 * time.Second)
 			old := c.leader("t", 0)
-			old.lag(i%2 == 0) // it applies the election late
+			old.holdMetadata(i%2 == 0) // it applies the election late
 			if !c.elect("t", 0, to) {
 				t.Errorf("broker %d was not elected", to)
 			}
@@ -134,7 +134,7 @@ func TestElectionsUnderLoadKeepAcksOne(t *testing.T) {
 			if i%2 == 0 && !errors.Is(old.produce("t", 0, 1, time.Second, batchOf(t, "late")).Err, ErrNotLeader) {
 				t.Error("the previous leader accepts writes after the final fetch")
 			}
-			old.lag(false)
+			old.holdMetadata(false)
 		}
 		verify()
 	})
@@ -144,15 +144,15 @@ func TestSuccessorHasTheLongestLog(t *testing.T) {
 	for _, acks := range []int16{0, 1} {
 		synctest.Test(t, func(t *testing.T) {
 			c := tenRecords(t, Config{})
-			c.brokers[2].cut.Store(id.BrokerID(1), true)
+			c.brokers[2].unreachable.Store(id.BrokerID(1), true)
 			must(t, c.brokers[1].produce("t", 0, acks, time.Second, batchOf(t, "last")).Err)
 			synctest.Wait()
 			if lag := c.brokers[1].m.DescribeLogs()[0].FollowerLag; lag != 1 {
 				t.Errorf("follower lag is %d, want 1", lag)
 			}
 			c.brokers[1].m.HandOver(t.Context())
-			if got, err := c.leader("t", 0).read("t", 0, 10); c.row("t", 0).Leader != 3 || got[10] != "last" {
-				t.Errorf("acks=%d: broker %d leads with %v, %v", acks, c.row("t", 0).Leader, got, err)
+			if got, err := c.leader("t", 0).read("t", 0, 10); c.partitionState("t", 0).Leader != 3 || got[10] != "last" {
+				t.Errorf("acks=%d: broker %d leads with %v, %v", acks, c.partitionState("t", 0).Leader, got, err)
 			}
 		})
 	}
@@ -163,7 +163,7 @@ func TestAcksOneBesideEligibleReplica(t *testing.T) {
 	for _, planned := range []bool{true, false} {
 		synctest.Test(t, func(t *testing.T) {
 			c := tenRecords(t, Config{MinISR: 2})
-			c.away(3, 2)
+			c.stopAndFence(3, 2)
 			old := c.leader("t", 0)
 			must(t, old.produce("t", 0, 1, time.Second, batchOf(t, "a", "b")).Err)
 			records, truncated, warning := 10, int64(2), "WARN firstOffset=10 lastOffset=11"
@@ -171,9 +171,9 @@ func TestAcksOneBesideEligibleReplica(t *testing.T) {
 				old.m.HandOver(t.Context())
 				records, truncated, warning = 12, 0, ""
 			}
-			c.away(1)
+			c.stopAndFence(1)
 			logged := ""
-			c.told = func(_ id.BrokerID, r slog.Record) {
+			c.onLog = func(_ id.BrokerID, r slog.Record) {
 				if strings.HasPrefix(r.Message, "log truncated") {
 					logged += r.Level.String()
 					r.Attrs(func(a slog.Attr) bool { logged += " " + a.String(); return a.Key != "lastOffset" })
@@ -194,11 +194,11 @@ func TestAcksOneBesideEligibleReplica(t *testing.T) {
 func TestReadBelowMinISR(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := tenRecords(t, Config{MinISR: 2, ReadBelowMinISR: true})
-		c.away(3)
+		c.stopAndFence(3)
 		b := c.leader("t", 0)
-		c.brokers[2].cut.Store(b.id, true)
+		c.brokers[2].unreachable.Store(b.id, true)
 		pending := b.m.BeginAppend([]AppendItem{{Topic: "t", Records: batchOf(t, "all"), Version: 9}}, -1)
-		c.away(2)
+		c.stopAndFence(2)
 		must(t, b.produce("t", 0, 1, time.Second, batchOf(t, "one")).Err)
 		eventually(t, "the acks=1 record to be readable", func() bool { return b.fetch("t", 0, 0).HighWatermark == 12 })
 		if err := pending.Wait(t.Context(), time.Minute)[0].Err; !errors.Is(err, ErrNotEnoughReplicasAfterAppend) {
@@ -207,7 +207,7 @@ func TestReadBelowMinISR(t *testing.T) {
 		if err := b.produce("t", 0, -1, time.Second, batchOf(t, "all")).Err; !errors.Is(err, ErrNotEnoughReplicas) {
 			t.Errorf("acks=all below the minimum: %v", err)
 		}
-		if row := c.row("t", 0); len(row.Eligible) > 0 {
+		if row := c.partitionState("t", 0); len(row.Eligible) > 0 {
 			t.Errorf("%v could be elected without records that consumers have read", row.Eligible)
 		}
 	})
@@ -255,15 +255,15 @@ func TestSlowSyncsKeepTheISR(t *testing.T) {
 func TestShutdownWaitsForSlowFollowers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := tenRecords(t, Config{})
-		c.away(3)
+		c.stopAndFence(3)
 		old := c.leader("t", 0)
-		c.brokers[2].cut.Store(old.id, true)
+		c.brokers[2].unreachable.Store(old.id, true)
 		must(t, old.produce("t", 0, 1, time.Second, batchOf(t, "last")).Err)
 		synctest.Wait()
 		old.m.replicas.ObserveSync(2 * time.Second)
-		time.AfterFunc(25*time.Second, c.brokers[2].cut.Clear)
+		time.AfterFunc(25*time.Second, c.brokers[2].unreachable.Clear)
 		old.m.HandOver(t.Context())
-		c.away(1)
+		c.stopAndFence(1)
 		if got, err := c.leader("t", 0).read("t", 0, 10); got[10] != "last" {
 			t.Errorf("the successor has %v, %v", got, err)
 		}
@@ -282,7 +282,7 @@ func TestStoppingFollowerCatchesUp(t *testing.T) {
 		}
 		c.noQuorum.Store(true)
 		follower.m.HandOver(t.Context())
-		follower.keeps = true
+		follower.keepsISR = true
 		follower.stop()
 		if err := leader.produce("t", 0, 1, time.Minute, batchOf(t, "v")).Err; !errors.Is(err, ErrNotLeader) {
 			t.Errorf("acks=1 after the follower stopped: %v", err)

@@ -19,13 +19,13 @@ import (
 
 // A kill, power loss or full disk interrupts the shutdown of brokers with enough logs for a file
 // system sync. All acknowledged records survive.
-func TestStopsThatFail(t *testing.T) {
-	histories(t, 10, testStopsThatFail)
+func TestFaultsDuringShutdown(t *testing.T) {
+	runSeeded(t, 10, testFaultsDuringShutdown)
 }
 
-func testStopsThatFail(t *testing.T, rng *rand.Rand) {
+func testFaultsDuringShutdown(t *testing.T, rng *rand.Rand) {
 	const partitions = replica.VolumeSyncThreshold + 3
-	c := newCluster(t, 3, quick)
+	c := newCluster(t, 3, shortTimeouts)
 	replicas := make([][]int32, partitions)
 	for p := range replicas {
 		replicas[p] = []int32{1, 2, 3}
@@ -44,7 +44,7 @@ func testStopsThatFail(t *testing.T, rng *rand.Rand) {
 			time.Sleep(2 * time.Second)
 		}
 		for _, b := range c.brokers {
-			b.keeps = true
+			b.keepsISR = true
 			var mu sync.Mutex
 			var left *vfs.Mem
 			steps, how := rng.IntN(1000), rng.IntN(4)
@@ -88,14 +88,14 @@ func testStopsThatFail(t *testing.T, rng *rand.Rand) {
 }
 
 // A clean shutdown makes unsynced records durable, and Synced reports whether it succeeded.
-func TestAStopSyncsWhatWasNot(t *testing.T) {
+func TestShutdownSyncsUnsyncedAcks(t *testing.T) {
 	for name, c := range map[string]struct {
 		fails vfs.OpKind
 		want  bool
 	}{"in order": {fails: -1, want: true}, "a sync fails": {fails: vfs.OpSync}} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				cfg := quick
+				cfg := shortTimeouts
 				cfg.UnsyncedAcks = true
 				cluster := newCluster(t, 1, cfg)
 				cluster.createTopic("t", 1, []int32{1})
@@ -103,7 +103,7 @@ func TestAStopSyncsWhatWasNot(t *testing.T) {
 				for i := range 20 {
 					mustProduce(t, b, "t", 0, fmt.Sprint("v", i))
 				}
-				b.keeps = true
+				b.keepsISR = true
 				b.up.Store(false)
 				fault := func(op vfs.Op) error {
 					if op.Kind == c.fails {

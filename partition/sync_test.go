@@ -34,15 +34,15 @@ func TestVolumeSyncErrorFallsBackToFileSyncs(t *testing.T) {
 			return true
 		})
 		var mu sync.Mutex
-		together, told := 0, false
+		volumeSyncs, failed := 0, false
 		disk := func(op vfs.Op) error {
 			mu.Lock()
 			defer mu.Unlock()
 			if op.Kind != vfs.OpSync || op.Name != "data" {
 				return nil
 			}
-			if together++; together == 2 {
-				told = true
+			if volumeSyncs++; volumeSyncs == 2 {
+				failed = true
 				return unix.EIO
 			}
 			return nil
@@ -61,11 +61,11 @@ func TestVolumeSyncErrorFallsBackToFileSyncs(t *testing.T) {
 		seen := func() (int, bool) {
 			mu.Lock()
 			defer mu.Unlock()
-			return together, told
+			return volumeSyncs, failed
 		}
 		// A round uses syncfs only if it finds enough dirty logs, which depends on scheduling.
 		for range 10_000 {
-			if _, told := seen(); told {
+			if _, failed := seen(); failed {
 				break
 			}
 			write()
@@ -73,8 +73,8 @@ func TestVolumeSyncErrorFallsBackToFileSyncs(t *testing.T) {
 		for range 5 {
 			write()
 		}
-		if together, told := seen(); !told || together != 2 {
-			t.Errorf("the file system was synced %d times, the second time with an error: %v", together, told)
+		if volumeSyncs, failed := seen(); !failed || volumeSyncs != 2 {
+			t.Errorf("the file system was synced %d times, the second time with an error: %v", volumeSyncs, failed)
 		}
 	})
 }

@@ -13,7 +13,7 @@ import (
 
 // Leader and follower throttles limit the catch-up of listed replicas, but not producers or in-sync
 // replicas.
-func TestCopiesAreThrottled(t *testing.T) {
+func TestReplicationThrottle(t *testing.T) {
 	const rate, size = 100_000, 1_000_000
 	for name, c := range map[string]struct {
 		list, rate string
@@ -27,7 +27,7 @@ func TestCopiesAreThrottled(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				cluster := newCluster(t, 3, quick)
+				cluster := newCluster(t, 3, shortTimeouts)
 				cluster.createTopic("t", 1, []int32{1, 2, 3})
 				key, list, _ := bytes.Cut([]byte(c.list), []byte("="))
 				cluster.setConfig("t", string(key), string(list))
@@ -45,7 +45,7 @@ func TestCopiesAreThrottled(t *testing.T) {
 				must(t, vfs.RemoveAll(other.disk, "data/t-0"))
 				other.start()
 				begun = time.Now()
-				eventually(t, "the new replica to be in sync", func() bool { return len(cluster.row("t", 0).ISR) == 3 })
+				eventually(t, "the new replica to be in sync", func() bool { return len(cluster.partitionState("t", 0).ISR) == 3 })
 				if took := time.Since(begun); c.slow != (took > size/rate*time.Second*8/10) || took > size/rate*time.Second*3/2 {
 					t.Errorf("the copy of %d bytes took %v, at %d bytes a second", size, took, rate)
 				}

@@ -25,10 +25,10 @@ import (
 
 // writer is a transactional producer.
 type writer struct {
-	c   *cluster
-	id  string
-	as  state.ProducerEpoch
-	seq map[id.TopicPartition]int32
+	c        *cluster
+	id       string
+	producer state.ProducerEpoch
+	seq      map[id.TopicPartition]int32
 
 	epochs bool // bump the epoch with each transaction (KIP-890)
 }
@@ -51,7 +51,7 @@ func (w *writer) add(topic string, partitions ...int32) {
 	w.c.t.Helper()
 	t, _ := w.c.view().Topic(topic)
 	r := w.c.do(&statepb.Command{Level: state.TransactionsLevel, Body: &statepb.Command_AddToTransaction{AddToTransaction: &statepb.AddToTransaction{
-		Id: w.id, Producer: w.as.ID, Epoch: int32(w.as.Epoch), Partitions: []*statepb.TopicPartitions{{TopicId: t.ID[:], Partitions: partitions}}}}})
+		Id: w.id, Producer: w.producer.ID, Epoch: int32(w.producer.Epoch), Partitions: []*statepb.TopicPartitions{{TopicId: t.ID[:], Partitions: partitions}}}}})
 	if r.Code != statepb.Code_OK {
 		w.c.t.Fatal(r)
 	}
@@ -60,19 +60,19 @@ func (w *writer) add(topic string, partitions ...int32) {
 func (w *writer) end(commit bool) {
 	w.c.t.Helper()
 	r := w.c.do(&statepb.Command{Level: state.TransactionsLevel, Body: &statepb.Command_EndTransaction{EndTransaction: &statepb.EndTransaction{
-		Id: w.id, Producer: w.as.ID, Epoch: int32(w.as.Epoch), Commit: commit, NextEpoch: w.epochs}}})
+		Id: w.id, Producer: w.producer.ID, Epoch: int32(w.producer.Epoch), Commit: commit, NextEpoch: w.epochs}}})
 	if r.Code != statepb.Code_OK {
 		w.c.t.Fatal(r)
 	}
 	if w.epochs {
-		w.as.Epoch++
+		w.producer.Epoch++
 		clear(w.seq)
 	}
 }
 
 func (w *writer) write(b *broker, topic string, p int32, values ...string) error {
 	tp := id.TopicPartition{Topic: topic, Partition: p}
-	h := idempotent(w.as.ID, w.as.Epoch, w.seq[tp])
+	h := idempotent(w.producer.ID, w.producer.Epoch, w.seq[tp])
 	h.Transactional = true
 	res := b.m.Append(context.Background(), []AppendItem{{Topic: topic, Partition: p, Records: batchWith(w.c.t, h, values...), Version: 9, TransactionalID: w.id}}, -1, 5*time.Second)[0]
 	if res.Err == nil {
@@ -81,7 +81,7 @@ func (w *writer) write(b *broker, topic string, p int32, values ...string) error
 	return res.Err
 }
 
-func (w *writer) over() bool {
+func (w *writer) completed() bool {
 	t, _ := w.c.view().Transaction(w.id)
 	return t.Phase != state.Ongoing && !t.MarkersMissing()
 }
@@ -113,7 +113,7 @@ func TestMarkersComeAtOnce(t *testing.T) {
 		}
 		begun := time.Now()
 		w.end(true)
-		eventually(t, "the end of the transaction", w.over)
+		eventually(t, "the end of the transaction", w.completed)
 		if took := time.Since(begun); took >= env.RetryBackoff {
 			t.Errorf("the markers took %v", took)
 		}
@@ -139,16 +139,16 @@ func testNextLeaderWritesMarkers(t *testing.T) {
 			t.Errorf("while it is open: %s", got)
 		}
 		old := c.brokers[1]
-		old.lag(true) // it does not learn of the outcome
+		old.holdMetadata(true) // it does not learn of the outcome
 		w.end(commit)
 		eventually(t, "the marker of the other partition", func() bool { return c.brokers[2].committed("t", 1) != "up to 0 without 0" })
-		if w.over() {
+		if w.completed() {
 			t.Error("the transaction is over, and a partition lacks its marker")
 		}
 		old.stop()
 		c.fence(1, true)
 		next := c.leader("t", 0)
-		eventually(t, "the end of the transaction", w.over)
+		eventually(t, "the end of the transaction", w.completed)
 		want := "up to 3 without 0"
 		if !commit {
 			want = "up to 3 without 1"
@@ -183,7 +183,7 @@ func testLateBatchIsRefused(t *testing.T) {
 		t.Errorf("to a partition that the transaction does not have: %v", err)
 	}
 	w.end(true)
-	eventually(t, "its end", w.over)
+	eventually(t, "its end", w.completed)
 	if err := w.write(b, "t", 0, "late"); !errors.Is(err, ErrTransactionState) {
 		t.Errorf("after its end: %v", err)
 	}
@@ -214,7 +214,7 @@ func testLateMarkerEndsNothing(t *testing.T) {
 		}
 		if value == "one" {
 			w.end(true)
-			eventually(t, "its end", w.over)
+			eventually(t, "its end", w.completed)
 		}
 	}
 	r := b.m.replicas.Find(id.TopicPartition{Topic: "t"})
@@ -225,20 +225,20 @@ func testLateMarkerEndsNothing(t *testing.T) {
 
 // A leader returns the fatal ErrTransactionState only if its metadata is known to be current.
 // Otherwise the error is retriable.
-func TestOnlyWhoKnowsJudgesTransactions(t *testing.T) {
+func TestStaleLeaderReturnsNoTransactionStateError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, Config{})
 		c.createTopic("t", 1, []int32{1, 2, 3})
 		leader, w := c.leader("t", 0), c.writer("w")
 		write := func(behind bool) error {
-			h := idempotent(w.as.ID, w.as.Epoch, 0)
+			h := idempotent(w.producer.ID, w.producer.Epoch, 0)
 			h.Transactional = true
 			return leader.m.Append(t.Context(), []AppendItem{{Topic: "t", Records: batchWith(t, h, "a"), Version: 9, TransactionalID: w.id, Behind: behind}}, -1, time.Second)[0].Err
 		}
 		if err := write(false); !errors.Is(err, ErrTransactionState) {
 			t.Errorf("without a transaction: %v", err)
 		}
-		leader.lag(true)
+		leader.holdMetadata(true)
 		w.add("t", 0)
 		if err := write(true); !errors.Is(err, ErrNotLeader) {
 			t.Errorf("with stale metadata: %v", err)
@@ -251,14 +251,14 @@ func TestOnlyWhoKnowsJudgesTransactions(t *testing.T) {
 
 // abortWithoutMarker leaves the transaction open in the log of t-0, as an unclean election may.
 func (w *writer) abortWithoutMarker(leader *broker, topic id.TopicID) {
-	leader.lag(true)
+	leader.holdMetadata(true)
 	w.end(false)
 	row, _ := w.c.view().Transaction(w.id)
 	w.c.do(&statepb.Command{Level: state.TransactionsLevel, Body: &statepb.Command_MarkersWritten{MarkersWritten: &statepb.MarkersWritten{Transactions: []*statepb.WrittenMarkers{{
 		Id: w.id, Producer: row.Marker.ID, Epoch: int32(row.Marker.Epoch), Partitions: []*statepb.TopicPartitions{{TopicId: topic[:], Partitions: []int32{0}}}}}}}})
 	r := leader.m.replicas.Find(id.TopicPartition{Topic: "t"})
 	_, err := r.AppendMarkers(func(*state.View, *log.Log) []log.Marker { // blocks the marker writer until both entries are applied
-		leader.lag(false)
+		leader.holdMetadata(false)
 		return nil
 	})
 	if err != nil {
@@ -307,15 +307,15 @@ func TestUncleanLeaderEndsHangingTransactions(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, b := range []id.BrokerID{2, 3} {
-			c.brokers[b].cut.Store(id.BrokerID(1), struct{}{})
+			c.brokers[b].unreachable.Store(id.BrokerID(1), struct{}{})
 		}
 		c.waitISR("t", 0, 1)
 		w.end(true)
-		eventually(t, "the marker at the last in-sync replica", w.over)
+		eventually(t, "the marker at the last in-sync replica", w.completed)
 		c.brokers[1].stop()
 		c.fence(1, true)
 		c.latency = 100 * time.Millisecond
-		row := c.row("t", 0)
+		row := c.partitionState("t", 0)
 		c.do(&statepb.Command{Body: &statepb.Command_ElectLeaders{ElectLeaders: &statepb.ElectLeaders{Elections: []*statepb.Election{
 			{TopicId: topic[:], PartitionEpoch: int32(row.Epoch), Leader: 2, Unclean: true},
 		}}}})
@@ -324,9 +324,9 @@ func TestUncleanLeaderEndsHangingTransactions(t *testing.T) {
 }
 
 // Only records and markers consume offsets.
-func TestWhatTakesAnOffset(t *testing.T) { synctest.Test(t, testWhatTakesAnOffset) }
+func TestLeaderChangesUseNoOffsets(t *testing.T) { synctest.Test(t, testLeaderChangesUseNoOffsets) }
 
-func testWhatTakesAnOffset(t *testing.T) {
+func testLeaderChangesUseNoOffsets(t *testing.T) {
 	c := newCluster(t, 3, Config{})
 	c.createTopic("t", 1, []int32{1, 2, 3}, []int32{1, 2, 3})
 	ends := func(want id.Offset, p int32) {
@@ -338,7 +338,7 @@ func testWhatTakesAnOffset(t *testing.T) {
 	}
 	for i := range 5 {
 		to := id.BrokerID(i%3 + 1)
-		eventually(t, "an election", func() bool { return c.row("t", 0).Leader == to || c.elect("t", 0, to) })
+		eventually(t, "an election", func() bool { return c.partitionState("t", 0).Leader == to || c.elect("t", 0, to) })
 		c.leader("t", 0)
 	}
 	ends(0, 0)
@@ -367,7 +367,7 @@ func TestOldConsumersReadWhatWasAborted(t *testing.T) {
 				t.Fatal(err)
 			}
 			w.end(value == "committed")
-			eventually(t, "the marker", w.over)
+			eventually(t, "the marker", w.completed)
 		}
 		for version := range int16(4) {
 			var got []string
@@ -399,15 +399,15 @@ func TestMarkersAfterASnapshot(t *testing.T) {
 		leader, w := c.leader("t", 0), c.writer("w")
 		w.add("t", 0)
 		must(t, w.write(leader, "t", 0, "one"))
-		leader.lag(true)
+		leader.holdMetadata(true)
 		w.end(true)
 		c.mu.Lock()
 		leader.held = nil
 		leader.view.Store(c.st.View())
 		leader.m.Reset(c.st.View())
 		c.mu.Unlock()
-		leader.lag(false)
-		eventually(t, "the end of the transaction", w.over)
+		leader.holdMetadata(false)
+		eventually(t, "the end of the transaction", w.completed)
 		if leader != c.leader("t", 0) {
 			t.Error("another broker leads, and wrote the marker")
 		}
@@ -426,18 +426,18 @@ func TestDuplicateMarkerReportIsIgnored(t *testing.T) {
 		for _, commit := range []bool{true, false, true} {
 			w.add("t", 0)
 			must(t, w.write(b, "t", 0, "v"))
-			b.lag(true)
+			b.holdMetadata(true)
 			w.end(commit)
 			c.do(&statepb.Command{Level: state.TransactionsLevel, Body: &statepb.Command_MarkersWritten{MarkersWritten: &statepb.MarkersWritten{Transactions: markers.Merge(late)}}})
-			if w.over() {
+			if w.completed() {
 				t.Fatal("the transaction is over, and has no marker")
 			}
 			_, written := replication.MarkersDue(c.view(), r.Key(), []string{w.id}, r.Status().Log.OpenTransaction)
 			late = append(late, written...)
-			b.lag(false)
-			eventually(t, "the end of the transaction", w.over)
+			b.holdMetadata(false)
+			eventually(t, "the end of the transaction", w.completed)
 		}
-		if got, err := r.Status().Log.Aborted(0, log.All); err != nil || !slices.Equal(got, []AbortedTransaction{{ProducerID: w.as.ID, First: 2}}) {
+		if got, err := r.Status().Log.Aborted(0, log.All); err != nil || !slices.Equal(got, []AbortedTransaction{{ProducerID: w.producer.ID, First: 2}}) {
 			t.Errorf("aborted transactions %v, %v", got, err)
 		}
 		if n := len(markers.Merge(late)); n != 3 {
@@ -456,7 +456,7 @@ func TestAbortedRecordsAreDeletedDuringAFetch(t *testing.T) {
 		w.add("t", 0)
 		must(t, w.write(b, "t", 0, "aborted"))
 		w.end(false)
-		eventually(t, "the end of the transaction", w.over)
+		eventually(t, "the end of the transaction", w.completed)
 		l := b.m.replicas.Find(id.TopicPartition{Topic: "t"}).Status().Log
 		must(t, l.Roll(0))
 		meanwhile := func(op vfs.Op) error {
@@ -485,8 +485,8 @@ func TestAbortedRecordOfAFormerLeaderStaysAborted(t *testing.T) {
 		}
 		w.add("t", 0)
 		time.Sleep(2 * fetchsession.MaxWait) // followers learn the high watermark
-		old.lag(true)
-		old.cut.Store(id.BrokerID(2), struct{}{})
+		old.holdMetadata(true)
+		old.unreachable.Store(id.BrokerID(2), struct{}{})
 		if !c.elect("t", 0, 2) {
 			t.Fatal("no election")
 		}
@@ -496,22 +496,22 @@ func TestAbortedRecordOfAFormerLeaderStaysAborted(t *testing.T) {
 		}
 		w.end(false)
 		time.Sleep(time.Second)
-		early := w.over()
+		early := w.completed()
 		if early {
 			w.add("t", 0)
 		}
 		if !c.elect("t", 0, 1) {
 			t.Fatal("no second election")
 		}
-		old.lag(false)
+		old.holdMetadata(false)
 		synctest.Wait()
-		old.cut.Clear()
+		old.unreachable.Clear()
 		if !early {
-			eventually(t, "the end of the transaction", w.over)
+			eventually(t, "the end of the transaction", w.completed)
 			w.add("t", 0)
 		}
 		w.end(true)
-		eventually(t, "the end of the next one", w.over)
+		eventually(t, "the end of the next one", w.completed)
 		if got := c.leader("t", 0).committed("t", 0); got != "up to 3 without 1" {
 			t.Errorf("readers of committed records see %s", got)
 		}
@@ -537,7 +537,7 @@ func TestNextTransactionDoesNotCommitAHangingOne(t *testing.T) {
 					eventually(t, "the next record", func() bool { return !errors.Is(w.write(leader, "t", 0, "committed"), ErrNotLeader) })
 				}
 				w.end(true)
-				eventually(t, "its end", w.over)
+				eventually(t, "its end", w.completed)
 				if got := leader.committed("t", 0); got != want {
 					t.Errorf("%s, want %s", got, want)
 				}
@@ -549,10 +549,10 @@ func TestNextTransactionDoesNotCommitAHangingOne(t *testing.T) {
 // Recovered metadata has a committed transaction with pending markers. They must not commit the
 // producer's next transaction.
 func TestRecoveryCommitsNoOpenTransaction(t *testing.T) {
-	for _, x := range []struct{ epochs, backup, wentOn bool }{
-		{backup: true, wentOn: true},
-		{epochs: true, backup: true, wentOn: true},
-		{epochs: true, wentOn: true},
+	for _, x := range []struct{ epochs, backup, continued bool }{
+		{backup: true, continued: true},
+		{epochs: true, backup: true, continued: true},
+		{epochs: true, continued: true},
 		{epochs: true, backup: true},
 		{epochs: true},
 		{},
@@ -573,16 +573,16 @@ func TestRecoveryCommitsNoOpenTransaction(t *testing.T) {
 					known.Outdated()
 				}
 				var aborted []AbortedTransaction
-				if x.wentOn {
-					aborted = []AbortedTransaction{{ProducerID: w.as.ID, First: 2}}
+				if x.continued {
+					aborted = []AbortedTransaction{{ProducerID: w.producer.ID, First: 2}}
 					b.start()
-					eventually(t, "its end", w.over)
+					eventually(t, "its end", w.completed)
 					w.add("t", 0)
 					must(t, w.write(c.leader("t", 0), "t", 0, "open"))
 				}
-				c.resume(known)
+				c.restoreMetadata(known)
 				b.start()
-				eventually(t, "its end", w.over)
+				eventually(t, "its end", w.completed)
 				l := c.leader("t", 0).m.replicas.Find(id.TopicPartition{Topic: "t"}).Status().Log
 				eventually(t, "all transactions in the log to end", func() bool { return len(l.OpenTransactions()) == 0 })
 				if got, err := l.Aborted(0, l.LogEnd()); err != nil || !slices.Equal(got, aborted) {
@@ -604,13 +604,13 @@ func TestSilentProducersExpire(t *testing.T) {
 			must(t, w.write(b, "t", 0, w.id))
 		}
 		ended.end(true)
-		eventually(t, "its end", ended.over)
+		eventually(t, "its end", ended.completed)
 		for _, want := range []int{2, 1} {
 			for range expireEvery / time.Minute {
 				c.doAfter(time.Minute, &statepb.Command{Body: &statepb.Command_Tick{Tick: &statepb.Tick{}}})
 			}
 			time.Sleep(time.Minute)
-			if got, err := b.m.Producers("t", 0); err != nil || len(got) != want || got[0].ID != open.as.ID {
+			if got, err := b.m.Producers("t", 0); err != nil || len(got) != want || got[0].ID != open.producer.ID {
 				t.Errorf("producers %+v, want %d: %v", got, want, err)
 			}
 		}

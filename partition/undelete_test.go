@@ -62,7 +62,7 @@ func TestUndeleteKeepsRecords(t *testing.T) {
 			disturb := func() {
 				for n := range id.BrokerID(2) {
 					b := c.brokers[n+1]
-					switch b.keeps = true; rng.IntN(4) {
+					switch b.keepsISR = true; rng.IntN(4) {
 					case 0:
 						b.crash(rng, 0.5)
 						c.fence(b.id, true)
@@ -131,7 +131,7 @@ func TestRestoreFindsATopicDeletedAfterTheBackup(t *testing.T) {
 		backup := c.backup()
 		c.deleteTopic("t")
 		c.passMinutes(1)
-		c.resume(backup)
+		c.restoreMetadata(backup)
 		c.brokers[1].start()
 		c.brokers[2].start()
 		c.wantRecords(1)

@@ -29,17 +29,17 @@ import (
 )
 
 var (
-	systems  = flag.String("systems", "kafka,barnabas", "kafka, barnabas, or paths of other builds; ratios are to the first")
-	kinds    = flag.String("kinds", "kill,kill-leader,freeze,freeze-leader,restart,restart-leader,return,roll", "faults to measure; the suffix -leader targets the Raft leader")
-	runs     = flag.Int("runs", 5, "runs per fault")
-	patience = flag.Duration("patience", time.Second, "producer request timeout; increase it on a busy machine")
+	systems        = flag.String("systems", "kafka,barnabas", "kafka, barnabas, or paths of other builds; ratios are to the first")
+	kinds          = flag.String("kinds", "kill,kill-leader,freeze,freeze-leader,restart,restart-leader,return,roll", "faults to measure; the suffix -leader targets the Raft leader")
+	runs           = flag.Int("runs", 5, "runs per fault")
+	requestTimeout = flag.Duration("patience", time.Second, "producer request timeout; increase it on a busy machine")
 )
 
 const (
-	topic      = "failover"
-	partitions = 12
-	calm       = 500                    // records per producer before and after a fault (one second)
-	backoff    = 100 * time.Millisecond // retry.backoff.ms of Kafka's clients
+	topic         = "failover"
+	partitions    = 12
+	steadyRecords = 500                    // records per producer before and after a fault (one second)
+	backoff       = 100 * time.Millisecond // retry.backoff.ms of Kafka's clients
 )
 
 type fault struct {
@@ -58,9 +58,9 @@ var faults = map[string]fault{
 }
 
 // observers names the measurements of a run.
-var witnesses = [...]string{"cluster", "producer with KIP-951", "producer without", "consumer"}
+var observers = [...]string{"cluster", "producer with KIP-951", "producer without", "consumer"}
 
-type figures [len(witnesses)]time.Duration
+type figures [len(observers)]time.Duration
 
 func BenchmarkFailover(b *testing.B) {
 	var all []*system
@@ -81,7 +81,7 @@ func BenchmarkFailover(b *testing.B) {
 				seen[i] = append(seen[i], all[i].once(f, leader))
 			}
 		}
-		for w, witness := range witnesses {
+		for w, witness := range observers {
 			if f.planned && witness == "cluster" {
 				continue
 			}
@@ -145,14 +145,14 @@ func (s *system) raftLeader() (leader int) {
 }
 
 // shortTimeouts returns the options for clients that run during a fault.
-func impatient() []kgo.Opt {
-	return []kgo.Opt{kgo.ProduceRequestTimeout(*patience / 2), kgo.RequestTimeoutOverhead(*patience / 2),
+func shortTimeouts() []kgo.Opt {
+	return []kgo.Opt{kgo.ProduceRequestTimeout(*requestTimeout / 2), kgo.RequestTimeoutOverhead(*requestTimeout / 2),
 		kgo.RetryBackoffFn(func(int) time.Duration { return backoff }), kgo.MetadataMinAge(backoff)}
 }
 
 func (s *system) produce(versions *kversion.Versions) *harness.Producer {
-	return harness.Produce(s.b, s.Brokers(), topic, new(check.History), harness.ProducerOptions{Interval: time.Second / calm,
-		Opts: append(impatient(), kgo.MaxVersions(versions), kgo.RecordPartitioner(kgo.RoundRobinPartitioner()))})
+	return harness.Produce(s.b, s.Brokers(), topic, new(check.History), harness.ProducerOptions{Interval: time.Second / steadyRecords,
+		Opts: append(shortTimeouts(), kgo.MaxVersions(versions), kgo.RecordPartitioner(kgo.RoundRobinPartitioner()))})
 }
 
 // once injects a fault into one broker under load and measures until it is in sync again.
@@ -160,7 +160,7 @@ func (s *system) once(f fault, leader bool) (seen figures) {
 	s.settle()
 	producers := []*harness.Producer{s.produce(kversion.Stable()), s.produce(kversion.V3_6_0())}
 	for _, p := range producers {
-		p.AwaitAcks(s.b, calm)
+		p.AwaitAcks(s.b, steadyRecords)
 	}
 	victim := s.Node(s.raftLeader())
 	if !leader {
@@ -170,17 +170,17 @@ func (s *system) once(f fault, leader bool) (seen figures) {
 		p.ResetStall()
 	}
 	endReading := s.read()
-	seen[0] = s.strike(f, victim, producers)
+	seen[0] = s.inject(f, victim, producers)
 	for _, n := range s.Nodes {
 		if f.rolls && n != victim {
-			s.strike(f, n, producers)
+			s.inject(f, n, producers)
 		}
 	}
 	if f.returns {
 		s.settle()
 	}
 	for i, p := range producers {
-		p.AwaitAcks(s.b, calm)
+		p.AwaitAcks(s.b, steadyRecords)
 		if failed := p.Stop(s.b); len(failed) > 0 {
 			s.b.Errorf("%s: %d records failed, the first one with %v", s.name, len(failed), failed[0])
 		}
@@ -192,12 +192,12 @@ func (s *system) once(f fault, leader bool) (seen figures) {
 
 // inject applies the fault, waits until the victim is in sync again, and returns how long new
 // clients could not write.
-func (s *system) strike(f fault, victim *harness.Node, producers []*harness.Producer) time.Duration {
+func (s *system) inject(f fault, victim *harness.Node, producers []*harness.Producer) time.Duration {
 	began := time.Now()
 	f.begin(victim)
 	took := s.awaitWrites(victim).Sub(began)
 	for _, p := range producers {
-		p.AwaitAcks(s.b, calm)
+		p.AwaitAcks(s.b, steadyRecords)
 	}
 	f.end(victim)
 	s.AwaitServing()
@@ -208,8 +208,8 @@ func (s *system) strike(f fault, victim *harness.Node, producers []*harness.Prod
 // read starts a consumer and waits for records from all partitions. end stops it and returns its
 // longest pause.
 func (s *system) read() (end func() time.Duration) {
-	client := harness.Client(s.b, s.Brokers(), append(impatient(), kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtEnd()),
-		kgo.FetchMaxWait(*patience/2))...)
+	client := harness.Client(s.b, s.Brokers(), append(shortTimeouts(), kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtEnd()),
+		kgo.FetchMaxWait(*requestTimeout/2))...)
 	var longest time.Duration
 	last := map[int32]time.Time{}
 	poll := func() bool {
@@ -245,7 +245,7 @@ func (s *system) awaitWrites(victim *harness.Node) (at time.Time) {
 	ctx, cancel := context.WithTimeout(s.b.Context(), harness.StartLimit)
 	through := sync.OnceFunc(func() { at = time.Now(); cancel() })
 	var clients sync.WaitGroup
-	for tick := time.Tick(*patience / 50); ctx.Err() == nil; <-tick {
+	for tick := time.Tick(*requestTimeout / 50); ctx.Err() == nil; <-tick {
 		clients.Go(func() {
 			if writeToAll(ctx, others) == nil {
 				through()
@@ -260,10 +260,10 @@ func (s *system) awaitWrites(victim *harness.Node) (at time.Time) {
 
 // writeToAll sends a record to every partition from a new client with a short timeout.
 func writeToAll(ctx context.Context, brokers []string) error {
-	ctx, cancel := context.WithTimeout(ctx, *patience*2/5)
+	ctx, cancel := context.WithTimeout(ctx, *requestTimeout*2/5)
 	defer cancel()
 	client, err := kgo.NewClient(kgo.SeedBrokers(brokers...), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0), kgo.DisableClientMetrics(),
-		kgo.DisableIdempotentWrite(), kgo.ProduceRequestTimeout(*patience/5), kgo.RequestTimeoutOverhead(*patience/5))
+		kgo.DisableIdempotentWrite(), kgo.ProduceRequestTimeout(*requestTimeout/5), kgo.RequestTimeoutOverhead(*requestTimeout/5))
 	if err != nil {
 		return err
 	}

@@ -44,7 +44,7 @@ func table(names []string, all []outcome) {
 		row("failed attempts", func(o outcome) any { return o.failed[phase] })
 		row("ConsumerRebalanceFailedException", func(o outcome) any { return o.gaveUp[phase] })
 		row("records received twice", func(o outcome) any { return o.duplicates[phase] })
-		row("of which delivered by the client after its last commit", func(o outcome) any { return o.own[phase] })
+		row("of which delivered by the client after its last commit", func(o outcome) any { return o.clientCaused[phase] })
 		row("time until the last ownership change", func(o outcome) any { return o.settled[phase].Round(10 * time.Millisecond) })
 	}
 	row("all partitions owned again after the kill", func(o outcome) any { return o.ownedAfterKill.Round(10 * time.Millisecond) })

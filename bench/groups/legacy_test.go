@@ -29,7 +29,7 @@ const (
 	killed         = 5
 	joinEvery      = 500 * time.Millisecond
 	sessionTimeout = 6 * time.Second
-	calm           = 3 * time.Second // a phase has settled after this long without changes
+	quietPeriod    = 3 * time.Second // a phase has settled after this long without changes
 	phaseLimit     = 90 * time.Second
 	legacyTopic    = "work"
 	legacyGroup    = "old"
@@ -89,7 +89,7 @@ func (h *host) lines(b *testing.B) []line {
 // outcome is one column of the table.
 type outcome struct {
 	rounds, failed, gaveUp, duplicates [3]int // by phase: joins, kills, restarts
-	own                                [3]int // duplicates that the client delivered after its own last commit
+	clientCaused                       [3]int // duplicates that the client delivered after its own last commit
 
 	ownedAfterKill time.Duration
 	settled        [3]time.Duration
@@ -162,7 +162,7 @@ func legacy(b *testing.B, s system) outcome {
 	w.close()
 	w.save(b, filepath.Join(dir, "znodes"))
 	o.count(b, all, began, w.history)
-	tellKill(b, s, all, w.history, began[1], ownedAgain)
+	logKill(b, s, all, w.history, began[1], ownedAgain)
 	for _, h := range hosts {
 		h.Kill()
 	}
@@ -172,20 +172,20 @@ func legacy(b *testing.B, s system) outcome {
 func memberName(i int) string { return fmt.Sprintf("m%02d", i) }
 
 // position identifies a record.
-type place struct {
+type position struct {
 	partition int32
 	offset    int64
 }
 
 // produce sends records at a fixed rate. The channel yields their positions once all are
 // acknowledged.
-func produce(b *testing.B, s system) <-chan []place {
+func produce(b *testing.B, s system) <-chan []position {
 	client := s.client(b, kgo.DefaultProduceTopic(legacyTopic), kgo.RecordPartitioner(kgo.RoundRobinPartitioner()), kgo.ProducerLinger(5*time.Millisecond))
-	done := make(chan []place, 1)
+	done := make(chan []position, 1)
 	go func() {
 		defer close(done)
 		var mu sync.Mutex
-		var all []place
+		var all []position
 		ctx := context.Background()
 		tick := time.NewTicker(10 * time.Millisecond)
 		defer tick.Stop()
@@ -200,7 +200,7 @@ func produce(b *testing.B, s system) <-chan []place {
 						b.Errorf("a record was not sent: %v", err)
 						return
 					}
-					all = append(all, place{r.Partition, r.Offset})
+					all = append(all, position{r.Partition, r.Offset})
 				})
 			}
 		}
@@ -214,16 +214,16 @@ func produce(b *testing.B, s system) <-chan []place {
 
 // receive waits until all records are consumed or progress stops, and returns the members' output
 // in time order.
-func (o *outcome) receive(b *testing.B, hosts []*host, acked []place) (all []line) {
+func (o *outcome) receive(b *testing.B, hosts []*host, acked []position) (all []line) {
 	read := func() (missing int) {
 		all = nil
-		seen := map[place]bool{}
+		seen := map[position]bool{}
 		for _, h := range hosts {
 			all = append(all, h.lines(b)...)
 		}
 		for _, l := range all {
 			if l.Event == "" {
-				seen[place{l.Partition, l.Offset}] = true
+				seen[position{l.Partition, l.Offset}] = true
 			}
 		}
 		for _, p := range acked {
@@ -247,9 +247,9 @@ func (o *outcome) receive(b *testing.B, hosts []*host, acked []place) (all []lin
 }
 
 // count tallies the members' events by phase.
-func (o *outcome) count(b *testing.B, all []line, began [3]time.Time, history []moment) {
-	seen := map[place]line{}
-	var twice []again
+func (o *outcome) count(b *testing.B, all []line, began [3]time.Time, history []znodeChange) {
+	seen := map[position]line{}
+	var twice []duplicate
 	for _, l := range all {
 		phase := 0
 		for phase < 2 && l.At >= began[phase+1].UnixMilli() {
@@ -265,18 +265,18 @@ func (o *outcome) count(b *testing.B, all []line, began [3]time.Time, history []
 			o.gaveUp[phase]++
 			b.Logf("+%.1fs %s: %s", time.UnixMilli(l.At).Sub(began[0]).Seconds(), l.Event, l.Message)
 		case "":
-			p := place{l.Partition, l.Offset}
+			p := position{l.Partition, l.Offset}
 			if first, has := seen[p]; has {
 				o.duplicates[phase]++
-				twice = append(twice, again{phase, first, l})
+				twice = append(twice, duplicate{phase, first, l})
 				continue
 			}
 			seen[p] = l
 		}
 	}
-	for i, own := range tellDuplicates(b, twice, all, history, began[0]) {
+	for i, own := range logDuplicates(b, twice, all, history, began[0]) {
 		if own {
-			o.own[twice[i].phase]++
+			o.clientCaused[twice[i].phase]++
 		}
 	}
 }

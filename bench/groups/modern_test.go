@@ -105,7 +105,7 @@ func (s system) settle(b *testing.B, group string, consumer bool) time.Duration 
 			}
 		}
 	}
-	whole := func() (bool, time.Duration) {
+	assigned := func() (bool, time.Duration) {
 		mu.Lock()
 		defer mu.Unlock()
 		holders := map[int]bool{}
@@ -140,8 +140,8 @@ func (s system) settle(b *testing.B, group string, consumer bool) time.Duration 
 		})
 	}
 	for {
-		ok, calmFor := whole()
-		if ok && calmFor > calm {
+		ok, stableFor := assigned()
+		if ok && stableFor > quietPeriod {
 			break
 		}
 		if time.Since(begun) > phaseLimit {

@@ -11,19 +11,19 @@ import (
 )
 
 // duplicate is a record that was received twice.
-type again struct {
+type duplicate struct {
 	phase         int
 	first, second line
 }
 
 // timelineEntry is one line of a timeline.
-type told struct {
+type timelineEntry struct {
 	at   time.Time
 	text string
 }
 
 // member returns the member that logged the line. Messages begin with "[<group>_<member>], ".
-func (l line) of() string {
+func (l line) member() string {
 	if l.Member != "" {
 		return l.Member
 	}
@@ -33,12 +33,12 @@ func (l line) of() string {
 
 // Consumer log messages that mark the steps of a rebalance.
 const (
-	saysCommits  = "Committing all offsets"
-	saysReleases = "Releasing partition ownership"
+	commitMessage  = "Committing all offsets"
+	releaseMessage = "Releasing partition ownership"
 )
 
 // handover describes how a partition moved from a record's first consumer to the next owner.
-type story struct {
+type handover struct {
 	taken, gone, claimed time.Time // first owner's claim and release, and next owner's claim
 	commits, releases    int64     // start of the first owner's last commit and release, in ms
 	committed            int64     // first owner's last acknowledged commit or initial offset, or -1
@@ -46,8 +46,8 @@ type story struct {
 }
 
 // handoverOf reconstructs the handover that followed the first delivery of a record.
-func storyOf(d again, all []line, history []moment) story {
-	s := story{committed: -1, found: -1}
+func handoverOf(d duplicate, all []line, history []znodeChange) handover {
+	s := handover{committed: -1, found: -1}
 	for _, m := range history {
 		switch {
 		case m.partition != d.first.Partition:
@@ -57,7 +57,7 @@ func storyOf(d again, all []line, history []moment) story {
 			}
 		case m.what != "owner":
 		case m.value == d.first.Member && m.at.UnixMilli() <= d.first.At:
-			s = story{taken: m.at, committed: s.found, found: s.found}
+			s = handover{taken: m.at, committed: s.found, found: s.found}
 		case s.taken.IsZero() || !s.claimed.IsZero():
 		case s.gone.IsZero() && m.value != d.first.Member:
 			s.gone = m.at
@@ -71,12 +71,12 @@ func storyOf(d again, all []line, history []moment) story {
 	for _, l := range all {
 		at := time.UnixMilli(l.At)
 		switch {
-		case l.of() != d.first.Member || at.Before(s.taken.Truncate(time.Millisecond)) || at.After(s.gone):
+		case l.member() != d.first.Member || at.Before(s.taken.Truncate(time.Millisecond)) || at.After(s.gone):
 		case l.Event == "wrote" && l.Partition == d.first.Partition:
 			s.committed = l.Offset
-		case l.Event == "trace" && strings.Contains(l.Message, saysCommits):
+		case l.Event == "trace" && strings.Contains(l.Message, commitMessage):
 			s.commits = l.At
-		case l.Event == "trace" && strings.Contains(l.Message, saysReleases):
+		case l.Event == "trace" && strings.Contains(l.Message, releaseMessage):
 			s.releases = l.At
 		}
 	}
@@ -86,13 +86,13 @@ func storyOf(d again, all []line, history []moment) story {
 // causedByClient reports whether the first owner released the partition cleanly but delivered the
 // record after starting its last commit. A 0.8.2.2 consumer clears its queues before committing,
 // but still delivers what its iterator has already dequeued.
-func (s story) own(d again) bool {
+func (s handover) causedByClient(d duplicate) bool {
 	return s.commits > 0 && s.releases >= s.commits && d.first.At >= s.commits && s.committed == s.found && d.first.Offset >= s.committed
 }
 
 // logDuplicates logs the handover behind each run of duplicates, and returns which ones the client
 // caused.
-func tellDuplicates(b *testing.B, twice []again, all []line, history []moment, began time.Time) []bool {
+func logDuplicates(b *testing.B, twice []duplicate, all []line, history []znodeChange, began time.Time) []bool {
 	own := make([]bool, len(twice))
 	ms := func(at int64) string { return fmt.Sprintf("+%.3f", float64(at-began.UnixMilli())/1000) }
 	type key struct {
@@ -111,10 +111,10 @@ func tellDuplicates(b *testing.B, twice []again, all []line, history []moment, b
 	for _, k := range order {
 		run := runs[k]
 		owns := 0
-		var s story
+		var s handover
 		for _, i := range run {
-			s = storyOf(twice[i], all, history)
-			if own[i] = s.own(twice[i]); own[i] {
+			s = handoverOf(twice[i], all, history)
+			if own[i] = s.causedByClient(twice[i]); own[i] {
 				owns++
 			}
 		}
@@ -133,32 +133,32 @@ func tellDuplicates(b *testing.B, twice []again, all []line, history []moment, b
 }
 
 // timeline returns the events of a partition and some members in a time range.
-func timeline(all []line, history []moment, partition int32, members []string, from, to time.Time) []told {
-	var out []told
+func timeline(all []line, history []znodeChange, partition int32, members []string, from, to time.Time) []timelineEntry {
+	var out []timelineEntry
 	for _, l := range all {
 		at := time.UnixMilli(l.At)
-		if l.Event == "" || at.Before(from) || at.After(to) || !slices.Contains(members, l.of()) {
+		if l.Event == "" || at.Before(from) || at.After(to) || !slices.Contains(members, l.member()) {
 			continue
 		}
 		switch {
 		case l.Event == "wrote" && (l.Partition == partition || partition < 0):
-			out = append(out, told{at, fmt.Sprintf("%s: %d is committed for partition %d", l.of(), l.Offset, l.Partition)})
+			out = append(out, timelineEntry{at, fmt.Sprintf("%s: %d is committed for partition %d", l.member(), l.Offset, l.Partition)})
 		case l.Event != "wrote":
-			out = append(out, told{at, l.of() + ": " + l.Event + " " + l.Message})
+			out = append(out, timelineEntry{at, l.member() + ": " + l.Event + " " + l.Message})
 		}
 	}
 	for _, m := range history {
 		if m.at.Before(from) || m.at.After(to) || m.what != "ids" && m.partition != partition && partition >= 0 {
 			continue
 		}
-		out = append(out, told{m.at, fmt.Sprintf("znode: %s %d %q", m.what, m.partition, m.value)})
+		out = append(out, timelineEntry{m.at, fmt.Sprintf("znode: %s %d %q", m.what, m.partition, m.value)})
 	}
-	slices.SortStableFunc(out, func(a, b told) int { return a.at.Compare(b.at) })
+	slices.SortStableFunc(out, func(a, b timelineEntry) int { return a.at.Compare(b.at) })
 	return out
 }
 
 // logKill logs how the killed members' partitions were reassigned.
-func tellKill(b *testing.B, s system, all []line, history []moment, killed, owned time.Time) {
+func logKill(b *testing.B, s system, all []line, history []znodeChange, killed, owned time.Time) {
 	since := func(at time.Time) string { return fmt.Sprintf("+%.3f", at.Sub(killed).Seconds()) }
 	end := owned.Add(2 * time.Second)
 	out := s.serverLines(os.ReadFile, killed, end)
@@ -174,7 +174,7 @@ func tellKill(b *testing.B, s system, all []line, history []moment, killed, owne
 	for _, m := range history {
 		switch {
 		case m.what == "ids" && m.at.After(killed) && m.at.Before(end):
-			out = append(out, told{m.at, "ids are without " + missing(before, m.value) + " and with " + missing(m.value, before)})
+			out = append(out, timelineEntry{m.at, "ids are without " + missing(before, m.value) + " and with " + missing(m.value, before)})
 		case m.what == "owner" && m.at.After(killed) && !m.at.After(owned) && m.value != "":
 			step(m.value).lastClaim = m.at
 		}
@@ -189,19 +189,19 @@ func tellKill(b *testing.B, s system, all []line, history []moment, killed, owne
 		}
 		switch {
 		case l.Event == "attempt":
-			step(l.of()).attempt = at
-		case strings.Contains(l.Message, saysCommits):
-			step(l.of()).commits = at
-		case strings.Contains(l.Message, saysReleases):
-			step(l.of()).releases = at
+			step(l.member()).attempt = at
+		case strings.Contains(l.Message, commitMessage):
+			step(l.member()).commits = at
+		case strings.Contains(l.Message, releaseMessage):
+			step(l.member()).releases = at
 		}
 	}
 	for name, m := range member {
-		out = append(out, told{m.attempt, fmt.Sprintf("%s begins its last attempt; it commits %s, releases %s, has its last partition %s", name, since(m.commits),
+		out = append(out, timelineEntry{m.attempt, fmt.Sprintf("%s begins its last attempt; it commits %s, releases %s, has its last partition %s", name, since(m.commits),
 			since(m.releases), since(m.lastClaim))})
 	}
-	out = append(out, told{owned, "all partitions are owned again"})
-	slices.SortStableFunc(out, func(a, b told) int { return a.at.Compare(b.at) })
+	out = append(out, timelineEntry{owned, "all partitions are owned again"})
+	slices.SortStableFunc(out, func(a, b timelineEntry) int { return a.at.Compare(b.at) })
 	b.Logf("five members were killed:")
 	for _, t := range out {
 		b.Logf("    %s %s", since(t.at), t.text)

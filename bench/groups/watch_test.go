@@ -15,7 +15,7 @@ import (
 )
 
 // znodeChange is one observed change.
-type moment struct {
+type znodeChange struct {
 	at        time.Time
 	what      string // owner, offset or ids
 	partition int32
@@ -32,8 +32,8 @@ type watcher struct {
 	mu      sync.Mutex
 	owner   map[int32]string // partition to member
 	members int
-	changed time.Time // last change of owners or members
-	history []moment  // immutable after close
+	changed time.Time     // last change of owners or members
+	history []znodeChange // immutable after close
 }
 
 type quiet struct{}
@@ -155,7 +155,7 @@ func (w *watcher) note(what string, p int32, value string) {
 }
 
 func (w *watcher) add(what string, p int32, value string) {
-	w.history = append(w.history, moment{time.Now(), what, p, value})
+	w.history = append(w.history, znodeChange{time.Now(), what, p, value})
 }
 
 func (w *watcher) lastChange() time.Time { w.mu.Lock(); defer w.mu.Unlock(); return w.changed }
@@ -167,7 +167,7 @@ func (w *watcher) settle(b *testing.B, want int) {
 	begun := time.Now()
 	for time.Since(begun) < phaseLimit {
 		w.mu.Lock()
-		quiet := time.Since(w.changed) > calm && w.members == want && len(w.owner) == partitions
+		quiet := time.Since(w.changed) > quietPeriod && w.members == want && len(w.owner) == partitions
 		w.mu.Unlock()
 		if quiet {
 			break
@@ -186,12 +186,12 @@ func (w *watcher) allOwnedWithout(b *testing.B, gone []string) time.Time {
 	b.Helper()
 	for begun := time.Now(); time.Since(begun) < phaseLimit; time.Sleep(5 * time.Millisecond) {
 		w.mu.Lock()
-		whole := len(w.owner) == partitions
+		allOwned := len(w.owner) == partitions
 		for _, o := range w.owner {
-			whole = whole && !slices.Contains(gone, o)
+			allOwned = allOwned && !slices.Contains(gone, o)
 		}
 		w.mu.Unlock()
-		if whole {
+		if allOwned {
 			return time.Now()
 		}
 	}
@@ -200,8 +200,8 @@ func (w *watcher) allOwnedWithout(b *testing.B, gone []string) time.Time {
 }
 
 // serverLines returns the nodes' log lines about groups and sessions in a time range.
-func (s system) serverLines(read func(string) ([]byte, error), from, to time.Time) []told {
-	var out []told
+func (s system) serverLines(read func(string) ([]byte, error), from, to time.Time) []timelineEntry {
+	var out []timelineEntry
 	for _, file := range s.logs {
 		data, err := read(file)
 		if err != nil {
@@ -213,7 +213,7 @@ func (s system) serverLines(read func(string) ([]byte, error), from, to time.Tim
 			if err != nil || at.Before(from) || at.After(to) || !strings.Contains(rest, "msg=\"group: ") && !strings.Contains(rest, "expiring sessions") {
 				continue
 			}
-			out = append(out, told{at, rest})
+			out = append(out, timelineEntry{at, rest})
 		}
 	}
 	return out

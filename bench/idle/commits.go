@@ -43,7 +43,7 @@ func commitRestarts(ctx context.Context, dev *exec.Cmd, bin, dir string, port, o
 		if _, err := nodePIDs(dir); err != nil { // all nodes are ready
 			return dev, err
 		}
-		if err := led(ctx, port); err != nil {
+		if err := awaitLeaders(ctx, port); err != nil {
 			return dev, err
 		}
 		if err := eachGroup(port, groups, func(a *kadm.Client, group string) error {

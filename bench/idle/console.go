@@ -23,11 +23,11 @@ func withConsole(ctx context.Context, port, dev int, nodes []int, settle, length
 		return err
 	}
 	for _, page := range []string{"/", "/topics", "/topics/" + name(0), "/groups", "/groups/" + name(0)} {
-		measured, looked := make(chan struct{}), make(chan error)
-		go func() { looked <- look(fmt.Sprintf("http://127.0.0.1:%d%s", port+20, page), measured) }()
+		measured, polled := make(chan struct{}), make(chan error)
+		go func() { polled <- pollPage(fmt.Sprintf("http://127.0.0.1:%d%s", port+20, page), measured) }()
 		err := idle(ctx, "with "+page, dev, nodes, 0, length)
 		close(measured)
-		if err = errors.Join(err, <-looked); err != nil {
+		if err = errors.Join(err, <-polled); err != nil {
 			return err
 		}
 	}
@@ -48,7 +48,7 @@ func addGroups(ctx context.Context, a *kadm.Client) error {
 }
 
 // pollPage requests a page as often as its script would.
-func look(url string, until <-chan struct{}) error {
+func pollPage(url string, until <-chan struct{}) error {
 	for {
 		resp, err := http.Get(url)
 		if err != nil {

@@ -93,7 +93,7 @@ func run() error {
 					return err
 				}
 			}
-			if err := made(ctx, *base); err != nil {
+			if err := awaitReplicas(ctx, *base); err != nil {
 				return err
 			}
 		}
@@ -169,7 +169,7 @@ func create(ctx context.Context, port, topic int) error {
 func name(topic int) string { return fmt.Sprintf("idle-%d", topic) }
 
 // awaitReplicas waits until all replicas have created their directories.
-func made(ctx context.Context, port int) error {
+func awaitReplicas(ctx context.Context, port int) error {
 	return admin(port, func(a *kadm.Client) error {
 		for ctx.Err() == nil {
 			n := 0
@@ -238,10 +238,10 @@ func idle(ctx context.Context, with string, dev int, nodes []int, settle, length
 		return err
 	}
 	took := end.Sub(at)
-	var total used
+	var total cpuUsage
 	var each []string
 	for i := range all {
-		u := used{after[i].cpu - before[i].cpu, after[i].runs - before[i].runs}
+		u := cpuUsage{after[i].cpu - before[i].cpu, after[i].runs - before[i].runs}
 		total.cpu, total.runs = total.cpu+u.cpu, total.runs+u.runs
 		each = append(each, fmt.Sprintf("%.2f", 100*u.cpu.Seconds()/took.Seconds()))
 	}
@@ -260,12 +260,12 @@ func idle(ctx context.Context, with string, dev int, nodes []int, settle, length
 }
 
 // cpuUsage is a process's CPU time and the number of times its threads were scheduled.
-type used struct {
+type cpuUsage struct {
 	cpu  time.Duration
 	runs int64
 }
 
-func usedByAll(pids []int) (us []used, at time.Time, err error) {
+func usedByAll(pids []int) (us []cpuUsage, at time.Time, err error) {
 	for _, pid := range pids {
 		u, err := usedBy(pid)
 		if err != nil {
@@ -277,7 +277,7 @@ func usedByAll(pids []int) (us []used, at time.Time, err error) {
 }
 
 // usedBy sums over a process's threads. Go's threads do not exit, so readings are comparable.
-func usedBy(pid int) (u used, err error) {
+func usedBy(pid int) (u cpuUsage, err error) {
 	files, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/schedstat", pid))
 	if err != nil || len(files) == 0 {
 		return u, fmt.Errorf("process %d is gone, or /proc has no schedstat: %w", pid, errors.Join(err, os.ErrNotExist))

@@ -35,11 +35,11 @@ func restarts(ctx context.Context, dev *exec.Cmd, bin, dir string, port int, meg
 		if dev, err = start(bin, dir, port); err != nil {
 			return nil, err
 		}
-		if err := led(ctx, port); err != nil {
+		if err := awaitLeaders(ctx, port); err != nil {
 			return dev, err
 		}
 		fmt.Printf("%-34s %v until all partitions have leaders (shutdown took %v)\n", "start after "+how.String(), time.Since(began).Round(10*time.Millisecond), stopped.Round(10*time.Millisecond))
-		if err := whole(ctx, port); err != nil {
+		if err := awaitInSync(ctx, port); err != nil {
 			return dev, err
 		}
 		fmt.Printf("%-34s %v until all replicas are in sync\n", "", time.Since(began).Round(10*time.Millisecond))
@@ -89,7 +89,7 @@ func fill(ctx context.Context, port, records, size int) error {
 }
 
 // awaitLeaders waits until ListOffsets succeeds for every partition.
-func led(ctx context.Context, port int) error {
+func awaitLeaders(ctx context.Context, port int) error {
 	return eventually(ctx, port, func(a *kadm.Client) (int, error) {
 		n := 0
 		ends, err := a.ListEndOffsets(ctx)
@@ -103,7 +103,7 @@ func led(ctx context.Context, port int) error {
 }
 
 // awaitInSync waits until every ISR is full.
-func whole(ctx context.Context, port int) error {
+func awaitInSync(ctx context.Context, port int) error {
 	return eventually(ctx, port, func(a *kadm.Client) (int, error) {
 		n := 0
 		all, err := a.ListTopics(ctx)

@@ -11,7 +11,7 @@ import (
 
 // Very large batches are decompressed one at a time, and others up to the number of slots.
 // Uncompressed batches need no slot, and producers do not wait for consumers.
-func TestBombsTakeTurns(t *testing.T) {
+func TestDecompressionConcurrencyIsBounded(t *testing.T) {
 	packed := func(size int, codec record.Codec) record.Batch {
 		h := record.PlainHeader()
 		h.Codec = codec

@@ -23,32 +23,32 @@ import (
 type kv struct{ key, value string }
 
 // keyedLog is a log with a model of the keyed records written to it.
-type keyed struct {
-	t       *testing.T
-	rng     *rand.Rand
-	fs      *vfs.Mem
-	l       *Log
-	written map[id.Offset]kv
-	txns    map[id.Offset]int64 // the producer of each record of a transaction
-	markers map[id.Offset]Marker
-	seq     map[int64]int32
-	epoch   map[int64]int16
-	cfg     Config
-	codecs  *record.Codecs
-	keys    int // number of distinct keys
-	most    int // per batch
+type keyedLog struct {
+	t          *testing.T
+	rng        *rand.Rand
+	fs         *vfs.Mem
+	l          *Log
+	written    map[id.Offset]kv
+	txns       map[id.Offset]int64 // the producer of each record of a transaction
+	markers    map[id.Offset]Marker
+	seq        map[int64]int32
+	epoch      map[int64]int16
+	cfg        Config
+	codecs     *record.Codecs
+	keys       int // number of distinct keys
+	maxRecords int // per batch
 }
 
-func newKeyed(t *testing.T, seed uint64) *keyed {
-	k := &keyed{t: t, rng: newRand(seed), fs: vfs.NewMem(nil), written: map[id.Offset]kv{}, txns: map[id.Offset]int64{},
-		markers: map[id.Offset]Marker{}, seq: map[int64]int32{}, epoch: map[int64]int16{}, cfg: Config{SegmentBytes: 2000, IndexIntervalBytes: 200}, codecs: record.NewCodecs(0), keys: 12, most: 6}
+func newKeyedLog(t *testing.T, seed uint64) *keyedLog {
+	k := &keyedLog{t: t, rng: newRand(seed), fs: vfs.NewMem(nil), written: map[id.Offset]kv{}, txns: map[id.Offset]int64{},
+		markers: map[id.Offset]Marker{}, seq: map[int64]int32{}, epoch: map[int64]int16{}, cfg: Config{SegmentBytes: 2000, IndexIntervalBytes: 200}, codecs: record.NewCodecs(0), keys: 12, maxRecords: 6}
 	k.l, _ = open(t, k.fs, k.cfg)
 	return k
 }
 
 func newRand(seed uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, 1)) }
 
-func (k *keyed) write(batches int) {
+func (k *keyedLog) write(batches int) {
 	k.t.Helper()
 	for range batches {
 		must(k.t, k.put())
@@ -57,12 +57,12 @@ func (k *keyed) write(batches int) {
 
 // Producers 1 to 3 are idempotent, and 4 and 5 are transactional.
 const (
-	producersOfKeyed = 5
-	transacts        = 4
+	lastProducer     = 5
+	firstTxnProducer = 4
 )
 
 // end appends a marker, whether there is a transaction or not.
-func (k *keyed) end(pid int64) error {
+func (k *keyedLog) end(pid int64) error {
 	if k.rng.IntN(2) == 0 { // transactions v2 bumps the epoch with each marker
 		k.epoch[pid]++
 		k.seq[pid] = 0
@@ -74,30 +74,30 @@ func (k *keyed) end(pid int64) error {
 	return err
 }
 
-func (k *keyed) endAll() {
-	for pid := int64(transacts); pid <= producersOfKeyed; pid++ {
+func (k *keyedLog) endAll() {
+	for pid := int64(firstTxnProducer); pid <= lastProducer; pid++ {
 		must(k.t, k.end(pid))
 	}
 }
 
 // forget removes a truncated offset from the model.
-func (k *keyed) forget(at id.Offset) {
+func (k *keyedLog) forget(at id.Offset) {
 	delete(k.written, at)
 	delete(k.txns, at)
 	delete(k.markers, at)
 }
 
-type fate int
+type txnOutcome int
 
 const (
-	committed fate = iota // or in no transaction
-	aborts
+	committed txnOutcome = iota // or in no transaction
+	rolledBack
 	undecided
 )
 
 // outcomes returns each record's transaction outcome, given the markers below an offset.
-func (k *keyed) fates(below id.Offset) map[id.Offset]fate {
-	out, open := map[id.Offset]fate{}, map[int64][]id.Offset{}
+func (k *keyedLog) outcomes(below id.Offset) map[id.Offset]txnOutcome {
+	out, open := map[id.Offset]txnOutcome{}, map[int64][]id.Offset{}
 	for at := range below {
 		if pid := k.txns[at]; pid > 0 {
 			open[pid] = append(open[pid], at)
@@ -105,7 +105,7 @@ func (k *keyed) fates(below id.Offset) map[id.Offset]fate {
 		}
 		if m, ok := k.markers[at]; ok {
 			for _, at := range open[m.ProducerID] {
-				if out[at] = aborts; m.Commit {
+				if out[at] = rolledBack; m.Commit {
 					out[at] = committed
 				}
 			}
@@ -116,15 +116,15 @@ func (k *keyed) fates(below id.Offset) map[id.Offset]fate {
 }
 
 // put appends a batch.
-func (k *keyed) put() error {
+func (k *keyedLog) put() error {
 	if k.rng.IntN(5) == 0 {
-		return k.end(transacts + int64(k.rng.IntN(producersOfKeyed-transacts+1)))
+		return k.end(firstTxnProducer + int64(k.rng.IntN(lastProducer-firstTxnProducer+1)))
 	}
 	h := record.PlainHeader()
 	h.Codec = []record.Codec{record.None, record.None, record.LZ4, record.Zstd, record.Snappy, record.Gzip}[k.rng.IntN(6)]
-	n := 1 + k.rng.IntN(k.most)
-	if pid := int64(k.rng.IntN(producersOfKeyed + 1)); pid > 0 {
-		h.ProducerID, h.ProducerEpoch, h.BaseSequence, h.Transactional = pid, k.epoch[pid], k.seq[pid], pid >= transacts
+	n := 1 + k.rng.IntN(k.maxRecords)
+	if pid := int64(k.rng.IntN(lastProducer + 1)); pid > 0 {
+		h.ProducerID, h.ProducerEpoch, h.BaseSequence, h.Transactional = pid, k.epoch[pid], k.seq[pid], pid >= firstTxnProducer
 		k.seq[pid] += int32(n)
 	}
 	recs := make([]record.Record, n)
@@ -147,12 +147,12 @@ func (k *keyed) put() error {
 }
 
 // read consumes the log from an offset, and checks what a read_committed consumer would see.
-func (k *keyed) read(l *Log, from id.Offset) map[id.Offset]kv {
+func (k *keyedLog) read(l *Log, from id.Offset) map[id.Offset]kv {
 	k.t.Helper()
 	got, committedOnly := map[id.Offset]kv{}, map[id.Offset]kv{}
 	skip := map[int64]bool{}
-	stable, fates := l.LogEnd(), k.fates(l.LogEnd())
-	for at, f := range fates {
+	stable, outcomes := l.LogEnd(), k.outcomes(l.LogEnd())
+	for at, f := range outcomes {
 		if f == undecided {
 			stable = min(stable, at)
 		}
@@ -203,8 +203,8 @@ func (k *keyed) read(l *Log, from id.Offset) map[id.Offset]kv {
 	}
 	for at := range got {
 		_, shown := committedOnly[at]
-		if shown != (at < stable && fates[at] == committed) {
-			k.t.Fatalf("offset %d, outcome %d: visible to read_committed: %t; last stable offset %d", at, fates[at], shown, stable)
+		if shown != (at < stable && outcomes[at] == committed) {
+			k.t.Fatalf("offset %d, outcome %d: visible to read_committed: %t; last stable offset %d", at, outcomes[at], shown, stable)
 		}
 	}
 	return got
@@ -213,12 +213,12 @@ func (k *keyed) read(l *Log, from id.Offset) map[id.Offset]kv {
 // check compares a log with the model. No record may be altered. All records from dirty on must
 // exist, and below it the latest of each key, except for tombstones if deletesGone. Pass All if the
 // first dirty offset is unknown.
-func (k *keyed) check(l *Log, dirty id.Offset, deletesGone bool) {
+func (k *keyedLog) check(l *Log, dirty id.Offset, deletesGone bool) {
 	k.t.Helper()
-	got, fates := k.read(l, 0), k.fates(l.LogEnd())
+	got, outcomes := k.read(l, 0), k.outcomes(l.LogEnd())
 	newest := map[string]id.Offset{}
 	for at, w := range k.written {
-		if at < dirty && fates[at] == committed {
+		if at < dirty && outcomes[at] == committed {
 			newest[w.key] = max(newest[w.key], at)
 		}
 		if g, ok := got[at]; ok && g != w {
@@ -232,16 +232,16 @@ func (k *keyed) check(l *Log, dirty id.Offset, deletesGone bool) {
 	}
 	for at, w := range k.written {
 		_, there := got[at]
-		if there && fates[at] == aborts && at < dirty && dirty != All {
+		if there && outcomes[at] == rolledBack && at < dirty && dirty != All {
 			k.t.Fatalf("offset %d, %v, of an aborted transaction is still there; compacted up to %d", at, w, dirty)
 		}
-		if !there && (at >= dirty && fates[at] != aborts || fates[at] == undecided || fates[at] == committed && newest[w.key] == at && !(w.value == "" && deletesGone)) {
+		if !there && (at >= dirty && outcomes[at] != rolledBack || outcomes[at] == undecided || outcomes[at] == committed && newest[w.key] == at && !(w.value == "" && deletesGone)) {
 			k.t.Fatalf("offset %d, %v, is gone; compacted up to %d", at, w, dirty)
 		}
 	}
 }
 
-func (k *keyed) rules() CompactRules {
+func (k *keyedLog) rules() CompactRules {
 	return CompactRules{UpTo: All, Now: now, DeletesKept: 1000, MemoryBytes: 1 << 20, DeletesTo: All}
 }
 
@@ -250,7 +250,7 @@ func (k *keyed) rules() CompactRules {
 func TestCompaction(t *testing.T) {
 	seed := testtool.Seed(t)
 	for i := range uint64(24) {
-		k := newKeyed(t, seed+i)
+		k := newKeyedLog(t, seed+i)
 		slow := k.rng.IntN(2) == 0 // let tombstones and markers expire between rounds
 		if k.rng.IntN(2) == 0 {
 			k.keys = 300 // most keys are rarely overwritten
@@ -320,21 +320,21 @@ func TestCompaction(t *testing.T) {
 
 // The throttle is charged for two read passes and the bytes written.
 func TestCompactionReportsItsIO(t *testing.T) {
-	k := newKeyed(t, 1)
+	k := newKeyedLog(t, 1)
 	k.write(100)
 	must(t, k.l.Roll(now))
-	r, told := k.rules(), int64(0)
-	r.Work = func(n int) error { told += int64(n); return nil }
+	r, reported := k.rules(), int64(0)
+	r.Work = func(n int) error { reported += int64(n); return nil }
 	done, err := k.l.Compact(context.Background(), r)
 	must(t, err)
-	if want := 2*done.Before + done.After; done.After == 0 || told != want {
-		t.Errorf("%d bytes reported, want %d: %+v", told, want, done)
+	if want := 2*done.Before + done.After; done.After == 0 || reported != want {
+		t.Errorf("%d bytes reported, want %d: %+v", reported, want, done)
 	}
 }
 
 // Tombstones stay for delete.retention.ms after their first compaction.
-func TestDeletesGoInTime(t *testing.T) {
-	k := newKeyed(t, 1)
+func TestTombstonesExpire(t *testing.T) {
+	k := newKeyedLog(t, 1)
 	k.write(60)
 	deletes := func() (n int) {
 		for _, w := range k.read(k.l, 0) {
@@ -370,7 +370,7 @@ func TestDeletesGoInTime(t *testing.T) {
 // it. DeletesFrom, below which tombstones may be missing, survives restarts and is lowered by
 // truncation.
 func TestDeletesFrom(t *testing.T) {
-	k := newKeyed(t, 1)
+	k := newKeyedLog(t, 1)
 	compact := func(at int64, to id.Offset) {
 		t.Helper()
 		k.write(20)
@@ -430,8 +430,8 @@ func TestDeletesFrom(t *testing.T) {
 }
 
 // Reads succeed while segments are slowly replaced and files are evicted and reopened.
-func TestReadersBesideCompactions(t *testing.T) {
-	k := newKeyed(t, testtool.Seed(t))
+func TestReadsDuringCompaction(t *testing.T) {
+	k := newKeyedLog(t, testtool.Seed(t))
 	must(t, k.l.Close())
 	k.l, _ = open(t, vfs.Bounded(slowToReplace(k.fs), 3), k.cfg)
 	k.write(50)
@@ -475,8 +475,8 @@ func slowToReplace(fs vfs.FS) vfs.FS {
 }
 
 // With cleanup.policy=compact,delete, segments may be deleted during a compaction.
-func TestCompactionBesideRetention(t *testing.T) {
-	k := newKeyed(t, testtool.Seed(t))
+func TestCompactionDuringRetention(t *testing.T) {
+	k := newKeyedLog(t, testtool.Seed(t))
 	must(t, k.l.Close())
 	k.l, _ = open(t, vfs.Bounded(slowToReplace(k.fs), 3), k.cfg)
 	for range 30 {
@@ -499,7 +499,7 @@ func TestCompactionBesideRetention(t *testing.T) {
 func TestDeletedKeysStayDeleted(t *testing.T) {
 	seed := testtool.Seed(t)
 	for i := range uint64(40) {
-		k := newKeyed(t, seed+i)
+		k := newKeyedLog(t, seed+i)
 		k.cfg.SegmentBytes, k.keys = 500, 60
 		must(t, k.l.SetConfig(k.cfg))
 		k.write(50)
@@ -519,9 +519,9 @@ func TestDeletedKeysStayDeleted(t *testing.T) {
 			_, err := k.l.Compact(context.Background(), r)
 			must(t, err)
 		}
-		got, newest, fates := k.read(k.l, k.l.LogStart()), map[string]id.Offset{}, k.fates(k.l.LogEnd())
+		got, newest, outcomes := k.read(k.l, k.l.LogStart()), map[string]id.Offset{}, k.outcomes(k.l.LogEnd())
 		for at, w := range k.written {
-			if fates[at] == committed {
+			if outcomes[at] == committed {
 				newest[w.key] = max(newest[w.key], at)
 			}
 		}
@@ -537,7 +537,7 @@ func TestDeletedKeysStayDeleted(t *testing.T) {
 func TestTruncationDuringCompaction(t *testing.T) {
 	seed := testtool.Seed(t)
 	for i := range uint64(40) {
-		k := newKeyed(t, seed+i)
+		k := newKeyedLog(t, seed+i)
 		k.write(50)
 		k.endAll()
 		must(t, k.l.Roll(now))
@@ -581,12 +581,12 @@ func TestWideHole(t *testing.T) {
 
 // Compaction reports a corrupt segment and leaves it unchanged. Base offsets in logs with gaps are
 // excluded: the CRC does not cover them, so a batch can shift into a gap undetected.
-func TestCompactionCopiesNoDamage(t *testing.T) {
+func TestCompactionReportsCorruption(t *testing.T) {
 	seed := testtool.Seed(t)
 	for _, holes := range []bool{false, true} {
 		found := 0
 		for at := int64(0); at < 700; at += 7 {
-			k := newKeyed(t, seed)
+			k := newKeyedLog(t, seed)
 			k.write(25)
 			k.endAll()
 			must(t, k.l.Roll(now))
@@ -632,7 +632,7 @@ func TestCompactionCopiesNoDamage(t *testing.T) {
 // A pass indexes only as many keys as fit log.cleaner.dedupe.buffer.size. The next pass continues
 // from there.
 func TestCompactionKeepsToItsMemory(t *testing.T) {
-	const keys, room = 500, 100
+	const keys, capacity = 500, 100
 	l, _ := open(t, vfs.NewMem(nil), Config{})
 	for key := range keys {
 		b, err := record.NewCodecs(0).Build(nil, record.PlainHeader(), []record.Record{{Timestamp: now, Key: fmt.Append(nil, key), Value: []byte("v")}})
@@ -642,8 +642,8 @@ func TestCompactionKeepsToItsMemory(t *testing.T) {
 	}
 	must(t, l.Roll(now))
 	for at := id.Offset(0); at < keys; {
-		done, err := l.Compact(t.Context(), CompactRules{UpTo: All, Now: now, MemoryBytes: room * keyEntrySize})
-		if err != nil || done.To <= at || done.To > at+room {
+		done, err := l.Compact(t.Context(), CompactRules{UpTo: All, Now: now, MemoryBytes: capacity * keyEntrySize})
+		if err != nil || done.To <= at || done.To > at+capacity {
 			t.Fatalf("from %d on: %+v, %v", at, done, err)
 		}
 		at = done.To
@@ -765,7 +765,7 @@ func TestDroppedMarkerLeavesNothingOpen(t *testing.T) {
 // After a kill at any step of a compaction, Inspect reports no corruption and sees the same batches
 // as Open.
 func TestInspectionOfAnInterruptedCompaction(t *testing.T) {
-	k := newKeyed(t, 1)
+	k := newKeyedLog(t, 1)
 	var kills []*vfs.Mem
 	k.write(60)
 	k.endAll()

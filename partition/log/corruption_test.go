@@ -19,7 +19,7 @@ import (
 func TestOneCorruptFile(t *testing.T) {
 	seed := testtool.Seed(t)
 	for i := range uint64(1000) {
-		oneWoundedFile(t, seed+i)
+		testOneCorruptFile(t, seed+i)
 		if t.Failed() {
 			t.Fatalf("history %d", i)
 		}
@@ -27,8 +27,8 @@ func TestOneCorruptFile(t *testing.T) {
 }
 
 // testOneCorruptFile reopens the log with its checkpointed offset range, as a broker does.
-func oneWoundedFile(t *testing.T, seed uint64) {
-	k := newKeyed(t, seed)
+func testOneCorruptFile(t *testing.T, seed uint64) {
+	k := newKeyedLog(t, seed)
 	k.cfg.SegmentBytes = 600
 	must(t, k.l.SetConfig(k.cfg))
 	compacted := k.rng.IntN(2) == 0
@@ -55,8 +55,8 @@ func oneWoundedFile(t *testing.T, seed uint64) {
 	}
 	end, err := k.l.Sync()
 	must(t, err)
-	whole := k.l.LogStart() == 0 && !compacted // otherwise some producers exist only in snapshots
-	want, err := tells(k.l, whole)
+	complete := k.l.LogStart() == 0 && !compacted // otherwise some producers exist only in snapshots
+	want, err := visibleState(k.l, complete)
 	must(t, err)
 	disk, how := k.fs.CrashClone(k.rng, vfs.Crash{Keep: 1}), "killed"
 	switch k.rng.IntN(3) {
@@ -72,11 +72,11 @@ func oneWoundedFile(t *testing.T, seed uint64) {
 	names, err := disk.ReadDir(k.l.dir)
 	must(t, err)
 	name := filepath.Join(k.l.dir, names[k.rng.IntN(len(names))])
-	wound := k.rng.IntN(4)
-	if compacted && filepath.Ext(name) == logSuffix && wound%2 == 1 {
+	fault := k.rng.IntN(4)
+	if compacted && filepath.Ext(name) == logSuffix && fault%2 == 1 {
 		return // a batch may shift into a gap, and an older copy has more records
 	}
-	switch wound {
+	switch fault {
 	case 0:
 		must(t, disk.Remove(name))
 		how += ", lost " + name
@@ -99,7 +99,7 @@ func oneWoundedFile(t *testing.T, seed uint64) {
 		if filepath.Ext(name) == txnIndexSuffix && size == crc32.Size {
 			size-- // these bytes are zeros, as in the file of a segment where nothing was aborted
 		}
-		must(t, cut(disk, name, size))
+		must(t, truncateFile(disk, name, size))
 		how += ", cut " + name
 	case 3:
 		if older == nil || filepath.Ext(name) == txnIndexSuffix { // a stale transaction index cannot be detected at open
@@ -124,7 +124,7 @@ func oneWoundedFile(t *testing.T, seed uint64) {
 	if len(r.Damaged) > 0 || r.LostBelow > 0 || l.LogEnd() < end {
 		return
 	}
-	got, err := tells(l, whole)
+	got, err := visibleState(l, complete)
 	var corrupt *CorruptError
 	if errors.As(err, &corrupt) {
 		return
@@ -187,7 +187,7 @@ func TestMisplacedBatches(t *testing.T) {
 }
 
 // visibleState describes what consumers see, and optionally the producer state.
-func tells(l *Log, producers bool) (string, error) {
+func visibleState(l *Log, producers bool) (string, error) {
 	aborted, err := l.Aborted(l.LogStart(), All)
 	if err != nil {
 		return "", err
@@ -232,11 +232,11 @@ func tells(l *Log, producers bool) (string, error) {
 
 // Only an invalid end of the active segment after a kill is a torn write. A bad batch before valid
 // ones, or any loss after a clean close, is corruption.
-func TestInspectTellsRotFromATornTail(t *testing.T) {
+func TestInspectDistinguishesCorruptionFromTornWrites(t *testing.T) {
 	for _, c := range []struct {
 		name          string
 		kill          bool
-		wound         func(log []byte, batch int) []byte // batch is the size of each batch
+		fault         func(log []byte, batch int) []byte // batch is the size of each batch
 		torn, damaged bool
 	}{
 		{"nothing", false, func(log []byte, _ int) []byte { return log }, false, false},
@@ -269,7 +269,7 @@ func TestInspectTellsRotFromATornTail(t *testing.T) {
 			name := segmentPath("data/t-0", 0, logSuffix)
 			bytes, err := vfs.ReadFile(fsys, name)
 			must(t, err)
-			bytes = c.wound(bytes, len(bytes)/9)
+			bytes = c.fault(bytes, len(bytes)/9)
 			f, err := fsys.OpenRW(name)
 			must(t, err)
 			_, err = f.WriteAt(bytes, 0)
@@ -285,7 +285,7 @@ func TestInspectTellsRotFromATornTail(t *testing.T) {
 
 // A bit flips in a batch header of a log with a gap. No batch is served at a wrong offset, and
 // truncating at the corruption leaves a prefix of the original log.
-func TestChangedHeaderLeavesASoundBeginning(t *testing.T) {
+func TestCorruptHeaderLeavesValidPrefix(t *testing.T) {
 	for seed := range uint64(400) {
 		rng, fsys := newRand(seed), vfs.NewMem(nil)
 		cfg := Config{IndexIntervalBytes: 1 << rng.IntN(12)}
@@ -299,7 +299,7 @@ func TestChangedHeaderLeavesASoundBeginning(t *testing.T) {
 			written = append(written, b)
 		}
 		victim := 1 + rng.IntN(len(written)-1) // the first could shift into the gap undetected
-		change(t, fsys, segmentPath(l.dir, 0, logSuffix), int64(victim*len(written[0])+[]int{1, 7, 7, 11, 18}[rng.IntN(5)]), 1<<rng.IntN(5))
+		flipBits(t, fsys, segmentPath(l.dir, 0, logSuffix), int64(victim*len(written[0])+[]int{1, 7, 7, 11, 18}[rng.IntN(5)]), 1<<rng.IntN(5))
 		if cfg.DurableTo = l.LogEnd(); seed%2 == 0 {
 			l, _ = open(t, fsys.CrashClone(rng, vfs.Crash{Keep: 1}), cfg)
 		}

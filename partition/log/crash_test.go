@@ -17,8 +17,8 @@ import (
 )
 
 // workload runs random operations on a compacted log, and tracks what must survive a crash.
-type life struct {
-	*keyed
+type workload struct {
+	*keyedLog
 	hw      id.Offset // high watermark, and the limit for compaction
 	durable id.Offset // synced end offset
 	start   id.Offset // last requested log start offset; from is the last one exposed
@@ -30,12 +30,12 @@ type life struct {
 }
 
 // steps are the workload's operations. An error ends it unless canContinue.
-var steps = []func(l *life) error{
-	(*life).append, (*life).append, (*life).append, (*life).sync, (*life).sync, (*life).compact, (*life).compact, (*life).retain, (*life).truncate, (*life).restart,
-	func(l *life) error { return l.l.Roll(now) },
+var steps = []func(l *workload) error{
+	(*workload).append, (*workload).append, (*workload).append, (*workload).sync, (*workload).sync, (*workload).compact, (*workload).compact, (*workload).retain, (*workload).truncate, (*workload).restart,
+	func(l *workload) error { return l.l.Roll(now) },
 }
 
-func (l *life) append() error {
+func (l *workload) append() error {
 	for range 1 + l.rng.IntN(3) {
 		if err := l.put(); err != nil {
 			return err
@@ -46,7 +46,7 @@ func (l *life) append() error {
 }
 
 // sync syncs the log and advances the high watermark by a random amount.
-func (l *life) sync() error {
+func (l *workload) sync() error {
 	end, err := l.l.Sync()
 	if err == nil {
 		l.durable = end
@@ -56,7 +56,7 @@ func (l *life) sync() error {
 }
 
 // boundary returns a random batch end between the high watermark and the synced end.
-func (l *life) boundary() id.Offset {
+func (l *workload) boundary() id.Offset {
 	var may []id.Offset
 	for _, end := range l.ends {
 		if end >= l.hw && end <= l.durable {
@@ -69,19 +69,19 @@ func (l *life) boundary() id.Offset {
 	return may[l.rng.IntN(len(may))]
 }
 
-func (l *life) compact() error {
+func (l *workload) compact() error {
 	l.hw = l.boundary()
 	r := l.rules()
 	l.compactions++
 	r.UpTo, r.Now = l.hw, now+l.compactions*r.DeletesKept // tombstones and markers expire by the next compaction
 	_, err := l.l.Compact(context.Background(), r)
 	if err == nil {
-		must(l.t, l.whole(l.l))
+		must(l.t, l.checkRecords(l.l))
 	}
 	return err
 }
 
-func (l *life) retain() error {
+func (l *workload) retain() error {
 	if l.rng.IntN(4) == 0 {
 		l.start = l.hw
 	} else {
@@ -95,7 +95,7 @@ func (l *life) retain() error {
 }
 
 // truncate removes uncommitted records, as a follower does.
-func (l *life) truncate() error {
+func (l *workload) truncate() error {
 	to := l.boundary()
 	l.durable = min(l.durable, to)
 	end, err := l.l.TruncateTo(to)
@@ -121,7 +121,7 @@ func (l *life) truncate() error {
 }
 
 // resume reloads the producers' sequences and epochs from the log.
-func (l *life) resume() {
+func (l *workload) resume() {
 	clear(l.seq)
 	for _, p := range l.l.Producers() {
 		l.seq[p.ID], l.epoch[p.ID] = p.LastSequence+1, p.Epoch
@@ -129,7 +129,7 @@ func (l *life) resume() {
 }
 
 // canContinue reports whether the log is still usable after a step returned err.
-func (l *life) goesOn(err error) bool {
+func (l *workload) canContinue(err error) bool {
 	if err == nil {
 		return true
 	}
@@ -141,7 +141,7 @@ func (l *life) goesOn(err error) bool {
 }
 
 // restart closes and reopens the log, sometimes without barnabas.closed, as older builds do.
-func (l *life) restart() error {
+func (l *workload) restart() error {
 	if err := l.stop(); err != nil {
 		return err
 	}
@@ -149,7 +149,7 @@ func (l *life) restart() error {
 	return l.reopen()
 }
 
-func (l *life) stop() error {
+func (l *workload) stop() error {
 	if l.rng.IntN(3) == 0 {
 		return l.l.Close()
 	}
@@ -160,7 +160,7 @@ func (l *life) stop() error {
 	return c.End()
 }
 
-func (l *life) reopen() error {
+func (l *workload) reopen() error {
 	open := openAgain
 	if l.rng.IntN(3) == 0 {
 		open = openAlone
@@ -176,7 +176,7 @@ func openAlone(fsys vfs.FS, dir string, cfg Config) (*Log, Recovery, error) {
 	return Open(fsys, dir, cfg, now)
 }
 
-func (l *life) delete() error {
+func (l *workload) delete() error {
 	if err := l.l.Close(); err != nil {
 		return err
 	}
@@ -189,16 +189,16 @@ func (l *life) delete() error {
 }
 
 // runWorkload runs a seeded workload until it ends or fails. before may fail any disk operation.
-func live(t *testing.T, codecs *record.Codecs, seed uint64, before func(fs *vfs.Mem, op vfs.Op) error) *life {
-	k := newKeyed(t, seed)
-	k.codecs, k.cfg.SegmentBytes, k.keys, k.most = codecs, 250, 4, 2
-	l := &life{keyed: k}
+func runWorkload(t *testing.T, codecs *record.Codecs, seed uint64, before func(fs *vfs.Mem, op vfs.Op) error) *workload {
+	k := newKeyedLog(t, seed)
+	k.codecs, k.cfg.SegmentBytes, k.keys, k.maxRecords = codecs, 250, 4, 2
+	l := &workload{keyedLog: k}
 	must(t, k.l.Close())
 	log, _, err := Open(vfs.WithFaults(k.fs, func(op vfs.Op) error { return before(k.fs, op) }), "data/t-0", k.cfg, now)
 	if err != nil {
 		return l
 	}
-	for l.l = log; l.goesOn(err) && k.rng.IntN(12) > 0; {
+	for l.l = log; l.canContinue(err) && k.rng.IntN(12) > 0; {
 		err = steps[k.rng.IntN(len(steps))](l)
 	}
 	if err == nil && k.rng.IntN(4) == 0 {
@@ -208,7 +208,7 @@ func live(t *testing.T, codecs *record.Codecs, seed uint64, before func(fs *vfs.
 }
 
 // verifyRecovery reopens the log, checks its contents and appends to it.
-func (l *life) examine(fs vfs.FS) error {
+func (l *workload) verifyRecovery(fs vfs.FS) error {
 	if _, err := fs.Stat("data/t-0"); l.deleted && errors.Is(err, vfs.ErrNotExist) {
 		return nil
 	}
@@ -222,7 +222,7 @@ func (l *life) examine(fs vfs.FS) error {
 	if log.LogEnd() < l.durable || log.LogStart() < l.from || log.LogStart() > l.start {
 		return fmt.Errorf("log is [%d, %d), was [%d or %d, %d)", log.LogStart(), log.LogEnd(), l.from, l.start, l.durable)
 	}
-	if err := l.whole(log); err != nil {
+	if err := l.checkRecords(log); err != nil {
 		return err
 	}
 	end := log.LogEnd()
@@ -234,10 +234,10 @@ func (l *life) examine(fs vfs.FS) error {
 
 // checkRecords requires all records above the high watermark or in open transactions, and the
 // latest committed record of each key.
-func (l *life) whole(log *Log) error {
-	got, newest, fates := l.read(log, log.LogStart()), map[string]id.Offset{}, l.fates(l.hw)
+func (l *workload) checkRecords(log *Log) error {
+	got, newest, outcomes := l.read(log, log.LogStart()), map[string]id.Offset{}, l.outcomes(l.hw)
 	for at, w := range l.written {
-		if at < l.hw && fates[at] == committed {
+		if at < l.hw && outcomes[at] == committed {
 			newest[w.key] = max(newest[w.key], at)
 		}
 	}
@@ -247,9 +247,9 @@ func (l *life) whole(log *Log) error {
 		case !is: // a marker
 		case there && g != w:
 			return fmt.Errorf("offset %d was %v and is %v", at, w, g)
-		case !there && (at >= l.hw || fates[at] == undecided || fates[at] == committed && newest[w.key] == at && w.value != ""):
+		case !there && (at >= l.hw || outcomes[at] == undecided || outcomes[at] == committed && newest[w.key] == at && w.value != ""):
 			return fmt.Errorf("offset %d, %v, is gone; the high watermark is %d", at, w, l.hw)
-		case !there && fates[at] == committed && w.value != "" && !l.replaced(at, log.ReplacedBy()):
+		case !there && outcomes[at] == committed && w.value != "" && !l.replaced(at, log.ReplacedBy()):
 			return fmt.Errorf("offset %d, %v, is gone, and no record below %d replaces it", at, w, log.ReplacedBy())
 		}
 	}
@@ -257,7 +257,7 @@ func (l *life) whole(log *Log) error {
 }
 
 // replaced says whether a record's key was written again below an offset.
-func (l *life) replaced(at, below id.Offset) bool {
+func (l *workload) replaced(at, below id.Offset) bool {
 	for later := at + 1; later < below; later++ {
 		if l.written[later].key == l.written[at].key {
 			return true
@@ -270,22 +270,22 @@ func (l *life) replaced(at, below id.Offset) bool {
 // record. Most seeds are fixed; BARNABAS_SEED replays the random ones.
 func TestDiskFaultsAtEachMoment(t *testing.T) {
 	codecs := record.NewCodecs(0)
-	var lives []uint64
+	var seeds []uint64
 	for seed := range uint64(20) {
-		lives = append(lives, seed)
+		seeds = append(seeds, seed)
 	}
 	fresh := testtool.FreshSeed(t)
 	for i := range uint64(5) {
-		lives = append(lives, fresh+i)
+		seeds = append(seeds, fresh+i)
 	}
 	for seed := range uint64(500) {
-		l := live(t, codecs, seed, func(*vfs.Mem, vfs.Op) error { return nil })
-		if err := l.examine(l.fs); err != nil {
+		l := runWorkload(t, codecs, seed, func(*vfs.Mem, vfs.Op) error { return nil })
+		if err := l.verifyRecovery(l.fs); err != nil {
 			t.Fatalf("seed %d, no fault: %v", seed, err)
 		}
 	}
 	for _, fault := range []string{powerLoss, oneError, fullDisk} {
-		for _, seed := range lives {
+		for _, seed := range seeds {
 			for moment, over := 1, false; !over; moment++ {
 				var err error
 				if over, err = faultAt(t, codecs, seed, fault, moment); err != nil {
@@ -298,7 +298,7 @@ func TestDiskFaultsAtEachMoment(t *testing.T) {
 
 // A crash interrupts retention on a full disk at each operation. The exposed log start offset and
 // all later records survive, and reopening on the full disk frees the space.
-func TestCrashWhileRetentionMakesRoom(t *testing.T) {
+func TestCrashDuringRetentionOnFullDisk(t *testing.T) {
 	codecs := record.NewCodecs(0)
 	seeds := []uint64{testtool.FreshSeed(t), 0, 1, 2, 3, 4, 5, 6, 7}
 	for _, seed := range seeds {
@@ -321,9 +321,9 @@ func noWrites(op vfs.Op) error {
 }
 
 func crashOnFullDisk(t *testing.T, codecs *record.Codecs, seed uint64, keep float64, moment int) (over bool, err error) {
-	k := newKeyed(t, seed)
-	k.codecs, k.cfg.SegmentBytes, k.keys, k.most = codecs, 250, 4, 2
-	l := &life{keyed: k}
+	k := newKeyedLog(t, seed)
+	k.codecs, k.cfg.SegmentBytes, k.keys, k.maxRecords = codecs, 250, 4, 2
+	l := &workload{keyedLog: k}
 	must(t, k.l.Close())
 	var left *vfs.Mem
 	full, n := false, 0
@@ -369,7 +369,7 @@ func crashOnFullDisk(t *testing.T, codecs *record.Codecs, seed uint64, keep floa
 		}
 	}
 	must(t, log.Abandon())
-	return over, l.examine(left.CrashClone(newRand(seed), vfs.Crash{}))
+	return over, l.verifyRecovery(left.CrashClone(newRand(seed), vfs.Crash{}))
 }
 
 const (
@@ -385,7 +385,7 @@ func faultAt(t *testing.T, codecs *record.Codecs, seed uint64, fault string, mom
 	n, errLost := 0, errors.New("power lost")
 	keeps := []float64{0, 0.5} // fractions of unsynced data that survive a power loss
 	var left []*vfs.Mem
-	l := live(t, codecs, seed, func(fs *vfs.Mem, op vfs.Op) error {
+	l := runWorkload(t, codecs, seed, func(fs *vfs.Mem, op vfs.Op) error {
 		if left != nil {
 			return errLost
 		}
@@ -406,10 +406,10 @@ func faultAt(t *testing.T, codecs *record.Codecs, seed uint64, fault string, mom
 		return errLost
 	})
 	if left == nil { // only the process ended
-		return n < moment, l.examine(l.fs)
+		return n < moment, l.verifyRecovery(l.fs)
 	}
 	for i, disk := range left {
-		if err := l.examine(disk); err != nil {
+		if err := l.verifyRecovery(disk); err != nil {
 			return false, fmt.Errorf("keeping %v of unsynced data: %w", keeps[i], err)
 		}
 	}

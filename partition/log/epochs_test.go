@@ -14,7 +14,7 @@ func TestRecoveryDefersEpochsOfTheActiveSegment(t *testing.T) {
 	l, _ := open(t, fsys, cfg)
 	var want []EpochStart
 	for i := range 12 {
-		_, err := l.AppendAsLeader(transacted(t, 1, 0, int32(i), 1), id.LeaderEpoch(i), now)
+		_, err := l.AppendAsLeader(txnBatch(t, 1, 0, int32(i), 1), id.LeaderEpoch(i), now)
 		must(t, err)
 		_, err = l.Sync()
 		must(t, err)

@@ -104,11 +104,11 @@ func TestFailedSyncEndsWriting(t *testing.T) {
 
 func flip(t *testing.T, fsys vfs.FS, name string, at int64) {
 	t.Helper()
-	change(t, fsys, name, at, 0x10)
+	flipBits(t, fsys, name, at, 0x10)
 }
 
 // flipBits inverts bits of one byte.
-func change(t *testing.T, fsys vfs.FS, name string, at int64, bits byte) {
+func flipBits(t *testing.T, fsys vfs.FS, name string, at int64, bits byte) {
 	t.Helper()
 	f, err := fsys.OpenRW(name)
 	must(t, err)
@@ -134,7 +134,7 @@ func TestBitRotIsNeverServed(t *testing.T) {
 		}
 		must(t, l.Checkpoint())
 		want := readAll(t, l)
-		change(t, fsys, segmentPath(l.dir, 0, logSuffix), at, 1<<(bit%8))
+		flipBits(t, fsys, segmentPath(l.dir, 0, logSuffix), at, 1<<(bit%8))
 		bad := 0
 		check := func(l *Log) {
 			for _, b := range want {
@@ -189,7 +189,7 @@ func TestBitRotIsNeverServed(t *testing.T) {
 	}
 }
 
-func TestDamagedIndexIsOnlyAHint(t *testing.T) {
+func TestCorruptIndexDoesNotAffectReads(t *testing.T) {
 	fsys := vfs.NewMem(nil)
 	l, _ := open(t, fsys, Config{SegmentBytes: 2000, IndexIntervalBytes: 100})
 	for range 20 {
@@ -254,7 +254,7 @@ func TestTruncatedSegmentFiles(t *testing.T) {
 }
 
 // Extra bytes after a segment's last batch lose no records, and the second Open is clean.
-func TestLongFiles(t *testing.T) {
+func TestTrailingGarbageIsRemoved(t *testing.T) {
 	for n := range 4 {
 		fsys := vfs.NewMem(nil)
 		cfg := Config{SegmentBytes: 800}
@@ -288,7 +288,7 @@ func TestLongFiles(t *testing.T) {
 }
 
 // After misdirected writes, truncating at the first corruption and refilling gives a valid log.
-func TestCutAtTheDamageHeals(t *testing.T) {
+func TestTruncationAtCorruptionRepairsLog(t *testing.T) {
 	for seed := range uint64(300) {
 		rng, fsys, cfg := newRand(seed), vfs.NewMem(nil), Config{SegmentBytes: 800}
 		l, _ := open(t, fsys, cfg)
@@ -362,14 +362,14 @@ func TestRotInTheNewestSegmentIsKeptAside(t *testing.T) {
 	}
 }
 
-func TestMissingAndBrokenHelpers(t *testing.T) {
+func TestAuxiliaryFilesAreRebuilt(t *testing.T) {
 	for _, broken := range []bool{true, false} {
 		fsys := vfs.NewMem(nil)
 		cfg := Config{SegmentBytes: 1000, IndexIntervalBytes: 100}
 		l, _ := open(t, fsys, cfg)
 		for i := range 20 {
 			appendN(t, l, 2, id.LeaderEpoch(i/7))
-			_, err := l.AppendAsLeader(produced(t, 7, 0, int32(i), 1), id.LeaderEpoch(i/7), now)
+			_, err := l.AppendAsLeader(idempotentBatch(t, 7, 0, int32(i), 1), id.LeaderEpoch(i/7), now)
 			must(t, err)
 		}
 		epochs := l.Epochs()
@@ -398,13 +398,13 @@ func TestMissingAndBrokenHelpers(t *testing.T) {
 		if fmt.Sprint(l.Epochs()) != fmt.Sprint(epochs) {
 			t.Fatalf("epochs %v, want %v", l.Epochs(), epochs)
 		}
-		if a, err := l.AppendAsLeader(produced(t, 7, 0, 19, 1), 2, now); err != nil || !a.Duplicate || a.Base != 59 {
+		if a, err := l.AppendAsLeader(idempotentBatch(t, 7, 0, 19, 1), 2, now); err != nil || !a.Duplicate || a.Base != 59 {
 			t.Fatal(a, err)
 		}
 	}
 }
 
-func TestReadersBesideTheWriter(t *testing.T) {
+func TestConcurrentReadsSyncsAndWrites(t *testing.T) {
 	l, _ := open(t, vfs.NewMem(nil), Config{SegmentBytes: 2000, IndexIntervalBytes: 200})
 	var wg sync.WaitGroup
 	stop := make(chan struct{})
@@ -515,7 +515,7 @@ func TestChangedEpochs(t *testing.T) {
 			fsys, l, size := write()
 			at := int64(i)*size + 12 + int64(bit/8)
 			name := segmentPath(l.dir, 0, logSuffix)
-			change(t, fsys, name, at, 1<<(bit%8))
+			flipBits(t, fsys, name, at, 1<<(bit%8))
 			for j, b := range readAll(t, l) {
 				if b.LeaderEpoch() != written[j] {
 					t.Fatalf("batch %d, bit %d: an open log shows epoch %d in batch %d", i, bit, b.LeaderEpoch(), j)
@@ -633,7 +633,7 @@ func TestErrorWhileALogIsShortened(t *testing.T) {
 
 // On a full disk the log start offset is stored in a file name. Open, Inspect and moves honour it,
 // and a reset invalidates it.
-func TestLogStartInAName(t *testing.T) {
+func TestLogStartMarkerFile(t *testing.T) {
 	cfg := Config{SegmentBytes: 800}
 	// marked advances a log's start offset on a full disk, then lifts the fault. With noNames,
 	// renames fail until a file has been removed.
@@ -694,7 +694,7 @@ func TestLogStartInAName(t *testing.T) {
 }
 
 // Silent corruption of an open log's time index does not change lookup results.
-func TestSearchByTimeBesideChangedIndex(t *testing.T) {
+func TestTimestampLookupSurvivesCorruptIndex(t *testing.T) {
 	fsys := vfs.NewMem(nil)
 	l, _ := open(t, fsys, Config{IndexIntervalBytes: 200})
 	const records = 40
@@ -710,12 +710,12 @@ func TestSearchByTimeBesideChangedIndex(t *testing.T) {
 		t.Fatalf("the index has %d bytes", info.Size)
 	}
 	for at := range info.Size {
-		change(t, fsys, name, at, 1<<(at%8))
+		flipBits(t, fsys, name, at, 1<<(at%8))
 		for i := range int64(records) {
 			if got, found, err := l.OffsetForTime(now + 10*i - 5); err != nil || !found || got.Offset != id.Offset(i) {
 				t.Fatalf("byte %d: offset %d is found as %+v, %t, %v", at, i, got, found, err)
 			}
 		}
-		change(t, fsys, name, at, 1<<(at%8))
+		flipBits(t, fsys, name, at, 1<<(at%8))
 	}
 }

@@ -10,7 +10,7 @@ import (
 )
 
 // derivedState describes a log's offsets, epochs, transactions, producers and segment timestamps.
-func answers(t *testing.T, l *Log) string {
+func derivedState(t *testing.T, l *Log) string {
 	t.Helper()
 	aborted, err := l.Aborted(l.LogStart(), All)
 	if err != nil {
@@ -40,7 +40,7 @@ func TestCorruptAuxiliaryFiles(t *testing.T) {
 		for i := range 8 {
 			epoch := id.LeaderEpoch(i / 3)
 			for pid := int64(1); pid <= 3; pid++ {
-				_, err := l.AppendAsLeader(transacted(t, pid, 0, seq[pid], 1), epoch, now)
+				_, err := l.AppendAsLeader(txnBatch(t, pid, 0, seq[pid], 1), epoch, now)
 				must(t, err)
 				seq[pid]++
 				if (i+int(pid))%3 == 0 {
@@ -57,7 +57,7 @@ func TestCorruptAuxiliaryFiles(t *testing.T) {
 		}
 		clone := func() *vfs.Mem { return fsys.CrashClone(newRand(1), vfs.Crash{Keep: 1}) }
 		reopened, _ := open(t, clone(), cfg)
-		want := answers(t, reopened)
+		want := derivedState(t, reopened)
 		names, err := fsys.ReadDir(l.dir)
 		must(t, err)
 		faults := map[string]int{}
@@ -68,13 +68,13 @@ func TestCorruptAuxiliaryFiles(t *testing.T) {
 			name := l.dir + "/" + n
 			info, err := fsys.Stat(name)
 			must(t, err)
-			check := func(what string, wound func(vfs.FS)) {
-				wounded := clone()
-				wound(wounded)
-				l, _, err := Open(wounded, l.dir, cfg, now)
+			check := func(what string, corrupt func(vfs.FS)) {
+				disk := clone()
+				corrupt(disk)
+				l, _, err := Open(disk, l.dir, cfg, now)
 				got := ""
 				if err == nil {
-					got = answers(t, l)
+					got = derivedState(t, l)
 				} else {
 					got = err.Error()
 				}
@@ -86,7 +86,7 @@ func TestCorruptAuxiliaryFiles(t *testing.T) {
 				}
 			}
 			for at := range info.Size {
-				check(fmt.Sprint("byte ", at), func(f vfs.FS) { change(t, f, name, at, 1<<(at%8)) })
+				check(fmt.Sprint("byte ", at), func(f vfs.FS) { flipBits(t, f, name, at, 1<<(at%8)) })
 			}
 			for _, left := range []int64{0, info.Size / 2, info.Size - 1} {
 				if left < 0 {

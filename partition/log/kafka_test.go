@@ -54,7 +54,7 @@ func TestKafkaReadsOurLogs(t *testing.T) {
 		must(t, err)
 	}
 	must(t, l.Close())
-	dumped(t, dir, 400, records)
+	checkWithKafkaDump(t, dir, 400, records)
 
 	l, _, err = Open(vfs.OS(), dir, Config{SegmentBytes: 60_000, TopicID: id.TopicID{1, 2, 3}}, now)
 	must(t, err)
@@ -65,12 +65,12 @@ func TestKafkaReadsOurLogs(t *testing.T) {
 	batches := 0
 	_, err = Inspect(vfs.OS(), dir, func(id.Offset, int64, record.Batch) error { batches++; return nil })
 	must(t, err)
-	dumped(t, dir, batches, 300)
+	checkWithKafkaDump(t, dir, batches, 300)
 }
 
 // checkWithKafkaDump runs kafka-dump-log, checks its counts and returns its transaction index
 // lines.
-func dumped(t *testing.T, dir string, batches, records int) (aborted []string) {
+func checkWithKafkaDump(t *testing.T, dir string, batches, records int) (aborted []string) {
 	t.Helper()
 	var files []string
 	for _, suffix := range []string{logSuffix, indexSuffix, timeIndexSuffix, txnIndexSuffix} {
@@ -106,11 +106,11 @@ func dumped(t *testing.T, dir string, batches, records int) (aborted []string) {
 }
 
 // storedRecord is a record in comparable form.
-type held struct{ key, value, headers, timestamp string }
+type storedRecord struct{ key, value, headers, timestamp string }
 
-func holds(t *testing.T, fsys vfs.FS, dir string, below id.Offset) map[id.Offset]held {
+func storedRecords(t *testing.T, fsys vfs.FS, dir string, below id.Offset) map[id.Offset]storedRecord {
 	t.Helper()
-	out, codecs := map[id.Offset]held{}, record.NewCodecs(0)
+	out, codecs := map[id.Offset]storedRecord{}, record.NewCodecs(0)
 	text := func(b []byte) string {
 		if b == nil {
 			return "null"
@@ -135,7 +135,7 @@ func holds(t *testing.T, fsys vfs.FS, dir string, below id.Offset) map[id.Offset
 			var rec record.Record
 			for more, err := records.Next(&rec); more; more, err = records.Next(&rec) {
 				must(t, err)
-				out[rec.Offset] = held{text(rec.Key), text(rec.Value), fmt.Sprintf("%q", rec.Headers()), fmt.Sprint(rec.Timestamp)}
+				out[rec.Offset] = storedRecord{text(rec.Key), text(rec.Value), fmt.Sprintf("%q", rec.Headers()), fmt.Sprint(rec.Timestamp)}
 			}
 		}
 	}
@@ -156,7 +156,7 @@ func TestCompactsAsKafkaDoes(t *testing.T) {
 		_, err := kadm.NewClient(client).CreateTopic(t.Context(), 1, 1, map[string]*string{"cleanup.policy": setting("compact"), "segment.ms": setting(1000),
 			"min.cleanable.dirty.ratio": setting(0), "delete.retention.ms": setting(kept)}, topic)
 		must(t, err)
-		k := newKeyed(t, seed)
+		k := newKeyedLog(t, seed)
 		k.cfg.SegmentBytes = 1 << 20
 		k.l, _ = open(t, k.fs, k.cfg)
 		first := time.Now().UnixMilli() - 100_000
@@ -183,7 +183,7 @@ func TestCompactsAsKafkaDoes(t *testing.T) {
 			rules.Now, rules.DeletesKept = time.Now().UnixMilli(), kept
 			_, err := k.l.Compact(context.Background(), rules)
 			must(t, err)
-			theirs, ours := holds(t, vfs.OS(), filepath.Join(kafka.Dir, "data", topic+"-0"), roll), holds(t, k.fs, k.l.dir, roll)
+			theirs, ours := storedRecords(t, vfs.OS(), filepath.Join(kafka.Dir, "data", topic+"-0"), roll), storedRecords(t, k.fs, k.l.dir, roll)
 			if len(theirs) == 0 || len(theirs) > 100 {
 				t.Fatalf("%s: Kafka keeps %d records", topic, len(theirs))
 			}
@@ -194,7 +194,7 @@ func TestCompactsAsKafkaDoes(t *testing.T) {
 	}
 }
 
-func sorted(m map[id.Offset]held) (out []string) {
+func sorted(m map[id.Offset]storedRecord) (out []string) {
 	for _, at := range slices.SortedFunc(maps.Keys(m), cmp.Compare) {
 		out = append(out, fmt.Sprint(at, m[at]))
 	}
@@ -202,7 +202,7 @@ func sorted(m map[id.Offset]held) (out []string) {
 }
 
 // random makes a batch of several records.
-func (k *keyed) random(timestamp int64) []byte {
+func (k *keyedLog) random(timestamp int64) []byte {
 	h := record.PlainHeader()
 	h.Codec = record.Codec(k.rng.IntN(5))
 	recs := make([]record.Record, 1+k.rng.IntN(5))

@@ -24,8 +24,8 @@ import (
 )
 
 // kafkaPair is a partition in Apache Kafka and a local log with the same batches.
-type beside struct {
-	*keyed
+type kafkaPair struct {
+	*keyedLog
 	kafka  *reference.Server
 	client *kgo.Client
 	topic  string
@@ -37,7 +37,7 @@ const rollsAfter = 5000 // segment.ms
 
 // transact writes a batch for one of three producers, or ends its transaction with or without an
 // epoch bump.
-func (k *beside) transact() {
+func (k *kafkaPair) transact() {
 	pid := 100 + int64(k.rng.IntN(3))
 	if k.open[pid] && k.rng.IntN(3) == 0 {
 		k.end(pid)
@@ -62,7 +62,7 @@ func (k *beside) transact() {
 	produceTo(k.t, k.client, k.topic, b)
 }
 
-func (k *beside) end(pid int64) {
+func (k *kafkaPair) end(pid int64) {
 	if k.rng.IntN(2) == 0 {
 		k.epoch[pid]++
 		k.seq[pid] = 0
@@ -78,11 +78,11 @@ func (k *beside) end(pid int64) {
 	must(k.t, kerr.ErrorForCode(resp.Markers[0].Topics[0].Partitions[0].ErrorCode))
 }
 
-func (k *beside) dir() string { return filepath.Join(k.kafka.Dir, "data", k.topic+"-0") }
+func (k *kafkaPair) dir() string { return filepath.Join(k.kafka.Dir, "data", k.topic+"-0") }
 
 // copy appends Kafka's new batches with the same segment boundaries, and returns the last base
 // offset.
-func (k *beside) copy() (last id.Offset) {
+func (k *kafkaPair) copy() (last id.Offset) {
 	bases, err := offsetsOf(vfs.OS(), k.dir(), logSuffix)
 	must(k.t, err)
 	for _, base := range bases {
@@ -107,7 +107,7 @@ func (k *beside) copy() (last id.Offset) {
 }
 
 // describeSegments lists the batches below an offset, and all aborted transactions.
-func inside(t *testing.T, fsys vfs.FS, dir string, below id.Offset) (out []string) {
+func describeSegments(t *testing.T, fsys vfs.FS, dir string, below id.Offset) (out []string) {
 	t.Helper()
 	bases, err := offsetsOf(fsys, dir, logSuffix)
 	must(t, err)
@@ -148,14 +148,14 @@ func TestKafkaReadsOurTransactions(t *testing.T) {
 	must(t, err)
 	for pid, commit := range []bool{false, true, false} {
 		for seq := range int32(2) {
-			_, err = l.AppendAsLeader(transacted(t, int64(pid), 0, seq, 1), 0, now)
+			_, err = l.AppendAsLeader(txnBatch(t, int64(pid), 0, seq, 1), 0, now)
 			must(t, err)
 		}
 		_, err = l.AppendMarker(marker(int64(pid), 0, commit), 0, now)
 		must(t, err)
 	}
 	must(t, l.Close())
-	got := dumped(t, dir, 9, 9)
+	got := checkWithKafkaDump(t, dir, 9, 9)
 	want := []string{"version: 0 producerId: 0 firstOffset: 0 lastOffset: 2 lastStableOffset: 3", "version: 0 producerId: 2 firstOffset: 6 lastOffset: 8 lastStableOffset: 9"}
 	if !slices.Equal(got, want) {
 		t.Errorf("Kafka reads the aborted transactions %q, want %q", got, want)
@@ -170,7 +170,7 @@ func TestCompactsTransactionsAsKafkaDoes(t *testing.T) {
 	t.Cleanup(client.Close)
 	seed := testtool.Seed(t)
 	for _, kept := range []int64{0, 24 * time.Hour.Milliseconds()} {
-		k := &beside{keyed: newKeyed(t, seed), kafka: kafka, client: client, topic: fmt.Sprint("markers-", kept), open: map[int64]bool{}}
+		k := &kafkaPair{keyedLog: newKeyedLog(t, seed), kafka: kafka, client: client, topic: fmt.Sprint("markers-", kept), open: map[int64]bool{}}
 		k.cfg.SegmentBytes = 1 << 20
 		k.l, _ = open(t, k.fs, k.cfg)
 		k.clock = time.Now().Add(10 * time.Minute).UnixMilli() // later than any marker, so that none begins a segment
@@ -211,7 +211,7 @@ func TestCompactsTransactionsAsKafkaDoes(t *testing.T) {
 			must(t, err)
 			produceTo(t, client, k.topic, b)
 			upTo := k.copy()
-			if before, ours := inside(t, vfs.OS(), k.dir(), upTo), inside(t, k.fs, k.l.dir, upTo); !slices.Equal(before, ours) {
+			if before, ours := describeSegments(t, vfs.OS(), k.dir(), upTo), describeSegments(t, k.fs, k.l.dir, upTo); !slices.Equal(before, ours) {
 				t.Fatalf("%s, before compaction %d:\nKafka has %s\nwe have   %s", k.topic, round, strings.Join(before, "\n"), strings.Join(ours, "\n"))
 			}
 			cleans(0)
@@ -227,10 +227,10 @@ func TestCompactsTransactionsAsKafkaDoes(t *testing.T) {
 			rules.Now, rules.DeletesKept = time.Now().UnixMilli(), kept
 			_, err = k.l.Compact(context.Background(), rules)
 			must(t, err)
-			if theirs, ours := inside(t, vfs.OS(), k.dir(), upTo), inside(t, k.fs, k.l.dir, upTo); !slices.Equal(theirs, ours) {
+			if theirs, ours := describeSegments(t, vfs.OS(), k.dir(), upTo), describeSegments(t, k.fs, k.l.dir, upTo); !slices.Equal(theirs, ours) {
 				t.Fatalf("%s, compaction %d up to %d:\nKafka keeps\n%s\nwe keep\n%s", k.topic, round, upTo, strings.Join(theirs, "\n"), strings.Join(ours, "\n"))
 			}
-			theirs, ours := holds(t, vfs.OS(), k.dir(), upTo), holds(t, k.fs, k.l.dir, upTo)
+			theirs, ours := storedRecords(t, vfs.OS(), k.dir(), upTo), storedRecords(t, k.fs, k.l.dir, upTo)
 			if fmt.Sprint(sorted(theirs)) != fmt.Sprint(sorted(ours)) {
 				t.Fatalf("%s, compaction %d:\nKafka keeps %v\nwe keep     %v", k.topic, round, sorted(theirs), sorted(ours))
 			}

@@ -235,7 +235,7 @@ func TestReadLimits(t *testing.T) {
 	}
 }
 
-func TestFollowerRefusesWhatDoesNotFit(t *testing.T) {
+func TestFollowerAppendValidation(t *testing.T) {
 	leader, _ := open(t, vfs.NewMem(nil), Config{})
 	for i := range 6 {
 		appendN(t, leader, 2, id.LeaderEpoch(i/2))
@@ -382,7 +382,7 @@ func TestDelete(t *testing.T) {
 }
 
 // Suffixed names stay within the file name limit and do not collide.
-func TestNamesOfGoneDirectories(t *testing.T) {
+func TestLongDirectoryNamesCanBeSetAsideAndDeleted(t *testing.T) {
 	ids := []string{strings.Repeat("a", 22), strings.Repeat("b", 22)}
 	for _, n := range []int{1, 217, 218, 219, 223, 224, 248, 249} {
 		fsys := vfs.NewMem(nil)

@@ -32,9 +32,9 @@ func (m *model) end() id.Offset {
 }
 
 // truncate drops batches that hold offset or later.
-func (m *model) cut(offset id.Offset) {
+func (m *model) truncate(offset id.Offset) {
 	if offset >= m.end() {
-		m.cutBegun(offset)
+		m.truncateEpochs(offset)
 		return
 	}
 	n := 0
@@ -42,10 +42,10 @@ func (m *model) cut(offset id.Offset) {
 		n++
 	}
 	m.batches = m.batches[:n:n]
-	m.cutBegun(m.end())
+	m.truncateEpochs(m.end())
 }
 
-func (m *model) cutBegun(end id.Offset) {
+func (m *model) truncateEpochs(end id.Offset) {
 	m.begun = slices.DeleteFunc(m.begun, func(e EpochStart) bool { return e.Start >= end })
 }
 
@@ -209,7 +209,7 @@ func (x *machine) actions() map[string]func(*rapid.T) {
 			}
 			end, err := x.l.TruncateTo(offset)
 			x.must(err)
-			if x.m.cut(offset); end != x.m.end() || x.l.SyncedEnd() > end {
+			if x.m.truncate(offset); end != x.m.end() || x.l.SyncedEnd() > end {
 				x.t.Fatalf("truncated to %d: end %d, want %d", offset, end, x.m.end())
 			}
 			x.resend(t)
@@ -253,7 +253,7 @@ func (x *machine) actions() map[string]func(*rapid.T) {
 				x.t.Fatalf("synced to %d, after the crash the log ends at %d", synced, end)
 			}
 			if end < x.m.end() {
-				x.m.cut(end)
+				x.m.truncate(end)
 			}
 			if x.m.end() != end {
 				x.t.Fatalf("the log ends at %d, in the middle of a batch", end)
@@ -420,11 +420,11 @@ func (x *machine) examine(fsys *vfs.Mem, before *model, synced id.Offset) {
 	if r.LostBelow != 0 || len(r.Damaged) != 0 { // Rot is allowed: unsynced pages may be lost in any order
 		x.t.Fatalf("power loss: %+v", r)
 	}
-	anew := x.m.base != before.base
-	if kept := min(synced, x.m.end()); l.LogEnd() < kept && !anew {
+	reset := x.m.base != before.base
+	if kept := min(synced, x.m.end()); l.LogEnd() < kept && !reset {
 		x.t.Fatalf("power loss: synced to %d, log ends at %d", kept, l.LogEnd())
 	}
-	if start := min(before.start, x.m.start); l.LogStart() < start && !anew {
+	if start := min(before.start, x.m.start); l.LogStart() < start && !reset {
 		x.t.Fatalf("power loss: log start %d, was %d", l.LogStart(), start)
 	}
 	known := map[id.Offset][]record.Batch{}
@@ -437,7 +437,7 @@ func (x *machine) examine(fsys *vfs.Mem, before *model, synced id.Offset) {
 		}
 	}
 	end := l.LogEnd()
-	if anew && l.LogStart() == end && end == x.m.base && end > before.end() && (len(l.Producers()) > 0 || len(l.Epochs()) > 0) {
+	if reset && l.LogStart() == end && end == x.m.base && end > before.end() && (len(l.Producers()) > 0 || len(l.Epochs()) > 0) {
 		x.t.Fatalf("power loss: reset to %d, but kept producers %v and epochs %v", end, l.Producers(), l.Epochs())
 	}
 	for _, e := range l.Epochs() {
@@ -453,7 +453,7 @@ func (x *machine) examine(fsys *vfs.Mem, before *model, synced id.Offset) {
 			x.t.Fatalf("power loss: batch at %d is taken for a duplicate, but the log ends at %d", b.BaseOffset(), end)
 		}
 	}
-	if !anew {
+	if !reset {
 		x.examineTransactions(l, before)
 	}
 	// It must be a working log.

@@ -9,9 +9,9 @@ import (
 )
 
 // A file that compaction removes while it is being copied does not remain at the destination.
-func TestMoveBesideACompaction(t *testing.T) {
+func TestMoveDuringCompaction(t *testing.T) {
 	for moment, reached := 0, true; reached; moment++ {
-		k := newKeyed(t, 1)
+		k := newKeyedLog(t, 1)
 		for range 3 {
 			k.write(2)
 			k.endAll()
@@ -39,7 +39,7 @@ func TestMoveBesideACompaction(t *testing.T) {
 
 // An aborted compaction may remove its temporary file during the final copy.
 func TestMoveEndsACompaction(t *testing.T) {
-	k := newKeyed(t, 1)
+	k := newKeyedLog(t, 1)
 	k.write(2)
 	begun := segmentPath(k.l.dir, 0, logSuffix) + ".tmp"
 	must(t, vfs.WriteFileAtomic(k.fs, begun, nil))

@@ -19,9 +19,9 @@ func TestPatchRestoresTheRecordsOrWritesNone(t *testing.T) {
 	base := testtool.Seed(t)
 	for seed := base; seed < base+24; seed++ {
 		compacted := [2]bool{seed&1 != 0, seed&2 != 0}
-		var logs [2]*keyed
+		var logs [2]*keyedLog
 		for i := range logs {
-			k := newKeyed(t, seed)
+			k := newKeyedLog(t, seed)
 			k.write(40)
 			k.endAll()
 			must(t, k.l.Roll(now))

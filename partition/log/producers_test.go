@@ -10,15 +10,15 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
-func produced(t testing.TB, pid int64, epoch int16, seq int32, n int) []byte {
+func idempotentBatch(t testing.TB, pid int64, epoch int16, seq int32, n int) []byte {
 	return batch(t, n, 10, "p", func(h *record.BatchHeader) { h.ProducerID, h.ProducerEpoch, h.BaseSequence = pid, epoch, seq })
 }
 
-func TestRetriesGetTheFirstAnswer(t *testing.T) {
+func TestRetriesReturnTheOriginalOffset(t *testing.T) {
 	fsys := vfs.NewMem(nil)
 	l, _ := open(t, fsys, Config{})
 	send := func(epoch int16, seq int32, n int) (Appended, error) {
-		return l.AppendAsLeader(produced(t, 7, epoch, seq, n), 0, now)
+		return l.AppendAsLeader(idempotentBatch(t, 7, epoch, seq, n), 0, now)
 	}
 	for seq := range int32(5) {
 		if a, err := send(0, seq, 1); err != nil || a.Base != id.Offset(seq) {
@@ -78,11 +78,11 @@ func TestRetriesGetTheFirstAnswer(t *testing.T) {
 func TestUnknownProducerBeginsAnywhere(t *testing.T) {
 	l, _ := open(t, vfs.NewMem(nil), Config{})
 	for seq := range int32(7) {
-		_, err := l.AppendAsLeader(produced(t, 7, 0, seq, 1), 0, now+int64(seq))
+		_, err := l.AppendAsLeader(idempotentBatch(t, 7, 0, seq, 1), 0, now+int64(seq))
 		must(t, err)
 	}
 	must(t, l.SetLogStart(7, now))
-	if _, err := l.AppendAsLeader(produced(t, 7, 0, 7, 1), 0, now+7); err != nil {
+	if _, err := l.AppendAsLeader(idempotentBatch(t, 7, 0, 7, 1), 0, now+7); err != nil {
 		t.Fatalf("its records are gone, not its state: %v", err)
 	}
 	if n := l.ExpireProducers(now + 7); n != 0 {
@@ -91,7 +91,7 @@ func TestUnknownProducerBeginsAnywhere(t *testing.T) {
 	if n := l.ExpireProducers(now + 8); n != 1 || len(l.Producers()) != 0 {
 		t.Fatalf("%d expired", n)
 	}
-	if _, err := l.AppendAsLeader(produced(t, 7, 0, 14, 1), 0, now+9); err != nil {
+	if _, err := l.AppendAsLeader(idempotentBatch(t, 7, 0, 14, 1), 0, now+9); err != nil {
 		t.Fatal(err)
 	}
 	if got := l.Producers(); len(got) != 1 || got[0] != (ProducerInfo{ID: 7, Epoch: 0, LastSequence: 14, LastSeen: now + 9, LastTimestamp: now, TransactionStart: -1, CoordinatorEpoch: -1}) {
@@ -101,15 +101,15 @@ func TestUnknownProducerBeginsAnywhere(t *testing.T) {
 
 func TestSequencesWrap(t *testing.T) {
 	l, _ := open(t, vfs.NewMem(nil), Config{})
-	for _, b := range [][]byte{produced(t, 1, 0, math.MaxInt32-1, 2), produced(t, 1, 0, 0, 2)} {
+	for _, b := range [][]byte{idempotentBatch(t, 1, 0, math.MaxInt32-1, 2), idempotentBatch(t, 1, 0, 0, 2)} {
 		_, err := l.AppendAsLeader(b, 0, now)
 		must(t, err)
 	}
-	if _, err := l.AppendAsLeader(produced(t, 1, 0, math.MaxInt32-5, 2), 0, now); !errors.Is(err, ErrOutOfOrderSequence) {
+	if _, err := l.AppendAsLeader(idempotentBatch(t, 1, 0, math.MaxInt32-5, 2), 0, now); !errors.Is(err, ErrOutOfOrderSequence) {
 		t.Fatal(err)
 	}
 	l, _ = open(t, vfs.NewMem(nil), Config{})
-	for _, b := range [][]byte{produced(t, 1, 0, math.MaxInt32-1, 4), produced(t, 1, 0, 2, 2)} {
+	for _, b := range [][]byte{idempotentBatch(t, 1, 0, math.MaxInt32-1, 4), idempotentBatch(t, 1, 0, 2, 2)} {
 		_, err := l.AppendAsLeader(b, 0, now)
 		must(t, err)
 	}
@@ -119,7 +119,7 @@ func TestSequencesWrap(t *testing.T) {
 func TestFollowerKnowsTheProducers(t *testing.T) {
 	leader, _ := open(t, vfs.NewMem(nil), Config{})
 	for seq := range int32(3) {
-		_, err := leader.AppendAsLeader(produced(t, 7, 0, seq, 1), 4, now)
+		_, err := leader.AppendAsLeader(idempotentBatch(t, 7, 0, seq, 1), 4, now)
 		must(t, err)
 	}
 	data, err := leader.Read(Fetch{MaxBytes: 1 << 20, UpTo: All})
@@ -129,16 +129,16 @@ func TestFollowerKnowsTheProducers(t *testing.T) {
 	if err != nil || a.Base != 0 || a.Last != 2 {
 		t.Fatal(a, err)
 	}
-	if a, err := follower.AppendAsLeader(produced(t, 7, 0, 1, 1), 5, now); err != nil || !a.Duplicate || a.Base != 1 {
+	if a, err := follower.AppendAsLeader(idempotentBatch(t, 7, 0, 1, 1), 5, now); err != nil || !a.Duplicate || a.Base != 1 {
 		t.Fatal(a, err)
 	}
 }
 
 func FuzzDecodeProducers(f *testing.F) {
 	ps := producers{}
-	ps.update(record.Batch(produced(f, 7, 0, 3, 2)), now)
+	ps.update(record.Batch(idempotentBatch(f, 7, 0, 3, 2)), now)
 	f.Add(snapshot{producers: ps}.encode())
-	ps.update(record.Batch(transacted(f, 8, 0, 3, 2)), now)
+	ps.update(record.Batch(txnBatch(f, 8, 0, 3, 2)), now)
 	f.Add(snapshot{ps, true, []endedTransaction{{3, 5}}}.encode())
 	f.Add([]byte(producersMagic))
 	f.Fuzz(func(t *testing.T, data []byte) {
@@ -155,7 +155,7 @@ func TestTooManyProducers(t *testing.T) {
 		ps[pid] = &producer{lastSeen: pid, coordinator: -1}
 	}
 	ps[0].open = &openTransaction{}
-	ps.update(record.Batch(produced(t, maxProducers, 0, 0, 1)), maxProducers)
+	ps.update(record.Batch(idempotentBatch(t, maxProducers, 0, 0, 1)), maxProducers)
 	if n := len(ps); n > maxProducers*3/4+2 {
 		t.Fatalf("%d producers are remembered", n)
 	}

@@ -111,7 +111,7 @@ func TestStretch(t *testing.T) {
 	}
 }
 
-func TestStretchOfWhatHasChanged(t *testing.T) {
+func TestNoSendfileAfterExternalModification(t *testing.T) {
 	const flipped = 150 << 10
 	all := Fetch{MaxBytes: 300 << 10, UpTo: All}
 	for name, segment := range map[string]int64{"a sealed segment": 400 << 10, "the newest segment": 10 << 20} {

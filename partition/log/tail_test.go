@@ -57,10 +57,10 @@ func TestTailNeedsNoDisk(t *testing.T) {
 
 // Tails never mismatch because of compaction, even if a full key map made it rewrite batches above
 // ReplacedBy, or ReplacedBy was lost.
-func TestCompactionContradictsNobody(t *testing.T) {
+func TestCompactionCausesNoFalseDivergence(t *testing.T) {
 	for _, forgets := range []bool{false, true} {
 		for seed := range uint64(4) {
-			k := newKeyed(t, seed)
+			k := newKeyedLog(t, seed)
 			k.keys = 300
 			k.write(60)
 			k.endAll()
@@ -103,7 +103,7 @@ func TestCompactionContradictsNobody(t *testing.T) {
 
 // Recovery reads only the headers of synced batches. A corrupt CRC there must not make a follower
 // truncate its intact copy.
-func TestDamagedTailContradictsNobody(t *testing.T) {
+func TestCorruptTailCausesNoFalseDivergence(t *testing.T) {
 	disk := vfs.NewMem(nil)
 	l, _, err := Open(disk, "data/t-0", Config{}, now)
 	must(t, err)

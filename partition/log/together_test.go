@@ -17,7 +17,7 @@ import (
 
 // A power loss during CloseAll changes no log's state. After it completes, logs open without a
 // scan.
-func TestClosedTogether(t *testing.T) {
+func TestCloseAllSurvivesPowerLoss(t *testing.T) {
 	seed := testtool.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	disk := vfs.NewMem(nil)
@@ -34,18 +34,18 @@ func TestClosedTogether(t *testing.T) {
 	dir := func(i int) string { return fmt.Sprint("data/t-", i) }
 	var open [logs]*Log
 	var want [logs][]byte
-	var says [logs]string
+	var wantStates [logs]string
 	for i := range open {
 		l, _, err := Open(fsys, dir(i), cfg, now)
 		must(t, err)
 		for n := range 10 + i {
 			appendN(t, l, 2, 0)
-			_, err := l.AppendAsLeader(transacted(t, 1, 0, int32(n), 1), 0, now)
+			_, err := l.AppendAsLeader(txnBatch(t, 1, 0, int32(n), 1), 0, now)
 			must(t, err)
 		}
 		_, err = l.Sync()
 		must(t, err)
-		open[i], want[i], says[i] = l, bytes.Join(asBytes(readAll(t, l)), nil), answers(t, l)
+		open[i], want[i], wantStates[i] = l, bytes.Join(asBytes(readAll(t, l)), nil), derivedState(t, l)
 	}
 	watched = true
 	closing := CloseAll(fsys, "data")
@@ -59,8 +59,8 @@ func TestClosedTogether(t *testing.T) {
 		for i := range open {
 			l, r, err := openAgain(disk, dir(i), cfg)
 			must(t, err)
-			if got := bytes.Join(asBytes(readAll(t, l)), nil); !bytes.Equal(got, want[i]) || answers(t, l) != says[i] || clean && !r.Clean {
-				t.Errorf("log %d: %d bytes of %d, clean %t, %s, want %s", i, len(got), len(want[i]), r.Clean, answers(t, l), says[i])
+			if got := bytes.Join(asBytes(readAll(t, l)), nil); !bytes.Equal(got, want[i]) || derivedState(t, l) != wantStates[i] || clean && !r.Clean {
+				t.Errorf("log %d: %d bytes of %d, clean %t, %s, want %s", i, len(got), len(want[i]), r.Clean, derivedState(t, l), wantStates[i])
 			}
 		}
 	}
@@ -75,10 +75,10 @@ func TestClosedTogether(t *testing.T) {
 
 // Open detects a sealed segment that was removed or truncated at a batch boundary, even in a
 // compacted log. The log start offset must not advance, or followers would delete their copies.
-func TestLostWhileClosed(t *testing.T) {
+func TestOpenDetectsLostSealedData(t *testing.T) {
 	seed := testtool.Seed(t)
 	for i := range uint64(200) {
-		k := newKeyed(t, seed+i)
+		k := newKeyedLog(t, seed+i)
 		k.cfg.SegmentBytes = 500
 		must(t, k.l.SetConfig(k.cfg))
 		compacted := k.rng.IntN(2) == 0
@@ -118,7 +118,7 @@ func TestLostWhileClosed(t *testing.T) {
 				_, rest, err = record.Next(rest)
 				must(t, err)
 			}
-			must(t, cut(disk, name, int64(size)))
+			must(t, truncateFile(disk, name, int64(size)))
 			how += fmt.Sprintf(", then a segment is cut from %d to %d bytes", len(data), size)
 		}
 		for range 2 { // the loss is reported again until it is repaired
@@ -136,7 +136,7 @@ func TestLostWhileClosed(t *testing.T) {
 	}
 }
 
-func cut(d *vfs.Mem, name string, size int64) error {
+func truncateFile(d *vfs.Mem, name string, size int64) error {
 	f, err := d.OpenRW(name)
 	if err != nil {
 		return err
@@ -145,17 +145,17 @@ func cut(d *vfs.Mem, name string, size int64) error {
 }
 
 // A kill or power loss during Close or CloseAll changes neither records nor timestamp lookups.
-func TestEndedWhileClosing(t *testing.T) {
+func TestCrashWhileClosing(t *testing.T) {
 	seed := testtool.Seed(t)
 	for history := range uint64(40) {
-		endedWhileClosing(t, rand.New(rand.NewPCG(seed, history)))
+		testCrashWhileClosing(t, rand.New(rand.NewPCG(seed, history)))
 		if t.Failed() {
 			t.Fatalf("history %d of seed %d", history, seed)
 		}
 	}
 }
 
-func endedWhileClosing(t *testing.T, rng *rand.Rand) {
+func testCrashWhileClosing(t *testing.T, rng *rand.Rand) {
 	disk := vfs.NewMem(nil)
 	cfg := Config{SegmentBytes: 1500, IndexIntervalBytes: 100}
 	together, seq := rng.IntN(2) == 0, int32(0)
@@ -173,7 +173,7 @@ func endedWhileClosing(t *testing.T, rng *rand.Rand) {
 		must(t, err)
 		must(t, l.BeginEpoch(epoch))
 		for range []int{1 + rng.IntN(6), 0}[rng.IntN(2)] {
-			_, err := l.AppendAsLeader(transacted(t, 1, 0, seq, 1), epoch, now)
+			_, err := l.AppendAsLeader(txnBatch(t, 1, 0, seq, 1), epoch, now)
 			must(t, err)
 			seq++
 			if rng.IntN(2) == 0 {
@@ -239,19 +239,19 @@ func TestDurableIsNotScanned(t *testing.T) {
 	for range 20 {
 		appendN(t, l, 2, 1)
 	}
-	want, said := bytes.Join(asBytes(readAll(t, l)), nil), answers(t, l)
+	want, wantState := bytes.Join(asBytes(readAll(t, l)), nil), derivedState(t, l)
 	_, r := open(t, disk.CrashClone(newRand(1), vfs.Crash{Keep: 1}), cfg)
 	cfg.DurableTo = durable
 	l, some := open(t, disk.CrashClone(newRand(1), vfs.Crash{Keep: 1}), cfg)
 	if some.ScannedBytes == 0 || some.ScannedBytes >= r.ScannedBytes {
 		t.Errorf("%d bytes are scanned, of %d", some.ScannedBytes, r.ScannedBytes)
 	}
-	if got := bytes.Join(asBytes(readAll(t, l)), nil); !bytes.Equal(got, want) || answers(t, l) != said {
-		t.Errorf("%d bytes of %d, %s, want %s", len(got), len(want), answers(t, l), said)
+	if got := bytes.Join(asBytes(readAll(t, l)), nil); !bytes.Equal(got, want) || derivedState(t, l) != wantState {
+		t.Errorf("%d bytes of %d, %s, want %s", len(got), len(want), derivedState(t, l), wantState)
 	}
 }
 
-func TestOnlyWhatIsNewIsRead(t *testing.T) {
+func TestRecoveryReadsOnlyAppendsSinceCleanClose(t *testing.T) {
 	disk := vfs.NewMem(nil)
 	l, _, err := openAgain(disk, "data/t-0", Config{})
 	must(t, err)
@@ -294,7 +294,7 @@ func TestShorterThanDurable(t *testing.T) {
 	must(t, err)
 	info, err := disk.Stat(segmentPath(l.dir, 0, logSuffix))
 	must(t, err)
-	change(t, disk, segmentPath(l.dir, 0, logSuffix), info.Size-1, 1)
+	flipBits(t, disk, segmentPath(l.dir, 0, logSuffix), info.Size-1, 1)
 	l, r := open(t, disk, Config{DurableTo: l.LogEnd() + 1})
 	if r.CutBytes == 0 || l.LogEnd() != 10 {
 		t.Errorf("%d bytes were cut, the log ends at %d", r.CutBytes, l.LogEnd())

@@ -14,7 +14,7 @@ import (
 )
 
 // txnBatch builds a transactional batch.
-func transacted(t testing.TB, pid int64, epoch int16, seq int32, n int) []byte {
+func txnBatch(t testing.TB, pid int64, epoch int16, seq int32, n int) []byte {
 	return batch(t, n, 10, "t", func(h *record.BatchHeader) {
 		h.ProducerID, h.ProducerEpoch, h.BaseSequence, h.Transactional = pid, epoch, seq, true
 	})
@@ -40,12 +40,12 @@ func TestTransactionsOfALog(t *testing.T) {
 		return a.Base
 	}
 	put(batch(t, 3, 10, "plain", nil)) // 0 to 2
-	put(transacted(t, 1, 0, 0, 2))     // 3, 4
-	put(transacted(t, 2, 0, 0, 1))     // 5
-	put(transacted(t, 1, 0, 2, 1))     // 6
+	put(txnBatch(t, 1, 0, 0, 2))       // 3, 4
+	put(txnBatch(t, 2, 0, 0, 1))       // 5
+	put(txnBatch(t, 1, 0, 2, 1))       // 6
 	end(marker(2, 0, false))           // 7
 	end(marker(1, 0, true))            // 8
-	put(transacted(t, 2, 0, 1, 1))     // 9
+	put(txnBatch(t, 2, 0, 1, 1))       // 9
 	end(marker(3, 0, false))           // 10: it has no transaction here
 	check := func(when string) {
 		t.Helper()
@@ -75,7 +75,7 @@ func TestTransactionsOfALog(t *testing.T) {
 				t.Errorf("%s: aborted in [%d, %d): %v %v, want %t", when, c.from, c.upTo, got, err, c.want)
 			}
 		}
-		if _, err := l.AppendAsLeader(produced(t, 2, 0, 2, 1), 0, now); !errors.Is(err, ErrTransactionState) {
+		if _, err := l.AppendAsLeader(idempotentBatch(t, 2, 0, 2, 1), 0, now); !errors.Is(err, ErrTransactionState) {
 			t.Errorf("%s: records outside of the open transaction: %v", when, err)
 		}
 		if n := l.ExpireProducers(now); n != 0 {
@@ -107,19 +107,19 @@ func TestTransactionsOfALog(t *testing.T) {
 	if _, err := l.AppendMarker(old, 0, now); !errors.Is(err, ErrCoordinatorFenced) {
 		t.Errorf("a marker of an older coordinator: %v", err)
 	}
-	if _, err := l.AppendAsLeader(transacted(t, 2, 1, 2, 1), 0, now); !errors.Is(err, ErrOutOfOrderSequence) {
+	if _, err := l.AppendAsLeader(txnBatch(t, 2, 1, 2, 1), 0, now); !errors.Is(err, ErrOutOfOrderSequence) {
 		t.Errorf("the epoch that a marker brought begins with sequence 2: %v", err)
 	}
-	put(transacted(t, 2, 1, 0, 1))
+	put(txnBatch(t, 2, 1, 0, 1))
 }
 
 // A stale transaction index has a valid checksum, so only a scan of the records detects it.
-func TestOlderListOfAbortedTransactions(t *testing.T) {
+func TestStaleTransactionIndexIsRebuilt(t *testing.T) {
 	fsys := vfs.NewMem(nil)
 	l, _ := open(t, fsys, Config{})
 	abort := func(pid int64) {
 		t.Helper()
-		_, err := l.AppendAsLeader(transacted(t, pid, 0, 0, 1), 0, now)
+		_, err := l.AppendAsLeader(txnBatch(t, pid, 0, 0, 1), 0, now)
 		must(t, err)
 		_, err = l.AppendMarker(marker(pid, 0, false), 0, now)
 		must(t, err)
@@ -160,7 +160,7 @@ func TestOlderListOfAbortedTransactions(t *testing.T) {
 func TestTruncationOfTransactions(t *testing.T) {
 	for _, segment := range []int64{0, 100} {
 		l, _ := open(t, vfs.NewMem(nil), Config{SegmentBytes: segment})
-		for _, b := range [][]byte{transacted(t, 1, 0, 0, 1), transacted(t, 2, 0, 0, 1), transacted(t, 1, 0, 1, 1)} {
+		for _, b := range [][]byte{txnBatch(t, 1, 0, 0, 1), txnBatch(t, 2, 0, 0, 1), txnBatch(t, 1, 0, 1, 1)} {
 			_, err := l.AppendAsLeader(b, 0, now)
 			must(t, err)
 		}
@@ -189,7 +189,7 @@ func TestTransactionAcrossTheLogStart(t *testing.T) {
 	cfg := Config{SegmentBytes: 100}
 	l, _ := open(t, fsys, cfg)
 	for seq := range int32(6) {
-		_, err := l.AppendAsLeader(transacted(t, 1, 0, seq, 1), 0, now)
+		_, err := l.AppendAsLeader(txnBatch(t, 1, 0, seq, 1), 0, now)
 		must(t, err)
 	}
 	must(t, l.SetLogStart(4, now))
@@ -213,7 +213,7 @@ func TestTransactionAcrossTheLogStart(t *testing.T) {
 }
 
 // A marker stays while its transaction has batches, and then for delete.retention.ms.
-func TestMarkersGoInTime(t *testing.T) {
+func TestMarkersExpire(t *testing.T) {
 	l, _ := open(t, vfs.NewMem(nil), Config{})
 	put := func(pid int64, seq int32, key string) {
 		t.Helper()
@@ -273,19 +273,19 @@ func TestMarkersGoInTime(t *testing.T) {
 // A write may fail during a leader change and still reach the log. If librdkafka then aborts, it
 // reuses the sequence numbers in its next transaction. Those records must be appended once, and not
 // be mistaken for duplicates of the aborted ones.
-func TestSequencesOfAbortedTransactionsComeAgain(t *testing.T) {
+func TestSequencesOfAbortedTransactionsCanBeReused(t *testing.T) {
 	for seed := range uint64(300) {
 		rng := rand.New(rand.NewPCG(seed, 0))
 		fsys := vfs.NewMem(nil)
 		l, _ := open(t, fsys, Config{SegmentBytes: int64(rng.IntN(2) * 300)})
 		next := int32(0) // the client's next sequence number
-		var story []string
-		say := func(format string, args ...any) { story = append(story, fmt.Sprintf(format, args...)) }
+		var trace []string
+		note := func(format string, args ...any) { trace = append(trace, fmt.Sprintf(format, args...)) }
 		send := func(seq int32, n int) Appended {
 			t.Helper()
-			a, err := l.AppendAsLeader(transacted(t, 1, 0, seq, n), 0, now)
+			a, err := l.AppendAsLeader(txnBatch(t, 1, 0, seq, n), 0, now)
 			if err != nil {
-				t.Fatalf("seed %d: %d records from %d: %v\n%s", seed, n, seq, err, strings.Join(story, "\n"))
+				t.Fatalf("seed %d: %d records from %d: %v\n%s", seed, n, seq, err, strings.Join(trace, "\n"))
 			}
 			return a
 		}
@@ -296,22 +296,22 @@ func TestSequencesOfAbortedTransactionsComeAgain(t *testing.T) {
 				n := 1 + rng.IntN(2)
 				switch rng.IntN(5) {
 				case 0: // appended but reported as failed; the client aborts
-					say("%d records from %d are written, and the client gives up", n, seq)
+					note("%d records from %d are written, and the client gives up", n, seq)
 					send(seq, n)
 					if rng.IntN(2) == 0 {
 						send(seq+int32(n), 1) // a pipelined batch
 					}
 					aborts = true
 				case 1: // the same, and sent again
-					say("%d records from %d are written twice", n, seq)
+					note("%d records from %d are written twice", n, seq)
 					first := send(seq, n)
 					a := send(seq, n)
 					if !a.Duplicate || a.Base != first.Base {
-						t.Fatalf("seed %d: a repeat is %+v, the first was %+v\n%s", seed, a, first, strings.Join(story, "\n"))
+						t.Fatalf("seed %d: a repeat is %+v, the first was %+v\n%s", seed, a, first, strings.Join(trace, "\n"))
 					}
 					acked = append(acked, a)
 				default:
-					say("%d records from %d are written", n, seq)
+					note("%d records from %d are written", n, seq)
 					acked = append(acked, send(seq, n))
 				}
 				if aborts {
@@ -321,7 +321,7 @@ func TestSequencesOfAbortedTransactionsComeAgain(t *testing.T) {
 			}
 			next = seq
 			aborts = aborts || rng.IntN(4) == 0
-			say("aborts: %t", aborts)
+			note("aborts: %t", aborts)
 			end, err := l.AppendMarker(marker(1, 0, !aborts), 0, now)
 			must(t, err)
 			for _, a := range acked {
@@ -331,13 +331,13 @@ func TestSequencesOfAbortedTransactionsComeAgain(t *testing.T) {
 				gone, err := l.Aborted(a.Base, a.Last+1)
 				must(t, err)
 				if a.Base <= committed || len(gone) > 0 {
-					t.Fatalf("seed %d: committed records were acknowledged at old or aborted offset %d; aborted %v\n%s", seed, a.Base, gone, strings.Join(story, "\n"))
+					t.Fatalf("seed %d: committed records were acknowledged at old or aborted offset %d; aborted %v\n%s", seed, a.Base, gone, strings.Join(trace, "\n"))
 				}
 				committed = a.Last
 			}
 			committed = max(committed, end.Last)
 			if rng.IntN(4) == 0 {
-				say("the leader starts again")
+				note("the leader starts again")
 				if rng.IntN(2) == 0 {
 					must(t, l.Close())
 				}
@@ -347,15 +347,15 @@ func TestSequencesOfAbortedTransactionsComeAgain(t *testing.T) {
 	}
 }
 
-func TestSequencesOfAbortedTransactionsComeInOrder(t *testing.T) {
+func TestReusedSequencesMustBeInOrder(t *testing.T) {
 	l, _ := open(t, vfs.NewMem(nil), Config{})
-	_, err := l.AppendAsLeader(transacted(t, 1, 0, 0, 2), 0, now)
+	_, err := l.AppendAsLeader(txnBatch(t, 1, 0, 0, 2), 0, now)
 	must(t, err)
 	_, err = l.AppendMarker(marker(1, 0, false), 0, now)
 	must(t, err)
-	_, err = l.AppendAsLeader(transacted(t, 1, 0, 2, 2), 0, now) // indistinguishable from the next batch
+	_, err = l.AppendAsLeader(txnBatch(t, 1, 0, 2, 2), 0, now) // indistinguishable from the next batch
 	must(t, err)
-	if a, err := l.AppendAsLeader(transacted(t, 1, 0, 0, 2), 0, now); !errors.Is(err, ErrOutOfOrderSequence) {
+	if a, err := l.AppendAsLeader(txnBatch(t, 1, 0, 0, 2), 0, now); !errors.Is(err, ErrOutOfOrderSequence) {
 		t.Errorf("%+v %v", a, err)
 	}
 }

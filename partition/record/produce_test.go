@@ -160,7 +160,7 @@ func TestProduceRefusals(t *testing.T) {
 	}
 }
 
-func TestDeepLooksIntoPackedBatches(t *testing.T) {
+func TestDeepValidatesCompressedBatches(t *testing.T) {
 	h := PlainHeader()
 	h.Codec = Gzip
 	good := build(t, h, Record{Value: []byte("v")})
@@ -178,7 +178,7 @@ func TestDeepLooksIntoPackedBatches(t *testing.T) {
 	}
 }
 
-func TestBombs(t *testing.T) {
+func TestDecompressionLimit(t *testing.T) {
 	zeros := make([]byte, 1<<20)
 	inner := set(message{magic: 1, timestamp: testNow, value: zeros})
 	for _, codec := range []Codec{Gzip, Snappy, LZ4} {
@@ -337,7 +337,7 @@ func TestDownConvertLimits(t *testing.T) {
 }
 
 // Highly compressed data is converted over several calls.
-func TestDownConvertEndsSoon(t *testing.T) {
+func TestDownConvertBoundsDecompressedBytes(t *testing.T) {
 	const batches = 10
 	c, h := NewCodecs(0), PlainHeader()
 	h.Codec = Gzip
@@ -594,7 +594,7 @@ func BenchmarkDownConvert(b *testing.B) {
 	}
 }
 
-func TestManyBombsInOneSet(t *testing.T) {
+func TestDecompressionLimitCoversTheWholeSet(t *testing.T) {
 	const most = 1 << 20
 	bomb := wrap(t, Gzip, message{magic: 0}, set(message{magic: 0, value: make([]byte, most/2)}))
 	c := NewCodecs(most)
@@ -650,22 +650,22 @@ func TestProduceBlamesRecords(t *testing.T) {
 }
 
 // As in Apache Kafka 4.4, the header's value is replaced. sarama always sends -1.
-func TestLargestTimestampIsTheRecords(t *testing.T) {
+func TestMaxTimestampIsComputedFromRecords(t *testing.T) {
 	rules := ProduceRules{Version: 3, MaxBatchBytes: 1000, Now: testNow, MaxBefore: 1000, MaxAfter: 1000, Deep: true}
 	for _, codec := range []Codec{None, Gzip} {
 		for _, headers := range [][]Header{nil, {{Key: "h"}}} {
-			for _, said := range []int64{NoTimestamp, testNow - 1000, testNow + 5, testNow + 1000} {
+			for _, declared := range []int64{NoTimestamp, testNow - 1000, testNow + 5, testNow + 1000} {
 				produce := func(middle int64) (Prepared, error) {
 					h := PlainHeader()
 					h.Codec = codec
 					recs := []Record{{Timestamp: testNow, Value: []byte("v")}, {Timestamp: middle, Value: []byte("v")}, {Timestamp: testNow + 1, Value: []byte("v")}}
 					recs[1].SetHeaders(headers)
 					b := build(t, h, recs...)
-					binary.BigEndian.PutUint64(b[atMaxTimestamp:], uint64(said))
+					binary.BigEndian.PutUint64(b[atMaxTimestamp:], uint64(declared))
 					b.seal()
 					return NewCodecs(0).PrepareProduce(b, rules)
 				}
-				name := fmt.Sprintf("%v, %d headers, declared %d", codec, len(headers), said)
+				name := fmt.Sprintf("%v, %d headers, declared %d", codec, len(headers), declared)
 				for middle, want := range map[int64]int64{testNow + 5: testNow + 5, NoTimestamp: testNow + 1} {
 					p, err := produce(middle)
 					must(t, err)

@@ -68,7 +68,7 @@ func TestHighWatermark(t *testing.T) {
 
 func TestNextISR(t *testing.T) {
 	out := func(l *Leader) { l.ISR = []id.BrokerID{1, 2} }
-	unheard := func(l *Leader) { l.Followers[3].End, l.Followers[3].fetched = -1, 0 }
+	neverFetched := func(l *Leader) { l.Followers[3].End, l.Followers[3].fetched = -1, 0 }
 	for _, c := range []struct {
 		name   string
 		change func(*Leader)
@@ -85,9 +85,9 @@ func TestNextISR(t *testing.T) {
 		{"two want to leave, and one is unfit", func(l *Leader) {
 			l.Followers[2].Leaving, l.Followers[3].Leaving, l.Followers[3].Unfit = true, true, true
 		}, true, []id.BrokerID{1, 2}},
-		{"one wants to leave, and the other has not fetched", func(l *Leader) { unheard(l); l.Followers[2].Leaving = true }, true, []id.BrokerID{1, 2, 3}},
-		{"the same, and the first is unfit", func(l *Leader) { unheard(l); l.Followers[2].Leaving, l.Followers[2].Unfit = true, true }, true, []id.BrokerID{1, 3}},
-		{"the same, and the leader is enough", func(l *Leader) { unheard(l); l.Followers[2].Leaving, l.MinISR = true, 1 }, true, []id.BrokerID{1, 3}},
+		{"one wants to leave, and the other has not fetched", func(l *Leader) { neverFetched(l); l.Followers[2].Leaving = true }, true, []id.BrokerID{1, 2, 3}},
+		{"the same, and the first is unfit", func(l *Leader) { neverFetched(l); l.Followers[2].Leaving, l.Followers[2].Unfit = true, true }, true, []id.BrokerID{1, 3}},
+		{"the same, and the leader is enough", func(l *Leader) { neverFetched(l); l.Followers[2].Leaving, l.MinISR = true, 1 }, true, []id.BrokerID{1, 3}},
 		{"one has caught up", out, true, []id.BrokerID{1, 2, 3}},
 		{"one has caught up, and an earlier leader may still serve", out, false, []id.BrokerID{1, 2}},
 		{"one is at the high watermark, but below the epoch start", func(l *Leader) { out(l); l.Took, l.Followers[3].End = 10, 9 }, true, []id.BrokerID{1, 2}},
@@ -129,7 +129,7 @@ func TestGoesAlone(t *testing.T) {
 	}
 }
 
-func TestFollowerBeginsAnew(t *testing.T) {
+func TestRestartOrTruncationResetsFollowerProgress(t *testing.T) {
 	l := leader(t)
 	l.Followers[2].Epoch--
 	l.End, l.Synced = 12, 12
@@ -144,6 +144,7 @@ func TestFollowerBeginsAnew(t *testing.T) {
 	}
 }
 
+// Parts detects divergence by leader epoch, and CutAt picks the truncation offset (KIP-279).
 func TestCut(t *testing.T) {
 	for _, c := range []struct {
 		name        string

@@ -124,7 +124,7 @@ func TestFetchAcknowledgesSyncedRecordsAndSkipsIdlePartitions(t *testing.T) {
 
 // The source may have processed a cancelled fetch, so the partition that it removed must be sent
 // again.
-func TestPartitionLeftOutByAFetchThatWasGivenUp(t *testing.T) {
+func TestPartitionRemovedByCancelledFetchIsResent(t *testing.T) {
 	withSession(t, func(t *testing.T, pool *Pool[*fakeSink], src *fakeSource, a, _ *fakeSink) {
 		src.responses <- []replication.Response{{Key: a.Key(), Code: 6}}
 		if req := src.expect("-0"); req.MaxWait > 2*minBackoff {

@@ -10,15 +10,15 @@ import (
 // clock agrees.
 func TestJumpsOfTheClock(t *testing.T) {
 	const minute, day = int64(60_000), int64(24 * 3600_000)
-	forGood := func(int64) int64 { return day }
+	permanent := func(int64) int64 { return day }
 	for _, c := range []struct {
 		name  string
 		off   func(minute int64) int64 // system clock offset in ms
 		alone bool                     // the Raft leader's clock did not jump
 		want  int64                    // retention clock offset after two hours
 	}{
-		{"permanent", forGood, false, day},
-		{"permanent, local only", forGood, true, 0},
+		{"permanent", permanent, false, day},
+		{"permanent, local only", permanent, true, 0},
 		{"permanent, backwards", func(int64) int64 { return -day }, false, -day},
 		{"for less than an hour", func(m int64) int64 { return day * min(1, (59-m%60)/9) }, false, 0},
 		{"repeated", func(m int64) int64 { return day * (m / 50) }, false, 0},

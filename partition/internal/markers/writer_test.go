@@ -10,14 +10,14 @@ import (
 )
 
 // A backlog of written markers is split into commands that fit a Raft entry, and none is left out.
-func TestWrittenMarkersAreToldInPortions(t *testing.T) {
+func TestWrittenMarkersAreReportedInBoundedBatches(t *testing.T) {
 	const transactions, partitions = 20, 2000
 	var written []*statepb.WrittenMarkers
 	for i := range transactions * partitions {
 		written = append(written, &statepb.WrittenMarkers{Id: fmt.Sprint("transaction ", i%transactions), Producer: int64(i % transactions),
 			Partitions: []*statepb.TopicPartitions{{TopicId: make([]byte, 16), Partitions: []int32{int32(i / transactions)}}}})
 	}
-	told := map[string]int{}
+	reported := map[string]int{}
 	for commands := 0; len(written) > 0; commands++ {
 		n := portion(written)
 		cmd := &statepb.MarkersWritten{Transactions: Merge(written[:n])}
@@ -26,12 +26,12 @@ func TestWrittenMarkersAreToldInPortions(t *testing.T) {
 		}
 		for _, w := range cmd.Transactions {
 			for _, ps := range w.Partitions {
-				told[fmt.Sprint(w.Id, ps.Partitions)]++
+				reported[fmt.Sprint(w.Id, ps.Partitions)]++
 			}
 		}
 		written = written[n:]
 	}
-	if len(told) != transactions*partitions {
-		t.Errorf("%d of %d markers were reported", len(told), transactions*partitions)
+	if len(reported) != transactions*partitions {
+		t.Errorf("%d of %d markers were reported", len(reported), transactions*partitions)
 	}
 }
