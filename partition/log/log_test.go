@@ -17,8 +17,8 @@ import (
 const now = 1_500_000_000_000
 
 func must(t tb, err error) {
-	t.Helper()
 	if err != nil {
+		t.Helper()
 		t.Fatal(err)
 	}
 }
