@@ -210,7 +210,7 @@ func (s system) serverLines(read func(string) ([]byte, error), from, to time.Tim
 		for text := range bytes.Lines(data) {
 			stamp, rest, _ := strings.Cut(strings.TrimPrefix(strings.TrimSpace(string(text)), "time="), " ")
 			at, err := time.Parse(time.RFC3339Nano, stamp)
-			if err != nil || at.Before(from) || at.After(to) || !strings.Contains(rest, "msg=\"group: ") && !strings.Contains(rest, "expiring sessions") {
+			if err != nil || at.Before(from) || at.After(to) || !strings.Contains(rest, " group=") && !strings.Contains(rest, "expiring sessions") {
 				continue
 			}
 			out = append(out, timelineEntry{at, rest})
