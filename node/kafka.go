@@ -2,26 +2,44 @@ package node
 
 import (
 	"context"
+	"math"
 
 	"github.com/barnabas-mq/barnabas/broker"
+	"github.com/barnabas-mq/barnabas/broker/quota"
 	"github.com/barnabas-mq/barnabas/internal/memory"
+	"github.com/barnabas-mq/barnabas/node/config"
 )
 
+// newKafka builds the Kafka server, which needs the broker ID from the first registration.
 func (n *node) newKafka() (*broker.Server, error) {
+	for _, warning := range n.certs.Warnings() {
+		n.log.Warn(warning)
+	}
 	c := n.cfg
-	self, _ := n.selfEpoch()
+	self, _ := n.life.BrokerEpoch()
 	return broker.New(broker.Config{
 		ID: self, NumPartitions: c.Topics.Partitions, ReplicationFactor: c.Topics.Replication, MinISR: c.Topics.MinISR,
 		NoAutoCreate: !c.Topics.AutoCreate, NoDelete: !c.Topics.Delete, RequestMaxBytes: c.Network.RequestMaxBytes, IdleTimeout: c.Network.MaxIdle, RefusalDelay: c.Network.RefusalDelay,
 		SendBuffer: c.Network.SendBuffer, ReceiveBuffer: c.Network.ReceiveBuffer, SlowRequest: c.Network.SlowRequest, Logger: n.log.With("component", "broker"),
-		Metrics: n.metrics, Left: n.clientLeft, Static: static(c), Keys: configKeys(c), OffsetsTopic: broker.OffsetsTopic{Off: !c.Groups.OffsetsTopic, Partitions: c.Groups.OffsetsTopicPartitions,
+		Metrics: n.metrics, Left: n.pages.ClientLeft, Static: static(c), Keys: configKeys(c), OffsetsTopic: broker.OffsetsTopic{Off: !c.Groups.OffsetsTopic, Partitions: c.Groups.OffsetsTopicPartitions,
 			Replication: c.Groups.OffsetsTopicReplication, SegmentBytes: c.Groups.OffsetsTopicSegmentBytes},
 		MaxMetadataBytes: c.Topics.MaxMetadataBytes, TransactionMaxTimeout: c.Transactions.MaxTimeout, Authorizer: n.authorizer, Quotas: quotas(c.Quotas),
 		Delegation:  broker.Delegation{Key: c.Delegation.Key, MaxLifetime: c.Delegation.MaxLifetime, Expiry: c.Delegation.Expiry},
 		MemoryLimit: int64(memory.Resolve(c.MemoryLimit)),
 		Secret:      func() []byte { return n.cluster.Keys().Secret() },
-	}, broker.Deps{Views: n.raft, Proposer: clientProposer{n}, Partitions: broker.FromManager(n.parts), Groups: n.client, Loggers: n.logLevels, ProveLeading: func(ctx context.Context) error {
+	}, broker.Deps{Views: n.raft, Proposer: n.proposer, Partitions: broker.FromManager(n.parts), Groups: n.client, Loggers: n.logLevels, ProveLeading: func(ctx context.Context) error {
 		_, err := n.raft.Prove(ctx)
 		return err
-	}, InTouch: n.reporter.AwaitLease, Quorum: n.describeQuorum, LogEnds: n.logEnds})
+	}, InTouch: n.reporter.AwaitLease, Quorum: n.peers.DescribeQuorum, LogEnds: n.ends.Lookup})
+}
+
+// quotas converts the static quota configuration.
+func quotas(c config.Quotas) broker.Quotas {
+	q := broker.Quotas{Window: c.Window, MutationWindow: c.MutationWindow, Others: map[quota.Kind]float64{}}
+	for kind, rate := range map[quota.Kind]int64{quota.Produced: c.Producer, quota.Consumed: c.Consumer} {
+		if rate < math.MaxInt64 {
+			q.Others[kind] = float64(rate)
+		}
+	}
+	return q
 }

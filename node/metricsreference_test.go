@@ -16,6 +16,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/memory"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 	"github.com/barnabas-mq/barnabas/node/config"
+	"github.com/barnabas-mq/barnabas/node/internal/metrics"
 )
 
 // metricTypes lists the metrics that are neither gauges nor counters, whose names end in _total. TestMetricsOfTheDocuments compares the
@@ -125,13 +126,13 @@ func TestGeneratedReferenceMetrics(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer n.dir.close()
+	defer n.dir.Close()
 	var pools strings.Builder
 	for p := range memory.NumPools {
 		size := func(limit memory.Limit) int64 { return limit.Size(p) >> 20 }
 		fmt.Fprintf(&pools, "| `%v` | %d | %d | %d | %s |\n", p, size(512<<20), size(2<<30), size(0), p.Description())
 	}
-	page := fmt.Sprintf(strings.ReplaceAll(metricsPage, "~", "`"), metricsTable(t, n.metrics.general), cfg.MetricsMaxPartitions, metricsTable(t, n.metrics.perPartition), &pools)
+	page := fmt.Sprintf(strings.ReplaceAll(metricsPage, "~", "`"), metricsTable(t, n.registry), cfg.MetricsMaxPartitions, metricsTable(t, n.partitionRegistry), &pools)
 	for _, name := range slices.AppendSeq(slices.Collect(maps.Keys(jmxEquivalents)), maps.Keys(metricTypes)) {
 		if !strings.Contains(page, "| `"+name+"` |") {
 			t.Errorf("%s is not registered", name)
@@ -143,7 +144,7 @@ func TestGeneratedReferenceMetrics(t *testing.T) {
 // A prometheus.Desc exposes its fields only through String.
 var descFields = regexp.MustCompile(`fqName: "(\w+)", help: ("(?:[^"\\]|\\.)*").*variableLabels: \{(.*?)\}`)
 
-func metricsTable(t *testing.T, reg metricsRegistry) string {
+func metricsTable(t *testing.T, reg metrics.Registry) string {
 	descs := make(chan *prometheus.Desc)
 	go func() {
 		defer close(descs)

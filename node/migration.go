@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/migrate"
+	"github.com/barnabas-mq/barnabas/node/internal/lifecycle"
+	"github.com/barnabas-mq/barnabas/node/internal/membership"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -12,11 +14,11 @@ import (
 const awaitLogInterval = 30 * time.Second
 
 // firstStart forms the cluster if this node has just been adopted from Kafka.
-func (n *node) firstStart(ctx context.Context, manager *systemd) error {
+func (n *node) firstStart(ctx context.Context, manager *lifecycle.Systemd) error {
 	if n.migration == nil {
 		return nil
 	}
-	port, err := endpointOf(n.advertised(), "")
+	port, err := membership.ParseEndpoint(n.peers.Advertised(), "")
 	if err != nil {
 		return err
 	}
@@ -25,36 +27,24 @@ func (n *node) firstStart(ctx context.Context, manager *systemd) error {
 		self.Endpoints = append(self.Endpoints, state.Endpoint{Listener: l.Name, Host: l.Host, Port: int32(l.Port), Protocol: l.Protocol})
 	}
 	log := n.log.With("component", "migration")
-	defer n.joinProblem.note("")
+	defer n.life.JoinProblem.Set("")
 	report := migrate.Throttle(awaitLogInterval, func(reason string) {
 		log.Warn("the adopted cluster cannot start yet", "reason", reason)
-		manager.notify("STATUS=" + reason)
-		if err := n.renewFirstCertificate(); err != nil {
+		manager.Notify("STATUS=" + reason)
+		if err := n.certs.RenewBootstrapCertificate(); err != nil {
 			log.Warn("failed to renew the cluster certificate", "error", err)
 		}
 	})
 	return n.migration.FirstStart(ctx, self, func(reason string) {
-		n.joinProblem.note(reason)
+		n.life.JoinProblem.Set(reason)
 		report(reason)
 	}, log)
 }
 
-func (n *node) renewFirstCertificate() error {
-	current := n.cluster.Keys()
-	if current == nil {
-		return nil
-	}
-	renewed, err := n.renewBootstrapKeys(current)
-	if err == nil && renewed != current {
-		n.cluster.SetKeys(renewed)
-	}
-	return err
-}
-
 // watchOldFiles measures Kafka's files for `cluster doctor`.
 func (n *node) watchOldFiles(ctx context.Context) error {
-	if n.migration != nil && n.await(ctx, n.registered) == nil {
-		n.migration.WatchOldFiles(ctx, n.oldFiles.note)
+	if n.migration != nil && n.life.Await(ctx, n.life.Registered) == nil {
+		n.migration.WatchOldFiles(ctx, n.pages.OldFiles.Set)
 	}
 	return nil
 }

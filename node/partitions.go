@@ -8,19 +8,20 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/platform"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/node/config"
+	"github.com/barnabas-mq/barnabas/node/internal/clientports"
 	"github.com/barnabas-mq/barnabas/partition"
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
 // assemblePartitions builds the replica manager.
-func (n *node) assemblePartitions() (err error) {
+func (n *node) assemblePartitions(disks []partition.Dir) (err error) {
 	cfg, log := n.cfg, n.log
 	timestamps := record.CreateTime
 	if cfg.Log.LogAppendTime {
 		timestamps = record.LogAppendTime
 	}
 	n.parts, err = partition.New(partition.Config{
-		Dirs: n.disks, EndsDir: n.dir.raft(), UnsyncedAcks: !cfg.Log.FlushOnAck, ReadNearby: cfg.Log.ReadNearby, MaxMessageBytes: cfg.Log.MessageMaxBytes,
+		Dirs: disks, EndsDir: n.dir.RaftDir(), UnsyncedAcks: !cfg.Log.FlushOnAck, ReadNearby: cfg.Log.ReadNearby, MaxMessageBytes: cfg.Log.MessageMaxBytes,
 		MinISR: int(cfg.Topics.MinISR), UncleanElection: cfg.Topics.UncleanElection,
 		SegmentBytes: int64(cfg.Log.SegmentBytes), SegmentMs: cfg.Log.RollAfter.Milliseconds(),
 		IndexIntervalBytes: int64(cfg.Log.IndexIntervalBytes), ReplicaFetchBytes: cfg.Network.ReplicaFetchMaxBytes,
@@ -28,11 +29,11 @@ func (n *node) assemblePartitions() (err error) {
 		CleanupPolicy: cfg.Log.CleanupPolicy, ScrubBytesPerSecond: cfg.Log.ScrubBytes, Cleaner: cleaner(cfg.Log.Cleaner),
 		ProducerExpiry: cfg.Transactions.ProducerExpiry, SegmentJitterMs: cfg.Log.RollJitter.Milliseconds(), DeleteDelay: cfg.Log.DeleteDelay,
 		TimestampType: timestamps, TimestampBeforeMax: cfg.Log.TimestampBeforeMax, TimestampAfterMax: max(cfg.Log.TimestampAfterMax, time.Millisecond),
-		OpenFiles: logFiles(), ReplicaLagMax: cfg.Topics.ReplicaLagMax, ReadBelowMinISR: cfg.Topics.ReadBelowMinISR, BrokerDefaults: static(cfg),
+		OpenFiles: clientports.LogFiles(), ReplicaLagMax: cfg.Topics.ReplicaLagMax, ReadBelowMinISR: cfg.Topics.ReadBelowMinISR, BrokerDefaults: static(cfg),
 	}, partition.Deps{
 		Clock: n.clock, Logger: log.With("component", "partition"), Views: n.raft, Proposer: n.raft, Peers: brokerPeers{n.cluster},
-		Lease: n.lease, Self: n.selfEpoch, Synced: n.metrics.synced, RolledBack: n.raft.RolledBack, Disk: trackedDiskUsage,
-		OpenCredentials: n.openMirrorCredentials,
+		Lease: n.reporter.Lease, Self: n.life.BrokerEpoch, Synced: n.metrics.Synced, RolledBack: n.raft.RolledBack, Disk: trackedDiskUsage,
+		OpenCredentials: n.mirrorKeys.OpenCredentials,
 	})
 	if err != nil {
 		return err
@@ -71,7 +72,7 @@ func (n *node) runPartitions(ctx context.Context) error {
 	select {
 	case <-ctx.Done():
 		return nil
-	case <-n.open:
+	case <-n.members.ReplicasMayOpen():
 		return n.parts.Run(ctx)
 	}
 }

@@ -2,10 +2,8 @@ package node
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"net"
 	"os"
@@ -15,16 +13,16 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/platform"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/node/internal/certs"
+	"github.com/barnabas-mq/barnabas/node/internal/datadir"
+	"github.com/barnabas-mq/barnabas/node/internal/peers"
 	"github.com/barnabas-mq/barnabas/raftmeta"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// Backup writes a snapshot of the current metadata.
-func (n *node) Backup(ctx context.Context, w io.Writer) error { return n.raft.Backup(ctx, w) }
-
 // Remains is a stopped node's metadata, opened for recovery after the permanent loss of the quorum.
 type Remains struct {
-	dir *dataDir
+	dir *datadir.Dir
 	log *raftmeta.Remains
 	own id.Index // last index of the node's own metadata, regardless of any backup
 }
@@ -32,23 +30,23 @@ type Remains struct {
 // OpenRemains opens the first of a node's log.dirs. If backup names a file, Recover restores that
 // instead, and the directory may be empty or missing.
 func OpenRemains(path, backup string, log *slog.Logger) (*Remains, error) {
-	if _, err := os.Stat((&dataDir{path: path}).metaFile()); err != nil && backup == "" {
+	if _, err := os.Stat((&datadir.Dir{Path: path}).MetaFile()); err != nil && backup == "" {
 		return nil, fmt.Errorf("%s is not a data directory: specify the first of a node's log.dirs, or a backup: %w", path, err)
 	}
-	owner := platform.Owner((&dataDir{path: path}).metaFile())
+	owner := platform.Owner((&datadir.Dir{Path: path}).MetaFile())
 	if owner < 0 {
 		owner = platform.Owner(path)
 	}
 	if os.Geteuid() == 0 && owner > 0 {
 		return nil, fmt.Errorf("%s belongs to the user %d, whose node could not read what root writes there: run this with sudo -u '#%[2]d'", path, owner)
 	}
-	d, err := openDataDir(vfs.OS(), path, identity{})
+	d, err := datadir.Open(vfs.OS(), path, datadir.Identity{})
 	if err != nil {
 		return nil, err
 	}
 	r := &Remains{dir: d}
-	if r.log, err = raftmeta.OpenRemains(d.raft(), log); err != nil {
-		d.close()
+	if r.log, err = raftmeta.OpenRemains(d.RaftDir(), log); err != nil {
+		d.Close()
 		return nil, err
 	}
 	r.own = r.log.View().Index()
@@ -67,9 +65,9 @@ func (r *Remains) runningPeer() (addr string) {
 		if b.Directory == r.dir.Directory || b.Cluster.Port == 0 || b.Liveness == state.Unregistered {
 			return true
 		}
-		if c, err := net.DialTimeout("tcp", hostPort(b.Cluster), 2*time.Second); err == nil {
+		if c, err := net.DialTimeout("tcp", peers.HostPort(b.Cluster), 2*time.Second); err == nil {
 			c.Close()
-			addr = hostPort(b.Cluster)
+			addr = peers.HostPort(b.Cluster)
 		}
 		return addr == ""
 	})
@@ -96,7 +94,7 @@ func (r *Remains) Account() Account {
 		if b, ok := v.BrokerByDirectory(voter); voter == r.dir.Directory {
 			continue
 		} else if ok {
-			a.Lost = append(a.Lost, fmt.Sprintf("broker %d (%s)", b.ID, hostPort(b.Cluster)))
+			a.Lost = append(a.Lost, fmt.Sprintf("broker %d (%s)", b.ID, peers.HostPort(b.Cluster)))
 		} else {
 			a.Lost = append(a.Lost, string(voter))
 		}
@@ -116,11 +114,7 @@ func (r *Remains) Recover() (known bool, err error) {
 		if err != nil {
 			return false, err
 		}
-		k, err := trust.Found(a, r.dir.Directory, time.Now())
-		if err != nil {
-			return false, err
-		}
-		if err := r.dir.saveKeys(k); err != nil {
+		if _, err := certs.Bootstrap(r.dir, a); err != nil {
 			return false, err
 		}
 	}
@@ -128,10 +122,10 @@ func (r *Remains) Recover() (known bool, err error) {
 	if err := r.log.Recover(raftmeta.Server{ID: r.dir.Directory, Addr: cmp.Or(r.dir.Address, "localhost:7946")}); err != nil {
 		return known, err
 	}
-	return known, r.dir.setClusterID(cluster)
+	return known, r.dir.SetClusterID(cluster)
 }
 
-func (r *Remains) hasKeys() bool { _, err := os.Stat(r.dir.keysFile()); return err == nil }
+func (r *Remains) hasKeys() bool { _, err := os.Stat(r.dir.KeysFile()); return err == nil }
 
 // Close closes the metadata log and unlocks the data directory.
-func (r *Remains) Close() error { return errors.Join(r.log.Close(), r.dir.close()) }
+func (r *Remains) Close() error { return errors.Join(r.log.Close(), r.dir.Close()) }

@@ -1,0 +1,265 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/binary"
+	"log/slog"
+	"net"
+
+	"github.com/barnabas-mq/barnabas/authorizer"
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
+	"github.com/barnabas-mq/barnabas/broker"
+	"github.com/barnabas-mq/barnabas/cluster"
+	"github.com/barnabas-mq/barnabas/console"
+	"github.com/barnabas-mq/barnabas/groupcoord"
+	"github.com/barnabas-mq/barnabas/groupcoord/export"
+	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/platform"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/node/config"
+	"github.com/barnabas-mq/barnabas/node/internal/admin"
+	"github.com/barnabas-mq/barnabas/node/internal/certs"
+	"github.com/barnabas-mq/barnabas/node/internal/clientports"
+	"github.com/barnabas-mq/barnabas/node/internal/datadir"
+	"github.com/barnabas-mq/barnabas/node/internal/health"
+	"github.com/barnabas-mq/barnabas/node/internal/lifecycle"
+	"github.com/barnabas-mq/barnabas/node/internal/loglevel"
+	"github.com/barnabas-mq/barnabas/node/internal/membership"
+	"github.com/barnabas-mq/barnabas/node/internal/metrics"
+	"github.com/barnabas-mq/barnabas/node/internal/mirroring"
+	"github.com/barnabas-mq/barnabas/node/internal/peers"
+	"github.com/barnabas-mq/barnabas/node/internal/propose"
+	"github.com/barnabas-mq/barnabas/partition"
+	"github.com/barnabas-mq/barnabas/raftmeta"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/zkcompat"
+)
+
+// assemble opens the data directory and builds the components without starting them.
+func assemble(cfg config.Config, log *slog.Logger) (_ *node, err error) {
+	log, logLevels := loglevel.Wrap(log)
+	n := &node{cfg: cfg, log: log, logLevels: logLevels, clock: clock.System{}}
+	n.dir, err = datadir.Open(vfs.OS(), cfg.DataDirs[0], datadir.Identity{Directory: cfg.DirectoryID, ClusterID: cfg.ClusterID})
+	if err != nil {
+		return nil, err
+	}
+	defer func() {
+		if err != nil {
+			n.dir.Close()
+		}
+	}()
+	if datadir.Replaces(n.dir.Directory, cfg.DirectoryID) {
+		cfg = membership.AsReplacement(cfg)
+		n.cfg = cfg
+	}
+	disks, err := n.dir.OpenDisks(cfg.DataDirs[1:], cfg.Replace, platform.MountPoint)
+	if err != nil {
+		return nil, err
+	}
+	if !cfg.Log.FlushOnAck {
+		if err := n.dir.SetUnsynced(true); err != nil {
+			return nil, err
+		}
+	}
+	blank, err := n.dir.IsBlank()
+	if err != nil {
+		return nil, err
+	}
+	n.life = lifecycle.New(blank, n.dir.ClusterID() != "")
+	keys, err := certs.Load(cfg, n.dir, n.life)
+	if err != nil {
+		return nil, err
+	}
+	n.cluster, err = cluster.New(cluster.Config{
+		Keys: keys, Closed: cfg.Token != "",
+		Standing: func(d id.DirectoryID, since id.Index) cluster.Standing { return n.certs.Standing(d, since) }, // certs is set below
+		Listen:   cfg.ClusterListen, Advertise: cfg.ClusterAdvertise, Directory: n.dir.Directory, ClusterID: cmp.Or(n.dir.ClusterID(), cfg.ClusterID),
+		Incarnation: incarnation(), Version: cfg.Version, MinLevel: state.MinLevel, MaxLevel: state.MaxLevel, Logger: log.With("component", "cluster"),
+	})
+	if err != nil {
+		return nil, err
+	}
+	n.raft, err = raftmeta.New(raftmeta.Config{
+		Dir: n.dir.RaftDir(), ID: n.dir.Directory, Bootstrap: n.voters(), Stream: n.cluster.StreamLayer(),
+		Addrs: n.cluster.AddressProvider(), Peers: raftPeers{n.cluster}, Clock: n.clock, Logger: log.With("component", "raftmeta"),
+		SnapshotBytes: n.cfg.SnapshotBytes, HeartbeatTimeout: cfg.Failover.HeartbeatTimeout, ElectionTimeout: cfg.Failover.ElectionTimeout,
+	})
+	if err != nil {
+		return nil, err
+	}
+	n.peers = peers.New(peers.Deps{Config: n.cfg, Log: n.log, Dir: n.dir, Cluster: n.cluster, Raft: n.raft, Life: n.life})
+	n.certs = certs.New(certs.Deps{
+		Config: n.cfg, Log: n.log, Clock: n.clock, Dir: n.dir, Cluster: n.cluster, Raft: n.raft,
+		Life: n.life, Peers: n.peers,
+	})
+	n.assembleLeading()
+	if err := n.assembleServing(disks); err != nil {
+		return nil, err
+	}
+	if err := n.assembleOperations(); err != nil {
+		return nil, err
+	}
+	n.wire()
+	return n, nil
+}
+
+// assembleServing builds the components that store records and serve clients.
+func (n *node) assembleServing(disks []partition.Dir) (err error) {
+	cfg, log := n.cfg, n.log
+	n.registry, n.partitionRegistry = metrics.NewRegistry(), metrics.NewRegistry()
+	n.metrics = metrics.NewRecorder(n.registry.Registry)
+	n.mirrorKeys = mirroring.NewKeys(mirroring.KeysDeps{Config: n.cfg, Log: n.log, Dir: n.dir, Cluster: n.cluster, Raft: n.raft, Life: n.life})
+	if err := n.assemblePartitions(disks); err != nil {
+		return err
+	}
+	n.ends = peers.NewLogEnds(peers.LogEndsDeps{Cluster: n.cluster, Raft: n.raft, Parts: n.parts, Life: n.life})
+	n.export, err = export.New(export.Config{
+		Self: n.life.BrokerID, Log: offsetsLog{n.parts, n.clock}, Format: export.Format(cfg.Groups.OffsetsTopicFormat), Logger: log.With("component", "export"),
+	})
+	if err != nil {
+		return err
+	}
+	n.client = groupcoord.NewClient(groupcoord.ClientConfig{
+		Caller: n.cluster, Leaders: leaders{n.raft}, Views: n.raft, Self: n.dir.Directory, Local: n.groups, Log: log.With("component", "groupcoord"),
+	})
+	n.authorizer = n.newAuthorizer()
+	n.proposer = propose.New(propose.Deps{Config: n.cfg, Cluster: n.cluster, Raft: n.raft, Life: n.life})
+	n.zkState, err = zkcompat.NewStateBackend(zkcompat.StateConfig{
+		Proposer: n.proposer, Views: n.raft, Coordinator: n.client, Broker: n.life.BrokerID, KeepTopics: !cfg.Topics.Delete, EnforceQuotas: cfg.ZooKeeperQuotas, MaxZnodeBytes: cfg.ZooKeeperMaxBytes, MaxMetadataBytes: cfg.Topics.MaxMetadataBytes,
+		CheckSetting: broker.CheckTopicSetting, Log: log.With("component", "zkcompat"),
+	})
+	if err != nil {
+		return err
+	}
+	n.ports, err = clientports.New(clientports.Deps{
+		Config: n.cfg, Log: n.log, Clock: n.clock, Raft: n.raft, Authorizer: n.authorizer, Znodes: n.zkState,
+		NewKafka: n.newKafka, NewAuthorizer: n.newAuthorizer, Life: n.life,
+	})
+	return err
+}
+
+// assembleOperations builds membership, mirroring, health checks, metrics and the admin port.
+func (n *node) assembleOperations() (err error) {
+	access := admin.Access(n.cfg, n.authorizer, n.raft.View)
+	n.members = membership.New(membership.Deps{
+		Config: n.cfg, Log: n.log, Dir: n.dir, Cluster: n.cluster, Raft: n.raft, Parts: n.parts,
+		Authorizer: n.authorizer, Quorum: n.quorum, Access: access, Life: n.life, Peers: n.peers, Certs: n.certs,
+	})
+	n.mirrors = mirroring.New(mirroring.Deps{
+		Config: n.cfg, Log: n.log, Cluster: n.cluster, Raft: n.raft, Parts: n.parts, Authorizer: n.authorizer,
+		Proposer: n.proposer, Ports: n.ports, Keys: n.mirrorKeys,
+	})
+	n.health = health.New(health.Deps{
+		Config: n.cfg, Log: n.log, Clock: n.clock, Dir: n.dir, Cluster: n.cluster, Raft: n.raft,
+		Parts: n.parts, Reporter: n.reporter, Life: n.life, Peers: n.peers, Certs: n.certs, Members: n.members, Ports: n.ports,
+	})
+	sources := &metrics.Sources{
+		Config: n.cfg, Raft: n.raft, Parts: n.parts, Groups: n.groups, Znodes: n.zkState, Peers: n.peers,
+		Ends: n.ends, Ports: n.ports, Health: n.health, Mirrors: n.mirrors,
+	}
+	sources.Register(n.registry, n.partitionRegistry)
+	// Peers query these two even if this node has no admin port.
+	n.pages = admin.NewPages(admin.PagesDeps{
+		Config: n.cfg, Log: n.log, Clock: n.clock, Dir: n.dir, Cluster: n.cluster, Raft: n.raft,
+		Parts: n.parts, Life: n.life, Peers: n.peers, Certs: n.certs, Ports: n.ports, Health: n.health, Mirrors: n.mirrors,
+	})
+	adminAPI := admin.New(admin.Deps{
+		Config: n.cfg, Log: n.log, Dir: n.dir, Cluster: n.cluster, Raft: n.raft, Parts: n.parts,
+		Life: n.life, Certs: n.certs, Members: n.members, Proposer: n.proposer, Ports: n.ports, Health: n.health,
+	})
+	if n.cfg.AdminListen != "" {
+		n.console, err = adminAPI.NewServer(console.Config{
+			Access: access, Mirrors: n.mirrors.Do, Metrics: n.registry, Partitions: n.partitionRegistry, PartitionsByDefault: sources.PartitionsByDefault,
+		}, n.pages)
+	}
+	return err
+}
+
+// newAuthorizer returns nil if authorization is disabled.
+func (n *node) newAuthorizer() *authorizer.Authorizer {
+	if n.cfg.Authorizer == nil {
+		return nil
+	}
+	return authorizer.New(acl.Policy(*n.cfg.Authorizer), n.log.With("component", "authorizer"))
+}
+
+// wire registers RPC handlers and metadata subscribers before any component runs.
+func (n *node) wire() {
+	for method, h := range n.raft.Handlers() {
+		h := func(ctx context.Context, p cluster.Peer, payload []byte) ([]byte, error) {
+			return h(ctx, p.Directory, payload)
+		}
+		n.cluster.HandleLate(method, h)
+	}
+	n.cluster.Handle(groupcoord.Method, n.groups.Handle)
+	n.cluster.Handle(cluster.MethodReport, n.collector.HandleReport)
+	n.cluster.Handle(cluster.MethodGoodbye, n.collector.HandleGoodbye)
+	n.cluster.OnPeerLost(n.deaths.PeerLost)
+	n.cluster.Handle(partition.MethodCheck, func(_ context.Context, _ cluster.Peer, payload []byte) ([]byte, error) {
+		return n.parts.HandleCheck(payload)
+	})
+	n.cluster.HandleVec(partition.MethodFetch, func(ctx context.Context, p cluster.Peer, payload []byte) (net.Buffers, error) {
+		if n.life.Withdrawn.Load() { // each fetch would renew the lease that the next leader has to wait for
+			return nil, health.ErrWithdrawn
+		}
+		return n.parts.HandleReplicaFetch(ctx, p.Broker, p.Epoch, payload)
+	})
+	for _, v := range n.cfg.Voters {
+		n.cluster.SetAddress(v.Directory, v.Address)
+	}
+	// A subscriber sees an entry before the new view can be read: leaders are fenced first, then
+	// watch events are queued.
+	n.raft.Subscribe(func(u raftmeta.Update) {
+		if u.Reset {
+			n.peers.LearnAddresses(u.View)
+			n.parts.Reset(u.View)
+			n.ports.LimitKafka(u.View)
+			n.zkState.Reset(u.View)
+			n.controller.Reset(u.View)
+			n.export.Reset(u.View)
+			return
+		}
+		for i := range u.Changes {
+			switch u.Changes[i].Kind {
+			case state.BrokerRegistered:
+				n.peers.LearnAddresses(u.View)
+			case state.SessionCreated:
+				n.pages.SessionOpened(u.View, u.Changes[i].Session)
+			case state.ConfigCreated, state.ConfigData, state.ConfigDeleted:
+				n.ports.LimitKafka(u.View)
+			}
+		}
+		n.parts.ApplyChanges(u.View, u.Changes)
+		n.zkState.Applied(u.View, u.Changes)
+		n.groups.Applied(u.View, u.Changes)
+		if kafka := n.ports.Kafka(); kafka != nil {
+			kafka.Applied(u.View, u.Changes)
+		}
+		n.controller.Applied(u.View, u.Changes)
+		n.quorum.Applied(u.View, u.Changes)
+		n.export.Applied(u.View, u.Changes)
+	})
+	n.raft.WhileLeading(n.lead)
+}
+
+// voters returns the statically configured initial voters.
+func (n *node) voters() (out []raftmeta.Server) {
+	for _, v := range n.cfg.Voters {
+		out = append(out, raftmeta.Server{ID: v.Directory, Addr: v.Address})
+	}
+	return out
+}
+
+// incarnation returns a random, nonzero ID for this run.
+func incarnation() uint64 {
+	for {
+		var b [8]byte
+		rand.Read(b[:]) // never fails (crypto/rand)
+		if v := binary.BigEndian.Uint64(b[:]); v != 0 {
+			return v
+		}
+	}
+}

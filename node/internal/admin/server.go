@@ -1,0 +1,68 @@
+package admin
+
+import (
+	"context"
+	"net"
+
+	"github.com/barnabas-mq/barnabas/authorizer"
+	"github.com/barnabas-mq/barnabas/broker"
+	"github.com/barnabas-mq/barnabas/console"
+	"github.com/barnabas-mq/barnabas/console/pages"
+	"github.com/barnabas-mq/barnabas/node/config"
+	"github.com/barnabas-mq/barnabas/node/internal/clientports"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/zkcompat"
+)
+
+// NewServer builds the admin port's HTTP server. It completes c, which must have the fields for
+// access control, metrics and mirrors.
+func (ap *API) NewServer(c console.Config, pg *Pages) (_ *console.Console, err error) {
+	if c.Secure, err = clientports.ServerTLS(ap.Config.AdminTLS, ap.Log.With("component", "node", "port", "admin")); err != nil {
+		return nil, err
+	}
+	c.Listen, c.Hosts, c.MaxConnections = ap.Config.AdminListen, ap.Config.ConsoleHosts, clientports.AdminConnections()
+	c.Node, c.ZooKeeper, c.View, c.Routes = ap, zkCommands{ap.Ports.ActiveZooKeeper}, ap.Raft.View, ap.routes()
+	c.Log = ap.Log.With("component", "console")
+	if ap.Config.Console {
+		c.Pages = pages.New(pg, !changesByConsole(ap.Config, c.Access), c.Log)
+	}
+	return console.New(c), nil
+}
+
+// Access returns the admin port's access control, or nil if no listener authenticates clients and
+// there is no authorizer.
+func Access(cfg config.Config, az *authorizer.Authorizer, view func() *state.View) *console.Access {
+	var logins []*broker.SASL
+	certified := false
+	for _, l := range cfg.Listeners {
+		certified = certified || l.TLS != nil && l.TLS.ClientAuth == "required"
+		if l.SASL != nil {
+			logins = append(logins, &broker.SASL{Mechanisms: l.SASL.Mechanisms, Passwords: l.SASL.Passwords})
+		}
+	}
+	if logins == nil && !certified && az == nil {
+		return nil
+	}
+	return &console.Access{Authorizer: az, Names: clientports.PrincipalRule(cfg.AdminTLS), Password: func(user, password string) bool {
+		return broker.RightPassword(view(), logins, user, password)
+	}, IsUser: func(user string) bool { return broker.IsUser(view(), logins, user) }}
+}
+
+// changesByConsole reports whether the web console allows changes. By default that needs access
+// control or a loopback address, since anyone who reaches the port could make them otherwise.
+func changesByConsole(cfg config.Config, access *console.Access) bool {
+	if said := cfg.ConsoleChanges; said != nil {
+		return *said
+	}
+	host, _, err := net.SplitHostPort(cfg.AdminListen)
+	return access != nil || err == nil && (host == "localhost" || net.ParseIP(host).IsLoopback())
+}
+
+// zkCommands implements console.ZooKeeper.
+type zkCommands struct{ server func() *zkcompat.Server }
+
+func (z zkCommands) CommandNames() []string { return z.server().CommandNames() }
+
+func (z zkCommands) Command(ctx context.Context, name string, send func(map[string]any)) {
+	z.server().Command(ctx, name, send)
+}

@@ -1,0 +1,77 @@
+package admin
+
+import (
+	"context"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/recovery"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+)
+
+var _ recovery.Service = (*API)(nil)
+
+// proposeForAdmin returns a rejection as an error.
+func (ap *API) proposeForAdmin(ctx context.Context, c *statepb.Command) (*statepb.Result, error) {
+	res, err := ap.Proposer.Propose(ctx, c)
+	if err == nil && res.Code != statepb.Code_OK {
+		err = errors.New(res.Text)
+	}
+	return res, err
+}
+
+// latestView includes everything committed before the call, and a current cluster clock.
+func (ap *API) latestView(ctx context.Context) (*state.View, error) {
+	_, err := ap.proposeForAdmin(ctx, &statepb.Command{Body: &statepb.Command_Tick{Tick: &statepb.Tick{}}})
+	return ap.Raft.View(), err
+}
+
+func describeDeleted(v *state.View) []recovery.DeletedTopic {
+	all := []recovery.DeletedTopic{}
+	for _, t := range v.DeletedTopics() {
+		all = append(all, recovery.DeletedTopic{Name: t.Topic.Name, ID: base64.RawURLEncoding.EncodeToString(t.Topic.ID[:]), Partitions: t.Topic.Partitions,
+			Deleted: time.UnixMilli(t.DeletedMs), Expires: time.UnixMilli(v.WallMs() + t.ExpiresMs - v.ClockMs()), Complete: t.Complete()})
+	}
+	return all
+}
+
+// DeletedTopics implements recovery.Service.
+func (ap *API) DeletedTopics(ctx context.Context) (recovery.DeletedTopics, error) {
+	v, err := ap.latestView(ctx)
+	if err == nil && v.Level() < state.Release03Level {
+		err = fmt.Errorf("only topics deleted at feature level %d can be undeleted, and the cluster is at %d: upgrade all nodes, then run `barnabas cluster level`",
+			state.Release03Level, v.Level())
+	}
+	return recovery.DeletedTopics{Topics: describeDeleted(v)}, err
+}
+
+// Undelete implements recovery.Service.
+func (ap *API) Undelete(ctx context.Context, req recovery.UndeleteRequest) (done recovery.Undeleted, err error) {
+	deleted, err := ap.DeletedTopics(ctx)
+	found := slices.DeleteFunc(deleted.Topics, func(t recovery.DeletedTopic) bool { return t.Name != req.Name || req.ID != "" && t.ID != req.ID })
+	switch {
+	case err != nil:
+		return done, err
+	case len(found) == 0:
+		return done, errors.New("no such topic is within its delete delay (file.delete.delay.ms): `barnabas topic undelete` lists those that are")
+	case len(found) > 1:
+		return done, fmt.Errorf("%d deleted topics had this name: list them with `barnabas topic undelete`, and select one with --id", len(found))
+	case req.Replace && !ap.Config.Topics.Delete:
+		return done, errors.New("--replace deletes a topic, and delete.topic.enable is false on this node")
+	}
+	topicID, err := base64.RawURLEncoding.DecodeString(found[0].ID)
+	if err != nil {
+		return done, err
+	}
+	res, err := ap.proposeForAdmin(ctx, &statepb.Command{Level: state.Release03Level,
+		Body: &statepb.Command_UndeleteTopic{UndeleteTopic: &statepb.UndeleteTopic{TopicId: topicID, Replace: req.Replace}}})
+	if err != nil {
+		return done, err
+	}
+	ap.Log.Info("topic undeleted", "topic", req.Name, "id", found[0].ID, "offsets", res.Value)
+	return recovery.Undeleted{Partitions: found[0].Partitions, Offsets: res.Value}, nil
+}

@@ -1,0 +1,99 @@
+package certs
+
+import (
+	"testing"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/barnabas-mq/barnabas/cluster"
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+)
+
+// Whoever shows a certificate that a directory got while it was a member is refused by every node that knows that it is none any more, and by no node that is behind.
+func TestStanding(t *testing.T) {
+	st := state.New()
+	register := func(directory string, replace bool) *statepb.Command {
+		return &statepb.Command{Body: &statepb.Command_RegisterBroker{RegisterBroker: &statepb.RegisterBroker{
+			DirectoryId: directory, Nonce: directory, WantedId: 2, MinLevel: 1, MaxLevel: 1, Replace: replace, Cluster: &statepb.Endpoint{Host: directory, Port: 1}}}}
+	}
+	fence := func() *statepb.Command {
+		b, _ := st.View().Broker(2)
+		return &statepb.Command{Body: &statepb.Command_FenceBroker{FenceBroker: &statepb.FenceBroker{Broker: 2, Epoch: uint64(b.Epoch)}}}
+	}
+	other := register("other", false)
+	other.GetRegisterBroker().WantedId = 1
+	unregister := &statepb.Command{Body: &statepb.Command_UnregisterBroker{UnregisterBroker: &statepb.UnregisterBroker{Broker: 2}}}
+	type moment struct {
+		what     string
+		view     *state.View
+		standing cluster.Standing // of whoever has a certificate from before
+	}
+	var life []moment
+	for _, step := range []struct {
+		what     string
+		command  func() *statepb.Command
+		standing cluster.Standing
+	}{
+		{"there is a cluster", func() *statepb.Command {
+			return &statepb.Command{Body: &statepb.Command_Bootstrap{Bootstrap: &statepb.Bootstrap{ClusterId: "c", Level: 1}}}
+		}, cluster.Unknown},
+		{"it has another node", func() *statepb.Command { return other }, cluster.Unknown},
+		{"registered", func() *statepb.Command { return register("d", false) }, cluster.Member},
+		{"away", fence, cluster.Member},
+		{"unregistered", func() *statepb.Command { return unregister }, cluster.Unregistered},
+		{"back", func() *statepb.Command { return register("d", false) }, cluster.Member},
+		{"away again", fence, cluster.Member},
+		{"replaced", func() *statepb.Command { return register("next", true) }, cluster.Removed},
+	} {
+		c := step.command()
+		c.Version, c.Level = state.CommandVersion, 1
+		data, err := proto.Marshal(&statepb.Entry{Commands: []*statepb.Command{c}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		a := st.Apply(id.Index(10*len(life)+10), 1, data)
+		if r := a.Settled[0].Result; r.Code != statepb.Code_OK {
+			t.Fatalf("%s: %v", step.what, r)
+		}
+		life = append(life, moment{step.what, a.View, step.standing})
+	}
+	var noted membershipRecord
+	for _, now := range life {
+		noted = noted.after(now.view)
+		for _, before := range life { // the node starts again, and has not read so far yet
+			for _, signed := range life {
+				if signed.standing != cluster.Member || before.view.Index() > now.view.Index() || signed.view.Index() > now.view.Index() {
+					continue
+				}
+				got, left := noted.corrects(before.view, "d", signed.view.Index())
+				if !left {
+					got = standing(before.view, "d", signed.view.Index())
+				}
+				if refused := got != cluster.Member && got != cluster.Unknown; refused && now.standing == cluster.Member && before.standing == cluster.Member || !refused && now.standing != cluster.Member {
+					t.Errorf("%s, with a certificate from when it was %s, at a start when it was noted as %s: %d", before.what, signed.what, now.what, got)
+				}
+			}
+		}
+		first := now.standing
+		if first != cluster.Member {
+			first = cluster.Unknown
+		}
+		if got := standing(now.view, "d", 0); got != first {
+			t.Errorf("%s, with a first certificate: %d, want %d", now.what, got, first)
+		}
+		for _, signed := range life {
+			want := now.standing
+			if now.view.Index() < signed.view.Index() && want != cluster.Member {
+				want = cluster.Unknown
+			}
+			if signed.standing != cluster.Member {
+				continue // it got none then
+			}
+			if got := standing(now.view, "d", signed.view.Index()); got != want {
+				t.Errorf("%s, with a certificate from when it was %s: %d, want %d", now.what, signed.what, got, want)
+			}
+		}
+	}
+}

@@ -1,0 +1,100 @@
+package clientports
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"net"
+	"net/netip"
+
+	"github.com/barnabas-mq/barnabas/internal/connlimit"
+	"github.com/barnabas-mq/barnabas/internal/platform"
+	"github.com/barnabas-mq/barnabas/node/config"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+// The file descriptor limit is divided as follows: 1/4 for logs, whatever the partition count, 3/8
+// for Kafka clients, 1/4 for ZooKeeper clients and 1/32 for the admin port. The rest is for
+// inter-node connections and metadata.
+const (
+	minLogFiles = 64
+	maxLogFiles = 16384 // more would hardly be used
+)
+
+// OpenFiles is how many files this process may open.
+func OpenFiles() int {
+	if most := platform.OpenFiles(); most > 0 {
+		return most
+	}
+	return 4 * minLogFiles
+}
+
+// LogFiles is how many files the partitions' logs may have open together.
+func LogFiles() int {
+	return min(max(OpenFiles()/4, minLogFiles), maxLogFiles)
+}
+
+func AdminConnections() int { return OpenFiles() / 32 }
+
+// kafkaConnections bounds the connections of all Kafka listeners together.
+func (sv *Servers) kafkaConnections(ctx context.Context) (*connlimit.Limit, error) {
+	c := sv.Config.Network
+	ips := map[netip.Addr]int{}
+	for host, most := range c.PerIPOverrides {
+		addrs, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
+		if err != nil {
+			return nil, fmt.Errorf("cannot resolve a host in max.connections.per.ip.overrides: %w", err)
+		}
+		for _, a := range addrs {
+			ips[a.Unmap()] = most
+		}
+	}
+	l := connlimit.New(connlimit.Config{Clients: "kafka", IPs: ips, Wait: true, Asks: true, Log: sv.Log.With("component", "node")})
+	sv.kafkaLimit.Store(l)
+	sv.LimitKafka(sv.Raft.View())
+	return l, nil
+}
+
+// connectionsOf returns a listener's connection limit.
+func (sv *Servers) connectionsOf(l config.Listener) int {
+	if most, ok := sv.Config.Network.ListenerConnections[l.Name]; ok {
+		return most
+	}
+	return math.MaxInt
+}
+
+// LimitKafka applies the connection limits, with dynamic broker configs overriding static ones.
+func (sv *Servers) LimitKafka(v *state.View) {
+	if l := sv.kafkaLimit.Load(); l != nil {
+		self, _ := sv.Life.BrokerEpoch()
+		set, c := v.BrokerSettings(self), sv.Config.Network
+		var ips map[netip.Addr]int
+		if list, ok := set.Get("max.connections.per.ip.overrides"); ok {
+			ips, _ = connlimit.ParseOverrides(list) // an invalid value, written through ZooKeeper, is ignored
+		}
+		l.Set(min(int(set.Number("max.connections", float64(c.MaxConnections))), OpenFiles()/8*3),
+			int(set.Number("max.connections.per.ip", float64(c.MaxConnectionsPerIP))), ips)
+	}
+}
+
+// zkConnections creates the ZooKeeper port's connection limit.
+func (sv *Servers) zkConnections() *connlimit.Limit {
+	all := OpenFiles() / 4
+	one := sv.Config.Network.ZooKeeperPerIP
+	if one == 0 {
+		one = max(all/2, 1)
+	}
+	l := connlimit.New(connlimit.Config{Clients: "zookeeper", Max: all, PerIP: one, Asks: true, Log: sv.Log.With("component", "node")})
+	sv.zkLimit.Store(l)
+	return l
+}
+
+// Suspend suspends or resumes client connections on both ports.
+func (sv *Servers) Suspend(suspended bool) {
+	if l := sv.kafkaLimit.Load(); l != nil {
+		l.Suspend(suspended)
+	}
+	if l := sv.zkLimit.Load(); l != nil {
+		l.Suspend(suspended)
+	}
+}

@@ -1,0 +1,66 @@
+package datadir
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/barnabas-mq/barnabas/cluster/trust"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+)
+
+// ContactFile records that a cluster expected a member at the address of this empty node.
+func (d *Dir) ContactFile() string { return filepath.Join(d.Path, "expected-by") }
+
+func (d *Dir) KeysFile() string { return filepath.Join(d.Path, "cluster.pem") }
+
+// SaveKeys atomically writes the keys to a file that only its owner can read.
+func (d *Dir) SaveKeys(k *trust.Keys) (err error) {
+	defer func() {
+		if err != nil {
+			err = fmt.Errorf("data directory: %w", err)
+		}
+	}()
+	text, err := k.Marshal()
+	if err != nil {
+		return err
+	}
+	f, err := os.CreateTemp(d.Path, filepath.Base(d.KeysFile())+".*.tmp") // with mode 0600
+	if err != nil {
+		return err
+	}
+	defer os.Remove(f.Name()) // gone already when the rename succeeded
+	_, err = f.Write(text)
+	if err == nil {
+		err = f.Sync()
+	}
+	if err = errors.Join(err, f.Close()); err != nil {
+		return err
+	}
+	if err := os.Rename(f.Name(), d.KeysFile()); err != nil {
+		return err
+	}
+	return d.FS.SyncDir(d.Path)
+}
+
+// IsBlank reports whether Raft has never run in this directory.
+func (d *Dir) IsBlank() (bool, error) {
+	names, err := d.FS.ReadDir(d.RaftDir())
+	if err != nil && !errors.Is(err, vfs.ErrNotExist) {
+		return false, fmt.Errorf("data directory: %w", err)
+	}
+	return len(names) == 0, nil
+}
+
+func (d *Dir) RaftDir() string { return filepath.Join(d.Path, "raft") }
+
+func (d *Dir) PartitionsDir() string { return filepath.Join(d.Path, "partitions") }
+
+func (d *Dir) MetaFile() string { return filepath.Join(d.Path, "meta.properties") }
+
+func (d *Dir) metaCopy() string { return filepath.Join(d.Path, "meta.properties.copy") }
+
+func (d *Dir) ClientsFile() string { return filepath.Join(d.Path, "clients.json") }
+
+func (d *Dir) MembershipFile() string { return filepath.Join(d.Path, "leavers") }

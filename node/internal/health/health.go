@@ -1,0 +1,292 @@
+// Package health finds the problems that /readyz, /healthz and `cluster doctor` report, and
+// withdraws a node from service while its disk is stalled.
+//
+// Monitor's Watch methods and ReportReadiness each run in one goroutine. Its queries may be called
+// concurrently, even before Raft starts, and must not block on a hung disk (see diskQuery).
+package health
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/cluster"
+	"github.com/barnabas-mq/barnabas/console"
+	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/internal/display"
+	"github.com/barnabas-mq/barnabas/internal/lease"
+	"github.com/barnabas-mq/barnabas/node/config"
+	"github.com/barnabas-mq/barnabas/node/control"
+	"github.com/barnabas-mq/barnabas/node/internal/certs"
+	"github.com/barnabas-mq/barnabas/node/internal/clientports"
+	"github.com/barnabas-mq/barnabas/node/internal/datadir"
+	"github.com/barnabas-mq/barnabas/node/internal/lifecycle"
+	"github.com/barnabas-mq/barnabas/node/internal/membership"
+	"github.com/barnabas-mq/barnabas/node/internal/peers"
+	"github.com/barnabas-mq/barnabas/partition"
+	"github.com/barnabas-mq/barnabas/raftmeta"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+const (
+	readinessInterval = 2 * time.Second
+	// leaseLate is how long heartbeats may go unacknowledged before the broker reports itself
+	// unready. A failover takes no longer.
+	leaseLate = 3 * lease.Duration
+)
+
+// Deps holds the dependencies of Monitor.
+type Deps struct {
+	Config   config.Config
+	Log      *slog.Logger
+	Clock    clock.Clock
+	Dir      *datadir.Dir
+	Cluster  *cluster.Cluster
+	Raft     *raftmeta.Node
+	Parts    *partition.Manager
+	Reporter *cluster.Reporter
+	Life     *lifecycle.State
+	Peers    *peers.Network
+	Certs    *certs.Manager
+	Members  *membership.Manager
+	Ports    *clientports.Servers
+}
+
+// Monitor reports this node's problems.
+type Monitor struct {
+	Deps
+	conflict          lifecycle.Problem // another cluster is at the address of a member
+	unreachableVoters lifecycle.Problem // maintained only while this node is not ready
+	gone              lifecycle.Problem // this node was replaced or unregistered
+	replaceable       atomic.Bool       // a disk is stalled or the metadata disk is full, and the other voters are healthy
+
+	disksQuery    diskQuery[[]partition.DiskInfo]
+	fullQuery     diskQuery[string]
+	replicasQuery diskQuery[[]console.Reason]
+	outagesQuery  diskQuery[[]partition.Outage]
+	scanOutages   func() []partition.Outage // called only through outagesQuery
+}
+
+// New registers RPC handlers, so it must be called before the cluster port starts.
+func New(d Deps) *Monitor {
+	hm := &Monitor{Deps: d, scanOutages: d.Parts.OutageScanner()}
+	hm.Cluster.Handle(methodDisks, hm.handleDisks)
+	hm.Cluster.Handle(methodOffline, hm.handleOffline)
+	return hm
+}
+
+// Unready lists why this node cannot serve clients or accept writes. ReportReadiness and
+// partition.Manager log the same reasons.
+func (hm *Monitor) Unready() []console.Reason {
+	why := hm.stallReasons()
+	if len(why) > 0 && !why[0].Serves {
+		return why // all else follows from it
+	}
+	why = append(why, hm.notServingReasons()...)
+	for _, d := range hm.DiskInfo() {
+		if d.Full != nil { // reads, deletions and retention changes still work
+			why = append(why, console.Reason{Name: "disk", Detail: d.Dir + " is full; its replicas reject writes until space is freed: " + d.Full.Error(), Serves: true})
+		}
+		if d.Lost != nil {
+			why = append(why, console.Reason{Name: "disk", Detail: d.Dir + " is lost and its replicas are offline; other log directories are unaffected: " + d.Lost.Error(), Serves: true})
+		}
+	}
+	if n, first := hm.Parts.Failed(); n > 0 {
+		why = append(why, console.Reason{Name: "logs", Detail: fmt.Sprintf("%d replicas cannot use their logs, such as %v", n, first), Serves: true})
+	}
+	if waiting, brokers := hm.Parts.Awaited(); len(waiting) > 0 {
+		why = append(why, console.Reason{Name: "recovery", Detail: fmt.Sprintf("metadata was lost and brokers %v are offline: %d partitions, such as %s-%d, are waiting for their logs, which may be longer. "+
+			"Start them. If their disks are permanently lost, run kafka-leader-election.sh --election-type unclean --all-topic-partitions",
+			brokers, len(waiting), waiting[0].Topic, waiting[0].Partition), Serves: true})
+	}
+	if astray := hm.Parts.Astray(); len(astray) > 0 {
+		why = append(why, console.Reason{Name: "recovery", Detail: fmt.Sprintf("metadata was lost, and no replica has the records of %d partitions, such as %s-%d. If they had moved, reassign them to the "+
+			"brokers whose /healthz?verbose lists their directories. They may also be on a node that joined after the backup. If their "+
+			"topic was deleted, delete it again. Otherwise restart them empty with kafka-leader-election.sh --election-type unclean", len(astray), astray[0].Topic, astray[0].Partition), Serves: true})
+	}
+	return why
+}
+
+// notServingReasons lists the membership, quorum and startup problems that prevent service.
+func (hm *Monitor) notServingReasons() (why []console.Reason) {
+	say := func(name, format string, args ...any) {
+		why = append(why, console.Reason{Name: name, Detail: fmt.Sprintf(format, args...)})
+	}
+	if outside := hm.Life.JoinProblem.Text(); outside != "" {
+		say("membership", "%s", outside)
+	}
+	if hole := hm.Raft.Hole(); hole != "" {
+		say("memory", "%s", hole)
+	}
+	full := hm.metadataFull()
+	if full != "" {
+		why = append(why, console.Reason{Name: "disk", Detail: full, Serves: !hm.replaceable.Load()})
+	}
+	_, epoch := hm.Life.BrokerEpoch()
+	sent, reported := hm.Reporter.LastAcked()
+	switch removed := hm.Removed(); {
+	case full != "": // which is why there may be no Raft leader
+	case len(hm.Raft.Members()) == 0:
+		if len(hm.Config.Join) > 0 || hm.Cluster.Self().ClusterID != "" {
+			break
+		}
+		if lost := hm.Members.LostData(); lost != "" {
+			say("cluster", "%s", lost)
+		} else {
+			say("cluster", "this node belongs to no cluster yet: run `barnabas cluster init` on the first node, or start with --join host:7946")
+		}
+	case removed != "":
+		say("membership", "%s", removed)
+		return why // all else follows from it
+	case hm.Raft.Leader().ID == "":
+		say("raft", "no Raft leader is known: a majority of voters must run and reach each other%s", hm.unreachableVoters.Text())
+	case epoch != 0 && reported && hm.Clock.Boot()-sent > leaseLate:
+		say("raft", "the Raft leader is not acknowledging this broker's heartbeats%s", hm.unreachableVoters.Text())
+	}
+	if epoch == 0 {
+		say("registration", "this broker is not registered yet")
+	}
+	if !hm.Life.Serving.Load() {
+		say("ports", "the client ports are not open")
+	}
+	return why
+}
+
+// Removed explains that this node was replaced or unregistered, or returns "" if that is not known.
+func (hm *Monitor) Removed() string {
+	if hm.Raft.Leader().ID != "" {
+		return ""
+	}
+	return hm.gone.Text()
+}
+
+// Behind implements console.Node. It lists why it is not yet safe to stop the next node.
+func (hm *Monitor) Behind() (why []console.Reason) {
+	self, v, behind := hm.Life.BrokerID(), hm.Raft.View(), 0
+	v.Topics(func(t *state.Topic) bool {
+		v.Partitions(t.Name, func(_ int32, p *state.Partition) bool {
+			if slices.Contains(p.Replicas, self) && !slices.Contains(p.ISR, self) {
+				behind++
+			}
+			return true
+		})
+		return true
+	})
+	if behind > 0 {
+		why = append(why, console.Reason{Name: "replicas", Detail: display.Count(behind, "partition") + " of this node not in sync yet"})
+	}
+	if slices.ContainsFunc(hm.outages(), func(o partition.Outage) bool { return o.LogLost }) { // the last replica never leaves the ISR
+		why = append(why, console.Reason{Name: "replicas", Detail: "this node leads partitions whose logs are missing or have failed: see /healthz?verbose"})
+	}
+	if control.AwaitsPromotion(v, hm.Raft.Members(), hm.Dir.Directory) {
+		why = append(why, console.Reason{Name: "quorum", Detail: "the quorum lacks a voter, and this node has not been promoted yet; if this persists, see the controller's log"})
+	}
+	return why
+}
+
+// ReportReadiness updates systemd's status and logs why the node is not ready: promptly if an
+// operator must act, otherwise after lifecycle.UnreadyLogDelay, and again whenever the reason changes.
+func (hm *Monitor) ReportReadiness(ctx context.Context) error {
+	beat := clock.NewBeat(hm.Clock, readinessInterval)
+	defer beat.Stop()
+	told, since, manager := "", hm.Clock.Boot(), new(lifecycle.Systemd)
+	if hm.Life.Blank && !hm.Config.Init && len(hm.Config.Join) == 0 && len(hm.Config.Voters) == 0 {
+		since -= lifecycle.UnreadyLogDelay
+	}
+	for {
+		why, after := hm.unready(), lifecycle.UnreadyLogDelay
+		if hm.Life.JoinProblem.Text() != "" {
+			after = readinessInterval
+		}
+		manager.Notify("STATUS=" + cmp.Or(why, "serves clients"))
+		if why == "" {
+			told, since = "", hm.Clock.Boot()
+		} else if why != told && hm.Clock.Boot()-since >= after {
+			hm.Log.Warn("this node is not ready", "why", why)
+			told = why
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-beat.C:
+			beat.Next()
+		}
+		silent := ""
+		if why != "" {
+			silent = hm.describeUnreachable(ctx)
+			hm.gone.Set(hm.Members.Displaced(ctx))
+		}
+		hm.unreachableVoters.Set(silent)
+	}
+}
+
+// unready returns the first reason for not serving, or "". The others follow from it.
+func (hm *Monitor) unready() string {
+	if hm.Life.Withdrawn.Load() {
+		return "a disk is stalled"
+	}
+	all := hm.notServingReasons()
+	if len(all) == 0 {
+		return ""
+	}
+	return all[0].Detail
+}
+
+// describeUnreachable returns a message suffix that names the voters this node cannot reach, or
+// explains that they cannot reach it.
+func (hm *Monitor) describeUnreachable(ctx context.Context) string {
+	var gone []string
+	voters := 0
+	for _, m := range hm.Peers.ProbeMembers(ctx) {
+		if m.Votes {
+			voters++
+			if !m.Answers {
+				gone = append(gone, m.Name())
+			}
+		}
+	}
+	if gone != nil {
+		advice := "if they have moved, start this node with --join and the address of one of them"
+		if hm.Life.WasMember && hm.Cluster.Keys() == nil { // peers that require TLS close its connections without explanation
+			advice = fmt.Sprintf("this node has no cluster.pem: if they use certificates, start it once with --token and the output of `barnabas cluster token --for %s` on one of them; otherwise, %s",
+				hm.Dir.Directory, advice)
+		}
+		return fmt.Sprintf("; of %d voters these are unreachable: %s (%s)", voters, strings.Join(gone, ", "), advice)
+	}
+	if found, why := hm.Peers.Reachable(ctx); !found && why != "" {
+		return "; " + why
+	}
+	return ""
+}
+
+// Unhealthy lists what an operator should look at.
+func (hm *Monitor) Unhealthy() (why []console.Reason) {
+	if conflict := hm.conflict.Text(); conflict != "" {
+		why = append(why, console.Reason{Name: display.ReasonConflict, Detail: conflict})
+	}
+	why = append(why, hm.availabilityReasons()...)
+	if lost := hm.Certs.AuthorityLost(); lost != "" {
+		why = append(why, console.Reason{Name: "certificates", Detail: lost})
+	}
+	if unresolved := hm.Life.Unresolved.Text(); unresolved != "" {
+		why = append(why, console.Reason{Name: "dns", Detail: unresolved})
+	}
+	return append(why, hm.replicasQuery.get(hm.unhealthyReplicas)...)
+}
+
+func (hm *Monitor) unhealthyReplicas() (why []console.Reason) {
+	for _, u := range hm.Parts.Unknown() {
+		why = append(why, console.Reason{Name: "unknown directory", Detail: u.Path + ": " + u.Why})
+	}
+	for l := range hm.Parts.Logs(nil) {
+		if l.Failure != nil {
+			why = append(why, console.Reason{Name: "replica failed", Detail: fmt.Sprintf("%s-%d: %v", l.Topic, l.Partition, l.Failure)})
+		}
+	}
+	return why
+}

@@ -1,0 +1,219 @@
+package membership
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
+	"github.com/barnabas-mq/barnabas/broker"
+	"github.com/barnabas-mq/barnabas/cluster"
+	"github.com/barnabas-mq/barnabas/cluster/trust"
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/node/internal/certs"
+	"github.com/barnabas-mq/barnabas/raftmeta"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+)
+
+// An empty node cannot tell whether it is new or a member that lost its data. It therefore does not
+// bootstrap a cluster while it knows of a peer that may belong to one.
+
+const contactPollInterval = 200 * time.Millisecond
+
+// contact describes the cluster that has looked for a member here in this run, or returns "".
+func (mm *Manager) contact() string {
+	if p, ok := mm.Cluster.SoughtBy(); ok {
+		return fmt.Sprintf("cluster %.22q at %.260q", p.ClusterID, p.Addr) // unauthenticated input
+	}
+	return ""
+}
+
+// SaveContact makes an empty node remember a contact, because it may restart while that cluster is down.
+func (mm *Manager) SaveContact(ctx context.Context) error {
+	for !mm.Life.WasMember && len(mm.Raft.Members()) == 0 {
+		if contact := mm.contact(); contact != "" {
+			if err := vfs.WriteFileAtomic(mm.Dir.FS, mm.Dir.ContactFile(), []byte(contact)); err != nil {
+				mm.Log.Warn("failed to record that a cluster expects a member here", "error", err)
+			}
+			return nil
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-time.After(contactPollInterval):
+		}
+	}
+	return nil
+}
+
+// LostData explains that a cluster expects a member in place of this empty node, or returns "".
+func (mm *Manager) LostData() string {
+	contact := mm.contact()
+	if contact == "" {
+		saved, err := vfs.ReadFile(mm.Dir.FS, mm.Dir.ContactFile())
+		if errors.Is(err, vfs.ErrNotExist) {
+			return ""
+		} else if err != nil {
+			return "data directory: " + err.Error()
+		}
+		contact = string(saved)
+	}
+	return fmt.Sprintf("%s has a member at this address, but its data is not in %s: mount or restore its data directory or, if that is permanently lost, "+
+		"start this node with --replace, --node.id and the flags that `barnabas cluster token` prints there; "+
+		"to create a new cluster here instead, stop the old cluster's nodes, remove the file %s and restart this node", contact, mm.Dir.Path, mm.Dir.ContactFile())
+}
+
+// checkCanBootstrap fails if any known peer may already belong to a cluster.
+func (mm *Manager) checkCanBootstrap(ctx context.Context) error {
+	for _, seed := range mm.Config.Join {
+		if seed == mm.Peers.Advertised() { // all nodes may share one list
+			continue
+		}
+		switch peer, err := mm.Cluster.Probe(ctx, cluster.ToAddr(seed)); {
+		case errors.Is(err, cluster.ErrSelf):
+		case err != nil:
+			return fmt.Errorf("this node is configured to join %s (barnabas.join), which may belong to a cluster already: if the cluster is new, "+
+				"start all listed nodes first, or restart this one without barnabas.join (%w)", seed, err)
+		case peer.ClusterID != "":
+			return fmt.Errorf("this node is configured to join %s (barnabas.join), which belongs to cluster %s already: init is for the first node of a cluster", seed, peer.ClusterID)
+		}
+	}
+	if lost := mm.LostData(); lost != "" {
+		return errors.New(lost)
+	}
+	return nil
+}
+
+// initAfterHeartbeats is how many heartbeat timeouts an empty node waits before it initializes a cluster. If the node is a member
+// that lost its data, a Raft leader or candidate dials its address within that time.
+const initAfterHeartbeats = 3
+
+// AutoInit implements Config.Init. When it declines, Unready reports why.
+func (mm *Manager) AutoInit(ctx context.Context) error {
+	if mm.Config.Init && len(mm.Raft.Members()) > 1 {
+		mm.Log.Warn("--init would create a second cluster if this node lost its data while the others are down: set barnabas.join to their addresses")
+	}
+	if !mm.Config.Init || mm.Life.WasMember || len(mm.Raft.Members()) > 0 {
+		return nil
+	}
+	wait := initAfterHeartbeats * mm.Config.Failover.HeartbeatTimeout
+	mm.Log.Info("initializing a new cluster unless an existing one contacts this node", "wait", wait)
+	select {
+	case <-ctx.Done():
+		return nil
+	case <-time.After(wait):
+	}
+	if len(mm.Raft.Members()) > 0 { // `cluster init` came first
+		return nil
+	}
+	mm.autoInitialized.Store(true)
+	clusterID, err := mm.InitCluster(ctx, "", "")
+	if err != nil {
+		mm.Log.Error("--init: no cluster was initialized", "error", err)
+		return nil
+	}
+	mm.Log.Info("initialized a new cluster", "cluster", clusterID)
+	return nil
+}
+
+// InitCluster bootstraps a cluster with this node as its first voter, waits until it serves
+// clients, and returns the cluster ID. If user is not empty, it is created as the first user.
+func (mm *Manager) InitCluster(ctx context.Context, user, password string) (string, error) {
+	if a := mm.Authorizer; user != "" && a != nil && !a.Super(acl.Client{Principal: "User:" + user}) {
+		return "", fmt.Errorf("user %s would have no permissions: add User:%s to super.users on each node and restart this one", user, user)
+	}
+	if err := mm.Life.Await(ctx, mm.Life.Started); err != nil {
+		return "", fmt.Errorf("this node has not started yet (see its log): %w", err)
+	}
+	mm.bootstrapMu.Lock()
+	defer mm.bootstrapMu.Unlock()
+	has, err := mm.Raft.HasState()
+	switch {
+	case err != nil:
+		return "", err
+	case has && mm.autoInitialized.Load() && user == "" && mm.Access == nil:
+		// Scripts run `cluster init` after starting a container. With authentication, the join
+		// token in the response needs a permission.
+		return mm.bootstrapID, nil
+	case has || mm.Dir.ClusterID() != "":
+		return "", errors.New("this data directory belongs to a cluster already")
+	}
+	if err := mm.checkCanBootstrap(ctx); err != nil {
+		return "", err
+	}
+	if mm.Cluster.Keys() == nil && !mm.Config.InitWithoutCertificates {
+		a, err := trust.NewAuthority(mm.bootstrapID)
+		if err != nil {
+			return "", err
+		}
+		k, err := certs.Bootstrap(mm.Dir, a)
+		if err != nil {
+			return "", err
+		}
+		mm.Cluster.SetKeys(k)
+	}
+	if err := mm.Raft.Bootstrap([]raftmeta.Server{{ID: mm.Dir.Directory, Addr: mm.Peers.Advertised()}}); err != nil {
+		return "", err
+	}
+	mm.Cluster.SetClusterID(mm.bootstrapID) // others may join from now on
+	if user != "" {
+		if err := mm.addUser(context.WithoutCancel(ctx), user, password); err != nil { // the only way to authenticate
+			return "", fmt.Errorf("cluster %s was created, but user %s was not: %w", mm.bootstrapID, user, err)
+		}
+	}
+	_ = mm.Life.Await(ctx, mm.Life.Served) // on failure, Unready reports why
+	return mm.bootstrapID, nil
+}
+
+func (mm *Manager) addUser(ctx context.Context, user, password string) error {
+	cmd, err := broker.NewUser(user, password)
+	if err != nil {
+		return err
+	}
+	res, err := mm.Raft.Propose(ctx, cmd) // waits until this node is registered
+	if err == nil && res.Code != statepb.Code_OK {
+		err = errors.New(res.Text)
+	}
+	return err
+}
+
+// BootstrapState proposes Bootstrap if the metadata is empty. It returns false if the term ended.
+func (mm *Manager) BootstrapState(ctx context.Context, term id.Term) bool {
+	if mm.Raft.View().ClusterID() != "" {
+		return true
+	}
+	return mm.proposeInTerm(ctx, term, &statepb.Command{Body: &statepb.Command_Bootstrap{Bootstrap: &statepb.Bootstrap{ClusterId: mm.bootstrapID, Level: state.MaxLevel}}})
+}
+
+// Announce waits for this node's registration, then publishes it as the controller.
+func (mm *Manager) Announce(ctx context.Context, term id.Term) bool {
+	select {
+	case <-ctx.Done():
+		return false
+	case <-mm.Life.Registered:
+	}
+	self, _ := mm.Life.BrokerEpoch()
+	return mm.proposeInTerm(ctx, term, &statepb.Command{Body: &statepb.Command_TermStarted{TermStarted: &statepb.TermStarted{Broker: int32(self)}}})
+}
+
+// proposeInTerm retries a command until it is committed. It returns false if the term ended.
+func (mm *Manager) proposeInTerm(ctx context.Context, term id.Term, cmd *statepb.Command) bool {
+	for ctx.Err() == nil {
+		res, err := mm.Raft.ProposeInTerm(ctx, term, cmd)
+		if err == nil && res.Code != statepb.Code_STALE_TERM {
+			if res.Code != statepb.Code_OK {
+				mm.Log.Error("controller command was rejected", "term", term, "command", cmd.Body, "why", res.Text)
+			}
+			return true
+		}
+		mm.Log.Debug("retrying a controller command", "term", term, "error", err)
+		select {
+		case <-ctx.Done():
+		case <-time.After(registerPause):
+		}
+	}
+	return false
+}

@@ -1,0 +1,158 @@
+// Package membership bootstraps or joins a cluster, and registers the node as a broker. See
+// docs/design/membership.md.
+//
+// A directory that was copied or has lost its data must not vote under its old ID, so
+// CheckNotDuplicate and AwaitVotingAllowed run before Raft starts. Join, AutoInit, SaveContact and
+// Register then run concurrently, each in one goroutine.
+package membership
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/barnabas-mq/barnabas/authorizer"
+	"github.com/barnabas-mq/barnabas/cluster"
+	"github.com/barnabas-mq/barnabas/console"
+	"github.com/barnabas-mq/barnabas/node/config"
+	"github.com/barnabas-mq/barnabas/node/control"
+	"github.com/barnabas-mq/barnabas/node/internal/certs"
+	"github.com/barnabas-mq/barnabas/node/internal/datadir"
+	"github.com/barnabas-mq/barnabas/node/internal/lifecycle"
+	"github.com/barnabas-mq/barnabas/node/internal/peers"
+	"github.com/barnabas-mq/barnabas/partition"
+	"github.com/barnabas-mq/barnabas/raftmeta"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+)
+
+// Deps holds the dependencies of Manager.
+type Deps struct {
+	Config     config.Config
+	Log        *slog.Logger
+	Dir        *datadir.Dir
+	Cluster    *cluster.Cluster
+	Raft       *raftmeta.Node
+	Parts      *partition.Manager
+	Authorizer *authorizer.Authorizer // nil if authorization is disabled
+	Quorum     *control.Quorum
+	Access     *console.Access // the admin port's access control, or nil
+	Life       *lifecycle.State
+	Peers      *peers.Network
+	Certs      *certs.Manager
+}
+
+// Manager makes this node a member of a cluster and keeps it registered.
+type Manager struct {
+	Deps
+	open     chan struct{} // closed when the replicas may be opened
+	openOnce sync.Once
+
+	bootstrapID     string      // ID of the cluster if this node bootstraps one; immutable
+	bootstrapMu     sync.Mutex  // serializes InitCluster
+	autoInitialized atomic.Bool // Config.Init took effect in this run
+}
+
+// New registers RPC handlers, so it must be called before the cluster port starts.
+func New(d Deps) *Manager {
+	mm := &Manager{Deps: d, open: make(chan struct{}), bootstrapID: cmp.Or(d.Config.ClusterID, datadir.NewUUID())}
+	mm.Cluster.HandleOpen(methodWho, func(context.Context, cluster.Peer, []byte) ([]byte, error) { return []byte(mm.Dir.Directory), nil })
+	mm.Cluster.HandleOpen(methodJoin, mm.handleJoin)
+	mm.Cluster.Handle(methodKnows, mm.handleKnows)
+	return mm
+}
+
+// methodJoin asks the Raft leader, through any member, to add the caller to the cluster. The
+// payload is the RegisterBroker command that the caller will propose.
+const methodJoin = "node.join"
+
+// Join obtains a certificate if necessary, and joins the cluster through the nodes in
+// barnabas.join. Initial voters and directories that have registered before need not join.
+func (mm *Manager) Join(ctx context.Context) error {
+	if err := mm.Certs.Obtain(ctx); err != nil {
+		return err
+	}
+	if len(mm.Config.Join) == 0 || len(mm.Config.Voters) > 0 || mm.Dir.ClusterID() != "" {
+		return nil
+	}
+	reg, err := mm.registerCommand()
+	if err != nil {
+		return err
+	}
+	me, err := proto.Marshal(reg)
+	if err != nil {
+		return err
+	}
+	for !mm.Peers.IsVoter() { // `cluster init` may make it the first voter meanwhile
+		alone := true
+		for _, seed := range mm.Config.Join {
+			err := mm.joinThrough(ctx, seed, me)
+			if errors.Is(err, cluster.ErrSelf) {
+				continue // one configuration for all nodes
+			}
+			alone = false
+			switch {
+			case err == nil:
+				mm.Life.JoinProblem.Set("")
+				mm.Log.Info("joined the cluster", "through", seed, "cluster", mm.Cluster.Self().ClusterID)
+				return nil
+			case cluster.CodeOf(err) == control.CodeNotTakenIn:
+				return fmt.Errorf("the cluster rejected this node: %w", err)
+			case ctx.Err() != nil:
+				return nil
+			}
+			mm.Life.JoinProblem.Set(fmt.Sprintf("failed to join the cluster through %s: %v", seed, err))
+		}
+		if alone {
+			mm.Life.JoinProblem.Set("barnabas.join lists only this node: run `barnabas cluster init` here if it is the first of its cluster, or list another node")
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-time.After(peers.JoinPause):
+		}
+	}
+	mm.Life.JoinProblem.Set("")
+	return nil
+}
+
+func (mm *Manager) joinThrough(ctx context.Context, seed string, me []byte) error {
+	ctx, cancel := context.WithTimeout(ctx, 15*time.Second)
+	defer cancel()
+	peer, err := mm.Cluster.Probe(ctx, cluster.ToAddr(seed))
+	if err != nil {
+		return err
+	}
+	if peer.ClusterID == "" {
+		return fmt.Errorf("%s belongs to no cluster yet: run `barnabas cluster init` there", seed)
+	}
+	if err := mm.Peers.Dial(ctx, peer.Directory, peer.Addr); err != nil {
+		return fmt.Errorf("%s is unreachable at its advertised address %s: %w: correct cluster.advertised.listener there (if it is not set, advertised.listeners) or check the network",
+			seed, peer.Addr, err)
+	}
+	mm.Cluster.SetClusterID(peer.ClusterID) // to accept the leader's Raft streams
+	_, err = mm.Cluster.Call(ctx, cluster.ToAddr(seed), methodJoin, me)
+	return err
+}
+
+// handleJoin serves methodJoin on the Raft leader, and forwards it elsewhere.
+func (mm *Manager) handleJoin(ctx context.Context, _ cluster.Peer, payload []byte) ([]byte, error) {
+	switch lead := mm.Raft.Leader(); lead.ID {
+	case "":
+		return nil, &cluster.Error{Code: cluster.CodeNotLeader, Message: "no Raft leader is known: retry"}
+	case mm.Dir.Directory:
+		reg := new(statepb.RegisterBroker)
+		if err := proto.Unmarshal(payload, reg); err != nil || reg.DirectoryId == "" {
+			return nil, fmt.Errorf("malformed request to join: %w", err)
+		}
+		return nil, mm.Quorum.Join(ctx, reg)
+	default:
+		return mm.Cluster.Call(ctx, cluster.ToDirectory(lead.ID), methodJoin, payload)
+	}
+}

@@ -1,0 +1,238 @@
+package membership
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"strconv"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/node/internal/datadir"
+	"github.com/barnabas-mq/barnabas/node/internal/lifecycle"
+	"github.com/barnabas-mq/barnabas/raftmeta"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+)
+
+// registerPause is the retry delay while no Raft leader accepts a proposal.
+const registerPause = 50 * time.Millisecond
+
+// reachPause is the retry delay while this node is withdrawn, or its address is unreachable or taken.
+const reachPause = time.Second
+
+// Register registers this broker at startup, and again with a new epoch whenever it is fenced. A
+// known broker opens its logs first, because it may be elected leader as soon as it registers.
+func (mm *Manager) Register(ctx context.Context) error {
+	err := mm.awaitReached(ctx)
+	if err == nil {
+		err = mm.openKnown(ctx)
+	}
+	for first := true; ; first = false {
+		var r *lifecycle.Registration
+		if err == nil {
+			r, err = mm.registerOnce(ctx, first)
+		}
+		if err != nil {
+			if ctx.Err() != nil {
+				return nil
+			}
+			return err
+		}
+		if err := mm.Raft.StartSequence(r.Epoch); err != nil {
+			return err
+		}
+		mm.Life.Self.Store(r)
+		mm.Cluster.SetRegistration(r.Broker, r.Epoch)
+		mm.Parts.SelfChanged()
+		mm.Log.Info("registered", "broker", r.Broker, "epoch", r.Epoch)
+		if first {
+			mm.mayOpen()
+			close(mm.Life.Registered)
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-mm.Raft.Fenced():
+			mm.Log.Warn("this broker was fenced; registering again", "broker", r.Broker, "epoch", r.Epoch)
+			err = mm.awaitReached(ctx)
+		}
+	}
+}
+
+// openKnown waits until the view has every entry committed before the call. If the directory
+// belongs to a known broker, it also waits for the replicas to open.
+func (mm *Manager) openKnown(ctx context.Context) error {
+	res, err := mm.proposeRaw(ctx, &statepb.Command{Body: &statepb.Command_Tick{Tick: &statepb.Tick{}}})
+	if err != nil {
+		return err
+	}
+	if err := mm.Raft.WaitIndex(ctx, id.Index(res.Index)); err != nil {
+		return err
+	}
+	b, known := mm.Raft.View().BrokerByDirectory(mm.Dir.Directory)
+	if !known {
+		return nil
+	}
+	mm.Life.Self.Store(&lifecycle.Registration{Broker: b.ID})
+	mm.mayOpen()
+	select {
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-mm.Parts.Ready():
+		return nil
+	}
+}
+
+// ReplicasMayOpen is closed once the view has caught up with what the disk holds.
+func (mm *Manager) ReplicasMayOpen() <-chan struct{} { return mm.open }
+
+func (mm *Manager) mayOpen() { mm.openOnce.Do(func() { close(mm.open) }) }
+
+// registerOnce proposes one registration until its outcome is known; retries use the same nonce.
+// first is true if no local replica has been a leader in this run.
+func (mm *Manager) registerOnce(ctx context.Context, first bool) (*lifecycle.Registration, error) {
+	reg, err := mm.registerCommand()
+	if err != nil {
+		return nil, err
+	}
+	if why := mm.Raft.View().RefusesRole(reg); why != "" { // keep the field out of a log that version 0.1.0 reads
+		return nil, errors.New(why)
+	}
+	reg.Alone = first && reg.KeepsLog && mm.Parts.Sound()
+	res, err := mm.registerAsSuccessor(ctx, reg)
+	for err == nil && res.Code == statepb.Code_ADDRESS_TAKEN { // perhaps by a broker that moved and is not fenced yet
+		mm.Life.JoinProblem.Set(res.Text)
+		select {
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		case <-time.After(reachPause):
+		}
+		res, err = mm.registerAsSuccessor(ctx, reg)
+	}
+	mm.Life.JoinProblem.Set("")
+	switch {
+	case err != nil:
+		return nil, err
+	case res.Code != statepb.Code_OK:
+		return nil, fmt.Errorf("this broker cannot join the cluster: %s", res.Text)
+	}
+	if err := mm.Raft.WaitIndex(ctx, id.Index(res.Index)); err != nil {
+		return nil, err
+	}
+	if err := mm.Raft.RollbackSettled(); err != nil { // its replicas have left their ISRs
+		return nil, err
+	}
+	if err := mm.Dir.MarkRegistered(!mm.Config.Log.FlushOnAck); err != nil {
+		return nil, err
+	}
+	if err := mm.Dir.SetClusterID(mm.Raft.View().ClusterID()); err != nil {
+		return nil, err
+	}
+	mm.Cluster.SetClusterID(mm.Dir.ClusterID())
+	return &lifecycle.Registration{Broker: id.BrokerID(res.Value), Epoch: id.BrokerEpoch(res.Epoch)}, nil
+}
+
+// registerAsSuccessor proposes a registration that supersedes the last known broker epoch. It
+// retries if a delayed registration was applied first.
+func (mm *Manager) registerAsSuccessor(ctx context.Context, reg *statepb.RegisterBroker) (*statepb.Result, error) {
+	for {
+		reg.EndsBelow = mm.Raft.View().EndsBelow(mm.Dir.Directory)
+		res, err := mm.proposeRaw(ctx, &statepb.Command{Body: &statepb.Command_RegisterBroker{RegisterBroker: reg}})
+		if err != nil || res.Code != statepb.Code_STALE {
+			return res, err
+		}
+	}
+}
+
+// proposeRaw retries an idempotent command, without a sequence number, until the leader of a
+// bootstrapped cluster returns a result.
+func (mm *Manager) proposeRaw(ctx context.Context, cmd *statepb.Command) (*statepb.Result, error) {
+	for {
+		res, err := mm.Raft.ProposeRaw(ctx, cmd)
+		if errors.Is(err, raftmeta.ErrStopped) || err == nil && res.Code != statepb.Code_NOT_BOOTSTRAPPED {
+			return res, err
+		}
+		select {
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		case <-time.After(registerPause):
+		}
+	}
+}
+
+func (mm *Manager) registerCommand() (*statepb.RegisterBroker, error) {
+	r := &statepb.RegisterBroker{
+		DirectoryId: string(mm.Dir.Directory), Nonce: datadir.NewUUID(), WantedId: int32(mm.Config.NodeID), MinLevel: state.MinLevel, MaxLevel: state.MaxLevel,
+		Build: mm.Config.Version, Rack: mm.Config.Rack, KeepsLog: mm.Dir.KeepsLog && !mm.Raft.RolledBack(), Replace: mm.Config.Replace,
+		MinIsr: int32(mm.Config.Topics.MinISR),
+	}
+	for _, l := range mm.Config.Advertised {
+		r.Endpoints = append(r.Endpoints, &statepb.Endpoint{Listener: l.Name, Host: l.Host, Port: int32(l.Port), Protocol: l.Protocol})
+	}
+	if mm.Config.ControllerOnly {
+		r.ControllerOnly, r.Endpoints, r.MinLevel = true, nil, max(r.MinLevel, state.Release02Level)
+	}
+	var err error
+	if r.Cluster, err = ParseEndpoint(mm.Peers.Advertised(), ""); err != nil {
+		return nil, err
+	}
+	host := r.Cluster.Host
+	if mm.Config.ZooKeeperListen != "" {
+		if r.Zookeeper, err = ParseEndpoint(mm.Config.ZooKeeperListen, host); err != nil {
+			return nil, err
+		}
+	}
+	if mm.Config.AdminListen != "" {
+		if r.Admin, err = ParseEndpoint(mm.Config.AdminListen, host); err != nil {
+			return nil, err
+		}
+	}
+	return r, nil
+}
+
+// ParseEndpoint parses host:port, substituting host for an empty or wildcard host.
+func ParseEndpoint(addr, host string) (*statepb.Endpoint, error) {
+	h, p, err := net.SplitHostPort(addr)
+	if err != nil {
+		return nil, fmt.Errorf("address %q: %w", addr, err)
+	}
+	port, err := strconv.Atoi(p)
+	if err != nil {
+		return nil, fmt.Errorf("address %q: %w", addr, err)
+	}
+	if ip := net.ParseIP(h); host != "" && (h == "" || ip != nil && ip.IsUnspecified()) {
+		h = host
+	}
+	return &statepb.Endpoint{Host: h, Port: int32(port)}, nil
+}
+
+// awaitReached blocks until another voter reaches this node at its advertised address, there is no
+// other voter, or this node is to remain the Raft leader. It also blocks while the node is
+// withdrawn.
+func (mm *Manager) awaitReached(ctx context.Context) error {
+	for {
+		reached, why := mm.Peers.Reachable(ctx)
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
+		if (reached || mm.Quorum.Stays()) && !mm.Life.Withdrawn.Load() {
+			mm.Life.JoinProblem.Set("")
+			return nil
+		}
+		pause := registerPause
+		if mm.Life.Withdrawn.Load() {
+			pause = reachPause
+		}
+		if why != "" { // if no voter responded, keep the previous reason
+			pause = reachPause
+			mm.Life.JoinProblem.Set(why)
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(pause):
+		}
+	}
+}

@@ -1,0 +1,64 @@
+package metrics
+
+import (
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"github.com/prometheus/client_golang/prometheus"
+)
+
+func TestScrapeOmitsABlockedCollector(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		reg, disk, calls := NewRegistry(), make(chan int), make(chan struct{}, 10)
+		reg.MustRegister(prometheus.NewGauge(prometheus.GaugeOpts{Name: "healthy"}),
+			newComputedGauge("blocked", "", func() int { calls <- struct{}{}; return <-disk }))
+		for range 3 {
+			if got, err := reg.Gather(); err != nil || len(got) != 1 || len(calls) != 1 {
+				t.Errorf("while blocked: %v, %v, %d blocked calls", got, err, len(calls))
+			}
+		}
+		close(disk)
+		synctest.Wait()
+		if got, err := reg.Gather(); err != nil || len(got) != 2 {
+			t.Errorf("after recovery: %v, %v", got, err)
+		}
+	})
+}
+
+func TestCollectorPanicFailsOnlyTheScrape(t *testing.T) {
+	reg := NewRegistry()
+	reg.MustRegister(newComputedGauge("broken", "", func() int { panic("bad label") }))
+	if _, err := reg.Gather(); err == nil || !strings.Contains(err.Error(), "bad label") {
+		t.Errorf("got %v", err)
+	}
+}
+
+// Client ids are of the clients' making, and everybody who reads the metrics gets them.
+func TestLongClientIDsAreCutInMetrics(t *testing.T) {
+	reg := prometheus.NewPedanticRegistry()
+	m := NewRecorder(reg)
+	for _, end := range []string{"a", "b"} {
+		m.Request("Produce", 0, strings.Repeat("€", 10000)+end, 0)
+	}
+	families, err := reg.Gather()
+	if err != nil {
+		t.Fatal(err)
+	}
+	seen := 0.0
+	for _, f := range families {
+		for _, s := range f.GetMetric() {
+			for _, l := range s.GetLabel() {
+				if len(l.GetValue()) > 300 {
+					t.Errorf("%s: %s has %d bytes", f.GetName(), l.GetName(), len(l.GetValue()))
+				}
+				if l.GetName() == "client" {
+					seen += s.GetCounter().GetValue()
+				}
+			}
+		}
+	}
+	if seen != 2 {
+		t.Errorf("%v requests are counted, want 2", seen)
+	}
+}

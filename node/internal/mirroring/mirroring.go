@@ -1,0 +1,197 @@
+// Package mirroring connects package mirror to the cluster. Router forwards requests to the Raft
+// leader, which alone runs the control plane, and Keys replicates encryption keys outside the
+// metadata log. Both are safe for concurrent use.
+package mirroring
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/authorizer"
+	"github.com/barnabas-mq/barnabas/cluster"
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/idle"
+	"github.com/barnabas-mq/barnabas/mirror"
+	"github.com/barnabas-mq/barnabas/mirror/api"
+	"github.com/barnabas-mq/barnabas/node/config"
+	"github.com/barnabas-mq/barnabas/node/internal/clientports"
+	"github.com/barnabas-mq/barnabas/node/internal/peers"
+	"github.com/barnabas-mq/barnabas/node/internal/propose"
+	"github.com/barnabas-mq/barnabas/partition"
+	"github.com/barnabas-mq/barnabas/raftmeta"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+)
+
+const (
+	methodMirror         = "mirror.action"   // a mirrorCall to the Raft leader; returns a mirrorReply
+	methodMirrorProgress = "mirror.progress" // a mirror's name; returns the []api.Partition that the callee leads
+	mirrorElectionWait   = 10 * time.Second
+	retryPause           = 50 * time.Millisecond
+)
+
+// Deps holds the dependencies of Router.
+type Deps struct {
+	Config     config.Config
+	Log        *slog.Logger
+	Cluster    *cluster.Cluster
+	Raft       *raftmeta.Node
+	Parts      *partition.Manager
+	Authorizer *authorizer.Authorizer // nil if authorization is disabled
+	Proposer   *propose.Proposer
+	Ports      *clientports.Servers
+	Keys       *Keys
+}
+
+// Router runs the control plane while this node leads, and routes requests to it.
+type Router struct {
+	Deps
+	service atomic.Pointer[mirror.Service] // nil unless this node leads
+}
+
+// New registers RPC handlers, so it must be called before the cluster port starts.
+func New(d Deps) *Router {
+	mr := &Router{Deps: d}
+	mr.Cluster.Handle(methodMirror, mr.handleMirror)
+	mr.Cluster.Handle(methodMirrorProgress, mr.handleMirrorProgress)
+	return mr
+}
+
+type mirrorCall struct {
+	Name    string
+	Action  api.Action
+	Request api.Request
+}
+
+type mirrorReply struct {
+	Response  *api.Response
+	Error     string
+	NotLeader bool // nothing was done
+}
+
+// Run runs the control plane of mirroring for one term.
+func (mr *Router) Run(ctx context.Context, term id.Term) {
+	for mr.Ports.Kafka() == nil {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(retryPause):
+		}
+	}
+	s := mirror.Start(ctx, mirror.Config{
+		View: mr.Raft.View, Progress: mr.mirrorProgress, Local: mr.Ports.Kafka(), Authorizer: mr.Authorizer != nil,
+		MaxPartitions: mr.Config.Topics.MaxPartitions, Log: mr.Log.With("component", "mirror"),
+		Keys: mr.Keys.ring, Credentials: mr.Keys.OpenCredentials,
+		Propose: func(ctx context.Context, cmd *statepb.Command) (*statepb.Result, error) {
+			res, err := mr.Raft.ProposeInTerm(ctx, term, cmd)
+			if err == nil && cmd.GetPromoteTopics() != nil { // a broker that lags would reject producers permanently
+				mr.Proposer.AwaitOthers(ctx, id.Index(res.Index))
+			}
+			return res, err
+		},
+	})
+	mr.service.Store(s)
+	s.Wait()
+	mr.service.CompareAndSwap(s, nil)
+}
+
+// Do is an api.Handler that forwards to the Raft leader.
+func (mr *Router) Do(ctx context.Context, name string, action api.Action, req api.Request) (*api.Response, error) {
+	if level := mr.Raft.View().Level(); level < state.Release02Level {
+		return nil, fmt.Errorf("mirrors need feature level %d, and the cluster is at %d: upgrade all nodes, then run `barnabas cluster level`", state.Release02Level, level)
+	}
+	payload, err := json.Marshal(mirrorCall{name, action, req})
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, api.Timeout)
+	defer cancel()
+	for began := time.Now(); ctx.Err() == nil && time.Since(began) < mirrorElectionWait; time.Sleep(retryPause) {
+		leader := mr.Raft.Leader().ID
+		if leader == "" {
+			continue
+		}
+		var reply mirrorReply
+		b, err := mr.Cluster.CallBulk(ctx, cluster.ToDirectory(leader), methodMirror, payload)
+		if err == nil {
+			err = json.Unmarshal(b, &reply)
+		}
+		switch {
+		case reply.NotLeader, err != nil && cluster.NotSent(err):
+		case err != nil:
+			return nil, fmt.Errorf("%w: %w", api.ErrUnavailable, err)
+		case reply.Error == api.ErrUnavailable.Error():
+			return nil, api.ErrUnavailable
+		case reply.Error != "":
+			return nil, errors.New(reply.Error)
+		default:
+			return reply.Response, nil
+		}
+	}
+	return nil, api.ErrUnavailable
+}
+
+func (mr *Router) handleMirror(ctx context.Context, _ cluster.Peer, payload []byte) ([]byte, error) {
+	var call mirrorCall
+	if json.Unmarshal(payload, &call) != nil {
+		return nil, errors.New("malformed mirror request")
+	}
+	s := mr.service.Load()
+	if s == nil {
+		return json.Marshal(mirrorReply{NotLeader: true})
+	}
+	resp, err := s.Handle(ctx, call.Name, call.Action, call.Request)
+	if err != nil {
+		return json.Marshal(mirrorReply{Error: err.Error()})
+	}
+	return json.Marshal(mirrorReply{Response: resp})
+}
+
+// mirrorProgress collects the reports of the current partition leaders. Those of a broker that does
+// not respond are missing.
+func (mr *Router) mirrorProgress(ctx context.Context, name string) []api.Partition {
+	brokers := state.WithBrokerRole(mr.Raft.View().LiveBrokers())
+	reports := make([][]api.Partition, len(brokers))
+	var wg sync.WaitGroup
+	for i, b := range brokers {
+		wg.Go(func() {
+			ctx, cancel := idle.WithTimeout(ctx, peers.QueryTimeout)
+			defer cancel()
+			var led []api.Partition
+			if reply, err := mr.Cluster.CallBulk(ctx, cluster.ToBroker(b.ID), methodMirrorProgress, []byte(name)); err != nil || json.Unmarshal(reply, &led) != nil {
+				return
+			}
+			reports[i] = slices.DeleteFunc(led, func(p api.Partition) bool {
+				row, ok := mr.Raft.View().Partition(p.Topic, p.Partition)
+				return !ok || row.Leader != b.ID
+			})
+		})
+	}
+	wg.Wait()
+	return slices.Concat(reports...)
+}
+
+func (mr *Router) handleMirrorProgress(_ context.Context, _ cluster.Peer, name []byte) ([]byte, error) {
+	return json.Marshal(mr.ledMirrors()[string(name)])
+}
+
+// ledMirrors returns the mirrored partitions that this node leads, by mirror.
+func (mr *Router) ledMirrors() map[string][]api.Partition {
+	led := map[string][]api.Partition{}
+	for _, s := range mr.Parts.MirrorStatus() {
+		p := api.Partition{Topic: s.Topic, Partition: s.Partition, State: cmp.Or(s.Fault, api.Mirroring), Reason: s.Reason, End: int64(s.HighWatermark),
+			LagSeconds: s.SinceCaughtUp.Seconds(), ContactSeconds: s.SinceContact.Seconds(), OpenTransactions: s.OpenTransactions,
+			Start: int64(s.Start), CompactedTo: int64(s.CompactedTo), Transactional: s.Transactional, Unverified: s.Unverified, Retaining: s.Retaining, RolledBack: s.RolledBack}
+		p.SetSourceEnd(int64(s.SourceEnd))
+		led[s.Mirror] = append(led[s.Mirror], p)
+	}
+	return led
+}

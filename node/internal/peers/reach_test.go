@@ -1,0 +1,45 @@
+package peers
+
+import (
+	"log/slog"
+	"testing"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/cluster"
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/node/internal/datadir"
+)
+
+// Where a node has been found it is looked for from then on, if it is not where it was. Gossip takes most of a minute to let go of an address.
+func TestDialUpdatesTheAddressBook(t *testing.T) {
+	port := func(d id.DirectoryID) *cluster.Cluster {
+		c, err := cluster.New(cluster.Config{DialTimeout: time.Minute, Listen: "127.0.0.1:0", Directory: d, ClusterID: "c", Incarnation: 1, Logger: slog.New(slog.DiscardHandler)})
+		if err == nil {
+			err = c.Start()
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(c.Stop)
+		return c
+	}
+	a, b, c := port("a"), port("b"), port("c")
+	nw := New(Deps{Cluster: a, Dir: &datadir.Dir{Identity: datadir.Identity{Directory: "a"}}})
+	right, other := b.Addr().String(), "localhost"+b.Addr().String()[len("127.0.0.1"):]
+	for _, at := range []struct{ known, dialled, then string }{
+		{"", right, right},
+		{"127.0.0.1:1", right, right},
+		{c.Addr().String(), right, right}, // another node is there now
+		{right, other, right},
+		{right, "127.0.0.1:1", right},
+	} {
+		a.Forget("b")
+		if at.known != "" {
+			a.SetAddress("b", at.known)
+		}
+		err := nw.Dial(t.Context(), "b", at.dialled)
+		if got, _ := a.Address("b"); got != at.then || (err == nil) == (at.dialled == "127.0.0.1:1") {
+			t.Errorf("known at %s, dialled at %s: now at %s, want %s (%v)", at.known, at.dialled, got, at.then, err)
+		}
+	}
+}

@@ -1,0 +1,125 @@
+// Package propose submits the metadata commands of the Kafka, ZooKeeper and admin ports to Raft.
+package propose
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/cluster"
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/node/config"
+	"github.com/barnabas-mq/barnabas/node/internal/lifecycle"
+	"github.com/barnabas-mq/barnabas/raftmeta"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+)
+
+// Deps holds the dependencies of Proposer.
+type Deps struct {
+	Config  config.Config
+	Cluster *cluster.Cluster
+	Raft    *raftmeta.Node
+	Life    *lifecycle.State
+}
+
+// Proposer proposes commands on behalf of clients. It is safe for concurrent use.
+type Proposer struct{ Deps }
+
+// New registers RPC handlers, so it must be called before the cluster port starts.
+func New(d Deps) *Proposer {
+	p := &Proposer{Deps: d}
+	p.Cluster.Handle(methodApplied, p.HandleApplied)
+	return p
+}
+
+// Propose adds this broker's partition limit and delete delay to a command and proposes it. If it
+// creates a topic, Propose waits for all live brokers to learn of that.
+func (p *Proposer) Propose(ctx context.Context, c *statepb.Command) (*statepb.Result, error) {
+	makesTopic := limitPartitions(c, p.Config.Topics.MaxPartitions)
+	p.addDeleteDelay(c)
+	res, err := p.Raft.Propose(ctx, c)
+	if err == nil && res.Code == statepb.Code_OK && makesTopic {
+		p.AwaitOthers(ctx, id.Index(res.Index))
+	}
+	return res, err
+}
+
+func limitPartitions(c *statepb.Command, most int32) (makesTopic bool) {
+	switch b := c.Body.(type) {
+	case *statepb.Command_CreateTopic:
+		b.CreateTopic.Most = most
+		return true
+	case *statepb.Command_UndeleteTopic:
+		b.UndeleteTopic.Most = most
+		return true
+	case *statepb.Command_CreatePartitions:
+		b.CreatePartitions.Most = most
+	case *statepb.Command_Multi:
+		for _, part := range b.Multi.Parts {
+			makesTopic = limitPartitions(part, most) || makesTopic
+		}
+	}
+	return makesTopic
+}
+
+// methodApplied returns once the callee has applied the Raft index in the 8-byte payload.
+const methodApplied = "node.applied"
+
+const (
+	othersLimit = 5 * time.Second // an unresponsive broker is fenced by then
+	othersPause = 50 * time.Millisecond
+)
+
+// AwaitOthers waits until every other broker has applied index or is no longer live, in which case
+// it serves no metadata until it catches up (see broker.Deps.InTouch). A client that switches
+// brokers thus never sees the earlier state.
+func (p *Proposer) AwaitOthers(ctx context.Context, index id.Index) {
+	ctx, cancel := context.WithTimeout(ctx, othersLimit)
+	defer cancel()
+	self := p.Life.BrokerID()
+	var wg sync.WaitGroup
+	for _, b := range p.Raft.View().LiveBrokers() {
+		if b.ID != self {
+			wg.Go(func() { p.awaitOther(ctx, b, index) })
+		}
+	}
+	wg.Wait()
+}
+
+func (p *Proposer) awaitOther(ctx context.Context, b *state.Broker, index id.Index) {
+	for {
+		call, cancel := context.WithTimeout(ctx, time.Second) // it may be fenced meanwhile
+		_, err := p.Cluster.Call(call, cluster.ToBroker(b.ID), methodApplied, binary.BigEndian.AppendUint64(nil, uint64(index)))
+		cancel()
+		now, ok := p.Raft.View().Broker(b.ID)
+		if err == nil || !ok || now.Epoch != b.Epoch || now.Liveness != state.Live {
+			return
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(othersPause):
+		}
+	}
+}
+
+func (p *Proposer) HandleApplied(ctx context.Context, _ cluster.Peer, payload []byte) ([]byte, error) {
+	if len(payload) != 8 {
+		return nil, errors.New("an index has 8 bytes")
+	}
+	return nil, p.Raft.WaitIndex(ctx, id.Index(binary.BigEndian.Uint64(payload)))
+}
+
+// addDeleteDelay puts this broker's default delay into the topic deletions of a command.
+func (p *Proposer) addDeleteDelay(c *statepb.Command) {
+	if d := c.GetDeleteTopic(); d != nil {
+		ms := p.Raft.View().BrokerSettings(p.Life.BrokerID()).Number("log.segment.delete.delay.ms", float64(p.Config.Log.DeleteDelay.Milliseconds()))
+		d.DefaultDelayMs = int64(min(ms, 1<<62))
+	}
+	for _, part := range c.GetMulti().GetParts() {
+		p.addDeleteDelay(part)
+	}
+}
