@@ -3,10 +3,8 @@
 
 // Command barnabas runs a broker, a local development cluster, and the command-line tools.
 //
-// This package adds `server`, `migrate` and `cluster recover` to the subcommands of package cli. It
-// also loads the configuration: sources names the file, environment and flags, and gathered is
-// their merged content, which node/config validates before a node starts. SIGINT and SIGTERM cancel
-// the context of the running subcommand.
+// This package adds `server`, `migrate` and `cluster recover` to the subcommands of package cli.
+// SIGINT and SIGTERM cancel the context of the running subcommand.
 package main
 
 import (

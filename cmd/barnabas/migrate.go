@@ -113,7 +113,7 @@ func migrateRehearse() *cobra.Command {
 		if err != nil {
 			return cli.Usage(err)
 		}
-		report, err := h.Rehearse(s.Context(), migrate.Rehearsal{BytesPerSecond: bytesPerSecond, Peers: *peers, NodeConfig: s.nodeConfig})
+		report, err := h.Rehearse(s.Context(), migrate.Rehearsal{BytesPerSecond: bytesPerSecond, Peers: *peers, NodeConfig: s.sources().LoadAdopted})
 		if err = s.print(report, err); err == nil && report.Findings.Blockers() > 0 {
 			err = fmt.Errorf("found %s", display.Count(report.Findings.Blockers(), "blocker"))
 		}

@@ -18,11 +18,10 @@ import (
 	"github.com/barnabas-mq/barnabas/cli"
 	"github.com/barnabas-mq/barnabas/cli/devcluster"
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/javaconf"
 	"github.com/barnabas-mq/barnabas/internal/platform"
 	"github.com/barnabas-mq/barnabas/internal/request"
 	"github.com/barnabas-mq/barnabas/migrate"
-	"github.com/barnabas-mq/barnabas/node/config"
+	"github.com/barnabas-mq/barnabas/node/configload"
 	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
 )
 
@@ -174,77 +173,22 @@ func parseByteRate(text string) (int64, error) {
 	return rate, nil
 }
 
-// merge reads the configuration from the same sources as the server.
-func (s *migrateStep) merge() (*gathered, error) {
+// sources returns the same configuration sources that the server reads.
+func (s *migrateStep) sources() configload.Sources {
 	keys := pflag.NewFlagSet("", pflag.ContinueOnError)
-	addKeyFlags(keys)
-	return sources{file: s.file, environ: os.Environ(), flags: keys, overrides: s.overrides}.merge()
-}
-
-// nodeConfig returns the configuration that the node will have once it is adopted.
-func (s *migrateStep) nodeConfig() (config.Config, error) {
-	g, err := s.merge()
-	if err == nil {
-		err = g.readZooCfg()
-	}
-	if err != nil {
-		return config.Config{}, err
-	}
-	g.site.Derive(g.values)
-	g.adopted = true
-	return g.parse(false)
+	configload.AddFlags(keys)
+	return configload.Sources{File: s.file, Environ: os.Environ(), Flags: keys, Overrides: s.overrides}
 }
 
 func (s *migrateStep) host() (*migrate.Host, error) {
-	g, err := s.merge()
+	h, settings, err := s.sources().MigrationHost(s.options, s.asNode, s.ErrOrStderr())
 	if err != nil {
 		return nil, err
 	}
-	file := &gathered{values: map[string]string{}}
-	if err := file.readFile(s.file); err != nil {
-		return nil, err
+	if s.zooKeeperConfig != "" {
+		settings = nil
 	}
-	for key, value := range s.options.Overrides {
-		if inFile, ok := file.values[key]; ok && inFile != value {
-			fmt.Fprintf(s.ErrOrStderr(), "warning: %s also sets %s: repeat this --override with every later command, including the server\n", s.file, key)
-		}
-	}
-	h := &migrate.Host{Site: g.site, Options: s.options, File: s.file, Properties: map[string]string{}}
-	for key := range g.values {
-		h.Properties[key] = g.get(key)
-	}
-	if h.ConfigError = g.readZooCfg(); h.ConfigError == nil {
-		if s.asNode {
-			_, _ = g.site.Configure(g.values) // fails in the phases that do not need the node's settings
-		}
-		h.Config, h.ConfigError = g.parse(false)
-	}
-	var settings map[string]string
-	if s.zooKeeperConfig == "" {
-		settings = g.zooKeeperClient()
-	}
-	servers, err := cli.ZooKeeperServers(g.get("zookeeper.connect"), s.zooKeeperConfig, s.zooKeeperAuth, settings)
+	servers, err := cli.ZooKeeperServers(h.Properties["zookeeper.connect"], s.zooKeeperConfig, s.zooKeeperAuth, settings)
 	h.ZooKeeper = zkclient.Servers(servers)
 	return h, err
-}
-
-// zooKeeperClient returns the client properties with which Kafka connects to ZooKeeper.
-func (g *gathered) zooKeeperClient() map[string]string {
-	settings := map[string]string{"security.protocol": "PLAINTEXT"}
-	if strings.EqualFold(g.get("zookeeper.ssl.client.enable"), "true") {
-		settings["security.protocol"] = "SSL"
-		for key := range g.values {
-			if name, ok := strings.CutPrefix(key, "zookeeper.ssl."); ok {
-				settings["ssl."+name] = g.get(key)
-			}
-		}
-	}
-	if file := g.get(javaconf.JAASProperty); file != "" {
-		jaas, _ := javaconf.ReadJAAS(file, g.system) // an error is reported with the configuration
-		if options, _ := javaconf.Options(strings.Join(jaas["Client"], " ")); options["username"] != "" {
-			settings["security.protocol"] = "SASL_" + settings["security.protocol"]
-			settings["sasl.mechanism"], settings["sasl.username"], settings["sasl.password"] = "PLAIN", options["username"], options["password"]
-		}
-	}
-	return settings
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/platform"
 	"github.com/barnabas-mq/barnabas/node"
 	"github.com/barnabas-mq/barnabas/node/config"
+	"github.com/barnabas-mq/barnabas/node/configload"
 )
 
 const serverHelp = `Run one broker until SIGINT or SIGTERM.
@@ -76,7 +77,7 @@ func serverCommand() *cobra.Command {
 	f.BoolVar(&o.stopWithStdin, "stop-with-stdin", false, "also stop when standard input closes, so that the broker exits with its parent")
 	f.StringVar(&o.logLevel, "log-level", envOr("BARNABAS_LOG_LEVEL", "info"), "log level: debug, info, warn or error")
 	f.StringVar(&o.logFormat, "log-format", envOr("BARNABAS_LOG_FORMAT", "text"), "log format: text or json")
-	addKeyFlags(f)
+	configload.AddFlags(f)
 	cmd.MarkFlagsMutuallyExclusive("health", "check")
 	return cmd
 }
@@ -103,8 +104,8 @@ func runServer(cmd *cobra.Command, o serverOptions) error {
 	if err != nil {
 		return err
 	}
-	from := sources{file: o.file, environ: os.Environ(), flags: cmd.Flags(), overrides: o.overrides, defaultLogDir: o.defaultLogDir, init: o.init || o.health}
-	c, err := from.configure()
+	from := configload.Sources{File: o.file, Environ: os.Environ(), Flags: cmd.Flags(), Overrides: o.overrides, DefaultLogDir: o.defaultLogDir, Init: o.init || o.health}
+	c, err := from.Load()
 	if err != nil {
 		return cli.Usage(err)
 	}
@@ -115,7 +116,7 @@ func runServer(cmd *cobra.Command, o serverOptions) error {
 		fmt.Fprintln(cmd.OutOrStdout(), "the broker is ready")
 		return nil
 	}
-	if c.Init, err = from.mayInit(&c, log); err != nil {
+	if c.Init, err = from.MayInit(&c, log); err != nil {
 		return cli.Usage(err)
 	}
 	c.Version = cli.BuildVersion(version)
@@ -145,7 +146,7 @@ func runServer(cmd *cobra.Command, o serverOptions) error {
 	ctx, cancel := context.WithCancel(ctx)
 	var topics sync.WaitGroup
 	defer func() { cancel(); topics.Wait() }()
-	topics.Go(func() { createStartupTopics(ctx, c, from.environ, log) })
+	topics.Go(func() { createStartupTopics(ctx, c, log) })
 	return serve(ctx, c, log)
 }
 

@@ -71,3 +71,11 @@ func TestServerTellsOfKeys(t *testing.T) {
 		}
 	}
 }
+
+func TestMalformedStartupTopics(t *testing.T) {
+	for _, entry := range []string{"t", "t:1", "t:x:1", "t:1:0", "t:1:70000", "t:1:1:compact:x"} {
+		if _, err := parseStartupTopic(entry); err == nil {
+			t.Errorf("%q was accepted", entry)
+		}
+	}
+}

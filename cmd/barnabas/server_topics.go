@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -44,9 +45,9 @@ func parseStartupTopic(entry string) (kmsg.CreateTopicsRequestTopic, error) {
 
 // createStartupTopics creates the missing topics of KAFKA_CREATE_TOPICS once this broker serves
 // clients. As in the image, a failure does not stop the broker.
-func createStartupTopics(ctx context.Context, c config.Config, environ []string, log *slog.Logger) {
-	separator := cmp.Or(getenv(environ, createTopicsVariable+"_SEPARATOR"), ",")
-	for entry := range strings.SplitSeq(getenv(environ, createTopicsVariable), separator) {
+func createStartupTopics(ctx context.Context, c config.Config, log *slog.Logger) {
+	separator := cmp.Or(os.Getenv(createTopicsVariable+"_SEPARATOR"), ",")
+	for entry := range strings.SplitSeq(os.Getenv(createTopicsVariable), separator) {
 		if entry = strings.TrimSpace(entry); entry == "" {
 			continue
 		}

@@ -1,4 +1,11 @@
-package main
+// Package configload merges a node's configuration file, environment variables and flags, and has
+// package config validate the result. It also translates zoo.cfg, KRaft quorum settings and the
+// variables of Kafka's container images.
+//
+// Sources is the entry point. Some defaults depend on the version that created the data directory,
+// so that an upgrade never changes a node's identity or address. Loading takes no lock on it.
+// The package serves the barnabas command and is not meant for other programs.
+package configload
 
 import (
 	"cmp"
@@ -23,8 +30,8 @@ import (
 // when broker.id.generation.enable is also set.
 const noDelimiter = "\x00"
 
-// addKeyFlags gives every configuration key a flag of its name. Only the common ones are shown by --help.
-func addKeyFlags(f *pflag.FlagSet) {
+// AddFlags gives every configuration key a flag of its name. Only the common ones are shown by --help.
+func AddFlags(f *pflag.FlagSet) {
 	common := map[string]bool{"node.id": true, "log.dirs": true, "listeners": true, "advertised.listeners": true,
 		"cluster.port": true, "zookeeper.port": true, "admin.port": true}
 	for _, k := range config.Keys() {
@@ -38,15 +45,15 @@ func addKeyFlags(f *pflag.FlagSet) {
 	f.Bool("replace", false, "Replace the broker with this node.id, whose data directory is permanently lost (barnabas.replace).")
 }
 
-// sources are where the configuration of a node comes from.
-type sources struct {
-	file      string
-	environ   []string
-	flags     *pflag.FlagSet
-	overrides []string
+// Sources names the places that a node's configuration is read from.
+type Sources struct {
+	File      string         // properties or YAML; optional
+	Environ   []string       // the result of os.Environ
+	Flags     *pflag.FlagSet // parsed, with the flags of AddFlags
+	Overrides []string       // key=value
 
-	defaultLogDir string // applies if no source sets log.dirs or log.dir
-	init          bool   // --init
+	DefaultLogDir string // applies if no source sets log.dirs or log.dir
+	Init          bool   // --init
 }
 
 // gathered is the merged, unvalidated content of the sources.
@@ -61,8 +68,8 @@ type gathered struct {
 	dir        node.DataDirInfo
 }
 
-// configure reads and validates the configuration and the files that it names.
-func (s sources) configure() (config.Config, error) {
+// Load reads and validates the configuration and the files that it names.
+func (s Sources) Load() (config.Config, error) {
 	g, err := s.gather()
 	exists, upgraded := false, false
 	if err == nil {
@@ -81,7 +88,7 @@ func (s sources) configure() (config.Config, error) {
 
 // gather returns the settings of a node. Those of zoo.cfg and of a migration apply where no source
 // has the key.
-func (s sources) gather() (*gathered, error) {
+func (s Sources) gather() (*gathered, error) {
 	g, err := s.merge()
 	if err != nil {
 		return nil, err
@@ -94,17 +101,17 @@ func (s sources) gather() (*gathered, error) {
 	}
 	s.applyDefaults(g)
 	g.dir = node.DescribeDataDir(g.dataDir())
-	g.deriveListeners(s.environ)
+	g.deriveListeners(s.Environ)
 	g.completeController()
 	return g, nil
 }
 
 // merge reads the sources. In rising precedence: overrides that a migration remembers, the file,
 // KAFKA_, KAFKA_CFG_ and BARNABAS_ variables, flags.
-func (s sources) merge() (*gathered, error) {
-	g := &gathered{values: map[string]string{}, init: s.init}
-	if s.file != "" {
-		if err := g.readFile(s.file); err != nil {
+func (s Sources) merge() (*gathered, error) {
+	g := &gathered{values: map[string]string{}, init: s.Init}
+	if s.File != "" {
+		if err := g.readFile(s.File); err != nil {
 			return nil, err
 		}
 	}
@@ -112,7 +119,7 @@ func (s sources) merge() (*gathered, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := g.readEnvironment(s.environ, explicit); err != nil {
+	if err := g.readEnvironment(s.Environ, explicit); err != nil {
 		return nil, err
 	}
 	if g.site, err = migrate.Locate(g.get); err != nil {
@@ -124,25 +131,25 @@ func (s sources) merge() (*gathered, error) {
 
 // applyDefaults applies --default-log-dir. The image of 0.1.0 used that directory regardless of
 // log.dirs, so its nodes stay there until the data is moved.
-func (s sources) applyDefaults(g *gathered) {
-	if s.defaultLogDir == "" {
+func (s Sources) applyDefaults(g *gathered) {
+	if s.DefaultLogDir == "" {
 		return
 	}
 	if g.values["log.dirs"] != "" || g.values["log.dir"] != "" {
 		moved, _ := node.InspectDataDir(g.dataDir())
-		if _, upgraded := node.InspectDataDir(s.defaultLogDir); moved || !upgraded || g.strict() {
+		if _, upgraded := node.InspectDataDir(s.DefaultLogDir); moved || !upgraded || g.strict() {
 			return
 		}
-		g.note("log.dirs", fmt.Sprintf("not in force: version 0.1.0 stored this node's data in %s; stop the node and move it to %s", s.defaultLogDir, g.dataDir()))
+		g.note("log.dirs", fmt.Sprintf("not in force: version 0.1.0 stored this node's data in %s; stop the node and move it to %s", s.DefaultLogDir, g.dataDir()))
 	}
 	g.values["log.dirs"] = s.imageVolume(platform.MountPoint)
 }
 
 // explicit returns the values of flags, and of the BARNABAS_ variables of declared keys.
-func (s sources) explicit() (map[string]string, error) {
+func (s Sources) explicit() (map[string]string, error) {
 	v := viper.NewWithOptions(viper.KeyDelimiter(noDelimiter))
 	for _, k := range config.Keys() {
-		if err := v.BindPFlag(k.Name, s.flags.Lookup(k.Name)); err != nil {
+		if err := v.BindPFlag(k.Name, s.Flags.Lookup(k.Name)); err != nil {
 			return nil, err
 		}
 		if !isServiceLink(k.Env, os.Getenv(k.Env)) {
@@ -155,7 +162,7 @@ func (s sources) explicit() (map[string]string, error) {
 			values[k] = v.GetString(k)
 		}
 	}
-	for _, kv := range s.overrides {
+	for _, kv := range s.Overrides {
 		key, value, ok := strings.Cut(kv, "=")
 		if !ok {
 			return nil, fmt.Errorf("--override %q is not key=value", kv)
@@ -163,7 +170,7 @@ func (s sources) explicit() (map[string]string, error) {
 		values[strings.ToLower(strings.TrimSpace(key))] = value
 	}
 	for _, name := range []string{"join", "token", "replace"} {
-		if f := s.flags.Lookup(name); f.Value.String() != f.DefValue {
+		if f := s.Flags.Lookup(name); f.Value.String() != f.DefValue {
 			values["barnabas."+name] = f.Value.String()
 		}
 	}

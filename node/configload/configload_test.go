@@ -1,4 +1,4 @@
-package main
+package configload
 
 import (
 	"os"
@@ -31,7 +31,7 @@ func loadText(t *testing.T, name, text string, env []string, args ...string) (ma
 	return g.values, nil
 }
 
-func sourcesOf(t *testing.T, name, text string, env []string, args ...string) sources {
+func sourcesOf(t *testing.T, name, text string, env []string, args ...string) Sources {
 	t.Helper()
 	file := ""
 	if name != "" {
@@ -42,11 +42,11 @@ func sourcesOf(t *testing.T, name, text string, env []string, args ...string) so
 		t.Setenv(k, v)
 	}
 	f := pflag.NewFlagSet("server", pflag.ContinueOnError)
-	addKeyFlags(f)
+	AddFlags(f)
 	if err := f.Parse(args); err != nil {
 		t.Fatal(err)
 	}
-	return sources{file: file, environ: env, flags: f}
+	return Sources{File: file, Environ: env, Flags: f}
 }
 
 func TestPropertiesKeepDotsAndPrefixes(t *testing.T) {
@@ -115,18 +115,18 @@ func TestBadFiles(t *testing.T) {
 		"tls.cfg":           {"tickTime=2000\nsecureClientPort=2281", "secureClientPort"},
 		"c.yaml":            {"a: [{b: 1}]", "item 1 is not a plain value"},
 	} {
-		if _, err := sourcesOf(t, name, c[0], nil).configure(); err == nil || !strings.Contains(err.Error(), c[1]) {
+		if _, err := sourcesOf(t, name, c[0], nil).Load(); err == nil || !strings.Contains(err.Error(), c[1]) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	if _, err := (sources{file: "/no/such/file"}).configure(); err == nil {
+	if _, err := (Sources{File: "/no/such/file"}).Load(); err == nil {
 		t.Error("a missing file was accepted")
 	}
 }
 
 func configure(t *testing.T, text string, env ...string) config.Config {
 	t.Helper()
-	c, err := sourcesOf(t, "server.properties", text, env).configure()
+	c, err := sourcesOf(t, "server.properties", text, env).Load()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -180,7 +180,7 @@ func TestConfigProviders(t *testing.T) {
 		"${env:KEEP}\nconfig.providers.env.param.allowlist.pattern=KE":                "allowlist.pattern",
 		"${File:" + file + ":Rack}\nconfig.providers.File.param.allowed.paths=" + dir: "allowed.paths",
 	} {
-		if _, err := sourcesOf(t, "s", providers+"broker.rack="+value, nil).configure(); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := sourcesOf(t, "s", providers+"broker.rack="+value, nil).Load(); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v", value, err)
 		}
 	}
@@ -231,11 +231,11 @@ func TestUpgradedDataDirectory(t *testing.T) {
 		t.Run(c.warning, func(t *testing.T) {
 			s := sourcesOf(t, c.file, c.text+"\nlog.dirs: "+dir, strings.Fields(c.env))
 			asBefore := func(c config.Config) bool { return c.DataDirs[0] == dir && c.NodeID != 7 && !c.ZooKeeperSetACL }
-			if got, err := s.configure(); err != nil || !asBefore(got) || len(got.Unhonoured) != 1 || !strings.Contains(got.Unhonoured[0], c.warning) {
+			if got, err := s.Load(); err != nil || !asBefore(got) || len(got.Unhonoured) != 1 || !strings.Contains(got.Unhonoured[0], c.warning) {
 				t.Errorf("%q, %v", got.Unhonoured, err)
 			}
-			s.overrides = []string{strictKey + "=true"}
-			if got, err := s.configure(); err == nil && asBefore(got) {
+			s.Overrides = []string{strictKey + "=true"}
+			if got, err := s.Load(); err == nil && asBefore(got) {
 				t.Error("strict mode neither refused nor applied the setting")
 			}
 		})

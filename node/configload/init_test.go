@@ -1,4 +1,4 @@
-package main
+package configload
 
 import (
 	"log/slog"
@@ -20,13 +20,13 @@ func TestInitAppliesOnlyToALoneNode(t *testing.T) {
 		"listeners=SASL_PLAINTEXT://:9092\nsasl.enabled.mechanisms=SCRAM-SHA-256": false,
 	} {
 		s := sourcesOf(t, "server.properties", properties, nil)
-		s.init, s.defaultLogDir = true, t.TempDir()
-		c, err := s.configure()
+		s.Init, s.DefaultLogDir = true, t.TempDir()
+		c, err := s.Load()
 		if err != nil {
 			t.Fatal(err)
 		}
 		var log strings.Builder
-		got, err := s.mayInit(&c, slog.New(slog.NewTextHandler(&log, nil)))
+		got, err := s.MayInit(&c, slog.New(slog.NewTextHandler(&log, nil)))
 		explained := strings.Contains(log.String(), "does not apply") || strings.Contains(log.String(), "specifies the cluster")
 		if err != nil || got != want || explained == want {
 			t.Errorf("%q: %t, %v, log %q", properties, got, err, log.String())
@@ -40,8 +40,8 @@ func TestUpgradedImageKeepsItsData(t *testing.T) {
 	image, moved := nodeOf010(), nodeOf010()
 	for logDirs, want := range map[string]string{t.TempDir(): image, moved: moved} {
 		s := sourcesOf(t, "", "", []string{"BARNABAS_LOG_DIRS=" + logDirs})
-		s.defaultLogDir = image
-		if c, err := s.configure(); err != nil || c.DataDirs[0] != want || (len(c.Notes) > 0) != (want == image) {
+		s.DefaultLogDir = image
+		if c, err := s.Load(); err != nil || c.DataDirs[0] != want || (len(c.Notes) > 0) != (want == image) {
 			t.Errorf("want %s: %v, warnings %v, %v", want, c.DataDirs, c.Notes, err)
 		}
 	}
@@ -51,10 +51,10 @@ func TestInitRefusesToAbandonData(t *testing.T) {
 	used := filepath.Dir(writeFile(t, "meta.properties", "version=1\ndirectory.id=a\nconfig.strict=true\n"))
 	for logDirs, byDefault := range map[string]string{t.TempDir(): used, filepath.Join(used, "barnabas-data"): ""} {
 		s := sourcesOf(t, "", "", []string{"BARNABAS_LOG_DIRS=" + logDirs})
-		s.init, s.defaultLogDir = true, byDefault
-		c, err := s.configure()
+		s.Init, s.DefaultLogDir = true, byDefault
+		c, err := s.Load()
 		if err == nil {
-			_, err = s.mayInit(&c, slog.New(slog.DiscardHandler))
+			_, err = s.MayInit(&c, slog.New(slog.DiscardHandler))
 		}
 		if err == nil || !strings.HasSuffix(err.Error(), "set log.dirs="+used) {
 			t.Errorf("%s: %v", logDirs, err)
@@ -69,8 +69,8 @@ func TestDefaultLogDirYieldsToEverySource(t *testing.T) {
 	} {
 		t.Run(c.file+c.env, func(t *testing.T) {
 			s := sourcesOf(t, "server.properties", c.file, strings.Fields(c.env))
-			s.defaultLogDir = "/default"
-			if got, err := s.configure(); err != nil || got.DataDirs[0] != c.want {
+			s.DefaultLogDir = "/default"
+			if got, err := s.Load(); err != nil || got.DataDirs[0] != c.want {
 				t.Errorf("%v, %v", got.DataDirs, err)
 			}
 		})

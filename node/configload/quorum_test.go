@@ -1,4 +1,4 @@
-package main
+package configload
 
 import (
 	"fmt"
@@ -15,13 +15,13 @@ func plan(t *testing.T, variables, meta string) string {
 		env = append(env, kafkaPrefix+kv)
 	}
 	s := sourcesOf(t, "", "", env)
-	s.init, s.defaultLogDir = true, t.TempDir()
+	s.Init, s.DefaultLogDir = true, t.TempDir()
 	if meta != "" {
-		s.defaultLogDir = filepath.Dir(writeFile(t, "meta.properties", "version=1\nconfig.strict=true\n"+meta))
+		s.DefaultLogDir = filepath.Dir(writeFile(t, "meta.properties", "version=1\nconfig.strict=true\n"+meta))
 	}
-	c, err := s.configure()
+	c, err := s.Load()
 	if err == nil {
-		c.Init, err = s.mayInit(&c, slog.New(slog.DiscardHandler))
+		c.Init, err = s.MayInit(&c, slog.New(slog.DiscardHandler))
 	}
 	if err != nil {
 		return err.Error()
@@ -79,7 +79,7 @@ func TestKafkaVolumeIsTheDefaultLogDir(t *testing.T) {
 	for _, c := range []struct{ byDefault, mounted, want string }{
 		{empty, "/var/lib/kafka/data", "/var/lib/kafka/data"}, {empty, "/bitnami", "/bitnami/kafka/data"}, {empty, "/var", empty}, {used, "/kafka", used},
 	} {
-		got := sources{defaultLogDir: c.byDefault, environ: []string{"KAFKA_NODE_ID=1"}}.imageVolume(func(dir string) string {
+		got := Sources{DefaultLogDir: c.byDefault, Environ: []string{"KAFKA_NODE_ID=1"}}.imageVolume(func(dir string) string {
 			if strings.HasPrefix(dir, c.mounted) {
 				return c.mounted
 			}
@@ -87,14 +87,6 @@ func TestKafkaVolumeIsTheDefaultLogDir(t *testing.T) {
 		})
 		if got != c.want {
 			t.Errorf("%+v: got %s", c, got)
-		}
-	}
-}
-
-func TestMalformedStartupTopics(t *testing.T) {
-	for _, entry := range []string{"t", "t:1", "t:x:1", "t:1:0", "t:1:70000", "t:1:1:compact:x"} {
-		if _, err := parseStartupTopic(entry); err == nil {
-			t.Errorf("%q was accepted", entry)
 		}
 	}
 }

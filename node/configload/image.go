@@ -1,4 +1,4 @@
-package main
+package configload
 
 import (
 	"regexp"
@@ -29,16 +29,16 @@ func (g *gathered) items(key string) (items []string) {
 
 // imageVolume returns the default data directory. A volume mounted for Kafka's image is preferred
 // to an unused --default-log-dir, whose content would be lost with the container.
-func (s sources) imageVolume(mountPoint func(string) string) string {
-	forKafka := slices.ContainsFunc(s.environ, func(kv string) bool { return strings.HasPrefix(kv, kafkaPrefix) })
-	if used, _ := node.InspectDataDir(s.defaultLogDir); forKafka && !used {
+func (s Sources) imageVolume(mountPoint func(string) string) string {
+	forKafka := slices.ContainsFunc(s.Environ, func(kv string) bool { return strings.HasPrefix(kv, kafkaPrefix) })
+	if used, _ := node.InspectDataDir(s.DefaultLogDir); forKafka && !used {
 		for _, dir := range imageVolumes {
 			if at := mountPoint(dir); strings.Contains(at, "/kafka") || at == "/bitnami" {
 				return dir
 			}
 		}
 	}
-	return s.defaultLogDir
+	return s.DefaultLogDir
 }
 
 // deriveListeners binds the ports of KAFKA_ADVERTISED_LISTENERS on all interfaces if no setting

@@ -1,4 +1,4 @@
-package main
+package configload
 
 import (
 	"errors"
@@ -22,7 +22,7 @@ const strictKey = "barnabas.config.strict"
 // configureUpgraded returns the configuration of a node that version 0.1.0 has run; ok is false for
 // any other. Such a node must start as the same broker on the same data, although that version
 // ignored KAFKA_ variables and misread some files.
-func (s sources) configureUpgraded() (c config.Config, ok bool) {
+func (s Sources) configureUpgraded() (c config.Config, ok bool) {
 	old, err := s.gatherAs010()
 	if err != nil || old.strict() {
 		return c, false
@@ -35,7 +35,7 @@ func (s sources) configureUpgraded() (c config.Config, ok bool) {
 		return c, false
 	}
 	own := s
-	own.environ = slices.DeleteFunc(slices.Clone(s.environ), func(kv string) bool { return strings.HasPrefix(kv, kafkaPrefix) })
+	own.Environ = slices.DeleteFunc(slices.Clone(s.Environ), func(kv string) bool { return strings.HasPrefix(kv, kafkaPrefix) })
 	now, err := own.gather()
 	if err == nil {
 		c, err = now.parse(true)
@@ -48,7 +48,7 @@ func (s sources) configureUpgraded() (c config.Config, ok bool) {
 		c.Unhonoured = append(c.Unhonoured, fmt.Sprintf("the configuration is read as version 0.1.0 read it, which loses settings (%v): correct it, and save it as UTF-8 without a byte order mark", err))
 	}
 	const ignored = " is ignored, as in version 0.1.0: unset it, or set " + strictKey + "=true to apply it"
-	for _, v := range old.kafkaVariables(s.environ) {
+	for _, v := range old.kafkaVariables(s.Environ) {
 		if v.recognized && now.values[v.key] != v.value {
 			c.Unhonoured = append(c.Unhonoured, "the environment variable "+v.name+ignored)
 		}
@@ -61,10 +61,10 @@ func placement(c config.Config) string {
 	return fmt.Sprintln(c.NodeID, c.DataDirs[0], c.Advertised[0], c.ClusterAdvertise, c.ZooKeeperListen)
 }
 
-func (s sources) gatherAs010() (g *gathered, err error) {
+func (s Sources) gatherAs010() (g *gathered, err error) {
 	g = &gathered{values: map[string]string{}}
-	if s.file != "" {
-		if g.values, err = readAs010(s.file); err != nil {
+	if s.File != "" {
+		if g.values, err = readAs010(s.File); err != nil {
 			return nil, err
 		}
 	}

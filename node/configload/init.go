@@ -1,4 +1,4 @@
-package main
+package configload
 
 import (
 	"cmp"
@@ -35,14 +35,14 @@ func (g *gathered) namesCluster() bool {
 	return g.get("barnabas.join")+g.get("barnabas.voters")+g.get("barnabas.token") != ""
 }
 
-// mayInit decides whether this node may initialize a cluster alone, and applies a KRaft quorum
+// MayInit decides whether this node may initialize a cluster alone, and applies a KRaft quorum
 // setting to c. The node checks its own data directory and the network.
-func (s sources) mayInit(c *config.Config, log *slog.Logger) (bool, error) {
-	if !s.init {
+func (s Sources) MayInit(c *config.Config, log *slog.Logger) (bool, error) {
+	if !s.Init {
 		return false, nil
 	}
 	exists, upgraded := node.InspectDataDir(c.DataDirs[0])
-	for _, other := range []string{s.defaultLogDir, filepath.Dir(c.DataDirs[0])} {
+	for _, other := range []string{s.DefaultLogDir, filepath.Dir(c.DataDirs[0])} {
 		if used, _ := node.InspectDataDir(other); used && other != "" && !exists {
 			other, _ = filepath.Abs(other)
 			return false, fmt.Errorf("--init: log.dirs is %s, which has no data, but %s has a node's data: move the data, or set log.dirs=%[2]s", c.DataDirs[0], other)
@@ -59,7 +59,7 @@ func (s sources) mayInit(c *config.Config, log *slog.Logger) (bool, error) {
 	}
 	founder := true
 	if key := g.quorumKey(); key != "" && !g.overridesQuorum() {
-		if founder, err = g.applyQuorum(c, s.environ); err != nil {
+		if founder, err = g.applyQuorum(c, s.Environ); err != nil {
 			return false, err
 		}
 		if len(c.Voters)+len(c.Join) > 0 {
@@ -71,7 +71,7 @@ func (s sources) mayInit(c *config.Config, log *slog.Logger) (bool, error) {
 		log.Info("--init does not apply: barnabas.join, barnabas.token or barnabas.voters specifies the cluster")
 		return false, nil
 	}
-	reason := g.initObstacle(*c, founder, s.environ)
+	reason := g.initObstacle(*c, founder, s.Environ)
 	if reason != "" {
 		log.Warn("--init does not apply", "reason", reason)
 	} else if g.get("zookeeper.connect") != "" && g.quorumKey() == "" && !exists {
