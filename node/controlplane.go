@@ -90,6 +90,8 @@ func (n *node) assembleLeading() {
 	})
 }
 
+// touches returns the ZooKeeper sessions to report as active in the next broker heartbeat, and a
+// function to call when it is acknowledged.
 func (n *node) touches() (_ []id.SessionID, earlier map[id.SessionID]time.Duration, answered func()) {
 	r := n.ports.ZooKeeper.Touches()
 	answered = func() { n.ports.ZooKeeper.AckTouches(r) }

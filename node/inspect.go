@@ -12,7 +12,7 @@ func InspectDataDir(path string) (exists, upgraded bool) {
 	return err == nil, err == nil && !i.Strict
 }
 
-// DataDirInfo is what the defaults of a configuration depend on in an existing data directory.
+// DataDirInfo holds the properties of a data directory that configuration defaults depend on.
 type DataDirInfo struct {
 	Directory id.DirectoryID
 	ClusterID string // empty until the node has registered

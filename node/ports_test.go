@@ -8,8 +8,8 @@ import (
 	"github.com/barnabas-mq/barnabas/node/config"
 )
 
-// Whichever port cannot be opened, the error names it, and the key to correct. With a copied listeners that is listeners, though the other ports
-// follow its address.
+// The error names the port and the key to correct. A wrong host is attributed to listeners, from
+// which the other ports inherit it.
 func TestPortsThatCannotBeOpened(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -9,12 +9,12 @@ import (
 	"github.com/barnabas-mq/barnabas/partition"
 )
 
-// TestLargestBatchFitsEverywhere: what one room accepts all others carry.
+// The configuration, the broker, the log and the cluster port must agree on the largest batch.
 func TestLargestBatchFitsEverywhere(t *testing.T) {
 	if config.MaxBatchBytes != partition.MaxBatchBytes {
 		t.Errorf("message.max.bytes may be %d, a batch %d", config.MaxBatchBytes, partition.MaxBatchBytes)
 	}
-	const around = 8 << 20 // partitions without records, which a reply names too
+	const around = 8 << 20 // for the response's other partitions, without records
 	if partition.MaxBatchBytes+around > cluster.MaxPayload {
 		t.Errorf("a batch of %d bytes does not fit a reply between nodes, %d", partition.MaxBatchBytes, cluster.MaxPayload)
 	}

@@ -6,7 +6,7 @@ import (
 	"github.com/barnabas-mq/barnabas/node/config"
 )
 
-// Only what differs from Kafka's defaults counts as set: tools list the rest of it as overrides of every topic.
+// Defaults must not count as set, or Kafka's tools would list them as overrides of every topic.
 func TestStaticShowsWhatWasSet(t *testing.T) {
 	for want, given := range map[string]map[string]string{
 		"":          {},
@@ -23,7 +23,7 @@ func TestStaticShowsWhatWasSet(t *testing.T) {
 	}
 }
 
-// Whatever a topic has from the broker's configuration file is shown.
+// Every topic default in the broker's configuration is reported.
 func TestStaticShowsEachDefaultOfTopics(t *testing.T) {
 	given := map[string]string{"log.cleanup.policy": "compact,delete", "log.cleaner.delete.retention.ms": "1001", "log.index.interval.bytes": "1002",
 		"log.cleaner.max.compaction.lag.ms": "1003", "message.max.bytes": "1004", "log.message.timestamp.after.max.ms": "1005",

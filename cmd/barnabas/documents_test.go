@@ -17,7 +17,7 @@ import (
 
 var documents = []string{"README.md", "CHANGELOG.md", "SECURITY.md", "CONTRIBUTING.md", "docs/guide/*.md", "docs/*.md", "docs/design/*.md"}
 
-// written calls fn for each piece of code in the documents: a line that is indented by four, or what is between backticks.
+// forEachSnippet calls fn for each indented code line and each inline code span in the docs.
 func written(t *testing.T, fn func(where, code string, line bool)) {
 	t.Helper()
 	span := regexp.MustCompile("`([^`]+)`")
@@ -46,7 +46,8 @@ func written(t *testing.T, fn func(where, code string, line bool)) {
 	}
 }
 
-// Every command that the documents and the help name is one, with these flags. One on a line of its own can be typed as it is.
+// Every command and flag in the docs and help examples exists. A command on its own line must also
+// have valid arguments.
 func TestCommandsOfTheDocuments(t *testing.T) {
 	begins, found := regexp.MustCompile(`^(\w+\$ )?(bin/)?barnabas `), 0
 	judge := func(where, code string, line bool) {
@@ -67,7 +68,7 @@ func TestCommandsOfTheDocuments(t *testing.T) {
 		root.InitDefaultVersionFlag()
 		c, rest, err := root.Find(args)
 		if err == nil && !c.Runnable() && len(rest) > 0 && rest[0][0] != '-' {
-			t.Errorf("%s: `barnabas %s` has no verb %s", where, c.Name(), rest[0])
+			t.Errorf("%s: `barnabas %s` has no subcommand %s", where, c.Name(), rest[0])
 			return
 		}
 		if err == nil && line {
@@ -104,12 +105,12 @@ func TestCommandsOfTheDocuments(t *testing.T) {
 		}
 	}
 	root := commands()
-	root.InitDefaultHelpCmd() // as a run does
+	root.InitDefaultHelpCmd() // as Execute does
 	root.InitDefaultCompletionCmd()
 	help(root)
 }
 
-// Every key that the guide has an operator set has an effect, and its default is what the guide says.
+// Every key set in the docs has an effect, and the documented defaults are correct.
 func TestKeysOfTheDocuments(t *testing.T) {
 	known := map[string]config.Key{}
 	for _, k := range config.Keys() {
@@ -125,7 +126,7 @@ func TestKeysOfTheDocuments(t *testing.T) {
 		}
 		seen++
 		name := ofListener.ReplaceAllString(m[1], "")
-		if k, ok := known[name]; !ok || k.Help == "" && name == m[1] { // some have one for a listener alone
+		if k, ok := known[name]; !ok || k.Help == "" && name == m[1] { // some keys apply only with a listener prefix
 			t.Errorf("%s: %s has no effect", where, m[1])
 		}
 	})
@@ -158,7 +159,7 @@ func TestKeysOfTheDocuments(t *testing.T) {
 	}
 }
 
-// A flag has the same letter in all verbs, and -b names the cluster wherever there is one.
+// A flag has the same shorthand in all subcommands, and those with --admin also accept -b.
 func TestOneVoice(t *testing.T) {
 	letters := map[string]string{}
 	var look func(*cobra.Command)
@@ -167,8 +168,8 @@ func TestOneVoice(t *testing.T) {
 			t.Errorf("%s takes no -b", c.CommandPath())
 		}
 		c.Flags().VisitAll(func(f *pflag.Flag) {
-			if letter, seen := letters[f.Name]; seen && letter != f.Shorthand && f.Name != "config" { // of a topic it is no file, as in Kafka's tools
-				t.Errorf("%s: --%s has the letter %q, and elsewhere %q", c.CommandPath(), f.Name, f.Shorthand, letter)
+			if letter, seen := letters[f.Name]; seen && letter != f.Shorthand && f.Name != "config" { // a topic's --config is a setting, as in Kafka's tools
+				t.Errorf("%s: --%s has the shorthand %q, and elsewhere %q", c.CommandPath(), f.Name, f.Shorthand, letter)
 			}
 			letters[f.Name] = f.Shorthand
 			if value, _ := pflag.UnquoteUsage(f); !f.Hidden && strings.Contains(value, " ") { // what is in backquotes is shown as the flag's value

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// Scripts tell by the exit code whether to try again. Signals are tried on the real binary, in package integration.
+// Scripts use the exit code to decide whether to retry. The integration tests cover signals.
 func TestExitCodesWithoutASignal(t *testing.T) {
 	dir := t.TempDir()
 	for want, all := range [][][]string{

@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// --check, and so each start, names every certificate that cannot be used, and not only keys that are wrong by themselves.
+// --check, like a normal start, opens the key stores and reports each unusable one.
 func TestCheckReadsCertificates(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "s.properties")
 	text := "log.dirs=/d\nlisteners=SSL://:9092,OTHERS://:9093\nlistener.security.protocol.map=OTHERS:SSL\nssl.keystore.location=/no/such/first\n" +
@@ -39,7 +39,7 @@ func TestCheckReadsCertificates(t *testing.T) {
 	}
 }
 
-// What strangers send may be in the log, and must not fill the disk.
+// Input from unauthenticated clients may be logged, and must not fill the disk.
 func TestLogLinesAreShort(t *testing.T) {
 	sent := strings.Repeat("€", 20000)
 	for _, format := range []string{"text", "json"} {

@@ -123,7 +123,7 @@ func TestEveryFaultAtOnce(t *testing.T) {
 	}
 }
 
-// A key without a value is a mistake, as of a template, where the default would be taken in silence. Some may be empty.
+// An empty value, as left by a template, must not silently select the default. Some keys may be empty.
 func TestEmptyKeys(t *testing.T) {
 	for _, s := range specs {
 		_, err := Parse(map[string]string{s.name: " "}, "box")
@@ -212,7 +212,7 @@ func TestListeners(t *testing.T) {
 	}
 }
 
-// Each listener has its own certificates, or those of all.
+// Per-listener TLS settings override the global ones.
 func TestListenersWithTLS(t *testing.T) {
 	c := parse(t, "listeners=PLAINTEXT://:9092,SSL://:9093,PARTNERS://:9094", "listener.security.protocol.map=PARTNERS:SSL", "ssl.keystore.location=/k", "ssl.keystore.password=p",
 		"ssl.client.auth=REQUIRED", "listener.name.partners.ssl.keystore.location=/partners", "listener.name.partners.ssl.enabled.protocols=TLSv1.3")
@@ -233,7 +233,7 @@ func TestListenersWithTLS(t *testing.T) {
 	if c := parse(t, "ssl.keystore.location=/k", "ssl.truststore.location=/t", "ssl.client.auth=required"); c.ZooKeeperTLS.ClientAuth != "requested" || c.AdminTLS.ClientAuth != "requested" {
 		t.Errorf("%+v %+v", c.ZooKeeperTLS, c.AdminTLS)
 	}
-	// Where clients of Kafka need a password besides, a certificate alone lets nobody in.
+	// If Kafka clients also need a password, a certificate alone must not authenticate on other ports.
 	if c := parse(t, "listeners=SASL_SSL://:9093", "sasl.enabled.mechanisms=SCRAM-SHA-512", "ssl.keystore.location=/k", "ssl.truststore.location=/t",
 		"ssl.client.auth=required"); c.ZooKeeperTLS.ClientAuth != "none" || c.AdminTLS.ClientAuth != "none" {
 		t.Errorf("%+v %+v", c.ZooKeeperTLS, c.AdminTLS)
@@ -256,7 +256,7 @@ func TestNamesOfCertificates(t *testing.T) {
 	}
 }
 
-// A certificate that all SSL listeners want is not wanted of clients who log in, as in Kafka, unless their listener's own key says so.
+// As in Kafka, ssl.client.auth applies to a SASL_SSL listener only with that listener's prefix.
 func TestSASLClientsNeedNoCertificate(t *testing.T) {
 	c := parse(t, "listeners=SSL://:9092,SASL_SSL://:9093,PARTNERS://:9094", "listener.security.protocol.map=PARTNERS:SASL_SSL", "sasl.enabled.mechanisms=SCRAM-SHA-512",
 		"ssl.keystore.location=/k", "ssl.client.auth=required", "listener.name.partners.ssl.client.auth=requested")
@@ -267,7 +267,7 @@ func TestSASLClientsNeedNoCertificate(t *testing.T) {
 	}
 }
 
-// Users of the ZooKeeper port come from what ZooKeeper has in its JAAS file.
+// The users of the ZooKeeper port are configured in ZooKeeper's JAAS syntax.
 func TestZooKeeperUsers(t *testing.T) {
 	const key = "zookeeper.sasl.jaas.config=org.apache.zookeeper.server.auth.DigestLoginModule required"
 	if c := parse(t, key+` user_super="a b" user_bob='c';`); !maps.Equal(c.ZooKeeperUsers, map[string]string{"super": "a b", "bob": "c"}) || c.Notes != nil {
@@ -323,7 +323,7 @@ func TestListenersWithKerberos(t *testing.T) {
 	}
 }
 
-// How long logins last is set for all, for a listener, or for one mechanism of it.
+// connections.max.reauth.ms can be set globally, per listener or per mechanism.
 func TestSASLSessionLifetimes(t *testing.T) {
 	c := parse(t, "listeners=SASL_PLAINTEXT://:9092,PARTNERS://:9093,GUESTS://:9094", "listener.security.protocol.map=PARTNERS:SASL_PLAINTEXT,GUESTS:SASL_PLAINTEXT",
 		"sasl.enabled.mechanisms=SCRAM-SHA-256,SCRAM-SHA-512", "connections.max.reauth.ms=1h", "listener.name.partners.scram-sha-256.connections.max.reauth.ms=60000",
@@ -341,7 +341,7 @@ func TestSASLSessionLifetimes(t *testing.T) {
 	}
 }
 
-// Tokens let in whom Kafka 4.4 lets in with the same settings; those that prove nothing are refused with the reason.
+// OAUTHBEARER settings mean what they do in Kafka 4.4. Those that leave tokens unverified are errors.
 func TestListenersWithTokens(t *testing.T) {
 	const listener, of = "listeners=SASL_PLAINTEXT://:9092", "listener.name.sasl_plaintext.oauthbearer."
 	base := []string{listener, "sasl.enabled.mechanisms=OAUTHBEARER", "sasl.oauthbearer.jwks.endpoint.url=https://id/keys", "sasl.oauthbearer.expected.audience=a, b", "sasl.oauthbearer.expected.issuer=https://id"}
@@ -439,8 +439,7 @@ func TestAuthorizer(t *testing.T) {
 	}
 }
 
-// A key that some release of Apache Kafka knows is never called unknown, as a misspelt one is: what it asked for is named, with the
-// reason why it has no effect.
+// The warning about an ignored Kafka key gives a reason. Only misspelled keys are "unknown".
 func TestEveryKeyOfKafkaIsKnown(t *testing.T) {
 	text, err := os.ReadFile("testdata/kafka-keys.txt")
 	if err != nil {
@@ -464,7 +463,7 @@ func TestEveryKeyOfKafkaIsKnown(t *testing.T) {
 	}
 	for _, typo := range []string{"log.dris", "unclean.leader.elections", "auto.create.topic.enable", "num.partition", "listener"} {
 		if !known[typo] && whyIgnored(typo) != "unknown key" {
-			t.Errorf("%s, which nobody knows, passes as %q", typo, whyIgnored(typo))
+			t.Errorf("the misspelled key %s is explained as %q", typo, whyIgnored(typo))
 		}
 	}
 }
@@ -495,7 +494,7 @@ func TestKeys(t *testing.T) {
 	}
 }
 
-// Any text in any key gives a configuration or faults that name a key; never a panic.
+// Arbitrary values yield a usable configuration or Faults, never a panic.
 func TestAnyTextIsSafe(t *testing.T) {
 	var names []string
 	for _, k := range Keys() {
@@ -508,7 +507,7 @@ func TestAnyTextIsSafe(t *testing.T) {
 		c, err := Parse(in, "box")
 		if err == nil {
 			if len(c.Listeners) == 0 || len(c.Advertised) == 0 || len(c.DataDirs) == 0 || c.Topics.Partitions < 1 {
-				t.Fatalf("accepted without what a node needs: %+v", c)
+				t.Fatalf("accepted an incomplete configuration: %+v", c)
 			}
 			return
 		}
@@ -531,7 +530,7 @@ func TestConnectionsPerIP(t *testing.T) {
 		}
 	}
 	if _, err := Parse(values("max.connections.per.ip=0"), "box"); err == nil || !strings.Contains(err.Error(), "max.connections.per.ip.overrides") {
-		t.Errorf("nobody could connect: %v", err)
+		t.Errorf("a limit of 0 without overrides: %v", err)
 	}
 }
 

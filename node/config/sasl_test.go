@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// As in Kafka, nobody logs in who is in a comment, or whose password is empty.
+// As in Kafka, users that are commented out or have an empty password cannot authenticate.
 func TestUsersThatAreNone(t *testing.T) {
 	got := jaasUsers(`Module required user_a="x/*y" /* user_gone="old"
 		user_too="old" */user_b='//' /*user_c="old"*/ user_unset="" // user_d="old"
@@ -16,7 +16,7 @@ func TestUsersThatAreNone(t *testing.T) {
 	}
 }
 
-// A slip in a line of users is refused: else it would make a password that can be guessed.
+// A JAAS syntax error is rejected, because it could otherwise produce a guessable password.
 func TestSlipsMakeNoPasswords(t *testing.T) {
 	for _, key := range []string{"listener.name.sasl_plaintext.plain.sasl.jaas.config", "zookeeper.sasl.jaas.config"} {
 		with := func(users string) []string {

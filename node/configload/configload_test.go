@@ -81,7 +81,8 @@ func TestPrecedence(t *testing.T) {
 	}
 }
 
-// A key that is given without a value is told from one that is not given. An empty variable gives none: compose files pass on those that nobody has set.
+// An empty value differs from an absent key. An empty variable counts as absent, because Compose
+// passes undefined variables as empty.
 func TestEmptyValues(t *testing.T) {
 	for where, c := range map[string]struct {
 		text, want string
@@ -241,6 +242,6 @@ func TestUpgradedDataDirectory(t *testing.T) {
 		})
 	}
 	if c := configure(t, "zookeeper.set.acl=true\r\nlog.cleanup.policy=delete,\\\r\n compact\r\nlog.dirs="+dir); !c.ZooKeeperSetACL || c.Log.CleanupPolicy != "delete,compact" {
-		t.Errorf("what can be honoured is not: %v %s", c.ZooKeeperSetACL, c.Log.CleanupPolicy)
+		t.Errorf("supported settings were not applied: %v %s", c.ZooKeeperSetACL, c.Log.CleanupPolicy)
 	}
 }

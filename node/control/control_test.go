@@ -19,12 +19,13 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
+// bubbleClock follows the fake time of package synctest.
 type bubbleClock struct{ start time.Time }
 
 func (c bubbleClock) Now() time.Time      { return time.Now() }
 func (c bubbleClock) Boot() time.Duration { return time.Hour + time.Since(c.start) }
 
-// rig is a state, the controller over it, and a broker process each that reports while it is up.
+// fixture runs a Controller on in-memory metadata, with brokers that send heartbeats while up.
 type rig struct {
 	t  *testing.T
 	mu sync.Mutex
@@ -36,10 +37,10 @@ type rig struct {
 	deaths  *Deaths
 	col     *cluster.Collector
 	up      map[id.DirectoryID]bool
-	refused bool // proposals' outcomes stay unknown
+	refused bool // proposals fail with an unknown outcome
 	voters  []id.DirectoryID
-	apart   bool // no broker but the first reaches this one, which reaches all
-	deaf    int  // how often that was noticed
+	apart   bool // only broker 1's heartbeats arrive, although probes reach all brokers
+	deaf    int  // calls of ControllerConfig.Deaf
 	cancel  context.CancelFunc
 	wg      sync.WaitGroup
 }
@@ -128,7 +129,7 @@ func (r *rig) ProposeAllInTerm(_ id.Term, cs []*statepb.Command, done func(from,
 	}
 }
 
-// report has every broker that is up report, as its Reporter would.
+// report sends the heartbeats of all brokers that are up.
 func (r *rig) report(ctx context.Context) {
 	tick := time.NewTicker(lease.ReportEvery)
 	defer tick.Stop()
@@ -180,7 +181,7 @@ func TestDeadBrokerIsFencedByProbe(t *testing.T) {
 		if r.liveness(2) != state.Fenced {
 			t.Fatal("not fenced at once on a lost connection")
 		}
-		r.set("d3", false) // nobody notices a connection: silence makes it a suspect
+		r.set("d3", false) // no connection closes, so missed heartbeats must trigger the probe
 		time.Sleep(time.Second)
 		if r.liveness(3) != state.Fenced || r.liveness(1) != state.Live {
 			t.Fatal("not fenced by a probe")
@@ -188,12 +189,13 @@ func TestDeadBrokerIsFencedByProbe(t *testing.T) {
 		r.register(2)
 		time.Sleep(5 * time.Second)
 		if r.liveness(2) != state.Live {
-			t.Fatal("the next incarnation was fenced")
+			t.Fatal("the restarted broker was fenced")
 		}
 	})
 }
 
-// The proof that has made this node stand for election counts in its term. An old one does not.
+// The refused connection that triggered an election also fences that broker in the new term, unless
+// it is older than deathProofTTL.
 func TestProofFromBeforeTheTerm(t *testing.T) {
 	for age, want := range map[time.Duration]state.Liveness{deathProofTTL / 10: state.Fenced, 2 * deathProofTTL: state.Live} {
 		synctest.Test(t, func(t *testing.T) {
@@ -211,8 +213,8 @@ func TestProofFromBeforeTheTerm(t *testing.T) {
 	}
 }
 
-// A leader that reaches the others, and whom they do not reach, finds that out and fences nobody. (It fenced them all. The one that led next had no
-// replica in any ISR, and no partition was led until the first was found again.)
+// A leader with only outbound connectivity must not fence the other brokers: it would become the
+// only member of every ISR, and all partitions would be unavailable.
 func TestLeaderNoticesThatNobodyReachesIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, 3)
@@ -255,7 +257,7 @@ func TestUnknownOutcomesAreDecidedAgain(t *testing.T) {
 		r.mu.Unlock()
 		time.Sleep(time.Second)
 		if r.liveness(2) != state.Fenced {
-			t.Fatal("not decided again")
+			t.Fatal("the fencing was not retried")
 		}
 	})
 }
@@ -296,18 +298,19 @@ func TestGoodbyeReturnsWhenCommitted(t *testing.T) {
 	})
 }
 
-// A broker that registered with the next leader, and whose report comes here once more, is not told to register again.
+// A late heartbeat from a broker that registered with the next leader must not force it to register
+// again.
 func TestEndedTermRefusesNoReport(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, 1)
 		time.Sleep(time.Second)
 		l, report := ledger{r.c.terms.Term()}, &cluster.Report{Broker: 2, Epoch: 1000}
 		if l.Heard(report) {
-			t.Error("a broker that nobody has registered is live")
+			t.Error("an unregistered broker counts as live")
 		}
 		r.stop()
 		if !l.Heard(report) || l.MayGrant(report) {
-			t.Error("a term that has ended decides about a broker")
+			t.Error("an ended term rejected a heartbeat or granted a lease")
 		}
 	})
 }
@@ -320,7 +323,7 @@ func TestNoEntryFallsBetweenViewAndTerm(t *testing.T) {
 		before := r.View()
 		r.register(2)
 		r.mu.Lock()
-		r.v = before // Views still shows the former
+		r.v = before // the new view is not published yet
 		r.mu.Unlock()
 		ctx, cancel := context.WithCancel(context.Background())
 		r.wg.Go(func() { r.c.Run(ctx, 1) })
@@ -366,7 +369,8 @@ type stillClock time.Duration
 func (stillClock) Now() time.Time        { return time.Time{} }
 func (c stillClock) Boot() time.Duration { return time.Duration(c) }
 
-// The controller decides on the beat, before it when something falls due, and not at once again when its timer was early.
+// The controller wakes at the next heartbeat tick, or earlier for a deadline. A timer that fires just
+// before a tick does not cause a second wakeup.
 func TestDecidesOnTheBeat(t *testing.T) {
 	const ms = time.Millisecond
 	for _, c := range []struct{ boot, next, want time.Duration }{

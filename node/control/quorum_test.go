@@ -21,7 +21,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// nodes are a Raft configuration led by d1, a state, and the network between d1, d2, ... at h:1, h:2, ...
+// fakeCluster simulates the Raft configuration, metadata and network of nodes d1, d2, ... at the
+// addresses h:1, h:2, ... d1 is the leader and runs the Quorum under test.
 type nodes struct {
 	t  *testing.T
 	st *state.State
@@ -31,15 +32,15 @@ type nodes struct {
 	n       id.Index
 	v       *state.View
 	members []raftmeta.Member
-	closed  map[id.DirectoryID]bool // its client ports
+	closed  map[id.DirectoryID]bool // nodes whose client ports are closed
 	cut     map[string]bool         // "d1>d2": d1 does not reach d2
 	down    map[id.DirectoryID]bool
-	led     id.DirectoryID // by transfer
-	hollow  id.DirectoryID // has forgotten something
+	led     id.DirectoryID // target of the last leadership transfer
+	hollow  id.DirectoryID // the node that has lost committed entries
 	unfound string
 	heard   []raftmeta.Server
-	trusted map[id.DirectoryID]bool // what every voter must be
-	changes []time.Time             // of the voters, by the quorum
+	trusted map[id.DirectoryID]bool // nodes that have received the CA key
+	changes []time.Time             // times of promotions and demotions
 }
 
 func newNodes(t *testing.T) *nodes { return newNodesAt(t, 1) }
@@ -114,7 +115,7 @@ func (s *nodes) entrust(_ context.Context, d id.DirectoryID) error {
 func (s *nodes) AddVoter(_ context.Context, to raftmeta.Server) error {
 	s.mu.Lock()
 	if !s.trusted[to.ID] {
-		s.t.Errorf("%s votes before it has what a voter needs", to.ID)
+		s.t.Errorf("%s was promoted before it received the CA key", to.ID)
 	}
 	s.changes = append(s.changes, time.Now())
 	s.mu.Unlock()
@@ -171,7 +172,7 @@ func (s *nodes) ask(_ context.Context, at id.DirectoryID, others []raftmeta.Serv
 
 func (s *nodes) change(f func()) { s.mu.Lock(); defer s.mu.Unlock(); f() }
 
-// shape is the configuration in one word: voters, and others in small letters' place after a slash.
+// roles formats the Raft configuration as "voters / non-voters".
 func (s *nodes) shape() string {
 	var vote, follow []string
 	for _, m := range s.Members() {
@@ -184,7 +185,7 @@ func (s *nodes) shape() string {
 	return strings.Join(vote, " ") + " / " + strings.Join(follow, " ")
 }
 
-// lead runs the quorum for the length of f.
+// lead runs the Quorum while f runs.
 func (s *nodes) lead(f func()) {
 	ctx, cancel := context.WithCancel(s.t.Context())
 	done := make(chan struct{})
@@ -204,8 +205,8 @@ func (s *nodes) want(shape string) {
 	}
 }
 
-// Whatever can still keep a node out of the cluster keeps it from a vote, and from the configuration: the others go on as if it
-// had not come. (A copied server.properties made a voter of a node that stopped at once, and its cluster lost the quorum.)
+// A node whose registration would fail must stay out of the Raft configuration. As a voter it would
+// exit immediately, and could cost the cluster its quorum.
 func TestWhatCanBeRefusedGetsNoVote(t *testing.T) {
 	for name, c := range map[string]struct {
 		fault func(*nodes, *statepb.RegisterBroker)
@@ -217,10 +218,10 @@ func TestWhatCanBeRefusedGetsNoVote(t *testing.T) {
 			r.WantedId = 2
 			s.apply(&statepb.Command{Body: &statepb.Command_FenceBroker{FenceBroker: &statepb.FenceBroker{Broker: 2, Epoch: 3, Left: true}}})
 		}, "broker 2 is away, and has another data directory (d2)", true},
-		"a build of other levels":                               {func(_ *nodes, r *statepb.RegisterBroker) { r.MinLevel, r.MaxLevel = 2, 3 }, "the cluster is at feature level 1, this build serves 2 to 3", true},
-		"an address without answer":                             {func(s *nodes, r *statepb.RegisterBroker) { s.cut["d1>d9"] = true }, "cannot reach this node at its advertised address h:9: no answer: correct its cluster.advertised.listener", false},
+		"incompatible feature levels":                           {func(_ *nodes, r *statepb.RegisterBroker) { r.MinLevel, r.MaxLevel = 2, 3 }, "the cluster is at feature level 1, this build serves 2 to 3", true},
+		"an unreachable address":                                {func(s *nodes, r *statepb.RegisterBroker) { s.cut["d1>d9"] = true }, "cannot reach this node at its advertised address h:9: no answer: correct its cluster.advertised.listener", false},
 		"the id and the address of a broker that has just died": {func(_ *nodes, r *statepb.RegisterBroker) { r.WantedId, r.Cluster.Port = 2, 2 }, "broker 2 is live, or was recently", false},
-		"the place of a broker that has just died":              {func(_ *nodes, r *statepb.RegisterBroker) { r.WantedId, r.Replace = 2, true }, "broker 2 is live, or was recently", false},
+		"replacing a broker that has just died":                 {func(_ *nodes, r *statepb.RegisterBroker) { r.WantedId, r.Replace = 2, true }, "broker 2 is live, or was recently", false},
 		"an address for clients that another broker has": {func(s *nodes, r *statepb.RegisterBroker) {
 			r.Endpoints = []*statepb.Endpoint{{Listener: "PLAINTEXT", Host: "k", Port: 9092}}
 			other := registration(2)
@@ -254,8 +255,8 @@ func TestWhatCanBeRefusedGetsNoVote(t *testing.T) {
 	}
 }
 
-// A vote comes after all that can go wrong: registration, open client ports, and being reached by the voters and reaching them.
-// And votes come so that their number is odd.
+// A node is promoted only once it is registered, serves clients and has two-way connectivity with
+// the voters, and only if the voter count can become odd.
 func TestVotes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newNodes(t)
@@ -269,9 +270,9 @@ func TestVotes(t *testing.T) {
 			join(2)
 			join(2) // a repeat changes nothing
 			s.register(registration(2))
-			s.want("d1 / d2") // two voters bear no more than one
+			s.want("d1 / d2") // two voters tolerate no more failures than one
 			join(3)
-			s.want("d1 / d2 d3") // it may still be refused
+			s.want("d1 / d2 d3") // d3's registration may still fail
 			s.change(func() { s.closed["d3"] = true })
 			s.register(registration(3))
 			s.want("d1 / d2 d3")
@@ -290,7 +291,8 @@ type fixedView struct{ v *state.View }
 
 func (f fixedView) View() *state.View { return f.v }
 
-// The quorum hears of an entry before the node's view shows it. It must not find nothing to do in the older view, and rest for good.
+// Applied is called before the new view is published. The Quorum must not consult the older view,
+// find nothing to do and go idle.
 func TestVoteForWhomTheViewDoesNotShowYet(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newNodes(t)
@@ -306,7 +308,8 @@ func TestVoteForWhomTheViewDoesNotShowYet(t *testing.T) {
 	})
 }
 
-// Five vote when an operator wants that, and three again. A vote follows the one before only when no lease rests on the voters before that.
+// The voter count follows its setting. Changes are far enough apart for leases granted under the
+// previous configuration to expire.
 func TestFiveVoters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newNodes(t)
@@ -337,8 +340,8 @@ func TestFiveVoters(t *testing.T) {
 	})
 }
 
-// A node that is taken in and never registers, or comes back empty, is no obstacle at its address; a voter that is lost for good
-// is replaced when the new node says so, with its broker id.
+// A member that never registered does not block its address. A lost voter is removed when a new node
+// joins with its broker ID and --replace.
 func TestLostMembersMakeRoom(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newNodes(t)
@@ -371,7 +374,8 @@ func TestLostMembersMakeRoom(t *testing.T) {
 	})
 }
 
-// A broker without a vote whose address another node gets while it is away stays a member: it may come back elsewhere, with its replicas.
+// An offline non-voter stays a member when another node takes its address, because it may return
+// elsewhere with its replicas.
 func TestWhoLosesItsAddressStaysAMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newNodes(t)
@@ -398,7 +402,7 @@ func TestWhoLosesItsAddressStaysAMember(t *testing.T) {
 	})
 }
 
-// The vote of a node that was unregistered goes to another one, and the node may come back.
+// Another node replaces an unregistered voter, which may return as a non-voter.
 func TestUnregisteredVoterIsDemoted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newNodes(t)
@@ -427,7 +431,8 @@ func TestUnregisteredVoterIsDemoted(t *testing.T) {
 	})
 }
 
-// Nobody dials a node that was unregistered: it leaves the configuration. It is taken in again when it runs, also at the address of another member.
+// An unregistered node is removed from the Raft configuration once it is down. It is added back
+// when gossip finds it, even at another member's address.
 func TestUnregisteredNodeIsDismissed(t *testing.T) {
 	for _, addr := range []string{"h:3", "h:2"} {
 		synctest.Test(t, func(t *testing.T) {
@@ -440,11 +445,11 @@ func TestUnregisteredNodeIsDismissed(t *testing.T) {
 			s.lead(func() {
 				s.apply(&statepb.Command{Body: &statepb.Command_FenceBroker{FenceBroker: &statepb.FenceBroker{Broker: 3, Epoch: epoch}}})
 				s.apply(&statepb.Command{Body: &statepb.Command_UnregisterBroker{UnregisterBroker: &statepb.UnregisterBroker{Broker: 3}}})
-				s.want("d1 d2 / d3") // it still answers
+				s.want("d1 d2 / d3") // d3 still responds
 				s.change(func() { s.down["d3"] = true })
 				s.want("d1 d2 / ")
 				s.change(func() {
-					s.heard = []raftmeta.Server{{ID: "d2", Addr: "h:2"}, {ID: "d3", Addr: addr}, {ID: "stranger", Addr: "h:9"}}
+					s.heard = []raftmeta.Server{{ID: "d2", Addr: "h:2"}, {ID: "d3", Addr: addr}, {ID: "unknown", Addr: "h:9"}}
 				})
 				s.q.Look()
 				s.want("d1 d2 / ")
@@ -459,7 +464,7 @@ func TestUnregisteredNodeIsDismissed(t *testing.T) {
 	}
 }
 
-// A voter that stays away gives its vote to another node, if there is one; it comes back without.
+// A voter that stays down is replaced if there is a candidate, and returns as a non-voter.
 func TestLostVoterIsReplaced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newNodes(t)
@@ -476,7 +481,7 @@ func TestLostVoterIsReplaced(t *testing.T) {
 		s.lead(func() {
 			dies(3)
 			time.Sleep(time.Hour)
-			s.want("d1 d2 d3 / ") // nobody else could vote
+			s.want("d1 d2 d3 / ") // there is no candidate
 			if err := s.q.Join(t.Context(), registration(4)); err != nil {
 				t.Fatal(err)
 			}
@@ -497,17 +502,18 @@ func TestLostVoterIsReplaced(t *testing.T) {
 	})
 }
 
-// A voter that answers, is fenced, and applies nothing counts as away. One that goes on with the log does not, however long it opens its replicas.
+// A fenced voter that responds but applies no entries counts as down. One that keeps applying
+// entries does not, however long it takes to open its replicas.
 func TestVoterThatStandsStillIsReplaced(t *testing.T) {
 	for name, c := range map[string]struct {
 		applied func(newest id.Index, since time.Duration) id.Index
-		dies    bool // d2, a minute before d3's time is over
+		dies    bool // d2 fails a minute before d3 is due to be replaced
 		want    string
 	}{
-		"it stands still":   {applied: func(id.Index, time.Duration) id.Index { return 2 }, want: "d1 d2 d4 / d3"},
-		"it has all":        {applied: func(newest id.Index, _ time.Duration) id.Index { return newest }, want: "d1 d2 d3 / d4"},
-		"it catches up":     {applied: func(_ id.Index, since time.Duration) id.Index { return id.Index(since / (4 * time.Minute)) }, want: "d1 d2 d3 / d4"},
-		"a quorum needs it": {applied: func(id.Index, time.Duration) id.Index { return 2 }, dies: true, want: "d1 d2 d3 / d4"},
+		"stalled":               {applied: func(id.Index, time.Duration) id.Index { return 2 }, want: "d1 d2 d4 / d3"},
+		"caught up":             {applied: func(newest id.Index, _ time.Duration) id.Index { return newest }, want: "d1 d2 d3 / d4"},
+		"catching up":           {applied: func(_ id.Index, since time.Duration) id.Index { return id.Index(since / (4 * time.Minute)) }, want: "d1 d2 d3 / d4"},
+		"needed for the quorum": {applied: func(id.Index, time.Duration) id.Index { return 2 }, dies: true, want: "d1 d2 d3 / d4"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -539,7 +545,8 @@ func TestVoterThatStandsStillIsReplaced(t *testing.T) {
 	}
 }
 
-// The configuration names the addresses at which the nodes are now: it is all that voters know after a stop of all of them.
+// The Raft configuration tracks address changes, because voters have no other addresses after a
+// full cluster restart.
 func TestMovedMemberIsReaddressed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newNodes(t)
@@ -555,8 +562,8 @@ func TestMovedMemberIsReaddressed(t *testing.T) {
 	})
 }
 
-// A leader that has just started, and still opens its logs, gives way to a voter that serves, and that has forgotten nothing: groups have no coordinator
-// until then. It goes on while nobody else can do better, or when it serves in a moment.
+// Groups have no coordinator while the leader is loading its logs. Unless it finishes soon, it
+// transfers leadership to a serving voter with an intact log, if there is one.
 func TestStartingLeaderStepsDown(t *testing.T) {
 	for name, c := range map[string]struct {
 		closed, cut []string
@@ -564,14 +571,14 @@ func TestStartingLeaderStepsDown(t *testing.T) {
 		opens       time.Duration // 0: not during the test
 		next        id.DirectoryID
 	}{
-		"the others serve":                     {closed: []string{"d1"}, next: "d2"},
-		"one of the others serves":             {closed: []string{"d1", "d2"}, next: "d3"},
-		"nobody serves":                        {closed: []string{"d1", "d2", "d3"}},
-		"it serves":                            {},
-		"it serves in a moment":                {closed: []string{"d1"}, opens: maxStartupWait / 2},
-		"who serves has forgotten something":   {closed: []string{"d1", "d2"}, hollow: "d3"},
-		"one of those who serve has forgotten": {closed: []string{"d1"}, hollow: "d2", next: "d3"},
-		"who serves is cut off":                {closed: []string{"d1", "d2"}, cut: []string{"d3>d1", "d3>d2"}},
+		"the others serve":                       {closed: []string{"d1"}, next: "d2"},
+		"one of the others serves":               {closed: []string{"d1", "d2"}, next: "d3"},
+		"nobody serves":                          {closed: []string{"d1", "d2", "d3"}},
+		"it serves":                              {},
+		"it serves in a moment":                  {closed: []string{"d1"}, opens: maxStartupWait / 2},
+		"the serving voter lost entries":         {closed: []string{"d1", "d2"}, hollow: "d3"},
+		"one of two serving voters lost entries": {closed: []string{"d1"}, hollow: "d2", next: "d3"},
+		"the serving voter is isolated":          {closed: []string{"d1", "d2"}, cut: []string{"d3>d1", "d3>d2"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -605,13 +612,13 @@ func TestStartingLeaderStepsDown(t *testing.T) {
 	}
 }
 
-// A leader that the other voters do not reach gives way to one that they reach; as long as there is none, it goes on.
+// A leader that the other voters cannot reach transfers leadership to a reachable one, if any.
 func TestUnreachableLeaderStepsDown(t *testing.T) {
 	for name, c := range map[string]struct {
 		cut, down, closed []string
 		unfound           string
 		next              id.DirectoryID
-		waits             bool // it is not to stay, and leads until another one serves
+		waits             bool // Stays is false, but d1 leads until another voter serves
 	}{
 		"all is well":                                         {},
 		"nobody reaches it":                                   {cut: []string{"d2>d1", "d3>d1"}, next: "d2"},
@@ -622,7 +629,7 @@ func TestUnreachableLeaderStepsDown(t *testing.T) {
 		"its address is wrong, though they know a better one": {unfound: "no such host", down: []string{"d3"}, next: "d2"},
 		"nobody reaches anybody":                              {cut: []string{"d2>d1", "d3>d1", "d2>d3", "d3>d2"}},
 		"its address is wrong, and one other serves":          {unfound: "no such host", closed: []string{"d2"}, next: "d3"},
-		"its address is wrong, and no other serves":           {unfound: "no such host", closed: []string{"d2", "d3"}, waits: true}, // they would give it back
+		"its address is wrong, and no other serves":           {unfound: "no such host", closed: []string{"d2", "d3"}, waits: true}, // they would transfer leadership back
 		"nobody reaches it, and one other serves":             {cut: []string{"d2>d1", "d3>d1"}, closed: []string{"d2"}, next: "d3"},
 		"nobody reaches it, and no other serves":              {cut: []string{"d2>d1", "d3>d1"}, closed: []string{"d2", "d3"}, next: "d2"},
 	} {
@@ -660,8 +667,8 @@ func TestUnreachableLeaderStepsDown(t *testing.T) {
 	}
 }
 
-// A leader that is not found where it says that it is goes on until another voter serves, and then gives way. Meanwhile it is not to register with that
-// address.
+// A leader with a wrong advertised address leads until another voter serves. Meanwhile Stays is
+// false, which keeps it from registering that address.
 func TestUnfoundLeaderWaitsForAnother(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newNodes(t)
@@ -676,11 +683,11 @@ func TestUnfoundLeaderWaitsForAnother(t *testing.T) {
 			time.Sleep(time.Minute)
 			synctest.Wait()
 			if s.q.Stays() {
-				t.Error("it is to stay")
+				t.Error("Stays is true despite the wrong address")
 			}
 			s.change(func() {
 				if s.led != "" {
-					t.Errorf("%s is to lead, and does not serve", s.led)
+					t.Errorf("leadership moved to %s, which is not serving", s.led)
 				}
 				s.closed["d3"] = false
 			})

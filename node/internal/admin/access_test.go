@@ -8,7 +8,7 @@ import (
 	"github.com/barnabas-mq/barnabas/node/config"
 )
 
-// Where clients have to show who they are, in whichever way, the admin port wants to know it as well.
+// The admin port requires authentication if any Kafka listener does.
 func TestAdminPortFollowsTheListeners(t *testing.T) {
 	for _, c := range []struct {
 		name     string
@@ -17,18 +17,18 @@ func TestAdminPortFollowsTheListeners(t *testing.T) {
 	}{
 		{"plain", config.Listener{}, false},
 		{"TLS", config.Listener{TLS: &tlsfiles.Config{}}, false},
-		{"TLS that takes certificates", config.Listener{TLS: &tlsfiles.Config{ClientAuth: "requested"}}, false},
-		{"TLS that wants certificates", config.Listener{TLS: &tlsfiles.Config{ClientAuth: "required"}}, true},
-		{"logins", config.Listener{SASL: &config.SASL{}}, true},
+		{"optional client certificates", config.Listener{TLS: &tlsfiles.Config{ClientAuth: "requested"}}, false},
+		{"required client certificates", config.Listener{TLS: &tlsfiles.Config{ClientAuth: "required"}}, true},
+		{"SASL", config.Listener{SASL: &config.SASL{}}, true},
 	} {
 		cfg := config.Config{Listeners: []config.Listener{{}, c.listener}}
 		if closed := Access(cfg, nil, nil) != nil; closed != c.closed {
-			t.Errorf("%s: closed %v", c.name, closed)
+			t.Errorf("%s: requires authentication: %v", c.name, closed)
 		}
 	}
 }
 
-// Where nobody can show who he is, the web console changes things only if the port is for this machine, or the configuration says so.
+// Without access control, the console allows changes only on loopback or if configured to.
 func TestWhetherTheConsoleChangesThings(t *testing.T) {
 	for _, c := range []struct {
 		listen string
@@ -42,7 +42,7 @@ func TestWhetherTheConsoleChangesThings(t *testing.T) {
 	} {
 		cfg := config.Config{AdminListen: c.listen, ConsoleChanges: c.said}
 		if got := changesByConsole(cfg, c.access); got != c.want {
-			t.Errorf("%s, logins %v, said %v: %v", c.listen, c.access != nil, c.said, got)
+			t.Errorf("%s, access control %v, configured %v: %v", c.listen, c.access != nil, c.said, got)
 		}
 	}
 }

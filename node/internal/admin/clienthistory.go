@@ -33,6 +33,7 @@ func (pg *Pages) RecordClients(ctx context.Context) error {
 // ClientLeft, like SessionOpened, records clients too short-lived for periodic sampling.
 func (pg *Pages) ClientLeft(c broker.Client) { pg.guests.Note(pagesClient(c)) }
 
+// SessionOpened adds the client of a new ZooKeeper session to the history.
 func (pg *Pages) SessionOpened(v *state.View, session id.SessionID) {
 	select {
 	case <-pg.Life.Served:

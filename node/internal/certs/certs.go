@@ -325,6 +325,7 @@ func (cm *Manager) refreshKeys(ctx context.Context) error {
 	return noSigner
 }
 
+// RenewBootstrapCertificate renews the bootstrap certificate if it is about to expire.
 func (cm *Manager) RenewBootstrapCertificate() error {
 	current := cm.Cluster.Keys()
 	if current == nil {

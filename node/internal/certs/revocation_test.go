@@ -11,7 +11,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// Whoever shows a certificate that a directory got while it was a member is refused by every node that knows that it is none any more, and by no node that is behind.
+// A former member's certificate is rejected by nodes that know of the removal. A lagging node never
+// rejects a certificate that is newer than its metadata.
 func TestStanding(t *testing.T) {
 	st := state.New()
 	register := func(directory string, replace bool) *statepb.Command {
@@ -28,7 +29,7 @@ func TestStanding(t *testing.T) {
 	type moment struct {
 		what     string
 		view     *state.View
-		standing cluster.Standing // of whoever has a certificate from before
+		standing cluster.Standing // of directory d, with a certificate issued earlier
 	}
 	var life []moment
 	for _, step := range []struct {
@@ -41,10 +42,10 @@ func TestStanding(t *testing.T) {
 		}, cluster.Unknown},
 		{"it has another node", func() *statepb.Command { return other }, cluster.Unknown},
 		{"registered", func() *statepb.Command { return register("d", false) }, cluster.Member},
-		{"away", fence, cluster.Member},
+		{"fenced", fence, cluster.Member},
 		{"unregistered", func() *statepb.Command { return unregister }, cluster.Unregistered},
 		{"back", func() *statepb.Command { return register("d", false) }, cluster.Member},
-		{"away again", fence, cluster.Member},
+		{"fenced again", fence, cluster.Member},
 		{"replaced", func() *statepb.Command { return register("next", true) }, cluster.Removed},
 	} {
 		c := step.command()
@@ -62,7 +63,7 @@ func TestStanding(t *testing.T) {
 	var noted membershipRecord
 	for _, now := range life {
 		noted = noted.after(now.view)
-		for _, before := range life { // the node starts again, and has not read so far yet
+		for _, before := range life { // a restarted node that has replayed only this far
 			for _, signed := range life {
 				if signed.standing != cluster.Member || before.view.Index() > now.view.Index() || signed.view.Index() > now.view.Index() {
 					continue
@@ -81,7 +82,7 @@ func TestStanding(t *testing.T) {
 			first = cluster.Unknown
 		}
 		if got := standing(now.view, "d", 0); got != first {
-			t.Errorf("%s, with a first certificate: %d, want %d", now.what, got, first)
+			t.Errorf("%s, with a bootstrap certificate: %d, want %d", now.what, got, first)
 		}
 		for _, signed := range life {
 			want := now.standing
@@ -89,7 +90,7 @@ func TestStanding(t *testing.T) {
 				want = cluster.Unknown
 			}
 			if signed.standing != cluster.Member {
-				continue // it got none then
+				continue // only members are issued certificates
 			}
 			if got := standing(now.view, "d", signed.view.Index()); got != want {
 				t.Errorf("%s, with a certificate from when it was %s: %d, want %d", now.what, signed.what, got, want)

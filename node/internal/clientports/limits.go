@@ -21,7 +21,7 @@ const (
 	maxLogFiles = 16384 // more would hardly be used
 )
 
-// OpenFiles is how many files this process may open.
+// OpenFiles returns the process's file descriptor limit.
 func OpenFiles() int {
 	if most := platform.OpenFiles(); most > 0 {
 		return most
@@ -29,11 +29,12 @@ func OpenFiles() int {
 	return 4 * minLogFiles
 }
 
-// LogFiles is how many files the partitions' logs may have open together.
+// LogFiles returns the number of file descriptors reserved for partition logs.
 func LogFiles() int {
 	return min(max(OpenFiles()/4, minLogFiles), maxLogFiles)
 }
 
+// AdminConnections returns the admin port's connection limit.
 func AdminConnections() int { return OpenFiles() / 32 }
 
 // kafkaConnections bounds the connections of all Kafka listeners together.

@@ -69,6 +69,7 @@ func Open(fsys vfs.FS, path string, want Identity) (*Dir, error) {
 	return d, nil
 }
 
+// ReadIdentity reads a directory's identity without locking it.
 func ReadIdentity(path string) (Identity, error) {
 	meta, err := (&Dir{FS: vfs.OS(), Path: path}).readMeta()
 	if err != nil {
@@ -137,6 +138,7 @@ func WithChecksum(b []byte) []byte {
 	return fmt.Appendf(b, metaSum+"%08x\n", crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli)))
 }
 
+// ChecksumValid verifies the line that WithChecksum appended.
 func ChecksumValid(b []byte) bool {
 	i := bytes.LastIndex(b, []byte(metaSum))
 	return i >= 0 && bytes.Equal(b, WithChecksum(b[:i:i]))

@@ -19,7 +19,7 @@ func TestIdentitySurvivesARestart(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := Open(fs, "/data", Identity{}); err == nil || !strings.Contains(err.Error(), "in use") {
-		t.Fatalf("a second opener got in: %v", err)
+		t.Fatalf("opening a locked directory: %v", err)
 	}
 	if err := d.SetClusterID("cluster-1"); err != nil {
 		t.Fatal(err)
@@ -31,7 +31,7 @@ func TestIdentitySurvivesARestart(t *testing.T) {
 	}
 }
 
-// Whatever happens to one of the two files that hold it, a node knows who it is, and both are good again.
+// If either identity file is missing, truncated or corrupt, Open repairs it from the other.
 func TestIdentitySurvivesCorruption(t *testing.T) {
 	files := []string{"/data/meta.properties", "/data/meta.properties.copy"}
 	whole := vfs.NewMem(time.Now)
@@ -63,11 +63,11 @@ func TestIdentitySurvivesCorruption(t *testing.T) {
 				}
 				again, err := Open(fs, "/data", Identity{})
 				if err != nil || again.Identity != d.Identity {
-					t.Fatalf("%s damaged at %d (cut: %t): %+v %v, want %+v", file, at, cut, again, err, d.Identity)
+					t.Fatalf("%s corrupted at %d (truncated: %t): %+v %v, want %+v", file, at, cut, again, err, d.Identity)
 				}
 				for _, f := range files {
 					if got, err := vfs.ReadFile(fs, f); err != nil || !bytes.Equal(got, text) {
-						t.Fatalf("%s damaged at %d (cut: %t): then %s has %q %v", file, at, cut, f, got, err)
+						t.Fatalf("%s corrupted at %d (truncated: %t): then %s has %q %v", file, at, cut, f, got, err)
 					}
 				}
 			}
@@ -75,7 +75,7 @@ func TestIdentitySurvivesCorruption(t *testing.T) {
 	}
 }
 
-// A run without synced acks that is killed makes the disk doubtful, until the cluster has been told.
+// After a crash with flush.on.ack=false, KeepsLog stays false until the node has registered again.
 func TestUnsyncedAcksAreRemembered(t *testing.T) {
 	fs := vfs.NewMem(time.Now)
 	for i, run := range []struct{ unsynced, registers, stops, keeps bool }{
@@ -138,7 +138,7 @@ func TestIdentityRefusals(t *testing.T) {
 				t.Fatalf("got %v, want %q", err, c.err)
 			}
 			if _, err := fs.Lock("/data/.lock"); err != nil {
-				t.Fatalf("the lock stayed: %v", err)
+				t.Fatalf("the lock was not released: %v", err)
 			}
 		})
 	}

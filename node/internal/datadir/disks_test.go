@@ -14,7 +14,7 @@ import (
 	"github.com/barnabas-mq/barnabas/partition"
 )
 
-// A node with several log.dirs, as each of its starts finds them. The disks are mounted at /b and /c.
+// Each start detects unmounted, failing and foreign log.dirs. The disks are mounted at /b and /c.
 func TestLogDirsAtEachStart(t *testing.T) {
 	mem := vfs.NewMem(time.Now)
 	mounted := map[string]bool{"/b": true, "/c": true}
@@ -32,7 +32,7 @@ func TestLogDirsAtEachStart(t *testing.T) {
 	}
 	type first struct {
 		path, dirs string
-		id         id.DirectoryID // of the configuration
+		id         id.DirectoryID // configured
 		adopt      bool
 	}
 	start := func(f first) (out []partition.Dir, err error) {
@@ -66,7 +66,7 @@ func TestLogDirsAtEachStart(t *testing.T) {
 	expect()
 	expect()
 	mounted["/b"] = false
-	for range 2 { // it remembers
+	for range 2 { // the mount point is remembered across starts
 		expect("nothing is mounted at /b")
 	}
 	if _, err := mem.Stat("/b/kafka/partitions"); !errors.Is(err, vfs.ErrNotExist) {

@@ -13,6 +13,7 @@ import (
 // ContactFile records that a cluster expected a member at the address of this empty node.
 func (d *Dir) ContactFile() string { return filepath.Join(d.Path, "expected-by") }
 
+// KeysFile holds the node's certificate and keys for the cluster port.
 func (d *Dir) KeysFile() string { return filepath.Join(d.Path, "cluster.pem") }
 
 // SaveKeys atomically writes the keys to a file that only its owner can read.
@@ -61,6 +62,8 @@ func (d *Dir) MetaFile() string { return filepath.Join(d.Path, "meta.properties"
 
 func (d *Dir) metaCopy() string { return filepath.Join(d.Path, "meta.properties.copy") }
 
+// ClientsFile holds the console's history of clients.
 func (d *Dir) ClientsFile() string { return filepath.Join(d.Path, "clients.json") }
 
+// MembershipFile lists the current and former members of the cluster.
 func (d *Dir) MembershipFile() string { return filepath.Join(d.Path, "leavers") }

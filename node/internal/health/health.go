@@ -264,7 +264,7 @@ func (hm *Monitor) describeUnreachable(ctx context.Context) string {
 	return ""
 }
 
-// Unhealthy lists what an operator should look at.
+// Unhealthy lists the problems that need attention but do not affect readiness.
 func (hm *Monitor) Unhealthy() (why []console.Reason) {
 	if conflict := hm.conflict.Text(); conflict != "" {
 		why = append(why, console.Reason{Name: display.ReasonConflict, Detail: conflict})

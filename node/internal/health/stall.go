@@ -31,6 +31,7 @@ const (
 	defaultStallTimeout = 7 * time.Second
 )
 
+// ErrWithdrawn is the response to replica fetches while the node is withdrawn.
 var ErrWithdrawn = &cluster.Error{Code: cluster.CodeBusy, Message: "the broker has withdrawn because a disk is stalled"}
 
 // StallTimeout returns the effective disk.stall.timeout.ms.

@@ -18,7 +18,8 @@ type groupGate struct {
 	gate  state.Gate
 }
 
-// Withheld returns this broker's delayed fetches and, on the coordinator, what waits for a generation.
+// Withheld returns this broker's delayed fetches and, on the coordinator, the partitions that wait
+// for a new generation.
 func (hm *Monitor) Withheld() Withheld {
 	w := Withheld{}
 	if kafka := hm.Ports.Kafka(); kafka != nil {

@@ -71,6 +71,7 @@ type Registration struct {
 
 func (s *State) BrokerID() id.BrokerID { b, _ := s.BrokerEpoch(); return b }
 
+// BrokerEpoch returns the broker ID and epoch. They are id.NoBroker and 0 until known.
 func (s *State) BrokerEpoch() (id.BrokerID, id.BrokerEpoch) {
 	if r := s.Self.Load(); r != nil {
 		return r.Broker, r.Epoch

@@ -34,7 +34,7 @@ func TestCollectorPanicFailsOnlyTheScrape(t *testing.T) {
 	}
 }
 
-// Client ids are of the clients' making, and everybody who reads the metrics gets them.
+// Clients choose their IDs, and must not be able to inflate every scrape.
 func TestLongClientIDsAreCutInMetrics(t *testing.T) {
 	reg := prometheus.NewPedanticRegistry()
 	m := NewRecorder(reg)

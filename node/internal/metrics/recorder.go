@@ -51,6 +51,7 @@ var (
 	_ broker.QueueMetrics = (*Recorder)(nil)
 )
 
+// NewRecorder registers the counters with reg.
 func NewRecorder(reg prometheus.Registerer) *Recorder {
 	m := &Recorder{
 		requests: prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: "barnabas_request_seconds",
@@ -114,4 +115,5 @@ func (m *Recorder) Throttled(rest time.Duration) { m.throttled.Add(rest.Seconds(
 // Refused implements broker.Metrics.
 func (m *Recorder) Refused(why string) { m.refused.WithLabelValues(why).Inc() }
 
+// Synced records the duration of a log sync.
 func (m *Recorder) Synced(took time.Duration) { m.flushes.Observe(took.Seconds()) }

@@ -62,6 +62,7 @@ func NewKeys(d KeysDeps) *Keys {
 	return mk
 }
 
+// OpenCredentials decrypts a mirror's stored credentials and resolves config provider references.
 func (mk *Keys) OpenCredentials(ctx context.Context, stored state.Secret) (state.Secret, error) {
 	return mirror.NewOpener(mk.ring, mk.Config.Providers)(ctx, stored)
 }

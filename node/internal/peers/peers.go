@@ -109,6 +109,7 @@ func (nw *Network) DescribeQuorum(ctx context.Context) broker.Quorum {
 	return q
 }
 
+// Reply is one broker's response to a Query.
 type Reply[T any] struct {
 	Value T
 	Err   error

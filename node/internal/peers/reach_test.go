@@ -10,7 +10,7 @@ import (
 	"github.com/barnabas-mq/barnabas/node/internal/datadir"
 )
 
-// Where a node has been found it is looked for from then on, if it is not where it was. Gossip takes most of a minute to let go of an address.
+// A successful probe replaces a stale address, which gossip would keep for most of a minute.
 func TestDialUpdatesTheAddressBook(t *testing.T) {
 	port := func(d id.DirectoryID) *cluster.Cluster {
 		c, err := cluster.New(cluster.Config{DialTimeout: time.Minute, Listen: "127.0.0.1:0", Directory: d, ClusterID: "c", Incarnation: 1, Logger: slog.New(slog.DiscardHandler)})

@@ -106,6 +106,7 @@ func (p *Proposer) awaitOther(ctx context.Context, b *state.Broker, index id.Ind
 	}
 }
 
+// HandleApplied returns once this node has applied the Raft index in the 8-byte payload.
 func (p *Proposer) HandleApplied(ctx context.Context, _ cluster.Peer, payload []byte) ([]byte, error) {
 	if len(payload) != 8 {
 		return nil, errors.New("an index has 8 bytes")
