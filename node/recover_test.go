@@ -8,7 +8,7 @@ import (
 )
 
 // `sudo barnabas cluster recover` must not leave files that the node's user cannot read.
-func TestRootRecoversNothingOfOthers(t *testing.T) {
+func TestRootCannotRecoverAnotherUsersDirectory(t *testing.T) {
 	dir := t.TempDir()
 	if os.Geteuid() != 0 || os.Chown(dir, 4711, 4711) != nil {
 		t.Skip("changing a directory's owner needs root")

@@ -18,7 +18,7 @@ import (
 var documents = []string{"README.md", "CHANGELOG.md", "SECURITY.md", "CONTRIBUTING.md", "docs/guide/*.md", "docs/*.md", "docs/design/*.md"}
 
 // forEachSnippet calls fn for each indented code line and each inline code span in the docs.
-func written(t *testing.T, fn func(where, code string, line bool)) {
+func forEachSnippet(t *testing.T, fn func(where, code string, line bool)) {
 	t.Helper()
 	span := regexp.MustCompile("`([^`]+)`")
 	for _, pattern := range documents {
@@ -50,7 +50,7 @@ func written(t *testing.T, fn func(where, code string, line bool)) {
 // have valid arguments.
 func TestCommandsOfTheDocuments(t *testing.T) {
 	begins, found := regexp.MustCompile(`^(\w+\$ )?(bin/)?barnabas `), 0
-	judge := func(where, code string, line bool) {
+	check := func(where, code string, line bool) {
 		begin := begins.FindString(code)
 		if begin == "" {
 			return
@@ -87,7 +87,7 @@ func TestCommandsOfTheDocuments(t *testing.T) {
 			t.Errorf("%s: %s: %v", where, code, err)
 		}
 	}
-	written(t, judge)
+	forEachSnippet(t, check)
 	if found < 60 {
 		t.Errorf("%d commands found in the documents", found)
 	}
@@ -98,7 +98,7 @@ func TestCommandsOfTheDocuments(t *testing.T) {
 		}
 		for line := range strings.Lines(c.Example) {
 			code, _, _ := strings.Cut(line, " #")
-			judge("the help of "+c.CommandPath(), strings.TrimSpace(code), true)
+			check("the help of "+c.CommandPath(), strings.TrimSpace(code), true)
 		}
 		for _, sub := range c.Commands() {
 			help(sub)
@@ -119,7 +119,7 @@ func TestKeysOfTheDocuments(t *testing.T) {
 	setting := regexp.MustCompile(`^([a-z]+(?:\.[a-z0-9_]+)+)=`)
 	ofListener := regexp.MustCompile(`^listener\.name\.[a-z_]+\.(?:(?:plain|oauthbearer|gssapi|scram-sha-\d+)\.)?`)
 	seen := 0
-	written(t, func(where, code string, line bool) {
+	forEachSnippet(t, func(where, code string, line bool) {
 		m := setting.FindStringSubmatch(code)
 		if m == nil || !line {
 			return
@@ -160,10 +160,10 @@ func TestKeysOfTheDocuments(t *testing.T) {
 }
 
 // A flag has the same shorthand in all subcommands, and those with --admin also accept -b.
-func TestOneVoice(t *testing.T) {
+func TestFlagsAreConsistent(t *testing.T) {
 	letters := map[string]string{}
-	var look func(*cobra.Command)
-	look = func(c *cobra.Command) {
+	var walk func(*cobra.Command)
+	walk = func(c *cobra.Command) {
 		if c.Flag("admin") != nil && c.Flag("bootstrap-server") == nil && c.Name() != "init" {
 			t.Errorf("%s takes no -b", c.CommandPath())
 		}
@@ -177,8 +177,8 @@ func TestOneVoice(t *testing.T) {
 			}
 		})
 		for _, sub := range c.Commands() {
-			look(sub)
+			walk(sub)
 		}
 	}
-	look(commands())
+	walk(commands())
 }

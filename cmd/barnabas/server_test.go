@@ -56,7 +56,7 @@ func TestLogLinesAreShort(t *testing.T) {
 	}
 }
 
-func TestServerTellsOfKeys(t *testing.T) {
+func TestServerListsKeysAndWarnsOfUnknownOnes(t *testing.T) {
 	for want, args := range map[string][]string{
 		`(?m)^zookeeper\.port +BARNABAS_ZOOKEEPER_PORT +2181 `: {"--list-keys"},
 		`WARN.*no\.such\.key.*unknown key"\n.*WARN.*nor\.this`: {"--check", "--log.dirs", "/d", "--override", "no.such.key=1", "--override", "nor.this=1"},

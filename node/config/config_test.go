@@ -102,7 +102,7 @@ func TestShippedFilesAreAccepted(t *testing.T) {
 	}
 }
 
-func TestEveryFaultAtOnce(t *testing.T) {
+func TestAllErrorsAreReportedTogether(t *testing.T) {
 	_, err := Parse(values("num.partitions=many", "min.insync.replicas=0", "auto.create.topics.enable=yes", "log.roll.ms=soon",
 		"listeners=SECRET://:9093", "node.id=1", "broker.id=2", "process.roles=observer", "log.dirs=,",
 		"barnabas.cluster.id=short", "zookeeper.listener=nowhere", "log.retention.hours=${HOURS}", "log.retention.bytes=1G",
@@ -240,7 +240,7 @@ func TestListenersWithTLS(t *testing.T) {
 	}
 }
 
-func TestNamesOfCertificates(t *testing.T) {
+func TestPrincipalMappingRules(t *testing.T) {
 	c := parse(t, "listeners=SSL://:9093,PARTNERS://:9094", "listener.security.protocol.map=PARTNERS:SSL", "ssl.keystore.location=/k",
 		"ssl.principal.mapping.rules=RULE:^CN=(.*?),.*$/$1/L", "listener.name.partners.ssl.principal.mapping.rules=DEFAULT")
 	for i, want := range []string{"ops", "CN=Ops,O=Acme"} {
@@ -342,7 +342,7 @@ func TestSASLSessionLifetimes(t *testing.T) {
 }
 
 // OAUTHBEARER settings mean what they do in Kafka 4.4. Those that leave tokens unverified are errors.
-func TestListenersWithTokens(t *testing.T) {
+func TestListenersWithOAuthBearer(t *testing.T) {
 	const listener, of = "listeners=SASL_PLAINTEXT://:9092", "listener.name.sasl_plaintext.oauthbearer."
 	base := []string{listener, "sasl.enabled.mechanisms=OAUTHBEARER", "sasl.oauthbearer.jwks.endpoint.url=https://id/keys", "sasl.oauthbearer.expected.audience=a, b", "sasl.oauthbearer.expected.issuer=https://id"}
 	want := Tokens{Keys: "https://id/keys", Refresh: time.Hour, Backoff: 100 * time.Millisecond, MaxBackoff: 10 * time.Second, Audiences: []string{"a", "b"}, Issuer: "https://id",

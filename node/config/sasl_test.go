@@ -7,7 +7,7 @@ import (
 )
 
 // As in Kafka, users that are commented out or have an empty password cannot authenticate.
-func TestUsersThatAreNone(t *testing.T) {
+func TestCommentedAndPasswordlessUsersAreIgnored(t *testing.T) {
 	got := jaasUsers(`Module required user_a="x/*y" /* user_gone="old"
 		user_too="old" */user_b='//' /*user_c="old"*/ user_unset="" // user_d="old"
 		user_e=z; /* user_f="old"`)
@@ -17,7 +17,7 @@ func TestUsersThatAreNone(t *testing.T) {
 }
 
 // A JAAS syntax error is rejected, because it could otherwise produce a guessable password.
-func TestSlipsMakeNoPasswords(t *testing.T) {
+func TestMalformedJAASUsersAreRejected(t *testing.T) {
 	for _, key := range []string{"listener.name.sasl_plaintext.plain.sasl.jaas.config", "zookeeper.sasl.jaas.config"} {
 		with := func(users string) []string {
 			return []string{"listeners=SASL_PLAINTEXT://:9092", "sasl.enabled.mechanisms=PLAIN", `listener.name.sasl_plaintext.plain.sasl.jaas.config=M required user_a="x";`,

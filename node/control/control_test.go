@@ -26,28 +26,28 @@ func (c bubbleClock) Now() time.Time      { return time.Now() }
 func (c bubbleClock) Boot() time.Duration { return time.Hour + time.Since(c.start) }
 
 // fixture runs a Controller on in-memory metadata, with brokers that send heartbeats while up.
-type rig struct {
+type fixture struct {
 	t  *testing.T
 	mu sync.Mutex
 	st *state.State
 	v  *state.View
 	n  uint64
 
-	c       *Controller
-	deaths  *Deaths
-	col     *cluster.Collector
-	up      map[id.DirectoryID]bool
-	refused bool // proposals fail with an unknown outcome
-	voters  []id.DirectoryID
-	apart   bool // only broker 1's heartbeats arrive, although probes reach all brokers
-	deaf    int  // calls of ControllerConfig.Deaf
-	cancel  context.CancelFunc
-	wg      sync.WaitGroup
+	c              *Controller
+	deaths         *Deaths
+	col            *cluster.Collector
+	up             map[id.DirectoryID]bool
+	failProposals  bool // proposals fail with an unknown outcome
+	voters         []id.DirectoryID
+	inboundBlocked bool // only broker 1's heartbeats arrive, although probes reach all brokers
+	deafCalls      int  // calls of ControllerConfig.Deaf
+	cancel         context.CancelFunc
+	wg             sync.WaitGroup
 }
 
-func newRig(t *testing.T, brokers int) *rig {
+func newFixture(t *testing.T, brokers int) *fixture {
 	clk := bubbleClock{time.Now()}
-	r := &rig{t: t, st: state.New(), up: map[id.DirectoryID]bool{}, voters: []id.DirectoryID{"d1"}}
+	r := &fixture{t: t, st: state.New(), up: map[id.DirectoryID]bool{}, voters: []id.DirectoryID{"d1"}}
 	prove := func(context.Context) (id.Term, time.Duration, error) { return 1, time.Hour, nil }
 	r.col = cluster.NewCollector(cluster.CollectorConfig{Clock: clk, ClockMs: func() int64 { return 0 }, Prove: func(ctx context.Context, _ id.DirectoryID, _ id.Term) (id.Term, error) {
 		term, _, err := prove(ctx)
@@ -55,7 +55,7 @@ func newRig(t *testing.T, brokers int) *rig {
 	}})
 	r.c = NewController(ControllerConfig{Clock: clk, Proposer: r, Views: r, Prove: prove, Collector: r.col,
 		Voters: func() []id.DirectoryID { r.mu.Lock(); defer r.mu.Unlock(); return r.voters },
-		Deaf:   func() { r.mu.Lock(); defer r.mu.Unlock(); r.deaf++ }, Suspect: func(b id.BrokerID) { r.deaths.Suspect(b) }})
+		Deaf:   func() { r.mu.Lock(); defer r.mu.Unlock(); r.deafCalls++ }, Suspect: func(b id.BrokerID) { r.deaths.Suspect(b) }})
 	r.deaths = NewDeaths(DeathsConfig{Views: r, Clock: clk, Dead: func(b id.BrokerID, epoch id.BrokerEpoch, _ time.Duration) { r.c.Dead(b, epoch) }, Probe: func(_ context.Context, d id.DirectoryID) error {
 		r.mu.Lock()
 		defer r.mu.Unlock()
@@ -76,18 +76,18 @@ func newRig(t *testing.T, brokers int) *rig {
 	return r
 }
 
-func (r *rig) stop() {
+func (r *fixture) stop() {
 	r.cancel()
 	r.wg.Wait()
 }
 
-func (r *rig) View() *state.View {
+func (r *fixture) View() *state.View {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.v
 }
 
-func (r *rig) apply(c *statepb.Command) *statepb.Result {
+func (r *fixture) apply(c *statepb.Command) *statepb.Result {
 	c.Version, c.Level = state.CommandVersion, 1
 	data, err := proto.Marshal(&statepb.Entry{Commands: []*statepb.Command{c}})
 	if err != nil {
@@ -104,7 +104,7 @@ func (r *rig) apply(c *statepb.Command) *statepb.Result {
 	return a.Settled[0].Result
 }
 
-func (r *rig) register(b id.BrokerID) {
+func (r *fixture) register(b id.BrokerID) {
 	d := fmt.Sprint("d", b)
 	r.mu.Lock()
 	r.up[id.DirectoryID(d)] = true
@@ -116,9 +116,9 @@ func (r *rig) register(b id.BrokerID) {
 	}
 }
 
-func (r *rig) ProposeAllInTerm(_ id.Term, cs []*statepb.Command, done func(from, to int, rs []state.Settled, err error)) {
+func (r *fixture) ProposeAllInTerm(_ id.Term, cs []*statepb.Command, done func(from, to int, rs []state.Settled, err error)) {
 	r.mu.Lock()
-	refused := r.refused
+	refused := r.failProposals
 	r.mu.Unlock()
 	if refused {
 		done(0, len(cs), nil, errors.New("unknown"))
@@ -130,13 +130,13 @@ func (r *rig) ProposeAllInTerm(_ id.Term, cs []*statepb.Command, done func(from,
 }
 
 // report sends the heartbeats of all brokers that are up.
-func (r *rig) report(ctx context.Context) {
+func (r *fixture) report(ctx context.Context) {
 	tick := time.NewTicker(lease.ReportEvery)
 	defer tick.Stop()
 	for {
 		r.View().Brokers(func(b *state.Broker) bool {
 			r.mu.Lock()
-			up := r.up[b.Directory] && (b.ID == 1 || !r.apart)
+			up := r.up[b.Directory] && (b.ID == 1 || !r.inboundBlocked)
 			r.mu.Unlock()
 			if t := r.c.terms.Term(); up && t != nil {
 				ledger{t}.Heard(&cluster.Report{Broker: b.ID, Epoch: b.Epoch, Applied: r.View().Index()})
@@ -151,7 +151,7 @@ func (r *rig) report(ctx context.Context) {
 	}
 }
 
-func (r *rig) liveness(b id.BrokerID) state.Liveness {
+func (r *fixture) liveness(b id.BrokerID) state.Liveness {
 	row, ok := r.View().Broker(b)
 	if !ok {
 		r.t.Fatal("no broker", b)
@@ -159,7 +159,7 @@ func (r *rig) liveness(b id.BrokerID) state.Liveness {
 	return row.Liveness
 }
 
-func (r *rig) set(d id.DirectoryID, up bool) {
+func (r *fixture) set(d id.DirectoryID, up bool) {
 	r.mu.Lock()
 	r.up[d] = up
 	r.mu.Unlock()
@@ -167,7 +167,7 @@ func (r *rig) set(d id.DirectoryID, up bool) {
 
 func TestDeadBrokerIsFencedByProbe(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newRig(t, 3)
+		r := newFixture(t, 3)
 		defer r.stop()
 		time.Sleep(5 * time.Second)
 		for b := range id.BrokerID(3) {
@@ -196,10 +196,10 @@ func TestDeadBrokerIsFencedByProbe(t *testing.T) {
 
 // The refused connection that triggered an election also fences that broker in the new term, unless
 // it is older than deathProofTTL.
-func TestProofFromBeforeTheTerm(t *testing.T) {
+func TestDeathDetectedBeforeTheTerm(t *testing.T) {
 	for age, want := range map[time.Duration]state.Liveness{deathProofTTL / 10: state.Fenced, 2 * deathProofTTL: state.Live} {
 		synctest.Test(t, func(t *testing.T) {
-			r := newRig(t, 3)
+			r := newFixture(t, 3)
 			r.stop()
 			row, _ := r.View().Broker(2)
 			r.c.Dead(row.ID, row.Epoch)
@@ -217,13 +217,13 @@ func TestProofFromBeforeTheTerm(t *testing.T) {
 // only member of every ISR, and all partitions would be unavailable.
 func TestLeaderNoticesThatNobodyReachesIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newRig(t, 3)
+		r := newFixture(t, 3)
 		defer r.stop()
 		set := func(apart bool) (deaf int) {
 			r.mu.Lock()
 			defer r.mu.Unlock()
-			r.voters, r.apart = []id.DirectoryID{"d1", "d2", "d3"}, apart
-			deaf, r.deaf = r.deaf, 0
+			r.voters, r.inboundBlocked = []id.DirectoryID{"d1", "d2", "d3"}, apart
+			deaf, r.deafCalls = r.deafCalls, 0
 			return deaf
 		}
 		time.Sleep(time.Second) // until all have reported
@@ -239,13 +239,13 @@ func TestLeaderNoticesThatNobodyReachesIt(t *testing.T) {
 	})
 }
 
-func TestUnknownOutcomesAreDecidedAgain(t *testing.T) {
+func TestUnknownOutcomesAreRetried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newRig(t, 2)
+		r := newFixture(t, 2)
 		defer r.stop()
 		time.Sleep(time.Second)
 		r.mu.Lock()
-		r.refused = true
+		r.failProposals = true
 		r.mu.Unlock()
 		r.set("d2", false)
 		time.Sleep(5 * time.Second)
@@ -253,7 +253,7 @@ func TestUnknownOutcomesAreDecidedAgain(t *testing.T) {
 			t.Fatal("fenced without a command")
 		}
 		r.mu.Lock()
-		r.refused = false
+		r.failProposals = false
 		r.mu.Unlock()
 		time.Sleep(time.Second)
 		if r.liveness(2) != state.Fenced {
@@ -264,7 +264,7 @@ func TestUnknownOutcomesAreDecidedAgain(t *testing.T) {
 
 func TestGoodbyeReturnsWhenCommitted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newRig(t, 2)
+		r := newFixture(t, 2)
 		time.Sleep(time.Second)
 		row, _ := r.View().Broker(2)
 		payload := func(epoch id.BrokerEpoch) []byte {
@@ -279,7 +279,7 @@ func TestGoodbyeReturnsWhenCommitted(t *testing.T) {
 			t.Fatal("a repeated goodbye:", err)
 		}
 		r.mu.Lock()
-		r.refused = true
+		r.failProposals = true
 		r.mu.Unlock()
 		row, _ = r.View().Broker(1)
 		result := make(chan error, 1)
@@ -300,9 +300,9 @@ func TestGoodbyeReturnsWhenCommitted(t *testing.T) {
 
 // A late heartbeat from a broker that registered with the next leader must not force it to register
 // again.
-func TestEndedTermRefusesNoReport(t *testing.T) {
+func TestEndedTermAcceptsHeartbeats(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newRig(t, 1)
+		r := newFixture(t, 1)
 		time.Sleep(time.Second)
 		l, report := ledger{r.c.terms.Term()}, &cluster.Report{Broker: 2, Epoch: 1000}
 		if l.Heard(report) {
@@ -318,7 +318,7 @@ func TestEndedTermRefusesNoReport(t *testing.T) {
 // An entry that was given to Applied before the term began, but is not yet in View, is not missed.
 func TestNoEntryFallsBetweenViewAndTerm(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newRig(t, 1)
+		r := newFixture(t, 1)
 		r.stop()
 		before := r.View()
 		r.register(2)
@@ -338,9 +338,9 @@ func TestNoEntryFallsBetweenViewAndTerm(t *testing.T) {
 	})
 }
 
-func TestProbeStopsAtAnAnswer(t *testing.T) {
+func TestProbingStopsAtFirstResponse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newRig(t, 1)
+		r := newFixture(t, 1)
 		defer r.stop()
 		probes, dead := 0, 0
 		d := NewDeaths(DeathsConfig{Views: r, Clock: bubbleClock{time.Now()}, Dead: func(id.BrokerID, id.BrokerEpoch, time.Duration) { dead++ }, Probe: func(context.Context, id.DirectoryID) error {
@@ -364,14 +364,14 @@ func TestProbeStopsAtAnAnswer(t *testing.T) {
 	})
 }
 
-type stillClock time.Duration
+type fixedClock time.Duration
 
-func (stillClock) Now() time.Time        { return time.Time{} }
-func (c stillClock) Boot() time.Duration { return time.Duration(c) }
+func (fixedClock) Now() time.Time        { return time.Time{} }
+func (c fixedClock) Boot() time.Duration { return time.Duration(c) }
 
 // The controller wakes at the next heartbeat tick, or earlier for a deadline. A timer that fires just
 // before a tick does not cause a second wakeup.
-func TestDecidesOnTheBeat(t *testing.T) {
+func TestWakeupsAlignWithHeartbeats(t *testing.T) {
 	const ms = time.Millisecond
 	for _, c := range []struct{ boot, next, want time.Duration }{
 		{1000 * ms, 200 * ms, 200 * ms},
@@ -380,7 +380,7 @@ func TestDecidesOnTheBeat(t *testing.T) {
 		{1199 * ms, 200 * ms, 200 * ms},
 		{1000 * ms, 0, ms},
 	} {
-		tm := &service{cfg: &ControllerConfig{Clock: stillClock(c.boot)}}
+		tm := &service{cfg: &ControllerConfig{Clock: fixedClock(c.boot)}}
 		if got := tm.pause(c.next); got != c.want {
 			t.Errorf("at %v, due within %v: %v, want %v", c.boot, c.next, got, c.want)
 		}

@@ -13,7 +13,7 @@ func TestAwaitsPromotion(t *testing.T) {
 	for roles, want := range map[string]bool{
 		"V": false, "Vn": false, "Vxn": false, "Vnn": true, "VVn": true, "VVnn": true, "VnV": false, "VVV": false, "VVVn": false, "VVVnn": false,
 	} {
-		s := newNodes(t)
+		s := newFakeCluster(t)
 		var members []raftmeta.Member
 		for i, role := range roles {
 			members = append(members, raftmeta.Member{Server: raftmeta.Server{ID: id.DirectoryID(fmt.Sprint("d", i+1))}, Voter: role == 'V'})

@@ -362,7 +362,7 @@ func (q *Quorum) Run(ctx context.Context) {
 	q.leads.Store(true)
 	defer func() { q.leads.Store(false); q.stays.Store(false) }()
 	q.away = map[id.DirectoryID]absence{}
-	pause, outvoted, told, begun := surveyMinInterval, false, "", time.Now()
+	pause, outvoted, logged, begun := surveyMinInterval, false, "", time.Now()
 	for ctx.Err() == nil {
 		v := q.view()
 		q.readdress(ctx, v)
@@ -410,8 +410,8 @@ func (q *Quorum) Run(ctx context.Context) {
 		} else if vote != nil || spare != nil {
 			continue // another change may now be possible
 		}
-		if why := promotionBlocker(seats, most); why != told && ctx.Err() == nil {
-			if told = why; why != "" {
+		if why := promotionBlocker(seats, most); why != logged && ctx.Err() == nil {
+			if logged = why; why != "" {
 				q.cfg.Log.Warn("cannot promote a node to voter: voters must be able to reach each other", "why", why)
 			}
 		}

@@ -23,32 +23,32 @@ import (
 
 // fakeCluster simulates the Raft configuration, metadata and network of nodes d1, d2, ... at the
 // addresses h:1, h:2, ... d1 is the leader and runs the Quorum under test.
-type nodes struct {
+type fakeCluster struct {
 	t  *testing.T
 	st *state.State
 	q  *Quorum
 
-	mu      sync.Mutex
-	n       id.Index
-	v       *state.View
-	members []raftmeta.Member
-	closed  map[id.DirectoryID]bool // nodes whose client ports are closed
-	cut     map[string]bool         // "d1>d2": d1 does not reach d2
-	down    map[id.DirectoryID]bool
-	led     id.DirectoryID // target of the last leadership transfer
-	hollow  id.DirectoryID // the node that has lost committed entries
-	unfound string
-	heard   []raftmeta.Server
-	trusted map[id.DirectoryID]bool // nodes that have received the CA key
-	changes []time.Time             // times of promotions and demotions
+	mu             sync.Mutex
+	n              id.Index
+	v              *state.View
+	members        []raftmeta.Member
+	closed         map[id.DirectoryID]bool // nodes whose client ports are closed
+	blocked        map[string]bool         // "d1>d2": d1 does not reach d2
+	down           map[id.DirectoryID]bool
+	transferredTo  id.DirectoryID // target of the last leadership transfer
+	lostEntries    id.DirectoryID // the node that has lost committed entries
+	addressProblem string
+	gossiped       []raftmeta.Server
+	hasCAKey       map[id.DirectoryID]bool // nodes that have received the CA key
+	changes        []time.Time             // times of promotions and demotions
 }
 
-func newNodes(t *testing.T) *nodes { return newNodesAt(t, 1) }
+func newFakeCluster(t *testing.T) *fakeCluster { return newFakeClusterAt(t, 1) }
 
-func newNodesAt(t *testing.T, level uint32) *nodes {
-	s := &nodes{t: t, st: state.New(), closed: map[id.DirectoryID]bool{}, cut: map[string]bool{}, down: map[id.DirectoryID]bool{}, trusted: map[id.DirectoryID]bool{}}
-	s.q = NewQuorum(QuorumConfig{Self: "d1", Unfound: func(context.Context) string { s.mu.Lock(); defer s.mu.Unlock(); return s.unfound }, Views: s, Raft: s, Ask: s.ask, Entrust: s.entrust, Dial: func(_ context.Context, to raftmeta.Server) error { return s.dial("d1", to) }})
-	s.q.cfg.Heard = func() []raftmeta.Server { s.mu.Lock(); defer s.mu.Unlock(); return s.heard }
+func newFakeClusterAt(t *testing.T, level uint32) *fakeCluster {
+	s := &fakeCluster{t: t, st: state.New(), closed: map[id.DirectoryID]bool{}, blocked: map[string]bool{}, down: map[id.DirectoryID]bool{}, hasCAKey: map[id.DirectoryID]bool{}}
+	s.q = NewQuorum(QuorumConfig{Self: "d1", Unfound: func(context.Context) string { s.mu.Lock(); defer s.mu.Unlock(); return s.addressProblem }, Views: s, Raft: s, Ask: s.ask, Entrust: s.entrust, Dial: func(_ context.Context, to raftmeta.Server) error { return s.dial("d1", to) }})
+	s.q.cfg.Heard = func() []raftmeta.Server { s.mu.Lock(); defer s.mu.Unlock(); return s.gossiped }
 	s.members = []raftmeta.Member{{Server: raftmeta.Server{ID: "d1", Addr: "h:1"}, Voter: true}}
 	s.apply(&statepb.Command{Body: &statepb.Command_Bootstrap{Bootstrap: &statepb.Bootstrap{ClusterId: "c", Level: level}}})
 	s.register(registration(1))
@@ -59,7 +59,7 @@ func registration(n int32) *statepb.RegisterBroker {
 	return &statepb.RegisterBroker{DirectoryId: fmt.Sprint("d", n), Nonce: "x", WantedId: n, MinLevel: 1, MaxLevel: state.MaxLevel, Cluster: &statepb.Endpoint{Host: "h", Port: n}}
 }
 
-func (s *nodes) apply(c *statepb.Command) *statepb.Result {
+func (s *fakeCluster) apply(c *statepb.Command) *statepb.Result {
 	c.Version, c.Level = state.CommandVersion, 1
 	data, err := proto.Marshal(&statepb.Entry{Commands: []*statepb.Command{c}})
 	if err != nil {
@@ -77,19 +77,19 @@ func (s *nodes) apply(c *statepb.Command) *statepb.Result {
 	return a.Settled[0].Result
 }
 
-func (s *nodes) register(r *statepb.RegisterBroker) *statepb.Result {
+func (s *fakeCluster) register(r *statepb.RegisterBroker) *statepb.Result {
 	return s.apply(&statepb.Command{Body: &statepb.Command_RegisterBroker{RegisterBroker: r}})
 }
 
-func (s *nodes) View() *state.View { s.mu.Lock(); defer s.mu.Unlock(); return s.v }
+func (s *fakeCluster) View() *state.View { s.mu.Lock(); defer s.mu.Unlock(); return s.v }
 
-func (s *nodes) Members() []raftmeta.Member {
+func (s *fakeCluster) Members() []raftmeta.Member {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.Clone(s.members)
 }
 
-func (s *nodes) set(to raftmeta.Server, voter bool) error {
+func (s *fakeCluster) set(to raftmeta.Server, voter bool) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for i, m := range s.members {
@@ -105,31 +105,33 @@ func (s *nodes) set(to raftmeta.Server, voter bool) error {
 	return nil
 }
 
-func (s *nodes) entrust(_ context.Context, d id.DirectoryID) error {
+func (s *fakeCluster) entrust(_ context.Context, d id.DirectoryID) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.trusted[d] = true
+	s.hasCAKey[d] = true
 	return nil
 }
 
-func (s *nodes) AddVoter(_ context.Context, to raftmeta.Server) error {
+func (s *fakeCluster) AddVoter(_ context.Context, to raftmeta.Server) error {
 	s.mu.Lock()
-	if !s.trusted[to.ID] {
+	if !s.hasCAKey[to.ID] {
 		s.t.Errorf("%s was promoted before it received the CA key", to.ID)
 	}
 	s.changes = append(s.changes, time.Now())
 	s.mu.Unlock()
 	return s.set(to, true)
 }
-func (s *nodes) AddNonvoter(_ context.Context, to raftmeta.Server) error { return s.set(to, false) }
-func (s *nodes) RemoveServer(_ context.Context, d id.DirectoryID) error {
+func (s *fakeCluster) AddNonvoter(_ context.Context, to raftmeta.Server) error {
+	return s.set(to, false)
+}
+func (s *fakeCluster) RemoveServer(_ context.Context, d id.DirectoryID) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.members = slices.DeleteFunc(s.members, func(m raftmeta.Member) bool { return m.ID == d })
 	return nil
 }
 
-func (s *nodes) DemoteVoter(_ context.Context, d id.DirectoryID) error {
+func (s *fakeCluster) DemoteVoter(_ context.Context, d id.DirectoryID) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.changes = append(s.changes, time.Now())
@@ -139,28 +141,28 @@ func (s *nodes) DemoteVoter(_ context.Context, d id.DirectoryID) error {
 	return nil
 }
 
-func (s *nodes) TransferTo(_ context.Context, to raftmeta.Server) error {
+func (s *fakeCluster) TransferTo(_ context.Context, to raftmeta.Server) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.led = to.ID
+	s.transferredTo = to.ID
 	return nil
 }
 
-func (s *nodes) dial(from id.DirectoryID, to raftmeta.Server) error {
+func (s *fakeCluster) dial(from id.DirectoryID, to raftmeta.Server) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.cut[string(from+">"+to.ID)] || s.down[to.ID] {
+	if s.blocked[string(from+">"+to.ID)] || s.down[to.ID] {
 		return errors.New("no answer")
 	}
 	return nil
 }
 
-func (s *nodes) ask(_ context.Context, at id.DirectoryID, others []raftmeta.Server) (r Reached, err error) {
+func (s *fakeCluster) ask(_ context.Context, at id.DirectoryID, others []raftmeta.Server) (r Reached, err error) {
 	if err := s.dial("d1", raftmeta.Server{ID: at}); err != nil && at != "d1" {
 		return r, err
 	}
 	s.mu.Lock()
-	r = Reached{Serves: !s.closed[at], Whole: at != s.hollow, Failed: map[id.DirectoryID]string{}}
+	r = Reached{Serves: !s.closed[at], Whole: at != s.lostEntries, Failed: map[id.DirectoryID]string{}}
 	s.mu.Unlock()
 	for _, o := range others {
 		if err := s.dial(at, o); err != nil && o.ID != at {
@@ -170,10 +172,10 @@ func (s *nodes) ask(_ context.Context, at id.DirectoryID, others []raftmeta.Serv
 	return r, nil
 }
 
-func (s *nodes) change(f func()) { s.mu.Lock(); defer s.mu.Unlock(); f() }
+func (s *fakeCluster) change(f func()) { s.mu.Lock(); defer s.mu.Unlock(); f() }
 
 // roles formats the Raft configuration as "voters / non-voters".
-func (s *nodes) shape() string {
+func (s *fakeCluster) roles() string {
 	var vote, follow []string
 	for _, m := range s.Members() {
 		if m.Voter {
@@ -186,7 +188,7 @@ func (s *nodes) shape() string {
 }
 
 // lead runs the Quorum while f runs.
-func (s *nodes) lead(f func()) {
+func (s *fakeCluster) lead(f func()) {
 	ctx, cancel := context.WithCancel(s.t.Context())
 	done := make(chan struct{})
 	go func() { defer close(done); s.q.Run(ctx) }()
@@ -196,40 +198,40 @@ func (s *nodes) lead(f func()) {
 	<-done
 }
 
-func (s *nodes) want(shape string) {
+func (s *fakeCluster) want(roles string) {
 	s.t.Helper()
 	time.Sleep(2 * surveyMaxInterval)
 	synctest.Wait()
-	if got := s.shape(); got != shape {
-		s.t.Errorf("voters / others: %s; want %s", got, shape)
+	if got := s.roles(); got != roles {
+		s.t.Errorf("voters / others: %s; want %s", got, roles)
 	}
 }
 
 // A node whose registration would fail must stay out of the Raft configuration. As a voter it would
 // exit immediately, and could cost the cluster its quorum.
-func TestWhatCanBeRefusedGetsNoVote(t *testing.T) {
+func TestRejectedJoinLeavesRaftUnchanged(t *testing.T) {
 	for name, c := range map[string]struct {
-		fault func(*nodes, *statepb.RegisterBroker)
+		fault func(*fakeCluster, *statepb.RegisterBroker)
 		want  string
 		final bool
 	}{
-		"the id of a live broker": {func(_ *nodes, r *statepb.RegisterBroker) { r.WantedId = 1 }, "broker 1 is live with another data directory (d1): give this node another", true},
-		"the id of a broker that restarts": {func(s *nodes, r *statepb.RegisterBroker) {
+		"the id of a live broker": {func(_ *fakeCluster, r *statepb.RegisterBroker) { r.WantedId = 1 }, "broker 1 is live with another data directory (d1): give this node another", true},
+		"the id of a broker that restarts": {func(s *fakeCluster, r *statepb.RegisterBroker) {
 			r.WantedId = 2
 			s.apply(&statepb.Command{Body: &statepb.Command_FenceBroker{FenceBroker: &statepb.FenceBroker{Broker: 2, Epoch: 3, Left: true}}})
 		}, "broker 2 is away, and has another data directory (d2)", true},
-		"incompatible feature levels":                           {func(_ *nodes, r *statepb.RegisterBroker) { r.MinLevel, r.MaxLevel = 2, 3 }, "the cluster is at feature level 1, this build serves 2 to 3", true},
-		"an unreachable address":                                {func(s *nodes, r *statepb.RegisterBroker) { s.cut["d1>d9"] = true }, "cannot reach this node at its advertised address h:9: no answer: correct its cluster.advertised.listener", false},
-		"the id and the address of a broker that has just died": {func(_ *nodes, r *statepb.RegisterBroker) { r.WantedId, r.Cluster.Port = 2, 2 }, "broker 2 is live, or was recently", false},
-		"replacing a broker that has just died":                 {func(_ *nodes, r *statepb.RegisterBroker) { r.WantedId, r.Replace = 2, true }, "broker 2 is live, or was recently", false},
-		"an address for clients that another broker has": {func(s *nodes, r *statepb.RegisterBroker) {
+		"incompatible feature levels":                           {func(_ *fakeCluster, r *statepb.RegisterBroker) { r.MinLevel, r.MaxLevel = 2, 3 }, "the cluster is at feature level 1, this build serves 2 to 3", true},
+		"an unreachable address":                                {func(s *fakeCluster, r *statepb.RegisterBroker) { s.blocked["d1>d9"] = true }, "cannot reach this node at its advertised address h:9: no answer: correct its cluster.advertised.listener", false},
+		"the id and the address of a broker that has just died": {func(_ *fakeCluster, r *statepb.RegisterBroker) { r.WantedId, r.Cluster.Port = 2, 2 }, "broker 2 is live, or was recently", false},
+		"replacing a broker that has just died":                 {func(_ *fakeCluster, r *statepb.RegisterBroker) { r.WantedId, r.Replace = 2, true }, "broker 2 is live, or was recently", false},
+		"an address for clients that another broker has": {func(s *fakeCluster, r *statepb.RegisterBroker) {
 			r.Endpoints = []*statepb.Endpoint{{Listener: "PLAINTEXT", Host: "k", Port: 9092}}
 			other := registration(2)
 			other.Nonce, other.Endpoints = "y", r.Endpoints
 			s.register(other)
 		}, "reach it at k:9092, as broker 2 does: correct its advertised.listeners", true},
-		"a voter's address": {func(_ *nodes, r *statepb.RegisterBroker) { r.Cluster.Port = 1 }, "recently used by broker 1", false},
-		"the address of a voter that is gone": {func(s *nodes, r *statepb.RegisterBroker) {
+		"a voter's address": {func(_ *fakeCluster, r *statepb.RegisterBroker) { r.Cluster.Port = 1 }, "recently used by broker 1", false},
+		"the address of a voter that is gone": {func(s *fakeCluster, r *statepb.RegisterBroker) {
 			s.set(raftmeta.Server{ID: "d2", Addr: "h:2"}, true)
 			s.apply(&statepb.Command{Body: &statepb.Command_FenceBroker{FenceBroker: &statepb.FenceBroker{Broker: 2, Epoch: 3}}})
 			r.Cluster.Port = 2
@@ -237,13 +239,13 @@ func TestWhatCanBeRefusedGetsNoVote(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				s := newNodes(t)
+				s := newFakeCluster(t)
 				s.set(raftmeta.Server{ID: "d2", Addr: "h:2"}, false)
 				s.register(registration(2))
 				s.lead(func() {
 					r := registration(9)
 					c.fault(s, r)
-					before := s.shape()
+					before := s.roles()
 					err := s.q.Join(t.Context(), r)
 					if err == nil || !strings.Contains(err.Error(), c.want) || (cluster.CodeOf(err) == CodeNotTakenIn) != c.final {
 						t.Errorf("%v (code %d)", err, cluster.CodeOf(err))
@@ -257,9 +259,9 @@ func TestWhatCanBeRefusedGetsNoVote(t *testing.T) {
 
 // A node is promoted only once it is registered, serves clients and has two-way connectivity with
 // the voters, and only if the voter count can become odd.
-func TestVotes(t *testing.T) {
+func TestPromotionConditions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newNodes(t)
+		s := newFakeCluster(t)
 		join := func(n int32) {
 			t.Helper()
 			if err := s.q.Join(t.Context(), registration(n)); err != nil {
@@ -276,9 +278,9 @@ func TestVotes(t *testing.T) {
 			s.change(func() { s.closed["d3"] = true })
 			s.register(registration(3))
 			s.want("d1 / d2 d3")
-			s.change(func() { s.closed["d3"], s.cut["d3>d1"] = false, true })
+			s.change(func() { s.closed["d3"], s.blocked["d3>d1"] = false, true })
 			s.want("d1 / d2 d3")
-			s.change(func() { delete(s.cut, "d3>d1") })
+			s.change(func() { delete(s.blocked, "d3>d1") })
 			s.want("d1 d2 d3 / ")
 			join(4)
 			s.register(registration(4))
@@ -293,9 +295,9 @@ func (f fixedView) View() *state.View { return f.v }
 
 // Applied is called before the new view is published. The Quorum must not consult the older view,
 // find nothing to do and go idle.
-func TestVoteForWhomTheViewDoesNotShowYet(t *testing.T) {
+func TestPromotionBeforeViewIsPublished(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newNodes(t)
+		s := newFakeCluster(t)
 		s.set(raftmeta.Server{ID: "d2", Addr: "h:2"}, true)
 		s.register(registration(2))
 		s.set(raftmeta.Server{ID: "d3", Addr: "h:3"}, false)
@@ -312,7 +314,7 @@ func TestVoteForWhomTheViewDoesNotShowYet(t *testing.T) {
 // previous configuration to expire.
 func TestFiveVoters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newNodes(t)
+		s := newFakeCluster(t)
 		count := func(n string) {
 			s.apply(&statepb.Command{Body: &statepb.Command_SetConfig{SetConfig: &statepb.SetConfig{Type: "brokers", Name: state.AllBrokers, ZnodeVersion: -1,
 				Entries: []*statepb.ConfigEntry{{Name: state.VoterCount, Value: n}}}}})
@@ -342,15 +344,15 @@ func TestFiveVoters(t *testing.T) {
 
 // A member that never registered does not block its address. A lost voter is removed when a new node
 // joins with its broker ID and --replace.
-func TestLostMembersMakeRoom(t *testing.T) {
+func TestJoinReplacesLostMembers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newNodes(t)
+		s := newFakeCluster(t)
 		s.lead(func() {
 			for _, d := range []string{"d2", "again", "once more"} {
 				r := registration(2)
 				r.DirectoryId = d
-				if err := s.q.Join(t.Context(), r); err != nil || s.shape() != "d1 / "+d {
-					t.Fatal(s.shape(), err)
+				if err := s.q.Join(t.Context(), r); err != nil || s.roles() != "d1 / "+d {
+					t.Fatal(s.roles(), err)
 				}
 			}
 			if err := s.q.Join(t.Context(), registration(3)); err != nil {
@@ -376,9 +378,9 @@ func TestLostMembersMakeRoom(t *testing.T) {
 
 // An offline non-voter stays a member when another node takes its address, because it may return
 // elsewhere with its replicas.
-func TestWhoLosesItsAddressStaysAMember(t *testing.T) {
+func TestMemberSurvivesAddressReuse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newNodes(t)
+		s := newFakeCluster(t)
 		s.lead(func() {
 			if err := s.q.Join(t.Context(), registration(2)); err != nil {
 				t.Fatal(err)
@@ -405,7 +407,7 @@ func TestWhoLosesItsAddressStaysAMember(t *testing.T) {
 // Another node replaces an unregistered voter, which may return as a non-voter.
 func TestUnregisteredVoterIsDemoted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newNodes(t)
+		s := newFakeCluster(t)
 		var epoch uint64
 		for n := int32(2); n <= 3; n++ {
 			s.set(raftmeta.Server{ID: id.DirectoryID(fmt.Sprint("d", n)), Addr: fmt.Sprint("h:", n)}, true)
@@ -436,7 +438,7 @@ func TestUnregisteredVoterIsDemoted(t *testing.T) {
 func TestUnregisteredNodeIsDismissed(t *testing.T) {
 	for _, addr := range []string{"h:3", "h:2"} {
 		synctest.Test(t, func(t *testing.T) {
-			s := newNodesAt(t, state.DismissLevel)
+			s := newFakeClusterAt(t, state.DismissLevel)
 			var epoch uint64
 			for n := int32(2); n <= 3; n++ {
 				s.set(raftmeta.Server{ID: id.DirectoryID(fmt.Sprint("d", n)), Addr: fmt.Sprint("h:", n)}, true)
@@ -449,7 +451,7 @@ func TestUnregisteredNodeIsDismissed(t *testing.T) {
 				s.change(func() { s.down["d3"] = true })
 				s.want("d1 d2 / ")
 				s.change(func() {
-					s.heard = []raftmeta.Server{{ID: "d2", Addr: "h:2"}, {ID: "d3", Addr: addr}, {ID: "unknown", Addr: "h:9"}}
+					s.gossiped = []raftmeta.Server{{ID: "d2", Addr: "h:2"}, {ID: "d3", Addr: addr}, {ID: "unknown", Addr: "h:9"}}
 				})
 				s.q.Look()
 				s.want("d1 d2 / ")
@@ -467,7 +469,7 @@ func TestUnregisteredNodeIsDismissed(t *testing.T) {
 // A voter that stays down is replaced if there is a candidate, and returns as a non-voter.
 func TestLostVoterIsReplaced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newNodes(t)
+		s := newFakeCluster(t)
 		s.q.cfg.ReplaceAfter = 10 * time.Minute
 		epochs := map[int32]uint64{}
 		for n := int32(2); n <= 3; n++ {
@@ -504,7 +506,7 @@ func TestLostVoterIsReplaced(t *testing.T) {
 
 // A fenced voter that responds but applies no entries counts as down. One that keeps applying
 // entries does not, however long it takes to open its replicas.
-func TestVoterThatStandsStillIsReplaced(t *testing.T) {
+func TestStalledVoterIsReplaced(t *testing.T) {
 	for name, c := range map[string]struct {
 		applied func(newest id.Index, since time.Duration) id.Index
 		dies    bool // d2 fails a minute before d3 is due to be replaced
@@ -517,7 +519,7 @@ func TestVoterThatStandsStillIsReplaced(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				s := newNodes(t)
+				s := newFakeCluster(t)
 				s.q.cfg.ReplaceAfter = 10 * time.Minute
 				epochs := map[int32]uint64{}
 				for n := int32(2); n <= 4; n++ {
@@ -549,7 +551,7 @@ func TestVoterThatStandsStillIsReplaced(t *testing.T) {
 // full cluster restart.
 func TestMovedMemberIsReaddressed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newNodes(t)
+		s := newFakeCluster(t)
 		s.lead(func() {
 			moved := registration(1)
 			moved.Nonce, moved.Cluster.Port = "y", 77
@@ -566,23 +568,23 @@ func TestMovedMemberIsReaddressed(t *testing.T) {
 // transfers leadership to a serving voter with an intact log, if there is one.
 func TestStartingLeaderStepsDown(t *testing.T) {
 	for name, c := range map[string]struct {
-		closed, cut []string
-		hollow      id.DirectoryID
-		opens       time.Duration // 0: not during the test
-		next        id.DirectoryID
+		closed, blocked []string
+		lostEntries     id.DirectoryID
+		opens           time.Duration // 0: not during the test
+		next            id.DirectoryID
 	}{
 		"the others serve":                       {closed: []string{"d1"}, next: "d2"},
 		"one of the others serves":               {closed: []string{"d1", "d2"}, next: "d3"},
 		"nobody serves":                          {closed: []string{"d1", "d2", "d3"}},
 		"it serves":                              {},
 		"it serves in a moment":                  {closed: []string{"d1"}, opens: maxStartupWait / 2},
-		"the serving voter lost entries":         {closed: []string{"d1", "d2"}, hollow: "d3"},
-		"one of two serving voters lost entries": {closed: []string{"d1"}, hollow: "d2", next: "d3"},
-		"the serving voter is isolated":          {closed: []string{"d1", "d2"}, cut: []string{"d3>d1", "d3>d2"}},
+		"the serving voter lost entries":         {closed: []string{"d1", "d2"}, lostEntries: "d3"},
+		"one of two serving voters lost entries": {closed: []string{"d1"}, lostEntries: "d2", next: "d3"},
+		"the serving voter is isolated":          {closed: []string{"d1", "d2"}, blocked: []string{"d3>d1", "d3>d2"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				s := newNodes(t)
+				s := newFakeCluster(t)
 				for _, n := range []int32{2, 3} {
 					s.set(raftmeta.Server{ID: id.DirectoryID(fmt.Sprint("d", n)), Addr: fmt.Sprint("h:", n)}, true)
 					s.register(registration(n))
@@ -590,10 +592,10 @@ func TestStartingLeaderStepsDown(t *testing.T) {
 				for _, x := range c.closed {
 					s.closed[id.DirectoryID(x)] = true
 				}
-				for _, x := range c.cut {
-					s.cut[x] = true
+				for _, x := range c.blocked {
+					s.blocked[x] = true
 				}
-				s.hollow = c.hollow
+				s.lostEntries = c.lostEntries
 				s.lead(func() {
 					if c.opens > 0 {
 						time.Sleep(c.opens)
@@ -602,8 +604,8 @@ func TestStartingLeaderStepsDown(t *testing.T) {
 					time.Sleep(4 * surveyMaxInterval)
 					synctest.Wait()
 					s.change(func() {
-						if s.led != c.next {
-							t.Errorf("the next leader is %q, want %q", s.led, c.next)
+						if s.transferredTo != c.next {
+							t.Errorf("the next leader is %q, want %q", s.transferredTo, c.next)
 						}
 					})
 				})
@@ -615,33 +617,33 @@ func TestStartingLeaderStepsDown(t *testing.T) {
 // A leader that the other voters cannot reach transfers leadership to a reachable one, if any.
 func TestUnreachableLeaderStepsDown(t *testing.T) {
 	for name, c := range map[string]struct {
-		cut, down, closed []string
-		unfound           string
-		next              id.DirectoryID
-		waits             bool // Stays is false, but d1 leads until another voter serves
+		blocked, down, closed []string
+		addressProblem        string
+		next                  id.DirectoryID
+		waits                 bool // Stays is false, but d1 leads until another voter serves
 	}{
 		"all is well":                                         {},
-		"nobody reaches it":                                   {cut: []string{"d2>d1", "d3>d1"}, next: "d2"},
-		"one of two reaches it":                               {cut: []string{"d2>d1"}},
+		"nobody reaches it":                                   {blocked: []string{"d2>d1", "d3>d1"}, next: "d2"},
+		"one of two reaches it":                               {blocked: []string{"d2>d1"}},
 		"one of two is dead":                                  {down: []string{"d3"}},
-		"the only other one is no better":                     {cut: []string{"d2>d1"}, down: []string{"d3"}},
-		"the other cannot lead either":                        {cut: []string{"d2>d1", "d3>d1", "d2>d3"}, next: "d3"},
-		"its address is wrong, though they know a better one": {unfound: "no such host", down: []string{"d3"}, next: "d2"},
-		"nobody reaches anybody":                              {cut: []string{"d2>d1", "d3>d1", "d2>d3", "d3>d2"}},
-		"its address is wrong, and one other serves":          {unfound: "no such host", closed: []string{"d2"}, next: "d3"},
-		"its address is wrong, and no other serves":           {unfound: "no such host", closed: []string{"d2", "d3"}, waits: true}, // they would transfer leadership back
-		"nobody reaches it, and one other serves":             {cut: []string{"d2>d1", "d3>d1"}, closed: []string{"d2"}, next: "d3"},
-		"nobody reaches it, and no other serves":              {cut: []string{"d2>d1", "d3>d1"}, closed: []string{"d2", "d3"}, next: "d2"},
+		"the only other one is no better":                     {blocked: []string{"d2>d1"}, down: []string{"d3"}},
+		"the other cannot lead either":                        {blocked: []string{"d2>d1", "d3>d1", "d2>d3"}, next: "d3"},
+		"its address is wrong, though they know a better one": {addressProblem: "no such host", down: []string{"d3"}, next: "d2"},
+		"nobody reaches anybody":                              {blocked: []string{"d2>d1", "d3>d1", "d2>d3", "d3>d2"}},
+		"its address is wrong, and one other serves":          {addressProblem: "no such host", closed: []string{"d2"}, next: "d3"},
+		"its address is wrong, and no other serves":           {addressProblem: "no such host", closed: []string{"d2", "d3"}, waits: true}, // they would transfer leadership back
+		"nobody reaches it, and one other serves":             {blocked: []string{"d2>d1", "d3>d1"}, closed: []string{"d2"}, next: "d3"},
+		"nobody reaches it, and no other serves":              {blocked: []string{"d2>d1", "d3>d1"}, closed: []string{"d2", "d3"}, next: "d2"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				s := newNodes(t)
+				s := newFakeCluster(t)
 				for _, n := range []int32{2, 3} {
 					s.set(raftmeta.Server{ID: id.DirectoryID(fmt.Sprint("d", n)), Addr: fmt.Sprint("h:", n)}, true)
 					s.register(registration(n))
 				}
-				for _, x := range c.cut {
-					s.cut[x] = true
+				for _, x := range c.blocked {
+					s.blocked[x] = true
 				}
 				for _, x := range c.down {
 					s.down[id.DirectoryID(x)] = true
@@ -649,7 +651,7 @@ func TestUnreachableLeaderStepsDown(t *testing.T) {
 				for _, x := range c.closed {
 					s.closed[id.DirectoryID(x)] = true
 				}
-				s.unfound = c.unfound
+				s.addressProblem = c.addressProblem
 				s.lead(func() {
 					if s.q.Stays() != (c.next == "" && !c.waits) {
 						t.Errorf("stays: %v", s.q.Stays())
@@ -657,8 +659,8 @@ func TestUnreachableLeaderStepsDown(t *testing.T) {
 					time.Sleep(5 * time.Second)
 					synctest.Wait()
 					s.change(func() {
-						if s.led != c.next {
-							t.Errorf("the next leader is %q, want %q", s.led, c.next)
+						if s.transferredTo != c.next {
+							t.Errorf("the next leader is %q, want %q", s.transferredTo, c.next)
 						}
 					})
 				})
@@ -669,16 +671,16 @@ func TestUnreachableLeaderStepsDown(t *testing.T) {
 
 // A leader with a wrong advertised address leads until another voter serves. Meanwhile Stays is
 // false, which keeps it from registering that address.
-func TestUnfoundLeaderWaitsForAnother(t *testing.T) {
+func TestMisadvertisedLeaderWaitsForSuccessor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newNodes(t)
+		s := newFakeCluster(t)
 		for _, n := range []int32{2, 3} {
 			d := id.DirectoryID(fmt.Sprint("d", n))
 			s.set(raftmeta.Server{ID: d, Addr: fmt.Sprint("h:", n)}, true)
 			s.register(registration(n))
 			s.closed[d] = true
 		}
-		s.unfound = "no such host"
+		s.addressProblem = "no such host"
 		s.lead(func() {
 			time.Sleep(time.Minute)
 			synctest.Wait()
@@ -686,16 +688,16 @@ func TestUnfoundLeaderWaitsForAnother(t *testing.T) {
 				t.Error("Stays is true despite the wrong address")
 			}
 			s.change(func() {
-				if s.led != "" {
-					t.Errorf("leadership moved to %s, which is not serving", s.led)
+				if s.transferredTo != "" {
+					t.Errorf("leadership moved to %s, which is not serving", s.transferredTo)
 				}
 				s.closed["d3"] = false
 			})
 			time.Sleep(4 * surveyMaxInterval)
 			synctest.Wait()
 			s.change(func() {
-				if s.led != "d3" {
-					t.Errorf("the next leader is %q, want d3", s.led)
+				if s.transferredTo != "d3" {
+					t.Errorf("the next leader is %q, want d3", s.transferredTo)
 				}
 			})
 		})

@@ -29,20 +29,20 @@ func TestAdminPortFollowsTheListeners(t *testing.T) {
 }
 
 // Without access control, the console allows changes only on loopback or if configured to.
-func TestWhetherTheConsoleChangesThings(t *testing.T) {
+func TestConsoleChangesDefault(t *testing.T) {
 	for _, c := range []struct {
-		listen string
-		said   *bool
-		access *console.Access
-		want   bool
+		listen     string
+		configured *bool
+		access     *console.Access
+		want       bool
 	}{
 		{"127.0.0.1:8080", nil, nil, true}, {"[::1]:8080", nil, nil, true}, {"localhost:8080", nil, nil, true},
 		{":8080", nil, nil, false}, {"0.0.0.0:8080", nil, nil, false}, {"10.1.2.3:8080", nil, nil, false}, {"kafka1:8080", nil, nil, false},
 		{":8080", nil, &console.Access{}, true}, {":8080", new(true), nil, true}, {"127.0.0.1:8080", new(false), &console.Access{}, false},
 	} {
-		cfg := config.Config{AdminListen: c.listen, ConsoleChanges: c.said}
-		if got := changesByConsole(cfg, c.access); got != c.want {
-			t.Errorf("%s, access control %v, configured %v: %v", c.listen, c.access != nil, c.said, got)
+		cfg := config.Config{AdminListen: c.listen, ConsoleChanges: c.configured}
+		if got := consoleAllowsChanges(cfg, c.access); got != c.want {
+			t.Errorf("%s, access control %v, configured %v: %v", c.listen, c.access != nil, c.configured, got)
 		}
 	}
 }

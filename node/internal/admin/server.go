@@ -24,7 +24,7 @@ func (ap *API) NewServer(c console.Config, pg *Pages) (_ *console.Console, err e
 	c.Node, c.ZooKeeper, c.View, c.Routes = ap, zkCommands{ap.Ports.ActiveZooKeeper}, ap.Raft.View, ap.routes()
 	c.Log = ap.Log.With("component", "console")
 	if ap.Config.Console {
-		c.Pages = pages.New(pg, !changesByConsole(ap.Config, c.Access), c.Log)
+		c.Pages = pages.New(pg, !consoleAllowsChanges(ap.Config, c.Access), c.Log)
 	}
 	return console.New(c), nil
 }
@@ -32,27 +32,27 @@ func (ap *API) NewServer(c console.Config, pg *Pages) (_ *console.Console, err e
 // Access returns the admin port's access control, or nil if no listener authenticates clients and
 // there is no authorizer.
 func Access(cfg config.Config, az *authorizer.Authorizer, view func() *state.View) *console.Access {
-	var logins []*broker.SASL
+	var sasl []*broker.SASL
 	certified := false
 	for _, l := range cfg.Listeners {
 		certified = certified || l.TLS != nil && l.TLS.ClientAuth == "required"
 		if l.SASL != nil {
-			logins = append(logins, &broker.SASL{Mechanisms: l.SASL.Mechanisms, Passwords: l.SASL.Passwords})
+			sasl = append(sasl, &broker.SASL{Mechanisms: l.SASL.Mechanisms, Passwords: l.SASL.Passwords})
 		}
 	}
-	if logins == nil && !certified && az == nil {
+	if sasl == nil && !certified && az == nil {
 		return nil
 	}
 	return &console.Access{Authorizer: az, Names: clientports.PrincipalRule(cfg.AdminTLS), Password: func(user, password string) bool {
-		return broker.RightPassword(view(), logins, user, password)
-	}, IsUser: func(user string) bool { return broker.IsUser(view(), logins, user) }}
+		return broker.RightPassword(view(), sasl, user, password)
+	}, IsUser: func(user string) bool { return broker.IsUser(view(), sasl, user) }}
 }
 
-// changesByConsole reports whether the web console allows changes. By default that needs access
+// consoleAllowsChanges reports whether the web console allows changes. By default that needs access
 // control or a loopback address, since anyone who reaches the port could make them otherwise.
-func changesByConsole(cfg config.Config, access *console.Access) bool {
-	if said := cfg.ConsoleChanges; said != nil {
-		return *said
+func consoleAllowsChanges(cfg config.Config, access *console.Access) bool {
+	if configured := cfg.ConsoleChanges; configured != nil {
+		return *configured
 	}
 	host, _, err := net.SplitHostPort(cfg.AdminListen)
 	return access != nil || err == nil && (host == "localhost" || net.ParseIP(host).IsLoopback())

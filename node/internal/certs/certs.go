@@ -247,7 +247,7 @@ func (cm *Manager) applyGrantLocked(g certGrant, key crypto.Signer) error {
 func (cm *Manager) Maintain(ctx context.Context) error {
 	beat := clock.NewBeat(cm.Clock, keysEvery)
 	defer beat.Stop()
-	told, looks, noted := "", 0, cm.savedMembership
+	logged, polls, noted := "", 0, cm.savedMembership
 	for {
 		why := ""
 		if err := cm.refreshKeys(ctx); err != nil {
@@ -256,11 +256,11 @@ func (cm *Manager) Maintain(ctx context.Context) error {
 		if err := cm.saveMembership(&noted); err != nil && why == "" {
 			why = err.Error()
 		}
-		if looks++; looks%recheckEveryPolls == 0 {
+		if polls++; polls%recheckEveryPolls == 0 {
 			cm.Cluster.Recheck()
 		}
-		if why != told && ctx.Err() == nil {
-			if told = why; why != "" {
+		if why != logged && ctx.Err() == nil {
+			if logged = why; why != "" {
 				cm.Log.Warn("failed to update this node's certificate; retrying", "why", why)
 			}
 		}

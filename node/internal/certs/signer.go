@@ -20,32 +20,32 @@ import (
 
 // admit serves the request of a joining node, forwarding it to the Raft leader if this node cannot
 // sign. A caller with an invalid token gets no response.
-func (cm *Manager) admit(ctx context.Context, question []byte) ([]byte, error) {
+func (cm *Manager) admit(ctx context.Context, request []byte) ([]byte, error) {
 	var w certRequest
-	if err := json.Unmarshal(question, &w); err != nil || w.Proof == "" {
+	if err := json.Unmarshal(request, &w); err != nil || w.Proof == "" {
 		return nil, errors.New("no join token was presented") // if forwarded, it would count as this node's request
 	}
 	if k := cm.Cluster.Keys(); k == nil || !k.Signs() {
-		answer, err := cm.Cluster.Call(ctx, cluster.ToDirectory(cm.Raft.Leader().ID), methodCertify, question)
+		answer, err := cm.Cluster.Call(ctx, cluster.ToDirectory(cm.Raft.Leader().ID), methodCertify, request)
 		if cluster.CodeOf(err) == cluster.CodeInternal { // the leader would not have disclosed this error
 			err = errors.New(err.Error())
 		}
 		return answer, err
 	}
-	return cm.sign(ctx, "", question)
+	return cm.sign(ctx, "", request)
 }
 
-func (cm *Manager) handleCertify(ctx context.Context, p cluster.Peer, question []byte) ([]byte, error) {
+func (cm *Manager) handleCertify(ctx context.Context, p cluster.Peer, request []byte) ([]byte, error) {
 	if !p.Certified {
 		return nil, errors.New("a certificate request needs an existing certificate or a join token")
 	}
-	return cm.sign(ctx, p.Directory, question)
+	return cm.sign(ctx, p.Directory, request)
 }
 
 // sign issues a certificate to the member from, or to a node that proves it has a join token.
-func (cm *Manager) sign(ctx context.Context, from id.DirectoryID, question []byte) ([]byte, error) {
+func (cm *Manager) sign(ctx context.Context, from id.DirectoryID, request []byte) ([]byte, error) {
 	var w certRequest
-	if err := json.Unmarshal(question, &w); err != nil {
+	if err := json.Unmarshal(request, &w); err != nil {
 		return nil, fmt.Errorf("malformed certificate request: %w", err)
 	}
 	public, err := x509.ParsePKIXPublicKey(w.Key)

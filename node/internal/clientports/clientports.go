@@ -78,7 +78,7 @@ func (sv *Servers) Serve(ctx context.Context) error {
 	}
 	sv.kafka.Store(kafka)
 
-	places, err := sv.kafkaConnections(ctx)
+	limit, err := sv.kafkaConnections(ctx)
 	if err != nil {
 		return err
 	}
@@ -98,7 +98,7 @@ func (sv *Servers) Serve(ctx context.Context) error {
 		if listeners[i], err = net.Listen("tcp", l.Address()); err != nil {
 			return fmt.Errorf("listener %s: %w", l.Name, err)
 		}
-		listeners[i] = places.BoundedListener(listeners[i], sv.connectionsOf(l))
+		listeners[i] = limit.BoundedListener(listeners[i], sv.connectionsOf(l))
 		defer listeners[i].Close()
 	}
 	var zk net.Listener
@@ -112,14 +112,14 @@ func (sv *Servers) Serve(ctx context.Context) error {
 	for i, l := range listeners {
 		wg.Go(func() { errs <- kafka.Serve(l, as[i]) })
 	}
-	besides, stop := context.WithCancel(ctx)
+	background, stop := context.WithCancel(ctx)
 	defer stop()
 	if zk != nil {
-		wg.Go(func() { errs <- sv.ZooKeeper.Serve(besides, zk) })
+		wg.Go(func() { errs <- sv.ZooKeeper.Serve(background, zk) })
 	}
 	for _, l := range as {
 		if l.SASL != nil && l.SASL.Tokens != nil {
-			wg.Go(func() { l.SASL.Tokens.Run(besides) })
+			wg.Go(func() { l.SASL.Tokens.Run(background) })
 		}
 	}
 	sv.Life.Serving.Store(true)

@@ -34,26 +34,26 @@ func TestIdentitySurvivesARestart(t *testing.T) {
 // If either identity file is missing, truncated or corrupt, Open repairs it from the other.
 func TestIdentitySurvivesCorruption(t *testing.T) {
 	files := []string{"/data/meta.properties", "/data/meta.properties.copy"}
-	whole := vfs.NewMem(time.Now)
-	d, err := Open(whole, "/data", Identity{})
+	intact := vfs.NewMem(time.Now)
+	d, err := Open(intact, "/data", Identity{})
 	if err == nil {
 		err = errors.Join(d.SetClusterID("cluster-1"), d.SetUnsynced(true))
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	text, err := vfs.ReadFile(whole, files[0])
+	text, err := vfs.ReadFile(intact, files[0])
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, file := range files {
 		for at := -1; at < len(text); at++ {
-			for _, cut := range []bool{false, true} {
-				fs := whole.CrashClone(rand.New(rand.NewPCG(1, 2)), vfs.Crash{})
+			for _, truncate := range []bool{false, true} {
+				fs := intact.CrashClone(rand.New(rand.NewPCG(1, 2)), vfs.Crash{})
 				damaged := slices.Clone(text)
 				if at < 0 {
 					err = fs.Remove(file)
-				} else if damaged[at] ^= 1; cut {
+				} else if damaged[at] ^= 1; truncate {
 					err = vfs.WriteFileAtomic(fs, file, text[:at])
 				} else {
 					err = vfs.WriteFileAtomic(fs, file, damaged)
@@ -63,11 +63,11 @@ func TestIdentitySurvivesCorruption(t *testing.T) {
 				}
 				again, err := Open(fs, "/data", Identity{})
 				if err != nil || again.Identity != d.Identity {
-					t.Fatalf("%s corrupted at %d (truncated: %t): %+v %v, want %+v", file, at, cut, again, err, d.Identity)
+					t.Fatalf("%s corrupted at %d (truncated: %t): %+v %v, want %+v", file, at, truncate, again, err, d.Identity)
 				}
 				for _, f := range files {
 					if got, err := vfs.ReadFile(fs, f); err != nil || !bytes.Equal(got, text) {
-						t.Fatalf("%s corrupted at %d (truncated: %t): then %s has %q %v", file, at, cut, f, got, err)
+						t.Fatalf("%s corrupted at %d (truncated: %t): then %s has %q %v", file, at, truncate, f, got, err)
 					}
 				}
 			}

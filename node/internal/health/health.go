@@ -194,7 +194,7 @@ func (hm *Monitor) Behind() (why []console.Reason) {
 func (hm *Monitor) ReportReadiness(ctx context.Context) error {
 	beat := clock.NewBeat(hm.Clock, readinessInterval)
 	defer beat.Stop()
-	told, since, manager := "", hm.Clock.Boot(), new(lifecycle.Systemd)
+	logged, since, manager := "", hm.Clock.Boot(), new(lifecycle.Systemd)
 	if hm.Life.Blank && !hm.Config.Init && len(hm.Config.Join) == 0 && len(hm.Config.Voters) == 0 {
 		since -= lifecycle.UnreadyLogDelay
 	}
@@ -205,10 +205,10 @@ func (hm *Monitor) ReportReadiness(ctx context.Context) error {
 		}
 		manager.Notify("STATUS=" + cmp.Or(why, "serves clients"))
 		if why == "" {
-			told, since = "", hm.Clock.Boot()
-		} else if why != told && hm.Clock.Boot()-since >= after {
+			logged, since = "", hm.Clock.Boot()
+		} else if why != logged && hm.Clock.Boot()-since >= after {
 			hm.Log.Warn("this node is not ready", "why", why)
-			told = why
+			logged = why
 		}
 		select {
 		case <-ctx.Done():

@@ -72,7 +72,7 @@ func (mm *Manager) AwaitVotingAllowed(ctx context.Context) error {
 			ask = append(ask, v)
 		}
 	}
-	say := time.Now().Add(lifecycle.UnreadyLogDelay)
+	warnAt := time.Now().Add(lifecycle.UnreadyLogDelay)
 	for {
 		var left []config.Voter
 		var waits []string
@@ -89,8 +89,8 @@ func (mm *Manager) AwaitVotingAllowed(ctx context.Context) error {
 		if ask = left; len(ask) == 0 {
 			return nil
 		}
-		if !say.IsZero() && time.Now().After(say) {
-			say = time.Time{}
+		if !warnAt.IsZero() && time.Now().After(warnAt) {
+			warnAt = time.Time{}
 			mm.Log.Warn("the data directory is empty: waiting for all other voters to confirm that this node is new", "waits for", strings.Join(waits, "; "))
 		}
 		select {

@@ -35,7 +35,7 @@ func TestCollectorPanicFailsOnlyTheScrape(t *testing.T) {
 }
 
 // Clients choose their IDs, and must not be able to inflate every scrape.
-func TestLongClientIDsAreCutInMetrics(t *testing.T) {
+func TestLongClientIDsAreTruncated(t *testing.T) {
 	reg := prometheus.NewPedanticRegistry()
 	m := NewRecorder(reg)
 	for _, end := range []string{"a", "b"} {

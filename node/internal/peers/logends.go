@@ -52,12 +52,12 @@ func (le *LogEnds) Lookup(ctx context.Context, of []id.TopicPartition) []id.Offs
 		}
 	}
 	var wg sync.WaitGroup
-	for leader, places := range led {
+	for leader, indexes := range led {
 		wg.Go(func() {
 			ctx, cancel := idle.WithTimeout(ctx, QueryTimeout)
 			defer cancel()
-			asked := make([]id.TopicPartition, len(places))
-			for i, at := range places {
+			asked := make([]id.TopicPartition, len(indexes))
+			for i, at := range indexes {
 				asked[i] = of[at]
 			}
 			ends := []id.Offset(nil)
@@ -68,8 +68,8 @@ func (le *LogEnds) Lookup(ctx context.Context, of []id.TopicPartition) []id.Offs
 					return
 				}
 			}
-			for i, end := range ends[:min(len(ends), len(places))] {
-				out[places[i]] = end
+			for i, end := range ends[:min(len(ends), len(indexes))] {
+				out[indexes[i]] = end
 			}
 		})
 	}
