@@ -186,10 +186,8 @@ func (sv *Servers) Kafka() *broker.Server { return sv.kafka.Load() }
 // before that.
 func (sv *Servers) DeleteTokens(ctx context.Context) {
 	for sv.Config.Delegation.Key != "" {
-		select {
-		case <-ctx.Done():
+		if !clock.Sleep(ctx, sv.Config.Delegation.Delete) {
 			return
-		case <-time.After(sv.Config.Delegation.Delete):
 		}
 		now, old := time.Now().UnixMilli(), map[string]int32{}
 		delegation.Each(sv.Raft.View(), func(t delegation.Token, version int32) {

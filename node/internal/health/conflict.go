@@ -11,6 +11,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/cluster"
 	"github.com/barnabas-mq/barnabas/cluster/trust"
+	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -42,10 +43,8 @@ func (hm *Monitor) WatchConflicts(ctx context.Context) error {
 			}
 			hm.conflict.Set(why)
 		}
-		select {
-		case <-ctx.Done():
+		if !clock.Sleep(ctx, conflictInterval) {
 			return nil
-		case <-time.After(conflictInterval):
 		}
 	}
 }

@@ -26,7 +26,7 @@ func (hm *Monitor) Withheld() Withheld {
 		delays, _ := kafka.FetchDelays()
 		w.addDelays(delays)
 	}
-	if hm.Raft.Leader().ID == hm.Dir.Directory {
+	if hm.Peers.IsController() {
 		w.addUnpublished(hm.Raft.View())
 	}
 	return w

@@ -6,6 +6,8 @@ import (
 	"log/slog"
 	"net"
 	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/clock"
 )
 
 const (
@@ -27,10 +29,8 @@ func (s *State) RetryDNS(ctx context.Context, log *slog.Logger, attempt func() e
 		if tries%dnsLogEvery == 0 {
 			log.Warn("cannot resolve this node's host name; retrying", "host", dns.Name, "error", err)
 		}
-		select {
-		case <-ctx.Done():
+		if !clock.Sleep(ctx, dnsRetry) {
 			return ctx.Err()
-		case <-time.After(dnsRetry):
 		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/barnabas-mq/barnabas/broker"
 	"github.com/barnabas-mq/barnabas/cluster"
 	"github.com/barnabas-mq/barnabas/cluster/trust"
+	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/node/internal/certs"
@@ -40,10 +41,8 @@ func (mm *Manager) SaveContact(ctx context.Context) error {
 			}
 			return nil
 		}
-		select {
-		case <-ctx.Done():
+		if !clock.Sleep(ctx, contactPollInterval) {
 			return nil
-		case <-time.After(contactPollInterval):
 		}
 	}
 	return nil
@@ -101,10 +100,8 @@ func (mm *Manager) AutoInit(ctx context.Context) error {
 	}
 	wait := initAfterHeartbeats * mm.Config.Failover.HeartbeatTimeout
 	mm.Log.Info("initializing a new cluster unless an existing one contacts this node", "wait", wait)
-	select {
-	case <-ctx.Done():
+	if !clock.Sleep(ctx, wait) {
 		return nil
-	case <-time.After(wait):
 	}
 	if len(mm.Raft.Members()) > 0 { // `cluster init` came first
 		return nil
@@ -210,10 +207,7 @@ func (mm *Manager) proposeInTerm(ctx context.Context, term id.Term, cmd *statepb
 			return true
 		}
 		mm.Log.Debug("retrying a controller command", "term", term, "error", err)
-		select {
-		case <-ctx.Done():
-		case <-time.After(registerPause):
-		}
+		clock.Sleep(ctx, registerPause)
 	}
 	return false
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/cluster"
+	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/node/config"
 	"github.com/barnabas-mq/barnabas/node/internal/lifecycle"
 )
@@ -93,10 +94,8 @@ func (mm *Manager) AwaitVotingAllowed(ctx context.Context) error {
 			warnAt = time.Time{}
 			mm.Log.Warn("the data directory is empty: waiting for all other voters to confirm that this node is new", "waits for", strings.Join(waits, "; "))
 		}
-		select {
-		case <-ctx.Done():
+		if !clock.Sleep(ctx, knowsPause) {
 			return ctx.Err()
-		case <-time.After(knowsPause):
 		}
 	}
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/barnabas-mq/barnabas/authorizer"
 	"github.com/barnabas-mq/barnabas/cluster"
 	"github.com/barnabas-mq/barnabas/console"
+	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/node/config"
 	"github.com/barnabas-mq/barnabas/node/control"
 	"github.com/barnabas-mq/barnabas/node/internal/certs"
@@ -112,10 +113,8 @@ func (mm *Manager) Join(ctx context.Context) error {
 		if alone {
 			mm.Life.JoinProblem.Set("barnabas.join lists only this node: run `barnabas cluster init` here if it is the first of its cluster, or list another node")
 		}
-		select {
-		case <-ctx.Done():
+		if !clock.Sleep(ctx, peers.JoinPause) {
 			return nil
-		case <-time.After(peers.JoinPause):
 		}
 	}
 	mm.Life.JoinProblem.Set("")

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/node/internal/datadir"
 	"github.com/barnabas-mq/barnabas/node/internal/lifecycle"
@@ -104,10 +105,8 @@ func (mm *Manager) registerOnce(ctx context.Context, first bool) (*lifecycle.Reg
 	res, err := mm.registerAsSuccessor(ctx, reg)
 	for err == nil && res.Code == statepb.Code_ADDRESS_TAKEN { // perhaps by a broker that moved and is not fenced yet
 		mm.Life.JoinProblem.Set(res.Text)
-		select {
-		case <-ctx.Done():
+		if !clock.Sleep(ctx, reachPause) {
 			return nil, ctx.Err()
-		case <-time.After(reachPause):
 		}
 		res, err = mm.registerAsSuccessor(ctx, reg)
 	}
@@ -154,10 +153,8 @@ func (mm *Manager) proposeRaw(ctx context.Context, cmd *statepb.Command) (*state
 		if errors.Is(err, raftmeta.ErrStopped) || err == nil && res.Code != statepb.Code_NOT_BOOTSTRAPPED {
 			return res, err
 		}
-		select {
-		case <-ctx.Done():
+		if !clock.Sleep(ctx, registerPause) {
 			return nil, ctx.Err()
-		case <-time.After(registerPause):
 		}
 	}
 }
@@ -229,10 +226,8 @@ func (mm *Manager) awaitReached(ctx context.Context) error {
 			pause = reachPause
 			mm.Life.JoinProblem.Set(why)
 		}
-		select {
-		case <-ctx.Done():
+		if !clock.Sleep(ctx, pause) {
 			return ctx.Err()
-		case <-time.After(pause):
 		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/cluster"
+	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/mirror"
 	"github.com/barnabas-mq/barnabas/node/config"
 	"github.com/barnabas-mq/barnabas/node/internal/datadir"
@@ -130,10 +131,8 @@ func (mk *Keys) Maintain(ctx context.Context) error {
 			mk.Log.Warn("failed to update the keys of mirror credentials; retrying", "error", err)
 		}
 		failing = err != nil
-		select {
-		case <-ctx.Done():
+		if !clock.Sleep(ctx, mirrorKeyInterval) {
 			return nil
-		case <-time.After(mirrorKeyInterval):
 		}
 	}
 }

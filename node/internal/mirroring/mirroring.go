@@ -17,6 +17,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/authorizer"
 	"github.com/barnabas-mq/barnabas/cluster"
+	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/idle"
 	"github.com/barnabas-mq/barnabas/mirror"
@@ -80,10 +81,8 @@ type mirrorReply struct {
 // Run runs the control plane of mirroring for one term.
 func (mr *Router) Run(ctx context.Context, term id.Term) {
 	for mr.Ports.Kafka() == nil {
-		select {
-		case <-ctx.Done():
+		if !clock.Sleep(ctx, retryPause) {
 			return
-		case <-time.After(retryPause):
 		}
 	}
 	s := mirror.Start(ctx, mirror.Config{

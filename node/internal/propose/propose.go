@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/cluster"
+	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/node/config"
 	"github.com/barnabas-mq/barnabas/node/internal/lifecycle"
@@ -98,10 +99,8 @@ func (p *Proposer) awaitOther(ctx context.Context, b *state.Broker, index id.Ind
 		if err == nil || !ok || now.Epoch != b.Epoch || now.Liveness != state.Live {
 			return
 		}
-		select {
-		case <-ctx.Done():
+		if !clock.Sleep(ctx, othersPause) {
 			return
-		case <-time.After(othersPause):
 		}
 	}
 }
