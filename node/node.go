@@ -201,7 +201,7 @@ func (n *node) work(ctx context.Context, manager *lifecycle.Systemd) error {
 	do("clients", n.ports.Serve)
 	do("history", n.pages.RecordHistory)
 	do("migration", n.watchOldFiles)
-	do("guest book", n.pages.RecordClients)
+	do("client history", n.pages.RecordClients)
 	do("export of offsets", func(ctx context.Context) error { n.export.Run(ctx, n.raft.View()); return nil })
 	select {
 	case <-work.Done(): // no STOPPING=1: systemd would kill the process during an in-process restart

@@ -281,7 +281,7 @@ func TestZooKeeperUsers(t *testing.T) {
 	}
 }
 
-// Users come from the line that Kafka's own configuration has.
+// SASL users are configured in Kafka's sasl.jaas.config syntax.
 func TestListenersWithSASL(t *testing.T) {
 	c := parse(t, "listeners=SASL_PLAINTEXT://:9092,PARTNERS://:9093", "listener.security.protocol.map=PARTNERS:SASL_PLAINTEXT", "sasl.enabled.mechanisms=SCRAM-SHA-512",
 		"listener.name.partners.sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256",

@@ -130,7 +130,7 @@ func (pg *Pages) Ask(ctx context.Context, at id.BrokerID, who acl.Client, req km
 func (pg *Pages) serveLocally(ctx context.Context, who acl.Client, req kmsg.Request) (kmsg.Response, error) {
 	kafka := pg.Ports.Kafka()
 	if kafka == nil {
-		return nil, errors.New("this node is no broker yet")
+		return nil, errors.New("this node is not registered as a broker yet")
 	}
 	return kafka.Ask(ctx, who, consoleClientID, req)
 }
@@ -139,7 +139,7 @@ func (pg *Pages) handleAsk(ctx context.Context, _ cluster.Peer, payload []byte) 
 	head, body, _ := bytes.Cut(payload, []byte("\n"))
 	var q forwardedRequest
 	if err := json.Unmarshal(head, &q); err != nil {
-		return nil, fmt.Errorf("malformed question of a console: %w", err)
+		return nil, fmt.Errorf("malformed console request: %w", err)
 	}
 	req := kmsg.RequestForKey(q.Key)
 	if req == nil {
@@ -147,7 +147,7 @@ func (pg *Pages) handleAsk(ctx context.Context, _ cluster.Peer, payload []byte) 
 	}
 	req.SetVersion(q.Version)
 	if err := req.ReadFrom(body); err != nil {
-		return nil, fmt.Errorf("malformed question of a console: %w", err)
+		return nil, fmt.Errorf("malformed console request: %w", err)
 	}
 	resp, err := pg.serveLocally(ctx, q.Who, req)
 	if err != nil {
@@ -194,7 +194,7 @@ func (pg *Pages) Histories(ctx context.Context, of pages.Subject) [][]pages.Samp
 func (pg *Pages) handleHistory(_ context.Context, _ cluster.Peer, subject []byte) ([]byte, error) {
 	var of pages.Subject
 	if err := json.Unmarshal(subject, &of); err != nil {
-		return nil, fmt.Errorf("malformed question of a console: %w", err)
+		return nil, fmt.Errorf("malformed console request: %w", err)
 	}
 	return json.Marshal(pg.history.Samples(of))
 }

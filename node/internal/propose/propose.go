@@ -108,7 +108,7 @@ func (p *Proposer) awaitOther(ctx context.Context, b *state.Broker, index id.Ind
 // HandleApplied returns once this node has applied the Raft index in the 8-byte payload.
 func (p *Proposer) HandleApplied(ctx context.Context, _ cluster.Peer, payload []byte) ([]byte, error) {
 	if len(payload) != 8 {
-		return nil, errors.New("an index has 8 bytes")
+		return nil, errors.New("malformed request: expected an 8-byte Raft index")
 	}
 	return nil, p.Raft.WaitIndex(ctx, id.Index(binary.BigEndian.Uint64(payload)))
 }
