@@ -158,6 +158,18 @@ func TestDurations(t *testing.T) {
 	}
 }
 
+// Sessions and heartbeats are sent as int32 milliseconds, in which 30 days would be negative.
+func TestDurationsWithUnitsFitTheProtocol(t *testing.T) {
+	const longest = math.MaxInt32 * time.Millisecond
+	c := parse(t, "group.consumer.session.timeout.ms=30d", "zookeeper.max.session.timeout.ms=720h", "transactional.id.expiration.ms=30d")
+	if c.Groups.ConsumerSession != longest || c.ZooKeeperMaxSession != longest || len(c.Notes) != 2 {
+		t.Errorf("got %v and %v with warnings %v, want %v", c.Groups.ConsumerSession, c.ZooKeeperMaxSession, c.Notes, longest)
+	}
+	if got := c.Transactions.IDExpiry; got != 720*time.Hour {
+		t.Errorf("an expiry that is never sent to clients was shortened to %v", got)
+	}
+}
+
 func TestListeners(t *testing.T) {
 	c := parse(t, "listeners=INSIDE://10.0.0.1:9092,OUTSIDE://:9094", "advertised.listeners=OUTSIDE://kafka.example:443,INSIDE://10.0.0.1:9092",
 		"listener.security.protocol.map=INSIDE:PLAINTEXT,OUTSIDE:PLAINTEXT", "inter.broker.listener.name=OUTSIDE")

@@ -182,6 +182,11 @@ func (p *parser) duration(s spec, v string, unit time.Duration) {
 		p.fault(s.name, "%s is shorter than %s", v, shortest)
 	case s.max < maxInt32 && d > time.Duration(s.max)*unit:
 		p.refuse(s.name, "%s is longer than %s", v, time.Duration(s.max)*unit)
+	case s.max == maxInt32 && d/unit > maxInt32 && (strings.HasPrefix(s.name, "group.") || strings.HasPrefix(s.name, "zookeeper.")):
+		// The protocols carry these as int32 milliseconds. Earlier versions started with such a
+		// value, so it is not an error.
+		p.note(s.name, fmt.Sprintf("%s is too long for the protocol; using %s", v, maxInt32*unit))
+		p.ints[s.name] = int64(maxInt32 * unit)
 	default:
 		p.ints[s.name] = int64(d)
 	}
