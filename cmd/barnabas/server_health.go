@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -18,8 +19,14 @@ const healthTimeout = 4 * time.Second
 func checkHealth(ctx context.Context, c config.Config) error {
 	ctx, cancel := context.WithTimeout(ctx, healthTimeout)
 	defer cancel()
-	if c.AdminListen == "" { // the Kafka port opens once the broker is registered
-		conn, err := new(net.Dialer).DialContext(ctx, "tcp", localAddress(c.Listeners[0].Address()))
+	if c.AdminListen == "" { // the client ports open once the node is registered
+		addr := c.ZooKeeperListen
+		if bound := c.BoundListeners(); len(bound) > 0 {
+			addr = bound[0].Address()
+		} else if addr == "" || c.ZooKeeperReadOnly { // read-only service starts without a quorum
+			return errors.New("no port of this controller-only node shows whether it is ready: set admin.port")
+		}
+		conn, err := new(net.Dialer).DialContext(ctx, "tcp", localAddress(addr))
 		if err != nil {
 			return err
 		}

@@ -4,11 +4,14 @@ import (
 	"bytes"
 	"errors"
 	"io"
+	"net"
 	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/barnabas-mq/barnabas/node/config"
 )
 
 // --check, like a normal start, opens the key stores and reports each unusable one.
@@ -77,5 +80,22 @@ func TestMalformedStartupTopics(t *testing.T) {
 		if _, err := parseStartupTopic(entry); err == nil {
 			t.Errorf("%q was accepted", entry)
 		}
+	}
+}
+
+// A controller-only node does not open its Kafka listener, so another process may have that port.
+func TestHealthOfControllerWithoutAdminPort(t *testing.T) {
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer ln.Close()
+	c := config.Config{ControllerOnly: true, Listeners: []config.Listener{{Host: "127.0.0.1", Port: ln.Addr().(*net.TCPAddr).Port}}}
+	if err := checkHealth(t.Context(), c); err == nil || !strings.Contains(err.Error(), "admin.port") {
+		t.Errorf("without any client port: %v, want advice to set admin.port", err)
+	}
+	c.Listeners[0].Port, c.ZooKeeperListen = -1, ln.Addr().String()
+	if err := checkHealth(t.Context(), c); err != nil {
+		t.Errorf("with an open ZooKeeper port: %v", err)
 	}
 }
