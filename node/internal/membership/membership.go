@@ -146,12 +146,23 @@ func (mm *Manager) handleJoin(ctx context.Context, _ cluster.Peer, payload []byt
 	case "":
 		return nil, &cluster.Error{Code: cluster.CodeNotLeader, Message: "no Raft leader is known: retry"}
 	case mm.Dir.Directory:
-		reg := new(statepb.RegisterBroker)
-		if err := proto.Unmarshal(payload, reg); err != nil || reg.DirectoryId == "" {
-			return nil, fmt.Errorf("malformed request to join: %w", err)
+		reg, err := parseJoin(payload)
+		if err != nil {
+			return nil, err
 		}
 		return nil, mm.Quorum.Join(ctx, reg)
 	default:
 		return mm.Cluster.Call(ctx, cluster.ToDirectory(lead.ID), methodJoin, payload)
 	}
+}
+
+func parseJoin(payload []byte) (*statepb.RegisterBroker, error) {
+	reg := new(statepb.RegisterBroker)
+	if err := proto.Unmarshal(payload, reg); err != nil {
+		return nil, fmt.Errorf("malformed request to join: %w", err)
+	}
+	if reg.DirectoryId == "" {
+		return nil, errors.New("malformed request to join: no directory ID")
+	}
+	return reg, nil
 }

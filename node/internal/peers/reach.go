@@ -24,6 +24,7 @@ const (
 	// are JSON.
 	methodReach  = "node.reach"
 	ProbeTimeout = 2 * time.Second // timeout of methodReach, including the callee's probes
+	maxProbed    = 1000            // nodes per request
 )
 
 // Dial checks that node d responds at addr, or at its known address if addr is empty. It updates
@@ -71,8 +72,11 @@ func (nw *Network) reach(ctx context.Context, others []raftmeta.Server) control.
 
 func (nw *Network) handleReach(ctx context.Context, _ cluster.Peer, payload []byte) ([]byte, error) {
 	var others []raftmeta.Server
-	if err := json.Unmarshal(payload, &others); err != nil || len(others) > 1000 {
-		return nil, fmt.Errorf("malformed reachability request for %d nodes: %w", len(others), err)
+	if err := json.Unmarshal(payload, &others); err != nil {
+		return nil, fmt.Errorf("malformed reachability request: %w", err)
+	}
+	if len(others) > maxProbed {
+		return nil, fmt.Errorf("reachability request for %d nodes: the limit is %d", len(others), maxProbed)
 	}
 	return json.Marshal(nw.reach(ctx, others))
 }

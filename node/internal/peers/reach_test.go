@@ -2,6 +2,7 @@ package peers
 
 import (
 	"log/slog"
+	"strings"
 	"testing"
 	"time"
 
@@ -41,5 +42,12 @@ func TestDialUpdatesTheAddressBook(t *testing.T) {
 		if got, _ := a.Address("b"); got != at.then || (err == nil) == (at.dialled == "127.0.0.1:1") {
 			t.Errorf("known at %s, dialled at %s: now at %s, want %s (%v)", at.known, at.dialled, got, at.then, err)
 		}
+	}
+}
+
+func TestOversizedProbeRequestNamesTheLimit(t *testing.T) {
+	_, err := new(Network).handleReach(t.Context(), cluster.Peer{}, []byte("["+strings.Repeat("{},", 1000)+"{}]"))
+	if err == nil || !strings.HasSuffix(err.Error(), "the limit is 1000") {
+		t.Errorf("got %v", err)
 	}
 }
