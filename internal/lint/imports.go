@@ -21,7 +21,7 @@ var Closed = []string{"cmd", "integration", "bench", "tools"}
 
 // Components is the allowed import graph. Every package must belong to one of its components.
 var Components = []Component{
-	{Dir: "cmd", Imports: []string{"mirror/compare", "internal/request", "node", "node/config", "cli", "cli/zkconsumer", "cli/devcluster", "cli/demo", "internal/javaconf", "migrate", "internal/display", "zkcompat/zkclient"}},
+	{Dir: "cmd", Imports: []string{"mirror/compare", "internal/request", "node", "node/config", "node/configload", "cli", "cli/zkconsumer", "cli/devcluster", "cli/demo", "migrate", "internal/display", "zkcompat/zkclient"}},
 	{Dir: "cli", Imports: []string{"internal/recovery", "mirror/compare", "mirror", "internal/clientauth", "mirror/api", "cli/zkconsumer", "cli/devcluster", "cli/demo", "cli/verify", "cli/verify/check", "cli/balance", "cli/zkimport", "partition/log", "partition/record", "internal/javaconf", "internal/vfs", "internal/request", "internal/display", "internal/tlsfiles"}}, // `log` reads a stopped broker's files
 	{Dir: "cli/demo", Imports: []string{"cli/devcluster"}},
 	{Dir: "cli/zkconsumer"}, // a client like any other: independent of our server's code
@@ -32,6 +32,7 @@ var Components = []Component{
 	{Dir: "cli/devcluster", Imports: []string{"node/config"}}, // writes the configuration files that node reads
 	{Dir: "node", Any: true},                                  // wires all components together
 	{Dir: "node/config", Imports: []string{"internal/connlimit", "internal/javaconf", "internal/kerberos", "internal/tlsfiles"}},
+	{Dir: "node/configload", Imports: []string{"node", "node/config", "migrate", "internal/javaconf"}},
 	{Dir: "barnabastest", Imports: []string{"node", "node/config"}},
 	{Dir: "authorizer", Imports: []string{"authorizer/acl", "raftmeta/state", "internal/loglimit"}},
 	{Dir: "authorizer/acl", Imports: []string{"raftmeta/state"}},
@@ -123,8 +124,8 @@ var Components = []Component{
 
 // Only restricts libraries to the listed directories, so that replacing one stays a local change.
 var Only = map[string][]string{
-	"github.com/spf13/viper":                            {"cmd"},
-	"github.com/go-viper/encoding":                      {"cmd"},
+	"github.com/spf13/viper":                            {"node/configload"},
+	"github.com/go-viper/encoding":                      {"node/configload"},
 	"github.com/hashicorp/go-hclog":                     {"raftmeta"},
 	"github.com/hashicorp/raft":                         {"raftmeta", "cluster"}, // cluster fills in its stream layer
 	"github.com/hashicorp/raft-wal":                     {"raftmeta/internal/storage"},

@@ -63,7 +63,7 @@ func TestForbiddenImportsAreReported(t *testing.T) {
 		{"cli/zkconsumer/a.go", Module + "/zkcompat/jute", "forbidden import cli/zkconsumer -> zkcompat/jute"},
 		{"node/a.go", Module + "/cmd/barnabas", "must not import cmd"},
 		{"node/a_test.go", Module + "/integration", "must not import integration"},
-		{"node/a.go", "github.com/spf13/viper", "belongs to cmd"},
+		{"node/a.go", "github.com/spf13/viper", "belongs to node/configload"},
 		{"broker/a.go", "github.com/hashicorp/raft", "belongs to raftmeta"},
 		{"broker/a.go", Module + "/internal/testtool", "belongs to internal/testtool, integration"},
 		{"internal/vfs/a.go", Module + "/raftmeta/state", "internal/ is the lowest layer"},
