@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -54,15 +55,18 @@ func (b *bench) systems(ctx context.Context, name string) ([]system, error) {
 	for i, bin := range b.bins {
 		if len(b.bins) > 1 {
 			label = name + ":" + filepath.Base(bin)
+			if slices.ContainsFunc(b.clusters[name], func(s system) bool { return s.Name == label }) {
+				label += "-" + strconv.Itoa(i+1) // names identify datasets and profiles
+			}
 		}
-		if _, err := started(startBarnabas(ctx, bin, dir+strconv.Itoa(i), name, who)); err != nil {
+		if _, err := started(startBarnabas(ctx, bin, filepath.Join(dir, strconv.Itoa(i)), name, who)); err != nil {
 			return nil, err
 		}
 	}
 	return b.clusters[name], nil
 }
 
-// stopUnused stops the clusters that none of the remaining workloads needs.
+// stopUnused stops the clusters that none of the remaining workloads needs, and deletes their data.
 func (b *bench) stopUnused(remaining []line) {
 	for name, all := range b.clusters {
 		if !slices.ContainsFunc(remaining, func(l line) bool {
@@ -72,6 +76,7 @@ func (b *bench) stopUnused(remaining []line) {
 				s.stop()
 			}
 			delete(b.clusters, name)
+			_ = os.RemoveAll(filepath.Join(b.dir, name)) // leftovers would fail the next start
 		}
 	}
 }

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"encoding/binary"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -28,20 +29,27 @@ func franzProduce(ctx context.Context, b *bench, s *side) (result, error) {
 	}
 	defer c.Close()
 	work, value := newLoad(ctx), randomBytes(s.size)
-	acked := func(_ *kgo.Record, err error) {
-		if err != nil {
-			work.cancel(err)
-		} else {
-			work.records.Add(1)
-		}
-	}
+	acked := work.acked // allocates once
 	work.client(func() error {
-		for work.ctx.Err() == nil {
-			c.Produce(ctx, &kgo.Record{Value: value}, acked)
+		for n := uint64(0); work.ctx.Err() == nil; n++ {
+			r := &kgo.Record{Value: value}
+			if s.keyed {
+				r.Key = binary.BigEndian.AppendUint64(nil, n)
+			}
+			c.Produce(ctx, r, acked)
 		}
 		return c.Flush(ctx)
 	})
 	return s.sample(work, b.length)
+}
+
+// acked is a produce callback that counts the record or fails the load.
+func (l *load) acked(_ *kgo.Record, err error) {
+	if err != nil {
+		l.cancel(err)
+	} else {
+		l.records.Add(1)
+	}
 }
 
 // franzLatency keeps one record in flight.

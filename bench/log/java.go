@@ -53,6 +53,7 @@ func (b *bench) stopDrivers() {
 		_ = d.in.Close()
 		_ = d.cmd.Wait()
 	}
+	clear(b.drivers)
 }
 
 // await reads up to the line with a marker.
@@ -86,6 +87,7 @@ func (b *bench) runJava(ctx context.Context, s *side, class, release string, arg
 		return r, err
 	}
 	n, err := s.count(ctx, s.data.name)
+	n *= int64(max(1, s.groups))
 	return result{rate: r.rate * float64(n), cpu: r.cpu / float64(n)}, err
 }
 
@@ -112,5 +114,5 @@ func legacyConsume(ctx context.Context, b *bench, s *side) (result, error) {
 	if err != nil {
 		return result{}, err
 	}
-	return b.runJava(ctx, s, "Legacy", "kafka-0.8.2.2", "consume", strings.Join(s.ZooKeeper, ","), s.data.name, n)
+	return b.runJava(ctx, s, "Legacy", "kafka-0.8.2.2", "consume", strings.Join(s.ZooKeeper, ","), s.data.name, n, s.groups)
 }

@@ -12,7 +12,7 @@ type line struct {
 	name          string
 	systems       []string // the first is the baseline
 	run           step
-	fill          step  // if set, it writes once the topic that all rounds read
+	fill          step  // if set, it writes the dataset before the first round
 	partitions    int32 // 0: no topic
 	size          int   // of a value, in bytes
 	producers     int
@@ -20,6 +20,14 @@ type line struct {
 	codec         string
 	tail          bool // groups read while the records are produced
 	transactional bool
+	keyed         bool // franzProduce gives each record a distinct key
+	paced         bool // runs at -rate on fresh clusters, and has a row in the disk table
+	diskBound     bool // the disk's own throughput is measured between rounds
+	onFollower    bool // all ZooKeeper sessions connect to one follower
+
+	// dataset names a topic that lasts for all rounds, and for the next workload if that has the
+	// same dataset. Without one, each round gets a new topic.
+	dataset string
 }
 
 // step runs a workload against one system for about one round.
@@ -32,19 +40,28 @@ var (
 	againstZooKeeper = []string{zookeeper, barnabas}
 )
 
-// clientLines use real clients and run by default.
+// clientLines use real clients and run by default. The fixed-rate workloads descend in size, so
+// that the later workloads inherit a warm cluster that never had many partitions.
 var clientLines = []line{
+	{name: "fixed-1000", systems: againstKafka, run: fixedRate, paced: true, dataset: "keyed-1000", partitions: 1000, size: 1024},
+	{name: "keyed-1000", systems: againstKafka, run: franzProduce, keyed: true, dataset: "keyed-1000", partitions: 1000, size: 1024},
+	{name: "fixed-100", systems: againstKafka, run: fixedRate, paced: true, dataset: "keyed-100", partitions: 100, size: 1024},
+	{name: "fixed-6", systems: againstKafka, run: fixedRate, paced: true, dataset: "keyed-6", partitions: 6, size: 1024},
 	{name: "java-1k", systems: againstKafka, run: producerPerformance, partitions: 6, size: 1024},
 	{name: "latency", systems: byDurability, run: franzLatency, partitions: 6, size: 1024},
-	{name: "franz-1k", systems: byDurability, run: franzProduce, partitions: 6, size: 1024},
+	{name: "franz-1k", systems: byDurability, run: franzProduce, diskBound: true, partitions: 6, size: 1024},
 	{name: "franz-100", systems: againstKafka, run: franzProduce, partitions: 6, size: 100},
-	{name: "franz-consume", systems: againstKafka, run: franzConsume, fill: franzProduce, partitions: 6, size: 1024},
+	{name: "franz-consume", systems: againstKafka, run: franzConsume, fill: franzProduce, dataset: "filled", partitions: 6, size: 1024},
 	{name: "0.8.2-produce", systems: againstOldKafka, run: legacyProduce, partitions: 6, size: 256, codec: "none"},
 	{name: "0.8.2-produce-snappy", systems: againstOldKafka, run: legacyProduce, partitions: 6, size: 256, codec: "snappy"},
-	{name: "0.8.2-consume", systems: againstOldKafka, run: legacyConsume, fill: legacyFill, partitions: 6, size: 256, codec: "none"},
-	{name: "0.8.2-consume-snappy", systems: againstOldKafka, run: legacyConsume, fill: legacyFill, partitions: 6, size: 256, codec: "snappy"},
+	{name: "0.8.2-consume", systems: againstOldKafka, run: legacyConsume, fill: legacyFill, dataset: "legacy", partitions: 6, size: 256, codec: "none", groups: 1},
+	{name: "0.8.2-consume-5g", systems: againstOldKafka, run: legacyConsume, fill: legacyFill, dataset: "legacy", partitions: 6, size: 256, codec: "none", groups: 5},
+	{name: "0.8.2-consume-snappy", systems: againstOldKafka, run: legacyConsume, fill: legacyFill, dataset: "legacy-snappy", partitions: 6, size: 256, codec: "snappy", groups: 1},
+	{name: "0.8.2-consume-snappy-5g", systems: againstOldKafka, run: legacyConsume, fill: legacyFill, dataset: "legacy-snappy", partitions: 6, size: 256, codec: "snappy", groups: 5},
 	{name: "znodes-32", systems: againstZooKeeper, run: createZnodes, size: 100, producers: 32},
 	{name: "znodes-1", systems: againstZooKeeper, run: createZnodes, size: 100, producers: 1},
+	{name: "znodes-32-follower", systems: againstZooKeeper, run: createZnodes, size: 100, producers: 32, onFollower: true},
+	{name: "znodes-1-follower", systems: againstZooKeeper, run: createZnodes, size: 100, producers: 1, onFollower: true},
 }
 
 // generatorLines cover many partitions, many readers and transactions. All but the last two use the generator of load.go.
@@ -52,8 +69,8 @@ var generatorLines = []line{
 	{name: "produce-100", systems: againstKafka, run: generate, partitions: 6, size: 100, producers: 4},
 	{name: "produce-1k", systems: againstKafka, run: generate, partitions: 6, size: 1024, producers: 4},
 	{name: "produce-1k-transactional", systems: againstKafka, run: generate, partitions: 6, size: 1024, producers: 4, transactional: true},
-	{name: "produce-100-600p", systems: againstKafka, run: generate, partitions: 600, size: 100, producers: 4},
-	{name: "consume-1k-20g", systems: againstKafka, run: generate, fill: franzProduce, partitions: 6, size: 1024, groups: 20},
+	{name: "produce-100-600p", systems: againstKafka, run: generate, dataset: "wide", partitions: 600, size: 100, producers: 4},
+	{name: "consume-1k-20g", systems: againstKafka, run: generate, fill: franzProduce, dataset: "filled", partitions: 6, size: 1024, groups: 20},
 	{name: "tail-1k", systems: againstKafka, run: generate, partitions: 6, size: 1024, producers: 1, groups: 1, tail: true},
 	{name: "tail-1k-20g", systems: againstKafka, run: generate, partitions: 6, size: 1024, producers: 1, groups: 20, tail: true},
 	{name: "transactions", systems: againstKafka, run: runTransactions, partitions: transactionPartitions, producers: 1},

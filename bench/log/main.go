@@ -6,6 +6,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -13,6 +14,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -21,8 +23,8 @@ import (
 type options struct {
 	bins                         []string
 	tools, dir, results, profile string
-	rounds, maxWarmup            int
-	length                       time.Duration
+	rounds, maxWarmup, rate      int
+	length, diskTime             time.Duration
 	verbose                      bool
 }
 
@@ -34,12 +36,17 @@ func main() {
 	flag.StringVar(&o.tools, "tools", ".tools", "directory that tools/fetch.sh has filled")
 	flag.StringVar(&o.dir, "dir", "", "parent of the temporary data directory, on the disk to measure")
 	flag.StringVar(&o.results, "results", "", "Markdown file whose results are replaced if the whole run succeeds")
-	flag.StringVar(&o.profile, "profile", "", "directory for a CPU profile of one barnabas node in the last round of each workload")
+	flag.StringVar(&o.profile, "profile", "", "directory for a CPU profile of each barnabas node in the last round of each workload")
 	flag.IntVar(&o.rounds, "rounds", 5, "measured rounds per workload")
 	flag.IntVar(&o.maxWarmup, "warm", 40, "warm-up rounds after which a peer that still improves fails the run; 0 skips the warm-up")
 	flag.DurationVar(&o.length, "time", 2*time.Second, "length of a round for one system")
+	flag.IntVar(&o.rate, "rate", 1000, "records per second of the fixed-rate workloads")
+	flag.DurationVar(&o.diskTime, "disk-time", 0, "length of an extra round that counts barnabas's disk writes in each fixed-rate workload (default: 30s with -results, otherwise none)")
 	flag.BoolVar(&o.verbose, "v", false, "print every round")
 	flag.Parse()
+	if o.results != "" {
+		o.diskTime = cmp.Or(o.diskTime, 30*time.Second)
+	}
 	o.bins = strings.Split(*bins, ",")
 	lines, err := selectLines(*selected, *systems)
 	if err == nil {
@@ -52,8 +59,8 @@ func main() {
 }
 
 func run(o options, lines []line) (err error) {
-	if o.rounds < 1 || o.length <= 0 {
-		return errors.New("-rounds and -time must be positive")
+	if o.rounds < 1 || o.length <= 0 || o.rate < 1 || o.diskTime < 0 {
+		return errors.New("-rounds, -time, -rate and -disk-time must be positive")
 	}
 	if o.results != "" && o.maxWarmup <= 0 {
 		return errors.New("results of cold peers are not published: omit -results or -warm")
@@ -73,29 +80,43 @@ func run(o options, lines []line) (err error) {
 			return err
 		}
 	}
-	b := &bench{options: o, clusters: map[string][]system{}, drivers: map[string]*driver{}}
-	defer b.stopUnused(nil)
-	defer b.stopDrivers()
-	var disk []float64
-	table := tableHead
-	fmt.Print(table)
-	for i, l := range lines {
-		b.stopUnused(lines[i:])
-		rows, err := b.measure(ctx, l)
-		if err != nil {
-			return fmt.Errorf("%s: %w", l.name, err)
+	if o.diskTime > 0 && slices.ContainsFunc(lines, func(l line) bool { return l.paced }) {
+		if _, err := readDiskCounters(o.dir); err != nil {
+			return fmt.Errorf("%w; choose another -dir", err)
 		}
-		fmt.Print(rows)
-		rate, err := diskRate(o.dir, o.length)
-		if err != nil {
-			return err
-		}
-		table, disk = table+rows, append(disk, rate/1e6)
 	}
-	setup, err := describe(o, disk)
+	out := &report{tables: map[string]string{}}
+	b := &bench{options: o, clusters: map[string][]system{}, drivers: map[string]*driver{}, datasets: map[string]topic{}, report: out}
+	defer b.reset()
+	failed := b.measureAll(ctx, lines)
+	setup, err := describe(o, out.diskRates)
 	fmt.Print("\n", setup)
-	if err != nil || o.results == "" {
+	if err = errors.Join(failed, err); err != nil || o.results == "" {
 		return err
 	}
-	return publish(o.results, setup+"\n"+table)
+	return publish(o.results, setup+out.tables[tableHead]+out.tables[diskTableHead])
+}
+
+// measureAll runs the workloads in order. After a failure it continues on fresh clusters.
+func (b *bench) measureAll(ctx context.Context, lines []line) error {
+	var failed []line
+	for i, l := range lines {
+		if l.paced {
+			b.reset()
+		}
+		b.stopUnused(lines[i:])
+		err := b.measure(ctx, l, lines[i+1:])
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+		if err != nil {
+			fmt.Fprintf(os.Stderr, "bench: %s: %v\n", l.name, err)
+			failed = append(failed, l)
+			b.reset()
+		}
+	}
+	if failed != nil {
+		return fmt.Errorf("failed workloads: %s", names(failed))
+	}
+	return nil
 }

@@ -21,6 +21,8 @@ type bench struct {
 	options
 	clusters map[string][]system // by system name; one per binary for barnabas
 	drivers  map[string]*driver
+	datasets map[string]topic // of the current workload, by system name
+	report   *report
 }
 
 // side is a system under one workload.
@@ -64,13 +66,17 @@ func warmUp(limit int, round func() (result, error)) (int, error) {
 	return limit, fmt.Errorf("still improving after %d warm-up rounds; raise -warm or -time", limit)
 }
 
-// measure runs a workload against its systems and returns the table rows.
-func (b *bench) measure(ctx context.Context, l line) (_ string, err error) {
+// jitRounds is the number of rounds that a fresh JVM runs before warmUp looks for a plateau. At a
+// fixed rate, a JVM that is busy compiling shows a steady rate and CPU cost too.
+const jitRounds = 15
+
+// measure runs a workload against its systems and reports the results. rest are the workloads after it.
+func (b *bench) measure(ctx context.Context, l line, rest []line) error {
 	var sides []*side
 	for _, name := range l.systems {
 		systems, err := b.systems(ctx, name)
 		if err != nil {
-			return "", err
+			return err
 		}
 		for _, s := range systems {
 			sides = append(sides, &side{system: s, line: l})
@@ -78,7 +84,7 @@ func (b *bench) measure(ctx context.Context, l line) (_ string, err error) {
 	}
 	for _, s := range sides {
 		if err := b.prepare(ctx, s); err != nil {
-			return "", fmt.Errorf("%s: %w", s.Name, err)
+			return fmt.Errorf("%s: %w", s.Name, err)
 		}
 	}
 	for round := range b.rounds {
@@ -86,28 +92,59 @@ func (b *bench) measure(ctx context.Context, l line) (_ string, err error) {
 			s := sides[(i+round)%len(sides)]
 			r, err := b.round(ctx, s, round == b.rounds-1)
 			if err != nil {
-				return "", fmt.Errorf("%s: %w", s.Name, err)
+				return fmt.Errorf("%s: %w", s.Name, err)
 			}
 			s.results = append(s.results, r)
 		}
-	}
-	rows := ""
-	for _, s := range sides {
-		if rows += row(s, sides[0]); l.fill != nil {
-			err = errors.Join(err, s.drop(ctx, s.data.name))
+		if l.diskBound {
+			rate, err := diskRate(b.dir, b.length)
+			if err != nil {
+				return err
+			}
+			b.report.diskRates = append(b.report.diskRates, rate/1e6)
 		}
 	}
-	return rows, err
+	for _, s := range sides {
+		b.report.add(tableHead, row(s, sides[0]))
+	}
+	for _, s := range sides {
+		if l.paced && b.diskTime > 0 && s.Admin != nil {
+			cost, err := b.diskCost(ctx, s)
+			if err != nil {
+				return fmt.Errorf("%s: %w", s.Name, err)
+			}
+			b.report.add(diskTableHead, cost)
+		}
+	}
+	if l.dataset == "" || len(rest) == 0 || rest[0].paced || rest[0].dataset == l.dataset {
+		return nil // any topic is either reused or deleted with its cluster
+	}
+	clear(b.datasets)
+	var err error
+	for _, s := range sides {
+		err = errors.Join(err, s.drop(ctx, s.data.name))
+	}
+	return err
 }
 
-// prepare fills the topic of a read workload and warms the system up.
+// reset stops all clusters and clients.
+func (b *bench) reset() {
+	b.stopDrivers()
+	b.stopUnused(nil)
+	clear(b.datasets)
+}
+
+// prepare creates and fills the workload's dataset, if necessary, and warms the system up.
 func (b *bench) prepare(ctx context.Context, s *side) (err error) {
-	if s.fill != nil {
+	if s.data = b.datasets[s.Name]; s.dataset != "" && s.data.name == "" {
 		if s.data, err = s.topic(ctx, uniqueName(), s.partitions); err != nil {
 			return err
 		}
-		if _, err := s.fill(ctx, b, s); err != nil {
-			return err
+		b.datasets[s.Name] = s.data
+		if s.fill != nil {
+			if _, err := s.fill(ctx, b, s); err != nil {
+				return err
+			}
 		}
 	}
 	switch {
@@ -116,32 +153,40 @@ func (b *bench) prepare(ctx context.Context, s *side) (err error) {
 		s.warmup = 1
 		_, err = b.round(ctx, s, false)
 	default:
-		s.warmup, err = warmUp(b.maxWarmup, func() (result, error) { return b.round(ctx, s, false) })
+		for ; s.paced && s.warmup < jitRounds; s.warmup++ {
+			if _, err := s.run(ctx, b, s); err != nil {
+				return err
+			}
+		}
+		var rounds int
+		rounds, err = warmUp(b.maxWarmup, func() (result, error) { return b.round(ctx, s, false) })
+		s.warmup += rounds
 	}
 	return err
 }
 
 func uniqueName() string { return fmt.Sprint("bench-", time.Now().UnixNano()) }
 
-// round runs the workload once. Write workloads get a new topic each time.
+// round runs the workload once. The last round is the one that -profile covers.
 func (b *bench) round(ctx context.Context, s *side, last bool) (r result, err error) {
-	if s.fill == nil && s.partitions > 0 {
+	if s.dataset == "" && s.partitions > 0 {
 		if s.data, err = s.topic(ctx, uniqueName(), s.partitions); err != nil {
 			return r, err
 		}
 		defer func() { err = errors.Join(err, s.drop(ctx, s.data.name)) }()
 	}
 	syscall.Sync() // the previous system's dirty pages must not slow this one
-	profiled := make(chan error, 1)
-	if last && b.profile != "" && s.Admin != nil {
-		go func() {
-			profiled <- saveProfile(ctx, s.Admin[0], filepath.Join(b.profile, s.name+"-"+s.Name+".cpu"), b.length)
-		}()
-	} else {
-		profiled <- nil
+	var profiling sync.WaitGroup
+	profileErrs := make([]error, len(s.Admin))
+	if last && b.profile != "" {
+		for i, admin := range s.Admin {
+			file := filepath.Join(b.profile, fmt.Sprintf("%s-%s-%d.cpu", s.name, s.Name, i+1))
+			profiling.Go(func() { profileErrs[i] = saveProfile(ctx, admin, file, b.length) })
+		}
 	}
 	r, err = s.run(ctx, b, s)
-	if err = errors.Join(err, <-profiled); err != nil {
+	profiling.Wait()
+	if err = errors.Join(err, errors.Join(profileErrs...)); err != nil {
 		return r, err
 	}
 	if b.verbose {
@@ -235,6 +280,9 @@ func saveProfile(ctx context.Context, admin, file string, length time.Duration) 
 		return err
 	}
 	defer resp.Body.Close()
+	if resp.StatusCode != http.StatusOK {
+		return fmt.Errorf("GET %s: %s", url, resp.Status)
+	}
 	if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
 		return err
 	}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -13,6 +14,26 @@ import (
 const tableHead = `| Workload | System | Per second | Ratio | CPU µs | Ratio | p50 ms | Ratio | p99 ms | Ratio | Memory MB | Warm-up |
 |---|---|---:|---|---:|---|---:|---|---:|---|---:|---:|
 `
+
+const diskTableHead = `| Workload | System | Duration | Per second | p50 ms | p99 ms | Writes/s per node, with flush requests | Flushes/s per node | Bytes written per byte stored |
+|---|---|---:|---:|---:|---:|---:|---:|---:|
+`
+
+// report collects the results of a run.
+type report struct {
+	tables    map[string]string // by table head
+	lastHead  string            // of the last row printed
+	diskRates []float64         // in MB/s
+}
+
+// add appends a row to a table, and prints it at once so that a later failure does not lose it.
+func (r *report) add(head, row string) {
+	if head != r.lastHead {
+		fmt.Print("\n", head)
+	}
+	fmt.Print(row)
+	r.tables[head], r.lastHead = cmp.Or(r.tables[head], "\n"+head)+row, head
+}
 
 // row formats the medians of a side, and its ratios to the baseline.
 func row(s, base *side) string {
@@ -41,8 +62,12 @@ const generatedFrom = "Machine: "
 func describe(o options, disk []float64) (string, error) {
 	version, err := exec.Command(o.bins[0], "version").Output()
 	build, _, _ := strings.Cut(string(version), "\n")
-	return fmt.Sprintf("%s%s\n\nBuild: %s. %d rounds of %v.\n\nDisk: %.0f MB/s (%.0f-%.0f) of synced appends, or %.0f MB/s for each of three replicas.\n",
-		generatedFrom, machine(), build, o.rounds, o.length, median(disk), slices.Min(disk), slices.Max(disk), median(disk)/nodes), err
+	text := fmt.Sprintf("%s%s\n\nBuild: %s. %d rounds of %v. Fixed rate: %d records/s.\n", generatedFrom, machine(), build, o.rounds, o.length, o.rate)
+	if len(disk) > 0 {
+		text += fmt.Sprintf("\nDisk: %.0f MB/s (%.0f-%.0f) of synced appends, or %.0f MB/s for each of three replicas.\n",
+			median(disk), slices.Min(disk), slices.Max(disk), median(disk)/nodes)
+	}
+	return text, err
 }
 
 // publish replaces all earlier results, so that the file never mixes runs.

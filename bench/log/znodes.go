@@ -1,10 +1,13 @@
 package main
 
 import (
+	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"log"
+	"net"
 	"time"
 
 	"github.com/go-zookeeper/zk"
@@ -26,12 +29,20 @@ func dialZooKeeper(ctx context.Context, addr string) (*zk.Conn, error) {
 	return c, err
 }
 
-// createZnodes has each client create persistent znodes, one at a time. A single client alternates between sessions on all servers,
-// so that the result does not depend on which of them leads.
+// createZnodes has each client create persistent znodes, one at a time. Unless onFollower is set,
+// a single client rotates over all servers, so that the result does not depend on which one leads.
 func createZnodes(ctx context.Context, b *bench, s *side) (result, error) {
-	conns := make([]*zk.Conn, max(s.producers, nodes))
+	servers := s.ZooKeeper
+	if s.onFollower {
+		follower, err := findFollower(servers)
+		if err != nil {
+			return result{}, err
+		}
+		servers = []string{follower}
+	}
+	conns := make([]*zk.Conn, max(s.producers, len(servers)))
 	for i := range conns {
-		c, err := dialZooKeeper(ctx, s.ZooKeeper[i%nodes])
+		c, err := dialZooKeeper(ctx, servers[i%len(servers)])
 		if err != nil {
 			return result{}, err
 		}
@@ -51,10 +62,30 @@ func createZnodes(ctx context.Context, b *bench, s *side) (result, error) {
 		return closedLoop(s.producers, b.length, func(i, n int) error {
 			c := conns[i]
 			if s.producers == 1 {
-				c = conns[n/50%nodes]
+				c = conns[n/50%len(conns)]
 			}
 			_, err := c.Create(fmt.Sprintf("%s/%d-%d", root, i, n), data, 0, open)
 			return err
 		})
 	})
+}
+
+// findFollower returns the first server that reports itself as a follower.
+func findFollower(servers []string) (string, error) {
+	for _, addr := range servers {
+		c, err := net.Dial("tcp", addr)
+		if err != nil {
+			return "", err
+		}
+		_, sendErr := io.WriteString(c, "srvr")
+		deadlineErr := c.SetDeadline(time.Now().Add(startLimit))
+		status, err := io.ReadAll(c)
+		if err = errors.Join(sendErr, deadlineErr, err, c.Close()); err != nil {
+			return "", err
+		}
+		if bytes.Contains(status, []byte("Mode: follower")) {
+			return addr, nil
+		}
+	}
+	return "", fmt.Errorf("none of %v is a follower", servers)
 }

@@ -1,6 +1,7 @@
 import java.util.*;
 import kafka.consumer.Consumer;
 import kafka.consumer.ConsumerConfig;
+import kafka.javaapi.consumer.ConsumerConnector;
 import kafka.javaapi.producer.Producer;
 import kafka.producer.KeyedMessage;
 import kafka.producer.ProducerConfig;
@@ -20,7 +21,7 @@ public class Legacy {
             if (in.next().equals("produce")) {
                 produce(in.next(), in.next(), in.nextLong(), in.nextInt(), in.next());
             } else {
-                consume(in.next(), in.next(), in.nextLong());
+                consume(in.next(), in.next(), in.nextLong(), in.nextInt());
             }
         }
         System.exit(0);
@@ -45,6 +46,11 @@ public class Legacy {
                 producer.close();
             }));
         }
+        measure(threads);
+    }
+
+    /** Runs the threads between the markers that delimit the measurement. */
+    static void measure(List<Thread> threads) throws Exception {
         System.out.println("start");
         threads.forEach(Thread::start);
         for (Thread t : threads) {
@@ -62,19 +68,25 @@ public class Legacy {
         return text.substring(0, size).getBytes();
     }
 
-    /** Reads the topic in a new group. The time to join the group is not measured. */
-    static void consume(String zookeeper, String topic, long records) {
-        Properties p = new Properties();
-        p.putAll(Map.of("zookeeper.connect", zookeeper, "group.id", "bench-" + System.nanoTime(), "auto.offset.reset", "smallest",
-            "consumer.timeout.ms", "60000"));
-        var consumer = Consumer.createJavaConsumerConnector(new ConsumerConfig(p));
-        var messages = consumer.createMessageStreams(Map.of(topic, 1)).get(topic).get(0).iterator();
-        messages.hasNext();
-        System.out.println("start");
-        for (long n = 0; n < records; n++) {
-            messages.next().message();
+    /** Reads the topic concurrently in new groups of one consumer each. Joining is not measured. */
+    static void consume(String zookeeper, String topic, long records, int groups) throws Exception {
+        List<ConsumerConnector> consumers = new ArrayList<>();
+        List<Thread> threads = new ArrayList<>();
+        while (consumers.size() < groups) {
+            Properties p = new Properties();
+            p.putAll(Map.of("zookeeper.connect", zookeeper, "group.id", "bench-" + System.nanoTime(), "auto.offset.reset", "smallest",
+                "consumer.timeout.ms", "60000"));
+            var consumer = Consumer.createJavaConsumerConnector(new ConsumerConfig(p));
+            var messages = consumer.createMessageStreams(Map.of(topic, 1)).get(topic).get(0).iterator();
+            messages.hasNext();
+            consumers.add(consumer);
+            threads.add(new Thread(() -> {
+                for (long n = 0; n < records; n++) {
+                    messages.next().message();
+                }
+            }));
         }
-        System.out.println("end");
-        consumer.shutdown();
+        measure(threads);
+        consumers.forEach(ConsumerConnector::shutdown);
     }
 }
