@@ -37,7 +37,7 @@ func (b *bench) systems(ctx context.Context, name string) ([]system, error) {
 	if all := b.clusters[name]; all != nil {
 		return all, nil
 	}
-	who := map[string]encrypts{kafkaTLS: everybody, barnabasTLS: everybody, plain: nobody}[name]
+	mode := map[string]tlsMode{kafkaTLS: fullTLS, barnabasTLS: fullTLS, plain: noTLS}[name]
 	dir, label := filepath.Join(b.dir, name), name
 	started := func(s system, err error) ([]system, error) {
 		s.Name = label
@@ -46,7 +46,7 @@ func (b *bench) systems(ctx context.Context, name string) ([]system, error) {
 	}
 	switch name {
 	case kafka, kafkaTLS:
-		return started(startKafka(ctx, filepath.Join(b.tools, "kafka-4.4/lib"), dir, who))
+		return started(startKafka(ctx, filepath.Join(b.tools, "kafka-4.4/lib"), dir, mode))
 	case oldKafka:
 		return started(startOldKafka(ctx, b.tools, dir))
 	case zookeeper:
@@ -59,7 +59,7 @@ func (b *bench) systems(ctx context.Context, name string) ([]system, error) {
 				label += "-" + strconv.Itoa(i+1) // names identify datasets and profiles
 			}
 		}
-		if _, err := started(startBarnabas(ctx, bin, filepath.Join(dir, strconv.Itoa(i)), name, who)); err != nil {
+		if _, err := started(startBarnabas(ctx, bin, filepath.Join(dir, strconv.Itoa(i)), name, mode)); err != nil {
 			return nil, err
 		}
 	}
@@ -67,9 +67,9 @@ func (b *bench) systems(ctx context.Context, name string) ([]system, error) {
 }
 
 // stopUnused stops the clusters that none of the remaining workloads needs, and deletes their data.
-func (b *bench) stopUnused(remaining []line) {
+func (b *bench) stopUnused(remaining []workload) {
 	for name, all := range b.clusters {
-		if !slices.ContainsFunc(remaining, func(l line) bool {
+		if !slices.ContainsFunc(remaining, func(l workload) bool {
 			return slices.Contains(l.systems, name) || name == kafka && slices.Contains(l.systems, kafkaFlush)
 		}) {
 			for _, s := range all {
@@ -143,9 +143,9 @@ func startOldKafka(ctx context.Context, tools, dir string) (system, error) {
 }
 
 // startKafka starts Apache Kafka as its own scripts do: the same heap, collector and defaults. Each node is broker and controller.
-func startKafka(ctx context.Context, jars, dir string, who encrypts) (s system, err error) {
+func startKafka(ctx context.Context, jars, dir string, mode tlsMode) (s system, err error) {
 	s.Name = kafka
-	protocol, err := s.secure(dir, who)
+	protocol, err := s.secure(dir, mode)
 	if err != nil {
 		return s, err
 	}
@@ -182,9 +182,9 @@ func startKafka(ctx context.Context, jars, dir string, who encrypts) (s system, 
 }
 
 // startBarnabas starts barnabas with its defaults, or with flush.on.ack=false, which is what Kafka does.
-func startBarnabas(ctx context.Context, bin, dir, name string, who encrypts) (s system, err error) {
+func startBarnabas(ctx context.Context, bin, dir, name string, mode tlsMode) (s system, err error) {
 	s.Name = name
-	protocol, err := s.secure(dir, who)
+	protocol, err := s.secure(dir, mode)
 	if err != nil {
 		return s, err
 	}
@@ -198,8 +198,8 @@ func startBarnabas(ctx context.Context, bin, dir, name string, who encrypts) (s 
 		voters = append(voters, ids[i]+"@"+local(p[nodes+i]))
 	}
 	cluster, secret := newID(), "barnabas.cluster.secret="+newID()
-	if who == nobody {
-		secret = "" // and so no certificates between the nodes
+	if mode == noTLS {
+		secret = "" // disables TLS between nodes
 	}
 	for i := range nodes {
 		home := filepath.Join(dir, strconv.Itoa(i+1))

@@ -13,20 +13,20 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// topic is where the records go: the partitions that each broker leads, by its address.
+// topic has what a client needs to reach a topic. led lists the partitions by leader address.
 type topic struct {
 	name string
 	led  map[string][]int32
-	tls  *tls.Config // nil: clients speak plain text
+	tls  *tls.Config // nil for plaintext
 }
 
 const (
-	inFlight   = 5        // requests of a producer at one broker, as of the Java client
-	batchBytes = 16 << 10 // batch.size of the Java client
-	askBytes   = 1 << 20  // most of a request of it; max.partition.fetch.bytes of its consumer
+	inFlight     = 5        // requests per connection, as in the Java client
+	batchBytes   = 16 << 10 // batch.size of the Java client
+	requestBytes = 1 << 20  // the Java client's max.request.size and max.partition.fetch.bytes
 )
 
-// load counts what clients did until its time was over.
+// load is a set of concurrent clients and the number of records that they have transferred.
 type load struct {
 	ctx     context.Context
 	cancel  context.CancelCauseFunc
@@ -47,7 +47,7 @@ func newLoad(ctx context.Context) *load {
 
 var errOver = errors.New("the time is over")
 
-// client runs one; its first error ends all.
+// client starts a client goroutine. Its error cancels the whole load.
 func (l *load) client(run func() error) {
 	l.wg.Go(func() {
 		if err := run(); err != nil {
@@ -56,7 +56,7 @@ func (l *load) client(run func() error) {
 	})
 }
 
-// end stops the clients and says whether one had failed before.
+// end stops the clients, commits their transactions and returns the first client failure.
 func (l *load) end() error {
 	l.cancel(errOver)
 	l.wg.Wait()
@@ -71,7 +71,7 @@ func (l *load) end() error {
 	return err
 }
 
-// producer returns the id of a new producer, and that of its transactions if it has any.
+// producer returns a new producer ID and, for a transactional load, its transactional ID.
 func (l *load) producer(c *conn, t topic, partitions []int32) (int64, *string, error) {
 	if !l.transactional {
 		producer, err := c.producerID()
@@ -84,8 +84,8 @@ func (l *load) producer(c *conn, t topic, partitions []int32) (int64, *string, e
 	return x.producer, &x.id, nil
 }
 
-// produce is one producer of values of so many bytes: a connection to each broker, with one batch for each partition that it leads in
-// each request, and acks=all.
+// produce starts an acks=all producer with one connection per broker. Each request has one batch for
+// every partition that the broker leads. Records are counted only if counts is set.
 func (l *load) produce(t topic, size, flight int, counts bool) {
 	for addr, partitions := range t.led {
 		l.unready.Add(1)
@@ -100,7 +100,7 @@ func (l *load) produce(t topic, size, flight int, counts bool) {
 			if err != nil {
 				return err
 			}
-			records := max(1, min(batchBytes, askBytes/len(partitions))/(size+8))
+			records := max(1, min(batchBytes, requestBytes/len(partitions))/(size+8))
 			req := kmsg.NewPtrProduceRequest()
 			req.Version, req.TransactionID, req.Acks, req.TimeoutMillis = produceVersion, transactionalID, -1, 30_000
 			rt := kmsg.NewProduceRequestTopic()
@@ -115,8 +115,8 @@ func (l *load) produce(t topic, size, flight int, counts bool) {
 				rt.Partitions = append(rt.Partitions, rp)
 			}
 			req.Topics = append(req.Topics, rt)
-			number(batch, 0)
-			if err := c.settle(req); err != nil {
+			setSequence(batch, 0)
+			if err := c.awaitLeadership(req); err != nil {
 				return err
 			}
 			ready()
@@ -128,7 +128,7 @@ func (l *load) produce(t topic, size, flight int, counts bool) {
 					case <-l.ctx.Done():
 						return nil
 					}
-					number(batch, sequence)
+					setSequence(batch, sequence)
 					if err := c.send(req); err != nil {
 						return err
 					}
@@ -157,8 +157,8 @@ func (l *load) produce(t topic, size, flight int, counts bool) {
 	}
 }
 
-// consume is one consumer of all partitions, with a connection to each broker and a fetch session there if it has them (KIP-227). It reads
-// from the start, and there again whenever it has come to the end; or from the end on.
+// consume starts a consumer of all partitions with one fetch session (KIP-227) per broker. With tail
+// it follows the log end; otherwise it reads the log from the start, repeatedly.
 func (l *load) consume(t topic, tail bool) {
 	for addr, partitions := range t.led {
 		l.client(func() error {
@@ -183,7 +183,7 @@ func (l *load) consume(t topic, tail bool) {
 				rt.Topic = t.name
 				for _, p := range changed {
 					rp := kmsg.NewFetchRequestTopicPartition()
-					rp.Partition, rp.FetchOffset, rp.PartitionMaxBytes = p, offsets[p], askBytes
+					rp.Partition, rp.FetchOffset, rp.PartitionMaxBytes = p, offsets[p], requestBytes
 					rt.Partitions = append(rt.Partitions, rp)
 				}
 				req.Topics = req.Topics[:0]
@@ -191,13 +191,13 @@ func (l *load) consume(t topic, tail bool) {
 					req.Topics = append(req.Topics, rt)
 				}
 				resp.Topics = nil
-				if err := c.ask(req, resp); err != nil {
+				if err := c.roundTrip(req, resp); err != nil {
 					return err
 				}
 				if resp.ErrorCode != 0 {
 					return fmt.Errorf("fetch: error %d", resp.ErrorCode)
 				}
-				if changed, err = l.take(resp, offsets, tail); err != nil {
+				if changed, err = l.advance(resp, offsets, tail); err != nil {
 					return err
 				}
 				if req.SessionID = resp.SessionID; req.SessionID != 0 {
@@ -210,8 +210,8 @@ func (l *load) consume(t topic, tail bool) {
 	}
 }
 
-// take counts the records of a response, and returns the partitions whose offsets have moved.
-func (l *load) take(resp *kmsg.FetchResponse, offsets map[int32]int64, tail bool) (moved []int32, err error) {
+// advance counts the records of a response, and returns the partitions whose offsets have moved.
+func (l *load) advance(resp *kmsg.FetchResponse, offsets map[int32]int64, tail bool) (moved []int32, err error) {
 	n := 0
 	for _, rt := range resp.Topics {
 		for _, p := range rt.Partitions {
@@ -222,7 +222,7 @@ func (l *load) take(resp *kmsg.FetchResponse, offsets map[int32]int64, tail bool
 			for b := p.RecordBatches; len(b) > batchHead; {
 				size := 12 + int(binary.BigEndian.Uint32(b[batchLength:]))
 				if size > len(b) {
-					break // the part of a batch
+					break // truncated batch
 				}
 				n += int(binary.BigEndian.Uint32(b[batchCount:]))
 				offsets[p.Partition] = int64(binary.BigEndian.Uint64(b)) + int64(binary.BigEndian.Uint32(b[batchDelta:])) + 1
@@ -248,11 +248,11 @@ func (c *conn) logEnd(topic string, partition int32) (int64, error) {
 	rt.Topic, rt.Partitions = topic, append(rt.Partitions, rp)
 	req.Topics = append(req.Topics, rt)
 	for {
-		err := c.ask(req, resp)
+		err := c.roundTrip(req, resp)
 		if err != nil || resp.Topics[0].Partitions[0].ErrorCode == 0 {
 			return resp.Topics[0].Partitions[0].Offset, err
 		}
-		time.Sleep(10 * time.Millisecond) // as in settle
+		time.Sleep(10 * time.Millisecond) // the broker may not know yet that it is the leader
 	}
 }
 

@@ -31,7 +31,7 @@ type options struct {
 func main() {
 	var o options
 	bins := flag.String("bin", "bin/barnabas", "barnabas binaries, separated by commas")
-	selected := flag.String("lines", names(clientLines), "workloads; with a minimal load generator there are also "+names(generatorLines))
+	selected := flag.String("lines", names(clientWorkloads), "workloads; with a minimal load generator there are also "+names(generatorWorkloads))
 	systems := flag.String("systems", "", "systems to use instead of each workload's own, the baseline first: "+strings.Join(known, ","))
 	flag.StringVar(&o.tools, "tools", ".tools", "directory that tools/fetch.sh has filled")
 	flag.StringVar(&o.dir, "dir", "", "parent of the temporary data directory, on the disk to measure")
@@ -48,7 +48,7 @@ func main() {
 		o.diskTime = cmp.Or(o.diskTime, 30*time.Second)
 	}
 	o.bins = strings.Split(*bins, ",")
-	lines, err := selectLines(*selected, *systems)
+	lines, err := selectWorkloads(*selected, *systems)
 	if err == nil {
 		err = run(o, lines)
 	}
@@ -58,7 +58,7 @@ func main() {
 	}
 }
 
-func run(o options, lines []line) (err error) {
+func run(o options, lines []workload) (err error) {
 	if o.rounds < 1 || o.length <= 0 || o.rate < 1 || o.diskTime < 0 {
 		return errors.New("-rounds, -time, -rate and -disk-time must be positive")
 	}
@@ -80,7 +80,7 @@ func run(o options, lines []line) (err error) {
 			return err
 		}
 	}
-	if o.diskTime > 0 && slices.ContainsFunc(lines, func(l line) bool { return l.paced }) {
+	if o.diskTime > 0 && slices.ContainsFunc(lines, func(l workload) bool { return l.paced }) {
 		if _, err := readDiskCounters(o.dir); err != nil {
 			return fmt.Errorf("%w; choose another -dir", err)
 		}
@@ -98,8 +98,8 @@ func run(o options, lines []line) (err error) {
 }
 
 // measureAll runs the workloads in order. After a failure it continues on fresh clusters.
-func (b *bench) measureAll(ctx context.Context, lines []line) error {
-	var failed []line
+func (b *bench) measureAll(ctx context.Context, lines []workload) error {
+	var failed []workload
 	for i, l := range lines {
 		if l.paced {
 			b.reset()

@@ -28,7 +28,7 @@ type bench struct {
 // side is a system under one workload.
 type side struct {
 	system
-	line
+	workload
 	data    topic
 	warmup  int // rounds
 	results []result
@@ -71,7 +71,7 @@ func warmUp(limit int, round func() (result, error)) (int, error) {
 const jitRounds = 15
 
 // measure runs a workload against its systems and reports the results. rest are the workloads after it.
-func (b *bench) measure(ctx context.Context, l line, rest []line) error {
+func (b *bench) measure(ctx context.Context, l workload, rest []workload) error {
 	var sides []*side
 	for _, name := range l.systems {
 		systems, err := b.systems(ctx, name)
@@ -79,7 +79,7 @@ func (b *bench) measure(ctx context.Context, l line, rest []line) error {
 			return err
 		}
 		for _, s := range systems {
-			sides = append(sides, &side{system: s, line: l})
+			sides = append(sides, &side{system: s, workload: l})
 		}
 	}
 	for _, s := range sides {
@@ -268,7 +268,7 @@ func closedLoop(clients int, length time.Duration, op func(client, n int) error)
 	return slices.Concat(took...), errors.Join(errs...)
 }
 
-// saveProfile asks a node's admin port for a profile of so long.
+// saveProfile downloads a CPU profile of the given length from a node's admin port.
 func saveProfile(ctx context.Context, admin, file string, length time.Duration) error {
 	url := fmt.Sprintf("http://%s/debug/pprof/profile?seconds=%d", admin, max(1, int(length.Seconds())))
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)

@@ -27,9 +27,9 @@ import (
 type system struct {
 	Name        string
 	Addrs       []string // for clients
-	Admin       []string // of barnabas
+	Admin       []string // admin HTTP addresses; nil unless the system is barnabas
 	PIDs        []int
-	Certificate []byte // of its nodes; nil: clients speak plain text
+	Certificate []byte // PEM, shared by all nodes; nil if clients use plaintext
 	ZooKeeper   []string
 	helpers     []int // processes that are not measured
 	topicConfig map[string]*string
@@ -40,7 +40,7 @@ const (
 	startLimit = 3 * time.Minute
 )
 
-// ports finds n free loopback ports; a program of ours takes them next.
+// ports returns n loopback ports that are currently free.
 func ports(n int) (out []int, err error) {
 	for range n {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -58,7 +58,7 @@ func local(port int) string { return "127.0.0.1:" + strconv.Itoa(port) }
 func newID() string {
 	var b [16]byte
 	_, _ = rand.Read(b[:])
-	b[0] &= 0x7f // no dash in front
+	b[0] &= 0x7f // a leading dash would be parsed as a flag
 	return base64.RawURLEncoding.EncodeToString(b[:])
 }
 
@@ -75,12 +75,12 @@ func (s *system) start(home string, port int, cmd *exec.Cmd) error {
 	if err != nil {
 		return err
 	}
-	defer out.Close() // the node has its own
+	defer out.Close() // the child has its own descriptor
 	cmd.Stdout, cmd.Stderr, cmd.Dir = out, out, home
 	if err := cmd.Start(); err != nil {
 		return err
 	}
-	go cmd.Wait() // so that it is no zombie when it has ended
+	go cmd.Wait() // reaps the process
 	s.Addrs, s.PIDs = append(s.Addrs, local(port)), append(s.PIDs, cmd.Process.Pid)
 	return nil
 }
@@ -96,7 +96,7 @@ func (s system) stop() {
 
 func (s system) admin(do func(*kadm.Client) error) error {
 	c, err := kgo.NewClient(kgo.SeedBrokers(s.Addrs...), kgo.MetadataMinAge(50*time.Millisecond),
-		kgo.RetryBackoffFn(func(int) time.Duration { return retryPause }), kgo.DialTLSConfig(s.client()))
+		kgo.RetryBackoffFn(func(int) time.Duration { return retryPause }), kgo.DialTLSConfig(s.clientTLS()))
 	if err != nil {
 		return err
 	}
@@ -104,9 +104,9 @@ func (s system) admin(do func(*kadm.Client) error) error {
 	return do(kadm.NewClient(c))
 }
 
-// await returns when a topic can be made on all nodes.
+// await waits until the cluster can create a topic with a replica on every node.
 func (s system) await(ctx context.Context) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, startLimit, fmt.Errorf("%s does not serve after %v", s.Name, startLimit))
+	ctx, cancel := context.WithTimeoutCause(ctx, startLimit, fmt.Errorf("%s is not ready after %v", s.Name, startLimit))
 	defer cancel()
 	for {
 		_, err := s.topic(ctx, "first", nodes)
@@ -121,9 +121,9 @@ func (s system) await(ctx context.Context) error {
 	}
 }
 
-// topic makes a topic with three replicas of each partition, and returns when each has a leader.
+// topic creates a topic and waits until every partition has a leader and a full ISR.
 func (s system) topic(ctx context.Context, name string, partitions int32) (t topic, err error) {
-	t = topic{name: name, led: map[string][]int32{}, tls: s.client()}
+	t = topic{name: name, led: map[string][]int32{}, tls: s.clientTLS()}
 	return t, s.admin(func(a *kadm.Client) error {
 		if _, err := a.CreateTopic(ctx, partitions, nodes, s.topicConfig, name); err != nil && !errors.Is(err, kerr.TopicAlreadyExists) {
 			return err
@@ -178,7 +178,7 @@ func (s system) count(ctx context.Context, name string) (n int64, err error) {
 	return n, err
 }
 
-// cpu is what the nodes have used of the processors since they started.
+// cpu returns the total CPU time of the nodes since they started.
 func (s system) cpu() (time.Duration, error) {
 	total, err := usage.CPU(s.PIDs)
 	if err != nil {
@@ -187,7 +187,7 @@ func (s system) cpu() (time.Duration, error) {
 	return total, nil
 }
 
-// peak is the most memory that the nodes have had resident, in bytes.
+// peak returns the sum of the nodes' peak resident sizes, in bytes.
 func (s system) peak() (int64, error) {
 	total, err := usage.Peak(s.PIDs)
 	if err != nil {

@@ -17,21 +17,21 @@ import (
 	"time"
 )
 
-// encrypts is who speaks TLS with a system's nodes.
-type encrypts int
+// tlsMode selects the connections that use TLS.
+type tlsMode int
 
 const (
-	usual encrypts = iota // who does by default: nobody with Kafka, the other nodes with barnabas
-	nobody
-	everybody
+	defaultTLS tlsMode = iota // Kafka: none; barnabas: those between nodes
+	noTLS
+	fullTLS
 )
 
-// protocol is how clients speak with a system, as server.properties has it.
+// protocol is a listener's security protocol and its lines in server.properties.
 type protocol struct{ name, settings string }
 
-// secure makes one certificate for all nodes of a system, if clients are to speak TLS with them.
-func (s *system) secure(dir string, who encrypts) (protocol, error) {
-	if who != everybody {
+// secure returns the client listener's protocol. For TLS it creates one certificate for all nodes.
+func (s *system) secure(dir string, mode tlsMode) (protocol, error) {
+	if mode != fullTLS {
 		return protocol{name: "PLAINTEXT"}, nil
 	}
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -57,8 +57,8 @@ func (s *system) secure(dir string, who encrypts) (protocol, error) {
 	)
 }
 
-// client is how clients speak TLS with the nodes; nil: they do not.
-func (s system) client() *tls.Config {
+// clientTLS returns the TLS configuration for clients, or nil for plaintext.
+func (s system) clientTLS() *tls.Config {
 	if s.Certificate == nil {
 		return nil
 	}

@@ -15,12 +15,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 )
 
-// A transaction has so many records, over so many partitions, and an offset of a group.
+// Each transaction writes records to several partitions and commits one group offset.
 const (
 	transactionRecords    = 100
 	transactionPartitions = 3
 
-	retryPause = 20 * time.Millisecond // of the Java client while the last transaction is being ended
+	retryPause = 20 * time.Millisecond // the Java client's backoff after CONCURRENT_TRANSACTIONS
 )
 
 func runTransactions(ctx context.Context, b *bench, s *side) (result, error) {
@@ -34,7 +34,7 @@ func runTransactions(ctx context.Context, b *bench, s *side) (result, error) {
 	return r, err
 }
 
-// transactions has producers make one transaction after the other until the time is over, and returns how long each took.
+// transactions runs concurrent producers for the given time and returns each transaction's latency.
 func transactions(ctx context.Context, t topic, producers int, length time.Duration) (took []time.Duration, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -64,17 +64,17 @@ func transactions(ctx context.Context, t topic, producers int, length time.Durat
 	return took, nil
 }
 
-// client is one of franz-go's.
+// client returns a franz-go client that bootstraps from the topic's leaders.
 func (t topic) client(opts ...kgo.Opt) (*kgo.Client, error) {
 	return kgo.NewClient(append(opts, kgo.SeedBrokers(slices.Collect(maps.Keys(t.led))...), kgo.DialTLSConfig(t.tls))...)
 }
 
-// transact is one producer. Its first transaction does not count.
+// transact runs transactions back to back. The first is an unmeasured warm-up.
 func transact(ctx context.Context, t topic, id string, length time.Duration, ready func()) (took []time.Duration, err error) {
 	cl, err := t.client(kgo.TransactionalID(id), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0),
 		kgo.RetryBackoffFn(func(int) time.Duration { return retryPause }), kgo.RequestRetries(1000),
 		kgo.MetadataMinAge(retryPause),     // before it sends a record again, this client asks for metadata
-		kgo.MaxVersions(kversion.V4_0_0())) // later ones name topics by id
+		kgo.MaxVersions(kversion.V4_0_0())) // later versions identify topics by ID
 	if err != nil {
 		return nil, err
 	}
@@ -128,16 +128,16 @@ func commitOffset(ctx context.Context, cl *kgo.Client, topic, id string, offset 
 	return kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode)
 }
 
-// transaction is one that stays open while records are produced.
+// transaction stays open for the duration of a load.
 type transaction struct {
 	cl       *kgo.Client
 	id       string
 	producer int64
 }
 
-// begin opens a transaction with partitions of a topic, which end of the load ends.
+// begin opens a transaction on the partitions. load.end commits it.
 func (l *load) begin(t topic, partitions []int32) (*transaction, error) {
-	cl, err := t.client(kgo.MaxVersions(kversion.V3_4_0())) // later ones add partitions for brokers only
+	cl, err := t.client(kgo.MaxVersions(kversion.V3_4_0())) // later versions of AddPartitionsToTxn are for brokers only
 	if err != nil {
 		return nil, err
 	}
@@ -147,7 +147,7 @@ func (l *load) begin(t topic, partitions []int32) (*transaction, error) {
 	l.mu.Unlock()
 	init := kmsg.NewPtrInitProducerIDRequest()
 	init.TransactionalID, init.TransactionTimeoutMillis, init.ProducerID, init.ProducerEpoch = &x.id, 60_000, -1, -1
-	if err := x.ask(l.ctx, func(ctx context.Context) (int16, error) {
+	if err := x.retry(l.ctx, func(ctx context.Context) (int16, error) {
 		resp, err := init.RequestWith(ctx, cl)
 		if err != nil {
 			return 0, err
@@ -160,7 +160,7 @@ func (l *load) begin(t topic, partitions []int32) (*transaction, error) {
 	add := kmsg.NewPtrAddPartitionsToTxnRequest()
 	add.TransactionalID, add.ProducerID = x.id, x.producer
 	add.Topics = []kmsg.AddPartitionsToTxnRequestTopic{{Topic: t.name, Partitions: partitions}}
-	return x, x.ask(l.ctx, func(ctx context.Context) (int16, error) {
+	return x, x.retry(l.ctx, func(ctx context.Context) (int16, error) {
 		resp, err := add.RequestWith(ctx, cl)
 		if err != nil {
 			return 0, err
@@ -169,8 +169,8 @@ func (l *load) begin(t topic, partitions []int32) (*transaction, error) {
 	})
 }
 
-// ask asks again while the answer is an error that passes.
-func (x *transaction) ask(ctx context.Context, once func(context.Context) (int16, error)) error {
+// retry repeats a request while its error code is retriable.
+func (x *transaction) retry(ctx context.Context, once func(context.Context) (int16, error)) error {
 	for {
 		code, err := once(ctx)
 		if err != nil {
@@ -193,7 +193,7 @@ func (x *transaction) end() error {
 	defer cancel()
 	req := kmsg.NewPtrEndTxnRequest()
 	req.TransactionalID, req.ProducerID, req.Commit = x.id, x.producer, true
-	return x.ask(ctx, func(ctx context.Context) (int16, error) {
+	return x.retry(ctx, func(ctx context.Context) (int16, error) {
 		resp, err := req.RequestWith(ctx, x.cl)
 		if err != nil {
 			return 0, err

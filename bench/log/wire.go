@@ -22,8 +22,8 @@ const (
 	fetchVersion   = 12
 )
 
-// conn is a connection to one broker. Its user sends and receives by turns of his own; it costs next to nothing, so that what is
-// measured are the brokers, with which it shares the machine.
+// conn is a minimal broker connection, which leaves most of the shared CPU to the brokers. One
+// goroutine may send while another receives.
 type conn struct {
 	net.Conn
 	in     *bufio.Reader
@@ -43,7 +43,7 @@ func (t topic) dial(ctx context.Context, addr string) (*conn, error) {
 		nc = tls.Client(nc, t.tls)
 	}
 	c := &conn{Conn: nc, in: bufio.NewReaderSize(nc, 64<<10), format: kmsg.NewRequestFormatter(kmsg.FormatterClientID("bench"))}
-	context.AfterFunc(ctx, func() { _ = nc.Close() }) // ends whoever waits for an answer
+	context.AfterFunc(ctx, func() { _ = nc.Close() }) // unblocks pending reads
 	return c, nil
 }
 
@@ -53,7 +53,7 @@ func (c *conn) send(req kmsg.Request) error {
 	return err
 }
 
-// receive reads one response; what it points to lives until the next.
+// receive reads one response. Its byte slices are valid until the next call.
 func (c *conn) receive(resp kmsg.Response) error {
 	var size [4]byte
 	if _, err := io.ReadFull(c.in, size[:]); err != nil {
@@ -74,18 +74,18 @@ func (c *conn) receive(resp kmsg.Response) error {
 	return resp.ReadFrom(c.buf[head:])
 }
 
-func (c *conn) ask(req kmsg.Request, resp kmsg.Response) error {
+func (c *conn) roundTrip(req kmsg.Request, resp kmsg.Response) error {
 	if err := c.send(req); err != nil {
 		return err
 	}
 	return c.receive(resp)
 }
 
-// Fields of a batch (magic 2).
+// Byte offsets of the fields of a record batch (magic 2).
 const (
 	batchLength     = 8
 	batchCRC        = 17
-	batchCovered    = 21 // by the CRC, to the end
+	batchCovered    = 21 // the CRC covers everything from here on
 	batchAttributes = 22 // the lower byte
 	batchDelta      = 23
 	batchProducer   = 43
@@ -98,7 +98,7 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// newBatch is a batch of an idempotent producer with so many records, whose values do not repeat.
+// newBatch returns an idempotent producer's batch of random values.
 func newBatch(records, size int, producer int64) []byte {
 	now := time.Now().UnixMilli()
 	b := make([]byte, batchHead, batchHead+records*(size+12))
@@ -124,35 +124,36 @@ func newBatch(records, size int, producer int64) []byte {
 	return b
 }
 
-// number gives a batch its sequence number, in place.
-func number(b []byte, sequence int32) {
+// setSequence updates a batch's base sequence and CRC in place.
+func setSequence(b []byte, sequence int32) {
 	binary.BigEndian.PutUint32(b[batchSequence:], uint32(sequence))
 	binary.BigEndian.PutUint32(b[batchCRC:], crc32.Checksum(b[batchCovered:], castagnoli))
 }
 
-// producerID is asked for by each producer.
+// producerID allocates a producer ID.
 func (c *conn) producerID() (int64, error) {
 	req := kmsg.NewPtrInitProducerIDRequest()
 	req.Version, req.TransactionTimeoutMillis, req.ProducerID, req.ProducerEpoch = 2, 60_000, -1, -1
 	resp := kmsg.NewPtrInitProducerIDResponse()
 	resp.Version = req.Version
 	for {
-		if err := c.ask(req, resp); err != nil || resp.ErrorCode == 0 {
+		if err := c.roundTrip(req, resp); err != nil || resp.ErrorCode == 0 {
 			return resp.ProducerID, err
 		}
-		if resp.ErrorCode != 14 && resp.ErrorCode != 15 { // a coordinator that is not there yet
+		if resp.ErrorCode != 14 && resp.ErrorCode != 15 { // COORDINATOR_LOAD_IN_PROGRESS, COORDINATOR_NOT_AVAILABLE
 			return 0, fmt.Errorf("InitProducerId: error %d", resp.ErrorCode)
 		}
 		time.Sleep(50 * time.Millisecond)
 	}
 }
 
-// settle repeats a first produce until the broker knows that it leads all of its partitions: it hears of it after its clients.
-func (c *conn) settle(req *kmsg.ProduceRequest) error {
+// awaitLeadership repeats the first produce request until every partition accepts it. A broker may
+// learn of its leadership later than its clients.
+func (c *conn) awaitLeadership(req *kmsg.ProduceRequest) error {
 	for {
 		resp := kmsg.NewPtrProduceResponse()
 		resp.Version = req.Version
-		if err := c.ask(req, resp); err != nil {
+		if err := c.roundTrip(req, resp); err != nil {
 			return err
 		}
 		if !slices.ContainsFunc(resp.Topics[0].Partitions, func(p kmsg.ProduceResponseTopicPartition) bool { return p.ErrorCode != 0 }) {

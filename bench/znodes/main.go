@@ -1,10 +1,9 @@
-// Command znodes measures how fast small writes are ordered: znode creates through the ZooKeeper protocol at a real
-// three-node ZooKeeper and at a three-node barnabas, by the same client, and commands proposed inside barnabas (three
-// Raft nodes over their cluster ports in this process, answered after local apply) on the leader and on a follower. All in
-// one run, one after the other at each step, so that the ratios stand when the machine's speed drifts. Run it by
-// `make bench-znodes`.
+// Command znodes compares znode operations on three-node ZooKeeper and barnabas clusters. It also
+// measures bare Raft proposals on the leader and on a follower of three in-process nodes. Systems
+// alternate in rounds, so that ratios hold when the machine's speed drifts. `make bench-znodes` runs
+// it.
 //
-// It also compares builds of barnabas with each other, by creates and by commits of offsets, to see what a change costs or gives:
+// To compare two builds on creates and offset commits:
 //
 //	go run ./bench/znodes -systems barnabas -bin old,new -work creates,commits
 package main
@@ -50,9 +49,9 @@ func main() {
 type system struct {
 	name    string
 	servers []string // host:port, one per node; nil for proposals
-	brokers []string // the same of Kafka's protocol
+	brokers []string // Kafka addresses, one per node
 	pids    []int    // of the nodes; nil for proposals
-	work    string   // what clients do now: commits, or one of operations
+	work    string   // the current workload: "commits" or a key of operations
 	propose func(ctx context.Context, path string, data []byte) error
 	stop    func()
 }
@@ -71,17 +70,17 @@ type options struct {
 }
 
 func flags() (o options) {
-	flag.StringVar(&o.bin, "bin", "bin/barnabas", "the barnabas binary, or several with commas between")
+	flag.StringVar(&o.bin, "bin", "bin/barnabas", "the barnabas binary, or several separated by commas")
 	flag.StringVar(&o.jars, "zookeeper", ".tools/zookeeper-3.9.5/lib", "folder with ZooKeeper's jars")
 	flag.StringVar(&o.clients, "clients", "1,32,256", "concurrent clients, each with a connection of its own")
 	flag.StringVar(&o.systems, "systems", "zookeeper,barnabas,leader,follower", "what to measure; ratios are to the first")
 	flag.IntVar(&o.base, "port", 23100, "first of 40 free ports, for each barnabas")
-	flag.IntVar(&o.rounds, "rounds", 5, "how often each number of clients is measured at each system, in turn")
+	flag.IntVar(&o.rounds, "rounds", 5, "rounds per system and client count")
 	flag.DurationVar(&o.slice, "time", 2*time.Second, "length of one measurement in a round")
-	flag.DurationVar(&o.rest, "rest", 0, "how long the machine is left to others before each measurement")
-	flag.IntVar(&o.warm, "warm", 3, "passes of 5 s with 32 clients before, for the JVMs")
+	flag.DurationVar(&o.rest, "rest", 0, "idle time before each measurement")
+	flag.IntVar(&o.warm, "warm", 3, "warm-up passes of 5 s with 32 clients")
 	flag.StringVar(&o.profile, "profile", "", "folder for CPU, block and mutex profiles of this process (the proposals) per line")
-	flag.StringVar(&o.work, "work", "events,reads,creates,multis", "what clients do; multis have ten creates; commits are of offsets, each client for a group of its own")
+	flag.StringVar(&o.work, "work", "events,reads,creates,multis", "workloads: events, reads, creates, multis (ten creates each), commits (offsets, one group per client)")
 	flag.IntVar(&o.watchers, "watchers", 10_000, "sessions that get each of the events")
 	flag.BoolVar(&o.verbose, "v", false, "print every round")
 	flag.Parse()
@@ -102,8 +101,8 @@ func run() error {
 	if err != nil {
 		return err
 	}
-	for pass := range o.warm { // the JVMs get warm; so do we, to be fair
-		for _, s := range doing(all, "creates") {
+	for pass := range o.warm { // only the JVMs need it, but all systems get the same load
+		for _, s := range supporting(all, "creates") {
 			l, err := newLoad(ctx, s, 32, fmt.Sprintf("warm%d", pass))
 			if err == nil {
 				_, err = l.run(5 * time.Second)
@@ -117,11 +116,11 @@ func run() error {
 	for work := range strings.SplitSeq(o.work, ",") {
 		switch {
 		case work == "events":
-			err = events(ctx, o, doing(all, work))
+			err = events(ctx, o, supporting(all, work))
 		case work == "commits" || operations[work] != nil:
-			err = table(ctx, o, doing(all, work), work+"/s")
+			err = table(ctx, o, supporting(all, work), work+"/s")
 		default:
-			err = fmt.Errorf("-work %q: creates, reads, multis, events, commits", work)
+			err = fmt.Errorf("-work %q: choose from creates, reads, multis, events, commits", work)
 		}
 		if err != nil {
 			return err
@@ -135,9 +134,9 @@ func table(ctx context.Context, o options, all []system, what string) error {
 	for _, n := range strings.Split(o.clients, ",") {
 		c, err := strconv.Atoi(n)
 		if err != nil || c < 1 {
-			return fmt.Errorf("-clients %q: numbers above 0", o.clients)
+			return fmt.Errorf("-clients %q: expected positive integers", o.clients)
 		}
-		if err := line(ctx, o, all, c); err != nil {
+		if err := compare(ctx, o, all, c); err != nil {
 			return err
 		}
 	}
@@ -170,7 +169,7 @@ func start(ctx context.Context, o options, dir string) (all []system, stop func(
 				some[0] = onFollower
 			}
 		default:
-			err = fmt.Errorf("-systems %q: zookeeper, barnabas, leader, follower", o.systems)
+			err = fmt.Errorf("-systems %q: choose from zookeeper, barnabas, leader, follower", o.systems)
 		}
 		if err != nil {
 			return all, stop, err
@@ -199,10 +198,9 @@ func startBuilds(ctx context.Context, o options, dir string) (all []system, err 
 	return all, nil
 }
 
-// line measures one number of clients at all systems. They take turns, round by round, each with its turn to be first, and their rates and
-// latencies are those of the median round: a machine or disk that is busy for a while spoils a round of each, not the figure of one. The
-// ratio is the median of the rounds' ratios, with the smallest and the largest.
-func line(ctx context.Context, o options, all []system, clients int) error {
+// compare measures all systems with one client count and prints the medians. The order of the
+// systems rotates with each round, so that a disturbance does not affect just one of them.
+func compare(ctx context.Context, o options, all []system, clients int) error {
 	rounds, loads := make([][]result, len(all)), make([]*load, len(all))
 	for i, s := range all {
 		l, err := newLoad(ctx, s, clients, s.work)
@@ -226,21 +224,21 @@ func line(ctx context.Context, o options, all []system, clients int) error {
 				return fmt.Errorf("%s: %w", s.name, err)
 			}
 			if o.verbose {
-				fmt.Printf("%-22s %8d %12.0f %10v %10v %10v\n", s.name, clients, r.rate, shown(r.p50), shown(r.p99), shown(r.max))
+				fmt.Printf("%-22s %8d %12.0f %10v %10v %10v\n", s.name, clients, r.rate, rounded(r.p50), rounded(r.p99), rounded(r.max))
 			}
 			rounds[i] = append(rounds[i], r)
 		}
 	}
 	for i, s := range all {
 		m, rates := median(rounds[i])
-		fmt.Printf("%-22s %8d %12.0f %10v %10v %10v  %-17s %9v  %-17s  %.0f\n", s.name, clients, m.rate, shown(m.p50), shown(m.p99), shown(m.max),
+		fmt.Printf("%-22s %8d %12.0f %10v %10v %10v  %-17s %9v  %-17s  %.0f\n", s.name, clients, m.rate, rounded(m.p50), rounded(m.p99), rounded(m.max),
 			ratio(rounds[i], rounds[0], func(r result) float64 { return r.rate }), m.cpu.Round(time.Microsecond),
 			ratio(rounds[i], rounds[0], func(r result) float64 { return float64(r.cpu) }), rates)
 	}
 	return nil
 }
 
-// ratio is that of each round: the median, with the smallest and the largest.
+// ratio formats the median and range of the per-round ratios.
 func ratio(rounds, to []result, of func(result) float64) string {
 	var all []float64
 	for i, r := range rounds {
@@ -250,9 +248,10 @@ func ratio(rounds, to []result, of func(result) float64) string {
 	return fmt.Sprintf("%.2f (%.2f-%.2f)", all[len(all)/2], all[0], all[len(all)-1])
 }
 
-func shown(d time.Duration) time.Duration { return d.Round(10 * time.Microsecond) }
+func rounded(d time.Duration) time.Duration { return d.Round(10 * time.Microsecond) }
 
-// median takes each figure's median, but the worst of the latencies that are a worst case; and the rates in the order measured.
+// median returns the median of each figure except max, which is the overall maximum. It also returns
+// the rates in round order.
 func median(rs []result) (m result, rates []float64) {
 	var p50, p99, cpu []time.Duration
 	for _, r := range rs {
@@ -267,7 +266,7 @@ func median(rs []result) (m result, rates []float64) {
 	return m, rates
 }
 
-// profile writes what this process does until stop is called; nothing without a folder.
+// profile profiles this process until stop is called. It does nothing if dir is empty.
 func profile(dir, name string) (stop func() error, err error) {
 	if dir == "" {
 		return func() error { return nil }, nil
@@ -279,7 +278,7 @@ func profile(dir, name string) (stop func() error, err error) {
 	if err != nil {
 		return nil, err
 	}
-	runtime.SetBlockProfileRate(10_000) // the profiles of blocks and of mutexes go on from line to line: pprof -base takes differences
+	runtime.SetBlockProfileRate(10_000) // block and mutex profiles are cumulative: use pprof -base
 	runtime.SetMutexProfileFraction(10)
 	if err := pprof.StartCPUProfile(f); err != nil {
 		return nil, errors.Join(err, f.Close())
@@ -304,12 +303,12 @@ type result struct {
 	cpu           time.Duration // of all nodes, for one write
 }
 
-// load is clients that create nodes of 100 bytes, one after the other each, spread over the servers.
+// load is a set of clients, spread over the servers, with one operation in flight each.
 type load struct {
-	root    string
-	creates []func(string, []byte) error
-	made    int // at most so many by each client
-	close   func()
+	root       string
+	creates    []func(string, []byte) error
+	nextSuffix int // the first path suffix that no client has used
+	close      func()
 }
 
 func newLoad(ctx context.Context, s system, clients int, name string) (*load, error) {
@@ -319,7 +318,7 @@ func newLoad(ctx context.Context, s system, clients int, name string) (*load, er
 	return l, err
 }
 
-// measure is run, with what the nodes use meanwhile.
+// measure calls run and adds the nodes' CPU time per operation.
 func (l *load) measure(s system, length time.Duration) (result, error) {
 	before, err := usage.CPU(s.pids)
 	if err != nil {
@@ -336,7 +335,7 @@ func (l *load) measure(s system, length time.Duration) (result, error) {
 
 func (l *load) run(length time.Duration) (result, error) {
 	data := make([]byte, 100)
-	clients, first := len(l.creates), l.made
+	clients, first := len(l.creates), l.nextSuffix
 	var wg sync.WaitGroup
 	took := make([][]time.Duration, clients)
 	errs := make([]error, clients)
@@ -355,7 +354,7 @@ func (l *load) run(length time.Duration) (result, error) {
 	}
 	wg.Wait()
 	for _, t := range took {
-		l.made = max(l.made, first+len(t))
+		l.nextSuffix = max(l.nextSuffix, first+len(t))
 	}
 	all := slices.Concat(took...)
 	if err := errors.Join(errs...); err != nil {
@@ -365,7 +364,7 @@ func (l *load) run(length time.Duration) (result, error) {
 	return result{writes: len(all), rate: float64(len(all)) / time.Since(start).Seconds(), p50: all[len(all)/2], p99: all[len(all)*99/100], max: all[len(all)-1]}, nil
 }
 
-// clientsOf makes the clients of a measurement, and the node below which they create.
+// clientsOf connects the clients and creates their parent znode.
 func clientsOf(ctx context.Context, s system, clients int, root string) (creates []func(string, []byte) error, closeAll func(), err error) {
 	if s.propose != nil {
 		for range clients {
@@ -416,7 +415,7 @@ func committers(ctx context.Context, s system, clients int) (commits []func(stri
 	}
 	defer client.Close()
 	admin := kadm.NewClient(client)
-	ctx, cancel := context.WithTimeout(ctx, 10*time.Minute) // of all commits of the line
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Minute) // covers all rounds
 	var conns []*commit.Conn
 	closeAll = func() {
 		cancel()
@@ -463,7 +462,7 @@ func dial(ctx context.Context, server string) (*zk.Conn, error) {
 	}
 }
 
-// ports reserves n free loopback ports for a moment; a program of ours takes them next.
+// ports returns n loopback ports that are currently free.
 func ports(n int) ([]int, error) {
 	var out []int
 	for range n {
@@ -523,7 +522,7 @@ func startBarnabas(ctx context.Context, bin, dir string, port int) (system, erro
 	s := system{name: "barnabas"}
 	args := []string{"dev", "--nodes", "3", "--dir", dir, "--set", "zookeeper.max.client.cnxns=100000", "--set", "zookeeper.max.bytes=2000000000"}
 	for i, flag := range []string{"--kafka-port", "--zk-port", "--admin-port", "--cluster-port"} {
-		args = append(args, flag, strconv.Itoa(port+10*i)) // dev says so when one is taken
+		args = append(args, flag, strconv.Itoa(port+10*i)) // barnabas dev reports a port that is in use
 	}
 	cmd := exec.Command(bin, args...)
 	cmd.Stdout, cmd.Stderr = io.Discard, os.Stderr
@@ -545,7 +544,7 @@ func startBarnabas(ctx context.Context, bin, dir string, port int) (system, erro
 		}
 		c.Close()
 	}
-	for { // dev writes down the processes when all of them serve
+	for { // barnabas dev records the PIDs once all nodes are ready
 		c, err := devcluster.Read(dir)
 		for _, n := range c.Nodes {
 			s.pids = append(s.pids, n.PID)
@@ -562,9 +561,9 @@ func startBarnabas(ctx context.Context, bin, dir string, port int) (system, erro
 	}
 }
 
-// processes are those of one system.
+// processes tracks the child processes of one system.
 type processes struct {
-	alive  context.Context // ends when one of them does: nobody waits for a server that has refused to start
+	alive  context.Context // canceled when any process exits, so that a failed start ends the wait
 	cancel context.CancelCauseFunc
 	cmds   []*exec.Cmd
 	ended  sync.WaitGroup
@@ -583,12 +582,12 @@ func (p *processes) start(cmd *exec.Cmd) error {
 	p.cmds = append(p.cmds, cmd)
 	p.ended.Go(func() {
 		_ = cmd.Wait()
-		p.cancel(fmt.Errorf("%s has ended: %v", cmd.Path, cmd.ProcessState))
+		p.cancel(fmt.Errorf("%s exited: %v", cmd.Path, cmd.ProcessState))
 	})
 	return nil
 }
 
-// end stops them, by pid, and waits for them.
+// end sends SIGTERM to the processes and waits for them.
 func (p *processes) end() {
 	for _, c := range p.cmds {
 		_ = c.Process.Signal(syscall.SIGTERM)

@@ -19,6 +19,6 @@ func TestBuildThatRefusesToStart(t *testing.T) {
 	defer cancel()
 	_, err = startBarnabas(ctx, bin, t.TempDir(), testtool.FreePorts(t, 13))
 	if err == nil || !strings.Contains(err.Error(), "exit status 1") {
-		t.Errorf("the error does not say that it has ended: %v", err)
+		t.Errorf("the error lacks the exit status: %v", err)
 	}
 }

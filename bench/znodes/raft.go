@@ -30,8 +30,8 @@ type member struct {
 	begun bool
 }
 
-// startRaft runs three of them, and returns the proposers on the leader and on a follower. As three processes they would have a
-// scheduler each: in one, two that sync at the same time would keep the processors of a two-core machine from the third.
+// startRaft starts three members and returns proposers on the leader and on a follower. It triples
+// GOMAXPROCS to imitate three processes: on two cores, two syncing members would block the third.
 func startRaft(ctx context.Context, dir string) (onLeader, onFollower system, err error) {
 	p, err := ports(3)
 	if err != nil {
@@ -100,7 +100,7 @@ func (m *member) start() error {
 	return m.raft.Start()
 }
 
-// register founds the state and gives every member a sequence.
+// register bootstraps the cluster state, registers each member and starts its proposal sequence.
 func register(ctx context.Context, ms []*member) (lead, follow *member, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()

@@ -13,7 +13,7 @@ import (
 	"github.com/barnabas-mq/barnabas/bench/usage"
 )
 
-// operations are what a client does again and again, each time with a path that is new.
+// operations are the znode workloads by name. Each call gets a new path.
 var operations = map[string]func(c *zk.Conn, path string, data []byte) error{"creates": create, "reads": readParent, "multis": createTen}
 
 func create(c *zk.Conn, path string, data []byte) error {
@@ -35,8 +35,8 @@ func createTen(c *zk.Conn, path string, data []byte) error {
 	return err
 }
 
-// doing returns the systems that can do a work, set to it.
-func doing(all []system, work string) (can []system) {
+// supporting returns the systems that support a workload, configured to run it.
+func supporting(all []system, work string) (can []system) {
 	for _, s := range all {
 		if s.work = work; work == "creates" || work == "commits" && s.brokers != nil || work != "commits" && s.servers != nil {
 			can = append(can, s)
@@ -48,7 +48,8 @@ func doing(all []system, work string) (can []system) {
 // watchesEach is how many nodes a session watches. One of them is written.
 const watchesEach = 5
 
-// events measures the time from a write until the last watcher has heard of it. The systems do not take turns: the sessions of two would need too many files.
+// events measures the time from a write until the last watcher is notified. Systems run one after
+// the other, because the sessions of two would need too many file descriptors.
 func events(ctx context.Context, o options, all []system) error {
 	fmt.Printf("%-22s %8s %12s %10s  %s\n", "system", "watchers", "one event", "memory", "rounds")
 	for _, s := range all {
@@ -82,18 +83,18 @@ func eventsAt(ctx context.Context, o options, s system) error {
 	}
 	var times []time.Duration
 	for round := range o.rounds {
-		took, err := tellAll(watchers, fmt.Sprint("/event-", round))
+		took, err := notifyAll(watchers, fmt.Sprint("/event-", round))
 		if err != nil {
 			return err
 		}
-		times = append(times, shown(took))
+		times = append(times, rounded(took))
 	}
 	memory, err := usage.Resident(s.pids)
 	fmt.Printf("%-22s %8d %12v %7d MB  %v\n", s.name, o.watchers, slices.Sorted(slices.Values(times))[len(times)/2], memory/1e6, times)
 	return err
 }
 
-func tellAll(watchers []*zk.Conn, path string) (time.Duration, error) {
+func notifyAll(watchers []*zk.Conn, path string) (time.Duration, error) {
 	var armed []<-chan zk.Event
 	for _, c := range watchers {
 		_, _, event, err := c.ExistsW(path)

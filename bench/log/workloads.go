@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// line is one workload.
-type line struct {
+// workload describes a benchmark and the systems that it compares.
+type workload struct {
 	name          string
 	systems       []string // the first is the baseline
 	run           step
@@ -40,9 +40,9 @@ var (
 	againstZooKeeper = []string{zookeeper, barnabas}
 )
 
-// clientLines use real clients and run by default. The fixed-rate workloads descend in size, so
+// clientWorkloads use real clients and run by default. The fixed-rate workloads descend in size, so
 // that the later workloads inherit a warm cluster that never had many partitions.
-var clientLines = []line{
+var clientWorkloads = []workload{
 	{name: "fixed-1000", systems: againstKafka, run: fixedRate, paced: true, dataset: "keyed-1000", partitions: 1000, size: 1024},
 	{name: "keyed-1000", systems: againstKafka, run: franzProduce, keyed: true, dataset: "keyed-1000", partitions: 1000, size: 1024},
 	{name: "fixed-100", systems: againstKafka, run: fixedRate, paced: true, dataset: "keyed-100", partitions: 100, size: 1024},
@@ -64,8 +64,9 @@ var clientLines = []line{
 	{name: "znodes-1-follower", systems: againstZooKeeper, run: createZnodes, size: 100, producers: 1, onFollower: true},
 }
 
-// generatorLines cover many partitions, many readers and transactions. All but the last two use the generator of load.go.
-var generatorLines = []line{
+// generatorWorkloads cover many partitions, many readers and transactions. All but the last two use
+// the generator of load.go.
+var generatorWorkloads = []workload{
 	{name: "produce-100", systems: againstKafka, run: generate, partitions: 6, size: 100, producers: 4},
 	{name: "produce-1k", systems: againstKafka, run: generate, partitions: 6, size: 1024, producers: 4},
 	{name: "produce-1k-transactional", systems: againstKafka, run: generate, partitions: 6, size: 1024, producers: 4, transactional: true},
@@ -77,7 +78,7 @@ var generatorLines = []line{
 	{name: "transactions-32", systems: againstKafka, run: runTransactions, partitions: transactionPartitions, producers: 32},
 }
 
-func names(lines []line) string {
+func names(lines []workload) string {
 	var all []string
 	for _, l := range lines {
 		all = append(all, l.name)
@@ -85,11 +86,11 @@ func names(lines []line) string {
 	return strings.Join(all, ",")
 }
 
-// selectLines resolves the -lines and -systems flags.
-func selectLines(selected, systems string) (lines []line, err error) {
-	all := slices.Concat(clientLines, generatorLines)
+// selectWorkloads resolves the -lines and -systems flags.
+func selectWorkloads(selected, systems string) (lines []workload, err error) {
+	all := slices.Concat(clientWorkloads, generatorWorkloads)
 	for name := range strings.SplitSeq(selected, ",") {
-		at := slices.IndexFunc(all, func(l line) bool { return l.name == name })
+		at := slices.IndexFunc(all, func(l workload) bool { return l.name == name })
 		if at < 0 {
 			return nil, fmt.Errorf("unknown workload %q; choose from %s", name, names(all))
 		}
