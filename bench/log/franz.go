@@ -40,6 +40,15 @@ func franzProduce(ctx context.Context, b *bench, s *side) (result, error) {
 		}
 		return c.Flush(ctx)
 	})
+	if s.keyed {
+		// With many partitions one response acknowledges a large part of the buffer, which is too
+		// coarse to sample. Count everything up to the end of the flush instead.
+		return s.metered(func() (int64, error) {
+			time.Sleep(b.length)
+			err := work.end()
+			return work.records.Load(), err
+		})
+	}
 	return s.sample(work, b.length)
 }
 
