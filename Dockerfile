@@ -5,7 +5,7 @@ WORKDIR /src
 COPY go.mod go.sum ./
 RUN go mod download
 COPY . .
-RUN CGO_ENABLED=0 go build -trimpath -ldflags '-s -w' -o /image/usr/bin/barnabas ./cmd/barnabas
+RUN CGO_ENABLED=0 go build -trimpath -pgo=cmd/barnabas/cpu.pprof -ldflags '-s -w' -o /image/usr/bin/barnabas ./cmd/barnabas
 RUN install -D -m 644 /etc/ssl/certs/ca-certificates.crt /image/etc/ssl/certs/ca-certificates.crt \
  && install -D -m 644 LICENSE /image/usr/share/doc/barnabas/LICENSE \
  && install -d -m 1777 /image/tmp \

@@ -5,6 +5,9 @@ BIN     := bin/barnabas
 TOOLS   := $(or $(BARNABAS_TOOLS),$(CURDIR)/.tools)
 VERSION := $(shell git describe --tags --always --dirty 2>/dev/null || echo unknown)
 FUZZ    ?= 20s
+# Not named default.pgo, which every build would use: a profile recompiles all packages.
+PGO     := cmd/barnabas/cpu.pprof
+PGO_WORKLOADS := fixed-1000,keyed-1000,fixed-6,java-1k,latency,franz-1k,franz-100,franz-consume,0.8.2-produce-snappy,0.8.2-consume,0.8.2-consume-snappy,znodes-32,znodes-1
 export BARNABAS_TOOLS := $(TOOLS)
 
 # Builds, tests and linters use the same compiler settings, so that they and all clones share one build cache.
@@ -40,13 +43,22 @@ export GOFLAGS += -count=1 -overlay=$(OVERLAY)
 endif
 
 .DEFAULT_GOAL := help
-.PHONY: help build run demo demo-migrate tools unit test test-all race lint chaos simulate scenarios compat fuzz bench bench-go bench-znodes bench-idle bench-failover bench-size bench-groups bench-mirror bench-search bench-migrate dist generate clean
+.PHONY: help build build-pgo pgo run demo demo-migrate tools unit test test-all race lint chaos simulate scenarios compat fuzz bench bench-go bench-znodes bench-idle bench-failover bench-size bench-groups bench-mirror bench-search bench-migrate dist generate clean
 
 help: ## print this list
 	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "  make %-15s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 build: ## build bin/barnabas, a static binary
 	$(GO) build -ldflags '-s -w -X main.version=$(VERSION)' -o $(BIN) ./cmd/barnabas
+
+build-pgo: ## build bin/barnabas with profile-guided optimization, as in a release
+	$(GO) build -pgo=$(PGO) -ldflags '-s -w -X main.version=$(VERSION)' -o $(BIN) ./cmd/barnabas
+
+pgo: build ## record a new cmd/barnabas/cpu.pprof from the benchmark workloads (Linux)
+	@tools/fetch.sh kafka-4.4 kafka-0.8.2.2
+	rm -rf bin/profiles
+	$(GO) run ./bench/log -bin $(BIN) -tools $(TOOLS) -systems barnabas -lines $(PGO_WORKLOADS) -rounds 1 -profile bin/profiles
+	cd tools/dist && $(GO) run ./mergeprofiles ../../$(PGO) ../../bin/profiles/*.cpu
 
 run: build ## start a local three-node cluster (Kafka 9092-9094, ZooKeeper 2181-2183)
 	$(BIN) dev --nodes 3
@@ -119,7 +131,7 @@ compat: tools ## run third-party programs, client test suites and live compariso
 fuzz: ## run each fuzz target (FUZZ=20s)
 	@tools/fuzz.sh $(FUZZ)
 
-bench: build ## compare with Kafka and ZooKeeper and update bench/RESULTS.md (15 minutes; BENCH="-lines ..." only prints a subset)
+bench: build-pgo ## compare with Kafka and ZooKeeper and update bench/RESULTS.md (20 minutes; BENCH="-lines ..." only prints a subset)
 	@tools/fetch.sh kafka-4.4 kafka-1.1.1 kafka-0.8.2.2 zookeeper-3.9.5
 	$(GO) run ./bench/log -bin $(BIN) -tools $(TOOLS) $(or $(BENCH),-results bench/RESULTS.md)
 
@@ -156,7 +168,7 @@ bench-migrate: ## compare the downtime of an adoption with a restart of Kafka (L
 	$(GO) test ./bench/migrate $(ONCE) $(BENCH)
 
 dist: ## build archives, deb and rpm packages, container images, the Helm chart, an SBOM and checksums in dist/ (ONLY=linux/amd64)
-	cd tools/dist && $(GO) run . $(if $(ONLY),-only $(ONLY))
+	cd tools/dist && $(GO) run . -pgo $(PGO) $(if $(ONLY),-only $(ONLY))
 
 generate: ## regenerate Protobuf code and the pages in docs/reference; CI fails when they are stale
 	$(GO) generate ./...

@@ -20,7 +20,7 @@ func environment(t target) []string {
 
 // build compiles a static binary that contains no local paths.
 func (r *release) build(t target, binary string) error {
-	cmd := exec.Command("go", "build", "-trimpath", "-buildvcs=false", "-ldflags", "-s -w -X main.version="+r.version, "-o", binary, "./cmd/barnabas")
+	cmd := exec.Command("go", "build", "-trimpath", "-buildvcs=false", "-pgo="+r.pgo, "-ldflags", "-s -w -X main.version="+r.version, "-o", binary, "./cmd/barnabas")
 	cmd.Dir, cmd.Env = r.root, environment(t)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("go build for %s/%s: %w\n%s", t.os, t.arch, err, out)

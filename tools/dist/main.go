@@ -19,6 +19,7 @@ import (
 type release struct {
 	root       string // of the repository
 	out        string // output directory
+	pgo        string // value of go build's -pgo flag
 	version    string
 	commitTime time.Time // used for every timestamp in the artifacts
 	modules    []module  // linked into the binaries
@@ -46,6 +47,7 @@ func main() {
 	r := release{}
 	flag.StringVar(&r.root, "root", "../..", "the repository")
 	flag.StringVar(&r.out, "out", "../../dist", "output directory; its contents are deleted")
+	flag.StringVar(&r.pgo, "pgo", "off", "CPU profile for profile-guided optimization, relative to the repository")
 	helm := flag.String("helm", "", "helm executable used to validate the chart (default: the one on PATH, if any)")
 	flag.Func("only", "build only this platform, for example linux/amd64", selectTarget)
 	flag.Parse()
