@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/internal/display"
@@ -122,12 +123,7 @@ func (a *app) aclList() *cobra.Command {
 	var b brokers
 	cmd := &cobra.Command{Use: "list", Short: "List ACLs", Args: cobra.NoArgs,
 		Example: "  barnabas acl list",
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			cl, err := b.client()
-			if err != nil {
-				return err
-			}
-			defer cl.Close()
+		RunE: b.withClient(func(cmd *cobra.Command, _ []string, cl *kgo.Client) error {
 			req := kmsg.NewPtrDescribeACLsRequest()
 			req.ResourceType, req.ResourcePatternType = kmsg.ACLResourceTypeAny, kmsg.ACLResourcePatternTypeAny
 			req.Operation, req.PermissionType = kmsg.ACLOperationAny, kmsg.ACLPermissionTypeAny
@@ -167,7 +163,7 @@ func (a *app) aclList() *cobra.Command {
 				rows = append(rows, []string{v.Type, v.Name, v.Principal, v.Host, v.Rule, v.Operation})
 			}
 			return a.table(rows)
-		}}
+		})}
 	b.flag(cmd)
 	return cmd
 }

@@ -202,6 +202,25 @@ func (b *brokers) admin() (*kadm.Client, error) {
 	return kadm.NewClient(cl), nil
 }
 
+// withClient returns a RunE function that calls run with a new client and closes it afterwards.
+func (b *brokers) withClient(run func(*cobra.Command, []string, *kgo.Client) error) func(*cobra.Command, []string) error {
+	return func(cmd *cobra.Command, args []string) error {
+		cl, err := b.client()
+		if err != nil {
+			return err
+		}
+		defer cl.Close()
+		return run(cmd, args, cl)
+	}
+}
+
+// withAdmin is withClient for commands that use the admin API.
+func (b *brokers) withAdmin(run func(*cobra.Command, []string, *kadm.Client) error) func(*cobra.Command, []string) error {
+	return b.withClient(func(cmd *cobra.Command, args []string, cl *kgo.Client) error {
+		return run(cmd, args, kadm.NewClient(cl))
+	})
+}
+
 func splitList(v string) []string {
 	var out []string
 	for _, s := range strings.Split(v, ",") {

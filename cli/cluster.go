@@ -225,12 +225,7 @@ func (a *app) clusterStatus() *cobra.Command {
 	cmd := &cobra.Command{Use: "status", Short: "Show brokers, the metadata quorum and partition health", Args: cobra.NoArgs,
 		Example: "  barnabas cluster status --watch",
 		Long:    statusHelp,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			cl, err := b.client()
-			if err != nil {
-				return err
-			}
-			defer cl.Close()
+		RunE: b.withClient(func(cmd *cobra.Command, _ []string, cl *kgo.Client) error {
 			m, err := kadm.NewClient(cl).Metadata(cmd.Context())
 			if err != nil {
 				return fmt.Errorf("cluster status: %w", err)
@@ -253,7 +248,7 @@ func (a *app) clusterStatus() *cobra.Command {
 				return fmt.Errorf("%s unavailable: run `barnabas cluster doctor` for the cause", display.Count(len(v.Unserved), "partition"))
 			}
 			return nil
-		}}
+		})}
 	b.flag(cmd)
 	return a.watchable(cmd)
 }
@@ -269,9 +264,7 @@ func summarize(m kadm.Metadata) clusterView {
 		Partitions: all.All, UnderReplicated: all.UnderReplicated, Offline: all.Offline}
 	for _, b := range m.Brokers {
 		bv := brokerView{ID: b.NodeID, Address: fmt.Sprintf("%s:%d", b.Host, b.Port), Leads: all.Leads[b.NodeID], InSync: all.InSync[b.NodeID]}
-		if b.Rack != nil {
-			bv.Rack = *b.Rack
-		}
+		bv.Rack = deref(b.Rack)
 		v.Brokers = append(v.Brokers, bv)
 	}
 	return v

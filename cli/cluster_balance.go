@@ -33,14 +33,9 @@ func (a *app) clusterBalance() *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{Use: "balance", Short: "Balance replicas and leaders across brokers", Long: balanceHelp, Args: cobra.NoArgs,
 		Example: "  barnabas cluster balance\n  barnabas cluster balance --yes",
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			cl, err := b.client()
-			if err != nil {
-				return err
-			}
-			defer cl.Close()
+		RunE: b.withClient(func(cmd *cobra.Command, _ []string, cl *kgo.Client) error {
 			return a.reassign(cmd.Context(), cl, kadm.BrokerDetails{}, yes, "barnabas cluster balance --yes")
-		}}
+		})}
 	b.flag(cmd)
 	cmd.Flags().BoolVar(&yes, "yes", false, "execute the plan")
 	return cmd

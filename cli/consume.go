@@ -233,9 +233,8 @@ type printer struct {
 	mu     sync.Mutex
 	w      *bufio.Writer
 	write  func(w *bufio.Writer, r *kgo.Record) error
-	left   int64 // records left to print; negative for no limit
-	stop   chan struct{}
-	done   sync.WaitGroup
+	left   int64  // records left to print; negative for no limit
+	stop   func() // ends the periodic flushes
 	failed error
 }
 
@@ -243,7 +242,7 @@ func newPrinter(w io.Writer, format string, count int64) (*printer, error) {
 	formats := map[string]func(*bufio.Writer, *kgo.Record) error{
 		"value": printValue, "key-value": printKeyValue, "json": printJSON, "digest": printDigest,
 	}
-	p := &printer{w: bufio.NewWriterSize(w, 64<<10), write: formats[format], left: count, stop: make(chan struct{})}
+	p := &printer{w: bufio.NewWriterSize(w, 64<<10), write: formats[format], left: count}
 	if strings.Contains(format, "%") {
 		layout, err := kgo.NewRecordFormatter(format)
 		if err != nil {
@@ -263,25 +262,14 @@ func newPrinter(w io.Writer, format string, count int64) (*printer, error) {
 	if count == 0 {
 		p.left = -1
 	}
-	p.done.Go(p.flushOften)
-	return p, nil
-}
-
-func (p *printer) flushOften() {
-	tick := time.NewTicker(100 * time.Millisecond)
-	defer tick.Stop()
-	for {
-		select {
-		case <-p.stop:
-			return
-		case <-tick.C:
-			p.mu.Lock()
-			if err := p.w.Flush(); p.failed == nil {
-				p.failed = err
-			}
-			p.mu.Unlock()
+	p.stop = every(100*time.Millisecond, func(context.Context) {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		if err := p.w.Flush(); p.failed == nil {
+			p.failed = err
 		}
-	}
+	})
+	return p, nil
 }
 
 // record prints r, or returns errConsumeDone if the limit has already been reached.
@@ -322,8 +310,7 @@ func (p *printer) limitReached() bool {
 }
 
 func (p *printer) close() error {
-	close(p.stop)
-	p.done.Wait()
+	p.stop()
 	return p.w.Flush()
 }
 

@@ -70,9 +70,7 @@ func groupViewOf(g kadm.DescribedGroupLag, by848 map[string]string) groupView {
 		} else if g.ProtocolType == display.Streams {
 			mv.Kind = display.Streams
 		}
-		if m.InstanceID != nil {
-			mv.Instance = *m.InstanceID
-		}
+		mv.Instance = deref(m.InstanceID)
 		c, ok := m.Assigned.AsConsumer()
 		if raw, other := m.Assigned.Raw(); other && g.ProtocolType == display.Streams {
 			c = new(kmsg.ConsumerMemberAssignment)
@@ -229,12 +227,7 @@ func (a *app) groupDescribe() *cobra.Command {
 	var b brokers
 	cmd := &cobra.Command{Use: "describe GROUP...", Short: "Show members, assignments, committed offsets and lag", Args: cobra.MinimumNArgs(1),
 		Example: "  barnabas group describe readers --watch",
-		RunE: func(cmd *cobra.Command, names []string) error {
-			adm, err := b.admin()
-			if err != nil {
-				return err
-			}
-			defer adm.Close()
+		RunE: b.withAdmin(func(cmd *cobra.Command, names []string, adm *kadm.Client) error {
 			views, err := describeGroups(cmd.Context(), adm, names...)
 			if err != nil {
 				return err
@@ -251,7 +244,7 @@ func (a *app) groupDescribe() *cobra.Command {
 				}
 			}
 			return nil
-		}}
+		})}
 	b.flag(cmd)
 	return a.watchable(cmd)
 }
@@ -274,15 +267,9 @@ func (a *app) printGroup(v groupView) error {
 	if len(v.Offsets) == 0 {
 		return nil
 	}
-	number := func(n *int64) string {
-		if n == nil {
-			return "-"
-		}
-		return strconv.FormatInt(*n, 10)
-	}
 	rows := [][]string{{"TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "MEMBER"}}
 	for _, o := range v.Offsets {
-		rows = append(rows, []string{o.Topic, strconv.Itoa(int(o.Partition)), number(o.Committed), strconv.FormatInt(o.End, 10), number(o.Lag), o.Member})
+		rows = append(rows, []string{o.Topic, strconv.Itoa(int(o.Partition)), orDash(o.Committed), strconv.FormatInt(o.End, 10), orDash(o.Lag), o.Member})
 	}
 	return a.table(rows)
 }
@@ -292,24 +279,7 @@ func (a *app) groupExplain() *cobra.Command {
 	cmd := &cobra.Command{Use: "explain GROUP", Short: "Show the causes of a group's last 100 rebalances", Args: cobra.ExactArgs(1),
 		Example: "  barnabas group explain readers -b kafka1:9092",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			var got struct {
-				Group      string `json:"group"`
-				Generation int32  `json:"generation"`
-				Rebalances []struct {
-					Time       time.Time `json:"time"`
-					Generation int32     `json:"generation"`
-					Cause      string    `json:"cause"`
-					Why        string    `json:"why"`
-					Before     int32     `json:"membersBefore"`
-					After      int32     `json:"membersAfter"`
-					Joined     []string  `json:"joined,omitempty"`
-					Left       []string  `json:"left,omitempty"`
-					WaitedMs   int64     `json:"waitedMs"`
-					WaitedFor  string    `json:"waitedFor,omitempty"`
-					Kind       string    `json:"kind,omitempty"`
-					Holds      []string  `json:"holds,omitempty"`
-				} `json:"rebalances"`
-			}
+			var got display.RebalanceHistory
 			if err := admin.get(cmd.Context(), "group explain", "/v1/groups/"+url.PathEscape(args[0])+"/rebalances", &got); err != nil {
 				return err
 			}
@@ -342,12 +312,7 @@ func (a *app) groupDelete() *cobra.Command {
 	var b brokers
 	cmd := &cobra.Command{Use: "delete GROUP...", Short: "Delete empty groups and their committed offsets", Args: cobra.MinimumNArgs(1),
 		Example: "  barnabas group delete readers",
-		RunE: func(cmd *cobra.Command, names []string) error {
-			adm, err := b.admin()
-			if err != nil {
-				return err
-			}
-			defer adm.Close()
+		RunE: b.withAdmin(func(cmd *cobra.Command, names []string, adm *kadm.Client) error {
 			if err := a.confirm(cmd, "delete group "+strings.Join(names, ", ")); err != nil {
 				return err
 			}
@@ -367,7 +332,7 @@ func (a *app) groupDelete() *cobra.Command {
 				out = append(out, o)
 			}
 			return a.report("deleted", out)
-		}}
+		})}
 	safeguardFlags(cmd)
 	b.flag(cmd)
 	return cmd
@@ -474,4 +439,12 @@ func offsetsOf(o kadm.ListedOffsets, err error) (kadm.ListedOffsets, error) {
 		return nil, fmt.Errorf("list offsets: %w", err)
 	}
 	return o, nil
+}
+
+// orDash formats an optional number for a table.
+func orDash(n *int64) string {
+	if n == nil {
+		return "-"
+	}
+	return strconv.FormatInt(*n, 10)
 }

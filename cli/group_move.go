@@ -193,15 +193,9 @@ func (a *app) printMove(r moveReport) error {
 	if a.output == "json" {
 		return a.json(r)
 	}
-	number := func(n *int64) string {
-		if n == nil {
-			return "-"
-		}
-		return strconv.FormatInt(*n, 10)
-	}
 	rows := [][]string{{"TOPIC", "PARTITION", "OWNER BEFORE", "OWNER NOW", "COMMITTED BEFORE", "COMMITTED NOW", "LAG"}}
 	for _, p := range r.Partitions {
-		rows = append(rows, []string{p.Topic, strconv.Itoa(int(p.Partition)), p.Before, p.After, number(p.CommittedBefore), number(p.CommittedAfter), number(p.Lag)})
+		rows = append(rows, []string{p.Topic, strconv.Itoa(int(p.Partition)), p.Before, p.After, orDash(p.CommittedBefore), orDash(p.CommittedAfter), orDash(p.Lag)})
 	}
 	if err := a.table(rows); err != nil {
 		return err

@@ -3,7 +3,6 @@ package cli
 import (
 	"cmp"
 	"fmt"
-	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -14,13 +13,6 @@ import (
 
 const mirrorLagHelp = `LAG counts the offsets that were not yet copied at the last contact with the source. TIME-LAG is the time since the copy last had
 everything; it also grows while the source is unreachable or the mirror is paused.`
-
-func knownNumber(n int64) string {
-	if n < 0 {
-		return api.Unknown
-	}
-	return strconv.FormatInt(n, 10)
-}
 
 func (a *app) mirrorList() *cobra.Command {
 	c := newMirrorCall(api.Describe, "List mirrors with their lag", mirrorLagHelp, "  barnabas mirror list", func(c *mirrorCall) error {
@@ -33,7 +25,7 @@ func (a *app) mirrorList() *cobra.Command {
 		}
 		rows := [][]string{{"MIRROR", "STATE", "TOPICS", "LAG", "TIME-LAG", "SOURCE"}}
 		for _, m := range resp.Mirrors {
-			rows = append(rows, []string{m.Name, m.State, fmt.Sprint(m.Topics), knownNumber(m.LagRecords), api.Seconds(m.LagSeconds), *m.Settings.From})
+			rows = append(rows, []string{m.Name, m.State, fmt.Sprint(m.Topics), orUnknown(m.LagRecords), api.Seconds(m.LagSeconds), *m.Settings.From})
 		}
 		return a.table(rows)
 	})
@@ -81,7 +73,7 @@ func (a *app) printMirror(m *api.Mirror) error {
 	if len(m.Partitions) > 0 {
 		rows := [][]string{{"TOPIC", "PARTITION", "STATE", "END", "SOURCE-END", "LAG", "TIME-LAG"}}
 		for _, p := range m.Partitions {
-			rows = append(rows, []string{p.Topic, fmt.Sprint(p.Partition), p.State, knownNumber(p.End), knownNumber(p.SourceEnd), knownNumber(p.LagRecords), api.Seconds(p.LagSeconds)})
+			rows = append(rows, []string{p.Topic, fmt.Sprint(p.Partition), p.State, orUnknown(p.End), orUnknown(p.SourceEnd), orUnknown(p.LagRecords), api.Seconds(p.LagSeconds)})
 		}
 		a.printf("\n")
 		if err := a.table(rows); err != nil {

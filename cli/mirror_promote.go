@@ -83,7 +83,7 @@ func (a *app) mirrorFailover() *cobra.Command {
 			if a.output != "json" && len(resp.Partitions) > 0 {
 				rows := [][]string{{"TOPIC", "PARTITION", "END", "MISSING", "LAST-CONTACT", "ABORTED-TRANSACTIONS"}}
 				for _, p := range resp.Partitions {
-					rows = append(rows, []string{p.Topic, fmt.Sprint(p.Partition), knownNumber(p.End), knownNumber(p.LagRecords), api.Seconds(p.ContactSeconds), fmt.Sprint(p.OpenTransactions)})
+					rows = append(rows, []string{p.Topic, fmt.Sprint(p.Partition), orUnknown(p.End), orUnknown(p.LagRecords), api.Seconds(p.ContactSeconds), fmt.Sprint(p.OpenTransactions)})
 				}
 				if err := a.table(rows); err != nil {
 					return err

@@ -150,9 +150,9 @@ func (a *app) produce(ctx context.Context, o produceOptions, files []string) err
 	}
 	run := &produceRun{o: o, client: cl, acks: acks, begin: time.Now(), fatal: make(chan struct{})}
 	stop := reportStalls(a.Err, cl, o.topic, true, run.ackWait)
-	p := newProgress(a.Err, func(d time.Duration) string { return run.line(d, total) })
+	hideProgress := showProgress(a.Err, func(d time.Duration) string { return run.line(d, total) })
 	err = run.sendAll(ctx, in)
-	p.close()
+	hideProgress()
 	stop()
 	if cerr := acks.close(); err == nil {
 		err = cerr
@@ -415,8 +415,7 @@ type ackLog struct {
 	f    *os.File
 	w    *bufio.Writer
 	err  error
-	stop chan struct{}
-	done sync.WaitGroup
+	stop func() // ends the periodic flushes
 }
 
 func openAcks(name string) (*ackLog, error) {
@@ -427,25 +426,13 @@ func openAcks(name string) (*ackLog, error) {
 	if err != nil {
 		return nil, fmt.Errorf("--acks-file: %w", err)
 	}
-	l := &ackLog{f: f, w: bufio.NewWriterSize(f, 64<<10), stop: make(chan struct{})}
-	l.done.Go(l.flushOften)
+	l := &ackLog{f: f, w: bufio.NewWriterSize(f, 64<<10)}
+	l.stop = every(100*time.Millisecond, func(context.Context) { // for processes that tail the file
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		l.keep(l.w.Flush())
+	})
 	return l, nil
-}
-
-// flushOften flushes every 100 ms, for processes that tail the file.
-func (l *ackLog) flushOften() {
-	tick := time.NewTicker(100 * time.Millisecond)
-	defer tick.Stop()
-	for {
-		select {
-		case <-l.stop:
-			return
-		case <-tick.C:
-			l.mu.Lock()
-			l.keep(l.w.Flush())
-			l.mu.Unlock()
-		}
-	}
 }
 
 func (l *ackLog) keep(err error) {
@@ -486,8 +473,7 @@ func (l *ackLog) close() error {
 	if l == nil {
 		return nil
 	}
-	close(l.stop)
-	l.done.Wait()
+	l.stop()
 	l.keep(l.w.Flush())
 	l.keep(l.f.Close())
 	if l.err != nil {

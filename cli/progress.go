@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"os"
@@ -11,47 +12,44 @@ import (
 	"github.com/mattn/go-isatty"
 )
 
-// progress redraws a status line on a terminal once an operation has run for two seconds.
-type progress struct {
-	w     io.Writer
-	draw  func(elapsed time.Duration) string
-	stop  chan struct{}
-	done  sync.WaitGroup
-	shown bool
-}
-
-// newProgress starts drawing if w is a terminal. draw runs on another goroutine until close.
-func newProgress(w io.Writer, draw func(elapsed time.Duration) string) *progress {
-	p := &progress{w: w, draw: draw, stop: make(chan struct{})}
-	if isTerminal(w) {
-		p.done.Go(p.run)
-	}
-	return p
-}
-
-func (p *progress) run() {
-	begin := time.Now()
-	tick := time.NewTicker(200 * time.Millisecond)
-	defer tick.Stop()
-	for {
-		select {
-		case <-p.stop:
-			return
-		case <-tick.C:
-			if elapsed := time.Since(begin); elapsed > 2*time.Second {
-				fmt.Fprintf(p.w, "\r\x1b[K%s", p.draw(elapsed))
-				p.shown = true
+// every calls fn on another goroutine once per interval. stop cancels fn's context and waits for
+// the goroutine to end.
+func every(interval time.Duration, fn func(context.Context)) (stop func()) {
+	ctx, cancel := context.WithCancel(context.Background())
+	var done sync.WaitGroup
+	done.Go(func() {
+		tick := time.NewTicker(interval)
+		defer tick.Stop()
+		for {
+			select {
+			case <-ctx.Done():
+				return
+			case <-tick.C:
+				fn(ctx)
 			}
 		}
-	}
+	})
+	return func() { cancel(); done.Wait() }
 }
 
-// close removes the line.
-func (p *progress) close() {
-	close(p.stop)
-	p.done.Wait()
-	if p.shown {
-		fmt.Fprint(p.w, "\r\x1b[K")
+// showProgress redraws a status line once an operation has run for two seconds, if w is a terminal.
+// draw runs on another goroutine until the caller removes the line with hide.
+func showProgress(w io.Writer, draw func(elapsed time.Duration) string) (hide func()) {
+	if !isTerminal(w) {
+		return func() {}
+	}
+	begin, shown := time.Now(), false
+	stop := every(200*time.Millisecond, func(context.Context) {
+		if elapsed := time.Since(begin); elapsed > 2*time.Second {
+			fmt.Fprintf(w, "\r\x1b[K%s", draw(elapsed))
+			shown = true
+		}
+	})
+	return func() {
+		stop()
+		if shown {
+			fmt.Fprint(w, "\r\x1b[K")
+		}
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/internal/request"
@@ -92,12 +93,7 @@ func (a *app) quotaList() *cobra.Command {
 	var b brokers
 	cmd := &cobra.Command{Use: "list", Short: "List quotas", Args: cobra.NoArgs,
 		Example: "  barnabas quota list",
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			cl, err := b.client()
-			if err != nil {
-				return err
-			}
-			defer cl.Close()
+		RunE: b.withClient(func(cmd *cobra.Command, _ []string, cl *kgo.Client) error {
 			resp, err := kmsg.NewPtrDescribeClientQuotasRequest().RequestWith(cmd.Context(), cl)
 			if err == nil {
 				err = kafkaError(resp.ErrorCode, resp.ErrorMessage)
@@ -125,7 +121,7 @@ func (a *app) quotaList() *cobra.Command {
 				return a.json(all)
 			}
 			return a.table(rows)
-		}}
+		})}
 	b.flag(cmd)
 	return cmd
 }

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -23,27 +22,15 @@ const (
 // leaders. still returns the time since the last progress; above stallThreshold that is a stall. The
 // caller must call stop.
 func reportStalls(w io.Writer, cl *kgo.Client, topic string, writing bool, still func() time.Duration) (stop func()) {
-	ctx, cancel := context.WithCancel(context.Background())
-	var done sync.WaitGroup
-	done.Go(func() {
-		reported := map[string]bool{} // causes reported during the current stall
-		tick := time.NewTicker(stallCheckInterval)
-		defer tick.Stop()
-		for {
-			select {
-			case <-ctx.Done():
-				return
-			case <-tick.C:
-			}
-			if still() <= stallThreshold {
-				clear(reported)
-			} else if why := diagnoseStall(ctx, cl, topic, writing); why != "" && !reported[why] && ctx.Err() == nil {
-				fmt.Fprintf(w, "waiting: %s\n", why)
-				reported[why] = true
-			}
+	reported := map[string]bool{} // causes reported during the current stall
+	return every(stallCheckInterval, func(ctx context.Context) {
+		if still() <= stallThreshold {
+			clear(reported)
+		} else if why := diagnoseStall(ctx, cl, topic, writing); why != "" && !reported[why] && ctx.Err() == nil {
+			fmt.Fprintf(w, "waiting: %s\n", why)
+			reported[why] = true
 		}
 	})
-	return func() { cancel(); done.Wait() }
 }
 
 // diagnoseStall returns why the topic cannot be written or read, or "" if it finds no cause. A full

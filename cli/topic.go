@@ -190,12 +190,7 @@ func (a *app) topicList() *cobra.Command {
 	var b brokers
 	cmd := &cobra.Command{Use: "list", Aliases: []string{"ls"}, Short: "List topics", Args: cobra.NoArgs,
 		Example: "  barnabas topic list -b kafka1:9092",
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			adm, err := b.admin()
-			if err != nil {
-				return err
-			}
-			defer adm.Close()
+		RunE: b.withAdmin(func(cmd *cobra.Command, _ []string, adm *kadm.Client) error {
 			topics, err := adm.ListTopics(cmd.Context())
 			if err != nil {
 				return fmt.Errorf("list topics: %w", err)
@@ -212,7 +207,7 @@ func (a *app) topicList() *cobra.Command {
 				rows = append(rows, []string{v.Name, strconv.Itoa(len(v.Partitions)), strconv.Itoa(v.replication()), strconv.Itoa(v.underReplicated())})
 			}
 			return a.table(rows)
-		}}
+		})}
 	b.flag(cmd)
 	return cmd
 }
@@ -221,12 +216,7 @@ func (a *app) topicDescribe() *cobra.Command {
 	var b brokers
 	cmd := &cobra.Command{Use: "describe TOPIC...", Short: "Show partitions, leaders, replicas, sizes, offsets and configuration", Args: cobra.MinimumNArgs(1),
 		Example: "  barnabas topic describe orders",
-		RunE: func(cmd *cobra.Command, names []string) error {
-			cl, err := b.client()
-			if err != nil {
-				return err
-			}
-			defer cl.Close()
+		RunE: b.withClient(func(cmd *cobra.Command, names []string, cl *kgo.Client) error {
 			adm := kadm.NewClient(cl)
 			topics, err := adm.ListTopicsWithInternal(cmd.Context(), names...)
 			if err != nil {
@@ -254,7 +244,7 @@ func (a *app) topicDescribe() *cobra.Command {
 				return a.json(views)
 			}
 			return a.printTopics(views)
-		}}
+		})}
 	b.flag(cmd)
 	return cmd
 }
@@ -497,12 +487,7 @@ func (a *app) topicDelete() *cobra.Command {
 	var b brokers
 	cmd := &cobra.Command{Use: "delete TOPIC...", Aliases: []string{"rm"}, Short: "Delete topics and all their records", Args: cobra.MinimumNArgs(1),
 		Example: "  barnabas topic delete orders",
-		RunE: func(cmd *cobra.Command, names []string) error {
-			adm, err := b.admin()
-			if err != nil {
-				return err
-			}
-			defer adm.Close()
+		RunE: b.withAdmin(func(cmd *cobra.Command, names []string, adm *kadm.Client) error {
 			if err := a.confirm(cmd, "delete topic "+strings.Join(names, ", ")); err != nil {
 				return err
 			}
@@ -522,7 +507,7 @@ func (a *app) topicDelete() *cobra.Command {
 				out = append(out, o)
 			}
 			return a.report("deleted", out)
-		}}
+		})}
 	safeguardFlags(cmd)
 	b.flag(cmd)
 	return cmd

@@ -115,12 +115,7 @@ func (a *app) txnList() *cobra.Command {
 	var open bool
 	cmd := &cobra.Command{Use: "list", Aliases: []string{"ls"}, Short: "List transactional IDs, oldest open transaction first", Args: cobra.NoArgs,
 		Example: "  barnabas txn list",
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			adm, err := b.admin()
-			if err != nil {
-				return err
-			}
-			defer adm.Close()
+		RunE: b.withAdmin(func(cmd *cobra.Command, _ []string, adm *kadm.Client) error {
 			var states []string
 			if open {
 				states = openStates
@@ -150,7 +145,7 @@ func (a *app) txnList() *cobra.Command {
 				rows = append(rows, []string{v.ID, v.State, v.age(), v.Timeout, strconv.FormatInt(v.ProducerID, 10), strconv.Itoa(int(v.Epoch)), v.Partitions})
 			}
 			return a.table(rows)
-		}}
+		})}
 	b.flag(cmd)
 	cmd.Flags().BoolVar(&open, "open", false, "list only open transactions, which block read_committed consumers")
 	return cmd
@@ -160,12 +155,7 @@ func (a *app) txnDescribe() *cobra.Command {
 	var b brokers
 	cmd := &cobra.Command{Use: "describe ID...", Short: "Show the producer and latest transaction of a transactional ID", Args: cobra.MinimumNArgs(1),
 		Example: "  barnabas txn describe copier-1",
-		RunE: func(cmd *cobra.Command, names []string) error {
-			adm, err := b.admin()
-			if err != nil {
-				return err
-			}
-			defer adm.Close()
+		RunE: b.withAdmin(func(cmd *cobra.Command, names []string, adm *kadm.Client) error {
 			views, err := transactions(cmd.Context(), adm, false, names...)
 			if err != nil {
 				return err
@@ -183,7 +173,7 @@ func (a *app) txnDescribe() *cobra.Command {
 				}
 			}
 			return nil
-		}}
+		})}
 	b.flag(cmd)
 	return cmd
 }
@@ -192,12 +182,7 @@ func (a *app) txnAbort() *cobra.Command {
 	var b brokers
 	cmd := &cobra.Command{Use: "abort ID...", Short: "Abort open transactions and fence their producers", Args: cobra.MinimumNArgs(1),
 		Example: "  barnabas txn abort copier-1",
-		RunE: func(cmd *cobra.Command, names []string) error {
-			cl, err := b.client()
-			if err != nil {
-				return err
-			}
-			defer cl.Close()
+		RunE: b.withClient(func(cmd *cobra.Command, names []string, cl *kgo.Client) error {
 			views, err := transactions(cmd.Context(), kadm.NewClient(cl), true, names...)
 			if err != nil {
 				return err
@@ -220,7 +205,7 @@ func (a *app) txnAbort() *cobra.Command {
 				return a.report("would abort", all)
 			}
 			return a.report("aborted", all)
-		}}
+		})}
 	safeguardFlags(cmd)
 	b.flag(cmd)
 	return cmd

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -23,12 +24,7 @@ func (a *app) userList() *cobra.Command {
 	var b brokers
 	cmd := &cobra.Command{Use: "list", Short: "List users and their SASL mechanisms", Args: cobra.NoArgs,
 		Example: "  barnabas user list",
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			adm, err := b.admin()
-			if err != nil {
-				return err
-			}
-			defer adm.Close()
+		RunE: b.withAdmin(func(cmd *cobra.Command, _ []string, adm *kadm.Client) error {
 			all, err := adm.DescribeUserSCRAMs(cmd.Context())
 			if err != nil {
 				return fmt.Errorf("list users: %w", err)
@@ -49,7 +45,7 @@ func (a *app) userList() *cobra.Command {
 				return a.json(users)
 			}
 			return a.table(rows)
-		}}
+		})}
 	b.flag(cmd)
 	return cmd
 }
@@ -81,12 +77,7 @@ func (a *app) userDelete() *cobra.Command {
 	var b brokers
 	cmd := &cobra.Command{Use: "delete NAME", Short: "Delete a user; existing connections stay open", Args: cobra.ExactArgs(1),
 		Example: "  barnabas user delete alice",
-		RunE: func(cmd *cobra.Command, args []string) error {
-			cl, err := b.client()
-			if err != nil {
-				return err
-			}
-			defer cl.Close()
+		RunE: b.withClient(func(cmd *cobra.Command, args []string, cl *kgo.Client) error {
 			req := kmsg.NewPtrDescribeUserSCRAMCredentialsRequest()
 			req.Users = []kmsg.DescribeUserSCRAMCredentialsRequestUser{{Name: args[0]}}
 			has, err := req.RequestWith(cmd.Context(), cl)
@@ -109,7 +100,7 @@ func (a *app) userDelete() *cobra.Command {
 				return a.printResult(map[string]string{"user": args[0], "result": "would delete"}, "would delete %s\n", args[0])
 			}
 			return a.changeUser(cmd.Context(), cl, "deleted", args[0], request.DeleteUsers(has.Results))
-		}}
+		})}
 	safeguardFlags(cmd)
 	b.flag(cmd)
 	return cmd

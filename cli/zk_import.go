@@ -162,9 +162,9 @@ func (a *app) importZnodes(ctx context.Context, f *zkImportFlags) error {
 	if f.follow {
 		err = a.followZnodes(ctx, im)
 	} else {
-		progress := newProgress(a.Err, func(time.Duration) string { return im.Figures.String() })
+		hideProgress := showProgress(a.Err, func(time.Duration) string { return im.Figures.String() })
 		err = im.Compare(ctx)
-		progress.close()
+		hideProgress()
 	}
 	if err != nil {
 		return err
@@ -175,13 +175,13 @@ func (a *app) importZnodes(ctx context.Context, f *zkImportFlags) error {
 // followZnodes returns when ctx has ended and both trees are equal.
 func (a *app) followZnodes(ctx context.Context, im *zkimport.Import) error {
 	var equal atomic.Value
-	progress := newProgress(a.Err, func(time.Duration) string {
+	hideProgress := showProgress(a.Err, func(time.Duration) string {
 		if at, ok := equal.Load().(string); ok {
 			return fmt.Sprintf("equal at %s; press Ctrl-C to finish; %v", at, &im.Figures)
 		}
 		return im.Figures.String()
 	})
-	defer progress.close()
+	defer hideProgress()
 	err := im.Follow(ctx, func() {
 		at := time.Now().Format(time.TimeOnly)
 		equal.Store(at)

@@ -3,23 +3,9 @@ package console
 import (
 	"net/http"
 	"time"
-)
 
-// rebalance describes one rebalance and its cause.
-type rebalance struct {
-	Time       time.Time `json:"time"`
-	Generation int32     `json:"generation"`
-	Cause      string    `json:"cause"`
-	Why        string    `json:"why"`
-	Before     int32     `json:"membersBefore"`
-	After      int32     `json:"membersAfter"`
-	Joined     []string  `json:"joined,omitempty"`
-	Left       []string  `json:"left,omitempty"`
-	WaitedMs   int64     `json:"waitedMs"`
-	WaitedFor  string    `json:"waitedFor,omitempty"`
-	Kind       string    `json:"kind,omitempty"`  // "legacy" for ZooKeeper-based consumers
-	Holds      []string  `json:"holds,omitempty"` // requests delayed by this rebalance
-}
+	"github.com/barnabas-mq/barnabas/internal/display"
+)
 
 // rebalances serves a group's recent rebalances, oldest first, from the local metadata.
 func (c *Console) rebalances(w http.ResponseWriter, r *http.Request) {
@@ -29,14 +15,11 @@ func (c *Console) rebalances(w http.ResponseWriter, r *http.Request) {
 		reply(w, http.StatusNotFound, map[string]string{"error": "unknown group " + name})
 		return
 	}
-	out := struct {
-		Group      string      `json:"group"`
-		Generation int32       `json:"generation"`
-		Rebalances []rebalance `json:"rebalances"`
-	}{name, row.Generation, []rebalance{}}
+	out := display.RebalanceHistory{Group: name, Generation: row.Generation, Rebalances: []display.Rebalance{}}
 	for _, r := range row.Rebalances {
-		out.Rebalances = append(out.Rebalances, rebalance{time.UnixMilli(r.WallMs).UTC(), r.Generation, r.Cause, r.Text, r.Before, r.After,
-			r.Joined, r.Left, r.WaitedMs, r.WaitedFor, r.Kind, r.Holds})
+		out.Rebalances = append(out.Rebalances, display.Rebalance{Time: time.UnixMilli(r.WallMs).UTC(), Generation: r.Generation,
+			Cause: r.Cause, Why: r.Text, Before: r.Before, After: r.After, Joined: r.Joined, Left: r.Left,
+			WaitedMs: r.WaitedMs, WaitedFor: r.WaitedFor, Kind: r.Kind, Holds: r.Holds})
 	}
 	reply(w, http.StatusOK, out)
 }

@@ -170,9 +170,7 @@ func (b *groupBody) describe(v *visit, g *state.Group) error {
 	for i := range got.Members {
 		m := &got.Members[i]
 		r := memberRow{ID: m.MemberID, Client: m.ClientID, Host: strings.TrimPrefix(m.ClientHost, "/"), Kind: display.Classic}
-		if m.InstanceID != nil {
-			r.Instance = *m.InstanceID
-		}
+		r.Instance = orEmpty(m.InstanceID)
 		if host, ok := display.ZooKeeperHost(m.ClientHost); ok {
 			r.Kind, r.Host = display.ZooKeeper, strings.TrimPrefix(host, "/")
 		} else if row := g.Member(m.MemberID); row != nil {

@@ -5,6 +5,7 @@ package display
 import (
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
@@ -105,6 +106,29 @@ func GroupKind(members []string, protocolType string, assigned bool) string {
 func ZooKeeperHost(clientHost string) (host string, ok bool) {
 	host, ok = strings.CutPrefix(clientHost, ZooKeeper)
 	return host, ok && (host == "" || host[0] == '/')
+}
+
+// RebalanceHistory is the admin port's response to /v1/groups/{group}/rebalances.
+type RebalanceHistory struct {
+	Group      string      `json:"group"`
+	Generation int32       `json:"generation"`
+	Rebalances []Rebalance `json:"rebalances"` // oldest first
+}
+
+// Rebalance describes one rebalance and its cause.
+type Rebalance struct {
+	Time       time.Time `json:"time"`
+	Generation int32     `json:"generation"`
+	Cause      string    `json:"cause"`
+	Why        string    `json:"why"`
+	Before     int32     `json:"membersBefore"`
+	After      int32     `json:"membersAfter"`
+	Joined     []string  `json:"joined,omitempty"`
+	Left       []string  `json:"left,omitempty"`
+	WaitedMs   int64     `json:"waitedMs"`
+	WaitedFor  string    `json:"waitedFor,omitempty"`
+	Kind       string    `json:"kind,omitempty"`  // "legacy" for ZooKeeper-based consumers
+	Holds      []string  `json:"holds,omitempty"` // requests delayed by this rebalance
 }
 
 // Count formats a number with a pluralized noun, such as "3 voters".
