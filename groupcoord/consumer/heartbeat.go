@@ -290,8 +290,7 @@ func (c *Protocol) leave(g *group.Group, r core.Request, req *kmsg.ConsumerGroup
 	} else {
 		c.Remove(g, m, "leave", group.MemberText(m)+" left")
 	}
-	g.Draft.Answers = append(g.Draft.Answers, core.Action{Request: r.ID, Answer: resp})
-	g.Draft.Requests = append(g.Draft.Requests, r)
+	c.RespondAfterDraft(g, r, resp)
 }
 
 // Remove removes a member, and downgrades the group if only classic members remain.
@@ -340,22 +339,17 @@ func (c *Protocol) Tell(g *group.Group, t group.Reply) {
 		return
 	}
 	m = c.advance(g, m, t.Owned, t.Heard)
-	a := core.Action{Request: t.Request.ID}
+	var resp kmsg.Response
 	switch req := t.Request.Kafka.Body.(type) {
 	case *kmsg.ConsumerGroupHeartbeatRequest:
-		a.Answer = c.heartbeatAnswer(req, m, t)
+		resp = c.heartbeatAnswer(req, m, t)
 	case *kmsg.JoinGroupRequest:
-		a.Answer = joinedConsumer(m, req.Version)
+		resp = joinedConsumer(m, req.Version)
 		if s := g.Sessions[m.ID]; s != nil {
 			s.JoinBy, s.SyncBy = core.Never, c.At(c.Now+group.Milliseconds(m.RebalanceMs))
 		}
 	}
-	if g.Draft == nil {
-		c.Do(a)
-		return
-	}
-	g.Draft.Answers = append(g.Draft.Answers, a)
-	g.Draft.Requests = append(g.Draft.Requests, t.Request)
+	c.RespondAfterDraft(g, t.Request, resp)
 }
 
 func (c *Protocol) heartbeatAnswer(req *kmsg.ConsumerGroupHeartbeatRequest, m *state.Member, t group.Reply) *kmsg.ConsumerGroupHeartbeatResponse {

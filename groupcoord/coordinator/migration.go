@@ -383,13 +383,7 @@ func (c *migration) sync(g *group.Group, r core.Request, req *kmsg.SyncGroupRequ
 	resp := req.ResponseKind().(*kmsg.SyncGroupResponse)
 	resp.ProtocolType, resp.Protocol = req.ProtocolType, req.Protocol
 	resp.MemberAssignment = c.assignment(m, m.Consumer.Assigned)
-	a := core.Action{Request: r.ID, Answer: resp}
-	if g.Draft == nil {
-		c.Do(a)
-		return
-	}
-	g.Draft.Answers = append(g.Draft.Answers, a)
-	g.Draft.Requests = append(g.Draft.Requests, r)
+	c.RespondAfterDraft(g, r, resp)
 }
 
 // startRejoinTimer starts the member's rebalance timeout, unless it is already running.

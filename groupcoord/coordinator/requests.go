@@ -264,13 +264,7 @@ func (c *Coordinator) leave(g *group.Group, r core.Request, req *kmsg.LeaveGroup
 		}
 		resp.Members = append(resp.Members, out)
 	}
-	a := core.Action{Request: r.ID, Answer: resp}
-	if g.Draft == nil {
-		c.Do(a)
-		return
-	}
-	g.Draft.Answers = append(g.Draft.Answers, a)
-	g.Draft.Requests = append(g.Draft.Requests, r)
+	c.RespondAfterDraft(g, r, resp)
 }
 
 // removeMember handles one member of a LeaveGroup. Administrators may identify a static member by

@@ -111,8 +111,20 @@ func (c *Groups) TopicName(t id.TopicID) string {
 	return ""
 }
 
-// Busy reports whether the group's row may move under us: a put is in flight, or one with an unknown outcome was.
+// Busy reports whether the group's row may still change, because a put is in flight or has an
+// unknown outcome.
 func (c *Groups) Busy(g *Group) bool { return g.Put != nil || g.RetryAt != core.Never }
+
+// RespondAfterDraft sends resp once the group's draft is applied, or immediately if it has none.
+func (c *Groups) RespondAfterDraft(g *Group, r core.Request, resp kmsg.Response) {
+	a := core.Action{Request: r.ID, Answer: resp}
+	if g.Draft == nil {
+		c.Do(a)
+		return
+	}
+	g.Draft.Answers = append(g.Draft.Answers, a)
+	g.Draft.Requests = append(g.Draft.Requests, r)
+}
 
 // knowsRebalance is the first JoinGroup version whose clients all rejoin after
 // REBALANCE_IN_PROGRESS. It is fatal to Java consumers before 2.7, and librdkafka passes it to the

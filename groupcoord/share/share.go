@@ -154,8 +154,7 @@ func (c *Protocol) leave(g *group.Group, r core.Request, req *heartbeat, m *stat
 	c.remove(g, m, "leave", group.MemberText(m)+" left")
 	resp := req.ResponseKind().(*kmsg.ShareGroupHeartbeatResponse)
 	resp.MemberID, resp.MemberEpoch = &req.MemberID, leaves
-	g.Draft.Answers = append(g.Draft.Answers, core.Action{Request: r.ID, Answer: resp})
-	g.Draft.Requests = append(g.Draft.Requests, r)
+	c.RespondAfterDraft(g, r, resp)
 }
 
 func (c *Protocol) remove(g *group.Group, m *state.Member, cause, text string) {
@@ -262,13 +261,7 @@ func (c *Protocol) respond(g *group.Group, t group.Reply) {
 		c.Refuse(t.Request, kerr.UnknownMemberID, "the member was removed while its request was pending")
 		return
 	}
-	a := core.Action{Request: t.Request.ID, Answer: c.response(g, m, t.Request.Kafka.Body.(*heartbeat))}
-	if g.Draft == nil {
-		c.Do(a)
-		return
-	}
-	g.Draft.Answers = append(g.Draft.Answers, a)
-	g.Draft.Requests = append(g.Draft.Requests, t.Request)
+	c.RespondAfterDraft(g, t.Request, c.response(g, m, t.Request.Kafka.Body.(*heartbeat)))
 }
 
 // response includes the assignment if the member's epoch is old or it sent its subscription.

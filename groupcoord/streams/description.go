@@ -43,8 +43,7 @@ func (c *Protocol) Describe(g *group.Group, r core.Request, req *description) {
 	d := g.Edit()
 	s := *d.Row.Streams
 	s.Description, d.Row.Streams = b, &s
-	d.Answers = append(d.Answers, core.Action{Request: r.ID, Answer: req.ResponseKind()})
-	d.Requests = append(d.Requests, r)
+	c.RespondAfterDraft(g, r, req.ResponseKind())
 }
 
 // Described returns a group's stored description, or nil.

@@ -395,8 +395,7 @@ func (c *Protocol) leave(g *group.Group, r core.Request, req *heartbeat) {
 	}
 	resp := req.ResponseKind().(*kmsg.StreamsGroupHeartbeatResponse)
 	resp.MemberID, resp.MemberEpoch, resp.Status = req.MemberID, req.MemberEpoch, []kmsg.StreamsGroupHeartbeatResponseStatus{}
-	g.Draft.Answers = append(g.Draft.Answers, core.Action{Request: r.ID, Answer: resp})
-	g.Draft.Requests = append(g.Draft.Requests, r)
+	c.RespondAfterDraft(g, r, resp)
 }
 
 // Remove removes a member and requests a new epoch.

@@ -9,7 +9,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/barnabas-mq/barnabas/groupcoord/core"
 	"github.com/barnabas-mq/barnabas/groupcoord/group"
 	"github.com/barnabas-mq/barnabas/groupcoord/topology"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -35,13 +34,7 @@ func (c *Protocol) respond(g *group.Group, t group.Reply) {
 	req := t.Request.Kafka.Body.(*heartbeat)
 	has := owned(req)
 	m = c.advance(g, m, has)
-	a := core.Action{Request: t.Request.ID, Answer: c.response(g, m, req, t.Full || missed(m.Streams, has))}
-	if g.Draft == nil {
-		c.Do(a)
-		return
-	}
-	g.Draft.Answers = append(g.Draft.Answers, a)
-	g.Draft.Requests = append(g.Draft.Requests, t.Request)
+	c.RespondAfterDraft(g, t.Request, c.response(g, m, req, t.Full || missed(m.Streams, has)))
 }
 
 // missed reports whether a member lacks assigned tasks, which suggests a lost response. As in
