@@ -51,9 +51,7 @@ func (h *topicHandlers) createTopics(ctx context.Context, c *call, req *kmsg.Cre
 		} else if f = limitFault; f == nil {
 			f = h.createTopic(ctx, c, req, t, &out)
 		}
-		if f != nil {
-			out.ErrorCode, out.ErrorMessage = f.code, f.message()
-		}
+		out.ErrorCode, out.ErrorMessage = f.codeAndMessage()
 		resp.Topics[i] = out
 	})
 	return resp

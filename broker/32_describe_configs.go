@@ -60,9 +60,7 @@ func (h *configHandlers) describeConfigs(_ context.Context, _ *call, req *kmsg.D
 		default:
 			f = faultOf(kerr.InvalidRequest, fmt.Sprintf("this request does not support configuration resource type %d", r.ResourceType))
 		}
-		if f != nil {
-			out.ErrorCode, out.ErrorMessage = f.code, f.message()
-		}
+		out.ErrorCode, out.ErrorMessage = f.codeAndMessage()
 		if out.Configs == nil {
 			out.Configs = []kmsg.DescribeConfigsResponseResourceConfig{}
 		}

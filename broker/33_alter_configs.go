@@ -52,9 +52,7 @@ func (h *configHandlers) alterConfigs(ctx context.Context, _ *call, req *kmsg.Al
 		} else {
 			f = h.alterResource(ctx, r.ResourceType, r.ResourceName, req.ValidateOnly, decide)
 		}
-		if f != nil {
-			out.ErrorCode, out.ErrorMessage = f.code, f.message()
-		}
+		out.ErrorCode, out.ErrorMessage = f.codeAndMessage()
 		resp.Resources = append(resp.Resources, out)
 	}
 	return resp

@@ -43,9 +43,7 @@ func (h *topicHandlers) createPartitions(ctx context.Context, c *call, req *kmsg
 		} else if f = limitFault; f == nil {
 			f = h.growTopic(ctx, c, req, t)
 		}
-		if f != nil {
-			out.ErrorCode, out.ErrorMessage = f.code, f.message()
-		}
+		out.ErrorCode, out.ErrorMessage = f.codeAndMessage()
 		resp.Topics[i] = out
 	})
 	return resp

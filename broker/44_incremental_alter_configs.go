@@ -48,9 +48,7 @@ func (h *configHandlers) incrementalAlterConfigs(ctx context.Context, _ *call, r
 		} else {
 			f = h.alterResource(ctx, r.ResourceType, r.ResourceName, req.ValidateOnly, decide)
 		}
-		if f != nil {
-			out.ErrorCode, out.ErrorMessage = f.code, f.message()
-		}
+		out.ErrorCode, out.ErrorMessage = f.codeAndMessage()
 		resp.Resources = append(resp.Resources, out)
 	}
 	return resp

@@ -19,42 +19,22 @@ type feature struct {
 
 // features is sorted by name.
 var features = []feature{
-	{"eligible.leader.replicas.version", 0, 1, eligibleVersion},   // KIP-966
-	{"group.version", 0, 1, always1},                              // consumer groups (KIP-848)
-	{"metadata.version", 7, 30, func(uint32) int16 { return 30 }}, // 4.3: consoles know no higher one
-	{"share.version", 0, 1, shareVersion},                         // share groups (KIP-932)
-	{"streams.version", 0, 1, streamsVersion},                     // groups of Kafka Streams applications (KIP-1071)
-	{"transaction.version", 0, 2, transactionVersion},             // 2: an epoch for each transaction (KIP-890)
+	{"eligible.leader.replicas.version", 0, 1, fromLevel(state.EligibleLevel, 1)}, // KIP-966
+	{"group.version", 0, 1, fromLevel(0, 1)},                                      // consumer groups (KIP-848)
+	{"metadata.version", 7, 30, fromLevel(0, 30)},                                 // 4.3, the highest that Kafka UIs recognize
+	{"share.version", 0, 1, fromLevel(state.ShareLevel, 1)},                       // share groups (KIP-932)
+	{"streams.version", 0, 1, fromLevel(state.StreamsLevel, 1)},                   // groups of Kafka Streams applications (KIP-1071)
+	{"transaction.version", 0, 2, fromLevel(state.TransactionsLevel, 2)},          // 2: an epoch for each transaction (KIP-890)
 }
 
-func always1(uint32) int16 { return 1 }
-
-func eligibleVersion(level uint32) int16 {
-	if level < state.EligibleLevel {
-		return 0
+// fromLevel returns a feature.at that yields version from feature level first on, and 0 below it.
+func fromLevel(first uint32, version int16) func(uint32) int16 {
+	return func(level uint32) int16 {
+		if level < first {
+			return 0
+		}
+		return version
 	}
-	return 1
-}
-
-func shareVersion(level uint32) int16 {
-	if level < state.ShareLevel {
-		return 0
-	}
-	return 1
-}
-
-func streamsVersion(level uint32) int16 {
-	if level < state.StreamsLevel {
-		return 0
-	}
-	return 1
-}
-
-func transactionVersion(level uint32) int16 {
-	if level < state.TransactionsLevel {
-		return 0
-	}
-	return 2
 }
 
 // addFeatures adds the supported and finalized features. Their epoch is the feature level, because
