@@ -4,13 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/broker/internal/auth"
 	"github.com/barnabas-mq/barnabas/broker/oauthbearer"
+	"github.com/barnabas-mq/barnabas/internal/clock"
 )
 
 const saslAuthenticateKey = 36
@@ -19,12 +19,7 @@ var saslAuthenticateAPI = registerEarly(saslAuthenticateKey, 2, (*handlers).sasl
 
 // delayAuthFailure waits for Config.RefusalDelay, to slow down authentication retries.
 func (b *broker) delayAuthFailure(ctx context.Context) {
-	t := time.NewTimer(b.cfg.RefusalDelay)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-ctx.Done():
-	}
+	clock.Sleep(ctx, b.cfg.RefusalDelay)
 }
 
 // saslAuthenticate performs one step of the SASL exchange. A failure closes the connection.

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/partition"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
@@ -50,10 +51,7 @@ func (b *broker) awaitOffsetsTopic(ctx context.Context, topic string) {
 	ctx, cancel := context.WithTimeout(ctx, min(offsetsTopicOpenWait, offsetsTopicOpenWait-time.Since(time.UnixMilli(t.Stat.Ctime))))
 	defer cancel()
 	for ctx.Err() == nil && !b.offsetsTopicReadable() {
-		select {
-		case <-ctx.Done():
-		case <-time.After(offsetsTopicOpenPoll):
-		}
+		clock.Sleep(ctx, offsetsTopicOpenPoll)
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/authorizer"
+	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/memory"
 )
 
@@ -107,10 +108,7 @@ func (s *Server) Serve(ln net.Listener, as Listener) error {
 			return fmt.Errorf("broker: listener %s at %s: %w", as.Name, ln.Addr(), err)
 		case err != nil: // transient, such as EMFILE or ECONNABORTED
 			s.log.Warn("broker: accept failed; retrying", "listener", as.Name, "error", err, "in", backoff)
-			select {
-			case <-time.After(backoff):
-			case <-s.ctx.Done():
-			}
+			clock.Sleep(s.ctx, backoff)
 			backoff = min(2*backoff, time.Second)
 			continue
 		}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/broker/internal/transport"
 	"github.com/barnabas-mq/barnabas/broker/quota"
+	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -209,9 +210,7 @@ func (c *conn) awaitUnmute(ctx context.Context) error {
 		if left <= 0 {
 			return nil
 		}
-		select {
-		case <-time.After(left):
-		case <-ctx.Done():
+		if !clock.Sleep(ctx, left) {
 			return context.Cause(ctx)
 		}
 	}
@@ -225,10 +224,7 @@ func (c *conn) checkConnectionRate(ctx context.Context) error {
 	}
 	refused := transport.Refuse("connection rate", "address %s exceeded its connection creation rate quota", c.host)
 	c.srv.lines.Log(c.srv.log, slog.LevelWarn, lineKind{host: c.host, why: refused.Reason}, time.Now(), "connection closed: "+refused.Message, "address", c.addr, "listener", c.listener)
-	select { // so that the client does not try again at once
-	case <-time.After(delay):
-	case <-ctx.Done():
-	}
+	clock.Sleep(ctx, delay) // so that the client does not retry immediately
 	return refused
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/cli/balance"
+	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
@@ -453,10 +454,8 @@ func blockedReassignment(ctx context.Context, adm *kadm.Client, moving kadm.Topi
 
 func pollUntil(ctx context.Context, rests func() bool) error {
 	for !rests() {
-		select {
-		case <-ctx.Done():
+		if !clock.Sleep(ctx, reassignPollInterval) {
 			return fmt.Errorf("reassignments in progress continue on the brokers: %w", ctx.Err())
-		case <-time.After(reassignPollInterval):
 		}
 	}
 	return nil

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+
+	"github.com/barnabas-mq/barnabas/internal/clock"
 )
 
 const initHelp = `Initialize a new cluster on its first node.
@@ -75,10 +77,8 @@ func (a *app) retryDial(ctx context.Context, wait time.Duration, addr string, se
 		if first {
 			fmt.Fprintf(a.Err, "waiting up to %s for the node at %s\n", wait, addr)
 		}
-		select {
-		case <-ctx.Done():
+		if !clock.Sleep(ctx, 100*time.Millisecond) {
 			return ctx.Err()
-		case <-time.After(100 * time.Millisecond):
 		}
 	}
 }

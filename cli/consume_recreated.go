@@ -9,6 +9,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/barnabas-mq/barnabas/internal/clock"
 )
 
 const topicIDInterval = 2 * time.Second
@@ -98,12 +100,7 @@ func (w *topicWatch) rewind(_ context.Context, offsets map[string]map[int32]kgo.
 
 // repeat calls fn after each interval until ctx ends.
 func repeat(ctx context.Context, interval time.Duration, fn func()) {
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(interval):
-			fn()
-		}
+	for clock.Sleep(ctx, interval) {
+		fn()
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/display"
 )
 
@@ -90,10 +91,8 @@ func (a *app) moveGroup(ctx context.Context, adm *kadm.Client, name, to string, 
 			a.printf("%s  %s; waiting for: %s\n", time.Now().Format(time.TimeOnly), line, strings.Join(missing, "; "))
 			reported = line
 		}
-		select {
-		case <-ctx.Done():
+		if !clock.Sleep(ctx, movePollInterval) {
 			return ctx.Err()
-		case <-time.After(movePollInterval):
 		}
 		views, err := describeGroups(ctx, adm, name)
 		if err != nil {

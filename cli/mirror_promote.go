@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/mirror/api"
 )
 
@@ -62,10 +63,8 @@ func (a *app) awaitPromotion(c *mirrorCall, deadline time.Time) error {
 		if shown = resp.Waiting; last {
 			return errors.Join(a.printResult(resp, ""), errors.New("the topics are not ready; nothing was promoted, and mirroring continues"))
 		}
-		select {
-		case <-c.Context().Done():
+		if !clock.Sleep(c.Context(), 250*time.Millisecond) {
 			return c.Context().Err()
-		case <-time.After(250 * time.Millisecond):
 		}
 	}
 }

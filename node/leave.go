@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/raftmeta"
 )
 
@@ -19,10 +20,7 @@ func (n *node) handOver(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, leaveLimit)
 	defer cancel()
 	if transferred > 0 {
-		select {
-		case <-ctx.Done():
-		case <-time.After(handOverLinger):
-		}
+		clock.Sleep(ctx, handOverLinger)
 	}
 	n.handOverRaft(ctx) // last: an election would delay the notification of new partition leaders
 }

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
 )
@@ -121,10 +122,8 @@ func (im *Import) Follow(ctx context.Context, equal func()) error {
 				said = true
 				equal()
 			}
-			select {
-			case <-ctx.Done():
+			if !clock.Sleep(ctx, max(pollInterval, idleFactor*took)) {
 				return ctx.Err()
-			case <-time.After(max(pollInterval, idleFactor*took)):
 			}
 			continue
 		}

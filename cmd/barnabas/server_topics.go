@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/node/config"
 )
 
@@ -74,10 +75,8 @@ func createStartupTopic(ctx context.Context, c config.Config, entry string, log 
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.Topics = append(req.Topics, topic)
 	for warned := false; ; {
-		select {
-		case <-ctx.Done():
+		if !clock.Sleep(ctx, createTopicsPause) {
 			return ctx.Err()
-		case <-time.After(createTopicsPause):
 		}
 		if checkHealth(ctx, c) != nil {
 			continue

@@ -11,6 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/parallel"
 )
 
@@ -92,12 +93,7 @@ func pause(ctx context.Context, deadline time.Time) bool {
 	if !time.Now().Before(deadline) {
 		return false
 	}
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(pollInterval):
-		return true
-	}
+	return clock.Sleep(ctx, pollInterval)
 }
 
 // The sides of a comparison, as indexes.

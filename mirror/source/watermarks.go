@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/mirror/extension"
 )
@@ -57,10 +58,8 @@ func (c *Cluster) EndsAt(ctx context.Context, topics []string, index id.Index) (
 		if !errors.Is(err, kerr.OffsetNotAvailable) || time.Since(began) > markerWait {
 			return ends, err
 		}
-		select {
-		case <-ctx.Done():
+		if !clock.Sleep(ctx, 5*time.Millisecond+time.Since(began)/4) {
 			return nil, ctx.Err()
-		case <-time.After(5*time.Millisecond + time.Since(began)/4):
 		}
 	}
 }

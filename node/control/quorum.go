@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/cluster"
+	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/lease"
 	"github.com/barnabas-mq/barnabas/raftmeta"
@@ -338,10 +339,8 @@ func (q *Quorum) changeVoters(ctx context.Context, change func() error) error {
 	q.changing.Lock()
 	defer q.changing.Unlock()
 	for !q.voting.MayChange(time.Since(q.began)) {
-		select {
-		case <-ctx.Done():
+		if !clock.Sleep(ctx, changePause) {
 			return ctx.Err()
-		case <-time.After(changePause):
 		}
 	}
 	defer func() { q.voting.Changed(time.Since(q.began)) }() // a failed change may still have committed

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 )
 
@@ -124,10 +125,7 @@ func (e *Ensemble) Call(ctx context.Context, op jute.Op, r Request) (Reply, erro
 		case time.Since(begun) > retryTimeout:
 			return Reply{}, fmt.Errorf("no response from %s for %v: %v", strings.Join(e.Addrs, ","), retryTimeout, err)
 		}
-		select {
-		case <-time.After(200 * time.Millisecond):
-		case <-ctx.Done():
-		}
+		clock.Sleep(ctx, 200*time.Millisecond)
 	}
 }
 

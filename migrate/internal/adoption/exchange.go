@@ -15,6 +15,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/cluster"
 	"github.com/barnabas-mq/barnabas/cluster/trust"
+	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
@@ -181,10 +182,8 @@ func (x *exchange[O, V]) agree(ctx context.Context, offer *O, token string) (*V,
 			}
 			x.waiting(err.Error())
 		}
-		select {
-		case <-ctx.Done():
+		if !clock.Sleep(ctx, pollInterval) {
 			return nil, ctx.Err()
-		case <-time.After(pollInterval):
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
 )
 
@@ -176,10 +177,8 @@ func (n *Node) WatchOldFiles(ctx context.Context, report func(notice string)) {
 				n.site.oldSystem(), FormatBytes(usage.ExclusiveBytes), FormatBytes(usage.Bytes-usage.ExclusiveBytes)))
 			measured = time.Now()
 		}
-		select {
-		case <-ctx.Done():
+		if !clock.Sleep(ctx, time.Second) {
 			return
-		case <-time.After(time.Second):
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
@@ -61,10 +62,8 @@ func (w *writer) awaitBrokers(ctx context.Context) error {
 		if time.Now().After(deadline) {
 			return fmt.Errorf("brokers are registered in ZooKeeper (%s): stop Kafka and barnabas on all hosts, and run only ZooKeeper", abbreviate(ids))
 		}
-		select {
-		case <-ctx.Done():
+		if !clock.Sleep(ctx, 250*time.Millisecond) {
 			return ctx.Err()
-		case <-time.After(250 * time.Millisecond):
 		}
 	}
 }
