@@ -48,10 +48,7 @@ func (h *topicHandlers) electLeaders(ctx context.Context, _ *call, req *kmsg.Ele
 	asked, all := req.Topics, req.Topics == nil
 	if all {
 		v.Topics(func(t *state.Topic) bool {
-			r := kmsg.ElectLeadersRequestTopic{Topic: t.Name}
-			for p := range t.Partitions {
-				r.Partitions = append(r.Partitions, p)
-			}
+			r := kmsg.ElectLeadersRequestTopic{Topic: t.Name, Partitions: state.AllPartitions(t.Partitions)}
 			asked = append(asked, r)
 			return true
 		})

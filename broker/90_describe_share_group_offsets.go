@@ -55,10 +55,7 @@ func shareOffsets(v *state.View, g *kmsg.DescribeShareGroupOffsetsRequestGroup) 
 	asked := g.Topics
 	if asked == nil {
 		for _, t := range shareTopics(v, g.GroupID) {
-			topic := kmsg.DescribeShareGroupOffsetsRequestGroupTopic{Topic: t.Name}
-			for n := range t.Partitions {
-				topic.Partitions = append(topic.Partitions, n)
-			}
+			topic := kmsg.DescribeShareGroupOffsetsRequestGroupTopic{Topic: t.Name, Partitions: state.AllPartitions(t.Partitions)}
 			asked = append(asked, topic)
 		}
 	}

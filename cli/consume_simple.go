@@ -4,7 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sort"
+	"maps"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -197,11 +198,7 @@ func (o consumeOptions) spans(ctx context.Context, topic string, at startAt) (ma
 }
 
 func partitionRange(parts map[int32]kadm.ListedOffset) string {
-	var ps []int
-	for p := range parts {
-		ps = append(ps, int(p))
-	}
-	sort.Ints(ps)
+	ps := slices.Sorted(maps.Keys(parts))
 	if len(ps) == 0 {
 		return "none"
 	}

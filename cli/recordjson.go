@@ -97,8 +97,7 @@ func text(b []byte) *string {
 	if b == nil {
 		return nil
 	}
-	s := string(b)
-	return &s
+	return new(string(b))
 }
 
 func printJSON(w *bufio.Writer, r *kgo.Record) error {

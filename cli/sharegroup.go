@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -38,10 +39,7 @@ func shareGroups(ctx context.Context, adm *kadm.Client, names []string) (map[str
 	if len(out) == 0 {
 		return out, nil
 	}
-	var shares []string
-	for name := range out {
-		shares = append(shares, name)
-	}
+	shares := slices.Collect(maps.Keys(out))
 	offsets, err := adm.DescribeShareGroupOffsets(ctx, shares...)
 	if err != nil {
 		return nil, fmt.Errorf("describe groups: %w", err)

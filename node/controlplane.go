@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -109,9 +110,7 @@ func groupsConfig(g config.Groups, maxMetadata int) core.Config {
 	c.ShareHeartbeat, c.ShareSession, c.ShareMaxSize = g.ShareHeartbeat, g.ShareSession, g.ShareMaxSize
 	c.StreamsStandbys, c.StreamsDelay = g.StreamsStandbys, g.StreamsDelay
 	c.Migration = map[string]core.Migration{"upgrade": core.MigrateUp, "downgrade": core.MigrateDown, "disabled": core.MigrateNone}[g.Migration]
-	if c.InitialDelay == 0 {
-		c.InitialDelay = -1
-	}
+	c.InitialDelay = cmp.Or(c.InitialDelay, -1)
 	return c
 }
 

@@ -5,6 +5,7 @@
 package delegation
 
 import (
+	"cmp"
 	"crypto/hmac"
 	"crypto/sha512"
 	"encoding/json"
@@ -75,9 +76,7 @@ func Decode(data []byte) (t Token, err error) {
 	if err := json.Unmarshal(data, &r); err != nil {
 		return t, err
 	}
-	if r.Requester == "" {
-		r.Requester = r.Owner
-	}
+	r.Requester = cmp.Or(r.Requester, r.Owner)
 	names := append([]string{r.Owner, r.Requester}, r.Renewers...)
 	for i, name := range names {
 		if names[i], err = url.QueryUnescape(name); err != nil || name == "" {

@@ -7,6 +7,7 @@ package telemetry
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/base64"
 	"encoding/binary"
 	"fmt"
@@ -160,9 +161,7 @@ func (s Subscriptions) Of(c *Client) Wanted {
 			w.Interval = s[i].interval
 		}
 	}
-	if w.Interval == 0 {
-		w.Interval = DefaultInterval
-	}
+	w.Interval = cmp.Or(w.Interval, DefaultInterval)
 	slices.Sort(w.Metrics)
 	w.Metrics = slices.Compact(w.Metrics)
 	if slices.Contains(w.Metrics, everything) {

@@ -185,7 +185,7 @@ func (d *demo) play(ctx context.Context, in *input) (res result, err error) {
 	if err != nil {
 		d.addFault(fmt.Errorf("read the owners: %w", err))
 	}
-	res.shares = sharesText(shares, d.options.members)
+	res.shares = sharesText(shares)
 	d.stopMembers()
 	res.totals = d.ledger.total()
 	res.took = time.Since(begin)

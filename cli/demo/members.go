@@ -3,10 +3,11 @@ package main
 import (
 	"context"
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"sort"
+	"slices"
 	"strings"
 	"time"
 
@@ -130,12 +131,8 @@ func memberOf(owner string) string {
 	return owner
 }
 
-func sharesText(shares map[string]int, members int) string {
-	names := make([]string, 0, len(shares))
-	for n := range shares {
-		names = append(names, n)
-	}
-	sort.Strings(names)
+func sharesText(shares map[string]int) string {
+	names := slices.Sorted(maps.Keys(shares))
 	var out []string
 	for _, n := range names {
 		out = append(out, fmt.Sprintf("%s:%d", n, shares[n]))

@@ -11,6 +11,7 @@
 package devcluster
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -132,12 +133,8 @@ func (c Config) withDefaults() (Config, error) {
 			return c, err
 		}
 	}
-	if c.ReadyTimeout == 0 {
-		c.ReadyTimeout = time.Minute
-	}
-	if c.StopTimeout == 0 {
-		c.StopTimeout = 20 * time.Second
-	}
+	c.ReadyTimeout = cmp.Or(c.ReadyTimeout, time.Minute)
+	c.StopTimeout = cmp.Or(c.StopTimeout, 20*time.Second)
 	if c.Log == nil {
 		c.Log = slog.New(slog.DiscardHandler)
 	}

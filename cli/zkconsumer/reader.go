@@ -3,6 +3,8 @@ package zkconsumer
 import (
 	"context"
 	"fmt"
+	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -113,10 +115,7 @@ func (c *Consumer) missingOffsets(ctx context.Context, base []kgo.Opt, claims []
 	defer adm.Close()
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.RebalanceBackoff)
 	defer cancel()
-	var names []string
-	for t := range topics {
-		names = append(names, t)
-	}
+	names := slices.Collect(maps.Keys(topics))
 	list := adm.ListEndOffsets
 	if c.cfg.FromStart {
 		list = adm.ListStartOffsets

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -75,18 +76,11 @@ func serverCommand() *cobra.Command {
 	f.StringVar(&o.defaultLogDir, "default-log-dir", "", "data directory to use if no file, variable or flag sets log.dirs")
 	f.BoolVar(&o.listKeys, "list-keys", false, "print every key with its default and environment variable, and exit")
 	f.BoolVar(&o.stopWithStdin, "stop-with-stdin", false, "also stop when standard input closes, so that the broker exits with its parent")
-	f.StringVar(&o.logLevel, "log-level", envOr("BARNABAS_LOG_LEVEL", "info"), "log level: debug, info, warn or error")
-	f.StringVar(&o.logFormat, "log-format", envOr("BARNABAS_LOG_FORMAT", "text"), "log format: text or json")
+	f.StringVar(&o.logLevel, "log-level", cmp.Or(os.Getenv("BARNABAS_LOG_LEVEL"), "info"), "log level: debug, info, warn or error")
+	f.StringVar(&o.logFormat, "log-format", cmp.Or(os.Getenv("BARNABAS_LOG_FORMAT"), "text"), "log format: text or json")
 	configload.AddFlags(f)
 	cmd.MarkFlagsMutuallyExclusive("health", "check")
 	return cmd
-}
-
-func envOr(name, otherwise string) string {
-	if v := os.Getenv(name); v != "" {
-		return v
-	}
-	return otherwise
 }
 
 func listKeys(out io.Writer) error {

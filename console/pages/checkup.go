@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -226,11 +227,7 @@ func (a *advice) clients(all []Client) {
 		}
 	}
 	if len(old) > 0 {
-		names := make([]string, 0, len(old))
-		for name := range old {
-			names = append(names, name)
-		}
-		slices.Sort(names)
+		names := slices.Sorted(maps.Keys(old))
 		a.add(severityNote, "Clients", "%s that Apache Kafka 4 does not support: %s. See the Clients page of the console.", display.Count(len(names), "client"), abbreviate(names))
 	}
 }

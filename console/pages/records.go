@@ -291,10 +291,7 @@ func (b *recordsBody) read(v *visit, t *state.Topic, from, ends map[id.TopicPart
 // offset, and the bytes received. Calls to wanted are serialized.
 func fetch(v *visit, t *state.Topic, from map[id.TopicPartition]id.Offset, wanted func(*record.Record) bool) (out []recordRow, next map[id.TopicPartition]id.Offset, size int, err error) {
 	next = map[id.TopicPartition]id.Offset{}
-	var of []id.TopicPartition
-	for tp := range from {
-		of = append(of, tp)
-	}
+	of := slices.Collect(maps.Keys(from))
 	var mu sync.Mutex
 	byLeader(v, of, func(leader id.BrokerID, led []id.TopicPartition) {
 		req, topic := kmsg.NewPtrFetchRequest(), kmsg.NewFetchRequestTopic()

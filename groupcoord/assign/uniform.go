@@ -2,6 +2,7 @@ package assign
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
@@ -31,11 +32,7 @@ func newUniform(members []Member, partitions map[id.TopicID][]int32) *uniform {
 		u.same = u.same && slices.Equal(sortedTopics(members[i].Topics), sortedTopics(members[0].Topics))
 	}
 	there := map[state.TopicIDPartition]bool{}
-	topics := make([]id.TopicID, 0, len(u.readers))
-	for t := range u.readers {
-		topics = append(topics, t)
-	}
-	topics = sortedTopics(topics)
+	topics := slices.SortedFunc(maps.Keys(u.readers), state.CompareTopicIDs)
 	for _, t := range topics {
 		for _, n := range partitions[t] {
 			there[state.TopicIDPartition{Topic: t, Partition: n}] = true

@@ -12,6 +12,7 @@
 package consumer
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -95,10 +96,7 @@ func (c *Protocol) Heartbeat(g *group.Group, r core.Request, req *kmsg.ConsumerG
 		c.Refuse(r, e, why)
 		return
 	}
-	member := req.MemberID
-	if member == "" {
-		member = r.Kafka.Nonce
-	}
+	member := cmp.Or(req.MemberID, r.Kafka.Nonce)
 	var owned state.PartitionSet
 	for _, t := range req.Topics {
 		owned = append(owned, state.TopicPartitions{TopicID: t.TopicID, Partitions: t.Partitions})

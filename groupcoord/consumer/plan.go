@@ -3,6 +3,7 @@ package consumer
 import (
 	"fmt"
 	"hash/fnv"
+	"maps"
 	"slices"
 	"strings"
 
@@ -108,11 +109,7 @@ func (c *Protocol) assignorInput(g *group.Group) (map[id.TopicID][]int32, []assi
 
 // digest hashes the assignable partitions.
 func digest(partitions map[id.TopicID][]int32) uint64 {
-	topics := make([]id.TopicID, 0, len(partitions))
-	for t := range partitions {
-		topics = append(topics, t)
-	}
-	slices.SortFunc(topics, state.CompareTopicIDs)
+	topics := slices.SortedFunc(maps.Keys(partitions), state.CompareTopicIDs)
 	h := fnv.New64a()
 	for _, t := range topics {
 		_, _ = h.Write(t[:])

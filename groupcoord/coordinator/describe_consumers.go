@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -34,9 +35,7 @@ func (c *Coordinator) describeConsumers(r core.Request, req *kmsg.ConsumerGroupD
 			out.ErrorCode, why = kerr.GroupIDNotFound.Code, "Group "+name+" is not a consumer group."
 		default:
 			out.State, out.Epoch, out.AssignmentEpoch, out.AssignorName = st, row.Generation, row.Generation, row.Protocol
-			if out.AssignorName == "" {
-				out.AssignorName = assign.Assignors[0]
-			}
+			out.AssignorName = cmp.Or(out.AssignorName, assign.Assignors[0])
 			for _, m := range row.Members {
 				out.Members = append(out.Members, c.describeConsumer(m))
 			}

@@ -14,6 +14,7 @@
 package export
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -69,18 +70,10 @@ func (c Config) withDefaults() Config {
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
-	if c.Format == 0 {
-		c.Format = Format3
-	}
-	if c.Linger == 0 {
-		c.Linger = time.Second
-	}
-	if c.Retry == 0 {
-		c.Retry = 500 * time.Millisecond
-	}
-	if c.MaxRecord == 0 {
-		c.MaxRecord = 900 << 10
-	}
+	c.Format = cmp.Or(c.Format, Format3)
+	c.Linger = cmp.Or(c.Linger, time.Second)
+	c.Retry = cmp.Or(c.Retry, 500*time.Millisecond)
+	c.MaxRecord = cmp.Or(c.MaxRecord, 900<<10)
 	return c
 }
 

@@ -8,6 +8,7 @@
 package group
 
 import (
+	"maps"
 	"slices"
 	"time"
 
@@ -146,12 +147,7 @@ func (g *Group) Everyone() []*state.Member {
 
 // Arrived returns the parked joins in arrival order.
 func (g *Group) Arrived() []*Join {
-	js := make([]*Join, 0, len(g.Joins))
-	for _, j := range g.Joins {
-		js = append(js, j)
-	}
-	slices.SortFunc(js, func(a, b *Join) int { return a.Order - b.Order })
-	return js
+	return slices.SortedFunc(maps.Values(g.Joins), func(a, b *Join) int { return a.Order - b.Order })
 }
 
 // State returns Kafka's name for the group's state.

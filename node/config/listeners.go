@@ -1,6 +1,7 @@
 package config
 
 import (
+	"maps"
 	"net"
 	"net/url"
 	"slices"
@@ -350,9 +351,7 @@ func (p *parser) chroots(c *Config) {
 	for _, v := range p.lists["zookeeper.chroots"] {
 		add("zookeeper.chroots", v)
 	}
-	for v := range set {
-		c.ZooKeeperChroots = append(c.ZooKeeperChroots, v)
-	}
+	c.ZooKeeperChroots = slices.AppendSeq(c.ZooKeeperChroots, maps.Keys(set))
 	sort.Strings(c.ZooKeeperChroots)
 }
 

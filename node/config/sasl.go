@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"net/url"
 	"regexp"
 	"slices"
@@ -142,12 +143,8 @@ func (p *parser) tokens(listener string) *Tokens {
 		MaxBackoff: time.Duration(number("jwks.endpoint.retry.backoff.max.ms")), Audiences: p.lists[name("sasl.oauthbearer.expected.audience")],
 		Issuer: text("expected.issuer"), Skew: time.Duration(number("clock.skew.seconds")) * time.Second, ScopeClaim: text("scope.claim.name"), SubClaim: text("sub.claim.name"),
 	}
-	if t.ScopeClaim == "" {
-		t.ScopeClaim = "scope"
-	}
-	if t.SubClaim == "" {
-		t.SubClaim = "sub"
-	}
+	t.ScopeClaim = cmp.Or(t.ScopeClaim, "scope")
+	t.SubClaim = cmp.Or(t.SubClaim, "sub")
 	for _, key := range []string{mechanismKeyPrefix(listener, oauthBearer) + "sasl.server.callback.handler.class", name("sasl.oauthbearer.jwt.validator.class")} {
 		if class := p.given[key]; class != "" && !slices.Contains(validators, class) {
 			p.fault(key, "%s is not supported: tokens are verified against a JWKS; remove this key, or set it to %s", class, validators[0])

@@ -1,6 +1,7 @@
 package clientports
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math"
@@ -81,10 +82,7 @@ func (sv *Servers) LimitKafka(v *state.View) {
 // zkConnections creates the ZooKeeper port's connection limit.
 func (sv *Servers) zkConnections() *connlimit.Limit {
 	all := OpenFiles() / 4
-	one := sv.Config.Network.ZooKeeperPerIP
-	if one == 0 {
-		one = max(all/2, 1)
-	}
+	one := cmp.Or(sv.Config.Network.ZooKeeperPerIP, max(all/2, 1))
 	l := connlimit.New(connlimit.Config{Clients: "zookeeper", Max: all, PerIP: one, Asks: true, Log: sv.Log.With("component", "node")})
 	sv.zkLimit.Store(l)
 	return l
