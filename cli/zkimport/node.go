@@ -44,11 +44,5 @@ type Source interface {
 
 // sameACL compares two ACLs, treating an empty one as the open ACL.
 func sameACL(a, b []jute.ACL) bool {
-	if len(a) == 0 {
-		a = jute.OpenACL
-	}
-	if len(b) == 0 {
-		b = jute.OpenACL
-	}
-	return slices.Equal(a, b)
+	return slices.Equal(orOpen(a), orOpen(b))
 }

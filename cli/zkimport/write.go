@@ -41,7 +41,7 @@ func (im *Import) put(ctx context.Context, e entry, n Node) (here Node, why reas
 			code, err = im.change(ctx, "data", e.path, jute.OpSetData, &jute.SetDataRequest{Path: im.To.at(e.path), Data: n.Data, Version: -1})
 		}
 		if err == nil && code == jute.OK && !sameACL(here.ACL, n.ACL) { // last, because the new ACL may deny further writes
-			code, err = im.change(ctx, "ACL", e.path, jute.OpSetACL, &jute.SetACLRequest{Path: im.To.at(e.path), ACL: aclOf(n), Version: -1})
+			code, err = im.change(ctx, "ACL", e.path, jute.OpSetACL, &jute.SetACLRequest{Path: im.To.at(e.path), ACL: orOpen(n.ACL), Version: -1})
 		}
 		if err == nil && code == jute.NoNode {
 			continue
@@ -50,11 +50,12 @@ func (im *Import) put(ctx context.Context, e entry, n Node) (here Node, why reas
 	}
 }
 
-func aclOf(n Node) []jute.ACL {
-	if len(n.ACL) == 0 {
+// orOpen replaces an empty ACL with the open ACL that it stands for.
+func orOpen(acl []jute.ACL) []jute.ACL {
+	if len(acl) == 0 {
 		return jute.OpenACL
 	}
-	return n.ACL
+	return acl
 }
 
 func (im *Import) create(ctx context.Context, e entry, n Node) (jute.Code, error) {
@@ -64,7 +65,7 @@ func (im *Import) create(ctx context.Context, e entry, n Node) (jute.Code, error
 		return jute.OK, nil
 	}
 	part := jute.Part{Op: jute.OpCreate}
-	c := jute.CreateRequest{Path: im.To.at(e.path), Data: n.Data, ACL: aclOf(n)}
+	c := jute.CreateRequest{Path: im.To.at(e.path), Data: n.Data, ACL: orOpen(n.ACL)}
 	switch {
 	case n.Container:
 		c.Flags = jute.FlagContainer

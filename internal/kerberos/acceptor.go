@@ -29,7 +29,6 @@ type Config struct {
 // Acceptor authenticates clients. It is safe for concurrent use, and reloads a changed keytab.
 type Acceptor struct {
 	cfg     Config
-	log     *slog.Logger
 	service types.PrincipalName
 	realm   string
 	keys    *filecache.Files[*keytab.Keytab]
@@ -37,7 +36,7 @@ type Acceptor struct {
 
 // New reads the keytab.
 func New(cfg Config, log *slog.Logger) (*Acceptor, error) {
-	a := &Acceptor{cfg: cfg, log: log}
+	a := &Acceptor{cfg: cfg}
 	a.service, a.realm = types.ParseSPNString(cfg.Principal)
 	keys, err := cfg.read()
 	if err != nil {

@@ -272,7 +272,7 @@ func TestKeytabReload(t *testing.T) {
 	if _, err := old.authenticate(t, a); err == nil {
 		t.Error("the old key is still accepted")
 	}
-	if _, err := New(Config{Keytab: a.cfg.Keytab, Principal: "kafka/two.example.com@" + home}, a.log); err == nil || !strings.Contains(err.Error(), "no key for kafka/two") {
+	if _, err := New(Config{Keytab: a.cfg.Keytab, Principal: "kafka/two.example.com@" + home}, slog.New(slog.DiscardHandler)); err == nil || !strings.Contains(err.Error(), "no key for kafka/two") {
 		t.Errorf("keytab without the principal: %v", err)
 	}
 }

@@ -116,12 +116,14 @@ func (s *Site) rollingBack() bool {
 	return p == exported || p == vacated || p == restored || p == started && exists(s.file(rollbackFile))
 }
 
-func readJSON(file string, v any) error {
+func readJSON(file string, v any) error { return readEncoded(file, v, json.Unmarshal) }
+
+func readEncoded(file string, v any, decode func([]byte, any) error) error {
 	data, err := os.ReadFile(file)
 	if err != nil {
 		return err
 	}
-	if err := json.Unmarshal(data, v); err != nil {
+	if err := decode(data, v); err != nil {
 		return fmt.Errorf("%s is corrupt: %w", file, err)
 	}
 	return nil
@@ -154,16 +156,7 @@ func unpack(data []byte, v any) error {
 	return json.Unmarshal(data, v)
 }
 
-func readPacked(file string, v any) error {
-	data, err := os.ReadFile(file)
-	if err != nil {
-		return err
-	}
-	if err := unpack(data, v); err != nil {
-		return fmt.Errorf("%s is corrupt: %w", file, err)
-	}
-	return nil
-}
+func readPacked(file string, v any) error { return readEncoded(file, v, unpack) }
 
 func writePacked(file string, v any) error {
 	data, err := pack(v)

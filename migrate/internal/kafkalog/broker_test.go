@@ -275,7 +275,7 @@ func readLog(t *testing.T, l *log.Log) (all []string) {
 
 func readKafka(t *testing.T, dir string) (all []string) {
 	t.Helper()
-	check(t, ReadRecords(t.Context(), dir, func(b record.Batch, r *record.Record) error {
+	check(t, new(Bookmark).ReadRecords(t.Context(), dir, 0, func(b record.Batch, r *record.Record) error {
 		if !b.IsControl() {
 			all = append(all, describe(r.Offset, r.Timestamp, r.Key, r.Value))
 		}

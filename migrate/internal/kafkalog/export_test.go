@@ -61,7 +61,7 @@ func TestExportFormats(t *testing.T) {
 		dir, result := k.export(format, nil)
 		var offsets []id.Offset
 		var codec record.Codec
-		check(t, ReadRecords(t.Context(), dir, func(b record.Batch, r *record.Record) error {
+		check(t, new(Bookmark).ReadRecords(t.Context(), dir, 0, func(b record.Batch, r *record.Record) error {
 			if !b.IsControl() {
 				offsets, codec = append(offsets, r.Offset), b.Codec()
 			}

@@ -1,7 +1,6 @@
 package kafkalog
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -239,12 +238,6 @@ func (r *reader) invalidEntry(cause error) error {
 
 func (r *reader) corrupt(cause error) error {
 	return &CorruptError{Path: r.segment.path, Position: r.Position, Offset: r.Offset, Cause: cause}
-}
-
-// ReadRecords calls fn for each record and transaction marker in one of Kafka's partition
-// directories, in offset order. Kafka may be running. The arguments are valid until fn returns.
-func ReadRecords(ctx context.Context, dir string, fn func(record.Batch, *record.Record) error) error {
-	return new(Bookmark).ReadRecords(ctx, dir, 0, fn)
 }
 
 func eachRecord(codecs *record.Codecs, b record.Batch, fn func(*record.Record) error) error {

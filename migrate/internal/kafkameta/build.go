@@ -25,7 +25,6 @@ type Input struct {
 // Result is the first state of the adopted cluster.
 type Result struct {
 	Snapshot *state.Snapshot
-	View     *state.View
 	Leaders  map[id.TopicPartition]kafkalog.Summary // the authoritative logs
 	Findings []Finding                              // warnings, in addition to the Cluster's
 }
@@ -66,7 +65,7 @@ func Build(in Input) (*Result, error) {
 		return nil, err
 	}
 	s := b.im.Finish()
-	return &Result{s.Snapshot(), s.View(), b.leaders, found}, nil
+	return &Result{s.Snapshot(), b.leaders, found}, nil
 }
 
 // header puts every counter above all values that clients and logs may hold.
