@@ -18,16 +18,16 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 )
 
-type quiet struct{}
+type discardLogger struct{}
 
-func (quiet) Printf(string, ...any) {}
+func (discardLogger) Printf(string, ...any) {}
 
 // describe returns the compared attributes of each znode, by path.
 func (f *Files) describe() map[string]string {
 	all := map[string]string{}
 	for path, n := range f.nodes {
 		if !strings.HasPrefix(path, "/zookeeper") {
-			all[path] = fmt.Sprintf("%q null %v, %v, %d creates of which %d are left, ephemeral %v, container %v, %d ms", n.Data, n.Data == nil, n.ACL, n.Creates, len(n.names),
+			all[path] = fmt.Sprintf("%q null %v, %v, %d child creations, %d children, ephemeral %v, container %v, %d ms", n.Data, n.Data == nil, n.ACL, n.Creates, len(n.names),
 				n.Ephemeral, n.Container, n.TTL)
 		}
 	}
@@ -39,11 +39,11 @@ func (f *Files) describe() map[string]string {
 // an error.
 func TestFiles(t *testing.T) {
 	t.Parallel()
-	for _, packed := range []string{"", "gz", "snappy"} {
-		t.Run("snapshots "+packed, func(t *testing.T) {
+	for _, compression := range []string{"", "gz", "snappy"} {
+		t.Run("snapshots "+compression, func(t *testing.T) {
 			t.Parallel()
-			old := reference.ZooKeeper(t, "extendedTypesEnabled=true", "snapCount=10", "snapshot.compression.method="+packed)
-			conn, _, err := zk.Connect([]string{old.Addr}, 20*time.Second, zk.WithLogInfo(false), zk.WithLogger(quiet{}))
+			server := reference.ZooKeeper(t, "extendedTypesEnabled=true", "snapCount=10", "snapshot.compression.method="+compression)
+			conn, _, err := zk.Connect([]string{server.Addr}, 20*time.Second, zk.WithLogInfo(false), zk.WithLogger(discardLogger{}))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -60,12 +60,12 @@ func TestFiles(t *testing.T) {
 			must(conn.CreateContainer("/c", nil, zk.FlagContainer, open))
 			must(conn.CreateTTL("/t", []byte{}, zk.FlagTTL, open, time.Hour))
 			must(conn.Create("/e", nil, zk.FlagEphemeral, open))
-			must(conn.Create("/closed", nil, 0, zk.DigestACL(zk.PermAll, "a", "b")))
+			must(conn.Create("/restricted", nil, 0, zk.DigestACL(zk.PermAll, "a", "b")))
 			for i := range 40 {
-				made, err := conn.Create("/q/n-", fmt.Append(nil, i), zk.FlagSequence, open)
-				must(made, err)
+				created, err := conn.Create("/q/n-", fmt.Append(nil, i), zk.FlagSequence, open)
+				must(created, err)
 				if i%2 == 0 {
-					must(nil, conn.Delete(made, 0))
+					must(nil, conn.Delete(created, 0))
 				}
 			}
 			must(conn.Multi(&zk.CreateRequest{Path: "/c/m", Data: []byte("m"), Acl: open}, &zk.SetDataRequest{Path: "/q", Data: []byte("second"), Version: -1}))
@@ -73,28 +73,28 @@ func TestFiles(t *testing.T) {
 			must(conn.SetACL("/c/m", zk.WorldACL(zk.PermRead), -1))
 			testtool.Eventually(t, 2*time.Minute, func() error { // ZooKeeper skips a snapshot while another is in progress
 				must(conn.Create("/pad-", nil, zk.FlagSequence, open))
-				if snaps, err := find([]string{filepath.Join(old.Dir, "data")}, "snapshot"); err != nil || len(snaps) < 3 {
+				if snaps, err := find([]string{filepath.Join(server.Dir, "data")}, "snapshot"); err != nil || len(snaps) < 3 {
 					return fmt.Errorf("%d snapshots, %v", len(snaps), err)
 				}
 				return nil
 			})
-			servers := Servers{Addrs: []string{old.Addr}, Dial: Dial}
+			servers := Servers{Addrs: []string{server.Addr}, Dial: Dial}
 			readLive := func() (*Tree, error) {
 				e := NewEnsemble(servers, 0, nil)
 				t.Cleanup(e.Close) // not earlier: the log must end with /last
 				return e.Tree(t.Context())
 			}
 			live, err := readLive()
-			if err != nil || !slices.Equal(live.Unreadable, []string{"/closed"}) {
+			if err != nil || !slices.Equal(live.Unreadable, []string{"/restricted"}) {
 				t.Fatalf("without credentials: %+v, %v", live, err)
 			}
 			servers.Auth = []jute.AuthRequest{{Scheme: "digest", Auth: []byte("a:b")}}
 			live, err = readLive()
 			must(nil, err)
 			must(conn.Create("/last", nil, 0, open))
-			old.Kill()
+			server.Kill()
 
-			dir := filepath.Join(old.Dir, "data")
+			dir := filepath.Join(server.Dir, "data")
 			read := func() map[string]string {
 				t.Helper()
 				f, err := ReadFiles(dir)
@@ -108,28 +108,28 @@ func TestFiles(t *testing.T) {
 				return f.describe()
 			}
 			all := read()
-			same := func(by string, got map[string]string) {
+			checkRecovered := func(source string, got map[string]string) {
 				t.Helper()
 				for path, want := range all {
 					if got[path] != want {
-						t.Errorf("from %s, %s is %s, want %s", by, path, got[path], want)
+						t.Errorf("from %s, %s is %s, want %s", source, path, got[path], want)
 					}
 				}
 				if len(got) != len(all) {
-					t.Errorf("from %s there are %d nodes, want %d", by, len(got), len(all))
+					t.Errorf("from %s, read %d znodes, want %d", source, len(got), len(all))
 				}
 			}
-			anyone := jute.OpenACL
+			openACL := jute.OpenACL
 			for path, want := range map[string]string{
-				"/q":            fmt.Sprintf(`"second" null false, %v, 40 creates of which 20 are left, ephemeral false, container false, 0 ms`, anyone),
-				"/q/n-00000039": "",
-				"/c":            fmt.Sprintf(`"" null true, %v, 1 creates of which 1 are left, ephemeral false, container true, 0 ms`, anyone),
-				"/t":            fmt.Sprintf(`"" null false, %v, 0 creates of which 0 are left, ephemeral false, container false, 3600000 ms`, anyone),
-				"/e":            fmt.Sprintf(`"" null true, %v, 0 creates of which 0 are left, ephemeral true, container false, 0 ms`, anyone),
-				"/c/m":          `"m" null false, [{1 world anyone}], 0 creates of which 0 are left, ephemeral false, container false, 0 ms`,
-				"/never":        "",
+				"/q":              fmt.Sprintf(`"second" null false, %v, 40 child creations, 20 children, ephemeral false, container false, 0 ms`, openACL),
+				"/q/n-0000000038": "", // deleted
+				"/c":              fmt.Sprintf(`"" null true, %v, 1 child creations, 1 children, ephemeral false, container true, 0 ms`, openACL),
+				"/t":              fmt.Sprintf(`"" null false, %v, 0 child creations, 0 children, ephemeral false, container false, 3600000 ms`, openACL),
+				"/e":              fmt.Sprintf(`"" null true, %v, 0 child creations, 0 children, ephemeral true, container false, 0 ms`, openACL),
+				"/c/m":            `"m" null false, [{1 world anyone}], 0 child creations, 0 children, ephemeral false, container false, 0 ms`,
+				"/never":          "",
 			} {
-				if got := strings.Replace(all[path], "[]", fmt.Sprint(anyone), 1); got != want { // the open ACL may be stored as empty
+				if got := strings.Replace(all[path], "[]", fmt.Sprint(openACL), 1); got != want { // the open ACL may be stored as empty
 					t.Errorf("%s is %s, want %s", path, got, want)
 				}
 			}
@@ -141,18 +141,18 @@ func TestFiles(t *testing.T) {
 			if len(snaps) < 3 || len(logs) < 2 {
 				t.Fatalf("too few files for this test: snapshots %v, logs %v", snaps, logs)
 			}
-			if _, ext, _ := strings.Cut(filepath.Base(snaps[1].name), "."); packed != "" && !strings.HasSuffix(ext, "."+packed) {
+			if _, ext, _ := strings.Cut(filepath.Base(snaps[1].name), "."); compression != "" && !strings.HasSuffix(ext, "."+compression) {
 				t.Errorf("%s is not compressed", snaps[1].name)
 			}
 			newest := snaps[len(snaps)-1].name
 			b, err := os.ReadFile(newest)
 			must(nil, err)
 			must(nil, os.WriteFile(newest, b[:len(b)*2/3], 0o600))
-			same("the snapshot before the torn one", read())
+			checkRecovered("the snapshot before the torn one", read())
 			for _, s := range snaps[1:] {
 				must(nil, os.Remove(s.name))
 			}
-			same("the log alone", read())
+			checkRecovered("the log alone", read())
 
 			last := logs[len(logs)-1].name
 			b, err = os.ReadFile(last)
@@ -165,7 +165,7 @@ func TestFiles(t *testing.T) {
 					t.Error("the torn entry was applied")
 				}
 				got["/last"], got["/"] = all["/last"], all["/"]
-				same("a log with a torn last entry", got)
+				checkRecovered("a log with a torn last entry", got)
 			}
 			b, err = os.ReadFile(logs[0].name)
 			must(nil, err)
@@ -198,7 +198,7 @@ func TestReplayOverFuzzySnapshot(t *testing.T) {
 	f.add("/a", &fileNode{names: map[string]bool{}, aclMissing: true})
 	f.add("/a/b", &fileNode{names: map[string]bool{}})
 	f.add("/a/never", &fileNode{names: map[string]bool{}})
-	closed := []jute.ACL{{Perms: 31, Scheme: "digest", ID: "a:b"}}
+	restricted := []jute.ACL{{Perms: 31, Scheme: "digest", ID: "a:b"}}
 	write := func(op jute.Op, body []byte) {
 		t.Helper()
 		d := jute.NewDecoder(body)
@@ -208,7 +208,7 @@ func TestReplayOverFuzzySnapshot(t *testing.T) {
 	}
 	create := func(path string) {
 		t.Helper()
-		b := jute.AppendACLs(jute.AppendBytes(jute.AppendString(nil, path), []byte("x")), closed)
+		b := jute.AppendACLs(jute.AppendBytes(jute.AppendString(nil, path), []byte("x")), restricted)
 		write(jute.OpCreate, jute.AppendInt(jute.AppendBool(b, false), 1))
 	}
 	create("/a")
@@ -217,8 +217,8 @@ func TestReplayOverFuzzySnapshot(t *testing.T) {
 	write(jute.OpDelete, jute.AppendString(nil, "/a"))
 	create("/a")
 	create("/a/b")
-	if a := f.nodes["/a"]; a == nil || a.aclMissing || !slices.Equal(a.ACL, closed) || len(a.names) != 1 || !a.names["b"] || f.nodes["/a/b"] == nil || f.nodes["/a/never"] != nil {
-		t.Errorf("%+v in %v", a, f.nodes)
+	if a := f.nodes["/a"]; a == nil || a.aclMissing || !slices.Equal(a.ACL, restricted) || len(a.names) != 1 || !a.names["b"] || f.nodes["/a/b"] == nil || f.nodes["/a/never"] != nil {
+		t.Errorf("after replay, /a is %+v in the tree %v", a, f.nodes)
 	}
 }
 
@@ -255,7 +255,7 @@ func TestMissingTransactionsAreDetected(t *testing.T) {
 	for name, all := range map[string]files{
 		"the first log":                  {"log.3": logOf(3)},
 		"a log between others":           {"log.1": logOf(1, 2), "log.4": logOf(4)},
-		"the first log of a leader":      {"log.1": logOf(1, 2), "log.200000003": logOf(2<<32 + 3)},
+		"the first log of an epoch":      {"log.1": logOf(1, 2), "log.200000003": logOf(2<<32 + 3)},
 		"the log before a torn snapshot": {"log.1": logOf(1, 2), "snapshot.5": nil},
 	} {
 		if read(all) == nil {
