@@ -35,7 +35,7 @@ func TestBadInput(t *testing.T) {
 	var h check.History
 	producer := harness.Produce(t, to.brokers, "sound", &h, harness.ProducerOptions{Interval: 5 * time.Millisecond})
 	producer.AwaitAcks(t, 50)
-	before := to.memory(t)
+	before := residentMemory(t, to)
 	const allowance = 100 << 20
 
 	for _, part := range []struct {
@@ -58,7 +58,7 @@ func TestBadInput(t *testing.T) {
 			}
 		}
 		testtool.Eventually(t, harness.StartLimit, func() error { // what a batch unpacks to is given back some seconds later
-			for node, now := range to.memory(t) {
+			for node, now := range residentMemory(t, to) {
 				if now > before[node]+allowance {
 					return fmt.Errorf("%s: node %d grew from %d to %d MiB", part.name, node, before[node]>>20, now>>20)
 				}
@@ -85,7 +85,7 @@ func (to target) leaderOf(t *testing.T, topic string, partition int32) string {
 }
 
 // memory returns the resident bytes of each node, where the system tells them.
-func (to target) memory(t *testing.T) map[int]int64 {
+func residentMemory(t *testing.T, to target) map[int]int64 {
 	t.Helper()
 	all := map[int]int64{}
 	if to.cluster == nil {

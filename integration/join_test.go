@@ -100,16 +100,7 @@ func TestMemberAtAWrongAddress(t *testing.T) {
 	one.Stop()
 	one.Configure(map[string]string{"cluster.advertised.listener": "127.0.0.1:1"})
 	one.Start()
-	says := func(text string) {
-		t.Helper()
-		testtool.Eventually(t, harness.StartLimit, func() error {
-			if one.Logged(text) == 0 {
-				return fmt.Errorf("node 1 does not say %q:\n%s", text, one.Log(10))
-			}
-			return nil
-		})
-	}
-	says("other nodes cannot reach this node at its advertised address 127.0.0.1:1")
+	says(t, one, "other nodes cannot reach this node at its advertised address 127.0.0.1:1")
 	two.Kill()
 	three.Kill()
 	two.Start()
@@ -283,22 +274,13 @@ func TestLostDirectoryOfAMember(t *testing.T) {
 		n.Start()
 	}
 	c.AwaitServing()
-	says := func(n *harness.Node, text string) {
-		t.Helper()
-		testtool.Eventually(t, harness.StartLimit, func() error {
-			if n.Logged(text) == 0 {
-				return fmt.Errorf("node %d does not say %q:\n%s", n.ID, text, n.Log(10))
-			}
-			return nil
-		})
-	}
 	data, join := one.Property("log.dirs"), three.Property("cluster.advertised.listener")
 	one.Kill()
 	if err := os.Rename(data, data+"-lost"); err != nil {
 		t.Fatal(err)
 	}
 	one.Start()
-	says(one, "has a member at this address")
+	says(t, one, "has a member at this address")
 	resp, err := http.Post("http://"+one.Admin+"/v1/cluster/init", "", nil)
 	if err != nil {
 		t.Fatal(err)
@@ -325,7 +307,7 @@ func TestLostDirectoryOfAMember(t *testing.T) {
 	one.Stop()
 	one.Configure(map[string]string{"log.dirs": data + "-lost"})
 	one.Start()
-	says(one, "another data directory has replaced")
+	says(t, one, "another data directory has replaced")
 	testtool.Eventually(t, harness.StartLimit, func() error { // and nothing that only follows from it
 		out, _ := exec.CommandContext(t.Context(), harness.Binary(t, false), "cluster", "doctor", "-a", one.Admin).Output()
 		if strings.Count(string(out), "\n") != 1 || !strings.Contains(string(out), "has replaced") {

@@ -496,11 +496,9 @@ func TestMembersOfEveryDialect(t *testing.T) {
 		},
 		"classic": classicDialects(),
 	} {
-		t.Run(name, func(t *testing.T) { twoMembersEach(t, dialects) })
+		t.Run(name, func(t *testing.T) { membersOn(t, newTarget(t), dialects) })
 	}
 }
-
-func twoMembersEach(t *testing.T, dialects []dialect) { membersOn(t, newTarget(t), dialects) }
 
 func membersOn(t *testing.T, to target, dialects []dialect) {
 	t.Helper()

@@ -33,7 +33,7 @@ func TestGoesOnWithoutItsVoters(t *testing.T) {
 	vote, others := c.Voters()
 	left, lost, follower := vote[0], vote[1:], others[0]
 	data := filepath.Join(filepath.Dir(left.Config), "data")
-	(&load{Cluster: c, t: t, topic: "kept"}).awaitISR()
+	harness.AwaitInSync(t, c.Brokers(), "kept")
 	left.Kill()
 	// Most voters live: they would follow this one, and forget what is newer.
 	if out, err := exec.Command(harness.Binary(t, false), "cluster", "recover", data, "--yes").CombinedOutput(); err == nil || !strings.Contains(string(out), "a node is running at") {
@@ -154,23 +154,14 @@ func TestBrokerThatJoinedAfterTheBackup(t *testing.T) {
 			return nil
 		})
 	}
-	says := func(n *harness.Node, text string) {
-		t.Helper()
-		testtool.Eventually(t, harness.StartLimit, func() error {
-			if n.Logged(text) == 0 {
-				return fmt.Errorf("node %d does not say %q:\n%s", n.ID, text, n.Log(5))
-			}
-			return nil
-		})
-	}
 	move()
 	two.Kill()
 	one.Kill()
 	recovered(t, one.Property("log.dirs"), "--from", file, "--yes")
 	one.Start()
 	two.Start()
-	says(one, "no replica has the records")
-	says(two, "may hold the only copy")
+	says(t, one, "no replica has the records")
+	says(t, two, "may hold the only copy")
 
 	two.Kill()
 	data := two.Property("log.dirs")

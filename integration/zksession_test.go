@@ -21,13 +21,9 @@ import (
 
 const zkSession = 20 * time.Second
 
-type quietZK struct{}
-
-func (quietZK) Printf(string, ...any) {}
-
 func dialZK(t *testing.T, addrs ...string) *zk.Conn {
 	t.Helper()
-	c, _, err := zk.Connect(addrs, zkSession, zk.WithLogInfo(false), zk.WithLogger(quietZK{}))
+	c, _, err := zk.Connect(addrs, zkSession, zk.WithLogInfo(false), zk.WithLogger(quiet{}))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -165,7 +161,7 @@ func TestCutOffNodeLetsItsClientsGo(t *testing.T) {
 					others, elsewhere = append(others, n.Name), append(elsewhere, n.ZooKeeper)
 				}
 			}
-			client, events, err := zk.Connect([]string{node.ZooKeeper}, zkSession, zk.WithLogInfo(false), zk.WithLogger(quietZK{}))
+			client, events, err := zk.Connect([]string{node.ZooKeeper}, zkSession, zk.WithLogInfo(false), zk.WithLogger(quiet{}))
 			if err != nil {
 				t.Fatal(err)
 			}
