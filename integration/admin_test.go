@@ -22,7 +22,7 @@ func verb(t *testing.T, input string, args ...string) (string, error) {
 }
 
 // TestClosedFromTheStart: a cluster in which everybody has to log in, on every port, is made, administered and used with the command line alone.
-func TestClosedFromTheStart(t *testing.T) {
+func TestBootstrapWithAuthenticationOnAllPorts(t *testing.T) {
 	t.Parallel()
 	dir := certificates(t)
 	write := func(name string, lines ...string) string {

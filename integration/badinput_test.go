@@ -46,7 +46,7 @@ func TestBadInput(t *testing.T) {
 		{"requests", func(t *testing.T) { badRequests(t, leader) }},
 		{"batches", func(t *testing.T) { badBatches(t, leader) }},
 		{"topics", func(t *testing.T) { badTopics(t, to) }},
-		{"cut requests", func(t *testing.T) { cutRequests(t, leader) }},
+		{"cut requests", func(t *testing.T) { corruptRequests(t, leader) }},
 		{"ZooKeeper", func(t *testing.T) { badZooKeeper(t, to) }},
 		{"bombs", func(t *testing.T) { gzipBomb(t, leader) }},
 	} {
@@ -106,7 +106,7 @@ func residentMemory(t *testing.T, to target) map[int]int64 {
 }
 
 // served fails the test unless a new client gets an answer.
-func served(t *testing.T, addr, after string) {
+func wantServed(t *testing.T, addr, after string) {
 	t.Helper()
 	request, response := kmsg.NewPtrMetadataRequest(), kmsg.NewPtrMetadataResponse()
 	request.Topics = []kmsg.MetadataRequestTopic{}
@@ -147,7 +147,7 @@ func badFrames(t *testing.T, addr string) {
 			c.send(bytes)
 			c.wantClosed(name)
 		}
-		served(t, addr, name)
+		wantServed(t, addr, name)
 	}
 	odd := rawDial(t, addr) // Kafka closes; taking it as null, as franz-go does, harms nobody
 	odd.send(sized(14, "\x00\x03\x00\x00\x00\x00\x00\x01\x00\x00\xff\xff\xff\xfb"))
@@ -159,7 +159,7 @@ func badFrames(t *testing.T, addr string) {
 		c.send(sized(100, strings.Repeat("x", 50)))
 		c.Close()
 	}
-	served(t, addr, "truncated frames")
+	wantServed(t, addr, "truncated frames")
 	if os.Getenv("BARNABAS_REFERENCE") != "" {
 		return // Kafka sets the announced bytes aside, and its small heap is full
 	}
@@ -169,7 +169,7 @@ func badFrames(t *testing.T, addr string) {
 		c.send(sized(90<<20, "\x00\x00\x00\x03"))
 		idle = append(idle, c)
 	}
-	served(t, addr, "100 frames of 90 MB announced")
+	wantServed(t, addr, "100 frames of 90 MB announced")
 	for _, c := range idle {
 		c.Close()
 	}
@@ -182,7 +182,7 @@ func badRequests(t *testing.T, addr string) {
 	if err != nil || len(answer) < 6 || int16(binary.BigEndian.Uint16(answer[4:])) != kerr.UnsupportedVersion.Code {
 		t.Errorf("ApiVersions of an unknown version: % x, %v; want error 35 in version 0", answer, err)
 	}
-	served(t, addr, "an unknown version of ApiVersions")
+	wantServed(t, addr, "an unknown version of ApiVersions")
 
 	fetch, fetched := kmsg.NewPtrFetchRequest(), kmsg.NewPtrFetchResponse()
 	fetch.SetVersion(4)
@@ -249,18 +249,21 @@ func badBatches(t *testing.T, addr string) {
 	} {
 		response := kmsg.NewPtrProduceResponse()
 		if err := rawDial(t, addr).ask(produceRequest("sound", c.partition, c.records), response); err != nil {
-			if !to1_1(t) || !closed(err) {
+			if !targetIsKafka111(t) || !closed(err) {
 				t.Errorf("%s: %v", name, err)
 			}
 			continue
 		}
 		wantCode(t, name, response.Topics[0].Partitions[0].ErrorCode, c.want...)
-		served(t, addr, name)
+		wantServed(t, addr, name)
 	}
 }
 
 // to1_1 reports whether the target is Kafka 1.1.1, which drops the connection where later ones answer.
-func to1_1(t *testing.T) bool { t.Helper(); return os.Getenv("BARNABAS_REFERENCE") == "1.1.1" }
+func targetIsKafka111(t *testing.T) bool {
+	t.Helper()
+	return os.Getenv("BARNABAS_REFERENCE") == "1.1.1"
+}
 
 // gzipBomb sends old messages of a megabyte that unpack to a gigabyte: whoever unpacks them must stop early.
 // gzipOfZeros compresses one MiB and repeats the deflate blocks: with the race detector, compressing all of it takes minutes.
@@ -304,7 +307,7 @@ func gzipBomb(t *testing.T, addr string) {
 		wantCode(t, "a bomb of gzip", response.Topics[0].Partitions[0].ErrorCode, kerr.CorruptMessage, kerr.InvalidRecord, kerr.MessageTooLarge,
 			kerr.UnknownServerError)
 	}
-	served(t, addr, "a bomb of gzip")
+	wantServed(t, addr, "a bomb of gzip")
 }
 
 // magic0 encodes one message of magic 0 with the compression codec in its attributes.
@@ -365,7 +368,7 @@ func badTopics(t *testing.T, to target) {
 }
 
 // cutRequests sends every API and version that is served, cut off at a random byte and with a random byte changed.
-func cutRequests(t *testing.T, addr string) {
+func corruptRequests(t *testing.T, addr string) {
 	versions := kmsg.NewPtrApiVersionsResponse()
 	if err := rawDial(t, addr).ask(kmsg.NewPtrApiVersionsRequest(), versions); err != nil {
 		t.Fatal(err)
@@ -374,17 +377,17 @@ func cutRequests(t *testing.T, addr string) {
 	for _, api := range versions.ApiKeys {
 		for v := api.MinVersion; v <= api.MaxVersion; v++ {
 			for range 4 {
-				sendDamaged(t, addr, r, api.ApiKey, v)
+				sendCorrupt(t, addr, r, api.ApiKey, v)
 			}
 		}
-		served(t, addr, fmt.Sprintf("damaged requests of key %d", api.ApiKey))
+		wantServed(t, addr, fmt.Sprintf("damaged requests of key %d", api.ApiKey))
 	}
 }
 
-func sendDamaged(t *testing.T, addr string, r *rand.Rand, key, version int16) {
+func sendCorrupt(t *testing.T, addr string, r *rand.Rand, key, version int16) {
 	t.Helper()
 	request := kmsg.RequestForKey(key)
-	if request == nil || isAdmin(key) {
+	if request == nil || isDestructive(key) {
 		return
 	}
 	request.SetVersion(version)
@@ -406,7 +409,7 @@ func sendDamaged(t *testing.T, addr string, r *rand.Rand, key, version int16) {
 }
 
 // isAdmin reports whether a request of damaged bytes could be one that stops a broker or deletes what the test needs.
-func isAdmin(key int16) bool {
+func isDestructive(key int16) bool {
 	name := kmsg.NameForKey(key)
 	return strings.HasPrefix(name, "Delete") || name == "ControlledShutdown" || name == "StopReplica" || name == "LeaderAndISR" || name == "UpdateMetadata"
 }

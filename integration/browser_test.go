@@ -22,11 +22,11 @@ const browserLimit = 2 * time.Minute
 
 // browser is headless Chromium. What it puts as an error on its console fails the test.
 type browser struct {
-	t        *testing.T
-	ctx      context.Context
-	mu       sync.Mutex
-	faults   []string
-	forgiven string
+	t       *testing.T
+	ctx     context.Context
+	mu      sync.Mutex
+	faults  []string
+	ignored string
 }
 
 func newBrowser(t *testing.T, more ...chromedp.ExecAllocatorOption) *browser {
@@ -48,7 +48,7 @@ func newBrowser(t *testing.T, more ...chromedp.ExecAllocatorOption) *browser {
 				return
 			}
 			b.mu.Lock()
-			if (m.Type == chromedp.ConsoleError || m.IsException()) && (b.forgiven == "" || !strings.Contains(m.Text, b.forgiven)) {
+			if (m.Type == chromedp.ConsoleError || m.IsException()) && (b.ignored == "" || !strings.Contains(m.Text, b.ignored)) {
 				b.faults = append(b.faults, m.Text+" "+m.URL)
 			}
 			b.mu.Unlock()
@@ -62,15 +62,15 @@ func newBrowser(t *testing.T, more ...chromedp.ExecAllocatorOption) *browser {
 			t.Error("on the browser's console:", f)
 		}
 	})
-	b.seen(1280, 900, false)
+	b.setViewport(1280, 900, false)
 	return b
 }
 
 // forgive takes errors with a text for none from now on.
-func (b *browser) forgive(text string) {
+func (b *browser) ignoreErrors(text string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.forgiven = text
+	b.ignored = text
 }
 
 // inBrowser runs an action; what says what for.
@@ -90,7 +90,7 @@ func tryInBrowser[T any](b *browser, a chromedp.Action[T]) (T, error) {
 }
 
 // seen sets the window.
-func (b *browser) seen(width, height int64, dark bool) {
+func (b *browser) setViewport(width, height int64, dark bool) {
 	b.t.Helper()
 	scheme := map[bool]string{true: "dark", false: "light"}[dark]
 	inBrowser(b, "window", chromedp.EmulateViewport(width, height))
@@ -145,22 +145,22 @@ func (b *browser) has(selector string, texts ...string) error {
 }
 
 // barriers lists what a screen reader could not name, and what a phone could not show.
-const barriers = `[
+const accessibilityProblems = `[
 	...[...document.querySelectorAll("a, button, summary, thead th, input:not([type=hidden]), select, textarea")]
 		.filter(e => !(e.ariaLabel || (e.matches("input, select, textarea") ? e.labels[0] : e)?.textContent.trim())).map(e => "no name: " + e.outerHTML),
 	...document.querySelectorAll("h1").length == 1 ? [] : ["not one h1"],
 	...document.documentElement.scrollWidth <= innerWidth ? [] : ["wider than the screen"]]`
 
 // picture looks for barriers, and keeps what the page looks like in $BARNABAS_PICTURES: wide and narrow, light and dark.
-func (b *browser) picture(name string) {
+func (b *browser) auditAndCapture(name string) {
 	b.t.Helper()
 	const navigationRows = `new Set([...document.querySelectorAll("header nav a")].map(a => a.offsetTop)).size`
 	if rows := inBrowser(b, "measure the navigation", chromedp.Evaluate[int](navigationRows)); rows != 1 {
 		b.t.Errorf("%s: the navigation has %d rows at 1280 pixels", name, rows)
 	}
-	b.seen(390, 900, false)
-	defer b.seen(1280, 900, false)
-	for _, found := range inBrowser(b, "look for barriers", chromedp.Evaluate[[]string](barriers)) {
+	b.setViewport(390, 900, false)
+	defer b.setViewport(1280, 900, false)
+	for _, found := range inBrowser(b, "look for barriers", chromedp.Evaluate[[]string](accessibilityProblems)) {
 		b.t.Errorf("%s: %s", name, found)
 	}
 	dir := os.Getenv("BARNABAS_PICTURES")
@@ -169,7 +169,7 @@ func (b *browser) picture(name string) {
 	}
 	for _, width := range []int64{1280, 390} {
 		for _, dark := range []bool{false, true} {
-			b.seen(width, 900, dark)
+			b.setViewport(width, 900, dark)
 			png := inBrowser(b, "picture", chromedp.FullScreenshot(100))
 			if err := os.WriteFile(filepath.Join(dir, fmt.Sprintf("%s-%d-%v.png", name, width, map[bool]string{true: "dark", false: "light"}[dark])), png, 0o644); err != nil {
 				b.t.Fatal(err)

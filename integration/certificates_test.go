@@ -404,7 +404,7 @@ func TestRemovedNode(t *testing.T) {
 }
 
 // New certificates shut out the disk of a removed node. Nobody is told to start it again.
-func TestCertifyDoesNotMissRemovedNodes(t *testing.T) {
+func TestCertifyIgnoresRemovedNodes(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Nodes: 2, Joined: true})
 	c.Node(2).Stop()
@@ -420,7 +420,7 @@ func TestCertifyDoesNotMissRemovedNodes(t *testing.T) {
 }
 
 // A token for new nodes does not get the name of a member, also while that one is down. The member itself comes back with a token that is made for it.
-func TestTokensTakeNobodysName(t *testing.T) {
+func TestJoinTokenCannotImpersonateMember(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Nodes: 2, Joined: true})
 	one, two := c.Node(1), c.Node(2)
@@ -452,7 +452,7 @@ func TestTokensTakeNobodysName(t *testing.T) {
 }
 
 // A token may stay in a node's configuration, also when the authority that it names is gone.
-func TestTokensOfFormerAuthoritiesDoNoHarm(t *testing.T) {
+func TestTokenOfPreviousCAIsIgnored(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Nodes: 2, Joined: true})
 	one, two := c.Node(1), c.Node(2)

@@ -21,7 +21,7 @@ import (
 type changeCase struct {
 	name, form string   // its address, and what is written into the form
 	secret     string   // what is written at last
-	look       []string // the verb that shows the outcome
+	inspect    []string // the verb that shows the outcome
 	want       string   // that it says then, and not before; with ! the other way round
 	undo       func()   // makes all as it was before
 }
@@ -54,32 +54,32 @@ func TestConsoleChanges(t *testing.T) {
 	run("produce", "--topic", "orders")
 	reset := func() { run("group", "reset-offsets", "readers", "--topic", "orders", "--to", "earliest") }
 	for _, change := range []changeCase{
-		{name: "create-topic", form: "topic=new&partitions=3&settings=retention.ms%3D5000 max.message.bytes%3D2000", look: []string{"topic", "describe", "new"},
+		{name: "create-topic", form: "topic=new&partitions=3&settings=retention.ms%3D5000 max.message.bytes%3D2000", inspect: []string{"topic", "describe", "new"},
 			want: "3 partitions", undo: func() { run("topic", "delete", "new") }},
-		{name: "set-topic", form: "topic=orders&setting=retention.ms&value=7000", look: []string{"topic", "describe", "orders"}, want: "retention.ms=7000",
+		{name: "set-topic", form: "topic=orders&setting=retention.ms&value=7000", inspect: []string{"topic", "describe", "orders"}, want: "retention.ms=7000",
 			undo: func() { run("config", "unset", "topic", "orders", "retention.ms") }},
-		{name: "reset-offsets", form: "group=readers&topic=orders&partitions=0&to=latest", look: []string{"group", "describe", "readers", "-o", "json"}, want: `"committed": 1`, undo: reset},
-		{name: "write-record", form: "topic=orders&key=Ann's&value=a \"book\" %26 more", look: []string{"consume", "--topic", "orders", "--offset", "earliest", "--exit-at-end"}, want: `a "book" & more`,
+		{name: "reset-offsets", form: "group=readers&topic=orders&partitions=0&to=latest", inspect: []string{"group", "describe", "readers", "-o", "json"}, want: `"committed": 1`, undo: reset},
+		{name: "write-record", form: "topic=orders&key=Ann's&value=a \"book\" %26 more", inspect: []string{"consume", "--topic", "orders", "--offset", "earliest", "--exit-at-end"}, want: `a "book" & more`,
 			undo: func() { run("topic", "trim", "orders", "--to", "latest") }},
-		{name: "write-record", form: "topic=orders&key=k&tombstone=on&headers=a=1%0D%0Ab=2", look: []string{"consume", "-t", "orders", "--from-beginning", "-e", "-f", "json"},
+		{name: "write-record", form: "topic=orders&key=k&tombstone=on&headers=a=1%0D%0Ab=2", inspect: []string{"consume", "-t", "orders", "--from-beginning", "-e", "-f", "json"},
 			want: `"key":"k","value":null,"headers":[{"key":"a","value":"1"},{"key":"b","value":"2"}]`, undo: func() { run("topic", "trim", "orders", "--to", "latest") }},
-		{name: "delete-group", form: "group=readers", look: []string{"group", "list"}, want: "!readers", undo: reset},
-		{name: "set-broker", form: "broker=1&scope=one&setting=log.retention.ms&value=7654321", look: []string{"config", "get", "broker", "1"}, want: "7654321",
+		{name: "delete-group", form: "group=readers", inspect: []string{"group", "list"}, want: "!readers", undo: reset},
+		{name: "set-broker", form: "broker=1&scope=one&setting=log.retention.ms&value=7654321", inspect: []string{"config", "get", "broker", "1"}, want: "7654321",
 			undo: func() { run("config", "unset", "broker", "1", "log.retention.ms") }},
-		{name: "set-broker", form: "broker=1&scope=all&setting=log.retention.ms&value=", look: []string{"config", "get", "broker", "all"}, want: "!7654321",
+		{name: "set-broker", form: "broker=1&scope=all&setting=log.retention.ms&value=", inspect: []string{"config", "get", "broker", "all"}, want: "!7654321",
 			undo: func() { run("config", "set", "broker", "all", "log.retention.ms=7654321") }},
-		{name: "set-user", form: "user=carol", secret: "open sesame", look: []string{"user", "list"}, want: "carol", undo: func() { run("user", "delete", "carol") }},
-		{name: "delete-user", form: "user=dave", look: []string{"user", "list"}, want: "!dave", undo: func() { run("user", "set", "dave") }},
-		{name: "add-right", form: "rule=deny&who=User:carol&operations=read, write&type=topic&name=ord&prefixed=yes&host=10.1.2.3", look: []string{"acl", "list"},
+		{name: "set-user", form: "user=carol", secret: "open sesame", inspect: []string{"user", "list"}, want: "carol", undo: func() { run("user", "delete", "carol") }},
+		{name: "delete-user", form: "user=dave", inspect: []string{"user", "list"}, want: "!dave", undo: func() { run("user", "set", "dave") }},
+		{name: "add-right", form: "rule=deny&who=User:carol&operations=read, write&type=topic&name=ord&prefixed=yes&host=10.1.2.3", inspect: []string{"acl", "list"},
 			want: "ord (prefix)   User:carol", undo: func() {
 				run("acl", "delete", "User:carol", "read,write", "topic", "ord", "--prefixed", "--host", "10.1.2.3")
 			}},
-		{name: "delete-right", form: "who=User:dora&operations=read&type=topic&name=*", look: []string{"acl", "list"}, want: "!User:dora",
+		{name: "delete-right", form: "who=User:dora&operations=read&type=topic&name=*", inspect: []string{"acl", "list"}, want: "!User:dora",
 			undo: func() { run("acl", "allow", "User:dora", "read", "topic", "*") }},
-		{name: "abort-transaction", form: "id=copier", look: []string{"txn", "list"}, want: "!Ongoing", undo: func() { openTransaction(t, c, "copier", "orders") }},
-		{name: "set-quota", form: "user=carol&client=*&key=consumer_byte_rate&rate=5000", look: []string{"quota", "list"}, want: "consumer_byte_rate=5000",
+		{name: "abort-transaction", form: "id=copier", inspect: []string{"txn", "list"}, want: "!Ongoing", undo: func() { openTransaction(t, c, "copier", "orders") }},
+		{name: "set-quota", form: "user=carol&client=*&key=consumer_byte_rate&rate=5000", inspect: []string{"quota", "list"}, want: "consumer_byte_rate=5000",
 			undo: func() { run("quota", "unset", "--user", "carol", "--client-id", "*", "consumer_byte_rate") }},
-		{name: "delete-topic", form: "topic=orders", look: []string{"topic", "describe", "orders"}, want: "UNKNOWN_TOPIC_OR_PARTITION", undo: func() { run("topic", "create", "orders") }},
+		{name: "delete-topic", form: "topic=orders", inspect: []string{"topic", "describe", "orders"}, want: "UNKNOWN_TOPIC_OR_PARTITION", undo: func() { run("topic", "create", "orders") }},
 	} {
 		change.check(t, one, run)
 	}
@@ -93,22 +93,22 @@ func TestConsoleChangesByKeyboard(t *testing.T) {
 	b.open("http://" + c.Node(1).Admin + "/topics")
 	b.press(`[href="/change/create-topic"]`)
 	b.shows("h1", "Create a topic")
-	b.picture("create-topic")
+	b.auditAndCapture("create-topic")
 	b.write("topic", "orders 1\r")
 	b.shows(".wrong", "may hold only ASCII letters")
 	b.write("topic", "orders\r")
 	b.shows(".lead", "This creates the topic orders with 1 partition, replication factor 1.")
 	b.shows(".command", "barnabas topic create orders")
-	b.picture("create-topic-plan")
+	b.auditAndCapture("create-topic-plan")
 	b.press("[value=do]")
 	b.shows(".lead", "The topic orders was created.")
-	b.picture("create-topic-done")
+	b.auditAndCapture("create-topic-done")
 	b.press("a.button")
 	b.shows("h1", "orders")
-	b.picture("topic-changes")
+	b.auditAndCapture("topic-changes")
 	b.press(`[href*="delete-topic"]`)
 	b.shows(".lead", "The topic orders will be permanently deleted")
-	b.picture("delete-topic")
+	b.auditAndCapture("delete-topic")
 	b.press("[value=do]")
 	b.shows(".lead", "The topic orders was deleted.")
 }
@@ -143,11 +143,11 @@ func TestConsoleForms(t *testing.T) {
 	} {
 		b.open("http://" + c.Node(1).Admin + "/change/" + change.name + "?" + change.form)
 		if change.asks {
-			b.picture(change.name)
+			b.auditAndCapture(change.name)
 			b.press("[value=plan]")
 		}
 		b.shows(".change", change.shows, "Command line")
-		b.picture(change.name + "-plan")
+		b.auditAndCapture(change.name + "-plan")
 	}
 }
 
@@ -202,7 +202,7 @@ func (c *changeCase) check(t *testing.T, at *harness.Node, run func(...string) s
 	want, gone := strings.CutPrefix(c.want, "!")
 	judge := func(what string, changed bool) {
 		t.Helper()
-		if out := run(c.look...); strings.Contains(out, want) != (changed != gone) {
+		if out := run(c.inspect...); strings.Contains(out, want) != (changed != gone) {
 			t.Errorf("%s, %s: changed is not %v\n%s", c.name, what, changed, out)
 		}
 	}

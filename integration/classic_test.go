@@ -20,7 +20,7 @@ import (
 )
 
 // flock is the members of one classic group, what each one owns by its own word, and the newest acked commits.
-type flock struct {
+type trackedGroup struct {
 	t       *testing.T
 	brokers []string
 	topic   string
@@ -33,13 +33,13 @@ type flock struct {
 	faults     []string
 }
 
-func newFlock(t *testing.T, brokers []string, topic string, h *check.History) *flock {
-	return &flock{t: t, brokers: brokers, topic: topic, history: h, owned: map[string]map[int32]bool{}, acked: map[int32]int64{},
+func newTrackedGroup(t *testing.T, brokers []string, topic string, h *check.History) *trackedGroup {
+	return &trackedGroup{t: t, brokers: brokers, topic: topic, history: h, owned: map[string]map[int32]bool{}, acked: map[int32]int64{},
 		generation: map[string]int32{}}
 }
 
 // member joins the group and reads and commits until the returned function is called, which leaves.
-func (f *flock) member(name string, balancer kgo.GroupBalancer, more ...kgo.Opt) (leave func()) {
+func (f *trackedGroup) member(name string, balancer kgo.GroupBalancer, more ...kgo.Opt) (leave func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	own := func(has bool) func(context.Context, *kgo.Client, map[string][]int32) {
 		return func(_ context.Context, _ *kgo.Client, ps map[string][]int32) {
@@ -72,7 +72,7 @@ func (f *flock) member(name string, balancer kgo.GroupBalancer, more ...kgo.Opt)
 	}
 }
 
-func (f *flock) poll(ctx context.Context, name string, client *kgo.Client) {
+func (f *trackedGroup) poll(ctx context.Context, name string, client *kgo.Client) {
 	polled, cancel := context.WithTimeout(ctx, 200*time.Millisecond)
 	defer cancel()
 	fetches := client.PollFetches(polled)
@@ -106,7 +106,7 @@ func (f *flock) poll(ctx context.Context, name string, client *kgo.Client) {
 }
 
 // settled says why not every partition has exactly one owner among the members.
-func (f *flock) settled(members int, partitions int32) error {
+func (f *trackedGroup) settled(members int, partitions int32) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	owner := map[int32]string{}
@@ -129,7 +129,7 @@ func (f *flock) settled(members int, partitions int32) error {
 }
 
 // checkCommits compares what the cluster says was committed with what it acknowledged.
-func (f *flock) checkCommits() {
+func (f *trackedGroup) checkCommits() {
 	f.t.Helper()
 	f.mu.Lock()
 	acked := maps.Clone(f.acked)
@@ -176,7 +176,7 @@ func loseCoordinators(t *testing.T, balancer kgo.GroupBalancer, more ...kgo.Opt)
 	harness.CreateTopic(t, c.Brokers(), "work", partitions, 3, nil)
 	var h check.History
 	producer := harness.Produce(t, c.Brokers(), "work", &h, harness.ProducerOptions{Interval: 5 * time.Millisecond})
-	f := newFlock(t, c.Brokers(), "work", &h)
+	f := newTrackedGroup(t, c.Brokers(), "work", &h)
 	leaves := map[string]func(){}
 	for i := range members {
 		name := fmt.Sprint("m", i)
@@ -261,7 +261,7 @@ func TestConsoleConsumersInGroups(t *testing.T) {
 	}
 
 	h := check.History{}
-	f := newFlock(t, to.brokers, "talk", &h)
+	f := newTrackedGroup(t, to.brokers, "talk", &h)
 	leave := f.member("live", kgo.RangeBalancer())
 	testtool.Eventually(t, harness.StartLimit, func() error { return f.settled(1, 4) })
 	words(t, tool44("--describe", "--group", "classic", "--members", "--verbose"), "live", "/127.0.0.1", "talk")

@@ -49,7 +49,7 @@ print('fine')
 
 // TestClosedZooKeeperPort: with an authorizer a consumer of 0.8.2 works as it is, by the lists for its address. It is refused another group and other topics, and is no member
 // any more when its right is gone. kazoo, the tools of 1.1 and the shell of 3.9 log in, and without that see nothing.
-func TestClosedZooKeeperPort(t *testing.T) {
+func TestZooKeeperPortAuthorization(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	c := harness.Prepare(t, harness.Options{})

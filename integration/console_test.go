@@ -66,13 +66,13 @@ func TestConsoleOfACluster(t *testing.T) {
 		return errors.Join(err, moved.Error())
 	})
 	b.shows("tr", "moves-0", "3 Waiting for broker 3")
-	b.picture("moves")
+	b.auditAndCapture("moves")
 	three.Start()
 	c.AwaitServing()
 	b.shows("h1", "The cluster is healthy")
-	b.picture("cluster")
+	b.auditAndCapture("cluster")
 
-	b.forgive("ERR_CONNECTION_REFUSED")
+	b.ignoreErrors("ERR_CONNECTION_REFUSED")
 	one.Kill()
 	b.shows("#lost", "Connection to this node lost", "Switch to broker 2")
 	b.click("#lost a")
@@ -97,7 +97,7 @@ func TestConsoleOfGroups(t *testing.T) {
 	newest := goMember("franz-go", "franz", false, func(o *member.Options) { o.Balancer = "consumer" }).start(t, to, "alone", "orders", "newest")
 	b.shows("tr", "readers", "Stable", "mixed 2 0 ")
 	b.shows("tr", "alone", "Stable", "consumer 1 0 ")
-	b.picture("groups")
+	b.auditAndCapture("groups")
 
 	b.open(console + "/groups/alone")
 	b.shows("tr", "127.0.0.1", "kgo", "consumer", fmt.Sprintf("orders 0–%d", groupPartitions-1))
@@ -108,7 +108,7 @@ func TestConsoleOfGroups(t *testing.T) {
 	for p := range groupPartitions {
 		b.shows("tr", fmt.Sprintf("orders %d 100 100 0 ", p))
 	}
-	b.picture("group")
+	b.auditAndCapture("group")
 	old.Kill()
 	classic.Kill()
 	fill(t, to.brokers, "orders", 100, 150)
@@ -118,7 +118,7 @@ func TestConsoleOfGroups(t *testing.T) {
 	b.shows(".timeline li", "The session of readers_old expired", "Members 1 → 0")
 	b.shows(".timeline li", "kafka-python", "sent no heartbeat for 6s")
 	b.shows("main", "The group has no active members")
-	b.picture("lag")
+	b.auditAndCapture("lag")
 	newest.Kill()
 }
 
@@ -143,7 +143,7 @@ func TestConsoleOfTopics(t *testing.T) {
 	})
 	b.shows(".settings", "retention.ms 3600000")
 	b.shows("figure", "Size of all replicas", "KB")
-	b.picture("topic")
+	b.auditAndCapture("topic")
 
 	b.click(".button")
 	b.shows(".records li", "5 / 29", "5-29")
@@ -151,14 +151,14 @@ func TestConsoleOfTopics(t *testing.T) {
 	b.shows(".records li", "5 / 30", "5-30")
 	b.click(".records summary")
 	b.shows(".records dl", "Key", "Value")
-	b.picture("records")
+	b.auditAndCapture("records")
 	b.open(console + "/topics/orders/records?partition=2&from=offset&at=7")
 	b.shows(".records li:first-child", "2 / 7", "2-7")
 	b.open(console + "/topics/orders/records?from=oldest&with=4-17")
 	b.shows("main", "4 / 17", fmt.Sprintf("Found 1 in %d records", 31*groupPartitions))
 	b.click(".records summary")
 	b.shows(".records dl", "Download")
-	b.picture("search")
+	b.auditAndCapture("search")
 	if lines := strings.Count(adminText(t, c.Node(1).Admin, "/topics/orders/records?from=oldest&download"), "\n"); lines != 31*groupPartitions {
 		t.Errorf("the download has %d records", lines)
 	}
@@ -180,7 +180,7 @@ func TestConsoleDecodes(t *testing.T) {
 	b.shows(".records li", `{ "pieces": 7 }`)
 	b.click(".records summary")
 	b.shows(".records dl", "plain", "Not decoded: the record does not match its schema")
-	b.picture("decoded")
+	b.auditAndCapture("decoded")
 }
 
 // TestConsoleOfZooKeeper: the tree has what an old consumer wrote, and says who waits for what.
@@ -198,13 +198,13 @@ func TestConsoleOfZooKeeper(t *testing.T) {
 	b.shows(".facts", "Watched by 0x", "child watch")
 	b.click("tbody a")
 	b.shows("pre", `"subscription": { "orders": 1`)
-	b.picture("zookeeper")
+	b.auditAndCapture("zookeeper")
 
 	b.open("http://" + to.cluster.Node(3).Admin + "/clients")
 	b.shows("h1", "clients need legacy protocols")
 	b.shows("tr", "readers_old", "127.0.0.1", "Kafka's Java consumer", "ZooKeeper")
 	b.shows("tr", "readers 127.0.0.1", "Fetch 0")
-	b.picture("clients")
+	b.auditAndCapture("clients")
 }
 
 // TestConsoleRemembersClients: those that came for a moment are still known when all nodes were restarted.
@@ -229,7 +229,7 @@ func TestConsoleRemembersClients(t *testing.T) {
 		b.shows("tr", "monthly 127.0.0.1", "Produce 2", " ago")
 		b.shows("tr", "no client ID 127.0.0.1", "ZooKeeper")
 	}
-	b.picture("guests")
+	b.auditAndCapture("guests")
 }
 
 // TestConsoleOfUsers: who logs in, what the lists say, how much clients may have, and what their transactions hold up.
@@ -260,12 +260,12 @@ func TestConsoleOfUsers(t *testing.T) {
 		for _, row := range rows {
 			b.shows("tr", row)
 		}
-		b.picture(path)
+		b.auditAndCapture(path)
 	}
 }
 
 // TestConsoleAndListsOfZnodes: the console shows a closed node where the ZooKeeper port would.
-func TestConsoleAndListsOfZnodes(t *testing.T) {
+func TestConsoleHonorsZnodeACLs(t *testing.T) {
 	t.Parallel()
 	for skip, shown := range map[string]bool{"yes": true, "no": false} {
 		c := harness.Start(t, harness.Options{Properties: map[string]string{"zookeeper.skipACL": skip}})
@@ -285,14 +285,14 @@ func TestConsoleAndListsOfZnodes(t *testing.T) {
 }
 
 // TestConsoleByAStrangersName: a site whose name has come to lead to a node reads nothing there, whatever its script says of the browser.
-func TestConsoleByAStrangersName(t *testing.T) {
+func TestConsoleRejectsDNSRebinding(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{})
 	b := newBrowser(t, chromedp.Flag("host-resolver-rules", "MAP site.example "+c.Node(1).Admin), chromedp.Flag("no-proxy-server", true), chromedp.UserAgent("curl/8"))
-	b.forgive("Failed to load resource")
+	b.ignoreErrors("Failed to load resource")
 	b.open("http://site.example/")
 	b.shows("main", "unrecognized host name site.example")
-	b.picture("refused")
+	b.auditAndCapture("refused")
 	b.open("http://site.example/livez") // stands for the site's page: it has no policy
 	for _, path := range []string{"/v1/status", "/v1/checkup", "/v1/groups/g/rebalances", "/commands/dump", "/topics"} {
 		script := fmt.Sprintf(`{ const r = new XMLHttpRequest(); r.open("GET", %q, false); r.setRequestHeader("Accept-Language", ""); r.send(); r.status }`, path)

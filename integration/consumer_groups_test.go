@@ -50,13 +50,13 @@ func shortSessions(t *testing.T) target {
 
 // TestConsumerMembersOfEveryDialect has groups of two of each client of the newer protocol (KIP-848) on one cluster; see
 // TestMembersOfEveryDialect.
-func TestConsumerMembersOfEveryDialect(t *testing.T) {
+func TestTakeoverWithEveryKIP848Client(t *testing.T) {
 	t.Parallel()
 	membersOn(t, shortSessions(t), consumerDialects())
 }
 
 // rolled is a group whose members are replaced one by one.
-type rolled struct {
+type rollingGroup struct {
 	t      *testing.T
 	to     target
 	client *kgo.Client
@@ -70,14 +70,14 @@ type rolled struct {
 
 // replace starts a member of a dialect, waits until all of the topic is held by the members that there should be then, and stops the oldest.
 // Records are sent while each change is under way.
-func (r *rolled) replace(d dialect) {
+func (r *rollingGroup) replace(d dialect) {
 	r.t.Helper()
 	r.n++
 	m := d.start(r.t, r.to, r.g.id, r.g.id, fmt.Sprintf("m%d", r.n))
 	r.g.members = append(r.g.members, m)
 	r.alive = append(r.alive, m)
 	r.send()
-	r.whole()
+	r.awaitAssigned()
 	old := r.alive[0]
 	r.alive = r.alive[1:]
 	old.killed = true
@@ -85,16 +85,16 @@ func (r *rolled) replace(d dialect) {
 		r.t.Logf("%s: %v", old.name, err)
 	}
 	r.send()
-	r.whole()
+	r.awaitAssigned()
 }
 
-func (r *rolled) send() {
+func (r *rollingGroup) send() {
 	r.t.Helper()
 	fill(r.t, r.to.brokers, r.g.id, r.written, r.written+perPartition/2)
 	r.written += perPartition / 2
 }
 
-func (r *rolled) whole() {
+func (r *rollingGroup) awaitAssigned() {
 	r.t.Helper()
 	testtool.Eventually(r.t, memberLimit, func() error {
 		for _, m := range r.alive {
@@ -119,7 +119,7 @@ func (r *rolled) whole() {
 	})
 }
 
-func (r *rolled) holders() (held map[int32]string, kind string, err error) {
+func (r *rollingGroup) holders() (held map[int32]string, kind string, err error) {
 	if kind, err = r.kind(); err != nil {
 		return nil, "", err
 	}
@@ -127,7 +127,7 @@ func (r *rolled) holders() (held map[int32]string, kind string, err error) {
 	return held, kind, err
 }
 
-func (r *rolled) kind() (string, error) {
+func (r *rollingGroup) kind() (string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
 	req := kmsg.NewPtrListGroupsRequest()
@@ -144,7 +144,7 @@ func (r *rolled) kind() (string, error) {
 	return "", fmt.Errorf("%s is not listed", r.g.id)
 }
 
-func (r *rolled) is(kind string) {
+func (r *rollingGroup) wantType(kind string) {
 	r.t.Helper()
 	if got, err := r.kind(); err != nil || got != kind {
 		r.t.Fatalf("the group is %q, want %s (%v)", got, kind, err)
@@ -156,7 +156,7 @@ func (r *rolled) is(kind string) {
 func TestGroupRollsToConsumersAndBack(t *testing.T) {
 	t.Parallel()
 	to := shortSessions(t)
-	r := &rolled{t: t, to: to, client: harness.Client(t, to.brokers), g: &group{id: "rolled"}}
+	r := &rollingGroup{t: t, to: to, client: harness.Client(t, to.brokers), g: &group{id: "rolled"}}
 	r.admin = kadm.NewClient(r.client)
 	harness.CreateTopic(t, to.brokers, r.g.id, groupPartitions, to.replicas, nil)
 	r.send()
@@ -166,21 +166,21 @@ func TestGroupRollsToConsumersAndBack(t *testing.T) {
 		m := classic.start(t, to, r.g.id, r.g.id, fmt.Sprintf("m%d", r.n))
 		r.g.members, r.alive = append(r.g.members, m), append(r.alive, m)
 	}
-	r.whole()
-	r.is("classic")
+	r.awaitAssigned()
+	r.wantType("classic")
 	step := func(d dialect, kind string) {
 		t.Helper()
 		begun := time.Now()
 		r.replace(d)
-		r.is(kind)
+		r.wantType(kind)
 		t.Logf("%s member in, group is %s: %v", d.name, kind, time.Since(begun).Round(time.Millisecond))
 	}
 	step(consumer, "consumer")
 	step(consumer, "consumer")
-	r.described("consumer")
+	r.verifyTools("consumer")
 	step(classic, "consumer")
 	step(classic, "classic")
-	r.described("classic")
+	r.verifyTools("classic")
 	begun := time.Now()
 	testtool.Eventually(t, memberLimit, func() error { return r.g.has(t, 0, int64(r.written), r.g.members...) })
 	t.Logf("all read after %v", time.Since(begun).Round(time.Millisecond))
@@ -203,7 +203,7 @@ func TestGroupRollsToConsumersAndBack(t *testing.T) {
 }
 
 // described has the tools of an old and a new Kafka show the group with the partitions of its members, and list it.
-func (r *rolled) described(kind string) {
+func (r *rollingGroup) verifyTools(kind string) {
 	r.t.Helper()
 	for _, tool := range []testtool.Tool{testtool.Kafka44, testtool.Kafka111} {
 		class := "kafka.admin.ConsumerGroupCommand"

@@ -185,7 +185,7 @@ func TestStatusShowsLostRecords(t *testing.T) {
 }
 
 // A broker whose disk is full says so in /readyz, and stays ready. It takes records again by itself when there is room.
-func TestFullDiskIsToldByReadyz(t *testing.T) {
+func TestReadyzReportsFullDisk(t *testing.T) {
 	t.Parallel()
 	if os.Getenv("BARNABAS_BIN") != "" {
 		t.Skip("it needs a build into which faults can be put")

@@ -200,7 +200,7 @@ func TestAllKilledAtOnce(t *testing.T) {
 }
 
 // TestCutLeaders cuts a leader from the other nodes while clients still reach it: it must not ack what the others do not have.
-func TestCutLeaders(t *testing.T) {
+func TestIsolatedLeaders(t *testing.T) {
 	t.Parallel()
 	l := underLoad(t, harness.Options{Proxied: true})
 	r := check.Rand(t)
@@ -229,14 +229,14 @@ func TestCutLeaders(t *testing.T) {
 
 // TestLostAnswers has leaders take records and loses the answers, every second time with the leader. The producer sends the records again, and is
 // told where they have been since the first time.
-func TestLostAnswers(t *testing.T) {
+func TestLostProduceResponses(t *testing.T) {
 	t.Parallel()
 	l := underLoad(t, harness.Options{Proxied: true})
 	for round := range 4 {
 		n := l.leader(false)
 		unheard := func() {
 			l.Net.Cut(n.Name, "client")
-			l.awaitUnheard(n)
+			l.awaitUnacknowledged(n)
 		}
 		if round%2 == 0 {
 			l.fault(fmt.Sprintf("answers of node %d lost", n.ID), func() { unheard(); l.Net.Reset(n.Name, "client"); l.Net.Heal() }, func() {})
@@ -248,7 +248,7 @@ func TestLostAnswers(t *testing.T) {
 }
 
 // awaitUnheard returns when a partition that the node leads has records on all replicas that the producer knows nothing of.
-func (l *load) awaitUnheard(n *harness.Node) {
+func (l *load) awaitUnacknowledged(n *harness.Node) {
 	l.t.Helper()
 	req := kmsg.NewPtrListOffsetsRequest()
 	req.Version, req.ReplicaID = 4, -1
@@ -258,7 +258,7 @@ func (l *load) awaitUnheard(n *harness.Node) {
 			req.Topics[0].Partitions = append(req.Topics[0].Partitions, kmsg.ListOffsetsRequestTopicPartition{Partition: p, CurrentLeaderEpoch: -1, Timestamp: -1})
 		}
 	}
-	past := rawDial(l.t, directly(n)) // the answers to it are not cut
+	past := rawDial(l.t, directAddr(n)) // the answers to it are not cut
 	testtool.Eventually(l.t, harness.StartLimit, func() error {
 		resp := kmsg.NewPtrListOffsetsResponse()
 		if err := past.ask(req, resp); err != nil {
@@ -278,7 +278,7 @@ func (l *load) awaitUnheard(n *harness.Node) {
 }
 
 // directly is a node's Kafka address past the proxy.
-func directly(n *harness.Node) string {
+func directAddr(n *harness.Node) string {
 	return strings.TrimPrefix(n.Property("listeners"), "PLAINTEXT://")
 }
 

@@ -20,19 +20,19 @@ const gateQuiet = 11 * time.Second
 
 // fetcher opens a connection and returns a function that fetches a partition's first record over it.
 // That fails the scene unless the record arrives with the true high watermark.
-func (s *scene) fetcher(client string, partition int32) func() {
+func (s *scenario) fetcher(client string, partition int32) func() {
 	at, _ := s.coordinator()
 	conn, err := net.DialTimeout("tcp", at.Kafka, time.Minute)
 	if err != nil {
 		s.fatal("%v", err)
 	}
 	s.t.Cleanup(func() { conn.Close() })
-	w := &wire{Conn: conn, client: client}
+	w := &kafkaConn{Conn: conn, client: client}
 	return func() {
 		req := kmsg.NewPtrFetchRequest()
 		req.Version, req.ReplicaID, req.MaxWaitMillis, req.MinBytes, req.MaxBytes = 4, -1, 100, 1, 1<<20
 		t, p := kmsg.NewFetchRequestTopic(), kmsg.NewFetchRequestTopicPartition()
-		t.Topic, p.Partition, p.PartitionMaxBytes = lostTopic, partition, 1<<20
+		t.Topic, p.Partition, p.PartitionMaxBytes = scenarioTopic, partition, 1<<20
 		t.Partitions = append(t.Partitions, p)
 		req.Topics = append(req.Topics, t)
 		resp, err := w.ask(req)
@@ -46,25 +46,25 @@ func (s *scene) fetcher(client string, partition int32) func() {
 }
 
 // twins is a that owns everything in a generation that b is in too, and whose session of that timeout can expire.
-func (s *scene) twins(timeout time.Duration) (a, b *oldConsumer) {
+func (s *scenario) expiringPair(timeout time.Duration) (a, b *oldConsumer) {
 	s.mkdirs()
-	a, b = s.mortal("a", timeout), s.oldConsumer("b", true)
-	both := s.later(func() error { b.register(); return nil })
+	a, b = s.expiringConsumer("a", timeout), s.oldConsumer("b", true)
+	both := s.async(func() error { b.register(); return nil })
 	a.register()
 	<-both
-	a.claims()
+	a.claimAll()
 	return a, b
 }
 
 // claims claims all partitions.
-func (m *oldConsumer) claims() {
-	for p := range int32(lostPartitions) {
+func (m *oldConsumer) claimAll() {
+	for p := range int32(scenarioPartitions) {
 		m.claim(p)
 	}
 }
 
 // gone returns when a node is no more there.
-func (s *scene) gone(node string) {
+func (s *scenario) awaitDeleted(node string) {
 	s.until(node+" has gone", func() error {
 		_, _, err := s.zk.get(node)
 		if errors.Is(err, errNoNode) {
@@ -86,18 +86,18 @@ func (m *oldConsumer) lists(only *oldConsumer) {
 }
 
 // orphaned has a vanish, and returns when its session has expired and b has been told.
-func (s *scene) orphaned(a, b *oldConsumer) {
+func (s *scenario) expireOwner(a, b *oldConsumer) {
 	a.conn.vanish()
-	s.gone(a.owner(3))
+	s.awaitDeleted(a.owner(3))
 	b.lists(b)
 }
 
 // gateFence fetches over the connection of a member that expired and was replaced.
-func gateFence(s *scene, _ bool) {
-	a, b := s.twins(shortSession)
+func gateFence(s *scenario, _ bool) {
+	a, b := s.expiringPair(shortSession)
 	fetch := s.fetcher(s.group, 3)
 	fetch()
-	s.orphaned(a, b)
+	s.expireOwner(a, b)
 	b.claim(3)
 	b.writeOffset(3, 1)
 	s.fetcher(s.group, 3)() // the new owner
@@ -106,11 +106,11 @@ func gateFence(s *scene, _ bool) {
 }
 
 // gatePause fetches a partition that its owner was asked to release.
-func gatePause(s *scene, _ bool) {
+func gatePause(s *scenario, _ bool) {
 	s.mkdirs()
 	a, b := s.oldConsumer("a", true), s.oldConsumer("b", true)
 	a.register()
-	a.claims()
+	a.claimAll()
 	own, other := s.fetcher(s.group, 2), s.fetcher("other", 2)
 	own()
 	other()
@@ -121,21 +121,21 @@ func gatePause(s *scene, _ bool) {
 }
 
 // gateGhost has a member give up after a refusal.
-func gateGhost(s *scene, off bool) {
+func gateGhost(s *scenario, off bool) {
 	a, b := s.pair()
 	if err := b.create("claim", b.owner(3), []byte(b.id+"-0")); !errors.Is(err, errNodeExists) {
 		s.fatal("the claim of a partition that is not released: %v", err)
 	}
 	if off {
-		b.leftAlone()
+		b.wantSessionKept()
 		return
 	}
-	b.expired(s.ids() + "/" + b.id)
+	b.awaitExpired(s.ids() + "/" + b.id)
 	a.lists(a)
-	for p := range int32(lostPartitions) {
+	for p := range int32(scenarioPartitions) {
 		a.drop(p)
 	}
-	a.claims()
+	a.claimAll()
 	again := s.oldConsumer("b", true)
 	again.register()
 	a.drop(3)
@@ -143,27 +143,27 @@ func gateGhost(s *scene, off bool) {
 }
 
 // gateSquatter has a tool delete the registration of a member that knows nothing of it.
-func gateSquatter(s *scene, off bool) {
+func gateUnregisteredOwner(s *scenario, off bool) {
 	s.mkdirs()
 	a := s.oldConsumer("a", true)
 	a.register()
-	a.claims()
+	a.claimAll()
 	if err := s.zk.delete(s.ids() + "/" + a.id); err != nil {
 		s.fatal("the delete of a registration: %v", err)
 	}
 	if off {
-		a.leftAlone()
+		a.wantSessionKept()
 		return
 	}
-	a.expired(a.owner(3))
+	a.awaitExpired(a.owner(3))
 	again := s.oldConsumer("a", true)
 	again.register()
-	again.claims()
+	again.claimAll()
 }
 
 // expired returns when the session of a member has been ended, and its node with it.
-func (m *oldConsumer) expired(node string) {
-	m.s.gone(node)
+func (m *oldConsumer) awaitExpired(node string) {
+	m.s.awaitDeleted(node)
 	m.s.until("its client is told", func() error {
 		if _, _, err := m.conn.get(node); !errors.Is(err, errExpired) {
 			return fmt.Errorf("it is not, %w", err)
@@ -173,7 +173,7 @@ func (m *oldConsumer) expired(node string) {
 }
 
 // leftAlone checks that nothing ends the session of a member.
-func (m *oldConsumer) leftAlone() {
+func (m *oldConsumer) wantSessionKept() {
 	select {
 	case <-time.After(gateQuiet):
 	case <-m.s.quit:

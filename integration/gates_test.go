@@ -27,19 +27,19 @@ type gateCase struct {
 	gate, name string
 	times      float64 // by how much the gate's count rises; 0: at all
 	held       time.Duration
-	play       func(s *scene, off bool)
+	play       func(s *scenario, off bool)
 	besides    []string // other gates that it uses once
 }
 
 var gateCases = []gateCase{
 	{"barrier", "barrier", 0, 100 * time.Millisecond, gateBarrier, nil},
-	{"claim", "claim, released", 1, gateWait / 2, func(s *scene, off bool) { gateClaim(s, off, true) }, nil},
-	{"claim", "claim, never released", 1, time.Second, func(s *scene, off bool) { gateClaim(s, off, false) }, nil},
-	{"offset", "offset, by znode", 1, gateWait / 2, func(s *scene, off bool) { gateOffset(s, false) }, nil},
-	{"offset", "offset, by OffsetFetch", 1, gateWait / 2, func(s *scene, off bool) { gateOffset(s, true) }, nil},
+	{"claim", "claim, released", 1, gateWait / 2, func(s *scenario, off bool) { gateClaim(s, off, true) }, nil},
+	{"claim", "claim, never released", 1, time.Second, func(s *scenario, off bool) { gateClaim(s, off, false) }, nil},
+	{"offset", "offset, by znode", 1, gateWait / 2, func(s *scenario, off bool) { gateOffset(s, false) }, nil},
+	{"offset", "offset, by OffsetFetch", 1, gateWait / 2, func(s *scenario, off bool) { gateOffset(s, true) }, nil},
 	{"delete", "delete", 1, 0, gateDelete, nil},
 	{"ghost", "ghost, gave up", 1, 0, gateGhost, []string{"claim"}},
-	{"ghost", "ghost, squats", 1, 0, gateSquatter, nil},
+	{"ghost", "ghost, squats", 1, 0, gateUnregisteredOwner, nil},
 	{"commit", "commit", 1, 0, gateCommit, nil},
 	{"dialect", "dialect", 1, 8 * time.Second, gateDialect, nil},
 	{"fence", "fence", 1, time.Second, gateFence, nil},
@@ -52,10 +52,10 @@ var gateCases = []gateCase{
 func TestGatesAreCounted(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{})
-	harness.CreateTopic(t, c.Brokers(), lostTopic, lostPartitions, 1, nil)
+	harness.CreateTopic(t, c.Brokers(), scenarioTopic, scenarioPartitions, 1, nil)
 	producer := harness.Client(t, c.Brokers(), kgo.RecordPartitioner(kgo.ManualPartitioner()))
-	for p := range int32(lostPartitions) {
-		if err := producer.ProduceSync(t.Context(), &kgo.Record{Topic: lostTopic, Partition: p, Value: []byte("x")}).FirstErr(); err != nil {
+	for p := range int32(scenarioPartitions) {
+		if err := producer.ProduceSync(t.Context(), &kgo.Record{Topic: scenarioTopic, Partition: p, Value: []byte("x")}).FirstErr(); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -133,13 +133,13 @@ func gateCounts(t *testing.T, c *harness.Cluster) map[string]gateCount {
 }
 
 func playGates(t *testing.T, c *harness.Cluster, try int, off bool) {
-	st := newStage(t, c, [16]byte{})
+	st := newFaultRun(t, c, [16]byte{})
 	defer st.end()
 	var names []string
 	for i, g := range gateCases {
-		s := &scene{stage: st, name: g.name, group: fmt.Sprintf("gate-%d-%d-%v", try, i, off), parked: make(chan struct{}), over: make(chan struct{}),
+		s := &scenario{faultRun: st, name: g.name, group: fmt.Sprintf("gate-%d-%d-%v", try, i, off), parked: make(chan struct{}), over: make(chan struct{}),
 			quit: make(chan struct{}), owner: map[int32]string{}}
-		s.play = func(s *scene) { g.play(s, off) }
+		s.play = func(s *scenario) { g.play(s, off) }
 		st.scenes, names = append(st.scenes, s), append(names, s.group)
 	}
 	if off {
@@ -148,7 +148,7 @@ func playGates(t *testing.T, c *harness.Cluster, try int, off bool) {
 	for _, s := range st.scenes {
 		go s.run()
 	}
-	deadline := time.After(lostLimit)
+	deadline := time.After(scenarioTimeout)
 	for _, s := range st.scenes {
 		select {
 		case <-s.over:
@@ -185,11 +185,11 @@ func gatesOff(t *testing.T, c *harness.Cluster, groups []string) {
 }
 
 // pair is a that owns everything, and b that the newest generation has too.
-func (s *scene) pair() (a, b *oldConsumer) {
+func (s *scenario) pair() (a, b *oldConsumer) {
 	s.mkdirs()
 	a, b = s.oldConsumer("a", true), s.oldConsumer("b", true)
 	a.register()
-	for p := range int32(lostPartitions) {
+	for p := range int32(scenarioPartitions) {
 		a.claim(p)
 	}
 	b.register()
@@ -209,14 +209,14 @@ func (m *oldConsumer) drop(p int32) {
 }
 
 // later runs an operation while the scene goes on; the channel gives its outcome.
-func (s *scene) later(do func() error) <-chan error {
+func (s *scenario) async(do func() error) <-chan error {
 	done := make(chan error, 1)
 	s.members.Go(func() { done <- do() })
 	return done
 }
 
 // pending fails the scene when an operation that is to be held has an answer after a while.
-func (s *scene) pending(what string, done <-chan error) {
+func (s *scenario) wantPending(what string, done <-chan error) {
 	select {
 	case err := <-done:
 		s.fatal("%s was not held: %v", what, err)
@@ -224,12 +224,12 @@ func (s *scene) pending(what string, done <-chan error) {
 	}
 }
 
-func gateBarrier(s *scene, off bool) {
+func gateBarrier(s *scenario, off bool) {
 	s.mkdirs()
 	a, b := s.oldConsumer("a", true), s.oldConsumer("b", true)
 	a.register() // and it does not claim
 	b.does("register")
-	done := s.later(func() error { b.register(); return nil })
+	done := s.async(func() error { b.register(); return nil })
 	if off { // the raw tree, at once
 		if err := <-done; err != nil {
 			s.fatal("registration: %v", err)
@@ -240,8 +240,8 @@ func gateBarrier(s *scene, off bool) {
 		}
 		return
 	}
-	s.pending("the second registration", done)
-	for p := range int32(lostPartitions) {
+	s.wantPending("the second registration", done)
+	for p := range int32(scenarioPartitions) {
 		a.claim(p)
 	}
 	if err := <-done; err != nil {
@@ -249,17 +249,17 @@ func gateBarrier(s *scene, off bool) {
 	}
 }
 
-func gateClaim(s *scene, off, released bool) {
+func gateClaim(s *scenario, off, released bool) {
 	a, b := s.pair()
 	begun := time.Now()
-	done := s.later(func() error { return b.create("claim", b.owner(3), []byte(b.id+"-0")) })
+	done := s.async(func() error { return b.create("claim", b.owner(3), []byte(b.id+"-0")) })
 	switch {
 	case off:
 		if err := <-done; !errors.Is(err, errNodeExists) {
 			s.fatal("the claim of an owned partition: %v", err)
 		}
 	case released:
-		s.pending("the claim", done)
+		s.wantPending("the claim", done)
 		a.drop(3)
 		if err := <-done; err != nil {
 			s.fatal("a claim that was held: %v", err)
@@ -273,16 +273,16 @@ func gateClaim(s *scene, off, released bool) {
 	b.conn.close() // it would be taken for one that gave up
 }
 
-func gateOffset(s *scene, kafka bool) {
+func gateOffset(s *scenario, kafka bool) {
 	a, b := s.pair()
-	done := s.later(func() error {
+	done := s.async(func() error {
 		if !kafka {
 			_, _, err := b.conn.get(s.offsetNode(3))
 			return err
 		}
 		req := kmsg.NewPtrOffsetFetchRequest()
 		req.Version, req.Group = 1, s.group
-		req.Topics = []kmsg.OffsetFetchRequestTopic{{Topic: lostTopic, Partitions: []int32{3}}}
+		req.Topics = []kmsg.OffsetFetchRequestTopic{{Topic: scenarioTopic, Partitions: []int32{3}}}
 		p := s.peer()
 		defer p.close()
 		return kerr.ErrorForCode(p.ask(req).(*kmsg.OffsetFetchResponse).Topics[0].Partitions[0].ErrorCode)
@@ -293,14 +293,14 @@ func gateOffset(s *scene, kafka bool) {
 		}
 		return
 	}
-	s.pending("the read", done)
+	s.wantPending("the read", done)
 	a.drop(3)
 	if err := <-done; err != nil {
 		s.fatal("the read: %v", err)
 	}
 }
 
-func gateDelete(s *scene, off bool) {
+func gateDelete(s *scenario, off bool) {
 	a, b := s.pair()
 	err := b.conn.delete(a.owner(0))
 	_, _, left := a.conn.get(a.owner(0))
@@ -309,7 +309,7 @@ func gateDelete(s *scene, off bool) {
 	}
 }
 
-func gateCommit(s *scene, off bool) {
+func gateCommit(s *scenario, off bool) {
 	a, b := s.pair()
 	a.drop(3)
 	b.claim(3)
@@ -321,16 +321,16 @@ func gateCommit(s *scene, off bool) {
 	}
 }
 
-func gateDialect(s *scene, off bool) {
+func gateDialect(s *scenario, off bool) {
 	s.mkdirs()
 	a := s.oldConsumer("a", true)
 	a.register()
-	for p := range int32(lostPartitions) {
+	for p := range int32(scenarioPartitions) {
 		a.claim(p)
 	}
 	python := s.oldConsumer("python", true)
 	begun := time.Now()
-	err := python.create("register", s.ids()+"/"+python.id, []byte(lostTopic)) // as pykafka does
+	err := python.create("register", s.ids()+"/"+python.id, []byte(scenarioTopic)) // as pykafka does
 	took := time.Since(begun)
 	if !off && (!errors.Is(err, errNodeExists) || took < 8*time.Second) || off && err != nil {
 		s.fatal("a registration of another dialect: %v after %v", err, took)
@@ -339,7 +339,7 @@ func gateDialect(s *scene, off bool) {
 
 // gateLoad reads without a pause, far more than a connection may in its time, while another session of the node reads one by one: that one
 // is served as ever.
-func gateLoad(s *scene, off bool) {
+func gateLoad(s *scenario, off bool) {
 	s.mkdirs()
 	a := s.oldConsumer("a", true)
 	a.register()
@@ -349,7 +349,7 @@ func gateLoad(s *scene, off bool) {
 		s.fatal("%v", err)
 	}
 	defer conn.Close()
-	_ = conn.SetDeadline(time.Now().Add(lostLimit))
+	_ = conn.SetDeadline(time.Now().Add(scenarioTimeout))
 	first, _, _ := a.conn.get(s.ids() + "/" + a.id)
 	req := jute.ConnectRequest{TimeoutMs: 20_000, Password: make([]byte, 16)}
 	_, _ = conn.Write(zframe(req.Append(nil)))
@@ -358,7 +358,7 @@ func gateLoad(s *scene, off bool) {
 	}
 	register := jute.CreateRequest{Path: s.ids() + "/" + s.group + "_spinner", Data: first, ACL: []jute.ACL{{Perms: jute.PermAll, Scheme: "world", ID: "anyone"}},
 		Flags: jute.FlagEphemeral}
-	for p := range int32(lostPartitions) {
+	for p := range int32(scenarioPartitions) {
 		a.claim(p)
 	}
 	_, _ = conn.Write(zframe(register.Append(jute.RequestHeader{Xid: 1, Op: jute.OpCreate}.Append(nil))))
@@ -379,7 +379,7 @@ func gateLoad(s *scene, off bool) {
 		}
 	})
 	begun := time.Now()
-	done := s.later(func() error {
+	done := s.async(func() error {
 		for range reads {
 			if _, err := zread(conn); err != nil {
 				return err
@@ -390,7 +390,7 @@ func gateLoad(s *scene, off bool) {
 	served, slowest := 0, time.Duration(0)
 	for over := false; !over; {
 		asked := time.Now()
-		if _, _, err := a.conn.get("/brokers/topics/" + lostTopic); err != nil {
+		if _, _, err := a.conn.get("/brokers/topics/" + scenarioTopic); err != nil {
 			s.fatal("the neighbour: %v", err)
 		}
 		served, slowest = served+1, max(slowest, time.Since(asked))

@@ -39,7 +39,7 @@ func awaitStatus(t *testing.T, n *harness.Node, path string, want int) {
 }
 
 // The second machine is started with the line that `cluster init` prints, and the third with that of `cluster token`. Later they need neither.
-func TestThreeMachinesByThePrintedLines(t *testing.T) {
+func TestNodesJoinWithPrintedCommands(t *testing.T) {
 	t.Parallel()
 	c := harness.Prepare(t, harness.Options{Nodes: 3, Joined: true, Properties: map[string]string{"barnabas.join": ""}})
 	one := c.Node(1)

@@ -33,7 +33,7 @@ type lazy struct {
 }
 
 // beLazy registers a lazy member and returns when its generation is published.
-func beLazy(t *testing.T, to target, d dialect, group string) *lazy {
+func registerLazy(t *testing.T, to target, d dialect, group string) *lazy {
 	t.Helper()
 	l := &lazy{t: t, conn: dialZK(t, strings.Split(to.zookeeper, ",")...), group: group, id: group + "_!lazy", owners: "/consumers/" + group + "/owners/" + group}
 	registration := `{"version":1,"subscription":{"` + group + `":1},"pattern":"static","timestamp":"1400000000000"}`
@@ -96,7 +96,7 @@ type heldCase struct {
 }
 
 // turn has the lazy member leave when it has been slow for long enough; an error says what is waited for.
-func (h *heldCase) turn(t *testing.T, conn *zk.Conn) (err error) {
+func (h *heldCase) leaveWhenDue(t *testing.T, conn *zk.Conn) (err error) {
 	if h.left > 0 {
 		return nil
 	}
@@ -162,7 +162,7 @@ func (h *heldCase) registered(conn *zk.Conn) (*zk.Stat, error) {
 //	join      it claims nothing, so that the real member's join is held up to the limit
 //
 // The clients keep their sessions through all of it. It runs alone: sixteen members start at once, and what they are held for is judged by time.
-func TestHeldPath(t *testing.T) {
+func TestRealClientsSurviveHeldRequests(t *testing.T) {
 	to := newTarget(t)
 	conn := dialZK(t, strings.Split(to.zookeeper, ",")...)
 	admin := kadm.NewClient(harness.Client(t, to.brokers))
@@ -193,7 +193,7 @@ func TestHeldPath(t *testing.T) {
 		}
 	}
 	for _, h := range cases {
-		h.lazy = beLazy(t, to, h.dialect, h.id)
+		h.lazy = registerLazy(t, to, h.dialect, h.id)
 		if h.kind != "join" {
 			h.lazy.claim(harness.Leaders(t, to.brokers, h.id))
 		}
@@ -202,7 +202,7 @@ func TestHeldPath(t *testing.T) {
 	testtool.Eventually(t, memberLimit, func() error { // each lazy member leaves when its time has come
 		var waiting error
 		for _, h := range cases {
-			if err := h.turn(t, conn); err != nil {
+			if err := h.leaveWhenDue(t, conn); err != nil {
 				waiting = err
 			}
 		}
@@ -236,7 +236,7 @@ func (h *heldCase) verifyHolds(t *testing.T, admin string) {
 	}
 	var held int
 	testtool.Eventually(t, memberLimit, func() error { // it is told when the generation is complete
-		rebalances, err := explained(admin, h.id)
+		rebalances, err := rebalanceHistory(admin, h.id)
 		if err != nil {
 			return err
 		}

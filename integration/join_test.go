@@ -17,7 +17,7 @@ import (
 
 // A node that a mistake in its configuration keeps out of the cluster does it no harm: the first node goes on alone. With the
 // mistake corrected the same directory joins. The first node's death then harms nobody either.
-func TestMistakesOfAJoiningNode(t *testing.T) {
+func TestMisconfiguredJoiningNode(t *testing.T) {
 	t.Parallel()
 	c := harness.Prepare(t, harness.Options{Nodes: 3, Joined: true})
 	one, two, three := c.Node(1), c.Node(2), c.Node(3)
@@ -121,7 +121,7 @@ func TestMemberAtAWrongAddress(t *testing.T) {
 
 // A broker that comes back and tells clients the address of another one is not registered, since clients would find only one of the two there. It
 // says what to do, and serves with its own address.
-func TestMemberAtAnothersAddressForClients(t *testing.T) {
+func TestDuplicateAdvertisedListener(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Nodes: 2, Joined: true})
 	one, two := c.Node(1), c.Node(2)
@@ -195,7 +195,7 @@ func TestMovedCluster(t *testing.T) {
 	}
 	c.AwaitServing()
 	harness.AwaitLeaders(t, c.Node(3).Kafka, "kept", 3)
-	testtool.Eventually(t, harness.StartLimit, func() error { return addressed(c.Node(2), at(1), at(2), at(3)) })
+	testtool.Eventually(t, harness.StartLimit, func() error { return checkRaftAddresses(c.Node(2), at(1), at(2), at(3)) })
 	for _, n := range c.Nodes {
 		n.Kill()
 		n.Configure(map[string]string{"barnabas.join": ""})
@@ -218,7 +218,7 @@ func TestMovedCluster(t *testing.T) {
 }
 
 // addressed checks which addresses the Raft configuration has, as a node knows it.
-func addressed(n *harness.Node, want ...string) error {
+func checkRaftAddresses(n *harness.Node, want ...string) error {
 	resp, err := http.Get("http://" + n.Admin + "/v1/status")
 	if err != nil {
 		return err
@@ -344,7 +344,7 @@ func TestUnregisteredBrokerMayReturn(t *testing.T) {
 		t.Errorf("an unregistered broker is a member that is missed:\n%s", members)
 	}
 	testtool.Eventually(t, harness.StartLimit, func() error { // Raft dials all its members
-		return addressed(one, one.Property("cluster.listener"), c.Node(2).Property("cluster.listener"))
+		return checkRaftAddresses(one, one.Property("cluster.listener"), c.Node(2).Property("cluster.listener"))
 	})
 	three.Start()
 	c.AwaitServing()

@@ -18,7 +18,7 @@ import (
 )
 
 // realm starts a KDC of EXAMPLE.COM, and returns the folder with its krb5.conf and the keytabs: see kerberos/Kdc.java.
-func realm(t *testing.T, keytabs ...string) string {
+func startKDC(t *testing.T, keytabs ...string) string {
 	t.Helper()
 	dir := testtool.Folder(t)
 	kdc := testtool.Start(t, "kdc", testtool.JavaCommand(t.Context(), t, testtool.Kerby, filepath.Join("kerberos", "Kdc.java"), append([]string{strconv.Itoa(testtool.FreePort(t)), dir}, keytabs...)...))
@@ -32,9 +32,9 @@ func realm(t *testing.T, keytabs ...string) string {
 }
 
 // TestClientsWithTickets: clients of each age log in by Kerberos, to the ZooKeeper port too, with what their tickets allow them.
-func TestClientsWithTickets(t *testing.T) {
+func TestKerberosClients(t *testing.T) {
 	t.Parallel()
-	dir := realm(t, "kafka.keytab=kafka/localhost", "zookeeper.keytab=zookeeper/localhost", "alice.keytab=alice", "bob.keytab=bob")
+	dir := startKDC(t, "kafka.keytab=kafka/localhost", "zookeeper.keytab=zookeeper/localhost", "alice.keytab=alice", "bob.keytab=bob")
 	const module = `com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true storeKey=true keyTab="%s/%s.keytab" principal="%s@EXAMPLE.COM";`
 	c := harness.Prepare(t, harness.Options{})
 	one, closed := c.Nodes[0], fmt.Sprintf("localhost:%d", testtool.FreePort(t))

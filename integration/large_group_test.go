@@ -14,7 +14,7 @@ import (
 )
 
 // Members that together say more than an entry of the metadata log can hold are one group: each joins, and gets its part.
-func TestGroupThatIsLargerThanAnEntry(t *testing.T) {
+func TestGroupLargerThanRaftEntry(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Nodes: 3})
 	client := harness.Client(t, c.Brokers())

@@ -154,7 +154,7 @@ func TestConnectionLimitWhileRunning(t *testing.T) {
 
 // TestSilentConnectionsKeepNobodyOut: whoever opens as many connections as a node may have files, at each of its ports, and says nothing, keeps out neither
 // clients nor operators nor the other nodes, and the logs of new topics find files too.
-func TestSilentConnectionsKeepNobodyOut(t *testing.T) {
+func TestIdleConnectionsDoNotExhaustFiles(t *testing.T) {
 	const files = 1024
 	c := harness.Start(t, harness.Options{Nodes: 3, Files: files, Properties: map[string]string{"min.insync.replicas": "3"}})
 	one := c.Node(1)

@@ -29,7 +29,7 @@ import (
 const plainUsers = `org.apache.kafka.common.security.plain.PlainLoginModule required user_alice="in wonderland";`
 
 // closedNode starts a node with a listener where clients log in, and the topic t.
-func closedNode(t *testing.T, settings map[string]string) (c *harness.Cluster, addr string) {
+func startSASLNode(t *testing.T, settings map[string]string) (c *harness.Cluster, addr string) {
 	c = harness.Prepare(t, harness.Options{})
 	one, addr := c.Nodes[0], fmt.Sprintf("127.0.0.1:%d", testtool.FreePort(t))
 	all := map[string]string{
@@ -75,10 +75,10 @@ print("got", got)
 `
 
 // TestLoginsAreRenewed: clients whose logins last some seconds go on for longer on their connections.
-func TestLoginsAreRenewed(t *testing.T) {
+func TestReauthentication(t *testing.T) {
 	t.Parallel()
 	python := testtool.Need(t, testtool.Python)
-	c, addr := closedNode(t, map[string]string{
+	c, addr := startSASLNode(t, map[string]string{
 		"sasl.enabled.mechanisms": "PLAIN", "listener.name.sasl_plaintext.plain.sasl.jaas.config": plainUsers, "connections.max.reauth.ms": "3000",
 	})
 	const records = "100" // of a stream that brings ten a second
@@ -128,7 +128,7 @@ print(kafka.KafkaConsumer(bootstrap_servers=sys.argv[1], api_version=(2, 5), sec
 `
 
 // TestClientsWithTokens: clients of each kind log in by OAUTHBEARER.
-func TestClientsWithTokens(t *testing.T) {
+func TestOAuthBearerClients(t *testing.T) {
 	python := testtool.Need(t, testtool.Python)
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -155,7 +155,7 @@ func TestClientsWithTokens(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	c, addr := closedNode(t, map[string]string{
+	c, addr := startSASLNode(t, map[string]string{
 		"sasl.enabled.mechanisms": "OAUTHBEARER", "sasl.oauthbearer.jwks.endpoint.url": "file://" + dir + "/keys.json",
 		"sasl.oauthbearer.expected.audience": "kafka", "sasl.oauthbearer.expected.issuer": "https://id",
 		"listener.name.sasl_plaintext.oauthbearer.sasl.server.callback.handler.class": "org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler",
@@ -196,7 +196,7 @@ func TestClientsWithTokens(t *testing.T) {
 // TestDelegationTokenTool: Kafka's own tool makes, shows, renews and ends a token, and a Java client logs in with it.
 func TestDelegationTokenTool(t *testing.T) {
 	t.Parallel()
-	c, addr := closedNode(t, map[string]string{
+	c, addr := startSASLNode(t, map[string]string{
 		"sasl.enabled.mechanisms": "PLAIN,SCRAM-SHA-256", "listener.name.sasl_plaintext.plain.sasl.jaas.config": plainUsers,
 		"delegation.token.secret.key": "the key of the cluster", "delegation.token.expiry.check.interval.ms": "100",
 	})

@@ -11,13 +11,13 @@ import (
 )
 
 // gates are places at which a member stops as long as they are shut.
-type gates struct {
+type breakpoints struct {
 	mu    sync.Mutex
 	shut  map[string]chan struct{}
 	doing string // what the member does or waits for
 }
 
-func (g *gates) close(name string) {
+func (g *breakpoints) close(name string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.shut == nil {
@@ -26,7 +26,7 @@ func (g *gates) close(name string) {
 	g.shut[name] = make(chan struct{})
 }
 
-func (g *gates) open(name string) {
+func (g *breakpoints) open(name string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if c := g.shut[name]; c != nil {
@@ -36,7 +36,7 @@ func (g *gates) open(name string) {
 }
 
 // pass returns when the gate is open; false: the scene is over.
-func (g *gates) pass(s *scene, name string) bool {
+func (g *breakpoints) pass(s *scenario, name string) bool {
 	g.mu.Lock()
 	c := g.shut[name]
 	if c != nil {
@@ -54,14 +54,14 @@ func (g *gates) pass(s *scene, name string) bool {
 	}
 }
 
-func (g *gates) does(what string) {
+func (g *breakpoints) does(what string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.doing = what
 }
 
 // is says why a member does not do what is waited for.
-func (g *gates) is(what string) error {
+func (g *breakpoints) is(what string) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.doing != what {
@@ -70,17 +70,17 @@ func (g *gates) is(what string) error {
 	return nil
 }
 
-func (s *scene) awaitDoing(g *gates, what string) {
+func (s *scenario) awaitDoing(g *breakpoints, what string) {
 	s.until(what, func() error { return g.is(what) })
 }
 
 // kafkaMember is what members by both of Kafka's protocols have.
 type kafkaMember struct {
-	gates
-	s        *scene
+	breakpoints
+	s        *scenario
 	name     string
 	instance *string // group.instance.id; nil: it is no static member
-	peer     *peer
+	peer     *coordinatorConn
 
 	state   sync.Mutex
 	leaving bool
@@ -121,7 +121,7 @@ type classic struct {
 	ended chan struct{} // closed when it does nothing more
 }
 
-func (s *scene) classic(name string) *classic {
+func (s *scenario) classic(name string) *classic {
 	return &classic{kafkaMember: kafkaMember{s: s, name: name, peer: s.peer()}, ended: make(chan struct{})}
 }
 
@@ -136,7 +136,7 @@ func static[M interface{ base() *kafkaMember }](members ...M) {
 func (m *kafkaMember) base() *kafkaMember { return m }
 
 // live is a member from its join to the end of the scene, or until it leaves.
-func (m *classic) live() *classic {
+func (m *classic) start() *classic {
 	m.s.members.Go(func() {
 		defer close(m.ended)
 		defer m.peer.close()
@@ -175,7 +175,7 @@ func (m *classic) release() {
 
 func (m *classic) lose() {
 	for _, p := range m.have {
-		m.s.give(m.name, p)
+		m.s.release(m.name, p)
 	}
 	m.have = nil
 }
@@ -210,11 +210,11 @@ func (m *classic) join() {
 func (m *classic) joinRequest() *kmsg.JoinGroupRequest {
 	req := kmsg.NewPtrJoinGroupRequest()
 	req.Version, req.Group, req.MemberID, req.InstanceID, req.ProtocolType = 9, m.s.group, m.id, m.instance, "consumer"
-	req.SessionTimeoutMillis, req.RebalanceTimeoutMillis = int32(lostSession.Milliseconds()), int32(lostSession.Milliseconds())
+	req.SessionTimeoutMillis, req.RebalanceTimeoutMillis = int32(scenarioSession.Milliseconds()), int32(scenarioSession.Milliseconds())
 	meta := kmsg.NewConsumerMemberMetadata()
-	meta.Version, meta.Topics, meta.UserData = 1, []string{lostTopic}, []byte{m.version}
+	meta.Version, meta.Topics, meta.UserData = 1, []string{scenarioTopic}, []byte{m.version}
 	if len(m.have) > 0 {
-		meta.OwnedPartitions = []kmsg.ConsumerMemberMetadataOwnedPartition{{Topic: lostTopic, Partitions: m.have}}
+		meta.OwnedPartitions = []kmsg.ConsumerMemberMetadataOwnedPartition{{Topic: scenarioTopic, Partitions: m.have}}
 	}
 	req.Protocols = []kmsg.JoinGroupRequestProtocol{{Name: m.protocol(), Metadata: meta.AppendTo(nil)}}
 	return req
@@ -224,13 +224,13 @@ func (m *classic) joinRequest() *kmsg.JoinGroupRequest {
 func (m *classic) joined(resp *kmsg.JoinGroupResponse, asked int32, version byte) {
 	switch resp.ErrorCode {
 	case 0:
-		m.s.rose(m.name, asked, resp.Generation)
+		m.s.observeGeneration(m.name, asked, resp.Generation)
 		m.id, m.generation, m.leader, m.members = resp.MemberID, resp.Generation, resp.LeaderID == resp.MemberID, resp.Members
 		m.skip, m.in, m.synced, m.joins = resp.SkipAssignment, m.version == version, false, m.joins+1
 	case kerr.MemberIDRequired.Code:
 		m.id = resp.MemberID
 	case kerr.UnknownMemberID.Code, kerr.RebalanceInProgress.Code:
-		m.out("JoinGroup", resp.ErrorCode)
+		m.handleError("JoinGroup", resp.ErrorCode)
 	default:
 		m.s.fatal("%s: JoinGroup: %v", m.name, kerr.ErrorForCode(resp.ErrorCode))
 	}
@@ -256,7 +256,7 @@ func (m *classic) sync() {
 	case m.cooperative:
 		req.GroupAssignment = m.sticky()
 	default:
-		req.GroupAssignment = shares(m.members)
+		req.GroupAssignment = assignRoundRobin(m.members)
 	}
 	m.state.Unlock()
 	m.does(gate)
@@ -264,7 +264,7 @@ func (m *classic) sync() {
 	if resp.ErrorCode != 0 {
 		m.state.Lock()
 		defer m.state.Unlock()
-		m.out("SyncGroup", resp.ErrorCode)
+		m.handleError("SyncGroup", resp.ErrorCode)
 		return
 	}
 	var a kmsg.ConsumerMemberAssignment
@@ -289,7 +289,7 @@ func (m *classic) follow(told []int32) {
 	m.state.Lock()
 	defer m.state.Unlock()
 	for _, p := range lost {
-		m.s.give(m.name, p)
+		m.s.release(m.name, p)
 	}
 	for _, p := range told {
 		m.s.take(m.name, p)
@@ -301,7 +301,7 @@ func (m *classic) follow(told []int32) {
 }
 
 // out has a member join again for an error that says so. Unless others are merely to join too, it has lost what it had. Under state.
-func (m *classic) out(what string, code int16) {
+func (m *classic) handleError(what string, code int16) {
 	switch code {
 	case kerr.UnknownMemberID.Code:
 		m.id = ""
@@ -324,12 +324,12 @@ func (m *classic) heartbeat() {
 	m.state.Lock()
 	defer m.state.Unlock()
 	if resp.ErrorCode != 0 && m.generation == req.Generation && m.in {
-		m.out("Heartbeat", resp.ErrorCode)
+		m.handleError("Heartbeat", resp.ErrorCode)
 	}
 }
 
 // vanish ends the member's process without a word.
-func (m *classic) vanish() {
+func (m *classic) crash() {
 	m.state.Lock()
 	m.leaving = true
 	m.state.Unlock()
@@ -359,10 +359,10 @@ func (m *classic) leave() {
 }
 
 // shares deals the partitions out to members in their order.
-func shares(members []kmsg.JoinGroupResponseMember) (all []kmsg.SyncGroupRequestGroupAssignment) {
+func assignRoundRobin(members []kmsg.JoinGroupResponseMember) (all []kmsg.SyncGroupRequestGroupAssignment) {
 	for i, m := range members {
 		var mine []int32
-		for p := range int32(lostPartitions) {
+		for p := range int32(scenarioPartitions) {
 			if int(p)%len(members) == i {
 				mine = append(mine, p)
 			}
@@ -375,7 +375,7 @@ func shares(members []kmsg.JoinGroupResponseMember) (all []kmsg.SyncGroupRequest
 // sticky deals the partitions out so that each member keeps as much as it may; what it loses nobody gets before it has given it up.
 func (m *classic) sticky() (all []kmsg.SyncGroupRequestGroupAssignment) {
 	owned, free := map[string][]int32{}, []int32{}
-	for p := range int32(lostPartitions) {
+	for p := range int32(scenarioPartitions) {
 		free = append(free, p)
 	}
 	for _, o := range m.members {
@@ -388,7 +388,7 @@ func (m *classic) sticky() (all []kmsg.SyncGroupRequestGroupAssignment) {
 		}
 		free = slices.DeleteFunc(free, func(p int32) bool { return slices.Contains(owned[o.MemberID], p) })
 	}
-	q, r := lostPartitions/len(m.members), lostPartitions%len(m.members)
+	q, r := scenarioPartitions/len(m.members), scenarioPartitions%len(m.members)
 	members := slices.Clone(m.members) // who has most gets one more
 	slices.SortStableFunc(members, func(a, b kmsg.JoinGroupResponseMember) int { return len(owned[b.MemberID]) - len(owned[a.MemberID]) })
 	for i, o := range members {
@@ -406,13 +406,13 @@ func (m *classic) sticky() (all []kmsg.SyncGroupRequestGroupAssignment) {
 
 func assignment(member string, partitions []int32) kmsg.SyncGroupRequestGroupAssignment {
 	a, t := kmsg.NewConsumerMemberAssignment(), kmsg.NewConsumerMemberAssignmentTopic()
-	t.Topic, t.Partitions = lostTopic, partitions
+	t.Topic, t.Partitions = scenarioTopic, partitions
 	a.Topics = append(a.Topics, t)
 	return kmsg.SyncGroupRequestGroupAssignment{MemberID: member, MemberAssignment: a.AppendTo(nil)}
 }
 
 // inOne says why the members are not all in one generation with their assignments.
-func inOne(members ...*classic) func() error {
+func sameGeneration(members ...*classic) func() error {
 	return func() error {
 		generation := int32(0)
 		for _, m := range members {
@@ -435,7 +435,7 @@ func (m *classic) leads() bool {
 }
 
 // answered is how often it has joined.
-func (m *classic) answered() int {
+func (m *classic) joinCount() int {
 	m.state.Lock()
 	defer m.state.Unlock()
 	return m.joins
@@ -447,7 +447,7 @@ func (m *classic) parts() []int32 {
 	return slices.Sorted(slices.Values(m.have))
 }
 
-func (m *classic) place() (id string, generation int32) {
+func (m *classic) identity() (id string, generation int32) {
 	m.state.Lock()
 	defer m.state.Unlock()
 	return m.id, m.generation
@@ -467,11 +467,11 @@ type consumer struct {
 	own   []int32
 }
 
-func (s *scene) consumer(name string) *consumer {
+func (s *scenario) consumer(name string) *consumer {
 	return &consumer{kafkaMember: kafkaMember{s: s, name: name, peer: s.peer()}, id: s.group + "-" + name}
 }
 
-func (m *consumer) live() *consumer {
+func (m *consumer) start() *consumer {
 	m.s.members.Go(func() {
 		defer m.peer.close()
 		for m.pass(m.s, "beat") && !m.over() {
@@ -484,7 +484,7 @@ func (m *consumer) live() *consumer {
 }
 
 // worker is a member of a streams group.
-func (s *scene) worker(name string) *consumer {
+func (s *scenario) streamsMember(name string) *consumer {
 	m := s.consumer(name)
 	m.streams = true
 	return m
@@ -496,8 +496,8 @@ func (m *consumer) request(epoch int32) kmsg.Request {
 	}
 	req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 	req.Version, req.Group, req.MemberID, req.MemberEpoch = 1, m.s.group, m.id, epoch
-	req.InstanceID, req.RebalanceTimeoutMillis = m.instance, int32(lostSession.Milliseconds())
-	req.SubscribedTopicNames = []string{lostTopic}
+	req.InstanceID, req.RebalanceTimeoutMillis = m.instance, int32(scenarioSession.Milliseconds())
+	req.SubscribedTopicNames = []string{scenarioTopic}
 	req.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 	if len(m.own) > 0 {
 		req.Topics = append(req.Topics, kmsg.ConsumerGroupHeartbeatRequestTopic{TopicID: m.s.topic, Partitions: slices.Clone(m.own)})
@@ -515,33 +515,33 @@ func (m *consumer) streamsRequest(epoch int32) *kmsg.StreamsGroupHeartbeatReques
 		}
 		return req
 	}
-	req.RebalanceTimeoutMillis, req.ProcessID = int32(lostSession.Milliseconds()), &m.id
+	req.RebalanceTimeoutMillis, req.ProcessID = int32(scenarioSession.Milliseconds()), &m.id
 	req.Topology = &kmsg.StreamsGroupHeartbeatRequestTopology{Subtopologies: []kmsg.StreamsGroupHeartbeatRequestTopologySubtopology{
-		{SubtopologyID: "0", SourceTopics: []string{lostTopic}}}}
+		{SubtopologyID: "0", SourceTopics: []string{scenarioTopic}}}}
 	return req
 }
 
 // beatAnswer is what both kinds of heartbeats are answered with.
-type beatAnswer struct {
-	code  int16
-	epoch int32
-	told  []int32 // what the member is to have; nil: as before
+type heartbeatResult struct {
+	code     int16
+	epoch    int32
+	assigned []int32 // what the member is to have; nil: as before
 }
 
-func answerOf(resp kmsg.Response) (a beatAnswer) {
+func parseHeartbeat(resp kmsg.Response) (a heartbeatResult) {
 	switch resp := resp.(type) {
 	case *kmsg.ConsumerGroupHeartbeatResponse:
-		if a = (beatAnswer{code: resp.ErrorCode, epoch: resp.MemberEpoch}); resp.Assignment != nil {
-			a.told = []int32{}
+		if a = (heartbeatResult{code: resp.ErrorCode, epoch: resp.MemberEpoch}); resp.Assignment != nil {
+			a.assigned = []int32{}
 			for _, t := range resp.Assignment.Topics {
-				a.told = append(a.told, t.Partitions...)
+				a.assigned = append(a.assigned, t.Partitions...)
 			}
 		}
 	case *kmsg.StreamsGroupHeartbeatResponse:
-		if a = (beatAnswer{code: resp.ErrorCode, epoch: resp.MemberEpoch}); resp.ActiveTasks != nil {
-			a.told = []int32{}
+		if a = (heartbeatResult{code: resp.ErrorCode, epoch: resp.MemberEpoch}); resp.ActiveTasks != nil {
+			a.assigned = []int32{}
 			for _, t := range resp.ActiveTasks {
-				a.told = append(a.told, t.Partitions...)
+				a.assigned = append(a.assigned, t.Partitions...)
 			}
 		}
 	}
@@ -552,14 +552,14 @@ func (m *consumer) beat() {
 	m.state.Lock()
 	req := m.request(m.epoch)
 	m.state.Unlock()
-	answer := answerOf(m.peer.ask(req))
+	answer := parseHeartbeat(m.peer.ask(req))
 	switch answer.code {
 	case 0:
 	case kerr.FencedMemberEpoch.Code, kerr.UnknownMemberID.Code: // it begins anew
 		m.state.Lock()
 		defer m.state.Unlock()
 		for _, p := range m.own {
-			m.s.give(m.name, p)
+			m.s.release(m.name, p)
 		}
 		m.epoch, m.own = 0, nil
 		return
@@ -570,9 +570,9 @@ func (m *consumer) beat() {
 	epoch := m.epoch
 	m.epoch = answer.epoch
 	m.state.Unlock()
-	m.s.rose(m.name, epoch, answer.epoch)
-	if answer.told != nil {
-		m.follow(answer.told)
+	m.s.observeGeneration(m.name, epoch, answer.epoch)
+	if answer.assigned != nil {
+		m.follow(answer.assigned)
 	}
 }
 
@@ -585,7 +585,7 @@ func (m *consumer) follow(told []int32) {
 		return
 	}
 	for _, p := range lost {
-		m.s.give(m.name, p)
+		m.s.release(m.name, p)
 	}
 	m.state.Lock()
 	defer m.state.Unlock()
@@ -605,30 +605,30 @@ func (m *consumer) leaves(epoch int32) {
 	m.state.Lock()
 	m.leaving = true
 	for _, p := range m.own {
-		m.s.give(m.name, p)
+		m.s.release(m.name, p)
 	}
 	m.own = nil
 	req := m.request(epoch)
 	m.state.Unlock()
 	p := m.s.peer()
 	defer p.close()
-	if code := answerOf(p.ask(req)).code; code != 0 && code != kerr.UnknownMemberID.Code {
+	if code := parseHeartbeat(p.ask(req)).code; code != 0 && code != kerr.UnknownMemberID.Code {
 		m.s.fatal("%s: leaving: %v", m.name, kerr.ErrorForCode(code))
 	}
 }
 
-func (m *consumer) place() (own []int32, epoch int32) {
+func (m *consumer) assignment() (own []int32, epoch int32) {
 	m.state.Lock()
 	defer m.state.Unlock()
 	return slices.Clone(m.own), m.epoch
 }
 
 // share says why the members do not each have as many partitions as there are to have, all of one epoch.
-func share(members ...*consumer) func() error {
+func sameEpoch(members ...*consumer) func() error {
 	return func() error {
 		epoch := int32(0)
 		for _, m := range members {
-			own, e := m.place()
+			own, e := m.assignment()
 			if len(own) == 0 || epoch != 0 && e != epoch {
 				return fmt.Errorf("%s has %v in epoch %d, another is in %d", m.name, own, e, epoch)
 			}

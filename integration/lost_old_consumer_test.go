@@ -15,8 +15,8 @@ import (
 
 // oldConsumer is a member by znodes that does what the JVM consumer does (docs/design/old-consumers.md): gates "release", "read" (of offsets), "claim".
 type oldConsumer struct {
-	gates
-	s         *scene
+	breakpoints
+	s         *scenario
 	name, id  string
 	conn      *zsession
 	nullFirst bool // it registers as kafka-node: without data first
@@ -46,16 +46,16 @@ func (m *oldConsumer) pastHoldLimit() bool {
 	return !m.blocked.IsZero() && time.Since(m.blocked) >= holdLimit
 }
 
-func (s *scene) oldConsumer(name string, atCoordinator bool) *oldConsumer {
+func (s *scenario) oldConsumer(name string, atCoordinator bool) *oldConsumer {
 	return s.oldConsumerWith(name, s.session(atCoordinator, zkSession))
 }
 
 // mortal is an old consumer whose session is to expire.
-func (s *scene) mortal(name string, timeout time.Duration) *oldConsumer {
+func (s *scenario) expiringConsumer(name string, timeout time.Duration) *oldConsumer {
 	return s.oldConsumerWith(name, s.session(true, timeout))
 }
 
-func (s *scene) oldConsumerWith(name string, conn *zsession) *oldConsumer {
+func (s *scenario) oldConsumerWith(name string, conn *zsession) *oldConsumer {
 	return &oldConsumer{s: s, name: name, id: s.group + "_" + name, conn: conn, have: map[int32]bool{}, offsets: map[int32]int64{}}
 }
 
@@ -105,7 +105,7 @@ func (m *oldConsumer) create(what, node string, data []byte) error {
 }
 
 func (m *oldConsumer) register() {
-	data := `{"version":1,"subscription":{"` + lostTopic + `":1},"pattern":"static","timestamp":"1400000000000"}`
+	data := `{"version":1,"subscription":{"` + scenarioTopic + `":1},"pattern":"static","timestamp":"1400000000000"}`
 	node := m.s.ids() + "/" + m.id
 	var err error
 	if m.nullFirst {
@@ -123,14 +123,14 @@ func (m *oldConsumer) register() {
 	m.state.Unlock()
 }
 
-func (s *scene) ids() string    { return "/consumers/" + s.group + "/ids" }
-func (s *scene) owners() string { return "/consumers/" + s.group + "/owners/" + lostTopic }
-func (s *scene) offsetNode(p int32) string {
-	return fmt.Sprintf("/consumers/%s/offsets/%s/%d", s.group, lostTopic, p)
+func (s *scenario) ids() string    { return "/consumers/" + s.group + "/ids" }
+func (s *scenario) owners() string { return "/consumers/" + s.group + "/owners/" + scenarioTopic }
+func (s *scenario) offsetNode(p int32) string {
+	return fmt.Sprintf("/consumers/%s/offsets/%s/%d", s.group, scenarioTopic, p)
 }
 
 // mkdirs makes the group's directories, and the offsets' nodes.
-func (s *scene) mkdirs() {
+func (s *scenario) mkdirs() {
 	if s.zk != nil {
 		return
 	}
@@ -148,13 +148,13 @@ func (s *scene) mkdirs() {
 	}
 	mkdir(s.ids())
 	mkdir(s.owners())
-	for p := range int32(lostPartitions) {
+	for p := range int32(scenarioPartitions) {
 		mkdir(s.offsetNode(p))
 	}
 }
 
 // live registers and follows the ids until the scene ends.
-func (m *oldConsumer) live() *oldConsumer {
+func (m *oldConsumer) start() *oldConsumer {
 	m.s.mkdirs()
 	m.s.members.Go(func() {
 		m.register()
@@ -199,7 +199,7 @@ func (m *oldConsumer) rebalance(names []string) bool {
 	if !m.release() {
 		return true
 	}
-	mine := ranged(names, m.id)
+	mine := assignRange(names, m.id)
 	for _, p := range mine {
 		if !m.pass(m.s, "read") {
 			return true
@@ -253,7 +253,7 @@ func (m *oldConsumer) release() bool {
 		if writes > 0 {
 			m.writeOffset(p, writes)
 		}
-		m.s.give(m.name, p)
+		m.s.release(m.name, p)
 		err := m.retry("delete", func() error { return m.conn.delete(m.owner(p)) })
 		select {
 		case <-m.s.quit:
@@ -290,7 +290,7 @@ func (m *oldConsumer) fails(format string, args ...any) bool {
 		m.refused = append(m.refused, m.name+": "+fmt.Sprintf(format, args...))
 	}
 	for p := range m.have {
-		m.s.give(m.name, p)
+		m.s.release(m.name, p)
 		_ = m.conn.delete(m.owner(p))
 	}
 	clear(m.have)
@@ -298,9 +298,9 @@ func (m *oldConsumer) fails(format string, args ...any) bool {
 }
 
 // ranged is kafka.consumer.RangeAssignor for members of one thread each.
-func ranged(names []string, id string) (mine []int32) {
+func assignRange(names []string, id string) (mine []int32) {
 	at, n := int32(slices.Index(names, id)), int32(len(names))
-	q, r := lostPartitions/n, lostPartitions%n
+	q, r := scenarioPartitions/n, scenarioPartitions%n
 	from := q*at + min(at, r)
 	for p := range q + max(0, min(1, r-at)) {
 		mine = append(mine, from+p)
@@ -318,7 +318,7 @@ func settled(placeholders int, members ...*oldConsumer) func() error {
 			if got := len(listed); placeholders >= 0 && got != len(members)+placeholders {
 				return fmt.Errorf("%s acts by %v, want %d and %d placeholders", m.name, listed, len(members), placeholders)
 			}
-			if want := len(ranged(listed, m.id)); len(listed) == 0 || have != want {
+			if want := len(assignRange(listed, m.id)); len(listed) == 0 || have != want {
 				return fmt.Errorf("%s has %d partitions, want %d of %v", m.name, have, want, listed)
 			}
 			if err := m.is("follow"); err != nil {
@@ -330,7 +330,7 @@ func settled(placeholders int, members ...*oldConsumer) func() error {
 }
 
 // whole checks at the end that nothing failed and that the sessions are those of the beginning.
-func (s *scene) whole(members ...*oldConsumer) {
+func (s *scenario) verifySessions(members ...*oldConsumer) {
 	for _, m := range members {
 		m.state.Lock()
 		refused, session := m.refused, m.session

@@ -28,20 +28,20 @@ import (
 // as soon as anybody can name it, so that what is measured is the cluster's part alone.
 
 const (
-	lostTopic      = "steps"
-	lostPartitions = 4
-	lostSession    = time.Minute // of members by Kafka's protocols: nobody is to be taken for dead because a machine is slow
-	lostLimit      = 2 * time.Minute
+	scenarioTopic      = "steps"
+	scenarioPartitions = 4
+	scenarioSession    = time.Minute // of members by Kafka's protocols: nobody is to be taken for dead because a machine is slow
+	scenarioTimeout    = 2 * time.Minute
 )
 
 // stage is one fault.
-type stage struct {
-	t       *testing.T
-	c       *harness.Cluster
-	topic   [16]byte
-	scenes  []*scene
-	struck  chan struct{} // closed when the fault begins
-	elected chan struct{} // closed when a living node names another coordinator
+type faultRun struct {
+	t        *testing.T
+	c        *harness.Cluster
+	topic    [16]byte
+	scenes   []*scenario
+	injected chan struct{} // closed when the fault begins
+	elected  chan struct{} // closed when a living node names another coordinator
 
 	mu     sync.Mutex
 	asked  []*harness.Node // who is asked for the coordinator: after the strike those that it spares
@@ -57,18 +57,18 @@ type stage struct {
 	slow   time.Duration // by how much short sleeps of this process were late, in all, since the election
 }
 
-func newStage(t *testing.T, c *harness.Cluster, topic [16]byte) *stage {
-	st := &stage{t: t, c: c, topic: topic, struck: make(chan struct{}), elected: make(chan struct{}), moved: make(chan struct{}), stop: make(chan struct{}),
+func newFaultRun(t *testing.T, c *harness.Cluster, topic [16]byte) *faultRun {
+	st := &faultRun{t: t, c: c, topic: topic, injected: make(chan struct{}), elected: make(chan struct{}), moved: make(chan struct{}), stop: make(chan struct{}),
 		asked: c.Nodes, conns: map[net.Conn]string{}}
 	st.now = c.Node(harness.Controller(t, c.Brokers()))
-	st.wg.Go(st.find)
-	st.wg.Go(st.listen)
+	st.wg.Go(st.trackCoordinator)
+	st.wg.Go(st.measureSchedulingDelay)
 	return st
 }
 
 // find follows who the coordinator is, by FindCoordinator at the nodes that are asked.
-func (st *stage) find() {
-	peers := map[*harness.Node]*wire{}
+func (st *faultRun) trackCoordinator() {
+	peers := map[*harness.Node]*kafkaConn{}
 	defer func() {
 		for _, w := range peers {
 			w.Close()
@@ -89,7 +89,7 @@ func (st *stage) find() {
 			if err != nil {
 				continue
 			}
-			w = &wire{Conn: conn}
+			w = &kafkaConn{Conn: conn}
 			peers[n] = w
 		}
 		_ = w.SetDeadline(time.Now().Add(time.Second))
@@ -102,12 +102,12 @@ func (st *stage) find() {
 			continue
 		}
 		if r := resp.(*kmsg.FindCoordinatorResponse); r.ErrorCode == 0 {
-			st.named(st.c.Node(int(r.NodeID)))
+			st.setCoordinator(st.c.Node(int(r.NodeID)))
 		}
 	}
 }
 
-func (st *stage) named(n *harness.Node) {
+func (st *faultRun) setCoordinator(n *harness.Node) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	if n == st.now || st.victim != nil && st.now != st.victim && n == st.victim { // never back to the victim: an answer from before
@@ -128,7 +128,7 @@ func (st *stage) named(n *harness.Node) {
 }
 
 // listen adds up how much this process is kept from running once the election is over: as late as this, others may be too.
-func (st *stage) listen() {
+func (st *faultRun) measureSchedulingDelay() {
 	select {
 	case <-st.elected:
 	case <-st.stop:
@@ -147,20 +147,20 @@ func (st *stage) listen() {
 	}
 }
 
-func (st *stage) lateness() time.Duration {
+func (st *faultRun) lateness() time.Duration {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	return st.slow
 }
 
-func (st *stage) coordinator() (*harness.Node, <-chan struct{}) {
+func (st *faultRun) coordinator() (*harness.Node, <-chan struct{}) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	return st.now, st.moved
 }
 
 // strike has the fault begin: on the node that is the coordinator now.
-func (st *stage) strike(begin func(victim *harness.Node)) {
+func (st *faultRun) inject(begin func(victim *harness.Node)) {
 	st.mu.Lock()
 	st.victim, st.began = st.now, time.Now()
 	st.asked = slices.DeleteFunc(slices.Clone(st.c.Nodes), func(n *harness.Node) bool { return n == st.victim })
@@ -168,7 +168,7 @@ func (st *stage) strike(begin func(victim *harness.Node)) {
 	begin(st.victim)
 }
 
-func (st *stage) end() {
+func (st *faultRun) end() {
 	close(st.stop)
 	st.wg.Wait()
 	for _, s := range st.scenes {
@@ -192,10 +192,10 @@ func ledSince(n *harness.Node, after time.Time) time.Time {
 }
 
 // scene is one group.
-type scene struct {
-	*stage
+type scenario struct {
+	*faultRun
 	name, group string
-	play        func(*scene)
+	play        func(*scenario)
 	parked      chan struct{} // closed when it is at its step
 	over        chan struct{} // closed when it has ended
 	quit        chan struct{} // its members are to end
@@ -208,11 +208,11 @@ type scene struct {
 	settled time.Duration    // after the election; 0: not yet
 	owner   map[int32]string // by what members do
 	highest int32            // generation, or epoch, that a member was told
-	zombies []zombie
+	zombies []staleCommit
 }
 
 // zombie is a commit that must not be taken from now on: of a member that the group has gone beyond.
-type zombie struct {
+type staleCommit struct {
 	member     string
 	generation int32
 	partition  int32
@@ -221,7 +221,7 @@ type zombie struct {
 }
 
 // fatal fails the test and ends the goroutine that says so, of a scene or a member.
-func (s *scene) fatal(format string, args ...any) {
+func (s *scenario) fatal(format string, args ...any) {
 	s.mu.Lock()
 	first := !s.failed
 	s.failed = true
@@ -232,20 +232,20 @@ func (s *scene) fatal(format string, args ...any) {
 	runtime.Goexit()
 }
 
-func (s *scene) dead() bool {
+func (s *scenario) hasFailed() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.failed
 }
 
 // run plays the scene to its end.
-func (s *scene) run() {
+func (s *scenario) run() {
 	defer close(s.over)
 	defer s.arrive()
 	s.play(s)
 }
 
-func (s *scene) arrive() {
+func (s *scenario) arrive() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	select {
@@ -256,28 +256,28 @@ func (s *scene) arrive() {
 }
 
 // struckHere says that the group is at its step, and returns when the fault strikes.
-func (s *scene) struckHere() {
+func (s *scenario) awaitFault() {
 	s.arrive()
-	<-s.struck
+	<-s.injected
 }
 
-func (s *scene) end() {
+func (s *scenario) end() {
 	close(s.quit)
 	s.members.Wait()
 }
 
 // until waits for what check wants, and fails the scene when it does not come.
-func (s *scene) until(what string, check func() error) {
-	deadline := time.Now().Add(lostLimit)
+func (s *scenario) until(what string, check func() error) {
+	deadline := time.Now().Add(scenarioTimeout)
 	for {
 		err := check()
 		switch {
 		case err == nil:
 			return
-		case s.dead():
+		case s.hasFailed():
 			runtime.Goexit()
 		case time.Now().After(deadline):
-			s.fatal("%s: still so after %v: %v", what, lostLimit, err)
+			s.fatal("%s: still so after %v: %v", what, scenarioTimeout, err)
 		}
 		select {
 		case <-s.quit:
@@ -288,7 +288,7 @@ func (s *scene) until(what string, check func() error) {
 }
 
 // take and give keep the books: a partition is read by one member at a time, whatever its kind.
-func (s *scene) take(who string, partition int32) {
+func (s *scenario) take(who string, partition int32) {
 	s.mu.Lock()
 	was := s.owner[partition]
 	s.owner[partition] = who
@@ -298,7 +298,7 @@ func (s *scene) take(who string, partition int32) {
 	}
 }
 
-func (s *scene) give(who string, partition int32) {
+func (s *scenario) release(who string, partition int32) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.owner[partition] == who {
@@ -307,7 +307,7 @@ func (s *scene) give(who string, partition int32) {
 }
 
 // rose takes note of a generation that a member was told; asked is the highest one when it asked.
-func (s *scene) rose(who string, asked, generation int32) {
+func (s *scenario) observeGeneration(who string, asked, generation int32) {
 	s.mu.Lock()
 	s.highest = max(s.highest, generation)
 	s.mu.Unlock()
@@ -316,22 +316,22 @@ func (s *scene) rose(who string, asked, generation int32) {
 	}
 }
 
-func (s *scene) generation() int32 {
+func (s *scenario) generation() int32 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.highest
 }
 
 // stable waits until the group is whole in the eyes of its members and of the coordinator, and takes the time.
-func (s *scene) stable(members int, whole func() error) {
+func (s *scenario) stable(members int, whole func() error) {
 	p := s.peer()
 	defer p.close()
 	s.until("stable with all partitions read", func() error {
 		s.mu.Lock()
 		owned := len(s.owner)
 		s.mu.Unlock()
-		if owned != lostPartitions {
-			return fmt.Errorf("%d of %d partitions are read", owned, lostPartitions)
+		if owned != scenarioPartitions {
+			return fmt.Errorf("%d of %d partitions are read", owned, scenarioPartitions)
 		}
 		if err := whole(); err != nil {
 			return err
@@ -348,7 +348,7 @@ func (s *scene) stable(members int, whole func() error) {
 }
 
 // described says why the coordinator does not show the group in a state and with so many members.
-func (s *scene) described(p *peer, state string, members int) error {
+func (s *scenario) described(p *coordinatorConn, state string, members int) error {
 	req := kmsg.NewPtrDescribeGroupsRequest()
 	req.Version, req.Groups = 4, []string{s.group}
 	g := p.ask(req).(*kmsg.DescribeGroupsResponse).Groups[0]
@@ -359,38 +359,38 @@ func (s *scene) described(p *peer, state string, members int) error {
 }
 
 // commit commits one offset as a member and returns the code.
-func (s *scene) commit(member string, generation, partition int32, offset int64) int16 {
-	return s.commits(zombie{member: member, generation: generation, partition: partition}, offset)
+func (s *scenario) commit(member string, generation, partition int32, offset int64) int16 {
+	return s.commits(staleCommit{member: member, generation: generation, partition: partition}, offset)
 }
 
-func (s *scene) commits(z zombie, offset int64) int16 {
+func (s *scenario) commits(z staleCommit, offset int64) int16 {
 	p := s.peer()
 	defer p.close()
 	return p.ask(s.commitRequest(z, offset)).(*kmsg.OffsetCommitResponse).Topics[0].Partitions[0].ErrorCode
 }
 
-func (s *scene) commitRequest(z zombie, offset int64) *kmsg.OffsetCommitRequest {
+func (s *scenario) commitRequest(z staleCommit, offset int64) *kmsg.OffsetCommitRequest {
 	req := kmsg.NewPtrOffsetCommitRequest()
 	req.Version, req.Group, req.MemberID, req.Generation, req.InstanceID = 9, s.group, z.member, z.generation, z.instance
 	t, tp := kmsg.NewOffsetCommitRequestTopic(), kmsg.NewOffsetCommitRequestTopicPartition()
-	t.Topic, tp.Partition, tp.Offset = lostTopic, z.partition, offset
+	t.Topic, tp.Partition, tp.Offset = scenarioTopic, z.partition, offset
 	t.Partitions = append(t.Partitions, tp)
 	req.Topics = append(req.Topics, t)
 	return req
 }
 
 // offset returns what is committed.
-func (s *scene) offset(partition int32) int64 {
+func (s *scenario) offset(partition int32) int64 {
 	p := s.peer()
 	defer p.close()
 	req := kmsg.NewPtrOffsetFetchRequest()
 	req.Version, req.Group = 5, s.group
-	req.Topics = []kmsg.OffsetFetchRequestTopic{{Topic: lostTopic, Partitions: []int32{partition}}}
+	req.Topics = []kmsg.OffsetFetchRequestTopic{{Topic: scenarioTopic, Partitions: []int32{partition}}}
 	return p.ask(req).(*kmsg.OffsetFetchResponse).Topics[0].Partitions[0].Offset
 }
 
 // refused has a commit refused that a zombie makes, with one of the codes; and again later, at the coordinator of before (stage.zombies).
-func (s *scene) refused(z zombie, codes ...*kerr.Error) {
+func (s *scenario) wantCommitRejected(z staleCommit, codes ...*kerr.Error) {
 	got := s.commits(z, 1)
 	if !slices.ContainsFunc(codes, func(e *kerr.Error) bool { return e.Code == got }) {
 		s.fatal("a commit of generation %d by %s is answered %v, the group is in %d", z.generation, z.member, kerr.ErrorForCode(got), s.generation())
@@ -404,8 +404,8 @@ func (s *scene) refused(z zombie, codes ...*kerr.Error) {
 }
 
 // tale checks the coordinator's own account of the group: the generations of each kind rise.
-func (s *scene) tale(admin string) error {
-	rebalances, err := explained(admin, s.group)
+func (s *scenario) checkHistory(admin string) error {
+	rebalances, err := rebalanceHistory(admin, s.group)
 	if err != nil {
 		return err
 	}
@@ -430,7 +430,7 @@ type rebalance struct {
 }
 
 // explained returns the account that a node gives of a group's last rebalances, oldest first.
-func explained(admin, group string) ([]rebalance, error) {
+func rebalanceHistory(admin, group string) ([]rebalance, error) {
 	resp, err := http.Get("http://" + admin + "/v1/groups/" + group + "/rebalances")
 	if err != nil {
 		return nil, err
@@ -442,15 +442,15 @@ func explained(admin, group string) ([]rebalance, error) {
 }
 
 // peer is a client's connection to the coordinator, whoever that is.
-type peer struct {
-	s    *scene
-	wire *wire
+type coordinatorConn struct {
+	s    *scenario
+	wire *kafkaConn
 	at   *harness.Node
 }
 
-func (s *scene) peer() *peer { return &peer{s: s} }
+func (s *scenario) peer() *coordinatorConn { return &coordinatorConn{s: s} }
 
-func (p *peer) close() {
+func (p *coordinatorConn) close() {
 	if p.wire != nil {
 		p.wire.Close()
 		p.wire = nil
@@ -459,11 +459,11 @@ func (p *peer) close() {
 
 // ask returns the coordinator's answer. A connection that was lost, an answer that does not come from who is the coordinator no more and
 // an error that says so have it asked again, at whom the living name.
-func (p *peer) ask(req kmsg.Request) kmsg.Response {
-	deadline := time.Now().Add(lostLimit)
+func (p *coordinatorConn) ask(req kmsg.Request) kmsg.Response {
+	deadline := time.Now().Add(scenarioTimeout)
 	for {
 		resp, err := p.once(req)
-		if err == nil && !elsewhere(resp) {
+		if err == nil && !needsRediscovery(resp) {
 			return resp
 		}
 		select {
@@ -472,12 +472,12 @@ func (p *peer) ask(req kmsg.Request) kmsg.Response {
 		case <-time.After(10 * time.Millisecond):
 		}
 		if time.Now().After(deadline) {
-			p.s.fatal("no answer to %s within %v: %v, %v", kmsg.NameForKey(req.Key()), lostLimit, resp, err)
+			p.s.fatal("no answer to %s within %v: %v, %v", kmsg.NameForKey(req.Key()), scenarioTimeout, resp, err)
 		}
 	}
 }
 
-func (p *peer) once(req kmsg.Request) (kmsg.Response, error) {
+func (p *coordinatorConn) once(req kmsg.Request) (kmsg.Response, error) {
 	at, moved := p.s.coordinator()
 	if p.wire != nil && p.at != at {
 		p.close()
@@ -487,7 +487,7 @@ func (p *peer) once(req kmsg.Request) (kmsg.Response, error) {
 		if err != nil {
 			return nil, err
 		}
-		p.wire, p.at = &wire{Conn: conn}, at
+		p.wire, p.at = &kafkaConn{Conn: conn}, at
 	}
 	answered := make(chan struct{})
 	var watched sync.WaitGroup
@@ -510,7 +510,7 @@ func (p *peer) once(req kmsg.Request) (kmsg.Response, error) {
 }
 
 // elsewhere reports whether an answer sends its client to look for the coordinator.
-func elsewhere(resp kmsg.Response) bool {
+func needsRediscovery(resp kmsg.Response) bool {
 	code := int16(0)
 	switch r := resp.(type) {
 	case *kmsg.JoinGroupResponse:
@@ -537,26 +537,26 @@ func elsewhere(resp kmsg.Response) bool {
 }
 
 // wire is one connection of a client by Kafka's protocol.
-type wire struct {
+type kafkaConn struct {
 	net.Conn
 	client string // its client id; "": steps
 	last   int32
 }
 
-func (w *wire) ask(req kmsg.Request) (kmsg.Response, error) {
+func (w *kafkaConn) ask(req kmsg.Request) (kmsg.Response, error) {
 	if err := w.send(req); err != nil {
 		return nil, err
 	}
 	return w.answer(req)
 }
 
-func (w *wire) send(req kmsg.Request) error {
+func (w *kafkaConn) send(req kmsg.Request) error {
 	w.last++
 	_, err := w.Write(kmsg.NewRequestFormatter(kmsg.FormatterClientID(cmp.Or(w.client, "steps"))).AppendRequest(nil, req, w.last))
 	return err
 }
 
-func (w *wire) answer(req kmsg.Request) (kmsg.Response, error) {
+func (w *kafkaConn) answer(req kmsg.Request) (kmsg.Response, error) {
 	var size [4]byte
 	if _, err := io.ReadFull(w, size[:]); err != nil {
 		return nil, err
@@ -574,12 +574,12 @@ func (w *wire) answer(req kmsg.Request) (kmsg.Response, error) {
 
 // zombies has the coordinator of before, which may think that it still is, be told to commit what the groups have gone beyond. undo ends
 // the fault: at the latest then it answers, and never that it has done it.
-func (st *stage) zombies(undo func()) {
+func (st *faultRun) replayStaleCommits(undo func()) {
 	type told struct {
-		s   *scene
-		z   zombie
+		s   *scenario
+		z   staleCommit
 		req *kmsg.OffsetCommitRequest
-		w   *wire
+		w   *kafkaConn
 	}
 	var all []told
 	for _, s := range st.scenes {
@@ -588,9 +588,9 @@ func (st *stage) zombies(undo func()) {
 			if err != nil {
 				continue // it is dead
 			}
-			t := told{s, z, s.commitRequest(z, 1), &wire{Conn: conn}}
+			t := told{s, z, s.commitRequest(z, 1), &kafkaConn{Conn: conn}}
 			defer conn.Close()
-			_ = conn.SetDeadline(time.Now().Add(lostLimit))
+			_ = conn.SetDeadline(time.Now().Add(scenarioTimeout))
 			if err := t.w.send(t.req); err == nil {
 				all = append(all, t)
 			}
@@ -612,7 +612,7 @@ func (st *stage) zombies(undo func()) {
 	}
 	st.c.AwaitServing()
 	for _, t := range all {
-		if at := t.s.offset(t.z.partition); at != t.z.keeps && !t.s.dead() {
+		if at := t.s.offset(t.z.partition); at != t.z.keeps && !t.s.hasFailed() {
 			st.t.Errorf("%s: after the fault the offset of partition %d is %d, not %d", t.s.name, t.z.partition, at, t.z.keeps)
 		}
 	}
@@ -622,7 +622,7 @@ func (st *stage) zombies(undo func()) {
 }
 
 // session opens a ZooKeeper session at the coordinator's node, or at another one.
-func (s *scene) session(atCoordinator bool, timeout time.Duration) *zsession {
+func (s *scenario) session(atCoordinator bool, timeout time.Duration) *zsession {
 	at, _ := s.coordinator()
 	var hosts []string
 	for _, n := range s.c.Nodes {
@@ -638,9 +638,9 @@ func (s *scene) session(atCoordinator bool, timeout time.Duration) *zsession {
 	z := newZSession(hosts, timeout, func(addr string) (net.Conn, error) {
 		c, err := net.DialTimeout("tcp", addr, 5*time.Second)
 		if err == nil {
-			s.stage.mu.Lock()
+			s.faultRun.mu.Lock()
 			s.conns[c] = addr
-			s.stage.mu.Unlock()
+			s.faultRun.mu.Unlock()
 		}
 		return c, err
 	})
@@ -649,10 +649,10 @@ func (s *scene) session(atCoordinator bool, timeout time.Duration) *zsession {
 }
 
 // played runs the scenes up to their steps, has the fault strike, and waits until all have gone on to their end.
-func (st *stage) played(f lostFault) {
-	ctx, cancel := context.WithTimeout(context.Background(), 2*lostLimit)
+func (st *faultRun) runScenarios(f lostFault) {
+	ctx, cancel := context.WithTimeout(context.Background(), 2*scenarioTimeout)
 	defer cancel()
-	wait := func(what string, s *scene, c <-chan struct{}) {
+	wait := func(what string, s *scenario, c <-chan struct{}) {
 		select {
 		case <-c:
 		case <-ctx.Done():
@@ -681,12 +681,12 @@ func (st *stage) played(f lostFault) {
 		}
 	}
 	if f.late {
-		close(st.struck)
+		close(st.injected)
 		time.Sleep(2 * time.Millisecond) // what is sent now is under way when the fault strikes
-		st.strike(func(n *harness.Node) { f.begin(st.c, n) })
+		st.inject(func(n *harness.Node) { f.begin(st.c, n) })
 	} else {
-		st.strike(func(n *harness.Node) { f.begin(st.c, n) })
-		close(st.struck)
+		st.inject(func(n *harness.Node) { f.begin(st.c, n) })
+		close(st.injected)
 	}
 	for _, s := range st.scenes {
 		wait("after the fault", s, s.over)

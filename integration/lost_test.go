@@ -54,13 +54,13 @@ var lostFaults = []lostFault{
 var lostSteps = []struct {
 	name  string
 	brief bool // the step lasts for a moment: the group comes there last
-	play  func(*scene)
+	play  func(*scenario)
 }{
 	{"classic: FindCoordinator", false, lostFind},
 	{"classic: JoinGroup, the first member waits for others", true, lostFirstJoin},
 	{"classic: JoinGroup, all but one wait", false, lostAllButOne},
-	{"classic: SyncGroup of the leader is under way", false, func(s *scene) { lostSync(s, true) }},
-	{"classic: SyncGroup of the others wait for the leader's", false, func(s *scene) { lostSync(s, false) }},
+	{"classic: SyncGroup of the leader is under way", false, func(s *scenario) { lostSync(s, true) }},
+	{"classic: SyncGroup of the others wait for the leader's", false, func(s *scenario) { lostSync(s, false) }},
 	{"classic: Heartbeat", false, lostHeartbeat},
 	{"classic: OffsetCommit is under way", false, lostCommit},
 	{"classic: LeaveGroup is under way", false, lostLeave},
@@ -69,28 +69,28 @@ var lostSteps = []struct {
 	{"cooperative: what was revoked is given up", false, lostAtGate("revoke", "heartbeat")},
 	{"cooperative: JoinGroup of the second phase, all but one wait", false, lostSecondJoin},
 	{"cooperative: SyncGroup of the second phase is under way", false, lostSecondSync},
-	{"consumer: the first heartbeat", false, func(s *scene) { lostFirstBeat(s, s.consumer) }},
-	{"consumer: the word that partitions were given up is under way", false, func(s *scene) { lostRevoked(s, s.consumer, true) }},
-	{"consumer: given up, not yet given to the next", false, func(s *scene) { lostRevoked(s, s.consumer, false) }},
-	{"consumer: leaving", false, func(s *scene) { lostFarewell(s, s.consumer) }},
-	{"consumer: the word that a static member goes for a while is under way", false, func(s *scene) { lostAway(s, s.consumer, true) }},
-	{"consumer: a static member is away", false, func(s *scene) { lostAway(s, s.consumer, false) }},
-	{"streams: the first heartbeat", false, func(s *scene) { lostFirstBeat(s, s.worker) }},
-	{"streams: the word that tasks were given up is under way", false, func(s *scene) { lostRevoked(s, s.worker, true) }},
-	{"streams: given up, not yet given to the next", false, func(s *scene) { lostRevoked(s, s.worker, false) }},
-	{"streams: leaving", false, func(s *scene) { lostFarewell(s, s.worker) }},
-	{"streams: the word that a static member goes for a while is under way", false, func(s *scene) { lostAway(s, s.worker, true) }},
-	{"streams: a static member is away", false, func(s *scene) { lostAway(s, s.worker, false) }},
+	{"consumer: the first heartbeat", false, func(s *scenario) { lostFirstBeat(s, s.consumer) }},
+	{"consumer: the word that partitions were given up is under way", false, func(s *scenario) { lostRevoked(s, s.consumer, true) }},
+	{"consumer: given up, not yet given to the next", false, func(s *scenario) { lostRevoked(s, s.consumer, false) }},
+	{"consumer: leaving", false, func(s *scenario) { lostConsumerLeave(s, s.consumer) }},
+	{"consumer: the word that a static member goes for a while is under way", false, func(s *scenario) { lostAway(s, s.consumer, true) }},
+	{"consumer: a static member is away", false, func(s *scenario) { lostAway(s, s.consumer, false) }},
+	{"streams: the first heartbeat", false, func(s *scenario) { lostFirstBeat(s, s.streamsMember) }},
+	{"streams: the word that tasks were given up is under way", false, func(s *scenario) { lostRevoked(s, s.streamsMember, true) }},
+	{"streams: given up, not yet given to the next", false, func(s *scenario) { lostRevoked(s, s.streamsMember, false) }},
+	{"streams: leaving", false, func(s *scenario) { lostConsumerLeave(s, s.streamsMember) }},
+	{"streams: the word that a static member goes for a while is under way", false, func(s *scenario) { lostAway(s, s.streamsMember, true) }},
+	{"streams: a static member is away", false, func(s *scenario) { lostAway(s, s.streamsMember, false) }},
 	{"znodes: registration, the settle window is open", true, lostSettle},
-	{"znodes: registration is held for a generation", false, func(s *scene) { lostRegister(s, false) }},
-	{"znodes: registration by setData is held", false, func(s *scene) { lostRegister(s, true) }},
+	{"znodes: registration is held for a generation", false, func(s *scenario) { lostRegister(s, false) }},
+	{"znodes: registration by setData is held", false, func(s *scenario) { lostRegister(s, true) }},
 	{"znodes: ids are listed", false, lostList},
 	{"znodes: a read of an offset is held", false, lostRead},
 	{"znodes: a claim is held", false, lostClaim},
 	{"znodes: a release is under way, and a read is held", false, lostRelease},
 	{"znodes: an offset is being written", false, lostWrite},
 	{"mixed: from an old member to a consumer", false, lostToConsumer},
-	{"mixed: from a consumer to an old member", false, lostToElder},
+	{"mixed: from a consumer to an old member", false, lostToZKConsumer},
 	{"mixed: a classic member waits for an old one", false, lostToClassic},
 }
 
@@ -100,14 +100,14 @@ var lostSteps = []struct {
 func TestCoordinatorLost(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Nodes: 3, Proxied: true})
-	harness.CreateTopic(t, c.Brokers(), lostTopic, lostPartitions, 3, nil)
-	details, err := kadm.NewClient(harness.Client(t, c.Brokers())).ListTopics(t.Context(), lostTopic)
+	harness.CreateTopic(t, c.Brokers(), scenarioTopic, scenarioPartitions, 3, nil)
+	details, err := kadm.NewClient(harness.Client(t, c.Brokers())).ListTopics(t.Context(), scenarioTopic)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for i, f := range lostFaults {
 		t.Run(strings.ReplaceAll(f.name, " ", "-"), func(t *testing.T) {
-			loseCoordinator(t, c, details[lostTopic].ID, i)
+			loseCoordinator(t, c, details[scenarioTopic].ID, i)
 		})
 		if t.Failed() {
 			return // the cluster may not be whole
@@ -117,22 +117,22 @@ func TestCoordinatorLost(t *testing.T) {
 
 func loseCoordinator(t *testing.T, c *harness.Cluster, topic [16]byte, fault int) {
 	f, begun := lostFaults[fault], time.Now()
-	st := newStage(t, c, topic)
+	st := newFaultRun(t, c, topic)
 	defer st.end()
 	for i, step := range lostSteps {
-		st.scenes = append(st.scenes, &scene{stage: st, name: step.name, group: fmt.Sprintf("lost-%d-%d", fault, i), play: step.play,
+		st.scenes = append(st.scenes, &scenario{faultRun: st, name: step.name, group: fmt.Sprintf("lost-%d-%d", fault, i), play: step.play,
 			parked: make(chan struct{}), over: make(chan struct{}), quit: make(chan struct{}), owner: map[int32]string{}})
 	}
-	st.played(f)
+	st.runScenarios(f)
 	played := time.Now()
-	st.zombies(func() { f.end(c, st.victim) })
+	st.replayStaleCommits(func() { f.end(c, st.victim) })
 	now, _ := st.coordinator()
 	longest, slow := time.Duration(0), st.lateness()
 	for _, s := range st.scenes {
-		if s.dead() {
+		if s.hasFailed() {
 			continue
 		}
-		if err := s.tale(now.Admin); err != nil {
+		if err := s.checkHistory(now.Admin); err != nil {
 			t.Errorf("%s: %v", s.name, err)
 		}
 		longest = max(longest, s.settled)
@@ -149,83 +149,83 @@ func loseCoordinator(t *testing.T, c *harness.Cluster, topic [16]byte, fault int
 // ---- classic ----
 
 // beyond has the group go on to another generation, and a commit of the one before refused.
-func beyond(s *scene, members ...*classic) {
+func verifyGenerationFencing(s *scenario, members ...*classic) {
 	m := members[0]
-	id, old := m.place()
+	id, old := m.identity()
 	const offset = 1000
 	if code := s.commit(id, old, 0, offset); code != 0 {
 		s.fatal("a commit of the present generation %d: %v", old, kerr.ErrorForCode(code))
 	}
 	m.resubscribe()
 	s.stable(len(members), func() error {
-		if _, now := m.place(); now <= old {
+		if _, now := m.identity(); now <= old {
 			return fmt.Errorf("generation %d goes on", old)
 		}
-		return inOne(members...)()
+		return sameGeneration(members...)()
 	})
-	s.refused(zombie{member: id, generation: old, partition: 0, keeps: offset}, kerr.IllegalGeneration)
+	s.wantCommitRejected(staleCommit{member: id, generation: old, partition: 0, keeps: offset}, kerr.IllegalGeneration)
 }
 
-func (s *scene) three() (a, b, c *classic) {
-	a, b, c = s.classic("a").live(), s.classic("b").live(), s.classic("c").live()
-	s.stable(3, inOne(a, b, c))
+func (s *scenario) threeMembers() (a, b, c *classic) {
+	a, b, c = s.classic("a").start(), s.classic("b").start(), s.classic("c").start()
+	s.stable(3, sameGeneration(a, b, c))
 	return a, b, c
 }
 
-func lostFind(s *scene) {
-	s.struckHere()
+func lostFind(s *scenario) {
+	s.awaitFault()
 	req := kmsg.NewPtrFindCoordinatorRequest()
 	req.Version, req.CoordinatorKey = 3, s.group
 	p := s.peer()
 	p.ask(req) // at the one that is lost, unless the next is known
 	p.close()
-	a := s.classic("a").live()
-	s.stable(1, inOne(a))
-	beyond(s, a)
+	a := s.classic("a").start()
+	s.stable(1, sameGeneration(a))
+	verifyGenerationFencing(s, a)
 }
 
-func lostFirstJoin(s *scene) {
-	a := s.classic("a").live()
+func lostFirstJoin(s *scenario) {
+	a := s.classic("a").start()
 	p := s.peer()
 	s.until("a member waits", func() error {
-		if a.answered() > 0 { // it was let in while nobody looked
+		if a.joinCount() > 0 { // it was let in while nobody looked
 			return nil
 		}
 		return s.described(p, "PreparingRebalance", 1)
 	})
 	p.close()
-	s.struckHere()
+	s.awaitFault()
 	if a.is("join") != nil {
 		s.note = "(it had been let in before)"
 	}
-	s.stable(1, inOne(a))
-	beyond(s, a)
+	s.stable(1, sameGeneration(a))
+	verifyGenerationFencing(s, a)
 }
 
-func lostAllButOne(s *scene) {
-	a, b, c := s.three()
+func lostAllButOne(s *scenario) {
+	a, b, c := s.threeMembers()
 	c.close("join")
-	_, before := a.place()
+	_, before := a.identity()
 	a.resubscribe()
-	s.awaitDoing(&a.gates, "join")
-	s.awaitDoing(&b.gates, "join")
-	s.awaitDoing(&c.gates, "at join")
-	s.struckHere()
+	s.awaitDoing(&a.breakpoints, "join")
+	s.awaitDoing(&b.breakpoints, "join")
+	s.awaitDoing(&c.breakpoints, "at join")
+	s.awaitFault()
 	<-s.elected
 	c.open("join")
-	s.stable(3, inOne(a, b, c))
-	if _, now := a.place(); now <= before {
+	s.stable(3, sameGeneration(a, b, c))
+	if _, now := a.identity(); now <= before {
 		s.fatal("generation %d after %d", now, before)
 	}
-	beyond(s, a, b, c)
+	verifyGenerationFencing(s, a, b, c)
 }
 
 // lostSync: sent tells whether the leader's assignment is on its way, or the leader still thinks.
-func lostSync(s *scene, sent bool) {
+func lostSync(s *scenario, sent bool) {
 	all := []*classic{s.classic("a"), s.classic("b"), s.classic("c")}
 	for _, m := range all {
 		m.close("lead")
-		m.live()
+		m.start()
 	}
 	s.until("two wait for the leader", func() error {
 		doing := map[string]int{}
@@ -241,109 +241,109 @@ func lostSync(s *scene, sent bool) {
 		}
 		return nil
 	})
-	s.struckHere()
+	s.awaitFault()
 	if !sent {
 		<-s.elected
 	}
 	for _, m := range all {
 		m.open("lead")
 	}
-	s.stable(3, inOne(all...))
-	beyond(s, all...)
+	s.stable(3, sameGeneration(all...))
+	verifyGenerationFencing(s, all...)
 }
 
-func lostHeartbeat(s *scene) {
-	a, b, c := s.three()
-	_, before := a.place()
-	s.struckHere()
+func lostHeartbeat(s *scenario) {
+	a, b, c := s.threeMembers()
+	_, before := a.identity()
+	s.awaitFault()
 	<-s.elected
-	s.stable(3, inOne(a, b, c))
-	if _, now := a.place(); now != before {
+	s.stable(3, sameGeneration(a, b, c))
+	if _, now := a.identity(); now != before {
 		s.fatal("the fault alone led from generation %d to %d", before, now)
 	}
-	beyond(s, a, b, c)
+	verifyGenerationFencing(s, a, b, c)
 }
 
-func lostCommit(s *scene) {
-	a, b, c := s.three()
-	id, generation := a.place()
+func lostCommit(s *scenario) {
+	a, b, c := s.threeMembers()
+	id, generation := a.identity()
 	if code := s.commit(id, generation, 1, 40); code != 0 {
 		s.fatal("commit: %v", kerr.ErrorForCode(code))
 	}
-	s.struckHere()
+	s.awaitFault()
 	if code := s.commit(id, generation, 1, 50); code != 0 {
 		s.fatal("a commit that was repeated: %v", kerr.ErrorForCode(code))
 	}
 	<-s.elected
-	s.stable(3, inOne(a, b, c))
+	s.stable(3, sameGeneration(a, b, c))
 	if at := s.offset(1); at != 50 {
 		s.fatal("offset 50 was committed, %d is there", at)
 	}
-	beyond(s, a, b, c)
+	verifyGenerationFencing(s, a, b, c)
 	if at := s.offset(1); at != 50 {
 		s.fatal("offset 50 was committed, %d is there after a rebalance", at)
 	}
 }
 
-func lostLeave(s *scene) {
-	a, b, c := s.three()
-	id, generation := c.place()
+func lostLeave(s *scenario) {
+	a, b, c := s.threeMembers()
+	id, generation := c.identity()
 	if code := s.commit(id, generation, 2, 40); code != 0 {
 		s.fatal("commit: %v", kerr.ErrorForCode(code))
 	}
-	s.struckHere()
+	s.awaitFault()
 	c.leave()
 	<-s.elected
-	s.stable(2, inOne(a, b))
-	s.refused(zombie{member: id, generation: generation, partition: 2, keeps: 40}, kerr.UnknownMemberID)
-	beyond(s, a, b)
+	s.stable(2, sameGeneration(a, b))
+	s.wantCommitRejected(staleCommit{member: id, generation: generation, partition: 2, keeps: 40}, kerr.UnknownMemberID)
+	verifyGenerationFencing(s, a, b)
 }
 
 // lostStatic: members that come back as the instances that they were have what they had, and nobody else notices. Who comes as they were
 // before is fenced.
-func lostStatic(s *scene) {
+func lostStatic(s *scenario) {
 	all := []*classic{s.classic("a"), s.classic("b"), s.classic("c")}
 	static(all...)
 	for _, m := range all {
-		m.live()
+		m.start()
 	}
-	s.stable(3, inOne(all...))
+	s.stable(3, sameGeneration(all...))
 	leader := slices.IndexFunc(all, (*classic).leads)
 	all[0], all[leader] = all[leader], all[0]
-	_, generation := all[0].place()
-	ids, parts, joins := []string{}, [][]int32{}, all[2].answered()
+	_, generation := all[0].identity()
+	ids, parts, joins := []string{}, [][]int32{}, all[2].joinCount()
 	for _, m := range all[:2] {
-		id, _ := m.place()
+		id, _ := m.identity()
 		ids, parts = append(ids, id), append(parts, m.parts())
-		m.vanish()
+		m.crash()
 	}
-	if code := s.commits(zombie{member: ids[1], generation: generation, partition: 1, instance: all[1].instance}, 40); code != 0 {
+	if code := s.commits(staleCommit{member: ids[1], generation: generation, partition: 1, instance: all[1].instance}, 40); code != 0 {
 		s.fatal("commit: %v", kerr.ErrorForCode(code))
 	}
-	s.struckHere()
+	s.awaitFault()
 	<-s.elected
 	for i, m := range all[:2] {
 		back := s.classic(m.name + "2")
 		back.instance = m.instance
-		all[i] = back.live()
+		all[i] = back.start()
 	}
-	s.stable(3, inOne(all...))
+	s.stable(3, sameGeneration(all...))
 	for i, m := range all[:2] {
-		id, now := m.place()
+		id, now := m.identity()
 		if now != generation || !slices.Equal(m.parts(), parts[i]) || id == ids[i] {
 			s.fatal("%s is back as %s in generation %d with %v, it was %s in %d with %v", m.name, id, now, m.parts(), ids[i], generation, parts[i])
 		}
 		s.fenced(m, ids[i], generation)
-		s.refused(zombie{ids[i], generation, 1, 40, m.instance}, kerr.FencedInstanceID)
+		s.wantCommitRejected(staleCommit{ids[i], generation, 1, 40, m.instance}, kerr.FencedInstanceID)
 	}
-	if now := all[2].answered(); now != joins {
+	if now := all[2].joinCount(); now != joins {
 		s.fatal("the member that stayed joined %d times meanwhile", now-joins)
 	}
-	beyond(s, all...)
+	verifyGenerationFencing(s, all...)
 }
 
 // fenced has who was replaced ask as it did before: each time it hears that it was fenced.
-func (s *scene) fenced(m *classic, memberID string, generation int32) {
+func (s *scenario) fenced(m *classic, memberID string, generation int32) {
 	p := s.peer()
 	defer p.close()
 	beat := kmsg.NewPtrHeartbeatRequest()
@@ -363,21 +363,21 @@ func (s *scene) fenced(m *classic, memberID string, generation int32) {
 // ---- classic, by two phases (KIP-429) ----
 
 // cooperatives are two members with everything between them, and a third that comes when the gate is shut for all.
-func (s *scene) cooperatives(shut string) []*classic {
+func (s *scenario) cooperatives(shut string) []*classic {
 	all := []*classic{s.classic("a"), s.classic("b"), s.classic("c")}
 	for _, m := range all {
 		m.cooperative = true
 	}
-	s.stable(2, inOne(all[0].live(), all[1].live()))
+	s.stable(2, sameGeneration(all[0].start(), all[1].start()))
 	for _, m := range all {
 		m.close(shut)
 	}
-	all[2].live()
+	all[2].start()
 	return all
 }
 
 // doing returns when so many members do each thing.
-func (s *scene) doing(all []*classic, want map[string]int) {
+func (s *scenario) doing(all []*classic, want map[string]int) {
 	s.until("the members are at their step", func() error {
 		got := map[string]int{}
 		for _, m := range all {
@@ -401,8 +401,8 @@ func open(all []*classic, gate string) {
 }
 
 // cooperated checks that the third member got one partition, and that nobody gave up anything else meanwhile.
-func (s *scene) cooperated(all []*classic) {
-	s.stable(3, inOne(all...))
+func (s *scenario) verifyHandover(all []*classic) {
+	s.stable(3, sameGeneration(all...))
 	var revoked []int32
 	for _, m := range all {
 		m.state.Lock()
@@ -412,33 +412,33 @@ func (s *scene) cooperated(all []*classic) {
 	if !slices.Equal(revoked, all[2].parts()) || len(revoked) != 1 {
 		s.fatal("the members gave up %v, the one that came has %v", revoked, all[2].parts())
 	}
-	beyond(s, all...)
+	verifyGenerationFencing(s, all...)
 }
 
 // lostAtGate: one of three is about to take a step, and the others do what they do until it has.
-func lostAtGate(gate, others string) func(*scene) {
-	return func(s *scene) {
+func lostAtGate(gate, others string) func(*scenario) {
+	return func(s *scenario) {
 		all := s.cooperatives(gate)
 		s.doing(all, map[string]int{"at " + gate: 1, others: 2})
-		s.struckHere()
+		s.awaitFault()
 		open(all, gate)
-		s.cooperated(all)
+		s.verifyHandover(all)
 	}
 }
 
-func lostSecondJoin(s *scene) {
+func lostSecondJoin(s *scenario) {
 	all := s.cooperatives("revoke")
 	s.doing(all, map[string]int{"at revoke": 1, "heartbeat": 2})
 	all[2].close("join")
 	open(all, "revoke")
 	s.doing(all, map[string]int{"join": 2, "at join": 1})
-	s.struckHere()
+	s.awaitFault()
 	<-s.elected
 	all[2].open("join")
-	s.cooperated(all)
+	s.verifyHandover(all)
 }
 
-func lostSecondSync(s *scene) {
+func lostSecondSync(s *scenario) {
 	all := s.cooperatives("revoke")
 	s.doing(all, map[string]int{"at revoke": 1, "heartbeat": 2})
 	for _, m := range all {
@@ -446,9 +446,9 @@ func lostSecondSync(s *scene) {
 	}
 	open(all, "revoke")
 	s.doing(all, map[string]int{"at lead": 1, "follow": 2})
-	s.struckHere()
+	s.awaitFault()
 	open(all, "lead")
-	s.cooperated(all)
+	s.verifyHandover(all)
 }
 
 // ---- KIP-848 and KIP-1071 ----
@@ -456,87 +456,87 @@ func lostSecondSync(s *scene) {
 // newMember makes a member of a consumer group, or of a streams group.
 type newMember func(name string) *consumer
 
-func lostFirstBeat(s *scene, member newMember) {
-	s.struckHere()
-	a := member("a").live()
-	s.stable(1, share(a))
-	_, epoch := a.place()
+func lostFirstBeat(s *scenario, member newMember) {
+	s.awaitFault()
+	a := member("a").start()
+	s.stable(1, sameEpoch(a))
+	_, epoch := a.assignment()
 	if code := s.commit(a.id, epoch, 0, 7); code != 0 {
 		s.fatal("commit: %v", kerr.ErrorForCode(code))
 	}
-	s.refused(zombie{member: "nobody", generation: epoch, partition: 0, keeps: 7}, kerr.UnknownMemberID)
+	s.wantCommitRejected(staleCommit{member: "nobody", generation: epoch, partition: 0, keeps: 7}, kerr.UnknownMemberID)
 }
 
 // lostRevoked: a gives half of its partitions up for b. sent tells whether the word of it is under way, or has come and b does not know.
-func lostRevoked(s *scene, member newMember, sent bool) {
-	a, b := member("a").live(), member("b")
-	s.stable(1, share(a))
-	_, old := a.place()
+func lostRevoked(s *scenario, member newMember, sent bool) {
+	a, b := member("a").start(), member("b")
+	s.stable(1, sameEpoch(a))
+	_, old := a.assignment()
 	a.close("revoke")
-	b.live()
-	s.awaitDoing(&a.gates, "at revoke")
+	b.start()
+	s.awaitDoing(&a.breakpoints, "at revoke")
 	if !sent {
 		b.close("beat")
-		s.awaitDoing(&b.gates, "at beat")
+		s.awaitDoing(&b.breakpoints, "at beat")
 		a.open("revoke")
 		s.until("a has given up", func() error {
-			if own, epoch := a.place(); len(own) != lostPartitions/2 || epoch == old {
+			if own, epoch := a.assignment(); len(own) != scenarioPartitions/2 || epoch == old {
 				return fmt.Errorf("a has %v in epoch %d", own, epoch)
 			}
 			return nil
 		})
 	}
-	s.struckHere()
+	s.awaitFault()
 	a.open("revoke")
 	if !sent {
 		<-s.elected
 		b.open("beat")
 	}
-	s.stable(2, share(a, b))
-	own, epoch := b.place()
+	s.stable(2, sameEpoch(a, b))
+	own, epoch := b.assignment()
 	if code := s.commit(b.id, epoch, own[0], 60); code != 0 {
 		s.fatal("commit: %v", kerr.ErrorForCode(code))
 	}
-	s.refused(zombie{member: a.id, generation: old, partition: own[0], keeps: 60}, kerr.StaleMemberEpoch)
+	s.wantCommitRejected(staleCommit{member: a.id, generation: old, partition: own[0], keeps: 60}, kerr.StaleMemberEpoch)
 }
 
-func lostFarewell(s *scene, member newMember) {
-	a, b := member("a").live(), member("b").live()
-	s.stable(2, share(a, b))
-	own, epoch := b.place()
+func lostConsumerLeave(s *scenario, member newMember) {
+	a, b := member("a").start(), member("b").start()
+	s.stable(2, sameEpoch(a, b))
+	own, epoch := b.assignment()
 	if code := s.commit(b.id, epoch, own[0], 40); code != 0 {
 		s.fatal("commit: %v", kerr.ErrorForCode(code))
 	}
-	s.struckHere()
+	s.awaitFault()
 	b.leave()
 	<-s.elected
-	s.stable(1, share(a))
-	s.refused(zombie{member: b.id, generation: epoch, partition: own[0], keeps: 40}, kerr.UnknownMemberID)
+	s.stable(1, sameEpoch(a))
+	s.wantCommitRejected(staleCommit{member: b.id, generation: epoch, partition: own[0], keeps: 40}, kerr.UnknownMemberID)
 }
 
 // lostAway: a static member that says that it will be back has what it had when it is. sent tells whether the word of it is under way.
-func lostAway(s *scene, member newMember, sent bool) {
+func lostAway(s *scenario, member newMember, sent bool) {
 	a, b := member("a"), member("b")
 	static(a, b)
-	s.stable(2, share(a.live(), b.live()))
-	own, epoch := b.place()
-	if code := s.commits(zombie{member: b.id, generation: epoch, partition: own[0], instance: b.instance}, 40); code != 0 {
+	s.stable(2, sameEpoch(a.start(), b.start()))
+	own, epoch := b.assignment()
+	if code := s.commits(staleCommit{member: b.id, generation: epoch, partition: own[0], instance: b.instance}, 40); code != 0 {
 		s.fatal("commit: %v", kerr.ErrorForCode(code))
 	}
 	if !sent {
 		b.leaves(-2)
 	}
-	s.struckHere()
+	s.awaitFault()
 	if sent {
 		b.leaves(-2)
 	}
 	<-s.elected
 	back := member("b2")
 	back.instance = b.instance
-	back.live()
-	s.stable(2, share(a, back))
-	now, at := back.place()
-	if _, of := a.place(); !slices.Equal(now, own) || !back.streams && (at != epoch || of != epoch) { // a worker that is back is another process
+	back.start()
+	s.stable(2, sameEpoch(a, back))
+	now, at := back.assignment()
+	if _, of := a.assignment(); !slices.Equal(now, own) || !back.streams && (at != epoch || of != epoch) { // a worker that is back is another process
 		s.fatal("the member is back with %v in epoch %d, the other is in %d; it had %v in %d", now, at, of, own, epoch)
 	}
 	twice := member("b3")
@@ -548,19 +548,19 @@ func lostAway(s *scene, member newMember, sent bool) {
 		epoch int32
 		want  *kerr.Error
 	}{{b, epoch, kerr.FencedInstanceID}, {twice, 0, kerr.UnreleasedInstanceID}} {
-		if code := answerOf(p.ask(told.m.request(told.epoch))).code; code != told.want.Code {
+		if code := parseHeartbeat(p.ask(told.m.request(told.epoch))).code; code != told.want.Code {
 			s.fatal("%s comes as the instance too, and is answered %v", told.m.id, kerr.ErrorForCode(code))
 		}
 	}
-	s.refused(zombie{b.id, epoch, own[0], 40, b.instance}, kerr.FencedInstanceID, kerr.UnknownMemberID)
+	s.wantCommitRejected(staleCommit{b.id, epoch, own[0], 40, b.instance}, kerr.FencedInstanceID, kerr.UnknownMemberID)
 }
 
 // ---- znodes ----
 
-func lostSettle(s *scene) {
+func lostSettle(s *scenario) {
 	a, b := s.oldConsumer("a", true), s.oldConsumer("b", false)
-	a.live()
-	b.live()
+	a.start()
+	b.start()
 	for _, m := range []*oldConsumer{a, b} {
 		s.until(m.name+" registers", func() error {
 			if m.is("") == nil {
@@ -571,32 +571,32 @@ func lostSettle(s *scene) {
 	}
 	a.block() // by the failover
 	b.block()
-	s.struckHere()
+	s.awaitFault()
 	<-s.elected
 	s.stable(2, settled(0, a, b))
-	s.whole(a, b)
+	s.verifySessions(a, b)
 }
 
 // lostRegister: the first two do not claim, so that the third's registration is held.
-func lostRegister(s *scene, nullFirst bool) {
+func lostRegister(s *scenario, nullFirst bool) {
 	a, b, c := s.oldConsumer("a", false), s.oldConsumer("b", true), s.oldConsumer("c", !nullFirst)
 	a.close("claim")
 	b.close("claim")
-	a.live()
-	b.live()
-	s.awaitDoing(&a.gates, "at claim")
-	s.awaitDoing(&b.gates, "at claim")
+	a.start()
+	b.start()
+	s.awaitDoing(&a.breakpoints, "at claim")
+	s.awaitDoing(&b.breakpoints, "at claim")
 	c.nullFirst = nullFirst
 	a.block()
 	b.block()
 	c.block()
-	c.live()
+	c.start()
 	what := "register"
 	if nullFirst {
 		what = "set"
 	}
-	s.awaitDoing(&c.gates, what)
-	s.struckHere()
+	s.awaitDoing(&c.breakpoints, what)
+	s.awaitFault()
 	<-s.elected
 	if err := c.is(what); err != nil && !c.pastHoldLimit() {
 		s.fatal("its registration was not held: %v", err)
@@ -604,13 +604,13 @@ func lostRegister(s *scene, nullFirst bool) {
 	a.open("claim")
 	b.open("claim")
 	s.stable(3, settled(0, a, b, c))
-	s.whole(a, b, c)
+	s.verifySessions(a, b, c)
 }
 
-func lostList(s *scene) {
+func lostList(s *scenario) {
 	a, b := s.oldConsumer("a", false), s.oldConsumer("b", true)
-	a.live()
-	b.live()
+	a.start()
+	b.start()
 	s.stable(2, settled(0, a, b))
 	reader := s.oldConsumer("c", false) // a member of the group at another node would see the same
 	want := []string{a.id, b.id}
@@ -634,49 +634,49 @@ func lostList(s *scene) {
 			}
 		}
 	})
-	s.struckHere()
+	s.awaitFault()
 	<-s.elected
 	s.stable(2, settled(0, a, b))
-	s.whole(a, b)
+	s.verifySessions(a, b)
 	s.note = fmt.Sprintf("(%d lists through it)", lists.Load())
-	reader.live() // and the group goes on
+	reader.start() // and the group goes on
 	s.until("a third", settled(0, a, b, reader))
 }
 
 // twoOldConsumers has a own everything, with offset 40 committed, and b join; a does not release, and b stops before it reads offsets.
-func (s *scene) twoOldConsumers(prepare func(a, b *oldConsumer)) (a, b *oldConsumer) {
+func (s *scenario) twoOldConsumers(prepare func(a, b *oldConsumer)) (a, b *oldConsumer) {
 	a, b = s.oldConsumer("a", true), s.oldConsumer("b", false)
-	a.live()
+	a.start()
 	s.stable(1, settled(0, a))
-	for p := range int32(lostPartitions) {
+	for p := range int32(scenarioPartitions) {
 		a.writeOffset(p, 40)
 	}
 	a.close("release")
 	prepare(a, b)
 	b.close("read")
-	b.live()
-	s.awaitDoing(&a.gates, "at release")
-	s.awaitDoing(&b.gates, "at read")
+	b.start()
+	s.awaitDoing(&a.breakpoints, "at release")
+	s.awaitDoing(&b.breakpoints, "at read")
 	b.block()
 	return a, b
 }
 
-func lostRead(s *scene) {
+func lostRead(s *scenario) {
 	a, b := s.twoOldConsumers(func(a, b *oldConsumer) {
 		a.state.Lock()
 		a.writes = 45
 		a.state.Unlock()
 	})
 	b.open("read")
-	s.awaitDoing(&b.gates, "read")
-	s.struckHere()
+	s.awaitDoing(&b.breakpoints, "read")
+	s.awaitFault()
 	<-s.elected
 	if err := b.is("read"); err != nil && !b.pastHoldLimit() {
 		s.fatal("its read of an offset was not held: %v", err)
 	}
 	a.open("release")
 	s.stable(2, settled(0, a, b))
-	s.whole(a, b)
+	s.verifySessions(a, b)
 	b.state.Lock()
 	defer b.state.Unlock()
 	for p, at := range b.offsets {
@@ -686,7 +686,7 @@ func lostRead(s *scene) {
 	}
 }
 
-func lostClaim(s *scene) {
+func lostClaim(s *scenario) {
 	a, b := s.twoOldConsumers(func(a, b *oldConsumer) {
 		b.close("claim")
 	})
@@ -700,18 +700,18 @@ func lostClaim(s *scene) {
 		})
 		b.does("claimed")
 	})
-	s.awaitDoing(&b.gates, "claim")
-	s.struckHere()
+	s.awaitDoing(&b.breakpoints, "claim")
+	s.awaitFault()
 	<-s.elected
 	if err := b.is("claim"); err != nil {
 		s.fatal("its claim was not held: %v", err)
 	}
 	a.open("release")
-	s.awaitDoing(&b.gates, "claimed")
+	s.awaitDoing(&b.breakpoints, "claimed")
 	b.open("read")
 	b.open("claim")
 	s.stable(2, settled(0, a, b))
-	s.whole(a, b)
+	s.verifySessions(a, b)
 	b.writeOffset(3, 70)
 	a.writeOffset(3, 60) // late: answered, and not applied
 	var data []byte
@@ -720,27 +720,27 @@ func lostClaim(s *scene) {
 	}
 }
 
-func lostRelease(s *scene) {
+func lostRelease(s *scenario) {
 	a, b := s.twoOldConsumers(func(a, b *oldConsumer) {})
 	b.open("read")
-	s.awaitDoing(&b.gates, "read")
-	s.struckHere()
+	s.awaitDoing(&b.breakpoints, "read")
+	s.awaitFault()
 	a.open("release")
 	<-s.elected
 	s.stable(2, settled(0, a, b))
-	s.whole(a, b)
+	s.verifySessions(a, b)
 }
 
-func lostWrite(s *scene) {
-	a := s.oldConsumer("a", true).live()
+func lostWrite(s *scenario) {
+	a := s.oldConsumer("a", true).start()
 	s.stable(1, settled(0, a))
 	a.writeOffset(0, 40)
-	s.struckHere()
+	s.awaitFault()
 	a.writeOffset(0, 50)
 	a.does("follow")
 	<-s.elected
 	s.stable(1, settled(0, a))
-	s.whole(a)
+	s.verifySessions(a)
 	if at := s.offset(0); at != 50 {
 		s.fatal("offset 50 was written, %d is there", at)
 	}
@@ -748,17 +748,17 @@ func lostWrite(s *scene) {
 
 // ---- mixed ----
 
-func lostToConsumer(s *scene) {
-	a := s.oldConsumer("a", true).live()
+func lostToConsumer(s *scenario) {
+	a := s.oldConsumer("a", true).start()
 	s.stable(1, settled(0, a))
 	a.close("release")
-	m := s.consumer("m").live()
-	s.awaitDoing(&a.gates, "at release") // the placeholders are shown: what they are to have is a's yet
-	s.struckHere()
+	m := s.consumer("m").start()
+	s.awaitDoing(&a.breakpoints, "at release") // the placeholders are shown: what they are to have is a's yet
+	s.awaitFault()
 	<-s.elected
 	a.open("release")
 	s.stable(2, bothHave(a, m))
-	s.whole(a)
+	s.verifySessions(a)
 }
 
 func bothHave(a *oldConsumer, m *consumer) func() error {
@@ -766,37 +766,37 @@ func bothHave(a *oldConsumer, m *consumer) func() error {
 		if err := settled(-1, a)(); err != nil {
 			return err
 		}
-		return share(m)()
+		return sameEpoch(m)()
 	}
 }
 
-func lostToElder(s *scene) {
-	m := s.consumer("m").live()
-	s.stable(1, share(m))
+func lostToZKConsumer(s *scenario) {
+	m := s.consumer("m").start()
+	s.stable(1, sameEpoch(m))
 	m.close("revoke")
-	a := s.oldConsumer("a", false).live()
-	s.awaitDoing(&m.gates, "at revoke") // what it is to give up is in the block of a, whose registration is held
+	a := s.oldConsumer("a", false).start()
+	s.awaitDoing(&m.breakpoints, "at revoke") // what it is to give up is in the block of a, whose registration is held
 	if err := a.is("register"); err != nil {
 		s.fatal("its registration was not held: %v", err)
 	}
-	s.struckHere()
+	s.awaitFault()
 	m.open("revoke")
 	<-s.elected
 	s.stable(2, bothHave(a, m))
-	s.whole(a)
+	s.verifySessions(a)
 	var stat jute.Stat
 	if err := a.retry("follow", func() (err error) { _, stat, err = a.conn.get(a.owner(0)); return err }); err != nil || stat.EphemeralOwner != a.session {
 		s.fatal("partition 0 is not the old member's: %v", err)
 	}
 }
 
-func lostToClassic(s *scene) {
-	a := s.oldConsumer("a", false).live()
+func lostToClassic(s *scenario) {
+	a := s.oldConsumer("a", false).start()
 	s.stable(1, settled(0, a))
 	a.close("release")
-	m := s.classic("m").live()
-	s.awaitDoing(&a.gates, "at release")
-	s.struckHere()
+	m := s.classic("m").start()
+	s.awaitDoing(&a.breakpoints, "at release")
+	s.awaitFault()
 	<-s.elected
 	a.open("release")
 	s.stable(2, func() error {
@@ -810,5 +810,5 @@ func lostToClassic(s *scene) {
 		}
 		return nil
 	})
-	s.whole(a)
+	s.verifySessions(a)
 }

@@ -24,7 +24,7 @@ type zsession struct {
 	xid      int32
 	id, zxid int64
 	password []byte
-	waiting  map[int32]chan zreply
+	waiting  map[int32]chan reply
 	watches  map[string]chan struct{} // of children, closed by the event
 	expired  bool
 	ended    bool
@@ -32,19 +32,19 @@ type zsession struct {
 	wg       sync.WaitGroup
 }
 
-type zreply struct {
+type reply struct {
 	err  error
 	body []byte
 }
 
 // zfault is an error that the server answered.
-type zfault jute.Code
+type serverError jute.Code
 
-func (f zfault) Error() string { return jute.Code(f).String() }
+func (f serverError) Error() string { return jute.Code(f).String() }
 
 const (
-	errNoNode     = zfault(jute.NoNode)
-	errNodeExists = zfault(jute.NodeExists)
+	errNoNode     = serverError(jute.NoNode)
+	errNodeExists = serverError(jute.NodeExists)
 )
 
 var (
@@ -53,7 +53,7 @@ var (
 )
 
 func newZSession(hosts []string, timeout time.Duration, dial func(addr string) (net.Conn, error)) *zsession {
-	z := &zsession{hosts: hosts, dial: dial, timeout: timeout, password: make([]byte, 16), waiting: map[int32]chan zreply{}, watches: map[string]chan struct{}{},
+	z := &zsession{hosts: hosts, dial: dial, timeout: timeout, password: make([]byte, 16), waiting: map[int32]chan reply{}, watches: map[string]chan struct{}{},
 		quit: make(chan struct{})}
 	z.wg.Go(z.run)
 	z.wg.Go(z.ping)
@@ -62,7 +62,7 @@ func newZSession(hosts []string, timeout time.Duration, dial func(addr string) (
 
 // close ends the session.
 func (z *zsession) close() {
-	_, _ = z.ask(jute.OpClose, nil)
+	_, _ = z.roundTrip(jute.OpClose, nil)
 	z.vanish()
 	z.wg.Wait()
 }
@@ -171,9 +171,9 @@ func (z *zsession) read(conn net.Conn) {
 		}
 		if c := z.waiting[h.Xid]; c != nil {
 			delete(z.waiting, h.Xid)
-			r := zreply{body: rest}
+			r := reply{body: rest}
 			if h.Err != jute.OK {
-				r.err = zfault(h.Err)
+				r.err = serverError(h.Err)
 			}
 			c <- r
 		}
@@ -186,7 +186,7 @@ func (z *zsession) lose() {
 	defer z.mu.Unlock()
 	z.conn = nil
 	for xid, c := range z.waiting {
-		c <- zreply{err: errLost}
+		c <- reply{err: errLost}
 		delete(z.waiting, xid)
 	}
 }
@@ -207,8 +207,8 @@ func (z *zsession) ping() {
 }
 
 // ask sends one request and waits for its reply, or the end of the connection.
-func (z *zsession) ask(op jute.Op, body []byte) ([]byte, error) {
-	c := make(chan zreply, 1)
+func (z *zsession) roundTrip(op jute.Op, body []byte) ([]byte, error) {
+	c := make(chan reply, 1)
 	z.mu.Lock()
 	switch {
 	case z.expired:
@@ -235,22 +235,22 @@ func (z *zsession) ask(op jute.Op, body []byte) ([]byte, error) {
 
 func (z *zsession) create(path string, data []byte, flags int32) error {
 	req := jute.CreateRequest{Path: path, Data: data, ACL: []jute.ACL{{Perms: 31, Scheme: "world", ID: "anyone"}}, Flags: flags}
-	_, err := z.ask(jute.OpCreate, req.Append(nil))
+	_, err := z.roundTrip(jute.OpCreate, req.Append(nil))
 	return err
 }
 
 func (z *zsession) delete(path string) error {
-	_, err := z.ask(jute.OpDelete, (&jute.PathVersion{Path: path, Version: -1}).Append(nil))
+	_, err := z.roundTrip(jute.OpDelete, (&jute.PathVersion{Path: path, Version: -1}).Append(nil))
 	return err
 }
 
 func (z *zsession) set(path string, data []byte) error {
-	_, err := z.ask(jute.OpSetData, (&jute.SetDataRequest{Path: path, Data: data, Version: -1}).Append(nil))
+	_, err := z.roundTrip(jute.OpSetData, (&jute.SetDataRequest{Path: path, Data: data, Version: -1}).Append(nil))
 	return err
 }
 
 func (z *zsession) get(path string) ([]byte, jute.Stat, error) {
-	body, err := z.ask(jute.OpGetData, (&jute.PathWatch{Path: path}).Append(nil))
+	body, err := z.roundTrip(jute.OpGetData, (&jute.PathWatch{Path: path}).Append(nil))
 	if err != nil {
 		return nil, jute.Stat{}, err
 	}
@@ -268,7 +268,7 @@ func (z *zsession) children(path string, watch bool) (names []string, changed <-
 		z.watches[path] = c
 		z.mu.Unlock()
 	}
-	body, err := z.ask(jute.OpGetChildren, (&jute.PathWatch{Path: path, Watch: watch}).Append(nil))
+	body, err := z.roundTrip(jute.OpGetChildren, (&jute.PathWatch{Path: path, Watch: watch}).Append(nil))
 	if err != nil {
 		return nil, nil, err
 	}

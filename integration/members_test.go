@@ -485,7 +485,7 @@ func classicDialects() []dialect {
 // TestMembersOfEveryDialect has groups of two of each old client, and then of each new one, side by side on one cluster: both
 // members own a share, read everything and commit it; one is killed; the other takes all over and reads on where the
 // commits say.
-func TestMembersOfEveryDialect(t *testing.T) {
+func TestTakeoverWithEveryClient(t *testing.T) {
 	t.Parallel()
 	for name, dialects := range map[string][]dialect{
 		"ZooKeeper": {

@@ -131,7 +131,7 @@ func TestElectionMetrics(t *testing.T) {
 }
 
 // TestMetricsOfTheDocuments: a broker shows every metric that the board, the alarms and the guide name.
-func TestMetricsOfTheDocuments(t *testing.T) {
+func TestDocumentedMetricsExist(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{})
 	harness.CreateTopic(t, c.Brokers(), "orders", 6, 1, nil)

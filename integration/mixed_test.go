@@ -40,7 +40,7 @@ type mixedGroup struct {
 	to       target
 	id       string
 	conn     *zk.Conn
-	asking   sync.Mutex
+	adminMu  sync.Mutex
 	admin    *kadm.Client
 	history  check.History
 	producer *harness.Producer
@@ -216,8 +216,8 @@ func (g *mixedGroup) oldOwners() (map[int32]oldOwner, error) {
 func (g *mixedGroup) newOwners() (map[int32][]string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
-	g.asking.Lock()
-	defer g.asking.Unlock()
+	g.adminMu.Lock()
+	defer g.adminMu.Unlock()
 	described, err := g.admin.DescribeConsumerGroups(ctx, g.id)
 	if err != nil { // the client goes on asking the coordinator that it knows, though it is dead
 		g.admin = kadm.NewClient(harness.Client(g.t, g.to.brokers))
@@ -384,12 +384,12 @@ func (g *mixedGroup) finish() {
 	if len(owned) == 0 || len(g.receipts) == 0 && g.old != nil {
 		g.t.Error("nobody was seen to own or to receive anything")
 	}
-	g.verifyStop()
+	g.verifyStall()
 }
 
 // verifyStop holds the longest stop against the bound of 5 s: on a machine that also makes a group of one member, which nothing happens to,
 // stand still, as many times longer.
-func (g *mixedGroup) verifyStop() {
+func (g *mixedGroup) verifyStall() {
 	limit := time.Minute
 	if g.control != nil {
 		g.control.producer.Stop(g.t)

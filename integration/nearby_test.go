@@ -37,7 +37,7 @@ func (f *fetchedFrom) take() map[int32]int {
 }
 
 // A consumer reads from the replica in its rack, a member of a group too; when that dies, from the leader.
-func TestConsumersReadNearby(t *testing.T) {
+func TestFetchFromFollower(t *testing.T) {
 	t.Parallel()
 	c := harness.Prepare(t, harness.Options{Nodes: 3})
 	for _, n := range c.Nodes {

@@ -67,12 +67,12 @@ func commitAt(t testing.TB, adm *kadm.Client, group, topic string, offsets map[i
 }
 
 // burrow reads __consumer_offsets from its beginning, as lag monitors do, and keeps the newest value of each key.
-type burrow struct {
+type offsetsReader struct {
 	offsets map[string]int64 // by group/topic/partition
 	groups  map[string]kmsg.GroupMetadataValue
 }
 
-func (b *burrow) take(r *kgo.Record) error {
+func (b *offsetsReader) take(r *kgo.Record) error {
 	if len(r.Key) < 2 {
 		return fmt.Errorf("a key of %d bytes", len(r.Key))
 	}
@@ -111,7 +111,7 @@ func (b *burrow) take(r *kgo.Record) error {
 }
 
 // watch reads until the offsets are those wanted.
-func (b *burrow) watch(t *testing.T, c *kgo.Client, want func() (map[string]int64, error)) {
+func (b *offsetsReader) watch(t *testing.T, c *kgo.Client, want func() (map[string]int64, error)) {
 	t.Helper()
 	within(t, func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, time.Second)
@@ -184,7 +184,7 @@ func TestOffsetsTopic(t *testing.T) {
 	})
 
 	reader := harness.Client(t, cluster.Brokers(), kgo.ConsumeTopics(offsetsTopic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
-	seen := &burrow{offsets: map[string]int64{}, groups: map[string]kmsg.GroupMetadataValue{}}
+	seen := &offsetsReader{offsets: map[string]int64{}, groups: map[string]kmsg.GroupMetadataValue{}}
 	coordinator := func() (map[string]int64, error) {
 		ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 		defer cancel()
@@ -240,13 +240,13 @@ func formatters(t *testing.T, cluster *harness.Cluster) {
 			`"group":"old","topic":"orders","partition":3}`, `"offset":33`}},
 		{"GroupMetadataMessageFormatter", []string{`"group":"classic"`, `"protocolType":"consumer"`, `"clientId":"app"`}},
 	} {
-		shows(t, cluster, testtool.Kafka44, "org.apache.kafka.tools.consumer.ConsoleConsumer", "org.apache.kafka.tools.consumer."+f.formatter, f.want)
+		awaitFormatted(t, cluster, testtool.Kafka44, "org.apache.kafka.tools.consumer.ConsoleConsumer", "org.apache.kafka.tools.consumer."+f.formatter, f.want)
 	}
 }
 
 // shows runs a console consumer from the beginning of the topic until its output has all that is wanted. more are arguments of its
 // release.
-func shows(t *testing.T, cluster *harness.Cluster, lib testtool.Tool, class, formatter string, want []string, more ...string) {
+func awaitFormatted(t *testing.T, cluster *harness.Cluster, lib testtool.Tool, class, formatter string, want []string, more ...string) {
 	t.Helper()
 	idleMs := 0
 	within(t, func(context.Context) error {
@@ -270,7 +270,7 @@ func TestOffsetsTopicForOldReaders(t *testing.T) {
 	cluster := harness.Start(t, harness.Options{Nodes: 1, Properties: map[string]string{"barnabas.offsets.topic.format": "1", "offsets.topic.num.partitions": "5"}})
 	harness.CreateTopic(t, cluster.Brokers(), "orders", 1, 1, nil)
 	commitAt(t, admin(t, cluster.Brokers()), "simple", "orders", map[int32]int64{0: 10}, "from the ledger")
-	shows(t, cluster, testtool.Kafka111, "kafka.tools.ConsoleConsumer", "kafka.coordinator.group.GroupMetadataManager$OffsetsMessageFormatter",
+	awaitFormatted(t, cluster, testtool.Kafka111, "kafka.tools.ConsoleConsumer", "kafka.coordinator.group.GroupMetadataManager$OffsetsMessageFormatter",
 		[]string{"[simple,orders,0]::[OffsetMetadata[10,from the ledger],CommitTime "},
 		// Else it reads its own commits for ever, as it does at Kafka's brokers: one each 5 s is enough to keep it from its time-out.
 		"--consumer-property", "enable.auto.commit=false")
@@ -323,7 +323,7 @@ func scrape(t *testing.T, admin, metric string) (lines []string) {
 }
 
 // faces reads one committed offset on each face: -1 where there is none.
-func faces(t *testing.T, adm *kadm.Client, conn *zk.Conn, group, topic string, p int32) (kafka, znode int64) {
+func offsetByBothAPIs(t *testing.T, adm *kadm.Client, conn *zk.Conn, group, topic string, p int32) (kafka, znode int64) {
 	t.Helper()
 	kafka, znode = -1, -1
 	within(t, func(ctx context.Context) error {
@@ -369,7 +369,7 @@ func TestOffsetsAreResetByEveryTool(t *testing.T) {
 	defer conn.Close()
 	want := func(who string, offset int64) {
 		t.Helper()
-		if kafka, znode := faces(t, adm, conn, "g", "orders", 0); kafka != offset || znode != offset {
+		if kafka, znode := offsetByBothAPIs(t, adm, conn, "g", "orders", 0); kafka != offset || znode != offset {
 			t.Fatalf("%s: Kafka's API says %d, the znode %d, want %d", who, kafka, znode, offset)
 		}
 	}

@@ -20,7 +20,7 @@ import (
 
 // Two of three voters are lost. An operator is told what that may cost, makes the third the only voter, and the cluster goes on with all records
 // that are left. The lost ones come back all the same, with their old data: they are a majority of the old voters, and follow the new one.
-func TestGoesOnWithoutItsVoters(t *testing.T) {
+func TestRecoverFromLostQuorum(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Nodes: 4, Joined: true})
 	harness.CreateTopic(t, c.Brokers(), "kept", groupPartitions, 3, nil)
@@ -42,7 +42,7 @@ func TestGoesOnWithoutItsVoters(t *testing.T) {
 	for _, n := range append(lost, follower) {
 		n.Kill()
 	}
-	told := recovered(t, data)
+	told := runRecover(t, data)
 	for _, n := range lost {
 		if !strings.Contains(told, fmt.Sprintf("broker %d (", n.ID)) {
 			t.Errorf("node %d is lost, and not named:\n%s", n.ID, told)
@@ -51,7 +51,7 @@ func TestGoesOnWithoutItsVoters(t *testing.T) {
 	if !strings.Contains(told, "changes after that entry are lost") || !strings.Contains(told, "nothing was changed") {
 		t.Errorf("without --yes:\n%s", told)
 	}
-	recovered(t, data, "--yes")
+	runRecover(t, data, "--yes")
 	left.Start()
 	follower.Start()
 	c.AwaitServing()
@@ -87,7 +87,7 @@ func TestGoesOnWithoutItsVoters(t *testing.T) {
 }
 
 // Where all nodes are lost, a cluster begins again with the back-up of its metadata.
-func TestBackupBeginsAgain(t *testing.T) {
+func TestRecoverFromBackup(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Joined: true})
 	harness.CreateTopic(t, c.Brokers(), "kept", 3, 1, nil)
@@ -98,11 +98,11 @@ func TestBackupBeginsAgain(t *testing.T) {
 	harness.CreateTopic(t, c.Brokers(), "later", 1, 1, nil)
 	n := c.Node(1)
 	n.Kill()
-	if told := recovered(t, filepath.Join(filepath.Dir(n.Config), "data"), "--from", file); !strings.Contains(told, "own metadata is newer") {
+	if told := runRecover(t, filepath.Join(filepath.Dir(n.Config), "data"), "--from", file); !strings.Contains(told, "own metadata is newer") {
 		t.Errorf("who has more than the backup is not told:\n%s", told)
 	}
 	data := filepath.Join(t.TempDir(), "new")
-	recovered(t, data, "--from", file, "--yes")
+	runRecover(t, data, "--from", file, "--yes")
 	n.Configure(map[string]string{"log.dirs": data, "barnabas.replace": "true"})
 	n.Start()
 	c.AwaitServing()
@@ -157,7 +157,7 @@ func TestBrokerThatJoinedAfterTheBackup(t *testing.T) {
 	move()
 	two.Kill()
 	one.Kill()
-	recovered(t, one.Property("log.dirs"), "--from", file, "--yes")
+	runRecover(t, one.Property("log.dirs"), "--from", file, "--yes")
 	one.Start()
 	two.Start()
 	says(t, one, "no replica has the records")
@@ -188,7 +188,7 @@ func TestBrokerThatJoinedAfterTheBackup(t *testing.T) {
 }
 
 // All voters are lost, and with them the key that signs certificates. Whoever asks a node that goes on hears what to do, and then others vote again.
-func TestGoesOnWithANodeThatNeverVoted(t *testing.T) {
+func TestRecoverFromNonVoter(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Nodes: 6, Joined: true})
 	lost, left := c.Voters()
@@ -198,7 +198,7 @@ func TestGoesOnWithANodeThatNeverVoted(t *testing.T) {
 	if keysOf(t, left[0]).Signer != nil { // it was about to get a vote, and has the key
 		slices.Reverse(left)
 	}
-	recovered(t, filepath.Join(filepath.Dir(left[0].Config), "data"), "--yes")
+	runRecover(t, filepath.Join(filepath.Dir(left[0].Config), "data"), "--yes")
 	for _, n := range left {
 		n.Start()
 	}
@@ -242,7 +242,7 @@ func TestGoesOnWithANodeThatNeverVoted(t *testing.T) {
 	}
 }
 
-func recovered(t *testing.T, args ...string) string {
+func runRecover(t *testing.T, args ...string) string {
 	t.Helper()
 	out, err := exec.Command(harness.Binary(t, false), append([]string{"cluster", "recover"}, args...)...).CombinedOutput()
 	if err != nil {

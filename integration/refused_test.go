@@ -92,7 +92,7 @@ func issue(t *testing.T, dir, name string, until time.Time, by *tls.Certificate)
 }
 
 // untilItSays runs a client until it prints a text, and starts it again if it ends before: a connection may be reset before its last words are read.
-func untilItSays(t *testing.T, who, text string, client func(context.Context) *exec.Cmd) {
+func runUntilOutput(t *testing.T, who, text string, client func(context.Context) *exec.Cmd) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
 	defer cancel()
@@ -122,7 +122,7 @@ func untilItSays(t *testing.T, who, text string, client func(context.Context) *e
 
 // TestClientsHearWhyTheyAreRefused: with an expired certificate, one of another authority or a wrong password, clients of each kind get their protocol's
 // error, and the log says why. With the right ones they are served.
-func TestClientsHearWhyTheyAreRefused(t *testing.T) {
+func TestAuthenticationErrorsReachClients(t *testing.T) {
 	t.Parallel()
 	python, dir, tomorrow := testtool.Need(t, testtool.Python), t.TempDir(), time.Now().Add(24*time.Hour)
 	in := func(name string) string { return filepath.Join(dir, name) }
@@ -173,7 +173,7 @@ func TestClientsHearWhyTheyAreRefused(t *testing.T) {
 
 	script := func(want, library, addr, mechanism, secret string) {
 		t.Helper()
-		untilItSays(t, library+" "+mechanism, want, func(ctx context.Context) *exec.Cmd {
+		runUntilOutput(t, library+" "+mechanism, want, func(ctx context.Context) *exec.Cmd {
 			return exec.CommandContext(ctx, python, "-c", pythonClient, library, addr, in("ours.pem"), mechanism, secret)
 		})
 	}
@@ -196,9 +196,9 @@ func TestClientsHearWhyTheyAreRefused(t *testing.T) {
 		if tool == testtool.Kafka44 {
 			class, server, config = "org.apache.kafka.tools.ConsoleProducer", "--bootstrap-server", "--command-config"
 		}
-		untilItSays(t, string(tool), want, func(ctx context.Context) *exec.Cmd {
+		runUntilOutput(t, string(tool), want, func(ctx context.Context) *exec.Cmd {
 			cmd := testtool.JavaCommand(ctx, t, tool, class, server, addr, "--topic", "t", config, file)
-			cmd.Stdin, cmd.Env = strings.NewReader("x\n"), append(cmd.Environ(), tellsAlerts)
+			cmd.Stdin, cmd.Env = strings.NewReader("x\n"), append(cmd.Environ(), javaTLSDebug)
 			return cmd
 		})
 	}
@@ -207,9 +207,9 @@ func TestClientsHearWhyTheyAreRefused(t *testing.T) {
 		for _, tool := range []testtool.Tool{testtool.Kafka090, testtool.Kafka111, testtool.Kafka44} {
 			producer(tool, alert, byCertificate, "security.protocol=SSL", "ssl.keystore.type=PKCS12", "ssl.keystore.location="+in(name+".p12"), "ssl.keystore.password=secret1")
 		}
-		untilItSays(t, "ZooKeeper's shell", alert, func(ctx context.Context) *exec.Cmd {
+		runUntilOutput(t, "ZooKeeper's shell", alert, func(ctx context.Context) *exec.Cmd {
 			cmd := testtool.JavaCommand(ctx, t, testtool.ZooKeeper395, "org.apache.zookeeper.ZooKeeperMain", "-server", one.ZooKeeper, "ls", "/")
-			cmd.Env = append(cmd.Environ(), tellsAlerts+" -Dzookeeper.clientCnxnSocket=org.apache.zookeeper.ClientCnxnSocketNetty -Dzookeeper.client.secure=true"+
+			cmd.Env = append(cmd.Environ(), javaTLSDebug+" -Dzookeeper.clientCnxnSocket=org.apache.zookeeper.ClientCnxnSocketNetty -Dzookeeper.client.secure=true"+
 				" -Dzookeeper.ssl.trustStore.location="+in("ours.p12")+" -Dzookeeper.ssl.trustStore.password=secret1 -Dzookeeper.ssl.hostnameVerification=false"+
 				" -Dzookeeper.ssl.keyStore.location="+in(name+".p12")+" -Dzookeeper.ssl.keyStore.password=secret1")
 			return cmd
@@ -219,7 +219,7 @@ func TestClientsHearWhyTheyAreRefused(t *testing.T) {
 	if err := os.WriteFile(jaas, []byte(`Client { org.apache.zookeeper.server.auth.DigestLoginModule required username="alice" password="wrong"; };`), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	untilItSays(t, "ZooKeeper's shell", "state:AuthFailed", func(ctx context.Context) *exec.Cmd {
+	runUntilOutput(t, "ZooKeeper's shell", "state:AuthFailed", func(ctx context.Context) *exec.Cmd {
 		cmd := testtool.JavaCommand(ctx, t, testtool.ZooKeeper395, "org.apache.zookeeper.ZooKeeperMain", "-server", one.ZooKeeper, "ls", "/")
 		cmd.Env = append(cmd.Environ(), "JAVA_TOOL_OPTIONS=-Dzookeeper.fips-mode=false -Djava.security.auth.login.config="+jaas)
 		return cmd
@@ -229,4 +229,4 @@ func TestClientsHearWhyTheyAreRefused(t *testing.T) {
 }
 
 // tellsAlerts has Java print the errors of TLS. Clients of 0.9 keep them to themselves, and connect again.
-const tellsAlerts = "JAVA_TOOL_OPTIONS=-Djavax.net.debug=ssl"
+const javaTLSDebug = "JAVA_TOOL_OPTIONS=-Djavax.net.debug=ssl"

@@ -14,7 +14,7 @@ import (
 
 // TestClientsThatLogIn: clients of each age log in by each mechanism that they have, with users that Kafka's own tool made. With a wrong password
 // they learn it at once, and without any they get nothing.
-func TestClientsThatLogIn(t *testing.T) {
+func TestSASLClients(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	c := harness.Prepare(t, harness.Options{})

@@ -28,7 +28,7 @@ import (
 )
 
 // TestSecretsAreNotTold: every key that holds a password, a private key or a token has one that is looked for in all that a node writes and answers.
-func TestSecretsAreNotTold(t *testing.T) {
+func TestSecretsAreNotExposed(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	in := func(name string) string { return filepath.Join(dir, name) }
@@ -42,7 +42,7 @@ func TestSecretsAreNotTold(t *testing.T) {
 			t.Fatalf("keytool: %v\n%s", err, out)
 		}
 	}
-	chain, key := pair(t)
+	chain, key := selfSignedPEM(t)
 	secrets := map[string]string{ // what is looked for, by the key that holds it
 		"ssl.keystore.password": store, "ssl.key.password": store, "ssl.truststore.password": store, "ssl.keystore.key": key[40:80],
 		"listener.name.sasl_plaintext.plain.sasl.jaas.config": login, "zookeeper.sasl.jaas.config": znodes, "a user's password": scram,
@@ -144,7 +144,7 @@ func TestSecretsAreNotTold(t *testing.T) {
 	}
 	one.Stop()
 	secrets["barnabas.token"] = token[:20] // part of it would be enough to guess
-	for where, text := range written(t, c.Dir) {
+	for where, text := range readDataFiles(t, c.Dir) {
 		for key, secret := range secrets {
 			if bytes.Contains(text, []byte(secret)) {
 				t.Errorf("%s has the secret of %s", where, key)
@@ -162,7 +162,7 @@ func TestSecretsAreNotTold(t *testing.T) {
 }
 
 // written are all files below a folder but the configuration.
-func written(t *testing.T, dir string) map[string][]byte {
+func readDataFiles(t *testing.T, dir string) map[string][]byte {
 	t.Helper()
 	all := map[string][]byte{}
 	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
@@ -179,7 +179,7 @@ func written(t *testing.T, dir string) map[string][]byte {
 }
 
 // pair is a certificate and its private key, as PEM.
-func pair(t *testing.T) (chain, key string) {
+func selfSignedPEM(t *testing.T) (chain, key string) {
 	t.Helper()
 	_, signer, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {

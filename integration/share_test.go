@@ -20,7 +20,7 @@ import (
 )
 
 // sharing is what members of a share group say of a topic's records.
-type sharing struct {
+type shareGroup struct {
 	t  *testing.T
 	to target
 
@@ -30,15 +30,15 @@ type sharing struct {
 	again    int                 // records that came more than once
 }
 
-type sharer struct {
+type shareMember struct {
 	*testtool.Process
 	stdin     io.Closer
 	accepting map[string]bool // by partition and offset: the answer is not told yet
-	heard     chan struct{}   // closed when it has ended, and all it said is counted
+	drained   chan struct{}   // closed when it has ended, and all it said is counted
 }
 
 // start runs a member, java44/Sharer.java.
-func (s *sharing) start(name string) *sharer {
+func (s *shareGroup) start(name string) *shareMember {
 	s.t.Helper()
 	cmd := testtool.JavaCommand(context.Background(), s.t, testtool.Kafka44, filepath.Join("java44", "Sharer.java"), s.to.bootstrap, "sharers", "work")
 	stdin, err := cmd.StdinPipe()
@@ -47,7 +47,7 @@ func (s *sharing) start(name string) *sharer {
 	}
 	out, in := io.Pipe()
 	cmd.Stdout = in
-	p := &sharer{testtool.Start(s.t, name, cmd), stdin, map[string]bool{}, make(chan struct{})}
+	p := &shareMember{testtool.Start(s.t, name, cmd), stdin, map[string]bool{}, make(chan struct{})}
 	go func() {
 		<-p.Done()
 		_ = in.Close()
@@ -57,16 +57,16 @@ func (s *sharing) start(name string) *sharer {
 }
 
 // kill ends a member. The group may have what it was accepting: that never comes again, and nobody tells.
-func (s *sharing) kill(p *sharer) {
+func (s *shareGroup) kill(p *shareMember) {
 	p.Kill()
-	<-p.heard
+	<-p.drained
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	maps.Copy(s.unknown, p.accepting)
 }
 
-func (s *sharing) listen(p *sharer, out io.Reader) {
-	defer close(p.heard)
+func (s *shareGroup) listen(p *shareMember, out io.Reader) {
+	defer close(p.drained)
 	for lines := bufio.NewScanner(out); lines.Scan(); {
 		words := strings.Fields(lines.Text())
 		s.mu.Lock()
@@ -95,7 +95,7 @@ func (s *sharing) listen(p *sharer, out io.Reader) {
 }
 
 // until waits until members have spoken of so many records.
-func (s *sharing) until(n int) {
+func (s *shareGroup) until(n int) {
 	s.t.Helper()
 	testtool.Eventually(s.t, memberLimit, func() error {
 		s.mu.Lock()
@@ -114,7 +114,7 @@ func (s *sharing) until(n int) {
 }
 
 // goesOn waits until a hundred more are accepted, or all.
-func (s *sharing) goesOn(all int) {
+func (s *shareGroup) awaitProgress(all int) {
 	s.t.Helper()
 	s.mu.Lock()
 	now := len(s.accepted)
@@ -123,7 +123,7 @@ func (s *sharing) goesOn(all int) {
 }
 
 // begins is the first offset of a partition that the group is not done with.
-func (s *sharing) begins(client *kgo.Client, partition int32) int64 {
+func (s *shareGroup) startOffset(client *kgo.Client, partition int32) int64 {
 	s.t.Helper()
 	topic := kmsg.DescribeShareGroupOffsetsRequestGroupTopic{Topic: "work", Partitions: []int32{partition}}
 	req := kmsg.NewPtrDescribeShareGroupOffsetsRequest()
@@ -140,10 +140,10 @@ func (s *sharing) begins(client *kgo.Client, partition int32) int64 {
 func TestShareGroup(t *testing.T) {
 	t.Parallel()
 	const partitions, records = 3, 6000
-	s := &sharing{t: t, to: newTarget(t), accepted: map[string][]string{}, unknown: map[string]bool{}}
+	s := &shareGroup{t: t, to: newTarget(t), accepted: map[string][]string{}, unknown: map[string]bool{}}
 	harness.CreateTopic(t, s.to.brokers, "work", partitions, s.to.replicas, nil)
 	client := harness.Client(t, s.to.brokers, kgo.RecordPartitioner(kgo.ManualPartitioner()))
-	settings(t, client, "sharers", map[string]string{"share.auto.offset.reset": "earliest", "share.record.lock.duration.ms": "5000", "share.session.timeout.ms": "6000"})
+	setGroupConfig(t, client, "sharers", map[string]string{"share.auto.offset.reset": "earliest", "share.record.lock.duration.ms": "5000", "share.session.timeout.ms": "6000"})
 	write := func(from, until int) {
 		t.Helper()
 		for n := from; n < until; n++ {
@@ -166,7 +166,7 @@ func TestShareGroup(t *testing.T) {
 	if s.to.cluster != nil {
 		for _, n := range s.to.cluster.Nodes {
 			n.Kill()
-			s.goesOn(2 * records / 3)
+			s.awaitProgress(2 * records / 3)
 			n.Start()
 			s.to.cluster.AwaitServing()
 		}
@@ -174,7 +174,7 @@ func TestShareGroup(t *testing.T) {
 	write(2*records/3, records)
 	s.until(records)
 	words(t, harness.Tool(t, testtool.Kafka44, "org.apache.kafka.tools.consumer.group.ShareGroupCommand", "", "--bootstrap-server", s.to.bootstrap, "--describe", "--group", "sharers"), "START-OFFSET", "work")
-	for _, p := range []*sharer{one, three} {
+	for _, p := range []*shareMember{one, three} {
 		_ = p.stdin.Close()
 		if err := p.WaitFor(memberLimit); err != nil {
 			t.Errorf("%s: %v", p.Name, err)
@@ -182,7 +182,7 @@ func TestShareGroup(t *testing.T) {
 	}
 	fresh := harness.Client(t, s.to.brokers) // franz-go does not repeat a FindCoordinator that met a connection to a killed broker
 	for n := range int32(partitions) {
-		if at := s.begins(fresh, n); at != records/partitions {
+		if at := s.startOffset(fresh, n); at != records/partitions {
 			t.Errorf("the group is done with partition %d up to offset %d, of %d", n, at, records/partitions)
 		}
 	}

@@ -23,19 +23,19 @@ import (
 
 // A follower is down while the others take snapshots, and loses power while it takes one in. One session expires before that snapshot, and one while
 // it is taken in. Then the follower shows what the others show, and counts on where they are.
-func TestSessionsOverAKilledInstall(t *testing.T) {
+func TestSessionsSurviveInterruptedSnapshotInstall(t *testing.T) {
 	t.Parallel()
 	const snapshotBytes, brief = "metadata.log.max.record.bytes.between.snapshots", 4 * time.Second
 	c := harness.Start(t, harness.Options{Nodes: 3, Struck: true, Properties: map[string]string{snapshotBytes: "32768"}})
 	leader := c.Node(harness.Controller(t, c.Brokers()))
 	follower, third := c.Node(leader.ID%3+1), c.Node((leader.ID+1)%3+1)
-	z := visitZnodes(t, leader)
+	z := newRetryingClient(t, leader)
 	for _, path := range []string{"/held", "/counted", "/filler"} {
 		z.create(path, 0)
 	}
 	z.hold("/held/stays", time.Hour)
 	before := z.hold("/held/before", brief)
-	z.outrun(follower) // it will begin with that ephemeral node, from a snapshot of its own
+	z.forceSnapshots(follower) // it will begin with that ephemeral node, from a snapshot of its own
 	before.vanish()
 	follower.Kill()
 	follower.Configure(map[string]string{snapshotBytes: "67108864"}) // from now on it takes no snapshot of its own
@@ -46,9 +46,9 @@ func TestSessionsOverAKilledInstall(t *testing.T) {
 	var had uint64
 	testtool.Eventually(t, 2*harness.StartLimit, func() error { // a busy machine may miss the moment
 		during := z.hold("/held/during", brief)
-		z.outrun(leader, third)
-		had = newestSnapshot(t, follower, wholeSnapshots)
-		begun := max(had, newestSnapshot(t, follower, begunSnapshots))
+		z.forceSnapshots(leader, third)
+		had = newestSnapshot(t, follower, completeSnapshots)
+		begun := max(had, newestSnapshot(t, follower, partialSnapshots))
 		follower.Strike("disk=slow")
 		follower.Start()
 		testtool.Eventually(t, harness.StartLimit, func() error {
@@ -61,7 +61,7 @@ func TestSessionsOverAKilledInstall(t *testing.T) {
 		_, lived := z.stats("/held")["/held/during"]
 		during.vanish()
 		z.awaitGone("/held/during")
-		within := newestSnapshot(t, follower, begunSnapshots) > begun && newestSnapshot(t, follower, wholeSnapshots) == had
+		within := newestSnapshot(t, follower, partialSnapshots) > begun && newestSnapshot(t, follower, completeSnapshots) == had
 		follower.Kill() // which may take the begun file away
 		if !within || !lived {
 			return fmt.Errorf("killed within the install: %t; the session lived until then: %t", within, lived)
@@ -72,11 +72,11 @@ func TestSessionsOverAKilledInstall(t *testing.T) {
 	follower.Strike("")
 	follower.Start()
 	c.AwaitServing()
-	there := visitZnodes(t, follower)
+	there := newRetryingClient(t, follower)
 	if next := there.create("/counted/n-", zk.FlagSequence); next <= counted {
 		t.Errorf("%s was made after %s", next, counted)
 	}
-	if newestSnapshot(t, follower, wholeSnapshots) == had {
+	if newestSnapshot(t, follower, completeSnapshots) == had {
 		t.Error("the follower has caught up without a snapshot")
 	}
 	if held := slices.Sorted(maps.Keys(there.stats("/held"))); !slices.Equal(held, []string{"/held", "/held/stays"}) {
@@ -95,9 +95,9 @@ func TestSessionsOverAKilledInstall(t *testing.T) {
 
 // Names of snapshot files. They begin with the index of their last entry.
 const (
-	wholeSnapshots = "*.snap"
-	begunSnapshots = "*.snap.tmp"
-	allSnapshots   = "*.snap*"
+	completeSnapshots = "*.snap"
+	partialSnapshots  = "*.snap.tmp"
+	allSnapshots      = "*.snap*"
 )
 
 // newestSnapshot is the highest index among some of a node's snapshot files; 0 if there is none.
@@ -149,18 +149,18 @@ func sameHashes(t *testing.T, n *harness.Node, others ...*harness.Node) {
 }
 
 // znodeVisitor is a ZooKeeper client of one node. It asks until it has an answer.
-type znodeVisitor struct {
+type retryingClient struct {
 	t    *testing.T
 	at   *harness.Node
 	conn *zk.Conn
 }
 
-func visitZnodes(t *testing.T, at *harness.Node) znodeVisitor {
-	return znodeVisitor{t, at, dialZK(t, at.ZooKeeper)}
+func newRetryingClient(t *testing.T, at *harness.Node) retryingClient {
+	return retryingClient{t, at, dialZK(t, at.ZooKeeper)}
 }
 
 // until asks until there is no error, or one of those that a repeat gets.
-func (z znodeVisitor) until(ask func() error, repeated ...error) {
+func (z retryingClient) until(ask func() error, repeated ...error) {
 	z.t.Helper()
 	testtool.Eventually(z.t, harness.StartLimit, func() error {
 		if err := ask(); !slices.Contains(repeated, err) {
@@ -170,7 +170,7 @@ func (z znodeVisitor) until(ask func() error, repeated ...error) {
 	})
 }
 
-func (z znodeVisitor) create(path string, flags int32) (made string) {
+func (z retryingClient) create(path string, flags int32) (made string) {
 	z.t.Helper()
 	z.until(func() (err error) {
 		made, err = z.conn.Create(path, nil, flags, zk.WorldACL(zk.PermAll))
@@ -179,13 +179,13 @@ func (z znodeVisitor) create(path string, flags int32) (made string) {
 	return made
 }
 
-func (z znodeVisitor) delete(path string) {
+func (z retryingClient) delete(path string) {
 	z.t.Helper()
 	z.until(func() error { return z.conn.Delete(path, -1) }, zk.ErrNoNode)
 }
 
 // hold makes an ephemeral node in a session of its own.
-func (z znodeVisitor) hold(path string, timeout time.Duration) (s *zsession) {
+func (z retryingClient) hold(path string, timeout time.Duration) (s *zsession) {
 	z.t.Helper()
 	open := func() {
 		s = newZSession([]string{z.at.ZooKeeper}, timeout, func(addr string) (net.Conn, error) { return net.Dial("tcp", addr) })
@@ -202,7 +202,7 @@ func (z znodeVisitor) hold(path string, timeout time.Duration) (s *zsession) {
 	return s
 }
 
-func (z znodeVisitor) awaitGone(ephemeral string) {
+func (z retryingClient) awaitGone(ephemeral string) {
 	z.t.Helper()
 	z.until(func() error {
 		if _, _, err := z.conn.Get(ephemeral); !errors.Is(err, zk.ErrNoNode) {
@@ -213,7 +213,7 @@ func (z znodeVisitor) awaitGone(ephemeral string) {
 }
 
 // stats are those of a znode and its children, after all that was answered before.
-func (z znodeVisitor) stats(path string) (all map[string]zk.Stat) {
+func (z retryingClient) stats(path string) (all map[string]zk.Stat) {
 	z.t.Helper()
 	z.until(func() error {
 		if _, err := z.conn.Sync(path); err != nil {
@@ -236,12 +236,12 @@ func (z znodeVisitor) stats(path string) (all map[string]zk.Stat) {
 }
 
 // outrun writes until each node has taken three more snapshots. The first may be under way already, and the log behind the last may not be deleted yet.
-func (z znodeVisitor) outrun(nodes ...*harness.Node) {
+func (z retryingClient) forceSnapshots(nodes ...*harness.Node) {
 	z.t.Helper()
 	for range 3 {
 		had := map[*harness.Node]uint64{}
 		for _, n := range nodes {
-			had[n] = newestSnapshot(z.t, n, wholeSnapshots)
+			had[n] = newestSnapshot(z.t, n, completeSnapshots)
 		}
 		z.until(func() error {
 			for range 4 {
@@ -250,7 +250,7 @@ func (z znodeVisitor) outrun(nodes ...*harness.Node) {
 				}
 			}
 			for _, n := range nodes {
-				if newestSnapshot(z.t, n, wholeSnapshots) == had[n] {
+				if newestSnapshot(z.t, n, completeSnapshots) == had[n] {
 					return fmt.Errorf("node %d takes no snapshot", n.ID)
 				}
 			}

@@ -33,7 +33,7 @@ func startCounter(t *testing.T, to target, name, application, from, into string)
 	return &counter{testtool.Start(t, name, cmd), stdin}
 }
 
-func (c *counter) says(event, message string) error {
+func (c *counter) checkEvent(event, message string) error {
 	if line := fmt.Sprintf("{%q:%q,%q:%q", "event", event, "message", message); !strings.Contains(c.Tail(1000), line) {
 		return fmt.Errorf("%s has not said %s %s", c.Name, event, message)
 	}
@@ -41,7 +41,7 @@ func (c *counter) says(event, message string) error {
 }
 
 // settings gives a group settings of its own.
-func settings(t *testing.T, client *kgo.Client, group string, set map[string]string) {
+func setGroupConfig(t *testing.T, client *kgo.Client, group string, set map[string]string) {
 	t.Helper()
 	r := kmsg.NewIncrementalAlterConfigsRequestResource()
 	r.ResourceType, r.ResourceName = kmsg.ConfigResourceTypeGroupConfig, group
@@ -65,7 +65,7 @@ func TestStreamsApplication(t *testing.T) {
 	harness.CreateTopic(t, to.brokers, "words", 4, to.replicas, nil)
 	harness.CreateTopic(t, to.brokers, "counts", 4, to.replicas, nil)
 	client := harness.Client(t, to.brokers)
-	settings(t, client, "counter", map[string]string{"streams.session.timeout.ms": "6000", "streams.num.standby.replicas": "1"})
+	setGroupConfig(t, client, "counter", map[string]string{"streams.session.timeout.ms": "6000", "streams.num.standby.replicas": "1"})
 	write := func(from, until int) {
 		for n := from; n < until; n++ {
 			for w := range words {
@@ -85,15 +85,15 @@ func TestStreamsApplication(t *testing.T) {
 	write(0, each/4)
 	counts.until(words * each / 4)
 	second := startCounter(t, to, "second", "counter", "words", "counts")
-	testtool.Eventually(t, memberLimit, func() error { return second.says("state", "RUNNING") })
+	testtool.Eventually(t, memberLimit, func() error { return second.checkEvent("state", "RUNNING") })
 	write(each/4, each/2)
 	counts.until(words*each/4 + 1) // in the midst of it
 	first.Kill()
 	write(each/2, each)
 	counts.until(words * each)
 	third := startCounter(t, to, "third", "counter", "words", "counts")
-	testtool.Eventually(t, memberLimit, func() error { return third.says("state", "RUNNING") })
-	testtool.Eventually(t, memberLimit, func() error { return described(t, client, "counter") })
+	testtool.Eventually(t, memberLimit, func() error { return third.checkEvent("state", "RUNNING") })
+	testtool.Eventually(t, memberLimit, func() error { return checkTopology(t, client, "counter") })
 	if shown := harness.Tool(t, testtool.Kafka44, "org.apache.kafka.tools.streams.StreamsGroupCommand", "", "--bootstrap-server", to.bootstrap, "--describe", "--group", "counter"); !strings.Contains(shown, "words") {
 		t.Errorf("kafka-streams-groups does not show what the group reads:\n%s", shown)
 	}
@@ -107,7 +107,7 @@ func TestStreamsApplication(t *testing.T) {
 }
 
 // described says why a group's topology is not shown with its nodes, which a member tells when it is asked.
-func described(t *testing.T, client *kgo.Client, group string) error {
+func checkTopology(t *testing.T, client *kgo.Client, group string) error {
 	req := kmsg.NewPtrStreamsGroupDescribeRequest()
 	req.Groups, req.IncludeTopologyDescription = []string{group}, true
 	resp, err := req.RequestWith(t.Context(), client)

@@ -12,7 +12,7 @@ import (
 )
 
 // systemd hears when a node can be told to begin a cluster, what it waits for, that it serves, and that it stops.
-func TestSystemdHearsHowANodeIs(t *testing.T) {
+func TestSystemdNotifications(t *testing.T) {
 	dir, err := os.MkdirTemp("", "notify") // t.TempDir is too long for the name of a socket
 	if err != nil {
 		t.Fatal(err)

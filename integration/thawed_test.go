@@ -16,18 +16,18 @@ import (
 
 // A coordinator is frozen, and the next one takes a commit. When the first wakes up, it tells nobody the offset of before.
 // Apache Kafka does. So `barnabas verify` is right when it finds no order in the offsets of a Kafka whose brokers freeze.
-func TestThawedCoordinatorTellsNoOldOffset(t *testing.T) {
+func TestThawedCoordinatorReturnsNoStaleOffset(t *testing.T) {
 	t.Parallel()
-	if old := oldOffsetsAfterAThaw(t, harness.Start(t, harness.Options{Nodes: 3})); old > 0 {
+	if old := staleOffsetsAfterResume(t, harness.Start(t, harness.Options{Nodes: 3})); old > 0 {
 		t.Errorf("%d answers had the offset of before", old)
 	}
 	if long() {
-		old := oldOffsetsAfterAThaw(t, harness.Start(t, harness.Options{Nodes: 3, Kafka44: true}))
+		old := staleOffsetsAfterResume(t, harness.Start(t, harness.Options{Nodes: 3, Kafka44: true}))
 		t.Logf("of Apache Kafka's answers, %d had the offset of before", old)
 	}
 }
 
-func oldOffsetsAfterAThaw(t *testing.T, c *harness.Cluster) (old int) {
+func staleOffsetsAfterResume(t *testing.T, c *harness.Cluster) (old int) {
 	const name = "thaw" // of the group and the topic
 	harness.CreateTopic(t, c.Brokers(), name, 1, 3, nil)
 	commit := func(brokers []string, offset int64) (coordinator int32) {

@@ -246,9 +246,9 @@ func TestLateProduce(t *testing.T) {
 			harness.CreateTopic(t, c.Brokers(), topic, 1, 3, nil)
 			leader := c.Node(int(harness.Leaders(t, c.Brokers(), topic)[0]))
 			reader := harness.ReadCommitted(t, c.Brokers(), topic, "reader")
-			w := &writer{conn: rawDial(t, directly(leader)), id: topic, topic: topic, produce: test.produce, end: test.end}
+			w := &writer{conn: rawDial(t, directAddr(leader)), id: topic, topic: topic, produce: test.produce, end: test.end}
 			for _, n := range c.Nodes {
-				w.all = append(w.all, rawDial(t, directly(n)))
+				w.all = append(w.all, rawDial(t, directAddr(n)))
 			}
 			w.begin()
 			w.add()

@@ -36,7 +36,7 @@ var transactionSteps = []struct {
 }
 
 // crossing is where clients stand, each with one request that it is about to send, until all are there.
-type crossing struct {
+type requestBarrier struct {
 	arrived chan struct{}
 	send    chan struct{} // closed: the requests go out; their answers do not arrive
 	over    chan struct{} // closed: their connections break
@@ -45,7 +45,7 @@ type crossing struct {
 // stoppedConn is a connection of a client that stops before its first request of a kind.
 type stoppedConn struct {
 	net.Conn
-	at      *crossing
+	at      *requestBarrier
 	key     kmsg.Key
 	stopped *atomic.Bool // the client, on any connection
 	here    atomic.Bool  // on this one
@@ -151,7 +151,7 @@ func TestCoordinatorLostInTransactions(t *testing.T) {
 	}
 	reader, all := harness.ReadCommitted(t, c.Brokers(), topic, "reader"), map[string]int{}
 	for _, when := range []string{"answers lost", "nobody there"} {
-		at := &crossing{arrived: make(chan struct{}, 2*len(transactionSteps)), send: make(chan struct{}), over: make(chan struct{})}
+		at := &requestBarrier{arrived: make(chan struct{}, 2*len(transactionSteps)), send: make(chan struct{}), over: make(chan struct{})}
 		ctx, cancel := context.WithTimeout(t.Context(), 2*harness.StartLimit)
 		defer cancel()
 		var working sync.WaitGroup

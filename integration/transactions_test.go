@@ -75,7 +75,7 @@ func (c *copying) kill(m *groupMember) {
 }
 
 // said returns the messages of a copier's events of a kind.
-func (c *copying) said(m *groupMember, event string) (messages []string) {
+func (c *copying) events(m *groupMember, event string) (messages []string) {
 	c.t.Helper()
 	_, lines := m.received(c.t)
 	for _, line := range lines {
@@ -94,7 +94,7 @@ func (c *copying) await(m *groupMember, event string) string {
 	c.t.Helper()
 	var said []string
 	testtool.Eventually(c.t, memberLimit, func() error {
-		if said = c.said(m, event); len(said) == 0 {
+		if said = c.events(m, event); len(said) == 0 {
 			return fmt.Errorf("%s has said nothing of %q yet", m.name, event)
 		}
 		return nil
@@ -115,7 +115,7 @@ func (c *copying) verify(source []check.Record) {
 				c.t.Errorf("copier %s: %v", m.name, err)
 			}
 		}
-		asked, aborted, committed := c.said(m, member.Asked), c.said(m, member.Aborted), c.said(m, member.Committed)
+		asked, aborted, committed := c.events(m, member.Asked), c.events(m, member.Aborted), c.events(m, member.Committed)
 		for _, transaction := range asked {
 			outcomes[transaction] = check.Asked
 		}
@@ -125,7 +125,7 @@ func (c *copying) verify(source []check.Record) {
 		for _, transaction := range committed {
 			outcomes[transaction] = check.Committed
 		}
-		c.t.Logf("%s: %d transactions committed, %d aborted; began anew after %q", m.Name, len(committed), len(aborted), c.said(m, "failed"))
+		c.t.Logf("%s: %d transactions committed, %d aborted; began anew after %q", m.Name, len(committed), len(aborted), c.events(m, "failed"))
 	}
 	late := harness.ReadCommitted(c.t, c.to.brokers, c.into, "late reader")
 	var faults []check.Fault

@@ -79,7 +79,7 @@ func TestRestoreLowersOffsetsAndPausesRetention(t *testing.T) {
 	o.run("", "config set topic t retention.ms=1", "")
 	o.run("", "cluster backup "+backup, "wrote")
 	o.n.Kill()
-	recovered(t, data, "--from", backup, "--yes")
+	runRecover(t, data, "--from", backup, "--yes")
 	o.n.Configure(map[string]string{"log.dirs": data, "barnabas.replace": "true"})
 	o.n.Start()
 	c.AwaitServing()

@@ -111,7 +111,7 @@ func upgradeAndBack(t *testing.T, earlier, earlierReplay string) *harness.Cluste
 
 // Clients of every kind read and write on when the nodes they came to are exchanged one by one: for a newer build, for an earlier one, or for the
 // same. So no build tells its clients what the next one refuses.
-func TestClientsGoOnWithAnotherBuild(t *testing.T) {
+func TestClientsSurviveBuildChanges(t *testing.T) {
 	t.Parallel()
 	earlier, _ := harness.Earlier(t)
 	this := harness.Binary(t, false)

@@ -79,7 +79,7 @@ func TestDefaultGroup(t *testing.T) {
 }
 
 // TestVerbsFindTheAdminPort: -b does for the verbs of the admin port too. The doctor is found when there is no quorum.
-func TestVerbsFindTheAdminPort(t *testing.T) {
+func TestSubcommandsDiscoverAdminPort(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Nodes: 3})
 	harness.CreateTopic(t, c.Brokers(), "orders", 1, 3, nil)

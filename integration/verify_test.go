@@ -60,7 +60,7 @@ func verify(t *testing.T, meanwhile func(), args ...string) (v verdict, passed b
 }
 
 // A checker that calls a sound broker wrong is wrong: also that of others.
-func TestVerifyPassesSoundClusters(t *testing.T) {
+func TestVerifyPassesCorrectClusters(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Nodes: 3})
 	v, passed := verify(t, func() {
@@ -118,7 +118,7 @@ func TestVerifyFindsLostRecords(t *testing.T) {
 }
 
 // A cluster that refuses the load has broken no promise. verify says what to do, and leaves no topic.
-func TestVerifySaysWhyItCannotBegin(t *testing.T) {
+func TestVerifyExplainsSetupFailures(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Properties: map[string]string{
 		"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "allow.everyone.if.no.acl.found": "true"}})

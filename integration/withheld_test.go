@@ -26,7 +26,7 @@ func TestWithheldPartitionsAreReported(t *testing.T) {
 	if err := kadm.NewClient(harness.Client(t, c.Brokers())).CommitAllOffsets(t.Context(), "g", offsets); err != nil {
 		t.Fatal(err)
 	}
-	stays := beLazy(t, target{zookeeper: c.ZooKeeper()}, dialect{}, "g")
+	stays := registerLazy(t, target{zookeeper: c.ZooKeeper()}, dialect{}, "g")
 	registration, _, err := stays.conn.Get("/consumers/g/ids/" + stays.id)
 	if err != nil {
 		t.Fatal(err)

@@ -104,7 +104,7 @@ func sameTrees(t testing.TB, want, got map[string]string) {
 }
 
 // takeOver runs the import, which is to end with this code.
-func takeOver(t testing.TB, code int, args ...string) string {
+func runImport(t testing.TB, code int, args ...string) string {
 	t.Helper()
 	cmd := exec.Command(harness.Binary(t, false), append([]string{"zk", "import"}, args...)...)
 	out, _ := cmd.CombinedOutput()
@@ -161,23 +161,23 @@ func TestImportOfATree(t *testing.T) {
 	everything := from.tree("/app")
 
 	auth := ownersFile(t)
-	words(t, takeOver(t, 1, "--from", old.Addr, "-z", c.ZooKeeper(), "--dry-run"), "would create /app/queue\n", "would raise the counter to 30 of /app/queue", "/app/closed")
+	words(t, runImport(t, 1, "--from", old.Addr, "-z", c.ZooKeeper(), "--dry-run"), "would create /app/queue\n", "would raise the counter to 30 of /app/queue", "/app/closed")
 	if there, _, err := to.Exists("/app"); there || err != nil {
 		t.Fatal("a dry run has written", err)
 	}
-	words(t, takeOver(t, 1, "--from", old.Addr, "-z", c.ZooKeeper()), "denies read access", "/app/closed\n", "masks the digests", "/app/shown\n")
-	said := takeOver(t, 0, "--from", old.Addr, "-z", c.ZooKeeper(), "--auth", auth)
+	words(t, runImport(t, 1, "--from", old.Addr, "-z", c.ZooKeeper()), "denies read access", "/app/closed\n", "masks the digests", "/app/shown\n")
+	said := runImport(t, 0, "--from", old.Addr, "-z", c.ZooKeeper(), "--auth", auth)
 	words(t, said, "/app/election/n-0000000000", "/brokers", "/zookeeper")
 	sameTrees(t, everything, to.tree("/app"))
 	sameTrees(t, from.tree("/other"), to.tree("/other"))
 	if there, _, _ := to.Exists("/brokers/mine"); there {
 		t.Error("Kafka's own paths have been written")
 	}
-	words(t, takeOver(t, 0, "--from", old.Addr, "-z", c.ZooKeeper(), "--auth", auth), " 0 created, 0 changed, 0 deleted, 0 counters raised")
-	words(t, takeOver(t, 1, "--from", old.Addr+"/none", "-z", c.ZooKeeper()), "/none cannot be read at the source: NONODE")
+	words(t, runImport(t, 0, "--from", old.Addr, "-z", c.ZooKeeper(), "--auth", auth), " 0 created, 0 changed, 0 deleted, 0 counters raised")
+	words(t, runImport(t, 1, "--from", old.Addr+"/none", "-z", c.ZooKeeper()), "/none cannot be read at the source: NONODE")
 
 	old.Kill()
-	takeOver(t, 0, "--from-files", filepath.Join(old.Dir, "data"), "-z", c.ZooKeeper()+"/files/again", "--path", "/app", "--auth", auth)
+	runImport(t, 0, "--from-files", filepath.Join(old.Dir, "data"), "-z", c.ZooKeeper()+"/files/again", "--path", "/app", "--auth", auth)
 	sameTrees(t, everything, to.tree("/files/again/app"))
 	old.StartZooKeeper(t)
 	from = openZnodes(t, old.Addr)
@@ -318,7 +318,7 @@ func TestImportFromZooKeeper34(t *testing.T) {
 	}
 	want := from.tree("/a")
 	old.Kill()
-	takeOver(t, 0, "--from-files", filepath.Join(old.Dir, "data"), "-z", c.ZooKeeper()+"/files")
+	runImport(t, 0, "--from-files", filepath.Join(old.Dir, "data"), "-z", c.ZooKeeper()+"/files")
 	for _, dir := range []string{"/a", "/files/a"} {
 		sameTrees(t, want, to.tree(dir))
 		if made := to.make(dir+"/n-", nil, zk.FlagSequence); made != dir+"/n-0000000002" {
@@ -329,7 +329,7 @@ func TestImportFromZooKeeper34(t *testing.T) {
 
 // Super users on both sides take over what its owners have closed. The old Kafka was below a chroot that the brokers know: what it kept there is Kafka's, and
 // is left out.
-func TestImportIntoAClosedCluster(t *testing.T) {
+func TestImportIntoSecuredCluster(t *testing.T) {
 	t.Parallel()
 	sum := sha1.Sum([]byte("super:secret"))
 	old := reference.ZooKeeper(t, "DigestAuthenticationProvider.superDigest=super:"+base64.StdEncoding.EncodeToString(sum[:]))
@@ -357,9 +357,9 @@ func TestImportIntoAClosedCluster(t *testing.T) {
 	proof := file("auth", "digest super:secret\n")
 	login := file("admin.properties", "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\n"+
 		`sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required username="admin" password="secret";`+"\n")
-	words(t, takeOver(t, 1, "--from", old.Addr, "-z", c.ZooKeeper(), "--auth", proof), "denied by an ACL at the target", "/mine/a")
+	words(t, runImport(t, 1, "--from", old.Addr, "-z", c.ZooKeeper(), "--auth", proof), "denied by an ACL at the target", "/mine/a")
 	for range 2 {
-		words(t, takeOver(t, 0, "--from", old.Addr, "-z", c.ZooKeeper(), "--auth", proof, "--command-config", login), "Kafka's own", "/kafka/brokers\n")
+		words(t, runImport(t, 0, "--from", old.Addr, "-z", c.ZooKeeper(), "--auth", proof, "--command-config", login), "Kafka's own", "/kafka/brokers\n")
 	}
 	sameTrees(t, from.tree("/mine"), to.tree("/mine"))
 	if made := to.make("/mine/a/n-", nil, zk.FlagSequence); made != "/mine/a/n-0000000002" {
@@ -381,7 +381,7 @@ func TestImportBesideAndBelowAChroot(t *testing.T) {
 	}
 	run := func(code int, more ...string) string {
 		t.Helper()
-		said := takeOver(t, code, append([]string{"--from", old.Addr, "-z", c.ZooKeeper(), "--delete"}, more...)...)
+		said := runImport(t, code, append([]string{"--from", old.Addr, "-z", c.ZooKeeper(), "--delete"}, more...)...)
 		for _, dir := range []string{"/app", "/kafka/manager"} {
 			sameTrees(t, from.tree(dir), to.tree(dir))
 		}
@@ -391,7 +391,7 @@ func TestImportBesideAndBelowAChroot(t *testing.T) {
 	words(t, run(0), " 0 created, 0 changed, 0 deleted")
 	to.make("/extra", nil, 0)
 	to.make("/manager/extra", nil, 0)
-	words(t, takeOver(t, 0, "--from", old.Addr, "-z", c.ZooKeeper(), "--delete", "--dry-run"), " 0 created, 0 changed, 2 deleted")
+	words(t, runImport(t, 0, "--from", old.Addr, "-z", c.ZooKeeper(), "--delete", "--dry-run"), " 0 created, 0 changed, 2 deleted")
 	words(t, run(0), " 0 created, 0 changed, 2 deleted")
 	run(0, "--path", "/kafka")
 	from.make("/kafka/app", nil, 0)
@@ -428,8 +428,8 @@ func TestImportOfKafkasSettings(t *testing.T) {
 		write("/kafka"+p, []byte(data))
 	}
 	args := []string{"--from", old.Addr + "/kafka", "-z", c.ZooKeeper(), "--kafka-settings"}
-	words(t, takeOver(t, 0, args...), "/brokers /config/brokers")
-	words(t, takeOver(t, 0, args...), " 0 created, 0 changed, 0 deleted, 0 counters")
+	words(t, runImport(t, 0, args...), "/brokers /config/brokers")
+	words(t, runImport(t, 0, args...), " 0 created, 0 changed, 0 deleted, 0 counters")
 
 	// The old cluster is cleared away while it is followed. The topic lives on here, and so does what only this cluster has.
 	to := openZnodes(t, c.ZooKeeper())
@@ -477,7 +477,7 @@ func TestImportKeepsPasswordsHidden(t *testing.T) {
 	args := []string{"--from", old.Addr, "--auth", ownersFile(t), "--kafka-settings", "-z"}
 
 	c := harness.Start(t, harness.Options{})
-	words(t, takeOver(t, 1, append(args, c.ZooKeeper())...), "authorizer", "/config/users/closed")
+	words(t, runImport(t, 1, append(args, c.ZooKeeper())...), "authorizer", "/config/users/closed")
 	if names, _, err := openZnodes(t, c.ZooKeeper()).Children("/config/users"); fmt.Sprint(names) != "[open]" {
 		t.Errorf("everybody reads %v, %v", names, err)
 	}
@@ -492,5 +492,5 @@ sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule require
 `), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	words(t, takeOver(t, 0, append(args, c.ZooKeeper(), "--command-config", login)...), " 2 created")
+	words(t, runImport(t, 0, append(args, c.ZooKeeper(), "--command-config", login)...), " 2 created")
 }

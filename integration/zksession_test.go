@@ -148,7 +148,7 @@ func TestSessionsOverFailOvers(t *testing.T) {
 
 // A node that is cut off loses its ZooKeeper clients before anybody sees their sessions end: so no consumer reads on while
 // another takes its partitions.
-func TestCutOffNodeLetsItsClientsGo(t *testing.T) {
+func TestIsolatedNodeDisconnectsClientsBeforeExpiry(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Nodes: 3, Proxied: true})
 	controller := harness.Controller(t, c.Brokers())
@@ -215,7 +215,7 @@ func TestCutOffNodeLetsItsClientsGo(t *testing.T) {
 }
 
 // A client's node answers a ping, and is lost before it can report that. The client does not come back. Its session lasts the whole timeout from that ping on.
-func TestSessionOfALostNodeIsNotEarly(t *testing.T) {
+func TestNodeLossDoesNotExpireSessionEarly(t *testing.T) {
 	t.Parallel()
 	const timeout = 9 * time.Second // a node that is cut off keeps the connection for a third of it, which is longer than it takes to fence it
 	cut := func(c *harness.Cluster, n *harness.Node) {
