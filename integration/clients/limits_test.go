@@ -1,0 +1,219 @@
+package clients
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"testing"
+	"time"
+
+	"github.com/go-zookeeper/zk"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/barnabas-mq/barnabas/integration/harness"
+	"github.com/barnabas-mq/barnabas/integration/internal/fixture"
+	"github.com/barnabas-mq/barnabas/internal/testtool"
+)
+
+// TestPartitionLimit: no way to make partitions leads past max.partitions, each says so in its own words, and room that a deletion makes
+// is room.
+func TestPartitionLimit(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Properties: map[string]string{"max.partitions": "5"}})
+	client, err := kgo.NewClient(kgo.SeedBrokers(c.Brokers()...))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer client.Close()
+	admin := kadm.NewClient(client)
+	znodes, _, err := zk.Connect([]string{c.Nodes[0].ZooKeeper}, 10*time.Second, zk.WithLogInfo(false))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer znodes.Close()
+	named := func(name string) error {
+		req := kmsg.NewPtrMetadataRequest()
+		topic := kmsg.NewMetadataRequestTopic()
+		topic.Topic = &name
+		req.Topics, req.AllowAutoTopicCreation = append(req.Topics, topic), true
+		resp, err := req.RequestWith(t.Context(), client)
+		if err != nil {
+			return err
+		}
+		return kerr.ErrorForCode(resp.Topics[0].ErrorCode)
+	}
+	made := func(name string, partitions int32) error {
+		r, err := admin.CreateTopic(t.Context(), partitions, 1, nil, name)
+		return errors.Join(err, r.Err)
+	}
+	grown := func(name string, by int) error {
+		r, err := admin.CreatePartitions(t.Context(), by, name)
+		if err == nil {
+			err = r.Error()
+		}
+		return err
+	}
+	node := func(partitions int) []byte {
+		text := `{"version":1,"partitions":{"0":[1]`
+		for p := 1; p < partitions; p++ {
+			text += fmt.Sprintf(`,"%d":[1]`, p)
+		}
+		return []byte(text + "}}")
+	}
+	zkMade := func(name string, partitions int) error {
+		_, err := znodes.Create("/brokers/topics/"+name, node(partitions), 0, zk.WorldACL(zk.PermAll))
+		return err
+	}
+	zkGrown := func(name string, partitions int) error {
+		_, err := znodes.Set("/brokers/topics/"+name, node(partitions), -1)
+		return err
+	}
+	want := func(what string, got, want error) {
+		t.Helper()
+		if !errors.Is(got, want) {
+			t.Errorf("%s: %v, want %v", what, got, want)
+		}
+	}
+	want("four partitions", made("a", 4), nil)
+	want("two more by CreateTopics", made("b", 2), kerr.PolicyViolation)
+	want("two more by CreatePartitions", grown("a", 2), kerr.PolicyViolation)
+	want("two more by a znode", zkMade("b", 2), zk.ErrBadArguments)
+	want("two more by a partition map", zkGrown("a", 6), zk.ErrBadArguments)
+	want("the last by Metadata", named("b"), nil)
+	want("one more by Metadata", named("c"), kerr.PolicyViolation)
+	want("one more by CreateTopics", made("c", 1), kerr.PolicyViolation)
+	want("a topic that is there", named("b"), nil)
+	if _, err := admin.DeleteTopic(t.Context(), "a"); err != nil {
+		t.Fatal(err)
+	}
+	c.Nodes[0].Kill()
+	c.Nodes[0].Start()
+	c.AwaitServing()
+	want("after a deletion and a restart", zkMade("c", 3), nil)
+	want("the last again", zkGrown("c", 4), nil)
+	want("one more again", named("d"), kerr.PolicyViolation)
+}
+
+// TestConnectionLimitWhileRunning: max.connections.per.ip takes effect when a tool changes it, and no connection that is there ends for it.
+func TestConnectionLimitWhileRunning(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{})
+	var dialer net.Dialer
+	dial := func() net.Conn {
+		conn, err := dialer.Dial("tcp", c.Nodes[0].Kafka)
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = conn.Close() })
+		return conn
+	}
+	request := kmsg.NewRequestFormatter().AppendRequest(nil, kmsg.NewPtrApiVersionsRequest(), 1)
+	served := func(conn net.Conn) bool {
+		_ = conn.SetDeadline(time.Now().Add(time.Minute))
+		_, err := conn.Write(request)
+		if err == nil {
+			var size [4]byte
+			if _, err = io.ReadFull(conn, size[:]); err == nil {
+				_, err = io.CopyN(io.Discard, conn, int64(binary.BigEndian.Uint32(size[:])))
+			}
+		}
+		return err == nil
+	}
+	first := dial()
+	if !served(first) {
+		t.Fatal("not served")
+	}
+	set := func(settings string) {
+		harness.Tool(t, testtool.Kafka44, "org.apache.kafka.tools.ConfigCommand", "", "--bootstrap-server", c.Bootstrap(), "--alter", "--entity-type", "brokers", "--entity-default",
+			"--add-config", settings)
+	}
+	set("max.connections.per.ip=5,max.connections.per.ip.overrides=[127.0.0.2:1,127.0.0.3:7]")
+	testtool.Eventually(t, time.Minute, func() error {
+		if served(dial()) {
+			return errors.New("each further connection is served")
+		}
+		return nil
+	})
+	if !served(first) {
+		t.Error("the connection that was there has ended")
+	}
+	for host, most := range map[string]int{"127.0.0.2": 1, "127.0.0.3": 7} {
+		dialer.LocalAddr = &net.TCPAddr{IP: net.ParseIP(host)}
+		for n := 1; n <= most+1; n++ {
+			if got := served(dial()); got != (n <= most) {
+				t.Errorf("connection %d of %s, which may have %d, is served: %v", n, host, most, got)
+			}
+		}
+	}
+}
+
+// TestSilentConnectionsKeepNobodyOut: whoever opens as many connections as a node may have files, at each of its ports, and says nothing, keeps out neither
+// clients nor operators nor the other nodes, and the logs of new topics find files too.
+func TestIdleConnectionsDoNotExhaustFiles(t *testing.T) {
+	const files = 1024
+	c := harness.Start(t, harness.Options{Nodes: 3, Files: files, Properties: map[string]string{"min.insync.replicas": "3"}})
+	one := c.Node(1)
+	for _, port := range []string{one.Kafka, one.ZooKeeper, one.Admin, one.Property("cluster.listener")} {
+		for range files {
+			conn, err := net.DialTimeout("tcp", port, time.Minute)
+			if err != nil {
+				t.Fatalf("the port %s takes no more: %v", port, err)
+			}
+			t.Cleanup(func() { _ = conn.Close() })
+		}
+	}
+	harness.CreateTopic(t, []string{one.Kafka}, "new", 30, 3, nil)
+	client, err := kgo.NewClient(kgo.SeedBrokers(one.Kafka), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer client.Close()
+	ctx, cancel := context.WithTimeout(t.Context(), harness.StartLimit)
+	defer cancel()
+	for p := range int32(30) {
+		if err := client.ProduceSync(ctx, &kgo.Record{Topic: "new", Partition: p, Value: []byte("x")}).FirstErr(); err != nil {
+			t.Fatalf("partition %d: %v", p, err)
+		}
+	}
+	testtool.Eventually(t, harness.StartLimit, func() error { return fixture.CheckReady(one) })
+	znodes, _, err := zk.Connect([]string{one.ZooKeeper}, 10*time.Second, zk.WithLogInfo(false))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer znodes.Close()
+	testtool.Eventually(t, harness.StartLimit, func() error {
+		_, _, err := znodes.Get("/brokers/topics/new")
+		return err
+	})
+}
+
+// TestConnectionLimitOfAListener: a listener that has all the connections that it may have keeps nobody out of another.
+func TestConnectionLimitOfAListener(t *testing.T) {
+	t.Parallel()
+	c := harness.Prepare(t, harness.Options{})
+	one, other := c.Nodes[0], fmt.Sprintf("127.0.0.1:%d", testtool.FreePort(t))
+	one.Configure(map[string]string{
+		"listeners": one.Property("listeners") + ",OTHER://" + other, "advertised.listeners": one.Property("advertised.listeners") + ",OTHER://" + other,
+		"listener.security.protocol.map": "OTHER:PLAINTEXT", "listener.name.other.max.connections": "0",
+	})
+	one.Start()
+	c.AwaitServing()
+	conn, err := net.Dial("tcp", other)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	testtool.Eventually(t, harness.StartLimit, func() error {
+		if one.Logged("new connections are waiting", other) == 0 {
+			return errors.New("the connection does not wait")
+		}
+		return nil
+	})
+	harness.CreateTopic(t, c.Brokers(), "t", 1, 1, nil)
+}

@@ -1,0 +1,128 @@
+package failover
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/barnabas-mq/barnabas/integration/harness"
+	"github.com/barnabas-mq/barnabas/integration/internal/fixture"
+)
+
+// Replicas stay within retention.bytes, two segments, and what was written lately, while the partition's leader is killed and comes back. Who
+// reads within that misses nothing.
+func TestRetentionKeepsItsBounds(t *testing.T) {
+	t.Parallel()
+	retention, segment, total, lately := int64(4<<20), int64(1<<20), int64(60<<20), 10*time.Second
+	pace := 4 << 20 // bytes a second
+	if fixture.Long() {
+		retention, segment, total, lately, pace = 100e6, 10e6, 2e9, 2*time.Second, 1e9
+	}
+	c := harness.Start(t, harness.Options{Nodes: 3, Properties: map[string]string{"log.retention.check.interval.ms": "1000", "log.segment.delete.delay.ms": "1000"}})
+	text := func(n int64) *string { s := fmt.Sprint(n); return &s }
+	harness.CreateTopic(t, c.Brokers(), "t", 1, 3, map[string]*string{"retention.bytes": text(retention), "segment.bytes": text(segment)})
+	began := time.Now()
+
+	// written is how much had been acknowledged at a time; both only grow.
+	type written struct {
+		at    time.Duration
+		bytes int64
+	}
+	var mu sync.Mutex
+	var acked []written
+	since := func(d time.Duration) int64 {
+		mu.Lock()
+		defer mu.Unlock()
+		if len(acked) == 0 {
+			return 0
+		}
+		last, from := acked[len(acked)-1], int64(0)
+		for _, w := range acked {
+			if w.at > last.at-d { // while nothing is written, nothing is deleted at a dead node
+				break
+			}
+			from = w.bytes
+		}
+		return last.bytes - from
+	}
+	watching, stop := context.WithCancel(t.Context())
+	var watch sync.WaitGroup
+	defer watch.Wait()
+	defer stop()
+	most := make([]int64, len(c.Nodes))
+	for i, n := range c.Nodes {
+		watch.Go(func() {
+			for watching.Err() == nil {
+				size := sizeOfLog(filepath.Join(n.Property("log.dirs"), "partitions", "t-0"))
+				most[i] = max(most[i], size)
+				if bound := retention + 2*segment + since(lately); size > bound {
+					t.Errorf("after %v the replica of node %d has %d bytes, allowed are %d", time.Since(began), n.ID, size, bound)
+					return
+				}
+				time.Sleep(20 * time.Millisecond)
+			}
+		})
+	}
+
+	const size = 10_000
+	writer := harness.Client(t, c.Brokers(), kgo.DefaultProduceTopic("t"), kgo.ProducerBatchCompression(kgo.NoCompression()))
+	reader := harness.Client(t, c.Brokers(), kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{"t": {0: kgo.NewOffset().AtStart()}}))
+	leader, killed, next := c.Node(int(harness.Leaders(t, c.Brokers(), "t")[0])), false, int64(0)
+	for sent := int64(0); sent < total; {
+		if !killed && sent > total/3 {
+			leader.Kill()
+			killed = true
+		}
+		if killed && !leader.Alive() && sent > 2*total/3 {
+			leader.Start()
+		}
+		var records []*kgo.Record
+		for range 100 {
+			records = append(records, &kgo.Record{Value: make([]byte, size)})
+		}
+		if err := writer.ProduceSync(t.Context(), records...).FirstErr(); err != nil {
+			t.Fatal(err)
+		}
+		sent += int64(len(records) * size)
+		mu.Lock()
+		acked = append(acked, written{time.Since(began), sent})
+		mu.Unlock()
+		for end := records[len(records)-1].Offset + 1; next < end; {
+			fetches := reader.PollFetches(t.Context())
+			if err := fetches.Err(); err != nil {
+				t.Fatal(err)
+			}
+			fetches.EachRecord(func(r *kgo.Record) {
+				if r.Offset != next {
+					t.Errorf("read %d after %d", r.Offset, next-1)
+				}
+				next = r.Offset + 1
+			})
+		}
+		time.Sleep(time.Duration(sent)*time.Second/time.Duration(pace) - time.Since(began))
+	}
+	stop()
+	watch.Wait()
+	t.Logf("%d bytes within %v; the largest that each replica was: %d", total, time.Since(began), most)
+	if slices.Min(most) < retention {
+		t.Error("a replica was never as large as it may be")
+	}
+}
+
+// sizeOfLog is how many bytes the segments of a replica have.
+func sizeOfLog(dir string) (bytes int64) {
+	files, _ := filepath.Glob(filepath.Join(dir, "*.log*"))
+	for _, f := range files {
+		if info, err := os.Stat(f); err == nil {
+			bytes += info.Size()
+		}
+	}
+	return bytes
+}

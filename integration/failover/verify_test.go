@@ -1,0 +1,207 @@
+package failover
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os/exec"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	verifier "github.com/barnabas-mq/barnabas/cli/verify"
+	"github.com/barnabas-mq/barnabas/cli/verify/check"
+	"github.com/barnabas-mq/barnabas/cli/zkconsumer"
+	"github.com/barnabas-mq/barnabas/integration/harness"
+	"github.com/barnabas-mq/barnabas/integration/internal/fixture"
+	"github.com/barnabas-mq/barnabas/internal/testtool"
+	"github.com/barnabas-mq/barnabas/internal/testtool/reference"
+)
+
+// verdict is what `barnabas verify -o json` prints.
+type verdict struct {
+	Faults                               []struct{ Rule, What string }
+	Acked, Committed, Groups, TopicsMade int
+	ZnodeWrites                          int
+	Left                                 string
+}
+
+func (v verdict) has(rule string) bool {
+	for _, f := range v.Faults {
+		if f.Rule == rule {
+			return true
+		}
+	}
+	return false
+}
+
+// verify judges a cluster while something happens to it.
+func verify(t *testing.T, meanwhile func(), args ...string) (v verdict, passed bool) {
+	t.Helper()
+	cmd := exec.Command(harness.Binary(t, false), append([]string{"verify", "-o", "json"}, args...)...)
+	done := make(chan struct{})
+	var out []byte
+	var err error
+	go func() { defer close(done); out, err = cmd.Output() }()
+	meanwhile()
+	<-done
+	var exit *exec.ExitError
+	if err != nil && !errors.As(err, &exit) {
+		t.Fatal(err)
+	}
+	if e := json.Unmarshal(out, &v); e != nil {
+		t.Fatalf("verify %v: %v, %v\n%s\n%s", args, err, e, out, exit.Stderr)
+	}
+	return v, err == nil
+}
+
+// A checker that calls a sound broker wrong is wrong: also that of others.
+func TestVerifyPassesCorrectClusters(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Nodes: 3})
+	v, passed := verify(t, func() {
+		for _, n := range c.Nodes {
+			time.Sleep(3 * time.Second) // of load on whole clusters in between
+			n.Kill()
+			n.Start()
+			c.AwaitServing()
+		}
+	}, "-b", c.Bootstrap(), "-z", c.ZooKeeper(), "--time", "20s", "--replication-factor", "3")
+	if !passed || v.Groups != 3 || v.Acked < 1000 || v.Committed < 10 || v.ZnodeWrites < 10 || v.TopicsMade < 3 || v.Left != "" {
+		t.Errorf("barnabas, whose nodes are killed: %+v", v)
+	}
+	kafka := reference.Kafka44(t)
+	if v, passed := verify(t, func() {}, "-b", kafka.Addr, "--time", "5s"); !passed || v.Groups != 2 || v.Acked < 100 || v.Committed < 1 {
+		t.Errorf("Kafka 4.4: %+v", v)
+	}
+	zk := reference.ZooKeeper(t)
+	old := reference.Kafka(t, testtool.Kafka111, zk.Addr+"/kafka", "transaction.state.log.replication.factor=1", "transaction.state.log.min.isr=1")
+	if v, passed := verify(t, func() {}, "-b", old.Addr, "-z", zk.Addr+"/kafka", "--time", "5s"); !passed || v.Groups != 2 || v.Acked < 100 || v.Committed < 1 || v.ZnodeWrites < 10 {
+		t.Errorf("Kafka 1.1.1: %+v", v)
+	}
+	testtool.Eventually(t, harness.StartLimit, func() error {
+		groups, _, err := fixture.DialZK(t, zk.Addr).Children("/kafka/consumers")
+		if len(groups) > 0 {
+			t.Errorf("%v are left in ZooKeeper", groups)
+		}
+		return err
+	})
+}
+
+// Somebody deletes records behind the producers' backs.
+func TestVerifyFindsLostRecords(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Nodes: 1})
+	admin := kadm.NewClient(harness.Client(t, c.Brokers()))
+	v, passed := verify(t, func() {
+		testtool.Eventually(t, harness.StartLimit, func() error {
+			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+			defer cancel()
+			ends, err := admin.ListEndOffsets(ctx, "verify-2a-records")
+			if err != nil {
+				return err
+			}
+			if o, ok := ends.Lookup("verify-2a-records", 0); !ok || o.Err != nil || o.Offset < 20 {
+				return errors.New("nothing to delete yet")
+			}
+			_, err = admin.DeleteRecords(ctx, kadm.Offsets{"verify-2a-records": {0: {Topic: "verify-2a-records", At: 10}}})
+			return err
+		})
+	}, "-b", c.Bootstrap(), "--time", "5s", "--seed", "42")
+	if passed || !v.has("lost") || v.Left == "" {
+		t.Errorf("%+v", v)
+	}
+}
+
+// A cluster that refuses the load has broken no promise. verify says what to do, and leaves no topic.
+func TestVerifyExplainsSetupFailures(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Properties: map[string]string{
+		"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "allow.everyone.if.no.acl.found": "true"}})
+	admin := kadm.NewClient(harness.Client(t, c.Brokers()))
+	for _, only := range []*kadm.ACLBuilder{kadm.NewACLs().TransactionalIDs("verify-1"), kadm.NewACLs().Groups("verify-2-classic")} {
+		made, err := admin.CreateACLs(t.Context(), only.ResourcePatternType(kadm.ACLPatternLiteral).Allow("User:another").Operations(kadm.OpAll))
+		if err != nil || made[0].Err != nil {
+			t.Fatal(made, err)
+		}
+	}
+	harness.CreateTopic(t, c.Brokers(), "verify-3-records", 1, 1, nil)
+	for _, run := range []struct{ args, want string }{
+		{"--seed 1", "requires all permissions"}, {"--seed 2", "requires all permissions"}, {"--seed 3", "Use another seed"}, {"--replication-factor 3", "start more brokers"},
+	} {
+		cmd := exec.Command(harness.Binary(t, false), append([]string{"verify", "-b", c.Bootstrap(), "--time", "1h"}, strings.Fields(run.args)...)...)
+		p := testtool.Start(t, "verify", cmd)
+		if err := p.WaitFor(harness.StartLimit); err == nil || !strings.Contains(p.Tail(5), run.want) {
+			t.Errorf("%s: %v, and no %q", run.args, err, run.want)
+		}
+	}
+	testtool.Eventually(t, harness.StartLimit, func() error {
+		left, err := admin.ListTopics(t.Context())
+		if err == nil && !slices.Equal(left.Names(), []string{"verify-3-records"}) {
+			err = errors.New("these are left: " + strings.Join(left.Names(), " "))
+		}
+		return err
+	})
+}
+
+// A stranger comes to the group by ZooKeeper and goes, until it has had more rebalances than the other groups need to form.
+func TestVerifyCountsRebalancesByZooKeeper(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{})
+	run, err := verifier.Start(t.Context(), t.Context(), verifier.Options{Brokers: c.Brokers(), ZooKeeper: c.ZooKeeper(), Rate: 10, Keep: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer run.Abandon(t.Context())
+	testtool.Eventually(t, harness.StartLimit, func() error {
+		visit, leave := context.WithTimeout(t.Context(), harness.StartLimit)
+		defer leave()
+		stranger, err := zkconsumer.New(zkconsumer.Config{ZooKeeper: c.ZooKeeper(), Group: "verify-0-zookeeper", Topics: map[string]int{"verify-0-records": 1},
+			Handle: func(context.Context, int, *kgo.Record) error { return nil },
+			Assigned: func(claims []zkconsumer.Claim) {
+				if claims != nil {
+					leave()
+				}
+			}})
+		if err == nil {
+			err = stranger.Run(visit)
+		}
+		if n := run.Numbers().Rebalances; n < 5 {
+			return fmt.Errorf("%d rebalances; the stranger: %v", n, err)
+		}
+		return nil
+	})
+}
+
+// The load ends although nobody answers its producers, and tells what it has found.
+func TestVerifyEndsWhenTheClusterIsGone(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{})
+	run, err := verifier.Start(t.Context(), t.Context(), verifier.Options{Brokers: c.Brokers(), Patience: 100 * time.Millisecond})
+	if err != nil {
+		t.Fatal(err)
+	}
+	testtool.Eventually(t, harness.StartLimit, func() error {
+		if run.Numbers().Acked == 0 {
+			return errors.New("nothing is acknowledged")
+		}
+		return nil
+	})
+	c.Node(1).Kill()
+	var v verifier.Verdict
+	ended := make(chan struct{})
+	go func() { defer close(ended); v, err = run.Finish(t.Context()) }()
+	select {
+	case <-ended:
+	case <-time.After(harness.StartLimit):
+		t.Fatal("it does not end")
+	}
+	if err == nil || !strings.Contains(v.String(), "is not known") || !slices.ContainsFunc(v.Faults, func(f check.Fault) bool { return f.Rule == "stands still" }) {
+		t.Errorf("%v: %v", err, v)
+	}
+}

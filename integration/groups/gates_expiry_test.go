@@ -1,0 +1,187 @@
+package groups
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/barnabas-mq/barnabas/integration/internal/rawzk"
+)
+
+// Gates that take a member by ZooKeeper which also fetches: what is kept, cut off and withheld for its sake, how it is made to join anew.
+
+// shortSession is the session timeout of members that vanish.
+const shortSession = 6 * time.Second
+
+// gateQuiet is how long a member is left in peace to see that no gate ends its session: the ghost gate acts when the generation
+// is complete, 10 s after its publication.
+const gateQuiet = 11 * time.Second
+
+// fetcher opens a connection and returns a function that fetches a partition's first record over it.
+// That fails the scene unless the record arrives with the true high watermark.
+func (s *scenario) fetcher(client string, partition int32) func() {
+	at, _ := s.coordinator()
+	conn, err := net.DialTimeout("tcp", at.Kafka, time.Minute)
+	if err != nil {
+		s.fatal("%v", err)
+	}
+	s.t.Cleanup(func() { conn.Close() })
+	w := &kafkaConn{Conn: conn, client: client}
+	return func() {
+		req := kmsg.NewPtrFetchRequest()
+		req.Version, req.ReplicaID, req.MaxWaitMillis, req.MinBytes, req.MaxBytes = 4, -1, 100, 1, 1<<20
+		t, p := kmsg.NewFetchRequestTopic(), kmsg.NewFetchRequestTopicPartition()
+		t.Topic, p.Partition, p.PartitionMaxBytes = scenarioTopic, partition, 1<<20
+		t.Partitions = append(t.Partitions, p)
+		req.Topics = append(req.Topics, t)
+		resp, err := w.ask(req)
+		if err != nil {
+			s.fatal("a fetch by %q: %v", client, err)
+		}
+		if got := resp.(*kmsg.FetchResponse).Topics[0].Partitions[0]; got.ErrorCode != 0 || len(got.RecordBatches) == 0 || got.HighWatermark != 1 {
+			s.fatal("a fetch by %q: %+v", client, got)
+		}
+	}
+}
+
+// twins is a that owns everything in a generation that b is in too, and whose session of that timeout can expire.
+func (s *scenario) expiringPair(timeout time.Duration) (a, b *oldConsumer) {
+	s.mkdirs()
+	a, b = s.expiringConsumer("a", timeout), s.oldConsumer("b", true)
+	both := s.async(func() error { b.register(); return nil })
+	a.register()
+	<-both
+	a.claimAll()
+	return a, b
+}
+
+// claims claims all partitions.
+func (m *oldConsumer) claimAll() {
+	for p := range int32(scenarioPartitions) {
+		m.claim(p)
+	}
+}
+
+// gone returns when a node is no more there.
+func (s *scenario) awaitDeleted(node string) {
+	s.until(node+" has gone", func() error {
+		_, _, err := s.zk.Get(node)
+		if errors.Is(err, rawzk.ErrNoNode) {
+			return nil
+		}
+		return fmt.Errorf("it is there, or %w", err)
+	})
+}
+
+// lists returns when a member is shown one member alone.
+func (m *oldConsumer) lists(only *oldConsumer) {
+	m.s.until(m.name+" is told of the new generation", func() error {
+		names, _, err := m.conn.Children(m.s.ids(), false)
+		if err != nil || len(names) != 1 || names[0] != only.id {
+			return fmt.Errorf("it lists %v, %w", names, err)
+		}
+		return nil
+	})
+}
+
+// orphaned has a vanish, and returns when its session has expired and b has been told.
+func (s *scenario) expireOwner(a, b *oldConsumer) {
+	a.conn.Abandon()
+	s.awaitDeleted(a.owner(3))
+	b.lists(b)
+}
+
+// gateFence fetches over the connection of a member that expired and was replaced.
+func gateFence(s *scenario, _ bool) {
+	a, b := s.expiringPair(shortSession)
+	fetch := s.fetcher(s.group, 3)
+	fetch()
+	s.expireOwner(a, b)
+	b.claim(3)
+	b.writeOffset(3, 1)
+	s.fetcher(s.group, 3)() // the new owner
+	fetch()
+	fetch()
+}
+
+// gatePause fetches a partition that its owner was asked to release.
+func gatePause(s *scenario, _ bool) {
+	s.mkdirs()
+	a, b := s.oldConsumer("a", true), s.oldConsumer("b", true)
+	a.register()
+	a.claimAll()
+	own, other := s.fetcher(s.group, 2), s.fetcher("other", 2)
+	own()
+	other()
+	b.register()
+	own()
+	own()
+	other()
+}
+
+// gateGhost has a member give up after a refusal.
+func gateGhost(s *scenario, off bool) {
+	a, b := s.pair()
+	if err := b.create("claim", b.owner(3), []byte(b.id+"-0")); !errors.Is(err, rawzk.ErrNodeExists) {
+		s.fatal("the claim of a partition that is not released: %v", err)
+	}
+	if off {
+		b.wantSessionKept()
+		return
+	}
+	b.awaitExpired(s.ids() + "/" + b.id)
+	a.lists(a)
+	for p := range int32(scenarioPartitions) {
+		a.drop(p)
+	}
+	a.claimAll()
+	again := s.oldConsumer("b", true)
+	again.register()
+	a.drop(3)
+	again.claim(3)
+}
+
+// gateSquatter has a tool delete the registration of a member that knows nothing of it.
+func gateUnregisteredOwner(s *scenario, off bool) {
+	s.mkdirs()
+	a := s.oldConsumer("a", true)
+	a.register()
+	a.claimAll()
+	if err := s.zk.Delete(s.ids() + "/" + a.id); err != nil {
+		s.fatal("the delete of a registration: %v", err)
+	}
+	if off {
+		a.wantSessionKept()
+		return
+	}
+	a.awaitExpired(a.owner(3))
+	again := s.oldConsumer("a", true)
+	again.register()
+	again.claimAll()
+}
+
+// expired returns when the session of a member has been ended, and its node with it.
+func (m *oldConsumer) awaitExpired(node string) {
+	m.s.awaitDeleted(node)
+	m.s.until("its client is told", func() error {
+		if _, _, err := m.conn.Get(node); !errors.Is(err, rawzk.ErrExpired) {
+			return fmt.Errorf("it is not, %w", err)
+		}
+		return nil
+	})
+}
+
+// leftAlone checks that nothing ends the session of a member.
+func (m *oldConsumer) wantSessionKept() {
+	select {
+	case <-time.After(gateQuiet):
+	case <-m.s.quit:
+		return
+	}
+	if _, _, err := m.conn.Get(m.s.ids()); err != nil || m.conn.ID() != m.session {
+		m.s.fatal("the session %x of %s is %x now, %v", m.session, m.name, m.conn.ID(), err)
+	}
+}

@@ -1,0 +1,19 @@
+// Package groups tests classic, KIP-848, streams, share and ZooKeeper-based groups and their
+// offsets on clusters of broker processes.
+//
+// An "old" consumer is the high-level consumer of Kafka 0.8 to 1.1, or a port of it. It registers
+// under /consumers/GROUP/ids and claims a partition by creating an owner znode. A gate is a
+// coordinator rule that delays ("holds") or rejects such a consumer's request to make its rebalance
+// safe; see docs/design/old-consumers.md.
+//
+// Tests use either real client processes (package consumers) or in-process members that can stop at
+// any protocol step (scenario_test.go).
+package groups
+
+import (
+	"testing"
+
+	"github.com/barnabas-mq/barnabas/integration/internal/consumers"
+)
+
+func TestMain(m *testing.M) { consumers.Main(m) }

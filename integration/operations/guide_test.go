@@ -1,0 +1,59 @@
+package operations
+
+import (
+	"net/http"
+	"os/exec"
+	"strings"
+	"testing"
+
+	"github.com/barnabas-mq/barnabas/integration/harness"
+	"github.com/barnabas-mq/barnabas/integration/internal/fixture"
+	"github.com/barnabas-mq/barnabas/internal/testtool"
+)
+
+// The second machine is started with the line that `cluster init` prints, and the third with that of `cluster token`. Later they need neither.
+func TestNodesJoinWithPrintedCommands(t *testing.T) {
+	t.Parallel()
+	c := harness.Prepare(t, harness.Options{Nodes: 3, Joined: true, Properties: map[string]string{"barnabas.join": ""}})
+	one := c.Node(1)
+	one.Start()
+	fixture.AwaitStatus(t, one, "/readyz", http.StatusServiceUnavailable)
+	var joined []*testtool.Process
+	for i, prints := range []string{"init", "token"} {
+		n := c.Node(2 + i)
+		_, line, _ := strings.Cut(fixture.AwaitCLI(t, "--token", "cluster", prints, "-a", one.Admin), "barnabas server ")
+		args := append([]string{"server", "--config", n.Config}, strings.Fields(line)...)
+		joined = append(joined, testtool.Start(t, "node-"+n.Name, exec.Command(harness.Binary(t, false), args...)))
+		fixture.AwaitStatus(t, n, "/readyz", http.StatusOK)
+	}
+	one.AwaitVoters(3)
+	for i, p := range joined {
+		p.Kill()
+		c.Node(2 + i).Start()
+		fixture.AwaitStatus(t, c.Node(2+i), "/readyz", http.StatusOK)
+	}
+	one.Kill()
+	fixture.AwaitCLI(t, "", "config", "set", "broker", "all", "log.retention.ms=86400000", "-b", c.Node(3).Kafka)
+}
+
+// A group that was set to the start before it had a member misses nothing of what is written before one comes. That one commits while it runs.
+func TestGroupMovesWithoutCopying(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{})
+	harness.CreateTopic(t, c.Brokers(), "orders", 2, 1, nil)
+	fixture.AwaitCLI(t, "", "group", "reset-offsets", "readers", "--topic", "orders", "--to", "earliest", "-b", c.Bootstrap())
+	if out, err := fixture.RunCLI(t, "early\n", "produce", "--topic", "orders", "-b", c.Bootstrap()); err != nil {
+		t.Fatal(err, out)
+	}
+	reader := testtool.Start(t, "consume", exec.Command(harness.Binary(t, false), "consume", "--topic", "orders", "--group", "readers", "--auto-commit-interval", "100ms", "-b", c.Bootstrap()))
+	fixture.AwaitCLI(t, "lag 0", "group", "describe", "readers", "-b", c.Bootstrap())
+	fixture.WantContains(t, reader.Tail(5), "early")
+}
+
+func TestConsoleSwitchedOff(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Properties: map[string]string{"barnabas.console": "false"}})
+	for path, want := range map[string]int{"/readyz": http.StatusOK, "/healthz": http.StatusOK, "/metrics": http.StatusOK, "/topics": http.StatusNotFound, "/clients": http.StatusNotFound} {
+		fixture.AwaitStatus(t, c.Node(1), path, want)
+	}
+}

@@ -1,0 +1,11 @@
+// Package operations tests operator procedures on broker processes: bootstrap, membership changes,
+// reassignment, monitoring, backup, quorum recovery, upgrade and rollback.
+package operations
+
+import (
+	"testing"
+
+	"github.com/barnabas-mq/barnabas/integration/internal/consumers"
+)
+
+func TestMain(m *testing.M) { consumers.Main(m) }

@@ -1,0 +1,332 @@
+package operations
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/barnabas-mq/barnabas/integration/harness"
+	"github.com/barnabas-mq/barnabas/integration/internal/fixture"
+	"github.com/barnabas-mq/barnabas/internal/testtool"
+)
+
+// A node that a mistake in its configuration keeps out of the cluster does it no harm: the first node goes on alone. With the
+// mistake corrected the same directory joins. The first node's death then harms nobody either.
+func TestMisconfiguredJoiningNode(t *testing.T) {
+	t.Parallel()
+	c := harness.Prepare(t, harness.Options{Nodes: 3, Joined: true})
+	one, two, three := c.Node(1), c.Node(2), c.Node(3)
+	one.Start()
+	testtool.Eventually(t, harness.StartLimit, func() error {
+		if one.Logged("run `barnabas cluster init`") == 0 {
+			return fmt.Errorf("a node of no cluster does not say what it waits for:\n%s", one.Log(5))
+		}
+		return nil
+	})
+	one.Init()
+	c.AwaitServing()
+	topics := 0
+	serves := func(by ...*harness.Node) {
+		t.Helper()
+		topics++
+		var brokers []string
+		for _, n := range by {
+			brokers = append(brokers, n.Kafka)
+		}
+		harness.CreateTopic(t, brokers, fmt.Sprint("topic-", topics), 1, -1, nil) // more than one replica: who was just killed may get the first
+	}
+	serves(one)
+	for _, m := range []struct {
+		key, wrong, says string
+		ends             bool
+	}{
+		{"node.id", "1", "broker 1 is live with another data directory", true},
+		{"listeners", one.Property("listeners"), "address already in use", true},
+		{"cluster.advertised.listener", "127.0.0.1:1", "leader cannot reach this node at its advertised address 127.0.0.1:1", false},
+		{"cluster.advertised.listener", one.Property("cluster.advertised.listener"), "leader cannot reach this node", false},
+		{"barnabas.join", two.Property("cluster.advertised.listener"), "barnabas.join lists only this node", false},
+	} {
+		right := two.Property(m.key)
+		two.Configure(map[string]string{m.key: m.wrong})
+		two.Start()
+		testtool.Eventually(t, harness.StartLimit, func() error {
+			if two.Logged(m.says) == 0 {
+				return fmt.Errorf("with %s=%s node 2 does not say %q:\n%s", m.key, m.wrong, m.says, two.Log(5))
+			}
+			if m.ends {
+				return fixture.CheckExited(two)
+			}
+			return nil
+		})
+		serves(one)
+		if !m.ends {
+			two.Kill()
+		}
+		serves(one)
+		two.Configure(map[string]string{m.key: right})
+	}
+	two.Start()
+	c.AwaitServing()
+	two.Kill() // of two nodes one votes, so the other may go
+	c.AwaitServing()
+	serves(one)
+	two.Start()
+	three.Start()
+	c.AwaitServing()
+	one.AwaitVoters(3)
+	if one.Logged("the peer uses plaintext") > 0 {
+		t.Errorf("nodes that waited for their certificates were warned of:\n%s", one.Log(50))
+	}
+	one.Kill()
+	c.AwaitServing()
+	serves(two, three)
+}
+
+// A member comes back that tells the others a cluster address at which nobody finds it. It is not registered, and says why. It
+// votes, for they go on at the address that they know, so that two nodes are a quorum whichever they are; but it leads no longer than it
+// must. With the right address it is a broker again.
+func TestMemberAtAWrongAddress(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Nodes: 3, Joined: true})
+	one, two, three := c.Node(1), c.Node(2), c.Node(3)
+	one.AwaitVoters(3)
+	harness.CreateTopic(t, c.Brokers(), "before", 3, 3, nil)
+	right := one.Property("cluster.advertised.listener")
+	one.Stop()
+	one.Configure(map[string]string{"cluster.advertised.listener": "127.0.0.1:1"})
+	one.Start()
+	fixture.AwaitLog(t, one, "other nodes cannot reach this node at its advertised address 127.0.0.1:1")
+	two.Kill()
+	three.Kill()
+	two.Start()
+	testtool.Eventually(t, harness.StartLimit, func() error { return fixture.CheckReady(two) })
+	harness.CreateTopic(t, []string{two.Kafka}, "after", 3, -1, nil)
+	three.Start()
+	testtool.Eventually(t, harness.StartLimit, func() error { return fixture.CheckReady(three) })
+	harness.AwaitLeaders(t, three.Kafka, "before", 3)
+	if err := fixture.CheckReady(one); err == nil {
+		t.Error("node 1 is ready, where nobody finds it")
+	}
+	one.Stop()
+	one.Configure(map[string]string{"cluster.advertised.listener": right})
+	one.Start()
+	c.AwaitServing()
+	testtool.Eventually(t, harness.StartLimit, func() error { return fixture.CheckReady(one) })
+}
+
+// A broker that comes back and tells clients the address of another one is not registered, since clients would find only one of the two there. It
+// says what to do, and serves with its own address.
+func TestDuplicateAdvertisedListener(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Nodes: 2, Joined: true})
+	one, two := c.Node(1), c.Node(2)
+	right := two.Property("advertised.listeners")
+	two.Stop()
+	two.Configure(map[string]string{"advertised.listeners": one.Property("advertised.listeners")})
+	two.Start()
+	testtool.Eventually(t, harness.StartLimit, func() error {
+		if two.Logged("reach it at "+one.Kafka+", as broker 1 does: correct its advertised.listeners") == 0 {
+			return fmt.Errorf("node 2 does not say what is wrong:\n%s", two.Log(10))
+		}
+		return nil
+	})
+	harness.CreateTopic(t, []string{one.Kafka}, "meanwhile", 4, -1, nil)
+	harness.AwaitLeaders(t, one.Kafka, "meanwhile", 4)
+	two.Stop()
+	two.Configure(map[string]string{"advertised.listeners": right})
+	two.Start()
+	c.AwaitServing()
+}
+
+// A cluster whose nodes were all stopped and have moved finds together again when one of them is named; then the new addresses are what
+// they remember. A node that is told to join another cluster than the one that it has data of says so.
+func TestMovedCluster(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Nodes: 3, Joined: true})
+	c.Node(1).AwaitVoters(3)
+	harness.CreateTopic(t, c.Brokers(), "kept", 3, 3, nil)
+	first := testtool.FreePorts(t, 4)
+	at := func(i int) string { return fmt.Sprintf("127.0.0.1:%d", first+i) }
+	for _, n := range c.Nodes {
+		n.Kill()
+		n.Configure(map[string]string{"cluster.listener": at(n.ID), "cluster.advertised.listener": at(n.ID), "barnabas.join": ""})
+	}
+	for _, n := range c.Nodes {
+		n.Start()
+	}
+	testtool.Eventually(t, harness.StartLimit, func() error {
+		if err := fixture.CheckReady(c.Node(3)); err == nil || !strings.Contains(err.Error(), "if they have moved, start this node with --join") || strings.Contains(err.Error(), "cluster init") {
+			return fmt.Errorf("/readyz of a node whose voters have moved: %w", err)
+		}
+		return nil
+	})
+	for _, n := range c.Nodes {
+		n.Kill()
+		n.Configure(map[string]string{"barnabas.join": at(1)})
+	}
+	for _, n := range c.Nodes {
+		n.Start()
+	}
+	c.AwaitServing()
+	harness.AwaitLeaders(t, c.Node(3).Kafka, "kept", 3)
+	testtool.Eventually(t, harness.StartLimit, func() error { return checkRaftAddresses(c.Node(2), at(1), at(2), at(3)) })
+	for _, n := range c.Nodes {
+		n.Kill()
+		n.Configure(map[string]string{"barnabas.join": ""})
+	}
+	for _, n := range c.Nodes {
+		n.Start()
+	}
+	c.AwaitServing()
+
+	other := harness.Start(t, harness.Options{Joined: true}).Node(1)
+	other.Stop()
+	other.Configure(map[string]string{"barnabas.join": at(1)})
+	other.Start()
+	testtool.Eventually(t, harness.StartLimit, func() error {
+		if other.Logged("expects a member at "+at(1), "belongs to another cluster", "Keep every data directory") == 0 {
+			return fmt.Errorf("a node of another cluster says nothing:\n%s", other.Log(10))
+		}
+		return nil
+	})
+}
+
+// addressed checks which addresses the Raft configuration has, as a node knows it.
+func checkRaftAddresses(n *harness.Node, want ...string) error {
+	resp, err := http.Get("http://" + n.Admin + "/v1/status")
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	var s struct{ Members []struct{ Addr string } }
+	if err := json.NewDecoder(resp.Body).Decode(&s); err != nil {
+		return err
+	}
+	for _, m := range s.Members {
+		if !slices.Contains(want, m.Addr) {
+			return fmt.Errorf("a member is at %s, want one of %v", m.Addr, want)
+		}
+	}
+	return nil
+}
+
+// A copy of a running node's data directory is another node with the same identity: it does not start, and the one that it was copied from
+// goes on.
+func TestCopiedDataDirectory(t *testing.T) {
+	t.Parallel()
+	c := harness.Prepare(t, harness.Options{Nodes: 2, Joined: true})
+	one, two := c.Node(1), c.Node(2)
+	one.Start()
+	one.Init()
+	c.AwaitServing()
+	testtool.Eventually(t, harness.StartLimit, func() error { // the running node may rename a temporary file during the copy
+		if err := os.RemoveAll(two.Property("log.dirs")); err != nil {
+			return err
+		}
+		return os.CopyFS(two.Property("log.dirs"), os.DirFS(one.Property("log.dirs")))
+	})
+	two.Start()
+	testtool.Eventually(t, harness.StartLimit, func() error { return fixture.CheckExited(two) })
+	if log := two.Log(5); !strings.Contains(log, "is a copy of that of the node at") {
+		t.Errorf("the copy ended with\n%s", log)
+	}
+	harness.CreateTopic(t, []string{one.Kafka}, "after", 1, 1, nil)
+}
+
+// A member's disk is lost, and its operator forgets --join. The empty node makes no cluster of its own at the address that clients know, and says what
+// to do. With another directory in its place, the old one does not come back, and says why.
+func TestLostDirectoryOfAMember(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Nodes: 3, Joined: true})
+	one, three := c.Node(1), c.Node(3)
+	one.AwaitVoters(3)
+	for _, n := range c.Nodes {
+		n.Stop()
+		n.Configure(map[string]string{"barnabas.join": ""}) // it was needed once
+	}
+	for _, n := range c.Nodes {
+		n.Start()
+	}
+	c.AwaitServing()
+	data, join := one.Property("log.dirs"), three.Property("cluster.advertised.listener")
+	one.Kill()
+	if err := os.Rename(data, data+"-lost"); err != nil {
+		t.Fatal(err)
+	}
+	one.Start()
+	fixture.AwaitLog(t, one, "has a member at this address")
+	resp, err := http.Post("http://"+one.Admin+"/v1/cluster/init", "", nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	resp.Body.Close()
+	if resp.StatusCode != http.StatusConflict {
+		t.Fatalf("an empty node in a member's place makes a cluster of its own: %s", resp.Status)
+	}
+	one.Stop()
+	one.Configure(map[string]string{"barnabas.join": join})
+	one.Start()
+	testtool.Eventually(t, harness.StartLimit, func() error {
+		if err := fixture.CheckExited(one); err != nil {
+			return err
+		}
+		if one.Logged("start this node with --replace") == 0 {
+			return fmt.Errorf("node 1 does not say how to take its place:\n%s", one.Log(5))
+		}
+		return nil
+	})
+	one.Configure(map[string]string{"barnabas.join": join, "barnabas.replace": "true", "node.id": "1"})
+	one.Start()
+	c.AwaitServing()
+	one.Stop()
+	one.Configure(map[string]string{"log.dirs": data + "-lost"})
+	one.Start()
+	fixture.AwaitLog(t, one, "another data directory has replaced")
+	testtool.Eventually(t, harness.StartLimit, func() error { // and nothing that only follows from it
+		out, _ := exec.CommandContext(t.Context(), harness.Binary(t, false), "cluster", "doctor", "-a", one.Admin).Output()
+		if strings.Count(string(out), "\n") != 1 || !strings.Contains(string(out), "has replaced") {
+			return fmt.Errorf("the doctor says:\n%s", out)
+		}
+		return nil
+	})
+}
+
+// A broker that is stopped for good is unregistered by Kafka's own tool: tools do not list it any more, and its vote is free. It is not lost: started again, it is a
+// broker and a voter as before. It needs no join token, for it has the secret of its cluster.
+func TestUnregisteredBrokerMayReturn(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Nodes: 3})
+	one, three := c.Node(1), c.Node(3)
+	testtool.Eventually(t, harness.StartLimit, func() error {
+		if fixture.NodeKeys(t, three).First() {
+			return errors.New("node 3 has not got its second certificate")
+		}
+		return nil
+	})
+	cluster := func(args ...string) string {
+		t.Helper()
+		return harness.Tool(t, testtool.Kafka44, "org.apache.kafka.tools.ClusterTool", "", append(args, "--bootstrap-server", one.Kafka)...)
+	}
+	three.Stop()
+	fixture.WantContains(t, cluster("list-endpoints", "--include-fenced-brokers"), strings.Split(three.Kafka, ":")[1])
+	fixture.WantContains(t, cluster("unregister", "--id", "3"), "Broker 3 is no longer registered.")
+	if all := cluster("list-endpoints", "--include-fenced-brokers"); strings.Contains(all, strings.Split(three.Kafka, ":")[1]) {
+		t.Errorf("an unregistered broker is listed:\n%s", all)
+	}
+	one.AwaitVoters(2)
+	if members := harness.Tool(t, testtool.Kafka44, "org.apache.kafka.tools.MetadataQuorumCommand", "", "--bootstrap-server", one.Kafka, "describe", "--replication"); strings.Contains(members, "Observer") {
+		t.Errorf("an unregistered broker is a member that is missed:\n%s", members)
+	}
+	testtool.Eventually(t, harness.StartLimit, func() error { // Raft dials all its members
+		return checkRaftAddresses(one, one.Property("cluster.listener"), c.Node(2).Property("cluster.listener"))
+	})
+	three.Start()
+	c.AwaitServing()
+	one.AwaitVoters(3)
+}

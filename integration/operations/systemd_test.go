@@ -1,0 +1,50 @@
+package operations
+
+import (
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/integration/harness"
+)
+
+// systemd hears when a node can be told to begin a cluster, what it waits for, that it serves, and that it stops.
+func TestSystemdNotifications(t *testing.T) {
+	dir, err := os.MkdirTemp("", "notify") // t.TempDir is too long for the name of a socket
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { os.RemoveAll(dir) })
+	socket, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: filepath.Join(dir, "socket"), Net: "unixgram"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { socket.Close() })
+	hears := func(want string) {
+		t.Helper()
+		if err := socket.SetReadDeadline(time.Now().Add(harness.StartLimit)); err != nil {
+			t.Fatal(err)
+		}
+		for said := make([]byte, 64<<10); ; {
+			n, err := socket.Read(said)
+			if err != nil {
+				t.Fatalf("systemd does not hear %q: %v", want, err)
+			}
+			if strings.HasPrefix(string(said[:n]), want) {
+				return
+			}
+		}
+	}
+	t.Setenv("NOTIFY_SOCKET", socket.LocalAddr().String())
+	one := harness.Prepare(t, harness.Options{Joined: true}).Node(1)
+	one.Start()
+	hears("READY=1")
+	hears("STATUS=this node belongs to no cluster yet: run `barnabas cluster init`")
+	one.Init()
+	hears("STATUS=serves clients")
+	one.Stop()
+	hears("STOPPING=1")
+}

@@ -1,0 +1,233 @@
+package operations
+
+import (
+	"encoding/gob"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/cli/verify/check"
+	"github.com/barnabas-mq/barnabas/integration/harness"
+	"github.com/barnabas-mq/barnabas/integration/internal/consumers"
+	"github.com/barnabas-mq/barnabas/integration/internal/fixture"
+	"github.com/barnabas-mq/barnabas/integration/member"
+	"github.com/barnabas-mq/barnabas/internal/testtool"
+	"github.com/barnabas-mq/barnabas/raftmeta"
+)
+
+// A cluster is upgraded node by node from an earlier build, and back, while records are written and members of all kinds read: nothing is lost,
+// and both builds make the same state of the same log.
+func TestUpgradeNodeByNodeAndBack(t *testing.T) {
+	t.Parallel()
+	earlier, earlierReplay := harness.Earlier(t)
+	upgradeAndBack(t, earlier, earlierReplay)
+	if fixture.Long() {
+		for name, commit := range map[string]string{
+			"from before retention": "cffe22103d718ab4e6f96c3267093058bf0bab45",
+			"from feature level 4":  "e26526b6d6262083d9c1df288c68d6e3747fdb2e",
+		} {
+			t.Run(name, func(t *testing.T) {
+				earlier, earlierReplay := harness.OfCommit(t, commit)
+				upgradeAndBack(t, earlier, earlierReplay)
+			})
+		}
+	}
+}
+
+// A cluster of each release is upgraded and rolled back under load. After a second upgrade its feature level is raised, which
+// migrates its data, and it restarts from that.
+func TestUpgradeFromReleaseAndRollback(t *testing.T) {
+	t.Parallel()
+	for version, commit := range map[string]string{"0.1.0": harness.FirstReleaseCommit, "0.2.0": harness.ReleasedCommit} {
+		t.Run(version, func(t *testing.T) {
+			t.Parallel()
+			upgradeFromRelease(t, commit)
+		})
+	}
+}
+
+func upgradeFromRelease(t *testing.T, commit string) {
+	released, releasedReplay := harness.OfCommit(t, commit)
+	c := upgradeAndBack(t, released, releasedReplay)
+	for _, n := range c.Nodes {
+		n.Use(harness.Binary(t, false))
+		n.Start()
+	}
+	c.AwaitServing()
+	harness.CreateTopic(t, c.Brokers(), "raised", fixture.Partitions, 3, nil)
+	producer := harness.Produce(t, c.Brokers(), "raised", &check.History{}, harness.ProducerOptions{Interval: 10 * time.Millisecond})
+	producer.AwaitAcks(t, 100)
+	migrated := func(n *harness.Node) error {
+		_, err := os.Stat(filepath.Join(fixture.RaftDir(n), "stable.db"))
+		return err
+	}
+	if commit == harness.FirstReleaseCommit && migrated(c.Node(1)) == nil {
+		t.Error("term and vote were migrated before the feature level was raised")
+	}
+	outputOf(t, harness.Binary(t, false), "cluster", "level", "-a", c.Node(1).Admin)
+	for _, n := range c.Nodes {
+		testtool.Eventually(t, time.Minute, func() error { return migrated(n) })
+		n.Exchange(harness.Binary(t, false))
+		producer.AwaitAcks(t, 100)
+	}
+	for _, err := range producer.Stop(t) {
+		t.Error(err)
+	}
+}
+
+// upgradeAndBack returns the cluster stopped.
+func upgradeAndBack(t *testing.T, earlier, earlierReplay string) *harness.Cluster {
+	c := harness.Prepare(t, harness.Options{Nodes: 3})
+	for _, n := range c.Nodes {
+		n.Use(earlier)
+		n.Start()
+	}
+	c.AwaitServing()
+	g := consumers.NewMixedGroup(t, fixture.Target{Cluster: c, Brokers: c.Brokers(), Bootstrap: c.Bootstrap(), ZooKeeper: c.ZooKeeper(), Replicas: 3}, "upgraded")
+	g.StartOld()
+	g.JoinOld("a", "b")
+	g.Join(consumers.CommittingClient("consumer"), "new")
+	g.Until("all members", func() error { return g.CheckAssigned(2, 1) })
+	g.StartLoad()
+	for _, to := range []struct{ name, binary string }{{"this build", harness.Binary(t, false)}, {"the earlier build", earlier}} {
+		for _, n := range c.Nodes {
+			g.Producer.AwaitAcks(t, 200)
+			n.Exchange(to.binary)
+			g.Until(fmt.Sprintf("node %d with %s", n.ID, to.name), func() error { return g.CheckAssigned(2, 1) })
+		}
+	}
+	g.Producer.AwaitAcks(t, 200)
+	g.Finish()
+	for _, n := range c.Nodes {
+		n.Stop()
+	}
+	sameStates(t, fixture.RaftDir(c.Node(1)), harness.Replay(t), earlierReplay)
+	return c
+}
+
+// Clients of every kind read and write on when the nodes they came to are exchanged one by one: for a newer build, for an earlier one, or for the
+// same. So no build tells its clients what the next one refuses.
+func TestClientsSurviveBuildChanges(t *testing.T) {
+	t.Parallel()
+	earlier, _ := harness.Earlier(t)
+	this := harness.Binary(t, false)
+	for _, way := range []struct{ name, founded, met, then string }{
+		{"forward", earlier, earlier, this},
+		{"back", earlier, this, earlier},
+		{"restarted", this, this, this}, // at the newest feature level
+	} {
+		t.Run(way.name, func(t *testing.T) {
+			t.Parallel()
+			c := harness.Prepare(t, harness.Options{Nodes: 3})
+			for _, n := range c.Nodes {
+				n.Configure(map[string]string{"broker.rack": fmt.Sprint("rack-", n.ID), "replica.selector.class": "RackAwareReplicaSelector"})
+				n.Use(way.founded)
+				n.Start()
+			}
+			c.AwaitServing()
+			if way.met != way.founded {
+				for _, n := range c.Nodes {
+					n.Exchange(way.met)
+				}
+			}
+			to := fixture.Target{Cluster: c, Brokers: c.Brokers(), Bootstrap: c.Bootstrap(), ZooKeeper: c.ZooKeeper(), Replicas: 3}
+			var groups []*consumers.Group
+			nearby := consumers.GoClient("franz-go nearby", "franz", false, func(o *member.Options) { o.Rack = "rack-1" })
+			for _, d := range slices.Concat(consumers.ClassicClients(), consumers.KIP848Clients(), []consumers.Client{nearby}) {
+				g := consumers.NewGroup(t, to, d)
+				g.Members = []*consumers.Member{g.Start(t, to, g.ID, g.ID, "a")}
+				groups = append(groups, g)
+			}
+			read := func(from, until int64) {
+				t.Helper()
+				testtool.Eventually(t, fixture.StepTimeout, func() (missing error) {
+					for _, g := range groups {
+						missing = errors.Join(missing, g.CheckReceived(t, from, until, g.Members...))
+					}
+					return missing
+				})
+			}
+			read(0, fixture.PerPartition)
+			harness.CreateTopic(t, c.Brokers(), "written", fixture.Partitions, 3, nil)
+			producer := harness.Produce(t, c.Brokers(), "written", &check.History{}, harness.ProducerOptions{Interval: 10 * time.Millisecond})
+			producer.AwaitAcks(t, 100)
+			for i, n := range c.Nodes {
+				n.Exchange(way.then)
+				producer.AwaitAcks(t, 100)
+				from := (i + 1) * fixture.PerPartition
+				for _, g := range groups {
+					fixture.Fill(t, to.Brokers, g.ID, from, from+fixture.PerPartition)
+				}
+				read(int64(from), int64(from+fixture.PerPartition))
+			}
+			for _, err := range producer.Stop(t) {
+				t.Error(err)
+			}
+		})
+	}
+}
+
+// sameStates has two builds apply the log of a stopped node: the state's hash is the same after each entry, also when one goes on from the
+// other's snapshot.
+func sameStates(t *testing.T, dir, replay, other string) {
+	t.Helper()
+	type entry struct {
+		Index, Term uint64
+		Data        []byte
+	}
+	var all []entry
+	if err := raftmeta.Inspect(dir, func(index, term uint64, data []byte) error {
+		all = append(all, entry{index, term, slices.Clone(data)})
+		return nil
+	}); err != nil {
+		t.Fatal(err)
+	}
+	if len(all) < 100 || all[0].Index > 10 {
+		t.Fatalf("the log has %d entries from %d on: not all of the cluster's life", len(all), all[0].Index)
+	}
+	folder := t.TempDir()
+	halves := [][]entry{all[:len(all)/2], all[len(all)/2:]}
+	var files []string
+	for i, half := range halves {
+		files = append(files, filepath.Join(folder, fmt.Sprint("entries", i)))
+		f, err := os.Create(files[i])
+		if err != nil {
+			t.Fatal(err)
+		}
+		enc := gob.NewEncoder(f)
+		for _, e := range half {
+			err = errors.Join(err, enc.Encode(e))
+		}
+		if err := errors.Join(err, f.Close()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	run := func(program string, args ...string) []string {
+		out, err := exec.Command(program, args...).CombinedOutput()
+		if err != nil {
+			t.Fatalf("%s %v: %v\n%s", program, args, err, out)
+		}
+		return strings.Split(strings.TrimSpace(string(out)), "\n")
+	}
+	a, b := filepath.Join(folder, "a"), filepath.Join(folder, "b")
+	for i, hashes := range [][2][]string{
+		{run(replay, "-to", a, files[0]), run(other, "-to", b, files[0])},
+		{run(replay, "-from", b, files[1]), run(other, "-from", a, files[1])},
+	} {
+		if len(hashes[0]) != len(halves[i]) {
+			t.Fatalf("%d hashes of %d entries", len(hashes[0]), len(halves[i]))
+		}
+		for j, h := range hashes[0] {
+			if h != hashes[1][j] {
+				t.Fatalf("the states part at an entry of %d bytes: index and hash are %s here, %s in the other build", len(halves[i][j].Data), h, hashes[1][j])
+			}
+		}
+	}
+	t.Logf("the same state after each of %d entries", len(all))
+}

@@ -1,0 +1,509 @@
+package security
+
+import (
+	"bytes"
+	"crypto/x509"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/cli/verify/check"
+	"github.com/barnabas-mq/barnabas/cluster"
+	"github.com/barnabas-mq/barnabas/cluster/trust"
+	"github.com/barnabas-mq/barnabas/integration/harness"
+	"github.com/barnabas-mq/barnabas/integration/internal/fixture"
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/testtool"
+)
+
+// A node joins with a good token of this cluster, and with nothing else.
+func TestJoinTokens(t *testing.T) {
+	t.Parallel()
+	c := harness.Prepare(t, harness.Options{Nodes: 3, Joined: true})
+	one, two := c.Node(1), c.Node(2)
+	one.Start()
+	one.Init()
+	c.AwaitServing()
+	token := two.Property("barnabas.token")
+	signer := fixture.NodeKeys(t, one).Signer
+	late := signer.Token(time.Now().Add(-time.Minute), "").Text()
+	proof, fingerprint, _ := strings.Cut(token, ".")
+	other, err := trust.NewAuthority("other")
+	if err != nil {
+		t.Fatal(err)
+	}
+	theirs := other.Token(time.Now().Add(time.Hour), "").Text()
+	forged, _, _ := strings.Cut(theirs, ".")
+	for _, m := range []struct{ token, says string }{
+		{"", "this node needs a join token"},
+		{late, "the join token has expired"},
+		{theirs, "the CA fingerprint differs"},
+		{forged + "." + fingerprint, "the join token may be mistyped"},
+		{proof, "a join token has"},
+	} {
+		two.Configure(map[string]string{"barnabas.token": m.token})
+		two.Start()
+		fixture.AwaitLog(t, two, m.says)
+		two.Kill()
+		if strings.Contains(two.Log(100), "joined the cluster") {
+			t.Fatalf("node 2 joins with the token %q", m.token)
+		}
+	}
+	two.Configure(map[string]string{"barnabas.token": token})
+	two.Start()
+	c.AwaitServing()
+	public, err := x509.MarshalPKIXPublicKey(fixture.NodeKeys(t, one).Own.Leaf.PublicKey)
+	if err != nil {
+		t.Fatal(err)
+	}
+	stranger, err := cluster.New(cluster.Config{Listen: "127.0.0.1:0", Directory: "stranger", Incarnation: 1})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer stranger.Stop()
+	if parsed, err := trust.ParseToken(token); err != nil || parsed.Proof("stranger", public) == proof {
+		t.Errorf("the token of `cluster init` is one that nodes show (%v)", err)
+	}
+	inNameOf := func(n *harness.Node) map[string]any { // even with a token that is for it
+		d := id.DirectoryID(n.Property("barnabas.directory.id"))
+		return map[string]any{"key": public, "proof": signer.Token(time.Now().Add(time.Hour), d).Proof(d, public), "directory": d}
+	}
+	for _, n := range []*harness.Node{one, two} { // the second has not the authority's key, and passes questions on
+		for _, wish := range []map[string]any{
+			{"key": public},
+			{"key": public, "directory": "stranger"},
+			{"key": public, "proof": "wrong", "directory": "stranger"},
+			{"key": public, "proof": proof},
+			{"key": public, "proof": proof, "directory": one.Property("barnabas.directory.id")},
+			{"key": public, "proof": proof, "directory": two.Property("barnabas.directory.id")},
+			inNameOf(one),
+			inNameOf(two),
+		} {
+			question, err := json.Marshal(wish)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if answer, err := stranger.AskToJoin(t.Context(), n.Property("cluster.listener"), fingerprint, question); err == nil {
+				t.Errorf("node %d gives a certificate for %v: %s", n.ID, wish, answer)
+			} else if cluster.CodeOf(err) == cluster.CodeInternal {
+				t.Errorf("node %d answers %v: %v", n.ID, wish, err)
+			}
+		}
+	}
+	c.Node(3).Start()
+	c.AwaitServing()
+	for _, n := range c.Nodes { // any voter can sign
+		testtool.Eventually(t, harness.StartLimit, func() error {
+			if k := fixture.NodeKeys(t, n); !k.Signs() || k.First() {
+				return fmt.Errorf("node %d: signs %v, first certificate %v", n.ID, k.Signs(), k.First())
+			}
+			return nil
+		})
+		if info, err := os.Stat(filepath.Join(n.Property("log.dirs"), "cluster.pem")); err != nil || info.Mode().Perm() != 0o600 {
+			t.Errorf("the keys of node %d: %v, %v", n.ID, info.Mode(), err)
+		}
+	}
+}
+
+// A cluster that was off until all certificates had expired starts, and renews them.
+func TestCertificatesExpireWhileOff(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Nodes: 3})
+	harness.CreateTopic(t, c.Brokers(), "kept", 3, 3, nil)
+	for _, n := range c.Nodes {
+		testtool.Eventually(t, harness.StartLimit, func() error {
+			if fixture.NodeKeys(t, n).First() {
+				return fmt.Errorf("node %d has not got its second certificate", n.ID)
+			}
+			return nil
+		})
+	}
+	for _, n := range c.Nodes {
+		n.Stop()
+		k := fixture.NodeKeys(t, n)
+		card, err := k.Read([]*x509.Certificate{k.Own.Leaf}, time.Now())
+		if err != nil {
+			t.Fatal(err)
+		}
+		own, err := k.Signer.Sign(k.Own.Leaf.PublicKey, card.Directory, card.Since, time.Now().Add(-2*trust.Lifetime))
+		if err != nil {
+			t.Fatal(err)
+		}
+		k.Own.Certificate, k.Own.Leaf = [][]byte{own.Raw}, own
+		if n.ID == 3 {
+			k.Signer = nil
+		}
+		text, err := k.Marshal()
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := os.WriteFile(filepath.Join(n.Property("log.dirs"), "cluster.pem"), text, 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, n := range c.Nodes {
+		n.Start()
+	}
+	c.AwaitServing()
+	harness.AwaitLeaders(t, c.Node(2).Kafka, "kept", 3)
+	for _, n := range c.Nodes {
+		testtool.Eventually(t, harness.StartLimit, func() error {
+			if left := fixture.NodeKeys(t, n).Left(time.Now()); left < trust.Lifetime/2 {
+				return fmt.Errorf("the certificate of node %d ends in %v", n.ID, left)
+			}
+			return nil
+		})
+	}
+}
+
+// A plain cluster of an earlier build is upgraded node by node, and then gets certificates, while records are written. Later its authority changes. A node that was away for
+// that comes back with a token.
+func TestPlainClusterGetsCertificates(t *testing.T) {
+	t.Parallel()
+	earlier, _ := harness.Earlier(t)
+	c := harness.Prepare(t, harness.Options{Nodes: 3})
+	for _, n := range c.Nodes {
+		n.Use(earlier)
+		n.Start()
+	}
+	c.AwaitServing()
+	harness.CreateTopic(t, c.Brokers(), "t", 6, 3, nil)
+	var h check.History
+	p := harness.Produce(t, c.Brokers(), "t", &h, harness.ProducerOptions{})
+	p.AwaitAcks(t, 100) // the earlier build stops in a way at which new clients give up
+	for i, n := range c.Nodes {
+		if i == 2 {
+			fixture.AwaitPost(t, c.Node(1), "/v1/cluster/certify", http.StatusConflict, "does not support TLS between nodes")
+		}
+		n.Exchange(harness.Binary(t, false))
+		p.AwaitAcks(t, 100)
+	}
+	fixture.AwaitLog(t, c.Node(1), "traffic between nodes is unencrypted")
+	c.Node(1).AwaitVoters(3)
+	p.ResetStall()
+	fixture.AwaitPost(t, c.Node(1), "/v1/cluster/certify", http.StatusOK, `"away":[]`)
+	p.AwaitAcks(t, 1000)
+	t.Logf("longest wait of a record while the cluster got certificates: %v", p.Stall())
+	first := fixture.NodeKeys(t, c.Node(2))
+	if first.Plain != trust.PlainRefused || len(first.Authorities) != 1 {
+		t.Errorf("plain connections: %v, %d authorities", first.Plain, len(first.Authorities))
+	}
+
+	c.Node(3).Stop()
+	p.ResetStall()
+	testtool.Eventually(t, harness.StartLimit, func() error { // the others may not have heard yet that it is gone
+		resp, err := http.Post("http://"+c.Node(2).Admin+"/v1/cluster/certify", "", nil)
+		if err != nil {
+			return err
+		}
+		defer resp.Body.Close()
+		if resp.StatusCode != http.StatusOK {
+			return fmt.Errorf("certify: %s", resp.Status)
+		}
+		return nil
+	})
+	p.AwaitAcks(t, 1000)
+	t.Logf("longest wait of a record while the authority changed: %v", p.Stall())
+	second := fixture.NodeKeys(t, c.Node(2))
+	if _, err := second.Read([]*x509.Certificate{first.Own.Leaf}, time.Now()); err == nil {
+		t.Error("certificates of the former authority still count")
+	}
+	c.Node(3).Start()
+	fixture.AwaitLog(t, c.Node(3), "with a join token")
+	c.Node(3).Kill()
+	c.Node(3).Configure(map[string]string{"barnabas.token": tokenFor(t, c.Node(1), c.Node(3))})
+	c.Node(3).Start()
+	c.AwaitServing()
+	p.AwaitAcks(t, 100)
+	if failed := p.Stop(t); len(failed) > 0 {
+		t.Errorf("%d records failed, the first with %v", len(failed), failed[0])
+	}
+	final := harness.ReadAll(t, c.Brokers(), "t", "final")
+	h.Fail(t, final, check.NoLoss(h.Acks(), final))
+}
+
+// Certificates of the operator's own authority are one key of the configuration, and read again when they change.
+func TestOwnCertificates(t *testing.T) {
+	t.Parallel()
+	c := harness.Prepare(t, harness.Options{Nodes: 3})
+	a, err := trust.NewAuthority("ours")
+	if err != nil {
+		t.Fatal(err)
+	}
+	write := func(n *harness.Node, by *trust.Authority, also ...*x509.Certificate) {
+		t.Helper()
+		k, err := trust.Found(by, "kafka", time.Now())
+		if err != nil {
+			t.Fatal(err)
+		}
+		k.Signer, k.Authorities = nil, append(k.Authorities, also...)
+		text, err := k.Marshal()
+		if err != nil {
+			t.Fatal(err)
+		}
+		file := filepath.Join(filepath.Dir(n.Config), "own.pem")
+		if err := os.WriteFile(file, text, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		n.Configure(map[string]string{"cluster.certificate": file})
+	}
+	for _, n := range c.Nodes {
+		write(n, a)
+		n.Start()
+	}
+	c.AwaitServing()
+	b, err := trust.NewAuthority("ours")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, step := range []struct {
+		by   *trust.Authority
+		also []*x509.Certificate
+	}{{a, []*x509.Certificate{b.Certificate}}, {b, []*x509.Certificate{a.Certificate}}, {b, nil}} {
+		for _, n := range c.Nodes {
+			before := n.Logged("new certificates are in use between nodes")
+			write(n, step.by, step.also...)
+			testtool.Eventually(t, harness.StartLimit, func() error {
+				if n.Logged("new certificates are in use between nodes") == before {
+					return fmt.Errorf("node %d has not read its file again", n.ID)
+				}
+				return nil
+			})
+		}
+		c.AwaitServing()
+	}
+	c.Node(1).Kill() // its connections begin anew
+	c.Node(1).Start()
+	c.AwaitServing()
+	harness.CreateTopic(t, c.Brokers(), "after", 3, 3, nil)
+}
+
+// What is on the disk of a node that was removed opens nothing any more, on any node. The node itself comes back with a join token, as the broker that it was.
+func TestRemovedNode(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Nodes: 4, Joined: true})
+	c.Node(1).AwaitVoters(3)
+	var gone *harness.Node
+	testtool.Eventually(t, harness.StartLimit, func() error {
+		for _, n := range c.Nodes {
+			k := fixture.NodeKeys(t, n)
+			if k.First() {
+				return fmt.Errorf("node %d has not got its second certificate", n.ID)
+			}
+			if !k.Signs() {
+				gone = n
+			}
+		}
+		return nil
+	})
+	rest := slices.DeleteFunc(slices.Clone(c.Nodes), func(n *harness.Node) bool { return n == gone })
+	gone.Stop()
+	stolen := fixture.NodeKeys(t, gone)
+	thief, err := cluster.New(cluster.Config{Listen: "127.0.0.1:0", Directory: id.DirectoryID(stolen.Own.Leaf.Subject.CommonName), Incarnation: 1, Keys: stolen})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer thief.Stop()
+	if err := thief.Start(); err != nil {
+		t.Fatal(err)
+	}
+	for _, n := range rest {
+		testtool.Eventually(t, harness.StartLimit, func() error { // a handshake has one second
+			if _, err := thief.Probe(t.Context(), cluster.ToAddr(n.Property("cluster.listener"))); err != nil {
+				return fmt.Errorf("a node that is only stopped is no member on node %d: %w", n.ID, err)
+			}
+			return nil
+		})
+	}
+	testtool.Eventually(t, harness.StartLimit, func() error { // the others may not have heard yet that it is gone
+		out, err := fixture.RunCLI(t, "", "cluster", "remove", gone.Name, "--yes", "-b", rest[0].Kafka)
+		if err != nil || !strings.Contains(out, "is unregistered") {
+			return fmt.Errorf("%s (%w)", out, err)
+		}
+		return nil
+	})
+	for _, n := range rest {
+		testtool.Eventually(t, harness.StartLimit, func() error {
+			if _, err := thief.Probe(t.Context(), cluster.ToAddr(n.Property("cluster.listener"))); !errors.Is(err, cluster.ErrUnregistered) {
+				return fmt.Errorf("who has the disk of a removed node is served by node %d: %v", n.ID, err)
+			}
+			return nil
+		})
+	}
+	// A node that has just started has no metadata before there is a Raft leader, and whoever speaks Raft could say that he is that.
+	for _, n := range rest {
+		testtool.Eventually(t, harness.StartLimit, func() error {
+			noted, err := os.ReadFile(filepath.Join(n.Property("log.dirs"), "leavers"))
+			if _, after, _ := strings.Cut(string(noted), "Left"); err != nil || !strings.Contains(after, string(thief.Self().Directory)) {
+				return fmt.Errorf("node %d has not noted that the node was removed: %s, %w", n.ID, noted, err)
+			}
+			return nil
+		})
+		n.Stop()
+	}
+	rest[0].Start()
+	testtool.Eventually(t, harness.StartLimit, func() error {
+		_, err := thief.Probe(t.Context(), cluster.ToAddr(rest[0].Property("cluster.listener")))
+		if err == nil {
+			t.Fatal("who has the disk of a removed node is served where no Raft leader is known")
+		}
+		if !errors.Is(err, cluster.ErrUnregistered) {
+			return err
+		}
+		return nil
+	})
+	rest[1].Start()
+	rest[2].Start()
+	gone.Configure(map[string]string{"barnabas.token": ""})
+	gone.Start()
+	fixture.AwaitLog(t, gone, "this node is not ready", "start it with a join token")
+	gone.Stop()
+	token, err := rest[0].Token()
+	if err != nil {
+		t.Fatal(err)
+	}
+	gone.Configure(map[string]string{"barnabas.token": token})
+	gone.Start()
+	c.AwaitServing()
+	testtool.Eventually(t, harness.StartLimit, func() error {
+		if fixture.NodeKeys(t, gone).First() {
+			return errors.New("the node that came back has not got its second certificate")
+		}
+		return nil
+	})
+}
+
+// New certificates shut out the disk of a removed node. Nobody is told to start it again.
+func TestCertifyIgnoresRemovedNodes(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Nodes: 2, Joined: true})
+	c.Node(2).Stop()
+	testtool.Eventually(t, harness.StartLimit, func() error {
+		if out, err := fixture.RunCLI(t, "", "cluster", "remove", "2", "--yes", "-b", c.Node(1).Kafka); err != nil || !strings.Contains(out, "is unregistered") {
+			return fmt.Errorf("%s (%w)", out, err)
+		}
+		return nil
+	})
+	if out, err := fixture.RunCLI(t, "", "cluster", "certify", "-a", c.Node(1).Admin); err != nil || strings.Contains(out, "is offline") {
+		t.Errorf("%s (%v)", out, err)
+	}
+}
+
+// A token for new nodes does not get the name of a member, also while that one is down. The member itself comes back with a token that is made for it.
+func TestJoinTokenCannotImpersonateMember(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Nodes: 2, Joined: true})
+	one, two := c.Node(1), c.Node(2)
+	directory := fixture.NodeKeys(t, two).Own.Leaf.Subject.CommonName
+	two.Stop()
+	if err := os.Remove(filepath.Join(two.Property("log.dirs"), "cluster.pem")); err != nil {
+		t.Fatal(err)
+	}
+	joined := two.Property("barnabas.token")
+	two.Configure(map[string]string{"barnabas.token": ""})
+	two.Start()
+	testtool.Eventually(t, harness.StartLimit, func() error {
+		if err := fixture.CheckReady(two); err == nil || !strings.Contains(err.Error(), "barnabas cluster token --for "+directory) {
+			return fmt.Errorf("/readyz of a member without its certificate: %w", err)
+		}
+		return nil
+	})
+	two.Kill()
+	two.Configure(map[string]string{"barnabas.token": joined})
+	two.Start()
+	fixture.AwaitLog(t, two, "barnabas cluster token --for "+directory)
+	two.Kill()
+	if _, err := fixture.RunCLI(t, "", "cluster", "token", "--for", "7", "-a", one.Admin); err == nil {
+		t.Error("a token is made for a broker that there is not")
+	}
+	two.Configure(map[string]string{"barnabas.token": tokenFor(t, one, two)})
+	two.Start()
+	c.AwaitServing()
+}
+
+// A token may stay in a node's configuration, also when the authority that it names is gone.
+func TestTokenOfPreviousCAIsIgnored(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Nodes: 2, Joined: true})
+	one, two := c.Node(1), c.Node(2)
+	tokens := []string{two.Property("barnabas.token"), fixture.NodeKeys(t, one).Signer.Token(time.Now().Add(-time.Minute), id.DirectoryID(two.Property("barnabas.directory.id"))).Text()}
+	certifyAll(t, one)
+	for _, token := range tokens {
+		two.Stop()
+		two.Configure(map[string]string{"barnabas.token": token})
+		two.Start()
+		fixture.AwaitLog(t, two, "the join token is not needed")
+		c.AwaitServing()
+	}
+}
+
+// tokenFor is a token with which a member comes back.
+func tokenFor(t *testing.T, at, member *harness.Node) string {
+	t.Helper()
+	var answer struct{ Token string }
+	testtool.Eventually(t, harness.StartLimit, func() error {
+		out, err := fixture.RunCLI(t, "", "cluster", "token", "--for", fmt.Sprint(member.ID), "-a", at.Admin, "-o", "json")
+		if err != nil {
+			return err
+		}
+		return json.Unmarshal([]byte(out), &answer)
+	})
+	return answer.Token
+}
+
+// A user's salt is the same on all nodes and for good. So is what the salts of other names are made of, or a stranger could tell them apart.
+func TestNodesShareOneSecret(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Nodes: 2, Joined: true}) // the second has no vote
+	secret := fixture.NodeKeys(t, c.Node(1)).Secret()
+	for _, when := range []string{"before", "after"} {
+		if when == "after" {
+			certifyAll(t, c.Node(1))
+		}
+		for _, n := range c.Nodes {
+			if !bytes.Equal(fixture.NodeKeys(t, n).Secret(), secret) {
+				t.Errorf("%s a new authority, node %d has another secret", when, n.ID)
+			}
+		}
+	}
+}
+
+// certifyAll changes the authority of a cluster in which nobody is away.
+func certifyAll(t *testing.T, at *harness.Node) {
+	t.Helper()
+	testtool.Eventually(t, harness.StartLimit, func() error {
+		if out, err := fixture.RunCLI(t, "", "cluster", "certify", "-a", at.Admin); err != nil || strings.Contains(out, "is offline") {
+			return fmt.Errorf("%s (%w)", out, err)
+		}
+		return nil
+	})
+}
+
+// The others tell a node nothing whose certificate they refuse. So it looks at its file itself.
+func TestOwnCertificateHasExpired(t *testing.T) {
+	t.Parallel()
+	n := harness.Prepare(t, harness.Options{Nodes: 1}).Node(1)
+	a, err := trust.NewAuthority("ours")
+	if err != nil {
+		t.Fatal(err)
+	}
+	k, err := trust.Found(a, "kafka", time.Now().Add(-trust.Lifetime))
+	if err != nil {
+		t.Fatal(err)
+	}
+	text, err := k.Marshal()
+	file := filepath.Join(filepath.Dir(n.Config), "own.pem")
+	if err = errors.Join(err, os.WriteFile(file, text, 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	n.Configure(map[string]string{"cluster.certificate": file})
+	n.Start()
+	fixture.AwaitLog(t, n, "the other nodes will refuse this one", "expired")
+}

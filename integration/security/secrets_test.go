@@ -1,0 +1,199 @@
+package security
+
+import (
+	"bytes"
+	"context"
+	"crypto/ed25519"
+	"crypto/rand"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/pem"
+	"fmt"
+	"io"
+	"io/fs"
+	"maps"
+	"math/big"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/integration/harness"
+	"github.com/barnabas-mq/barnabas/integration/internal/fixture"
+	"github.com/barnabas-mq/barnabas/internal/testtool"
+	"github.com/barnabas-mq/barnabas/node/config"
+)
+
+// TestSecretsAreNotTold: every key that holds a password, a private key or a token has one that is looked for in all that a node writes and answers.
+func TestSecretsAreNotExposed(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	in := func(name string) string { return filepath.Join(dir, name) }
+	const store, login, znodes, scram, tokens = "Marked-store-1", "Marked-login-2", "Marked-znodes-3", "Marked-scram-4", "Marked-tokens-5"
+	testtool.Need(t, testtool.Java)
+	for _, args := range [][]string{
+		{"-genkeypair", "-alias", "broker", "-keyalg", "EC", "-dname", "CN=broker", "-ext", "SAN=IP:127.0.0.1", "-validity", "2", "-keystore", in("broker.p12"), "-storetype", "PKCS12"},
+		{"-exportcert", "-rfc", "-alias", "broker", "-keystore", in("broker.p12"), "-file", in("broker.pem")},
+	} {
+		if out, err := exec.CommandContext(t.Context(), "keytool", append(args, "-storepass", store)...).CombinedOutput(); err != nil {
+			t.Fatalf("keytool: %v\n%s", err, out)
+		}
+	}
+	chain, key := selfSignedPEM(t)
+	secrets := map[string]string{ // what is looked for, by the key that holds it
+		"ssl.keystore.password": store, "ssl.key.password": store, "ssl.truststore.password": store, "ssl.keystore.key": key[40:80],
+		"listener.name.sasl_plaintext.plain.sasl.jaas.config": login, "zookeeper.sasl.jaas.config": znodes, "a user's password": scram,
+		"delegation.token.secret.key": tokens, "delegation.token.master.key": tokens,
+	}
+	c := harness.Prepare(t, harness.Options{})
+	one := c.Nodes[0]
+	secrets["barnabas.cluster.secret"] = one.Property("barnabas.cluster.secret")
+	one.Start()
+	c.AwaitServing()
+	token, err := one.Token()
+	if err != nil {
+		t.Fatal(err)
+	}
+	secrets["barnabas.token"] = token
+	one.Stop()
+	first := testtool.FreePorts(t, 3)
+	more := ""
+	for i, name := range []string{"SASL_PLAINTEXT", "SSL", "OTHER"} {
+		more += fmt.Sprintf(",%s://127.0.0.1:%d", name, first+i)
+	}
+	escaped := strings.NewReplacer("\n", `\n`).Replace
+	closed := map[string]string{
+		"listeners": one.Property("listeners") + more, "advertised.listeners": one.Property("advertised.listeners") + more,
+		"listener.security.protocol.map": "OTHER:SSL", "sasl.enabled.mechanisms": "PLAIN,SCRAM-SHA-512", "barnabas.token": token, "delegation.token.secret.key": tokens,
+		"listener.name.sasl_plaintext.plain.sasl.jaas.config": `org.apache.kafka.common.security.plain.PlainLoginModule required user_alice="` + login + `";`,
+		"zookeeper.sasl.jaas.config":                          `org.apache.zookeeper.server.auth.DigestLoginModule required user_alice="` + znodes + `";`,
+		"ssl.keystore.location":                               in("broker.p12"), "ssl.keystore.password": store, "ssl.key.password": store,
+		"ssl.truststore.location": in("broker.p12"), "ssl.truststore.password": store,
+		"listener.name.other.ssl.keystore.key": escaped(key), "listener.name.other.ssl.keystore.certificate.chain": escaped(chain),
+	}
+	secret := regexp.MustCompile(`password$|secret|token$|jaas|\.key$`)
+	for _, k := range config.Keys() {
+		if _, planted := secrets[k.Name]; k.Help != "" && secret.MatchString(k.Name) && !planted {
+			t.Errorf("%s may hold a secret, and has none here", k.Name)
+		}
+	}
+	one.Configure(closed)
+	one.Start()
+	c.AwaitServing()
+
+	var said bytes.Buffer // by the node
+	tell := func(input string, args ...string) {
+		out, _ := fixture.RunCLI(t, input, args...)
+		said.WriteString(out)
+	}
+	tell(scram+"\n", "user", "set", "bob", "-b", one.Kafka)
+	tell("", "user", "list", "-b", one.Kafka)
+	tell("", "config", "get", "broker", "1", "-b", one.Kafka)
+	described, _ := harness.TryTool(t, testtool.Kafka44, "org.apache.kafka.tools.ConfigCommand", "", "--bootstrap-server", one.Kafka, "--describe", "--all", "--entity-type", "brokers", "--entity-name", "1")
+	said.WriteString(described)
+	paths, err := fixture.RunCLI(t, "", "zk", "ls", "-R", "/", "-z", one.ZooKeeper)
+	if err != nil || !strings.Contains(paths, "/config/users/bob") {
+		t.Fatalf("%v %s", err, paths)
+	}
+	for path := range strings.Lines(paths) {
+		tell("", "zk", "get", strings.TrimSpace(path), "-z", one.ZooKeeper)
+	}
+	for i, password := range []string{login, scram, login + "x", scram + "x"} { // right and wrong ones
+		for _, path := range []string{"/livez", "/healthz?verbose", "/metrics", "/v1/status", "/debug/pprof/goroutine?debug=2", "/debug/pprof/cmdline"} {
+			req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+one.Admin+path, nil)
+			if err != nil {
+				t.Fatal(err)
+			}
+			req.SetBasicAuth([]string{"alice", "bob"}[i%2], password)
+			resp, err := http.DefaultClient.Do(req)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if path == "/v1/status" && (resp.StatusCode == http.StatusOK) != (i < 2) {
+				t.Errorf("login %d: %s", i, resp.Status)
+			}
+			_, _ = io.Copy(&said, resp.Body)
+			_ = resp.Body.Close()
+		}
+	}
+	// What is wrong is told without them too.
+	for key, value := range map[string]string{
+		"ssl.keystore.password": store + login, "ssl.key.password": store + login, "listener.name.other.ssl.keystore.key": escaped(key[:100]), "barnabas.token": token[:30],
+		"listener.name.sasl_plaintext.plain.sasl.jaas.config": `required alice="` + login + `";`, "zookeeper.sasl.jaas.config": `required alice="` + znodes + `";`,
+	} {
+		var text strings.Builder
+		broken := maps.Clone(closed)
+		broken[key] = value
+		broken["log.dirs"] = in("broken")
+		for k, v := range broken {
+			fmt.Fprintf(&text, "%s=%s\n", k, v)
+		}
+		if err := os.WriteFile(in("broken.properties"), []byte(text.String()), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		out, err := exec.CommandContext(ctx, harness.Binary(t, false), "server", "--config", in("broken.properties")).CombinedOutput()
+		cancel()
+		if err == nil {
+			t.Errorf("a wrong %s is taken", key)
+		}
+		said.Write(out)
+	}
+	one.Stop()
+	secrets["barnabas.token"] = token[:20] // part of it would be enough to guess
+	for where, text := range readDataFiles(t, c.Dir) {
+		for key, secret := range secrets {
+			if bytes.Contains(text, []byte(secret)) {
+				t.Errorf("%s has the secret of %s", where, key)
+			}
+		}
+	}
+	for key, secret := range secrets {
+		if at := bytes.Index(said.Bytes(), []byte(secret)); at >= 0 {
+			t.Errorf("the node tells the secret of %s: %s", key, said.Bytes()[max(at-200, 0):at+len(secret)])
+		}
+	}
+	if !strings.Contains(said.String(), "stored_key=") || !strings.Contains(said.String(), "kafka_brokers 1") {
+		t.Error("the node was not asked for what it has")
+	}
+}
+
+// written are all files below a folder but the configuration.
+func readDataFiles(t *testing.T, dir string) map[string][]byte {
+	t.Helper()
+	all := map[string][]byte{}
+	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
+		if err != nil || d.IsDir() || filepath.Ext(path) == ".properties" {
+			return err
+		}
+		all[path], err = os.ReadFile(path)
+		return err
+	})
+	if err != nil || len(all) < 5 {
+		t.Fatalf("%d files: %v", len(all), err)
+	}
+	return all
+}
+
+// pair is a certificate and its private key, as PEM.
+func selfSignedPEM(t *testing.T) (chain, key string) {
+	t.Helper()
+	_, signer, err := ed25519.GenerateKey(rand.Reader)
+	if err != nil {
+		t.Fatal(err)
+	}
+	template := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "other"}, NotAfter: time.Now().Add(time.Hour)}
+	cert, err := x509.CreateCertificate(rand.Reader, template, template, signer.Public(), signer)
+	if err != nil {
+		t.Fatal(err)
+	}
+	private, err := x509.MarshalPKCS8PrivateKey(signer)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert})), string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: private}))
+}

@@ -1,0 +1,346 @@
+package zookeeper
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"os/exec"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/go-zookeeper/zk"
+
+	"github.com/barnabas-mq/barnabas/integration/harness"
+	"github.com/barnabas-mq/barnabas/integration/internal/fixture"
+	"github.com/barnabas-mq/barnabas/integration/internal/rawzk"
+	"github.com/barnabas-mq/barnabas/internal/testtool"
+	"github.com/barnabas-mq/barnabas/zkcompat/jute"
+)
+
+// creator makes sequential nodes, each with a tag of its own. An error leaves open whether the node was made, never how
+// many.
+type creator struct {
+	made, unknown map[string]bool
+}
+
+func (cr *creator) run(c *zk.Conn, name string, stop <-chan struct{}) {
+	for i := 0; ; i++ {
+		select {
+		case <-stop:
+			return
+		default:
+		}
+		tag := fmt.Sprintf("%s-%d", name, i)
+		if _, err := c.Create("/seq/s-", []byte(tag), zk.FlagSequence, zk.WorldACL(zk.PermAll)); err != nil {
+			cr.unknown[tag] = true
+			time.Sleep(20 * time.Millisecond)
+		} else {
+			cr.made[tag] = true
+		}
+	}
+}
+
+func TestSessionsOverFailOvers(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Nodes: 3})
+	addrs := fixture.ZKAddrs(c)
+	acl := zk.WorldACL(zk.PermAll)
+	admin := fixture.DialZK(t, addrs...)
+	for _, p := range []string{"/live", "/seq"} {
+		if _, err := admin.Create(p, nil, 0, acl); err != nil {
+			t.Fatal(err)
+		}
+	}
+	// Idle sessions, each with an ephemeral, spread over the nodes.
+	var idle []*zk.Conn
+	var ids []int64
+	for i := range 9 {
+		s := fixture.DialZK(t, addrs[i%3], addrs[(i+1)%3], addrs[(i+2)%3])
+		if _, err := s.Create(fmt.Sprintf("/live/%d", i), nil, zk.FlagEphemeral, acl); err != nil {
+			t.Fatal(err)
+		}
+		idle, ids = append(idle, s), append(ids, s.SessionID())
+	}
+	// Writers.
+	stop := make(chan struct{})
+	var wg sync.WaitGroup
+	var writers []*creator
+	for i := range 3 {
+		cr := &creator{made: map[string]bool{}, unknown: map[string]bool{}}
+		writers = append(writers, cr)
+		conn := fixture.DialZK(t, addrs...)
+		wg.Go(func() { cr.run(conn, fmt.Sprintf("w%d", i), stop) })
+	}
+	leader := c.Node(harness.Controller(t, c.Brokers()))
+	leader.Kill()
+	time.Sleep(4 * time.Second) // faults take time: an election, and what it does to sessions
+	leader.Start()
+	c.AwaitServing()
+	frozen := c.Node(harness.Controller(t, c.Brokers()))
+	frozen.Pause()
+	time.Sleep(5 * time.Second)
+	frozen.Resume()
+	c.AwaitServing()
+	close(stop)
+	wg.Wait()
+
+	testtool.Eventually(t, harness.StartLimit, func() error {
+		for i, s := range idle {
+			_, st, err := s.Exists(fmt.Sprintf("/live/%d", i))
+			switch {
+			case errors.Is(err, zk.ErrConnectionClosed), errors.Is(err, zk.ErrNoServer):
+				return err
+			case err != nil || s.SessionID() != ids[i]:
+				t.Fatalf("session %d: %x became %x, %v", i, ids[i], s.SessionID(), err)
+			case st == nil || st.EphemeralOwner != ids[i]:
+				t.Fatalf("session %d lives, its ephemeral does not: %+v", i, st)
+			}
+		}
+		return nil
+	})
+	var names []string
+	testtool.Eventually(t, harness.StartLimit, func() error {
+		if _, err := admin.Sync("/seq"); err != nil { // the node that was frozen serves what it has, and may be behind
+			return err
+		}
+		var err error
+		names, _, err = admin.Children("/seq")
+		return err
+	})
+	counts := map[string]int{}
+	for _, n := range names {
+		var data []byte
+		testtool.Eventually(t, harness.StartLimit, func() (err error) { data, _, err = admin.Get("/seq/" + n); return err })
+		counts[string(data)]++
+	}
+	made := 0
+	for _, w := range writers {
+		made += len(w.made)
+		for tag := range w.made {
+			if counts[tag] != 1 {
+				t.Errorf("%s was answered and is there %d times", tag, counts[tag])
+			}
+		}
+		for tag := range w.unknown {
+			if counts[tag] > 1 {
+				t.Errorf("%s was sent once and is there %d times", tag, counts[tag])
+			}
+		}
+	}
+	t.Logf("%d sequential creates were answered over both faults", made)
+}
+
+// A node that is cut off loses its ZooKeeper clients before anybody sees their sessions end: so no consumer reads on while
+// another takes its partitions.
+func TestIsolatedNodeDisconnectsClientsBeforeExpiry(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Nodes: 3, Proxied: true})
+	controller := harness.Controller(t, c.Brokers())
+	for _, node := range []*harness.Node{c.Node(controller), c.Node(controller%3 + 1)} {
+		t.Run(fmt.Sprintf("node %d, controller %v", node.ID, node.ID == controller), func(t *testing.T) {
+			var others []string
+			var elsewhere []string
+			for _, n := range c.Nodes {
+				if n != node {
+					others, elsewhere = append(others, n.Name), append(elsewhere, n.ZooKeeper)
+				}
+			}
+			client, events, err := zk.Connect([]string{node.ZooKeeper}, fixture.ZKSessionTimeout, zk.WithLogInfo(false), zk.WithLogger(fixture.QuietLogger{}))
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer client.Close()
+			path := fmt.Sprintf("/cut-%d", node.ID)
+			if _, err := client.Create(path, nil, zk.FlagEphemeral, zk.WorldACL(zk.PermAll)); err != nil {
+				t.Fatal(err)
+			}
+			watcher := fixture.DialZK(t, elsewhere...)
+			if _, err := watcher.Sync("/"); err != nil {
+				t.Fatal(err)
+			}
+			_, _, gone, err := watcher.ExistsW(path)
+			if err != nil {
+				t.Fatal(err)
+			}
+			start := time.Now()
+			c.Net.Isolate(node.Name, others...)
+			defer c.Net.Heal()
+			var left, ended time.Duration
+			for ended == 0 {
+				select {
+				case e := <-events:
+					if e.State == zk.StateDisconnected && left == 0 {
+						left = time.Since(start)
+					}
+				case e := <-gone:
+					ended = time.Since(start)
+					if e.Type != zk.EventNodeDeleted { // the watcher itself was moved: ask again
+						there := true
+						testtool.Eventually(t, harness.StartLimit, func() (err error) {
+							there, _, gone, err = watcher.ExistsW(path)
+							return err
+						})
+						if there {
+							ended = 0
+						}
+					}
+				case <-time.After(harness.StartLimit):
+					t.Fatalf("the session of a cut-off client does not end; its connection was closed after %v", left)
+				}
+			}
+			if left == 0 || left > ended {
+				t.Errorf("the client was let go after %v, its session ended for all after %v", left, ended)
+			}
+			t.Logf("the client was let go after %v, its session of %v ended after %v", left, fixture.ZKSessionTimeout, ended)
+			c.Net.Heal()
+			c.AwaitServing()
+		})
+	}
+}
+
+// A client's node answers a ping, and is lost before it can report that. The client does not come back. Its session lasts the whole timeout from that ping on.
+func TestNodeLossDoesNotExpireSessionEarly(t *testing.T) {
+	t.Parallel()
+	const timeout = 9 * time.Second // a node that is cut off keeps the connection for a third of it, which is longer than it takes to fence it
+	cut := func(c *harness.Cluster, n *harness.Node) {
+		c.Net.Isolate(n.Name, c.Node(n.ID%3+1).Name, c.Node((n.ID+1)%3+1).Name)
+	}
+	for name, lose := range map[string]func(*harness.Cluster, *harness.Node){
+		"killed":  func(_ *harness.Cluster, n *harness.Node) { n.Kill() },
+		"frozen":  func(_ *harness.Cluster, n *harness.Node) { n.Pause() },
+		"cut off": cut, "Raft leader cut off": cut,
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := harness.Start(t, harness.Options{Nodes: 3, Proxied: strings.HasSuffix(name, "cut off")})
+			other := c.Node(harness.Controller(t, c.Brokers()))
+			node := c.Node(other.ID%3 + 1)
+			if strings.HasPrefix(name, "Raft leader") {
+				node, other = other, node
+			}
+			var client net.Conn
+			var answered time.Time // when the last connect request or ping was sent that has got an answer
+			ask := func(limit time.Duration, frame []byte) error {
+				_ = client.SetDeadline(time.Now().Add(limit))
+				_, err := client.Write(rawzk.Frame(frame))
+				if err == nil {
+					_, err = rawzk.ReadFrame(client)
+				}
+				if err != nil {
+					client.Close() // a late answer would be taken for that to the next frame
+				}
+				return err
+			}
+			renew := func(limit time.Duration, frame []byte) error { // other requests are answered even while the expiry is on its way
+				sent := time.Now()
+				err := ask(limit, frame)
+				if err == nil {
+					answered = sent
+				}
+				return err
+			}
+			watcher, path, tries := fixture.DialZK(t, other.ZooKeeper), "", 0
+			there := func() (bool, error) {
+				if _, err := watcher.Sync("/"); err != nil {
+					return false, err
+				}
+				is, _, err := watcher.Exists(path)
+				return is, err
+			}
+			testtool.Eventually(t, harness.StartLimit, func() (err error) {
+				if client, err = net.Dial("tcp", node.ZooKeeper); err != nil {
+					return err
+				}
+				opened := client
+				t.Cleanup(func() { opened.Close() })
+				tries++
+				path = fmt.Sprint("/held-", tries)
+				connect := jute.ConnectRequest{TimeoutMs: int32(timeout.Milliseconds()), Password: make([]byte, 16)}
+				create := jute.CreateRequest{Path: path, ACL: jute.OpenACL, Flags: jute.FlagEphemeral}
+				if err := errors.Join(renew(timeout, connect.Append(nil)), ask(timeout, create.Append(jute.RequestHeader{Xid: 1, Op: jute.OpCreate}.Append(nil)))); err != nil {
+					return err
+				}
+				if is, err := there(); !is {
+					return fmt.Errorf("%s was not made: %v", path, err)
+				}
+				return nil
+			})
+			ping := jute.RequestHeader{Xid: jute.XidPing, Op: jute.OpPing}.Append(nil)
+			time.Sleep(timeout / 3)  // as clients do between pings
+			_ = renew(timeout, ping) // if it fails, the connect request counts
+			lose(c, node)
+			for renew(time.Second, ping) == nil {
+				time.Sleep(100 * time.Millisecond)
+			}
+			testtool.Eventually(t, harness.StartLimit, func() error {
+				if is, err := there(); is || err != nil {
+					return fmt.Errorf("the session lives on: %v", err)
+				}
+				return nil
+			})
+			late := time.Since(answered) - timeout
+			if t.Logf("it expired %v late", late); late < 0 {
+				t.Error("that is early")
+			}
+			node.Kill()
+		})
+	}
+}
+
+// Whatever fits a frame is written, as at a ZooKeeper.
+func TestLargestZnode(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Nodes: 3})
+	for _, n := range c.Nodes {
+		client, path := fixture.DialZK(t, n.ZooKeeper), "/"+n.Name
+		const header = 8
+		data := make([]byte, jute.MaxFrame-header-len((&jute.CreateRequest{Path: path, ACL: jute.OpenACL}).Append(nil)))
+		if _, err := client.Create(path, data, 0, zk.WorldACL(zk.PermAll)); err != nil {
+			t.Fatal(err)
+		}
+		data = make([]byte, jute.MaxFrame-header-len((&jute.SetDataRequest{Path: path}).Append(nil)))
+		if st, err := client.Set(path, data, -1); err != nil || int(st.DataLength) != len(data) {
+			t.Fatal(st, err)
+		}
+	}
+}
+
+const readOnlyClient = `
+import sys
+from kazoo.client import KazooClient
+c = KazooClient(hosts=sys.argv[1], read_only=True, connection_retry=dict(max_tries=-1, max_delay=0.5))
+c.start(timeout=120)
+print(c.client_state, c.get('/kept')[0].decode())
+`
+
+func TestReadOnlyAtANodeThatStartsAlone(t *testing.T) {
+	t.Parallel()
+	python := testtool.Need(t, testtool.Python)
+	c := harness.Start(t, harness.Options{Nodes: 3, Properties: map[string]string{"readonlymode.enabled": "true"}})
+	alone := c.Node(1)
+	writer := fixture.DialZK(t, alone.ZooKeeper)
+	if _, err := writer.Create("/kept", []byte("before"), 0, zk.WorldACL(zk.PermAll)); err != nil {
+		t.Fatal(err)
+	}
+	for _, n := range c.Nodes {
+		n.Kill()
+	}
+	alone.Start()
+	if out, err := exec.CommandContext(t.Context(), python, "-c", readOnlyClient, alone.ZooKeeper).CombinedOutput(); err != nil || !strings.Contains(string(out), "CONNECTED_RO before") {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	fixture.WantContains(t, fixture.AdminText(t, alone.Admin, "/commands/is_read_only"), `"read_only":true`)
+	if fixture.SumMetric(t, []*harness.Node{alone}, "barnabas_zk_packets_received_total") == 0 {
+		t.Error("the metrics know nothing of the read-only client")
+	}
+	c.Node(2).Start()
+	testtool.Eventually(t, harness.StartLimit, func() error {
+		if text := fixture.AdminText(t, alone.Admin, "/commands/is_read_only"); !strings.Contains(text, `"read_only":false`) {
+			return errors.New(text)
+		}
+		_, err := writer.Set("/kept", []byte("after"), -1)
+		return err
+	})
+}
