@@ -26,8 +26,8 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// TestBadInput sends what no sound client sends, while a sound one works: each gets the protocol's own error or a closed
-// connection, memory stays flat, the next client is served, and nothing acked is lost.
+// Malformed requests get a protocol error or a closed connection. Memory stays bounded, new clients
+// are served, and a concurrent producer loses no acknowledged record.
 func TestBadInput(t *testing.T) {
 	to := fixture.NewTarget(t)
 	configs := map[string]*string{"max.message.bytes": kmsg.StringPtr("1000000")}
@@ -47,18 +47,18 @@ func TestBadInput(t *testing.T) {
 		{"requests", func(t *testing.T) { badRequests(t, leader) }},
 		{"batches", func(t *testing.T) { badBatches(t, leader) }},
 		{"topics", func(t *testing.T) { badTopics(t, to) }},
-		{"cut requests", func(t *testing.T) { corruptRequests(t, leader) }},
+		{"corrupt requests", func(t *testing.T) { corruptRequests(t, leader) }},
 		{"ZooKeeper", func(t *testing.T) { badZooKeeper(t, to) }},
 		{"bombs", func(t *testing.T) { gzipBomb(t, leader) }},
 	} {
 		t.Run(part.name, part.test)
 		if part.name == "frames" && to.Cluster != nil {
-			// Some 280 connections were closed: each kind is told of, none more than once.
+			// About 280 connections were closed. Each cause is logged, at most once per connection.
 			if lines := to.Cluster.NodeAt(leader).Logged("connection closed"); lines < 5 || lines > 300 {
-				t.Errorf("%d lines tell of closed connections", lines)
+				t.Errorf("%d log lines report closed connections, want 5 to 300", lines)
 			}
 		}
-		testtool.Eventually(t, harness.StartLimit, func() error { // what a batch unpacks to is given back some seconds later
+		testtool.Eventually(t, harness.StartLimit, func() error { // decompression buffers are freed after a few seconds
 			for node, now := range residentMemory(t, to) {
 				if now > before[node]+allowance {
 					return fmt.Errorf("%s: node %d grew from %d to %d MiB", part.name, node, before[node]>>20, now>>20)
@@ -70,13 +70,13 @@ func TestBadInput(t *testing.T) {
 
 	producer.AwaitAcks(t, 50)
 	if failed := producer.Stop(t); len(failed) > 0 {
-		t.Errorf("%d records of the sound client failed, first: %v", len(failed), failed[0])
+		t.Errorf("%d valid records failed, first: %v", len(failed), failed[0])
 	}
 	final := harness.ReadAll(t, to.Brokers, "sound", "final")
 	h.Fail(t, final, check.NoLoss(h.Acks(), final))
 }
 
-// memory returns the resident bytes of each node, where the system tells them.
+// residentMemory returns each node's resident set size in bytes, or nil without /proc.
 func residentMemory(t *testing.T, to fixture.Target) map[int]int64 {
 	t.Helper()
 	all := map[int]int64{}
@@ -97,7 +97,7 @@ func residentMemory(t *testing.T, to fixture.Target) map[int]int64 {
 	return all
 }
 
-// served fails the test unless a new client gets an answer.
+// wantServed fails the test unless a new connection gets a Metadata response.
 func wantServed(t *testing.T, addr, after string) {
 	t.Helper()
 	request, response := kmsg.NewPtrMetadataRequest(), kmsg.NewPtrMetadataResponse()
@@ -141,22 +141,22 @@ func badFrames(t *testing.T, addr string) {
 		}
 		wantServed(t, addr, name)
 	}
-	odd := fixture.DialRaw(t, addr) // Kafka closes; taking it as null, as franz-go does, harms nobody
+	odd := fixture.DialRaw(t, addr) // Kafka disconnects; decoding a null array, as franz-go does, is harmless
 	odd.Send(sized(14, "\x00\x03\x00\x00\x00\x00\x00\x01\x00\x00\xff\xff\xff\xfb"))
 	if _, err := odd.Frame(); err != nil && !fixture.IsClosed(err) {
 		t.Errorf("an array of minus five is neither answered nor refused: %v", err)
 	}
-	for range 20 { // half a frame, and then the end
+	for range 20 { // disconnect in the middle of a frame
 		c := fixture.DialRaw(t, addr)
 		c.Send(sized(100, strings.Repeat("x", 50)))
 		c.Close()
 	}
 	wantServed(t, addr, "truncated frames")
 	if os.Getenv("BARNABAS_REFERENCE") != "" {
-		return // Kafka sets the announced bytes aside, and its small heap is full
+		return // Kafka allocates the declared size and would exhaust its small heap
 	}
 	var idle []*fixture.RawConn
-	for range 100 { // announced and never sent: must cost nothing
+	for range 100 { // a declared size must not be allocated before the body arrives
 		c := fixture.DialRaw(t, addr)
 		c.Send(sized(90<<20, "\x00\x00\x00\x03"))
 		idle = append(idle, c)
@@ -214,7 +214,7 @@ func wantCode(t *testing.T, what string, got int16, want ...*kerr.Error) {
 		}
 	}
 	if os.Getenv("BARNABAS_REFERENCE") != "" && got == kerr.UnknownServerError.Code {
-		return // what Kafka says where it did not expect the fault
+		return // Kafka's code for an unexpected exception
 	}
 	t.Errorf("%s: error %d (%v), want %v", what, got, kerr.ErrorForCode(got), want)
 }
@@ -227,7 +227,7 @@ func badBatches(t *testing.T, addr string) {
 		records   []byte
 		want      []*kerr.Error
 	}{
-		"a sound batch":                   {0, fixture.Batch(small, nil), []*kerr.Error{{Code: 0}}},
+		"a valid batch":                   {0, fixture.Batch(small, nil), []*kerr.Error{{Code: 0}}},
 		"a partition that does not exist": {99, fixture.Batch(small, nil), []*kerr.Error{kerr.UnknownTopicOrPartition}},
 		"a negative partition":            {-1, fixture.Batch(small, nil), []*kerr.Error{kerr.UnknownTopicOrPartition}},
 		"a wrong checksum":                {0, flip(fixture.Batch(small, nil), 17), []*kerr.Error{kerr.CorruptMessage}},
@@ -235,7 +235,7 @@ func badBatches(t *testing.T, addr string) {
 		"an oversized batch":              {0, fixture.Batch([][]byte{make([]byte, 1_100_000)}, nil), []*kerr.Error{kerr.MessageTooLarge}},
 		"an unknown magic":                {0, fixture.Batch(small, func(b *kmsg.RecordBatch) { b.Magic = 9 }), []*kerr.Error{kerr.CorruptMessage, kerr.InvalidRecord, kerr.UnsupportedForMessageFormat}},
 		"a batch cut short":               {0, fixture.Batch(small, nil)[:40], []*kerr.Error{kerr.CorruptMessage, kerr.InvalidRecord}},
-		"a count that lies":               {0, fixture.Batch(small, func(b *kmsg.RecordBatch) { b.NumRecords = 1000; b.LastOffsetDelta = 999 }), []*kerr.Error{kerr.CorruptMessage, kerr.InvalidRecord}},
+		"a wrong record count":            {0, fixture.Batch(small, func(b *kmsg.RecordBatch) { b.NumRecords = 1000; b.LastOffsetDelta = 999 }), []*kerr.Error{kerr.CorruptMessage, kerr.InvalidRecord}},
 		"an unknown codec":                {0, fixture.Batch(small, func(b *kmsg.RecordBatch) { b.Attributes = 7 }), []*kerr.Error{kerr.CorruptMessage, kerr.InvalidRecord, kerr.UnsupportedCompressionType}},
 		"bytes that are not gzip":         {0, fixture.Batch(small, func(b *kmsg.RecordBatch) { b.Attributes = 1 }), []*kerr.Error{kerr.CorruptMessage, kerr.InvalidRecord}},
 	} {
@@ -251,14 +251,15 @@ func badBatches(t *testing.T, addr string) {
 	}
 }
 
-// to1_1 reports whether the target is Kafka 1.1.1, which drops the connection where later ones answer.
+// targetIsKafka111 reports whether the target is Kafka 1.1.1, which drops the connection where
+// later ones answer.
 func targetIsKafka111(t *testing.T) bool {
 	t.Helper()
 	return os.Getenv("BARNABAS_REFERENCE") == "1.1.1"
 }
 
-// gzipBomb sends old messages of a megabyte that unpack to a gigabyte: whoever unpacks them must stop early.
-// gzipOfZeros compresses one MiB and repeats the deflate blocks: with the race detector, compressing all of it takes minutes.
+// gzipOfZeros compresses one MiB and repeats the deflate blocks. With the race detector,
+// compressing the full size takes minutes.
 func gzipOfZeros(t *testing.T, mebibytes int) []byte {
 	var packed bytes.Buffer
 	w, zeros := gzip.NewWriter(&packed), make([]byte, 1<<20)
@@ -277,6 +278,7 @@ func gzipOfZeros(t *testing.T, mebibytes int) []byte {
 	return binary.LittleEndian.AppendUint32(binary.LittleEndian.AppendUint32(all, crc), uint32(mebibytes<<20))
 }
 
+// gzipBomb sends a 1 MB message that expands to 900 MiB. The broker must stop decompressing early.
 func gzipBomb(t *testing.T, addr string) {
 	r, err := gzip.NewReader(bytes.NewReader(gzipOfZeros(t, 3)))
 	if err != nil {
@@ -296,10 +298,10 @@ func gzipBomb(t *testing.T, addr string) {
 			}
 			continue
 		}
-		wantCode(t, "a bomb of gzip", response.Topics[0].Partitions[0].ErrorCode, kerr.CorruptMessage, kerr.InvalidRecord, kerr.MessageTooLarge,
+		wantCode(t, "a gzip bomb", response.Topics[0].Partitions[0].ErrorCode, kerr.CorruptMessage, kerr.InvalidRecord, kerr.MessageTooLarge,
 			kerr.UnknownServerError)
 	}
-	wantServed(t, addr, "a bomb of gzip")
+	wantServed(t, addr, "a gzip bomb")
 }
 
 // magic0 encodes one message of magic 0 with the compression codec in its attributes.
@@ -331,7 +333,7 @@ func badTopics(t *testing.T, to fixture.Target) {
 		"no partitions":             {"none", nil, 0, []*kerr.Error{kerr.InvalidPartitions}},
 		"a wrong configuration":     {"wrong", map[string]*string{"retention.ms": text("soon")}, 1, []*kerr.Error{kerr.InvalidConfig}},
 		"a configuration too small": {"wrong", map[string]*string{"segment.bytes": text("-7")}, 1, []*kerr.Error{kerr.InvalidConfig}},
-		"a policy nobody knows":     {"wrong", map[string]*string{"cleanup.policy": text("shred")}, 1, []*kerr.Error{kerr.InvalidConfig}},
+		"an unknown policy":         {"wrong", map[string]*string{"cleanup.policy": text("shred")}, 1, []*kerr.Error{kerr.InvalidConfig}},
 		"an unknown key":            {"wrong", map[string]*string{"no.such.key": text("1")}, 1, []*kerr.Error{kerr.InvalidConfig}},
 	} {
 		request, response := kmsg.NewPtrCreateTopicsRequest(), kmsg.NewPtrCreateTopicsResponse()
@@ -359,7 +361,7 @@ func badTopics(t *testing.T, to fixture.Target) {
 	wantCode(t, "Metadata of an illegal name", response.Topics[0].ErrorCode, kerr.InvalidTopicException)
 }
 
-// cutRequests sends every API and version that is served, cut off at a random byte and with a random byte changed.
+// corruptRequests sends each supported API version with random truncation and corruption.
 func corruptRequests(t *testing.T, addr string) {
 	versions := kmsg.NewPtrApiVersionsResponse()
 	if err := fixture.DialRaw(t, addr).RoundTrip(kmsg.NewPtrApiVersionsRequest(), versions); err != nil {
@@ -396,11 +398,12 @@ func sendCorrupt(t *testing.T, addr string, r *rand.Rand, key, version int16) {
 	c := fixture.DialRaw(t, addr)
 	defer c.Close()
 	c.Send(append(binary.BigEndian.AppendUint32(nil, uint32(len(raw))), raw...))
-	_ = c.SetReadDeadline(time.Now().Add(20 * time.Millisecond)) // an answer, an end or a parked request: all are right
+	_ = c.SetReadDeadline(time.Now().Add(20 * time.Millisecond)) // a response, a disconnect and a timeout are all valid
 	_, _ = c.Frame()
 }
 
-// isAdmin reports whether a request of damaged bytes could be one that stops a broker or deletes what the test needs.
+// isDestructive reports whether a corrupt request of this API could stop a broker or delete test
+// data.
 func isDestructive(key int16) bool {
 	name := kmsg.NameForKey(key)
 	return strings.HasPrefix(name, "Delete") || name == "ControlledShutdown" || name == "StopReplica" || name == "LeaderAndISR" || name == "UpdateMetadata"
@@ -472,7 +475,7 @@ func zkError(answer []byte) bool {
 	return len(answer) >= 16 && binary.BigEndian.Uint32(answer[12:]) != 0
 }
 
-// TestBadToolInput: what old tools write with wrong values is refused and leaves topics as they are.
+// Invalid topic names and configs from ZooKeeper-based tools are rejected and create no topic.
 func TestBadToolInput(t *testing.T) {
 	t.Parallel()
 	to := fixture.NewTarget(t)
@@ -490,7 +493,7 @@ func TestBadToolInput(t *testing.T) {
 	if said := create("--topic", "fine", "--config", "retention.ms=soon"); !strings.Contains(said, "soon") {
 		t.Errorf("a wrong configuration: %s", said)
 	}
-	if to.Cluster != nil { // Kafka's ZooKeeper takes it, and its brokers do not start again
+	if to.Cluster != nil { // a real ZooKeeper accepts the write, and Kafka then fails to restart
 		conn, _, err := zk.Connect(strings.Split(to.ZooKeeper, ","), 20*time.Second, zk.WithLogger(fixture.QuietLogger{}))
 		if err != nil {
 			t.Fatal(err)

@@ -24,7 +24,8 @@ while True:
     p.poll(0.2)
 `
 
-// Clients of Java and of librdkafka push what a subscription wants (KIP-714), by their defaults, and /metrics shows it.
+// With default settings, Java and librdkafka clients push subscribed metrics (KIP-714), which
+// appear in /metrics.
 func TestClientMetrics(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{})

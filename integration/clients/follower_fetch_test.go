@@ -37,7 +37,8 @@ func (f *fetchedFrom) take() map[int32]int {
 	return by
 }
 
-// A consumer reads from the replica in its rack, a member of a group too; when that dies, from the leader.
+// A group member fetches from the replica in its rack (KIP-392), and falls back to the leader when
+// that replica dies.
 func TestFetchFromFollower(t *testing.T) {
 	t.Parallel()
 	c := harness.Prepare(t, harness.Options{Nodes: 3})
@@ -54,7 +55,7 @@ func TestFetchFromFollower(t *testing.T) {
 	seen := &fetchedFrom{by: map[int32]int{}}
 	client, err := kgo.NewClient(kgo.SeedBrokers(c.Brokers()...), kgo.Rack(fmt.Sprint("rack-", near.ID)), kgo.ConsumerGroup("g"), kgo.ConsumeTopics("t"),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.MetadataMinAge(100*time.Millisecond), kgo.WithHooks(seen),
-		kgo.RecheckPreferredReplicaInterval(5*time.Second)) // by itself this client notices the death of a replica after half an hour
+		kgo.RecheckPreferredReplicaInterval(5*time.Second)) // the default is 30 minutes
 	if err != nil {
 		t.Fatal(err)
 	}

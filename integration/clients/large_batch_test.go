@@ -16,8 +16,8 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// TestLargestBatch: what max.message.bytes may be set to is written, replicated and read by clients of every age, and no other partition
-// waits for it.
+// A batch near the largest allowed max.message.bytes is produced, replicated and fetched with old
+// and new protocol versions, without blocking other partitions.
 func TestLargestBatch(t *testing.T) {
 	to := fixture.NewTarget(t)
 	most, all := "104857600", fmt.Sprint(to.Replicas)
@@ -55,7 +55,8 @@ func TestLargestBatch(t *testing.T) {
 	}
 }
 
-// fetchLarge reads the record at an offset: clients before Fetch v3 have to say how large it may be.
+// fetchLarge fetches the record at an offset. Before Fetch v3, the size limit must cover the whole
+// record.
 func fetchLarge(t *testing.T, leader string, version int16, offset int64) (kmsg.FetchResponseTopicPartition, error) {
 	req, resp := kmsg.NewPtrFetchRequest(), kmsg.NewPtrFetchResponse()
 	req.Version, req.MaxBytes, req.ReplicaID = version, 1<<20, -1

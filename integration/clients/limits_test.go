@@ -21,8 +21,8 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// TestPartitionLimit: no way to make partitions leads past max.partitions, each says so in its own words, and room that a deletion makes
-// is room.
+// Every API that creates partitions enforces max.partitions with its own error code. Deleting a
+// topic frees capacity.
 func TestPartitionLimit(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Properties: map[string]string{"max.partitions": "5"}})
@@ -100,7 +100,7 @@ func TestPartitionLimit(t *testing.T) {
 	want("one more again", named("d"), kerr.PolicyViolation)
 }
 
-// TestConnectionLimitWhileRunning: max.connections.per.ip takes effect when a tool changes it, and no connection that is there ends for it.
+// A dynamic change of max.connections.per.ip limits new connections and keeps existing ones.
 func TestConnectionLimitWhileRunning(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{})
@@ -136,12 +136,12 @@ func TestConnectionLimitWhileRunning(t *testing.T) {
 	set("max.connections.per.ip=5,max.connections.per.ip.overrides=[127.0.0.2:1,127.0.0.3:7]")
 	testtool.Eventually(t, time.Minute, func() error {
 		if served(dial()) {
-			return errors.New("each further connection is served")
+			return errors.New("new connections are still accepted")
 		}
 		return nil
 	})
 	if !served(first) {
-		t.Error("the connection that was there has ended")
+		t.Error("the existing connection was closed")
 	}
 	for host, most := range map[string]int{"127.0.0.2": 1, "127.0.0.3": 7} {
 		dialer.LocalAddr = &net.TCPAddr{IP: net.ParseIP(host)}
@@ -153,8 +153,8 @@ func TestConnectionLimitWhileRunning(t *testing.T) {
 	}
 }
 
-// TestSilentConnectionsKeepNobodyOut: whoever opens as many connections as a node may have files, at each of its ports, and says nothing, keeps out neither
-// clients nor operators nor the other nodes, and the logs of new topics find files too.
+// Each port gets as many idle connections as the node's file descriptor limit. Clients, operators
+// and peers are still served, and new logs can be opened.
 func TestIdleConnectionsDoNotExhaustFiles(t *testing.T) {
 	const files = 1024
 	c := harness.Start(t, harness.Options{Nodes: 3, Files: files, Properties: map[string]string{"min.insync.replicas": "3"}})
@@ -193,7 +193,7 @@ func TestIdleConnectionsDoNotExhaustFiles(t *testing.T) {
 	})
 }
 
-// TestConnectionLimitOfAListener: a listener that has all the connections that it may have keeps nobody out of another.
+// A listener at its connection limit does not block other listeners.
 func TestConnectionLimitOfAListener(t *testing.T) {
 	t.Parallel()
 	c := harness.Prepare(t, harness.Options{})

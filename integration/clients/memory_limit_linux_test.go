@@ -21,8 +21,8 @@ import (
 	"github.com/barnabas-mq/barnabas/integration/internal/fixture"
 )
 
-// Twenty Fetch v0 consumers each ask for 60 MiB at a time while four producers write. All catch up, and the broker's peak resident memory
-// stays below its limit.
+// Twenty Fetch v0 consumers each ask for 60 MiB at a time while four producers write. All catch up,
+// and the broker's peak resident memory stays below its limit.
 func TestMemoryLimitWithLaggingOldConsumers(t *testing.T) {
 	const (
 		limit      = 512 << 20
@@ -75,7 +75,8 @@ func TestMemoryLimitWithLaggingOldConsumers(t *testing.T) {
 	})
 }
 
-// catchUpByFetchV0 fetches all partitions in a fixed order, as old consumers do, until each has reached the offset end.
+// catchUpByFetchV0 fetches all partitions in a fixed order, as old consumers do, until each has
+// reached the offset end.
 func catchUpByFetchV0(ctx context.Context, broker *kgo.Broker, topic string, partitions int32, end int64) error {
 	var asked []kmsg.FetchRequestTopicPartition
 	for p := range partitions {

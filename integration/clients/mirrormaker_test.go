@@ -20,16 +20,16 @@ import (
 const (
 	mirrored     = 50_000
 	mirrorKeys   = 500
-	mirrorPart   = mirrored * 3 / 10 // is copied before each kill
+	mirrorPart   = mirrored * 3 / 10 // records produced before each kill
 	mirrorTopic  = "mirrored"
 	mirrorParts  = 6
 	mirrorGroup  = "mirror-makers"
 	mirrorCommit = "500" // ms
 )
 
-// TestMirrorMaker copies one cluster to another by two of Apache Kafka's own MirrorMakers, each a member of one group by ZooKeeper
-// (0.9.0.1: the first that commits what was acknowledged only); one is killed after 30 % and is back at 60 %, when the other is killed.
-// All is in the target, in the order of each key but for what was copied again, and the group's lag ends at 0.
+// Two MirrorMakers in one ZooKeeper-based group copy a topic. Version 0.9.0.1 is the first that
+// commits only acknowledged records. Each is killed in turn. Every record must arrive, in order per
+// key apart from duplicates, and the lag must reach 0.
 func TestMirrorMaker(t *testing.T) {
 	t.Parallel()
 	testtool.Need(t, testtool.Kafka090)
@@ -54,7 +54,7 @@ func TestMirrorMaker(t *testing.T) {
 	target.await(mirrorPart / 2)
 	first.Kill()
 	seed(mirrorPart, mirrorPart)
-	target.await(mirrorPart) // the one that is left goes on, and soon has the other's partitions
+	target.await(mirrorPart) // the survivor takes over the other's partitions
 	first = startMirror(t, from, to, "first again")
 	target.await(2 * mirrorPart)
 	seed(2*mirrorPart, mirrored-2*mirrorPart)
@@ -93,8 +93,8 @@ func startMirror(t *testing.T, from, to *harness.Cluster, name string) *testtool
 type mirrorTarget struct {
 	t          *testing.T
 	client     *kgo.Client
-	next       map[string]int // by key: the number that is to come first
-	copied     int            // without those that came again
+	next       map[string]int // next expected value by key
+	copied     int            // excludes duplicates
 	again      int
 	misordered map[string]string
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// TestQuotas: Kafka's tools set quotas, the old one through znodes, and real clients come to feel them.
+// Quotas set through the Kafka API or through znodes throttle real clients.
 func TestQuotas(t *testing.T) {
 	t.Parallel()
 	const rate, size, records = 1 << 20, 100 << 10, 80 // eight seconds' worth
@@ -33,7 +33,7 @@ func TestQuotas(t *testing.T) {
 		t.Errorf("Kafka 4.4's tool does not show the quota that the old one set: %s", shown)
 	}
 	value := make([]byte, size)
-	least := time.Duration(records*size-3*rate) * time.Second / rate // one is saved up, and what the last batches cost is not waited for
+	least := time.Duration(records*size-3*rate) * time.Second / rate // allow for the initial burst and the final batches
 	begun := time.Now()
 	var throttled throttleHook // a slow machine may not reach the quota
 	writer, err := kgo.NewClient(kgo.SeedBrokers(c.Brokers()...), kgo.ClientID("writer"), kgo.WithHooks(&throttled), kgo.DefaultProduceTopic("t"), kgo.ProducerBatchCompression(kgo.NoCompression()))
@@ -75,7 +75,7 @@ func TestQuotas(t *testing.T) {
 	}
 }
 
-// throttleHook notes that a client was told to wait.
+// throttleHook records whether the client was throttled.
 type throttleHook struct{ atomic.Bool }
 
 func (h *throttleHook) OnBrokerThrottle(kgo.BrokerMetadata, time.Duration, bool) { h.Store(true) }

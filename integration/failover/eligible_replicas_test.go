@@ -17,8 +17,8 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// Of three replicas with min.insync.replicas=2 one dies for good, another is killed later, and then the last one dies too. The second comes back, and leads at once
-// with every acknowledged record (KIP-966).
+// With min.insync.replicas=2, three replicas are killed in turn. The second is an eligible leader
+// replica (KIP-966): when it restarts, it leads with every acknowledged record.
 func TestEligibleReplicaLeads(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Nodes: 5, Joined: true, Properties: map[string]string{"leader.imbalance.check.interval.seconds": "1"}})
@@ -70,7 +70,7 @@ func TestEligibleReplicaLeads(t *testing.T) {
 				return err
 			}
 			p := resp.Topics[0].Partitions[0]
-			slices.Sort(p.ISR) // who was silent for a moment comes back at the end
+			slices.Sort(p.ISR) // a replica that rejoins the ISR is listed last
 			if got := fmt.Sprint(p.LeaderID, p.ISR, p.EligibleLeaderReplicas); got != state {
 				return fmt.Errorf("leader, in sync, eligible: %s, want %s", got, state)
 			}

@@ -24,7 +24,8 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// copying is a topic that copiers copy into another, in transactions with their offsets, while somebody reads the committed copies.
+// copying is an exactly-once pipeline: copiers consume one topic and produce to another in
+// transactions, while a read_committed consumer reads the result.
 type copying struct {
 	t       *testing.T
 	to      fixture.Target
@@ -34,7 +35,7 @@ type copying struct {
 	reader  *harness.CommittedReader
 }
 
-const copySuffix = "-copy" // of the name of a topic
+const copySuffix = "-copy" // appended to the source topic's name
 
 func startCopying(t *testing.T, to fixture.Target, from string) *copying {
 	t.Helper()
@@ -44,7 +45,7 @@ func startCopying(t *testing.T, to fixture.Target, from string) *copying {
 	return c
 }
 
-// copierTimeout is that of copiers' transactions.
+// copierTimeout is the copiers' transaction timeout.
 const copierTimeout = 10 * time.Second
 
 // goCopier is the copier of package member; shape, when given, edits its options.
@@ -57,7 +58,7 @@ func goCopier(kind string, shape func(*member.Options)) consumers.Client {
 	})
 }
 
-// javaCopier is the same by Apache Kafka 4.4's clients.
+// javaCopier is a copier that uses the clients of Apache Kafka 4.4.
 var javaCopier = consumers.Client{Name: "Java copier", Command: func(t *testing.T, j consumers.JoinConfig) *exec.Cmd {
 	return testtool.JavaCommand(context.Background(), t, testtool.Kafka44, filepath.Join("..", "java44", "Copier.java"), j.Bootstrap, j.Group, j.Topic, j.Topic+copySuffix,
 		j.Name, fmt.Sprint(j.Session.Milliseconds()), fmt.Sprint(copierTimeout.Milliseconds()))
@@ -76,7 +77,7 @@ func (c *copying) kill(m *consumers.Member) {
 	m.Kill()
 }
 
-// said returns the messages of a copier's events of a kind.
+// events returns the messages of a copier's events of a kind.
 func (c *copying) events(m *consumers.Member, event string) (messages []string) {
 	c.t.Helper()
 	_, lines := m.Received(c.t)
@@ -104,15 +105,15 @@ func (c *copying) await(m *consumers.Member, event string) string {
 	return said[0]
 }
 
-// verify waits until all is copied, ends the copiers, and compares what a reader from the first hour has received, and another one now, with the
-// source.
+// verify waits for the copy to finish and stops the copiers. It compares the source with what the
+// continuous reader and a new reader received.
 func (c *copying) verify(source []check.Record) {
 	c.t.Helper()
 	c.reader.Await(c.t, len(source))
 	outcomes := map[string]check.Outcome{}
 	for _, m := range c.copiers {
 		if !m.Killed {
-			_ = m.Stdin.Close() // it has ended: the next line tells
+			_ = m.Stdin.Close() // WaitFor reports an early exit
 			if err := m.WaitFor(time.Minute); err != nil {
 				c.t.Errorf("copier %s: %v", m.ID, err)
 			}
@@ -127,7 +128,7 @@ func (c *copying) verify(source []check.Record) {
 		for _, transaction := range committed {
 			outcomes[transaction] = check.Committed
 		}
-		c.t.Logf("%s: %d transactions committed, %d aborted; began anew after %q", m.Name, len(committed), len(aborted), c.events(m, "failed"))
+		c.t.Logf("%s: %d transactions committed, %d aborted; restarted after %q", m.Name, len(committed), len(aborted), c.events(m, "failed"))
 	}
 	late := harness.ReadCommitted(c.t, c.to.Brokers, c.into, "late reader")
 	var faults []check.Fault
@@ -142,8 +143,9 @@ func (c *copying) verify(source []check.Record) {
 	}
 }
 
-// TestCopiersUnderFaults kills copiers, partition leaders and the Raft leader, which decides transactions, in the middle of their work. Each
-// record is in the copy once, and a reader never sees what a transaction has not committed.
+// TestCopiersUnderFaults kills copiers, partition leaders and the Raft leader, which decides
+// transactions, in the middle of their work. Each record is in the copy once, and a reader never
+// sees what a transaction has not committed.
 func TestCopiersUnderFaults(t *testing.T) {
 	t.Parallel()
 	l := underLoad(t, harness.Options{})
@@ -164,14 +166,14 @@ func TestCopiersUnderFaults(t *testing.T) {
 	for round := range rounds {
 		victim, again := r.IntN(len(working)), r.IntN(3) > 0
 		n := l.leader(round%2 == 0)
-		l.producer.AwaitAcks(t, 1+r.IntN(200)) // the moment
+		l.producer.AwaitAcks(t, 1+r.IntN(200)) // randomize the timing of the fault
 		l.lose(n, fmt.Sprintf("round %d: SIGKILL of node %d and of copier %s, which comes back by its name: %v", round, n.ID, working[victim].ID, again), func() {
 			before, after := n.Kill, func() { c.kill(working[victim]) }
 			if r.IntN(2) == 0 {
 				before, after = after, before
 			}
 			before()
-			time.Sleep(time.Duration(r.IntN(50)) * time.Millisecond) // the moment of the second
+			time.Sleep(time.Duration(r.IntN(50)) * time.Millisecond) // randomize the gap between the kills
 			after()
 		}, n.Start)
 		name := working[victim].ID
@@ -185,18 +187,18 @@ func TestCopiersUnderFaults(t *testing.T) {
 	c.verify(harness.ReadAll(t, l.Brokers(), l.topic, "source"))
 }
 
-// TestZombieCopier freezes a copier in the middle of its transaction until others have done its work. When it thaws, what it wants to commit is
-// refused.
+// TestZombieCopier freezes a copier in the middle of its transaction until others have done its
+// work. When it thaws, what it wants to commit is refused.
 func TestZombieCopier(t *testing.T) {
 	t.Parallel()
 	to := fixture.NewTarget(t)
 	admin := kadm.NewClient(harness.Client(t, to.Brokers))
 	for _, test := range []struct {
 		freeze string
-		answer string // the event that tells of the refusal
+		answer string // the event that reports the rejection
 		codes  []string
 	}{
-		// Its group has forgotten it: ILLEGAL_GENERATION or UNKNOWN_MEMBER_ID.
+		// It was removed from the group: ILLEGAL_GENERATION or UNKNOWN_MEMBER_ID.
 		{member.BeforeOffsets, "offsets", []string{"22", "25"}},
 		// Its next process has taken its transactional id: INVALID_PRODUCER_EPOCH or PRODUCER_FENCED.
 		{member.BeforeEnd, "end", []string{"47", "90"}},

@@ -18,7 +18,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// stallLimit is what a fail-over may cost on a noisy machine; what it does cost is logged.
+// stallLimit bounds the producer stall of one failover on a busy machine.
 const stallLimit = time.Minute
 
 // load is a cluster under an idempotent producer, with what was acked.
@@ -61,8 +61,8 @@ func (l *load) leader(controller bool) *harness.Node {
 	return l.Node(c)
 }
 
-// lose runs a fault that takes a node away, which lasts until all that the node led is led by others: what it may have acked
-// alone meanwhile is lost then.
+// lose injects a fault into n and undoes it only after all of n's partitions have new leaders.
+// Records that n acknowledged without replication would then be lost.
 func (l *load) lose(n *harness.Node, name string, cause, undo func()) {
 	l.t.Helper()
 	led := harness.Leaders(l.t, l.Brokers(), l.topic)
@@ -83,7 +83,7 @@ func (l *load) awaitMoved(n *harness.Node, led map[int32]int32) {
 		defer cancel()
 		req := kmsg.NewPtrMetadataRequest()
 		req.Topics = []kmsg.MetadataRequestTopic{{Topic: &l.topic}}
-		answer, err := client.SeedBrokers()[0].Request(ctx, req) // of that node itself: n may still answer clients
+		answer, err := client.SeedBrokers()[0].Request(ctx, req) // ask that node directly: n may still serve stale metadata
 		if err != nil {
 			return err
 		}
@@ -96,7 +96,7 @@ func (l *load) awaitMoved(n *harness.Node, led map[int32]int32) {
 	})
 }
 
-// fault runs one fault, waits until the producer is acked again, and logs what it cost.
+// fault injects and undoes one fault, waits for recovery, and checks the producer's longest stall.
 func (l *load) fault(name string, cause, undo func()) {
 	l.t.Helper()
 	l.producer.ResetStall()
@@ -110,7 +110,7 @@ func (l *load) fault(name string, cause, undo func()) {
 	l.t.Logf("%s: longest wait for an ack %v; all replicas in sync again %v after the fault ended", name, stall.Round(time.Millisecond),
 		time.Since(undone).Round(time.Millisecond))
 	if stall > stallLimit {
-		l.t.Errorf("%s: producers stood still for %v", name, stall)
+		l.t.Errorf("%s: the producer stalled for %v", name, stall)
 	}
 }
 
@@ -175,7 +175,8 @@ func TestProducersStartWhileBrokersStop(t *testing.T) {
 	}
 }
 
-// TestAllKilledAtOnce kills all nodes. Any two of them serve without the third, which is back later.
+// TestAllKilledAtOnce kills all nodes. Any two of them serve without the third, which is back
+// later.
 func TestAllKilledAtOnce(t *testing.T) {
 	t.Parallel()
 	l := underLoad(t, harness.Options{})
@@ -200,7 +201,8 @@ func TestAllKilledAtOnce(t *testing.T) {
 	l.verify()
 }
 
-// TestCutLeaders cuts a leader from the other nodes while clients still reach it: it must not ack what the others do not have.
+// A leader that clients can reach, but other nodes cannot, must not acknowledge unreplicated
+// records.
 func TestIsolatedLeaders(t *testing.T) {
 	t.Parallel()
 	l := underLoad(t, harness.Options{Proxied: true})
@@ -218,7 +220,7 @@ func TestIsolatedLeaders(t *testing.T) {
 	n := l.leader(true)
 	victim := l.Nodes[(n.ID+r.IntN(len(l.Nodes)-1))%len(l.Nodes)] // any but n, whose index is n.ID-1
 	l.fault(fmt.Sprintf("bytes from node %d to the Raft leader %d cut", victim.ID, n.ID), func() { l.Net.Cut(victim.Name, n.Name) }, l.Net.Heal)
-	l.fault("every link late", func() {
+	l.fault("latency on every link", func() {
 		for _, a := range l.Nodes {
 			for _, b := range l.Nodes {
 				l.Net.Delay(a.Name, b.Name, time.Duration(r.IntN(40))*time.Millisecond)
@@ -228,8 +230,8 @@ func TestIsolatedLeaders(t *testing.T) {
 	l.verify()
 }
 
-// TestLostAnswers has leaders take records and loses the answers, every second time with the leader. The producer sends the records again, and is
-// told where they have been since the first time.
+// Produce responses are dropped, and in every second round the leader is also killed. Retries must
+// be deduplicated and return the original offsets.
 func TestLostProduceResponses(t *testing.T) {
 	t.Parallel()
 	l := underLoad(t, harness.Options{Proxied: true})
@@ -248,7 +250,8 @@ func TestLostProduceResponses(t *testing.T) {
 	l.verify()
 }
 
-// awaitUnheard returns when a partition that the node leads has records on all replicas that the producer knows nothing of.
+// awaitUnacknowledged waits until a partition led by n has committed records whose acks have not
+// reached the producer.
 func (l *load) awaitUnacknowledged(n *harness.Node) {
 	l.t.Helper()
 	req := kmsg.NewPtrListOffsetsRequest()
@@ -259,7 +262,7 @@ func (l *load) awaitUnacknowledged(n *harness.Node) {
 			req.Topics[0].Partitions = append(req.Topics[0].Partitions, kmsg.ListOffsetsRequestTopicPartition{Partition: p, CurrentLeaderEpoch: -1, Timestamp: -1})
 		}
 	}
-	past := fixture.DialRaw(l.t, directAddr(n)) // the answers to it are not cut
+	past := fixture.DialRaw(l.t, directAddr(n)) // bypass the network fault
 	testtool.Eventually(l.t, harness.StartLimit, func() error {
 		resp := kmsg.NewPtrListOffsetsResponse()
 		if err := past.RoundTrip(req, resp); err != nil {
@@ -274,16 +277,17 @@ func (l *load) awaitUnacknowledged(n *harness.Node) {
 				return nil
 			}
 		}
-		return fmt.Errorf("the producer has heard of all records that node %d has: %v", n.ID, heard)
+		return fmt.Errorf("node %d has no unacknowledged records; acked offsets: %v", n.ID, heard)
 	})
 }
 
-// directly is a node's Kafka address past the proxy.
+// directAddr returns the node's Kafka address that bypasses the proxy.
 func directAddr(n *harness.Node) string {
 	return strings.TrimPrefix(n.Property("listeners"), "PLAINTEXT://")
 }
 
-// TestRacing runs the faults once on a binary with the race detector: a race ends the node and fails the test.
+// TestRacing runs the faults once on a binary with the race detector: a race ends the node and
+// fails the test.
 func TestRacing(t *testing.T) {
 	l := underLoad(t, harness.Options{Race: true})
 	n := l.leader(false)

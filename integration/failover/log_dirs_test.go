@@ -24,9 +24,9 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// TestLostLogDir: one of a broker's log.dirs goes while clients write, is still missing after a restart, and comes back. The broker leads and serves
-// all that lies elsewhere, writers go on, and no record is lost. Clients are told which replicas are offline, and the other nodes know what the directory
-// holds, also while its broker is stopped.
+// A log directory fails under load, stays missing across a restart, and returns. The broker keeps
+// serving its other replicas and no record is lost. Metadata reports the offline replicas, and
+// other nodes know the directory's replicas even while its broker is down.
 func TestLostLogDir(t *testing.T) {
 	t.Parallel()
 	c := harness.Prepare(t, harness.Options{Nodes: 3})
@@ -42,7 +42,8 @@ func TestLostLogDir(t *testing.T) {
 	p := harness.Produce(t, c.Brokers(), "t", &h, harness.ProducerOptions{Interval: time.Millisecond})
 	p.AwaitAcks(t, 100)
 	admin := kadm.NewClient(harness.Client(t, c.Brokers()))
-	// settled waits until the second directory is lost or not, and the replicas in sync on broker 1 are those of the others, or all.
+	// settled waits until DescribeLogDirs, the ISRs and the CLI all reflect whether the second
+	// directory is lost.
 	settled := func(lost bool) {
 		t.Helper()
 		testtool.Eventually(t, harness.StartLimit, func() error {
@@ -85,7 +86,7 @@ func TestLostLogDir(t *testing.T) {
 			return nil
 		})
 	}
-	// known says whether another node knows which replicas lie in the second directory.
+	// known checks that node 2 lists the replicas of the second directory.
 	known := func() error {
 		resp, err := http.Get("http://" + c.Node(2).Admin + "/v1/status")
 		if err != nil {
@@ -121,7 +122,7 @@ func TestLostLogDir(t *testing.T) {
 		}
 	}
 	must(os.Rename(second, second+".away"))
-	must(os.WriteFile(second, nil, 0o600)) // so that nobody makes it anew
+	must(os.WriteFile(second, nil, 0o600)) // a file blocks recreating the directory
 	settled(true)
 	fixture.AwaitStatus(t, one, "/readyz", http.StatusOK)
 	fixture.AwaitStatus(t, one, "/readyz?insync", http.StatusServiceUnavailable)
@@ -144,8 +145,8 @@ func TestLostLogDir(t *testing.T) {
 	h.Fail(t, final, check.NoLoss(h.Acks(), final))
 }
 
-// TestStatusShowsLostRecords: the only replica of a partition comes back without its records. It serves nobody, `cluster status` says so and fails,
-// until an operator accepts the loss.
+// When the only replica restarts without its records, the partition is unavailable and `cluster
+// status` fails until an operator forces an unclean election.
 func TestStatusShowsLostRecords(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{})
@@ -185,11 +186,12 @@ func TestStatusShowsLostRecords(t *testing.T) {
 	})
 }
 
-// A broker whose disk is full says so in /readyz, and stays ready. It takes records again by itself when there is room.
+// A broker with a full disk reports it in /readyz but stays ready. It accepts records again once
+// space is free.
 func TestReadyzReportsFullDisk(t *testing.T) {
 	t.Parallel()
 	if os.Getenv("BARNABAS_BIN") != "" {
-		t.Skip("it needs a build into which faults can be put")
+		t.Skip("needs a build with fault injection")
 	}
 	c := harness.Start(t, harness.Options{Struck: true})
 	one := c.Nodes[0]

@@ -14,8 +14,8 @@ import (
 	"github.com/barnabas-mq/barnabas/integration/harness"
 )
 
-// TestRecreatedTopics: once a client has heard that a topic was made, every broker shows that one and none an older one of its name, one
-// that stood still meanwhile not even when it wakes. Clients keep the first id that they see, and refuse the new topic for as long as they live.
+// Once a topic's recreation is acknowledged, no broker returns the old topic ID, even one that was
+// frozen meanwhile. Clients cache the first ID they see and would reject the new topic.
 func TestRecreatedTopics(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Nodes: 3})
@@ -79,7 +79,7 @@ func TestRecreatedTopics(t *testing.T) {
 		}
 		create()
 		var old [16]byte
-		for _, n := range c.Nodes { // who was told that it is made finds it everywhere
+		for _, n := range c.Nodes { // an acknowledged topic is visible on every broker
 			if old, err = shown(client.Broker(n.ID)); err != nil {
 				t.Errorf("round %d, node %d, after the topic was made: %v", round, n.ID, err)
 			}
@@ -90,7 +90,7 @@ func TestRecreatedTopics(t *testing.T) {
 		answer, asked := make(chan error), time.Now()
 		go func() {
 			got, err := shown(client.Broker(asleep.ID))
-			if err == nil && got == old && time.Since(asked) < 3*time.Second { // after that it answers with what it knows
+			if err == nil && got == old && time.Since(asked) < 3*time.Second { // after 3 s, a broker falls back to its local metadata
 				err = fmt.Errorf("it shows the topic that was deleted, %x", got)
 			} else {
 				t.Logf("round %d: %x, %v", round, got, err)
@@ -98,7 +98,7 @@ func TestRecreatedTopics(t *testing.T) {
 			}
 			answer <- err
 		}()
-		time.Sleep(100 * time.Millisecond) // the request is to wait for the node; if it comes later, the test is only milder
+		time.Sleep(100 * time.Millisecond) // queue the request at the frozen node; a late one only weakens the check
 		asleep.Resume()
 		if err := <-answer; err != nil {
 			t.Errorf("round %d, node %d: %v", round, asleep.ID, err)

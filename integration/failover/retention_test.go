@@ -16,8 +16,8 @@ import (
 	"github.com/barnabas-mq/barnabas/integration/internal/fixture"
 )
 
-// Replicas stay within retention.bytes, two segments, and what was written lately, while the partition's leader is killed and comes back. Who
-// reads within that misses nothing.
+// Across a leader failure, each replica stays below retention.bytes plus two segments plus recent
+// writes. A consumer that keeps up misses no record.
 func TestRetentionKeepsItsBounds(t *testing.T) {
 	t.Parallel()
 	retention, segment, total, lately := int64(4<<20), int64(1<<20), int64(60<<20), 10*time.Second
@@ -112,7 +112,7 @@ func TestRetentionKeepsItsBounds(t *testing.T) {
 	watch.Wait()
 	t.Logf("%d bytes within %v; the largest that each replica was: %d", total, time.Since(began), most)
 	if slices.Min(most) < retention {
-		t.Error("a replica was never as large as it may be")
+		t.Error("a replica never reached retention.bytes")
 	}
 }
 

@@ -24,8 +24,9 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// transactionSteps are the requests of a transaction. With an epoch for each transaction (KIP-890) brokers add groups by themselves. AddPartitionsToTxn is not
-// here: when it gets no answer, the client gives the transaction up.
+// transactionSteps are the requests of a transaction. With an epoch for each transaction (KIP-890)
+// brokers add groups by themselves. AddPartitionsToTxn is not here: when it gets no answer, the
+// client gives the transaction up.
 var transactionSteps = []struct {
 	key     kmsg.Key
 	old     bool // only without KIP-890
@@ -35,20 +36,20 @@ var transactionSteps = []struct {
 	{kmsg.AddOffsetsToTxn, true, "AddOffsetsToTxn"}, {kmsg.TxnOffsetCommit, false, "TxnOffsetCommit"}, {kmsg.EndTxn, false, "EndTxn"},
 }
 
-// crossing is where clients stand, each with one request that it is about to send, until all are there.
+// requestBarrier holds one request of each client until all clients have reached theirs.
 type requestBarrier struct {
 	arrived chan struct{}
-	send    chan struct{} // closed: the requests go out; their answers do not arrive
-	over    chan struct{} // closed: their connections break
+	send    chan struct{} // closed to send the requests; responses are withheld
+	over    chan struct{} // closed to break the connections
 }
 
-// stoppedConn is a connection of a client that stops before its first request of a kind.
+// stoppedConn blocks at the barrier before the client's first request with the given API key.
 type stoppedConn struct {
 	net.Conn
 	at      *requestBarrier
 	key     kmsg.Key
-	stopped *atomic.Bool // the client, on any connection
-	here    atomic.Bool  // on this one
+	stopped *atomic.Bool // the client has reached the barrier on some connection
+	here    atomic.Bool  // it did so on this connection
 }
 
 func (c *stoppedConn) Write(b []byte) (int, error) {
@@ -64,12 +65,13 @@ func (c *stoppedConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	if c.here.Load() {
 		<-c.at.over
-		return 0, &net.OpError{Op: "read", Net: "tcp", Err: syscall.ECONNRESET} // after an end in good order the client would ask for a login
+		return 0, &net.OpError{Op: "read", Net: "tcp", Err: syscall.ECONNRESET} // the client would interpret EOF as missing SASL
 	}
 	return n, err
 }
 
-// repeat asks until the answer is no reason to ask again. A client's own requests of these kinds are given up with their connection.
+// repeat retries after connection errors and retriable error codes. franz-go does not retry these
+// raw requests after connection loss.
 func repeat(ctx context.Context, what string, ask func() (code int16, err error)) error {
 	for {
 		code, err := ask()
@@ -89,7 +91,8 @@ func repeat(ctx context.Context, what string, ask func() (code int16, err error)
 	}
 }
 
-// transfer writes a record named like its group, and commits that with an offset of the group, in one transaction.
+// transfer writes a record named like its group, and commits that with an offset of the group, in
+// one transaction.
 func transfer(ctx context.Context, client *kgo.Client, topic kadm.TopicDetail, name string, old bool) error {
 	if err := client.BeginTransaction(); err != nil {
 		return err
@@ -137,8 +140,9 @@ func transfer(ctx context.Context, client *kgo.Client, topic kadm.TopicDetail, n
 	})
 }
 
-// TestCoordinatorLostInTransactions kills the Raft leader, which decides transactions, at every request of a transaction at once: one producer is at each, of both
-// kinds. First the requests are on their way and the answers get lost, then the requests come when it is dead. Each transaction is committed once, with its offset.
+// One producer waits at each request of a transaction, with and without KIP-890, while the
+// coordinator (the Raft leader) is killed. In the first round the responses are lost; in the second
+// the requests follow the kill. Each transaction commits exactly once, with its offset.
 func TestCoordinatorLostInTransactions(t *testing.T) {
 	t.Parallel()
 	const topic = "transfers"
@@ -193,7 +197,7 @@ func TestCoordinatorLostInTransactions(t *testing.T) {
 		leader := c.Node(harness.Controller(t, c.Brokers()))
 		if when == "answers lost" {
 			close(at.send)
-			time.Sleep(time.Duration(r.IntN(50)) * time.Millisecond) // the moment
+			time.Sleep(time.Duration(r.IntN(50)) * time.Millisecond) // randomize the timing of the fault
 			leader.Kill()
 		} else {
 			leader.Kill()

@@ -21,7 +21,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// outcomes is what the writers of transactions were told.
+// outcomes records each transaction's outcome as its producer saw it.
 type outcomes struct {
 	mu sync.Mutex
 	of map[string]check.Outcome
@@ -43,11 +43,12 @@ func (o *outcomes) count() (n map[check.Outcome]int) {
 	return n
 }
 
-// write writes one transaction after the other until ctx ends, each with a record for every partition. Every fourth it aborts.
+// write writes one transaction after the other until ctx ends, each with a record for every
+// partition. Every fourth it aborts.
 func (o *outcomes) write(ctx context.Context, client *kgo.Client, topic string) error {
 	for n := 0; ctx.Err() == nil; n++ {
 		if err := client.BeginTransaction(); err != nil {
-			return err // a client does not survive all that happens here
+			return err // some faults are fatal to the client
 		}
 		transaction := rand.Text()
 		var records []*kgo.Record
@@ -66,17 +67,17 @@ func (o *outcomes) write(ctx context.Context, client *kgo.Client, topic string) 
 			o.note(transaction, check.Committed)
 		case err == nil:
 			o.note(transaction, check.Aborted)
-		default: // this ends whatever the last request came to
+		default: // the outcome is unknown; abort to reset the client
 			if err = client.EndTransaction(context.Background(), kgo.TryAbort); err != nil {
-				return fmt.Errorf("the client cannot go on after transaction %s: %w", transaction, err)
+				return fmt.Errorf("the client cannot continue after transaction %s: %w", transaction, err)
 			}
 		}
 	}
 	return nil
 }
 
-// TestOutcomesOverKilledLeaders kills the Raft leader again and again between the outcome of transactions and their markers, half of the times when it
-// has decided what nobody has heard. Each transaction ends one way, in all its partitions.
+// The Raft leader is killed repeatedly while transactions complete, in half the rounds with its
+// responses dropped. Each transaction must have the same outcome in all its partitions.
 func TestOutcomesOverKilledLeaders(t *testing.T) {
 	t.Parallel()
 	const topic, writers = "outcomes", 4
@@ -102,7 +103,7 @@ func TestOutcomesOverKilledLeaders(t *testing.T) {
 					client.Close()
 				}
 				if err != nil {
-					t.Logf("writer %d begins anew: %v", n, err)
+					t.Logf("writer %d restarts: %v", n, err)
 				}
 			}
 		})
@@ -117,9 +118,9 @@ func TestOutcomesOverKilledLeaders(t *testing.T) {
 		})
 		leader := c.Node(harness.Controller(t, c.Brokers()))
 		if round%2 == 0 {
-			c.Net.Cut(leader.Name, "client") // requests arrive, answers do not
+			c.Net.Cut(leader.Name, "client") // drop responses only
 		}
-		time.Sleep(time.Duration(r.IntN(100)) * time.Millisecond) // the moment
+		time.Sleep(time.Duration(r.IntN(100)) * time.Millisecond) // randomize the timing of the fault
 		leader.Kill()
 		c.Net.Heal()
 		leader.Start()
@@ -136,7 +137,7 @@ func TestOutcomesOverKilledLeaders(t *testing.T) {
 	}
 }
 
-// writer is a transactional producer of which a test sends each request by itself.
+// writer is a transactional producer that the test drives one request at a time.
 type writer struct {
 	conn         *fixture.RawConn   // to the leader of the partition
 	all          []*fixture.RawConn // one of them is to the coordinator
@@ -155,7 +156,8 @@ func (w *writer) begin() {
 	w.pid, w.epoch = resp.ProducerID, resp.ProducerEpoch
 }
 
-// must asks until the cluster is ready to answer, and fails the test on an error that a client does not ask again after.
+// must sends a request, trying each broker on NOT_COORDINATOR. It retries retriable errors and
+// fails the test on others.
 func (w *writer) must(req kmsg.Request, resp kmsg.Response, code func() int16) {
 	w.conn.T.Helper()
 	testtool.Eventually(w.conn.T, harness.StartLimit, func() (err error) {
@@ -174,7 +176,7 @@ func (w *writer) must(req kmsg.Request, resp kmsg.Response, code func() int16) {
 	})
 }
 
-// add names the partition, as producers do before version 12 of Produce.
+// add sends AddPartitionsToTxn, which producers need before Produce v12.
 func (w *writer) add() {
 	if w.produce >= 12 {
 		return
@@ -186,7 +188,7 @@ func (w *writer) add() {
 	w.must(req, resp, func() int16 { return resp.Topics[0].Partitions[0].ErrorCode })
 }
 
-// record makes the request for the producer's next record, which is all of its transaction.
+// record builds a transactional Produce request with the next sequence number.
 func (w *writer) record(value string) *kmsg.ProduceRequest {
 	req := fixture.ProduceRequest(w.topic, 0, fixture.Batch([][]byte{[]byte(value)}, func(b *kmsg.RecordBatch) {
 		b.Attributes |= 1 << 4 // transactional
@@ -212,7 +214,8 @@ func (w *writer) finish(commit bool) {
 	}
 }
 
-// awaitMarker returns when the partition's leader has ended the first transaction. The coordinator answers before that.
+// awaitMarker waits until the leader has written the first transaction's marker, which happens
+// after EndTxn returns.
 func (w *writer) awaitMarker() {
 	req := &kmsg.ListOffsetsRequest{Version: 2, ReplicaID: -1, IsolationLevel: 1,
 		Topics: []kmsg.ListOffsetsRequestTopic{{Topic: w.topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{{Timestamp: -1}}}}}
@@ -226,18 +229,19 @@ func (w *writer) awaitMarker() {
 	})
 }
 
-// TestLateProduce holds a producer's record back in the network until its transaction was aborted, and lets it go then, or when the next one is open. The
-// record is refused, and readers go on.
+// A Produce request is delayed until its transaction has aborted, or until the next one is open. It
+// must be rejected and must not block read_committed consumers.
 func TestLateProduce(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Nodes: 3, Proxied: true})
 	for _, test := range []struct {
 		name         string
 		produce, end int16
-		within       bool // the next transaction
+		within       bool // deliver it during the next transaction
 		want         int16
 	}{
-		// An old producer has the same epoch in both transactions: its record is taken for one of the next if that has the partition, as in Kafka.
+		// Before KIP-890 both transactions have the same epoch. As in Kafka, a late record would join the
+		// next transaction, so that case is omitted.
 		{"old producer, between transactions", 11, 4, false, kerr.InvalidTxnState.Code},
 		{"between transactions", 12, 5, false, kerr.InvalidProducerEpoch.Code},
 		{"within the next transaction", 12, 5, true, kerr.InvalidProducerEpoch.Code},
@@ -259,7 +263,7 @@ func TestLateProduce(t *testing.T) {
 			late := w.record("late")
 			network.WriteRequest(late)
 			w.finish(false)
-			w.awaitMarker() // a record that comes before it is taken, and aborted
+			w.awaitMarker() // before the marker, the record would be appended and aborted
 			if test.within {
 				w.write("next")
 			}
@@ -272,9 +276,9 @@ func TestLateProduce(t *testing.T) {
 				t.Errorf("the late record was answered with %v, want %v", kerr.ErrorForCode(code), kerr.ErrorForCode(test.want))
 			}
 			if !test.within {
-				reader.AwaitEnd(t) // fails if the record has opened a transaction that nobody ends
+				reader.AwaitEnd(t) // fails if the record caused a hanging transaction
 				if w.end < 5 {
-					w.begin() // as a client does that has lost a record
+					w.begin() // bump the epoch, as a client does after a failed record
 					w.sequence = 0
 				}
 				w.add()
@@ -290,8 +294,8 @@ func TestLateProduce(t *testing.T) {
 	}
 }
 
-// An old producer asks a frozen coordinator to commit, gives up, and commits at the next one. The first wakes up within the producer's next transaction, and
-// still takes itself for the coordinator. It does not commit that one.
+// A pre-KIP-890 producer sends EndTxn to a frozen coordinator and retries at its successor. The old
+// coordinator resumes during the next transaction and must not commit that one.
 func TestLateEndAtAThawedCoordinator(t *testing.T) {
 	t.Parallel()
 	const topic = "late-end"
@@ -319,5 +323,5 @@ func TestLateEndAtAThawedCoordinator(t *testing.T) {
 	}
 	c.AwaitServing()
 	w.all = append(w.all, fixture.DialRaw(t, first.Kafka))
-	w.finish(false) // which a committed transaction refuses
+	w.finish(false) // the abort fails if the transaction was committed
 }

@@ -40,7 +40,7 @@ func (v verdict) has(rule string) bool {
 	return false
 }
 
-// verify judges a cluster while something happens to it.
+// verify runs `barnabas verify` concurrently with meanwhile and returns its verdict.
 func verify(t *testing.T, meanwhile func(), args ...string) (v verdict, passed bool) {
 	t.Helper()
 	cmd := exec.Command(harness.Binary(t, false), append([]string{"verify", "-o", "json"}, args...)...)
@@ -60,13 +60,13 @@ func verify(t *testing.T, meanwhile func(), args ...string) (v verdict, passed b
 	return v, err == nil
 }
 
-// A checker that calls a sound broker wrong is wrong: also that of others.
+// verify reports no false positives on barnabas under kills, or on Apache Kafka.
 func TestVerifyPassesCorrectClusters(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Nodes: 3})
 	v, passed := verify(t, func() {
 		for _, n := range c.Nodes {
-			time.Sleep(3 * time.Second) // of load on whole clusters in between
+			time.Sleep(3 * time.Second) // run load on the healthy cluster between kills
 			n.Kill()
 			n.Start()
 			c.AwaitServing()
@@ -93,7 +93,7 @@ func TestVerifyPassesCorrectClusters(t *testing.T) {
 	})
 }
 
-// Somebody deletes records behind the producers' backs.
+// Records deleted during the run are reported as lost.
 func TestVerifyFindsLostRecords(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Nodes: 1})
@@ -118,7 +118,7 @@ func TestVerifyFindsLostRecords(t *testing.T) {
 	}
 }
 
-// A cluster that refuses the load has broken no promise. verify says what to do, and leaves no topic.
+// If the cluster rejects the workload, verify prints the remedy and leaves no topics behind.
 func TestVerifyExplainsSetupFailures(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Properties: map[string]string{
@@ -149,7 +149,8 @@ func TestVerifyExplainsSetupFailures(t *testing.T) {
 	})
 }
 
-// A stranger comes to the group by ZooKeeper and goes, until it has had more rebalances than the other groups need to form.
+// An extra consumer joins and leaves the ZooKeeper-based group until the rebalance count exceeds
+// what the other groups' startup explains.
 func TestVerifyCountsRebalancesByZooKeeper(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{})
@@ -172,13 +173,13 @@ func TestVerifyCountsRebalancesByZooKeeper(t *testing.T) {
 			err = stranger.Run(visit)
 		}
 		if n := run.Numbers().Rebalances; n < 5 {
-			return fmt.Errorf("%d rebalances; the stranger: %v", n, err)
+			return fmt.Errorf("%d rebalances; extra consumer: %v", n, err)
 		}
 		return nil
 	})
 }
 
-// The load ends although nobody answers its producers, and tells what it has found.
+// verify finishes and reports its findings even if no broker responds.
 func TestVerifyEndsWhenTheClusterIsGone(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{})
@@ -199,7 +200,7 @@ func TestVerifyEndsWhenTheClusterIsGone(t *testing.T) {
 	select {
 	case <-ended:
 	case <-time.After(harness.StartLimit):
-		t.Fatal("it does not end")
+		t.Fatal("Finish did not return")
 	}
 	if err == nil || !strings.Contains(v.String(), "is not known") || !slices.ContainsFunc(v.Faults, func(f check.Fault) bool { return f.Rule == "stands still" }) {
 		t.Errorf("%v: %v", err, v)

@@ -12,8 +12,8 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// A voter whose directory was emptied must not vote: with two of three emptied, their blank logs would be the majority, and
-// every topic would be gone. It ends and says why; a cluster that is new as a whole starts all the same.
+// A voter with a wiped directory must not vote: two empty logs would form a majority and erase all
+// topics. It exits with an explanation.
 func TestEmptiedVoter(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Nodes: 3})
@@ -31,9 +31,9 @@ func TestEmptiedVoter(t *testing.T) {
 	if log := one.Log(20); !strings.Contains(log, "restore its data directory") {
 		t.Errorf("node 1 does not say why it ended:\n%s", log)
 	}
-	harness.CreateTopic(t, []string{two.Kafka, three.Kafka}, "later", 1, 2, nil) // the others go on
+	harness.CreateTopic(t, []string{two.Kafka, three.Kafka}, "later", 1, 2, nil) // the others keep their quorum
 
-	// Two of three have lost everything: the third cannot decide alone, and they do not decide without it.
+	// With two of three voters wiped, they must wait instead of forming a new quorum.
 	three.Stop()
 	wipe(two)
 	one.Start()

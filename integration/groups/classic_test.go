@@ -20,7 +20,8 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// flock is the members of one classic group, what each one owns by its own word, and the newest acked commits.
+// trackedGroup runs franz-go members of one group, and records their assignments and acknowledged
+// commits.
 type trackedGroup struct {
 	t       *testing.T
 	brokers []string
@@ -94,7 +95,7 @@ func (f *trackedGroup) poll(ctx context.Context, name string, client *kgo.Client
 	commit, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	if err := client.CommitUncommittedOffsets(commit); err != nil {
-		return // a rebalance or a fail-over: what was read is read again
+		return // rebalance or failover: the records will be redelivered
 	}
 	committed := client.CommittedOffsets()[f.topic]
 	f.mu.Lock()
@@ -106,7 +107,7 @@ func (f *trackedGroup) poll(ctx context.Context, name string, client *kgo.Client
 	}
 }
 
-// settled says why not every partition has exactly one owner among the members.
+// settled checks that every partition has exactly one owner and every member owns a partition.
 func (f *trackedGroup) settled(members int, partitions int32) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -129,7 +130,7 @@ func (f *trackedGroup) settled(members int, partitions int32) error {
 	return nil
 }
 
-// checkCommits compares what the cluster says was committed with what it acknowledged.
+// checkCommits fails the test if an acknowledged commit was lost.
 func (f *trackedGroup) checkCommits() {
 	f.t.Helper()
 	f.mu.Lock()
@@ -152,8 +153,8 @@ func (f *trackedGroup) checkCommits() {
 	})
 }
 
-// TestClassicGroupLosesItsCoordinator: members of a classic group come and go while their coordinator is killed, again and
-// again. The group is whole each time, generations rise, no acknowledged commit is lost and no record unread.
+// Members join and leave while the coordinator is repeatedly killed. The group stabilizes each
+// time, generations never decrease, no acknowledged commit is lost, and every record is consumed.
 func TestClassicGroupLosesItsCoordinator(t *testing.T) {
 	t.Parallel()
 	for name, balancer := range map[string]kgo.GroupBalancer{"eager": kgo.RangeBalancer(), "cooperative": kgo.CooperativeStickyBalancer()} {
@@ -161,7 +162,7 @@ func TestClassicGroupLosesItsCoordinator(t *testing.T) {
 	}
 }
 
-// TestConsumerGroupLosesItsCoordinator is the same for members by KIP-848.
+// TestConsumerGroupLosesItsCoordinator runs the same faults against KIP-848 members.
 func TestConsumerGroupLosesItsCoordinator(t *testing.T) {
 	t.Parallel()
 	loseCoordinators(t, kgo.CooperativeStickyBalancer(), kgo.ServerSideBalancer())
@@ -169,7 +170,7 @@ func TestConsumerGroupLosesItsCoordinator(t *testing.T) {
 
 func loseCoordinators(t *testing.T, balancer kgo.GroupBalancer, more ...kgo.Opt) {
 	const partitions, members = 12, 6
-	rounds := 2 // each step by itself: TestCoordinatorLost
+	rounds := 2 // TestCoordinatorLost covers the individual protocol steps
 	if fixture.Long() {
 		rounds = 30
 	}
@@ -185,7 +186,7 @@ func loseCoordinators(t *testing.T, balancer kgo.GroupBalancer, more ...kgo.Opt)
 	}
 	settle := func(begun time.Time, what string) {
 		testtool.Eventually(t, harness.StartLimit, func() error { return f.settled(members, partitions) })
-		t.Logf("%s: whole after %v", what, time.Since(begun).Round(time.Millisecond))
+		t.Logf("%s: stable after %v", what, time.Since(begun).Round(time.Millisecond))
 	}
 	settle(time.Now(), "start")
 	for round := range rounds {
@@ -226,8 +227,8 @@ func loseCoordinators(t *testing.T, balancer kgo.GroupBalancer, more ...kgo.Opt)
 	t.Logf("%d records, %d read twice or more", acks, reads-acks)
 }
 
-// TestConsoleConsumersInGroups: the console consumers of 1.1.1 and 4.4 and librdkafka's share a group's records, and the group
-// tools of both ages show, reset and delete it.
+// The console consumers of Kafka 1.1.1 and 4.4, and kcat, consume in groups. Both versions of
+// kafka-consumer-groups can describe, reset and delete groups.
 func TestConsoleConsumersInGroups(t *testing.T) {
 	t.Parallel()
 	to := fixture.NewTarget(t)

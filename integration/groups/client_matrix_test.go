@@ -14,9 +14,8 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// TestMembersOfEveryDialect has groups of two of each old client, and then of each new one, side by side on one cluster: both
-// members own a share, read everything and commit it; one is killed; the other takes all over and reads on where the
-// commits say.
+// For each client library, two members share a topic, consume it and commit. One is killed, and the
+// other must take over from the committed offsets.
 func TestTakeoverWithEveryClient(t *testing.T) {
 	t.Parallel()
 	for name, dialects := range map[string][]consumers.Client{
@@ -70,7 +69,7 @@ func membersOn(t *testing.T, to fixture.Target, dialects []consumers.Client) {
 			alone(g, func() error { return g.CheckAssigned(conn, admin, 2) })
 		}
 	}
-	each("whole", func(g *consumers.Group) error { return g.CheckAssigned(conn, admin, 2) })
+	each("assigned", func(g *consumers.Group) error { return g.CheckAssigned(conn, admin, 2) })
 	each("all read", func(g *consumers.Group) error { return g.CheckReceived(t, 0, fixture.PerPartition, g.Members...) })
 	each("all committed", func(g *consumers.Group) error { return g.CheckCommitted(admin, fixture.PerPartition) })
 	before := map[*consumers.Group]int{}
@@ -82,7 +81,7 @@ func membersOn(t *testing.T, to fixture.Target, dialects []consumers.Client) {
 		fixture.Fill(t, to.Brokers, g.ID, fixture.PerPartition, 2*fixture.PerPartition)
 	}
 	each("taken over", func(g *consumers.Group) error { return g.CheckAssigned(conn, admin, 1) })
-	each("read on", func(g *consumers.Group) error {
+	each("resumed", func(g *consumers.Group) error {
 		return g.CheckReceived(t, fixture.PerPartition, 2*fixture.PerPartition, g.Members[1])
 	})
 	each("committed", func(g *consumers.Group) error { return g.CheckCommitted(admin, 2*fixture.PerPartition) })

@@ -18,20 +18,20 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// shortSessions are nodes on which a member of a consumer group that is silent is taken out as soon as a classic one of 6 s.
+// shortSessions starts a cluster whose KIP-848 session timeout is 6 s, like that of the classic
+// test members.
 func shortSessions(t *testing.T) fixture.Target {
 	c := harness.Start(t, harness.Options{Nodes: 3, Properties: map[string]string{"group.consumer.session.timeout.ms": "6000"}})
 	return fixture.Target{Cluster: c, Brokers: c.Brokers(), Bootstrap: c.Bootstrap(), ZooKeeper: c.ZooKeeper(), Replicas: 3}
 }
 
-// TestConsumerMembersOfEveryDialect has groups of two of each client of the newer protocol (KIP-848) on one cluster; see
-// TestMembersOfEveryDialect.
+// TestTakeoverWithEveryKIP848Client repeats TestTakeoverWithEveryClient for the consumer protocol.
 func TestTakeoverWithEveryKIP848Client(t *testing.T) {
 	t.Parallel()
 	membersOn(t, shortSessions(t), consumers.KIP848Clients())
 }
 
-// rolled is a group whose members are replaced one by one.
+// rollingGroup is a group whose members are replaced one by one.
 type rollingGroup struct {
 	t      *testing.T
 	to     fixture.Target
@@ -41,11 +41,11 @@ type rollingGroup struct {
 	alive  []*consumers.Member
 	n      int
 
-	written int // to each partition
+	written int // records per partition
 }
 
-// replace starts a member of a dialect, waits until all of the topic is held by the members that there should be then, and stops the oldest.
-// Records are sent while each change is under way.
+// replace adds a member and then stops the oldest. It produces during both rebalances and waits for
+// each to finish.
 func (r *rollingGroup) replace(d consumers.Client) {
 	r.t.Helper()
 	r.n++
@@ -127,8 +127,8 @@ func (r *rollingGroup) wantType(kind string) {
 	}
 }
 
-// TestGroupRollsToConsumersAndBack moves a group of Java 4.4 members of the classic protocol to the consumer protocol and back, member by
-// member, while records are produced: each record arrives, the group is what Kafka says it is at each step.
+// Java 4.4 members migrate one by one from the classic to the consumer protocol and back, under
+// load. Every record arrives, and at each step the group has the type that it would have in Kafka.
 func TestGroupRollsToConsumersAndBack(t *testing.T) {
 	t.Parallel()
 	to := shortSessions(t)
@@ -178,7 +178,8 @@ func TestGroupRollsToConsumersAndBack(t *testing.T) {
 	t.Logf("%d records, %d of them more than once", len(seen), again)
 }
 
-// described has the tools of an old and a new Kafka show the group with the partitions of its members, and list it.
+// verifyTools checks that kafka-consumer-groups 1.1.1 and 4.4 describe the group, and that 4.4
+// lists it with the given type.
 func (r *rollingGroup) verifyTools(kind string) {
 	r.t.Helper()
 	for _, tool := range []testtool.Tool{testtool.Kafka44, testtool.Kafka111} {

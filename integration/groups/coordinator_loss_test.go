@@ -17,10 +17,10 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 )
 
-// lostFault takes the coordinator away.
+// lostFault is a way to lose the coordinator.
 type lostFault struct {
 	name  string
-	late  bool // what members send at their step is sent before the fault, not into it
+	late  bool // members send their requests just before the fault instead of after it
 	begin func(c *harness.Cluster, victim *harness.Node)
 	end   func(c *harness.Cluster, victim *harness.Node)
 }
@@ -42,10 +42,10 @@ var lostFaults = []lostFault{
 	{"cut off", false, func(c *harness.Cluster, n *harness.Node) {
 		others(c, n, func(o string) { c.Net.Isolate(n.Name, o) })
 	}, heal},
-	{"deaf", false, func(c *harness.Cluster, n *harness.Node) {
+	{"inbound blocked", false, func(c *harness.Cluster, n *harness.Node) {
 		others(c, n, func(o string) { c.Net.Cut(o, n.Name) })
 	}, heal},
-	{"dumb", false, func(c *harness.Cluster, n *harness.Node) {
+	{"outbound blocked", false, func(c *harness.Cluster, n *harness.Node) {
 		others(c, n, func(o string) { c.Net.Cut(n.Name, o) })
 	}, heal},
 }
@@ -53,7 +53,7 @@ var lostFaults = []lostFault{
 // lostSteps are the steps of all protocols at which the coordinator is lost.
 var lostSteps = []struct {
 	name  string
-	brief bool // the step lasts for a moment: the group comes there last
+	brief bool // the state is short-lived, so the scenario starts last
 	play  func(*scenario)
 }{
 	{"classic: FindCoordinator", false, lostFind},
@@ -70,16 +70,16 @@ var lostSteps = []struct {
 	{"cooperative: JoinGroup of the second phase, all but one wait", false, lostSecondJoin},
 	{"cooperative: SyncGroup of the second phase is under way", false, lostSecondSync},
 	{"consumer: the first heartbeat", false, func(s *scenario) { lostFirstBeat(s, s.consumer) }},
-	{"consumer: the word that partitions were given up is under way", false, func(s *scenario) { lostRevoked(s, s.consumer, true) }},
-	{"consumer: given up, not yet given to the next", false, func(s *scenario) { lostRevoked(s, s.consumer, false) }},
+	{"consumer: revocation acknowledgment in flight", false, func(s *scenario) { lostRevoked(s, s.consumer, true) }},
+	{"consumer: revoked, not yet reassigned", false, func(s *scenario) { lostRevoked(s, s.consumer, false) }},
 	{"consumer: leaving", false, func(s *scenario) { lostConsumerLeave(s, s.consumer) }},
-	{"consumer: the word that a static member goes for a while is under way", false, func(s *scenario) { lostAway(s, s.consumer, true) }},
+	{"consumer: temporary leave in flight", false, func(s *scenario) { lostAway(s, s.consumer, true) }},
 	{"consumer: a static member is away", false, func(s *scenario) { lostAway(s, s.consumer, false) }},
 	{"streams: the first heartbeat", false, func(s *scenario) { lostFirstBeat(s, s.streamsMember) }},
-	{"streams: the word that tasks were given up is under way", false, func(s *scenario) { lostRevoked(s, s.streamsMember, true) }},
-	{"streams: given up, not yet given to the next", false, func(s *scenario) { lostRevoked(s, s.streamsMember, false) }},
+	{"streams: revocation acknowledgment in flight", false, func(s *scenario) { lostRevoked(s, s.streamsMember, true) }},
+	{"streams: revoked, not yet reassigned", false, func(s *scenario) { lostRevoked(s, s.streamsMember, false) }},
 	{"streams: leaving", false, func(s *scenario) { lostConsumerLeave(s, s.streamsMember) }},
-	{"streams: the word that a static member goes for a while is under way", false, func(s *scenario) { lostAway(s, s.streamsMember, true) }},
+	{"streams: temporary leave in flight", false, func(s *scenario) { lostAway(s, s.streamsMember, true) }},
 	{"streams: a static member is away", false, func(s *scenario) { lostAway(s, s.streamsMember, false) }},
 	{"znodes: registration, the settle window is open", true, lostSettle},
 	{"znodes: registration is held for a generation", false, func(s *scenario) { lostRegister(s, false) }},
@@ -94,9 +94,9 @@ var lostSteps = []struct {
 	{"mixed: a classic member waits for an old one", false, lostToClassic},
 }
 
-// TestCoordinatorLost takes the coordinator away at every step of every protocol at once: one group at each step, one fault for all. The
-// members find the next one, the group is stable again, generations rise, no commit of an old one is taken, by the next coordinator nor by
-// the one before when it comes back, and no session of a znode consumer ends.
+// TestCoordinatorLost stops one group at each step of each protocol and then fails their
+// coordinator. Every group must stabilize with increasing generations. Neither coordinator may
+// accept a stale commit, and no ZooKeeper session may expire.
 func TestCoordinatorLost(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Nodes: 3, Proxied: true})
@@ -110,7 +110,7 @@ func TestCoordinatorLost(t *testing.T) {
 			loseCoordinator(t, c, details[scenarioTopic].ID, i)
 		})
 		if t.Failed() {
-			return // the cluster may not be whole
+			return // the cluster may not have recovered
 		}
 	}
 }
@@ -138,7 +138,7 @@ func loseCoordinator(t *testing.T, c *harness.Cluster, topic [16]byte, fault int
 		longest = max(longest, s.settled)
 		t.Logf("%-62s stable %6v after the election %s", s.name, s.settled.Round(time.Millisecond), s.note)
 	}
-	t.Logf("%s: the next coordinator led %v after it, was named %v after that; all stable %v after the election, goal 3 s (this process was late by %v); whole again in %v, all in %v",
+	t.Logf("%s: new coordinator after %v, discovered %v later; all stable %v after the election, goal 3 s (scheduling delay %v); cluster recovered in %v, total %v",
 		f.name, st.led.Sub(st.began).Round(time.Millisecond), st.found.Sub(st.led).Round(time.Millisecond), longest.Round(time.Millisecond),
 		slow.Round(time.Millisecond), time.Since(played).Round(time.Millisecond), time.Since(begun).Round(time.Millisecond))
 	if limit := 10*time.Second + 5*slow; longest > limit {
@@ -148,7 +148,8 @@ func loseCoordinator(t *testing.T, c *harness.Cluster, topic [16]byte, fault int
 
 // ---- classic ----
 
-// beyond has the group go on to another generation, and a commit of the one before refused.
+// verifyGenerationFencing forces a rebalance and checks that a commit of the previous generation is
+// rejected.
 func verifyGenerationFencing(s *scenario, members ...*classic) {
 	m := members[0]
 	id, old := m.identity()
@@ -159,7 +160,7 @@ func verifyGenerationFencing(s *scenario, members ...*classic) {
 	m.resubscribe()
 	s.stable(len(members), func() error {
 		if _, now := m.identity(); now <= old {
-			return fmt.Errorf("generation %d goes on", old)
+			return fmt.Errorf("still in generation %d", old)
 		}
 		return sameGeneration(members...)()
 	})
@@ -177,7 +178,7 @@ func lostFind(s *scenario) {
 	req := kmsg.NewPtrFindCoordinatorRequest()
 	req.Version, req.CoordinatorKey = 3, s.group
 	p := s.peer()
-	p.ask(req) // at the one that is lost, unless the next is known
+	p.ask(req) // goes to the failed coordinator unless its successor is known
 	p.close()
 	a := s.classic("a").start()
 	s.stable(1, sameGeneration(a))
@@ -188,7 +189,7 @@ func lostFirstJoin(s *scenario) {
 	a := s.classic("a").start()
 	p := s.peer()
 	s.until("a member waits", func() error {
-		if a.joinCount() > 0 { // it was let in while nobody looked
+		if a.joinCount() > 0 { // the join completed between polls
 			return nil
 		}
 		return s.described(p, "PreparingRebalance", 1)
@@ -220,7 +221,8 @@ func lostAllButOne(s *scenario) {
 	verifyGenerationFencing(s, a, b, c)
 }
 
-// lostSync: sent tells whether the leader's assignment is on its way, or the leader still thinks.
+// lostSync fails the coordinator during SyncGroup. If sent, the leader's request is in flight;
+// otherwise it follows the election.
 func lostSync(s *scenario, sent bool) {
 	all := []*classic{s.classic("a"), s.classic("b"), s.classic("c")}
 	for _, m := range all {
@@ -299,8 +301,8 @@ func lostLeave(s *scenario) {
 	verifyGenerationFencing(s, a, b)
 }
 
-// lostStatic: members that come back as the instances that they were have what they had, and nobody else notices. Who comes as they were
-// before is fenced.
+// lostStatic checks that restarted static members regain their partitions without a rebalance, and
+// that their old member IDs are fenced.
 func lostStatic(s *scenario) {
 	all := []*classic{s.classic("a"), s.classic("b"), s.classic("c")}
 	static(all...)
@@ -342,7 +344,8 @@ func lostStatic(s *scenario) {
 	verifyGenerationFencing(s, all...)
 }
 
-// fenced has who was replaced ask as it did before: each time it hears that it was fenced.
+// fenced checks that Heartbeat, SyncGroup and JoinGroup with a replaced member ID get
+// FENCED_INSTANCE_ID.
 func (s *scenario) fenced(m *classic, memberID string, generation int32) {
 	p := s.peer()
 	defer p.close()
@@ -360,9 +363,10 @@ func (s *scenario) fenced(m *classic, memberID string, generation int32) {
 	}
 }
 
-// ---- classic, by two phases (KIP-429) ----
+// ---- cooperative (KIP-429) ----
 
-// cooperatives are two members with everything between them, and a third that comes when the gate is shut for all.
+// cooperatives stabilizes two cooperative members, closes the given breakpoint for all, and starts
+// a third.
 func (s *scenario) cooperatives(shut string) []*classic {
 	all := []*classic{s.classic("a"), s.classic("b"), s.classic("c")}
 	for _, m := range all {
@@ -376,7 +380,7 @@ func (s *scenario) cooperatives(shut string) []*classic {
 	return all
 }
 
-// doing returns when so many members do each thing.
+// doing waits until the number of members at each step matches want.
 func (s *scenario) doing(all []*classic, want map[string]int) {
 	s.until("the members are at their step", func() error {
 		got := map[string]int{}
@@ -400,7 +404,8 @@ func open(all []*classic, gate string) {
 	}
 }
 
-// cooperated checks that the third member got one partition, and that nobody gave up anything else meanwhile.
+// verifyHandover checks that the third member got one partition, and that nobody gave up anything
+// else meanwhile.
 func (s *scenario) verifyHandover(all []*classic) {
 	s.stable(3, sameGeneration(all...))
 	var revoked []int32
@@ -415,7 +420,8 @@ func (s *scenario) verifyHandover(all []*classic) {
 	verifyGenerationFencing(s, all...)
 }
 
-// lostAtGate: one of three is about to take a step, and the others do what they do until it has.
+// lostAtGate fails the coordinator while one member waits at a breakpoint and two are at the step
+// others.
 func lostAtGate(gate, others string) func(*scenario) {
 	return func(s *scenario) {
 		all := s.cooperatives(gate)
@@ -467,7 +473,8 @@ func lostFirstBeat(s *scenario, member newMember) {
 	s.wantCommitRejected(staleCommit{member: "nobody", generation: epoch, partition: 0, keeps: 7}, kerr.UnknownMemberID)
 }
 
-// lostRevoked: a gives half of its partitions up for b. sent tells whether the word of it is under way, or has come and b does not know.
+// lostRevoked fails the coordinator while a hands half its partitions to b. If sent, a's
+// acknowledgment is in flight; otherwise it has arrived, but b has no assignment yet.
 func lostRevoked(s *scenario, member newMember, sent bool) {
 	a, b := member("a").start(), member("b")
 	s.stable(1, sameEpoch(a))
@@ -514,7 +521,8 @@ func lostConsumerLeave(s *scenario, member newMember) {
 	s.wantCommitRejected(staleCommit{member: b.id, generation: epoch, partition: own[0], keeps: 40}, kerr.UnknownMemberID)
 }
 
-// lostAway: a static member that says that it will be back has what it had when it is. sent tells whether the word of it is under way.
+// lostAway checks that a static member regains its partitions after a temporary leave. If sent, the
+// leave is in flight during the fault.
 func lostAway(s *scenario, member newMember, sent bool) {
 	a, b := member("a"), member("b")
 	static(a, b)
@@ -536,7 +544,7 @@ func lostAway(s *scenario, member newMember, sent bool) {
 	back.start()
 	s.stable(2, sameEpoch(a, back))
 	now, at := back.assignment()
-	if _, of := a.assignment(); !slices.Equal(now, own) || !back.streams && (at != epoch || of != epoch) { // a worker that is back is another process
+	if _, of := a.assignment(); !slices.Equal(now, own) || !back.streams && (at != epoch || of != epoch) { // a restarted streams member has a new process ID
 		s.fatal("the member is back with %v in epoch %d, the other is in %d; it had %v in %d", now, at, of, own, epoch)
 	}
 	twice := member("b3")
@@ -549,7 +557,7 @@ func lostAway(s *scenario, member newMember, sent bool) {
 		want  *kerr.Error
 	}{{b, epoch, kerr.FencedInstanceID}, {twice, 0, kerr.UnreleasedInstanceID}} {
 		if code := parseHeartbeat(p.ask(told.m.request(told.epoch))).code; code != told.want.Code {
-			s.fatal("%s comes as the instance too, and is answered %v", told.m.id, kerr.ErrorForCode(code))
+			s.fatal("%s reused the instance ID and got %v", told.m.id, kerr.ErrorForCode(code))
 		}
 	}
 	s.wantCommitRejected(staleCommit{b.id, epoch, own[0], 40, b.instance}, kerr.FencedInstanceID, kerr.UnknownMemberID)
@@ -639,11 +647,12 @@ func lostList(s *scenario) {
 	s.stable(2, settled(0, a, b))
 	s.verifySessions(a, b)
 	s.note = fmt.Sprintf("(%d lists through it)", lists.Load())
-	reader.start() // and the group goes on
+	reader.start() // the group can still rebalance
 	s.until("a third", settled(0, a, b, reader))
 }
 
-// twoOldConsumers has a own everything, with offset 40 committed, and b join; a does not release, and b stops before it reads offsets.
+// twoOldConsumers has a own everything, with offset 40 committed, and b join; a does not release,
+// and b stops before it reads offsets.
 func (s *scenario) twoOldConsumers(prepare func(a, b *oldConsumer)) (a, b *oldConsumer) {
 	a, b = s.oldConsumer("a", true), s.oldConsumer("b", false)
 	a.start()
@@ -690,7 +699,7 @@ func lostClaim(s *scenario) {
 	a, b := s.twoOldConsumers(func(a, b *oldConsumer) {
 		b.close("claim")
 	})
-	s.members.Go(func() { // past the read, which is held too: wvanbergen/kafka reads later
+	s.members.Go(func() { // claim before reading offsets, as wvanbergen/kafka does
 		s.until("the claim succeeds", func() error {
 			err := b.create("claim", b.owner(3), []byte(b.id+"-0"))
 			if err != nil && !b.pastHoldLimit() {
@@ -713,7 +722,7 @@ func lostClaim(s *scenario) {
 	s.stable(2, settled(0, a, b))
 	s.verifySessions(a, b)
 	b.writeOffset(3, 70)
-	a.writeOffset(3, 60) // late: answered, and not applied
+	a.writeOffset(3, 60) // stale: acknowledged but not applied
 	var data []byte
 	if err := a.retry("follow", func() (err error) { data, _, err = s.zk.Get(s.offsetNode(3)); return err }); err != nil || string(data) != "70" {
 		s.fatal("the offset of a partition that was taken over is %q, %v", data, err)
@@ -753,7 +762,7 @@ func lostToConsumer(s *scenario) {
 	s.stable(1, settled(0, a))
 	a.close("release")
 	m := s.consumer("m").start()
-	s.awaitDoing(&a.breakpoints, "at release") // the placeholders are shown: what they are to have is a's yet
+	s.awaitDoing(&a.breakpoints, "at release") // a sees the placeholders but still owns their partitions
 	s.awaitFault()
 	<-s.elected
 	a.open("release")
@@ -775,7 +784,7 @@ func lostToZKConsumer(s *scenario) {
 	s.stable(1, sameEpoch(m))
 	m.close("revoke")
 	a := s.oldConsumer("a", false).start()
-	s.awaitDoing(&m.breakpoints, "at revoke") // what it is to give up is in the block of a, whose registration is held
+	s.awaitDoing(&m.breakpoints, "at revoke") // a's registration is held until m releases a's range
 	if err := a.is("register"); err != nil {
 		s.fatal("its registration was not held: %v", err)
 	}
@@ -806,7 +815,7 @@ func lostToClassic(s *scenario) {
 		m.state.Lock()
 		defer m.state.Unlock()
 		if !m.synced || len(m.have) == 0 {
-			return fmt.Errorf("m has its part: %v, %v", m.synced, m.have)
+			return fmt.Errorf("m: synced %v, partitions %v", m.synced, m.have)
 		}
 		return nil
 	})

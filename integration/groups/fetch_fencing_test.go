@@ -19,16 +19,17 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// TestFrozenOldMember freezes one of two consumers until its session has expired and the other has taken over.
-// When it wakes, it gets none of the missed records while it is fenced. It then rejoins, and both members read
-// their partitions, as does a simple consumer with the same address and client ID.
+// TestFrozenOldMember freezes one of two consumers until its session has expired and the other has
+// taken over. When it wakes, it gets none of the missed records while it is fenced. It then
+// rejoins, and both members read their partitions, as does a simple consumer with the same address
+// and client ID.
 func TestFrozenOldMember(t *testing.T) {
 	t.Parallel()
 	to := fixture.NewTarget(t)
 	for i, m := range []struct {
 		consumers.Client
 		beside string // client id of a simple consumer of partition 0
-		lowers bool   // it commits what it had when it wakes up; under one name and address that counts, and others begin there
+		lowers bool   // on waking, it commits stale offsets that cannot be distinguished from the new owner's
 	}{
 		{Client: consumers.HighLevel("0.8.2.2", testtool.Kafka082)},
 		{Client: consumers.HighLevel("0.8.2.2 client.id", testtool.Kafka082, "client.id=app", "auto.commit.interval.ms=200"), beside: "app"},
@@ -87,8 +88,9 @@ func frozenOldMember(t *testing.T, to fixture.Target, d consumers.Client, topic,
 	}
 	reads(fixture.PerPartition)
 
-	// Only a connection that has fetched can be fenced, and a JVM consumer reconnects after each rebalance.
-	// The last rebalance may have just ended, and a fetch without records is not observable.
+	// Only a connection that has fetched can be fenced, and a JVM consumer reconnects after each
+	// rebalance. The last rebalance may have just ended, and a fetch without records is not
+	// observable.
 	time.Sleep(5 * time.Second)
 	a, b := g.Members[0], g.Members[1]
 	frozen := time.Now()
@@ -102,8 +104,8 @@ func frozenOldMember(t *testing.T, to fixture.Target, d consumers.Client, topic,
 	until(func() error { return g.CheckReceived(t, fixture.PerPartition, 2*fixture.PerPartition, b) })
 	until(func() error { return g.CheckCommitted(admin, 2*fixture.PerPartition) })
 	reads(2 * fixture.PerPartition)
-	// A broker that has yet to apply the commit sees a fetch at the committed offset, which could be the
-	// new owner's and is never fenced.
+	// A broker that has yet to apply the commit sees a fetch at the committed offset, which could be
+	// the new owner's and is never fenced.
 	for server := range strings.SplitSeq(to.ZooKeeper, ",") {
 		if _, err := fixture.DialZK(t, server).Sync("/"); err != nil {
 			t.Fatal(err)

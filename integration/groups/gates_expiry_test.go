@@ -11,17 +11,17 @@ import (
 	"github.com/barnabas-mq/barnabas/integration/internal/rawzk"
 )
 
-// Gates that take a member by ZooKeeper which also fetches: what is kept, cut off and withheld for its sake, how it is made to join anew.
+// This file has the cases of TestGatesAreCounted that delay fetches or expire sessions.
 
-// shortSession is the session timeout of members that vanish.
+// shortSession is the session timeout of members that simulate a crash.
 const shortSession = 6 * time.Second
 
-// gateQuiet is how long a member is left in peace to see that no gate ends its session: the ghost gate acts when the generation
-// is complete, 10 s after its publication.
+// gateQuiet is how long to wait to confirm that a session survives. The ghost gate acts when the
+// generation completes, 10 s after its publication.
 const gateQuiet = 11 * time.Second
 
-// fetcher opens a connection and returns a function that fetches a partition's first record over it.
-// That fails the scene unless the record arrives with the true high watermark.
+// fetcher opens a connection and returns a function that fetches a partition's first record over
+// it. The scenario fails unless the record arrives with the correct high watermark.
 func (s *scenario) fetcher(client string, partition int32) func() {
 	at, _ := s.coordinator()
 	conn, err := net.DialTimeout("tcp", at.Kafka, time.Minute)
@@ -47,7 +47,8 @@ func (s *scenario) fetcher(client string, partition int32) func() {
 	}
 }
 
-// twins is a that owns everything in a generation that b is in too, and whose session of that timeout can expire.
+// expiringPair registers two members in one generation. a owns all partitions and has the given
+// session timeout.
 func (s *scenario) expiringPair(timeout time.Duration) (a, b *oldConsumer) {
 	s.mkdirs()
 	a, b = s.expiringConsumer("a", timeout), s.oldConsumer("b", true)
@@ -58,27 +59,27 @@ func (s *scenario) expiringPair(timeout time.Duration) (a, b *oldConsumer) {
 	return a, b
 }
 
-// claims claims all partitions.
+// claimAll claims all partitions.
 func (m *oldConsumer) claimAll() {
 	for p := range int32(scenarioPartitions) {
 		m.claim(p)
 	}
 }
 
-// gone returns when a node is no more there.
+// awaitDeleted waits until the znode no longer exists.
 func (s *scenario) awaitDeleted(node string) {
 	s.until(node+" has gone", func() error {
 		_, _, err := s.zk.Get(node)
 		if errors.Is(err, rawzk.ErrNoNode) {
 			return nil
 		}
-		return fmt.Errorf("it is there, or %w", err)
+		return fmt.Errorf("want NONODE, got %w", err)
 	})
 }
 
-// lists returns when a member is shown one member alone.
+// lists waits until m sees only the given member under /ids.
 func (m *oldConsumer) lists(only *oldConsumer) {
-	m.s.until(m.name+" is told of the new generation", func() error {
+	m.s.until(m.name+" sees the new generation", func() error {
 		names, _, err := m.conn.Children(m.s.ids(), false)
 		if err != nil || len(names) != 1 || names[0] != only.id {
 			return fmt.Errorf("it lists %v, %w", names, err)
@@ -87,7 +88,7 @@ func (m *oldConsumer) lists(only *oldConsumer) {
 	})
 }
 
-// orphaned has a vanish, and returns when its session has expired and b has been told.
+// expireOwner crashes a, and waits until its session has expired and b sees the new generation.
 func (s *scenario) expireOwner(a, b *oldConsumer) {
 	a.conn.Abandon()
 	s.awaitDeleted(a.owner(3))
@@ -122,7 +123,8 @@ func gatePause(s *scenario, _ bool) {
 	other()
 }
 
-// gateGhost has a member give up after a refusal.
+// gateGhost has a member stop retrying after a rejected claim. The gate expires its session to make
+// it rejoin.
 func gateGhost(s *scenario, off bool) {
 	a, b := s.pair()
 	if err := b.create("claim", b.owner(3), []byte(b.id+"-0")); !errors.Is(err, rawzk.ErrNodeExists) {
@@ -144,7 +146,8 @@ func gateGhost(s *scenario, off bool) {
 	again.claim(3)
 }
 
-// gateSquatter has a tool delete the registration of a member that knows nothing of it.
+// gateUnregisteredOwner deletes a member's registration from another session. The gate expires the
+// member's session to free its partitions.
 func gateUnregisteredOwner(s *scenario, off bool) {
 	s.mkdirs()
 	a := s.oldConsumer("a", true)
@@ -163,18 +166,18 @@ func gateUnregisteredOwner(s *scenario, off bool) {
 	again.claimAll()
 }
 
-// expired returns when the session of a member has been ended, and its node with it.
+// awaitExpired waits until the ephemeral znode is deleted and the client sees its session expire.
 func (m *oldConsumer) awaitExpired(node string) {
 	m.s.awaitDeleted(node)
-	m.s.until("its client is told", func() error {
+	m.s.until("the client sees the expiry", func() error {
 		if _, _, err := m.conn.Get(node); !errors.Is(err, rawzk.ErrExpired) {
-			return fmt.Errorf("it is not, %w", err)
+			return fmt.Errorf("want session expiry, got %w", err)
 		}
 		return nil
 	})
 }
 
-// leftAlone checks that nothing ends the session of a member.
+// wantSessionKept checks that nothing ends the session of a member.
 func (m *oldConsumer) wantSessionKept() {
 	select {
 	case <-time.After(gateQuiet):

@@ -21,13 +21,13 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 )
 
-// gateWait is how long a hold is let last before what it waits for happens.
+// gateWait is how long a case leaves a request held before unblocking it.
 const gateWait = 500 * time.Millisecond
 
-// gateCase is one use of a gate: play has a group of its own meet it, and with off true says what a plain ZooKeeper would do.
+// gateCase triggers one gate in its own group. With off set, play expects plain ZooKeeper behavior.
 type gateCase struct {
 	gate, name string
-	times      float64 // by how much the gate's count rises; 0: at all
+	times      float64 // expected increase of the gate's counter; 0 accepts any increase
 	held       time.Duration
 	play       func(s *scenario, off bool)
 	besides    []string // other gates that it uses once
@@ -41,7 +41,7 @@ var gateCases = []gateCase{
 	{"offset", "offset, by OffsetFetch", 1, gateWait / 2, func(s *scenario, off bool) { gateOffset(s, true) }, nil},
 	{"delete", "delete", 1, 0, gateDelete, nil},
 	{"ghost", "ghost, gave up", 1, 0, gateGhost, []string{"claim"}},
-	{"ghost", "ghost, squats", 1, 0, gateUnregisteredOwner, nil},
+	{"ghost", "ghost, unregistered owner", 1, 0, gateUnregisteredOwner, nil},
 	{"commit", "commit", 1, 0, gateCommit, nil},
 	{"dialect", "dialect", 1, 8 * time.Second, gateDialect, nil},
 	{"fence", "fence", 1, time.Second, gateFence, nil},
@@ -49,8 +49,8 @@ var gateCases = []gateCase{
 	{"load", "load", 0, 100 * time.Millisecond, gateLoad, nil},
 }
 
-// TestGatesAreCounted meets each gate in a group of its own: it holds, within its bound, and the node's metrics say so; switched off for a
-// group, it lets what a plain ZooKeeper would answer through at once, and counts nothing.
+// Each gate takes effect and is counted in the metrics. A gate that is disabled for a group leaves
+// ZooKeeper's behavior unchanged and counts nothing.
 func TestGatesAreCounted(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{})
@@ -61,7 +61,7 @@ func TestGatesAreCounted(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for try := 1; ; try++ { // in a pause of the machine a hold ends before it is met
+	for try := 1; ; try++ { // on a stalled machine, a hold can expire before the request arrives
 		wrong := countGates(t, c, try)
 		if len(wrong) == 0 || t.Failed() {
 			return
@@ -69,11 +69,11 @@ func TestGatesAreCounted(t *testing.T) {
 		if try == 3 {
 			t.Fatal(strings.Join(wrong, "\n"))
 		}
-		t.Logf("played again: %s", strings.Join(wrong, "\n"))
+		t.Logf("retrying after: %s", strings.Join(wrong, "\n"))
 	}
 }
 
-// countGates returns where the counts are not what the cases make of them.
+// countGates runs all cases with gates on and off, and returns the mismatches in the metrics.
 func countGates(t *testing.T, c *harness.Cluster, try int) (wrong []string) {
 	t.Helper()
 	before := gateCounts(t, c)
@@ -186,7 +186,7 @@ func gatesOff(t *testing.T, c *harness.Cluster, groups []string) {
 	}
 }
 
-// pair is a that owns everything, and b that the newest generation has too.
+// pair registers a, which claims all partitions, and then b.
 func (s *scenario) pair() (a, b *oldConsumer) {
 	s.mkdirs()
 	a, b = s.oldConsumer("a", true), s.oldConsumer("b", true)
@@ -210,14 +210,14 @@ func (m *oldConsumer) drop(p int32) {
 	}
 }
 
-// later runs an operation while the scene goes on; the channel gives its outcome.
+// async runs do in the background and returns a channel for its result.
 func (s *scenario) async(do func() error) <-chan error {
 	done := make(chan error, 1)
 	s.members.Go(func() { done <- do() })
 	return done
 }
 
-// pending fails the scene when an operation that is to be held has an answer after a while.
+// wantPending fails the scenario if the operation completes within gateWait.
 func (s *scenario) wantPending(what string, done <-chan error) {
 	select {
 	case err := <-done:
@@ -226,13 +226,14 @@ func (s *scenario) wantPending(what string, done <-chan error) {
 	}
 }
 
+// gateBarrier checks that a registration is held until the previous generation has claimed.
 func gateBarrier(s *scenario, off bool) {
 	s.mkdirs()
 	a, b := s.oldConsumer("a", true), s.oldConsumer("b", true)
-	a.register() // and it does not claim
+	a.register() // without claims, its generation stays incomplete
 	b.does("register")
 	done := s.async(func() error { b.register(); return nil })
-	if off { // the raw tree, at once
+	if off { // the registration is visible immediately
 		if err := <-done; err != nil {
 			s.fatal("registration: %v", err)
 		}
@@ -251,6 +252,7 @@ func gateBarrier(s *scenario, off bool) {
 	}
 }
 
+// gateClaim checks that a claim of an owned partition is held until its release or a timeout.
 func gateClaim(s *scenario, off, released bool) {
 	a, b := s.pair()
 	begun := time.Now()
@@ -272,9 +274,10 @@ func gateClaim(s *scenario, off, released bool) {
 			s.fatal("the claim of a partition that is not released: %v after %v", err, took)
 		}
 	}
-	b.conn.Close() // it would be taken for one that gave up
+	b.conn.Close() // otherwise the ghost gate would count it
 }
 
+// gateOffset checks that an offset read is held until the previous owner releases.
 func gateOffset(s *scenario, kafka bool) {
 	a, b := s.pair()
 	done := s.async(func() error {
@@ -289,7 +292,7 @@ func gateOffset(s *scenario, kafka bool) {
 		defer p.close()
 		return kerr.ErrorForCode(p.ask(req).(*kmsg.OffsetFetchResponse).Topics[0].Partitions[0].ErrorCode)
 	})
-	if strings.HasSuffix(s.group, "true") { // off: it is answered though nobody releases
+	if strings.HasSuffix(s.group, "true") { // gate off: the read returns without a release
 		if err := <-done; err != nil {
 			s.fatal("the read: %v", err)
 		}
@@ -302,6 +305,7 @@ func gateOffset(s *scenario, kafka bool) {
 	}
 }
 
+// gateDelete checks that a member cannot delete another member's owner znode.
 func gateDelete(s *scenario, off bool) {
 	a, b := s.pair()
 	err := b.conn.Delete(a.owner(0))
@@ -311,6 +315,7 @@ func gateDelete(s *scenario, off bool) {
 	}
 }
 
+// gateCommit checks that a previous owner's late commit cannot lower the offset.
 func gateCommit(s *scenario, off bool) {
 	a, b := s.pair()
 	a.drop(3)
@@ -323,6 +328,7 @@ func gateCommit(s *scenario, off bool) {
 	}
 }
 
+// gateDialect checks that a client with an incompatible registration format is rejected.
 func gateDialect(s *scenario, off bool) {
 	s.mkdirs()
 	a := s.oldConsumer("a", true)
@@ -339,13 +345,13 @@ func gateDialect(s *scenario, off bool) {
 	}
 }
 
-// gateLoad reads without a pause, far more than a connection may in its time, while another session of the node reads one by one: that one
-// is served as ever.
+// gateLoad exceeds one connection's request rate limit, and checks that another session is still
+// served.
 func gateLoad(s *scenario, off bool) {
 	s.mkdirs()
 	a := s.oldConsumer("a", true)
 	a.register()
-	const reads = 60_000 // 20,000 at once, the rest takes 8 s: longer than any machine needs
+	const reads = 60_000 // a burst of 20,000, then 8 s at the limit, which any machine can exceed
 	conn, err := net.DialTimeout("tcp", s.c.Nodes[0].ZooKeeper, time.Minute)
 	if err != nil {
 		s.fatal("%v", err)
@@ -407,7 +413,7 @@ func gateLoad(s *scenario, off bool) {
 	sent.Wait()
 	s.t.Logf("%d reads without a pause took %v (off: %v), the neighbour read %d times meanwhile, the slowest took %v", reads,
 		time.Since(begun).Round(time.Millisecond), off, served, slowest.Round(time.Millisecond))
-	if !off && served < 20 { // without the gate the spinner is through in a moment, and the count tells only how fast the machine is
+	if !off && served < 20 { // without the gate, the count reflects only machine speed
 		s.fatal("a session that read without a pause kept its neighbour waiting: %d reads", served)
 	}
 }

@@ -17,14 +17,14 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// heldSession is the session timeout of the real members here: only the holds are to be seen, not what a slow machine does.
+// heldSession is a session timeout long enough that real members do not expire on a slow machine.
 const heldSession = 20 * time.Second
 
 // holdLimit is how long the coordinator holds a request for another ZooKeeper-based member.
 const holdLimit = 1500 * time.Millisecond
 
-// lazy is a member of a group, of the same dialect as the real one beside it, that registers and then does what the test says
-// and no more: it neither claims nor releases by itself.
+// lazy is a simulated member that registers in the same format as the real client. It claims and
+// releases partitions only on command.
 type lazy struct {
 	t         *testing.T
 	conn      *zk.Conn
@@ -34,7 +34,7 @@ type lazy struct {
 	published time.Time // of its registration, by the server's clock
 }
 
-// beLazy registers a lazy member and returns when its generation is published.
+// registerLazy registers a lazy member and returns when its generation is published.
 func registerLazy(t *testing.T, to fixture.Target, d consumers.Client, group string) *lazy {
 	t.Helper()
 	l := &lazy{t: t, conn: fixture.DialZK(t, strings.Split(to.ZooKeeper, ",")...), group: group, id: group + "_!lazy", owners: "/consumers/" + group + "/owners/" + group}
@@ -53,7 +53,7 @@ func registerLazy(t *testing.T, to fixture.Target, d consumers.Client, group str
 	testtool.Eventually(t, fixture.StepTimeout, func() error {
 		_, stat, err := l.conn.Get("/consumers/" + group + "/ids/" + l.id)
 		if err == nil {
-			l.published = time.UnixMilli(stat.Ctime) // not when a busy machine got to hear of it
+			l.published = time.UnixMilli(stat.Ctime) // server time excludes client-side delays
 		}
 		return err
 	})
@@ -97,7 +97,8 @@ type heldCase struct {
 	left time.Duration // from the registration or first attempt to the lazy member's leave; 0: not yet
 }
 
-// turn has the lazy member leave when it has been slow for long enough; an error says what is waited for.
+// leaveWhenDue makes the lazy member leave once the case's delay has passed. Until then it returns
+// an error.
 func (h *heldCase) leaveWhenDue(t *testing.T, conn *zk.Conn) (err error) {
 	if h.left > 0 {
 		return nil
@@ -109,12 +110,12 @@ func (h *heldCase) leaveWhenDue(t *testing.T, conn *zk.Conn) (err error) {
 	}
 	since := time.Since(time.UnixMilli(h.stat.Ctime))
 	pastLimit := since > 5*time.Second
-	if strings.HasPrefix(h.Name, "JVM") { // what is held is part of an attempt
+	if strings.HasPrefix(h.Name, "JVM") { // held requests belong to a rebalance attempt
 		since, pastLimit = min(since, h.sinceEvent(t, "attempt")), h.sinceEvent(t, "failed") > 0
 	}
 	switch {
 	case h.kind == "released" && since < holdLimit/2, h.kind == "bound" && !pastLimit:
-		return fmt.Errorf("%s %s: its time comes", h.Name, h.kind)
+		return fmt.Errorf("%s %s: not due yet", h.Name, h.kind)
 	case h.kind == "join":
 		if err := h.checkJoin(t, conn); err != nil {
 			return err
@@ -156,14 +157,14 @@ func (h *heldCase) registered(conn *zk.Conn) (*zk.Stat, error) {
 	return nil, fmt.Errorf("%s %s: the real member has not registered", h.Name, h.kind)
 }
 
-// TestHeldPath has the real client of each dialect join and claim through the holds of a group whose other member does not do its
-// part:
+// Each real ZooKeeper-based client joins a group whose other member is slow, in three cases:
 //
-//	released  the other has every partition, and releases them while the claims are held: nothing fails
-//	bound     it releases them after the bound of the holds only: refusals, and yet all is well in the end
-//	join      it claims nothing, so that the real member's join is held up to the limit
+//   - released: the other member releases its partitions while the claims are held. Nothing fails.
+//   - bound: it releases them after holdLimit. Claims fail at first and then succeed.
+//   - join: it claims nothing, so the real member's registration is held up to the limit.
 //
-// The clients keep their sessions through all of it. It runs alone: sixteen members start at once, and what they are held for is judged by time.
+// All clients must keep their sessions. The test is not parallel, because it starts sixteen
+// members and checks how long their requests are held.
 func TestRealClientsSurviveHeldRequests(t *testing.T) {
 	to := fixture.NewTarget(t)
 	conn := fixture.DialZK(t, strings.Split(to.ZooKeeper, ",")...)
@@ -220,15 +221,15 @@ func TestRealClientsSurviveHeldRequests(t *testing.T) {
 	}
 }
 
-// verifyHolds checks that the group's own account tells of the holds that there must have been: of reads of offsets by JVM consumers, which
-// read before they claim, in ZooKeeper or by OffsetFetch; of claims or reads by others.
+// verifyHolds checks that the rebalance history reports the expected holds. JVM consumers read
+// offsets before claiming, so their reads are held. For other clients it may be reads or claims.
 func (h *heldCase) verifyHolds(t *testing.T, admin string) {
 	t.Helper()
 	gates := map[string]bool{"claim": true, "offset": true}
 	switch {
 	case h.kind == "join":
 		if h.lazy.published.Add(10*time.Second).Sub(time.UnixMilli(h.stat.Ctime)) < time.Second {
-			return // the machine is slow: the generation was given up before the real member came
+			return // slow machine: the generation timed out before the real member joined
 		}
 		gates = map[string]bool{"barrier": true}
 	case h.kind == "released", h.Name == "wvanbergen": // the release may precede the request; its claims are not held
@@ -237,7 +238,7 @@ func (h *heldCase) verifyHolds(t *testing.T, admin string) {
 		gates = map[string]bool{"offset": true}
 	}
 	var held int
-	testtool.Eventually(t, fixture.StepTimeout, func() error { // it is told when the generation is complete
+	testtool.Eventually(t, fixture.StepTimeout, func() error { // holds are reported when the generation completes
 		rebalances, err := rebalanceHistory(admin, h.ID)
 		if err != nil {
 			return err
@@ -255,16 +256,16 @@ func (h *heldCase) verifyHolds(t *testing.T, admin string) {
 				}
 			}
 		}
-		if held == 0 { // how long it was depends on how soon the client came to ask
-			return fmt.Errorf("%s %s: the group's account has holds of %d ms at %v: %+v", h.Name, h.kind, held, gates, rebalances)
+		if held == 0 { // the duration depends on when the request arrived
+			return fmt.Errorf("%s %s: the history has holds of %d ms at %v: %+v", h.Name, h.kind, held, gates, rebalances)
 		}
 		return nil
 	})
-	t.Logf("%s %s: held for %d ms in all, by the group's own account", h.Name, h.kind, held)
+	t.Logf("%s %s: the history reports holds of %d ms in total", h.Name, h.kind, held)
 }
 
-// checkJoin compares the time of the real member's first claim with that of its join, both by the server's clock; an error says that it
-// has not claimed yet.
+// checkJoin compares the time of the real member's first claim with that of its join, both by the
+// server's clock; an error says that it has not claimed yet.
 func (h *heldCase) checkJoin(t *testing.T, conn *zk.Conn) error {
 	t.Helper()
 	names, _, err := conn.Children(h.lazy.owners)
@@ -276,7 +277,7 @@ func (h *heldCase) checkJoin(t *testing.T, conn *zk.Conn) error {
 		return err
 	}
 	held := time.Duration(stat.Ctime-h.stat.Ctime) * time.Millisecond
-	expected := h.lazy.published.Add(10 * time.Second).Sub(time.UnixMilli(h.stat.Ctime)) // when the generation without claims is given up
+	expected := h.lazy.published.Add(10 * time.Second).Sub(time.UnixMilli(h.stat.Ctime)) // when the generation without claims times out
 	t.Logf("%s %s: first claim %v after it registered, the previous generation timed out %v after", h.Name, h.kind, held, expected.Round(10*time.Millisecond))
 	if expected > 3*time.Second && held < holdLimit*9/10 {
 		t.Errorf("%s %s: the join was held for %v at most, want %v", h.Name, h.kind, held, holdLimit)
@@ -284,8 +285,8 @@ func (h *heldCase) checkJoin(t *testing.T, conn *zk.Conn) error {
 	return nil
 }
 
-// verify checks that the real member went through it as a member that lives: same session, and no failed attempt where nothing was
-// refused.
+// verify checks that the real member kept its session, never gave up, and reported failures only if
+// a hold timed out.
 func (h *heldCase) verify(t *testing.T, conn *zk.Conn) {
 	t.Helper()
 	var now *zk.Stat

@@ -13,14 +13,15 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// Members that together say more than an entry of the metadata log can hold are one group: each joins, and gets its part.
+// Members join and get assignments even if their combined subscriptions exceed one metadata log
+// entry.
 func TestGroupLargerThanRaftEntry(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Nodes: 3})
 	client := harness.Client(t, c.Brokers())
 	harness.CreateTopic(t, c.Brokers(), "t", 4, 3, nil)
 	names := []string{"t"}
-	for i := range 6000 { // 1.3 MB, of topics that need not be there
+	for i := range 6000 { // 1.3 MB of names; the topics need not exist
 		names = append(names, fmt.Sprintf("%s%d", strings.Repeat("x", 200), i))
 	}
 	type member struct {

@@ -22,8 +22,8 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// TestZombieCommit: a member is frozen for twice its session timeout, another takes over; when it thaws it commits by the
-// member and generation that it had. The commit is refused, and the offsets stay.
+// A member is frozen for twice its session timeout and replaced. When it resumes, its commit with
+// the stale member ID and generation is rejected and changes no offset.
 func TestZombieCommit(t *testing.T) {
 	t.Parallel()
 	to := fixture.NewTarget(t)
@@ -84,7 +84,7 @@ func TestZombieCommit(t *testing.T) {
 	}
 }
 
-// oldMembers are high-level consumers of 0.8.2.2, each in a process of its own, that are told when to join.
+// oldMembers runs 0.8.2.2 high-level consumers, one per process, that join on command.
 type oldMembers struct {
 	t     *testing.T
 	topic string
@@ -121,7 +121,7 @@ func (o *oldMembers) join(process, name string) {
 	}
 }
 
-// events returns the lines of a process that hold the word.
+// events returns a process's output lines for the given event.
 func (o *oldMembers) events(process, word string) (found []string) {
 	_, others := o.procs[process].Received(o.t)
 	for _, line := range others {
@@ -132,7 +132,7 @@ func (o *oldMembers) events(process, word string) (found []string) {
 	return found
 }
 
-// ephemerals returns the group's ephemeral nodes by path, with their sessions (C11).
+// ephemerals maps the paths of the group's ephemeral znodes to their session IDs.
 func ephemerals(conn *zk.Conn, group, topic string) (map[string]int64, error) {
 	all := map[string]int64{}
 	for _, dir := range []string{"/consumers/" + group + "/ids", "/consumers/" + group + "/owners/" + topic} {
@@ -152,7 +152,8 @@ func ephemerals(conn *zk.Conn, group, topic string) (map[string]int64, error) {
 	return all, nil
 }
 
-// createNode makes a node over whatever happens to the connection: one that is there already is a persistent one, or this session's own.
+// createNode creates a znode, retrying on errors. An existing znode counts as success, but an
+// ephemeral one must belong to this session.
 func createNode(t *testing.T, conn *zk.Conn, path string, data []byte, flags int32) {
 	t.Helper()
 	testtool.Eventually(t, fixture.StepTimeout, func() error {
@@ -168,7 +169,7 @@ func createNode(t *testing.T, conn *zk.Conn, path string, data []byte, flags int
 	})
 }
 
-// nodes is ephemerals over whatever happens to the connection.
+// nodes calls ephemerals until it succeeds.
 func nodes(t *testing.T, conn *zk.Conn, group, topic string) (all map[string]int64) {
 	t.Helper()
 	testtool.Eventually(t, fixture.StepTimeout, func() (err error) {
@@ -178,9 +179,8 @@ func nodes(t *testing.T, conn *zk.Conn, group, topic string) (all map[string]int
 	return all
 }
 
-// TestOldMemberKilledAndBack: one of three high-level consumers is killed and started again under its own name within a
-// second, below its session timeout. All partitions are owned again soon after the session has ended, no partition has two
-// owners, and everything is read.
+// One of three high-level consumers is killed and restarts with the same ID before its session
+// expires. After the expiry every partition has exactly one owner, and all records are consumed.
 func TestOldMemberKilledAndBack(t *testing.T) {
 	t.Parallel()
 	const topic, timeout = "back", 6 * time.Second
@@ -230,7 +230,7 @@ func TestOldMemberKilledAndBack(t *testing.T) {
 	}
 }
 
-// gaps is C4 for members that log their rebalances: between two of them, a member reads each partition without a gap.
+// gaps reports offsets that a member skipped between two rebalances.
 func gaps(t *testing.T, o *oldMembers) (faults []check.Fault) {
 	for name, m := range o.procs {
 		lines, err := consumers.ReadLines(m.File, 0)
@@ -240,7 +240,7 @@ func gaps(t *testing.T, o *oldMembers) (faults []check.Fault) {
 		next := map[int32]int64{}
 		for line := range bytes.Lines(lines) {
 			if bytes.Contains(line, []byte(`"event":"attempt"`)) {
-				clear(next) // it begins again where its group has committed
+				clear(next) // it resumes from the committed offsets
 			}
 			r, _, ok := consumers.ParseRecord(line)
 			if !ok {
@@ -255,8 +255,9 @@ func gaps(t *testing.T, o *oldMembers) (faults []check.Fault) {
 	return faults
 }
 
-// TestOldMembersCutOff: consumers lose ZooKeeper for ten seconds while Kafka answers them. Those with a session timeout of
-// 30 s keep their sessions and learn of what changed; those of 5 s are told that theirs have expired, and register again.
+// Consumers lose the ZooKeeper port for 10 s but still reach the Kafka port. Sessions of 30 s
+// survive and see the changes they missed. Sessions of 5 s expire, and their consumers register
+// again.
 func TestOldMembersCutOff(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Nodes: 3})
@@ -341,8 +342,8 @@ func TestOldMembersCutOff(t *testing.T) {
 	}
 }
 
-// TestSessionsOverKilledLeaders: the Raft leader is killed every five seconds while fifty clients hold sessions and only
-// read. No session ends.
+// TestSessionsOverKilledLeaders: the Raft leader is killed every five seconds while fifty clients
+// hold sessions and only read. No session ends.
 func TestSessionsOverKilledLeaders(t *testing.T) {
 	t.Parallel()
 	rounds := 3

@@ -17,8 +17,8 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// Three consumers of 0.8.2.2, two by JoinGroup and two Java ones of 4.4 by ConsumerGroupHeartbeat are one group, and any of them may
-// come and go: everything is received, by one owner at a time.
+// Three 0.8.2.2 consumers, two classic members and two KIP-848 members share one group while
+// members join and leave. Every record is consumed, and no partition has two owners.
 func TestMembersOfAllKinds(t *testing.T) {
 	t.Parallel()
 	g := consumers.NewMixedGroup(t, fixture.NewTarget(t), "mixed")
@@ -58,8 +58,8 @@ func TestMembersOfAllKinds(t *testing.T) {
 	t.Log(g.Explain())
 }
 
-// Six consumers by ZooKeeper are replaced one by one by six by Kafka's protocols, and those by the old ones again, under load: nothing is
-// lost, nothing is received again, nobody owns what another one does.
+// Six ZooKeeper-based consumers are replaced one by one with Kafka-protocol members and back, under
+// load, without loss, duplicates or double ownership.
 func TestRollingMoveThereAndBack(t *testing.T) {
 	t.Parallel()
 	g := consumers.NewMixedGroup(t, fixture.NewTarget(t), "moved")
@@ -95,7 +95,8 @@ func TestRollingMoveThereAndBack(t *testing.T) {
 	t.Log(g.Explain())
 }
 
-// A member that works on its records and does not poll gives nothing up meanwhile: an old consumer that comes waits for it, and does not fail.
+// A member that is busy between polls cannot release partitions. A joining ZooKeeper-based consumer
+// waits for it without failing.
 func TestOldConsumerWaitsForABusyMember(t *testing.T) {
 	t.Parallel()
 	to := fixture.NewTarget(t)
@@ -120,15 +121,16 @@ func TestOldConsumerWaitsForABusyMember(t *testing.T) {
 			g.Join(consumers.HighLevel("0.8.2.2", testtool.Kafka082, "rebalance.max.retries=1"), "old")
 			g.Until("with an old consumer", func() error { return g.CheckAssigned(1, 1) })
 			if said("old", "failed") || said("old", "gaveup") {
-				t.Errorf("the old consumer claimed in vain: %s", g.All["old"].Tail(20))
+				t.Errorf("the old consumer's rebalance failed: %s", g.All["old"].Tail(20))
 			}
 			g.Finish()
 		})
 	}
 }
 
-// Members that read some of a group's topics come and go beside an old consumer that reads both, by range or by a round-robin that cannot bear
-// topics with different members: at rest each partition has an owner, and the old consumer has not failed a rebalance.
+// Single-topic members join and leave a group whose ZooKeeper-based consumer reads two topics.
+// Every partition gets an owner and no rebalance fails, even with round-robin, which requires
+// identical subscriptions.
 func TestMembersOfOtherTopics(t *testing.T) {
 	t.Parallel()
 	to := fixture.NewTarget(t)
@@ -151,7 +153,7 @@ func TestMembersOfOtherTopics(t *testing.T) {
 						if err != nil && !errors.Is(err, kerr.GroupIDNotFound) {
 							return err
 						}
-						if len(olds) != ofOld[i] || len(all) != 6-len(olds) && len(all) != 6 { // the coordinator tells of the old ones too
+						if len(olds) != ofOld[i] || len(all) != 6-len(olds) && len(all) != 6 { // the coordinator also lists ZooKeeper-based members
 							return fmt.Errorf("%s: of %s the old consumer has %v, members in all %v", when, topic, olds, all)
 						}
 					}
@@ -189,8 +191,8 @@ func TestMembersOfOtherTopics(t *testing.T) {
 	}
 }
 
-// Old consumers that assign otherwise than 0.8.2.2 mix too: kafka-node by ids, the JVM by round-robin, which deals differently from 1.0
-// on. How they do is learnt from what they claim.
+// Mixed groups work with other assignors too: kafka-node's, and the JVM's round-robin, which
+// changed in 1.0. The coordinator infers the assignor from the claims.
 func TestOtherOldConsumersMix(t *testing.T) {
 	t.Parallel()
 	to := fixture.NewTarget(t)

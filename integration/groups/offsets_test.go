@@ -49,7 +49,8 @@ func commitAt(t testing.TB, adm *kadm.Client, group, topic string, offsets map[i
 	})
 }
 
-// burrow reads __consumer_offsets from its beginning, as lag monitors do, and keeps the newest value of each key.
+// offsetsReader reads __consumer_offsets from its beginning, as lag monitors do, and keeps the
+// newest value of each key.
 type offsetsReader struct {
 	offsets map[string]int64 // by group/topic/partition
 	groups  map[string]kmsg.GroupMetadataValue
@@ -112,7 +113,8 @@ func (b *offsetsReader) watch(t *testing.T, c *kgo.Client, want func() (map[stri
 	})
 }
 
-// fetched is what OffsetFetch says of every group that ListGroups names, as kafka_exporter asks.
+// fetched returns the committed offsets of all groups, using ListGroups and OffsetFetch like
+// kafka_exporter.
 func fetched(ctx context.Context, adm *kadm.Client) (map[string]int64, error) {
 	out := map[string]int64{}
 	groups, err := adm.ListGroups(ctx)
@@ -129,8 +131,8 @@ func fetched(ctx context.Context, adm *kadm.Client) (map[string]int64, error) {
 	return out, nil
 }
 
-// TestOffsetsTopic: the exported topic says what the coordinator says, to Kafka's own formatters of 4.4 and 1.1.1 and to a reader like
-// Burrow, through the death of its leaders; it is among the znodes, and nobody can write it.
+// __consumer_offsets matches the coordinator's state across a failover, and Kafka's formatters and
+// a Burrow-like reader can decode it. It appears under /brokers/topics and rejects writes.
 func TestOffsetsTopic(t *testing.T) {
 	t.Parallel()
 	testtool.Need(t, testtool.Java)
@@ -213,7 +215,7 @@ func TestOffsetsTopic(t *testing.T) {
 	}
 }
 
-// formatters runs the console consumers of Kafka 4.4 with its formatters of this topic until they show what is there.
+// formatters checks that Kafka 4.4's message formatters decode the topic.
 func formatters(t *testing.T, cluster *harness.Cluster) {
 	for _, f := range []struct {
 		formatter string
@@ -227,8 +229,8 @@ func formatters(t *testing.T, cluster *harness.Cluster) {
 	}
 }
 
-// shows runs a console consumer from the beginning of the topic until its output has all that is wanted. more are arguments of its
-// release.
+// awaitFormatted reads the offsets topic with a console consumer until the output has all of want.
+// more holds version-specific arguments.
 func awaitFormatted(t *testing.T, cluster *harness.Cluster, lib testtool.Tool, class, formatter string, want []string, more ...string) {
 	t.Helper()
 	idleMs := 0
@@ -246,7 +248,8 @@ func awaitFormatted(t *testing.T, cluster *harness.Cluster, lib testtool.Tool, c
 	})
 }
 
-// TestOffsetsTopicForOldReaders: with format 1 the formatter of Kafka 1.1.1, which does not know newer values, reads it.
+// TestOffsetsTopicForOldReaders: with format 1 the formatter of Kafka 1.1.1, which does not know
+// newer values, reads it.
 func TestOffsetsTopicForOldReaders(t *testing.T) {
 	t.Parallel()
 	testtool.Need(t, testtool.Java)
@@ -255,12 +258,12 @@ func TestOffsetsTopicForOldReaders(t *testing.T) {
 	commitAt(t, admin(t, cluster.Brokers()), "simple", "orders", map[int32]int64{0: 10}, "from the ledger")
 	awaitFormatted(t, cluster, testtool.Kafka111, "kafka.tools.ConsoleConsumer", "kafka.coordinator.group.GroupMetadataManager$OffsetsMessageFormatter",
 		[]string{"[simple,orders,0]::[OffsetMetadata[10,from the ledger],CommitTime "},
-		// Else it reads its own commits for ever, as it does at Kafka's brokers: one each 5 s is enough to keep it from its time-out.
+		// Otherwise it consumes its own commits and never times out, as on Kafka.
 		"--consumer-property", "enable.auto.commit=false")
 }
 
-// sameLag compares the lag that a tool computes from ListOffsets and OffsetFetch with the nodes' metrics, each partition's from its
-// leader alone.
+// sameLag compares lag computed from ListOffsets and OffsetFetch with the metrics. Only one node
+// may export each partition.
 func sameLag(t *testing.T, cluster *harness.Cluster, adm *kadm.Client, group string) {
 	t.Helper()
 	fixture.Retry(t, func(ctx context.Context) error {
@@ -294,7 +297,8 @@ func sameLag(t *testing.T, cluster *harness.Cluster, adm *kadm.Client, group str
 	})
 }
 
-// faces reads one committed offset on each face: -1 where there is none.
+// offsetByBothAPIs reads a committed offset through OffsetFetch and from its znode. A missing
+// offset is -1.
 func offsetByBothAPIs(t *testing.T, adm *kadm.Client, conn *zk.Conn, group, topic string, p int32) (kafka, znode int64) {
 	t.Helper()
 	kafka, znode = -1, -1
@@ -319,8 +323,8 @@ func offsetByBothAPIs(t *testing.T, adm *kadm.Client, conn *zk.Conn, group, topi
 	return kafka, znode
 }
 
-// TestOffsetsAreResetByEveryTool: the tools that people have in their runbooks, of every line of Kafka, move the one offset that all
-// faces show; and it goes with its topic.
+// Offset tools of every Kafka version change the same offset, visible through both protocols.
+// Deleting the topic deletes it.
 func TestOffsetsAreResetByEveryTool(t *testing.T) {
 	t.Parallel()
 	testtool.Need(t, testtool.Java)
@@ -388,7 +392,7 @@ func TestOffsetsAreResetByEveryTool(t *testing.T) {
 	}
 	want("barnabas group reset-offsets", 3)
 
-	for _, path := range []string{"/consumers/g/owners", "/consumers/g/owners/orders"} { // of these the tool of 0.9 learns the topics
+	for _, path := range []string{"/consumers/g/owners", "/consumers/g/owners/orders"} { // the 0.9 tool finds topics here
 		if _, err := conn.Create(path, nil, 0, zk.WorldACL(zk.PermAll)); err != nil && err != zk.ErrNodeExists {
 			t.Fatal(err)
 		}
@@ -401,12 +405,12 @@ func TestOffsetsAreResetByEveryTool(t *testing.T) {
 	if _, err := adm.DeleteTopics(t.Context(), "orders"); err != nil {
 		t.Fatal(err)
 	}
-	want("after the topic's end", -1)
+	want("after deleting the topic", -1)
 }
 
-// TestCommitsOverLostReplies: replies of OffsetCommit are lost and the coordinator moves, time and again, under a committer that
-// repeats what it does not know. What is fetched is never older than the last commit that was acknowledged, nor newer than
-// the last that was sent, and all faces say the same in the end.
+// OffsetCommit responses are dropped and the coordinator is killed repeatedly. A fetched offset
+// always lies between the last acknowledged and the last sent commit, and znodes finally agree with
+// OffsetFetch.
 func TestCommitsOverLostReplies(t *testing.T) {
 	t.Parallel()
 	cluster := harness.Start(t, harness.Options{Nodes: 3, Proxied: true})
@@ -428,10 +432,10 @@ func TestCommitsOverLostReplies(t *testing.T) {
 			done()
 			if err == nil && got.Error() == nil {
 				acked.Store(n)
-			} else { // as another client: it asks for the coordinator at once; the first one's connection stays
+			} else { // a new client rediscovers the coordinator; the old connection stays open
 				adm = admin(t, cluster.Brokers())
 			}
-			n++ // as a consumer goes on: an unacknowledged offset is not repeated, a later one is
+			n++ // like a consumer, commit a later offset instead of retrying
 			select {
 			case <-ctx.Done():
 			case <-time.After(100 * time.Millisecond):
@@ -471,7 +475,7 @@ func TestCommitsOverLostReplies(t *testing.T) {
 		})
 		lead := cluster.Node(harness.Controller(t, cluster.Brokers()))
 		cluster.Net.Cut(lead.Name, "client") // requests arrive, replies do not
-		time.Sleep(300 * time.Millisecond)   // for a commit or two to be carried out unheard; nothing depends on it
+		time.Sleep(300 * time.Millisecond)   // let a commit or two lose their responses; not needed to pass
 		lead.Kill()
 		cluster.Net.Reset(lead.Name, "client")
 		cluster.Net.Heal()
@@ -482,7 +486,7 @@ func TestCommitsOverLostReplies(t *testing.T) {
 	cancel()
 	wg.Wait()
 	look()
-	fixture.Retry(t, func(ctx context.Context) error { // the last commit may still be on its way to its end
+	fixture.Retry(t, func(ctx context.Context) error { // the last commit may still be in flight
 		got, err := admin(t, cluster.Brokers()).FetchOffsets(ctx, "g")
 		if err != nil {
 			return err

@@ -19,7 +19,8 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// receipts reads what the Java consumers wrote so far: whole lines alone.
+// receipts parses the records that the Java consumers have logged, ignoring an incomplete last
+// line.
 func receipts(t *testing.T, files map[string]string, topic string) []check.Record {
 	t.Helper()
 	var all []check.Record
@@ -46,8 +47,8 @@ func receipts(t *testing.T, files map[string]string, topic string) []check.Recor
 	return all
 }
 
-// observer notes, until it is stopped, who owns each partition by the owner znodes of a group, and when records appear in the
-// members' files. One goroutine.
+// observer polls a group's owner znodes and its members' output files, to record who owned and who
+// consumed each partition. Its goroutine owns the fields until verify stops it.
 type observer struct {
 	t        *testing.T
 	zk       *zk.Conn
@@ -92,7 +93,7 @@ func (o *observer) lookAtOwners() {
 	dir := "/consumers/" + o.group + "/owners/" + o.owners.Topic
 	children, _, err := o.zk.Children(dir)
 	if err != nil {
-		return // not there yet, or a fail-over: intervals grow by what is seen
+		return // not created yet, or a failover: skip this sample
 	}
 	held := map[int32][]string{}
 	for _, child := range children {
@@ -135,8 +136,8 @@ func (o *observer) lookAtFiles() {
 	}
 }
 
-// verify ends the observation and returns who received from a partition that another member owned. (That two own one, the znodes cannot
-// show: a partition's owner is the node of its name.)
+// verify stops the observer and reports records consumed from a partition that another member
+// owned. Double ownership is not observable, since each partition has one owner znode.
 func (o *observer) verify(slack time.Duration) []check.Fault {
 	o.t.Helper()
 	close(o.stop)

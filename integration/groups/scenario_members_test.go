@@ -10,7 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// gates are places at which a member stops as long as they are shut.
+// breakpoints pauses a simulated member at named protocol steps: close blocks a step and open
+// releases it.
 type breakpoints struct {
 	mu    sync.Mutex
 	shut  map[string]chan struct{}
@@ -35,7 +36,7 @@ func (g *breakpoints) open(name string) {
 	}
 }
 
-// pass returns when the gate is open; false: the scene is over.
+// pass blocks while the breakpoint is closed. It returns false if the scenario ends first.
 func (g *breakpoints) pass(s *scenario, name string) bool {
 	g.mu.Lock()
 	c := g.shut[name]
@@ -60,7 +61,7 @@ func (g *breakpoints) does(what string) {
 	g.doing = what
 }
 
-// is says why a member does not do what is waited for.
+// is returns an error unless the member is at the given step.
 func (g *breakpoints) is(what string) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -74,19 +75,19 @@ func (s *scenario) awaitDoing(g *breakpoints, what string) {
 	s.until(what, func() error { return g.is(what) })
 }
 
-// kafkaMember is what members by both of Kafka's protocols have.
+// kafkaMember is the state common to classic and heartbeat-based members.
 type kafkaMember struct {
 	breakpoints
 	s        *scenario
 	name     string
-	instance *string // group.instance.id; nil: it is no static member
+	instance *string // group.instance.id; nil for a dynamic member
 	peer     *coordinatorConn
 
 	state   sync.Mutex
 	leaving bool
 }
 
-// over reports whether the member is to do nothing more: it leaves, or the scene is over.
+// over reports whether the member is leaving or the scenario has ended.
 func (m *kafkaMember) over() bool {
 	m.state.Lock()
 	defer m.state.Unlock()
@@ -98,34 +99,35 @@ func (m *kafkaMember) over() bool {
 	}
 }
 
-// ---- by JoinGroup ----
+// Classic protocol members.
 
-// classic is a member by JoinGroup and SyncGroup: gates "join", "lead" (the leader's SyncGroup), "follow" (another's) and, of a cooperative
-// one, "revoke" (what it was not given again it goes on to read).
+// classic simulates a member that uses JoinGroup and SyncGroup. Its breakpoints are "join", "lead"
+// (the leader's SyncGroup), "follow" (a follower's SyncGroup) and, if cooperative, "revoke" (before
+// releasing partitions).
 type classic struct {
 	kafkaMember
-	cooperative bool // it keeps what it has while it joins again (KIP-429)
+	cooperative bool // keeps its partitions while rejoining (KIP-429)
 
-	// Under state.
+	// Guarded by state.
 	id         string
 	generation int32
 	leader     bool
-	skip       bool // as a leader that is back it leaves everybody what they have (KIP-814)
+	skip       bool // a returning static leader skips assignment (KIP-814)
 	members    []kmsg.JoinGroupResponseMember
 	in, synced bool
-	joins      int  // that were answered
-	version    byte // of its subscription: another one is a reason for a rebalance
+	joins      int  // successful JoinGroup requests
+	version    byte // subscription version; changing it triggers a rebalance
 	have       []int32
-	revoked    []int32 // of what it had, by rebalances of a cooperative group
+	revoked    []int32 // partitions lost in cooperative rebalances
 
-	ended chan struct{} // closed when it does nothing more
+	ended chan struct{} // closed when the member's goroutine exits
 }
 
 func (s *scenario) classic(name string) *classic {
 	return &classic{kafkaMember: kafkaMember{s: s, name: name, peer: s.peer()}, ended: make(chan struct{})}
 }
 
-// static makes members static ones: each an instance by its name.
+// static sets each member's group.instance.id to its name.
 func static[M interface{ base() *kafkaMember }](members ...M) {
 	for _, m := range members {
 		b := m.base()
@@ -135,7 +137,7 @@ func static[M interface{ base() *kafkaMember }](members ...M) {
 
 func (m *kafkaMember) base() *kafkaMember { return m }
 
-// live is a member from its join to the end of the scene, or until it leaves.
+// start runs the member in the background until it leaves or the scenario ends.
 func (m *classic) start() *classic {
 	m.s.members.Go(func() {
 		defer close(m.ended)
@@ -180,7 +182,7 @@ func (m *classic) lose() {
 	m.have = nil
 }
 
-// protocol is how the group's leader assigns.
+// protocol returns the name of the assignor.
 func (m *classic) protocol() string {
 	if m.cooperative {
 		return "cooperative-sticky"
@@ -206,7 +208,7 @@ func (m *classic) join() {
 	m.joined(resp, asked, version)
 }
 
-// joinRequest is how the member joins. Under state.
+// joinRequest builds a JoinGroup request. The caller holds state.
 func (m *classic) joinRequest() *kmsg.JoinGroupRequest {
 	req := kmsg.NewPtrJoinGroupRequest()
 	req.Version, req.Group, req.MemberID, req.InstanceID, req.ProtocolType = 9, m.s.group, m.id, m.instance, "consumer"
@@ -220,7 +222,8 @@ func (m *classic) joinRequest() *kmsg.JoinGroupRequest {
 	return req
 }
 
-// joined takes the answer to a JoinGroup with a version of the subscription; asked is the highest generation of before. Under state.
+// joined handles a JoinGroup response. asked and version are the highest generation and the
+// subscription version when the request was sent. The caller holds state.
 func (m *classic) joined(resp *kmsg.JoinGroupResponse, asked int32, version byte) {
 	switch resp.ErrorCode {
 	case 0:
@@ -278,7 +281,8 @@ func (m *classic) sync() {
 	m.follow(told)
 }
 
-// follow moves to what the member was given. A cooperative one that lost something joins again, so that others get it.
+// follow applies an assignment. A cooperative member that lost partitions rejoins, so that they are
+// reassigned.
 func (m *classic) follow(told []int32) {
 	m.state.Lock()
 	lost := slices.DeleteFunc(slices.Clone(m.have), func(p int32) bool { return slices.Contains(told, p) })
@@ -300,7 +304,8 @@ func (m *classic) follow(told []int32) {
 	}
 }
 
-// out has a member join again for an error that says so. Unless others are merely to join too, it has lost what it had. Under state.
+// handleError schedules a rejoin. The member loses its partitions unless the error is
+// REBALANCE_IN_PROGRESS. The caller holds state.
 func (m *classic) handleError(what string, code int16) {
 	switch code {
 	case kerr.UnknownMemberID.Code:
@@ -328,7 +333,7 @@ func (m *classic) heartbeat() {
 	}
 }
 
-// vanish ends the member's process without a word.
+// crash stops the member without sending LeaveGroup.
 func (m *classic) crash() {
 	m.state.Lock()
 	m.leaving = true
@@ -337,7 +342,7 @@ func (m *classic) crash() {
 	m.release()
 }
 
-// leave has the member leave, on a connection of its own; who had left already is unknown.
+// leave sends LeaveGroup on a new connection. A retry may get UNKNOWN_MEMBER_ID.
 func (m *classic) leave() {
 	m.state.Lock()
 	m.leaving = true
@@ -358,7 +363,7 @@ func (m *classic) leave() {
 	}
 }
 
-// shares deals the partitions out to members in their order.
+// assignRoundRobin deals the partitions out to members in their order.
 func assignRoundRobin(members []kmsg.JoinGroupResponseMember) (all []kmsg.SyncGroupRequestGroupAssignment) {
 	for i, m := range members {
 		var mine []int32
@@ -372,7 +377,8 @@ func assignRoundRobin(members []kmsg.JoinGroupResponseMember) (all []kmsg.SyncGr
 	return all
 }
 
-// sticky deals the partitions out so that each member keeps as much as it may; what it loses nobody gets before it has given it up.
+// sticky computes a cooperative assignment: members keep as many partitions as balance allows, and
+// a revoked partition stays unassigned until it is released.
 func (m *classic) sticky() (all []kmsg.SyncGroupRequestGroupAssignment) {
 	owned, free := map[string][]int32{}, []int32{}
 	for p := range int32(scenarioPartitions) {
@@ -389,7 +395,7 @@ func (m *classic) sticky() (all []kmsg.SyncGroupRequestGroupAssignment) {
 		free = slices.DeleteFunc(free, func(p int32) bool { return slices.Contains(owned[o.MemberID], p) })
 	}
 	q, r := scenarioPartitions/len(m.members), scenarioPartitions%len(m.members)
-	members := slices.Clone(m.members) // who has most gets one more
+	members := slices.Clone(m.members) // members that own the most get the remainder
 	slices.SortStableFunc(members, func(a, b kmsg.JoinGroupResponseMember) int { return len(owned[b.MemberID]) - len(owned[a.MemberID]) })
 	for i, o := range members {
 		share := q
@@ -411,7 +417,7 @@ func assignment(member string, partitions []int32) kmsg.SyncGroupRequestGroupAss
 	return kmsg.SyncGroupRequestGroupAssignment{MemberID: member, MemberAssignment: a.AppendTo(nil)}
 }
 
-// inOne says why the members are not all in one generation with their assignments.
+// sameGeneration returns a check that all members have synced in the same generation.
 func sameGeneration(members ...*classic) func() error {
 	return func() error {
 		generation := int32(0)
@@ -420,7 +426,7 @@ func sameGeneration(members ...*classic) func() error {
 			synced, g := m.synced, m.generation
 			m.state.Unlock()
 			if !synced || generation != 0 && g != generation {
-				return fmt.Errorf("%s has its part: %v, of generation %d, another's is %d", m.name, synced, g, generation)
+				return fmt.Errorf("%s: synced %v in generation %d, another member is in %d", m.name, synced, g, generation)
 			}
 			generation = g
 		}
@@ -434,7 +440,7 @@ func (m *classic) leads() bool {
 	return m.leader
 }
 
-// answered is how often it has joined.
+// joinCount returns the number of successful joins.
 func (m *classic) joinCount() int {
 	m.state.Lock()
 	defer m.state.Unlock()
@@ -453,15 +459,15 @@ func (m *classic) identity() (id string, generation int32) {
 	return m.id, m.generation
 }
 
-// ---- by ConsumerGroupHeartbeat and StreamsGroupHeartbeat ----
+// Members that use ConsumerGroupHeartbeat or StreamsGroupHeartbeat.
 
-// consumer is a member by KIP-848: gates "beat" (each heartbeat) and "revoke" (what it was told to give up it goes on to read). One of a streams group
-// (KIP-1071) is the same with tasks, each of which reads one partition.
+// consumer simulates a KIP-848 member, or a streams member (KIP-1071) with one task per partition.
+// Its breakpoints are "beat" (before each heartbeat) and "revoke" (before releasing partitions).
 type consumer struct {
 	kafkaMember
 	streams bool
 
-	// Under state.
+	// Guarded by state.
 	id    string
 	epoch int32
 	own   []int32
@@ -483,7 +489,7 @@ func (m *consumer) start() *consumer {
 	return m
 }
 
-// worker is a member of a streams group.
+// streamsMember is a member of a streams group.
 func (s *scenario) streamsMember(name string) *consumer {
 	m := s.consumer(name)
 	m.streams = true
@@ -521,11 +527,11 @@ func (m *consumer) streamsRequest(epoch int32) *kmsg.StreamsGroupHeartbeatReques
 	return req
 }
 
-// beatAnswer is what both kinds of heartbeats are answered with.
+// heartbeatResult holds the fields common to both heartbeat responses.
 type heartbeatResult struct {
 	code     int16
 	epoch    int32
-	assigned []int32 // what the member is to have; nil: as before
+	assigned []int32 // nil if the assignment is unchanged
 }
 
 func parseHeartbeat(resp kmsg.Response) (a heartbeatResult) {
@@ -555,7 +561,7 @@ func (m *consumer) beat() {
 	answer := parseHeartbeat(m.peer.ask(req))
 	switch answer.code {
 	case 0:
-	case kerr.FencedMemberEpoch.Code, kerr.UnknownMemberID.Code: // it begins anew
+	case kerr.FencedMemberEpoch.Code, kerr.UnknownMemberID.Code: // rejoin from epoch 0
 		m.state.Lock()
 		defer m.state.Unlock()
 		for _, p := range m.own {
@@ -576,7 +582,7 @@ func (m *consumer) beat() {
 	}
 }
 
-// follow moves to what the member was given.
+// follow applies an assignment.
 func (m *consumer) follow(told []int32) {
 	m.state.Lock()
 	lost := slices.DeleteFunc(slices.Clone(m.own), func(p int32) bool { return slices.Contains(told, p) })
@@ -600,7 +606,7 @@ func (m *consumer) follow(told []int32) {
 
 func (m *consumer) leave() { m.leaves(-1) }
 
-// leaves ends the member; epoch -2 says that it will be back.
+// leaves sends the final heartbeat. Epoch -2 marks a static member's temporary leave.
 func (m *consumer) leaves(epoch int32) {
 	m.state.Lock()
 	m.leaving = true
@@ -623,7 +629,7 @@ func (m *consumer) assignment() (own []int32, epoch int32) {
 	return slices.Clone(m.own), m.epoch
 }
 
-// share says why the members do not each have as many partitions as there are to have, all of one epoch.
+// sameEpoch returns a check that all members own partitions and have the same epoch.
 func sameEpoch(members ...*consumer) func() error {
 	return func() error {
 		epoch := int32(0)

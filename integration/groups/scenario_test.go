@@ -24,18 +24,19 @@ import (
 	"github.com/barnabas-mq/barnabas/integration/internal/rawzk"
 )
 
-// What TestCoordinatorLost (lost_test.go) runs on: a stage is one fault that strikes one cluster, a scene is one group on it that was
-// brought to a step of its protocol. The members (lost_members_test.go) are clients without back-off: they turn to the next coordinator
-// as soon as anybody can name it, so that what is measured is the cluster's part alone.
+// This file is the framework of TestCoordinatorLost and TestGatesAreCounted. A faultRun injects one
+// fault into a cluster. Each of its scenarios first drives one group to a protocol step. The
+// simulated members switch coordinators without backoff, so recovery times reflect only the
+// cluster.
 
 const (
 	scenarioTopic      = "steps"
 	scenarioPartitions = 4
-	scenarioSession    = time.Minute // of members by Kafka's protocols: nobody is to be taken for dead because a machine is slow
+	scenarioSession    = time.Minute // long enough that Kafka-protocol members never expire on a slow machine
 	scenarioTimeout    = 2 * time.Minute
 )
 
-// stage is one fault.
+// faultRun tracks the coordinator and the scenarios across one fault.
 type faultRun struct {
 	t        *testing.T
 	c        *harness.Cluster
@@ -45,17 +46,17 @@ type faultRun struct {
 	elected  chan struct{} // closed when a living node names another coordinator
 
 	mu     sync.Mutex
-	asked  []*harness.Node // who is asked for the coordinator: after the strike those that it spares
-	victim *harness.Node   // nil before the strike
-	now    *harness.Node   // the coordinator, as they name it
+	asked  []*harness.Node // nodes polled with FindCoordinator; excludes the victim
+	victim *harness.Node   // nil before the fault
+	now    *harness.Node   // current coordinator
 	moved  chan struct{}   // closed and replaced when now changes
-	began  time.Time       // of the strike
+	began  time.Time       // when the fault was injected
 	led    time.Time       // when the new coordinator began, by its own log
-	found  time.Time       // when it was named
+	found  time.Time       // when FindCoordinator first returned it
 	conns  map[net.Conn]string
 	stop   chan struct{}
 	wg     sync.WaitGroup
-	slow   time.Duration // by how much short sleeps of this process were late, in all, since the election
+	slow   time.Duration // total scheduling delay of this process since the election
 }
 
 func newFaultRun(t *testing.T, c *harness.Cluster, topic [16]byte) *faultRun {
@@ -67,7 +68,7 @@ func newFaultRun(t *testing.T, c *harness.Cluster, topic [16]byte) *faultRun {
 	return st
 }
 
-// find follows who the coordinator is, by FindCoordinator at the nodes that are asked.
+// trackCoordinator polls FindCoordinator until the run ends.
 func (st *faultRun) trackCoordinator() {
 	peers := map[*harness.Node]*kafkaConn{}
 	defer func() {
@@ -111,7 +112,7 @@ func (st *faultRun) trackCoordinator() {
 func (st *faultRun) setCoordinator(n *harness.Node) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	if n == st.now || st.victim != nil && st.now != st.victim && n == st.victim { // never back to the victim: an answer from before
+	if n == st.now || st.victim != nil && st.now != st.victim && n == st.victim { // a response that names the victim again is stale
 		return
 	}
 	st.now = n
@@ -120,7 +121,7 @@ func (st *faultRun) setCoordinator(n *harness.Node) {
 	if st.victim != nil && st.led.IsZero() {
 		st.found, st.led = time.Now(), ledSince(n, st.began)
 		close(st.elected)
-		for c, addr := range st.conns { // a client's own time-outs are not what is measured
+		for c, addr := range st.conns { // do not wait for client timeouts
 			if addr == st.victim.ZooKeeper {
 				c.Close()
 			}
@@ -128,7 +129,8 @@ func (st *faultRun) setCoordinator(n *harness.Node) {
 	}
 }
 
-// listen adds up how much this process is kept from running once the election is over: as late as this, others may be too.
+// measureSchedulingDelay sums how late this process wakes after the election, as an estimate of
+// machine load.
 func (st *faultRun) measureSchedulingDelay() {
 	select {
 	case <-st.elected:
@@ -160,7 +162,7 @@ func (st *faultRun) coordinator() (*harness.Node, <-chan struct{}) {
 	return st.now, st.moved
 }
 
-// strike has the fault begin: on the node that is the coordinator now.
+// inject applies the fault to the current coordinator.
 func (st *faultRun) inject(begin func(victim *harness.Node)) {
 	st.mu.Lock()
 	st.victim, st.began = st.now, time.Now()
@@ -180,7 +182,8 @@ func (st *faultRun) end() {
 	}
 }
 
-// ledSince is when the node's log says that it began to lead last; now if it does not say.
+// ledSince returns when the node last became Raft leader according to its log, or else the current
+// time.
 func ledSince(n *harness.Node, after time.Time) time.Time {
 	at := time.Now()
 	for line := range strings.Lines(n.Log(400)) {
@@ -192,36 +195,36 @@ func ledSince(n *harness.Node, after time.Time) time.Time {
 	return at
 }
 
-// scene is one group.
+// scenario drives one group and checks its invariants.
 type scenario struct {
 	*faultRun
 	name, group string
 	play        func(*scenario)
 	parked      chan struct{} // closed when it is at its step
 	over        chan struct{} // closed when it has ended
-	quit        chan struct{} // its members are to end
+	quit        chan struct{} // closed to stop the members
 	members     sync.WaitGroup
-	zk          *rawzk.Session // of an onlooker
+	zk          *rawzk.Session // session of a non-member
 
 	mu      sync.Mutex
 	failed  bool
 	note    string
-	settled time.Duration    // after the election; 0: not yet
-	owner   map[int32]string // by what members do
-	highest int32            // generation, or epoch, that a member was told
+	settled time.Duration    // time from the election to a stable group; 0 until then
+	owner   map[int32]string // partition owners, as reported by the members
+	highest int32            // highest generation or epoch that any member received
 	zombies []staleCommit
 }
 
-// zombie is a commit that must not be taken from now on: of a member that the group has gone beyond.
+// staleCommit is an offset commit from an outdated member or generation, which must be rejected.
 type staleCommit struct {
 	member     string
 	generation int32
 	partition  int32
 	keeps      int64   // the offset that must stay
-	instance   *string // nil: it was no static member
+	instance   *string // nil for a dynamic member
 }
 
-// fatal fails the test and ends the goroutine that says so, of a scene or a member.
+// fatal fails the test and exits the calling scenario or member goroutine.
 func (s *scenario) fatal(format string, args ...any) {
 	s.mu.Lock()
 	first := !s.failed
@@ -239,7 +242,7 @@ func (s *scenario) hasFailed() bool {
 	return s.failed
 }
 
-// run plays the scene to its end.
+// run executes the scenario.
 func (s *scenario) run() {
 	defer close(s.over)
 	defer s.arrive()
@@ -256,7 +259,7 @@ func (s *scenario) arrive() {
 	}
 }
 
-// struckHere says that the group is at its step, and returns when the fault strikes.
+// awaitFault signals that the group has reached its step, and blocks until the fault is injected.
 func (s *scenario) awaitFault() {
 	s.arrive()
 	<-s.injected
@@ -267,7 +270,7 @@ func (s *scenario) end() {
 	s.members.Wait()
 }
 
-// until waits for what check wants, and fails the scene when it does not come.
+// until polls check until it succeeds, and fails the scenario on timeout.
 func (s *scenario) until(what string, check func() error) {
 	deadline := time.Now().Add(scenarioTimeout)
 	for {
@@ -278,7 +281,7 @@ func (s *scenario) until(what string, check func() error) {
 		case s.hasFailed():
 			runtime.Goexit()
 		case time.Now().After(deadline):
-			s.fatal("%s: still so after %v: %v", what, scenarioTimeout, err)
+			s.fatal("%s: timed out after %v: %v", what, scenarioTimeout, err)
 		}
 		select {
 		case <-s.quit:
@@ -288,7 +291,7 @@ func (s *scenario) until(what string, check func() error) {
 	}
 }
 
-// take and give keep the books: a partition is read by one member at a time, whatever its kind.
+// take records a partition's new owner, and fails the scenario if another member still owns it.
 func (s *scenario) take(who string, partition int32) {
 	s.mu.Lock()
 	was := s.owner[partition]
@@ -307,13 +310,14 @@ func (s *scenario) release(who string, partition int32) {
 	}
 }
 
-// rose takes note of a generation that a member was told; asked is the highest one when it asked.
+// observeGeneration records a generation from a response. It must not be below asked, the highest
+// one known when the request was sent.
 func (s *scenario) observeGeneration(who string, asked, generation int32) {
 	s.mu.Lock()
 	s.highest = max(s.highest, generation)
 	s.mu.Unlock()
 	if generation < asked {
-		s.fatal("%s was told generation %d after somebody had been told %d", who, generation, asked)
+		s.fatal("%s received generation %d after another member received %d", who, generation, asked)
 	}
 }
 
@@ -323,7 +327,8 @@ func (s *scenario) generation() int32 {
 	return s.highest
 }
 
-// stable waits until the group is whole in the eyes of its members and of the coordinator, and takes the time.
+// stable waits until the members and the coordinator agree that the group is stable, and records
+// the recovery time.
 func (s *scenario) stable(members int, whole func() error) {
 	p := s.peer()
 	defer p.close()
@@ -348,7 +353,7 @@ func (s *scenario) stable(members int, whole func() error) {
 	}
 }
 
-// described says why the coordinator does not show the group in a state and with so many members.
+// described checks the state and member count that DescribeGroups reports.
 func (s *scenario) described(p *coordinatorConn, state string, members int) error {
 	req := kmsg.NewPtrDescribeGroupsRequest()
 	req.Version, req.Groups = 4, []string{s.group}
@@ -390,7 +395,8 @@ func (s *scenario) offset(partition int32) int64 {
 	return p.ask(req).(*kmsg.OffsetFetchResponse).Topics[0].Partitions[0].Offset
 }
 
-// refused has a commit refused that a zombie makes, with one of the codes; and again later, at the coordinator of before (stage.zombies).
+// wantCommitRejected checks that a stale commit fails with one of the codes, and saves it for
+// replayStaleCommits.
 func (s *scenario) wantCommitRejected(z staleCommit, codes ...*kerr.Error) {
 	got := s.commits(z, 1)
 	if !slices.ContainsFunc(codes, func(e *kerr.Error) bool { return e.Code == got }) {
@@ -404,14 +410,14 @@ func (s *scenario) wantCommitRejected(z staleCommit, codes ...*kerr.Error) {
 	s.mu.Unlock()
 }
 
-// tale checks the coordinator's own account of the group: the generations of each kind rise.
+// checkHistory checks that generations increase, per protocol, in the group's rebalance history.
 func (s *scenario) checkHistory(admin string) error {
 	rebalances, err := rebalanceHistory(admin, s.group)
 	if err != nil {
 		return err
 	}
 	if len(rebalances) == 0 {
-		return errors.New("no rebalance is explained")
+		return errors.New("the rebalance history is empty")
 	}
 	last := map[string]int32{}
 	for _, r := range rebalances {
@@ -423,14 +429,14 @@ func (s *scenario) checkHistory(admin string) error {
 	return nil
 }
 
-// rebalance is one that a node explains.
+// rebalance is an entry of the admin API's rebalance history.
 type rebalance struct {
 	Generation       int32
 	Kind, Cause, Why string
 	Holds            []string
 }
 
-// explained returns the account that a node gives of a group's last rebalances, oldest first.
+// rebalanceHistory returns a group's recent rebalances, oldest first.
 func rebalanceHistory(admin, group string) ([]rebalance, error) {
 	resp, err := http.Get("http://" + admin + "/v1/groups/" + group + "/rebalances")
 	if err != nil {
@@ -442,7 +448,7 @@ func rebalanceHistory(admin, group string) ([]rebalance, error) {
 	return got.Rebalances, err
 }
 
-// peer is a client's connection to the coordinator, whoever that is.
+// coordinatorConn is a connection that follows the current coordinator.
 type coordinatorConn struct {
 	s    *scenario
 	wire *kafkaConn
@@ -458,8 +464,8 @@ func (p *coordinatorConn) close() {
 	}
 }
 
-// ask returns the coordinator's answer. A connection that was lost, an answer that does not come from who is the coordinator no more and
-// an error that says so have it asked again, at whom the living name.
+// ask sends a request to the coordinator. It retries after connection loss, a coordinator change or
+// a coordinator error.
 func (p *coordinatorConn) ask(req kmsg.Request) kmsg.Response {
 	deadline := time.Now().Add(scenarioTimeout)
 	for {
@@ -510,7 +516,7 @@ func (p *coordinatorConn) once(req kmsg.Request) (kmsg.Response, error) {
 	return resp, err
 }
 
-// elsewhere reports whether an answer sends its client to look for the coordinator.
+// needsRediscovery reports whether the response requires the client to find the coordinator again.
 func needsRediscovery(resp kmsg.Response) bool {
 	code := int16(0)
 	switch r := resp.(type) {
@@ -537,10 +543,10 @@ func needsRediscovery(resp kmsg.Response) bool {
 		code == kerr.RequestTimedOut.Code
 }
 
-// wire is one connection of a client by Kafka's protocol.
+// kafkaConn is a Kafka protocol connection that returns errors instead of failing the test.
 type kafkaConn struct {
 	net.Conn
-	client string // its client id; "": steps
+	client string // client ID; defaults to "steps"
 	last   int32
 }
 
@@ -573,8 +579,8 @@ func (w *kafkaConn) answer(req kmsg.Request) (kmsg.Response, error) {
 	return resp, resp.ReadFrom(b)
 }
 
-// zombies has the coordinator of before, which may think that it still is, be told to commit what the groups have gone beyond. undo ends
-// the fault: at the latest then it answers, and never that it has done it.
+// replayStaleCommits sends the saved stale commits to the deposed coordinator, which may not know
+// of its successor, and then calls undo to end the fault. No commit may succeed.
 func (st *faultRun) replayStaleCommits(undo func()) {
 	type told struct {
 		s   *scenario
@@ -607,7 +613,7 @@ func (st *faultRun) replayStaleCommits(undo func()) {
 		}
 		code := resp.(*kmsg.OffsetCommitResponse).Topics[0].Partitions[0].ErrorCode
 		if code == 0 {
-			st.t.Errorf("%s: the coordinator of before has taken a commit of generation %d by %s", t.s.name, t.z.generation, t.z.member)
+			st.t.Errorf("%s: the deposed coordinator accepted a commit of generation %d by %s", t.s.name, t.z.generation, t.z.member)
 		}
 		answers[fmt.Sprint(code)]++
 	}
@@ -618,7 +624,7 @@ func (st *faultRun) replayStaleCommits(undo func()) {
 		}
 	}
 	if len(all) > 0 {
-		st.t.Logf("late commits at the coordinator of before, by code: %v", answers)
+		st.t.Logf("stale commits at the deposed coordinator, by error code: %v", answers)
 	}
 }
 
@@ -649,7 +655,7 @@ func (s *scenario) session(atCoordinator bool, timeout time.Duration) *rawzk.Ses
 	return z
 }
 
-// played runs the scenes up to their steps, has the fault strike, and waits until all have gone on to their end.
+// runScenarios drives each scenario to its step, injects the fault, and waits for all to finish.
 func (st *faultRun) runScenarios(f lostFault) {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*scenarioTimeout)
 	defer cancel()
@@ -660,7 +666,7 @@ func (st *faultRun) runScenarios(f lostFault) {
 			st.t.Fatalf("%s: %s: %v", s.name, what, ctx.Err())
 		}
 	}
-	phase := func(i int) int { // what lasts comes first, then what is held for some seconds, last what is there for a moment
+	phase := func(i int) int { // start order: lasting states, held requests, brief states
 		switch step := lostSteps[i]; {
 		case step.brief:
 			return 2
@@ -683,7 +689,7 @@ func (st *faultRun) runScenarios(f lostFault) {
 	}
 	if f.late {
 		close(st.injected)
-		time.Sleep(2 * time.Millisecond) // what is sent now is under way when the fault strikes
+		time.Sleep(2 * time.Millisecond) // let the requests get in flight
 		st.inject(func(n *harness.Node) { f.begin(st.c, n) })
 	} else {
 		st.inject(func(n *harness.Node) { f.begin(st.c, n) })

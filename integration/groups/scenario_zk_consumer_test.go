@@ -15,7 +15,8 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 )
 
-// oldConsumer is a member by znodes that does what the JVM consumer does (docs/design/old-consumers.md): gates "release", "read" (of offsets), "claim".
+// oldConsumer simulates the JVM's ZooKeeper-based consumer (docs/design/old-consumers.md). Its
+// breakpoints are "release", "read" (of offsets) and "claim".
 type oldConsumer struct {
 	breakpoints
 	s         *scenario
@@ -25,13 +26,13 @@ type oldConsumer struct {
 
 	state   sync.Mutex
 	session int64
-	listed  []string // the ids of the generation that it acts by
+	listed  []string // member IDs used in its last successful rebalance
 	have    map[int32]bool
 	offsets map[int32]int64 // as it read them before it claimed
 	late    bool            // it read them past the hold limit
 	refused []string        // claims and reads that failed
 	writes  int64           // offset that it commits when it releases; 0: none
-	blocked time.Time       // since when the scene has kept another member from doing its part
+	blocked time.Time       // when the scenario began to block a member that this one waits for
 }
 
 // block notes that the member's requests will be held from now on.
@@ -41,7 +42,8 @@ func (m *oldConsumer) block() {
 	m.blocked = time.Now()
 }
 
-// pastHoldLimit reports whether the member has been blocked for so long that it gets ZooKeeper's responses.
+// pastHoldLimit reports whether the member has been blocked for so long that it gets ZooKeeper's
+// responses.
 func (m *oldConsumer) pastHoldLimit() bool {
 	m.state.Lock()
 	defer m.state.Unlock()
@@ -52,7 +54,7 @@ func (s *scenario) oldConsumer(name string, atCoordinator bool) *oldConsumer {
 	return s.oldConsumerWith(name, s.session(atCoordinator, fixture.ZKSessionTimeout))
 }
 
-// mortal is an old consumer whose session is to expire.
+// expiringConsumer is an old consumer whose session is to expire.
 func (s *scenario) expiringConsumer(name string, timeout time.Duration) *oldConsumer {
 	return s.oldConsumerWith(name, s.session(true, timeout))
 }
@@ -61,7 +63,7 @@ func (s *scenario) oldConsumerWith(name string, conn *rawzk.Session) *oldConsume
 	return &oldConsumer{s: s, name: name, id: s.group + "_" + name, conn: conn, have: map[int32]bool{}, offsets: map[int32]int64{}}
 }
 
-// retry does one thing until a connection that lives has carried it out.
+// retry repeats an operation after connection loss. Session expiry fails the scenario.
 func (m *oldConsumer) retry(what string, do func() error) error {
 	m.does(what)
 	for {
@@ -86,7 +88,7 @@ func (m *oldConsumer) retry(what string, do func() error) error {
 	}
 }
 
-// create makes an ephemeral node; one that an earlier try has made is as good.
+// create creates an ephemeral znode. It also succeeds if this session already owns it.
 func (m *oldConsumer) create(what, node string, data []byte) error {
 	return m.retry(what, func() error {
 		err := m.conn.Create(node, data, jute.FlagEphemeral)
@@ -155,7 +157,7 @@ func (s *scenario) mkdirs() {
 	}
 }
 
-// live registers and follows the ids until the scene ends.
+// start registers the member and rebalances on each membership change until the scenario ends.
 func (m *oldConsumer) start() *oldConsumer {
 	m.s.mkdirs()
 	m.s.members.Go(func() {
@@ -186,7 +188,8 @@ func (m *oldConsumer) start() *oldConsumer {
 	return m
 }
 
-// rebalance releases, reads offsets and claims what range gives it among the ids; false: it is to try again.
+// rebalance releases all partitions, then reads offsets for and claims its range assignment. It
+// returns false if it must be retried.
 func (m *oldConsumer) rebalance(names []string) bool {
 	slices.Sort(names)
 	for _, name := range names {
@@ -239,7 +242,7 @@ func (m *oldConsumer) rebalance(names []string) bool {
 
 func (m *oldConsumer) owner(p int32) string { return fmt.Sprintf("%s/%d", m.s.owners(), p) }
 
-// release commits and gives up everything; false: the scene is over.
+// release commits and releases all partitions. It returns false if the scenario has ended.
 func (m *oldConsumer) release() bool {
 	m.state.Lock()
 	have, writes := []int32{}, m.writes
@@ -299,7 +302,7 @@ func (m *oldConsumer) fails(format string, args ...any) bool {
 	return false
 }
 
-// ranged is kafka.consumer.RangeAssignor for members of one thread each.
+// assignRange is kafka.consumer.RangeAssignor for members of one thread each.
 func assignRange(names []string, id string) (mine []int32) {
 	at, n := int32(slices.Index(names, id)), int32(len(names))
 	q, r := scenarioPartitions/n, scenarioPartitions%n
@@ -310,7 +313,8 @@ func assignRange(names []string, id string) (mine []int32) {
 	return mine
 }
 
-// settled says why the members have not claimed what the newest list gives them. others is how many names there are beside theirs.
+// settled returns a check that each member has claimed its assignment. placeholders is the expected
+// number of additional IDs, which represent Kafka-protocol members; -1 accepts any.
 func settled(placeholders int, members ...*oldConsumer) func() error {
 	return func() error {
 		for _, m := range members {
@@ -318,7 +322,7 @@ func settled(placeholders int, members ...*oldConsumer) func() error {
 			listed, have := slices.Clone(m.listed), len(m.have)
 			m.state.Unlock()
 			if got := len(listed); placeholders >= 0 && got != len(members)+placeholders {
-				return fmt.Errorf("%s acts by %v, want %d and %d placeholders", m.name, listed, len(members), placeholders)
+				return fmt.Errorf("%s rebalanced with %v, want %d members and %d placeholders", m.name, listed, len(members), placeholders)
 			}
 			if want := len(assignRange(listed, m.id)); len(listed) == 0 || have != want {
 				return fmt.Errorf("%s has %d partitions, want %d of %v", m.name, have, want, listed)
@@ -331,7 +335,7 @@ func settled(placeholders int, members ...*oldConsumer) func() error {
 	}
 }
 
-// whole checks at the end that nothing failed and that the sessions are those of the beginning.
+// verifySessions checks that no rebalance attempt failed and that each member kept its session.
 func (s *scenario) verifySessions(members ...*oldConsumer) {
 	for _, m := range members {
 		m.state.Lock()

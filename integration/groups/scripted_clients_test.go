@@ -30,7 +30,7 @@ for version in (None, (0, 9), (0, 10, 1), (0, 11), (1, 1), (2, 5)):
     c.commit()
     assert sum(c.committed(p) or 0 for p in c.assignment()) == total, version
     c.close()
-print('python is content')
+print('python passed')
 `
 
 const nodeGroup = `
@@ -62,11 +62,11 @@ const {Kafka, logLevel} = require('kafkajs'), assert = require('assert');
   assert.ok((await admin.listGroups()).groups.some(g => g.groupId == 'node'));
   assert.equal((await admin.deleteGroups(['node']))[0].errorCode, 0);
   await admin.disconnect();
-  console.log('node is content');
+  console.log('node passed');
 })().catch(e => { console.error(e); process.exit(1); });
 `
 
-// TestScriptedGroups: kafka-python in the dialect of each age, and two members of kafkajs, read a topic in groups.
+// kafka-python at several protocol versions, and two kafkajs members, consume a topic in groups.
 func TestScriptedGroups(t *testing.T) {
 	t.Parallel()
 	python, node := testtool.Need(t, testtool.Python), testtool.Need(t, testtool.Node)
@@ -83,7 +83,7 @@ func TestScriptedGroups(t *testing.T) {
 	args := []string{to.Bootstrap, "scripts", fmt.Sprint(total)}
 	js := exec.CommandContext(ctx, "node", append([]string{file}, args...)...)
 	js.Env = append(os.Environ(), "NODE_PATH="+filepath.Join(node, "node_modules"))
-	for want, cmd := range map[string]*exec.Cmd{"node is content": js, "python is content": exec.CommandContext(ctx, python, append([]string{"-c", pythonGroup}, args...)...)} {
+	for want, cmd := range map[string]*exec.Cmd{"node passed": js, "python passed": exec.CommandContext(ctx, python, append([]string{"-c", pythonGroup}, args...)...)} {
 		out, err := cmd.CombinedOutput()
 		if err != nil {
 			t.Errorf("%v: %s", err, out)

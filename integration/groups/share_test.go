@@ -20,22 +20,22 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// sharing is what members of a share group say of a topic's records.
+// shareGroup collects the acknowledgments that the members of a share group report.
 type shareGroup struct {
 	t  *testing.T
 	to fixture.Target
 
 	mu       sync.Mutex
-	accepted map[string][]string // by partition and offset: by whom, when it was answered
-	unknown  map[string]bool     // accepted, and the answer was an error, or its member was killed before it told
+	accepted map[string][]string // members with a confirmed acknowledgment, by partition/offset
+	unknown  map[string]bool     // the acknowledgment failed, or its member was killed first
 	again    int                 // records that came more than once
 }
 
 type shareMember struct {
 	*testtool.Process
 	stdin     io.Closer
-	accepting map[string]bool // by partition and offset: the answer is not told yet
-	drained   chan struct{}   // closed when it has ended, and all it said is counted
+	accepting map[string]bool // acknowledgments in flight, by partition/offset
+	drained   chan struct{}   // closed once the process has exited and its output is parsed
 }
 
 // start runs a member, java44/Sharer.java.
@@ -57,7 +57,8 @@ func (s *shareGroup) start(name string) *shareMember {
 	return p
 }
 
-// kill ends a member. The group may have what it was accepting: that never comes again, and nobody tells.
+// kill kills a member and marks its in-flight acknowledgments as unknown, since they may have been
+// applied.
 func (s *shareGroup) kill(p *shareMember) {
 	p.Kill()
 	<-p.drained
@@ -95,7 +96,7 @@ func (s *shareGroup) listen(p *shareMember, out io.Reader) {
 	}
 }
 
-// until waits until members have spoken of so many records.
+// until waits until n records are accepted or have an unknown outcome.
 func (s *shareGroup) until(n int) {
 	s.t.Helper()
 	testtool.Eventually(s.t, fixture.StepTimeout, func() error {
@@ -114,7 +115,7 @@ func (s *shareGroup) until(n int) {
 	})
 }
 
-// goesOn waits until a hundred more are accepted, or all.
+// awaitProgress waits until a hundred more are accepted, or all.
 func (s *shareGroup) awaitProgress(all int) {
 	s.t.Helper()
 	s.mu.Lock()
@@ -123,7 +124,7 @@ func (s *shareGroup) awaitProgress(all int) {
 	s.until(min(now+100, all))
 }
 
-// begins is the first offset of a partition that the group is not done with.
+// startOffset returns the share-partition start offset.
 func (s *shareGroup) startOffset(client *kgo.Client, partition int32) int64 {
 	s.t.Helper()
 	topic := kmsg.DescribeShareGroupOffsetsRequestGroupTopic{Topic: "work", Partitions: []int32{partition}}
@@ -136,8 +137,8 @@ func (s *shareGroup) startOffset(client *kgo.Client, partition int32) int64 {
 	return resp.Groups[0].Topics[0].Partitions[0].StartOffset
 }
 
-// Members of a share group by Java's client process a topic while a broker and one of them are killed: each record is accepted, and none that was accepted
-// and answered comes again.
+// Java share consumers process a topic while brokers and one member are killed. Every record is
+// accepted, and none is accepted twice.
 func TestShareGroup(t *testing.T) {
 	t.Parallel()
 	const partitions, records = 3, 6000
@@ -162,7 +163,7 @@ func TestShareGroup(t *testing.T) {
 	one, two, three := s.start("one"), s.start("two"), s.start("three")
 	s.until(records / 3)
 	write(records/3, 2*records/3)
-	s.until(records/3 + records/10) // in the midst of it
+	s.until(records/3 + records/10) // kill while records are being processed
 	s.kill(two)
 	if s.to.Cluster != nil {
 		for _, n := range s.to.Cluster.Nodes {

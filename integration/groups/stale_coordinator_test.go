@@ -15,16 +15,17 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// A coordinator is frozen, and the next one takes a commit. When the first wakes up, it tells nobody the offset of before.
-// Apache Kafka does. So `barnabas verify` is right when it finds no order in the offsets of a Kafka whose brokers freeze.
+// A coordinator is frozen while its successor accepts a commit. After resuming, it must not return
+// the previous offset. Apache Kafka does, which is why `barnabas verify` reports offset ordering
+// faults when Kafka brokers freeze.
 func TestThawedCoordinatorReturnsNoStaleOffset(t *testing.T) {
 	t.Parallel()
 	if old := staleOffsetsAfterResume(t, harness.Start(t, harness.Options{Nodes: 3})); old > 0 {
-		t.Errorf("%d answers had the offset of before", old)
+		t.Errorf("%d responses had the stale offset", old)
 	}
 	if fixture.Long() {
 		old := staleOffsetsAfterResume(t, harness.Start(t, harness.Options{Nodes: 3, Kafka44: true}))
-		t.Logf("of Apache Kafka's answers, %d had the offset of before", old)
+		t.Logf("%d of Apache Kafka's responses had the stale offset", old)
 	}
 }
 
@@ -33,7 +34,7 @@ func staleOffsetsAfterResume(t *testing.T, c *harness.Cluster) (old int) {
 	harness.CreateTopic(t, c.Brokers(), name, 1, 3, nil)
 	commit := func(brokers []string, offset int64) (coordinator int32) {
 		testtool.Eventually(t, harness.StartLimit, func() error {
-			client, err := kgo.NewClient(harness.ClientOptions(brokers)...) // that remembers no coordinator
+			client, err := kgo.NewClient(harness.ClientOptions(brokers)...) // a new client has no cached coordinator
 			if err != nil {
 				return err
 			}

@@ -41,7 +41,7 @@ func (c *counter) checkEvent(event, message string) error {
 	return nil
 }
 
-// settings gives a group settings of its own.
+// setGroupConfig sets dynamic configs of a group.
 func setGroupConfig(t *testing.T, client *kgo.Client, group string, set map[string]string) {
 	t.Helper()
 	r := kmsg.NewIncrementalAlterConfigsRequestResource()
@@ -57,8 +57,8 @@ func setGroupConfig(t *testing.T, client *kgo.Client, group string, set map[stri
 	}
 }
 
-// A Kafka Streams application whose tasks the coordinator assigns (KIP-1071) counts words exactly, through a repartition topic and with its counts in a
-// store, while one of its instances is killed.
+// A Kafka Streams application whose tasks the coordinator assigns (KIP-1071) counts words exactly,
+// through a repartition topic and with its counts in a store, while one of its instances is killed.
 func TestStreamsApplication(t *testing.T) {
 	t.Parallel()
 	const words, each = 40, 400
@@ -88,7 +88,7 @@ func TestStreamsApplication(t *testing.T) {
 	second := startCounter(t, to, "second", "counter", "words", "counts")
 	testtool.Eventually(t, fixture.StepTimeout, func() error { return second.checkEvent("state", "RUNNING") })
 	write(each/4, each/2)
-	counts.until(words*each/4 + 1) // in the midst of it
+	counts.until(words*each/4 + 1) // kill while records are being processed
 	first.Kill()
 	write(each/2, each)
 	counts.until(words * each)
@@ -107,7 +107,8 @@ func TestStreamsApplication(t *testing.T) {
 	counts.end()
 }
 
-// described says why a group's topology is not shown with its nodes, which a member tells when it is asked.
+// checkTopology checks that StreamsGroupDescribe returns the topology nodes, which a member uploads
+// on request.
 func checkTopology(t *testing.T, client *kgo.Client, group string) error {
 	req := kmsg.NewPtrStreamsGroupDescribeRequest()
 	req.Groups, req.IncludeTopologyDescription = []string{group}, true
@@ -134,7 +135,8 @@ func readCounts(t *testing.T, to fixture.Target) *counting {
 		kgo.FetchIsolationLevel(kgo.ReadCommitted())), map[string]int64{}, 0}
 }
 
-// until reads on until there are so many counts. Those of a word are 1, 2, 3 and so on: none is missing, none is there twice.
+// until reads n counts in total. Each word's counts must be 1, 2, 3 and so on, without gaps or
+// duplicates.
 func (c *counting) until(n int) {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(c.t.Context(), fixture.StepTimeout)
@@ -162,7 +164,7 @@ func (c *counting) poll(ctx context.Context) {
 	})
 }
 
-// end looks whether anything came after what was awaited.
+// end fails the test if further counts arrive.
 func (c *counting) end() {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(c.t.Context(), time.Second)

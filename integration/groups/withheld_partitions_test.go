@@ -17,8 +17,8 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// A gate withholds a partition only briefly, so the test repeats a member's departure until the metric and
-// the doctor have each reported one.
+// A gate withholds a partition only briefly, so the test repeats a member's departure until the
+// metric and the doctor have each reported one.
 func TestWithheldPartitionsAreReported(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{})

@@ -13,7 +13,8 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// TestOldGroup has four members of one group, 0.8.2.2's high-level consumers, share a topic while one is killed and one leaves.
+// TestOldGroup has four members of one group, 0.8.2.2's high-level consumers, share a topic while
+// one is killed and one leaves.
 func TestOldGroup(t *testing.T) {
 	t.Parallel()
 	to := fixture.NewTarget(t)
@@ -29,14 +30,14 @@ func TestOldGroup(t *testing.T) {
 	member := func(name string) *testtool.Process {
 		return testtool.Start(t, name, testtool.JavaCommand(context.Background(), t, testtool.Programs, "HighLevelConsumer082",
 			"--zookeeper", to.ZooKeeper, "--group", "old", "--topic", "shared", "--id", name, "--auto-commit-ms", "200", "--output", files[name],
-			"--flush", "line", // what a killed member has committed, it has told us before
+			"--flush", "line", // log each record before it can be committed
 			"--property", "rebalance.max.retries=20", "--property", "rebalance.backoff.ms=500"))
 	}
 	a, b, c, d := member("a"), member("b"), member("c"), member("d")
 	awaitReceipts(t, files, "a", "b", "c", "d")
 	producer.AwaitAcks(t, 500)
 	if err := a.Stop(time.Minute); err != nil {
-		t.Errorf("a did not leave in good order: %v", err)
+		t.Errorf("a did not shut down cleanly: %v", err)
 	}
 	b.Kill() // its partitions are free when its session ends
 	producer.AwaitAcks(t, 500)
@@ -63,7 +64,7 @@ func TestOldGroup(t *testing.T) {
 	})
 	for name, p := range map[string]*testtool.Process{"c": c, "d": d} {
 		if err := p.Stop(time.Minute); err != nil {
-			t.Errorf("%s did not leave in good order: %v", name, err)
+			t.Errorf("%s did not shut down cleanly: %v", name, err)
 		}
 	}
 	all := receipts(t, files, "shared")

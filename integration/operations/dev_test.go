@@ -64,8 +64,8 @@ func dev(t *testing.T, dir string, args ...string) (*testtool.Process, clusterFi
 	return p, f
 }
 
-// TestDev is the life of a local cluster as conventions promise it: one command, cluster.json, a node killed and started by
-// hand, a stop that leaves nothing running, and the same folder taken up again.
+// `barnabas dev` keeps cluster.json current, tolerates a manually restarted node, leaves no process
+// behind, and resumes from the same directory.
 func TestDev(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(testtool.Folder(t), "cluster")
@@ -105,7 +105,7 @@ func TestDev(t *testing.T) {
 	}
 	produce(200, "second")
 	if !supervisor.Alive() {
-		t.Fatal("dev ended with one of its nodes")
+		t.Fatal("dev exited when one node was killed")
 	}
 	byHand := testtool.Start(t, "by-hand", exec.Command(harness.Binary(t, false), "server", "--config", victim.Config))
 	harness.AwaitLeaders(t, victim.Kafka, "kept", 3)
@@ -117,7 +117,7 @@ func TestDev(t *testing.T) {
 		return err
 	})
 	if err := supervisor.Stop(time.Minute); err != nil {
-		t.Fatalf("dev did not stop in good order: %v", err)
+		t.Fatalf("dev did not shut down cleanly: %v", err)
 	}
 	for _, n := range []int{f.Nodes[0].Pid, f.Nodes[2].Pid} {
 		if syscall.Kill(n, 0) == nil {
@@ -135,7 +135,7 @@ func TestDev(t *testing.T) {
 	produce(200, "third")
 	final := harness.ReadAll(t, f.brokers(), "kept", "final")
 	h.Fail(t, final, append(append(check.NoLoss(h.Acks(), final), check.NoDuplicate(final)...), check.OffsetUnique(h.Acks(), final)...))
-	again.Kill() // its nodes notice
+	again.Kill() // the nodes must exit with their supervisor
 	testtool.Eventually(t, harness.StartLimit, func() error {
 		for _, n := range f.Nodes {
 			if c, err := net.DialTimeout("tcp", n.Admin, time.Minute); err == nil {

@@ -11,7 +11,8 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// Doctor names a hung disk whether it queries a healthy node or the affected one, which cannot complete a write.
+// Doctor names a hung disk whether it queries a healthy node or the affected one, which cannot
+// complete a write.
 func TestDoctorNamesAHungDisk(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Nodes: 3, Struck: true})

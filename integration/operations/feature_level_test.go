@@ -13,9 +13,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// A rolling upgrade: two nodes of a build that also serves the next feature level live with one that does not. What belongs
-// to that level is refused until every live broker can, so the older node is never handed what it does not know; then the
-// level is raised, and the older build refuses to come back.
+// During a rolling upgrade, the next feature level and its commands are rejected until every live
+// broker supports it. Once the level is raised, the older build refuses to start.
 func TestOneLevelOlderInTheQuorum(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
@@ -38,7 +37,7 @@ func TestOneLevelOlderInTheQuorum(t *testing.T) {
 	fixture.AwaitPost(t, c.Node(3), raise, http.StatusConflict, fmt.Sprintf("supports feature levels 1 to %d", now))
 	fixture.AwaitPost(t, c.Node(1), "/v1/annotate?note=x", http.StatusConflict, fmt.Sprintf("needs feature level %d", next))
 	fixture.AwaitPost(t, c.Node(2), "/v1/cluster/level", http.StatusOK, fmt.Sprintf(`"level":%d`, now))
-	c.AwaitServing() // nobody was hurt by any of this
+	c.AwaitServing() // the rejected requests crashed no node
 
 	c.Node(3).Exchange(newer)
 	fixture.AwaitPost(t, c.Node(1), "/v1/cluster/level", http.StatusOK, fmt.Sprintf(`"level":%d`, next))

@@ -11,7 +11,8 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// The second machine is started with the line that `cluster init` prints, and the third with that of `cluster token`. Later they need neither.
+// Nodes join with the command lines printed by `cluster init` and `cluster token`, and later
+// restart without those flags.
 func TestNodesJoinWithPrintedCommands(t *testing.T) {
 	t.Parallel()
 	c := harness.Prepare(t, harness.Options{Nodes: 3, Joined: true, Properties: map[string]string{"barnabas.join": ""}})
@@ -36,7 +37,8 @@ func TestNodesJoinWithPrintedCommands(t *testing.T) {
 	fixture.AwaitCLI(t, "", "config", "set", "broker", "all", "log.retention.ms=86400000", "-b", c.Node(3).Kafka)
 }
 
-// A group that was set to the start before it had a member misses nothing of what is written before one comes. That one commits while it runs.
+// A group that is reset to the earliest offset before it has members misses no records. Its first
+// member auto-commits while running.
 func TestGroupMovesWithoutCopying(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{})

@@ -55,7 +55,8 @@ func moveDir(t *testing.T, from, to string) {
 	}
 }
 
-// The affected broker is not the controller, which exports the metric. Mounting the disk restores every record.
+// The affected broker is not the controller, which exports the metric. Mounting the disk restores
+// every record.
 func TestUnmountedDiskIsReportedEverywhere(t *testing.T) {
 	t.Parallel()
 	c := harness.Prepare(t, harness.Options{Nodes: 2, Joined: true})
@@ -146,7 +147,8 @@ func TestFounderThatLostItsData(t *testing.T) {
 	fixture.AwaitStatus(t, peer, "/healthz", http.StatusOK)
 }
 
-// Nodes of barnabas.voters are replaced one after another, each as soon as /readyz?insync allows it.
+// Nodes of barnabas.voters are replaced one after another, each as soon as /readyz?insync allows
+// it.
 func TestInitialVotersAreReplacedInPlace(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Nodes: 3, Properties: map[string]string{"barnabas.replace": "true"}})

@@ -16,8 +16,8 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// A node that a mistake in its configuration keeps out of the cluster does it no harm: the first node goes on alone. With the
-// mistake corrected the same directory joins. The first node's death then harms nobody either.
+// A misconfigured node cannot join and does not disturb the cluster. Once corrected, it joins with
+// the same data directory, and the cluster survives the loss of its first node.
 func TestMisconfiguredJoiningNode(t *testing.T) {
 	t.Parallel()
 	c := harness.Prepare(t, harness.Options{Nodes: 3, Joined: true})
@@ -39,7 +39,7 @@ func TestMisconfiguredJoiningNode(t *testing.T) {
 		for _, n := range by {
 			brokers = append(brokers, n.Kafka)
 		}
-		harness.CreateTopic(t, brokers, fmt.Sprint("topic-", topics), 1, -1, nil) // more than one replica: who was just killed may get the first
+		harness.CreateTopic(t, brokers, fmt.Sprint("topic-", topics), 1, -1, nil) // replicate: a node that was just killed may get the first replica
 	}
 	serves(one)
 	for _, m := range []struct {
@@ -73,7 +73,7 @@ func TestMisconfiguredJoiningNode(t *testing.T) {
 	}
 	two.Start()
 	c.AwaitServing()
-	two.Kill() // of two nodes one votes, so the other may go
+	two.Kill() // in a two-node cluster, only node 1 votes
 	c.AwaitServing()
 	serves(one)
 	two.Start()
@@ -81,16 +81,16 @@ func TestMisconfiguredJoiningNode(t *testing.T) {
 	c.AwaitServing()
 	one.AwaitVoters(3)
 	if one.Logged("the peer uses plaintext") > 0 {
-		t.Errorf("nodes that waited for their certificates were warned of:\n%s", one.Log(50))
+		t.Errorf("joining nodes caused a plaintext warning:\n%s", one.Log(50))
 	}
 	one.Kill()
 	c.AwaitServing()
 	serves(two, three)
 }
 
-// A member comes back that tells the others a cluster address at which nobody finds it. It is not registered, and says why. It
-// votes, for they go on at the address that they know, so that two nodes are a quorum whichever they are; but it leads no longer than it
-// must. With the right address it is a broker again.
+// A member that restarts with an unreachable advertised address is not registered as a broker, and
+// logs why. Peers keep using its previous address, so it still counts toward the quorum, but it
+// hands off Raft leadership. Correcting the address restores it.
 func TestMemberAtAWrongAddress(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Nodes: 3, Joined: true})
@@ -111,7 +111,7 @@ func TestMemberAtAWrongAddress(t *testing.T) {
 	testtool.Eventually(t, harness.StartLimit, func() error { return fixture.CheckReady(three) })
 	harness.AwaitLeaders(t, three.Kafka, "before", 3)
 	if err := fixture.CheckReady(one); err == nil {
-		t.Error("node 1 is ready, where nobody finds it")
+		t.Error("node 1 is ready despite an unreachable address")
 	}
 	one.Stop()
 	one.Configure(map[string]string{"cluster.advertised.listener": right})
@@ -120,8 +120,8 @@ func TestMemberAtAWrongAddress(t *testing.T) {
 	testtool.Eventually(t, harness.StartLimit, func() error { return fixture.CheckReady(one) })
 }
 
-// A broker that comes back and tells clients the address of another one is not registered, since clients would find only one of the two there. It
-// says what to do, and serves with its own address.
+// A broker that advertises another broker's client address is not registered, and logs the remedy.
+// It serves again once corrected.
 func TestDuplicateAdvertisedListener(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Nodes: 2, Joined: true})
@@ -144,8 +144,8 @@ func TestDuplicateAdvertisedListener(t *testing.T) {
 	c.AwaitServing()
 }
 
-// A cluster whose nodes were all stopped and have moved finds together again when one of them is named; then the new addresses are what
-// they remember. A node that is told to join another cluster than the one that it has data of says so.
+// After all nodes change address, one barnabas.join entry reunites them and the new addresses are
+// persisted. A node with another cluster's data reports the conflict.
 func TestMovedCluster(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Nodes: 3, Joined: true})
@@ -197,7 +197,7 @@ func TestMovedCluster(t *testing.T) {
 	})
 }
 
-// addressed checks which addresses the Raft configuration has, as a node knows it.
+// checkRaftAddresses checks that the node's Raft configuration has no address outside want.
 func checkRaftAddresses(n *harness.Node, want ...string) error {
 	resp, err := http.Get("http://" + n.Admin + "/v1/status")
 	if err != nil {
@@ -216,8 +216,7 @@ func checkRaftAddresses(n *harness.Node, want ...string) error {
 	return nil
 }
 
-// A copy of a running node's data directory is another node with the same identity: it does not start, and the one that it was copied from
-// goes on.
+// A node refuses to start on a copy of a running node's data directory. The original is unaffected.
 func TestCopiedDataDirectory(t *testing.T) {
 	t.Parallel()
 	c := harness.Prepare(t, harness.Options{Nodes: 2, Joined: true})
@@ -239,8 +238,9 @@ func TestCopiedDataDirectory(t *testing.T) {
 	harness.CreateTopic(t, []string{one.Kafka}, "after", 1, 1, nil)
 }
 
-// A member's disk is lost, and its operator forgets --join. The empty node makes no cluster of its own at the address that clients know, and says what
-// to do. With another directory in its place, the old one does not come back, and says why.
+// A member restarts with an empty disk and without --join. It refuses to bootstrap a second cluster
+// and logs the remedy. After its replacement, the original directory is rejected with an
+// explanation.
 func TestLostDirectoryOfAMember(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Nodes: 3, Joined: true})
@@ -248,7 +248,7 @@ func TestLostDirectoryOfAMember(t *testing.T) {
 	one.AwaitVoters(3)
 	for _, n := range c.Nodes {
 		n.Stop()
-		n.Configure(map[string]string{"barnabas.join": ""}) // it was needed once
+		n.Configure(map[string]string{"barnabas.join": ""}) // only needed for the first join
 	}
 	for _, n := range c.Nodes {
 		n.Start()
@@ -288,7 +288,7 @@ func TestLostDirectoryOfAMember(t *testing.T) {
 	one.Configure(map[string]string{"log.dirs": data + "-lost"})
 	one.Start()
 	fixture.AwaitLog(t, one, "another data directory has replaced")
-	testtool.Eventually(t, harness.StartLimit, func() error { // and nothing that only follows from it
+	testtool.Eventually(t, harness.StartLimit, func() error { // doctor reports the root cause only
 		out, _ := exec.CommandContext(t.Context(), harness.Binary(t, false), "cluster", "doctor", "-a", one.Admin).Output()
 		if strings.Count(string(out), "\n") != 1 || !strings.Contains(string(out), "has replaced") {
 			return fmt.Errorf("the doctor says:\n%s", out)
@@ -297,15 +297,15 @@ func TestLostDirectoryOfAMember(t *testing.T) {
 	})
 }
 
-// A broker that is stopped for good is unregistered by Kafka's own tool: tools do not list it any more, and its vote is free. It is not lost: started again, it is a
-// broker and a voter as before. It needs no join token, for it has the secret of its cluster.
+// kafka-cluster unregister removes a stopped broker from listings and from the quorum. After a
+// restart it is a broker and voter again. It has the cluster secret, so it needs no join token.
 func TestUnregisteredBrokerMayReturn(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Nodes: 3})
 	one, three := c.Node(1), c.Node(3)
 	testtool.Eventually(t, harness.StartLimit, func() error {
 		if fixture.NodeKeys(t, three).First() {
-			return errors.New("node 3 has not got its second certificate")
+			return errors.New("node 3 still has its pre-membership certificate")
 		}
 		return nil
 	})
@@ -321,7 +321,7 @@ func TestUnregisteredBrokerMayReturn(t *testing.T) {
 	}
 	one.AwaitVoters(2)
 	if members := harness.Tool(t, testtool.Kafka44, "org.apache.kafka.tools.MetadataQuorumCommand", "", "--bootstrap-server", one.Kafka, "describe", "--replication"); strings.Contains(members, "Observer") {
-		t.Errorf("an unregistered broker is a member that is missed:\n%s", members)
+		t.Errorf("an unregistered broker is listed as an observer:\n%s", members)
 	}
 	testtool.Eventually(t, harness.StartLimit, func() error { // Raft dials all its members
 		return checkRaftAddresses(one, one.Property("cluster.listener"), c.Node(2).Property("cluster.listener"))

@@ -22,7 +22,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// TestSumsOfMetrics: sums over the nodes are true, also when the controller has died.
+// Metrics summed across nodes are correct, also after a controller failure.
 func TestSumsOfMetrics(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Nodes: 3, Properties: map[string]string{"barnabas.offsets.topic": "false"}}) // the sums are those of one topic
@@ -95,7 +95,7 @@ func TestElectionMetrics(t *testing.T) {
 	fixture.AwaitSums(t, running, map[string]float64{"barnabas_unclean_leader_elections_total": 1})
 }
 
-// TestMetricsOfTheDocuments: a broker shows every metric that the board, the alarms and the guide name.
+// A broker exports every metric that the dashboard, the alert rules and the guide mention.
 func TestDocumentedMetricsExist(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{})

@@ -19,8 +19,9 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// Two of three voters are lost. An operator is told what that may cost, makes the third the only voter, and the cluster goes on with all records
-// that are left. The lost ones come back all the same, with their old data: they are a majority of the old voters, and follow the new one.
+// After two of three voters are lost, `cluster recover` warns of possible loss and makes the
+// survivor the only voter. When the lost nodes return with their data, they follow it, although
+// they are a majority of the old voters.
 func TestRecoverFromLostQuorum(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Nodes: 4, Joined: true})
@@ -36,7 +37,7 @@ func TestRecoverFromLostQuorum(t *testing.T) {
 	data := filepath.Join(filepath.Dir(left.Config), "data")
 	harness.AwaitInSync(t, c.Brokers(), "kept")
 	left.Kill()
-	// Most voters live: they would follow this one, and forget what is newer.
+	// Recovery is refused while a majority runs, since it would discard their newer entries.
 	if out, err := exec.Command(harness.Binary(t, false), "cluster", "recover", data, "--yes").CombinedOutput(); err == nil || !strings.Contains(string(out), "a node is running at") {
 		t.Errorf("while the others run: %v: %s", err, out)
 	}
@@ -58,7 +59,7 @@ func TestRecoverFromLostQuorum(t *testing.T) {
 	c.AwaitServing()
 	two := []string{left.Kafka, follower.Kafka}
 	admin := kadm.NewClient(harness.Client(t, two))
-	testtool.Eventually(t, harness.StartLimit, func() error { // partitions whose ISR the cluster cannot hear wait for an operator
+	testtool.Eventually(t, harness.StartLimit, func() error { // partitions with an unreachable ISR need an unclean election
 		_, err := admin.ElectLeaders(t.Context(), kadm.ElectLiveReplica, nil)
 		return err
 	})
@@ -87,7 +88,7 @@ func TestRecoverFromLostQuorum(t *testing.T) {
 	}
 }
 
-// Where all nodes are lost, a cluster begins again with the back-up of its metadata.
+// A cluster that lost all nodes restarts from a metadata backup.
 func TestRecoverFromBackup(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Joined: true})
@@ -100,7 +101,7 @@ func TestRecoverFromBackup(t *testing.T) {
 	n := c.Node(1)
 	n.Kill()
 	if told := runRecover(t, filepath.Join(filepath.Dir(n.Config), "data"), "--from", file); !strings.Contains(told, "own metadata is newer") {
-		t.Errorf("who has more than the backup is not told:\n%s", told)
+		t.Errorf("no warning that local metadata is newer than the backup:\n%s", told)
 	}
 	data := filepath.Join(t.TempDir(), "new")
 	runRecover(t, data, "--from", file, "--yes")
@@ -123,7 +124,8 @@ func TestRecoverFromBackup(t *testing.T) {
 	})
 }
 
-// A partition has moved to a broker of which the backup knows nothing. That one says that its disk is needed, and its records come back as the guide says.
+// A partition moved to a broker that joined after the backup. After the restore, that broker warns
+// that it may hold the only copy, and the documented procedure recovers the records.
 func TestBrokerThatJoinedAfterTheBackup(t *testing.T) {
 	t.Parallel()
 	c := harness.Prepare(t, harness.Options{Nodes: 2, Joined: true})
@@ -188,7 +190,8 @@ func TestBrokerThatJoinedAfterTheBackup(t *testing.T) {
 	}
 }
 
-// All voters are lost, and with them the key that signs certificates. Whoever asks a node that goes on hears what to do, and then others vote again.
+// Losing all voters also loses the CA key. The recovered node recommends `cluster certify`, after
+// which the quorum grows back to three.
 func TestRecoverFromNonVoter(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Nodes: 6, Joined: true})
@@ -218,11 +221,11 @@ func TestRecoverFromNonVoter(t *testing.T) {
 	}
 	testtool.Eventually(t, harness.StartLimit, func() error {
 		if token, health := cluster("token"), health(); !strings.Contains(token, "cluster certify") || !strings.Contains(health, "cluster certify") {
-			return fmt.Errorf("nobody says what to do: %s, %s", token, health)
+			return fmt.Errorf("cluster certify is not recommended: %s, %s", token, health)
 		}
 		return nil
 	})
-	for _, n := range left { // who is away when certificates change would have to join anew
+	for _, n := range left { // a node that misses the CA rotation would have to rejoin
 		testtool.Eventually(t, harness.StartLimit, func() error { return fixture.CheckReady(n) })
 	}
 	testtool.Eventually(t, harness.StartLimit, func() error {

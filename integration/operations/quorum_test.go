@@ -13,8 +13,8 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// An operator sees who votes and how many more nodes may fail before one too many does, in `cluster status` and with Kafka's own tool;
-// and after it, on every node that is left, status and /readyz say which voters are missing. Who writes does not wait in silence.
+// `cluster status` and kafka-metadata-quorum show the voters. After quorum loss, status fails,
+// /readyz names the missing voters, and `produce` explains why it waits.
 func TestOperatorsSeeTheQuorum(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Nodes: 3, Joined: true})
@@ -70,7 +70,7 @@ func TestOperatorsSeeTheQuorum(t *testing.T) {
 	testtool.Eventually(t, harness.StartLimit, func() error { return fixture.CheckReady(three) })
 }
 
-// Five nodes vote when an operator says so. Two of them may die then, the Raft leader among them, and topics are still made.
+// With five voters, topics can be created after two fail, including the Raft leader.
 func TestFiveVotersLoseTwo(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Nodes: 5, Joined: true})

@@ -20,7 +20,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// A fourth broker joins and gets its share, and another one leaves for good, by one command each, while records are written.
+// Under load, `cluster balance` fills a new broker and `cluster remove` drains another.
 func TestClusterGrowsAndShrinks(t *testing.T) {
 	t.Parallel()
 	c := harness.Prepare(t, harness.Options{Nodes: 4, Joined: true})
@@ -84,7 +84,7 @@ func TestClusterGrowsAndShrinks(t *testing.T) {
 		t.Errorf("remove again:\n%s", out)
 	}
 	if out := run("cluster", "remove", "33", "--yes"); !strings.Contains(out, "the cluster has no broker 33") || strings.Contains(out, "unregistered") {
-		t.Errorf("remove a broker that there is not:\n%s", out)
+		t.Errorf("remove an unknown broker:\n%s", out)
 	}
 	t.Logf("longest wait of a record while broker 3 left: %v", p.Stall())
 	m, err := kadm.NewClient(harness.Client(t, []string{c.Node(1).Kafka})).Metadata(t.Context(), "t")
@@ -104,7 +104,8 @@ func TestClusterGrowsAndShrinks(t *testing.T) {
 	h.Fail(t, final, append(check.NoLoss(h.Acks(), final), check.NoDuplicate(final)...))
 }
 
-// The tools of each age move partitions, and tell what has moved from what still does. Those that know --throttle move no faster than it says.
+// kafka-reassign-partitions 0.8, 1.1 and 4.4 execute and verify reassignments. --throttle is
+// honored where the tool has it.
 func TestReassignPartitionsCommands(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Nodes: 3})
@@ -131,7 +132,7 @@ func TestReassignPartitionsCommands(t *testing.T) {
 			t.Fatal(err)
 		}
 		has := now.Topics["t"].Partitions[0].Replicas
-		free := 6 - has[0] - has[1] // of 1, 2 and 3
+		free := 6 - has[0] - has[1] // broker IDs sum to 6
 		plan := filepath.Join(t.TempDir(), "plan.json")
 		if err := os.WriteFile(plan, fmt.Appendf(nil, `{"version":1,"partitions":[{"topic":"t","partition":0,"replicas":[%d,%d]}]}`, free, has[0]), 0o600); err != nil {
 			t.Fatal(err)
@@ -159,7 +160,7 @@ func TestReassignPartitionsCommands(t *testing.T) {
 	}
 }
 
-// Kafka's tool cancels a move that cannot end, and the partition has its former replicas.
+// Cancelling a stuck reassignment with Kafka's tool restores the original replicas.
 func TestReassignmentIsCancelled(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Nodes: 3})
@@ -194,7 +195,8 @@ func balance(t *testing.T, c *harness.Cluster, args ...string) string {
 	return out
 }
 
-// Metadata shows the old and the new replicas of a partition that moves. A plan that took them for its replicas would keep all of them.
+// During a reassignment, Metadata lists both old and new replicas. The balancer must plan from the
+// target replicas only.
 func TestBalanceCountsMovesThatAreUnderWay(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Nodes: 3})
@@ -216,7 +218,8 @@ func TestBalanceCountsMovesThatAreUnderWay(t *testing.T) {
 	})
 }
 
-// `cluster remove` says whom it waits for. Topics go and come meanwhile: it goes on, and lets nobody stop a broker that has the only replica.
+// `cluster remove` names the brokers that it waits for and tolerates topic deletion. It fails if a
+// new topic has its only replica on the broker.
 func TestRemoveWhileTopicsChange(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Nodes: 3})
@@ -262,11 +265,12 @@ func TestRemoveWhileTopicsChange(t *testing.T) {
 	c.Node(3).Start()
 	says("broker 3 has the only replica of")
 	if remove.Wait() == nil {
-		t.Error("it ends as if all were done")
+		t.Error("cluster remove succeeded although a replica remains")
 	}
 }
 
-// Kafka's tool moves replicas between the directories of a broker, and `cluster balance` spreads them again.
+// Kafka's tool moves replicas between the directories of a broker, and `cluster balance` spreads
+// them again.
 func TestReplicasMoveBetweenLogDirs(t *testing.T) {
 	t.Parallel()
 	c := harness.Prepare(t, harness.Options{Nodes: 1})

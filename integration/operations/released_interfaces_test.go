@@ -19,7 +19,8 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// These tests compare the interfaces of this build with those of the last release. tools/apidiff.sh does so for the Go API.
+// These tests compare the interfaces of this build with those of the last release. tools/apidiff.sh
+// does so for the Go API.
 
 func releasedBuild(t *testing.T) (barnabas, replay string) {
 	t.Helper()
@@ -38,7 +39,8 @@ func outputOf(t *testing.T, program string, args ...string) string {
 	return string(out)
 }
 
-// stillOffered reports what only the release has. The samples prove that its list was read correctly.
+// stillOffered reports what only the release has. The samples prove that its list was read
+// correctly.
 func stillOffered(released, current []string, samples ...string) error {
 	for _, sample := range samples {
 		if !slices.Contains(released, sample) {
@@ -91,13 +93,15 @@ func TestReleasedSubcommandsFlagsAndKeysRemain(t *testing.T) {
 	}
 }
 
-// declaredIn lists the matches of a pattern in the product's source, at a commit or, for "--untracked", in the working tree.
+// declaredIn lists the matches of a pattern in the product's source, at a commit or, for
+// "--untracked", in the working tree.
 func declaredIn(t *testing.T, where, pattern string) []string {
 	out := outputOf(t, "git", "grep", "-ohE", "-e", pattern, where, "--", "*.go", ":!*_test.go", ":!integration", ":!bench", ":!tools")
 	return strings.Split(strings.TrimSpace(strings.ReplaceAll(out, `"`, "")), "\n")
 }
 
-// A running node shows some metrics and fields only after a fault, so the names are also compared in the source.
+// A running node shows some metrics and fields only after a fault, so the names are also compared
+// in the source.
 func TestReleasedMetricNamesAndJSONFieldsRemain(t *testing.T) {
 	t.Parallel()
 	harness.NeedCommit(t, harness.ReleasedCommit)
@@ -131,7 +135,8 @@ func TestReleasedRoutesMetricsAndProtocolVersionsRemain(t *testing.T) {
 	})
 }
 
-// servedBy lists a node's routes with their status and JSON fields, its metrics with types and labels, and its Kafka API versions.
+// servedBy lists a node's routes with their status and JSON fields, its metrics with types and
+// labels, and its Kafka API versions.
 func servedBy(t *testing.T, n *harness.Node, routes []string) (items []string) {
 	example := strings.NewReplacer("{$}", "", "{topic}", "t", "{group}", "g", "{partition}", "0", "{offset}", "0", "{name}", "ruok", "/profile", "/profile?seconds=1")
 	metric, labelValue := regexp.MustCompile(`(?m)^# TYPE (barnabas|kafka)_.*|^(barnabas|kafka)_\w+(\{.*\})?`), regexp.MustCompile(`="[^"]*"`)

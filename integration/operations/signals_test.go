@@ -17,7 +17,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// Ctrl-C ends every verb in good order and with 130, as shells expect it; SIGTERM is the end that a server is made for.
+// Subcommands shut down cleanly, with exit code 130 on SIGINT and 0 on SIGTERM.
 func TestExitCodes(t *testing.T) {
 	t.Parallel()
 	first := testtool.FreePorts(t, 4)
@@ -31,7 +31,7 @@ func TestExitCodes(t *testing.T) {
 			t.Fatal(err)
 		}
 		begun := time.Now()
-		time.Sleep(20 * time.Millisecond) // two at once may be one
+		time.Sleep(20 * time.Millisecond) // simultaneous signals may be coalesced
 		if time.Since(begun) < 500*time.Millisecond {
 			_ = p.Signal(s) // timeout(1) sends it twice; the process may have ended
 		}

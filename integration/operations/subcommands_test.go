@@ -13,7 +13,8 @@ import (
 	"github.com/barnabas-mq/barnabas/integration/internal/fixture"
 )
 
-// An operator deletes old records and aborts a transaction by one command each. The transaction's producer is fenced.
+// An operator deletes old records and aborts a transaction by one command each. The transaction's
+// producer is fenced.
 func TestTrimAndAbort(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{})
@@ -37,7 +38,7 @@ func TestTrimAndAbort(t *testing.T) {
 	fixture.WantContains(t, run("txn", "describe", "copier"), "Ongoing", "orders")
 	run("txn", "abort", "copier")
 	if open := run("txn", "list", "--open"); strings.Contains(open, "copier") {
-		t.Errorf("it is open still:\n%s", open)
+		t.Errorf("the transaction is still open:\n%s", open)
 	}
 	if err := copier.EndTransaction(t.Context(), kgo.TryCommit); err == nil {
 		t.Error("an aborted transaction is committed")
@@ -54,7 +55,7 @@ func TestTrimAndAbort(t *testing.T) {
 		return o.Offset
 	}
 	if at := start(); at != 0 {
-		t.Errorf("what is new is deleted: the log starts at %d", at)
+		t.Errorf("recent records were deleted: the log starts at %d", at)
 	}
 	run("topic", "trim", "orders", "--to", "latest")
 	if at := start(); at != 2 { // a record and its marker
@@ -62,7 +63,8 @@ func TestTrimAndAbort(t *testing.T) {
 	}
 }
 
-// TestDefaultGroup: a member by ZooKeeper that names no group says which one it has. The next one goes on where it has stopped.
+// Without --group, `consume --zookeeper` reports that it joins the default group. The next member
+// resumes from its offset.
 func TestDefaultGroup(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{})
@@ -79,7 +81,7 @@ func TestDefaultGroup(t *testing.T) {
 	}
 }
 
-// TestVerbsFindTheAdminPort: -b does for the verbs of the admin port too. The doctor is found when there is no quorum.
+// Subcommands that use the admin port discover it from -b. For doctor, this works without a quorum.
 func TestSubcommandsDiscoverAdminPort(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Nodes: 3})

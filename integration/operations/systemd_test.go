@@ -11,7 +11,8 @@ import (
 	"github.com/barnabas-mq/barnabas/integration/harness"
 )
 
-// systemd hears when a node can be told to begin a cluster, what it waits for, that it serves, and that it stops.
+// A node notifies systemd when it can be initialized, what it waits for, and when it serves and
+// stops.
 func TestSystemdNotifications(t *testing.T) {
 	dir, err := os.MkdirTemp("", "notify") // t.TempDir is too long for the name of a socket
 	if err != nil {
@@ -31,7 +32,7 @@ func TestSystemdNotifications(t *testing.T) {
 		for said := make([]byte, 64<<10); ; {
 			n, err := socket.Read(said)
 			if err != nil {
-				t.Fatalf("systemd does not hear %q: %v", want, err)
+				t.Fatalf("no notification %q: %v", want, err)
 			}
 			if strings.HasPrefix(string(said[:n]), want) {
 				return

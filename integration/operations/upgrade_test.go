@@ -21,8 +21,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta"
 )
 
-// A cluster is upgraded node by node from an earlier build, and back, while records are written and members of all kinds read: nothing is lost,
-// and both builds make the same state of the same log.
+// A rolling upgrade and rollback under load, with a mixed group, loses no record. Both builds
+// derive the same state from the metadata log.
 func TestUpgradeNodeByNodeAndBack(t *testing.T) {
 	t.Parallel()
 	earlier, earlierReplay := harness.Earlier(t)
@@ -40,8 +40,8 @@ func TestUpgradeNodeByNodeAndBack(t *testing.T) {
 	}
 }
 
-// A cluster of each release is upgraded and rolled back under load. After a second upgrade its feature level is raised, which
-// migrates its data, and it restarts from that.
+// A cluster of each release is upgraded and rolled back under load. After a second upgrade its
+// feature level is raised, which migrates its data, and it restarts from that.
 func TestUpgradeFromReleaseAndRollback(t *testing.T) {
 	t.Parallel()
 	for version, commit := range map[string]string{"0.1.0": harness.FirstReleaseCommit, "0.2.0": harness.ReleasedCommit} {
@@ -111,8 +111,8 @@ func upgradeAndBack(t *testing.T, earlier, earlierReplay string) *harness.Cluste
 	return c
 }
 
-// Clients of every kind read and write on when the nodes they came to are exchanged one by one: for a newer build, for an earlier one, or for the
-// same. So no build tells its clients what the next one refuses.
+// Clients keep working through a rolling upgrade, rollback or restart. This shows that no build
+// advertises something that its replacement rejects.
 func TestClientsSurviveBuildChanges(t *testing.T) {
 	t.Parallel()
 	earlier, _ := harness.Earlier(t)
@@ -173,8 +173,8 @@ func TestClientsSurviveBuildChanges(t *testing.T) {
 	}
 }
 
-// sameStates has two builds apply the log of a stopped node: the state's hash is the same after each entry, also when one goes on from the
-// other's snapshot.
+// sameStates replays a stopped node's log with two builds. Their state hashes must match after each
+// entry, also when each resumes from the other's snapshot.
 func sameStates(t *testing.T, dir, replay, other string) {
 	t.Helper()
 	type entry struct {
@@ -189,7 +189,7 @@ func sameStates(t *testing.T, dir, replay, other string) {
 		t.Fatal(err)
 	}
 	if len(all) < 100 || all[0].Index > 10 {
-		t.Fatalf("the log has %d entries from %d on: not all of the cluster's life", len(all), all[0].Index)
+		t.Fatalf("the log has %d entries from index %d, want the full history", len(all), all[0].Index)
 	}
 	folder := t.TempDir()
 	halves := [][]entry{all[:len(all)/2], all[len(all)/2:]}
@@ -225,7 +225,7 @@ func sameStates(t *testing.T, dir, replay, other string) {
 		}
 		for j, h := range hashes[0] {
 			if h != hashes[1][j] {
-				t.Fatalf("the states part at an entry of %d bytes: index and hash are %s here, %s in the other build", len(halves[i][j].Data), h, hashes[1][j])
+				t.Fatalf("the states diverge at an entry of %d bytes: index and hash are %s here, %s in the other build", len(halves[i][j].Data), h, hashes[1][j])
 			}
 		}
 	}

@@ -11,8 +11,8 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// TestAccessControlLists: Java's clients are refused until a list allows them what they want, whether Kafka's tool has written it through the Kafka port or
-// through ZooKeeper's, and again when it is gone. Another user gets nothing of it.
+// Java clients are denied until an ACL allows them, and again after its removal. This holds for
+// ACLs written through the Kafka port and the ZooKeeper port. Other users gain no access.
 func TestAccessControlLists(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -24,7 +24,7 @@ func TestAccessControlLists(t *testing.T) {
 		"sasl.enabled.mechanisms": "PLAIN",
 		"listener.name.sasl_plaintext.plain.sasl.jaas.config": `org.apache.kafka.common.security.plain.PlainLoginModule required user_alice="a" user_bob="b";`,
 		"authorizer.class.name":                               "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-		"super.users":                                         "User:ANONYMOUS", // who does not log in administers
+		"super.users":                                         "User:ANONYMOUS", // the test administers through the plaintext listener
 	})
 	one.Start()
 	c.AwaitServing()
@@ -38,7 +38,7 @@ func TestAccessControlLists(t *testing.T) {
 		}
 		return name
 	}
-	client := func(class, input string, args ...string) string { // they end well when they are refused, and say it on the way
+	client := func(class, input string, args ...string) string { // the tools exit 0 when denied, so check the output
 		cmd := testtool.JavaCommand(t.Context(), t, testtool.Kafka44, class, args...)
 		cmd.Stdin = strings.NewReader(input)
 		out, _ := cmd.CombinedOutput()
@@ -58,8 +58,8 @@ func TestAccessControlLists(t *testing.T) {
 		}
 	}
 	const forbidden = "AuthorizationException"
-	check("alice writes without a right", write("alice"), forbidden)
-	check("alice reads without a right", read("alice"), forbidden)
+	check("alice writes without an ACL", write("alice"), forbidden)
+	check("alice reads without an ACL", read("alice"), forbidden)
 	acls := func(args ...string) string {
 		return harness.Tool(t, testtool.Kafka44, "org.apache.kafka.tools.AclCommand", "", append([]string{"--bootstrap-server", c.Bootstrap()}, args...)...)
 	}
@@ -69,17 +69,17 @@ func TestAccessControlLists(t *testing.T) {
 	acls("--add", "--allow-principal", "User:alice", "--producer", "--topic", "ord", "--resource-pattern-type", "prefixed")
 	old("--add", "--allow-principal", "User:alice", "--consumer", "--topic", "orders", "--group", "readers")
 	if got := write("alice"); strings.Contains(got, forbidden) {
-		t.Errorf("alice may write, and is told %s", got)
+		t.Errorf("alice has the ACL, but producing failed: %s", got)
 	}
 	check("alice reads", read("alice"), "by alice")
 	check("bob writes", write("bob"), forbidden)
 	check("bob reads", read("bob"), forbidden)
-	check("the list, by the Kafka port", acls("--list", "--topic", "orders"), "User:alice")
+	check("ACLs listed through the Kafka port", acls("--list", "--topic", "orders"), "User:alice")
 	acls("--remove", "--force", "--allow-principal", "User:alice", "--consumer", "--topic", "orders", "--group", "readers")
 	if got := old("--list", "--topic", "orders"); strings.Contains(got, "alice") {
-		t.Errorf("the list, by the ZooKeeper port, after its end: %s", got)
+		t.Errorf("the ZooKeeper port still lists the removed ACL: %s", got)
 	}
-	check("alice reads no more", read("alice"), forbidden)
+	check("alice reads after the ACL is removed", read("alice"), forbidden)
 	for _, line := range [][]string{{"not authorized", "User:alice", "orders"}, {"ACL changed", "User:ANONYMOUS"}, {"zookeeper: Kafka ACL changed", "/kafka-acl/Group/readers"}} {
 		if one.Logged(line...) == 0 {
 			t.Errorf("the log does not say %q: %s", line, one.Log(20))

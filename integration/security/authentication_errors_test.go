@@ -29,7 +29,8 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// pythonClient asks for the topics until it is served, and prints what its library says meanwhile. It shows a certificate, or logs in.
+// pythonClient retries listing topics and prints its library's errors. It authenticates with a
+// certificate or SASL.
 const pythonClient = `
 import logging, sys, time
 library, addr, ca, mechanism, secret = sys.argv[1:]
@@ -57,7 +58,7 @@ while True:
         time.sleep(0.1)
 `
 
-// issue makes a certificate and its key, as name.pem and name.p12. Without a signer it is that of an authority.
+// issue writes a certificate to name.pem and name.p12. If by is nil, it creates a self-signed CA.
 func issue(t *testing.T, dir, name string, until time.Time, by *tls.Certificate) *tls.Certificate {
 	t.Helper()
 	must := func(b []byte, err error) []byte {
@@ -73,7 +74,7 @@ func issue(t *testing.T, dir, name string, until time.Time, by *tls.Certificate)
 	}
 	cert := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: name}, NotBefore: time.Now().Add(-48 * time.Hour), NotAfter: until,
 		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}}
-	if by == nil { // all have one name: clients show no certificate of an authority that the broker has not named
+	if by == nil { // all CAs share a name, since clients only present certificates of CAs that the broker lists
 		cert.Subject.CommonName, cert.IsCA, cert.BasicConstraintsValid, cert.KeyUsage = "authority", true, true, x509.KeyUsageCertSign
 		by = &tls.Certificate{Leaf: cert, PrivateKey: key}
 	}
@@ -92,7 +93,8 @@ func issue(t *testing.T, dir, name string, until time.Time, by *tls.Certificate)
 	return &tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key, Leaf: cert}
 }
 
-// untilItSays runs a client until it prints a text, and starts it again if it ends before: a connection may be reset before its last words are read.
+// runUntilOutput reruns a client until it prints text. One run may not suffice, since a connection
+// reset can discard the error.
 func runUntilOutput(t *testing.T, who, text string, client func(context.Context) *exec.Cmd) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
@@ -121,8 +123,8 @@ func runUntilOutput(t *testing.T, who, text string, client func(context.Context)
 	t.Fatalf("%s does not say %q:\n%s", who, text, strings.Join(said, "\n"))
 }
 
-// TestClientsHearWhyTheyAreRefused: with an expired certificate, one of another authority or a wrong password, clients of each kind get their protocol's
-// error, and the log says why. With the right ones they are served.
+// An expired certificate, an unknown CA or a wrong password gives each client its protocol's error,
+// and the broker logs the cause. Valid credentials work.
 func TestAuthenticationErrorsReachClients(t *testing.T) {
 	t.Parallel()
 	python, dir, tomorrow := testtool.Need(t, testtool.Python), t.TempDir(), time.Now().Add(24*time.Hour)
@@ -150,7 +152,7 @@ func TestAuthenticationErrorsReachClients(t *testing.T) {
 
 	roots := x509.NewCertPool()
 	roots.AddCert(ours.Leaf)
-	franz := func(want, logged, addr string, opts ...kgo.Opt) { // first: the log leaves out what comes again and again
+	franz := func(want, logged, addr string, opts ...kgo.Opt) { // runs first, since repeated log messages are suppressed
 		t.Helper()
 		testtool.Eventually(t, harness.StartLimit, func() error {
 			cl, err := kgo.NewClient(append(opts, kgo.SeedBrokers(addr))...)
@@ -186,7 +188,7 @@ func TestAuthenticationErrorsReachClients(t *testing.T) {
 	}
 	for _, mechanism := range []string{"PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"} {
 		script(served, "kafka_python", byPassword, mechanism, "in wonderland")
-		script("Connection reset during recv", "kafka_python", byPassword, mechanism, "wrong") // SaslHandshake v0 has no error but the connection's end
+		script("Connection reset during recv", "kafka_python", byPassword, mechanism, "wrong") // SaslHandshake v0 reports failure only by disconnecting
 		script("SASL authentication error", "librdkafka", byPassword, mechanism, "wrong")
 	}
 
@@ -229,5 +231,5 @@ func TestAuthenticationErrorsReachClients(t *testing.T) {
 		`sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required username="alice" password="wrong";`)
 }
 
-// tellsAlerts has Java print the errors of TLS. Clients of 0.9 keep them to themselves, and connect again.
+// javaTLSDebug makes Java print TLS alerts. Otherwise 0.9 clients reconnect silently.
 const javaTLSDebug = "JAVA_TOOL_OPTIONS=-Djavax.net.debug=ssl"

@@ -16,7 +16,8 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// A new cluster whose only listener needs SASL takes its users from Kafka's JAAS file, and protects its znodes by default, also after a restart.
+// A new cluster whose only listener needs SASL takes its users from Kafka's JAAS file, and protects
+// its znodes by default, also after a restart.
 func TestJAASFileAndProtectedZnodes(t *testing.T) {
 	t.Parallel()
 	write := func(text string) string {

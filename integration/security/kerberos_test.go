@@ -18,7 +18,8 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// realm starts a KDC of EXAMPLE.COM, and returns the folder with its krb5.conf and the keytabs: see kerberos/Kdc.java.
+// startKDC starts a KDC for EXAMPLE.COM and returns the directory with krb5.conf and the keytabs.
+// See integration/kerberos/Kdc.java.
 func startKDC(t *testing.T, keytabs ...string) string {
 	t.Helper()
 	dir := testtool.Folder(t)
@@ -32,7 +33,8 @@ func startKDC(t *testing.T, keytabs ...string) string {
 	return dir
 }
 
-// TestClientsWithTickets: clients of each age log in by Kerberos, to the ZooKeeper port too, with what their tickets allow them.
+// Old and new clients authenticate with Kerberos on the Kafka and ZooKeeper ports, and ACLs apply
+// to their principals.
 func TestKerberosClients(t *testing.T) {
 	t.Parallel()
 	dir := startKDC(t, "kafka.keytab=kafka/localhost", "zookeeper.keytab=zookeeper/localhost", "alice.keytab=alice", "bob.keytab=bob")
@@ -64,7 +66,7 @@ func TestKerberosClients(t *testing.T) {
 		jaas := write(who+".jaas", fmt.Sprintf("KafkaClient { %[1]s };\nClient { %[1]s };\n", fmt.Sprintf(module, dir, who, who)))
 		cmd := testtool.JavaCommand(t.Context(), t, tool, class, args...)
 		cmd.Stdin, cmd.Env = strings.NewReader(input), append(os.Environ(), "JDK_JAVA_OPTIONS=-Djava.security.krb5.conf="+dir+"/krb5.conf -Djava.security.auth.login.config="+jaas+
-			" --add-exports=java.security.jgss/sun.security.krb5=ALL-UNNAMED") // that of 0.9 looks there for the realm's name
+			" --add-exports=java.security.jgss/sun.security.krb5=ALL-UNNAMED") // the 0.9 client uses it to find the default realm
 		out, _ := cmd.CombinedOutput()
 		return string(out)
 	}
@@ -84,7 +86,7 @@ func TestKerberosClients(t *testing.T) {
 		return java(who, testtool.Kafka44, "", "org.apache.kafka.tools.TopicCommand", "--bootstrap-server", closed, "--list", "--command-config", settings)
 	}
 	if out := list("bob"); strings.Contains("\n"+out, "\nt\n") || strings.Contains(out, "Exception") {
-		t.Errorf("bob sees what is alice's, or is not let in: %s", out)
+		t.Errorf("bob sees alice's topic or cannot authenticate: %s", out)
 	}
 
 	shell := func(who string, tool testtool.Tool, commands string) string {
@@ -96,7 +98,7 @@ func TestKerberosClients(t *testing.T) {
 			t.Errorf("the shell of %s: %s", tool, out)
 		}
 		if out := shell("bob", tool, "get "+node); strings.Contains(out, "hidden") {
-			t.Errorf("bob sees what is alice's: %s", out)
+			t.Errorf("bob can read alice's znode: %s", out)
 		}
 	}
 
@@ -121,10 +123,10 @@ func TestKerberosClients(t *testing.T) {
 		testtool.Need(t, testtool.Gssapi)
 		fixture.WantLines(t, "librdkafka", run(testtool.Need(t, testtool.Kcat), "-b", closed, "-C", "-t", "t", "-e", "-q", "-X", "security.protocol=sasl_plaintext", "-X", "sasl.mechanism=GSSAPI",
 			"-X", "sasl.kerberos.kinit.cmd=true"), want)
-		topics(settings) // with the ticket that is there now
+		topics(settings) // uses the ticket cache that kcat filled
 	})
 
-	other := keytab.New() // with which the broker cannot read tickets any more
+	other := keytab.New() // a key that cannot decrypt the KDC's tickets
 	if err := other.AddEntry("kafka/localhost", "EXAMPLE.COM", "other", time.Now(), 1, etypeID.AES256_CTS_HMAC_SHA1_96); err != nil {
 		t.Fatal(err)
 	}

@@ -23,7 +23,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// A node joins with a good token of this cluster, and with nothing else.
+// Joining requires an unexpired token issued by this cluster.
 func TestJoinTokens(t *testing.T) {
 	t.Parallel()
 	c := harness.Prepare(t, harness.Options{Nodes: 3, Joined: true})
@@ -69,13 +69,13 @@ func TestJoinTokens(t *testing.T) {
 	}
 	defer stranger.Stop()
 	if parsed, err := trust.ParseToken(token); err != nil || parsed.Proof("stranger", public) == proof {
-		t.Errorf("the token of `cluster init` is one that nodes show (%v)", err)
+		t.Errorf("the token's secret would be sent unchanged in a join request (%v)", err)
 	}
-	inNameOf := func(n *harness.Node) map[string]any { // even with a token that is for it
+	inNameOf := func(n *harness.Node) map[string]any { // uses a token bound to that node
 		d := id.DirectoryID(n.Property("barnabas.directory.id"))
 		return map[string]any{"key": public, "proof": signer.Token(time.Now().Add(time.Hour), d).Proof(d, public), "directory": d}
 	}
-	for _, n := range []*harness.Node{one, two} { // the second has not the authority's key, and passes questions on
+	for _, n := range []*harness.Node{one, two} { // node 2 lacks the CA key and forwards requests
 		for _, wish := range []map[string]any{
 			{"key": public},
 			{"key": public, "directory": "stranger"},
@@ -120,7 +120,7 @@ func TestCertificatesExpireWhileOff(t *testing.T) {
 	for _, n := range c.Nodes {
 		testtool.Eventually(t, harness.StartLimit, func() error {
 			if fixture.NodeKeys(t, n).First() {
-				return fmt.Errorf("node %d has not got its second certificate", n.ID)
+				return fmt.Errorf("node %d still has its pre-membership certificate", n.ID)
 			}
 			return nil
 		})
@@ -163,8 +163,8 @@ func TestCertificatesExpireWhileOff(t *testing.T) {
 	}
 }
 
-// A plain cluster of an earlier build is upgraded node by node, and then gets certificates, while records are written. Later its authority changes. A node that was away for
-// that comes back with a token.
+// A plaintext cluster is upgraded and switches to TLS under load. Its CA is then rotated, and a
+// node that was offline during the rotation rejoins with a token.
 func TestPlainClusterGetsCertificates(t *testing.T) {
 	t.Parallel()
 	earlier, _ := harness.Earlier(t)
@@ -177,7 +177,7 @@ func TestPlainClusterGetsCertificates(t *testing.T) {
 	harness.CreateTopic(t, c.Brokers(), "t", 6, 3, nil)
 	var h check.History
 	p := harness.Produce(t, c.Brokers(), "t", &h, harness.ProducerOptions{})
-	p.AwaitAcks(t, 100) // the earlier build stops in a way at which new clients give up
+	p.AwaitAcks(t, 100) // connect first: the earlier build's shutdown makes new clients fail
 	for i, n := range c.Nodes {
 		if i == 2 {
 			fixture.AwaitPost(t, c.Node(1), "/v1/cluster/certify", http.StatusConflict, "does not support TLS between nodes")
@@ -198,7 +198,7 @@ func TestPlainClusterGetsCertificates(t *testing.T) {
 
 	c.Node(3).Stop()
 	p.ResetStall()
-	testtool.Eventually(t, harness.StartLimit, func() error { // the others may not have heard yet that it is gone
+	testtool.Eventually(t, harness.StartLimit, func() error { // the other nodes may not have noticed the shutdown yet
 		resp, err := http.Post("http://"+c.Node(2).Admin+"/v1/cluster/certify", "", nil)
 		if err != nil {
 			return err
@@ -213,7 +213,7 @@ func TestPlainClusterGetsCertificates(t *testing.T) {
 	t.Logf("longest wait of a record while the authority changed: %v", p.Stall())
 	second := fixture.NodeKeys(t, c.Node(2))
 	if _, err := second.Read([]*x509.Certificate{first.Own.Leaf}, time.Now()); err == nil {
-		t.Error("certificates of the former authority still count")
+		t.Error("certificates of the previous CA are still accepted")
 	}
 	c.Node(3).Start()
 	fixture.AwaitLog(t, c.Node(3), "with a join token")
@@ -229,7 +229,7 @@ func TestPlainClusterGetsCertificates(t *testing.T) {
 	h.Fail(t, final, check.NoLoss(h.Acks(), final))
 }
 
-// Certificates of the operator's own authority are one key of the configuration, and read again when they change.
+// Operator-provided certificates (cluster.certificate) are reloaded when the file changes.
 func TestOwnCertificates(t *testing.T) {
 	t.Parallel()
 	c := harness.Prepare(t, harness.Options{Nodes: 3})
@@ -279,13 +279,14 @@ func TestOwnCertificates(t *testing.T) {
 		}
 		c.AwaitServing()
 	}
-	c.Node(1).Kill() // its connections begin anew
+	c.Node(1).Kill() // force new handshakes
 	c.Node(1).Start()
 	c.AwaitServing()
 	harness.CreateTopic(t, c.Brokers(), "after", 3, 3, nil)
 }
 
-// What is on the disk of a node that was removed opens nothing any more, on any node. The node itself comes back with a join token, as the broker that it was.
+// Every node rejects the credentials of a removed node. With a join token, it can rejoin under its
+// previous broker ID.
 func TestRemovedNode(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Nodes: 4, Joined: true})
@@ -295,7 +296,7 @@ func TestRemovedNode(t *testing.T) {
 		for _, n := range c.Nodes {
 			k := fixture.NodeKeys(t, n)
 			if k.First() {
-				return fmt.Errorf("node %d has not got its second certificate", n.ID)
+				return fmt.Errorf("node %d still has its pre-membership certificate", n.ID)
 			}
 			if !k.Signs() {
 				gone = n
@@ -315,14 +316,14 @@ func TestRemovedNode(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, n := range rest {
-		testtool.Eventually(t, harness.StartLimit, func() error { // a handshake has one second
+		testtool.Eventually(t, harness.StartLimit, func() error { // handshakes time out after one second
 			if _, err := thief.Probe(t.Context(), cluster.ToAddr(n.Property("cluster.listener"))); err != nil {
-				return fmt.Errorf("a node that is only stopped is no member on node %d: %w", n.ID, err)
+				return fmt.Errorf("node %d rejects a member that is only stopped: %w", n.ID, err)
 			}
 			return nil
 		})
 	}
-	testtool.Eventually(t, harness.StartLimit, func() error { // the others may not have heard yet that it is gone
+	testtool.Eventually(t, harness.StartLimit, func() error { // the other nodes may not have noticed the shutdown yet
 		out, err := fixture.RunCLI(t, "", "cluster", "remove", gone.Name, "--yes", "-b", rest[0].Kafka)
 		if err != nil || !strings.Contains(out, "is unregistered") {
 			return fmt.Errorf("%s (%w)", out, err)
@@ -332,12 +333,13 @@ func TestRemovedNode(t *testing.T) {
 	for _, n := range rest {
 		testtool.Eventually(t, harness.StartLimit, func() error {
 			if _, err := thief.Probe(t.Context(), cluster.ToAddr(n.Property("cluster.listener"))); !errors.Is(err, cluster.ErrUnregistered) {
-				return fmt.Errorf("who has the disk of a removed node is served by node %d: %v", n.ID, err)
+				return fmt.Errorf("node %d does not reject a removed node's credentials: %v", n.ID, err)
 			}
 			return nil
 		})
 	}
-	// A node that has just started has no metadata before there is a Raft leader, and whoever speaks Raft could say that he is that.
+	// The removal must be stored outside the Raft log: a restarted node has no metadata until it finds
+	// a leader, and the removed node could pose as one.
 	for _, n := range rest {
 		testtool.Eventually(t, harness.StartLimit, func() error {
 			noted, err := os.ReadFile(filepath.Join(n.Property("log.dirs"), "leavers"))
@@ -352,7 +354,7 @@ func TestRemovedNode(t *testing.T) {
 	testtool.Eventually(t, harness.StartLimit, func() error {
 		_, err := thief.Probe(t.Context(), cluster.ToAddr(rest[0].Property("cluster.listener")))
 		if err == nil {
-			t.Fatal("who has the disk of a removed node is served where no Raft leader is known")
+			t.Fatal("a node without a Raft leader accepts a removed node's credentials")
 		}
 		if !errors.Is(err, cluster.ErrUnregistered) {
 			return err
@@ -374,13 +376,13 @@ func TestRemovedNode(t *testing.T) {
 	c.AwaitServing()
 	testtool.Eventually(t, harness.StartLimit, func() error {
 		if fixture.NodeKeys(t, gone).First() {
-			return errors.New("the node that came back has not got its second certificate")
+			return errors.New("the rejoined node still has its pre-membership certificate")
 		}
 		return nil
 	})
 }
 
-// New certificates shut out the disk of a removed node. Nobody is told to start it again.
+// CA rotation does not report a removed node as offline.
 func TestCertifyIgnoresRemovedNodes(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Nodes: 2, Joined: true})
@@ -396,7 +398,8 @@ func TestCertifyIgnoresRemovedNodes(t *testing.T) {
 	}
 }
 
-// A token for new nodes does not get the name of a member, also while that one is down. The member itself comes back with a token that is made for it.
+// A generic join token cannot claim a member's identity, even while that member is down. The member
+// needs a token bound to it.
 func TestJoinTokenCannotImpersonateMember(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Nodes: 2, Joined: true})
@@ -421,14 +424,14 @@ func TestJoinTokenCannotImpersonateMember(t *testing.T) {
 	fixture.AwaitLog(t, two, "barnabas cluster token --for "+directory)
 	two.Kill()
 	if _, err := fixture.RunCLI(t, "", "cluster", "token", "--for", "7", "-a", one.Admin); err == nil {
-		t.Error("a token is made for a broker that there is not")
+		t.Error("a token was issued for an unknown broker")
 	}
 	two.Configure(map[string]string{"barnabas.token": tokenFor(t, one, two)})
 	two.Start()
 	c.AwaitServing()
 }
 
-// A token may stay in a node's configuration, also when the authority that it names is gone.
+// A node starts with a leftover join token from before a CA rotation.
 func TestTokenOfPreviousCAIsIgnored(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Nodes: 2, Joined: true})
@@ -444,7 +447,7 @@ func TestTokenOfPreviousCAIsIgnored(t *testing.T) {
 	}
 }
 
-// tokenFor is a token with which a member comes back.
+// tokenFor issues a join token bound to an existing member.
 func tokenFor(t *testing.T, at, member *harness.Node) string {
 	t.Helper()
 	var answer struct{ Token string }
@@ -458,10 +461,11 @@ func tokenFor(t *testing.T, at, member *harness.Node) string {
 	return answer.Token
 }
 
-// A user's salt is the same on all nodes and for good. So is what the salts of other names are made of, or a stranger could tell them apart.
+// The secret that derives fake SCRAM salts is the same on all nodes and survives CA rotation.
+// Otherwise a client could distinguish unknown users from real ones, whose salts are stable.
 func TestNodesShareOneSecret(t *testing.T) {
 	t.Parallel()
-	c := harness.Start(t, harness.Options{Nodes: 2, Joined: true}) // the second has no vote
+	c := harness.Start(t, harness.Options{Nodes: 2, Joined: true}) // node 2 is a non-voter
 	secret := fixture.NodeKeys(t, c.Node(1)).Secret()
 	for _, when := range []string{"before", "after"} {
 		if when == "after" {
@@ -475,7 +479,7 @@ func TestNodesShareOneSecret(t *testing.T) {
 	}
 }
 
-// certifyAll changes the authority of a cluster in which nobody is away.
+// certifyAll rotates the CA, retrying until no node is reported offline.
 func certifyAll(t *testing.T, at *harness.Node) {
 	t.Helper()
 	testtool.Eventually(t, harness.StartLimit, func() error {
@@ -486,7 +490,7 @@ func certifyAll(t *testing.T, at *harness.Node) {
 	})
 }
 
-// The others tell a node nothing whose certificate they refuse. So it looks at its file itself.
+// Peers do not explain why they reject a certificate, so a node must report its own expiry.
 func TestOwnCertificateHasExpired(t *testing.T) {
 	t.Parallel()
 	n := harness.Prepare(t, harness.Options{Nodes: 1}).Node(1)

@@ -13,8 +13,8 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// TestClientsThatLogIn: clients of each age log in by each mechanism that they have, with users that Kafka's own tool made. With a wrong password
-// they learn it at once, and without any they get nothing.
+// Old and new clients authenticate with PLAIN, and with SCRAM credentials created by kafka-configs.
+// A wrong password gives an authentication error.
 func TestSASLClients(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

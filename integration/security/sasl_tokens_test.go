@@ -28,7 +28,7 @@ import (
 
 const plainUsers = `org.apache.kafka.common.security.plain.PlainLoginModule required user_alice="in wonderland";`
 
-// closedNode starts a node with a listener where clients log in, and the topic t.
+// startSASLNode starts a node with an additional SASL listener and creates topic t.
 func startSASLNode(t *testing.T, settings map[string]string) (c *harness.Cluster, addr string) {
 	c = harness.Prepare(t, harness.Options{})
 	one, addr := c.Nodes[0], fmt.Sprintf("127.0.0.1:%d", testtool.FreePort(t))
@@ -43,7 +43,8 @@ func startSASLNode(t *testing.T, settings map[string]string) (c *harness.Cluster
 	return c, addr
 }
 
-// settingsFile is a file of client settings.
+// settingsFile writes a client properties file that defaults to SASL_PLAINTEXT, and returns its
+// path.
 func settingsFile(t *testing.T, lines ...string) string {
 	t.Helper()
 	name := filepath.Join(t.TempDir(), "client.properties")
@@ -53,7 +54,7 @@ func settingsFile(t *testing.T, lines ...string) string {
 	return name
 }
 
-// confluentLogin is a consumer by librdkafka 2.16: it ends when it has so many records.
+// confluentLogin is a librdkafka 2.16 consumer that exits after a given number of records.
 const confluentLogin = `
 import sys, confluent_kafka
 addr, want, mechanism, secret = sys.argv[1], int(sys.argv[2]), sys.argv[3], sys.argv[4]
@@ -74,14 +75,14 @@ while got < want:
 print("got", got)
 `
 
-// TestLoginsAreRenewed: clients whose logins last some seconds go on for longer on their connections.
+// Clients re-authenticate (KIP-368) and keep their connections beyond connections.max.reauth.ms.
 func TestReauthentication(t *testing.T) {
 	t.Parallel()
 	python := testtool.Need(t, testtool.Python)
 	c, addr := startSASLNode(t, map[string]string{
 		"sasl.enabled.mechanisms": "PLAIN", "listener.name.sasl_plaintext.plain.sasl.jaas.config": plainUsers, "connections.max.reauth.ms": "3000",
 	})
-	const records = "100" // of a stream that brings ten a second
+	const records = "100" // produced at ten per second
 	client := settingsFile(t, "sasl.mechanism=PLAIN", `sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required username="alice" password="in wonderland";`)
 	var consumers sync.WaitGroup
 	consumers.Go(func() {
@@ -113,7 +114,7 @@ func TestReauthentication(t *testing.T) {
 		case <-time.After(100 * time.Millisecond):
 		}
 	}
-	// A client that is held up for half a second may come too late once.
+	// A client that stalls for half a second may miss one deadline.
 	if one := c.Nodes[0]; one.Logged("did not re-authenticate") > 2 {
 		t.Errorf("clients are cut off: %s", one.Log(20))
 	}
@@ -127,7 +128,7 @@ print(kafka.KafkaConsumer(bootstrap_servers=sys.argv[1], api_version=(2, 5), sec
     sasl_oauth_token_provider=Provider()).topics())
 `
 
-// TestClientsWithTokens: clients of each kind log in by OAUTHBEARER.
+// Java, franz-go, librdkafka and kafka-python authenticate with OAUTHBEARER.
 func TestOAuthBearerClients(t *testing.T) {
 	python := testtool.Need(t, testtool.Python)
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -172,7 +173,7 @@ func TestOAuthBearerClients(t *testing.T) {
 		t.Errorf("Java: %v %s", err, out)
 	}
 	if out, err := java("bad"); err == nil || !strings.Contains(out+err.Error(), `SaslAuthenticationException: {"status":"invalid_token"}`) {
-		t.Errorf("Java with a token for others: %v %s", err, out)
+		t.Errorf("Java with the wrong audience: %v %s", err, out)
 	}
 	cl, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.DefaultProduceTopic("t"), kgo.SASL(oauth.Auth{Token: good}.AsMechanism()))
 	if err != nil {
@@ -189,11 +190,12 @@ func TestOAuthBearerClients(t *testing.T) {
 		t.Errorf("kafka-python: %v %s", err, out)
 	}
 	if one := c.Nodes[0]; one.Logged("authentication with OAUTHBEARER failed", "aud") == 0 || one.Logged(bad) > 0 {
-		t.Errorf("the log does not say why a token was refused, or has it: %s", one.Log(20))
+		t.Errorf("the log lacks the rejection reason or contains the token: %s", one.Log(20))
 	}
 }
 
-// TestDelegationTokenTool: Kafka's own tool makes, shows, renews and ends a token, and a Java client logs in with it.
+// kafka-delegation-tokens creates, describes, renews and expires a token, and a Java client
+// authenticates with it.
 func TestDelegationTokenTool(t *testing.T) {
 	t.Parallel()
 	c, addr := startSASLNode(t, map[string]string{
@@ -228,7 +230,7 @@ func TestDelegationTokenTool(t *testing.T) {
 		t.Error(out)
 	}
 	if out, err := list(); err == nil {
-		t.Errorf("a token that has expired lets somebody in: %s", out)
+		t.Errorf("an expired token was accepted: %s", out)
 	}
 	for end := time.Now().Add(time.Minute); strings.Contains(tool("--describe", "--owner-principal", "User:alice"), id); {
 		if time.Now().After(end) {

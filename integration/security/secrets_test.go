@@ -28,7 +28,8 @@ import (
 	"github.com/barnabas-mq/barnabas/node/config"
 )
 
-// TestSecretsAreNotTold: every key that holds a password, a private key or a token has one that is looked for in all that a node writes and answers.
+// Every secret config key gets a marker value, which must not appear in the node's files, logs or
+// responses.
 func TestSecretsAreNotExposed(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -44,7 +45,7 @@ func TestSecretsAreNotExposed(t *testing.T) {
 		}
 	}
 	chain, key := selfSignedPEM(t)
-	secrets := map[string]string{ // what is looked for, by the key that holds it
+	secrets := map[string]string{ // markers by config key
 		"ssl.keystore.password": store, "ssl.key.password": store, "ssl.truststore.password": store, "ssl.keystore.key": key[40:80],
 		"listener.name.sasl_plaintext.plain.sasl.jaas.config": login, "zookeeper.sasl.jaas.config": znodes, "a user's password": scram,
 		"delegation.token.secret.key": tokens, "delegation.token.master.key": tokens,
@@ -78,14 +79,14 @@ func TestSecretsAreNotExposed(t *testing.T) {
 	secret := regexp.MustCompile(`password$|secret|token$|jaas|\.key$`)
 	for _, k := range config.Keys() {
 		if _, planted := secrets[k.Name]; k.Help != "" && secret.MatchString(k.Name) && !planted {
-			t.Errorf("%s may hold a secret, and has none here", k.Name)
+			t.Errorf("%s may hold a secret but has no marker in this test", k.Name)
 		}
 	}
 	one.Configure(closed)
 	one.Start()
 	c.AwaitServing()
 
-	var said bytes.Buffer // by the node
+	var said bytes.Buffer // all responses and command output
 	tell := func(input string, args ...string) {
 		out, _ := fixture.RunCLI(t, input, args...)
 		said.WriteString(out)
@@ -120,7 +121,7 @@ func TestSecretsAreNotExposed(t *testing.T) {
 			_ = resp.Body.Close()
 		}
 	}
-	// What is wrong is told without them too.
+	// Configuration errors must not quote secrets either.
 	for key, value := range map[string]string{
 		"ssl.keystore.password": store + login, "ssl.key.password": store + login, "listener.name.other.ssl.keystore.key": escaped(key[:100]), "barnabas.token": token[:30],
 		"listener.name.sasl_plaintext.plain.sasl.jaas.config": `required alice="` + login + `";`, "zookeeper.sasl.jaas.config": `required alice="` + znodes + `";`,
@@ -139,12 +140,12 @@ func TestSecretsAreNotExposed(t *testing.T) {
 		out, err := exec.CommandContext(ctx, harness.Binary(t, false), "server", "--config", in("broken.properties")).CombinedOutput()
 		cancel()
 		if err == nil {
-			t.Errorf("a wrong %s is taken", key)
+			t.Errorf("an invalid %s was accepted", key)
 		}
 		said.Write(out)
 	}
 	one.Stop()
-	secrets["barnabas.token"] = token[:20] // part of it would be enough to guess
+	secrets["barnabas.token"] = token[:20] // even a prefix is a leak
 	for where, text := range readDataFiles(t, c.Dir) {
 		for key, secret := range secrets {
 			if bytes.Contains(text, []byte(secret)) {
@@ -154,15 +155,15 @@ func TestSecretsAreNotExposed(t *testing.T) {
 	}
 	for key, secret := range secrets {
 		if at := bytes.Index(said.Bytes(), []byte(secret)); at >= 0 {
-			t.Errorf("the node tells the secret of %s: %s", key, said.Bytes()[max(at-200, 0):at+len(secret)])
+			t.Errorf("the node exposes the secret of %s: %s", key, said.Bytes()[max(at-200, 0):at+len(secret)])
 		}
 	}
 	if !strings.Contains(said.String(), "stored_key=") || !strings.Contains(said.String(), "kafka_brokers 1") {
-		t.Error("the node was not asked for what it has")
+		t.Error("the collected output lacks credentials or metrics")
 	}
 }
 
-// written are all files below a folder but the configuration.
+// readDataFiles returns the contents of all files under dir except properties files.
 func readDataFiles(t *testing.T, dir string) map[string][]byte {
 	t.Helper()
 	all := map[string][]byte{}
@@ -179,7 +180,7 @@ func readDataFiles(t *testing.T, dir string) map[string][]byte {
 	return all
 }
 
-// pair is a certificate and its private key, as PEM.
+// selfSignedPEM is a certificate and its private key, as PEM.
 func selfSignedPEM(t *testing.T) (chain, key string) {
 	t.Helper()
 	_, signer, err := ed25519.GenerateKey(rand.Reader)

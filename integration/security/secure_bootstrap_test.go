@@ -12,7 +12,8 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// TestClosedFromTheStart: a cluster in which everybody has to log in, on every port, is made, administered and used with the command line alone.
+// The CLI alone can bootstrap, administer and use a cluster that requires authentication on all
+// ports.
 func TestBootstrapWithAuthenticationOnAllPorts(t *testing.T) {
 	t.Parallel()
 	dir := certificates(t)
@@ -51,9 +52,9 @@ func TestBootstrapWithAuthenticationOnAllPorts(t *testing.T) {
 			t.Errorf("%s: %v\n%s\nwant %s", strings.Join(args, " "), err, out, want)
 		}
 	}
-	testtool.Eventually(t, harness.StartLimit, func() error { // the port is there after a moment
+	testtool.Eventually(t, harness.StartLimit, func() error { // wait for the port to open
 		if out, _ := fixture.RunCLI(t, said, "cluster", "init", "-a", one.Admin, "--user", "bob"); !strings.Contains(out, "add User:bob to super.users") {
-			return fmt.Errorf("a first user without rights: %s", out)
+			return fmt.Errorf("init with a user outside super.users: %s", out)
 		}
 		return nil
 	})
@@ -80,7 +81,7 @@ func TestBootstrapWithAuthenticationOnAllPorts(t *testing.T) {
 	check("", "feature level", "cluster", "level", "-a", one.Admin, "--command-config", admin)
 
 	if out, err := fixture.RunCLI(t, "", "zk", "ls", "/brokers/topics", "-z", one.ZooKeeper); err != nil || strings.Contains(out, "orders") {
-		t.Errorf("nobody sees on the ZooKeeper port: %v %s", err, out)
+		t.Errorf("unauthenticated topic listing: %v %s", err, out)
 	}
 	check("", "authentication failed for admin", "zk", "ls", "/brokers/topics", "-z", one.ZooKeeper, "--command-config", wrong)
 	for _, who := range []string{admin, overTLS, certified} {

@@ -16,7 +16,8 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// certificates makes a key store for broker and client with Java's keytool, and for each a trust store that has the other's certificate.
+// certificates makes a key store for broker and client with Java's keytool, and for each a trust
+// store that has the other's certificate.
 func certificates(t *testing.T) (dir string) {
 	dir = t.TempDir()
 	keytool := func(args ...string) {
@@ -37,8 +38,8 @@ func certificates(t *testing.T) (dir string) {
 	return dir
 }
 
-// TestClientsWithTLS: clients of each age and kind write and read through a listener that wants their certificate; one without any is refused,
-// and the broker's log says why.
+// Old and new clients produce and consume over mutual TLS. A client without a certificate is
+// rejected, and the broker logs why.
 func TestClientsWithTLS(t *testing.T) {
 	t.Parallel()
 	dir := certificates(t)

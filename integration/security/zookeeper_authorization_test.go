@@ -31,7 +31,7 @@ def refused(f, *args):
     try: f(*args)
     except NoAuthError: return
     assert False, args
-nobody = client(auth_data=[('digest', 'admin:secret')]) # which anybody can say
+nobody = client(auth_data=[('digest', 'admin:secret')]) # digest credentials are not verified
 assert 'orders' not in nobody.get_children('/brokers/topics')
 for path in ['/config/users/alice', '/kafka-acl/Topic/orders', '/brokers/topics/orders']:
     refused(nobody.get, path)
@@ -41,7 +41,7 @@ admin = client(**sasl('secret'))
 assert b'stored_key' in admin.get('/config/users/alice')[0]
 assert admin.get_children('/brokers/topics') == ['orders']
 wrong, states = KazooClient(hosts=sys.argv[1], **sasl('wrong')), queue.Queue()
-wrong._session_callback = states.put # kazoo is CLOSED a moment later, and a request then fails in other words
+wrong._session_callback = states.put # kazoo is CLOSED a moment later, and a request then fails with another error
 wrong.start_async()
 while (state := states.get(timeout=60)) != 'AUTH_FAILED':
     assert state != 'CLOSED'
@@ -49,8 +49,9 @@ nobody.stop(); admin.stop()
 print('fine')
 `
 
-// TestClosedZooKeeperPort: with an authorizer a consumer of 0.8.2 works as it is, by the lists for its address. It is refused another group and other topics, and is no member
-// any more when its right is gone. kazoo, the tools of 1.1 and the shell of 3.9 log in, and without that see nothing.
+// With an authorizer, host-based ACLs admit an unmodified 0.8.2 consumer to its own group only, and
+// deleting them evicts it. kazoo, Kafka 1.1 tools and the ZooKeeper 3.9 shell must authenticate to
+// read protected znodes.
 func TestZooKeeperPortAuthorization(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -108,7 +109,7 @@ func TestZooKeeperPortAuthorization(t *testing.T) {
 		return java(testtool.Kafka082, "", "", "kafka.tools.ConsoleConsumer", append([]string{"--zookeeper", one.ZooKeeper, "--consumer.config", file, "--from-beginning", "--max-messages", "2"}, what...)...)
 	}
 	if out := consume("readers", "--whitelist", ".*"); !strings.Contains(out, "first\nsecond\n") {
-		t.Errorf("a consumer of 0.8.2 with its rights: %s", out)
+		t.Errorf("authorized 0.8.2 consumer: %s", out)
 	}
 	if out := consume("others", "--topic", "orders"); !strings.Contains(out, "NoAuth") {
 		t.Errorf("a consumer of 0.8.2 in a group that it may not read: %s", out)

@@ -17,10 +17,10 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// browserLimit is how long a page may take on a busy machine, and the browser to start.
+// browserLimit is the timeout for browser startup and page loads on a busy machine.
 const browserLimit = 2 * time.Minute
 
-// browser is headless Chromium. What it puts as an error on its console fails the test.
+// browser drives headless Chromium. Any error on its JavaScript console fails the test.
 type browser struct {
 	t       *testing.T
 	ctx     context.Context
@@ -40,7 +40,7 @@ func newBrowser(t *testing.T, more ...chromedp.ExecAllocatorOption) *browser {
 	b := &browser{t: t}
 	var stop context.CancelFunc
 	b.ctx, stop = chromedp.NewContext(ctx)
-	messages := chromedp.Console(b.ctx) // starts it
+	messages := chromedp.Console(b.ctx) // starts the browser
 	var reader sync.WaitGroup
 	reader.Go(func() {
 		for m, err := range messages {
@@ -66,14 +66,14 @@ func newBrowser(t *testing.T, more ...chromedp.ExecAllocatorOption) *browser {
 	return b
 }
 
-// forgive takes errors with a text for none from now on.
+// ignoreErrors ignores future console errors that contain text.
 func (b *browser) ignoreErrors(text string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.ignored = text
 }
 
-// inBrowser runs an action; what says what for.
+// inBrowser runs an action and fails the test on error. what labels the failure.
 func inBrowser[T any](b *browser, what string, a chromedp.Action[T]) T {
 	b.t.Helper()
 	got, err := tryInBrowser(b, a)
@@ -89,7 +89,7 @@ func tryInBrowser[T any](b *browser, a chromedp.Action[T]) (T, error) {
 	return chromedp.Run(ctx, a)
 }
 
-// seen sets the window.
+// setViewport sets the window size and color scheme.
 func (b *browser) setViewport(width, height int64, dark bool) {
 	b.t.Helper()
 	scheme := map[bool]string{true: "dark", false: "light"}[dark]
@@ -116,24 +116,24 @@ func (b *browser) press(selector string) {
 	inBrowser(b, "press "+selector, chromedp.SendKeys(chromedp.CSS(selector), "\r", chromedp.NodeVisible))
 }
 
-// write writes into an input as people do, in place of what is there.
+// write replaces the content of an input by typing.
 func (b *browser) write(name, text string) {
 	b.t.Helper()
 	inBrowser(b, "clear "+name, chromedp.SetValue(chromedp.CSS("[name="+name+"]"), "", chromedp.NodeVisible))
 	inBrowser(b, "write into "+name, chromedp.SendKeys(chromedp.CSS("[name="+name+"]"), text, chromedp.NodeVisible))
 }
 
-// shows waits until one element of a kind has all texts. The page is not loaded again for it.
+// shows waits, without reloading, until an element that matches selector contains all texts.
 func (b *browser) shows(selector string, texts ...string) {
 	b.t.Helper()
 	testtool.Eventually(b.t, browserLimit, func() error { return b.has(selector, texts...) })
 }
 
-// has says whether one element of a kind has all texts now.
+// has returns an error unless an element that matches selector contains all texts.
 func (b *browser) has(selector string, texts ...string) error {
 	b.t.Helper()
 	all, err := tryInBrowser(b, chromedp.Evaluate[[]string](fmt.Sprintf(`[...document.querySelectorAll(%q)].map(e => e.innerText.replace(/\s+/g, " "))`, selector)))
-	if err != nil { // as when the next page comes just now
+	if err != nil { // for example, during navigation
 		return fmt.Errorf("read %s: %w", selector, err)
 	}
 	for _, text := range all {
@@ -144,14 +144,16 @@ func (b *browser) has(selector string, texts ...string) error {
 	return fmt.Errorf("no %s has %q: %q", selector, texts, all)
 }
 
-// barriers lists what a screen reader could not name, and what a phone could not show.
+// accessibilityProblems is a script that finds unlabeled controls, a missing or repeated h1, and
+// horizontal overflow.
 const accessibilityProblems = `[
 	...[...document.querySelectorAll("a, button, summary, thead th, input:not([type=hidden]), select, textarea")]
 		.filter(e => !(e.ariaLabel || (e.matches("input, select, textarea") ? e.labels[0] : e)?.textContent.trim())).map(e => "no name: " + e.outerHTML),
 	...document.querySelectorAll("h1").length == 1 ? [] : ["not one h1"],
 	...document.documentElement.scrollWidth <= innerWidth ? [] : ["wider than the screen"]]`
 
-// picture looks for barriers, and keeps what the page looks like in $BARNABAS_PICTURES: wide and narrow, light and dark.
+// auditAndCapture checks layout and accessibility. If $BARNABAS_PICTURES is set, it saves wide,
+// narrow, light and dark screenshots there.
 func (b *browser) auditAndCapture(name string) {
 	b.t.Helper()
 	const navigationRows = `new Set([...document.querySelectorAll("header nav a")].map(a => a.offsetTop)).size`
@@ -160,7 +162,7 @@ func (b *browser) auditAndCapture(name string) {
 	}
 	b.setViewport(390, 900, false)
 	defer b.setViewport(1280, 900, false)
-	for _, found := range inBrowser(b, "look for barriers", chromedp.Evaluate[[]string](accessibilityProblems)) {
+	for _, found := range inBrowser(b, "check accessibility", chromedp.Evaluate[[]string](accessibilityProblems)) {
 		b.t.Errorf("%s: %s", name, found)
 	}
 	dir := os.Getenv("BARNABAS_PICTURES")

@@ -18,15 +18,15 @@ import (
 
 // changeCase is a change that the web console makes.
 type changeCase struct {
-	name, form string   // its address, and what is written into the form
-	secret     string   // what is written at last
-	inspect    []string // the verb that shows the outcome
-	want       string   // that it says then, and not before; with ! the other way round
-	undo       func()   // makes all as it was before
+	name, form string   // path under /change/, and URL-encoded form values
+	secret     string   // password entered at confirmation
+	inspect    []string // CLI arguments that show the result
+	want       string   // appears in that output only after the change; with prefix "!", only before
+	undo       func()   // restores the initial state
 }
 
-// TestConsoleChanges: each change is made by the command that its page shows, and by the page. Who has not the right to it, or is led there by another site,
-// changes nothing.
+// Each change works through its form and through the CLI command that the page shows. Unauthorized
+// and cross-site requests change nothing.
 func TestConsoleChanges(t *testing.T) {
 	t.Parallel()
 	c := harness.Prepare(t, harness.Options{Properties: map[string]string{"num.partitions": "2"}})
@@ -45,7 +45,7 @@ func TestConsoleChanges(t *testing.T) {
 		out, _ := fixture.RunCLI(t, "hello\n", append(args, "-b", one.Kafka)...)
 		return out
 	}
-	for _, kind := range []string{"topic", "group", "transactional-id"} { // so that the broker judges what bob does, and not the page whether he may see it
+	for _, kind := range []string{"topic", "group", "transactional-id"} { // bob may view the pages, so only the change is denied
 		run("acl", "allow", "User:bob", "describe", kind, "*")
 	}
 	run("acl", "allow", "User:bob", "describe-configs", "cluster")
@@ -84,7 +84,7 @@ func TestConsoleChanges(t *testing.T) {
 	}
 }
 
-// TestConsoleChangesByKeyboard: from a page to the form, to what it will do, and to its end, without a mouse. The node is on loopback and has no logins.
+// Form, preview and confirmation work without a mouse, on a loopback node without authentication.
 func TestConsoleChangesByKeyboard(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Nodes: 1})
@@ -112,7 +112,7 @@ func TestConsoleChangesByKeyboard(t *testing.T) {
 	b.shows(".lead", "The topic orders was deleted.")
 }
 
-// TestConsoleForms: each of the other changes leads a browser to what it will do.
+// Each remaining form leads to a preview of its change.
 func TestConsoleForms(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{})
@@ -127,7 +127,7 @@ func TestConsoleForms(t *testing.T) {
 	b := newBrowser(t)
 	for _, change := range []struct {
 		name, form string
-		asks       bool // the link does not say all
+		asks       bool // a form precedes the preview
 		shows      string
 	}{
 		{"set-topic", "topic=orders&setting=retention.ms&value=7000", true, "retention.ms of the topic orders will be 7000"},

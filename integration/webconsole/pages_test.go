@@ -24,8 +24,8 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// TestConsoleOfACluster: the first page tells how the cluster is while brokers die and come back, and goes on without being loaded again. When the node itself
-// dies, it says who can be asked instead.
+// The overview follows broker failures and recoveries without a reload. When the serving node dies,
+// the page links to another.
 func TestConsoleOfACluster(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Nodes: 3})
@@ -81,7 +81,8 @@ func TestConsoleOfACluster(t *testing.T) {
 	b.shows("li", "Broker 1", "The broker does not respond")
 }
 
-// TestConsoleOfGroups: one group has members of three ages, and its page says who they are, what each reads, and why the group rebalanced.
+// Group pages show ZooKeeper-based, classic and KIP-848 members, their assignments, and the causes
+// of rebalances.
 func TestConsoleOfGroups(t *testing.T) {
 	t.Parallel()
 	to := fixture.NewTarget(t)
@@ -123,7 +124,7 @@ func TestConsoleOfGroups(t *testing.T) {
 	newest.Kill()
 }
 
-// TestConsoleOfTopics: a topic's page has what its brokers have, and its newest records come by themselves.
+// Topic pages match the brokers' state and show new records without a reload.
 func TestConsoleOfTopics(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Nodes: 3})
@@ -165,7 +166,7 @@ func TestConsoleOfTopics(t *testing.T) {
 	}
 }
 
-// TestConsoleDecodes: a record is shown by its schema, and one that does not fit says so.
+// Records are decoded with their schema, and mismatches are reported.
 func TestConsoleDecodes(t *testing.T) {
 	t.Parallel()
 	schemas := t.TempDir()
@@ -184,7 +185,7 @@ func TestConsoleDecodes(t *testing.T) {
 	b.auditAndCapture("decoded")
 }
 
-// TestConsoleOfZooKeeper: the tree has what an old consumer wrote, and says who waits for what.
+// The znode browser shows a ZooKeeper-based consumer's registration and watches.
 func TestConsoleOfZooKeeper(t *testing.T) {
 	t.Parallel()
 	to := fixture.NewTarget(t)
@@ -208,7 +209,7 @@ func TestConsoleOfZooKeeper(t *testing.T) {
 	b.auditAndCapture("clients")
 }
 
-// TestConsoleRemembersClients: those that came for a moment are still known when all nodes were restarted.
+// Short-lived clients are still listed after a rolling restart.
 func TestConsoleRemembersClients(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Nodes: 3})
@@ -233,7 +234,7 @@ func TestConsoleRemembersClients(t *testing.T) {
 	b.auditAndCapture("guests")
 }
 
-// TestConsoleOfUsers: who logs in, what the lists say, how much clients may have, and what their transactions hold up.
+// The console lists users, ACLs, quotas and open transactions.
 func TestConsoleOfUsers(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Properties: map[string]string{
@@ -265,7 +266,7 @@ func TestConsoleOfUsers(t *testing.T) {
 	}
 }
 
-// TestConsoleAndListsOfZnodes: the console shows a closed node where the ZooKeeper port would.
+// The console shows a protected znode only if the ZooKeeper port would.
 func TestConsoleHonorsZnodeACLs(t *testing.T) {
 	t.Parallel()
 	for skip, shown := range map[string]bool{"yes": true, "no": false} {
@@ -285,7 +286,8 @@ func TestConsoleHonorsZnodeACLs(t *testing.T) {
 	}
 }
 
-// TestConsoleByAStrangersName: a site whose name has come to lead to a node reads nothing there, whatever its script says of the browser.
+// A site whose host name resolves to a node cannot read from it, even if its headers imitate a
+// non-browser client.
 func TestConsoleRejectsDNSRebinding(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{})
@@ -294,7 +296,7 @@ func TestConsoleRejectsDNSRebinding(t *testing.T) {
 	b.open("http://site.example/")
 	b.shows("main", "unrecognized host name site.example")
 	b.auditAndCapture("refused")
-	b.open("http://site.example/livez") // stands for the site's page: it has no policy
+	b.open("http://site.example/livez") // stands in for the site's page: it has no Content-Security-Policy
 	for _, path := range []string{"/v1/status", "/v1/checkup", "/v1/groups/g/rebalances", "/commands/dump", "/topics"} {
 		script := fmt.Sprintf(`{ const r = new XMLHttpRequest(); r.open("GET", %q, false); r.setRequestHeader("Accept-Language", ""); r.send(); r.status }`, path)
 		if code := inBrowser(b, "read "+path, chromedp.Evaluate[int](script)); code != http.StatusForbidden {

@@ -28,7 +28,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool/reference"
 )
 
-// znodes is a client of a ZooKeeper, or of a cluster, that may read what "owner" has closed.
+// znodes is a ZooKeeper client authenticated as the digest user "owner".
 type znodes struct {
 	*zk.Conn
 	t testing.TB
@@ -41,11 +41,11 @@ func openZnodes(t testing.TB, servers string) znodes {
 		t.Fatal(err)
 	}
 	t.Cleanup(conn.Close)
-	testtool.Eventually(t, harness.StartLimit, func() error { return conn.AddAuth("digest", []byte("owner:secret")) }) // the server may have just begun
+	testtool.Eventually(t, harness.StartLimit, func() error { return conn.AddAuth("digest", []byte("owner:secret")) }) // the server may still be starting
 	return znodes{conn, t}
 }
 
-// make creates a node, and says which it has become.
+// make creates a znode and returns its actual path.
 func (z znodes) make(path string, data []byte, flags int32, list ...zk.ACL) string {
 	z.t.Helper()
 	if list == nil {
@@ -58,7 +58,8 @@ func (z znodes) make(path string, data []byte, flags int32, list ...zk.ACL) stri
 	return made
 }
 
-// tree describes all nodes below a path, but for ephemeral ones. Of the path itself only the children count.
+// tree describes all nodes below a path, but for ephemeral ones. Of the path itself only the
+// children count.
 func (z znodes) tree(from string) map[string]string {
 	z.t.Helper()
 	all := map[string]string{}
@@ -104,7 +105,7 @@ func sameTrees(t testing.TB, want, got map[string]string) {
 	}
 }
 
-// takeOver runs the import, which is to end with this code.
+// runImport runs `barnabas zk import`, checks its exit code and returns its output.
 func runImport(t testing.TB, code int, args ...string) string {
 	t.Helper()
 	cmd := exec.Command(harness.Binary(t, false), append([]string{"zk", "import"}, args...)...)
@@ -123,8 +124,8 @@ func ownersFile(t testing.TB) string {
 	return file
 }
 
-// The tree of a ZooKeeper is taken over with its lists and counters. What is left out is named. A second run finds nothing to do, and one from the
-// files of the stopped server comes to the same.
+// An import copies data, ACLs and sequence counters, and lists what it skips. A second run changes
+// nothing, and importing the stopped server's files gives the same tree.
 func TestImportOfATree(t *testing.T) {
 	t.Parallel()
 	old := reference.ZooKeeper(t, "extendedTypesEnabled=true", "snapCount=20")
@@ -193,8 +194,8 @@ func TestImportOfATree(t *testing.T) {
 	}
 }
 
-// An import that follows bears what can happen: it is killed and begun again, the source is started again, and the cluster loses its leader. When the
-// writers stop, both sides come to be equal, with every deletion and every number.
+// `zk import --follow` survives its own restart, a source restart and a leader failure in the
+// target. Once writes stop, the trees converge, including deletions and sequence counters.
 func TestImportFollowsWriters(t *testing.T) {
 	t.Parallel()
 	old := reference.ZooKeeper(t, "snapCount=1000")
@@ -233,7 +234,7 @@ func TestImportFollowsWriters(t *testing.T) {
 		return testtool.Start(t, "import", exec.Command(harness.Binary(t, false), append([]string{"zk", "import", "--follow", "--from", old.Addr, "-z", c.ZooKeeper()}, more...)...))
 	}
 	to := openZnodes(t, c.ZooKeeper())
-	moves := func() { // what is written now arrives
+	moves := func() { // waits until a new write reaches the target
 		t.Helper()
 		mark := ""
 		testtool.Eventually(t, harness.StartLimit, func() (err error) {
@@ -286,7 +287,8 @@ func TestImportFollowsWriters(t *testing.T) {
 	}
 }
 
-// Servers before 3.6 tell of no changes: they are compared again and again. Their files are read too.
+// ZooKeeper before 3.6 has no recursive watches, so --follow polls it. Its data files can be
+// imported too.
 func TestImportFromZooKeeper34(t *testing.T) {
 	t.Parallel()
 	old := reference.ZooKeeperOf(t, testtool.Kafka082)
@@ -328,8 +330,8 @@ func TestImportFromZooKeeper34(t *testing.T) {
 	}
 }
 
-// Super users on both sides take over what its owners have closed. The old Kafka was below a chroot that the brokers know: what it kept there is Kafka's, and
-// is left out.
+// With superuser credentials on both sides, protected znodes are imported. Kafka's own znodes under
+// a configured chroot are skipped.
 func TestImportIntoSecuredCluster(t *testing.T) {
 	t.Parallel()
 	sum := sha1.Sum([]byte("super:secret"))
@@ -368,7 +370,8 @@ func TestImportIntoSecuredCluster(t *testing.T) {
 	}
 }
 
-// A chroot that the brokers know is their root. So what the source has beside it and below it comes into one directory. Neither deletes or replaces the other.
+// A configured chroot is an alias of the target's root, so source znodes inside and outside it
+// share one directory. Neither set may delete or overwrite the other.
 func TestImportBesideAndBelowAChroot(t *testing.T) {
 	t.Parallel()
 	old := reference.ZooKeeper(t)
@@ -400,7 +403,8 @@ func TestImportBesideAndBelowAChroot(t *testing.T) {
 	fixture.WantContains(t, run(1), "zookeeper.chroots", "/kafka/app\n")
 }
 
-// What Kafka kept of settings and rights counts on the Kafka port. What names its brokers stays behind.
+// Imported configs, quotas, credentials and ACLs take effect on the Kafka port. Broker-specific
+// znodes are skipped.
 func TestImportOfKafkasSettings(t *testing.T) {
 	t.Parallel()
 	old := reference.ZooKeeper(t)
@@ -432,7 +436,8 @@ func TestImportOfKafkasSettings(t *testing.T) {
 	fixture.WantContains(t, runImport(t, 0, args...), "/brokers /config/brokers")
 	fixture.WantContains(t, runImport(t, 0, args...), " 0 created, 0 changed, 0 deleted, 0 counters")
 
-	// The old cluster is cleared away while it is followed. The topic lives on here, and so does what only this cluster has.
+	// Deleting the source's configs during --follow must keep those of live topics and those that
+	// exist only in the target.
 	to := openZnodes(t, c.ZooKeeper())
 	await := func(path string) {
 		t.Helper()
@@ -466,7 +471,7 @@ func TestImportOfKafkasSettings(t *testing.T) {
 	fixture.WantContains(t, shown(admin.DescribeACLs(t.Context(), kadm.NewACLs().Topics("orders").ResourcePatternType(kadm.ACLPatternAny).Allow().AllowHosts().Operations(kadm.OpRead))), "User:alice")
 }
 
-// What the source hides of its users is taken only by a cluster that hides it too.
+// Protected user credentials are imported only into a cluster that also protects them.
 func TestImportKeepsPasswordsHidden(t *testing.T) {
 	t.Parallel()
 	old := reference.ZooKeeper(t)
@@ -480,7 +485,7 @@ func TestImportKeepsPasswordsHidden(t *testing.T) {
 	c := harness.Start(t, harness.Options{})
 	fixture.WantContains(t, runImport(t, 1, append(args, c.ZooKeeper())...), "authorizer", "/config/users/closed")
 	if names, _, err := openZnodes(t, c.ZooKeeper()).Children("/config/users"); fmt.Sprint(names) != "[open]" {
-		t.Errorf("everybody reads %v, %v", names, err)
+		t.Errorf("world-readable users: %v, %v", names, err)
 	}
 
 	c = harness.Start(t, harness.Options{Properties: map[string]string{"authorizer.class.name": "kafka.security.authorizer.AclAuthorizer",

@@ -19,8 +19,8 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 )
 
-// creator makes sequential nodes, each with a tag of its own. An error leaves open whether the node was made, never how
-// many.
+// creator creates sequential znodes with unique tags. A failed create may have been applied, but at
+// most once.
 type creator struct {
 	made, unknown map[string]bool
 }
@@ -42,6 +42,7 @@ func (cr *creator) run(c *zk.Conn, name string, stop <-chan struct{}) {
 	}
 }
 
+// TestSessionsOverFailOvers checks that sessions and writes survive a killed and a frozen leader.
 func TestSessionsOverFailOvers(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Nodes: 3})
@@ -75,7 +76,7 @@ func TestSessionsOverFailOvers(t *testing.T) {
 	}
 	leader := c.Node(harness.Controller(t, c.Brokers()))
 	leader.Kill()
-	time.Sleep(4 * time.Second) // faults take time: an election, and what it does to sessions
+	time.Sleep(4 * time.Second) // allow time for an election and its effects on sessions
 	leader.Start()
 	c.AwaitServing()
 	frozen := c.Node(harness.Controller(t, c.Brokers()))
@@ -120,7 +121,7 @@ func TestSessionsOverFailOvers(t *testing.T) {
 		made += len(w.made)
 		for tag := range w.made {
 			if counts[tag] != 1 {
-				t.Errorf("%s was answered and is there %d times", tag, counts[tag])
+				t.Errorf("%s was acknowledged and exists %d times", tag, counts[tag])
 			}
 		}
 		for tag := range w.unknown {
@@ -132,8 +133,8 @@ func TestSessionsOverFailOvers(t *testing.T) {
 	t.Logf("%d sequential creates were answered over both faults", made)
 }
 
-// A node that is cut off loses its ZooKeeper clients before anybody sees their sessions end: so no consumer reads on while
-// another takes its partitions.
+// An isolated node disconnects its ZooKeeper clients before their sessions expire elsewhere.
+// Otherwise a consumer could keep reading partitions that another has claimed.
 func TestIsolatedNodeDisconnectsClientsBeforeExpiry(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Nodes: 3, Proxied: true})
@@ -176,7 +177,7 @@ func TestIsolatedNodeDisconnectsClientsBeforeExpiry(t *testing.T) {
 					}
 				case e := <-gone:
 					ended = time.Since(start)
-					if e.Type != zk.EventNodeDeleted { // the watcher itself was moved: ask again
+					if e.Type != zk.EventNodeDeleted { // the watcher reconnected: set the watch again
 						there := true
 						testtool.Eventually(t, harness.StartLimit, func() (err error) {
 							there, _, gone, err = watcher.ExistsW(path)
@@ -191,19 +192,20 @@ func TestIsolatedNodeDisconnectsClientsBeforeExpiry(t *testing.T) {
 				}
 			}
 			if left == 0 || left > ended {
-				t.Errorf("the client was let go after %v, its session ended for all after %v", left, ended)
+				t.Errorf("the client was disconnected after %v, but its session expired after %v", left, ended)
 			}
-			t.Logf("the client was let go after %v, its session of %v ended after %v", left, fixture.ZKSessionTimeout, ended)
+			t.Logf("the client was disconnected after %v, its session of %v expired after %v", left, fixture.ZKSessionTimeout, ended)
 			c.Net.Heal()
 			c.AwaitServing()
 		})
 	}
 }
 
-// A client's node answers a ping, and is lost before it can report that. The client does not come back. Its session lasts the whole timeout from that ping on.
+// A node acknowledges a ping and fails before reporting it to the leader. The session must still
+// last a full timeout from that ping.
 func TestNodeLossDoesNotExpireSessionEarly(t *testing.T) {
 	t.Parallel()
-	const timeout = 9 * time.Second // a node that is cut off keeps the connection for a third of it, which is longer than it takes to fence it
+	const timeout = 9 * time.Second // an isolated node keeps connections for a third of this, longer than fencing takes
 	cut := func(c *harness.Cluster, n *harness.Node) {
 		c.Net.Isolate(n.Name, c.Node(n.ID%3+1).Name, c.Node((n.ID+1)%3+1).Name)
 	}
@@ -221,7 +223,7 @@ func TestNodeLossDoesNotExpireSessionEarly(t *testing.T) {
 				node, other = other, node
 			}
 			var client net.Conn
-			var answered time.Time // when the last connect request or ping was sent that has got an answer
+			var answered time.Time // send time of the last acknowledged connect or ping
 			ask := func(limit time.Duration, frame []byte) error {
 				_ = client.SetDeadline(time.Now().Add(limit))
 				_, err := client.Write(rawzk.Frame(frame))
@@ -229,11 +231,11 @@ func TestNodeLossDoesNotExpireSessionEarly(t *testing.T) {
 					_, err = rawzk.ReadFrame(client)
 				}
 				if err != nil {
-					client.Close() // a late answer would be taken for that to the next frame
+					client.Close() // a late response would be matched to the next request
 				}
 				return err
 			}
-			renew := func(limit time.Duration, frame []byte) error { // other requests are answered even while the expiry is on its way
+			renew := func(limit time.Duration, frame []byte) error { // other requests can succeed while an expiry is in flight
 				sent := time.Now()
 				err := ask(limit, frame)
 				if err == nil {
@@ -282,14 +284,14 @@ func TestNodeLossDoesNotExpireSessionEarly(t *testing.T) {
 			})
 			late := time.Since(answered) - timeout
 			if t.Logf("it expired %v late", late); late < 0 {
-				t.Error("that is early")
+				t.Error("the session expired before its timeout")
 			}
 			node.Kill()
 		})
 	}
 }
 
-// Whatever fits a frame is written, as at a ZooKeeper.
+// As in ZooKeeper, any write that fits in a frame is accepted.
 func TestLargestZnode(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Nodes: 3})
@@ -333,7 +335,7 @@ func TestReadOnlyAtANodeThatStartsAlone(t *testing.T) {
 	}
 	fixture.WantContains(t, fixture.AdminText(t, alone.Admin, "/commands/is_read_only"), `"read_only":true`)
 	if fixture.SumMetric(t, []*harness.Node{alone}, "barnabas_zk_packets_received_total") == 0 {
-		t.Error("the metrics know nothing of the read-only client")
+		t.Error("the read-only client's packets were not counted")
 	}
 	c.Node(2).Start()
 	testtool.Eventually(t, harness.StartLimit, func() error {

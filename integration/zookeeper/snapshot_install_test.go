@@ -23,8 +23,9 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 )
 
-// A follower is down while the others take snapshots, and loses power while it takes one in. One session expires before that snapshot, and one while
-// it is taken in. Then the follower shows what the others show, and counts on where they are.
+// A lagging follower loses power while installing a snapshot. One session expires before that
+// snapshot and one during the install. After a restart, its znodes and sequence counters match the
+// other nodes'.
 func TestSessionsSurviveInterruptedSnapshotInstall(t *testing.T) {
 	t.Parallel()
 	const snapshotBytes, brief = "metadata.log.max.record.bytes.between.snapshots", 4 * time.Second
@@ -37,7 +38,7 @@ func TestSessionsSurviveInterruptedSnapshotInstall(t *testing.T) {
 	}
 	z.hold("/held/stays", time.Hour)
 	before := z.hold("/held/before", brief)
-	z.forceSnapshots(follower) // it will begin with that ephemeral node, from a snapshot of its own
+	z.forceSnapshots(follower) // its own snapshot now contains the ephemeral znode
 	before.Abandon()
 	follower.Kill()
 	follower.Configure(map[string]string{snapshotBytes: "67108864"}) // from now on it takes no snapshot of its own
@@ -64,7 +65,7 @@ func TestSessionsSurviveInterruptedSnapshotInstall(t *testing.T) {
 		during.Abandon()
 		z.awaitGone("/held/during")
 		within := newestSnapshot(t, follower, partialSnapshots) > begun && newestSnapshot(t, follower, completeSnapshots) == had
-		follower.Kill() // which may take the begun file away
+		follower.Kill() // may discard the partial file
 		if !within || !lived {
 			return fmt.Errorf("killed within the install: %t; the session lived until then: %t", within, lived)
 		}
@@ -119,7 +120,7 @@ func newestSnapshot(t *testing.T, n *harness.Node, pattern string) (newest uint6
 	return newest
 }
 
-// sameHashes compares the state of a node with that of others, after each entry that follows the snapshots of both. None of them runs.
+// sameHashes compares the state hashes of stopped nodes at each log entry that they have in common.
 func sameHashes(t *testing.T, n *harness.Node, others ...*harness.Node) {
 	t.Helper()
 	type entry struct {
@@ -148,7 +149,7 @@ func sameHashes(t *testing.T, n *harness.Node, others ...*harness.Node) {
 	}
 }
 
-// znodeVisitor is a ZooKeeper client of one node. It asks until it has an answer.
+// retryingClient is a ZooKeeper client of one node that retries failed requests.
 type retryingClient struct {
 	t    *testing.T
 	at   *harness.Node
@@ -159,7 +160,8 @@ func newRetryingClient(t *testing.T, at *harness.Node) retryingClient {
 	return retryingClient{t, at, fixture.DialZK(t, at.ZooKeeper)}
 }
 
-// until asks until there is no error, or one of those that a repeat gets.
+// until retries ask until it succeeds or returns one of repeated, which mean that an earlier
+// attempt succeeded.
 func (z retryingClient) until(ask func() error, repeated ...error) {
 	z.t.Helper()
 	testtool.Eventually(z.t, harness.StartLimit, func() error {
@@ -212,7 +214,7 @@ func (z retryingClient) awaitGone(ephemeral string) {
 	})
 }
 
-// stats are those of a znode and its children, after all that was answered before.
+// stats syncs, then returns the Stat of a znode and of each child.
 func (z retryingClient) stats(path string) (all map[string]zk.Stat) {
 	z.t.Helper()
 	z.until(func() error {
@@ -235,7 +237,8 @@ func (z retryingClient) stats(path string) (all map[string]zk.Stat) {
 	return all
 }
 
-// outrun writes until each node has taken three more snapshots. The first may be under way already, and the log behind the last may not be deleted yet.
+// forceSnapshots writes until each node has taken three more snapshots. The first may be under way
+// already, and the log behind the last may not be deleted yet.
 func (z retryingClient) forceSnapshots(nodes ...*harness.Node) {
 	z.t.Helper()
 	for range 3 {

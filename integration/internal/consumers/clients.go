@@ -13,7 +13,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// oldJVM is the high-level consumer of a release's jars.
+// HighLevel is the high-level consumer of a release's jars.
 func HighLevel(release string, jars testtool.Tool, properties ...string) Client {
 	return Client{Name: "JVM " + release, UsesZooKeeper: true, Command: func(t *testing.T, j JoinConfig) *exec.Cmd {
 		args := []string{"--zookeeper", j.ZooKeeper, "--group", j.Group, "--topic", j.Topic, "--property",
@@ -25,7 +25,7 @@ func HighLevel(release string, jars testtool.Tool, properties ...string) Client 
 	}}
 }
 
-// goMember is a member of package member; shape, when given, edits its options.
+// GoClient runs a client of package member. shape, if not nil, edits its options.
 func GoClient(name, kind string, legacy bool, shape func(*member.Options)) Client {
 	return Client{Name: name, UsesZooKeeper: legacy, Command: func(t *testing.T, j JoinConfig) *exec.Cmd {
 		o := member.Options{Brokers: j.Brokers, ZooKeeper: strings.Split(j.ZooKeeper, ","), Group: j.Group, Topic: j.Topic, Name: j.Name, Session: j.Session}
@@ -36,8 +36,8 @@ func GoClient(name, kind string, legacy bool, shape func(*member.Options)) Clien
 	}}
 }
 
-// script is a member in a scripting language; the text is run with the brokers, ZooKeepers, group, topic and session timeout in ms as
-// arguments.
+// Script runs a Python or Node program. Its arguments are the brokers, ZooKeeper addresses, group,
+// topic and session timeout in ms.
 func Script(name string, tool testtool.Tool, legacy bool, text string) Client {
 	return Client{Name: name, UsesZooKeeper: legacy, Command: func(t *testing.T, j JoinConfig) *exec.Cmd {
 		path := testtool.Need(t, tool)
@@ -69,8 +69,8 @@ while True:
             m = c.consume()
             if m is not None:
                 print('{"partition":%d,"offset":%d}' % (m.partition_id, m.offset))
-            c._raise_worker_exceptions() # consume() does not tell that a rebalance has failed
-    except Exception as e: # it gives up when it loses its connection at its start or in a rebalance; an application of it begins anew
+            c._raise_worker_exceptions() # consume() does not report a failed rebalance
+    except Exception as e: # pykafka fails on connection loss during startup or a rebalance; restart as an application would
         print(json.dumps({'event': 'error', 'message': repr(e)}))
         with contextlib.suppress(Exception): # there may be none, or no broker for its last commit
             c.stop()
@@ -80,7 +80,7 @@ while True:
 const KafkaNodeMember = `
 const kafka = require('kafka-node'), [brokers, zookeeper, group, topic, session] = process.argv.slice(-5);
 console.log('{"event":"ready"}');
-function join() { // it tries once to register: an application of it begins anew
+function join() { // kafka-node registers only once, so retry as an application would
   const client = new kafka.Client(zookeeper, group, {sessionTimeout: Number(session)});
   const c = new kafka.HighLevelConsumer(client, [{topic}], {groupId: group, autoCommitIntervalMs: 200});
   let joined = false, over = false;
@@ -133,7 +133,7 @@ while True:
         print('{"partition":%d,"offset":%d}' % (m.partition(), m.offset()))
 `
 
-// java44 is the console consumer of Apache Kafka 4.4.
+// Java44 is the console consumer of Apache Kafka 4.4.
 func Java44(protocol string) Client {
 	return Client{Name: "Java 4.4 " + protocol, Command: func(t *testing.T, j JoinConfig) *exec.Cmd {
 		args := []string{"--bootstrap-server", j.Bootstrap, "--topic", j.Topic, "--group", j.Group, "--formatter-property", "print.partition=true",
@@ -150,7 +150,7 @@ var saramaMember = Client{Name: "sarama 1.43.3", Command: func(t *testing.T, j J
 	return exec.Command(testtool.Need(t, testtool.Sarama), j.Bootstrap, j.Group, j.Topic)
 }}
 
-// classicDialects are the clients that join groups by JoinGroup.
+// ClassicClients are the clients that join groups by JoinGroup.
 func ClassicClients() []Client {
 	return []Client{
 		Script("kafkajs 2.2.4", testtool.Node, false, kafkajsMember), Script("kafka-python 2.0.2", testtool.Python, false, KafkaPythonMember),
@@ -174,16 +174,17 @@ while True:
         print('{"partition":%d,"offset":%d}' % (m.partition(), m.offset()))
 `
 
-// franzConsumer is franz-go by KIP-848.
+// franzConsumer is franz-go with the KIP-848 protocol.
 func franzConsumer() Client {
 	return GoClient("franz-go 1.22.3 consumer", "franz", false, func(o *member.Options) { o.Balancer = "consumer" })
 }
 
-// consumerDialects are the clients that join groups by ConsumerGroupHeartbeat.
+// KIP848Clients are the clients that join groups by ConsumerGroupHeartbeat.
 func KIP848Clients() []Client {
 	return []Client{franzConsumer(), Script("confluent-kafka 2.16.1 consumer", testtool.Python, false, confluentConsumer), Java44("consumer")}
 }
 
+// CommittingClient is franz-go, committing all consumed records before each revocation.
 func CommittingClient(balancer string) Client {
 	return GoClient("franz-go "+balancer, "franz", false, func(o *member.Options) { o.Balancer, o.Careful = balancer, true })
 }

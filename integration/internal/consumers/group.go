@@ -19,11 +19,11 @@ import (
 	"github.com/barnabas-mq/barnabas/integration/internal/fixture"
 )
 
-// legacyOwners returns who holds each partition by the owner znodes: the literal data.
+// ZnodeOwners returns the data of each partition's owner znode.
 func ZnodeOwners(conn *zk.Conn, group, topic string) (map[int32]string, error) {
 	dir := path.Join("/consumers", group, "owners", topic)
 	names, _, err := conn.Children(dir)
-	if errors.Is(err, zk.ErrNoNode) { // pykafka on Python 3 has it so
+	if errors.Is(err, zk.ErrNoNode) { // pykafka on Python 3 formats the topic as a bytes literal
 		dir = path.Join("/consumers", group, "owners", "b'"+topic+"'")
 		names, _, err = conn.Children(dir)
 	}
@@ -48,7 +48,8 @@ func ZnodeOwners(conn *zk.Conn, group, topic string) (map[int32]string, error) {
 	return owners, nil
 }
 
-// modernOwners returns who holds each partition as the coordinator tells it.
+// AssignedOwners returns each partition's owner according to the coordinator. consumer selects
+// ConsumerGroupDescribe over DescribeGroups.
 func AssignedOwners(admin *kadm.Client, group, topic string, consumer bool) (map[int32]string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
@@ -97,14 +98,14 @@ func AssignedOwners(admin *kadm.Client, group, topic string, consumer bool) (map
 	return owners, nil
 }
 
-// group is one group of one dialect over its own topic, both called by the same name.
+// Group is a consumer group of one Client. ID names both the group and its topic.
 type Group struct {
 	Client
 	ID      string
 	Members []*Member
 }
 
-// newGroup makes the topic, with the first records.
+// NewGroup makes the topic, with the first records.
 func NewGroup(t *testing.T, to fixture.Target, d Client) *Group {
 	t.Helper()
 	g := &Group{Client: d, ID: strings.ToLower(strings.ReplaceAll(d.Name, " ", "-"))}
@@ -113,7 +114,8 @@ func NewGroup(t *testing.T, to fixture.Target, d Client) *Group {
 	return g
 }
 
-// whole says why not every partition has one owner among so many.
+// CheckAssigned checks that every partition has one owner, and that there are that many distinct
+// owners.
 func (g *Group) CheckAssigned(conn *zk.Conn, admin *kadm.Client, owners int) error {
 	var held map[int32]string
 	var err error
@@ -137,7 +139,7 @@ func (g *Group) CheckAssigned(conn *zk.Conn, admin *kadm.Client, owners int) err
 	return nil
 }
 
-// has says what of the offsets [from, to) of each partition the members have not received.
+// CheckReceived checks that the members together received offsets [from, to) of every partition.
 func (g *Group) CheckReceived(t *testing.T, from, to int64, members ...*Member) error {
 	t.Helper()
 	seen := map[Position]bool{}
@@ -164,7 +166,7 @@ func (g *Group) CheckReceived(t *testing.T, from, to int64, members ...*Member) 
 	return nil
 }
 
-// committed says which partition's offset is not the one given.
+// CheckCommitted checks that every partition's committed offset is want.
 func (g *Group) CheckCommitted(admin *kadm.Client, want int64) error {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()

@@ -28,11 +28,11 @@ import (
 // mixedPartitions is how many partitions the topic of a mixed group has.
 const mixedPartitions = 12
 
-// mixedSession is the session timeout of a mixed group's members: only those that are killed are to lose their sessions, and nothing
-// is to be received twice because a machine was slow.
+// MixedSession is a session timeout long enough that a slow machine causes no expiry, and hence no
+// duplicates.
 const MixedSession = 20 * time.Second
 
-// mixedGroup is a group with members of several kinds, under load.
+// MixedGroup is a group with members of several kinds, under load.
 type MixedGroup struct {
 	T        *testing.T
 	Target   fixture.Target
@@ -42,23 +42,24 @@ type MixedGroup struct {
 	admin    *kadm.Client
 	history  check.History
 	Producer *harness.Producer
-	old      *Member            // one process with all consumers by ZooKeeper
-	olds     map[string]bool    // those that are in
-	All      map[string]*Member // by name, gone ones included
-	live     map[string]*Member // by Kafka's protocols
+	old      *Member            // one process hosts all ZooKeeper-based consumers
+	olds     map[string]bool    // names of those that have joined
+	All      map[string]*Member // by name, including stopped members
+	live     map[string]*Member // running members started by Join
 
 	mu       sync.Mutex
 	files    []*memberFile
 	grew     time.Time
-	silent   time.Duration   // the longest that no file grew
-	longest  time.Duration   // of that, what a record has followed: after the last one there is nothing to receive
-	seen     check.Sightings // of owners, of all kinds
+	silent   time.Duration   // longest time without member output
+	longest  time.Duration   // longest such gap that was followed by a record
+	seen     check.Sightings // sampled partition owners
 	receipts []check.Receipt
-	control  *MixedGroup // a group of one member, which shows what the machine does to any; nil: none
+	control  *MixedGroup // optional undisturbed group that measures stalls caused by the machine
 	stop     chan struct{}
 	watched  sync.WaitGroup
 }
 
+// NewMixedGroup creates the topic id for an empty group of the same name.
 func NewMixedGroup(t *testing.T, to fixture.Target, id string) *MixedGroup {
 	g := &MixedGroup{T: t, Target: to, ID: id, conn: fixture.DialZK(t, strings.Split(to.ZooKeeper, ",")...), admin: kadm.NewClient(harness.Client(t, to.Brokers)),
 		seen: check.Sightings{Topic: id}, olds: map[string]bool{}, All: map[string]*Member{}, live: map[string]*Member{}, stop: make(chan struct{})}
@@ -66,9 +67,9 @@ func NewMixedGroup(t *testing.T, to fixture.Target, id string) *MixedGroup {
 	return g
 }
 
-// startOld starts the process with all consumers by ZooKeeper that joinOld has join.
+// StartOld starts the JVM that hosts the consumers of JoinOld.
 func (g *MixedGroup) StartOld() {
-	// A consumer that is told to leave while it rebalances fails four attempts first, with this pause after each (2 s).
+	// A consumer that leaves during a rebalance first fails four attempts, so shorten the 2 s backoff.
 	d := HighLevel("0.8.2.2", testtool.Kafka082, "rebalance.backoff.ms=400")
 	d.Idle, d.Session = true, MixedSession
 	g.old = d.Start(g.T, g.Target, g.ID, g.ID, "old")
@@ -99,10 +100,10 @@ func (g *MixedGroup) Until(what string, check func() error) {
 	g.T.Logf("%s after %v", what, time.Since(begun).Round(100*time.Millisecond))
 }
 
-// load starts to produce, and to watch who receives and owns what.
+// StartLoad starts a producer, and samples partition owners and member output until Finish.
 func (g *MixedGroup) StartLoad() {
 	g.Producer = harness.Produce(g.T, g.Target.Brokers, g.ID, &g.history, harness.ProducerOptions{Interval: 2 * time.Millisecond,
-		Opts: []kgo.Opt{kgo.ProducerBatchCompression(kgo.NoCompression())}}) // kafka-node has no codec that needs a compiler
+		Opts: []kgo.Opt{kgo.ProducerBatchCompression(kgo.NoCompression())}}) // kafka-node is installed without native codecs
 	g.grew = time.Now()
 	for _, watch := range []func(){g.watchFiles, g.watchOwners} {
 		g.watched.Go(func() {
@@ -120,14 +121,14 @@ func (g *MixedGroup) StartLoad() {
 	}
 }
 
-// memberFile is what a member's process writes, as far as it was read.
+// memberFile tracks the read position in a member's output file.
 type memberFile struct {
 	path  string
-	owner string // its only member; "": its lines tell, or nobody knows
+	owner string // empty if the lines name their consumer or it is unknown
 	read  int64
 }
 
-// follow has the records of a member's process watched; named tells whether the owner is seen by the process's name.
+// follow adds a member's output to the watched files. If named, its records are attributed to m.ID.
 func (g *MixedGroup) follow(m *Member, named bool) {
 	f := &memberFile{path: m.File}
 	if named {
@@ -152,7 +153,7 @@ func (g *MixedGroup) watchFiles() {
 			owner     string
 			partition int32
 		}
-		told := map[reader]bool{} // one receipt of each is enough for a look
+		told := map[reader]bool{} // one receipt per owner and partition in each sample
 		for line := range bytes.Lines(data) {
 			r, member, ok := ParseRecord(line)
 			if ok {
@@ -168,7 +169,7 @@ func (g *MixedGroup) watchFiles() {
 	g.silent = max(g.silent, time.Since(g.grew))
 }
 
-// oldOwner is who has a partition by its owner znode, and the change that made it so.
+// oldOwner is the consumer named in an owner znode, with the znode's creation zxid.
 type oldOwner struct {
 	name  string
 	since int64
@@ -199,14 +200,14 @@ func (g *MixedGroup) oldOwners() (map[int32]oldOwner, error) {
 	return owners, err
 }
 
-// newOwners is who has each partition as the coordinator tells it, of the members by Kafka's protocols.
+// newOwners returns the Kafka-protocol owners of each partition according to the coordinator.
 func (g *MixedGroup) newOwners() (map[int32][]string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
 	g.adminMu.Lock()
 	defer g.adminMu.Unlock()
 	described, err := g.admin.DescribeConsumerGroups(ctx, g.ID)
-	if err != nil { // the client goes on asking the coordinator that it knows, though it is dead
+	if err != nil { // the client would keep using its cached, dead coordinator
 		g.admin = kadm.NewClient(harness.Client(g.T, g.Target.Brokers))
 		return nil, err
 	}
@@ -226,8 +227,8 @@ func (g *MixedGroup) newOwners() (map[int32][]string, error) {
 	return owners, err
 }
 
-// watchOwners notes who has each partition at one moment: that at which the coordinator tells it of the members by Kafka's protocols. An
-// owner znode that is the same before and after was there at that moment.
+// watchOwners takes a consistent sample of all owners. It reads the owner znodes before and after
+// querying the coordinator, and counts only those that did not change.
 func (g *MixedGroup) watchOwners() {
 	before, err := g.oldOwners()
 	if err != nil {
@@ -258,7 +259,8 @@ func (g *MixedGroup) watchOwners() {
 	g.seen.Saw(at, holders)
 }
 
-// whole says why not every partition has an owner, among so many consumers of both kinds.
+// CheckAssigned checks that all partitions are owned, by olds ZooKeeper-based and news
+// Kafka-protocol members.
 func (g *MixedGroup) CheckAssigned(olds, news int) error {
 	a, err := g.oldOwners()
 	if err != nil {
@@ -311,7 +313,7 @@ func (g *MixedGroup) Join(d Client, names ...string) {
 	}
 }
 
-// leave has a member leave cleanly.
+// Leave has a member leave cleanly.
 func (g *MixedGroup) Leave(name string) {
 	m := g.live[name]
 	delete(g.live, name)
@@ -328,7 +330,8 @@ func (g *MixedGroup) Kill(name string) {
 	delete(g.live, name)
 }
 
-// finish ends the load and checks that everything was received, and that nothing ever had two owners.
+// Finish ends the load and checks that everything was received, and that nothing ever had two
+// owners.
 func (g *MixedGroup) Finish() {
 	for _, err := range g.Producer.Stop(g.T) {
 		g.T.Error(err)
@@ -366,16 +369,16 @@ func (g *MixedGroup) Finish() {
 	for _, f := range append(check.OneOwner(owned, -1), check.ReadByOwner(g.receipts, owned, 5*time.Second)...) {
 		g.T.Error(f)
 	}
-	g.T.Logf("%d records; received again, by partition: %v; %d intervals of ownership, %d looks at receipts; the longest stop of the whole group: %v", len(acks), again,
+	g.T.Logf("%d records; duplicates by partition: %v; %d ownership intervals, %d receipts; longest group stall: %v", len(acks), again,
 		len(owned), len(g.receipts), g.longest)
 	if len(owned) == 0 || len(g.receipts) == 0 && g.old != nil {
-		g.T.Error("nobody was seen to own or to receive anything")
+		g.T.Error("no owners or receipts were observed")
 	}
 	g.verifyStall()
 }
 
-// verifyStop holds the longest stop against the bound of 5 s: on a machine that also makes a group of one member, which nothing happens to,
-// stand still, as many times longer.
+// verifyStall bounds the group's longest stall. With a control group the limit is 5 s, plus five
+// times that group's stall in short runs. Without one it is a minute.
 func (g *MixedGroup) verifyStall() {
 	limit := time.Minute
 	if g.control != nil {
@@ -386,22 +389,23 @@ func (g *MixedGroup) verifyStall() {
 		if !fixture.Long() {
 			limit += 5 * g.control.longest
 		}
-		g.T.Logf("the longest stop of the group beside it: %v; limit %v", g.control.longest, limit)
+		g.T.Logf("longest stall of the control group: %v; limit %v", g.control.longest, limit)
 	}
 	if g.longest > limit {
-		g.T.Errorf("the group stood still for %v, limit %v", g.longest, limit)
+		g.T.Errorf("the group stalled for %v, limit %v", g.longest, limit)
 	}
 }
 
-// beside starts a group of one member that goes on through all of it, with a topic and a load of its own.
+// StartControlGroup starts an undisturbed one-member group with its own topic and load, as a
+// baseline for stalls.
 func (g *MixedGroup) StartControlGroup() {
 	g.control = NewMixedGroup(g.T, g.Target, g.ID+"-beside")
 	g.control.Join(CommittingClient("consumer"), "alone")
-	g.control.Until("the group beside it", func() error { return g.control.CheckAssigned(0, 1) })
+	g.control.Until("the control group", func() error { return g.control.CheckAssigned(0, 1) })
 	g.control.StartLoad()
 }
 
-// explained returns the group's history as the coordinator tells it.
+// Explain returns the output of `barnabas group explain`.
 func (g *MixedGroup) Explain() string {
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
@@ -412,7 +416,8 @@ func (g *MixedGroup) Explain() string {
 	return string(out)
 }
 
-// moved has `group move` say that only members of the kind are left, that they own everything, and that no offset has gone back.
+// VerifyMoved runs `barnabas group move`, which confirms that only members of the given kind
+// remain, that they own all partitions, and that no offset regressed.
 func (g *MixedGroup) VerifyMoved(to string) {
 	g.T.Helper()
 	out, err := exec.Command(harness.Binary(g.T, false), "group", "move", g.ID, "--to", to, "--wait", "90s", "-b", g.Target.Bootstrap).CombinedOutput()
@@ -421,15 +426,15 @@ func (g *MixedGroup) VerifyMoved(to string) {
 	}
 }
 
-// again tells what was received more than once so far without an excuse. On a machine that is too slow for a session or a commit a member counts
-// as crashed: what it had received, others may receive too.
+// Duplicates describes unexpected redeliveries, or returns "". It exempts members whose session,
+// commit or rebalance failed, as can happen on a slow machine.
 func (g *MixedGroup) Duplicates() string {
 	excused, excuses := map[string]bool{}, ""
 	excuse := func(name, why string) {
 		excused[name] = true
 		excuses += name + ": " + strings.TrimSpace(why) + "; "
 	}
-	ofOld := regexp.MustCompile(regexp.QuoteMeta(g.ID) + `_(\w+)`) // consumer ids, as old consumers begin what they log
+	ofOld := regexp.MustCompile(regexp.QuoteMeta(g.ID) + `_(\w+)`) // old consumers prefix their log messages with their ID
 	received := map[Position][]string{}
 	for name, m := range g.All {
 		lines, err := ReadLines(m.File, 0)
@@ -459,7 +464,7 @@ func (g *MixedGroup) Duplicates() string {
 		}
 	}
 	if excuses != "" {
-		g.T.Logf("what these have received others may receive again: %s", excuses)
+		g.T.Logf("members exempt from the duplicate check: %s", excuses)
 	}
 	if len(again) == 0 {
 		return ""

@@ -21,23 +21,23 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// dialect is one kind of group member, as a process of its own.
+// Client describes how to run a consumer library as a child process.
 type Client struct {
 	Name          string
-	UsesZooKeeper bool          // it finds its group in ZooKeeper
-	Idle          bool          // Members: it waits until it is told to join
-	Session       time.Duration // timeout of its session; 0: 6 s
+	UsesZooKeeper bool          // coordinates through znodes
+	Idle          bool          // Start does not join; the test calls Member.Join
+	Session       time.Duration // session timeout; default 6 s
 	Command       func(t *testing.T, j JoinConfig) *exec.Cmd
 }
 
-// joining is what a member joins.
+// JoinConfig holds the parameters of one member process.
 type JoinConfig struct {
 	fixture.Target
 	Group, Topic, Name string
 	Session            time.Duration
 }
 
-// join has a member join that waits for it.
+// Join makes an idle member join its group.
 func (m *Member) Join(t *testing.T) {
 	t.Helper()
 	if _, err := fmt.Fprintf(m.Stdin, "join %s\n", m.ID); err != nil {
@@ -45,7 +45,7 @@ func (m *Member) Join(t *testing.T) {
 	}
 }
 
-// start starts a member. Its records are in the file, a line each; its standard input stays open until it is stopped.
+// Start launches a member. Its output goes to Member.File, and its stdin stays open for commands.
 func (d Client) Start(t *testing.T, to fixture.Target, group, topic, name string) *Member {
 	t.Helper()
 	if d.Session == 0 {
@@ -69,11 +69,12 @@ func (d Client) Start(t *testing.T, to fixture.Target, group, topic, name string
 	return m
 }
 
+// Member is a running consumer process. ID is the name that the test gave it.
 type Member struct {
 	*testtool.Process
 	ID, File string
 	Stdin    io.WriteCloser
-	Killed   bool     // by the test
+	Killed   bool     // set by the test when the exit is expected
 	parsed   struct { // tests poll the file, so each line is parsed only once
 		sync.Mutex
 		data    []byte
@@ -82,7 +83,7 @@ type Member struct {
 	}
 }
 
-// spot is where a record lies in the one topic of a member.
+// Position identifies a record in the member's topic.
 type Position struct {
 	Partition int32
 	Offset    int64
@@ -90,7 +91,7 @@ type Position struct {
 
 var consoleLine = regexp.MustCompile(`^Partition:(\d+)\tOffset:(\d+)\t`)
 
-// received returns the records that the member wrote of so far, in its order, and its other lines.
+// Received returns the records that the member has logged, in order, and its other output lines.
 func (m *Member) Received(t *testing.T) (records []Position, others []string) {
 	t.Helper()
 	data, err := os.ReadFile(m.File)
@@ -115,7 +116,8 @@ func (m *Member) Received(t *testing.T) (records []Position, others []string) {
 	return slices.Clone(p.records), slices.Clone(p.others)
 }
 
-// recordOf reads a line that tells of a record; member is who received it, if the process has several and says.
+// ParseRecord parses an output line that reports a record. member is set if the line names its
+// consumer.
 func ParseRecord(line []byte) (r Position, member string, ok bool) {
 	if found := consoleLine.FindSubmatch(line); found != nil {
 		p, _ := strconv.ParseInt(string(found[1]), 10, 32)
@@ -133,7 +135,7 @@ func ParseRecord(line []byte) (r Position, member string, ok bool) {
 	return Position{*said.Partition, said.Offset}, said.Member, true
 }
 
-// readFrom returns the whole lines of a file behind an offset.
+// ReadLines returns the complete lines of a file from a byte offset on.
 func ReadLines(path string, offset int64) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {
