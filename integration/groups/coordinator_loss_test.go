@@ -120,7 +120,7 @@ func loseCoordinator(t *testing.T, c *harness.Cluster, topic [16]byte, fault int
 	st := newFaultRun(t, c, topic)
 	defer st.end()
 	for i, step := range lostSteps {
-		st.scenes = append(st.scenes, &scenario{faultRun: st, name: step.name, group: fmt.Sprintf("lost-%d-%d", fault, i), play: step.play,
+		st.scenarios = append(st.scenarios, &scenario{faultRun: st, name: step.name, group: fmt.Sprintf("lost-%d-%d", fault, i), play: step.play,
 			parked: make(chan struct{}), over: make(chan struct{}), quit: make(chan struct{}), owner: map[int32]string{}})
 	}
 	st.runScenarios(f)
@@ -128,7 +128,7 @@ func loseCoordinator(t *testing.T, c *harness.Cluster, topic [16]byte, fault int
 	st.replayStaleCommits(func() { f.end(c, st.victim) })
 	now, _ := st.coordinator()
 	longest, slow := time.Duration(0), st.lateness()
-	for _, s := range st.scenes {
+	for _, s := range st.scenarios {
 		if s.hasFailed() {
 			continue
 		}
@@ -551,13 +551,13 @@ func lostAway(s *scenario, member newMember, sent bool) {
 	twice.instance = b.instance
 	p := s.peer()
 	defer p.close()
-	for _, told := range []struct {
+	for _, attempt := range []struct {
 		m     *consumer
 		epoch int32
 		want  *kerr.Error
 	}{{b, epoch, kerr.FencedInstanceID}, {twice, 0, kerr.UnreleasedInstanceID}} {
-		if code := parseHeartbeat(p.ask(told.m.request(told.epoch))).code; code != told.want.Code {
-			s.fatal("%s reused the instance ID and got %v", told.m.id, kerr.ErrorForCode(code))
+		if code := parseHeartbeat(p.ask(attempt.m.request(attempt.epoch))).code; code != attempt.want.Code {
+			s.fatal("%s reused the instance ID and got %v", attempt.m.id, kerr.ErrorForCode(code))
 		}
 	}
 	s.wantCommitRejected(staleCommit{b.id, epoch, own[0], 40, b.instance}, kerr.FencedInstanceID, kerr.UnknownMemberID)

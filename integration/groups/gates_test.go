@@ -142,16 +142,16 @@ func playGates(t *testing.T, c *harness.Cluster, try int, off bool) {
 		s := &scenario{faultRun: st, name: g.name, group: fmt.Sprintf("gate-%d-%d-%v", try, i, off), parked: make(chan struct{}), over: make(chan struct{}),
 			quit: make(chan struct{}), owner: map[int32]string{}}
 		s.play = func(s *scenario) { g.play(s, off) }
-		st.scenes, names = append(st.scenes, s), append(names, s.group)
+		st.scenarios, names = append(st.scenarios, s), append(names, s.group)
 	}
 	if off {
 		gatesOff(t, c, names)
 	}
-	for _, s := range st.scenes {
+	for _, s := range st.scenarios {
 		go s.run()
 	}
 	deadline := time.After(scenarioTimeout)
-	for _, s := range st.scenes {
+	for _, s := range st.scenarios {
 		select {
 		case <-s.over:
 		case <-deadline:

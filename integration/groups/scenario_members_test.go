@@ -274,18 +274,18 @@ func (m *classic) sync() {
 	if err := a.ReadFrom(resp.MemberAssignment); err != nil {
 		m.s.fatal("%s: assignment: %v", m.name, err)
 	}
-	var told []int32
+	var assigned []int32
 	for _, t := range a.Topics {
-		told = append(told, t.Partitions...)
+		assigned = append(assigned, t.Partitions...)
 	}
-	m.follow(told)
+	m.follow(assigned)
 }
 
 // follow applies an assignment. A cooperative member that lost partitions rejoins, so that they are
 // reassigned.
-func (m *classic) follow(told []int32) {
+func (m *classic) follow(assigned []int32) {
 	m.state.Lock()
-	lost := slices.DeleteFunc(slices.Clone(m.have), func(p int32) bool { return slices.Contains(told, p) })
+	lost := slices.DeleteFunc(slices.Clone(m.have), func(p int32) bool { return slices.Contains(assigned, p) })
 	m.state.Unlock()
 	if len(lost) > 0 && !m.pass(m.s, "revoke") {
 		return
@@ -295,10 +295,10 @@ func (m *classic) follow(told []int32) {
 	for _, p := range lost {
 		m.s.release(m.name, p)
 	}
-	for _, p := range told {
+	for _, p := range assigned {
 		m.s.take(m.name, p)
 	}
-	m.have, m.revoked = told, append(m.revoked, lost...)
+	m.have, m.revoked = assigned, append(m.revoked, lost...)
 	if m.synced = m.in; len(lost) > 0 {
 		m.in, m.synced = false, false
 	}
@@ -583,9 +583,9 @@ func (m *consumer) beat() {
 }
 
 // follow applies an assignment.
-func (m *consumer) follow(told []int32) {
+func (m *consumer) follow(assigned []int32) {
 	m.state.Lock()
-	lost := slices.DeleteFunc(slices.Clone(m.own), func(p int32) bool { return slices.Contains(told, p) })
+	lost := slices.DeleteFunc(slices.Clone(m.own), func(p int32) bool { return slices.Contains(assigned, p) })
 	m.state.Unlock()
 	if len(lost) > 0 && !m.pass(m.s, "revoke") {
 		return
@@ -598,10 +598,10 @@ func (m *consumer) follow(told []int32) {
 	if m.leaving { // it has given up everything
 		return
 	}
-	for _, p := range told {
+	for _, p := range assigned {
 		m.s.take(m.name, p)
 	}
-	m.own = told
+	m.own = assigned
 }
 
 func (m *consumer) leave() { m.leaves(-1) }

@@ -38,12 +38,12 @@ const (
 
 // faultRun tracks the coordinator and the scenarios across one fault.
 type faultRun struct {
-	t        *testing.T
-	c        *harness.Cluster
-	topic    [16]byte
-	scenes   []*scenario
-	injected chan struct{} // closed when the fault begins
-	elected  chan struct{} // closed when a living node names another coordinator
+	t         *testing.T
+	c         *harness.Cluster
+	topic     [16]byte
+	scenarios []*scenario
+	injected  chan struct{} // closed when the fault begins
+	elected   chan struct{} // closed when a living node names another coordinator
 
 	mu     sync.Mutex
 	asked  []*harness.Node // nodes polled with FindCoordinator; excludes the victim
@@ -174,7 +174,7 @@ func (st *faultRun) inject(begin func(victim *harness.Node)) {
 func (st *faultRun) end() {
 	close(st.stop)
 	st.wg.Wait()
-	for _, s := range st.scenes {
+	for _, s := range st.scenarios {
 		s.end()
 	}
 	for c := range st.conns {
@@ -582,20 +582,20 @@ func (w *kafkaConn) answer(req kmsg.Request) (kmsg.Response, error) {
 // replayStaleCommits sends the saved stale commits to the deposed coordinator, which may not know
 // of its successor, and then calls undo to end the fault. No commit may succeed.
 func (st *faultRun) replayStaleCommits(undo func()) {
-	type told struct {
+	type attempt struct {
 		s   *scenario
 		z   staleCommit
 		req *kmsg.OffsetCommitRequest
 		w   *kafkaConn
 	}
-	var all []told
-	for _, s := range st.scenes {
+	var all []attempt
+	for _, s := range st.scenarios {
 		for _, z := range s.zombies {
 			conn, err := net.DialTimeout("tcp", st.victim.Kafka, 5*time.Second)
 			if err != nil {
 				continue // it is dead
 			}
-			t := told{s, z, s.commitRequest(z, 1), &kafkaConn{Conn: conn}}
+			t := attempt{s, z, s.commitRequest(z, 1), &kafkaConn{Conn: conn}}
 			defer conn.Close()
 			_ = conn.SetDeadline(time.Now().Add(scenarioTimeout))
 			if err := t.w.send(t.req); err == nil {
@@ -676,12 +676,12 @@ func (st *faultRun) runScenarios(f lostFault) {
 		return 0
 	}
 	for now := range 3 {
-		for i, s := range st.scenes {
+		for i, s := range st.scenarios {
 			if phase(i) == now {
 				go s.run()
 			}
 		}
-		for i, s := range st.scenes {
+		for i, s := range st.scenarios {
 			if phase(i) == now {
 				wait("on the way to its step", s, s.parked)
 			}
@@ -695,7 +695,7 @@ func (st *faultRun) runScenarios(f lostFault) {
 		st.inject(func(n *harness.Node) { f.begin(st.c, n) })
 		close(st.injected)
 	}
-	for _, s := range st.scenes {
+	for _, s := range st.scenarios {
 		wait("after the fault", s, s.over)
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
-func TestOnlyAKillLosesNames(t *testing.T) {
+func TestOnlyKillUndoesUnsyncedDirOps(t *testing.T) {
 	const names = 64 // that all stay by chance does not happen
 	n := &Node{t: t, cluster: &Cluster{}, dir: t.TempDir(), command: func() *exec.Cmd { return exec.Command("sleep", "1000") }}
 	stop := func() { n.shouldRun = false; n.proc.Kill() } // as Stop, which would mind how sleep ends

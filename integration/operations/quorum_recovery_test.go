@@ -44,14 +44,14 @@ func TestRecoverFromLostQuorum(t *testing.T) {
 	for _, n := range append(lost, follower) {
 		n.Kill()
 	}
-	told := runRecover(t, data)
+	output := runRecover(t, data)
 	for _, n := range lost {
-		if !strings.Contains(told, fmt.Sprintf("broker %d (", n.ID)) {
-			t.Errorf("node %d is lost, and not named:\n%s", n.ID, told)
+		if !strings.Contains(output, fmt.Sprintf("broker %d (", n.ID)) {
+			t.Errorf("node %d is lost, and not named:\n%s", n.ID, output)
 		}
 	}
-	if !strings.Contains(told, "changes after that entry are lost") || !strings.Contains(told, "nothing was changed") {
-		t.Errorf("without --yes:\n%s", told)
+	if !strings.Contains(output, "changes after that entry are lost") || !strings.Contains(output, "nothing was changed") {
+		t.Errorf("without --yes:\n%s", output)
 	}
 	runRecover(t, data, "--yes")
 	left.Start()
@@ -100,8 +100,8 @@ func TestRecoverFromBackup(t *testing.T) {
 	harness.CreateTopic(t, c.Brokers(), "later", 1, 1, nil)
 	n := c.Node(1)
 	n.Kill()
-	if told := runRecover(t, filepath.Join(filepath.Dir(n.Config), "data"), "--from", file); !strings.Contains(told, "own metadata is newer") {
-		t.Errorf("no warning that local metadata is newer than the backup:\n%s", told)
+	if output := runRecover(t, filepath.Join(filepath.Dir(n.Config), "data"), "--from", file); !strings.Contains(output, "own metadata is newer") {
+		t.Errorf("no warning that local metadata is newer than the backup:\n%s", output)
 	}
 	data := filepath.Join(t.TempDir(), "new")
 	runRecover(t, data, "--from", file, "--yes")
@@ -206,8 +206,8 @@ func TestRecoverFromNonVoter(t *testing.T) {
 	for _, n := range left {
 		n.Start()
 	}
-	cluster := func(verb string) string {
-		out, _ := exec.Command(harness.Binary(t, false), "cluster", verb, "-a", left[0].Admin).CombinedOutput()
+	cluster := func(subcommand string) string {
+		out, _ := exec.Command(harness.Binary(t, false), "cluster", subcommand, "-a", left[0].Admin).CombinedOutput()
 		return string(out)
 	}
 	health := func() string {

@@ -24,7 +24,7 @@ func TestSystemdNotifications(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { socket.Close() })
-	hears := func(want string) {
+	awaitNotification := func(want string) {
 		t.Helper()
 		if err := socket.SetReadDeadline(time.Now().Add(harness.StartLimit)); err != nil {
 			t.Fatal(err)
@@ -42,10 +42,10 @@ func TestSystemdNotifications(t *testing.T) {
 	t.Setenv("NOTIFY_SOCKET", socket.LocalAddr().String())
 	one := harness.Prepare(t, harness.Options{Joined: true}).Node(1)
 	one.Start()
-	hears("READY=1")
-	hears("STATUS=this node belongs to no cluster yet: run `barnabas cluster init`")
+	awaitNotification("READY=1")
+	awaitNotification("STATUS=this node belongs to no cluster yet: run `barnabas cluster init`")
 	one.Init()
-	hears("STATUS=serves clients")
+	awaitNotification("STATUS=serves clients")
 	one.Stop()
-	hears("STOPPING=1")
+	awaitNotification("STOPPING=1")
 }

@@ -17,10 +17,10 @@ func TestAccessControlLists(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	c := harness.Prepare(t, harness.Options{})
-	one, closed := c.Nodes[0], fmt.Sprintf("127.0.0.1:%d", testtool.FreePort(t))
+	one, saslAddr := c.Nodes[0], fmt.Sprintf("127.0.0.1:%d", testtool.FreePort(t))
 	one.Configure(map[string]string{
-		"listeners":               one.Property("listeners") + ",SASL_PLAINTEXT://" + closed,
-		"advertised.listeners":    one.Property("advertised.listeners") + ",SASL_PLAINTEXT://" + closed,
+		"listeners":               one.Property("listeners") + ",SASL_PLAINTEXT://" + saslAddr,
+		"advertised.listeners":    one.Property("advertised.listeners") + ",SASL_PLAINTEXT://" + saslAddr,
 		"sasl.enabled.mechanisms": "PLAIN",
 		"listener.name.sasl_plaintext.plain.sasl.jaas.config": `org.apache.kafka.common.security.plain.PlainLoginModule required user_alice="a" user_bob="b";`,
 		"authorizer.class.name":                               "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
@@ -45,10 +45,10 @@ func TestAccessControlLists(t *testing.T) {
 		return string(out)
 	}
 	write := func(user string) string {
-		return client("org.apache.kafka.tools.ConsoleProducer", "by "+user+"\n", "--bootstrap-server", closed, "--topic", "orders", "--request-timeout-ms", "60000", "--command-config", as(user))
+		return client("org.apache.kafka.tools.ConsoleProducer", "by "+user+"\n", "--bootstrap-server", saslAddr, "--topic", "orders", "--request-timeout-ms", "60000", "--command-config", as(user))
 	}
 	read := func(user string) string {
-		return client("org.apache.kafka.tools.consumer.ConsoleConsumer", "", "--bootstrap-server", closed, "--topic", "orders", "--group", "readers",
+		return client("org.apache.kafka.tools.consumer.ConsoleConsumer", "", "--bootstrap-server", saslAddr, "--topic", "orders", "--group", "readers",
 			"--max-messages", "1", "--timeout-ms", "600000", "--command-config", as(user))
 	}
 	check := func(what, got, want string) {

@@ -40,9 +40,9 @@ func TestKerberosClients(t *testing.T) {
 	dir := startKDC(t, "kafka.keytab=kafka/localhost", "zookeeper.keytab=zookeeper/localhost", "alice.keytab=alice", "bob.keytab=bob")
 	const module = `com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true storeKey=true keyTab="%s/%s.keytab" principal="%s@EXAMPLE.COM";`
 	c := harness.Prepare(t, harness.Options{})
-	one, closed := c.Nodes[0], fmt.Sprintf("localhost:%d", testtool.FreePort(t))
+	one, saslAddr := c.Nodes[0], fmt.Sprintf("localhost:%d", testtool.FreePort(t))
 	one.Configure(map[string]string{
-		"listeners": one.Property("listeners") + ",SASL_PLAINTEXT://" + closed, "advertised.listeners": one.Property("advertised.listeners") + ",SASL_PLAINTEXT://" + closed,
+		"listeners": one.Property("listeners") + ",SASL_PLAINTEXT://" + saslAddr, "advertised.listeners": one.Property("advertised.listeners") + ",SASL_PLAINTEXT://" + saslAddr,
 		"sasl.enabled.mechanisms": "GSSAPI", "sasl.kerberos.service.name": "kafka",
 		"listener.name.sasl_plaintext.gssapi.sasl.jaas.config": fmt.Sprintf(module, dir, "kafka", "kafka/localhost"),
 		"zookeeper.sasl.jaas.config":                           fmt.Sprintf(module, dir, "zookeeper", "zookeeper/localhost"),
@@ -77,13 +77,13 @@ func TestKerberosClients(t *testing.T) {
 			class, server, config = "org.apache.kafka.tools.ConsoleProducer", "--bootstrap-server", "--command-config"
 		}
 		want = append(want, string(tool))
-		if out := java("alice", tool, string(tool)+"\n", class, server, closed, "--topic", "t", config, settings); strings.Contains(out, "Exception") {
+		if out := java("alice", tool, string(tool)+"\n", class, server, saslAddr, "--topic", "t", config, settings); strings.Contains(out, "Exception") {
 			t.Errorf("%s: %s", tool, out)
 		}
 	}
 	fixture.WantLines(t, "a consumer", harness.Kcat(t, "", "-b", c.Bootstrap(), "-C", "-t", "t", "-e", "-q"), want)
 	list := func(who string) string {
-		return java(who, testtool.Kafka44, "", "org.apache.kafka.tools.TopicCommand", "--bootstrap-server", closed, "--list", "--command-config", settings)
+		return java(who, testtool.Kafka44, "", "org.apache.kafka.tools.TopicCommand", "--bootstrap-server", saslAddr, "--list", "--command-config", settings)
 	}
 	if out := list("bob"); strings.Contains("\n"+out, "\nt\n") || strings.Contains(out, "Exception") {
 		t.Errorf("bob sees alice's topic or cannot authenticate: %s", out)
@@ -114,14 +114,14 @@ func TestKerberosClients(t *testing.T) {
 	}
 	topics := func(config string) { // by franz-go
 		t.Helper()
-		if out := run(harness.Binary(t, false), "topic", "list", "-b", closed, "--command-config", config); !strings.Contains(out, "\nt ") {
+		if out := run(harness.Binary(t, false), "topic", "list", "-b", saslAddr, "--command-config", config); !strings.Contains(out, "\nt ") {
 			t.Errorf("barnabas topic list: %s", out)
 		}
 	}
 	topics(write("own.properties", "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=GSSAPI\nsasl.kerberos.service.name=kafka\nsasl.jaas.config="+fmt.Sprintf(module, dir, "alice", "alice")))
 	t.Run("librdkafka", func(t *testing.T) {
 		testtool.Need(t, testtool.Gssapi)
-		fixture.WantLines(t, "librdkafka", run(testtool.Need(t, testtool.Kcat), "-b", closed, "-C", "-t", "t", "-e", "-q", "-X", "security.protocol=sasl_plaintext", "-X", "sasl.mechanism=GSSAPI",
+		fixture.WantLines(t, "librdkafka", run(testtool.Need(t, testtool.Kcat), "-b", saslAddr, "-C", "-t", "t", "-e", "-q", "-X", "security.protocol=sasl_plaintext", "-X", "sasl.mechanism=GSSAPI",
 			"-X", "sasl.kerberos.kinit.cmd=true"), want)
 		topics(settings) // uses the ticket cache that kcat filled
 	})

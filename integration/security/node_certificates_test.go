@@ -76,7 +76,7 @@ func TestJoinTokens(t *testing.T) {
 		return map[string]any{"key": public, "proof": signer.Token(time.Now().Add(time.Hour), d).Proof(d, public), "directory": d}
 	}
 	for _, n := range []*harness.Node{one, two} { // node 2 lacks the CA key and forwards requests
-		for _, wish := range []map[string]any{
+		for _, request := range []map[string]any{
 			{"key": public},
 			{"key": public, "directory": "stranger"},
 			{"key": public, "proof": "wrong", "directory": "stranger"},
@@ -86,14 +86,14 @@ func TestJoinTokens(t *testing.T) {
 			inNameOf(one),
 			inNameOf(two),
 		} {
-			question, err := json.Marshal(wish)
+			question, err := json.Marshal(request)
 			if err != nil {
 				t.Fatal(err)
 			}
 			if answer, err := stranger.AskToJoin(t.Context(), n.Property("cluster.listener"), fingerprint, question); err == nil {
-				t.Errorf("node %d gives a certificate for %v: %s", n.ID, wish, answer)
+				t.Errorf("node %d gives a certificate for %v: %s", n.ID, request, answer)
 			} else if cluster.CodeOf(err) == cluster.CodeInternal {
-				t.Errorf("node %d answers %v: %v", n.ID, wish, err)
+				t.Errorf("node %d answers %v: %v", n.ID, request, err)
 			}
 		}
 	}

@@ -19,10 +19,10 @@ func TestSASLClients(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	c := harness.Prepare(t, harness.Options{})
-	one, closed := c.Nodes[0], fmt.Sprintf("127.0.0.1:%d", testtool.FreePort(t))
+	one, saslAddr := c.Nodes[0], fmt.Sprintf("127.0.0.1:%d", testtool.FreePort(t))
 	one.Configure(map[string]string{
-		"listeners":               one.Property("listeners") + ",SASL_PLAINTEXT://" + closed,
-		"advertised.listeners":    one.Property("advertised.listeners") + ",SASL_PLAINTEXT://" + closed,
+		"listeners":               one.Property("listeners") + ",SASL_PLAINTEXT://" + saslAddr,
+		"advertised.listeners":    one.Property("advertised.listeners") + ",SASL_PLAINTEXT://" + saslAddr,
 		"sasl.enabled.mechanisms": "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512",
 		"listener.name.sasl_plaintext.plain.sasl.jaas.config": `org.apache.kafka.common.security.plain.PlainLoginModule required user_alice="in wonderland";`,
 	})
@@ -55,7 +55,7 @@ func TestSASLClients(t *testing.T) {
 		if tool == testtool.Kafka44 {
 			class, server, config = "org.apache.kafka.tools.ConsoleProducer", "--bootstrap-server", "--command-config"
 		}
-		harness.Tool(t, tool, class, line+"\n", server, closed, "--topic", "t", config, settings(mechanism, "in wonderland"))
+		harness.Tool(t, tool, class, line+"\n", server, saslAddr, "--topic", "t", config, settings(mechanism, "in wonderland"))
 	}
 	write(testtool.Kafka0102, "PLAIN") // its SCRAM needs Java 8
 	write(testtool.Kafka111, "PLAIN")
@@ -65,21 +65,21 @@ func TestSASLClients(t *testing.T) {
 	write(testtool.Kafka44, "SCRAM-SHA-256")
 	write(testtool.Kafka44, "SCRAM-SHA-512")
 	rdkafka := func(mechanism, password string) []string {
-		return []string{"-b", closed, "-X", "security.protocol=sasl_plaintext", "-X", "sasl.mechanism=" + mechanism, "-X", "sasl.username=alice", "-X", "sasl.password=" + password}
+		return []string{"-b", saslAddr, "-X", "security.protocol=sasl_plaintext", "-X", "sasl.mechanism=" + mechanism, "-X", "sasl.username=alice", "-X", "sasl.password=" + password}
 	}
 	for _, m := range []string{"PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"} {
 		fixture.WantLines(t, "librdkafka by "+m, harness.Kcat(t, "", append(rdkafka(m, "in wonderland"), "-C", "-t", "t", "-e", "-q")...), want)
-		out, err := harness.TryTool(t, testtool.Kafka44, "org.apache.kafka.tools.TopicCommand", "", "--bootstrap-server", closed, "--list", "--command-config", settings(m, "wrong"))
+		out, err := harness.TryTool(t, testtool.Kafka44, "org.apache.kafka.tools.TopicCommand", "", "--bootstrap-server", saslAddr, "--list", "--command-config", settings(m, "wrong"))
 		if err == nil || !strings.Contains(err.Error()+out, "SaslAuthenticationException") {
 			t.Errorf("%s with a wrong password: %v %s", m, err, out)
 		}
 	}
-	if out, err := exec.CommandContext(t.Context(), harness.Binary(t, false), "user", "list", "-b", closed, "--command-config", settings("PLAIN", "in wonderland")).CombinedOutput(); err != nil ||
+	if out, err := exec.CommandContext(t.Context(), harness.Binary(t, false), "user", "list", "-b", saslAddr, "--command-config", settings("PLAIN", "in wonderland")).CombinedOutput(); err != nil ||
 		!strings.Contains(string(out), "alice  SCRAM-SHA-256, SCRAM-SHA-512") {
 		t.Errorf("barnabas user list: %v\n%s", err, out)
 	}
 	for _, m := range []string{"PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"} {
-		out, err := exec.CommandContext(t.Context(), harness.Binary(t, false), "topic", "list", "-b", closed, "--command-config", settings(m, "in wonderland")).CombinedOutput()
+		out, err := exec.CommandContext(t.Context(), harness.Binary(t, false), "topic", "list", "-b", saslAddr, "--command-config", settings(m, "in wonderland")).CombinedOutput()
 		if err != nil || !strings.Contains(string(out), "t ") {
 			t.Errorf("barnabas topic list by %s: %v\n%s", m, err, out)
 		}

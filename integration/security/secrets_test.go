@@ -87,13 +87,13 @@ func TestSecretsAreNotExposed(t *testing.T) {
 	c.AwaitServing()
 
 	var said bytes.Buffer // all responses and command output
-	tell := func(input string, args ...string) {
+	collect := func(input string, args ...string) {
 		out, _ := fixture.RunCLI(t, input, args...)
 		said.WriteString(out)
 	}
-	tell(scram+"\n", "user", "set", "bob", "-b", one.Kafka)
-	tell("", "user", "list", "-b", one.Kafka)
-	tell("", "config", "get", "broker", "1", "-b", one.Kafka)
+	collect(scram+"\n", "user", "set", "bob", "-b", one.Kafka)
+	collect("", "user", "list", "-b", one.Kafka)
+	collect("", "config", "get", "broker", "1", "-b", one.Kafka)
 	described, _ := harness.TryTool(t, testtool.Kafka44, "org.apache.kafka.tools.ConfigCommand", "", "--bootstrap-server", one.Kafka, "--describe", "--all", "--entity-type", "brokers", "--entity-name", "1")
 	said.WriteString(described)
 	paths, err := fixture.RunCLI(t, "", "zk", "ls", "-R", "/", "-z", one.ZooKeeper)
@@ -101,7 +101,7 @@ func TestSecretsAreNotExposed(t *testing.T) {
 		t.Fatalf("%v %s", err, paths)
 	}
 	for path := range strings.Lines(paths) {
-		tell("", "zk", "get", strings.TrimSpace(path), "-z", one.ZooKeeper)
+		collect("", "zk", "get", strings.TrimSpace(path), "-z", one.ZooKeeper)
 	}
 	for i, password := range []string{login, scram, login + "x", scram + "x"} { // right and wrong ones
 		for _, path := range []string{"/livez", "/healthz?verbose", "/metrics", "/v1/status", "/debug/pprof/goroutine?debug=2", "/debug/pprof/cmdline"} {

@@ -56,10 +56,10 @@ func TestZooKeeperPortAuthorization(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	c := harness.Prepare(t, harness.Options{})
-	one, closed := c.Nodes[0], fmt.Sprintf("127.0.0.1:%d", testtool.FreePort(t))
+	one, saslAddr := c.Nodes[0], fmt.Sprintf("127.0.0.1:%d", testtool.FreePort(t))
 	one.Configure(map[string]string{
-		"listeners":               one.Property("listeners") + ",SASL_PLAINTEXT://" + closed,
-		"advertised.listeners":    one.Property("advertised.listeners") + ",SASL_PLAINTEXT://" + closed,
+		"listeners":               one.Property("listeners") + ",SASL_PLAINTEXT://" + saslAddr,
+		"advertised.listeners":    one.Property("advertised.listeners") + ",SASL_PLAINTEXT://" + saslAddr,
 		"sasl.enabled.mechanisms": "PLAIN",
 		"listener.name.sasl_plaintext.plain.sasl.jaas.config": `org.apache.kafka.common.security.plain.PlainLoginModule required user_admin="secret";`,
 		"zookeeper.sasl.jaas.config":                          `org.apache.zookeeper.server.auth.DigestLoginModule required user_admin="secret";`,
@@ -75,7 +75,7 @@ func TestZooKeeperPortAuthorization(t *testing.T) {
 		}
 		return name
 	}
-	client := harness.Client(t, []string{closed}, kgo.SASL(plain.Auth{User: "admin", Pass: "secret"}.AsMechanism()))
+	client := harness.Client(t, []string{saslAddr}, kgo.SASL(plain.Auth{User: "admin", Pass: "secret"}.AsMechanism()))
 	admin := kadm.NewClient(client)
 	must := func(_ any, err error) {
 		t.Helper()
@@ -96,8 +96,8 @@ func TestZooKeeperPortAuthorization(t *testing.T) {
 		t.Errorf("kazoo: %v\n%s", err, out)
 	}
 
-	rights := kadm.NewACLs().Allow("User:ANONYMOUS").AllowHosts("127.0.0.1").Topics("orders").Groups("readers").Operations(kadm.OpRead).ResourcePatternType(kadm.ACLPatternLiteral)
-	must(admin.CreateACLs(t.Context(), rights))
+	readACLs := kadm.NewACLs().Allow("User:ANONYMOUS").AllowHosts("127.0.0.1").Topics("orders").Groups("readers").Operations(kadm.OpRead).ResourcePatternType(kadm.ACLPatternLiteral)
+	must(admin.CreateACLs(t.Context(), readACLs))
 	java := func(tool testtool.Tool, input string, options, class string, args ...string) string {
 		cmd := testtool.JavaCommand(t.Context(), t, tool, class, args...)
 		cmd.Stdin, cmd.Env = strings.NewReader(input), append(os.Environ(), "JDK_JAVA_OPTIONS="+options)
@@ -132,7 +132,7 @@ func TestZooKeeperPortAuthorization(t *testing.T) {
 		}
 		return nil
 	})
-	must(admin.DeleteACLs(t.Context(), rights))
+	must(admin.DeleteACLs(t.Context(), readACLs))
 	logged("a client that is no longer authorized", "/consumers/readers/", "User:ANONYMOUS")
 	logged("not authorized", "op=create", "/consumers/readers/ids/")
 

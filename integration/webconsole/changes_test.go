@@ -30,10 +30,10 @@ type changeCase struct {
 func TestConsoleChanges(t *testing.T) {
 	t.Parallel()
 	c := harness.Prepare(t, harness.Options{Properties: map[string]string{"num.partitions": "2"}})
-	one, closed := c.Nodes[0], fmt.Sprintf("127.0.0.1:%d", testtool.FreePort(t))
+	one, saslAddr := c.Nodes[0], fmt.Sprintf("127.0.0.1:%d", testtool.FreePort(t))
 	one.Configure(map[string]string{
-		"listeners":               one.Property("listeners") + ",SASL_PLAINTEXT://" + closed,
-		"advertised.listeners":    one.Property("advertised.listeners") + ",SASL_PLAINTEXT://" + closed,
+		"listeners":               one.Property("listeners") + ",SASL_PLAINTEXT://" + saslAddr,
+		"advertised.listeners":    one.Property("advertised.listeners") + ",SASL_PLAINTEXT://" + saslAddr,
 		"sasl.enabled.mechanisms": "PLAIN",
 		"listener.name.sasl_plaintext.plain.sasl.jaas.config": `org.apache.kafka.common.security.plain.PlainLoginModule required user_admin="a" user_bob="b";`,
 		"authorizer.class.name":                               "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
@@ -187,7 +187,7 @@ func (c *changeCase) check(t *testing.T, at *harness.Node, run func(...string) s
 		return resp.StatusCode, string(text)
 	}
 	want, gone := strings.CutPrefix(c.want, "!")
-	judge := func(what string, changed bool) {
+	wantChanged := func(what string, changed bool) {
 		t.Helper()
 		if out := run(c.inspect...); strings.Contains(out, want) != (changed != gone) {
 			t.Errorf("%s, %s: changed is not %v\n%s", c.name, what, changed, out)
@@ -207,7 +207,7 @@ func (c *changeCase) check(t *testing.T, at *harness.Node, run func(...string) s
 		if code, text := try(); code != refused {
 			t.Errorf("%s, %s: %d, want %d: %s", c.name, what, code, refused, text)
 		}
-		judge("by "+what, false)
+		wantChanged("by "+what, false)
 	}
 	code, page := post("plan", "admin")
 	command := shownCommand.FindStringSubmatch(page)
@@ -215,21 +215,21 @@ func (c *changeCase) check(t *testing.T, at *harness.Node, run func(...string) s
 		t.Errorf("%s, as a plan: %d: %s", c.name, code, page)
 		return
 	}
-	judge("as a plan", false)
+	wantChanged("as a plan", false)
 	shell := exec.CommandContext(t.Context(), "sh", "-c", fmt.Sprintf("barnabas() { %s \"$@\" -b %s; }\necho secret > password.txt\n%s", harness.Binary(t, false), at.Kafka, html.UnescapeString(command[1])))
 	shell.Dir = testtool.Folder(t)
 	if out, err := shell.CombinedOutput(); err != nil {
 		t.Errorf("%s: %v\n%s", command[1], err, out)
 	}
-	judge("by "+command[1], true)
+	wantChanged("by "+command[1], true)
 	c.undo()
-	judge("undone", false)
-	told := at.Logged("a user changed the cluster", "User:admin")
+	wantChanged("undone", false)
+	logged := at.Logged("a user changed the cluster", "User:admin")
 	if code, page := post("do", "admin"); code != http.StatusOK || !strings.Contains(page, `role="status"`) {
 		t.Errorf("%s: %d: %s", c.name, code, page)
 	}
-	judge("by the page", true)
-	if at.Logged("a user changed the cluster", "User:admin") != told+1 {
+	wantChanged("by the page", true)
+	if at.Logged("a user changed the cluster", "User:admin") != logged+1 {
 		t.Errorf("%s: the log does not say who did it: %s", c.name, at.Log(20))
 	}
 	c.undo()
