@@ -272,7 +272,7 @@ func (n *Node) Init() {
 	if begun.Unready == "" && n.keys["process.roles"] != "controller" {
 		conn, err := net.Dial("tcp", n.Kafka)
 		if err != nil {
-			n.t.Fatalf("node %d serves nobody after cluster init: %v", n.ID, err)
+			n.t.Fatalf("node %d refuses connections after cluster init: %v", n.ID, err)
 		}
 		conn.Close()
 	}
@@ -290,7 +290,7 @@ func (n *Node) Token() (string, error) {
 	defer resp.Body.Close()
 	var answer struct{ Token, Error string }
 	if err := json.NewDecoder(resp.Body).Decode(&answer); err != nil || answer.Token == "" {
-		return "", fmt.Errorf("node %d makes no join token: %s: %w", n.ID, answer.Error, err)
+		return "", fmt.Errorf("node %d issued no join token: %s: %w", n.ID, answer.Error, err)
 	}
 	return answer.Token, nil
 }
@@ -372,7 +372,7 @@ func (n *Node) Replace() {
 				}
 			}
 		}
-		return fmt.Errorf("nobody lets node %d join: %w", n.ID, err)
+		return fmt.Errorf("no node issued a join token for node %d: %w", n.ID, err)
 	})
 	for _, k := range []string{"barnabas.cluster.id", "barnabas.voters", "barnabas.cluster.secret"} {
 		delete(n.keys, k)
@@ -407,7 +407,7 @@ func (n *Node) Stop() {
 	n.shouldRun = false
 	err := n.proc.Stop(time.Minute)
 	if exit := (*exec.ExitError)(nil); err != nil && !(errors.As(err, &exit) && exit.ExitCode() == javaTerminated) {
-		n.t.Errorf("node %d did not stop in good order: %v", n.ID, err)
+		n.t.Errorf("node %d did not shut down cleanly: %v", n.ID, err)
 	}
 	if n.cluster.Net != nil {
 		n.cluster.Net.Down(n.Name)

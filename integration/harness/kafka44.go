@@ -29,11 +29,11 @@ func prepareKafka44(t testing.TB, o Options) *Cluster {
 	return c
 }
 
-// QuorumLeader asks who leads the Raft quorum. In Metadata, Kafka names any broker as the controller.
+// QuorumLeader returns the Raft leader's ID. Kafka's Metadata names a random broker instead.
 func QuorumLeader(ctx context.Context, at kmsg.Requestor) (int, error) {
 	resp, err := request.Quorum().RequestWith(ctx, at)
 	if err != nil || len(resp.Topics) == 0 || resp.Topics[0].Partitions[0].LeaderID < 1 {
-		return 0, fmt.Errorf("nobody leads the quorum: %+v, %v", resp, err)
+		return 0, fmt.Errorf("the quorum has no leader: %+v, %v", resp, err)
 	}
 	return int(resp.Topics[0].Partitions[0].LeaderID), nil
 }

@@ -139,7 +139,7 @@ func eventually(t testing.TB, ask func(ctx context.Context) error) {
 			return
 		}
 		if time.Now().After(deadline) {
-			t.Fatalf("still so after %v: %v", StartLimit, err)
+			t.Fatalf("timed out after %v: %v", StartLimit, err)
 		}
 		time.Sleep(20 * time.Millisecond)
 	}

@@ -8,7 +8,7 @@ import (
 	"github.com/barnabas-mq/barnabas/cli/verify/check"
 )
 
-// The load and the full read agree with each other on a fake broker, so that what they say of ours is about ours.
+// Producer and ReadAll agree on an independent fake broker, which validates the harness itself.
 func TestLoadOnAFakeCluster(t *testing.T) {
 	fake, err := kfake.NewCluster(kfake.NumBrokers(3))
 	if err != nil {

@@ -11,9 +11,9 @@ import (
 )
 
 func TestOnlyKillUndoesUnsyncedDirOps(t *testing.T) {
-	const names = 64 // that all stay by chance does not happen
+	const names = 64 // enough that they cannot all survive by chance
 	n := &Node{t: t, cluster: &Cluster{}, dir: t.TempDir(), command: func() *exec.Cmd { return exec.Command("sleep", "1000") }}
-	stop := func() { n.shouldRun = false; n.proc.Kill() } // as Stop, which would mind how sleep ends
+	stop := func() { n.shouldRun = false; n.proc.Kill() } // like Stop, without checking the exit code
 	for how, c := range map[string]struct {
 		end   func()
 		loses bool
@@ -31,7 +31,7 @@ func TestOnlyKillUndoesUnsyncedDirOps(t *testing.T) {
 		}
 		c.end()
 		if left, err := os.ReadDir(data); err != nil || (len(left) < names) != c.loses {
-			t.Errorf("%s: %d of %d names are left, %v", how, len(left), names, err)
+			t.Errorf("%s: %d of %d directories remain, %v", how, len(left), names, err)
 		}
 	}
 }

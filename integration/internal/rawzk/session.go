@@ -11,21 +11,21 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 )
 
-// zsession is a ZooKeeper client without back-off: what is under way when its connection breaks has failed (errLost), and it is with the next
-// node at once, where it sets its watches again. (go-zookeeper waits, and its setWatches race with its reader.) Two goroutines, until
-// close.
+// Session is a ZooKeeper session. When its connection breaks, pending requests fail with
+// ErrConnectionLost, and it moves to the next host and restores its watches. (In go-zookeeper,
+// setWatches races with the reader.) It runs two goroutines until Close or Abandon.
 type Session struct {
 	hosts   []string // in the order in which they are tried
 	dial    func(addr string) (net.Conn, error)
-	timeout time.Duration // of the session
+	timeout time.Duration // session timeout
 
 	mu       sync.Mutex
-	conn     net.Conn // nil: none now
+	conn     net.Conn // nil while disconnected
 	xid      int32
 	id, zxid int64
 	password []byte
 	waiting  map[int32]chan reply
-	watches  map[string]chan struct{} // of children, closed by the event
+	watches  map[string]chan struct{} // child watches by path, closed when they fire
 	expired  bool
 	ended    bool
 	quit     chan struct{}
@@ -37,7 +37,7 @@ type reply struct {
 	body []byte
 }
 
-// zfault is an error that the server answered.
+// serverError is an error code from the server.
 type serverError jute.Code
 
 func (f serverError) Error() string { return jute.Code(f).String() }
@@ -52,6 +52,7 @@ var (
 	ErrExpired        = errors.New("the session has expired")
 )
 
+// NewSession connects in the background. Until then, requests fail with ErrConnectionLost.
 func NewSession(hosts []string, timeout time.Duration, dial func(addr string) (net.Conn, error)) *Session {
 	z := &Session{hosts: hosts, dial: dial, timeout: timeout, password: make([]byte, 16), waiting: map[int32]chan reply{}, watches: map[string]chan struct{}{},
 		quit: make(chan struct{})}
@@ -60,14 +61,14 @@ func NewSession(hosts []string, timeout time.Duration, dial func(addr string) (n
 	return z
 }
 
-// close ends the session.
+// Close ends the session.
 func (z *Session) Close() {
 	_, _ = z.roundTrip(jute.OpClose, nil)
 	z.Abandon()
 	z.wg.Wait()
 }
 
-// vanish ends the client without a word: its session lasts until it is missed.
+// Abandon disconnects without closing the session, which then expires by timeout.
 func (z *Session) Abandon() {
 	z.mu.Lock()
 	defer z.mu.Unlock()
@@ -206,7 +207,7 @@ func (z *Session) ping() {
 	}
 }
 
-// ask sends one request and waits for its reply, or the end of the connection.
+// roundTrip sends one request and waits for its reply, or the end of the connection.
 func (z *Session) roundTrip(op jute.Op, body []byte) ([]byte, error) {
 	c := make(chan reply, 1)
 	z.mu.Lock()
@@ -260,7 +261,7 @@ func (z *Session) Get(path string) ([]byte, jute.Stat, error) {
 	return data, stat, d.Err()
 }
 
-// children lists a node's children and, if it is there, watches them until they change.
+// Children lists a node's children and, if it is there, watches them until they change.
 func (z *Session) Children(path string, watch bool) (names []string, changed <-chan struct{}, err error) {
 	c := make(chan struct{})
 	if watch { // an event may come with the reply
@@ -277,6 +278,7 @@ func (z *Session) Children(path string, watch bool) (names []string, changed <-c
 	return names, c, d.Err()
 }
 
+// Frame prefixes body with its length.
 func Frame(body []byte) []byte {
 	return append(binary.BigEndian.AppendUint32(nil, uint32(len(body))), body...)
 }
