@@ -18,6 +18,7 @@ export CGO_ENABLED := 0
 EVERYTHING := $(filter test-all,$(MAKECMDGOALS))
 # The cluster tests of `make test`, and the tools that they need.
 CORE_TESTS := ^(TestRealClients|TestOldGroup|TestMembersOfAllKinds|TestShortChaos)$$
+CORE_PACKAGES := ./integration/clients ./integration/groups ./integration/chaos
 CORE_TOOLS := kafka-0.8.2.2 classes kafka-4.4 kcat
 # Under -short, rapid runs a fifth of its checks and half of its steps. This restores its defaults.
 FULL_PROPERTIES := RAPID_CHECKS=$(or $(RAPID_CHECKS),500) RAPID_STEPS=$(or $(RAPID_STEPS),60)
@@ -84,14 +85,23 @@ test: ## run the unit tests, real old and new clients on three nodes, and a shor
 	$(GO) build -ldflags '-s -w' -o bin/test/barnabas ./cmd/barnabas
 	$(GO) build -ldflags '-s -w' -tags chaos -o bin/test/barnabas-chaos ./cmd/barnabas
 	$(FULL_PROPERTIES) $(if $(EVERYTHING),CGO_ENABLED=1) $(GO) run ./tools/gotest -defer=$(DEFERRED) -count=1 -vet=off -short $(if $(EVERYTHING),-race) -timeout 50m -p 4 $(UNIT)
-	$(GO) test -vet=off -run '^$$' ./integration ./integration/chaos >/dev/null
-	$(GOTEST) -timeout 15m -p 2 -parallel 2 -run '$(CORE_TESTS)' ./integration ./integration/chaos
+	$(GO) test -vet=off -run '^$$' $(CORE_PACKAGES) >/dev/null
+	$(GOTEST) -timeout 15m -p 3 -parallel 1 -run '$(CORE_TESTS)' $(CORE_PACKAGES)
 
 test-all: test tools ## run `make test` with the race detector, then simulation, planted faults, upgrades and all client versions
 	@status=0; \
 	CGO_ENABLED=1 $(GOTEST) -race -timeout 30m -p 4 $$(cat $(DEFERRED)) || status=1; \
-	$(GOTEST) -timeout 50m -p 2 -parallel 4 -skip '$(CORE_TESTS)' ./integration/... || status=1; \
+	$(MAKE) --no-print-directory -k -j2 integration-subjects integration-rest || status=1; \
 	exit $$status
+
+# The subject packages run one at a time, because each starts four clusters at once and some tests need a quiet machine.
+SUBJECTS := groups failover operations security zookeeper clients webconsole
+INTEGRATION = $(GOTEST) -timeout 50m -p 1 -parallel 4 -skip '$(CORE_TESTS)'
+.PHONY: integration-subjects integration-rest
+integration-subjects:
+	$(INTEGRATION) $(addprefix ./integration/,$(SUBJECTS))
+integration-rest:
+	$(INTEGRATION) $(filter-out $(addprefix %/integration/,$(SUBJECTS)),$(shell $(GO) list ./integration/...))
 
 race: ## run the unit tests with the race detector
 	CGO_ENABLED=1 $(GO) test -race -short $(UNIT)
@@ -119,13 +129,13 @@ simulate: ## run deterministic cluster simulations until an invariant fails (SEE
 	$(GO) run ./integration/simulate $(if $(SEED),-seed $(SEED)) $(if $(TIME),-time $(TIME)) $(if $(FAULTS),-faults $(FAULTS))
 
 scenarios: tools ## run the full-length fault scenarios for groups, transactions and retention
-	BARNABAS_LONG=1 $(GO) run ./tools/gotest -timeout 60m -p 1 -run 'TestCoordinatorLost|TestClassicGroupLosesItsCoordinator|TestConsumerGroupLosesItsCoordinator|TestRollingMove|TestSessionsOverKilledLeaders|TestZombieCommit|TestThawedCoordinator|TestOldMember|TestCopiersUnderFaults|TestOutcomesOverKilledLeaders|TestRetentionKeepsItsBounds|TestHistories' ./integration ./integration/simulate
+	BARNABAS_LONG=1 $(GO) run ./tools/gotest -timeout 60m -p 1 -run 'TestCoordinatorLost|TestClassicGroupLosesItsCoordinator|TestConsumerGroupLosesItsCoordinator|TestRollingMove|TestSessionsOverKilledLeaders|TestZombieCommit|TestThawedCoordinator|TestOldMember|TestCopiersUnderFaults|TestOutcomesOverKilledLeaders|TestRetentionKeepsItsBounds|TestHistories' ./integration/groups ./integration/failover ./integration/simulate
 
 compat: tools ## run third-party programs, client test suites and live comparisons with Kafka (over an hour; RUN=TestFranzGo selects one)
 	@tools/fetch.sh kafka-streams-3.9.1 kafka-connect-4.3.1 storm-1.2.2 spark-3.5.10 flink-2.2 librdkafka kazoo-tests curator-2.12 curator-4.2 curator-5.9 kafka-2.8.2 kafka-3.9.1 \
 		java-8 flink-1.7.2 spark-1.6.3 flume-1.6.0 burrow kafka-utils helm
 	$(GO) vet -tags compat $(COMPAT)
-	$(if $(RUN),,BARNABAS_LONG=1 $(GOTEST) -timeout 60m -run TestUpgradeNodeByNodeAndBack ./integration)
+	$(if $(RUN),,BARNABAS_LONG=1 $(GOTEST) -timeout 60m -run TestUpgradeNodeByNodeAndBack ./integration/operations)
 	$(GO) test -tags compat -count=1 -timeout 120m -v -p 1 $(if $(RUN),-run '$(RUN)') $(COMPAT)
 
 fuzz: ## run each fuzz target (FUZZ=20s)
