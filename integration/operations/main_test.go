@@ -3,9 +3,10 @@
 package operations
 
 import (
+	"os"
 	"testing"
 
 	"github.com/barnabas-mq/barnabas/integration/internal/consumers"
 )
 
-func TestMain(m *testing.M) { consumers.Main(m) }
+func TestMain(m *testing.M) { os.Exit(consumers.Main(m)) }

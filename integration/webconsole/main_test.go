@@ -2,9 +2,10 @@
 package webconsole
 
 import (
+	"os"
 	"testing"
 
 	"github.com/barnabas-mq/barnabas/integration/internal/consumers"
 )
 
-func TestMain(m *testing.M) { consumers.Main(m) }
+func TestMain(m *testing.M) { os.Exit(consumers.Main(m)) }

@@ -146,10 +146,10 @@ func ReadLines(path string, offset int64) ([]byte, error) {
 	return data[:bytes.LastIndexByte(data, '\n')+1], err
 }
 
-// Main runs the tests, or a group member if GoClient started this process.
-func Main(m *testing.M) {
+// Main runs the tests, or a group member if GoClient started this process. It returns the exit code.
+func Main(m *testing.M) int {
 	if code, isMember := member.Run(); isMember {
-		os.Exit(code)
+		return code
 	}
-	os.Exit(m.Run())
+	return m.Run()
 }
