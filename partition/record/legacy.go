@@ -110,21 +110,43 @@ func takeBytes32(p []byte) (out, rest []byte, ok bool) {
 // appendMessage appends a message, with the CRC, to a set.
 func appendMessage(dst []byte, m *message) []byte {
 	start := len(dst)
-	dst = binary.BigEndian.AppendUint64(dst, uint64(m.offset))
-	dst = binary.BigEndian.AppendUint32(dst, uint32(msgOverhead(m.magic)-PrefixSize+len(m.key)+len(m.value)))
 	attrs := byte(m.codec)
 	if m.magic == 1 && m.tsType == LogAppendTime {
 		attrs |= msgAttrLogAppendTime
 	}
-	dst = append(dst, 0, 0, 0, 0, byte(m.magic), attrs)
+	dst = binary.BigEndian.AppendUint64(dst, 0) // offset
+	dst = binary.BigEndian.AppendUint64(dst, 0) // size and CRC
+	dst = append(dst, byte(m.magic), attrs)
 	if m.magic == 1 {
 		dst = binary.BigEndian.AppendUint64(dst, uint64(m.timestamp))
 	}
 	dst = appendBytes32(dst, m.key)
 	dst = appendBytes32(dst, m.value)
-	binary.BigEndian.PutUint32(dst[start+atMsgCRC:], crc32.ChecksumIEEE(dst[start+atMsgMagic:]))
+
+	// hash/crc32 takes as long for a remainder of a few bytes as for hundreds in 16-byte blocks. The
+	// fields before the magic are still zero, and serve as padding to a whole number of blocks.
+	msg := dst[start:]
+	pad := -len(msg) & 15
+	crc := crc32.Update(paddedCRCSeeds[pad], crc32.IEEETable, msg[atMsgMagic-pad:])
+	binary.BigEndian.PutUint64(msg, uint64(m.offset))
+	binary.BigEndian.PutUint32(msg[atLength:], uint32(len(msg)-PrefixSize))
+	binary.BigEndian.PutUint32(msg[atMsgCRC:], crc)
 	return dst
 }
+
+// paddedCRCSeeds[n] is the IEEE CRC that n zero bytes turn into 0, the CRC of no input. It is found
+// by running the shift register backwards.
+var paddedCRCSeeds = func() (seeds [16]uint32) {
+	register := ^uint32(0)
+	for n := range seeds {
+		seeds[n] = ^register
+		for range 8 {
+			bit := register >> 31
+			register = (register^bit*crc32.IEEE)<<1 | bit
+		}
+	}
+	return seeds
+}()
 
 func appendBytes32(dst, p []byte) []byte {
 	if p == nil {

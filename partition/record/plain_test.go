@@ -61,3 +61,40 @@ func TestSkipPlainAgreesWithNext(t *testing.T) {
 		t.Errorf("only %d records were passed over", skipped)
 	}
 }
+
+func TestDecodeSmallAgreesWithDecode(t *testing.T) {
+	rnd := rand.New(rand.NewPCG(testtool.Seed(t), 0))
+	content := pattern(1<<14, func(i int) byte { return byte(i % 5) })
+	number := func() int64 { return rnd.Int64N(1 << rnd.IntN(15)) }
+	field := func() []byte {
+		if rnd.IntN(4) == 0 {
+			return nil
+		}
+		return content[:number()]
+	}
+	accepted := 0
+	for range 20_000 {
+		data := appendRecord(nil, &Record{Key: field(), Value: field()}, number(), number()-number())
+		data = append(data, 0)[:len(data)-1+rnd.IntN(3)] // truncated, exact, or followed by a byte
+		if rnd.IntN(2) == 0 {
+			data[rnd.IntN(min(len(data), 12))] = byte(rnd.IntN(256))
+		}
+		fast := Records{b: content[:HeaderSize], d: decoder{p: data}}
+		slow := fast
+		got, want := Record{Key: content, Value: content, nHeaders: 1}, Record{}
+		delta, ok := fast.decodeSmall(&got)
+		if ok {
+			accepted++
+			if wantDelta, valid := slow.decode(&want); !valid || delta != wantDelta {
+				t.Fatalf("%.20x: offset delta %d, want %d (valid: %t)", data, delta, wantDelta, valid)
+			}
+			must(t, diffRecords([]Record{got}, []Record{want}))
+		}
+		if len(fast.d.p) != len(slow.d.p) {
+			t.Fatalf("%.20x: %d bytes left, want %d", data, len(fast.d.p), len(slow.d.p))
+		}
+	}
+	if accepted < 4000 {
+		t.Errorf("only %d records took the fast path", accepted)
+	}
+}

@@ -88,7 +88,10 @@ func (r *Records) Next(rec *Record) (bool, error) {
 		}
 		return false, nil
 	}
-	delta, ok := r.decode(rec)
+	delta, ok := r.decodeSmall(rec)
+	if !ok {
+		delta, ok = r.decode(rec)
+	}
 	if !ok || delta <= r.last || delta > r.b.LastOffsetDelta() {
 		n := r.b.Count() - r.left
 		r.left, r.d.p = 0, nil
@@ -159,6 +162,46 @@ func shortVarint(p []byte, at int) (v, next int) {
 	return int(u>>1) ^ -int(u&1), next
 }
 
+// decodeSmall is the fast path of decode, for a valid record without headers whose varints have at
+// most two bytes. It changes nothing for any other record.
+func (r *Records) decodeSmall(rec *Record) (_ int32, ok bool) {
+	p := r.d.p
+	size, i := smallVarint(p, 0)
+	end := i + size
+	later, i := smallVarint(p, i+1) // after the attributes: timestamp delta
+	delta, i := smallVarint(p, i)
+	key, atKey := smallVarint(p, i)
+	value, atValue := smallVarint(p, atKey+max(key, 0))
+	last := atValue + max(value, 0) // the header count
+	if last >= len(p) || last != end-1 || p[last] != 0 || delta < 0 || key < -1 || value < -1 {
+		return 0, false
+	}
+	rec.Timestamp, rec.Key, rec.Value, rec.headers, rec.nHeaders = r.b.BaseTimestamp()+int64(later), nil, nil, nil, 0
+	if key >= 0 {
+		rec.Key = p[atKey : atKey+key : atKey+key]
+	}
+	if value >= 0 {
+		rec.Value = p[atValue:last:last]
+	}
+	r.d.p = p[end:]
+	return int32(delta), true
+}
+
+// smallVarint decodes a varint of up to two bytes, and is small enough to be inlined. next is len(p)
+// if the varint is longer or fewer than two bytes remain.
+func smallVarint(p []byte, at int) (v, next int) {
+	if at+1 >= len(p) {
+		return 0, len(p)
+	}
+	if v = int(p[at]); v >= 0x80 {
+		at++
+		if v += int(p[at])<<7 - 0x80; v >= 1<<14 {
+			return 0, len(p)
+		}
+	}
+	return v>>1 ^ -(v & 1), at + 1
+}
+
 func (r *Records) decode(rec *Record) (delta int32, ok bool) {
 	size := r.d.varint()
 	if r.d.bad || size < 0 || size > int64(len(r.d.p)) {
@@ -207,6 +250,11 @@ func (d *decoder) varint() int64 {
 		u := d.p[0]
 		d.p = d.p[1:]
 		return int64(u>>1) ^ -int64(u&1)
+	}
+	if len(d.p) > 1 && d.p[1] < 0x80 {
+		u := int64(d.p[0]&0x7f) | int64(d.p[1])<<7
+		d.p = d.p[2:]
+		return u>>1 ^ -(u & 1)
 	}
 	v, n := binary.Varint(d.p)
 	if n <= 0 {
