@@ -337,7 +337,7 @@ func (r reader) readWithin(req *FetchRequest, item *FetchItem, l *log.Log, hw id
 
 // readDown reads and down-converts for Fetch v0 to v3, skipping batches that yield no messages.
 func (r reader) readDown(req *FetchRequest, item *FetchItem, l *log.Log, hw id.Offset, limit int, atLeast bool) ([]byte, error) {
-	rules := record.DownRules{From: item.Offset, UpTo: hw, MaxBytes: limit, AtLeastOne: req.Version >= 3 && atLeast}
+	rules := record.DownRules{From: item.Offset, UpTo: hw, MaxBytes: limit, AtLeastOne: req.Version >= 3 && atLeast, Cache: l.Wrappers()}
 	if req.Version >= 2 {
 		rules.Magic = 1
 	}

@@ -34,7 +34,7 @@ var pools = [NumPools]struct {
 	Responses:         {"responses", 16, 128 * mib, "Unsent Kafka responses above 64 KiB. When full, fetches return less, and clients that do not read are disconnected."},
 	FetchSessions:     {"fetch_sessions", 2, 64 * mib, "Incremental fetch sessions. When full, clients send full fetch requests."},
 	ShareSessions:     {"share_sessions", 1, 64 * mib, "Share sessions. When full, new ones are rejected."},
-	LogTail:           {"log_tail", 4, 32 * mib, "Cache of recently appended batches. When full, reads go to the segment files."},
+	LogTail:           {"log_tail", 4, 32 * mib, "Cache of recently appended batches and, in up to a quarter of it, of compressed batches converted for old consumers. When full, reads go to the segment files."},
 	Compaction:        {"compaction", 8, 128 * mib, "Default of `log.cleaner.dedupe.buffer.size`. When full, compaction takes more passes. Not in the metrics."},
 	ZKPartialRequests: {"zk_partial_requests", 3, 128 * mib, "ZooKeeper requests that are being received. When full, the connections with the oldest ones are closed."},
 	ZKRequests:        {"zk_requests", 6, 128 * mib, "ZooKeeper requests that await a response. When full, the connections that have held the most for longest are closed."},

@@ -20,6 +20,16 @@ type DownRules struct {
 	// off, by which clients before 0.10.1 notice that their fetch size is too small.
 	MaxBytes   int
 	AtLeastOne bool
+	// Cache, unless nil, avoids recompressing batches that were converted recently.
+	Cache WrapperCache
+}
+
+// WrapperCache holds the wrapper messages that compressed batches were converted to.
+type WrapperCache interface {
+	// Append appends the wrapper of b to dst, or nothing if it is not cached.
+	Append(dst []byte, b Batch, magic int8) []byte
+	// Put offers the wrapper of all records of b. It must not retain either slice.
+	Put(b Batch, magic int8, wrapper []byte)
 }
 
 // Down is a converted set.
@@ -80,7 +90,7 @@ func (w *downWriter) remaining() int { return w.r.MaxBytes - (len(w.out) - w.sta
 
 func (w *downWriter) batch(b Batch) error {
 	if codec := b.Codec(); codec != None && codec != Zstd {
-		done, err := w.wrapped(b, codec)
+		done, err := w.wrapped(b)
 		if done || err != nil {
 			return err
 		}
@@ -112,8 +122,9 @@ func (w *downWriter) each(b Batch, fn func(*Record) bool) error {
 
 // plain writes as many uncompressed messages as fit.
 func (w *downWriter) plain(b Batch) error {
+	m := message{magic: w.r.Magic, tsType: b.TimestampType()}
 	err := w.each(b, func(rec *Record) bool {
-		m := message{offset: int64(rec.Offset), magic: w.r.Magic, tsType: b.TimestampType(), timestamp: rec.Timestamp, key: rec.Key, value: rec.Value}
+		m.offset, m.timestamp, m.key, m.value = int64(rec.Offset), rec.Timestamp, rec.Key, rec.Value
 		size := msgOverhead(m.magic) + len(m.key) + len(m.value)
 		if size > w.remaining() {
 			w.full = true
@@ -147,15 +158,50 @@ func (w *downWriter) advancePast(b Batch) {
 
 // wrapped writes b as one compressed wrapper message. It writes nothing and returns false if that
 // would be the set's first message and does not fit.
-func (w *downWriter) wrapped(b Batch, codec Codec) (done bool, err error) {
+func (w *downWriter) wrapped(b Batch) (done bool, err error) {
+	wrapper := w.c.scratch[:0]
+	cacheable := w.r.Cache != nil && w.r.From <= b.BaseOffset() && (w.r.UpTo == 0 || b.LastOffset() < w.r.UpTo)
+	if cacheable {
+		wrapper = w.r.Cache.Append(wrapper, b, w.r.Magic)
+	}
+	if len(wrapper) == 0 {
+		if wrapper, err = w.recompress(b); err != nil {
+			return false, err
+		}
+		if len(wrapper) == 0 {
+			w.advancePast(b)
+			return true, nil
+		}
+		if cacheable { // even if it does not fit, since the next fetch starts with it
+			w.r.Cache.Put(b, w.r.Magic, wrapper)
+		}
+	}
+	w.c.scratch = reusable(wrapper)
+	if len(wrapper) > w.remaining() {
+		if len(w.out) == w.start {
+			return false, nil // plain messages can be sent in parts
+		}
+		w.full = true
+		return true, nil
+	}
+	w.out = append(w.out, wrapper...)
+	w.next = LastMessage(wrapper) + 1
+	w.advancePast(b)
+	return true, nil
+}
+
+// recompress returns the wrapper message for the requested records of b, or nil if there are none.
+// It is valid until the next use of the codecs.
+func (w *downWriter) recompress(b Batch) (_ []byte, err error) {
 	inner := w.c.scratch[:0]
-	wrapper := message{magic: w.r.Magic, codec: codec, tsType: b.TimestampType(), timestamp: NoTimestamp}
+	wrapper := message{magic: w.r.Magic, codec: b.Codec(), tsType: b.TimestampType(), timestamp: NoTimestamp}
 	first := id.Offset(-1)
+	m := message{magic: w.r.Magic, tsType: b.TimestampType()}
 	err = w.each(b, func(rec *Record) bool {
 		if first < 0 {
 			first = rec.Offset
 		}
-		m := message{offset: int64(rec.Offset), magic: w.r.Magic, tsType: b.TimestampType(), timestamp: rec.Timestamp, key: rec.Key, value: rec.Value}
+		m.offset, m.timestamp, m.key, m.value = int64(rec.Offset), rec.Timestamp, rec.Key, rec.Value
 		if m.magic == 1 {
 			m.offset -= int64(first)
 		}
@@ -165,26 +211,12 @@ func (w *downWriter) wrapped(b Batch, codec Codec) (done bool, err error) {
 		return true
 	})
 	w.c.scratch = inner[:0]
-	if err != nil {
-		return false, err
+	if err != nil || first < 0 {
+		return nil, err
 	}
-	if first < 0 {
-		w.advancePast(b)
-		return true, nil
-	}
-	if wrapper.value, err = w.c.compress(w.c.wrapper, codec, w.r.Magic, inner); err != nil {
-		return false, err
+	if wrapper.value, err = w.c.compress(w.c.wrapper, wrapper.codec, w.r.Magic, inner); err != nil {
+		return nil, err
 	}
 	w.c.wrapper = reusable(wrapper.value)
-	if msgOverhead(w.r.Magic)+len(wrapper.value) > w.remaining() {
-		if len(w.out) == w.start {
-			return false, nil // plain messages can be sent in parts
-		}
-		w.full = true
-		return true, nil
-	}
-	w.out = appendMessage(w.out, &wrapper)
-	w.next = id.Offset(wrapper.offset) + 1
-	w.advancePast(b)
-	return true, nil
+	return appendMessage(inner[:0], &wrapper), nil
 }
