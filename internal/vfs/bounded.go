@@ -145,6 +145,9 @@ func (b *bounded) OpenRW(name string) (File, error) { return b.file(name, b.FS.O
 
 // OpenLater is a lazy OpenRW: the file is opened, and any error returned, on first use.
 func OpenLater(fsys FS, name string) File {
+	if wrapper, ok := fsys.(interface{ OpenLater(string) File }); ok {
+		return wrapper.OpenLater(name)
+	}
 	b, ok := fsys.(*bounded)
 	if !ok {
 		b = Bounded(fsys, 1<<30).(*bounded)

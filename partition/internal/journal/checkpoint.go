@@ -1,0 +1,187 @@
+package journal
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"path/filepath"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+)
+
+const (
+	// checkpointEvery matches the age at which Linux writes dirty pages back anyway.
+	checkpointEvery = 30 * time.Second
+	retryAfter      = 10 * time.Second
+)
+
+// Maintain starts the journal after the first small append, checkpoints it, and replaces it after
+// an error, until ctx ends. fileBytes returns the argument of Start, or 0 while the journal must
+// not be used.
+func (j *Journal) Maintain(ctx context.Context, fileBytes func() int64) {
+	for failing := false; j.appended.Wait(ctx); {
+		j.mu.Lock()
+		accepting := j.accepting
+		j.mu.Unlock()
+		var err error
+		if accepting {
+			select {
+			case <-ctx.Done():
+				return
+			case <-j.due:
+			case <-time.After(checkpointEvery):
+			}
+			err = j.Checkpoint()
+		} else if size := fileBytes(); size > 0 {
+			err = j.Start(size)
+		} else {
+			clock.Sleep(ctx, retryAfter)
+		}
+		if err != nil && !failing {
+			j.logger.Warn("the commit journal failed; syncing each log separately until it works again", slog.Any("error", err))
+		}
+		if failing = err != nil; failing {
+			_ = j.Stop() // Start tries again
+			clock.Sleep(ctx, retryAfter)
+		}
+	}
+}
+
+// Start creates the journal files, each of which will grow to about fileBytes. It must follow Replay.
+func (j *Journal) Start(fileBytes int64) error {
+	j.maintaining.Lock()
+	defer j.maintaining.Unlock()
+	if !j.replayed {
+		return errors.New("the previous journal has not been replayed")
+	}
+	err := j.stop()
+	if err != nil {
+		return err
+	}
+	var files [2]*file
+	for i := 0; i < len(files) && err == nil; i++ {
+		var f vfs.File
+		if f, err = j.FS.Create(filepath.Join(j.dir, fileNames[i])); err == nil {
+			files[i] = &file{File: f}
+			err = files[i].recycle(uint64(i + 1))
+		}
+	}
+	if err == nil {
+		err = j.FS.SyncDir(j.dir)
+	}
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.active, j.spare, j.fileBytes, j.accepting = files[0], files[1], fileBytes, err == nil
+	return err
+}
+
+// Checkpoint switches to the spare file, flushes the segments and recycles the other file. Commits
+// continue meanwhile. After an error the journal takes no entries until the next Start.
+func (j *Journal) Checkpoint() error {
+	j.maintaining.Lock()
+	defer j.maintaining.Unlock()
+	j.mu.Lock()
+	j.awaitIdleLocked()
+	if !j.accepting || j.active.end == firstFrame {
+		defer j.mu.Unlock()
+		return j.err
+	}
+	j.active, j.spare = j.spare, j.active
+	select {
+	case <-j.due: // it concerned the previous file
+	default:
+	}
+	last, runs := j.committed, j.allRunsLocked()
+	j.mu.Unlock()
+
+	err := j.persist(runs)
+	j.restoring.Lock()
+	defer j.restoring.Unlock()
+	if err == nil && j.keep {
+		err = errors.New("it holds records that could not be restored")
+	}
+	if err == nil {
+		err = j.spare.recycle(j.active.generation + 1)
+	}
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if err != nil {
+		j.accepting = false
+		return err
+	}
+	for _, r := range runs {
+		if r.stored = nil; r.frame <= last {
+			j.forgetLocked(r)
+		}
+	}
+	return nil
+}
+
+// Stop flushes the segments and removes the journal files. After an error the files stay, and are
+// still used for revocations.
+func (j *Journal) Stop() error {
+	j.maintaining.Lock()
+	defer j.maintaining.Unlock()
+	return j.stop()
+}
+
+func (j *Journal) stop() error {
+	j.mu.Lock()
+	j.accepting = false
+	runs := j.allRunsLocked()
+	j.mu.Unlock()
+	if err := j.persist(runs); err != nil {
+		return err
+	}
+	j.restoring.Lock()
+	defer j.restoring.Unlock()
+	for _, f := range []*file{j.spare, j.active} { // active may revoke runs in spare, so it goes last
+		if err := j.discard(f); err != nil {
+			return err
+		}
+	}
+	j.mu.Lock()
+	j.awaitIdleLocked()
+	active, spare := j.active, j.spare
+	j.committed = j.open.number + 1 // no frame that anybody waits for is needed now
+	j.open, j.sealed, j.revoked = frame{}, frame{}, nil
+	j.open.reset(j.committed + 1)
+	j.active, j.spare, j.err, j.keep = nil, nil, nil, false
+	clear(j.runs)
+	j.mu.Unlock()
+	closeFiles(active, spare)
+	return nil
+}
+
+// discard durably removes a journal file, or sets it aside if it may hold the only copy of records.
+func (j *Journal) discard(f *file) (err error) {
+	if f == nil {
+		return nil
+	}
+	if j.keep {
+		aside := fmt.Sprintf("%s.%d.damaged", f.Name(), time.Now().UnixNano())
+		if err = j.FS.Rename(f.Name(), aside); err == nil {
+			j.logger.Error("set aside a commit journal that could not be applied completely; delete it once all replicas are in sync", slog.String("file", aside))
+		}
+	} else {
+		err = j.FS.Remove(f.Name())
+	}
+	if err != nil && !errors.Is(err, vfs.ErrNotExist) {
+		return err
+	}
+	return j.FS.SyncDir(j.dir)
+}
+
+// Close closes the files that a failed Stop has left. The Journal must not be used afterwards.
+func (j *Journal) Close() { closeFiles(j.active, j.spare) }
+
+func closeFiles(files ...*file) {
+	for _, f := range files {
+		if f != nil {
+			_ = f.Close() // every write that mattered was synced
+		}
+	}
+}

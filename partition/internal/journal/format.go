@@ -1,0 +1,141 @@
+package journal
+
+import (
+	"crypto/rand"
+	"encoding/binary"
+	"hash/crc32"
+	"slices"
+
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+)
+
+// A journal file is a sequence of blocks. The first two hold copies of its header:
+//
+//	CRC-32C (4 bytes), magic (4), generation (8), salt (8)
+//
+// Frames follow. Each begins a new block, so that a torn write cannot harm an earlier frame:
+//
+//	CRC-32C (4), length (4), frame number (8), salt (8), entries
+//
+// These numbers are big-endian. An entry consists of unsigned varints and length-prefixed strings:
+//
+//	kind, run ID, and unless it is a revocation: segment path, position, data
+//
+// A recycled file gets a new random salt. That invalidates its old frames, and keeps a producer's
+// data from being mistaken for a frame.
+const (
+	blockSize  = 4096
+	headerSize = 24
+	firstFrame = 2 * blockSize
+	magic      = 0x424a4e31 // "BJN1"
+)
+
+// The kinds of entries.
+const (
+	kindRevoke   = iota
+	kindAppend   // all earlier bytes of the segment were durable or in the journal
+	kindUnsynced // an append after bytes that a crash may lose
+)
+
+var (
+	fileNames  = [2]string{"barnabas.journal.0", "barnabas.journal.1"}
+	castagnoli = crc32.MakeTable(crc32.Castagnoli)
+)
+
+// header is the layout that file headers and frame headers share.
+type header struct {
+	word         uint32 // magic or length
+	number, salt uint64
+}
+
+// put writes the header at the start of b, with the checksum of all of b.
+func (h header) put(b []byte) {
+	binary.BigEndian.PutUint32(b[4:], h.word)
+	binary.BigEndian.PutUint64(b[8:], h.number)
+	binary.BigEndian.PutUint64(b[16:], h.salt)
+	binary.BigEndian.PutUint32(b, crc32.Checksum(b[4:], castagnoli))
+}
+
+func parseHeader(b []byte) header {
+	return header{binary.BigEndian.Uint32(b[4:]), binary.BigEndian.Uint64(b[8:]), binary.BigEndian.Uint64(b[16:])}
+}
+
+func checksumMatches(b []byte) bool {
+	return binary.BigEndian.Uint32(b) == crc32.Checksum(b[4:], castagnoli)
+}
+
+func wholeBlocks(n int) int { return (n + blockSize - 1) / blockSize * blockSize }
+
+// frame is the unit of a commit. Its bytes begin with space for the header.
+type frame struct {
+	number uint64
+	bytes  []byte
+}
+
+func (f *frame) reset(number uint64) {
+	f.number, f.bytes = number, append(f.bytes[:0], make([]byte, headerSize)...)
+}
+
+func appendEntry(b []byte, run uint64, path string, position int64, contiguous bool, data []byte) []byte {
+	kind := byte(kindUnsynced)
+	if contiguous {
+		kind = kindAppend
+	}
+	b = binary.AppendUvarint(append(b, kind), run)
+	b = append(binary.AppendUvarint(b, uint64(len(path))), path...)
+	b = binary.AppendUvarint(b, uint64(position))
+	return append(binary.AppendUvarint(b, uint64(len(data))), data...)
+}
+
+func appendRevocation(b []byte, run uint64) []byte {
+	return binary.AppendUvarint(append(b, kindRevoke), run)
+}
+
+// file is an open journal file.
+type file struct {
+	vfs.File
+	generation, salt uint64
+	end              int64 // position of the next frame
+	size             int64 // bytes below were written before, so overwriting them changes no metadata
+}
+
+// recycle durably empties the file. The header's copies are written in turn, so one is always valid.
+func (f *file) recycle(generation uint64) error {
+	block := make([]byte, blockSize)
+	_, _ = rand.Read(block[:8]) // never fails
+	h := header{magic, generation, binary.BigEndian.Uint64(block)}
+	h.put(block[:headerSize])
+	for _, at := range []int64{0, blockSize} {
+		if _, err := f.WriteAt(block, at); err != nil {
+			return err
+		}
+		if err := f.Sync(); err != nil {
+			return err
+		}
+	}
+	f.generation, f.salt, f.end, f.size = generation, h.salt, firstFrame, max(f.size, firstFrame)
+	return nil
+}
+
+// zeros extend a file ahead of its frames. Its length bounds the delay that this adds to a commit.
+var zeros = make([]byte, 512<<10)
+
+// write durably writes a frame at f.end, and returns where it ends.
+func (f *file) write(fr *frame) (end int64, err error) {
+	n := len(fr.bytes)
+	padded := slices.Grow(fr.bytes, wholeBlocks(n)-n)[:wholeBlocks(n)]
+	clear(padded[n:])
+	fr.bytes = padded[:n]
+	header{uint32(n), fr.number, f.salt}.put(fr.bytes)
+	if _, err := f.WriteAt(padded, f.end); err != nil {
+		return 0, err
+	}
+	if end = f.end + int64(len(padded)); end > f.size {
+		ahead, err := f.WriteAt(zeros[:min(end, int64(len(zeros)))], end)
+		if err != nil {
+			return 0, err
+		}
+		f.size = end + int64(ahead)
+	}
+	return end, f.Sync()
+}

@@ -1,0 +1,75 @@
+package journal
+
+import (
+	"slices"
+
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+)
+
+// Create implements vfs.FS.
+func (j *Journal) Create(path string) (vfs.File, error) { return j.openWritable(path, j.FS.Create) }
+
+// OpenRW implements vfs.FS.
+func (j *Journal) OpenRW(path string) (vfs.File, error) { return j.openWritable(path, j.FS.OpenRW) }
+
+func (j *Journal) openWritable(path string, open func(string) (vfs.File, error)) (vfs.File, error) {
+	if err := j.release(path); err != nil {
+		return nil, err
+	}
+	f, err := open(path)
+	if err != nil {
+		return nil, err
+	}
+	return j.wrap(f, path), nil
+}
+
+// OpenLater supports vfs.OpenLater. Call Stat first, which reveals a segment that is incomplete.
+func (j *Journal) OpenLater(path string) vfs.File { return j.wrap(vfs.OpenLater(j.FS, path), path) }
+
+// Open implements vfs.FS.
+func (j *Journal) Open(path string) (vfs.File, error) {
+	if err := j.complete(path); err != nil {
+		return nil, err
+	}
+	return j.FS.Open(path)
+}
+
+// Stat implements vfs.FS.
+func (j *Journal) Stat(path string) (vfs.Info, error) {
+	if err := j.complete(path); err != nil {
+		return vfs.Info{}, err
+	}
+	return j.FS.Stat(path)
+}
+
+// complete restores the segments at or below path that may lack entries, before they are read.
+func (j *Journal) complete(path string) error {
+	j.mu.Lock()
+	incomplete := slices.ContainsFunc(j.runsAtLocked(path), (*run).needsRestoreLocked)
+	j.mu.Unlock()
+	if incomplete {
+		return j.release(path)
+	}
+	return nil
+}
+
+// Remove implements vfs.FS.
+func (j *Journal) Remove(path string) error {
+	if err := j.release(path); err != nil {
+		return err
+	}
+	return j.FS.Remove(path)
+}
+
+// Rename implements vfs.FS.
+func (j *Journal) Rename(from, to string) error {
+	for _, path := range []string{from, to} {
+		if err := j.release(path); err != nil {
+			return err
+		}
+	}
+	return j.FS.Rename(from, to)
+}
+
+// Volume supports vfs.OpenVolume.
+func (j *Journal) Volume(dir string) (vfs.Volume, error) { return vfs.OpenVolume(j.FS, dir) }

@@ -1,0 +1,165 @@
+// Package journal makes small appends to all segments of a log directory durable with one
+// sequential write. See docs/design/journal.md.
+//
+// A Journal is a vfs.FS that wraps the directory's file system. An append goes to its segment as
+// usual, and a copy goes into the next frame. Syncing the segment then only commits that frame.
+// A checkpoint syncs the segments themselves, which frees the frames. After a crash, Replay writes
+// the copies back.
+//
+// The entries of one segment form a run. The invariant is that a segment with a run has only been
+// appended to. Anything else (truncating, overwriting, reopening, renaming or removing it or its
+// directory) first releases the run: the segment is synced, and the run is durably revoked.
+//
+// Entries name segments by path. A caller that replaces a segment must therefore sync its directory
+// before it appends, and must not write through a handle whose file was renamed or removed.
+//
+// A Journal is safe for concurrent use. The lock order is maintaining, restoring, mu. Appends take
+// only mu, which is never held during I/O.
+package journal
+
+import (
+	"log/slog"
+	"sync"
+
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/partition/internal/task"
+)
+
+const (
+	// maxAppend is the largest append in bytes that is cheaper to write twice than to sync.
+	maxAppend = 128 << 10
+	// maxFrame bounds the memory of uncommitted entries. Further appends bypass the journal.
+	maxFrame = 2 << 20
+)
+
+// Journal is the commit journal of one log directory. It passes everything through until Start.
+type Journal struct {
+	vfs.FS
+	dir        string
+	logger     *slog.Logger
+	syncVolume func() bool
+
+	appended task.Signal // there was a small append
+	due      task.Signal // the active file is full or has failed
+
+	maintaining sync.Mutex // serializes Replay, Start, Checkpoint and Stop
+	replayed    bool
+	restoring   sync.Mutex // keeps the files from being recycled while entries are read back
+	keep        bool       // the files hold entries that could not be applied; guarded by restoring
+
+	mu            sync.Mutex
+	idle          sync.Cond // signaled when writing ends
+	active, spare *file     // frames go to active; spare is empty except during a checkpoint
+	fileBytes     int64     // the size of active at which a checkpoint is due
+	accepting     bool      // new entries; revocations are written regardless
+	err           error     // why the last frame could not be written
+
+	runs    map[string][]*run // by partition directory
+	lastRun uint64
+
+	open, sealed frame  // open collects entries, while sealed is written or awaits a retry
+	revoked      []byte // the revocations in open
+	lastEntry    uint64 // number of the frame with the last append
+	committed    uint64 // number of the last durable frame
+	writing      bool
+
+	flushEnded    sync.Cond
+	tick          uint64 // orders writes and syncs of segments
+	volumeFlushed uint64 // tick at which the last successful sync of the volume began
+}
+
+// New wraps fsys without accessing it. syncVolume syncs dir's whole file system, or returns false.
+// Once it has hit an I/O error it must always return false.
+func New(fsys vfs.FS, dir string, logger *slog.Logger, syncVolume func() bool) *Journal {
+	j := &Journal{FS: fsys, dir: dir, logger: logger.With(slog.String("directory", dir)), syncVolume: syncVolume,
+		appended: task.NewSignal(), due: task.NewSignal(), runs: map[string][]*run{}}
+	j.idle.L, j.flushEnded.L = &j.mu, &j.mu
+	j.open.reset(1)
+	return j
+}
+
+// addLocked copies an append into the open frame. It returns false if the append bypasses the journal.
+func (j *Journal) addLocked(s *segment, position int64, data []byte) bool {
+	if len(data) > maxAppend {
+		return false
+	}
+	j.appended.Notify()
+	size := len(j.open.bytes) + len(data)
+	// The extra quarter is for the time until the checkpoint has switched files.
+	if !j.accepting || s.err != nil || size > maxFrame || j.active.end > j.fileBytes+j.fileBytes/4 {
+		return false
+	}
+	r := j.runLocked(s.dir, s.path)
+	if r == nil {
+		j.lastRun++
+		r = &run{id: j.lastRun, path: s.path, segment: s}
+		j.runs[s.dir] = append(j.runs[s.dir], r)
+	} else if r.segment != s || r.closing {
+		return false
+	}
+	r.end, r.frame, j.lastEntry = position+int64(len(data)), j.open.number, j.open.number
+	j.open.bytes = appendEntry(j.open.bytes, r.id, s.relative, position, !s.needsFlushLocked(), data)
+	return true
+}
+
+// Commit makes the appends durable that Covers has confirmed. If it returns false, each segment must
+// be synced separately.
+func (j *Journal) Commit() bool {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return j.err == nil && j.commitLocked(j.lastEntry) == nil
+}
+
+// commitLocked returns once the frame with that number is durable. One caller writes at a time, and
+// the entries added meanwhile share the next frame. A frame that failed is retried in place.
+func (j *Journal) commitLocked(number uint64) error {
+	for j.committed < number {
+		if j.writing {
+			j.idle.Wait()
+			continue
+		}
+		if j.sealed.number <= j.committed {
+			j.open, j.sealed = j.sealed, j.open
+			j.open.reset(j.sealed.number + 1)
+			// Revocations are written twice, so that one corrupt frame cannot revive a run.
+			j.open.bytes, j.revoked = append(j.open.bytes, j.revoked...), j.revoked[:0]
+		}
+		f := j.active
+		j.writing = true
+		j.mu.Unlock()
+		end, err := f.write(&j.sealed)
+		j.mu.Lock()
+		j.writing, j.err = false, err
+		j.idle.Broadcast()
+		if err != nil {
+			j.accepting = false
+			j.due.Notify()
+			return err
+		}
+		if j.committed, f.end = j.sealed.number, end; end >= j.fileBytes {
+			j.due.Notify()
+		}
+	}
+	return nil
+}
+
+// awaitIdleLocked waits until no frame is being written.
+func (j *Journal) awaitIdleLocked() {
+	for j.writing {
+		j.idle.Wait()
+	}
+}
+
+// SyncVolume syncs the whole file system. If it returns false, each file must be synced separately.
+func (j *Journal) SyncVolume() bool {
+	j.mu.Lock()
+	began := j.tick
+	j.mu.Unlock()
+	if !j.syncVolume() {
+		return false
+	}
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.volumeFlushed = max(j.volumeFlushed, began)
+	return true
+}

@@ -1,0 +1,134 @@
+package journal
+
+import (
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+
+	"github.com/barnabas-mq/barnabas/partition/internal/task"
+)
+
+// run is the entries of one segment that a replay would apply. Journal.mu guards it.
+type run struct {
+	id       uint64
+	path     string
+	segment  *segment // nil if an earlier process wrote the run
+	end      int64    // segment position after the last entry
+	frame    uint64   // that has the last entry
+	closing  bool     // it takes no more entries
+	revoked  uint64   // the frame that has its second revocation, or 0
+	restored bool
+
+	stored *storedRun // its entries, once they were located for a restore; guarded by Journal.restoring
+}
+
+// needsRestoreLocked reports whether the segment may have lost entries, in a crash or a failed flush.
+func (r *run) needsRestoreLocked() bool {
+	return !r.restored && r.revoked == 0 && (r.segment == nil || r.segment.err != nil)
+}
+
+func (j *Journal) runLocked(dir, path string) *run {
+	for _, r := range j.runs[dir] {
+		if r.path == path {
+			return r
+		}
+	}
+	return nil
+}
+
+// runsAtLocked returns the run of a segment, or all runs of a partition directory.
+func (j *Journal) runsAtLocked(path string) []*run {
+	if r := j.runLocked(filepath.Dir(path), path); r != nil {
+		return []*run{r}
+	}
+	return slices.Clone(j.runs[path])
+}
+
+func (j *Journal) allRunsLocked() (all []*run) {
+	for _, runs := range j.runs {
+		all = append(all, runs...)
+	}
+	return all
+}
+
+func (j *Journal) forgetLocked(r *run) {
+	dir := filepath.Dir(r.path)
+	if j.runs[dir] = slices.DeleteFunc(j.runs[dir], func(o *run) bool { return o == r }); len(j.runs[dir]) == 0 {
+		delete(j.runs, dir)
+	}
+}
+
+// revokeLocked queues the revocation of a run whose segment is flushed or abandoned. It does nothing if a
+// checkpoint has dropped the run meanwhile.
+func (j *Journal) revokeLocked(r *run) {
+	if r.revoked == 0 && j.runLocked(filepath.Dir(r.path), r.path) == r {
+		r.closing, r.revoked = true, j.open.number+1
+		j.open.bytes, j.revoked = appendRevocation(j.open.bytes, r.id), appendRevocation(j.revoked, r.id)
+	}
+}
+
+// release ensures that no replay will write to the segments at or below path.
+func (j *Journal) release(path string) error {
+	j.mu.Lock()
+	runs := j.runsAtLocked(path)
+	for _, r := range runs {
+		r.closing = true
+	}
+	j.mu.Unlock()
+	if len(runs) == 0 {
+		return nil
+	}
+	if err := j.persist(runs); err != nil {
+		return fmt.Errorf("write journaled records to %s: %w", path, err)
+	}
+	if err := j.revoke(runs); err != nil {
+		// Removing the journal revokes everything, and needs no free space.
+		if stopErr := j.Stop(); stopErr != nil {
+			return errors.Join(err, stopErr)
+		}
+	}
+	return nil
+}
+
+func (j *Journal) revoke(runs []*run) error {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	for _, r := range runs {
+		j.revokeLocked(r)
+	}
+	for _, r := range runs {
+		if err := j.commitLocked(r.revoked); err != nil {
+			return err
+		}
+		j.forgetLocked(r)
+	}
+	return nil
+}
+
+const (
+	// VolumeSyncThreshold is the number of dirty files at which one syncfs is cheaper than syncing each.
+	VolumeSyncThreshold = 32
+	// flushWorkers is how many segments are flushed at once otherwise.
+	flushWorkers = 4
+)
+
+// persist makes the segments of runs durable without the journal.
+func (j *Journal) persist(runs []*run) error {
+	j.mu.Lock()
+	open := slices.DeleteFunc(slices.Clone(runs), func(r *run) bool { return r.segment == nil || r.revoked > 0 })
+	j.mu.Unlock()
+	if len(open) < VolumeSyncThreshold || !j.SyncVolume() {
+		task.OnDisk(open, flushWorkers, func(r *run) { _ = r.segment.flush() }) // a failure calls for a restore
+	}
+	if len(j.needingRestore(runs)) == 0 {
+		return nil
+	}
+	return j.restore(runs)
+}
+
+func (j *Journal) needingRestore(runs []*run) []*run {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(runs), func(r *run) bool { return !r.needsRestoreLocked() })
+}

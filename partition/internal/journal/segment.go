@@ -1,0 +1,190 @@
+package journal
+
+import (
+	"errors"
+	"path/filepath"
+	"strings"
+
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+)
+
+// segment is a segment file that is open for writing. To flush it means to sync the file itself.
+type segment struct {
+	vfs.File
+	j                   *Journal
+	path, dir, relative string // relative is the path within the log directory
+	size                int64  // -1 if unknown; only the writer uses it
+
+	// Journal.mu guards the rest. The numbers are values of Journal.tick.
+	changed  uint64 // the last change
+	bypassed uint64 // the last change that is not in the journal
+	flushed  uint64 // when the last successful flush began
+	flushing bool   // the kernel reports an error to only one of two concurrent syncs
+	err      error  // of a failed flush; the file must be reopened
+}
+
+// wrap returns f unchanged unless it is a segment in one of the journal's partition directories.
+func (j *Journal) wrap(f vfs.File, path string) vfs.File {
+	dir := filepath.Dir(path)
+	if !strings.HasSuffix(path, ".log") || filepath.Dir(dir) != j.dir {
+		return f
+	}
+	s := &segment{File: f, j: j, path: path, dir: dir, relative: path[len(dir)-len(filepath.Base(dir)):]}
+	s.bypass() // the page cache may hold earlier writes
+	return s
+}
+
+// bypass records a change that only a flush makes durable.
+func (s *segment) bypass() {
+	s.j.mu.Lock()
+	defer s.j.mu.Unlock()
+	s.j.tick++
+	s.size, s.changed, s.bypassed = -1, s.j.tick, s.j.tick
+}
+
+func (s *segment) needsFlushLocked() bool { return s.bypassed > max(s.flushed, s.j.volumeFlushed) }
+
+// prepare makes it safe to change the bytes from a position on.
+func (s *segment) prepare(position int64) error {
+	s.j.mu.Lock()
+	r, err := s.j.runLocked(s.dir, s.path), s.err
+	overlaps := r != nil && position < r.end
+	s.j.mu.Unlock()
+	if err == nil && overlaps {
+		return s.j.release(s.path)
+	}
+	return err
+}
+
+func (s *segment) WriteAt(p []byte, position int64) (int, error) {
+	err, size := s.prepare(position), s.size
+	if err == nil && size < 0 {
+		size, err = s.Size()
+	}
+	if err != nil {
+		return 0, err
+	}
+	n, err := s.File.WriteAt(p, position)
+	if err != nil || position != size {
+		s.bypass()
+		return n, err
+	}
+	j := s.j
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.tick++
+	s.size, s.changed = size+int64(n), j.tick
+	if !j.addLocked(s, position, p) {
+		s.bypassed = j.tick
+	}
+	return n, nil
+}
+
+func (s *segment) Truncate(size int64) error {
+	if err := s.prepare(size); err != nil {
+		return err
+	}
+	defer s.bypass()
+	return s.File.Truncate(size)
+}
+
+func (s *segment) Allocate(size int64) error {
+	defer s.bypass()
+	return s.File.Allocate(size)
+}
+
+// Sync commits the journal if that has all unflushed changes. Otherwise, or if that fails, it flushes.
+func (s *segment) Sync() error {
+	j := s.j
+	j.mu.Lock()
+	r := s.coveringRunLocked()
+	committed := r != nil && j.commitLocked(r.frame) == nil
+	j.mu.Unlock()
+	if committed {
+		return nil
+	}
+	return s.flush()
+}
+
+// coveringRunLocked returns the segment's run if committing it makes the segment durable.
+func (s *segment) coveringRunLocked() *run {
+	if s.needsFlushLocked() || s.err != nil || s.j.err != nil {
+		return nil
+	}
+	return s.j.runLocked(s.dir, s.path)
+}
+
+// Covers reports whether syncing f needs only a commit, which it shares with the other segments.
+func Covers(f vfs.File) bool {
+	s, ok := f.(*segment)
+	if !ok {
+		return false
+	}
+	s.j.mu.Lock()
+	defer s.j.mu.Unlock()
+	return s.coveringRunLocked() != nil
+}
+
+// flush syncs the file, unless it has not changed since the last time.
+func (s *segment) flush() error {
+	j := s.j
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	s.awaitFlushLocked()
+	if s.err != nil || s.changed <= max(s.flushed, j.volumeFlushed) {
+		return s.err
+	}
+	began := j.tick
+	s.flushing = true
+	j.mu.Unlock()
+	err := s.File.Sync()
+	j.mu.Lock()
+	j.flushEnded.Broadcast()
+	if s.flushing, s.err = false, err; err == nil {
+		s.flushed = began
+	}
+	return err
+}
+
+func (s *segment) awaitFlushLocked() {
+	for s.flushing {
+		s.j.flushEnded.Wait()
+	}
+}
+
+// Abandon gives up the durability of a file that is about to be closed and deleted, which saves its flush.
+func Abandon(f vfs.File) {
+	if s, ok := f.(*segment); ok {
+		s.j.mu.Lock()
+		defer s.j.mu.Unlock()
+		if r := s.j.runLocked(s.dir, s.path); r != nil {
+			s.j.revokeLocked(r)
+		}
+	}
+}
+
+// Close flushes a segment that has a run, because write errors of closed files can go unreported.
+func (s *segment) Close() error {
+	j := s.j
+	j.mu.Lock()
+	r := j.runLocked(s.dir, s.path)
+	owns := r != nil && r.segment == s && r.revoked == 0
+	j.mu.Unlock()
+	var err error
+	if owns {
+		err = s.flush()
+	}
+	j.mu.Lock()
+	s.awaitFlushLocked() // of a checkpoint
+	if owns && err == nil {
+		j.revokeLocked(r) // so that deleting many logs takes one commit
+	}
+	j.mu.Unlock()
+	return errors.Join(err, s.File.Close())
+}
+
+// Duplicate supports vfs.Duplicate.
+func (s *segment) Duplicate() (int, error) { return vfs.Duplicate(s.File) }
+
+// Modified supports vfs.Modified.
+func (s *segment) Modified() int64 { return vfs.Modified(s.File) }
