@@ -7,6 +7,7 @@ import (
 	"math"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
@@ -30,7 +31,7 @@ type Appended struct {
 func (l *Log) AppendAsLeader(batches []byte, epoch id.LeaderEpoch, now int64) (Appended, error) {
 	l.writer.Lock()
 	defer l.writer.Unlock()
-	v, err := l.writable()
+	v, err := l.appendable()
 	if err != nil {
 		return Appended{}, err
 	}
@@ -84,7 +85,7 @@ func (l *Log) AppendAsFollower(batches []byte, now int64) (Appended, error) {
 func (l *Log) appendNumbered(batches []byte, now int64, leader bool) (Appended, error) {
 	l.writer.Lock()
 	defer l.writer.Unlock()
-	v, err := l.writable()
+	v, err := l.appendable()
 	if err != nil {
 		return Appended{}, err
 	}
@@ -241,13 +242,16 @@ func LastOffset(batches []byte) (last id.Offset) {
 // skipTo replaces the empty active segment with one at base, to cross a hole that is larger than a
 // segment's relative offsets can span.
 func (l *Log) skipTo(v *view, base id.Offset, now int64) (*view, error) {
+	if err := l.finishRolls(); err != nil {
+		return nil, err
+	}
 	l.syncMu.Lock()
 	defer l.syncMu.Unlock()
 	l.loose.Store(true)
 	if err := l.noteCompacted(l.cleaned(), l.DeletesFrom()); err != nil {
 		return nil, err
 	}
-	a, err := l.beginSegment(base, now)
+	a, err := l.beginSegment(createSegment, base, now)
 	if err != nil {
 		return nil, err
 	}
@@ -274,7 +278,7 @@ func (l *Log) rollIfNeeded(v *view, batches []byte, size int64, last id.Offset, 
 	if !l.mustRoll(v, b, size, last, now) {
 		return v, nil
 	}
-	return l.roll(v, now)
+	return l.rollForAppend(v, now)
 }
 
 // mustRoll is LogSegment.shouldRoll. The age is measured between the first batch's timestamp and the new one's; by the clock
@@ -327,18 +331,18 @@ func (l *Log) RollOlder(before, now int64) error {
 	}
 	l.writer.Lock()
 	defer l.writer.Unlock()
-	v, err := l.writable()
+	v, err := l.appendable()
 	if err != nil || !l.maySeal(&v.active) {
 		return err
 	}
-	_, err = l.roll(v, now)
+	_, err = l.rollForAppend(v, now)
 	return err
 }
 
 // beginSegment creates the next segment. On failure it removes the partial one: appends may
 // continue in the current segment, which Open would truncate at the newer one's base.
-func (l *Log) beginSegment(base id.Offset, now int64) (active, error) {
-	a, err := createSegment(l.fs, l.dir, base, now)
+func (l *Log) beginSegment(create func(vfs.FS, string, id.Offset, int64) (active, error), base id.Offset, now int64) (active, error) {
+	a, err := create(l.fs, l.dir, base, now)
 	if err == nil {
 		return a, nil
 	}
@@ -350,39 +354,4 @@ func (l *Log) beginSegment(base id.Offset, now int64) (active, error) {
 		return a, l.fail("remove a partially created segment", errors.Join(err, left))
 	}
 	return a, err
-}
-
-// roll persists the active segment, its indexes and the producer state, then starts a new segment.
-// Recovery relies on this order: older segments are durable before the newest exists. It may return
-// an error after the roll has taken effect.
-func (l *Log) roll(v *view, now int64) (*view, error) {
-	l.syncMu.Lock()
-	defer l.syncMu.Unlock()
-	if _, err := l.syncLocked(); err != nil {
-		return nil, err
-	}
-	if err := v.active.writeIndexes(l.fs, l.dir); err != nil {
-		return nil, err
-	}
-	if err := l.writeEpochs(v.epochs); err != nil {
-		return nil, err
-	}
-	if err := l.writeProducers(v); err != nil {
-		return nil, err
-	}
-	a, err := l.beginSegment(v.end, now)
-	if err != nil {
-		return nil, err
-	}
-	next := *v
-	next.sealed = append(v.sealed[:len(v.sealed):len(v.sealed)], v.active.seal(v.end))
-	next.active = a
-	next.active.tail = v.active.tail
-	l.writer.bytesSince = 0
-	l.writer.recoveryPoint = v.end
-	l.publish(&next)
-	if err := l.writeCheckpoint(checkpoint{start: v.start, recovery: v.end, epochs: sumOfEpochs(v.epochs)}); err != nil {
-		return nil, err
-	}
-	return &next, l.pruneProducers(&next)
 }

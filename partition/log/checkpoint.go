@@ -35,13 +35,16 @@ const (
 	checkpointEpochs = "epochs %08x\n" // earlier builds do not read it
 )
 
-func (l *Log) writeCheckpoint(c checkpoint) error {
+func (c checkpoint) encode() []byte {
 	body := fmt.Sprintf(checkpointFormat, c.start, c.recovery, c.clean, c.activeBase, c.activeSize)
 	if c.epochs != 0 {
 		body += fmt.Sprintf(checkpointEpochs, c.epochs)
 	}
-	body += fmt.Sprintf("crc %08x\n", crc32.ChecksumIEEE([]byte(body)))
-	if err := vfs.WriteFileAtomic(l.fs, filepath.Join(l.dir, checkpointFile), []byte(body)); err != nil {
+	return fmt.Appendf([]byte(body), "crc %08x\n", crc32.ChecksumIEEE([]byte(body)))
+}
+
+func (l *Log) writeCheckpoint(c checkpoint) error {
+	if err := vfs.WriteFileAtomic(l.fs, filepath.Join(l.dir, checkpointFile), c.encode()); err != nil {
 		return err
 	}
 	return l.removeMarks()

@@ -236,7 +236,7 @@ func (l *Log) describe(v *view) ([]byte, error) {
 	}
 	d := description{topic: l.writer.cfg.TopicID, view: *v, since: l.writer.bytesSince, gaps: l.gaps(), cleaned: l.cleaned(),
 		deletesFrom: l.DeletesFrom(), replacedBy: l.ReplacedBy(), txnIndexed: l.writer.txnIndexed}
-	d.producers = snapshot{l.writer.producers, l.writer.transactional, l.unstable.unsettled()}.encode()
+	d.producers = l.encodeProducers()
 	var err error
 	if d.names, d.newest, err = l.stamps(v.active.base); err != nil {
 		return nil, err

@@ -73,7 +73,7 @@ func epochAt(epochs []EpochStart, offset id.Offset) id.LeaderEpoch {
 func (l *Log) BeginEpoch(epoch id.LeaderEpoch) error {
 	l.writer.Lock()
 	defer l.writer.Unlock()
-	v, err := l.writable()
+	v, err := l.appendable()
 	if err != nil {
 		return err
 	}

@@ -15,15 +15,16 @@
 //
 // # Durability
 //
-// A batch is durable once Sync has returned an offset past it. Sealed segments and their indexes
-// are durable before the next segment exists. Directory entries are synced before their files' data
-// counts as durable. After a failed sync the log rejects writes with ErrFailed.
+// A batch is durable once Sync has returned an offset past it. A sealed segment is durable before
+// the next one exists, and its indexes before the recovery point passes it. Directory entries are
+// synced before their files' data counts as durable. After a failed sync the log rejects writes
+// with ErrFailed.
 //
 // # Concurrency
 //
 // A mutex serializes appends, truncation, checkpoints and Close. Readers use an immutable view and
 // block only while files are being replaced. Sync runs concurrently with appends. A Log has no
-// goroutine, timer or clock: callers pass the time in milliseconds.
+// timer or clock: callers pass the time in milliseconds. Only Config.BackgroundRolls starts goroutines.
 package log
 
 import (
@@ -37,6 +38,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/partition/internal/journal"
 )
 
 // Config of one log. The zero value of each field means its default.
@@ -53,6 +55,8 @@ type Config struct {
 	Small *SmallSegments
 	// KeepsDeleted: SetLogStart leaves the records of each segment in a .deleted file, until RemoveDeleted or Open.
 	KeepsDeleted bool
+	// BackgroundRolls lets an append that rolls the segment return before the indexes are durable.
+	BackgroundRolls bool
 	// TopicID, unless zero, is kept in partition.metadata; Open refuses a directory of another topic.
 	TopicID id.TopicID
 	// EpochsBelow exceeds every leader epoch assigned so far. Open treats epochs that reach it as
@@ -126,6 +130,9 @@ type Log struct {
 	replacing sync.RWMutex
 
 	unstable unstable
+	rolls    unfinishedRolls
+	// dirUnsynced means that the name of the active segment may not be durable. Set under syncMu.
+	dirUnsynced atomic.Bool
 
 	// syncMu keeps the active file from being swapped or cut under a running Sync. Taken after writer.Mutex.
 	syncMu sync.Mutex
@@ -219,14 +226,26 @@ func (l *Log) syncLocked() (id.Offset, error) {
 	if l.SyncedEnd() == v.end {
 		return v.end, nil
 	}
-	if err := v.active.log.Sync(); err != nil {
+	if err := l.syncActive(v); err != nil {
 		return 0, l.fail("sync", err)
 	}
 	l.synced.Store(int64(v.end))
 	return v.end, nil
 }
 
-// Mark is a log's write position before a sync of the whole file system.
+// syncActive syncs the active segment and, at the same time, its name if that is new.
+func (l *Log) syncActive(v *view) error {
+	if !l.dirUnsynced.Load() {
+		return v.active.log.Sync()
+	}
+	defer l.dirUnsynced.Store(false)
+	named := make(chan error, 1)
+	go func() { named <- l.fs.SyncDir(l.dir) }()
+	err := v.active.log.Sync()
+	return errors.Join(err, <-named)
+}
+
+// Mark is a log's write position before a sync of the whole file system, or a journal commit.
 type Mark struct {
 	gen uint64
 	end id.Offset
@@ -248,6 +267,7 @@ func (l *Log) SyncedTo(m Mark) bool {
 	}
 	if m.end > l.SyncedEnd() {
 		l.synced.Store(int64(m.end))
+		l.dirUnsynced.Store(false) // a roll syncs, so m is later than the last one
 	}
 	return true
 }
@@ -261,8 +281,14 @@ func (l *Log) fail(what string, cause error) error {
 	return l.Failed()
 }
 
-// writable returns the current view unless the log is closed or failed. The writer lock is held.
+// writable is appendable for other changes, which must wait for unfinished rolls.
 func (l *Log) writable() (*view, error) {
+	_ = l.finishRolls() // appendable reports a failure
+	return l.appendable()
+}
+
+// appendable returns the current view unless the log is closed or failed. The writer lock is held.
+func (l *Log) appendable() (*view, error) {
 	v := l.view.Load()
 	if v.closed {
 		return nil, fmt.Errorf("%s: %w", l.dir, ErrClosed)
@@ -289,7 +315,7 @@ func (l *Log) Checkpoint() error {
 		return err
 	}
 	l.writer.recoveryPoint = v.end
-	return l.writeCheckpoint(checkpoint{start: v.start, recovery: v.end, epochs: sumOfEpochs(v.epochs)})
+	return l.writeCheckpoint(checkpointAt(v))
 }
 
 // Close persists all state, so that the next Open needs no scan, and closes the files. A failed log
@@ -304,7 +330,15 @@ func (l *Log) Close() error {
 }
 
 // Abandon closes a log that is about to be deleted, without persisting anything.
-func (l *Log) Abandon() error { return l.close(func(*view) error { return nil }) }
+func (l *Log) Abandon() error {
+	return l.close(func(v *view) error {
+		journal.Abandon(v.active.log)
+		for _, s := range v.sealed {
+			journal.Abandon(s.log)
+		}
+		return nil
+	})
+}
 
 // close calls last, unless the log has failed, and closes the files.
 func (l *Log) close(last func(*view) error) error {
@@ -317,7 +351,7 @@ func (l *Log) close(last func(*view) error) error {
 		return nil
 	}
 	var err error
-	if l.Failed() == nil {
+	if l.finishRolls() == nil {
 		err = last(v)
 	}
 	return errors.Join(err, l.closeFiles(v))

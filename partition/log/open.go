@@ -141,6 +141,9 @@ func (o *opener) open() (err error) {
 	if err := l.loadAborted(&o.v, asOf, found); err != nil {
 		return err
 	}
+	if err := o.snapshotRolls(); err != nil {
+		return err
+	}
 	shorter := durable > o.v.end // records were lost: invalidate barnabas.closed before the log regrows
 	if !shorter && o.report.Clean && asOf == o.v.end {
 		l.writer.settled = true

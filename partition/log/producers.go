@@ -326,8 +326,11 @@ func (l *Log) writeProducers(v *view) error {
 	if err := l.writeTxnIndex(v); err != nil {
 		return err
 	}
-	s := snapshot{l.writer.producers, l.writer.transactional, l.unstable.unsettled()}
-	return vfs.WriteFileAtomic(l.fs, segmentPath(l.dir, v.end, producersSuffix), s.encode())
+	return vfs.WriteFileAtomic(l.fs, segmentPath(l.dir, v.end, producersSuffix), l.encodeProducers())
+}
+
+func (l *Log) encodeProducers() []byte {
+	return snapshot{l.writer.producers, l.writer.transactional, l.unstable.unsettled()}.encode()
 }
 
 // offsetsOf lists the offsets by which files with a suffix are named, the lowest first.

@@ -83,6 +83,20 @@ func newActive(base id.Offset, f vfs.File, now int64) active {
 
 // createSegment makes the three files of a new segment, durably named.
 func createSegment(fsys vfs.FS, dir string, base id.Offset, now int64) (active, error) {
+	a, err := createSegmentFiles(fsys, dir, base, now)
+	if err != nil {
+		return a, err
+	}
+	//plant:directory-unsynced skip
+	if err := fsys.SyncDir(dir); err != nil {
+		_ = a.log.Close()
+		return active{}, err
+	}
+	return a, nil
+}
+
+// createSegmentFiles is createSegment without the sync of the directory.
+func createSegmentFiles(fsys vfs.FS, dir string, base id.Offset, now int64) (active, error) {
 	for _, suffix := range []string{indexSuffix, timeIndexSuffix} {
 		f, err := fsys.Create(segmentPath(dir, base, suffix))
 		if err == nil {
@@ -94,11 +108,6 @@ func createSegment(fsys vfs.FS, dir string, base id.Offset, now int64) (active, 
 	}
 	f, err := fsys.Create(segmentPath(dir, base, logSuffix))
 	if err != nil {
-		return active{}, err
-	}
-	//plant:directory-unsynced skip
-	if err := fsys.SyncDir(dir); err != nil {
-		_ = f.Close()
 		return active{}, err
 	}
 	a := newActive(base, f, now)
@@ -146,7 +155,12 @@ func (a *active) writeIndexes(fsys vfs.FS, dir string) error {
 	if err := vfs.ReplaceFile(fsys, segmentPath(dir, a.base, indexSuffix), encodeIndex(a.index)); err != nil {
 		return err
 	}
-	return vfs.WriteFileAtomic(fsys, segmentPath(dir, a.base, timeIndexSuffix), encodeTimes(appendTime(a.times[:len(a.times):len(a.times)], a.base, a.maxTimestamp)))
+	return vfs.WriteFileAtomic(fsys, segmentPath(dir, a.base, timeIndexSuffix), a.encodeTimeIndex())
+}
+
+// encodeTimeIndex ends the index with the segment's largest timestamp.
+func (a *active) encodeTimeIndex() []byte {
+	return encodeTimes(appendTime(a.times[:len(a.times):len(a.times)], a.base, a.maxTimestamp))
 }
 
 // scanChunk is how much a scan reads at once.

@@ -91,26 +91,30 @@ func writeAborted(fsys vfs.FS, dir string, base id.Offset, entries []aborted) er
 	return vfs.WriteFileAtomic(fsys, segmentPath(dir, base, txnIndexSuffix), encodeAborted(entries))
 }
 
-// writeTxnIndex writes the newest segment's file, and with the first transaction of a log those of the segments before it.
+// writeTxnIndex durably writes the active segment's file.
 func (l *Log) writeTxnIndex(v *view) error {
 	if !l.writer.transactional {
 		return nil
 	}
+	if err := l.backfillTxnIndexes(v); err != nil {
+		return err
+	}
+	return writeAborted(l.fs, l.dir, v.active.base, v.active.aborted) // syncs the directory
+}
+
+// backfillTxnIndexes gives empty files to the segments before a log's first transaction. They are
+// not synced: a power loss costs the next Open a scan.
+func (l *Log) backfillTxnIndexes(v *view) error {
+	if l.writer.txnIndexed {
+		return nil
+	}
 	for _, s := range v.sealed {
-		if l.writer.txnIndexed {
-			break
-		}
-		f, err := l.fs.Create(segmentPath(l.dir, s.base, txnIndexSuffix))
-		if err == nil {
-			_, err = f.WriteAt(encodeAborted(nil), 0) // not synced: a power loss costs the next Open a scan
-			err = errors.Join(err, f.Close())
-		}
-		if err != nil {
+		if err := writeUnsynced(l.fs, segmentPath(l.dir, s.base, txnIndexSuffix), encodeAborted(nil)); err != nil {
 			return err
 		}
 	}
 	l.writer.txnIndexed = true
-	return writeAborted(l.fs, l.dir, v.active.base, v.active.aborted) // syncs the directory
+	return nil
 }
 
 // Aborted lists, for read_committed fetches, the aborted transactions with records in [from, upTo).

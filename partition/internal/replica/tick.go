@@ -76,6 +76,9 @@ func (r *Replica) tick(now time.Duration) (active bool) {
 	r.mu.Unlock()
 	var size int64
 	if l != nil && role != Closed {
+		if err := l.Failed(); err != nil && role != Failed { // in the background
+			r.fail("write", err)
+		}
 		l.Forget()
 		size = l.Size()
 	}

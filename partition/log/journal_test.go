@@ -1,0 +1,180 @@
+package log
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/partition/internal/journal"
+	"github.com/barnabas-mq/barnabas/partition/record"
+)
+
+var discard = slog.New(slog.DiscardHandler)
+
+func startJournal(t *testing.T, fsys vfs.FS) *journal.Journal {
+	j := journal.New(fsys, "data", discard, func() bool { return false })
+	must(t, errors.Join(vfs.EnsureDir(j, "data"), j.Replay(), j.Start(1<<20)))
+	return j
+}
+
+// The workload of TestDiskFaultsAtEachMoment runs as in a broker, with a journal and background rolls.
+func TestJournaledLogSurvivesAFaultAtEachStep(t *testing.T) {
+	codecs := record.NewCodecs(0)
+	for seed := range uint64(8) {
+		for _, fault := range []string{powerLoss, oneError, fullDisk} {
+			for moment, over := 1, false; !over; moment++ {
+				var err error
+				if over, err = journaledFaultAt(t, codecs, seed, fault, moment); err != nil {
+					t.Fatalf("seed %d, %s at operation %d: %v", seed, fault, moment, err)
+				}
+			}
+		}
+	}
+}
+
+// journaledFaultAt is faultAt with a journal. Faults other than a power loss are followed by one.
+func journaledFaultAt(t *testing.T, codecs *record.Codecs, seed uint64, fault string, moment int) (over bool, err error) {
+	k := newKeyedLog(t, seed)
+	k.codecs, k.cfg.SegmentBytes, k.keys, k.maxRecords = codecs, 600, 4, 2
+	must(t, k.l.Close())
+	var mu sync.Mutex
+	var left *vfs.Mem
+	cut := func() {
+		left = k.fs.CrashClone(newRand(seed+uint64(moment)), vfs.Crash{Keep: float64((seed+uint64(moment))%2) / 2, Torn: true})
+	}
+	n, armed := 0, false
+	changes := []vfs.OpKind{vfs.OpCreate, vfs.OpRemove, vfs.OpRename, vfs.OpSyncDir, vfs.OpWriteAt, vfs.OpSync, vfs.OpTruncate}
+	j := startJournal(t, vfs.WithFaults(k.fs, func(op vfs.Op) error {
+		mu.Lock()
+		defer mu.Unlock()
+		if !armed || left == nil && !slices.Contains(changes, op.Kind) {
+			return nil
+		}
+		switch n++; {
+		case n < moment || fault == oneError && n > moment:
+			return nil
+		case fault == oneError:
+			return unix.EIO
+		case fault == fullDisk:
+			return noWrites(op)
+		case left == nil:
+			cut()
+		}
+		return errors.New("power lost")
+	}))
+	k.cfg.BackgroundRolls = true
+	k.l, _ = open(t, j, k.cfg)
+	commit := func(w *workload) error { return errors.Join(w.append(), w.sync()) }
+	all := append(slices.Clone(steps), commit, commit, commit, commit, commit, commit,
+		func(*workload) error { return j.Checkpoint() }, func(w *workload) error { return w.l.finishRolls() })
+	w := &workload{keyedLog: k}
+	armed = true
+	for i := 0; i < 16 && w.canContinue(err); i++ {
+		w.l.rolls.manual = true
+		err = all[k.rng.IntN(len(all))](w)
+	}
+	if left == nil {
+		cut()
+	}
+	if err := ReplayJournal(left, "data", discard); err != nil {
+		return false, err
+	}
+	return n < moment, w.verifyRecovery(left)
+}
+
+// commitBatches appends and syncs batches of one record.
+func commitBatches(t *testing.T, l *Log, n int, value string) {
+	for range n {
+		_, err := l.AppendAsLeader(batch(t, 1, 10, value, nil), 0, now)
+		must(t, err)
+		_, err = l.Sync()
+		must(t, err)
+	}
+}
+
+// A log moves to another disk, is truncated there and moves back.
+func TestJournalIgnoresALogThatMovedAway(t *testing.T) {
+	mem := vfs.NewMem(nil)
+	j := startJournal(t, mem)
+	l, _ := open(t, j, Config{})
+	commitBatches(t, l, 5, "first")
+	move := func(root string) {
+		m, err := BeginMove(j, l.Dir(), root, "x")
+		must(t, err)
+		must(t, errors.Join(l.Close(), m.End(func(int) error { return nil }), Discard(j, l.Dir(), "x")))
+		l, _, err = Open(j, root+"/t-0", Config{}, now)
+		must(t, err)
+	}
+	move("other")
+	_, err := l.TruncateTo(2)
+	must(t, err)
+	move("data")
+	left := mem.CrashClone(newRand(1), vfs.Crash{})
+	must(t, ReplayJournal(left, "data", discard))
+	if l, _ := open(t, left, Config{}); l.LogEnd() != 2 {
+		t.Errorf("the log ends at %d, want 2", l.LogEnd())
+	}
+}
+
+// After a crash, an operator has replaced a partition's directory with one that has other records.
+func TestReplayKeepsAReplacedSegment(t *testing.T) {
+	mem := vfs.NewMem(nil)
+	l, _ := open(t, startJournal(t, mem), Config{})
+	commitBatches(t, l, 5, "journaled")
+	left := mem.CrashClone(newRand(1), vfs.Crash{})
+	must(t, vfs.RemoveAll(left, "data/t-0"))
+	l, _ = open(t, left, Config{})
+	commitBatches(t, l, 3, "restored")
+	must(t, errors.Join(l.Close(), ReplayJournal(left, "data", discard)))
+	names, _ := left.ReadDir("data")
+	if found, err := Inspect(left, "data/t-0", nil); err != nil || found.End != 3 || len(found.Damaged) > 0 || !strings.Contains(fmt.Sprint(names), ".damaged") {
+		t.Errorf("%+v, %v, beside %v", found, err, names)
+	}
+}
+
+func TestBackgroundRollDoesNotSyncInAppend(t *testing.T) {
+	var mu sync.Mutex
+	syncs := 0
+	l, _ := open(t, vfs.WithFaults(vfs.NewMem(nil), func(op vfs.Op) error {
+		mu.Lock()
+		defer mu.Unlock()
+		if op.Kind == vfs.OpSync || op.Kind == vfs.OpSyncDir {
+			syncs++
+		}
+		return nil
+	}), Config{SegmentBytes: 100, BackgroundRolls: true})
+	l.rolls.manual = true
+	commitBatches(t, l, 1, "a")
+	syncs = 0
+	commitBatches(t, l, 1, "b")
+	if sealed := len(l.view.Load().sealed); sealed != 1 || syncs != 2 {
+		t.Errorf("%d rolls took %d syncs, want one each for the new segment and its directory", sealed, syncs)
+	}
+}
+
+// A producer's last batch is in a segment whose roll a crash interrupted, and which is then deleted.
+func TestProducersSurviveAnUnfinishedRoll(t *testing.T) {
+	k := newKeyedLog(t, 1)
+	k.cfg.BackgroundRolls, k.l.rolls.manual = true, true
+	must(t, k.l.SetConfig(k.cfg))
+	for len(k.l.view.Load().sealed) == 0 {
+		k.write(1)
+	}
+	_, err := k.l.Sync()
+	must(t, err)
+	want := len(k.l.Producers())
+	left := k.fs.CrashClone(newRand(1), vfs.Crash{})
+	l, _ := open(t, left, k.cfg)
+	must(t, l.SetLogStart(l.view.Load().active.base, now))
+	l, _ = open(t, left.CrashClone(newRand(1), vfs.Crash{}), k.cfg)
+	if got := len(l.Producers()); got != want || want < 2 {
+		t.Errorf("%d producers, want %d", got, want)
+	}
+}
