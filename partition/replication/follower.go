@@ -13,6 +13,7 @@ type Position struct {
 	Key        state.TopicIDPartition
 	Epoch      id.LeaderEpoch // the current leader epoch
 	Offset     id.Offset      // everything below is on the follower's disk; -1: it has no log
+	Received   id.Offset      // unless 0, it has unsynced records up to here, and wants only later ones
 	LogStart   id.Offset
 	Tail       Tail           // sent until the leader has compared it
 	LastEpoch  id.LeaderEpoch // of the record before Offset

@@ -30,7 +30,17 @@ func nextBackoff(last time.Duration) time.Duration { return min(max(2*last, minB
 // the failover that made it fail.
 func extraBackoffs(partitions int) int { return min(partitions/2000, 4) }
 
-// fetcher replicates from one leader on one goroutine: fetch, append, sync, fetch. Each fetch acknowledges what is synced.
+const (
+	// overlapBytes is the size of a response after which the next fetch overlaps the sync. The leader
+	// probably has more then; after a small one, the extra request would only delay the acknowledgement.
+	overlapBytes = 512 << 10
+	// maxOverlaps is how many fetches in a row may overlap. The leader counts a follower as caught up
+	// only when a fetch acknowledges all of the previous response.
+	maxOverlaps = 3
+)
+
+// fetcher replicates from one leader on one goroutine: fetch, append, sync, fetch. Each fetch
+// acknowledges what is synced.
 type fetcher[S Sink] struct {
 	env    *env.Env
 	cfg    Config[S]
@@ -50,6 +60,7 @@ type fetcher[S Sink] struct {
 	inSession    bool
 	members      map[state.TopicIDPartition]*partition[S] // that the source may have in the session
 	largestBatch int
+	overlaps     int // consecutive fetches, including the next, that overlap a sync
 }
 
 type partition[S Sink] struct {
@@ -57,6 +68,7 @@ type partition[S Sink] struct {
 	requested atomic.Bool          // fetches may extend the leader's lease on it
 	confirmed bool                 // the source knows pos
 	pos       replication.Position // in the last request that named it
+	syncLater bool                 // its last append is synced during the next fetch
 	notBefore time.Time
 	backoff   time.Duration
 }
@@ -113,8 +125,19 @@ func (f *fetcher[S]) fetch(ctx context.Context) error {
 	r := f.collect()
 	again := slices.Concat(r.unfollowed, r.current) // unless the source confirms them
 	defer func() { f.dirty.Add(again...) }()
-	f.sync(r.current) // a former leader may have unsynced records
+	var now, later []*partition[S]
+	for _, p := range r.current {
+		if p.syncLater = p.syncLater && !r.Full; p.syncLater {
+			later = append(later, p)
+		} else {
+			now = append(now, p) // a former leader may have unsynced records
+		}
+	}
+	f.sync(now)
 	f.build(r)
+	if len(later) > 0 {
+		defer f.syncDuring(r, later)()
+	}
 	if len(f.members) == 0 {
 		again = r.current
 		f.sleep(ctx, r.nextDue)
@@ -186,6 +209,20 @@ func (f *fetcher[S]) sync(parts []*partition[S]) {
 	f.cfg.Sync(sinks)
 }
 
+// syncDuring starts to sync partitions beside a round. wait ends it, and schedules their acknowledgement.
+func (f *fetcher[S]) syncDuring(r *round[S], parts []*partition[S]) (wait func()) {
+	r.MaxWait = 0
+	for _, p := range parts {
+		p.syncLater = false
+	}
+	var syncing sync.WaitGroup
+	syncing.Go(func() { f.sync(parts) })
+	return func() {
+		syncing.Wait()
+		f.dirty.Add(parts...)
+	}
+}
+
 // build fills the request with what the source does not know yet.
 func (f *fetcher[S]) build(r *round[S]) {
 	if r.Full {
@@ -226,7 +263,9 @@ func (f *fetcher[S]) position(p *partition[S], now time.Time, boot time.Duration
 	if now.Before(p.notBefore) {
 		return pos, false
 	}
-	if pos, ok = p.sink.Position(f.leader, int32(maxBytes)); !ok {
+	pos, ok = p.sink.Position(f.leader, int32(maxBytes))
+	// The leader checks only synced records for divergence, so it must have sent the others itself.
+	if !ok || pos.Received > 0 && (!p.syncLater || pos.Epoch != p.pos.Epoch || pos.Generation != p.pos.Generation) {
 		p.backOff() // its role is changing
 		return pos, false
 	}
@@ -243,7 +282,7 @@ func (f *fetcher[S]) remove(r *round[S], p *partition[S]) {
 	}
 }
 
-// apply makes all appends, then syncs them together. It returns the partitions of the response.
+// apply makes all appends, which the next round syncs together. It returns the partitions of the response.
 func (f *fetcher[S]) apply(responses []replication.Response) (parts []*partition[S]) {
 	type result struct {
 		res   *replication.Response
@@ -251,17 +290,23 @@ func (f *fetcher[S]) apply(responses []replication.Response) (parts []*partition
 		err   error
 	}
 	var results []*result
+	size := 0
 	for i := range responses {
 		if p := f.members[responses[i].Key]; p != nil {
 			parts, results = append(parts, p), append(results, &result{res: &responses[i]})
+			size += len(responses[i].Records)
 		}
 	}
 	task.OnDisk(results, 1, func(it *result) { // a segment roll or a truncation syncs
 		p := f.members[it.res.Key]
 		it.wrote, it.err = p.sink.ApplyFetch(p.pos, it.res)
 	})
+	if f.overlaps++; size < overlapBytes || f.overlaps > maxOverlaps || f.env.View().Level() < state.Release03Level {
+		f.overlaps = 0
+	}
 	for i, it := range results {
 		p := parts[i]
+		p.syncLater = f.overlaps > 0 && it.wrote && it.err == nil && p.sink.NeedsSync()
 		if it.wrote && p.sink.Throttled() {
 			f.cfg.Throttle.Record(len(it.res.Records))
 		}
@@ -272,6 +317,5 @@ func (f *fetcher[S]) apply(responses []replication.Response) (parts []*partition
 		p.backOff()
 		f.env.Log.Debug("replica fetch rejected", slog.Any("replica", p.sink), slog.Int("leader", int(f.leader)), slog.Int("epoch", int(p.pos.Epoch)), slog.Any("error", it.err))
 	}
-	f.sync(parts)
 	return parts
 }

@@ -1,8 +1,8 @@
 // Package fetcher copies partitions from a Source to Sinks. It owns the fetch loop, backoff and
 // throttling; what a response means is up to the Sink.
 //
-// A Pool is safe for concurrent use and runs one goroutine per leader. Sinks are synced before
-// their next position is sent, because a fetch acknowledges everything below its offset.
+// A Pool is safe for concurrent use and runs one goroutine per leader. A fetch acknowledges
+// everything below its offset, so that offset covers only synced records.
 package fetcher
 
 import (
@@ -25,7 +25,7 @@ type Sink interface {
 	Position(leader id.BrokerID, maxBytes int32) (replication.Position, bool)
 	// ApplyFetch applies the response to a position, and must not retain its records. After an error the partition backs off.
 	ApplyFetch(replication.Position, *replication.Response) (wrote bool, err error)
-	// NeedsSync reports whether Config.Sync must run before the next Position.
+	// NeedsSync reports whether Position lags behind the appends until Config.Sync has run.
 	NeedsSync() bool
 	Throttled() bool
 	LargestBatch() int

@@ -153,6 +153,9 @@ func addPosition(req *kmsg.FetchRequest, topics map[id.TopicID]int, a *replicati
 	if a.Fit {
 		part.UnknownTags.Set(tagFit, nil)
 	}
+	if a.Received > 0 {
+		setNumber(&part.UnknownTags, tagReceived, int64(a.Received))
+	}
 	if a.Tail.End > 0 {
 		setNumber(&part.UnknownTags, tagTail, int64(a.Tail.Sum))
 	}
@@ -171,7 +174,7 @@ func readPosition(topic id.TopicID, part *kmsg.FetchRequestTopicPartition) repli
 	pos := replication.Position{
 		Key:   state.TopicIDPartition{Topic: topic, Partition: part.Partition},
 		Epoch: id.LeaderEpoch(part.CurrentLeaderEpoch), Offset: id.Offset(part.FetchOffset), LastEpoch: id.LeaderEpoch(part.LastFetchedEpoch),
-		LogStart: id.Offset(part.LogStartOffset), MaxBytes: part.PartitionMaxBytes,
+		LogStart: id.Offset(part.LogStartOffset), MaxBytes: part.PartitionMaxBytes, Received: id.Offset(max(readNumber(&part.UnknownTags, tagReceived), 0)),
 		Leave: hasTag(&part.UnknownTags, tagLeave), Fit: hasTag(&part.UnknownTags, tagFit),
 	}
 	if sum := readNumber(&part.UnknownTags, tagTail); sum >= 0 {

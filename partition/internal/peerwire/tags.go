@@ -48,6 +48,9 @@ const tagReplacedBy = 10006
 // tagTail is a tag of a partition in the request, in the first fetches of a leader epoch: 8 bytes of the checksum of the follower's last batch (log.Tail).
 const tagTail = 10007
 
+// tagReceived (request partition) is Position.Received in 8 bytes. It needs state.Release03Level.
+const tagReceived = 10009
+
 // setNumber omits a negative number.
 func setNumber(tags *kmsg.Tags, tag uint32, n int64) {
 	if n >= 0 {

@@ -23,6 +23,9 @@ func (r *Replica) Position(leader id.BrokerID, maxBytes int32) (replication.Posi
 		return replication.Position{}, false
 	}
 	pos := r.positionLocked(r.syncedEnd(r.s.log), !r.s.compared)
+	if end := r.s.log.LogEnd(); end > pos.Offset {
+		pos.Received = end
+	}
 	pos.Limit(maxBytes, replication.Health{DiskFull: r.Dir.Full() != nil, WriteFailed: r.writeFailedLocked(), DeleteFailed: r.s.startRefused,
 		Incomplete: r.s.corruptFrom >= 0 || r.s.lostBelow > 0})
 	return pos, true
@@ -67,7 +70,7 @@ func (r *Replica) ApplyFetch(pos replication.Position, part *replication.Respons
 	case role != Following || stale:
 		return false, nil
 	}
-	own := replication.FollowerLog{Start: l.LogStart(), End: l.LogEnd(), FetchOffset: pos.Offset, Electable: electable, OnlyCopy: r.mayBeOnlyCopy(l)}
+	own := replication.FollowerLog{Start: l.LogStart(), End: l.LogEnd(), FetchOffset: max(pos.Offset, pos.Received), Electable: electable, OnlyCopy: r.mayBeOnlyCopy(l)}
 	own.OpenTransactions = own.End < part.DeletesFrom && len(l.OpenTransactions()) > 0
 	if part.Diverging.Epoch >= 0 {
 		own.EpochEnd, own.ReplacedBy = replication.EpochEnd(l.EndOffsetForEpoch(part.Diverging.Epoch)), l.ReplacedBy()

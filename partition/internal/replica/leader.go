@@ -122,12 +122,12 @@ func (r *Replica) ReadForFollower(f *FollowerFetch, pos *replication.Position, o
 	if slowed {
 		*delay = r.copyOut.Delay(r.env.Clock.Boot())
 	}
-	if pos.Offset < l.LogEnd() && pos.MaxBytes > 0 && (left > 0 || first) && !(slowed && *delay > 0) {
+	if next := max(pos.Offset, pos.Received); next < l.LogEnd() && pos.MaxBytes > 0 && (left > 0 || first) && !(slowed && *delay > 0) {
 		limit := min(left, int(pos.MaxBytes))
 		if slowed {
 			limit = r.copyOut.Limit(limit)
 		}
-		if out.Records, err = l.Read(log.Fetch{Offset: pos.Offset, MaxBytes: limit, UpTo: log.All, MinOneBatch: first, Buffer: f.Arena.Buffer}); err != nil {
+		if out.Records, err = l.Read(log.Fetch{Offset: next, MaxBytes: limit, UpTo: log.All, MinOneBatch: first, Buffer: f.Arena.Buffer}); err != nil {
 			return false, r.CheckError("replica fetch", l, err)
 		}
 		if size := len(out.Records); size > max(peerwire.MaxBatchBytes, limit) { // written by an earlier build; it would fail the whole response
