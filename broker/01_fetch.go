@@ -3,6 +3,7 @@ package broker
 import (
 	"context"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -88,6 +89,7 @@ func (h *partitionHandlers) fetchNamed(ctx context.Context, c *call, req *kmsg.F
 			refused++
 			continue
 		}
+		fr.Items = slices.Grow(fr.Items, len(req.Topics[i].Partitions))
 		for j := range req.Topics[i].Partitions {
 			p := &req.Topics[i].Partitions[j]
 			fr.Items = append(fr.Items, partition.FetchItem{
@@ -108,6 +110,7 @@ func (h *partitionHandlers) fetchNamed(ctx context.Context, c *call, req *kmsg.F
 		return resp
 	}
 	asked := fr.Items
+	resp.files = make([]*partition.Stretch, 0, len(asked))
 	leaders := leaderHints{view: h.deps.Views.View(), self: h.cfg.ID, listener: c.listener}
 	acls = h.aclChecker(c)                                // ACLs may have changed during the long poll
 	throttled = throttled || h.throttle.fetchThrottled(c) // and other connections may have used up the quota
@@ -115,6 +118,7 @@ func (h *partitionHandlers) fetchNamed(ctx context.Context, c *call, req *kmsg.F
 		forbidden := acls.refusesFetch(names[i])
 		t := kmsg.NewFetchResponseTopic()
 		t.Topic, t.TopicID = req.Topics[i].Topic, req.Topics[i].TopicID
+		t.Partitions = slices.Grow(t.Partitions, len(req.Topics[i].Partitions))
 		for j := range req.Topics[i].Partitions {
 			p := &req.Topics[i].Partitions[j]
 			r := partition.FetchResult{HighWatermark: -1, LastStable: -1, LogStart: -1}

@@ -53,7 +53,13 @@ type fetchSession struct {
 	epoch int32 // of the next request
 	used  time.Time
 	parts []*cachedPartition // in the order in which they are read
-	held  int                // bytes of memory
+	index map[sessionKey]*cachedPartition
+	held  int // bytes of memory
+}
+
+type sessionKey struct {
+	topic     topicKey
+	partition int32
 }
 
 // cachedPartition holds a session partition's fetch parameters and the offsets last sent.
@@ -168,34 +174,29 @@ func (fs *fetchSessions) dropLocked(s *fetchSession) {
 
 // update applies the request's added, changed and forgotten partitions.
 func (s *fetchSession) update(req *kmsg.FetchRequest) {
-	type key struct {
-		topic     topicKey
-		partition int32
-	}
 	if len(req.Topics) == 0 && len(req.ForgottenTopics) == 0 {
 		return
 	}
-	known := make(map[key]*cachedPartition, len(s.parts))
-	for _, p := range s.parts {
-		known[key{p.topic, p.ask.Partition}] = p
+	if s.index == nil {
+		s.index = map[sessionKey]*cachedPartition{}
 	}
 	for i := range req.Topics {
 		t := &req.Topics[i]
 		topic := topicKey{name: t.Topic, id: t.TopicID}
 		for _, ask := range t.Partitions {
-			if p := known[key{topic, ask.Partition}]; p != nil {
+			if p := s.index[sessionKey{topic, ask.Partition}]; p != nil {
 				p.ask = ask
 				continue
 			}
 			p := &cachedPartition{topic: topic, ask: ask, hw: -1, start: -1}
-			s.parts = append(s.parts, p)
+			s.parts, s.index[sessionKey{topic, ask.Partition}] = append(s.parts, p), p
 			s.held += p.size()
 		}
 	}
 	gone := map[*cachedPartition]bool{}
 	for _, t := range req.ForgottenTopics {
 		for _, n := range t.Partitions {
-			if p := known[key{topicKey{name: t.Topic, id: t.TopicID}, n}]; p != nil && !gone[p] {
+			if p := s.index[sessionKey{topicKey{name: t.Topic, id: t.TopicID}, n}]; p != nil && !gone[p] {
 				gone[p] = true
 				s.held -= p.size()
 			}
@@ -203,20 +204,25 @@ func (s *fetchSession) update(req *kmsg.FetchRequest) {
 	}
 	if len(gone) > 0 {
 		s.parts = slices.DeleteFunc(s.parts, func(p *cachedPartition) bool { return gone[p] })
+		s.index = make(map[sessionKey]*cachedPartition, len(s.parts)) // a map does not shrink
+		for _, p := range s.parts {
+			s.index[sessionKey{p.topic, p.ask.Partition}] = p
+		}
 	}
 }
 
 // topics returns all partitions in read order, grouping adjacent ones of the same topic.
 func (s *fetchSession) topics() (all []kmsg.FetchRequestTopic) {
 	var last topicKey
-	for _, p := range s.parts {
+	asks := make([]kmsg.FetchRequestTopicPartition, len(s.parts))
+	for i, p := range s.parts {
 		if len(all) == 0 || last != p.topic {
 			t := kmsg.NewFetchRequestTopic()
 			t.Topic, t.TopicID, last = p.topic.name, p.topic.id, p.topic
 			all = append(all, t)
 		}
 		t := &all[len(all)-1]
-		t.Partitions = append(t.Partitions, p.ask)
+		asks[i], t.Partitions = p.ask, asks[i-len(t.Partitions):i+1:i+1]
 	}
 	return all
 }
@@ -227,25 +233,15 @@ func (fs *fetchSessions) end(s *fetchSession, full bool, resp *fetchResponse) {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
 	resp.SessionID = s.id
-	type key struct {
-		topic     topicKey
-		partition int32
-	}
-	parts := make(map[key]*cachedPartition, len(s.parts))
-	for _, p := range s.parts {
-		p.sent = false
-		parts[key{p.topic, p.ask.Partition}] = p
-	}
-	topics, files, next, moved := resp.Topics[:0], resp.files[:0], 0, false
+	topics, files, next := resp.Topics[:0], resp.files[:0], 0
 	for _, t := range resp.Topics {
 		reported := t.Partitions[:0]
 		for _, r := range t.Partitions {
 			file := resp.files[next]
 			next++
 			news := full
-			if p := parts[key{topicKey{name: t.Topic, id: t.TopicID}, r.Partition}]; p != nil {
+			if p := s.index[sessionKey{topicKey{name: t.Topic, id: t.TopicID}, r.Partition}]; p != nil {
 				p.sent = file != nil || len(r.RecordBatches) > 0
-				moved = moved || p.sent
 				news = news || p.sent || r.ErrorCode != 0 || r.PreferredReadReplica >= 0 || r.HighWatermark != p.hw || r.LogStartOffset != p.start
 				if p.hw, p.start = r.HighWatermark, r.LogStartOffset; r.ErrorCode != 0 {
 					p.hw = -1 // resend the partition once the error clears
@@ -260,15 +256,12 @@ func (fs *fetchSessions) end(s *fetchSession, full bool, resp *fetchResponse) {
 		}
 	}
 	resp.Topics, resp.files = topics, files
-	if moved {
-		slices.SortStableFunc(s.parts, func(a, b *cachedPartition) int {
-			switch {
-			case a.sent == b.sent:
-				return 0
-			case b.sent:
-				return -1
-			}
-			return 1
-		})
-	}
+	var sent []*cachedPartition
+	s.parts = slices.DeleteFunc(s.parts, func(p *cachedPartition) bool {
+		if p.sent {
+			sent = append(sent, p)
+		}
+		return p.sent
+	})
+	s.parts = append(s.parts, sent...)
 }

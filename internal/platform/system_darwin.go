@@ -8,9 +8,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// On macOS this clock includes sleep. So does CLOCK_MONOTONIC, but it may step backwards
+// readBootClock uses a clock that includes sleep. So does CLOCK_MONOTONIC, but it may step backwards
 // (erlang/otp issue 5554).
-const bootClock = unix.CLOCK_MONOTONIC_RAW
+func readBootClock(ts *unix.Timespec) error { return unix.ClockGettime(unix.CLOCK_MONOTONIC_RAW, ts) }
 
 // datasync uses F_FULLFSYNC because fsync on macOS does not flush the device's cache. Network
 // volumes support only fsync.

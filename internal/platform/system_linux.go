@@ -4,11 +4,18 @@ import (
 	"errors"
 	"os/exec"
 	"syscall"
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 )
 
-const bootClock = unix.CLOCK_BOOTTIME
+// readBootClock bypasses the scheduler, because the call never blocks and runs for every partition read.
+func readBootClock(ts *unix.Timespec) error {
+	if _, _, errno := unix.RawSyscall(unix.SYS_CLOCK_GETTIME, unix.CLOCK_BOOTTIME, uintptr(unsafe.Pointer(ts)), 0); errno != 0 {
+		return errno
+	}
+	return nil
+}
 
 func datasync(fd uintptr) error {
 	return ignoringEINTR(func() error { return unix.Fdatasync(int(fd)) })

@@ -19,8 +19,8 @@ const Brokers = true
 // Boot returns the time since boot, including suspend.
 func Boot() time.Duration {
 	var ts unix.Timespec
-	if err := unix.ClockGettime(bootClock, &ts); err != nil {
-		panic("the clock that counts since the machine's start: " + err.Error())
+	if err := readBootClock(&ts); err != nil {
+		panic("read the boot clock: " + err.Error())
 	}
 	return time.Duration(ts.Nano())
 }

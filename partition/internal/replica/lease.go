@@ -43,7 +43,11 @@ func (r *Replica) leaseLocked(now time.Duration) (wait time.Duration, err error)
 	if from := r.s.lead.lease.ServesFrom(); now < from {
 		return from - now, fmt.Errorf("%w: %s is waiting for the previous leader's lease to expire", errcode.ErrOffsetNotAvailable, r)
 	}
-	if _, may := r.s.lead.lease.MayServe(now, r.env.Lease(), r.membersLocked()); !may {
+	broker := r.env.Lease()
+	if _, held := broker.Held(now); held { // saves listing the followers for each partition of each fetch
+		return 0, nil
+	}
+	if _, may := r.s.lead.lease.MayServe(now, broker, r.membersLocked()); !may {
 		return 0, fmt.Errorf("%w: %s: the broker lease has expired and followers have not fetched recently", errcode.ErrNotLeader, r)
 	}
 	return 0, nil
