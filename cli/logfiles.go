@@ -78,7 +78,7 @@ func (a *app) logVerify() *cobra.Command {
 		Example: "  barnabas log verify /var/lib/barnabas",
 		RunE: func(cmd *cobra.Command, paths []string) error {
 			var all []logCheck
-			bad := 0
+			bad, fsys := 0, log.WithJournals(vfs.OS())
 			for _, p := range paths {
 				dirs, err := logDirs(p)
 				if err != nil {
@@ -88,7 +88,7 @@ func (a *app) logVerify() *cobra.Command {
 					if err := cmd.Context().Err(); err != nil {
 						return err
 					}
-					got, err := log.Inspect(vfs.OS(), d, nil)
+					got, err := log.Inspect(fsys, d, nil)
 					if err != nil {
 						return err
 					}
@@ -148,7 +148,7 @@ func (a *app) logDump() *cobra.Command {
 				return usagef("%s contains %d partitions: specify one, such as %s", args[0], len(dirs), dirs[0])
 			}
 			codecs, left := record.NewCodecs(0), count
-			got, err := log.Inspect(vfs.OS(), dirs[0], func(segment id.Offset, at int64, b record.Batch) error {
+			got, err := log.Inspect(log.WithJournals(vfs.OS()), dirs[0], func(segment id.Offset, at int64, b record.Batch) error {
 				if err := cmd.Context().Err(); err != nil {
 					return err
 				}

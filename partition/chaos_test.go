@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -364,7 +363,7 @@ func TestNothingIsAcknowledgedAfterPowerLoss(t *testing.T) {
 	b := c.brokers[2]
 	lost := make(chan *vfs.Mem, 1)
 	power := func(op vfs.Op) error { // like broker.crash, just before the sync
-		if op.Kind == vfs.OpSync && strings.HasPrefix(op.Name, "data/t-0/") && strings.HasSuffix(op.Name, ".log") && b.up.Swap(false) {
+		if syncsRecords(op) && b.up.Swap(false) {
 			lost <- b.disk.CrashClone(rand.New(rand.NewPCG(1, 1)), vfs.Crash{})
 		}
 		return nil

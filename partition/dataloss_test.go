@@ -356,10 +356,11 @@ func testPowerLossWhileRefetching(t *testing.T, rng *rand.Rand) {
 		must(t, errors.Join(f.Truncate(0), f.Sync(), f.Close()))
 	}
 	lost := make(chan *vfs.Mem, 1)
-	left := 1 + rng.IntN(batches)
+	var left atomic.Int32
+	left.Store(int32(1 + rng.IntN(batches)))
 	fault := func(op vfs.Op) error {
-		if op.Kind == vfs.OpSync && strings.HasPrefix(op.Name, "data/t-0") && filepath.Ext(op.Name) == ".log" {
-			if left--; left == 0 {
+		if syncsRecords(op) {
+			if left.Add(-1) == 0 {
 				lost <- b.disk.CrashClone(rng, vfs.Crash{Keep: 0.8, Torn: true})
 				b.unreachable.Store(id.BrokerID(1), true) // later writes must not be acknowledged
 			}

@@ -107,6 +107,9 @@ func (m *Manager) Run(ctx context.Context) error {
 	for _, loop := range []func(context.Context){m.reconcile, m.housekeep, m.purge, m.checkpointEnds, m.watchDisks, m.shedLeadership, m.moves.Run} {
 		m.env.Go(loop)
 	}
+	for _, d := range m.dirs.All {
+		m.env.Go(d.MaintainJournal)
+	}
 	m.env.Go(func(ctx context.Context) { m.jobs.Retain(ctx, m.cfg.RetentionCheck) })
 	if !m.cfg.Cleaner.Off {
 		m.env.Go(func(ctx context.Context) { m.jobs.Clean(ctx, m.cleaner) })
@@ -121,6 +124,7 @@ func (m *Manager) Run(ctx context.Context) error {
 	m.env.Wait()
 	m.replicas.StopServing() // again, for replicas that the reconciler was still opening
 	close(m.silent)
+	m.dirs.StopJournals()
 	m.synced.Store(m.replicas.CloseLogs())
 	if err := errors.Join(m.replicas.Checkpoint(m.replicas.All()), m.dirs.Close()); err != nil {
 		m.env.Log.Warn("failed to checkpoint log end offsets at shutdown", slog.Any("error", err))

@@ -213,7 +213,8 @@ func TestReadBelowMinISR(t *testing.T) {
 	})
 }
 
-// Every write but the first rolls a segment of each partition, which takes the followers many syncs.
+// Every write but the first rolls a segment of each partition. No acknowledgement waits for the
+// many syncs of a roll.
 func TestSlowSyncsKeepTheISR(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const partitions = 20
@@ -225,7 +226,7 @@ func TestSlowSyncsKeepTheISR(t *testing.T) {
 		}
 		time.Sleep(5 * time.Second)
 		slow := func(op vfs.Op) error {
-			if (op.Kind == vfs.OpSync || op.Kind == vfs.OpSyncDir) && strings.HasPrefix(op.Name, "data/t-") {
+			if syncsRecords(op) || (op.Kind == vfs.OpSync || op.Kind == vfs.OpSyncDir) && strings.HasPrefix(op.Name, "data/t-") {
 				time.Sleep(2 * time.Second)
 			}
 			return nil
@@ -238,7 +239,7 @@ func TestSlowSyncsKeepTheISR(t *testing.T) {
 			var writes sync.WaitGroup
 			for p := range int32(partitions) {
 				writes.Go(func() {
-					if err := c.brokers[1].produce("t", p, -1, 2*time.Minute, batchOf(t, "a")).Err; err != nil {
+					if err := c.brokers[1].produce("t", p, -1, 15*time.Second, batchOf(t, "a")).Err; err != nil {
 						t.Error(err)
 					}
 				})

@@ -11,6 +11,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/partition/internal/replica"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 // syncfs reports a writeback error only once, possibly to a round that began before the failed
@@ -18,7 +19,7 @@ import (
 func TestVolumeSyncErrorFallsBackToFileSyncs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const partitions = 3 * replica.VolumeSyncThreshold
-		c := newCluster(t, 1, Config{})
+		c := newClusterAt(t, state.Release02Level, 1, Config{}) // no journal, so that small appends need the sync
 		assignments, items := make([][]int32, partitions), make([]AppendItem, partitions)
 		for p := range partitions {
 			assignments[p] = []int32{1}

@@ -94,7 +94,7 @@ func sameBytes(dirs []string, end id.Offset, rotten bool) error {
 	var first []byte
 	for _, dir := range dirs {
 		sum, next := sha256.New(), id.Offset(0)
-		_, err := log.Inspect(vfs.OS(), dir, func(_ id.Offset, _ int64, b record.Batch) error {
+		_, err := log.Inspect(log.WithJournals(vfs.OS()), dir, func(_ id.Offset, _ int64, b record.Batch) error {
 			if next < end && b.BaseOffset() == next {
 				if rotten {
 					b.Assign(next, 0)

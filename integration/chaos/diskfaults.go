@@ -63,7 +63,7 @@ func (x *injector) awaitRedundancy() {
 
 // repaired returns nil if the replica is free of corruption or has been deleted.
 func repaired(dir string) error {
-	found, err := log.Inspect(vfs.OS(), dir, nil)
+	found, err := log.Inspect(log.WithJournals(vfs.OS()), dir, nil)
 	if _, gone := os.Stat(dir); gone != nil {
 		return nil
 	}

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
 	"math/rand/v2"
 	"os"
@@ -16,8 +17,10 @@ import (
 	"github.com/barnabas-mq/barnabas/cluster"
 	"github.com/barnabas-mq/barnabas/cluster/trust"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
+	"github.com/barnabas-mq/barnabas/partition/log"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -159,6 +162,11 @@ func (r *rollbackRun) offer(ctx context.Context) (*rollbackOffer, error) {
 	port := h.rollbackPeers(view, &r.report.Findings)
 	if err := r.report.Findings.Err(); err != nil {
 		return nil, err
+	}
+	for _, d := range h.disks {
+		if err := log.ReplayJournal(vfs.OS(), d.data(partitionsDir), slog.Default()); err != nil {
+			return nil, fmt.Errorf("%w; repair the disk or free space on it, then repeat the rollback", err)
+		}
 	}
 	replicas, err := h.localReplicas(view)
 	if err != nil {

@@ -12,6 +12,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/partition/internal/env"
 	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
+	"github.com/barnabas-mq/barnabas/partition/internal/journal"
 	"github.com/barnabas-mq/barnabas/partition/log"
 )
 
@@ -33,6 +34,8 @@ type Dir struct {
 	synced       atomic.Bool // syncfs has run, and no log that this process wrote to was closed since
 	syncing      sync.Mutex  // serializes volume syncs, which report an error only once
 	noVolumeSync atomic.Bool // volume is unusable: a sync failed, or the disk may have been remounted
+
+	journal *journal.Journal
 
 	deleteFailed atomic.Bool
 	deleting     sync.Mutex // held while files are removed
@@ -56,7 +59,7 @@ type lostDisk struct {
 // ErrOffline is in the error of each replica in a lost directory.
 var ErrOffline = errors.New("log directory is offline")
 
-// open makes the directory and ends interrupted deletions.
+// open makes the directory, replays its journal and ends interrupted deletions.
 func (d *Dir) open() error {
 	if err := vfs.EnsureDir(d.env.FS, d.Path); err != nil {
 		return err
@@ -67,6 +70,9 @@ func (d *Dir) open() error {
 	}
 	var err error
 	if d.volume, err = vfs.OpenVolume(d.env.FS, d.Path); err != nil && !errors.Is(err, vfs.ErrNoVolume) {
+		return err
+	}
+	if err := d.journal.Replay(); err != nil {
 		return err
 	}
 	d.closed = log.ReadClosed(d.env.FS, d.Path)
@@ -83,14 +89,7 @@ func (d *Dir) open() error {
 // cache. If it returns false, each log must be synced when opened.
 func (d *Dir) syncAtStartup() bool {
 	d.startupSync.Do(func() {
-		if d.volume == nil {
-			return
-		}
-		err := d.volume.Sync()
-		d.synced.Store(err == nil)
-		if err != nil {
-			d.env.Log.Warn("file system sync failed", slog.String("directory", d.Path), slog.Any("error", err))
-		}
+		d.synced.Store(d.SyncVolume())
 	})
 	return d.synced.Load()
 }
@@ -130,7 +129,7 @@ func (d *Dir) checkHealth(now time.Duration) {
 	switch {
 	case d.Number == 0 || lost != nil && (lost.final || now-lost.tried < d.env.RetryFailed):
 	case lost != nil:
-		if err := d.probeWrite(); err != nil && !IsFull(err) {
+		if err := d.probeWrite(); err != nil && !IsFull(err) || d.journal.Replay() != nil {
 			d.lost.Store(&lostDisk{why: lost.why, tried: now})
 			return
 		}
@@ -158,7 +157,9 @@ func (d *Dir) probeWrite() error {
 var probeData = make([]byte, 1<<20)
 
 // SyncVolume syncs the whole file system. If it returns false, each log must be synced separately.
-func (d *Dir) SyncVolume() bool {
+func (d *Dir) SyncVolume() bool { return d.journal.SyncVolume() }
+
+func (d *Dir) syncVolume() bool {
 	d.syncing.Lock()
 	defer d.syncing.Unlock()
 	if d.volume == nil || d.noVolumeSync.Load() {

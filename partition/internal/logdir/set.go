@@ -15,6 +15,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/partition/internal/env"
+	"github.com/barnabas-mq/barnabas/partition/internal/journal"
 	"github.com/barnabas-mq/barnabas/partition/log"
 	"github.com/barnabas-mq/barnabas/partition/replication"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -37,11 +38,13 @@ type Set struct {
 	placing sync.Mutex
 }
 
-// NewSet does not access the disk.
+// NewSet wraps e.FS in the directories' journals. It does not access the disk.
 func NewSet(e *env.Env, paths []string) *Set {
 	s := &Set{env: e}
 	for i, path := range paths {
-		s.All = append(s.All, &Dir{env: e, events: &s.Events, Path: path, Number: i})
+		d := &Dir{env: e, events: &s.Events, Path: path, Number: i}
+		d.journal = journal.New(e.FS, filepath.Clean(path), e.Log, d.syncVolume)
+		s.All, e.FS = append(s.All, d), d.journal
 	}
 	return s
 }
@@ -59,6 +62,7 @@ func (s *Set) Check() {
 // Close releases the directories and the checkpoint.
 func (s *Set) Close() error {
 	for _, d := range s.All {
+		d.journal.Close()
 		d.closed.Close() // if startup did not finish
 		if d.volume != nil {
 			_ = d.volume.Close() // it was only read

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
+	"github.com/barnabas-mq/barnabas/partition/internal/journal"
 	"github.com/barnabas-mq/barnabas/partition/internal/logdir"
 	"github.com/barnabas-mq/barnabas/partition/internal/task"
 	"github.com/barnabas-mq/barnabas/partition/log"
@@ -30,12 +31,45 @@ func (r *Replica) requestSync() {
 	}
 }
 
-// VolumeSyncThreshold is the number of dirty logs at which one syncfs is cheaper than syncing each:
-// every file sync costs a journal commit and waits for the others.
-const VolumeSyncThreshold = 32
+// VolumeSyncThreshold is the number of dirty logs at which one syncfs is cheaper than syncing each.
+const VolumeSyncThreshold = journal.VolumeSyncThreshold
 
 // SyncAll syncs replicas of one Set and waits for all of them.
 func SyncAll(rs []*Replica) {
+	var rounds []func()
+	var direct []*Replica
+	journaled := map[*logdir.Dir][]*Replica{}
+	for _, r := range rs {
+		if l := r.currentLog(); l != nil && l.Journaled() {
+			journaled[r.Dir] = append(journaled[r.Dir], r)
+		} else {
+			direct = append(direct, r)
+		}
+	}
+	for _, rs := range journaled {
+		rounds = append(rounds, func() { commitJournaled(rs) })
+	}
+	if len(direct) > 0 {
+		rounds = append(rounds, func() { syncFiles(direct) })
+	}
+	task.InParallel(rounds, len(rounds), func(round func()) { round() })
+}
+
+// commitJournaled syncs replicas of one directory with one commit of its journal. Syncing them in
+// turn would instead commit again for each that was appended to meanwhile.
+func commitJournaled(rs []*Replica) {
+	d := rs[0].Dir
+	syncFiles(syncTogether(rs, (*log.Log).Journaled, d.CommitJournal))
+}
+
+func (r *Replica) currentLog() *log.Log {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.s.log
+}
+
+// syncFiles syncs the replicas' segments, or the whole file system where that is cheaper.
+func syncFiles(rs []*Replica) {
 	if len(rs) == 0 {
 		return
 	}
@@ -50,7 +84,7 @@ func SyncAll(rs []*Replica) {
 		task.InParallel(slices.Collect(maps.Keys(on)), len(on), func(d *logdir.Dir) {
 			rest := on[d]
 			if len(rest) >= VolumeSyncThreshold {
-				rest = syncTogether(d, rest)
+				rest = syncTogether(rest, func(*log.Log) bool { return true }, d.SyncVolume)
 			}
 			mu.Lock()
 			defer mu.Unlock()
@@ -60,21 +94,19 @@ func SyncAll(rs []*Replica) {
 	task.OnDisk(rs, workers, func(r *Replica) { _ = r.sync() })
 }
 
-// syncTogether syncs d's file system and returns the replicas that still need their own sync. After
-// the first error that is always all of them, so that the error reaches the affected log, even one
-// written after the round began.
-func syncTogether(d *logdir.Dir, rs []*Replica) (rest []*Replica) {
+// syncTogether calls sync once for all logs that it covers, and returns the replicas that still need
+// their own. After an error that is all of them, so that the error reaches the affected log.
+func syncTogether(rs []*Replica, covers func(*log.Log) bool, sync func() bool) (rest []*Replica) {
 	logs, marks := make([]*log.Log, len(rs)), make([]log.Mark, len(rs))
 	for i, r := range rs {
-		r.mu.Lock()
-		logs[i] = r.s.log
-		r.mu.Unlock()
-		if logs[i] != nil {
-			marks[i] = logs[i].Mark()
+		if l := r.currentLog(); l != nil {
+			if marks[i] = l.Mark(); covers(l) { // in this order: an append may intervene
+				logs[i] = l
+			}
 		}
 	}
 	start := time.Now()
-	if !d.SyncVolume() {
+	if !sync() {
 		return rs
 	}
 	rs[0].ObserveSync(time.Since(start))
@@ -92,9 +124,7 @@ func syncTogether(d *logdir.Dir, rs []*Replica) (rest []*Replica) {
 
 // sync syncs the log and advances the high watermark. An I/O error fails the replica.
 func (r *Replica) sync() error {
-	r.mu.Lock()
-	l := r.s.log
-	r.mu.Unlock()
+	l := r.currentLog()
 	if l == nil {
 		return errcode.ErrNotLeader
 	}
