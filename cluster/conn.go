@@ -9,6 +9,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -51,7 +52,13 @@ type batch struct {
 }
 
 func (b *batch) add(head []byte, payload [][]byte) {
-	b.scratch = append(b.scratch, head...)
+	copied := len(head)
+	for _, p := range payload {
+		if len(p) < copyBelow {
+			copied += len(p)
+		}
+	}
+	b.scratch = append(slices.Grow(b.scratch, copied), head...)
 	b.bytes += len(head)
 	for _, p := range payload {
 		b.bytes += len(p)
