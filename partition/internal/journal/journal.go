@@ -19,6 +19,7 @@ package journal
 
 import (
 	"log/slog"
+	"runtime"
 	"sync"
 
 	"github.com/barnabas-mq/barnabas/internal/vfs"
@@ -28,7 +29,7 @@ import (
 const (
 	// maxAppend is the largest append in bytes that is cheaper to write twice than to sync.
 	maxAppend = 128 << 10
-	// maxFrame bounds the memory of uncommitted entries. Further appends bypass the journal.
+	// maxFrame bounds the memory of uncommitted entries. A further append commits them first.
 	maxFrame = 2 << 20
 )
 
@@ -84,9 +85,11 @@ func (j *Journal) addLocked(s *segment, position int64, data []byte) bool {
 		return false
 	}
 	j.appended.Notify()
-	size := len(j.open.bytes) + len(data)
+	for j.accepting && len(j.open.bytes)+len(data) > maxFrame {
+		_ = j.commitLocked(j.open.number) // an error clears accepting
+	}
 	// The extra quarter is for the time until the checkpoint has switched files.
-	if !j.accepting || s.err != nil || size > maxFrame || j.active.end > j.fileBytes+j.fileBytes/4 {
+	if !j.accepting || s.err != nil || j.active.end > j.fileBytes+j.fileBytes/4 {
 		return false
 	}
 	r := j.runLocked(s.dir, s.path)
@@ -105,6 +108,7 @@ func (j *Journal) addLocked(s *segment, position int64, data []byte) bool {
 // Commit makes the appends durable that Covers has confirmed. If it returns false, each segment must
 // be synced separately.
 func (j *Journal) Commit() bool {
+	runtime.Gosched() // appends that are ready to run join this frame
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return j.err == nil && j.commitLocked(j.lastEntry) == nil

@@ -165,6 +165,20 @@ func TestLargeAppendsAreWrittenOnce(t *testing.T) {
 	}
 }
 
+func TestFullFrameIsCommitted(t *testing.T) {
+	d, data := newDisk(t), strings.Repeat("x", maxAppend)
+	must(t, d.Start(4*maxFrame))
+	f, appends := d.create(0), maxFrame/maxAppend+2
+	for range appends {
+		must(t, appendTo(f, data))
+	}
+	if !Covers(f) || len(d.open.bytes) > maxFrame {
+		t.Fatalf("covered: %t, with %d bytes in memory", Covers(f), len(d.open.bytes))
+	}
+	must(t, f.Sync())
+	wantContent(t, d.cutPower().replay(), 0, strings.Repeat(data, appends))
+}
+
 func TestStopLeavesNoJournal(t *testing.T) {
 	d := newDisk(t)
 	d.commit(d.create(0), "a")

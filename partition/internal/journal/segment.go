@@ -72,9 +72,9 @@ func (s *segment) WriteAt(p []byte, position int64) (int, error) {
 	j := s.j
 	j.mu.Lock()
 	defer j.mu.Unlock()
+	journaled := j.addLocked(s, position, p) // may unlock
 	j.tick++
-	s.size, s.changed = size+int64(n), j.tick
-	if !j.addLocked(s, position, p) {
+	if s.size, s.changed = size+int64(n), j.tick; !journaled {
 		s.bypassed = j.tick
 	}
 	return n, nil
