@@ -22,6 +22,8 @@ CORE_PACKAGES := ./integration/clients ./integration/groups ./integration/chaos
 CORE_TOOLS := kafka-0.8.2.2 classes kafka-4.4 kcat
 # Under -short, rapid runs a fifth of its checks and half of its steps. This restores its defaults.
 FULL_PROPERTIES := RAPID_CHECKS=$(or $(RAPID_CHECKS),500) RAPID_STEPS=$(or $(RAPID_STEPS),60)
+# These repeat one sequential workload thousands of times, which takes minutes with the race detector.
+EXHAUSTIVE := ^(TestDiskFaultsAtEachMoment|TestJournaledLogSurvivesAFaultAtEachStep)$$
 # The unit tests that `make test` skipped, as arguments of go test.
 DEFERRED := bin/test/deferred
 # -count=1: Go's test cache does not see changes to a broker that runs as a process. `make lint` runs vet.
@@ -84,7 +86,8 @@ test: ## run the unit tests, real old and new clients on three nodes, and a shor
 	@tools/fetch.sh --optional $(CORE_TOOLS)
 	$(GO) build -ldflags '-s -w' -o bin/test/barnabas ./cmd/barnabas
 	$(GO) build -ldflags '-s -w' -tags chaos -o bin/test/barnabas-chaos ./cmd/barnabas
-	$(FULL_PROPERTIES) $(if $(EVERYTHING),CGO_ENABLED=1) $(GO) run ./tools/gotest -defer=$(DEFERRED) -count=1 -vet=off -short $(if $(EVERYTHING),-race) -timeout 50m -p 4 $(UNIT)
+	$(FULL_PROPERTIES) $(if $(EVERYTHING),CGO_ENABLED=1) $(GO) run ./tools/gotest -defer=$(DEFERRED) -count=1 -vet=off -short $(if $(EVERYTHING),-race -skip '$(EXHAUSTIVE)') -timeout 50m -p 4 $(UNIT)
+	$(if $(EVERYTHING),$(GOTEST) -run '$(EXHAUSTIVE)' ./partition/log)
 	$(GO) test -vet=off -run '^$$' $(CORE_PACKAGES) >/dev/null
 	$(GOTEST) -timeout 15m -p 3 -parallel 1 -run '$(CORE_TESTS)' $(CORE_PACKAGES)
 
