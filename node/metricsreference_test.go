@@ -19,7 +19,7 @@ import (
 	"github.com/barnabas-mq/barnabas/node/internal/metrics"
 )
 
-// metricTypes lists the metrics that are neither gauges nor counters, whose names end in _total. TestMetricsOfTheDocuments compares the
+// metricTypes lists the metrics that are neither gauges nor counters, whose names end in _total. TestDocumentedMetricsExist compares the
 // types on the page with a real scrape.
 var metricTypes = map[string]string{
 	"barnabas_request_seconds":       "histogram",
