@@ -17,6 +17,7 @@ var alterShareGroupOffsetsAPI = deduplicated(register(91, 0, (*handlers).alterSh
 	}, func(p *kmsg.AlterShareGroupOffsetsRequestTopicPartition) int32 { return p.Partition })
 })
 
+// The request needs READ on the group. A topic without READ fails only its own partitions.
 var alterShareGroupOffsetsRule = both(topLevel(func(a *aclChecker, r *kmsg.AlterShareGroupOffsetsRequest) int16 {
 	return a.refuses(permission{acl.Read, acl.Group, r.GroupID})
 }),
@@ -68,7 +69,8 @@ func (h *groupHandlers) alterShareGroupOffsets(ctx context.Context, _ *call, req
 	return resp
 }
 
-// setShareOffsets executes cmd on the group coordinator.
+// setShareOffsets executes cmd on the group coordinator. It fails if the group ID is invalid, this
+// broker is not the coordinator, or the metadata would exceed max.metadata.bytes.
 func (h *groupHandlers) setShareOffsets(ctx context.Context, cmd *statepb.SetShareOffsets) (*statepb.Result, *fault) {
 	if code := h.refuseGroup(h.deps.Views.View(), cmd.Group, 1); code != 0 {
 		return nil, &fault{code: code}

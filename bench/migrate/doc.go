@@ -1,2 +1,3 @@
-// Package migrate compares the downtime of an adoption with that of a restart of Kafka. Run it with `make bench-migrate`.
+// Package migrate compares the downtime of an in-place migration from Kafka with that of a restart
+// of Kafka. Run it with `make bench-migrate`.
 package migrate

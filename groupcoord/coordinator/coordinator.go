@@ -10,6 +10,11 @@
 //	describe.go       DescribeGroups and ListGroups
 //	offset_expiry.go  offset retention
 //
+// A ZooKeeper-based ("old" or "legacy") consumer claims a partition by creating its owner znode.
+// Such consumers rebalance in generations: published member lists, each complete once no more
+// claims are expected. A gate (state.Gate) is a safeguard that delays ("holds"), rejects or drops
+// their requests, and can be disabled per group.
+//
 // A group has at most one put, a proposed update of its metadata row, in flight. A Coordinator
 // lasts for one Raft term and is called from one goroutine; see core.Coordinator.
 package coordinator

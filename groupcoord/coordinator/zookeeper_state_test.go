@@ -12,7 +12,16 @@ import (
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// Tests of the rules for ZooKeeper-based consumers that the metadata state machine enforces by itself.
+// These tests cover the rules for ZooKeeper-based consumers that the metadata state machine
+// enforces without the coordinator.
+//
+// twoMembers sets up group g, with members a and b on host 10.0.0.1, and topic t. In scripts:
+//
+//	claim a of=t/0                       session a creates the owner znode of partition 0 of t
+//	delete a of=t/0                      a deletes that znode, which releases the partition
+//	write a of=t/0 offset=9              a commits by writing the offset znode
+//	commit k of=t/0 offset=9 by=ID@HOST  a client sends OffsetCommit without a member ID
+//	gates g off=commit                   disables only the named gate
 
 // owner creates an owner znode, which is persistent if session is "".
 func (p *zkScript) owner(session, of, data string) {
@@ -65,7 +74,7 @@ func (p *zkScript) reserved() string {
 }
 
 // Below feature level 7, an expired member's partitions are reserved until they are released or the
-// same consumer claims them again.
+// same consumer claims them again. Other sessions cannot claim a reserved partition.
 func TestWhatIsReserved(t *testing.T) {
 	p := twoMembersAt(t, state.Release02Level)
 	p.topic("u", 1)
@@ -144,7 +153,8 @@ func TestReservationsOfTwoGroups(t *testing.T) {
 	}
 }
 
-// A claim lifts only the stored fetch fence of the same group, member and partition.
+// A fetch fence blocks one connection from fetching a partition. A claim removes only the fence of
+// the same group, member and partition.
 func TestWhichFenceIsLifted(t *testing.T) {
 	p := twoMembers(t)
 	p.topic("u", 1)
@@ -168,7 +178,8 @@ func TestWhichFenceIsLifted(t *testing.T) {
 }
 
 // A former owner's offset write is dropped only if another client has committed since the current
-// owner's claim.
+// owner's claim. In each case, a claims and releases t/0, the listed steps run, and a writes offset
+// 7. A final offset of 9 means that this write was dropped.
 func TestWhichWriteIsLate(t *testing.T) {
 	for _, c := range []struct {
 		name, off string
@@ -195,7 +206,8 @@ func TestWhichWriteIsLate(t *testing.T) {
 	}
 }
 
-// The same applies to an OffsetCommit without a member ID from a host other than the owner's.
+// The same applies to an OffsetCommit without a member ID from a host other than the owner's. In
+// each case, the listed steps run and then that host commits offset 7.
 func TestWhichCommitIsLate(t *testing.T) {
 	const owner, other = "by=c@10.0.0.1", "by=c@10.0.0.2"
 	for _, c := range []struct {
@@ -264,7 +276,9 @@ func TestOffsetWriteToKafkaMembersPartition(t *testing.T) {
 	writes("8", "9")
 }
 
-// An offset read waits only for another owner that is about to release the partition.
+// An offset read waits only for another owner that is about to release the partition. Here c
+// joins, so a must release t/0. A reader without a ZooKeeper session ("") waits only until the new
+// generation is complete.
 func TestWhichReadWaits(t *testing.T) {
 	p := twoMembers(t)
 	p.execAll("claim a of=t/0", "session c", "register c")
@@ -298,7 +312,9 @@ func TestWhichReadWaits(t *testing.T) {
 }
 
 // Whether a release is expected depends on the owner's library, the time of its claim and the
-// barrier gate.
+// barrier gate, which enables generations. In the table, as is the registration data, which
+// identifies the library, and node is the name of the owner znode ("": a persistent one, created by
+// a tool). The steps in does run after a third member has joined.
 func TestWhenAReleaseIsExpected(t *testing.T) {
 	const kafkaNode = `{"version":1,"subscription":{"t": 1},"pattern":"white_list","timestamp":"1"}`
 	for _, c := range []struct {

@@ -1,7 +1,7 @@
 // Package config turns the keys of Kafka's server.properties into the typed configuration of one
 // barnabas node.
 //
-// cmd/barnabas merges the file, the environment and flags, in rising precedence, into one map.
+// Package configload merges the file, the environment and flags, in rising precedence, into one map.
 // Parse validates it against the key table in keys.go and returns a Config, or Faults with every
 // error at once. An unsupported setting that affects security or retention is an error too. Any
 // other key that is ignored or clamped is returned as a Note.

@@ -23,7 +23,8 @@
 // Missing heartbeats prove nothing if the leader itself was paused, which restarts the timeouts, or
 // is unreachable (see Controller.Deaf).
 //
-// A Controller is not safe for concurrent use. Every now is the local CLOCK_BOOTTIME.
+// A Controller is not safe for concurrent use. Parameters named now are readings of the local
+// CLOCK_BOOTTIME.
 package controller
 
 import (

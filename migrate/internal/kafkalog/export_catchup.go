@@ -17,10 +17,14 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
-// chunkBytes is the size at which a Chunk ends.
+// A follower may be behind its leader when the cluster stops for a rollback. Its export then
+// fetches the missing batches, in Chunks, from the leader's StoppedLog.
+
+// chunkBytes is the target size of a Chunk. The last batch may exceed it.
 const chunkBytes = 4 << 20
 
-// Place is where a Chunk begins. Position is a byte in Segment at or before the batch with Offset.
+// Place is where a Chunk begins. Segment is a segment's base offset, and Position a byte position
+// in that segment, at or before the batch that contains Offset.
 type Place struct {
 	Offset, Segment id.Offset
 	Position        int64
@@ -33,14 +37,16 @@ type Chunk struct {
 	Next    Place
 }
 
-// StoppedLog is a replica of a stopped node.
+// StoppedLog is a replica's log on a stopped barnabas node. The embedded Position holds its offset
+// range and leader epochs.
 type StoppedLog struct {
 	Position
 	dir   string
 	files map[id.Offset]string
 }
 
-// ReadStoppedLog reads only the newest segment.
+// ReadStoppedLog loads the offset range, leader epochs and segment names of the log in dir. It
+// normally scans only the newest segment.
 func ReadStoppedLog(dir string) (*StoppedLog, error) {
 	e, err := log.ReadExtent(vfs.OS(), dir)
 	return &StoppedLog{Position{e.Start, e.End, e.Epochs}, dir, e.Files}, err
@@ -58,7 +64,7 @@ func (l *StoppedLog) Chunk(from Place) (c Chunk, err error) {
 			c, err = l.chunkOf(s, from)
 		}
 	}
-	if corrupt, ok := errors.AsType[*CorruptError](err); ok { // its remedy is for Kafka's files
+	if corrupt, ok := errors.AsType[*CorruptError](err); ok { // its message advises on Kafka's files only
 		err = fmt.Errorf("%s is corrupt at byte %d: start barnabas so that it restores the segment from another replica", corrupt.Path, corrupt.Position)
 	}
 	return c, err

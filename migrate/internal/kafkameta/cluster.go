@@ -1,8 +1,8 @@
 // Package kafkameta converts metadata between a Kafka cluster with ZooKeeper and barnabas's state.
 //
-// Parse reads the znodes and ReadShare the internal topics; Build makes the first state from both.
-// PlanRollback is the reverse. Only ReadShare and Rollback.Write do I/O, and equal input gives
-// equal output.
+// Parse reads the znodes. ReadShare reads one broker's part of the internal topics (a Share, which
+// is unrelated to share groups). Build makes the initial metadata state from both, and PlanRollback
+// is the reverse. Only ReadShare and Rollback.Write do I/O, and equal input gives equal output.
 package kafkameta
 
 import (

@@ -18,7 +18,8 @@ import (
 )
 
 const (
-	// methodRetention takes an index as methodApplied does, and returns []partition.RetentionPreview.
+	// methodRetention is an inter-node RPC. The callee waits until it has applied the Raft index in
+	// the 8-byte payload, and returns []partition.RetentionPreview.
 	methodRetention = "partition.retention"
 	previewTimeout  = 15 * time.Second
 )

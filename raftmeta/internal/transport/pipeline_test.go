@@ -15,15 +15,16 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/internal/rafttest"
 )
 
-// wire is a pipeline whose responses the test controls.
+// wire is a fake of the library's pipeline. It records requests, and the test supplies responses.
 type wire struct {
 	mu      sync.Mutex
 	sent    []*raft.AppendEntriesRequest
 	refuse  error
-	hold    chan struct{} // nil: sends at once
+	hold    chan struct{} // if not nil, sends block until it is closed
 	answers chan raft.AppendFuture
 }
 
+// answered is the completed future of request q.
 type answered struct {
 	raft.AppendFuture
 	q *raft.AppendEntriesRequest
@@ -50,7 +51,7 @@ func (w *wire) AppendEntries(q *raft.AppendEntriesRequest, _ *raft.AppendEntries
 func (w *wire) Consumer() <-chan raft.AppendFuture { return w.answers }
 func (w *wire) Close() error                       { return nil }
 
-// spans says what was sent, as "after+entries".
+// spans lists the requests sent so far. "7+2" is a request with two entries after index 7.
 func (w *wire) spans() (s []string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -75,24 +76,27 @@ func aheadTest(t *testing.T) {
 	w := &wire{answers: make(chan raft.AppendFuture)}
 	b := newPipeline(w, anyTerm)
 	defer func() { rafttest.Must(t, b.Close()) }()
-	next := 0 // of what was sent, to be answered
+	next := 0 // index in w.sent of the oldest request without a response
 	answer := func() {
 		w.answers <- answered{q: w.sent[next]}
 		next++
 		synctest.Wait()
 	}
+	// asks issues a request as Raft does, once the leader has stored the entries.
 	asks := func(q *raft.AppendEntriesRequest) {
 		t.Helper()
 		_, err := b.AppendEntries(q, new(raft.AppendEntriesResponse))
 		rafttest.Must(t, err)
 		synctest.Wait()
 	}
+	// sent checks which requests are in flight.
 	sent := func(what string, want ...string) {
 		t.Helper()
 		if got := w.spans(); !slices.Equal(got[len(got)-len(want):], want) || len(got)-next > len(want) {
 			t.Fatalf("%s: sent %v with %d answers, want %v unanswered", what, got, next, want)
 		}
 	}
+	// delivered checks which responses have reached Raft since its last call.
 	delivered := func(what string, want ...string) {
 		t.Helper()
 		var got []string
@@ -109,6 +113,7 @@ func aheadTest(t *testing.T) {
 			t.Fatalf("%s: Raft received %v, want %v", what, got, want)
 		}
 	}
+	// An entry is sent ahead only on an idle pipeline, as the next entry of the same term.
 	b.ahead(message(1, 7, 1))
 	sent("before raft has sent anything")
 	asks(message(1, 7, 1))
@@ -124,6 +129,7 @@ func aheadTest(t *testing.T) {
 	sent("the next", "8+1")
 	b.ahead(message(1, 9, 1))
 	sent("and no second one", "8+1")
+	// A response that arrives before Raft requests the entry is withheld until then.
 	answer()
 	delivered("of what raft has not asked for")
 	b.ahead(message(1, 9, 1))
@@ -134,6 +140,7 @@ func aheadTest(t *testing.T) {
 	asks(message(1, 8, 1))
 	sent("raft's own is not sent again")
 	delivered("the answer from before", "8+1")
+	// A response that arrives after Raft's request is delivered immediately.
 	b.ahead(message(1, 9, 1))
 	asks(message(1, 9, 1))
 	sent("once", "9+1")
@@ -141,13 +148,13 @@ func aheadTest(t *testing.T) {
 	answer()
 	delivered("the answer from after", "9+1")
 	b.ahead(message(1, 10, 1))
-	asks(message(1, 10, 2)) // two were written by then
+	asks(message(1, 10, 2)) // the leader has stored a second entry meanwhile
 	sent("with more than was sent ahead", "10+1", "10+2")
 	answer()
 	answer()
 	delivered("both", "10+1", "10+2")
 	b.ahead(message(1, 12, 1))
-	asks(message(1, 9, 1)) // raft goes back: no reason is known, and it must not matter
+	asks(message(1, 9, 1)) // Raft is not known to resend old entries here, but it must be safe
 	asks(message(1, 10, 3))
 	answer()
 	answer()
@@ -295,7 +302,9 @@ func TestNewestPipelineIsSentAhead(t *testing.T) {
 	newest("none, when both have", nil)
 }
 
-// Raft stops reading responses after a rejection, which blocks the library's own pipeline.
+// Raft stops reading responses after a rejection, which blocks the library's own pipeline. The
+// wrapper buffers responses to avoid that. The test also fails once the library no longer blocks,
+// because the buffer can then be removed.
 func TestRefusedPipelineDoesNotBlock(t *testing.T) {
 	t.Parallel()
 	leader, follower := tcpPair(t)

@@ -3,6 +3,9 @@
 // Every request reaches Raft through the filter in inbound.go. Every message that the library did not
 // produce is built in synthesized.go, next to its safety argument. Connections time out on lack of
 // progress (conn.go), and election timers run only while the node may campaign (election.go).
+//
+// A leader may send an entry "ahead": to followers while it is still writing the entry to its own
+// log, and so before Raft requests it. The response is withheld until Raft does (pipeline.go).
 package transport
 
 import (
