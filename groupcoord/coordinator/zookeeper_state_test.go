@@ -153,8 +153,8 @@ func TestReservationsOfTwoGroups(t *testing.T) {
 	}
 }
 
-// A fetch fence blocks one connection from fetching a partition. A claim removes only the fence of
-// the same group, member and partition.
+// Version 0.2.0 stored fetch fences, each barring a connection from a partition. A claim removes
+// only the fence of the same group, member and partition.
 func TestWhichFenceIsLifted(t *testing.T) {
 	p := twoMembers(t)
 	p.topic("u", 1)
