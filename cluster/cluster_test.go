@@ -92,7 +92,7 @@ func TestCallEchoesAllSizes(t *testing.T) {
 			t.Fatalf("%d bytes: %v", n, err)
 		}
 		if !bytes.Equal(in, out) {
-			t.Fatalf("%d bytes came back as %d other bytes", n, len(out))
+			t.Fatalf("sent %d bytes, and received %d that differ", n, len(out))
 		}
 	}
 	if _, err := a.Call(testCtx(t), ToDirectory("b"), "echo", make([]byte, MaxPayload+1)); !errors.Is(err, ErrTooLarge) || !NotSent(err) {
@@ -184,7 +184,7 @@ func TestDisconnectCancelsHandlersAndCallers(t *testing.T) {
 	b.OnPeerLost(func(p Peer) { lost <- p })
 	a.Stop()
 	if err := <-result; !errors.Is(err, ErrStopped) {
-		t.Fatalf("call of a stopped port: %v", err)
+		t.Fatalf("call from a stopped node: %v", err)
 	}
 	<-ended
 	if p := <-lost; p.Directory != "a" {
@@ -212,7 +212,7 @@ func TestProbeIsNoLostConnection(t *testing.T) {
 		t.Fatal(err)
 	}
 	a.Stop()
-	<-lost // of the call's connection
+	<-lost // the RPC connection
 	select {
 	case p := <-lost:
 		t.Fatal("lost another connection with", p.Directory)
@@ -302,11 +302,11 @@ func TestPeerLearnsRegistrationOnOpenConnection(t *testing.T) {
 // would otherwise reject every replica fetch on that connection as stale.
 func TestPeerLearnsRegistrationMadeDuringTheHandshake(t *testing.T) {
 	ctx := testCtx(t)
-	said, registered := make(chan struct{}), make(chan struct{})
+	helloSent, registered := make(chan struct{}), make(chan struct{})
 	a := start(t, "a", func(c *Config) {
 		c.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
 			nc, err := (&net.Dialer{}).DialContext(ctx, "tcp", addr)
-			return &lateWelcome{Conn: nc, said: said, goOn: registered}, err
+			return &lateWelcome{Conn: nc, helloSent: helloSent, resume: registered}, err
 		}
 	})
 	b := start(t, "b", nil)
@@ -316,7 +316,7 @@ func TestPeerLearnsRegistrationMadeDuringTheHandshake(t *testing.T) {
 	})
 	a.SetRegistration(3, 7)
 	go func() {
-		<-said
+		<-helloSent
 		a.SetRegistration(3, 25)
 		close(registered)
 	}()
@@ -325,17 +325,17 @@ func TestPeerLearnsRegistrationMadeDuringTheHandshake(t *testing.T) {
 	}
 }
 
-// lateWelcome holds the first read, which follows the hello, until goOn is closed.
+// lateWelcome blocks the first read, which follows the hello, until resume is closed.
 type lateWelcome struct {
 	net.Conn
-	once       sync.Once
-	said, goOn chan struct{}
+	once              sync.Once
+	helloSent, resume chan struct{}
 }
 
 func (l *lateWelcome) Read(b []byte) (int, error) {
 	l.once.Do(func() {
-		close(l.said)
-		<-l.goOn
+		close(l.helloSent)
+		<-l.resume
 	})
 	return l.Conn.Read(b)
 }
@@ -358,7 +358,7 @@ func TestGarbageIsRefusedAndTheNextPeerServed(t *testing.T) {
 		"magic wrong":    []byte("Cxxx\x01\x00\x00"),
 		"other protocol": hello(kindRPC, 9),
 		"hello cut":      good[:len(good)-3],
-		"raft untaken":   hello(kindRaft, protocolVersion),
+		"Raft, no layer": hello(kindRaft, protocolVersion),
 		"2 GB frame":     append(bytes.Clone(good), 0x7f, 0xff, 0xff, 0xff, 1, 0, 0, 0, 0, 0, 0, 0, 1),
 		"short frame":    append(bytes.Clone(good), 0, 0, 0, 1, 1, 0, 0, 0, 0, 0, 0, 0, 1),
 		"unknown frame":  append(bytes.Clone(good), 0, 0, 0, 9, 77, 0, 0, 0, 0, 0, 0, 0, 1),
@@ -533,7 +533,7 @@ func TestStreamLayerCarriesRaftStreams(t *testing.T) {
 	if _, err := a.AddressProvider().ServerAddr("q"); err == nil {
 		t.Fatal("address of an unknown directory")
 	}
-	b.StreamLayer().Close() // may be taken again
+	b.StreamLayer().Close() // a closed layer can be reopened
 	la.Close()
 }
 
@@ -632,12 +632,12 @@ func TestRefusedConnectionsDoNotFillTheLog(t *testing.T) {
 		if _, err := nc.Write([]byte{byte(0x80 | i)}); err != nil {
 			t.Fatal(err)
 		}
-		_, _ = io.ReadAll(nc) // until it is closed, after the line is written
+		_, _ = io.ReadAll(nc) // the node logs the rejection before it closes the connection
 		nc.Close()
 	}
-	most := loglimit.Burst + 1 + int(time.Since(begin)/loglimit.Every)
-	if n := strings.Count(text.String(), "connection refused"); n < 1 || n > most {
-		t.Errorf("%d bad connections wrote %d lines, %d are the most:\n%s", many, n, most, text.String())
+	maxLines := loglimit.Burst + 1 + int(time.Since(begin)/loglimit.Every)
+	if n := strings.Count(text.String(), "connection refused"); n < 1 || n > maxLines {
+		t.Errorf("%d bad connections logged %d lines, want 1 to %d:\n%s", many, n, maxLines, text.String())
 	}
 }
 
@@ -682,6 +682,6 @@ func TestConnectionFloodEvictsOnlyItsSource(t *testing.T) {
 		c.sockets[&remoteAddrConn{addr: net.TCPAddr{IP: net.IPv4(10, 0, 1, byte(i%8)), Port: i}}] = time.Unix(int64(i+1), 0)
 	}
 	if _, ok := c.sockets[node]; !ok || len(c.sockets) > maxHandshakes {
-		t.Errorf("the node has a place: %t, of %d", ok, len(c.sockets))
+		t.Errorf("member's handshake kept: %t; %d handshakes pending", ok, len(c.sockets))
 	}
 }

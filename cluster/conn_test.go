@@ -50,25 +50,25 @@ func expectFrames(t *testing.T, br *bufio.Reader, frames int, next map[uint32]ui
 		if err != nil {
 			t.Fatal(err)
 		}
-		who, n := uint32(f.call>>32), uint32(f.call)
-		if n != next[who] {
-			t.Fatalf("sender %d: frame %d, want %d", who, n, next[who])
+		sender, n := uint32(f.call>>32), uint32(f.call)
+		if n != next[sender] {
+			t.Fatalf("sender %d: frame %d, want %d", sender, n, next[sender])
 		}
-		next[who]++
+		next[sender]++
 		for i, b := range f.body {
-			if b != byte(who+n) {
-				t.Fatalf("sender %d: frame %d is broken at byte %d of %d", who, n, i, len(f.body))
+			if b != byte(sender+n) {
+				t.Fatalf("sender %d: frame %d is broken at byte %d of %d", sender, n, i, len(f.body))
 			}
 		}
 	}
 }
 
-func sendNumbered(ctx context.Context, c *conn, who, n uint32, size int) error {
+func sendNumbered(ctx context.Context, c *conn, sender, n uint32, size int) error {
 	p := make([]byte, size)
 	for i := range p {
-		p[i] = byte(who + n)
+		p[i] = byte(sender + n)
 	}
-	return c.enqueue(ctx, frameReply, uint64(who)<<32|uint64(n), nil, p)
+	return c.enqueue(ctx, frameReply, uint64(sender)<<32|uint64(n), nil, p)
 }
 
 // On an idle connection the caller writes directly, so no writer goroutine is needed.
@@ -77,7 +77,7 @@ func TestIdleConnectionIsWrittenByItsCaller(t *testing.T) {
 	br, next := bufio.NewReader(far), map[uint32]uint32{}
 	for n := range uint32(5) {
 		c.mu.Lock()
-		c.wrote = time.Time{} // as if it was long ago
+		c.wrote = time.Time{} // make the connection look idle
 		c.mu.Unlock()
 		if err := sendNumbered(testCtx(t), c, 1, n, 100); err != nil {
 			t.Fatal(err)
@@ -92,10 +92,10 @@ func TestIdleConnectionIsWrittenByItsCaller(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.mu.Lock()
-	waits := c.queued.bytes
+	queuedBytes := c.queued.bytes
 	c.wrote = time.Time{}
 	c.mu.Unlock()
-	if waits == 0 {
+	if queuedBytes == 0 {
 		t.Error("a frame on a busy connection was not left to the writer")
 	}
 	if err := sendNumbered(testCtx(t), c, 1, 6, 2*copyBelow); err != nil {
@@ -112,14 +112,14 @@ func TestFramesKeepTheirOrder(t *testing.T) {
 	const senders, each = 4, 400
 	ctx := testCtx(t)
 	var wg sync.WaitGroup
-	for who := range uint32(senders) {
+	for sender := range uint32(senders) {
 		wg.Go(func() {
 			for n := range uint32(each) {
 				size := rand.IntN(300)
 				if rand.IntN(40) == 0 {
 					size = 2 * copyBelow
 				}
-				if err := sendNumbered(ctx, c, who, n, size); err != nil {
+				if err := sendNumbered(ctx, c, sender, n, size); err != nil {
 					t.Error(err)
 					return
 				}
@@ -136,18 +136,18 @@ func TestFramesKeepTheirOrder(t *testing.T) {
 // A peer that stops reading blocks no caller. The writer goroutine completes a partial write.
 func TestSlowPeerDoesNotBlockCallers(t *testing.T) {
 	c, far := connPair(t, Config{MaxQueuedBytes: 64 << 10})
-	n, calm := uint32(0), func() {
+	n, markIdle := uint32(0), func() {
 		c.mu.Lock()
 		c.wrote = time.Time{}
 		c.mu.Unlock()
 	}
-	for parted := false; !parted; n++ {
-		calm()
+	for partialWrite := false; !partialWrite; n++ {
+		markIdle()
 		if err := sendNumbered(testCtx(t), c, 1, n, copyBelow-1); err != nil {
 			t.Fatal(err)
 		}
 		c.mu.Lock()
-		parted = c.partial != nil
+		partialWrite = c.partial != nil
 		c.mu.Unlock()
 	}
 	var err error
@@ -180,28 +180,28 @@ func TestWriteTimeoutAfterPartOfAFrame(t *testing.T) {
 // Either side may close the connection.
 func TestCloseDuringWritesFailsAllCallers(t *testing.T) {
 	for name, end := range map[string]func(*conn, *net.TCPConn){
-		"here":  func(c *conn, _ *net.TCPConn) { c.fail(ErrStopped) },
-		"there": func(_ *conn, far *net.TCPConn) { _ = far.SetLinger(0); _ = far.Close() },
+		"local close":  func(c *conn, _ *net.TCPConn) { c.fail(ErrStopped) },
+		"remote reset": func(_ *conn, far *net.TCPConn) { _ = far.SetLinger(0); _ = far.Close() },
 	} {
 		t.Run(name, func(t *testing.T) {
 			c, far := connPair(t, Config{})
 			c.startWriter(t)
 			begun := make(chan struct{})
 			errs, ctx := make(chan error), testCtx(t)
-			for who := range uint32(4) {
+			for sender := range uint32(4) {
 				go func() {
 					var err error
 					for n := uint32(0); err == nil; n++ {
-						if n == 50 && who == 0 {
+						if n == 50 && sender == 0 {
 							close(begun)
 						}
-						err = sendNumbered(ctx, c, who, n, 100)
+						err = sendNumbered(ctx, c, sender, n, 100)
 						time.Sleep(directWriteAfter)
 					}
 					errs <- err
 				}()
 			}
-			go func() { // until the end
+			go func() { // drain the connection
 				br := bufio.NewReader(far)
 				for {
 					if _, err := readFrame(br, maxFrame, false); err != nil {
@@ -229,7 +229,7 @@ func TestWrappedConnectionIsWrittenThrough(t *testing.T) {
 	cfg := Config{}.withDefaults()
 	w := newConn(t.Context(), noTCP{c.nc}, &cfg)
 	if w.raw != nil {
-		t.Fatal("what wraps a connection was passed over")
+		t.Fatal("raw writes would bypass the wrapper")
 	}
 	w.startWriter(t)
 	if err := sendNumbered(testCtx(t), w, 1, 0, 10); err != nil {
@@ -259,7 +259,7 @@ func slowLineCarriesLargePayloads(t *testing.T) {
 		time.Sleep(15 * time.Millisecond) // limits the bandwidth
 	}
 	if time.Since(begun) < cfg.WriteTimeout {
-		t.Error("it was not slow")
+		t.Error("the transfer was too fast to exercise WriteTimeout")
 	}
 	c.fail(ErrStopped)
 	<-done

@@ -23,7 +23,7 @@ func startGossip(t *testing.T, c *Cluster, seeds ...string) *Gossip {
 	return g
 }
 
-// until waits for a state of the peers.
+// until waits for g's peer list to satisfy ok.
 func until(t *testing.T, g *Gossip, what string, ok func([]Identity) bool) {
 	t.Helper()
 	deadline := time.After(testTimeout)
@@ -63,7 +63,7 @@ func TestGossipFindsEverybodyFromOneSeed(t *testing.T) {
 		t.Fatalf("%+v", p)
 	}
 	nodes[0].SetRegistration(7, 70)
-	until(t, gs[3], "news of n0", func(ps []Identity) bool { return ps[0].Broker == 7 && ps[0].Epoch == 70 })
+	until(t, gs[3], "n0's registration spreads", func(ps []Identity) bool { return ps[0].Broker == 7 && ps[0].Epoch == 70 })
 	if err := gs[2].Stop(); err != nil {
 		t.Fatal(err)
 	}
@@ -99,11 +99,11 @@ func TestGossipKeepsOtherClustersOut(t *testing.T) {
 	s := start(t, "s", func(c *Config) { c.ClusterID = "" }) // talks to both
 	ga, gs := startGossip(t, a), startGossip(t, s)
 	gOther := startGossip(t, o, s.Addr().String())
-	until(t, gOther, "stranger", func(ps []Identity) bool { return len(ps) == 1 })
+	until(t, gOther, "the node without a cluster ID is discovered", func(ps []Identity) bool { return len(ps) == 1 })
 	b := start(t, "b", nil)
 	gb := startGossip(t, b, s.Addr().String(), a.Addr().String())
-	until(t, gb, "own cluster and stranger", func(ps []Identity) bool { return len(ps) == 2 })
-	until(t, ga, "own cluster", func(ps []Identity) bool { return len(ps) >= 1 })
+	until(t, gb, "a and s are discovered", func(ps []Identity) bool { return len(ps) == 2 })
+	until(t, ga, "a discovers a peer", func(ps []Identity) bool { return len(ps) >= 1 })
 	for _, g := range []*Gossip{ga, gb} {
 		if peers, _ := g.Peers(); len(peers) > 0 && peers[len(peers)-1].Directory == "o" {
 			t.Errorf("a member of another cluster: %v", peers)
@@ -153,16 +153,16 @@ func TestGossipWriteToNeverBlocks(t *testing.T) {
 	select {
 	case <-done:
 	case <-time.After(testTimeout):
-		t.Error("blocked")
+		t.Error("WriteTo blocked")
 	}
 	if _, err := g.t.WriteTo(make([]byte, maxPacket+1), "127.0.0.1:1"); err == nil {
-		t.Error("a packet above the limit")
+		t.Error("an oversized packet was accepted")
 	}
 	if err := g.Stop(); err != nil {
 		t.Error(err)
 	}
 	if _, err := g.t.WriteTo(nil, "127.0.0.1:1"); err == nil {
-		t.Error("written after the stop")
+		t.Error("WriteTo succeeded after Stop")
 	}
 }
 
@@ -189,7 +189,7 @@ func TestGossipSkipsDepartedNodes(t *testing.T) {
 	c.SetAddress("removed", "127.0.0.1:2")
 	g := &Gossip{c: c, cfg: GossipConfig{Gone: func(d id.DirectoryID) bool { return d == "removed" }}}
 	if got := g.missing(); len(got) != 1 || got[0] != "127.0.0.1:1" {
-		t.Errorf("it dials %v", got)
+		t.Errorf("gossip would dial %v, want only the node that was not removed", got)
 	}
 }
 

@@ -27,16 +27,16 @@ func (c fakeClock) Boot() time.Duration { return time.Hour + time.Since(c.start)
 
 // fakeLeader connects a reporter directly to a collector.
 type fakeLeader struct {
-	mu       sync.Mutex
-	col      *Collector
-	down     bool
-	proofs   bool
-	grants   bool
-	answerIn time.Duration
-	heard    []Report
-	left     []id.BrokerID
-	changed  chan struct{}
-	leader   id.DirectoryID
+	mu            sync.Mutex
+	col           *Collector
+	down          bool
+	hasQuorum     bool // whether the leader can confirm its leadership
+	grants        bool // whether it grants leases
+	responseDelay time.Duration
+	received      []Report
+	left          []id.BrokerID
+	changed       chan struct{}
+	leader        id.DirectoryID
 }
 
 // manualClock advances only when set.
@@ -46,11 +46,11 @@ func (c *manualClock) Now() time.Time      { return time.Unix(0, 0) }
 func (c *manualClock) Boot() time.Duration { return c.now }
 
 func newFakeLeader(c clock.Clock) *fakeLeader {
-	f := &fakeLeader{proofs: true, grants: true, changed: make(chan struct{}), leader: "l"}
+	f := &fakeLeader{hasQuorum: true, grants: true, changed: make(chan struct{}), leader: "l"}
 	f.col = NewCollector(CollectorConfig{Clock: c, ClockMs: func() int64 { return 777 }, Prove: func(context.Context, id.DirectoryID, id.Term) (id.Term, error) {
 		f.mu.Lock()
 		defer f.mu.Unlock()
-		if !f.proofs {
+		if !f.hasQuorum {
 			return 0, errors.New("no quorum")
 		}
 		return 3, nil
@@ -61,7 +61,7 @@ func newFakeLeader(c clock.Clock) *fakeLeader {
 
 func (f *fakeLeader) Call(ctx context.Context, _ Target, method string, p []byte) ([]byte, error) {
 	f.mu.Lock()
-	down, wait := f.down, f.answerIn
+	down, wait := f.down, f.responseDelay
 	f.mu.Unlock()
 	if down {
 		return nil, ErrUnreachable
@@ -91,7 +91,7 @@ func (f *fakeLeader) Leader() (id.DirectoryID, <-chan struct{}) {
 func (f *fakeLeader) Heard(r *Report) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.heard = append(f.heard, *r)
+	f.received = append(f.received, *r)
 	return r.Epoch == 9
 }
 
@@ -138,28 +138,28 @@ func TestLeaseIsHeldWhileReportsAreAnswered(t *testing.T) {
 		held := func() bool { _, ok := r.Lease().Held(c.Boot()); return ok }
 		time.Sleep(10 * time.Second)
 		if !held() {
-			t.Fatal("not held")
+			t.Fatal("the lease is not held")
 		}
 		if ms, ok := r.ClusterClockMs(); !ok || ms < 777 || ms > 777+250 {
 			t.Fatal("cluster clock", ms, ok)
 		}
-		for name, cut := range map[string]func(*fakeLeader){
+		for name, injectFault := range map[string]func(*fakeLeader){
 			"leader down": func(f *fakeLeader) { f.down = true },
-			"no proof":    func(f *fakeLeader) { f.proofs = false },
+			"no quorum":   func(f *fakeLeader) { f.hasQuorum = false },
 			"not granted": func(f *fakeLeader) { f.grants = false },
 		} {
 			synctest.Wait() // no report is under way
 			last, _ := r.LastAcked()
-			f.set(cut)
+			f.set(injectFault)
 			time.Sleep(last + lease.Duration - c.Boot())
 			synctest.Wait()
 			if held() {
-				t.Errorf("%s: held %v after the last answered report was sent", name, lease.Duration)
+				t.Errorf("%s: lease still held %v after the last acknowledged report was sent", name, lease.Duration)
 			}
-			f.set(func(f *fakeLeader) { f.down, f.proofs, f.grants = false, true, true })
+			f.set(func(f *fakeLeader) { f.down, f.hasQuorum, f.grants = false, true, true })
 			time.Sleep(2 * lease.ReportEvery)
 			if !held() {
-				t.Errorf("%s: not held again", name)
+				t.Errorf("%s: lease not regained after the fault ended", name)
 			}
 		}
 	})
@@ -167,7 +167,7 @@ func TestLeaseIsHeldWhileReportsAreAnswered(t *testing.T) {
 
 func TestLateAnswersCountFromSending(t *testing.T) {
 	inBubble(t, func(t *testing.T, f *fakeLeader, r *Reporter, c fakeClock, _ *ReporterConfig) {
-		f.set(func(f *fakeLeader) { f.answerIn = time.Second })
+		f.set(func(f *fakeLeader) { f.responseDelay = time.Second })
 		time.Sleep(10 * time.Second)
 		last, _ := r.LastAcked()
 		if age := c.Boot() - last; age < time.Second || age > time.Second+2*lease.ReportEvery {
@@ -181,16 +181,16 @@ func TestNewLeaderGetsAReportImmediately(t *testing.T) {
 		time.Sleep(time.Second + lease.ReportEvery/2)
 		var before int
 		f.set(func(f *fakeLeader) {
-			before = len(f.heard)
+			before = len(f.received)
 			close(f.changed)
 			f.changed, f.leader = make(chan struct{}), "m"
 		})
 		synctest.Wait()
 		f.set(func(f *fakeLeader) {
-			if len(f.heard) != before+1 {
+			if len(f.received) != before+1 {
 				t.Error("no report at the change of leader")
 			}
-			if h := f.heard[0]; h.Broker != 4 || h.Epoch != 9 || h.Applied != 55 {
+			if h := f.received[0]; h.Broker != 4 || h.Epoch != 9 || h.Applied != 55 {
 				t.Errorf("%+v", h)
 			}
 		})
@@ -231,15 +231,15 @@ func TestSessionTouchesNeedConfirmedLeadership(t *testing.T) {
 			Sessions: func() ([]id.SessionID, map[id.SessionID]time.Duration, func()) {
 				return []id.SessionID{7, 8}, map[id.SessionID]time.Duration{9: time.Second}, func() { answered++ }
 			}})
-		if err := r.report(t.Context(), "l", 4, 9); err != nil || answered != 1 || !reflect.DeepEqual(f.heard[0].Sessions, []id.SessionID{7, 8}) ||
-			f.heard[0].Earlier[9] != time.Second {
-			t.Fatal(err, answered, f.heard)
+		if err := r.report(t.Context(), "l", 4, 9); err != nil || answered != 1 || !reflect.DeepEqual(f.received[0].Sessions, []id.SessionID{7, 8}) ||
+			f.received[0].Earlier[9] != time.Second {
+			t.Fatal(err, answered, f.received)
 		}
-		f.proofs = false
+		f.hasQuorum = false
 		if err := r.report(t.Context(), "l", 4, 9); CodeOf(err) != CodeNotLeader || answered != 1 {
 			t.Fatal(err, answered)
 		}
-		f.proofs = true
+		f.hasQuorum = true
 		if err := r.report(t.Context(), "l", 4, 8); CodeOf(err) != CodeRefusedReport || answered != 1 {
 			t.Fatal(err, answered)
 		}
@@ -256,11 +256,11 @@ func TestFetchRegistryConverges(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		c := &manualClock{now: time.Hour}
 		f := newFakeLeader(c)
-		type line struct {
+		type entry struct {
 			Fetch
 			last time.Duration
 		}
-		have := map[FetchKey]line{}
+		have := map[FetchKey]entry{}
 		var r *Reporter
 		r = NewReporter(ReporterConfig{Caller: f, Clock: c, Self: func() (id.BrokerID, id.BrokerEpoch) { return 4, 9 }, Leader: f.Leader,
 			Applied: func() id.Index { return 1 }, Fetches: func() (out []Fetch) {
@@ -277,7 +277,7 @@ func TestFetchRegistryConverges(t *testing.T) {
 			switch rapid.IntRange(0, 7).Draw(rt, "what") {
 			case 0, 1:
 				if !have[k].Closed {
-					have[k] = line{Fetch{Conn: k.Conn, ClientID: fmt.Sprint("c", k.Conn), Host: "a", TopicPartition: k.TopicPartition}, c.now}
+					have[k] = entry{Fetch{Conn: k.Conn, ClientID: fmt.Sprint("c", k.Conn), Host: "a", TopicPartition: k.TopicPartition}, c.now}
 				}
 			case 2:
 				delete(have, k)
@@ -291,9 +291,9 @@ func TestFetchRegistryConverges(t *testing.T) {
 			case 3:
 				_ = report()
 			case 4: // the answer is lost
-				f.proofs = false
+				f.hasQuorum = false
 				_ = report()
-				f.proofs = true
+				f.hasQuorum = true
 			case 5: // another term on the same node
 				f.col.Begin(3, f)
 			}
@@ -309,17 +309,17 @@ func TestFetchRegistryConverges(t *testing.T) {
 				n++
 				w, ok := have[FetchKey{x.Conn, x.TopicPartition}]
 				if !ok || w.ClientID != x.ClientID || w.Closed != x.Closed || w.End != x.End || x.Broker != 4 {
-					rt.Fatalf("the leader has %+v", x)
+					rt.Fatalf("the leader has a stale or wrong entry: %+v", x)
 				}
 				// An active consumer's latest fetches may not be reported yet.
 				exact := w.Closed || c.now-w.last > registryIdle
 				if late := w.last - x.Last; late < 0 || exact && late > 0 {
-					rt.Fatalf("the leader has %+v, its last fetch was at %v, it is %v", x, w.last, c.now)
+					rt.Fatalf("the leader has %+v, but the last fetch was at %v (now %v)", x, w.last, c.now)
 				}
 			}
 		}
 		if n != len(have) {
-			rt.Fatalf("the leader has %d lines, the broker %d", n, len(have))
+			rt.Fatalf("the leader has %d entries, the broker %d", n, len(have))
 		}
 	})
 }
@@ -329,25 +329,25 @@ func TestLargeRegistryIsReportedInParts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // fake time does not advance during encoding
 		c := &manualClock{now: time.Hour}
 		f := newFakeLeader(c)
-		var lines []Fetch
+		var entries []Fetch
 		for i := range 30_000 {
-			lines = append(lines, Fetch{Conn: uint64(i + 1), ClientID: strings.Repeat("x", 255), Host: "h", Closed: true, TopicPartition: id.TopicPartition{Topic: "t"}})
+			entries = append(entries, Fetch{Conn: uint64(i + 1), ClientID: strings.Repeat("x", 255), Host: "h", Closed: true, TopicPartition: id.TopicPartition{Topic: "t"}})
 		}
 		r := NewReporter(ReporterConfig{Caller: sizeLimitedCaller{t, f}, Clock: c, Self: func() (id.BrokerID, id.BrokerEpoch) { return 4, 9 }, Leader: f.Leader,
-			Applied: func() id.Index { return 1 }, Fetches: func() []Fetch { return lines }})
+			Applied: func() id.Index { return 1 }, Fetches: func() []Fetch { return entries }})
 		reports := 0
-		for told := 0; told < len(lines); reports++ {
+		for reported := 0; reported < len(entries); reports++ {
 			if err := r.report(t.Context(), "l", 4, 9); err != nil {
 				t.Fatal(err)
 			}
 			now := f.col.Fetching(id.TopicPartition{Topic: "t"})
-			if len(now) <= told {
-				t.Fatalf("%d lines of %d after report %d, as before it", told, len(lines), reports+1)
+			if len(now) <= reported {
+				t.Fatalf("no progress: still %d of %d entries after report %d", reported, len(entries), reports+1)
 			}
-			told = len(now)
+			reported = len(now)
 			for _, x := range now {
-				if x.Conn > uint64(told) {
-					t.Fatalf("row %d was reported out of order, among the first %d", x.Conn, told)
+				if x.Conn > uint64(reported) {
+					t.Fatalf("row %d was reported out of order, among the first %d", x.Conn, reported)
 				}
 			}
 			c.now += lease.ReportEvery
@@ -444,18 +444,18 @@ func TestVotesOnlyAfterAnAnswer(t *testing.T) {
 			time.Sleep(5*lease.ReportEvery + lease.ReportEvery/2)
 			f.mu.Lock()
 			defer f.mu.Unlock()
-			if votes.Load() < 4 || f.heard[0].Voted != 0 || f.heard[len(f.heard)-1].Voted != 3 {
-				t.Errorf("%d votes in %d answered reports, first %d, last %d", votes.Load(), len(f.heard), f.heard[0].Voted, f.heard[len(f.heard)-1].Voted)
+			if votes.Load() < 4 || f.received[0].Voted != 0 || f.received[len(f.received)-1].Voted != 3 {
+				t.Errorf("%d votes in %d answered reports, first %d, last %d", votes.Load(), len(f.received), f.received[0].Voted, f.received[len(f.received)-1].Voted)
 			}
 		}, func() {
-			f.set(func(f *fakeLeader) { f.answerIn = time.Hour }) // frozen
+			f.set(func(f *fakeLeader) { f.responseDelay = time.Hour }) // frozen
 			votes.Store(0)
 			time.Sleep(20 * lease.ReportEvery)
 			if votes.Load() > 1 {
 				t.Errorf("%d votes for a leader that does not answer", votes.Load())
 			}
 		}, func() {
-			f.set(func(f *fakeLeader) { f.answerIn = 0 })
+			f.set(func(f *fakeLeader) { f.responseDelay = 0 })
 			votes.Store(0)
 			time.Sleep(10 * lease.ReportEvery)
 			if votes.Load() < 5 {
@@ -474,20 +474,20 @@ func TestReportsToItselfAreRarer(t *testing.T) {
 		cfg := ReporterConfig{Caller: f, Clock: c, Directory: "l", Self: func() (id.BrokerID, id.BrokerEpoch) { return 4, 9 }, Leader: f.Leader,
 			Applied: func() id.Index { return 55 }}
 		count := func(d time.Duration) int {
-			f.set(func(f *fakeLeader) { f.heard = nil })
+			f.set(func(f *fakeLeader) { f.received = nil })
 			time.Sleep(d)
 			f.mu.Lock()
 			defer f.mu.Unlock()
-			return len(f.heard)
+			return len(f.received)
 		}
 		runReporter(f, cfg, func() {
 			if n := count(30 * lease.ReportEvery); n < 9 || n > 12 {
-				t.Errorf("%d reports to itself in 30 beats, want one of three", n)
+				t.Errorf("%d reports to itself in 30 intervals, want about 10", n)
 			}
 		}, func() {
-			f.set(func(f *fakeLeader) { f.proofs = false })
+			f.set(func(f *fakeLeader) { f.hasQuorum = false })
 			if n := count(30 * lease.ReportEvery); n < 25 {
-				t.Errorf("%d reports to itself in 30 beats without a proof, want one each", n)
+				t.Errorf("%d reports to itself in 30 intervals without a quorum, want about 30", n)
 			}
 		})
 	})

@@ -45,7 +45,7 @@ func signed(t testing.TB, a *trust.Authority, dir string, at time.Time) *trust.K
 }
 
 // rawExchange sends bytes to a node, over TLS if conf is set, and returns the full response.
-func rawExchange(t *testing.T, addr string, conf *tls.Config, say []byte) []byte {
+func rawExchange(t *testing.T, addr string, conf *tls.Config, payload []byte) []byte {
 	t.Helper()
 	nc, err := net.Dial("tcp", addr)
 	if err != nil {
@@ -56,10 +56,10 @@ func rawExchange(t *testing.T, addr string, conf *tls.Config, say []byte) []byte
 	if conf != nil {
 		nc = tls.Client(nc, conf)
 	}
-	_, _ = nc.Write(say) // it may be closed already
+	_, _ = nc.Write(payload) // it may be closed already
 	got, err := io.ReadAll(nc)
 	if err != nil && isTimeout(err) {
-		t.Fatal("it is neither answered nor closed")
+		t.Fatal("the node did not close the connection")
 	}
 	return got
 }
@@ -71,25 +71,25 @@ func TestUnauthenticatedPeersAreRejected(t *testing.T) {
 	for _, kind := range []byte{kindRaft, kindPacket, kindStream} {
 		newStreams(b, kind)
 	}
-	asked := make(chan string, 100)
-	b.HandleJoin(func(_ context.Context, question []byte) ([]byte, error) {
-		asked <- string(question)
-		if string(question) == "late" {
+	requested := make(chan string, 100)
+	b.HandleJoin(func(_ context.Context, request []byte) ([]byte, error) {
+		requested <- string(request)
+		if string(request) == "late" {
 			return nil, &Error{Code: CodeFirstOfRooms, Message: "the token has expired"}
 		}
 		return nil, trust.ErrToken
 	})
 	addr := b.Addr().String()
 	old := time.Now().Add(-2 * trust.Lifetime)
-	strangers := map[string]*tls.Config{
-		"in plain text":                          nil,
-		"without a certificate":                  (*trust.Keys)(nil).Client("a"),
-		"with another cluster's":                 signed(t, authority(t, "other"), "a", time.Now()).Client("a"),
-		"with one that its node has made":        trustBlank(t).Client("a"),
-		"with one that has expired, of nobody":   signed(t, authority(t, "secret"), "a", old).Client("a"),
-		"with that of another node (of c, as a)": signed(t, authority(t, "secret"), "c", time.Now()).Client("a"),
+	untrusted := map[string]*tls.Config{
+		"in plain text":                           nil,
+		"without a certificate":                   (*trust.Keys)(nil).Client("a"),
+		"with another CA's certificate":           signed(t, authority(t, "other"), "a", time.Now()).Client("a"),
+		"with a self-issued certificate":          trustBlank(t).Client("a"),
+		"with a non-member's expired certificate": signed(t, authority(t, "secret"), "a", old).Client("a"),
+		"with another node's certificate":         signed(t, authority(t, "secret"), "c", time.Now()).Client("a"),
 	}
-	for name, conf := range strangers {
+	for name, conf := range untrusted {
 		for _, kind := range []byte{kindRaft, kindRPC, kindPacket, kindStream, kindProbe} {
 			var hello bytes.Buffer
 			if err := writeHello(&hello, kind, "b", Identity{ClusterID: testCluster, Directory: "a", Incarnation: 5, Addr: "h:1"}); err != nil {
@@ -104,14 +104,14 @@ func TestUnauthenticatedPeersAreRejected(t *testing.T) {
 			}
 		}
 	}
-	question := func(s string) []byte { return append([]byte{kindJoin, 0, byte(len(s))}, s...) }
-	if got := rawExchange(t, addr, nil, question("plain")); len(got) > 0 || len(asked) > 0 {
-		t.Errorf("a join in plain text gets %q, and is asked %d times", got, len(asked))
+	request := func(s string) []byte { return append([]byte{kindJoin, 0, byte(len(s))}, s...) }
+	if got := rawExchange(t, addr, nil, request("plain")); len(got) > 0 || len(requested) > 0 {
+		t.Errorf("plaintext join: response %q, %d handler calls", got, len(requested))
 	}
-	if got := rawExchange(t, addr, strangers["without a certificate"], question("wrong")); len(got) > 0 || <-asked != "wrong" {
+	if got := rawExchange(t, addr, untrusted["without a certificate"], request("wrong")); len(got) > 0 || <-requested != "wrong" {
 		t.Errorf("a wrong token gets %q", got)
 	}
-	if got := rawExchange(t, addr, strangers["without a certificate"], question("late")); !strings.HasSuffix(string(got), "the token has expired") {
+	if got := rawExchange(t, addr, untrusted["without a certificate"], request("late")); !strings.HasSuffix(string(got), "the token has expired") {
 		t.Errorf("an expired token gets %q", got)
 	}
 }
@@ -128,7 +128,7 @@ func trustBlank(t *testing.T) *trust.Keys {
 // names. Other traffic would cause warnings on its peers.
 func TestAskToJoin(t *testing.T) {
 	b := start(t, "b", nil)
-	b.HandleJoin(func(_ context.Context, question []byte) ([]byte, error) { return append(question, '!'), nil })
+	b.HandleJoin(func(_ context.Context, request []byte) ([]byte, error) { return append(request, '!'), nil })
 	var dialed atomic.Int32
 	a := start(t, "a", func(c *Config) {
 		c.Keys, c.ClusterID, c.Closed = nil, "", true
@@ -138,7 +138,7 @@ func TestAskToJoin(t *testing.T) {
 		}
 	})
 	if _, err := a.Probe(testCtx(t), ToAddr(b.Addr().String())); err == nil || dialed.Load() > 0 {
-		t.Errorf("it speaks plain text: %v", err)
+		t.Errorf("a node without a certificate dialed in plaintext: %v", err)
 	}
 	ask := func(of *Cluster, a2 *trust.Authority) (string, error) {
 		got, err := a.AskToJoin(testCtx(t), of.Addr().String(), trust.Fingerprint(a2.Certificate), []byte("please"))
@@ -165,7 +165,7 @@ func TestExpiredAndRemovedMembers(t *testing.T) {
 	node := func(dir string, at time.Time) *Cluster {
 		return start(t, dir, func(c *Config) { c.Keys, c.Standing = signed(t, authority(t, "secret"), dir, at), standing })
 	}
-	a, b, gone, back := node("a", old), node("b", old), node("gone", time.Now()), node("back", time.Now())
+	a, b, gone, unregistered := node("a", old), node("b", old), node("gone", time.Now()), node("back", time.Now())
 	b.Handle("usual", echo)
 	b.HandleLate("late", echo)
 	ls := b.StreamLayer()
@@ -173,10 +173,10 @@ func TestExpiredAndRemovedMembers(t *testing.T) {
 		c.SetAddress("b", b.Addr().String())
 	}
 	if _, err := a.Call(testCtx(t), ToDirectory("b"), "late", nil); err != nil {
-		t.Errorf("what serves members with an expired certificate: %v", err)
+		t.Errorf("expired certificate, method registered with HandleLate: %v", err)
 	}
 	if _, err := a.Call(testCtx(t), ToDirectory("b"), "usual", nil); CodeOf(err) != CodeStranger {
-		t.Errorf("what does not: %v", err)
+		t.Errorf("expired certificate, ordinary method: %v", err)
 	}
 	raft, err := a.StreamLayer().Dial("b", testTimeout)
 	if err != nil {
@@ -196,10 +196,10 @@ func TestExpiredAndRemovedMembers(t *testing.T) {
 		if _, _, err := gone.dial(testCtx(t), kind, b.Addr().String(), "b"); !errors.Is(err, ErrRemoved) || !errors.Is(err, ErrHandshake) {
 			t.Errorf("a removed node, kind %c: %v", kind, err)
 		}
-		if _, _, err := back.dial(testCtx(t), kind, b.Addr().String(), "b"); !errors.Is(err, ErrUnregistered) || !errors.Is(err, ErrHandshake) {
+		if _, _, err := unregistered.dial(testCtx(t), kind, b.Addr().String(), "b"); !errors.Is(err, ErrUnregistered) || !errors.Is(err, ErrHandshake) {
 			t.Errorf("an unregistered node, kind %c: %v", kind, err)
 		}
-		for _, c := range []*Cluster{gone, back} { // it would be sent the metadata log, and the authority's key
+		for _, c := range []*Cluster{gone, unregistered} { // it would be sent the metadata log, and the authority's key
 			if _, _, err := b.dial(testCtx(t), kind, c.Addr().String(), ""); !errors.Is(err, ErrHandshake) || errors.Is(err, ErrRemoved) {
 				t.Errorf("to %s, kind %c: %v", c.Self().Directory, kind, err)
 			}
@@ -222,7 +222,7 @@ func TestInitialCertificateExpires(t *testing.T) {
 		}
 	}
 	if _, err := b.Probe(testCtx(t), ToAddr(a.Addr().String())); !errors.Is(err, ErrHandshake) {
-		t.Errorf("it is called: %v", err)
+		t.Errorf("dialing a node with an expired initial certificate: %v", err)
 	}
 }
 
@@ -232,7 +232,7 @@ func TestRollingSwitchToTLS(t *testing.T) {
 	a, b := start(t, "a", plain), start(t, "b", plain)
 	a.SetAddress("b", b.Addr().String())
 	b.SetAddress("a", a.Addr().String())
-	both := func(when string) {
+	callBothWays := func(when string) {
 		t.Helper()
 		for from, to := range map[*Cluster]id.DirectoryID{a: "b", b: "a"} {
 			if _, err := from.Call(testCtx(t), ToDirectory(to), "echo", nil); err != nil {
@@ -245,7 +245,7 @@ func TestRollingSwitchToTLS(t *testing.T) {
 		c.Handle("echo", echo)
 		c.Handle("wait", func(ctx context.Context, p Peer, _ []byte) ([]byte, error) { <-wait; return nil, nil })
 	}
-	both("plain")
+	callBothWays("plain")
 	go func() {
 		_, err := a.Call(testCtx(t), ToDirectory("b"), "wait", nil)
 		ended <- err
@@ -256,22 +256,22 @@ func TestRollingSwitchToTLS(t *testing.T) {
 		c.SetKeys(k)
 	}
 	set(a, "a", trust.PlainSpoken)
-	both("one has a certificate")
+	callBothWays("one has a certificate")
 	set(b, "b", trust.PlainSpoken)
-	both("both have one")
+	callBothWays("both have one")
 	close(wait)
 	if err := <-ended; err != nil {
-		t.Errorf("a call that began before: %v", err)
+		t.Errorf("call in flight during the switch: %v", err)
 	}
 	set(a, "a", trust.PlainTaken)
 	set(b, "b", trust.PlainTaken)
-	both("both know that the other has one")
+	callBothWays("both dial TLS and still accept plaintext")
 	set(a, "a", trust.PlainRefused)
 	set(b, "b", trust.PlainRefused)
-	both("in the end")
+	callBothWays("TLS only")
 	c := start(t, "c", plain)
 	if _, err := c.Call(testCtx(t), ToAddr(a.Addr().String()), "echo", nil); !errors.Is(err, errClosed) || !NotSent(err) {
-		t.Errorf("a plain node in the end: %v", err)
+		t.Errorf("plaintext call after the switch: %v", err)
 	}
 }
 
@@ -343,7 +343,7 @@ func TestRecheck(t *testing.T) {
 		b.Recheck()
 		select {
 		case err := <-call:
-			t.Fatalf("%s: closed before: %v", tt.why, err)
+			t.Fatalf("%s: connection closed before the change: %v", tt.why, err)
 		default:
 		}
 		tt.change()
@@ -401,7 +401,7 @@ func TestCertificatesExpireOnOpenConnections(t *testing.T) {
 			c.Stop()
 		}
 	}
-	renewed, late, stranger := open("renewed"), open("late"), open("stranger")
+	renewed, late, unknown := open("renewed"), open("late"), open("stranger")
 	ended := make(chan error, 1)
 	go func() { ended <- call(renewed, "wait") }()
 	<-arrived
@@ -415,13 +415,13 @@ func TestCertificatesExpireOnOpenConnections(t *testing.T) {
 		t.Errorf("a member that has renewed its certificate in time: %v", err)
 	}
 	if err := call(late, "usual"); CodeOf(err) != CodeStranger {
-		t.Errorf("a member whose certificate has ended: %v", err)
+		t.Errorf("expired member, ordinary method: %v", err)
 	}
 	if err := call(late, "late"); err != nil {
-		t.Errorf("it gets no new one: %v", err)
+		t.Errorf("expired member, method registered with HandleLate: %v", err)
 	}
-	for err := error(ErrLost); errors.Is(err, ErrLost); { // until it has found out that it was cut off
-		if err = call(stranger, "late"); err == nil {
+	for err := error(ErrLost); errors.Is(err, ErrLost); { // retry until the caller notices the closed connection and redials
+		if err = call(unknown, "late"); err == nil {
 			t.Error("an unknown node is served after its certificate expired")
 		}
 	}
@@ -444,25 +444,25 @@ func TestTwoAuthorities(t *testing.T) {
 	b.SetKeys(signed(t, first, "b", time.Now()))
 	a.SetKeys(signed(t, second, "a", time.Now()))
 	if _, err := a.Call(testCtx(t), ToDirectory("b"), "echo", nil); !errors.Is(err, trust.ErrOtherAuthority) || errors.Is(err, ErrOtherCluster) || !NotSent(err) {
-		t.Errorf("where the second does not count: %v", err)
+		t.Errorf("call between nodes that share no CA: %v", err)
 	}
 }
 
 // delayedConn adds latency to each response.
 type delayedConn struct {
 	net.Conn
-	trip  time.Duration
-	asked bool
+	trip      time.Duration
+	requested bool
 }
 
 func (d *delayedConn) Write(b []byte) (int, error) {
-	d.asked = true
+	d.requested = true
 	return d.Conn.Write(b)
 }
 
 func (d *delayedConn) Read(b []byte) (int, error) {
-	if d.asked {
-		d.asked = false
+	if d.requested {
+		d.requested = false
 		time.Sleep(d.trip)
 	}
 	return d.Conn.Read(b)

@@ -88,6 +88,7 @@ func (l *meshLayer) Dial(a raft.ServerAddress, d time.Duration) (net.Conn, error
 	return mc, nil
 }
 
+// cut blocks the link in one direction, and closes its connections.
 func (m *mesh) cut(from, to string) {
 	m.mu.Lock()
 	m.cuts[[2]string{from, to}] = true
@@ -205,11 +206,11 @@ func (c *testCluster) elect(gone string) {
 			next, last = n, i
 		}
 	}
-	misses := func() bool {
+	needsLeader := func() bool {
 		f := next.raftStatus()
 		return f.state == raft.Follower && (f.leader == "" || f.leader == id.DirectoryID(gone))
 	}
-	for !next.inst.Load().transport.TimeoutNowIf(misses) && misses() { // the request is dropped if the machine stalls for 20 ms
+	for !next.inst.Load().transport.TimeoutNowIf(needsLeader) && needsLeader() { // the request is dropped if the machine stalls for 20 ms
 	}
 }
 
@@ -307,7 +308,7 @@ func (c *testCluster) follower() *testNode {
 	return nil
 }
 
-// bootstrapState makes the cluster's first commands.
+// bootstrapState commits the Bootstrap command, which sets the cluster ID and feature level 1.
 func (c *testCluster) bootstrapState() {
 	c.t.Helper()
 	r, err := c.leader().ProposeRaw(c.ctx(), &statepb.Command{Body: &statepb.Command_Bootstrap{

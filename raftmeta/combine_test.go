@@ -58,11 +58,11 @@ func TestEntryGathersProposers(t *testing.T) {
 		after              time.Duration // expected delay after the first entry
 		want               int           // commands in the second entry
 	}{
-		{"all but a few are back", 40, 10, 33, time.Millisecond, 43},
-		{"too few come back", 40, 10, 32, 4 * time.Millisecond, 42},
-		{"enough wait already", 16, 112, 0, 0, 112},
-		{"more than fill an entry", 100, 63, 1, time.Millisecond, 64},
-		{"an entry that is shared by few", lingerMinCommands - 1, 1, 0, 0, 1},
+		{"most proposers return", 40, 10, 33, time.Millisecond, 43},
+		{"too few return before the timeout", 40, 10, 32, 4 * time.Millisecond, 42},
+		{"enough commands already queued", 16, 112, 0, 0, 112},
+		{"entry fills up", 100, 63, 1, time.Millisecond, 64},
+		{"small batch does not linger", lingerMinCommands - 1, 1, 0, 0, 1},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -112,16 +112,16 @@ func TestEntryGathersProposers(t *testing.T) {
 // entry carries the commit index, or a delayed notification does.
 func TestFollowersAreNotifiedOfCommits(t *testing.T) {
 	for _, tc := range []struct {
-		name string
-		here bool          // all proposers are local
-		next time.Duration // delay until the next command; 0 for none
-		told time.Duration // expected delay of the notification
-		want []uint64      // entries
+		name     string
+		local    bool          // all proposers are local
+		next     time.Duration // delay until the next command; 0 for none
+		notified time.Duration // expected delay of the notification
+		want     []uint64      // entries
 	}{
-		{"somebody waits elsewhere", false, 0, 0, []uint64{1}},
-		{"nobody does, and another entry follows", true, time.Millisecond, 4 * time.Millisecond, []uint64{2}},
-		{"nobody does, and nothing follows", true, 0, 4 * time.Millisecond, []uint64{1}},
-		{"nobody does, and another entry follows late", true, time.Second, 4 * time.Millisecond, []uint64{1, 2}},
+		{"remote proposer", false, 0, 0, []uint64{1}},
+		{"local proposer, next entry soon", true, time.Millisecond, 4 * time.Millisecond, []uint64{2}},
+		{"local proposer, no next entry", true, 0, 4 * time.Millisecond, []uint64{1}},
+		{"local proposer, next entry late", true, time.Second, 4 * time.Millisecond, []uint64{1, 2}},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -133,10 +133,10 @@ func TestFollowersAreNotifiedOfCommits(t *testing.T) {
 					ended = time.Now()
 					return outcome{index: entries, settled: make([]state.Settled, 1)}, nil
 				}
-				var told []uint64
+				var notified []uint64
 				c.notifyCommit = func(o outcome) {
-					if told = append(told, o.index); time.Since(ended) != tc.told {
-						t.Errorf("notified of entry %d after %v, want %v", o.index, time.Since(ended), tc.told)
+					if notified = append(notified, o.index); time.Since(ended) != tc.notified {
+						t.Errorf("notified of entry %d after %v, want %v", o.index, time.Since(ended), tc.notified)
 					}
 				}
 				c.clock = func() (time.Duration, time.Time) { return 0, time.Time{} }
@@ -146,7 +146,7 @@ func TestFollowersAreNotifiedOfCommits(t *testing.T) {
 				wg.Go(func() { c.run(stop, time.Hour) })
 				defer wg.Wait()
 				defer close(stop)
-				k := chunk{data: tickChunk, count: 1, localOnly: tc.here}
+				k := chunk{data: tickChunk, count: 1, localOnly: tc.local}
 				rafttest.Must(t, c.submit(t.Context(), nil, k))
 				if tc.next > 0 {
 					time.Sleep(2*time.Millisecond + tc.next)
@@ -154,8 +154,8 @@ func TestFollowersAreNotifiedOfCommits(t *testing.T) {
 				}
 				time.Sleep(time.Minute)
 				synctest.Wait()
-				if !slices.Equal(told, tc.want) {
-					t.Errorf("notified of entries %d, want %d", told, tc.want)
+				if !slices.Equal(notified, tc.want) {
+					t.Errorf("notified of entries %d, want %d", notified, tc.want)
 				}
 			})
 		})
@@ -268,10 +268,10 @@ func TestOffsetsAreNotOvertaken(t *testing.T) {
 			for p := range int32(partitions) {
 				o, ok := l.View().Offset("g", "t", p)
 				if !ok {
-					t.Fatalf("%s, level raised %v: the offset of partition %d is gone, and it was committed last", name, raised, p)
+					t.Fatalf("%s, level raised %v: the newer offset of partition %d was deleted", name, raised, p)
 				}
 				if o.Offset != 20 {
-					t.Fatalf("%s, level raised %v: partition %d is at %d, and 20 was committed last", name, raised, p, o.Offset)
+					t.Fatalf("%s, level raised %v: partition %d is at offset %d, want 20", name, raised, p, o.Offset)
 				}
 			}
 		}

@@ -35,7 +35,7 @@ func recoveredOn(t *testing.T, level uint32, recovered ...int) *damagedCluster {
 	return c
 }
 
-// recover runs `cluster recover` on a node, as if the clock were ahead by so much.
+// recover runs `cluster recover` on a node whose clock is fast by the given duration.
 func (c *damagedCluster) recover(x string, ahead time.Duration) {
 	r, err := OpenRemains(c.dirs[x], rafttest.DiscardLogger())
 	rafttest.Must(c.t, err)
@@ -54,7 +54,7 @@ func (c *damagedCluster) raiseTerm(x string) {
 // The node that starts second follows the first, regardless of recovery order. The first one's
 // writes survive.
 func TestRecoveredNodeJoinsRunningCluster(t *testing.T) {
-	for name, recovered := range map[string][]int{"it was recovered earlier": {0, 1}, "it was recovered later": {1, 0}, "the others were not lost": {0}} {
+	for name, recovered := range map[string][]int{"joiner recovered first": {0, 1}, "joiner recovered last": {1, 0}, "original quorum survives": {0}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			c := recoveredOn(t, state.MaxLevel, recovered...)
@@ -66,7 +66,7 @@ func TestRecoveredNodeJoinsRunningCluster(t *testing.T) {
 			rafttest.Eventually(t, "the node stops with the reason", func() bool { return late.Err() != nil })
 			c.revive()
 			if former := c.node(c.ids[0]).FormerMembers(); len(former) != len(c.ids) || former[1].Addr == "" {
-				t.Errorf("it has dropped its log, and knows of the others only %v", former)
+				t.Errorf("after discarding its log, the node remembers only the members %v", former)
 			}
 			c.check()
 		})
@@ -104,7 +104,7 @@ func TestNewerOfTwoRecoveredNodesWins(t *testing.T) {
 // on the metadata of one.
 func TestRecoveredNodesThatMeetLateAgree(t *testing.T) {
 	for _, higher := range []int{0, 1} { // the node with the higher term
-		t.Run([]string{"the earlier one leads", "the later one leads"}[higher], func(t *testing.T) {
+		t.Run([]string{"the earlier recovery leads", "the later recovery leads"}[higher], func(t *testing.T) {
 			t.Parallel()
 			c := recoveredOn(t, state.RecoveriesLevel-1, 0)
 			earlier, later := c.ids[0], c.ids[1]
@@ -130,11 +130,11 @@ func TestOperatorChoosesBetweenTwoRecoveries(t *testing.T) {
 	for name, with := range map[string]struct {
 		higher     int  // the node with the higher term
 		snapshot   bool // a snapshot is the first message
-		keepsFirst bool
+		keepsFirst bool // the operator chooses the earlier recovery
 	}{
-		"the earlier one has the higher term":    {higher: 0},
-		"the later one has the higher term":      {higher: 1, keepsFirst: true},
-		"the later one's snapshot comes unasked": {higher: 1, snapshot: true, keepsFirst: true},
+		"earlier recovery has the higher term":    {higher: 0},
+		"later recovery has the higher term":      {higher: 1, keepsFirst: true},
+		"snapshot arrives before any peer report": {higher: 1, snapshot: true, keepsFirst: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -159,7 +159,7 @@ func TestOperatorChoosesBetweenTwoRecoveries(t *testing.T) {
 			c.m.heal()
 			for _, x := range []string{earlier, follower} {
 				n := c.node(x)
-				rafttest.Eventually(t, x+" ends", func() bool { return n.Err() != nil })
+				rafttest.Eventually(t, x+" stops", func() bool { return n.Err() != nil })
 				if _, kept := n.View().Znode(c.acked[4]); !kept || !strings.Contains(n.Err().Error(), "was run twice") {
 					t.Fatalf("%s has its metadata: %t; error: %v", x, kept, n.Err())
 				}
@@ -174,27 +174,27 @@ func TestOperatorChoosesBetweenTwoRecoveries(t *testing.T) {
 				}
 			}
 			if b.Err() != nil {
-				t.Fatalf("the later one has ended too: %v", b.Err())
+				t.Fatalf("the node of the later recovery stopped too: %v", b.Err())
 			}
 			c.stop(later)
 
-			giveUp := func(x string) {
+			acceptLoss := func(x string) {
 				rafttest.Must(t, os.WriteFile(filepath.Join(c.dirs[x], storage.AcceptLossFile), nil, 0o600))
 			}
 			if with.keepsFirst {
 				c.recover(earlier, 0)
 				a := c.start(earlier, nil)
-				rafttest.Eventually(t, "the earlier one leads again", func() bool { return a.leaderTerm() > 0 })
+				rafttest.Eventually(t, "the node of the earlier recovery leads again", func() bool { return a.leaderTerm() > 0 })
 				b := c.start(later, nil)
-				rafttest.Eventually(t, "the later one ends", func() bool { return b.Err() != nil })
+				rafttest.Eventually(t, "the node of the later recovery stops", func() bool { return b.Err() != nil })
 				c.stop(later)
-				giveUp(later)
+				acceptLoss(later)
 			} else {
 				c.acked = c.acked[:3]
-				giveUp(earlier)
+				acceptLoss(earlier)
 				c.start(earlier, nil)
 			}
-			giveUp(follower)
+			acceptLoss(follower)
 			c.start(later, nil)
 			c.start(follower, nil)
 			c.check()
@@ -202,13 +202,14 @@ func TestOperatorChoosesBetweenTwoRecoveries(t *testing.T) {
 	}
 }
 
-// wantNoHarmFrom checks a node that has yielded. It may lead for a moment yet, and in the higher term.
+// wantNoHarmFrom checks that the loser of a conflict cannot overwrite the winner's log, although it
+// may briefly remain leader, even in a higher term.
 func wantNoHarmFrom(t *testing.T, yielded, other *Node) {
 	t.Helper()
 	m := yielded.recovery.report()
 	m.LeaderTerm = math.MaxUint64
 	if other.recovery.local().DivergesFromLeader(other.stores.Log.Snapshot(), m) {
-		t.Errorf("%s gives its log up for that of %s, which has yielded", other.cfg.ID, yielded.cfg.ID)
+		t.Errorf("%s would discard its log for that of %s, which lost the conflict", other.cfg.ID, yielded.cfg.ID)
 	}
 	if other.recovery.mayInstall(yielded.cfg.ID) == nil {
 		t.Errorf("%s accepts a snapshot from %s, which lost the conflict", other.cfg.ID, yielded.cfg.ID)
@@ -226,9 +227,9 @@ func TestChosenRecoveryStaysWhoeverStartsFirst(t *testing.T) {
 	b := c.start(other, nil)
 	rafttest.Eventually(t, "the other one leads", func() bool { return b.leaderTerm() > 0 })
 	a := c.start(chosen, nil)
-	rafttest.Eventually(t, "one ends", func() bool { return a.Err() != nil || b.Err() != nil })
+	rafttest.Eventually(t, "either node stops", func() bool { return a.Err() != nil || b.Err() != nil })
 	if a.Err() != nil {
-		t.Fatalf("the chosen one has ended: %v", a.Err())
+		t.Fatalf("the chosen node stopped: %v", a.Err())
 	}
 	c.stop(other)
 }
@@ -248,21 +249,21 @@ func TestLostVotersDoNotUndoARecovery(t *testing.T) {
 	c.until("the lost voters have a leader", func() bool { return leads() > 0 })
 	term := n.stores.State.Load().Term
 	c.m.mu.Lock()
-	for _, x := range lost { // they reach it before it reaches them
+	for _, x := range lost { // restore only the links to the recovered node
 		delete(c.m.cuts, [2]string{x, recovered})
 	}
 	c.m.mu.Unlock()
-	c.until("their leader of a later term has spoken to it", func() bool {
+	c.until("their leader contacts the recovered node in a later term", func() bool {
 		return leads() > term && (n.Leader().ID != n.cfg.ID && n.Leader().ID != "" || n.recovery.rejected.Load() != nil)
 	})
 	c.m.heal()
-	c.until("all follow one", func() bool {
+	c.until("all nodes follow the same leader", func() bool {
 		return !slices.ContainsFunc(c.up(), func(o *testNode) bool { return o.Leader().ID == "" || o.Leader() != c.node(recovered).Leader() })
 	})
 	c.check()
 }
 
-// heldPeers makes no call before a channel is closed.
+// heldPeers blocks all calls until a channel is closed.
 type heldPeers struct {
 	Peers
 	until <-chan struct{}
@@ -273,7 +274,7 @@ func (p heldPeers) Call(ctx context.Context, to id.DirectoryID, method string, p
 	return p.Peers.Call(context.WithoutCancel(ctx), to, method, payload)
 }
 
-// mutePeers makes no call.
+// mutePeers fails every call with a timeout.
 type mutePeers struct{ Peers }
 
 func (mutePeers) Call(context.Context, id.DirectoryID, string, []byte) ([]byte, error) {

@@ -46,7 +46,7 @@ func corruptFile(t testing.TB, rng *rand.Rand, name string) string {
 	rafttest.Must(t, err)
 	used := len(bytes.TrimRight(b, "\x00"))
 	at := rng.IntN(max(used, 1))
-	if rng.IntN(10) > 0 { // seldom where nothing was written
+	if rng.IntN(10) > 0 { // usually pick a non-zero byte rather than preallocated space
 		for range rng.IntN(max(used-bytes.Count(b[:used], []byte{0}), 1)) + 1 {
 			at++
 			for at %= max(used, 1); used > 0 && b[at] == 0; at = (at + 1) % used {
@@ -64,7 +64,7 @@ func corruptFile(t testing.TB, rng *rand.Rand, name string) string {
 		what = fmt.Sprintf("512 bytes zeroed at %d", at)
 	case k == 8:
 		b = b[:at]
-		what = fmt.Sprintf("cut to %d bytes", at)
+		what = fmt.Sprintf("truncation to %d bytes", at)
 	default:
 		rafttest.Must(t, os.Remove(name))
 		return "removal"
@@ -86,7 +86,7 @@ func (c *damagedCluster) revive() {
 	for _, n := range c.up() {
 		select {
 		case <-n.Failed():
-			c.note("%s ended: %v", n.id, n.Err())
+			c.note("%s stopped: %v", n.id, n.Err())
 			c.stop(n.id)
 			c.start(n.id, nil)
 		default:
@@ -133,9 +133,9 @@ func (c *damagedCluster) until(what string, f func() bool) {
 		}
 		if time.Now().After(end) {
 			for _, n := range c.up() {
-				c.note("%s: %v, phase %d, hole %q, leader %v", n.id, n.raftStatus(), n.recovery.permissions().Phase, n.Hole(), n.Leader())
+				c.note("%s: %v, phase %d, state loss %q, leader %v", n.id, n.raftStatus(), n.recovery.permissions().Phase, n.Hole(), n.Leader())
 			}
-			c.t.Fatalf("never: %s; %s", what, strings.Join(c.trace, "\n"))
+			c.t.Fatalf("timed out waiting for: %s; %s", what, strings.Join(c.trace, "\n"))
 		}
 	}
 }
@@ -195,10 +195,10 @@ func TestCorruptionOfOneNodeLosesNothing(t *testing.T) {
 				c.start(victim, nil)
 			}
 			c.write(1)
-			c.until("the others know that it has come further", func() bool {
+			c.until("the peers record progress beyond the backup", func() bool {
 				return !slices.ContainsFunc(c.up(), func(n *testNode) bool { return n.id != victim && !n.remembers(victim, copied) })
 			})
-			c.note("its directory goes back from beyond %+v", copied)
+			c.note("its directory is rolled back to at most %+v", copied)
 		}
 		if c.rng.IntN(3) > 0 {
 			c.m.isolate(behind, c.ids)
@@ -250,7 +250,7 @@ func TestCorruptionIsNotReplicated(t *testing.T) {
 			c.write(1)
 			away := c.follower().id
 			c.stop(away)
-			c.write(storage.CachedEntries + 10) // of which raft keeps the last in memory
+			c.write(storage.CachedEntries + 10) // so that the first entries must be read from disk
 			leader := c.leader()
 			term := leader.leaderTerm()
 			snapshot := what != "a log entry"
@@ -281,7 +281,7 @@ func TestCorruptionIsNotReplicated(t *testing.T) {
 // copyOf copies a running node's directory, and returns an upper bound of the copy's progress.
 func (c *damagedCluster) copyOf(x, to string) recovery.Progress {
 	c.t.Helper()
-	rafttest.Eventually(c.t, "a copy of "+x, func() bool { // files may go meanwhile
+	rafttest.Eventually(c.t, "a copy of "+x, func() bool { // retried, since files may be deleted during the copy
 		// The record of the log end must not be newer than the segments, or the copy is corrupt.
 		end, err := os.ReadFile(filepath.Join(c.dirs[x], "wal", "end"))
 		return errors.Join(err, os.RemoveAll(to), os.CopyFS(to, os.DirFS(c.dirs[x])), os.WriteFile(filepath.Join(to, "wal", "end"), end, 0o600)) == nil
@@ -328,15 +328,15 @@ func TestVotersAreLearntFromOthers(t *testing.T) {
 		rafttest.Must(t, os.Remove(f))
 	}
 	c.tune = func(k *Config) { k.Bootstrap = nil }
-	c.m.isolate(x, c.ids) // until it has been looked at
+	c.m.isolate(x, c.ids) // keep it from catching up before the check below
 	n := c.start(x, nil)
 	if own := n.recovery.local().Config; len(own.Voters) != 0 {
-		t.Fatalf("it still knows %v", own)
+		t.Fatalf("the node has the configuration %v despite losing its log", own)
 	}
 	c.m.heal()
 	c.check()
 	if own := n.recovery.local().Config; own.Index != 1 || len(own.Voters) != 3 {
-		t.Errorf("afterwards it knows %+v", own)
+		t.Errorf("configuration after catching up: %+v", own)
 	}
 }
 
@@ -346,39 +346,39 @@ func TestVotersAreLearntFromOthers(t *testing.T) {
 func TestRollbackDetectedLate(t *testing.T) {
 	t.Parallel()
 	for _, runs := range []bool{false, true} {
-		t.Run(fmt.Sprintf("witness runs on: %v", runs), func(t *testing.T) {
+		t.Run(fmt.Sprintf("witness keeps running: %v", runs), func(t *testing.T) {
 			c := smallDamagedCluster(t, 3)
 			c.write(2)
 			c.converge()
-			back, late, blind := c.ids[0], c.ids[1], c.ids[2]
-			c.stop(blind)
+			back, witness, unaware := c.ids[0], c.ids[1], c.ids[2]
+			c.stop(unaware)
 			older := filepath.Join(t.TempDir(), "copy")
 			copied := c.copyOf(back, older)
 			c.write(4)
 			c.acked = c.acked[:2] // the two running nodes lack the later writes
-			c.until("the witness knows", func() bool { return c.node(late).remembers(back, copied) })
+			c.until("the witness records progress beyond the backup", func() bool { return c.node(witness).remembers(back, copied) })
 			if runs {
-				c.m.isolate(late, c.ids)
+				c.m.isolate(witness, c.ids)
 			} else {
-				c.stop(late)
+				c.stop(witness)
 			}
 			c.stop(back)
 			rafttest.Must(t, os.RemoveAll(c.dirs[back]))
 			rafttest.Must(t, os.Rename(older, c.dirs[back]))
 			n := c.start(back, nil)
-			c.start(blind, nil)
-			c.until("the two nodes make progress", func() bool { return n.leaderTerm() > 0 && n.View().Index() > 0 || c.node(blind).leaderTerm() > 0 })
+			c.start(unaware, nil)
+			c.until("the two nodes make progress", func() bool { return n.leaderTerm() > 0 && n.View().Index() > 0 || c.node(unaware).leaderTerm() > 0 })
 			if n.RolledBack() {
-				t.Fatal("it was found out already: the test is blind")
+				t.Fatal("the rollback was detected without the witness, so the test proves nothing")
 			}
 			if runs {
 				c.m.heal()
 			} else {
-				c.start(late, nil)
+				c.start(witness, nil)
 			}
 			<-n.Failed()
 			if !n.RolledBack() || !strings.Contains(n.Err().Error(), "restart this node") {
-				t.Errorf("it ended because of: %v", n.Err())
+				t.Errorf("the node stopped for the wrong reason: %v", n.Err())
 			}
 			c.check()
 			rafttest.Must(t, c.node(back).RollbackSettled())
@@ -393,31 +393,33 @@ func TestLossIsAcceptedByAnOperator(t *testing.T) {
 	c := smallDamagedCluster(t, 3)
 	c.write(3)
 	c.converge()
-	hurt, other, gone := c.ids[0], c.ids[1], c.ids[2]
+	corrupted, other, gone := c.ids[0], c.ids[1], c.ids[2]
 	c.stop(other)
-	c.write(1) // only on the one that is damaged and the one that is gone
+	c.write(1) // stored only on the nodes that will be corrupted and gone
 	lost := c.acked[3]
 	c.acked = c.acked[:3]
-	far := c.node(hurt).recovery.report().Sender
-	c.until("the one that will be gone knows of it", func() bool { return c.node(gone).stores.Peers.Progress(id.DirectoryID(hurt)).Index >= far.Index })
+	progress := c.node(corrupted).recovery.report().Sender
+	c.until("the third voter records the victim's progress", func() bool {
+		return c.node(gone).stores.Peers.Progress(id.DirectoryID(corrupted)).Index >= progress.Index
+	})
 	c.stop(gone)
-	c.stop(hurt)
-	c.corruptEntry(hurt, lost)
+	c.stop(corrupted)
+	c.corruptEntry(corrupted, lost)
 	c.start(other, nil)
-	n := c.start(hurt, nil)
+	n := c.start(corrupted, nil)
 	c.until("the node names the missing voter", func() bool { return strings.Contains(n.Hole(), gone+" (test: cut)") })
 	time.Sleep(time.Second) // allow time for an unsafe election
 	if c.node(other).leaderTerm()+n.leaderTerm() != 0 {
 		t.Fatal("the cluster resumed without an acknowledged write")
 	}
-	c.stop(hurt)
-	rafttest.Must(t, os.WriteFile(filepath.Join(c.dirs[hurt], storage.AcceptLossFile), nil, 0o600))
-	c.start(hurt, nil)
+	c.stop(corrupted)
+	rafttest.Must(t, os.WriteFile(filepath.Join(c.dirs[corrupted], storage.AcceptLossFile), nil, 0o600))
+	c.start(corrupted, nil)
 	c.write(3)
 	c.start(gone, nil)
 	c.check()
-	c.stop(hurt)
-	c.start(hurt, nil)
+	c.stop(corrupted)
+	c.start(corrupted, nil)
 	c.check()
 	if len(c.trace) > 0 {
 		t.Errorf("%q", c.trace)
@@ -447,7 +449,7 @@ func TestSoleVoterDoesNotLoseSilently(t *testing.T) {
 	n := c.leader()
 	for _, path := range c.acked {
 		if _, ok := n.View().Znode(path); !ok {
-			t.Errorf("%s is gone too", path)
+			t.Errorf("%s precedes the corrupt entry, but was lost", path)
 		}
 	}
 }

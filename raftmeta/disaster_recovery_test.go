@@ -19,33 +19,33 @@ func TestRecoverFromCorruptLog(t *testing.T) {
 	c := smallDamagedCluster(t, 3)
 	c.write(3)
 	c.converge()
-	left := c.ids[0]
-	c.stop(left)
+	survivor := c.ids[0]
+	c.stop(survivor)
 	c.write(6)
 	lost := c.acked[2:]
 	c.stopAll()
-	c.corruptEntry(left, lost[0])
+	c.corruptEntry(survivor, lost[0])
 
-	r, err := OpenRemains(c.dirs[left], rafttest.DiscardLogger())
+	r, err := OpenRemains(c.dirs[survivor], rafttest.DiscardLogger())
 	rafttest.Must(t, err)
 	if got := r.Voters(); len(got) != 3 {
 		t.Errorf("voters %v", got)
 	}
-	rafttest.Must(t, r.Recover(Server{ID: id.DirectoryID(left), Addr: c.addr[left]}))
+	rafttest.Must(t, r.Recover(Server{ID: id.DirectoryID(survivor), Addr: c.addr[survivor]}))
 	rafttest.Must(t, r.Close())
 	c.acked = c.acked[:2]
-	c.start(left, nil)
+	c.start(survivor, nil)
 	c.write(1)
 	for _, x := range c.ids[1:] {
 		c.start(x, nil)
 	}
-	c.until("the others follow it", func() bool {
-		return c.node(c.ids[1]).Leader().ID == id.DirectoryID(left) && c.node(c.ids[2]).Leader().ID == id.DirectoryID(left)
+	c.until("the other nodes follow the recovered one", func() bool {
+		return c.node(c.ids[1]).Leader().ID == id.DirectoryID(survivor) && c.node(c.ids[2]).Leader().ID == id.DirectoryID(survivor)
 	})
 	c.check()
 	for _, path := range lost[4:] { // the earlier names were reused
 		if _, ok := c.leader().View().Znode(path); ok {
-			t.Errorf("%s was lost, and is there again", path)
+			t.Errorf("the discarded write %s reappeared", path)
 		}
 	}
 }
@@ -60,7 +60,7 @@ func TestBackupIncludesAllAcknowledgedWrites(t *testing.T) {
 	var early bytes.Buffer
 	rafttest.Must(t, c.node(x).Backup(c.ctx(), &early))
 	c.write(3)
-	for _, n := range c.up() { // at once: nobody may have applied all of it yet
+	for _, n := range c.up() { // immediately, while followers may still lag
 		var file bytes.Buffer
 		rafttest.Must(t, n.Backup(c.ctx(), &file))
 		name := filepath.Join(t.TempDir(), "backup")
@@ -81,6 +81,6 @@ func TestBackupIncludesAllAcknowledgedWrites(t *testing.T) {
 	defer cancel()
 	var old bytes.Buffer
 	if err := c.node(x).Backup(alone, &old); err == nil || old.Len() > 0 {
-		t.Errorf("a node that is alone wrote %d bytes: %v", old.Len(), err)
+		t.Errorf("a node without a leader wrote a backup of %d bytes: %v", old.Len(), err)
 	}
 }

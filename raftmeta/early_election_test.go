@@ -10,14 +10,16 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/internal/rafttest"
 )
 
+// A promise is the pre-vote of an early election: a voter backs one candidate at a time to replace
+// a leader that is known to be dead.
 func TestPromiseRules(t *testing.T) {
 	now := time.Unix(1000, 0)
-	ask := candidacy{term: 5, lastTerm: 5, lastIndex: 100, dead: "L"}
+	request := candidacy{term: 5, lastTerm: 5, lastIndex: 100, dead: "L"}
 	follower := raftStatus{state: raft.Follower, term: 5, leader: "L", lastTerm: 5, lastIndex: 100}
 	with := func(f func(*raftStatus)) raftStatus { x := follower; f(&x); return x }
 	for name, c := range map[string]struct {
-		face raftStatus
-		want bool
+		status raftStatus
+		want   bool
 	}{
 		"knows the dead leader": {follower, true},
 		"knows no leader":       {with(func(f *raftStatus) { f.leader = "" }), true},
@@ -30,7 +32,7 @@ func TestPromiseRules(t *testing.T) {
 		"has a later log":       {with(func(f *raftStatus) { f.lastTerm, f.lastIndex = 6, 1 }), false},
 		"has a shorter log":     {with(func(f *raftStatus) { f.lastIndex = 99 }), true},
 	} {
-		if got := new(promises).promise("A", ask, c.face, now); got != c.want {
+		if got := new(promises).promise("A", request, c.status, now); got != c.want {
 			t.Errorf("a voter that %s promises: %v", name, got)
 		}
 	}
@@ -40,7 +42,7 @@ func TestPromiseRules(t *testing.T) {
 		at   time.Duration
 		want bool
 	}{{"A", 0, true}, {"B", 900 * time.Millisecond, false}, {"A", 900 * time.Millisecond, true}, {"B", 1800 * time.Millisecond, false}, {"B", 2 * time.Second, true}, {"A", 2100 * time.Millisecond, false}} {
-		if got := p.promise(s.from, ask, follower, now.Add(s.at)); got != s.want {
+		if got := p.promise(s.from, request, follower, now.Add(s.at)); got != s.want {
 			t.Errorf("%s after %v: %v, want %v", s.from, s.at, got, s.want)
 		}
 	}
@@ -49,17 +51,17 @@ func TestPromiseRules(t *testing.T) {
 // Two simultaneous candidates each hold their own promise, and release it when their round fails.
 func TestPromiseRelease(t *testing.T) {
 	now := time.Unix(1000, 0)
-	ask := candidacy{term: 5, dead: "L"}
+	request := candidacy{term: 5, dead: "L"}
 	follower := raftStatus{state: raft.Follower, term: 5}
 	var p promises
-	p.promise("A", ask, follower, now)
-	p.release("B") // not its own
-	if p.promise("B", ask, follower, now) {
+	p.promise("A", request, follower, now)
+	p.release("B") // B holds no promise
+	if p.promise("B", request, follower, now) {
 		t.Error("B released A's promise")
 	}
 	p.release("A")
-	if !p.promise("B", ask, follower, now) {
-		t.Error("A's promise is still there")
+	if !p.promise("B", request, follower, now) {
+		t.Error("A's promise was not released")
 	}
 }
 
@@ -69,7 +71,7 @@ func TestCandidacyCodec(t *testing.T) {
 		t.Errorf("%+v %v", got, err)
 	}
 	if _, err := decodeCandidacy(c.encode()[:24]); err == nil {
-		t.Error("no dead leader is accepted")
+		t.Error("a candidacy that names no dead leader was accepted")
 	}
 }
 
@@ -99,7 +101,7 @@ func TestFailoverByPromises(t *testing.T) {
 	took := time.Since(start)
 	t.Logf("a new leader after %v, %d terms on", took, next.leaderTerm()-term)
 	if took > timers*2/3 {
-		t.Errorf("took %v: the timers of %v did it", took, timers)
+		t.Errorf("failover took %v, too close to Raft's own timeout of %v", took, timers)
 	}
 	c.register(next)
 	if _, err := next.Propose(c.ctx(), createZnode("/after", false)); err != nil {

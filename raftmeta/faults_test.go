@@ -18,7 +18,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// Forwards are dropped, repeated, reordered and lost after they worked, leaders change and die, followers fall behind
+// Forwarded proposals are dropped, duplicated, reordered or lose their response, leaders change and die, followers lag
 // and get snapshots: every acknowledged command is in the state exactly once, none twice, and all nodes agree.
 // BARNABAS_RAFT_FAULTS sets the duration, for long runs by hand.
 func TestSequencesUnderFaults(t *testing.T) {
@@ -33,7 +33,7 @@ func TestSequencesUnderFaults(t *testing.T) {
 	rng := rand.New(rand.NewPCG(seed, 1))
 	c := newCluster(t, 3, func(k *Config) {
 		k.SnapshotBytes, k.TrailingBytes, k.ResendAfter = 6<<10, 1<<10, 200*time.Millisecond
-		k.HeartbeatTimeout = 300 * time.Millisecond // leaders are to change often
+		k.HeartbeatTimeout = 300 * time.Millisecond // for frequent leader changes
 	})
 	c.bootstrapState()
 	c.register(c.leader())
@@ -91,7 +91,7 @@ func TestSequencesUnderFaults(t *testing.T) {
 
 func (n *testNode) registered() bool { return n.Fenced() != nil }
 
-// installs counts the snapshots that raft restored in the running nodes' views of their logs.
+// installs counts the snapshots that the running nodes have restored.
 func (c *testCluster) installs() (k int) {
 	for _, n := range c.up() {
 		k += int(n.fsm.restores.Load())
@@ -113,7 +113,7 @@ func (h *faultHistory) drive(c *testCluster, n *testNode, stop chan struct{}, wg
 	ctx, cancel := context.WithCancel(n.ctx)
 	wg.Go(func() {
 		<-stop
-		time.AfterFunc(20*time.Second, cancel) // enough for what waits to be settled
+		time.AfterFunc(20*time.Second, cancel) // lets pending proposals finish
 	})
 	wg.Go(func() {
 		r, err := n.ProposeRaw(ctx, &statepb.Command{Level: 1, Body: &statepb.Command_RegisterBroker{RegisterBroker: &statepb.RegisterBroker{
@@ -195,7 +195,7 @@ func (h *faultHistory) disturb(c *testCluster, rng *rand.Rand, stop chan struct{
 			pause(100, 600)
 			c.m.heal()
 		}
-	case 5: // the leader alone: it appends a tail that the others will overwrite
+	case 5: // an isolated leader appends a tail that the others will overwrite
 		c.m.isolate(c.leader().id, c.ids)
 		pause(300, 1200)
 		c.m.heal()

@@ -58,7 +58,7 @@ func TestSynthesizedRequestsNameTheSameLeader(t *testing.T) {
 			}
 		}
 		switch after := changes.Load(); {
-		case leader.ID == "" || f.Leader() != leader: // a real change: once more
+		case leader.ID == "" || f.Leader() != leader: // a real leader change: retry
 		case after != before:
 			t.Fatalf("leader %+v appeared to change %d times during 20 commands", leader, after-before)
 		default:

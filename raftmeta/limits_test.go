@@ -55,9 +55,9 @@ func TestCutOffVoterRaisesNoTerm(t *testing.T) {
 	candidate := func() bool { return r.State() == raft.Candidate }
 	rafttest.Eventually(t, "the isolated voter campaigns", candidate)
 	term := r.CurrentTerm()
-	time.Sleep(10 * f.cfg.HeartbeatTimeout)   // time for more tries; too little of it only hides a fault
+	time.Sleep(10 * f.cfg.HeartbeatTimeout)   // allow several election timeouts
 	if now := r.CurrentTerm(); now > term+1 { // one election may have begun before it was cut off
-		t.Errorf("a voter without any other went from term %d to %d", term, now)
+		t.Errorf("an isolated voter went from term %d to %d", term, now)
 	}
 }
 
@@ -68,11 +68,11 @@ func TestNonvoterStartsNoEarlyElection(t *testing.T) {
 	f := n.raftStatus()
 	ask := candidacy{term: f.term, lastTerm: f.lastTerm, lastIndex: f.lastIndex, dead: "d"}
 	if n.collectPromises(t.Context(), ask) {
-		t.Error("a leader got promises to take its own place")
+		t.Error("a leader collected promises for an early election")
 	}
 	nonMember := &Node{cfg: Config{ID: id.DirectoryID("o")}}
 	nonMember.inst.Store(n.inst.Load())
 	if nonMember.collectPromises(t.Context(), ask) {
-		t.Error("a node without a vote got promises")
+		t.Error("a non-voter collected promises for an early election")
 	}
 }

@@ -91,7 +91,7 @@ func TestLeaderRunsAfterBarrier(t *testing.T) {
 	c.stopAll()
 	started := make(chan id.Term, 16)
 	c.beforeStart = func(n *Node) {
-		var running atomic.Int64 // on one node; another's may not know yet that its term is over
+		var running atomic.Int64 // per node, since a deposed leader may overlap with its successor
 		n.WhileLeading(func(ctx context.Context, term id.Term) {
 			if running.Add(1) > 1 {
 				t.Error("this node leads in two terms at once")
@@ -186,7 +186,7 @@ func TestLeaderWaitsForWhatWasCommitted(t *testing.T) {
 			continue
 		}
 		if !s.seen {
-			t.Error("it began before what an earlier leader committed was applied")
+			t.Error("WhileLeading started before the previous leader's entries were applied")
 		}
 		return
 	}
@@ -230,7 +230,7 @@ func TestCancelIsUnknown(t *testing.T) {
 	f.mu.Lock()
 	l := f.sequence
 	f.mu.Unlock()
-	rafttest.Eventually(t, "it waits", func() bool { return !l.idle() })
+	rafttest.Eventually(t, "the proposal is pending", func() bool { return !l.idle() })
 	cancel()
 	if err := <-got; !errors.Is(err, ErrUnknown) || !errors.Is(err, context.Canceled) {
 		t.Fatalf("cancelled: %v", err)
@@ -240,10 +240,11 @@ func TestCancelIsUnknown(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, ok := f.View().Znode("/kept"); !ok {
-		t.Error("the next command overtook it")
+		t.Error("the cancelled command was not applied before the next")
 	}
 }
 
+// Prove confirms leadership with a quorum of voters.
 func TestProve(t *testing.T) {
 	c := newCluster(t, 3, steady)
 	l := c.leader()
@@ -253,12 +254,12 @@ func TestProve(t *testing.T) {
 		t.Fatalf("proof of term %d", p.Term)
 	}
 	if _, err := c.follower().Prove(c.ctx()); !errors.Is(err, ErrNotLeader) {
-		t.Fatalf("a follower proves: %v", err)
+		t.Fatalf("Prove on a follower: %v", err)
 	}
-	// Non-voters do not count.
+	// An isolated leader has no quorum.
 	c.m.isolate(l.id, c.ids)
 	if _, err := l.Prove(c.ctx()); err == nil {
-		t.Fatal("a leader without its quorum proves")
+		t.Fatal("Prove succeeded without a quorum")
 	}
 }
 
@@ -284,17 +285,17 @@ func TestProveWithVote(t *testing.T) {
 	}{"no vote": {fid, 0}, "an earlier term": {fid, voted - 1}, "a later term": {fid, voted + 1},
 		"its own vote": {id.DirectoryID(l.id), voted}, "no voter": {"stranger", voted}} {
 		if term, err := l.ProveWith(c.ctx(), try.voter, try.voted); err == nil {
-			t.Errorf("%s: proven in term %d", name, term)
+			t.Errorf("%s: leadership confirmed in term %d", name, term)
 		}
 	}
 	// The next leader's quorum includes a voter that confirmed the old term.
 	c.elect(l.id)
 	rafttest.Eventually(t, "another leader", func() bool { return f.Vote() > voted })
 	if since := f.voter.confirm(uint64(f.Vote()), f.cfg.Clock.Boot()); since > time.Minute {
-		t.Errorf("the vote is forgotten: %v", since)
+		t.Errorf("the follower forgot confirming the old term: last confirmation %v ago", since)
 	}
 	if term, err := l.ProveWith(c.ctx(), fid, f.Vote()); err == nil {
-		t.Errorf("a deposed leader proves term %d by a later vote", term)
+		t.Errorf("a deposed leader confirmed term %d with a vote for a later term", term)
 	}
 }
 
@@ -326,7 +327,7 @@ func TestStopWhileAnEntryWaitsForTheFSM(t *testing.T) {
 		queue("a barrier", func() { r.Barrier(0) })
 	}
 	answered := make(chan error, 1)
-	queue("the second", func() {
+	queue("the second proposal", func() {
 		l.ProposeAllInTerm(id.Term(l.leaderTerm()), []*statepb.Command{createZnode("/second", false)}, func(_, _ int, _ []state.Settled, err error) { answered <- err })
 	})
 	stopped := make(chan struct{})

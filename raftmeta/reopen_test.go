@@ -94,7 +94,7 @@ func TestReopenAfterConflictingSnapshot(t *testing.T) {
 	if !compacted() {
 		t.Fatal("the logs of the new leader and its follower were not compacted")
 	}
-	// Another leader, whose first append to the old one is made from the compacted log.
+	// Change leaders again, so that replication to the old leader starts from a compacted log.
 	rafttest.Eventually(t, "the third node leads", func() bool {
 		_ = other.TransferLeadership(c.ctx()) // a busy machine may need several
 		for _, n := range c.up() {
@@ -181,7 +181,7 @@ func TestFullDisk(t *testing.T) {
 		return strings.Contains(n.Full(), "19 MiB free") && strings.HasSuffix(n.Full(), "20 MiB needed to resume")
 	})
 	term := n.inst.Load().r.CurrentTerm()
-	rafttest.Eventually(t, "it has tried again", func() bool { return n.inst.Load().r.CurrentTerm() > term+1 })
+	rafttest.Eventually(t, "the node retries in later terms", func() bool { return n.inst.Load().r.CurrentTerm() > term+1 })
 	if err := n.Err(); err != nil {
 		t.Errorf("the node stopped before space was freed: %v", err)
 	}
@@ -254,7 +254,7 @@ func TestTermThatCannotBeSaved(t *testing.T) {
 	gone := c.leader().id
 	broken.Store(true)
 	c.stop(gone) // so that one of the others begins a new term
-	rafttest.Eventually(t, "one of them ends", func() bool {
+	rafttest.Eventually(t, "a survivor stops with EIO", func() bool {
 		return slices.ContainsFunc(c.up(), func(n *testNode) bool { return errors.Is(n.Err(), syscall.EIO) })
 	})
 	c.stopAll()

@@ -34,7 +34,7 @@ func TestReturnedFollowerCatchesUp(t *testing.T) {
 	begun := time.Now()
 	back := c.start(away.id, nil)
 	rafttest.Must(t, back.WaitIndex(c.ctx(), last))
-	// The pipeline alone would need at least a commitTimeout for each of the 30 messages; as it is, all is there within two.
+	// The pipeline alone would need a commitTimeout for each of the 30 messages. Two in total are normal.
 	if took := time.Since(begun); took > 25*commitTimeout {
 		t.Errorf("%d entries took a follower %v", entries, took)
 	}
@@ -77,9 +77,10 @@ func TestAheadOutlivesItsLeader(t *testing.T) {
 			return
 		}
 	}
-	t.Fatal("the leader always wrote something by itself in between")
+	t.Fatal("every attempt was disturbed by another entry or a leader change")
 }
 
+// aheadThenStop runs the scenario once. It returns false if the leader's log or term changed meanwhile.
 func aheadThenStop(t *testing.T) bool {
 	c := newCluster(t, 3, func(k *Config) { k.TickEvery = 10 * time.Second })
 	c.bootstrapState()
@@ -91,9 +92,9 @@ func aheadThenStop(t *testing.T) bool {
 	raw, err := encodeCommand(createZnode("/ahead", false), entryMax)
 	rafttest.Must(t, err)
 	entry := []*raft.Log{{Index: last + 1, Term: term, Type: raft.LogCommand, Data: appendCommand(nil, raw, 0)}}
-	mine := func() bool { return l.leaderTerm() == term && l.inst.Load().r.LastIndex() == last }
-	rafttest.Eventually(t, "both followers have it", func() bool {
-		if !mine() {
+	undisturbed := func() bool { return l.leaderTerm() == term && l.inst.Load().r.LastIndex() == last }
+	rafttest.Eventually(t, "both followers store the entry", func() bool {
+		if !undisturbed() {
 			return true
 		}
 		l.inst.Load().transport.BeforeAppend(recovery.EntryID{Index: last, Term: prev.Term}, entry)
@@ -107,20 +108,20 @@ func aheadThenStop(t *testing.T) bool {
 	})
 	// The commit index must precede this entry, or followers would apply it uncommitted.
 	for _, f := range c.up() {
-		if got := f.inst.Load().r.CommitIndex(); got > last && mine() {
+		if got := f.inst.Load().r.CommitIndex(); got > last && undisturbed() {
 			t.Fatalf("%s counts entry %d as committed", f.id, got)
 		}
 	}
-	if !mine() {
+	if !undisturbed() {
 		c.stopAll()
 		return false
 	}
-	if got := l.inst.Load().r.CommitIndex(); got > last && mine() {
-		t.Fatalf("the leader counts entry %d as committed, and has not written it", got)
+	if got := l.inst.Load().r.CommitIndex(); got > last && undisturbed() {
+		t.Fatalf("the leader committed entry %d without storing it", got)
 	}
 	c.stop(l.id)
 	c.elect(l.id)
-	rafttest.Eventually(t, "the others apply it", func() bool {
+	rafttest.Eventually(t, "the survivors apply the entry", func() bool {
 		for _, f := range c.up() {
 			if _, ok := f.View().Znode("/ahead"); !ok {
 				return false

@@ -73,7 +73,7 @@ func TestProofAsksVotersOnly(t *testing.T) {
 	if voters != 3 {
 		t.Fatalf("%d voters", voters)
 	}
-	rafttest.Eventually(t, "proof of a leader whose term all are in", func() bool { // on a busy machine it changes
+	rafttest.Eventually(t, "a confirmed leader, with all nodes in its term", func() bool { // on a busy machine it changes
 		l = c.leader()
 		p, err := l.Prove(c.ctx())
 		return err == nil && !slices.ContainsFunc(c.up(), func(n *testNode) bool { return n.Vote() != p.Term })
@@ -84,7 +84,7 @@ func TestProofAsksVotersOnly(t *testing.T) {
 		}
 	}
 	if _, err := l.Prove(c.ctx()); err == nil {
-		t.Error("proven by non-voters")
+		t.Error("non-voters confirmed the leadership")
 	}
 }
 
@@ -124,6 +124,7 @@ func TestAddedVoters(t *testing.T) {
 	c.converge()
 }
 
+// confirm returns the time since the voter last confirmed an earlier term.
 func TestVoterTracksConfirmedTerms(t *testing.T) {
 	v := confirmations{proofs: lease.NewProofs(100 * time.Second)}
 	at := func(term uint64, now time.Duration, want time.Duration) {
@@ -176,8 +177,8 @@ func TestClockStamps(t *testing.T) {
 	fail = true
 	at(51*time.Second, now)
 	fail = false
-	at(51*time.Second+2*time.Millisecond, now) // what a failed entry carried comes with the next
-	at(2*time.Hour, now)                       // suspended: the hours are dropped
+	at(51*time.Second+2*time.Millisecond, now) // includes the step of the failed entry
+	at(2*time.Hour, now)                       // a long suspension is clamped
 	at(2*time.Hour+time.Second, now)
 	term = 2
 	at(3*time.Hour, now)
@@ -263,8 +264,8 @@ func TestTinySnapshotsAndLostLeadership(t *testing.T) {
 		}
 		rafttest.WaitBriefly(func() bool { m, _ := l.stores.Snapshots.List(); return len(m) == 2 })
 		c.m.isolate(l.id, c.ids)
-		rafttest.Eventually(t, "the old leader knows", func() bool { return l.leaderTerm() == 0 && l.Leader().ID == "" })
-		rafttest.Eventually(t, "another leads", func() bool {
+		rafttest.Eventually(t, "the old leader steps down", func() bool { return l.leaderTerm() == 0 && l.Leader().ID == "" })
+		rafttest.Eventually(t, "another node leads", func() bool {
 			for _, n := range c.up() {
 				if n.id != l.id && n.leaderTerm() > 0 {
 					return true

@@ -75,7 +75,7 @@ func TestSequenceResultsFromRestoredState(t *testing.T) {
 		t.Fatalf("next batch %d..%d", next.first, next.last)
 	}
 	if l.settle(applyBatch(st, 3, next).Settled) {
-		t.Error("a gap")
+		t.Error("unexpected gap in the sequence")
 	}
 	if got := <-c; got.err != nil || got.r.Code != statepb.Code_OK {
 		t.Errorf("third: %v %v", got.r, got.err)
@@ -83,7 +83,7 @@ func TestSequenceResultsFromRestoredState(t *testing.T) {
 	if _, settled, _ := st.SequenceResult(l.id, 2); !settled {
 		t.Error("result 2 is not known")
 	} else if r, _, _ := st.SequenceResult(l.id, 2); r != nil {
-		t.Error("result 2 is still kept although it was seen")
+		t.Error("result 2 is retained after its acknowledgement")
 	}
 }
 
@@ -136,10 +136,10 @@ func TestSequenceGapAndRepeat(t *testing.T) {
 	if ra.err != nil || rb.err != nil || ra.r.Path == rb.r.Path {
 		t.Fatalf("%v %v", ra, rb)
 	}
-	if l.settle(applyBatch(st, 4, again).Settled) { // the lost one arrives after all, with the rest
+	if l.settle(applyBatch(st, 4, again).Settled) { // a duplicate batch
 		l.gap()
 	}
 	if b := l.batch(); len(b.chunk) != 0 {
-		t.Errorf("something is sent after all is known: %d..%d", b.first, b.last)
+		t.Errorf("commands %d..%d were resent after their results arrived", b.first, b.last)
 	}
 }

@@ -43,7 +43,7 @@ func TestTokens(t *testing.T) {
 		}
 		proof := token.Proof("dir", key)
 		if got, err := a.Admits(proof, "dir", key, now); err != nil || got.Named() != token.Named() {
-			t.Errorf("named: %v, %v", got.Named(), err)
+			t.Errorf("valid proof (token bound to a directory: %v): %v", got.Named(), err)
 		}
 		if _, err := a.Admits(proof, "dir", key, ends); !errors.Is(err, ErrTokenExpired) {
 			t.Errorf("an hour later: %v", err)
@@ -58,12 +58,12 @@ func TestTokens(t *testing.T) {
 			changed := []byte(proof)
 			changed[i] ^= 1
 			if _, err := a.Admits(string(changed), "dir", key, now); !errors.Is(err, ErrToken) {
-				t.Errorf("with another letter %d: %v", i, err)
+				t.Errorf("proof altered at byte %d: %v", i, err)
 			}
 		}
 		for _, bad := range []string{"", "x", proof, "." + token.Fingerprint, token.Text() + "0", token.Text()[1:], proof + "." + token.Fingerprint[1:]} {
 			if _, err := ParseToken(bad); err == nil {
-				t.Errorf("%q is a token", bad)
+				t.Errorf("malformed token %q was accepted", bad)
 			}
 		}
 	}
@@ -76,18 +76,18 @@ func TestJoinRequestDoesNotRevealToken(t *testing.T) {
 	must(t, err)
 	now, key, theirs := time.Now(), []byte("key"), []byte("their key")
 	token := parsedToken(t, a.Token(now.Add(time.Hour), ""))
-	heard := token.Proof("dir", key)
-	guessed, err := ParseToken(heard + "." + token.Fingerprint)
+	intercepted := token.Proof("dir", key)
+	guessed, err := ParseToken(intercepted + "." + token.Fingerprint)
 	must(t, err)
-	for _, proof := range []string{heard, guessed.Proof("dir", theirs)} {
+	for _, proof := range []string{intercepted, guessed.Proof("dir", theirs)} {
 		if _, err := a.Admits(proof, "dir", theirs, now); !errors.Is(err, ErrToken) {
 			t.Errorf("for another key: %v", err)
 		}
 	}
-	if _, err := a.Admits(heard, "other", key, now); !errors.Is(err, ErrToken) {
+	if _, err := a.Admits(intercepted, "other", key, now); !errors.Is(err, ErrToken) {
 		t.Errorf("for another directory: %v", err)
 	}
-	admitted, err := a.Admits(heard, "dir", key, now)
+	admitted, err := a.Admits(intercepted, "dir", key, now)
 	must(t, err)
 	sealed := admitted.Seal([]byte("answer"))
 	if got, err := token.Open(sealed); err != nil || string(got) != "answer" {
@@ -108,12 +108,12 @@ func TestTokensOfOlderBuilds(t *testing.T) {
 	ends := time.Unix(2e9, 0)
 	const old = "o42ziac42eddacivnolgempcwxpftf4x"
 	if got := parsedToken(t, a.OldToken(ends)).Proof("dir", nil); got != old {
-		t.Errorf("an older build is shown %s", got)
+		t.Errorf("the proof for an older build has changed to %s", got)
 	}
 	newer, _, _ := strings.Cut(a.Token(ends, "dir").Text(), ".")
-	for _, shown := range []string{old, newer} {
-		if token, err := a.Admits(shown, "dir", nil, began); err != nil || string(token.Seal([]byte("answer"))) != "answer" {
-			t.Errorf("%s: %v", shown, err)
+	for _, presented := range []string{old, newer} {
+		if token, err := a.Admits(presented, "dir", nil, began); err != nil || string(token.Seal([]byte("answer"))) != "answer" {
+			t.Errorf("%s: %v", presented, err)
 		}
 	}
 }
@@ -140,7 +140,7 @@ func TestSharedAuthority(t *testing.T) {
 	}
 	first := print("c", "s")
 	if again := print("c", "s"); again != first || first == print("c", "t") || first == print("d", "s") {
-		t.Error("the authority does not follow from the cluster's id and the secret")
+		t.Error("the CA must depend on exactly the cluster ID and the secret")
 	}
 }
 
@@ -160,7 +160,7 @@ func TestNodePEMFile(t *testing.T) {
 		t.Errorf("%+v came back as %+v", k, back)
 	}
 	if again, err := back.Marshal(); err != nil || !bytes.Equal(again, text) {
-		t.Errorf("written again it is another file: %v", err)
+		t.Errorf("the file changed in a round trip: %v", err)
 	}
 	card, err := back.Read([]*x509.Certificate{k.Own.Leaf}, time.Now())
 	if err != nil || card != (Card{Directory: "dir"}) {
@@ -189,29 +189,29 @@ func TestOperatorPEMFile(t *testing.T) {
 		return &pair{c, key}
 	}
 	root := sign("root", true, nil)
-	between := sign("between", true, root)
-	one, two := sign("kafka1", false, between), sign("kafka2", false, between)
+	intermediate := sign("between", true, root)
+	one, two := sign("kafka1", false, intermediate), sign("kafka2", false, intermediate)
 	block := func(typ string, b []byte) string { return string(pem.EncodeToMemory(&pem.Block{Type: typ, Bytes: b})) }
 	key, err := x509.MarshalECPrivateKey(one.key)
 	must(t, err)
-	certs := block("CERTIFICATE", root.cert.Raw) + block("CERTIFICATE", between.cert.Raw) + block("CERTIFICATE", one.cert.Raw)
+	certs := block("CERTIFICATE", root.cert.Raw) + block("CERTIFICATE", intermediate.cert.Raw) + block("CERTIFICATE", one.cert.Raw)
 	k, err := Parse([]byte("# kafka1\n" + certs + block("EC PRIVATE KEY", key)))
 	must(t, err)
 	k.Foreign = true
 	if len(k.Own.Certificate) != 2 || !k.Own.Leaf.Equal(one.cert) || len(k.Authorities) != 1 {
 		t.Errorf("%d certificates of its own, %d authorities", len(k.Own.Certificate), len(k.Authorities))
 	}
-	if _, err := k.Read([]*x509.Certificate{two.cert, between.cert}, time.Now()); err != nil {
+	if _, err := k.Read([]*x509.Certificate{two.cert, intermediate.cert}, time.Now()); err != nil {
 		t.Error(err)
 	}
-	if _, err := k.Read([]*x509.Certificate{two.cert, between.cert}, time.Now().Add(2*time.Hour)); err == nil || !strings.Contains(err.Error(), "expired") {
-		t.Errorf("after its time: %v", err)
+	if _, err := k.Read([]*x509.Certificate{two.cert, intermediate.cert}, time.Now().Add(2*time.Hour)); err == nil || !strings.Contains(err.Error(), "expired") {
+		t.Errorf("expired certificate: %v", err)
 	}
 	if _, err := k.Read([]*x509.Certificate{sign("kafka2", false, nil).cert}, time.Now()); !errors.Is(err, ErrUntrusted) {
-		t.Errorf("signed by itself: %v", err)
+		t.Errorf("self-signed certificate: %v", err)
 	}
-	if k, err = Parse([]byte(block("CERTIFICATE", between.cert.Raw) + block("CERTIFICATE", one.cert.Raw) + block("EC PRIVATE KEY", key))); err != nil || !k.Authorities[0].Equal(between.cert) {
-		t.Errorf("an authority that another one has signed, which the file has not: %v", err)
+	if k, err = Parse([]byte(block("CERTIFICATE", intermediate.cert.Raw) + block("CERTIFICATE", one.cert.Raw) + block("EC PRIVATE KEY", key))); err != nil || !k.Authorities[0].Equal(intermediate.cert) {
+		t.Errorf("intermediate CA without its root: %v", err)
 	}
 	for want, text := range map[string]string{
 		"no private key":                         certs,
@@ -234,10 +234,10 @@ func FuzzToken(f *testing.F) {
 	now := time.Now()
 	proof := a.Token(now.Add(time.Hour), "").Proof("dir", nil)
 	f.Add(proof[:20] + "x" + proof[21:])
-	f.Fuzz(func(t *testing.T, said string) {
-		_, _ = ParseToken(said)
-		if _, err := a.Admits(said, "dir", nil, now); err == nil && strings.NewReplacer("\r", "", "\n", "").Replace(said) != proof {
-			t.Errorf("%q lets a node in", said)
+	f.Fuzz(func(t *testing.T, input string) {
+		_, _ = ParseToken(input)
+		if _, err := a.Admits(input, "dir", nil, now); err == nil && strings.NewReplacer("\r", "", "\n", "").Replace(input) != proof {
+			t.Errorf("forged proof %q was accepted", input)
 		}
 	})
 }
@@ -248,7 +248,7 @@ func TestUntrustedChainVerificationIsBounded(t *testing.T) {
 	must(t, err)
 	key, err := NewKey()
 	must(t, err)
-	var shown []*x509.Certificate
+	var presented []*x509.Certificate
 	for i := range 6 {
 		c := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "stranger"}, DNSNames: []string{strings.Repeat("n", i+1)},
 			NotBefore: began, NotAfter: never, IsCA: true, BasicConstraintsValid: true}
@@ -256,18 +256,18 @@ func TestUntrustedChainVerificationIsBounded(t *testing.T) {
 		must(t, err)
 		c, err = x509.ParseCertificate(raw)
 		must(t, err)
-		shown = append(shown, c)
+		presented = append(presented, c)
 	}
-	work := func(shown []*x509.Certificate) float64 {
+	work := func(presented []*x509.Certificate) float64 {
 		return testing.AllocsPerRun(10, func() {
-			if _, err := k.Read(shown, began); !errors.Is(err, ErrUntrusted) {
-				t.Errorf("%d certificates: %v", len(shown), err)
+			if _, err := k.Read(presented, began); !errors.Is(err, ErrUntrusted) {
+				t.Errorf("%d certificates: %v", len(presented), err)
 			}
 		})
 	}
 	for _, k.Foreign = range []bool{false, true} {
-		if one, all := work(shown[:1]), work(shown); all > 2*one {
-			t.Errorf("an operator's authority %v: %v allocations for one certificate, %v for all", k.Foreign, one, all)
+		if one, all := work(presented[:1]), work(presented); all > 2*one {
+			t.Errorf("operator-supplied CA %v: %v allocations for one certificate, %v for the chain", k.Foreign, one, all)
 		}
 	}
 }

@@ -21,13 +21,13 @@ func TestUnusedZnodesAreRemoved(t *testing.T) {
 		t.Helper()
 		do(&statepb.Command{Body: &statepb.Command_CreateZnode{CreateZnode: z}})
 	}
-	there := func(path string, want bool) {
+	wantExists := func(path string, want bool) {
 		t.Helper()
 		if _, ok := f.v.Znode(path); ok != want {
-			t.Errorf("%s is there: %v", path, ok)
+			t.Errorf("%s exists: %v, want the opposite", path, ok)
 		}
 	}
-	pass := func(d time.Duration) { // with the entries by which a leader moves the cluster's clock
+	advance := func(d time.Duration) { // Tick entries advance the cluster clock
 		t.Helper()
 		for range d / (10 * time.Second) {
 			f.run(10*time.Second, 1)
@@ -39,12 +39,12 @@ func TestUnusedZnodesAreRemoved(t *testing.T) {
 	create(&statepb.CreateZnode{Path: "/new", Container: true})
 	create(&statepb.CreateZnode{Path: "/lease", TtlMs: (10 * time.Minute).Milliseconds()})
 	f.begin(0)
-	pass(9 * time.Minute)
-	there("/locks", true)
-	there("/lease", true)
+	advance(9 * time.Minute)
+	wantExists("/locks", true)
+	wantExists("/lease", true)
 	do(&statepb.Command{Body: &statepb.Command_DeleteZnode{DeleteZnode: &statepb.DeleteZnode{Path: "/locks/a", Version: -1}}})
-	pass(3 * LookForUnused)
-	there("/locks", false)
-	there("/new", true)
-	there("/lease", false)
+	advance(3 * LookForUnused)
+	wantExists("/locks", false)
+	wantExists("/new", true)
+	wantExists("/lease", false)
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// fixture is a state and the controller of one term over it. Commands that Decide returns are applied at once unless held.
+// fixture drives a State and the Controller of one term on a manual clock.
 type fixture struct {
 	t     interface{ Fatalf(string, ...any) }
 	st    *state.State
@@ -79,6 +79,7 @@ func (f *fixture) session(timeout time.Duration) id.SessionID {
 	return id.SessionID(r.Value)
 }
 
+// begin starts a term. youngest is the time since an earlier term's leadership was last confirmed.
 func (f *fixture) begin(youngest time.Duration) {
 	f.c = New(f.v, f.now, youngest, id.Index(f.index))
 }
@@ -96,11 +97,12 @@ func (f *fixture) run(d time.Duration, reporting ...id.BrokerID) (decided []*sta
 	return decided
 }
 
+// decide applies the controller's commands until it has no more, and returns them.
 func (f *fixture) decide() (cmds []*statepb.Command) {
 	for range 100 {
 		ds, next := f.c.Decide(f.now)
 		if next < f.now || next > f.now+DecideEvery {
-			f.t.Fatalf("asks to be called at %v, now %v", next, f.now)
+			f.t.Fatalf("next deadline %v is out of range at %v", next, f.now)
 		}
 		if len(ds) == 0 {
 			return cmds
@@ -110,7 +112,7 @@ func (f *fixture) decide() (cmds []*statepb.Command) {
 			f.c.Settled(d.ID, f.apply(d.Command), f.now)
 		}
 	}
-	f.t.Fatalf("decides for ever: %v", cmds[len(cmds)-1])
+	f.t.Fatalf("the controller never runs out of commands; last: %v", cmds[len(cmds)-1])
 	return nil
 }
 
@@ -143,7 +145,7 @@ func TestUnreachableControllerFencesNoBroker(t *testing.T) {
 	}
 	f.run(lease.ReportEvery, 1, 3, 4) // the others are not cut off at the same moment
 	if cmds := f.run(20*second, 1); len(cmds) != 0 || !f.c.Deaf(f.now) {
-		t.Fatalf("deaf: %v, and decides %v", f.c.Deaf(f.now), cmds)
+		t.Fatalf("controller counts as unreachable: %v; commands: %v", f.c.Deaf(f.now), cmds)
 	}
 	f.run(10*second, 1, 3)
 	for b, live := range map[id.BrokerID]bool{1: true, 2: false, 3: true, 4: false} {
@@ -162,7 +164,7 @@ func TestSilentBrokerIsFencedWhenItsLeaseHasEnded(t *testing.T) {
 	f.topic("t", 2, 1, 3)
 	f.begin(0)
 	if cmds := f.run(10*second, 1, 2, 3); len(cmds) != 0 {
-		t.Fatal("something to do among healthy brokers", cmds)
+		t.Fatal("unexpected commands while all brokers are healthy:", cmds)
 	}
 	start := f.now
 	for f.row(2).Liveness == state.Live {
@@ -175,7 +177,7 @@ func TestSilentBrokerIsFencedWhenItsLeaseHasEnded(t *testing.T) {
 		t.Fatalf("%+v", p)
 	}
 	if !f.row(2).Visible {
-		t.Fatal("hidden at once")
+		t.Fatal("the broker's znode was removed before HideAfter")
 	}
 	fenced := f.now
 	for f.row(2).Visible {
@@ -228,7 +230,7 @@ func TestBrokerWithStalledMetadataIsFenced(t *testing.T) {
 	f.register(2, "second")
 	applied = f.v.Index()
 	if run(3 * StandsStillAfter); f.row(2).Liveness != state.Live {
-		t.Error("the next incarnation follows the log, and is fenced")
+		t.Error("the restarted broker was fenced although it has caught up")
 	}
 }
 
@@ -240,7 +242,7 @@ func TestPausedLeaderRestartsStallTimeouts(t *testing.T) {
 	f.c.Heard(2, f.epoch[2], behind, nil, f.now)
 	f.now += time.Hour
 	if !f.c.Heard(2, f.epoch[2], behind, nil, f.now) {
-		t.Error("its report is refused")
+		t.Error("a heartbeat was rejected as stalled after the leader's own pause")
 	}
 }
 
@@ -255,7 +257,7 @@ func TestDeadBrokerIsFencedAtOnce(t *testing.T) {
 	}
 	f.c.Dead(2, f.epoch[2])
 	if f.c.MayGrant(2, f.epoch[2], f.v.Index()) {
-		t.Fatal("a lease for the dead")
+		t.Fatal("a dead broker may get a lease")
 	}
 	f.decide()
 	if p := f.part("t"); f.row(2).Liveness != state.Fenced || p.Leader != 1 || p.GraceNeeded {
@@ -263,7 +265,7 @@ func TestDeadBrokerIsFencedAtOnce(t *testing.T) {
 	}
 	f.register(2, "second")
 	if cmds := f.run(second, 1, 2, 3); len(cmds) != 0 || f.row(2).Liveness != state.Live {
-		t.Fatal("the next incarnation is not dead", cmds)
+		t.Fatal("the restarted broker is treated as dead:", cmds)
 	}
 }
 
@@ -272,7 +274,7 @@ func TestShutdownUnlistsAllButTheLastBroker(t *testing.T) {
 	f.begin(0)
 	f.run(second, 1, 2)
 	if f.c.Goodbye(2, f.epoch[2]-1) || !f.c.Goodbye(2, f.epoch[2]) {
-		t.Fatal("goodbye of the wrong incarnation")
+		t.Fatal("a controlled shutdown must be accepted only for the current broker epoch")
 	}
 	f.decide()
 	if r := f.row(2); r.Liveness != state.Left || r.Visible {
@@ -281,12 +283,12 @@ func TestShutdownUnlistsAllButTheLastBroker(t *testing.T) {
 	f.c.Goodbye(1, f.epoch[1])
 	f.run(20 * second)
 	if r := f.row(1); r.Liveness != state.Left || !r.Visible {
-		t.Fatalf("the last one: %+v", r)
+		t.Fatalf("the last broker must stay in /brokers/ids: %+v", r)
 	}
 	f.register(2, "second")
 	f.run(second, 2)
 	if f.row(1).Visible {
-		t.Fatal("still shown beside a live one")
+		t.Fatal("a stopped broker stays in /brokers/ids although another is live")
 	}
 }
 
@@ -296,10 +298,10 @@ func TestNewTermWaitsForFormerLeases(t *testing.T) {
 		f.begin(youngest)
 		f.c.lastRun = f.now + want - 1 // the controller kept running, but received no heartbeats
 		if ds, _ := f.c.Decide(f.now + want - 1); len(ds) != 0 {
-			t.Errorf("youngest proof %v ago: fences before %v", youngest, want)
+			t.Errorf("previous term confirmed %v ago: brokers fenced before %v", youngest, want)
 		}
 		if ds, _ := f.c.Decide(f.now + want); len(ds) != 3 {
-			t.Errorf("youngest proof %v ago: %d commands after %v", youngest, len(ds), want)
+			t.Errorf("previous term confirmed %v ago: %d commands after %v, want 3", youngest, len(ds), want)
 		}
 	}
 }
@@ -318,7 +320,7 @@ func TestPausedLeaderRestartsTimeouts(t *testing.T) {
 	}
 	f.run(2*second, 1, 2, 3)
 	if _, ok := f.v.Session(s); ok {
-		t.Fatal("the session lives on without touches")
+		t.Fatal("an idle session did not expire")
 	}
 }
 
@@ -328,7 +330,7 @@ func TestLeasesNeedCurrentMetadata(t *testing.T) {
 	f.begin(0)
 	f.run(second, 1, 2, 3)
 	if !f.c.MayGrant(2, f.epoch[2], f.v.Index()) || f.c.MayGrant(2, f.epoch[2], 1) || f.c.MayGrant(2, f.epoch[2]-1, f.v.Index()) {
-		t.Fatal("grants")
+		t.Fatal("a lease must require current metadata and the current broker epoch")
 	}
 	if err := f.c.Move(id.TopicPartition{Topic: "t"}, 3); err != nil {
 		t.Fatal(err)
@@ -338,7 +340,7 @@ func TestLeasesNeedCurrentMetadata(t *testing.T) {
 	if len(ds) != 1 || f.c.MayGrant(2, f.epoch[2], before) || !f.c.MayGrant(1, f.epoch[1], before) {
 		t.Fatal("a lease while the leader is being moved", ds)
 	}
-	f.c.Settled(ds[0].ID, nil, f.now) // unknown: the hold stays
+	f.c.Settled(ds[0].ID, nil, f.now) // outcome unknown: the lease is still withheld
 	if f.c.MayGrant(2, f.epoch[2], before+10) {
 		t.Fatal("a lease while the outcome is unknown")
 	}
@@ -348,7 +350,7 @@ func TestLeasesNeedCurrentMetadata(t *testing.T) {
 		t.Fatalf("%+v", p)
 	}
 	if f.c.MayGrant(2, f.epoch[2], before) || !f.c.MayGrant(2, f.epoch[2], f.v.Index()) {
-		t.Fatal("after the move")
+		t.Fatal("the former leader must get a lease only once it has applied the move")
 	}
 }
 
@@ -364,7 +366,7 @@ func TestElectionsByOthersStopLeasesToo(t *testing.T) {
 		t.Fatal(r)
 	}
 	if f.c.MayGrant(2, f.epoch[2], before) || !f.c.MayGrant(2, f.epoch[2], f.v.Index()) || !f.c.MayGrant(1, f.epoch[1], before) {
-		t.Fatal("leases after an election that was proposed elsewhere")
+		t.Fatal("only the deposed leader must wait for its lease, until it applies the election")
 	}
 }
 
@@ -474,13 +476,13 @@ func TestUncleanElectionWaitsForAllReplicasAfterRecovery(t *testing.T) {
 	f.c.Unclean = true
 	f.run(second, 3)
 	if p := f.part("t"); p.Leader != id.NoBroker {
-		t.Errorf("before 2 has come: %+v", p)
+		t.Errorf("leader elected before broker 2 registered: %+v", p)
 	}
 	f.register(2, "second")
 	f.c.Dead(2, f.epoch[2])
 	f.run(second, 3)
 	if p := f.part("t"); p.Leader != 3 || !p.Unclean {
-		t.Errorf("after it has died: %+v", p)
+		t.Errorf("no unclean election after broker 2 registered and died: %+v", p)
 	}
 }
 
@@ -492,11 +494,11 @@ func TestNewTermRestartsSessionTimeouts(t *testing.T) {
 	f.begin(time.Hour)
 	f.run(3500*time.Millisecond, 1)
 	if _, ok := f.v.Session(s); !ok {
-		t.Fatal("it expired before its timeout")
+		t.Fatal("the session expired early")
 	}
 	f.run(second, 1)
 	if _, ok := f.v.Session(s); ok {
-		t.Fatal("it lives after its timeout")
+		t.Fatal("the session outlived its timeout")
 	}
 }
 
@@ -510,10 +512,10 @@ func TestSessionsExpireByTouches(t *testing.T) {
 		f.now += lease.ReportEvery / 2
 	}
 	if _, ok := f.v.Session(a); !ok {
-		t.Fatal("a touched session expired")
+		t.Fatal("an active session expired")
 	}
 	if _, ok := f.v.Session(b); ok {
-		t.Fatal("an untouched session lives")
+		t.Fatal("an idle session did not expire")
 	}
 	// The session reattaches between decision and apply, so the expiry has a stale attach epoch.
 	f.now += 5 * second
@@ -526,7 +528,7 @@ func TestSessionsExpireByTouches(t *testing.T) {
 	f.apply(&statepb.Command{Body: &statepb.Command_AttachSession{AttachSession: &statepb.AttachSession{Session: int64(a), Password: make([]byte, 16), Broker: 1}}})
 	f.c.Settled(ds[0].ID, f.apply(ds[0].Command), f.now)
 	if _, ok := f.v.Session(a); !ok {
-		t.Fatal("the session of a client that came back")
+		t.Fatal("a reattached session expired")
 	}
 	if cmds := f.run(3*second, 1); len(cmds) != 0 {
 		t.Fatal(cmds)
@@ -536,7 +538,7 @@ func TestSessionsExpireByTouches(t *testing.T) {
 // A broker acknowledges a ping and dies before reporting it. The session lasts its full timeout
 // from the ping, plus less than a second.
 func TestUnreportedPingOnDeadBroker(t *testing.T) {
-	for name, goes := range map[string]func(*fixture){
+	for name, failBroker := range map[string]func(*fixture){
 		"killed":  func(f *fixture) { f.c.Dead(1, f.epoch[1]) },
 		"stopped": func(f *fixture) { f.c.Goodbye(1, f.epoch[1]) },
 		"frozen":  func(*fixture) {},
@@ -547,14 +549,14 @@ func TestUnreportedPingOnDeadBroker(t *testing.T) {
 			s := f.session(timeout)
 			f.begin(0)
 			f.run(timeout*6/10, 1, 2)
-			goes(f) // the ping is now
+			failBroker(f) // just after it acknowledged a ping
 			f.run(timeout-lease.ReportEvery/2, 2)
 			if _, ok := f.v.Session(s); !ok {
-				t.Fatal("it expired early")
+				t.Fatal("the session expired early")
 			}
 			f.run(second, 2)
 			if _, ok := f.v.Session(s); ok {
-				t.Fatal("it lives on")
+				t.Fatal("the session outlived its timeout")
 			}
 		})
 	}
@@ -571,14 +573,14 @@ func TestUnreportedPingOnIsolatedBroker(t *testing.T) {
 			if reports > 0 {
 				f.run(reports, 1, 2)
 			}
-			f.run(lease.AnswersFor-lease.ReportEvery, 2) // the ping is now
+			f.run(lease.AnswersFor-lease.ReportEvery, 2) // until the last ping that broker 1 can acknowledge
 			f.run(timeout-lease.ReportEvery, 2)
 			if _, ok := f.v.Session(s); !ok {
-				t.Fatal("it expired early")
+				t.Fatal("the session expired early")
 			}
 			f.run(second, 2)
 			if _, ok := f.v.Session(s); ok {
-				t.Fatal("it lives on")
+				t.Fatal("the session outlived its timeout")
 			}
 		})
 	}
@@ -591,7 +593,7 @@ func (f *fixture) expiry(s id.SessionID, meanwhile func()) time.Duration {
 			return f.now
 		}
 	}
-	f.t.Fatalf("the session lives on after an hour")
+	f.t.Fatalf("the session did not expire within an hour")
 	return 0
 }
 
@@ -599,12 +601,12 @@ func (f *fixture) expiry(s id.SessionID, meanwhile func()) time.Duration {
 func TestSessionExpiresOnFlappingBroker(t *testing.T) {
 	const timeout, round = 30 * second, 4 * second
 	for name, c := range map[string]struct {
-		goes func(*fixture)
-		late time.Duration
+		failBroker func(*fixture)
+		late       time.Duration // tolerated delay of the expiry
 	}{
 		"killed":        {func(f *fixture) { f.run(second, 1, 2); f.c.Dead(1, f.epoch[1]); f.run(round-second, 2) }, second},
-		"back at once":  {func(f *fixture) { f.run(round, 1, 2) }, timeout},
-		"cut off":       {func(f *fixture) { f.run(second, 1, 2); f.run(round-second, 2) }, timeout},
+		"quick restart": {func(f *fixture) { f.run(round, 1, 2) }, timeout},
+		"isolated":      {func(f *fixture) { f.run(second, 1, 2); f.run(round-second, 2) }, timeout},
 		"never reports": {func(f *fixture) { f.run(round, 2) }, timeout},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -613,11 +615,11 @@ func TestSessionExpiresOnFlappingBroker(t *testing.T) {
 			f.begin(0)
 			begun := f.now
 			ended := f.expiry(s, func() {
-				c.goes(f)
+				c.failBroker(f)
 				f.register(1, fmt.Sprint(f.now))
 			})
 			if late := ended - begun - timeout; late < 0 || late > c.late+round {
-				t.Errorf("it expired %v late", late)
+				t.Errorf("the session expired %v late", late)
 			}
 		})
 	}
@@ -626,27 +628,27 @@ func TestSessionExpiresOnFlappingBroker(t *testing.T) {
 // A ping can go unreported even though this controller never fences the broker.
 func TestUnreportedPingOnUnfencedBroker(t *testing.T) {
 	for name, c := range map[string]struct {
-		timeout time.Duration
-		happens func(*fixture) (ping time.Duration)
+		timeout  time.Duration
+		scenario func(*fixture) (ping time.Duration)
 	}{
-		"the former leader has fenced it": {30 * second, func(f *fixture) time.Duration {
+		"broker fenced by the previous leader": {30 * second, func(f *fixture) time.Duration {
 			f.run(3*second, 2, 3)
 			f.begin(0)
 			return f.now // a new leader counts from the start of its term
 		}},
-		"it starts again before it has reported to a new leader": {30 * second, func(f *fixture) time.Duration {
+		"broker restarts before its first heartbeat to a new leader": {30 * second, func(f *fixture) time.Duration {
 			f.begin(0)
 			f.run(second, 2, 3)
 			f.register(1, "second")
 			return f.now - second + lease.AnswersFor
 		}},
-		"the leader is deaf": {30 * second, func(f *fixture) time.Duration {
+		"leader is unreachable": {30 * second, func(f *fixture) time.Duration {
 			ping := f.now + lease.AnswersFor - lease.ReportEvery
 			f.c.Voters = []id.BrokerID{1, 2, 3}
 			f.run(25*second, 2)
 			return ping
 		}},
-		"it is cut off for less than it takes to fence it": {4 * second, func(f *fixture) time.Duration {
+		"broker isolated too briefly to be fenced": {4 * second, func(f *fixture) time.Duration {
 			f.run(second, 1, 2, 3)
 			ping := f.now
 			f.run(1600*time.Millisecond, 2, 3)
@@ -658,9 +660,9 @@ func TestUnreportedPingOnUnfencedBroker(t *testing.T) {
 			s := f.session(c.timeout)
 			f.begin(0)
 			f.run(lease.ReportEvery, 1, 2, 3)
-			ping := c.happens(f)
+			ping := c.scenario(f)
 			if late := f.expiry(s, func() { f.run(lease.ReportEvery, 1, 2, 3) }) - ping - c.timeout; late < 0 || late > second {
-				t.Errorf("it expired %v late", late)
+				t.Errorf("the session expired %v late", late)
 			}
 		})
 	}
@@ -816,12 +818,12 @@ func TestReassignmentIsCompleted(t *testing.T) {
 	alter(1, 2, 3, 4)
 	f.run(second, 1, 2, 3, 4)
 	if p := row(); p.Leader != 3 || len(p.Replicas) != 4 {
-		t.Fatalf("the new replicas are in sync: %+v", p)
+		t.Fatalf("leadership must move first, once the new replicas are in sync: %+v", p)
 	}
 	alter(1, 2, 3, 4)
 	f.run(second, 1, 2, 3, 4)
 	if p := row(); p.Leader != 3 || !slices.Equal(p.Replicas, []id.BrokerID{3, 4}) || !slices.Equal(p.ISR, []id.BrokerID{3, 4}) || f.c.reassigning[tp] {
-		t.Fatalf("the new leader has waited: %+v", p)
+		t.Fatalf("reassignment incomplete after the old leader's lease expired: %+v", p)
 	}
 }
 
@@ -848,7 +850,7 @@ func TestPreferredLeadersAreRestored(t *testing.T) {
 	}
 	f.run(2*time.Minute, 1, 2)
 	if led(1) != 4 {
-		t.Errorf("one of five is elsewhere, which is allowed: broker 1 leads %d", led(1))
+		t.Errorf("imbalance within the threshold: broker 1 leads %d partitions, want 4", led(1))
 	}
 	if err := f.c.Move(id.TopicPartition{Topic: "t2"}, 2); err != nil {
 		t.Fatal(err)
@@ -871,11 +873,11 @@ func TestSessionTimeoutCountsFromReportedActivity(t *testing.T) {
 	s := f.session(timeout)
 	f.begin(0)
 	f.run(5*second, 1, 2)
-	heard := f.now
+	lastActive := f.now
 	f.run(1600*time.Millisecond, 2)
 	f.c.Heard(1, f.epoch[1], f.v.Index(), nil, f.now)
-	f.c.HeardEarlier(map[id.SessionID]time.Duration{s: f.now - heard}, f.now)
-	if late := f.expiry(s, func() { f.run(lease.ReportEvery, 1, 2) }) - heard - timeout; late < 0 || late > second {
-		t.Errorf("it expired %v late", late)
+	f.c.HeardEarlier(map[id.SessionID]time.Duration{s: f.now - lastActive}, f.now)
+	if late := f.expiry(s, func() { f.run(lease.ReportEvery, 1, 2) }) - lastActive - timeout; late < 0 || late > second {
+		t.Errorf("the session expired %v late", late)
 	}
 }

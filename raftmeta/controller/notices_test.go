@@ -28,7 +28,7 @@ func TestConfigNotificationsExpire(t *testing.T) {
 			return true
 		})
 		if !slices.Equal(got, want) {
-			t.Fatalf("%v are there, want %v", got, want)
+			t.Fatalf("children are %v, want %v", got, want)
 		}
 	}
 	const a, b, c = "config_change_0000000000", "config_change_0000000001", "config_change_0000000003"
@@ -41,7 +41,7 @@ func TestConfigNotificationsExpire(t *testing.T) {
 	kept(a, b, "mine")
 	f.run(2*time.Minute, 1)
 	kept(b, "mine")
-	// The next leader knows nothing of its age.
+	// A new leader does not know a notification's age.
 	f.begin(0)
 	f.run(14*time.Minute, 1)
 	write("/config/changes/config_change_", true)

@@ -10,7 +10,7 @@ import (
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// One op is one command; batch is how many share an entry, as proposers that wait together do.
+// One op is one command. batch is the number of commands per entry.
 func BenchmarkApplyCreate(b *testing.B) {
 	for _, batch := range []int{1, 32, 256} {
 		b.Run(fmt.Sprintf("batch=%d", batch), func(b *testing.B) {
@@ -74,7 +74,7 @@ func BenchmarkCommits(b *testing.B) {
 	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/64, "ns/commit")
 }
 
-// BenchmarkRehearsal plans a transaction of ten creates beside 100,000 znodes.
+// BenchmarkRehearsal dry-runs a multi of ten creates in a tree of 100,000 znodes.
 func BenchmarkRehearsal(b *testing.B) {
 	stage := newFixture(b).s.View().Rehearse()
 	stage.Do(0, create("/a", ""))

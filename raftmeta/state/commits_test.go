@@ -67,7 +67,7 @@ func TestCommitsAreProtobuf(t *testing.T) {
 			want, wantErr := proto.Marshal(c)
 			got, err := AppendCommand([]byte("before"), c)
 			if (err != nil) != (wantErr != nil) || err == nil && string(got) != "before"+string(want) {
-				t.Fatalf("%v\nis    %x, %v\nnot   %x, %v", c, got[min(len(got), 6):], err, want, wantErr)
+				t.Fatalf("%v\ngot  %x, %v\nwant %x, %v", c, got[min(len(got), 6):], err, want, wantErr)
 			}
 			if err == nil {
 				e.Commands = append(e.Commands, c)
@@ -93,7 +93,7 @@ func TestCommitsOfEveryLength(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got, err := AppendCommand(nil, c); err != nil || !bytes.Equal(got, want) {
-			t.Errorf("metadata of %d bytes: %v, or other bytes", n, err)
+			t.Errorf("metadata of %d bytes: encoding differs from protobuf's (error: %v)", n, err)
 		}
 	}
 	empty := &pb.Command{Body: &pb.Command_CommitOffsets{CommitOffsets: &pb.CommitOffsets{Items: []*pb.OffsetItem{nil}}}}
@@ -107,7 +107,7 @@ func TestCommitsOfEveryLength(t *testing.T) {
 func TestCommitCodecCoversAllFields(t *testing.T) {
 	for _, m := range []struct {
 		message proto.Message
-		below   protowire.Number // of those that commits.go writes
+		below   protowire.Number // only fields with lower numbers are counted
 		want    int
 	}{{&pb.CommitOffsets{}, 1000, 9}, {&pb.OffsetItem{}, 1000, 7}, {&pb.Command{}, 16, fieldTerm + 2}, {&pb.Entry{}, 1000, 3}} {
 		n := 0
@@ -139,13 +139,13 @@ func FuzzEntry(f *testing.F) {
 	body := func(b []byte) []byte { return wrap(3, append(protowire.AppendVarint([]byte{8}, 1), b...)) }
 	for _, b := range [][]byte{ // inputs that need the generic decoder
 		body(slices.Concat(wrap(61, wrap(1, []byte("g"))), wrap(61, wrap(2, []byte("m"))))),                   // bodies of one kind merge
-		body(slices.Concat(wrap(61, wrap(1, []byte("g"))), wrap(17, nil))),                                    // the last one counts
-		body(slices.Concat(wrap(17, nil), wrap(61, wrap(1, []byte("g"))))),                                    //
-		body(wrap(61, wrap(1, []byte("\xff")))),                                                               // no UTF-8
-		body(wrap(61, slices.Concat(wrap(1, []byte("\xff")), wrap(1, nil)))),                                  //
-		body(wrap(61, wrap(6, wrap(1, []byte("\xff"))))),                                                      //
-		body(wrap(61, wrap(6, protowire.AppendVarint(protowire.AppendTag(nil, 7, protowire.VarintType), 1)))), // of another type
-		body(wrap(61, wrap(200, []byte("x")))),                                                                // of a newer build
+		body(slices.Concat(wrap(61, wrap(1, []byte("g"))), wrap(17, nil))),                                    // the last body wins
+		body(slices.Concat(wrap(17, nil), wrap(61, wrap(1, []byte("g"))))),                                    // in either order
+		body(wrap(61, wrap(1, []byte("\xff")))),                                                               // invalid UTF-8
+		body(wrap(61, slices.Concat(wrap(1, []byte("\xff")), wrap(1, nil)))),                                  // invalid UTF-8 in an overridden field
+		body(wrap(61, wrap(6, wrap(1, []byte("\xff"))))),                                                      // invalid UTF-8 in an item
+		body(wrap(61, wrap(6, protowire.AppendVarint(protowire.AppendTag(nil, 7, protowire.VarintType), 1)))), // wrong wire type
+		body(wrap(61, wrap(200, []byte("x")))),                                                                // unknown field
 		body(wrap(61, []byte{0x0a, 9, 'x'})),                                                                  // truncated
 		wrap(3, []byte{0xff}), wrap(3, wrap(17, []byte{0xff})), wrap(4, []byte("x")), {0x18, 1},
 	} {
@@ -159,7 +159,7 @@ func FuzzEntry(f *testing.F) {
 		}
 		for _, c := range got.Commands {
 			if o := c.GetCommitOffsets(); err == nil && !utf8.ValidString(o.GetGroup()) {
-				t.Fatalf("a group of %q", o.GetGroup())
+				t.Fatalf("group ID %q is not valid UTF-8", o.GetGroup())
 			}
 		}
 	})

@@ -8,6 +8,7 @@ import (
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
+// consumerGroup builds a PutGroup for the KIP-848 group g. A delta updates members and removes gone.
 func consumerGroup(f *fixture, version uint64, generation int32, delta bool, gone []string, members ...*pb.GroupMember) *pb.Command {
 	st := pb.GroupState_GROUP_STABLE
 	row, _ := f.s.View().Group("g")
@@ -70,7 +71,7 @@ func TestConsumerGroupRows(t *testing.T) {
 
 func idOf(n byte) (t [16]byte) { copy(t[:], bytes.Repeat([]byte{n}, 16)); return t }
 
-// A member commits in its epoch, or in an older one for partitions that it had then; nobody else does.
+// Only members may commit: in their current epoch, or in an older one for partitions held since then.
 func TestConsumerCommits(t *testing.T) {
 	f := newFixture(t)
 	f.ok(register(1, "d", "n"))
@@ -85,7 +86,7 @@ func TestConsumerCommits(t *testing.T) {
 		member    string
 		epoch     int32
 		partition int32
-		old       bool
+		old       bool // the request version predates member epochs
 		want      pb.Code
 	}{
 		{"a", 5, 0, false, pb.Code_OK}, {"a", 5, 1, false, pb.Code_OK}, {"a", 3, 0, false, pb.Code_OK}, {"a", 2, 0, false, pb.Code_OK},

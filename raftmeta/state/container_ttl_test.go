@@ -30,43 +30,44 @@ func timed(path string, ttlMs int64) *pb.Command {
 // unmodified for its TTL.
 func TestUnusedZnodesAreRemoved(t *testing.T) {
 	f := newFixture(t)
-	there := func(want ...string) {
+	// wantSurvivors requests the removal of all test znodes, and checks which remain.
+	wantSurvivors := func(want ...string) {
 		t.Helper()
 		all := []string{"/c", "/c/x", "/t", "/t/x"}
 		f.ok(removeUnused(all...))
 		got := slices.DeleteFunc(slices.Clone(all), func(p string) bool { _, ok := f.s.View().Znode(p); return !ok })
 		if !slices.Equal(got, want) {
-			t.Fatalf("%v are there, want %v", got, want)
+			t.Fatalf("remaining znodes are %v, want %v", got, want)
 		}
 	}
 	f.ok(container("/c"))
-	there("/c") // it waits for its first child
+	wantSurvivors("/c") // it waits for its first child
 	f.ok(create("/c/x", ""))
-	there("/c", "/c/x")
+	wantSurvivors("/c", "/c/x")
 	f.ok(del("/c/x", -1))
 	if got, next := f.s.View().UnusedZnodes(0, "", 10); !slices.Equal(got, []string{"/c"}) || next != "" {
 		t.Errorf("unused are %v, next is %q", got, next)
 	}
-	there()
+	wantSurvivors()
 
-	const ttl = 100 // an entry takes 10
+	const ttl = 100 // each entry advances the clock by 10 ms
 	f.ok(timed("/t", ttl))
 	for range 8 {
-		there("/t")
+		wantSurvivors("/t")
 	}
 	f.ok(set("/t", "again", -1))
 	for range 10 {
-		there("/t")
+		wantSurvivors("/t")
 	}
 	f.s = roundTrip(t, f.s)
-	there()
+	wantSurvivors()
 	f.ok(timed("/t", ttl))
 	f.ok(create("/t/x", ""))
 	for range 20 {
-		there("/t", "/t/x")
+		wantSurvivors("/t", "/t/x")
 	}
 	f.ok(del("/t/x", -1))
-	there() // its TTL had already expired
+	wantSurvivors() // its TTL had already expired
 }
 
 // Znodes that cannot be removed do not starve the others.

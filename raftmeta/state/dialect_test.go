@@ -6,7 +6,7 @@ import (
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// Members and owners keep their raw text, and beside it the dialect and the partition.
+// Member and owner znodes keep their raw data, and record the inferred client library and partition.
 func TestDialects(t *testing.T) {
 	for want, raw := range map[Dialect]string{
 		DialectJVM:        `{"version":1,"subscription":{"t":2},"pattern":"static","timestamp":"1400000000000"}`,

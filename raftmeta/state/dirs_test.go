@@ -30,13 +30,15 @@ func TestReplicasInDirs(t *testing.T) {
 	for n := int32(1); n <= 3; n++ {
 		f.broker(n, "n")
 	}
-	on := make([][]int32, 70) // in two rows
+	on := make([][]int32, 70) // enough partitions to span two rows
 	for i := range on {
 		on[i] = []int32{1, 2}
 	}
 	f.ok(mkTopic("t", 1, on...))
 	f.ok(mkTopic("u", 2, []int32{1, 2}))
-	is := func(b int32, want string) {
+	// expect checks a broker's replicas outside its first directory, and those in offline ones.
+	// "t3:1" is partition t-3 in directory 1.
+	expect := func(b int32, want string) {
 		t.Helper()
 		f.s = roundTrip(t, f.s)
 		v := f.s.View()
@@ -59,60 +61,60 @@ func TestReplicasInDirs(t *testing.T) {
 		}
 	}
 	before := f.part("t", 3).Epoch
-	f.ok(f.inDirs(1, 1, []int32{3, 69, 70, -1}, "/a", "/b")) // it has no partition 70 any more
+	f.ok(f.inDirs(1, 1, []int32{3, 69, 70, -1}, "/a", "/b")) // unknown partitions are ignored
 	f.ok(f.inDirs(1, 2, []int32{0}, "/a", "/b"))
-	f.ok(f.inDirs(1, 9, []int32{0}, "/a", "/b")) // nor a topic 9
-	f.ok(f.inDirs(3, 1, []int32{0}, "/a", "/b")) // nor a replica there
-	is(1, "[t3:1 t69:1 u0:1] lost []")
-	is(2, "[] lost []")
-	is(3, "[] lost []")
+	f.ok(f.inDirs(1, 9, []int32{0}, "/a", "/b")) // so are unknown topics
+	f.ok(f.inDirs(3, 1, []int32{0}, "/a", "/b")) // and partitions without a replica on the broker
+	expect(1, "[t3:1 t69:1 u0:1] lost []")
+	expect(2, "[] lost []")
+	expect(3, "[] lost []")
 	if now := f.part("t", 3).Epoch; now != before {
-		t.Errorf("the partition epoch was %d, and is %d: what others decided on it is refused", before, now)
+		t.Errorf("the partition epoch changed from %d to %d, which invalidates concurrent commands", before, now)
 	}
 
 	f.ok(f.inDirs(1, 0, nil, "/a", "!/b"))
-	is(1, "[t3:1 t69:1 u0:1] lost [t3 t69 u0]")
+	expect(1, "[t3:1 t69:1 u0:1] lost [t3 t69 u0]")
 	b, _ := f.s.View().Broker(1)
 	f.ok(&pb.Command{Body: &pb.Command_FenceBroker{FenceBroker: &pb.FenceBroker{Broker: 1, Epoch: uint64(b.Epoch)}}})
-	is(1, "[t3:1 t69:1 u0:1] lost [t3 t69 u0]") // still known while the broker is down
+	expect(1, "[t3:1 t69:1 u0:1] lost [t3 t69 u0]") // still known while the broker is down
 	stale := f.inDirs(1, 0, nil, "/a", "/b")
 	f.want(pb.Code_FENCED, stale)
 	f.broker(1, "again")
 	f.want(pb.Code_FENCED, stale)
-	is(1, "[t3:1 t69:1 u0:1] lost [t3 t69 u0]")
+	expect(1, "[t3:1 t69:1 u0:1] lost [t3 t69 u0]")
 	f.ok(f.inDirs(1, 0, nil, "/a", "/b"))
 	f.ok(f.inDirs(1, 1, []int32{69}, "/a", "/b")) // a repeat
-	is(1, "[t3:1 t69:1 u0:1] lost []")
+	expect(1, "[t3:1 t69:1 u0:1] lost []")
 
 	f.ok(&pb.Command{Body: &pb.Command_DeleteTopic{DeleteTopic: &pb.DeleteTopic{Name: "t"}}})
-	is(1, "[u0:1] lost []")
+	expect(1, "[u0:1] lost []")
 	f.ok(reassign(2, 2, 3))
 	f.lead("u", 2)
 	f.inSync("u", 1, 2, 3)
 	if r := f.complete("u"); r.Code != pb.Code_OK {
 		t.Fatal(r)
 	}
-	is(1, "[] lost []")
+	expect(1, "[] lost []")
 
 	f.ok(f.inDirs(2, 2, []int32{0}, "/a", "/b"))
 	refused := f.inDirs(2, 2, []int32{0}, "/a", "/b", "/c")
 	refused.GetAssignReplicasToDirs().Replicas[0].Dir = 3
 	f.want(pb.Code_INVALID, refused)
-	is(2, "[u0:1] lost []")
+	expect(2, "[u0:1] lost []")
 	f.ok(f.inDirs(2, 0, nil, "/a", "/c")) // another disk now has this position
-	is(2, "[] lost []")
+	expect(2, "[] lost []")
 	f.ok(f.inDirs(2, 2, []int32{0}, "/a", "/c"))
 	f.ok(f.inDirs(2, 0, nil))
-	is(2, "[] lost []")
+	expect(2, "[] lost []")
 	f.ok(f.inDirs(2, 2, []int32{0}, "/a", "/c"))
 	b, _ = f.s.View().Broker(2)
 	f.ok(&pb.Command{Body: &pb.Command_FenceBroker{FenceBroker: &pb.FenceBroker{Broker: 2, Epoch: uint64(b.Epoch)}}})
 	replacing := register(2, "another", "n")
 	replacing.GetRegisterBroker().Replace = true
 	f.ok(replacing)
-	is(2, "[] lost []")
+	expect(2, "[] lost []")
 	if b, _ := f.s.View().Broker(2); b.Dirs != nil {
-		t.Errorf("the directories of the one that was replaced: %v", b.Dirs)
+		t.Errorf("the replacement inherited the directories %v", b.Dirs)
 	}
 	if keys, _ := f.s.dirs.collect(""); len(keys) > 0 {
 		t.Errorf("orphaned rows: %q", keys)

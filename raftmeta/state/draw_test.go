@@ -58,7 +58,8 @@ func (d drawer) path() string {
 		"/brokers/ids/1"}).Draw(d.T, "path")
 }
 
-// session returns one of the last sessions, mostly an open one at its present connection; nil if there is none.
+// session draws an open session, occasionally with a wrong ID or attach epoch. It returns nil if
+// none is open.
 func (d drawer) session() *pb.CloseSession {
 	var open []*pb.CloseSession
 	d.v.Sessions(func(s *Session) bool {
@@ -78,7 +79,7 @@ func (d drawer) session() *pb.CloseSession {
 	return s
 }
 
-// group returns a group's name and its version, mostly the present one.
+// group draws a group name and version, usually the current one.
 func (d drawer) group() (name string, version uint64) {
 	name = d.name("g", 1)
 	if g, ok := d.v.Group(name); ok && d.n("stale version", 0, 9) > 0 {
@@ -100,7 +101,7 @@ func (d drawer) deletedTopic() []byte {
 	return rapid.SampledFrom(append(d.v.DeletedTopics(), &DeletedTopic{})).Draw(d.T, "deleted topic").Topic.ID[:]
 }
 
-// parts are partitions of a topic that a consumer member is given.
+// parts draws an assignment for a group member.
 func (d drawer) parts(label string) (out []*pb.TopicPartitions) {
 	_, t := d.topic()
 	tp := &pb.TopicPartitions{TopicId: t.ID[:]}
@@ -452,7 +453,7 @@ func (d drawer) commit() *pb.Command {
 	return c
 }
 
-// producer returns a transactional id, and mostly its present producer.
+// producer draws a transactional ID, usually with its current producer ID and epoch.
 func (d drawer) producer() (name string, producer int64, epoch int32) {
 	name = d.name("x", 2)
 	t, ok := d.v.Transaction(name)
@@ -469,7 +470,7 @@ func (d drawer) producer() (name string, producer int64, epoch int32) {
 	return name, p.ID, int32(p.Epoch)
 }
 
-// partitions returns some of one topic.
+// partitions draws one partition, which may not exist.
 func (d drawer) partitions() []*pb.TopicPartitions {
 	_, row := d.topic()
 	return []*pb.TopicPartitions{{TopicId: row.ID[:], Partitions: []int32{d.n("partition", 0, int(min(row.Partitions, 3)))}}}
@@ -483,7 +484,7 @@ func (d drawer) broker() (b int32, epoch uint64) {
 	return b, uint64(d.n("epoch", 1, 60))
 }
 
-// inSession has a session send a command, or none.
+// inSession usually attributes c to a session, and sometimes adds an ACL version check.
 func (d drawer) inSession(c *pb.Command) *pb.Command {
 	if s := d.session(); s != nil && d.n("no session", 0, 3) > 0 {
 		c.Origin = &pb.Origin{Session: s.Session, AttachEpoch: s.AttachEpoch}

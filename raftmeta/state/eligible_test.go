@@ -75,6 +75,8 @@ func (f *replicas) step(step string, minISR int32) {
 }
 
 // Checks the leader and eligible replicas (KIP-966) after each script, with min.insync.replicas=2.
+// In want, "last" is the last known ELR, and "unsure" and "unclean" are the Partition flags that make
+// the leader compare logs with other replicas before it serves.
 func TestEligibleReplicas(t *testing.T) {
 	for _, c := range []struct{ steps, want string }{
 		{"-3", "leader 1 isr [1 2] eligible [] last []"}, // the ISR still has the minimum size
@@ -88,7 +90,7 @@ func TestEligibleReplicas(t *testing.T) {
 		{"-3; -2; -1; 1 alone", "leader 1 isr [1] eligible [] last []"},
 		{"-3; -2; -1; 2 alone", "leader 2 isr [2] eligible [] last []"},
 		{"min=3; -3; -2; -1; 2; -2; 3 alone", "leader 3 isr [3] eligible [] last []"},
-		{"-3; -2; 2 alone", "leader 1 isr [1] eligible [2] last []"}, // another leads
+		{"-3; -2; 2 alone", "leader 1 isr [1] eligible [2] last []"}, // no effect, since broker 1 leads
 		{"-3; -2; 2; -1", "leader 2 isr [2] eligible [1] last []"},
 		{"-3; -2; -1; 2; -2; 1", "leader 1 isr [1] eligible [2] last []"},
 		{"isr=1", "leader 1 isr [1] eligible [2 3] last []"}, // both left at once
@@ -106,7 +108,7 @@ func TestEligibleReplicas(t *testing.T) {
 		{"-3; -2; 1 unsure", "leader -1 isr [2] eligible [] last [1] unsure"},
 		{"-3; -2; -1; 1 unsure; 2", "leader 2 isr [2] eligible [] last [1] unsure"},
 		{"-3; -2; -1; 1 unsure; 2 unsure", "leader 2 isr [2] eligible [] last [1] unsure"}, // nobody else is known to have more
-		{"-3; -2; -1; 2 unsure; 1 unsure", "leader 1 isr [1] eligible [] last [2] unsure"}, // the last may have less than another
+		{"-3; -2; -1; 2 unsure; 1 unsure", "leader 1 isr [1] eligible [] last [2] unsure"}, // the last ISR member may not have the longest log
 		{"1 unsure; 2 unsure; 3 unsure", "leader 3 isr [3] eligible [] last [2] unsure"},   // all have lost power
 		{"min=1; 1 unsure; 2 unsure; 3 unsure", "leader 3 isr [3] eligible [] last [] unsure"},
 		{"min=1; 1 unsure; 2 unsure; 3 unsure; isr=3 begun", "leader 3 isr [3] eligible [] last []"},

@@ -45,7 +45,7 @@ func TestPutGroupIsConditional(t *testing.T) {
 	f.want(pb.Code_INVALID, put("g", f.version("g"), 3, pb.GroupState_GROUP_STABLE))
 	f.want(pb.Code_INVALID, put("", 0, 1, pb.GroupState_GROUP_STABLE, "m"))
 	if len(f.last.Changes) != 0 {
-		t.Fatal("a refusal changed something")
+		t.Fatal("a rejected command changed the state")
 	}
 	g, _ := f.s.View().Group("g")
 	if g.Generation != 2 || g.Member("n") == nil || g.Instance("i-m") == nil || len(g.Rebalances) != 2 {
@@ -136,19 +136,19 @@ func TestDeleteGroupLeavesNothing(t *testing.T) {
 	}
 	for _, path := range []string{"", "/notes", "/notes/deep", "/owners/t/0", "/offsets/t/name"} {
 		if _, ok := v.Znode("/consumers/g" + path); ok {
-			t.Errorf("/consumers/g%s stayed", path)
+			t.Errorf("/consumers/g%s was not deleted", path)
 		}
 	}
 	if _, ok := v.Group("g"); ok {
-		t.Error("the group stayed")
+		t.Error("the group was not deleted")
 	}
 	if _, ok := v.Offset("g", "t", 0); ok {
-		t.Fatal("an offset stayed")
+		t.Fatal("an offset was not deleted")
 	}
 	f.ok(put("h", 0, 1, pb.GroupState_GROUP_EMPTY))
 	f.ok(dropGroup("h", true))
 	if _, ok := f.s.View().Group("h"); ok {
-		t.Fatal("an unused group stayed")
+		t.Fatal("an unused group was not deleted")
 	}
 	f.want(pb.Code_UNKNOWN_GROUP, dropGroup("", false))
 }
@@ -176,14 +176,14 @@ func TestRepeatedCommitAndConditionalDelete(t *testing.T) {
 		return codes(f.do(c)[0], 2)
 	}
 	asked := int64(f.s.View().ZXID())
-	commit(10, 0) // it was carried out, and the answer was lost
+	commit(10, 0) // applied, but the response is lost
 	later := commitOf("", -1, pb.OffsetOrigin_ORIGIN_ZNODE, "kafka-node-client@10.0.0.1", 20, 2)
 	f.ok(later)
 	if got := commit(10, asked); got[0] != pb.Code_OFFSET_STALE || got[1] != pb.Code_OFFSET_STALE || f.offset(2) != 20 || f.offset(3) != 10 {
-		t.Errorf("the repeat: %v, offsets %d %d", got, f.offset(2), f.offset(3))
+		t.Errorf("retry of an applied commit: %v, offsets %d %d", got, f.offset(2), f.offset(3))
 	}
 	if got := commit(30, int64(f.s.View().ZXID())); got[0] != pb.Code_OK || f.offset(2) != 30 || f.offset(3) != 30 {
-		t.Errorf("a repeat of what was not carried out: %v, offsets %d %d", got, f.offset(2), f.offset(3))
+		t.Errorf("retry of an unapplied commit: %v, offsets %d %d", got, f.offset(2), f.offset(3))
 	}
 
 	g, _ := f.s.View().Group("g")
@@ -191,7 +191,7 @@ func TestRepeatedCommitAndConditionalDelete(t *testing.T) {
 	f.ok(claimAs(who["b"], "2", "b-0"))
 	f.want(pb.Code_STALE, del)
 	if f.offset(2) != 30 {
-		t.Error("the offset was deleted although a member has come to the partition")
+		t.Error("the offset was deleted although a member has since claimed the partition")
 	}
 	g, _ = f.s.View().Group("g")
 	del.GetDeleteOffsets().GroupVersion = g.Version

@@ -27,26 +27,26 @@ func TestEveryGroupHasADirectory(t *testing.T) {
 			t.Fatalf("the directory of %q is %q: %s", a, dir, why)
 		}
 		if p := ParsePath(dir + "/ids/m"); p.Kind != PathMember || p.Group != a {
-			t.Fatalf("%q is of %q, want %q", dir, p.Group, a)
+			t.Fatalf("%q parses as group %q, want %q", dir, p.Group, a)
 		}
 		if (a == b) != (dir == GroupDir(b)) {
 			t.Fatalf("%q and %q are both %q", a, b, dir)
 		}
 		if ValidPath("/consumers/"+a) == "" && !strings.Contains(a, "/") && a[0] != '%' && name != a {
-			t.Fatalf("%q is called %q", a, name)
+			t.Fatalf("%q was needlessly escaped to %q", a, name)
 		}
 		if g, ok := GroupNamed(b); ok && ValidPath("/consumers/"+b) == "" && !strings.Contains(b, "/") && GroupDir(g) != "/consumers/"+b {
 			t.Fatalf("%q names %q, whose directory is %q", b, g, GroupDir(g))
 		}
 	})
 	if _, ok := GroupNamed("%x/y"); ok {
-		t.Error("a name with a slash")
+		t.Error("a znode name with a slash was accepted")
 	}
 	longest := strings.Repeat("/", 1<<15-1)
 	if g, ok := GroupNamed(strings.TrimPrefix(GroupDir(longest), "/consumers/")); !ok || g != longest {
-		t.Error("the longest id has no directory of its own")
+		t.Error("the longest group ID does not survive escaping")
 	}
-	if ValidGroupID(longest+"/") == "" { // one such group, and older clients could not read the list of groups
+	if ValidGroupID(longest+"/") == "" { // one such ID would break ListGroups for older clients
 		t.Error("accepted a group ID too long for older protocol versions")
 	}
 }

@@ -47,12 +47,12 @@ func TestClaimedFrom(t *testing.T) {
 		f.ok(claim)
 		for _, v := range []*View{f.s.View(), roundTrip(t, f.s).View()} {
 			if !v.ClaimedFrom("10.0.0.1", "t", 1) || v.ClaimedFrom("10.0.0.0", "t", 1) || v.ClaimedFrom("10.0.0.1", "t", 0) || v.ClaimedFrom("10.0.0.1", "u", 1) {
-				t.Errorf("%s/%s is not found as that of its host alone", dir, name)
+				t.Errorf("claim %s/%s must match exactly its host, topic and partition", dir, name)
 			}
 		}
 		owner.AttachEpoch = f.ok(&pb.Command{Body: &pb.Command_AttachSession{AttachSession: &pb.AttachSession{Session: owner.Session, Password: make([]byte, 16), Host: "10.0.0.10"}}}).Epoch
 		if v := f.s.View(); v.ClaimedFrom("10.0.0.1", "t", 1) || !v.ClaimedFrom("10.0.0.10", "t", 1) {
-			t.Errorf("%s/%s has not gone with its session to another host", dir, name)
+			t.Errorf("claim %s/%s did not follow its session to another host", dir, name)
 		}
 		f.ok(expireSession(owner))
 		if n := f.s.View().claims.size(); n > 0 {
@@ -61,7 +61,8 @@ func TestClaimedFrom(t *testing.T) {
 	}
 }
 
-// A fetch with a rack asks this for each of its partitions. Here 2,000 groups own the partition, and none from the host that asks.
+// A fetch with a rack ID calls ClaimedFrom for each partition. Here 2,000 groups own the partition,
+// none from the fetching host.
 func BenchmarkClaimedFrom(b *testing.B) {
 	f := newFixture(b)
 	f.broker(1, "a")

@@ -56,11 +56,11 @@ func TestGenerations(t *testing.T) {
 		t.Fatalf("%+v", g)
 	}
 	if st, ok := g.Topic("none"); !ok || st.Partitions != 0 {
-		t.Fatal("a topic that is not there is not told of")
+		t.Fatal("a missing topic must be recorded with zero partitions")
 	}
 	v := f.s.View()
 	if v.Generation(id.SessionID(who["a"].Session), "g") != g || v.Generation(0, "g") != nil {
-		t.Fatal("who is shown the generation")
+		t.Fatal("only members' sessions must see the generation")
 	}
 	f.want(pb.Code_STALE, &pb.Command{Body: &pb.Command_CompleteGeneration{CompleteGeneration: &pb.CompleteGeneration{Group: "g", Generation: 2}}})
 	f.ok(&pb.Command{Body: &pb.Command_CompleteGeneration{CompleteGeneration: &pb.CompleteGeneration{Group: "g", Generation: 1, Rebalance: &pb.Rebalance{WaitedMs: 7, WaitedFor: "a-0"}}}})
@@ -69,21 +69,21 @@ func TestGenerations(t *testing.T) {
 	if r := head.Rebalances; len(r) != 2 || r[0].WaitedMs != 7 || r[0].Kind != KindLegacy || !slices.Equal(r[1].Joined, []string{"b"}) {
 		t.Fatalf("%+v", head.Rebalances)
 	}
-	var told []string
+	var notified []string
 	for _, c := range f.last.Changes {
 		if c.Kind == GenerationShown {
-			told = append(told, c.Path)
+			notified = append(notified, c.Path)
 		}
 	}
-	if !slices.Equal(told, []string{"/consumers/g/ids"}) {
-		t.Fatal(told)
+	if !slices.Equal(notified, []string{"/consumers/g/ids"}) {
+		t.Fatal(notified)
 	}
 	f.s = roundTrip(t, f.s)
 	f.ok(expireSession(who["a"]))
 	f.ok(expireSession(who["b"]))
 	f.ok(&pb.Command{Body: &pb.Command_DeleteGroup{DeleteGroup: &pb.DeleteGroup{Group: "g"}}})
 	if _, ok := f.s.View().Legacy("g"); ok {
-		t.Fatal("a group that is gone is remembered")
+		t.Fatal("a deleted group still has a generation")
 	}
 }
 
@@ -108,7 +108,7 @@ func TestReservations(t *testing.T) {
 	f.ok(&pb.Command{Body: &pb.Command_FenceFetches{FenceFetches: fence}})
 	f.s = roundTrip(t, f.s)
 	if v := f.s.View(); v.Fence(1, 5, 9, "t", 0) == nil || v.Fence(1, 6, 9, "t", 0) != nil || v.Fence(1, 5, 9, "t", 1) != nil {
-		t.Fatal("fences")
+		t.Fatal("a fetch fence must match only its broker epoch and partition")
 	}
 	// The same consumer can reclaim it at once from a new session, and may fetch again.
 	r := f.ok(&pb.Command{Body: &pb.Command_CreateSession{CreateSession: &pb.CreateSession{TimeoutMs: 6000, Password: make([]byte, 16)}}})
@@ -116,7 +116,7 @@ func TestReservations(t *testing.T) {
 	f.ok(&pb.Command{Origin: again, Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: "/consumers/g/ids/a", Data: jvm("t"), Ephemeral: true}}})
 	f.ok(claimAs(again, "0", "a-0"))
 	if v := f.s.View(); v.AnyFence() {
-		t.Fatal("the member that is back is cut off")
+		t.Fatal("the returning member's fetches are still fenced")
 	}
 	f.ok(&pb.Command{Body: &pb.Command_CloseSession{CloseSession: &pb.CloseSession{Session: who["b"].Session, AttachEpoch: who["b"].AttachEpoch}}})
 	f.ok(claimAs(who["c"], "1", "c-0"))

@@ -112,10 +112,10 @@ func TestMirroredOffsetsYieldToLocalProgress(t *testing.T) {
 	check("first copy", 9, 9)
 	check("reset at the source", 4, 4)
 	f.ok(commit("g", "copy", 0, 6))
-	check("committing here", 8, 6)
+	check("recent local commit", 8, 6)
 	f.s.meta.ClockMs += localCommitMs
-	check("idle here and ahead", 5, 6)
-	check("idle here and behind", 8, 8)
+	check("local group idle and ahead", 5, 6)
+	check("local group idle and behind", 8, 8)
 	f.ok(promoted(topicID(1), 0))
 	check("promoted", 20, 8)
 }

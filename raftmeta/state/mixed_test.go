@@ -20,10 +20,10 @@ func mixedFixture(t *testing.T) (*fixture, map[string]*pb.Origin) {
 		as = append(as, &pb.Assignment{Replicas: []int32{1}})
 	}
 	f.ok(&pb.Command{Body: &pb.Command_CreateTopic{CreateTopic: &pb.CreateTopic{Name: "t", TopicId: topicID(1), Assignments: as}}})
-	who := f.consumers("g", "a", "b")
-	f.ok(claimAs(who["a"], "0", "a-0"))
+	sessions := f.consumers("g", "a", "b")
+	f.ok(claimAs(sessions["a"], "0", "a-0"))
 	f.ok(f.give("m", 1))
-	return f, who
+	return f, sessions
 }
 
 // give builds a command that assigns partitions of t to a member in epoch 3.
@@ -64,8 +64,9 @@ func codes(r *pb.Result, n int) []pb.Code {
 
 // The state enforces exclusive ownership, whatever the coordinator proposes.
 func TestPartitionHasOneOwnerAcrossProtocols(t *testing.T) {
-	f, who := mixedFixture(t)
+	f, sessions := mixedFixture(t)
 	f.s.meta.Level = Release02Level // the last with reservations
+	// holders checks the owners of t-0 to t-3. "-" is none, and "(b)" a reservation for b.
 	holders := func(want string) {
 		t.Helper()
 		got := ""
@@ -86,18 +87,18 @@ func TestPartitionHasOneOwnerAcrossProtocols(t *testing.T) {
 		}
 	}
 	holders("a m - -")
-	f.want(pb.Code_NODE_EXISTS, claimAs(who["b"], "1", "b-0")) // m has it
-	f.want(pb.Code_STALE, f.give("m", 0, 1))                   // a has it
+	f.want(pb.Code_NODE_EXISTS, claimAs(sessions["b"], "1", "b-0")) // m has it
+	f.want(pb.Code_STALE, f.give("m", 0, 1))                        // a has it
 	f.want(pb.Code_STALE, f.give("n", 0))
-	f.ok(claimAs(who["b"], "2", "b-0"))
+	f.ok(claimAs(sessions["b"], "2", "b-0"))
 	f.want(pb.Code_STALE, f.give("m", 1, 2))
 	f.ok(f.give("m", 1, 3))
-	f.ok(expireSession(who["b"]))
+	f.ok(expireSession(sessions["b"]))
 	holders("a m (b) m")
 	f.want(pb.Code_STALE, f.give("m", 1, 2, 3)) // it is reserved for b
-	f.ok(&pb.Command{Body: &pb.Command_ReleaseOwners{ReleaseOwners: &pb.ReleaseOwners{Group: "g", Session: who["b"].Session, Owned: []*pb.OwnedPartition{{Topic: "t", Partition: 2}}}}})
+	f.ok(&pb.Command{Body: &pb.Command_ReleaseOwners{ReleaseOwners: &pb.ReleaseOwners{Group: "g", Session: sessions["b"].Session, Owned: []*pb.OwnedPartition{{Topic: "t", Partition: 2}}}}})
 	f.ok(f.give("m", 2, 3))
-	f.ok(claimAs(who["a"], "1", "a-0")) // m gave it up
+	f.ok(claimAs(sessions["a"], "1", "a-0")) // m gave it up
 	holders("a a m m")
 
 	// A member still owns partitions that are pending revocation.
@@ -105,26 +106,27 @@ func TestPartitionHasOneOwnerAcrossProtocols(t *testing.T) {
 	c.GetPutGroup().Members[0].Consumer.Revoking = []*pb.TopicPartitions{{TopicId: topicID(1), Partitions: []int32{2}}}
 	f.ok(c)
 	holders("a a m m")
-	f.want(pb.Code_NODE_EXISTS, claimAs(who["a"], "2", "a-0"))
+	f.want(pb.Code_NODE_EXISTS, claimAs(sessions["a"], "2", "a-0"))
 	f.ok(f.give("m", 3))
-	f.ok(claimAs(who["a"], "2", "a-0"))
+	f.ok(claimAs(sessions["a"], "2", "a-0"))
 }
 
 // Each item of a commit is validated by the protocol of its partition's owner.
 func TestCommitsOfAMixedGroup(t *testing.T) {
 	const kafka, znode = pb.OffsetOrigin_ORIGIN_KAFKA, pb.OffsetOrigin_ORIGIN_ZNODE
-	f, who := mixedFixture(t)
+	f, sessions := mixedFixture(t)
 	f.ok(commitOf("m", 3, kafka, "c@h", 10, 1))
 	for _, c := range []struct {
 		name   string
 		commit *pb.Command
 		want   []pb.Code
 	}{
-		{"an old consumer's, of its own, a member's and nobody's", commitOf("", -1, kafka, "g@10.0.0.0", 20, 0, 1, 2), []pb.Code{pb.Code_OK, pb.Code_UNKNOWN_MEMBER, pb.Code_OK}},
-		{"by v0", commitOf("", -1, znode, "g@10.0.0.0", 21, 0, 1, 2), []pb.Code{pb.Code_OK, pb.Code_OFFSET_STALE, pb.Code_OK}},
-		{"a member's, of its own, an old consumer's and nobody's", commitOf("m", 3, kafka, "c@h", 30, 0, 1, 2), []pb.Code{pb.Code_STALE_EPOCH, pb.Code_OK, pb.Code_OK}},
-		{"of an epoch before", commitOf("m", 2, kafka, "c@h", 31, 2), []pb.Code{pb.Code_STALE_EPOCH}},
-		{"of nobody known", commitOf("x", 3, kafka, "c@h", 32, 1), []pb.Code{pb.Code_UNKNOWN_MEMBER}},
+		// t-0 belongs to the ZooKeeper-based consumer, t-1 to the KIP-848 member, and t-2 to neither.
+		{"ZooKeeper-based consumer", commitOf("", -1, kafka, "g@10.0.0.0", 20, 0, 1, 2), []pb.Code{pb.Code_OK, pb.Code_UNKNOWN_MEMBER, pb.Code_OK}},
+		{"ZooKeeper-based consumer, OffsetCommit v0", commitOf("", -1, znode, "g@10.0.0.0", 21, 0, 1, 2), []pb.Code{pb.Code_OK, pb.Code_OFFSET_STALE, pb.Code_OK}},
+		{"KIP-848 member", commitOf("m", 3, kafka, "c@h", 30, 0, 1, 2), []pb.Code{pb.Code_STALE_EPOCH, pb.Code_OK, pb.Code_OK}},
+		{"stale member epoch", commitOf("m", 2, kafka, "c@h", 31, 2), []pb.Code{pb.Code_STALE_EPOCH}},
+		{"unknown member", commitOf("x", 3, kafka, "c@h", 32, 1), []pb.Code{pb.Code_UNKNOWN_MEMBER}},
 	} {
 		got := codes(f.do(c.commit)[0], len(c.want))
 		for i := range c.want {
@@ -142,10 +144,10 @@ func TestCommitsOfAMixedGroup(t *testing.T) {
 	set := func(o *pb.Origin, p, data string) *pb.Command {
 		return &pb.Command{Origin: o, Body: &pb.Command_SetZnode{SetZnode: &pb.SetZnode{Path: "/consumers/g/offsets/t/" + p, Data: []byte(data), Version: -1}}}
 	}
-	if f.ok(set(who["a"], "1", "5")); f.offset(1) != 30 {
+	if f.ok(set(sessions["a"], "1", "5")); f.offset(1) != 30 {
 		t.Errorf("a zombie set the offset to %d", f.offset(1))
 	}
-	if f.ok(set(who["a"], "0", "22")); f.offset(0) != 22 {
+	if f.ok(set(sessions["a"], "0", "22")); f.offset(0) != 22 {
 		t.Errorf("the owner's write is not applied: %d", f.offset(0))
 	}
 	tool := f.ok(&pb.Command{Body: &pb.Command_CreateSession{CreateSession: &pb.CreateSession{TimeoutMs: 6000, Password: make([]byte, 16)}}})
@@ -154,7 +156,7 @@ func TestCommitsOfAMixedGroup(t *testing.T) {
 	}
 
 	// After the last ZooKeeper-based consumer leaves, only members may commit.
-	for _, o := range who {
+	for _, o := range sessions {
 		f.ok(&pb.Command{Body: &pb.Command_CloseSession{CloseSession: &pb.CloseSession{Session: o.Session, AttachEpoch: o.AttachEpoch}}})
 	}
 	f.want(pb.Code_UNKNOWN_MEMBER, commitOf("", -1, kafka, "g@10.0.0.0", 40, 2))
@@ -192,7 +194,7 @@ func TestRebalanceHistoryOmitsPlaceholders(t *testing.T) {
 			publish(n, []string{"a"})
 		}
 		if g, _ := f.s.View().Group("g"); len(g.Rebalances) != MaxRebalances {
-			t.Errorf("%d explanations are kept, want %d", len(g.Rebalances), MaxRebalances)
+			t.Errorf("%d rebalance records are kept, want %d", len(g.Rebalances), MaxRebalances)
 		}
 	}()
 	g, _ := f.s.View().Group("g")
@@ -208,8 +210,8 @@ func TestRebalanceHistoryOmitsPlaceholders(t *testing.T) {
 func TestRefusalsQuoteAnyData(t *testing.T) {
 	const kafka = pb.OffsetOrigin_ORIGIN_KAFKA
 	for _, data := range []string{"\xff", strings.Repeat("x", 100_000), strings.Repeat("€", 10_000)} {
-		f, who := mixedFixture(t)
-		f.ok(claimAs(who["a"], "2", data))
+		f, sessions := mixedFixture(t)
+		f.ok(claimAs(sessions["a"], "2", data))
 		f.ok(commitOf("", -1, kafka, "g@10.0.0.0", 1, 2))
 		for what, c := range map[string]*pb.Command{
 			"a late commit":     commitOf("", -1, kafka, "g@10.0.0.9", 2, 2, 2, 2),

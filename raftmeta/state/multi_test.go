@@ -13,11 +13,11 @@ import (
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// partKinds are the commands that a transaction may consist of.
+// partKinds are the commands that a ZooKeeper multi may contain.
 var partKinds = []protoreflect.Name{"create_znode", "delete_znode", "set_znode", "check_znode", "claim_owner", "create_topic", "delete_topic",
 	"create_partitions", "set_config", "reassign_partitions", "elect_leaders"}
 
-func init() { // they are drawn from kinds themselves
+func init() { // avoids an initialization cycle, since a multi draws its operations from kinds
 	kinds["check_znode"] = func(d drawer) *pb.Command {
 		return &pb.Command{Body: &pb.Command_CheckZnode{CheckZnode: &pb.CheckZnode{Path: d.path(), Version: d.n("version", -1, 1)}}}
 	}
@@ -39,7 +39,7 @@ func (d drawer) multiParts() (parts []*pb.Command) {
 // A multi either equals its operations applied in order under one zxid, or has no effect. A
 // rehearsal (dry run) predicts the result without changing the state.
 func TestMultiIsAllOrNothing(t *testing.T) {
-	taken, refused := 0, 0
+	succeeded, refused := 0, 0
 	rapid.Check(t, func(rt *rapid.T) {
 		together, alone := newFixture(t), newFixture(t)
 		together.begin()
@@ -47,10 +47,10 @@ func TestMultiIsAllOrNothing(t *testing.T) {
 		for range rapid.IntRange(1, 10).Draw(rt, "transactions") {
 			before := together.s.View()
 			parts := drawer{rt, before}.multiParts()
-			rehearsal, foretold := before.Rehearse(), []pb.Code(nil)
+			rehearsal, predicted := before.Rehearse(), []pb.Code(nil)
 			for _, p := range parts {
-				foretold = append(foretold, rehearsal.Do(0, proto.Clone(p).(*pb.Command)).Code)
-				if foretold[len(foretold)-1] != pb.Code_OK {
+				predicted = append(predicted, rehearsal.Do(0, proto.Clone(p).(*pb.Command)).Code)
+				if predicted[len(predicted)-1] != pb.Code_OK {
 					break
 				}
 			}
@@ -59,16 +59,16 @@ func TestMultiIsAllOrNothing(t *testing.T) {
 				refused++
 				alone.do(&pb.Command{Body: &pb.Command_Tick{Tick: &pb.Tick{}}})
 				if together.s.Hash() != alone.s.Hash() || len(together.last.Changes) > 0 {
-					rt.Fatalf("a refused transaction left something: %v, %v", r, together.last.Changes)
+					rt.Fatalf("a rejected multi changed the state: %v, %v", r, together.last.Changes)
 				}
-				if int(r.Value) != len(foretold)-1 || foretold[r.Value] != r.Code {
-					rt.Fatalf("part %d was refused with %v, foretold were %v", r.Value, r.Code, foretold)
+				if int(r.Value) != len(predicted)-1 || predicted[r.Value] != r.Code {
+					rt.Fatalf("operation %d failed with %v, but the dry run predicted %v", r.Value, r.Code, predicted)
 				}
 				continue
 			}
-			taken++
-			if slices.ContainsFunc(foretold, func(c pb.Code) bool { return c != pb.Code_OK }) {
-				rt.Fatalf("carried out, foretold were %v", foretold)
+			succeeded++
+			if slices.ContainsFunc(predicted, func(c pb.Code) bool { return c != pb.Code_OK }) {
+				rt.Fatalf("the multi succeeded, but the dry run predicted %v", predicted)
 			}
 			for i, one := range alone.do(parts...) {
 				if one.Code != pb.Code_OK || one.Path != r.Parts[i].Path {
@@ -88,12 +88,12 @@ func TestMultiIsAllOrNothing(t *testing.T) {
 			checkCounts(rt, together.s)
 		}
 	})
-	if taken == 0 || refused == 0 {
-		t.Errorf("%d transactions were carried out, %d refused", taken, refused)
+	if succeeded == 0 || refused == 0 {
+		t.Errorf("%d multis succeeded and %d failed, want some of each", succeeded, refused)
 	}
 }
 
-// contents are the stored nodes but for zxids.
+// contents dumps the stored znodes without their zxids.
 func contents(s *State) (out string) {
 	s.znodes.rows.Scan(func(key string, z *Znode) bool {
 		out += fmt.Sprintf("%q %q version %d, %d creates, %d children, of %x\n", key, z.Data, z.Stat.Version, z.Stat.Creates, z.Stat.Children, z.Stat.EphemeralOwner)
@@ -108,14 +108,14 @@ func TestUnfinishedMulti(t *testing.T) {
 	c := multi(create("/a", ""), create("/a/b", ""))
 	c.GetMulti().Unfinished = true
 	f.want(pb.Code_STALE, c)
-	if _, there := f.s.View().Znode("/a"); there {
-		t.Error("it was carried out")
+	if _, exists := f.s.View().Znode("/a"); exists {
+		t.Error("an unfinished multi was applied")
 	}
 	f.ok(create("/a", ""))
 	c = multi(create("/b", ""), create("/a", ""))
 	c.GetMulti().Unfinished = true
 	if r := f.want(pb.Code_NODE_EXISTS, c); r.Value != 1 {
-		t.Errorf("part %d was refused", r.Value)
+		t.Errorf("operation %d failed, want 1", r.Value)
 	}
 }
 
@@ -124,9 +124,9 @@ func TestMultiChecksACLVersionsFirst(t *testing.T) {
 	f := newFixture(t)
 	f.ok(create("/a", ""))
 	v := f.s.View()
-	judged := func(c *pb.Command, path string) *pb.Command { c.Judged = v.Judged(path); return c }
+	withACLCheck := func(c *pb.Command, path string) *pb.Command { c.Judged = v.Judged(path); return c }
 	again := func() *pb.Command {
-		return multi(judged(del("/a", -1), "/"), judged(create("/a", "2"), "/"), judged(create("/a/b", ""), "/a"))
+		return multi(withACLCheck(del("/a", -1), "/"), withACLCheck(create("/a", "2"), "/"), withACLCheck(create("/a/b", ""), "/a"))
 	}
 	f.ok(again())
 	f.want(pb.Code_STALE, again())

@@ -9,7 +9,7 @@ import (
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// cut makes three parts of a command that creates a znode.
+// cut splits a large CreateZnode command into three parts.
 func cut(t *testing.T, id uint64, path string) []*pb.Command {
 	c := create(path, string(bytes.Repeat([]byte{'x'}, 2*partSize)))
 	c.Version = CommandVersion
@@ -28,12 +28,12 @@ func cut(t *testing.T, id uint64, path string) []*pb.Command {
 // the unsplit one.
 func TestCommandInParts(t *testing.T) {
 	f := newFixture(t)
-	there := func() bool { _, ok := f.s.View().Znode("/large"); return ok }
+	exists := func() bool { _, ok := f.s.View().Znode("/large"); return ok }
 	for i, p := range cut(t, 7, "/large") {
-		if there() {
-			t.Fatalf("it is there before part %d", i)
+		if exists() {
+			t.Fatalf("the znode exists before part %d", i)
 		}
-		if r := f.ok(p); there() && r.Path != "/large" {
+		if r := f.ok(p); exists() && r.Path != "/large" {
 			t.Errorf("result of the last part: %v", r)
 		}
 		f.s = roundTrip(t, f.s)
@@ -46,7 +46,7 @@ func TestCommandInParts(t *testing.T) {
 		last = f.do(p)[0]
 	}
 	if last.Code != pb.Code_NODE_EXISTS || f.s.parts.size() != 0 {
-		t.Errorf("a refusal: %v, and %d parts are left", last, f.s.parts.size())
+		t.Errorf("duplicate create: result %v, %d parts still buffered", last, f.s.parts.size())
 	}
 }
 
@@ -55,12 +55,12 @@ func TestMissingParts(t *testing.T) {
 	a, b := cut(t, 1, "/a"), cut(t, 2, "/b")
 	started := &pb.Command{Body: &pb.Command_TermStarted{TermStarted: &pb.TermStarted{Broker: 1}}}
 	for name, order := range map[string][]*pb.Command{
-		"the first":         {a[1], a[2]},
-		"one in the middle": {a[0], a[2]},
-		"of another one":    {a[0], b[1], a[2]},
-		"twice":             {a[0], a[0], a[2]},
-		"a new term":        {a[0], a[1], started, a[2]},
-		"the last of each":  {a[0], a[1], b[0], b[1], a[0], a[1]},
+		"first part missing":        {a[1], a[2]},
+		"middle part missing":       {a[0], a[2]},
+		"part of another command":   {a[0], b[1], a[2]},
+		"duplicate part":            {a[0], a[0], a[2]},
+		"new term before last part": {a[0], a[1], started, a[2]},
+		"last parts missing":        {a[0], a[1], b[0], b[1], a[0], a[1]},
 	} {
 		f := newFixture(t)
 		f.broker(1, "nonce")
@@ -70,17 +70,17 @@ func TestMissingParts(t *testing.T) {
 			}
 			f.do(c)
 			if n := f.s.parts.size(); n >= len(a) {
-				t.Errorf("%s is missing, and %d parts are kept: more than one command can leave", name, n)
+				t.Errorf("%s: %d parts are buffered, more than one incomplete command has", name, n)
 			}
 		}
 		if _, ok := f.s.View().Znode("/a"); ok {
-			t.Errorf("%s is missing, and the command was carried out", name)
+			t.Errorf("%s: the incomplete command was applied", name)
 		}
 		for _, p := range b {
 			f.ok(p)
 		}
 		if _, ok := f.s.View().Znode("/b"); !ok {
-			t.Errorf("%s was missing, and the next command is not carried out", name)
+			t.Errorf("%s: the next command was not applied", name)
 		}
 	}
 	f := newFixture(t)

@@ -116,7 +116,7 @@ func TestGroupZnodesWithChildrenSurvive(t *testing.T) {
 			f.s.View().znodes.rows.Scan(func(k string, _ *Znode) bool {
 				parent, _, _ := strings.Cut(k, "\x00")
 				if _, ok := f.s.View().Znode(parent); !ok && parent != "" {
-					rt.Fatalf("%q is below nothing", k)
+					rt.Fatalf("%q has no parent", k)
 				}
 				return true
 			})
@@ -175,7 +175,7 @@ func TestClientsCannotRemoveClusterZnodes(t *testing.T) {
 	})
 }
 
-// checkCounts compares every directory's child count with the rows that are there.
+// checkCounts recomputes the state's cached counts and sizes, and checks the partition invariants.
 func checkCounts(t *rapid.T, s *State) {
 	v := s.View()
 	count := map[string]int32{}
@@ -202,7 +202,7 @@ func checkCounts(t *rapid.T, s *State) {
 	for i, z := range zs {
 		path, _ := znodePath(keys[i])
 		if z.Stat.Children != count[path] {
-			t.Fatalf("%s says %d children, there are %d", path, z.Stat.Children, count[path])
+			t.Fatalf("%s has a child count of %d, want %d", path, z.Stat.Children, count[path])
 		}
 	}
 	total := 0
@@ -215,11 +215,11 @@ func checkCounts(t *rapid.T, s *State) {
 			}
 			for _, part := range [][]id.BrokerID{p.ISR, p.Adding, p.Removing, p.Eligible, p.LastKnown} {
 				if len(without(part, p.Replicas)) > 0 {
-					t.Fatalf("%s-%d: not all are replicas: %+v", tp.Name, n, p)
+					t.Fatalf("%s-%d lists a broker that is not a replica: %+v", tp.Name, n, p)
 				}
 			}
 			if all := slices.Concat(p.ISR, p.Eligible, p.LastKnown); len(slices.Compact(slices.Sorted(slices.Values(all)))) != len(all) {
-				t.Fatalf("%s-%d: a replica in sync, eligible or known as the last is only one of these: %+v", tp.Name, n, p)
+				t.Fatalf("%s-%d: ISR, Eligible and LastKnown overlap: %+v", tp.Name, n, p)
 			}
 			if p.Leader == id.NoBroker && slices.ContainsFunc(p.Eligible, s.liveBroker) {
 				t.Fatalf("%s-%d: no leader despite a live eligible replica: %+v", tp.Name, n, p)
@@ -231,12 +231,12 @@ func checkCounts(t *rapid.T, s *State) {
 		})
 		return true
 	})
-	there := 0
+	assigned := 0
 	v.Brokers(func(b *Broker) bool {
 		v.Topics(func(tp *Topic) bool {
 			v.Partitions(tp.Name, func(n int32, p *Partition) bool {
 				if dir := v.DirOf(b.ID, tp.ID, n); dir > 0 {
-					if there++; dir >= len(b.Dirs) || !slices.Contains(p.Replicas, b.ID) {
+					if assigned++; dir >= len(b.Dirs) || !slices.Contains(p.Replicas, b.ID) {
 						t.Fatalf("%s-%d lies in directory %d of broker %d, which has %d; its replicas are on %v", tp.Name, n, dir, b.ID, len(b.Dirs), p.Replicas)
 					}
 				}
@@ -248,13 +248,13 @@ func checkCounts(t *rapid.T, s *State) {
 	})
 	_, placed := s.dirs.collect("")
 	for _, r := range placed {
-		there -= len(slices.DeleteFunc(slices.Clone(r.of), func(dir int32) bool { return dir == 0 }))
+		assigned -= len(slices.DeleteFunc(slices.Clone(r.of), func(dir int32) bool { return dir == 0 }))
 		if len(r.of) == 0 || r.of[len(r.of)-1] == 0 {
-			t.Fatalf("a row about directories is longer than it need be: %v", r.of)
+			t.Fatalf("a log directory row is empty or has trailing zeros: %v", r.of)
 		}
 	}
-	if there != 0 {
-		t.Fatalf("the directories of %d replicas are known that are not there", -there)
+	if assigned != 0 {
+		t.Fatalf("log directories are recorded for %d nonexistent replicas", -assigned)
 	}
 	if s.moving != moving {
 		t.Fatalf("%d reassigned partitions are counted, there are %d", s.moving, moving)
@@ -296,8 +296,8 @@ func checkCounts(t *rapid.T, s *State) {
 	})
 }
 
-// Forwards are dropped, repeated and reordered, entries come from changing leaders: every command of a sequence happens once
-// and in order, and a repeat gets the first answer.
+// Despite lost, duplicated and reordered proposals and leader changes, each command of a sequence
+// applies once and in order. A duplicate gets the original result.
 func TestSequencesUnderDisorder(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		f := newFixture(t)

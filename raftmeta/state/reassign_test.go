@@ -9,6 +9,7 @@ import (
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
+// reassign moves partition 0 to the given replicas. Without replicas, it cancels the reassignment.
 func reassign(topic byte, replicas ...int32) *pb.Command {
 	return &pb.Command{Level: ReassignLevel, Body: &pb.Command_ReassignPartitions{ReassignPartitions: &pb.ReassignPartitions{
 		Reassignments: []*pb.Reassignment{{TopicId: topicID(topic), Replicas: replicas}}}}}
@@ -37,6 +38,7 @@ func (f *fixture) lead(topic string, b int32) {
 	f.ok(&pb.Command{Body: &pb.Command_ElectLeaders{ElectLeaders: &pb.ElectLeaders{Elections: []*pb.Election{{TopicId: t.ID[:], Leader: b, PartitionEpoch: int32(f.part(topic, 0).Epoch)}}}}})
 }
 
+// placementOf formats a partition as "[replicas]+[adding]-[removing] isr [ISR]".
 func placementOf(p *Partition) string {
 	return fmt.Sprintf("%v+%v-%v isr %v", p.Replicas, p.Adding, p.Removing, p.ISR)
 }
@@ -47,14 +49,14 @@ func TestReassignment(t *testing.T) {
 		f.broker(n, "n")
 	}
 	f.ok(mkTopic("t", 1, []int32{1, 2, 3}))
-	is := func(want string) {
+	expect := func(want string) {
 		t.Helper()
 		if got := placementOf(f.part("t", 0)); got != want {
 			t.Errorf("%s, want %s", got, want)
 		}
-		_, shown := f.s.View().Znode(ReassignedPath)
-		if shown != f.part("t", 0).Reassigned() {
-			t.Errorf("%s is there: %v", ReassignedPath, shown)
+		_, exists := f.s.View().Znode(ReassignedPath)
+		if exists != f.part("t", 0).Reassigned() {
+			t.Errorf("%s exists: %v, want the opposite", ReassignedPath, exists)
 		}
 		if again := roundTrip(t, f.s); again.moving != f.s.moving {
 			t.Errorf("%d partitions are reassigned, %d after a restore", f.s.moving, again.moving)
@@ -70,48 +72,48 @@ func TestReassignment(t *testing.T) {
 	}
 	topic, _ := f.s.View().Topic("t")
 	part(reassign(1, 4, 2, 5))
-	is("[4 2 5 1 3]+[4 5]-[1 3] isr [1 2 3]")
+	expect("[4 2 5 1 3]+[4 5]-[1 3] isr [1 2 3]")
 	if now, _ := f.s.View().Topic("t"); now.Stat.Version != topic.Stat.Version+1 {
 		t.Errorf("the topic's znode has version %d, before %d", now.Stat.Version, topic.Stat.Version)
 	}
 	if p := f.part("t", 0); p.Copies() != 3 {
-		t.Errorf("%d copies", p.Copies())
+		t.Errorf("replication factor %d, want 3", p.Copies())
 	}
 	if r := f.complete("t"); r.Code != pb.Code_INVALID {
-		t.Errorf("complete without the new ones: %v", r)
+		t.Errorf("completion before the new replicas are in sync: %v", r)
 	}
 	f.inSync("t", 1, 2, 3, 4, 5)
 	if r := f.complete("t"); r.Code != pb.Code_INVALID {
-		t.Errorf("complete with a leader that is to go: %v", r)
+		t.Errorf("completion while a replica to be removed leads: %v", r)
 	}
 	f.lead("t", 4)
 	if r := f.complete("t"); r.Code != pb.Code_INVALID {
-		t.Errorf("complete while the new leader waits: %v", r)
+		t.Errorf("completion before the old leader's lease has expired: %v", r)
 	}
 	f.inSync("t", 1, 2, 3, 4, 5)
 	if r := f.complete("t"); r.Code != pb.Code_OK {
 		t.Errorf("complete: %v", r)
 	}
-	is("[4 2 5]+[]-[] isr [2 4 5]")
+	expect("[4 2 5]+[]-[] isr [2 4 5]")
 
 	// A reassignment in progress is cancelled or redirected.
 	part(reassign(1, 1, 2))
-	is("[1 2 4 5]+[1]-[4 5] isr [2 4 5]")
+	expect("[1 2 4 5]+[1]-[4 5] isr [2 4 5]")
 	part(reassign(1, 1, 3))
-	is("[1 3 2 4 5]+[1 3]-[2 4 5] isr [2 4 5]")
+	expect("[1 3 2 4 5]+[1 3]-[2 4 5] isr [2 4 5]")
 	part(reassign(1))
-	is("[2 4 5 1 3]+[1 3]-[1 3] isr [2 4 5]")
+	expect("[2 4 5 1 3]+[1 3]-[1 3] isr [2 4 5]")
 	if r := f.complete("t"); r.Code != pb.Code_OK {
-		t.Errorf("go back: %v", r)
+		t.Errorf("completion of a cancellation: %v", r)
 	}
-	is("[2 4 5]+[]-[] isr [2 4 5]")
+	expect("[2 4 5]+[]-[] isr [2 4 5]")
 
 	// No replica is removed while a target replica is out of sync.
 	part(reassign(1, 1, 3))
 	f.inSync("t", 2, 4, 5, 1)
 	part(reassign(1))
 	part(reassign(1, 1, 3))
-	is("[1 3 2 4 5]+[1 3]-[2 4 5] isr [2 4 5 1]")
+	expect("[1 3 2 4 5]+[1 3]-[2 4 5] isr [2 4 5 1]")
 	f.lead("t", 1)
 	f.inSync("t", 2, 4, 5, 1)
 	if r := f.complete("t"); r.Code != pb.Code_INVALID {
@@ -124,20 +126,20 @@ func TestReassignment(t *testing.T) {
 	part(reassign(1, 2, 4))
 	f.inSync("t", 2, 5)
 	if r := f.complete("t"); r.Code != pb.Code_INVALID {
-		t.Errorf("of two copies in sync one is to go: %v", r)
+		t.Errorf("completion that would remove one of two in-sync replicas: %v", r)
 	}
 	part(reassign(1))
 	f.inSync("t", 2, 4, 5)
 	f.complete("t")
-	is("[2 4 5]+[]-[] isr [2 4 5]")
+	expect("[2 4 5]+[]-[] isr [2 4 5]")
 
 	// Reordering replicas completes at once.
 	part(reassign(1, 5, 4, 2))
-	is("[5 4 2]+[]-[] isr [2 4 5]")
+	expect("[5 4 2]+[]-[] isr [2 4 5]")
 
 	part(reassign(1, 1))
 	f.ok(&pb.Command{Body: &pb.Command_DeleteTopic{DeleteTopic: &pb.DeleteTopic{Name: "t"}}})
-	if _, shown := f.s.View().Znode(ReassignedPath); shown || f.s.moving != 0 {
+	if _, exists := f.s.View().Znode(ReassignedPath); exists || f.s.moving != 0 {
 		t.Errorf("%d partitions of deleted topics are reassigned", f.s.moving)
 	}
 }

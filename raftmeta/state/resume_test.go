@@ -80,7 +80,7 @@ func TestResumeNeverReusesNumbers(t *testing.T) {
 			}
 			for what, now := range issuedNumbers(f, -1) {
 				if now <= lost[what] {
-					t.Errorf("%s %d was given before: %d", what, now, lost[what])
+					t.Errorf("%s %d is not above %d, which was issued before the loss", what, now, lost[what])
 				}
 			}
 		})

@@ -16,6 +16,8 @@ func putShare(group string, version uint64, generation int32, members ...string)
 	return &pb.Command{Body: &pb.Command_PutGroup{PutGroup: c}}
 }
 
+// writeShare builds a leader's write of share partition state. began must match the row's Began,
+// which an offset reset changes, or be 0 for the first write.
 func writeShare(partition int32, epoch id.LeaderEpoch, began uint64, start int64) *pb.Command {
 	return &pb.Command{Body: &pb.Command_WriteSharePartition{WriteSharePartition: &pb.WriteSharePartition{Group: "g", TopicId: topicID(1), Partition: partition, LeaderEpoch: int32(epoch), Began: began,
 		Start: start, Records: []byte{2, 1}, Done: 2}}}
@@ -53,7 +55,7 @@ func TestSharePartitionRows(t *testing.T) {
 	f.ok(writeShare(0, epoch, began, 7))
 	f.want(pb.Code_STALE, writeShare(0, epoch-1, began, 8))
 	f.ok(&pb.Command{Body: &pb.Command_FenceBroker{FenceBroker: &pb.FenceBroker{Broker: 1, Epoch: uint64(func() id.BrokerEpoch { b, _ := f.s.View().Broker(1); return b.Epoch }())}}})
-	f.want(pb.Code_STALE, writeShare(0, epoch, began, 9)) // another one leads
+	f.want(pb.Code_STALE, writeShare(0, epoch, began, 9)) // stale leader epoch
 	epoch = f.part("t", 0).LeaderEpoch
 	f.ok(writeShare(0, epoch, began, 10))
 	if p := row(0); p.Start != 10 || p.LeaderEpoch != epoch || p.Of != 2 || p.Done != 2 {
@@ -72,13 +74,13 @@ func TestSharePartitionRows(t *testing.T) {
 	f.want(pb.Code_NOT_EMPTY, &pb.Command{Body: &pb.Command_DeleteGroup{DeleteGroup: &pb.DeleteGroup{Group: "g", OnlyUnused: true}}})
 	f.ok(setShare(0, -1, "t"))
 	if _, ok := f.s.View().ShareTopicHad("g", id.TopicID(topicID(1))); ok {
-		t.Error("a topic is remembered that the group was to forget")
+		t.Error("the group still has state for a topic whose offsets were deleted")
 	}
 	for _, end := range []*pb.Command{{Body: &pb.Command_DeleteTopic{DeleteTopic: &pb.DeleteTopic{Name: "t"}}}, {Body: &pb.Command_DeleteGroup{DeleteGroup: &pb.DeleteGroup{Group: "g"}}}} {
 		if _, ok := f.s.View().Topic("t"); ok {
 			f.ok(setShare(0, 3))
 		}
 		f.ok(end)
-		f.s.View().SharePartitions("g", func(p *SharePartition) bool { t.Errorf("left: %+v", p); return true })
+		f.s.View().SharePartitions("g", func(p *SharePartition) bool { t.Errorf("share partition survived the deletion: %+v", p); return true })
 	}
 }

@@ -32,15 +32,16 @@ func TestTransactionsHaveABound(t *testing.T) {
 	for i := range ids {
 		producers = append(producers, f.start(fmt.Sprint(strings.Repeat("x", 200), i)))
 	}
-	usual := f.start("usual")
+	ordinary := f.start("usual")
 	f.ok(&pb.Command{Body: &pb.Command_SetConfig{SetConfig: &pb.SetConfig{Type: GroupConfigs, Name: "fills", Entries: []*pb.ConfigEntry{{Name: "n", Value: strings.Repeat("x", 400_000)}}}}})
-	most := f.s.View().ClientBytes() - 1
+	limit := f.s.View().ClientBytes() - 1
+	// try applies c unless View.Full rejects it for exceeding the limit.
 	try := func(c *pb.Command) bool {
-		room := f.s.View().Full(c, most) == ""
-		if room {
+		fits := f.s.View().Full(c, limit) == ""
+		if fits {
 			f.ok(c)
 		}
-		return room
+		return fits
 	}
 	for name, grow := range map[string]func(*producer) *pb.Command{
 		"partitions": func(p *producer) *pb.Command { return p.add(all...) },
@@ -50,20 +51,20 @@ func TestTransactionsHaveABound(t *testing.T) {
 			return c
 		},
 	} {
-		taken := 0
-		for taken < ids && try(grow(producers[taken])) {
-			taken++
+		accepted := 0
+		for accepted < ids && try(grow(producers[accepted])) {
+			accepted++
 		}
-		if taken == 0 || taken*partitions*200 > most/2 {
-			t.Fatalf("%s: %d transactions were accepted beyond %d bytes", name, taken, most)
+		if accepted == 0 || accepted*partitions*200 > limit/2 {
+			t.Fatalf("%s: %d transactions were accepted beyond %d bytes", name, accepted, limit)
 		}
 		if !try(grow(producers[0])) {
-			t.Errorf("%s: a repeat is refused", name)
+			t.Errorf("%s: a retry was rejected", name)
 		}
-		if !try(usual.add(all[:100]...)) || !try(usual.stage("g", 0, 3)) {
-			t.Errorf("%s: a usual transaction is refused", name)
+		if !try(ordinary.add(all[:100]...)) || !try(ordinary.stage("g", 0, 3)) {
+			t.Errorf("%s: an ordinary transaction was rejected", name)
 		}
-		for _, p := range append(producers[:taken:taken], usual) {
+		for _, p := range append(producers[:accepted:accepted], ordinary) {
 			if !try(p.end(true, false)) {
 				t.Fatalf("%s: a transaction cannot end", name)
 			}
@@ -73,14 +74,14 @@ func TestTransactionsHaveABound(t *testing.T) {
 	for _, p := range producers {
 		try(p.add(all[:150]...))
 	}
-	if bytes := f.s.View().ClientBytes(); bytes < most+most/2 || bytes > 2*most {
-		t.Errorf("with usual transactions the metadata has %d bytes, and max.metadata.bytes is %d", bytes, most)
+	if bytes := f.s.View().ClientBytes(); bytes < limit+limit/2 || bytes > 2*limit {
+		t.Errorf("with ordinary transactions the metadata has %d bytes, and max.metadata.bytes is %d", bytes, limit)
 	}
 }
 
 // A name that is stored per partition is checked against the limit before it is copied.
 func TestOneCommandDoesNotMultiplyAName(t *testing.T) {
-	const most = 100_000
+	const limit = 100_000
 	f, all := wideFixture(t, 100)
 	long := strings.Repeat("x", 10_000)
 	shares := &pb.SetShareOffsets{Group: long}
@@ -93,7 +94,7 @@ func TestOneCommandDoesNotMultiplyAName(t *testing.T) {
 		"of a transaction": f.start(long).add(all...), "of a share group": {Body: &pb.Command_SetShareOffsets{SetShareOffsets: shares}},
 		"of a group": commits, "of a group in a transaction": stages,
 	} {
-		if f.s.View().Full(c, most) == "" {
+		if f.s.View().Full(c, limit) == "" {
 			t.Errorf("the name %s was accepted for each partition", name)
 		}
 	}
@@ -126,7 +127,7 @@ func TestReplacedOffsetsAreCollected(t *testing.T) {
 	first := weak.Make(o)
 	f.ok(commit("g", "t", 0, 2))
 	if runtime.GC(); first.Value() != nil {
-		t.Error("it is still in memory")
+		t.Error("the replaced offset was not garbage collected")
 	}
 	runtime.KeepAlive(f)
 }
@@ -135,11 +136,11 @@ func TestReplacedOffsetsAreCollected(t *testing.T) {
 func TestGroupSizeCountsClientFields(t *testing.T) {
 	long := strings.Repeat("x", 10_000)
 	for name, bytes := range map[string]int{
-		"the type of protocol": (&Group{ProtocolType: long}).size(),
-		"the protocol":         (&Group{Protocol: long}).size(),
-		"the leader":           (&Group{Leader: long}).size(),
-		"who was waited for":   (&Group{Rebalances: []*Rebalance{{WaitedFor: long}}}).size(),
-		"a principal":          (&Member{Principal: long}).size(),
+		"ProtocolType":        (&Group{ProtocolType: long}).size(),
+		"Protocol":            (&Group{Protocol: long}).size(),
+		"Leader":              (&Group{Leader: long}).size(),
+		"Rebalance.WaitedFor": (&Group{Rebalances: []*Rebalance{{WaitedFor: long}}}).size(),
+		"Member.Principal":    (&Member{Principal: long}).size(),
 	} {
 		if bytes < len(long) {
 			t.Errorf("%s: %d bytes", name, bytes)

@@ -64,12 +64,12 @@ func TestZnodeRefusals(t *testing.T) {
 		{"delete with children", del("/a", -1), pb.Code_NOT_EMPTY},
 		{"delete wrong version", del("/a/b", 3), pb.Code_BAD_VERSION},
 		{"delete missing", del("/nope", -1), pb.Code_NO_NODE},
-		{"delete root", del("/brokers/topics", -1), pb.Code_NO_AUTH},
-		{"delete the root of all", del("/", -1), pb.Code_INVALID},
+		{"delete a system znode", del("/brokers/topics", -1), pb.Code_NO_AUTH},
+		{"delete the root", del("/", -1), pb.Code_INVALID},
 		{"set wrong version", set("/a", "", 1), pb.Code_BAD_VERSION},
 		{"set missing", set("/nope", "", -1), pb.Code_NO_NODE},
-		{"broker by hand", create("/brokers/ids/9", "{}"), pb.Code_NO_AUTH},
-		{"controller by hand", set("/controller_epoch", "9", -1), pb.Code_NO_AUTH},
+		{"create a broker znode", create("/brokers/ids/9", "{}"), pb.Code_NO_AUTH},
+		{"set the controller epoch", set("/controller_epoch", "9", -1), pb.Code_NO_AUTH},
 		{"ephemeral without session", ephemeral(0, 0, "/e2"), pb.Code_INVALID},
 		{"unknown session", ephemeral(99, 1, "/e2"), pb.Code_SESSION_EXPIRED},
 		{"old attach epoch", ephemeral(ses.Value, ses.Epoch+1, "/e2"), pb.Code_SESSION_MOVED},
@@ -79,7 +79,7 @@ func TestZnodeRefusals(t *testing.T) {
 			t.Errorf("%s: got %v (%s), want %v", c.name, r.Code, r.Text, c.want)
 		}
 		if f.s.View().ZXID() != before {
-			t.Errorf("%s: a refusal took a zxid", c.name)
+			t.Errorf("%s: a rejected command consumed a zxid", c.name)
 		}
 	}
 }
@@ -113,7 +113,8 @@ func TestSessionEndTakesItsEphemeralsInOneEntry(t *testing.T) {
 	}
 }
 
-// A fenced broker's leaderships move in the same entry; its sequence ends; the new leader waits unless the death is proven.
+// One entry fences a broker, moves its leaderships and ends its command sequence. New leaders wait
+// out its lease (GraceNeeded) unless its process is known to be dead (Proven).
 func TestFenceMovesEverythingAtOnce(t *testing.T) {
 	for _, proven := range []bool{true, false} {
 		f := newFixture(t)
@@ -136,17 +137,17 @@ func TestFenceMovesEverythingAtOnce(t *testing.T) {
 		}
 		r := f.do(&pb.Command{BrokerEpoch: epochs[1], Seq: 1, Body: &pb.Command_Tick{Tick: &pb.Tick{}}})[0]
 		if r.Code != pb.Code_STALE_BROKER_EPOCH {
-			t.Fatalf("a fenced incarnation's command: %v", r.Code)
+			t.Fatalf("command from a fenced broker epoch: %v", r.Code)
 		}
 		back := f.broker(1, "n2")
 		if back.Epoch == epochs[1] {
-			t.Fatal("the new incarnation has the old epoch")
+			t.Fatal("the restarted broker kept its epoch")
 		}
 		if p := f.part("t", 2); p.Leader != 1 || p.LeaderEpoch != 2 {
-			t.Fatalf("the last of an ISR did not get its partition back: %+v", p)
+			t.Fatalf("the last ISR member did not regain leadership: %+v", p)
 		}
 		if again := f.broker(1, "n2"); again.Epoch != back.Epoch {
-			t.Fatal("a repeated registration made another incarnation")
+			t.Fatal("a retried registration got a new epoch")
 		}
 		roundTrip(t, f.s)
 	}
@@ -176,10 +177,10 @@ func TestGraceStaysUntilALeaderHasWaited(t *testing.T) {
 			LeaderEpoch: int32(p.LeaderEpoch), PartitionEpoch: int32(p.Epoch), Isr: []int32{3}, Waited: waited}}})
 	}
 	if alter(false); !f.part("t", 0).GraceNeeded {
-		t.Fatal("a change of the ISR ended the grace")
+		t.Fatal("an ISR change without Waited cleared GraceNeeded")
 	}
 	if alter(true); f.part("t", 0).GraceNeeded {
-		t.Fatal("the grace did not end")
+		t.Fatal("Waited did not clear GraceNeeded")
 	}
 }
 
@@ -202,7 +203,7 @@ func TestAllRestartTwoReturn(t *testing.T) {
 			t.Fatalf("partition %d: %+v", n, p)
 		}
 	}
-	// One that may have lost what it acknowledged leaves the ISR as long as others are in it.
+	// A broker that may have lost acknowledged records leaves the ISR, unless it is the last member.
 	f.broker(1, "n3")
 	if p := f.part("t", 0); p.Leader != 2 || !slices.Equal(p.ISR, []id.BrokerID{2}) {
 		t.Fatalf("%+v", p)
@@ -368,7 +369,7 @@ func TestDeletedTopicsAreRemembered(t *testing.T) {
 	}
 	f.s.meta.Level = DeletedLevel - 1
 	if got := remove(4); got[id.TopicID(topicID(4))] {
-		t.Error("a build of an earlier level would remember it too")
+		t.Error("a deletion was recorded below DeletedLevel")
 	}
 }
 
@@ -482,7 +483,7 @@ func TestClusterClockIsClamped(t *testing.T) {
 // A level is raised only when every live broker serves it; before that its commands are refused, not applied.
 func TestLevels(t *testing.T) {
 	f := newFixture(t)
-	f.broker(1, "a") // serves no level above
+	f.broker(1, "a") // supports at most newestLevel
 	const next = newestLevel + 1
 	f.want(pb.Code_LEVEL, &pb.Command{Level: next, Body: &pb.Command_Annotate{Annotate: &pb.Annotate{Note: "x"}}})
 	f.want(pb.Code_LEVEL, &pb.Command{Body: &pb.Command_RaiseLevel{RaiseLevel: &pb.RaiseLevel{Level: next}}})
@@ -497,7 +498,7 @@ func TestLevels(t *testing.T) {
 // A command is rejected without effect if the ACL that authorized it has changed.
 func TestCommandsCheckTheirACLVersion(t *testing.T) {
 	f := newFixture(t)
-	judged := func(j *pb.Judged) *pb.Command {
+	withACLCheck := func(j *pb.Judged) *pb.Command {
 		c := set("/a", "x", -1)
 		c.Level, c.Judged = JudgedLevel, j
 		return c
@@ -505,19 +506,19 @@ func TestCommandsCheckTheirACLVersion(t *testing.T) {
 	none := f.s.View().Judged("/a")
 	f.ok(create("/a", ""))
 	first := f.s.View().Judged("/a")
-	f.want(pb.Code_STALE, judged(none))
+	f.want(pb.Code_STALE, withACLCheck(none))
 	f.ok(create("/a/b", ""))
-	f.ok(judged(first)) // children and data do not affect the ACL version
-	f.ok(judged(first))
+	f.ok(withACLCheck(first)) // children and data do not affect the ACL version
+	f.ok(withACLCheck(first))
 	f.ok(&pb.Command{Body: &pb.Command_SetAcl{SetAcl: &pb.SetAcl{Path: "/a", Version: -1}}})
 	second := f.s.View().Judged("/a")
-	f.want(pb.Code_STALE, judged(first))
-	f.ok(judged(second))
+	f.want(pb.Code_STALE, withACLCheck(first))
+	f.ok(withACLCheck(second))
 	f.ok(del("/a/b", -1))
 	f.ok(del("/a", -1))
-	f.want(pb.Code_STALE, judged(second))
+	f.want(pb.Code_STALE, withACLCheck(second))
 	f.ok(create("/a", ""))
-	f.want(pb.Code_STALE, judged(first))
+	f.want(pb.Code_STALE, withACLCheck(first))
 	if z, _ := f.s.View().Znode("/a"); z.Stat.Version != 0 {
 		t.Errorf("a refused command has written: version %d", z.Stat.Version)
 	}
@@ -533,7 +534,7 @@ func TestUnknownCommandsCrash(t *testing.T) {
 			f := newFixture(t)
 			defer func() {
 				if recover() == nil {
-					t.Fatal("guessed instead of stopping")
+					t.Fatal("Apply did not panic")
 				}
 			}()
 			f.s.Apply(99, 1, data)
@@ -558,7 +559,7 @@ func TestCorruptSnapshotIsRejected(t *testing.T) {
 			t.Fatalf("bit flipped in byte %d of %d: %v", i, len(good), err)
 		}
 		if _, err := Restore(bytes.NewReader(good[:i]), false); !errors.Is(err, ErrSnapshot) {
-			t.Fatalf("cut at byte %d of %d: %v", i, len(good), err)
+			t.Fatalf("truncated at byte %d of %d: %v", i, len(good), err)
 		}
 	}
 }
@@ -621,7 +622,7 @@ func TestNewDirectoryTakesAFencedID(t *testing.T) {
 		t.Errorf("partition 0: %+v", p)
 	}
 	if p := f.part("t", 1); p.Leader != id.NoBroker || slices.Contains(p.ISR, 1) {
-		t.Errorf("an empty directory leads what its predecessor was the last to hold: %+v", p)
+		t.Errorf("an empty replacement inherited the last ISR member's place: %+v", p)
 	}
 	roundTrip(t, f.s)
 }
@@ -646,23 +647,23 @@ func TestUnregisteredBroker(t *testing.T) {
 			t.Fatalf("%+v", b)
 		}
 		if p := f.part("t", 1); !slices.Equal(p.ISR, []id.BrokerID{1}) {
-			t.Errorf("the last that had all records is forgotten: %+v", p)
+			t.Errorf("the last ISR member was dropped: %+v", p)
 		}
 		roundTrip(t, f.s)
 		return f
 	}
-	t.Run("its directory comes back", func(t *testing.T) {
+	t.Run("same directory returns", func(t *testing.T) {
 		f := away(t)
 		f.broker(1, "b")
 		if p := f.part("t", 1); p.Leader != 1 {
 			t.Errorf("%+v", p)
 		}
 	})
-	t.Run("another takes its id", func(t *testing.T) {
+	t.Run("new directory takes the ID", func(t *testing.T) {
 		f := away(t)
 		f.ok(register(1, "dir-new", "b"))
 		if p := f.part("t", 1); p.Leader != id.NoBroker || slices.Contains(p.ISR, 1) {
-			t.Errorf("an empty directory leads what its predecessor was the last to hold: %+v", p)
+			t.Errorf("an empty replacement inherited the last ISR member's place: %+v", p)
 		}
 	})
 }
@@ -715,7 +716,7 @@ func TestSnapshotOfANewerBuildIsRefused(t *testing.T) {
 	good := snapshotBytes(t, f.s).Bytes()
 	end := len(good) - 33 // the closing zero and the checksum
 	if good[end] != 0 {
-		t.Fatal("a snapshot does not end as this test knows it")
+		t.Fatal("unexpected snapshot trailer")
 	}
 	section := slices.Concat(good[:end], []byte{0x77, 0}, good[end:])
 	sum := sha256.Sum256(section[:len(section)-32])
@@ -750,7 +751,7 @@ func TestOffsetsBelowAnEphemeralDirectory(t *testing.T) {
 		f.ok(ephemeral(ses, 1, dir))
 		f.ok(commit("g", "t", 0, 5))
 		if z, _ := f.s.View().Znode(dir); z.Stat.EphemeralOwner != 0 {
-			t.Errorf("%s still shows its session, and would go with it once a snapshot was restored", dir)
+			t.Errorf("%s is still ephemeral, so a restored state would delete it with the session", dir)
 		}
 		f.ok(&pb.Command{Body: &pb.Command_CloseSession{CloseSession: &pb.CloseSession{Session: ses, AttachEpoch: 1}}})
 		if _, ok := f.s.View().Offset("g", "t", 0); !ok {
@@ -799,20 +800,20 @@ func TestSnapshotFormatIsStable(t *testing.T) {
 func TestPartitionLimit(t *testing.T) {
 	f := newFixture(t)
 	f.broker(1, "a")
-	topic := func(name string, n byte, most int32, partitions int) *pb.Command {
+	topic := func(name string, n byte, limit int32, partitions int) *pb.Command {
 		c := mkTopic(name, n, slices.Repeat([][]int32{{1}}, partitions)...)
-		c.GetCreateTopic().Most = most
+		c.GetCreateTopic().Most = limit
 		return c
 	}
-	grow := func(name string, from int32, most int32) *pb.Command {
-		return &pb.Command{Body: &pb.Command_CreatePartitions{CreatePartitions: &pb.CreatePartitions{Name: name, From: from, Most: most,
+	grow := func(name string, from int32, limit int32) *pb.Command {
+		return &pb.Command{Body: &pb.Command_CreatePartitions{CreatePartitions: &pb.CreatePartitions{Name: name, From: from, Most: limit,
 			Assignments: []*pb.Assignment{{Replicas: []int32{1}}}}}}
 	}
 	f.ok(topic("a", 1, 100, 99))
 	f.want(pb.Code_TOO_MANY_PARTITIONS, topic("b", 2, 100, 2))
 	f.ok(grow("a", 99, 100))
 	f.want(pb.Code_TOO_MANY_PARTITIONS, grow("a", 100, 100))
-	f.ok(grow("a", 100, 0)) // a broker of an older build
+	f.ok(grow("a", 100, 0)) // older builds send no limit
 	f.ok(topic("b", 2, 103, 2))
 	f.ok(&pb.Command{Body: &pb.Command_DeleteTopic{DeleteTopic: &pb.DeleteTopic{Name: "a"}}})
 	var b bytes.Buffer
@@ -921,16 +922,16 @@ func TestStoredStatsNeedTheirLevel(t *testing.T) {
 		both := &pb.Command{Body: &pb.Command_Multi{Multi: &pb.Multi{Parts: []*pb.Command{create("/x", ""), mkTopic("u", 2, []int32{1})}}}}
 		for i, c := range []*pb.Command{mkTopic("t", 1, []int32{1}), grow, set, both} {
 			c.BrokerEpoch, c.Seq = epoch, uint64(i+1)
-			told := f.ok(c)
+			returned := f.ok(c)
 			kept, _, _ := roundTrip(t, f.s).SequenceResult(epoch, c.Seq)
 			if c == both {
 				if kept.Parts[0].Stat == nil {
 					t.Errorf("level %d: the Stat of a stored znode is not kept", level)
 				}
-				told, kept = told.Parts[1], kept.Parts[1]
+				returned, kept = returned.Parts[1], kept.Parts[1]
 			}
-			if told.Stat == nil || (kept.Stat != nil) != (level >= KeptStatLevel) {
-				t.Errorf("level %d, %v: returned %v, stored %v", level, c, told, kept)
+			if returned.Stat == nil || (kept.Stat != nil) != (level >= KeptStatLevel) {
+				t.Errorf("level %d, %v: returned %v, stored %v", level, c, returned, kept)
 			}
 		}
 	}

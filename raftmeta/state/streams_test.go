@@ -7,11 +7,11 @@ import (
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-func streamsMember(name string, epoch int32, works ...int32) *pb.GroupMember {
+func streamsMember(name string, epoch int32, activeTasks ...int32) *pb.GroupMember {
 	m := &pb.StreamsMember{Epoch: epoch, Previous: epoch - 1, State: pb.MemberState_MEMBER_UNREVOKED, TopologyEpoch: 1, Process: "p", Rack: "r", Host: "h", Port: 80,
 		Tags: []*pb.ConfigEntry{{Name: "zone", Value: "a"}}, Assigned: &pb.StreamsTasks{}, Revoking: &pb.StreamsTasks{Active: []*pb.StreamsTask{{Subtopology: "1", Partition: 9, Since: 2}}},
 		Target: &pb.StreamsTasks{Standby: []*pb.StreamsTask{{Subtopology: "1", Partition: 8}}}}
-	for _, n := range works {
+	for _, n := range activeTasks {
 		m.Assigned.Active = append(m.Assigned.Active, &pb.StreamsTask{Subtopology: "0", Partition: n, Since: epoch})
 	}
 	return &pb.GroupMember{Id: name, Client: "c", Host: "h", SessionMs: 45_000, RebalanceMs: 60_000, Streams: m}

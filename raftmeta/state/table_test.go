@@ -35,7 +35,7 @@ func TestPublishedTablesNeverChange(t *testing.T) {
 					table.put(k, r)
 					model[k] = r
 				} else if _, had := model[k]; table.del(k) != had {
-					rt.Fatalf("deleted %s: it was there: %v", k, had)
+					rt.Fatalf("del(%s) did not return %v", k, had)
 				}
 				if !put {
 					delete(model, k)
@@ -55,7 +55,7 @@ func TestPublishedTablesNeverChange(t *testing.T) {
 			var got []string
 			v.tree.Scan(func(k string, r *Znode) bool {
 				if v.rows[k] != r {
-					rt.Fatalf("version %d: %s is another row", i, k)
+					rt.Fatalf("version %d: row %s has changed", i, k)
 				}
 				got = append(got, k)
 				return true
@@ -68,7 +68,7 @@ func TestPublishedTablesNeverChange(t *testing.T) {
 			walkKeys(v.tree, prefix, func(k string, _ *Znode) bool { below = append(below, k); return len(below) < 7 })
 			want := slices.DeleteFunc(got, func(k string) bool { return !strings.HasPrefix(k, prefix) })
 			if !slices.Equal(below, want[:min(len(want), 7)]) {
-				rt.Fatalf("version %d: below %q are %v, not %v", i, prefix, below, want)
+				rt.Fatalf("version %d: keys with prefix %q are %v, want %v", i, prefix, below, want)
 			}
 		}
 	})

@@ -23,7 +23,7 @@ func TestTablesAreRegistered(t *testing.T) {
 			t.Errorf("table %d comes after table %d, or twice", r.id, last)
 		}
 		if r.id > 14 && r.in == stored {
-			t.Errorf("table %d is in each snapshot: older builds would refuse them all", r.id)
+			t.Errorf("table %d is written to every snapshot, which older builds would reject", r.id)
 		}
 		last, seen[r.anyTable] = r.id, true
 	}
@@ -47,7 +47,7 @@ func TestTableNumbersAreStable(t *testing.T) {
 	s.offsets.put(offsetsKey("g", "t", 0), &offsets{rows: []*Offset{{Offset: 3}}})
 	s.legacies.put("g", &Legacy{Group: "g"})
 	s.fences.put(fenceKey(1, 9, "t", 0), &Fence{Broker: 1, Topic: "t"})
-	s.claims.put(claimsOf("h", "t", 0), &marker{}) // in neither
+	s.claims.put(claimsOf("h", "t", 0), &marker{}) // affects neither snapshot nor hash
 	s.view = s.freeze()
 	snapshot := fmt.Sprintf("%x", sha256.Sum256(snapshotBytes(t, s).Bytes()))
 	if want := "90562863a941bddbfedd272c3ac7b77bfd5ebfb0690135bd0f6c7480f5559bf7"; snapshot != want {

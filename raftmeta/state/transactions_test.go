@@ -42,10 +42,12 @@ func (p *producer) add(partitions ...int32) *pb.Command {
 		Partitions: []*pb.TopicPartitions{{TopicId: topicID(1), Partitions: partitions}}}}}
 }
 
+// end builds an EndTxn. next bumps the producer epoch, as in KIP-890.
 func (p *producer) end(commit, next bool) *pb.Command {
 	return &pb.Command{Body: &pb.Command_EndTransaction{EndTransaction: &pb.EndTransaction{Id: p.id, Producer: p.pid, Epoch: p.epoch, Commit: commit, NextEpoch: next}}}
 }
 
+// stage builds a TxnOffsetCommit.
 func (p *producer) stage(group string, partition int32, offset int64) *pb.Command {
 	return &pb.Command{Body: &pb.Command_StageOffsets{StageOffsets: &pb.StageOffsets{Id: p.id, Producer: p.pid, Epoch: p.epoch,
 		Offsets: commit(group, "t", partition, offset).GetCommitOffsets()}}}
@@ -84,7 +86,7 @@ func TestOffsetsCommitWithTheTransaction(t *testing.T) {
 		f.ok(p.add(0))
 		f.ok(p.stage("g", 1, 7))
 		if _, ok := f.s.View().Offset("g", "t", 1); ok {
-			t.Fatal("an offset shows before its transaction is committed")
+			t.Fatal("an offset is visible before its transaction commits")
 		}
 		if of, ok := f.s.View().OffsetStaged("g", "t", 1); !ok || of.ID != "x" {
 			t.Fatal("the offset is not reported as pending")
@@ -92,10 +94,10 @@ func TestOffsetsCommitWithTheTransaction(t *testing.T) {
 		f.s = roundTrip(t, f.s)
 		f.ok(p.end(commits, false))
 		if _, ok := f.s.View().Offset("g", "t", 1); ok != commits {
-			t.Fatalf("committed: %t, and the offset shows: %t", commits, ok)
+			t.Fatalf("transaction committed: %t, offset visible: %t", commits, ok)
 		}
 		if _, ok := f.s.View().OffsetStaged("g", "t", 1); ok {
-			t.Fatal("the offset still waits")
+			t.Fatal("the offset is still pending")
 		}
 		f.writeMarkers()
 	}
@@ -133,7 +135,7 @@ func TestDeletedOffsetsDoNotComeBack(t *testing.T) {
 	}{
 		"nothing":              {left: []int32{0, 1}},
 		"the group":            {remove: dropGroup("g", false), committed: true},
-		"the group, by itself": {remove: dropGroup("g", true), left: []int32{0, 1}},
+		"the group, if unused": {remove: dropGroup("g", true), left: []int32{0, 1}},
 		"all offsets":          {remove: items(), committed: true},
 		"one offset":           {remove: items(0), committed: true, left: []int32{1}},
 		"one staged offset":    {remove: items(1), left: []int32{0}},
@@ -180,14 +182,14 @@ func TestTransactionsWaitForMarkers(t *testing.T) {
 	f.ok(written(p.epoch, 0))
 	f.s = roundTrip(t, f.s)
 	if due(0) || due(1) || !due(2) {
-		t.Fatal("partition 2 alone lacks the marker")
+		t.Fatal("only partition 2 should still need a marker")
 	}
 	f.want(pb.Code_MARKERS_MISSING, p.add(1))
 	f.ok(written(p.epoch-1, 2)) // of another transaction
 	f.want(pb.Code_MARKERS_MISSING, p.add(1))
 	f.ok(written(p.epoch, 2))
 	f.ok(p.add(1))
-	f.ok(written(p.epoch, 1)) // a repeat from before cannot touch an open one
+	f.ok(written(p.epoch, 1)) // a late duplicate must not affect the open transaction
 	if x, _ := f.s.View().Transaction("x"); x.Phase != Ongoing || !x.Partitions.Has(TopicIDPartition{id.TopicID(topicID(1)), 1}) {
 		t.Fatal("a late report of markers took a partition out of an open transaction")
 	}
@@ -256,7 +258,7 @@ func TestEachTransactionHasAnEpoch(t *testing.T) {
 	}
 	x, _ := f.s.View().Transaction("x")
 	if x.Marker != (ProducerEpoch{p.pid, int16(p.epoch) + 1}) {
-		t.Fatalf("the marker is of %v: a late record of the last transaction is to be fenced by it", x.Marker)
+		t.Fatalf("the marker has producer %v, want a bumped epoch that fences late records", x.Marker)
 	}
 	f.want(pb.Code_PRODUCER_FENCED, p.end(false, true))
 	f.writeMarkers()
@@ -280,7 +282,7 @@ func TestProducerRunsOutOfEpochs(t *testing.T) {
 		t.Fatalf("producer %d in epoch %d follows %d", r.Value, r.Epoch, p.pid)
 	}
 	if x, _ := f.s.View().Transaction("x"); x.Marker != (ProducerEpoch{p.pid, math.MaxInt16}) {
-		t.Fatalf("the marker is of %v", x.Marker)
+		t.Fatalf("the marker has producer %v", x.Marker)
 	}
 	f.writeMarkers()
 	if again := f.ok(p.end(true, true)); again.Value != r.Value {
@@ -303,7 +305,7 @@ func TestForgottenTransactionalIDs(t *testing.T) {
 	f.writeMarkers()
 	forget()
 	if _, ok := f.s.View().Transaction("x"); ok {
-		t.Fatal("it is still there")
+		t.Fatal("the idle transactional ID did not expire")
 	}
 	f.want(pb.Code_UNKNOWN_PRODUCER, p.add(0))
 }
@@ -327,11 +329,11 @@ func TestTransactionsAtRandom(t *testing.T) {
 					x.Partitions.Each(func(TopicIDPartition, int32) { markers++ })
 				}
 				if x.Phase != Ongoing && len(x.Groups) > 0 {
-					rt.Fatalf("offsets of groups %v wait for %s, which is %s", x.Groups, x.ID, x)
+					rt.Fatalf("groups %v have staged offsets in %s, which is %s", x.Groups, x.ID, x)
 				}
 				waiting += len(x.Groups)
 				if of, ok := epochs[x.Producer]; ok && of != x.ID {
-					rt.Fatalf("producer %v is of %s and of %s", x.Producer, of, x.ID)
+					rt.Fatalf("producer %v belongs to both %s and %s", x.Producer, of, x.ID)
 				}
 				if was := last[x.ID]; was.ID == x.Producer.ID && was.Epoch > x.Producer.Epoch {
 					rt.Fatalf("%s falls from epoch %d to %d", x.ID, was.Epoch, x.Producer.Epoch)
@@ -340,7 +342,7 @@ func TestTransactionsAtRandom(t *testing.T) {
 				return true
 			})
 			if v.markers.rows.Len() != markers || v.staged.rows.Len() != waiting {
-				rt.Fatalf("%d markers are kept and %d missing; %d groups' offsets are kept and %d wait", v.markers.rows.Len(), markers, v.staged.rows.Len(), waiting)
+				rt.Fatalf("%d marker rows, want %d; %d staged offset rows, want %d", v.markers.rows.Len(), markers, v.staged.rows.Len(), waiting)
 			}
 		}
 		roundTrip(t, f.s)

@@ -92,6 +92,7 @@ func TestUndeleteNeedsACompleteReplica(t *testing.T) {
 	}
 }
 
+// LowerOffsets moves group and share group offsets that lie beyond a log's end back to that end.
 func TestLowerOffsets(t *testing.T) {
 	f := consumedTopic(t, newestLevel)
 	lower := func(epoch int32, end int64) *pb.Command {

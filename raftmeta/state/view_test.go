@@ -48,22 +48,22 @@ func TestIterationStopsEarly(t *testing.T) {
 			v.ZnodeChildren("/", func(name string, _ *Znode) bool { return fn(name) })
 		}, []string{"admin", "brokers"}},
 		"topics":    {func(fn func(string) bool) { v.Topics(func(t *Topic) bool { return fn(t.Name) }) }, []string{"t", "u"}},
-		"groups of": {func(fn func(string) bool) { v.GroupsOf(id.SessionID(ses), fn) }, []string{"g1", "g1", "g2"}}, // not g0, where it only owns something
+		"groups of": {func(fn func(string) bool) { v.GroupsOf(id.SessionID(ses), fn) }, []string{"g1", "g1", "g2"}}, // in g0 the session has an owner znode, but no registration
 	}
 	for name, w := range walks {
-		for most := 1; most <= len(w.want); most++ {
+		for limit := 1; limit <= len(w.want); limit++ {
 			var got []string
-			w.walk(func(s string) bool { got = append(got, s); return len(got) < most })
-			if !slices.Equal(got, w.want[:most]) {
-				t.Errorf("%s, ended after %d: %v", name, most, got)
+			w.walk(func(s string) bool { got = append(got, s); return len(got) < limit })
+			if !slices.Equal(got, w.want[:limit]) {
+				t.Errorf("%s, ended after %d: %v", name, limit, got)
 			}
 		}
 	}
 	if m, ok := v.MemberOf(id.SessionID(ses), "g1"); !ok || m != "a" {
-		t.Errorf("a session with two ids is %q, %v: the first one counts", m, ok)
+		t.Errorf("View.MemberOf = %q, %v; want the first of the session's two consumer IDs", m, ok)
 	}
 	if m, ok := f.s.memberOf(ses, "g1"); !ok || m != "a" {
-		t.Errorf("while an entry is applied a session with two ids is %q, %v", m, ok)
+		t.Errorf("State.memberOf = %q, %v; want the first of the session's two consumer IDs", m, ok)
 	}
 	if _, ok := v.MemberOf(id.SessionID(ses), "g0"); ok {
 		t.Error("an owner is reported as a member")
@@ -75,7 +75,7 @@ func TestOversizedTopicLookupDoesNotAllocate(t *testing.T) {
 	v, name := New().View(), strings.Repeat("x", 32_000)
 	if n := testing.AllocsPerRun(10, func() {
 		if _, ok := v.Partition(name, 1); ok {
-			t.Error("there is one")
+			t.Error("found a partition of a nonexistent topic")
 		}
 	}); n > 0 {
 		t.Errorf("%v allocations", n)

@@ -37,14 +37,14 @@ func TestZnodeQuotasNeedTheirLevel(t *testing.T) {
 		t.Errorf("%s", z.Data)
 	}
 	if _, there := f.s.View().Znode(ServersPath); there {
-		t.Errorf("%s is there", ServersPath)
+		t.Errorf("%s exists below its feature level", ServersPath)
 	}
 	f.ok(&pb.Command{Body: &pb.Command_RaiseLevel{RaiseLevel: &pb.RaiseLevel{Level: ZnodeQuotasLevel}}})
 	if _, there := f.s.View().Znode(ServersPath); !there {
 		t.Errorf("%s is missing", ServersPath)
 	}
 	if z, _ := f.s.View().Znode("/zookeeper/quota/a/zookeeper_stats"); string(z.Data) != "count=2,bytes=8" {
-		t.Errorf("when all can count: %s", z.Data)
+		t.Errorf("usage after raising the feature level: %s", z.Data)
 	}
 }
 

@@ -86,7 +86,8 @@ type checkingService struct {
 	runs int           // deadlines that fired
 }
 
-func (w *checkingService) alone() func() {
+// enter fails the test if calls overlap. The returned function ends the call.
+func (w *checkingService) enter() func() {
 	if !w.busy.TryLock() {
 		w.t.Error("the service is called twice at once")
 		return func() {}
@@ -95,7 +96,7 @@ func (w *checkingService) alone() func() {
 }
 
 func (w *checkingService) Applied(v *state.View, _ []state.Change, _ time.Duration) {
-	defer w.alone()()
+	defer w.enter()()
 	if v.Index() != w.at+1 {
 		w.t.Errorf("entry %d comes after entry %d", v.Index(), w.at)
 	}
@@ -103,7 +104,7 @@ func (w *checkingService) Applied(v *state.View, _ []state.Change, _ time.Durati
 }
 
 func (w *checkingService) Due(now time.Duration) time.Duration {
-	defer w.alone()()
+	defer w.enter()()
 	if w.due == 0 {
 		return Never
 	}
@@ -148,11 +149,11 @@ func TestNoEntryIsMissed(t *testing.T) {
 		go func() { // continues after the term ends
 			defer close(done)
 			for first, open := true, true; open; first = false {
-				shown := l.View().Index()
+				published := l.View().Index()
 				open = term.Do(func(w *checkingService, _ time.Duration) {
-					defer w.alone()()
-					if w.at < shown {
-						t.Errorf("entry %d can be read, and the service is at %d", shown, w.at)
+					defer w.enter()()
+					if w.at < published {
+						t.Errorf("entry %d is published, but the service has seen only %d", published, w.at)
 					}
 				})
 				if first {
@@ -177,26 +178,26 @@ func TestResults(t *testing.T) {
 	l := newFakeLog(t)
 	term, end := l.begin(1)
 	defer end()
-	type told struct {
+	type outcome struct {
 		res *pb.Result
 		at  id.Index
 	}
-	ask := func() (a, b told) {
-		out := make(chan told, 2)
+	proposeTwo := func() (a, b outcome) {
+		out := make(chan outcome, 2)
 		term.Post(func(w *checkingService, _ time.Duration) {
 			for range 2 {
-				w.term.Propose(tick(), func(res *pb.Result, _ time.Duration) { out <- told{res, w.at} })
+				w.term.Propose(tick(), func(res *pb.Result, _ time.Duration) { out <- outcome{res, w.at} })
 			}
 		})
 		return <-out, <-out
 	}
-	if a, b := ask(); a.res == nil || b.res == nil || a.res.Index != b.res.Index || a.at < id.Index(a.res.Index) {
+	if a, b := proposeTwo(); a.res == nil || b.res == nil || a.res.Index != b.res.Index || a.at < id.Index(a.res.Index) {
 		t.Fatalf("%+v, %+v", a, b)
 	}
 	l.read.Lock()
 	l.lose = true
 	l.read.Unlock()
-	if a, b := ask(); a.res != nil || b.res != nil {
+	if a, b := proposeTwo(); a.res != nil || b.res != nil {
 		t.Fatalf("results of lost commands: %+v, %+v", a, b)
 	}
 	l.read.Lock()
@@ -205,7 +206,7 @@ func TestResults(t *testing.T) {
 	end()
 	term, end = l.begin(2) // entries are still of term 1
 	defer end()
-	if a, b := ask(); a.res != nil || b.res != nil {
+	if a, b := proposeTwo(); a.res != nil || b.res != nil {
 		t.Fatalf("results of another term's commands: %+v, %+v", a, b)
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
+// ids turns each letter into a node ID.
 func ids(names string) (list []id.DirectoryID) {
 	for _, name := range names {
 		list = append(list, id.DirectoryID(name))
@@ -22,6 +23,8 @@ func report(configIndex uint64, voters string, end, term uint64) PeerReport {
 	return PeerReport{Intact: true, ConfigIndex: configIndex, Voters: ids(voters), EndIndex: end, EndTerm: term, Sender: Progress{Term: term}}
 }
 
+// Case names start with the local node's state: intact, or having lost entries or its vote. An empty
+// PeerReport comes from a peer that has lost state itself.
 func TestNext(t *testing.T) {
 	lost := State{Lost: "test", EntriesLost: true}
 	recorded := func(voters string) State {
@@ -93,6 +96,8 @@ func TestCatchUp(t *testing.T) {
 	}
 }
 
+// Forgotten detects a rolled-back directory by naming what a peer has recorded and the node lacks.
+// The keys are {Generation, Starts, Run, Term, Index, EntryTerm}.
 func TestForgotten(t *testing.T) {
 	l := Local{State: State{Generation: 1, Starts: 5}, Run: 7, Term: 3, LogEnd: EntryID{10, 3}}
 	for recorded, want := range map[Progress]string{

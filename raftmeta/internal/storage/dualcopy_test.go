@@ -18,36 +18,36 @@ import (
 // Corruption of one copy is repaired, and corruption of both is detected.
 func TestDualCopySurvivesAnyByte(t *testing.T) {
 	name := filepath.Join(t.TempDir(), "twin")
-	tw, _, err := openDualCopy(vfs.OS(), name, []byte("first"))
+	file, _, err := openDualCopy(vfs.OS(), name, []byte("first"))
 	rafttest.Must(t, err)
 	for _, v := range []string{"second", "third"} {
-		rafttest.Must(t, tw.write([]byte(v), true))
+		rafttest.Must(t, file.write([]byte(v), true))
 	}
-	rafttest.Must(t, tw.close())
-	sound, err := os.ReadFile(name)
+	rafttest.Must(t, file.close())
+	intact, err := os.ReadFile(name)
 	rafttest.Must(t, err)
 	read := func(b []byte) (string, error) {
 		rafttest.Must(t, os.WriteFile(name, b, 0o600))
-		tw, v, err := openDualCopy(vfs.OS(), name, nil)
-		if tw != nil {
-			rafttest.Must(t, tw.close())
+		file, v, err := openDualCopy(vfs.OS(), name, nil)
+		if file != nil {
+			rafttest.Must(t, file.close())
 		}
 		return string(v), err
 	}
 	size := copyHeaderSize + len("third")
 	for _, at := range []int{0, copyCapacity} {
 		for i := range size {
-			b := bytes.Clone(sound)
+			b := bytes.Clone(intact)
 			b[at+i] ^= 1 << (i % 8)
 			if v, err := read(b); v != "third" || err != nil {
 				t.Fatalf("byte %d changed: %q, %v", at+i, v, err)
 			}
 		}
 	}
-	if v, err := read(sound[:copyCapacity+3]); v != "third" || err != nil {
-		t.Errorf("cut: %q, %v", v, err)
+	if v, err := read(intact[:copyCapacity+3]); v != "third" || err != nil {
+		t.Errorf("second copy truncated: %q, %v", v, err)
 	}
-	b := bytes.Clone(sound)
+	b := bytes.Clone(intact)
 	b[5], b[copyCapacity+5] = b[5]^1, b[copyCapacity+5]^1
 	if _, err := read(b); !errors.Is(err, errBothCopiesCorrupt) {
 		t.Errorf("both copies changed: %v", err)
@@ -58,10 +58,10 @@ func TestDualCopySurvivesAnyByte(t *testing.T) {
 func TestPowerCutSparesNewDualCopy(t *testing.T) {
 	for seed := range uint64(500) {
 		m := vfs.NewMem(nil)
-		tw, _, err := openDualCopy(m, "/twin", nil)
+		file, _, err := openDualCopy(m, "/twin", nil)
 		rafttest.Must(t, err)
 		for n := range byte(3) {
-			rafttest.Must(t, tw.write(bytes.Repeat([]byte{n}, 16), false))
+			rafttest.Must(t, file.write(bytes.Repeat([]byte{n}, 16), false))
 		}
 		if _, _, err := openDualCopy(m.CrashClone(rand.New(rand.NewPCG(seed, 1)), vfs.Crash{Keep: 0.5, Torn: true}), "/twin", nil); err != nil {
 			t.Fatalf("seed %d: %v", seed, err)
@@ -74,16 +74,16 @@ func TestDualCopyPowerCut(t *testing.T) {
 	rng := rand.New(rand.NewPCG(testtool.Seed(t), 1))
 	for range 300 {
 		m := vfs.NewMem(time.Now)
-		tw, _, err := openDualCopy(m, "/twin", []byte("0"))
+		file, _, err := openDualCopy(m, "/twin", []byte("0"))
 		rafttest.Must(t, err)
 		synced, last := 0, rng.IntN(6)
 		for i := 1; i <= last; i++ {
-			rafttest.Must(t, tw.write([]byte(strconv.Itoa(i)), true))
+			rafttest.Must(t, file.write([]byte(strconv.Itoa(i)), true))
 			synced = i
 		}
 		// The next write is under way: its first copy is not synced.
-		b := encodeCopy(tw.seq+1, []byte(strconv.Itoa(last+1)))
-		_, err = tw.f.WriteAt(b, int64(tw.seq+1)%2*copyCapacity)
+		b := encodeCopy(file.seq+1, []byte(strconv.Itoa(last+1)))
+		_, err = file.f.WriteAt(b, int64(file.seq+1)%2*copyCapacity)
 		rafttest.Must(t, err)
 		_, v, err := openDualCopy(m.CrashClone(rng, vfs.Crash{Keep: rng.Float64()}), "/twin", nil)
 		rafttest.Must(t, err)

@@ -75,7 +75,7 @@ func TestLogEndsBelowSnapshot(t *testing.T) {
 			f := startFollower(t, followerOptions{kind: kind, dir: dir, id: "F"})
 			g := newFakeLeader(t, "L", conf)
 			var ok bool
-			for range 3 { // as often as the leader likes
+			for range 3 { // retries do not help
 				ok = g.append(f.addr, 3, 100, 3, 100, span{101, 101, 3}).Success
 			}
 			if want := kind == "ours"; ok != want {
@@ -100,7 +100,7 @@ func TestTailPastSnapshot(t *testing.T) {
 			if kind != "ours" {
 				for range 3 {
 					if r := g.append(f.addr, 3, 100, 3, 100, span{101, 101, 3}); r.Success || r.LastLog != 300 {
-						t.Fatalf("the fault is gone, this wrapper may be too: %+v", r)
+						t.Fatalf("the library's bug is fixed, so the workaround may be obsolete: %+v", r)
 					}
 					if ok, err := g.install(f.addr, 3, 100, 3, snap); kind == "bolt" && err == nil && !ok {
 						t.Fatalf("install refused")
@@ -109,7 +109,7 @@ func TestTailPastSnapshot(t *testing.T) {
 				return
 			}
 			if !f.reopen.Load() {
-				t.Fatal("no reopen asked for")
+				t.Fatal("the store did not request that Raft be reopened")
 			}
 			var r raft.AppendEntriesResponse
 			if err := g.AppendEntries("F", f.addr, &raft.AppendEntriesRequest{RPCHeader: g.header(), Term: 3}, &r); err == nil {
@@ -156,7 +156,7 @@ func TestInstallAtOrBelowApplied(t *testing.T) {
 	}
 	rafttest.Eventually(t, "60 applied", func() bool { return f.f.copy()[60] != "" })
 	for _, index := range []uint64{30, 60} {
-		ok, err := g.install(f.addr, 1, index, 1, body(span{2, index, 9})) // its content would show
+		ok, err := g.install(f.addr, 1, index, 1, body(span{2, index, 9})) // distinct content, so that an install would be detected
 		if err != nil || !ok {
 			t.Fatalf("install at %d: %v %v", index, ok, err)
 		}
@@ -260,7 +260,7 @@ func checkAfterKill(t *testing.T, dir string, g *fakeLeader, truth []span, tail 
 		}
 	}
 	if got := f.f.copy(); !maps.Equal(got, want) {
-		t.Errorf("%s: state differs from the truth: %d entries, want %d", dir, len(got), len(want))
+		t.Errorf("%s: state differs from the leader's: %d entries, want %d", dir, len(got), len(want))
 	}
 }
 
@@ -306,7 +306,7 @@ func TestPushAtFollower(t *testing.T) {
 	if r := push(20, 2); r.Success || r.Term != 2 {
 		t.Fatalf("early: %+v", r)
 	}
-	if r := push(8, 3); r.Success { // the entry at 8 is of term 2: a tail that was never committed as such
+	if r := push(8, 3); r.Success { // the follower's entry 8 is an uncommitted one of term 2
 		t.Fatalf("over a conflicting tail: %+v", r)
 	}
 	if n := applied(f); n != 0 {
@@ -320,13 +320,13 @@ func TestPushAtFollower(t *testing.T) {
 	}
 	rafttest.Eventually(t, "8 applied", func() bool { return f.f.copy()[8] == data(8, 3) })
 	n := applied(f)
-	for range 3 { // repeated, and an older one
+	for range 3 { // duplicates
 		if r := push(8, 3); !r.Success {
 			t.Fatalf("repeated: %+v", r)
 		}
 	}
 	if r := push(5, 1); r.Success || r.Term != 3 {
-		t.Fatalf("of a former term: %+v", r)
+		t.Fatalf("notification from an earlier term: %+v", r)
 	}
 	if applied(f) != n || f.r.CommitIndex() != 8 {
 		t.Fatalf("applied %d, commit %d", applied(f), f.r.CommitIndex())

@@ -68,11 +68,11 @@ func TestSnapshotRoundTrip(t *testing.T) {
 	names, err := fs.ReadDir(s.dir)
 	rafttest.Must(t, err)
 	if strings.Contains(strings.Join(names, " "), snapTmp) || len(names) != 2 {
-		t.Errorf("left: %v", names)
+		t.Errorf("files after reopening: %v", names)
 	}
 }
 
-// A changed byte anywhere is found before a reader gets the first one.
+// Open detects a corrupt byte at any position, before it returns a reader.
 func TestSnapshotCorruption(t *testing.T) {
 	fs := vfs.NewMem(time.Now)
 	s := memSnaps(t, fs)
@@ -94,11 +94,11 @@ func TestSnapshotCorruption(t *testing.T) {
 	}
 	rafttest.Must(t, vfs.WriteFileAtomic(fs, filepath.Join(s.dir, name), whole[:len(whole)-1]))
 	if _, _, err := s.Open(name); !errors.Is(err, ErrSnapshotCorrupt) {
-		t.Fatalf("cut: %v", err)
+		t.Fatalf("truncated snapshot: %v", err)
 	}
 	rafttest.Must(t, vfs.WriteFileAtomic(fs, filepath.Join(s.dir, name), whole[:len(whole)-1])) // Open has set it aside
 	if metas, err := s.List(); err != nil || len(metas) != 0 {
-		t.Fatalf("List shows it: %v %v", metas, err)
+		t.Fatalf("List returns a truncated snapshot: %v %v", metas, err)
 	}
 }
 
@@ -212,7 +212,7 @@ func TestDescribeState(t *testing.T) {
 	}
 	for n := range 20 {
 		if _, _, err := DescribeState(bytes.NewReader(b.Bytes()[:n])); err == nil {
-			t.Errorf("%d bytes are a header", n)
+			t.Errorf("a header truncated to %d bytes was accepted", n)
 		}
 	}
 }

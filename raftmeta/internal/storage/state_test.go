@@ -32,7 +32,7 @@ func isVote(p Record, term uint64, candidate string) bool {
 	return p.Lost == "" && p.Term == term && p.VotedIn == term && string(p.VotedFor) == candidate
 }
 
-// afterKill is a copy of dir as the end of the process would leave it now.
+// afterKill copies dir in the state that killing the process would leave.
 func afterKill(t *testing.T, dir string) string {
 	t.Helper()
 	to := t.TempDir()

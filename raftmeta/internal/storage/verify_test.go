@@ -86,13 +86,13 @@ func TestAnyCorruptionIsDetected(t *testing.T) {
 			}
 		}
 		if !lost && (len(got.log) == 0 || got.log[60] != want.log[60]) {
-			t.Fatalf("%s of %s: %d entries are left, and nothing is noticed", what, file, len(got.log))
+			t.Fatalf("%s of %s: undetected loss of entries, %d remain", what, file, len(got.log))
 		}
 		if v := got.vote; !lost && (v.Term != 7 || v.VotedIn != 7 || string(v.VotedFor) != "B") {
-			t.Fatalf("%s of %s: the vote is %+v, and nothing is noticed", what, file, v)
+			t.Fatalf("%s of %s: undetected change of the vote to %+v", what, file, v)
 		}
 		if !lost && got.snap.Index != 30 && got.log[21] == "" {
-			t.Fatalf("%s of %s: no snapshot, and nothing is noticed", what, file)
+			t.Fatalf("%s of %s: undetected loss of the snapshot", what, file)
 		}
 		if lost {
 			losses++
@@ -102,7 +102,7 @@ func TestAnyCorruptionIsDetected(t *testing.T) {
 	}
 	t.Logf("%d of 400 damaged files caused a loss", losses)
 	if losses == 0 {
-		t.Error("no damage did any harm: the test is blind")
+		t.Error("no corruption caused a loss, so the test proves nothing")
 	}
 }
 
@@ -139,7 +139,7 @@ func corruptFile(t testing.TB, rng *rand.Rand, name string) string {
 	rafttest.Must(t, err)
 	used := len(bytes.TrimRight(b, "\x00"))
 	at := rng.IntN(max(used, 1))
-	if rng.IntN(10) > 0 { // seldom where nothing was written
+	if rng.IntN(10) > 0 { // usually pick a non-zero byte rather than preallocated space
 		for range rng.IntN(max(used-bytes.Count(b[:used], []byte{0}), 1)) + 1 {
 			at++
 			for at %= max(used, 1); used > 0 && b[at] == 0; at = (at + 1) % used {
@@ -157,7 +157,7 @@ func corruptFile(t testing.TB, rng *rand.Rand, name string) string {
 		what = fmt.Sprintf("512 bytes zeroed at %d", at)
 	case k == 8:
 		b = b[:at]
-		what = fmt.Sprintf("cut to %d bytes", at)
+		what = fmt.Sprintf("truncation to %d bytes", at)
 	default:
 		rafttest.Must(t, os.Remove(name))
 		return "removal"

@@ -34,6 +34,8 @@ func summed(ls []*raft.Log) []*raft.Log {
 	return ls
 }
 
+// openBareWAL opens raft-wal without this package's workarounds. Tests use it to check that each
+// workaround is still needed.
 func openBareWAL(t *testing.T, dir string, meta types.MetaStore) *wal.WAL {
 	t.Helper()
 	w, err := wal.Open(dir, wal.WithMetaStore(meta), wal.WithSegmentSize(smallSegment), wal.WithLogger(hclog.NewNullLogger()))
@@ -74,7 +76,7 @@ func TestWALTruncatedSegmentAfterReopen(t *testing.T) {
 	rafttest.Must(t, err)
 	rafttest.Must(t, readable(l, 1, 9))
 	if readable(l, 10, 10) == nil {
-		t.Error("entry 10 came back")
+		t.Error("the truncated entry 10 is readable")
 	}
 	rafttest.Must(t, l.StoreLogs(cmds(10, 60))) // over more rotations
 	rafttest.Must(t, l.Close())
@@ -89,13 +91,13 @@ type blockedMeta struct {
 	*walMeta
 	on      bool
 	reached chan struct{}
-	goOn    chan struct{}
+	resume  chan struct{}
 }
 
 func (m *blockedMeta) CommitState(s types.PersistentState) error {
 	if m.on {
 		m.reached <- struct{}{}
-		<-m.goOn
+		<-m.resume
 	}
 	return m.walMeta.CommitState(s)
 }
@@ -103,7 +105,7 @@ func (m *blockedMeta) CommitState(s types.PersistentState) error {
 // A kill between a segment's last append and its rotation.
 func TestWALKillBeforeRotation(t *testing.T) {
 	dir := t.TempDir()
-	m := &blockedMeta{walMeta: &walMeta{fs: vfs.OS()}, reached: make(chan struct{}, 1), goOn: make(chan struct{})}
+	m := &blockedMeta{walMeta: &walMeta{fs: vfs.OS()}, reached: make(chan struct{}, 1), resume: make(chan struct{})}
 	w := openBareWAL(t, dir, m)
 	m.on = true
 	next := uint64(1)
@@ -128,7 +130,7 @@ func TestWALKillBeforeRotation(t *testing.T) {
 	for _, c := range copies {
 		rafttest.Must(t, os.CopyFS(c, os.DirFS(dir)))
 	}
-	close(m.goOn)
+	close(m.resume)
 	rafttest.Must(t, w.StoreLogs(summed(cmds(next, next)))) // waits for the rotation
 	rafttest.Must(t, w.Close())
 	rafttest.Must(t, m.Close())
@@ -136,7 +138,7 @@ func TestWALKillBeforeRotation(t *testing.T) {
 	meta := &walMeta{fs: vfs.OS()}
 	b := openBareWAL(t, copies[0], meta)
 	if err := b.StoreLogs(cmds(last+1, last+1)); err == nil {
-		t.Error("the fault is gone from raft-wal: finishRotation may go too")
+		t.Error("raft-wal's bug is fixed: finishRotation is obsolete")
 	}
 	rafttest.Must(t, b.Close())
 	rafttest.Must(t, meta.Close())
@@ -185,10 +187,10 @@ func TestWALDeletedPrefix(t *testing.T) {
 	rafttest.Must(t, l.StoreLogs(cmds(1, 10)))
 	rafttest.Must(t, l.DeleteRange(1, 6))
 	if readable(l.WAL, 6, 6) != nil {
-		t.Error("the fault is gone from raft-wal: walLog.GetLog may go too")
+		t.Error("raft-wal's bug is fixed: the workaround in walLog.GetLog is obsolete")
 	}
 	if readable(l, 6, 6) == nil {
-		t.Error("entry 6 is still there")
+		t.Error("the deleted entry 6 is readable")
 	}
 	rafttest.Must(t, readable(l, 7, 10))
 }
@@ -257,10 +259,10 @@ func TestWALSegmentCreationFails(t *testing.T) {
 		}
 		last--
 		if err == nil {
-			t.Fatal("no segment ended")
+			t.Fatal("no append needed a new segment")
 		}
 		if l.StoreLogs(cmds(last+1, last+1)) == nil {
-			t.Error("stored without a file")
+			t.Error("an append succeeded without a segment file")
 		}
 		if got, err := l.LastIndex(); err != nil || got != last {
 			t.Errorf("last entry %d, %v, want %d", got, err, last)
@@ -313,7 +315,7 @@ func TestWALRotationFails(t *testing.T) {
 	}
 	m.on.Store(false)
 	if l.StoreLogs(cmds(last+1, last+1)) == nil {
-		t.Error("the fault is gone from raft-wal: the log need not be opened again")
+		t.Error("raft-wal's bug is fixed: reopening after a failed rotation is obsolete")
 	}
 	rafttest.Must(t, l.Close())
 	l, err = openWAL(vfs.OS(), dir, smallSegment, rafttest.DiscardLogger())

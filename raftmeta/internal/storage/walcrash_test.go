@@ -15,14 +15,14 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/internal/rafttest"
 )
 
-// history is what was done to a log, and what of it was acknowledged.
+// history models the log's acknowledged entries and the operation in progress.
 type history struct {
-	mu          sync.Mutex
-	entries     []*raft.Log // entries[i] has index first+i
-	first       uint64
-	uncertain   uint64 // entries from here on are being deleted or written: they may be there or not; 0: none
-	writing     []*raft.Log
-	frontAtMost uint64 // a deletion at the front, under way, may have come so far
+	mu             sync.Mutex
+	entries        []*raft.Log // entries[i] has index first+i
+	first          uint64
+	truncatingFrom uint64      // first index of a tail truncation in progress, or 0
+	writing        []*raft.Log // entries of an append in progress
+	compactingTo   uint64      // first index that a compaction in progress keeps, or 0
 }
 
 // check verifies that the log has all acknowledged entries, no unknown ones, and accepts appends.
@@ -36,18 +36,18 @@ func (h *history) check(fs vfs.FS) error {
 	if err != nil {
 		return err
 	}
-	sure := h.first + uint64(len(h.entries)) - 1
-	if h.uncertain > 0 {
-		sure = min(sure, h.uncertain-1)
+	lastDurable := h.first + uint64(len(h.entries)) - 1
+	if h.truncatingFrom > 0 {
+		lastDurable = min(lastDurable, h.truncatingFrom-1)
 	}
-	if sure >= h.first && last < sure {
-		return fmt.Errorf("ends at %d, acknowledged up to %d", last, sure)
+	if lastDurable >= h.first && last < lastDurable {
+		return fmt.Errorf("ends at %d, acknowledged up to %d", last, lastDurable)
 	}
-	if l.endCorrupt || l.stored.Index > last && l.stored.Index >= h.frontAtMost {
+	if l.endCorrupt || l.stored.Index > last && l.stored.Index >= h.compactingTo {
 		return fmt.Errorf("the log ends at %d, but its checkpoint (lost: %v) at %d", last, l.endCorrupt, l.stored.Index)
 	}
-	if last > 0 && first > max(h.first, h.frontAtMost) {
-		return fmt.Errorf("begins at %d, deleted up to %d", first, max(h.first, h.frontAtMost))
+	if last > 0 && first > max(h.first, h.compactingTo) {
+		return fmt.Errorf("begins at %d, deleted up to %d", first, max(h.first, h.compactingTo))
 	}
 	for i := max(first, h.first); i <= last && last > 0; i++ {
 		var got raft.Log
@@ -71,7 +71,7 @@ func (h *history) check(fs vfs.FS) error {
 func TestWALPowerCuts(t *testing.T) {
 	rapid.Check(t, func(r *rapid.T) {
 		seed := rapid.Uint64().Draw(r, "seed")
-		rng, cuts := rand.New(rand.NewPCG(seed, 1)), rand.New(rand.NewPCG(seed, 2)) // raft-wal begins files on a goroutine of its own
+		rng, cuts := rand.New(rand.NewPCG(seed, 1)), rand.New(rand.NewPCG(seed, 2)) // separate, because raft-wal creates segments on another goroutine
 		mem := vfs.NewMem(nil)
 		h := &history{first: 1}
 		var failed error
@@ -90,29 +90,29 @@ func TestWALPowerCuts(t *testing.T) {
 		l, err := openWAL(fs, "/wal", smallSegment, rafttest.DiscardLogger())
 		rafttest.Must(t, err)
 		term := uint64(1)
-		begin := func(f func()) { h.mu.Lock(); defer h.mu.Unlock(); f() }
+		locked := func(f func()) { h.mu.Lock(); defer h.mu.Unlock(); f() }
 		for range 25 {
 			next := h.first + uint64(len(h.entries))
 			switch what := rng.IntN(10); {
-			case what == 0 && len(h.entries) > 1: // a new leader's entries take the place of the last ones
+			case what == 0 && len(h.entries) > 1: // truncate the tail, as for a new leader
 				from := next - 1 - rng.Uint64N(uint64(min(len(h.entries)-1, 20)))
 				term++
-				begin(func() { h.uncertain = from })
+				locked(func() { h.truncatingFrom = from })
 				rafttest.Must(t, l.DeleteRange(from, next-1))
-				begin(func() { h.entries, h.uncertain = h.entries[:from-h.first], 0 })
-			case what == 1 && len(h.entries) > 3: // a snapshot holds the first ones
+				locked(func() { h.entries, h.truncatingFrom = h.entries[:from-h.first], 0 })
+			case what == 1 && len(h.entries) > 3: // compact the head, as after a snapshot
 				to := h.first + rng.Uint64N(uint64(len(h.entries)-1))
-				begin(func() { h.frontAtMost = to + 1 })
+				locked(func() { h.compactingTo = to + 1 })
 				rafttest.Must(t, l.DeleteRange(h.first, to))
-				begin(func() { h.entries, h.first, h.frontAtMost = h.entries[to+1-h.first:], to+1, 0 })
+				locked(func() { h.entries, h.first, h.compactingTo = h.entries[to+1-h.first:], to+1, 0 })
 			default:
 				var es []*raft.Log
 				for i := range uint64(1 + rng.IntN(8)) {
 					es = append(es, &raft.Log{Index: next + i, Term: term, Data: bytes.Repeat([]byte{byte(rng.Uint32())}, rng.IntN(900))})
 				}
-				begin(func() { h.writing = es })
+				locked(func() { h.writing = es })
 				rafttest.Must(t, l.StoreLogs(es))
-				begin(func() { h.entries, h.writing = append(h.entries, es...), nil })
+				locked(func() { h.entries, h.writing = append(h.entries, es...), nil })
 			}
 		}
 		rafttest.Must(t, l.Close())

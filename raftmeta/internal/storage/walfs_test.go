@@ -32,7 +32,7 @@ func TestWALFileHoldsWhatWasAppended(t *testing.T) {
 			case rapid.IntRange(0, 9).Draw(r, "reopen") == 0:
 				rafttest.Must(t, f.Close())
 				f = open()
-			case rapid.IntRange(0, 9).Draw(r, "lose") == 0: // raft-wal appends again after the last entry that it finds whole
+			case rapid.IntRange(0, 9).Draw(r, "lose") == 0: // raft-wal resumes after the last complete entry
 				at -= min(at, 50)
 			default:
 				_, err := f.WriteAt(p, int64(at))
@@ -45,7 +45,7 @@ func TestWALFileHoldsWhatWasAppended(t *testing.T) {
 		got, err := os.ReadFile(filepath.Join(dir, name))
 		rafttest.Must(t, err)
 		if len(got) != size || !bytes.Equal(got[:at], want[:at]) {
-			r.Fatalf("%d of %d bytes reserved, and the %d appended differ", len(got), size, at)
+			r.Fatalf("file size %d, want %d; or the %d appended bytes differ", len(got), size, at)
 		}
 	})
 }

@@ -70,14 +70,14 @@ func TestOlderBuildsDirectory(t *testing.T) {
 	check("opened", dir)
 	check("opened again", dir)
 	for what, kill := range map[string]func(dir, wal string){
-		"while it was copied": func(_, wal string) {
+		"during the copy": func(_, wal string) {
 			rafttest.Must(t, os.CopyFS(wal+walNewSuffix, os.DirFS(filepath.Join(dir, "wal"))))
 		},
 		"between the renames": func(_, wal string) {
 			rafttest.Must(t, os.Rename(wal, wal+walOldSuffix))
 			rafttest.Must(t, os.CopyFS(wal+walNewSuffix, os.DirFS(filepath.Join(dir, "wal"))))
 		},
-		"before the old one was removed": func(_, wal string) {
+		"before the old log was removed": func(_, wal string) {
 			rafttest.Must(t, os.Rename(wal, wal+walOldSuffix))
 			rafttest.Must(t, os.CopyFS(wal, os.DirFS(filepath.Join(dir, "wal"))))
 		},

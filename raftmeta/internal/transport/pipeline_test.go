@@ -15,24 +15,24 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/internal/rafttest"
 )
 
-// wire is a fake of the library's pipeline. It records requests, and the test supplies responses.
-type wire struct {
-	mu      sync.Mutex
-	sent    []*raft.AppendEntriesRequest
-	refuse  error
-	hold    chan struct{} // if not nil, sends block until it is closed
-	answers chan raft.AppendFuture
+// fakePipeline is a fake of the library's pipeline. It records requests, and the test supplies responses.
+type fakePipeline struct {
+	mu        sync.Mutex
+	sent      []*raft.AppendEntriesRequest
+	sendErr   error
+	hold      chan struct{} // if not nil, sends block until it is closed
+	responses chan raft.AppendFuture
 }
 
-// answered is the completed future of request q.
-type answered struct {
+// completedFuture is the completed future of request q.
+type completedFuture struct {
 	raft.AppendFuture
 	q *raft.AppendEntriesRequest
 }
 
-func (a answered) Request() *raft.AppendEntriesRequest { return a.q }
+func (a completedFuture) Request() *raft.AppendEntriesRequest { return a.q }
 
-func (w *wire) AppendEntries(q *raft.AppendEntriesRequest, _ *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
+func (w *fakePipeline) AppendEntries(q *raft.AppendEntriesRequest, _ *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
 	w.mu.Lock()
 	hold := w.hold
 	w.mu.Unlock()
@@ -41,18 +41,18 @@ func (w *wire) AppendEntries(q *raft.AppendEntriesRequest, _ *raft.AppendEntries
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.refuse != nil {
-		return nil, w.refuse
+	if w.sendErr != nil {
+		return nil, w.sendErr
 	}
 	w.sent = append(w.sent, q)
-	return answered{q: q}, nil
+	return completedFuture{q: q}, nil
 }
 
-func (w *wire) Consumer() <-chan raft.AppendFuture { return w.answers }
-func (w *wire) Close() error                       { return nil }
+func (w *fakePipeline) Consumer() <-chan raft.AppendFuture { return w.responses }
+func (w *fakePipeline) Close() error                       { return nil }
 
 // spans lists the requests sent so far. "7+2" is a request with two entries after index 7.
-func (w *wire) spans() (s []string) {
+func (w *fakePipeline) spans() (s []string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, q := range w.sent {
@@ -73,17 +73,17 @@ func message(term, prev uint64, entries int) *raft.AppendEntriesRequest {
 func TestAhead(t *testing.T) { synctest.Test(t, aheadTest) }
 
 func aheadTest(t *testing.T) {
-	w := &wire{answers: make(chan raft.AppendFuture)}
+	w := &fakePipeline{responses: make(chan raft.AppendFuture)}
 	b := newPipeline(w, anyTerm)
 	defer func() { rafttest.Must(t, b.Close()) }()
 	next := 0 // index in w.sent of the oldest request without a response
-	answer := func() {
-		w.answers <- answered{q: w.sent[next]}
+	respond := func() {
+		w.responses <- completedFuture{q: w.sent[next]}
 		next++
 		synctest.Wait()
 	}
-	// asks issues a request as Raft does, once the leader has stored the entries.
-	asks := func(q *raft.AppendEntriesRequest) {
+	// raftSends issues a request as Raft does, once the leader has stored the entries.
+	raftSends := func(q *raft.AppendEntriesRequest) {
 		t.Helper()
 		_, err := b.AppendEntries(q, new(raft.AppendEntriesResponse))
 		rafttest.Must(t, err)
@@ -93,7 +93,7 @@ func aheadTest(t *testing.T) {
 	sent := func(what string, want ...string) {
 		t.Helper()
 		if got := w.spans(); !slices.Equal(got[len(got)-len(want):], want) || len(got)-next > len(want) {
-			t.Fatalf("%s: sent %v with %d answers, want %v unanswered", what, got, next, want)
+			t.Fatalf("%s: sent %v with %d responses, want %v in flight", what, got, next, want)
 		}
 	}
 	// delivered checks which responses have reached Raft since its last call.
@@ -115,56 +115,56 @@ func aheadTest(t *testing.T) {
 	}
 	// An entry is sent ahead only on an idle pipeline, as the next entry of the same term.
 	b.ahead(message(1, 7, 1))
-	sent("before raft has sent anything")
-	asks(message(1, 7, 1))
+	sent("nothing is sent ahead before Raft's first request")
+	raftSends(message(1, 7, 1))
 	b.ahead(message(1, 8, 1))
-	sent("while something is under way", "7+1")
-	answer()
-	delivered("its own", "7+1")
+	sent("nothing is sent ahead while a request is in flight", "7+1")
+	respond()
+	delivered("response to an ordinary request", "7+1")
 	for _, q := range []*raft.AppendEntriesRequest{message(2, 8, 1), message(1, 7, 1), message(1, 9, 1)} {
 		b.ahead(q)
 	}
-	sent("another term, the entry before, the one after")
+	sent("wrong term or index is not sent ahead")
 	b.ahead(message(1, 8, 1))
-	sent("the next", "8+1")
+	sent("the next entry is sent ahead", "8+1")
 	b.ahead(message(1, 9, 1))
-	sent("and no second one", "8+1")
+	sent("only one entry is sent ahead at a time", "8+1")
 	// A response that arrives before Raft requests the entry is withheld until then.
-	answer()
-	delivered("of what raft has not asked for")
+	respond()
+	delivered("early response is withheld")
 	b.ahead(message(1, 9, 1))
-	sent("nor when the first one is answered")
-	asks(message(1, 8, 0))
-	answer()
-	delivered("its own in between", "8+0")
-	asks(message(1, 8, 1))
-	sent("raft's own is not sent again")
-	delivered("the answer from before", "8+1")
+	sent("nothing is sent ahead while a response is withheld")
+	raftSends(message(1, 8, 0))
+	respond()
+	delivered("an empty request does not release the withheld response", "8+0")
+	raftSends(message(1, 8, 1))
+	sent("Raft's request for the entry is not sent again")
+	delivered("withheld response is released", "8+1")
 	// A response that arrives after Raft's request is delivered immediately.
 	b.ahead(message(1, 9, 1))
-	asks(message(1, 9, 1))
-	sent("once", "9+1")
-	delivered("before there is an answer")
-	answer()
-	delivered("the answer from after", "9+1")
+	raftSends(message(1, 9, 1))
+	sent("the entry is sent once", "9+1")
+	delivered("no response yet")
+	respond()
+	delivered("late response is delivered", "9+1")
 	b.ahead(message(1, 10, 1))
-	asks(message(1, 10, 2)) // the leader has stored a second entry meanwhile
-	sent("with more than was sent ahead", "10+1", "10+2")
-	answer()
-	answer()
-	delivered("both", "10+1", "10+2")
+	raftSends(message(1, 10, 2)) // the leader has stored a second entry meanwhile
+	sent("a request that extends the entry sent ahead is sent in full", "10+1", "10+2")
+	respond()
+	respond()
+	delivered("responses to overlapping requests", "10+1", "10+2")
 	b.ahead(message(1, 12, 1))
-	asks(message(1, 9, 1)) // Raft is not known to resend old entries here, but it must be safe
-	asks(message(1, 10, 3))
-	answer()
-	answer()
-	answer()
-	delivered("all", "12+1", "9+1", "10+3")
-	w.refuse = errSuspended
+	raftSends(message(1, 9, 1)) // Raft is not known to resend old entries here, but it must be safe
+	raftSends(message(1, 10, 3))
+	respond()
+	respond()
+	respond()
+	delivered("responses arrive in sending order", "12+1", "9+1", "10+3")
+	w.sendErr = errSuspended
 	b.ahead(message(1, 13, 1))
-	w.refuse = nil
+	w.sendErr = nil
 	if _, err := b.AppendEntries(message(1, 13, 1), nil); !errors.Is(err, errSuspended) {
-		t.Errorf("after a message that could not be sent: %v", err)
+		t.Errorf("request after a failure to send ahead: %v", err)
 	}
 }
 
@@ -172,7 +172,7 @@ func aheadTest(t *testing.T) {
 func TestAheadNeverWaits(t *testing.T) { synctest.Test(t, aheadNeverWaits) }
 
 func aheadNeverWaits(t *testing.T) {
-	w := &wire{answers: make(chan raft.AppendFuture), hold: make(chan struct{})}
+	w := &fakePipeline{responses: make(chan raft.AppendFuture), hold: make(chan struct{})}
 	b := newPipeline(w, anyTerm)
 	go func() { _, _ = b.AppendEntries(message(1, 7, 1), nil) }()
 	synctest.Wait()
@@ -234,29 +234,29 @@ func TestAheadKeepsThePipeline(t *testing.T) {
 			case f.Error() != nil || !f.Response().Success:
 				r.Fatalf("%s: %v, %+v", name, f.Error(), f.Response())
 			case endOf(q) > sent:
-				r.Fatalf("%s is answered, and raft has sent up to %d", name, sent)
+				r.Fatalf("response to %s delivered, but Raft has requested only up to %d", name, sent)
 			case len(q.Entries) > 0 && seen[name]:
-				r.Fatalf("%s is answered twice", name)
+				r.Fatalf("response to %s delivered twice", name)
 			}
 			seen[name], delivered = true, max(delivered, endOf(q))
 		}
 		ask(1)
 		for range rapid.IntRange(1, 60).Draw(r, "steps") {
 			switch rapid.SampledFrom([]string{"write", "written", "ask", "tick", "take"}).Draw(r, "step") {
-			case "write":
+			case "write": // the leader starts storing an entry
 				if !writing {
 					p.sendAhead(message(term, written, 1))
 					writing = true
 				}
-			case "written":
+			case "written": // it finishes
 				if writing {
 					written, writing = written+1, false
 				}
-			case "ask":
+			case "ask": // Raft replicates the stored entries
 				ask(written)
-			case "tick":
+			case "tick": // Raft sends an empty request
 				ask(sent)
-			case "take":
+			case "take": // Raft reads a response
 				select {
 				case f := <-raw.Consumer():
 					take(f)
@@ -288,18 +288,18 @@ func TestNewestPipelineIsSentAhead(t *testing.T) {
 	newest := func(what string, want *pipeline) {
 		t.Helper()
 		if p.pipelines["b"] != want {
-			t.Errorf("%s: another one", what)
+			t.Errorf("%s: the wrong pipeline is registered", what)
 		}
 	}
 	newest("no pipeline", nil)
 	first := open()
-	newest("the first", first)
+	newest("first opened", first)
 	second := open()
-	newest("the second", second)
+	newest("second opened", second)
 	rafttest.Must(t, first.Close())
-	newest("the second, when the first has ended", second)
+	newest("first closed", second)
 	rafttest.Must(t, second.Close())
-	newest("none, when both have", nil)
+	newest("both closed", nil)
 }
 
 // Raft stops reading responses after a rejection, which blocks the library's own pipeline. The
@@ -327,7 +327,7 @@ func TestRefusedPipelineDoesNotBlock(t *testing.T) {
 		if _, err := p.AppendEntries(q, new(raft.AppendEntriesResponse)); err != nil {
 			t.Fatal(err)
 		}
-		<-p.Consumer() // refused: raft's reader returns here
+		<-p.Consumer() // Raft stops reading after this rejection
 		ok := make(chan bool, 1)
 		go func() {
 			for range 20 {
@@ -349,7 +349,7 @@ func TestRefusedPipelineDoesNotBlock(t *testing.T) {
 	raw, err := leader.network.net.AppendEntriesPipeline("b", follower.network.net.LocalAddr())
 	rafttest.Must(t, err)
 	if sends(raw, time.Second) {
-		t.Error("the fault is gone from raft: the buffer may go too")
+		t.Error("the library's pipeline no longer blocks: the buffer is obsolete")
 	}
 	o := leader
 	ours, err := o.AppendEntriesPipeline("b", follower.network.net.LocalAddr())

@@ -12,25 +12,25 @@ import (
 
 // scripted is a follower with predefined responses.
 type scripted struct {
-	mu      sync.Mutex
-	dead    bool // never responds
-	got     []recovery.EntryID
-	answers []raft.AppendEntriesResponse // the last one repeats
-	gate    chan struct{}                // if set, delays responses
-	sending int
-	most    int
+	mu          sync.Mutex
+	dead        bool // never responds
+	got         []recovery.EntryID
+	responses   []raft.AppendEntriesResponse // the last one repeats
+	gate        chan struct{}                // if set, delays responses
+	sending     int
+	maxInFlight int
 }
 
 func (s *scripted) send(_ raft.Server, t recovery.EntryID) (raft.AppendEntriesResponse, error) {
 	s.mu.Lock()
 	s.got = append(s.got, t)
 	s.sending++
-	s.most = max(s.most, s.sending)
+	s.maxInFlight = max(s.maxInFlight, s.sending)
 	a := raft.AppendEntriesResponse{Term: t.Term, Success: true}
-	if len(s.answers) > 0 {
-		a = s.answers[0]
-		if len(s.answers) > 1 {
-			s.answers = s.answers[1:]
+	if len(s.responses) > 0 {
+		a = s.responses[0]
+		if len(s.responses) > 1 {
+			s.responses = s.responses[1:]
 		}
 	}
 	gate, dead := s.gate, s.dead
@@ -55,7 +55,7 @@ func (s *scripted) sent() []recovery.EntryID {
 
 var oneFollower = []raft.Server{{ID: "F"}}
 
-// One message is outstanding, always the newest, and it is sent again when a newer one waits.
+// At most one commit notification is in flight. Of those queued behind it, only the newest is sent.
 func TestPushNewestOnly(t *testing.T) {
 	s := &scripted{gate: make(chan struct{})}
 	p := newPusher(s.send)
@@ -67,40 +67,40 @@ func TestPushNewestOnly(t *testing.T) {
 	}
 	p.push(recovery.EntryID{Index: 3, Term: 1}, oneFollower) // an older one changes nothing
 	close(s.gate)
-	rafttest.Eventually(t, "the newest", func() bool { g := s.sent(); return g[len(g)-1] == recovery.EntryID{Index: 9, Term: 1} })
-	if g := s.sent(); len(g) != 2 || s.most != 1 {
-		t.Fatalf("sent %v, %d at once", g, s.most)
+	rafttest.Eventually(t, "the newest notification is sent", func() bool { g := s.sent(); return g[len(g)-1] == recovery.EntryID{Index: 9, Term: 1} })
+	if g := s.sent(); len(g) != 2 || s.maxInFlight != 1 {
+		t.Fatalf("sent %v, %d at once", g, s.maxInFlight)
 	}
 }
 
 // A notification is repeated until the follower has the entry, a few times if there is no response,
 // and not at all after a response with a later term.
 func TestPushRefused(t *testing.T) {
-	s := &scripted{answers: []raft.AppendEntriesResponse{{Term: 7}}}
+	s := &scripted{responses: []raft.AppendEntriesResponse{{Term: 7}}}
 	p := newPusher(s.send)
 	defer p.close()
 	p.push(recovery.EntryID{Index: 5, Term: 7}, oneFollower)
-	rafttest.Eventually(t, "many tries", func() bool { return len(s.sent()) > 2*pushTries })
+	rafttest.Eventually(t, "a rejected notification is retried", func() bool { return len(s.sent()) > 2*pushTries })
 	s.mu.Lock()
-	s.answers = []raft.AppendEntriesResponse{{Term: 7, Success: true}}
+	s.responses = []raft.AppendEntriesResponse{{Term: 7, Success: true}}
 	s.mu.Unlock()
 	p.push(recovery.EntryID{Index: 6, Term: 7}, oneFollower)
-	rafttest.Eventually(t, "the newest", func() bool { g := s.sent(); return g[len(g)-1] == recovery.EntryID{Index: 6, Term: 7} })
+	rafttest.Eventually(t, "the newest notification is sent", func() bool { g := s.sent(); return g[len(g)-1] == recovery.EntryID{Index: 6, Term: 7} })
 	s.mu.Lock()
-	s.got, s.answers = nil, []raft.AppendEntriesResponse{{Term: 8}}
+	s.got, s.responses = nil, []raft.AppendEntriesResponse{{Term: 8}}
 	s.mu.Unlock()
 	p.push(recovery.EntryID{Index: 7, Term: 7}, oneFollower)
-	rafttest.Eventually(t, "the one refused in a later term", func() bool { return len(s.sent()) == 1 })
+	rafttest.Eventually(t, "a notification is rejected with a later term", func() bool { return len(s.sent()) == 1 })
 	s.mu.Lock()
 	s.dead = true
 	s.mu.Unlock()
 	p.push(recovery.EntryID{Index: 8, Term: 7}, oneFollower)
-	rafttest.Eventually(t, "all tries at a dead peer", func() bool { return len(s.sent()) == 2+pushTries })
+	rafttest.Eventually(t, "retries to a dead peer are exhausted", func() bool { return len(s.sent()) == 2+pushTries })
 	s.mu.Lock()
-	s.dead, s.answers = false, nil
+	s.dead, s.responses = false, nil
 	s.mu.Unlock()
 	p.push(recovery.EntryID{Index: 9, Term: 7}, oneFollower)
-	rafttest.Eventually(t, "the next", func() bool { return len(s.sent()) == 3+pushTries })
+	rafttest.Eventually(t, "the next notification is sent", func() bool { return len(s.sent()) == 3+pushTries })
 	if g := s.sent(); g[1] != (recovery.EntryID{Index: 8, Term: 7}) || g[len(g)-2] != (recovery.EntryID{Index: 8, Term: 7}) {
 		t.Fatalf("a push was repeated that should not be: %v", g)
 	}
@@ -115,7 +115,7 @@ func TestPushEndsWithServer(t *testing.T) {
 		t.Fatalf("%d loops", len(p.loops))
 	}
 	p.close()
-	p.push(recovery.EntryID{Index: 3, Term: 1}, oneFollower) // after the end: nothing
+	p.push(recovery.EntryID{Index: 3, Term: 1}, oneFollower) // ignored after close
 	if len(p.loops) != 1 {
 		t.Fatal("a loop was started after close")
 	}

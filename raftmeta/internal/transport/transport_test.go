@@ -15,8 +15,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/internal/recovery"
 )
 
-// A leader frozen in the middle of a snapshot does not hold the main loop: the read ends, and so do
-// all after it.
+// A leader that stalls while sending a snapshot must not block Raft's main loop. The read times
+// out, and later reads fail too.
 func TestStalledSnapshotReader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		in, out := net.Pipe()
@@ -101,7 +101,7 @@ func TestNoCampaignWhileCatchingUp(t *testing.T) {
 func TestElectionOrderIsNotQueued(t *testing.T) {
 	withPair(t, func(t *testing.T, p pair) {
 		if p.b.TimeoutNowIf(func() bool { return true }) || next(p.b).Command != nil {
-			t.Error("the order waited for a busy main loop")
+			t.Error("TimeoutNow was queued for a busy main loop")
 		}
 		for _, cond := range []bool{false, true} {
 			go p.b.TimeoutNowIf(func() bool { return cond })
@@ -207,7 +207,7 @@ func TestCommitNotification(t *testing.T) {
 func TestAheadIsWhatRaftWouldSend(t *testing.T) {
 	withPair(t, func(t *testing.T, p pair) {
 		sent := func(entries ...*raft.Log) []*raft.AppendEntriesRequest {
-			w := new(wire)
+			w := new(fakePipeline)
 			b := newPipeline(w, anyTerm)
 			b.term, b.last, p.a.pipelines["b"] = entries[0].Term, 7, b
 			p.a.BeforeAppend(recovery.EntryID{Index: 7, Term: 1}, entries)
