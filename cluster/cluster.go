@@ -6,6 +6,17 @@
 // broker's heartbeats ("reports") and holds its lease, Collector receives them on the Raft leader,
 // and Gossip discovers peers.
 //
+// Terms:
+//   - The hello and the welcome are the handshake's request and response.
+//   - An incarnation is one run of a node's process.
+//   - A lease lets a broker act as partition leader for a limited time. The Raft leader renews it in
+//     response to a report, after confirming its own leadership with a quorum (Prove).
+//   - A goodbye announces a controlled shutdown.
+//   - The fetch registry lists which client connections fetch which partitions. Reports carry its
+//     changes, and the ZooKeeper sessions that were active ("touched").
+//   - Methods serve cluster members only, but "open" ones also serve nodes that have yet to join,
+//     and "late" ones members with an expired certificate. Other callers get CodeStranger.
+//
 // Each RPC connection has a reader and a writer goroutine, and each running handler has one. Stop
 // ends and awaits them all. A node must stop serving clients before it calls Stop, because other
 // nodes treat a refused connection as proof that the process is dead.

@@ -20,5 +20,18 @@
 // Failover takes about 2 s by Raft's timers, or tens of milliseconds if the leader's process is
 // known to have exited (see Node.LeaderIsDead).
 //
+// Terms:
+//   - A command is settled once its result is known. A tick is a command that only advances the
+//     replicated cluster clock.
+//   - A proof is a quorum's confirmation that this node still leads, as in ReadIndex (Node.Prove).
+//     Node.Vote is one voter's confirmation, not an election vote.
+//   - An early election replaces a dead leader before Raft's timers fire. Its pre-votes are promises.
+//   - A push notifies followers of a commit at once. An entry is sent "ahead" if it goes to
+//     followers while the leader is still storing it.
+//   - A withdrawn node votes and follows, but may not lead, for example because its disk hangs.
+//   - A hole is Raft state lost to corruption or a rolled-back directory, and refetched from peers.
+//   - Disaster recovery (`cluster recover`) makes one node the sole voter without consensus. Two such
+//     recoveries conflict, and one side must discard its log.
+//
 // Node is safe for concurrent use. Start starts its goroutines, and Stop waits for them.
 package raftmeta

@@ -1,6 +1,11 @@
 // Package trust holds the credentials with which nodes authenticate each other: the cluster's CA
 // (Authority), a node's certificate and trusted CAs (Keys), and join Tokens. It performs no I/O.
 // Values are not modified once in use, so goroutines may share them.
+//
+// A node that holds the CA's key issues its own first certificate (Found). A joining node instead
+// sends a proof derived from a token, which Authority.Admits verifies. The response is sealed with
+// a MAC, so that a relaying node cannot alter it. Keys.Read verifies a peer's certificate chain and
+// returns its identity as a Card.
 package trust
 
 import (

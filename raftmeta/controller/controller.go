@@ -1,10 +1,14 @@
 // Package controller makes the Raft leader's decisions about brokers, partition leaders, sessions
-// and timeouts. PURE.
+// and timeouts. It is deterministic: it does no I/O, reads no clock and starts no goroutines.
 //
 // A Controller lasts one term. Its driver (node/control) feeds it broker heartbeats (reports),
 // probe results, requests, applied entries and the time, and proposes what Decide returns. Only
 // Apply changes metadata: a command names the row version on which it was based, and is decided
 // again if that has changed. docs/design/leases.md explains the following rules.
+//
+// Heard records a heartbeat and the sessions that it reports as active ("touched"), Goodbye a
+// controlled shutdown, Dead a process exit, and Settled a command's result. A lease is a broker's
+// time-limited permission to act as partition leader; MayGrant decides whether to renew it.
 //
 // A broker is fenced immediately if its process is known to be dead, and otherwise once its lease
 // has certainly expired (lease.Book). The same entry removes it as leader and from ISRs. Heartbeats

@@ -12,6 +12,28 @@
 // invalid command yields a Result with an error code. An entry that this build does not understand,
 // or that breaks an invariant, panics: a node must stop rather than diverge.
 //
+// Terms for ZooKeeper-based consumers:
+//   - A generation is a frozen copy of registrations and topics that members are "shown" instead of
+//     the live tree, so that all compute the same assignment. A placeholder is a synthetic
+//     registration in it that stands in for Kafka-protocol members.
+//   - A claim is an owner znode. A reservation briefly keeps an expired session's partition for it.
+//   - A Gate is a safeguard that deviates from plain ZooKeeper, and can be disabled per group.
+//   - A fetch Fence blocks one connection from fetching a partition.
+//   - A Dialect is the client library that wrote a znode.
+//
+// Other terms:
+//   - A session's attach epoch rises with each reconnection, and fences the previous connection.
+//   - Judged is the version of the znode ACL that authorized a command. A Rehearsal is a dry run.
+//     Transient znodes are container and TTL znodes.
+//   - Grace is a new partition leader's wait for its predecessor's lease to expire. An Unclean or
+//     Unsure leader compares logs with other replicas, to find the longest, before it serves.
+//   - Staged offsets are the pending offset commits of an open transaction.
+//   - A mirror copies topics from another cluster until they are promoted (made writable). Its
+//     checkpoint is a state of the source to which a failover can roll the copy back. A rewind
+//     moves records out of the copy's log to realign it with the source.
+//   - Resume continues from an old state after metadata loss. Epochs and IDs then jump ("leap")
+//     past any that the lost entries may have issued.
+//
 // One goroutine, raftmeta's FSM, owns a State. A View is immutable and safe for concurrent use.
 package state
 

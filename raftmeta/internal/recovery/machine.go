@@ -4,6 +4,11 @@
 // assumption, so a starting node verifies its state against its peers' reports, and a node that has
 // lost state catches up before it counts again. The argument is in docs/design/damaged-disks.md.
 //
+// A Machine advances from Verifying, through CatchingUp if state was lost, to Active. It is not safe
+// for concurrent use. Peers record each other's Progress, which exposes a directory that was
+// replaced by an older copy (a rollback). If no peer can supply the lost state, an operator may
+// accept the loss. conflict.go resolves logs that diverged through `cluster recover`.
+//
 // The package is pure: local state and peer reports go in, permissions and actions come out.
 package recovery
 

@@ -1,5 +1,10 @@
 // Package storage implements the stores of hashicorp/raft: log, term and vote, and snapshots.
 //
+// Open returns a node's Stores, which Raft's goroutines use concurrently. The log is a raft-wal with
+// per-entry checksums and a checkpoint of its end, which exposes a lost tail. Small records are kept
+// in dual-copy files, which survive a torn write or the corruption of one copy. A loss is missing
+// state that the node may have acknowledged. Files that are "set aside" are renamed, not deleted.
+//
 // Invariants:
 //   - Everything that Raft reads is durable and has passed a checksum.
 //   - The log continues the latest snapshot, and returns only entries that were stored.

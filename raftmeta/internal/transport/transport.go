@@ -6,6 +6,12 @@
 //
 // A leader may send an entry "ahead": to followers while it is still writing the entry to its own
 // log, and so before Raft requests it. The response is withheld until Raft does (pipeline.go).
+//
+// A "push" is an empty AppendEntries that notifies a follower of a commit at once (push.go). A
+// "withdrawn" node is barred from leading: it sends responses, but no requests.
+//
+// A Network owns a node's connections, and opens a Transport for each successive Raft instance.
+// Raft's goroutines use a Transport concurrently, until Suspend disconnects it from Raft for good.
 package transport
 
 import (
