@@ -8,6 +8,9 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
+// This file tracks which client connections fetch each partition, and how far closed connections
+// may have read.
+
 // Client identifies a fetching connection.
 type Client struct {
 	Conn     uint64 // of the listener; unique for the life of the process. 0: not registered

@@ -26,5 +26,16 @@
 // internal/, none of which refers back to it (docs/design/replication.md). Run owns all goroutines;
 // requests run on their caller's.
 //
+// Terms:
+//   - Reconciler: the goroutine that opens, updates and deletes replicas to match the metadata.
+//   - View: an immutable snapshot of the metadata. A row is one partition's entry in it.
+//   - Electable: in the ISR or an eligible leader replica (KIP-966).
+//   - Lease: the time-limited permission to serve reads, renewed by the controller or by followers.
+//   - Metadata recovery: an operator restored lost Raft state, which may be older than the logs.
+//   - Set aside: move records or a directory out of the log and keep them for the operator.
+//   - Mirrored partition: a read-only copy of another cluster's partition, with the same offsets.
+//   - Cluster port: the listener for RPCs between nodes.
+//   - Boot time: monotonic time since the machine booted, including suspension.
+//
 // Sources: kafka.cluster.Partition, kafka.server.ReplicaManager, AbstractFetcherThread.
 package partition

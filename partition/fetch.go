@@ -72,13 +72,13 @@ func (unlimitedMemory) Hold(*Stretch)                   {}
 func (unlimitedMemory) Drop()                           {}
 func (unlimitedMemory) Keep(int)                        {}
 
-// Stretch is a part of a log's file.
+// Stretch is a byte range of a segment file, for sendfile.
 type Stretch = log.Stretch
 
 // FetchItem is one partition of a Fetch.
 type FetchItem struct {
 	Topic       string
-	TopicID     id.TopicID // zero: any topic of the name; with an id, a topic without a name is unknown
+	TopicID     id.TopicID // zero matches by name alone; if set, an empty Topic is an unknown ID
 	Partition   int32
 	Offset      id.Offset
 	LeaderEpoch id.LeaderEpoch // the client's current leader epoch, -1: not checked (KIP-320)
@@ -357,7 +357,7 @@ func (r reader) readDown(req *FetchRequest, item *FetchItem, l *log.Log, hw id.O
 			return nil, err
 		}
 		if down.Next <= rules.From && !atLeast {
-			return nil, nil // a message that was cut off
+			return nil, nil // only a partial message fit
 		}
 		if len(down.Set) > 0 || down.Next <= rules.From {
 			return append(req.Memory.Buffer(len(down.Set))[:0], down.Set...), nil // the response holds no more memory than it accounts for
@@ -384,7 +384,7 @@ func aborted(r *replica.Replica, l *log.Log, from, end id.Offset, res *FetchResu
 	if err != nil {
 		return nil, r.CheckError("read aborted transactions", l, err)
 	}
-	if start := l.LogStart(); from < start { // deleted since they were read, and the list with them
+	if start := l.LogStart(); from < start { // retention deleted the records and their transaction index after the read
 		return nil, fmt.Errorf("%w: %s has log start offset %d, requested %d", ErrOffsetOutOfRange, r, start, from)
 	}
 	return found, nil

@@ -65,7 +65,7 @@ func (m *Manager) Sound() bool {
 // DiskInfo describes a directory of replicas.
 type DiskInfo struct {
 	Dir           string // as in log.dirs
-	Total, Usable int64  // bytes of its file system, and how many of them records may take; -1: unknown
+	Total, Usable int64  // file system size and space available for records, in bytes; -1 if unknown
 	// Lost is an ErrStorage if the directory is offline, and Full if it is out of space.
 	Lost, Full error
 }
@@ -92,7 +92,7 @@ type LogInfo struct {
 	Role    string // leading, following, idle, failed
 	Size    int64  // bytes of its segments
 	Lag     int64  // offsets by which the log end trails the high watermark
-	TooFew  bool   // it leads, and fewer than min.insync.replicas are in sync
+	TooFew  bool   // this replica leads, and the ISR is below min.insync.replicas
 	// FollowerLag is, on the leader, how many records its slowest live follower is behind the log end.
 	FollowerLag int64
 	// These offsets are for reports and metrics. They are read without a lease and may be stale.
@@ -137,7 +137,7 @@ func (m *Manager) describe(r *replica.Replica) LogInfo {
 // ProducerInfo describes a producer that a log knows.
 type ProducerInfo = log.ProducerInfo
 
-// Producers lists the producers that a replica here knows. Followers answer too.
+// Producers returns the producer state of a local replica, whether leader or follower.
 func (m *Manager) Producers(topic string, partition int32) ([]ProducerInfo, error) {
 	r, err := m.replicas.Lookup(topic, partition)
 	if err != nil {
@@ -172,7 +172,8 @@ func (m *Manager) TruncatedRecords() int64 {
 	return m.replicas.TruncatedRecords()
 }
 
-// ISRChanges is how often a replica has left, and has joined, the ISR of a partition that this broker led or took over.
+// ISRChanges returns the number of ISR shrinks and expansions, per replica, that this broker has
+// seen as leader.
 func (m *Manager) ISRChanges() (left, joined int64) {
 	return m.replicas.ISRChanges()
 }

@@ -1,4 +1,9 @@
 // Package api defines the JSON of /v1/mirrors, which the CLI, the console and the nodes share.
+//
+// A mirror keeps a read-only copy of another cluster's (the source's) topics, with the same
+// offsets. Promote makes them writable once they have caught up, and failover does so without the
+// source. A failback mirrors in the reverse direction. A resync truncates a copy to match its
+// source.
 package api
 
 import (

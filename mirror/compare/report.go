@@ -1,6 +1,9 @@
 // Package compare finds the differences between a Kafka cluster and a copy of it, for
 // `migrate verify` and `mirror verify`. It decodes records with franz-go, so that a fault in the
 // code that made the copy cannot hide itself. Both sides may be serving clients meanwhile.
+//
+// The two sides are the source and the copy. A Cluster reads a running side, a Log is one side of a
+// partition, and a Report collects the findings. A Report is not safe for concurrent use.
 package compare
 
 import (

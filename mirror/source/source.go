@@ -1,4 +1,9 @@
 // Package source connects to the cluster that a mirror copies: Kafka 0.8.2 or later, or barnabas.
+//
+// A Client holds the connections and is safe for concurrent use. Client.Describe returns a Cluster,
+// a snapshot of brokers and topics through which settings, ACLs, group offsets and watermarks are
+// read. Where an old release has no API for them, they come from ZooKeeper. A metadata index is a
+// position in the Raft log of a barnabas source.
 package source
 
 import (

@@ -9,9 +9,9 @@ import (
 	"github.com/pierrec/lz4/v4"
 )
 
-// An LZ4 frame starts with a magic, a descriptor (flags, block size, optional content size) and a byte of the descriptor's
-// XXH32. Kafka's first implementation hashed the frame magic too; magic 0 keeps that fault for ever (KAFKA-3160), and its readers
-// take any value there.
+// An LZ4 frame starts with a magic number, a descriptor (flags, block size, optional content size)
+// and one byte of the descriptor's XXH32. Kafka's first implementation hashed the magic number too.
+// Message format 0 keeps that bug (KAFKA-3160), and its readers accept any checksum.
 const (
 	lz4FrameMagic      = 0x184D2204
 	lz4FlagContentSize = 0x08

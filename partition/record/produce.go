@@ -40,7 +40,7 @@ type Prepared struct {
 	Batches []byte
 	// Records is how many there are; 0 (and no batches) for an empty payload of Produce v0-v2, which is no error.
 	Records int
-	// Converted says that magic 0 or 1 came in.
+	// Converted reports that the payload was up-converted from magic 0 or 1.
 	Converted bool
 }
 

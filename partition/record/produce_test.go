@@ -505,7 +505,7 @@ func FuzzProduce(f *testing.F) {
 	})
 }
 
-// FuzzRecords: a batch with the right header and CRC but any body.
+// FuzzRecords decodes batches with a valid header and CRC and an arbitrary body.
 func FuzzRecords(f *testing.F) {
 	f.Add(uint8(0), int32(4), golden(f, "m2-none")[HeaderSize:])
 	f.Add(uint8(2), int32(4), golden(f, "m2-snappy")[HeaderSize:])
@@ -531,7 +531,7 @@ func FuzzRecords(f *testing.F) {
 	})
 }
 
-// FuzzSet: messages of magic 0 and 1 with a right CRC, and any content within a wrapper that unpacks.
+// FuzzSet decodes magic 0 and 1 messages with a valid CRC and arbitrary compressed content.
 func FuzzSet(f *testing.F) {
 	f.Add(uint8(0), uint8(0), []byte("plain"))
 	for magic := uint8(0); magic <= 1; magic++ {

@@ -3,8 +3,13 @@
 // reaction to a fetch response. The high watermark never passes a replica that may be elected
 // (Leader.Counts).
 //
-// PURE: callers supply time and locking. Package partition runs it in the broker, and
-// integration/simulate in a single-threaded simulation.
+// The package has no I/O, goroutines, locks or clock: callers supply time and locking. Package
+// partition runs it in the broker, and integration/simulate in a single-threaded simulation.
+//
+// A replica is electable if it is in the ISR or an eligible leader replica (KIP-966). A leader's
+// inherited records are those it had when elected; they end at Leader.Took. A follower with a
+// storage problem asks to leave the ISR, and is unfit if it must lose its eligibility too. Boot
+// time is monotonic time since the machine booted.
 package replication
 
 import (
@@ -68,7 +73,7 @@ func (f *Follower) Newer(epoch id.BrokerEpoch, sent time.Duration) bool {
 	return true
 }
 
-// HasFetched says whether it has fetched in this leadership.
+// HasFetched reports whether the follower has fetched in this leader epoch.
 func (f *Follower) HasFetched() bool { return f.fetched != 0 }
 
 // Track makes Followers match Replicas. ISR members start as caught up.
@@ -249,7 +254,8 @@ func (l *Leader) HighWatermark() id.Offset {
 	return hw
 }
 
-// joining: a follower out of the ISR that is nearly caught up is waited for (Partition.maybeIncrementLeaderHW).
+// joining reports whether a follower outside the ISR caught up recently, so that the high watermark
+// waits for it (Partition.maybeIncrementLeaderHW).
 func (l *Leader) joining(b id.BrokerID, f *Follower) bool {
 	return f.everCaughtUp && !f.Leaving && l.eligible(b, f.Epoch) && l.Lag-f.caughtUp <= l.LagMax
 }

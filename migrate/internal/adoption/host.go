@@ -4,6 +4,21 @@
 //
 // A Host runs Check, Prepare, Rehearse and Adopt, and later Verify, Rollback or Finish. Its Site
 // stores the current phase on disk, and a file lock serializes the steps that write.
+//
+// Terms:
+//   - Adoption: importing Kafka's logs and znodes. Kafka's files remain until Finish. The switch is
+//     the moment at which barnabas takes over.
+//   - Home: the directory that a migration adds to each of Kafka's log directories (a disk). It
+//     holds the node's data directory and the migration's work directory.
+//   - Record: a host's stored phase and plan. The plan has the node's derived settings and peers.
+//   - Finding: a blocker or a warning for the operator, with its remedy.
+//   - Stamp: a fingerprint of a stopped Kafka's files, which reveals whether it has run since.
+//   - Exchange: how brokers agree while Raft is not running. Each submits its state (an offer) over
+//     the cluster port, the listener for RPCs between nodes, and the lowest broker ID decides.
+//   - Last leader: the replica that led when Kafka stopped, whose log is authoritative.
+//   - Share: one broker's part of Kafka's internal topics. It is unrelated to share groups.
+//   - Export and swap: a rollback writes logs in Kafka's format to the work directory, and then
+//     moves them into the place of Kafka's old logs. Replaced data is retired: kept until Finish.
 package adoption
 
 import (

@@ -19,6 +19,8 @@ func settingsOf(text string) map[string]string {
 	return values
 }
 
+// In each case, file holds Kafka's properties and want the derived ones, separated by spaces. peer
+// is the expected cluster port of broker 0, and blocker part of the expected error.
 func TestDerivedAddresses(t *testing.T) {
 	for name, c := range map[string]struct {
 		file      string

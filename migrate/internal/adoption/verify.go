@@ -169,7 +169,8 @@ func (v *verification) compareTopics() {
 	}
 }
 
-// witness returns Kafka's log of a partition, or nil if other hosts verify it.
+// witness returns Kafka's log of a partition, or nil if other hosts verify it. whole means that
+// this broker was the last leader, so that uncommitted records must match too.
 func (v *verification) witness(tp id.TopicPartition) (l *original.Log, whole bool) {
 	p := v.kafka.Topics[tp.Topic][tp.Partition]
 	brokers, whole := p.Witnesses(func(b id.BrokerID) bool { return v.record.Peers[b] != "" })

@@ -10,6 +10,9 @@ import (
 	"github.com/barnabas-mq/barnabas/mirror/compare"
 )
 
+// This file is the part of Verify that compares Kafka's segments with the records that barnabas
+// serves.
+
 func (v *verification) compareLogs(ctx context.Context, o compare.Options) {
 	var partitions, led []compare.Partition
 	for _, topic := range v.topics {

@@ -14,7 +14,8 @@ func TestAlign(t *testing.T) {
 		k.value = ""
 	}
 	// The leader has offsets 0 to 599 in one segment. Each follower begins with a sealed segment of
-	// offsets 0 to 99.
+	// offsets 0 to 99, and produce(n) adds 2n records. min and max bound the log end that Align
+	// keeps.
 	for _, c := range []struct {
 		name     string
 		follower func(*fakeBroker)

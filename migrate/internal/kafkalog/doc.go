@@ -6,4 +6,13 @@
 // leader. Export writes a Kafka log directory for a rollback. Rehearse reads a prepared import
 // back, and PreviewRetention reports what is about to expire. Each step can be killed and repeated.
 // See docs/design/migration-logs.md.
+//
+// An import reads a source (Kafka's log directory) and writes a target, whose manifest records the
+// progress. A sealed segment, meaning any but the active one, is hard-linked if it needs no
+// conversion. Otherwise it is copied into one or more target segments, called parts. A digest is a
+// sum of batch hashes, by which replicas on different hosts are compared. Salvaging skips the
+// invalid batches of a segment that the operator has named.
+//
+// Imports and exports process replicas in parallel. Callers must not run two steps on one target at
+// the same time.
 package kafkalog

@@ -13,6 +13,9 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
+// These tests write a Kafka log with a fakeBroker, import it (finish), export it again and read the
+// result.
+
 // export returns the partition directory that it wrote, after a dry run and a repetition with the
 // same result.
 func (k *fakeBroker) export(format Format, leader *Position) (string, Exported) {
@@ -122,6 +125,7 @@ func TestDryRunDuringRetention(t *testing.T) {
 	}
 }
 
+// A follower that is empty, behind or diverged must export the same records as its leader.
 func TestExportCompletesAFollower(t *testing.T) {
 	steps := []func(*fakeBroker){
 		func(k *fakeBroker) { k.produce(2) },

@@ -38,6 +38,8 @@ func (k *fakeBroker) killedPrepare(reports int) {
 	check(k.t, os.WriteFile(path, before, 0o640))
 }
 
+// Random appends, rolls, truncations and compactions of a fake Kafka's log are interleaved with
+// complete and killed imports. The final import must match that log.
 func TestImportFollowsAChangingLog(t *testing.T) {
 	for seed := range uint64(20) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

@@ -14,6 +14,11 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 )
 
+// The fixture (fixture_test.go) is a Kafka cluster with the partition events-0 on brokers 0 to 2.
+// Group "old" has offset 23 in ZooKeeper. Group "live" has offset 17 in Kafka, and offset 31
+// pending in the open transaction "tx". adopt runs Build and loads the result into a state machine.
+// eventsLog takes a log end offset and a high watermark.
+
 func TestBlockers(t *testing.T) {
 	for want, more := range map[string]znodes{
 		"in progress: /kafka/admin/reassign":     {"/kafka/admin/reassign_partitions": "{}"},

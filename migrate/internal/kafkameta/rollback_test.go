@@ -16,6 +16,9 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
 )
 
+// These tests adopt the Kafka cluster of fixture_test.go, change it with metadata commands in
+// protobuf text format (apply), and check what a rollback gives back to Kafka.
+
 func (s running) plan(source *Cluster, release Release) *Rollback {
 	s.t.Helper()
 	r, err := PlanRollback(s.View(), RollbackInput{Source: source, Release: release, Now: time.Now()})

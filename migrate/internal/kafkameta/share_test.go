@@ -30,6 +30,8 @@ func offsetsOf(s *Share) map[string]id.Offset {
 	return all
 }
 
+// Replaying __consumer_offsets keeps each group's last commit. The groups are named after what
+// happens to their commits.
 func TestReplay(t *testing.T) {
 	l := NewCoordinatorLog(id.TopicPartition{Topic: OffsetsTopic})
 	put := func(producer int64, r record.Record) {
@@ -58,6 +60,8 @@ func TestReplay(t *testing.T) {
 	}
 }
 
+// A cached checkpoint is used only while its last batch is still in the log. logOf writes one
+// commit each for the groups a, b and c; that of b is in an open transaction.
 func TestShareCache(t *testing.T) {
 	c, cache := sourceInput(t, sourceTree(nil)).Cluster, ShareCache(t.TempDir())
 	logOf := func(offsets ...int64) []string {

@@ -8,7 +8,9 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// Kafka may show a transaction's offsets before the markers of its output.
+// Kafka may expose a transaction's offsets before the markers of its output, so a sample's group
+// offset is used only once the last stable offset has reached that sample's log end. Each step adds
+// a sample; want is the group offset in the newest candidate.
 func TestInexactOffsetsWaitForOpenTransactions(t *testing.T) {
 	h := &history{}
 	for _, step := range []struct{ second, offset, stable, end, want int64 }{
@@ -16,7 +18,7 @@ func TestInexactOffsetsWaitForOpenTransactions(t *testing.T) {
 		{1, 2, 10, 20, 1},
 		{2, 3, 15, 30, 1},
 		{3, 4, 20, 40, 2},
-		{99, 5, 20, 50, 4}, // a hanging transaction
+		{99, 5, 20, 50, 4}, // a hanging transaction is ignored after settleTimeout
 		{100, 6, 60, 60, 6},
 	} {
 		h.add(&sample{began: time.Unix(step.second, 0), stable: source.Watermarks{{}: step.stable}, outputs: source.Watermarks{{}: step.end},

@@ -5,6 +5,16 @@
 // A Service runs one worker goroutine per mirror, which polls the source in rounds. Each round
 // samples log ends and group offsets. A sample is a candidate until the local cluster (the copy)
 // has all its records, and then becomes the checkpoint to which a failover rolls back.
+//
+// Terms:
+//   - Promotion: the planned switch, which makes topics writable once the source is quiet and the
+//     copy has caught up. A failover makes them writable without the source.
+//   - Failback: mirroring in the reverse direction, into topics that the former source still has.
+//   - Rewind: truncating a partition to what it shares with the source, for a failback or a resync.
+//     The removed records are set aside, that is, saved to files for the operator.
+//   - Exact sample: offsets and log ends as of one Raft index, which only a barnabas source can
+//     supply. Kafka's samples are inexact: offsets may appear before their transaction's markers.
+//   - Controller: the Raft leader.
 package control
 
 import (

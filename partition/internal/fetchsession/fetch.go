@@ -186,7 +186,7 @@ func (f *fetch) read() (out []replication.Response, news bool) {
 	var again, sent []*item // those with records in this reply come last in the next
 	for _, it := range f.s.take() {
 		if f.s.items[it.key] != it {
-			continue // forgotten
+			continue // removed from the session
 		}
 		part := replication.NewResponse(it.key)
 		// Once one partition has filled the reply, the rest is left out of it.
@@ -197,7 +197,7 @@ func (f *fetch) read() (out []replication.Response, news bool) {
 		if err != nil {
 			part.Code = errcode.Code(err)
 		}
-		below := it.pos.LogStart < part.LogStart && part.LogStart <= it.pos.Offset // the follower has what was deleted here
+		below := it.pos.LogStart < part.LogStart && part.LogStart <= it.pos.Offset // the follower has yet to adopt the leader's log start offset
 		urgent := err != nil || len(part.Records) > 0 || part.Diverging.Epoch >= 0 || below
 		known := part.HighWatermark == it.hw && part.LogStart == it.start && part.StartPending == it.startPending
 		urgent = urgent || f.env.ReadNearby && part.HighWatermark > it.hw

@@ -1,6 +1,11 @@
 // Package fetchsession is the leader's side of incremental fetch sessions between brokers. A Cache
 // holds one session per follower and is safe for concurrent use. Only a session's newest fetch is
 // served. The lock order is session.turn, the replica's lock, session.mu.
+//
+// A session has one item per partition. An item is active while it may have something to send, and
+// otherwise idle. A periodic sweep reports the follower's unchanged position to the replicas of
+// active items; idle ones read the session's replica.Heartbeat instead. A fetch is parked while it
+// waits for data. Boot time is monotonic time since the machine booted.
 package fetchsession
 
 import (

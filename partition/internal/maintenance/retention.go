@@ -4,6 +4,11 @@
 // Retention and compaction touch only records below the high watermark, and logs unknown to the
 // metadata are kept. Each job has its own goroutine; logs are closed and discarded only on the
 // reconciler's.
+//
+// The reconciler is the goroutine of package partition that opens and closes replicas. Scrubbing
+// rereads logs to find corruption. A kept log belongs to a deleted topic that can still be
+// undeleted. A directory that is set aside was renamed and left for the operator. Boot time is
+// monotonic time since the machine booted, and a level is the cluster's feature level.
 package maintenance
 
 import (
@@ -159,7 +164,7 @@ func expired(snapshot replica.Snapshot, conf *replica.TopicConfig, now int64) (_
 	to, gone, why, next := start, int64(0), "", never
 	for i, s := range segments {
 		if s.Size == 0 {
-			continue // the newest one, or one whose file was lost: it goes with the next
+			continue // empty: the active segment, or a lost file that is deleted with the next segment
 		}
 		end := l.LogEnd()
 		if i+1 < len(segments) {

@@ -29,7 +29,8 @@ const (
 	scrubFile         = "scrubbed"
 )
 
-// scrubbed is how far a pass has come: all replicas before at, and that one up to offset. Between two passes at is zero.
+// scrubbed is the progress of a pass: all replicas before at are verified, and at itself up to
+// offset. Between passes at is zero.
 type scrubbed struct {
 	began  int64 // wall clock, milliseconds
 	at     state.TopicIDPartition
@@ -127,7 +128,7 @@ func (s *scrubber) buffer(size int) []byte {
 	return s.buf[:size]
 }
 
-// notBefore is the first replica from a key on.
+// notBefore returns the first replica whose key is k or later.
 func (s *scrubber) notBefore(k state.TopicIDPartition) *replica.Replica {
 	if len(s.queue) == 0 {
 		s.queue = slices.DeleteFunc(s.replicas.All(), func(r *replica.Replica) bool { return compareKeys(r.Key(), k) < 0 })

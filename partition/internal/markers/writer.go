@@ -1,6 +1,9 @@
 // Package markers writes the transaction markers of the partitions that this broker leads
 // (docs/design/transactions.md). A Writer appends them in decision order, and reports them to the
 // metadata only once they are replicated. It is safe for concurrent use.
+//
+// There is no WriteTxnMarkers request: a transaction's outcome is decided in the Raft log, and each
+// leader learns from the metadata which markers are due.
 package markers
 
 import (
@@ -114,7 +117,7 @@ func (w *Writer) writeMarkers(ctx context.Context) {
 	}
 }
 
-// markerWait is how long replicas may take before the leader looks again whether it still leads.
+// markerWait is how long to wait for replication before checking the leadership again.
 const markerWait = 10 * time.Second
 
 func (w *Writer) writeMarkersOf(ctx context.Context, tp id.TopicPartition, transactionalIDs []string) {

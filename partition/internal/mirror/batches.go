@@ -124,7 +124,8 @@ type counters struct {
 // maxProducerID excludes IDs that a client made up. No cluster counts that far, and counting on from there could overflow.
 const maxProducerID = 1 << 61
 
-// normalize gives batches without a leader epoch, or with a falling one, the epoch before them. last is the epoch of the log's last record.
+// normalize replaces each missing or decreasing leader epoch with the preceding one, in place, and
+// returns the batches' highest counters. last is the epoch of the log's last record.
 func normalize(batches []byte, last id.LeaderEpoch) counters {
 	c := counters{leaderEpoch: max(last, 0), producerID: -1, coordinatorEpoch: -1}
 	for b := range each(batches) {

@@ -19,7 +19,8 @@ import (
 // tombstones or markers for records that the copy has, so an audit compares the two logs.
 type gaps struct {
 	unverified int // responses with gaps that no audit has covered
-	// interrupted are the transactions that were open at the first of those, where the log ended at first.
+	// interrupted lists the transactions that were open at the first unverified gap, and first is
+	// the log end offset at that time.
 	interrupted []log.OpenTransaction
 	first       id.Offset
 	// harmlessUntil is the Boot time up to which a first pass over the log cannot miss a tombstone.

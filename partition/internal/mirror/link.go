@@ -21,7 +21,8 @@ const (
 	minStepInterval = 100 * time.Millisecond
 )
 
-// link is this broker's share of one mirror. Its goroutine keeps a session with the source open.
+// link copies the partitions of one mirror that this broker leads. Its goroutine keeps a session
+// with the source open.
 type link struct {
 	env    *env.Env
 	name   string

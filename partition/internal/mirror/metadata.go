@@ -10,6 +10,10 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
+// Mirrored batches keep the source's leader epochs, producer IDs and coordinator epochs. Before
+// they are appended, this cluster's counters for all three are raised through Raft, so that the
+// values it issues after a failover do not conflict with them.
+
 // Counters are raised further than needed, so that the source's next elections and producers cost no metadata write.
 const (
 	epochMargin    = 100
@@ -58,7 +62,7 @@ func (l *link) raiseCounters(ctx context.Context) {
 		r := n.sink.replica
 		part := &statepb.MirrorEpoch{TopicId: r.TopicID[:], Partition: r.ID.Partition}
 		if n.leaderEpoch >= r.Row().LeaderEpoch {
-			part.LeaderEpoch = int32(max(n.leaderEpoch, n.leaderEpoch+epochMargin)) // near the overflow it is refused
+			part.LeaderEpoch = int32(max(n.leaderEpoch, n.leaderEpoch+epochMargin)) // max guards against overflow; the command rejects such an epoch
 		}
 		cmd.Partitions = append(cmd.Partitions, part)
 		cmd.NextProducerId, cmd.CoordinatorEpoch = max(cmd.NextProducerId, n.producerID+producerMargin), max(cmd.CoordinatorEpoch, n.coordinatorEpoch)

@@ -10,6 +10,10 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/replication"
 )
 
+// Kafka Streams purges repartition topics with DeleteRecords as soon as it has consumed them, often
+// before the mirror has fetched the records. For such topics the copy skips the missing offsets
+// instead of stopping with a fault.
+
 // purged reports whether the source's records are deleted only by an application that is done with
 // them, as in a repartition topic of Kafka Streams. Missing some of those is not a fault.
 func (s *sink) purged() bool {
@@ -46,14 +50,15 @@ func (s *sink) skipPurged(snap replica.Snapshot, start id.Offset, batches []byte
 	return s.append(snap, b)
 }
 
-// closeTransactions aborts the open transactions before a gap that ends at next. Their markers may
-// have been in the gap, and the source has deleted their records so far.
+// closeTransactions writes abort markers for the copy's open transactions into the gap between its
+// log end and next. Their real markers may have been purged, which would leave them open forever.
+// Aborting hides only records that the source has already deleted.
 func (s *sink) closeTransactions(snap replica.Snapshot, next id.Offset) error {
 	open, end := snap.Log.OpenTransactions(), snap.Log.LogEnd()
 	if next <= end {
 		return nil
 	}
-	if id.Offset(len(open)) > next-end { // too few offsets for the markers
+	if id.Offset(len(open)) > next-end { // the markers do not fit into the gap, so copy the partition again
 		s.env.Go(func(ctx context.Context) {
 			if err := s.requestRewind(ctx); err != nil {
 				s.fail(err)

@@ -9,7 +9,8 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/internal/task"
 )
 
-// rollback is a log end that has no commit marker beyond a checkpoint's end.
+// rollback records that the log, at a given leader epoch and end, has no commit marker at or above
+// checkpointEnd.
 type rollback struct {
 	point
 	checkpointEnd id.Offset
@@ -28,7 +29,8 @@ func (l *link) serveFailovers(ctx context.Context) {
 	}
 }
 
-// wantedRollback returns what the failover in progress, if any, needs to be true of a log.
+// wantedRollback returns the state that a failover in progress requires of the log, or false if it
+// requires none.
 func (s *sink) wantedRollback(snap replica.Snapshot) (rollback, bool) {
 	v := s.env.View()
 	m, mirrored := v.Mirror(s.mirror)

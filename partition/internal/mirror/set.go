@@ -1,4 +1,28 @@
-// Package mirror copies records from other clusters into the mirrored partitions that this broker leads (docs/design/mirroring.md).
+// Package mirror copies records from another cluster (the source) into the read-only partitions
+// that this broker leads (the copy), at the same offsets. See docs/design/mirroring.md.
+//
+// A Set has one link per mirror. The link's goroutine keeps a session: a client of the source with
+// one fetcher per source broker. Fetchers pass responses to a sink, which validates and appends
+// them for one partition. Set is safe for concurrent use, and sink.writing serializes a log's
+// changes.
+//
+// After any interruption, a sink compares its last batch with the source before it appends. Records
+// that it truncates because the source may lack them are first set aside: saved to files for the
+// operator.
+//
+// Terms:
+//   - Fault: the reason why a partition is not being copied, for example that the logs have
+//     diverged, or that the source deleted records before they were fetched.
+//   - Checkpoint: log ranges and group offsets of the source that the copy fully contains, stored
+//     in the metadata. The copy keeps those records even if the source deletes them.
+//   - Failover: making the copy writable without the source. Each partition first rolls back the
+//     transactions that committed after the checkpoint.
+//   - Rewind: truncating the copy to the last batch that it shares with the source. A resync
+//     requests one after a fault, and a failback when a former source becomes the copy.
+//   - Gap: offsets that the source removed before they were copied. After a compaction gap, an
+//     audit compares both logs to detect missed tombstones and transaction markers.
+//   - Placeholder: an empty batch that only advances the log end offset.
+//   - Boot time: monotonic time since the machine booted.
 package mirror
 
 import (
@@ -35,7 +59,7 @@ type Set struct {
 	links map[string]*link
 }
 
-// NewSet starts nothing.
+// NewSet returns an empty Set. Update starts its goroutines.
 func NewSet(e *env.Env) *Set { return &Set{env: e, links: map[string]*link{}} }
 
 // Update starts copying if the replica leads a mirrored partition. Links notice by themselves when that ends.

@@ -42,7 +42,7 @@ type sink struct {
 
 	// writing orders rewinds, and the responses of two fetchers while the source's leader changes.
 	writing    sync.Mutex
-	unreported saved // by a rewind that the metadata does not know yet
+	unreported saved // records that a rewind set aside, until that is committed to the metadata
 
 	mu sync.Mutex // never held across I/O
 	// verified is the log end that is known to continue the source's log. At any other, a fetch overlaps the last batch to compare it.
@@ -50,7 +50,7 @@ type sink struct {
 	skipTo   id.Offset // where the copy continues, if the source has deleted earlier records
 	pending  id.Offset // the next fetch waits for the high watermark to reach this, so that followers keep up
 	need     int32     // size of an entry that did not fit into a response
-	// mismatch: the logs have differed, so the absence of records to compare is not enough to continue.
+	// mismatch is the last divergence. While it is set, copying resumes only on a proven match.
 	mismatch               *fault
 	fault                  *fault
 	faultSince, retryAt    time.Duration // these and the next are Boot times
@@ -209,7 +209,8 @@ func (s *sink) verify(l *log.Log, theirs []byte, sourceEnd id.Offset) error {
 	return nil
 }
 
-// unproven decides whether to continue when the logs have no record in common to compare.
+// unproven is called when the logs have no common record to compare. It returns nil, so that
+// copying continues, unless they have diverged before.
 func (s *sink) unproven() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -268,7 +269,8 @@ func (s *sink) succeed(at point, previousEnd id.Offset, progress bool) {
 	s.fault = nil
 }
 
-// fail records a fault. The source may be another broker or another log by the next fetch, so that one compares.
+// fail records a fault. The next fetch compares the logs again, because the source's leader or log
+// may have changed.
 func (s *sink) fail(err error) {
 	f := asFault(err)
 	if f.code == faultUnreachable {

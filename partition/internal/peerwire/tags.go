@@ -14,8 +14,9 @@ import (
 // body with the tags below.
 const Version = 13
 
-// tagStamp is a tag at the top of both bodies: 8 bytes of the leader's broker epoch, 8 of its Boot time in nanoseconds when it
-// sent a reply. A follower repeats the stamp of the last reply in its next fetch (internal/lease: Leading.Fetched).
+// tagStamp (request and response) is the leader's broker epoch and its Boot time (monotonic, in
+// nanoseconds) when it sent a response, 8 bytes each. The follower echoes the last stamp in its
+// next fetch, which renews the leader's lease (internal/lease: Leading.Fetched).
 const tagStamp = 10000
 
 // tagSent (request) is the follower's Boot time in nanoseconds, in 8 bytes. It identifies cancelled
@@ -39,13 +40,16 @@ const tagDeletesFrom = 10003
 // response's log start offset.
 const tagStartPending = 10004
 
-// tagEpochBefore is a tag of a partition in the reply, for a follower that begins at the log start: 8 bytes of the leader epoch of the record before.
+// tagEpochBefore (response partition) is the leader epoch of the record before the log start
+// offset, in 8 bytes, for a follower that starts there.
 const tagEpochBefore = 10005
 
-// tagReplacedBy is a tag of a partition in the reply, beside records that may be compacted: 8 bytes of the log's ReplacedBy.
+// tagReplacedBy (response partition) is the log's ReplacedBy in 8 bytes: an offset above every
+// record that has superseded another in a compaction.
 const tagReplacedBy = 10006
 
-// tagTail is a tag of a partition in the request, in the first fetches of a leader epoch: 8 bytes of the checksum of the follower's last batch (log.Tail).
+// tagTail (request partition) is the checksum of the follower's last batch (log.Tail) in 8 bytes.
+// The first fetches of a leader epoch send it to detect divergence.
 const tagTail = 10007
 
 // tagReceived (request partition) is Position.Received in 8 bytes. It needs state.Release03Level.

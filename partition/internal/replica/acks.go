@@ -17,16 +17,16 @@ import (
 // Acks waits for the appends of one request to be replicated.
 type Acks struct {
 	env          *env.Env
-	waits        []*ackWait // by item; nil: settled
+	waits        []*ackWait // by request item; nil if the item does not wait
 	left         atomic.Int32
 	done         chan struct{}
 	begun        time.Time
 	hasTentative bool  // some results are tentativeErrors
 	stale        error // why the metadata could not confirm them
 	all          bool  // acks=all
-	one          bool  // acks=1: it waits only around a shutdown or an election, which the producer's timeout does not allow for
+	one          bool  // acks=1, which waits only during a shutdown or election, for up to MinAckWait even if the timeout is shorter
 
-	written, settled time.Duration // from begun; see Took
+	written, settled time.Duration // time from NewAcks to Seal, and to the last result
 }
 
 // NewAcks prepares for a number of appends. The caller calls Seal after the last one.
@@ -49,7 +49,7 @@ func (a *Acks) Wait(ctx context.Context, timeout time.Duration) {
 	default:
 		a.wait(ctx, timeout)
 	}
-	if a.hasTentative { // this applies all earlier elections
+	if a.hasTentative { // catching up reveals any election that has deposed this leader
 		ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
 		defer cancel()
 		a.stale = a.env.CatchUp(ctx)
@@ -125,7 +125,7 @@ type ackWait struct {
 	synced  time.Duration // from of.begun until this broker had it on disk; 0: not yet. Guarded by r.mu
 }
 
-// settle needs r.mu; a second call does nothing.
+// settle completes the wait with err. r.mu is held. A second call does nothing.
 func (a *ackWait) settle(err error) {
 	if a.settled {
 		return
@@ -142,7 +142,7 @@ func (a *Acks) countDown() {
 	}
 }
 
-// awaitLocked enters the wait for the high watermark to reach need, or settles it at once.
+// awaitLocked makes item i of a wait until the high watermark reaches need.
 func (r *Replica) awaitLocked(epoch id.LeaderEpoch, need id.Offset, a *Acks, i int) {
 	w := &ackWait{of: a, r: r, need: need}
 	r.touchLocked()
@@ -157,7 +157,7 @@ func (r *Replica) awaitLocked(epoch id.LeaderEpoch, need id.Offset, a *Acks, i i
 		at, _ := slices.BinarySearchFunc(r.s.lead.acks, need, func(w *ackWait, n id.Offset) int { return int(max(-1, min(1, w.need-n))) })
 		if at == len(r.s.lead.acks) {
 			r.s.lead.acks = append(r.s.lead.acks, w)
-		} else { // the repeat of an older batch
+		} else { // a retried batch has an earlier offset
 			r.s.lead.acks = slices.Insert(r.s.lead.acks, at, w)
 		}
 	}
@@ -175,7 +175,7 @@ func (r *Replica) noteSyncedLocked(end id.Offset) {
 	}
 }
 
-// Took says, after Wait, how long this broker took to write and sync the records, and how much longer the followers took.
+// Took returns, after Wait, the local write and sync time and the additional wait for followers.
 func (a *Acks) Took() (disk, followers time.Duration) {
 	disk = a.written
 	for _, w := range a.waits {
@@ -187,7 +187,7 @@ func (a *Acks) Took() (disk, followers time.Duration) {
 	return disk, a.settled - disk
 }
 
-// Settled says that Wait will return at once.
+// Settled reports whether Wait would return immediately.
 func (a *Acks) Settled() bool {
 	if a.hasTentative {
 		return false

@@ -9,7 +9,9 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/replication"
 )
 
-// This file applies replication.Leader.AckLimit to writes with acks=1.
+// An acks=1 write is normally acknowledged immediately. During a controlled shutdown or just after
+// an election, it waits for electable followers that might otherwise never fetch it.
+// replication.Leader.AckLimit is the offset below which no wait is needed.
 
 // admitOneLocked rejects an acks=1 write that could not be acknowledged, so that the producer's retries leave no duplicates in the log.
 func (r *Replica) admitOneLocked() error {
@@ -30,7 +32,7 @@ func (r *Replica) acknowledgeOneLocked(epoch id.LeaderEpoch, end id.Offset, a *A
 			r.releaseOnesLocked(&leader)
 			return
 		}
-		r.considerISRLocked(r.env.Clock.Boot()) // it may be waiting for a replica that is only eligible
+		r.considerISRLocked(r.env.Clock.Boot()) // an eligible replica outside the ISR may have to lose its eligibility
 	}
 	r.awaitLocked(epoch, end, a, i)
 }

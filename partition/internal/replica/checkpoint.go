@@ -14,7 +14,7 @@ import (
 // restoring an older copy of the log does not bring deleted records back.
 func (r *Replica) advanceStart(l *log.Log, at id.Offset) error {
 	if at > l.LogEnd() {
-		return l.SetLogStart(at, r.env.LogNow()) // which refuses it
+		return l.SetLogStart(at, r.env.LogNow()) // returns the out-of-range error
 	}
 	if at > l.SyncedEnd() {
 		if _, err := l.Sync(); err != nil {
@@ -46,8 +46,8 @@ func (r *Replica) suspendCheckpoint() (done func()) {
 	return func() { set(false) }
 }
 
-// cut lowers the checkpointed log end and then runs the truncation, which would otherwise look like
-// data loss. A log already marked as having lost records keeps its checkpoint.
+// withLoweredCheckpoint lowers the checkpointed log end and then runs the truncation, which would
+// otherwise look like data loss. A log already marked as having lost records keeps its checkpoint.
 func (r *Replica) cut(to id.Offset, cut func() error) error {
 	defer r.suspendCheckpoint()()
 	r.mu.Lock()

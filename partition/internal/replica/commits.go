@@ -10,6 +10,9 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
+// A mirror of this cluster needs log ends that include the same transactions in every partition.
+// Commits are decided in the Raft log, so it asks each leader for its end as of one Raft index.
+
 // commitsKept is how long after reading a metadata index a mirror can ask for EndAt.
 const commitsKept = 30 * time.Second
 

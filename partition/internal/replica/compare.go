@@ -27,7 +27,7 @@ type comparison struct {
 	waitLogged     bool // the awaited brokers have been logged
 	recordsMissing bool // metadata was lost, and no replica that it knows has records
 	since          time.Duration
-	// lowering and lowered track the groups that are beyond the end of this log (offsets.go).
+	// lowering and lowered track the reset of committed offsets beyond the log end (offsets.go).
 	lowering, lowered bool
 }
 
@@ -87,7 +87,7 @@ func (r *Replica) compareLocked() {
 	}
 	self, _ := r.env.Self()
 	own, lost, doubt := replication.EndOf(r.s.log), r.s.lostBelow > 0, r.s.lead.compare.unclean || r.s.lead.compare.unsure
-	best, inISR := self, self // who has the longest log
+	best, inISR := self, self // brokers with the longest log: overall, and among electable replicas
 	longest, longestInISR := own, own
 	now, v := r.env.Clock.Boot(), r.env.View()
 	awaited := r.awaitedLocked(v)

@@ -11,7 +11,8 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/log"
 )
 
-// fail stops the replica after a disk error: it answers ErrNotLeader and fetches no more until it is opened again. It logs once.
+// fail takes the replica offline after a disk error. Until it is reopened it returns ErrNotLeader
+// and does not replicate. Only the first error is logged.
 func (r *Replica) fail(what string, cause error) {
 	r.mu.Lock()
 	if r.s.role == Failed || r.s.role == Closed {
@@ -121,7 +122,7 @@ func (r *Replica) recordCorruption(what string, l *log.Log, corrupt *log.Corrupt
 			r.fail("roll a corrupt segment", err)
 		}
 	}
-	if led && further { // before it resigns: as a follower it cuts this log
+	if led && further { // scan before resigning, because a follower truncates the corrupt range
 		from := l.SoundFrom(corrupt.Offset)
 		r.mu.Lock()
 		if r.s.corruptFrom >= 0 {
@@ -152,7 +153,7 @@ func (r *Replica) describeCorruptionLocked() string {
 	return text
 }
 
-// HealthyLog is the log of a replica; nil if it is closed, or known to be damaged.
+// HealthyLog returns the log, or nil if it is closed, failed or known to be corrupt.
 func (r *Replica) HealthyLog() *log.Log {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -119,7 +119,8 @@ func (r *Replica) appendFetched(l *log.Log, d replication.Decision, part *replic
 	_, err = l.AppendAsFollower(part.Records, r.env.LogNow())
 	wrote = l.LogEnd() > before
 	if last := l.LogEnd() - 1; l.Failed() == nil && errors.Is(err, log.ErrStaleEpoch) && !wrote && last >= l.LogStart() {
-		// The leader's epochs never fall. So the disk has changed that of the last batch here, which no checksum covers.
+		// Leader epochs never decrease, so the epoch of the last local batch is corrupt. The CRC
+		// does not cover that field.
 		r.recordCorruption("append fetched records", l, &log.CorruptError{Dir: r.Path, Segment: l.BaseOf(last), Offset: last, Cause: err})
 	} else if l.Failed() == nil && (errors.Is(err, record.ErrCorrupt) || errors.Is(err, log.ErrNotContiguous) || errors.Is(err, log.ErrStaleEpoch)) {
 		r.Logger().Error("rejected an invalid batch from the leader", slog.Any("error", err))

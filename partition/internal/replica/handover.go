@@ -15,7 +15,8 @@ import (
 // maxElections bounds the leadership transfers in one command.
 const maxElections = 1024
 
-// TransferLeadership hands over those of the chosen replicas that others can lead; again says that there is more to do soon.
+// TransferLeadership elects another ISR member for each chosen replica that leads. It returns the
+// number of transfers, and whether some remain to be retried.
 func (s *Set) TransferLeadership(ctx context.Context, why string, chosen func(*Replica) bool) (given int, again bool) {
 	var elections []*statepb.Election
 	asked := map[id.BrokerID]bool{}

@@ -19,15 +19,16 @@ import (
 // isrChange is a pending AlterPartition. It is retried until it has a result, because an attempt
 // with an unknown outcome may still commit.
 type isrChange struct {
-	base   id.PartitionEpoch // the row it was decided on
+	base   id.PartitionEpoch // partition epoch that the change is based on
 	isr    []id.BrokerID
-	epochs []id.BrokerEpoch // of isr; 0: not checked
-	waited bool             // reports that earlier leaders' leases have expired
-	begun  bool             // reports that the comparison is over and the ISR has the inherited log
+	epochs []id.BrokerEpoch // broker epochs of isr; 0 is not checked
+	waited bool             // earlier leaders' leases have expired; clears the row's GraceNeeded
+	begun  bool             // the log comparison is over and the ISR has the inherited log; clears Unclean and Unsure
 	alone  bool             // clears the eligible leader replicas
 }
 
-// lagClock is a replication.LagClock for many goroutines.
+// lagClock is a replication.LagClock that is safe for concurrent use. It measures follower lag
+// without the time during which this broker was paused.
 type lagClock struct {
 	mu    sync.Mutex
 	clock replication.LagClock
@@ -58,7 +59,9 @@ func (r *Replica) noteFetchLocked(from lease.Member, offset id.Offset, stamp tim
 	}
 	r.s.lead.lease.Fetched(from, stamp, stamped, now)
 	leader := r.leaderLocked(now)
-	lacked := f.End < leader.Took // then another follower may have been kept in the ISR
+	// Took is the log end at election. While this follower was below it, another that asked to
+	// leave may have been kept in the ISR for its copy of those records, and may now be removable.
+	lacked := f.End < leader.Took
 	leader.Fetched(from, offset)
 	r.advanceLocked()
 	if len(r.s.isr) < len(r.s.replicas) || f.Leaving || lacked || r.row.Load().GraceNeeded { // otherwise Tick detects lagging followers
@@ -66,7 +69,8 @@ func (r *Replica) noteFetchLocked(from lease.Member, offset id.Offset, stamp tim
 	}
 }
 
-// considerISRLocked decides on one change of the ISR, if one is due and none is under way.
+// considerISRLocked proposes an AlterPartition if the ISR or the row's flags must change and no
+// proposal is pending.
 func (r *Replica) considerISRLocked(now time.Duration) {
 	if r.s.role != Leading || r.s.lead.pending != nil || now < r.s.lead.proposeAfter || r.s.lead.compare != nil && (r.s.lostBelow > 0 || r.s.lead.compare.unsure) {
 		return
@@ -97,7 +101,7 @@ func (r *Replica) considerISRLocked(now time.Duration) {
 // maxProposals bounds the ISR changes in flight. A returning broker causes one per partition, and they must not delay other metadata writes or time out.
 const maxProposals = 1024
 
-// propose sends a change of the ISR until it is answered or moot, on a goroutine of its own.
+// propose retries an ISR change in the background until it has a result or is superseded.
 func (r *Replica) propose(epoch id.LeaderEpoch, c *isrChange) {
 	r.env.Go(func(ctx context.Context) {
 		for r.proposeOnce(ctx, epoch, c) {
@@ -108,7 +112,7 @@ func (r *Replica) propose(epoch id.LeaderEpoch, c *isrChange) {
 	})
 }
 
-// proposeOnce makes one attempt; again says that its outcome is unknown and still matters.
+// proposeOnce makes one attempt, and reports whether to retry because the outcome is unknown.
 func (r *Replica) proposeOnce(ctx context.Context, epoch id.LeaderEpoch, c *isrChange) (again bool) {
 	r.proposals <- struct{}{}
 	defer func() { <-r.proposals }()

@@ -5,6 +5,8 @@ import (
 	"time"
 )
 
+// The lag clock advances by at most 2 s between checks, so a 30 s pause of the broker counts as 2
+// s.
 func TestLagClock(t *testing.T) {
 	const s = time.Second
 	c := newLagClock(100*s, 2*s)

@@ -39,7 +39,7 @@ func (r *Replica) RecordFetch(sub *Subscription, f *FollowerFetch, pos *replicat
 	defer r.mu.Unlock()
 	//plant:older-epoch pos.Epoch = max(pos.Epoch, r.s.epoch)
 	if l := r.s.log; pos.Tail.End != 0 && r.electedLocked(pos.Epoch) == nil {
-		r.mu.Unlock() // the comparison may read from disk
+		r.mu.Unlock() // comparing the last batch's checksum may read from disk
 		if !l.Contradicts(log.Tail(pos.Tail)) {
 			pos.Tail = replication.Tail{}
 		}
@@ -145,9 +145,11 @@ func (r *Replica) ReadForFollower(f *FollowerFetch, pos *replication.Position, o
 		return false, err
 	}
 	if from := l.DeletesFrom(); pos.Offset < from { // checked after the read, since compaction runs concurrently
+		// The follower missed tombstones or markers that compaction removed, and must refetch the
+		// log.
 		if leader := r.leaderLocked(0); leader.Lacks(follower) {
 			out.Records = nil
-			if !leader.Counts(follower) { // else it keeps what it has until it is out of the ISR
+			if !leader.Counts(follower) { // an electable follower keeps its log until it has left the ISR
 				out.Diverging = replication.EpochEnd{Epoch: max(pos.LastEpoch, 0), End: l.LogStart()}
 				out.DeletesFrom = from
 			}

@@ -27,7 +27,8 @@ func (r *Replica) visibleLocked(hw id.Offset) (wait time.Duration, err error) {
 	return 0, nil
 }
 
-// unagreedLocked is the log start that this leader took over, until it is agreed; then 0.
+// pendingStartLocked returns the inherited log start offset until all electable replicas have
+// reached it, and then 0.
 func (r *Replica) unagreedLocked() id.Offset {
 	if r.s.startAgreed < r.s.lead.inheritedStart {
 		return r.s.lead.inheritedStart

@@ -31,7 +31,7 @@ func (s *Set) Open(tp id.TopicPartition, topic id.TopicID, row *state.Partition,
 	s.mu.Lock()
 	s.replicas[tp] = r
 	s.mu.Unlock()
-	// A row applied before the replica could be found fences it too.
+	// Pick up metadata that was applied before the replica was added to the map.
 	s.Fence(s.env.View(), tp, topic)
 	return r
 }
@@ -158,7 +158,7 @@ func (r *Replica) reopenIfDue(conf *TopicConfig, rolledBack bool) {
 	due := r.s.role == Failed && r.env.Clock.Boot() >= r.s.retryAt
 	l := r.s.log
 	if due {
-		r.s.log, r.s.epoch, r.s.rowEpoch = nil, -1, -1 // it begins as if it were new
+		r.s.log, r.s.epoch, r.s.rowEpoch = nil, -1, -1 // so that the next update assigns its role again
 	}
 	r.mu.Unlock()
 	if !due {
@@ -166,7 +166,7 @@ func (r *Replica) reopenIfDue(conf *TopicConfig, rolledBack bool) {
 	}
 	r.Dir.LogClosed()
 	if l != nil {
-		_ = l.Close() // it has failed, which was logged; what it holds is found again by Open
+		_ = l.Close() // the failure was logged, and reopening recovers the log
 	}
 	r.open(conf, rolledBack)
 	if r.s.log != nil {

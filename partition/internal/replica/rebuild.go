@@ -26,7 +26,8 @@ type rebuild struct {
 
 var errRebuild = errors.New("the replica is waiting to be rebuilt")
 
-// mayBeOnlyCopy reports whether a reassignment has found a log here whose records are from before metadata was lost.
+// mayBeOnlyCopy reports whether this replica is being added by a reassignment but already has
+// records that predate a metadata recovery. The leader may lack them.
 func (r *Replica) mayBeOnlyCopy(l *log.Log) bool {
 	self, _ := r.env.Self()
 	row := r.row.Load()
@@ -43,7 +44,8 @@ func (r *Replica) requestRebuild(w *rebuild) error {
 	return errRebuild
 }
 
-// RebuildIfRequested takes a follower's directory away if it has asked for that, and reports whether the replica is to be opened again.
+// RebuildIfRequested closes a follower that requested a rebuild and removes its directory. It
+// reports whether the caller must reopen the replica.
 func (s *Set) RebuildIfRequested(r *Replica, row *state.Partition, cancelMove func(id.TopicPartition)) bool {
 	r.mu.Lock()
 	w := r.s.rebuild
@@ -60,7 +62,7 @@ func (s *Set) RebuildIfRequested(r *Replica, row *state.Partition, cancelMove fu
 	}
 	r.reportTruncation(w.from, w.to)
 	r.Dir.AddReplicas(-1)
-	if err := s.dirs.Ends.Remove(func(k state.TopicIDPartition) bool { return k == r.Key() }); err != nil { // the new log counts as one that has lost records then
+	if err := s.dirs.Ends.Remove(func(k state.TopicIDPartition) bool { return k == r.Key() }); err != nil { // the new log will be treated as having lost records
 		r.Logger().Warn("failed to remove a discarded log from the log end checkpoint", slog.Any("error", err))
 	}
 	return true

@@ -20,7 +20,7 @@ import (
 // though, and the truncated range may hold the only valid copy. So the follower first has the
 // leader verify that range, and sends its own batches to patch whatever the leader cannot read.
 
-// checkBytes is how much a leader reads for one call, and how wide the damage may be that a patch covers.
+// checkBytes limits the bytes that a leader verifies per call, and the size of a patch.
 const checkBytes = 4 << 20
 
 // Verify applies patch, if any, and reads the leader's log from at. It returns the end of the
@@ -122,7 +122,7 @@ func (r *Replica) awaitCheck(ctx context.Context, due repair) bool {
 		}
 		next, err := r.askLeader(ctx, due, at, nil)
 		if err == nil && next == at {
-			own, _ := readToCheck(due.log, at) // none, if they are damaged here too
+			own, _ := readToCheck(due.log, at) // empty if the local batches are corrupt too
 			next, err = r.askLeader(ctx, due, at, own)
 		}
 		switch {
@@ -160,7 +160,7 @@ func (r *Replica) askLeader(ctx context.Context, due repair, at id.Offset, patch
 	return next, err
 }
 
-// truncateCorruption cuts the log before its damage. appendMu is held.
+// truncateCorruption truncates the log at its first corrupt offset. appendMu is held.
 func (r *Replica) truncateCorruption(due repair) {
 	lost, tail := due.log.LogEnd(), expendable
 	if r.MayHoldLostRecords() { // the leader may have verified other records at these offsets

@@ -5,6 +5,25 @@
 // A Replica has two locks, taken in this order: appendMu, to write the log or change the role, then
 // mu, for its fields and never across I/O. Neither is visible outside the package. Decisions are
 // made by the pure package replication.
+//
+// Terms:
+//   - Electable: in the ISR or an eligible leader replica (KIP-966). row.HasCommitted tests this.
+//   - Inherited records: those in a leader's log when it was elected.
+//   - Comparison: a new leader whose log may be incomplete collects the other replicas' log ends
+//     before it serves, and hands over if one is longer (compare.go).
+//   - Lease: the time-limited permission to serve reads, renewed by the controller or by followers'
+//     fetches. If a row has GraceNeeded, the new leader first waits for earlier leases to expire.
+//   - Metadata recovery: an operator restored the Raft state after losing it, so it may be older
+//     than the logs. Leader epochs then jump, which state.Leapt detects. A row is Unsure while the
+//     replica with the longest log is unknown.
+//   - Set aside: move records or a directory out of the log and keep them for the operator.
+//   - Log end checkpoint (dirs.Ends): each log's durable range, stored with the metadata log so
+//     that data loss in a log directory is detected.
+//   - Agreed log start offset: one that every electable replica has reached.
+//   - Touch: schedule a replica for the periodic checks of Set.Tick, which skips idle replicas.
+//   - Reconciler: the goroutine of package partition that opens, updates and closes replicas.
+//   - Boot time: monotonic time since the machine booted, including suspension.
+//   - Level: the cluster's feature level, like Kafka's metadata.version.
 package replica
 
 import (
@@ -76,7 +95,7 @@ type replicaState struct {
 	generation uint32 // counts how often log was opened
 	role       Role
 	epoch      id.LeaderEpoch    // of the role
-	rowEpoch   id.PartitionEpoch // of the row that isr is from
+	rowEpoch   id.PartitionEpoch // partition epoch of isr, eligible and replicas
 	leader     id.BrokerID
 	replicas   []id.BrokerID
 	isr        []id.BrokerID
@@ -154,15 +173,15 @@ func (r *Replica) leaderLocked(now time.Duration) replication.Leader {
 	return l
 }
 
-// LeaderLog returns the open log if the replica leads and nothing newer is known. epoch is the caller's idea of the leader
-// epoch, -1 for none (KIP-320).
+// LeaderLog returns the log if the replica leads in the latest known epoch. epoch is the request's
+// current leader epoch, or -1 to skip that check (KIP-320).
 func (r *Replica) LeaderLog(epoch id.LeaderEpoch) (*log.Log, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.s.log, r.leadsLocked(epoch)
 }
 
-// leadsLocked checks role and epochs, and that the leader may begin.
+// leadsLocked is electedLocked, and also fails until the log comparison has finished.
 func (r *Replica) leadsLocked(epoch id.LeaderEpoch) error {
 	if err := r.electedLocked(epoch); err != nil {
 		return err
@@ -209,7 +228,7 @@ func (r *Replica) goneLocked() error {
 
 func (r *Replica) String() string { return fmt.Sprintf("%s-%d", r.ID.Topic, r.ID.Partition) }
 
-// syncedEnd is the end that counts for replication.
+// syncedEnd returns the offset up to which this replica may acknowledge records.
 func (r *Replica) syncedEnd(l *log.Log) id.Offset {
 	//plant:follower-unsynced condition r.s.role == Following
 	if r.env.UnsyncedAcks {

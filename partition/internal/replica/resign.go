@@ -32,7 +32,7 @@ func (r *Replica) resign(epoch id.LeaderEpoch, heir id.BrokerID) {
 	})
 }
 
-// resignOnce makes one attempt; again says that the replica still has the leadership by what is known here.
+// resignOnce makes one attempt, and reports whether to retry.
 func (r *Replica) resignOnce(ctx context.Context, epoch id.LeaderEpoch, heir id.BrokerID) (again bool) {
 	self, _ := r.env.Self()
 	row := r.row.Load()

@@ -15,7 +15,8 @@ import (
 // next fetch and delete first. The leader deletes last, and then announces the offset as agreed. A
 // new leader serves no consumer until its log start offset is agreed.
 
-// RaiseLogStart deletes everything below an offset, on the followers first. So no later leader's log starts lower than this leader has shown.
+// RaiseLogStart deletes the records below an offset. Followers delete first, so that clients never
+// see the log start offset decrease after a leader change.
 func (r *Replica) RaiseLogStart(to id.Offset, why string) error {
 	r.mu.Lock()
 	if r.leadsLocked(-1) == nil && to > r.s.lead.start {
@@ -78,7 +79,7 @@ func (r *Replica) setLogStart(l *log.Log, to id.Offset, why string) error {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if max(r.s.corruptFrom+1, r.s.soundFrom) <= min(l.LogStart(), l.FirstBase()) { // damage has gone with its segment
+	if max(r.s.corruptFrom+1, r.s.soundFrom) <= min(l.LogStart(), l.FirstBase()) { // the corrupt segments were deleted
 		r.s.corruptFrom, r.s.soundFrom = -1, 0
 	}
 	return err

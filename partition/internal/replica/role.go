@@ -158,7 +158,7 @@ func (r *Replica) becomeLeader(v *state.View, row *state.Partition, self id.Brok
 	r.considerISRLocked(now) // eligible replicas that lack inherited records block reads
 	dirty, damaged := r.syncedEnd(r.s.log) < r.s.log.LogEnd(), r.s.corruptFrom >= 0
 	r.mu.Unlock()
-	r.host.WriteMarkers(r) // those that came before this replica led are only in the metadata
+	r.host.WriteMarkers(r) // transactions decided before this election may still lack markers
 	if damaged {
 		r.resign(row.LeaderEpoch, id.NoBroker)
 	}

@@ -152,7 +152,7 @@ func (r *Replica) fence(row *state.Partition) {
 	}
 }
 
-// deletedRow is the row of a partition that has none.
+// deletedRow stands in for the metadata of a deleted partition. Its epochs fence every request.
 var deletedRow = &state.Partition{Leader: id.NoBroker, LeaderEpoch: 1<<31 - 1, Epoch: 1<<31 - 1}
 
 // Deleted reports whether the replica was fenced by the deletion of its topic. That is final: if
@@ -161,7 +161,7 @@ func (r *Replica) Deleted() bool { return r.row.Load() == deletedRow }
 
 // FenceTopic stops the replicas of a deleted topic from serving.
 func (s *Set) FenceTopic(c *state.Change) {
-	for p := range c.Partition { // of a deleted topic: how many it had
+	for p := range c.Partition { // for a topic deletion, Partition is the partition count
 		if r := s.Find(id.TopicPartition{Topic: c.Topic, Partition: p}); r != nil && r.TopicID == c.TopicID {
 			r.fence(deletedRow)
 		}

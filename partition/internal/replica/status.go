@@ -65,7 +65,7 @@ type counts struct {
 	truncated    atomic.Int64 // records removed to match a leader
 }
 
-// Traffic is shared by the replicas of a topic. So it does not fall when one of them moves away.
+// Traffic holds a topic's counters. Its replicas share them, so they survive a reassignment.
 type Traffic struct{ Written, Read, Records, Rejected, Stored atomic.Int64 }
 
 func (c *counts) of(topic id.TopicID) *Traffic {
@@ -73,7 +73,8 @@ func (c *counts) of(topic id.TopicID) *Traffic {
 	return t.(*Traffic)
 }
 
-// isrChanged is called by the leader. A replica that was just opened knows no ISR from before.
+// isrChanged counts shrinks and expansions on the leader. before is empty for a newly opened
+// replica.
 func (c *counts) isrChanged(before, now []id.BrokerID) {
 	if len(before) == 0 {
 		return
