@@ -171,7 +171,7 @@ func TestHeaderFieldsOfKafkasBatches(t *testing.T) {
 	}
 	var k kmsg.RecordBatch
 	if err := k.ReadFrom(b); err != nil || k.CRC != int32(b.CRC()) || k.NumRecords != 4 || k.ProducerID != 4242 {
-		t.Fatalf("kmsg reads otherwise: %+v %v", k, err)
+		t.Fatalf("kmsg decodes a different header: %+v %v", k, err)
 	}
 }
 
@@ -271,7 +271,7 @@ func TestLZ4HeaderChecksumByMagic(t *testing.T) {
 	}
 	m.value[6] = 0x1a
 	if _, err := c.decompress(LZ4, 1, m.value); err == nil {
-		t.Error("wrong header checksum taken for magic 1")
+		t.Error("magic 1 accepted an invalid header checksum")
 	}
 }
 

@@ -28,14 +28,14 @@ func TestMarkersAreKafkas(t *testing.T) {
 			t.Errorf("read as %+v %t, want %+v", got, ok, m)
 		}
 		if _, ok := Batch(Emptied(nil, b)).Marker(); ok {
-			t.Error("a marker in an emptied batch")
+			t.Error("an emptied batch decoded as a marker")
 		}
 		if _, ok := b[:HeaderSize].Marker(); ok {
-			t.Error("a marker in a header")
+			t.Error("a batch header alone decoded as a marker")
 		}
 	}
 	if _, err := AppendMarker(nil, Marker{ProducerID: NoProducer}); err == nil {
-		t.Error("a marker without a producer")
+		t.Error("a marker without a producer ID was accepted")
 	}
 }
 

@@ -46,7 +46,7 @@ func TestSkipPlainAgreesWithNext(t *testing.T) {
 			skipped++
 			var rec Record
 			if more, err := slow.Next(&rec); !more || rec.nHeaders > 0 || keys && rec.Key == nil {
-				t.Fatalf("record %d was passed over: %v\n%x", b.Count()-slow.left, err, []byte(b))
+				t.Fatalf("the fast path skipped invalid record %d: %v\n%x", b.Count()-slow.left, err, []byte(b))
 			}
 			want = want.with(rec.Timestamp)
 		}
@@ -58,7 +58,7 @@ func TestSkipPlainAgreesWithNext(t *testing.T) {
 		}
 	}
 	if skipped < 20_000 {
-		t.Errorf("only %d records were passed over", skipped)
+		t.Errorf("only %d records took the fast path", skipped)
 	}
 }
 

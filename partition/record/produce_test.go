@@ -88,13 +88,13 @@ func TestProduceRefusals(t *testing.T) {
 		want    *Error // nil: fine
 	}{
 		{"good", 3, good, nil},
-		{"v3 nothing", 3, nil, ErrInvalidRecord},
+		{"v3 empty payload", 3, nil, ErrInvalidRecord},
 		{"v3 two batches", 3, append(bytes.Clone(good), good...), ErrInvalidRecord},
 		{"v3 magic 1", 3, set(m1), ErrInvalidRecord},
 		{"v2 magic 2", 2, good, nil}, // as Kafka 1.1.1 does
 		{"garbage", 3, []byte("garbage garbage garbage garbage"), ErrInvalidRecord},
 		{"short", 3, good[:10], ErrCorrupt},
-		{"cut off", 3, good[:len(good)-1], ErrCorrupt},
+		{"truncated", 3, good[:len(good)-1], ErrCorrupt},
 		{"negative length", 3, edit(put32(atLength, 1<<31)), ErrCorrupt},
 		{"length of a short header", 3, edit(put32(atLength, 20)), ErrCorrupt},
 		{"announces 2 GB", 3, edit(put32(atLength, 1<<31-1)), ErrCorrupt},
@@ -120,22 +120,22 @@ func TestProduceRefusals(t *testing.T) {
 		{"too large", 3, build(t, plain, Record{Timestamp: testNow, Value: make([]byte, 2000)}), ErrTooLarge},
 
 		{"v0 magic 0", 0, set(m0), nil},
-		{"v0 nothing", 0, nil, nil},
+		{"v0 empty payload", 0, nil, nil},
 		{"v0 magic 1", 0, set(m1), nil}, // as Kafka 1.1.1 does
 		{"v2 mixed", 2, set(m0, m1), nil},
 		{"v2 magic 7", 2, set(message{magic: 7}), ErrUnsupportedFormat},
 		{"v2 crc", 2, badMsg, ErrCorrupt},
-		{"v2 cut off", 2, set(m0)[:20], ErrCorrupt},
-		{"v2 cut off after a good one", 2, append(set(m0), set(m0)[:20]...), ErrCorrupt},
+		{"v2 truncated", 2, set(m0)[:20], ErrCorrupt},
+		{"v2 truncated second message", 2, append(set(m0), set(m0)[:20]...), ErrCorrupt},
 		{"v2 a byte too many", 2, append(set(m0), 0), ErrCorrupt},
 		{"v2 log append time", 2, set(stamped), ErrInvalidTimestamp},
-		{"v2 late", 2, set(late), ErrInvalidTimestamp},
+		{"v2 timestamp out of range", 2, set(late), ErrInvalidTimestamp},
 		{"v2 message too large", 2, set(message{magic: 0, value: make([]byte, 2000)}), ErrTooLarge},
 		{"v2 codec 4", 2, set(message{magic: 1, codec: Zstd, value: []byte("v")}), ErrUnsupportedCompression},
 		{"wrapper with null", 2, nullWrapper, ErrInvalidRecord},
 		{"wrapper of another magic", 2, set(wrongMagic), ErrInvalidRecord},
 		{"wrapper in a wrapper", 2, set(nested), ErrInvalidRecord},
-		{"wrapper around nothing", 2, set(empty), ErrInvalidRecord},
+		{"empty wrapper", 2, set(empty), ErrInvalidRecord},
 		{"wrapper around garbage", 2, set(garbage), ErrCorrupt},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -309,15 +309,15 @@ func TestDownConvertLimits(t *testing.T) {
 		size  int // -1: not asked
 	}{
 		{"all", DownRules{MaxBytes: 1 << 20}, 0, 10, 12, -1},
-		{"from inside", DownRules{MaxBytes: 1 << 20, From: 3}, 3, 7, 12, -1},
-		{"from inside the packed one", DownRules{MaxBytes: 1 << 20, From: 8}, 8, 3, 12, -1},
-		{"two and a half", DownRules{MaxBytes: 2*one + 20}, 0, 2, 2, 2 * one},
+		{"offset inside a batch", DownRules{MaxBytes: 1 << 20, From: 3}, 3, 7, 12, -1},
+		{"offset inside the compressed batch", DownRules{MaxBytes: 1 << 20, From: 8}, 8, 3, 12, -1},
+		{"limit inside the third message", DownRules{MaxBytes: 2*one + 20}, 0, 2, 2, 2 * one},
 		{"too small", DownRules{MaxBytes: 20}, 0, 0, 0, 20},
-		{"nothing at all", DownRules{MaxBytes: 0}, 0, 0, 0, 0},
+		{"zero limit", DownRules{MaxBytes: 0}, 0, 0, 0, 0},
 		{"too small, at least one", DownRules{MaxBytes: 20, AtLeastOne: true}, 0, 1, 1, one},
-		{"packed, too small for the wrapper", DownRules{MaxBytes: 60, From: 6, AtLeastOne: true}, 6, 1, 7, one},
+		{"limit below the compressed wrapper", DownRules{MaxBytes: 60, From: 6, AtLeastOne: true}, 6, 1, 7, one},
 		{"only a marker", DownRules{MaxBytes: 1 << 20, From: 11}, 0, 0, 12, 0},
-		{"up to", DownRules{MaxBytes: 1 << 20, UpTo: 8}, 0, 7, 8, -1},
+		{"end offset inside a batch", DownRules{MaxBytes: 1 << 20, UpTo: 8}, 0, 7, 8, -1},
 		{"up to the marker", DownRules{MaxBytes: 1 << 20, From: 6, UpTo: 11}, 6, 5, 11, -1},
 	} {
 		d, err := c.DownConvert([]byte("x"), run, x.r)
@@ -353,12 +353,12 @@ func TestDownConvertBoundsDecompressedBytes(t *testing.T) {
 		must(t, err)
 		got, err := readSet(c, d.Set)
 		if must(t, err); len(got) != int(d.Next-from) || len(got) == 0 {
-			t.Fatalf("from %d on %d records, next %d", from, len(got), d.Next)
+			t.Fatalf("from offset %d: got %d records, next offset %d", from, len(got), d.Next)
 		}
 		from = d.Next
 	}
 	if parts != 4 {
-		t.Errorf("it came in %d parts", parts)
+		t.Errorf("conversion took %d calls", parts)
 	}
 }
 
@@ -643,7 +643,7 @@ func TestProduceBlamesRecords(t *testing.T) {
 			_, err := NewCodecs(0).PrepareProduce(build(t, h, c.records...), rules)
 			var wrong *RecordsError
 			if errors.As(err, &wrong) != (c.want != nil) || wrong != nil && !slices.Equal(wrong.Indexes, c.want) || !errors.Is(err, c.kind) {
-				t.Errorf("%v of %d records packed by %v, want %d of them for %v", err, len(c.records), codec, len(c.want), c.kind)
+				t.Errorf("got %v for %d records with codec %v, want %d record errors of kind %v", err, len(c.records), codec, len(c.want), c.kind)
 			}
 		}
 	}
@@ -676,7 +676,7 @@ func TestMaxTimestampIsComputedFromRecords(t *testing.T) {
 				for _, middle := range []int64{testNow - 1001, testNow + 1001} {
 					var wrong *RecordsError
 					if _, err := produce(middle); !errors.Is(err, ErrInvalidTimestamp) || !errors.As(err, &wrong) || !slices.Equal(wrong.Indexes, []int32{1}) {
-						t.Errorf("%s: a record of %d: %v", name, middle, err)
+						t.Errorf("%s: record with timestamp %d: %v", name, middle, err)
 					}
 				}
 			}

@@ -40,7 +40,7 @@ func leader(t *testing.T) *Leader {
 	return l
 }
 
-func yes() bool { return true }
+func leaseHeld() bool { return true }
 
 func TestHighWatermark(t *testing.T) {
 	for _, c := range []struct {
@@ -51,12 +51,12 @@ func TestHighWatermark(t *testing.T) {
 		{"all replicas are caught up", func(*Leader) {}, 10},
 		{"the leader has not synced", func(l *Leader) { l.Synced = 8 }, 8},
 		{"a member is behind", func(l *Leader) { l.Followers[3].End = 7 }, 7},
-		{"one that left long ago is behind", func(l *Leader) { l.ISR, l.Followers[3].End, l.Followers[3].caughtUp = []id.BrokerID{1, 2}, 7, 0 }, 10},
-		{"one that is about to join is behind", func(l *Leader) { l.ISR, l.Followers[3].End = []id.BrokerID{1, 2}, 7 }, 7},
+		{"a lagging follower outside the ISR is ignored", func(l *Leader) { l.ISR, l.Followers[3].End, l.Followers[3].caughtUp = []id.BrokerID{1, 2}, 7, 0 }, 10},
+		{"a follower about to join the ISR is behind", func(l *Leader) { l.ISR, l.Followers[3].End = []id.BrokerID{1, 2}, 7 }, 7},
 		{"a proposed ISR member is behind", func(l *Leader) {
 			l.ISR, l.Asked, l.Followers[3].End, l.Followers[3].caughtUp = []id.BrokerID{1, 2}, l.Replicas, 7, 0
 		}, 7},
-		{"too few are in sync", func(l *Leader) { l.ISR, l.Took, l.Followers = []id.BrokerID{1}, 4, nil }, 4},
+		{"below min ISR, capped at the inherited log end", func(l *Leader) { l.ISR, l.Took, l.Followers = []id.BrokerID{1}, 4, nil }, 4},
 	} {
 		l := leader(t)
 		c.change(l)
@@ -67,37 +67,40 @@ func TestHighWatermark(t *testing.T) {
 }
 
 func TestNextISR(t *testing.T) {
-	out := func(l *Leader) { l.ISR = []id.BrokerID{1, 2} }
+	withoutBroker3 := func(l *Leader) { l.ISR = []id.BrokerID{1, 2} }
 	neverFetched := func(l *Leader) { l.Followers[3].End, l.Followers[3].fetched = -1, 0 }
 	for _, c := range []struct {
-		name   string
-		change func(*Leader)
-		serves bool
-		want   []id.BrokerID
+		name     string
+		change   func(*Leader)
+		hasLease bool
+		want     []id.BrokerID
 	}{
-		{"nothing happens", func(*Leader) {}, true, []id.BrokerID{1, 2, 3}},
-		{"one is silent", func(l *Leader) { l.Followers[2].caughtUp, l.Followers[2].fetched = 0, 1 }, true, []id.BrokerID{1, 3}},
-		{"one wants to leave", func(l *Leader) { l.Followers[2].Leaving = true }, true, []id.BrokerID{1, 3}},
-		{"two want to leave, and two must stay", func(l *Leader) { l.Followers[2].Leaving, l.Followers[3].Leaving = true, true }, true, []id.BrokerID{1, 3}},
-		{"two want to leave, and one lacks inherited records", func(l *Leader) {
+		{"all followers are in sync", func(*Leader) {}, true, []id.BrokerID{1, 2, 3}},
+		{"broker 2 stopped fetching", func(l *Leader) { l.Followers[2].caughtUp, l.Followers[2].fetched = 0, 1 }, true, []id.BrokerID{1, 3}},
+		{"broker 2 asks to leave", func(l *Leader) { l.Followers[2].Leaving = true }, true, []id.BrokerID{1, 3}},
+		{"both followers ask to leave, min ISR keeps one", func(l *Leader) { l.Followers[2].Leaving, l.Followers[3].Leaving = true, true }, true, []id.BrokerID{1, 3}},
+		{"both ask to leave, broker 3 lacks inherited records", func(l *Leader) {
 			l.Followers[2].Leaving, l.Followers[3].Leaving, l.Took, l.Followers[3].End = true, true, 10, 9
 		}, true, []id.BrokerID{1, 2}},
-		{"two want to leave, and one is unfit", func(l *Leader) {
+		{"both ask to leave, broker 3 is unfit", func(l *Leader) {
 			l.Followers[2].Leaving, l.Followers[3].Leaving, l.Followers[3].Unfit = true, true, true
 		}, true, []id.BrokerID{1, 2}},
-		{"one wants to leave, and the other has not fetched", func(l *Leader) { neverFetched(l); l.Followers[2].Leaving = true }, true, []id.BrokerID{1, 2, 3}},
-		{"the same, and the first is unfit", func(l *Leader) { neverFetched(l); l.Followers[2].Leaving, l.Followers[2].Unfit = true, true }, true, []id.BrokerID{1, 3}},
-		{"the same, and the leader is enough", func(l *Leader) { neverFetched(l); l.Followers[2].Leaving, l.MinISR = true, 1 }, true, []id.BrokerID{1, 3}},
-		{"one has caught up", out, true, []id.BrokerID{1, 2, 3}},
-		{"one has caught up, and an earlier leader may still serve", out, false, []id.BrokerID{1, 2}},
-		{"one is at the high watermark, but below the epoch start", func(l *Leader) { out(l); l.Took, l.Followers[3].End = 10, 9 }, true, []id.BrokerID{1, 2}},
-		{"one has records that are deleted here", func(l *Leader) { out(l); l.Start = 5 }, true, []id.BrokerID{1, 2}},
-		{"one missed tombstones", func(l *Leader) { out(l); l.DeletesFrom, l.Followers[3].End, l.Followers[3].filled = 10, 9, false }, true, []id.BrokerID{1, 2}},
-		{"one caught up under an earlier broker epoch", func(l *Leader) { out(l); l.Followers[3].Epoch-- }, true, []id.BrokerID{1, 2}},
+		{"broker 2 asks to leave, broker 3 has not fetched", func(l *Leader) { neverFetched(l); l.Followers[2].Leaving = true }, true, []id.BrokerID{1, 2, 3}},
+		{"broker 2 is unfit, broker 3 has not fetched", func(l *Leader) { neverFetched(l); l.Followers[2].Leaving, l.Followers[2].Unfit = true, true }, true, []id.BrokerID{1, 3}},
+		{"broker 2 asks to leave with min ISR 1", func(l *Leader) { neverFetched(l); l.Followers[2].Leaving, l.MinISR = true, 1 }, true, []id.BrokerID{1, 3}},
+		{"broker 3 has caught up", withoutBroker3, true, []id.BrokerID{1, 2, 3}},
+		{"broker 3 has caught up, but the leader has no lease", withoutBroker3, false, []id.BrokerID{1, 2}},
+		{"broker 3 is past the high watermark, but below the epoch start", func(l *Leader) { withoutBroker3(l); l.Took, l.Followers[3].End = 10, 9 }, true, []id.BrokerID{1, 2}},
+		{"broker 3 is below the leader's log start offset", func(l *Leader) { withoutBroker3(l); l.Start = 5 }, true, []id.BrokerID{1, 2}},
+		{"broker 3 missed tombstones", func(l *Leader) {
+			withoutBroker3(l)
+			l.DeletesFrom, l.Followers[3].End, l.Followers[3].filled = 10, 9, false
+		}, true, []id.BrokerID{1, 2}},
+		{"broker 3 caught up under an earlier broker epoch", func(l *Leader) { withoutBroker3(l); l.Followers[3].Epoch-- }, true, []id.BrokerID{1, 2}},
 	} {
 		l := leader(t)
 		c.change(l)
-		if got := l.NextISR(8, func() bool { return c.serves }); !slices.Equal(got, c.want) {
+		if got := l.NextISR(8, func() bool { return c.hasLease }); !slices.Equal(got, c.want) {
 			t.Errorf("%s: %v, want %v", c.name, got, c.want)
 		}
 	}
@@ -112,12 +115,12 @@ func TestGoesAlone(t *testing.T) {
 		start  id.Offset
 		want   bool
 	}{
-		{"it has all that is committed", func(*Leader, *Follower) {}, 0, false},
-		{"it is unfit", func(_ *Leader, f *Follower) { f.Unfit = true }, 0, true},
-		{"it lacks committed records", func(_ *Leader, f *Follower) { f.End = 7 }, 0, true},
-		{"it lacks inherited records", func(l *Leader, _ *Follower) { l.Took = 9 }, 0, true},
-		{"it has not deleted yet", func(*Leader, *Follower) {}, 5, false},
-		{"it has not deleted, and is silent", func(_ *Leader, f *Follower) { f.fetched = 1 }, 5, true},
+		{"has all committed records", func(*Leader, *Follower) {}, 0, false},
+		{"is unfit", func(_ *Leader, f *Follower) { f.Unfit = true }, 0, true},
+		{"lacks committed records", func(_ *Leader, f *Follower) { f.End = 7 }, 0, true},
+		{"lacks inherited records", func(l *Leader, _ *Follower) { l.Took = 9 }, 0, true},
+		{"is below the new log start offset, still fetching", func(*Leader, *Follower) {}, 5, false},
+		{"is below the new log start offset, not fetching", func(_ *Leader, f *Follower) { f.fetched = 1 }, 5, true},
 	} {
 		l := leader(t)
 		f := l.Followers[2]
@@ -134,12 +137,12 @@ func TestRestartOrTruncationResetsFollowerProgress(t *testing.T) {
 	l.Followers[2].Epoch--
 	l.End, l.Synced = 12, 12
 	l.Fetched(lease.Member{Broker: 2, Epoch: l.Followers[2].Epoch + 1}, 10)
-	if got := l.NextISR(10, yes); !slices.Equal(got, []id.BrokerID{1, 3}) {
+	if got := l.NextISR(10, leaseHeld); !slices.Equal(got, []id.BrokerID{1, 3}) {
 		t.Error("a restarted, lagging follower stays in the ISR:", got)
 	}
 	l = leader(t)
 	l.Fetched(lease.Member{Broker: 3, Epoch: l.Followers[3].Epoch}, 6)
-	if got := l.NextISR(6, yes); !slices.Equal(got, []id.BrokerID{1, 2}) {
+	if got := l.NextISR(6, leaseHeld); !slices.Equal(got, []id.BrokerID{1, 2}) {
 		t.Error("a truncated follower stays in the ISR:", got)
 	}
 }
@@ -151,20 +154,20 @@ func TestCut(t *testing.T) {
 		last        id.LeaderEpoch
 		end         id.Offset
 		leader, own EpochEnd // ends of the requested epoch and of the epoch that the leader returned
-		parts       bool
+		diverged    bool
 		cut         id.Offset
 	}{
 		{"the same log", 2, 10, EpochEnd{2, 12}, EpochEnd{2, 10}, false, 10},
-		{"the leader's epoch ended before", 2, 10, EpochEnd{2, 8}, EpochEnd{2, 10}, true, 8},
+		{"the epoch ends earlier on the leader", 2, 10, EpochEnd{2, 8}, EpochEnd{2, 10}, true, 8},
 		{"the leader never had the epoch", 2, 10, EpochEnd{1, 7}, EpochEnd{1, 5}, true, 5},
-		{"neither had the other's", 3, 10, EpochEnd{2, 9}, EpochEnd{1, 4}, true, 4},
-		{"nothing is in common", 3, 10, EpochEnd{1, 6}, EpochEnd{-1, -1}, true, 6},
+		{"each log has an epoch that the other lacks", 3, 10, EpochEnd{2, 9}, EpochEnd{1, 4}, true, 4},
+		{"no common epoch", 3, 10, EpochEnd{1, 6}, EpochEnd{-1, -1}, true, 6},
 		{"the log is empty", -1, 0, EpochEnd{-1, -1}, EpochEnd{-1, -1}, false, 0},
 	} {
-		if got := Parts(c.last, c.end, c.leader); got != c.parts {
-			t.Errorf("%s: parts: %v", c.name, got)
+		if got := Parts(c.last, c.end, c.leader); got != c.diverged {
+			t.Errorf("%s: diverged = %v", c.name, got)
 		}
-		if got := CutAt(c.leader, c.own, c.end); c.parts && got != c.cut {
+		if got := CutAt(c.leader, c.own, c.end); c.diverged && got != c.cut {
 			t.Errorf("%s: truncate at %d, want %d", c.name, got, c.cut)
 		}
 	}
@@ -181,15 +184,15 @@ func TestNearby(t *testing.T) {
 		want           id.BrokerID
 	}{
 		{"another rack", "b", "L", 5, func(*Leader) {}, 2},
-		{"the leader's own", "a", "L", 5, func(*Leader) {}, id.NoBroker},
-		{"nobody's", "c", "L", 5, func(*Leader) {}, id.NoBroker},
+		{"the leader's rack", "a", "L", 5, func(*Leader) {}, id.NoBroker},
+		{"a rack without replicas", "c", "L", 5, func(*Leader) {}, id.NoBroker},
 		{"unknown listener", "b", "M", 5, func(*Leader) {}, id.NoBroker},
 		{"prefers the longer log", "b", "L", 5, func(l *Leader) { l.Followers[2].End = 9 }, 3},
 		{"skips a replica outside the ISR", "b", "L", 5, func(l *Leader) { l.ISR = []id.BrokerID{1, 3} }, 3},
 		{"skips a leaving replica", "b", "L", 5, func(l *Leader) { l.Followers[2].Leaving = true }, 3},
-		{"the end", "b", "L", 10, func(*Leader) {}, 2},
-		{"above what they have", "b", "L", 10, func(l *Leader) { l.Followers[2].End, l.Followers[3].End = 9, 9 }, id.NoBroker},
-		{"below what they have", "b", "L", 5, func(l *Leader) { l.Followers[2].Start, l.Followers[3].Start = 6, 5 }, 3},
+		{"offset at the log end", "b", "L", 10, func(*Leader) {}, 2},
+		{"offset above both followers' log ends", "b", "L", 10, func(l *Leader) { l.Followers[2].End, l.Followers[3].End = 9, 9 }, id.NoBroker},
+		{"offset below broker 2's log start", "b", "L", 5, func(l *Leader) { l.Followers[2].Start, l.Followers[3].Start = 6, 5 }, 3},
 	} {
 		l := leader(t)
 		c.change(l)
@@ -211,29 +214,29 @@ func TestLacksDeletes(t *testing.T) {
 		}
 	}
 	fetches(6)
-	expect("it is behind", 6, false)
+	expect("follower is behind", 6, false)
 	l.DeletesFrom = 6
-	expect("it has the removed tombstones", 6, false)
+	expect("follower has the removed tombstones", 6, false)
 	l.DeletesFrom = 8
-	expect("it was away", 6, true)
+	expect("tombstones were removed beyond the follower's log end", 6, true)
 	fetches(0)
 	fetches(4)
-	expect("it refetches from the start", 4, false)
+	expect("follower refetches from the start", 4, false)
 	fetches(2)
-	expect("it was truncated", 2, true)
+	expect("follower truncated its log", 2, true)
 	fetches(0)
 	fetches(4)
 	live := l.View
 	l.View = state.New().View()
-	expect("it is dead, and nobody waits for it", 10, true)
+	expect("a dead follower does not delay compaction", 10, true)
 	l.View = live
 	fetches(5)
-	expect("it resumes at its old offset", 5, true)
+	expect("follower resumes at its old offset", 5, true)
 	fetches(-1)
-	expect("its disk is lost", 10, true)
+	expect("follower's disk is offline", 10, true)
 	fetches(-1)
 	fetches(5)
-	expect("its disk is back, with what it had", 5, true)
+	expect("follower's disk returns with its old log", 5, true)
 	l.Followers[3] = &Follower{End: -1}
-	expect("it is live, but has not fetched", -1, false)
+	expect("follower is live, but has not fetched", -1, false)
 }

@@ -104,7 +104,7 @@ func TestOfferLargerThanAChunk(t *testing.T) {
 	values, errs := agreeAll(t, startExchanges(t, "s", "s"), "a", string(large))
 	noError(t, errors.Join(errs...))
 	if values[1] != "a"+string(large) {
-		t.Fatalf("got %d other bytes", len(values[1]))
+		t.Fatalf("the decision (%d bytes) differs from the offers", len(values[1]))
 	}
 }
 

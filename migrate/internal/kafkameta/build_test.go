@@ -200,7 +200,7 @@ func TestOtherClustersAreNotAdopted(t *testing.T) {
 		_, got := v.Znode(path)
 		equal(t, path, got, want)
 	}
-	equal(t, "a topic's name", Chroots(sourceTree(znodes{"/kafka/brokers/topics/controller_epoch": ""})), []string{"/kafka"})
+	equal(t, "chroots with a topic named controller_epoch", Chroots(sourceTree(znodes{"/kafka/brokers/topics/controller_epoch": ""})), []string{"/kafka"})
 }
 
 func TestExcludedTopicBlocksNothing(t *testing.T) {

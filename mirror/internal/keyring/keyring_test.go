@@ -59,6 +59,6 @@ func TestLifeOfAKey(t *testing.T) {
 
 	leader.Share = func(context.Context, []byte) error { return errors.New("no quorum") }
 	if _, err := leader.Seal(ctx, "hunter2"); err == nil {
-		t.Error("a key on one disk was used")
+		t.Error("Seal succeeded although the key was not replicated")
 	}
 }

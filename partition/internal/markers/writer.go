@@ -2,8 +2,8 @@
 // (docs/design/transactions.md). A Writer appends them in decision order, and reports them to the
 // metadata only once they are replicated. It is safe for concurrent use.
 //
-// There is no WriteTxnMarkers request: a transaction's outcome is decided in the Raft log, and each
-// leader learns from the metadata which markers are due.
+// No coordinator sends WriteTxnMarkers: a transaction's outcome is decided in the Raft log, and
+// each leader learns from the metadata which markers are due.
 package markers
 
 import (

@@ -115,7 +115,7 @@ func (a *auditor) outcome(b record.Batch) (open, aborted bool, err error) {
 	}
 	all, err := a.log.Aborted(b.BaseOffset(), b.LastOffset()+1)
 	if err != nil {
-		return false, false, local(err)
+		return false, false, localFault(err)
 	}
 	for _, t := range all {
 		aborted = aborted || t.ProducerID == b.ProducerID() && t.First <= b.BaseOffset()

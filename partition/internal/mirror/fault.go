@@ -46,7 +46,7 @@ func (s *sink) diverged(evidence string) *fault {
 }
 
 // deletedAtSource is the fault for a source whose log start offset has passed the copy's log end.
-func (s *sink) overtaken(end, start id.Offset) *fault {
+func (s *sink) deletedAtSource(end, start id.Offset) *fault {
 	return faultf(faultRetention, "the source deleted offsets %d to %d before they were copied: fail over to keep this copy, or run %s "+
 		"to set it aside and continue at %d", end, start-1, s.resyncCommand(), start)
 }
@@ -55,8 +55,8 @@ func (s *sink) corrupt(offset id.Offset, err error) *fault {
 	return faultf(faultCorrupt, "the source has an invalid batch at offset %d (%v): move the source partition's leadership to an intact replica", offset, err)
 }
 
-// local wraps an error of this cluster, as opposed to the source, in a fault.
-func local(err error) *fault {
+// localFault wraps an error of this cluster, as opposed to the source, in a fault.
+func localFault(err error) *fault {
 	return faultf(faultLocal, "cannot write the copy (%v): run `barnabas cluster doctor` on this cluster", err)
 }
 

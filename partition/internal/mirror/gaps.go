@@ -72,7 +72,7 @@ func (s *sink) noteGaps(l *log.Log, batches []byte, next, sourceEnd id.Offset) e
 	}
 	// Any record of the source may have replaced the missing ones, so no earlier state can be restored.
 	if err := l.FilledFrom(0, sourceEnd); err != nil {
-		return local(s.replica.CheckError("record a compaction gap", l, err))
+		return localFault(s.replica.CheckError("record a compaction gap", l, err))
 	}
 	return nil
 }

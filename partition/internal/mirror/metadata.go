@@ -72,7 +72,7 @@ func (l *link) raiseCounters(ctx context.Context) {
 		if err != nil {
 			n.sink.fail(err)
 		} else if i < len(res.Parts) && res.Parts[i].Code != statepb.Code_OK {
-			n.sink.fail(local(errors.New(res.Parts[i].Text)))
+			n.sink.fail(localFault(errors.New(res.Parts[i].Text)))
 		}
 	}
 }
@@ -99,7 +99,7 @@ func propose(ctx context.Context, e *env.Env, cmd *statepb.Command) (*statepb.Re
 		err = errors.New(res.Text)
 	}
 	if err != nil {
-		return nil, local(err)
+		return nil, localFault(err)
 	}
 	return res, nil
 }

@@ -64,7 +64,7 @@ func (s *sink) closeTransactions(snap replica.Snapshot, next id.Offset) error {
 				s.fail(err)
 			}
 		})
-		return s.overtaken(end, next)
+		return s.deletedAtSource(end, next)
 	}
 	var markers []byte
 	for i, t := range open {

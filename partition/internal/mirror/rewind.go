@@ -65,7 +65,7 @@ func (s *sink) rewind(ctx context.Context, source *kafkaSource) error {
 	defer s.writing.Unlock()
 	snap, err := s.replica.BeginMirror()
 	if err != nil {
-		return local(err)
+		return localFault(err)
 	}
 	if m, ok := s.env.View().Mirror(s.mirror); !ok || !s.active(m) || !s.replica.Row().RewindPending {
 		return nil
@@ -90,7 +90,7 @@ func (s *sink) rewind(ctx context.Context, source *kafkaSource) error {
 	}
 	if keep < l.LogEnd() {
 		if err := s.replica.RewindMirrored(snap.Epoch, keep); err != nil {
-			return local(err)
+			return localFault(err)
 		}
 	}
 	s.mu.Lock()
@@ -106,7 +106,7 @@ func (s *sink) rewind(ctx context.Context, source *kafkaSource) error {
 func (s *sink) setAside(snap replica.Snapshot, from id.Offset, reason string) error {
 	out, err := s.save(snap, s.reader(snap.Log, scanBytes), max(from, snap.Log.LogStart()))
 	if err != nil {
-		return local(err)
+		return localFault(err)
 	}
 	if out.from < out.to {
 		s.unreported = out
@@ -120,7 +120,7 @@ func (s *sink) reader(l *log.Log, maxBytes int) reader {
 	return func(at id.Offset) ([]byte, error) {
 		b, err := l.Read(log.Fetch{Offset: at, MaxBytes: maxBytes, UpTo: log.All, MinOneBatch: true})
 		if err != nil {
-			return nil, local(s.replica.CheckError("read the mirrored log", l, err))
+			return nil, localFault(s.replica.CheckError("read the mirrored log", l, err))
 		}
 		return b, nil
 	}

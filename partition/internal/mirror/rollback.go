@@ -51,7 +51,7 @@ func (s *sink) rollBack(ctx context.Context) error {
 	defer s.writing.Unlock()
 	snap, err := s.replica.BeginRead(-1, false)
 	if err != nil {
-		return local(err)
+		return localFault(err)
 	}
 	wanted, ok := s.wantedRollback(snap)
 	if !ok || s.rolledBack == wanted {
@@ -59,7 +59,7 @@ func (s *sink) rollBack(ctx context.Context) error {
 	}
 	if l := snap.Log; l.Transactional() || s.replica.Row().Rewind != nil {
 		if _, err := s.replica.BeginMirror(); err != nil {
-			return local(err)
+			return localFault(err)
 		}
 		if err := s.dropCommits(snap, max(wanted.checkpointEnd, l.LogStart())); err != nil {
 			return err
@@ -87,7 +87,7 @@ func (s *sink) dropCommits(snap replica.Snapshot, from id.Offset) error {
 			return err
 		}
 		if err := s.replica.RewindMirrored(snap.Epoch, b.BaseOffset()); err != nil {
-			return local(err)
+			return localFault(err)
 		}
 		break
 	}

@@ -70,7 +70,7 @@ func (s *sink) LargestBatch() int           { return 0 }
 func (s *sink) Position(_ id.BrokerID, maxBytes int32) (replication.Position, bool) {
 	snap, err := s.replica.BeginMirror()
 	if err != nil {
-		s.fail(local(err))
+		s.fail(localFault(err))
 		return replication.Position{}, false
 	}
 	// Sources before 0.10.1 have no limit per response.
@@ -126,7 +126,7 @@ func (s *sink) outOfRange(snap replica.Snapshot, asked id.Offset, res *replicati
 		s.skipTo = res.LogStart
 		return errNotYet
 	case res.LogStart > end:
-		return s.overtaken(end, res.LogStart)
+		return s.deletedAtSource(end, res.LogStart)
 	case res.LogStart == end && asked < end:
 		return s.unproven()
 	}
@@ -176,7 +176,7 @@ func (s *sink) copy(snap replica.Snapshot, asked id.Offset, res *replication.Res
 	}
 	if start > l.LogStart() {
 		if err := s.replica.RaiseLogStart(start, "the mirror's source deleted them"); err != nil {
-			return local(err)
+			return localFault(err)
 		}
 	}
 	return nil
@@ -198,7 +198,7 @@ func (s *sink) verify(l *log.Log, theirs []byte, sourceEnd id.Offset) error {
 	}
 	ours, err := l.Read(log.Fetch{Offset: end - 1, UpTo: log.All, MinOneBatch: true})
 	if err != nil {
-		return local(s.replica.CheckError("compare with the mirror's source", l, err))
+		return localFault(s.replica.CheckError("compare with the mirror's source", l, err))
 	}
 	switch matched, differs := compare(ours, theirs); {
 	case differs:
@@ -238,7 +238,7 @@ func (s *sink) append(snap replica.Snapshot, batches []byte) error {
 		return errNotYet
 	}
 	if err := s.replica.AppendMirrored(snap.Epoch, batches); err != nil {
-		return local(err)
+		return localFault(err)
 	}
 	s.replica.Traffic.Written.Add(int64(len(batches)))
 	s.replica.Traffic.Records.Add(int64(records))

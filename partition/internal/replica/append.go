@@ -77,7 +77,7 @@ func (r *Replica) Append(batches []byte, transactionalID string, staleMetadata b
 func (r *Replica) LogStartForProducer(alone bool) id.Offset {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.s.role != Leading || r.unagreedLocked() > 0 {
+	if r.s.role != Leading || r.pendingStartLocked() > 0 {
 		return -1
 	}
 	start := r.s.log.LogStart()

@@ -22,9 +22,9 @@ func (r *Replica) advanceStart(l *log.Log, at id.Offset) error {
 		}
 	}
 	defer r.suspendCheckpoint()()
-	if had := r.dirs.Ends.Get(r.Key()); had.Start < at {
-		had.Start, had.End = at, max(had.End, l.SyncedEnd()) // End must be a batch boundary
-		_ = r.checkpointSpan(had)                            // Manager.checkpointEnds retries and logs
+	if span := r.dirs.Ends.Get(r.Key()); span.Start < at {
+		span.Start, span.End = at, max(span.End, l.SyncedEnd()) // End must be a batch boundary
+		_ = r.checkpointSpan(span)                              // Manager.checkpointEnds retries and logs
 	}
 	return l.SetLogStart(at, r.env.LogNow())
 }
@@ -38,7 +38,7 @@ func (r *Replica) checkpointSpan(s logdir.Span) error {
 func (r *Replica) suspendCheckpoint() (done func()) {
 	set := func(on bool) {
 		r.mu.Lock()
-		r.s.cutting = on
+		r.s.checkpointSuspended = on
 		r.touchLocked()
 		r.mu.Unlock()
 	}
@@ -46,44 +46,44 @@ func (r *Replica) suspendCheckpoint() (done func()) {
 	return func() { set(false) }
 }
 
-// withLoweredCheckpoint lowers the checkpointed log end and then runs the truncation, which would
-// otherwise look like data loss. A log already marked as having lost records keeps its checkpoint.
-func (r *Replica) cut(to id.Offset, cut func() error) error {
+// cut lowers the checkpointed log end and then runs the truncation, which would otherwise look like
+// data loss. A log already marked as having lost records keeps its checkpoint.
+func (r *Replica) cut(to id.Offset, truncate func() error) error {
 	defer r.suspendCheckpoint()()
 	r.mu.Lock()
 	lost := r.s.lostBelow > 0
 	r.mu.Unlock()
-	if had := r.dirs.Ends.Get(r.Key()); !lost && had.End > to {
-		had.Start, had.End = min(had.Start, to), to
-		if err := r.checkpointSpan(had); err != nil {
+	if span := r.dirs.Ends.Get(r.Key()); !lost && span.End > to {
+		span.Start, span.End = min(span.Start, to), to
+		if err := r.checkpointSpan(span); err != nil {
 			return fmt.Errorf("%w: checkpoint the log end offset of %s: %w", errcode.ErrStorage, r, err)
 		}
 	}
-	return cut()
+	return truncate()
 }
 
 // checkpointLoss marks the log as having lost records. This must precede new appends, which
 // recovery would otherwise assume durable up to the checkpointed end.
 func (r *Replica) checkpointLoss(start, end id.Offset) error {
-	had := r.dirs.Ends.Get(r.Key())
-	if had.End == 0 || had.Lost {
+	span := r.dirs.Ends.Get(r.Key())
+	if span.End == 0 || span.Lost {
 		return nil
 	}
-	had = logdir.Span{Start: start, End: max(had.End, end), Lost: true}
-	if err := r.checkpointSpan(had); err != nil {
+	span = logdir.Span{Start: start, End: max(span.End, end), Lost: true}
+	if err := r.checkpointSpan(span); err != nil {
 		return fmt.Errorf("%w: checkpoint the data loss of %s: %w", errcode.ErrStorage, r, err)
 	}
 	return nil
 }
 
 // Checkpoint stores the logs' durable ranges, or for a log that lost records the expected range.
-func (s *Set) Checkpoint(of []*Replica) error {
+func (s *Set) Checkpoint(replicas []*Replica) error {
 	return s.dirs.Ends.Put(func(yield func(state.TopicIDPartition, logdir.Span) bool) {
-		for _, r := range of {
+		for _, r := range replicas {
 			r.mu.Lock()
-			l, end, cutting := r.s.log, r.s.lostBelow, r.s.cutting
+			l, end, suspended := r.s.log, r.s.lostBelow, r.s.checkpointSuspended
 			r.mu.Unlock()
-			if l == nil || cutting || s.Find(r.ID) != r { // a deleted replica must not get its slot back
+			if l == nil || suspended || s.Find(r.ID) != r { // a deleted replica must not get its slot back
 				continue
 			}
 			lost := end > 0

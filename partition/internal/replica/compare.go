@@ -86,7 +86,7 @@ func (r *Replica) compareLocked() {
 		return
 	}
 	self, _ := r.env.Self()
-	own, lost, doubt := replication.EndOf(r.s.log), r.s.lostBelow > 0, r.s.lead.compare.unclean || r.s.lead.compare.unsure
+	own, lost, needsAll := replication.EndOf(r.s.log), r.s.lostBelow > 0, r.s.lead.compare.unclean || r.s.lead.compare.unsure
 	best, inISR := self, self // brokers with the longest log: overall, and among electable replicas
 	longest, longestInISR := own, own
 	now, v := r.env.Clock.Boot(), r.env.View()
@@ -94,7 +94,7 @@ func (r *Replica) compareLocked() {
 	if len(awaited) > 0 {
 		r.s.lead.compare.since = now // the timeout starts when they return
 	}
-	patient := now-r.s.lead.compare.since <= r.env.ReplicaLagMax
+	withinTimeout := now-r.s.lead.compare.since <= r.env.ReplicaLagMax
 	members, missing, silent := 0, 0, 0 // silent: live or restarting, and yet to report
 	for _, b := range r.s.replicas {
 		theirs, reported := r.s.lead.compare.logEnds[b]
@@ -103,7 +103,7 @@ func (r *Replica) compareLocked() {
 		}
 		if !reported {
 			missing++
-			if slices.Contains(awaited, b) || patient && (r.env.IsLive(b) || v.Awaited(b)) {
+			if slices.Contains(awaited, b) || withinTimeout && (r.env.IsLive(b) || v.Awaited(b)) {
 				silent++
 			}
 			continue
@@ -121,10 +121,10 @@ func (r *Replica) compareLocked() {
 	if r.recordsMissingLocked(lost && silent == 0 && longest.End <= 0) {
 		return
 	}
-	switch all := doubt && silent == 0 && (r.s.lead.compare.unclean || !lost) || lost && missing == 0 && len(r.s.replicas) > 1; {
+	switch all := needsAll && silent == 0 && (r.s.lead.compare.unclean || !lost) || lost && missing == 0 && len(r.s.replicas) > 1; {
 	case inISR != self:
 		r.yieldLocked(inISR, own, longestInISR)
-	case !doubt && (members > 0 || len(r.s.isr) == 1 && !lost):
+	case !needsAll && (members > 0 || len(r.s.isr) == 1 && !lost):
 		r.beginLocked()
 	case (all || lost && silent == 0 && r.conf.Load().Unclean) && best != self:
 		r.yieldLocked(best, own, longest)
@@ -147,13 +147,13 @@ func (r *Replica) compareLocked() {
 // reassignment.
 func (r *Replica) recordsMissingLocked(empty bool) bool {
 	c := r.s.lead.compare
-	astray := empty && r.row.Load().MetadataLost
-	if astray && !c.recordsMissing {
+	missing := empty && r.row.Load().MetadataLost
+	if missing && !c.recordsMissing {
 		r.Logger().Error("partition is offline after metadata recovery: no replica has the records. If it was reassigned, reassign it to the brokers that have them. " +
 			"If the topic was deleted, delete it again. To continue with an empty log, run kafka-leader-election.sh --election-type unclean")
 	}
-	c.recordsMissing = astray
-	return astray
+	c.recordsMissing = missing
+	return missing
 }
 
 // yieldLocked hands over to a replica with a longer log.

@@ -115,7 +115,7 @@ func (r *Replica) recordCorruption(what string, l *log.Log, corrupt *log.Corrupt
 		r.s.corruptFrom = corrupt.Offset
 		r.touchLocked()
 	}
-	led, epoch, further := r.s.role == Leading, r.s.epoch, corrupt.Offset >= r.s.soundFrom
+	led, epoch, further := r.s.role == Leading, r.s.epoch, corrupt.Offset >= r.s.intactFrom
 	r.mu.Unlock()
 	if first || led && further {
 		if err := l.Roll(r.env.LogNow()); l.Failed() != nil { // crash recovery could truncate the active segment at the corruption, and this may be the only copy
@@ -126,7 +126,7 @@ func (r *Replica) recordCorruption(what string, l *log.Log, corrupt *log.Corrupt
 		from := l.SoundFrom(corrupt.Offset)
 		r.mu.Lock()
 		if r.s.corruptFrom >= 0 {
-			r.s.soundFrom = max(r.s.soundFrom, from)
+			r.s.intactFrom = max(r.s.intactFrom, from)
 		}
 		r.mu.Unlock()
 	}
@@ -146,9 +146,9 @@ func (r *Replica) recordCorruption(what string, l *log.Log, corrupt *log.Corrupt
 // replica is in sync.
 func (r *Replica) describeCorruptionLocked() string {
 	text := fmt.Sprintf("corrupt from offset %d", r.s.corruptFrom)
-	if r.s.role == Leading && len(r.s.isr) == 1 && r.s.soundFrom > max(r.s.corruptFrom, r.s.log.LogStart()) {
+	if r.s.role == Leading && len(r.s.isr) == 1 && r.s.intactFrom > max(r.s.corruptFrom, r.s.log.LogStart()) {
 		text += fmt.Sprintf("; consumers and followers cannot read past it. Start the other brokers that have these records. If there are none, back up this directory, then delete them and ALL OLDER records: "+
-			"barnabas topic trim %s:%d --to %d", r.ID.Topic, r.ID.Partition, r.s.soundFrom)
+			"barnabas topic trim %s:%d --to %d", r.ID.Topic, r.ID.Partition, r.s.intactFrom)
 	}
 	return text
 }

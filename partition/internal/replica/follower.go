@@ -22,7 +22,7 @@ func (r *Replica) Position(leader id.BrokerID, maxBytes int32) (replication.Posi
 	if r.s.role != Following || r.s.leader != leader {
 		return replication.Position{}, false
 	}
-	pos := r.positionLocked(r.syncedEnd(r.s.log), !r.s.compared)
+	pos := r.positionLocked(r.syncedEnd(r.s.log), !r.s.tailVerified)
 	if end := r.s.log.LogEnd(); end > pos.Offset {
 		pos.Received = end
 	}
@@ -156,7 +156,7 @@ func (r *Replica) followWatermarks(l *log.Log, part *replication.Response, match
 	start := part.LogStart
 	r.mu.Lock()
 	r.touchLocked()
-	r.s.compared, r.s.matchedIn = true, r.s.epoch
+	r.s.tailVerified, r.s.matchedIn = true, r.s.epoch
 	r.s.startRefused = r.s.startRefused && start > l.LogStart()
 	if !part.StartPending {
 		r.s.startAgreed = start

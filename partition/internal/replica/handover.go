@@ -17,21 +17,21 @@ const maxElections = 1024
 
 // TransferLeadership elects another ISR member for each chosen replica that leads. It returns the
 // number of transfers, and whether some remain to be retried.
-func (s *Set) TransferLeadership(ctx context.Context, why string, chosen func(*Replica) bool) (given int, again bool) {
+func (s *Set) TransferLeadership(ctx context.Context, why string, chosen func(*Replica) bool) (transferred int, again bool) {
 	var elections []*statepb.Election
-	asked := map[id.BrokerID]bool{}
-	answers := func(b id.BrokerID) bool {
-		if _, known := asked[b]; !known {
-			asked[b] = s.reachable(ctx, b)
+	probed := map[id.BrokerID]bool{}
+	reachable := func(b id.BrokerID) bool {
+		if _, known := probed[b]; !known {
+			probed[b] = s.reachable(ctx, b)
 		}
-		return asked[b]
+		return probed[b]
 	}
 	for _, r := range s.All() {
 		if !chosen(r) {
 			continue
 		}
 		row, writers := r.writableSuccessors()
-		i := slices.IndexFunc(writers, answers)
+		i := slices.IndexFunc(writers, reachable)
 		if i < 0 {
 			continue
 		}
@@ -43,17 +43,17 @@ func (s *Set) TransferLeadership(ctx context.Context, why string, chosen func(*R
 	if len(elections) == 0 {
 		return 0, false
 	}
-	given = s.elect(ctx, elections...)
-	if given > 0 {
-		s.env.Log.Info("transferred partition leadership", slog.Int("partitions", given), slog.Int("remaining", len(elections)-given), slog.String("reason", why))
+	transferred = s.elect(ctx, elections...)
+	if transferred > 0 {
+		s.env.Log.Info("transferred partition leadership", slog.Int("partitions", transferred), slog.Int("remaining", len(elections)-transferred), slog.String("reason", why))
 	}
-	return given, again || given < len(elections)
+	return transferred, again || transferred < len(elections)
 }
 
 // writableSuccessors lists the other live ISR members that can write, longest log first, or none if
 // this replica does not lead. It keeps leading until the election is applied, and stays in the ISR
 // until its fetches ask the next leader to remove it.
-func (r *Replica) writableSuccessors() (row *state.Partition, can []id.BrokerID) {
+func (r *Replica) writableSuccessors() (row *state.Partition, successors []id.BrokerID) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	row = r.row.Load()

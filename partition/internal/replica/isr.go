@@ -19,12 +19,12 @@ import (
 // isrChange is a pending AlterPartition. It is retried until it has a result, because an attempt
 // with an unknown outcome may still commit.
 type isrChange struct {
-	base   id.PartitionEpoch // partition epoch that the change is based on
-	isr    []id.BrokerID
-	epochs []id.BrokerEpoch // broker epochs of isr; 0 is not checked
-	waited bool             // earlier leaders' leases have expired; clears the row's GraceNeeded
-	begun  bool             // the log comparison is over and the ISR has the inherited log; clears Unclean and Unsure
-	alone  bool             // clears the eligible leader replicas
+	base              id.PartitionEpoch // partition epoch that the change is based on
+	isr               []id.BrokerID
+	epochs            []id.BrokerEpoch // broker epochs of isr; 0 is not checked
+	leasesExpired     bool             // earlier leaders' leases have expired; clears the row's GraceNeeded
+	leaderEstablished bool             // the log comparison is over and the ISR has the inherited log
+	clearEligible     bool             // clears the eligible leader replicas
 }
 
 // lagClock is a replication.LagClock that is safe for concurrent use. It measures follower lag
@@ -34,8 +34,8 @@ type lagClock struct {
 	clock replication.LagClock
 }
 
-func newLagClock(boot, most time.Duration) lagClock {
-	return lagClock{clock: replication.NewLagClock(boot, most)}
+func newLagClock(boot, maxStep time.Duration) lagClock {
+	return lagClock{clock: replication.NewLagClock(boot, maxStep)}
 }
 
 func (c *lagClock) at(boot time.Duration) time.Duration {
@@ -61,10 +61,10 @@ func (r *Replica) noteFetchLocked(from lease.Member, offset id.Offset, stamp tim
 	leader := r.leaderLocked(now)
 	// Took is the log end at election. While this follower was below it, another that asked to
 	// leave may have been kept in the ISR for its copy of those records, and may now be removable.
-	lacked := f.End < leader.Took
+	lackedInherited := f.End < leader.Took
 	leader.Fetched(from, offset)
 	r.advanceLocked()
-	if len(r.s.isr) < len(r.s.replicas) || f.Leaving || lacked || r.row.Load().GraceNeeded { // otherwise Tick detects lagging followers
+	if len(r.s.isr) < len(r.s.replicas) || f.Leaving || lackedInherited || r.row.Load().GraceNeeded { // otherwise Tick detects lagging followers
 		r.considerISRLocked(now)
 	}
 }
@@ -80,20 +80,20 @@ func (r *Replica) considerISRLocked(now time.Duration) {
 		return
 	}
 	mayServe := func() bool {
-		_, no := r.leaseLocked(now)
-		return no == nil
+		_, err := r.leaseLocked(now)
+		return err == nil
 	}
 	leader := r.leaderLocked(now)
 	isr := leader.NextISR(r.s.hw, mayServe)
-	waited := row.GraceNeeded && mayServe()
-	alone := r.s.lead.compare == nil && leader.GoesAlone(isr, r.s.hw, r.s.lead.start)
-	begun := (row.Unclean || row.Unsure) && r.s.lead.compare == nil && r.env.View().Level() >= state.BegunLevel &&
+	leasesExpired := row.GraceNeeded && mayServe()
+	clearEligible := r.s.lead.compare == nil && leader.GoesAlone(isr, r.s.hw, r.s.lead.start)
+	leaderEstablished := (row.Unclean || row.Unsure) && r.s.lead.compare == nil && r.env.View().Level() >= state.BegunLevel &&
 		r.s.hw >= r.s.lead.epochStart // or a successor from the ISR could lack records and skip the comparison
-	if slices.Equal(isr, r.s.isr) && !waited && !begun && !alone {
+	if slices.Equal(isr, r.s.isr) && !leasesExpired && !leaderEstablished && !clearEligible {
 		return
 	}
-	r.s.lead.pending = &isrChange{base: r.s.rowEpoch, isr: isr, epochs: leader.Epochs(isr), waited: waited, begun: begun,
-		alone: alone || len(isr) >= leader.MinISR}
+	r.s.lead.pending = &isrChange{base: r.s.rowEpoch, isr: isr, epochs: leader.Epochs(isr), leasesExpired: leasesExpired, leaderEstablished: leaderEstablished,
+		clearEligible: clearEligible || len(isr) >= leader.MinISR}
 	r.touchLocked()
 	r.propose(r.s.epoch, r.s.lead.pending)
 }
@@ -117,16 +117,16 @@ func (r *Replica) proposeOnce(ctx context.Context, epoch id.LeaderEpoch, c *isrC
 	r.proposals <- struct{}{}
 	defer func() { <-r.proposals }()
 	r.mu.Lock()
-	moot := r.s.lead.pending != c
+	superseded := r.s.lead.pending != c
 	was := r.s.isr
 	r.mu.Unlock()
-	if moot {
+	if superseded {
 		return false
 	}
 	self, selfEpoch := r.env.Self()
 	cmd := &statepb.AlterPartition{
 		TopicId: r.TopicID[:], Partition: r.ID.Partition, Broker: int32(self), BrokerEpoch: uint64(selfEpoch),
-		LeaderEpoch: int32(epoch), PartitionEpoch: int32(c.base), Waited: c.waited, Begun: c.begun, Alone: c.alone,
+		LeaderEpoch: int32(epoch), PartitionEpoch: int32(c.base), Waited: c.leasesExpired, Begun: c.leaderEstablished, Alone: c.clearEligible,
 	}
 	for i, b := range c.isr {
 		cmd.Isr = append(cmd.Isr, int32(b))

@@ -15,13 +15,13 @@ func TestLagClock(t *testing.T) {
 	}
 	c.check(101 * s)
 	if got := c.at(131 * s); got != 103*s {
-		t.Error("before the check that ends a freeze", got)
+		t.Error("after a pause, before the next check: want 103s, got", got)
 	}
 	c.check(131 * s)
 	if got := c.at(132 * s); got != 104*s {
-		t.Error("after it", got)
+		t.Error("1s after that check: want 104s, got", got)
 	}
 	if got := c.at(131*s - 1); got != 103*s-1 {
-		t.Error("read before the check", got)
+		t.Error("1ns before that check: want just under 103s, got", got)
 	}
 }

@@ -118,13 +118,13 @@ func (r *Replica) ReadForFollower(f *FollowerFetch, pos *replication.Position, o
 	if outside {
 		return false, fmt.Errorf("%w: %s has offsets %d to %d, requested %d", errcode.ErrOffsetOutOfRange, r, l.LogStart(), l.LogEnd(), pos.Offset)
 	}
-	slowed := r.conf.Load().ThrottledOut.has(r.ID.Partition) && !r.row.Load().HasCommitted(follower)
-	if slowed {
+	throttled := r.conf.Load().ThrottledOut.has(r.ID.Partition) && !r.row.Load().HasCommitted(follower)
+	if throttled {
 		*delay = r.copyOut.Delay(r.env.Clock.Boot())
 	}
-	if next := max(pos.Offset, pos.Received); next < l.LogEnd() && pos.MaxBytes > 0 && (left > 0 || first) && !(slowed && *delay > 0) {
+	if next := max(pos.Offset, pos.Received); next < l.LogEnd() && pos.MaxBytes > 0 && (left > 0 || first) && !(throttled && *delay > 0) {
 		limit := min(left, int(pos.MaxBytes))
-		if slowed {
+		if throttled {
 			limit = r.copyOut.Limit(limit)
 		}
 		if out.Records, err = l.Read(log.Fetch{Offset: next, MaxBytes: limit, UpTo: log.All, MinOneBatch: first, Buffer: f.Arena.Buffer}); err != nil {
@@ -134,7 +134,7 @@ func (r *Replica) ReadForFollower(f *FollowerFetch, pos *replication.Position, o
 			out.Records = nil
 			return false, fmt.Errorf("%w: %s has a batch of %d bytes at offset %d", record.ErrTooLarge, r, size, pos.Offset)
 		}
-		if slowed {
+		if throttled {
 			r.copyOut.Record(len(out.Records))
 		}
 	}

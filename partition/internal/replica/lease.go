@@ -21,7 +21,7 @@ func (r *Replica) visibleLocked(hw id.Offset) (wait time.Duration, err error) {
 	if hw < r.s.lead.epochStart {
 		return UntilWoken, fmt.Errorf("%w: the high watermark of %s is %d, and leader epoch %d starts at offset %d", errcode.ErrOffsetNotAvailable, r, hw, r.s.epoch, r.s.lead.epochStart)
 	}
-	if r.unagreedLocked() > 0 {
+	if r.pendingStartLocked() > 0 {
 		return UntilWoken, fmt.Errorf("%w: %s is waiting for all electable replicas to reach log start offset %d", errcode.ErrOffsetNotAvailable, r, r.s.lead.inheritedStart)
 	}
 	return 0, nil
@@ -29,7 +29,7 @@ func (r *Replica) visibleLocked(hw id.Offset) (wait time.Duration, err error) {
 
 // pendingStartLocked returns the inherited log start offset until all electable replicas have
 // reached it, and then 0.
-func (r *Replica) unagreedLocked() id.Offset {
+func (r *Replica) pendingStartLocked() id.Offset {
 	if r.s.startAgreed < r.s.lead.inheritedStart {
 		return r.s.lead.inheritedStart
 	}

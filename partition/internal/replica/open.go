@@ -24,7 +24,7 @@ func (s *Set) Open(tp id.TopicPartition, topic id.TopicID, row *state.Partition,
 	r := &Replica{shared: s.shared, ID: tp, TopicID: topic, Dir: dir, Path: filepath.Join(dir.Path, logdir.Name(tp)), Traffic: s.counts.of(topic)}
 	r.row.Store(row)
 	r.conf.Store(conf)
-	r.s = replicaState{epoch: -1, rowEpoch: -1, leader: id.NoBroker, overEpoch: -1, corruptFrom: -1, refused: -1, followed: lease.NewFollowing(s.began)}
+	r.s = replicaState{epoch: -1, rowEpoch: -1, leader: id.NoBroker, finishedEpoch: -1, corruptFrom: -1, refused: -1, followed: lease.NewFollowing(s.began)}
 	r.appendMu.Lock()
 	r.open(conf, rolledBack)
 	r.appendMu.Unlock()
@@ -39,11 +39,11 @@ func (s *Set) Open(tp id.TopicPartition, topic id.TopicID, row *state.Partition,
 // open opens the log; appendMu is held. On an error the replica has failed and is tried again.
 func (r *Replica) open(conf *TopicConfig, rolledBack bool) {
 	var found log.Recovery
-	had := r.dirs.Ends.Get(r.Key())
+	checkpointed := r.dirs.Ends.Get(r.Key())
 	c := conf.Log
-	c.EpochsBelow, c.StartsAt = r.row.Load().LeaderEpoch+1, had.Start
-	if !had.Lost {
-		c.DurableTo = had.End
+	c.EpochsBelow, c.StartsAt = r.row.Load().LeaderEpoch+1, checkpointed.Start
+	if !checkpointed.Lost {
+		c.DurableTo = checkpointed.End
 	}
 	var unsure, missing bool
 	l, err := r.Dir.OpenClean(r.Path, c)
@@ -59,8 +59,8 @@ func (r *Replica) open(conf *TopicConfig, rolledBack bool) {
 	var lost id.Offset
 	if err == nil {
 		lost = found.LostBelow
-		if had.End > l.LogEnd() {
-			lost = max(lost, had.End)
+		if checkpointed.End > l.LogEnd() {
+			lost = max(lost, checkpointed.End)
 		}
 		if unsure || missing || rolledBack {
 			lost = lostAll
@@ -80,7 +80,7 @@ func (r *Replica) open(conf *TopicConfig, rolledBack bool) {
 		r.failLocked(err)
 		return
 	}
-	r.s.log, r.s.role, r.s.failure, r.s.corruptFrom, r.s.soundFrom = l, Idle, nil, -1, 0
+	r.s.log, r.s.role, r.s.failure, r.s.corruptFrom, r.s.intactFrom = l, Idle, nil, -1, 0
 	r.s.generation++
 	r.s.hw = max(min(r.s.hw, l.LogEnd()), l.LogStart())
 	for _, d := range found.Damaged {
@@ -180,8 +180,8 @@ func (r *Replica) Inherit(moved *Replica, row *state.Partition) {
 	self, _ := r.env.Self()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.s.followed, r.s.overEpoch = moved.s.followed, moved.s.overEpoch
-	if r.s.role == Idle && row.Leader == self && row.LeaderEpoch == r.s.overEpoch {
+	r.s.followed, r.s.finishedEpoch = moved.s.followed, moved.s.finishedEpoch
+	if r.s.role == Idle && row.Leader == self && row.LeaderEpoch == r.s.finishedEpoch {
 		r.s.refused = row.LeaderEpoch
 		r.resign(row.LeaderEpoch, self)
 	}
@@ -224,12 +224,12 @@ func (s *Set) StopServing() {
 
 // CloseLogs closes all logs and records the clean shutdown. It reports whether all were synced.
 func (s *Set) CloseLogs() (synced bool) {
-	var lacking atomic.Bool
+	var unsynced atomic.Bool
 	SyncAll(slices.DeleteFunc(s.All(), func(r *Replica) bool { return r.s.log == nil || r.s.log.SyncedEnd() == r.s.log.LogEnd() }))
 	closing := map[*logdir.Dir]*log.Closing{}
 	for _, d := range s.dirs.All {
 		if d.Offline() != nil {
-			lacking.Store(true)
+			unsynced.Store(true)
 		} else if c := d.BeginShutdown(); c != nil {
 			closing[d] = c
 		}
@@ -238,16 +238,16 @@ func (s *Set) CloseLogs() (synced bool) {
 		r.appendMu.Lock()
 		defer r.appendMu.Unlock()
 		if r.s.log == nil {
-			lacking.Store(true) // its contents are unknown
+			unsynced.Store(true) // its contents are unknown
 			return
 		}
-		shut := r.s.log.Close
+		closeLog := r.s.log.Close
 		if c := closing[r.Dir]; c != nil && r.s.corruptFrom < 0 {
-			shut = func() error { return c.Close(r.s.log) }
+			closeLog = func() error { return c.Close(r.s.log) }
 		}
-		if err := errors.Join(shut(), r.s.log.Failed()); err != nil {
+		if err := errors.Join(closeLog(), r.s.log.Failed()); err != nil {
 			r.Logger().Error("log not closed cleanly", slog.Any("error", err))
-			lacking.Store(true)
+			unsynced.Store(true)
 		}
 	})
 	for d, c := range closing {
@@ -255,5 +255,5 @@ func (s *Set) CloseLogs() (synced bool) {
 			s.env.Log.Warn("failed to record a clean shutdown; the logs will be scanned at the next start", slog.String("directory", d.Path), slog.Any("error", err))
 		}
 	}
-	return !lacking.Load()
+	return !unsynced.Load()
 }

@@ -176,7 +176,7 @@ func (r *Replica) truncateCorruption(due repair) {
 	}
 	end := due.log.LogEnd()
 	r.mu.Lock()
-	r.s.corruptFrom, r.s.soundFrom = -1, 0
+	r.s.corruptFrom, r.s.intactFrom = -1, 0
 	r.s.complete, r.s.lostBelow = false, max(r.s.lostBelow, lost)
 	r.s.hw = min(r.s.hw, end)
 	r.mu.Unlock()

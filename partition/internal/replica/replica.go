@@ -109,21 +109,21 @@ type replicaState struct {
 	hwWatch       watchers        // consumers: the high watermark, lease or role changed
 	subscriptions []*Subscription // followers: the log end or the role changed
 	// startWatch: the log start of a follower has risen, or the role changed.
-	startWatch  watchers
-	failure     error
-	writeErr    error          // last write error other than a full disk; cleared by a success
-	overEpoch   id.LeaderEpoch // may not lead at or below this epoch: followers may have more of it
-	corruptFrom id.Offset      // first corrupt offset, or -1
-	soundFrom   id.Offset      // readable offset after the last corruption found as leader, or 0
-	retryAt     time.Duration  // Boot time to reopen a failed log, or to log a write error again
-	complete    bool           // the log has every committed record, as far as this run can know (compare.go)
-	compared    bool           // the current leader has verified the last batch (log.Tail)
-	matchedIn   id.LeaderEpoch // the latest epoch in which the log was known to be a prefix of the leader's
-	caughtUp    bool           // this follower has reached the current leader's high watermark
-	lostBelow   id.Offset      // records up to here were durable and are gone; 0: none known
-	cutting     bool           // see suspendCheckpoint
-	rebuild     *rebuild       // requested, but not yet processed (rebuild.go)
-	refused     id.LeaderEpoch // the last leadership refused, so that it is logged once
+	startWatch          watchers
+	failure             error
+	writeErr            error          // last write error other than a full disk; cleared by a success
+	finishedEpoch       id.LeaderEpoch // may not lead at or below this epoch: followers may have more of it
+	corruptFrom         id.Offset      // first corrupt offset, or -1
+	intactFrom          id.Offset      // readable offset after the last corruption found as leader, or 0
+	retryAt             time.Duration  // Boot time to reopen a failed log, or to log a write error again
+	complete            bool           // the log has every committed record, as far as this run can know (compare.go)
+	tailVerified        bool           // the current leader has verified the last batch (log.Tail)
+	matchedIn           id.LeaderEpoch // the latest epoch in which the log was known to be a prefix of the leader's
+	caughtUp            bool           // this follower has reached the current leader's high watermark
+	lostBelow           id.Offset      // records up to here were durable and are gone; 0: none known
+	checkpointSuspended bool           // see suspendCheckpoint
+	rebuild             *rebuild       // requested, but not yet processed (rebuild.go)
+	refused             id.LeaderEpoch // the last leadership refused, so that it is logged once
 
 	lead leadState // meaningful while leading
 }
@@ -163,7 +163,7 @@ func (r *Replica) leaderLocked(now time.Duration) replication.Leader {
 	l := replication.Leader{
 		Self: lease.Member{Broker: self, Epoch: epoch}, Replicas: r.s.replicas, ISR: r.s.isr, Eligible: r.s.eligible, Followers: r.s.lead.followers,
 		Start: r.s.log.LogStart(), DeletesFrom: r.s.log.DeletesFrom(), End: r.s.log.LogEnd(), Synced: r.syncedEnd(r.s.log), Took: r.s.lead.epochStart,
-		Named: r.s.lead.start, Unagreed: r.unagreedLocked(),
+		Named: r.s.lead.start, Unagreed: r.pendingStartLocked(),
 		MinISR: r.minISRLocked(), Lag: r.lag.at(now), LagMax: r.LagLimit(), View: r.env.View(),
 		AcksOneEnd: r.s.lead.acksOneEnd, Stopping: r.leaving.Load(), ReadBelowMinISR: r.env.ReadBelowMinISR,
 	}
@@ -277,7 +277,7 @@ func (r *Replica) minISRLocked() int { return r.row.Load().MinISR(r.conf.Load().
 // be led again.
 func (r *Replica) leaveRoleLocked(why error) {
 	if r.s.role == Leading {
-		r.s.overEpoch = max(r.s.overEpoch, r.s.epoch)
+		r.s.finishedEpoch = max(r.s.finishedEpoch, r.s.epoch)
 	}
 	for _, a := range r.s.lead.acks {
 		a.settle(why)

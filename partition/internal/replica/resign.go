@@ -136,7 +136,7 @@ func (r *Replica) successor(ctx context.Context, row *state.Partition, self, hei
 func (r *Replica) stoppedAt(epoch id.LeaderEpoch) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.s.role != Leading && r.s.overEpoch >= epoch
+	return r.s.role != Leading && r.s.finishedEpoch >= epoch
 }
 
 // cancelResignation resumes serving if the corruption disappeared before a successor took over. If

@@ -79,8 +79,8 @@ func (r *Replica) setLogStart(l *log.Log, to id.Offset, why string) error {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if max(r.s.corruptFrom+1, r.s.soundFrom) <= min(l.LogStart(), l.FirstBase()) { // the corrupt segments were deleted
-		r.s.corruptFrom, r.s.soundFrom = -1, 0
+	if max(r.s.corruptFrom+1, r.s.intactFrom) <= min(l.LogStart(), l.FirstBase()) { // the corrupt segments were deleted
+		r.s.corruptFrom, r.s.intactFrom = -1, 0
 	}
 	return err
 }

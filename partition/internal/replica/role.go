@@ -76,7 +76,7 @@ func (r *Replica) mayLead(v *state.View, row *state.Partition, self id.BrokerID,
 	switch {
 	case r.s.role == Failed:
 		why = "disk failure"
-	case row.LeaderEpoch <= r.s.overEpoch:
+	case row.LeaderEpoch <= r.s.finishedEpoch:
 		why = "this process was already leader in this epoch"
 	case r.s.log.LatestEpoch() >= row.LeaderEpoch:
 		why = fmt.Sprintf("the log already contains epoch %d", r.s.log.LatestEpoch())
@@ -84,7 +84,7 @@ func (r *Replica) mayLead(v *state.View, row *state.Partition, self id.BrokerID,
 		return true
 	}
 	if r.s.refused != row.LeaderEpoch {
-		r.s.refused, r.s.overEpoch = row.LeaderEpoch, max(r.s.overEpoch, row.LeaderEpoch)
+		r.s.refused, r.s.finishedEpoch = row.LeaderEpoch, max(r.s.finishedEpoch, row.LeaderEpoch)
 		r.Logger().Error("cannot become leader", slog.Int("epoch", int(row.LeaderEpoch)), slog.String("reason", why))
 		r.resign(row.LeaderEpoch, id.NoBroker)
 	}
@@ -173,7 +173,7 @@ func (r *Replica) becomeFollower(row *state.Partition) {
 	r.unfollow()
 	r.mu.Lock()
 	r.leaveRoleLocked(fmt.Errorf("%w: %s is led by broker %d", errcode.ErrNotLeader, r, row.Leader))
-	r.s.role, r.s.epoch, r.s.rowEpoch, r.s.compared = Following, row.LeaderEpoch, row.Epoch, false
+	r.s.role, r.s.epoch, r.s.rowEpoch, r.s.tailVerified = Following, row.LeaderEpoch, row.Epoch, false
 	r.s.leader, r.s.isr, r.s.eligible, r.s.replicas = row.Leader, row.ISR, row.Eligible, row.Replicas
 	r.mu.Unlock()
 	r.beginRepair()

@@ -108,7 +108,7 @@ func (r *Replica) ReadFinal(pos replication.Position, maxBytes int) []byte {
 	if leads {
 		r.s.lead.superseded = true
 	}
-	l, usable := r.s.log, (leads || r.s.role == Following && r.s.overEpoch == pos.Epoch) && r.s.complete && pos.Offset >= r.s.hw
+	l, usable := r.s.log, (leads || r.s.role == Following && r.s.finishedEpoch == pos.Epoch) && r.s.complete && pos.Offset >= r.s.hw
 	r.mu.Unlock()
 	if !usable || pos.Offset >= l.LogEnd() {
 		return nil
