@@ -63,10 +63,12 @@ func (m *machine) lose()        { m.kill() }
 // kind is a type of fault. inject returns a function that ends the fault, or nil if it did not
 // apply.
 type kind struct {
-	between, delays bool
+	between, delays bool // whether it uses fault.other and fault.late
 	inject          func(w *world, a actor, f *fault) (over func())
 }
 
+// kinds maps names to fault types. "cut off" drops all of a machine's traffic, "deafen" its inbound
+// and "mute" its outbound traffic. "part" partitions two machines from each other.
 var kinds = map[string]kind{
 	"kill": {inject: func(w *world, a actor, _ *fault) func() { return w.lose(func(o actor) bool { return o == a }) }},
 	"kill all nodes but": {inject: func(w *world, a actor, _ *fault) func() {
@@ -137,6 +139,7 @@ func ofNodes(strike func(*node, *fault) func()) func(*world, actor, *fault) func
 	}
 }
 
+// slows returns a fault type that increases one of a node's injected delays.
 func slows(what func(*node) *time.Duration) kind {
 	return kind{delays: true, inject: ofNodes(func(n *node, f *fault) func() {
 		*what(n) += f.late
@@ -190,7 +193,7 @@ func wipe(n *node, _ *fault) (over func()) {
 	return n.boot
 }
 
-// refilled says that a node with a new disk is in sync wherever it has a replica.
+// refilled reports whether a wiped node is back in the ISR of all its partitions.
 func (n *node) refilled() bool {
 	b, r := id.BrokerID(n.number), &n.w.rules
 	return n.knownTo(r.newest) && !slices.ContainsFunc(r.rows[:], func(p *state.Partition) bool { return slices.Contains(p.Replicas, b) && !slices.Contains(p.ISR, b) })

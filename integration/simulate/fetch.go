@@ -85,7 +85,8 @@ func (r *replica) fetch(role int) {
 	})
 }
 
-// applyFetch carries out the broker's own decision. false: back off.
+// applyFetch handles a fetch response as package replication decides. It returns false if the
+// follower should back off.
 func (r *replica) applyFetch(pos replication.Position, res *replication.Response) bool {
 	d := replication.DecideFetch(replication.FollowerLog{Start: r.log.LogStart(), End: r.log.LogEnd(), FetchOffset: pos.Offset,
 		EpochEnd: replication.EpochEnd(r.log.EndOffsetForEpoch(res.Diverging.Epoch)), ReplacedBy: r.log.ReplacedBy(), Electable: r.row.HasCommitted(r.n.self.Broker)}, res)

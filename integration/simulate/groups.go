@@ -14,7 +14,7 @@ type groupRequest struct {
 	begun  time.Duration
 	answer func(*reply)
 	over   bool
-	tries  int    // only the last one counts
+	tries  int    // number of the current attempt; earlier ones are ignored
 	cancel func() // cancels the latest attempt
 }
 

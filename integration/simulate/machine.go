@@ -7,7 +7,7 @@ import "time"
 type machine struct {
 	w      *world
 	name   string
-	number int           // on the network
+	number int           // network address
 	ahead  time.Duration // clock offset
 	rate   float64       // clocks may differ by a percent
 
@@ -77,8 +77,9 @@ func (m *machine) resume() {
 // link is one direction of the network path between two machines.
 type link struct{ from, to int }
 
+// quality holds the faults that currently affect a link.
 type quality struct {
-	cuts   int // faults that cut it
+	cuts   int // active faults that drop its traffic
 	late   time.Duration
 	strays time.Duration // extra delay of some messages, as on an abandoned connection
 }
@@ -101,7 +102,7 @@ func (m *machine) sendOr(to *machine, do, lost func()) {
 			lost()
 		case way.cuts == 0:
 			to.run(do)
-		case m.w.random.IntN(2) == 0: // TCP sends it again
+		case m.w.random.IntN(2) == 0: // TCP retransmits
 			m.w.after(m.w.between(10*time.Millisecond, 200*time.Millisecond), arrive)
 		default:
 			lost()

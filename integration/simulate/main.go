@@ -15,6 +15,11 @@
 //
 // rules.go checks client guarantees, defences.go internal invariants, and committed.go
 // transactions. A record is promised once it is acknowledged or visible to consumers.
+//
+// A report is a broker's heartbeat to the Raft leader, and a row is an entry of the metadata. A
+// fetch gate briefly delays responses to a connection that seems to belong to an outgoing partition
+// owner (groupcoord/fetchgate). A bystander is a reader outside the group that a gate can mistake
+// for a member. Comments that start with "plant:" define deliberate bugs for integration/plants.
 package main
 
 import (

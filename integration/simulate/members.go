@@ -18,7 +18,7 @@ type member struct {
 	classic bool
 
 	id    string
-	epoch int32 // or generation; 0: it has to join
+	epoch int32 // member epoch or classic generation; 0 until it joins
 	at    *node // broker that it sends group requests to
 	asked int   // number of the outstanding request
 

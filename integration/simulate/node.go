@@ -27,7 +27,7 @@ type node struct {
 	waits bool                                        // a delayed apply is scheduled
 	raft
 	broker
-	term *term // nil: it does not run the controller and the coordinator
+	term *term // nil unless the node runs the controller and the coordinator
 }
 
 // snapshot is the state as it was after an entry.
@@ -70,7 +70,7 @@ func (n *node) newDisk() {
 	n.directory = fmt.Sprintf("%s/%d", n.name, n.process)
 }
 
-// knownTo says that the metadata knows which disk the node has.
+// knownTo reports whether the metadata has the node's current directory ID.
 func (n *node) knownTo(v *state.View) bool {
 	row, ok := v.Broker(id.BrokerID(n.number))
 	return ok && string(row.Directory) == n.directory

@@ -19,7 +19,7 @@ type oldConsumer struct {
 	id       string
 	life     int     // session counter; invalidates callbacks of earlier sessions
 	owned    []int32 // partitions that it reads now
-	want     []int32 // those that it has yet to claim
+	want     []int32 // partitions that it has yet to claim
 	busy     bool    // a rebalance attempt is in progress
 	again    bool    // a watch fired during the attempt
 	attempts int     // consecutive failed attempts
@@ -167,7 +167,7 @@ func (o *oldConsumer) register() {
 	})
 }
 
-// mkdirs makes the directories that are not there yet.
+// mkdirs creates the missing parent znodes.
 func (o *oldConsumer) mkdirs(dirs []string, done func()) {
 	if len(dirs) == 0 {
 		done()
@@ -301,7 +301,7 @@ func (o *oldConsumer) awaitOffset(p int32, done func()) {
 	})
 }
 
-// failed ends an attempt. After four it gives up, until an event comes.
+// failed ends an attempt. After four, the consumer gives up until a watch fires.
 func (o *oldConsumer) failed() {
 	o.want = nil
 	o.release(func() {

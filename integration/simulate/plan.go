@@ -11,7 +11,7 @@ import (
 // timed faults would rarely hit them.
 type trigger string
 
-// Each concerns two nodes.
+// Each trigger involves two nodes, which a fault can target.
 const (
 	voted    trigger = "a candidate gets the vote of another node"
 	replaced trigger = "a replica is elected in the place of another"

@@ -34,18 +34,18 @@ type entry struct {
 	data []byte // a statepb.Entry; nil for a new leader's no-op
 }
 
-// nobody is the number of no node.
+// nobody is the node number for an unknown leader or an absent vote.
 const nobody = -1
 
 // raft is Raft's volatile state.
 type raft struct {
-	leader    int // as far as it knows
+	leader    int // last known leader
 	heard     time.Duration
 	timeout   time.Duration
 	committed int
 	applied   int
 	proofs    lease.Proofs
-	leading   *leaderState // nil: it does not lead
+	leading   *leaderState // nil unless the node is the leader
 }
 
 // leaderState is the leader's volatile state for one term.
@@ -53,8 +53,8 @@ type leaderState struct {
 	first      int             // index of the entry that the term begins with
 	matchIndex []int           // by node
 	contact    []time.Duration // time of each node's last response
-	waiting    []offer         // for the next entry
-	written    []offer         // in the one that is not applied yet
+	waiting    []offer         // queued for the next entry
+	written    []offer         // in the entry that is in flight
 	stamped    time.Duration   // local time up to which the cluster clock has been advanced
 }
 
@@ -253,7 +253,7 @@ func (n *node) write(r *leaderState) {
 // epochMs is the wall time at which a history starts, in Unix milliseconds.
 const epochMs = 1_700_000_000_000
 
-// replicate sends every other node what it is not known to have.
+// replicate sends each follower the entries after its match index.
 func (n *node) replicate(r *leaderState) {
 	for _, f := range n.w.cluster {
 		if f == n {
@@ -323,7 +323,7 @@ func (n *node) commit(r *leaderState) {
 	}
 }
 
-// catchUp applies what is committed, late on a node that is slow.
+// catchUp applies the committed entries, after any injected delay.
 func (n *node) catchUp() {
 	if n.slow.log > 0 && n.leading == nil {
 		if !n.waits {

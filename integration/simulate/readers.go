@@ -12,7 +12,8 @@ const (
 	// clientHost is the address of every client, so that brokers cannot use it to tell them apart.
 	clientHost = "10.0.0.1"
 	fetchEvery = 100 * time.Millisecond
-	// maxWithheld is the promised bound. It is deliberately independent of fetchgate.MaxDelay.
+	// maxWithheld is the longest that a fetch gate may delay a reader. It is
+	// deliberately independent of fetchgate.MaxDelay.
 	maxWithheld = 2 * time.Second
 )
 

@@ -26,7 +26,7 @@ type rules struct {
 	epochs map[id.BrokerEpoch]string // registration nonce by broker epoch
 
 	stable       [partitions]stable
-	transactions map[uint64]*transaction // by their numbers, and by their records
+	transactions map[uint64]*transaction // by transaction number and by record value
 	offsets      map[string]decided      // by transactional id
 }
 

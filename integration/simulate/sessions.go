@@ -19,7 +19,7 @@ type zkClient struct {
 	session  id.SessionID  // 0: none
 	attached uint64        // epoch of its connection
 	at       *node         // nil: not connected
-	tries    int           // to connect
+	tries    int           // connection attempts
 	heard    time.Duration // send time of the last request that got a response
 }
 
@@ -124,7 +124,7 @@ func (c *client) create() {
 	})
 }
 
-// attach makes a session, or moves one to this broker.
+// attach creates a session, or moves one to this broker.
 func (n *node) attach(session id.SessionID, timeout time.Duration, done func(*statepb.Result)) {
 	c := &statepb.Command{Body: &statepb.Command_CreateSession{CreateSession: &statepb.CreateSession{TimeoutMs: int32(timeout.Milliseconds()), Password: password, Broker: int32(n.number), Host: clientHost}}}
 	if session != 0 {
@@ -139,7 +139,7 @@ func (n *node) attach(session id.SessionID, timeout time.Duration, done func(*st
 			if session == 0 {
 				session = id.SessionID(res.Value)
 			}
-			if row, ok := n.view.Session(session); ok && row.AttachEpoch == res.Epoch { // else it has moved on already
+			if row, ok := n.view.Session(session); ok && row.AttachEpoch == res.Epoch { // otherwise the session has ended or moved again
 				n.sessions[session] = &attachment{session: session, epoch: res.Epoch, since: asked, heard: n.clock(), timeout: timeout, lease: lease.NewSession(timeout, asked)}
 				n.fireMemberWatches()
 			}

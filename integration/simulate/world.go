@@ -19,7 +19,7 @@ type world struct {
 	events uint64 // number scheduled so far
 	random *rand.Rand
 
-	actors       []actor // by their machines' numbers: the following, in this order
+	actors       []actor // all nodes and clients, by machine number
 	cluster      []*node
 	clients      []*client
 	members      []*member

@@ -32,7 +32,8 @@ type transaction struct {
 	seen            fate
 }
 
-type fate string // "": no reader has come there yet
+// fate is a transaction's outcome as consumers see it, or "" before it is stable.
+type fate string
 
 const (
 	readable fate = "can be read"
@@ -62,7 +63,7 @@ func (t *writer) adoptEpoch(res *statepb.Result) {
 	}
 }
 
-// transact does a whole transaction: records for some partitions, an offset, and the end.
+// transact runs one transaction: it writes records and an offset, then commits or aborts.
 func (t *writer) transact() {
 	t.w.produced++
 	x := &transaction{number: t.w.produced, by: t.transactional}

@@ -1,5 +1,8 @@
 // Package clientauth turns the security settings of a Kafka client into a TLS configuration and a
 // SASL mechanism.
+//
+// Load returns them as an Auth. A Bundle carries the settings, with the contents of the files that
+// they name, to another machine. Opening a Bundle never reads a local file.
 package clientauth
 
 import (

@@ -1,5 +1,5 @@
 // Package display summarizes cluster status (Partitions, Quorum, group types) for the CLI and the web
-// console, so that both use the same counts and wording. It is pure.
+// console, so that both use the same counts and wording. It does no I/O and keeps no state.
 package display
 
 import (

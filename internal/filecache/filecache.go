@@ -1,5 +1,8 @@
 // Package filecache caches a value that is loaded from files, and reloads it when they change. A
 // failed reload keeps the previous value and is retried.
+//
+// Files holds one such value and is safe for concurrent use. It checks for changes on access, at
+// most once per CheckInterval. Failures lists the failed reloads of the process.
 package filecache
 
 import (

@@ -1,5 +1,7 @@
 // Package javaconf parses the configuration formats of Java programs: properties files, JAAS files
 // and JVM options.
+//
+// Providers resolves ${provider:path:key} references in values (KIP-421).
 package javaconf
 
 import (

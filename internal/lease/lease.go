@@ -10,6 +10,12 @@
 //
 // The types use no clocks, locks or goroutines; callers serialize access. A model test drives this
 // code through pauses, network partitions and restarts.
+//
+// A vote in a heartbeat is the sender's confirmation that it is still in the Raft leader's term. A
+// hold suspends a broker's lease grants while a command that deposes it is in flight. A stamp is
+// the send time of a fetch response; the follower echoes it in its next fetch to extend the
+// partition leader's lease. Grace is a new partition leader's wait for its predecessor's lease to
+// expire. Comments that start with "plant:" define deliberate bugs for integration/plants.
 package lease
 
 import (

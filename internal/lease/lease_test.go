@@ -43,6 +43,7 @@ func TestConfirmReturnsTimeSinceOlderTerm(t *testing.T) {
 	}
 }
 
+// voted is the term that a heartbeat confirms, and leads is the term of the leader that receives it.
 func TestCarriedVoteIsAQuorum(t *testing.T) {
 	three := []int{1, 2, 3}
 	for name, c := range map[string]struct {

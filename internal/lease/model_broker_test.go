@@ -8,7 +8,8 @@ import (
 )
 
 // brokerProcess is a node's volatile broker and controller state in the lease model (see
-// model_world_test.go). A report is a broker's heartbeat to the Raft leader.
+// model_world_test.go). A report is a broker's heartbeat to the Raft leader. Branches on w.plant
+// are deliberate bugs that the model must detect.
 type brokerProcess struct {
 	lease    Lease
 	lastSent time.Duration // when the last heartbeat was sent
@@ -33,9 +34,9 @@ type replica struct {
 	past    Following
 	epoch   int // leader epoch
 	leading *Leading
-	adding  map[int]bool
+	adding  map[int]bool          // followers proposed for the ISR
 	seen    map[int]time.Duration // arrival of each follower's last fetch
-	fetchNo int
+	fetchNo int                   // identifies the current fetch loop
 	stamped bool
 	stamp   time.Duration
 }

@@ -33,7 +33,7 @@ type partRow struct {
 	replicas, isr                 []int
 	eligible                      []int // eligible leader replicas (KIP-966)
 	leader, epoch, partitionEpoch int
-	grace                         bool
+	grace                         bool // an earlier leader may still be serving
 }
 
 // machine is immutable; apply returns the next one.

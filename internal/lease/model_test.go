@@ -472,7 +472,7 @@ func TestModelCatchesPlantedFaults(t *testing.T) {
 	}
 	for name, c := range map[string]struct {
 		plant  plants
-		script int
+		script int // index in scripts, or -1 for random faults
 	}{
 		"lease counted from receipt":           {plants{leaseFromReceipt: true}, 0},
 		"grant without a quorum check":         {plants{grantWithoutProof: true}, 1},

@@ -4,6 +4,8 @@
 //
 // Load parses the source into a Tree, which the checks only read. `go test ./internal/lint` applies
 // them to this repository.
+//
+// A pure package is deterministic: it uses no I/O, clock, randomness, goroutines or channels.
 package lint
 
 import (

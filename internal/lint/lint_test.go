@@ -38,7 +38,7 @@ func TestCitations(t *testing.T) {
 	expectNoFaults(t, faults)
 }
 
-// planted returns a tree of the given files (path, source, ...).
+// planted returns an in-memory tree of the given files (path, source, ...).
 func planted(t *testing.T, files ...string) *Tree {
 	t.Helper()
 	root := fstest.MapFS{}

@@ -1,5 +1,8 @@
 // Package memory divides a node's memory limit into pools and accounts for their use. The component
 // that owns a pool decides what happens when it is full: wait, return less, evict or disconnect.
+//
+// Limit sizes each Pool. Semaphore accounts for a pool whose users can wait, and Quota for one
+// whose users cannot; both are safe for concurrent use. Buffers and Arena recycle byte slices.
 package memory
 
 import (

@@ -1,5 +1,8 @@
 // Package recovery defines the admin API for undeleting topics and for resuming retention after a
 // metadata recovery.
+//
+// A node implements Service; the other types are its requests and responses. The delete delay is
+// the time for which a deleted topic's data is kept, so that it can be restored.
 package recovery
 
 import (

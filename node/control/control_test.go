@@ -40,7 +40,7 @@ type fixture struct {
 	failProposals  bool // proposals fail with an unknown outcome
 	voters         []id.DirectoryID
 	inboundBlocked bool // only broker 1's heartbeats arrive, although probes reach all brokers
-	deafCalls      int  // calls of ControllerConfig.Deaf
+	deafCalls      int  // times that the controller found itself unreachable
 	cancel         context.CancelFunc
 	wg             sync.WaitGroup
 }

@@ -6,6 +6,11 @@
 //
 // Controller.Run starts no goroutines, Quorum.Run one per surveyed member, and Deaths.Run one per
 // probed broker. Each waits for its goroutines before returning.
+//
+// A report is a broker's heartbeat, and a goodbye its notice of a graceful shutdown. In a survey,
+// the leader asks each member which others it can reach and whether it serves (has its client ports
+// open). A dismissed broker was unregistered and then removed from the Raft configuration. A node's
+// directory ID is its Raft server ID.
 package control
 
 import (

@@ -9,7 +9,8 @@ import (
 )
 
 func TestAwaitsPromotion(t *testing.T) {
-	// V is a voter, n a live non-voter and x a non-voter that has not registered. The last one asks.
+	// V is a voter, n a live non-voter and x a non-voter that has not registered. AwaitsPromotion is
+	// called for the last one.
 	for roles, want := range map[string]bool{
 		"V": false, "Vn": false, "Vxn": false, "Vnn": true, "VVn": true, "VVnn": true, "VnV": false, "VVV": false, "VVVn": false, "VVVnn": false,
 	} {

@@ -3,6 +3,9 @@
 //
 // Load reads the keys before the cluster port exists. Afterwards the port holds the current keys,
 // and Manager saves new ones before it installs them. RPC handlers run concurrently with Maintain.
+//
+// A certificate records the metadata index at which it was issued. Its standing is whether its
+// holder is a member, unregistered, removed, or unknown to this node's metadata.
 package certs
 
 import (

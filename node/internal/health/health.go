@@ -3,6 +3,9 @@
 //
 // Monitor's Watch methods and ReportReadiness each run in one goroutine. Its queries may be called
 // concurrently, even before Raft starts, and must not block on a hung disk (see diskQuery).
+//
+// A gate is a rule that delays or rejects a request of a ZooKeeper-based consumer to make its
+// group's rebalance safe (docs/design/zookeeper-groups.md).
 package health
 
 import (

@@ -1,5 +1,6 @@
-// Package loglevel changes the log level of a running node, as a whole or per component. It uses Log4j's level names, as Kafka's
-// broker loggers do (KIP-412).
+// Package loglevel changes the log level of a running node, globally or per component. It uses
+// Log4j's level names, as Kafka's broker loggers do (KIP-412). Registry holds the levels and is
+// safe for concurrent use.
 package loglevel
 
 import (

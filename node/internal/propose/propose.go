@@ -1,4 +1,7 @@
 // Package propose submits the metadata commands of the Kafka, ZooKeeper and admin ports to Raft.
+//
+// Proposer adds this broker's defaults to each command. After creating a topic it waits until all
+// live brokers know the topic. It is safe for concurrent use.
 package propose
 
 import (
