@@ -29,19 +29,19 @@ func TestTransactionalRecordsAreVerified(t *testing.T) {
 		final, received func(records) records
 		rules           string
 	}{
-		"nothing is wrong": {same, same, ""},
-		"one is lost, and another one doubled": {func(all records) records {
+		"valid history": {same, same, ""},
+		"one record lost, another duplicated": {func(all records) records {
 			all[2].Key, all[2].Value = all[1].Key, all[1].Value
 			return all
 		}, same, "duplicate, lost"},
-		"two have changed places": {func(all records) records {
+		"two records reordered": {func(all records) records {
 			all[0].Offset, all[1].Offset = 1, 0
 			return all
 		}, same, "lost, order of writes"},
-		"one has another value":      {func(all records) records { all[4].Value = nil; return all }, same, "lost"},
-		"a group has missed one":     {same, func(all records) records { return slices.Delete(all, 4, 5) }, "not received"},
-		"a group has seen the third": {same, func(all records) records { return append(all, sent()[6:]...) }, "gone"},
-		"a group has seen an open one": {same, func(all records) records {
+		"a record has a wrong value":           {func(all records) records { all[4].Value = nil; return all }, same, "lost"},
+		"a group missed a record":              {same, func(all records) records { return slices.Delete(all, 4, 5) }, "not received"},
+		"a group read the aborted transaction": {same, func(all records) records { return append(all, sent()[6:]...) }, "gone"},
+		"a group read an open transaction": {same, func(all records) records {
 			return append(all, &kgo.Record{Topic: "t", Offset: 3, Headers: transactionRecord("open", 1, 9).Headers})
 		}, "aborted, gone"},
 	} {

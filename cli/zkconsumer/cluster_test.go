@@ -341,7 +341,7 @@ func sessionExpiry(t *testing.T, p *testCluster) {
 	p.produce(t, 10)
 	l.wait(t, 20*parts)
 	if after := l.count("a"); after != before {
-		t.Errorf("the member that was cut off read %d records after its partitions had gone to another", after-before)
+		t.Errorf("the disconnected member read %d records after its partitions were reassigned", after-before)
 	}
 	proxy.cut(false)
 	waitOwned(t, parts/2, a, b)

@@ -146,7 +146,7 @@ func (f *trackedGroup) checkCommits() {
 		}
 		for p, want := range acked {
 			if got, ok := offsets.Lookup(f.topic, p); !ok || got.At < want {
-				f.t.Fatalf("partition %d: offset %d was acknowledged, %d is there", p, want, got.At)
+				f.t.Fatalf("partition %d: offset %d was acknowledged, but OffsetFetch returns %d", p, want, got.At)
 			}
 		}
 		return nil

@@ -60,13 +60,13 @@ var lostSteps = []struct {
 	{"classic: JoinGroup, the first member waits for others", true, lostFirstJoin},
 	{"classic: JoinGroup, all but one wait", false, lostAllButOne},
 	{"classic: SyncGroup of the leader is under way", false, func(s *scenario) { lostSync(s, true) }},
-	{"classic: SyncGroup of the others wait for the leader's", false, func(s *scenario) { lostSync(s, false) }},
+	{"classic: followers wait for the leader's SyncGroup", false, func(s *scenario) { lostSync(s, false) }},
 	{"classic: Heartbeat", false, lostHeartbeat},
 	{"classic: OffsetCommit is under way", false, lostCommit},
 	{"classic: LeaveGroup is under way", false, lostLeave},
 	{"classic: static members are away, the leader among them", false, lostStatic},
 	{"cooperative: SyncGroup of the first phase is under way", false, lostAtGate("lead", "follow")},
-	{"cooperative: what was revoked is given up", false, lostAtGate("revoke", "heartbeat")},
+	{"cooperative: revoked partitions are released", false, lostAtGate("revoke", "heartbeat")},
 	{"cooperative: JoinGroup of the second phase, all but one wait", false, lostSecondJoin},
 	{"cooperative: SyncGroup of the second phase is under way", false, lostSecondSync},
 	{"consumer: the first heartbeat", false, func(s *scenario) { lostFirstBeat(s, s.consumer) }},
@@ -155,7 +155,7 @@ func verifyGenerationFencing(s *scenario, members ...*classic) {
 	id, old := m.identity()
 	const offset = 1000
 	if code := s.commit(id, old, 0, offset); code != 0 {
-		s.fatal("a commit of the present generation %d: %v", old, kerr.ErrorForCode(code))
+		s.fatal("commit in the current generation %d: %v", old, kerr.ErrorForCode(code))
 	}
 	m.resubscribe()
 	s.stable(len(members), func() error {
@@ -261,7 +261,7 @@ func lostHeartbeat(s *scenario) {
 	<-s.elected
 	s.stable(3, sameGeneration(a, b, c))
 	if _, now := a.identity(); now != before {
-		s.fatal("the fault alone led from generation %d to %d", before, now)
+		s.fatal("the fault caused a rebalance from generation %d to %d", before, now)
 	}
 	verifyGenerationFencing(s, a, b, c)
 }
@@ -274,16 +274,16 @@ func lostCommit(s *scenario) {
 	}
 	s.awaitFault()
 	if code := s.commit(id, generation, 1, 50); code != 0 {
-		s.fatal("a commit that was repeated: %v", kerr.ErrorForCode(code))
+		s.fatal("retried commit: %v", kerr.ErrorForCode(code))
 	}
 	<-s.elected
 	s.stable(3, sameGeneration(a, b, c))
 	if at := s.offset(1); at != 50 {
-		s.fatal("offset 50 was committed, %d is there", at)
+		s.fatal("committed offset is %d, want 50", at)
 	}
 	verifyGenerationFencing(s, a, b, c)
 	if at := s.offset(1); at != 50 {
-		s.fatal("offset 50 was committed, %d is there after a rebalance", at)
+		s.fatal("committed offset is %d after a rebalance, want 50", at)
 	}
 }
 
@@ -358,7 +358,7 @@ func (s *scenario) fenced(m *classic, memberID string, generation int32) {
 	for _, code := range []int16{p.ask(beat).(*kmsg.HeartbeatResponse).ErrorCode, p.ask(sync).(*kmsg.SyncGroupResponse).ErrorCode,
 		p.ask(join).(*kmsg.JoinGroupResponse).ErrorCode} {
 		if code != kerr.FencedInstanceID.Code {
-			s.fatal("%s, which was replaced, is answered %v", memberID, kerr.ErrorForCode(code))
+			s.fatal("replaced member %s got %v", memberID, kerr.ErrorForCode(code))
 		}
 	}
 }
@@ -415,7 +415,7 @@ func (s *scenario) verifyHandover(all []*classic) {
 		m.state.Unlock()
 	}
 	if !slices.Equal(revoked, all[2].parts()) || len(revoked) != 1 {
-		s.fatal("the members gave up %v, the one that came has %v", revoked, all[2].parts())
+		s.fatal("the members revoked %v, but the new member owns %v", revoked, all[2].parts())
 	}
 	verifyGenerationFencing(s, all...)
 }
@@ -486,7 +486,7 @@ func lostRevoked(s *scenario, member newMember, sent bool) {
 		b.close("beat")
 		s.awaitDoing(&b.breakpoints, "at beat")
 		a.open("revoke")
-		s.until("a has given up", func() error {
+		s.until("a has revoked partitions", func() error {
 			if own, epoch := a.assignment(); len(own) != scenarioPartitions/2 || epoch == old {
 				return fmt.Errorf("a has %v in epoch %d", own, epoch)
 			}
@@ -545,7 +545,7 @@ func lostAway(s *scenario, member newMember, sent bool) {
 	s.stable(2, sameEpoch(a, back))
 	now, at := back.assignment()
 	if _, of := a.assignment(); !slices.Equal(now, own) || !back.streams && (at != epoch || of != epoch) { // a restarted streams member has a new process ID
-		s.fatal("the member is back with %v in epoch %d, the other is in %d; it had %v in %d", now, at, of, own, epoch)
+		s.fatal("the member rejoined with %v in epoch %d (its peer is in epoch %d); before, it owned %v in epoch %d", now, at, of, own, epoch)
 	}
 	twice := member("b3")
 	twice.instance = b.instance
@@ -607,7 +607,7 @@ func lostRegister(s *scenario, nullFirst bool) {
 	s.awaitFault()
 	<-s.elected
 	if err := c.is(what); err != nil && !c.pastHoldLimit() {
-		s.fatal("its registration was not held: %v", err)
+		s.fatal("the registration was not held: %v", err)
 	}
 	a.open("claim")
 	b.open("claim")
@@ -648,7 +648,7 @@ func lostList(s *scenario) {
 	s.verifySessions(a, b)
 	s.note = fmt.Sprintf("(%d lists through it)", lists.Load())
 	reader.start() // the group can still rebalance
-	s.until("a third", settled(0, a, b, reader))
+	s.until("a third member has joined", settled(0, a, b, reader))
 }
 
 // twoOldConsumers has a own everything, with offset 40 committed, and b join; a does not release,
@@ -681,7 +681,7 @@ func lostRead(s *scenario) {
 	s.awaitFault()
 	<-s.elected
 	if err := b.is("read"); err != nil && !b.pastHoldLimit() {
-		s.fatal("its read of an offset was not held: %v", err)
+		s.fatal("the offset read was not held: %v", err)
 	}
 	a.open("release")
 	s.stable(2, settled(0, a, b))
@@ -690,7 +690,7 @@ func lostRead(s *scenario) {
 	defer b.state.Unlock()
 	for p, at := range b.offsets {
 		if at != 45 && !b.late {
-			s.fatal("b reads on at offset %d of partition %d, 45 was committed before it got it", at, p)
+			s.fatal("b resumes at offset %d of partition %d, but 45 was committed before the handover", at, p)
 		}
 	}
 }
@@ -713,7 +713,7 @@ func lostClaim(s *scenario) {
 	s.awaitFault()
 	<-s.elected
 	if err := b.is("claim"); err != nil {
-		s.fatal("its claim was not held: %v", err)
+		s.fatal("the claim was not held: %v", err)
 	}
 	a.open("release")
 	s.awaitDoing(&b.breakpoints, "claimed")
@@ -751,7 +751,7 @@ func lostWrite(s *scenario) {
 	s.stable(1, settled(0, a))
 	s.verifySessions(a)
 	if at := s.offset(0); at != 50 {
-		s.fatal("offset 50 was written, %d is there", at)
+		s.fatal("stored offset is %d, want 50", at)
 	}
 }
 
@@ -786,7 +786,7 @@ func lostToZKConsumer(s *scenario) {
 	a := s.oldConsumer("a", false).start()
 	s.awaitDoing(&m.breakpoints, "at revoke") // a's registration is held until m releases a's range
 	if err := a.is("register"); err != nil {
-		s.fatal("its registration was not held: %v", err)
+		s.fatal("the registration was not held: %v", err)
 	}
 	s.awaitFault()
 	m.open("revoke")

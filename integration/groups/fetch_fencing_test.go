@@ -99,7 +99,7 @@ func frozenOldMember(t *testing.T, to fixture.Target, d consumers.Client, topic,
 	}
 	t.Cleanup(func() { _ = a.Signal(syscall.SIGCONT) })
 	until(func() error { return g.CheckAssigned(conn, admin, 1) })
-	t.Logf("the other took over %v after the freeze", time.Since(frozen).Round(10*time.Millisecond))
+	t.Logf("the successor took over %v after the freeze", time.Since(frozen).Round(10*time.Millisecond))
 	fixture.Fill(t, to.Brokers, topic, fixture.PerPartition, 2*fixture.PerPartition)
 	until(func() error { return g.CheckReceived(t, fixture.PerPartition, 2*fixture.PerPartition, b) })
 	until(func() error { return g.CheckCommitted(admin, 2*fixture.PerPartition) })

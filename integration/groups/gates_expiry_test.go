@@ -82,7 +82,7 @@ func (m *oldConsumer) lists(only *oldConsumer) {
 	m.s.until(m.name+" sees the new generation", func() error {
 		names, _, err := m.conn.Children(m.s.ids(), false)
 		if err != nil || len(names) != 1 || names[0] != only.id {
-			return fmt.Errorf("it lists %v, %w", names, err)
+			return fmt.Errorf("the member list is %v, %w", names, err)
 		}
 		return nil
 	})

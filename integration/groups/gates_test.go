@@ -155,7 +155,7 @@ func playGates(t *testing.T, c *harness.Cluster, try int, off bool) {
 		select {
 		case <-s.over:
 		case <-deadline:
-			t.Fatalf("%s does not end", s.name)
+			t.Fatalf("scenario %s timed out", s.name)
 		}
 	}
 }
@@ -341,7 +341,7 @@ func gateDialect(s *scenario, off bool) {
 	err := python.create("register", s.ids()+"/"+python.id, []byte(scenarioTopic)) // as pykafka does
 	took := time.Since(begun)
 	if !off && (!errors.Is(err, rawzk.ErrNodeExists) || took < 8*time.Second) || off && err != nil {
-		s.fatal("a registration of another dialect: %v after %v", err, took)
+		s.fatal("registration by an incompatible client library: %v after %v", err, took)
 	}
 }
 
@@ -405,7 +405,7 @@ func gateLoad(s *scenario, off bool) {
 		select {
 		case err := <-done:
 			if over = true; err != nil {
-				s.fatal("the spinner: %v", err)
+				s.fatal("the session that reads in a tight loop: %v", err)
 			}
 		default:
 		}

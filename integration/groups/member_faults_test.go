@@ -64,17 +64,17 @@ func TestZombieCommit(t *testing.T) {
 					}
 				}
 				if len(said) == 0 {
-					return errors.New("the thawed member has not committed yet")
+					return errors.New("the resumed member has not committed yet")
 				}
 				return nil
 			})
 			for _, line := range said {
 				if !strings.Contains(line, `"22 `) && !strings.Contains(line, `"25 `) {
-					t.Errorf("the commit of the thawed member was answered with %s, want 22 or 25", line)
+					t.Errorf("the resumed member's commit returned %s, want ILLEGAL_GENERATION (22) or UNKNOWN_MEMBER_ID (25)", line)
 				}
 			}
 			if err := g.CheckCommitted(admin, 2*fixture.PerPartition); err != nil {
-				t.Errorf("after the commit of the thawed member: %v", err)
+				t.Errorf("after the resumed member's commit: %v", err)
 			}
 			until(func() error { return g.CheckAssigned(nil, admin, 2) })
 			fixture.Fill(t, to.Brokers, id, 2*fixture.PerPartition, 3*fixture.PerPartition)
@@ -163,7 +163,7 @@ func createNode(t *testing.T, conn *zk.Conn, path string, data []byte, flags int
 		}
 		_, stat, err := conn.Exists(path)
 		if err == nil && flags == zk.FlagEphemeral && (stat == nil || stat.EphemeralOwner != conn.SessionID()) {
-			err = fmt.Errorf("%s is another session's", path)
+			err = fmt.Errorf("%s belongs to another session", path)
 		}
 		return err
 	})
@@ -198,7 +198,7 @@ func TestOldMemberKilledAndBack(t *testing.T) {
 	testtool.Eventually(t, fixture.StepTimeout, func() error { return o.check.CheckCommitted(admin, fixture.PerPartition) })
 	old := nodes(t, conn, topic, topic)["/consumers/"+topic+"/ids/"+topic+"_a"]
 	if old == 0 {
-		t.Fatal("the member that is to be killed has no node")
+		t.Fatal("the member to kill has no registration znode")
 	}
 	killed := time.Now()
 	o.procs["a"].Killed = true
@@ -217,10 +217,10 @@ func TestOldMemberKilledAndBack(t *testing.T) {
 		}
 		return o.check.CheckAssigned(conn, admin, 3)
 	})
-	t.Logf("all partitions owned by the living %v after the kill, session timeout %v; %d failed attempts of the member that came back",
+	t.Logf("all partitions reassigned %v after the kill, session timeout %v; %d failed rebalances of the restarted member",
 		time.Since(killed).Round(10*time.Millisecond), timeout, len(o.events("a again", "failed")))
 	if gaveUp := o.events("a again", "gaveup"); len(gaveUp) > 0 {
-		t.Errorf("the member that came back gave up: %v", gaveUp)
+		t.Errorf("the restarted member exhausted its rebalance retries: %v", gaveUp)
 	}
 	testtool.Eventually(t, fixture.StepTimeout, func() error {
 		return o.check.CheckReceived(t, 0, 2*fixture.PerPartition, o.procs["a"], o.procs["b"], o.procs["c"], o.procs["a again"])
@@ -312,11 +312,11 @@ func TestOldMembersCutOff(t *testing.T) {
 	testtool.Eventually(t, fixture.StepTimeout, func() error {
 		left, err := ephemerals(conn, "twice", "twice")
 		if err == nil && len(left) > 0 {
-			err = fmt.Errorf("sessions of 5 s live on: %v", left)
+			err = fmt.Errorf("sessions with a 5 s timeout have not expired: %v", left)
 		}
 		return err
 	})
-	t.Logf("sessions of 5 s ended %v after the cut", time.Since(cut).Round(10*time.Millisecond))
+	t.Logf("sessions with a 5 s timeout expired %v after the network partition", time.Since(cut).Round(10*time.Millisecond))
 	time.Sleep(time.Until(cut.Add(10 * time.Second))) // the fault
 	net.Heal()
 	away := time.Since(cut)
@@ -329,12 +329,12 @@ func TestOldMembersCutOff(t *testing.T) {
 	}
 	for path, session := range nodes(t, conn, "long", "long") {
 		if was, ok := before["long"][path]; ok && strings.Contains(path, "/ids/") && was != session && away < 18*time.Second {
-			t.Errorf("%s: session %x became %x over a third of its timeout", path, was, session)
+			t.Errorf("%s: session %x was replaced by %x after an outage shorter than its timeout", path, was, session)
 		}
 	}
 	for path, session := range nodes(t, conn, "twice", "twice") {
 		if was, ok := before["twice"][path]; ok && was == session {
-			t.Errorf("%s is of session %x, which had ended", path, was)
+			t.Errorf("%s still belongs to expired session %x", path, was)
 		}
 	}
 	for _, o := range groups {
@@ -391,7 +391,7 @@ func TestSessionsOverKilledLeaders(t *testing.T) {
 			case err != nil || cl.conn.SessionID() != cl.id:
 				t.Fatalf("session %x became %x, %v", cl.id, cl.conn.SessionID(), err)
 			case stat == nil || stat.EphemeralOwner != cl.id:
-				t.Fatalf("session %x lives, its node does not: %+v", cl.id, stat)
+				t.Fatalf("session %x is alive, but lost its ephemeral znode: %+v", cl.id, stat)
 			}
 		}
 		return nil

@@ -458,7 +458,7 @@ func TestCommitsOverLostReplies(t *testing.T) {
 			return nil
 		})
 		if most := sent.Load(); at < least || at > most {
-			t.Fatalf("fetched %d, acknowledged were up to %d before and sent up to %d", at, least, most)
+			t.Fatalf("fetched offset %d, want between %d (last acknowledged) and %d (last sent)", at, least, most)
 		}
 	}
 	rounds := 2

@@ -400,7 +400,7 @@ func (s *scenario) offset(partition int32) int64 {
 func (s *scenario) wantCommitRejected(z staleCommit, codes ...*kerr.Error) {
 	got := s.commits(z, 1)
 	if !slices.ContainsFunc(codes, func(e *kerr.Error) bool { return e.Code == got }) {
-		s.fatal("a commit of generation %d by %s is answered %v, the group is in %d", z.generation, z.member, kerr.ErrorForCode(got), s.generation())
+		s.fatal("a stale commit in generation %d by %s returned %v; the group is in generation %d", z.generation, z.member, kerr.ErrorForCode(got), s.generation())
 	}
 	if at := s.offset(z.partition); at != z.keeps {
 		s.fatal("after a refused commit the offset of partition %d is %d, not %d", z.partition, at, z.keeps)

@@ -203,8 +203,8 @@ func TestShareGroup(t *testing.T) {
 	defer s.mu.Unlock()
 	for at, by := range s.accepted {
 		if len(by) > 1 {
-			t.Errorf("%s was accepted, and came again: by %v", at, by)
+			t.Errorf("%s was accepted more than once, by %v", at, by)
 		}
 	}
-	t.Logf("%d records accepted, of %d the answer was lost, %d deliveries were not the first", len(s.accepted), len(s.unknown), s.again)
+	t.Logf("%d records accepted, %d with a lost response, %d redeliveries", len(s.accepted), len(s.unknown), s.again)
 }

@@ -36,7 +36,7 @@ func startCounter(t *testing.T, to fixture.Target, name, application, from, into
 
 func (c *counter) checkEvent(event, message string) error {
 	if line := fmt.Sprintf("{%q:%q,%q:%q", "event", event, "message", message); !strings.Contains(c.Tail(1000), line) {
-		return fmt.Errorf("%s has not said %s %s", c.Name, event, message)
+		return fmt.Errorf("%s has not logged %s %s", c.Name, event, message)
 	}
 	return nil
 }
@@ -157,7 +157,7 @@ func (c *counting) poll(ctx context.Context) {
 	fetches.EachRecord(func(r *kgo.Record) {
 		word, count := string(r.Key), int64(binary.BigEndian.Uint64(r.Value))
 		if count != c.last[word]+1 {
-			c.t.Fatalf("%s was counted to %d after %d", word, count, c.last[word])
+			c.t.Fatalf("the count of %s is %d after %d, want an increment of 1", word, count, c.last[word])
 		}
 		c.last[word] = count
 		c.all++
@@ -170,6 +170,6 @@ func (c *counting) end() {
 	ctx, cancel := context.WithTimeout(c.t.Context(), time.Second)
 	defer cancel()
 	if n := c.client.PollFetches(ctx).NumRecords(); n > 0 {
-		c.t.Errorf("%d counts more than words", n)
+		c.t.Errorf("%d more count updates than input words", n)
 	}
 }

@@ -118,7 +118,7 @@ func TestConnectExactlyOnce(t *testing.T) {
 		flow(part / 3)
 		write(1000)
 		w.Kill()
-		t.Logf("the worker was killed when %d of %d lines were through", len(reader.Reads()), lines)
+		t.Logf("the worker was killed after processing %d of %d lines", len(reader.Reads()), lines)
 		w.start()
 		// A configuration change makes the worker fence the previous tasks' producers.
 		source["batch.size"] = fmt.Sprint(3000 + i)

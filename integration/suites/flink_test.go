@@ -48,7 +48,7 @@ func TestFlinkExactlyOnce(t *testing.T) {
 			t.Fatal(err)
 		}
 		job.Kill()
-		t.Logf("the job was killed when %d of %d records were through", len(reader.Reads()), sent)
+		t.Logf("the job was killed after processing %d of %d records", len(reader.Reads()), sent)
 		job = run()
 		reader.Await(t, sent)
 		c.AwaitServing()

@@ -72,7 +72,7 @@ func TestMirrorMaker2(t *testing.T) {
 		}
 		reader.Await(t, sent-part/2)
 		running.Kill()
-		t.Logf("MirrorMaker was killed when %d of %d records were through", len(reader.Reads()), sent)
+		t.Logf("MirrorMaker was killed after copying %d of %d records", len(reader.Reads()), sent)
 		running = mirror()
 		reader.Await(t, sent)
 		from.AwaitServing()

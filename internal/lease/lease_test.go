@@ -20,7 +20,7 @@ func TestLeaseCountsFromSending(t *testing.T) {
 		t.Fatal(until, held)
 	}
 	if _, held := l.Held(10*s + Duration); held {
-		t.Fatal("held past its end")
+		t.Fatal("the lease is held after its expiry")
 	}
 }
 
@@ -52,15 +52,15 @@ func TestCarriedVoteIsAQuorum(t *testing.T) {
 		voters         []int
 		want           bool
 	}{
-		"of three":               {5, 5, 2, 1, three, true},
-		"of two":                 {5, 5, 2, 1, []int{1, 2}, true},
-		"no vote":                {0, 0, 2, 1, three, false},
-		"an older term":          {4, 5, 2, 1, three, false},
-		"a later term":           {6, 5, 2, 1, three, false},
-		"the leader's own":       {5, 5, 1, 1, three, false},
-		"no voter":               {5, 5, 4, 1, three, false},
-		"the leader is no voter": {5, 5, 2, 4, three, false},
-		"two of five":            {5, 5, 2, 1, []int{1, 2, 3, 4, 5}, false},
+		"three voters":          {5, 5, 2, 1, three, true},
+		"two voters":            {5, 5, 2, 1, []int{1, 2}, true},
+		"no vote":               {0, 0, 2, 1, three, false},
+		"an older term":         {4, 5, 2, 1, three, false},
+		"a later term":          {6, 5, 2, 1, three, false},
+		"sender is the leader":  {5, 5, 1, 1, three, false},
+		"sender is a non-voter": {5, 5, 4, 1, three, false},
+		"leader is a non-voter": {5, 5, 2, 4, three, false},
+		"five voters":           {5, 5, 2, 1, []int{1, 2, 3, 4, 5}, false},
 	} {
 		if got := Carried(c.voted, c.leads, c.sender, c.leader, c.voters); got != c.want {
 			t.Errorf("%s: %v, want %v", name, got, c.want)
@@ -105,7 +105,7 @@ func TestGrantRequiresAppliedIndex(t *testing.T) {
 	}
 	second(0)
 	if b.MayGrant(1, 19) || !b.MayGrant(1, 20) || !b.MayGrant(2, 7) {
-		t.Fatal("after the holds")
+		t.Fatal("after the holds, only the held broker must have applied the releasing index")
 	}
 }
 
@@ -121,10 +121,10 @@ func TestMayServe(t *testing.T) {
 		want   bool
 	}{
 		"lease":                            {lease: held, others: others, want: true},
-		"alone":                            {want: true},
-		"nobody fetches":                   {others: others},
-		"one fetches":                      {others: others, do: func(l *Leading) { l.Fetched(others[0], now-s, true, now) }},
-		"all fetch":                        {others: others, do: fetchAll(others, now-s, now), want: true},
+		"sole ISR member":                  {want: true},
+		"no follower fetches":              {others: others},
+		"one of two followers fetches":     {others: others, do: func(l *Leading) { l.Fetched(others[0], now-s, true, now) }},
+		"all followers fetch":              {others: others, do: fetchAll(others, now-s, now), want: true},
 		"first fetches prove nothing":      {others: others, do: func(l *Leading) { l.Fetched(others[0], 0, false, now); l.Fetched(others[1], 0, false, now) }},
 		"stamps too old":                   {others: others, do: fetchAll(others, now-Duration, now)},
 		"stamps from the future":           {others: others, do: fetchAll(others, now+1, now)},
@@ -134,8 +134,8 @@ func TestMayServe(t *testing.T) {
 			l.Fetched(Member{2, 9}, 0, false, now)
 		}},
 		"fetch with a stale broker epoch": {others: []Member{{2, 9}}, do: func(l *Leading) { l.Fetched(others[0], now-s, true, now) }},
-		"waiting":                         {lease: held, do: func(l *Leading) { l.waits[7] = now + 1 }},
-		"waited":                          {lease: held, do: func(l *Leading) { l.waits[7] = now }, want: true},
+		"predecessor's lease still valid": {lease: held, do: func(l *Leading) { l.waits[7] = now + 1 }},
+		"predecessor's lease expired":     {lease: held, do: func(l *Leading) { l.waits[7] = now }, want: true},
 		"predecessor known dead":          {lease: held, do: func(l *Leading) { l.waits[7] = now + s; l.Gone(7) }, want: true},
 	} {
 		l := NewLeading(&Following{}, TakeoverFrom{}, now)
@@ -171,22 +171,22 @@ func TestNewLeadingWaits(t *testing.T) {
 		from TakeoverFrom
 		want time.Duration
 	}{
-		"no grace needed":    {followed, TakeoverFrom{Others: others, Live: others}, 0},
-		"last reply":         {followed, TakeoverFrom{Grace: true, Others: others}, 10*s + TakeOver},
-		"never fetched":      {&began, TakeoverFrom{Grace: true, Others: others}, 11*s + TakeOver},
-		"moved":              {followed, TakeoverFrom{Grace: true, Live: []id.BrokerID{1}, Others: others}, 20*s + TakeOver},
-		"the only replica":   {&Following{}, TakeoverFrom{Grace: true}, 0},
-		"moved, not fetched": {&began, TakeoverFrom{Grace: true, Live: []id.BrokerID{3}, Others: others}, 20*s + TakeOver},
+		"no grace needed":                     {followed, TakeoverFrom{Others: others, Live: others}, 0},
+		"counts from the last fetch response": {followed, TakeoverFrom{Grace: true, Others: others}, 10*s + TakeOver},
+		"never fetched":                       {&began, TakeoverFrom{Grace: true, Others: others}, 11*s + TakeOver},
+		"predecessor is live":                 {followed, TakeoverFrom{Grace: true, Live: []id.BrokerID{1}, Others: others}, 20*s + TakeOver},
+		"the only replica":                    {&Following{}, TakeoverFrom{Grace: true}, 0},
+		"predecessor is live, never fetched":  {&began, TakeoverFrom{Grace: true, Live: []id.BrokerID{3}, Others: others}, 20*s + TakeOver},
 	} {
 		l := NewLeading(c.past, c.from, 20*s)
 		if got := l.ServesFrom(); got != c.want {
-			t.Errorf("%s: from %v, want %v", name, got, c.want)
+			t.Errorf("%s: serves from %v, want %v", name, got, c.want)
 		}
 		for _, b := range l.Waits() {
 			l.Fetched(Member{b, 1}, 0, false, 20*s)
 		}
 		if l.ServesFrom() != 0 {
-			t.Errorf("%s: waits for brokers that have resigned", name)
+			t.Errorf("%s: still waits for brokers that now fetch from this leader", name)
 		}
 	}
 }

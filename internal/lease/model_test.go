@@ -207,7 +207,7 @@ var scripts = []struct {
 			return
 		}
 		n := w.nodes[voters+w.rng.IntN(brokers-voters)]
-		w.logf("entries to %d come late", n.id)
+		w.logf("Raft appends to %d are delayed", n.id)
 		w.appendDelay[n.id] = w.between(2*time.Second, 5*time.Second)
 		w.after(6*time.Second, func() { delete(w.appendDelay, n.id) })
 		for p, r := range l.st.parts {
@@ -481,9 +481,9 @@ func TestModelCatchesPlantedFaults(t *testing.T) {
 		"a clock that stops with the process":  {plants{clockStops: true}, 1},
 		"lease for a broker that lags behind":  {plants{grantToUninformed: true}, 3},
 		"fetch counted from receipt":           {plants{fetchFromReceipt: true}, -1},
-		"a refusal renews the lease":           {plants{refusalRenews: true}, 5},
+		"refused connection renews the lease":  {plants{refusalRenews: true}, 5},
 		"grace forgotten by the next election": {plants{graceForgotten: true}, 4},
-		"vote taken before the lease counts":   {plants{voteBeforeLease: true}, 6},
+		"vote read before the send time":       {plants{voteBeforeLease: true}, 6},
 		"vote of another term":                 {plants{voteOfAnotherTerm: true}, 6},
 		"heartbeat resent with its old vote":   {plants{voteReplayed: true}, 6},
 		"heartbeat's vote is not recorded":     {plants{voteForgotten: true}, 8},

@@ -119,14 +119,14 @@ func TestResumedSessions(t *testing.T) {
 				t.Errorf("%s, %s: resumed %v, %v", tls.VersionName(version), when, resumed, err)
 			}
 		}
-		expect("at first", false)
-		expect("again", true)
+		expect("first connection", false)
+		expect("second connection", true)
 		files.Time = func() time.Time { return time.Now().Add(45 * time.Minute) }
 		if _, err := connect(t, server, own, version, sessions); err == nil {
 			t.Errorf("%s: accepted after the intermediate CA expired", tls.VersionName(version))
 		}
 		files.Time, sessions = nil, tls.NewLRUClientSessionCache(1)
-		expect("anew", false)
+		expect("with an empty session cache", false)
 		files, err = second.mutualTLSConfig().server()
 		must(t, err)
 		cert, key = second.sign("client", false)

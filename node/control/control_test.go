@@ -230,11 +230,11 @@ func TestLeaderNoticesThatNobodyReachesIt(t *testing.T) {
 		set(false)
 		time.Sleep(5 * time.Second)
 		if n := set(true); n != 0 {
-			t.Errorf("noticed %d times while all are reached", n)
+			t.Errorf("the leader reported itself unreachable %d times on a healthy network", n)
 		}
 		time.Sleep(10 * time.Second)
 		if set(false) == 0 || r.liveness(2) != state.Live || r.liveness(3) != state.Live {
-			t.Errorf("not noticed, or brokers were fenced: %v, %v", r.liveness(2), r.liveness(3))
+			t.Errorf("the leader did not report itself unreachable, or fenced brokers: %v, %v", r.liveness(2), r.liveness(3))
 		}
 	})
 }
@@ -250,7 +250,7 @@ func TestUnknownOutcomesAreRetried(t *testing.T) {
 		r.set("d2", false)
 		time.Sleep(5 * time.Second)
 		if r.liveness(2) != state.Live {
-			t.Fatal("fenced without a command")
+			t.Fatal("fenced although all proposals failed")
 		}
 		r.mu.Lock()
 		r.failProposals = false
@@ -331,7 +331,7 @@ func TestNoEntryFallsBetweenViewAndTerm(t *testing.T) {
 		var quiet []id.BrokerID
 		r.c.terms.Term().Do(func(s *service, now time.Duration) { quiet = s.controller.Quiet(now + time.Hour) })
 		if !slices.Contains(quiet, 2) {
-			t.Error("broker 2 is not watched")
+			t.Error("the controller does not track the heartbeats of broker 2")
 		}
 		cancel()
 		r.wg.Wait()

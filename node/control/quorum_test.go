@@ -203,7 +203,7 @@ func (s *fakeCluster) want(roles string) {
 	time.Sleep(2 * surveyMaxInterval)
 	synctest.Wait()
 	if got := s.roles(); got != roles {
-		s.t.Errorf("voters / others: %s; want %s", got, roles)
+		s.t.Errorf("voters / non-voters: %s; want %s", got, roles)
 	}
 }
 
@@ -224,14 +224,14 @@ func TestRejectedJoinLeavesRaftUnchanged(t *testing.T) {
 		"an unreachable address":                                {func(s *fakeCluster, r *statepb.RegisterBroker) { s.blocked["d1>d9"] = true }, "cannot reach this node at its advertised address h:9: no answer: correct its cluster.advertised.listener", false},
 		"the id and the address of a broker that has just died": {func(_ *fakeCluster, r *statepb.RegisterBroker) { r.WantedId, r.Cluster.Port = 2, 2 }, "broker 2 is live, or was recently", false},
 		"replacing a broker that has just died":                 {func(_ *fakeCluster, r *statepb.RegisterBroker) { r.WantedId, r.Replace = 2, true }, "broker 2 is live, or was recently", false},
-		"an address for clients that another broker has": {func(s *fakeCluster, r *statepb.RegisterBroker) {
+		"another broker's advertised listener": {func(s *fakeCluster, r *statepb.RegisterBroker) {
 			r.Endpoints = []*statepb.Endpoint{{Listener: "PLAINTEXT", Host: "k", Port: 9092}}
 			other := registration(2)
 			other.Nonce, other.Endpoints = "y", r.Endpoints
 			s.register(other)
 		}, "reach it at k:9092, as broker 2 does: correct its advertised.listeners", true},
 		"a voter's address": {func(_ *fakeCluster, r *statepb.RegisterBroker) { r.Cluster.Port = 1 }, "recently used by broker 1", false},
-		"the address of a voter that is gone": {func(s *fakeCluster, r *statepb.RegisterBroker) {
+		"a fenced voter's address": {func(s *fakeCluster, r *statepb.RegisterBroker) {
 			s.set(raftmeta.Server{ID: "d2", Addr: "h:2"}, true)
 			s.apply(&statepb.Command{Body: &statepb.Command_FenceBroker{FenceBroker: &statepb.FenceBroker{Broker: 2, Epoch: 3}}})
 			r.Cluster.Port = 2
@@ -337,7 +337,7 @@ func TestFiveVoters(t *testing.T) {
 			}
 		}
 		if len(s.changes) != 4 {
-			t.Errorf("%d changes", len(s.changes))
+			t.Errorf("%d voter changes, want 4", len(s.changes))
 		}
 	})
 }
@@ -573,11 +573,11 @@ func TestStartingLeaderStepsDown(t *testing.T) {
 		opens           time.Duration // 0: not during the test
 		next            id.DirectoryID
 	}{
-		"the others serve":                       {closed: []string{"d1"}, next: "d2"},
-		"one of the others serves":               {closed: []string{"d1", "d2"}, next: "d3"},
+		"both followers serve":                   {closed: []string{"d1"}, next: "d2"},
+		"one follower serves":                    {closed: []string{"d1", "d2"}, next: "d3"},
 		"nobody serves":                          {closed: []string{"d1", "d2", "d3"}},
-		"it serves":                              {},
-		"it serves in a moment":                  {closed: []string{"d1"}, opens: maxStartupWait / 2},
+		"the leader serves":                      {},
+		"the leader starts serving in time":      {closed: []string{"d1"}, opens: maxStartupWait / 2},
 		"the serving voter lost entries":         {closed: []string{"d1", "d2"}, lostEntries: "d3"},
 		"one of two serving voters lost entries": {closed: []string{"d1"}, lostEntries: "d2", next: "d3"},
 		"the serving voter is isolated":          {closed: []string{"d1", "d2"}, blocked: []string{"d3>d1", "d3>d2"}},
@@ -622,18 +622,18 @@ func TestUnreachableLeaderStepsDown(t *testing.T) {
 		next                  id.DirectoryID
 		waits                 bool // Stays is false, but d1 leads until another voter serves
 	}{
-		"all is well":                                         {},
-		"nobody reaches it":                                   {blocked: []string{"d2>d1", "d3>d1"}, next: "d2"},
-		"one of two reaches it":                               {blocked: []string{"d2>d1"}},
-		"one of two is dead":                                  {down: []string{"d3"}},
-		"the only other one is no better":                     {blocked: []string{"d2>d1"}, down: []string{"d3"}},
-		"the other cannot lead either":                        {blocked: []string{"d2>d1", "d3>d1", "d2>d3"}, next: "d3"},
-		"its address is wrong, though they know a better one": {addressProblem: "no such host", down: []string{"d3"}, next: "d2"},
-		"nobody reaches anybody":                              {blocked: []string{"d2>d1", "d3>d1", "d2>d3", "d3>d2"}},
-		"its address is wrong, and one other serves":          {addressProblem: "no such host", closed: []string{"d2"}, next: "d3"},
-		"its address is wrong, and no other serves":           {addressProblem: "no such host", closed: []string{"d2", "d3"}, waits: true}, // they would transfer leadership back
-		"nobody reaches it, and one other serves":             {blocked: []string{"d2>d1", "d3>d1"}, closed: []string{"d2"}, next: "d3"},
-		"nobody reaches it, and no other serves":              {blocked: []string{"d2>d1", "d3>d1"}, closed: []string{"d2", "d3"}, next: "d2"},
+		"healthy":                                        {},
+		"leader unreachable":                             {blocked: []string{"d2>d1", "d3>d1"}, next: "d2"},
+		"one follower reaches the leader":                {blocked: []string{"d2>d1"}},
+		"one follower is down":                           {down: []string{"d3"}},
+		"the only live follower reaches no voter":        {blocked: []string{"d2>d1"}, down: []string{"d3"}},
+		"leader unreachable, d2 reaches no voter":        {blocked: []string{"d2>d1", "d3>d1", "d2>d3"}, next: "d3"},
+		"wrong advertised address, reachable at another": {addressProblem: "no such host", down: []string{"d3"}, next: "d2"},
+		"no follower reaches any voter":                  {blocked: []string{"d2>d1", "d3>d1", "d2>d3", "d3>d2"}},
+		"wrong advertised address, one follower serves":  {addressProblem: "no such host", closed: []string{"d2"}, next: "d3"},
+		"wrong advertised address, no follower serves":   {addressProblem: "no such host", closed: []string{"d2", "d3"}, waits: true}, // they would transfer leadership back
+		"leader unreachable, one follower serves":        {blocked: []string{"d2>d1", "d3>d1"}, closed: []string{"d2"}, next: "d3"},
+		"leader unreachable, no follower serves":         {blocked: []string{"d2>d1", "d3>d1"}, closed: []string{"d2", "d3"}, next: "d2"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -113,13 +113,13 @@ func TestOneOwner(t *testing.T) {
 		owned []Ownership
 		want  int
 	}{
-		{"one after the other", []Ownership{at("a", 0, 0, 5), at("b", 0, 5, 9), at("a", 1, 0, 9)}, 0},
+		{"consecutive owners", []Ownership{at("a", 0, 0, 5), at("b", 0, 5, 9), at("a", 1, 0, 9)}, 0},
 		{"the same owner twice", []Ownership{at("a", 0, 0, 5), at("a", 0, 3, 9)}, 0},
 		{"an overlap within the slack", []Ownership{at("a", 0, 0, 5), at("b", 0, 4, 9)}, 0},
 		{"an overlap past the slack", []Ownership{at("a", 0, 0, 5), at("b", 0, 2, 9)}, 1},
-		{"one inside the other", []Ownership{at("b", 0, 3, 6), at("a", 0, 0, 100)}, 1},
-		{"three at once", []Ownership{at("a", 0, 0, 9), at("b", 0, 0, 9), at("c", 0, 0, 9)}, 3},
-		{"not next to each other in order", []Ownership{at("a", 0, 0, 50), at("b", 0, 1, 2), at("c", 0, 10, 20)}, 1},
+		{"nested intervals", []Ownership{at("b", 0, 3, 6), at("a", 0, 0, 100)}, 1},
+		{"three concurrent owners", []Ownership{at("a", 0, 0, 9), at("b", 0, 0, 9), at("c", 0, 0, 9)}, 3},
+		{"overlap of non-adjacent intervals", []Ownership{at("a", 0, 0, 50), at("b", 0, 1, 2), at("c", 0, 10, 20)}, 1},
 	} {
 		if got := OneOwner(c.owned, time.Second); len(got) != c.want {
 			t.Errorf("%s: %d faults %v, want %d", c.name, len(got), got, c.want)
@@ -140,9 +140,9 @@ func TestOwnershipAcrossProtocols(t *testing.T) {
 	}{
 		{"handed over", []map[int32][]string{{0: {"zookeeper"}, 1: {"consumer"}}, {0: {"zookeeper"}}, {}, {0: {"consumer"}}, {0: {"consumer"}}, {0: {"consumer"}}},
 			map[int]string{0: "zookeeper", 2: "zookeeper", 4: "consumer", 5: "consumer"}, 0, 0},
-		{"there and back", []map[int32][]string{{0: {"zookeeper"}}, {0: {"consumer"}}, {0: {"zookeeper"}}}, nil, 0, 0},
-		{"two at one moment", []map[int32][]string{{0: {"zookeeper"}}, {0: {"zookeeper", "consumer"}}, {0: {"consumer"}}}, nil, 1, 0},
-		{"two from the beginning", []map[int32][]string{{0: {"classic", "consumer"}}}, nil, 1, 0},
+		{"handed over and back", []map[int32][]string{{0: {"zookeeper"}}, {0: {"consumer"}}, {0: {"zookeeper"}}}, nil, 0, 0},
+		{"two owners during a handover", []map[int32][]string{{0: {"zookeeper"}}, {0: {"zookeeper", "consumer"}}, {0: {"consumer"}}}, nil, 1, 0},
+		{"two owners from the start", []map[int32][]string{{0: {"classic", "consumer"}}}, nil, 1, 0},
 		{"three", []map[int32][]string{{0: {"classic", "consumer", "zookeeper"}}, {0: {"classic", "consumer", "zookeeper"}}}, nil, 3, 0},
 		{"the previous owner keeps reading", []map[int32][]string{{0: {"zookeeper"}}, {0: {"consumer"}}, {0: {"consumer"}}, {0: {"consumer"}}, {0: {"consumer"}}},
 			map[int]string{2: "consumer", 4: "zookeeper"}, 0, 1},

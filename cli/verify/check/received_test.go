@@ -21,7 +21,7 @@ func TestReceived(t *testing.T) {
 		add  func(g *Received)
 		want string
 	}{
-		{"everything, some of it twice", func(g *Received) {
+		{"all records, some redelivered", func(g *Received) {
 			for _, r := range append(numbered(100), final[:7]...) {
 				g.Add(r)
 			}
@@ -29,30 +29,30 @@ func TestReceived(t *testing.T) {
 				t.Errorf("%d records, %d again", g.Count(), g.Again)
 			}
 		}, "[]"},
-		{"without one", func(g *Received) {
+		{"one record missing", func(g *Received) {
 			for _, r := range append(numbered(50), final[51:]...) {
 				g.Add(r)
 			}
 		}, "[not received: group g: 1 records of t-0 were never received, the first at offset 25, the last at 25]"},
-		{"without the last ones", func(g *Received) {
+		{"the last records missing", func(g *Received) {
 			for _, r := range numbered(96) {
 				g.Add(r)
 			}
 		}, "[not received: group g: 2 records of t-0 were never received, the first at offset 48, the last at 49 " +
 			"not received: group g: 2 records of t-1 were never received, the first at offset 48, the last at 49]"},
-		{"with another value", func(g *Received) {
+		{"a wrong value", func(g *Received) {
 			all := numbered(100)
 			all[3].CRC++
 			for _, r := range all {
 				g.Add(r)
 			}
 		}, "[two values: group g: 1 records of t-1 were received with another content, the first at offset 1, the last at 1]"},
-		{"with one that is gone", func(g *Received) {
+		{"a record that is not in the log", func(g *Received) {
 			for _, r := range numbered(101) {
 				g.Add(r)
 			}
 		}, "[gone: group g: 1 records of t-0 were received, and are gone, the first at offset 50, the last at 50]"},
-		{"with two values, one after the other", func(g *Received) {
+		{"two values at one offset", func(g *Received) {
 			for _, r := range numbered(100) {
 				g.Add(r)
 			}

@@ -73,7 +73,7 @@ func TestCheckersOfTransactionsCatchPlantedFaults(t *testing.T) {
 			return append(all, again...)
 		}, "copied twice"},
 		"a copy has another value": {func(all []Written, _ map[string]Outcome) []Written { all[17].CRC++; return all }, "not copied"},
-		"a record comes from nowhere": {func(all []Written, outcomes map[string]Outcome) []Written {
+		"a copied record has no source": {func(all []Written, outcomes map[string]Outcome) []Written {
 			c := all[5]
 			c.Key, c.Transaction, c.Size = "new", "new", 1
 			outcomes["new"] = Committed

@@ -37,14 +37,14 @@ func TestStanding(t *testing.T) {
 		command  func() *statepb.Command
 		standing cluster.Standing
 	}{
-		{"there is a cluster", func() *statepb.Command {
+		{"bootstrapped", func() *statepb.Command {
 			return &statepb.Command{Body: &statepb.Command_Bootstrap{Bootstrap: &statepb.Bootstrap{ClusterId: "c", Level: 1}}}
 		}, cluster.Unknown},
-		{"it has another node", func() *statepb.Command { return other }, cluster.Unknown},
+		{"another node registered", func() *statepb.Command { return other }, cluster.Unknown},
 		{"registered", func() *statepb.Command { return register("d", false) }, cluster.Member},
 		{"fenced", fence, cluster.Member},
 		{"unregistered", func() *statepb.Command { return unregister }, cluster.Unregistered},
-		{"back", func() *statepb.Command { return register("d", false) }, cluster.Member},
+		{"registered again", func() *statepb.Command { return register("d", false) }, cluster.Member},
 		{"fenced again", fence, cluster.Member},
 		{"replaced", func() *statepb.Command { return register("next", true) }, cluster.Removed},
 	} {
@@ -73,7 +73,7 @@ func TestStanding(t *testing.T) {
 					got = standing(before.view, "d", signed.view.Index())
 				}
 				if refused := got != cluster.Member && got != cluster.Unknown; refused && now.standing == cluster.Member && before.standing == cluster.Member || !refused && now.standing != cluster.Member {
-					t.Errorf("%s, with a certificate from when it was %s, at a start when it was noted as %s: %d", before.what, signed.what, now.what, got)
+					t.Errorf("metadata at step '%s', certificate from '%s', membership record from '%s': standing %d", before.what, signed.what, now.what, got)
 				}
 			}
 		}
@@ -93,7 +93,7 @@ func TestStanding(t *testing.T) {
 				continue // only members are issued certificates
 			}
 			if got := standing(now.view, "d", signed.view.Index()); got != want {
-				t.Errorf("%s, with a certificate from when it was %s: %d, want %d", now.what, signed.what, got, want)
+				t.Errorf("metadata at step '%s', certificate from '%s': standing %d, want %d", now.what, signed.what, got, want)
 			}
 		}
 	}
