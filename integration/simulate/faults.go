@@ -22,9 +22,9 @@ type fault struct {
 }
 
 const (
-	leads  = -1 - iota // the controller at injection time
-	theOne             // the first of the trigger's two nodes
-	theOther
+	leads        = -1 - iota // the controller at injection time
+	triggerFirst             // the first of the trigger's two nodes
+	triggerSecond
 )
 
 func (f fault) String() string {
@@ -33,9 +33,9 @@ func (f fault) String() string {
 	switch f.who {
 	case leads:
 		who = "whoever leads the cluster"
-	case theOne:
+	case triggerFirst:
 		who, other = "the first", "the second"
-	case theOther:
+	case triggerSecond:
 		who, other = "the second", "the first"
 	}
 	if k.between {
@@ -117,7 +117,7 @@ var kinds = map[string]kind{
 		return n.w.change(func(l link) bool {
 			return max(l.from, l.to) < len(n.w.cluster) && (l.from == n.number || l.to == n.number)
 		},
-			func(q *quality, by int) { q.strays += time.Duration(by) * f.late })
+			func(q *quality, by int) { q.stragglerDelay += time.Duration(by) * f.late })
 	})},
 	"delay the commands of":       slows(func(n *node) *time.Duration { return &n.slow.commands }),
 	"slow the log of":             slows(func(n *node) *time.Duration { return &n.slow.log }),
@@ -130,10 +130,10 @@ var kinds = map[string]kind{
 }
 
 // ofNodes restricts a fault to brokers.
-func ofNodes(strike func(*node, *fault) func()) func(*world, actor, *fault) func() {
+func ofNodes(injectInto func(*node, *fault) func()) func(*world, actor, *fault) func() {
 	return func(_ *world, a actor, f *fault) func() {
 		if n, ok := a.(*node); ok {
-			return strike(n, f)
+			return injectInto(n, f)
 		}
 		return nil
 	}

@@ -31,9 +31,9 @@ func (n *node) askGroups(r core.Request, answer func(*reply)) (stop func()) {
 	}
 }
 
-// keptAlive is how long a broken inter-node connection may go undetected (keepAlive in
+// keepAliveTimeout is how long a broken inter-node connection may go undetected (keepAlive in
 // cluster/config.go).
-const keptAlive = 10 * time.Second
+const keepAliveTimeout = 10 * time.Second
 
 // try sends the request to the known Raft leader.
 func (q *groupRequest) try() {
@@ -46,7 +46,7 @@ func (q *groupRequest) try() {
 	l, r := n.w.cluster[asked], q.r
 	r.Waited = n.clock() - q.begun
 	n.askOr(&l.machine, func(answer func(func())) {
-		heard := func(re *reply) { answer(func() { q.heard(try, re) }) }
+		heard := func(re *reply) { answer(func() { q.handleReply(try, re) }) }
 		if l.term == nil {
 			heard(nil)
 			return
@@ -54,7 +54,7 @@ func (q *groupRequest) try() {
 		end := l.term.request(r, heard)
 		q.cancel = func() { n.send(&l.machine, end) }
 	}, func() {
-		n.after(n.w.between(0, keptAlive), func() {
+		n.after(n.w.between(0, keepAliveTimeout), func() {
 			if !q.over && q.tries == try {
 				q.cancel()
 				q.again(try)
@@ -88,13 +88,13 @@ func (q *groupRequest) watch(try int, asked *node, process int) {
 	})
 }
 
-func (q *groupRequest) heard(try int, re *reply) {
+func (q *groupRequest) handleReply(try int, re *reply) {
 	switch {
 	case q.over || q.tries != try:
 	case re == nil:
 		q.again(try)
 	case q.n.view.Index() < re.index:
-		q.n.after(5*time.Millisecond, func() { q.heard(try, re) })
+		q.n.after(5*time.Millisecond, func() { q.handleReply(try, re) })
 	default:
 		q.over = true
 		q.answer(re)

@@ -24,7 +24,7 @@ func TestLostCoordinatorResponseIsRetried(t *testing.T) {
 		t.Fatal("a response crossed the network partition")
 	}
 	way.cuts--
-	w.run(w.now + keptAlive + time.Second)
+	w.run(w.now + keepAliveTimeout + time.Second)
 	if !answered || w.controllerNode() != l || w.violation != "" {
 		t.Fatalf("responded %v, same leader %v, violation %q", answered, w.controllerNode() == l, w.violation)
 	}

@@ -79,9 +79,9 @@ type link struct{ from, to int }
 
 // quality holds the faults that currently affect a link.
 type quality struct {
-	cuts   int // active faults that drop its traffic
-	late   time.Duration
-	strays time.Duration // extra delay of some messages, as on an abandoned connection
+	cuts           int // active faults that drop its traffic
+	late           time.Duration
+	stragglerDelay time.Duration // extra delay of some messages, as on an abandoned connection
 }
 
 // send delivers do to the current process of another machine. It is lost only if that process dies
@@ -109,8 +109,8 @@ func (m *machine) sendOr(to *machine, do, lost func()) {
 		}
 	}
 	takes := m.w.between(100*time.Microsecond, 3*time.Millisecond) + way.late
-	if way.strays > 0 && m.w.random.IntN(4) == 0 {
-		takes += way.strays
+	if way.stragglerDelay > 0 && m.w.random.IntN(4) == 0 {
+		takes += way.stragglerDelay
 	}
 	m.w.after(takes, arrive)
 }

@@ -58,7 +58,7 @@ func (m *member) step() {
 	}
 }
 
-func (m *member) request(req kmsg.Request, patience time.Duration) {
+func (m *member) request(req kmsg.Request, requestTimeout time.Duration) {
 	m.asked++
 	number, at := m.asked, m.at
 	stop := func() {}
@@ -73,7 +73,7 @@ func (m *member) request(req kmsg.Request, patience time.Duration) {
 			})
 		})
 	})
-	m.after(patience, func() { // it closes the connection, and tries another broker
+	m.after(requestTimeout, func() { // it closes the connection, and tries another broker
 		if m.asked == number {
 			m.asked++
 			m.lost = true

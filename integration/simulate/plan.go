@@ -19,12 +19,12 @@ const (
 	shrinks  trigger = "a leader asks to take a follower from the ISR"
 )
 
-// stretches holds the fault that widens each trigger's race window for other faults.
-var stretches = map[trigger]fault{
-	voted:    {kind: "delay", who: theOther},
-	replaced: {kind: "slow the log of", who: theOther},
-	enlarges: {kind: "delay the commands of", who: theOne},
-	shrinks:  {kind: "delay the commands of", who: theOne},
+// wideningFaults holds the fault that widens each trigger's race window for other faults.
+var wideningFaults = map[trigger]fault{
+	voted:    {kind: "delay", who: triggerSecond},
+	replaced: {kind: "slow the log of", who: triggerSecond},
+	enlarges: {kind: "delay the commands of", who: triggerFirst},
+	shrinks:  {kind: "delay the commands of", who: triggerFirst},
 }
 
 const maxFaultDuration = 9 * time.Second
@@ -36,14 +36,14 @@ func plan(random *rand.Rand, nodes int, length time.Duration) (all []fault) {
 	between := func(least, most time.Duration) time.Duration {
 		return least + time.Duration(random.Int64N(int64(most-least)))
 	}
-	names, moments := some(random, slices.Sorted(maps.Keys(kinds))), some(random, slices.Sorted(maps.Keys(stretches)))
+	names, moments := some(random, slices.Sorted(maps.Keys(kinds))), some(random, slices.Sorted(maps.Keys(wideningFaults)))
 	pause, together := between(time.Second, 6*time.Second), 1+random.IntN(3)
 	for at := between(3*time.Second, 6*time.Second); at < length; at += between(0, pause) {
 		var when trigger
 		if random.IntN(2) == 0 {
 			when = moments[random.IntN(len(moments))]
 		}
-		if f, ok := stretches[when]; ok && random.IntN(2) == 0 {
+		if f, ok := wideningFaults[when]; ok && random.IntN(2) == 0 {
 			f.number, f.at, f.when, f.late = len(all), at, when, between(100*time.Millisecond, 3*time.Second)
 			f.lasts = f.late
 			all = append(all, f)
@@ -54,7 +54,7 @@ func plan(random *rand.Rand, nodes int, length time.Duration) (all []fault) {
 			f.other = (f.who + 1 + random.IntN(nodes-1)) % nodes
 			switch aim := random.IntN(6); {
 			case when != "" && aim > 0:
-				f.who = []int{theOne, theOther}[random.IntN(2)]
+				f.who = []int{triggerFirst, triggerSecond}[random.IntN(2)]
 			case aim < 2: // favour the controller
 				f.who = leads
 			case aim == 2:
@@ -84,9 +84,9 @@ func (w *world) due(f fault) {
 	}
 	w.armed[f.when] = append(w.armed[f.when], func(one, other int) {
 		switch f.who {
-		case theOne:
+		case triggerFirst:
 			f.who, f.other = one, other
-		case theOther:
+		case triggerSecond:
 			f.who, f.other = other, one
 		}
 		w.inject(f)

@@ -165,7 +165,7 @@ func (r *replica) lead() {
 			continue
 		}
 		from.Others = append(from.Others, b)
-		if r.n.lives(b) {
+		if r.n.isLive(b) {
 			from.Live = append(from.Live, b)
 		}
 	}
@@ -181,7 +181,7 @@ func (r *replica) lead() {
 	r.endTransactions(r.markersDue()...)
 }
 
-func (n *node) lives(b id.BrokerID) bool {
+func (n *node) isLive(b id.BrokerID) bool {
 	row, ok := n.view.Broker(b)
 	return ok && row.Liveness == state.Live
 }

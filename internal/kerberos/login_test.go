@@ -28,9 +28,9 @@ import (
 )
 
 const (
-	home   = "EXAMPLE.COM"
-	broker = "kafka/one.example.com"
-	aes256 = etypeID.AES256_CTS_HMAC_SHA1_96
+	localRealm = "EXAMPLE.COM"
+	broker     = "kafka/one.example.com"
+	aes256     = etypeID.AES256_CTS_HMAC_SHA1_96
 )
 
 func must(t testing.TB, err error) {
@@ -59,7 +59,7 @@ func keysOf(t testing.TB, password string) *keytab.Keytab {
 	if keytabCache[password] == nil {
 		keytabCache[password] = keytab.New()
 		for etype := range keySizes {
-			must(t, keytabCache[password].AddEntry(broker, home, password, time.Unix(1e9, 0), 1, etype))
+			must(t, keytabCache[password].AddEntry(broker, localRealm, password, time.Unix(1e9, 0), 1, etype))
 		}
 	}
 	return keytabCache[password]
@@ -78,7 +78,7 @@ func acceptor(t testing.TB, log *bytes.Buffer) *Acceptor {
 	must(t, err)
 	file := filepath.Join(t.TempDir(), "keytab")
 	write(t, file, keysOf(t, "secret"))
-	a, err := New(Config{Keytab: file, Principal: broker + "@" + home, Names: names}, slog.New(slog.NewTextHandler(log, nil)))
+	a, err := New(Config{Keytab: file, Principal: broker + "@" + localRealm, Names: names}, slog.New(slog.NewTextHandler(log, nil)))
 	must(t, err)
 	return a
 }
@@ -107,7 +107,7 @@ func (c client) initialToken(t testing.TB) (token []byte, auth types.Authenticat
 	part, err := asn1.Marshal(messages.EncTicketPart{Flags: types.NewKrbFlags(), Key: session, CRealm: c.realm, CName: name, AuthTime: now, StartTime: now,
 		EndTime: now.Add(cmp.Or(c.lifetime, time.Hour)), RenewTill: now})
 	must(t, err)
-	key, _, err := keysOf(t, cmp.Or(c.password, "secret")).GetEncryptionKey(service, home, 1, cmp.Or(c.ticketEtype, etype))
+	key, _, err := keysOf(t, cmp.Or(c.password, "secret")).GetEncryptionKey(service, localRealm, 1, cmp.Or(c.ticketEtype, etype))
 	must(t, err)
 	secret, err := crypto.GetEncryptedData(asn1tools.AddASNAppTag(part, asnAppTag.EncTicketPart), key, keyusage.KDC_REP_TICKET, 1)
 	must(t, err)
@@ -117,7 +117,7 @@ func (c client) initialToken(t testing.TB) (token []byte, auth types.Authenticat
 	if c.subkey {
 		auth.SubKey = newKey(etype)
 	}
-	req, err := messages.NewAPReq(messages.Ticket{TktVNO: iana.PVNO, Realm: home, SName: service, EncPart: secret}, session, auth)
+	req, err := messages.NewAPReq(messages.Ticket{TktVNO: iana.PVNO, Realm: localRealm, SName: service, EncPart: secret}, session, auth)
 	must(t, err)
 	if c.mutual {
 		types.SetFlag(&req.APOptions, flags.APOptionMutualRequired)
@@ -188,33 +188,33 @@ func (c client) verifyAPRep(t *testing.T, token []byte, auth types.Authenticator
 
 func TestAuthentication(t *testing.T) {
 	a := acceptor(t, &bytes.Buffer{})
-	alice := Client{Principal: "alice@" + home, User: "alice"}
+	alice := Client{Principal: "alice@" + localRealm, User: "alice"}
 	for name, c := range map[string]struct {
 		client client
 		want   Client
 		err    string
 	}{
-		"one-way authentication":       {client{name: "alice", realm: home}, alice, ""},
-		"mutual authentication":        {client{name: "alice", realm: home, mutual: true}, alice, ""},
-		"with a subkey":                {client{name: "alice", realm: home, mutual: true, subkey: true}, alice, ""},
-		"with AES-128":                 {client{name: "alice", realm: home, etype: etypeID.AES128_CTS_HMAC_SHA1_96}, alice, ""},
-		"with AES-128 and SHA-256":     {client{name: "alice", realm: home, etype: etypeID.AES128_CTS_HMAC_SHA256_128, subkey: true}, alice, ""},
-		"with AES-256 and SHA-384":     {client{name: "alice", realm: home, etype: etypeID.AES256_CTS_HMAC_SHA384_192, mutual: true}, alice, ""},
-		"with RC4":                     {client{name: "alice", realm: home, etype: etypeID.RC4_HMAC}, Client{}, "RC4"},
-		"with an RC4 service key":      {client{name: "alice", realm: home, ticketEtype: etypeID.RC4_HMAC}, Client{}, "RC4"},
-		"with a subkey under RC4":      {client{name: "alice", realm: home, session: etypeID.RC4_HMAC, subkey: true}, Client{}, "RC4"},
-		"on Windows":                   {client{name: "alice", realm: home, rotation: 12}, alice, ""},
-		"rotation above token length":  {client{name: "alice", realm: home, rotation: 60000}, alice, ""},
-		"service principal":            {client{name: "storm/two", realm: home}, Client{Principal: "storm/two@" + home, User: "storm"}, ""},
+		"one-way authentication":       {client{name: "alice", realm: localRealm}, alice, ""},
+		"mutual authentication":        {client{name: "alice", realm: localRealm, mutual: true}, alice, ""},
+		"with a subkey":                {client{name: "alice", realm: localRealm, mutual: true, subkey: true}, alice, ""},
+		"with AES-128":                 {client{name: "alice", realm: localRealm, etype: etypeID.AES128_CTS_HMAC_SHA1_96}, alice, ""},
+		"with AES-128 and SHA-256":     {client{name: "alice", realm: localRealm, etype: etypeID.AES128_CTS_HMAC_SHA256_128, subkey: true}, alice, ""},
+		"with AES-256 and SHA-384":     {client{name: "alice", realm: localRealm, etype: etypeID.AES256_CTS_HMAC_SHA384_192, mutual: true}, alice, ""},
+		"with RC4":                     {client{name: "alice", realm: localRealm, etype: etypeID.RC4_HMAC}, Client{}, "RC4"},
+		"with an RC4 service key":      {client{name: "alice", realm: localRealm, ticketEtype: etypeID.RC4_HMAC}, Client{}, "RC4"},
+		"with a subkey under RC4":      {client{name: "alice", realm: localRealm, session: etypeID.RC4_HMAC, subkey: true}, Client{}, "RC4"},
+		"on Windows":                   {client{name: "alice", realm: localRealm, rotation: 12}, alice, ""},
+		"rotation above token length":  {client{name: "alice", realm: localRealm, rotation: 60000}, alice, ""},
+		"service principal":            {client{name: "storm/two", realm: localRealm}, Client{Principal: "storm/two@" + localRealm, User: "storm"}, ""},
 		"foreign realm":                {client{name: "alice", realm: "OTHER"}, Client{Principal: "alice@OTHER", User: "alice-elsewhere"}, ""},
-		"false realm in authenticator": {client{name: "alice", realm: "OTHER", claimedRealm: home}, Client{Principal: "alice@OTHER", User: "alice-elsewhere"}, ""},
+		"false realm in authenticator": {client{name: "alice", realm: "OTHER", claimedRealm: localRealm}, Client{Principal: "alice@OTHER", User: "alice-elsewhere"}, ""},
 		"realm without a rule":         {client{name: "alice", realm: "THIRD"}, Client{}, "no rule in sasl.kerberos.principal.to.local.rules matches alice@THIRD"},
-		"three-component name":         {client{name: "a/b/c", realm: home}, Client{}, "must have the form"},
-		"expired ticket":               {client{name: "alice", realm: home, lifetime: -time.Hour}, Client{}, "expired"},
-		"clock skew":                   {client{name: "alice", realm: home, clock: 10 * time.Minute}, Client{}, "skew"},
-		"ticket for another service":   {client{name: "alice", realm: home, password: "other"}, Client{}, "integrity"},
-		"invalid wrap token checksum":  {client{name: "alice", realm: home, unsigned: true}, Client{}, "not signed"},
-		"confidentiality requested":    {client{name: "alice", realm: home, layer: 4}, Client{}, "SASL_SSL"},
+		"three-component name":         {client{name: "a/b/c", realm: localRealm}, Client{}, "must have the form"},
+		"expired ticket":               {client{name: "alice", realm: localRealm, lifetime: -time.Hour}, Client{}, "expired"},
+		"clock skew":                   {client{name: "alice", realm: localRealm, clock: 10 * time.Minute}, Client{}, "skew"},
+		"ticket for another service":   {client{name: "alice", realm: localRealm, password: "other"}, Client{}, "integrity"},
+		"invalid wrap token checksum":  {client{name: "alice", realm: localRealm, unsigned: true}, Client{}, "not signed"},
+		"confidentiality requested":    {client{name: "alice", realm: localRealm, layer: 4}, Client{}, "SASL_SSL"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			who, err := c.client.authenticate(t, a)
@@ -227,7 +227,7 @@ func TestAuthentication(t *testing.T) {
 
 // A captured token is rejected by every acceptor in the process, and old cache entries expire.
 func TestReplays(t *testing.T) {
-	token, _, _ := client{name: "alice", realm: home}.initialToken(t)
+	token, _, _ := client{name: "alice", realm: localRealm}.initialToken(t)
 	if _, _, err := acceptor(t, &bytes.Buffer{}).Login("192.0.2.1:1234").Step(token); err != nil {
 		t.Fatal(err)
 	}
@@ -260,7 +260,7 @@ func TestKeytabReload(t *testing.T) {
 		must(t, os.Chtimes(a.cfg.Keytab, then, then))
 		a.keys.At(then) // a future time forces the reload check
 	}
-	old, next := client{name: "alice", realm: home}, client{name: "alice", realm: home, password: "new"}
+	old, next := client{name: "alice", realm: localRealm}, client{name: "alice", realm: localRealm, password: "new"}
 	replace(1, func(name string) { must(t, os.WriteFile(name, []byte("\x05\x02\x00\x00\x00\xffsecret"), 0o600)) })
 	if _, err := old.authenticate(t, a); err != nil || !strings.Contains(log.String(), "is not a valid keytab") || strings.Contains(log.String(), "secret") {
 		t.Errorf("with a broken file: %v %s", err, &log)
@@ -272,7 +272,7 @@ func TestKeytabReload(t *testing.T) {
 	if _, err := old.authenticate(t, a); err == nil {
 		t.Error("the old key is still accepted")
 	}
-	if _, err := New(Config{Keytab: a.cfg.Keytab, Principal: "kafka/two.example.com@" + home}, slog.New(slog.DiscardHandler)); err == nil || !strings.Contains(err.Error(), "no key for kafka/two") {
+	if _, err := New(Config{Keytab: a.cfg.Keytab, Principal: "kafka/two.example.com@" + localRealm}, slog.New(slog.DiscardHandler)); err == nil || !strings.Contains(err.Error(), "no key for kafka/two") {
 		t.Errorf("keytab without the principal: %v", err)
 	}
 }
@@ -280,7 +280,7 @@ func TestKeytabReload(t *testing.T) {
 // Arbitrary tokens must neither authenticate a client nor cause a panic.
 func FuzzLogin(f *testing.F) {
 	a := acceptor(f, &bytes.Buffer{})
-	token, _, _ := client{name: "alice", realm: home, password: "other"}.initialToken(f)
+	token, _, _ := client{name: "alice", realm: localRealm, password: "other"}.initialToken(f)
 	f.Add(token, []byte{})
 	f.Add([]byte("\x60\x10\x06\x09\x2a\x86\x48\x86\xf7\x12\x01\x02\x02\x01\x00"), []byte("\x05\x04"))
 	f.Fuzz(func(t *testing.T, first, second []byte) {
@@ -309,12 +309,12 @@ func TestKeyVersionMayDiffer(t *testing.T) {
 	} {
 		keys, cfg := keytab.New(), acceptor(t, &bytes.Buffer{}).cfg
 		for version, password := range c.passwords {
-			must(t, keys.AddEntry(broker, home, password, time.Unix(1e9, 0), version, aes256))
+			must(t, keys.AddEntry(broker, localRealm, password, time.Unix(1e9, 0), version, aes256))
 		}
 		write(t, cfg.Keytab, keys)
 		a, err := New(cfg, slog.New(slog.DiscardHandler))
 		must(t, err)
-		if _, err := (client{name: "alice", realm: home}).authenticate(t, a); (err == nil) != c.accepted {
+		if _, err := (client{name: "alice", realm: localRealm}).authenticate(t, a); (err == nil) != c.accepted {
 			t.Errorf("keytab %v: %v", c.passwords, err)
 		}
 	}

@@ -9,7 +9,7 @@ import (
 
 // Kafka's result for each principal: "= name", "none" if no rule yields a short name, or "wrong" if
 // the rules are invalid.
-var ruled = []struct{ rules, principal, want string }{
+var ruleCases = []struct{ rules, principal, want string }{
 	{`DEFAULT`, "alice@EXAMPLE.COM", "= alice"},
 	{`DEFAULT`, "kafka/one.example.com@EXAMPLE.COM", "= kafka"},
 	{`DEFAULT`, "alice@OTHER", "none"},
@@ -32,7 +32,7 @@ var ruled = []struct{ rules, principal, want string }{
 }
 
 func TestNames(t *testing.T) {
-	for _, c := range ruled {
+	for _, c := range ruleCases {
 		got := "wrong"
 		if rules, err := ParseNames(strings.Split(c.rules, ",")); err == nil {
 			got = "none"
@@ -55,11 +55,11 @@ func TestNames(t *testing.T) {
 // Checks the expected values above against Kafka's implementation.
 func TestNamesMatchKafka(t *testing.T) {
 	var questions []string
-	for _, c := range ruled {
+	for _, c := range ruleCases {
 		questions = append(questions, c.rules+"\t"+c.principal)
 	}
 	results := testtool.AskJava(t, testtool.Kafka44, "testdata/Names.java", questions)
-	for i, c := range ruled {
+	for i, c := range ruleCases {
 		if results[i] != c.want {
 			t.Errorf("%s applied to %s: Kafka returns %q, the table has %q", c.rules, c.principal, results[i], c.want)
 		}
@@ -70,7 +70,7 @@ func TestNamesMatchKafka(t *testing.T) {
 func TestDottedILowercasesAsInJava(t *testing.T) {
 	rules, err := ParseNames([]string{"RULE:[1:$1]/L"})
 	must(t, err)
-	if name, err := rules.user([]string{"adm\u0130n"}, home, home); err != nil || name != "admi\u0307n" {
+	if name, err := rules.user([]string{"adm\u0130n"}, localRealm, localRealm); err != nil || name != "admi\u0307n" {
 		t.Errorf("%+q, %v", name, err)
 	}
 }

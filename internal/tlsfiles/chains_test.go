@@ -70,10 +70,10 @@ func TestClientCertificateChains(t *testing.T) {
 	root.lifetime = -time.Minute
 	late := root.intermediate("late")
 	root.lifetime = 0
-	ofLate, lateKey := late.sign("client", false)
+	expiredCALeaf, lateKey := late.sign("client", false)
 	forged := newAuthority(t).intermediate("upper") // by an authority of the same name
-	ofForged, forgedKey := forged.sign("client", false)
-	ofClient, clientsKey := (&authority{t: t, cert: cert, key: key}).sign("admin", false)
+	forgedCALeaf, forgedKey := forged.sign("client", false)
+	clientSignedLeaf, clientsKey := (&authority{t: t, cert: cert, key: key}).sign("admin", false)
 	raw, err := x509.CreateCertificate(rand.Reader, &x509.Certificate{SerialNumber: big.NewInt(1), NotAfter: cert.NotAfter,
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}}, root.cert, key.Public(), root.key)
 	must(t, err)
@@ -87,9 +87,9 @@ func TestClientCertificateChains(t *testing.T) {
 		{"in order", clientChain(key, cert, lower.cert, upper.cert), ""},
 		{"reordered, with extra certificates", clientChain(key, cert, root.cert, forged.cert, upper.cert, upper.cert, lower.cert), ""},
 		{"missing intermediate", clientChain(key, cert, lower.cert), "unknown authority"},
-		{"expired intermediate", clientChain(lateKey, ofLate, late.cert), "expired"},
-		{"forged intermediate", clientChain(forgedKey, ofForged, forged.cert, upper.cert), "unknown authority"},
-		{"signed by a client", clientChain(clientsKey, ofClient, cert, lower.cert, upper.cert), "unknown authority"},
+		{"expired intermediate", clientChain(lateKey, expiredCALeaf, late.cert), "expired"},
+		{"forged intermediate", clientChain(forgedKey, forgedCALeaf, forged.cert, upper.cert), "unknown authority"},
+		{"signed by a client", clientChain(clientsKey, clientSignedLeaf, cert, lower.cert, upper.cert), "unknown authority"},
 		{"server-only key usage", tls.Certificate{PrivateKey: key, Certificate: [][]byte{raw}}, "key usage"},
 		{"wrong private key", clientChain(lateKey, cert, lower.cert, upper.cert), "invalid signature"},
 	} {
@@ -156,7 +156,7 @@ func TestUntrustedChainsCostBoundedWork(t *testing.T) {
 			}
 		})
 	}
-	if dead, circle := work("nobody"), work("stranger"); circle > 1.3*dead {
-		t.Errorf("%v allocations for unrelated certificates, %v for cross-signed ones", dead, circle)
+	if unrelatedAllocs, crossSignedAllocs := work("nobody"), work("stranger"); crossSignedAllocs > 1.3*unrelatedAllocs {
+		t.Errorf("%v allocations for unrelated certificates, %v for cross-signed ones", unrelatedAllocs, crossSignedAllocs)
 	}
 }

@@ -19,7 +19,7 @@ func TestHandshakesAreBounded(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
 	defer ln.Close()
-	const said = 10 * maxHandshakeBytes
+	const payloadBytes = 10 * maxHandshakeBytes
 	for _, version := range []uint16{tls.VersionTLS12, tls.VersionTLS13} {
 		for size, want := range map[int]error{maxHandshakeBytes / 2: nil, 3 * maxHandshakeBytes: errHandshakeTooLarge} {
 			own := clientChain(key, cert)
@@ -31,9 +31,9 @@ func TestHandshakesAreBounded(t *testing.T) {
 			nc, err := Either(ln, server, nil).Accept()
 			must(t, err)
 			go func() {
-				_, _ = tls.Client(client, &tls.Config{InsecureSkipVerify: true, MaxVersion: version, Certificates: []tls.Certificate{own}}).Write(make([]byte, said))
+				_, _ = tls.Client(client, &tls.Config{InsecureSkipVerify: true, MaxVersion: version, Certificates: []tls.Certificate{own}}).Write(make([]byte, payloadBytes))
 			}()
-			if _, err := io.CopyN(io.Discard, nc, said); !errors.Is(err, want) {
+			if _, err := io.CopyN(io.Discard, nc, payloadBytes); !errors.Is(err, want) {
 				t.Errorf("%s, %d bytes of certificates: %v, want %v", tls.VersionName(version), size, err, want)
 			}
 			nc.Close()

@@ -6,22 +6,22 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-const someone = "CN=kafka.Client-1,OU=Ops/Night,O=Acme,ST=X,C=FR"
+const sampleDN = "CN=kafka.Client-1,OU=Ops/Night,O=Acme,ST=X,C=FR"
 
 // Kafka's result for each distinguished name: "= name", "none" if no rule matches, or "wrong" if
 // the rules are invalid.
-var ruled = []struct{ rules, name, want string }{
-	{`DEFAULT`, someone, "= " + someone},
-	{`RULE:^CN=(.*?),OU=ServiceUsers.*$/$1/,RULE:^CN=(.*?),.*$/$1/`, someone, "= kafka.Client-1"},
-	{`RULE:^CN=(.*?),.*$/$1/L`, someone, "= kafka.client-1"},
-	{`RULE:^CN=(.*?),.*$/$1/U`, someone, "= KAFKA.CLIENT-1"},
-	{`RULE:^cn=.*$/x/`, someone, "none"},
-	{`RULE:^cn=.*$/x/, DEFAULT`, someone, "= " + someone},
-	{`RULE:CN=kafka/x/, DEFAULT`, someone, "= " + someone}, // the pattern must match the entire name
-	{` RULE:^CN=([^.]*)\.([^,]*),.*$/$2 at $1/U , DEFAULT `, someone, "= CLIENT-1 AT KAFKA"},
-	{`RULE:^CN=(.*?),OU=(.*?)\/(.*?),.*$/$1\/$3/L`, someone, "= kafka.client-1/night"},
-	{`RULE:(.*)/<$1>/`, someone, "= <" + someone + "><>"}, // Java also replaces the empty match at the end
-	{`RULE:^(.*)$/<$1>/`, someone, "= <" + someone + ">"},
+var ruleCases = []struct{ rules, name, want string }{
+	{`DEFAULT`, sampleDN, "= " + sampleDN},
+	{`RULE:^CN=(.*?),OU=ServiceUsers.*$/$1/,RULE:^CN=(.*?),.*$/$1/`, sampleDN, "= kafka.Client-1"},
+	{`RULE:^CN=(.*?),.*$/$1/L`, sampleDN, "= kafka.client-1"},
+	{`RULE:^CN=(.*?),.*$/$1/U`, sampleDN, "= KAFKA.CLIENT-1"},
+	{`RULE:^cn=.*$/x/`, sampleDN, "none"},
+	{`RULE:^cn=.*$/x/, DEFAULT`, sampleDN, "= " + sampleDN},
+	{`RULE:CN=kafka/x/, DEFAULT`, sampleDN, "= " + sampleDN}, // the pattern must match the entire name
+	{` RULE:^CN=([^.]*)\.([^,]*),.*$/$2 at $1/U , DEFAULT `, sampleDN, "= CLIENT-1 AT KAFKA"},
+	{`RULE:^CN=(.*?),OU=(.*?)\/(.*?),.*$/$1\/$3/L`, sampleDN, "= kafka.client-1/night"},
+	{`RULE:(.*)/<$1>/`, sampleDN, "= <" + sampleDN + "><>"}, // Java also replaces the empty match at the end
+	{`RULE:^(.*)$/<$1>/`, sampleDN, "= <" + sampleDN + ">"},
 	{`RULE:^CN=(\w+).*$/$12$0/`, "CN=a", "= a2CN=a"},
 	{`RULE:^CN=(\w+).*$/$2-$1/`, "CN=a", "= $2-a"},
 	{`RULE:^CN=(\w+).*$/\$1/`, "CN=a", "= $1"},
@@ -37,7 +37,7 @@ var ruled = []struct{ rules, name, want string }{
 }
 
 func TestNameRules(t *testing.T) {
-	for _, c := range ruled {
+	for _, c := range ruleCases {
 		got := "wrong"
 		if rules, err := ParseNameRules(c.rules); err == nil {
 			got = "none"
@@ -57,11 +57,11 @@ func TestNameRules(t *testing.T) {
 // Checks the expected values above against Kafka's implementation.
 func TestNameRulesMatchKafka(t *testing.T) {
 	var questions []string
-	for _, c := range ruled {
+	for _, c := range ruleCases {
 		questions = append(questions, c.rules+"\t"+c.name)
 	}
 	results := testtool.AskJava(t, testtool.Kafka44, "testdata/Names.java", questions)
-	for i, c := range ruled {
+	for i, c := range ruleCases {
 		if results[i] != c.want {
 			t.Errorf("%s\n%s: Kafka returns %q, the table has %q", c.rules, c.name, results[i], c.want)
 		}

@@ -116,14 +116,14 @@ func handshake(t *testing.T, server *tls.Config, ca *x509.Certificate, own ...tl
 	roots.AddCert(ca)
 	a, b := net.Pipe()
 	defer a.Close()
-	said := make(chan error, 1)
+	serverResult := make(chan error, 1)
 	go func() {
 		s := tls.Server(a, server)
 		err := s.Handshake()
 		if err == nil {
 			_, err = s.Write([]byte{1})
 		}
-		said <- err
+		serverResult <- err
 		_ = a.Close()
 	}()
 	c := tls.Client(b, &tls.Config{RootCAs: roots, ServerName: "broker", Certificates: own})
@@ -133,7 +133,7 @@ func handshake(t *testing.T, server *tls.Config, ca *x509.Certificate, own ...tl
 		seen = c.ConnectionState().PeerCertificates[0]
 	}
 	_ = b.Close()
-	return seen, <-said, clientErr
+	return seen, <-serverResult, clientErr
 }
 
 // Every store format works, and only client certificates from the trusted CA are accepted.

@@ -219,10 +219,10 @@ func TestLeaderNoticesThatNobodyReachesIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newFixture(t, 3)
 		defer r.stop()
-		set := func(apart bool) (deaf int) {
+		set := func(blockInbound bool) (deaf int) {
 			r.mu.Lock()
 			defer r.mu.Unlock()
-			r.voters, r.inboundBlocked = []id.DirectoryID{"d1", "d2", "d3"}, apart
+			r.voters, r.inboundBlocked = []id.DirectoryID{"d1", "d2", "d3"}, blockInbound
 			deaf, r.deafCalls = r.deafCalls, 0
 			return deaf
 		}

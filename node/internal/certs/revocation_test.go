@@ -31,7 +31,7 @@ func TestStanding(t *testing.T) {
 		view     *state.View
 		standing cluster.Standing // of directory d, with a certificate issued earlier
 	}
-	var life []moment
+	var history []moment
 	for _, step := range []struct {
 		what     string
 		command  func() *statepb.Command
@@ -54,21 +54,21 @@ func TestStanding(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		a := st.Apply(id.Index(10*len(life)+10), 1, data)
+		a := st.Apply(id.Index(10*len(history)+10), 1, data)
 		if r := a.Settled[0].Result; r.Code != statepb.Code_OK {
 			t.Fatalf("%s: %v", step.what, r)
 		}
-		life = append(life, moment{step.what, a.View, step.standing})
+		history = append(history, moment{step.what, a.View, step.standing})
 	}
-	var noted membershipRecord
-	for _, now := range life {
-		noted = noted.after(now.view)
-		for _, before := range life { // a restarted node that has replayed only this far
-			for _, signed := range life {
+	var saved membershipRecord
+	for _, now := range history {
+		saved = saved.after(now.view)
+		for _, before := range history { // a restarted node that has replayed only this far
+			for _, signed := range history {
 				if signed.standing != cluster.Member || before.view.Index() > now.view.Index() || signed.view.Index() > now.view.Index() {
 					continue
 				}
-				got, left := noted.corrects(before.view, "d", signed.view.Index())
+				got, left := saved.corrects(before.view, "d", signed.view.Index())
 				if !left {
 					got = standing(before.view, "d", signed.view.Index())
 				}
@@ -84,7 +84,7 @@ func TestStanding(t *testing.T) {
 		if got := standing(now.view, "d", 0); got != first {
 			t.Errorf("%s, with a bootstrap certificate: %d, want %d", now.what, got, first)
 		}
-		for _, signed := range life {
+		for _, signed := range history {
 			want := now.standing
 			if now.view.Index() < signed.view.Index() && want != cluster.Member {
 				want = cluster.Unknown
