@@ -51,7 +51,7 @@ func (c *Protocol) Sync(g *group.Group, r core.Request, req *kmsg.SyncGroupReque
 		c.Do(core.Action{Request: r.ID, Answer: synced(row, req.MemberID, req.Version)})
 		return
 	}
-	if why := c.noRoomToAssign(row, req); why != "" {
+	if why := c.assignmentSpaceError(row, req); why != "" {
 		c.ExplainRefusal(g.Name, group.ClientText(r.Kafka.ClientID, r.Kafka.Host), why)
 		c.Fail(r, kerr.GroupMaxSizeReached)
 		return
@@ -73,8 +73,8 @@ func (c *Protocol) Sync(g *group.Group, r core.Request, req *kmsg.SyncGroupReque
 // metadata even when the metadata store is full, so that existing groups keep working.
 const assignmentAllowance = 4 << 10
 
-// noRoomToAssign returns why the leader's assignments cannot be stored, or "".
-func (c *Protocol) noRoomToAssign(row *state.Group, req *kmsg.SyncGroupRequest) string {
+// assignmentSpaceError returns why the leader's assignments cannot be stored, or "".
+func (c *Protocol) assignmentSpaceError(row *state.Group, req *kmsg.SyncGroupRequest) string {
 	if req.MemberID != row.Leader {
 		return ""
 	}
