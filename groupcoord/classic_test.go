@@ -18,6 +18,9 @@ import (
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
+// These tests run the classic protocol through Client and Driver, on nodes a and b of a fakeCluster
+// (driver_test.go). lead makes a node the Raft leader, and thus the coordinator.
+
 func classic() core.Coordinator {
 	return coordinator.New(core.Config{InitialDelay: -1, MinSession: time.Millisecond})
 }
@@ -56,7 +59,7 @@ func (w *fakeCluster) state() string {
 	req.Groups = []string{"g"}
 	resp, ok := (<-w.askAsync(testContext(w.t), req)).(*kmsg.DescribeGroupsResponse)
 	if !ok {
-		w.t.Fatal("no answer")
+		w.t.Fatal("no DescribeGroups response")
 	}
 	return resp.Groups[0].State
 }

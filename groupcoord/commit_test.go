@@ -16,6 +16,9 @@ import (
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
+// These tests run on nodes a and b of a fakeCluster (driver_test.go). lead makes a node the Raft
+// leader, and at returns its Client. A parker is a fake coordinator that defers every response.
+
 func commitOf(offset int64) *pb.CommitOffsets {
 	return &pb.CommitOffsets{Group: "h", Generation: -1, From: pb.OffsetOrigin_ORIGIN_KAFKA, Items: []*pb.OffsetItem{{Topic: "t", Offset: offset, LeaderEpoch: -1}}}
 }
@@ -47,7 +50,7 @@ func TestCommitIsNotRepeated(t *testing.T) {
 	}
 	a, b := w.at("a"), w.at("b")
 	if _, err := a.Commit(testContext(t), time.Minute, commitOf(1)); !errors.Is(err, ErrNotCoordinator) {
-		t.Fatal("before its term:", err)
+		t.Fatal("commit before the node leads:", err)
 	}
 	if _, err := w.client().Commit(testContext(t), time.Minute, commitOf(1)); !errors.Is(err, ErrNotCoordinator) {
 		t.Fatal("without a coordinator:", err)
@@ -60,7 +63,7 @@ func TestCommitIsNotRepeated(t *testing.T) {
 	w.loseNext = true
 	w.mu.Unlock()
 	if _, err := a.Commit(testContext(t), time.Minute, commitOf(2)); !errors.Is(err, ErrNotCoordinator) {
-		t.Fatal("its outcome was lost:", err)
+		t.Fatal("commit with an unknown outcome:", err)
 	}
 	w.mu.Lock()
 	w.term++ // the next leader is elected, and a does not know yet
@@ -132,7 +135,7 @@ func TestCommitNotifiesTheCoordinator(t *testing.T) {
 	}
 	select {
 	case r := <-p.parked:
-		t.Fatalf("the coordinator was asked: request %d", r)
+		t.Fatalf("a commit reached the coordinator as request %d", r)
 	default:
 	}
 }
@@ -170,7 +173,7 @@ func TestCommitNotificationPrecedesLaterRequests(t *testing.T) {
 		if _, err := commitWhenReady(t, c, commitOf(1)); err != nil {
 			t.Fatal(err)
 		}
-		<-m.busy // with that commit's entry
+		<-m.busy // the coordinator is now blocked on that commit's entry
 		member := commitOf(2)
 		member.Member = "m"
 		if _, err := c.Commit(testContext(t), time.Minute, member); err != nil {

@@ -33,7 +33,7 @@ type fakeCluster struct {
 	leader   id.DirectoryID
 	changed  chan struct{}
 	drivers  map[id.DirectoryID]*Driver
-	loseNext bool // the next command is applied but its answer is lost
+	loseNext bool // the next command is applied but its result is lost
 	stalled  bool // proposals never complete
 }
 
@@ -137,6 +137,7 @@ func (w *fakeCluster) at(n id.DirectoryID) *Client {
 	return NewClient(ClientConfig{Caller: w, Leaders: w, Views: w, Self: n, Local: w.drivers[n]})
 }
 
+// claim returns the command with which a ZooKeeper-based consumer takes partition t-0.
 func claim(session int64) *pb.Command {
 	return &pb.Command{Origin: &pb.Origin{Session: session, AttachEpoch: 1}, Body: &pb.Command_ClaimOwner{ClaimOwner: &pb.ClaimOwner{
 		Group: "g", Topic: "t", Name: "0", Data: []byte("me"), Ephemeral: true}}}

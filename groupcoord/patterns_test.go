@@ -46,7 +46,7 @@ func TestExpressionsAreMatchedBeforeTheCoordinator(t *testing.T) {
 		return fmt.Appendf(nil, `{"version":1,"subscription":{"%s":1},"pattern":"white_list","timestamp":"1"}`, re)
 	}
 	stop := w.lead("a")
-	for i, bring := range []func(re string) error{
+	for i, send := range []func(re string) error{
 		func(re string) error {
 			req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 			req.Version, req.Group, req.MemberID, req.SubscribedTopicRegex = 1, "g", "m", &re
@@ -63,22 +63,22 @@ func TestExpressionsAreMatchedBeforeTheCoordinator(t *testing.T) {
 		},
 	} {
 		coordinator.expression = complex(i)
-		if err := bring(coordinator.expression); err != nil || !coordinator.matched {
-			t.Errorf("%d: the coordinator has to match the expression itself (%v)", i, err)
+		if err := send(coordinator.expression); err != nil || !coordinator.matched {
+			t.Errorf("%d: the expression was not matched in advance (%v)", i, err)
 		}
 	}
 	stop()
 
-	found := complex(100)
+	stored := complex(100)
 	for _, path := range []string{"/consumers/g/ids", "/consumers/g/ids/m"} {
-		if r := w.apply(&pb.Command{Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: path, Data: registration(found)}}}); r.Code != pb.Code_OK {
+		if r := w.apply(&pb.Command{Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: path, Data: registration(stored)}}}); r.Code != pb.Code_OK {
 			t.Fatal(path, r)
 		}
 	}
 	defer w.lead("b")()
-	for end := time.Now().Add(time.Minute); topicfilter.Check(found, topicfilter.All) == nil; time.Sleep(time.Millisecond) {
+	for end := time.Now().Add(time.Minute); topicfilter.Check(stored, topicfilter.All) == nil; time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
-			t.Fatal("the new coordinator has not matched what it found")
+			t.Fatal("the new coordinator has not matched the stored expression")
 		}
 	}
 }

@@ -181,6 +181,7 @@ func request(member string, records int, wait time.Duration) *FetchRequest {
 		MaxWait: wait, Memory: unlimitedMemory{}}
 }
 
+// fetched fetches without waiting, and formats the acquired ranges as {first last deliveries}.
 func fetched(t testing.TB, m *Manager, member string, records int) string {
 	t.Helper()
 	r := m.Fetch(t.Context(), request(member, records, 0))[0]
@@ -338,7 +339,7 @@ func TestWaitingFetchWakes(t *testing.T) {
 		t.Errorf("after the session ended: %s", got)
 	}
 	if got := waits(func() { c.write(0, 1) }); got != "[{10 14 1}]" {
-		t.Errorf("new: %s", got)
+		t.Errorf("after an append: %s", got)
 	}
 	m.Release(part0, "b")
 	fetched(t, m, "c", 100)

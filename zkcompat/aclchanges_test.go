@@ -20,6 +20,9 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
 
+// In an aclFixture, g.closed is the address of a server with an authorizer. g.root and g.make write
+// without any checks, and g.grant replaces the Kafka ACLs of all users.
+
 // laggingNode can stop applying the log, so that it plans its next write on stale metadata.
 type laggingNode struct {
 	*fakeNode
@@ -66,18 +69,19 @@ func (f *fakeLog) laggingNode(t *testing.T) *laggingNode {
 // node cannot modify a znode that was just created or restricted.
 func TestWritesAreAuthorizedInLogOrder(t *testing.T) {
 	f := newFakeLog(t, 1).raise(t, state.JudgedLevel)
-	late := f.laggingNode(t)
-	g := newACLFixture(t, f.backend(t), late.b, nil)
+	lagging := f.laggingNode(t)
+	g := newACLFixture(t, f.backend(t), lagging.b, nil)
 	client := session(t, g.closed)
 	closed := []jute.ACL{{Perms: jute.PermAll, Scheme: "digest", ID: "owner:x"}}
 	create := func(path string, list []jute.ACL) {
 		g.root.must(jute.OpCreate, &jute.CreateRequest{Path: path, ACL: list})
 	}
 	remove := func(path string) { g.root.must(jute.OpDelete, &jute.PathVersion{Path: path, Version: -1}) }
+	// before runs while the node is up to date, and meanwhile while it lags.
 	for what, c := range map[string]struct{ before, meanwhile func(path string) }{
-		"made":       {func(string) {}, func(p string) { create(p, closed); create(p+"/x", jute.OpenACL) }},
-		"closed":     {func(p string) { create(p, jute.OpenACL); create(p+"/x", jute.OpenACL) }, func(p string) { g.root.must(jute.OpSetACL, &jute.SetACLRequest{Path: p, ACL: closed, Version: -1}) }},
-		"made again": {func(p string) { create(p, jute.OpenACL) }, func(p string) { remove(p); create(p, closed); create(p+"/x", jute.OpenACL) }},
+		"created":    {func(string) {}, func(p string) { create(p, closed); create(p+"/x", jute.OpenACL) }},
+		"restricted": {func(p string) { create(p, jute.OpenACL); create(p+"/x", jute.OpenACL) }, func(p string) { g.root.must(jute.OpSetACL, &jute.SetACLRequest{Path: p, ACL: closed, Version: -1}) }},
+		"recreated":  {func(p string) { create(p, jute.OpenACL) }, func(p string) { remove(p); create(p, closed); create(p+"/x", jute.OpenACL) }},
 		"unchanged":  {func(p string) { create(p, jute.OpenACL); create(p+"/x", jute.OpenACL) }, func(p string) { create(p+"/y", closed) }},
 		"reopened": {func(p string) { create(p, jute.OpenACL); create(p+"/x", jute.OpenACL) }, func(p string) {
 			g.root.must(jute.OpSetACL, &jute.SetACLRequest{Path: p, ACL: closed, Version: -1})
@@ -94,7 +98,7 @@ func TestWritesAreAuthorizedInLogOrder(t *testing.T) {
 				path := fmt.Sprintf("/%v %s", op, what)
 				c.before(path)
 				client.must(jute.OpSync, &jute.Path{Path: "/"})
-				late.hold()
+				lagging.hold()
 				c.meanwhile(path)
 				want := jute.NoAuth
 				if what == "unchanged" || what == "reopened" {
@@ -103,7 +107,7 @@ func TestWritesAreAuthorizedInLogOrder(t *testing.T) {
 				if m, _ := client.call(op, body(path)); m.Err != want {
 					t.Errorf("%v, want %v", m.Err, want)
 				}
-				if len(late.next) == 0 {
+				if len(lagging.next) == 0 {
 					t.Fatal("the write was not authorized on stale metadata")
 				}
 			})
@@ -114,9 +118,9 @@ func TestWritesAreAuthorizedInLogOrder(t *testing.T) {
 // Rejected writes are linearizable too: a lagging node must not reject one based on stale metadata.
 func TestStaleNodeRejectsNoValidWrite(t *testing.T) {
 	f := newFakeLog(t, 1).raise(t, state.MaxLevel)
-	late := f.laggingNode(t)
+	lagging := f.laggingNode(t)
 	_, here := serve(t, f.backend(t), nil)
-	_, there := serve(t, late.b, nil)
+	_, there := serve(t, lagging.b, nil)
 	first, second := session(t, here), session(t, there)
 	data := []byte(`{"version":1,"config":{}}`)
 	for what, c := range map[string]struct {
@@ -128,13 +132,13 @@ func TestStaleNodeRejectsNoValidWrite(t *testing.T) {
 		}, func(p string) {
 			first.must(jute.OpSetACL, &jute.SetACLRequest{Path: p, ACL: jute.OpenACL, Version: -1})
 		}},
-		"made": {"/config/clients/", func(string) {}, func(p string) { first.must(jute.OpCreate, createReq(p, data, 0)) }},
+		"created": {"/config/clients/", func(string) {}, func(p string) { first.must(jute.OpCreate, createReq(p, data, 0)) }},
 	} {
 		for _, op := range []jute.Op{jute.OpSetData, jute.OpMulti} {
 			path := fmt.Sprint(c.dir, what, op)
 			c.before(path)
 			second.must(jute.OpSync, &jute.Path{Path: "/"})
-			late.hold()
+			lagging.hold()
 			c.meanwhile(path)
 			set := &jute.SetDataRequest{Path: path, Data: data, Version: -1}
 			var body appender = set
@@ -143,8 +147,8 @@ func TestStaleNodeRejectsNoValidWrite(t *testing.T) {
 			}
 			m, _ := second.call(op, body)
 			second.must(jute.OpSync, &jute.Path{Path: "/"})
-			if n, _ := ztree.New(late.View()).Node(path, ztree.Observer{}); m.Err != jute.OK || n.Stat.Version != 1 {
-				t.Errorf("%v of a node that was just %s: %v, and it is at version %d", op, what, m.Err, n.Stat.Version)
+			if n, _ := ztree.New(lagging.View()).Node(path, ztree.Observer{}); m.Err != jute.OK || n.Stat.Version != 1 {
+				t.Errorf("%v of a znode that was just %s: %v, and it is at version %d", op, what, m.Err, n.Stat.Version)
 			}
 		}
 	}
@@ -152,11 +156,11 @@ func TestStaleNodeRejectsNoValidWrite(t *testing.T) {
 
 func TestStaleNodeEnforcesNewRootACL(t *testing.T) {
 	f := newFakeLog(t, 1).raise(t, state.JudgedLevel)
-	late := f.laggingNode(t)
+	lagging := f.laggingNode(t)
 	_, here := serve(t, f.backend(t), nil)
-	_, there := serve(t, late.b, nil)
+	_, there := serve(t, lagging.b, nil)
 	owner, unauthorized := session(t, here), session(t, there)
-	late.hold()
+	lagging.hold()
 	owner.must(jute.OpSetACL, &jute.SetACLRequest{Path: "/", ACL: []jute.ACL{{Perms: jute.PermAll, Scheme: "digest", ID: "owner:x"}}, Version: -1})
 	if m, _ := unauthorized.call(jute.OpSetACL, &jute.SetACLRequest{Path: "/", ACL: jute.OpenACL, Version: -1}); m.Err != jute.NoAuth {
 		t.Error(m)
@@ -166,18 +170,18 @@ func TestStaleNodeEnforcesNewRootACL(t *testing.T) {
 // At feature level 1, commands contain nothing that an older release would apply differently.
 func TestWritesAtFeatureLevel1(t *testing.T) {
 	f := newFakeLog(t, 2)
-	late := f.laggingNode(t)
-	g := newACLFixture(t, f.backend(t), late.b, func(c *zkcompat.Config) {
+	lagging := f.laggingNode(t)
+	g := newACLFixture(t, f.backend(t), lagging.b, func(c *zkcompat.Config) {
 		c.Authorizer = authorizer.New(acl.Policy{Open: true}, slog.New(slog.DiscardHandler))
 	})
 	g.make("/brokers/topics/t", `{"version":1,"partitions":{"0":[1]}}`)
 	client := session(t, g.closed)
-	late.hold()
+	lagging.hold()
 	client.create("/free", "", 0)
-	if c := <-late.next; c.Judged != nil || c.Level != 1 {
+	if c := <-lagging.next; c.Judged != nil || c.Level != 1 {
 		t.Errorf("%v", c)
 	}
-	late.next = nil // ends the hold
+	lagging.next = nil // ends the hold
 	move := []byte(`{"version":1,"partitions":[{"topic":"t","partition":0,"replicas":[2]}]}`)
 	if m, _ := client.call(jute.OpCreate, createReq("/admin/reassign_partitions", move, 0)); m.Err != jute.NoAuth {
 		t.Error(m)
@@ -218,7 +222,7 @@ func TestClaimsAreNotKeptByConnectingAgain(t *testing.T) {
 	root := session(t, g.closed)
 	root.authenticate("root", "r")
 	root.create("/consumers/g/owners/t/0", "m-0", jute.FlagEphemeral)
-	comeBack := func() (*rawClient, error) {
+	reconnect := func() (*rawClient, error) {
 		c := dialRaw(t, g.closed)
 		return c, c.handshake(jute.ConnectRequest{TimeoutMs: 10_000, SessionID: root.resp.SessionID, Password: root.resp.Password})
 	}
@@ -234,7 +238,7 @@ func TestClaimsAreNotKeptByConnectingAgain(t *testing.T) {
 	leave(root)
 	// An authorized client may lose a few connections before it authenticates.
 	for _, authenticates := range []bool{false, false, true, false, false, true, false, false, false} {
-		c, err := comeBack()
+		c, err := reconnect()
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -244,7 +248,7 @@ func TestClaimsAreNotKeptByConnectingAgain(t *testing.T) {
 		leave(c)
 	}
 	before, _ := b.Sync(t.Context())
-	if _, err := comeBack(); err == nil {
+	if _, err := reconnect(); err == nil {
 		t.Error("a client that never authenticates kept its claim")
 	}
 	if after, _ := b.Sync(t.Context()); after != before+1 {

@@ -21,7 +21,7 @@ type aclFixture struct {
 	t            *testing.T
 	root         *rawClient
 	open, closed string           // addresses
-	server       *zkcompat.Server // the closed one
+	server       *zkcompat.Server // the one with the authorizer
 	lists        map[acl.Pattern][]acl.Entry
 }
 
@@ -231,7 +231,7 @@ func TestKafkaPathPermissions(t *testing.T) {
 	for op := jute.Op(-20); op < 130; op++ {
 		if o, known := operations[op]; !known {
 			if m, _ := client.call(op, &jute.Path{Path: "/"}); m.Err != jute.Unimplemented {
-				t.Errorf("%v is served and has no row", op)
+				t.Errorf("%v is implemented but missing from operations", op)
 			}
 		} else if o.body != nil {
 			for _, row := range kafkaPaths {
@@ -248,8 +248,8 @@ func TestKafkaPathPermissions(t *testing.T) {
 		g.grant(try.grants[what]...)
 		for _, c := range all {
 			m, _ := client.call(c.op, operations[c.op].body(c.path))
-			came := m.Err == jute.OK || m.Err == jute.NoNode || m.Err == reachedBackend
-			if refused := m.Err == jute.NoAuth || creating(c.op) && m.Err == jute.NodeExists; came != c.allowed || refused == c.allowed {
+			authorized := m.Err == jute.OK || m.Err == jute.NoNode || m.Err == reachedBackend
+			if refused := m.Err == jute.NoAuth || creating(c.op) && m.Err == jute.NodeExists; authorized != c.allowed || refused == c.allowed {
 				t.Errorf("%v %s with %s: %v", c.op, c.path, what, m.Err)
 			}
 		}
@@ -315,7 +315,7 @@ func (g *aclFixture) everyNodeHasARow(path string) {
 		return row.path == path
 	})
 	if !known && !strings.HasPrefix(path, "/zookeeper") {
-		g.t.Errorf("%s has no row", path)
+		g.t.Errorf("%s is missing from kafkaPaths", path)
 	}
 	for _, name := range g.names(g.root, path) {
 		g.everyNodeHasARow(strings.TrimSuffix(path, "/") + "/" + name)

@@ -15,6 +15,11 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 )
 
+// A touch report (Server.Touches) lists the sessions that the Raft leader should renew. A
+// connection queues MaxQueuedBytes of requests, and beyond that uses a shared buffer of
+// MaxBorrowed. With UngatedPings false, responses wait for the leader's acknowledgement, as in
+// production.
+
 // holdingBackend blocks every write.
 func holdingBackend() *memBackend {
 	b := newMemBackend()
@@ -108,26 +113,26 @@ func TestOneClientDoesNotBorrowAll(t *testing.T) {
 // MaxPending bounds queued requests across connections. Eviction picks backlogs that are both large
 // and old.
 func TestPendingRequestsAreBounded(t *testing.T) {
-	const size, most, flooders = 10_000, 100_000, 12
+	const size, limit, flooders = 10_000, 100_000, 12
 	clk := &bootClock{at: time.Hour}
-	s, addr := serve(t, holdingBackend(), func(c *zkcompat.Config) { c.Clock, c.MaxPending = clk, most })
+	s, addr := serve(t, holdingBackend(), func(c *zkcompat.Config) { c.Clock, c.MaxPending = clk, limit })
 	hold := func(c *rawClient, bytes int) {
 		c.send(jute.OpSetData, &jute.SetDataRequest{Path: "/held", Data: make([]byte, bytes)})
 		c.must(jute.OpPing, nil) // once this returns, the request is queued
 		clk.add(10 * time.Millisecond)
 	}
-	patient, large := session(t, addr), session(t, addr)
-	hold(patient, 1)
-	all := []*rawClient{patient, large}
+	oldSmall, large := session(t, addr), session(t, addr)
+	hold(oldSmall, 1)
+	all := []*rawClient{oldSmall, large}
 	for range flooders {
 		all = append(all, session(t, addr))
 		hold(all[len(all)-1], size)
 	}
 	hold(large, 5*size)
-	if got := s.Pending(); got > most || got < most-2*size {
-		t.Errorf("%d bytes are pending, limit %d", got, most)
+	if got := s.Pending(); got > limit || got < limit-2*size {
+		t.Errorf("%d bytes are pending, limit %d", got, limit)
 	}
-	patient.must(jute.OpPing, nil)
+	oldSmall.must(jute.OpPing, nil)
 	if closed, _ := all[2].closed(time.Minute); !closed {
 		t.Error("the oldest large backlog was not evicted")
 	}
@@ -217,13 +222,13 @@ func TestSlowClientKeepsItsSession(t *testing.T) {
 // The timeout counts from a client's last request, also when its connection ends before the next report.
 func TestLastRequestOfAConnectionRenewsItsSession(t *testing.T) {
 	for name, c := range map[string]struct {
-		reported bool          // before the connection ends
-		later    time.Duration // delay until the next report
-		named    int
+		reported     bool          // before the connection ends
+		later        time.Duration // delay until the next report
+		wantSessions int           // expected sessions in that report
 	}{
-		"not reported yet":    {false, time.Millisecond, 1},
-		"reported already":    {true, time.Millisecond, 0},
-		"the node is cut off": {false, time.Minute, 0}, // a stale touch would keep a dead client's locks
+		"not reported yet":        {false, time.Millisecond, 1},
+		"reported already":        {true, time.Millisecond, 0},
+		"the node is partitioned": {false, time.Minute, 0}, // a stale touch would keep a dead client's locks
 	} {
 		t.Run(name, func(t *testing.T) {
 			clk := &bootClock{at: time.Hour}
@@ -243,13 +248,13 @@ func TestLastRequestOfAConnectionRenewsItsSession(t *testing.T) {
 			})
 			clk.add(c.later)
 			for range 2 { // the first may be lost
-				if got := s.Touches().All(); len(got) != c.named {
-					t.Fatalf("a report names %v, want %d sessions", got, c.named)
+				if got := s.Touches().All(); len(got) != c.wantSessions {
+					t.Fatalf("a report names %v, want %d sessions", got, c.wantSessions)
 				}
 			}
 			reportAll(s, clk)
 			if got := s.Touches().All(); len(got) != 0 {
-				t.Error("it is renewed again:", got)
+				t.Error("the session was reported again after the acknowledgement:", got)
 			}
 		})
 	}
@@ -285,11 +290,11 @@ func TestQueueThatMovesRenewsItsSession(t *testing.T) {
 }
 
 // awaitResponses waits until that many responses are built, though possibly not yet written.
-func awaitResponses(t *testing.T, s *zkcompat.Server, answers int64) {
+func awaitResponses(t *testing.T, s *zkcompat.Server, responses int64) {
 	t.Helper()
 	testtool.Eventually(t, time.Minute, func() error {
-		if got := s.Stats().Sent; got < answers {
-			return fmt.Errorf("%d of %d responses were built", got, answers)
+		if got := s.Stats().Sent; got < responses {
+			return fmt.Errorf("%d of %d responses were built", got, responses)
 		}
 		return nil
 	})

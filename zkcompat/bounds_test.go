@@ -19,6 +19,9 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
 
+// In an aclFixture, g.closed is the address of a server with an authorizer. g.root and g.make write
+// without any checks, and g.grant replaces the Kafka ACLs of all users.
+
 // A client can add any number of digest identities, and the "auth" scheme expands to one ACL entry
 // for each. The expanded size is limited.
 func TestACLSizeIsBounded(t *testing.T) {
@@ -37,7 +40,7 @@ func TestACLSizeIsBounded(t *testing.T) {
 	c.must(jute.OpCreate, creating(1, "auth", ""))
 	c.must(jute.OpCreate, creating(300, "ip", "10.0.0.1"))
 	for name, r := range map[string]*jute.CreateRequest{
-		"many entries": creating(2000, "ip", "10.0.0.1"), "many of each name": creating(20, "auth", ""), "a long entry": creating(1, "sasl", strings.Repeat("x", 100_000)),
+		"many entries": creating(2000, "ip", "10.0.0.1"), "many entries per identity": creating(20, "auth", ""), "a long entry": creating(1, "sasl", strings.Repeat("x", 100_000)),
 	} {
 		if m, _ := c.call(jute.OpCreate, r); m.Err != jute.InvalidACL {
 			t.Errorf("%s: %v", name, m.Err)
@@ -74,11 +77,11 @@ func TestPersistentWatchesDoNotStallTheNode(t *testing.T) {
 			g.make("/last", "")
 			g.make("/other", "")
 			g.make("/shut", "")
-			costly, usual := session(t, g.closed), session(t, g.closed)
+			costly, unrelated := session(t, g.closed), session(t, g.closed)
 			arm(costly)
 			g.root.must(jute.OpSetACL, &jute.SetACLRequest{Path: "/shut", ACL: []jute.ACL{{Perms: jute.PermAll, Scheme: "sasl", ID: "owner"}}, Version: -1})
-			usual.must(jute.OpExists, &jute.PathWatch{Path: "/last", Watch: true})
-			usual.addWatch("/other", recursive)
+			unrelated.must(jute.OpExists, &jute.PathWatch{Path: "/last", Watch: true})
+			unrelated.addWatch("/other", recursive)
 			g.root.wantMulti(nil, append(slices.Repeat([]jute.Part{sets("/free", ""), sets("/shut", "")}, 200), sets("/last", ""))...)
 			costly.send(jute.OpSync, &jute.Path{Path: "/"})
 			for m, err := costly.tryNext(time.Minute); err == nil; m, err = costly.tryNext(time.Minute) {
@@ -86,7 +89,7 @@ func TestPersistentWatchesDoNotStallTheNode(t *testing.T) {
 					t.Fatal("the connection is still open")
 				}
 			}
-			if got := usual.events(); len(got) != 1 {
+			if got := unrelated.events(); len(got) != 1 {
 				t.Errorf("an unrelated client received %v", got)
 			}
 		})
@@ -109,9 +112,9 @@ func TestSetWatchesDoesNotBlockWrites(t *testing.T) {
 	b := slowBackend{newMemBackend(), make(chan struct{}), make(chan struct{})}
 	_, addr := serve(t, b, nil)
 	t.Cleanup(func() { close(b.end) })
-	back, other := session(t, addr), session(t, addr)
+	reconnected, other := session(t, addr), session(t, addr)
 	const many = 300
-	back.send(jute.OpSetWatches, &jute.SetWatches{Exist: slices.Repeat([]string{"/slow"}, many)})
+	reconnected.send(jute.OpSetWatches, &jute.SetWatches{Exist: slices.Repeat([]string{"/slow"}, many)})
 	<-b.begun
 	other.send(jute.OpCreate, &jute.CreateRequest{Path: "/x", ACL: jute.OpenACL})
 	answered := make(chan error, 1)
@@ -134,8 +137,8 @@ func TestSetWatchesDoesNotBlockWrites(t *testing.T) {
 // is not.
 func TestIncompleteHandshakesAreEvicted(t *testing.T) {
 	for _, secure := range []*tls.Config{nil, {}} {
-		places := connlimit.New(connlimit.Config{Max: 2, PerIP: 2, Asks: true, Mute: time.Nanosecond, Log: slog.New(slog.DiscardHandler)})
-		_, addr := serveThrough(t, newMemBackend(), nil, func(l net.Listener) net.Listener { return tlsfiles.Either(places.Listener(l), secure, nil) })
+		limiter := connlimit.New(connlimit.Config{Max: 2, PerIP: 2, Asks: true, Mute: time.Nanosecond, Log: slog.New(slog.DiscardHandler)})
+		_, addr := serveThrough(t, newMemBackend(), nil, func(l net.Listener) net.Listener { return tlsfiles.Either(limiter.Listener(l), secure, nil) })
 		first := session(t, addr)
 		if _, err := dialRaw(t, addr).nc.Write([]byte{0}); err != nil {
 			t.Fatal(err)
@@ -172,21 +175,21 @@ func TestLargeChildListsAreSerialized(t *testing.T) {
 
 // Unsent responses are bounded even if they are built faster than slow readers are detected.
 func TestLargeResponsesDoNotAccumulate(t *testing.T) {
-	const most = 2 << 20
-	s, addr := serve(t, newFakeLog(t, 1).backend(t), func(c *zkcompat.Config) { c.MaxUnsent, c.TakeTimeout, c.Clock = most, time.Hour, &bootClock{} })
+	const limit = 2 << 20
+	s, addr := serve(t, newFakeLog(t, 1).backend(t), func(c *zkcompat.Config) { c.MaxUnsent, c.TakeTimeout, c.Clock = limit, time.Hour, &bootClock{} })
 	c := session(t, addr)
 	c.create("/long", "", 0)
 	for letter := range 6 {
 		c.create("/long/"+strings.Repeat(fmt.Sprint(letter), jute.MaxFrame*9/10), "", 0)
 	}
 	for range 8 {
-		deaf := session(t, addr)
-		_ = deaf.nc.(*net.TCPConn).SetReadBuffer(4 << 10)
-		deaf.send(jute.OpGetChildren, &jute.PathWatch{Path: "/long"})
-		_, _ = deaf.nc.Read(make([]byte, 1)) // waits for the response or a close
+		stalled := session(t, addr)
+		_ = stalled.nc.(*net.TCPConn).SetReadBuffer(4 << 10)
+		stalled.send(jute.OpGetChildren, &jute.PathWatch{Path: "/long"})
+		_, _ = stalled.nc.Read(make([]byte, 1)) // waits for the response or a close
 		done := s.BlockLargeResponses()
 		unsent := s.Unsent()
-		if done(); unsent > 4*most {
+		if done(); unsent > 4*limit {
 			t.Fatalf("another response could be built with %d bytes unsent", unsent)
 		}
 	}

@@ -133,7 +133,7 @@ func TestCClient(t *testing.T) {
 		}
 		testtool.Eventually(t, time.Minute, func() error {
 			if said := p.Tail(1000); strings.Count(said, want) == before {
-				return fmt.Errorf("%q is not answered by %q:\n%s", line, want, said)
+				return fmt.Errorf("%q did not print %q:\n%s", line, want, said)
 			}
 			return nil
 		})
@@ -141,7 +141,7 @@ func TestCClient(t *testing.T) {
 	other := session(t, addr)
 	testtool.Eventually(t, time.Minute, func() error {
 		if other.exists("/a/e") {
-			return errors.New("its session was not closed")
+			return errors.New("the shell's session was not closed")
 		}
 		return nil
 	})

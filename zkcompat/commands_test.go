@@ -101,10 +101,10 @@ func TestConcurrentDumpsAreLimited(t *testing.T) {
 		}
 		s.Command(t.Context(), word, func(map[string]any) {
 			s.Command(t.Context(), word, func(map[string]any) {
-				s.Command(gone, word, func(map[string]any) { t.Errorf("a third command %s is answered", word) })
+				s.Command(gone, word, func(map[string]any) { t.Errorf("a third concurrent %s was served", word) })
 				_, _ = third.nc.Write([]byte(word))
 				if sendWord(t, addr, "ruok") != "imok" || answered(20*time.Millisecond) {
-					t.Errorf("ruok waits, or a third %s does not", word)
+					t.Errorf("ruok was blocked, or a third concurrent %s was not", word)
 				}
 			})
 		})

@@ -42,7 +42,7 @@ func TestHoldsOutliveTheCoordinator(t *testing.T) {
 		}
 	}
 	if m, ev := a.call(jute.OpGetData, &jute.PathWatch{Path: "/consumers/g/ids/b"}); m.Err != jute.NoNode || len(ev) > 0 {
-		t.Fatal("a member saw what is not published:", m, ev)
+		t.Fatal("a member saw an unpublished registration:", m, ev)
 	}
 	c.failover()
 	b.sendXid(jute.XidPing, jute.OpPing, nil)
@@ -78,7 +78,7 @@ func TestHoldsOutliveTheCoordinator(t *testing.T) {
 		t.Fatal(m)
 	}
 	if m, _ := a.call(jute.OpDelete, &jute.PathVersion{Path: "/consumers/g/owners/t/1", Version: -1}); m.Err != jute.NoNode {
-		t.Fatal("a member deleted another's owner:", m)
+		t.Fatal("a member deleted another member's owner znode:", m)
 	}
 	if counts := n.b.GateCounts(); counts[state.GateDelete] != 1 {
 		t.Error(counts)

@@ -24,6 +24,9 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 )
 
+// In an aclFixture, g.closed is the address of a server with an authorizer. g.root and g.make write
+// without any checks, and g.grant replaces the Kafka ACLs of all users.
+
 // authenticate performs SASL DIGEST-MD5 and returns the last reply.
 func (c *rawClient) authenticate(user, password string) message {
 	c.t.Helper()
@@ -111,30 +114,30 @@ func TestCertificates(t *testing.T) {
 	withTLS := func(l net.Listener) net.Listener {
 		return tlsfiles.Either(l, &tls.Config{Certificates: own, ClientAuth: tls.RequestClientCert}, nil)
 	}
-	_, byList := serveThrough(t, newFakeLog(t, 1).backend(t), nil, withTLS)
-	session(t, byList).must(jute.OpCreate, &jute.CreateRequest{Path: "/ops", ACL: []jute.ACL{{Perms: jute.PermAll, Scheme: "x509", ID: "CN=ops,O=Acme"}}})
-	_, byName := serveThrough(t, newFakeLog(t, 1).backend(t), func(c *zkcompat.Config) {
+	_, withZnodeACL := serveThrough(t, newFakeLog(t, 1).backend(t), nil, withTLS)
+	session(t, withZnodeACL).must(jute.OpCreate, &jute.CreateRequest{Path: "/ops", ACL: []jute.ACL{{Perms: jute.PermAll, Scheme: "x509", ID: "CN=ops,O=Acme"}}})
+	_, withAuthorizer := serveThrough(t, newFakeLog(t, 1).backend(t), func(c *zkcompat.Config) {
 		c.Authorizer = authorizer.New(acl.Policy{SuperUsers: []string{"User:CN=ops,O=Acme"}}, slog.New(slog.DiscardHandler))
 	}, withTLS)
 	const user = "/config/users/x"
 	for _, c := range []struct {
 		addr, path string
 		secure     bool
-		shown      []tls.Certificate
+		certs      []tls.Certificate
 		want       jute.Code
 	}{
-		{byName, user, true, own, jute.NoNode}, {byName, user, true, nil, jute.NoAuth}, {byName, user, false, nil, jute.NoAuth},
-		{byList, "/ops", true, own, jute.OK}, {byList, "/ops", true, nil, jute.NoAuth},
+		{withAuthorizer, user, true, own, jute.NoNode}, {withAuthorizer, user, true, nil, jute.NoAuth}, {withAuthorizer, user, false, nil, jute.NoAuth},
+		{withZnodeACL, "/ops", true, own, jute.OK}, {withZnodeACL, "/ops", true, nil, jute.NoAuth},
 	} {
 		client := dialRaw(t, c.addr)
 		if c.secure {
-			client.nc = tls.Client(client.nc, &tls.Config{InsecureSkipVerify: true, Certificates: c.shown})
+			client.nc = tls.Client(client.nc, &tls.Config{InsecureSkipVerify: true, Certificates: c.certs})
 		}
 		if err := client.handshake(jute.ConnectRequest{TimeoutMs: 10_000, Password: make([]byte, 16)}); err != nil {
 			t.Fatal(err)
 		}
 		if m, _ := client.call(jute.OpGetData, &jute.PathWatch{Path: c.path}); m.Err != c.want {
-			t.Errorf("%s with TLS %v, with %d certificates: %v, want %v", c.path, c.secure, len(c.shown), m.Err, c.want)
+			t.Errorf("%s with TLS %v, with %d certificates: %v, want %v", c.path, c.secure, len(c.certs), m.Err, c.want)
 		}
 	}
 }
@@ -143,15 +146,15 @@ func TestCertificates(t *testing.T) {
 func TestZnodeACLs(t *testing.T) {
 	b := newFakeLog(t, 1).backend(t)
 	g := newACLFixture(t, b, b, withUsers)
-	nobody, digest, alice, root := session(t, g.closed), session(t, g.closed), session(t, g.closed), session(t, g.closed)
+	anonymous, digest, alice, root := session(t, g.closed), session(t, g.closed), session(t, g.closed), session(t, g.closed)
 	digest.must(jute.OpAuth, &jute.AuthRequest{Scheme: "digest", Auth: []byte("x:y")})
 	for c, user := range map[*rawClient]string{alice: "alice", root: "root"} {
 		if m := c.authenticate(user, user[:1]); m.Err != jute.OK {
 			t.Fatal(m)
 		}
 	}
-	all := []*rawClient{nobody, digest, alice, root}
-	may := func(what string, op jute.Op, rec appender, want ...*rawClient) {
+	all := []*rawClient{anonymous, digest, alice, root}
+	wantAllowed := func(what string, op jute.Op, rec appender, want ...*rawClient) {
 		t.Helper()
 		for i, c := range all {
 			m, _ := c.call(op, rec)
@@ -166,19 +169,19 @@ func TestZnodeACLs(t *testing.T) {
 	digest.must(jute.OpCreate, &jute.CreateRequest{Path: "/d", Data: []byte("1"), ACL: list(jute.PermAll, "auth", "")})
 	alice.must(jute.OpCreate, &jute.CreateRequest{Path: "/s", Data: []byte("1"), ACL: append(list(jute.PermAll, "auth", ""), list(1, "ip", "127.0.0.0/8")...)})
 	alice.must(jute.OpCreate, &jute.CreateRequest{Path: "/i", Data: []byte("1"), ACL: append(list(1, "ip", "10.0.0.1"), list(16, "sasl", "bob")...)})
-	may("read /d", jute.OpGetData, &jute.PathWatch{Path: "/d"}, digest, root)
-	may("exists /d", jute.OpExists, &jute.PathWatch{Path: "/d"}, digest, root)
-	may("write /d", jute.OpSetData, &jute.SetDataRequest{Path: "/d", Version: 99}, digest, root)
-	may("create below /d", jute.OpCreate, &jute.CreateRequest{Path: "/d/x", ACL: jute.OpenACL}, digest, root)
-	may("delete below /d", jute.OpDelete, &jute.PathVersion{Path: "/d/x", Version: 99}, digest, root)
-	may("read /s", jute.OpGetChildren2, &jute.PathWatch{Path: "/s"}, all...)
-	may("write /s", jute.OpSetData, &jute.SetDataRequest{Path: "/s", Version: 99}, alice, root)
-	may("setACL of /s", jute.OpSetACL, &jute.SetACLRequest{Path: "/s", ACL: jute.OpenACL, Version: 99}, alice, root)
-	may("read /i", jute.OpGetData, &jute.PathWatch{Path: "/i"}, root)
-	may("delete a missing znode", jute.OpDelete, &jute.PathVersion{Path: "/none", Version: -1}, all...)
+	wantAllowed("read /d", jute.OpGetData, &jute.PathWatch{Path: "/d"}, digest, root)
+	wantAllowed("exists /d", jute.OpExists, &jute.PathWatch{Path: "/d"}, digest, root)
+	wantAllowed("write /d", jute.OpSetData, &jute.SetDataRequest{Path: "/d", Version: 99}, digest, root)
+	wantAllowed("create below /d", jute.OpCreate, &jute.CreateRequest{Path: "/d/x", ACL: jute.OpenACL}, digest, root)
+	wantAllowed("delete below /d", jute.OpDelete, &jute.PathVersion{Path: "/d/x", Version: 99}, digest, root)
+	wantAllowed("read /s", jute.OpGetChildren2, &jute.PathWatch{Path: "/s"}, all...)
+	wantAllowed("write /s", jute.OpSetData, &jute.SetDataRequest{Path: "/s", Version: 99}, alice, root)
+	wantAllowed("setACL of /s", jute.OpSetACL, &jute.SetACLRequest{Path: "/s", ACL: jute.OpenACL, Version: 99}, alice, root)
+	wantAllowed("read /i", jute.OpGetData, &jute.PathWatch{Path: "/i"}, root)
+	wantAllowed("delete a missing znode", jute.OpDelete, &jute.PathVersion{Path: "/none", Version: -1}, all...)
 
 	root.must(jute.OpSetACL, &jute.SetACLRequest{Path: "/", ACL: list(1, "world", "anyone"), Version: -1})
-	may("create below the root", jute.OpCreate, &jute.CreateRequest{Path: "/new", ACL: jute.OpenACL}, root)
+	wantAllowed("create below the root", jute.OpCreate, &jute.CreateRequest{Path: "/new", ACL: jute.OpenACL}, root)
 	root.must(jute.OpSetACL, &jute.SetACLRequest{Path: "/", ACL: jute.OpenACL, Version: -1})
 
 	acls := func(c *rawClient) string {
@@ -186,7 +189,7 @@ func TestZnodeACLs(t *testing.T) {
 		return fmt.Sprint(d.ACLs())
 	}
 	digest.must(jute.OpCreate, &jute.CreateRequest{Path: "/e", ACL: append(list(16, "auth", ""), list(1, "world", "anyone")...)})
-	if got := acls(nobody); !strings.Contains(got, "x:x") {
+	if got := acls(anonymous); !strings.Contains(got, "x:x") {
 		t.Errorf("a client without admin permission sees the digest: %s", got)
 	}
 	if got := acls(digest); strings.Contains(got, "x:x") {

@@ -171,7 +171,7 @@ func (w *lockstep) compareParts(rd, od *jute.Decoder) {
 			ops[i], done[i], codes[i] = jute.Op(d.Int()), d.Bool(), jute.Code(d.Int())
 		}
 		if ops[0] != ops[1] || done[0] != done[1] || codes[0] != codes[1] {
-			w.fatalf("a part: real %v, %v, %v, ours %v, %v, %v", ops[0], done[0], codes[0], ops[1], done[1], codes[1])
+			w.fatalf("multi result: real %v, %v, %v, ours %v, %v, %v", ops[0], done[0], codes[0], ops[1], done[1], codes[1])
 		}
 		if done[0] || rd.Err() != nil || od.Err() != nil {
 			return
@@ -198,13 +198,13 @@ func (w *lockstep) compareBodies(op jute.Op, rd, od *jute.Decoder) {
 		}
 	case jute.OpDescendants:
 		if a, b := rd.Int(), od.Int(); a != b {
-			w.fatalf("nodes below: real %d, ours %d", a, b)
+			w.fatalf("descendants: real %d, ours %d", a, b)
 		}
 	case jute.OpWhoAmI:
 		n, m := rd.Int(), od.Int()
 		for range min(n, m) {
 			if a, b := rd.String()+":"+rd.String(), od.String()+":"+od.String(); a != b {
-				w.fatalf("real knows %s, ours %s", a, b)
+				w.fatalf("identity: real %s, ours %s", a, b)
 			}
 		}
 	case jute.OpGetACL:
@@ -288,7 +288,7 @@ func compareEdgeCases(w *lockstep) {
 	call(a, jute.OpExists, path("/p"))
 	call(a, jute.OpDelete, ver("/p/b", 1))
 	call(a, jute.OpExists, path("/p"))
-	call(a, jute.OpCreate, createReq("/p/", nil, 2)) // only a number
+	call(a, jute.OpCreate, createReq("/p/", nil, 2)) // the name is only the sequence number
 	call(a, jute.OpCreate, createReq("/p/", nil, 3))
 	call(a, jute.OpGetChildren2, path("/p"))
 	call(a, jute.OpDelete, ver("/p", -1)) // not empty
@@ -723,7 +723,7 @@ func compareHandshakes(w *lockstep) {
 	auth(a, "nothing", "x")
 	for side, c := range []*rawClient{a.real, a.ours} {
 		if closed, _ := c.closed(time.Minute); !closed {
-			w.t.Errorf("server %d keeps a client of an unknown scheme", side)
+			w.t.Errorf("server %d did not disconnect after an unknown auth scheme", side)
 		}
 	}
 }

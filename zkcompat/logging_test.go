@@ -50,7 +50,7 @@ func TestBadConnectionsDoNotFillTheLog(t *testing.T) {
 	_, _ = io.ReadAll(c.nc)
 	for deadline := time.Now().Add(time.Minute); strings.Count(log.String(), "connection ended") == before; time.Sleep(5 * time.Millisecond) {
 		if time.Now().After(deadline) {
-			t.Fatal("a client in a session is silenced by those without one")
+			t.Fatal("clients without a session suppressed the warning about one with a session")
 		}
 	}
 }
@@ -83,7 +83,7 @@ func TestDenialsAreLogged(t *testing.T) {
 	} {
 		topic := fmt.Sprint("t", int(op))
 		c.call(op, body("/brokers/topics/"+topic))
-		c.must(jute.OpSync, &jute.Path{Path: "/"}) // the line may follow the answer
+		c.must(jute.OpSync, &jute.Path{Path: "/"}) // the line may follow the response
 		line := `not authorized" principal=User:ANONYMOUS remote=127.0.0.1:.* path=/brokers/topics/` + topic + ` needs="\w+ on Topic ` + topic
 		if !regexp.MustCompile(line).MatchString(log.String()) {
 			t.Errorf("%v: %s", op, log.String())

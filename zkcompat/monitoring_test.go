@@ -12,6 +12,8 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 )
 
+// The Raft leader's mntr reports its followers and pending syncs. Sending on s.hold blocks the next
+// proposal, which keeps a sync pending.
 func TestMntrOfTheLeader(t *testing.T) {
 	s := &burstServer{fakeNode: newFakeLog(t, 3).node(t, 0), hold: make(chan chan struct{}, 1)}
 	var err error

@@ -14,6 +14,10 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 )
 
+// In an aclFixture, g.closed is the address of a server with an authorizer. g.root and g.make write
+// without any checks, and g.grant replaces the Kafka ACLs of all users.
+
+// creates, sets, checks and removes build the operations of a multi.
 func creates(path, data string, flags int32) jute.Part {
 	return jute.Part{Op: jute.OpCreate, Record: createReq(path, []byte(data), flags)}
 }
@@ -253,14 +257,14 @@ func TestMultiAuthorization(t *testing.T) {
 // A multi planned on stale metadata succeeds or fails according to the state in which it is applied.
 func TestMultiPlannedOnStaleMetadata(t *testing.T) {
 	f := newFakeLog(t, 1).raise(t, state.MultiLevel)
-	late := f.laggingNode(t)
-	g := newACLFixture(t, f.backend(t), late.b, func(c *zkcompat.Config) {
+	lagging := f.laggingNode(t)
+	g := newACLFixture(t, f.backend(t), lagging.b, func(c *zkcompat.Config) {
 		c.Authorizer = authorizer.New(acl.Policy{Open: true}, slog.New(slog.DiscardHandler))
 	})
 	c := session(t, g.closed)
 	g.make("/m", "")
 	closed := []jute.ACL{{Perms: jute.PermAll, Scheme: "digest", ID: "owner:x"}}
-	shut := func(path string) {
+	restrict := func(path string) {
 		g.root.must(jute.OpSetACL, &jute.SetACLRequest{Path: path, ACL: closed, Version: -1})
 	}
 	for i, test := range []struct {
@@ -272,17 +276,17 @@ func TestMultiPlannedOnStaleMetadata(t *testing.T) {
 		{"", func(p string) { g.make(p+"/a", "") }, func(p string) []jute.Part { return []jute.Part{sets(p, "1"), creates(p+"/a", "", 0)} }, []jute.Code{0, jute.NodeExists}},
 		{"/a", func(p string) { g.root.must(jute.OpDelete, &jute.PathVersion{Path: p + "/a", Version: -1}) },
 			func(p string) []jute.Part { return []jute.Part{creates(p+"/a", "", 0), creates(p+"/a/b", "", 0)} }, nil},
-		{"/a", func(p string) { shut(p + "/a") }, func(p string) []jute.Part { return []jute.Part{sets(p, "1"), creates(p+"/a/b", "", 0)} }, []jute.Code{0, jute.NoAuth}},
-		{"/a", func(p string) { shut(p) }, func(p string) []jute.Part { return []jute.Part{removes(p + "/a"), creates("/m/x", "", 0)} }, []jute.Code{jute.NoAuth, jute.RuntimeInconsistency}},
+		{"/a", func(p string) { restrict(p + "/a") }, func(p string) []jute.Part { return []jute.Part{sets(p, "1"), creates(p+"/a/b", "", 0)} }, []jute.Code{0, jute.NoAuth}},
+		{"/a", func(p string) { restrict(p) }, func(p string) []jute.Part { return []jute.Part{removes(p + "/a"), creates("/m/x", "", 0)} }, []jute.Code{jute.NoAuth, jute.RuntimeInconsistency}},
 	} {
 		t.Run(fmt.Sprint(i), func(t *testing.T) {
 			path := fmt.Sprintf("/m/%d", i)
 			g.make(path+test.before, "")
 			c.must(jute.OpSync, &jute.Path{Path: "/"})
-			late.hold()
+			lagging.hold()
 			test.meanwhile(path)
 			c.wantMulti(test.want, test.parts(path)...)
-			if len(late.next) == 0 {
+			if len(lagging.next) == 0 {
 				t.Fatal("the multi was not planned on stale metadata")
 			}
 		})
@@ -292,9 +296,9 @@ func TestMultiPlannedOnStaleMetadata(t *testing.T) {
 // No-op operations are dropped from a multi. A lagging node must not decide that on stale metadata.
 func TestStaleNodeSkipsNoMultiOperation(t *testing.T) {
 	f := newFakeLog(t, 2).raise(t, state.MaxLevel)
-	late := f.laggingNode(t)
+	lagging := f.laggingNode(t)
 	_, here := serve(t, f.backend(t), nil)
-	_, there := serve(t, late.b, nil)
+	_, there := serve(t, lagging.b, nil)
 	first, second := session(t, here), session(t, there)
 	for topic, c := range map[string]struct {
 		part jute.Part
@@ -305,7 +309,7 @@ func TestStaleNodeSkipsNoMultiOperation(t *testing.T) {
 			func() bool { return second.exists(state.ReassignedPath) }},
 	} {
 		second.must(jute.OpSync, &jute.Path{Path: "/"})
-		late.hold()
+		lagging.hold()
 		first.create("/brokers/topics/"+topic, `{"version":1,"partitions":{"0":[1]}}`, 0)
 		second.wantMulti(nil, c.part, creates("/"+topic, "", 0))
 		if !c.done() {

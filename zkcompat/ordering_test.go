@@ -306,12 +306,12 @@ func (w *checkingClient) end() {
 	}
 }
 
-func TestPromises(t *testing.T) { promises(t, 0) }
+func TestPromises(t *testing.T) { checkOrdering(t, 0) }
 
 // One proposal in thirty has an unknown outcome, which the client sees as a lost connection.
-func TestPromisesWithUnknownOutcomes(t *testing.T) { promises(t, 1.0/30) }
+func TestPromisesWithUnknownOutcomes(t *testing.T) { checkOrdering(t, 1.0/30) }
 
-func promises(t *testing.T, faulty float64) {
+func checkOrdering(t *testing.T, faulty float64) {
 	f := newFakeLog(t, 3)
 	var nodes []string
 	var all []*fakeNode

@@ -14,6 +14,9 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 )
 
+// In an aclFixture, g.closed is the address of a server with an authorizer. g.root and g.make write
+// without any checks, and g.grant replaces the Kafka ACLs of all users.
+
 const (
 	persistent int32 = iota
 	recursive
@@ -104,9 +107,9 @@ func TestUnreadResponsesAreBounded(t *testing.T) {
 	a.create("/large", strings.Repeat("x", 1000_000), 0)
 	const many = 20
 	for range many {
-		mute := session(t, addr)
+		stalled := session(t, addr)
 		for range 30 { // more than its socket holds
-			mute.send(jute.OpGetData, &jute.PathWatch{Path: "/large"})
+			stalled.send(jute.OpGetData, &jute.PathWatch{Path: "/large"})
 		}
 	}
 	testtool.Eventually(t, time.Minute, func() error {
@@ -136,7 +139,7 @@ func TestResetEndsPersistentWatches(t *testing.T) {
 		plain.must(jute.OpExists, &jute.PathWatch{Path: "/"})
 		again := connect(t, addr, jute.ConnectRequest{SessionID: watching.resp.SessionID, Password: watching.resp.Password, TimeoutMs: 10_000, HasReadOnly: true})
 		if again.resp.SessionID != watching.resp.SessionID {
-			t.Error("its session has ended")
+			t.Error("the watcher could not resume its session")
 		}
 	}
 }
@@ -146,13 +149,13 @@ func TestResetEndsPersistentWatches(t *testing.T) {
 func TestShortLivedZnodeEventsRespectACLs(t *testing.T) {
 	b := newFakeLog(t, 1).raise(t, state.MultiLevel).backend(t)
 	g := newACLFixture(t, b, b, nil)
-	shut := func(path string) jute.Part {
+	restricted := func(path string) jute.Part {
 		return jute.Part{Op: jute.OpCreate, Record: &jute.CreateRequest{Path: path, ACL: []jute.ACL{{Perms: jute.PermAll, Scheme: "sasl", ID: "owner"}}}}
 	}
 	c := session(t, g.closed)
 	c.addWatch("/", recursive)
-	g.root.wantMulti(nil, shut("/shut"))
-	g.root.wantMulti(nil, shut("/shut/a"), shut("/shut/a/b"), removes("/shut/a/b"), removes("/shut/a"), creates("/free", "", 0), removes("/free"))
+	g.root.wantMulti(nil, restricted("/shut"))
+	g.root.wantMulti(nil, restricted("/shut/a"), restricted("/shut/a/b"), removes("/shut/a/b"), removes("/shut/a"), creates("/free", "", 0), removes("/free"))
 	if got, want := c.events(), []jute.Event{{Type: jute.NodeCreated, Path: "/free"}, {Type: jute.NodeDeleted, Path: "/free"}}; !slices.Equal(got, want) {
 		t.Errorf("%v, want %v", got, want)
 	}

@@ -100,7 +100,7 @@ func TestPipelinedWritesShareCommits(t *testing.T) {
 		commits      int32
 	}{
 		{"small", state.Release02Level, 500, 1, 1},
-		{"more than one command takes", state.Release02Level, 2500, 1, 3},
+		{"too many writes for one command", state.Release02Level, 2500, 1, 3},
 		{"larger than a Raft entry", state.Release02Level, 20, 100 << 10, 3},
 		{"during a rolling upgrade", state.Release02Level - 1, 20, 1, 20},
 	} {
@@ -174,9 +174,9 @@ func TestPipelineWithConcurrentWrite(t *testing.T) {
 		{"the new ACL allows it", setACL(3), writes, []jute.Code{jute.OK, jute.OK, jute.OK, jute.OK}},
 		{"the new ACL denies it", setACL(1), writes, []jute.Code{jute.OK, jute.NoAuth, jute.OK, jute.BadVersion}},
 		{"the first request is stale", setACL(1), writes[1:3], []jute.Code{jute.NoAuth, jute.BadVersion}},
-		{"a znode is not replaced after all", overwrite, []rawRequest{{jute.OpDelete, remove}, {jute.OpCreate, create}, setRequest("/readonly", "", -1)},
+		{"a planned delete and recreate fails", overwrite, []rawRequest{{jute.OpDelete, remove}, {jute.OpCreate, create}, setRequest("/readonly", "", -1)},
 			[]jute.Code{jute.BadVersion, jute.NodeExists, jute.NoAuth}},
-		{"a transaction fails after all", overwrite, []rawRequest{
+		{"a planned multi fails", overwrite, []rawRequest{
 			{jute.OpMulti, &jute.Multi{Parts: []jute.Part{{Op: jute.OpCreate, Record: createReq("/c", nil, 0)}, {Op: jute.OpDelete, Record: remove}, {Op: jute.OpCreate, Record: create}}}},
 			setRequest("/readonly", "", -1), setRequest("/c", "", -1)}, []jute.Code{jute.OK, jute.NoAuth, jute.NoNode}},
 	} {

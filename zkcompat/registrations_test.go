@@ -54,6 +54,6 @@ func TestListedRegistrationsStay(t *testing.T) {
 		t.Errorf("members after the event: %v, %v", names, err)
 	}
 	if _, _, err := a.Get("/consumers/g/ids/b"); !errors.Is(err, zk.ErrNoNode) {
-		t.Errorf("the registration of a member that is listed no more: %v", err)
+		t.Errorf("the registration of a member that is no longer listed: %v", err)
 	}
 }

@@ -27,21 +27,21 @@ func TestMetadataHasNoPasswordOfASession(t *testing.T) {
 	f.raise(t, state.SessionVerifierLevel)
 	session(t, addr) // makes the node apply the new level
 	later := session(t, addr).resp
-	kept := func(of jute.ConnectResponse) []byte {
+	stored := func(of jute.ConnectResponse) []byte {
 		row, _ := n.View().Session(id.SessionID(of.SessionID))
 		return row.Password
 	}
-	comesBack := func(to jute.ConnectResponse, password []byte) bool {
+	resumes := func(to jute.ConnectResponse, password []byte) bool {
 		return connect(t, addr, jute.ConnectRequest{SessionID: to.SessionID, Password: password, TimeoutMs: 10_000}).resp.SessionID == to.SessionID
 	}
-	if !bytes.Equal(kept(earlier), earlier.Password) {
-		t.Error("older builds cannot attach a session of their level")
+	if !bytes.Equal(stored(earlier), earlier.Password) {
+		t.Error("below SessionVerifierLevel the password must be stored unhashed, for older releases")
 	}
-	if bytes.Equal(kept(later), later.Password) || comesBack(later, kept(later)) {
+	if bytes.Equal(stored(later), later.Password) || resumes(later, stored(later)) {
 		t.Error("the stored value works as the session password")
 	}
-	if !comesBack(earlier, earlier.Password) || !comesBack(later, later.Password) {
-		t.Error("a session is lost")
+	if !resumes(earlier, earlier.Password) || !resumes(later, later.Password) {
+		t.Error("a session could not be resumed with its password")
 	}
 }
 

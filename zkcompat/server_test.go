@@ -82,14 +82,15 @@ func TestReconnect(t *testing.T) {
 	}
 }
 
+// A client that has seen a newer zxid waits up to AheadWait for the node to catch up.
 func TestClientAhead(t *testing.T) {
 	b := newMemBackend()
-	_, hasty := serve(t, b, func(c *zkcompat.Config) { c.AheadWait = 300 * time.Millisecond })
+	_, shortWait := serve(t, b, func(c *zkcompat.Config) { c.AheadWait = 300 * time.Millisecond })
 	_, addr := serve(t, b, func(c *zkcompat.Config) { c.AheadWait = time.Minute })
 	a := session(t, addr)
 	a.create("/a", "", 0)
 	seen := a.must(jute.OpExists, &jute.PathWatch{Path: "/a"}).Zxid
-	c := dialRaw(t, hasty)
+	c := dialRaw(t, shortWait)
 	if err := c.handshake(jute.ConnectRequest{LastZxidSeen: seen + 1000}); err == nil {
 		t.Fatal("a client ahead of the node was served")
 	}
@@ -144,7 +145,7 @@ func TestParkedHead(t *testing.T) {
 	a.send(jute.OpCreate, &jute.CreateRequest{Path: "/held", ACL: jute.OpenACL})
 	<-parked
 	_ = a.nc.Close()
-	for s.Stats().Connections > 1 { // the cancelled head lets the connection end
+	for s.Stats().Connections > 1 { // the connection ends once the blocked request is canceled
 		time.Sleep(time.Millisecond)
 	}
 }
@@ -168,7 +169,7 @@ func TestBackPressure(t *testing.T) {
 	})
 	time.Sleep(100 * time.Millisecond)
 	if got := s.Stats().Received; got > 20 {
-		t.Errorf("%d requests were read while the head was parked", got)
+		t.Errorf("%d requests were read while the first was blocked", got)
 	}
 	close(hold)
 	for i := range int32(n + 1) {
@@ -189,7 +190,7 @@ func TestClientThatNeverReads(t *testing.T) {
 	}
 	for end := time.Now().Add(20 * time.Second); s.Stats().Connections > 0; time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
-			t.Fatal("it is still connected")
+			t.Fatal("the client is still connected")
 		}
 	}
 }
@@ -264,17 +265,17 @@ func TestWatchesShareABoundOfMemory(t *testing.T) {
 			return c.send(jute.OpSetWatches, &jute.SetWatches{Exist: []string{path}})
 		},
 	} {
-		greedy, cut := session(t, addr), false
-		for i := 0; i < 100 && !cut; i++ {
+		greedy, disconnected := session(t, addr), false
+		for i := 0; i < 100 && !disconnected; i++ {
 			arm(greedy, "/"+strconv.Itoa(i)+long)
 			_, err := greedy.tryNext(time.Minute)
-			cut = err != nil
+			disconnected = err != nil
 			if held := s.Stats().WatchBytes; held > 8<<20 {
 				t.Fatalf("watches hold %d bytes", held)
 			}
 		}
-		if !cut {
-			t.Error("a client arms watches on 90 MB of paths")
+		if !disconnected {
+			t.Error("a client that watches 90 MB of paths was not disconnected")
 		}
 	}
 	normal.must(jute.OpExists, &jute.PathWatch{Path: "/", Watch: true})
@@ -437,7 +438,7 @@ func TestGatedEventsMerge(t *testing.T) {
 		return []ztree.Event{{Type: ztree.Left, Session: me}}, nil
 	})
 	if _, ev := w.call(jute.OpSync, &jute.Path{}); len(ev) != 1 || ev[0].Type != jute.NodeChildrenChanged {
-		t.Fatal("after the gate:", ev)
+		t.Fatal("events after leaving the group:", ev)
 	}
 }
 
@@ -545,7 +546,7 @@ func TestPingGate(t *testing.T) {
 	s.AckTouches(r)
 	clk.add(time.Millisecond)
 	if r := s.Touches(); len(r.All()) != 1 && len(r.All()) != 0 {
-		t.Fatal("silent sessions are touched:", r)
+		t.Fatal("silent sessions were reported as active:", r)
 	}
 	s.AckTouches(s.Touches())
 	clk.add(lease.AnswersFor + time.Millisecond)
@@ -559,7 +560,7 @@ func TestPingGate(t *testing.T) {
 	awaitReceived(t, s, 4)
 	clk.add(2 * time.Second)
 	if closed, got := short.closed(time.Minute); !closed || len(got) > 0 {
-		t.Fatalf("no report was answered for a third of the timeout: closed %v, answered %v", closed, got)
+		t.Fatalf("no report was acknowledged for a third of the timeout: closed %v, answered %v", closed, got)
 	}
 	s.AckTouches(s.Touches())
 	if m := long.next(); m.Xid != jute.XidPing {
@@ -610,7 +611,7 @@ func TestBadInput(t *testing.T) {
 		"empty":            {0, 0, 0, 0},
 		"short connect":    {0, 0, 0, 3, 1, 2, 3},
 		"password of 1 GB": append([]byte{0, 0, 0, 28}, append(make([]byte, 24), 0x3f, 0xff, 0xff, 0xff)...),
-		"nothing more":     {0, 0, 0, 44, 0, 0},
+		"incomplete frame": {0, 0, 0, 44, 0, 0},
 	} {
 		c := dialRaw(t, addr)
 		_, _ = c.nc.Write(b)

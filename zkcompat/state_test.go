@@ -112,20 +112,20 @@ func TestZnodesHaveABound(t *testing.T) {
 			return jute.OpCreate, createReq(fmt.Sprint("/d", i), []byte(large), 0)
 		},
 		"names": func(i int) (jute.Op, appender) { return jute.OpCreate, createReq(fmt.Sprint("/n", i, large), nil, 0) },
-		"data that is set": func(i int) (jute.Op, appender) {
+		"setData": func(i int) (jute.Op, appender) {
 			return jute.OpSetData, &jute.SetDataRequest{Path: fmt.Sprint("/small", i), Data: []byte(large), Version: -1}
 		},
-		"lists": func(i int) (jute.Op, appender) {
+		"ACLs": func(i int) (jute.Op, appender) {
 			return jute.OpSetACL, &jute.SetACLRequest{Path: fmt.Sprint("/small", i), ACL: []jute.ACL{{Perms: 31, Scheme: "sasl", ID: large}}, Version: -1}
 		},
-		"numbered ones": func(int) (jute.Op, appender) {
+		"sequential znodes": func(int) (jute.Op, appender) {
 			return jute.OpCreate, createReq("/s", []byte(large), jute.FlagEphemeral|jute.FlagSequential)
 		},
 	} {
 		t.Run(what, func(t *testing.T) {
 			n := newFakeLog(t, 1).node(t, 0)
-			most := n.View().ZnodeBytes() + 5*len(large)
-			b, err := zkcompat.NewStateBackend(zkcompat.StateConfig{Proposer: n, Views: n, MaxZnodeBytes: most})
+			limit := n.View().ZnodeBytes() + 5*len(large)
+			b, err := zkcompat.NewStateBackend(zkcompat.StateConfig{Proposer: n, Views: n, MaxZnodeBytes: limit})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -201,7 +201,7 @@ func TestWrongSettingsAreRefused(t *testing.T) {
 		t.Errorf("created: %v", m)
 	}
 	if n := strings.Count(log.String(), "soon is not a duration"); n != 1 {
-		t.Errorf("%d lines say why", n)
+		t.Errorf("the reason was logged %d times, want 1", n)
 	}
 	a.create("/config/topics/t", string(doc("1000")), 0)
 	if m, _ := a.call(jute.OpSetData, &jute.SetDataRequest{Path: "/config/topics/t", Data: doc("never"), Version: -1}); m.Err != jute.BadArguments {
@@ -252,16 +252,16 @@ func TestOffsetsHaveABound(t *testing.T) {
 	for _, dir := range []string{"/consumers/g", "/consumers/g/offsets", "/consumers/g/offsets/t"} {
 		a.create(dir, "", 0)
 	}
-	taken := 0
-	for ; taken < 100; taken++ {
-		if m, _ := a.call(jute.OpCreate, createReq(fmt.Sprint("/consumers/g/offsets/t/", taken), []byte("1"), 0)); m.Err == jute.BadArguments {
+	accepted := 0
+	for ; accepted < 100; accepted++ {
+		if m, _ := a.call(jute.OpCreate, createReq(fmt.Sprint("/consumers/g/offsets/t/", accepted), []byte("1"), 0)); m.Err == jute.BadArguments {
 			break
 		} else if m.Err != jute.OK {
 			t.Fatal(m)
 		}
 	}
-	if taken < 5 || taken > 50 {
-		t.Errorf("%d offsets were accepted", taken)
+	if accepted < 5 || accepted > 50 {
+		t.Errorf("%d offsets were accepted", accepted)
 	}
 	a.must(jute.OpSetData, &jute.SetDataRequest{Path: "/consumers/g/offsets/t/0", Data: []byte("2"), Version: -1})
 }

@@ -26,6 +26,6 @@ func TestSpinningReads(t *testing.T) {
 	st := s.Stats()
 	t.Logf("%d reads were held for %s", st.Slowed, st.SlowedFor)
 	if st.Slowed != 3 {
-		t.Errorf("%d of 100 reads were held", st.Slowed)
+		t.Errorf("%d of 100 reads were throttled, want 3", st.Slowed)
 	}
 }

@@ -11,6 +11,8 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat"
 )
 
+// MaxUnfinished bounds the memory of partially received requests across connections. Each client
+// here sends only a frame length, and those beyond the limit are disconnected.
 func TestUnfinishedFramesShareABoundOfMemory(t *testing.T) {
 	const frame, fit = 50_000, 4
 	s, addr := serve(t, newMemBackend(), func(c *zkcompat.Config) { c.MaxUnfinished = fit * frame })

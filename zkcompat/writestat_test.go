@@ -97,8 +97,8 @@ func TestUnconditionalWriteReturnsItsOwnVersion(t *testing.T) {
 }
 
 // versionsOf returns the versions in a multi response's leading setData results.
-func versionsOf(answer []byte) (versions []int32) {
-	for d := jute.NewDecoder(answer); jute.Op(d.Int()) == jute.OpSetData; {
+func versionsOf(response []byte) (versions []int32) {
+	for d := jute.NewDecoder(response); jute.Op(d.Int()) == jute.OpSetData; {
 		d.Bool()
 		d.Int()
 		versions = append(versions, d.Stat().Version)
@@ -126,7 +126,7 @@ type contendedNode struct {
 	bySnapshot bool // entries and results arrive as snapshots
 	path       string
 	others     chan [2]*statepb.Command
-	made       chan ztree.Stat // the Stat of path immediately after the write
+	written    chan ztree.Stat // the Stat of path immediately after the write
 }
 
 func newContendedNode(t *testing.T, level uint32, bySnapshot bool, path string) (*contendedNode, string) {
@@ -157,7 +157,7 @@ func (n *contendedNode) Propose(ctx context.Context, c *statepb.Command) (*state
 	c.BrokerEpoch, c.Seq = uint64(broker.Epoch), 1
 	r, _ := n.fakeNode.Propose(ctx, c)
 	node, _ := ztree.New(n.View()).Node(n.path, ztree.Observer{})
-	n.made <- node.Stat
+	n.written <- node.Stat
 	if n.bySnapshot {
 		r, _, _ = n.f.s.SequenceResult(c.BrokerEpoch, c.Seq)
 	}
@@ -165,6 +165,7 @@ func (n *contendedNode) Propose(ctx context.Context, c *statepb.Command) (*state
 	return r, err
 }
 
+// reorder reassigns partition t-0, which changes the version of the topic's znode.
 func reorder(replicas ...int32) *statepb.Command {
 	return &statepb.Command{Body: &statepb.Command_ReassignPartitions{ReassignPartitions: &statepb.ReassignPartitions{
 		Reassignments: []*statepb.Reassignment{{TopicId: make([]byte, 16), Replicas: replicas}}}}}
@@ -178,7 +179,7 @@ func configure(typ, value string) *statepb.Command {
 // A write returns exactly the Stat that it produced, despite concurrent writes.
 func TestWriteReturnsItsOwnStat(t *testing.T) {
 	const settings = `{"config": {"b": "\"", "a": "1"}, "version": 1}`
-	for _, learns := range []struct {
+	for _, mode := range []struct {
 		level      uint32
 		bySnapshot bool
 	}{{state.KeptStatLevel - 1, false}, {state.KeptStatLevel, false}, {state.KeptStatLevel, true}} {
@@ -194,26 +195,26 @@ func TestWriteReturnsItsOwnStat(t *testing.T) {
 				{jute.OpCreate2, "/brokers/topics/u", `{"partitions":{"0":[1]}}`, [2]*statepb.Command{reorder(2, 1),
 					{Body: &statepb.Command_DeleteTopic{DeleteTopic: &statepb.DeleteTopic{Name: "u"}}}}},
 			} {
-				t.Run(fmt.Sprintf("%+v multi %v %s", learns, inMulti, w.path), func(t *testing.T) {
-					n, addr := newContendedNode(t, learns.level, learns.bySnapshot, w.path)
+				t.Run(fmt.Sprintf("%+v multi %v %s", mode, inMulti, w.path), func(t *testing.T) {
+					n, addr := newContendedNode(t, mode.level, mode.bySnapshot, w.path)
 					c, part := session(t, addr), sets(w.path, w.data)
 					if w.op == jute.OpCreate2 {
 						part = creates(w.path, w.data, 0)
 						part.Op = w.op
 					}
 					n.others <- w.others
-					var answer []byte
+					var response []byte
 					if inMulti {
-						answer = c.must(jute.OpMulti, &jute.Multi{Parts: []jute.Part{part}}).body[len(jute.AppendMultiHeader(nil, w.op, jute.OK)):]
+						response = c.must(jute.OpMulti, &jute.Multi{Parts: []jute.Part{part}}).body[len(jute.AppendMultiHeader(nil, w.op, jute.OK)):]
 					} else {
-						answer = c.must(part.Op, part.Record).body
+						response = c.must(part.Op, part.Record).body
 					}
 					if w.op == jute.OpCreate2 {
-						answer = answer[len(jute.AppendString(nil, w.path)):]
+						response = response[len(jute.AppendString(nil, w.path)):]
 					}
-					d := jute.NewDecoder(answer)
-					if got, made := ztree.Stat(d.Stat()), <-n.made; got != made {
-						t.Errorf("got  %+v\nwant %+v", got, made)
+					d := jute.NewDecoder(response)
+					if got, written := ztree.Stat(d.Stat()), <-n.written; got != written {
+						t.Errorf("got  %+v\nwant %+v", got, written)
 					}
 				})
 			}
@@ -238,8 +239,8 @@ func TestStatMissingFromSnapshotIsNotGuessed(t *testing.T) {
 		} else {
 			_, err = n.b.Write(t.Context(), ses.Caller, w)
 		}
-		if made := <-n.made; err == nil || made.Version != 2 {
-			t.Errorf("in a multi %v: version %d was made, %v", inMulti, made.Version, err)
+		if written := <-n.written; err == nil || written.Version != 2 {
+			t.Errorf("in a multi %v: znode version %d, error %v; want version 2 and an error", inMulti, written.Version, err)
 		}
 	}
 }

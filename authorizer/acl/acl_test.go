@@ -23,6 +23,7 @@ func (d generator) host() string              { return draw(d, "10.0.0.1", "10.0
 func (d generator) op() kmsg.ACLOperation     { return kmsg.ACLOperation(2 + d.IntN(13)) }
 func (d generator) typ() kmsg.ACLResourceType { return kmsg.ACLResourceType(2 + d.IntN(2)) }
 
+// lists returns random ACL entries by resource pattern.
 func (d generator) lists() map[Pattern][]Entry {
 	lists := map[Pattern][]Entry{}
 	for range d.IntN(8) {
@@ -35,17 +36,17 @@ func (d generator) lists() map[Pattern][]Entry {
 // referenceAllowed decides by scanning every ACL.
 func referenceAllowed(p *Policy, lists map[Pattern][]Entry, c Client, op kmsg.ACLOperation, typ kmsg.ACLResourceType, name string) bool {
 	implied := map[kmsg.ACLOperation]string{kmsg.ACLOperationDescribe: "READ WRITE DELETE ALTER", kmsg.ACLOperationDescribeConfigs: "ALTER_CONFIGS"}[op]
-	found, yes, no := false, false, false
-	for about, entries := range lists {
-		if about.Type != typ || !(about.Name == name || !about.Prefixed && about.Name == "*" || about.Prefixed && strings.HasPrefix(name, about.Name)) {
+	found, allow, deny := false, false, false
+	for pattern, entries := range lists {
+		if pattern.Type != typ || !(pattern.Name == name || !pattern.Prefixed && pattern.Name == "*" || pattern.Prefixed && strings.HasPrefix(name, pattern.Name)) {
 			continue
 		}
 		for _, e := range entries {
 			found = true
 			who := (e.Principal == c.Principal || e.Principal == "User:*") && (e.Host == c.Host || e.Host == "*")
 			same := e.Operation == op || e.Operation == kmsg.ACLOperationAll
-			yes = yes || who && e.Allow && (same || strings.Contains(" "+implied+" ", " "+e.Operation.String()+" "))
-			no = no || who && !e.Allow && same
+			allow = allow || who && e.Allow && (same || strings.Contains(" "+implied+" ", " "+e.Operation.String()+" "))
+			deny = deny || who && !e.Allow && same
 		}
 	}
 	for _, s := range p.SuperUsers {
@@ -53,7 +54,7 @@ func referenceAllowed(p *Policy, lists map[Pattern][]Entry, c Client, op kmsg.AC
 			return true
 		}
 	}
-	return !no && (yes || !found && p.Open)
+	return !deny && (allow || !found && p.Open)
 }
 
 func TestDecisionsMatchReference(t *testing.T) {
@@ -86,18 +87,18 @@ func TestDecisionsMatchReference(t *testing.T) {
 
 func TestAllowedSomewhere(t *testing.T) {
 	const topic, write = kmsg.ACLResourceTypeTopic, kmsg.ACLOperationWrite
-	yes, no := []Entry{{"User:ann", "*", write, true}}, []Entry{{"User:*", "*", write, false}}
+	allow, deny := []Entry{{"User:ann", "*", write, true}}, []Entry{{"User:*", "*", write, false}}
 	for _, c := range []struct {
 		what  string
 		lists map[Pattern][]Entry
 		want  bool
 	}{
 		{"nothing", nil, false},
-		{"one topic", map[Pattern][]Entry{{topic, "t", false}: yes}, true},
-		{"one group", map[Pattern][]Entry{{kmsg.ACLResourceTypeGroup, "t", false}: yes}, false},
-		{"a topic below a denied prefix", map[Pattern][]Entry{{topic, "tt", false}: yes, {topic, "t", true}: no}, false},
-		{"a prefix with a denied topic in it", map[Pattern][]Entry{{topic, "t", true}: yes, {topic, "t", false}: no}, true},
-		{"everything denied", map[Pattern][]Entry{{topic, "t", false}: yes, {topic, "*", false}: no}, false},
+		{"one topic", map[Pattern][]Entry{{topic, "t", false}: allow}, true},
+		{"one group", map[Pattern][]Entry{{kmsg.ACLResourceTypeGroup, "t", false}: allow}, false},
+		{"a topic below a denied prefix", map[Pattern][]Entry{{topic, "tt", false}: allow, {topic, "t", true}: deny}, false},
+		{"a prefix with a denied topic in it", map[Pattern][]Entry{{topic, "t", true}: allow, {topic, "t", false}: deny}, true},
+		{"everything denied", map[Pattern][]Entry{{topic, "t", false}: allow, {topic, "*", false}: deny}, false},
 	} {
 		if got := (&Policy{}).AllowedSomewhere(NewRules(c.lists), Client{"User:ann", "h"}, write, topic); got != c.want {
 			t.Errorf("%s: %v", c.what, got)

@@ -36,7 +36,7 @@ func TestShared(t *testing.T) {
 		for i := range members {
 			m := &members[i]
 			if len(got[m.ID]) == 0 && len(m.Topics) > 0 {
-				rt.Errorf("%s has nothing", m.ID)
+				rt.Errorf("%s was assigned no partition", m.ID)
 			}
 			got[m.ID].Each(func(p state.TopicIDPartition, _ int32) {
 				shares[p]++

@@ -58,7 +58,7 @@ func TestTasks(t *testing.T) {
 	})
 }
 
-// A process that starts again is a new worker; it gets the tasks whose state it has on its disk.
+// A restarted process is a new worker. It gets the tasks for which it has local state.
 func TestTasksGoWhereTheirStateIs(t *testing.T) {
 	task := func(n int32) state.Task { return state.Task{Subtopology: "1", Partition: n} }
 	work := []Work{{"1", 4, true}}

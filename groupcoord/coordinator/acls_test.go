@@ -19,6 +19,10 @@ import (
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
+// Config.Sees is the authorization hook: a topic is hidden from a client that may not describe it.
+// w.add creates a ZooKeeper-based consumer ("~" starts a pattern), and w.consumer a Kafka-protocol
+// one.
+
 // A regex subscription matches only topics that its member may describe, and follows ACL changes.
 func TestRegexesMatchOnlyAuthorizedTopics(t *testing.T) {
 	const grant = "/kafka-acl/Topic/secret"
@@ -59,9 +63,9 @@ func TestRegexesMatchOnlyAuthorizedTopics(t *testing.T) {
 
 // Each lookup may parse all ACLs while every group waits, so it must not be repeated per topic.
 func TestACLsAreLookedUpOnceForAllTopics(t *testing.T) {
-	looked := 0
+	lookups := 0
 	s := newConsumerScript(t, core.Config{InitialDelay: -1, Settle: -1, Sees: func(*state.View, acl.Client) func(string) bool {
-		looked++
+		lookups++
 		return func(string) bool { return true }
 	}})
 	const topics = 100
@@ -72,13 +76,13 @@ func TestACLsAreLookedUpOnceForAllTopics(t *testing.T) {
 	req.Version, req.Group, req.MemberID, req.RebalanceTimeoutMillis = 1, "g", "a", 60_000
 	req.SubscribedTopicRegex, req.Topics = &every, []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 	s.kafka("a", req)
-	if has := s.row().Members[0].Consumer.Target; len(has) != topics || looked == 0 || looked >= topics/10 {
-		t.Errorf("%d topics were assigned, with %d ACL lookups", len(has), looked)
+	if has := s.row().Members[0].Consumer.Target; len(has) != topics || lookups == 0 || lookups >= topics/10 {
+		t.Errorf("%d topics were assigned, with %d ACL lookups", len(has), lookups)
 	}
 }
 
 // costlyFor returns a regex that exceeds the matching budget only for topics with the given prefix.
-func costlyFor(beginning string) string { return beginning + strings.Repeat(".?", 12_000) + "x|open" }
+func costlyFor(prefix string) string { return prefix + strings.Repeat(".?", 12_000) + "x|open" }
 
 // seesNoSecret hides a topic from all but one principal.
 func seesNoSecret(_ *state.View, who acl.Client) func(string) bool {

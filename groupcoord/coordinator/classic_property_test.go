@@ -15,6 +15,9 @@ import (
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
+// A property test of the classic protocol. The harness injects faults into proposals: hold queues
+// them until release, and lose gives the next one an unknown outcome.
+
 // phase is where a consumer is in the protocol.
 type phase int
 
@@ -177,7 +180,7 @@ func (c *classicGroup) checkRow() {
 		seen[m.ID], seen["instance "+m.Instance] = true, true
 	}
 	if row.State != state.GroupEmpty && row.Member(row.Leader) == nil {
-		c.rt.Fatalf("leader %s is no member", row.Leader)
+		c.rt.Fatalf("leader %s is not a member", row.Leader)
 	}
 	for _, m := range row.Members { // every member has a session timer
 		if g := c.coordinator.All["g"]; g == nil || g.Put == nil && g.Draft == nil && g.RetryAt == core.Never && g.Sessions[m.ID] == nil {

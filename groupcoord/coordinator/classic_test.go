@@ -354,6 +354,8 @@ func (s *harness) member(l line) string {
 
 func (s *harness) generation(l line) int32 { return int32(l.num("gen", int(s.gens[l.name]))) }
 
+// exec runs one script command against group g. Among the arguments, "v" is the API version, "id"
+// the member ID ("-" for none), "as" the instance ID and "gen" the generation.
 func (s *harness) exec(l line) {
 	switch l.command {
 	case "join":
@@ -563,6 +565,7 @@ func TestOversizedMemberMetadata(t *testing.T) {
 func TestRebalancesAreCounted(t *testing.T) {
 	s := newConsumerScript(t, core.Config{InitialDelay: -1, Settle: -1})
 	s.grow("t", 2)
+	// d uses the classic protocol ("enter" is JoinGroup), and c the consumer protocol ("beat").
 	for _, text := range []string{"enter d", "enter d", "sync d", "beat c reads=t", "enter d", "sync d", "beat c", "beat c epoch=-1", "enter d", "sync d", "leave d"} {
 		s.exec(parse(text))
 	}

@@ -18,6 +18,9 @@ import (
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
+// A property test of consumer groups and online migration. The harness injects faults into
+// proposals: hold queues them until release, and lose gives the next one an unknown outcome.
+
 // rollingConsumer simulates a consumer that may restart with either the classic or the consumer
 // protocol. It reads its partitions until it has revoked them.
 type rollingConsumer struct {
@@ -28,11 +31,11 @@ type rollingConsumer struct {
 	id       string
 	epoch    int32 // or generation
 	phase    phase
-	asked    kmsg.Request
-	full     bool            // the next heartbeat includes all fields
-	assigned map[string]bool // latest assignment received, as topic/partition
-	reads    map[string]bool // what it reads now
-	leads    map[string][]string
+	asked    kmsg.Request        // request in flight
+	full     bool                // the next heartbeat includes all fields
+	assigned map[string]bool     // latest assignment received, as topic/partition
+	reads    map[string]bool     // what it reads now
+	leads    map[string][]string // assignment computed as leader, by member ID
 	revoked  bool
 	leader   bool
 	seen     int // partition count when it last assigned; a change triggers a rejoin
@@ -390,7 +393,7 @@ func (f *kafkaGroup) check() {
 		for _, tp := range slices.Concat(m.Consumer.Assigned, m.Consumer.Revoking) {
 			for _, n := range tp.Partitions {
 				k := key(f.name(tp.TopicID), n)
-				if held[k] != "" && k[0] != 'g' {
+				if held[k] != "" && k[0] != 'g' { // 'g' is "gone", a deleted topic
 					f.rt.Fatalf("%s is held by %s and %s", k, held[k], m.ID)
 				}
 				held[k] = m.ID
@@ -448,7 +451,7 @@ func (f *kafkaGroup) randomStep() {
 		f.advance(time.Duration(rapid.IntRange(1, 60_000).Draw(f.rt, "ms")) * time.Millisecond)
 	case 8, 9:
 		f.advance(time.Duration(rapid.IntRange(1, 1500).Draw(f.rt, "ms")) * time.Millisecond)
-	case 10: // an answer is lost
+	case 10: // a response is lost
 		f.exec(line{command: "cancel", name: x.name})
 		x.full = true
 		if x.asked = nil; x.classic && x.phase != isStable {
@@ -478,7 +481,7 @@ func (f *kafkaGroup) leave(x *rollingConsumer) {
 	} else {
 		req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 		req.Version, req.Group, req.MemberID, req.MemberEpoch, req.InstanceID = 1, "g", x.id, -1, x.instanceID()
-		if x.instance != "" && rapid.Bool().Draw(f.rt, "for a while") {
+		if x.instance != "" && rapid.Bool().Draw(f.rt, "temporary leave") {
 			req.MemberEpoch = state.StaticLeft
 		}
 		f.kafka(x.name, req)

@@ -294,10 +294,10 @@ func TestInvalidStringsAreRejected(t *testing.T) {
 }
 
 // noOthers offers all partitions to Kafka-protocol members, ignoring ZooKeeper-based owners.
-type noOthers struct{ looked int } // number of topics examined
+type noOthers struct{ examined int } // number of topics examined
 
 func (a *noOthers) Partitions(_ string, t *state.Topic) []int32 {
-	a.looked++
+	a.examined++
 	return state.AllPartitions(t.Partitions)
 }
 func (*noOthers) Free(string, id.TopicID, int32) bool { return true }
@@ -318,14 +318,14 @@ func TestTopicChangeReplansOnlySubscribers(t *testing.T) {
 	beat.SubscribedTopicNames, beat.SubscribedTopicRegex, beat.Topics = []string{"b1", "b3"}, &regex, []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 	s.kafka("m", beat)
 	for _, c := range []struct {
-		topic    string
-		concerns bool
+		topic      string
+		subscribed bool
 	}{{"c1", false}, {"b2", false}, {"a3", true}, {"b3", true}, {"b1", true}, {"a1", true}, {"c2", false}} {
 		epoch := s.row().Generation
-		others.looked = 0
+		others.examined = 0
 		s.grow(c.topic, 2)
-		if again := s.row().Generation > epoch; again != c.concerns || (others.looked > 0) != c.concerns {
-			t.Errorf("%s was created or grew: replanned %v, %d topics examined", c.topic, again, others.looked)
+		if again := s.row().Generation > epoch; again != c.subscribed || (others.examined > 0) != c.subscribed {
+			t.Errorf("%s was created or grew: replanned %v, %d topics examined", c.topic, again, others.examined)
 		}
 	}
 }
@@ -344,7 +344,7 @@ func TestRejectedUpdateHasBoundedRetries(t *testing.T) {
 	s.exec(parse("beat a reads=t"))
 	s.advance(5 * time.Second)
 	if tries := int(s.index - before); tries < 2 || tries > 2*maxRetries {
-		t.Errorf("%d puts in 5 s", tries)
+		t.Errorf("%d proposals in 5 s", tries)
 	}
 	if got := s.takeOutput(); !strings.Contains(got, "> a: COORDINATOR_NOT_AVAILABLE") {
 		t.Errorf("the member got %q", got)

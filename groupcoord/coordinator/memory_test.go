@@ -34,16 +34,16 @@ func TestUnusedMemberIDsAreBounded(t *testing.T) {
 	long := strings.Repeat("x", 32_000)
 	good := acl.Client{Principal: "User:good", Host: "h"}
 	for name, c := range map[string]struct {
-		kind  string // of the member that group g has
-		who   func(i int) acl.Client
-		group func(i int) string
-		hangs bool // it joins with the id, and hangs up
+		kind        string // of the member that group g has
+		who         func(i int) acl.Client
+		group       func(i int) string
+		disconnects bool // the client joins with the ID and then disconnects
 	}{
 		"in a classic group":  {"", func(int) acl.Client { return acl.Client{Principal: "User:bad", Host: "h"} }, func(int) string { return "g" }, false},
 		"in a consumer group": {"consumer", func(int) acl.Client { return acl.Client{Principal: good.Principal, Host: "other"} }, func(int) string { return "g" }, false},
 		"in many groups, from many addresses": {"", func(i int) acl.Client { return acl.Client{Principal: "User:bad", Host: fmt.Sprint(i)} },
 			func(i int) string { return fmt.Sprint(i) }, false},
-		"of joins that were given up": {"", func(int) acl.Client { return acl.Client{Principal: "User:bad", Host: "h"} }, func(int) string { return "g" }, true},
+		"after canceled joins": {"", func(int) acl.Client { return acl.Client{Principal: "User:bad", Host: "h"} }, func(int) string { return "g" }, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newLargeGroupWith(t, core.Config{MaxMetadata: maxMetadata}, "", state.PartsLevel)
@@ -57,7 +57,7 @@ func TestUnusedMemberIDsAreBounded(t *testing.T) {
 				if resp.ErrorCode != kerr.MemberIDRequired.Code {
 					t.Fatalf("request %d: %s", i, errName(resp.ErrorCode))
 				}
-				if c.hangs {
+				if c.disconnects {
 					id, _ := s.joinAs(c.who(i), "c", c.group(i), resp.MemberID, nil)
 					s.act(s.coordinator.Cancel(s.s.View(), id, s.now))
 				}

@@ -9,6 +9,10 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
+// Edge cases of mixed groups. w.add creates a ZooKeeper-based consumer ("t:1": topic t, one
+// thread), and w.consumer a Kafka-protocol member. w.pass simulates time, and w.want checks all
+// assignments.
+
 // checkDisjoint fails if a Kafka-protocol member owns a partition that the published generation
 // assigns to a ZooKeeper-based consumer.
 func (w *mixedGroup) checkDisjoint() {
@@ -40,7 +44,7 @@ func TestKafkaMembersAvoidPendingClaims(t *testing.T) {
 	w.pass(time.Second)
 	w.consumer("M1", "t").start()
 	w.pass(time.Second)
-	w.want(t, "shown one member", "M1; g_a; nobody t[0 1 2 3 4 5 6 7 8 9 10 11]")
+	w.want(t, "before a placeholder is published", "M1; g_a; nobody t[0 1 2 3 4 5 6 7 8 9 10 11]")
 	a.paused = false
 	w.pass(15 * time.Second)
 	w.want(t, "shared", "M1 t[6 7 8 9 10 11]; g_a t[0 1 2 3 4 5]")
@@ -155,7 +159,7 @@ func TestIncompatibleProtocolBlocksRegistration(t *testing.T) {
 		metadata           []byte
 		delay              time.Duration
 	}{
-		{"Connect", "connect", []byte("x"), 0}, {"Connect, joining", "connect", []byte("x"), time.Minute}, {"a subscription of its own kind", "consumer", []byte("x"), 0},
+		{"Connect", "connect", []byte("x"), 0}, {"Connect, joining", "connect", []byte("x"), time.Minute}, {"undecodable subscription", "consumer", []byte("x"), 0},
 	} {
 		p := &zkScript{zkGroup: newZKGroup(t), raw: map[string]int64{}}
 		p.coordinator.Config.InitialDelay = c.delay

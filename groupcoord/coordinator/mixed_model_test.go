@@ -36,9 +36,9 @@ type kafkaMember struct {
 	maxPoll time.Duration // max.poll.interval.ms; 0 means a minute
 
 	up       bool
-	paused   bool          // the application does not poll, so ownership does not change
-	next     time.Duration // of the next heartbeat
-	asked    core.RequestID
+	paused   bool           // the application does not poll, so ownership does not change
+	next     time.Duration  // of the next heartbeat
+	asked    core.RequestID // request in flight, or 0
 	id       string
 	epoch    int32
 	joined   bool // classic: it has an assignment

@@ -13,6 +13,10 @@ import (
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
+// w.add creates a simulated ZooKeeper-based consumer ("t:2": topic t, two threads; "~" starts a
+// pattern), and w.consumer a Kafka-protocol member. w.pass simulates time. See mixed_model_test.go.
+
+// want checks each member's partitions. Unowned ones are listed under "nobody".
 func (w *mixedGroup) want(t *testing.T, when, want string) {
 	t.Helper()
 	if got := w.assignments(); got != want {
@@ -30,16 +34,16 @@ func TestMixedDocumentedExample(t *testing.T) {
 		w.add(name, state.DialectJVM, "t:2").start()
 	}
 	w.pass(2 * time.Second)
-	w.want(t, "legacy alone", "g_L1 t[0 1 2 3]; g_L2 t[4 5 6 7]; g_L3 t[8 9 10 11]")
+	w.want(t, "only ZooKeeper-based members", "g_L1 t[0 1 2 3]; g_L2 t[4 5 6 7]; g_L3 t[8 9 10 11]")
 	w.consumer("M1", "t").start()
 	w.consumer("M2", "t").start()
 	w.pass(5 * time.Second)
-	w.want(t, "two more", "M1 t[8 10]; M2 t[9 11]; g_L1 t[0 1 2 3]; g_L2 t[4 5]; g_L3 t[6 7]")
+	w.want(t, "with two Kafka-protocol members", "M1 t[8 10]; M2 t[9 11]; g_L1 t[0 1 2 3]; g_L2 t[4 5]; g_L3 t[6 7]")
 	m3 := w.consumer("M3", "t")
 	m3.classic = true
 	m3.start()
 	w.pass(5 * time.Second)
-	w.want(t, "three more", "M1 t[8 10]; M2 t[9 11]; M3 t[6 7]; g_L1 t[0 1]; g_L2 t[2 3]; g_L3 t[4 5]")
+	w.want(t, "with three Kafka-protocol members", "M1 t[8 10]; M2 t[9 11]; M3 t[6 7]; g_L1 t[0 1]; g_L2 t[2 3]; g_L3 t[4 5]")
 	if w.failures > 0 {
 		t.Errorf("%d rebalance attempts of ZooKeeper-based members failed", w.failures)
 	}
@@ -127,7 +131,7 @@ func TestMixedRejoinTakesOver(t *testing.T) {
 	w.run()
 	m.start()
 	w.run()
-	w.lose = "dropped" // what is proposed next
+	w.lose = "dropped" // the next proposal is lost
 	zk.restart()
 	w.run()
 	w.topic("t", 2)
@@ -187,7 +191,7 @@ func TestMixedRejectsIncompatibleMembers(t *testing.T) {
 	}{
 		{"pykafka first", pykafka, startKafka, "client M1 at h was refused: member p uses pykafka, whose assignment depends on partition leadership"},
 		{"pykafka second", startKafka, pykafka, "p was refused: the group has Kafka-protocol members, and member p uses pykafka, whose assignment depends on partition leadership"},
-		{"a pattern that is Java's own", pattern, startKafka, "client M1 at h was refused: the pattern of member g_x"},
+		{"Java-only regex syntax", pattern, startKafka, "client M1 at h was refused: the pattern of member g_x"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			w := newMixedGroup(t)
@@ -223,31 +227,31 @@ func TestMixedRejectsIncompatibleMembers(t *testing.T) {
 // consumers do not waste their attempts. After that the member is removed.
 func TestMixedMemberThatDoesNotPoll(t *testing.T) {
 	for _, classic := range []bool{false, true} {
-		for _, beside := range []bool{false, true} { // an old consumer that was there before
-			for _, polls := range []time.Duration{time.Minute, 5 * time.Minute} {
+		for _, alreadyMixed := range []bool{false, true} { // the group already has a ZooKeeper-based member
+			for _, pollInterval := range []time.Duration{time.Minute, 5 * time.Minute} {
 				w := newMixedGroup(t)
 				w.topic("t", 12)
 				m := w.consumer("M1", "t")
-				m.classic, m.maxPoll = classic, polls
+				m.classic, m.maxPoll = classic, pollInterval
 				m.start()
 				w.pass(5 * time.Second)
-				if beside {
+				if alreadyMixed {
 					w.add("g_a", state.DialectJVM, "t:1").start()
 					w.pass(10 * time.Second)
 				}
 				before, number := w.assignments(), w.generationNumber()
 				m.paused = true
 				w.add("g_b", state.DialectJVM, "t:1").start()
-				w.pass(polls - 5*time.Second)
+				w.pass(pollInterval - 5*time.Second)
 				if got := strings.ReplaceAll(w.assignments(), "; g_b", ""); got != before || w.generationNumber() != number {
 					t.Errorf("classic %v: %s while a member was busy, before %s\n%s", classic, got, before, w.out.String())
 				}
-				if polls > time.Minute {
+				if pollInterval > time.Minute {
 					m.paused = false
 				}
 				w.pass(10 * time.Second)
 				if got := w.assignments(); strings.Contains(got, "nobody") || strings.Contains(got, "g_b;") || w.generationNumber() == number || w.failures > 0 || w.row().Member(m.id) != nil == m.paused {
-					t.Errorf("classic %v, beside %v: %s, %d attempts failed\n%s\n%s", classic, beside, got, w.failures, w.dump(), w.out.String())
+					t.Errorf("classic %v, already mixed %v: %s, %d attempts failed\n%s\n%s", classic, alreadyMixed, got, w.failures, w.dump(), w.out.String())
 				}
 			}
 		}
@@ -431,7 +435,7 @@ func TestMixedConvergesAfterEachChange(t *testing.T) {
 				w.topic(grows.Name, int(grows.Partitions)+1)
 			case i < len(w.members):
 				if m := w.members[i]; m.act == actGone {
-					what = m.name + " (" + m.topics + ") comes"
+					what = m.name + " (" + m.topics + ") joins"
 					m.start()
 				} else {
 					what = m.name + " leaves"
@@ -442,7 +446,7 @@ func TestMixedConvergesAfterEachChange(t *testing.T) {
 					what = m.name + " leaves"
 					m.leave()
 				} else {
-					what = fmt.Sprintf("%s %v (classic %v) comes", m.name, m.topics, m.classic)
+					what = fmt.Sprintf("%s %v (classic %v) joins", m.name, m.topics, m.classic)
 					m.start()
 				}
 			}
@@ -458,10 +462,10 @@ func TestMixedConvergesAfterEachChange(t *testing.T) {
 
 // awaitStable checks that the group converges soon and then stays stable.
 func (w *mixedGroup) awaitStable(t interface{ Fatalf(string, ...any) }, what string) {
-	const soon, calm = 9 * time.Second, 12 * time.Second // below and above zookeeper.CompleteWithin
+	const soon, stableFor = 9 * time.Second, 12 * time.Second // below and above zookeeper.CompleteWithin
 	w.out.Reset()
 	since := w.now
-	for begun := w.now; w.now-since < calm; w.pass(500 * time.Millisecond) {
+	for begun := w.now; w.now-since < stableFor; w.pass(500 * time.Millisecond) {
 		l, ok := w.s.View().Legacy("g")
 		claimed := !ok || l.Complete
 		if !strings.Contains(w.assignments(), "nobody") && w.steady() && claimed {
@@ -537,7 +541,7 @@ func TestUpgradeBesideAStaleOwner(t *testing.T) {
 	m2.start()
 	w.pass(10 * time.Second)
 	if entries := w.index - before; entries > 2 {
-		t.Errorf("ten seconds of a member that cannot be let in: %d entries of the metadata log\n%s", entries, w.out.String())
+		t.Errorf("a rejected member caused %d metadata log entries in 10 s\n%s", entries, w.out.String())
 	}
 	if _, why := w.coordinator.migration.RefuseUpgrade(w.coordinator.Get("g")); m2.epoch != 0 || len(m2.errors) == 0 || !strings.Contains(why, "/consumers/g/owners/t/0") {
 		t.Errorf("epoch %d, errors %v\n%s", m2.epoch, m2.errors, w.out.String())

@@ -90,7 +90,7 @@ func TestSimpleOffsetsExpire(t *testing.T) {
 	s.pass(4 * hour)
 	s.wantLeft("after the retention", "g/long", "g/young", "g/znode")
 	s.pass(21 * hour)
-	s.wantLeft("after all", "g/znode")
+	s.wantLeft("after the longest retention", "g/znode")
 	if _, ok := s.s.View().Znode("/consumers/g/offsets/old"); ok {
 		t.Error("the directory of expired offsets is still there")
 	}
@@ -121,12 +121,12 @@ func TestQuietMembersKeepOffsets(t *testing.T) {
 	s.commit(commit{group: "g", topic: "unread", member: s.members["a"], generation: 1})
 	s.commit(commit{group: "g", topic: "named", member: s.members["a"], generation: 1, retention: 60_000})
 	s.pass(9 * hour)
-	s.wantLeft("while it lives", "g/t", "g/unread")
+	s.wantLeft("while the member is active", "g/t", "g/unread")
 	s.pass(20 * hour)
 	s.wantLeft("unsubscribed topics expire", "g/t")
 	s.exec(parse("leave a"))
 	s.pass(9 * hour)
-	s.wantLeft("soon after it left", "g/t")
+	s.wantLeft("soon after the member left", "g/t")
 	s.commit(commit{group: "g", topic: "t"}) // an offset reset restarts the retention period
 	s.pass(9 * hour)
 	s.wantLeft("soon after the reset", "g/t")
@@ -177,12 +177,12 @@ func TestZnodeConsumersKeepOffsets(t *testing.T) {
 	}
 	s.commit(commit{group: "g", topic: "t"})
 	s.pass(30 * hour)
-	s.wantLeft("while it lives", "g/t")
+	s.wantLeft("while the consumer is registered", "g/t")
 	s.apply(&pb.Command{Body: &pb.Command_DeleteZnode{DeleteZnode: &pb.DeleteZnode{Path: "/consumers/g/ids/c", Version: -1}}})
 	s.pass(9 * hour)
-	s.wantLeft("soon after it went", "g/t")
+	s.wantLeft("soon after the consumer left", "g/t")
 	s.pass(2 * hour)
-	s.wantLeft("long after")
+	s.wantLeft("after the retention")
 	if _, ok := s.s.View().Znode("/consumers/g/ids"); !ok {
 		t.Error("expiry deleted a directory that a client created")
 	}
@@ -200,7 +200,7 @@ func TestExpiryRacesWithCommit(t *testing.T) {
 	}
 	s.commit(commit{group: "g", topic: "a"})
 	s.release()
-	s.wantLeft("after", "g/a")
+	s.wantLeft("after a concurrent commit", "g/a")
 
 	s.hold = true
 	s.pass(10*hour + time.Minute)
@@ -211,7 +211,7 @@ func TestExpiryRacesWithCommit(t *testing.T) {
 		s.apply(&pb.Command{Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: path, Data: []byte("{}")}}})
 	}
 	s.release()
-	s.wantLeft("after a consumer came", "g/a")
+	s.wantLeft("after a concurrent registration", "g/a")
 }
 
 // ZooKeeper-based consumers may read topics that the Kafka-protocol members do not subscribe to.
@@ -230,7 +230,7 @@ func TestOffsetsOfAMixedGroup(t *testing.T) {
 	s.wantLeft("while the ZooKeeper-based consumer is registered", "g/t")
 	s.apply(&pb.Command{Body: &pb.Command_DeleteZnode{DeleteZnode: &pb.DeleteZnode{Path: "/consumers/g/ids/c", Version: -1}}})
 	s.pass(2 * time.Minute)
-	s.wantLeft("when it has gone")
+	s.wantLeft("after that consumer left")
 }
 
 // A pending member keeps an empty group's offsets from expiring.

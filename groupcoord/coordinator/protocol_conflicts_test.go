@@ -19,7 +19,7 @@ var protocolRequests = []struct {
 	do   func(*streamsGroup)
 }{
 	{"a classic member joins", func(s *streamsGroup) { s.kafka("classic", classicJoin()) }},
-	{"a classic member joins and is gone", func(s *streamsGroup) {
+	{"a classic member joins and disconnects", func(s *streamsGroup) {
 		s.kafka("gone", classicJoin())
 		s.exec(line{command: "cancel", name: "gone"})
 	}},
@@ -72,14 +72,14 @@ func newAllProtocols(t *testing.T, cfg core.Config) *streamsGroup {
 // are answered, Apply rejects no update, and no members are left behind.
 func TestProtocolsRaceForOneGroup(t *testing.T) {
 	n := len(protocolRequests)
-	for _, gathered := range []bool{true, false} {
+	for _, gathered := range []bool{true, false} { // whether joins are batched (Config.Settle)
 		for order := range n * n * n {
 			cfg := core.Config{}
 			if !gathered {
 				cfg.Settle = -1
 			}
 			s := newAllProtocols(t, cfg)
-			s.hold = true
+			s.hold = true  // queue proposals until release
 			if !gathered { // queues the requests behind an update that empties the group
 				s.kafka("first", consumerBeat(0))
 				s.kafka("first", consumerBeat(-1))

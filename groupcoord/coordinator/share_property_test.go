@@ -15,13 +15,16 @@ import (
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
+// A property test of share groups. The harness injects faults into proposals: hold queues them
+// until release, and lose gives the next one an unknown outcome.
+
 // shareConsumer simulates Kafka's share consumer.
 type shareConsumer struct {
 	name, id string
 	epoch    int32
 	reads    []string
-	assigned int // number of partitions
-	asked    *kmsg.ShareGroupHeartbeatRequest
+	assigned int                              // number of partitions
+	asked    *kmsg.ShareGroupHeartbeatRequest // request in flight
 }
 
 // shareGroup simulates a share group under random faults.

@@ -14,6 +14,9 @@ import (
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
+// Tests of group size limits. From feature level state.PartsLevel on, a command may span several
+// Raft entries.
+
 // largeGroup is a fixture whose group updates exceed its reduced Raft entry size.
 type largeGroup struct {
 	*streamsGroup
@@ -131,7 +134,7 @@ func TestLargeGroupUpdatesAreSplit(t *testing.T) {
 				}
 			}
 			if kind != "share" && (given["a"] != all/2 || given["b"] != all/2) {
-				t.Errorf("given: %v", given)
+				t.Errorf("unbalanced assignment sizes: %v", given)
 			}
 		})
 	}
@@ -202,17 +205,17 @@ func (s *largeGroup) reads() (n int) {
 
 // Below PartsLevel, a consumer group admits members only while an update of all of them fits one entry.
 func TestFullUpdateFitsBelowPartsLevel(t *testing.T) {
-	const most = 8
-	s := newLongSubscriptions(t, most)
+	const limit = 8
+	s := newLongSubscriptions(t, limit)
 	members := 0
-	for ; members < most; members++ {
+	for ; members < limit; members++ {
 		if code, _ := s.beat(fmt.Sprint("m", members)); code == kerr.GroupMaxSizeReached.Code {
 			break
 		} else if code != 0 {
 			t.Fatalf("member %d: %s", members, errName(code))
 		}
 	}
-	s.grow("t", 2*most)
+	s.grow("t", 2*limit)
 	for range 3 { // revocations come first
 		for i := range members {
 			if code, _ := s.beat(fmt.Sprint("m", i)); code != 0 {
@@ -220,8 +223,8 @@ func TestFullUpdateFitsBelowPartsLevel(t *testing.T) {
 			}
 		}
 	}
-	if n := s.reads(); members < 2 || n != 2*most {
-		t.Errorf("%d members read %d partitions of %d", members, n, 2*most)
+	if n := s.reads(); members < 2 || n != 2*limit {
+		t.Errorf("%d members read %d partitions of %d", members, n, 2*limit)
 	}
 }
 
@@ -254,10 +257,10 @@ func TestOversizedGroupAdmitsMembersBelowPartsLevel(t *testing.T) {
 // Member metadata counts towards max.metadata.bytes, with 25% extra headroom. Existing members
 // continue at the limit, and departures free space.
 func TestMembersCountInMetadata(t *testing.T) {
-	const most, memberBytes = 200_000, 10_000
+	const limit, memberBytes = 200_000, 10_000
 	for _, kind := range []string{"consumer", "share", "classic"} {
 		t.Run(kind, func(t *testing.T) {
-			s := newLargeGroupWith(t, core.Config{MaxMetadata: most}, "", state.PartsLevel)
+			s := newLargeGroupWith(t, core.Config{MaxMetadata: limit}, "", state.PartsLevel)
 			if s.kind = kind; kind != "classic" {
 				s.topics = []string{strings.Repeat("x", memberBytes)}
 			}
@@ -277,11 +280,11 @@ func TestMembersCountInMetadata(t *testing.T) {
 			}
 			n := 0
 			for ; join(fmt.Sprint("m", n)) == 0; n++ {
-				if n > 2*most/memberBytes {
+				if n > 2*limit/memberBytes {
 					t.Fatalf("%d members were admitted", n)
 				}
 			}
-			if bytes := s.s.View().ClientBytes(); bytes <= most+most/4 || bytes > most+most/4+3*memberBytes {
+			if bytes := s.s.View().ClientBytes(); bytes <= limit+limit/4 || bytes > limit+limit/4+3*memberBytes {
 				t.Errorf("%d members of %d bytes are accounted as %d", n, memberBytes, bytes)
 			}
 			if code := s.responses[fmt.Sprint("m", n)]; !strings.Contains(fmt.Sprint(code), fmt.Sprint(kerr.GroupMaxSizeReached.Code)) {
@@ -349,8 +352,8 @@ func TestLargeClassicGroup(t *testing.T) {
 
 // Leaders' assignments also count towards max.metadata.bytes. One of ordinary size is always accepted.
 func TestAssignmentsCountInMetadata(t *testing.T) {
-	const most, assigned, groups = 200_000, 50_000, 20
-	s := newLargeGroupWith(t, core.Config{MaxMetadata: most}, "", state.PartsLevel)
+	const limit, assigned, groups = 200_000, 50_000, 20
+	s := newLargeGroupWith(t, core.Config{MaxMetadata: limit}, "", state.PartsLevel)
 	for i := range groups {
 		req := kmsg.NewPtrJoinGroupRequest()
 		req.Version, req.Group, req.ProtocolType, req.SessionTimeoutMillis, req.RebalanceTimeoutMillis = 2, fmt.Sprint(i), "other", 10_000, 60_000
@@ -369,7 +372,7 @@ func TestAssignmentsCountInMetadata(t *testing.T) {
 	for i := range groups {
 		last = sync(i, assigned)
 	}
-	if bytes := s.s.View().ClientBytes(); bytes < most || bytes > 2*most || last != kerr.GroupMaxSizeReached.Code {
+	if bytes := s.s.View().ClientBytes(); bytes < limit || bytes > 2*limit || last != kerr.GroupMaxSizeReached.Code {
 		t.Errorf("the groups use %d bytes, and the last leader got %s", bytes, errName(last))
 	}
 	if code := sync(groups-1, 1000); code != 0 {

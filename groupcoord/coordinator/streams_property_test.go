@@ -17,6 +17,9 @@ import (
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
+// A property test of streams groups. The harness injects faults into proposals: hold queues them
+// until release, and lose gives the next one an unknown outcome.
+
 // worker simulates a stream thread. It runs its tasks until it has revoked them.
 type worker struct {
 	name, instance string
@@ -24,9 +27,9 @@ type worker struct {
 
 	id       string
 	epoch    int32
-	asked    kmsg.Request
-	assigned *workload // latest assignment received
-	has      workload  // tasks that it runs now
+	asked    kmsg.Request // request in flight
+	assigned *workload    // latest assignment received
+	has      workload     // tasks that it runs now
 }
 
 // workload is a worker's active and standby tasks.
@@ -220,7 +223,7 @@ func (a *application) randomStep() {
 	case 1:
 		if w.asked == nil && w.epoch > 0 {
 			epoch := int32(-1)
-			if w.instance != "" && rapid.Bool().Draw(a.rt, "for a while") {
+			if w.instance != "" && rapid.Bool().Draw(a.rt, "temporary leave") {
 				epoch = state.StaticLeft
 			}
 			a.kafka(w.name, w.request(epoch))

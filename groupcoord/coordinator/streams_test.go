@@ -46,7 +46,7 @@ func (s *streamsGroup) beat(name, topic string, topology, epoch int32) string {
 	s.kafka(name, req)
 	resp, ok := s.last.(*kmsg.StreamsGroupHeartbeatResponse)
 	if !ok {
-		s.t.Fatalf("%s is answered %+v", name, s.last)
+		s.t.Fatalf("%s got unexpected response %+v", name, s.last)
 	}
 	if resp.ErrorCode != 0 {
 		return fmt.Sprintf("%s: %s", errName(resp.ErrorCode), *resp.ErrorMessage)
@@ -97,16 +97,16 @@ func TestRepeatedStreamsHeartbeat(t *testing.T) {
 	s.grow("t", 2)
 	s.want(s.beat("a", "t", 0, 0), "epoch 2, tasks 2")
 	s.grow("t", 4)
-	s.lose = "applied"
+	s.lose = "applied" // the next proposal is applied, but its result is lost
 	req := kmsg.NewPtrStreamsGroupHeartbeatRequest()
 	req.Version, req.Group, req.MemberID, req.MemberEpoch, req.RebalanceTimeoutMillis = 1, "g", "a", 2, -1
 	s.kafka("a", req)
 	s.advance(time.Second)
 	if resp := s.last.(*kmsg.StreamsGroupHeartbeatResponse); resp.ErrorCode != 0 || resp.MemberEpoch != 3 || len(resp.ActiveTasks) != 1 || len(resp.ActiveTasks[0].Partitions) != 4 {
-		t.Errorf("the repeated one: %+v", resp)
+		t.Errorf("retried heartbeat: %+v", resp)
 	}
 	if got := s.beat("a", "t", 0, 2); !strings.HasPrefix(got, "FENCED_MEMBER_EPOCH") {
-		t.Errorf("a new one in the epoch before: %s", got)
+		t.Errorf("new heartbeat with the previous epoch: %s", got)
 	}
 }
 

@@ -17,7 +17,14 @@ import (
 
 // Tests of held claims (creations of owner znodes) and offset reads of ZooKeeper-based consumers.
 
-// ---- claims ----
+// twoMembers sets up group g with members a and b, and topic t. p.hold queues proposals until
+// p.release. Script lines (zookeeper_script_test.go) include:
+//
+//	session a, expire a   open or expire a ZooKeeper session
+//	register a [as=DATA]  create a's registration; as=t is pykafka's format
+//	claim a of=t/0        create the owner znode of partition 0 of t; "delete" releases it
+//	read a of=t/0         read the offset znode; "fetch-offset" sends OffsetFetch
+//	gates g off=NAME      disable only the named gate
 
 // execAll executes script lines and returns their output.
 func (p *zkScript) execAll(lines ...string) string {
@@ -38,7 +45,7 @@ func (p *zkScript) wantResponses(when, want string) {
 		}
 	}
 	if have := strings.Join(got, ", "); have != want {
-		p.t.Errorf("%s: answered %q, want %q", when, have, want)
+		p.t.Errorf("%s: responses %q, want %q", when, have, want)
 	}
 }
 
@@ -46,9 +53,9 @@ func (p *zkScript) wantResponses(when, want string) {
 func (p *zkScript) wantResponseAt(begun, lasts time.Duration, want string) {
 	p.t.Helper()
 	p.advance(begun + lasts - time.Millisecond - p.now)
-	p.wantResponses("before the bound", "")
+	p.wantResponses("before the time limit", "")
 	p.advance(2 * time.Millisecond)
-	p.wantResponses("at the bound", want)
+	p.wantResponses("at the time limit", want)
 }
 
 // forceClaim creates an owner znode, bypassing the coordinator.
@@ -78,7 +85,7 @@ func TestClaimThatCameSecondIsHeld(t *testing.T) {
 		p.advance(time.Second)
 		p.forceClaim("b", "t/0")
 		p.release()
-		p.wantResponses("the owner is another", "")
+		p.wantResponses("while b owns the partition", "")
 		if released {
 			p.execAll("delete b of=t/0")
 			if got := p.owners(); got != "t/0=a-0" {
@@ -98,29 +105,29 @@ func TestClaimThatAlwaysComesSecond(t *testing.T) {
 	p.forceClaim("b", "t/0")
 	for range 5 {
 		p.release()
-		p.wantResponses("it was too late", "")
+		p.wantResponses("after a lost race", "")
 		p.hold = true
-		p.execAll("delete b of=t/0") // and it is proposed again
+		p.execAll("delete b of=t/0") // a's claim is proposed again
 		p.forceClaim("b", "t/0")
 	}
 	p.release()
-	p.wantResponses("it was too late for the sixth time", "a: NODE_EXISTS")
+	p.wantResponses("after the sixth lost race", "a: NODE_EXISTS")
 }
 
 // A retried claim succeeds if its first attempt created the znode. A znode of another session or
 // thread is not mistaken for that, whether the gate is on or off.
 func TestRepeatedClaim(t *testing.T) {
 	for _, c := range []struct {
-		name, owner, node, data string
-		first                   bool // not a retry
-		off, on                 string
+		name, owner, node, data string // the existing znode's session, name and data
+		first                   bool   // not a retry
+		off, on                 string // expected response with the claim gate off and on
 	}{
-		{"its own", "a", "0", "a-0", false, "a: OK", "a: OK"},
-		{"its own, not repeated", "a", "0", "a-0", true, "a: NODE_EXISTS", "a: NODE_EXISTS"},
-		{"of another thread", "a", "0", "a-1", false, "a: NODE_EXISTS", "a: NODE_EXISTS"},
-		{"of another session", "b", "0", "a-0", false, "a: NODE_EXISTS", ""}, // it is held
-		{"of another session, by another name", "b", "1-0", "a-0", false, "a: OK", "a: OK"},
-		{"of no session", "", "0", "a-0", false, "a: NODE_EXISTS", "a: NODE_EXISTS"},
+		{"own znode", "a", "0", "a-0", false, "a: OK", "a: OK"},
+		{"own znode, first attempt", "a", "0", "a-0", true, "a: NODE_EXISTS", "a: NODE_EXISTS"},
+		{"another thread's znode", "a", "0", "a-1", false, "a: NODE_EXISTS", "a: NODE_EXISTS"},
+		{"another session's znode", "b", "0", "a-0", false, "a: NODE_EXISTS", ""}, // it is held
+		{"another session, different znode name", "b", "1-0", "a-0", false, "a: OK", "a: OK"},
+		{"persistent znode", "", "0", "a-0", false, "a: NODE_EXISTS", "a: NODE_EXISTS"},
 	} {
 		for _, off := range []bool{true, false} {
 			p := twoMembers(t)
@@ -159,7 +166,7 @@ func TestClaimBehindOneThatIsLost(t *testing.T) {
 	p.exec(parse("claim b of=t/0"))
 	p.lose = "dropped"
 	p.release()
-	p.wantResponses("the first is lost", "a: STALE_TERM, b: OK")
+	p.wantResponses("after a's proposal was lost", "a: STALE_TERM, b: OK")
 }
 
 // A claim does not wait for a persistent owner znode, or for its own session.
@@ -168,9 +175,9 @@ func TestClaimIsNotHeldWithoutExpectedRelease(t *testing.T) {
 	p.must(&pb.Command{Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: "/consumers/g/owners/t/0", Data: []byte("tool")}}})
 	p.execAll("claim a of=t/1")
 	p.exec(parse("claim b of=t/0"))
-	p.wantResponses("a node of no session", "b: NODE_EXISTS")
+	p.wantResponses("persistent znode", "b: NODE_EXISTS")
 	p.exec(parse("claim a of=t/1"))
-	p.wantResponses("its own node", "a: NODE_EXISTS")
+	p.wantResponses("the session's own znode", "a: NODE_EXISTS")
 }
 
 // A claim is rejected at its time limit, and the history records the hold.
@@ -192,7 +199,7 @@ func TestClaimIsRefusedAtItsBound(t *testing.T) {
 	}
 	p.wantResponseAt(begun, handover, "b: NODE_EXISTS")
 	if seen != uint64(p.index) {
-		t.Errorf("the refusal is answered from index %d, the state is at %d", seen, p.index)
+		t.Errorf("the rejection has index %d, want %d", seen, p.index)
 	}
 	p.execAll("delete a of=t/0", "delete a of=t/1", "claim b of=t/0", "claim c of=t/1")
 	p.wantHold("claim 1x, 1500 ms")
@@ -219,7 +226,7 @@ func TestReadIsAnswered(t *testing.T) {
 	p := twoMembers(t)
 	p.takeOutput()
 	p.exec(parse("fetch-offset x of=t/0"))
-	p.wantResponses("nobody owns it", "x: OK")
+	p.wantResponses("unowned partition", "x: OK")
 	for _, c := range []struct {
 		command, name string
 		bound         time.Duration
@@ -242,11 +249,11 @@ func TestNobodyIsExpiredAfterAGrant(t *testing.T) {
 	p.takeOutput()
 	p.exec(parse("claim b of=t/0"))
 	p.advance(8 * time.Second)
-	p.wantResponses("a keeps it", "b: NODE_EXISTS")
+	p.wantResponses("a never releases t/0", "b: NODE_EXISTS")
 	p.execAll("claim b of=t/1", "delete b of=t/1")
 	p.advance(20 * time.Second)
 	if _, alive := p.s.View().Session(id.SessionID(p.raw["b"])); !alive {
-		t.Errorf("its session was ended: %s", p.takeOutput())
+		t.Errorf("b's session was expired: %s", p.takeOutput())
 	}
 }
 
@@ -320,7 +327,7 @@ func TestNonRegistrationIsRejected(t *testing.T) {
 	p := twoMembers(t)
 	p.takeOutput()
 	p.ask("a", core.Request{Command: &pb.Command{Origin: p.origin("a"), Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: "/consumers/g/offsets/t"}}}})
-	p.wantResponses("no member", "a: INVALID")
+	p.wantResponses("create outside the ids directory", "a: INVALID")
 }
 
 // kafka-node creates an empty registration and then sets its data, so setData is checked for
@@ -377,7 +384,7 @@ func TestClaimWaitsForTransaction(t *testing.T) {
 		p.wantResponses("the transaction is open", "")
 		if ends == "committed" {
 			p.must(commit)
-			p.wantResponses("it has ended", "a: OK")
+			p.wantResponses("the transaction has committed", "a: OK")
 			continue
 		}
 		p.wantResponseAt(begun, handover, "a: OK")
@@ -397,7 +404,7 @@ func TestReadWaitsForTransaction(t *testing.T) {
 			p.wantResponses("the transaction is open", "")
 			if ends == "committed" {
 				p.must(commit)
-				p.wantResponses("it has ended", "a: OK")
+				p.wantResponses("the transaction has committed", "a: OK")
 				continue
 			}
 			p.wantResponseAt(begun, bound, "a: OK")

@@ -12,7 +12,14 @@ import (
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// ---- generations ----
+// twoMembers sets up group g with members a and b, and topic t. p.hold queues proposals until
+// p.release. Script lines (zookeeper_script_test.go) include:
+//
+//	session a, expire a   open or expire a ZooKeeper session
+//	register a [as=DATA]  create a's registration; as=t is pykafka's format
+//	claim a of=t/0        create the owner znode of partition 0 of t; "delete" releases it
+//	read a of=t/0         read the offset znode; "fetch-offset" sends OffsetFetch
+//	gates g off=NAME      disable only the named gate
 
 // Changes to unrelated topics do not extend the batching window.
 func TestUnrelatedTopicsDoNotExtendTheWindow(t *testing.T) {
@@ -62,7 +69,7 @@ func TestGenerationListsOnlyMatchingTopics(t *testing.T) {
 	p.pass(time.Second)
 	g, _ := p.s.View().Legacy("g")
 	if len(g.Topics) != 1 || g.Topics[0].Name != "t1" || !g.Complete {
-		t.Fatalf("shown %v, complete %v", g.Topics, g.Complete)
+		t.Fatalf("published topics %v, complete %v", g.Topics, g.Complete)
 	}
 	p.topic("u", 3)
 	p.pass(time.Second)
@@ -73,7 +80,7 @@ func TestGenerationListsOnlyMatchingTopics(t *testing.T) {
 	b.start()
 	p.pass(2 * time.Second)
 	if g, _ = p.s.View().Legacy("g"); len(g.Topics) != 2 || !g.Complete {
-		t.Errorf("shown %v, complete %v", g.Topics, g.Complete)
+		t.Errorf("published topics %v, complete %v", g.Topics, g.Complete)
 	}
 }
 
@@ -133,15 +140,15 @@ func TestZooKeeperGroupState(t *testing.T) {
 	p.advance(time.Second)
 	is("nothing is claimed", "CompletingRebalance")
 	p.execAll("register b")
-	is("another waits", "CompletingRebalance")
+	is("a second registration is held", "CompletingRebalance")
 	p.execAll("claim a of=t/0")
-	is("all is claimed", "PreparingRebalance") // for b's generation
+	is("generation 1 is claimed", "PreparingRebalance") // for b's generation
 	p.advance(time.Second)
 	is("the next generation", "CompletingRebalance")
 	p.execAll("delete a of=t/0", "claim b of=t/0")
-	is("it is claimed", "Stable")
+	is("generation 2 is claimed", "Stable")
 	p.execAll("gates g off=barrier")
-	is("members see the raw tree", "Stable")
+	is("members see the live tree", "Stable")
 	if got := p.coordinator.zookeeper.State("other"); got != "Stable" {
 		t.Errorf("unknown group: %s", got)
 	}
@@ -187,19 +194,19 @@ func TestRepeatedJoin(t *testing.T) {
 	p := twoMembers(t)
 	p.takeOutput()
 	p.joins("a", "a", false)
-	p.wantResponses("it is published, and this is no repeat", "a: NODE_EXISTS")
+	p.wantResponses("published registration, new request", "a: NODE_EXISTS")
 	p.joins("a", "a", true)
-	p.wantResponses("it is published, and this is a repeat", "a: OK")
+	p.wantResponses("published registration, retry", "a: OK")
 	p.joins("b", "a", true)
-	p.wantResponses("another session's", "b: NODE_EXISTS")
+	p.wantResponses("retry from another session", "b: NODE_EXISTS")
 	p.joinsAs("a", "a", `{"version":1,"subscription":{"t":2},"pattern":"static","timestamp":"1"}`, true)
-	p.wantResponses("it registered something else", "a: NODE_EXISTS")
+	p.wantResponses("retry with different data", "a: NODE_EXISTS")
 	p.execAll("session c", "register c")
 	p.joins("c", "c", false)
 	p.joins("a", "c", false)
-	p.wantResponses("it is pending", "a: NODE_EXISTS")
+	p.wantResponses("while c's registration is pending", "a: NODE_EXISTS")
 	p.advance(time.Second)
-	p.wantResponses("it was published", "c: OK, c: OK")
+	p.wantResponses("after the publication", "c: OK, c: OK")
 }
 
 // A held registration returns once its znode is deleted or replaced.
@@ -219,7 +226,7 @@ func TestJoinWhoseNodeIsGone(t *testing.T) {
 		} else {
 			p.must(remove)
 		}
-		p.wantResponses("its node is gone", "c: OK")
+		p.wantResponses("after the registration was deleted", "c: OK")
 	}
 }
 
@@ -238,7 +245,7 @@ func TestLostPublishIsRepeated(t *testing.T) {
 		p.lose = "dropped"
 		p.release()
 		if g, _ := p.s.View().Legacy("g"); g.Number == 2 && (g.Complete || what == "publish") {
-			t.Errorf("%s was lost, and repeated without a pause", what)
+			t.Errorf("%s was lost, and retried without back-off", what)
 		}
 		p.advance(core.RetryAfter + time.Millisecond)
 		if g, _ := p.s.View().Legacy("g"); g.Number != 2 || g.Complete != (what == "complete") {
@@ -376,9 +383,9 @@ func TestWhatCompletesAGeneration(t *testing.T) {
 
 	p = newUnclaimedGeneration(t, readsT)
 	p.execAll("claim a of=t/0", "delete a of=t/0", "claim b of=t/1")
-	p.wantComplete("a claim was given back", false)
+	p.wantComplete("t/0 was released", false)
 	p.execAll("claim c of=t/0")
-	p.wantComplete("it was claimed again", true)
+	p.wantComplete("t/0 was claimed again", true)
 
 	p = newUnclaimedGeneration(t, readsT)
 	stray := "/consumers/g/owners/t/2"
@@ -414,7 +421,7 @@ func TestLostReleaseIsRepeated(t *testing.T) {
 	p.release()
 	p.exec(parse("claim b of=t/0"))
 	if g, _ := p.s.View().Legacy("g"); len(g.Reserved) != 1 {
-		t.Error("it is repeated without a pause")
+		t.Error("ReleaseOwners was retried without back-off")
 	}
 	p.advance(core.RetryAfter + time.Millisecond)
 	if got := p.owners(); got != "t/0=b-0" {
@@ -430,7 +437,7 @@ func TestClaimOfAClientThatGoesAway(t *testing.T) {
 	p.exec(parse("claim b of=t/0"))
 	p.cancel("a")
 	if len(p.held) != 2 {
-		t.Errorf("%d claims are under way after the first one's client has gone", len(p.held))
+		t.Errorf("%d claims are in flight after the first was canceled, want 2", len(p.held))
 	}
 	p.release() // the first is granted nevertheless, and the second held
 	if got := p.owners(); got != "t/0=a-0" || len(p.open) != 1 {
@@ -496,11 +503,11 @@ func TestOverdueWhileACommandIsUnderWay(t *testing.T) {
 	p.hold = true
 	p.advance(20 * time.Second) // panics if a deadline is never cleared
 	if len(p.held) != 1 || p.held[0].Propose.GetPublishGeneration() == nil {
-		t.Fatalf("under way: %v", p.held)
+		t.Fatalf("proposals in flight: %v", p.held)
 	}
 	p.takeOutput()
 	p.release()
-	p.wantResponses("it was published", "c: OK")
+	p.wantResponses("after the publication", "c: OK")
 }
 
 // The coordinator's own proposals need distinct request IDs, or their results would be confused.
@@ -516,14 +523,14 @@ func TestProposalIDsAreUnique(t *testing.T) {
 	kinds, numbers := map[string]int{}, map[core.RequestID]bool{}
 	for _, a := range p.held {
 		if numbers[a.Request] {
-			t.Errorf("two commands have number %d", a.Request)
+			t.Errorf("two proposals have ID %d", a.Request)
 		}
 		numbers[a.Request] = true
 		kinds[fmt.Sprintf("%T", a.Propose.Body)]++
 	}
 	for kind, n := range map[string]int{"*statepb.Command_PublishGeneration": 1, "*statepb.Command_ExplainRefusal": 1} {
 		if kinds[kind] != n {
-			t.Errorf("under way are %v, want %d of %s", kinds, n, kind)
+			t.Errorf("proposals in flight: %v, want %d of %s", kinds, n, kind)
 		}
 	}
 }

@@ -13,10 +13,20 @@ import (
 
 // These tests keep consumers from faring worse than on Kafka 1.1.1 with ZooKeeper.
 
+// twoMembers sets up group g with members a and b, and topic t. p.hold queues proposals until
+// p.release. Script lines (zookeeper_script_test.go) include:
+//
+//	session a, expire a   open or expire a ZooKeeper session
+//	register a [as=DATA]  create a's registration; as=t is pykafka's format
+//	claim a of=t/0        create the owner znode of partition 0 of t; "delete" releases it
+//	start a [reads=~RE]   run a simulated consumer, which acts during "pass DURATION"
+//	gates g off=NAME      disable only the named gate
+
 func newScript(t *testing.T) *zkScript {
 	return &zkScript{zkGroup: newZKGroupAt(t, state.Release03Level), raw: map[string]int64{}}
 }
 
+// wantOwners checks the owner znodes, formatted as topic/partition=member-thread.
 func (p *zkScript) wantOwners(when, want string) {
 	p.t.Helper()
 	if got := p.owners(); got != want {
@@ -32,6 +42,8 @@ func TestPartitionsOfAnExpiredMemberAreTakenOverPromptly(t *testing.T) {
 	}
 }
 
+// A consumer without an offset starts at the log end, so delaying its generation would skip
+// records. unreadTopic creates a topic without committed offsets.
 func TestPartitionsWithoutOffsetsAreNotBatched(t *testing.T) {
 	p := newScript(t)
 	p.unreadTopic("t", 1)
@@ -59,6 +71,8 @@ func TestNewGroupBatchesAllButItsFirstMember(t *testing.T) {
 	}
 }
 
+// No gate applies to members whose registration matches no known library. "sees" lists the members,
+// and "write" sets an offset znode.
 func TestUnknownLibrariesGetZooKeepersBehavior(t *testing.T) {
 	p := newScript(t)
 	p.execAll("topic t partitions=1", "start jvm", "pass 1s", "stop jvm", "pass 1s", "session a", "session b")
@@ -73,6 +87,8 @@ func TestUnknownLibrariesGetZooKeepersBehavior(t *testing.T) {
 	}
 }
 
+// pykafka names owner znodes <leader>-<partition>. A claim under a new leader supersedes the old
+// one.
 func TestPykafkaClaimsUnderANewLeader(t *testing.T) {
 	p := newScript(t)
 	p.must(&pb.Command{Body: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{DirectoryId: "e", Nonce: "o", WantedId: 2, MinLevel: 1, MaxLevel: state.MaxLevel}}})
@@ -87,6 +103,7 @@ func TestPykafkaClaimsUnderANewLeader(t *testing.T) {
 	}
 }
 
+// Holds end after a quarter of a short session timeout.
 func TestHoldsFitShortSessions(t *testing.T) {
 	p := twoMembers(t)
 	p.execAll("claim a of=t/0", "session d", "register d", "pass 1s") // a never releases
@@ -106,6 +123,8 @@ func TestRegistrationIsNotHeldWithoutPings(t *testing.T) {
 	p.wantResponses("an incompatible library", "x: NODE_EXISTS")
 }
 
+// Version 0.2.0 stored fetch fences, each barring a connection from a partition. A new coordinator
+// deletes them.
 func TestStoredFencesAreRemoved(t *testing.T) {
 	p := twoMembersAt(t, state.Release02Level)
 	p.coordinator = nil

@@ -10,8 +10,16 @@ import (
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// ---- members that are expired so that they rejoin ----
+// twoMembers sets up group g with members a and b, and topic t. p.hold queues proposals until
+// p.release. Script lines (zookeeper_script_test.go) include:
+//
+//	session a, expire a   open or expire a ZooKeeper session
+//	register a [as=DATA]  create a's registration; as=t is pykafka's format
+//	claim a of=t/0        create the owner znode of partition 0 of t; "delete" releases it
+//	commit k by=ID@HOST   send OffsetCommit without a member ID
+//	gates g off=NAME      disable only the named gate
 
+// lives reports whether a session still exists.
 func (p *zkScript) lives(name string) bool {
 	_, alive := p.s.View().Session(id.SessionID(p.raw[name]))
 	return alive
@@ -21,7 +29,7 @@ func (p *zkScript) lives(name string) bool {
 // releases its partitions.
 func TestUnregisteredOwnersAreExpired(t *testing.T) {
 	for _, c := range []struct {
-		does  string
+		steps string
 		lives bool
 	}{
 		{"", false}, {"register a", true}, {"delete a of=t/0", true}, {"gates g off=ghost", true},
@@ -33,18 +41,18 @@ func TestUnregisteredOwnersAreExpired(t *testing.T) {
 		p.execAll("claim a of=t/0", "unregister a")
 		begun := p.now
 		p.advance(time.Second)
-		if c.does != "" {
-			p.exec(parse(c.does))
+		if c.steps != "" {
+			p.exec(parse(c.steps))
 		}
 		for p.lives("a") && p.now-begun < 30*time.Second {
 			p.advance(10 * time.Millisecond)
 		}
 		took := p.now - begun
 		if p.lives("a") != c.lives || !c.lives && (took < 4*time.Second || took > 4100*time.Millisecond) {
-			t.Errorf("%q: after %v its session lives: %v", c.does, took, p.lives("a"))
+			t.Errorf("%q: after %v a's session is alive: %v", c.steps, took, p.lives("a"))
 		}
 		if n := p.gates[state.GateGaveUp].n; n != 1 && !c.lives {
-			t.Errorf("one session was ended, %d are counted", n)
+			t.Errorf("%d expiries were counted, want 1", n)
 		}
 	}
 }
@@ -53,8 +61,8 @@ func TestUnregisteredOwnersAreExpired(t *testing.T) {
 // have been claimed.
 func TestGracePeriodAfterRejectedClaim(t *testing.T) {
 	for _, c := range []struct {
-		does []string
-		ends time.Duration // after its claim; not before the generation is complete; 0: never
+		steps []string
+		ends  time.Duration // from b's first claim to its expiry, which awaits completion; 0: never
 	}{
 		{nil, 10 * time.Second}, {[]string{"claim b of=t/1"}, 13 * time.Second},
 		{[]string{"delete a of=t/0", "delete a of=t/1", "claim a of=t/0", "claim a of=t/1"}, 0}, {[]string{"gates g off=ghost"}, 0},
@@ -67,14 +75,14 @@ func TestGracePeriodAfterRejectedClaim(t *testing.T) {
 		begun := p.now
 		p.exec(parse("claim b of=t/0"))
 		p.advance(9 * time.Second)
-		for _, does := range c.does {
-			p.exec(parse(does))
+		for _, step := range c.steps {
+			p.exec(parse(step))
 		}
 		for p.lives("b") && p.now-begun < 60*time.Second {
 			p.advance(10 * time.Millisecond)
 		}
 		if took := p.now - begun; p.lives("b") != (c.ends == 0) || c.ends > 0 && (took < c.ends || took > c.ends+100*time.Millisecond) {
-			t.Errorf("%v: its session lives after %v: %v, want %v", c.does, took, p.lives("b"), c.ends)
+			t.Errorf("%v: after %v b's session is alive: %v, want expiry at %v", c.steps, took, p.lives("b"), c.ends)
 		}
 	}
 }
@@ -98,7 +106,7 @@ func TestRegistrationsOfTwoLibrariesAtOnce(t *testing.T) {
 			Path: "/consumers/" + c.group + "/ids/a", Data: []byte(c.as), Ephemeral: true}}}})
 		p.joinsAs("x", "x", "t", false)
 		if len(p.held) != 2-c.waits {
-			t.Errorf("%s %s: %d registrations are under way, want %d", c.group, c.as, len(p.held), 2-c.waits)
+			t.Errorf("%s %s: %d registrations are in flight, want %d", c.group, c.as, len(p.held), 2-c.waits)
 		}
 	}
 }
@@ -115,7 +123,7 @@ func TestRegistrationOfATransactionKeepsOtherLibrariesOut(t *testing.T) {
 	for _, want := range []bool{false, true} {
 		p.advance(5 * time.Second)
 		if _, in := p.s.View().Znode("/consumers/g/ids/x"); in != want {
-			t.Errorf("at %v it is registered: %v", p.now, in)
+			t.Errorf("at %v x is registered: %v", p.now, in)
 		}
 	}
 }
@@ -129,7 +137,7 @@ func TestMemberChangesItsLibrary(t *testing.T) {
 	p.takeOutput()
 	p.exec(parse("reregister a as=t"))
 	p.advance(time.Second)
-	p.wantResponses("it is alone", "a: OK")
+	p.wantResponses("sole member", "a: OK")
 }
 
 // Dropped stale commits and rejected registrations appear in the gate metrics.

@@ -35,6 +35,7 @@ type zkGroup struct {
 	principal string          // recorded in their registrations
 }
 
+// act is the state of a simulated consumer.
 type act int
 
 const (
@@ -49,6 +50,7 @@ const (
 	actGone
 )
 
+// zkMember simulates one consumer.
 type zkMember struct {
 	p        *zkGroup
 	name     string // consumer id
@@ -101,6 +103,7 @@ func (p *zkGroup) topic(name string, partitions int) {
 	p.must(&pb.Command{Body: &pb.Command_CommitOffsets{CommitOffsets: commit}})
 }
 
+// unreadTopic creates or grows a topic without committing offsets.
 func (p *zkGroup) unreadTopic(name string, partitions int) {
 	var as []*pb.Assignment
 	for range partitions {

@@ -11,6 +11,9 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
+// Members are simulated consumers (zookeeper_model_test.go). A subscription "t:2" means two threads
+// on topic t, and "~" starts a pattern.
+
 // Under random faults, no partition has two live owners and no hold exceeds its limit. Once the
 // faults stop, each member owns the partitions that it computes.
 func TestZooKeeperProperty(t *testing.T) {
@@ -125,7 +128,7 @@ func (p *zkGroup) checkConverged(rt *rapid.T) {
 			continue
 		}
 		if m.act != actSteady || m.pending || m.expired {
-			rt.Fatalf("%s is %d, pending %v, expired %v, tries %d, waits for %v\n%s", m.name, m.act, m.pending, m.expired, m.tries, p.open[m.asked], p.out.String())
+			rt.Fatalf("%s is in state %d, pending %v, expired %v, tries %d, waits for %v\n%s", m.name, m.act, m.pending, m.expired, m.tries, p.open[m.asked], p.out.String())
 		}
 		mine, ok := m.assignment()
 		if !ok {
@@ -148,12 +151,12 @@ func (p *zkGroup) checkConverged(rt *rapid.T) {
 		raw := 0
 		p.s.View().Members("g", func(string, *state.Znode) bool { raw++; return true })
 		if raw != len(g.Members) {
-			rt.Fatalf("%d members, %d are shown\n%s", raw, len(g.Members), p.out.String())
+			rt.Fatalf("%d members, %d are published\n%s", raw, len(g.Members), p.out.String())
 		}
 		for _, t := range g.Topics {
 			row, ok := p.s.View().Topic(t.Name)
 			if ok && row.Partitions != t.Partitions {
-				rt.Fatalf("%s has %d partitions, %d are shown", t.Name, row.Partitions, t.Partitions)
+				rt.Fatalf("%s has %d partitions, %d are published", t.Name, row.Partitions, t.Partitions)
 			}
 		}
 	}

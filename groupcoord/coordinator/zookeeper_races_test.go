@@ -32,8 +32,8 @@ func twoMembersAt(t *testing.T, level uint32) *zkScript {
 // the consumer a rebalance attempt.
 func TestClaimBehindAClaimUnderWay(t *testing.T) {
 	p := twoMembers(t)
-	p.hold = true
-	p.exec(parse("claim a of=t/0"))
+	p.hold = true                   // queue proposals until release
+	p.exec(parse("claim a of=t/0")) // a creates the owner znode of partition 0 of t
 	p.exec(parse("claim b of=t/0"))
 	if out := p.out.String(); strings.Contains(out, "NODE_EXISTS") {
 		t.Fatal(out)
@@ -60,7 +60,7 @@ func TestStreamsOfAllTopicsAreBounded(t *testing.T) {
 		t.Fatal("not a registration")
 	}
 	if _, err := predict.MembersOf([]predict.Consumer{{ID: "g_a", Registration: reg}}, topics); err == nil || !strings.Contains(err.Error(), "streams") {
-		t.Errorf("ten million threads are computed: %v", err)
+		t.Errorf("ten million threads were not rejected: %v", err)
 	}
 }
 
@@ -71,7 +71,7 @@ func TestOnlyARepeatedCommitIsConditional(t *testing.T) {
 		cmd := &pb.Command{Body: &pb.Command_CommitOffsets{CommitOffsets: &pb.CommitOffsets{Group: "g", NotSince: 7}}}
 		acts := c.Request(v, core.Request{ID: 1, Repeat: repeat, Command: cmd}, time.Second)
 		if got := acts[0].Propose.GetCommitOffsets().NotSince; got != map[bool]int64{true: 7}[repeat] {
-			t.Errorf("repeat %v: not since %d", repeat, got)
+			t.Errorf("retry %v: NotSince = %d", repeat, got)
 		}
 	}
 }

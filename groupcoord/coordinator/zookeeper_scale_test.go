@@ -47,7 +47,7 @@ func TestWorkGrowsWithTheGroup(t *testing.T) {
 	work := func(members int) zookeeper.Work {
 		p := newZKGroup(t)
 		p.topic("t", 2*members)
-		p.hold = true // the creates are on their way together
+		p.hold = true // queue proposals, so that all registrations are in flight together
 		for i := range members {
 			p.add(fmt.Sprintf("g_m%04d", i), state.DialectJVM, "t:1").start()
 		}
@@ -64,7 +64,7 @@ func TestWorkGrowsWithTheGroup(t *testing.T) {
 	small, large := work(40), work(160)
 	t.Logf("%+v, %+v", small, large)
 	if large.Parsed > 2*160 { // once as a request and once as a znode
-		t.Errorf("%d registrations of 160 members were read", large.Parsed)
+		t.Errorf("%d registrations of 160 members were parsed", large.Parsed)
 	}
 	if large.Looked > 6*small.Looked {
 		t.Errorf("four times the members: %d rechecks, up from %d", large.Looked, small.Looked)
@@ -75,7 +75,7 @@ func TestWorkGrowsWithTheGroup(t *testing.T) {
 // memory per partition must be tiny.
 func TestMemoryPerPartitionIsSmall(t *testing.T) {
 	const groups, partitions = 20, 5000
-	keepsLittle := func(what string, add func(group string)) {
+	checkMemory := func(what string, add func(group string)) {
 		before := heap()
 		for i := range groups {
 			add(fmt.Sprint("g", i))
@@ -86,7 +86,7 @@ func TestMemoryPerPartitionIsSmall(t *testing.T) {
 	}
 	p := newZKGroup(t)
 	p.topic("t", partitions)
-	keepsLittle("unclaimed partitions", func(group string) {
+	checkMemory("unclaimed partitions", func(group string) {
 		dir := state.GroupDir(group)
 		for _, path := range []string{dir, dir + "/ids"} {
 			p.must(&pb.Command{Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: path}}})
@@ -99,10 +99,10 @@ func TestMemoryPerPartitionIsSmall(t *testing.T) {
 	})
 	var layouts []predict.Layout
 	counts := map[string][]int32{"t": state.AllPartitions(partitions)}
-	keepsLittle("placeholder layouts", func(group string) {
+	checkMemory("placeholder layouts", func(group string) {
 		members := []predict.Member{{ID: "m", Streams: map[string]int{"t": 1}}}
-		standing, _ := predict.Range.Only().Placeholders(group, members, counts, map[string]int{"t": 9})
-		layouts = append(layouts, predict.LayoutOf(predict.Range.Only(), group, append(members, standing...), counts))
+		placeholders, _ := predict.Range.Only().Placeholders(group, members, counts, map[string]int{"t": 9})
+		layouts = append(layouts, predict.LayoutOf(predict.Range.Only(), group, append(members, placeholders...), counts))
 	})
 	runtime.KeepAlive(layouts)
 	runtime.KeepAlive(p)
@@ -111,9 +111,9 @@ func TestMemoryPerPartitionIsSmall(t *testing.T) {
 // A wildcard generation lists all topics but is charged only when published. Registrations
 // therefore reserve metadata space in advance.
 func TestFiltersReserveMetadataSpace(t *testing.T) {
-	const most, groups = 1 << 20, 100
+	const limit, groups = 1 << 20, 100
 	p := newZKGroup(t)
-	p.cfg.MaxMetadata = most
+	p.cfg.MaxMetadata = limit
 	p.onReply = func(string, core.Request, kmsg.Response, *pb.Result) {}
 	p.failover()
 	for i := range 100 {
@@ -129,8 +129,8 @@ func TestFiltersReserveMetadataSpace(t *testing.T) {
 		p.ask(group, core.Request{Command: &pb.Command{Origin: m.origin(), Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: dir + "/ids/m", Data: []byte(m.registration()), Ephemeral: true}}}})
 	}
 	p.pass(20 * time.Second)
-	if has := p.s.View().ClientBytes(); has < most || has > most+most/2 {
-		t.Errorf("the metadata takes %d bytes, and may take %d", has, most)
+	if has := p.s.View().ClientBytes(); has < limit || has > limit+limit/2 {
+		t.Errorf("the metadata uses %d bytes with a limit of %d", has, limit)
 	}
 }
 
@@ -141,7 +141,7 @@ func TestFilterMemoryIsAccounted(t *testing.T) {
 	for i := range topics {
 		p.topic(fmt.Sprint("t", i), 1)
 	}
-	before, weighed := heap(), p.s.View().ClientBytes()
+	before, accountedBefore := heap(), p.s.View().ClientBytes()
 	for i := range groups {
 		dir := state.GroupDir(fmt.Sprint("g", i))
 		for _, path := range []string{dir, dir + "/ids"} {
@@ -150,9 +150,9 @@ func TestFilterMemoryIsAccounted(t *testing.T) {
 		p.must(&pb.Command{Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: dir + "/ids/m", Data: []byte(`{"version":1,"subscription":{".*":1},"pattern":"white_list"}`)}}})
 	}
 	p.pass(time.Second)
-	takes, weighs := (heap()-before)/(groups*topics), (p.s.View().ClientBytes()-weighed)/(groups*topics)
-	if weighs == 0 || takes > 2*weighs {
-		t.Errorf("each topic of each group uses %d bytes, but is accounted as %d", takes, weighs)
+	used, accounted := (heap()-before)/(groups*topics), (p.s.View().ClientBytes()-accountedBefore)/(groups*topics)
+	if accounted == 0 || used > 2*accounted {
+		t.Errorf("each topic of each group uses %d bytes, but is accounted as %d", used, accounted)
 	}
 }
 

@@ -45,6 +45,8 @@ func (p *zkScript) origin(name string) *pb.Origin {
 
 func (p *zkScript) printf(format string, args ...any) { fmt.Fprintf(&p.out, "> "+format+"\n", args...) }
 
+// exec runs one line of the form "command name key=value...". Among the arguments, "of" names a
+// topic/partition, "is" a client library, "reads" a subscription, and "as" the registration data.
 func (p *zkScript) exec(l line) {
 	m := p.member(l.name)
 	tp := l.kv["of"]
@@ -86,6 +88,7 @@ func (p *zkScript) exec(l line) {
 	}
 }
 
+// execRaw runs the commands that send a single request or print state.
 func (p *zkScript) execRaw(l line, topic string, n int32) {
 	switch l.command {
 	case "session":

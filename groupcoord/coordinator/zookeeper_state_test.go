@@ -52,9 +52,9 @@ func TestWhoMayDeleteAnOwner(t *testing.T) {
 			remove.Origin = p.origin(c.by)
 		}
 		res := p.apply(remove)
-		_, there := p.s.View().Owner("g", "t", "0")
-		if there == c.gone || (res.Code == pb.Code_OK) != c.gone || !c.gone && res.Code != pb.Code_NO_NODE {
-			t.Errorf("%+v: %s, it is there: %v", c, res.Code, there)
+		_, exists := p.s.View().Owner("g", "t", "0")
+		if exists == c.gone || (res.Code == pb.Code_OK) != c.gone || !c.gone && res.Code != pb.Code_NO_NODE {
+			t.Errorf("%+v: %s, owner znode exists: %v", c, res.Code, exists)
 		}
 	}
 	p := twoMembers(t)
@@ -98,7 +98,7 @@ func TestWhatIsReserved(t *testing.T) {
 			Data: []byte("x-0"), Ephemeral: true}}}).Code
 	}
 	if code := claim("stray", "t/0"); code != pb.Code_NODE_EXISTS {
-		t.Errorf("a session that is no member claims what is reserved: %s", code)
+		t.Errorf("a non-member's claim of a reserved partition: %s", code)
 	}
 	release := func(of ...*pb.OwnedPartition) {
 		p.must(&pb.Command{Body: &pb.Command_ReleaseOwners{ReleaseOwners: &pb.ReleaseOwners{Group: "g", Session: p.raw["a"], Owned: of}}})
@@ -109,15 +109,15 @@ func TestWhatIsReserved(t *testing.T) {
 	p.execAll("session a")
 	p.must(&pb.Command{Origin: p.origin("a"), Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: "/consumers/g/ids/a", Data: []byte(readsT), Ephemeral: true}}})
 	if code := claim("a", "t/0"); code != pb.Code_OK {
-		t.Errorf("its own consumer claims it: %s", code)
+		t.Errorf("the same consumer's claim from a new session: %s", code)
 	}
 	want("after the claim of t/0", "u/0 for a, u/1 for b")
 	p.raw["a"] = first
 	release(&pb.OwnedPartition{Topic: "t", Partition: 0})
-	want("after a release of what is not reserved", "u/0 for a, u/1 for b")
+	want("after releasing an unreserved partition", "u/0 for a, u/1 for b")
 	p.execAll("gates g off=reservation")
 	if code := claim("stray", "u/0"); code != pb.Code_OK {
-		t.Errorf("the gate is off: %s", code)
+		t.Errorf("claim with the reservation gate off: %s", code)
 	}
 	p.owner("stray", "t/1", "x-0")
 	p.execAll("gates g off=", "expire stray")
@@ -127,9 +127,9 @@ func TestWhatIsReserved(t *testing.T) {
 	p.must(&pb.Command{Origin: p.origin("a"), Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: "/consumers/g/ids/a", Data: []byte(readsT), Ephemeral: true}}})
 	p.owner("a", "t/1", "a-0")
 	g, _ := p.s.View().Legacy("g")
-	for of, there := range map[string]bool{"u/1": true, "t/1": false, "u/0": false} {
-		if topic, n := partitionOf(of); (g.Reservation(topic, n) != nil) != there {
-			t.Errorf("%s is reserved: %v", of, !there)
+	for of, exists := range map[string]bool{"u/1": true, "t/1": false, "u/0": false} {
+		if topic, n := partitionOf(of); (g.Reservation(topic, n) != nil) != exists {
+			t.Errorf("%s is reserved: %v", of, !exists)
 		}
 	}
 	p.execAll("gates g off=reservation", "expire a")
@@ -183,21 +183,21 @@ func TestWhichFenceIsLifted(t *testing.T) {
 func TestWhichWriteIsLate(t *testing.T) {
 	for _, c := range []struct {
 		name, off string
-		does      []string
+		steps     []string
 		want      id.Offset // after a has written 7
 	}{
 		{"the new owner has committed", "", []string{"claim b of=t/0", "write b of=t/0 offset=9"}, 9},
 		{"the gate is off", "commit", []string{"claim b of=t/0", "write b of=t/0 offset=9"}, 7},
-		{"the new owner has not", "", []string{"claim b of=t/0"}, 7},
-		{"another had before", "", []string{"write b of=t/0 offset=9", "claim b of=t/0"}, 7},
-		{"its own last write", "", []string{"claim b of=t/0", "write a of=t/0 offset=9"}, 7},
-		{"nobody owns it now", "", []string{"claim b of=t/0", "write b of=t/0 offset=9", "delete b of=t/0"}, 7},
-		{"it owns it again", "", []string{"claim b of=t/0", "write b of=t/0 offset=9", "delete b of=t/0", "claim a of=t/0"}, 7},
+		{"the new owner has not committed", "", []string{"claim b of=t/0"}, 7},
+		{"the new owner committed only before its claim", "", []string{"write b of=t/0 offset=9", "claim b of=t/0"}, 7},
+		{"the former owner made the last commit", "", []string{"claim b of=t/0", "write a of=t/0 offset=9"}, 7},
+		{"the partition has no owner", "", []string{"claim b of=t/0", "write b of=t/0 offset=9", "delete b of=t/0"}, 7},
+		{"the former owner has reclaimed the partition", "", []string{"claim b of=t/0", "write b of=t/0 offset=9", "delete b of=t/0", "claim a of=t/0"}, 7},
 	} {
 		p := twoMembers(t)
 		p.execAll("gates g off=" + c.off)
-		for _, does := range append([]string{"claim a of=t/0", "delete a of=t/0"}, c.does...) {
-			p.exec(parse(does))
+		for _, step := range append([]string{"claim a of=t/0", "delete a of=t/0"}, c.steps...) {
+			p.exec(parse(step))
 		}
 		p.exec(parse("write a of=t/0 offset=7"))
 		if o, _ := p.s.View().Offset("g", "t", 0); o.Offset != c.want {
@@ -212,20 +212,20 @@ func TestWhichCommitIsLate(t *testing.T) {
 	const owner, other = "by=c@10.0.0.1", "by=c@10.0.0.2"
 	for _, c := range []struct {
 		name, off string
-		does      []string
+		steps     []string
 		want      id.Offset // after the other has committed 7
 	}{
 		{"the owner has committed", "", []string{"claim b of=t/0", "commit k of=t/0 offset=9 " + owner}, 9},
 		{"the gate is off", "commit", []string{"claim b of=t/0", "commit k of=t/0 offset=9 " + owner}, 7},
-		{"the owner had before it took it", "", []string{"commit k of=t/0 offset=9 " + owner, "claim b of=t/0"}, 7},
-		{"it was the last", "", []string{"claim b of=t/0", "commit k of=t/0 offset=9 " + other}, 7},
+		{"the owner committed only before its claim", "", []string{"commit k of=t/0 offset=9 " + owner, "claim b of=t/0"}, 7},
+		{"the other host made the last commit", "", []string{"claim b of=t/0", "commit k of=t/0 offset=9 " + other}, 7},
 		{"the owner has written the znode", "", []string{"claim b of=t/0", "write b of=t/0 offset=9"}, 9},
-		{"nobody owns it now", "", []string{"claim b of=t/0", "commit k of=t/0 offset=9 " + owner, "delete b of=t/0"}, 7},
+		{"the partition has no owner", "", []string{"claim b of=t/0", "commit k of=t/0 offset=9 " + owner, "delete b of=t/0"}, 7},
 	} {
 		p := twoMembers(t)
 		p.execAll("gates g off=" + c.off)
-		for _, does := range append(c.does, "commit k of=t/0 offset=7 "+other) {
-			p.exec(parse(does))
+		for _, step := range append(c.steps, "commit k of=t/0 offset=7 "+other) {
+			p.exec(parse(step))
 		}
 		if o, _ := p.s.View().Offset("g", "t", 0); o.Offset != c.want {
 			t.Errorf("%s: the offset is %d, want %d", c.name, o.Offset, c.want)
@@ -291,9 +291,9 @@ func TestWhichReadWaits(t *testing.T) {
 			t.Errorf("%s: a read by %q waits: %v", when, session, got)
 		}
 	}
-	waits("b", true, "a is to release it")
-	waits("a", false, "it is its own")
-	waits("", true, "a reader of no session, while the generation is claimed")
+	waits("b", true, "a has yet to release t/0")
+	waits("a", false, "the reader is the owner")
+	waits("", true, "reader without a session, incomplete generation")
 	if v := p.s.View(); v.OffsetAwaited(id.SessionID(p.raw["none"]), "g", "t", 0) || !v.OffsetAwaited(id.SessionID(p.raw["b"]), "g", "t", 0) {
 		t.Error("OffsetAwaited must be true for members only")
 	}
@@ -303,9 +303,9 @@ func TestWhichReadWaits(t *testing.T) {
 	p.execAll("gates g off=offset")
 	waits("b", false, "the gate is off")
 	p.execAll("gates g off=", "delete a of=t/0", "claim a of=t/0")
-	waits("b", false, "it was claimed again")
+	waits("b", false, "t/0 was claimed in the new generation")
 	p.execAll("expire a")
-	waits("b", false, "its owner has expired")
+	waits("b", false, "the owner has expired")
 	p.execAll("claim b of=t/1")
 	p.advance(12 * time.Second)
 	waits("", false, "the generation is complete, and nothing is reserved")
@@ -314,17 +314,17 @@ func TestWhichReadWaits(t *testing.T) {
 // Whether a release is expected depends on the owner's library, the time of its claim and the
 // barrier gate, which enables generations. In the table, as is the registration data, which
 // identifies the library, and node is the name of the owner znode ("": a persistent one, created by
-// a tool). The steps in does run after a third member has joined.
+// a tool). The steps run after a third member has joined.
 func TestWhenAReleaseIsExpected(t *testing.T) {
 	const kafkaNode = `{"version":1,"subscription":{"t": 1},"pattern":"white_list","timestamp":"1"}`
 	for _, c := range []struct {
-		name, as, node, does string
-		want                 bool
+		name, as, node, steps string
+		want                  bool
 	}{
 		{"JVM", readsT, "0", "", true}, {"kafka-node", kafkaNode, "0", "", true}, {"pykafka", "t", "1-0", "", false},
 		{"wvanbergen", strings.ReplaceAll(readsT, `"1"`, `1`), "0", "", false},
-		{"claimed again", readsT, "0", "delete a of=t/0,claim a of=t/0", false}, {"nobody's", readsT, "0", "delete a of=t/0", false},
-		{"barrier off", readsT, "0", "gates g off=barrier", false}, {"of no session", readsT, "", "", false},
+		{"claimed again", readsT, "0", "delete a of=t/0,claim a of=t/0", false}, {"released", readsT, "0", "delete a of=t/0", false},
+		{"barrier off", readsT, "0", "gates g off=barrier", false}, {"persistent owner znode", readsT, "", "", false},
 	} {
 		p := &zkScript{zkGroup: newZKGroup(t), raw: map[string]int64{}}
 		p.topic("t", 2)
@@ -344,21 +344,21 @@ func TestWhenAReleaseIsExpected(t *testing.T) {
 		for p.generationNumber() == 1 {
 			p.advance(10 * time.Millisecond)
 		}
-		for does := range strings.SplitSeq(c.does, ",") {
-			if does != "" {
-				p.exec(parse(does))
+		for step := range strings.SplitSeq(c.steps, ",") {
+			if step != "" {
+				p.exec(parse(step))
 				p.advance(500 * time.Millisecond)
 			}
 		}
 		v := p.s.View()
 		_, waits := v.OffsetWaits(id.SessionID(p.raw["b"]), "g", "t", 0)
-		if gives := v.GivesUp("g", "10.0.0.1", "t", 0); gives != c.want || waits != c.want {
-			t.Errorf("%s: it is to be released: %v, a read of its offset waits: %v", c.name, gives, waits)
+		if releases := v.GivesUp("g", "10.0.0.1", "t", 0); releases != c.want || waits != c.want {
+			t.Errorf("%s: release expected: %v, offset read waits: %v", c.name, releases, waits)
 		}
 		p.advance(15 * time.Second)
 		_, waits = p.s.View().OffsetWaits(0, "g", "t", 0)
-		if gives := p.s.View().GivesUp("g", "10.0.0.1", "t", 0); gives || waits {
-			t.Errorf("%s, the generation is complete: it is to be released: %v, a read of its offset waits: %v", c.name, gives, waits)
+		if releases := p.s.View().GivesUp("g", "10.0.0.1", "t", 0); releases || waits {
+			t.Errorf("%s, the generation is complete: release expected: %v, offset read waits: %v", c.name, releases, waits)
 		}
 	}
 }
@@ -399,13 +399,13 @@ func TestItemsOfACommitToAMixedGroup(t *testing.T) {
 	const v0, kafka = pb.OffsetOrigin_ORIGIN_ZNODE, pb.OffsetOrigin_ORIGIN_KAFKA
 	commits("before the owner's first commit", v0, "n@10.0.0.9", nil, 1, []int32{3}, pb.Code_OK)
 	commits("again before the owner's first commit", v0, "n@10.0.0.9", nil, 2, []int32{3}, pb.Code_OK)
-	commits("its member", kafka, "m@h", m, 3, []int32{3}, pb.Code_OK)
+	commits("by the owning member", kafka, "m@h", m, 3, []int32{3}, pb.Code_OK)
 	commits("after the owner's commit", v0, "n@10.0.0.9", nil, 4, []int32{3}, pb.Code_OFFSET_STALE)
 	commits("without a member ID", kafka, "n@10.0.0.9", nil, 5, []int32{3}, pb.Code_UNKNOWN_MEMBER)
-	commits("an old consumer's", v0, "x@10.0.0.9", nil, 6, []int32{0}, pb.Code_OK)
-	commits("an old consumer's, by another", v0, "n@10.0.0.9", nil, 7, []int32{0}, pb.Code_OK)
-	commits("an old consumer's, by a consumer member", kafka, "m@h", m, 8, []int32{0}, pb.Code_STALE_EPOCH)
-	commits("an old consumer's, by a classic member", kafka, "c@h", c, 9, []int32{0}, pb.Code_ILLEGAL_GENERATION)
-	commits("its owner", kafka, "a@10.0.0.1", nil, 10, []int32{0}, pb.Code_OK)
-	commits("a member's, and one that is late", kafka, "d@10.0.0.9", nil, 11, []int32{3, 0}, pb.Code_UNKNOWN_MEMBER, pb.Code_OFFSET_STALE)
+	commits("g_a's partition, OffsetCommit v0", v0, "x@10.0.0.9", nil, 6, []int32{0}, pb.Code_OK)
+	commits("g_a's partition, v0 from another client", v0, "n@10.0.0.9", nil, 7, []int32{0}, pb.Code_OK)
+	commits("g_a's partition, by a consumer protocol member", kafka, "m@h", m, 8, []int32{0}, pb.Code_STALE_EPOCH)
+	commits("g_a's partition, by a classic member", kafka, "c@h", c, 9, []int32{0}, pb.Code_ILLEGAL_GENERATION)
+	commits("g_a's partition, from its host", kafka, "a@10.0.0.1", nil, 10, []int32{0}, pb.Code_OK)
+	commits("M1's and g_a's partitions, by neither owner", kafka, "d@10.0.0.9", nil, 11, []int32{3, 0}, pb.Code_UNKNOWN_MEMBER, pb.Code_OFFSET_STALE)
 }

@@ -14,6 +14,10 @@ import (
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
+// p.add creates a simulated consumer (zookeeper_model_test.go). "t:1" means one thread on topic t,
+// and "~" starts a pattern. p.pass simulates time, p.failures counts failed rebalance attempts, and
+// p.events counts watch events.
+
 // Eight consumers that start together form one generation, without a failed claim.
 func TestZooKeeperHerd(t *testing.T) {
 	p := newZKGroup(t)
@@ -53,20 +57,20 @@ func TestTopicsComeAndGo(t *testing.T) {
 		p.pass(soon)
 		for range rapid.IntRange(1, 6).Draw(rt, "changes") {
 			name := rapid.SampledFrom([]string{"a", "b", "c"}).Draw(rt, "kind") + rapid.SampledFrom([]string{"1", "2", "3"}).Draw(rt, "topic")
-			row, there := p.s.View().Topic(name)
-			before, what := p.generationNumber(), name+" comes or grows"
-			if there && rapid.Bool().Draw(rt, "deleted") {
-				what = name + " goes"
+			row, exists := p.s.View().Topic(name)
+			before, what := p.generationNumber(), name+" was created or grown"
+			if exists && rapid.Bool().Draw(rt, "deleted") {
+				what = name + " was deleted"
 				p.must(&pb.Command{Body: &pb.Command_DeleteTopic{DeleteTopic: &pb.DeleteTopic{Name: name, TopicId: row.ID[:]}}})
-			} else if there {
+			} else if exists {
 				p.topic(name, int(row.Partitions)+1)
 			} else {
 				p.topic(name, 2)
 			}
 			p.pass(soon)
-			concerns := false
+			subscribed := false
 			for _, m := range p.members {
-				concerns = concerns || slices.Contains(m.reads, name) || strings.HasPrefix(m.topics, "~(?!") // the coordinator cannot evaluate this pattern
+				subscribed = subscribed || slices.Contains(m.reads, name) || strings.HasPrefix(m.topics, "~(?!") // the coordinator cannot evaluate this pattern
 				for _, topic := range m.reads {
 					if row, ok := p.s.View().Topic(topic); ok {
 						for n := range row.Partitions {
@@ -81,7 +85,7 @@ func TestTopicsComeAndGo(t *testing.T) {
 			if !g.Complete || p.failures > 0 {
 				rt.Fatalf("%s, and after %s generation %d is complete %v, %d failures: %s\n%s", what, soon, g.Number, g.Complete, p.failures, p.owners(), p.out.String())
 			}
-			if !concerns && !strings.HasSuffix(what, "goes") && g.Number != before {
+			if !subscribed && !strings.HasSuffix(what, "was deleted") && g.Number != before {
 				rt.Fatalf("%s, which nobody reads, and there is a generation %d", what, g.Number)
 			}
 		}
@@ -111,7 +115,7 @@ func TestZooKeeperCrashOfSeveral(t *testing.T) {
 // With Config.Silence, the generation is published as soon as the last silent session expires.
 func TestZooKeeperCrashIsOneGenerationAtOnce(t *testing.T) {
 	p := newZKGroup(t)
-	silent := map[int64]time.Duration{} // since when
+	silent := map[int64]time.Duration{} // time of the last ping, by session
 	p.coordinator.Config.Silence = func(s id.SessionID) time.Duration {
 		if since, ok := silent[int64(s)]; ok {
 			return p.now - since
@@ -216,7 +220,7 @@ func TestZooKeeperDeathInAGeneration(t *testing.T) {
 	crash(p, "c")
 	p.pass(500 * time.Millisecond)
 	if g, _ := p.s.View().Legacy("g"); g.Number != before.Number+1 {
-		t.Errorf("generation %d half a second after a death in %d", g.Number, before.Number+1)
+		t.Errorf("generation %d half a second after an expiry in generation %d", g.Number, before.Number+1)
 	}
 	p.pass(15 * time.Second)
 	if g, _ := p.s.View().Legacy("g"); g.Number != before.Number+2 || !g.Complete || p.failures != 0 {

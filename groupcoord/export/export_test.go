@@ -236,6 +236,7 @@ func (w *fakeCluster) wanted() (want map[string]string, any map[string]bool) {
 	return want, any
 }
 
+// settle delivers all entries, and checks that the topic then matches the metadata.
 func (w *fakeCluster) settle() {
 	w.t.Helper()
 	for _, b := range w.brokers {

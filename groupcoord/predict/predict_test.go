@@ -14,6 +14,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
+// jvm returns a JVM consumer. topics lists topic:threads pairs.
 func jvm(id, topics string) Member {
 	m := Member{ID: id, Streams: map[string]int{}}
 	for _, f := range strings.Fields(topics) {
@@ -23,6 +24,7 @@ func jvm(id, topics string) Member {
 	return m
 }
 
+// count returns the partitions 0 to n-1.
 func count(n int) []int32 {
 	out := make([]int32, n)
 	for i := range out {
@@ -75,7 +77,7 @@ func TestSharesMatchRecordedAssignments(t *testing.T) {
 			map[string][]int32{"orders": count(4), "clicks": count(3)}, "a-0:clicks[0] a-0:orders[0 3] b-0:clicks[1] b-0:orders[1] c-0:clicks[2] c-0:orders[2]"},
 		{"roundrobin 3", RoundRobin011, []Member{jvm("a", "orders:1 clicks:1"), jvm("b", "orders:1")},
 			map[string][]int32{"orders": count(4), "clicks": count(3)}, "a-0:clicks[0 1 2] a-0:orders[0 2] b-0:orders[1 3]"},
-		{"nobody", RoundRobin10, nil, map[string][]int32{"t": count(2)}, ""},
+		{"no members", RoundRobin10, nil, map[string][]int32{"t": count(2)}, ""},
 	} {
 		got, err := c.strategy.Share(c.members, c.partitions)
 		if err != nil || got.text() != c.want {
@@ -144,7 +146,7 @@ func TestRegistrationsAsOthersReadThem(t *testing.T) {
 	} {
 		reg, ok := state.ParseRegistration([]byte(c.raw))
 		if !ok {
-			t.Fatalf("%s is not readable", c.raw)
+			t.Fatalf("%s cannot be parsed", c.raw)
 		}
 		m, err := memberFrom("g_a", reg, topics)
 		got := fmt.Sprint(m.Streams)
@@ -202,14 +204,14 @@ func groupOf(t *rapid.T) ([]Member, map[string][]int32) {
 	for _, topic := range []string{"t", "orders", "clicks", "a-b_c.d"}[:rapid.IntRange(1, 4).Draw(t, "topics")] {
 		partitions[topic] = count(rapid.IntRange(0, 40).Draw(t, "partitions"))
 	}
-	bare := rapid.IntRange(0, 3).Draw(t, "dialect") == 0
+	kafkaNode := rapid.IntRange(0, 3).Draw(t, "dialect") == 0
 	same := rapid.Bool().Draw(t, "same topics and streams")
 	n := rapid.IntRange(1, 12).Draw(t, "streams")
 	members := make([]Member, rapid.IntRange(1, 8).Draw(t, "members"))
 	names := rapid.SliceOfNDistinct(rapid.SampledFrom([]string{"a", "b", "a-1", "h1", "h10", "h2", "h1-1", "Z", "é", "\uffee", "😀", "~z", "h1-10", "zz"}),
 		len(members), len(members), rapid.ID[string]).Draw(t, "ids")
 	for i := range members {
-		members[i] = Member{ID: "g_" + names[i], Streams: map[string]int{}, KafkaNode: bare}
+		members[i] = Member{ID: "g_" + names[i], Streams: map[string]int{}, KafkaNode: kafkaNode}
 		for _, topic := range slices.Sorted(maps.Keys(partitions)) {
 			streams := n
 			if !same {
@@ -217,7 +219,7 @@ func groupOf(t *rapid.T) ([]Member, map[string][]int32) {
 			}
 			if streams > 0 {
 				members[i].Streams[topic] = 1
-				if !bare {
+				if !kafkaNode {
 					members[i].Streams[topic] = streams
 				}
 			}
@@ -353,8 +355,8 @@ func TestUnknownLayoutIsAllTheirs(t *testing.T) {
 // Each thread's name repeats the member ID, so their total size is limited.
 func TestLongIDsAreNotMultiplied(t *testing.T) {
 	reg := state.Registration{Dialect: state.DialectJVM, Pattern: "static", Topics: []state.Subscription{{Topic: "t", Threads: maxStreams}}}
-	for length, taken := range map[int]bool{200: true, 100_000: false} {
-		if _, err := MembersOf([]Consumer{{strings.Repeat("a", length), reg}}, nil); (err == nil) != taken {
+	for length, accepted := range map[int]bool{200: true, 100_000: false} {
+		if _, err := MembersOf([]Consumer{{strings.Repeat("a", length), reg}}, nil); (err == nil) != accepted {
 			t.Errorf("an id of %d bytes, %d times: %v", length, maxStreams, err)
 		}
 	}

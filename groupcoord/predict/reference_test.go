@@ -58,7 +58,7 @@ func read(t *testing.T, members []member, topics []string) ([]Member, error) {
 	for _, m := range members {
 		reg, ok := state.ParseRegistration(m.raw)
 		if !ok {
-			t.Fatalf("%s is not readable", m.raw)
+			t.Fatalf("%s cannot be parsed", m.raw)
 		}
 		all = append(all, Consumer{m.id, reg})
 	}
@@ -215,7 +215,7 @@ func TestSharesMatchRealAssignors(t *testing.T) {
 				subscribed := len(threadsByTopic(members)) > 0
 				if s != Range && (!subscribed || release.evenOnly && !Even(members)) {
 					if release.evenOnly && subscribed && failed == 0 && len(threadsByTopic(members)) > 1 {
-						t.Fatalf("%s: nobody fails with %v", kind, members)
+						t.Fatalf("%s: the real assignor unexpectedly accepts %v", kind, members)
 					}
 					continue
 				}

@@ -14,6 +14,7 @@ import (
 
 var testLimits = Limits{Locks: 10, Deliveries: 3, Lock: 10 * time.Second}
 
+// String formats the start offset, and then each run as "first-last <status><deliveries><member>".
 func (r *Records) String() string {
 	out := []string{fmt.Sprintf("from %d:", r.start)}
 	for _, x := range r.runs {

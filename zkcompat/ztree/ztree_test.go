@@ -86,6 +86,7 @@ func (m *machine) create(path, data string) {
 	}
 }
 
+// Rendered znodes have the data that ZooKeeper-based Kafka writes.
 func TestDocuments(t *testing.T) {
 	m := newMachine(t)
 	m.create("/config/topics/t", `{"version":1,"config":{"retention.ms":"1000","cleanup.policy":"a\"b"}}`)
@@ -180,6 +181,7 @@ func walk(v ztree.View, path string, f func(string, ztree.Node)) {
 	}
 }
 
+// Checks the result of each write, in sequence on one tree.
 func TestPlans(t *testing.T) {
 	m := newMachine(t)
 	m.create("/brokers/topics/t", `{"version":1,"partitions":{"0":[1,2],"1":[2,1]}}`)
@@ -294,7 +296,7 @@ func TestViewIsATreeAndEventsAreComplete(t *testing.T) {
 			}
 			for path := range before {
 				if _, still := after[path]; !still && !notified[path] {
-					r.Fatalf("%s went without an event", path)
+					r.Fatalf("%s was deleted without an event", path)
 				}
 			}
 			before = after
