@@ -8,6 +8,17 @@
 // in response order. internal/transport does framing and memory accounting, internal/auth does
 // SASL, and conn.go drives both.
 //
+// register(key, maxVersion, handler, rule) declares an API. A rule (rule.go) removes the
+// unauthorized parts of a request before the handler runs, and adds their errors to the response.
+// topLevel and wholeRequest authorize a request as a unit, and eachOf and eachName item by item.
+// both chains two rules, unlessRefused omits item errors after a top-level error, and
+// filterResponse hides what the client may not see.
+//
+// A row is a record in the metadata, which is full once it reaches max.metadata.bytes. The
+// cluster's feature level (state.ShareLevel and others) enables commands once all nodes support
+// them. The Raft leader is the coordinator of all groups. An "old" or "legacy" consumer is
+// ZooKeeper-based, and a gate (state.Gate) is a safeguard that delays or rejects its requests.
+//
 // Invariants:
 //   - Responses leave a connection in request order. Read-ahead is bounded, and a handler runs once
 //     all earlier requests have completed. Only SASL requests and Produce act when they are read,

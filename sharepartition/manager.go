@@ -5,6 +5,9 @@
 // persists each share partition's whole state as one metadata row (WriteSharePartition). A row has
 // one write in flight at most, and the next write covers all changes made meanwhile.
 //
+// A row is a record in the Raft-replicated metadata, and a view is this broker's immutable,
+// possibly stale snapshot of it. An acknowledgement succeeds only once the row covers it.
+//
 // A Manager is safe for concurrent use, and no goroutine outlives a call. Acquisition locks expire
 // lazily; a waiting fetch wakes at the next expiry.
 package sharepartition

@@ -4,7 +4,9 @@
 //
 // Pages holds the HTTP handlers, which reach the cluster through Node. A visit is one request, with
 // its user (the visitor) and one immutable metadata view. A change is a form that modifies the
-// cluster, and a list is a paginated table. History and GuestBook record a node's load and clients.
+// cluster, and a list is a paginated table whose columns render cells. ask sends a Kafka request as
+// the visitor. History and GuestBook record a node's load and clients. In routes and template
+// names, "rights" means ACLs.
 //
 // Users have the same permissions as on the Kafka port: requests to brokers carry their principal,
 // and pages check ACLs before showing metadata directly.

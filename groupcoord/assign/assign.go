@@ -1,5 +1,5 @@
 // Package assign implements the server-side assignors for consumer groups (Partitions), share
-// groups (Shared) and streams groups (Tasks). They are deterministic and keep no state. PURE.
+// groups (Shared) and streams groups (Tasks). They are pure functions.
 package assign
 
 import (

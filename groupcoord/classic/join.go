@@ -1,5 +1,5 @@
 // Package classic implements Kafka's classic group protocol: JoinGroup, SyncGroup, Heartbeat and
-// LeaveGroup. PURE.
+// LeaveGroup. The package is deterministic: it does no I/O and reads no clock.
 //
 // A JoinGroup is parked until all members have joined or the rebalance times out (rebalance.go).
 // Responses are sent only after the new generation is in the metadata. Each SyncGroup is then
@@ -7,6 +7,11 @@
 // response makes members rejoin.
 //
 // Protocol keeps its state in group.Group, and runs on the coordinator's goroutine.
+//
+// A group's row is its record in the Raft-replicated metadata. Requests edit a draft of the row,
+// which is then proposed as a put. Their responses wait until the put is applied. A parked request
+// is one whose response is deferred. Others stands for any ZooKeeper-based consumers in the same
+// (mixed) group.
 package classic
 
 import (

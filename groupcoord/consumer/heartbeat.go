@@ -1,5 +1,5 @@
 // Package consumer implements Kafka's consumer group protocol (KIP-848): ConsumerGroupHeartbeat.
-// PURE.
+// The package is deterministic: it does no I/O and reads no clock.
 //
 // The group's metadata row holds each member's epoch and its assigned, revoking and target
 // partitions. A change of members, subscriptions or topics bumps the group epoch and computes new
@@ -9,6 +9,10 @@
 //
 // Kafka's states Empty, Reconciling and Stable occur, but Assigning does not. Protocol keeps its
 // state in group.Group, and runs on the coordinator's goroutine.
+//
+// A group's row is its record in the Raft-replicated metadata. Requests edit a draft of the row,
+// which is then proposed as a put. Their responses wait until the put is applied. Others stands for
+// any ZooKeeper-based consumers in the same (mixed) group.
 package consumer
 
 import (

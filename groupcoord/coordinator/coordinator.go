@@ -1,6 +1,6 @@
 // Package coordinator is the group coordinator's state machine. A Coordinator routes each request
 // to its group's protocol (package classic, consumer, streams, share or zookeeper), and implements
-// what spans protocols. PURE.
+// what spans protocols. The package is deterministic: it does no I/O and reads no clock.
 //
 //	requests.go       routing of Kafka requests
 //	turns.go          proposing group updates, and handling their results and timers
@@ -10,13 +10,30 @@
 //	describe.go       DescribeGroups and ListGroups
 //	offset_expiry.go  offset retention
 //
-// A ZooKeeper-based ("old" or "legacy") consumer claims a partition by creating its owner znode.
-// Such consumers rebalance in generations: published member lists, each complete once no more
-// claims are expected. A gate (state.Gate) is a safeguard that delays ("holds"), rejects or drops
-// their requests, and can be disabled per group.
+// A group's row is its record in the Raft-replicated metadata, which is read through an immutable
+// view. Requests edit a draft of the row. The draft is proposed as a put, which the metadata state
+// machine (Apply) may reject. A group has at most one put in flight. A parked or held request is
+// one whose response is deferred. A Coordinator lasts for one Raft term and is called from one
+// goroutine; see core.Coordinator.
 //
-// A group has at most one put, a proposed update of its metadata row, in flight. A Coordinator
-// lasts for one Raft term and is called from one goroutine; see core.Coordinator.
+// # ZooKeeper-based consumers
+//
+// Such an "old" or "legacy" consumer joins by creating a registration znode, whose format
+// identifies its client library (dialect). It claims a partition by creating its owner znode.
+// Changes are batched into generations (state.Legacy): published member lists, each complete once
+// no more claims are expected. In a mixed group, the list includes placeholders: fake consumers
+// whose partitions go to the Kafka-protocol members.
+//
+// A gate (state.Gate) is a safeguard for these consumers that can be disabled per group:
+//
+//	barrier      members read generations; turning it off withdraws the current one
+//	claim        a claim waits for the previous owner's release (the handover)
+//	offset       an offset read waits likewise
+//	commit       a former owner's late commit is dropped
+//	delete       a member cannot delete another's owner znode
+//	dialect      a consumer with an incompatible library is rejected
+//	ghost        a member that gave up rebalancing is expired, so that it rejoins
+//	reservation  below feature level 7, an expired member's partitions await an explicit release
 package coordinator
 
 import (

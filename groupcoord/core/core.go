@@ -1,9 +1,15 @@
-// Package core defines the types shared by the parts of the group coordinator. PURE.
+// Package core defines the types shared by the parts of the group coordinator. The package is
+// deterministic: it does no I/O and reads no clock.
 //
 // A Coordinator receives Requests, proposal results, metadata changes and the time, all on one
 // goroutine. It returns Actions, which the driver (package groupcoord) executes. Only Apply changes
 // the metadata. A Coordinator holds just parked requests and deadlines, which end with its Raft
 // term.
+//
+// Apply is the replicated state machine's (package state), and a view is an immutable snapshot of
+// its metadata. A parked or held request is one whose response is deferred. A Turn is one call of
+// the Coordinator. A gate is a safeguard that delays or rejects requests of ZooKeeper-based
+// consumers.
 package core
 
 import (

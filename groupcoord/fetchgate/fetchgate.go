@@ -1,5 +1,8 @@
 // Package fetchgate decides when a broker delays a fetch response to spare a ZooKeeper-based group
-// duplicates. PURE.
+// duplicates. The package is deterministic: it does no I/O and reads no clock.
+//
+// A gate is a rule for such a delay. A member claims a partition by creating its owner znode, and a
+// generation is a member list that the group coordinator has published.
 //
 // A fetch names no group member, so both gates guess, and any guess may be wrong. They therefore only
 // delay a response and never change it. A delay lasts at most MaxDelay, and is followed by at least as

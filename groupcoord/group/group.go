@@ -1,10 +1,15 @@
 // Package group holds the in-memory state shared by the classic, consumer, streams and share
-// protocols: Groups, each Group's parked requests, and its members' Sessions. PURE.
+// protocols: Groups, each Group's parked requests, and its members' Sessions. The package is
+// deterministic: it does no I/O and reads no clock.
 //
 // A request edits a Draft of the group's metadata row. The draft is proposed at the end of the
 // coordinator call, and responses are sent once it is applied. A group has one proposal (Put) in
 // flight at most. Requests that may change the group queue behind it; heartbeats and commits do
 // not. Nothing here is safe for concurrent use.
+//
+// A row is a record in the Raft-replicated metadata, and a view is an immutable snapshot of that
+// metadata. A parked request is one whose response is deferred. All state here lasts for one Raft
+// term. The row also keeps a history of recent rebalances for operators (explain.go).
 package group
 
 import (

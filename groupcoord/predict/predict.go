@@ -1,9 +1,14 @@
-// Package predict reproduces the partition assignment of ZooKeeper-based consumers. PURE.
+// Package predict reproduces the partition assignment of ZooKeeper-based consumers. The package is
+// deterministic: it does no I/O and reads no clock.
 //
 // Each such consumer computes its own share from the member list, registrations and partitions, so
 // the coordinator can predict its claims. Mixed groups rely on this: placeholders in the member
 // list stand for Kafka-protocol members, which get the placeholders' partitions. The package has no
 // state of its own.
+//
+// A registration is a consumer's znode under /consumers/<group>/ids, a stream is one of its
+// threads, and a claim is the owner znode that it creates for a partition. A mixed group has
+// members of both kinds.
 //
 //	predict.go       Assignor: the algorithms of old releases
 //	consumers.go     registrations as Members; inferring the assignor from claims

@@ -1,10 +1,14 @@
-// Package share implements share group membership (KIP-932): ShareGroupHeartbeat. PURE.
+// Package share implements share group membership (KIP-932): ShareGroupHeartbeat. The package is
+// deterministic: it does no I/O and reads no clock.
 //
 // Members may share partitions, so there is no revocation. A change of members or topics bumps the
 // epoch of the group and all members at once, and each learns of it at its next heartbeat.
 // Partition leaders distribute the records (package sharepartition).
 //
 // Protocol keeps its state in group.Group, and runs on the coordinator's goroutine.
+//
+// A group's row is its record in the Raft-replicated metadata. Requests edit a draft of the row,
+// which is then proposed as a put. Their responses wait until the put is applied.
 package share
 
 import (

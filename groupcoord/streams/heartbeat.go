@@ -1,5 +1,5 @@
-// Package streams implements the Streams rebalance protocol (KIP-1071): StreamsGroupHeartbeat.
-// PURE.
+// Package streams implements the Streams rebalance protocol (KIP-1071): StreamsGroupHeartbeat. The
+// package is deterministic: it does no I/O and reads no clock.
 //
 // Each stream thread is a member, and the first one supplies the topology. The rest works as in a
 // consumer group, with tasks instead of partitions: a change of members or topics bumps the group
@@ -7,6 +7,9 @@
 // While topics are missing no task is assigned, and responses carry the reason.
 //
 // Protocol keeps its state in group.Group, and runs on the coordinator's goroutine.
+//
+// A group's row is its record in the Raft-replicated metadata. Requests edit a draft of the row,
+// which is then proposed as a put. Their responses wait until the put is applied.
 package streams
 
 import (

@@ -1,6 +1,6 @@
 // Package topology derives a Kafka Streams application's tasks and internal topics (a Layout) from
-// its topology and the existing topics, or the Problem that keeps it from running. It has no state.
-// PURE.
+// its topology and the existing topics, or the Problem that keeps it from running. Its functions
+// are pure.
 package topology
 
 import (

@@ -1,5 +1,6 @@
 // Package zookeeper coordinates groups of ZooKeeper-based consumers: those of Kafka 0.8.1 to 1.1,
-// kafka-node, pykafka and wvanbergen/kafka. PURE.
+// kafka-node, pykafka and wvanbergen/kafka. The package is deterministic: it does no I/O and reads
+// no clock.
 //
 // Such consumers register below /consumers/<group>/ids, read the member list, compute their partitions
 // and claim them by creating owner znodes. If they read different lists, their claims conflict. Members
@@ -13,6 +14,11 @@
 // claim until the partition is free (claims.go), and an offset read until the previous owner has
 // committed (offsets.go). When a hold reaches its limit (limits.go), the client gets ZooKeeper's
 // response. Requests of unknown client libraries are not held.
+//
+// A dialect is a client library, recognized by its registration's format. A mixed group also has
+// Kafka-protocol members (Others). Its generations include placeholders: fake consumers whose
+// partitions go to those members. "Shown" means published, "parked" means held, and a put is the
+// coordinator's own proposal to the metadata log.
 //
 // All state here lasts for one Raft term. Nodes repeat their requests at a new coordinator.
 //

@@ -23,7 +23,8 @@ const (
 func (c *Groups) Fencing(group string, tp id.TopicPartition) bool { return false }
 
 // turnLeftovers removes reservations, which Apply creates below state.Release03Level, and the fences
-// that a coordinator of version 0.2.0 stored.
+// that a coordinator of version 0.2.0 stored. A reservation keeps other consumers from claiming an
+// expired member's partition. A fence barred one connection from fetching a partition.
 func (c *Groups) turnLeftovers(g *group) {
 	if !c.mayPut(g) {
 		return

@@ -1,4 +1,5 @@
-// Package inflight is the delivery state machine of one share partition (KIP-932). PURE.
+// Package inflight is the delivery state machine of one share partition (KIP-932). The package is
+// deterministic: it does no I/O and reads no clock.
 //
 // Records tracks each record as available, acquired or done (Kafka's acknowledged and archived):
 //

@@ -6,8 +6,14 @@
 // are rendered from their tables on each read. Members of a consumer group see part of the tree as
 // of the group's published generation (generation.go).
 //
-// The package is pure, and a View is immutable and safe for concurrent use. It follows Kafka 0.8 to
-// 1.1 and org.apache.zookeeper.server.DataTree 3.9.5.
+// A generation (state.Legacy) is a snapshot of a group's members and topics that the group
+// coordinator publishes, so that all members compute the same assignment. A path is gated for a
+// reader (Observer) that sees it through a generation instead of the live tree. A registration is a
+// znode under /consumers/<group>/ids, and a claim creates one under owners. A row is a record in a
+// metadata table.
+//
+// The package does no I/O, and a View is immutable and safe for concurrent use. It follows Kafka
+// 0.8 to 1.1 and org.apache.zookeeper.server.DataTree 3.9.5.
 package ztree
 
 import (
