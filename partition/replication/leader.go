@@ -56,6 +56,7 @@ type Follower struct {
 	Unfit    bool           // it is Leaving, and has not said that it may stay eligible (Position.Fit)
 	Stopping bool           // it has announced a controlled shutdown
 	filled   bool           // replicated from this leader's log start, with tombstones kept for it since
+	received id.Offset      // Position.Received of its last fetch
 
 	caughtUp     time.Duration // when it was last caught up; valid if everCaughtUp
 	everCaughtUp bool
@@ -102,7 +103,7 @@ func (l *Leader) Fetched(from lease.Member, offset id.Offset) {
 		return // not a replica, or a stale broker epoch
 	}
 	if from.Epoch > f.Epoch && f.Epoch != 0 {
-		*f = Follower{End: -1, sent: f.sent, Start: f.Start, Stopping: f.Stopping} // restarted, and may have lost data
+		*f = Follower{End: -1, sent: f.sent, received: f.received, Start: f.Start, Stopping: f.Stopping} // restarted, and may have lost data
 	}
 	switch {
 	case offset < f.End: // it truncated, so earlier progress is void
@@ -112,7 +113,8 @@ func (l *Leader) Fetched(from lease.Member, offset id.Offset) {
 	case f.fetched != 0 && offset >= f.fetchedEnd:
 		f.caughtUp, f.everCaughtUp = max(f.caughtUp, f.fetched), true
 	}
-	f.filled = offset >= 0 && (offset <= l.Start || f.filled && offset >= f.End)
+	held := max(offset, f.received) // unsynced records need their tombstones too
+	f.filled = offset >= 0 && (held <= l.Start || f.filled && held >= f.End)
 	f.Epoch, f.End, f.fetched, f.fetchedEnd = from.Epoch, offset, l.Lag, l.End
 }
 
@@ -397,6 +399,7 @@ func LagLimit(configured, lastSync time.Duration) time.Duration {
 // Describe records what a follower's fetch says about its storage.
 func (f *Follower) Describe(pos *Position) {
 	f.Start, f.Leaving, f.Unfit = pos.LogStart, pos.Leave, pos.Leave && !pos.Fit
+	f.received = pos.Received
 }
 
 // Idle records a fetch, at that time of the lag clock, which found the follower caught up at the offset that it last reported.

@@ -240,3 +240,23 @@ func TestLacksDeletes(t *testing.T) {
 	l.Followers[3] = &Follower{End: -1}
 	expect("follower is live, but has not fetched", -1, false)
 }
+
+// A new follower pauses before it has synced its first response, and compaction drops tombstones.
+func TestUnsyncedRecordsMayLackTombstones(t *testing.T) {
+	for _, paused := range []bool{false, true} {
+		l := leader(t)
+		f := l.Followers[3]
+		fetch := func(received id.Offset) {
+			f.Describe(&Position{Received: received})
+			l.Fetched(lease.Member{Broker: 3, Epoch: f.Epoch}, 0)
+		}
+		fetch(0)
+		if paused {
+			l.View = state.New().View() // the follower is not live
+		}
+		l.DeletesFrom = max(l.DeletesTo(), 6)
+		if fetch(4); l.Lacks(3) != paused {
+			t.Errorf("paused = %t, but Lacks = %t", paused, l.Lacks(3))
+		}
+	}
+}
