@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"slices"
 	"strings"
 	"sync"
@@ -176,5 +177,67 @@ func TestProducersSurviveAnUnfinishedRoll(t *testing.T) {
 	l, _ = open(t, left.CrashClone(newRand(1), vfs.Crash{}), k.cfg)
 	if got := len(l.Producers()); got != want || want < 2 {
 		t.Errorf("%d producers, want %d", got, want)
+	}
+}
+
+// A checkpoint of the journal syncs a new segment's data, but not its name.
+func TestJournalDoesNotCoverAnUnsyncedName(t *testing.T) {
+	j := startJournal(t, vfs.NewMem(nil))
+	l, _ := open(t, j, Config{BackgroundRolls: true})
+	l.rolls.manual = true
+	commitBatches(t, l, 1, "sealed")
+	must(t, l.RollOlder(math.MaxInt64, now))
+	for range 2 {
+		j.Commit() // as for another partition
+		must(t, j.Checkpoint())
+		_, err := l.AppendAsLeader(batch(t, 1, 10, "active", nil), 0, now)
+		must(t, err)
+	}
+	if l.Journaled() {
+		t.Error("a commit would acknowledge records in a segment that a power loss may remove")
+	}
+	if commitBatches(t, l, 1, "active"); !l.Journaled() {
+		t.Error("the journal is not used after the name was synced")
+	}
+}
+
+// A replica is assigned back to its broker before its log is deleted.
+func TestAbandonedLogIsDurableOnceReopened(t *testing.T) {
+	mem := vfs.NewMem(nil)
+	j := startJournal(t, mem)
+	l, _ := open(t, j, Config{})
+	commitBatches(t, l, 3, "sealed")
+	must(t, l.Roll(now))
+	commitBatches(t, l, 3, "active")
+	must(t, l.Abandon())
+	open(t, j, Config{})
+	left := mem.CrashClone(newRand(1), vfs.Crash{})
+	must(t, ReplayJournal(left, "data", discard))
+	if found, err := Inspect(left, "data/t-0", nil); err != nil || found.Batches != 6 {
+		t.Errorf("%d of 6 batches are left: %v, %v", found.Batches, found.Damaged, err)
+	}
+}
+
+// Retention never runs on a compacted topic, so only rolls remove the snapshots of merged segments.
+func TestBackgroundRollPrunesProducerSnapshots(t *testing.T) {
+	k := newKeyedLog(t, 1)
+	k.cfg.BackgroundRolls, k.l.rolls.manual = true, true
+	must(t, k.l.SetConfig(k.cfg))
+	rollTwice := func() {
+		for want := len(k.l.view.Load().sealed) + 2; len(k.l.view.Load().sealed) < want; {
+			k.write(1)
+		}
+	}
+	for range 6 {
+		rollTwice()
+		_, err := k.l.Compact(t.Context(), k.rules())
+		must(t, err)
+	}
+	rollTwice()
+	must(t, k.l.finishRolls())
+	segments, err := offsetsOf(k.fs, k.l.dir, logSuffix)
+	must(t, err)
+	if snapshots, err := offsetsOf(k.fs, k.l.dir, producersSuffix); err != nil || !slices.Equal(snapshots, segments[1:]) {
+		t.Errorf("snapshots at %v for segments at %v, %v", snapshots, segments, err)
 	}
 }

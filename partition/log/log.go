@@ -329,13 +329,11 @@ func (l *Log) Close() error {
 	})
 }
 
-// Abandon closes a log that is about to be deleted, without persisting anything.
+// Abandon closes a log that is about to be deleted, without syncing its active segment. Sealed
+// segments stay durable, because Open relies on that if the deletion is called off.
 func (l *Log) Abandon() error {
 	return l.close(func(v *view) error {
 		journal.Abandon(v.active.log)
-		for _, s := range v.sealed {
-			journal.Abandon(s.log)
-		}
 		return nil
 	})
 }

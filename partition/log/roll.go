@@ -29,6 +29,7 @@ type unfinishedRolls struct {
 type stagedRoll struct {
 	indexes  []string     // written in place, because readers need them at once
 	replaces []stagedFile // renamed in this order, each once everything before it is durable
+	after    *view        // the log just after the roll
 }
 
 type stagedFile struct{ temp, path string }
@@ -108,13 +109,14 @@ func (l *Log) rollForAppend(v *view, now int64) (*view, error) {
 	}
 	//plant:directory-unsynced skip
 	l.dirUnsynced.Store(true)
+	staged.after = l.publishRoll(v, a)
 	l.rolls.mu.Lock()
 	l.rolls.queue = append(l.rolls.queue, staged)
 	l.rolls.mu.Unlock()
 	if !l.rolls.manual {
 		go l.finishRolls() // an error fails the log
 	}
-	return l.publishRoll(v, a), nil
+	return staged.after, nil
 }
 
 // stageRoll writes a roll's files without syncing them. A full disk thus fails the append, not the log.
@@ -180,6 +182,7 @@ func (l *Log) finishRoll(r stagedRoll) error {
 			return err
 		}
 	}
+	_ = l.pruneProducers(r.after) // the next roll tries again
 	return nil
 }
 

@@ -404,3 +404,13 @@ func TestReplayOnFullDisk(t *testing.T) {
 		wantContent(t, after, 1, "")
 	}
 }
+
+// Changes behind the last entry revoke nothing, and a commit does not make them durable.
+func TestTruncationBehindTheRunIsFlushed(t *testing.T) {
+	d := newDisk(t)
+	f := d.create(0)
+	d.commit(f, "journaled")
+	d.commit(f, strings.Repeat("x", maxAppend+1))
+	must(t, errors.Join(f.Truncate(int64(len("journaled"))), f.Sync()))
+	wantContent(t, d.cutPower().replay(), 0, "journaled")
+}
