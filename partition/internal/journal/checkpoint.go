@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"path/filepath"
+	"syscall"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/clock"
@@ -126,6 +127,20 @@ func (j *Journal) Stop() error {
 	j.maintaining.Lock()
 	defer j.maintaining.Unlock()
 	return j.stop()
+}
+
+// stopIfFull empties the journal if a log's file has run out of space. A replay could need space,
+// and retention cannot free any in a log that does not open.
+func (j *Journal) stopIfFull(path string, err error) {
+	if !errors.Is(err, syscall.ENOSPC) && !errors.Is(err, syscall.EDQUOT) || filepath.Dir(filepath.Dir(path)) != j.dir {
+		return
+	}
+	j.mu.Lock()
+	accepting := j.accepting
+	j.mu.Unlock()
+	if accepting {
+		_ = j.Stop() // the entries stay, and Start tries again
+	}
 }
 
 func (j *Journal) stop() error {

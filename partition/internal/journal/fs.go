@@ -18,6 +18,7 @@ func (j *Journal) openWritable(path string, open func(string) (vfs.File, error))
 	}
 	f, err := open(path)
 	if err != nil {
+		j.stopIfFull(path, err)
 		return nil, err
 	}
 	return j.wrap(f, path), nil

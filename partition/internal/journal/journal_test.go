@@ -414,3 +414,21 @@ func TestTruncationBehindTheRunIsFlushed(t *testing.T) {
 	must(t, errors.Join(f.Truncate(int64(len("journaled"))), f.Sync()))
 	wantContent(t, d.cutPower().replay(), 0, "journaled")
 }
+
+// Retention cannot free space in a log that waits for space to be replayed.
+func TestFullDiskLeavesNothingToReplay(t *testing.T) {
+	for _, kind := range []vfs.OpKind{vfs.OpCreate, vfs.OpWriteAt} {
+		d := newDisk(t)
+		f := d.create(0)
+		d.commit(f, "acknowledged")
+		d.fail("", syscall.ENOSPC, kind)
+		_, err := d.Create(pathOf(0) + ".tmp")
+		if err == nil {
+			err = appendTo(f, "rejected")
+		}
+		if !errors.Is(err, syscall.ENOSPC) {
+			t.Fatalf("%v: %v", kind, err)
+		}
+		wantContent(t, d.cutPower().mem, 0, "acknowledged")
+	}
+}

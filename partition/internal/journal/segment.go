@@ -67,6 +67,7 @@ func (s *segment) WriteAt(p []byte, position int64) (int, error) {
 	n, err := s.File.WriteAt(p, position)
 	if err != nil || position != size {
 		s.bypass()
+		s.j.stopIfFull(s.path, err)
 		return n, err
 	}
 	j := s.j
