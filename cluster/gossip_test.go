@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -105,7 +106,7 @@ func TestGossipKeepsOtherClustersOut(t *testing.T) {
 	until(t, gb, "a and s are discovered", func(ps []Identity) bool { return len(ps) == 2 })
 	until(t, ga, "a discovers a peer", func(ps []Identity) bool { return len(ps) >= 1 })
 	for _, g := range []*Gossip{ga, gb} {
-		if peers, _ := g.Peers(); len(peers) > 0 && peers[len(peers)-1].Directory == "o" {
+		if peers, _ := g.Peers(); slices.ContainsFunc(peers, func(p Identity) bool { return p.Directory == "o" }) {
 			t.Errorf("a member of another cluster: %v", peers)
 		}
 	}

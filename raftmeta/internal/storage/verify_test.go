@@ -91,7 +91,7 @@ func TestAnyCorruptionIsDetected(t *testing.T) {
 		if v := got.vote; !lost && (v.Term != 7 || v.VotedIn != 7 || string(v.VotedFor) != "B") {
 			t.Fatalf("%s of %s: undetected change of the vote to %+v", what, file, v)
 		}
-		if !lost && got.snap.Index != 30 && got.log[21] == "" {
+		if !lost && got.snap.Index != 30 && got.log[1] == "" {
 			t.Fatalf("%s of %s: undetected loss of the snapshot", what, file)
 		}
 		if lost {
