@@ -21,6 +21,7 @@ func delayedTopic(t *testing.T, level uint32, name string, cfg Config) *cluster 
 	return c
 }
 
+// undelete restores the topic that delayedTopic created, whose ID is {1, 1}.
 func (c *cluster) undelete() statepb.Code {
 	topic := id.TopicID{1, 1}
 	return c.do(&statepb.Command{Body: &statepb.Command_UndeleteTopic{UndeleteTopic: &statepb.UndeleteTopic{TopicId: topic[:], Replace: true}}}).Code
@@ -34,6 +35,8 @@ func (c *cluster) passMinutes(n int) {
 	}
 }
 
+// A deleted topic's logs survive a restart and are removed after the delete delay. At the feature
+// level of 0.2 the metadata does not track that delay, so a restarted broker uses its own default.
 func TestDeletedTopicStaysForTheDelay(t *testing.T) {
 	atBothLevels(t, func(t *testing.T, level uint32) {
 		name := strings.Repeat("t", 249)
@@ -62,6 +65,7 @@ func TestUndeleteKeepsRecords(t *testing.T) {
 			disturb := func() {
 				for n := range id.BrokerID(2) {
 					b := c.brokers[n+1]
+					// The broker stays in the ISR over a power loss that keeps half of the unsynced data.
 					switch b.keepsISR = true; rng.IntN(4) {
 					case 0:
 						b.crash(rng, 0.5)
@@ -103,6 +107,8 @@ func TestUndeleteKeepsRecords(t *testing.T) {
 	}
 }
 
+// A broker low on disk space removes a deleted topic's logs early. short is the number of such
+// brokers, out of two: undelete succeeds only while one replica remains.
 func TestShortDiskFreesDeletedTopics(t *testing.T) {
 	for short, want := range map[id.BrokerID]statepb.Code{1: statepb.Code_OK, 2: statepb.Code_INVALID} {
 		synctest.Test(t, func(t *testing.T) {

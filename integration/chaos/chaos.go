@@ -48,7 +48,9 @@ func (c *chaos) run(ctx context.Context, plan []step, o verify.Options) (v verif
 	c.cluster.startFor(plan, c.ownProcessGroups)
 	if o.Brokers, o.Keep = c.cluster.Brokers(), true; !c.cluster.kafka {
 		o.ZooKeeper = c.cluster.ZooKeeper()
-		o.Handovers = !c.cluster.earlier // up to 0.2.0, a fence could stop a reader for good
+		// Handovers adds a ZooKeeper-based group whose members keep expiring. It is off if the cluster starts
+		// on an earlier build: up to 0.2.0, blocking a former owner's fetches could stall a live consumer.
+		o.Handovers = !c.cluster.earlier
 	}
 	for _, s := range plan {
 		needs := kinds[s.kind].load
@@ -60,6 +62,7 @@ func (c *chaos) run(ctx context.Context, plan []step, o verify.Options) (v verif
 	if c.load, err = verify.Start(life, life, o); err != nil {
 		c.t.Fatal(err)
 	}
+	// Whole lists the workload topics that retain every record.
 	c.injector = &injector{cluster: &c.cluster, topics: c.load.Whole(), upgraded: map[int]bool{},
 		corrupter: corrupter{&c.t, rand.New(rand.NewPCG(o.Seed, 1)), c.screen, c.cluster.Dir}}
 	c.screen.Begin()
@@ -90,6 +93,7 @@ func (c *chaos) play(ctx context.Context, plan []step) {
 	if c.limits.rebalances > 0 {
 		defer c.countRebalances(ctx)()
 	}
+	// If no fault in the plan may lose acks=1 records, losing one fails the run.
 	if isOrderly(plan) && !c.cluster.kafka {
 		defer c.load.RequireAcksOne()()
 	}
@@ -130,7 +134,9 @@ func (c *chaos) partitionLeader() (node int) {
 	return node
 }
 
-// inject runs one fault from beginning to end, with its checks.
+// inject runs one fault from beginning to end. Checks specific to its kind run just before it ends
+// (atPeak) and afterwards, except in upgrade tests. A long single-node fault (isLong) is held until
+// the other nodes have served the clients.
 func (c *chaos) inject(ctx context.Context, s step) {
 	var atPeak, afterwards func()
 	if expect := kinds[s.kind].expect; expect != nil && !c.cluster.earlier {

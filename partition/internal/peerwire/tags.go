@@ -28,8 +28,9 @@ const tagSent = 10002
 // failed (it requests offset -1).
 const tagLeave = 10001
 
-// tagFit (request partition) qualifies tagLeave: the follower cannot append, but has all that it
-// acknowledged and applies deletions, so it may stay eligible.
+// tagFit (request partition) qualifies tagLeave: the follower cannot append, but has every record
+// that it acknowledged and can still advance its log start offset, so it may remain an eligible
+// leader replica (KIP-966).
 const tagFit = 10008
 
 // tagDeletesFrom (response partition) is the log's DeletesFrom in 8 bytes: compaction may have
@@ -52,7 +53,9 @@ const tagReplacedBy = 10006
 // The first fetches of a leader epoch send it to detect divergence.
 const tagTail = 10007
 
-// tagReceived (request partition) is Position.Received in 8 bytes. It needs state.Release03Level.
+// tagReceived (request partition) is the follower's log end offset in 8 bytes, sent when it has
+// unsynced records beyond the fetch offset. The leader sends records from there on, but only the
+// fetch offset counts as replicated. It requires the feature level state.Release03Level.
 const tagReceived = 10009
 
 // setNumber omits a negative number.
