@@ -14,7 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/barnabas-mq/barnabas/internal/display"
-	"github.com/barnabas-mq/barnabas/mirror/api"
+	"github.com/barnabas-mq/barnabas/internal/mirror/api"
 )
 
 func (a *app) mirrorCommand() *cobra.Command {

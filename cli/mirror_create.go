@@ -11,8 +11,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/barnabas-mq/barnabas/internal/clientauth"
+	"github.com/barnabas-mq/barnabas/internal/mirror/api"
 	"github.com/barnabas-mq/barnabas/internal/request"
-	"github.com/barnabas-mq/barnabas/mirror/api"
 )
 
 const mirrorCreateHelp = `The source is Kafka 0.8.2 or later, or barnabas. Records keep their offsets. New topics and partitions, topic settings and

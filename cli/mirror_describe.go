@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/barnabas-mq/barnabas/internal/display"
-	"github.com/barnabas-mq/barnabas/mirror/api"
+	"github.com/barnabas-mq/barnabas/internal/mirror/api"
 )
 
 const mirrorLagHelp = `LAG counts the offsets that were not yet copied at the last contact with the source. TIME-LAG is the time since the copy last had

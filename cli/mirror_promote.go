@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/barnabas-mq/barnabas/internal/clock"
-	"github.com/barnabas-mq/barnabas/mirror/api"
+	"github.com/barnabas-mq/barnabas/internal/mirror/api"
 )
 
 const mirrorPromoteHelp = `Stop the producers and consumers at the source first. The command waits until no record or offset has changed there for the

@@ -12,8 +12,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/barnabas-mq/barnabas/internal/mirror/api"
 	"github.com/barnabas-mq/barnabas/mirror"
-	"github.com/barnabas-mq/barnabas/mirror/api"
 	"github.com/barnabas-mq/barnabas/mirror/compare"
 )
 

@@ -31,8 +31,8 @@ import (
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/internal/connlimit"
 	"github.com/barnabas-mq/barnabas/internal/loglimit"
+	"github.com/barnabas-mq/barnabas/internal/mirror/api"
 	"github.com/barnabas-mq/barnabas/internal/tlsfiles"
-	"github.com/barnabas-mq/barnabas/mirror/api"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 

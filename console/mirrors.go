@@ -8,7 +8,7 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/barnabas-mq/barnabas/mirror/api"
+	"github.com/barnabas-mq/barnabas/internal/mirror/api"
 )
 
 const mirrorsPath = "/v1/mirrors"

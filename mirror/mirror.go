@@ -8,7 +8,7 @@ import (
 	"context"
 
 	"github.com/barnabas-mq/barnabas/internal/javaconf"
-	"github.com/barnabas-mq/barnabas/mirror/api"
+	"github.com/barnabas-mq/barnabas/internal/mirror/api"
 	"github.com/barnabas-mq/barnabas/mirror/compare"
 	"github.com/barnabas-mq/barnabas/mirror/internal/control"
 	"github.com/barnabas-mq/barnabas/mirror/internal/keyring"

@@ -6,7 +6,7 @@ import (
 	"net/http"
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
-	"github.com/barnabas-mq/barnabas/mirror/api"
+	"github.com/barnabas-mq/barnabas/internal/mirror/api"
 )
 
 var (

@@ -22,7 +22,7 @@ var Closed = []string{"cmd", "integration", "bench", "tools"}
 // Components is the allowed import graph. Every package must belong to one of its components.
 var Components = []Component{
 	{Dir: "cmd", Imports: []string{"mirror/compare", "internal/request", "node", "node/config", "node/configload", "cli", "cli/zkconsumer", "cli/devcluster", "cli/demo", "migrate", "internal/display", "zkcompat/zkclient"}},
-	{Dir: "cli", Imports: []string{"internal/recovery", "mirror/compare", "mirror", "internal/clientauth", "mirror/api", "cli/zkconsumer", "cli/devcluster", "cli/demo", "cli/verify", "cli/verify/check", "cli/balance", "cli/zkimport", "partition/log", "partition/record", "internal/javaconf", "internal/vfs", "internal/request", "internal/display", "internal/tlsfiles"}}, // `log` reads a stopped broker's files
+	{Dir: "cli", Imports: []string{"internal/recovery", "mirror/compare", "mirror", "internal/clientauth", "internal/mirror/api", "cli/zkconsumer", "cli/devcluster", "cli/demo", "cli/verify", "cli/verify/check", "cli/balance", "cli/zkimport", "partition/log", "partition/record", "internal/javaconf", "internal/vfs", "internal/request", "internal/display", "internal/tlsfiles"}}, // `log` reads a stopped broker's files
 	{Dir: "cli/demo", Imports: []string{"cli/devcluster"}},
 	{Dir: "cli/zkconsumer"}, // a client like any other: independent of our server's code
 	{Dir: "cli/balance"},
@@ -79,9 +79,9 @@ var Components = []Component{
 	{Dir: "raftmeta/term", Imports: []string{"raftmeta/state"}},
 	{Dir: "cluster", Imports: []string{"cluster/trust", "internal/lease", "internal/loglimit", "internal/faultinject"}},
 	{Dir: "cluster/trust", Imports: []string{"internal/certchain"}},
-	{Dir: "console", Imports: []string{"internal/recovery", "mirror/api", "authorizer", "authorizer/acl", "groupcoord", "raftmeta/state", "internal/connlimit", "internal/loglimit", "internal/display", "internal/tlsfiles"}},
+	{Dir: "console", Imports: []string{"internal/recovery", "internal/mirror/api", "authorizer", "authorizer/acl", "groupcoord", "raftmeta/state", "internal/connlimit", "internal/loglimit", "internal/display", "internal/tlsfiles"}},
 	{Dir: "console/schemas", Imports: []string{"internal/vfs"}},
-	{Dir: "console/pages", Imports: []string{"mirror/api", "authorizer/acl", "console", "partition/record", "raftmeta/state", "zkcompat/ztree", "internal/request", "internal/display", "internal/vfs"}},
+	{Dir: "console/pages", Imports: []string{"internal/mirror/api", "authorizer/acl", "console", "partition/record", "raftmeta/state", "zkcompat/ztree", "internal/request", "internal/display", "internal/vfs"}},
 	{Dir: "migrate", Imports: []string{"mirror/compare", "migrate/internal/original", "cluster", "cluster/trust", "node/config", "partition/log", "raftmeta", "raftmeta/state", "internal/javaconf", "migrate/internal/kafkalog", "migrate/internal/kafkameta", "internal/display", "internal/vfs", "zkcompat/zkclient"}},
 	{Dir: "migrate/internal/kafkalog", Imports: []string{"partition/log", "partition/record", "internal/vfs"}},
 	{Dir: "migrate/internal/kafkameta", Imports: []string{"authorizer/acl", "groupcoord/export", "migrate/internal/kafkalog", "zkcompat/zkclient", "partition/record", "raftmeta/state", "zkcompat/jute", "zkcompat/ztree"}},
@@ -91,8 +91,8 @@ var Components = []Component{
 	{Dir: "mirror/compare", Imports: []string{"authorizer/acl", "internal/clientauth", "mirror/source", "internal/display", "raftmeta/state"}},
 	{Dir: "zkcompat/zkclient", Imports: []string{"zkcompat/jute"}},
 	{Dir: "internal/clientauth", Imports: []string{"internal/javaconf", "internal/tlsfiles"}},
-	{Dir: "mirror", Imports: []string{"internal/clientauth", "mirror/compare", "internal/javaconf", "mirror/internal/keyring", "authorizer/acl", "mirror/api", "mirror/source", "zkcompat/zkclient", "raftmeta/state"}},
-	{Dir: "mirror/api"},
+	{Dir: "mirror", Imports: []string{"internal/clientauth", "mirror/compare", "internal/javaconf", "mirror/internal/keyring", "authorizer/acl", "internal/mirror/api", "mirror/source", "zkcompat/zkclient", "raftmeta/state"}},
+	{Dir: "internal/mirror/api"},
 	{Dir: "mirror/internal/keyring", Imports: []string{"internal/vfs", "raftmeta/state"}},
 	{Dir: "mirror/extension"},
 	{Dir: "mirror/source", Imports: []string{"mirror/extension", "authorizer/acl", "internal/clientauth", "migrate/zkmeta", "zkcompat/zkclient", "raftmeta/state"}},

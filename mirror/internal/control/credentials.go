@@ -7,7 +7,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/clientauth"
 	"github.com/barnabas-mq/barnabas/internal/javaconf"
-	"github.com/barnabas-mq/barnabas/mirror/api"
+	"github.com/barnabas-mq/barnabas/internal/mirror/api"
 	"github.com/barnabas-mq/barnabas/mirror/internal/keyring"
 	"github.com/barnabas-mq/barnabas/mirror/source"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"

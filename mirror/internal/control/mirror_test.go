@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/mirror/api"
+	"github.com/barnabas-mq/barnabas/internal/mirror/api"
 )
 
 func TestPatternsMatchWholeNames(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
-	"github.com/barnabas-mq/barnabas/mirror/api"
+	"github.com/barnabas-mq/barnabas/internal/mirror/api"
 	"github.com/barnabas-mq/barnabas/mirror/compare"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
