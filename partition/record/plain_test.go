@@ -74,7 +74,7 @@ func TestDecodeSmallAgreesWithDecode(t *testing.T) {
 	}
 	accepted := 0
 	for range 20_000 {
-		data := appendRecord(nil, &Record{Key: field(), Value: field()}, number(), number()-number())
+		data := appendRecord(nil, &Record{Key: field(), Value: field()}, number(), number()*(1-2*rnd.Int64N(2)))
 		data = append(data, 0)[:len(data)-1+rnd.IntN(3)] // truncated, exact, or followed by a byte
 		if rnd.IntN(2) == 0 {
 			data[rnd.IntN(min(len(data), 12))] = byte(rnd.IntN(256))
