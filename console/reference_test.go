@@ -71,7 +71,7 @@ var endpoints = []struct{ pattern, access, description string }{
 	{"POST /v1/topics/undelete", "alter", "Restores the topic in the JSON body (~name~; optionally ~id~ and ~replace~). Returns the numbers of ~partitions~ and ~offsets~. 400 for an invalid body, 409 on failure."},
 	{"GET /v1/mirrors", "describe", "Returns ~mirrors~, as ~barnabas mirror list -o json~ prints them. 503 without a controller."},
 	{"GET /v1/mirrors/{name}", "describe", "Returns ~mirrors~ with one mirror and its ~partitions~. 409 for an unknown name."},
-	{"POST /v1/mirrors/{name}/{action}", "alter", "Runs ~create~, ~alter~, ~pause~, ~resume~, ~promote~, ~failover~ or ~delete~. ~mirror/api/api.go~ defines the bodies. " +
+	{"POST /v1/mirrors/{name}/{action}", "alter", "Runs ~create~, ~alter~, ~pause~, ~resume~, ~promote~, ~failover~ or ~delete~. ~internal/mirror/api/api.go~ defines the bodies. " +
 		"~promote~ makes one attempt, which succeeded unless ~waiting~ lists obstacles. 400 for an invalid body, 409 on failure, 503 without a controller."},
 	{"GET /commands", "public", "Lists the ZooKeeper AdminServer commands, as HTML."},
 	{"GET /commands/{name}", "describe", "Runs a ZooKeeper AdminServer command. ~ruok~, ~isro~, ~mntr~, ~srvr~ and their long names are public. Commands that reset statistics need alter."},
