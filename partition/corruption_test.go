@@ -98,6 +98,7 @@ func TestRecordsAfterCorruptLengthAreSaved(t *testing.T) {
 		b := fillSegments(t, 1<<20, 1).brokers[1]
 		size := int64(len(batchOf(t, five...)))
 		b.crash(rand.New(rand.NewPCG(1, 1)), 0)
+		b.emptyJournal()
 		flip(t, b.disk, segmentAt(0), 3*size+9)
 		b.start()
 		<-b.m.Ready()

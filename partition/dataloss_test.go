@@ -444,6 +444,7 @@ func TestChangedLastEpochIsRepaired(t *testing.T) {
 		last := int64(len(segmentBytes(t, b)))
 		mustProduce(t, c.leader("t", 0), "t", 0, "b")
 		b.crash(rand.New(rand.NewPCG(1, 1)), 1)
+		b.emptyJournal()
 		c.fence(b.id, true)
 		mustProduce(t, c.leader("t", 0), "t", 0, "c")
 		c.elect("t", 0, 2)
@@ -502,6 +503,7 @@ func TestChangedEpochHidesNoDivergence(t *testing.T) {
 				}
 				alone(b, "never acknowledged")
 				b.crash(rand.New(rand.NewPCG(1, 1)), 1)
+				b.emptyJournal()
 				if len(segmentBytes(t, b)) == int(last) {
 					t.Fatal("it has no batch of its own")
 				}
@@ -596,6 +598,7 @@ func TestCorruptSequenceCausesNoFalseDuplicate(t *testing.T) {
 		time.Sleep(2 * time.Second) // wait for the log end checkpoint
 		b := c.brokers[1]
 		b.crash(rand.New(rand.NewPCG(1, 1)), 1)
+		b.emptyJournal()
 		c.fence(b.id, true)
 		f, err := b.disk.OpenRW(segmentOf(t, b.disk))
 		must(t, err)

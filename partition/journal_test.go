@@ -2,6 +2,7 @@ package partition
 
 import (
 	"fmt"
+	"log/slog"
 	"math/rand/v2"
 	"strings"
 	"testing"
@@ -10,12 +11,18 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/partition/log"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 // syncsRecords reports whether op syncs a segment or the journal.
 func syncsRecords(op vfs.Op) bool {
 	return op.Kind == vfs.OpSync && (strings.HasSuffix(op.Name, ".log") || strings.Contains(op.Name, "barnabas.journal"))
+}
+
+// emptyJournal replays the journal of a crashed broker now, so that it cannot repair later corruption.
+func (b *broker) emptyJournal() {
+	must(b.c.t, log.ReplayJournal(b.disk, "data", slog.New(slog.DiscardHandler)))
 }
 
 // Acknowledged records survive a power loss, through the journal only from Release03Level on.

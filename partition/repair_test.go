@@ -198,6 +198,7 @@ func TestCorruptCommitMarkerDoesNotAbortTransaction(t *testing.T) {
 		c.fence(2, true)
 		b.keepsISR = true
 		b.crash(rand.New(rand.NewPCG(1, 1)), 1)
+		b.emptyJournal()
 		marker := storedBatches(t, b)[1]
 		flip(t, b.disk, marker.file, int64(marker.at+65))
 		b.start()

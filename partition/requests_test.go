@@ -313,6 +313,7 @@ func testLastISRMemberWithDataLossDoesNotLead(t *testing.T) {
 		t.Fatal(err)
 	}
 	b.crash(rand.New(rand.NewPCG(1, 1)), 1)
+	b.emptyJournal()
 	name := filepath.Join("data", "t-0", "00000000000000000000.log")
 	f, err := b.disk.OpenRW(name)
 	if err != nil {
