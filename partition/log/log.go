@@ -348,8 +348,11 @@ func (l *Log) close(last func(*view) error) error {
 	if v.closed {
 		return nil
 	}
-	var err error
-	if l.finishRolls() == nil {
+	failedBefore := l.Failed() != nil
+	err := l.finishRolls()
+	if failedBefore {
+		err = nil
+	} else if err == nil {
 		err = last(v)
 	}
 	return errors.Join(err, l.closeFiles(v))
