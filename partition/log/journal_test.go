@@ -40,6 +40,18 @@ func TestJournaledLogSurvivesAFaultAtEachStep(t *testing.T) {
 	}
 }
 
+// confirmedSyncDir fails a SyncDir during which a concurrent operation cut the power. It may have
+// passed the fault hook before the cut, and taken effect after it.
+type confirmedSyncDir struct{ *journal.Journal }
+
+func (c confirmedSyncDir) SyncDir(name string) error {
+	err := c.Journal.SyncDir(name)
+	if err == nil {
+		_, err = c.ReadDir(name)
+	}
+	return err
+}
+
 // journaledFaultAt is faultAt with a journal. Faults other than a power loss are followed by one.
 func journaledFaultAt(t *testing.T, codecs *record.Codecs, seed uint64, fault string, moment int) (over bool, err error) {
 	k := newKeyedLog(t, seed)
@@ -71,7 +83,7 @@ func journaledFaultAt(t *testing.T, codecs *record.Codecs, seed uint64, fault st
 		return errors.New("power lost")
 	}))
 	k.cfg.BackgroundRolls = true
-	k.l, _ = open(t, j, k.cfg)
+	k.l, _ = open(t, confirmedSyncDir{j}, k.cfg)
 	commit := func(w *workload) error { return errors.Join(w.append(), w.sync()) }
 	all := append(slices.Clone(steps), commit, commit, commit, commit, commit, commit,
 		func(*workload) error { return j.Checkpoint() }, func(w *workload) error { return w.l.finishRolls() })
@@ -157,6 +169,20 @@ func TestBackgroundRollDoesNotSyncInAppend(t *testing.T) {
 	commitBatches(t, l, 1, "b")
 	if sealed := len(l.view.Load().sealed); sealed != 1 || syncs != 2 {
 		t.Errorf("%d rolls took %d syncs, want one each for the new segment and its directory", sealed, syncs)
+	}
+}
+
+func TestCloseReportsAFailedRoll(t *testing.T) {
+	l, _ := open(t, vfs.WithFaults(vfs.NewMem(nil), func(op vfs.Op) error {
+		if op.Kind == vfs.OpSync && strings.HasSuffix(op.Name, indexSuffix) {
+			return unix.EIO
+		}
+		return nil
+	}), Config{SegmentBytes: 100, BackgroundRolls: true})
+	l.rolls.manual = true
+	commitBatches(t, l, 2, "a")
+	if err := l.Close(); !errors.Is(err, unix.EIO) {
+		t.Errorf("Close returned %v", err)
 	}
 }
 
