@@ -80,6 +80,7 @@ func New(cfg Config, deps Deps) (*Manager, error) {
 	m.fetchers = fetcher.NewPool(e, fetcher.Config[*replica.Replica]{
 		Source: func(leader id.BrokerID) fetcher.Source { return fetcher.NewPeerSource(e, leader) },
 		Sync:   replica.SyncAll, AwaitChanges: m.work.awaitRoles, Throttle: e.Throttle("follower.replication.throttled.rate"),
+		MayOverlap: func() bool { return e.View().Level() >= state.Release03Level },
 	})
 	m.clients.find = func(tp id.TopicPartition) (fetchedReplica, bool) {
 		r := replicas.Find(tp)

@@ -301,7 +301,7 @@ func (f *fetcher[S]) apply(responses []replication.Response) (parts []*partition
 		p := f.members[it.res.Key]
 		it.wrote, it.err = p.sink.ApplyFetch(p.pos, it.res)
 	})
-	if f.overlaps++; size < overlapBytes || f.overlaps > maxOverlaps || f.env.View().Level() < state.Release03Level {
+	if f.overlaps++; size < overlapBytes || f.overlaps > maxOverlaps || f.cfg.MayOverlap == nil || !f.cfg.MayOverlap() {
 		f.overlaps = 0
 	}
 	for i, it := range results {

@@ -146,3 +146,11 @@ func TestUnfollowReturnsTheLastFetchOfTheSession(t *testing.T) {
 		src.expect("-0")
 	})
 }
+
+// Like a mirror's pool, this one has neither Config.MayOverlap nor a view of the metadata.
+func TestLargeResponseIsSyncedFirstByDefault(t *testing.T) {
+	withSession(t, func(t *testing.T, _ *Pool[*fakeSink], src *fakeSource, a, _ *fakeSink) {
+		src.responses <- []replication.Response{{Key: a.Key(), Records: make([]byte, overlapBytes)}}
+		src.expect(fmt.Sprint("0@", overlapBytes))
+	})
+}

@@ -35,6 +35,9 @@ type Sink interface {
 type Config[S Sink] struct {
 	Source func(leader id.BrokerID) Source
 	Sync   func([]S)
+	// MayOverlap reports whether sources understand Position.Received, so that a fetch can overlap a
+	// sync. nil means that they never do.
+	MayOverlap func() bool
 	// AwaitChanges returns when a burst of Follow and Unfollow calls is over.
 	AwaitChanges func(context.Context)
 	Throttle     *env.Throttle
