@@ -842,7 +842,13 @@ func TestOldestSegmentIsLostEverywhere(t *testing.T) {
 			b.start()
 		}
 		time.Sleep(time.Minute)
-		must(t, c.leader("t", 0).m.DeleteRecords(t.Context(), []DeleteItem{{Topic: "t", Offset: segments[1].Base}}, time.Minute)[0].Err)
+		// The corrupt leader resigns if a follower finishes the deletion first. A client then retries.
+		eventually(t, "a leader to finish the deletion", func() bool {
+			err = c.leader("t", 0).m.DeleteRecords(t.Context(), []DeleteItem{{Topic: "t", Offset: segments[1].Base}}, time.Minute)[0].Err
+			return !errors.Is(err, ErrNotLeader)
+		})
+		must(t, err)
+		c.waitISR("t", 0, 3)
 		mustProduce(t, c.leader("t", 0), "t", 0, "more")
 		c.waitISR("t", 0, 3)
 		if got, err := c.leader("t", 0).read("t", 0, segments[1].Base); err != nil || len(got) != 31-int(segments[1].Base) {
