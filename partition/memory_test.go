@@ -84,7 +84,7 @@ func testFetchKeepsToItsMemory(t *testing.T) {
 // A down-converted fetch waits for one batch's memory, not for its MaxBytes. Otherwise one stalled
 // client could hold the entire pool.
 func TestOldFetchReservesOnlyOneBatch(t *testing.T) {
-	synctest.Test(t, testOldFetchReservesOnlyOneBatch)
+	bubbleWithZstd(t, testOldFetchReservesOnlyOneBatch)
 }
 
 func testOldFetchReservesOnlyOneBatch(t *testing.T) {
