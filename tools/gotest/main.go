@@ -144,13 +144,28 @@ func lastMessages(lines []string) string {
 	return strings.Join(own[max(0, len(own)-most):], "\n    ")
 }
 
+var crashLine = regexp.MustCompile(`^(panic: |fatal error: |SIG[A-Z]+: |ThreadSanitizer)`)
+
+// crashReport returns the first lines of a crash in a test's output, if there is one.
+func crashReport(lines []string) string {
+	const most = 14
+	first := slices.IndexFunc(lines, crashLine.MatchString)
+	if first < 0 {
+		return ""
+	}
+	return "\n    " + strings.TrimSpace(strings.Join(lines[first:min(len(lines), first+most)], "    "))
+}
+
 // close prints the output of unfinished tests and the summary. Its result is the verdict on skipped
 // tests, which fail a strict run.
 func (r *report) close(strict bool) bool {
-	for k := range r.output {
+	for k, lines := range r.output {
+		if len(lines) > 0 && strings.HasPrefix(lines[len(lines)-1], "=== PAUSE") {
+			continue // it never started
+		}
 		fmt.Fprintf(r.out, "not ended: %s %s\n", k.pkg, k.test)
 		r.failed++
-		r.faults = append(r.faults, fmt.Sprintf("%s %s: interrupted by a panic or timeout", k.pkg, k.test))
+		r.faults = append(r.faults, fmt.Sprintf("%s %s: interrupted by a panic or timeout%s", k.pkg, k.test, crashReport(lines)))
 		r.dump(k)
 	}
 	slices.SortFunc(r.times, func(a, b event) int { return cmp.Compare(b.Elapsed, a.Elapsed) })

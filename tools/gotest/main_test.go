@@ -105,3 +105,16 @@ func TestProgressAndDeferredTests(t *testing.T) {
 		}
 	}
 }
+
+func TestSummaryIncludesACrash(t *testing.T) {
+	var out strings.Builder
+	r := newReport(&out)
+	r.take(event{Action: "output", Package: "p", Test: "TestParallel", Output: "=== PAUSE TestParallel\n"})
+	for _, line := range []string{"=== RUN   TestBad\n", "panic: broken\n", "main.f()\n"} {
+		r.take(event{Action: "output", Package: "p", Test: "TestBad", Output: line})
+	}
+	r.close(false)
+	if want := "timeout\n    panic: broken\n    main.f()\ntests: 0 passed, 1 failed, 0 skipped\n"; !strings.HasSuffix(out.String(), want) {
+		t.Errorf("output does not end with %q:\n%s", want, &out)
+	}
+}
