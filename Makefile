@@ -60,7 +60,7 @@ build-pgo: ## build bin/barnabas with profile-guided optimization, as in a relea
 pgo: build ## record a new cmd/barnabas/cpu.pprof from the benchmark workloads (Linux)
 	@tools/fetch.sh kafka-4.4 kafka-0.8.2.2
 	rm -rf bin/profiles
-	$(GO) run ./bench/log -bin $(BIN) -tools $(TOOLS) -systems barnabas -lines $(PGO_WORKLOADS) -rounds 1 -profile bin/profiles
+	$(GO) run ./bench/log -bin $(BIN) -tools $(TOOLS) -systems barnabas -lines $(PGO_WORKLOADS) -rate 1000 -rounds 1 -profile bin/profiles
 	cd tools/dist && $(GO) run ./mergeprofiles ../../$(PGO) ../../bin/profiles/*.cpu
 
 run: build ## start a local three-node cluster (Kafka 9092-9094, ZooKeeper 2181-2183)

@@ -57,7 +57,7 @@ func (b *bench) diskCost(ctx context.Context, s *side) (string, error) {
 		return "", err
 	}
 	long := *b
-	long.length = b.diskTime
+	long.length, long.rate = b.diskTime, b.diskRate
 	r, err := s.run(ctx, &long, s)
 	if err != nil {
 		return "", err

@@ -23,7 +23,8 @@ import (
 type options struct {
 	bins                         []string
 	tools, dir, results, profile string
-	rounds, maxWarmup, rate      int
+	rounds, maxWarmup            int
+	rate, diskRate               int
 	length, diskTime             time.Duration
 	verbose                      bool
 }
@@ -40,7 +41,8 @@ func main() {
 	flag.IntVar(&o.rounds, "rounds", 5, "measured rounds per workload")
 	flag.IntVar(&o.maxWarmup, "warm", 40, "warm-up rounds after which a peer that still improves fails the run; 0 skips the warm-up")
 	flag.DurationVar(&o.length, "time", 2*time.Second, "length of a round for one system")
-	flag.IntVar(&o.rate, "rate", 1000, "records per second of the fixed-rate workloads")
+	flag.IntVar(&o.rate, "rate", 100, "records per second of the fixed-rate workloads; it should saturate neither system")
+	flag.IntVar(&o.diskRate, "disk-rate", 2000, "records per second of the round that counts disk writes")
 	flag.DurationVar(&o.diskTime, "disk-time", 0, "length of an extra round that counts barnabas's disk writes in each fixed-rate workload (default: 30s with -results, otherwise none)")
 	flag.BoolVar(&o.verbose, "v", false, "print every round")
 	flag.Parse()
@@ -59,8 +61,8 @@ func main() {
 }
 
 func run(o options, lines []workload) (err error) {
-	if o.rounds < 1 || o.length <= 0 || o.rate < 1 || o.diskTime < 0 {
-		return errors.New("-rounds, -time, -rate and -disk-time must be positive")
+	if o.rounds < 1 || o.length <= 0 || o.rate < 1 || o.diskRate < 1 || o.diskTime < 0 {
+		return errors.New("-rounds, -time, -rate, -disk-rate and -disk-time must be positive")
 	}
 	if o.results != "" && o.maxWarmup <= 0 {
 		return errors.New("results of cold peers are not published: omit -results or -warm")
