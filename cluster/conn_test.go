@@ -9,8 +9,9 @@ import (
 	"net"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
 )
 
 // connPair returns a conn whose writer is not started, and the other end of its socket.

@@ -9,10 +9,10 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
 )
 
 func startGossip(t *testing.T, c *Cluster, seeds ...string) *Gossip {

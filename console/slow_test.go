@@ -6,10 +6,11 @@ import (
 	"net/http"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
 )
 
 // Clients that stall at any point of a request cannot block /livez. A failed probe would get the

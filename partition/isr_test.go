@@ -3,11 +3,11 @@ package partition
 import (
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/lease"
+	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
 )
 
 // changes returns the number of state changes of t-0 during fn, and the resulting ISR.

@@ -3,9 +3,9 @@ package partition
 import (
 	"errors"
 	"testing"
-	"testing/synctest"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
 	"github.com/barnabas-mq/barnabas/mirror/extension"
 )
 

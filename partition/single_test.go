@@ -3,11 +3,12 @@ package partition
 import (
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/internal/id"
 	"go.uber.org/goleak"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

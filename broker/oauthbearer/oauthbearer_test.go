@@ -16,11 +16,12 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/go-jose/go-jose/v4"
 	"github.com/go-jose/go-jose/v4/jwt"
+
+	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
 )
 
 // provider signs tokens.

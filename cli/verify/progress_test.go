@@ -3,10 +3,10 @@ package verify
 import (
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
 )
 
 func TestStalledClientsAreDetected(t *testing.T) {

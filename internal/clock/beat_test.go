@@ -2,8 +2,9 @@ package clock
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
 )
 
 type elapsedClock struct{ start time.Time }

@@ -175,6 +175,9 @@ func forbidden(f File, from Component, path string) string {
 			return "other components must not import " + closed
 		}
 	}
+	if path == "testing/synctest" && f.Dir != "internal/testtool/synctest" {
+		return "use internal/testtool/synctest, which is safe under the race detector"
+	}
 	if f.Test {
 		return ""
 	}

@@ -7,8 +7,9 @@ import (
 	"strconv"
 	"testing"
 	"testing/fstest"
-	"testing/synctest"
 	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
 )
 
 func TestDetect(t *testing.T) {

@@ -5,8 +5,9 @@ import (
 	"io"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
 )
 
 func TestForBoundsConcurrencyAndStopsAtTheFirstError(t *testing.T) {

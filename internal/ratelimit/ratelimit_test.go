@@ -2,8 +2,9 @@ package ratelimit
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
 )
 
 func TestWait(t *testing.T) {

@@ -6,10 +6,11 @@ import (
 	"iter"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
 )
 
 // textLog has one word per offset: key=value, key= for a tombstone, _ for a gap, and a leading -

@@ -6,8 +6,9 @@ import (
 	"net"
 	"os"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
 )
 
 func TestReadsTimeOutOnlyWithoutProgress(t *testing.T) {

@@ -7,7 +7,8 @@ import (
 	"net"
 	"strings"
 	"testing"
-	"testing/synctest"
+
+	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
 )
 
 func TestOnlyDNSErrorsAreRetried(t *testing.T) {

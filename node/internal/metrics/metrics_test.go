@@ -3,9 +3,10 @@ package metrics
 import (
 	"strings"
 	"testing"
-	"testing/synctest"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
 )
 
 func TestScrapeOmitsABlockedCollector(t *testing.T) {
