@@ -156,6 +156,7 @@ func (r *Replica) becomeLeader(v *state.View, row *state.Partition, self id.Brok
 	}
 	r.advanceLocked()
 	r.considerISRLocked(now) // eligible replicas that lack inherited records block reads
+	end := r.s.lead.epochStart
 	dirty, damaged := r.syncedEnd(r.s.log) < r.s.log.LogEnd(), r.s.corruptFrom >= 0
 	r.mu.Unlock()
 	r.host.WriteMarkers(r) // transactions decided before this election may still lack markers
@@ -166,7 +167,7 @@ func (r *Replica) becomeLeader(v *state.View, row *state.Partition, self id.Brok
 		r.requestSync()
 	}
 	r.env.Log.Debug("became leader", slog.String("topic", r.ID.Topic), slog.Int("partition", int(r.ID.Partition)),
-		slog.Int("epoch", int(row.LeaderEpoch)), slog.Int64("end", int64(r.s.lead.epochStart)), slog.Any("isr", row.ISR))
+		slog.Int("epoch", int(row.LeaderEpoch)), slog.Int64("end", int64(end)), slog.Any("isr", row.ISR))
 }
 
 func (r *Replica) becomeFollower(row *state.Partition) {
