@@ -81,11 +81,11 @@ unit: ## run the unit tests
 	$(GO) test -short $(UNIT)
 
 # Most tests wait for timeouts and other processes, so more of them run at once than a small machine has cores.
-# Everything is compiled before the first cluster starts.
+# Everything is compiled before the first cluster starts. GOGC makes the compiler trade memory for time.
 test: ## run the unit tests, real old and new clients on three nodes, and a short chaos run
 	@tools/fetch.sh --optional $(CORE_TOOLS)
-	$(GO) build -ldflags '-s -w' -o bin/test/barnabas ./cmd/barnabas
-	$(GO) build -ldflags '-s -w' -tags chaos -o bin/test/barnabas-chaos ./cmd/barnabas
+	GOGC=400 $(GO) build -ldflags '-s -w' -o bin/test/barnabas ./cmd/barnabas
+	GOGC=400 $(GO) build -ldflags '-s -w' -tags chaos -o bin/test/barnabas-chaos ./cmd/barnabas
 	$(FULL_PROPERTIES) $(if $(EVERYTHING),CGO_ENABLED=1) $(GO) run ./tools/gotest -defer=$(DEFERRED) -count=1 -vet=off -short $(if $(EVERYTHING),-race -skip '$(EXHAUSTIVE)') -timeout 50m -p 4 $(UNIT)
 	$(if $(EVERYTHING),$(GOTEST) -run '$(EXHAUSTIVE)' ./partition/log)
 	$(GO) test -vet=off -run '^$$' $(CORE_PACKAGES) >/dev/null
