@@ -134,3 +134,12 @@ func checkTopic(fsys vfs.FS, dir string, want id.TopicID) error {
 	}
 	return nil
 }
+
+// rebuildableEpochsSum is checkpoint.epochs for an epoch file that may fail to be written. A mismatch
+// makes Open rebuild the epochs from the batches, so a log without batches gets no checksum.
+func (v *view) rebuildableEpochsSum() uint32 {
+	if v.start == v.end {
+		return 0
+	}
+	return sumOfEpochs(v.epochs)
+}

@@ -26,6 +26,27 @@ func TestOneCorruptFile(t *testing.T) {
 	}
 }
 
+// The epoch file has no checksum of its own, so every checkpoint must carry it.
+func TestCorruptEpochFileIsDetectedAfterOtherCheckpoints(t *testing.T) {
+	for name, change := range map[string]func(*Log) error{
+		"retention":  func(l *Log) error { return l.SetLogStart(1, now) },
+		"truncation": func(l *Log) error { _, err := l.TruncateTo(6); return err },
+	} {
+		fsys := vfs.NewMem(nil)
+		l, _ := open(t, fsys, Config{})
+		for range 4 {
+			_, err := l.AppendAsLeader(batch(t, 2, 10, "v", nil), 3, now)
+			must(t, errors.Join(err, l.Roll(now)))
+		}
+		must(t, change(l))
+		disk := fsys.CrashClone(newRand(1), vfs.Crash{Keep: 1})
+		must(t, vfs.WriteFileAtomic(disk, filepath.Join(l.dir, epochsFile), encodeEpochs([]EpochStart{{2, 0}})))
+		if after, _ := open(t, disk, Config{}); after.EpochAt(1) != 3 {
+			t.Errorf("after %s, offset 1 has epoch %d, want 3", name, after.EpochAt(1))
+		}
+	}
+}
+
 // testOneCorruptFile reopens the log with its checkpointed offset range, as a broker does.
 func testOneCorruptFile(t *testing.T, seed uint64) {
 	k := newKeyedLog(t, seed)

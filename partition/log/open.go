@@ -149,9 +149,10 @@ func (o *opener) open() (err error) {
 		l.writer.settled = true
 		return nil
 	}
+	sum := o.cp.epochs
 	stale := false // the checkpoint has the checksum of another file of epochs
 	if o.epochFileOutdated() {
-		stale = o.cp.epochs != 0
+		stale, sum = o.cp.epochs != 0, o.v.rebuildableEpochsSum()
 		if err := ignoreDiskFull(l.writeEpochs(o.v.epochs)); err != nil {
 			return err
 		}
@@ -166,7 +167,7 @@ func (o *opener) open() (err error) {
 	if !shorter && !stale && !lessThanClosed && o.report.ScannedBytes < cheapScan && o.v.start == o.cp.start && o.v.end >= o.cp.recovery {
 		return nil // rescanning is cheaper than a checkpoint
 	}
-	return ignoreDiskFull(l.writeCheckpoint(checkpoint{start: o.v.start, recovery: o.v.end}))
+	return ignoreDiskFull(l.writeCheckpoint(checkpoint{start: o.v.start, recovery: o.v.end, epochs: sum}))
 }
 
 // epochFileOutdated reports whether Open must rewrite the epoch file. As in a running log, the file may lack the epochs that begin in the

@@ -75,7 +75,7 @@ func (l *Log) cut(v *view, offset id.Offset, dispose func(id.Offset, vfs.File) e
 	next.start = min(v.start, next.end) // lower only if the log start lay within a batch that goes
 	l.learnTail(&next)
 	recovery := min(l.writer.recoveryPoint, next.active.base)
-	if err := l.writeCheckpoint(checkpoint{start: next.start, recovery: recovery}); err != nil {
+	if err := l.writeCheckpoint(checkpoint{start: next.start, recovery: recovery, epochs: next.rebuildableEpochsSum()}); err != nil {
 		return 0, err
 	}
 	// Publish first, so that readers stop using the data before it is removed.
@@ -405,7 +405,11 @@ func (l *Log) SetLogStart(offset id.Offset, now int64) error {
 	for n < len(v.sealed) && v.sealed[n].next <= offset {
 		n++
 	}
-	c := checkpoint{start: offset, recovery: l.writer.recoveryPoint}
+	stored, _, err := readCheckpoint(l.fs, l.dir) // the epoch file stays as it is
+	if err != nil {
+		return err
+	}
+	c := checkpoint{start: offset, recovery: l.writer.recoveryPoint, epochs: stored.epochs}
 	err = l.writeCheckpoint(c)
 	if errors.Is(err, syscall.ENOSPC) && n > 0 {
 		if v, err = l.freeSpace(v, n, offset); err != nil {
