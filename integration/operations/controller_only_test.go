@@ -71,7 +71,8 @@ func TestControllerOnlyNodes(t *testing.T) {
 	if ids, _, err := session.Children("/brokers/ids"); err != nil || !slices.Equal(ids, []string{"4", "5"}) {
 		t.Errorf("/brokers/ids has %v, %v", ids, err)
 	}
-	if out, _ := barnabas("cluster", "doctor", "--admin", c.Node(1).Admin); !strings.Contains(out, "2 brokers") || strings.Contains(out, "PLAINTEXT") {
+	// The text output has the count only without findings, and the host's disk may cause one.
+	if out, _ := barnabas("cluster", "doctor", "--admin", c.Node(1).Admin, "-o", "json"); !strings.Contains(out, `"brokers": 2,`) || strings.Contains(out, "PLAINTEXT") {
 		t.Errorf("doctor:\n%s", out)
 	}
 
