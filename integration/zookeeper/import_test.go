@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net"
 	"os"
 	"os/exec"
 	"path"
@@ -36,7 +37,12 @@ type znodes struct {
 
 func openZnodes(t testing.TB, servers string) znodes {
 	t.Helper()
-	conn, _, err := zk.Connect(strings.Split(servers, ","), 20*time.Second, zk.WithLogger(fixture.QuietLogger{}))
+	return dialZnodes(t, servers, net.DialTimeout)
+}
+
+func dialZnodes(t testing.TB, servers string, dial zk.Dialer) znodes {
+	t.Helper()
+	conn, _, err := zk.Connect(strings.Split(servers, ","), 20*time.Second, zk.WithLogger(fixture.QuietLogger{}), zk.WithDialer(dial))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -200,7 +206,7 @@ func TestImportFollowsWriters(t *testing.T) {
 	t.Parallel()
 	old := reference.ZooKeeper(t, "snapCount=1000")
 	c := harness.Start(t, harness.Options{Nodes: 3})
-	from := openZnodes(t, old.Addr)
+	from := dialZnodes(t, old.Addr, reference.DialZooKeeper)
 	const queues = 8
 	for q := range queues {
 		from.make(fmt.Sprintf("/q%d", q), nil, 0)
@@ -208,7 +214,7 @@ func TestImportFollowsWriters(t *testing.T) {
 	var stop atomic.Bool
 	var writers sync.WaitGroup
 	for q := range queues {
-		conn := openZnodes(t, old.Addr)
+		conn := dialZnodes(t, old.Addr, reference.DialZooKeeper)
 		writers.Go(func() { // puts jobs into a queue, changes some and takes some out
 			var jobs []string
 			for made := 0; made < 100 || !stop.Load(); {

@@ -3,7 +3,6 @@ package reference
 import (
 	"context"
 	"fmt"
-	"io"
 	"net"
 	"os"
 	"os/exec"
@@ -212,15 +211,7 @@ func (c *Cluster) StartZooKeeper() {
 		h.ZooKeeper = c.Start(h.Dir, "zookeeper", c.Release.Command(c.t, "org.apache.zookeeper.server.quorum.QuorumPeerMain", h.ZooConfig))
 	}
 	for _, h := range c.Ensemble {
-		(&Server{Process: h.ZooKeeper, Addr: h.Addr(h.Ports.ZooKeeper)}).await(c.t, func(conn net.Conn) error {
-			if _, err := conn.Write([]byte("srvr")); err != nil {
-				return err
-			}
-			if response, err := io.ReadAll(conn); !strings.Contains(string(response), "Mode:") {
-				return fmt.Errorf("response to srvr: %q, %v", response, err)
-			}
-			return nil
-		})
+		(&Server{Process: h.ZooKeeper, Addr: h.Addr(h.Ports.ZooKeeper)}).await(c.t, zooKeeperServes)
 	}
 }
 

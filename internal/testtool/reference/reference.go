@@ -65,16 +65,36 @@ func (s *Server) StartZooKeeper(t testing.TB) {
 	cmd := testtool.JavaCommand(context.Background(), t, s.jars,
 		"org.apache.zookeeper.server.quorum.QuorumPeerMain", filepath.Join(s.Dir, "zoo.cfg"))
 	s.Process = testtool.Start(t, "zookeeper", cmd)
-	s.await(t, func(conn net.Conn) error {
-		if _, err := conn.Write([]byte("ruok")); err != nil {
-			return err
-		}
-		answer, err := io.ReadAll(conn)
-		if err == nil && string(answer) != "imok" {
-			err = fmt.Errorf("response to ruok: %q", answer)
-		}
+	s.await(t, zooKeeperServes)
+}
+
+// zooKeeperServes checks that the server accepts sessions. "ruok" succeeds before it does.
+func zooKeeperServes(conn net.Conn) error {
+	if _, err := conn.Write([]byte("srvr")); err != nil {
 		return err
-	})
+	}
+	if response, err := io.ReadAll(conn); !strings.Contains(string(response), "Mode:") {
+		return fmt.Errorf("response to srvr: %q, %v", response, err)
+	}
+	return nil
+}
+
+// DialZooKeeper is a dialer for clients that reconnect while a ZooKeeper restarts. It connects only
+// once the server accepts sessions. ZooKeeper 3.9.5 neither answers nor closes a connection that
+// arrives before its database exists, and go-zookeeper then waits for almost seven session timeouts.
+func DialZooKeeper(network, addr string, timeout time.Duration) (net.Conn, error) {
+	probe, err := net.DialTimeout(network, addr, timeout)
+	if err != nil {
+		return nil, err
+	}
+	defer probe.Close()
+	if err := probe.SetDeadline(time.Now().Add(5 * time.Second)); err != nil {
+		return nil, err
+	}
+	if err := zooKeeperServes(probe); err != nil {
+		return nil, err
+	}
+	return net.DialTimeout(network, addr, timeout)
 }
 
 // Kafka starts one broker of testtool.Kafka082 or testtool.Kafka111 with id 0 on the ZooKeeper
