@@ -8,6 +8,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -105,6 +106,24 @@ func TestUndeleteKeepsRecords(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A crash while a topic of the same name was being created leaves an empty directory.
+func TestUndeleteReplacesAnEmptyDirectory(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := delayedTopic(t, state.MaxLevel, "t", Config{})
+		c.deleteTopic("t")
+		time.Sleep(time.Second)
+		b := c.brokers[2]
+		b.stop()
+		must(t, vfs.EnsureDir(b.disk, "data/t-0"))
+		c.undelete()
+		b.start()
+		c.wantRecords(1)
+		if u := b.m.Unknown(); len(u) > 0 {
+			t.Errorf("the broker reports %v", u)
+		}
+	})
 }
 
 // A broker low on disk space removes a deleted topic's logs early. short is the number of such

@@ -55,6 +55,9 @@ func (d *Dir) Undelete(tp id.TopicPartition, topic id.TopicID, setAside func(pat
 	} else if err != nil {
 		return err
 	}
+	if log.IsBlank(d.env.FS, path) && vfs.RemoveAll(d.env.FS, path) == nil { // left by a crash during its creation
+		d.replicas.Add(-1)
+	}
 	if _, err := d.env.FS.Stat(path); err == nil {
 		to, err := log.SetAside(d.env.FS, path, fmt.Sprint("replaced-", d.env.LogNow()))
 		if err != nil {
