@@ -71,8 +71,9 @@ func TestControllerOnlyNodes(t *testing.T) {
 	if ids, _, err := session.Children("/brokers/ids"); err != nil || !slices.Equal(ids, []string{"4", "5"}) {
 		t.Errorf("/brokers/ids has %v, %v", ids, err)
 	}
-	// The text output has the count only without findings, and the host's disk may cause one.
-	if out, _ := barnabas("cluster", "doctor", "--admin", c.Node(1).Admin, "-o", "json"); !strings.Contains(out, `"brokers": 2,`) || strings.Contains(out, "PLAINTEXT") {
+	// The only finding allowed is low disk space, which depends on the host.
+	out, _ := barnabas("cluster", "doctor", "--admin", c.Node(1).Admin, "-o", "json")
+	if !strings.Contains(out, `"brokers": 2,`) || strings.Count(out, `"what":`) != strings.Count(out, " free of ") {
 		t.Errorf("doctor:\n%s", out)
 	}
 
