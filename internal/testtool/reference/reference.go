@@ -6,7 +6,6 @@ package reference
 
 import (
 	"context"
-	"encoding/binary"
 	"fmt"
 	"io"
 	"net"
@@ -32,7 +31,8 @@ type Server struct {
 	Addr string // host:port for clients
 	Dir  string // its data
 
-	jars testtool.Tool // of a ZooKeeper
+	jars  testtool.Tool // of a ZooKeeper
+	kraft bool
 }
 
 // ZooKeeper starts a stand-alone ZooKeeper 3.9.5 and returns when it serves. Tick time 2 s, as
@@ -112,7 +112,8 @@ func Kafka(t testing.TB, version testtool.Tool, zookeeper string, extra ...strin
 	if version == testtool.Kafka082 {
 		config = append(config, "host.name=127.0.0.1", fmt.Sprintf("port=%d", port))
 	} else {
-		config = append(config, fmt.Sprintf("listeners=PLAINTEXT://127.0.0.1:%d", port), "group.initial.rebalance.delay.ms=0")
+		config = append(config, fmt.Sprintf("listeners=PLAINTEXT://127.0.0.1:%d", port), "group.initial.rebalance.delay.ms=0",
+			"transaction.state.log.num.partitions=1", "transaction.state.log.replication.factor=1", "transaction.state.log.min.isr=1")
 	}
 	file := write(t, dir, "server.properties", append(config, extra...))
 	cmd := testtool.JavaCommand(context.Background(), t, version, "kafka.Kafka", file)
@@ -132,7 +133,11 @@ func Kafka(t testing.TB, version testtool.Tool, zookeeper string, extra ...strin
 // returns when it serves.
 func Kafka44(t testing.TB, extra ...string) *Server {
 	t.Helper()
-	return Kafka44Nodes(t, 1, extra...)[0]
+	// With the defaults, a JVM pause of 9 s fences the broker, and one of 5 s fails coordinator writes.
+	timeouts := []string{"broker.session.timeout.ms=120000", "offsets.commit.timeout.ms=60000", "share.coordinator.write.timeout.ms=60000"}
+	s := Kafka44Nodes(t, 1, append(timeouts, extra...)...)[0]
+	s.AwaitMetadata(t) // the broker may listen before its own metadata shows it as unfenced
+	return s
 }
 
 // Kafka44Nodes starts a KRaft cluster with node IDs from 1 and waits until all nodes listen. The
@@ -141,7 +146,7 @@ func Kafka44Nodes(t testing.TB, nodes int, extra ...string) []*Server {
 	t.Helper()
 	all := make([]*Server, nodes)
 	for i, home := range FormatKafka44(t, nodes, extra...) {
-		all[i] = &Server{Process: testtool.Start(t, fmt.Sprint("kafka-4.4-", i+1), home.Command(t)), Addr: home.Addr, Dir: home.Dir}
+		all[i] = &Server{Process: testtool.Start(t, fmt.Sprint("kafka-4.4-", i+1), home.Command(t)), Addr: home.Addr, Dir: home.Dir, kraft: true}
 	}
 	for _, s := range all {
 		s.await(t, func(net.Conn) error { return nil })
@@ -229,18 +234,6 @@ func (s *Server) await(t testing.TB, ask func(net.Conn) error) {
 func metadata(conn net.Conn) (brokers int, err error) {
 	request := kmsg.NewPtrMetadataRequest()
 	request.Topics = []kmsg.MetadataRequestTopic{}
-	if _, err := conn.Write(kmsg.NewRequestFormatter().AppendRequest(nil, request, 1)); err != nil {
-		return 0, err
-	}
-	var size [4]byte
-	if _, err := io.ReadFull(conn, size[:]); err != nil {
-		return 0, err
-	}
-	body := make([]byte, binary.BigEndian.Uint32(size[:]))
-	if _, err := io.ReadFull(conn, body); err != nil {
-		return 0, err
-	}
-	response := kmsg.NewPtrMetadataResponse()
-	err = response.ReadFrom(body[min(4, len(body)):])
+	response, err := roundTrip[*kmsg.MetadataResponse](conn, request)
 	return len(response.Brokers), err
 }

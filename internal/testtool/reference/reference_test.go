@@ -62,7 +62,7 @@ func TestPrograms(t *testing.T) {
 			}
 			received := filepath.Join(dir, "received")
 			consumer := testtool.Start(t, "consumer", testtool.JavaCommand(context.Background(), t, testtool.Programs, "HighLevelConsumer082",
-				"--zookeeper", zk.Addr, "--group", "g", "--topic", "t", "--streams", "2", "--limit", "2000", "--output", received))
+				"--zookeeper", zk.Addr, "--session-timeout-ms", "40000", "--group", "g", "--topic", "t", "--streams", "2", "--limit", "2000", "--output", received))
 			if err := consumer.WaitFor(time.Minute); err != nil {
 				t.Fatalf("consumer: %v", err)
 			}
@@ -101,7 +101,7 @@ func compare(t *testing.T, acked, received string) {
 func stopBySignal(t *testing.T, zk *Server, received string) {
 	t.Helper()
 	consumer := testtool.Start(t, "second", testtool.JavaCommand(context.Background(), t, testtool.Programs, "HighLevelConsumer082",
-		"--zookeeper", zk.Addr, "--group", "second", "--topic", "t", "--output", received))
+		"--zookeeper", zk.Addr, "--session-timeout-ms", "40000", "--group", "second", "--topic", "t", "--output", received))
 	testtool.Eventually(t, time.Minute, func() error {
 		if data, err := os.ReadFile(received); err != nil || strings.Count(string(data), "\"key\"") < 2000 {
 			return fmt.Errorf("%d bytes received, %v", len(data), err)
