@@ -309,9 +309,10 @@ func (s *consumerScenario) classicSync(name string, generation int32) {
 
 // The scenario produces the same transcript on Apache Kafka 4.4 and on barnabas.
 func TestConsumerGroupsLikeKafka(t *testing.T) {
-	kafka := newConsumerScenario(t, reference.Kafka44(t, "group.initial.rebalance.delay.ms=0", "offsets.topic.replication.factor=1", "offsets.topic.num.partitions=1",
-		"group.consumer.assignment.interval.ms=0").Addr)
-	awaitTopics(kafka.conn("tool"))
+	server := reference.Kafka44(t, "group.initial.rebalance.delay.ms=0", "offsets.topic.replication.factor=1", "offsets.topic.num.partitions=1",
+		"group.consumer.assignment.interval.ms=0")
+	kafka := newConsumerScenario(t, server.Addr)
+	kafka.kafka = server
 	kafka.createTopic()
 	kafka.awaitCoordinator()
 	kafka.play()

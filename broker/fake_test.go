@@ -294,6 +294,12 @@ func (f *fakePartitions) Fetch(ctx context.Context, req *partition.FetchRequest)
 		}
 		news := f.appended
 		f.mu.Unlock()
+		if size > left && !req.Memory.Whole(ctx, size) { // like partition.Manager, wait for memory for an oversized first batch
+			for i := range out {
+				out[i] = partition.FetchResult{Err: context.Cause(ctx), HighWatermark: -1, LastStable: -1, LogStart: -1}
+			}
+			return out
+		}
 		req.Memory.Keep(size)
 		if size >= req.MinBytes || failed {
 			return out
@@ -466,6 +472,17 @@ type fixture struct {
 	parts *fakePartitions
 	addr  string
 	logs  *logBuffer
+
+	inMemory bool // clients connect through pipes
+}
+
+// startInMemory starts a broker without a listener, for tests that run under synctest.
+func startInMemory(t testing.TB, change func(*Config)) *fixture {
+	t.Helper()
+	f := newFixture(t, "127.0.0.1:1", change)
+	f.inMemory = true
+	t.Cleanup(f.Stop)
+	return f
 }
 
 // newFixture returns a broker without a listener.

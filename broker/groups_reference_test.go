@@ -19,7 +19,8 @@ import (
 type scenario struct {
 	t        testing.TB
 	addr     string
-	versions map[int16]int16 // request version by API key
+	kafka    *reference.Server // nil if the server is barnabas
+	versions map[int16]int16   // request version by API key
 	conns    map[string]*client
 	ids      map[string]string // member id by name
 	lines    []string
@@ -50,6 +51,7 @@ func (d *scenario) conn(name string) *client {
 	if d.conns[name] == nil {
 		d.conns[name] = dial(d.t, d.addr)
 	}
+	d.conns[name].kafka = d.kafka
 	return d.conns[name]
 }
 
@@ -58,6 +60,7 @@ func (d *scenario) setGroupConfig(group, name, value string) {
 		ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: group,
 		Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: name, Value: &value}}}}}
 	d.note("%s=%s: %d", name, value, roundTrip[*kmsg.IncrementalAlterConfigsResponse](d.conn("tool"), req).Resources[0].ErrorCode)
+	d.conn("tool").awaitKafkaMetadata()
 }
 
 // awaitCoordinator waits until the group coordinator has loaded.
@@ -356,28 +359,28 @@ func (d *scenario) staticMembers() {
 // The scenario produces the same transcript on Apache Kafka and on barnabas.
 func TestGroupsLikeKafka(t *testing.T) {
 	for name, ref := range map[string]struct {
-		start func(t *testing.T) string
+		start func(t *testing.T) *reference.Server
 		top   map[int16]int16
 	}{
 		"1.1.1": {
-			start: func(t *testing.T) string {
+			start: func(t *testing.T) *reference.Server {
 				zk := reference.ZooKeeper(t)
 				return reference.Kafka(t, testtool.Kafka111, zk.Addr, "broker.id=1", "group.initial.rebalance.delay.ms=0", "offsets.topic.replication.factor=1",
-					"offsets.topic.num.partitions=1", "group.max.session.timeout.ms=1800000").Addr
+					"offsets.topic.num.partitions=1", "group.max.session.timeout.ms=1800000")
 			},
 			top: map[int16]int16{8: 3, 11: 2, 12: 1, 13: 1, 14: 1, 15: 1, 42: 0},
 		},
 		"4.4": {
-			start: func(t *testing.T) string {
-				return reference.Kafka44(t, "group.initial.rebalance.delay.ms=0", "offsets.topic.replication.factor=1", "offsets.topic.num.partitions=1").Addr
+			start: func(t *testing.T) *reference.Server {
+				return reference.Kafka44(t, "group.initial.rebalance.delay.ms=0", "offsets.topic.replication.factor=1", "offsets.topic.num.partitions=1")
 			},
 			top: map[int16]int16{8: 8, 11: 9, 12: 4, 13: 5, 14: 5, 15: 5, 42: 2},
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			theirs := &scenario{t: t, addr: ref.start(t), versions: ref.top, conns: map[string]*client{}, ids: map[string]string{}}
+			kafka := ref.start(t)
+			theirs := &scenario{t: t, addr: kafka.Addr, kafka: kafka, versions: ref.top, conns: map[string]*client{}, ids: map[string]string{}}
 			createTopic(theirs.conn("tool"), 2, "t", 1, 1, nil)
-			awaitTopics(theirs.conn("tool"))
 			theirs.awaitCoordinator()
 			theirs.play()
 			f := start(t, nil)

@@ -12,29 +12,23 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/internal/testtool/reference"
-	"github.com/barnabas-mq/barnabas/partition"
 	"github.com/barnabas-mq/barnabas/partition/record"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
-
-// startKafka44 returns the address of a real Apache Kafka 4.4.
-var startKafka44 = func(t *testing.T) string { return reference.Kafka44(t).Addr }
 
 // This test sends the request versions that Kafka 1.1.1 lacks to Apache Kafka 4.4 and to barnabas.
 // The responses must be equal except for addresses, times, IDs and error messages.
 func TestResponsesLikeKafka44(t *testing.T) {
 	f := startReal(t, nil)
 	f.meta.raise(t, state.MaxLevel)
-	kafka, ours := dial(t, startKafka44(t)), f.dial(t)
+	kafka, ours := dialKafka(t, reference.Kafka44(t)), f.dial(t)
 	for _, c := range []*client{kafka, ours} {
 		createTopic(c, 5, "t", 2, 1, nil)
 		createTopic(c, 5, "keyed", 1, 1, map[string]string{"cleanup.policy": "compact"})
-		awaitTopics(c)
 		awaitCoordinators(c)
-		waitFor(t, func() bool { // Metadata names the leader before it serves requests
-			return roundTrip[*kmsg.ListOffsetsResponse](c, offsetByTime(7, partition.TimestampLatest)).Topics[0].Partitions[0].ErrorCode == 0
-		})
 	}
+	awaitLeader(ours, "t", 2)
+	awaitLeader(ours, "keyed", 1)
 	compareVersions(kafka, ours)
 	for _, s := range script44(t) {
 		what := fmt.Sprintf("%s (%s v%d)", s.name, kmsg.NameForKey(s.req.Key()), s.req.GetVersion())
@@ -42,8 +36,11 @@ func TestResponsesLikeKafka44(t *testing.T) {
 			defer c.resolveTopicIDs(s.req)()
 			c.send(s.req)
 			resp := c.receive(s.req)
-			if quotas, ok := resp.(*kmsg.DescribeClientQuotasResponse); ok {
-				sortQuotas(quotas)
+			switch resp := resp.(type) {
+			case *kmsg.DescribeClientQuotasResponse:
+				sortQuotas(resp)
+			case *kmsg.AlterClientQuotasResponse, *kmsg.AlterUserSCRAMCredentialsResponse:
+				c.awaitKafkaMetadata()
 			}
 			return slices.DeleteFunc(normalize(resp), func(line string) bool { return strings.Contains(line, "ErrorMessage") })
 		}
@@ -89,6 +86,10 @@ func compareVersions(kafka, ours *client) {
 // demand.
 func awaitCoordinators(c *client) {
 	c.t.Helper()
+	if c.kafka != nil {
+		c.kafka.AwaitCoordinators(c.t)
+		return
+	}
 	waitFor(c.t, func() bool {
 		req := kmsg.NewPtrOffsetFetchRequest()
 		find := kmsg.NewPtrFindCoordinatorRequest()

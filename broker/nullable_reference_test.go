@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/internal/testtool/reference"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -132,7 +133,7 @@ func TestNullAndEmptyLikeKafka44(t *testing.T) {
 	f := startReal(t, nil)
 	f.meta.raise(t, state.MaxLevel)
 	names, got := nullableOutcomes(f.dial(t))
-	_, want := nullableOutcomes(dial(t, startKafka44(t)))
+	_, want := nullableOutcomes(dialKafka(t, reference.Kafka44(t)))
 	for i, name := range names {
 		if reason, deliberate := nullableDifferences[name]; deliberate == (got[i] == want[i]) {
 			t.Errorf("%s: got %s, Kafka %s; expected difference: %q", name, got[i], want[i], reason)
@@ -154,11 +155,8 @@ var nullableDifferences = map[string]string{
 
 func nullableOutcomes(c *client) (names, outcomes []string) {
 	topicID := createTopic(c, 7, "t", 2, 1, nil).TopicID
-	awaitTopics(c)
+	awaitLeader(c, "t", 2)
 	awaitCoordinators(c)
-	waitFor(c.t, func() bool { // Kafka fetches its first block of producer IDs on demand
-		return roundTrip[*kmsg.InitProducerIDResponse](c, kmsg.NewPtrInitProducerIDRequest()).ErrorCode == 0
-	})
 	for _, tc := range nullableCases(topicID) {
 		for _, path := range strings.Fields(tc.nullable) {
 			for _, form := range []string{"null", "empty"} {

@@ -70,6 +70,7 @@ func (b *aclBroker) set(t *testing.T, all []aclBinding) {
 		}
 	}
 	b.add(t, all)
+	b.admin.awaitKafkaMetadata() // the previous ACLs may equal the new ones, and would pass the check below
 	describe := kmsg.NewPtrDescribeACLsRequest()
 	describe.Version, describe.ResourceType, describe.ResourcePatternType = 3, kmsg.ACLResourceTypeAny, kmsg.ACLResourcePatternTypeAny
 	describe.Operation, describe.PermissionType = kmsg.ACLOperationAny, kmsg.ACLPermissionTypeAny
@@ -110,19 +111,13 @@ func (b *aclBroker) add(t *testing.T, all []aclBinding) {
 func TestAuthorizationLikeKafka44(t *testing.T) {
 	f := start(t, func(c *Config) { c.Authorizer = authorizer.New(acl.Policy{Open: true}, slog.New(slog.DiscardHandler)) })
 	f.raiseLevel(t)
-	real := reference.Kafka44(t, "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "allow.everyone.if.no.acl.found=true")
-	both := []*aclBroker{{addr: real.Addr}, {addr: f.addr}}
+	real := reference.Kafka44(t, "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "allow.everyone.if.no.acl.found=true",
+		"controller.quorum.append.linger.ms=0") // the test waits for hundreds of metadata writes
+	both := []*aclBroker{{real.Addr, dialKafka(t, real)}, {f.addr, f.dial(t)}}
 	for _, b := range both {
-		b.admin = dialFrom(t, "127.0.0.1", b.addr)
 		b.add(t, allowed("127.0.0.1", onCluster(acl.All))) // first, because Kafka's internal requests need it
 		b.add(t, allowed("127.0.0.1", permission{acl.All, acl.Topic, "*"}, permission{acl.All, acl.Group, "*"}, permission{acl.All, acl.TransactionalID, "*"}))
-		for typ := range int8(2) { // the first lookup creates the coordinator's topic
-			find := kmsg.NewPtrFindCoordinatorRequest()
-			find.Version, find.CoordinatorType, find.CoordinatorKeys = 4, typ, []string{"t"}
-			waitFor(t, func() bool {
-				return roundTrip[*kmsg.FindCoordinatorResponse](b.admin, find).Coordinators[0].ErrorCode == 0
-			})
-		}
+		awaitCoordinators(b.admin)
 	}
 	t.Run("requests", func(t *testing.T) { compareAPIDenials(t, both) })
 	t.Run("lists", func(t *testing.T) { compareRandomACLs(t, both) })

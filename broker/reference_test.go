@@ -35,11 +35,12 @@ func TestResponsesLikeKafka111(t *testing.T) {
 	real := reference.Kafka(t, testtool.Kafka111, zk.Addr, "broker.id=1", "auto.create.topics.enable=false", "num.partitions=2",
 		"message.max.bytes=1048588")
 	f := startReal(t, func(c *Config) { c.NoAutoCreate, c.NumPartitions = true, 2 })
-	kafka, ours := dial(t, real.Addr), f.dial(t)
+	kafka, ours := dialKafka(t, real), f.dial(t)
 	for _, s := range script(t) {
 		what := fmt.Sprintf("%s (%s v%d)", s.name, kmsg.NameForKey(s.req.Key()), s.req.GetVersion())
 		kafka.send(s.req)
-		want := normalize(kafka.receive(s.req))
+		resp := kafka.receive(s.req)
+		want := normalize(resp)
 		ours.send(s.req)
 		got := normalize(ours.receive(s.req))
 		if s.differs == "" && !slices.Equal(want, got) {
@@ -53,8 +54,10 @@ func TestResponsesLikeKafka111(t *testing.T) {
 		if s.differs != "" && slices.Equal(want, got) {
 			t.Errorf("%s: equal, although %q", what, s.differs)
 		}
-		if strings.HasPrefix(s.name, "create") {
-			awaitTopics(kafka)
+		if create, ok := s.req.(*kmsg.CreateTopicsRequest); ok && !create.ValidateOnly {
+			if topic := resp.(*kmsg.CreateTopicsResponse).Topics[0]; topic.ErrorCode == 0 {
+				real.AwaitTopic(t, topic.Topic)
+			}
 		}
 	}
 }
@@ -62,13 +65,13 @@ func TestResponsesLikeKafka111(t *testing.T) {
 // A batch with a nonzero base offset gets Kafka 4.4's error code, under every cleanup policy.
 // TestResponsesLikeKafka111 covers the older request versions.
 func TestNonzeroBaseOffsetLikeKafka44(t *testing.T) {
-	kafka, ours := dial(t, reference.Kafka44(t).Addr), startReal(t, nil).dial(t)
+	kafka, ours := dialKafka(t, reference.Kafka44(t)), startReal(t, nil).dial(t)
 	for _, policy := range []string{"delete", "compact", "compact,delete"} {
 		topic := strings.ReplaceAll(policy, ",", "-")
 		for _, c := range []*client{kafka, ours} {
 			createTopic(c, 2, topic, 1, 1, map[string]string{"cleanup.policy": policy})
-			awaitTopics(c)
 		}
+		awaitLeader(ours, topic, 1)
 		for version := int16(8); version <= produceAPI.max; version++ {
 			for _, base := range []id.Offset{0, 1, 1 << 40, -1} {
 				b, err := record.NewCodecs(0).Build(nil, record.PlainHeader(), []record.Record{{Timestamp: 5, Key: []byte("k"), Value: []byte("v")}})
@@ -77,11 +80,7 @@ func TestNonzeroBaseOffsetLikeKafka44(t *testing.T) {
 				}
 				record.Batch(b).Assign(base, -1)
 				ask := func(c *client) string {
-					var got kmsg.ProduceResponseTopicPartition
-					waitFor(c.t, func() bool { // Kafka names a leader before it is one
-						got = produceResult(c, produceOne(version, -1, topic, 0, bytes.Clone(b)))
-						return got.ErrorCode != kerr.NotLeaderForPartition.Code
-					})
+					got := produceResult(c, produceOne(version, -1, topic, 0, bytes.Clone(b)))
 					return fmt.Sprintf("error %d, base offset %d", got.ErrorCode, got.BaseOffset)
 				}
 				if want, got := ask(kafka), ask(ours); got != want {
@@ -94,11 +93,11 @@ func TestNonzeroBaseOffsetLikeKafka44(t *testing.T) {
 
 // Records without a key are refused for a compacted topic, and the answer names them, as Kafka 4.4's does (KIP-467).
 func TestRecordsWithoutAKeyLikeKafka44(t *testing.T) {
-	kafka, ours := dial(t, reference.Kafka44(t).Addr), startReal(t, nil).dial(t)
+	kafka, ours := dialKafka(t, reference.Kafka44(t)), startReal(t, nil).dial(t)
 	for _, c := range []*client{kafka, ours} {
 		createTopic(c, 2, "t", 1, 1, map[string]string{"cleanup.policy": "compact"})
-		awaitTopics(c)
 	}
+	awaitLeader(ours, "t", 1)
 	keyed, plain := record.Record{Timestamp: 5, Key: []byte("k"), Value: []byte("v")}, record.Record{Timestamp: 5, Value: []byte("v")}
 	for _, records := range [][]record.Record{{keyed}, {plain}, {keyed, plain, keyed, plain}} {
 		for i := range records {
@@ -110,11 +109,7 @@ func TestRecordsWithoutAKeyLikeKafka44(t *testing.T) {
 		}
 		for version := int16(8); version < 13; version++ { // from 13 on topics have ids
 			ask := func(c *client) string {
-				var got kmsg.ProduceResponseTopicPartition
-				waitFor(c.t, func() bool {
-					got = produceResult(c, produceOne(version, -1, "t", 0, bytes.Clone(b)))
-					return got.ErrorCode != kerr.NotLeaderForPartition.Code
-				})
+				got := produceResult(c, produceOne(version, -1, "t", 0, bytes.Clone(b)))
 				var blamed []int32
 				for _, r := range got.ErrorRecords {
 					blamed = append(blamed, r.RelativeOffset)
@@ -128,20 +123,41 @@ func TestRecordsWithoutAKeyLikeKafka44(t *testing.T) {
 	}
 }
 
-// awaitTopics waits until every topic of the reference has a leader: its CreateTopics returns before that.
-func awaitTopics(c *client) {
+// dialKafka connects to Apache Kafka. Helpers wait for asynchronous changes on such a connection.
+func dialKafka(t testing.TB, kafka *reference.Server) *client {
+	t.Helper()
+	c := dial(t, kafka.Addr)
+	c.kafka = kafka
+	return c
+}
+
+// createKafkaTopic creates one topic and waits until Kafka serves it.
+func createKafkaTopic(c *client, req *kmsg.CreateTopicsRequest) kmsg.CreateTopicsResponseTopic {
 	c.t.Helper()
-	waitFor(c.t, func() bool {
-		req := kmsg.NewPtrMetadataRequest()
-		for _, topic := range roundTrip[*kmsg.MetadataResponse](c, req).Topics {
-			for _, p := range topic.Partitions {
-				if p.ErrorCode != 0 {
-					return false
-				}
-			}
-		}
-		return true
-	})
+	req.TimeoutMillis = 40_000 // allows for JVM pauses
+	created := roundTrip[*kmsg.CreateTopicsResponse](c, req).Topics[0]
+	if err := kerr.ErrorForCode(created.ErrorCode); err != nil {
+		c.t.Fatalf("creating %s on Kafka: %v", created.Topic, err)
+	}
+	c.kafka.AwaitTopic(c.t, created.Topic)
+	return created
+}
+
+// awaitKafkaMetadata waits until Kafka 4.4 has applied the changes that it has acknowledged. It does
+// not wait for barnabas, which must apply a change before it responds.
+func (c *client) awaitKafkaMetadata() {
+	c.t.Helper()
+	if c.kafka != nil {
+		c.kafka.AwaitMetadata(c.t)
+	}
+}
+
+// awaitLeader waits until the broker leads each partition of a new topic.
+func awaitLeader(c *client, topic string, partitions int32) {
+	c.t.Helper()
+	for p := range partitions {
+		waitFor(c.t, func() bool { return leads(c, topic, p) })
+	}
 }
 
 // normalize flattens a response to one line per field. It sorts partitions and omits the values that

@@ -13,6 +13,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/broker/internal/transport"
 	"github.com/barnabas-mq/barnabas/internal/memory"
+	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
 )
 
 // fill writes n batches of about a megabyte to the topic t.
@@ -40,9 +41,11 @@ func (f *fixture) unsentIsFree() bool {
 
 // Clients that never read share one bounded response pool and are eventually disconnected. Other
 // clients are still served.
-func TestClientsThatNeverRead(t *testing.T) {
+func TestClientsThatNeverRead(t *testing.T) { synctest.Test(t, clientsThatNeverRead) }
+
+func clientsThatNeverRead(t *testing.T) {
 	const bound = 32 << 20
-	f := start(t, func(c *Config) {
+	f := startInMemory(t, func(c *Config) {
 		c.RequestMaxBytes, c.UnsentMaxBytes, c.StallTimeout = 4<<20, bound, time.Second
 	})
 	f.fill(t, 40)
@@ -55,7 +58,10 @@ func TestClientsThatNeverRead(t *testing.T) {
 		minFree = min(minFree, f.unsent.Size()-f.unsent.Used())
 		maxHeap = max(maxHeap, int64(liveHeap())-int64(before))
 	}
-	waitFor(t, func() bool { sample(); return minFree < bound*3/4 })
+	synctest.Wait()
+	if sample(); minFree >= bound*3/4 {
+		t.Fatalf("the unread responses leave %d of %d bytes free", minFree, bound)
+	}
 	reader := f.dial(t)
 	for range 20 {
 		if got := roundTrip[*kmsg.FetchResponse](reader, fetchAll()); len(got.Topics[0].Partitions[0].RecordBatches) == 0 {
@@ -68,7 +74,7 @@ func TestClientsThatNeverRead(t *testing.T) {
 	if minFree < -1<<20 || maxHeap > 5*bound {
 		t.Errorf("40 clients that never read hold %d MiB, of the bound of %d MiB %d bytes are left", maxHeap>>20, bound>>20, minFree)
 	}
-	waitFor(t, f.unsentIsFree) // responses that fit in the socket buffers need no disconnect
+	waitFor(t, f.unsentIsFree)
 	if got := strings.Join(f.logs.take(), "\n"); !strings.Contains(got, "has not read its responses") || !strings.Contains(got, "client=cli") {
 		t.Errorf("the log lacks the disconnected client or the reason: %q", got)
 	}
@@ -185,8 +191,10 @@ func TestRequestsLargerThanTheirPools(t *testing.T) {
 }
 
 // A client that keeps reading is not disconnected, even if the response outlasts StallTimeout.
-func TestSlowReaderStaysConnected(t *testing.T) {
-	f := start(t, func(c *Config) { c.SendBuffer, c.StallTimeout = 16<<10, 2*time.Second })
+func TestSlowReaderStaysConnected(t *testing.T) { synctest.Test(t, slowReaderStaysConnected) }
+
+func slowReaderStaysConnected(t *testing.T) {
+	f := startInMemory(t, func(c *Config) { c.StallTimeout = 2 * time.Second })
 	f.fill(t, 5)
 	c := f.dial(t)
 	c.send(fetchAll())

@@ -27,7 +27,6 @@ type shareBeat = kmsg.ShareGroupHeartbeatRequest
 func newShareScenario(t *testing.T, addr string) *shareScenario {
 	top := map[int16]int16{8: 9, 9: 9, 11: 9, 15: 6, 16: 5, 42: 2, 68: 1, 69: 1, 76: 1, 77: 1, 78: 2, 79: 2, 90: 1, 91: 0, 92: 0}
 	e := &shareScenario{scenario: &scenario{t: t, addr: addr, versions: top, conns: map[string]*client{}, ids: map[string]string{}}}
-	awaitTopics(e.conn("tool"))
 	e.awaitCoordinator()
 	return e
 }
@@ -171,6 +170,25 @@ func (e *shareScenario) fetch(name, what string, ackBatches []ackBatch, modify f
 	return resp
 }
 
+// acquire is a fetch that must return records. Kafka redelivers released records only after it has
+// persisted their state, which can outlast a fetch, so an empty response from Kafka is retried.
+func (e *shareScenario) acquire(name, what string, ackBatches []ackBatch, modify func(*kmsg.ShareFetchRequest)) {
+	e.t.Helper()
+	n := len(e.lines)
+	waitFor(e.t, func() bool {
+		e.lines = e.lines[:n]
+		resp := e.fetch(name, what, ackBatches, modify)
+		ackBatches = nil
+		if e.kafka == nil || resp.ErrorCode != 0 {
+			return true
+		}
+		return slices.ContainsFunc(resp.Topics, func(t kmsg.ShareFetchResponseTopic) bool {
+			p := t.Partitions[0]
+			return len(p.AcquiredRecords) > 0 || p.ErrorCode != 0 || p.AcknowledgeErrorCode != 0
+		})
+	})
+}
+
 func acquiredText(all []kmsg.ShareFetchResponseTopicPartitionAcquiredRecord) string {
 	var out []string
 	for _, a := range all {
@@ -284,7 +302,7 @@ func (e *shareScenario) records() {
 	})
 	e.sessionEpoch["a"] = 1
 	e.fetch("a", "finds nothing more", nil, nil)
-	e.fetch("a", "accepts, releases and rejects", acks(0, 3, 1, 4, 5, 2, 6, 6, 3), nil)
+	e.acquire("a", "accepts, releases and rejects", acks(0, 3, 1, 4, 5, 2, 6, 6, 3), nil)
 	e.offsets("t")
 	e.fetch("a", "accepts an accepted record", acks(0, 0, 1), nil)
 	e.fetch("a", "accepts a rejected record", acks(6, 6, 1), nil)
@@ -300,7 +318,7 @@ func (e *shareScenario) records() {
 	})
 	e.acknowledge("a", "accepts", acks(4, 4, 1), nil)
 	e.acknowledge("a", "releases again", acks(5, 5, 2), nil)
-	e.fetch("a", "gets the last delivery", nil, nil)
+	e.acquire("a", "gets the last delivery", nil, nil)
 	e.acknowledge("a", "releases at the delivery limit", acks(5, 5, 2), nil)
 	e.fetch("a", "does not get it again", nil, nil)
 	e.acknowledge("a", "accepts nothing", nil, nil)
@@ -325,11 +343,11 @@ func (e *shareScenario) sessions() {
 	e.acknowledge("a", "ends its session", acks(7, 7, 1), func(r *kmsg.ShareAcknowledgeRequest) { r.ShareSessionEpoch = -1 })
 	e.sessionEpoch["a"] = now
 	e.fetch("a", "fetches in the closed session", nil, nil)
-	e.fetch("b", "acquires the released records", nil, nil)
+	e.acquire("b", "acquires the released records", nil, nil)
 	e.produce(4)
-	e.fetch("b", "acquires six, rounded up to a batch", nil, func(r *kmsg.ShareFetchRequest) { r.MaxRecords = 6 })
-	e.fetch("b", "acquires exactly three", nil, func(r *kmsg.ShareFetchRequest) { r.MaxRecords, r.ShareAcquireMode = 3, 1 })
-	e.fetch("b", "acquires the rest with a small batch size", nil, func(r *kmsg.ShareFetchRequest) { r.BatchSize = 2 })
+	e.acquire("b", "acquires six, rounded up to a batch", nil, func(r *kmsg.ShareFetchRequest) { r.MaxRecords = 6 })
+	e.acquire("b", "acquires exactly three", nil, func(r *kmsg.ShareFetchRequest) { r.MaxRecords, r.ShareAcquireMode = 3, 1 })
+	e.acquire("b", "acquires the rest with a small batch size", nil, func(r *kmsg.ShareFetchRequest) { r.BatchSize = 2 })
 	e.offsets("t")
 }
 
@@ -373,8 +391,15 @@ func (e *shareScenario) leaveAndDelete() {
 
 // The scenario produces the same transcript on Apache Kafka 4.4 and on barnabas.
 func TestShareGroupsLikeKafka(t *testing.T) {
-	kafka := newShareScenario(t, reference.Kafka44(t,
-		"group.share.assignment.interval.ms=0", "group.share.min.heartbeat.interval.ms=1000").Addr)
+	server := reference.Kafka44(t,
+		"group.share.assignment.interval.ms=0", "group.share.min.heartbeat.interval.ms=1000")
+	kafka := newShareScenario(t, server.Addr)
+	kafka.kafka = server
+	// Create the share state topic now: Kafka retries its own lookups only a few times.
+	find := &kmsg.FindCoordinatorRequest{Version: 6, CoordinatorType: 2, CoordinatorKeys: []string{"g:AAAAAAAAAAAAAAAAAAAAAg:0"}}
+	waitFor(t, func() bool {
+		return roundTrip[*kmsg.FindCoordinatorResponse](kafka.conn("tool"), find).Coordinators[0].ErrorCode == 0
+	})
 	kafka.play()
 	f := start(t, nil)
 	f.raiseLevel(t)

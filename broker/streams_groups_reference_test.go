@@ -27,7 +27,6 @@ type streamsBeat = kmsg.StreamsGroupHeartbeatRequest
 func newStreamsScenario(t *testing.T, addr string) *streamsScenario {
 	top := map[int16]int16{8: 9, 9: 9, 11: 9, 12: 4, 15: 5, 16: 5, 42: 2, 47: 0, 68: 1, 69: 1, 88: 1, 89: 1}
 	e := &streamsScenario{scenario: &scenario{t: t, addr: addr, versions: top, conns: map[string]*client{}, ids: map[string]string{}}}
-	awaitTopics(e.conn("tool"))
 	e.awaitCoordinator()
 	return e
 }
@@ -366,7 +365,9 @@ func (e *streamsScenario) staticRejoin() {
 
 // The scenario produces the same transcript on Apache Kafka 4.4 and on barnabas.
 func TestStreamsGroupsLikeKafka(t *testing.T) {
-	kafka := newStreamsScenario(t, reference.Kafka44(t, "group.streams.initial.rebalance.delay.ms=0", "group.streams.assignment.interval.ms=0").Addr)
+	server := reference.Kafka44(t, "group.streams.initial.rebalance.delay.ms=0", "group.streams.assignment.interval.ms=0")
+	kafka := newStreamsScenario(t, server.Addr)
+	kafka.kafka = server
 	kafka.play()
 	f := start(t, nil)
 	f.meta.raise(t, state.StreamsLevel)

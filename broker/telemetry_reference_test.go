@@ -74,6 +74,7 @@ func (m *telemetryScenario) alterSubscription(name string, settings ...string) {
 	}
 	req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{r}
 	m.note("%s is set to %q: refused %v", name, settings, roundTrip[*kmsg.IncrementalAlterConfigsResponse](m.conn("tool"), req).Resources[0].ErrorCode != 0)
+	m.conn("tool").awaitKafkaMetadata()
 }
 
 // awaitMetrics waits until a new client is subscribed to exactly these metrics.
@@ -157,7 +158,9 @@ func (m *telemetryScenario) play() {
 
 // Subscriptions and push errors match those of Apache Kafka 4.4.
 func TestClientMetricsLikeKafka(t *testing.T) {
-	kafka := newTelemetryScenario(t, reference.Kafka44(t).Addr)
+	server := reference.Kafka44(t)
+	kafka := newTelemetryScenario(t, server.Addr)
+	kafka.kafka = server
 	kafka.play()
 	f := start(t, nil)
 	f.raiseLevel(t)

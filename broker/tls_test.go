@@ -2,6 +2,7 @@ package broker
 
 import (
 	"bufio"
+	"bytes"
 	"crypto/tls"
 	"net"
 	"net/http/httptest"
@@ -10,18 +11,26 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
 )
+
+// tlsListener describes a listener with a self-signed certificate. It sends no session tickets,
+// which can block the handshake on an unbuffered pipe.
+func tlsListener() Listener {
+	web := httptest.NewTLSServer(nil) // for its certificate
+	defer web.Close()
+	return Listener{Name: "SSL", TLS: &tls.Config{Certificates: web.TLS.Certificates, SessionTicketsDisabled: true}}
+}
 
 // listenTLS opens a second listener, with TLS.
 func (f *fixture) listenTLS(t *testing.T) (addr string) {
 	t.Helper()
-	web := httptest.NewTLSServer(nil) // for its certificate
-	t.Cleanup(web.Close)
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	go func() { _ = f.Serve(ln, Listener{Name: "SSL", TLS: &tls.Config{Certificates: web.TLS.Certificates}}) }()
+	go func() { _ = f.Serve(ln, tlsListener()) }()
 	return ln.Addr().String()
 }
 
@@ -35,13 +44,16 @@ func dialTLS(t *testing.T, addr string) *client {
 	return &client{t: t, c: c, in: bufio.NewReader(c)}
 }
 
-// Over TLS, a slow reader receives a large response intact, and a stalled reader is disconnected. A
-// TLS or plaintext client on the wrong kind of listener is logged with the remedy.
-func TestTLSClients(t *testing.T) {
-	f := start(t, func(c *Config) { c.SendBuffer, c.StallTimeout = 16<<10, 2*time.Second })
+// Over TLS, a slow reader receives a large response intact.
+func TestSlowTLSReader(t *testing.T) {
+	listener := tlsListener()
+	synctest.Test(t, func(t *testing.T) { slowTLSReader(t, listener) })
+}
+
+func slowTLSReader(t *testing.T, listener Listener) {
+	f := startInMemory(t, func(c *Config) { c.StallTimeout = 2 * time.Second })
 	f.fill(t, 8)
-	addr := f.listenTLS(t)
-	slow := dialTLS(t, addr)
+	slow := &client{t: t, c: tls.Client(f.pipe(t, listener), &tls.Config{InsecureSkipVerify: true})}
 	slow.send(fetchAll())
 	begun := time.Now()
 	slow.in = bufio.NewReaderSize(slowConn{slow.c}, 64<<10)
@@ -56,10 +68,17 @@ func TestTLSClients(t *testing.T) {
 			t.Fatalf("%+v", got)
 		}
 	}
+}
+
+// Over TLS, a stalled reader is disconnected. A TLS or plaintext client on the wrong kind of listener
+// is logged with the remedy.
+func TestTLSClients(t *testing.T) {
+	f := start(t, func(c *Config) { c.SendBuffer, c.StallTimeout = 16<<10, 2*time.Second })
+	f.fill(t, 8)
+	addr := f.listenTLS(t)
 	mute := dialTLS(t, addr)
-	for range 10 { // more than the sockets hold
-		mute.send(fetchAll())
-	}
+	// More than the sockets hold, in one write, so that the disconnect cannot come between requests.
+	mute.write(bytes.Repeat(frameOf(fetchAll(), 1), 10))
 	log := ""
 	logged := func(what string) {
 		t.Helper()

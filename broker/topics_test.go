@@ -27,6 +27,9 @@ func createTopic(c *client, version int16, name string, partitions int32, rf int
 		rt.Configs = append(rt.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: k, Value: &v})
 	}
 	req.Topics = append(req.Topics, rt)
+	if c.kafka != nil {
+		return createKafkaTopic(c, req)
+	}
 	return roundTrip[*kmsg.CreateTopicsResponse](c, req).Topics[0]
 }
 

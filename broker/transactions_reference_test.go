@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/testtool/reference"
 	"github.com/barnabas-mq/barnabas/partition"
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
@@ -323,16 +324,16 @@ func (a *txnScenario) play() {
 // The scenario produces the same transcript on Apache Kafka 4.4 and on barnabas, with and without
 // KIP-890.
 func TestTransactionsLikeKafka44(t *testing.T) {
-	addr := startKafka44(t)
+	kafka := reference.Kafka44(t)
 	for name, implicit := range map[string]bool{"before KIP-890": false, "KIP-890": true} {
 		t.Run(name, func(t *testing.T) {
 			f := startReal(t, nil)
 			f.raiseLevel(t)
 			var result [2]string
-			for i, c := range []*client{dial(t, addr), f.dial(t)} {
+			for i, c := range []*client{dialKafka(t, kafka), f.dial(t)} {
 				a := &txnScenario{t: t, c: c, topic: strconv.FormatBool(implicit), implicit: implicit, producers: map[string]*txnProducer{}}
 				createTopic(c, 5, a.topic, 2, 1, nil)
-				waitFor(t, func() bool { return leads(c, a.topic, 0) && leads(c, a.topic, 1) })
+				awaitLeader(c, a.topic, 2)
 				meta := kmsg.NewPtrMetadataRequest()
 				meta.Version, meta.Topics = 12, []kmsg.MetadataRequestTopic{{Topic: &a.topic}}
 				a.topicID = roundTrip[*kmsg.MetadataResponse](c, meta).Topics[0].TopicID

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/barnabas-mq/barnabas/internal/testtool/reference"
 )
 
 // client is a raw Kafka connection, without version negotiation or retries.
@@ -18,11 +20,25 @@ type client struct {
 	c    net.Conn
 	in   *bufio.Reader
 	corr int32
+
+	kafka *reference.Server // nil if the server is barnabas
 }
 
 func (f *fixture) dial(t testing.TB) *client {
 	t.Helper()
+	if f.inMemory {
+		c := f.pipe(t, Listener{Name: "PLAINTEXT"})
+		return &client{t: t, c: c, in: bufio.NewReader(c)}
+	}
 	return dial(t, f.addr)
+}
+
+// pipe returns an unbuffered in-memory connection to the broker.
+func (f *fixture) pipe(t testing.TB, as Listener) net.Conn {
+	near, far := net.Pipe()
+	t.Cleanup(func() { _ = near.Close() })
+	f.admit(far, as)
+	return near
 }
 
 func dial(t testing.TB, addr string) *client {
