@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"os"
@@ -146,7 +145,7 @@ func storedRecords(t *testing.T, fsys vfs.FS, dir string, below id.Offset) map[i
 // tombstones.
 func TestCompactsAsKafkaDoes(t *testing.T) {
 	kafka := reference.Kafka44(t, "log.cleaner.backoff.ms=50", "log.cleaner.threads=1")
-	client, err := kgo.NewClient(kgo.SeedBrokers(kafka.Addr), kgo.MaxVersions(kversion.V3_0_0()))
+	client, err := kgo.NewClient(kgo.SeedBrokers(kafka.Addr), kgo.MaxVersions(kversion.V3_0_0()), kgo.RequestTimeoutOverhead(time.Minute))
 	must(t, err)
 	t.Cleanup(client.Close)
 	seed := testtool.Seed(t)
@@ -156,6 +155,7 @@ func TestCompactsAsKafkaDoes(t *testing.T) {
 		_, err := kadm.NewClient(client).CreateTopic(t.Context(), 1, 1, map[string]*string{"cleanup.policy": setting("compact"), "segment.ms": setting(1000),
 			"min.cleanable.dirty.ratio": setting(0), "delete.retention.ms": setting(kept)}, topic)
 		must(t, err)
+		kafka.AwaitTopic(t, topic)
 		k := newKeyedLog(t, seed)
 		k.cfg.SegmentBytes = 1 << 20
 		k.l, _ = open(t, k.fs, k.cfg)
@@ -233,13 +233,7 @@ func produceTo(t *testing.T, client *kgo.Client, topic string, batch []byte) {
 	p := kmsg.NewProduceRequestTopicPartition()
 	p.Records = batch
 	req.Topics = []kmsg.ProduceRequestTopic{{Topic: topic, Partitions: []kmsg.ProduceRequestTopicPartition{p}}}
-	testtool.Eventually(t, time.Minute, func() error {
-		resp, err := req.RequestWith(t.Context(), client)
-		must(t, err)
-		err = kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode)
-		if !errors.Is(err, kerr.NotLeaderForPartition) && !errors.Is(err, kerr.UnknownTopicOrPartition) {
-			must(t, err)
-		}
-		return err // CreateTopics returns before the partition has a leader
-	})
+	resp, err := req.RequestWith(t.Context(), client)
+	must(t, err)
+	must(t, kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode))
 }

@@ -165,7 +165,7 @@ func TestKafkaReadsOurTransactions(t *testing.T) {
 // Repeated compactions leave the same batches, markers and transaction indexes as Apache Kafka 4.4.
 func TestCompactsTransactionsAsKafkaDoes(t *testing.T) {
 	kafka := reference.Kafka44(t, "log.cleaner.backoff.ms=50", "log.cleaner.threads=1", "transaction.partition.verification.enable=false")
-	client, err := kgo.NewClient(kgo.SeedBrokers(kafka.Addr), kgo.MaxVersions(kversion.V3_0_0()))
+	client, err := kgo.NewClient(kgo.SeedBrokers(kafka.Addr), kgo.MaxVersions(kversion.V3_0_0()), kgo.RequestTimeoutOverhead(time.Minute))
 	must(t, err)
 	t.Cleanup(client.Close)
 	seed := testtool.Seed(t)
@@ -180,20 +180,12 @@ func TestCompactsTransactionsAsKafkaDoes(t *testing.T) {
 		_, err := admin.CreateTopic(t.Context(), 1, 1, map[string]*string{"cleanup.policy": setting("compact"), "segment.ms": setting(rollsAfter),
 			"min.cleanable.dirty.ratio": setting(never), "delete.retention.ms": setting(kept)}, k.topic)
 		must(t, err)
+		kafka.AwaitTopic(t, k.topic)
 		cleans := func(ratio float64) {
 			res, err := admin.AlterTopicConfigs(t.Context(), []kadm.AlterConfig{{Name: "min.cleanable.dirty.ratio", Value: setting(ratio)}}, k.topic)
 			must(t, err)
 			must(t, res[0].Err)
-			testtool.Eventually(t, time.Minute, func() error { // the broker applies the change asynchronously
-				got, err := admin.DescribeTopicConfigs(t.Context(), k.topic)
-				must(t, err)
-				for _, c := range got[0].Configs {
-					if c.Key == "min.cleanable.dirty.ratio" && strings.TrimSuffix(c.MaybeValue(), ".0") == fmt.Sprint(ratio) {
-						return nil
-					}
-				}
-				return fmt.Errorf("the ratio is not %v yet: %+v", ratio, got)
-			})
+			kafka.AwaitMetadata(t)
 		}
 		for round := range 5 {
 			for range 3 {
