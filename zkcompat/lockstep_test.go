@@ -655,8 +655,8 @@ func compareMultis(w *lockstep, a, b *pair) {
 // compareHandshakes compares connect responses, and whether the connection is then closed.
 func compareHandshakes(w *lockstep) {
 	live := w.open()
-	passwords := [2][]byte{live.real.resp.Password, live.ours.resp.Password}
-	ids := [2]int64{live.real.resp.SessionID, live.ours.resp.SessionID}
+	var passwords [2][]byte
+	var ids [2]int64
 	for name, edit := range map[string]func(side int, r *jute.ConnectRequest){
 		"short timeout":   func(_ int, r *jute.ConnectRequest) { r.TimeoutMs = 1 },
 		"long timeout":    func(_ int, r *jute.ConnectRequest) { r.TimeoutMs = 1 << 30 },
@@ -678,6 +678,12 @@ func compareHandshakes(w *lockstep) {
 			r.SessionID, r.Password, r.TimeoutMs = ids[side], passwords[side], 1
 		},
 	} {
+		target := live
+		if strings.HasPrefix(name, "right password") { // shortens the timeout, so the session may expire before the next case
+			target = w.open()
+		}
+		passwords = [2][]byte{target.real.resp.Password, target.ours.resp.Password}
+		ids = [2]int64{target.real.resp.SessionID, target.ours.resp.SessionID}
 		var resp [2]jute.ConnectResponse
 		var failed, ended [2]bool
 		for side, addr := range []string{w.realAddr, w.oursAddr} {
@@ -700,6 +706,7 @@ func compareHandshakes(w *lockstep) {
 			w.t.Errorf("%s: real %+v (failed %v, ended %v), ours %+v (failed %v, ended %v)", name, r, failed[0], ended[0], o, failed[1], ended[1])
 		}
 	}
+	w.resume(live) // the rejected handshakes did not end it
 	// Authentication, and the expansion of the "auth" ACL scheme.
 	a := w.open()
 	auth := func(p *pair, scheme, id string) {
@@ -826,7 +833,7 @@ func realZooKeeper(t *testing.T, settings ...string) string {
 	real := reference.ZooKeeper(t, settings...).Addr
 	for end := time.Now().Add(2 * time.Minute); ; { // ruok is answered a moment before sessions are
 		c := dialRaw(t, real)
-		if err := c.handshake(jute.ConnectRequest{TimeoutMs: 4000, Password: make([]byte, 16)}); err == nil {
+		if err := c.handshake(jute.ConnectRequest{TimeoutMs: pairTimeoutMs, Password: make([]byte, 16)}); err == nil {
 			c.call(jute.OpClose, nil)
 			c.closed(time.Minute) // else it is among the connections that `cons` lists
 			return real
@@ -839,7 +846,7 @@ func realZooKeeper(t *testing.T, settings ...string) string {
 func TestLockStep(t *testing.T) {
 	_, ours := serve(t, newFakeLog(t, 3).raise(t, state.MaxLevel).backend(t), func(c *zkcompat.Config) { c.Words = []string{"*"} })
 	t.Setenv("JAVA_TOOL_OPTIONS", "-Dznode.container.checkIntervalMs=86400000") // no background deletion of containers
-	real := realZooKeeper(t, "extendedTypesEnabled=true", "enforceQuota=true")
+	real := realZooKeeper(t, "extendedTypesEnabled=true", "enforceQuota=true", "forceSync=no")
 	w := newLockstep(t, real, ours)
 	t.Run("handshakes", func(t *testing.T) { w.t = t; compareHandshakes(w) })
 	t.Run("script", func(t *testing.T) { w.t = t; compareEdgeCases(w) })

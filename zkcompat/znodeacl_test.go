@@ -26,7 +26,11 @@ func TestZnodeACLsMatchZooKeeper(t *testing.T) {
 				return p
 			}
 			owner := as("owner:secret")
-			for i, who := range []*pair{as("super:guess"), owner, as("super:test")} {
+			for i, login := range []string{"super:guess", "owner:secret", "super:test"} {
+				who := owner
+				if login != "owner:secret" {
+					who = as(login) // not earlier: an idle session would expire on a slow machine
+				}
 				for perms := range int32(32) {
 					tryAll(w, owner, who, fmt.Sprintf("/by%d-with%d", i, perms), perms)
 				}

@@ -89,7 +89,7 @@ func newTestCluster(t *testing.T, zookeeper, kafka string) *testCluster {
 	if _, err := kadm.NewClient(p.producer).CreateTopic(t.Context(), parts, 1, nil, topic); err != nil {
 		t.Fatal(err)
 	}
-	conn, _, err := zk.Connect([]string{zookeeper}, 10*time.Second, zk.WithLogInfo(false))
+	conn, _, err := zk.Connect([]string{zookeeper}, 40*time.Second, zk.WithLogInfo(false))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -332,7 +332,7 @@ func sessionExpiry(t *testing.T, p *testCluster) {
 	short := func(c *zkconsumer.Config) { c.SessionTimeout = 4 * time.Second }
 	a := p.start(t, l, "a", proxy.addr+"/kafka", short)
 	l.wait(t, 10*parts)
-	b := p.start(t, l, "b", p.zookeeper+"/kafka", short)
+	b := p.start(t, l, "b", p.zookeeper+"/kafka", nil)
 	waitOwned(t, parts/2, a, b)
 
 	proxy.cut(true)
