@@ -76,11 +76,13 @@ func TestVerifyPassesCorrectClusters(t *testing.T) {
 		t.Errorf("barnabas, whose nodes are killed: %+v", v)
 	}
 	kafka := reference.Kafka44(t)
+	kafka.AwaitCoordinators(t) // or loading them could take the whole run
 	if v, passed := verify(t, func() {}, "-b", kafka.Addr, "--time", "5s"); !passed || v.Groups != 2 || v.Acked < 100 || v.Committed < 1 {
 		t.Errorf("Kafka 4.4: %+v", v)
 	}
 	zk := reference.ZooKeeper(t)
-	old := reference.Kafka(t, testtool.Kafka111, zk.Addr+"/kafka", "transaction.state.log.replication.factor=1", "transaction.state.log.min.isr=1")
+	old := reference.Kafka(t, testtool.Kafka111, zk.Addr+"/kafka")
+	old.AwaitCoordinators(t)
 	if v, passed := verify(t, func() {}, "-b", old.Addr, "-z", zk.Addr+"/kafka", "--time", "5s"); !passed || v.Groups != 2 || v.Acked < 100 || v.Committed < 1 || v.ZnodeWrites < 10 {
 		t.Errorf("Kafka 1.1.1: %+v", v)
 	}

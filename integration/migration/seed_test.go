@@ -2,6 +2,7 @@ package migration
 
 import (
 	"crypto/sha256"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"os"
@@ -138,15 +139,35 @@ func (c *cluster) seedMixedFormats(codecs []kgo.CompressionCodec) {
 	conn := c.zookeeper()
 	defer conn.Close()
 	c.fillWith("mixed", 3, codecs...)
-	for _, format := range c.laterFormats() {
+	for i, format := range c.laterFormats() {
 		c.setZnodes(object{c.Chroot + "/config/topics/mixed": object{"version": 1,
 			"config": object{"segment.bytes": smallSegments, "message.format.version": format}}})
 		_, err := conn.Create(c.Chroot+"/config/changes/config_change_", []byte(`{"version":2,"entity_path":"topics/mixed"}`),
 			zk.FlagSequence, zk.WorldACL(zk.PermAll))
 		c.must(err)
-		time.Sleep(500 * time.Millisecond) // Kafka does not acknowledge the notification
+		c.eventually(func() error { // Kafka does not acknowledge the notification
+			c.fillWith("mixed", 1, codecs[0])
+			if magic := c.lastMagic("mixed"); magic != i+1 {
+				return fmt.Errorf("format %s is not in effect: the last entry has magic %d", format, magic)
+			}
+			return nil
+		})
 		c.fillWith("mixed", 3, codecs...)
 	}
+}
+
+// lastMagic returns the magic byte of the last entry in the active segment of partition 0, or -1 if
+// that segment is empty.
+func (c *cluster) lastMagic(topic string) int {
+	segments, err := filepath.Glob(filepath.Join(c.replicaDir(c.topics[topic][0][0], topic+"-0"), "*.log"))
+	c.must(err)
+	data, err := os.ReadFile(segments[len(segments)-1])
+	c.must(err)
+	magic := -1
+	for at := 0; at+16 < len(data); at += 12 + int(binary.BigEndian.Uint32(data[at+8:])) { // the same positions in every format
+		magic = int(data[at+16])
+	}
+	return magic
 }
 
 func offsetOf(topic string, at int64) kadm.Offsets {

@@ -13,6 +13,7 @@ import (
 	"github.com/go-zookeeper/zk"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/kversion"
 
 	"github.com/barnabas-mq/barnabas/internal/testtool"
@@ -179,6 +180,34 @@ func (c *cluster) startKafka() {
 	election := c.Chroot + "/admin/preferred_replica_election"
 	c.setZnodes(object{election: object{"version": 1, "partitions": all}})
 	c.awaitGone(election)
+	c.awaitLeaders()
+}
+
+// awaitLeaders waits until the leaders in ZooKeeper serve their partitions. Brokers apply an election
+// after the controller has finished it, and a write in between can be retried and stored twice.
+func (c *cluster) awaitLeaders() {
+	c.t.Helper()
+	client, conn := c.client(), c.zookeeper()
+	defer client.Close()
+	defer conn.Close()
+	for topic, assignment := range c.topics {
+		for p := range assignment {
+			c.eventually(func() error {
+				state, err := c.partitionState(conn, topic, p)
+				if err != nil {
+					return err
+				}
+				req, end := kmsg.NewPtrListOffsetsRequest(), kmsg.NewListOffsetsRequestTopicPartition()
+				end.Partition, end.Timestamp = int32(p), -1
+				req.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{end}}}
+				resp, err := req.RequestWith(c.context(), client.Broker(state.Leader))
+				if err != nil || resp.Topics[0].Partitions[0].ErrorCode != 0 {
+					return fmt.Errorf("broker %d does not lead %s-%d: %+v (%v)", state.Leader, topic, p, resp, err)
+				}
+				return nil
+			})
+		}
+	}
 }
 
 func (c *cluster) awaitGone(znode string) {

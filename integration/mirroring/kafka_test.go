@@ -22,7 +22,7 @@ func fromKafkaWithZooKeeper(t *testing.T, release reference.Release, opts ...kgo
 	acls := release.AtLeast("0.9.0.1")
 	kafka := reference.NewCluster(t, reference.Layout{Release: release, Brokers: 1, Chroot: "/kafka", Properties: func(*reference.Host) []string {
 		lines := []string{"auto.create.topics.enable=true", "offsets.topic.num.partitions=2", "super.users=User:ANONYMOUS",
-			"message.max.bytes=3000000", "replica.fetch.max.bytes=3000000"}
+			"message.max.bytes=3000000", "replica.fetch.max.bytes=3000000", "zookeeper.session.timeout.ms=40000"}
 		if release.AtLeast("2.8.2") {
 			return append(lines, "authorizer.class.name=kafka.security.authorizer.AclAuthorizer")
 		}
@@ -57,6 +57,9 @@ func moveFrom(from *site, release reference.Release, flags string) *site {
 	to := start(t, harness.Options{Properties: map[string]string{"authorizer.class.name": "kafka.security.auth.SimpleAclAuthorizer", "super.users": "User:ANONYMOUS"}})
 	testtool.Eventually(t, waitTimeout, func() error {
 		ends, err := from.admin.ListEndOffsets(from.ctx(), "orders")
+		if _, listed := ends.Lookup("orders", 0); err == nil && !listed {
+			err = errors.New("orders-0 is not listed")
+		}
 		return errors.Join(err, ends.Error())
 	})
 	from.produce("orders", strings.Repeat("compressible", 5), 50)
@@ -68,8 +71,16 @@ func moveFrom(from *site, release reference.Release, flags string) *site {
 	if release.AtLeast("1.1.1") {
 		cl := from.newClient(kgo.TransactionalID("t"))
 		must(t, cl.BeginTransaction())
-		must(t, cl.ProduceSync(from.ctx(), records("orders", "aborted", 2)...).FirstErr())
+		aborted := records("orders", "aborted", 2)
+		must(t, cl.ProduceSync(from.ctx(), aborted...).FirstErr())
 		must(t, cl.EndTransaction(from.ctx(), kgo.TryAbort))
+		testtool.Eventually(t, waitTimeout, func() error { // Kafka writes the marker after it responds
+			stable, err := from.admin.ListCommittedOffsets(from.ctx(), "orders")
+			if got, _ := stable.Lookup("orders", 0); got.Offset <= aborted[1].Offset {
+				return fmt.Errorf("the transaction is still open: %+v, %v", got, err)
+			}
+			return nil
+		})
 	}
 	if release.AtLeast("2.8.2") {
 		sameTopicID(from, to, "orders")
