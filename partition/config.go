@@ -8,6 +8,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/archive/tier"
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/lease"
@@ -57,6 +58,9 @@ type Config struct {
 	ScrubEvery          time.Duration
 	// RetentionCheck is log.retention.check.interval.ms. Default 5 min.
 	RetentionCheck time.Duration
+	// BackupInterval is backup.interval.ms. Compaction waits for the backup, for at most an hour
+	// longer than this. It applies only with Deps.Remote.
+	BackupInterval time.Duration
 	// SegmentJitterMs is log.roll.jitter.ms [segment.jitter.ms]. Default 0.
 	SegmentJitterMs int64
 	// DeleteDelay is log.segment.delete.delay.ms [file.delete.delay.ms]. Default 0.
@@ -169,7 +173,7 @@ type Peers interface {
 // ErrNoMethod is what Peers returns when the other broker's build does not know a method.
 var ErrNoMethod = errcode.ErrNoMethod
 
-// Deps is what a Manager needs from the node. All are required but Logger, Clock, FS, Synced, RolledBack and Disk.
+// Deps is what a Manager needs from the node. Views, Proposer, Peers, Lease and Self are required.
 type Deps struct {
 	FS       vfs.FS       // default: the machine's
 	Clock    clock.Clock  // default: the machine's
@@ -179,6 +183,9 @@ type Deps struct {
 	Peers    Peers
 	// OpenCredentials decrypts the stored credentials of a mirror. Default: they are used as they are.
 	OpenCredentials func(context.Context, state.Secret) (state.Secret, error)
+	// Remote and Restorer give access to object storage. Both are nil if none is configured.
+	Remote   tier.Remote
+	Restorer tier.Restorer
 	// Lease returns the broker's lease as it is now.
 	Lease func() lease.Lease
 	// Synced, if set, receives the duration of each log sync (barnabas_log_flush_seconds). It is

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/archive/tier"
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/lease"
@@ -38,6 +39,10 @@ type Env struct {
 	Call        func(ctx context.Context, to id.BrokerID, method string, payload []byte) ([]byte, error)
 
 	OpenCredentials func(context.Context, state.Secret) (state.Secret, error)
+
+	Remote         tier.Remote
+	Restorer       tier.Restorer
+	BackupInterval time.Duration
 
 	current atomic.Pointer[state.View]
 }
