@@ -21,7 +21,7 @@ import (
 )
 
 func (a *app) clusterCommand() *cobra.Command {
-	return group("cluster", "Initialize, inspect and maintain a cluster", a.clusterInit(), a.clusterToken(), a.clusterCertify(), a.clusterStatus(), a.clusterDoctor(), a.clusterLevel(), a.clusterBalance(), a.clusterRemove(), a.clusterVoters(), a.clusterBackup(), a.clusterRetention())
+	return group("cluster", "Initialize, inspect and maintain a cluster", a.clusterInit(), a.clusterToken(), a.clusterCertify(), a.clusterStatus(), a.clusterDoctor(), a.clusterLevel(), a.clusterBalance(), a.clusterRemove(), a.clusterVoters(), a.clusterBackup(), a.clusterRestore(), a.clusterRetention())
 }
 
 // initResponse is the admin API's response to `cluster init`.
@@ -135,7 +135,8 @@ Level 4 enables hashed ZooKeeper session passwords, joining without sending the 
 Level 5 enables strictly increasing broker epochs. It is the highest level of version 0.1.0.
 Level 6 enables mirrors, controller-only nodes, pipelined ZooKeeper writes and named listeners in the ZooKeeper tree. It is the
   highest level of version 0.2.0.
-Level 7 enables topic undelete, consistent mirror failover, encrypted mirror credentials, and ZooKeeper's rules for owner znodes.`
+Level 7 enables object storage, topic undelete, consistent mirror failover, encrypted mirror credentials, and
+  ZooKeeper's rules for owner znodes.`
 
 func (a *app) clusterLevel() *cobra.Command {
 	var admin adminPort

@@ -13,7 +13,7 @@ import (
 const backupHelp = `Back up the cluster metadata to a file: topics, configurations, users, ACLs, groups and committed offsets.
 
 The backup contains no records. ` + "`barnabas cluster recover --from FILE`" + ` restores it after a permanent loss of quorum.
-The file contains password hashes, so it is readable only by its owner.` + adminAccessHelp
+The file contains password hashes, so it is readable only by its owner. To back up records too, see "barnabas backup".` + adminAccessHelp
 
 func (a *app) clusterBackup() *cobra.Command {
 	var admin adminPort

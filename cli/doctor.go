@@ -8,13 +8,15 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/barnabas-mq/barnabas/internal/archive/api"
 	"github.com/barnabas-mq/barnabas/internal/display"
 )
 
 const doctorHelp = `Diagnose a cluster and suggest remedies.
 
 The command verifies that a metadata write commits; the write changes nothing. It also checks brokers, the quorum, partitions,
-rack placement, disks, clocks, limits, configuration, versions, clients, and whether ZooKeeper-based consumers can reach the brokers.
+rack placement, disks, clocks, limits, configuration, versions, the backup, clients, and whether ZooKeeper-based consumers
+can reach the brokers.
 
 ERROR means that clients are affected now, and makes the command exit with status 1. WARN needs attention. NOTE is informational.
 With -o json the field "mood" holds these severities as bad, care and note.`
@@ -31,10 +33,11 @@ func (a *app) clusterDoctor() *cobra.Command {
 		Example: "  barnabas cluster doctor -b kafka1:9092,kafka2:9092\n  barnabas cluster doctor -a kafka1:8080   # works while the Kafka port is closed",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			var got struct {
-				Brokers       int       `json:"brokers"`
-				Topics        int       `json:"topics"`
-				MetadataWrite string    `json:"metadataWrite,omitempty"`
-				Found         []finding `json:"found"`
+				Brokers       int         `json:"brokers"`
+				Topics        int         `json:"topics"`
+				MetadataWrite string      `json:"metadataWrite,omitempty"`
+				Found         []finding   `json:"found"`
+				Backup        *api.Status `json:"backup,omitempty"`
 			}
 			err := admin.get(cmd.Context(), "cluster doctor", "/v1/checkup", &got)
 			if errors.Is(err, errNotAdmin) {
@@ -58,6 +61,9 @@ func (a *app) clusterDoctor() *cobra.Command {
 			words := map[string]string{"bad": "ERROR", "care": "WARN ", "note": "NOTE "}
 			for _, f := range got.Found {
 				a.printf("%s %s: %s\n", words[f.Mood], f.Where, f.What)
+			}
+			if got.Backup != nil {
+				a.printf("backup: %s\n", escapeControls(got.Backup.String()))
 			}
 			return wrong
 		}}

@@ -40,6 +40,7 @@ func TestConfirmationOnATerminal(t *testing.T) {
 	}{
 		{"topic delete t", "\n", errDeclined}, {"topic delete t", "\x04", errDeclined}, {"topic trim t --to latest", "n\n", errDeclined},
 		{"group reset-offsets g -t t --to 9", "no\n", errDeclined}, {"group delete g", "n\n", errDeclined}, {"mirror failover m", "n\n", errDeclined},
+		{"cluster restore --take-over", "n\n", errDeclined},
 		{"topic delete t --dry-run", "n\n", nil}, {"topic delete t", "Y\n", nil}, {"topic delete u --yes", "n\n", nil},
 	} {
 		keyboard, tty := openTerminal(t)

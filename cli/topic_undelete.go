@@ -14,7 +14,8 @@ import (
 const undeleteHelp = `Restore deleted topics with their records, settings and group offsets. Without a topic, list them.
 
 A topic can be restored within the file.delete.delay.ms that it had when it was deleted. That defaults to the broker's
-log.segment.delete.delay.ms, which is 0 unless set. A disk that runs short of space frees deleted topics early.` + adminAccessHelp
+log.segment.delete.delay.ms, which is 0 unless set. A disk that runs short of space frees deleted topics early.
+After the delay, "barnabas topic restore" restores a topic from object storage.` + adminAccessHelp
 
 func (a *app) topicUndelete() *cobra.Command {
 	var admin adminPort

@@ -149,6 +149,7 @@ func (c *Console) register(mux router) {
 	mux.HandleFunc("GET /v1/cluster/backup", c.authorized(alterCluster, c.backup)) // contains password verifiers
 	mux.HandleFunc("GET /debug/pprof/", c.authorized(alterCluster, pprof.Index))   // profiling is expensive
 	mux.HandleFunc("GET /debug/pprof/profile", c.authorized(alterCluster, pprof.Profile))
+	c.registerBackups(mux)
 	c.registerMirrors(mux)
 	c.registerRecovery(mux)
 	if c.cfg.ZooKeeper != nil {

@@ -57,7 +57,7 @@ var endpoints = []struct{ pattern, access, description string }{
 		"~?partitions=true~ or ~false~ overrides that."},
 	{"GET /v1/status", "describe", "The node's view: ~clusterId~, ~directory~, ~broker~, ~epoch~, ~version~, ~controller~, ~raftLeader~, ~raftTerm~, ~appliedIndex~, ~level~, ~members~, ~brokers~, ~logs~."},
 	{"GET /v1/checkup", "describe", "Runs the checks of ~barnabas cluster doctor~, including a no-op metadata write; takes up to 13 s. Returns ~brokers~, ~topics~, " +
-		"~metadataWrite~ (~committed~ or ~failed~) and ~found~ (~where~, ~what~, ~mood~). ~mood~ is ~bad~ (error), ~care~ (warning) or ~note~. The status is 200 even with findings."},
+		"~metadataWrite~ (~committed~ or ~failed~), ~backup~ (with an object store) and ~found~ (~where~, ~what~, ~mood~). ~mood~ is ~bad~ (error), ~care~ (warning) or ~note~. The status is 200 even with findings."},
 	{"GET /v1/groups/{group}/rebalances", "describe, on the group", "Returns ~group~, ~generation~ and the recent ~rebalances~ with their causes, oldest first. 404 for an unknown group."},
 	{"POST /v1/cluster/init", "local", "Initializes a cluster on an empty node. An optional JSON body with ~user~ and ~password~ creates the first SCRAM user. " +
 		"Returns ~clusterId~, ~join~, ~token~ and, if the node is not ready yet, ~unready~. 400 for an invalid body, 409 on failure."},
@@ -69,6 +69,10 @@ var endpoints = []struct{ pattern, access, description string }{
 	{"POST /v1/cluster/retention/resume", "alter", "Resumes retention after a recovery and returns the same report. 409 while partitions are unavailable, unless ~?force=true~."},
 	{"GET /v1/topics/deleted", "describe", "Returns the ~topics~ within their delete delay: ~name~, ~id~, ~partitions~, ~deleted~, ~expires~, ~complete~. 409 below feature level 7."},
 	{"POST /v1/topics/undelete", "alter", "Restores the topic in the JSON body (~name~; optionally ~id~ and ~replace~). Returns the numbers of ~partitions~ and ~offsets~. 400 for an invalid body, 409 on failure."},
+	{"GET /v1/backups", "describe", "Returns the recovery ~points~ in the object store (~name~, ~time~, ~generation~, ~partial~) and the ~status~. 409 on failure, 503 without a controller."},
+	{"GET /v1/backups/status", "describe", "Returns the backup's ~state~, ~url~, ~ageSeconds~ and ~lastError~, without contacting the store."},
+	{"POST /v1/backups/{action}", "alter", "Runs ~create~, ~verify~, ~restore-cluster~, ~restore-topic~ or ~progress~. ~internal/archive/api/api.go~ defines the bodies. " +
+		"A restore continues after the response, until ~progress~ returns no ~pendingPartitions~. 400 for an invalid body, 409 on failure, 503 without a controller."},
 	{"GET /v1/mirrors", "describe", "Returns ~mirrors~, as ~barnabas mirror list -o json~ prints them. 503 without a controller."},
 	{"GET /v1/mirrors/{name}", "describe", "Returns ~mirrors~ with one mirror and its ~partitions~. 409 for an unknown name."},
 	{"POST /v1/mirrors/{name}/{action}", "alter", "Runs ~create~, ~alter~, ~pause~, ~resume~, ~promote~, ~failover~ or ~delete~. ~internal/mirror/api/api.go~ defines the bodies. " +

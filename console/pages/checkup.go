@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
+	"github.com/barnabas-mq/barnabas/internal/archive/api"
 	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -31,10 +32,11 @@ const probeTimeout = 8 * time.Second
 
 // diagnosis is the response of /v1/checkup.
 type diagnosis struct {
-	Brokers       int       `json:"brokers"`
-	Topics        int       `json:"topics"`
-	MetadataWrite string    `json:"metadataWrite,omitempty"` // committed or failed; "": not tested
-	Found         []finding `json:"found"`
+	Brokers       int         `json:"brokers"`
+	Topics        int         `json:"topics"`
+	MetadataWrite string      `json:"metadataWrite,omitempty"` // committed or failed; "": not tested
+	Found         []finding   `json:"found"`
+	Backup        *api.Status `json:"backup,omitempty"`
 }
 
 // checkup serves `barnabas cluster doctor`: the problems on the cluster page, and risks that do not
@@ -64,7 +66,7 @@ func (p *Pages) diagnose(r *http.Request) (*diagnosis, error) {
 	if err != nil {
 		return nil, err
 	}
-	d.Brokers, d.Topics = b.Size, b.Topics
+	d.Brokers, d.Topics, d.Backup = b.Size, b.Topics, b.Backup
 	if b.removed {
 		d.Found = b.Troubles
 		return d, nil

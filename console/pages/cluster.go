@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
+	"github.com/barnabas-mq/barnabas/internal/archive/api"
 	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/request"
@@ -45,6 +46,7 @@ type clusterBody struct {
 	Quorum        string // empty if unknown
 	Level         uint32
 	Index         id.Index
+	Backup        *api.Status // nil without an object store
 
 	brokers     []brokerRow
 	underMinISR []string // partitions that have a leader, and too few replicas in sync for acks=all
@@ -112,6 +114,7 @@ func examine(v *visit) (*clusterBody, []Report, error) {
 	if quorum != nil { // only the controller knows
 		b.Troubles = mirrorTroubles(v)
 	}
+	b.examineBackup(v)
 	b.findTroubles(quorum, offline, reports)
 	if i := slices.IndexFunc(reports, func(r Report) bool { return r.Removed != "" && r.Broker == v.node.Self() }); i >= 0 {
 		// Peers ignore a removed node and its metadata is stale, so its other findings are invalid.

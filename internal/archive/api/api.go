@@ -14,6 +14,16 @@ import (
 // text, so they state the cause and the remedy.
 type Handler func(ctx context.Context, action Action, req Request) (*Response, error)
 
+// Service is a node as its admin port uses it.
+type Service interface {
+	// BackupAction is a Handler that forwards to the Raft leader.
+	BackupAction(ctx context.Context, action Action, req Request) (*Response, error)
+	BackupStatus() Status
+}
+
+// Path is the common prefix of the routes.
+const Path = "/v1/backups"
+
 // Action is the last element of a request's path.
 type Action string
 

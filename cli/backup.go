@@ -1,0 +1,108 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/barnabas-mq/barnabas/internal/archive/api"
+)
+
+const backupStatusHelp = `Show the state of the backup and the age of the last recovery point.
+
+The command works while the object store is down. It exits with status 1 if the backup is off, failing or overdue.`
+
+const backupListHelp = `List the recovery points in the object store, oldest first.
+
+This also works on a new cluster whose object.storage.url names the backup of another. An idle cluster adds no points.
+In a partial point, some partitions were offline or not fully uploaded; it is restored only if --at names it.`
+
+const backupCreateHelp = `Create a recovery point now, and wait until it is in the object store.
+
+The point includes everything that was acknowledged before the command started. If nothing has changed, the last point is reported.
+The command exits with status 1 if the point is partial.` + adminAccessHelp
+
+func (a *app) backupCommand() *cobra.Command {
+	return group("backup", "Inspect and verify the backup in object storage", a.backupStatus(), a.backupList(), a.backupCreate(), a.backupVerify())
+}
+
+func (a *app) backupStatus() *cobra.Command {
+	cmd := &cobra.Command{Use: "status", Short: "Show the state and the age of the backup", Long: backupStatusHelp, Args: cobra.NoArgs,
+		Example: "  barnabas backup status"}
+	c := a.newBackupClient(cmd)
+	cmd.RunE = func(*cobra.Command, []string) error {
+		var s api.Status
+		if err := c.admin.get(cmd.Context(), "backup status", api.Path+"/status", &s); err != nil {
+			return explainOldVersion(err)
+		}
+		err := a.printResult(s, "%s\n", escapeControls(s.String()))
+		if s.State == api.Off {
+			return errors.Join(err, api.ErrNotConfigured)
+		}
+		if problem := s.Problem(); problem != "" {
+			return errors.Join(err, errors.New(problem))
+		}
+		return err
+	}
+	return cmd
+}
+
+func (a *app) backupList() *cobra.Command {
+	cmd := &cobra.Command{Use: "list", Short: "List the recovery points", Long: backupListHelp, Args: cobra.NoArgs,
+		Example: "  barnabas backup list"}
+	c := a.newBackupClient(cmd)
+	cmd.RunE = func(*cobra.Command, []string) error {
+		resp, err := c.do(api.List, api.Request{})
+		if err != nil {
+			return err
+		}
+		if a.output == "json" || len(resp.Points) == 0 {
+			return a.printResult(resp, "no recovery points: see `barnabas backup status`\n")
+		}
+		rows := [][]string{{"POINT", "TIME", "GENERATION", "STATE"}}
+		for _, p := range resp.Points {
+			state := "complete"
+			if p.Partial {
+				state = "partial"
+			}
+			rows = append(rows, []string{p.Name, pointTime(p.Time), fmt.Sprint(p.Generation), state})
+		}
+		return a.table(rows)
+	}
+	return cmd
+}
+
+func (a *app) backupCreate() *cobra.Command {
+	cmd := &cobra.Command{Use: "create", Short: "Create a recovery point now", Long: backupCreateHelp, Args: cobra.NoArgs,
+		Example: "  barnabas backup create"}
+	c := a.newBackupClient(cmd)
+	cmd.RunE = func(*cobra.Command, []string) error {
+		defer c.progress.start()()
+		c.progress.set("uploading")
+		resp, err := c.do(api.Create, api.Request{})
+		for err == nil && resp.Pending {
+			resp, err = c.poll(api.Create, api.Request{})
+		}
+		c.progress.set("")
+		switch {
+		case err != nil:
+			return err
+		case resp.Point == nil:
+			return errors.New("no recovery point was created: see `barnabas backup status`")
+		case resp.Point.Partial:
+			return errors.Join(a.printResult(resp, ""), fmt.Errorf("%s is partial, because some partitions could not be uploaded: run `barnabas cluster doctor`", describePoint(*resp.Point)))
+		}
+		return a.printResult(resp, "%s is current\n", describePoint(*resp.Point))
+	}
+	return cmd
+}
+
+// pointTime keeps the milliseconds, so that --at with this text selects the point and not the one
+// before it.
+func pointTime(t time.Time) string { return t.Local().Format("2006-01-02T15:04:05.000Z07:00") }
+
+func describePoint(p api.Point) string {
+	return fmt.Sprintf("recovery point %s (%s)", escapeControls(p.Name), pointTime(p.Time))
+}

@@ -1,0 +1,150 @@
+package cli
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/barnabas-mq/barnabas/internal/archive/api"
+	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/internal/request"
+)
+
+const (
+	backupPollInterval = 250 * time.Millisecond
+	backupRetryTime    = time.Minute // for an election, or a restart of the node
+)
+
+// backupClient sends the requests of one command to /v1/backups.
+type backupClient struct {
+	cmd      *cobra.Command
+	admin    adminPort
+	caller   *adminCaller // nil before the first request
+	reached  bool         // a node has responded, so the address is correct
+	progress statusLine
+	warnings []string // already printed
+}
+
+func (a *app) newBackupClient(cmd *cobra.Command) *backupClient {
+	c := &backupClient{cmd: cmd, progress: statusLine{w: a.Err}}
+	c.admin.flag(cmd, "admin ports of nodes, host:port,...")
+	return c
+}
+
+// do runs an action and prints its warnings. It retries while the cluster is briefly unavailable.
+func (c *backupClient) do(action api.Action, req api.Request) (*api.Response, error) {
+	ctx := c.cmd.Context()
+	if c.caller == nil {
+		who, err := c.admin.prepare(ctx)
+		if err != nil {
+			return nil, err
+		}
+		c.caller = &who
+	}
+	resp, err := c.send(ctx, action, req)
+	for began := time.Now(); c.retriable(err) && time.Since(began) < backupRetryTime; {
+		if !clock.Sleep(ctx, backupPollInterval) {
+			return nil, ctx.Err()
+		}
+		resp, err = c.send(ctx, action, req)
+	}
+	if err != nil {
+		return nil, explainOldVersion(err)
+	}
+	c.warn(resp.Warnings)
+	return resp, nil
+}
+
+// poll is do after a pause.
+func (c *backupClient) poll(action api.Action, req api.Request) (*api.Response, error) {
+	if !clock.Sleep(c.cmd.Context(), backupPollInterval) {
+		return nil, c.cmd.Context().Err()
+	}
+	return c.do(action, req)
+}
+
+func (c *backupClient) retriable(err error) bool {
+	_, disconnected := errors.AsType[*url.Error](err)
+	return errors.Is(err, api.ErrUnavailable) || disconnected && c.reached
+}
+
+func (c *backupClient) send(ctx context.Context, action api.Action, req api.Request) (*api.Response, error) {
+	ctx, cancel := context.WithTimeout(ctx, api.Timeout+2*responseTimeout)
+	defer cancel()
+	command := c.cmd.Parent().Name() + " " + c.cmd.Name()
+	method, path := http.MethodPost, api.Path+"/"+string(action)
+	if action == api.List {
+		method, path = http.MethodGet, api.Path
+	}
+	resp := &api.Response{}
+	return resp, c.admin.firstReachable(func(admin string) error {
+		return c.caller.callAdmin(ctx, method, command, admin, path, req, func(ok bool, from io.Reader) error {
+			c.reached = true
+			text, err := io.ReadAll(io.LimitReader(from, 256<<20))
+			switch why := adminErrorMessage(text); {
+			case strings.HasPrefix(why, api.ErrUnavailable.Error()):
+				return fmt.Errorf("%s: %w: run `barnabas cluster doctor`", command, api.ErrUnavailable)
+			case why != "":
+				return errors.New(why)
+			case err == nil && (!ok || json.Unmarshal(text, resp) != nil || !resp.Answers(action)):
+				return notAdmin(command, admin)
+			}
+			return err
+		})
+	})
+}
+
+// warn prints each warning once.
+func (c *backupClient) warn(warnings []string) {
+	for _, w := range warnings {
+		if !slices.Contains(c.warnings, w) {
+			c.warnings = append(c.warnings, w)
+			c.progress.println("warning: " + escapeControls(w))
+		}
+	}
+}
+
+func explainOldVersion(err error) error {
+	if errors.Is(err, errNotAdmin) {
+		return fmt.Errorf("%w Versions up to 0.2.0 have no object storage", err)
+	}
+	return err
+}
+
+// pointFlag is the value of --at.
+type pointFlag struct {
+	selector *api.Selector
+	text     string
+}
+
+func addPointFlag(cmd *cobra.Command, s *api.Selector, byDefault string) {
+	cmd.Flags().Var(&pointFlag{selector: s}, "at", "name of a recovery point, or the last complete one up to a time such as 2026-01-31T12:00:00Z or 2h (default: "+byDefault+")")
+}
+
+func (f *pointFlag) String() string { return f.text }
+func (f *pointFlag) Type() string   { return "string" }
+
+func (f *pointFlag) Set(text string) error {
+	f.text = text
+	now := time.Now()
+	switch ms, isTime := request.ParseTime(text, now); {
+	case text == "":
+		return errors.New("expected a time or the name of a recovery point")
+	case !isTime:
+		*f.selector = api.Selector{Point: text}
+	case time.UnixMilli(ms).After(now.Add(time.Minute)): // it would select the newest point, which has the mistake to undo
+		return fmt.Errorf("this time is in the future: check its time zone, because it is now %s", now.Format(time.RFC3339))
+	default:
+		*f.selector = api.Selector{At: time.UnixMilli(ms).UTC()}
+	}
+	return nil
+}

@@ -1,0 +1,93 @@
+package cli
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/barnabas-mq/barnabas/internal/archive/api"
+	"github.com/barnabas-mq/barnabas/internal/display"
+)
+
+const backupVerifyHelp = `Check that a recovery point can be restored.
+
+The cluster downloads all data of the point, and reports missing objects, wrong checksums and gaps between offsets.
+The command exits with status 1 if it finds any.
+
+--repair makes the brokers upload the affected partitions again, so that later points are intact. It cannot repair existing points,
+or tiered records that are no longer on a broker.` + adminAccessHelp
+
+func (a *app) backupVerify() *cobra.Command {
+	cmd := &cobra.Command{Use: "verify", Short: "Check that a recovery point can be restored", Long: backupVerifyHelp, Args: cobra.NoArgs,
+		Example: "  barnabas backup verify\n  barnabas backup verify --at 2d\n  barnabas backup verify --repair"}
+	c := a.newBackupClient(cmd)
+	var req api.Request
+	addPointFlag(cmd, &req.Selector, "the last complete point")
+	cmd.Flags().BoolVar(&req.Repair, "repair", false, "upload partitions with missing or corrupt objects again")
+	cmd.RunE = func(*cobra.Command, []string) error {
+		resp, err := c.verify(req)
+		if err != nil {
+			return err
+		}
+		return errors.Join(a.printVerification(resp), verificationError(resp.Verification.Problems, req.Repair))
+	}
+	return cmd
+}
+
+// verify follows the cursor to the end of a point, and returns the totals.
+func (c *backupClient) verify(req api.Request) (*api.Response, error) {
+	defer c.progress.start()()
+	c.progress.set("verifying")
+	var total api.Verification
+	for {
+		resp, err := c.do(api.Verify, req)
+		if err != nil {
+			return nil, err
+		}
+		part := resp.Verification
+		total.TotalPartitions = part.TotalPartitions
+		total.Partitions += part.Partitions
+		total.Objects += part.Objects
+		total.Bytes += part.Bytes
+		total.Problems = append(total.Problems, part.Problems...)
+		if part.Cursor == "" {
+			return &api.Response{Point: resp.Point, Verification: &total, Warnings: c.warnings}, nil
+		}
+		req.Selector, req.Cursor = api.Selector{Point: resp.Point.Name}, part.Cursor // newer points appear meanwhile
+		c.progress.set(fmt.Sprintf("verified %d of %d partitions, %s", total.Partitions, total.TotalPartitions, size(total.Bytes)))
+	}
+}
+
+func (a *app) printVerification(resp *api.Response) error {
+	v := resp.Verification
+	if a.output == "json" || len(v.Problems) == 0 {
+		return a.printResult(resp, "%s is intact: %s, %s, %s\n", describePoint(*resp.Point),
+			display.Count(v.Partitions, "partition"), display.Count(v.Objects, "object"), size(v.Bytes))
+	}
+	a.printf("%s cannot be fully restored\n\n", describePoint(*resp.Point))
+	rows := [][]string{{"PROBLEM", "PARTITION", "OBJECT", "DETAIL"}}
+	for _, p := range v.Problems {
+		where := "-"
+		if p.Topic != "" {
+			where = fmt.Sprintf("%s-%d", p.Topic, p.Partition)
+		}
+		rows = append(rows, []string{p.Kind, where, cmp.Or(p.Key, "-"), p.Detail})
+	}
+	return a.table(rows)
+}
+
+func verificationError(problems []api.Problem, repair bool) error {
+	found := display.Count(len(problems), "problem")
+	switch {
+	case len(problems) == 0:
+		return nil
+	case !repair:
+		return fmt.Errorf("found %s: run the command with --repair on the cluster that writes the backup, or choose another point with --at", found)
+	case slices.ContainsFunc(problems, func(p api.Problem) bool { return !p.Repairing }):
+		return fmt.Errorf("found %s, and the brokers cannot upload everything again: recover the objects from the bucket's versions or replicas", found)
+	}
+	return fmt.Errorf("found %s, which the next point will not have: run `barnabas backup create`, then verify again", found)
+}

@@ -1,0 +1,119 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/barnabas-mq/barnabas/internal/archive/api"
+	"github.com/barnabas-mq/barnabas/internal/display"
+)
+
+const restoreResumeHelp = `
+
+The restore runs in the cluster. If the command is interrupted, run it again to follow the progress.` + adminAccessHelp
+
+const clusterRestoreHelp = `Restore a cluster from object storage: records, settings, group offsets, transactions, ACLs, users and znodes.
+
+Run it against a new cluster of any size that has no topics, and whose object.storage.url names the backup.
+
+--take-over makes this cluster continue the backup. If the original cluster still runs, it stops uploading for good.
+--drill never writes to the store, so it works with read-only credentials and cannot disturb the original cluster.
+
+Retention and compaction stay paused until "barnabas cluster retention --resume".` + restoreResumeHelp
+
+const topicRestoreHelp = `Restore one topic from object storage, with its records, settings and group offsets.
+
+The name must be free: if the topic exists, restore it under another name with --as. Transactions that were open at the
+recovery point are aborted. Within a topic's delete delay, prefer "barnabas topic undelete", which loses no recent records.` + restoreResumeHelp
+
+func (a *app) clusterRestore() *cobra.Command {
+	cmd := &cobra.Command{Use: "restore", Short: "Restore a cluster from object storage", Long: clusterRestoreHelp, Args: cobra.NoArgs,
+		Example: "  barnabas cluster restore --take-over\n  barnabas cluster restore --take-over --at 2026-01-31T12:00:00Z --dry-run\n  barnabas cluster restore --drill"}
+	c := a.newBackupClient(cmd)
+	var req api.Request
+	addPointFlag(cmd, &req.Selector, "the last complete point")
+	cmd.Flags().BoolVar(&req.TakeOver, "take-over", false, "replace the original cluster, and continue its backup")
+	cmd.Flags().BoolVar(&req.Drill, "drill", false, "restore a copy that never writes to the store")
+	safeguardFlags(cmd)
+	cmd.RunE = func(*cobra.Command, []string) error {
+		if err := req.Check(api.RestoreCluster); err != nil {
+			return Usage(err)
+		}
+		if req.Drill {
+			a.announce(cmd, "restore the backup as a drill")
+		} else if err := a.confirm(cmd, "take the backup over from its cluster and restore it"); err != nil {
+			return err
+		}
+		if err := a.restore(c, api.RestoreCluster, req); err != nil || isDryRun(cmd) {
+			return err
+		}
+		fmt.Fprintln(a.Err, "a restore pauses retention and compaction: review `barnabas cluster retention`, then add --resume")
+		return nil
+	}
+	return cmd
+}
+
+func (a *app) topicRestore() *cobra.Command {
+	cmd := &cobra.Command{Use: "restore TOPIC", Short: "Restore a topic from object storage", Long: topicRestoreHelp, Args: cobra.ExactArgs(1),
+		Example: "  barnabas topic restore orders\n  barnabas topic restore orders --at 2026-01-31T12:00:00Z --as orders-restored"}
+	c := a.newBackupClient(cmd)
+	var req api.Request
+	addPointFlag(cmd, &req.Selector, "the last point that has the topic")
+	cmd.Flags().StringVar(&req.As, "as", "", "name of the restored topic (default: its original name)")
+	cmd.Flags().Bool("dry-run", false, "report what would happen and change nothing")
+	cmd.RunE = func(_ *cobra.Command, args []string) error {
+		if req.Topic = args[0]; req.Topic == "" || req.As == "" && cmd.Flags().Changed("as") {
+			return usagef("the topic name is empty")
+		}
+		return a.restore(c, api.RestoreTopic, req)
+	}
+	return cmd
+}
+
+// restore starts a restore or attaches to it, and reports it when it is complete.
+func (a *app) restore(c *backupClient, action api.Action, req api.Request) error {
+	defer c.progress.start()()
+	c.progress.set("reading the recovery point")
+	req.DryRun = isDryRun(c.cmd)
+	resp, err := c.do(action, req)
+	c.progress.set("")
+	if err != nil {
+		return err
+	}
+	r, topic := resp.Restore, cmp.Or(req.As, req.Topic)
+	what := display.Count(len(r.Topics), "topic")
+	if topic != "" {
+		what = "topic " + escapeControls(topic)
+	}
+	what += fmt.Sprintf(" with %s from %s", display.Count(r.Partitions, "partition"), describePoint(r.Point))
+	switch {
+	case req.DryRun:
+		return a.printResult(resp, "dry run: would restore %s, with the offsets of %s, and download %s per replica\n", what, display.Count(r.Groups, "group"), size(r.Bytes))
+	case r.Attached:
+		c.progress.println("this restore was started earlier")
+	default:
+		c.progress.println("restoring " + what)
+	}
+	if err := c.awaitRestore(topic, r); err != nil {
+		c.progress.println("the restore continues in the cluster: to follow it, run the command again with --at " + escapeControls(r.Point.Name))
+		return err
+	}
+	return a.printResult(resp, "restored %s\n", what)
+}
+
+// awaitRestore updates the progress in r until no partition is pending.
+func (c *backupClient) awaitRestore(topic string, r *api.Restore) error {
+	defer c.progress.set("")
+	for r.PendingPartitions > 0 {
+		c.warn(r.Errors)
+		c.progress.set(fmt.Sprintf("restored %d of %d partitions, %s left", max(r.Partitions-r.PendingPartitions, 0), r.Partitions, size(r.PendingBytes)))
+		resp, err := c.poll(api.Progress, api.Request{Topic: topic})
+		if err != nil {
+			return err
+		}
+		r.PendingPartitions, r.PendingBytes, r.Errors = resp.Restore.PendingPartitions, resp.Restore.PendingBytes, resp.Restore.Errors
+	}
+	return nil
+}

@@ -1,0 +1,55 @@
+package console
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"io"
+	"net/http"
+
+	"github.com/barnabas-mq/barnabas/internal/archive/api"
+)
+
+func (c *Console) registerBackups(mux router) {
+	mux.HandleFunc("GET "+api.Path, c.authorized(describeCluster, c.backups(serveBackupAction)))
+	mux.HandleFunc("GET "+api.Path+"/status", c.authorized(describeCluster, c.backups(serveBackupStatus)))
+	mux.HandleFunc("POST "+api.Path+"/{action}", c.authorized(alterCluster, c.backups(serveBackupAction)))
+}
+
+// backups serves a request if the Node is an api.Service.
+func (c *Console) backups(serve func(api.Service, http.ResponseWriter, *http.Request)) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		if s, ok := c.cfg.Node.(api.Service); ok {
+			serve(s, w, r)
+		} else {
+			http.NotFound(w, r)
+		}
+	}
+}
+
+func serveBackupStatus(s api.Service, w http.ResponseWriter, _ *http.Request) {
+	reply(w, http.StatusOK, s.BackupStatus())
+}
+
+func serveBackupAction(s api.Service, w http.ResponseWriter, r *http.Request) {
+	action := cmp.Or(api.Action(r.PathValue("action")), api.List)
+	var req api.Request
+	decoder := json.NewDecoder(r.Body)
+	decoder.DisallowUnknownFields()
+	err := decoder.Decode(&req)
+	if err == nil || errors.Is(err, io.EOF) {
+		err = req.Check(action)
+	}
+	if err != nil {
+		reply(w, http.StatusBadRequest, map[string]string{"error": "invalid request: " + err.Error()})
+		return
+	}
+	switch resp, err := s.BackupAction(r.Context(), action, req); {
+	case errors.Is(err, api.ErrUnavailable):
+		reply(w, http.StatusServiceUnavailable, map[string]string{"error": err.Error()})
+	case err != nil:
+		reply(w, http.StatusConflict, map[string]string{"error": err.Error()})
+	default:
+		reply(w, http.StatusOK, resp)
+	}
+}

@@ -1,0 +1,48 @@
+package api
+
+import (
+	"errors"
+	"fmt"
+)
+
+// Check validates a request. A field that the action would ignore, such as dryRun, is an error.
+func (r Request) Check(action Action) error {
+	var used Request
+	switch action {
+	case List, Create:
+	case Verify:
+		used = Request{Selector: r.Selector, Repair: r.Repair, Cursor: r.Cursor}
+	case RestoreCluster:
+		if r.TakeOver == r.Drill {
+			return errors.New("choose either --take-over, to replace the original cluster, or --drill, to leave it undisturbed")
+		}
+		used = Request{Selector: r.Selector, TakeOver: r.TakeOver, Drill: r.Drill, DryRun: r.DryRun}
+	case RestoreTopic:
+		if r.Topic == "" {
+			return errors.New("the topic name is empty")
+		}
+		used = Request{Selector: r.Selector, Topic: r.Topic, As: r.As, DryRun: r.DryRun}
+	case Progress:
+		used = Request{Topic: r.Topic}
+	default:
+		return fmt.Errorf("unknown action %q", action)
+	}
+	if r != used {
+		return fmt.Errorf("the request has a field that does not apply to %s", action)
+	}
+	if r.Point != "" && !r.At.IsZero() {
+		return errors.New("select a recovery point either by name or by time")
+	}
+	return nil
+}
+
+// Answers reports whether a response has the fields that an action always returns.
+func (r *Response) Answers(action Action) bool {
+	switch action {
+	case Verify:
+		return r.Point != nil && r.Verification != nil
+	case RestoreCluster, RestoreTopic, Progress:
+		return r.Restore != nil
+	}
+	return true
+}
