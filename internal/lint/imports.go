@@ -22,7 +22,7 @@ var Closed = []string{"cmd", "integration", "bench", "tools"}
 // Components is the allowed import graph. Every package must belong to one of its components.
 var Components = []Component{
 	{Dir: "cmd", Imports: []string{"mirror/compare", "internal/request", "node", "node/config", "node/configload", "cli", "cli/zkconsumer", "cli/devcluster", "cli/demo", "migrate", "internal/display", "zkcompat/zkclient"}},
-	{Dir: "cli", Imports: []string{"internal/recovery", "mirror/compare", "mirror", "internal/clientauth", "internal/mirror/api", "cli/zkconsumer", "cli/devcluster", "cli/demo", "cli/verify", "cli/verify/check", "cli/balance", "cli/zkimport", "partition/log", "partition/record", "internal/javaconf", "internal/vfs", "internal/request", "internal/display", "internal/tlsfiles"}}, // `log` reads a stopped broker's files
+	{Dir: "cli", Imports: []string{"internal/archive/api", "internal/recovery", "mirror/compare", "mirror", "internal/clientauth", "internal/mirror/api", "cli/zkconsumer", "cli/devcluster", "cli/demo", "cli/verify", "cli/verify/check", "cli/balance", "cli/zkimport", "partition/log", "partition/record", "internal/javaconf", "internal/vfs", "internal/request", "internal/display", "internal/tlsfiles"}}, // `log` reads a stopped broker's files
 	{Dir: "cli/demo", Imports: []string{"cli/devcluster"}},
 	{Dir: "cli/zkconsumer"}, // a client like any other: independent of our server's code
 	{Dir: "cli/balance"},
@@ -60,7 +60,7 @@ var Components = []Component{
 	{Dir: "groupcoord/predict", Imports: []string{"groupcoord/topicfilter", "raftmeta/state"}},
 	{Dir: "groupcoord/topicfilter"}, // caches the results of pure functions
 	{Dir: "groupcoord/export", Imports: []string{"raftmeta/state"}},
-	{Dir: "partition", Imports: []string{"partition/internal/journal", "partition/internal/task", "mirror/extension", "mirror/source", "partition/log", "partition/record", "partition/replication", "raftmeta/state", "internal/vfs", "internal/lease"}},
+	{Dir: "partition", Imports: []string{"internal/archive/tier", "partition/internal/journal", "partition/internal/task", "mirror/extension", "mirror/source", "partition/log", "partition/record", "partition/replication", "raftmeta/state", "internal/vfs", "internal/lease"}},
 	{Dir: "partition/internal/journal", Imports: []string{"partition/internal/task", "partition/record", "internal/vfs"}},
 	{Dir: "partition/internal/task"},
 	{Dir: "partition/log", Imports: []string{"partition/internal/journal", "partition/record", "internal/vfs"}},
@@ -79,9 +79,9 @@ var Components = []Component{
 	{Dir: "raftmeta/term", Imports: []string{"raftmeta/state"}},
 	{Dir: "cluster", Imports: []string{"cluster/trust", "internal/lease", "internal/loglimit", "internal/faultinject"}},
 	{Dir: "cluster/trust", Imports: []string{"internal/certchain"}},
-	{Dir: "console", Imports: []string{"internal/recovery", "internal/mirror/api", "authorizer", "authorizer/acl", "groupcoord", "raftmeta/state", "internal/connlimit", "internal/loglimit", "internal/display", "internal/tlsfiles"}},
+	{Dir: "console", Imports: []string{"internal/archive/api", "internal/recovery", "internal/mirror/api", "authorizer", "authorizer/acl", "groupcoord", "raftmeta/state", "internal/connlimit", "internal/loglimit", "internal/display", "internal/tlsfiles"}},
 	{Dir: "console/schemas", Imports: []string{"internal/vfs"}},
-	{Dir: "console/pages", Imports: []string{"internal/mirror/api", "authorizer/acl", "console", "partition/record", "raftmeta/state", "zkcompat/ztree", "internal/request", "internal/display", "internal/vfs"}},
+	{Dir: "console/pages", Imports: []string{"internal/archive/api", "internal/mirror/api", "authorizer/acl", "console", "partition/record", "raftmeta/state", "zkcompat/ztree", "internal/request", "internal/display", "internal/vfs"}},
 	{Dir: "migrate", Imports: []string{"mirror/compare", "migrate/internal/original", "cluster", "cluster/trust", "node/config", "partition/log", "raftmeta", "raftmeta/state", "internal/javaconf", "migrate/internal/kafkalog", "migrate/internal/kafkameta", "internal/display", "internal/vfs", "zkcompat/zkclient"}},
 	{Dir: "migrate/internal/kafkalog", Imports: []string{"partition/log", "partition/record", "internal/vfs"}},
 	{Dir: "migrate/internal/kafkameta", Imports: []string{"authorizer/acl", "groupcoord/export", "migrate/internal/kafkalog", "zkcompat/zkclient", "partition/record", "raftmeta/state", "zkcompat/jute", "zkcompat/ztree"}},
@@ -96,6 +96,11 @@ var Components = []Component{
 	{Dir: "mirror/internal/keyring", Imports: []string{"internal/vfs", "raftmeta/state"}},
 	{Dir: "mirror/extension"},
 	{Dir: "mirror/source", Imports: []string{"mirror/extension", "authorizer/acl", "internal/clientauth", "migrate/zkmeta", "zkcompat/zkclient", "raftmeta/state"}},
+	{Dir: "archive", Imports: []string{"archive/internal/format", "archive/internal/store", "internal/archive/api", "internal/archive/tier", "internal/loglimit", "node/config", "partition/log", "partition/record", "raftmeta/state"}},
+	{Dir: "archive/internal/format", Imports: []string{"archive/internal/store", "internal/archive/api", "internal/archive/tier", "partition/record"}},
+	{Dir: "archive/internal/store", Imports: []string{"internal/vfs", "node/config"}},
+	{Dir: "internal/archive/api"},
+	{Dir: "internal/archive/tier"},
 	{Dir: "internal/id"},
 	{Dir: "internal/recovery"},
 	{Dir: "internal/idle"},
@@ -141,6 +146,7 @@ var Only = map[string][]string{
 	"github.com/pavlo-v-chernykh/keystore-go":           {"internal/tlsfiles"},
 	"github.com/youmark/pkcs8":                          {"internal/tlsfiles"},
 	"software.sslmate.com/src/go-pkcs12":                {"internal/tlsfiles"},
+	"github.com/minio/minio-go":                         {"archive/internal/store", "internal/testtool"},
 	"github.com/twmb/avro":                              {"console/schemas"},
 	"github.com/chromedp":                               {"integration"},
 	"github.com/go-zookeeper/zk":                        {"cli", "integration", "bench", "tools"},
