@@ -16,6 +16,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/archive/settings"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/kerberos"
 	"github.com/barnabas-mq/barnabas/internal/tlsfiles"
@@ -129,6 +130,9 @@ type Config struct {
 	Network Network
 	Quotas  Quotas
 	Groups  Groups
+
+	// ObjectStorage configures backup and tiering. It is nil without object.storage.url.
+	ObjectStorage *settings.Settings
 
 	// MemoryLimit is barnabas.memory.limit.bytes; 0 means the limit of the cgroup or machine.
 	MemoryLimit int64
@@ -278,6 +282,10 @@ type Log struct {
 	LogAppendTime      bool          // log.message.timestamp.type
 	ReadNearby         bool          // replica.selector.class
 	FlushOnAck         bool          // flush.on.ack: acks=all waits for fsync
+
+	// LocalRetentionMs and LocalRetentionBytes are log.local.retention.*, in Kafka's encoding: -1
+	// is unlimited, and -2 selects the total retention.
+	LocalRetentionMs, LocalRetentionBytes int64
 }
 
 // Cleaner configures log compaction (log.cleaner.*).

@@ -23,7 +23,7 @@ const (
 	whyNodes    = "nodes communicate over cluster.port and authenticate each other with cluster certificates"
 	whyNoNeed   = "barnabas has no equivalent setting"
 	whyQuota    = "only the built-in user, client and IP address quotas are supported"
-	whyTiered   = "tiered storage is not implemented"
+	whyTiered   = "tiered storage is built in, and configured with the object.storage and backup keys"
 )
 
 // whyIgnored returns the reason why a key that is not in specs has no effect.
@@ -77,8 +77,9 @@ var families = []struct{ prefix, why string }{
 	{"remote.", whyTiered},
 	{"confluent.tier.", whyTiered},
 	{"log.remote.", whyTiered},
-	{"log.local.", whyTiered},
-	{"follower.fetch.", whyTiered},
+	{"rsm.config.", whyTiered},
+	{"rlmm.config.", whyTiered},
+	{"follower.fetch.", "a new follower of a tiered partition copies the leader's local log"},
 	{"add.partitions.to.txn.", whyInLog},
 	{"producer.id.", whyNoNeed},
 	{"share.", "the state of share groups is in the metadata log, not in a topic"},

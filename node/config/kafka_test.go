@@ -50,7 +50,7 @@ func sameValue(kind, ours, kafka string) bool {
 var refusedOnPurpose = []struct{ why, keys, values string }{
 	{"a Java plug-in that affects security", `alter.config.policy.class.name authorizer.class.name create.topic.policy.class.name principal.builder.class security.providers
 		ssl.engine.factory.class ssl.keymanager.algorithm ssl.provider ssl.trustmanager.algorithm`, "x|java.lang.Object"},
-	{"there is no tiered storage", "remote.log.storage.system.enable", "TRUE"},
+	{"needs object.storage.url", "remote.log.storage.system.enable", "TRUE"},
 	{"a negative count, port or duration", `advertised.port broker.session.timeout.ms default.replication.factor group.initial.rebalance.delay.ms group.max.session.timeout.ms
 		group.min.session.timeout.ms leader.imbalance.check.interval.seconds leader.imbalance.per.broker.percentage log.cleaner.delete.retention.ms
 		log.cleaner.io.max.bytes.per.second log.cleaner.max.compaction.lag.ms log.cleaner.min.cleanable.ratio log.cleaner.min.compaction.lag.ms

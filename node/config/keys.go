@@ -201,6 +201,27 @@ var specs = []spec{
 	{name: "message.max.bytes", kind: kInt, def: "1048588", min: 0, max: MaxBatchBytes, clamp: true, help: "Maximum size of a record batch."},
 	{name: "flush.on.ack", kind: kBool, def: "true", help: "Sync records to disk before acknowledging an acks=all write. If false, writes are acknowledged from the page cache, as in Kafka."},
 
+	// Object storage.
+	{name: storeURLKey, kind: kText, help: "Object store for backups and tiered topics, the same on all nodes: file:///DIRECTORY, s3://BUCKET/PREFIX?region=REGION for AWS, or s3://BUCKET/PREFIX?endpoint=https://HOST:PORT. Add addressing=path or addressing=virtual to choose the request style. If unset, both features are off."},
+	{name: storeCredentialsKey, kind: kText, def: "static", oneOf: []string{"static", "environment", "file", "instance"}, help: "Source of S3 credentials: static (object.storage.access.key.id), environment (AWS_ACCESS_KEY_ID), file (the AWS shared credentials file and AWS_PROFILE) or instance (the role of the EC2 instance, ECS task or EKS pod). There is no fallback."},
+	{name: storeAccessKey, kind: kText, help: "Access key ID of static S3 credentials."},
+	{name: storeSecretKey, kind: kText, help: "Secret access key of static S3 credentials."},
+	{name: storeEncryptionKey, kind: kText, oneOf: []string{"sse-s3", "sse-kms"}, help: "Server-side encryption to request for each object. If unset, the bucket's default applies."},
+	{name: storeKMSKey, kind: kText, help: "KMS key for sse-kms. If unset, the store uses its default key."},
+	{name: storeCAKey, kind: kText, help: "PEM file with the CAs that verify the S3 endpoint. Defaults to the system's CAs."},
+	{name: "object.storage.timeout.ms", kind: kMillis, def: "30000", min: 100, max: 3_600_000, help: "Time after which a request to the object store that makes no progress is abandoned."},
+	{name: "object.storage.cache.bytes", kind: kInt, min: 4 << 20, max: maxInt64, help: "Memory for records read from the object store. If unset, it is derived from the node's memory limit."},
+	{name: "backup.interval.ms", kind: kMillis, def: "60000", min: 100, max: 86_400_000, help: "Interval between recovery points."},
+	{name: "backup.retention.ms", kind: kMillis, def: "604800000", min: -1, max: maxInt64, help: "Age at which recovery points are deleted; -1 means no limit. The newest complete point is always kept. Deleted records stay in the object store for this long."},
+	{name: "backup.delete.delay.ms", kind: kMillis, def: "3600000", min: 0, max: maxInt64, help: "Minimum time for which an object stays in the store after its last reference is gone, so that reads in progress can finish."},
+	{name: "log.local.retention.ms", kind: kMillis, def: "-2", min: -2, max: maxInt64, added: true, help: "Age at which uploaded segments of a tiered topic are deleted from local disks; -1 means no limit, and -2 uses the topic's retention.ms."},
+	{name: "log.local.retention.bytes", kind: kInt, def: "-2", min: -2, max: maxInt64, added: true, help: "Local size of a tiered partition above which uploaded segments are deleted from local disks; -1 means no limit, and -2 uses the topic's retention.bytes."},
+	{name: tieringKey, kind: kBool, added: true, help: "If true, the node refuses to start without object.storage.url.",
+		kafka: "object.storage.url alone enables tiered storage. Storage plug-ins are not loaded."},
+	{name: copyQuotaKey, kind: kInt, def: "9223372036854775807", min: 1, max: maxInt64, added: true, help: "Maximum rate at which a broker uploads records to the object store.",
+		kafka: "Also limits backups."},
+	{name: fetchQuotaKey, kind: kInt, def: "9223372036854775807", min: 1, max: maxInt64, added: true, help: "Maximum rate at which a broker reads records from the object store for consumers."},
+
 	// Sockets.
 	{name: "socket.send.buffer.bytes", kind: kInt, def: "-1", min: -1, max: maxInt32, clamp: true, help: "Send buffer (SO_SNDBUF) of client sockets. -1 uses the operating system's default."},
 	{name: "socket.receive.buffer.bytes", kind: kInt, def: "-1", min: -1, max: maxInt32, clamp: true, help: "Receive buffer (SO_RCVBUF) of client sockets. -1 uses the operating system's default."},

@@ -70,6 +70,7 @@ func ParseWith(values map[string]string, o Options) (Config, error) {
 	p.delegation(&c)
 	p.reconcile()
 	p.scalars(&c)
+	p.objectStorage(&c)
 	p.unusedListenerKeys(&c)
 	if len(p.faults) > 0 {
 		sort.Strings(p.faults)

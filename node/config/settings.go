@@ -24,6 +24,9 @@ var units = map[kind]time.Duration{kMillis: time.Millisecond, kMinutes: time.Min
 
 // sensitive reports whether values of the key may contain a secret.
 func sensitive(key string) bool {
+	if key == storeURLKey { // a URL with credentials is refused
+		return false
+	}
 	return slices.ContainsFunc([]string{"password", ".key", ".secret", ".token", "jaas.config", "superdigest", ".certificate.chain", ".certificates", ".registry", ".url"},
 		func(suffix string) bool { return strings.HasSuffix(key, suffix) })
 }

@@ -23,16 +23,12 @@ var guarded = []struct {
 	{"ssl.provider", []string{"SunJSSE"}, useStores},
 	{"ssl.keymanager.algorithm", []string{"SunX509", "NewSunX509", "IbmX509", "PKIX"}, useStores},
 	{"ssl.trustmanager.algorithm", []string{"PKIX", "SunPKIX", "SunX509", "IbmX509", "X509"}, useStores},
-	{"remote.log.storage.system.enable", []string{"false"}, useLocalDisks},
-	{"confluent.tier.enable", []string{"false"}, useLocalDisks},
+	{"confluent.tier.enable", []string{"false"}, "set object.storage.url, and remote.storage.enable on each tiered topic"},
 	{"log.retention.hours.per.topic", nil, "set retention.ms on each topic"},
 	{"log.retention.bytes.per.topic", nil, "set retention.bytes on each topic"},
 }
 
-const (
-	useStores     = "provide the certificates in ssl.keystore.location and ssl.truststore.location"
-	useLocalDisks = "size log.dirs for the whole retention period (there is no tiered storage)"
-)
+const useStores = "provide the certificates in ssl.keystore.location and ssl.truststore.location"
 
 // ignore reports a key that has no effect, or refuses it if it is guarded.
 func (p *parser) ignore(key, value string) {

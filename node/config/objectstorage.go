@@ -1,0 +1,115 @@
+package config
+
+import (
+	"cmp"
+	"path/filepath"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/archive/settings"
+)
+
+const (
+	storeURLKey         = "object.storage.url"
+	storeCredentialsKey = "object.storage.credentials"
+	storeAccessKey      = "object.storage.access.key.id"
+	storeSecretKey      = "object.storage.secret.access.key"
+	storeEncryptionKey  = "object.storage.encryption"
+	storeKMSKey         = "object.storage.kms.key.id"
+	storeCAKey          = "object.storage.ca.file"
+	tieringKey          = "remote.log.storage.system.enable"
+	copyQuotaKey        = "remote.log.manager.copy.max.bytes.per.second"
+	fetchQuotaKey       = "remote.log.manager.fetch.max.bytes.per.second"
+)
+
+// bucketKeys apply only to an s3:// URL.
+var bucketKeys = []string{storeCredentialsKey, storeAccessKey, storeSecretKey, storeEncryptionKey, storeKMSKey, storeCAKey}
+
+// objectStorage reads the settings of backup and tiering.
+func (p *parser) objectStorage(c *Config) {
+	c.Log.LocalRetentionBytes, c.Log.LocalRetentionMs = p.ints["log.local.retention.bytes"], Unlimited
+	if d := p.ints["log.local.retention.ms"]; d != Unlimited {
+		c.Log.LocalRetentionMs = time.Duration(d).Milliseconds()
+	}
+	if !p.has(storeURLKey) {
+		p.withoutObjectStorage()
+		return
+	}
+	location, err := settings.ParseLocation(p.given[storeURLKey])
+	if err != nil {
+		p.fault(storeURLKey, "%v", err)
+		return
+	}
+	if p.ints[tieringKey] == 0 {
+		p.unused("with "+storeURLKey+", which lets any topic set remote.storage.enable", tieringKey)
+	}
+	duration := func(key string) time.Duration { return time.Duration(p.ints[key]) }
+	s := &settings.Settings{
+		Store:    settings.Store{Location: location, Timeout: duration("object.storage.timeout.ms")},
+		Interval: duration("backup.interval.ms"), Retention: duration("backup.retention.ms"), DeleteDelay: duration("backup.delete.delay.ms"),
+		CacheBytes: p.ints["object.storage.cache.bytes"], CopyBytesPerSecond: p.storeQuota(copyQuotaKey), FetchBytesPerSecond: p.storeQuota(fetchQuotaKey),
+	}
+	if s.Retention == Unlimited {
+		s.Retention = maxInt64
+	}
+	if c.MemoryLimit > 0 && s.CacheBytes > c.MemoryLimit/2 {
+		p.fault("object.storage.cache.bytes", "%d is more than half of barnabas.memory.limit.bytes: lower it, or remove it to use the default", s.CacheBytes)
+	}
+	if location.Dir != "" {
+		p.directoryStore(location.Dir, c.DataDirs)
+	} else {
+		p.bucketCredentials(&s.Store)
+		p.bucketEncryption(&s.Store)
+	}
+	c.ObjectStorage = s
+}
+
+func (p *parser) withoutObjectStorage() {
+	if p.ints[tieringKey] == 1 {
+		p.refuse(tieringKey, "needs an object store: set %s to an s3:// or file:// URL, or remove this key", storeURLKey)
+	}
+	p.unused("without "+storeURLKey, bucketKeys...)
+	p.unused("without "+storeURLKey, "object.storage.timeout.ms", "object.storage.cache.bytes", "backup.interval.ms", "backup.retention.ms",
+		"backup.delete.delay.ms", "log.local.retention.ms", "log.local.retention.bytes", copyQuotaKey, fetchQuotaKey)
+}
+
+// storeQuota returns a rate in bytes per second, or 0 if it is unlimited.
+func (p *parser) storeQuota(key string) int64 {
+	if p.ints[key] == maxInt64 {
+		return 0
+	}
+	return p.ints[key]
+}
+
+func (p *parser) directoryStore(dir string, dataDirs []string) {
+	if p.has(storeEncryptionKey) {
+		p.fault(storeEncryptionKey, "needs an s3:// URL: encrypt the file system instead, then remove this key")
+	}
+	p.unused("with a file:// URL", bucketKeys...)
+	for _, data := range dataDirs {
+		if rel, err := filepath.Rel(data, dir); err == nil && filepath.IsLocal(rel) {
+			p.note(storeURLKey, "is inside log.dirs, so the backup would be lost together with the data: use another file system")
+		}
+	}
+}
+
+func (p *parser) bucketCredentials(s *settings.Store) {
+	s.Credentials = cmp.Or(p.given[storeCredentialsKey], settings.Static)
+	if s.Credentials != settings.Static {
+		p.unused("unless "+storeCredentialsKey+" is static", storeAccessKey, storeSecretKey)
+		return
+	}
+	s.AccessKeyID, s.SecretAccessKey = p.given[storeAccessKey], p.given[storeSecretKey]
+	if s.AccessKeyID == "" || s.SecretAccessKey == "" {
+		p.fault(storeURLKey, "needs credentials: set both %s and %s, or set %s to environment, file or instance", storeAccessKey, storeSecretKey, storeCredentialsKey)
+	}
+}
+
+func (p *parser) bucketEncryption(s *settings.Store) {
+	s.Encryption, s.KMSKeyID, s.CAFile = p.given[storeEncryptionKey], p.given[storeKMSKey], p.given[storeCAKey]
+	if s.KMSKeyID != "" && s.Encryption != settings.SSEKMS {
+		p.fault(storeKMSKey, "needs %s=%s", storeEncryptionKey, settings.SSEKMS)
+	}
+	if s.CAFile != "" && s.Location.Plaintext {
+		p.fault(storeCAKey, "needs an https endpoint in %s", storeURLKey)
+	}
+}
