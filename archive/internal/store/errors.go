@@ -1,6 +1,7 @@
 package store
 
 import (
+	"context"
 	"errors"
 	"fmt"
 )
@@ -61,6 +62,9 @@ func (e *Error) Error() string {
 // Unwrap returns only the class, so that a directory store's I/O errors cannot be mistaken for
 // faults of the broker's own disk.
 func (e *Error) Unwrap() error { return e.Class }
+
+// Is matches context.DeadlineExceeded if the caller's deadline ended the request.
+func (e *Error) Is(target error) bool { return target == context.DeadlineExceeded && e.Err == target }
 
 // Transient reports whether repeating the request may succeed without an operator's action.
 func Transient(err error) bool {

@@ -13,8 +13,8 @@ import (
 // ("a" and "a/b"). Calls time out and retry transient failures themselves. They return an *Error,
 // or the context's error. A failed write or deletion may still take effect, even later.
 type Store interface {
-	// Put stores an object atomically. When it returns nil, the object is durable and the store
-	// has verified its checksum. The caller must not modify data afterwards.
+	// Put stores an object atomically. When it returns nil, the object is durable, and an S3
+	// store has verified its checksum. The caller must not modify data afterwards.
 	Put(ctx context.Context, key string, data []byte) error
 
 	// Create is a conditional Put: it returns ErrExists if the key has different content. Identical
@@ -56,7 +56,7 @@ const (
 
 // Counters describes the requests of one kind since the store was opened.
 type Counters struct {
-	Requests int64 // including retries and each page of a listing
+	Requests int64 // including retries; a listing counts once
 	Errors   int64 // excluding ErrNotFound, ErrExists and cancellations
 	Bytes    int64 // of successful requests
 }

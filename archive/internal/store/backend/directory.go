@@ -1,0 +1,204 @@
+package backend
+
+import (
+	"errors"
+	"io"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/archive/internal/store"
+)
+
+const (
+	maxFileCalls = 128 // bounds the threads that a hung mount can block
+	chunkBytes   = 256 << 10
+)
+
+var chunks = sync.Pool{New: func() any { return new([chunkBytes]byte) }}
+
+// directory stores each object as a file. It bypasses internal/vfs, whose stall detection would
+// take the broker out of service when a network mount hangs.
+type directory struct {
+	root    string
+	slots   chan struct{}
+	running sync.WaitGroup
+	created atomic.Bool  // root has existed since Open
+	swept   atomic.Int64 // Unix time of the last removeAbandoned
+}
+
+func newDirectory(root string) *directory {
+	return &directory{root: root, slots: make(chan struct{}, maxFileCalls)}
+}
+
+func (d *directory) path(key string) string { return filepath.Join(d.root, filepath.FromSlash(key)) }
+
+// call runs f on another goroutine, because system calls cannot be interrupted. If call returns an
+// error, f may still be running.
+func (d *directory) call(a *attempt, f func() error) error {
+	select {
+	case d.slots <- struct{}{}:
+	case <-a.ctx.Done():
+		return a.ctx.Err()
+	}
+	done := make(chan error, 1)
+	d.running.Go(func() {
+		done <- d.inRoot(f)
+		<-d.slots
+	})
+	select {
+	case err := <-done:
+		a.progress()
+		return err
+	case <-a.ctx.Done():
+		return a.ctx.Err()
+	}
+}
+
+// inRoot runs f, creating the root on first use. A root that disappears later is an outage, and
+// must not look like an empty store.
+func (d *directory) inRoot(f func() error) error {
+	missing := func(err error) error {
+		return &store.Error{Class: store.ErrNoBucket, Err: err, Remedy: "create or mount the directory, or correct object.storage.url"}
+	}
+	if !d.created.Load() {
+		if err := createRoot(d.root); err != nil {
+			return missing(err)
+		}
+		d.created.Store(true)
+	}
+	err := f()
+	if err != nil {
+		if _, rootErr := os.Stat(d.root); errors.Is(rootErr, fs.ErrNotExist) {
+			return missing(rootErr)
+		}
+	}
+	return err
+}
+
+func (d *directory) get(a *attempt, key string) ([]byte, error) {
+	var data []byte
+	err := d.call(a, func() (err error) {
+		data, err = os.ReadFile(d.path(key))
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	return data, nil
+}
+
+// readAt reads through a buffer of its own, so that an abandoned call cannot write to p.
+func (d *directory) readAt(a *attempt, key string, p []byte, offset int64) error {
+	var owner sync.Mutex // of p; the caller takes it for good on return
+	defer func() { owner.Lock() }()
+	return d.call(a, func() error {
+		f, err := os.Open(d.path(key))
+		if err != nil {
+			return err
+		}
+		defer f.Close()
+		chunk := chunks.Get().(*[chunkBytes]byte)
+		defer chunks.Put(chunk)
+		source := a.watch(io.NewSectionReader(f, offset, int64(len(p))))
+		for part := range slices.Chunk(p, chunkBytes) {
+			if _, err := io.ReadFull(source, chunk[:len(part)]); err == io.EOF || err == io.ErrUnexpectedEOF {
+				return missingRange(p, offset)
+			} else if err != nil {
+				return err
+			}
+			if !owner.TryLock() {
+				return a.ctx.Err()
+			}
+			copy(part, chunk[:])
+			owner.Unlock()
+		}
+		return nil
+	})
+}
+
+func (d *directory) list(a *attempt, prefix string, yield func(store.Object) bool) error {
+	for pending := []string{""}; len(pending) > 0; pending = pending[1:] {
+		dir := pending[0]
+		var objects []store.Object
+		var subdirs []string
+		err := d.call(a, func() (err error) {
+			objects, subdirs, err = d.readDir(a, dir, prefix)
+			return err
+		})
+		if err != nil && !errors.Is(err, fs.ErrNotExist) { // delete removes empty directories
+			return err
+		}
+		for _, o := range objects {
+			if !yield(o) {
+				return nil
+			}
+		}
+		pending = append(pending, subdirs...)
+	}
+	return nil
+}
+
+// readDir returns the objects in dir that match prefix, and the directories that may hold more.
+func (d *directory) readDir(a *attempt, dir, prefix string) (objects []store.Object, subdirs []string, err error) {
+	entries, err := os.ReadDir(d.path(dir))
+	if err != nil {
+		return nil, nil, err
+	}
+	for _, e := range entries {
+		key := path.Join(dir, e.Name())
+		matches := strings.HasPrefix(key, prefix)
+		if !matches && !strings.HasPrefix(prefix, key+"/") || strings.HasPrefix(e.Name(), ".") || key == "lost+found" {
+			continue
+		}
+		info, err := os.Stat(d.path(key))
+		a.progress()
+		switch {
+		case errors.Is(err, fs.ErrNotExist):
+		case err != nil:
+			return nil, nil, err
+		case info.IsDir():
+			subdirs = append(subdirs, key)
+		case matches:
+			objects = append(objects, store.Object{Key: key, Size: info.Size(), Modified: info.ModTime()})
+		}
+	}
+	return objects, subdirs, nil
+}
+
+func (d *directory) classify(err error) *store.Error {
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return &store.Error{Class: store.ErrNotFound}
+	case errors.Is(err, fs.ErrPermission), errors.Is(err, syscall.EROFS):
+		return &store.Error{Class: store.ErrDenied, Err: err, Remedy: "give the broker's user read and write access to the directory"}
+	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
+		return &store.Error{Class: store.ErrRejected, Err: err, Remedy: remedyFull}
+	}
+	return &store.Error{Class: store.ErrUnavailable, Err: err, Remedy: remedyMount}
+}
+
+const (
+	remedyFull  = "add capacity to the store, or lower backup.retention.ms"
+	remedyMount = "check the file system that holds the directory"
+)
+
+// close gives abandoned calls time to finish, so that a stopped node leaves the directory alone.
+func (d *directory) close() {
+	done := make(chan struct{})
+	go func() {
+		d.running.Wait()
+		close(done)
+	}()
+	select {
+	case <-done:
+	case <-time.After(5 * time.Second):
+	}
+}
