@@ -449,6 +449,9 @@ func (s *State) setConfig(c *statepb.SetConfig) *statepb.Result {
 		}
 	}
 	written := s.writeConfig(c.Type, c.Name, c.Entries, c.Replace)
+	if c.Type == "topics" {
+		s.dropDisabledTiers(c.Name)
+	}
 	return &statepb.Result{Zxid: int64(s.meta.ZXID), Stat: written.Stat.toProto(0)}
 }
 

@@ -28,6 +28,7 @@ func (s *State) deleteDelayMs(topic string, defaultMs int64) int64 {
 // keepRestorable saves the rows that the deletion of a topic is about to remove.
 func (s *State) keepRestorable(t *Topic, delayMs int64) {
 	if delayMs <= 0 || s.meta.Level < Release03Level || InternalTopic(t.Name) {
+		s.releaseObjects(t.ID)
 		return
 	}
 	d := &DeletedTopic{Topic: *t, DeletedMs: s.wallMs, ExpiresMs: s.meta.ClockMs + min(delayMs, maxDeleteDelayMs)}
@@ -60,6 +61,7 @@ func (s *State) expireDeletedTopics() {
 			return
 		}
 		s.restorable.del(key)
+		s.releaseObjects(t.Topic.ID)
 	}
 }
 

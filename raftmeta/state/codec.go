@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
 )
 
 // The row encoding: protobuf wire format written by hand, fields in ascending order, zero values
@@ -174,4 +175,19 @@ func decPair(d *dec) (kv KV) {
 		}
 	})
 	return kv
+}
+
+// message writes a part of a command, unless it is a nil pointer.
+func (e *enc) message(f protowire.Number, m proto.Message) {
+	if m.ProtoReflect().IsValid() {
+		b, _ := proto.MarshalOptions{Deterministic: true}.Marshal(m) // it was decoded before
+		e.put(f, b)
+	}
+}
+
+func decMessage[M proto.Message](d *dec, m M) M {
+	if err := proto.Unmarshal(d.raw(), m); err != nil {
+		d.err = err
+	}
+	return m
 }

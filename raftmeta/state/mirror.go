@@ -25,13 +25,18 @@ const MirrorSetting = "barnabas.mirror"
 
 // RemoveMirrorCredentials prepares a private copy of the state for a backup.
 func (s *State) RemoveMirrorCredentials() {
-	for _, old := range s.view.Mirrors() {
-		if m := *old; m.Credentials != "" {
-			m.Credentials = RemovedCredentials
-			s.mirrors.put(m.Name, &m)
-		}
+	for _, m := range s.view.Mirrors() {
+		s.mirrors.put(m.Name, m.withoutCredentials())
 	}
 	s.view = s.freeze()
+}
+
+func (m *Mirror) withoutCredentials() *Mirror {
+	next := *m
+	if m.Credentials != "" {
+		next.Credentials = RemovedCredentials
+	}
+	return &next
 }
 
 // MirrorSettings are the parts of a mirror that PutMirror sets.
@@ -100,8 +105,8 @@ func (m *Mirror) encode(e *enc) {
 	textList(e, 16, m.Promoted)
 	e.flag(17, m.Finished)
 	textList(e, 18, m.CopiedACLs)
-	encodeCheckpoint(e, 19, m.Checkpoint)
-	encodeCheckpoint(e, 20, m.Failover)
+	e.message(19, m.Checkpoint)
+	e.message(20, m.Failover)
 }
 
 func (m *Mirror) decode(d *dec) {
@@ -144,9 +149,9 @@ func (m *Mirror) decode(d *dec) {
 		case 18:
 			m.CopiedACLs = append(m.CopiedACLs, d.str())
 		case 19:
-			m.Checkpoint = decodeCheckpoint(d)
+			m.Checkpoint = decMessage(d, &statepb.MirrorCheckpoint{})
 		case 20:
-			m.Failover = decodeCheckpoint(d)
+			m.Failover = decMessage(d, &statepb.MirrorCheckpoint{})
 		default:
 			d.unknown()
 		}

@@ -4,9 +4,6 @@ import (
 	"slices"
 	"strings"
 
-	"google.golang.org/protobuf/encoding/protowire"
-	"google.golang.org/protobuf/proto"
-
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
@@ -58,19 +55,4 @@ func (s *State) setMirrorCheckpoint(c *statepb.SetMirrorCheckpoint) *statepb.Res
 	}
 	s.mirrors.put(m.Name, &m)
 	return &statepb.Result{}
-}
-
-func encodeCheckpoint(e *enc, field protowire.Number, c *statepb.MirrorCheckpoint) {
-	if c != nil {
-		b, _ := proto.MarshalOptions{Deterministic: true}.Marshal(c) // it was decoded from a command
-		e.put(field, b)
-	}
-}
-
-func decodeCheckpoint(d *dec) *statepb.MirrorCheckpoint {
-	c := &statepb.MirrorCheckpoint{}
-	if err := proto.Unmarshal(d.raw(), c); err != nil {
-		d.err = err
-	}
-	return c
 }

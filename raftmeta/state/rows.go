@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
 // Rows are immutable once they are in a View: Apply clones, changes the clone and puts it. Readers
@@ -750,6 +751,7 @@ type meta struct {
 	ControllerTerm  id.Term
 	Note            string // set only by upgrade tests; see level_next.go
 	Recoveries      Recoveries
+	Backup          *statepb.BackupState // immutable; nil until it is set
 }
 
 func (m *meta) encode(e *enc) {
@@ -767,6 +769,7 @@ func (m *meta) encode(e *enc) {
 	for _, at := range m.Recoveries {
 		e.u64(12, uint64(at))
 	}
+	e.message(13, m.Backup)
 }
 
 func (m *meta) decode(d *dec) {
@@ -796,6 +799,8 @@ func (m *meta) decode(d *dec) {
 			m.Note = d.str()
 		case 12:
 			m.Recoveries = append(m.Recoveries, id.Index(d.u64()))
+		case 13:
+			m.Backup = decMessage(d, &statepb.BackupState{})
 		default:
 			d.unknown()
 		}

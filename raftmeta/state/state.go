@@ -211,6 +211,8 @@ const (
 	OffsetDecided      // a pending transactional offset was committed or discarded
 	MarkerDue          // the transaction of Name has ended: the partition's leader writes its marker
 	MirrorChanged      // the mirror Name was created, altered or deleted
+	TierChanged        // the partition's Tier was written or dropped
+	BarrierApplied     // the entry contains a BackupBarrier
 )
 
 // Settled is the result of one command.
@@ -575,6 +577,19 @@ func (s *State) applyBody(c *statepb.Command, session int64) *statepb.Result {
 		return s.setMirrorCheckpoint(b.SetMirrorCheckpoint)
 	case *statepb.Command_TrackMirrorAcls:
 		return s.trackMirrorACLs(b.TrackMirrorAcls)
+	case *statepb.Command_BackupBarrier:
+		s.changed(Change{Kind: BarrierApplied})
+		return &statepb.Result{}
+	case *statepb.Command_SetBackupState:
+		return s.setBackupState(b.SetBackupState)
+	case *statepb.Command_CommitTiers:
+		return s.commitTiers(b.CommitTiers)
+	case *statepb.Command_AdvanceTierStarts:
+		return s.advanceTierStarts(b.AdvanceTierStarts)
+	case *statepb.Command_RestoreBackup:
+		return s.restoreBackup(b.RestoreBackup)
+	case *statepb.Command_ReplicasRestored:
+		return s.replicasRestored(b.ReplicasRestored)
 	case *statepb.Command_Part:
 		return s.applyPart(b.Part)
 	case *statepb.Command_AwaitOffsets:

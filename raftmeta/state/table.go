@@ -108,6 +108,24 @@ func (t *table[T, R]) collect(prefix string) (keys []string, rows []R) {
 	return keys, rows
 }
 
+// delPrefix deletes the rows below a prefix, and returns their keys.
+func (t *table[T, R]) delPrefix(prefix string) []string {
+	keys, _ := t.collect(prefix)
+	for _, k := range keys {
+		t.del(k)
+	}
+	return keys
+}
+
+// copyPrefix adds another table's rows below a prefix, and returns their number.
+func (t *table[T, R]) copyPrefix(from *table[T, R], prefix string) int {
+	keys, rows := from.collect(prefix)
+	for i, k := range keys {
+		t.put(k, rows[i])
+	}
+	return len(keys)
+}
+
 // walkKeys calls fn for each row whose key begins with prefix, in order, until it returns false. fn
 // must not write to the tree.
 func walkKeys[R any](t *tree[R], prefix string, fn func(key string, r R) bool) {

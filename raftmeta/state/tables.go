@@ -41,6 +41,10 @@ type tables struct {
 	claims table[marker, *marker] // by claimKey: the owner znodes of sessions
 
 	mirrors table[Mirror, *Mirror] // by name
+
+	tiers          table[Tier, *Tier]                   // by topicPartitionKey
+	topicRestores  table[TopicRestore, *TopicRestore]   // by topic ID
+	restoreTargets table[RestoreTarget, *RestoreTarget] // by topicPartitionKey
 }
 
 // registered is a table with its number in snapshots and in the state hash.
@@ -85,6 +89,9 @@ func (t *tables) all() []registered {
 		{22, private, &t.claims},
 		{23, ifAny, &t.mirrors},
 		{24, ifAny, &t.restorable},
+		{25, ifAny, &t.tiers},
+		{26, ifAny, &t.topicRestores},
+		{27, ifAny, &t.restoreTargets},
 	}
 }
 

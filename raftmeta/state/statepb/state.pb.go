@@ -334,6 +334,64 @@ func (MemberState) EnumDescriptor() ([]byte, []int) {
 	return file_state_proto_rawDescGZIP(), []int{3}
 }
 
+type BackupMode int32
+
+const (
+	BackupMode_BACKUP_UNCLAIMED   BackupMode = 0
+	BackupMode_BACKUP_ACTIVE      BackupMode = 1
+	BackupMode_BACKUP_TAKING_OVER BackupMode = 2 // rounds wait until the restore is applied
+	BackupMode_BACKUP_DRILL       BackupMode = 3 // restored without a claim: never writes
+	BackupMode_BACKUP_SUPERSEDED  BackupMode = 4 // a later generation exists: no uploads, evictions or deletions
+	BackupMode_BACKUP_FOREIGN     BackupMode = 5 // the store belongs to another cluster
+)
+
+// Enum value maps for BackupMode.
+var (
+	BackupMode_name = map[int32]string{
+		0: "BACKUP_UNCLAIMED",
+		1: "BACKUP_ACTIVE",
+		2: "BACKUP_TAKING_OVER",
+		3: "BACKUP_DRILL",
+		4: "BACKUP_SUPERSEDED",
+		5: "BACKUP_FOREIGN",
+	}
+	BackupMode_value = map[string]int32{
+		"BACKUP_UNCLAIMED":   0,
+		"BACKUP_ACTIVE":      1,
+		"BACKUP_TAKING_OVER": 2,
+		"BACKUP_DRILL":       3,
+		"BACKUP_SUPERSEDED":  4,
+		"BACKUP_FOREIGN":     5,
+	}
+)
+
+func (x BackupMode) Enum() *BackupMode {
+	p := new(BackupMode)
+	*p = x
+	return p
+}
+
+func (x BackupMode) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (BackupMode) Descriptor() protoreflect.EnumDescriptor {
+	return file_state_proto_enumTypes[4].Descriptor()
+}
+
+func (BackupMode) Type() protoreflect.EnumType {
+	return &file_state_proto_enumTypes[4]
+}
+
+func (x BackupMode) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use BackupMode.Descriptor instead.
+func (BackupMode) EnumDescriptor() ([]byte, []int) {
+	return file_state_proto_rawDescGZIP(), []int{4}
+}
+
 // Entry is one Raft log entry: the commands that waited together, of any sequences.
 type Entry struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -474,6 +532,12 @@ type Command struct {
 	//	*Command_MirrorOffsets
 	//	*Command_TrackMirrorAcls
 	//	*Command_SetMirrorCheckpoint
+	//	*Command_BackupBarrier
+	//	*Command_SetBackupState
+	//	*Command_CommitTiers
+	//	*Command_AdvanceTierStarts
+	//	*Command_RestoreBackup
+	//	*Command_ReplicasRestored
 	Body          isCommand_Body `protobuf_oneof:"body"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1166,6 +1230,60 @@ func (x *Command) GetSetMirrorCheckpoint() *SetMirrorCheckpoint {
 	return nil
 }
 
+func (x *Command) GetBackupBarrier() *BackupBarrier {
+	if x != nil {
+		if x, ok := x.Body.(*Command_BackupBarrier); ok {
+			return x.BackupBarrier
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetSetBackupState() *SetBackupState {
+	if x != nil {
+		if x, ok := x.Body.(*Command_SetBackupState); ok {
+			return x.SetBackupState
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetCommitTiers() *CommitTiers {
+	if x != nil {
+		if x, ok := x.Body.(*Command_CommitTiers); ok {
+			return x.CommitTiers
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetAdvanceTierStarts() *AdvanceTierStarts {
+	if x != nil {
+		if x, ok := x.Body.(*Command_AdvanceTierStarts); ok {
+			return x.AdvanceTierStarts
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetRestoreBackup() *RestoreBackup {
+	if x != nil {
+		if x, ok := x.Body.(*Command_RestoreBackup); ok {
+			return x.RestoreBackup
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetReplicasRestored() *ReplicasRestored {
+	if x != nil {
+		if x, ok := x.Body.(*Command_ReplicasRestored); ok {
+			return x.ReplicasRestored
+		}
+	}
+	return nil
+}
+
 type isCommand_Body interface {
 	isCommand_Body()
 }
@@ -1434,6 +1552,30 @@ type Command_SetMirrorCheckpoint struct {
 	SetMirrorCheckpoint *SetMirrorCheckpoint `protobuf:"bytes,139,opt,name=set_mirror_checkpoint,json=setMirrorCheckpoint,proto3,oneof"` // level 7
 }
 
+type Command_BackupBarrier struct {
+	BackupBarrier *BackupBarrier `protobuf:"bytes,140,opt,name=backup_barrier,json=backupBarrier,proto3,oneof"` // 140 to 145: level 7
+}
+
+type Command_SetBackupState struct {
+	SetBackupState *SetBackupState `protobuf:"bytes,141,opt,name=set_backup_state,json=setBackupState,proto3,oneof"`
+}
+
+type Command_CommitTiers struct {
+	CommitTiers *CommitTiers `protobuf:"bytes,142,opt,name=commit_tiers,json=commitTiers,proto3,oneof"`
+}
+
+type Command_AdvanceTierStarts struct {
+	AdvanceTierStarts *AdvanceTierStarts `protobuf:"bytes,143,opt,name=advance_tier_starts,json=advanceTierStarts,proto3,oneof"`
+}
+
+type Command_RestoreBackup struct {
+	RestoreBackup *RestoreBackup `protobuf:"bytes,144,opt,name=restore_backup,json=restoreBackup,proto3,oneof"`
+}
+
+type Command_ReplicasRestored struct {
+	ReplicasRestored *ReplicasRestored `protobuf:"bytes,145,opt,name=replicas_restored,json=replicasRestored,proto3,oneof"`
+}
+
 func (*Command_Bootstrap) isCommand_Body() {}
 
 func (*Command_Tick) isCommand_Body() {}
@@ -1565,6 +1707,18 @@ func (*Command_MirrorOffsets) isCommand_Body() {}
 func (*Command_TrackMirrorAcls) isCommand_Body() {}
 
 func (*Command_SetMirrorCheckpoint) isCommand_Body() {}
+
+func (*Command_BackupBarrier) isCommand_Body() {}
+
+func (*Command_SetBackupState) isCommand_Body() {}
+
+func (*Command_CommitTiers) isCommand_Body() {}
+
+func (*Command_AdvanceTierStarts) isCommand_Body() {}
+
+func (*Command_RestoreBackup) isCommand_Body() {}
+
+func (*Command_ReplicasRestored) isCommand_Body() {}
 
 // Part is a piece of a command that is too large for one entry: an encoded Command, cut. The pieces of one follow each other in the log, and the
 // last one comes to what the command comes to. A piece is OUT_OF_ORDER_SEQUENCE when one before it is missing.
@@ -9104,6 +9258,900 @@ func (x *TrackMirrorAcls) GetRemove() []string {
 	return nil
 }
 
+// BackupBarrier marks the entry whose View a backup round saves. It emits a BarrierApplied change.
+type BackupBarrier struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BackupBarrier) Reset() {
+	*x = BackupBarrier{}
+	mi := &file_state_proto_msgTypes[108]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BackupBarrier) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BackupBarrier) ProtoMessage() {}
+
+func (x *BackupBarrier) ProtoReflect() protoreflect.Message {
+	mi := &file_state_proto_msgTypes[108]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BackupBarrier.ProtoReflect.Descriptor instead.
+func (*BackupBarrier) Descriptor() ([]byte, []int) {
+	return file_state_proto_rawDescGZIP(), []int{108}
+}
+
+// SetBackupState replaces the BackupState. It is STALE unless state.version is the current one.
+type SetBackupState struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	State         *BackupState           `protobuf:"bytes,1,opt,name=state,proto3" json:"state,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetBackupState) Reset() {
+	*x = SetBackupState{}
+	mi := &file_state_proto_msgTypes[109]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetBackupState) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetBackupState) ProtoMessage() {}
+
+func (x *SetBackupState) ProtoReflect() protoreflect.Message {
+	mi := &file_state_proto_msgTypes[109]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetBackupState.ProtoReflect.Descriptor instead.
+func (*SetBackupState) Descriptor() ([]byte, []int) {
+	return file_state_proto_rawDescGZIP(), []int{109}
+}
+
+func (x *SetBackupState) GetState() *BackupState {
+	if x != nil {
+		return x.State
+	}
+	return nil
+}
+
+// BackupState is the cluster's claim on an object store and the outcome of its last round.
+type BackupState struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Version       uint64                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"` // set by Apply, to at least the Raft index; 0: never set
+	Store         string                 `protobuf:"bytes,2,opt,name=store,proto3" json:"store,omitempty"`      // the location that the other fields describe
+	Generation    uint64                 `protobuf:"varint,3,opt,name=generation,proto3" json:"generation,omitempty"`
+	Owner         string                 `protobuf:"bytes,4,opt,name=owner,proto3" json:"owner,omitempty"` // random token in the generation's claim
+	Mode          BackupMode             `protobuf:"varint,5,opt,name=mode,proto3,enum=barnabas.state.v1.BackupMode" json:"mode,omitempty"`
+	LastPoint     string                 `protobuf:"bytes,6,opt,name=last_point,json=lastPoint,proto3" json:"last_point,omitempty"`             // key of the point that the next round continues; it may be partial
+	CompletePoint string                 `protobuf:"bytes,7,opt,name=complete_point,json=completePoint,proto3" json:"complete_point,omitempty"` // key of the newest complete point
+	CurrentIndex  uint64                 `protobuf:"varint,8,opt,name=current_index,json=currentIndex,proto3" json:"current_index,omitempty"`   // barrier of the last complete or idle round
+	CurrentMs     int64                  `protobuf:"varint,9,opt,name=current_ms,json=currentMs,proto3" json:"current_ms,omitempty"`            // wall clock up to which complete_point is known to be current
+	AttemptMs     int64                  `protobuf:"varint,10,opt,name=attempt_ms,json=attemptMs,proto3" json:"attempt_ms,omitempty"`           // wall clock of the last round
+	Error         string                 `protobuf:"bytes,11,opt,name=error,proto3" json:"error,omitempty"`                                     // of the last round
+	Partial       int32                  `protobuf:"varint,12,opt,name=partial,proto3" json:"partial,omitempty"`                                // partitions that last_point does not cover up to its barrier
+	SinceMs       int64                  `protobuf:"varint,13,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`                 // wall clock at which the cluster began to use the store
+	Extra         []byte                 `protobuf:"bytes,14,opt,name=extra,proto3" json:"extra,omitempty"`                                     // opaque to Apply
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BackupState) Reset() {
+	*x = BackupState{}
+	mi := &file_state_proto_msgTypes[110]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BackupState) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BackupState) ProtoMessage() {}
+
+func (x *BackupState) ProtoReflect() protoreflect.Message {
+	mi := &file_state_proto_msgTypes[110]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BackupState.ProtoReflect.Descriptor instead.
+func (*BackupState) Descriptor() ([]byte, []int) {
+	return file_state_proto_rawDescGZIP(), []int{110}
+}
+
+func (x *BackupState) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *BackupState) GetStore() string {
+	if x != nil {
+		return x.Store
+	}
+	return ""
+}
+
+func (x *BackupState) GetGeneration() uint64 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
+func (x *BackupState) GetOwner() string {
+	if x != nil {
+		return x.Owner
+	}
+	return ""
+}
+
+func (x *BackupState) GetMode() BackupMode {
+	if x != nil {
+		return x.Mode
+	}
+	return BackupMode_BACKUP_UNCLAIMED
+}
+
+func (x *BackupState) GetLastPoint() string {
+	if x != nil {
+		return x.LastPoint
+	}
+	return ""
+}
+
+func (x *BackupState) GetCompletePoint() string {
+	if x != nil {
+		return x.CompletePoint
+	}
+	return ""
+}
+
+func (x *BackupState) GetCurrentIndex() uint64 {
+	if x != nil {
+		return x.CurrentIndex
+	}
+	return 0
+}
+
+func (x *BackupState) GetCurrentMs() int64 {
+	if x != nil {
+		return x.CurrentMs
+	}
+	return 0
+}
+
+func (x *BackupState) GetAttemptMs() int64 {
+	if x != nil {
+		return x.AttemptMs
+	}
+	return 0
+}
+
+func (x *BackupState) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
+func (x *BackupState) GetPartial() int32 {
+	if x != nil {
+		return x.Partial
+	}
+	return 0
+}
+
+func (x *BackupState) GetSinceMs() int64 {
+	if x != nil {
+		return x.SinceMs
+	}
+	return 0
+}
+
+func (x *BackupState) GetExtra() []byte {
+	if x != nil {
+		return x.Extra
+	}
+	return nil
+}
+
+// Tier is the wire form of state.Tier.
+type Tier struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Start         int64                  `protobuf:"varint,1,opt,name=start,proto3" json:"start,omitempty"`
+	End           int64                  `protobuf:"varint,2,opt,name=end,proto3" json:"end,omitempty"`
+	Bytes         int64                  `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	LastEpoch     int32                  `protobuf:"varint,4,opt,name=last_epoch,json=lastEpoch,proto3" json:"last_epoch,omitempty"`
+	Manifest      string                 `protobuf:"bytes,5,opt,name=manifest,proto3" json:"manifest,omitempty"`
+	MaxTimestamp  int64                  `protobuf:"varint,6,opt,name=max_timestamp,json=maxTimestamp,proto3" json:"max_timestamp,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Tier) Reset() {
+	*x = Tier{}
+	mi := &file_state_proto_msgTypes[111]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Tier) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Tier) ProtoMessage() {}
+
+func (x *Tier) ProtoReflect() protoreflect.Message {
+	mi := &file_state_proto_msgTypes[111]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Tier.ProtoReflect.Descriptor instead.
+func (*Tier) Descriptor() ([]byte, []int) {
+	return file_state_proto_rawDescGZIP(), []int{111}
+}
+
+func (x *Tier) GetStart() int64 {
+	if x != nil {
+		return x.Start
+	}
+	return 0
+}
+
+func (x *Tier) GetEnd() int64 {
+	if x != nil {
+		return x.End
+	}
+	return 0
+}
+
+func (x *Tier) GetBytes() int64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *Tier) GetLastEpoch() int32 {
+	if x != nil {
+		return x.LastEpoch
+	}
+	return 0
+}
+
+func (x *Tier) GetManifest() string {
+	if x != nil {
+		return x.Manifest
+	}
+	return ""
+}
+
+func (x *Tier) GetMaxTimestamp() int64 {
+	if x != nil {
+		return x.MaxTimestamp
+	}
+	return 0
+}
+
+// CommitTiers publishes verified uploads. The result has one part per partition.
+type CommitTiers struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Partitions    []*TierCommit          `protobuf:"bytes,1,rep,name=partitions,proto3" json:"partitions,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CommitTiers) Reset() {
+	*x = CommitTiers{}
+	mi := &file_state_proto_msgTypes[112]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CommitTiers) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CommitTiers) ProtoMessage() {}
+
+func (x *CommitTiers) ProtoReflect() protoreflect.Message {
+	mi := &file_state_proto_msgTypes[112]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CommitTiers.ProtoReflect.Descriptor instead.
+func (*CommitTiers) Descriptor() ([]byte, []int) {
+	return file_state_proto_rawDescGZIP(), []int{112}
+}
+
+func (x *CommitTiers) GetPartitions() []*TierCommit {
+	if x != nil {
+		return x.Partitions
+	}
+	return nil
+}
+
+// TierCommit is STALE unless leader_epoch and previous_manifest are current and the topic is
+// tiered. It never lowers the start offset.
+type TierCommit struct {
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	TopicId          []byte                 `protobuf:"bytes,1,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	Partition        int32                  `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
+	LeaderEpoch      int32                  `protobuf:"varint,3,opt,name=leader_epoch,json=leaderEpoch,proto3" json:"leader_epoch,omitempty"`
+	PreviousManifest string                 `protobuf:"bytes,4,opt,name=previous_manifest,json=previousManifest,proto3" json:"previous_manifest,omitempty"` // empty: there is none
+	Tier             *Tier                  `protobuf:"bytes,5,opt,name=tier,proto3" json:"tier,omitempty"`
+	PreviousBytes    int64                  `protobuf:"varint,6,opt,name=previous_bytes,json=previousBytes,proto3" json:"previous_bytes,omitempty"` // of the row; what retention has removed since is deducted
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *TierCommit) Reset() {
+	*x = TierCommit{}
+	mi := &file_state_proto_msgTypes[113]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TierCommit) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TierCommit) ProtoMessage() {}
+
+func (x *TierCommit) ProtoReflect() protoreflect.Message {
+	mi := &file_state_proto_msgTypes[113]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TierCommit.ProtoReflect.Descriptor instead.
+func (*TierCommit) Descriptor() ([]byte, []int) {
+	return file_state_proto_rawDescGZIP(), []int{113}
+}
+
+func (x *TierCommit) GetTopicId() []byte {
+	if x != nil {
+		return x.TopicId
+	}
+	return nil
+}
+
+func (x *TierCommit) GetPartition() int32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *TierCommit) GetLeaderEpoch() int32 {
+	if x != nil {
+		return x.LeaderEpoch
+	}
+	return 0
+}
+
+func (x *TierCommit) GetPreviousManifest() string {
+	if x != nil {
+		return x.PreviousManifest
+	}
+	return ""
+}
+
+func (x *TierCommit) GetTier() *Tier {
+	if x != nil {
+		return x.Tier
+	}
+	return nil
+}
+
+func (x *TierCommit) GetPreviousBytes() int64 {
+	if x != nil {
+		return x.PreviousBytes
+	}
+	return 0
+}
+
+// AdvanceTierStarts applies retention or DeleteRecords. The result has one part per partition.
+type AdvanceTierStarts struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Partitions    []*TierStart           `protobuf:"bytes,1,rep,name=partitions,proto3" json:"partitions,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AdvanceTierStarts) Reset() {
+	*x = AdvanceTierStarts{}
+	mi := &file_state_proto_msgTypes[114]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AdvanceTierStarts) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AdvanceTierStarts) ProtoMessage() {}
+
+func (x *AdvanceTierStarts) ProtoReflect() protoreflect.Message {
+	mi := &file_state_proto_msgTypes[114]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AdvanceTierStarts.ProtoReflect.Descriptor instead.
+func (*AdvanceTierStarts) Descriptor() ([]byte, []int) {
+	return file_state_proto_rawDescGZIP(), []int{114}
+}
+
+func (x *AdvanceTierStarts) GetPartitions() []*TierStart {
+	if x != nil {
+		return x.Partitions
+	}
+	return nil
+}
+
+// TierStart creates an empty row if a tiered partition has none, so that an upload in progress
+// cannot bring deleted records back.
+type TierStart struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	TopicId       []byte                 `protobuf:"bytes,1,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	Partition     int32                  `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
+	LeaderEpoch   int32                  `protobuf:"varint,3,opt,name=leader_epoch,json=leaderEpoch,proto3" json:"leader_epoch,omitempty"` // STALE unless it is the current one
+	Start         int64                  `protobuf:"varint,4,opt,name=start,proto3" json:"start,omitempty"`
+	PreviousStart int64                  `protobuf:"varint,5,opt,name=previous_start,json=previousStart,proto3" json:"previous_start,omitempty"`
+	RemovedBytes  int64                  `protobuf:"varint,6,opt,name=removed_bytes,json=removedBytes,proto3" json:"removed_bytes,omitempty"` // between the two; deducted if the row starts at previous_start
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TierStart) Reset() {
+	*x = TierStart{}
+	mi := &file_state_proto_msgTypes[115]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TierStart) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TierStart) ProtoMessage() {}
+
+func (x *TierStart) ProtoReflect() protoreflect.Message {
+	mi := &file_state_proto_msgTypes[115]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TierStart.ProtoReflect.Descriptor instead.
+func (*TierStart) Descriptor() ([]byte, []int) {
+	return file_state_proto_rawDescGZIP(), []int{115}
+}
+
+func (x *TierStart) GetTopicId() []byte {
+	if x != nil {
+		return x.TopicId
+	}
+	return nil
+}
+
+func (x *TierStart) GetPartition() int32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *TierStart) GetLeaderEpoch() int32 {
+	if x != nil {
+		return x.LeaderEpoch
+	}
+	return 0
+}
+
+func (x *TierStart) GetStart() int64 {
+	if x != nil {
+		return x.Start
+	}
+	return 0
+}
+
+func (x *TierStart) GetPreviousStart() int64 {
+	if x != nil {
+		return x.PreviousStart
+	}
+	return 0
+}
+
+func (x *TierStart) GetRemovedBytes() int64 {
+	if x != nil {
+		return x.RemovedBytes
+	}
+	return 0
+}
+
+// RestoreBackup atomically creates topics from a recovery point. Replicas then download the records.
+type RestoreBackup struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Point         string                 `protobuf:"bytes,1,opt,name=point,proto3" json:"point,omitempty"`       // its key
+	Snapshot      []byte                 `protobuf:"bytes,2,opt,name=snapshot,proto3" json:"snapshot,omitempty"` // its metadata
+	Topics        []*RestoredTopic       `protobuf:"bytes,3,rep,name=topics,proto3" json:"topics,omitempty"`
+	Cluster       bool                   `protobuf:"varint,4,opt,name=cluster,proto3" json:"cluster,omitempty"` // import all other metadata too; NOT_EMPTY if there are topics
+	Backup        *BackupState           `protobuf:"bytes,5,opt,name=backup,proto3" json:"backup,omitempty"`    // optional: replaces the state, whatever its version
+	Most          int32                  `protobuf:"varint,6,opt,name=most,proto3" json:"most,omitempty"`       // as in CreateTopic
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RestoreBackup) Reset() {
+	*x = RestoreBackup{}
+	mi := &file_state_proto_msgTypes[116]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RestoreBackup) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RestoreBackup) ProtoMessage() {}
+
+func (x *RestoreBackup) ProtoReflect() protoreflect.Message {
+	mi := &file_state_proto_msgTypes[116]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RestoreBackup.ProtoReflect.Descriptor instead.
+func (*RestoreBackup) Descriptor() ([]byte, []int) {
+	return file_state_proto_rawDescGZIP(), []int{116}
+}
+
+func (x *RestoreBackup) GetPoint() string {
+	if x != nil {
+		return x.Point
+	}
+	return ""
+}
+
+func (x *RestoreBackup) GetSnapshot() []byte {
+	if x != nil {
+		return x.Snapshot
+	}
+	return nil
+}
+
+func (x *RestoreBackup) GetTopics() []*RestoredTopic {
+	if x != nil {
+		return x.Topics
+	}
+	return nil
+}
+
+func (x *RestoreBackup) GetCluster() bool {
+	if x != nil {
+		return x.Cluster
+	}
+	return false
+}
+
+func (x *RestoreBackup) GetBackup() *BackupState {
+	if x != nil {
+		return x.Backup
+	}
+	return nil
+}
+
+func (x *RestoreBackup) GetMost() int32 {
+	if x != nil {
+		return x.Most
+	}
+	return 0
+}
+
+type RestoredTopic struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Source        string                 `protobuf:"bytes,1,opt,name=source,proto3" json:"source,omitempty"` // name in the snapshot
+	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	TopicId       []byte                 `protobuf:"bytes,3,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	Partitions    []*RestoredPartition   `protobuf:"bytes,4,rep,name=partitions,proto3" json:"partitions,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RestoredTopic) Reset() {
+	*x = RestoredTopic{}
+	mi := &file_state_proto_msgTypes[117]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RestoredTopic) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RestoredTopic) ProtoMessage() {}
+
+func (x *RestoredTopic) ProtoReflect() protoreflect.Message {
+	mi := &file_state_proto_msgTypes[117]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RestoredTopic.ProtoReflect.Descriptor instead.
+func (*RestoredTopic) Descriptor() ([]byte, []int) {
+	return file_state_proto_rawDescGZIP(), []int{117}
+}
+
+func (x *RestoredTopic) GetSource() string {
+	if x != nil {
+		return x.Source
+	}
+	return ""
+}
+
+func (x *RestoredTopic) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *RestoredTopic) GetTopicId() []byte {
+	if x != nil {
+		return x.TopicId
+	}
+	return nil
+}
+
+func (x *RestoredTopic) GetPartitions() []*RestoredPartition {
+	if x != nil {
+		return x.Partitions
+	}
+	return nil
+}
+
+// RestoredPartition has the fields of state.RestoreTarget.
+type RestoredPartition struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Replicas      []int32                `protobuf:"varint,1,rep,packed,name=replicas,proto3" json:"replicas,omitempty"`
+	Start         int64                  `protobuf:"varint,2,opt,name=start,proto3" json:"start,omitempty"`
+	LocalStart    int64                  `protobuf:"varint,3,opt,name=local_start,json=localStart,proto3" json:"local_start,omitempty"`
+	End           int64                  `protobuf:"varint,4,opt,name=end,proto3" json:"end,omitempty"`
+	Bytes         int64                  `protobuf:"varint,5,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	Tier          *Tier                  `protobuf:"bytes,6,opt,name=tier,proto3" json:"tier,omitempty"`                             // of a tiered partition
+	LastEpoch     int32                  `protobuf:"varint,7,opt,name=last_epoch,json=lastEpoch,proto3" json:"last_epoch,omitempty"` // of the records
+	Partial       bool                   `protobuf:"varint,8,opt,name=partial,proto3" json:"partial,omitempty"`                      // the records end before the snapshot was taken
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RestoredPartition) Reset() {
+	*x = RestoredPartition{}
+	mi := &file_state_proto_msgTypes[118]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RestoredPartition) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RestoredPartition) ProtoMessage() {}
+
+func (x *RestoredPartition) ProtoReflect() protoreflect.Message {
+	mi := &file_state_proto_msgTypes[118]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RestoredPartition.ProtoReflect.Descriptor instead.
+func (*RestoredPartition) Descriptor() ([]byte, []int) {
+	return file_state_proto_rawDescGZIP(), []int{118}
+}
+
+func (x *RestoredPartition) GetReplicas() []int32 {
+	if x != nil {
+		return x.Replicas
+	}
+	return nil
+}
+
+func (x *RestoredPartition) GetStart() int64 {
+	if x != nil {
+		return x.Start
+	}
+	return 0
+}
+
+func (x *RestoredPartition) GetLocalStart() int64 {
+	if x != nil {
+		return x.LocalStart
+	}
+	return 0
+}
+
+func (x *RestoredPartition) GetEnd() int64 {
+	if x != nil {
+		return x.End
+	}
+	return 0
+}
+
+func (x *RestoredPartition) GetBytes() int64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *RestoredPartition) GetTier() *Tier {
+	if x != nil {
+		return x.Tier
+	}
+	return nil
+}
+
+func (x *RestoredPartition) GetLastEpoch() int32 {
+	if x != nil {
+		return x.LastEpoch
+	}
+	return 0
+}
+
+func (x *RestoredPartition) GetPartial() bool {
+	if x != nil {
+		return x.Partial
+	}
+	return false
+}
+
+// ReplicasRestored reports logs that are synced up to their restore targets. A broker repeats it
+// every few seconds while the targets exist.
+type ReplicasRestored struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Broker        int32                  `protobuf:"varint,1,opt,name=broker,proto3" json:"broker,omitempty"`
+	BrokerEpoch   uint64                 `protobuf:"varint,2,opt,name=broker_epoch,json=brokerEpoch,proto3" json:"broker_epoch,omitempty"`
+	Partitions    []*TopicPartitions     `protobuf:"bytes,3,rep,name=partitions,proto3" json:"partitions,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReplicasRestored) Reset() {
+	*x = ReplicasRestored{}
+	mi := &file_state_proto_msgTypes[119]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReplicasRestored) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReplicasRestored) ProtoMessage() {}
+
+func (x *ReplicasRestored) ProtoReflect() protoreflect.Message {
+	mi := &file_state_proto_msgTypes[119]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReplicasRestored.ProtoReflect.Descriptor instead.
+func (*ReplicasRestored) Descriptor() ([]byte, []int) {
+	return file_state_proto_rawDescGZIP(), []int{119}
+}
+
+func (x *ReplicasRestored) GetBroker() int32 {
+	if x != nil {
+		return x.Broker
+	}
+	return 0
+}
+
+func (x *ReplicasRestored) GetBrokerEpoch() uint64 {
+	if x != nil {
+		return x.BrokerEpoch
+	}
+	return 0
+}
+
+func (x *ReplicasRestored) GetPartitions() []*TopicPartitions {
+	if x != nil {
+		return x.Partitions
+	}
+	return nil
+}
+
 // Annotate belongs to the level after the newest, which exists only under the build tag barnabas_nextlevel (tests of rolling upgrades).
 type Annotate struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -9114,7 +10162,7 @@ type Annotate struct {
 
 func (x *Annotate) Reset() {
 	*x = Annotate{}
-	mi := &file_state_proto_msgTypes[108]
+	mi := &file_state_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9126,7 +10174,7 @@ func (x *Annotate) String() string {
 func (*Annotate) ProtoMessage() {}
 
 func (x *Annotate) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[108]
+	mi := &file_state_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9139,7 +10187,7 @@ func (x *Annotate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Annotate.ProtoReflect.Descriptor instead.
 func (*Annotate) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{108}
+	return file_state_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *Annotate) GetNote() string {
@@ -9157,7 +10205,7 @@ const file_state_proto_rawDesc = "" +
 	"\x05Entry\x12\"\n" +
 	"\rclock_step_ms\x18\x01 \x01(\x04R\vclockStepMs\x12\x17\n" +
 	"\awall_ms\x18\x02 \x01(\x03R\x06wallMs\x126\n" +
-	"\bcommands\x18\x03 \x03(\v2\x1a.barnabas.state.v1.CommandR\bcommands\"\xec(\n" +
+	"\bcommands\x18\x03 \x03(\v2\x1a.barnabas.state.v1.CommandR\bcommands\"\xc8,\n" +
 	"\aCommand\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x14\n" +
 	"\x05level\x18\x02 \x01(\rR\x05level\x12!\n" +
@@ -9238,7 +10286,13 @@ const file_state_proto_rawDesc = "" +
 	"\x0fcomplete_rewind\x18\x88\x01 \x01(\v2!.barnabas.state.v1.CompleteRewindH\x00R\x0ecompleteRewind\x12J\n" +
 	"\x0emirror_offsets\x18\x89\x01 \x01(\v2 .barnabas.state.v1.MirrorOffsetsH\x00R\rmirrorOffsets\x12Q\n" +
 	"\x11track_mirror_acls\x18\x8a\x01 \x01(\v2\".barnabas.state.v1.TrackMirrorAclsH\x00R\x0ftrackMirrorAcls\x12]\n" +
-	"\x15set_mirror_checkpoint\x18\x8b\x01 \x01(\v2&.barnabas.state.v1.SetMirrorCheckpointH\x00R\x13setMirrorCheckpointB\x06\n" +
+	"\x15set_mirror_checkpoint\x18\x8b\x01 \x01(\v2&.barnabas.state.v1.SetMirrorCheckpointH\x00R\x13setMirrorCheckpoint\x12J\n" +
+	"\x0ebackup_barrier\x18\x8c\x01 \x01(\v2 .barnabas.state.v1.BackupBarrierH\x00R\rbackupBarrier\x12N\n" +
+	"\x10set_backup_state\x18\x8d\x01 \x01(\v2!.barnabas.state.v1.SetBackupStateH\x00R\x0esetBackupState\x12D\n" +
+	"\fcommit_tiers\x18\x8e\x01 \x01(\v2\x1e.barnabas.state.v1.CommitTiersH\x00R\vcommitTiers\x12W\n" +
+	"\x13advance_tier_starts\x18\x8f\x01 \x01(\v2$.barnabas.state.v1.AdvanceTierStartsH\x00R\x11advanceTierStarts\x12J\n" +
+	"\x0erestore_backup\x18\x90\x01 \x01(\v2 .barnabas.state.v1.RestoreBackupH\x00R\rrestoreBackup\x12S\n" +
+	"\x11replicas_restored\x18\x91\x01 \x01(\v2#.barnabas.state.v1.ReplicasRestoredH\x00R\x10replicasRestoredB\x06\n" +
 	"\x04body\"`\n" +
 	"\x04Part\x12\x18\n" +
 	"\acommand\x18\x01 \x01(\x04R\acommand\x12\x16\n" +
@@ -9885,7 +10939,93 @@ const file_state_proto_rawDesc = "" +
 	"\x0fTrackMirrorAcls\x12\x16\n" +
 	"\x06mirror\x18\x01 \x01(\tR\x06mirror\x12\x10\n" +
 	"\x03add\x18\x02 \x03(\tR\x03add\x12\x16\n" +
-	"\x06remove\x18\x03 \x03(\tR\x06remove\"\x1e\n" +
+	"\x06remove\x18\x03 \x03(\tR\x06remove\"\x0f\n" +
+	"\rBackupBarrier\"F\n" +
+	"\x0eSetBackupState\x124\n" +
+	"\x05state\x18\x01 \x01(\v2\x1e.barnabas.state.v1.BackupStateR\x05state\"\xb0\x03\n" +
+	"\vBackupState\x12\x18\n" +
+	"\aversion\x18\x01 \x01(\x04R\aversion\x12\x14\n" +
+	"\x05store\x18\x02 \x01(\tR\x05store\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x03 \x01(\x04R\n" +
+	"generation\x12\x14\n" +
+	"\x05owner\x18\x04 \x01(\tR\x05owner\x121\n" +
+	"\x04mode\x18\x05 \x01(\x0e2\x1d.barnabas.state.v1.BackupModeR\x04mode\x12\x1d\n" +
+	"\n" +
+	"last_point\x18\x06 \x01(\tR\tlastPoint\x12%\n" +
+	"\x0ecomplete_point\x18\a \x01(\tR\rcompletePoint\x12#\n" +
+	"\rcurrent_index\x18\b \x01(\x04R\fcurrentIndex\x12\x1d\n" +
+	"\n" +
+	"current_ms\x18\t \x01(\x03R\tcurrentMs\x12\x1d\n" +
+	"\n" +
+	"attempt_ms\x18\n" +
+	" \x01(\x03R\tattemptMs\x12\x14\n" +
+	"\x05error\x18\v \x01(\tR\x05error\x12\x18\n" +
+	"\apartial\x18\f \x01(\x05R\apartial\x12\x19\n" +
+	"\bsince_ms\x18\r \x01(\x03R\asinceMs\x12\x14\n" +
+	"\x05extra\x18\x0e \x01(\fR\x05extra\"\xa4\x01\n" +
+	"\x04Tier\x12\x14\n" +
+	"\x05start\x18\x01 \x01(\x03R\x05start\x12\x10\n" +
+	"\x03end\x18\x02 \x01(\x03R\x03end\x12\x14\n" +
+	"\x05bytes\x18\x03 \x01(\x03R\x05bytes\x12\x1d\n" +
+	"\n" +
+	"last_epoch\x18\x04 \x01(\x05R\tlastEpoch\x12\x1a\n" +
+	"\bmanifest\x18\x05 \x01(\tR\bmanifest\x12#\n" +
+	"\rmax_timestamp\x18\x06 \x01(\x03R\fmaxTimestamp\"L\n" +
+	"\vCommitTiers\x12=\n" +
+	"\n" +
+	"partitions\x18\x01 \x03(\v2\x1d.barnabas.state.v1.TierCommitR\n" +
+	"partitions\"\xe9\x01\n" +
+	"\n" +
+	"TierCommit\x12\x19\n" +
+	"\btopic_id\x18\x01 \x01(\fR\atopicId\x12\x1c\n" +
+	"\tpartition\x18\x02 \x01(\x05R\tpartition\x12!\n" +
+	"\fleader_epoch\x18\x03 \x01(\x05R\vleaderEpoch\x12+\n" +
+	"\x11previous_manifest\x18\x04 \x01(\tR\x10previousManifest\x12+\n" +
+	"\x04tier\x18\x05 \x01(\v2\x17.barnabas.state.v1.TierR\x04tier\x12%\n" +
+	"\x0eprevious_bytes\x18\x06 \x01(\x03R\rpreviousBytes\"Q\n" +
+	"\x11AdvanceTierStarts\x12<\n" +
+	"\n" +
+	"partitions\x18\x01 \x03(\v2\x1c.barnabas.state.v1.TierStartR\n" +
+	"partitions\"\xc9\x01\n" +
+	"\tTierStart\x12\x19\n" +
+	"\btopic_id\x18\x01 \x01(\fR\atopicId\x12\x1c\n" +
+	"\tpartition\x18\x02 \x01(\x05R\tpartition\x12!\n" +
+	"\fleader_epoch\x18\x03 \x01(\x05R\vleaderEpoch\x12\x14\n" +
+	"\x05start\x18\x04 \x01(\x03R\x05start\x12%\n" +
+	"\x0eprevious_start\x18\x05 \x01(\x03R\rpreviousStart\x12#\n" +
+	"\rremoved_bytes\x18\x06 \x01(\x03R\fremovedBytes\"\xe1\x01\n" +
+	"\rRestoreBackup\x12\x14\n" +
+	"\x05point\x18\x01 \x01(\tR\x05point\x12\x1a\n" +
+	"\bsnapshot\x18\x02 \x01(\fR\bsnapshot\x128\n" +
+	"\x06topics\x18\x03 \x03(\v2 .barnabas.state.v1.RestoredTopicR\x06topics\x12\x18\n" +
+	"\acluster\x18\x04 \x01(\bR\acluster\x126\n" +
+	"\x06backup\x18\x05 \x01(\v2\x1e.barnabas.state.v1.BackupStateR\x06backup\x12\x12\n" +
+	"\x04most\x18\x06 \x01(\x05R\x04most\"\x9c\x01\n" +
+	"\rRestoredTopic\x12\x16\n" +
+	"\x06source\x18\x01 \x01(\tR\x06source\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x19\n" +
+	"\btopic_id\x18\x03 \x01(\fR\atopicId\x12D\n" +
+	"\n" +
+	"partitions\x18\x04 \x03(\v2$.barnabas.state.v1.RestoredPartitionR\n" +
+	"partitions\"\xf4\x01\n" +
+	"\x11RestoredPartition\x12\x1a\n" +
+	"\breplicas\x18\x01 \x03(\x05R\breplicas\x12\x14\n" +
+	"\x05start\x18\x02 \x01(\x03R\x05start\x12\x1f\n" +
+	"\vlocal_start\x18\x03 \x01(\x03R\n" +
+	"localStart\x12\x10\n" +
+	"\x03end\x18\x04 \x01(\x03R\x03end\x12\x14\n" +
+	"\x05bytes\x18\x05 \x01(\x03R\x05bytes\x12+\n" +
+	"\x04tier\x18\x06 \x01(\v2\x17.barnabas.state.v1.TierR\x04tier\x12\x1d\n" +
+	"\n" +
+	"last_epoch\x18\a \x01(\x05R\tlastEpoch\x12\x18\n" +
+	"\apartial\x18\b \x01(\bR\apartial\"\x91\x01\n" +
+	"\x10ReplicasRestored\x12\x16\n" +
+	"\x06broker\x18\x01 \x01(\x05R\x06broker\x12!\n" +
+	"\fbroker_epoch\x18\x02 \x01(\x04R\vbrokerEpoch\x12B\n" +
+	"\n" +
+	"partitions\x18\x03 \x03(\v2\".barnabas.state.v1.TopicPartitionsR\n" +
+	"partitions\"\x1e\n" +
 	"\bAnnotate\x12\x12\n" +
 	"\x04note\x18\x01 \x01(\tR\x04note*\xff\x05\n" +
 	"\x04Code\x12\x06\n" +
@@ -9944,7 +11084,15 @@ const file_state_proto_rawDesc = "" +
 	"\vMemberState\x12\x11\n" +
 	"\rMEMBER_STABLE\x10\x00\x12\x14\n" +
 	"\x10MEMBER_UNREVOKED\x10\x01\x12\x15\n" +
-	"\x11MEMBER_UNRELEASED\x10\x02B8Z6github.com/barnabas-mq/barnabas/raftmeta/state/statepbb\x06proto3"
+	"\x11MEMBER_UNRELEASED\x10\x02*\x8a\x01\n" +
+	"\n" +
+	"BackupMode\x12\x14\n" +
+	"\x10BACKUP_UNCLAIMED\x10\x00\x12\x11\n" +
+	"\rBACKUP_ACTIVE\x10\x01\x12\x16\n" +
+	"\x12BACKUP_TAKING_OVER\x10\x02\x12\x10\n" +
+	"\fBACKUP_DRILL\x10\x03\x12\x15\n" +
+	"\x11BACKUP_SUPERSEDED\x10\x04\x12\x12\n" +
+	"\x0eBACKUP_FOREIGN\x10\x05B8Z6github.com/barnabas-mq/barnabas/raftmeta/state/statepbb\x06proto3"
 
 var (
 	file_state_proto_rawDescOnce sync.Once
@@ -9958,277 +11106,306 @@ func file_state_proto_rawDescGZIP() []byte {
 	return file_state_proto_rawDescData
 }
 
-var file_state_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_state_proto_msgTypes = make([]protoimpl.MessageInfo, 109)
+var file_state_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
+var file_state_proto_msgTypes = make([]protoimpl.MessageInfo, 121)
 var file_state_proto_goTypes = []any{
 	(Code)(0),                      // 0: barnabas.state.v1.Code
 	(OffsetOrigin)(0),              // 1: barnabas.state.v1.OffsetOrigin
 	(GroupState)(0),                // 2: barnabas.state.v1.GroupState
 	(MemberState)(0),               // 3: barnabas.state.v1.MemberState
-	(*Entry)(nil),                  // 4: barnabas.state.v1.Entry
-	(*Command)(nil),                // 5: barnabas.state.v1.Command
-	(*Part)(nil),                   // 6: barnabas.state.v1.Part
-	(*Result)(nil),                 // 7: barnabas.state.v1.Result
-	(*Stat)(nil),                   // 8: barnabas.state.v1.Stat
-	(*Bootstrap)(nil),              // 9: barnabas.state.v1.Bootstrap
-	(*Tick)(nil),                   // 10: barnabas.state.v1.Tick
-	(*RaiseLevel)(nil),             // 11: barnabas.state.v1.RaiseLevel
-	(*RaiseZxid)(nil),              // 12: barnabas.state.v1.RaiseZxid
-	(*TermStarted)(nil),            // 13: barnabas.state.v1.TermStarted
-	(*Endpoint)(nil),               // 14: barnabas.state.v1.Endpoint
-	(*RegisterBroker)(nil),         // 15: barnabas.state.v1.RegisterBroker
-	(*FenceBroker)(nil),            // 16: barnabas.state.v1.FenceBroker
-	(*UnregisterBroker)(nil),       // 17: barnabas.state.v1.UnregisterBroker
-	(*SetBrokerVisible)(nil),       // 18: barnabas.state.v1.SetBrokerVisible
-	(*Assignment)(nil),             // 19: barnabas.state.v1.Assignment
-	(*ConfigEntry)(nil),            // 20: barnabas.state.v1.ConfigEntry
-	(*CreateTopic)(nil),            // 21: barnabas.state.v1.CreateTopic
-	(*DeleteTopic)(nil),            // 22: barnabas.state.v1.DeleteTopic
-	(*UndeleteTopic)(nil),          // 23: barnabas.state.v1.UndeleteTopic
-	(*ReleaseDeletedReplicas)(nil), // 24: barnabas.state.v1.ReleaseDeletedReplicas
-	(*LowerOffsets)(nil),           // 25: barnabas.state.v1.LowerOffsets
-	(*CreatePartitions)(nil),       // 26: barnabas.state.v1.CreatePartitions
-	(*AlterPartition)(nil),         // 27: barnabas.state.v1.AlterPartition
-	(*ElectLeaders)(nil),           // 28: barnabas.state.v1.ElectLeaders
-	(*Election)(nil),               // 29: barnabas.state.v1.Election
-	(*ReassignPartitions)(nil),     // 30: barnabas.state.v1.ReassignPartitions
-	(*Reassignment)(nil),           // 31: barnabas.state.v1.Reassignment
-	(*CompleteReassignments)(nil),  // 32: barnabas.state.v1.CompleteReassignments
-	(*Reassigned)(nil),             // 33: barnabas.state.v1.Reassigned
-	(*AssignReplicasToDirs)(nil),   // 34: barnabas.state.v1.AssignReplicasToDirs
-	(*LogDir)(nil),                 // 35: barnabas.state.v1.LogDir
-	(*ReplicasInDir)(nil),          // 36: barnabas.state.v1.ReplicasInDir
-	(*SetConfig)(nil),              // 37: barnabas.state.v1.SetConfig
-	(*AllocateProducerIds)(nil),    // 38: barnabas.state.v1.AllocateProducerIds
-	(*CreateSession)(nil),          // 39: barnabas.state.v1.CreateSession
-	(*AttachSession)(nil),          // 40: barnabas.state.v1.AttachSession
-	(*CloseSession)(nil),           // 41: barnabas.state.v1.CloseSession
-	(*ExpireSessions)(nil),         // 42: barnabas.state.v1.ExpireSessions
-	(*Origin)(nil),                 // 43: barnabas.state.v1.Origin
-	(*Judged)(nil),                 // 44: barnabas.state.v1.Judged
-	(*Acl)(nil),                    // 45: barnabas.state.v1.Acl
-	(*CreateZnode)(nil),            // 46: barnabas.state.v1.CreateZnode
-	(*DeleteZnode)(nil),            // 47: barnabas.state.v1.DeleteZnode
-	(*RemoveUnused)(nil),           // 48: barnabas.state.v1.RemoveUnused
-	(*SetZnode)(nil),               // 49: barnabas.state.v1.SetZnode
-	(*SetAcl)(nil),                 // 50: barnabas.state.v1.SetAcl
-	(*Multi)(nil),                  // 51: barnabas.state.v1.Multi
-	(*PipelineStep)(nil),           // 52: barnabas.state.v1.PipelineStep
-	(*CheckZnode)(nil),             // 53: barnabas.state.v1.CheckZnode
-	(*RaiseCounter)(nil),           // 54: barnabas.state.v1.RaiseCounter
-	(*ClaimOwner)(nil),             // 55: barnabas.state.v1.ClaimOwner
-	(*OffsetItem)(nil),             // 56: barnabas.state.v1.OffsetItem
-	(*CommitOffsets)(nil),          // 57: barnabas.state.v1.CommitOffsets
-	(*DeleteOffsets)(nil),          // 58: barnabas.state.v1.DeleteOffsets
-	(*ExpireOffsets)(nil),          // 59: barnabas.state.v1.ExpireOffsets
-	(*ExpiredOffset)(nil),          // 60: barnabas.state.v1.ExpiredOffset
-	(*GroupProtocol)(nil),          // 61: barnabas.state.v1.GroupProtocol
-	(*GroupMember)(nil),            // 62: barnabas.state.v1.GroupMember
-	(*ConsumerMember)(nil),         // 63: barnabas.state.v1.ConsumerMember
-	(*TopicPartitions)(nil),        // 64: barnabas.state.v1.TopicPartitions
-	(*StreamsMember)(nil),          // 65: barnabas.state.v1.StreamsMember
-	(*StreamsTasks)(nil),           // 66: barnabas.state.v1.StreamsTasks
-	(*StreamsTask)(nil),            // 67: barnabas.state.v1.StreamsTask
-	(*ShareMember)(nil),            // 68: barnabas.state.v1.ShareMember
-	(*StreamsGroup)(nil),           // 69: barnabas.state.v1.StreamsGroup
-	(*StreamsTopology)(nil),        // 70: barnabas.state.v1.StreamsTopology
-	(*StreamsSubtopology)(nil),     // 71: barnabas.state.v1.StreamsSubtopology
-	(*StreamsTopic)(nil),           // 72: barnabas.state.v1.StreamsTopic
-	(*StreamsCopartition)(nil),     // 73: barnabas.state.v1.StreamsCopartition
-	(*Rebalance)(nil),              // 74: barnabas.state.v1.Rebalance
-	(*PutGroup)(nil),               // 75: barnabas.state.v1.PutGroup
-	(*DeleteGroup)(nil),            // 76: barnabas.state.v1.DeleteGroup
-	(*Placeholder)(nil),            // 77: barnabas.state.v1.Placeholder
-	(*PublishGeneration)(nil),      // 78: barnabas.state.v1.PublishGeneration
-	(*CompleteGeneration)(nil),     // 79: barnabas.state.v1.CompleteGeneration
-	(*OwnedPartition)(nil),         // 80: barnabas.state.v1.OwnedPartition
-	(*ReleaseOwners)(nil),          // 81: barnabas.state.v1.ReleaseOwners
-	(*AwaitOffsets)(nil),           // 82: barnabas.state.v1.AwaitOffsets
-	(*FencedFetch)(nil),            // 83: barnabas.state.v1.FencedFetch
-	(*FenceFetches)(nil),           // 84: barnabas.state.v1.FenceFetches
-	(*ExplainRefusal)(nil),         // 85: barnabas.state.v1.ExplainRefusal
-	(*WriteSharePartition)(nil),    // 86: barnabas.state.v1.WriteSharePartition
-	(*SetShareOffsets)(nil),        // 87: barnabas.state.v1.SetShareOffsets
-	(*ShareOffset)(nil),            // 88: barnabas.state.v1.ShareOffset
-	(*InitTransactionalId)(nil),    // 89: barnabas.state.v1.InitTransactionalId
-	(*AddToTransaction)(nil),       // 90: barnabas.state.v1.AddToTransaction
-	(*StageOffsets)(nil),           // 91: barnabas.state.v1.StageOffsets
-	(*EndTransaction)(nil),         // 92: barnabas.state.v1.EndTransaction
-	(*MarkersWritten)(nil),         // 93: barnabas.state.v1.MarkersWritten
-	(*WrittenMarkers)(nil),         // 94: barnabas.state.v1.WrittenMarkers
-	(*ForgetTransactionalIds)(nil), // 95: barnabas.state.v1.ForgetTransactionalIds
-	(*ForgottenId)(nil),            // 96: barnabas.state.v1.ForgottenId
-	(*PutMirror)(nil),              // 97: barnabas.state.v1.PutMirror
-	(*DeleteMirror)(nil),           // 98: barnabas.state.v1.DeleteMirror
-	(*MirrorTopic)(nil),            // 99: barnabas.state.v1.MirrorTopic
-	(*PromoteTopics)(nil),          // 100: barnabas.state.v1.PromoteTopics
-	(*PromotedTopic)(nil),          // 101: barnabas.state.v1.PromotedTopic
-	(*RaiseMirrorEpochs)(nil),      // 102: barnabas.state.v1.RaiseMirrorEpochs
-	(*MirrorEpoch)(nil),            // 103: barnabas.state.v1.MirrorEpoch
-	(*RequestRewind)(nil),          // 104: barnabas.state.v1.RequestRewind
-	(*CompleteRewind)(nil),         // 105: barnabas.state.v1.CompleteRewind
-	(*MirrorOffsets)(nil),          // 106: barnabas.state.v1.MirrorOffsets
-	(*SetMirrorCheckpoint)(nil),    // 107: barnabas.state.v1.SetMirrorCheckpoint
-	(*MirrorCheckpoint)(nil),       // 108: barnabas.state.v1.MirrorCheckpoint
-	(*CheckpointTopic)(nil),        // 109: barnabas.state.v1.CheckpointTopic
-	(*CheckpointPartition)(nil),    // 110: barnabas.state.v1.CheckpointPartition
-	(*TrackMirrorAcls)(nil),        // 111: barnabas.state.v1.TrackMirrorAcls
-	(*Annotate)(nil),               // 112: barnabas.state.v1.Annotate
+	(BackupMode)(0),                // 4: barnabas.state.v1.BackupMode
+	(*Entry)(nil),                  // 5: barnabas.state.v1.Entry
+	(*Command)(nil),                // 6: barnabas.state.v1.Command
+	(*Part)(nil),                   // 7: barnabas.state.v1.Part
+	(*Result)(nil),                 // 8: barnabas.state.v1.Result
+	(*Stat)(nil),                   // 9: barnabas.state.v1.Stat
+	(*Bootstrap)(nil),              // 10: barnabas.state.v1.Bootstrap
+	(*Tick)(nil),                   // 11: barnabas.state.v1.Tick
+	(*RaiseLevel)(nil),             // 12: barnabas.state.v1.RaiseLevel
+	(*RaiseZxid)(nil),              // 13: barnabas.state.v1.RaiseZxid
+	(*TermStarted)(nil),            // 14: barnabas.state.v1.TermStarted
+	(*Endpoint)(nil),               // 15: barnabas.state.v1.Endpoint
+	(*RegisterBroker)(nil),         // 16: barnabas.state.v1.RegisterBroker
+	(*FenceBroker)(nil),            // 17: barnabas.state.v1.FenceBroker
+	(*UnregisterBroker)(nil),       // 18: barnabas.state.v1.UnregisterBroker
+	(*SetBrokerVisible)(nil),       // 19: barnabas.state.v1.SetBrokerVisible
+	(*Assignment)(nil),             // 20: barnabas.state.v1.Assignment
+	(*ConfigEntry)(nil),            // 21: barnabas.state.v1.ConfigEntry
+	(*CreateTopic)(nil),            // 22: barnabas.state.v1.CreateTopic
+	(*DeleteTopic)(nil),            // 23: barnabas.state.v1.DeleteTopic
+	(*UndeleteTopic)(nil),          // 24: barnabas.state.v1.UndeleteTopic
+	(*ReleaseDeletedReplicas)(nil), // 25: barnabas.state.v1.ReleaseDeletedReplicas
+	(*LowerOffsets)(nil),           // 26: barnabas.state.v1.LowerOffsets
+	(*CreatePartitions)(nil),       // 27: barnabas.state.v1.CreatePartitions
+	(*AlterPartition)(nil),         // 28: barnabas.state.v1.AlterPartition
+	(*ElectLeaders)(nil),           // 29: barnabas.state.v1.ElectLeaders
+	(*Election)(nil),               // 30: barnabas.state.v1.Election
+	(*ReassignPartitions)(nil),     // 31: barnabas.state.v1.ReassignPartitions
+	(*Reassignment)(nil),           // 32: barnabas.state.v1.Reassignment
+	(*CompleteReassignments)(nil),  // 33: barnabas.state.v1.CompleteReassignments
+	(*Reassigned)(nil),             // 34: barnabas.state.v1.Reassigned
+	(*AssignReplicasToDirs)(nil),   // 35: barnabas.state.v1.AssignReplicasToDirs
+	(*LogDir)(nil),                 // 36: barnabas.state.v1.LogDir
+	(*ReplicasInDir)(nil),          // 37: barnabas.state.v1.ReplicasInDir
+	(*SetConfig)(nil),              // 38: barnabas.state.v1.SetConfig
+	(*AllocateProducerIds)(nil),    // 39: barnabas.state.v1.AllocateProducerIds
+	(*CreateSession)(nil),          // 40: barnabas.state.v1.CreateSession
+	(*AttachSession)(nil),          // 41: barnabas.state.v1.AttachSession
+	(*CloseSession)(nil),           // 42: barnabas.state.v1.CloseSession
+	(*ExpireSessions)(nil),         // 43: barnabas.state.v1.ExpireSessions
+	(*Origin)(nil),                 // 44: barnabas.state.v1.Origin
+	(*Judged)(nil),                 // 45: barnabas.state.v1.Judged
+	(*Acl)(nil),                    // 46: barnabas.state.v1.Acl
+	(*CreateZnode)(nil),            // 47: barnabas.state.v1.CreateZnode
+	(*DeleteZnode)(nil),            // 48: barnabas.state.v1.DeleteZnode
+	(*RemoveUnused)(nil),           // 49: barnabas.state.v1.RemoveUnused
+	(*SetZnode)(nil),               // 50: barnabas.state.v1.SetZnode
+	(*SetAcl)(nil),                 // 51: barnabas.state.v1.SetAcl
+	(*Multi)(nil),                  // 52: barnabas.state.v1.Multi
+	(*PipelineStep)(nil),           // 53: barnabas.state.v1.PipelineStep
+	(*CheckZnode)(nil),             // 54: barnabas.state.v1.CheckZnode
+	(*RaiseCounter)(nil),           // 55: barnabas.state.v1.RaiseCounter
+	(*ClaimOwner)(nil),             // 56: barnabas.state.v1.ClaimOwner
+	(*OffsetItem)(nil),             // 57: barnabas.state.v1.OffsetItem
+	(*CommitOffsets)(nil),          // 58: barnabas.state.v1.CommitOffsets
+	(*DeleteOffsets)(nil),          // 59: barnabas.state.v1.DeleteOffsets
+	(*ExpireOffsets)(nil),          // 60: barnabas.state.v1.ExpireOffsets
+	(*ExpiredOffset)(nil),          // 61: barnabas.state.v1.ExpiredOffset
+	(*GroupProtocol)(nil),          // 62: barnabas.state.v1.GroupProtocol
+	(*GroupMember)(nil),            // 63: barnabas.state.v1.GroupMember
+	(*ConsumerMember)(nil),         // 64: barnabas.state.v1.ConsumerMember
+	(*TopicPartitions)(nil),        // 65: barnabas.state.v1.TopicPartitions
+	(*StreamsMember)(nil),          // 66: barnabas.state.v1.StreamsMember
+	(*StreamsTasks)(nil),           // 67: barnabas.state.v1.StreamsTasks
+	(*StreamsTask)(nil),            // 68: barnabas.state.v1.StreamsTask
+	(*ShareMember)(nil),            // 69: barnabas.state.v1.ShareMember
+	(*StreamsGroup)(nil),           // 70: barnabas.state.v1.StreamsGroup
+	(*StreamsTopology)(nil),        // 71: barnabas.state.v1.StreamsTopology
+	(*StreamsSubtopology)(nil),     // 72: barnabas.state.v1.StreamsSubtopology
+	(*StreamsTopic)(nil),           // 73: barnabas.state.v1.StreamsTopic
+	(*StreamsCopartition)(nil),     // 74: barnabas.state.v1.StreamsCopartition
+	(*Rebalance)(nil),              // 75: barnabas.state.v1.Rebalance
+	(*PutGroup)(nil),               // 76: barnabas.state.v1.PutGroup
+	(*DeleteGroup)(nil),            // 77: barnabas.state.v1.DeleteGroup
+	(*Placeholder)(nil),            // 78: barnabas.state.v1.Placeholder
+	(*PublishGeneration)(nil),      // 79: barnabas.state.v1.PublishGeneration
+	(*CompleteGeneration)(nil),     // 80: barnabas.state.v1.CompleteGeneration
+	(*OwnedPartition)(nil),         // 81: barnabas.state.v1.OwnedPartition
+	(*ReleaseOwners)(nil),          // 82: barnabas.state.v1.ReleaseOwners
+	(*AwaitOffsets)(nil),           // 83: barnabas.state.v1.AwaitOffsets
+	(*FencedFetch)(nil),            // 84: barnabas.state.v1.FencedFetch
+	(*FenceFetches)(nil),           // 85: barnabas.state.v1.FenceFetches
+	(*ExplainRefusal)(nil),         // 86: barnabas.state.v1.ExplainRefusal
+	(*WriteSharePartition)(nil),    // 87: barnabas.state.v1.WriteSharePartition
+	(*SetShareOffsets)(nil),        // 88: barnabas.state.v1.SetShareOffsets
+	(*ShareOffset)(nil),            // 89: barnabas.state.v1.ShareOffset
+	(*InitTransactionalId)(nil),    // 90: barnabas.state.v1.InitTransactionalId
+	(*AddToTransaction)(nil),       // 91: barnabas.state.v1.AddToTransaction
+	(*StageOffsets)(nil),           // 92: barnabas.state.v1.StageOffsets
+	(*EndTransaction)(nil),         // 93: barnabas.state.v1.EndTransaction
+	(*MarkersWritten)(nil),         // 94: barnabas.state.v1.MarkersWritten
+	(*WrittenMarkers)(nil),         // 95: barnabas.state.v1.WrittenMarkers
+	(*ForgetTransactionalIds)(nil), // 96: barnabas.state.v1.ForgetTransactionalIds
+	(*ForgottenId)(nil),            // 97: barnabas.state.v1.ForgottenId
+	(*PutMirror)(nil),              // 98: barnabas.state.v1.PutMirror
+	(*DeleteMirror)(nil),           // 99: barnabas.state.v1.DeleteMirror
+	(*MirrorTopic)(nil),            // 100: barnabas.state.v1.MirrorTopic
+	(*PromoteTopics)(nil),          // 101: barnabas.state.v1.PromoteTopics
+	(*PromotedTopic)(nil),          // 102: barnabas.state.v1.PromotedTopic
+	(*RaiseMirrorEpochs)(nil),      // 103: barnabas.state.v1.RaiseMirrorEpochs
+	(*MirrorEpoch)(nil),            // 104: barnabas.state.v1.MirrorEpoch
+	(*RequestRewind)(nil),          // 105: barnabas.state.v1.RequestRewind
+	(*CompleteRewind)(nil),         // 106: barnabas.state.v1.CompleteRewind
+	(*MirrorOffsets)(nil),          // 107: barnabas.state.v1.MirrorOffsets
+	(*SetMirrorCheckpoint)(nil),    // 108: barnabas.state.v1.SetMirrorCheckpoint
+	(*MirrorCheckpoint)(nil),       // 109: barnabas.state.v1.MirrorCheckpoint
+	(*CheckpointTopic)(nil),        // 110: barnabas.state.v1.CheckpointTopic
+	(*CheckpointPartition)(nil),    // 111: barnabas.state.v1.CheckpointPartition
+	(*TrackMirrorAcls)(nil),        // 112: barnabas.state.v1.TrackMirrorAcls
+	(*BackupBarrier)(nil),          // 113: barnabas.state.v1.BackupBarrier
+	(*SetBackupState)(nil),         // 114: barnabas.state.v1.SetBackupState
+	(*BackupState)(nil),            // 115: barnabas.state.v1.BackupState
+	(*Tier)(nil),                   // 116: barnabas.state.v1.Tier
+	(*CommitTiers)(nil),            // 117: barnabas.state.v1.CommitTiers
+	(*TierCommit)(nil),             // 118: barnabas.state.v1.TierCommit
+	(*AdvanceTierStarts)(nil),      // 119: barnabas.state.v1.AdvanceTierStarts
+	(*TierStart)(nil),              // 120: barnabas.state.v1.TierStart
+	(*RestoreBackup)(nil),          // 121: barnabas.state.v1.RestoreBackup
+	(*RestoredTopic)(nil),          // 122: barnabas.state.v1.RestoredTopic
+	(*RestoredPartition)(nil),      // 123: barnabas.state.v1.RestoredPartition
+	(*ReplicasRestored)(nil),       // 124: barnabas.state.v1.ReplicasRestored
+	(*Annotate)(nil),               // 125: barnabas.state.v1.Annotate
 }
 var file_state_proto_depIdxs = []int32{
-	5,   // 0: barnabas.state.v1.Entry.commands:type_name -> barnabas.state.v1.Command
-	43,  // 1: barnabas.state.v1.Command.origin:type_name -> barnabas.state.v1.Origin
-	44,  // 2: barnabas.state.v1.Command.judged:type_name -> barnabas.state.v1.Judged
-	9,   // 3: barnabas.state.v1.Command.bootstrap:type_name -> barnabas.state.v1.Bootstrap
-	10,  // 4: barnabas.state.v1.Command.tick:type_name -> barnabas.state.v1.Tick
-	11,  // 5: barnabas.state.v1.Command.raise_level:type_name -> barnabas.state.v1.RaiseLevel
-	12,  // 6: barnabas.state.v1.Command.raise_zxid:type_name -> barnabas.state.v1.RaiseZxid
-	13,  // 7: barnabas.state.v1.Command.term_started:type_name -> barnabas.state.v1.TermStarted
-	15,  // 8: barnabas.state.v1.Command.register_broker:type_name -> barnabas.state.v1.RegisterBroker
-	16,  // 9: barnabas.state.v1.Command.fence_broker:type_name -> barnabas.state.v1.FenceBroker
-	18,  // 10: barnabas.state.v1.Command.set_broker_visible:type_name -> barnabas.state.v1.SetBrokerVisible
-	17,  // 11: barnabas.state.v1.Command.unregister_broker:type_name -> barnabas.state.v1.UnregisterBroker
-	21,  // 12: barnabas.state.v1.Command.create_topic:type_name -> barnabas.state.v1.CreateTopic
-	22,  // 13: barnabas.state.v1.Command.delete_topic:type_name -> barnabas.state.v1.DeleteTopic
-	26,  // 14: barnabas.state.v1.Command.create_partitions:type_name -> barnabas.state.v1.CreatePartitions
-	27,  // 15: barnabas.state.v1.Command.alter_partition:type_name -> barnabas.state.v1.AlterPartition
-	28,  // 16: barnabas.state.v1.Command.elect_leaders:type_name -> barnabas.state.v1.ElectLeaders
-	37,  // 17: barnabas.state.v1.Command.set_config:type_name -> barnabas.state.v1.SetConfig
-	38,  // 18: barnabas.state.v1.Command.allocate_producer_ids:type_name -> barnabas.state.v1.AllocateProducerIds
-	30,  // 19: barnabas.state.v1.Command.reassign_partitions:type_name -> barnabas.state.v1.ReassignPartitions
-	32,  // 20: barnabas.state.v1.Command.complete_reassignments:type_name -> barnabas.state.v1.CompleteReassignments
-	34,  // 21: barnabas.state.v1.Command.assign_replicas_to_dirs:type_name -> barnabas.state.v1.AssignReplicasToDirs
-	39,  // 22: barnabas.state.v1.Command.create_session:type_name -> barnabas.state.v1.CreateSession
-	40,  // 23: barnabas.state.v1.Command.attach_session:type_name -> barnabas.state.v1.AttachSession
-	41,  // 24: barnabas.state.v1.Command.close_session:type_name -> barnabas.state.v1.CloseSession
-	42,  // 25: barnabas.state.v1.Command.expire_sessions:type_name -> barnabas.state.v1.ExpireSessions
-	46,  // 26: barnabas.state.v1.Command.create_znode:type_name -> barnabas.state.v1.CreateZnode
-	47,  // 27: barnabas.state.v1.Command.delete_znode:type_name -> barnabas.state.v1.DeleteZnode
-	49,  // 28: barnabas.state.v1.Command.set_znode:type_name -> barnabas.state.v1.SetZnode
-	50,  // 29: barnabas.state.v1.Command.set_acl:type_name -> barnabas.state.v1.SetAcl
-	51,  // 30: barnabas.state.v1.Command.multi:type_name -> barnabas.state.v1.Multi
-	53,  // 31: barnabas.state.v1.Command.check_znode:type_name -> barnabas.state.v1.CheckZnode
-	48,  // 32: barnabas.state.v1.Command.remove_unused:type_name -> barnabas.state.v1.RemoveUnused
-	54,  // 33: barnabas.state.v1.Command.raise_counter:type_name -> barnabas.state.v1.RaiseCounter
-	55,  // 34: barnabas.state.v1.Command.claim_owner:type_name -> barnabas.state.v1.ClaimOwner
-	57,  // 35: barnabas.state.v1.Command.commit_offsets:type_name -> barnabas.state.v1.CommitOffsets
-	58,  // 36: barnabas.state.v1.Command.delete_offsets:type_name -> barnabas.state.v1.DeleteOffsets
-	75,  // 37: barnabas.state.v1.Command.put_group:type_name -> barnabas.state.v1.PutGroup
-	76,  // 38: barnabas.state.v1.Command.delete_group:type_name -> barnabas.state.v1.DeleteGroup
-	78,  // 39: barnabas.state.v1.Command.publish_generation:type_name -> barnabas.state.v1.PublishGeneration
-	79,  // 40: barnabas.state.v1.Command.complete_generation:type_name -> barnabas.state.v1.CompleteGeneration
-	81,  // 41: barnabas.state.v1.Command.release_owners:type_name -> barnabas.state.v1.ReleaseOwners
-	82,  // 42: barnabas.state.v1.Command.await_offsets:type_name -> barnabas.state.v1.AwaitOffsets
-	84,  // 43: barnabas.state.v1.Command.fence_fetches:type_name -> barnabas.state.v1.FenceFetches
-	59,  // 44: barnabas.state.v1.Command.expire_offsets:type_name -> barnabas.state.v1.ExpireOffsets
-	85,  // 45: barnabas.state.v1.Command.explain_refusal:type_name -> barnabas.state.v1.ExplainRefusal
-	112, // 46: barnabas.state.v1.Command.annotate:type_name -> barnabas.state.v1.Annotate
-	89,  // 47: barnabas.state.v1.Command.init_transactional_id:type_name -> barnabas.state.v1.InitTransactionalId
-	90,  // 48: barnabas.state.v1.Command.add_to_transaction:type_name -> barnabas.state.v1.AddToTransaction
-	91,  // 49: barnabas.state.v1.Command.stage_offsets:type_name -> barnabas.state.v1.StageOffsets
-	92,  // 50: barnabas.state.v1.Command.end_transaction:type_name -> barnabas.state.v1.EndTransaction
-	93,  // 51: barnabas.state.v1.Command.markers_written:type_name -> barnabas.state.v1.MarkersWritten
-	95,  // 52: barnabas.state.v1.Command.forget_transactional_ids:type_name -> barnabas.state.v1.ForgetTransactionalIds
-	86,  // 53: barnabas.state.v1.Command.write_share_partition:type_name -> barnabas.state.v1.WriteSharePartition
-	87,  // 54: barnabas.state.v1.Command.set_share_offsets:type_name -> barnabas.state.v1.SetShareOffsets
-	6,   // 55: barnabas.state.v1.Command.part:type_name -> barnabas.state.v1.Part
-	23,  // 56: barnabas.state.v1.Command.undelete_topic:type_name -> barnabas.state.v1.UndeleteTopic
-	24,  // 57: barnabas.state.v1.Command.release_deleted_replicas:type_name -> barnabas.state.v1.ReleaseDeletedReplicas
-	25,  // 58: barnabas.state.v1.Command.lower_offsets:type_name -> barnabas.state.v1.LowerOffsets
-	97,  // 59: barnabas.state.v1.Command.put_mirror:type_name -> barnabas.state.v1.PutMirror
-	98,  // 60: barnabas.state.v1.Command.delete_mirror:type_name -> barnabas.state.v1.DeleteMirror
-	99,  // 61: barnabas.state.v1.Command.mirror_topic:type_name -> barnabas.state.v1.MirrorTopic
-	100, // 62: barnabas.state.v1.Command.promote_topics:type_name -> barnabas.state.v1.PromoteTopics
-	102, // 63: barnabas.state.v1.Command.raise_mirror_epochs:type_name -> barnabas.state.v1.RaiseMirrorEpochs
-	104, // 64: barnabas.state.v1.Command.request_rewind:type_name -> barnabas.state.v1.RequestRewind
-	105, // 65: barnabas.state.v1.Command.complete_rewind:type_name -> barnabas.state.v1.CompleteRewind
-	106, // 66: barnabas.state.v1.Command.mirror_offsets:type_name -> barnabas.state.v1.MirrorOffsets
-	111, // 67: barnabas.state.v1.Command.track_mirror_acls:type_name -> barnabas.state.v1.TrackMirrorAcls
-	107, // 68: barnabas.state.v1.Command.set_mirror_checkpoint:type_name -> barnabas.state.v1.SetMirrorCheckpoint
-	0,   // 69: barnabas.state.v1.Result.code:type_name -> barnabas.state.v1.Code
-	8,   // 70: barnabas.state.v1.Result.stat:type_name -> barnabas.state.v1.Stat
-	7,   // 71: barnabas.state.v1.Result.parts:type_name -> barnabas.state.v1.Result
-	14,  // 72: barnabas.state.v1.RegisterBroker.endpoints:type_name -> barnabas.state.v1.Endpoint
-	14,  // 73: barnabas.state.v1.RegisterBroker.zookeeper:type_name -> barnabas.state.v1.Endpoint
-	14,  // 74: barnabas.state.v1.RegisterBroker.cluster:type_name -> barnabas.state.v1.Endpoint
-	14,  // 75: barnabas.state.v1.RegisterBroker.admin:type_name -> barnabas.state.v1.Endpoint
-	19,  // 76: barnabas.state.v1.CreateTopic.assignments:type_name -> barnabas.state.v1.Assignment
-	20,  // 77: barnabas.state.v1.CreateTopic.configs:type_name -> barnabas.state.v1.ConfigEntry
-	19,  // 78: barnabas.state.v1.CreatePartitions.assignments:type_name -> barnabas.state.v1.Assignment
-	29,  // 79: barnabas.state.v1.ElectLeaders.elections:type_name -> barnabas.state.v1.Election
-	31,  // 80: barnabas.state.v1.ReassignPartitions.reassignments:type_name -> barnabas.state.v1.Reassignment
-	33,  // 81: barnabas.state.v1.CompleteReassignments.reassigned:type_name -> barnabas.state.v1.Reassigned
-	35,  // 82: barnabas.state.v1.AssignReplicasToDirs.dirs:type_name -> barnabas.state.v1.LogDir
-	36,  // 83: barnabas.state.v1.AssignReplicasToDirs.replicas:type_name -> barnabas.state.v1.ReplicasInDir
-	64,  // 84: barnabas.state.v1.ReplicasInDir.partitions:type_name -> barnabas.state.v1.TopicPartitions
-	20,  // 85: barnabas.state.v1.SetConfig.entries:type_name -> barnabas.state.v1.ConfigEntry
-	41,  // 86: barnabas.state.v1.ExpireSessions.sessions:type_name -> barnabas.state.v1.CloseSession
-	45,  // 87: barnabas.state.v1.CreateZnode.acl:type_name -> barnabas.state.v1.Acl
-	45,  // 88: barnabas.state.v1.SetAcl.acl:type_name -> barnabas.state.v1.Acl
-	5,   // 89: barnabas.state.v1.Multi.parts:type_name -> barnabas.state.v1.Command
-	52,  // 90: barnabas.state.v1.Multi.pipeline:type_name -> barnabas.state.v1.PipelineStep
-	5,   // 91: barnabas.state.v1.PipelineStep.command:type_name -> barnabas.state.v1.Command
-	44,  // 92: barnabas.state.v1.PipelineStep.judged:type_name -> barnabas.state.v1.Judged
-	0,   // 93: barnabas.state.v1.PipelineStep.expected:type_name -> barnabas.state.v1.Code
-	45,  // 94: barnabas.state.v1.ClaimOwner.acl:type_name -> barnabas.state.v1.Acl
-	1,   // 95: barnabas.state.v1.CommitOffsets.from:type_name -> barnabas.state.v1.OffsetOrigin
-	56,  // 96: barnabas.state.v1.CommitOffsets.items:type_name -> barnabas.state.v1.OffsetItem
-	56,  // 97: barnabas.state.v1.DeleteOffsets.items:type_name -> barnabas.state.v1.OffsetItem
-	60,  // 98: barnabas.state.v1.ExpireOffsets.items:type_name -> barnabas.state.v1.ExpiredOffset
-	61,  // 99: barnabas.state.v1.GroupMember.protocols:type_name -> barnabas.state.v1.GroupProtocol
-	63,  // 100: barnabas.state.v1.GroupMember.consumer:type_name -> barnabas.state.v1.ConsumerMember
-	65,  // 101: barnabas.state.v1.GroupMember.streams:type_name -> barnabas.state.v1.StreamsMember
-	68,  // 102: barnabas.state.v1.GroupMember.share:type_name -> barnabas.state.v1.ShareMember
-	3,   // 103: barnabas.state.v1.ConsumerMember.state:type_name -> barnabas.state.v1.MemberState
-	64,  // 104: barnabas.state.v1.ConsumerMember.assigned:type_name -> barnabas.state.v1.TopicPartitions
-	64,  // 105: barnabas.state.v1.ConsumerMember.revoking:type_name -> barnabas.state.v1.TopicPartitions
-	64,  // 106: barnabas.state.v1.ConsumerMember.target:type_name -> barnabas.state.v1.TopicPartitions
-	3,   // 107: barnabas.state.v1.StreamsMember.state:type_name -> barnabas.state.v1.MemberState
-	20,  // 108: barnabas.state.v1.StreamsMember.tags:type_name -> barnabas.state.v1.ConfigEntry
-	66,  // 109: barnabas.state.v1.StreamsMember.assigned:type_name -> barnabas.state.v1.StreamsTasks
-	66,  // 110: barnabas.state.v1.StreamsMember.revoking:type_name -> barnabas.state.v1.StreamsTasks
-	66,  // 111: barnabas.state.v1.StreamsMember.target:type_name -> barnabas.state.v1.StreamsTasks
-	67,  // 112: barnabas.state.v1.StreamsTasks.active:type_name -> barnabas.state.v1.StreamsTask
-	67,  // 113: barnabas.state.v1.StreamsTasks.standby:type_name -> barnabas.state.v1.StreamsTask
-	64,  // 114: barnabas.state.v1.ShareMember.assigned:type_name -> barnabas.state.v1.TopicPartitions
-	70,  // 115: barnabas.state.v1.StreamsGroup.topology:type_name -> barnabas.state.v1.StreamsTopology
-	71,  // 116: barnabas.state.v1.StreamsTopology.subtopologies:type_name -> barnabas.state.v1.StreamsSubtopology
-	72,  // 117: barnabas.state.v1.StreamsSubtopology.repartitions:type_name -> barnabas.state.v1.StreamsTopic
-	72,  // 118: barnabas.state.v1.StreamsSubtopology.changelogs:type_name -> barnabas.state.v1.StreamsTopic
-	73,  // 119: barnabas.state.v1.StreamsSubtopology.copartitions:type_name -> barnabas.state.v1.StreamsCopartition
-	20,  // 120: barnabas.state.v1.StreamsTopic.configs:type_name -> barnabas.state.v1.ConfigEntry
-	2,   // 121: barnabas.state.v1.PutGroup.state:type_name -> barnabas.state.v1.GroupState
-	62,  // 122: barnabas.state.v1.PutGroup.members:type_name -> barnabas.state.v1.GroupMember
-	74,  // 123: barnabas.state.v1.PutGroup.rebalance:type_name -> barnabas.state.v1.Rebalance
-	69,  // 124: barnabas.state.v1.PutGroup.streams:type_name -> barnabas.state.v1.StreamsGroup
-	77,  // 125: barnabas.state.v1.PublishGeneration.placeholders:type_name -> barnabas.state.v1.Placeholder
-	74,  // 126: barnabas.state.v1.PublishGeneration.rebalance:type_name -> barnabas.state.v1.Rebalance
-	74,  // 127: barnabas.state.v1.CompleteGeneration.rebalance:type_name -> barnabas.state.v1.Rebalance
-	80,  // 128: barnabas.state.v1.ReleaseOwners.owned:type_name -> barnabas.state.v1.OwnedPartition
-	80,  // 129: barnabas.state.v1.AwaitOffsets.partitions:type_name -> barnabas.state.v1.OwnedPartition
-	83,  // 130: barnabas.state.v1.FenceFetches.fetches:type_name -> barnabas.state.v1.FencedFetch
-	74,  // 131: barnabas.state.v1.ExplainRefusal.rebalance:type_name -> barnabas.state.v1.Rebalance
-	88,  // 132: barnabas.state.v1.SetShareOffsets.offsets:type_name -> barnabas.state.v1.ShareOffset
-	64,  // 133: barnabas.state.v1.AddToTransaction.partitions:type_name -> barnabas.state.v1.TopicPartitions
-	57,  // 134: barnabas.state.v1.StageOffsets.offsets:type_name -> barnabas.state.v1.CommitOffsets
-	94,  // 135: barnabas.state.v1.MarkersWritten.transactions:type_name -> barnabas.state.v1.WrittenMarkers
-	64,  // 136: barnabas.state.v1.WrittenMarkers.partitions:type_name -> barnabas.state.v1.TopicPartitions
-	96,  // 137: barnabas.state.v1.ForgetTransactionalIds.ids:type_name -> barnabas.state.v1.ForgottenId
-	21,  // 138: barnabas.state.v1.MirrorTopic.topic:type_name -> barnabas.state.v1.CreateTopic
-	101, // 139: barnabas.state.v1.PromoteTopics.topics:type_name -> barnabas.state.v1.PromotedTopic
-	103, // 140: barnabas.state.v1.RaiseMirrorEpochs.partitions:type_name -> barnabas.state.v1.MirrorEpoch
-	64,  // 141: barnabas.state.v1.RequestRewind.partitions:type_name -> barnabas.state.v1.TopicPartitions
-	1,   // 142: barnabas.state.v1.MirrorOffsets.from:type_name -> barnabas.state.v1.OffsetOrigin
-	56,  // 143: barnabas.state.v1.MirrorOffsets.items:type_name -> barnabas.state.v1.OffsetItem
-	108, // 144: barnabas.state.v1.SetMirrorCheckpoint.checkpoint:type_name -> barnabas.state.v1.MirrorCheckpoint
-	109, // 145: barnabas.state.v1.MirrorCheckpoint.topics:type_name -> barnabas.state.v1.CheckpointTopic
-	106, // 146: barnabas.state.v1.MirrorCheckpoint.groups:type_name -> barnabas.state.v1.MirrorOffsets
-	110, // 147: barnabas.state.v1.CheckpointTopic.partitions:type_name -> barnabas.state.v1.CheckpointPartition
-	148, // [148:148] is the sub-list for method output_type
-	148, // [148:148] is the sub-list for method input_type
-	148, // [148:148] is the sub-list for extension type_name
-	148, // [148:148] is the sub-list for extension extendee
-	0,   // [0:148] is the sub-list for field type_name
+	6,   // 0: barnabas.state.v1.Entry.commands:type_name -> barnabas.state.v1.Command
+	44,  // 1: barnabas.state.v1.Command.origin:type_name -> barnabas.state.v1.Origin
+	45,  // 2: barnabas.state.v1.Command.judged:type_name -> barnabas.state.v1.Judged
+	10,  // 3: barnabas.state.v1.Command.bootstrap:type_name -> barnabas.state.v1.Bootstrap
+	11,  // 4: barnabas.state.v1.Command.tick:type_name -> barnabas.state.v1.Tick
+	12,  // 5: barnabas.state.v1.Command.raise_level:type_name -> barnabas.state.v1.RaiseLevel
+	13,  // 6: barnabas.state.v1.Command.raise_zxid:type_name -> barnabas.state.v1.RaiseZxid
+	14,  // 7: barnabas.state.v1.Command.term_started:type_name -> barnabas.state.v1.TermStarted
+	16,  // 8: barnabas.state.v1.Command.register_broker:type_name -> barnabas.state.v1.RegisterBroker
+	17,  // 9: barnabas.state.v1.Command.fence_broker:type_name -> barnabas.state.v1.FenceBroker
+	19,  // 10: barnabas.state.v1.Command.set_broker_visible:type_name -> barnabas.state.v1.SetBrokerVisible
+	18,  // 11: barnabas.state.v1.Command.unregister_broker:type_name -> barnabas.state.v1.UnregisterBroker
+	22,  // 12: barnabas.state.v1.Command.create_topic:type_name -> barnabas.state.v1.CreateTopic
+	23,  // 13: barnabas.state.v1.Command.delete_topic:type_name -> barnabas.state.v1.DeleteTopic
+	27,  // 14: barnabas.state.v1.Command.create_partitions:type_name -> barnabas.state.v1.CreatePartitions
+	28,  // 15: barnabas.state.v1.Command.alter_partition:type_name -> barnabas.state.v1.AlterPartition
+	29,  // 16: barnabas.state.v1.Command.elect_leaders:type_name -> barnabas.state.v1.ElectLeaders
+	38,  // 17: barnabas.state.v1.Command.set_config:type_name -> barnabas.state.v1.SetConfig
+	39,  // 18: barnabas.state.v1.Command.allocate_producer_ids:type_name -> barnabas.state.v1.AllocateProducerIds
+	31,  // 19: barnabas.state.v1.Command.reassign_partitions:type_name -> barnabas.state.v1.ReassignPartitions
+	33,  // 20: barnabas.state.v1.Command.complete_reassignments:type_name -> barnabas.state.v1.CompleteReassignments
+	35,  // 21: barnabas.state.v1.Command.assign_replicas_to_dirs:type_name -> barnabas.state.v1.AssignReplicasToDirs
+	40,  // 22: barnabas.state.v1.Command.create_session:type_name -> barnabas.state.v1.CreateSession
+	41,  // 23: barnabas.state.v1.Command.attach_session:type_name -> barnabas.state.v1.AttachSession
+	42,  // 24: barnabas.state.v1.Command.close_session:type_name -> barnabas.state.v1.CloseSession
+	43,  // 25: barnabas.state.v1.Command.expire_sessions:type_name -> barnabas.state.v1.ExpireSessions
+	47,  // 26: barnabas.state.v1.Command.create_znode:type_name -> barnabas.state.v1.CreateZnode
+	48,  // 27: barnabas.state.v1.Command.delete_znode:type_name -> barnabas.state.v1.DeleteZnode
+	50,  // 28: barnabas.state.v1.Command.set_znode:type_name -> barnabas.state.v1.SetZnode
+	51,  // 29: barnabas.state.v1.Command.set_acl:type_name -> barnabas.state.v1.SetAcl
+	52,  // 30: barnabas.state.v1.Command.multi:type_name -> barnabas.state.v1.Multi
+	54,  // 31: barnabas.state.v1.Command.check_znode:type_name -> barnabas.state.v1.CheckZnode
+	49,  // 32: barnabas.state.v1.Command.remove_unused:type_name -> barnabas.state.v1.RemoveUnused
+	55,  // 33: barnabas.state.v1.Command.raise_counter:type_name -> barnabas.state.v1.RaiseCounter
+	56,  // 34: barnabas.state.v1.Command.claim_owner:type_name -> barnabas.state.v1.ClaimOwner
+	58,  // 35: barnabas.state.v1.Command.commit_offsets:type_name -> barnabas.state.v1.CommitOffsets
+	59,  // 36: barnabas.state.v1.Command.delete_offsets:type_name -> barnabas.state.v1.DeleteOffsets
+	76,  // 37: barnabas.state.v1.Command.put_group:type_name -> barnabas.state.v1.PutGroup
+	77,  // 38: barnabas.state.v1.Command.delete_group:type_name -> barnabas.state.v1.DeleteGroup
+	79,  // 39: barnabas.state.v1.Command.publish_generation:type_name -> barnabas.state.v1.PublishGeneration
+	80,  // 40: barnabas.state.v1.Command.complete_generation:type_name -> barnabas.state.v1.CompleteGeneration
+	82,  // 41: barnabas.state.v1.Command.release_owners:type_name -> barnabas.state.v1.ReleaseOwners
+	83,  // 42: barnabas.state.v1.Command.await_offsets:type_name -> barnabas.state.v1.AwaitOffsets
+	85,  // 43: barnabas.state.v1.Command.fence_fetches:type_name -> barnabas.state.v1.FenceFetches
+	60,  // 44: barnabas.state.v1.Command.expire_offsets:type_name -> barnabas.state.v1.ExpireOffsets
+	86,  // 45: barnabas.state.v1.Command.explain_refusal:type_name -> barnabas.state.v1.ExplainRefusal
+	125, // 46: barnabas.state.v1.Command.annotate:type_name -> barnabas.state.v1.Annotate
+	90,  // 47: barnabas.state.v1.Command.init_transactional_id:type_name -> barnabas.state.v1.InitTransactionalId
+	91,  // 48: barnabas.state.v1.Command.add_to_transaction:type_name -> barnabas.state.v1.AddToTransaction
+	92,  // 49: barnabas.state.v1.Command.stage_offsets:type_name -> barnabas.state.v1.StageOffsets
+	93,  // 50: barnabas.state.v1.Command.end_transaction:type_name -> barnabas.state.v1.EndTransaction
+	94,  // 51: barnabas.state.v1.Command.markers_written:type_name -> barnabas.state.v1.MarkersWritten
+	96,  // 52: barnabas.state.v1.Command.forget_transactional_ids:type_name -> barnabas.state.v1.ForgetTransactionalIds
+	87,  // 53: barnabas.state.v1.Command.write_share_partition:type_name -> barnabas.state.v1.WriteSharePartition
+	88,  // 54: barnabas.state.v1.Command.set_share_offsets:type_name -> barnabas.state.v1.SetShareOffsets
+	7,   // 55: barnabas.state.v1.Command.part:type_name -> barnabas.state.v1.Part
+	24,  // 56: barnabas.state.v1.Command.undelete_topic:type_name -> barnabas.state.v1.UndeleteTopic
+	25,  // 57: barnabas.state.v1.Command.release_deleted_replicas:type_name -> barnabas.state.v1.ReleaseDeletedReplicas
+	26,  // 58: barnabas.state.v1.Command.lower_offsets:type_name -> barnabas.state.v1.LowerOffsets
+	98,  // 59: barnabas.state.v1.Command.put_mirror:type_name -> barnabas.state.v1.PutMirror
+	99,  // 60: barnabas.state.v1.Command.delete_mirror:type_name -> barnabas.state.v1.DeleteMirror
+	100, // 61: barnabas.state.v1.Command.mirror_topic:type_name -> barnabas.state.v1.MirrorTopic
+	101, // 62: barnabas.state.v1.Command.promote_topics:type_name -> barnabas.state.v1.PromoteTopics
+	103, // 63: barnabas.state.v1.Command.raise_mirror_epochs:type_name -> barnabas.state.v1.RaiseMirrorEpochs
+	105, // 64: barnabas.state.v1.Command.request_rewind:type_name -> barnabas.state.v1.RequestRewind
+	106, // 65: barnabas.state.v1.Command.complete_rewind:type_name -> barnabas.state.v1.CompleteRewind
+	107, // 66: barnabas.state.v1.Command.mirror_offsets:type_name -> barnabas.state.v1.MirrorOffsets
+	112, // 67: barnabas.state.v1.Command.track_mirror_acls:type_name -> barnabas.state.v1.TrackMirrorAcls
+	108, // 68: barnabas.state.v1.Command.set_mirror_checkpoint:type_name -> barnabas.state.v1.SetMirrorCheckpoint
+	113, // 69: barnabas.state.v1.Command.backup_barrier:type_name -> barnabas.state.v1.BackupBarrier
+	114, // 70: barnabas.state.v1.Command.set_backup_state:type_name -> barnabas.state.v1.SetBackupState
+	117, // 71: barnabas.state.v1.Command.commit_tiers:type_name -> barnabas.state.v1.CommitTiers
+	119, // 72: barnabas.state.v1.Command.advance_tier_starts:type_name -> barnabas.state.v1.AdvanceTierStarts
+	121, // 73: barnabas.state.v1.Command.restore_backup:type_name -> barnabas.state.v1.RestoreBackup
+	124, // 74: barnabas.state.v1.Command.replicas_restored:type_name -> barnabas.state.v1.ReplicasRestored
+	0,   // 75: barnabas.state.v1.Result.code:type_name -> barnabas.state.v1.Code
+	9,   // 76: barnabas.state.v1.Result.stat:type_name -> barnabas.state.v1.Stat
+	8,   // 77: barnabas.state.v1.Result.parts:type_name -> barnabas.state.v1.Result
+	15,  // 78: barnabas.state.v1.RegisterBroker.endpoints:type_name -> barnabas.state.v1.Endpoint
+	15,  // 79: barnabas.state.v1.RegisterBroker.zookeeper:type_name -> barnabas.state.v1.Endpoint
+	15,  // 80: barnabas.state.v1.RegisterBroker.cluster:type_name -> barnabas.state.v1.Endpoint
+	15,  // 81: barnabas.state.v1.RegisterBroker.admin:type_name -> barnabas.state.v1.Endpoint
+	20,  // 82: barnabas.state.v1.CreateTopic.assignments:type_name -> barnabas.state.v1.Assignment
+	21,  // 83: barnabas.state.v1.CreateTopic.configs:type_name -> barnabas.state.v1.ConfigEntry
+	20,  // 84: barnabas.state.v1.CreatePartitions.assignments:type_name -> barnabas.state.v1.Assignment
+	30,  // 85: barnabas.state.v1.ElectLeaders.elections:type_name -> barnabas.state.v1.Election
+	32,  // 86: barnabas.state.v1.ReassignPartitions.reassignments:type_name -> barnabas.state.v1.Reassignment
+	34,  // 87: barnabas.state.v1.CompleteReassignments.reassigned:type_name -> barnabas.state.v1.Reassigned
+	36,  // 88: barnabas.state.v1.AssignReplicasToDirs.dirs:type_name -> barnabas.state.v1.LogDir
+	37,  // 89: barnabas.state.v1.AssignReplicasToDirs.replicas:type_name -> barnabas.state.v1.ReplicasInDir
+	65,  // 90: barnabas.state.v1.ReplicasInDir.partitions:type_name -> barnabas.state.v1.TopicPartitions
+	21,  // 91: barnabas.state.v1.SetConfig.entries:type_name -> barnabas.state.v1.ConfigEntry
+	42,  // 92: barnabas.state.v1.ExpireSessions.sessions:type_name -> barnabas.state.v1.CloseSession
+	46,  // 93: barnabas.state.v1.CreateZnode.acl:type_name -> barnabas.state.v1.Acl
+	46,  // 94: barnabas.state.v1.SetAcl.acl:type_name -> barnabas.state.v1.Acl
+	6,   // 95: barnabas.state.v1.Multi.parts:type_name -> barnabas.state.v1.Command
+	53,  // 96: barnabas.state.v1.Multi.pipeline:type_name -> barnabas.state.v1.PipelineStep
+	6,   // 97: barnabas.state.v1.PipelineStep.command:type_name -> barnabas.state.v1.Command
+	45,  // 98: barnabas.state.v1.PipelineStep.judged:type_name -> barnabas.state.v1.Judged
+	0,   // 99: barnabas.state.v1.PipelineStep.expected:type_name -> barnabas.state.v1.Code
+	46,  // 100: barnabas.state.v1.ClaimOwner.acl:type_name -> barnabas.state.v1.Acl
+	1,   // 101: barnabas.state.v1.CommitOffsets.from:type_name -> barnabas.state.v1.OffsetOrigin
+	57,  // 102: barnabas.state.v1.CommitOffsets.items:type_name -> barnabas.state.v1.OffsetItem
+	57,  // 103: barnabas.state.v1.DeleteOffsets.items:type_name -> barnabas.state.v1.OffsetItem
+	61,  // 104: barnabas.state.v1.ExpireOffsets.items:type_name -> barnabas.state.v1.ExpiredOffset
+	62,  // 105: barnabas.state.v1.GroupMember.protocols:type_name -> barnabas.state.v1.GroupProtocol
+	64,  // 106: barnabas.state.v1.GroupMember.consumer:type_name -> barnabas.state.v1.ConsumerMember
+	66,  // 107: barnabas.state.v1.GroupMember.streams:type_name -> barnabas.state.v1.StreamsMember
+	69,  // 108: barnabas.state.v1.GroupMember.share:type_name -> barnabas.state.v1.ShareMember
+	3,   // 109: barnabas.state.v1.ConsumerMember.state:type_name -> barnabas.state.v1.MemberState
+	65,  // 110: barnabas.state.v1.ConsumerMember.assigned:type_name -> barnabas.state.v1.TopicPartitions
+	65,  // 111: barnabas.state.v1.ConsumerMember.revoking:type_name -> barnabas.state.v1.TopicPartitions
+	65,  // 112: barnabas.state.v1.ConsumerMember.target:type_name -> barnabas.state.v1.TopicPartitions
+	3,   // 113: barnabas.state.v1.StreamsMember.state:type_name -> barnabas.state.v1.MemberState
+	21,  // 114: barnabas.state.v1.StreamsMember.tags:type_name -> barnabas.state.v1.ConfigEntry
+	67,  // 115: barnabas.state.v1.StreamsMember.assigned:type_name -> barnabas.state.v1.StreamsTasks
+	67,  // 116: barnabas.state.v1.StreamsMember.revoking:type_name -> barnabas.state.v1.StreamsTasks
+	67,  // 117: barnabas.state.v1.StreamsMember.target:type_name -> barnabas.state.v1.StreamsTasks
+	68,  // 118: barnabas.state.v1.StreamsTasks.active:type_name -> barnabas.state.v1.StreamsTask
+	68,  // 119: barnabas.state.v1.StreamsTasks.standby:type_name -> barnabas.state.v1.StreamsTask
+	65,  // 120: barnabas.state.v1.ShareMember.assigned:type_name -> barnabas.state.v1.TopicPartitions
+	71,  // 121: barnabas.state.v1.StreamsGroup.topology:type_name -> barnabas.state.v1.StreamsTopology
+	72,  // 122: barnabas.state.v1.StreamsTopology.subtopologies:type_name -> barnabas.state.v1.StreamsSubtopology
+	73,  // 123: barnabas.state.v1.StreamsSubtopology.repartitions:type_name -> barnabas.state.v1.StreamsTopic
+	73,  // 124: barnabas.state.v1.StreamsSubtopology.changelogs:type_name -> barnabas.state.v1.StreamsTopic
+	74,  // 125: barnabas.state.v1.StreamsSubtopology.copartitions:type_name -> barnabas.state.v1.StreamsCopartition
+	21,  // 126: barnabas.state.v1.StreamsTopic.configs:type_name -> barnabas.state.v1.ConfigEntry
+	2,   // 127: barnabas.state.v1.PutGroup.state:type_name -> barnabas.state.v1.GroupState
+	63,  // 128: barnabas.state.v1.PutGroup.members:type_name -> barnabas.state.v1.GroupMember
+	75,  // 129: barnabas.state.v1.PutGroup.rebalance:type_name -> barnabas.state.v1.Rebalance
+	70,  // 130: barnabas.state.v1.PutGroup.streams:type_name -> barnabas.state.v1.StreamsGroup
+	78,  // 131: barnabas.state.v1.PublishGeneration.placeholders:type_name -> barnabas.state.v1.Placeholder
+	75,  // 132: barnabas.state.v1.PublishGeneration.rebalance:type_name -> barnabas.state.v1.Rebalance
+	75,  // 133: barnabas.state.v1.CompleteGeneration.rebalance:type_name -> barnabas.state.v1.Rebalance
+	81,  // 134: barnabas.state.v1.ReleaseOwners.owned:type_name -> barnabas.state.v1.OwnedPartition
+	81,  // 135: barnabas.state.v1.AwaitOffsets.partitions:type_name -> barnabas.state.v1.OwnedPartition
+	84,  // 136: barnabas.state.v1.FenceFetches.fetches:type_name -> barnabas.state.v1.FencedFetch
+	75,  // 137: barnabas.state.v1.ExplainRefusal.rebalance:type_name -> barnabas.state.v1.Rebalance
+	89,  // 138: barnabas.state.v1.SetShareOffsets.offsets:type_name -> barnabas.state.v1.ShareOffset
+	65,  // 139: barnabas.state.v1.AddToTransaction.partitions:type_name -> barnabas.state.v1.TopicPartitions
+	58,  // 140: barnabas.state.v1.StageOffsets.offsets:type_name -> barnabas.state.v1.CommitOffsets
+	95,  // 141: barnabas.state.v1.MarkersWritten.transactions:type_name -> barnabas.state.v1.WrittenMarkers
+	65,  // 142: barnabas.state.v1.WrittenMarkers.partitions:type_name -> barnabas.state.v1.TopicPartitions
+	97,  // 143: barnabas.state.v1.ForgetTransactionalIds.ids:type_name -> barnabas.state.v1.ForgottenId
+	22,  // 144: barnabas.state.v1.MirrorTopic.topic:type_name -> barnabas.state.v1.CreateTopic
+	102, // 145: barnabas.state.v1.PromoteTopics.topics:type_name -> barnabas.state.v1.PromotedTopic
+	104, // 146: barnabas.state.v1.RaiseMirrorEpochs.partitions:type_name -> barnabas.state.v1.MirrorEpoch
+	65,  // 147: barnabas.state.v1.RequestRewind.partitions:type_name -> barnabas.state.v1.TopicPartitions
+	1,   // 148: barnabas.state.v1.MirrorOffsets.from:type_name -> barnabas.state.v1.OffsetOrigin
+	57,  // 149: barnabas.state.v1.MirrorOffsets.items:type_name -> barnabas.state.v1.OffsetItem
+	109, // 150: barnabas.state.v1.SetMirrorCheckpoint.checkpoint:type_name -> barnabas.state.v1.MirrorCheckpoint
+	110, // 151: barnabas.state.v1.MirrorCheckpoint.topics:type_name -> barnabas.state.v1.CheckpointTopic
+	107, // 152: barnabas.state.v1.MirrorCheckpoint.groups:type_name -> barnabas.state.v1.MirrorOffsets
+	111, // 153: barnabas.state.v1.CheckpointTopic.partitions:type_name -> barnabas.state.v1.CheckpointPartition
+	115, // 154: barnabas.state.v1.SetBackupState.state:type_name -> barnabas.state.v1.BackupState
+	4,   // 155: barnabas.state.v1.BackupState.mode:type_name -> barnabas.state.v1.BackupMode
+	118, // 156: barnabas.state.v1.CommitTiers.partitions:type_name -> barnabas.state.v1.TierCommit
+	116, // 157: barnabas.state.v1.TierCommit.tier:type_name -> barnabas.state.v1.Tier
+	120, // 158: barnabas.state.v1.AdvanceTierStarts.partitions:type_name -> barnabas.state.v1.TierStart
+	122, // 159: barnabas.state.v1.RestoreBackup.topics:type_name -> barnabas.state.v1.RestoredTopic
+	115, // 160: barnabas.state.v1.RestoreBackup.backup:type_name -> barnabas.state.v1.BackupState
+	123, // 161: barnabas.state.v1.RestoredTopic.partitions:type_name -> barnabas.state.v1.RestoredPartition
+	116, // 162: barnabas.state.v1.RestoredPartition.tier:type_name -> barnabas.state.v1.Tier
+	65,  // 163: barnabas.state.v1.ReplicasRestored.partitions:type_name -> barnabas.state.v1.TopicPartitions
+	164, // [164:164] is the sub-list for method output_type
+	164, // [164:164] is the sub-list for method input_type
+	164, // [164:164] is the sub-list for extension type_name
+	164, // [164:164] is the sub-list for extension extendee
+	0,   // [0:164] is the sub-list for field type_name
 }
 
 func init() { file_state_proto_init() }
@@ -10303,14 +11480,20 @@ func file_state_proto_init() {
 		(*Command_MirrorOffsets)(nil),
 		(*Command_TrackMirrorAcls)(nil),
 		(*Command_SetMirrorCheckpoint)(nil),
+		(*Command_BackupBarrier)(nil),
+		(*Command_SetBackupState)(nil),
+		(*Command_CommitTiers)(nil),
+		(*Command_AdvanceTierStarts)(nil),
+		(*Command_RestoreBackup)(nil),
+		(*Command_ReplicasRestored)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_state_proto_rawDesc), len(file_state_proto_rawDesc)),
-			NumEnums:      4,
-			NumMessages:   109,
+			NumEnums:      5,
+			NumMessages:   121,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1,0 +1,113 @@
+package state
+
+import (
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+)
+
+func (s *State) commitTiers(c *statepb.CommitTiers) *statepb.Result {
+	res := &statepb.Result{}
+	for _, item := range c.Partitions {
+		res.Parts = append(res.Parts, s.commitTier(item))
+	}
+	return res
+}
+
+func (s *State) commitTier(c *statepb.TierCommit) *statepb.Result {
+	t, old, r := s.tierInEpoch(c.TopicId, c.Partition, c.LeaderEpoch)
+	switch {
+	case r != nil:
+		return r
+	case c.Tier.GetManifest() == "":
+		return s.refuse(statepb.Code_INVALID, "the upload of %s-%d has no manifest", t.Name, c.Partition)
+	case old.Manifest != c.PreviousManifest || !s.tiered(t.Name):
+		return s.refuse(statepb.Code_STALE, "the remote log of %s-%d has changed during the upload", t.Name, c.Partition)
+	}
+	next := tierRow(c.Tier)
+	next.Start = max(next.Start, old.Start)
+	next.Bytes -= max(c.PreviousBytes-old.Bytes, 0)
+	s.putTier(t, c.Partition, next)
+	return &statepb.Result{}
+}
+
+func tierRow(t *statepb.Tier) Tier {
+	return Tier{Start: id.Offset(t.Start), End: id.Offset(t.End), Bytes: t.Bytes, LastEpoch: id.LeaderEpoch(t.LastEpoch),
+		Manifest: t.Manifest, MaxTimestamp: t.MaxTimestamp}
+}
+
+func (s *State) advanceTierStarts(c *statepb.AdvanceTierStarts) *statepb.Result {
+	res := &statepb.Result{}
+	for _, item := range c.Partitions {
+		res.Parts = append(res.Parts, s.advanceTierStart(item))
+	}
+	return res
+}
+
+func (s *State) advanceTierStart(c *statepb.TierStart) *statepb.Result {
+	t, row, r := s.tierInEpoch(c.TopicId, c.Partition, c.LeaderEpoch)
+	if r != nil {
+		return r
+	}
+	if start := id.Offset(c.Start); start > row.Start {
+		if row.Start == id.Offset(c.PreviousStart) {
+			row.Bytes -= c.RemovedBytes
+		}
+		row.Start = start
+		s.putTier(t, c.Partition, row)
+	}
+	return &statepb.Result{}
+}
+
+// tierInEpoch returns a copy of a partition's row for its current leader to change. The row is
+// empty if a tiered partition has none yet.
+func (s *State) tierInEpoch(topicID []byte, n, leaderEpoch int32) (*Topic, Tier, *statepb.Result) {
+	t, p, r := s.partitionByID(topicID, n)
+	if r != nil {
+		return nil, Tier{}, r
+	}
+	switch row, ok := s.tiers.get(topicPartitionKey(t.ID, n)); {
+	case int32(p.LeaderEpoch) != leaderEpoch:
+		return nil, Tier{}, s.refuse(statepb.Code_STALE, "%s-%d is at leader epoch %d, not %d", t.Name, n, p.LeaderEpoch, leaderEpoch)
+	case ok:
+		return t, *row, nil
+	case !s.tiered(t.Name):
+		return nil, Tier{}, s.refuse(statepb.Code_STALE, "topic %s is not tiered", t.Name)
+	}
+	return t, Tier{LastEpoch: -1, MaxTimestamp: -1}, nil
+}
+
+func (s *State) putTier(t *Topic, n int32, row Tier) {
+	if row.Start >= row.End || row.Bytes < 0 {
+		row.Bytes = 0
+	}
+	s.tiers.put(topicPartitionKey(t.ID, n), &row)
+	s.changed(Change{Kind: TierChanged, Topic: t.Name, TopicID: t.ID, Partition: n})
+}
+
+// rewindTier hides the remote records that a mirror's rewind has removed from the log.
+func (s *State) rewindTier(t *Topic, n int32, end id.Offset) {
+	if old, ok := s.tiers.get(topicPartitionKey(t.ID, n)); ok && max(old.Start, old.End) > end {
+		row := *old
+		row.Start, row.End, row.LastEpoch = min(row.Start, end), min(row.End, end), -1
+		s.putTier(t, n, row)
+	}
+}
+
+// dropDisabledTiers implements remote.log.delete.on.disable. Without that setting the rows stay,
+// because they may describe the only copy of records.
+func (s *State) dropDisabledTiers(topic string) {
+	t, ok := s.topics.get(topic)
+	if !ok || s.topicFlag(topic, "remote.storage.enable") || !s.topicFlag(topic, "remote.log.delete.on.disable") {
+		return
+	}
+	for _, key := range s.tiers.delPrefix(string(t.ID[:])) {
+		s.changed(Change{Kind: TierChanged, Topic: t.Name, TopicID: t.ID, Partition: parseTopicPartitionKey(key).Partition})
+	}
+}
+
+// releaseObjects drops a topic's references to object storage once its deletion is final.
+func (s *State) releaseObjects(t id.TopicID) {
+	s.tiers.delPrefix(string(t[:]))
+	s.topicRestores.delPrefix(string(t[:]))
+	s.restoreTargets.delPrefix(string(t[:]))
+}

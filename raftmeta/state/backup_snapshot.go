@@ -1,0 +1,82 @@
+package state
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"encoding/hex"
+	"hash"
+)
+
+// BackupSnapshot encodes the metadata for a recovery point, in the format that Restore reads. It
+// omits the credentials of mirrors and sessions, and large tables that no restore uses.
+func (v *View) BackupSnapshot() []byte {
+	saved := *v
+	saved.meta.Backup = nil
+	for _, t := range []anyTable{&saved.sessions, &saved.parts, &saved.legacies, &saved.deleted, &saved.restorable, &saved.mirrors} {
+		t.open(0)
+	}
+	for _, m := range v.Mirrors() {
+		saved.mirrors.put(m.Name, m.withoutCredentials())
+	}
+	return saved.encode()
+}
+
+// TopicSnapshot encodes only what RestoreBackup needs for one topic.
+func (v *View) TopicSnapshot(t *Topic) []byte {
+	s := New()
+	s.meta = v.meta
+	s.topics.put(t.Name, t)
+	s.partitions.copyPrefix(&v.partitions, keyName(t.Name))
+	s.configs.copyPrefix(&v.configs, keyNames("topics", t.Name))
+	v.Groups(func(g *Group) bool {
+		if s.offsets.copyPrefix(&v.offsets, keyNames(g.Name, t.Name))+s.shares.copyPrefix(&v.shares, shareTopicKey(g.Name, t.ID)) > 0 {
+			s.groups.put(g.Name, g.withoutMembers())
+		}
+		return true
+	})
+	return s.freeze().encode()
+}
+
+func (v *View) encode() []byte {
+	var b bytes.Buffer
+	_, _ = (&Snapshot{view: v}).WriteTo(&b) // a Buffer does not fail
+	return b.Bytes()
+}
+
+// BackupDigest summarizes what a restore would import. It ignores what changes on an idle cluster:
+// clocks, sessions, leaders, group members and repeated commits of the same offset.
+func (v *View) BackupDigest() string {
+	h := sha256.New()
+	digestRows(h, &v.topics, func(e *enc, _ string, t *Topic) { t.encode(e) })
+	digestRows(h, &v.configs, func(e *enc, _ string, c *Config) { pairs(e, 1, c.Entries) })
+	digestRows(h, &v.transactions, func(e *enc, _ string, t *Transaction) { e.i64(1, int64(t.TimeoutMs)) })
+	digestRows(h, &v.groups, func(e *enc, _ string, g *Group) { e.str(1, g.ProtocolType) })
+	digestRows(h, &v.tiers, func(e *enc, _ string, t *Tier) { e.i64(1, int64(t.Start)) })
+	digestRows(h, &v.shares, func(e *enc, _ string, p *SharePartition) { e.i64(1, int64(p.Start)+1); e.bytes(2, p.Records) })
+	digestRows(h, &v.mirrors, func(e *enc, _ string, m *Mirror) { e.u64(1, m.Version); textList(e, 2, m.Promoted) })
+	digestRows(h, &v.offsets, func(e *enc, _ string, c *offsets) {
+		for _, o := range c.rows {
+			e.sub(1, (&Offset{Partition: o.Partition, Offset: o.Offset, Metadata: o.Metadata}).encode)
+		}
+	})
+	digestRows(h, &v.znodes, func(e *enc, key string, z *Znode) {
+		if path, _ := znodePath(key); restoresZnode(path, z) {
+			(&Znode{Data: z.Data, Null: z.Null, ACL: z.ACL, Stat: Stat{Version: z.Stat.Version}}).encode(e)
+		}
+	})
+	return hex.EncodeToString(h.Sum(nil))
+}
+
+// digestRows hashes the fields that encode writes, and skips rows for which it writes none.
+func digestRows[T any, R row[T]](h hash.Hash, t *table[T, R], encode func(e *enc, key string, r R)) {
+	var fields, out enc
+	t.rows.Scan(func(key string, r R) bool {
+		fields.b, out.b = fields.b[:0], append(out.b[:0], t.id)
+		if encode(&fields, key, r); len(fields.b) > 0 {
+			out.str(1, key)
+			out.put(2, fields.b)
+			h.Write(out.b)
+		}
+		return true
+	})
+}
