@@ -20,6 +20,8 @@ Kafka 9092, ZooKeeper 2181, admin (console, health and metrics) 8080, cluster 79
 restart it with "barnabas server --config DIR/<n>/barnabas.properties". Once all nodes are ready, and until they stop,
 DIR/cluster.json lists their addresses for scripts.
 
+A new cluster uses DIR/objects for tiered topics and for a backup of the last hour, which takes the space of one more replica.
+
 For clients in containers or on other machines, use --listen 0.0.0.0 and set --advertise to a name by which they reach this
 machine. The ports have no authentication. A start without these flags returns to 127.0.0.1.
 
@@ -50,6 +52,7 @@ func (a *app) devCommand() *cobra.Command {
 	f.IntVar(&c.ZooKeeperPort, "zk-port", 0, "first ZooKeeper port (default 2181)")
 	f.IntVar(&c.AdminPort, "admin-port", 0, "first admin port (default 8080)")
 	f.IntVar(&c.PeerPort, "cluster-port", 0, "first cluster port (default 7946)")
+	f.BoolVar(&c.NoObjectStore, "no-object-store", false, "create the cluster without backups and tiered topics")
 	f.StringArrayVar(&c.Set, "set", nil, "key=value for all nodes; may be repeated")
 	return cmd
 }

@@ -61,7 +61,7 @@ func barnabas(b *testing.B) system {
 	}
 	dir := filepath.Join(testtool.Folder(b), "cluster")
 	first := testtool.FreePorts(b, 12)
-	args := []string{"dev", "--nodes", "3", "--dir", dir}
+	args := []string{"dev", "--nodes", "3", "--no-object-store", "--dir", dir}
 	for i, flag := range []string{"--kafka-port", "--zk-port", "--admin-port", "--cluster-port"} {
 		args = append(args, flag, fmt.Sprint(first+3*i))
 	}

@@ -120,7 +120,7 @@ func run() error {
 }
 
 func start(bin, dir string, port int) (*exec.Cmd, error) {
-	args := []string{"dev", "--nodes", "3", "--dir", filepath.Join(dir, "cluster")}
+	args := []string{"dev", "--nodes", "3", "--no-object-store", "--dir", filepath.Join(dir, "cluster")}
 	for i, flag := range []string{"--kafka-port", "--zk-port", "--admin-port", "--cluster-port"} {
 		args = append(args, flag, strconv.Itoa(port+10*i)) // dev fails if a port is in use
 	}

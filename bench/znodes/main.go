@@ -520,7 +520,7 @@ func startZooKeeper(ctx context.Context, jars, dir string) (system, error) {
 
 func startBarnabas(ctx context.Context, bin, dir string, port int) (system, error) {
 	s := system{name: "barnabas"}
-	args := []string{"dev", "--nodes", "3", "--dir", dir, "--set", "zookeeper.max.client.cnxns=100000", "--set", "zookeeper.max.bytes=2000000000"}
+	args := []string{"dev", "--nodes", "3", "--no-object-store", "--dir", dir, "--set", "zookeeper.max.client.cnxns=100000", "--set", "zookeeper.max.bytes=2000000000"}
 	for i, flag := range []string{"--kafka-port", "--zk-port", "--admin-port", "--cluster-port"} {
 		args = append(args, flag, strconv.Itoa(port+10*i)) // barnabas dev reports a port that is in use
 	}

@@ -258,7 +258,7 @@ func (quiet) Printf(string, ...any) {}
 // startDev starts three brokers and waits until they are ready.
 func (d *demo) startDev(ctx context.Context) error {
 	dir := filepath.Join(d.dir, "cluster")
-	cmd := exec.Command(d.bin, "dev", "--nodes", "3", "--dir", dir, "--kafka-port", strconv.Itoa(d.kafkaPort), "--zk-port", strconv.Itoa(d.zkPort),
+	cmd := exec.Command(d.bin, "dev", "--nodes", "3", "--dir", dir, "--no-object-store", "--kafka-port", strconv.Itoa(d.kafkaPort), "--zk-port", strconv.Itoa(d.zkPort),
 		"--admin-port", strconv.Itoa(d.admin), "--cluster-port", strconv.Itoa(d.peers))
 	var err error
 	if d.dev, err = d.spawn("dev", cmd); err != nil {

@@ -2,9 +2,9 @@
 // processes, as specified by Config, and describes them in a Cluster.
 //
 // One directory holds all state: dev.json (IDs and ports), <n>/barnabas.properties, <n>/data,
-// <n>/barnabas.log and, while the cluster is up, cluster.json. The cluster and directory IDs are
-// generated before the first start, so that all nodes bootstrap the same quorum. File locks allow
-// one Run per directory and serialize updates of cluster.json.
+// <n>/barnabas.log, objects (the object store) and, while the cluster is up, cluster.json. The
+// cluster and directory IDs are generated before the first start, so that all nodes bootstrap the
+// same quorum. File locks allow one Run per directory and serialize updates of cluster.json.
 //
 // Run signals only its own children and waits for them to exit. It does not restart a child; the
 // user can, with `barnabas server --config <n>/barnabas.properties`.
@@ -38,6 +38,7 @@ type Config struct {
 	KafkaPort, ZooKeeperPort, AdminPort, PeerPort int
 	Listen, Advertise                             string        // hosts of the client ports in this run; empty: loopback
 	Set                                           []string      // key=value for all nodes, in this run
+	NoObjectStore                                 bool          // create the cluster without backups and tiered topics
 	Executable                                    string        // the barnabas binary
 	ReadyTimeout                                  time.Duration // how long the nodes may take to become ready; 0: one minute
 	StopTimeout                                   time.Duration // how long a node may take to stop before it is killed; 0: 20 s

@@ -35,6 +35,8 @@ type manifest struct {
 	Secret    string         `json:"secret,omitempty"` // nodes derive their certificates from it; older builds wrote none
 	Nodes     []nodeManifest `json:"nodes"`
 	Hosts     hosts          `json:"hosts,omitzero"` // as in the nodes' configuration files
+	// ObjectStore is set if the cluster was created with a store in its directory.
+	ObjectStore bool `json:"objectStore,omitempty"`
 }
 
 type nodeManifest struct {
@@ -128,7 +130,7 @@ func (d *directory) make(c Config) error {
 		}
 		return port
 	}
-	d.manifest = manifest{Format: 1, Dir: c.Dir, ClusterID: newID(), Secret: rand.Text()}
+	d.manifest = manifest{Format: 1, Dir: c.Dir, ClusterID: newID(), Secret: rand.Text(), ObjectStore: !c.NoObjectStore}
 	for i := range max(c.Nodes, 1) {
 		d.manifest.Nodes = append(d.manifest.Nodes, nodeManifest{
 			ID: i + 1, DirectoryID: newID(), Kafka: first(c.KafkaPort, 9092) + i, ZooKeeper: first(c.ZooKeeperPort, 2181) + i,
@@ -159,6 +161,9 @@ func (d *directory) resume(c Config) error {
 		return fmt.Errorf("%s was not written by this version of `barnabas dev`: choose another --dir", file)
 	}
 	m := d.manifest
+	if c.NoObjectStore && m.ObjectStore {
+		return fmt.Errorf("%s was created with an object store: omit --no-object-store or use another --dir", d.path)
+	}
 	if c.Nodes != 0 && c.Nodes != len(m.Nodes) {
 		return fmt.Errorf("%s was created with %d node(s), not %d: use --nodes %d or another --dir", d.path, len(m.Nodes), c.Nodes, len(m.Nodes))
 	}
@@ -177,7 +182,7 @@ func (d *directory) resume(c Config) error {
 var logDirsLine = regexp.MustCompile(`(?m)^log\.dirs=.*$`)
 
 // writeConfigs creates missing configuration files. Existing files keep manual edits, except for
-// log.dirs if the directory was moved, and listener hosts that changed.
+// paths if the directory was moved, and listener hosts that changed.
 func (d *directory) writeConfigs(h hosts) error {
 	var voters []string
 	for _, n := range d.manifest.Nodes {
@@ -189,13 +194,13 @@ func (d *directory) writeConfigs(h hosts) error {
 		text, err := os.ReadFile(file)
 		switch {
 		case errors.Is(err, fs.ErrNotExist):
-			text = []byte(d.configText(n, voters))
+			text = []byte(d.configText(n, voters) + d.objectStoreText())
 		case err != nil:
 			return err
 		case !moved && !rehosted && h == (hosts{}):
 			continue
 		case moved:
-			text = logDirsLine.ReplaceAllLiteral(text, []byte("log.dirs="+d.node(n.ID, "data")))
+			text = logDirsLine.ReplaceAllLiteral(d.moveObjectStore(text), []byte("log.dirs="+d.node(n.ID, "data")))
 		}
 		if rehosted || h != (hosts{}) {
 			text = []byte(h.apply(string(text)))
