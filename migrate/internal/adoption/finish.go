@@ -164,12 +164,15 @@ func (s *Site) oldFiles() (superseded, kept []string, err error) {
 	return append(v.superseded, s.file(stampFile)), v.kept, nil
 }
 
+// CanRollBack reports whether Finish has yet to run on this host.
+func (n *Node) CanRollBack() bool { return exists(n.site.file(stampFile)) }
+
 // WatchOldFiles reports the disk space that Finish would free, and "" once it has run.
 func (n *Node) WatchOldFiles(ctx context.Context, report func(notice string)) {
 	const measureInterval = 5 * time.Minute
 	defer report("")
 	_ = n.site.removeExport() // of an abandoned rollback; Finish tries again
-	for measured := (time.Time{}); exists(n.site.file(stampFile)); {
+	for measured := (time.Time{}); n.CanRollBack(); {
 		if time.Since(measured) > measureInterval {
 			paths, _, _ := n.site.oldFiles() // a failed disk is reported elsewhere
 			usage := measure(paths)

@@ -131,6 +131,17 @@ func (p *planner) absent(b id.BrokerID) bool {
 	return p.Present != nil && !slices.Contains(p.Present, b)
 }
 
+// requireLocalRecords blocks a rollback that would leave a topic's records in the object store.
+func (p *planner) requireLocalRecords(t *state.Topic) {
+	if p.view.Tiered(t.Name) || p.view.HasTiers(t.ID) {
+		p.block("Kafka cannot read the remote records of tiered topics",
+			"copy the records that you need to other topics, then set remote.storage.enable=false and remote.log.delete.on.disable=true", t.Name)
+	}
+	if r, ok := p.view.TopicRestore(t.ID); ok && r.Pending > 0 {
+		p.block("topics are still being restored", "let barnabas finish the restore, or delete them", t.Name)
+	}
+}
+
 func (p *planner) planTopics() {
 	p.view.Topics(func(t *state.Topic) bool {
 		if t.Name == TransactionsTopic {
@@ -139,6 +150,7 @@ func (p *planner) planTopics() {
 		if Internal(t.Name) {
 			return true
 		}
+		p.requireLocalRecords(t)
 		topic := Topic{Name: t.Name, ID: t.ID}
 		p.view.Partitions(t.Name, func(n int32, row *state.Partition) bool {
 			topic.Partitions = append(topic.Partitions, p.planPartition(t.Name, n, row))

@@ -72,6 +72,13 @@ func TestRollbackFitsTheRelease(t *testing.T) {
 	fails(t, err, "start the original ensemble")
 }
 
+func TestTieredTopicBlocksRollback(t *testing.T) {
+	in := sourceInput(t, sourceTree(nil))
+	s := adopt(t, in)
+	s.apply(`set_config{type:"topics" name:"events" entries{name:"remote.storage.enable" value:"true"}}`)
+	fails(t, blockers(s.plan(in.Cluster, "2.8.2").Findings), "tiered topics: events")
+}
+
 // zooKeeper is a real server with sourceTree, secured as by zookeeper.set.acl.
 type zooKeeper struct {
 	*zkclient.Ensemble

@@ -66,7 +66,7 @@ func (p *parser) checkSetting(typ, name, key, value string) {
 	}
 	switch subject := settingName(typ, name, key); {
 	case typ == "topics" && (key == "remote.storage.enable" || key == "confluent.tier.enable") && strings.EqualFold(value, "true"):
-		p.block("topics use tiered storage, which barnabas cannot read", "copy their records to topics without it, then leave them out with --exclude-topic", name)
+		p.block("topics use tiered storage, whose remote segments barnabas cannot import", "copy their records to topics without it, then leave them out with --exclude-topic", name)
 	case typ == "topics" && topicKeys[key] == "":
 		p.warn("dynamic settings are kept but have no effect in barnabas", "", subject)
 	case typ != "brokers", topicKeyOf(key) != "", strings.HasSuffix(key, ".throttled.rate"), strings.Contains(key, "max.connections"), hasPrefix("replica.alter.log.dirs."):
