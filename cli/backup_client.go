@@ -82,7 +82,10 @@ func (c *backupClient) send(ctx context.Context, action api.Action, req api.Requ
 	defer cancel()
 	command := c.cmd.Parent().Name() + " " + c.cmd.Name()
 	method, path := http.MethodPost, api.Path+"/"+string(action)
-	if action == api.List {
+	switch action {
+	case api.Progress:
+		method, path = http.MethodGet, path+"?topic="+url.QueryEscape(req.Topic)
+	case api.List:
 		method, path = http.MethodGet, api.Path
 	}
 	resp := &api.Response{}

@@ -121,6 +121,7 @@ func TestRoutePermissions(t *testing.T) {
 		"GET /livez": all + "nobody", "GET /readyz": all + "nobody", "GET /healthz": all + "nobody", "GET /metrics": all + "nobody", "POST /v1/cluster/init": all + "nobody",
 		"GET /v1/status": "admin viewer", "GET /v1/groups/g/rebalances": "admin reader",
 		"POST /v1/cluster/token": "admin", "POST /v1/cluster/level": "admin", "GET /v1/cluster/backup": "admin", "POST /v1/cluster/certify": "admin", "POST /v1/more": "admin",
+		"GET /v1/backups": "admin viewer", "GET /v1/backups/status": "admin viewer", "GET /v1/backups/progress": "admin viewer", "POST /v1/backups/restore-topic": "admin",
 		"GET /commands/monitor": all + "nobody", "GET /commands/ruok": all + "nobody", "GET /commands/connections": "admin viewer", "GET /commands/stat_reset": "admin",
 		"GET /commands/crst": "admin", "GET /debug/pprof/": "admin", "GET /debug/pprof/heap": "admin",
 	} {

@@ -1,7 +1,6 @@
 package console
 
 import (
-	"cmp"
 	"encoding/json"
 	"errors"
 	"io"
@@ -11,7 +10,8 @@ import (
 )
 
 func (c *Console) registerBackups(mux router) {
-	mux.HandleFunc("GET "+api.Path, c.authorized(describeCluster, c.backups(serveBackupAction)))
+	mux.HandleFunc("GET "+api.Path, c.authorized(describeCluster, c.backups(serveBackupList)))
+	mux.HandleFunc("GET "+api.Path+"/progress", c.authorized(describeCluster, c.backups(serveRestoreProgress)))
 	mux.HandleFunc("GET "+api.Path+"/status", c.authorized(describeCluster, c.backups(serveBackupStatus)))
 	mux.HandleFunc("POST "+api.Path+"/{action}", c.authorized(alterCluster, c.backups(serveBackupAction)))
 }
@@ -31,8 +31,16 @@ func serveBackupStatus(s api.Service, w http.ResponseWriter, _ *http.Request) {
 	reply(w, http.StatusOK, s.BackupStatus())
 }
 
+func serveBackupList(s api.Service, w http.ResponseWriter, r *http.Request) {
+	runBackupAction(s, w, r, api.List, api.Request{})
+}
+
+func serveRestoreProgress(s api.Service, w http.ResponseWriter, r *http.Request) {
+	runBackupAction(s, w, r, api.Progress, api.Request{Topic: r.URL.Query().Get("topic")})
+}
+
 func serveBackupAction(s api.Service, w http.ResponseWriter, r *http.Request) {
-	action := cmp.Or(api.Action(r.PathValue("action")), api.List)
+	action := api.Action(r.PathValue("action"))
 	var req api.Request
 	decoder := json.NewDecoder(r.Body)
 	decoder.DisallowUnknownFields()
@@ -44,6 +52,10 @@ func serveBackupAction(s api.Service, w http.ResponseWriter, r *http.Request) {
 		reply(w, http.StatusBadRequest, map[string]string{"error": "invalid request: " + err.Error()})
 		return
 	}
+	runBackupAction(s, w, r, action, req)
+}
+
+func runBackupAction(s api.Service, w http.ResponseWriter, r *http.Request, action api.Action, req api.Request) {
 	switch resp, err := s.BackupAction(r.Context(), action, req); {
 	case errors.Is(err, api.ErrUnavailable):
 		reply(w, http.StatusServiceUnavailable, map[string]string{"error": err.Error()})

@@ -1,0 +1,37 @@
+package pages
+
+import (
+	"log/slog"
+	"testing"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/archive/api"
+)
+
+type backedUpNode struct {
+	*fakeNode
+	status api.Status
+}
+
+func (n backedUpNode) BackupStatus() api.Status { return n.status }
+
+func TestBackupInConsoleAndDoctor(t *testing.T) {
+	aged := func(seconds float64) api.Status {
+		return api.Status{State: api.Active, IntervalMs: 60_000, CurrentAt: time.Now(), AgeSeconds: seconds}
+	}
+	for _, c := range []struct {
+		status        api.Status
+		page, checkup string
+	}{
+		{api.Status{State: api.Off}, "The cluster is healthy", `"found":[]}`},
+		{aged(42), "last recovery point 42s old", `"found":[],"backup":{`},
+		{aged(600), "1 problem needs attention", `"care","where":"Backup","what":"no complete recovery point for 10m0s`},
+		{api.Status{State: api.Foreign}, "belongs to another cluster", "barnabas cluster restore"},
+		{api.Status{State: api.Active, RestoringPartitions: 2}, "2 partitions unavailable", `"bad","where":"Restore"`},
+	} {
+		n := newNode(t)
+		send := startWith(t, n, nil, New(backedUpNode{n, c.status}, true, slog.New(slog.DiscardHandler)))
+		assertPage(t, c.page, send("GET", "/", "", ""), 200, c.page)
+		assertPage(t, c.page, send("GET", "/v1/checkup", "", ""), 200, c.checkup)
+	}
+}
