@@ -1,0 +1,124 @@
+package restore
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/barnabas-mq/barnabas/archive/internal/format"
+	"github.com/barnabas-mq/barnabas/internal/archive/api"
+)
+
+// predecessorReads limits the points that are read only to warn about an earlier topic.
+const predecessorReads = 20
+
+// choice is a recovery point, and what the operator should know about restoring it.
+type choice struct {
+	point    *format.Point
+	warnings []string
+}
+
+func (c *choice) warn(text string, args ...any) {
+	c.warnings = append(c.warnings, fmt.Sprintf(text, args...))
+}
+
+func (c *choice) warnNewer(partial string) {
+	c.warn("recovery point %s is newer, but some of its partitions are behind: to use it, pass --at %[1]s", partial)
+}
+
+func (s *Service) chooseForCluster(ctx context.Context, by api.Selector) (c choice, err error) {
+	points, err := format.ListPoints(ctx, s.Store)
+	if err != nil {
+		return c, err
+	}
+	info, err := format.Select(points, by)
+	if err != nil {
+		return c, err
+	}
+	if points = matching(points, by); points[len(points)-1] != info {
+		c.warnNewer(points[len(points)-1].Name())
+	}
+	c.point, err = format.ReadPoint(ctx, s.Store, info.Key())
+	return c, err
+}
+
+// matching returns the points that a selector allows, partial or not.
+func matching(points []format.PointInfo, by api.Selector) []format.PointInfo {
+	return slices.DeleteFunc(slices.Clone(points), func(p format.PointInfo) bool {
+		return by.Point != "" && p.Name() != by.Point || !by.At.IsZero() && p.Time().After(by.At)
+	})
+}
+
+// chooseForTopic finds the last point that has all of a topic. Other topics may be partial in it.
+func (s *Service) chooseForTopic(ctx context.Context, name string, by api.Selector) (c choice, err error) {
+	all, err := format.ListPoints(ctx, s.Store)
+	if err != nil {
+		return c, err
+	}
+	points := matching(all, by)
+	if len(points) == 0 {
+		_, err := format.Select(all, by) // it explains why
+		return c, err
+	}
+	partial := ""
+	for len(points) > 0 {
+		if c.point, err = format.ReadPoint(ctx, s.Store, points[len(points)-1].Key()); err != nil {
+			return c, err
+		}
+		switch t := topicNamed(c.point, name); {
+		case t == nil:
+			points = beforeDeletion(points)
+		case isPartial(t) && by.Point == "":
+			if partial == "" {
+				partial = c.point.Name()
+				c.warnNewer(partial)
+			}
+			points = points[:len(points)-1]
+		default:
+			s.warnPredecessor(ctx, &c, t, points)
+			return c, nil
+		}
+	}
+	if partial != "" {
+		return c, fmt.Errorf("no recovery point has all of topic %s: to restore what was uploaded, pass --at %s", name, partial)
+	}
+	return c, fmt.Errorf("topic %s is in no matching recovery point: check the name and --at, and see `barnabas backup list`", name)
+}
+
+// beforeDeletion drops the last point, and those before it that cannot have any other topic.
+func beforeDeletion(points []format.PointInfo) []format.PointInfo {
+	i := len(points) - 1
+	for i > 0 && !points[i].Deletion && points[i].Round.Generation == points[i-1].Round.Generation {
+		i--
+	}
+	return points[:i]
+}
+
+// warnPredecessor mentions an earlier topic of the same name. Producers often recreate a deleted
+// topic at once, and the operator then wants the earlier one.
+func (s *Service) warnPredecessor(ctx context.Context, c *choice, t *format.Topic, points []format.PointInfo) {
+	for range predecessorReads {
+		if points = beforeDeletion(points); len(points) == 0 {
+			return
+		}
+		p, err := format.ReadPoint(ctx, s.Store, points[len(points)-1].Key())
+		if err != nil {
+			return // the restore does not need this point
+		}
+		if earlier := topicNamed(p, t.Name); earlier != nil && earlier.ID != t.ID {
+			c.warn("topic %s was deleted and created again: to restore the earlier topic, pass --at %s", t.Name, p.Name())
+			return
+		}
+	}
+}
+
+func topicNamed(p *format.Point, name string) *format.Topic {
+	if i := slices.IndexFunc(p.Topics, func(t format.Topic) bool { return t.Name == name }); i >= 0 {
+		return &p.Topics[i]
+	}
+	return nil
+}
+
+func isPartial(t *format.Topic) bool {
+	return slices.ContainsFunc(t.Partitions, func(c format.Chain) bool { return c.Partial })
+}

@@ -1,0 +1,124 @@
+package restore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/barnabas-mq/barnabas/archive/internal/format"
+	"github.com/barnabas-mq/barnabas/archive/internal/store"
+	"github.com/barnabas-mq/barnabas/internal/archive/tier"
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/parallel"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+// window is the number of blocks that one download requests at once.
+const window = 4
+
+// Downloader implements tier.Restorer.
+type Downloader struct {
+	store store.Store
+	view  func() *state.View
+
+	lock   chan struct{}                            // held while a point loads, so that it loads once
+	points map[string]map[id.TopicID][]format.Chain // by key
+}
+
+// NewDownloader returns a Downloader for the restore targets in the metadata.
+func NewDownloader(s store.Store, view func() *state.View) *Downloader {
+	return &Downloader{store: s, view: view, lock: make(chan struct{}, 1), points: map[string]map[id.TopicID][]format.Chain{}}
+}
+
+// Download implements tier.Restorer.
+func (d *Downloader) Download(ctx context.Context, topic id.TopicID, partition int32, to tier.RestoreSink) error {
+	v := d.view()
+	target, ok := v.RestoreTarget(topic, partition)
+	if !ok {
+		return errors.New("the partition has no pending restore")
+	}
+	origin, _ := v.TopicRestore(topic)
+	chain, err := d.chain(ctx, origin, partition)
+	if err == nil {
+		err = d.copyChain(ctx, chain, target.LocalStart, to)
+	}
+	if format.IsLost(err) {
+		return fmt.Errorf("%w; unless the object can be put back, delete the topic and run `barnabas topic restore --at` with another point", err)
+	}
+	return err
+}
+
+func (d *Downloader) chain(ctx context.Context, origin *state.TopicRestore, partition int32) (*format.Chain, error) {
+	select {
+	case d.lock <- struct{}{}:
+		defer func() { <-d.lock }()
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+	topics, ok := d.points[origin.Point]
+	if !ok {
+		point, err := format.ReadPoint(ctx, d.store, origin.Point)
+		if err != nil {
+			return nil, err
+		}
+		topics = map[id.TopicID][]format.Chain{}
+		for _, t := range point.Topics {
+			topics[t.ID] = t.Partitions
+		}
+		pinned := d.view().PinnedPoints()
+		maps.DeleteFunc(d.points, func(key string, _ map[id.TopicID][]format.Chain) bool { return !slices.Contains(pinned, key) })
+		d.points[origin.Point] = topics
+	}
+	if int(partition) >= len(topics[origin.SourceID]) {
+		return nil, fmt.Errorf("%s lacks the partition: check that all nodes have the same object.storage.url", origin.Point)
+	}
+	return &topics[origin.SourceID][partition], nil
+}
+
+func (d *Downloader) copyChain(ctx context.Context, c *format.Chain, start id.Offset, to tier.RestoreSink) error {
+	base := tier.RestoreBase{Start: start, EpochBefore: -1, ReplacedBy: c.ReplacedBy, DeletesFrom: c.DeletesFrom}
+	if start > c.Start { // the segment objects stay remote
+		m, err := format.ReadManifest(ctx, d.store, c.Manifest.Key)
+		if err != nil {
+			return err
+		}
+		base.EpochBefore, base.Producers = c.Manifest.LastEpoch, m.Producers
+	} else if start == c.End {
+		base.EpochBefore = c.LastEpoch
+	}
+	from, err := to.Begin(base)
+	if err != nil {
+		return err
+	}
+	var blocks []format.Block
+	buffers := new([window][]byte)
+	for b, err := range c.Blocks(ctx, d.store, from) {
+		if err != nil {
+			return err
+		}
+		if b.Bytes > 0 {
+			blocks = append(blocks, b)
+		}
+		if len(blocks) == window {
+			if err := d.copyBlocks(ctx, blocks, buffers, to); err != nil {
+				return err
+			}
+			blocks = blocks[:0]
+		}
+	}
+	return d.copyBlocks(ctx, blocks, buffers, to)
+}
+
+// copyBlocks reads blocks in parallel, and appends them in order.
+func (d *Downloader) copyBlocks(ctx context.Context, blocks []format.Block, buffers *[window][]byte, to tier.RestoreSink) error {
+	err := parallel.For(ctx, len(blocks), window, func(ctx context.Context, i int) (err error) {
+		buffers[i], _, err = format.ReadBlock(ctx, d.store, blocks[i], buffers[i])
+		return err
+	})
+	for i := 0; i < len(blocks) && err == nil; i++ {
+		err = to.Append(buffers[i])
+	}
+	return err
+}

@@ -1,0 +1,178 @@
+package restore
+
+import (
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/barnabas-mq/barnabas/archive/internal/format"
+	"github.com/barnabas-mq/barnabas/internal/archive/api"
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+)
+
+// plan builds the command that restores a point. It does no I/O.
+type plan struct {
+	choice
+	source, target *state.View
+	place          func(topic string, partitions, replicationFactor int32) ([]*statepb.Assignment, error)
+	restore        *statepb.RestoreBackup
+
+	groups                   int
+	reduced, partial, tiered []string // topic names, for warnings
+}
+
+func (p *plan) addCluster(drill bool) error {
+	p.restore.Cluster = true
+	deleted := p.target.Deleted()
+	for i := range p.point.Topics {
+		t := &p.point.Topics[i]
+		topicID := t.ID
+		if deleted[t.ID] { // brokers may still have, or be deleting, logs with that ID
+			topicID = newTopicID()
+		}
+		if err := p.addTopic(t, t.Name, topicID, true); err != nil {
+			return err
+		}
+	}
+	p.source.Groups(func(*state.Group) bool { p.groups++; return true })
+	var brokers, mirrors []string
+	p.source.Configs("brokers", func(c *state.Config) bool {
+		if c.Name != state.AllBrokers && len(c.Entries) > 0 {
+			brokers = append(brokers, c.Name)
+		}
+		return true
+	})
+	for _, m := range p.source.Mirrors() {
+		if !m.Finished {
+			mirrors = append(mirrors, m.Name)
+		}
+	}
+	p.warnAbout(brokers, "dynamic settings of individual brokers are not restored")
+	p.warnAbout(mirrors, "mirrors are restored paused and without credentials, and their topics stay read-only")
+	if drill {
+		p.warnAbout(p.tiered, "a drill can read remote records only until the original cluster deletes them")
+	}
+	return p.finish()
+}
+
+func (p *plan) addSingleTopic(source, name string) error {
+	t, ok := p.source.Topic(source)
+	if !ok {
+		return fmt.Errorf("recovery point %s lacks the metadata of topic %s: choose another with --at", p.point.Name(), source)
+	}
+	p.restore.Snapshot = p.source.TopicSnapshot(t)
+	// Only the store's owner can protect objects from deletion, so any other cluster copies them all.
+	owner := p.target.BackupMode() == statepb.BackupMode_BACKUP_ACTIVE
+	if err := p.addTopic(topicNamed(p.point, source), name, newTopicID(), owner); err != nil {
+		return err
+	}
+	p.source.Groups(func(g *state.Group) bool {
+		_, reads := p.source.ShareTopicHad(g.Name, t.ID)
+		p.source.TopicOffsets(g.Name, source, func(*state.Offset) bool { reads = true; return false })
+		if reads {
+			p.groups++
+		}
+		return true
+	})
+	settings := p.source.TopicSettings(source, id.NoBroker)
+	retention, _ := settings.Get("retention.ms")
+	if policy, _ := settings.Get("cleanup.policy"); retention != "-1" && policy != "compact" {
+		p.warn("records older than retention.ms are deleted %.0f hours after the restore: raise it to keep them", state.RetentionHold.Hours())
+	}
+	return p.finish()
+}
+
+func newTopicID() (t id.TopicID) {
+	rand.Read(t[:])
+	return t
+}
+
+// addTopic assigns replicas. With keepRemote, tiered partitions download only their tails.
+func (p *plan) addTopic(t *format.Topic, name string, topicID id.TopicID, keepRemote bool) error {
+	factor := 1
+	p.source.Partitions(t.Name, func(_ int32, row *state.Partition) bool {
+		factor = max(factor, len(row.Target()))
+		return true
+	})
+	if brokers := max(len(state.WithBrokerRole(p.target.RegisteredBrokers())), 1); factor > brokers {
+		factor, p.reduced = brokers, append(p.reduced, name)
+	}
+	assignments, err := p.place(name, int32(len(t.Partitions)), int32(factor))
+	if err != nil {
+		return fmt.Errorf("assign the replicas of topic %s: %w", name, err)
+	}
+	if len(assignments) != len(t.Partitions) {
+		return fmt.Errorf("topic %s was just created: stop clients that create it automatically, and delete it", name)
+	}
+	out, tiered := &statepb.RestoredTopic{Source: t.Name, Name: name, TopicId: topicID[:]}, false
+	for n, a := range assignments {
+		partition := restoredPartition(&t.Partitions[n], keepRemote)
+		partition.Replicas, tiered = a.Replicas, tiered || partition.Tier != nil
+		out.Partitions = append(out.Partitions, partition)
+	}
+	if tiered {
+		p.tiered = append(p.tiered, name)
+	}
+	if isPartial(t) {
+		p.partial = append(p.partial, name)
+	}
+	p.restore.Topics = append(p.restore.Topics, out)
+	return nil
+}
+
+func restoredPartition(c *format.Chain, keepRemote bool) *statepb.RestoredPartition {
+	p := &statepb.RestoredPartition{Start: int64(c.Start), LocalStart: int64(c.Start), End: int64(max(c.Start, c.End)),
+		Bytes: c.Bytes(), LastEpoch: int32(c.LastEpoch), Partial: c.Partial}
+	if m := c.Manifest; keepRemote && c.Tiered && m.Key != "" && m.End > c.Start {
+		p.LocalStart, p.Bytes = int64(m.End), c.TailBytes()
+		p.Tier = &statepb.Tier{Start: p.Start, End: int64(m.End), Bytes: m.Bytes, LastEpoch: int32(m.LastEpoch), Manifest: m.Key, MaxTimestamp: m.MaxTimestamp}
+	}
+	return p
+}
+
+// finish applies the command to a copy of the metadata, so that a refusal comes before a take-over.
+func (p *plan) finish() error {
+	p.warnAbout(p.reduced, "the replication factor is reduced to the number of brokers")
+	p.warnAbout(p.partial, "some partitions end before the recovery point, so transactions may be incomplete")
+	if res := p.target.Rehearse().Do(0, p.command()); res.Code != statepb.Code_OK {
+		return errors.New(res.Text)
+	}
+	return nil
+}
+
+func (p *plan) warnAbout(names []string, text string) {
+	if len(names) > 0 {
+		p.warn("%s: %s", text, strings.Join(shorten(names), ", "))
+	}
+}
+
+// shorten limits a list for display.
+func shorten(items []string) []string {
+	const limit = 5
+	if len(items) <= limit {
+		return items
+	}
+	return append(items[:limit:limit], fmt.Sprintf("and %d more", len(items)-limit))
+}
+
+func (p *plan) command() *statepb.Command {
+	return &statepb.Command{Level: state.Release03Level, Body: &statepb.Command_RestoreBackup{RestoreBackup: p.restore}}
+}
+
+func (p *plan) response(dryRun bool) *api.Response {
+	r := &api.Restore{Point: p.point.API(), Groups: p.groups, DryRun: dryRun}
+	for _, t := range p.restore.Topics {
+		r.Topics = append(r.Topics, t.Name)
+		for _, partition := range t.Partitions {
+			r.Partitions++
+			r.Bytes += partition.Bytes
+		}
+	}
+	if !dryRun {
+		r.PendingPartitions, r.PendingBytes = r.Partitions, r.Bytes
+	}
+	return &api.Response{Restore: r, Warnings: p.warnings}
+}
