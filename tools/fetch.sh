@@ -7,11 +7,12 @@ set -euo pipefail
 
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 dir=${BARNABAS_TOOLS:-$root/.tools}
-ALL=(staticcheck govulncheck kafka-0.8.1.1 kafka-0.8.2.2 kafka-0.9.0.1 kafka-0.10.2.2 kafka-1.1.1 kafka-4.4 kafka-streams-4.4 zookeeper-3.9.5 kerby-2.1.1 classes kcat cli_mt gssapi chromium venv pykafka node sarama)
+ALL=(staticcheck govulncheck kafka-0.8.1.1 kafka-0.8.2.2 kafka-0.9.0.1 kafka-0.10.2.2 kafka-1.1.1 kafka-4.4 kafka-streams-4.4 zookeeper-3.9.5 kerby-2.1.1 classes kcat cli_mt gssapi chromium venv pykafka node sarama seaweedfs kafka-tiered-4.4)
 staticcheck_version=v0.8.2 # release 2026.2.2
 govulncheck_version=v1.11.0
 helm_version=v4.3.3
 java8_package=openjdk=8
+seaweedfs_package=seaweedfs=4.18
 librdkafka_package=@confluentinc/kafka-javascript@1.11.1 # has the source of librdkafka 2.16.0, with its tests
 
 say() { printf 'tools: %s\n' "$*"; }
@@ -84,11 +85,11 @@ get_venv() {
 	again "$dir/$1/bin/pip" install -q --disable-pip-version-check -r "$2"
 }
 
-# Java 8, for programs that run on no later version.
-get_java8() {
+# get_conda NAME PACKAGE: a program from conda-forge.
+get_conda() {
 	has micromamba micromamba
-	rm -rf "$dir/java-8"
-	again micromamba create -q -y -p "$dir/java-8" -c conda-forge "$java8_package"
+	rm -rf "${dir:?}/$1"
+	again micromamba create -q -y -p "$dir/$1" --override-channels -c conda-forge "$2"
 }
 
 # Debian's Burrow. The package is only unpacked, because installing it would start a service.
@@ -169,7 +170,8 @@ for step in "$@"; do
 	kafka-* | zookeeper-* | curator-* | kerby-* | storm-* | spark-* | flink-* | flume-*) once "$step" "$root/tools/maven/$step.xml" -- get_jars "$step" ;;
 	classes) once classes "$root"/integration/java/*.java -- get_classes ;;
 	modules) again go -C "$root" mod download; again go -C "$root/tools/dist" mod download ;; # those of go.mod
-	java-8) once java-8 <(printf '%s' "$java8_package") -- get_java8 ;;
+	java-8) once java-8 <(printf '%s' "$java8_package") -- get_conda java-8 "$java8_package" ;; # for programs that run on no later version
+	seaweedfs) once seaweedfs <(printf '%s' "$seaweedfs_package") -- get_conda seaweedfs "$seaweedfs_package" ;;
 	burrow) [ -x "$dir/burrow/usr/bin/Burrow" ] || get_burrow ;;
 	kcat | chromium) get_program "$step" ;;
 	cli_mt) [ -x /usr/lib/zookeeper/bin/cli_mt ] || install_package zookeeper-bin ;;

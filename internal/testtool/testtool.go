@@ -33,6 +33,8 @@ const (
 	Kafka111       Tool = "kafka-1.1.1"       // org.apache.kafka:kafka_2.11:1.1.1: the last line that speaks ZooKeeper and 0.8's protocol
 	Kafka44        Tool = "kafka-4.4"         // Apache Kafka 4.4's tools and clients
 	KafkaStreams44 Tool = "kafka-streams-4.4" // Kafka Streams of Apache Kafka 4.4, with RocksDB
+	KafkaTiered44  Tool = "kafka-tiered-4.4"  // Kafka44 with the LocalTieredStorage plug-in
+	SeaweedFS      Tool = "seaweedfs"         // an S3 server; see package s3test
 	ZooKeeper395   Tool = "zookeeper-3.9.5"   // org.apache.zookeeper:zookeeper:3.9.5: server and client
 	ZooKeeperC     Tool = "cli_mt"            // the shell of ZooKeeper's C client, where Debian puts it
 	Kerby          Tool = "kerby-2.1.1"       // org.apache.kerby:kerb-simplekdc:2.1.1: a KDC
@@ -74,7 +76,7 @@ func Dir(t testing.TB) string {
 }
 
 // Need returns where the tool is: a file's path for Java, Kcat, ZooKeeperC, Gssapi, Chromium,
-// Sarama and the Pythons, the folder for Node (use it as the working directory or as NODE_PATH's
+// Sarama, SeaweedFS and the Pythons, the folder for Node (use it as the working directory or as NODE_PATH's
 // parent), Librdkafka and Programs, and the folder of jars for the others. Without it the test is
 // skipped by name, or failed when CI=true.
 func Need(t testing.TB, tool Tool) string {
@@ -109,6 +111,8 @@ func find(dir string, tool Tool) (string, error) {
 		path := filepath.Join(dir, string(tool), "bin", "python")
 		_, err := os.Stat(path)
 		return path, err
+	case SeaweedFS:
+		return exec.LookPath(filepath.Join(dir, string(tool), "bin", "weed"))
 	case Sarama:
 		path := filepath.Join(dir, "bin", "sarama")
 		_, err := os.Stat(path)
