@@ -14,7 +14,7 @@ import (
 // or the context's error. A failed write or deletion may still take effect, even later.
 type Store interface {
 	// Put stores an object atomically. When it returns nil, the object is durable, and an S3
-	// store has verified its checksum. The caller must not modify data afterwards.
+	// store has verified its checksum. Put does not use data after returning.
 	Put(ctx context.Context, key string, data []byte) error
 
 	// Create is a conditional Put: it returns ErrExists if the key has different content. Identical

@@ -38,8 +38,9 @@ func (b *bucket) put(a *attempt, key string, data []byte, exclusive bool) error 
 	if exclusive {
 		options.SetMatchETagExcept("*")
 	}
-	sum := md5.Sum(data)
-	info, err := b.core.PutObject(a.ctx, b.name, b.prefix+key, a.watch(bytes.NewReader(data)), int64(len(data)),
+	sum, source := md5.Sum(data), &loan{rest: data}
+	defer source.end()
+	info, err := b.core.PutObject(a.ctx, b.name, b.prefix+key, a.watch(source), int64(len(data)),
 		base64.StdEncoding.EncodeToString(sum[:]), "", options)
 	if err != nil || strings.EqualFold(info.ETag, hex.EncodeToString(sum[:])) || info.ETag != "" && b.opaqueETags.Load() {
 		return err

@@ -7,7 +7,6 @@ import (
 	"os"
 	"path"
 	"path/filepath"
-	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -95,33 +94,27 @@ func (d *directory) get(a *attempt, key string) ([]byte, error) {
 	return data, nil
 }
 
-// readAt reads through a buffer of its own, so that an abandoned call cannot write to p.
 func (d *directory) readAt(a *attempt, key string, p []byte, offset int64) error {
-	var owner sync.Mutex // of p; the caller takes it for good on return
-	defer func() { owner.Lock() }()
+	target := &loan{rest: p}
+	defer target.end()
 	return d.call(a, func() error {
 		f, err := os.Open(d.path(key))
 		if err != nil {
 			return err
 		}
 		defer f.Close()
-		chunk := chunks.Get().(*[chunkBytes]byte)
-		defer chunks.Put(chunk)
-		source := a.watch(io.NewSectionReader(f, offset, int64(len(p))))
-		for part := range slices.Chunk(p, chunkBytes) {
-			if _, err := io.ReadFull(source, chunk[:len(part)]); err == io.EOF || err == io.ErrUnexpectedEOF {
-				return missingRange(p, offset)
-			} else if err != nil {
-				return err
-			}
-			if !owner.TryLock() {
-				return a.ctx.Err()
-			}
-			copy(part, chunk[:])
-			owner.Unlock()
+		n, err := copyChunks(a, target, io.NewSectionReader(f, offset, int64(len(p))))
+		if err == nil && n < int64(len(p)) {
+			return missingRange(p, offset)
 		}
-		return nil
+		return err
 	})
+}
+
+func copyChunks(a *attempt, to io.Writer, from io.Reader) (int64, error) {
+	chunk := chunks.Get().(*[chunkBytes]byte)
+	defer chunks.Put(chunk)
+	return io.CopyBuffer(struct{ io.Writer }{to}, a.watch(from), chunk[:]) // File.ReadFrom would use a smaller buffer
 }
 
 func (d *directory) list(a *attempt, prefix string, yield func(store.Object) bool) error {

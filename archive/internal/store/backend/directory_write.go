@@ -4,12 +4,12 @@ import (
 	"cmp"
 	"crypto/rand"
 	"errors"
+	"io"
 	"io/fs"
 	"os"
 	"path"
 	"path/filepath"
 	"runtime"
-	"slices"
 	"syscall"
 	"time"
 
@@ -27,6 +27,8 @@ const (
 )
 
 func (d *directory) put(a *attempt, key string, data []byte, exclusive bool) error {
+	source := &loan{rest: data}
+	defer source.end()
 	err := d.call(a, func() error {
 		if err := d.mkdirs(incomingDir); err != nil {
 			return err
@@ -34,7 +36,7 @@ func (d *directory) put(a *attempt, key string, data []byte, exclusive bool) err
 		d.removeAbandoned()
 		temp := d.path(path.Join(incomingDir, rand.Text()))
 		defer os.Remove(temp)
-		if err := writeSynced(a, temp, data); err != nil {
+		if err := writeSynced(a, temp, source); err != nil {
 			return err
 		}
 		return d.publish(a, temp, key, exclusive)
@@ -45,17 +47,14 @@ func (d *directory) put(a *attempt, key string, data []byte, exclusive bool) err
 	return err
 }
 
-func writeSynced(a *attempt, name string, data []byte) (err error) {
+func writeSynced(a *attempt, name string, source io.Reader) (err error) {
 	f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, fileMode)
 	if err != nil {
 		return err
 	}
 	defer func() { err = cmp.Or(err, f.Close(), a.ctx.Err()) }()
-	for part := range slices.Chunk(data, 4*chunkBytes) {
-		if _, err := f.Write(part); err != nil {
-			return err
-		}
-		a.progress()
+	if _, err := copyChunks(a, f, source); err != nil {
+		return err
 	}
 	return f.Sync()
 }
