@@ -33,7 +33,7 @@ func (m *Manager) DeleteRecords(ctx context.Context, items []DeleteItem, timeout
 	for i, it := range items {
 		r, err := m.replicas.Lookup(it.Topic, it.Partition)
 		if err == nil {
-			items[i].Offset, err = r.DeleteBelow(it.Offset)
+			items[i].Offset, err = r.DeleteBelow(ctx, it.Offset)
 		}
 		if err != nil {
 			out[i] = DeleteResult{-1, err}

@@ -18,6 +18,7 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/internal/markers"
 	"github.com/barnabas-mq/barnabas/partition/internal/mirror"
 	"github.com/barnabas-mq/barnabas/partition/internal/replica"
+	"github.com/barnabas-mq/barnabas/partition/internal/restore"
 	"github.com/barnabas-mq/barnabas/partition/internal/task"
 	"github.com/barnabas-mq/barnabas/partition/log"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -40,6 +41,7 @@ type Manager struct {
 	moves    *maintenance.Mover
 	deleter  *maintenance.Deleter
 	mirrors  *mirror.Set
+	restores *restore.Downloads
 	clients  clients
 	work     workQueue
 
@@ -75,7 +77,7 @@ func New(cfg Config, deps Deps) (*Manager, error) {
 		cfg: cfg, env: e, restored: deps.RolledBack, small: &log.SmallSegments{Own: 16, Each: 4096, All: 100_000},
 		dirs: dirs, replicas: replicas, sessions: fetchsession.NewCache(e, replicas), markers: markers.NewWriter(e, replicas),
 		jobs: maintenance.NewJobs(e, replicas), deleter: maintenance.NewDeleter(e, replicas, dirs), mirrors: mirror.NewSet(e), work: newWorkQueue(),
-		checkpointDue: task.NewSignal(), diskUnwritable: task.NewSignal(), ready: make(chan struct{}), silent: make(chan struct{}),
+		restores: restore.NewDownloads(e), checkpointDue: task.NewSignal(), diskUnwritable: task.NewSignal(), ready: make(chan struct{}), silent: make(chan struct{}),
 	}
 	m.moves = maintenance.NewMover(e, replicas, dirs, m.work.reconcile)
 	m.fetchers = fetcher.NewPool(e, fetcher.Config[*replica.Replica]{
@@ -106,13 +108,16 @@ func (m *Manager) Run(ctx context.Context) error {
 		FoundCorruption: m.jobs.FoundCorruption, SetAside: m.deleter.SetAside})
 	m.markers.Start()
 	m.SelfChanged()
-	for _, loop := range []func(context.Context){m.reconcile, m.housekeep, m.purge, m.checkpointEnds, m.watchDisks, m.shedLeadership, m.moves.Run} {
+	for _, loop := range []func(context.Context){m.reconcile, m.housekeep, m.purge, m.checkpointEnds, m.watchDisks, m.shedLeadership, m.moves.Run, m.restores.Report} {
 		m.env.Go(loop)
 	}
 	for _, d := range m.dirs.All {
 		m.env.Go(d.MaintainJournal)
 	}
 	m.env.Go(func(ctx context.Context) { m.jobs.Retain(ctx, m.cfg.RetentionCheck) })
+	if m.env.Remote != nil {
+		m.env.Go(func(ctx context.Context) { m.jobs.RetainRemote(ctx, m.cfg.RetentionCheck) })
+	}
 	if !m.cfg.Cleaner.Off {
 		m.env.Go(func(ctx context.Context) { m.jobs.Clean(ctx, m.cleaner) })
 	}
@@ -158,6 +163,10 @@ func (m *Manager) ApplyChanges(v *state.View, changes []state.Change) {
 			tp := id.TopicPartition{Topic: c.Topic, Partition: c.Partition}
 			m.replicas.Fence(v, tp, c.TopicID)
 			m.work.partition(tp)
+		case state.TierChanged:
+			if r := m.replicas.Find(id.TopicPartition{Topic: c.Topic, Partition: c.Partition}); r != nil {
+				m.jobs.Changed([]*replica.Replica{r})
+			}
 		case state.MarkerDue:
 			m.markers.Add(id.TopicPartition{Topic: c.Topic, Partition: c.Partition}, c.Name)
 		case state.ConfigCreated, state.ConfigData, state.ConfigDeleted:

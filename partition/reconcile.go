@@ -140,6 +140,7 @@ func (m *Manager) reconcilePartition(ctx context.Context, v *state.View, tp id.T
 	}
 	r.Update(v, row, conf, m.rolledBack())
 	m.mirrors.Update(r)
+	m.restores.Update(r)
 }
 
 // rolledBack reports whether logs opened now come from a restored data directory. Logs opened after

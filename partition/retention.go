@@ -1,6 +1,9 @@
 package partition
 
 import (
+	"context"
+	"time"
+
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
@@ -14,15 +17,20 @@ type RetentionPreview struct {
 	CompactableBytes int64 // not compacted yet
 }
 
+// previewTimeout bounds the time that a preview waits for object storage.
+const previewTimeout = 5 * time.Second
+
 // PreviewRetention lists every partition that this broker leads and can read, in no order.
 func (m *Manager) PreviewRetention() (all []RetentionPreview) {
+	ctx, cancel := context.WithTimeout(context.Background(), previewTimeout)
+	defer cancel()
 	for _, r := range m.replicas.All() {
 		snapshot, err := r.BeginRead(-1, false)
 		if err != nil {
 			continue
 		}
 		conf := m.configOf(m.env.View(), r.ID.Topic, r.TopicID) // the replica's may lag a change
-		e, err := m.jobs.Preview(snapshot, conf)
+		e, err := m.jobs.Preview(ctx, snapshot, conf)
 		if err != nil {
 			continue
 		}

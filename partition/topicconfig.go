@@ -89,6 +89,15 @@ func (m *Manager) configOf(v *state.View, topic string, tid id.TopicID) *replica
 	format, _ := orStatic("message.format.version") // Kafka before 0.10.1 ages segments by file time
 	c.AgesByFile = strings.HasPrefix(format, "0.8") || strings.HasPrefix(format, "0.9") || strings.HasPrefix(format, "0.10.0")
 	number("retention.bytes", -1, math.MaxInt64, func(n int64) { c.RetentionBytes = n })
+	localLimit := func(key string, limit int64) int64 {
+		numberFrom(orStatic, key, -2, math.MaxInt64, func(n int64) {
+			if n != -2 { // -2 selects the limit for both tiers
+				limit = n
+			}
+		})
+		return limit
+	}
+	c.LocalRetentionMs, c.LocalRetentionBytes = localLimit("local.retention.ms", c.RetentionMs), localLimit("local.retention.bytes", c.RetentionBytes)
 	number("file.delete.delay.ms", 0, math.MaxInt64, func(n int64) {
 		c.DeleteDelay = time.Duration(min(n, math.MaxInt64/int64(time.Millisecond))) * time.Millisecond
 	})

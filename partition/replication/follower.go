@@ -61,6 +61,7 @@ type Response struct {
 	DeletesFrom   id.Offset      // compaction has removed tombstones and markers below this
 	ReplacedBy    id.Offset      // compaction has removed records in favour of others below this
 	EpochBefore   id.LeaderEpoch // of the record before LogStart
+	Producers     []byte         // producer state at LogStart, for an empty replica of a tiered partition
 }
 
 // NewResponse returns a response with all fields absent.

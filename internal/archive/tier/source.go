@@ -45,6 +45,8 @@ type Cut struct {
 	// End follows everything that was committed before the barrier, including the markers of all
 	// transactions decided by then. It precedes every commit marker that was decided later.
 	End id.Offset
+	// Cleaned is the offset up to which the log has been compacted, and at least its deletesFrom.
+	Cleaned id.Offset
 	// Compacted means that cleanup.policy includes compact.
 	Compacted bool
 	// Tiered means that the tier row should follow the uploads: remote.storage.enable is set,
@@ -62,15 +64,14 @@ type Log interface {
 	// Producers returns the opaque producer state just before an offset. It scans the batch headers
 	// since the start of that local segment, or since the previous call.
 	Producers(at id.Offset) ([]byte, error)
-	// EndOfEpoch returns the largest leader epoch that is at most the given one, and its end offset
-	// (KIP-279). Both are -1 if the given epoch is newer than all in the log. An epoch older than
-	// all is returned unchanged, and ends at Start or later.
-	EndOfEpoch(epoch id.LeaderEpoch) (id.LeaderEpoch, id.Offset)
+	// Segments lists the current local segments, oldest first, without reading the disk. The last
+	// is the active one, and ends at the log end offset.
+	Segments() []LocalSegment
 	// EpochAt returns the leader epoch of a record, or -1 if unknown. Start-1 is usually known.
 	EpochAt(offset id.Offset) id.LeaderEpoch
 	// Compaction returns the current bounds of compaction; call it after reading. Records may have
-	// been dropped in favour of others below replacedBy. Tombstones and markers may be missing
-	// below deletesFrom.
+	// been dropped in favour of others below replacedBy, which therefore must not exceed
+	// Cut.Stable. Tombstones and markers may be missing below deletesFrom.
 	Compaction() (replacedBy, deletesFrom id.Offset)
 }
 
@@ -80,4 +81,10 @@ type Batches struct {
 	End     id.Offset     // after the last batch, or upTo if there is none
 	Aborted []RemoteAbort // those that overlap Data; complete only below Cut.Stable
 	ModTime int64         // of the segment file, in ms
+}
+
+// LocalSegment describes the segment file with the offsets [Base, End).
+type LocalSegment struct {
+	Base, End id.Offset
+	Bytes     int64
 }

@@ -206,7 +206,7 @@ func (f *fetch) read() (out []replication.Response, news bool) {
 		}
 		news = news || urgent
 		first = first && len(part.Records) == 0
-		left -= len(part.Records)
+		left -= len(part.Records) + len(part.Producers)
 		switch {
 		case len(part.Records) > 0:
 			sent = append(sent, it)

@@ -88,6 +88,10 @@ func (j *Jobs) dirtiest(candidates []*replica.Replica, except map[*replica.Repli
 				continue
 			}
 		}
+		hw, held := r.BackedUp(l, hw)
+		if held {
+			j.toClean.Add(r)
+		}
 		if conf.AgesByFile && conf.MinLagMs > 0 {
 			hw = modifiedBefore(l, hw, compactsBefore(conf, now))
 		}

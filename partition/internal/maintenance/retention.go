@@ -35,8 +35,8 @@ type Jobs struct {
 	damaged  task.Signal
 
 	// The replicas that each job has to look at in its next round.
-	toRetain, toClean, toExpire task.Pending[*replica.Replica]
-	cleaning                    atomic.Bool // Clean runs
+	toRetain, toRetainRemote, toClean, toExpire task.Pending[*replica.Replica]
+	cleaning                                    atomic.Bool // Clean runs
 }
 
 // NewJobs starts nothing.
@@ -56,6 +56,9 @@ func (j *Jobs) FoundCorruption() { j.damaged.Notify() }
 func (j *Jobs) Changed(replicas []*replica.Replica) {
 	j.toRetain.Add(replicas...)
 	j.toExpire.Add(replicas...)
+	if j.env.Remote != nil {
+		j.toRetainRemote.Add(replicas...)
+	}
 	if j.cleaning.Load() {
 		j.toClean.Add(replicas...)
 	}
@@ -75,34 +78,54 @@ func (j *Jobs) ExpireProducers(before int64) {
 // never is the expiry time of a log that only a change can make deletable.
 const never int64 = math.MaxInt64
 
-// Retain deletes the expired segments of the partitions that this broker leads.
+// Retain deletes and evicts the expired segments of the partitions that this broker leads. It never
+// waits for object storage.
 func (j *Jobs) Retain(ctx context.Context, interval time.Duration) {
-	expiries, earliest := map[*replica.Replica]int64{}, never
+	s := newSchedule(&j.toRetain, j.deleteOld)
 	for range task.Ticks(ctx, j.env.Clock, interval) {
 		j.wall.watch(j.env.Clock.Now().UnixMilli(), j.env.Clock.Boot(), j.env.Log)
-		now := j.wall.at(j.env.Clock.Boot())
-		if now >= earliest {
-			earliest = never
-			for r, at := range expiries {
-				if now >= at {
-					j.toRetain.Add(r)
-				} else {
-					earliest = min(earliest, at)
-				}
+		j.toRetain.Add(j.replicas.Active()...)
+		s.run(ctx, j.wall.at(j.env.Clock.Boot()))
+	}
+}
+
+// retentionCheck deletes a replica's expired records, and returns when to check again. Times are
+// in milliseconds.
+type retentionCheck func(ctx context.Context, r *replica.Replica, now int64) (next int64, err error)
+
+// schedule checks the replicas that have changed or are due.
+type schedule struct {
+	changed  *task.Pending[*replica.Replica]
+	check    retentionCheck
+	expiries map[*replica.Replica]int64
+	earliest int64
+}
+
+func newSchedule(changed *task.Pending[*replica.Replica], check retentionCheck) *schedule {
+	return &schedule{changed, check, map[*replica.Replica]int64{}, never}
+}
+
+func (s *schedule) run(ctx context.Context, now int64) {
+	if now >= s.earliest {
+		s.earliest = never
+		for r, at := range s.expiries {
+			if now >= at {
+				s.changed.Add(r)
+			} else {
+				s.earliest = min(s.earliest, at)
 			}
 		}
-		j.toRetain.Add(j.replicas.Active()...)
-		for _, r := range j.toRetain.Take() {
-			if ctx.Err() != nil {
-				return
-			}
-			next, err := deleteOld(r, now)
-			if err != nil {
-				r.Logger().Error("failed to delete expired segments", slog.Any("error", err))
-			}
-			if expiries[r], earliest = next, min(earliest, next); next == never {
-				delete(expiries, r)
-			}
+	}
+	for _, r := range s.changed.Take() {
+		if ctx.Err() != nil {
+			return
+		}
+		next, err := s.check(ctx, r, now)
+		if err != nil && ctx.Err() == nil {
+			r.Logger().Error("failed to delete expired segments", slog.Any("error", err))
+		}
+		if s.expiries[r], s.earliest = next, min(s.earliest, next); next == never {
+			delete(s.expiries, r)
 		}
 	}
 }
@@ -118,19 +141,40 @@ func expiry(c *replica.TopicConfig, s log.SegmentInfo, now int64) int64 {
 	return next
 }
 
-// deleteOld deletes expired segments below the high watermark, oldest first. It returns when to
-// check again.
-// Times are in milliseconds.
-func deleteOld(r *replica.Replica, now int64) (next int64, err error) {
+// limits returns the retention settings in effect, and when they may change by themselves. The
+// records of a topic that was just restored do not expire by age.
+func (j *Jobs) limits(r *replica.Replica, conf *replica.TopicConfig, now int64) (_ *replica.TopicConfig, next int64) {
+	if !j.env.View().RetentionHeld(r.TopicID) {
+		return conf, never
+	}
+	held := *conf
+	held.RetentionMs = -1
+	return &held, now
+}
+
+// deleteOld is the retentionCheck of Retain. It deletes segments below the high watermark, oldest
+// first.
+func (j *Jobs) deleteOld(ctx context.Context, r *replica.Replica, now int64) (next int64, err error) {
 	snapshot, err := r.BeginRead(-1, false)
-	if err != nil || r.Config().Paused {
+	if err != nil {
 		return never, nil
 	}
-	e, next, err := expired(snapshot, r.Config(), now)
-	if err != nil || e.To == e.From {
-		return next, err
+	conf, next := j.limits(r, r.Config(), now)
+	row := r.Tier()
+	if row != nil {
+		due, err := j.evict(snapshot, row, now)
+		if next = min(next, due); err != nil {
+			return now, err
+		}
 	}
-	return now, r.RaiseLogStart(e.To, e.Reason)
+	if conf.Paused {
+		return next, nil
+	}
+	e, due, err := expiredByMetadata(snapshot, conf, row, now)
+	if err != nil || e.To == e.From {
+		return min(next, due), err
+	}
+	return now, r.Delete(ctx, snapshot.Epoch, replica.Deletion{To: e.To, Reason: e.Reason})
 }
 
 // Expired is the range of offsets [From, To) that retention does not keep.
@@ -141,15 +185,29 @@ type Expired struct {
 }
 
 // Preview returns what retention would delete from a log now, even if it is paused.
-func (j *Jobs) Preview(snapshot replica.Snapshot, conf *replica.TopicConfig) (Expired, error) {
-	e, _, err := expired(snapshot, conf, j.wall.at(j.env.Clock.Boot()))
+func (j *Jobs) Preview(ctx context.Context, snapshot replica.Snapshot, conf *replica.TopicConfig) (Expired, error) {
+	now, row := j.wall.at(j.env.Clock.Boot()), snapshot.Replica.Tier()
+	conf, _ = j.limits(snapshot.Replica, conf, now)
+	e, _, err := expiredByMetadata(snapshot, conf, row, now)
+	if err != nil || !hasRemote(row) || e.To >= row.End || j.env.Remote == nil {
+		return e, err
+	}
+	remote, err := j.expiredRemote(ctx, snapshot, conf, row, now)
+	if remote.To > e.To {
+		e = remote.Expired
+	}
 	return e, err
 }
 
-// expired also returns the time at which the result may change.
+// hasLimits reports whether retention can delete anything.
+func hasLimits(r *replica.Replica, c *replica.TopicConfig) bool {
+	return c.Deletes && (c.RetentionMs >= 0 || c.RetentionBytes >= 0) && r.Mirror() == ""
+}
+
+// expired applies retention to the local log alone. It also returns the time at which the result may change.
 func expired(snapshot replica.Snapshot, conf *replica.TopicConfig, now int64) (_ Expired, next int64, err error) {
 	r, l, hw := snapshot.Replica, snapshot.Log, snapshot.HighWatermark
-	if !conf.Deletes || conf.RetentionMs < 0 && conf.RetentionBytes < 0 || r.Mirror() != "" {
+	if !hasLimits(r, conf) {
 		return Expired{}, never, nil
 	}
 	//plant:deleted-above hw++
@@ -170,9 +228,9 @@ func expired(snapshot replica.Snapshot, conf *replica.TopicConfig, now int64) (_
 		if i+1 < len(segments) {
 			end = segments[i+1].Base
 		}
-		reason := tooOld(conf, l, s, now)
+		reason := tooOld(conf, l.HasUntimed, s, now)
 		if reason == "" && conf.RetentionBytes >= 0 && size-gone-s.Size >= conf.RetentionBytes {
-			reason = fmt.Sprintf("the partition has %d bytes, retention.bytes is %d", size, conf.RetentionBytes)
+			reason = tooLarge(conf, size)
 		}
 		if reason == "" && s.MaxTimestamp > now && conf.RetentionMs >= 0 && now-s.ModTime > conf.RetentionMs {
 			r.Logger().Warn("a future timestamp keeps a segment from expiring; delete its records or set retention.bytes",
@@ -190,14 +248,18 @@ func expired(snapshot replica.Snapshot, conf *replica.TopicConfig, now int64) (_
 // tooOld returns why a segment is past retention.ms, or "". As in Kafka, its largest timestamp
 // decides, even one in the future. If it has records without a timestamp, or the topic has an old
 // message format, the file must be that old too.
-func tooOld(c *replica.TopicConfig, l *log.Log, s log.SegmentInfo, now int64) string {
+func tooOld(c *replica.TopicConfig, hasUntimed func(base id.Offset) bool, s log.SegmentInfo, now int64) string {
 	past := func(ms int64) bool { return c.RetentionMs >= 0 && now-ms > c.RetentionMs }
 	newest, what := s.MaxTimestamp, "the segment's newest timestamp is"
-	if newest == record.NoTimestamp || past(newest) && !past(s.ModTime) && (c.AgesByFile || l.HasUntimed(s.Base)) {
+	if newest == record.NoTimestamp || past(newest) && !past(s.ModTime) && (c.AgesByFile || hasUntimed(s.Base)) {
 		newest, what = s.ModTime, "the segment was last modified at"
 	}
 	if !past(newest) {
 		return ""
 	}
 	return fmt.Sprintf("%s %s, retention.ms is %d", what, time.UnixMilli(newest).UTC().Format(time.RFC3339), c.RetentionMs)
+}
+
+func tooLarge(c *replica.TopicConfig, size int64) string {
+	return fmt.Sprintf("the partition has %d bytes, retention.bytes is %d", size, c.RetentionBytes)
 }

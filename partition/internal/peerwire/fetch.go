@@ -110,6 +110,9 @@ func (r *Response) Message() *kmsg.FetchResponse {
 		setNumber(&part.UnknownTags, tagDeletesFrom, int64(p.DeletesFrom))
 		setNumber(&part.UnknownTags, tagEpochBefore, int64(p.EpochBefore))
 		setNumber(&part.UnknownTags, tagReplacedBy, int64(p.ReplacedBy))
+		if len(p.Producers) > 0 {
+			part.UnknownTags.Set(tagProducers, p.Producers)
+		}
 		topic := &res.Topics[len(res.Topics)-1]
 		topic.Partitions = append(topic.Partitions, part)
 	}
@@ -134,7 +137,7 @@ func ReadResponse(body []byte) (*Response, error) {
 				HighWatermark: id.Offset(p.HighWatermark), LogStart: id.Offset(p.LogStartOffset), StartPending: hasTag(tags, tagStartPending),
 				Diverging:   replication.EpochEnd{Epoch: id.LeaderEpoch(p.DivergingEpoch.Epoch), End: id.Offset(p.DivergingEpoch.EndOffset)},
 				DeletesFrom: id.Offset(readNumber(tags, tagDeletesFrom)), ReplacedBy: id.Offset(readNumber(tags, tagReplacedBy)),
-				EpochBefore: id.LeaderEpoch(readNumber(tags, tagEpochBefore)),
+				EpochBefore: id.LeaderEpoch(readNumber(tags, tagEpochBefore)), Producers: readBytes(tags, tagProducers),
 			})
 		}
 	}

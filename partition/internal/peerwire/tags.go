@@ -58,6 +58,10 @@ const tagTail = 10007
 // fetch offset counts as replicated. It requires the feature level state.Release03Level.
 const tagReceived = 10009
 
+// tagProducers (response partition) is the producer state at the log start offset, for a follower of
+// a tiered partition that starts there.
+const tagProducers = 10010
+
 // setNumber omits a negative number.
 func setNumber(tags *kmsg.Tags, tag uint32, n int64) {
 	if n >= 0 {
@@ -74,6 +78,16 @@ func readNumber(tags *kmsg.Tags, tag uint32) int64 {
 		}
 	})
 	return n
+}
+
+// readBytes is nil if the tag is missing.
+func readBytes(tags *kmsg.Tags, tag uint32) (value []byte) {
+	tags.Each(func(t uint32, b []byte) {
+		if t == tag {
+			value = b
+		}
+	})
+	return value
 }
 
 func hasTag(tags *kmsg.Tags, tag uint32) (found bool) {

@@ -81,6 +81,9 @@ func (r *Replica) LogStartForProducer(alone bool) id.Offset {
 		return -1
 	}
 	start := r.s.log.LogStart()
+	if r.env.Remote != nil {
+		start = r.ClientStart(start)
+	}
 	if alone {
 		if _, err := r.leaseLocked(r.env.Clock.Boot()); err != nil {
 			return -1
@@ -166,7 +169,7 @@ func (r *Replica) checkTransaction(l *log.Log, batches []byte, transactionalID s
 	case !t.Takes(p, r.Key()):
 		return fmt.Errorf("%w: %s is not in an open transaction of %q", errcode.ErrTransactionState, r, transactionalID)
 	}
-	if epoch, _, open := l.OpenTransaction(p.ID); open && epoch < p.Epoch { // an earlier transaction lost its marker and would share this one's outcome
+	if epoch, first, open := l.OpenTransaction(p.ID); open && (epoch < p.Epoch || first < r.restoredBelow(l)) { // an earlier transaction lost its marker and would share this one's outcome
 		r.host.AbortHanging(r.ID)
 		return fmt.Errorf("%w: %s is still aborting an earlier transaction of %q", errcode.ErrNotLeader, r, transactionalID)
 	}
@@ -186,14 +189,11 @@ func (r *Replica) AppendMarkers(due func(*state.View, *log.Log) []log.Marker) (*
 		return nil, err
 	}
 	v := r.env.View()
-	_, coordinator := v.Controller()
-	markers := due(v, l)
-	r.noteCommits(v, markers, l.LogEnd())
-	for _, marker := range markers {
-		marker.CoordinatorEpoch, marker.Timestamp = coordinator, r.env.Clock.Now().UnixMilli()
-		if _, err := l.AppendMarker(marker, epoch, r.env.LogNow()); err != nil {
-			return nil, r.checkAppendError(l, err)
-		}
+	if err := r.writeMarkers(v, l, epoch, r.restoredAborts(l)); err != nil {
+		return nil, err
+	}
+	if err := r.writeMarkers(v, l, epoch, due(v, l)); err != nil {
+		return nil, err
 	}
 	a := NewAcks(r.env, 1, -1)
 	r.mu.Lock()
@@ -206,4 +206,17 @@ func (r *Replica) AppendMarkers(due func(*state.View, *log.Log) []log.Marker) (*
 	a.Seal()
 	r.requestSync()
 	return a, nil
+}
+
+// writeMarkers appends markers in a leader epoch. appendMu is held.
+func (r *Replica) writeMarkers(v *state.View, l *log.Log, epoch id.LeaderEpoch, markers []log.Marker) error {
+	_, coordinator := v.Controller()
+	r.noteCommits(v, markers, l)
+	for _, marker := range markers {
+		marker.CoordinatorEpoch, marker.Timestamp = coordinator, r.env.Clock.Now().UnixMilli()
+		if _, err := l.AppendMarker(marker, epoch, r.env.LogNow()); err != nil {
+			return r.checkAppendError(l, err)
+		}
+	}
+	return nil
 }

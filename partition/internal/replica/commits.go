@@ -25,11 +25,24 @@ type commitHistory struct {
 type commitMarker struct {
 	decided id.Index
 	offset  id.Offset
+	first   id.Offset     // of its transaction's records
 	written time.Duration // Boot time
 }
 
-// noteCommits records markers before they are appended at an offset. appendMu is held.
-func (r *Replica) noteCommits(v *state.View, markers []log.Marker, at id.Offset) {
+// firstDecidedAfter returns the lowest offset of the transactions that were committed after a
+// metadata index, or log.All.
+func (h *commitHistory) firstDecidedAfter(index id.Index) id.Offset {
+	first := log.All
+	for _, m := range h.markers {
+		if m.decided > index {
+			first = min(first, m.first)
+		}
+	}
+	return first
+}
+
+// noteCommits records markers before they are appended to l. appendMu is held.
+func (r *Replica) noteCommits(v *state.View, markers []log.Marker, l *log.Log) {
 	if len(markers) == 0 {
 		return
 	}
@@ -38,6 +51,10 @@ func (r *Replica) noteCommits(v *state.View, markers []log.Marker, at id.Offset)
 		decided[t.Marker.ID] = t.Decided
 		return true
 	})
+	at, first := l.LogEnd(), make([]id.Offset, len(markers))
+	for i, m := range markers {
+		_, first[i], _ = l.OpenTransaction(m.ProducerID)
+	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	h, now := &r.s.lead.commits, r.env.Clock.Boot()
@@ -46,7 +63,7 @@ func (r *Replica) noteCommits(v *state.View, markers []log.Marker, at id.Offset)
 	}
 	for i, m := range markers {
 		if m.Commit {
-			h.markers = append(h.markers, commitMarker{decided[m.ProducerID], at + id.Offset(i), now})
+			h.markers = append(h.markers, commitMarker{decided[m.ProducerID], at + id.Offset(i), first[i], now})
 		}
 	}
 }
@@ -55,16 +72,21 @@ func (r *Replica) noteCommits(v *state.View, markers []log.Marker, at id.Offset)
 // decided up to a metadata index. Until they are replicated it returns ErrOffsetNotAvailable.
 func (r *Replica) EndAt(epoch id.LeaderEpoch, index id.Index) (id.Offset, error) {
 	v := r.env.View()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if err := r.leadsLocked(epoch); err != nil {
+		return 0, err
+	}
+	return r.endAtLocked(v, index)
+}
+
+func (r *Replica) endAtLocked(v *state.View, index id.Index) (id.Offset, error) {
 	ready := v.Index() >= index
 	v.MarkersDue(r.Key(), func(t *state.Transaction) bool {
 		ready = ready && t.Decided > index
 		return ready
 	})
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	switch err := r.leadsLocked(epoch); {
-	case err != nil:
-		return 0, err
+	switch {
 	case r.s.lead.mirrored:
 		return 0, fmt.Errorf("%w: another cluster decides the transactions of %s", errcode.ErrPolicyViolation, r)
 	case index < r.s.lead.commits.since:

@@ -13,23 +13,24 @@ import (
 
 // TopicConfig is a topic's resolved configuration. It is immutable.
 type TopicConfig struct {
-	MaxMessageBytes                   int
-	MaxRecordBytes                    int // max.decompressed.message.bytes; 0: no limit
-	Compression                       record.Compression
-	MinISR                            int // 0: by replica count
-	TimestampType                     record.TimestampType
-	Before, After                     int64 // how far a timestamp may be in the past and in the future, ms
-	Deletes, Compacts                 bool  // cleanup.policy
-	DirtyRatio                        float64
-	Unclean                           bool // unclean.leader.election.enable
-	DeletesKeptMs, MinLagMs, MaxLagMs int64
-	RetentionMs                       int64 // -1 means unlimited, as for RetentionBytes
-	AgesByFile                        bool  // a segment is no older than its file, whatever its timestamps
-	RetentionBytes                    int64
-	DeleteDelay                       time.Duration       // file.delete.delay.ms
-	Paused                            bool                // retention and compaction wait for the operator
-	ThrottledIn, ThrottledOut         ThrottledPartitions // follower. and leader.replication.throttled.replicas
-	Log                               log.Config
+	MaxMessageBytes                       int
+	MaxRecordBytes                        int // max.decompressed.message.bytes; 0: no limit
+	Compression                           record.Compression
+	MinISR                                int // 0: by replica count
+	TimestampType                         record.TimestampType
+	Before, After                         int64 // how far a timestamp may be in the past and in the future, ms
+	Deletes, Compacts                     bool  // cleanup.policy
+	DirtyRatio                            float64
+	Unclean                               bool // unclean.leader.election.enable
+	DeletesKeptMs, MinLagMs, MaxLagMs     int64
+	RetentionMs                           int64 // -1 means unlimited, as for RetentionBytes
+	AgesByFile                            bool  // a segment is no older than its file, whatever its timestamps
+	RetentionBytes                        int64
+	LocalRetentionMs, LocalRetentionBytes int64               // of a tiered topic; -1 means unlimited
+	DeleteDelay                           time.Duration       // file.delete.delay.ms
+	Paused                                bool                // retention and compaction wait for the operator
+	ThrottledIn, ThrottledOut             ThrottledPartitions // follower. and leader.replication.throttled.replicas
+	Log                                   log.Config
 }
 
 // ThrottledPartitions lists a topic's throttled partitions on this broker: "*" for all, or each

@@ -92,19 +92,22 @@ func (r *Replica) ApplyFetch(pos replication.Position, part *replication.Respons
 		if err := r.reset(l, d.Offset); err != nil {
 			return false, err
 		}
-		return false, r.learnEpochBefore(l, part)
+		return false, r.learnHistory(l, part)
 	case replication.Truncate:
 		return false, r.truncate(l, d)
 	case replication.Append, replication.ResetAndAppend:
 		wrote, err = r.appendFetched(l, d, part) // if it fails, the leader's deletions are still applied
 	}
-	return wrote, errors.Join(err, r.followWatermarks(l, part, err == nil), r.learnEpochBefore(l, part))
+	return wrote, errors.Join(err, r.followWatermarks(l, part, err == nil), r.learnHistory(l, part))
 }
 
 // appendFetched writes a response's records. appendMu is held.
 func (r *Replica) appendFetched(l *log.Log, d replication.Decision, part *replication.Response) (wrote bool, err error) {
 	if err = r.Dir.Admit(len(part.Records)); err == nil && d.Action == replication.ResetAndAppend {
 		err = r.reset(l, d.Offset)
+	}
+	if err == nil {
+		err = l.SeedProducers(part.LogStart, part.Producers, r.env.LogNow())
 	}
 	if err == nil {
 		err = l.FilledFrom(part.DeletesFrom, part.ReplacedBy)
@@ -136,9 +139,13 @@ func (r *Replica) appendFetched(l *log.Log, d replication.Decision, part *replic
 	return wrote, err
 }
 
-// learnEpochBefore gives an empty log its last leader epoch, if the response has it. Otherwise log
-// comparisons could use only its end offset. appendMu is held.
-func (r *Replica) learnEpochBefore(l *log.Log, part *replication.Response) error {
+// learnHistory gives an empty log its producer state and last leader epoch, if the response has
+// them. Without the epoch, log comparisons could use only its end offset. The leader repeats both
+// until the epoch is stored. appendMu is held.
+func (r *Replica) learnHistory(l *log.Log, part *replication.Response) error {
+	if err := l.SeedProducers(part.LogStart, part.Producers, r.env.LogNow()); err != nil {
+		return r.CheckError("store the producer state", l, err)
+	}
 	if part.EpochBefore < 0 {
 		return nil
 	}

@@ -114,6 +114,9 @@ func (r *Replica) ReadForFollower(f *FollowerFetch, pos *replication.Position, o
 	outside := pos.Offset < l.LogStart() || pos.Offset > l.LogEnd() || skips
 	if start > 0 && (outside || pos.LastEpoch < 0) {
 		out.EpochBefore = l.EpochAt(start - 1)
+		if err := r.attachProducers(l, pos, out, left > 0); err != nil {
+			return false, err
+		}
 	}
 	if outside {
 		return false, fmt.Errorf("%w: %s has offsets %d to %d, requested %d", errcode.ErrOffsetOutOfRange, r, l.LogStart(), l.LogEnd(), pos.Offset)

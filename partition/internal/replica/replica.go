@@ -124,6 +124,7 @@ type replicaState struct {
 	checkpointSuspended bool           // see suspendCheckpoint
 	rebuild             *rebuild       // requested, but not yet processed (rebuild.go)
 	refused             id.LeaderEpoch // the last leadership refused, so that it is logged once
+	hold                compactionHold
 
 	lead leadState // meaningful while leading
 }
@@ -147,6 +148,7 @@ type leadState struct {
 	// mirrored: in this epoch only a mirror writes (mirror.go).
 	mirrored bool
 	commits  commitHistory
+	backup   backupState
 	// resigning: leadership is being handed over, nothing is served any more.
 	resigning bool
 	// compare is set while the log may be incomplete. Nothing is appended, served or replicated.

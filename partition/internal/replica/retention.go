@@ -108,11 +108,12 @@ func (r *Replica) removeDeleted(l *log.Log, below id.Offset) {
 
 // DeleteBelow starts a DeleteRecords and returns the target offset. An offset of -1 requests the
 // high watermark.
-func (r *Replica) DeleteBelow(offset id.Offset) (id.Offset, error) {
+func (r *Replica) DeleteBelow(ctx context.Context, offset id.Offset) (id.Offset, error) {
 	r.mu.Lock()
 	err := r.leadsLocked(-1)
-	l, hw := r.s.log, r.s.hw
+	epoch, hw := r.s.epoch, r.s.hw
 	if err == nil {
+		r.s.lead.backup.deletedAt = r.env.View().Index()
 		_, err = r.visibleLocked(hw)
 	}
 	r.mu.Unlock()
@@ -128,10 +129,7 @@ func (r *Replica) DeleteBelow(offset id.Offset) (id.Offset, error) {
 	case offset < 0 || offset > hw:
 		return 0, fmt.Errorf("%w: the high watermark of %s is %d, cannot delete up to offset %d", errcode.ErrOffsetOutOfRange, r, hw, offset)
 	}
-	if offset > l.LogStart() {
-		return offset, r.RaiseLogStart(offset, "DeleteRecords request")
-	}
-	return offset, nil
+	return offset, r.Delete(ctx, epoch, Deletion{To: offset, Reason: "DeleteRecords request"})
 }
 
 // LowWatermark returns the lowest log start offset of the live and in-sync replicas.
@@ -144,7 +142,7 @@ func (r *Replica) LowWatermark() (id.Offset, error) {
 		return 0, err
 	}
 	leader := r.leaderLocked(0)
-	return leader.LowWatermark(r.TopicID, r.ID.Partition), nil
+	return min(leader.LowWatermark(r.TopicID, r.ID.Partition), r.ClientStart(leader.Start)), nil
 }
 
 // Compactable returns the log and the offset below which it may be compacted, or nil if it must be left alone.

@@ -34,13 +34,14 @@ func (r *Replica) setRole(v *state.View, row *state.Partition) {
 	if role == Closed || row.LeaderEpoch < epoch {
 		return
 	}
-	mayLead := r.mayLead(v, row, self, selfEpoch)
+	_, restoring := v.RestoreTarget(r.TopicID, r.ID.Partition)
+	mayLead := !restoring && r.mayLead(v, row, self, selfEpoch)
 	if role == Failed {
 		r.requestISRRemoval()
 		return
 	}
 	switch {
-	case row.Leader == self && !mayLead:
+	case restoring, row.Leader == self && !mayLead:
 		r.becomeIdle(row)
 	case row.LeaderEpoch == epoch && (role == Leading) == (row.Leader == self) && role != Idle:
 		r.mu.Lock()
@@ -103,6 +104,11 @@ func (r *Replica) becomeIdle(row *state.Partition) {
 func (r *Replica) becomeLeader(v *state.View, row *state.Partition, self id.BrokerID) {
 	r.unfollow()
 	unsure := r.unsure(v, row)
+	if err := r.continueTier(v, r.s.log); err != nil {
+		r.fail("continue after the tiered records", err)
+		r.host.Reconcile(r.ID) // to resign
+		return
+	}
 	if err := r.s.log.BeginEpoch(row.LeaderEpoch); err != nil {
 		r.mu.Lock()
 		r.leaveRoleLocked(fmt.Errorf("%w: %s", errcode.ErrNotLeader, r))

@@ -1,0 +1,61 @@
+package maintenance
+
+import (
+	"github.com/barnabas-mq/barnabas/partition/internal/replica"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+)
+
+// evict removes the local segments that are past local.retention.* and lie below the end of the
+// committed tier row. It returns when to check again; a new row counts as a change.
+func (j *Jobs) evict(snapshot replica.Snapshot, row *state.Tier, now int64) (next int64, err error) {
+	r, l := snapshot.Replica, snapshot.Log
+	if start := min(row.Start, snapshot.HighWatermark); start > l.LogStart() { // an interrupted deletion
+		if err := r.RaiseLogStart(start, "they were deleted from the tiered partition"); err != nil {
+			return now, err
+		}
+	}
+	if !r.Offloads() || j.env.Remote == nil {
+		return never, nil
+	}
+	if !j.mayEvict(r) {
+		return now, nil
+	}
+	segments, err := l.Segments()
+	if err != nil {
+		return now, r.CheckError("list segments", l, err)
+	}
+	limits := *r.Config()
+	limits.RetentionMs, limits.RetentionBytes = limits.LocalRetentionMs, limits.LocalRetentionBytes
+	to, left, next := l.LogStart(), l.Size(), never
+	for i, s := range segments {
+		if left -= s.Size; s.Size == 0 {
+			continue
+		}
+		s.MaxTimestamp = min(s.MaxTimestamp, s.ModTime) // a future timestamp must not fill the disk
+		if (limits.RetentionBytes < 0 || left < limits.RetentionBytes) && tooOld(&limits, l.HasUntimed, s, now) == "" {
+			next = expiry(&limits, s, now)
+			break
+		}
+		if i == len(segments)-1 { // as in Kafka, the active segment is sealed so that it gets uploaded
+			next, err = now, r.CheckError("roll a segment", l, l.Roll(j.env.LogNow()))
+			break
+		}
+		if segments[i+1].Base > min(row.End, snapshot.HighWatermark) {
+			break
+		}
+		to = segments[i+1].Base
+	}
+	if to <= l.LogStart() {
+		return next, err
+	}
+	return now, r.RaiseLogStart(to, "they are in object storage and past the local retention limit")
+}
+
+// mayEvict reports whether the objects of a tier row can be relied on. Another cluster that owns the
+// store may delete them. After a metadata recovery the rows may be stale, so eviction is paused
+// together with retention.
+func (j *Jobs) mayEvict(r *replica.Replica) bool {
+	v := j.env.View()
+	return v.BackupMode() == statepb.BackupMode_BACKUP_ACTIVE && (!r.Config().Paused || len(v.Recoveries()) == 0)
+}

@@ -1,0 +1,130 @@
+package maintenance
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/archive/tier"
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/partition/internal/replica"
+	"github.com/barnabas-mq/barnabas/partition/internal/task"
+	"github.com/barnabas-mq/barnabas/partition/log"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+// For retention, a tiered partition is its segment objects followed by the local records from the
+// end of its tier row on. Records in both tiers count once, wherever this replica has rolled.
+
+func hasRemote(row *state.Tier) bool { return row != nil && row.Start < row.End }
+
+// expiredByMetadata is expired for a partition with an optional tier row. It treats the remote
+// records as one segment, so that an outage of the store does not keep expired records on disk.
+func expiredByMetadata(snapshot replica.Snapshot, conf *replica.TopicConfig, row *state.Tier, now int64) (_ Expired, next int64, err error) {
+	local, next, err := expired(snapshot, conf, now)
+	if err != nil || !hasRemote(row) || !hasLimits(snapshot.Replica, conf) || row.Start >= local.From {
+		return local, next, err
+	}
+	tail, err := localBytes(snapshot, row.End)
+	if err != nil {
+		return Expired{}, now, err
+	}
+	whole, reason := log.SegmentInfo{MaxTimestamp: row.MaxTimestamp, ModTime: row.MaxTimestamp}, ""
+	if conf.RetentionBytes >= 0 && tail >= conf.RetentionBytes {
+		reason = tooLarge(conf, row.Bytes+tail)
+	} else if row.MaxTimestamp >= 0 && (!conf.AgesByFile || local.To > max(local.From, row.End)) { // a later file bounds their age
+		reason = tooOld(conf, func(id.Offset) bool { return false }, whole, now)
+	}
+	if reason == "" || row.End > snapshot.HighWatermark {
+		return Expired{From: row.Start, To: row.Start}, min(next, expiry(conf, whole, now)), nil
+	}
+	to := max(row.End, local.To)
+	kept, err := localBytes(snapshot, to)
+	return Expired{row.Start, to, row.Bytes + max(tail-kept, 0), reason}, now, err
+}
+
+func localBytes(snapshot replica.Snapshot, from id.Offset) (int64, error) {
+	size, err := snapshot.Log.SizeFrom(from)
+	return size, snapshot.Replica.CheckError("measure the log", snapshot.Log, err)
+}
+
+// RetainRemote advances tier rows past their expired segment objects. It reads manifests, and is
+// separate from Retain because the store may hang.
+func (j *Jobs) RetainRemote(ctx context.Context, interval time.Duration) {
+	s := newSchedule(&j.toRetainRemote, j.deleteOldRemote)
+	for range task.Ticks(ctx, j.env.Clock, interval) {
+		s.run(ctx, j.wall.at(j.env.Clock.Boot()))
+	}
+}
+
+func (j *Jobs) deleteOldRemote(ctx context.Context, r *replica.Replica, now int64) (next int64, err error) {
+	row := r.Tier()
+	if !hasRemote(row) || r.Config().Paused {
+		return never, nil
+	}
+	snapshot, err := r.BeginRead(-1, false)
+	if err != nil {
+		return never, nil
+	}
+	conf := r.Config()
+	limits, next := j.limits(r, conf, now)
+	e, err := j.expiredRemote(ctx, snapshot, limits, row, now)
+	switch {
+	case err != nil, r.Config() != conf: // the limits may have been raised during a slow lookup
+		return now, err
+	case e.To == e.From:
+		return min(next, e.next), nil
+	}
+	return now, r.Delete(ctx, snapshot.Epoch, replica.Deletion{To: e.To, Reason: e.Reason, From: row.Start, RemoteBytes: row.Bytes - e.left})
+}
+
+// remoteExpiry is the expired prefix of a tier row.
+type remoteExpiry struct {
+	Expired
+	left int64 // bytes of the remaining segment objects
+	next int64 // when the first of them may expire
+}
+
+func (j *Jobs) expiredRemote(ctx context.Context, snapshot replica.Snapshot, conf *replica.TopicConfig, row *state.Tier, now int64) (remoteExpiry, error) {
+	e := remoteExpiry{Expired{From: row.Start, To: row.Start}, row.Bytes, never}
+	if !hasLimits(snapshot.Replica, conf) {
+		return e, nil
+	}
+	tail, err := localBytes(snapshot, row.End)
+	if err != nil {
+		return e, err
+	}
+	remote := tier.RemoteLog{Manifest: row.Manifest, Start: row.Start, End: row.End}
+	if conf.RetentionBytes >= 0 && row.Bytes+tail > conf.RetentionBytes { // the row may still count deleted segments
+		if e.left, err = j.remoteBytes(ctx, remote); err != nil {
+			return e, err
+		}
+	}
+	for s, err := range j.env.Remote.Segments(ctx, remote) {
+		if err != nil {
+			return e, fmt.Errorf("list the tiered segments: %w", err)
+		}
+		info := log.SegmentInfo{MaxTimestamp: s.MaxTimestamp, ModTime: s.ModTime}
+		reason := tooOld(conf, func(id.Offset) bool { return s.Untimed }, info, now)
+		if reason == "" && conf.RetentionBytes >= 0 && e.left-s.Bytes+tail >= conf.RetentionBytes {
+			reason = tooLarge(conf, e.Bytes+e.left+tail)
+		}
+		end := min(s.End, row.End)
+		if reason == "" || end > snapshot.HighWatermark {
+			e.next = expiry(conf, info, now)
+			break
+		}
+		e.To, e.Bytes, e.left, e.Reason = end, e.Bytes+s.Bytes, max(e.left-s.Bytes, 0), reason
+	}
+	return e, nil
+}
+
+func (j *Jobs) remoteBytes(ctx context.Context, remote tier.RemoteLog) (size int64, _ error) {
+	for s, err := range j.env.Remote.Segments(ctx, remote) {
+		if err != nil {
+			return 0, fmt.Errorf("measure the tiered segments: %w", err)
+		}
+		size += s.Bytes
+	}
+	return size, nil
+}

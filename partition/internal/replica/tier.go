@@ -1,0 +1,145 @@
+package replica
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/partition/internal/env"
+	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
+	"github.com/barnabas-mq/barnabas/partition/log"
+	"github.com/barnabas-mq/barnabas/partition/replication"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+)
+
+// The tier row of a partition is the range of offsets that it has in object storage. Clients see
+// the row's start as the log start offset. Replication knows only the local one, which eviction
+// raises up to the row's end. Deletions advance the row first, so they never need the store.
+
+// Tier returns the partition's tier row, which is empty before the first upload. It returns nil if
+// the partition is not tiered.
+func (r *Replica) Tier() *state.Tier {
+	v := r.env.View()
+	if row, ok := v.Tier(r.TopicID, r.ID.Partition); ok {
+		return row
+	}
+	if r.env.Remote != nil && v.Tiered(r.ID.Topic) {
+		return &state.Tier{}
+	}
+	return nil
+}
+
+// Offloads reports whether the topic's settings ask for its records to be moved to object storage.
+func (r *Replica) Offloads() bool {
+	v := r.env.View()
+	return v.Tiered(r.ID.Topic) && !v.TierCopyDisabled(r.ID.Topic) && !r.Config().Compacts
+}
+
+// ClientStart returns the log start offset that clients see, given the local one.
+func (r *Replica) ClientStart(local id.Offset) id.Offset {
+	row, ok := r.env.View().Tier(r.TopicID, r.ID.Partition)
+	switch {
+	case !ok:
+		return local
+	case row.Start < row.End:
+		return row.Start
+	}
+	return max(row.Start, local)
+}
+
+// Deletion is a new log start offset for both tiers.
+type Deletion struct {
+	To     id.Offset
+	Reason string
+	// RemoteBytes, if known, is how much the tier row shrinks if it still starts at From.
+	From        id.Offset
+	RemoteBytes int64
+}
+
+// Delete carries out a deletion that was decided in a leader epoch.
+func (r *Replica) Delete(ctx context.Context, epoch id.LeaderEpoch, d Deletion) error {
+	if row := r.Tier(); row != nil && row.Start < d.To {
+		if err := r.advanceTierStart(ctx, epoch, d); err != nil {
+			return err
+		}
+		if row.Start < row.End {
+			r.Logger().Info("old tiered records deleted", slog.Int64("from", int64(row.Start)), slog.Int64("to", int64(d.To)), slog.String("reason", d.Reason))
+		}
+	}
+	if l := r.currentLog(); l == nil || d.To <= l.LogStart() {
+		return nil
+	}
+	return r.RaiseLogStart(d.To, d.Reason)
+}
+
+func (r *Replica) advanceTierStart(ctx context.Context, epoch id.LeaderEpoch, d Deletion) error {
+	ctx, cancel := context.WithTimeout(ctx, env.ProposeTimeout)
+	defer cancel()
+	start := &statepb.TierStart{TopicId: r.TopicID[:], Partition: r.ID.Partition, LeaderEpoch: int32(epoch), Start: int64(d.To),
+		PreviousStart: int64(d.From), RemovedBytes: d.RemoteBytes}
+	res, err := r.env.Propose(ctx, &statepb.Command{Version: state.CommandVersion, Level: state.Release03Level,
+		Body: &statepb.Command_AdvanceTierStarts{AdvanceTierStarts: &statepb.AdvanceTierStarts{Partitions: []*statepb.TierStart{start}}}})
+	if err != nil {
+		return fmt.Errorf("%w: commit the log start offset of %s: %w", errcode.ErrRequestTimedOut, r, err)
+	}
+	if len(res.Parts) > 0 {
+		res = res.Parts[0]
+	}
+	if res.Code != statepb.Code_OK {
+		return fmt.Errorf("%w: the log start offset of %s was rejected: %s", errcode.ErrNotLeader, r, res.Text)
+	}
+	return nil
+}
+
+// continueTier restarts an elected replica's log at the end of the tier row, unless it has the
+// row's last record. It would otherwise reuse offsets that clients read from object storage. Only
+// an unclean election or a disk failure causes this. appendMu is held.
+func (r *Replica) continueTier(v *state.View, l *log.Log) error {
+	row, ok := v.Tier(r.TopicID, r.ID.Partition)
+	if !ok || r.Mirror() != "" { // a mirror fetches what is missing from its source
+		return nil
+	}
+	end, oldEnd, epoch := max(row.Start, row.End), l.LogEnd(), row.LastEpoch
+	own := l.EpochAt(min(end, oldEnd) - 1)
+	if row.Start >= row.End || epoch < 0 { // there is no record to compare with
+		epoch = own
+	}
+	if oldEnd >= end && (own == epoch || own < 0 || l.LogStart() >= end) {
+		return nil
+	}
+	if start := l.LogStart(); own != epoch { // it may have records that were never uploaded
+		if err := r.cut(start, func() error { return r.truncateAside(l, start, committed) }); err != nil {
+			return err
+		}
+	}
+	if err := r.reset(l, end); err != nil {
+		return err
+	}
+	r.mu.Lock()
+	r.s.hw, r.s.corruptFrom, r.s.intactFrom = end, -1, 0
+	r.mu.Unlock()
+	r.Logger().Warn("the elected replica lacks records that are in object storage; continuing after them", slog.Int64("end", int64(oldEnd)), slog.Int64("tieredEnd", int64(end)))
+	return l.SetEpochBefore(end, epoch)
+}
+
+// attachProducers adds the producer state to the response for a follower that starts at the local
+// log start offset. It will never see the evicted batches, but must detect their duplicates as a
+// leader. fits says that the response has space left.
+func (r *Replica) attachProducers(l *log.Log, pos *replication.Position, out *replication.Response, fits bool) error {
+	if _, tiered := r.env.View().Tier(r.TopicID, r.ID.Partition); !tiered || pos.Offset < 0 {
+		return nil
+	}
+	if !fits {
+		return fmt.Errorf("%w: the response has no space for the producer state of %s", errcode.ErrOffsetNotAvailable, r)
+	}
+	var err error
+	out.Producers, err = l.ProducersAt(out.LogStart, new(log.ProducerScan))
+	switch err = r.CheckError("read the producer state", l, err); {
+	case err == nil, r.Status().CorruptFrom >= 0: // corruption below the log start must not block replication
+		return nil
+	default:
+		return fmt.Errorf("%w: %v", errcode.ErrOffsetNotAvailable, err) // no other code, or the follower might reset
+	}
+}

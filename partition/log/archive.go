@@ -1,0 +1,196 @@
+package log
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"sync"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/partition/record"
+)
+
+// This file has what is needed to copy part of a log elsewhere, and to continue from that copy.
+
+// consistently repeats read until no segment was removed or replaced while it ran.
+func consistently[T any](l *Log, read func(*view) (T, error)) (result T, err error) {
+	l.replacing.RLock()
+	defer l.replacing.RUnlock()
+	for {
+		v := l.view.Load()
+		if v.closed {
+			return result, fmt.Errorf("%s: %w", l.dir, ErrClosed)
+		}
+		if result, err = read(v); l.view.Load().gen == v.gen {
+			return result, err
+		}
+	}
+}
+
+// Excerpt is a run of batches with what a reader needs besides them.
+type Excerpt struct {
+	Batches []byte
+	Aborted []AbortedRange // the transactions that overlap Batches
+	ModTime int64          // of the segment file, in milliseconds
+}
+
+// AbortedRange is an aborted transaction, from its first record to its marker.
+type AbortedRange struct {
+	ProducerID    int64
+	First, Marker id.Offset
+}
+
+// ReadExcerpt is Read, and atomically describes the result.
+func (l *Log) ReadExcerpt(f Fetch) (Excerpt, error) {
+	return consistently(l, func(v *view) (e Excerpt, err error) {
+		if e.Batches, err = l.readView(v, f); err != nil || len(e.Batches) == 0 {
+			return e, err
+		}
+		first := record.Batch(e.Batches).BaseOffset()
+		info, err := l.fs.Stat(segmentPath(l.dir, l.reader(v, v.find(first)).base, logSuffix))
+		if err != nil {
+			return e, err
+		}
+		e.ModTime = info.ModTime.UnixMilli()
+		found, err := l.abortedIn(v, first, LastOffset(e.Batches)+1)
+		for _, a := range found {
+			e.Aborted = append(e.Aborted, AbortedRange{a.ProducerID, a.First, a.marker})
+		}
+		return e, err
+	})
+}
+
+// SegmentRange is the size of the segment with the offsets [Base, End).
+type SegmentRange struct {
+	Base, End id.Offset
+	Bytes     int64
+}
+
+// SegmentRanges lists the segments, oldest first. Unlike Segments, it does not access the disk.
+func (l *Log) SegmentRanges() []SegmentRange {
+	v := l.view.Load()
+	all := make([]SegmentRange, 0, len(v.sealed)+1)
+	for _, s := range v.sealed {
+		all = append(all, SegmentRange{s.base, s.next, s.size})
+	}
+	return append(all, SegmentRange{v.active.base, v.end, v.active.size})
+}
+
+// CleanedTo returns the offset up to which this log has completed a compaction.
+func (l *Log) CleanedTo() id.Offset { return l.cleaned() }
+
+// SizeFrom returns the size of the batch that holds an offset and of all later ones.
+func (l *Log) SizeFrom(offset id.Offset) (int64, error) {
+	return consistently(l, func(v *view) (size int64, _ error) {
+		if offset >= v.end {
+			return 0, nil
+		}
+		i := v.find(offset)
+		size = v.active.size
+		for _, s := range v.sealed[i:] {
+			size += s.size
+		}
+		r := l.reader(v, i)
+		at, found, err := r.locate(max(offset, r.base))
+		if !found {
+			return size - r.size, err
+		}
+		return size - at.pos, err
+	})
+}
+
+// ProducerScan lets ProducersAt resume where it stopped. The zero value is ready. It must be
+// discarded when the log is truncated.
+type ProducerScan struct {
+	mu    sync.Mutex
+	at    id.Offset
+	state snapshot
+}
+
+// ProducersAt encodes, for SeedProducers, the producer state after the batches that end below an
+// offset. It returns nil if there is none. Errors are as for Read.
+func (l *Log) ProducersAt(at id.Offset, scan *ProducerScan) ([]byte, error) {
+	live := map[int64]bool{}
+	for _, p := range l.Producers() {
+		live[p.ID] = true
+	}
+	if len(live) == 0 && !l.Transactional() {
+		return nil, nil
+	}
+	scan.mu.Lock()
+	defer scan.mu.Unlock()
+	s, err := consistently(l, func(v *view) (snapshot, error) {
+		resume := scan.state
+		scan.state = snapshot{} // a failed attempt leaves it partly updated
+		return l.scanProducers(v, resume, scan.at, at)
+	})
+	if err != nil {
+		return nil, err
+	}
+	maps.DeleteFunc(s.producers, func(pid int64, p *producer) bool { return !live[pid] && p.open == nil })
+	scan.at, scan.state = at, s
+	return s.encode(), nil
+}
+
+// scanProducers advances s, the state at offset from, or else the nearest stored snapshot.
+func (l *Log) scanProducers(v *view, s snapshot, from, to id.Offset) (_ snapshot, err error) {
+	if to < v.start || to > v.end {
+		return s, fmt.Errorf("%w: %d is not in [%d, %d]", ErrOffsetOutOfRange, to, v.start, v.end)
+	}
+	last := v.find(to)
+	if s.producers == nil || from > to || from < l.reader(v, last).base {
+		if s, from, err = loadProducers(l.fs, l.dir, to); err != nil {
+			return s, err
+		}
+		s.ended = nil
+	}
+	if from < min(to, l.DeletesFrom()) { // markers of its open transactions may be compacted away
+		s, from = snapshot{producers: producers{}}, 0
+	}
+	for i := v.find(from); i <= last && from < to; i++ {
+		r := l.reader(v, i)
+		at, _, err := r.walk(r.floor(max(0, int64(from-r.base))), func(b record.Batch) bool {
+			if from <= b.LastOffset() && b.LastOffset() < to {
+				s.transactional = s.transactional || b.IsTransactional()
+				s.producers.update(b, 0)
+			}
+			return b.LastOffset() >= to
+		})
+		if errors.Is(err, record.ErrCorrupt) {
+			err = r.corrupt(at.pos, max(at.base, r.base), err)
+		}
+		if err != nil {
+			return s, err
+		}
+	}
+	return s, nil
+}
+
+// SeedProducers durably gives a log that was reset to start, and is still empty, the result of
+// another log's ProducersAt(start). Other logs are unchanged. now is as for appends.
+func (l *Log) SeedProducers(start id.Offset, state []byte, now int64) error {
+	if len(state) == 0 {
+		return nil
+	}
+	l.writer.Lock()
+	defer l.writer.Unlock()
+	v, err := l.writable()
+	if err != nil || len(v.sealed) > 0 || v.active.base != start || v.end != start || len(l.writer.producers) > 0 {
+		return err
+	}
+	s, ok := decodeSnapshot(state)
+	if !ok {
+		return fmt.Errorf("%w: invalid producer state for offset %d", record.ErrCorrupt, start)
+	}
+	for _, p := range s.producers {
+		p.lastSeen = now // the source may have had another cluster's clock
+	}
+	s.transactional = s.transactional || l.writer.transactional
+	if err := vfs.WriteFileAtomic(l.fs, segmentPath(l.dir, start, producersSuffix), s.encode()); err != nil {
+		return err
+	}
+	l.writer.producers, l.writer.transactional, l.writer.settled = s.producers, s.transactional, false
+	l.unstable.become(restoreUnstable(s.producers, nil))
+	return nil
+}
