@@ -2,6 +2,7 @@ package partition
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -44,6 +45,8 @@ type FetchRequest struct {
 	Cursor *id.TopicPartition
 	// Waited is set by Fetch to the time it spent waiting for records.
 	Waited time.Duration
+
+	cold coldFetch
 }
 
 // Memory reserves from a budget shared by all unsent responses. Fetch calls it from one goroutine.
@@ -136,6 +139,9 @@ func failedResult(err error) FetchResult {
 // It waits for MinBytes over all partitions, or for as many as the limits allow. The wait ends
 // after MaxWait, when ctx ends, and when an item has an error or a preferred read replica.
 //
+// A fetch whose only records are in object storage waits for them regardless of MaxWait, because
+// some clients take an empty response for the end of the log. After 8 s it gets ErrStorage.
+//
 // Item errors: ErrUnknownTopicOrPartition, ErrUnknownTopicID, ErrNotLeader, ErrOffsetOutOfRange
 // (outside the log; between high watermark and log end the result is empty), ErrFencedLeaderEpoch,
 // ErrUnknownLeaderEpoch, ErrOffsetNotAvailable (a new leader, after MaxWait),
@@ -147,15 +153,25 @@ func (m *Manager) Fetch(ctx context.Context, req *FetchRequest) []FetchResult {
 	}
 	p := replica.Waiter{Timeout: req.MaxWait}
 	defer p.Close()
-	for {
+	if req.cold = (coldFetch{}); m.env.Remote != nil {
+		req.cold.wake = p.Signal()
+	}
+	for watching := false; ; {
 		out, total, again, atOnce := m.fetchOnce(ctx, req)
-		if atOnce || total >= req.MinBytes || req.MinBytes <= 0 || req.MaxWait <= 0 || p.Expired {
+		done := total >= req.MinBytes || req.MinBytes <= 0 || req.MaxWait <= 0 || p.Expired
+		stalled := total == 0 && req.cold.blocked && !atOnce
+		if stalled {
+			done = time.Since(req.cold.since) >= remoteWait
+		}
+		if atOnce || done {
+			req.cold.finish(out, stalled)
 			req.Memory.Keep(inMemory(out))
 			countRead(out)
 			return out
 		}
 		req.Memory.Drop()
-		if !p.Watching() {
+		if !watching {
+			watching = true
 			p.Signal() // also when there is nothing to watch
 			for i := range req.Items {
 				if r := m.replicas.Find(id.TopicPartition{Topic: req.Items[i].Topic, Partition: req.Items[i].Partition}); r != nil {
@@ -165,7 +181,12 @@ func (m *Manager) Fetch(ctx context.Context, req *FetchRequest) []FetchResult {
 			continue // recheck for changes that preceded the watch
 		}
 		begun := time.Now()
-		goesOn := p.Sleep(ctx, again)
+		var goesOn bool
+		if p.Expired {
+			goesOn = req.cold.sleep(ctx, again)
+		} else {
+			goesOn = p.Sleep(ctx, again)
+		}
 		req.Waited += time.Since(begun)
 		if !goesOn {
 			return failedResults(req, context.Cause(ctx)) // the client is gone
@@ -201,6 +222,7 @@ func (m *Manager) fetchOnce(ctx context.Context, req *FetchRequest) (out []Fetch
 	}
 	left = req.Memory.Some(asked)
 	again = replica.UntilWoken
+	req.cold.waiting, req.cold.blocked = 0, false
 	out = make([]FetchResult, len(req.Items))
 	start, share := 0, noShare
 	var cursor *id.TopicPartition // nil once it has been moved
@@ -247,7 +269,8 @@ func (m *Manager) fetchItem(ctx context.Context, req *FetchRequest, item *FetchI
 		nearby = r.PreferredReplica(req.Rack, req.Listener, item.Offset)
 	}
 	l, hw := s.Log, s.HighWatermark
-	res = FetchResult{HighWatermark: hw, LastStable: l.FirstUnstable(hw), LogStart: l.LogStart(), Nearby: nearby, traffic: r.Traffic}
+	span := m.spanOf(r, l)
+	res = FetchResult{HighWatermark: hw, LastStable: l.FirstUnstable(hw), LogStart: span.start, Nearby: nearby, traffic: r.Traffic}
 	end := hw
 	if req.Isolation == ReadCommitted {
 		end = res.LastStable
@@ -258,55 +281,122 @@ func (m *Manager) fetchItem(ctx context.Context, req *FetchRequest, item *FetchI
 		// As in Kafka, only the topic's setting counts, not a batch's codec. Before v4, conversion decompresses zstd.
 		err = fmt.Errorf("%w: %s has compression.type=zstd", ErrUnsupportedForFetch, r)
 	} else if item.Offset < end && (left > 0 || first) && nearby == nil {
-		limit := min(left, item.MaxBytes)
-		if req.Files && req.Version >= 10 {
-			res.File = l.Stretch(log.Fetch{Offset: item.Offset, MaxBytes: limit, UpTo: end})
-		}
-		if res.File != nil {
-			req.Memory.Hold(res.File)
+		bounds := readBounds{end: end, limit: min(left, item.MaxBytes), share: share, first: first}
+		if item.Offset < span.localStart {
+			err = m.readCold(ctx, req, item, localSource{r, l}, span, bounds, &res)
 		} else {
-			res.Records, err = reader{r, m.cfg.FetchBytes}.readShare(ctx, req, item, l, end, limit, share, first)
-		}
-		if err == nil && req.Isolation == ReadCommitted {
-			res.Aborted, err = aborted(r, l, item.Offset, end, &res)
+			err = m.readLocal(ctx, req, item, localSource{r, l}, bounds, &res)
 		}
 	}
 	// Check the lease after the read, and before returning err, which also reveals log state.
 	if wait, no := s.Confirm(); no != nil {
 		return failedResult(no), wait
 	}
-	if err != nil {
-		return failedResult(err), 0
-	}
 	if s.Follower && res.LogStart > s.AgreedStart {
 		res.LogStart = -1 // the leader may still show a lower one
 	}
-	return res, 0
+	switch {
+	case err == nil:
+		return res, 0
+	case errors.Is(err, errRemote):
+		req.cold.block()
+		res.Err = err
+		return res, remoteRetry
+	case errors.Is(err, ErrOffsetOutOfRange) && m.env.Remote != nil:
+		if l.LogStart() > span.localStart { // possibly evicted during the read
+			return m.fetchItem(ctx, req, item, left, share, first)
+		}
+		if s.Follower && item.Offset < l.LogStart() { // a follower can evict before it applies the row
+			err = fmt.Errorf("%w: offset %d of %s is below this follower's log", ErrNotLeader, item.Offset, r)
+		}
+	}
+	return failedResult(err), 0
 }
 
-// reader reads a replica's records for a consumer.
+// readBounds limits the read of one item.
+type readBounds struct {
+	end          id.Offset // exclusive
+	limit, share int       // in bytes; see readShare
+	first        bool      // the response is empty so far, so one batch may exceed limit
+}
+
+// readLocal reads an item from the local log into res.
+func (m *Manager) readLocal(ctx context.Context, req *FetchRequest, item *FetchItem, local localSource, b readBounds, res *FetchResult) (err error) {
+	if req.Files && req.Version >= 10 {
+		res.File = local.l.Stretch(log.Fetch{Offset: item.Offset, MaxBytes: b.limit, UpTo: b.end})
+	}
+	if res.File != nil {
+		req.Memory.Hold(res.File)
+	} else {
+		res.Records, err = reader{local: local, fetchBytes: m.cfg.FetchBytes}.readShare(ctx, req, item, b.end, b.limit, b.share, b.first)
+	}
+	if err == nil && req.Isolation == ReadCommitted {
+		res.Aborted, err = aborted(local.r, local.l, item.Offset, b.end, res)
+	}
+	return err
+}
+
+// localSource reads a replica's log, and reports disk errors to the replica.
+type localSource struct {
+	r *replica.Replica
+	l *log.Log
+}
+
+func (s localSource) read(f log.Fetch) ([]byte, error) {
+	data, err := s.l.Read(f)
+	if err != nil {
+		return nil, s.r.CheckError("fetch", s.l, err)
+	}
+	return data, nil
+}
+
+func (s localSource) sizeAt(offset id.Offset) (int, error) {
+	size, err := s.l.SizeAt(offset)
+	if err != nil {
+		return 0, s.r.CheckError("fetch", s.l, err)
+	}
+	return size, nil
+}
+
+// reader reads a replica's records for a consumer. Its sources are concrete types, because an
+// interface would move every log.Fetch to the heap.
 type reader struct {
-	*replica.Replica
-	fetchBytes int // Config.FetchBytes
+	local      localSource
+	tiered     *tieredSource // if set, replaces local
+	fetchBytes int           // Config.FetchBytes
+}
+
+func (r reader) read(f log.Fetch) ([]byte, error) {
+	if r.tiered != nil {
+		return r.tiered.read(f)
+	}
+	return r.local.read(f)
+}
+
+func (r reader) sizeAt(offset id.Offset) (int, error) {
+	if r.tiered != nil {
+		return r.tiered.sizeAt(offset)
+	}
+	return r.local.sizeAt(offset)
 }
 
 // readFor reads below hw in the format of the request's version. The response's first batch is
 // returned even if it exceeds limit, once memory is available.
-func (r reader) readFor(ctx context.Context, req *FetchRequest, item *FetchItem, l *log.Log, hw id.Offset, limit int, first bool) ([]byte, error) {
-	data, err := r.readWithin(req, item, l, hw, limit, false)
+func (r reader) readFor(ctx context.Context, req *FetchRequest, item *FetchItem, hw id.Offset, limit int, first bool) ([]byte, error) {
+	data, err := r.readWithin(req, item, hw, limit, false)
 	old := req.Version < 3 // gets a partial message only if its own limit is too small
 	if len(data) > 0 || err != nil || !first && !(old && limit >= item.MaxBytes) {
 		return data, err
 	}
-	size, err := l.SizeAt(item.Offset)
+	size, err := r.sizeAt(item.Offset)
 	if err != nil {
-		return nil, r.CheckError("fetch", l, err)
+		return nil, err
 	}
 	if !old {
 		if size > limit && !req.Memory.Whole(ctx, size) {
 			return nil, context.Cause(ctx)
 		}
-		return r.readWithin(req, item, l, hw, limit, true)
+		return r.readWithin(req, item, hw, limit, true)
 	}
 	// The converted size is not known in advance. Grow the reservation by doubling, because
 	// reserving the maximum would starve other fetches.
@@ -316,7 +406,7 @@ func (r reader) readFor(ctx context.Context, req *FetchRequest, item *FetchItem,
 		if size > limit && !req.Memory.Whole(ctx, size) {
 			return nil, context.Cause(ctx)
 		}
-		if data, err = r.readWithin(req, item, l, hw, size, size == most); len(data) > 0 || err != nil || size == most {
+		if data, err = r.readWithin(req, item, hw, size, size == most); len(data) > 0 || err != nil || size == most {
 			return data, err
 		}
 	}
@@ -324,20 +414,16 @@ func (r reader) readFor(ctx context.Context, req *FetchRequest, item *FetchItem,
 
 // readWithin reads at most limit bytes. With atLeast, a larger first batch is returned whole, or
 // partially before version 3.
-func (r reader) readWithin(req *FetchRequest, item *FetchItem, l *log.Log, hw id.Offset, limit int, atLeast bool) ([]byte, error) {
+func (r reader) readWithin(req *FetchRequest, item *FetchItem, hw id.Offset, limit int, atLeast bool) ([]byte, error) {
 	if req.Version < 4 {
-		return r.readDown(req, item, l, hw, limit, atLeast)
+		return r.readDown(req, item, hw, limit, atLeast)
 	}
-	data, err := l.Read(log.Fetch{Offset: item.Offset, MaxBytes: limit, UpTo: hw, MinOneBatch: atLeast, Buffer: req.Memory.Buffer})
-	if err != nil {
-		return nil, r.CheckError("fetch", l, err)
-	}
-	return data, nil
+	return r.read(log.Fetch{Offset: item.Offset, MaxBytes: limit, UpTo: hw, MinOneBatch: atLeast, Buffer: req.Memory.Buffer})
 }
 
 // readDown reads and down-converts for Fetch v0 to v3, skipping batches that yield no messages.
-func (r reader) readDown(req *FetchRequest, item *FetchItem, l *log.Log, hw id.Offset, limit int, atLeast bool) ([]byte, error) {
-	rules := record.DownRules{From: item.Offset, UpTo: hw, MaxBytes: limit, AtLeastOne: req.Version >= 3 && atLeast, Cache: l.Wrappers()}
+func (r reader) readDown(req *FetchRequest, item *FetchItem, hw id.Offset, limit int, atLeast bool) ([]byte, error) {
+	rules := record.DownRules{From: item.Offset, UpTo: hw, MaxBytes: limit, AtLeastOne: req.Version >= 3 && atLeast, Cache: r.local.l.Wrappers()}
 	if req.Version >= 2 {
 		rules.Magic = 1
 	}
@@ -345,9 +431,9 @@ func (r reader) readDown(req *FetchRequest, item *FetchItem, l *log.Log, hw id.O
 	defer scratch.Release()
 	for rules.From < hw {
 		scratch.Release()
-		data, err := l.Read(log.Fetch{Offset: rules.From, MaxBytes: limit, UpTo: hw, MinOneBatch: true, Buffer: scratch.Buffer})
+		data, err := r.read(log.Fetch{Offset: rules.From, MaxBytes: limit, UpTo: hw, MinOneBatch: true, Buffer: scratch.Buffer})
 		if err != nil {
-			return nil, r.CheckError("fetch", l, err)
+			return nil, err
 		}
 		var down record.Down
 		if err := log.ToRead.WithCodecs(func(codecs *record.Codecs) (err error) {

@@ -1,6 +1,7 @@
 package partition
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
@@ -16,7 +17,7 @@ const (
 	TimestampEarliest int64 = -2
 	TimestampMax      int64 = -3 // v7, KIP-734
 
-	// For tiered storage (KIP-405, KIP-1005, KIP-1023), which is unsupported: all data is local.
+	// For tiered storage (KIP-405, KIP-1005, KIP-1023).
 	TimestampEarliestLocal   int64 = -4 // v8
 	TimestampLatestTiered    int64 = -5 // v9
 	TimestampEarliestPending int64 = -6 // v11
@@ -29,8 +30,15 @@ type TimedOffset struct {
 	LeaderEpoch id.LeaderEpoch
 }
 
+var noOffset = TimedOffset{Offset: -1, Timestamp: -1, LeaderEpoch: -1}
+
 // leaderRead is a leader's log and high watermark, captured in one leader epoch.
-type leaderRead struct{ replica.Snapshot }
+type leaderRead struct {
+	replica.Snapshot
+	m *Manager
+}
+
+func (s *leaderRead) span() logSpan { return s.m.spanOf(s.Replica, s.Log) }
 
 // leader begins a read of a partition led here. Call confirmLease before using the result.
 func (m *Manager) leader(topic string, partition int32, epoch id.LeaderEpoch) (leaderRead, error) {
@@ -39,7 +47,7 @@ func (m *Manager) leader(topic string, partition int32, epoch id.LeaderEpoch) (l
 		return leaderRead{}, err
 	}
 	s, err := r.BeginRead(epoch, false)
-	return leaderRead{s}, err
+	return leaderRead{s, m}, err
 }
 
 // confirmLease checks that the result may be exposed. It must be called after the read.
@@ -49,9 +57,10 @@ func (s *leaderRead) confirmLease() error {
 }
 
 // ListOffset serves ListOffsets v1 and later for one partition. It returns the high watermark or
-// last stable offset (TimestampLatest), the log start offset (TimestampEarliest,
-// TimestampEarliestLocal), the record with the largest timestamp (TimestampMax), or the first
-// record at or after ts. epoch is the client's leader epoch, or -1 to skip that check.
+// last stable offset (TimestampLatest), the log start offset (TimestampEarliest), a boundary of
+// tiered storage, the record with the largest timestamp (TimestampMax), or the first record at or
+// after ts. epoch is the client's leader epoch, or -1 to skip that check. For a tiered partition it
+// may wait up to 8 s for object storage.
 //
 // Errors: ErrUnknownTopicOrPartition, ErrNotLeader, ErrFencedLeaderEpoch, ErrUnknownLeaderEpoch,
 // ErrOffsetNotAvailable (clients before v5 need ErrNotLeader instead), ErrStorage.
@@ -64,14 +73,16 @@ func (m *Manager) ListOffset(topic string, partition int32, ts int64, epoch id.L
 	if level == ReadCommitted {
 		end = s.Log.FirstUnstable(s.HighWatermark)
 	}
-	out := TimedOffset{Offset: -1, Timestamp: -1, LeaderEpoch: -1}
+	out := noOffset
 	switch ts {
 	case TimestampLatest:
-		out.Offset, out.LeaderEpoch = end, s.epochOf(end)
-	case TimestampEarliest, TimestampEarliestLocal:
-		out.Offset = s.Log.LogStart()
-		out.LeaderEpoch = s.epochOf(out.Offset)
-	case TimestampLatestTiered, TimestampEarliestPending: // nothing is tiered
+		out = s.localOffset(end)
+	case TimestampEarliest:
+		out = s.earliest()
+	case TimestampEarliestLocal:
+		out = s.localOffset(s.span().localStart)
+	case TimestampLatestTiered, TimestampEarliestPending:
+		out = s.uploadBoundary(ts, end)
 	default:
 		if index, ok := extension.ParseEndAt(ts); ok {
 			out.Offset, err = s.Replica.EndAt(s.Epoch, index)
@@ -85,6 +96,10 @@ func (m *Manager) ListOffset(topic string, partition int32, ts int64, epoch id.L
 	return out, err
 }
 
+func (s *leaderRead) localOffset(offset id.Offset) TimedOffset {
+	return TimedOffset{Offset: offset, Timestamp: -1, LeaderEpoch: s.epochOf(offset)}
+}
+
 // epochOf is the leader epoch of the record at an offset; at the end, the epoch that the next record will have.
 func (s *leaderRead) epochOf(offset id.Offset) id.LeaderEpoch {
 	if offset >= s.Log.LogEnd() {
@@ -94,7 +109,6 @@ func (s *leaderRead) epochOf(offset id.Offset) id.LeaderEpoch {
 }
 
 func (s *leaderRead) byTime(ts int64, end id.Offset) (TimedOffset, error) {
-	none := TimedOffset{Offset: -1, Timestamp: -1, LeaderEpoch: -1}
 	var t log.TimedOffset
 	var found bool
 	var err error
@@ -102,17 +116,21 @@ func (s *leaderRead) byTime(ts int64, end id.Offset) (TimedOffset, error) {
 	case ts == TimestampMax:
 		t, found, err = s.Log.OffsetOfMaxTimestamp()
 	case ts < 0:
-		return none, fmt.Errorf("%w: timestamp %d", ErrInvalidRequest, ts)
+		return noOffset, fmt.Errorf("%w: timestamp %d", ErrInvalidRequest, ts)
 	default:
 		t, found, err = s.Log.OffsetForTime(ts)
 	}
 	if err != nil {
-		return none, s.Replica.CheckError("look up an offset by timestamp", s.Log, err)
+		return noOffset, s.Replica.CheckError("look up an offset by timestamp", s.Log, err)
 	}
-	if !found || t.Offset >= end || t.Timestamp == record.NoTimestamp {
-		return none, nil
+	out := noOffset
+	if found && t.Timestamp != record.NoTimestamp {
+		out = TimedOffset(t)
 	}
-	return TimedOffset{Offset: t.Offset, Timestamp: t.Timestamp, LeaderEpoch: t.LeaderEpoch}, nil
+	if out, err = s.remoteByTime(ts, out); err != nil || out.Offset >= end {
+		return noOffset, err
+	}
+	return out, nil
 }
 
 // ListOffsetsV0 serves ListOffsets v0 (kafka.log.UnifiedLog.legacyFetchOffsetsBefore). Of the
@@ -128,17 +146,37 @@ func (m *Manager) ListOffsetsV0(topic string, partition int32, ts int64, n int) 
 	if err != nil {
 		return nil, s.Replica.CheckError("list segments", s.Log, err)
 	}
-	type candidate struct {
-		offset id.Offset
-		time   int64
+	span := s.span()
+	var starts []segmentStart
+	if ts == TimestampEarliest {
+		starts = append(starts, segmentStart{offset: span.start})
 	}
-	var cs []candidate // oldest first
 	for _, seg := range segments {
-		cs = append(cs, candidate{max(seg.Base, s.Log.LogStart()), seg.ModTime})
+		starts = append(starts, segmentStart{max(seg.Base, span.localStart), seg.ModTime})
 	}
 	if segments[len(segments)-1].Size > 0 {
-		cs = append(cs, candidate{s.Log.LogEnd(), m.env.Clock.Now().UnixMilli()})
+		starts = append(starts, segmentStart{s.Log.LogEnd(), m.env.Clock.Now().UnixMilli()})
 	}
+	out := s.startsBefore(starts, ts)
+	if len(out) < n && ts != TimestampEarliest && span.hasRemote() {
+		var remote []segmentStart
+		remote, err = s.remoteSegmentStarts(span)
+		out = s.startsBefore(append(remote, starts...), ts)
+	}
+	if err := cmp.Or(s.confirmLease(), err); err != nil {
+		return nil, err
+	}
+	return out[:min(len(out), max(n, 0))], nil
+}
+
+// segmentStart is a segment's first offset and its modification time in ms.
+type segmentStart struct {
+	offset id.Offset
+	time   int64
+}
+
+// startsBefore selects the offsets of ListOffsets v0 from candidates in ascending order.
+func (s *leaderRead) startsBefore(cs []segmentStart, ts int64) []id.Offset {
 	from := len(cs) - 1
 	switch {
 	case ts == TimestampEarliest:
@@ -154,10 +192,7 @@ func (m *Manager) ListOffsetsV0(topic string, partition int32, ts int64, n int) 
 			out = append(out, at)
 		}
 	}
-	if err := s.confirmLease(); err != nil {
-		return nil, err
-	}
-	return out[:min(len(out), max(n, 0))], nil
+	return out
 }
 
 // EndOffsetForEpoch answers OffsetForLeaderEpoch: the largest epoch that is at most the asked one, and where it ends; (-1, -1) if
@@ -170,8 +205,8 @@ func (m *Manager) EndOffsetForEpoch(topic string, partition int32, current, aske
 	if asked <= s.Epoch { // the log of a mirrored partition ends in one of the source's epochs
 		asked = min(asked, s.Log.LatestEpoch())
 	}
-	end := s.Log.EndOffsetForEpoch(asked)
-	if err := s.confirmLease(); err != nil {
+	end, err := s.remoteEpochEnd(asked, s.Log.EndOffsetForEpoch(asked))
+	if err := cmp.Or(s.confirmLease(), err); err != nil {
 		return -1, -1, err
 	}
 	return end.Epoch, end.End, nil
@@ -188,6 +223,6 @@ func (m *Manager) Marks(topic string, partition int32) (Marks, error) {
 	if err != nil {
 		return Marks{}, err
 	}
-	out := Marks{LogStart: s.Log.LogStart(), HighWatermark: s.HighWatermark, LogEnd: s.Log.LogEnd()}
+	out := Marks{LogStart: s.span().start, HighWatermark: s.HighWatermark, LogEnd: s.Log.LogEnd()}
 	return out, s.confirmLease()
 }

@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/partition/log"
 )
 
 // Fetch v0 to v2 have no limit on the response, so their clients list partitions in a fixed order and expect data from all of them. The
@@ -53,11 +52,19 @@ func (m *Manager) backlog(item *FetchItem) int {
 	}
 	st := r.Status()
 	l, hw := st.Log, st.HighWatermark
-	if l == nil || item.Offset >= hw || item.Offset < l.LogStart() {
+	if l == nil || item.Offset >= hw {
 		return 0
 	}
+	span := m.spanOf(r, l)
+	if item.Offset < span.start {
+		return 0
+	}
+	bytes, records := l.Size(), l.LogEnd()-l.LogStart()
+	if item.Offset < span.localStart {
+		bytes, records = span.row.Bytes, span.row.End-span.row.Start
+	}
 	const messageOverhead = 34 // of a message with magic 1
-	recordSize := float64(l.Size())/float64(max(l.LogEnd()-l.LogStart(), 1)) + messageOverhead
+	recordSize := float64(bytes)/float64(max(records, 1)) + messageOverhead
 	return int(min(float64(hw-item.Offset)*recordSize, float64(item.MaxBytes)))
 }
 
@@ -74,22 +81,22 @@ func fairShare(demands []int, budget int) int {
 }
 
 // readShare is readFor, limited to about share bytes if a message fits into that.
-func (r reader) readShare(ctx context.Context, req *FetchRequest, item *FetchItem, l *log.Log, hw id.Offset, limit, share int, first bool) ([]byte, error) {
+func (r reader) readShare(ctx context.Context, req *FetchRequest, item *FetchItem, hw id.Offset, limit, share int, first bool) ([]byte, error) {
 	if share == noShare {
-		return r.readFor(ctx, req, item, l, hw, limit, first)
+		return r.readFor(ctx, req, item, hw, limit, first)
 	}
 	// A batch is always read and decompressed whole. Serving it in small slices would repeat that work for each of them.
-	batch, err := l.SizeAt(item.Offset)
+	batch, err := r.sizeAt(item.Offset)
 	if err != nil {
-		return nil, r.CheckError("fetch", l, err)
+		return nil, err
 	}
 	if !first && limit < min(batch, item.MaxBytes) {
 		return nil, nil
 	}
 	if share = max(share, batch+batch/4); share < limit {
-		if data, err := r.readWithin(req, item, l, hw, share, false); len(data) > 0 || err != nil {
+		if data, err := r.readWithin(req, item, hw, share, false); len(data) > 0 || err != nil {
 			return data, err
 		}
 	}
-	return r.readFor(ctx, req, item, l, hw, limit, first)
+	return r.readFor(ctx, req, item, hw, limit, first)
 }

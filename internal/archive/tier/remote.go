@@ -15,10 +15,9 @@ var ErrPending = errors.New("the records are still being downloaded from object 
 // say nothing about the local disk, and the operation may be retried. A download continues when the
 // caller's context ends.
 type Remote interface {
-	// Block returns the first block with a batch that ends at or after offset. It never blocks: on
-	// a cache miss it starts a download and returns ErrPending, and later sends to wake, without
-	// blocking, when the call should be repeated. wake may be nil. It returns nil if only an offset
-	// gap remains before l.End.
+	// Block returns the first block that ends above offset, or nil if only an offset gap remains.
+	// It never waits: on a cache miss it returns ErrPending. Unless wake is nil, it then starts a
+	// download, and sends to wake, without blocking, when the call should be repeated.
 	Block(l RemoteLog, offset id.Offset, wake chan<- struct{}) (*RemoteBlock, error)
 	// Segments yields the segment objects that overlap l, oldest first. It loads manifest pages as
 	// it reaches them. An error ends the sequence.
@@ -41,6 +40,9 @@ type RemoteLog struct {
 type RemoteBlock struct {
 	Batches []byte
 	Aborted []RemoteAbort // the aborted transactions that overlap Batches
+	End     id.Offset     // exclusive
+	// Consumed reports that a consumer has read the block to its end, so that it may be evicted.
+	Consumed func()
 	// Release must be called once for each call that returned the block. It invalidates Batches.
 	Release func()
 }

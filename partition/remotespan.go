@@ -1,0 +1,57 @@
+package partition
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/barnabas-mq/barnabas/internal/archive/tier"
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/partition/internal/replica"
+	"github.com/barnabas-mq/barnabas/partition/log"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+// logSpan locates a partition's records: [start, localStart) is only in object storage.
+type logSpan struct {
+	start      id.Offset // the log start offset that clients see
+	localStart id.Offset
+	row        *state.Tier // nil unless the partition is tiered
+	remote     tier.Remote
+}
+
+func (m *Manager) spanOf(r *replica.Replica, l *log.Log) logSpan {
+	local := l.LogStart() // before the row, which then covers everything that was evicted
+	s := logSpan{start: local, localStart: local, remote: m.env.Remote}
+	if row, ok := m.env.View().Tier(r.TopicID, r.ID.Partition); ok {
+		s.row, s.start, s.localStart = row, row.Start, max(local, row.Start)
+		if row.Start >= row.End {
+			s.start = s.localStart
+		}
+	}
+	return s
+}
+
+func (s logSpan) hasRemote() bool { return s.start < s.localStart }
+
+// remoteLog returns the part that is only in object storage. It requires hasRemote.
+func (s logSpan) remoteLog() (tier.RemoteLog, error) {
+	if s.remote == nil {
+		return tier.RemoteLog{}, errNoStore
+	}
+	return tier.RemoteLog{Manifest: s.row.Manifest, Start: s.start, End: min(s.row.End, s.localStart)}, nil
+}
+
+var (
+	errNoStore = errors.New("this node has no object.storage.url; set it and restart the node")
+
+	// errRemote is retriable for clients, like a disk error, but must not take the replica offline.
+	errRemote        = fmt.Errorf("%w in object storage", ErrStorage)
+	errRemotePending = fmt.Errorf("%w: %w", errRemote, tier.ErrPending)
+)
+
+func remoteFailure(r *replica.Replica, err error) error {
+	if errors.Is(err, tier.ErrPending) {
+		return errRemotePending
+	}
+	return fmt.Errorf("%w: %s: %s", errRemote, r, err.Error()) // the cause must not decide the error code
+}
