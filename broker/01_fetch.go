@@ -114,6 +114,9 @@ func (h *partitionHandlers) fetchNamed(ctx context.Context, c *call, req *kmsg.F
 	leaders := leaderHints{view: h.deps.Views.View(), self: h.cfg.ID, listener: c.listener}
 	acls = h.aclChecker(c)                                // ACLs may have changed during the long poll
 	throttled = throttled || h.throttle.fetchThrottled(c) // and other connections may have used up the quota
+
+	// A wait for object storage can outlast MaxWait, and with it the SASL session.
+	expired := fr.Waited > fr.MaxWait && c.fetchWait(1) == 0
 	for i := range req.Topics {
 		forbidden := acls.refusesFetch(names[i])
 		t := kmsg.NewFetchResponseTopic()
@@ -127,7 +130,7 @@ func (h *partitionHandlers) fetchNamed(ctx context.Context, c *call, req *kmsg.F
 			} else if forbidden == 0 { // authorized only since the read
 				forbidden = kerr.TopicAuthorizationFailed.Code
 			}
-			if throttled {
+			if throttled || expired {
 				r.Records, r.File, r.Aborted = nil, nil, nil
 			}
 			if forbidden != 0 {

@@ -37,18 +37,29 @@ const maxOldOffsets = 100_000
 // listOffsets returns one offset per partition, or a list of offsets for v0.
 func (h *partitionHandlers) listOffsets(ctx context.Context, _ *call, req *kmsg.ListOffsetsRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.ListOffsetsResponse)
+	var lookups tieredLookups
 	for i := range req.Topics {
 		t := kmsg.NewListOffsetsResponseTopic()
 		t.Topic = req.Topics[i].Topic
 		h.awaitOffsetsTopic(ctx, t.Topic)
+		t.Partitions = make([]kmsg.ListOffsetsResponseTopicPartition, len(req.Topics[i].Partitions))
+		topic, tiered := t.Topic, hasTieredRecords(h.deps.Views.View(), t.Topic)
 		for j := range req.Topics[i].Partitions {
 			if ctx.Err() != nil { // the client is gone, and timestamp lookups can be expensive
 				return resp
 			}
-			t.Partitions = append(t.Partitions, h.listOffset(req, t.Topic, &req.Topics[i].Partitions[j]))
+			p, out := &req.Topics[i].Partitions[j], &t.Partitions[j]
+			if !tiered || p.Timestamp == partition.TimestampLatest && p.MaxNumOffsets <= 1 {
+				*out = h.listOffset(req, topic, p)
+				continue
+			}
+			out.Default()
+			out.Partition, out.ErrorCode = p.Partition, oldCode(kerr.KafkaStorageError.Code, req.Version, listOffsetsCodes)
+			lookups = append(lookups, func() { *out = h.listOffset(req, topic, p) })
 		}
 		resp.Topics = append(resp.Topics, t)
 	}
+	lookups.run(ctx)
 	return resp
 }
 

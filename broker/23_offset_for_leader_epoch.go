@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
@@ -40,25 +41,40 @@ const takeOverWait = 250 * time.Millisecond
 
 func (h *partitionHandlers) offsetForLeaderEpoch(ctx context.Context, _ *call, req *kmsg.OffsetForLeaderEpochRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.OffsetForLeaderEpochResponse)
-	l := poller{begun: time.Now(), pause: openPoll}
+	begun := time.Now()
+	var lookups tieredLookups
 	for i := range req.Topics {
 		t := kmsg.NewOffsetForLeaderEpochResponseTopic()
 		t.Topic = req.Topics[i].Topic
+		t.Partitions = make([]kmsg.OffsetForLeaderEpochResponseTopicPartition, len(req.Topics[i].Partitions))
+		topic, tiered := t.Topic, hasTieredRecords(h.deps.Views.View(), t.Topic)
 		for j := range req.Topics[i].Partitions {
-			p := &req.Topics[i].Partitions[j]
-			out := kmsg.NewOffsetForLeaderEpochResponseTopicPartition()
-			l.until(ctx, func() time.Duration {
-				epoch, end, err := h.deps.Partitions.EndOffsetForEpoch(t.Topic, p.Partition, id.LeaderEpoch(p.CurrentLeaderEpoch), id.LeaderEpoch(p.LeaderEpoch))
-				out.Partition, out.LeaderEpoch, out.EndOffset = p.Partition, int32(epoch), int64(end)
-				out.ErrorCode = oldCode(codeOf(err), req.Version, epochCodes)
-				if errors.Is(err, partition.ErrUnknownLeaderEpoch) || errors.Is(err, partition.ErrOffsetNotAvailable) || h.isAboutToLead(t.Topic, p.Partition, err) {
-					return takeOverWait
-				}
-				return 0
-			})
-			t.Partitions = append(t.Partitions, out)
+			p, out := &req.Topics[i].Partitions[j], &t.Partitions[j]
+			if !tiered {
+				*out = h.epochEnd(ctx, begun, req.Version, topic, p)
+				continue
+			}
+			out.Default()
+			out.Partition, out.ErrorCode = p.Partition, oldCode(kerr.KafkaStorageError.Code, req.Version, epochCodes)
+			lookups = append(lookups, func() { *out = h.epochEnd(ctx, begun, req.Version, topic, p) })
 		}
 		resp.Topics = append(resp.Topics, t)
 	}
+	lookups.run(ctx)
 	return resp
+}
+
+func (h *partitionHandlers) epochEnd(ctx context.Context, begun time.Time, version int16, topic string, p *kmsg.OffsetForLeaderEpochRequestTopicPartition) kmsg.OffsetForLeaderEpochResponseTopicPartition {
+	out := kmsg.NewOffsetForLeaderEpochResponseTopicPartition()
+	l := poller{begun: begun, pause: openPoll}
+	l.until(ctx, func() time.Duration {
+		epoch, end, err := h.deps.Partitions.EndOffsetForEpoch(topic, p.Partition, id.LeaderEpoch(p.CurrentLeaderEpoch), id.LeaderEpoch(p.LeaderEpoch))
+		out.Partition, out.LeaderEpoch, out.EndOffset = p.Partition, int32(epoch), int64(end)
+		out.ErrorCode = oldCode(codeOf(err), version, epochCodes)
+		if errors.Is(err, partition.ErrUnknownLeaderEpoch) || errors.Is(err, partition.ErrOffsetNotAvailable) || h.isAboutToLead(topic, p.Partition, err) {
+			return takeOverWait
+		}
+		return 0
+	})
+	return out
 }

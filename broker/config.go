@@ -197,7 +197,8 @@ func (c Config) validate() error {
 	return errors.Join(errs...)
 }
 
-// Deps are the components that a Server calls. Only ProveLeading, InTouch and Loggers are optional.
+// Deps are the components that a Server calls. ProveLeading, InTouch, Loggers and CheckTiering are
+// optional.
 type Deps struct {
 	Views      Views
 	Proposer   Proposer
@@ -211,6 +212,9 @@ type Deps struct {
 	// InTouch waits until this broker holds its lease, and fails if ctx ends first. Tests may leave
 	// it nil to skip the check.
 	InTouch func(ctx context.Context) error
+	// CheckTiering returns why topics cannot be tiered at present, or nil. Leave it nil if the node
+	// has no object storage.
+	CheckTiering func() error
 	// Quorum polls the Raft members for their status.
 	Quorum func(ctx context.Context) Quorum
 	// LogEnds fetches high watermarks from the partition leaders, with -1 for those unavailable.

@@ -24,6 +24,7 @@ func TestGeneratedReferenceOfTopicConfiguration(t *testing.T) {
 		"message.format.version":              removed,
 		"message.timestamp.difference.max.ms": removed,
 		"min.insync.replicas":                 "Kafka's default is 1.",
+		"remote.log.copy.disable":             "The backup continues.",
 		"retention.bytes":                     "Other negative values are stored as -1.",
 		"segment.bytes":                       "Kafka's minimum is 1048576.",
 	})

@@ -15,7 +15,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-const noTieredStorage = noEffect + "Tiered storage is not supported."
+const noCopyLag = noEffect + "Backup and tiering share their objects, so uploads are never delayed."
 
 // topicSettings lists every accepted topic configuration, sorted by name. Those without effect are
 // stored and described, so that topic definitions from Kafka can be used unchanged.
@@ -33,8 +33,8 @@ var topicSettings = []setting{
 	{"follower.replication.throttled.replicas", kmsg.ConfigTypeList, "", throttled, "Followers that are limited to follower.replication.throttled.rate while out of sync."},
 	{"index.interval.bytes", kmsg.ConfigTypeInt, "4096", within(0, maxInt32), "Amount of log data between index entries."},
 	{"leader.replication.throttled.replicas", kmsg.ConfigTypeList, "", throttled, "Leaders that serve out-of-sync followers at no more than leader.replication.throttled.rate."},
-	{"local.retention.bytes", kmsg.ConfigTypeLong, "-2", within(-2, maxInt64), noTieredStorage},
-	{"local.retention.ms", kmsg.ConfigTypeLong, "-2", within(-2, maxInt64), noTieredStorage},
+	{"local.retention.bytes", kmsg.ConfigTypeLong, "-2", within(-2, maxInt64), "Local size of a tiered partition above which uploaded segments are evicted. -2 means retention.bytes, and -1 no limit."},
+	{"local.retention.ms", kmsg.ConfigTypeLong, "-2", within(-2, maxInt64), "Age after which the uploaded segments of a tiered topic are evicted. -2 means retention.ms, and -1 no limit."},
 	{"max.compaction.lag.ms", kmsg.ConfigTypeLong, "9223372036854775807", within(1, maxInt64), "Maximum time before a record becomes eligible for compaction."},
 	{"max.decompressed.message.bytes", kmsg.ConfigTypeInt, "2147483639", within(1, 2147483639), "Maximum size of one record in a compressed batch, after decompression."},
 	{"max.message.bytes", kmsg.ConfigTypeInt, "1048588", within(0, partition.MaxBatchBytes), "Maximum size of a record batch, both as produced and after recompression."},
@@ -48,11 +48,11 @@ var topicSettings = []setting{
 	{"min.compaction.lag.ms", kmsg.ConfigTypeLong, "0", within(0, maxInt64), "Minimum time before a record can be compacted."},
 	{"min.insync.replicas", kmsg.ConfigTypeInt, "", within(1, maxInt32), "Minimum number of in-sync replicas for a write with acks=all. If unset, each topic requires half its replication factor, rounded up."},
 	{"preallocate", kmsg.ConfigTypeBoolean, "false", boolean, noEffect + "Segment files grow as they are written."},
-	{"remote.copy.lag.bytes", kmsg.ConfigTypeLong, "-1", within(-1, maxInt64), noTieredStorage},
-	{"remote.copy.lag.ms", kmsg.ConfigTypeLong, "0", within(-1, maxInt64), noTieredStorage},
-	{"remote.log.copy.disable", kmsg.ConfigTypeBoolean, "false", boolean, noTieredStorage},
-	{"remote.log.delete.on.disable", kmsg.ConfigTypeBoolean, "false", boolean, noTieredStorage},
-	{"remote.storage.enable", kmsg.ConfigTypeBoolean, "false", only("false", "tiered storage is not supported"), noTieredStorage},
+	{"remote.copy.lag.bytes", kmsg.ConfigTypeLong, "-1", within(-1, maxInt64), noCopyLag},
+	{"remote.copy.lag.ms", kmsg.ConfigTypeLong, "0", within(-1, maxInt64), noCopyLag},
+	{"remote.log.copy.disable", kmsg.ConfigTypeBoolean, "false", boolean, "Stops tiering new records. Those in object storage remain readable."},
+	{"remote.log.delete.on.disable", kmsg.ConfigTypeBoolean, "false", boolean, "Allows remote.storage.enable to be turned off, which deletes the records that are only in object storage."},
+	{"remote.storage.enable", kmsg.ConfigTypeBoolean, "false", boolean, "Keeps records beyond the local retention in object storage. Requires object.storage.url."},
 	{"retention.bytes", kmsg.ConfigTypeLong, "-1", within(-1, maxInt64), "Partition size above which the oldest segments are deleted. -1 means no limit."},
 	{"retention.ms", kmsg.ConfigTypeLong, "604800000", within(-1, maxInt64), "Age after which segments are deleted. -1 means no limit."},
 	{"segment.bytes", kmsg.ConfigTypeInt, "1073741824", within(14, maxInt32), "Size at which a new segment is rolled."},

@@ -60,6 +60,9 @@ func (b *broker) planTopic(v *state.View, w *topicSpec) (*topicPlan, *fault) {
 	if f := configKinds[kmsg.ConfigResourceTypeTopic].accept(w.configs, w.configs); f != nil {
 		return nil, f
 	}
+	if f := b.checkTiering(v, w.name, nil, configEntries(w.configs)); f != nil {
+		return nil, f
+	}
 	p := &topicPlan{name: w.name, configs: w.configs}
 	_, _ = rand.Read(p.id[:]) // never fails (crypto/rand)
 	if len(w.assignments) > 0 {

@@ -15,14 +15,14 @@ import (
 
 // Outbox gathers the responses of one connection.
 type Outbox struct {
-	Socket  *Socket
-	Pool    *memory.Semaphore
-	buf     *[]byte           // nil while there is nothing to write: idle connections hold no buffer
-	pieces  []partition.Piece // records that go between the bytes of buf
-	records int               // their size
-	read    []*[]byte         // pooled buffers that back pieces
-	files   []*partition.Stretch
-	held    int64 // bytes acquired from Pool
+	Socket   *Socket
+	Pool     *memory.Semaphore
+	buf      *[]byte           // nil while there is nothing to write: idle connections hold no buffer
+	pieces   []partition.Piece // records that go between the bytes of buf
+	records  int               // their size
+	read     []*[]byte         // pooled buffers that back pieces
+	borrowed []func()          // release the file ranges and cached blocks
+	held     int64             // bytes acquired from Pool
 }
 
 var (
@@ -54,7 +54,7 @@ func (o *Outbox) Append(encode func([]byte, []partition.Piece) ([]byte, []partit
 
 // Hold takes over a loan until the queued responses are written.
 func (o *Outbox) Hold(l *Loan) {
-	o.held, o.read, o.files = o.held+l.held, append(o.read, l.read...), append(o.files, l.files...)
+	o.held, o.read, o.borrowed = o.held+l.held, append(o.read, l.read...), append(o.borrowed, l.borrowed...)
 }
 
 // Flush writes the queued responses.
@@ -97,11 +97,11 @@ func (o *Outbox) Drop() {
 		*o.buf = (*o.buf)[:0]
 		buffers.Put(o.buf)
 	}
-	release(o.read, o.files)
+	release(o.read, o.borrowed)
 	clear(o.read)
-	clear(o.files)
+	clear(o.borrowed)
 	clear(o.pieces)
-	o.buf, o.pieces, o.records, o.read, o.files = nil, o.pieces[:0], 0, o.read[:0], o.files[:0]
+	o.buf, o.pieces, o.records, o.read, o.borrowed = nil, o.pieces[:0], 0, o.read[:0], o.borrowed[:0]
 	o.Pool.Release(o.held)
 	o.held = 0
 }
@@ -109,15 +109,18 @@ func (o *Outbox) Drop() {
 // Loan tracks the pool memory, buffers and file ranges of one response. It implements
 // partition.Memory.
 type Loan struct {
-	Pool  *memory.Semaphore
-	Host  string // of the client
-	held  int64
-	read  []*[]byte
-	files []*partition.Stretch
+	Pool     *memory.Semaphore
+	Host     string // of the client
+	held     int64
+	read     []*[]byte
+	borrowed []func() // release the file ranges and cached blocks
 }
 
 // Hold takes ownership of a file range.
-func (l *Loan) Hold(s *partition.Stretch) { l.files = append(l.files, s) }
+func (l *Loan) Hold(s *partition.Stretch) { l.Borrow(s.Close) }
+
+// Borrow registers a function that releases something that the response refers to.
+func (l *Loan) Borrow(release func()) { l.borrowed = append(l.borrowed, release) }
 
 // Buffer returns a buffer of n bytes, which is pooled if n exceeds SmallFrame.
 func (l *Loan) Buffer(n int) []byte {
@@ -129,10 +132,10 @@ func (l *Loan) Buffer(n int) []byte {
 	return (*b)[:n]
 }
 
-// release closes the file ranges and recycles the buffers.
-func release(read []*[]byte, files []*partition.Stretch) {
-	for _, s := range files {
-		s.Close()
+// release returns what was borrowed and recycles the buffers.
+func release(read []*[]byte, borrowed []func()) {
+	for _, giveBack := range borrowed {
+		giveBack()
 	}
 	for _, b := range read {
 		large.Put(b)
@@ -165,8 +168,8 @@ func (l *Loan) Whole(ctx context.Context, n int) bool {
 
 // Drop releases everything that the loan holds.
 func (l *Loan) Drop() {
-	release(l.read, l.files)
-	l.read, l.files = nil, nil
+	release(l.read, l.borrowed)
+	l.read, l.borrowed = nil, nil
 	l.Keep(0)
 }
 
