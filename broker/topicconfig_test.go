@@ -12,19 +12,19 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// A topic setting is documented as having no effect exactly if neither of the two files that read
+// A topic setting is documented as having no effect exactly if none of the files that read
 // topic settings mentions it.
 func TestIgnoredSettingsAreDocumented(t *testing.T) {
-	source, err := os.ReadFile("../partition/topicconfig.go")
-	if err != nil {
-		t.Fatal(err)
-	}
-	state, err := os.ReadFile("../raftmeta/state/view.go")
-	if err != nil {
-		t.Fatal(err)
+	var source []byte
+	for _, file := range []string{"partition/topicconfig.go", "raftmeta/state/view.go", "raftmeta/state/tier.go", "raftmeta/state/apply_tiers.go"} {
+		text, err := os.ReadFile("../" + file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		source = append(source, text...)
 	}
 	for _, s := range topicSettings {
-		if read := strings.Contains(string(source)+string(state), `"`+s.name+`"`); read == strings.HasPrefix(s.help, noEffect) {
+		if read := strings.Contains(string(source), `"`+s.name+`"`); read == strings.HasPrefix(s.help, noEffect) {
 			t.Errorf("%s: read by partition %t, and its help says %q", s.name, read, s.help)
 		}
 	}

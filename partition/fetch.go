@@ -306,7 +306,7 @@ func (m *Manager) fetchItem(ctx context.Context, req *FetchRequest, item *FetchI
 		if l.LogStart() > span.localStart { // possibly evicted during the read
 			return m.fetchItem(ctx, req, item, left, share, first)
 		}
-		if s.Follower && item.Offset < l.LogStart() { // a follower can evict before it applies the row
+		if s.Follower && item.Offset < l.LogStart() && m.env.View().Tiered(r.ID.Topic) { // a follower can evict before it applies the row
 			err = fmt.Errorf("%w: offset %d of %s is below this follower's log", ErrNotLeader, item.Offset, r)
 		}
 	}
