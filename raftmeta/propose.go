@@ -132,7 +132,11 @@ func (n *Node) ProposeAllInTerm(term id.Term, cs []*statepb.Command, done func(f
 		from, data = to, nil
 	}
 	for i, c := range cs {
-		raw, err := encodeCommand(c, commandMax)
+		limit := commandMax
+		if c.GetRestoreBackup() != nil { // it carries a whole snapshot
+			limit = math.MaxInt32
+		}
+		raw, err := encodeCommand(c, limit)
 		if err != nil || len(raw)+envelopeOverhead > entryMax {
 			send(i)
 			if pieces := state.Divide(c); err == nil && len(pieces) > 1 {
