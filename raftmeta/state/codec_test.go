@@ -49,7 +49,8 @@ func TestEveryFieldOfARowIsEncoded(t *testing.T) {
 	for _, r := range []interface {
 		encode(*enc)
 		decode(*dec)
-	}{new(Znode), new(Broker), new(Topic), new(Partition), new(Config), new(Session), new(Offset), new(Group), new(Legacy), new(Fence), new(meta)} {
+	}{new(Znode), new(Broker), new(Topic), new(Partition), new(Config), new(Session), new(Offset), new(Group), new(Legacy), new(Fence), new(meta),
+		new(Tier), new(TopicRestore), new(RestoreTarget)} {
 		n := 0
 		fill(t, reflect.ValueOf(r).Elem(), &n)
 		if g, ok := r.(*Group); ok {
@@ -62,6 +63,9 @@ func TestEveryFieldOfARowIsEncoded(t *testing.T) {
 		got := reflect.New(reflect.TypeOf(r).Elem()).Interface().(interface{ decode(*dec) })
 		d := dec{b: e.b}
 		got.decode(&d)
+		if m, ok := got.(*meta); ok {
+			m.encode(&enc{}) // caches protobuf's size in Backup, as in r
+		}
 		if d.err != nil || !reflect.DeepEqual(got, r) {
 			t.Errorf("%T: %v\n%+v\nbecame\n%+v", r, d.err, r, got)
 		}
