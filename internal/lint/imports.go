@@ -28,10 +28,10 @@ var Components = []Component{
 	{Dir: "cli/balance"},
 	{Dir: "cli/zkimport", Imports: []string{"zkcompat/zkclient", "zkcompat/jute", "zkcompat/ztree"}}, // the wire format, and which paths are Kafka's
 	{Dir: "cli/verify", Imports: []string{"cli/verify/check", "cli/zkconsumer"}},
-	{Dir: "cli/verify/check"},                                 // pure functions
-	{Dir: "cli/devcluster", Imports: []string{"node/config"}}, // writes the configuration files that node reads
-	{Dir: "node", Any: true},                                  // wires all components together
-	{Dir: "node/config", Imports: []string{"internal/connlimit", "internal/javaconf", "internal/kerberos", "internal/tlsfiles"}},
+	{Dir: "cli/verify/check"}, // pure functions
+	{Dir: "cli/devcluster", Imports: []string{"internal/archive/settings", "node/config"}}, // writes the configuration files that node reads
+	{Dir: "node", Any: true}, // wires all components together
+	{Dir: "node/config", Imports: []string{"internal/archive/settings", "internal/connlimit", "internal/javaconf", "internal/kerberos", "internal/tlsfiles"}},
 	{Dir: "node/configload", Imports: []string{"node", "node/config", "migrate", "internal/javaconf"}},
 	{Dir: "barnabastest", Imports: []string{"node", "node/config"}},
 	{Dir: "authorizer", Imports: []string{"authorizer/acl", "raftmeta/state", "internal/loglimit"}},
@@ -96,10 +96,11 @@ var Components = []Component{
 	{Dir: "mirror/internal/keyring", Imports: []string{"internal/vfs", "raftmeta/state"}},
 	{Dir: "mirror/extension"},
 	{Dir: "mirror/source", Imports: []string{"mirror/extension", "authorizer/acl", "internal/clientauth", "migrate/zkmeta", "zkcompat/zkclient", "raftmeta/state"}},
-	{Dir: "archive", Imports: []string{"archive/internal/format", "archive/internal/store", "internal/archive/api", "internal/archive/tier", "internal/loglimit", "node/config", "partition/log", "partition/record", "raftmeta/state"}},
+	{Dir: "archive", Imports: []string{"archive/internal/format", "archive/internal/store", "internal/archive/api", "internal/archive/tier", "internal/archive/settings", "internal/loglimit", "partition/log", "partition/record", "raftmeta/state"}},
 	{Dir: "archive/internal/format", Imports: []string{"archive/internal/store", "internal/archive/api", "internal/archive/tier", "partition/record"}},
-	{Dir: "archive/internal/store", Imports: []string{"internal/vfs", "node/config"}},
+	{Dir: "archive/internal/store", Imports: []string{"internal/archive/settings", "internal/vfs"}},
 	{Dir: "internal/archive/api"},
+	{Dir: "internal/archive/settings"},
 	{Dir: "internal/archive/tier"},
 	{Dir: "internal/id"},
 	{Dir: "internal/recovery"},

@@ -45,6 +45,14 @@ func (s Span) Join(next Span) Span {
 	return Span{s.Base, next.End, s.Bytes + next.Bytes, max(s.MaxTimestamp, next.MaxTimestamp), max(s.ModTime, next.ModTime), s.Untimed || next.Untimed}
 }
 
+// Newest returns the time from which retention measures the age of the records.
+func (s Span) Newest() int64 {
+	if s.Untimed {
+		return max(s.MaxTimestamp, s.ModTime)
+	}
+	return s.MaxTimestamp
+}
+
 // Block locates a block in a segment object or a pack. In an offset gap it may have no batches.
 type Block struct {
 	Span

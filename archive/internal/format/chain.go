@@ -32,6 +32,7 @@ type Chain struct {
 	// LeaderEpoch is the latest epoch in which the chain was known to match the leader's log.
 	LeaderEpoch id.LeaderEpoch `json:"leaderEpoch,omitempty"`
 	LastCRC     uint32         `json:"lastCrc,omitempty"`   // of the last batch, or 0
+	Since       int64          `json:"since,omitempty"`     // when the chain was begun
 	TailSince   int64          `json:"tailSince,omitempty"` // when the oldest part of Tail was uploaded
 	// Cleaned is an offset below which no tombstone deletes a record of the chain.
 	Cleaned id.Offset `json:"cleaned,omitempty"`

@@ -1,0 +1,98 @@
+package archive
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path"
+
+	"github.com/barnabas-mq/barnabas/archive/internal/format"
+	"github.com/barnabas-mq/barnabas/archive/internal/verify"
+	"github.com/barnabas-mq/barnabas/internal/archive/api"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+)
+
+// Handle is an api.Handler. It returns api.ErrUnavailable unless Run is running.
+func (a *Archive) Handle(ctx context.Context, action api.Action, req api.Request) (*api.Response, error) {
+	l := a.leader.Load()
+	if l == nil {
+		return nil, api.ErrUnavailable
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	stop := context.AfterFunc(l.ctx, cancel)
+	defer stop()
+	resp, err := l.handle(ctx, action, req)
+	if err != nil && l.ctx.Err() != nil || errors.Is(err, api.ErrUnavailable) {
+		return nil, api.ErrUnavailable
+	}
+	return resp, err
+}
+
+func (l *leader) handle(ctx context.Context, action api.Action, req api.Request) (*api.Response, error) {
+	switch action {
+	case api.List:
+		return l.list(ctx)
+	case api.Create:
+		return l.rounds.Create(ctx)
+	case api.Verify:
+		return l.verify(ctx, req)
+	case api.RestoreCluster:
+		return l.restore(ctx, req, l.restores.Cluster)
+	case api.RestoreTopic:
+		return l.restore(ctx, req, l.restores.Topic)
+	case api.Progress:
+		return l.restores.Progress(ctx, req)
+	}
+	return nil, fmt.Errorf("the controller does not support the action %q: upgrade all nodes", action)
+}
+
+func (l *leader) list(ctx context.Context) (*api.Response, error) {
+	points, err := format.ListPoints(ctx, l.store)
+	if err != nil {
+		return nil, err
+	}
+	resp := &api.Response{}
+	for _, p := range points {
+		resp.Points = append(resp.Points, p.API())
+	}
+	return resp, nil
+}
+
+func (l *leader) restore(ctx context.Context, req api.Request, start func(context.Context, api.Request) (*api.Response, error)) (resp *api.Response, err error) {
+	if req.DryRun {
+		return start(ctx, req)
+	}
+	err = l.rounds.Exclusive(ctx, func() error {
+		resp, err = start(ctx, req)
+		return err
+	})
+	if err == nil {
+		l.rounds.Wake()
+	}
+	return resp, err
+}
+
+func (l *leader) verify(ctx context.Context, req api.Request) (*api.Response, error) {
+	if req.Repair && l.raft.View().BackupMode() != statepb.BackupMode_BACKUP_ACTIVE {
+		return nil, errors.New("only the cluster that owns the backup can repair it: omit --repair")
+	}
+	resp, err := verify.Step(ctx, l.store, req)
+	if err != nil || !req.Repair || len(resp.Verification.Problems) == 0 {
+		return resp, err
+	}
+	v := l.raft.View()
+	var partitions []state.TopicIDPartition
+	for i := range resp.Verification.Problems {
+		p := &resp.Verification.Problems[i]
+		p.Repairing = p.Topic == ""
+		if t, ok := v.Topic(p.Topic); ok && p.Partition < t.Partitions {
+			partitions = append(partitions, state.TopicIDPartition{Topic: t.ID, Partition: p.Partition})
+			row, tiered := v.Tier(t.ID, p.Partition)
+			evictable := tiered && row.Start < row.End && path.Ext(p.Key) != "."+string(format.PackKind)
+			p.Repairing = !evictable
+		}
+	}
+	return resp, l.rounds.Repair(ctx, partitions)
+}

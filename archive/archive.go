@@ -1,0 +1,107 @@
+// Package archive keeps a cluster's data in object storage: continuous backup, restore, and the
+// remote part of tiered topics. See docs/design/object-storage.md.
+//
+// This package only wires its internal packages for one node. The Raft leader runs round, gc,
+// verify and restore; every broker runs upload and remote. All share store and format.
+package archive
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"sync/atomic"
+
+	"github.com/barnabas-mq/barnabas/archive/internal/remote"
+	"github.com/barnabas-mq/barnabas/archive/internal/restore"
+	"github.com/barnabas-mq/barnabas/archive/internal/store"
+	"github.com/barnabas-mq/barnabas/archive/internal/store/backend"
+	"github.com/barnabas-mq/barnabas/archive/internal/upload"
+	"github.com/barnabas-mq/barnabas/internal/archive/settings"
+	"github.com/barnabas-mq/barnabas/internal/archive/tier"
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+)
+
+const maxDefaultCache = 256 << 20
+
+// Raft is the metadata log; see raftmeta.Node.
+type Raft interface {
+	View() *state.View
+	ProposeAllInTerm(term id.Term, cs []*statepb.Command, done func(from, to int, rs []state.Settled, err error))
+}
+
+// Config holds the dependencies of an Archive. New calls none of its functions.
+type Config struct {
+	Settings    *settings.Settings
+	MemoryLimit int64 // of the node, in bytes; 0 if unknown
+	Raft        Raft
+	Source      func() tier.Source
+	// Call invokes HandleBroker on a broker. It must not add a timeout.
+	Call          func(ctx context.Context, broker id.BrokerID, payload []byte) ([]byte, error)
+	PlaceReplicas func(topic string, partitions, replicationFactor int32) ([]*statepb.Assignment, error)
+	MaxPartitions int32
+	Log           *slog.Logger
+}
+
+// Archive is a node's access to the object store. It is safe for concurrent use.
+type Archive struct {
+	cfg      Config
+	store    *backend.Client
+	uploader *upload.Uploader
+	remote   *remote.Reader
+	restorer tier.Restorer
+	leader   atomic.Pointer[leader] // nil unless this node leads
+}
+
+// New returns an Archive without contacting the store. The caller must call Close.
+func New(cfg Config) (*Archive, error) {
+	set := cfg.Settings
+	s, err := backend.Open(set.Store)
+	if err != nil {
+		return nil, err
+	}
+	return &Archive{
+		cfg: cfg, store: s, restorer: restore.NewDownloader(s, cfg.Raft.View),
+		uploader: &upload.Uploader{
+			Store: s, Source: cfg.Source, View: cfg.Raft.View, BytesPerSecond: set.CopyBytesPerSecond, Retention: set.Retention,
+			SegmentBytes: int(cfg.memoryShare(64, upload.SegmentBytes)),
+		},
+		remote: remote.New(s, remote.Config{
+			CacheBytes:     cmp.Or(set.CacheBytes, cfg.memoryShare(8, maxDefaultCache)),
+			BytesPerSecond: func() int64 { return set.FetchBytesPerSecond }, Log: cfg.Log,
+		}),
+	}, nil
+}
+
+// memoryShare returns a fraction of the memory limit, up to a maximum.
+func (c *Config) memoryShare(divisor, maximum int64) int64 {
+	return min(cmp.Or(c.MemoryLimit/divisor, maximum), maximum)
+}
+
+// Remote returns the reader of tiered records.
+func (a *Archive) Remote() tier.Remote { return a.remote }
+
+// Restorer returns the source of records for replicas that are being restored.
+func (a *Archive) Restorer() tier.Restorer { return a.restorer }
+
+// Stats holds a node's metrics.
+type Stats struct {
+	Requests map[string]store.Counters // by kind of request
+	Cache    remote.Stats
+}
+
+// Stats returns the current metrics.
+func (a *Archive) Stats() Stats {
+	s := Stats{Requests: map[string]store.Counters{}, Cache: a.remote.Stats()}
+	for op, counters := range a.store.Counters() {
+		s.Requests[string(op)] = counters
+	}
+	return s
+}
+
+// Close ends downloads and closes the connections to the store.
+func (a *Archive) Close() {
+	a.remote.Close()
+	a.store.Close()
+}

@@ -1,0 +1,170 @@
+// Package round runs backup rounds and garbage collection on the Raft leader.
+//
+// A round commits a barrier, has each broker upload its partitions as of that barrier, commits the
+// tier rows, and then writes the metadata snapshot and the recovery point.
+package round
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/archive/internal/claim"
+	"github.com/barnabas-mq/barnabas/archive/internal/format"
+	"github.com/barnabas-mq/barnabas/archive/internal/gc"
+	"github.com/barnabas-mq/barnabas/archive/internal/store"
+	"github.com/barnabas-mq/barnabas/archive/internal/upload"
+	"github.com/barnabas-mq/barnabas/internal/archive/api"
+	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+)
+
+const (
+	minPause    = 100 * time.Millisecond // before repeating an incomplete round
+	maxPause    = time.Minute
+	createRetry = 10 * time.Second // how long Create waits for unavailable partitions
+)
+
+// Config holds the dependencies of a Leader.
+type Config struct {
+	Store                            store.Store
+	Location                         string // the store's URL
+	Interval, Retention, DeleteDelay time.Duration
+	View                             func() *state.View
+	// Propose commits a command in the leader's term, and returns after View reflects it.
+	Propose func(context.Context, *statepb.Command) (*statepb.Result, error)
+	Upload  func(context.Context, id.BrokerID, *upload.Request) ([]upload.Result, error)
+	Log     *slog.Logger
+}
+
+// Leader is the backup service of one Raft term. It is safe for concurrent use.
+type Leader struct {
+	cfg       Config
+	wake      chan struct{}
+	collector gc.Collector // used only by collect
+
+	turn     chan struct{} // a FIFO lock for the following fields and the BackupState
+	claim    claim.Claim   // under which previous was loaded
+	previous *format.Point // that the next round continues, or nil
+	written  format.Round  // the latest round that was not idle
+	repairs  map[state.TopicIDPartition]bool
+	rewrite  bool  // write a point even if nothing has changed
+	gcErr    error // of the latest collection
+}
+
+// New returns a Leader. It makes no request.
+func New(cfg Config) *Leader {
+	return &Leader{
+		cfg: cfg, wake: make(chan struct{}, 1), turn: make(chan struct{}, 1), repairs: map[state.TopicIDPartition]bool{},
+		collector: gc.Collector{Store: cfg.Store, Retention: cfg.Retention, Delay: cfg.DeleteDelay},
+	}
+}
+
+// Run runs rounds and collections until ctx ends.
+func (l *Leader) Run(ctx context.Context) {
+	for l.cfg.View().Level() < state.Release03Level {
+		if !clock.Sleep(ctx, time.Second) {
+			return
+		}
+	}
+	var collecting sync.WaitGroup
+	defer collecting.Wait()
+	collecting.Go(func() { l.runCollections(ctx) })
+	for backoff := minPause; ctx.Err() == nil; {
+		began := time.Now()
+		out := l.round(ctx)
+		pause := l.cfg.Interval - time.Since(began)
+		switch {
+		case out.err == nil && out.partial == 0:
+			backoff = minPause
+		case out.backlog && time.Since(began) >= l.budget():
+			pause, backoff = 0, minPause
+		default:
+			pause, backoff = backoff, min(2*backoff, l.cfg.Interval, maxPause)
+		}
+		select {
+		case <-ctx.Done():
+		case <-l.wake:
+			backoff = minPause
+		case <-time.After(pause):
+		}
+	}
+}
+
+// budget is the time that brokers may spend uploading in one round.
+func (l *Leader) budget() time.Duration {
+	return min(max(l.cfg.Interval, 10*time.Second), 30*time.Second)
+}
+
+// Wake starts the next round early.
+func (l *Leader) Wake() {
+	select {
+	case l.wake <- struct{}{}:
+	default:
+	}
+}
+
+// Exclusive calls fn while no round runs and no point expires.
+func (l *Leader) Exclusive(ctx context.Context, fn func() error) error {
+	select {
+	case <-ctx.Done():
+		return ctx.Err()
+	case l.turn <- struct{}{}:
+	}
+	defer func() { <-l.turn }()
+	return fn()
+}
+
+// Create implements api.Create.
+func (l *Leader) Create(ctx context.Context) (*api.Response, error) {
+	for began, pause := time.Now(), minPause; ; pause *= 2 {
+		switch out := l.round(ctx); {
+		case out.point == nil:
+			return nil, out.err
+		case out.partial == 0:
+			return &api.Response{Point: new(out.point.API())}, nil
+		case time.Since(began)+pause < createRetry:
+			clock.Sleep(ctx, pause)
+		case out.backlog:
+			return &api.Response{Pending: true}, nil
+		default:
+			return &api.Response{Point: new(out.point.API()), Warnings: []string{out.err.Error()}}, nil
+		}
+	}
+}
+
+// Repair makes the next round write a point, and upload the partitions' local records again.
+func (l *Leader) Repair(ctx context.Context, partitions []state.TopicIDPartition) error {
+	defer l.Wake()
+	return l.Exclusive(ctx, func() error {
+		for _, p := range partitions {
+			l.repairs[p] = true
+		}
+		l.rewrite = true
+		return nil
+	})
+}
+
+func (l *Leader) propose(ctx context.Context, c *statepb.Command) (*statepb.Result, error) {
+	c.Level = state.Release03Level
+	res, err := l.cfg.Propose(ctx, c)
+	if err == nil && res.Code != statepb.Code_OK {
+		err = errors.New(res.Text)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("update the cluster's metadata: %w", err)
+	}
+	return res, nil
+}
+
+// barrier proves that this node still leads. It returns a round that is newer than all earlier ones
+// and older than those of later terms.
+func (l *Leader) barrier(ctx context.Context) (format.Round, error) {
+	res, err := l.propose(ctx, &statepb.Command{Body: &statepb.Command_BackupBarrier{BackupBarrier: &statepb.BackupBarrier{}}})
+	return format.Round{Generation: l.claim.Generation, Number: int64(res.GetIndex())}, err
+}

@@ -1,0 +1,142 @@
+package round
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"reflect"
+	"slices"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/archive/internal/format"
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+)
+
+// commitBatch is the number of tier rows per command, which is about 200 KB.
+const commitBatch = 1000
+
+// outcome is the result of a round.
+type outcome struct {
+	point   *format.PointInfo // that describes the cluster at the barrier; nil if the round failed
+	timeMs  int64
+	barrier id.Index
+	partial int   // partitions that end before the barrier
+	backlog bool  // some of them only need more time
+	err     error // of the round, or of its first failed partition
+}
+
+func (l *Leader) round(ctx context.Context) (out outcome) {
+	err := l.Exclusive(ctx, func() (err error) {
+		if out, err = l.backUp(ctx); err != nil {
+			out = outcome{err: err}
+		}
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
+		return l.report(ctx, out)
+	})
+	if err != nil {
+		return outcome{err: cmp.Or(out.err, err)}
+	}
+	return out
+}
+
+func (l *Leader) backUp(ctx context.Context) (out outcome, err error) {
+	if err := l.own(ctx); err != nil {
+		return out, err
+	}
+	p := &format.Point{PointInfo: format.PointInfo{TimeMs: time.Now().UnixMilli()}}
+	if p.Round, err = l.barrier(ctx); err != nil {
+		return out, err
+	}
+	v := l.cfg.View()
+	p.ClusterID, p.Digest = v.ClusterID(), v.BackupDigest()
+	partitions, err := l.inherit(ctx, v, p)
+	if err != nil {
+		return out, err
+	}
+	lastWritten := l.written
+	l.written = p.Round
+	l.uploadAll(ctx, v, p.Round, partitions)
+	if err := l.commitTiers(ctx, partitions); err != nil {
+		return out, err
+	}
+	out = summarize(partitions)
+	p.Partial = out.partial > 0
+	if l.rewrite || l.previous == nil || p.Digest != l.previous.Digest || !reflect.DeepEqual(p.Topics, l.previous.Topics) {
+		if err := l.write(ctx, v, p); err != nil {
+			return out, err
+		}
+	} else if !p.Partial {
+		l.written = lastWritten
+	}
+	for _, part := range partitions {
+		if part.err == nil {
+			delete(l.repairs, part.key)
+		}
+	}
+	out.point, out.timeMs, out.barrier = &l.previous.PointInfo, p.TimeMs, v.Index()
+	return out, nil
+}
+
+func summarize(partitions []*partition) (out outcome) {
+	for _, p := range partitions {
+		if !p.chain.Partial {
+			continue
+		}
+		out.partial++
+		if p.err == nil {
+			out.backlog = true
+		} else if out.err == nil {
+			out.err = fmt.Errorf("%s-%d is not backed up: %w", p.topic, p.key.Partition, p.err)
+		}
+	}
+	return out
+}
+
+// commitTiers publishes uploads to readers. A row whose leader has changed is rejected, and the
+// next round commits it.
+func (l *Leader) commitTiers(ctx context.Context, partitions []*partition) error {
+	var commits []*statepb.TierCommit
+	for _, p := range partitions {
+		if p.commit != nil {
+			commits = append(commits, p.commit)
+		}
+	}
+	if len(commits) == 0 {
+		return nil
+	}
+	// Rows permit eviction, and a new owner would delete the objects that were just uploaded.
+	under := l.claim
+	if err := l.own(ctx); err != nil {
+		return err
+	}
+	if l.claim != under {
+		return errors.New("the object store lost its claim during the round: check that no lifecycle rule or other program deletes objects")
+	}
+	for batch := range slices.Chunk(commits, commitBatch) {
+		if _, err := l.propose(ctx, &statepb.Command{Body: &statepb.Command_CommitTiers{CommitTiers: &statepb.CommitTiers{Partitions: batch}}}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (l *Leader) write(ctx context.Context, v *state.View, p *format.Point) (err error) {
+	l.rewrite = true // a write that fails may still take effect, and become the newest point
+	p.Snapshot, err = format.WriteSnapshot(ctx, l.cfg.Store, p.Round, func(w io.Writer) error {
+		_, err := w.Write(v.BackupSnapshot())
+		return err
+	})
+	if err == nil {
+		err = format.WritePoint(ctx, l.cfg.Store, p)
+	}
+	if err == nil {
+		l.previous, l.rewrite = p, false
+	}
+	return err
+}

@@ -1,0 +1,119 @@
+package upload
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/archive/internal/format"
+	"github.com/barnabas-mq/barnabas/internal/archive/tier"
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+// errTombstonesGone means that a chain cannot be continued, because it would keep deleted keys.
+var errTombstonesGone = errors.New("compaction removed tombstones before they were backed up")
+
+// job backs up one partition.
+type job struct {
+	*session
+	*Task
+	cut      *tier.Cut
+	local    []tier.LocalSegment
+	row      state.Tier // zero if there is none
+	start    id.Offset  // the log start offset that clients see
+	mirrored bool
+	backlog  int64 // estimated bytes to upload
+
+	chain format.Chain
+	err   error
+}
+
+// hasRemote reports whether clients may be reading records from the store.
+func (j *job) hasRemote() bool { return j.row.Start < j.row.End }
+
+// allLocal reports whether the local log alone can supply a chain.
+func (j *job) allLocal() bool { return j.cut.Start <= j.start }
+
+func (j *job) run(ctx context.Context) (format.Chain, error) {
+	c, err := j.resume(ctx)
+	if err == nil {
+		c, err = j.advance(ctx, c)
+	}
+	if format.IsLost(err) {
+		if !j.allLocal() {
+			return c, fmt.Errorf("%w; to give up the remote records instead, delete the records below offset %d", err, j.row.End)
+		}
+		c, err = j.advance(ctx, j.emptyChain())
+	}
+	c.LeaderEpoch, c.Partial = j.cut.LeaderEpoch, c.End < j.cut.End
+	return c, err
+}
+
+// advance extends c towards the cut. Where compaction prevents that or makes it wasteful, it works
+// on a draft, which replaces c once it has caught up.
+func (j *job) advance(ctx context.Context, c format.Chain) (format.Chain, error) {
+	draft, before := c.Draft, c.End
+	c.Draft = nil
+	if replacedBy, _ := j.compaction(); draft == nil || replacedBy <= c.End {
+		switch next, err := j.extend(ctx, c, j.overBudget); {
+		case errors.Is(err, errTombstonesGone):
+			if draft == nil {
+				draft = new(j.emptyChain())
+			}
+		case err != nil:
+			return c, err
+		case j.consistent(&next) || next.End == before && next.ReplacedBy == c.ReplacedBy:
+			c = next
+		case draft == nil:
+			draft = &next
+		}
+	}
+	if draft == nil && j.renewalDue(&c) {
+		draft = new(j.emptyChain())
+	}
+	if draft == nil {
+		return c, nil
+	}
+	return j.advanceDraft(ctx, c, *draft)
+}
+
+func (j *job) advanceDraft(ctx context.Context, c, draft format.Chain) (format.Chain, error) {
+	stop := j.overBudget
+	if c.End >= j.cut.End {
+		began := time.Now()
+		stop = func() bool { return j.overBudget() || time.Since(began) >= j.req.Budget/4 }
+	}
+	switch next, err := j.extend(ctx, draft, stop); {
+	case errors.Is(err, errTombstonesGone): // the next round begins another draft
+	case err != nil:
+		return c, err
+	case j.consistent(&next) && next.End >= c.End:
+		return next, nil
+	default:
+		c.Draft = &next
+	}
+	return c, nil
+}
+
+// consistent reports whether a restore of c keeps every record that superseded a missing one.
+func (j *job) consistent(c *format.Chain) bool { return c.ReplacedBy <= min(c.End, j.cut.Stable) }
+
+// compaction is tier.Log.Compaction, limited to what a new chain could improve on.
+func (j *job) compaction() (replacedBy, deletesFrom id.Offset) {
+	if j.hasRemote() {
+		return 0, 0
+	}
+	replacedBy, deletesFrom = j.cut.Log.Compaction()
+	if replacedBy > j.cut.End && replacedBy > logEnd(j.cut.Log.Segments()) { // a mirror lacks them too
+		replacedBy = j.cut.Stable
+	}
+	return replacedBy, deletesFrom
+}
+
+// canRead reports whether the log from an offset on has every tombstone that c needs.
+func (j *job) canRead(c *format.Chain, from id.Offset) bool {
+	_, deletesFrom := j.compaction()
+	return deletesFrom <= max(from, min(c.Cleaned, j.cut.Cleaned))
+}

@@ -1,0 +1,98 @@
+package upload
+
+import (
+	"time"
+
+	"github.com/barnabas-mq/barnabas/archive/internal/format"
+	"github.com/barnabas-mq/barnabas/internal/archive/tier"
+	"github.com/barnabas-mq/barnabas/internal/id"
+)
+
+const (
+	// maxTailAge bounds how long a slow partition keeps a pack, and other partitions' records in
+	// it, from being deleted.
+	maxTailAge = 24 * time.Hour
+	// Small tail blocks shrink by at least mergeFactor from one to the next, down to mergeFloor bytes.
+	mergeFactor = 4
+	mergeFloor  = 256
+)
+
+func logEnd(segments []tier.LocalSegment) id.Offset {
+	if len(segments) == 0 {
+		return 0
+	}
+	return segments[len(segments)-1].End
+}
+
+// estimate returns the approximate size of the local records in [from, to).
+func (j *job) estimate(from, to id.Offset) (bytes int64) {
+	for _, s := range j.local {
+		if n := min(s.End, to) - max(s.Base, from, j.cut.Start); n > 0 {
+			bytes += int64(float64(s.Bytes) * float64(n) / float64(s.End-s.Base))
+		}
+	}
+	return bytes
+}
+
+func (j *job) age(sinceMs int64) time.Duration { return j.began.Sub(time.UnixMilli(sinceMs)) }
+
+// readFrom raises an offset to the first one that c needs and the local log has.
+func (j *job) readFrom(c *format.Chain, offset id.Offset) id.Offset {
+	return max(offset, c.Start, j.cut.Start)
+}
+
+// sealTarget returns the offset below which c's records belong in segment objects.
+func (j *job) sealTarget(c *format.Chain) id.Offset {
+	stable := j.estimate(c.End, j.cut.Stable)
+	for _, b := range c.Tail {
+		if b.End <= j.cut.Stable {
+			stable += b.Bytes
+		}
+	}
+	switch {
+	case stable >= int64(j.SegmentBytes/2), len(c.Tail) > 0 && j.age(c.TailSince) >= maxTailAge && !j.hurried():
+		return j.cut.Stable
+	case j.cut.Tiered:
+		return max(j.cut.Sealed, min(j.row.End, j.cut.Stable))
+	}
+	return min(j.row.End, j.cut.Stable)
+}
+
+// objectLimit returns the offset at which a segment object must end. Those of a tiered partition
+// end with the local segment, so that segment.bytes and segment.ms still govern retention.
+func (j *job) objectLimit(base, target id.Offset) id.Offset {
+	for _, s := range j.local {
+		if j.cut.Tiered && s.End > base {
+			return min(s.End, target)
+		}
+	}
+	return target
+}
+
+// keptBlocks returns how many tail blocks stay. The others are uploaded again with the new records,
+// which keeps the length of the tail logarithmic.
+func (j *job) keptBlocks(c *format.Chain) int {
+	merged := max(j.estimate(c.End, j.cut.End), mergeFloor)
+	n := len(c.Tail)
+	for ; n > 0; n-- {
+		b := c.Tail[n-1]
+		if b.Bytes > mergeFactor*merged || b.Bytes+merged > format.BlockBytes || !j.canRead(c, b.Base) {
+			break
+		}
+		merged += b.Bytes
+	}
+	return n
+}
+
+// renewalDue reports whether to replace a chain whose records have since been compacted: it is
+// twice the size of the log, keeps removed records for too long, or cannot get rid of its tail.
+func (j *job) renewalDue(c *format.Chain) bool {
+	if j.hasRemote() || c.End < j.cut.End {
+		return false
+	}
+	if from := j.readFrom(c, c.Manifest.End); !j.canRead(c, from) && j.sealTarget(c) > from {
+		return true
+	}
+	outgrown := c.Bytes() > 2*j.estimate(0, j.cut.End)+int64(j.SegmentBytes)
+	return j.cut.Cleaned > max(c.Cleaned, c.Start) && (outgrown || j.age(c.Since) >= max(j.Retention, maxTailAge))
+}

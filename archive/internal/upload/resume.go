@@ -1,0 +1,140 @@
+package upload
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/barnabas-mq/barnabas/archive/internal/format"
+	"github.com/barnabas-mq/barnabas/internal/archive/tier"
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/partition/record"
+)
+
+// resume returns the longest stored prefix of the log: the previous chain, that chain without its
+// tail, the tier row, or nothing.
+func (j *job) resume(ctx context.Context) (format.Chain, error) {
+	c := j.Previous
+	if c.LeaderEpoch != j.cut.LeaderEpoch || j.hasRemote() {
+		c.Draft = nil // the records that it waits for may have been truncated
+	}
+	switch {
+	case j.Renew && j.allLocal():
+		return j.emptyChain(), nil
+	case j.hasRemote() && (j.Renew || c.Manifest.Key == "" || c.Manifest.End < j.row.End || c.Manifest.Key == j.row.Manifest && c.Manifest.End != j.row.End):
+		return j.chainOfRow(ctx)
+	case c.End <= j.start || c.End == c.Start:
+		empty := j.emptyChain()
+		empty.Draft = c.Draft
+		return empty, nil
+	}
+	switch matches, err := j.matches(&c); {
+	case err != nil:
+		return c, err
+	case matches && c.End > j.cut.End:
+		return c, fmt.Errorf("%w: its high watermark is below the end of the backup", tier.ErrNotReady)
+	case matches:
+		return c, nil
+	case j.hasRemote():
+		return j.chainOfRow(ctx)
+	case c.Manifest.Key != "" && c.Manifest.End <= j.cut.End && c.ReplacedBy == 0 && !j.mirrored && j.hasRecord(c.Manifest.End-1, c.Manifest.LastEpoch):
+		c.End, c.LastEpoch, c.LastCRC, c.Tail, c.Draft = c.Manifest.End, c.Manifest.LastEpoch, 0, nil, nil
+		return c, nil
+	}
+	return j.emptyChain(), nil
+}
+
+func (j *job) emptyChain() format.Chain {
+	return format.Chain{Start: j.start, End: j.start, LastEpoch: -1, Cleaned: j.cut.Cleaned}
+}
+
+// hasRecord reports whether the log has, or has evicted, a record of that epoch at the offset.
+func (j *job) hasRecord(offset id.Offset, epoch id.LeaderEpoch) bool {
+	return offset < j.cut.Start || offset < logEnd(j.local) && j.cut.Log.EpochAt(offset) == epoch
+}
+
+// matches reports whether c is a prefix of the log. An unclean election or a mirror's rewind may
+// have replaced its records. A mirror's source may have no epochs, so checksums are compared too.
+func (j *job) matches(c *format.Chain) (bool, error) {
+	if !j.hasRecord(c.End-1, c.LastEpoch) {
+		return false, nil
+	}
+	if c.LeaderEpoch == j.cut.LeaderEpoch || c.LastCRC == 0 || c.End <= j.cut.Start {
+		return true, nil
+	}
+	last, err := j.cut.Log.Read(c.End-1, c.End, 1, nil)
+	if replacedBy, _ := j.cut.Log.Compaction(); c.End <= max(replacedBy, c.ReplacedBy) {
+		return true, err
+	}
+	return lastCRC(last.Data) == c.LastCRC, err
+}
+
+// lastCRC returns the checksum of the last batch, or 0 if there is none.
+func lastCRC(batches []byte) (sum uint32) {
+	for len(batches) > 0 {
+		b, rest, err := record.Next(batches)
+		if err != nil {
+			return 0
+		}
+		sum, batches = b.CRC(), rest
+	}
+	return sum
+}
+
+func (j *job) chainOfRow(ctx context.Context) (format.Chain, error) {
+	m, err := format.ReadManifest(ctx, j.store, j.row.Manifest)
+	if err != nil {
+		return format.Chain{}, err
+	}
+	ref := m.Ref(j.row.Manifest)
+	if m.End > j.row.End {
+		ref, err = j.truncate(ctx, m, j.row.End)
+	}
+	return format.Chain{Start: j.start, End: ref.End, LastEpoch: ref.LastEpoch, Manifest: ref, Tiered: true}, err
+}
+
+// truncate stores a copy of m without the records that a mirror's rewind has removed from the row.
+func (j *job) truncate(ctx context.Context, m *format.Manifest, end id.Offset) (format.ManifestRef, error) {
+	out := format.Manifest{End: end, Epochs: slices.DeleteFunc(m.Epochs, func(e format.Epoch) bool { return e.Start >= end })}
+	for segment, err := range m.From(ctx, j.store, j.start) {
+		if segment.Base >= end {
+			break
+		}
+		if err == nil && segment.End > end {
+			segment, err = j.truncateSegment(ctx, segment, end)
+		}
+		if err != nil {
+			return format.ManifestRef{}, err
+		}
+		out.Segments = append(out.Segments, segment)
+	}
+	return format.WriteManifest(ctx, j.store, j.req.Round, out, j.start)
+}
+
+func (j *job) truncateSegment(ctx context.Context, old format.Segment, end id.Offset) (out format.Segment, _ error) {
+	object := format.Object{Key: j.req.Round.NewKey(format.SegmentKind)}
+	for _, b := range old.Blocks {
+		if b.Base >= end {
+			break
+		}
+		data, aborted, err := format.ReadBlock(ctx, j.store, b, nil)
+		if err == nil {
+			b, err = object.Add(b.Base, tier.Batches{Data: batchesBelow(data, end), End: min(b.End, end), Aborted: aborted, ModTime: b.ModTime})
+		}
+		if err != nil {
+			return out, err
+		}
+		out = out.With(b)
+	}
+	return out, j.store.Put(ctx, object.Key, object.Data)
+}
+
+func batchesBelow(batches []byte, end id.Offset) []byte {
+	for size := 0; ; {
+		b, _, err := record.Next(batches[size:])
+		if err != nil || b.LastOffset() >= end {
+			return batches[:size]
+		}
+		size += len(b)
+	}
+}

@@ -1,0 +1,153 @@
+// Package upload is a broker's part of a backup round: it extends the chains of the partitions that
+// the broker leads. Chains come with the request, so a new leader needs no state of its own.
+package upload
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/archive/internal/claim"
+	"github.com/barnabas-mq/barnabas/archive/internal/format"
+	"github.com/barnabas-mq/barnabas/archive/internal/store"
+	"github.com/barnabas-mq/barnabas/internal/archive/tier"
+	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/parallel"
+	"github.com/barnabas-mq/barnabas/internal/ratelimit"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+)
+
+const (
+	// SegmentBytes is the usual value of Uploader.SegmentBytes.
+	SegmentBytes = 16 << 20
+
+	workers = 8               // partitions in progress
+	cutWait = 3 * time.Second // for partitions that are not ready
+)
+
+// Request asks a broker to back up partitions as of a barrier.
+type Request struct {
+	Claim   claim.Claim
+	Round   format.Round
+	Barrier id.Index
+	Budget  time.Duration // after which no further object is begun
+	Tasks   []Task
+}
+
+// Task is one partition of a Request.
+type Task struct {
+	Topic     id.TopicID
+	Partition int32
+	Previous  format.Chain
+	Renew     bool `json:",omitempty"` // upload again whatever is local
+}
+
+// Result is the outcome of a Task. A partial Chain without an Error has a backlog.
+type Result struct {
+	Chain  format.Chain
+	Commit *statepb.TierCommit `json:",omitempty"` // nil if the tier row is current
+	Error  string              `json:",omitempty"` // if set, the other fields are not
+}
+
+// Uploader runs requests. It is safe for concurrent use.
+type Uploader struct {
+	Store          store.Store
+	Source         func() tier.Source
+	View           func() *state.View
+	SegmentBytes   int           // target size of segment objects
+	BytesPerSecond int64         // 0: unlimited
+	Retention      time.Duration // of recovery points
+
+	quota   ratelimit.Limiter
+	checked atomic.Pointer[claim.Claim] // last found in Store
+}
+
+// Upload returns one result per task. Every object that a result references is durable.
+func (u *Uploader) Upload(ctx context.Context, req *Request) ([]Result, error) {
+	s := newSession(ctx, u, req)
+	jobs := s.cutAll(ctx)
+	if last := u.checked.Load(); last == nil || *last != req.Claim {
+		if err := s.checkClaim(); err != nil {
+			return nil, err
+		}
+	}
+	// Small jobs go first, so that a backlog does not delay other partitions.
+	queue := slices.DeleteFunc(slices.Clone(jobs), func(j *job) bool { return j.err != nil })
+	slices.SortStableFunc(queue, func(a, b *job) int { return cmp.Compare(a.backlog, b.backlog) })
+	s.began = time.Now()
+	err := parallel.For(ctx, len(queue), workers, func(ctx context.Context, i int) error {
+		queue[i].chain, queue[i].err = queue[i].run(ctx)
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	s.flushPack(ctx)
+	results := make([]Result, len(jobs))
+	for i, j := range jobs {
+		if err := cmp.Or(j.err, s.packError(&j.chain)); err != nil {
+			results[i].Error = err.Error()
+		} else {
+			results[i] = Result{Chain: j.chain, Commit: j.tierCommit()}
+		}
+	}
+	return results, nil
+}
+
+// cutAll takes every cut before the first upload, because barriers expire.
+func (s *session) cutAll(ctx context.Context) []*job {
+	jobs := make([]*job, len(s.req.Tasks))
+	for i := range jobs {
+		jobs[i] = &job{session: s, Task: &s.req.Tasks[i]}
+	}
+	waiting, began := slices.Clone(jobs), time.Now()
+	for pause := time.Millisecond; ; pause = min(2*pause, 100*time.Millisecond) {
+		waiting = slices.DeleteFunc(waiting, func(j *job) bool {
+			j.err = j.takeCut()
+			return !errors.Is(j.err, tier.ErrNotReady)
+		})
+		if len(waiting) == 0 || time.Since(began) >= cutWait || !clock.Sleep(ctx, pause) {
+			return jobs
+		}
+	}
+}
+
+func (j *job) takeCut() (err error) {
+	if j.cut, err = j.Source().Cut(j.Topic, j.Partition, j.req.Barrier); err != nil {
+		return err
+	}
+	v := j.View() // read second, because a row's start advances before the log's
+	if row, ok := v.Tier(j.Topic, j.Partition); ok {
+		j.row = *row
+	}
+	if t, ok := v.TopicByID(j.Topic); ok {
+		j.mirrored = t.Mirror != ""
+	}
+	if j.start = j.row.Start; !j.hasRemote() {
+		j.start = max(j.start, j.cut.Start)
+	}
+	if j.start > j.cut.End {
+		return fmt.Errorf("%w: its records have since been deleted", tier.ErrNewBarrier)
+	}
+	j.local = j.cut.Log.Segments()
+	j.backlog = j.estimate(cmp.Or(j.Previous.Draft, &j.Previous).End, j.cut.End)
+	return nil
+}
+
+func (j *job) tierCommit() *statepb.TierCommit {
+	m := j.chain.Manifest
+	if !j.cut.Tiered || m.Key == "" || m.Key == j.row.Manifest || m.End < j.row.End {
+		return nil
+	}
+	return &statepb.TierCommit{
+		TopicId: j.Topic[:], Partition: j.Partition, LeaderEpoch: int32(j.cut.LeaderEpoch),
+		PreviousManifest: j.row.Manifest, PreviousBytes: j.row.Bytes,
+		Tier: &statepb.Tier{Start: int64(j.chain.Start), End: int64(m.End), Bytes: m.Bytes, LastEpoch: int32(m.LastEpoch), Manifest: m.Key, MaxTimestamp: m.Newest()},
+	}
+}
