@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -174,8 +175,8 @@ func (s *sink) copy(snap replica.Snapshot, asked id.Offset, res *replication.Res
 	if p := s.replica.MirrorCheckpoint(); p != nil { // after a failover, groups may resume there
 		start = min(start, id.Offset(p.Start))
 	}
-	if start > l.LogStart() {
-		if err := s.replica.RaiseLogStart(start, "the mirror's source deleted them"); err != nil {
+	if start > min(l.LogStart(), s.replica.ClientStart(l.LogStart())) { // a topic that was tiered before a failback keeps its row
+		if err := s.replica.Delete(context.Background(), snap.Epoch, replica.Deletion{To: start, Reason: "the mirror's source deleted them"}); err != nil {
 			return localFault(err)
 		}
 	}
