@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/barnabas-mq/barnabas/internal/archive/tier"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/lease"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
@@ -34,6 +35,8 @@ type cluster struct {
 	t           testing.TB
 	cfg         Config
 	clock       *testClock
+	remote      tier.Remote
+	restorer    tier.Restorer
 
 	noQuorum atomic.Bool // proposals fail and no broker holds a lease
 
@@ -102,9 +105,12 @@ func newCluster(t testing.TB, n int, cfg Config) *cluster {
 	return newClusterAt(t, state.MaxLevel, n, cfg)
 }
 
-func newClusterAt(t testing.TB, level uint32, n int, cfg Config) *cluster {
+func newClusterAt(t testing.TB, level uint32, n int, cfg Config, options ...func(*cluster)) *cluster {
 	t.Helper()
 	c := &cluster{t: t, cfg: cfg, clock: newTestClock(), st: state.New(), brokers: map[id.BrokerID]*broker{}}
+	for _, apply := range options {
+		apply(c)
+	}
 	c.do(&statepb.Command{Body: &statepb.Command_Bootstrap{Bootstrap: &statepb.Bootstrap{ClusterId: "AAAAAAAAAAAAAAAAAAAAAA", Level: level}}})
 	for i := 1; i <= n; i++ {
 		b := &broker{c: c, id: id.BrokerID(i), disk: vfs.NewMem(nil)}
@@ -322,7 +328,7 @@ func (b *broker) start() {
 			}
 			return -1, -1
 		},
-		FS: fsys, Clock: c.clock, Logger: slog.New(testLog{c, b.id}), Views: b, Proposer: b, Peers: b,
+		FS: fsys, Clock: c.clock, Logger: slog.New(testLog{c, b.id}), Views: b, Proposer: b, Peers: b, Remote: c.remote, Restorer: c.restorer,
 		Lease: func() lease.Lease {
 			var l lease.Lease
 			if lost := b.leaseGrantedAt.Load(); lost != 0 {
