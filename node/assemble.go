@@ -10,7 +10,6 @@ import (
 
 	"github.com/barnabas-mq/barnabas/authorizer"
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
-	"github.com/barnabas-mq/barnabas/broker"
 	"github.com/barnabas-mq/barnabas/cluster"
 	"github.com/barnabas-mq/barnabas/console"
 	"github.com/barnabas-mq/barnabas/groupcoord"
@@ -96,6 +95,14 @@ func assemble(cfg config.Config, log *slog.Logger) (_ *node, err error) {
 		Life: n.life, Peers: n.peers,
 	})
 	n.assembleLeading()
+	if err := n.assembleArchive(); err != nil {
+		return nil, err
+	}
+	defer func() {
+		if err != nil {
+			n.archive.Close()
+		}
+	}()
 	if err := n.assembleServing(disks); err != nil {
 		return nil, err
 	}
@@ -129,7 +136,7 @@ func (n *node) assembleServing(disks []partition.Dir) (err error) {
 	n.proposer = propose.New(propose.Deps{Config: n.cfg, Cluster: n.cluster, Raft: n.raft, Life: n.life})
 	n.zkState, err = zkcompat.NewStateBackend(zkcompat.StateConfig{
 		Proposer: n.proposer, Views: n.raft, Coordinator: n.client, Broker: n.life.BrokerID, KeepTopics: !cfg.Topics.Delete, EnforceQuotas: cfg.ZooKeeperQuotas, MaxZnodeBytes: cfg.ZooKeeperMaxBytes, MaxMetadataBytes: cfg.Topics.MaxMetadataBytes,
-		CheckSetting: broker.CheckTopicSetting, Log: log.With("component", "zkcompat"),
+		CheckSetting: n.checkZnodeSetting, Log: log.With("component", "zkcompat"),
 	})
 	if err != nil {
 		return err
@@ -158,17 +165,17 @@ func (n *node) assembleOperations() (err error) {
 	})
 	sources := &metrics.Sources{
 		Config: n.cfg, Raft: n.raft, Parts: n.parts, Groups: n.groups, Znodes: n.zkState, Peers: n.peers,
-		Ends: n.ends, Ports: n.ports, Health: n.health, Mirrors: n.mirrors,
+		Ends: n.ends, Ports: n.ports, Health: n.health, Mirrors: n.mirrors, Archive: n.archive,
 	}
 	sources.Register(n.registry, n.partitionRegistry)
 	// Peers query these two even if this node has no admin port.
 	n.pages = admin.NewPages(admin.PagesDeps{
 		Config: n.cfg, Log: n.log, Clock: n.clock, Dir: n.dir, Cluster: n.cluster, Raft: n.raft,
-		Parts: n.parts, Life: n.life, Peers: n.peers, Certs: n.certs, Ports: n.ports, Health: n.health, Mirrors: n.mirrors,
+		Parts: n.parts, Life: n.life, Peers: n.peers, Certs: n.certs, Ports: n.ports, Health: n.health, Mirrors: n.mirrors, Archive: n.archive,
 	})
 	adminAPI := admin.New(admin.Deps{
 		Config: n.cfg, Log: n.log, Dir: n.dir, Cluster: n.cluster, Raft: n.raft, Parts: n.parts,
-		Life: n.life, Certs: n.certs, Members: n.members, Proposer: n.proposer, Ports: n.ports, Health: n.health,
+		Life: n.life, Certs: n.certs, Members: n.members, Proposer: n.proposer, Ports: n.ports, Health: n.health, Archive: n.archive,
 	})
 	if n.cfg.AdminListen != "" {
 		n.console, err = adminAPI.NewServer(console.Config{

@@ -17,6 +17,10 @@ func (n *node) newKafka() (*broker.Server, error) {
 	}
 	c := n.cfg
 	self, _ := n.life.BrokerEpoch()
+	var checkTiering func() error
+	if c.ObjectStorage != nil {
+		checkTiering = n.checkTiering
+	}
 	return broker.New(broker.Config{
 		ID: self, NumPartitions: c.Topics.Partitions, ReplicationFactor: c.Topics.Replication, MinISR: c.Topics.MinISR,
 		NoAutoCreate: !c.Topics.AutoCreate, NoDelete: !c.Topics.Delete, RequestMaxBytes: c.Network.RequestMaxBytes, IdleTimeout: c.Network.MaxIdle, RefusalDelay: c.Network.RefusalDelay,
@@ -30,7 +34,7 @@ func (n *node) newKafka() (*broker.Server, error) {
 	}, broker.Deps{Views: n.raft, Proposer: n.proposer, Partitions: broker.FromManager(n.parts), Groups: n.client, Loggers: n.logLevels, ProveLeading: func(ctx context.Context) error {
 		_, err := n.raft.Prove(ctx)
 		return err
-	}, InTouch: n.reporter.AwaitLease, Quorum: n.peers.DescribeQuorum, LogEnds: n.ends.Lookup})
+	}, InTouch: n.reporter.AwaitLease, Quorum: n.peers.DescribeQuorum, LogEnds: n.ends.Lookup, CheckTiering: checkTiering})
 }
 
 // quotas converts the static quota configuration.

@@ -20,4 +20,5 @@ func (n *node) lead(ctx context.Context, term id.Term) {
 	wg.Go(func() { n.controller.Run(ctx, term) })
 	wg.Go(func() { n.ports.DeleteTokens(ctx) })
 	wg.Go(func() { n.mirrors.Run(ctx, term) })
+	wg.Go(func() { n.archive.Run(ctx, term) })
 }

@@ -31,6 +31,7 @@ import (
 	"github.com/barnabas-mq/barnabas/node/config"
 	"github.com/barnabas-mq/barnabas/node/control"
 	"github.com/barnabas-mq/barnabas/node/internal/admin"
+	"github.com/barnabas-mq/barnabas/node/internal/archiving"
 	"github.com/barnabas-mq/barnabas/node/internal/certs"
 	"github.com/barnabas-mq/barnabas/node/internal/clientports"
 	"github.com/barnabas-mq/barnabas/node/internal/datadir"
@@ -79,6 +80,7 @@ type node struct {
 	export     *export.Exporter // writes __consumer_offsets
 	mirrorKeys *mirroring.Keys
 	mirrors    *mirroring.Router
+	archive    *archiving.Service
 
 	authorizer *authorizer.Authorizer // nil if authorization is disabled
 	proposer   *propose.Proposer
@@ -112,6 +114,7 @@ func Run(ctx context.Context, cfg config.Config, log *slog.Logger) error {
 // run starts the components, serves until ctx ends or one fails, and stops them in reverse order.
 func (n *node) run(ctx context.Context) (err error) {
 	defer func() { err = errors.Join(err, n.dir.Close()) }()
+	defer n.archive.Close()
 	if n.migration, err = migrate.OpenNode(n.cfg.DataDirs, n.cluster); err != nil {
 		return err
 	} else if n.migration != nil {

@@ -30,10 +30,11 @@ func (n *node) assemblePartitions(disks []partition.Dir) (err error) {
 		ProducerExpiry: cfg.Transactions.ProducerExpiry, SegmentJitterMs: cfg.Log.RollJitter.Milliseconds(), DeleteDelay: cfg.Log.DeleteDelay,
 		TimestampType: timestamps, TimestampBeforeMax: cfg.Log.TimestampBeforeMax, TimestampAfterMax: max(cfg.Log.TimestampAfterMax, time.Millisecond),
 		OpenFiles: clientports.LogFiles(), ReplicaLagMax: cfg.Topics.ReplicaLagMax, ReadBelowMinISR: cfg.Topics.ReadBelowMinISR, BrokerDefaults: static(cfg),
+		BackupInterval: n.archive.Interval,
 	}, partition.Deps{
 		Clock: n.clock, Logger: log.With("component", "partition"), Views: n.raft, Proposer: n.raft, Peers: brokerPeers{n.cluster},
 		Lease: n.reporter.Lease, Self: n.life.BrokerEpoch, Synced: n.metrics.Synced, RolledBack: n.raft.RolledBack, Disk: trackedDiskUsage,
-		OpenCredentials: n.mirrorKeys.OpenCredentials,
+		OpenCredentials: n.mirrorKeys.OpenCredentials, Remote: n.archive.Remote, Restorer: n.archive.Restorer,
 	})
 	if err != nil {
 		return err

@@ -27,7 +27,7 @@ type Status struct {
 	// CurrentAt is the latest time at which the newest complete point matched the cluster. It
 	// advances on an idle cluster too, and is zero before the first point.
 	CurrentAt time.Time `json:"currentAt,omitzero"`
-	// AgeSeconds is the time since CurrentAt or, before the first point, since the node started.
+	// AgeSeconds is the time since CurrentAt or, before the first point, since backups began.
 	AgeSeconds          float64 `json:"ageSeconds"`
 	PartialPartitions   int     `json:"partialPartitions,omitempty"` // left behind by the latest round
 	RestoringPartitions int     `json:"restoringPartitions,omitempty"`

@@ -15,6 +15,7 @@ import (
 	"github.com/barnabas-mq/barnabas/console"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/node/config"
+	"github.com/barnabas-mq/barnabas/node/internal/archiving"
 	"github.com/barnabas-mq/barnabas/node/internal/certs"
 	"github.com/barnabas-mq/barnabas/node/internal/clientports"
 	"github.com/barnabas-mq/barnabas/node/internal/datadir"
@@ -43,6 +44,7 @@ type Deps struct {
 	Proposer *propose.Proposer
 	Ports    *clientports.Servers
 	Health   *health.Monitor
+	Archive  *archiving.Service
 }
 
 // API serves the admin port's /v1 routes and health checks.

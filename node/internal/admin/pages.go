@@ -21,6 +21,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/mirror/api"
 	"github.com/barnabas-mq/barnabas/node/config"
+	"github.com/barnabas-mq/barnabas/node/internal/archiving"
 	"github.com/barnabas-mq/barnabas/node/internal/certs"
 	"github.com/barnabas-mq/barnabas/node/internal/clientports"
 	"github.com/barnabas-mq/barnabas/node/internal/datadir"
@@ -63,6 +64,7 @@ type PagesDeps struct {
 	Certs   *certs.Manager
 	Ports   *clientports.Servers
 	Health  *health.Monitor
+	Archive *archiving.Service
 	Mirrors *mirroring.Router
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/filecache"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/node/config"
+	"github.com/barnabas-mq/barnabas/node/internal/archiving"
 	"github.com/barnabas-mq/barnabas/node/internal/clientports"
 	"github.com/barnabas-mq/barnabas/node/internal/health"
 	"github.com/barnabas-mq/barnabas/node/internal/mirroring"
@@ -37,6 +38,7 @@ type Sources struct {
 	Ends    *peers.LogEnds
 	Ports   *clientports.Servers
 	Health  *health.Monitor
+	Archive *archiving.Service
 	Mirrors *mirroring.Router
 }
 
@@ -47,7 +49,7 @@ func (src *Sources) Register(registry, ofPartitions Registry) {
 		console.StateMetrics{View: src.Raft.View, Controls: src.Peers.IsController, Ends: src.Ends.Lookup, Unserved: src.Health.Unserved, Counts: src.groupCounts}, clientMetrics{src.Ports.Kafka})
 	src.registerGauges(registry)
 	src.countElections(registry)
-	registry.MustRegister(memoryMetrics{src}, stallMetrics{src.Health.DiskStalls}, logMetrics{src.Parts}, src.Mirrors, zkMetrics{src.Ports.ActiveZooKeeper})
+	registry.MustRegister(memoryMetrics{src}, stallMetrics{src.Health.DiskStalls}, logMetrics{src.Parts}, src.Mirrors, src.Archive, zkMetrics{src.Ports.ActiveZooKeeper})
 }
 
 // groupCounts returns this node's coordinator counters over all terms, plus the rebalance gate

@@ -1,0 +1,102 @@
+// Package archiving connects package archive to the cluster. It carries the RPCs of backup rounds,
+// forwards admin requests to the Raft leader, and reports the backup's status and metrics.
+package archiving
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/archive"
+	"github.com/barnabas-mq/barnabas/cluster"
+	"github.com/barnabas-mq/barnabas/internal/archive/api"
+	"github.com/barnabas-mq/barnabas/internal/archive/tier"
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/memory"
+	"github.com/barnabas-mq/barnabas/node/config"
+	"github.com/barnabas-mq/barnabas/raftmeta"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+)
+
+const (
+	methodAction = "archive.action" // an actionCall to the Raft leader; returns an actionReply
+	methodBroker = "archive.broker" // from the Raft leader; package archive defines the payloads
+)
+
+// Deps holds the dependencies of Service. The functions are not called before the node starts.
+type Deps struct {
+	Config        config.Config
+	Log           *slog.Logger
+	Cluster       *cluster.Cluster
+	Raft          *raftmeta.Node
+	Source        func() tier.Source
+	IsController  func() bool
+	PlaceReplicas func(topic string, partitions, replicationFactor int32) ([]*statepb.Assignment, error)
+}
+
+// Service is a node's use of object storage. It also exists without a store, to explain that to
+// operators and peers. It is safe for concurrent use.
+type Service struct {
+	Deps
+	// These are zero without a store.
+	Remote   tier.Remote
+	Restorer tier.Restorer
+	Interval time.Duration
+	archive  *archive.Archive
+
+	started time.Time
+}
+
+// New registers RPC handlers, so it must be called before the cluster port starts. It does not
+// contact the store.
+func New(d Deps) (*Service, error) {
+	s := &Service{Deps: d, started: time.Now()}
+	s.Cluster.Handle(methodAction, s.handleAction)
+	s.Cluster.Handle(methodBroker, s.handleBroker)
+	if d.Config.ObjectStorage == nil {
+		return s, nil
+	}
+	a, err := archive.New(archive.Config{
+		Settings: d.Config.ObjectStorage, MemoryLimit: int64(memory.Resolve(d.Config.MemoryLimit)), MaxPartitions: d.Config.Topics.MaxPartitions,
+		Raft: d.Raft, Source: d.Source, Call: s.callBroker, PlaceReplicas: d.PlaceReplicas, Log: d.Log.With("component", "archive"),
+	})
+	if err != nil {
+		return nil, fmt.Errorf("object storage: %w", err)
+	}
+	s.archive, s.Remote, s.Restorer, s.Interval = a, a.Remote(), a.Restorer(), d.Config.ObjectStorage.Interval
+	return s, nil
+}
+
+// Run runs the backup for one Raft term.
+func (s *Service) Run(ctx context.Context, term id.Term) {
+	if s.archive != nil {
+		s.archive.Run(ctx, term)
+	}
+}
+
+// Close ends downloads and closes the connections to the store.
+func (s *Service) Close() {
+	if s.archive != nil {
+		s.archive.Close()
+	}
+}
+
+// Usable returns why this node cannot use object storage, or nil.
+func (s *Service) Usable() error {
+	if s.archive == nil {
+		return api.ErrNotConfigured
+	}
+	return checkLevel(s.Raft.View())
+}
+
+func (s *Service) callBroker(ctx context.Context, broker id.BrokerID, payload []byte) ([]byte, error) {
+	return s.Cluster.CallBulk(ctx, cluster.ToBroker(broker), methodBroker, payload)
+}
+
+func (s *Service) handleBroker(ctx context.Context, _ cluster.Peer, payload []byte) ([]byte, error) {
+	if s.archive == nil {
+		return nil, api.ErrNotConfigured
+	}
+	return s.archive.HandleBroker(ctx, payload)
+}

@@ -1,0 +1,100 @@
+package archiving
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/cluster"
+	"github.com/barnabas-mq/barnabas/internal/archive/api"
+	"github.com/barnabas-mq/barnabas/internal/clock"
+)
+
+const (
+	electionWait = 10 * time.Second
+	retryPause   = 100 * time.Millisecond
+	replyGrace   = 2 * time.Second // lets the leader report its own timeout, which names the cause
+)
+
+type actionCall struct {
+	Action  api.Action
+	Request api.Request
+}
+
+type actionReply struct {
+	Response    *api.Response
+	Error       string
+	Unavailable bool
+}
+
+// Do is an api.Handler that forwards to the Raft leader.
+func (s *Service) Do(ctx context.Context, action api.Action, req api.Request) (*api.Response, error) {
+	if err := s.Usable(); err != nil {
+		return nil, err
+	}
+	payload, err := json.Marshal(actionCall{action, req})
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, api.Timeout+replyGrace)
+	defer cancel()
+	for began := time.Now(); ; {
+		resp, err := s.callLeader(ctx, payload)
+		if !errors.Is(err, api.ErrUnavailable) || time.Since(began) > electionWait || !clock.Sleep(ctx, retryPause) {
+			return resp, err
+		}
+	}
+}
+
+// callLeader abandons the call when the leader changes, so that a frozen node does not hold it.
+func (s *Service) callLeader(ctx context.Context, payload []byte) (*api.Response, error) {
+	leader := s.Raft.Leader().ID
+	if leader == "" {
+		return nil, api.ErrUnavailable
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	go func() {
+		for clock.Sleep(ctx, retryPause) {
+			if s.Raft.Leader().ID != leader {
+				cancel()
+			}
+		}
+	}()
+	var reply actionReply
+	b, err := s.Cluster.CallBulk(ctx, cluster.ToDirectory(leader), methodAction, payload)
+	if err == nil {
+		err = json.Unmarshal(b, &reply)
+	}
+	switch {
+	case err != nil:
+		return nil, fmt.Errorf("%w: %w", api.ErrUnavailable, err)
+	case reply.Unavailable:
+		return nil, api.ErrUnavailable
+	case reply.Error != "":
+		return nil, errors.New(reply.Error)
+	}
+	return reply.Response, nil
+}
+
+func (s *Service) handleAction(ctx context.Context, _ cluster.Peer, payload []byte) ([]byte, error) {
+	var call actionCall
+	if err := json.Unmarshal(payload, &call); err != nil {
+		return nil, err
+	}
+	if s.archive == nil {
+		return json.Marshal(actionReply{Error: "on the controller, " + api.ErrNotConfigured.Error()})
+	}
+	ctx, cancel := context.WithTimeout(ctx, api.Timeout)
+	defer cancel()
+	resp, err := s.archive.Handle(ctx, call.Action, call.Request)
+	if err != nil {
+		return json.Marshal(actionReply{Error: err.Error(), Unavailable: errors.Is(err, api.ErrUnavailable)})
+	}
+	if call.Action == api.List {
+		resp.Status = new(s.Status())
+	}
+	return json.Marshal(actionReply{Response: resp})
+}
