@@ -88,7 +88,9 @@ func command(t testing.TB) (cmd *exec.Cmd, address string) {
 	for i, service := range []string{"s3", "master", "volume", "filer"} {
 		cmd.Args = append(cmd.Args, fmt.Sprintf("-%s.port=%d", service, port+2*i), fmt.Sprintf("-%s.port.grpc=%d", service, port+2*i+1))
 	}
-	cmd.Dir, cmd.Env = dir, []string{"HOME=" + dir, "TMPDIR=" + dir} // no credentials or proxy of the developer
+	// The developer's credentials and proxy are not inherited. A new master that allocates several
+	// volumes at once stalls uploads for 15 s.
+	cmd.Dir, cmd.Env = dir, []string{"HOME=" + dir, "TMPDIR=" + dir, "WEED_MASTER_VOLUME_GROWTH_COPY_1=1"}
 	return cmd, fmt.Sprintf("127.0.0.1:%d", port)
 }
 
@@ -100,7 +102,7 @@ func (s *Server) prepare(ctx context.Context) error {
 	if err == nil && !exists {
 		err = s.client.MakeBucket(ctx, Bucket, minio.MakeBucketOptions{})
 	}
-	if err == nil {
+	for i := 0; i < 3 && err == nil; i++ { // the first upload can succeed before the master has settled
 		err = s.put(ctx, "ready", make([]byte, 1<<20))
 	}
 	if err != nil {

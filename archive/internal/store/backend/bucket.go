@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"path"
 	"strings"
 	"sync/atomic"
 
@@ -96,9 +97,12 @@ func (b *bucket) readAt(a *attempt, key string, p []byte, offset int64) error {
 }
 
 func (b *bucket) list(a *attempt, prefix string, yield func(store.Object) bool) error {
-	options := minio.ListObjectsOptions{Prefix: b.prefix + prefix, Recursive: true, FetchOwner: new(bool)}
+	// SeaweedFS omits keys from a paged listing whose prefix does not end with a slash.
+	dir, _ := path.Split(prefix)
+	options := minio.ListObjectsOptions{Prefix: b.prefix + dir, Recursive: true, FetchOwner: new(bool)}
 	var first string
 	for o := range b.lister.ListObjectsIter(a.ctx, b.name, options) {
+		a.progress()
 		switch {
 		case o.Err != nil:
 			return o.Err
@@ -107,7 +111,7 @@ func (b *bucket) list(a *attempt, prefix string, yield func(store.Object) bool) 
 		case o.Key == first:
 			return &store.Error{Class: store.ErrRejected, Err: errors.New("the listing repeats its first page"), Remedy: remedyPaging}
 		}
-		if strings.HasPrefix(o.Key, options.Prefix) && !yield(store.Object{Key: o.Key[len(b.prefix):], Size: o.Size, Modified: o.LastModified}) {
+		if strings.HasPrefix(o.Key, b.prefix+prefix) && !yield(store.Object{Key: o.Key[len(b.prefix):], Size: o.Size, Modified: o.LastModified}) {
 			return nil
 		}
 	}

@@ -30,7 +30,7 @@ func newBucket(s settings.Store) (_ *bucket, err error) {
 	}
 	endpoint := cmp.Or(l.Endpoint, "s3."+l.Region+".amazonaws.com")
 	options := minio.Options{
-		Creds: newCredentials(s), Secure: !l.Plaintext, Transport: b.transport, BucketLookup: addressing[l.Addressing], MaxRetries: 1,
+		Creds: newCredentials(s), Secure: !l.Plaintext, Transport: strictTransport{b.transport}, BucketLookup: addressing[l.Addressing], MaxRetries: 1,
 		// Without a region the library calls GetBucketLocation, which needs another permission.
 		Region: cmp.Or(l.Region, s3utils.GetRegionFromURL(url.URL{Host: endpoint}), "us-east-1"),
 	}
