@@ -24,6 +24,10 @@ const (
 // bucketKeys apply only to an s3:// URL.
 var bucketKeys = []string{storeCredentialsKey, storeAccessKey, storeSecretKey, storeEncryptionKey, storeKMSKey, storeCAKey}
 
+// formerlyIgnored are Kafka's keys that version 0.2.0 accepted with any value. Without a store, an
+// invalid value must not stop an upgraded node.
+var formerlyIgnored = []string{"log.local.retention.ms", "log.local.retention.bytes", copyQuotaKey, fetchQuotaKey}
+
 // objectStorage reads the settings of backup and tiering.
 func (p *parser) objectStorage(c *Config) {
 	c.Log.LocalRetentionBytes, c.Log.LocalRetentionMs = p.ints["log.local.retention.bytes"], Unlimited
@@ -68,8 +72,8 @@ func (p *parser) withoutObjectStorage() {
 		p.refuse(tieringKey, "needs an object store: set %s to an s3:// or file:// URL, or remove this key", storeURLKey)
 	}
 	p.unused("without "+storeURLKey, bucketKeys...)
-	p.unused("without "+storeURLKey, "object.storage.timeout.ms", "object.storage.cache.bytes", "backup.interval.ms", "backup.retention.ms",
-		"backup.delete.delay.ms", "log.local.retention.ms", "log.local.retention.bytes", copyQuotaKey, fetchQuotaKey)
+	p.unused("without "+storeURLKey, "object.storage.timeout.ms", "object.storage.cache.bytes", "backup.interval.ms", "backup.retention.ms", "backup.delete.delay.ms")
+	p.unused("without "+storeURLKey, formerlyIgnored...)
 }
 
 // storeQuota returns a rate in bytes per second, or 0 if it is unlimited.

@@ -21,6 +21,7 @@ type parser struct {
 	Options
 	provided   map[string]bool // keys whose value came from a config provider
 	unhonoured []string
+	hasStore   bool              // object.storage.url is set
 	given      map[string]string // as given, keys lower-cased and trimmed
 	faults     Faults
 	notes      []Note
@@ -58,6 +59,9 @@ func Parse(values map[string]string, hostname string) (Config, error) {
 func ParseWith(values map[string]string, o Options) (Config, error) {
 	p := &parser{Options: o, given: map[string]string{}, provided: map[string]bool{}, ints: map[string]int64{}, numbers: map[string]float64{}, lists: map[string][]string{}}
 	for key, value := range values {
+		p.hasStore = p.hasStore || strings.EqualFold(strings.TrimSpace(key), storeURLKey) && strings.TrimSpace(value) != ""
+	}
+	for key, value := range values {
 		p.accept(strings.ToLower(strings.TrimSpace(key)), value)
 	}
 	p.readAll()
@@ -84,6 +88,11 @@ func ParseWith(values map[string]string, o Options) (Config, error) {
 
 // fault records an invalid value.
 func (p *parser) fault(key, format string, args ...any) {
+	if slices.Contains(formerlyIgnored, key) && !p.hasStore {
+		p.note(key, "has no effect without "+storeURLKey)
+		delete(p.given, key)
+		return
+	}
 	if known[key].added {
 		p.refuse(key, format, args...)
 		delete(p.given, key)
