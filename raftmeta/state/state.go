@@ -212,7 +212,6 @@ const (
 	MarkerDue          // the transaction of Name has ended: the partition's leader writes its marker
 	MirrorChanged      // the mirror Name was created, altered or deleted
 	TierChanged        // the partition's Tier was written or dropped
-	BarrierApplied     // the entry contains a BackupBarrier
 )
 
 // Settled is the result of one command.
@@ -578,7 +577,6 @@ func (s *State) applyBody(c *statepb.Command, session int64) *statepb.Result {
 	case *statepb.Command_TrackMirrorAcls:
 		return s.trackMirrorACLs(b.TrackMirrorAcls)
 	case *statepb.Command_BackupBarrier:
-		s.changed(Change{Kind: BarrierApplied})
 		return &statepb.Result{}
 	case *statepb.Command_SetBackupState:
 		return s.setBackupState(b.SetBackupState)

@@ -128,7 +128,7 @@ func restoredPartition(c *format.Chain, keepRemote bool) *statepb.RestoredPartit
 		Bytes: c.Bytes(), LastEpoch: int32(c.LastEpoch), Partial: c.Partial}
 	if m := c.Manifest; keepRemote && c.Tiered && m.Key != "" && m.End > c.Start {
 		p.LocalStart, p.Bytes = int64(m.End), c.TailBytes()
-		p.Tier = &statepb.Tier{Start: p.Start, End: int64(m.End), Bytes: m.Bytes, LastEpoch: int32(m.LastEpoch), Manifest: m.Key, MaxTimestamp: m.MaxTimestamp}
+		p.Tier = &statepb.Tier{Start: p.Start, End: int64(m.End), Bytes: m.Bytes, LastEpoch: int32(m.LastEpoch), Manifest: m.Key, MaxTimestamp: m.Newest()}
 	}
 	return p
 }

@@ -85,19 +85,18 @@ func checkEmpty(v *state.View, req api.Request) (err error) {
 	return err
 }
 
-// backupState claims the store if mode requires it, and returns a state that continues the point.
+// backupState claims the store if mode requires it, and returns the state after the restore.
 func (s *Service) backupState(ctx context.Context, mode statepb.BackupMode, from format.PointInfo) (*statepb.BackupState, error) {
-	b := &statepb.BackupState{Store: s.Location, Mode: mode, LastPoint: from.Key(), SinceMs: s.View().WallMs()}
+	b := &statepb.BackupState{Store: s.Location, Mode: mode, SinceMs: s.View().WallMs()}
 	if !from.Partial {
-		b.CompletePoint, b.CurrentMs = from.Key(), from.TimeMs
+		b.CurrentMs = from.TimeMs
 	}
 	if mode == statepb.BackupMode_BACKUP_ACTIVE {
 		generation, err := s.TakeOver(ctx)
 		if err != nil {
 			return nil, err
 		}
-		claimed := s.View().Backup()
-		b.Generation, b.Owner, b.Extra = uint64(generation), claimed.Owner, claimed.Extra
+		b.Generation, b.Owner = uint64(generation), s.View().Backup().Owner
 	}
 	return b, nil
 }

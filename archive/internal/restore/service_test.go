@@ -18,7 +18,7 @@ func TestClusterRestoreStartsOnceAndAttaches(t *testing.T) {
 	first := must(f.Cluster(t.Context(), req))
 	wantLine(t, first.Warnings, "--at "+partial.Name())
 	wantLine(t, first.Warnings, "replication factor is reduced")
-	if b := f.View().Backup(); b.Mode != pb.BackupMode_BACKUP_ACTIVE || b.Generation != 2 || b.LastPoint != complete.Key() {
+	if b := f.View().Backup(); b.Mode != pb.BackupMode_BACKUP_ACTIVE || b.Generation != 2 || b.CurrentMs != complete.TimeMs {
 		t.Errorf("backup state %v", b)
 	}
 	f.downloads = []tier.RestoreProgress{{Topic: id.TopicID{1}, Bytes: 100, Error: "access denied"}}

@@ -9258,7 +9258,7 @@ func (x *TrackMirrorAcls) GetRemove() []string {
 	return nil
 }
 
-// BackupBarrier marks the entry whose View a backup round saves. It emits a BarrierApplied change.
+// BackupBarrier changes nothing. Its index numbers a backup round.
 type BackupBarrier struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -9348,15 +9348,11 @@ type BackupState struct {
 	Generation    uint64                 `protobuf:"varint,3,opt,name=generation,proto3" json:"generation,omitempty"`
 	Owner         string                 `protobuf:"bytes,4,opt,name=owner,proto3" json:"owner,omitempty"` // random token in the generation's claim
 	Mode          BackupMode             `protobuf:"varint,5,opt,name=mode,proto3,enum=barnabas.state.v1.BackupMode" json:"mode,omitempty"`
-	LastPoint     string                 `protobuf:"bytes,6,opt,name=last_point,json=lastPoint,proto3" json:"last_point,omitempty"`             // key of the point that the next round continues; it may be partial
-	CompletePoint string                 `protobuf:"bytes,7,opt,name=complete_point,json=completePoint,proto3" json:"complete_point,omitempty"` // key of the newest complete point
-	CurrentIndex  uint64                 `protobuf:"varint,8,opt,name=current_index,json=currentIndex,proto3" json:"current_index,omitempty"`   // barrier of the last complete or idle round
-	CurrentMs     int64                  `protobuf:"varint,9,opt,name=current_ms,json=currentMs,proto3" json:"current_ms,omitempty"`            // wall clock up to which complete_point is known to be current
-	AttemptMs     int64                  `protobuf:"varint,10,opt,name=attempt_ms,json=attemptMs,proto3" json:"attempt_ms,omitempty"`           // wall clock of the last round
-	Error         string                 `protobuf:"bytes,11,opt,name=error,proto3" json:"error,omitempty"`                                     // of the last round
-	Partial       int32                  `protobuf:"varint,12,opt,name=partial,proto3" json:"partial,omitempty"`                                // partitions that last_point does not cover up to its barrier
-	SinceMs       int64                  `protobuf:"varint,13,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`                 // wall clock at which the cluster began to use the store
-	Extra         []byte                 `protobuf:"bytes,14,opt,name=extra,proto3" json:"extra,omitempty"`                                     // opaque to Apply
+	CurrentIndex  uint64                 `protobuf:"varint,6,opt,name=current_index,json=currentIndex,proto3" json:"current_index,omitempty"` // barrier of the last complete or idle round
+	CurrentMs     int64                  `protobuf:"varint,7,opt,name=current_ms,json=currentMs,proto3" json:"current_ms,omitempty"`          // wall clock up to which the newest complete point is current
+	Error         string                 `protobuf:"bytes,8,opt,name=error,proto3" json:"error,omitempty"`                                    // of the last round
+	Partial       int32                  `protobuf:"varint,9,opt,name=partial,proto3" json:"partial,omitempty"`                               // partitions that the last round left behind
+	SinceMs       int64                  `protobuf:"varint,10,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`               // wall clock at which the cluster began to use the store
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -9426,20 +9422,6 @@ func (x *BackupState) GetMode() BackupMode {
 	return BackupMode_BACKUP_UNCLAIMED
 }
 
-func (x *BackupState) GetLastPoint() string {
-	if x != nil {
-		return x.LastPoint
-	}
-	return ""
-}
-
-func (x *BackupState) GetCompletePoint() string {
-	if x != nil {
-		return x.CompletePoint
-	}
-	return ""
-}
-
 func (x *BackupState) GetCurrentIndex() uint64 {
 	if x != nil {
 		return x.CurrentIndex
@@ -9450,13 +9432,6 @@ func (x *BackupState) GetCurrentIndex() uint64 {
 func (x *BackupState) GetCurrentMs() int64 {
 	if x != nil {
 		return x.CurrentMs
-	}
-	return 0
-}
-
-func (x *BackupState) GetAttemptMs() int64 {
-	if x != nil {
-		return x.AttemptMs
 	}
 	return 0
 }
@@ -9480,13 +9455,6 @@ func (x *BackupState) GetSinceMs() int64 {
 		return x.SinceMs
 	}
 	return 0
-}
-
-func (x *BackupState) GetExtra() []byte {
-	if x != nil {
-		return x.Extra
-	}
-	return nil
 }
 
 // Tier is the wire form of state.Tier.
@@ -10942,7 +10910,7 @@ const file_state_proto_rawDesc = "" +
 	"\x06remove\x18\x03 \x03(\tR\x06remove\"\x0f\n" +
 	"\rBackupBarrier\"F\n" +
 	"\x0eSetBackupState\x124\n" +
-	"\x05state\x18\x01 \x01(\v2\x1e.barnabas.state.v1.BackupStateR\x05state\"\xb0\x03\n" +
+	"\x05state\x18\x01 \x01(\v2\x1e.barnabas.state.v1.BackupStateR\x05state\"\xb5\x02\n" +
 	"\vBackupState\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x12\x14\n" +
 	"\x05store\x18\x02 \x01(\tR\x05store\x12\x1e\n" +
@@ -10950,20 +10918,14 @@ const file_state_proto_rawDesc = "" +
 	"generation\x18\x03 \x01(\x04R\n" +
 	"generation\x12\x14\n" +
 	"\x05owner\x18\x04 \x01(\tR\x05owner\x121\n" +
-	"\x04mode\x18\x05 \x01(\x0e2\x1d.barnabas.state.v1.BackupModeR\x04mode\x12\x1d\n" +
+	"\x04mode\x18\x05 \x01(\x0e2\x1d.barnabas.state.v1.BackupModeR\x04mode\x12#\n" +
+	"\rcurrent_index\x18\x06 \x01(\x04R\fcurrentIndex\x12\x1d\n" +
 	"\n" +
-	"last_point\x18\x06 \x01(\tR\tlastPoint\x12%\n" +
-	"\x0ecomplete_point\x18\a \x01(\tR\rcompletePoint\x12#\n" +
-	"\rcurrent_index\x18\b \x01(\x04R\fcurrentIndex\x12\x1d\n" +
-	"\n" +
-	"current_ms\x18\t \x01(\x03R\tcurrentMs\x12\x1d\n" +
-	"\n" +
-	"attempt_ms\x18\n" +
-	" \x01(\x03R\tattemptMs\x12\x14\n" +
-	"\x05error\x18\v \x01(\tR\x05error\x12\x18\n" +
-	"\apartial\x18\f \x01(\x05R\apartial\x12\x19\n" +
-	"\bsince_ms\x18\r \x01(\x03R\asinceMs\x12\x14\n" +
-	"\x05extra\x18\x0e \x01(\fR\x05extra\"\xa4\x01\n" +
+	"current_ms\x18\a \x01(\x03R\tcurrentMs\x12\x14\n" +
+	"\x05error\x18\b \x01(\tR\x05error\x12\x18\n" +
+	"\apartial\x18\t \x01(\x05R\apartial\x12\x19\n" +
+	"\bsince_ms\x18\n" +
+	" \x01(\x03R\asinceMs\"\xa4\x01\n" +
 	"\x04Tier\x12\x14\n" +
 	"\x05start\x18\x01 \x01(\x03R\x05start\x12\x10\n" +
 	"\x03end\x18\x02 \x01(\x03R\x03end\x12\x14\n" +
