@@ -49,7 +49,7 @@ func (e Endpoint) Settings(prefix string) map[string]string {
 	return map[string]string{"object.storage.url": e.URL(prefix), "object.storage.access.key.id": AccessKey, "object.storage.secret.access.key": SecretKey}
 }
 
-// Server is a running SeaweedFS. Starting one takes seconds, so subtests share it by prefix.
+// Server is a running SeaweedFS. Starting one takes about 17 s, so subtests share it by prefix.
 type Server struct {
 	Endpoint
 	client *minio.Client
@@ -87,10 +87,9 @@ func command(t testing.TB) (cmd *exec.Cmd, address string) {
 		"-s3", "-s3.config=s3.json", "-s3.port.iceberg=0", "-s3.localSocket=s3.sock", "-filer.localSocket=filer.sock")
 	for i, service := range []string{"s3", "master", "volume", "filer"} {
 		cmd.Args = append(cmd.Args, fmt.Sprintf("-%s.port=%d", service, port+2*i), fmt.Sprintf("-%s.port.grpc=%d", service, port+2*i+1))
+		t.Cleanup(func() { os.Remove(fmt.Sprintf("/tmp/seaweedfs-%s-grpc-%d.sock", service, port+2*i+1)) }) // not configurable
 	}
-	// The developer's credentials and proxy are not inherited. A new master that allocates several
-	// volumes at once stalls uploads for 15 s.
-	cmd.Dir, cmd.Env = dir, []string{"HOME=" + dir, "TMPDIR=" + dir, "WEED_MASTER_VOLUME_GROWTH_COPY_1=1"}
+	cmd.Dir, cmd.Env = dir, []string{"HOME=" + dir, "TMPDIR=" + dir} // no credentials or proxy of the developer
 	return cmd, fmt.Sprintf("127.0.0.1:%d", port)
 }
 
@@ -102,7 +101,7 @@ func (s *Server) prepare(ctx context.Context) error {
 	if err == nil && !exists {
 		err = s.client.MakeBucket(ctx, Bucket, minio.MakeBucketOptions{})
 	}
-	for i := 0; i < 3 && err == nil; i++ { // the first upload can succeed before the master has settled
+	for i := 0; i < 3 && err == nil; i++ { // a new master accepts one upload, then stalls for 15 s
 		err = s.put(ctx, "ready", make([]byte, 1<<20))
 	}
 	if err != nil {
