@@ -126,7 +126,7 @@ func TestAllErrorsAreReportedTogether(t *testing.T) {
 // An empty value, as left by a template, must not silently select the default. Some keys may be empty.
 func TestEmptyKeys(t *testing.T) {
 	for _, s := range specs {
-		_, err := Parse(map[string]string{s.name: " "}, "box")
+		_, err := Parse(values(inDirectory, s.name+"= "), "box") // some keys are validated only with a store
 		if refused := err != nil && strings.Contains(err.Error(), s.name+": has no value"); refused != s.requiresValue() {
 			t.Errorf("%s: %v", s.name, err)
 		}
