@@ -38,8 +38,15 @@ func (s *Service) chooseForCluster(ctx context.Context, by api.Selector) (c choi
 	if points = matching(points, by); points[len(points)-1] != info {
 		c.warnNewer(points[len(points)-1].Name())
 	}
-	c.point, err = format.ReadPoint(ctx, s.Store, info.Key())
-	return c, err
+	if c.point, err = format.ReadPoint(ctx, s.Store, info.Key()); err != nil || len(c.point.Topics) > 0 {
+		return c, err
+	}
+	if c.point.ClusterID == s.View().ClusterID() && by.Point == "" {
+		return c, fmt.Errorf("recovery point %s is this cluster's own and has no topics: check object.storage.url, including its prefix, "+
+			"or pass --at with a name from `barnabas backup list`", info.Name())
+	}
+	c.warn("recovery point %s has no topics: see `barnabas backup list` for earlier ones", info.Name())
+	return c, nil
 }
 
 // matching returns the points that a selector allows, partial or not.

@@ -109,6 +109,6 @@ func (f *fixture) point(info format.PointInfo, topics ...format.Topic) format.Po
 		_, err := w.Write(m.View().BackupSnapshot())
 		return err
 	}))
-	f.check(format.WritePoint(f.t.Context(), f.Store, &format.Point{PointInfo: info, Snapshot: snapshot, Topics: topics}))
+	f.check(format.WritePoint(f.t.Context(), f.Store, &format.Point{PointInfo: info, ClusterID: m.View().ClusterID(), Snapshot: snapshot, Topics: topics}))
 	return info
 }

@@ -107,3 +107,16 @@ func TestTopicRestoreChoosesItsPoint(t *testing.T) {
 	_, err := f.Cluster(t.Context(), api.Request{TakeOver: true})
 	wantError(t, err, "already has topics")
 }
+
+// With a mistyped prefix, a new cluster claims it and finds only its own backup there.
+func TestOwnEmptyPointIsNotRestored(t *testing.T) {
+	f := newFixture(t)
+	empty, req := f.point(format.PointInfo{}), api.Request{TakeOver: true, DryRun: true}
+	foreign := must(f.Cluster(t.Context(), req))
+	wantLine(t, foreign.Warnings, "has no topics")
+	f.View = newMetadata("a").View
+	_, err := f.Cluster(t.Context(), req)
+	wantError(t, err, "check object.storage.url")
+	req.Point = empty.Name() // it may have znodes
+	must(f.Cluster(t.Context(), req))
+}
