@@ -1,0 +1,131 @@
+package round
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/archive/api"
+
+	"github.com/barnabas-mq/barnabas/archive/internal/restore"
+	"github.com/barnabas-mq/barnabas/archive/internal/store"
+	"github.com/barnabas-mq/barnabas/archive/internal/store/storetest"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+)
+
+// expectReadOnly checks that neither a collection nor a round changes the store.
+func (c *testCluster) expectReadOnly(mode pb.BackupMode, text string) {
+	c.t.Helper()
+	before := c.store.Keys("")
+	time.Sleep(2 * retention)
+	_ = c.leader.collect(c.t.Context())
+	c.expectFailure(mode, text)
+	if after := c.store.Keys(""); !slices.Equal(before, after) {
+		c.t.Errorf("the store changed from %v to %v", before, after)
+	}
+}
+
+func TestForeignPrefixIsLeftAlone(t *testing.T) {
+	withPartition(t, "plain", func(t *testing.T, c *testCluster, _ *testPartition) {
+		c.backUp()
+		for range 2 {
+			for _, clusterID := range []string{"a", "b"} {
+				newCluster(t, clusterID, c.store).expectReadOnly(pb.BackupMode_BACKUP_FOREIGN, "belongs to another cluster")
+			}
+			check(c.store.Delete(t.Context(), "generations/1")) // the points alone protect it too
+		}
+		c.checkPoint(c.backUp())
+	})
+}
+
+func TestTakeOverFencesTheOwnerAndContinuesItsChains(t *testing.T) {
+	withPartition(t, "plain", func(t *testing.T, old *testCluster, p *testPartition) {
+		old.backUp()
+		p.produce(1)
+		last := old.backUp()
+		c := newCluster(t, "b", old.store)
+		must(c.leader.TakeOver(t.Context()))
+		p.produce(1)
+		old.expectReadOnly(pb.BackupMode_BACKUP_SUPERSEDED, "has taken over")
+		c.restart()
+		c.expectReadOnly(pb.BackupMode_BACKUP_TAKING_OVER, "did not finish")
+
+		cfg := c.leader.cfg
+		restores := restore.Service{Store: cfg.Store, Location: cfg.Location, View: cfg.View, Propose: cfg.Propose, TakeOver: c.leader.TakeOver,
+			PlaceReplicas: func(string, int32, int32) ([]*pb.Assignment, error) {
+				return []*pb.Assignment{{Replicas: []int32{0, 1}}}, nil
+			}}
+		must(restores.Cluster(t.Context(), api.Request{TakeOver: true}))
+		if point := c.backUp(); point.Round.Generation != 2 || firstChain(point).End != 21 || firstChain(point).Manifest != firstChain(last).Manifest {
+			t.Errorf("the point during the download is %+v", point)
+		}
+	})
+}
+
+func TestTakeOverDuringUploadPreventsEviction(t *testing.T) {
+	withPartition(t, "tiered", func(t *testing.T, c *testCluster, p *testPartition) {
+		other := newCluster(t, "b", c.store)
+		p.beforeRead = func() { must(other.leader.TakeOver(t.Context())) }
+		c.expectFailure(pb.BackupMode_BACKUP_SUPERSEDED, "has taken over")
+		if row := p.tier(); row.End != 0 {
+			t.Errorf("row %+v was committed", row)
+		}
+	})
+}
+
+func TestStoreWithoutConditionalWritesIsRefused(t *testing.T) {
+	withPartition(t, "plain", func(_ *testing.T, c *testCluster, _ *testPartition) {
+		c.store.IgnoreConditions()
+		c.expectFailure(pb.BackupMode_BACKUP_UNCLAIMED, "conditional writes")
+	})
+}
+
+func TestBrokerWithAnotherStoreUploadsNothing(t *testing.T) {
+	withPartition(t, "tiered", func(t *testing.T, c *testCluster, p *testPartition) {
+		c.backUp()
+		p.produce(20)
+		unmounted := storetest.New()
+		c.uploaders[0].Store = unmounted
+		c.expectFailure(pb.BackupMode_BACKUP_ACTIVE, "different object stores")
+		if unmounted.Requests(store.OpPut) > 0 || p.tier().End != 20 {
+			t.Errorf("the broker wrote %v, and the row is %+v", unmounted.Keys(""), p.tier())
+		}
+	})
+}
+
+func TestChangedURL(t *testing.T) {
+	withPartition(t, "plain", func(_ *testing.T, c *testCluster, _ *testPartition) {
+		c.backUp()
+		c.useStore(storetest.New())
+		c.checkPoint(c.backUp())
+	})
+	withPartition(t, "tiered", func(t *testing.T, c *testCluster, p *testPartition) {
+		c.backUp()
+		p.evictBelow(20)
+		old := c.store
+		c.useStore(storetest.New())
+		c.expectReadOnly(pb.BackupMode_BACKUP_UNCLAIMED, "copy all objects")
+		for _, key := range old.Keys("") {
+			check(c.store.Put(t.Context(), key, must(old.Get(t.Context(), key))))
+		}
+		p.produce(20)
+		c.backUp()
+		c.checkStore()
+	})
+}
+
+// After `cluster recover`, the row's manifest may be deleted and later records may be evicted.
+func TestStaleRowCatchesUpFromTheNewestPoint(t *testing.T) {
+	withPartition(t, "tiered", func(t *testing.T, c *testCluster, p *testPartition) {
+		c.backUp()
+		p.evictBelow(20)
+		c.do(&pb.Command{Level: state.Release03Level, Body: &pb.Command_CommitTiers{CommitTiers: &pb.CommitTiers{Partitions: []*pb.TierCommit{{
+			TopicId: p.key.Topic[:], PreviousManifest: p.tier().Manifest, Tier: &pb.Tier{End: 5, Manifest: "objects/deleted"}}}}}})
+		c.restart()
+		if c.backUp(); p.tier().End != 20 {
+			t.Errorf("the row is %+v", p.tier())
+		}
+		c.checkStore()
+	})
+}
