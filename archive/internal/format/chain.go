@@ -36,6 +36,9 @@ type Chain struct {
 	TailSince   int64          `json:"tailSince,omitempty"` // when the oldest part of Tail was uploaded
 	// Cleaned is an offset below which no tombstone deletes a record of the chain.
 	Cleaned id.Offset `json:"cleaned,omitempty"`
+	// RowLostAt is the local log start offset while a metadata recovery has left the evicted
+	// records without a tier row, and otherwise 0.
+	RowLostAt id.Offset `json:"rowLostAt,omitempty"`
 	// Draft is an unfinished replacement for this chain. Restores ignore it.
 	Draft *Chain `json:"draft,omitempty"`
 }

@@ -57,12 +57,16 @@ func check(err error) {
 func newCluster(t *testing.T, clusterID string, s *storetest.Memory) *testCluster {
 	c := &testCluster{t: t, state: state.New(), partitions: map[state.TopicIDPartition]*testPartition{}}
 	c.do(&pb.Command{Body: &pb.Command_Bootstrap{Bootstrap: &pb.Bootstrap{ClusterId: clusterID, Level: state.Release03Level}}})
-	for b := range int32(brokers) {
-		c.do(&pb.Command{Body: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{
-			DirectoryId: fmt.Sprint("d", b), Nonce: "n", WantedId: b, MinLevel: 1, MaxLevel: state.Release03Level}}})
-	}
+	c.registerBrokers("first")
 	c.useStore(s)
 	return c
+}
+
+func (c *testCluster) registerBrokers(nonce string) {
+	for b := range int32(brokers) {
+		c.do(&pb.Command{Body: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{
+			DirectoryId: fmt.Sprint("d", b), Nonce: nonce, KeepsLog: true, WantedId: b, MinLevel: 1, MaxLevel: state.Release03Level}}})
+	}
 }
 
 // useStore restarts every node with a store.
@@ -109,7 +113,8 @@ func (c *testCluster) do(cmd *pb.Command) {
 
 // createTopic creates a topic, which is tiered or compacted if its name says so.
 func (c *testCluster) createTopic(name string, count int32) (partitions []*testPartition) {
-	topic := id.TopicID{1, byte(len(c.partitions))}
+	var topic id.TopicID
+	copy(topic[:], name)
 	create := &pb.CreateTopic{Name: name, TopicId: topic[:]}
 	if name == "tiered" {
 		create.Configs = []*pb.ConfigEntry{{Name: "remote.storage.enable", Value: "true"}}
@@ -121,6 +126,15 @@ func (c *testCluster) createTopic(name string, count int32) (partitions []*testP
 	}
 	c.do(&pb.Command{Body: &pb.Command_CreateTopic{CreateTopic: create}})
 	return partitions
+}
+
+func (c *testCluster) configure(topic string, settings ...string) {
+	set := &pb.SetConfig{Type: "topics", Name: topic, ZnodeVersion: -1}
+	for _, setting := range settings {
+		name, value, _ := strings.Cut(setting, "=")
+		set.Entries = append(set.Entries, &pb.ConfigEntry{Name: name, Value: value})
+	}
+	c.do(&pb.Command{Body: &pb.Command_SetConfig{SetConfig: set}})
 }
 
 func (c *testCluster) deleteTopic(name string) {

@@ -1,6 +1,8 @@
 package round
 
 import (
+	"bytes"
+	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -128,4 +130,28 @@ func TestStaleRowCatchesUpFromTheNewestPoint(t *testing.T) {
 		}
 		c.checkStore()
 	})
+}
+
+func TestRowLostInRecoveryIsRebuilt(t *testing.T) {
+	for _, recovered := range []bool{true, false} {
+		withPartition(t, "tiered", func(t *testing.T, c *testCluster, p *testPartition) {
+			withoutRow := must(state.Restore(bytes.NewReader(c.view.Load().BackupSnapshot()), false))
+			c.backUp()
+			p.evictBelow(15)
+			want := state.Tier{Start: 15, End: 20}
+			if recovered {
+				withoutRow.Resume(c.view.Load().Index(), 1, time.Now())
+				c.state, want.Start = withoutRow, 0
+				c.registerBrokers("after the recovery")
+				c.restart()
+			}
+			c.configure("tiered", "remote.storage.enable=false", fmt.Sprint("remote.log.delete.on.disable=", !recovered))
+			c.backUp()
+			c.backUp()
+			c.configure("tiered", "remote.storage.enable=true")
+			if c.backUp(); p.tier().Start != want.Start || p.tier().End != want.End {
+				t.Errorf("recovered %v: the row is %+v, want %+v", recovered, p.tier(), want)
+			}
+		})
+	}
 }

@@ -19,12 +19,13 @@ var errTombstonesGone = errors.New("compaction removed tombstones before they we
 type job struct {
 	*session
 	*Task
-	cut      *tier.Cut
-	local    []tier.LocalSegment
-	row      state.Tier // zero if there is none
-	start    id.Offset  // the log start offset that clients see
-	mirrored bool
-	backlog  int64 // estimated bytes to upload
+	cut       *tier.Cut
+	local     []tier.LocalSegment
+	committed state.Tier // the tier row, or zero
+	row       state.Tier // committed, or the row that a metadata recovery has lost
+	start     id.Offset  // the log start offset that clients see
+	mirrored  bool
+	backlog   int64 // estimated bytes to upload
 
 	chain format.Chain
 	err   error
@@ -48,13 +49,16 @@ func (j *job) run(ctx context.Context) (format.Chain, error) {
 		c, err = j.advance(ctx, j.emptyChain())
 	}
 	c.LeaderEpoch, c.Partial = j.cut.LeaderEpoch, c.End < j.cut.End
+	if c.RowLostAt = 0; j.row != j.committed {
+		c.RowLostAt = j.cut.Start
+	}
 	return c, err
 }
 
 // advance extends c towards the cut. Where compaction prevents that or makes it wasteful, it works
 // on a draft, which replaces c once it has caught up.
 func (j *job) advance(ctx context.Context, c format.Chain) (format.Chain, error) {
-	draft, before := c.Draft, c.End
+	draft := c.Draft
 	c.Draft = nil
 	if replacedBy, _ := j.compaction(); draft == nil || replacedBy <= c.End {
 		switch next, err := j.extend(ctx, c, j.overBudget); {
@@ -64,7 +68,7 @@ func (j *job) advance(ctx context.Context, c format.Chain) (format.Chain, error)
 			}
 		case err != nil:
 			return c, err
-		case j.consistent(&next) || next.End == before && next.ReplacedBy == c.ReplacedBy:
+		case j.consistent(&next):
 			c = next
 		case draft == nil:
 			draft = &next

@@ -9,6 +9,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/archive/tier"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/partition/record"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 // resume returns the longest stored prefix of the log: the previous chain, that chain without its
@@ -42,6 +43,19 @@ func (j *job) resume(ctx context.Context) (format.Chain, error) {
 		return c, nil
 	}
 	return j.emptyChain(), nil
+}
+
+// effectiveRow rebuilds a row that is missing from recovered metadata, because the previous chain
+// may have the only copy of evicted records. It lasts until it is committed, which may have to wait
+// for remote.storage.enable, or until later records are deleted.
+func (j *job) effectiveRow() state.Tier {
+	c, row := &j.Previous, j.committed
+	recovered := c.LeaderEpoch >= 0 && state.Leapt(c.LeaderEpoch, j.cut.LeaderEpoch) || c.RowLostAt == j.cut.Start
+	start := max(row.Start, c.Start)
+	if recovered && row.Start >= row.End && c.Tiered && start < j.cut.Start && j.cut.Start <= c.Manifest.End {
+		return state.Tier{Start: start, End: c.Manifest.End, Manifest: c.Manifest.Key}
+	}
+	return row
 }
 
 func (j *job) emptyChain() format.Chain {

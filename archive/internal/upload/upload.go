@@ -124,8 +124,9 @@ func (j *job) takeCut() (err error) {
 	}
 	v := j.View() // read second, because a row's start advances before the log's
 	if row, ok := v.Tier(j.Topic, j.Partition); ok {
-		j.row = *row
+		j.committed = *row
 	}
+	j.row = j.effectiveRow()
 	if t, ok := v.TopicByID(j.Topic); ok {
 		j.mirrored = t.Mirror != ""
 	}
@@ -142,12 +143,12 @@ func (j *job) takeCut() (err error) {
 
 func (j *job) tierCommit() *statepb.TierCommit {
 	m := j.chain.Manifest
-	if !j.cut.Tiered || m.Key == "" || m.Key == j.row.Manifest || m.End < j.row.End {
+	if !j.cut.Tiered || m.Key == "" || m.Key == j.committed.Manifest || m.End < j.row.End {
 		return nil
 	}
 	return &statepb.TierCommit{
 		TopicId: j.Topic[:], Partition: j.Partition, LeaderEpoch: int32(j.cut.LeaderEpoch),
-		PreviousManifest: j.row.Manifest, PreviousBytes: j.row.Bytes,
+		PreviousManifest: j.committed.Manifest, PreviousBytes: j.committed.Bytes,
 		Tier: &statepb.Tier{Start: int64(j.chain.Start), End: int64(m.End), Bytes: m.Bytes, LastEpoch: int32(m.LastEpoch), Manifest: m.Key, MaxTimestamp: m.Newest()},
 	}
 }
