@@ -272,3 +272,21 @@ func TestPagedManifestFollowsRetention(t *testing.T) {
 		}
 	})
 }
+
+func TestRowAloneRetainsItsObjects(t *testing.T) {
+	withPartition(t, "tiered", func(t *testing.T, c *testCluster, p *testPartition) {
+		c.store.Before(func(_ context.Context, op store.Op, key string) error {
+			if op == store.OpPut && strings.HasPrefix(key, format.PointPrefix) {
+				return store.ErrTimeout
+			}
+			return nil
+		})
+		if c.expectFailure(pb.BackupMode_BACKUP_ACTIVE, "timed out"); p.tier().End != 20 {
+			t.Fatalf("the row is %+v", p.tier())
+		}
+		p.evictBelow(20)
+		c.collectAll()
+		c.checkNoOrphans()
+		c.checkPoint(c.backUp())
+	})
+}
