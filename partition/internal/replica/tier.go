@@ -106,7 +106,7 @@ func (r *Replica) continueTier(v *state.View, l *log.Log) error {
 	if row.Start >= row.End || epoch < 0 { // there is no record to compare with
 		epoch = own
 	}
-	if oldEnd >= end && (own == epoch || own < 0 || l.LogStart() >= end) {
+	if oldEnd >= end && (!r.row.Load().Unclean || own == epoch || own < 0 || l.LogStart() >= end) {
 		return nil
 	}
 	if start := l.LogStart(); own != epoch { // it may have records that were never uploaded
@@ -118,7 +118,7 @@ func (r *Replica) continueTier(v *state.View, l *log.Log) error {
 		return err
 	}
 	r.mu.Lock()
-	r.s.hw, r.s.corruptFrom, r.s.intactFrom = end, -1, 0
+	r.s.hw, r.s.complete, r.s.corruptFrom, r.s.intactFrom = end, false, -1, 0
 	r.mu.Unlock()
 	r.Logger().Warn("the elected replica lacks records that are in object storage; continuing after them", slog.Int64("end", int64(oldEnd)), slog.Int64("tieredEnd", int64(end)))
 	return l.SetEpochBefore(end, epoch)
