@@ -63,6 +63,18 @@ func TestIncompleteBackupIsNotServed(t *testing.T) {
 	})
 }
 
+func TestRestoredLogMayEndInACompactionHole(t *testing.T) {
+	withArchive(t, func(t *testing.T, a *archived) {
+		a.fill(2, time.Now())
+		a.upload(a.cutAt(a.barrier()), 2)
+		a.restoreAs("copy", tier.RestoreBase{EpochBefore: -1, ReplacedBy: 5}, 5)
+		mustProduce(t, a.leader("copy", 0), "copy", 0, "next")
+		if got, err := a.leader("copy", 0).read("copy", 0, 2); err != nil || !maps.Equal(got, map[id.Offset]string{5: "next"}) {
+			t.Errorf("after the hole: %v, %v", got, err)
+		}
+	})
+}
+
 func TestReplicaThatMissesTheRestoreFollowsTheLeader(t *testing.T) {
 	withArchive(t, func(t *testing.T, a *archived) {
 		a.fill(6, time.Now())

@@ -194,3 +194,16 @@ func (l *Log) SeedProducers(start id.Offset, state []byte, now int64) error {
 	l.unstable.become(restoreUnstable(s.producers, nil))
 	return nil
 }
+
+// PadTo extends the log across a compaction hole, with a batch that has no records and ends at end.
+// Equal logs get equal batches. now is as for appends.
+func (l *Log) PadTo(end id.Offset, now int64) error {
+	b, err := new(record.Codecs).Build(nil, record.PlainHeader(), []record.Record{{Timestamp: record.NoTimestamp}})
+	if err != nil {
+		return err
+	}
+	b = record.Emptied(nil, b)
+	record.Batch(b).Assign(end-1, max(l.LatestEpoch(), 0))
+	_, err = l.AppendMirrored(b, now)
+	return err
+}

@@ -31,6 +31,11 @@ func (r *Replica) Restore(download func(tier.RestoreSink) error) error {
 		return err
 	}
 	return sink.write(func(l *log.Log, target *state.RestoreTarget) error {
+		if l.LogEnd() < target.End && l.ReplacedBy() > 0 { // compaction removed the last records
+			if err := l.PadTo(target.End, r.env.LogNow()); err != nil {
+				return err
+			}
+		}
 		if l.LogEnd() != target.End {
 			return fmt.Errorf("the backup of %s ends at offset %d instead of %d; run barnabas backup verify, and restore an earlier point", r, l.LogEnd(), target.End)
 		}
