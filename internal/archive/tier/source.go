@@ -47,8 +47,6 @@ type Cut struct {
 	End id.Offset
 	// Cleaned is the offset up to which the log has been compacted, and at least its deletesFrom.
 	Cleaned id.Offset
-	// Compacted means that cleanup.policy includes compact.
-	Compacted bool
 	// Tiered means that the tier row should follow the uploads: remote.storage.enable is set,
 	// remote.log.copy.disable is not, and the topic is neither compacted nor mirrored.
 	Tiered bool

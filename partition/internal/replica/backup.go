@@ -33,7 +33,7 @@ func (b *backupState) refuses(barrier id.Index, now time.Duration) bool {
 
 // Cut implements tier.Source.Cut for one replica. The barrier must have been applied.
 func (r *Replica) Cut(barrier id.Index) (*tier.Cut, error) {
-	v, conf, tiered := r.env.View(), r.Config(), r.Offloads()
+	v, tiered := r.env.View(), r.Offloads()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	err := r.leadsLocked(-1)
@@ -59,7 +59,7 @@ func (r *Replica) Cut(barrier id.Index) (*tier.Cut, error) {
 	}
 	return &tier.Cut{
 		LeaderEpoch: r.s.epoch, Start: start, Sealed: max(start, min(l.BaseOf(stable), stable)), Stable: stable, End: end,
-		Cleaned: max(l.CleanedTo(), l.DeletesFrom()), Compacted: conf.Compacts, Tiered: tiered, Log: &cutLog{r, l, r.s.epoch, lead.backup.producers},
+		Cleaned: max(l.CleanedTo(), l.DeletesFrom()), Tiered: tiered, Log: &cutLog{r, l, r.s.epoch, lead.backup.producers},
 	}, nil
 }
 
