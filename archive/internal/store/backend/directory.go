@@ -28,7 +28,6 @@ var chunks = sync.Pool{New: func() any { return new([chunkBytes]byte) }}
 type directory struct {
 	root    string
 	slots   chan struct{}
-	running sync.WaitGroup
 	created atomic.Bool  // root has existed since Open
 	swept   atomic.Int64 // Unix time of the last removeAbandoned
 }
@@ -48,10 +47,10 @@ func (d *directory) call(a *attempt, f func() error) error {
 		return a.ctx.Err()
 	}
 	done := make(chan error, 1)
-	d.running.Go(func() {
+	go func() {
 		done <- d.inRoot(f)
 		<-d.slots
-	})
+	}()
 	select {
 	case err := <-done:
 		a.progress()
@@ -185,13 +184,7 @@ const (
 
 // close gives abandoned calls time to finish, so that a stopped node leaves the directory alone.
 func (d *directory) close() {
-	done := make(chan struct{})
-	go func() {
-		d.running.Wait()
-		close(done)
-	}()
-	select {
-	case <-done:
-	case <-time.After(5 * time.Second):
+	for deadline := time.Now().Add(5 * time.Second); len(d.slots) > 0 && time.Now().Before(deadline); {
+		time.Sleep(time.Millisecond)
 	}
 }
