@@ -103,6 +103,4 @@ func (a *app) backupCreate() *cobra.Command {
 // before it.
 func pointTime(t time.Time) string { return t.Local().Format("2006-01-02T15:04:05.000Z07:00") }
 
-func describePoint(p api.Point) string {
-	return fmt.Sprintf("recovery point %s (%s)", escapeControls(p.Name), pointTime(p.Time))
-}
+func describePoint(p api.Point) string { return "recovery point " + escapeControls(p.Name) }

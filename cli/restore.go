@@ -89,6 +89,8 @@ func (a *app) restore(c *backupClient, action api.Action, req api.Request) error
 	}
 	what += fmt.Sprintf(" with %s from %s", display.Count(r.Partitions, "partition"), describePoint(r.Point))
 	switch {
+	case req.DryRun && r.Attached:
+		return a.printResult(resp, "dry run: would follow the earlier restore of %s\n", what)
 	case req.DryRun:
 		return a.printResult(resp, "dry run: would restore %s, with the offsets of %s, and download %s per replica\n", what, display.Count(r.Groups, "group"), size(r.Bytes))
 	case r.Attached:

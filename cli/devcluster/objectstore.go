@@ -13,6 +13,7 @@ const objectsName = "objects"
 // often, because tiering and compaction wait for it.
 const backupSettings = `backup.interval.ms=10000
 backup.retention.ms=3600000
+backup.delete.delay.ms=60000
 `
 
 func objectStoreLine(dir string) string {
