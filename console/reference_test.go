@@ -71,7 +71,7 @@ var endpoints = []struct{ pattern, access, description string }{
 	{"POST /v1/topics/undelete", "alter", "Restores the topic in the JSON body (~name~; optionally ~id~ and ~replace~). Returns the numbers of ~partitions~ and ~offsets~. 400 for an invalid body, 409 on failure."},
 	{"GET /v1/backups", "describe", "Returns the recovery ~points~ in the object store (~name~, ~time~, ~generation~, ~partial~) and the ~status~. 409 on failure, 503 without a controller."},
 	{"GET /v1/backups/status", "describe", "Returns the backup's ~state~, ~url~, ~ageSeconds~ and ~lastError~, without contacting the store."},
-	{"GET /v1/backups/progress", "describe", "Returns ~restore~ with the ~pendingPartitions~, ~pendingBytes~ and ~errors~ of all restores, or of one ~?topic=~. 409 on failure, 503 without a controller."},
+	{"GET /v1/backups/progress", "describe", "Returns ~restore~ with the ~pendingPartitions~, ~pendingBytes~ and ~errors~ of the cluster restore, or of one ~?topic=~. 409 on failure, 503 without a controller."},
 	{"POST /v1/backups/{action}", "alter", "Runs ~create~, ~verify~, ~restore-cluster~ or ~restore-topic~. ~internal/archive/api/api.go~ defines the bodies. " +
 		"A restore continues after the response. 400 for an invalid body, 409 on failure, 503 without a controller."},
 	{"GET /v1/mirrors", "describe", "Returns ~mirrors~, as ~barnabas mirror list -o json~ prints them. 503 without a controller."},

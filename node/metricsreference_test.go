@@ -97,6 +97,7 @@ so sums across nodes are correct. There are [alert rules](../monitoring/alarms.y
 
 - Metrics that start with ~kafka_~ have kafka_exporter's names and labels. The standard ~go_~ and ~process_~ metrics are exported too.
 - The last column is the closest Kafka JMX MBean or ZooKeeper ~mntr~ key. Apply ~rate()~ to a counter to get a ~PerSec~ value.
+- The ~barnabas_backup_~, ~barnabas_object_storage_~ and ~barnabas_tiered_~ metrics exist only with ~object.storage.url~.
 - While a disk hangs, series that depend on it are omitted and the rest is still served.
 
 ## Node and cluster metrics

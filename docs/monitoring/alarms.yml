@@ -161,6 +161,21 @@ groups:
           summary: "Mirror {{ $labels.mirror }} is not copying everything."
           description: "barnabas mirror describe shows the reason and the remedy."
 
+      - alert: BarnabasBackupOverdue
+        expr: min by (job) (barnabas_backup_age_seconds) > 3 * max by (job) (barnabas_backup_interval_seconds)
+        labels: {severity: warning}
+        annotations:
+          summary: "The last complete recovery point is {{ $value | humanizeDuration }} old."
+          description: "A restore would lose that much. barnabas backup status shows the cause and the remedy."
+
+      - alert: BarnabasObjectStorageFailing
+        expr: rate(barnabas_object_storage_errors_total[5m]) / rate(barnabas_object_storage_requests_total[5m]) > 0.1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the {{ $labels.operation }} requests from {{ $labels.instance }} to the object store fail."
+          description: "Backups and reads of tiered records depend on them. The node's log has the cause."
+
       - alert: BarnabasRetentionPaused
         expr: max by (job) (barnabas_retention_paused) > 0
         for: 1h
