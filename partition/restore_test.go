@@ -60,6 +60,12 @@ func TestIncompleteBackupIsNotServed(t *testing.T) {
 		if got := a.brokers[1].m.ArchiveSource().Restores(); len(got) != 1 || !strings.Contains(got[0].Error, "ends at offset 2 instead of 3") {
 			t.Errorf("progress: %+v", got)
 		}
+		a.brokers[1].m.replicas.Find(id.TopicPartition{Topic: "copy"}).Touch() // as each attempt does
+		scan := a.brokers[1].m.OutageScanner()
+		scan()
+		if got := scanOutagesFor(7*time.Second, scan); len(got) != 1 || !strings.Contains(got[0].Cause, "being restored") {
+			t.Errorf("outages: %+v", got)
+		}
 	})
 }
 

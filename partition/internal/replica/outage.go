@@ -26,6 +26,7 @@ type Obstacle struct {
 // Obstacle returns the current one, if there is any. It does not access the disk.
 func (r *Replica) Obstacle() (Obstacle, bool) {
 	self, _ := r.env.Self()
+	restoring := r.RestoreTarget() != nil
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	row := r.row.Load()
@@ -40,6 +41,8 @@ func (r *Replica) Obstacle() (Obstacle, bool) {
 	switch {
 	case r.s.role == Failed:
 		o.Offline, o.Cause = true, fmt.Sprintf("its log cannot be used: %v", r.s.failure)
+	case restoring:
+		o.Offline, o.Grace, o.Cause = true, electionGrace, "it is being restored from object storage; repeat the restore command to see its progress"
 	case err != nil && r.s.lostBelow > 0:
 		o.Offline, o.Cause = true, "acknowledged records are missing from its log. If a disk of log.dirs is not mounted, mount it and "+
 			"restart this node. Otherwise restore the partition's directory or start its other brokers. "+
