@@ -17,8 +17,8 @@ export CGO_ENABLED := 0
 # test-all runs the unit tests with the race detector. Among the cluster tests, TestRacing runs brokers with it.
 EVERYTHING := $(filter test-all,$(MAKECMDGOALS))
 # The cluster tests of `make test`, and the tools that they need.
-CORE_TESTS := ^(TestRealClients|TestOldGroup|TestMembersOfAllKinds|TestShortChaos)$$
-CORE_PACKAGES := ./integration/clients ./integration/groups ./integration/chaos
+CORE_TESTS := ^(TestRealClients|TestOldGroup|TestMembersOfAllKinds|TestShortChaos|TestBackupAndRestore)$$
+CORE_PACKAGES := ./integration/clients ./integration/groups ./integration/chaos ./integration/backup
 CORE_TOOLS := kafka-0.8.2.2 classes kafka-4.4 kcat
 # Under -short, rapid runs a fifth of its checks and half of its steps. This restores its defaults.
 FULL_PROPERTIES := RAPID_CHECKS=$(or $(RAPID_CHECKS),500) RAPID_STEPS=$(or $(RAPID_STEPS),60)
@@ -35,7 +35,7 @@ endif
 # Everything but the tests of whole clusters, which follow it. The slowest packages start first, so that none runs alone at the end.
 UNIT = $(shell $(GO) list ./broker ./zkcompat ./cli ./raftmeta ./partition/... ./... | grep -v /integration)
 # Packages with tests that run third-party programs or compare with a live Kafka.
-COMPAT := ./node/config ./integration/mirroring ./integration/zktree ./integration/liveness ./integration/javaclient ./integration/suites ./integration/migration ./integration/install ./migrate/internal/kafkameta
+COMPAT := ./node/config ./integration/mirroring ./integration/tiered ./integration/zktree ./integration/liveness ./integration/javaclient ./integration/suites ./integration/migration ./integration/install ./migrate/internal/kafkameta
 # Benchmarks of whole clusters run once, and print their own tables.
 ONCE := -v -run '^$$' -bench . -benchtime 1x -timeout 60m
 
@@ -46,7 +46,7 @@ export GOFLAGS += -count=1 -overlay=$(OVERLAY)
 endif
 
 .DEFAULT_GOAL := help
-.PHONY: help build build-pgo pgo run demo demo-migrate tools unit test test-all race lint chaos simulate scenarios compat fuzz bench bench-go bench-znodes bench-idle bench-failover bench-size bench-groups bench-mirror bench-search bench-migrate dist generate clean
+.PHONY: help build build-pgo pgo run demo demo-migrate tools unit test test-all race lint chaos simulate scenarios compat fuzz bench bench-go bench-znodes bench-idle bench-failover bench-size bench-groups bench-mirror bench-search bench-tiered bench-migrate dist generate clean
 
 help: ## print this list
 	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "  make %-15s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -82,7 +82,7 @@ unit: ## run the unit tests
 
 # Most tests wait for timeouts and other processes, so more of them run at once than a small machine has cores.
 # Everything is compiled before the first cluster starts. GOGC makes the compiler trade memory for time.
-test: ## run the unit tests, real old and new clients on three nodes, and a short chaos run
+test: ## run the unit tests, real old and new clients on three nodes, a short chaos run and a restore
 	@tools/fetch.sh --optional $(CORE_TOOLS)
 	GOGC=400 $(GO) build -ldflags '-s -w' -o bin/test/barnabas ./cmd/barnabas
 	GOGC=400 $(GO) build -ldflags '-s -w' -tags chaos -o bin/test/barnabas-chaos ./cmd/barnabas
@@ -126,6 +126,7 @@ lint: ## check formatting, vet, staticcheck, vulnerabilities, API compatibility,
 
 chaos: ## inject faults into a cluster under load and verify the results (SEED=1 TIME=10m FAULTS=kill,freeze SCENARIO=S09 or all, RATE=200, KAFKA=1)
 	$(if $(KAFKA),@tools/fetch.sh kafka-4.4)
+	$(if $(findstring backup,$(SCENARIO)),@tools/fetch.sh kafka-0.8.2.2 classes seaweedfs)
 	$(GO) run -ldflags '-X main.version=$(VERSION)' ./integration/chaos $(if $(SEED),-seed $(SEED)) $(if $(TIME),-time $(TIME)) $(if $(FAULTS),-faults $(FAULTS)) $(if $(SCENARIO),-scenario $(SCENARIO)) $(if $(RATE),-rate $(RATE)) $(if $(KAFKA),-kafka)
 
 simulate: ## run deterministic cluster simulations until an invariant fails (SEED=1 TIME=10m; FAULTS=3,8 selects faults of one seed)
@@ -149,7 +150,7 @@ bench: build-pgo ## compare with Kafka and ZooKeeper and update bench/RESULTS.md
 	$(GO) run ./bench/log -bin $(BIN) -tools $(TOOLS) $(or $(BENCH),-results bench/RESULTS.md)
 
 bench-go: ## run the Go benchmarks
-	$(GO) test -run '^$$' -bench . -benchmem $(filter-out %/bench/groups %/bench/failover %/bench/size %/bench/mirror %/bench/search,$(UNIT))
+	$(GO) test -run '^$$' -bench . -benchmem $(filter-out %/bench/groups %/bench/failover %/bench/size %/bench/mirror %/bench/search %/bench/tiered,$(UNIT))
 
 bench-znodes: build ## compare znode write throughput with ZooKeeper
 	@tools/fetch.sh zookeeper-3.9.5
@@ -175,6 +176,10 @@ bench-mirror: ## compare built-in mirroring with MirrorMaker 2: throughput, CPU,
 
 bench-search: ## compare the web console's search with consume on 1 GB (BENCH="-nodes 3 -size 200")
 	$(GO) test ./bench/search $(ONCE) $(BENCH)
+
+bench-tiered: ## compare tiered topics with Kafka 4.4, and time a restore (Linux; 25 GB of disk; BENCH="-mb 400")
+	@tools/fetch.sh kafka-4.4 kafka-tiered-4.4 seaweedfs
+	$(GO) test ./bench/tiered $(ONCE) $(BENCH)
 
 bench-migrate: ## compare the downtime of an adoption with a restart of Kafka (Linux, 35 GB of disk; BENCH="-partitions 100")
 	@tools/fetch.sh kafka-1.1.1 kafka-2.8.2 kafka-3.9.1

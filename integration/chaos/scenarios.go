@@ -166,6 +166,7 @@ var scenarioTests = map[string][]string{
 	"S29": {"integration/zookeeper/TestSessionsSurviveInterruptedSnapshotInstall", "raftmeta/internal/storage/TestKillAtEveryStepOfInstall"},
 	"S32": {"partition/internal/maintenance/TestJumpsOfTheClock"},
 
+	"backup": {"integration/backup/TestAllDisksLost", "integration/backup/TestPointsAreConsistentUnderKills"},
 	"mirror": {"integration/disaster/TestDisasterRecovery"},
 }
 

@@ -144,6 +144,9 @@ func TestDocumentedMetricsExist(t *testing.T) {
 			if strings.HasPrefix(name, "barnabas_mirror_") { // checked with a mirror, in package mirroring
 				continue
 			}
+			if fixture.ObjectStorageMetric.MatchString(name) { // checked with a store, in package backup
+				continue
+			}
 			histogram := filepath.Ext(file) == ".md" && fixture.ScrapeAll(t, c.Nodes, name+"_count") != nil
 			if !histogram && fixture.ScrapeAll(t, c.Nodes, name) == nil {
 				t.Errorf("%s: there is no metric %s", file, name)
