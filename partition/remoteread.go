@@ -135,10 +135,6 @@ func (s *tieredSource) seek(offset id.Offset) ([]byte, error) {
 		if err != nil {
 			return nil, remoteFailure(s.local.r, err)
 		}
-		if s.last == nil {
-			offset = remote.End
-			continue
-		}
 		s.held = append(s.held, s.last)
 		for rest := s.last.Batches; len(rest) > 0; {
 			b, after, err := record.Next(rest)

@@ -3,13 +3,14 @@ package remote
 import (
 	"context"
 	"errors"
-	"log/slog"
+	"fmt"
 	"math/bits"
 	"sort"
 	"sync/atomic"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/archive/internal/format"
+	"github.com/barnabas-mq/barnabas/archive/internal/store"
 	"github.com/barnabas-mq/barnabas/internal/archive/tier"
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/id"
@@ -42,10 +43,9 @@ func (r *Reader) Block(l tier.RemoteLog, offset id.Offset, wake chan<- struct{})
 	r.windows.consumed(key)
 	i := sort.Search(len(w.blocks), func(i int) bool { return w.blocks[i].End > offset })
 	if i == len(w.blocks) || w.blocks[i].Base > offset {
-		r.log(slog.LevelWarn, "a consumer skips offsets that are missing from object storage", "manifest", l.Manifest, "offset", int64(offset))
-	}
-	if i == len(w.blocks) || w.blocks[i].Base >= l.End {
-		return nil, nil
+		err := fmt.Errorf("%s lists no object for offset %d: %w", l.Manifest, offset, store.ErrNotFound)
+		r.logFailure(context.Background(), err)
+		return nil, err
 	}
 	b, err := r.blocks.get(w.blocks[i], wake)
 	if wake != nil && (err == nil || i > 0 && errors.Is(err, tier.ErrPending)) {

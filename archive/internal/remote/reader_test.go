@@ -289,3 +289,17 @@ func TestLookupsMatchAScan(t *testing.T) {
 		}
 	})
 }
+
+func TestOffsetsMissingFromTheManifestAreNotSkipped(t *testing.T) {
+	run(t, Config{CacheBytes: 1 << 20}, func(t *testing.T, f *fixture) {
+		u := f.upload(4)
+		ref, err := format.WriteManifest(t.Context(), f.bucket, format.Round{}, format.Manifest{Segments: []format.Segment{u.segments[0], u.segments[2]}}, 0)
+		f.must(err)
+		u.Manifest = ref.Key
+		for i, s := range u.segments {
+			if _, err := f.await(u, s.Base); format.IsLost(err) != (i%2 == 1) {
+				t.Errorf("offset %d: %v", s.Base, err)
+			}
+		}
+	})
+}

@@ -15,7 +15,7 @@ var ErrPending = errors.New("the records are still being downloaded from object 
 // say nothing about the local disk, and the operation may be retried. A download continues when the
 // caller's context ends.
 type Remote interface {
-	// Block returns the first block that ends above offset, or nil if only an offset gap remains.
+	// Block returns the block that spans an offset of l. Compaction may have left it empty.
 	// It never waits: on a cache miss it returns ErrPending. Unless wake is nil, it then starts a
 	// download, and sends to wake, without blocking, when the call should be repeated.
 	Block(l RemoteLog, offset id.Offset, wake chan<- struct{}) (*RemoteBlock, error)
