@@ -124,3 +124,20 @@ func TestRestoreAbortsOpenTransactions(t *testing.T) {
 		}
 	})
 }
+
+func TestRestoredRecordsDoNotCountTowardsRetentionBytes(t *testing.T) {
+	withArchive(t, func(t *testing.T, a *archived) {
+		a.fill(10, time.Now())
+		a.upload(a.cutAt(a.barrier()), 10)
+		a.setConfig("t", "retention.bytes", "1000")
+		a.restoreAs("copy", tier.RestoreBase{EpochBefore: -1}, 10)
+		for added, want := range []error{nil, nil, nil, ErrOffsetOutOfRange} {
+			b := a.leader("copy", 0)
+			time.Sleep(3 * time.Second)
+			if err := b.fetch("copy", 0, 0).Err; !errors.Is(err, want) {
+				t.Errorf("offset 0 after %d new records of 400 bytes: %v, want %v", added, err, want)
+			}
+			must(t, b.produce("copy", 0, -1, time.Minute, batchAt(t, time.Now(), 400)).Err)
+		}
+	})
+}

@@ -86,8 +86,7 @@ func (s *State) importTopic(src *View, c *statepb.RestoreBackup, item *statepb.R
 		s.topics.put(t.Name, t)
 		s.names.put(string(t.ID[:]), t)
 	}
-	origin := &TopicRestore{Point: c.Point, SourceID: old.ID, SourceName: old.Name, Cluster: c.Cluster,
-		retentionMs: s.topicValue(t.Name, "retention.ms")}
+	origin := &TopicRestore{Point: c.Point, SourceID: old.ID, SourceName: old.Name, Cluster: c.Cluster, limits: s.retentionLimits(t.Name)}
 	src.Partitions(old.Name, func(n int32, was *Partition) bool {
 		p := item.Partitions[n]
 		s.importPartition(t, n, was, p)

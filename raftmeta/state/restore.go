@@ -7,7 +7,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
-// RetentionHold is how long after its restore a single topic is exempt from retention.ms.
+// RetentionHold is how long after its restore a single topic is exempt from retention.
 const RetentionHold = 24 * time.Hour
 
 // TopicRestore records that a topic was restored from a recovery point. It lasts as long as the topic.
@@ -19,9 +19,9 @@ type TopicRestore struct {
 	Bytes      int64 // to download, per replica
 	Pending    int32 // partitions that have a RestoreTarget
 
-	updated     id.Index // the entry that last changed Pending
-	updatedMs   int64    // its cluster clock
-	retentionMs string   // the restored setting
+	updated   id.Index // the entry that last changed Pending
+	updatedMs int64    // its cluster clock
+	limits    string   // retentionLimits as restored
 }
 
 // RestoreTarget tells a partition's replicas to download the offsets [LocalStart, End). They
@@ -73,14 +73,18 @@ func (v *View) PinnedPoints() (keys []string) {
 }
 
 // RetentionHeld reports whether a topic is within its RetentionHold. Changing the topic's
-// retention.ms ends the hold. A cluster restore sets RetentionPaused instead.
+// retention.ms or retention.bytes ends the hold. A cluster restore sets RetentionPaused instead.
 func (v *View) RetentionHeld(topic id.TopicID) bool {
 	r, ok := v.TopicRestore(topic)
 	if !ok || r.Cluster || r.Pending == 0 && v.meta.ClockMs >= r.updatedMs+RetentionHold.Milliseconds() {
 		return false
 	}
 	t, ok := v.TopicByID(topic)
-	return ok && v.topicValue(t.Name, "retention.ms") == r.retentionMs
+	return ok && v.retentionLimits(t.Name) == r.limits
+}
+
+func (t *tables) retentionLimits(topic string) string {
+	return t.topicValue(topic, "retention.ms") + "," + t.topicValue(topic, "retention.bytes")
 }
 
 func (r *TopicRestore) encode(e *enc) {
@@ -92,7 +96,7 @@ func (r *TopicRestore) encode(e *enc) {
 	e.i64(6, int64(r.Pending))
 	e.u64(7, uint64(r.updated))
 	e.i64(8, r.updatedMs)
-	e.str(9, r.retentionMs)
+	e.str(9, r.limits)
 }
 
 func (r *TopicRestore) decode(d *dec) {
@@ -115,7 +119,7 @@ func (r *TopicRestore) decode(d *dec) {
 		case 8:
 			r.updatedMs = d.i64()
 		case 9:
-			r.retentionMs = d.str()
+			r.limits = d.str()
 		default:
 			d.unknown()
 		}

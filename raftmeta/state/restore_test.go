@@ -212,8 +212,11 @@ func TestRestoredTopicPinsItsPointAndHoldsRetention(t *testing.T) {
 	f.want(pb.Code_STALE, backupState(&pb.BackupState{}))
 	want(0, true)
 	held := roundTrip(t, f.s)
-	f.ok(setting("topics", "copy", "retention.ms", "1"))
-	want(0, false)
+	for _, limit := range []string{"retention.ms", "retention.bytes"} {
+		f.s = roundTrip(t, held)
+		f.ok(setting("topics", "copy", limit, "1"))
+		want(0, false)
+	}
 	f.s = held
 	f.s.meta.ClockMs += RetentionHold.Milliseconds()
 	f.do()

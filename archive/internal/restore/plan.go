@@ -78,9 +78,8 @@ func (p *plan) addSingleTopic(source, name string) error {
 		return true
 	})
 	settings := p.source.TopicSettings(source, id.NoBroker)
-	retention, _ := settings.Get("retention.ms")
-	if policy, _ := settings.Get("cleanup.policy"); retention != "-1" && policy != "compact" {
-		p.warn("records older than retention.ms are deleted %.0f hours after the restore: raise it to keep them", state.RetentionHold.Hours())
+	if policy, _ := settings.Get("cleanup.policy"); policy != "compact" {
+		p.warn("retention.ms and retention.bytes apply to the restored records after %.0f hours: raise them to keep older records", state.RetentionHold.Hours())
 	}
 	return p.finish()
 }

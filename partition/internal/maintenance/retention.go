@@ -142,13 +142,17 @@ func expiry(c *replica.TopicConfig, s log.SegmentInfo, now int64) int64 {
 }
 
 // limits returns the retention settings in effect, and when they may change by themselves. The
-// records of a topic that was just restored do not expire by age.
-func (j *Jobs) limits(r *replica.Replica, conf *replica.TopicConfig, now int64) (_ *replica.TopicConfig, next int64) {
+// records of a topic that was just restored neither expire nor count towards retention.bytes.
+func (j *Jobs) limits(snapshot replica.Snapshot, conf *replica.TopicConfig, now int64) (_ *replica.TopicConfig, next int64) {
+	r := snapshot.Replica
 	if !j.env.View().RetentionHeld(r.TopicID) {
 		return conf, never
 	}
 	held := *conf
 	held.RetentionMs = -1
+	if added, err := localBytes(snapshot, r.RestoredBelow(snapshot.Log)); err != nil || added <= conf.RetentionBytes {
+		held.RetentionBytes = -1
+	}
 	return &held, now
 }
 
@@ -159,7 +163,7 @@ func (j *Jobs) deleteOld(ctx context.Context, r *replica.Replica, now int64) (ne
 	if err != nil {
 		return never, nil
 	}
-	conf, next := j.limits(r, r.Config(), now)
+	conf, next := j.limits(snapshot, r.Config(), now)
 	row := r.Tier()
 	if row != nil {
 		due, err := j.evict(snapshot, row, now)
@@ -187,7 +191,7 @@ type Expired struct {
 // Preview returns what retention would delete from a log now, even if it is paused.
 func (j *Jobs) Preview(ctx context.Context, snapshot replica.Snapshot, conf *replica.TopicConfig) (Expired, error) {
 	now, row := j.wall.at(j.env.Clock.Boot()), snapshot.Replica.Tier()
-	conf, _ = j.limits(snapshot.Replica, conf, now)
+	conf, _ = j.limits(snapshot, conf, now)
 	e, _, err := expiredByMetadata(snapshot, conf, row, now)
 	if err != nil || !hasRemote(row) || e.To >= row.End || j.env.Remote == nil {
 		return e, err

@@ -67,7 +67,7 @@ func (j *Jobs) deleteOldRemote(ctx context.Context, r *replica.Replica, now int6
 		return never, nil
 	}
 	conf := r.Config()
-	limits, next := j.limits(r, conf, now)
+	limits, next := j.limits(snapshot, conf, now)
 	e, err := j.expiredRemote(ctx, snapshot, limits, row, now)
 	switch {
 	case err != nil, r.Config() != conf: // the limits may have been raised during a slow lookup

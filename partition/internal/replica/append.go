@@ -169,7 +169,7 @@ func (r *Replica) checkTransaction(l *log.Log, batches []byte, transactionalID s
 	case !t.Takes(p, r.Key()):
 		return fmt.Errorf("%w: %s is not in an open transaction of %q", errcode.ErrTransactionState, r, transactionalID)
 	}
-	if epoch, first, open := l.OpenTransaction(p.ID); open && (epoch < p.Epoch || first < r.restoredBelow(l)) { // an earlier transaction lost its marker and would share this one's outcome
+	if epoch, first, open := l.OpenTransaction(p.ID); open && (epoch < p.Epoch || first < r.RestoredBelow(l)) { // an earlier transaction lost its marker and would share this one's outcome
 		r.host.AbortHanging(r.ID)
 		return fmt.Errorf("%w: %s is still aborting an earlier transaction of %q", errcode.ErrNotLeader, r, transactionalID)
 	}

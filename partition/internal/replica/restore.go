@@ -163,8 +163,8 @@ func batchesWithin(batches []byte, from, to id.Offset) ([]byte, error) {
 // point, and must be aborted. After a topic restore its producer may still be running with the same
 // epoch, so the search for hanging transactions could mistake it for the producer's current one.
 
-// restoredBelow returns the end of the restored records that a leader's log still has, or 0.
-func (r *Replica) restoredBelow(l *log.Log) id.Offset {
+// RestoredBelow returns the end of the restored records that a leader's log still has, or 0.
+func (r *Replica) RestoredBelow(l *log.Log) id.Offset {
 	writable := r.row.Load().WritableEpoch
 	if epochs := l.Epochs(); len(epochs) == 0 || epochs[0].Epoch >= writable {
 		return 0
@@ -177,7 +177,7 @@ func (r *Replica) restoredBelow(l *log.Log) id.Offset {
 
 // restoredAborts returns the markers that end the restored transactions.
 func (r *Replica) restoredAborts(l *log.Log) (markers []log.Marker) {
-	below := r.restoredBelow(l)
+	below := r.RestoredBelow(l)
 	if below <= 0 {
 		return nil
 	}
