@@ -82,12 +82,13 @@ type Account struct {
 	Written       time.Time
 	Topics, Nodes int
 	Lost          []string // the other voters
+	ObjectStore   string   // the URL of the continuous backup, or ""
 }
 
 // Account returns the summary to show the operator before recovery.
 func (r *Remains) Account() Account {
 	v := r.log.View()
-	a := Account{Cluster: v.ClusterID(), Entry: v.Index(), Own: r.own, Written: time.UnixMilli(v.WallMs())}
+	a := Account{Cluster: v.ClusterID(), Entry: v.Index(), Own: r.own, Written: time.UnixMilli(v.WallMs()), ObjectStore: v.Backup().Store}
 	v.Topics(func(*state.Topic) bool { a.Topics++; return true })
 	a.Nodes = len(v.RegisteredBrokers())
 	for _, voter := range r.log.Voters() {

@@ -53,17 +53,14 @@ func TestCutEndsWithItsLeaderEpoch(t *testing.T) {
 	})
 }
 
-func TestDeleteRecordsAfterTheBarrierRepeatsTheRoundOnce(t *testing.T) {
+func TestDeleteRecordsAfterTheBarrier(t *testing.T) {
 	withArchive(t, func(t *testing.T, a *archived) {
 		a.fill(4, time.Now())
-		first := a.cutAt(a.barrier())
-		for i, want := range []error{tier.ErrNewBarrier, nil} {
-			barrier := a.barrier()
-			a.commitOffset("g", int64(i+1))
-			must(t, a.deleteBelow(id.Offset(i+1)))
-			if _, err := a.tryCut(barrier); !errors.Is(err, want) {
-				t.Errorf("round %d: %v, want %v", i, err, want)
-			}
+		barrier := a.barrier()
+		first := a.cutAt(barrier)
+		must(t, a.deleteBelow(2))
+		if cut := a.cutAt(barrier); cut.Start != 2 || cut.End != 4 {
+			t.Errorf("cut after the deletion: %+v", cut)
 		}
 		if _, err := first.Log.Read(0, 4, 1, nil); !errors.Is(err, tier.ErrDeleted) {
 			t.Errorf("read of deleted records: %v", err)

@@ -99,7 +99,11 @@ func (s *State) Resume(after id.Index, term id.Term, now time.Time) *Snapshot {
 	}
 	s.meta.NextProducer = next.number(s.meta.NextProducer)
 	s.meta.NextSession = next.number(s.meta.NextSession)
-	s.meta.ControllerEpoch = next.epoch(s.meta.ControllerEpoch) // logs reject markers with an older coordinator epoch
+	s.meta.ControllerEpoch = next.epoch(s.meta.ControllerEpoch)               // logs reject markers with an older coordinator epoch
+	if b := s.view.Backup(); b.Mode == statepb.BackupMode_BACKUP_SUPERSEDED { // a recovered cluster may claim the store again
+		b.Mode = statepb.BackupMode_BACKUP_UNCLAIMED
+		s.putBackupState(b)
+	}
 	clear(s.sequences)
 	for _, b := range s.view.LiveBrokers() {
 		fenced := *b

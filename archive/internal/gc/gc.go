@@ -6,6 +6,7 @@ package gc
 
 import (
 	"context"
+	"log/slog"
 	"maps"
 	"slices"
 	"time"
@@ -37,6 +38,7 @@ type Collector struct {
 	Store     store.Store
 	Retention time.Duration // of points
 	Delay     time.Duration // from finding an object unreferenced to deleting it
+	Log       *slog.Logger
 
 	roots        Roots
 	points       []format.PointInfo
@@ -66,17 +68,17 @@ func (c *Collector) Expire(ctx context.Context, roots Roots) error {
 }
 
 // Sweep deletes the objects that have been unreferenced for Delay. It must follow a successful
-// Expire, before which all rounds older than horizon had ended. If a point, manifest or page cannot
-// be read, it deletes nothing.
+// Expire, before which all rounds older than horizon had ended. It deletes nothing if the index of
+// the newest point or of a tier row cannot be read.
 func (c *Collector) Sweep(ctx context.Context, horizon format.Round) error {
-	referenced, err := c.mark(ctx)
+	marks, err := c.mark(ctx)
 	if err != nil {
 		return err
 	}
 	now, unreferenced := time.Now(), map[string]time.Time{}
 	var garbage []string
 	err = c.Store.List(ctx, format.ObjectPrefix, func(o store.Object) error {
-		if round, ours := format.RoundOf(o.Key); !ours || round.Compare(horizon) >= 0 || referenced[o.Key] {
+		if round, ours := format.RoundOf(o.Key); !ours || round.Compare(horizon) >= 0 || marks.retains(o.Key, round) {
 			return nil
 		}
 		since, seen := c.unreferenced[o.Key]

@@ -23,30 +23,68 @@ func (s starts) add(key string, start id.Offset) {
 
 // marker finds the referenced objects level by level, so that it reads each index object once.
 type marker struct {
+	*Collector
 	referenced       map[string]bool
 	manifests, pages starts
+	// current holds the index objects of the tier rows and the newest point.
+	current map[string]bool
+	// unknownUpTo is the newest round of a lost index object, which may reference any object of
+	// that round or an earlier one.
+	unknownUpTo format.Round
 }
 
-func (c *Collector) mark(ctx context.Context) (map[string]bool, error) {
-	m := marker{map[string]bool{}, starts{}, starts{}}
+func (m *marker) retains(key string, round format.Round) bool {
+	return m.referenced[key] || round.Compare(m.unknownUpTo) <= 0
+}
+
+func (c *Collector) mark(ctx context.Context) (*marker, error) {
+	m := &marker{Collector: c, referenced: map[string]bool{}, manifests: starts{}, pages: starts{}, current: map[string]bool{}}
 	maps.Copy(m.manifests, c.roots.Manifests)
-	for _, info := range c.points { // one at a time, because points can be large
-		p, err := format.ReadPoint(ctx, c.Store, info.Key())
-		if err != nil {
+	older := c.points[:max(len(c.points)-1, 0)]
+	for _, newest := range c.points[len(older):] {
+		if err := m.point(ctx, newest); err != nil {
 			return nil, err
 		}
-		m.referenced[p.Snapshot] = true
-		for _, t := range p.Topics {
-			for i := range t.Partitions {
-				m.chain(&t.Partitions[i])
-			}
+	}
+	for key := range m.manifests {
+		m.current[key] = true
+	}
+	for _, info := range older { // one at a time, because points can be large
+		if err := m.tolerateLoss(info.Round, m.point(ctx, info)); err != nil {
+			return nil, err
 		}
 	}
-	err := readAll(ctx, c.Store, m.manifests, format.ReadManifest, m.manifest)
-	if err == nil {
-		err = readAll(ctx, c.Store, m.pages, format.ReadPage, m.page)
+	if err := readAll(ctx, m, m.manifests, format.ReadManifest, m.manifest); err != nil {
+		return nil, err
 	}
-	return m.referenced, err
+	return m, readAll(ctx, m, m.pages, format.ReadPage, m.page)
+}
+
+// tolerateLoss handles the result of reading an index object that only older points need. No repair
+// can bring a lost one back, so it must not stop the collection.
+func (m *marker) tolerateLoss(round format.Round, err error) error {
+	if !format.IsLost(err) {
+		return err
+	}
+	if round.Compare(m.unknownUpTo) > 0 {
+		m.unknownUpTo = round
+		m.Log.Warn("an older recovery point is incomplete; objects of its age or older are kept until it expires", "error", err)
+	}
+	return nil
+}
+
+func (m *marker) point(ctx context.Context, info format.PointInfo) error {
+	p, err := format.ReadPoint(ctx, m.Store, info.Key())
+	if err != nil {
+		return err
+	}
+	m.referenced[p.Snapshot] = true
+	for _, t := range p.Topics {
+		for i := range t.Partitions {
+			m.chain(&t.Partitions[i])
+		}
+	}
+	return nil
 }
 
 func (m *marker) chain(c *format.Chain) {
@@ -64,6 +102,7 @@ func (m *marker) manifest(key string, start id.Offset, manifest *format.Manifest
 	for _, p := range manifest.Pages {
 		if p.End > start {
 			m.pages.add(p.Key, start)
+			m.current[p.Key] = m.current[p.Key] || m.current[key]
 		}
 	}
 	m.page(key, start, &format.Page{Segments: manifest.Segments})
@@ -79,16 +118,18 @@ func (m *marker) page(key string, start id.Offset, page *format.Page) {
 }
 
 // readAll reads objects concurrently, and visits one at a time.
-func readAll[T any](ctx context.Context, s store.Store, objects starts,
+func readAll[T any](ctx context.Context, m *marker, objects starts,
 	read func(context.Context, store.Store, string) (*T, error), visit func(string, id.Offset, *T)) error {
 	var mu sync.Mutex
 	keys := slices.Collect(maps.Keys(objects))
 	return parallel.For(ctx, len(keys), concurrency, func(ctx context.Context, i int) error {
-		object, err := read(ctx, s, keys[i])
+		object, err := read(ctx, m.Store, keys[i])
+		mu.Lock()
+		defer mu.Unlock()
 		if err == nil {
-			mu.Lock()
-			defer mu.Unlock()
 			visit(keys[i], objects[keys[i]], object)
+		} else if round, ours := format.RoundOf(keys[i]); ours && !m.current[keys[i]] {
+			return m.tolerateLoss(round, err)
 		}
 		return err
 	})

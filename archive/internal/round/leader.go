@@ -27,7 +27,8 @@ import (
 const (
 	minPause    = 100 * time.Millisecond // before repeating an incomplete round
 	maxPause    = time.Minute
-	createRetry = 10 * time.Second // how long Create waits for unavailable partitions
+	createRetry = 10 * time.Second      // how long Create waits for unavailable partitions
+	flushDelay  = 50 * time.Millisecond // lets nodes that stop together share a round
 )
 
 // Config holds the dependencies of a Leader.
@@ -52,6 +53,7 @@ type Leader struct {
 	claim    claim.Claim   // under which previous was loaded
 	previous *format.Point // that the next round continues, or nil
 	written  format.Round  // the latest round that was not idle
+	original format.Round  // of the newest point when checkOriginalStopped first looked
 	repairs  map[state.TopicIDPartition]bool
 	rewrite  bool  // write a point even if nothing has changed
 	gcErr    error // of the latest collection
@@ -61,7 +63,7 @@ type Leader struct {
 func New(cfg Config) *Leader {
 	return &Leader{
 		cfg: cfg, wake: make(chan struct{}, 1), turn: make(chan struct{}, 1), repairs: map[state.TopicIDPartition]bool{},
-		collector: gc.Collector{Store: cfg.Store, Retention: cfg.Retention, Delay: cfg.DeleteDelay},
+		collector: gc.Collector{Store: cfg.Store, Retention: cfg.Retention, Delay: cfg.DeleteDelay, Log: cfg.Log},
 	}
 }
 
@@ -136,6 +138,18 @@ func (l *Leader) Create(ctx context.Context) (*api.Response, error) {
 			return &api.Response{Point: new(out.point.API()), Warnings: []string{out.err.Error()}}, nil
 		}
 	}
+}
+
+// Flush implements api.Flush.
+func (l *Leader) Flush(ctx context.Context) error {
+	requested := l.cfg.View().Index()
+	clock.Sleep(ctx, flushDelay)
+	return l.Exclusive(ctx, func() error {
+		if l.cfg.View().BackupIndex() > requested {
+			return nil
+		}
+		return l.roundInTurn(ctx).err
+	})
 }
 
 // Repair makes the next round write a point, and upload the partitions' local records again.

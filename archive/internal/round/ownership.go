@@ -58,6 +58,9 @@ func (l *Leader) own(ctx context.Context) error {
 		if l.cfg.View().BackupMode() == statepb.BackupMode_BACKUP_TAKING_OVER && latest.TakeOver {
 			return errTakingOver
 		}
+		if l.isKnownCopy() {
+			return errCopy
+		}
 	}
 	return l.activate(ctx, latest)
 }
@@ -80,7 +83,8 @@ func (l *Leader) yield(ctx context.Context, latest claim.Claim) error {
 		fmt.Errorf("%s belongs to another cluster (%s): run `barnabas cluster restore` to restore it here, or set another object.storage.url", l.cfg.Location, owner))
 }
 
-// create claims a generation, unless that would abandon tiered records in another store.
+// create claims a generation, unless that would abandon tiered records in another store, or fence
+// a running cluster.
 func (l *Leader) create(ctx context.Context, next claim.Claim) error {
 	if v := l.cfg.View(); next.Since == next.Generation {
 		for key := range rowManifests(v) {
@@ -91,6 +95,8 @@ func (l *Leader) create(ctx context.Context, next claim.Claim) error {
 				return err
 			}
 		}
+	} else if err := l.checkOriginalStopped(ctx); err != nil {
+		return err
 	}
 	l.cfg.Log.Info("claiming the object store", "url", l.cfg.Location, "generation", next.Generation)
 	return claim.Create(ctx, l.cfg.Store, next)
@@ -101,6 +107,9 @@ func (l *Leader) activate(ctx context.Context, c claim.Claim) error {
 		previous, err := l.newestPoint(ctx, c.Since)
 		if err != nil {
 			return err
+		}
+		if l.isAhead(previous, c) {
+			return l.yieldToOriginal(ctx)
 		}
 		l.claim, l.previous = c, previous
 	}

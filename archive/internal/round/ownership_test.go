@@ -144,6 +144,7 @@ func TestRowLostInRecoveryIsRebuilt(t *testing.T) {
 				c.state, want.Start = withoutRow, 0
 				c.registerBrokers("after the recovery")
 				c.restart()
+				time.Sleep(2 * interval)
 			}
 			c.configure("tiered", "remote.storage.enable=false", fmt.Sprint("remote.log.delete.on.disable=", !recovered))
 			c.backUp()

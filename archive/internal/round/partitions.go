@@ -29,11 +29,12 @@ var (
 
 // partition is the state of one partition during a round.
 type partition struct {
-	topic  string
-	key    state.TopicIDPartition
-	chain  *format.Chain // in the new point
-	commit *statepb.TierCommit
-	err    error
+	topic         string
+	key           state.TopicIDPartition
+	chain         *format.Chain // in the new point
+	previousStart id.Offset     // of the chain before this round
+	commit        *statepb.TierCommit
+	err           error
 }
 
 // inherit fills p with the topics of v and the chains that they continue, marked partial.
@@ -58,7 +59,8 @@ func (l *Leader) inherit(ctx context.Context, v *state.View, p *format.Point) (p
 		copy(chains, old)
 		for n := range t.Partitions {
 			chains[n].Partial = true
-			partitions = append(partitions, &partition{topic: t.Name, key: state.TopicIDPartition{Topic: t.ID, Partition: n}, chain: &chains[n]})
+			key := state.TopicIDPartition{Topic: t.ID, Partition: n}
+			partitions = append(partitions, &partition{topic: t.Name, key: key, chain: &chains[n], previousStart: chains[n].Start})
 		}
 		p.Topics = append(p.Topics, format.Topic{Name: t.Name, ID: t.ID, Partitions: chains})
 	}

@@ -30,15 +30,21 @@ type outcome struct {
 }
 
 func (l *Leader) round(ctx context.Context) (out outcome) {
-	err := l.Exclusive(ctx, func() (err error) {
-		if out, err = l.backUp(ctx); err != nil {
-			out = outcome{err: err}
-		}
-		if ctx.Err() != nil {
-			return ctx.Err()
-		}
-		return l.report(ctx, out)
-	})
+	if err := l.Exclusive(ctx, func() error { out = l.roundInTurn(ctx); return nil }); err != nil {
+		return outcome{err: err}
+	}
+	return out
+}
+
+// roundInTurn runs a round and publishes its outcome. It must be called within Exclusive.
+func (l *Leader) roundInTurn(ctx context.Context) outcome {
+	out, err := l.backUp(ctx)
+	if err != nil {
+		out = outcome{err: err}
+	}
+	if err = ctx.Err(); err == nil {
+		err = l.report(ctx, out)
+	}
 	if err != nil {
 		return outcome{err: cmp.Or(out.err, err)}
 	}
@@ -62,6 +68,7 @@ func (l *Leader) backUp(ctx context.Context) (out outcome, err error) {
 	lastWritten := l.written
 	l.written = p.Round
 	l.uploadAll(ctx, v, p.Round, partitions)
+	markOvertaken(v, l.cfg.View(), partitions)
 	if err := l.commitTiers(ctx, partitions); err != nil {
 		return out, err
 	}

@@ -290,3 +290,42 @@ func TestRowAloneRetainsItsObjects(t *testing.T) {
 		c.checkPoint(c.backUp())
 	})
 }
+
+func TestLostIndexOfAnOlderPointRetainsOnlyOlderObjects(t *testing.T) {
+	for _, lost := range []func(*format.Point) string{(*format.Point).Key, func(p *format.Point) string { return firstChain(p).Manifest.Key }} {
+		withPartition(t, "plain", func(t *testing.T, c *testCluster, p *testPartition) {
+			c.store.Corrupt(lost(c.backUp()))
+			check(c.leader.Repair(t.Context(), []state.TopicIDPartition{p.key}))
+			orphan := c.backUp().Round.NewKey(format.PackKind)
+			want := c.store.Keys("")
+			check(c.store.Put(t.Context(), orphan, nil))
+			if c.collectAll(); !slices.Equal(c.store.Keys(""), want) {
+				t.Errorf("the store has %v, want %v", c.store.Keys(""), want)
+			}
+		})
+	}
+}
+
+func TestPurgeThatOvertakesTheBarrierMakesThePointPartial(t *testing.T) {
+	withPartition(t, "plain", func(t *testing.T, c *testCluster, p *testPartition) {
+		commit := func(group string, offset id.Offset) {
+			c.do(&pb.Command{Body: &pb.Command_CommitOffsets{CommitOffsets: &pb.CommitOffsets{Group: group, Generation: -1,
+				From: pb.OffsetOrigin_ORIGIN_KAFKA, Items: []*pb.OffsetItem{{Topic: "plain", Offset: int64(offset), RetentionMs: -1}}}}})
+		}
+		commit("abandoned", 1)
+		send := c.leader.cfg.Upload
+		for _, step := range []struct {
+			committed, deleted id.Offset
+			partial            int
+		}{{4, 4, 1}, {8, 6, 1}, {10, 8, 0}, {12, 12, 1}, {14, 12, 0}} {
+			c.leader.cfg.Upload = func(ctx context.Context, b id.BrokerID, req *upload.Request) ([]upload.Result, error) {
+				commit("streams", step.committed)
+				p.deleteBelow(step.deleted)
+				return send(ctx, b, req)
+			}
+			if out := c.leader.round(t.Context()); out.partial != step.partial || out.point.Partial != (step.partial > 0) {
+				t.Errorf("%+v: got %+v", step, out)
+			}
+		}
+	})
+}

@@ -3,33 +3,12 @@ package replica
 import (
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/archive/tier"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
 	"github.com/barnabas-mq/barnabas/partition/log"
 )
-
-// backupState is what a leader remembers between cuts.
-type backupState struct {
-	producers   *log.ProducerScan
-	deletedAt   id.Index      // metadata index at the last DeleteRecords
-	nextRefusal time.Duration // Boot time
-}
-
-// refuseEvery keeps a client that deletes records continuously from preventing all backups.
-const refuseEvery = 10 * time.Minute
-
-// refuses reports whether a DeleteRecords has overtaken the barrier. The recovery point could then
-// lack records that its groups have not consumed, as when Kafka Streams purges a repartition topic.
-func (b *backupState) refuses(barrier id.Index, now time.Duration) bool {
-	if b.deletedAt <= barrier || now < b.nextRefusal {
-		return false
-	}
-	b.nextRefusal = now + refuseEvery
-	return true
-}
 
 // Cut implements tier.Source.Cut for one replica. The barrier must have been applied.
 func (r *Replica) Cut(barrier id.Index) (*tier.Cut, error) {
@@ -50,16 +29,16 @@ func (r *Replica) Cut(barrier id.Index) (*tier.Cut, error) {
 		return nil, fmt.Errorf("%w: %w", tier.ErrNotReady, err)
 	}
 	start := max(l.LogStart(), lead.start) // followers may have deleted that much already
-	if start > end || lead.backup.refuses(barrier, r.env.Clock.Boot()) {
+	if start > end {
 		return nil, fmt.Errorf("%w: %s has since deleted its records up to offset %d", tier.ErrNewBarrier, r, start)
 	}
 	stable := max(start, min(end, l.FirstUnstable(r.s.hw), lead.commits.firstDecidedAfter(barrier)))
-	if lead.backup.producers == nil {
-		lead.backup.producers = new(log.ProducerScan)
+	if lead.producerScan == nil {
+		lead.producerScan = new(log.ProducerScan)
 	}
 	return &tier.Cut{
 		LeaderEpoch: r.s.epoch, Start: start, Sealed: max(start, min(l.BaseOf(stable), stable)), Stable: stable, End: end,
-		Cleaned: max(l.CleanedTo(), l.DeletesFrom()), Tiered: tiered, Log: &cutLog{r, l, r.s.epoch, lead.backup.producers},
+		Cleaned: max(l.CleanedTo(), l.DeletesFrom()), Tiered: tiered, Log: &cutLog{r, l, r.s.epoch, lead.producerScan},
 	}, nil
 }
 

@@ -148,7 +148,8 @@ type leadState struct {
 	// mirrored: in this epoch only a mirror writes (mirror.go).
 	mirrored bool
 	commits  commitHistory
-	backup   backupState
+	// producerScan is shared by the cuts of this epoch (backup.go).
+	producerScan *log.ProducerScan
 	// resigning: leadership is being handed over, nothing is served any more.
 	resigning bool
 	// compare is set while the log may be incomplete. Nothing is appended, served or replicated.

@@ -113,7 +113,6 @@ func (r *Replica) DeleteBelow(ctx context.Context, offset id.Offset) (id.Offset,
 	err := r.leadsLocked(-1)
 	epoch, hw := r.s.epoch, r.s.hw
 	if err == nil {
-		r.s.lead.backup.deletedAt = r.env.View().Index()
 		_, err = r.visibleLocked(hw)
 	}
 	r.mu.Unlock()

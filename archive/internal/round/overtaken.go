@@ -1,0 +1,57 @@
+package round
+
+import (
+	"fmt"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+// markOvertaken makes the partitions partial whose records a group consumed after the barrier, and
+// that were deleted before their upload. The restored group would skip them. Kafka Streams purges
+// its repartition topics in this way. then is the View of the barrier.
+func markOvertaken(then, now *state.View, partitions []*partition) {
+	trimmed := map[state.TopicIDPartition]*partition{}
+	for _, p := range partitions {
+		if p.chain.Start > p.previousStart {
+			trimmed[p.key] = p
+		}
+	}
+	if len(trimmed) == 0 {
+		return
+	}
+	for g := range now.Groups {
+		current := positions(now, g.Name, trimmed)
+		if len(current) == 0 {
+			continue
+		}
+		saved := positions(then, g.Name, trimmed)
+		for p, offset := range current {
+			if saved[p] < p.chain.Start && p.chain.Start <= offset {
+				p.chain.Partial = true
+				p.err = fmt.Errorf("records that group %s had not committed at the start of the round were deleted before their upload", g.Name)
+			}
+		}
+	}
+}
+
+// positions returns the offsets at which a group would resume in the given partitions.
+func positions(v *state.View, group string, among map[state.TopicIDPartition]*partition) map[*partition]id.Offset {
+	found := map[*partition]id.Offset{}
+	add := func(topic id.TopicID, n int32, offset id.Offset) {
+		if p := among[state.TopicIDPartition{Topic: topic, Partition: n}]; p != nil {
+			found[p] = offset
+		}
+	}
+	v.Offsets(group, func(topic string, o *state.Offset) bool {
+		if t, ok := v.Topic(topic); ok {
+			add(t.ID, o.Partition, o.Offset)
+		}
+		return true
+	})
+	v.SharePartitions(group, func(s *state.SharePartition) bool {
+		add(s.Topic, s.Partition, s.Start)
+		return true
+	})
+	return found
+}
