@@ -36,6 +36,8 @@ func (l *leader) handle(ctx context.Context, action api.Action, req api.Request)
 		return l.list(ctx)
 	case api.Create:
 		return l.rounds.Create(ctx)
+	case api.Flush:
+		return &api.Response{}, l.rounds.Flush(ctx)
 	case api.Verify:
 		return l.verify(ctx, req)
 	case api.RestoreCluster:

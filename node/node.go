@@ -210,6 +210,7 @@ func (n *node) work(ctx context.Context, manager *lifecycle.Systemd) error {
 	case <-work.Done(): // no STOPPING=1: systemd would kill the process during an in-process restart
 	case <-ctx.Done():
 		manager.Notify("STOPPING=1")
+		n.archive.Flush(work)
 		n.handOver(work)
 		stop(nil)
 	}

@@ -231,3 +231,14 @@ func TestBackupFollowsAnUncleanElection(t *testing.T) {
 	c.run("topic restore orders --as before --at " + before.Name)
 	c.requireRecords("before", common, lost)
 }
+
+func TestShutdownWritesAFinalPoint(t *testing.T) {
+	t.Parallel()
+	store := newDirectory(t).settings()
+	c := start(t, 1, store, manualRounds)
+	c.createTopic(orders)
+	c.backUp()
+	written := c.produce(orders, 5)
+	c.Node(1).Stop()
+	drill(t, store).requireRecords(orders, written)
+}

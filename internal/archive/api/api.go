@@ -44,6 +44,9 @@ const (
 	// Progress returns Restore for the restored topic named Request.Topic, or for all if that is "".
 	// It starts nothing, and may omit Restore.Point.
 	Progress Action = "progress"
+	// Flush runs one round for a node that is stopping, unless another covers the request. It has
+	// no route.
+	Flush Action = "flush"
 )
 
 // Timeout limits one request.

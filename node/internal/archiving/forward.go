@@ -34,14 +34,10 @@ func (s *Service) Do(ctx context.Context, action api.Action, req api.Request) (*
 	if err := s.Usable(); err != nil {
 		return nil, err
 	}
-	payload, err := json.Marshal(actionCall{action, req})
-	if err != nil {
-		return nil, err
-	}
 	ctx, cancel := context.WithTimeout(ctx, api.Timeout+replyGrace)
 	defer cancel()
 	for began := time.Now(); ; {
-		resp, err := s.callLeader(ctx, payload)
+		resp, err := s.callLeader(ctx, actionCall{action, req})
 		if !errors.Is(err, api.ErrUnavailable) || time.Since(began) > electionWait || !clock.Sleep(ctx, retryPause) {
 			return resp, err
 		}
@@ -49,7 +45,11 @@ func (s *Service) Do(ctx context.Context, action api.Action, req api.Request) (*
 }
 
 // callLeader abandons the call when the leader changes, so that a frozen node does not hold it.
-func (s *Service) callLeader(ctx context.Context, payload []byte) (*api.Response, error) {
+func (s *Service) callLeader(ctx context.Context, call actionCall) (*api.Response, error) {
+	payload, err := json.Marshal(call)
+	if err != nil {
+		return nil, err
+	}
 	leader := s.Raft.Leader().ID
 	if leader == "" {
 		return nil, api.ErrUnavailable
