@@ -245,8 +245,8 @@ func (s *State) completeRewind(c *statepb.CompleteRewind) *statepb.Result {
 	if c.ToOffset > c.FromOffset {
 		p.Rewind = &Rewind{From: id.Offset(c.FromOffset), To: id.Offset(c.ToOffset), Records: c.Records, Broker: id.BrokerID(c.Broker), File: c.File, WallMs: s.wallMs}
 		s.rewindOffsets(t, c.Partition, c.FromOffset)
-		s.rewindTier(t, c.Partition, id.Offset(c.FromOffset))
 	}
+	s.rewindTier(t, c.Partition, id.Offset(c.TieredLogEnd))
 	s.putPartition(t, c.Partition, &p, s.zxid())
 	return &statepb.Result{Zxid: int64(s.meta.ZXID)}
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/partition/internal/env"
+	"github.com/barnabas-mq/barnabas/partition/internal/replica"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -78,12 +79,15 @@ func (l *link) raiseCounters(ctx context.Context) {
 }
 
 // reportRewind ends a rewind, and with it the leader epoch.
-func (s *sink) reportRewind(ctx context.Context, epoch id.LeaderEpoch) error {
+func (s *sink) reportRewind(ctx context.Context, snap replica.Snapshot) error {
 	self, _ := s.env.Self()
 	r, out := s.replica, s.unreported
-	_, err := propose(ctx, s.env, &statepb.Command{Body: &statepb.Command_CompleteRewind{CompleteRewind: &statepb.CompleteRewind{
-		TopicId: r.TopicID[:], Partition: r.ID.Partition, LeaderEpoch: int32(epoch),
-		FromOffset: int64(out.from), ToOffset: int64(out.to), Records: out.records, Broker: int32(self), File: out.dir}}})
+	report := &statepb.CompleteRewind{TopicId: r.TopicID[:], Partition: r.ID.Partition, LeaderEpoch: int32(snap.Epoch),
+		FromOffset: int64(out.from), ToOffset: int64(out.to), Records: out.records, Broker: int32(self), File: out.dir}
+	if r.Tier() != nil {
+		report.TieredLogEnd = int64(snap.Log.LogEnd())
+	}
+	_, err := propose(ctx, s.env, &statepb.Command{Body: &statepb.Command_CompleteRewind{CompleteRewind: report}})
 	if err == nil {
 		s.unreported = saved{}
 	}

@@ -77,13 +77,19 @@ func (s *sink) rewind(ctx context.Context, source *kafkaSource) error {
 	}
 	var keep id.Offset
 	if !s.stale() {
-		keep, err = commonEnd(s.reader(l, probeBytes), s.probe(ctx, source, probeBytes), max(l.LogStart(), start), min(l.LogEnd(), end))
+		start = max(start, s.replica.ClientStart(l.LogStart()))
+		keep, err = commonEnd(s.bothTiers(ctx, l, probeBytes), s.probe(ctx, source, probeBytes), start, min(l.LogEnd(), end))
 		if err != nil {
 			return err
 		}
 	}
-	if err := s.setAside(snap, keep, "the copy does not match the source"); err != nil {
+	if err := s.setAside(ctx, snap, keep, "the copy does not match the source"); err != nil {
 		return err
+	}
+	if keep < l.LogEnd() {
+		if keep, err = s.beforeUncommitted(ctx, source, keep); err != nil {
+			return err
+		}
 	}
 	if keep < min(l.ReplacedBy(), l.LogEnd()) { // compaction dropped common records in favour of diverged ones
 		keep = 0
@@ -99,12 +105,12 @@ func (s *sink) rewind(ctx context.Context, source *kafkaSource) error {
 	}
 	s.mu.Unlock()
 	s.succeed(point{}, 0, true)
-	return s.reportRewind(ctx, snap.Epoch)
+	return s.reportRewind(ctx, snap)
 }
 
 // setAside saves the log from an offset on, for the next reportRewind. s.writing is held.
-func (s *sink) setAside(snap replica.Snapshot, from id.Offset, reason string) error {
-	out, err := s.save(snap, s.reader(snap.Log, scanBytes), max(from, snap.Log.LogStart()))
+func (s *sink) setAside(ctx context.Context, snap replica.Snapshot, from id.Offset, reason string) error {
+	out, err := s.save(snap, s.bothTiers(ctx, snap.Log, scanBytes), max(from, s.replica.ClientStart(snap.Log.LogStart())))
 	if err != nil {
 		return localFault(err)
 	}

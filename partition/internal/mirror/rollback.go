@@ -61,12 +61,12 @@ func (s *sink) rollBack(ctx context.Context) error {
 		if _, err := s.replica.BeginMirror(); err != nil {
 			return localFault(err)
 		}
-		if err := s.dropCommits(snap, max(wanted.checkpointEnd, l.LogStart())); err != nil {
+		if err := s.dropCommits(ctx, snap, max(wanted.checkpointEnd, l.LogStart())); err != nil {
 			return err
 		}
 	}
 	if s.unreported != (saved{}) {
-		return s.reportRewind(ctx, snap.Epoch)
+		return s.reportRewind(ctx, snap)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -75,7 +75,7 @@ func (s *sink) rollBack(ctx context.Context) error {
 }
 
 // dropCommits truncates the log at the first commit marker from an offset on.
-func (s *sink) dropCommits(snap replica.Snapshot, from id.Offset) error {
+func (s *sink) dropCommits(ctx context.Context, snap replica.Snapshot, from id.Offset) error {
 	for b, err := range scan(s.reader(snap.Log, scanBytes), from, snap.Log.LogEnd()) {
 		if err != nil {
 			return err
@@ -83,7 +83,7 @@ func (s *sink) dropCommits(snap replica.Snapshot, from id.Offset) error {
 		if m, ok := b.Marker(); !ok || !m.Commit {
 			continue
 		}
-		if err := s.setAside(snap, b.BaseOffset(), "a failover returns to the last consistent state"); err != nil {
+		if err := s.setAside(ctx, snap, b.BaseOffset(), "a failover returns to the last consistent state"); err != nil {
 			return err
 		}
 		if err := s.replica.RewindMirrored(snap.Epoch, b.BaseOffset()); err != nil {

@@ -324,7 +324,8 @@ func (s *sink) status() (Status, bool) {
 	if s.sourceEnd >= 0 { // it may date from a source that is gone
 		st.CompactedTo = min(st.CompactedTo, s.sourceEnd)
 	}
-	st.Start, st.Retaining = max(snap.Log.LogStart(), s.skipTo), snap.Log.LogStart() < s.sourceStart
+	start := s.replica.ClientStart(snap.Log.LogStart())
+	st.Start, st.Retaining = max(start, s.skipTo), start < s.sourceStart
 	st.Unverified, st.RolledBack = s.gaps.unverified > 0, failingOver && s.rolledBack == wanted
 	return st, true
 }

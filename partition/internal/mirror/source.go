@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -78,7 +79,30 @@ type fetchByName struct{ *kmsg.FetchRequest }
 func (fetchByName) MaxVersion() int16 { return 12 }
 
 func (s *kafkaSource) fetch(ctx context.Context, req *fetcher.Request) (parts []replication.Response, err error) {
+	res, local, err := s.exchange(ctx, req, readUncommitted)
+	if err != nil {
+		return nil, err
+	}
+	for _, t := range res.Topics {
+		for _, p := range t.Partitions {
+			part := replication.NewResponse(state.TopicIDPartition{Topic: local[t.Topic], Partition: p.Partition})
+			part.Code, part.Records, part.HighWatermark, part.LogStart = p.ErrorCode, p.RecordBatches, id.Offset(p.HighWatermark), id.Offset(p.LogStartOffset)
+			parts = append(parts, part)
+		}
+	}
+	return parts, nil
+}
+
+// The isolation levels of a Fetch.
+const (
+	readUncommitted int8 = iota
+	readCommitted
+)
+
+// exchange sends a Fetch. It returns the response with topic names, and their IDs in this cluster.
+func (s *kafkaSource) exchange(ctx context.Context, req *fetcher.Request, isolation int8) (*kmsg.FetchResponse, map[string]id.TopicID, error) {
 	wire := kmsg.NewPtrFetchRequest()
+	wire.IsolationLevel = isolation
 	wire.ReplicaID, wire.MaxWaitMillis, wire.MinBytes, wire.MaxBytes = -1, int32(req.MaxWait.Milliseconds()), 1, int32(s.maxBytes)
 	index, local := map[string]int{}, map[string]id.TopicID{}
 	names := map[id.TopicID]string{}
@@ -97,7 +121,7 @@ func (s *kafkaSource) fetch(ctx context.Context, req *fetcher.Request) (parts []
 		t.Partitions = append(t.Partitions, p)
 	}
 	if len(wire.Topics) == 0 {
-		return nil, kerr.LeaderNotAvailable
+		return nil, nil, kerr.LeaderNotAvailable
 	}
 	request := kmsg.Request(wire)
 	if _, withoutID := names[id.TopicID{}]; withoutID {
@@ -105,20 +129,14 @@ func (s *kafkaSource) fetch(ctx context.Context, req *fetcher.Request) (parts []
 	}
 	response, err := s.broker.Request(ctx, request)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	res := response.(*kmsg.FetchResponse)
-	for _, t := range res.Topics {
-		if t.Topic == "" {
-			t.Topic = names[t.TopicID]
-		}
-		for _, p := range t.Partitions {
-			part := replication.NewResponse(state.TopicIDPartition{Topic: local[t.Topic], Partition: p.Partition})
-			part.Code, part.Records, part.HighWatermark, part.LogStart = p.ErrorCode, p.RecordBatches, id.Offset(p.HighWatermark), id.Offset(p.LogStartOffset)
-			parts = append(parts, part)
-		}
+	for i := range res.Topics {
+		t := &res.Topics[i]
+		t.Topic = cmp.Or(t.Topic, names[t.TopicID])
 	}
-	return parts, kerr.ErrorForCode(res.ErrorCode)
+	return res, local, kerr.ErrorForCode(res.ErrorCode)
 }
 
 // watermarks returns a partition's log start offset and high watermark.

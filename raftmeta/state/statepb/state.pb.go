@@ -8756,6 +8756,7 @@ type CompleteRewind struct {
 	Records       int64                  `protobuf:"varint,6,opt,name=records,proto3" json:"records,omitempty"`
 	Broker        int32                  `protobuf:"varint,7,opt,name=broker,proto3" json:"broker,omitempty"`
 	File          string                 `protobuf:"bytes,8,opt,name=file,proto3" json:"file,omitempty"`
+	TieredLogEnd  int64                  `protobuf:"varint,9,opt,name=tiered_log_end,json=tieredLogEnd,proto3" json:"tiered_log_end,omitempty"` // level 7, for a partition with a Tier: the log end after the rewind
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8844,6 +8845,13 @@ func (x *CompleteRewind) GetFile() string {
 		return x.File
 	}
 	return ""
+}
+
+func (x *CompleteRewind) GetTieredLogEnd() int64 {
+	if x != nil {
+		return x.TieredLogEnd
+	}
+	return 0
 }
 
 // MirrorOffsets stores a source group's offsets, except those that the group has advanced here.
@@ -10863,7 +10871,7 @@ const file_state_proto_rawDesc = "" +
 	"\x06mirror\x18\x01 \x01(\tR\x06mirror\x12B\n" +
 	"\n" +
 	"partitions\x18\x02 \x03(\v2\".barnabas.state.v1.TopicPartitionsR\n" +
-	"partitions\"\xf0\x01\n" +
+	"partitions\"\x96\x02\n" +
 	"\x0eCompleteRewind\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\fR\atopicId\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\x05R\tpartition\x12!\n" +
@@ -10873,7 +10881,8 @@ const file_state_proto_rawDesc = "" +
 	"\tto_offset\x18\x05 \x01(\x03R\btoOffset\x12\x18\n" +
 	"\arecords\x18\x06 \x01(\x03R\arecords\x12\x16\n" +
 	"\x06broker\x18\a \x01(\x05R\x06broker\x12\x12\n" +
-	"\x04file\x18\b \x01(\tR\x04file\"\xd9\x01\n" +
+	"\x04file\x18\b \x01(\tR\x04file\x12$\n" +
+	"\x0etiered_log_end\x18\t \x01(\x03R\ftieredLogEnd\"\xd9\x01\n" +
 	"\rMirrorOffsets\x12\x16\n" +
 	"\x06mirror\x18\x01 \x01(\tR\x06mirror\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x123\n" +
