@@ -50,7 +50,7 @@ func (l *Leader) own(ctx context.Context) error {
 	case claim.TakingOver:
 		return cmp.Or(l.setMode(ctx, statepb.BackupMode_BACKUP_TAKING_OVER), errTakingOver)
 	case claim.Claimable:
-		if err := l.create(ctx, next); err != nil {
+		if err := l.create(ctx, latest, next); err != nil {
 			return err
 		}
 		latest = next
@@ -83,23 +83,36 @@ func (l *Leader) yield(ctx context.Context, latest claim.Claim) error {
 		fmt.Errorf("%s belongs to another cluster (%s): run `barnabas cluster restore` to restore it here, or set another object.storage.url", l.cfg.Location, owner))
 }
 
-// create claims a generation, unless that would abandon tiered records in another store, or fence
-// a running cluster.
-func (l *Leader) create(ctx context.Context, next claim.Claim) error {
-	if v := l.cfg.View(); next.Since == next.Generation {
-		for key := range rowManifests(v) {
-			if _, err := l.cfg.Store.Get(ctx, key); format.IsLost(err) {
-				return cmp.Or(l.setMode(ctx, statepb.BackupMode_BACKUP_UNCLAIMED),
-					fmt.Errorf("%s lacks the records of this cluster's tiered topics, which were stored in %s: correct object.storage.url, or copy all objects to it", l.cfg.Location, v.Backup().Store))
-			} else if err != nil {
-				return err
-			}
-		}
-	} else if err := l.checkOriginalStopped(ctx); err != nil {
+// create claims a generation, unless that would abandon a backup or fence a running cluster.
+func (l *Leader) create(ctx context.Context, latest, next claim.Claim) (err error) {
+	if next.Since == next.Generation {
+		err = l.checkNewBackup(ctx, latest)
+	} else {
+		err = l.checkOriginalStopped(ctx)
+	}
+	if err != nil {
 		return err
 	}
 	l.cfg.Log.Info("claiming the object store", "url", l.cfg.Location, "generation", next.Generation)
 	return claim.Create(ctx, l.cfg.Store, next)
+}
+
+// checkNewBackup returns nil if a backup may begin that continues no earlier point.
+func (l *Leader) checkNewBackup(ctx context.Context, latest claim.Claim) error {
+	v := l.cfg.View()
+	refuse := func(why error) error { return cmp.Or(l.setMode(ctx, statepb.BackupMode_BACKUP_UNCLAIMED), why) }
+	if latest.Generation == 0 && v.Backup().Store == l.cfg.Location {
+		return refuse(fmt.Errorf("this cluster's backup is no longer in %s: if that is a directory, mount the same shared file system on every node; "+
+			"if the objects were deleted, put them back or set object.storage.url to a new prefix", l.cfg.Location))
+	}
+	for key := range rowManifests(v) {
+		if _, err := l.cfg.Store.Get(ctx, key); format.IsLost(err) {
+			return refuse(fmt.Errorf("%s lacks the records of this cluster's tiered topics, which were stored in %s: correct object.storage.url, or copy all objects to it", l.cfg.Location, v.Backup().Store))
+		} else if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (l *Leader) activate(ctx context.Context, c claim.Claim) error {

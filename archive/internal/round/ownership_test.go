@@ -156,3 +156,19 @@ func TestRowLostInRecoveryIsRebuilt(t *testing.T) {
 		})
 	}
 }
+
+// The mount point of a directory looks like an unused prefix while it is not mounted.
+func TestVanishedBackupIsReported(t *testing.T) {
+	withPartition(t, "plain", func(t *testing.T, c *testCluster, p *testPartition) {
+		c.backUp()
+		mounted, location := c.store, c.leader.cfg.Location
+		c.useStore(storetest.New())
+		c.leader.cfg.Location = location
+		p.produce(1)
+		c.expectReadOnly(pb.BackupMode_BACKUP_UNCLAIMED, "mount the same shared file system")
+		c.useStore(mounted)
+		if point := c.backUp(); point.Round.Generation != 1 {
+			t.Errorf("%s does not continue the backup", point.Name())
+		}
+	})
+}
