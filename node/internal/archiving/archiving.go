@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"sync/atomic"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/archive"
@@ -45,7 +46,8 @@ type Service struct {
 	Interval time.Duration
 	archive  *archive.Archive
 
-	started time.Time
+	started  time.Time
+	stopping atomic.Bool // set by Flush
 }
 
 // New registers RPC handlers, so it must be called before the cluster port starts. It does not
@@ -68,9 +70,10 @@ func New(d Deps) (*Service, error) {
 	return s, nil
 }
 
-// Run runs the backup for one Raft term.
+// Run runs the backup for one Raft term. A node that is elected while it stops runs none, because
+// the shutdown of a whole cluster would then end with a partial point.
 func (s *Service) Run(ctx context.Context, term id.Term) {
-	if s.archive != nil {
+	if s.archive != nil && !s.stopping.Load() {
 		s.archive.Run(ctx, term)
 	}
 }

@@ -14,6 +14,7 @@ const flushLimit = 5 * time.Second
 // Flush requests a recovery point before this node stops, because the rest of the cluster may be
 // stopping too. It does not wait for a backup that is already failing.
 func (s *Service) Flush(ctx context.Context) {
+	s.stopping.Store(true)
 	status := s.Status()
 	if status.State != api.Active {
 		return
