@@ -18,8 +18,9 @@ const (
 	// PointPrefix followed by a point's name is its key.
 	PointPrefix = "points/"
 
-	pointKind  Kind = "point"
-	timeLayout      = "20060102T150405.000Z"
+	pointKind Kind = "point"
+
+	timeLayout = "20060102T150405.000Z"
 )
 
 // PointInfo is what a point's name encodes, so that a listing needs no download.

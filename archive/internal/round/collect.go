@@ -37,8 +37,8 @@ func (l *Leader) collect(ctx context.Context) error {
 		if l.cfg.View().BackupMode() != statepb.BackupMode_BACKUP_ACTIVE || !l.collector.Due(l.roots()) {
 			return nil
 		}
-		if err := l.own(ctx); err != nil {
-			return err
+		if l.own(ctx) != nil {
+			return nil // rounds report the cause, and notice its end sooner
 		}
 		if horizon, err = l.barrier(ctx); err != nil { // settles proposals with an unknown outcome
 			return err

@@ -146,6 +146,20 @@ func TestOutageIsReportedAndEnds(t *testing.T) {
 	})
 }
 
+func TestCollectionDoesNotReportAPastOutage(t *testing.T) {
+	withPartition(t, "plain", func(t *testing.T, c *testCluster, _ *testPartition) {
+		c.backUp()
+		c.store.Before(storetest.Fail(store.ErrTimeout, store.OpList))
+		c.run()
+		time.Sleep(deleteDelay + time.Second)
+		c.store.Before(nil)
+		time.Sleep(interval + time.Second)
+		if b := c.view.Load().Backup(); b.Error != "" {
+			t.Errorf("after the outage: %s", b.Error)
+		}
+	})
+}
+
 func TestNewLeaderCountsBytesOnce(t *testing.T) {
 	withPartition(t, "tiered", func(t *testing.T, c *testCluster, p *testPartition) {
 		c.store.After(func(_ context.Context, op store.Op, key string) error {
