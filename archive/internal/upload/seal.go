@@ -77,18 +77,18 @@ func (j *job) uploadSegments(ctx context.Context, c *format.Chain, from, to id.O
 	var puts sync.WaitGroup
 	var failure atomic.Pointer[error]
 	for from < to && failure.Load() == nil && (len(segments) == 0 || from < j.row.End || !stop()) {
-		object := format.Object{Key: j.req.Round.NewKey(format.SegmentKind), Data: <-j.buffers}
-		segment, err := j.fillSegment(ctx, c, &object, from, j.objectLimit(from, to))
+		object, release := j.newSegment()
+		segment, err := j.fillSegment(ctx, c, object, from, j.objectLimit(from, to))
 		if err != nil {
 			failure.Store(&err)
-			j.buffers <- object.Data[:0]
+			release()
 			break
 		}
 		puts.Go(func() {
 			if err := j.store.Put(ctx, object.Key, object.Data); err != nil {
 				failure.Store(&err)
 			}
-			j.buffers <- object.Data[:0]
+			release()
 		})
 		segments, from = append(segments, segment), segment.End
 	}

@@ -17,14 +17,17 @@ import (
 // segmentBuffers bounds the memory of a session, and its concurrent segment uploads.
 const segmentBuffers = 4
 
+// segmentPool keeps the buffers of segment objects from one round to the next.
+var segmentPool = sync.Pool{New: func() any { return new([]byte) }}
+
 // session is what the jobs of one request share.
 type session struct {
 	*Uploader
 	req        *Request
 	began      time.Time
-	checkClaim func() error // makes at most one request
-	store      store.Store  // a guardedStore
-	buffers    chan []byte
+	checkClaim func() error  // makes at most one request
+	store      store.Store   // a guardedStore
+	slots      chan struct{} // a semaphore of segmentBuffers
 
 	packMu      sync.Mutex
 	pack        format.Object
@@ -32,7 +35,7 @@ type session struct {
 }
 
 func newSession(ctx context.Context, u *Uploader, req *Request) *session {
-	s := &session{Uploader: u, req: req, buffers: make(chan []byte, segmentBuffers), failedPacks: map[string]error{}}
+	s := &session{Uploader: u, req: req, slots: make(chan struct{}, segmentBuffers), failedPacks: map[string]error{}}
 	s.checkClaim = sync.OnceValue(func() error {
 		err := claim.Check(ctx, u.Store, req.Claim)
 		if err == nil {
@@ -41,10 +44,19 @@ func newSession(ctx context.Context, u *Uploader, req *Request) *session {
 		return err
 	})
 	s.store = &guardedStore{Store: u.Store, checkClaim: s.checkClaim}
-	for range segmentBuffers {
-		s.buffers <- nil
-	}
 	return s
+}
+
+// newSegment waits for a buffer, and returns an empty segment object that is valid until release.
+func (s *session) newSegment() (_ *format.Object, release func()) {
+	s.slots <- struct{}{}
+	buf := segmentPool.Get().(*[]byte)
+	o := &format.Object{Key: s.req.Round.NewKey(format.SegmentKind), Data: *buf}
+	return o, func() {
+		*buf = o.Data[:0]
+		segmentPool.Put(buf)
+		<-s.slots
+	}
 }
 
 // overBudget reports whether the remaining records must wait for the next round.
