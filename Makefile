@@ -177,7 +177,7 @@ bench-mirror: ## compare built-in mirroring with MirrorMaker 2: throughput, CPU,
 bench-search: ## compare the web console's search with consume on 1 GB (BENCH="-nodes 3 -size 200")
 	$(GO) test ./bench/search $(ONCE) $(BENCH)
 
-bench-tiered: ## compare tiered topics with Kafka 4.4, and time a restore (Linux; 25 GB of disk; BENCH="-mb 400")
+bench-tiered: ## compare tiered topics with Kafka 4.4, and time a restore (Linux; 25 GB of disk, 6 GB in /dev/shm; BENCH="-mb 400")
 	@tools/fetch.sh kafka-4.4 kafka-tiered-4.4 seaweedfs
 	$(GO) test ./bench/tiered $(ONCE) $(BENCH)
 

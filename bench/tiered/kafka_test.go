@@ -11,11 +11,11 @@ import (
 )
 
 // startKafka runs Kafka with LocalTieredStorage, and the JVM options of its start script.
-func startKafka(b *testing.B) []string {
+func startKafka(b *testing.B, storeDir string) []string {
 	home := reference.FormatKafka44(b, 1,
 		"remote.log.storage.system.enable=true",
 		"remote.log.storage.manager.class.name=org.apache.kafka.server.log.remote.storage.LocalTieredStorage",
-		"rsm.config.dir="+b.TempDir(),
+		"rsm.config.dir="+storeDir,
 		"remote.log.metadata.manager.listener.name=PLAINTEXT",
 		"rlmm.config.remote.log.metadata.topic.replication.factor=1",
 		"rlmm.config.remote.log.metadata.topic.min.isr=1",

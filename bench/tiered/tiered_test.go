@@ -8,6 +8,7 @@ import (
 	"flag"
 	"fmt"
 	"maps"
+	"os"
 	"os/exec"
 	"slices"
 	"testing"
@@ -28,19 +29,28 @@ var (
 
 const mebibyte = 1 << 20
 
+// setup places a directory store. On tmpfs it costs producers only the uploads. On the log's disk,
+// they also compete with its writes and with the deletion of evicted segments.
+type setup struct {
+	name, parent string
+	evicts       bool // while the producer runs
+}
+
 func BenchmarkTiered(b *testing.B) {
 	if *size < 400 || *restoreSize < 10 || *rounds < 1 || *latency < 0 {
 		b.Fatal("-mb must be at least 400, -restore-mb at least 10, -rounds positive and -latency not negative")
 	}
 	ours, kafka := &results{}, &results{}
-	b.Run("directory/barnabas", func(b *testing.B) {
-		// With a store, every topic is uploaded, so the baseline is a node without one.
-		compare(b, ours, start(b, nil).Brokers(), start(b, directoryStore(b)).Brokers())
-	})
-	b.Run("directory/kafka", func(b *testing.B) {
-		brokers := startKafka(b)
-		compare(b, kafka, brokers, brokers)
-	})
+	for _, store := range []setup{{"tmpfs", "/dev/shm", false}, {"log disk", os.TempDir(), true}} {
+		b.Run(store.name+"/barnabas", func(b *testing.B) {
+			// With a store, every topic is uploaded, so the baseline is a node without one.
+			compare(b, ours, store, start(b, nil).Brokers(), start(b, directoryStore(tempDir(b, store.parent))).Brokers())
+		})
+		b.Run(store.name+"/kafka", func(b *testing.B) {
+			brokers := startKafka(b, tempDir(b, store.parent))
+			compare(b, kafka, store, brokers, brokers)
+		})
+	}
 	b.Run("s3", func(b *testing.B) { readFromS3(b, ours) })
 	b.Run("restore", func(b *testing.B) { restore(b, ours) })
 	if b.Failed() {
@@ -54,21 +64,26 @@ func BenchmarkTiered(b *testing.B) {
 
 // compare alternates between a plain and a tiered topic, and then reads the tiered one. The share
 // uploaded shows whether a broker was fast only because it postponed its uploads.
-func compare(b *testing.B, measured *results, plainBrokers, tieredBrokers []string) {
+func compare(b *testing.B, measured *results, store setup, plainBrokers, tieredBrokers []string) {
 	const partitions, segmentBytes = 6, 16 * mebibyte
+	label := "Store on " + store.name + ", "
 	r := &results{} // of the warm-up
 	for range 1 + *rounds {
 		plain := newTopic(b, plainBrokers, partitions, segmentBytes, false)
 		baseline := plain.produce(*size)
 		tiered := newTopic(b, tieredBrokers, partitions, segmentBytes, true)
+		if !store.evicts {
+			tiered.configure("local.retention.bytes", "-2")
+		}
 		uploading := tiered.produce(*size)
-		r.add("Produce without uploads, MB/s", baseline)
-		r.add("Produce while uploading, MB/s", uploading)
-		r.add("Produce throughput retained, %", 100*uploading/baseline)
-		r.add("Uploaded when the producer ends, %", 100*tiered.uploadedShare())
+		r.add(label+"produce without uploads, MB/s", baseline)
+		r.add(label+"produce while uploading, MB/s", uploading)
+		r.add(label+"produce throughput retained, %", 100*uploading/baseline)
+		r.add(label+"uploaded when the producer ends, %", 100*tiered.uploadedShare())
 		plain.delete()
+		tiered.configure("local.retention.bytes", "1")
 		_, throughput := tiered.read(tiered.awaitEviction())
-		r.add("Cold read from a directory, MB/s", throughput)
+		r.add(label+"cold read, MB/s", throughput)
 		r = measured
 	}
 }
@@ -107,7 +122,7 @@ func readFromS3(b *testing.B, r *results) {
 
 // restore measures from the restore command until every partition serves its original end offset.
 func restore(b *testing.B, r *results) {
-	store := directoryStore(b)
+	store := directoryStore(b.TempDir())
 	original := start(b, store)
 	t := newTopic(b, original.Brokers(), *restoreSize/10, mebibyte, true)
 	t.produce(*restoreSize)
@@ -127,8 +142,15 @@ func restore(b *testing.B, r *results) {
 	t.read(slices.Repeat([]int64{1}, t.partitions))
 }
 
-func directoryStore(b *testing.B) map[string]string {
-	return map[string]string{"object.storage.url": settings.FileURL(b.TempDir())}
+func directoryStore(dir string) map[string]string {
+	return map[string]string{"object.storage.url": settings.FileURL(dir)}
+}
+
+func tempDir(b *testing.B, parent string) string {
+	dir, err := os.MkdirTemp(parent, "barnabas-bench-")
+	must(b, err)
+	b.Cleanup(func() { must(b, os.RemoveAll(dir)) })
+	return dir
 }
 
 // start runs a node that uploads and evicts as often as startKafka's.

@@ -54,6 +54,12 @@ func (t *topic) delete() {
 	must(t.b, err)
 }
 
+func (t *topic) configure(name, value string) {
+	altered, err := t.admin.AlterTopicConfigs(t.b.Context(), []kadm.AlterConfig{{Name: name, Value: &value}}, t.name)
+	must(t.b, err)
+	must(t.b, altered[0].Err)
+}
+
 // produce writes with acks=all and returns the throughput in MB/s.
 func (t *topic) produce(megabytes int) float64 {
 	client := harness.Client(t.b, t.brokers, kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.MaxBufferedRecords(20_000),
