@@ -1,9 +1,11 @@
 package partition
 
 import (
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/partition/record"
@@ -133,4 +135,22 @@ func TestMirrorRollsBackToACheckpoint(t *testing.T) {
 	f.command(&statepb.Command{Body: &statepb.Command_PromoteTopics{PromoteTopics: &statepb.PromoteTopics{Mirror: "m",
 		Topics: []*statepb.PromotedTopic{{TopicId: f.topic[:]}}}}})
 	eventually(t, "the abort", func() bool { return f.leader("t", 0).committed("t", 0) == "up to 5 without 1" })
+}
+
+func TestMirrorStatusNeverShowsAStaleCopyAsComplete(t *testing.T) {
+	f := newMirrorFixture(t, 0)
+	f.replace(0, "a=1,b=1")
+	f.begin()
+	f.awaitCaughtUp()
+	leader := f.leader("t", 0)
+	f.replace(0, "-,b=1,-,c=1")
+	complete := func(s MirrorStatus) bool { return s.HighWatermark == f.end && s.Fault == "" }
+	for began := time.Now(); !slices.ContainsFunc(leader.m.MirrorStatus(), complete); runtime.Gosched() {
+		if time.Since(began) > time.Minute {
+			t.Fatal("the copy is not complete")
+		}
+	}
+	if f.partitionState("t", 0).Rewind == nil {
+		t.Error("the status combined the end of the stale copy with the state after its rewind")
+	}
 }

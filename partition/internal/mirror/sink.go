@@ -314,6 +314,9 @@ func (s *sink) status() (Status, bool) {
 	wanted, failingOver := s.wantedRollback(snap)
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if snap.Log.LogEnd() < max(st.End, st.HighWatermark) { // a rewind may have cleared the faults of those records
+		return Status{}, false
+	}
 	now := s.env.Clock.Boot()
 	st.SourceEnd, st.SinceContact, st.SinceCaughtUp = s.sourceEnd, now-s.contact, now-s.caughtUp
 	if f := s.fault; f != nil && (!f.transient || now-s.faultSince >= faultGrace) {
