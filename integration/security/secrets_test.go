@@ -14,6 +14,7 @@ import (
 	"maps"
 	"math/big"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -35,6 +36,9 @@ func TestSecretsAreNotExposed(t *testing.T) {
 	dir := t.TempDir()
 	in := func(name string) string { return filepath.Join(dir, name) }
 	const store, login, znodes, scram, tokens = "Marked-store-1", "Marked-login-2", "Marked-znodes-3", "Marked-scram-4", "Marked-tokens-5"
+	const bucketKey = "Marked-bucket-6"
+	bucket := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusForbidden) }))
+	defer bucket.Close()
 	testtool.Need(t, testtool.Java)
 	for _, args := range [][]string{
 		{"-genkeypair", "-alias", "broker", "-keyalg", "EC", "-dname", "CN=broker", "-ext", "SAN=IP:127.0.0.1", "-validity", "2", "-keystore", in("broker.p12"), "-storetype", "PKCS12"},
@@ -48,7 +52,7 @@ func TestSecretsAreNotExposed(t *testing.T) {
 	secrets := map[string]string{ // markers by config key
 		"ssl.keystore.password": store, "ssl.key.password": store, "ssl.truststore.password": store, "ssl.keystore.key": key[40:80],
 		"listener.name.sasl_plaintext.plain.sasl.jaas.config": login, "zookeeper.sasl.jaas.config": znodes, "a user's password": scram,
-		"delegation.token.secret.key": tokens, "delegation.token.master.key": tokens,
+		"delegation.token.secret.key": tokens, "delegation.token.master.key": tokens, "object.storage.secret.access.key": bucketKey,
 	}
 	c := harness.Prepare(t, harness.Options{})
 	one := c.Nodes[0]
@@ -75,6 +79,7 @@ func TestSecretsAreNotExposed(t *testing.T) {
 		"ssl.keystore.location":                               in("broker.p12"), "ssl.keystore.password": store, "ssl.key.password": store,
 		"ssl.truststore.location": in("broker.p12"), "ssl.truststore.password": store,
 		"listener.name.other.ssl.keystore.key": escaped(key), "listener.name.other.ssl.keystore.certificate.chain": escaped(chain),
+		"object.storage.url": "s3://backups?endpoint=" + bucket.URL, "object.storage.access.key.id": "id", "object.storage.secret.access.key": bucketKey,
 	}
 	secret := regexp.MustCompile(`password$|secret|token$|jaas|\.key$`)
 	for _, k := range config.Keys() {
@@ -104,7 +109,7 @@ func TestSecretsAreNotExposed(t *testing.T) {
 		collect("", "zk", "get", strings.TrimSpace(path), "-z", one.ZooKeeper)
 	}
 	for i, password := range []string{login, scram, login + "x", scram + "x"} { // right and wrong ones
-		for _, path := range []string{"/livez", "/healthz?verbose", "/metrics", "/v1/status", "/debug/pprof/goroutine?debug=2", "/debug/pprof/cmdline"} {
+		for _, path := range []string{"/livez", "/healthz?verbose", "/metrics", "/v1/status", "/v1/backups", "/v1/backups/status", "/debug/pprof/goroutine?debug=2", "/debug/pprof/cmdline"} {
 			req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+one.Admin+path, nil)
 			if err != nil {
 				t.Fatal(err)
@@ -125,6 +130,7 @@ func TestSecretsAreNotExposed(t *testing.T) {
 	for key, value := range map[string]string{
 		"ssl.keystore.password": store + login, "ssl.key.password": store + login, "listener.name.other.ssl.keystore.key": escaped(key[:100]), "barnabas.token": token[:30],
 		"listener.name.sasl_plaintext.plain.sasl.jaas.config": `required alice="` + login + `";`, "zookeeper.sasl.jaas.config": `required alice="` + znodes + `";`,
+		"object.storage.url": "s3://id:" + bucketKey + "@backups?endpoint=" + bucket.URL,
 	} {
 		var text strings.Builder
 		broken := maps.Clone(closed)
