@@ -69,7 +69,7 @@ func New(cfg Config) (*Archive, error) {
 		},
 		remote: remote.New(s, remote.Config{
 			CacheBytes:     cmp.Or(set.CacheBytes, cfg.memoryShare(8, maxDefaultCache)),
-			BytesPerSecond: func() int64 { return set.FetchBytesPerSecond }, Log: cfg.Log,
+			BytesPerSecond: set.FetchBytesPerSecond, Log: cfg.Log,
 		}),
 	}, nil
 }

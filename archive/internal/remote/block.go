@@ -102,10 +102,7 @@ func (r *Reader) loadBlock(ctx context.Context, ref format.Block) (*block, int64
 }
 
 func (r *Reader) throttle(ctx context.Context, bytes int) {
-	if r.cfg.BytesPerSecond == nil {
-		return
-	}
-	if rate := r.cfg.BytesPerSecond(); rate > 0 {
+	if rate := r.cfg.BytesPerSecond; rate > 0 {
 		if backlog := r.quota.Charge(time.Since(r.started), float64(bytes), float64(rate)); backlog > quotaBurst {
 			clock.Sleep(ctx, backlog-quotaBurst)
 		}

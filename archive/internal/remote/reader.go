@@ -23,8 +23,8 @@ import (
 type Config struct {
 	// CacheBytes limits the caches, including downloads in progress. A larger block is cached alone.
 	CacheBytes int64
-	// BytesPerSecond returns the quota for downloading records (KIP-956). Nil or 0 is unlimited.
-	BytesPerSecond func() int64
+	// BytesPerSecond is the quota for downloading records (KIP-956). 0 is unlimited.
+	BytesPerSecond int64
 	// Log receives download failures. It may be nil.
 	Log *slog.Logger
 }

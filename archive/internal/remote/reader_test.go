@@ -244,7 +244,7 @@ func TestFailedDownloadsAreLoggedAndRetried(t *testing.T) {
 
 func TestQuotaLimitsDownloads(t *testing.T) {
 	const rate = 2 * blockBuffer
-	run(t, Config{CacheBytes: 1 << 20, BytesPerSecond: func() int64 { return rate }}, func(t *testing.T, f *fixture) {
+	run(t, Config{CacheBytes: 1 << 20, BytesPerSecond: rate}, func(t *testing.T, f *fixture) {
 		u, begun := f.upload(20), time.Now()
 		f.read(u, 0, u.End)
 		want := time.Duration(len(slices.Concat(u.blocks...))) * time.Second / rate
