@@ -2,6 +2,7 @@ package partition
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"testing"
@@ -175,4 +176,30 @@ func TestUncleanLeaderContinuesAfterTieredRecords(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestRecoveryThatLosesTheTierRowResetsNoConsumer(t *testing.T) {
+	withArchive(t, func(t *testing.T, a *archived) {
+		a.tierWith("local.retention.ms", "1")
+		withoutRow := a.backup()
+		a.fill(6, time.Now())
+		a.offload(4)
+		a.wantStarts(0, 4)
+		a.restoreMetadata(withoutRow)
+		for _, b := range a.brokers {
+			b.start()
+		}
+		b := a.leader("t", 0)
+		_, earliest := b.m.ListOffset("t", 0, TimestampEarliest, -1, ReadUncommitted)
+		_, earliestV0 := b.m.ListOffsetsV0("t", 0, TimestampEarliest, 1)
+		for name, err := range map[string]error{"Fetch": b.fetch("t", 0, 0).Err, "ListOffsets": earliest, "ListOffsets v0": earliestV0} {
+			if !errors.Is(err, ErrStorage) {
+				t.Errorf("%s before the first round: %v, want a retriable error", name, err)
+			}
+		}
+		must(t, b.fetch("t", 0, 4).Err)
+
+		a.setBackup(statepb.BackupMode_BACKUP_ACTIVE, a.barrier()) // the round found no remote records
+		eventually(t, "the final log start", func() bool { return errors.Is(b.fetch("t", 0, 0).Err, ErrOffsetOutOfRange) })
+	})
 }

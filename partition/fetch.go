@@ -1,6 +1,7 @@
 package partition
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -308,6 +309,8 @@ func (m *Manager) fetchItem(ctx context.Context, req *FetchRequest, item *FetchI
 		}
 		if s.Follower && item.Offset < l.LogStart() && m.env.View().Tiered(r.ID.Topic) { // a follower can evict before it applies the row
 			err = fmt.Errorf("%w: offset %d of %s is below this follower's log", ErrNotLeader, item.Offset, r)
+		} else if item.Offset < span.start {
+			err = cmp.Or(m.checkStartKnown(r, span), err)
 		}
 	}
 	return failedResult(err), 0

@@ -73,6 +73,11 @@ func (m *Manager) ListOffset(topic string, partition int32, ts int64, epoch id.L
 	if level == ReadCommitted {
 		end = s.Log.FirstUnstable(s.HighWatermark)
 	}
+	if ts == TimestampEarliest || ts >= 0 {
+		if err := m.checkStartKnown(s.Replica, s.span()); err != nil {
+			return noOffset, err
+		}
+	}
 	out := noOffset
 	switch ts {
 	case TimestampLatest:
@@ -147,6 +152,9 @@ func (m *Manager) ListOffsetsV0(topic string, partition int32, ts int64, n int) 
 		return nil, s.Replica.CheckError("list segments", s.Log, err)
 	}
 	span := s.span()
+	if err := m.checkStartKnown(s.Replica, span); err != nil && ts != TimestampLatest {
+		return nil, err
+	}
 	var starts []segmentStart
 	if ts == TimestampEarliest {
 		starts = append(starts, segmentStart{offset: span.start})

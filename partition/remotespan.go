@@ -3,6 +3,7 @@ package partition
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/barnabas-mq/barnabas/internal/archive/tier"
 	"github.com/barnabas-mq/barnabas/internal/id"
@@ -32,6 +33,21 @@ func (m *Manager) spanOf(r *replica.Replica, l *log.Log) logSpan {
 }
 
 func (s logSpan) hasRemote() bool { return s.start < s.localStart }
+
+// checkStartKnown returns a retriable error while a metadata recovery may have lost the tier row,
+// which the next backup round rebuilds. Consumers would otherwise skip the evicted records. An
+// operator who resumes retention accepts the metadata as it is.
+func (m *Manager) checkStartKnown(r *replica.Replica, s logSpan) error {
+	v := m.env.View()
+	recoveries := v.Recoveries()
+	if len(recoveries) == 0 || v.BackupIndex() > slices.Max(recoveries) || !v.RetentionPaused() {
+		return nil
+	}
+	if s.remote == nil || s.start == 0 || s.hasRemote() || !v.Tiered(r.ID.Topic) {
+		return nil
+	}
+	return remoteFailure(r, errors.New("its log start offset is unknown until the backup resumes; see `barnabas backup status`"))
+}
 
 // remoteLog returns the part that is only in object storage. It requires hasRemote.
 func (s logSpan) remoteLog() (tier.RemoteLog, error) {
