@@ -99,9 +99,12 @@ func Earlier(t testing.TB) (barnabas, replay string) {
 // FirstReleaseCommit is version 0.1.0.
 const FirstReleaseCommit = "5a20c002960833fb8f4ece0c41e68523a24685ce"
 
-// ReleasedCommit is the latest release, 0.2.0. Programs written against it and data written by it
+// SecondReleaseCommit is version 0.2.0.
+const SecondReleaseCommit = "bf0b818a6b174b2a6d6a2ffede0de26f534c0f18"
+
+// ReleasedCommit is the latest release, 0.3.0. Programs written against it and data written by it
 // must keep working.
-const ReleasedCommit = "bf0b818a6b174b2a6d6a2ffede0de26f534c0f18"
+const ReleasedCommit = "26254f213d3703be2dcb2718a6afbd81e7384a3a"
 
 // NeedCommit skips the test in a shallow clone or source archive that lacks the commit.
 func NeedCommit(t testing.TB, commit string) {

@@ -102,7 +102,7 @@ func TestCredentialsStayOffTheDisk(t *testing.T) {
 
 func TestUpgradeEncryptsCredentials(t *testing.T) {
 	t.Parallel()
-	released, _ := harness.OfCommit(t, harness.ReleasedCommit)
+	released, _ := harness.OfCommit(t, harness.SecondReleaseCommit)
 	from, c := startPasswordSource(t, "hunter2"), harness.Prepare(t, harness.Options{})
 	n := c.Nodes[0]
 	n.Use(released)

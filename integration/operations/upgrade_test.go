@@ -44,7 +44,11 @@ func TestUpgradeNodeByNodeAndBack(t *testing.T) {
 // feature level is raised, which migrates its data, and it restarts from that.
 func TestUpgradeFromReleaseAndRollback(t *testing.T) {
 	t.Parallel()
-	for version, commit := range map[string]string{"0.1.0": harness.FirstReleaseCommit, "0.2.0": harness.ReleasedCommit} {
+	for version, commit := range map[string]string{
+		"0.1.0": harness.FirstReleaseCommit,
+		"0.2.0": harness.SecondReleaseCommit,
+		"0.3.0": harness.ReleasedCommit,
+	} {
 		t.Run(version, func(t *testing.T) {
 			t.Parallel()
 			upgradeFromRelease(t, commit)

@@ -133,7 +133,10 @@ const (
 	// Release03Level enables every change of the metadata and of stored formats that version 0.2.0
 	// cannot read.
 	Release03Level = 7
-	newestLevel    = Release03Level
+	// Release04Level enables every change of the metadata and of stored formats that version 0.3.0
+	// cannot read.
+	Release04Level = 8
+	newestLevel    = Release04Level
 	// CommandVersion is the version of every body's encoding.
 	CommandVersion = 1
 	// MaxUnseenResults bounds the kept results of a sequence: a proposer has at most as many
