@@ -12,7 +12,8 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// Membership changes, performed with the commands of docs/guide/operations.md.
+// Membership changes, performed with the commands of docs/guide/operations.md and
+// docs/guide/recovery.md.
 
 // operate retries a `barnabas cluster` subcommand until it succeeds and prints wanted. It competes
 // with clients that create topics and reassign partitions.
