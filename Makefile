@@ -124,10 +124,11 @@ lint: ## check formatting, vet, staticcheck, vulnerabilities, API compatibility,
 	@if [ "$(CI)" = true ]; then $(GO) generate ./... && git diff --exit-code; fi
 	@$(GO) run ./tools/largest
 
-chaos: ## inject faults into a cluster under load and verify the results (SEED=1 TIME=10m FAULTS=kill,freeze SCENARIO=S09 or all, RATE=200, KAFKA=1)
+chaos: ## inject faults into a cluster under load and verify the results (SEED=1 TIME=10m FAULTS=kill,freeze SCENARIO=S09 or all, RATE=200, KAFKA=1, DISK=ext4 or xfs, SET=key=value)
+	$(if $(filter ext4 xfs,$(DISK)),@[ "$$(id -u)" != 0 ] || tools/fetch.sh mkfs.$(DISK))
 	$(if $(KAFKA),@tools/fetch.sh kafka-4.4)
 	$(if $(findstring backup,$(SCENARIO)),@tools/fetch.sh kafka-0.8.2.2 classes seaweedfs)
-	$(GO) run -ldflags '-X main.version=$(VERSION)' ./integration/chaos $(if $(SEED),-seed $(SEED)) $(if $(TIME),-time $(TIME)) $(if $(FAULTS),-faults $(FAULTS)) $(if $(SCENARIO),-scenario $(SCENARIO)) $(if $(RATE),-rate $(RATE)) $(if $(KAFKA),-kafka)
+	$(GO) run -ldflags '-X main.version=$(VERSION)' ./integration/chaos $(if $(SEED),-seed $(SEED)) $(if $(TIME),-time $(TIME)) $(if $(FAULTS),-faults $(FAULTS)) $(if $(SCENARIO),-scenario $(SCENARIO)) $(if $(RATE),-rate $(RATE)) $(if $(KAFKA),-kafka) $(if $(DISK),-disk $(DISK)) $(if $(SET),-set '$(SET)')
 
 simulate: ## run deterministic cluster simulations until an invariant fails (SEED=1 TIME=10m; FAULTS=3,8 selects faults of one seed)
 	$(GO) run ./integration/simulate $(if $(SEED),-seed $(SEED)) $(if $(TIME),-time $(TIME)) $(if $(FAULTS),-faults $(FAULTS))

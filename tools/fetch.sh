@@ -7,7 +7,7 @@ set -euo pipefail
 
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 dir=${BARNABAS_TOOLS:-$root/.tools}
-ALL=(staticcheck govulncheck kafka-0.8.1.1 kafka-0.8.2.2 kafka-0.9.0.1 kafka-0.10.2.2 kafka-1.1.1 kafka-4.4 kafka-streams-4.4 zookeeper-3.9.5 kerby-2.1.1 classes kcat cli_mt gssapi chromium venv pykafka node sarama seaweedfs kafka-tiered-4.4)
+ALL=(staticcheck govulncheck kafka-0.8.1.1 kafka-0.8.2.2 kafka-0.9.0.1 kafka-0.10.2.2 kafka-1.1.1 kafka-4.4 kafka-streams-4.4 zookeeper-3.9.5 kerby-2.1.1 classes kcat cli_mt gssapi mkfs.ext4 mkfs.xfs chromium venv pykafka node sarama seaweedfs kafka-tiered-4.4)
 staticcheck_version=v0.8.2 # release 2026.2.2
 govulncheck_version=v1.11.0
 helm_version=v4.3.3
@@ -174,6 +174,8 @@ for step in "$@"; do
 	seaweedfs) once seaweedfs <(printf '%s' "$seaweedfs_package") -- get_conda seaweedfs "$seaweedfs_package" ;;
 	burrow) [ -x "$dir/burrow/usr/bin/Burrow" ] || get_burrow ;;
 	kcat | chromium) get_program "$step" ;;
+	mkfs.ext4) command -v "$step" >/dev/null || install_package e2fsprogs ;;
+	mkfs.xfs) command -v "$step" >/dev/null || install_package xfsprogs ;;
 	cli_mt) [ -x /usr/lib/zookeeper/bin/cli_mt ] || install_package zookeeper-bin ;;
 	gssapi) compgen -G '/usr/lib/*/sasl2/libgssapiv2.so' >/dev/null || install_package libsasl2-modules-gssapi-mit ;;
 	venv) once venv "$root/tools/requirements.txt" -- get_venv venv "$root/tools/requirements.txt" ;;

@@ -65,6 +65,12 @@ func (c *chaos) run(ctx context.Context, plan []step, o verify.Options) (v verif
 	// Whole lists the workload topics that retain every record.
 	c.injector = &injector{cluster: &c.cluster, topics: c.load.Whole(), upgraded: map[int]bool{},
 		corrupter: corrupter{&c.t, rand.New(rand.NewPCG(o.Seed, 1)), c.screen, c.cluster.Dir}}
+	stopWitness := func() {}
+	if c.cluster.disks != nil {
+		c.injector.real = &diskInjector{cluster: &c.cluster, random: rand.New(rand.NewPCG(o.Seed, 2)), screen: c.screen}
+		c.injector.real.witness, stopWitness = startWitness(&c.t, o.Brokers)
+		defer stopWitness()
+	}
 	c.screen.Begin()
 	c.loadStarted.Store(true)
 	defer c.screen.Clear()
@@ -75,6 +81,7 @@ func (c *chaos) run(ctx context.Context, plan []step, o verify.Options) (v verif
 	stopHealth := c.checkHealth(o.Replicas)
 	defer stopHealth()
 	c.play(ctx, plan)
+	stopWitness()
 	c.screen.Say("fault injection finished; reading all records")
 	v, err = c.load.Finish(life)
 	stopHealth()

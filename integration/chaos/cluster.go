@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"path/filepath"
 	"reflect"
@@ -16,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/integration/harness"
+	"github.com/barnabas-mq/barnabas/integration/internal/realdisk"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
@@ -26,20 +28,28 @@ type cluster struct {
 	client  *kgo.Client
 	kafka   bool // it is Apache Kafka, in place of barnabas
 	earlier bool // bootstrapped with harness.Earlier
+
+	settings   map[string]string // overrides the configuration of every node
+	fileSystem string            // of real disks; empty if the brokers simulate disk faults
+	disks      *realdisk.Set     // nil without a fileSystem
 }
 
 // startFor starts the cluster that the plan needs. If apart is set, Ctrl-C does not reach the
 // nodes.
 func (c *cluster) startFor(plan []step, apart bool) {
-	o := harness.Options{Nodes: 3, Proxied: true, Struck: true, Kafka44: c.kafka, Properties: map[string]string{"min.insync.replicas": "2",
+	o := harness.Options{Nodes: 3, Proxied: true, Struck: c.fileSystem == "", Kafka44: c.kafka, Properties: map[string]string{"min.insync.replicas": "2",
 		// Roll segments, compact and take snapshots often enough to coincide with faults.
 		"log.roll.ms": "20000", "log.cleaner.backoff.ms": "2000", "metadata.log.max.record.bytes.between.snapshots": "32768"}}
 	if slices.ContainsFunc(plan, func(s step) bool { return kinds[s.kind].machines }) {
 		o.Nodes, o.Joined, o.Proxied = maxNodes, true, false
 		o.Properties["barnabas.voter.replace.after"] = "10s"
 	}
+	maps.Copy(o.Properties, c.settings)
 	c.Cluster = harness.Prepare(c.t, o)
 	c.Apart = apart
+	if c.fileSystem != "" {
+		c.mountDisks()
+	}
 	if c.earlier = slices.ContainsFunc(plan, func(s step) bool { return kinds[s.kind].earlier }); c.earlier {
 		earlier, _ := harness.Earlier(c.t)
 		for _, n := range c.Nodes {

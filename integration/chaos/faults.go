@@ -14,7 +14,8 @@ import (
 type injector struct {
 	*cluster
 	corrupter corrupter
-	topics    []string // topics that retain every record
+	real      *diskInjector // nil unless the disks are real
+	topics    []string      // topics that retain every record
 
 	upgraded  map[int]bool   // nodes switched from the earlier build to this one
 	corrupted []string       // replica directories in which a bit was flipped
@@ -25,8 +26,14 @@ type injector struct {
 // slow is the one-way latency of the "delay" fault.
 const slow = 200 * time.Millisecond
 
-func (x *injector) kill(s step) {
-	for _, n := range x.targets(s) {
+func (x *injector) kill(s step) { x.powerOff(x.targets(s)) }
+
+func (x *injector) powerOff(nodes []*harness.Node) {
+	if x.real != nil {
+		x.real.cutPower(nodes)
+		return
+	}
+	for _, n := range nodes {
 		n.Kill()
 	}
 }
@@ -39,9 +46,7 @@ func (x *injector) start(s step) {
 
 // allButOne kills all nodes and restarts all but the step's node.
 func (x *injector) allButOne(s step) {
-	for _, n := range x.Nodes {
-		n.Kill()
-	}
+	x.powerOff(x.Nodes)
 	for _, n := range x.Nodes {
 		if n.ID != s.node {
 			n.Start()

@@ -30,6 +30,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/cli/verify"
 	"github.com/barnabas-mq/barnabas/integration/harness"
+	"github.com/barnabas-mq/barnabas/integration/internal/realdisk"
 )
 
 var (
@@ -39,16 +40,30 @@ var (
 	scenario = flag.String("scenario", "", "run fixed scenarios instead of random faults: all, or any of "+strings.Join(scenarioNames(), ","))
 	rate     = flag.Int("rate", 200, "records per second for each of the two producers")
 	kafka    = flag.Bool("kafka", false, "test Apache Kafka 4.4 instead, with the faults "+signals)
+	disk     = flag.String("disk", "", "run the ordinary binary on real file systems, ext4 or xfs; needs root")
+	set      = flag.String("set", "", "space-separated broker settings, such as flush.on.ack=false")
 	pageFile = flag.String("report", "chaos.html", "path of the HTML report")
 )
 
 func main() {
+	realdisk.ServeIfAsked()
 	flag.Parse()
 	switch {
 	case flag.NArg() > 0:
 		usageError("unexpected argument %q: separate list items with commas, without spaces", flag.Arg(0))
 	case *rate < 1:
 		usageError("the rate must be at least 1")
+	case *kafka && *disk != "":
+		usageError("real disks are not supported with Apache Kafka: leave out DISK or KAFKA")
+	}
+	if *disk != "" {
+		err := realdisk.Check(*disk)
+		if err == nil {
+			err = realdisk.Isolate()
+		}
+		if err != nil {
+			usageError("%v", err)
+		}
 	}
 	ctx := handleSignals()
 	play := playRandom
@@ -104,9 +119,28 @@ func usageError(format string, args ...any) {
 	os.Exit(2)
 }
 
+// settings parses the -set flag.
+func settings() map[string]string {
+	all := map[string]string{}
+	for setting := range strings.FieldsSeq(*set) {
+		key, value, ok := strings.Cut(setting, "=")
+		switch {
+		case !ok || key == "":
+			usageError("invalid setting %q: write key=value, and separate settings with spaces", setting)
+		case key == "log.dirs" || key == "log.dir":
+			usageError("%s cannot be set, because faults destroy data there: BARNABAS_LOGS selects where a run creates its directories", key)
+		}
+		all[key] = value
+	}
+	return all
+}
+
 func playRandom(ctx context.Context) (passed bool) {
 	if *kafka {
 		*faults = cmp.Or(*faults, signals)
+	}
+	if *disk != "" {
+		*faults = cmp.Or(*faults, realDiskDefaults)
 	}
 	names, err := choose(*faults)
 	if err != nil {
@@ -115,6 +149,9 @@ func playRandom(ctx context.Context) (passed bool) {
 	for _, name := range names {
 		if *kafka && !isSignal(name) {
 			usageError("%s is not supported with Apache Kafka. Supported: %s", name, signals)
+		}
+		if err := checkDisk(name, *disk); err != nil {
+			usageError("%v", err)
 		}
 	}
 	how := fmt.Sprint("TIME=", *total)
@@ -136,11 +173,17 @@ func playScenarios(ctx context.Context) (passed bool) {
 	})
 	names := strings.Split(*scenario, ",")
 	if *scenario == "all" {
-		names = scenarioNames()
+		names = slices.DeleteFunc(scenarioNames(), func(name string) bool { return checkScenarioDisk(name, *disk) != nil })
 	}
 	for _, name := range names {
 		if !slices.Contains(scenarioNames(), name) {
 			usageError("there is no scenario %q: all, %s", name, strings.Join(scenarioNames(), ", "))
+		}
+		if err := checkScenarioDisk(name, *disk); err != nil {
+			usageError("%v", err)
+		}
+		if *set != "" && scenarios[name] == nil {
+			usageError("%s consists of tests with their own settings: leave out SET", name)
 		}
 		if *kafka && !supportsKafka(name) {
 			usageError("%s is not supported with Apache Kafka. Supported: %s", name, strings.Join(slices.DeleteFunc(scenarioNames(), func(n string) bool { return !supportsKafka(n) }), ","))
@@ -198,7 +241,7 @@ func playTests(ctx context.Context, names []string) (passed bool) {
 			folders["./"+folder], tests[test] = true, true
 		}
 	}
-	if *kafka || len(tests) == 0 {
+	if *kafka || *disk != "" || len(tests) == 0 {
 		return true
 	}
 	chosen := slices.Sorted(maps.Keys(tests))
@@ -220,8 +263,14 @@ func playPlan(ctx context.Context, plan []step, load verify.Options, within limi
 	if *kafka {
 		r.Again, r.Build = r.Again+" KAFKA=1", "Apache Kafka 4.4"
 	}
+	if *disk != "" {
+		r.Again += " DISK=" + *disk
+	}
+	if *set != "" {
+		r.Again += fmt.Sprintf(" SET=%q", *set)
+	}
 	fmt.Println(r.Again) // printed first, so that an aborted run can be reproduced
-	c := &chaos{cluster: cluster{kafka: *kafka}, limits: within, ownProcessGroups: true, screen: verify.NewScreen(os.Stdout)}
+	c := &chaos{cluster: cluster{kafka: *kafka, fileSystem: *disk, settings: settings()}, limits: within, ownProcessGroups: true, screen: verify.NewScreen(os.Stdout)}
 	activeRun.Store(c)
 	defer activeRun.Store(nil)
 	load.Seed, load.Rate, load.Replicas, load.Patience = *seed, *rate, 3, harness.StartLimit

@@ -49,6 +49,11 @@ func TestInvalidFlagsAreRejected(t *testing.T) {
 		"-scenario S09 -time 1h":       "leave out TIME",
 		"-scenario S01,S13 -kafka":     "S13 is not supported",
 		"-faults kill,kill,cut -kafka": "cut is not supported",
+		"-faults eio":                  "needs DISK=ext4",
+		"-scenario real-disks":         "needs DISK=ext4",
+		"-disk fat":                    "there is no file system",
+		"-disk xfs -kafka":             "leave out DISK or KAFKA",
+		"-set flush.on.ack":            "write key=value",
 	} {
 		expectExit(t, startChaos(t, args), 2, want)
 	}

@@ -19,6 +19,7 @@ type kind struct {
 	earlier     bool           // needs a cluster bootstrapped by the earlier build, so runs only on request
 	machines    bool           // needs more than three nodes; scenarios only
 	special     bool           // scenarios only
+	realDisk    bool           // has no simulated form
 	load        verify.Options // the partitions and replicas that it needs
 	orderly     bool           // a plan of only such faults must not lose records produced with acks=1
 	expect      expectation    // nil: only the checks of the clients
@@ -38,6 +39,7 @@ const (
 var kinds map[string]kind
 
 func init() { // avoids an initialization cycle: the actions read kinds
+	fill, free := byDisk(inProcessFault("disk=full"), (*diskInjector).fill), byDisk(inProcessFault(""), (*diskInjector).free)
 	kinds = map[string]kind{
 		"kill":     {what: "powered off (SIGKILL; unsynced writes may be lost)", least: 500 * time.Millisecond, most: 8 * time.Second, begin: (*injector).kill, end: (*injector).start},
 		"kill-all": {what: "powered off simultaneously", least: 200 * time.Millisecond, most: 2 * time.Second, scope: allNodes, begin: (*injector).kill, end: (*injector).start},
@@ -50,10 +52,10 @@ func init() { // avoids an initialization cycle: the actions read kinds
 		"mute":     {what: "with outbound cluster traffic dropped", least: 2 * time.Second, most: 15 * time.Second, begin: (*injector).mute, end: (*injector).heal},
 		"bridge":   {what: "partitioned from one peer only", least: 2 * time.Second, most: 15 * time.Second, begin: (*injector).bridge, end: (*injector).heal},
 		"delay":    {what: "with 200 ms of latency in both directions", least: 3 * time.Second, most: 15 * time.Second, begin: (*injector).delay, end: (*injector).heal},
-		"full":     {what: "with a full disk", least: 2 * time.Second, most: 15 * time.Second, begin: inProcessFault("disk=full"), end: inProcessFault("")},
-		"full-two": {what: "with full disks", least: 2 * time.Second, most: 15 * time.Second, scope: theOthers, begin: inProcessFault("disk=full"), end: inProcessFault("")},
+		"full":     {what: "with a full disk", least: 2 * time.Second, most: 15 * time.Second, begin: fill, end: free},
+		"full-two": {what: "with full disks", least: 2 * time.Second, most: 15 * time.Second, scope: theOthers, begin: fill, end: free},
 		"slow":     {what: "with a slow disk (300 ms per sync)", least: 5 * time.Second, most: 15 * time.Second, begin: inProcessFault("disk=slow"), end: inProcessFault("")},
-		"broken":   {what: "on a disk that fails each write", least: time.Second, most: 8 * time.Second, begin: inProcessFault("disk=broken"), end: (*injector).repairDisk},
+		"broken":   {what: "on a disk that fails each write", least: time.Second, most: 8 * time.Second, begin: byDisk(inProcessFault("disk=broken"), (*diskInjector).rejectAllWrites), end: byDisk((*injector).repairDisk, (*diskInjector).reboot)},
 		"ahead":    {what: "with its clock an hour ahead", least: 3 * time.Second, most: 15 * time.Second, begin: inProcessFault("clock=1h"), end: inProcessFault("")},
 		"behind":   {what: "with its clock an hour behind", least: 3 * time.Second, most: 15 * time.Second, begin: inProcessFault("clock=-1h"), end: inProcessFault("")},
 		"rot":      {what: "killed, with a bit flipped in a partition log", least: 500 * time.Millisecond, most: 3 * time.Second, begin: (*injector).rot, end: (*injector).start},
@@ -72,6 +74,11 @@ func init() { // avoids an initialization cycle: the actions read kinds
 		"stall":           {what: "with a briefly stalled disk", least: 3 * time.Second, most: 5 * time.Second, expect: (*chaos).keepsLeader, begin: inProcessFault("disk=hung-syncs"), end: inProcessFault("")},
 		"slow-all":        {what: "with slow disks (2 s per sync)", least: 6 * time.Second, most: 20 * time.Second, scope: allNodes, expect: (*chaos).keepsLeader, begin: inProcessFault("sync=2s"), end: inProcessFault("")},
 		"reject":          {what: "behind a firewall that rejects traffic between nodes", least: staleWindow + time.Second, most: 15 * time.Second, expect: (*chaos).losesLease, begin: (*injector).reject, end: (*injector).accept},
+
+		"replay":  {what: "powered off, and again during recovery", least: 100 * time.Millisecond, most: time.Second, scope: allNodes, realDisk: true, begin: onRealDisk((*diskInjector).cutDuringRecovery), end: (*injector).start},
+		"crash":   {what: "between a process crash and a power cut", least: 500 * time.Millisecond, most: 5 * time.Second, scope: allNodes, realDisk: true, begin: onRealDisk((*diskInjector).crash), end: onRealDisk((*diskInjector).rebootAfterCrash)},
+		"eio":     {what: "between a failed write and a power cut", least: 500 * time.Millisecond, most: 3 * time.Second, realDisk: true, begin: onRealDisk((*diskInjector).rejectWrite), end: onRealDisk((*diskInjector).rebootWhenRecovered)},
+		"eio-all": {what: "between a failed write and a power cut", least: 500 * time.Millisecond, most: 3 * time.Second, scope: allNodes, realDisk: true, begin: onRealDisk((*diskInjector).rejectWrite), end: onRealDisk((*diskInjector).rebootWhenRecovered)},
 
 		"last": {what: "isolated, then killed with a partition log truncated", special: true, begin: (*injector).isolateWhenRedundant, end: (*injector).replaceTorn},
 		"lead": {what: "elected leader and read from", special: true, begin: (*injector).forceLeader, end: (*injector).readAll},
@@ -149,12 +156,12 @@ func faultNames() []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(kinds)), func(name string) bool { return kinds[name].machines || kinds[name].special })
 }
 
-// choose parses a list of fault names. An empty list selects all that do not need the earlier
-// build.
+// choose parses a list of fault names. An empty list selects all that need neither the earlier
+// build nor real disks.
 func choose(list string) ([]string, error) {
 	all := faultNames()
 	if list == "" {
-		return slices.DeleteFunc(all, func(name string) bool { return kinds[name].earlier }), nil
+		return slices.DeleteFunc(all, func(name string) bool { return kinds[name].earlier || kinds[name].realDisk }), nil
 	}
 	names := strings.Split(list, ",")
 	for _, n := range names {

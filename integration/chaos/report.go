@@ -28,6 +28,7 @@ type report struct {
 	Samples []sample
 	Again   string // command that reproduces the plan
 	Build   string
+	Disks   string // what happened to real disks
 	Logs    string // the ends of the nodes' logs, after a failure
 	Kept    string // the folder with all logs and data, after a failure
 }
@@ -36,6 +37,9 @@ type report struct {
 func (r *report) collect(c *chaos) {
 	if r.Logs = c.t.epilogue; c.watcher != nil {
 		r.Events, r.Samples = c.watcher.events, c.watcher.samples
+	}
+	if x := c.injector; x != nil && x.real != nil {
+		r.Disks = fmt.Sprintf("Power cuts on %s: %d. Write errors: %d.", x.fileSystem, x.real.cuts, x.real.writeErrors)
 	}
 	if r.Failed() && c.cluster.Cluster != nil {
 		r.Kept = c.cluster.Dir
@@ -62,6 +66,9 @@ func (r report) text(file string) string {
 	}
 	if said := r.Clients(); said != "" {
 		fmt.Fprintln(&b, said)
+	}
+	if r.Disks != "" {
+		fmt.Fprintln(&b, r.Disks)
 	}
 	if r.Kept != "" {
 		fmt.Fprintf(&b, "The logs and data of the nodes are kept in %s\n", r.Kept)

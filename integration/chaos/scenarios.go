@@ -123,6 +123,13 @@ var scenarios = map[string]func() []step{
 		}
 		return plan
 	},
+	"real-disks": func() (plan []step) { // 25 write errors and at least 55 power cuts
+		for i := range 25 {
+			plan = append(plan, step{[]string{"eio-all", "eio-all", "eio"}[i%3], i / 3 % 4, 0, 500 * time.Millisecond},
+				step{[]string{"kill-all", "kill", "replay", "crash", "late"}[i%5], leader, 3 * time.Second, 500 * time.Millisecond})
+		}
+		return plan
+	},
 	"firewall": func() []step {
 		return []step{{"reject", leader, meanPause, longFault}, {"reject", partitionLeader, meanPause, longFault}}
 	},

@@ -1,0 +1,120 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/barnabas-mq/barnabas/integration/harness"
+	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/partition/log"
+	"github.com/barnabas-mq/barnabas/partition/record"
+)
+
+// witnessTopic has one partition, whose min.insync.replicas is the number of nodes. So each disk
+// alone must hold every acknowledged record. Clients cannot check that, because a node repairs its
+// replica from the others.
+const witnessTopic = "witness"
+
+// The witness fills its data with these markers, by which a disk can tell what a write is for.
+const (
+	smallMarker  = "<small record>"
+	largeMarker  = "<large record>"
+	commitMarker = "<offset commit>"
+)
+
+// Record sizes in bytes. A large record bypasses the commit journal, as those of no other workload do.
+const (
+	smallRecord = 500
+	largeRecord = 160 << 10
+)
+
+// witness is the additional workload of a run on real disks.
+type witness struct {
+	client *kgo.Client
+	sent   atomic.Int64
+
+	mu    sync.Mutex
+	acked map[id.Offset][]string // keys; an offset has several only if records were lost
+}
+
+// startWitness produces small records and commits offsets until stop is called.
+func startWitness(t testing.TB, brokers []string) (w *witness, stop func()) {
+	harness.CreateTopic(t, brokers, witnessTopic, 1, int16(len(brokers)), map[string]*string{"min.insync.replicas": new(fmt.Sprint(len(brokers)))})
+	w = &witness{acked: map[id.Offset][]string{}, client: harness.Client(t, brokers, kgo.DefaultProduceTopic(witnessTopic),
+		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ProducerLinger(0), kgo.UnknownTopicRetries(-1),
+		kgo.RetryBackoffFn(func(int) time.Duration { return 100 * time.Millisecond }))}
+	ctx, cancel := context.WithCancel(context.Background())
+	var running sync.WaitGroup
+	running.Go(func() {
+		for clock.Sleep(ctx, 50*time.Millisecond) {
+			select {
+			case <-w.produce(smallMarker, smallRecord):
+			case <-ctx.Done():
+			}
+		}
+	})
+	running.Go(func() {
+		for clock.Sleep(ctx, 500*time.Millisecond) {
+			var offsets kadm.Offsets
+			offsets.Add(kadm.Offset{Topic: witnessTopic, LeaderEpoch: -1, Metadata: fmt.Sprint(commitMarker, w.sent.Add(1), commitMarker)})
+			// This only puts the marker into the metadata log. C7 and C12 check that log.
+			_, _ = kadm.NewClient(w.client).CommitOffsets(ctx, witnessTopic, offsets)
+		}
+	})
+	return w, func() { cancel(); running.Wait() }
+}
+
+// produce sends a record of about size bytes, and returns a channel for the result.
+func (w *witness) produce(marker string, size int) <-chan error {
+	key, result := fmt.Sprintf("<key %d>", w.sent.Add(1)), make(chan error, 1)
+	w.client.Produce(context.Background(), kgo.KeyStringRecord(key, strings.Repeat(marker, size/len(marker))), func(r *kgo.Record, err error) {
+		if err == nil {
+			w.mu.Lock()
+			w.acked[id.Offset(r.Offset)] = append(w.acked[id.Offset(r.Offset)], key)
+			w.mu.Unlock()
+		}
+		result <- err
+	})
+	return result
+}
+
+// checkReplica (C18) requires every acknowledged record, intact and at its offset, in the replica
+// directory of a stopped node.
+func (w *witness) checkReplica(dir string) error {
+	w.mu.Lock()
+	missing := maps.Clone(w.acked)
+	w.mu.Unlock()
+	acked := len(missing)
+	if acked == 0 { // not even the directory has to be durable yet
+		return nil
+	}
+	found, err := log.Inspect(log.WithJournals(vfs.OS()), dir, func(_ id.Offset, _ int64, b record.Batch) error {
+		for offset := b.BaseOffset(); offset <= b.LastOffset(); offset++ {
+			if keys := missing[offset]; len(keys) == 1 && bytes.Contains(b, []byte(keys[0])) {
+				delete(missing, offset)
+			}
+		}
+		return nil
+	})
+	switch {
+	case err != nil:
+		return fmt.Errorf("C18: %d acknowledged records cannot be read: %w", acked, err)
+	case len(missing) > 0:
+		return fmt.Errorf("C18: %s lacks %d of %d acknowledged records, from offset %d; corruption: %v",
+			dir, len(missing), acked, slices.Min(slices.Collect(maps.Keys(missing))), found.Damaged)
+	}
+	return nil
+}
