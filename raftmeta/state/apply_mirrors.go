@@ -97,8 +97,7 @@ func (s *State) mirrorTopic(c *statepb.MirrorTopic) *statepb.Result {
 // abortTransactionsOn aborts the local transactions that include a topic. They write no markers to
 // it: the source's log decides.
 func (s *State) abortTransactionsOn(topic id.TopicID) {
-	_, all := s.transactions.collect("")
-	for _, old := range all {
+	for _, old := range s.unfinishedTransactions() {
 		if old.Phase == Ongoing && slices.ContainsFunc(old.Partitions, func(p TopicPartitions) bool { return p.TopicID == topic }) {
 			t := *old
 			s.finishTransaction(&t, false, true)

@@ -135,6 +135,7 @@ func (v *View) Rehearse() *Rehearsal {
 		t.fork()
 	}
 	s.weighTables()
+	s.indexTables()
 	return &Rehearsal{s}
 }
 

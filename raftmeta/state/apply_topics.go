@@ -174,8 +174,7 @@ func (s *State) removeTopic(t *Topic, delayMs int64) *statepb.Result {
 	}
 	s.changed(Change{Kind: TopicDeleted, ZXID: zx, Topic: t.Name, TopicID: t.ID, Partition: t.Partitions})
 	s.removeConfig("topics", t.Name, zx)
-	_, groups := s.groups.collect("")
-	for _, g := range groups {
+	for _, g := range s.groupsOf(t.Name, t.ID) {
 		s.dropOffsets(g.Name, t.Name, zx)
 		if g.Share {
 			s.dropShares(g.Name, t.ID)

@@ -39,7 +39,7 @@ func (s *State) keepRestorable(t *Topic, delayMs int64) {
 	if c, ok := s.configs.get(keyNames("topics", t.Name)); ok {
 		d.config = c.Entries
 	}
-	walk(s.groups.rows, "", func(g *Group) bool {
+	for _, g := range s.groupsOf(t.Name, t.ID) {
 		at := deletedPositions{group: g.Name}
 		walk(s.offsets.rows, keyNames(g.Name, t.Name), func(c *offsets) bool {
 			at.offsets.rows = append(at.offsets.rows, c.rows...)
@@ -48,8 +48,7 @@ func (s *State) keepRestorable(t *Topic, delayMs int64) {
 		if _, at.shares = s.shares.collect(shareTopicKey(g.Name, t.ID)); len(at.shares)+len(at.offsets.rows) > 0 {
 			d.groups = append(d.groups, at)
 		}
-		return true
-	})
+	}
 	s.restorable.put(d.key(), d)
 }
 

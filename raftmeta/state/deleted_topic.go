@@ -38,13 +38,15 @@ func (t *DeletedTopic) Complete() bool {
 }
 
 // deletedTopic returns nil if no restorable topic has the ID.
-func (s *State) deletedTopic(topicID []byte) (found *DeletedTopic) {
-	walk(s.restorable.rows, "", func(t *DeletedTopic) bool {
-		if len(topicID) == len(t.Topic.ID) && t.Topic.ID == id.TopicID(topicID) {
-			found = t
-		}
-		return found == nil
-	})
+func (s *State) deletedTopic(topicID []byte) *DeletedTopic {
+	if len(topicID) != len(id.TopicID{}) {
+		return nil
+	}
+	expiries := s.restorable.index.suffixes(string(topicID))
+	if len(expiries) == 0 {
+		return nil
+	}
+	found, _ := s.restorable.get(expiries[0] + string(topicID))
 	return found
 }
 

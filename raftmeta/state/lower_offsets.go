@@ -15,8 +15,8 @@ func (s *State) lowerOffsets(c *statepb.LowerOffsets) *statepb.Result {
 		return s.refuse(statepb.Code_STALE, "%s-%d is at leader epoch %d, not %d", t.Name, c.Partition, p.LeaderEpoch, c.LeaderEpoch)
 	}
 	end, zx := id.Offset(c.LogEnd), s.zxid()
-	groups, _ := s.groups.collect("")
-	for _, g := range groups {
+	for _, row := range s.groupsOf(t.Name, t.ID) {
+		g := row.Name
 		if old, ok := s.offset(g, t.Name, c.Partition); ok && old.Offset > end {
 			o := *old
 			o.Offset, o.LoweredFrom, o.LeaderEpoch, o.spelling = end, old.Offset, -1, ""

@@ -84,8 +84,7 @@ func (s *State) mirrorOffsets(c *statepb.MirrorOffsets) *statepb.Result {
 // rewindOffsets moves inactive groups back to where a log was truncated. They would otherwise skip
 // the records that replace its tail.
 func (s *State) rewindOffsets(t *Topic, partition int32, end int64) {
-	_, groups := s.groups.collect("")
-	for _, g := range groups {
+	for _, g := range s.groupsOf(t.Name, t.ID) {
 		if old, ok := s.offset(g.Name, t.Name, partition); ok && int64(old.Offset) > end && !s.groupActive(g.Name) {
 			o := &Offset{Partition: partition, Offset: id.Offset(end), LeaderEpoch: -1, RetentionMs: old.RetentionMs, Origin: old.Origin, By: mirrorCommitter, Since: uint64(s.index)}
 			s.putOffset(g.Name, t.Name, o, s.zxid())

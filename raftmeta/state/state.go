@@ -269,6 +269,7 @@ func New() *State {
 		s.shown[i].open(t.id)
 	}
 	s.weighTables()
+	s.indexTables()
 	s.view = s.freeze()
 	return s
 }

@@ -23,6 +23,8 @@ type tree[R any] = btree.Map[string, R]
 // so large nodes slow entries with one change and small nodes slow entries with many.
 const treeDegree = 16
 
+func newTree[R any]() *tree[R] { return btree.NewMap[string, R](treeDegree) }
+
 // table is a copy-on-write B-tree of rows. A State's tables are mutable, and a View's are not.
 type table[T any, R row[T]] struct {
 	rows    *tree[R]
@@ -32,6 +34,11 @@ type table[T any, R row[T]] struct {
 
 	weigh  func(key string, r R) int // bytes of a row; nil: they are not counted
 	weight int                       // of all rows
+
+	count   func(key string, r R) int // items in a row; nil: they are not counted
+	counted int                       // in all rows
+
+	index index[R]
 }
 
 // anyTable is a table of any row type.
@@ -45,7 +52,7 @@ type anyTable interface {
 	readRows(r *snapReader) error
 }
 
-func (t *table[T, R]) open(id byte) { t.id, t.rows = id, btree.NewMap[string, R](treeDegree) }
+func (t *table[T, R]) open(id byte) { t.id, t.rows = id, newTree[R]() }
 
 func (t *table[T, R]) hashInto(sum *uint64) { t.sum = sum }
 
@@ -56,7 +63,12 @@ func (t *table[T, R]) show(in anyTable) {
 	if t.changed {
 		in := in.(*table[T, R])
 		in.rows, in.weight = t.rows.Copy(), t.weight
+		in.counted = t.counted
 		t.changed = false
+	}
+	if t.index.changed {
+		in.(*table[T, R]).index.keys = t.index.keys.Copy()
+		t.index.changed = false
 	}
 }
 
@@ -65,6 +77,10 @@ func (t *table[T, R]) show(in anyTable) {
 func (t *table[T, R]) fork() {
 	before := *t.rows
 	t.rows = before.Copy()
+	if t.index.keys != nil {
+		keys := *t.index.keys
+		t.index.keys = keys.Copy()
+	}
 }
 
 func (t *table[T, R]) get(key string) (R, bool) { return t.rows.Get(key) }
@@ -72,6 +88,13 @@ func (t *table[T, R]) get(key string) (R, bool) { return t.rows.Get(key) }
 func (t *table[T, R]) put(key string, r R) {
 	t.changed = true
 	old, had := t.rows.Set(key, r)
+	t.index.update(key, had && t.index.covers(old), t.index.covers(r))
+	if t.count != nil {
+		t.counted += t.count(key, r)
+		if had {
+			t.counted -= t.count(key, old)
+		}
+	}
 	if t.weigh != nil {
 		t.weight += t.weigh(key, r)
 		if had {
@@ -89,6 +112,10 @@ func (t *table[T, R]) put(key string, r R) {
 func (t *table[T, R]) del(key string) bool {
 	t.changed = true
 	old, had := t.rows.Delete(key)
+	t.index.update(key, had && t.index.covers(old), false)
+	if had && t.count != nil {
+		t.counted -= t.count(key, old)
+	}
 	if had && t.weigh != nil {
 		t.weight -= t.weigh(key, old)
 	}

@@ -199,25 +199,14 @@ func (v *View) Ephemerals(s id.SessionID) []string {
 }
 
 // EphemeralCount returns the number of ephemeral znodes.
-func (v *View) EphemeralCount() (n int) {
-	v.ephemerals.rows.Scan(func(key string, _ *marker) bool {
-		if key >= keyU64(1<<63) { // containers, and nodes with a time to live, are last
-			return false
-		}
-		n++
-		return true
-	})
-	return n
-}
+func (v *View) EphemeralCount() (n int) { return v.ephemerals.counted }
 
 // SessionCount returns the number of live sessions.
 func (v *View) SessionCount() int { return v.sessions.size() }
 
 // Nodes returns the approximate number of znodes, stored or rendered.
 func (v *View) Nodes() int {
-	n := v.znodes.size() + v.brokers.size() + v.configs.size() + 2*v.topics.size() + 2*v.total
-	v.offsets.rows.Scan(func(_ string, c *offsets) bool { n += len(c.rows); return true })
-	return n
+	return v.znodes.size() + v.brokers.size() + v.configs.size() + 2*v.topics.size() + 2*v.total + v.offsets.counted
 }
 
 // Znode returns a stored znode. Those of brokers, topics, configurations and offsets are rendered
