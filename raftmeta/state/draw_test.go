@@ -212,6 +212,10 @@ var kinds = map[protoreflect.Name]func(d drawer) *pb.Command{
 	"unregister_broker": func(d drawer) *pb.Command {
 		return &pb.Command{Body: &pb.Command_UnregisterBroker{UnregisterBroker: &pb.UnregisterBroker{Broker: int32(d.n("broker", 1, 3))}}}
 	},
+	"set_broker_demoted": func(d drawer) *pb.Command {
+		b, epoch := d.broker()
+		return &pb.Command{Body: &pb.Command_SetBrokerDemoted{SetBrokerDemoted: &pb.SetBrokerDemoted{Broker: b, Epoch: epoch, Demoted: d.yes("demoted")}}}
+	},
 	"set_broker_visible": func(d drawer) *pb.Command {
 		b, epoch := d.broker()
 		return &pb.Command{Body: &pb.Command_SetBrokerVisible{SetBrokerVisible: &pb.SetBrokerVisible{Broker: b, Epoch: epoch, Visible: d.yes("visible")}}}

@@ -228,6 +228,7 @@ type Broker struct {
 	MinISR                    int32    // min.insync.replicas of its configuration file; 0: not set, or not known
 	Dirs                      []LogDir // log.dirs, if there are several
 	ControllerOnly            bool     // process.roles=controller: no replicas, no endpoints, never visible
+	Demoted                   bool     // see View.Demoted
 }
 
 // Endpoint returns the address of the named listener.
@@ -265,6 +266,7 @@ func (b *Broker) encode(e *enc) {
 	if b.ControllerOnly {
 		e.flag(18, true)
 	}
+	e.flag(19, b.Demoted)
 }
 
 func (b *Broker) decode(d *dec) {
@@ -310,6 +312,8 @@ func (b *Broker) decode(d *dec) {
 			b.Dirs = append(b.Dirs, l)
 		case 18:
 			b.ControllerOnly = d.flag()
+		case 19:
+			b.Demoted = d.flag()
 		default:
 			d.unknown()
 		}

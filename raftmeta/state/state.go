@@ -215,6 +215,7 @@ const (
 	MarkerDue          // the transaction of Name has ended: the partition's leader writes its marker
 	MirrorChanged      // the mirror Name was created, altered or deleted
 	TierChanged        // the partition's Tier was written or dropped
+	BrokerDemotionChanged
 )
 
 // Settled is the result of one command.
@@ -470,6 +471,8 @@ func (s *State) applyBody(c *statepb.Command, session int64) *statepb.Result {
 		return s.fenceBroker(b.FenceBroker)
 	case *statepb.Command_UnregisterBroker:
 		return s.unregisterBroker(b.UnregisterBroker)
+	case *statepb.Command_SetBrokerDemoted:
+		return s.setBrokerDemoted(b.SetBrokerDemoted)
 	case *statepb.Command_SetBrokerVisible:
 		return s.setBrokerVisible(b.SetBrokerVisible)
 	case *statepb.Command_CreateTopic:
