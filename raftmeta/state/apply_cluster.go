@@ -277,7 +277,7 @@ func (s *State) fenceBroker(c *statepb.FenceBroker) *statepb.Result {
 	zx := s.zxid()
 	s.failOverBroker(b.ID, zx, c.Proven || c.Left, false)
 	s.changed(Change{Kind: BrokerFenced, ZXID: zx, Broker: b.ID})
-	if c.Left {
+	if c.Left && s.meta.Level < Release04Level { // from that level, the znode outlasts a quick restart
 		s.setBrokerVisible(&statepb.SetBrokerVisible{Broker: c.Broker, Epoch: c.Epoch})
 	}
 	return &statepb.Result{Zxid: int64(zx)}
