@@ -214,6 +214,7 @@ func TestExpiredAfterARefusalAtOnce(t *testing.T) {
 	p.takeOutput()
 	p.exec(parse("claim b of=t/0"))
 	p.wantResponses("a's partition", "b: NODE_EXISTS")
+	p.execAll("pass 2s", "claim b of=t/0")
 	begun := p.now
 	p.advance(16 * time.Second)
 	if _, alive := p.s.View().Session(id.SessionID(p.raw["b"])); alive {

@@ -461,7 +461,7 @@ func TestMemberIsExpiredAfterCanceledClaim(t *testing.T) {
 	p.execAll("claim a of=t/0", "claim a of=t/1", "session c", "register c")
 	p.advance(time.Second)
 	p.exec(parse("claim b of=t/0"))
-	p.advance(9500 * time.Millisecond)
+	p.execAll("pass 3500ms", "claim b of=t/0", "pass 6s")
 	p.exec(parse("claim b of=t/0"))
 	p.advance(100 * time.Millisecond)
 	p.cancel("b")

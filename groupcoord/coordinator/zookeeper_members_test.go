@@ -74,7 +74,7 @@ func TestGracePeriodAfterRejectedClaim(t *testing.T) {
 		}
 		begun := p.now
 		p.exec(parse("claim b of=t/0"))
-		p.advance(9 * time.Second)
+		p.execAll("pass 3500ms", "claim b of=t/0", "pass 5500ms") // a hold of 1.5 s, then a back-off of 2 s
 		for _, step := range c.steps {
 			p.exec(parse(step))
 		}

@@ -169,6 +169,9 @@ func (c *Groups) refuseClaim(g *group, h *parked, why string) {
 	if !g.dropClaim(h) {
 		return
 	}
+	if member, ok := c.View.MemberOf(h.session, g.name); ok && h.reg.reg.Pattern != "static" && !c.others.Share(g.name) && c.View.Holding(g.name, h.topic, h.partition).ByMember() {
+		c.ExplainRefusal(g.name, member, "its topic filter matches a topic of the group's Kafka-protocol members: to share that topic, use a filter in RE2 syntax")
+	}
 	c.claimFailed(g, h)
 	c.answer(g, h, &statepb.Result{Code: statepb.Code_NODE_EXISTS, Text: why})
 }

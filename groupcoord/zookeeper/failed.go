@@ -18,22 +18,31 @@ type failedMember struct {
 	memberID     string
 	at           time.Duration
 	unregistered bool
+	backoff      *backoff // nil if unregistered
 }
 
-// GaveUpAfter is two back-offs of a JVM consumer (rebalance.backoff.ms): one that was silent for longer after a refusal has given up.
+// GaveUpAfter is the shortest silence after which a refused JVM consumer counts as having given up.
 const GaveUpAfter = 4 * time.Second
 
 // claimFailed tracks only JVM consumers. Other libraries report the failure to the application, and may
 // share their session with other consumers.
 func (c *Groups) claimFailed(g *group, h *parked) {
 	if member, ok := c.View.MemberOf(h.session, g.name); ok && h.reg.reg.Dialect == state.DialectJVM {
-		g.failed[h.session] = &failedMember{memberID: member, at: c.Now}
+		b := g.backoffs[h.session]
+		if b == nil {
+			b = &backoff{refused: map[takenKey]time.Duration{}}
+			g.backoffs[h.session] = b
+		}
+		// Without a second attempt, giving up cannot be told from a long back-off.
+		if b.noteRefusal(takenKey{h.group, h.topic, h.partition}, c.Now); b.known {
+			g.failed[h.session] = &failedMember{memberID: member, at: c.Now, backoff: b}
+		}
 	}
 }
 
 // turnFailed expires the sessions of members that have given up: they were refused a claim, own
-// nothing, and have not retried for GaveUpAfter although the generation is complete. A JVM consumer
-// then re-registers and gets four more attempts.
+// nothing, and have not retried for two back-offs although the generation is complete. A JVM consumer
+// then re-registers and starts its attempts again.
 func (c *Groups) turnFailed(g *group) {
 	switch {
 	case len(g.failed) == 0:
@@ -64,8 +73,8 @@ func (c *Groups) turnFailed(g *group) {
 		case c.waiting[s] != nil, c.hasSilentMember(g): // another member's expiry will make it try again
 			f.at = c.Now
 			g.wake(c.Now + GaveUpAfter)
-		case f.at+GaveUpAfter > c.Now:
-			g.wake(f.at + GaveUpAfter)
+		case f.at+f.backoff.gaveUpAfter() > c.Now:
+			g.wake(f.at + f.backoff.gaveUpAfter())
 		default:
 			c.expireFailed(g, s, f, ses, why)
 		}

@@ -91,11 +91,13 @@ type group struct {
 	putting   core.RequestID // proposal in flight; 0: none
 	retryAt   time.Duration  // end of the back-off after a failed proposal
 	publishAt time.Duration  // last publication in this term, or core.Never
+	loneJoins int            // consecutive generations whose batching window caught only one join
 
 	changes
 	generation
 	requests
-	failed map[id.SessionID]*failedMember
+	failed   map[id.SessionID]*failedMember
+	backoffs map[id.SessionID]*backoff // of registered members that were refused a claim
 }
 
 // changes tracks what has changed since the last publication.
@@ -167,6 +169,7 @@ func (c *Groups) group(name string) *group {
 		g = &group{name: name, next: core.Never, publishAt: core.Never,
 			changes:  changes{stale: true, since: core.Never, regs: map[string]parsed{}, fresh: map[string]parsed{}},
 			requests: requests{used: map[state.Gate]gateUse{}},
+			backoffs: map[id.SessionID]*backoff{},
 			failed:   map[id.SessionID]*failedMember{}}
 		c.groups[name] = g
 		row, _ := c.View.Legacy(name)
@@ -277,6 +280,7 @@ func (c *Groups) Changed(changes []state.Change) {
 				g.stale = true
 				g.markMemberDue(p.Name, ch.Session)
 				if ch.Kind == state.ZnodeDeleted {
+					delete(g.backoffs, ch.Session)
 					c.memberLeft(g, p.Name, ch.Session, expired[ch.Session])
 				}
 				touched[p.Group] = true

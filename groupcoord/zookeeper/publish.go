@@ -35,6 +35,10 @@ func (c *Groups) turnPublish(g *group) {
 	switch {
 	case g.urgent || !on:
 		at = c.Now
+	case g.joinsInTurn() && g.row.Complete:
+		at = c.Now
+	case g.joinsInTurn():
+		at = g.claimedAt + SettleAfter
 	case shown && !g.row.Complete: // let the members finish, unless their claims have stalled
 		at = max(g.since+maxDelay, g.claimedAt+SettleAfter)
 	}
@@ -53,7 +57,38 @@ func (c *Groups) turnPublish(g *group) {
 	}
 	g.stale = true // this same change may have removed Kafka-protocol members
 	if c.refresh(g); g.since != core.Never {
+		g.countLoneJoin()
 		c.publish(g, false)
+	}
+}
+
+// loneJoinLimit is the number of batching windows that may merge nothing before joins are no longer
+// held: one of SettleAfter, and one of settleInBurst.
+const loneJoinLimit = 2
+
+// isLoneJoin reports whether the only pending change is one join.
+func (g *group) isLoneJoin() bool {
+	return len(g.joins) == 1 && len(g.why) == 1 && g.why[0].cause == "join"
+}
+
+// followsGeneration reports whether the pending changes began soon after the last publication.
+func (g *group) followsGeneration() bool {
+	return g.publishAt != core.Never && g.since-g.publishAt < CompleteWithin
+}
+
+// joinsInTurn reports whether each member seems to start only after the previous one's join returned.
+// Holding such joins merges nothing, and the delays add up.
+func (g *group) joinsInTurn() bool {
+	return g.row != nil && g.loneJoins >= loneJoinLimit && g.isLoneJoin() && g.followsGeneration()
+}
+
+// countLoneJoin updates loneJoins for a generation that is being published.
+func (g *group) countLoneJoin() {
+	if !g.isLoneJoin() || !g.followsGeneration() {
+		g.loneJoins = 0
+	}
+	if g.isLoneJoin() && !g.urgent {
+		g.loneJoins++
 	}
 }
 
