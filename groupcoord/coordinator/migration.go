@@ -178,14 +178,20 @@ func topicsOf(meta *kmsg.ConsumerMemberMetadata) []string {
 
 // Downgrades reports whether a consumer group's draft has only classic members and may convert
 // back.
-func (c *migration) Downgrades(g *group.Group) bool {
-	row := &g.Draft.Row
+func (c *migration) Downgrades(g *group.Group) bool { return c.downgradesAtJoin(g, "") }
+
+// downgradesAtJoin is Downgrades while a member's JoinGroup is processed. A classic group accepts
+// commits only in its current generation, so every other member must have reached the group epoch.
+// One that has not is about to rejoin, and the last of them converts the group.
+func (c *migration) downgradesAtJoin(g *group.Group, joining string) bool {
+	row := g.Current()
 	if !row.Consumer || len(row.Members) == 0 || c.Others.Assigns(g.Name) || !c.Config.Migration.Downgrades() || len(row.Members) > c.Config.MaxSize ||
 		slices.ContainsFunc(row.Members, func(m *state.Member) bool { return !m.Classic() }) {
 		return false
 	}
+	behind := func(m *state.Member) bool { return m.ID != joining && m.Consumer.Epoch != row.Generation }
 	_, ok := classic.Vote(row.Members)
-	return ok
+	return ok && !slices.ContainsFunc(row.Members, behind)
 }
 
 // Downgrade converts a consumer group to a classic group, and starts a rebalance.
@@ -290,8 +296,12 @@ func (c *migration) join(g *group.Group, r core.Request, req *kmsg.JoinGroupRequ
 	}
 	g.PutMember(m)
 	c.StartSession(g, m.ID, group.Milliseconds(m.SessionMs))
-	if c.Downgrades(g) { // it took the place of the last consumer member
-		c.Downgrade(g, "join", group.MemberText(m)+" replaced a consumer protocol member")
+	if c.downgradesAtJoin(g, m.ID) {
+		what := " joined, and only classic members remain"
+		if old != nil && !old.Classic() {
+			what = " replaced a consumer protocol member"
+		}
+		c.Downgrade(g, "join", group.MemberText(m)+what)
 		c.classic.Park(g, r, g.Current().Member(m.ID), req)
 		g.Draft.Requests = append(g.Draft.Requests, r)
 		return

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/barnabas-mq/barnabas/groupcoord/predict"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -65,6 +67,8 @@ type mixedGroups struct {
 	groups  map[string]*plan
 	asked   map[string]string // digest of the placeholders last requested, by group
 	counted map[string]*plan  // plan at the last Recount, by group
+
+	arriving kmsg.Request // being dispatched, so its subscription is not in the group yet; or nil
 }
 
 func newMixedGroups(of *Coordinator) *mixedGroups {
@@ -78,6 +82,16 @@ func (c *mixedGroups) hasConsumers(group string) bool {
 	}
 	row, ok := c.View.Legacy(group)
 	return ok && (len(row.Reserved) > 0 || !row.Withdrawn && slices.ContainsFunc(row.Members, func(m *state.Shown) bool { return !m.Placeholder }))
+}
+
+// consumersGone reports whether no consumer is registered or holds a partition. Unlike
+// hasConsumers, it does not wait for the empty generation.
+func (c *mixedGroups) consumersGone(group string) bool {
+	if c.View.HasConsumers(group) {
+		return false
+	}
+	row, _ := c.View.Legacy(group)
+	return !c.hasConsumers(group) || len(row.Reserved) == 0 && len(c.View.Claimed(group)) == 0
 }
 
 // plan returns the group's plan, recomputing it if its inputs changed.
@@ -219,7 +233,7 @@ func (m *plan) computeNow(c *mixedGroups, group string, names []string) error {
 	}
 	members, err := predict.MembersShown(group, all, names)
 	if err = cmp.Or(err, c.tooCostly(all)); err != nil {
-		m.published = predict.AllTheirs(all)
+		m.published = c.unpredictableLayout(group, all, m.readers)
 		return err
 	}
 	granted, waiting := c.zookeeper.Claims(group, row)
@@ -239,7 +253,7 @@ func (m *plan) computeNow(c *mixedGroups, group string, names []string) error {
 func (m *plan) computeNext(c *mixedGroups, group string, raw []predict.Consumer, names []string, counts map[string][]int32) error {
 	members, err := predict.MembersOf(raw, names)
 	if err = cmp.Or(err, c.tooCostly(raw)); err != nil {
-		m.next = predict.AllTheirs(raw)
+		m.next = c.unpredictableLayout(group, raw, m.readers)
 		return err
 	}
 	if slices.ContainsFunc(members, func(p predict.Member) bool { return p.KafkaNode }) {
@@ -284,10 +298,13 @@ func (c *mixedGroups) Free(group string, t id.TopicID, partition int32) bool {
 	return m.published.Leaves(topic, partition) && m.next.Leaves(topic, partition)
 }
 
-// Refusal implements group.Others. It applies only to the first member: after that, incompatible
-// consumers are rejected instead.
+// Refusal implements group.Others. It applies only to the first member that shares a topic with the
+// consumers: after that, incompatible consumers are rejected instead.
 func (c *mixedGroups) Refusal(group string) string {
-	if row, ok := c.View.Group(group); ok && len(row.Members) > 0 || !c.hasConsumers(group) {
+	if !c.hasConsumers(group) || c.unrelated(group) {
+		return ""
+	}
+	if row, ok := c.View.Group(group); ok && len(row.Members) > 0 && c.consumesAny(group, c.currentTopics(group)) {
 		return ""
 	}
 	return c.plan(group).why
@@ -295,7 +312,7 @@ func (c *mixedGroups) Refusal(group string) string {
 
 // Assigns implements group.Others.
 func (c *mixedGroups) Assigns(group string) bool {
-	if !c.hasConsumers(group) {
+	if c.consumersGone(group) || c.unrelated(group) {
 		return false
 	}
 	row, ok := c.View.Group(group)
@@ -333,7 +350,7 @@ func (c *mixedGroups) GaveUp(group string, until time.Duration) bool {
 	if row.Consumer {
 		return !c.keeps(row, &c.plan(group).next)
 	}
-	return c.Now >= until // still a classic group, assigned by its leader
+	return c.Now >= until || c.consumersGone(group) || c.unrelated(group) // still a classic group, assigned by its leader
 }
 
 // keeps reports whether a member still holds a partition that l gives to the consumers.
@@ -372,6 +389,9 @@ func (c *mixedGroups) Refuse(group, memberID string, reg state.Registration) str
 		return ""
 	}
 	all := []predict.Consumer{{ID: memberID, Registration: reg}}
+	if c.unrelated(group, all...) {
+		return ""
+	}
 	c.View.Members(group, func(other string, z *state.Znode) bool {
 		if reg, ok := c.zookeeper.Registration(group, other, z); ok && other != memberID {
 			all = append(all, predict.Consumer{ID: other, Registration: reg})
@@ -470,7 +490,7 @@ func (c *mixedGroups) turn(group string) {
 		c.zookeeper.Recount(group)
 	}
 	if len(row.Members) > 0 && !row.Consumer {
-		if row.ProtocolType == "consumer" && m.why == "" {
+		if row.ProtocolType == "consumer" && c.Assigns(group) {
 			c.takeOver(group)
 		}
 		return
@@ -482,7 +502,7 @@ func (c *mixedGroups) turn(group string) {
 			c.zookeeper.Rebalance(group, "members", textOf(m, len(row.Members)))
 		}
 	}
-	if row.Consumer && len(row.Members) > 0 {
+	if row.Consumer && len(row.Members) > 0 && !c.handBack(group) {
 		c.Replan(group, "legacy", "the assignment of the ZooKeeper-based consumers changed")
 	}
 }
@@ -506,6 +526,20 @@ func textOf(m *plan, members int) string {
 		return "the Kafka-protocol member counts as one consumer thread"
 	}
 	return fmt.Sprintf("Kafka-protocol members: %d, counted as %d consumer threads", members, len(placeholders))
+}
+
+// handBack returns the assignment to a classic group's leader as soon as the last consumer has left,
+// so that the members rebalance only once. It reports whether it did.
+func (c *mixedGroups) handBack(group string) bool {
+	g := c.Get(group)
+	if !c.consumersGone(group) || c.Busy(g) || !c.migration.Downgrades(g) {
+		return false
+	}
+	g.Edit()
+	c.migration.Downgrade(g, "legacy", "the last ZooKeeper-based consumer left")
+	c.step(g)
+	c.scheduleDeadlines(g)
+	return true
 }
 
 // takeOver converts a classic group to server-side assignment because a consumer has registered.

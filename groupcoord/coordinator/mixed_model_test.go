@@ -49,8 +49,10 @@ type kafkaMember struct {
 	led      int32 // classic: number of partitions that it assigned as leader
 }
 
-func newMixedGroup(t testing.TB) *mixedGroup {
-	w := &mixedGroup{zkGroup: newZKGroup(t)}
+func newMixedGroup(t testing.TB) *mixedGroup { return mixedGroupOf(newZKGroup(t)) }
+
+func mixedGroupOf(g *zkGroup) *mixedGroup {
+	w := &mixedGroup{zkGroup: g}
 	w.onReply = func(name string, r core.Request, resp kmsg.Response, res *pb.Result) {
 		if m := w.member(name); m != nil && m.asked != 0 {
 			if res.Code == pb.Code_STALE_TERM { // the node retries after an unknown outcome

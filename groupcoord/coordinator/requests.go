@@ -141,6 +141,8 @@ func (c *Coordinator) dispatch(g *group.Group, r core.Request) {
 		c.refuseWrongFamily(g, r)
 		return
 	}
+	c.mixed.arriving = r.Kafka.Body
+	defer func() { c.mixed.arriving = nil }()
 	switch req := r.Kafka.Body.(type) {
 	case *kmsg.JoinGroupRequest:
 		if g.IsConsumer() || req.ProtocolType == "consumer" && c.Others.Assigns(g.Name) {

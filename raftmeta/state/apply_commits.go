@@ -97,6 +97,9 @@ func (s *State) checkCommit(g *Group, mixed, transactional bool, c *statepb.Comm
 	if transactional && simple && !mixed {
 		return nil
 	}
+	if s.isUnrelatedCommit(g, c) {
+		return nil
+	}
 	if mixed && simple {
 		return nil // see checkMixedItems
 	}

@@ -17,7 +17,7 @@ import (
 // Apply rejects a claim of a member's partition, and the assignment of a claimed or reserved one.
 type Holding struct {
 	Member   *Member
-	ByLeader bool // the group's leader assigns: its members may have any partition
+	ByLeader bool // the group's leader assigns: its members may have any partition of their topics
 	Owner    *Znode
 	Consumer string // id of the owner
 	Reserved *Reservation
@@ -25,7 +25,7 @@ type Holding struct {
 
 // Holding returns who has a partition.
 func (v *View) Holding(group, topic string, partition int32) (h Holding) {
-	r := holders{v.groups.rows, v.topics.rows, v.brokers.rows, v.znodes.rows}
+	r := holders{v.groups.rows, v.topics.rows, v.brokers.rows, v.znodes.rows, v.meta.Level}
 	h.Member, h.ByLeader = r.member(group, topic, partition)
 	row, _ := v.Legacy(group)
 	for _, dir := range []string{topic, "b'" + topic + "'"} {
@@ -119,10 +119,11 @@ type holders struct {
 	topics  *tree[*Topic]
 	brokers *tree[*Broker]
 	znodes  *tree[*Znode]
+	level   uint32
 }
 
 func (s *State) holders() holders {
-	return holders{s.groups.rows, s.topics.rows, s.brokers.rows, s.znodes.rows}
+	return holders{s.groups.rows, s.topics.rows, s.brokers.rows, s.znodes.rows, s.meta.Level}
 }
 
 // member returns the Kafka-protocol member that holds a partition. byLeader means that the
@@ -135,7 +136,7 @@ func (r holders) member(group, topic string, partition int32) (m *Member, byLead
 	if t, ok := r.topics.Get(topic); ok {
 		m = g.Holder(t.ID, partition)
 	}
-	return m, !g.Consumer
+	return m, !g.Consumer && (r.level < Release04Level || g.mayConsume(topic))
 }
 
 // owner returns the owner znode of a partition below the directory of a topic, nil if there is none.
