@@ -188,6 +188,14 @@ var kinds = map[protoreflect.Name]func(d drawer) *pb.Command{
 		return &pb.Command{Body: &pb.Command_ReleaseDeletedReplicas{ReleaseDeletedReplicas: &pb.ReleaseDeletedReplicas{
 			TopicId: d.deletedTopic(), Broker: d.n("broker", 1, 3), Partitions: []int32{d.n("partition", 0, 3)}}}}
 	},
+	"record_loss": func(d drawer) *pb.Command {
+		at := d.sharePartition()
+		return &pb.Command{Body: &pb.Command_RecordLoss{RecordLoss: &pb.RecordLoss{TopicId: at.TopicId, Partition: at.Partition, LeaderEpoch: at.LeaderEpoch, To: 5}}}
+	},
+	"accept_loss": func(d drawer) *pb.Command {
+		at := d.sharePartition()
+		return &pb.Command{Body: &pb.Command_AcceptLoss{AcceptLoss: &pb.AcceptLoss{TopicId: at.TopicId, Partition: at.Partition, To: 5}}}
+	},
 	"lower_offsets": func(d drawer) *pb.Command {
 		at := d.sharePartition()
 		return &pb.Command{Body: &pb.Command_LowerOffsets{LowerOffsets: &pb.LowerOffsets{TopicId: at.TopicId, Partition: at.Partition, LeaderEpoch: at.LeaderEpoch, LogEnd: at.Start}}}

@@ -404,6 +404,8 @@ type Partition struct {
 	WritableEpoch id.LeaderEpoch // the leader epoch at which mirroring last ended; 0: never
 	RewindPending bool           // the leader must realign its log with the mirror's source before it fetches
 	Rewind        *Rewind        // the last rewind that set records aside, or nil
+
+	Loss *Loss // records that every replica lost, until an operator accepts that; otherwise nil
 }
 
 func (p *Partition) encode(e *enc) {
@@ -431,6 +433,9 @@ func (p *Partition) encode(e *enc) {
 		e.sub(21, p.Rewind.encode)
 	}
 	e.i64(30, int64(p.UncleanEpoch))
+	if p.Loss != nil {
+		e.sub(35, p.Loss.encode)
+	}
 }
 
 // Reassigned reports whether a reassignment is in progress.
@@ -508,6 +513,9 @@ func (p *Partition) decode(d *dec) {
 			d.sub(p.Rewind.decode)
 		case 30:
 			p.UncleanEpoch = id.LeaderEpoch(d.i32())
+		case 35:
+			p.Loss = new(Loss)
+			d.sub(p.Loss.decode)
 		default:
 			d.unknown()
 		}

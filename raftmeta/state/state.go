@@ -485,6 +485,10 @@ func (s *State) applyBody(c *statepb.Command, session int64) *statepb.Result {
 		return s.releaseDeletedReplicas(b.ReleaseDeletedReplicas)
 	case *statepb.Command_LowerOffsets:
 		return s.lowerOffsets(b.LowerOffsets)
+	case *statepb.Command_RecordLoss:
+		return s.recordLoss(b.RecordLoss)
+	case *statepb.Command_AcceptLoss:
+		return s.acceptLoss(b.AcceptLoss)
 	case *statepb.Command_CreatePartitions:
 		return s.createPartitions(b.CreatePartitions)
 	case *statepb.Command_AlterPartition:

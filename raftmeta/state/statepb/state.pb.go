@@ -523,6 +523,8 @@ type Command struct {
 	//	*Command_UndeleteTopic
 	//	*Command_ReleaseDeletedReplicas
 	//	*Command_LowerOffsets
+	//	*Command_RecordLoss
+	//	*Command_AcceptLoss
 	//	*Command_PutMirror
 	//	*Command_DeleteMirror
 	//	*Command_MirrorTopic
@@ -1150,6 +1152,24 @@ func (x *Command) GetLowerOffsets() *LowerOffsets {
 	return nil
 }
 
+func (x *Command) GetRecordLoss() *RecordLoss {
+	if x != nil {
+		if x, ok := x.Body.(*Command_RecordLoss); ok {
+			return x.RecordLoss
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetAcceptLoss() *AcceptLoss {
+	if x != nil {
+		if x, ok := x.Body.(*Command_AcceptLoss); ok {
+			return x.AcceptLoss
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetPutMirror() *PutMirror {
 	if x != nil {
 		if x, ok := x.Body.(*Command_PutMirror); ok {
@@ -1526,6 +1546,14 @@ type Command_LowerOffsets struct {
 	LowerOffsets *LowerOffsets `protobuf:"bytes,127,opt,name=lower_offsets,json=lowerOffsets,proto3,oneof"`
 }
 
+type Command_RecordLoss struct {
+	RecordLoss *RecordLoss `protobuf:"bytes,150,opt,name=record_loss,json=recordLoss,proto3,oneof"` // 150 and 151: level 8
+}
+
+type Command_AcceptLoss struct {
+	AcceptLoss *AcceptLoss `protobuf:"bytes,151,opt,name=accept_loss,json=acceptLoss,proto3,oneof"`
+}
+
 type Command_PutMirror struct {
 	PutMirror *PutMirror `protobuf:"bytes,130,opt,name=put_mirror,json=putMirror,proto3,oneof"` // 130 to 138: level 6
 }
@@ -1703,6 +1731,10 @@ func (*Command_UndeleteTopic) isCommand_Body() {}
 func (*Command_ReleaseDeletedReplicas) isCommand_Body() {}
 
 func (*Command_LowerOffsets) isCommand_Body() {}
+
+func (*Command_RecordLoss) isCommand_Body() {}
+
+func (*Command_AcceptLoss) isCommand_Body() {}
 
 func (*Command_PutMirror) isCommand_Body() {}
 
@@ -3113,6 +3145,152 @@ func (x *ReleaseDeletedReplicas) GetPartitions() []int32 {
 	return nil
 }
 
+// RecordLoss is a leader's report that no replica has the records in [from, to) any more.
+type RecordLoss struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	TopicId       []byte                 `protobuf:"bytes,1,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	Partition     int32                  `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
+	LeaderEpoch   int32                  `protobuf:"varint,3,opt,name=leader_epoch,json=leaderEpoch,proto3" json:"leader_epoch,omitempty"`
+	From          int64                  `protobuf:"varint,4,opt,name=from,proto3" json:"from,omitempty"`
+	To            int64                  `protobuf:"varint,5,opt,name=to,proto3" json:"to,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecordLoss) Reset() {
+	*x = RecordLoss{}
+	mi := &file_state_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecordLoss) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecordLoss) ProtoMessage() {}
+
+func (x *RecordLoss) ProtoReflect() protoreflect.Message {
+	mi := &file_state_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecordLoss.ProtoReflect.Descriptor instead.
+func (*RecordLoss) Descriptor() ([]byte, []int) {
+	return file_state_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *RecordLoss) GetTopicId() []byte {
+	if x != nil {
+		return x.TopicId
+	}
+	return nil
+}
+
+func (x *RecordLoss) GetPartition() int32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *RecordLoss) GetLeaderEpoch() int32 {
+	if x != nil {
+		return x.LeaderEpoch
+	}
+	return 0
+}
+
+func (x *RecordLoss) GetFrom() int64 {
+	if x != nil {
+		return x.From
+	}
+	return 0
+}
+
+func (x *RecordLoss) GetTo() int64 {
+	if x != nil {
+		return x.To
+	}
+	return 0
+}
+
+// AcceptLoss ends the report of a loss, if it still has the range that the operator saw.
+type AcceptLoss struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	TopicId       []byte                 `protobuf:"bytes,1,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	Partition     int32                  `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
+	From          int64                  `protobuf:"varint,3,opt,name=from,proto3" json:"from,omitempty"`
+	To            int64                  `protobuf:"varint,4,opt,name=to,proto3" json:"to,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AcceptLoss) Reset() {
+	*x = AcceptLoss{}
+	mi := &file_state_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AcceptLoss) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AcceptLoss) ProtoMessage() {}
+
+func (x *AcceptLoss) ProtoReflect() protoreflect.Message {
+	mi := &file_state_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AcceptLoss.ProtoReflect.Descriptor instead.
+func (*AcceptLoss) Descriptor() ([]byte, []int) {
+	return file_state_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *AcceptLoss) GetTopicId() []byte {
+	if x != nil {
+		return x.TopicId
+	}
+	return nil
+}
+
+func (x *AcceptLoss) GetPartition() int32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *AcceptLoss) GetFrom() int64 {
+	if x != nil {
+		return x.From
+	}
+	return 0
+}
+
+func (x *AcceptLoss) GetTo() int64 {
+	if x != nil {
+		return x.To
+	}
+	return 0
+}
+
 // LowerOffsets moves the groups that are beyond the end of a partition's log back to it.
 type LowerOffsets struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3126,7 +3304,7 @@ type LowerOffsets struct {
 
 func (x *LowerOffsets) Reset() {
 	*x = LowerOffsets{}
-	mi := &file_state_proto_msgTypes[22]
+	mi := &file_state_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3138,7 +3316,7 @@ func (x *LowerOffsets) String() string {
 func (*LowerOffsets) ProtoMessage() {}
 
 func (x *LowerOffsets) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[22]
+	mi := &file_state_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3151,7 +3329,7 @@ func (x *LowerOffsets) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LowerOffsets.ProtoReflect.Descriptor instead.
 func (*LowerOffsets) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{22}
+	return file_state_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *LowerOffsets) GetTopicId() []byte {
@@ -3196,7 +3374,7 @@ type CreatePartitions struct {
 
 func (x *CreatePartitions) Reset() {
 	*x = CreatePartitions{}
-	mi := &file_state_proto_msgTypes[23]
+	mi := &file_state_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3208,7 +3386,7 @@ func (x *CreatePartitions) String() string {
 func (*CreatePartitions) ProtoMessage() {}
 
 func (x *CreatePartitions) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[23]
+	mi := &file_state_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3221,7 +3399,7 @@ func (x *CreatePartitions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreatePartitions.ProtoReflect.Descriptor instead.
 func (*CreatePartitions) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{23}
+	return file_state_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *CreatePartitions) GetName() string {
@@ -3286,7 +3464,7 @@ type AlterPartition struct {
 
 func (x *AlterPartition) Reset() {
 	*x = AlterPartition{}
-	mi := &file_state_proto_msgTypes[24]
+	mi := &file_state_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3298,7 +3476,7 @@ func (x *AlterPartition) String() string {
 func (*AlterPartition) ProtoMessage() {}
 
 func (x *AlterPartition) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[24]
+	mi := &file_state_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3311,7 +3489,7 @@ func (x *AlterPartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterPartition.ProtoReflect.Descriptor instead.
 func (*AlterPartition) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{24}
+	return file_state_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *AlterPartition) GetTopicId() []byte {
@@ -3400,7 +3578,7 @@ type ElectLeaders struct {
 
 func (x *ElectLeaders) Reset() {
 	*x = ElectLeaders{}
-	mi := &file_state_proto_msgTypes[25]
+	mi := &file_state_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3412,7 +3590,7 @@ func (x *ElectLeaders) String() string {
 func (*ElectLeaders) ProtoMessage() {}
 
 func (x *ElectLeaders) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[25]
+	mi := &file_state_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3425,7 +3603,7 @@ func (x *ElectLeaders) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ElectLeaders.ProtoReflect.Descriptor instead.
 func (*ElectLeaders) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{25}
+	return file_state_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ElectLeaders) GetElections() []*Election {
@@ -3453,7 +3631,7 @@ type Election struct {
 
 func (x *Election) Reset() {
 	*x = Election{}
-	mi := &file_state_proto_msgTypes[26]
+	mi := &file_state_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3465,7 +3643,7 @@ func (x *Election) String() string {
 func (*Election) ProtoMessage() {}
 
 func (x *Election) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[26]
+	mi := &file_state_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3478,7 +3656,7 @@ func (x *Election) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Election.ProtoReflect.Descriptor instead.
 func (*Election) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{26}
+	return file_state_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Election) GetTopicId() []byte {
@@ -3540,7 +3718,7 @@ type ReassignPartitions struct {
 
 func (x *ReassignPartitions) Reset() {
 	*x = ReassignPartitions{}
-	mi := &file_state_proto_msgTypes[27]
+	mi := &file_state_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3552,7 +3730,7 @@ func (x *ReassignPartitions) String() string {
 func (*ReassignPartitions) ProtoMessage() {}
 
 func (x *ReassignPartitions) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[27]
+	mi := &file_state_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3565,7 +3743,7 @@ func (x *ReassignPartitions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReassignPartitions.ProtoReflect.Descriptor instead.
 func (*ReassignPartitions) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{27}
+	return file_state_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ReassignPartitions) GetReassignments() []*Reassignment {
@@ -3586,7 +3764,7 @@ type Reassignment struct {
 
 func (x *Reassignment) Reset() {
 	*x = Reassignment{}
-	mi := &file_state_proto_msgTypes[28]
+	mi := &file_state_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3598,7 +3776,7 @@ func (x *Reassignment) String() string {
 func (*Reassignment) ProtoMessage() {}
 
 func (x *Reassignment) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[28]
+	mi := &file_state_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3611,7 +3789,7 @@ func (x *Reassignment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reassignment.ProtoReflect.Descriptor instead.
 func (*Reassignment) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{28}
+	return file_state_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Reassignment) GetTopicId() []byte {
@@ -3645,7 +3823,7 @@ type CompleteReassignments struct {
 
 func (x *CompleteReassignments) Reset() {
 	*x = CompleteReassignments{}
-	mi := &file_state_proto_msgTypes[29]
+	mi := &file_state_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3657,7 +3835,7 @@ func (x *CompleteReassignments) String() string {
 func (*CompleteReassignments) ProtoMessage() {}
 
 func (x *CompleteReassignments) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[29]
+	mi := &file_state_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3670,7 +3848,7 @@ func (x *CompleteReassignments) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompleteReassignments.ProtoReflect.Descriptor instead.
 func (*CompleteReassignments) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{29}
+	return file_state_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *CompleteReassignments) GetReassigned() []*Reassigned {
@@ -3691,7 +3869,7 @@ type Reassigned struct {
 
 func (x *Reassigned) Reset() {
 	*x = Reassigned{}
-	mi := &file_state_proto_msgTypes[30]
+	mi := &file_state_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3703,7 +3881,7 @@ func (x *Reassigned) String() string {
 func (*Reassigned) ProtoMessage() {}
 
 func (x *Reassigned) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[30]
+	mi := &file_state_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3716,7 +3894,7 @@ func (x *Reassigned) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reassigned.ProtoReflect.Descriptor instead.
 func (*Reassigned) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{30}
+	return file_state_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Reassigned) GetTopicId() []byte {
@@ -3753,7 +3931,7 @@ type AssignReplicasToDirs struct {
 
 func (x *AssignReplicasToDirs) Reset() {
 	*x = AssignReplicasToDirs{}
-	mi := &file_state_proto_msgTypes[31]
+	mi := &file_state_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3765,7 +3943,7 @@ func (x *AssignReplicasToDirs) String() string {
 func (*AssignReplicasToDirs) ProtoMessage() {}
 
 func (x *AssignReplicasToDirs) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[31]
+	mi := &file_state_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3778,7 +3956,7 @@ func (x *AssignReplicasToDirs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AssignReplicasToDirs.ProtoReflect.Descriptor instead.
 func (*AssignReplicasToDirs) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{31}
+	return file_state_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *AssignReplicasToDirs) GetBroker() int32 {
@@ -3819,7 +3997,7 @@ type LogDir struct {
 
 func (x *LogDir) Reset() {
 	*x = LogDir{}
-	mi := &file_state_proto_msgTypes[32]
+	mi := &file_state_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3831,7 +4009,7 @@ func (x *LogDir) String() string {
 func (*LogDir) ProtoMessage() {}
 
 func (x *LogDir) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[32]
+	mi := &file_state_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3844,7 +4022,7 @@ func (x *LogDir) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogDir.ProtoReflect.Descriptor instead.
 func (*LogDir) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{32}
+	return file_state_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *LogDir) GetPath() []byte {
@@ -3871,7 +4049,7 @@ type ReplicasInDir struct {
 
 func (x *ReplicasInDir) Reset() {
 	*x = ReplicasInDir{}
-	mi := &file_state_proto_msgTypes[33]
+	mi := &file_state_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3883,7 +4061,7 @@ func (x *ReplicasInDir) String() string {
 func (*ReplicasInDir) ProtoMessage() {}
 
 func (x *ReplicasInDir) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[33]
+	mi := &file_state_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3896,7 +4074,7 @@ func (x *ReplicasInDir) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicasInDir.ProtoReflect.Descriptor instead.
 func (*ReplicasInDir) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{33}
+	return file_state_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ReplicasInDir) GetDir() int32 {
@@ -3929,7 +4107,7 @@ type SetConfig struct {
 
 func (x *SetConfig) Reset() {
 	*x = SetConfig{}
-	mi := &file_state_proto_msgTypes[34]
+	mi := &file_state_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3941,7 +4119,7 @@ func (x *SetConfig) String() string {
 func (*SetConfig) ProtoMessage() {}
 
 func (x *SetConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[34]
+	mi := &file_state_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3954,7 +4132,7 @@ func (x *SetConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetConfig.ProtoReflect.Descriptor instead.
 func (*SetConfig) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{34}
+	return file_state_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *SetConfig) GetType() string {
@@ -4023,7 +4201,7 @@ type AllocateProducerIds struct {
 
 func (x *AllocateProducerIds) Reset() {
 	*x = AllocateProducerIds{}
-	mi := &file_state_proto_msgTypes[35]
+	mi := &file_state_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4035,7 +4213,7 @@ func (x *AllocateProducerIds) String() string {
 func (*AllocateProducerIds) ProtoMessage() {}
 
 func (x *AllocateProducerIds) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[35]
+	mi := &file_state_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4048,7 +4226,7 @@ func (x *AllocateProducerIds) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AllocateProducerIds.ProtoReflect.Descriptor instead.
 func (*AllocateProducerIds) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{35}
+	return file_state_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *AllocateProducerIds) GetBroker() int32 {
@@ -4077,7 +4255,7 @@ type CreateSession struct {
 
 func (x *CreateSession) Reset() {
 	*x = CreateSession{}
-	mi := &file_state_proto_msgTypes[36]
+	mi := &file_state_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4089,7 +4267,7 @@ func (x *CreateSession) String() string {
 func (*CreateSession) ProtoMessage() {}
 
 func (x *CreateSession) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[36]
+	mi := &file_state_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4102,7 +4280,7 @@ func (x *CreateSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSession.ProtoReflect.Descriptor instead.
 func (*CreateSession) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{36}
+	return file_state_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *CreateSession) GetTimeoutMs() int32 {
@@ -4146,7 +4324,7 @@ type AttachSession struct {
 
 func (x *AttachSession) Reset() {
 	*x = AttachSession{}
-	mi := &file_state_proto_msgTypes[37]
+	mi := &file_state_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4158,7 +4336,7 @@ func (x *AttachSession) String() string {
 func (*AttachSession) ProtoMessage() {}
 
 func (x *AttachSession) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[37]
+	mi := &file_state_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4171,7 +4349,7 @@ func (x *AttachSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttachSession.ProtoReflect.Descriptor instead.
 func (*AttachSession) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{37}
+	return file_state_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *AttachSession) GetSession() int64 {
@@ -4219,7 +4397,7 @@ type CloseSession struct {
 
 func (x *CloseSession) Reset() {
 	*x = CloseSession{}
-	mi := &file_state_proto_msgTypes[38]
+	mi := &file_state_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4231,7 +4409,7 @@ func (x *CloseSession) String() string {
 func (*CloseSession) ProtoMessage() {}
 
 func (x *CloseSession) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[38]
+	mi := &file_state_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4244,7 +4422,7 @@ func (x *CloseSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSession.ProtoReflect.Descriptor instead.
 func (*CloseSession) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{38}
+	return file_state_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *CloseSession) GetSession() int64 {
@@ -4270,7 +4448,7 @@ type ExpireSessions struct {
 
 func (x *ExpireSessions) Reset() {
 	*x = ExpireSessions{}
-	mi := &file_state_proto_msgTypes[39]
+	mi := &file_state_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4282,7 +4460,7 @@ func (x *ExpireSessions) String() string {
 func (*ExpireSessions) ProtoMessage() {}
 
 func (x *ExpireSessions) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[39]
+	mi := &file_state_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4295,7 +4473,7 @@ func (x *ExpireSessions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpireSessions.ProtoReflect.Descriptor instead.
 func (*ExpireSessions) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{39}
+	return file_state_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ExpireSessions) GetSessions() []*CloseSession {
@@ -4316,7 +4494,7 @@ type Origin struct {
 
 func (x *Origin) Reset() {
 	*x = Origin{}
-	mi := &file_state_proto_msgTypes[40]
+	mi := &file_state_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4328,7 +4506,7 @@ func (x *Origin) String() string {
 func (*Origin) ProtoMessage() {}
 
 func (x *Origin) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[40]
+	mi := &file_state_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4341,7 +4519,7 @@ func (x *Origin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Origin.ProtoReflect.Descriptor instead.
 func (*Origin) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{40}
+	return file_state_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Origin) GetSession() int64 {
@@ -4370,7 +4548,7 @@ type Judged struct {
 
 func (x *Judged) Reset() {
 	*x = Judged{}
-	mi := &file_state_proto_msgTypes[41]
+	mi := &file_state_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4382,7 +4560,7 @@ func (x *Judged) String() string {
 func (*Judged) ProtoMessage() {}
 
 func (x *Judged) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[41]
+	mi := &file_state_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4395,7 +4573,7 @@ func (x *Judged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Judged.ProtoReflect.Descriptor instead.
 func (*Judged) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{41}
+	return file_state_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Judged) GetPath() string {
@@ -4430,7 +4608,7 @@ type Acl struct {
 
 func (x *Acl) Reset() {
 	*x = Acl{}
-	mi := &file_state_proto_msgTypes[42]
+	mi := &file_state_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4442,7 +4620,7 @@ func (x *Acl) String() string {
 func (*Acl) ProtoMessage() {}
 
 func (x *Acl) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[42]
+	mi := &file_state_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4455,7 +4633,7 @@ func (x *Acl) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Acl.ProtoReflect.Descriptor instead.
 func (*Acl) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{42}
+	return file_state_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Acl) GetPerms() int32 {
@@ -4497,7 +4675,7 @@ type CreateZnode struct {
 
 func (x *CreateZnode) Reset() {
 	*x = CreateZnode{}
-	mi := &file_state_proto_msgTypes[43]
+	mi := &file_state_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4509,7 +4687,7 @@ func (x *CreateZnode) String() string {
 func (*CreateZnode) ProtoMessage() {}
 
 func (x *CreateZnode) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[43]
+	mi := &file_state_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4522,7 +4700,7 @@ func (x *CreateZnode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateZnode.ProtoReflect.Descriptor instead.
 func (*CreateZnode) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{43}
+	return file_state_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *CreateZnode) GetPath() string {
@@ -4606,7 +4784,7 @@ type DeleteZnode struct {
 
 func (x *DeleteZnode) Reset() {
 	*x = DeleteZnode{}
-	mi := &file_state_proto_msgTypes[44]
+	mi := &file_state_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4618,7 +4796,7 @@ func (x *DeleteZnode) String() string {
 func (*DeleteZnode) ProtoMessage() {}
 
 func (x *DeleteZnode) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[44]
+	mi := &file_state_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4631,7 +4809,7 @@ func (x *DeleteZnode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteZnode.ProtoReflect.Descriptor instead.
 func (*DeleteZnode) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{44}
+	return file_state_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *DeleteZnode) GetPath() string {
@@ -4665,7 +4843,7 @@ type RemoveUnused struct {
 
 func (x *RemoveUnused) Reset() {
 	*x = RemoveUnused{}
-	mi := &file_state_proto_msgTypes[45]
+	mi := &file_state_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4677,7 +4855,7 @@ func (x *RemoveUnused) String() string {
 func (*RemoveUnused) ProtoMessage() {}
 
 func (x *RemoveUnused) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[45]
+	mi := &file_state_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4690,7 +4868,7 @@ func (x *RemoveUnused) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveUnused.ProtoReflect.Descriptor instead.
 func (*RemoveUnused) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{45}
+	return file_state_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *RemoveUnused) GetPaths() []string {
@@ -4714,7 +4892,7 @@ type SetZnode struct {
 
 func (x *SetZnode) Reset() {
 	*x = SetZnode{}
-	mi := &file_state_proto_msgTypes[46]
+	mi := &file_state_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4726,7 +4904,7 @@ func (x *SetZnode) String() string {
 func (*SetZnode) ProtoMessage() {}
 
 func (x *SetZnode) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[46]
+	mi := &file_state_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4739,7 +4917,7 @@ func (x *SetZnode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetZnode.ProtoReflect.Descriptor instead.
 func (*SetZnode) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{46}
+	return file_state_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *SetZnode) GetPath() string {
@@ -4795,7 +4973,7 @@ type SetAcl struct {
 
 func (x *SetAcl) Reset() {
 	*x = SetAcl{}
-	mi := &file_state_proto_msgTypes[47]
+	mi := &file_state_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4807,7 +4985,7 @@ func (x *SetAcl) String() string {
 func (*SetAcl) ProtoMessage() {}
 
 func (x *SetAcl) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[47]
+	mi := &file_state_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4820,7 +4998,7 @@ func (x *SetAcl) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAcl.ProtoReflect.Descriptor instead.
 func (*SetAcl) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{47}
+	return file_state_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *SetAcl) GetPath() string {
@@ -4857,7 +5035,7 @@ type Multi struct {
 
 func (x *Multi) Reset() {
 	*x = Multi{}
-	mi := &file_state_proto_msgTypes[48]
+	mi := &file_state_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4869,7 +5047,7 @@ func (x *Multi) String() string {
 func (*Multi) ProtoMessage() {}
 
 func (x *Multi) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[48]
+	mi := &file_state_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4882,7 +5060,7 @@ func (x *Multi) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Multi.ProtoReflect.Descriptor instead.
 func (*Multi) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{48}
+	return file_state_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Multi) GetParts() []*Command {
@@ -4918,7 +5096,7 @@ type PipelineStep struct {
 
 func (x *PipelineStep) Reset() {
 	*x = PipelineStep{}
-	mi := &file_state_proto_msgTypes[49]
+	mi := &file_state_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4930,7 +5108,7 @@ func (x *PipelineStep) String() string {
 func (*PipelineStep) ProtoMessage() {}
 
 func (x *PipelineStep) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[49]
+	mi := &file_state_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4943,7 +5121,7 @@ func (x *PipelineStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PipelineStep.ProtoReflect.Descriptor instead.
 func (*PipelineStep) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{49}
+	return file_state_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *PipelineStep) GetCommand() *Command {
@@ -4977,7 +5155,7 @@ type CheckZnode struct {
 
 func (x *CheckZnode) Reset() {
 	*x = CheckZnode{}
-	mi := &file_state_proto_msgTypes[50]
+	mi := &file_state_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4989,7 +5167,7 @@ func (x *CheckZnode) String() string {
 func (*CheckZnode) ProtoMessage() {}
 
 func (x *CheckZnode) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[50]
+	mi := &file_state_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5002,7 +5180,7 @@ func (x *CheckZnode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckZnode.ProtoReflect.Descriptor instead.
 func (*CheckZnode) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{50}
+	return file_state_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *CheckZnode) GetPath() string {
@@ -5030,7 +5208,7 @@ type RaiseCounter struct {
 
 func (x *RaiseCounter) Reset() {
 	*x = RaiseCounter{}
-	mi := &file_state_proto_msgTypes[51]
+	mi := &file_state_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5042,7 +5220,7 @@ func (x *RaiseCounter) String() string {
 func (*RaiseCounter) ProtoMessage() {}
 
 func (x *RaiseCounter) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[51]
+	mi := &file_state_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5055,7 +5233,7 @@ func (x *RaiseCounter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseCounter.ProtoReflect.Descriptor instead.
 func (*RaiseCounter) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{51}
+	return file_state_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *RaiseCounter) GetPath() string {
@@ -5090,7 +5268,7 @@ type ClaimOwner struct {
 
 func (x *ClaimOwner) Reset() {
 	*x = ClaimOwner{}
-	mi := &file_state_proto_msgTypes[52]
+	mi := &file_state_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5102,7 +5280,7 @@ func (x *ClaimOwner) String() string {
 func (*ClaimOwner) ProtoMessage() {}
 
 func (x *ClaimOwner) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[52]
+	mi := &file_state_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5115,7 +5293,7 @@ func (x *ClaimOwner) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimOwner.ProtoReflect.Descriptor instead.
 func (*ClaimOwner) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{52}
+	return file_state_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *ClaimOwner) GetGroup() string {
@@ -5196,7 +5374,7 @@ type OffsetItem struct {
 
 func (x *OffsetItem) Reset() {
 	*x = OffsetItem{}
-	mi := &file_state_proto_msgTypes[53]
+	mi := &file_state_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5208,7 +5386,7 @@ func (x *OffsetItem) String() string {
 func (*OffsetItem) ProtoMessage() {}
 
 func (x *OffsetItem) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[53]
+	mi := &file_state_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5221,7 +5399,7 @@ func (x *OffsetItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OffsetItem.ProtoReflect.Descriptor instead.
 func (*OffsetItem) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{53}
+	return file_state_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *OffsetItem) GetTopic() string {
@@ -5290,7 +5468,7 @@ type CommitOffsets struct {
 
 func (x *CommitOffsets) Reset() {
 	*x = CommitOffsets{}
-	mi := &file_state_proto_msgTypes[54]
+	mi := &file_state_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5302,7 +5480,7 @@ func (x *CommitOffsets) String() string {
 func (*CommitOffsets) ProtoMessage() {}
 
 func (x *CommitOffsets) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[54]
+	mi := &file_state_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5315,7 +5493,7 @@ func (x *CommitOffsets) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitOffsets.ProtoReflect.Descriptor instead.
 func (*CommitOffsets) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{54}
+	return file_state_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *CommitOffsets) GetGroup() string {
@@ -5392,7 +5570,7 @@ type DeleteOffsets struct {
 
 func (x *DeleteOffsets) Reset() {
 	*x = DeleteOffsets{}
-	mi := &file_state_proto_msgTypes[55]
+	mi := &file_state_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5404,7 +5582,7 @@ func (x *DeleteOffsets) String() string {
 func (*DeleteOffsets) ProtoMessage() {}
 
 func (x *DeleteOffsets) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[55]
+	mi := &file_state_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5417,7 +5595,7 @@ func (x *DeleteOffsets) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteOffsets.ProtoReflect.Descriptor instead.
 func (*DeleteOffsets) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{55}
+	return file_state_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *DeleteOffsets) GetGroup() string {
@@ -5454,7 +5632,7 @@ type ExpireOffsets struct {
 
 func (x *ExpireOffsets) Reset() {
 	*x = ExpireOffsets{}
-	mi := &file_state_proto_msgTypes[56]
+	mi := &file_state_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5466,7 +5644,7 @@ func (x *ExpireOffsets) String() string {
 func (*ExpireOffsets) ProtoMessage() {}
 
 func (x *ExpireOffsets) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[56]
+	mi := &file_state_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5479,7 +5657,7 @@ func (x *ExpireOffsets) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpireOffsets.ProtoReflect.Descriptor instead.
 func (*ExpireOffsets) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{56}
+	return file_state_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ExpireOffsets) GetGroup() string {
@@ -5514,7 +5692,7 @@ type ExpiredOffset struct {
 
 func (x *ExpiredOffset) Reset() {
 	*x = ExpiredOffset{}
-	mi := &file_state_proto_msgTypes[57]
+	mi := &file_state_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5526,7 +5704,7 @@ func (x *ExpiredOffset) String() string {
 func (*ExpiredOffset) ProtoMessage() {}
 
 func (x *ExpiredOffset) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[57]
+	mi := &file_state_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5539,7 +5717,7 @@ func (x *ExpiredOffset) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpiredOffset.ProtoReflect.Descriptor instead.
 func (*ExpiredOffset) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{57}
+	return file_state_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ExpiredOffset) GetTopic() string {
@@ -5573,7 +5751,7 @@ type GroupProtocol struct {
 
 func (x *GroupProtocol) Reset() {
 	*x = GroupProtocol{}
-	mi := &file_state_proto_msgTypes[58]
+	mi := &file_state_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5585,7 +5763,7 @@ func (x *GroupProtocol) String() string {
 func (*GroupProtocol) ProtoMessage() {}
 
 func (x *GroupProtocol) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[58]
+	mi := &file_state_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5598,7 +5776,7 @@ func (x *GroupProtocol) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupProtocol.ProtoReflect.Descriptor instead.
 func (*GroupProtocol) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{58}
+	return file_state_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *GroupProtocol) GetName() string {
@@ -5635,7 +5813,7 @@ type GroupMember struct {
 
 func (x *GroupMember) Reset() {
 	*x = GroupMember{}
-	mi := &file_state_proto_msgTypes[59]
+	mi := &file_state_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5647,7 +5825,7 @@ func (x *GroupMember) String() string {
 func (*GroupMember) ProtoMessage() {}
 
 func (x *GroupMember) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[59]
+	mi := &file_state_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5660,7 +5838,7 @@ func (x *GroupMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupMember.ProtoReflect.Descriptor instead.
 func (*GroupMember) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{59}
+	return file_state_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *GroupMember) GetId() string {
@@ -5767,7 +5945,7 @@ type ConsumerMember struct {
 
 func (x *ConsumerMember) Reset() {
 	*x = ConsumerMember{}
-	mi := &file_state_proto_msgTypes[60]
+	mi := &file_state_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5779,7 +5957,7 @@ func (x *ConsumerMember) String() string {
 func (*ConsumerMember) ProtoMessage() {}
 
 func (x *ConsumerMember) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[60]
+	mi := &file_state_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5792,7 +5970,7 @@ func (x *ConsumerMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsumerMember.ProtoReflect.Descriptor instead.
 func (*ConsumerMember) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{60}
+	return file_state_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *ConsumerMember) GetEpoch() int32 {
@@ -5883,7 +6061,7 @@ type TopicPartitions struct {
 
 func (x *TopicPartitions) Reset() {
 	*x = TopicPartitions{}
-	mi := &file_state_proto_msgTypes[61]
+	mi := &file_state_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5895,7 +6073,7 @@ func (x *TopicPartitions) String() string {
 func (*TopicPartitions) ProtoMessage() {}
 
 func (x *TopicPartitions) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[61]
+	mi := &file_state_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5908,7 +6086,7 @@ func (x *TopicPartitions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicPartitions.ProtoReflect.Descriptor instead.
 func (*TopicPartitions) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{61}
+	return file_state_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *TopicPartitions) GetTopicId() []byte {
@@ -5953,7 +6131,7 @@ type StreamsMember struct {
 
 func (x *StreamsMember) Reset() {
 	*x = StreamsMember{}
-	mi := &file_state_proto_msgTypes[62]
+	mi := &file_state_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5965,7 +6143,7 @@ func (x *StreamsMember) String() string {
 func (*StreamsMember) ProtoMessage() {}
 
 func (x *StreamsMember) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[62]
+	mi := &file_state_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5978,7 +6156,7 @@ func (x *StreamsMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamsMember.ProtoReflect.Descriptor instead.
 func (*StreamsMember) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{62}
+	return file_state_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *StreamsMember) GetEpoch() int32 {
@@ -6075,7 +6253,7 @@ type StreamsTasks struct {
 
 func (x *StreamsTasks) Reset() {
 	*x = StreamsTasks{}
-	mi := &file_state_proto_msgTypes[63]
+	mi := &file_state_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6087,7 +6265,7 @@ func (x *StreamsTasks) String() string {
 func (*StreamsTasks) ProtoMessage() {}
 
 func (x *StreamsTasks) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[63]
+	mi := &file_state_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6100,7 +6278,7 @@ func (x *StreamsTasks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamsTasks.ProtoReflect.Descriptor instead.
 func (*StreamsTasks) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{63}
+	return file_state_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *StreamsTasks) GetActive() []*StreamsTask {
@@ -6128,7 +6306,7 @@ type StreamsTask struct {
 
 func (x *StreamsTask) Reset() {
 	*x = StreamsTask{}
-	mi := &file_state_proto_msgTypes[64]
+	mi := &file_state_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6140,7 +6318,7 @@ func (x *StreamsTask) String() string {
 func (*StreamsTask) ProtoMessage() {}
 
 func (x *StreamsTask) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[64]
+	mi := &file_state_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6153,7 +6331,7 @@ func (x *StreamsTask) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamsTask.ProtoReflect.Descriptor instead.
 func (*StreamsTask) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{64}
+	return file_state_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *StreamsTask) GetSubtopology() string {
@@ -6190,7 +6368,7 @@ type ShareMember struct {
 
 func (x *ShareMember) Reset() {
 	*x = ShareMember{}
-	mi := &file_state_proto_msgTypes[65]
+	mi := &file_state_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6202,7 +6380,7 @@ func (x *ShareMember) String() string {
 func (*ShareMember) ProtoMessage() {}
 
 func (x *ShareMember) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[65]
+	mi := &file_state_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6215,7 +6393,7 @@ func (x *ShareMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShareMember.ProtoReflect.Descriptor instead.
 func (*ShareMember) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{65}
+	return file_state_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *ShareMember) GetTopics() []string {
@@ -6260,7 +6438,7 @@ type StreamsGroup struct {
 
 func (x *StreamsGroup) Reset() {
 	*x = StreamsGroup{}
-	mi := &file_state_proto_msgTypes[66]
+	mi := &file_state_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6272,7 +6450,7 @@ func (x *StreamsGroup) String() string {
 func (*StreamsGroup) ProtoMessage() {}
 
 func (x *StreamsGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[66]
+	mi := &file_state_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6285,7 +6463,7 @@ func (x *StreamsGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamsGroup.ProtoReflect.Descriptor instead.
 func (*StreamsGroup) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{66}
+	return file_state_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *StreamsGroup) GetTopology() *StreamsTopology {
@@ -6333,7 +6511,7 @@ type StreamsTopology struct {
 
 func (x *StreamsTopology) Reset() {
 	*x = StreamsTopology{}
-	mi := &file_state_proto_msgTypes[67]
+	mi := &file_state_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6345,7 +6523,7 @@ func (x *StreamsTopology) String() string {
 func (*StreamsTopology) ProtoMessage() {}
 
 func (x *StreamsTopology) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[67]
+	mi := &file_state_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6358,7 +6536,7 @@ func (x *StreamsTopology) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamsTopology.ProtoReflect.Descriptor instead.
 func (*StreamsTopology) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{67}
+	return file_state_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *StreamsTopology) GetEpoch() int32 {
@@ -6389,7 +6567,7 @@ type StreamsSubtopology struct {
 
 func (x *StreamsSubtopology) Reset() {
 	*x = StreamsSubtopology{}
-	mi := &file_state_proto_msgTypes[68]
+	mi := &file_state_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6401,7 +6579,7 @@ func (x *StreamsSubtopology) String() string {
 func (*StreamsSubtopology) ProtoMessage() {}
 
 func (x *StreamsSubtopology) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[68]
+	mi := &file_state_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6414,7 +6592,7 @@ func (x *StreamsSubtopology) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamsSubtopology.ProtoReflect.Descriptor instead.
 func (*StreamsSubtopology) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{68}
+	return file_state_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *StreamsSubtopology) GetId() string {
@@ -6471,7 +6649,7 @@ type StreamsTopic struct {
 
 func (x *StreamsTopic) Reset() {
 	*x = StreamsTopic{}
-	mi := &file_state_proto_msgTypes[69]
+	mi := &file_state_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6483,7 +6661,7 @@ func (x *StreamsTopic) String() string {
 func (*StreamsTopic) ProtoMessage() {}
 
 func (x *StreamsTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[69]
+	mi := &file_state_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6496,7 +6674,7 @@ func (x *StreamsTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamsTopic.ProtoReflect.Descriptor instead.
 func (*StreamsTopic) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{69}
+	return file_state_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *StreamsTopic) GetName() string {
@@ -6536,7 +6714,7 @@ type StreamsCopartition struct {
 
 func (x *StreamsCopartition) Reset() {
 	*x = StreamsCopartition{}
-	mi := &file_state_proto_msgTypes[70]
+	mi := &file_state_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6548,7 +6726,7 @@ func (x *StreamsCopartition) String() string {
 func (*StreamsCopartition) ProtoMessage() {}
 
 func (x *StreamsCopartition) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[70]
+	mi := &file_state_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6561,7 +6739,7 @@ func (x *StreamsCopartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamsCopartition.ProtoReflect.Descriptor instead.
 func (*StreamsCopartition) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{70}
+	return file_state_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *StreamsCopartition) GetTopics() []string {
@@ -6591,7 +6769,7 @@ type Rebalance struct {
 
 func (x *Rebalance) Reset() {
 	*x = Rebalance{}
-	mi := &file_state_proto_msgTypes[71]
+	mi := &file_state_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6603,7 +6781,7 @@ func (x *Rebalance) String() string {
 func (*Rebalance) ProtoMessage() {}
 
 func (x *Rebalance) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[71]
+	mi := &file_state_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6616,7 +6794,7 @@ func (x *Rebalance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rebalance.ProtoReflect.Descriptor instead.
 func (*Rebalance) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{71}
+	return file_state_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *Rebalance) GetGeneration() int32 {
@@ -6721,7 +6899,7 @@ type PutGroup struct {
 
 func (x *PutGroup) Reset() {
 	*x = PutGroup{}
-	mi := &file_state_proto_msgTypes[72]
+	mi := &file_state_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6733,7 +6911,7 @@ func (x *PutGroup) String() string {
 func (*PutGroup) ProtoMessage() {}
 
 func (x *PutGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[72]
+	mi := &file_state_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6746,7 +6924,7 @@ func (x *PutGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutGroup.ProtoReflect.Descriptor instead.
 func (*PutGroup) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{72}
+	return file_state_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *PutGroup) GetGroup() string {
@@ -6865,7 +7043,7 @@ type DeleteGroup struct {
 
 func (x *DeleteGroup) Reset() {
 	*x = DeleteGroup{}
-	mi := &file_state_proto_msgTypes[73]
+	mi := &file_state_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6877,7 +7055,7 @@ func (x *DeleteGroup) String() string {
 func (*DeleteGroup) ProtoMessage() {}
 
 func (x *DeleteGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[73]
+	mi := &file_state_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6890,7 +7068,7 @@ func (x *DeleteGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteGroup.ProtoReflect.Descriptor instead.
 func (*DeleteGroup) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{73}
+	return file_state_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *DeleteGroup) GetGroup() string {
@@ -6918,7 +7096,7 @@ type Placeholder struct {
 
 func (x *Placeholder) Reset() {
 	*x = Placeholder{}
-	mi := &file_state_proto_msgTypes[74]
+	mi := &file_state_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6930,7 +7108,7 @@ func (x *Placeholder) String() string {
 func (*Placeholder) ProtoMessage() {}
 
 func (x *Placeholder) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[74]
+	mi := &file_state_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6943,7 +7121,7 @@ func (x *Placeholder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Placeholder.ProtoReflect.Descriptor instead.
 func (*Placeholder) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{74}
+	return file_state_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *Placeholder) GetId() string {
@@ -6982,7 +7160,7 @@ type PublishGeneration struct {
 
 func (x *PublishGeneration) Reset() {
 	*x = PublishGeneration{}
-	mi := &file_state_proto_msgTypes[75]
+	mi := &file_state_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6994,7 +7172,7 @@ func (x *PublishGeneration) String() string {
 func (*PublishGeneration) ProtoMessage() {}
 
 func (x *PublishGeneration) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[75]
+	mi := &file_state_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7007,7 +7185,7 @@ func (x *PublishGeneration) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishGeneration.ProtoReflect.Descriptor instead.
 func (*PublishGeneration) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{75}
+	return file_state_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *PublishGeneration) GetGroup() string {
@@ -7099,7 +7277,7 @@ type CompleteGeneration struct {
 
 func (x *CompleteGeneration) Reset() {
 	*x = CompleteGeneration{}
-	mi := &file_state_proto_msgTypes[76]
+	mi := &file_state_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7111,7 +7289,7 @@ func (x *CompleteGeneration) String() string {
 func (*CompleteGeneration) ProtoMessage() {}
 
 func (x *CompleteGeneration) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[76]
+	mi := &file_state_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7124,7 +7302,7 @@ func (x *CompleteGeneration) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompleteGeneration.ProtoReflect.Descriptor instead.
 func (*CompleteGeneration) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{76}
+	return file_state_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *CompleteGeneration) GetGroup() string {
@@ -7158,7 +7336,7 @@ type OwnedPartition struct {
 
 func (x *OwnedPartition) Reset() {
 	*x = OwnedPartition{}
-	mi := &file_state_proto_msgTypes[77]
+	mi := &file_state_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7170,7 +7348,7 @@ func (x *OwnedPartition) String() string {
 func (*OwnedPartition) ProtoMessage() {}
 
 func (x *OwnedPartition) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[77]
+	mi := &file_state_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7183,7 +7361,7 @@ func (x *OwnedPartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OwnedPartition.ProtoReflect.Descriptor instead.
 func (*OwnedPartition) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{77}
+	return file_state_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *OwnedPartition) GetTopic() string {
@@ -7212,7 +7390,7 @@ type ReleaseOwners struct {
 
 func (x *ReleaseOwners) Reset() {
 	*x = ReleaseOwners{}
-	mi := &file_state_proto_msgTypes[78]
+	mi := &file_state_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7224,7 +7402,7 @@ func (x *ReleaseOwners) String() string {
 func (*ReleaseOwners) ProtoMessage() {}
 
 func (x *ReleaseOwners) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[78]
+	mi := &file_state_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7237,7 +7415,7 @@ func (x *ReleaseOwners) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseOwners.ProtoReflect.Descriptor instead.
 func (*ReleaseOwners) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{78}
+	return file_state_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *ReleaseOwners) GetGroup() string {
@@ -7274,7 +7452,7 @@ type AwaitOffsets struct {
 
 func (x *AwaitOffsets) Reset() {
 	*x = AwaitOffsets{}
-	mi := &file_state_proto_msgTypes[79]
+	mi := &file_state_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7286,7 +7464,7 @@ func (x *AwaitOffsets) String() string {
 func (*AwaitOffsets) ProtoMessage() {}
 
 func (x *AwaitOffsets) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[79]
+	mi := &file_state_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7299,7 +7477,7 @@ func (x *AwaitOffsets) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AwaitOffsets.ProtoReflect.Descriptor instead.
 func (*AwaitOffsets) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{79}
+	return file_state_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *AwaitOffsets) GetGroup() string {
@@ -7336,7 +7514,7 @@ type FencedFetch struct {
 
 func (x *FencedFetch) Reset() {
 	*x = FencedFetch{}
-	mi := &file_state_proto_msgTypes[80]
+	mi := &file_state_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7348,7 +7526,7 @@ func (x *FencedFetch) String() string {
 func (*FencedFetch) ProtoMessage() {}
 
 func (x *FencedFetch) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[80]
+	mi := &file_state_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7361,7 +7539,7 @@ func (x *FencedFetch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FencedFetch.ProtoReflect.Descriptor instead.
 func (*FencedFetch) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{80}
+	return file_state_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *FencedFetch) GetBroker() int32 {
@@ -7412,7 +7590,7 @@ type FenceFetches struct {
 
 func (x *FenceFetches) Reset() {
 	*x = FenceFetches{}
-	mi := &file_state_proto_msgTypes[81]
+	mi := &file_state_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7424,7 +7602,7 @@ func (x *FenceFetches) String() string {
 func (*FenceFetches) ProtoMessage() {}
 
 func (x *FenceFetches) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[81]
+	mi := &file_state_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7437,7 +7615,7 @@ func (x *FenceFetches) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FenceFetches.ProtoReflect.Descriptor instead.
 func (*FenceFetches) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{81}
+	return file_state_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *FenceFetches) GetGroup() string {
@@ -7479,7 +7657,7 @@ type ExplainRefusal struct {
 
 func (x *ExplainRefusal) Reset() {
 	*x = ExplainRefusal{}
-	mi := &file_state_proto_msgTypes[82]
+	mi := &file_state_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7491,7 +7669,7 @@ func (x *ExplainRefusal) String() string {
 func (*ExplainRefusal) ProtoMessage() {}
 
 func (x *ExplainRefusal) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[82]
+	mi := &file_state_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7504,7 +7682,7 @@ func (x *ExplainRefusal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRefusal.ProtoReflect.Descriptor instead.
 func (*ExplainRefusal) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{82}
+	return file_state_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *ExplainRefusal) GetGroup() string {
@@ -7539,7 +7717,7 @@ type WriteSharePartition struct {
 
 func (x *WriteSharePartition) Reset() {
 	*x = WriteSharePartition{}
-	mi := &file_state_proto_msgTypes[83]
+	mi := &file_state_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7551,7 +7729,7 @@ func (x *WriteSharePartition) String() string {
 func (*WriteSharePartition) ProtoMessage() {}
 
 func (x *WriteSharePartition) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[83]
+	mi := &file_state_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7564,7 +7742,7 @@ func (x *WriteSharePartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteSharePartition.ProtoReflect.Descriptor instead.
 func (*WriteSharePartition) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{83}
+	return file_state_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *WriteSharePartition) GetGroup() string {
@@ -7635,7 +7813,7 @@ type SetShareOffsets struct {
 
 func (x *SetShareOffsets) Reset() {
 	*x = SetShareOffsets{}
-	mi := &file_state_proto_msgTypes[84]
+	mi := &file_state_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7647,7 +7825,7 @@ func (x *SetShareOffsets) String() string {
 func (*SetShareOffsets) ProtoMessage() {}
 
 func (x *SetShareOffsets) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[84]
+	mi := &file_state_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7660,7 +7838,7 @@ func (x *SetShareOffsets) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetShareOffsets.ProtoReflect.Descriptor instead.
 func (*SetShareOffsets) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{84}
+	return file_state_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *SetShareOffsets) GetGroup() string {
@@ -7695,7 +7873,7 @@ type ShareOffset struct {
 
 func (x *ShareOffset) Reset() {
 	*x = ShareOffset{}
-	mi := &file_state_proto_msgTypes[85]
+	mi := &file_state_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7707,7 +7885,7 @@ func (x *ShareOffset) String() string {
 func (*ShareOffset) ProtoMessage() {}
 
 func (x *ShareOffset) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[85]
+	mi := &file_state_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7720,7 +7898,7 @@ func (x *ShareOffset) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShareOffset.ProtoReflect.Descriptor instead.
 func (*ShareOffset) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{85}
+	return file_state_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *ShareOffset) GetTopic() string {
@@ -7758,7 +7936,7 @@ type InitTransactionalId struct {
 
 func (x *InitTransactionalId) Reset() {
 	*x = InitTransactionalId{}
-	mi := &file_state_proto_msgTypes[86]
+	mi := &file_state_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7770,7 +7948,7 @@ func (x *InitTransactionalId) String() string {
 func (*InitTransactionalId) ProtoMessage() {}
 
 func (x *InitTransactionalId) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[86]
+	mi := &file_state_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7783,7 +7961,7 @@ func (x *InitTransactionalId) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InitTransactionalId.ProtoReflect.Descriptor instead.
 func (*InitTransactionalId) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{86}
+	return file_state_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *InitTransactionalId) GetId() string {
@@ -7827,7 +8005,7 @@ type AddToTransaction struct {
 
 func (x *AddToTransaction) Reset() {
 	*x = AddToTransaction{}
-	mi := &file_state_proto_msgTypes[87]
+	mi := &file_state_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7839,7 +8017,7 @@ func (x *AddToTransaction) String() string {
 func (*AddToTransaction) ProtoMessage() {}
 
 func (x *AddToTransaction) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[87]
+	mi := &file_state_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7852,7 +8030,7 @@ func (x *AddToTransaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddToTransaction.ProtoReflect.Descriptor instead.
 func (*AddToTransaction) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{87}
+	return file_state_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *AddToTransaction) GetId() string {
@@ -7897,7 +8075,7 @@ type StageOffsets struct {
 
 func (x *StageOffsets) Reset() {
 	*x = StageOffsets{}
-	mi := &file_state_proto_msgTypes[88]
+	mi := &file_state_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7909,7 +8087,7 @@ func (x *StageOffsets) String() string {
 func (*StageOffsets) ProtoMessage() {}
 
 func (x *StageOffsets) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[88]
+	mi := &file_state_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7922,7 +8100,7 @@ func (x *StageOffsets) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StageOffsets.ProtoReflect.Descriptor instead.
 func (*StageOffsets) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{88}
+	return file_state_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *StageOffsets) GetId() string {
@@ -7976,7 +8154,7 @@ type EndTransaction struct {
 
 func (x *EndTransaction) Reset() {
 	*x = EndTransaction{}
-	mi := &file_state_proto_msgTypes[89]
+	mi := &file_state_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7988,7 +8166,7 @@ func (x *EndTransaction) String() string {
 func (*EndTransaction) ProtoMessage() {}
 
 func (x *EndTransaction) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[89]
+	mi := &file_state_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8001,7 +8179,7 @@ func (x *EndTransaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndTransaction.ProtoReflect.Descriptor instead.
 func (*EndTransaction) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{89}
+	return file_state_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *EndTransaction) GetId() string {
@@ -8056,7 +8234,7 @@ type MarkersWritten struct {
 
 func (x *MarkersWritten) Reset() {
 	*x = MarkersWritten{}
-	mi := &file_state_proto_msgTypes[90]
+	mi := &file_state_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8068,7 +8246,7 @@ func (x *MarkersWritten) String() string {
 func (*MarkersWritten) ProtoMessage() {}
 
 func (x *MarkersWritten) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[90]
+	mi := &file_state_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8081,7 +8259,7 @@ func (x *MarkersWritten) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkersWritten.ProtoReflect.Descriptor instead.
 func (*MarkersWritten) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{90}
+	return file_state_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *MarkersWritten) GetTransactions() []*WrittenMarkers {
@@ -8104,7 +8282,7 @@ type WrittenMarkers struct {
 
 func (x *WrittenMarkers) Reset() {
 	*x = WrittenMarkers{}
-	mi := &file_state_proto_msgTypes[91]
+	mi := &file_state_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8116,7 +8294,7 @@ func (x *WrittenMarkers) String() string {
 func (*WrittenMarkers) ProtoMessage() {}
 
 func (x *WrittenMarkers) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[91]
+	mi := &file_state_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8129,7 +8307,7 @@ func (x *WrittenMarkers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WrittenMarkers.ProtoReflect.Descriptor instead.
 func (*WrittenMarkers) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{91}
+	return file_state_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *WrittenMarkers) GetId() string {
@@ -8177,7 +8355,7 @@ type ForgetTransactionalIds struct {
 
 func (x *ForgetTransactionalIds) Reset() {
 	*x = ForgetTransactionalIds{}
-	mi := &file_state_proto_msgTypes[92]
+	mi := &file_state_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8189,7 +8367,7 @@ func (x *ForgetTransactionalIds) String() string {
 func (*ForgetTransactionalIds) ProtoMessage() {}
 
 func (x *ForgetTransactionalIds) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[92]
+	mi := &file_state_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8202,7 +8380,7 @@ func (x *ForgetTransactionalIds) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetTransactionalIds.ProtoReflect.Descriptor instead.
 func (*ForgetTransactionalIds) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{92}
+	return file_state_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *ForgetTransactionalIds) GetIds() []*ForgottenId {
@@ -8222,7 +8400,7 @@ type ForgottenId struct {
 
 func (x *ForgottenId) Reset() {
 	*x = ForgottenId{}
-	mi := &file_state_proto_msgTypes[93]
+	mi := &file_state_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8234,7 +8412,7 @@ func (x *ForgottenId) String() string {
 func (*ForgottenId) ProtoMessage() {}
 
 func (x *ForgottenId) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[93]
+	mi := &file_state_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8247,7 +8425,7 @@ func (x *ForgottenId) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgottenId.ProtoReflect.Descriptor instead.
 func (*ForgottenId) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{93}
+	return file_state_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *ForgottenId) GetId() string {
@@ -8288,7 +8466,7 @@ type PutMirror struct {
 
 func (x *PutMirror) Reset() {
 	*x = PutMirror{}
-	mi := &file_state_proto_msgTypes[94]
+	mi := &file_state_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8300,7 +8478,7 @@ func (x *PutMirror) String() string {
 func (*PutMirror) ProtoMessage() {}
 
 func (x *PutMirror) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[94]
+	mi := &file_state_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8313,7 +8491,7 @@ func (x *PutMirror) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutMirror.ProtoReflect.Descriptor instead.
 func (*PutMirror) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{94}
+	return file_state_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *PutMirror) GetName() string {
@@ -8431,7 +8609,7 @@ type DeleteMirror struct {
 
 func (x *DeleteMirror) Reset() {
 	*x = DeleteMirror{}
-	mi := &file_state_proto_msgTypes[95]
+	mi := &file_state_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8443,7 +8621,7 @@ func (x *DeleteMirror) String() string {
 func (*DeleteMirror) ProtoMessage() {}
 
 func (x *DeleteMirror) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[95]
+	mi := &file_state_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8456,7 +8634,7 @@ func (x *DeleteMirror) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteMirror.ProtoReflect.Descriptor instead.
 func (*DeleteMirror) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{95}
+	return file_state_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *DeleteMirror) GetName() string {
@@ -8478,7 +8656,7 @@ type MirrorTopic struct {
 
 func (x *MirrorTopic) Reset() {
 	*x = MirrorTopic{}
-	mi := &file_state_proto_msgTypes[96]
+	mi := &file_state_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8490,7 +8668,7 @@ func (x *MirrorTopic) String() string {
 func (*MirrorTopic) ProtoMessage() {}
 
 func (x *MirrorTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[96]
+	mi := &file_state_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8503,7 +8681,7 @@ func (x *MirrorTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorTopic.ProtoReflect.Descriptor instead.
 func (*MirrorTopic) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{96}
+	return file_state_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *MirrorTopic) GetMirror() string {
@@ -8540,7 +8718,7 @@ type PromoteTopics struct {
 
 func (x *PromoteTopics) Reset() {
 	*x = PromoteTopics{}
-	mi := &file_state_proto_msgTypes[97]
+	mi := &file_state_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8552,7 +8730,7 @@ func (x *PromoteTopics) String() string {
 func (*PromoteTopics) ProtoMessage() {}
 
 func (x *PromoteTopics) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[97]
+	mi := &file_state_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8565,7 +8743,7 @@ func (x *PromoteTopics) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteTopics.ProtoReflect.Descriptor instead.
 func (*PromoteTopics) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{97}
+	return file_state_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *PromoteTopics) GetMirror() string {
@@ -8606,7 +8784,7 @@ type PromotedTopic struct {
 
 func (x *PromotedTopic) Reset() {
 	*x = PromotedTopic{}
-	mi := &file_state_proto_msgTypes[98]
+	mi := &file_state_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8618,7 +8796,7 @@ func (x *PromotedTopic) String() string {
 func (*PromotedTopic) ProtoMessage() {}
 
 func (x *PromotedTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[98]
+	mi := &file_state_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8631,7 +8809,7 @@ func (x *PromotedTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromotedTopic.ProtoReflect.Descriptor instead.
 func (*PromotedTopic) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{98}
+	return file_state_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *PromotedTopic) GetTopicId() []byte {
@@ -8660,7 +8838,7 @@ type RaiseMirrorEpochs struct {
 
 func (x *RaiseMirrorEpochs) Reset() {
 	*x = RaiseMirrorEpochs{}
-	mi := &file_state_proto_msgTypes[99]
+	mi := &file_state_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8672,7 +8850,7 @@ func (x *RaiseMirrorEpochs) String() string {
 func (*RaiseMirrorEpochs) ProtoMessage() {}
 
 func (x *RaiseMirrorEpochs) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[99]
+	mi := &file_state_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8685,7 +8863,7 @@ func (x *RaiseMirrorEpochs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseMirrorEpochs.ProtoReflect.Descriptor instead.
 func (*RaiseMirrorEpochs) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{99}
+	return file_state_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *RaiseMirrorEpochs) GetPartitions() []*MirrorEpoch {
@@ -8720,7 +8898,7 @@ type MirrorEpoch struct {
 
 func (x *MirrorEpoch) Reset() {
 	*x = MirrorEpoch{}
-	mi := &file_state_proto_msgTypes[100]
+	mi := &file_state_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8732,7 +8910,7 @@ func (x *MirrorEpoch) String() string {
 func (*MirrorEpoch) ProtoMessage() {}
 
 func (x *MirrorEpoch) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[100]
+	mi := &file_state_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8745,7 +8923,7 @@ func (x *MirrorEpoch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorEpoch.ProtoReflect.Descriptor instead.
 func (*MirrorEpoch) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{100}
+	return file_state_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *MirrorEpoch) GetTopicId() []byte {
@@ -8780,7 +8958,7 @@ type RequestRewind struct {
 
 func (x *RequestRewind) Reset() {
 	*x = RequestRewind{}
-	mi := &file_state_proto_msgTypes[101]
+	mi := &file_state_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8792,7 +8970,7 @@ func (x *RequestRewind) String() string {
 func (*RequestRewind) ProtoMessage() {}
 
 func (x *RequestRewind) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[101]
+	mi := &file_state_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8805,7 +8983,7 @@ func (x *RequestRewind) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestRewind.ProtoReflect.Descriptor instead.
 func (*RequestRewind) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{101}
+	return file_state_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *RequestRewind) GetMirror() string {
@@ -8840,7 +9018,7 @@ type CompleteRewind struct {
 
 func (x *CompleteRewind) Reset() {
 	*x = CompleteRewind{}
-	mi := &file_state_proto_msgTypes[102]
+	mi := &file_state_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8852,7 +9030,7 @@ func (x *CompleteRewind) String() string {
 func (*CompleteRewind) ProtoMessage() {}
 
 func (x *CompleteRewind) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[102]
+	mi := &file_state_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8865,7 +9043,7 @@ func (x *CompleteRewind) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompleteRewind.ProtoReflect.Descriptor instead.
 func (*CompleteRewind) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{102}
+	return file_state_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *CompleteRewind) GetTopicId() []byte {
@@ -8946,7 +9124,7 @@ type MirrorOffsets struct {
 
 func (x *MirrorOffsets) Reset() {
 	*x = MirrorOffsets{}
-	mi := &file_state_proto_msgTypes[103]
+	mi := &file_state_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8958,7 +9136,7 @@ func (x *MirrorOffsets) String() string {
 func (*MirrorOffsets) ProtoMessage() {}
 
 func (x *MirrorOffsets) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[103]
+	mi := &file_state_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8971,7 +9149,7 @@ func (x *MirrorOffsets) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorOffsets.ProtoReflect.Descriptor instead.
 func (*MirrorOffsets) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{103}
+	return file_state_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *MirrorOffsets) GetMirror() string {
@@ -9028,7 +9206,7 @@ type SetMirrorCheckpoint struct {
 
 func (x *SetMirrorCheckpoint) Reset() {
 	*x = SetMirrorCheckpoint{}
-	mi := &file_state_proto_msgTypes[104]
+	mi := &file_state_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9040,7 +9218,7 @@ func (x *SetMirrorCheckpoint) String() string {
 func (*SetMirrorCheckpoint) ProtoMessage() {}
 
 func (x *SetMirrorCheckpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[104]
+	mi := &file_state_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9053,7 +9231,7 @@ func (x *SetMirrorCheckpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetMirrorCheckpoint.ProtoReflect.Descriptor instead.
 func (*SetMirrorCheckpoint) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{104}
+	return file_state_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *SetMirrorCheckpoint) GetMirror() string {
@@ -9092,7 +9270,7 @@ type MirrorCheckpoint struct {
 
 func (x *MirrorCheckpoint) Reset() {
 	*x = MirrorCheckpoint{}
-	mi := &file_state_proto_msgTypes[105]
+	mi := &file_state_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9104,7 +9282,7 @@ func (x *MirrorCheckpoint) String() string {
 func (*MirrorCheckpoint) ProtoMessage() {}
 
 func (x *MirrorCheckpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[105]
+	mi := &file_state_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9117,7 +9295,7 @@ func (x *MirrorCheckpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorCheckpoint.ProtoReflect.Descriptor instead.
 func (*MirrorCheckpoint) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{105}
+	return file_state_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *MirrorCheckpoint) GetTimeMs() int64 {
@@ -9173,7 +9351,7 @@ type CheckpointTopic struct {
 
 func (x *CheckpointTopic) Reset() {
 	*x = CheckpointTopic{}
-	mi := &file_state_proto_msgTypes[106]
+	mi := &file_state_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9185,7 +9363,7 @@ func (x *CheckpointTopic) String() string {
 func (*CheckpointTopic) ProtoMessage() {}
 
 func (x *CheckpointTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[106]
+	mi := &file_state_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9198,7 +9376,7 @@ func (x *CheckpointTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointTopic.ProtoReflect.Descriptor instead.
 func (*CheckpointTopic) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{106}
+	return file_state_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *CheckpointTopic) GetName() string {
@@ -9233,7 +9411,7 @@ type CheckpointPartition struct {
 
 func (x *CheckpointPartition) Reset() {
 	*x = CheckpointPartition{}
-	mi := &file_state_proto_msgTypes[107]
+	mi := &file_state_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9245,7 +9423,7 @@ func (x *CheckpointPartition) String() string {
 func (*CheckpointPartition) ProtoMessage() {}
 
 func (x *CheckpointPartition) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[107]
+	mi := &file_state_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9258,7 +9436,7 @@ func (x *CheckpointPartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointPartition.ProtoReflect.Descriptor instead.
 func (*CheckpointPartition) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{107}
+	return file_state_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *CheckpointPartition) GetStart() int64 {
@@ -9294,7 +9472,7 @@ type TrackMirrorAcls struct {
 
 func (x *TrackMirrorAcls) Reset() {
 	*x = TrackMirrorAcls{}
-	mi := &file_state_proto_msgTypes[108]
+	mi := &file_state_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9306,7 +9484,7 @@ func (x *TrackMirrorAcls) String() string {
 func (*TrackMirrorAcls) ProtoMessage() {}
 
 func (x *TrackMirrorAcls) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[108]
+	mi := &file_state_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9319,7 +9497,7 @@ func (x *TrackMirrorAcls) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrackMirrorAcls.ProtoReflect.Descriptor instead.
 func (*TrackMirrorAcls) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{108}
+	return file_state_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *TrackMirrorAcls) GetMirror() string {
@@ -9352,7 +9530,7 @@ type BackupBarrier struct {
 
 func (x *BackupBarrier) Reset() {
 	*x = BackupBarrier{}
-	mi := &file_state_proto_msgTypes[109]
+	mi := &file_state_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9364,7 +9542,7 @@ func (x *BackupBarrier) String() string {
 func (*BackupBarrier) ProtoMessage() {}
 
 func (x *BackupBarrier) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[109]
+	mi := &file_state_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9377,7 +9555,7 @@ func (x *BackupBarrier) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupBarrier.ProtoReflect.Descriptor instead.
 func (*BackupBarrier) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{109}
+	return file_state_proto_rawDescGZIP(), []int{111}
 }
 
 // SetBackupState replaces the BackupState. It is STALE unless state.version is the current one.
@@ -9390,7 +9568,7 @@ type SetBackupState struct {
 
 func (x *SetBackupState) Reset() {
 	*x = SetBackupState{}
-	mi := &file_state_proto_msgTypes[110]
+	mi := &file_state_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9402,7 +9580,7 @@ func (x *SetBackupState) String() string {
 func (*SetBackupState) ProtoMessage() {}
 
 func (x *SetBackupState) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[110]
+	mi := &file_state_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9415,7 +9593,7 @@ func (x *SetBackupState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetBackupState.ProtoReflect.Descriptor instead.
 func (*SetBackupState) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{110}
+	return file_state_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *SetBackupState) GetState() *BackupState {
@@ -9444,7 +9622,7 @@ type BackupState struct {
 
 func (x *BackupState) Reset() {
 	*x = BackupState{}
-	mi := &file_state_proto_msgTypes[111]
+	mi := &file_state_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9456,7 +9634,7 @@ func (x *BackupState) String() string {
 func (*BackupState) ProtoMessage() {}
 
 func (x *BackupState) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[111]
+	mi := &file_state_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9469,7 +9647,7 @@ func (x *BackupState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupState.ProtoReflect.Descriptor instead.
 func (*BackupState) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{111}
+	return file_state_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *BackupState) GetVersion() uint64 {
@@ -9557,7 +9735,7 @@ type Tier struct {
 
 func (x *Tier) Reset() {
 	*x = Tier{}
-	mi := &file_state_proto_msgTypes[112]
+	mi := &file_state_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9569,7 +9747,7 @@ func (x *Tier) String() string {
 func (*Tier) ProtoMessage() {}
 
 func (x *Tier) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[112]
+	mi := &file_state_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9582,7 +9760,7 @@ func (x *Tier) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tier.ProtoReflect.Descriptor instead.
 func (*Tier) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{112}
+	return file_state_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *Tier) GetStart() int64 {
@@ -9637,7 +9815,7 @@ type CommitTiers struct {
 
 func (x *CommitTiers) Reset() {
 	*x = CommitTiers{}
-	mi := &file_state_proto_msgTypes[113]
+	mi := &file_state_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9649,7 +9827,7 @@ func (x *CommitTiers) String() string {
 func (*CommitTiers) ProtoMessage() {}
 
 func (x *CommitTiers) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[113]
+	mi := &file_state_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9662,7 +9840,7 @@ func (x *CommitTiers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitTiers.ProtoReflect.Descriptor instead.
 func (*CommitTiers) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{113}
+	return file_state_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *CommitTiers) GetPartitions() []*TierCommit {
@@ -9688,7 +9866,7 @@ type TierCommit struct {
 
 func (x *TierCommit) Reset() {
 	*x = TierCommit{}
-	mi := &file_state_proto_msgTypes[114]
+	mi := &file_state_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9700,7 +9878,7 @@ func (x *TierCommit) String() string {
 func (*TierCommit) ProtoMessage() {}
 
 func (x *TierCommit) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[114]
+	mi := &file_state_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9713,7 +9891,7 @@ func (x *TierCommit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TierCommit.ProtoReflect.Descriptor instead.
 func (*TierCommit) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{114}
+	return file_state_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *TierCommit) GetTopicId() []byte {
@@ -9768,7 +9946,7 @@ type AdvanceTierStarts struct {
 
 func (x *AdvanceTierStarts) Reset() {
 	*x = AdvanceTierStarts{}
-	mi := &file_state_proto_msgTypes[115]
+	mi := &file_state_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9780,7 +9958,7 @@ func (x *AdvanceTierStarts) String() string {
 func (*AdvanceTierStarts) ProtoMessage() {}
 
 func (x *AdvanceTierStarts) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[115]
+	mi := &file_state_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9793,7 +9971,7 @@ func (x *AdvanceTierStarts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceTierStarts.ProtoReflect.Descriptor instead.
 func (*AdvanceTierStarts) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{115}
+	return file_state_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *AdvanceTierStarts) GetPartitions() []*TierStart {
@@ -9819,7 +9997,7 @@ type TierStart struct {
 
 func (x *TierStart) Reset() {
 	*x = TierStart{}
-	mi := &file_state_proto_msgTypes[116]
+	mi := &file_state_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9831,7 +10009,7 @@ func (x *TierStart) String() string {
 func (*TierStart) ProtoMessage() {}
 
 func (x *TierStart) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[116]
+	mi := &file_state_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9844,7 +10022,7 @@ func (x *TierStart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TierStart.ProtoReflect.Descriptor instead.
 func (*TierStart) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{116}
+	return file_state_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *TierStart) GetTopicId() []byte {
@@ -9904,7 +10082,7 @@ type RestoreBackup struct {
 
 func (x *RestoreBackup) Reset() {
 	*x = RestoreBackup{}
-	mi := &file_state_proto_msgTypes[117]
+	mi := &file_state_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9916,7 +10094,7 @@ func (x *RestoreBackup) String() string {
 func (*RestoreBackup) ProtoMessage() {}
 
 func (x *RestoreBackup) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[117]
+	mi := &file_state_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9929,7 +10107,7 @@ func (x *RestoreBackup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreBackup.ProtoReflect.Descriptor instead.
 func (*RestoreBackup) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{117}
+	return file_state_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *RestoreBackup) GetPoint() string {
@@ -9986,7 +10164,7 @@ type RestoredTopic struct {
 
 func (x *RestoredTopic) Reset() {
 	*x = RestoredTopic{}
-	mi := &file_state_proto_msgTypes[118]
+	mi := &file_state_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9998,7 +10176,7 @@ func (x *RestoredTopic) String() string {
 func (*RestoredTopic) ProtoMessage() {}
 
 func (x *RestoredTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[118]
+	mi := &file_state_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10011,7 +10189,7 @@ func (x *RestoredTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoredTopic.ProtoReflect.Descriptor instead.
 func (*RestoredTopic) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{118}
+	return file_state_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *RestoredTopic) GetSource() string {
@@ -10059,7 +10237,7 @@ type RestoredPartition struct {
 
 func (x *RestoredPartition) Reset() {
 	*x = RestoredPartition{}
-	mi := &file_state_proto_msgTypes[119]
+	mi := &file_state_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10071,7 +10249,7 @@ func (x *RestoredPartition) String() string {
 func (*RestoredPartition) ProtoMessage() {}
 
 func (x *RestoredPartition) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[119]
+	mi := &file_state_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10084,7 +10262,7 @@ func (x *RestoredPartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoredPartition.ProtoReflect.Descriptor instead.
 func (*RestoredPartition) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{119}
+	return file_state_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *RestoredPartition) GetReplicas() []int32 {
@@ -10156,7 +10334,7 @@ type ReplicasRestored struct {
 
 func (x *ReplicasRestored) Reset() {
 	*x = ReplicasRestored{}
-	mi := &file_state_proto_msgTypes[120]
+	mi := &file_state_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10168,7 +10346,7 @@ func (x *ReplicasRestored) String() string {
 func (*ReplicasRestored) ProtoMessage() {}
 
 func (x *ReplicasRestored) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[120]
+	mi := &file_state_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10181,7 +10359,7 @@ func (x *ReplicasRestored) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicasRestored.ProtoReflect.Descriptor instead.
 func (*ReplicasRestored) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{120}
+	return file_state_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *ReplicasRestored) GetBroker() int32 {
@@ -10215,7 +10393,7 @@ type Annotate struct {
 
 func (x *Annotate) Reset() {
 	*x = Annotate{}
-	mi := &file_state_proto_msgTypes[121]
+	mi := &file_state_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10227,7 +10405,7 @@ func (x *Annotate) String() string {
 func (*Annotate) ProtoMessage() {}
 
 func (x *Annotate) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[121]
+	mi := &file_state_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10240,7 +10418,7 @@ func (x *Annotate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Annotate.ProtoReflect.Descriptor instead.
 func (*Annotate) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{121}
+	return file_state_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *Annotate) GetNote() string {
@@ -10258,7 +10436,7 @@ const file_state_proto_rawDesc = "" +
 	"\x05Entry\x12\"\n" +
 	"\rclock_step_ms\x18\x01 \x01(\x04R\vclockStepMs\x12\x17\n" +
 	"\awall_ms\x18\x02 \x01(\x03R\x06wallMs\x126\n" +
-	"\bcommands\x18\x03 \x03(\v2\x1a.barnabas.state.v1.CommandR\bcommands\"\x9e-\n" +
+	"\bcommands\x18\x03 \x03(\v2\x1a.barnabas.state.v1.CommandR\bcommands\"\xa4.\n" +
 	"\aCommand\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x14\n" +
 	"\x05level\x18\x02 \x01(\rR\x05level\x12!\n" +
@@ -10329,7 +10507,11 @@ const file_state_proto_rawDesc = "" +
 	"\x04part\x18x \x01(\v2\x17.barnabas.state.v1.PartH\x00R\x04part\x12I\n" +
 	"\x0eundelete_topic\x18} \x01(\v2 .barnabas.state.v1.UndeleteTopicH\x00R\rundeleteTopic\x12e\n" +
 	"\x18release_deleted_replicas\x18~ \x01(\v2).barnabas.state.v1.ReleaseDeletedReplicasH\x00R\x16releaseDeletedReplicas\x12F\n" +
-	"\rlower_offsets\x18\x7f \x01(\v2\x1f.barnabas.state.v1.LowerOffsetsH\x00R\flowerOffsets\x12>\n" +
+	"\rlower_offsets\x18\x7f \x01(\v2\x1f.barnabas.state.v1.LowerOffsetsH\x00R\flowerOffsets\x12A\n" +
+	"\vrecord_loss\x18\x96\x01 \x01(\v2\x1d.barnabas.state.v1.RecordLossH\x00R\n" +
+	"recordLoss\x12A\n" +
+	"\vaccept_loss\x18\x97\x01 \x01(\v2\x1d.barnabas.state.v1.AcceptLossH\x00R\n" +
+	"acceptLoss\x12>\n" +
 	"\n" +
 	"put_mirror\x18\x82\x01 \x01(\v2\x1c.barnabas.state.v1.PutMirrorH\x00R\tputMirror\x12G\n" +
 	"\rdelete_mirror\x18\x83\x01 \x01(\v2\x1f.barnabas.state.v1.DeleteMirrorH\x00R\fdeleteMirror\x12D\n" +
@@ -10458,7 +10640,20 @@ const file_state_proto_rawDesc = "" +
 	"\x06broker\x18\x02 \x01(\x05R\x06broker\x12\x1e\n" +
 	"\n" +
 	"partitions\x18\x03 \x03(\x05R\n" +
-	"partitions\"\x83\x01\n" +
+	"partitions\"\x8c\x01\n" +
+	"\n" +
+	"RecordLoss\x12\x19\n" +
+	"\btopic_id\x18\x01 \x01(\fR\atopicId\x12\x1c\n" +
+	"\tpartition\x18\x02 \x01(\x05R\tpartition\x12!\n" +
+	"\fleader_epoch\x18\x03 \x01(\x05R\vleaderEpoch\x12\x12\n" +
+	"\x04from\x18\x04 \x01(\x03R\x04from\x12\x0e\n" +
+	"\x02to\x18\x05 \x01(\x03R\x02to\"i\n" +
+	"\n" +
+	"AcceptLoss\x12\x19\n" +
+	"\btopic_id\x18\x01 \x01(\fR\atopicId\x12\x1c\n" +
+	"\tpartition\x18\x02 \x01(\x05R\tpartition\x12\x12\n" +
+	"\x04from\x18\x03 \x01(\x03R\x04from\x12\x0e\n" +
+	"\x02to\x18\x04 \x01(\x03R\x02to\"\x83\x01\n" +
 	"\fLowerOffsets\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\fR\atopicId\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\x05R\tpartition\x12!\n" +
@@ -11160,7 +11355,7 @@ func file_state_proto_rawDescGZIP() []byte {
 }
 
 var file_state_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_state_proto_msgTypes = make([]protoimpl.MessageInfo, 122)
+var file_state_proto_msgTypes = make([]protoimpl.MessageInfo, 124)
 var file_state_proto_goTypes = []any{
 	(Code)(0),                      // 0: barnabas.state.v1.Code
 	(OffsetOrigin)(0),              // 1: barnabas.state.v1.OffsetOrigin
@@ -11189,111 +11384,113 @@ var file_state_proto_goTypes = []any{
 	(*DeleteTopic)(nil),            // 24: barnabas.state.v1.DeleteTopic
 	(*UndeleteTopic)(nil),          // 25: barnabas.state.v1.UndeleteTopic
 	(*ReleaseDeletedReplicas)(nil), // 26: barnabas.state.v1.ReleaseDeletedReplicas
-	(*LowerOffsets)(nil),           // 27: barnabas.state.v1.LowerOffsets
-	(*CreatePartitions)(nil),       // 28: barnabas.state.v1.CreatePartitions
-	(*AlterPartition)(nil),         // 29: barnabas.state.v1.AlterPartition
-	(*ElectLeaders)(nil),           // 30: barnabas.state.v1.ElectLeaders
-	(*Election)(nil),               // 31: barnabas.state.v1.Election
-	(*ReassignPartitions)(nil),     // 32: barnabas.state.v1.ReassignPartitions
-	(*Reassignment)(nil),           // 33: barnabas.state.v1.Reassignment
-	(*CompleteReassignments)(nil),  // 34: barnabas.state.v1.CompleteReassignments
-	(*Reassigned)(nil),             // 35: barnabas.state.v1.Reassigned
-	(*AssignReplicasToDirs)(nil),   // 36: barnabas.state.v1.AssignReplicasToDirs
-	(*LogDir)(nil),                 // 37: barnabas.state.v1.LogDir
-	(*ReplicasInDir)(nil),          // 38: barnabas.state.v1.ReplicasInDir
-	(*SetConfig)(nil),              // 39: barnabas.state.v1.SetConfig
-	(*AllocateProducerIds)(nil),    // 40: barnabas.state.v1.AllocateProducerIds
-	(*CreateSession)(nil),          // 41: barnabas.state.v1.CreateSession
-	(*AttachSession)(nil),          // 42: barnabas.state.v1.AttachSession
-	(*CloseSession)(nil),           // 43: barnabas.state.v1.CloseSession
-	(*ExpireSessions)(nil),         // 44: barnabas.state.v1.ExpireSessions
-	(*Origin)(nil),                 // 45: barnabas.state.v1.Origin
-	(*Judged)(nil),                 // 46: barnabas.state.v1.Judged
-	(*Acl)(nil),                    // 47: barnabas.state.v1.Acl
-	(*CreateZnode)(nil),            // 48: barnabas.state.v1.CreateZnode
-	(*DeleteZnode)(nil),            // 49: barnabas.state.v1.DeleteZnode
-	(*RemoveUnused)(nil),           // 50: barnabas.state.v1.RemoveUnused
-	(*SetZnode)(nil),               // 51: barnabas.state.v1.SetZnode
-	(*SetAcl)(nil),                 // 52: barnabas.state.v1.SetAcl
-	(*Multi)(nil),                  // 53: barnabas.state.v1.Multi
-	(*PipelineStep)(nil),           // 54: barnabas.state.v1.PipelineStep
-	(*CheckZnode)(nil),             // 55: barnabas.state.v1.CheckZnode
-	(*RaiseCounter)(nil),           // 56: barnabas.state.v1.RaiseCounter
-	(*ClaimOwner)(nil),             // 57: barnabas.state.v1.ClaimOwner
-	(*OffsetItem)(nil),             // 58: barnabas.state.v1.OffsetItem
-	(*CommitOffsets)(nil),          // 59: barnabas.state.v1.CommitOffsets
-	(*DeleteOffsets)(nil),          // 60: barnabas.state.v1.DeleteOffsets
-	(*ExpireOffsets)(nil),          // 61: barnabas.state.v1.ExpireOffsets
-	(*ExpiredOffset)(nil),          // 62: barnabas.state.v1.ExpiredOffset
-	(*GroupProtocol)(nil),          // 63: barnabas.state.v1.GroupProtocol
-	(*GroupMember)(nil),            // 64: barnabas.state.v1.GroupMember
-	(*ConsumerMember)(nil),         // 65: barnabas.state.v1.ConsumerMember
-	(*TopicPartitions)(nil),        // 66: barnabas.state.v1.TopicPartitions
-	(*StreamsMember)(nil),          // 67: barnabas.state.v1.StreamsMember
-	(*StreamsTasks)(nil),           // 68: barnabas.state.v1.StreamsTasks
-	(*StreamsTask)(nil),            // 69: barnabas.state.v1.StreamsTask
-	(*ShareMember)(nil),            // 70: barnabas.state.v1.ShareMember
-	(*StreamsGroup)(nil),           // 71: barnabas.state.v1.StreamsGroup
-	(*StreamsTopology)(nil),        // 72: barnabas.state.v1.StreamsTopology
-	(*StreamsSubtopology)(nil),     // 73: barnabas.state.v1.StreamsSubtopology
-	(*StreamsTopic)(nil),           // 74: barnabas.state.v1.StreamsTopic
-	(*StreamsCopartition)(nil),     // 75: barnabas.state.v1.StreamsCopartition
-	(*Rebalance)(nil),              // 76: barnabas.state.v1.Rebalance
-	(*PutGroup)(nil),               // 77: barnabas.state.v1.PutGroup
-	(*DeleteGroup)(nil),            // 78: barnabas.state.v1.DeleteGroup
-	(*Placeholder)(nil),            // 79: barnabas.state.v1.Placeholder
-	(*PublishGeneration)(nil),      // 80: barnabas.state.v1.PublishGeneration
-	(*CompleteGeneration)(nil),     // 81: barnabas.state.v1.CompleteGeneration
-	(*OwnedPartition)(nil),         // 82: barnabas.state.v1.OwnedPartition
-	(*ReleaseOwners)(nil),          // 83: barnabas.state.v1.ReleaseOwners
-	(*AwaitOffsets)(nil),           // 84: barnabas.state.v1.AwaitOffsets
-	(*FencedFetch)(nil),            // 85: barnabas.state.v1.FencedFetch
-	(*FenceFetches)(nil),           // 86: barnabas.state.v1.FenceFetches
-	(*ExplainRefusal)(nil),         // 87: barnabas.state.v1.ExplainRefusal
-	(*WriteSharePartition)(nil),    // 88: barnabas.state.v1.WriteSharePartition
-	(*SetShareOffsets)(nil),        // 89: barnabas.state.v1.SetShareOffsets
-	(*ShareOffset)(nil),            // 90: barnabas.state.v1.ShareOffset
-	(*InitTransactionalId)(nil),    // 91: barnabas.state.v1.InitTransactionalId
-	(*AddToTransaction)(nil),       // 92: barnabas.state.v1.AddToTransaction
-	(*StageOffsets)(nil),           // 93: barnabas.state.v1.StageOffsets
-	(*EndTransaction)(nil),         // 94: barnabas.state.v1.EndTransaction
-	(*MarkersWritten)(nil),         // 95: barnabas.state.v1.MarkersWritten
-	(*WrittenMarkers)(nil),         // 96: barnabas.state.v1.WrittenMarkers
-	(*ForgetTransactionalIds)(nil), // 97: barnabas.state.v1.ForgetTransactionalIds
-	(*ForgottenId)(nil),            // 98: barnabas.state.v1.ForgottenId
-	(*PutMirror)(nil),              // 99: barnabas.state.v1.PutMirror
-	(*DeleteMirror)(nil),           // 100: barnabas.state.v1.DeleteMirror
-	(*MirrorTopic)(nil),            // 101: barnabas.state.v1.MirrorTopic
-	(*PromoteTopics)(nil),          // 102: barnabas.state.v1.PromoteTopics
-	(*PromotedTopic)(nil),          // 103: barnabas.state.v1.PromotedTopic
-	(*RaiseMirrorEpochs)(nil),      // 104: barnabas.state.v1.RaiseMirrorEpochs
-	(*MirrorEpoch)(nil),            // 105: barnabas.state.v1.MirrorEpoch
-	(*RequestRewind)(nil),          // 106: barnabas.state.v1.RequestRewind
-	(*CompleteRewind)(nil),         // 107: barnabas.state.v1.CompleteRewind
-	(*MirrorOffsets)(nil),          // 108: barnabas.state.v1.MirrorOffsets
-	(*SetMirrorCheckpoint)(nil),    // 109: barnabas.state.v1.SetMirrorCheckpoint
-	(*MirrorCheckpoint)(nil),       // 110: barnabas.state.v1.MirrorCheckpoint
-	(*CheckpointTopic)(nil),        // 111: barnabas.state.v1.CheckpointTopic
-	(*CheckpointPartition)(nil),    // 112: barnabas.state.v1.CheckpointPartition
-	(*TrackMirrorAcls)(nil),        // 113: barnabas.state.v1.TrackMirrorAcls
-	(*BackupBarrier)(nil),          // 114: barnabas.state.v1.BackupBarrier
-	(*SetBackupState)(nil),         // 115: barnabas.state.v1.SetBackupState
-	(*BackupState)(nil),            // 116: barnabas.state.v1.BackupState
-	(*Tier)(nil),                   // 117: barnabas.state.v1.Tier
-	(*CommitTiers)(nil),            // 118: barnabas.state.v1.CommitTiers
-	(*TierCommit)(nil),             // 119: barnabas.state.v1.TierCommit
-	(*AdvanceTierStarts)(nil),      // 120: barnabas.state.v1.AdvanceTierStarts
-	(*TierStart)(nil),              // 121: barnabas.state.v1.TierStart
-	(*RestoreBackup)(nil),          // 122: barnabas.state.v1.RestoreBackup
-	(*RestoredTopic)(nil),          // 123: barnabas.state.v1.RestoredTopic
-	(*RestoredPartition)(nil),      // 124: barnabas.state.v1.RestoredPartition
-	(*ReplicasRestored)(nil),       // 125: barnabas.state.v1.ReplicasRestored
-	(*Annotate)(nil),               // 126: barnabas.state.v1.Annotate
+	(*RecordLoss)(nil),             // 27: barnabas.state.v1.RecordLoss
+	(*AcceptLoss)(nil),             // 28: barnabas.state.v1.AcceptLoss
+	(*LowerOffsets)(nil),           // 29: barnabas.state.v1.LowerOffsets
+	(*CreatePartitions)(nil),       // 30: barnabas.state.v1.CreatePartitions
+	(*AlterPartition)(nil),         // 31: barnabas.state.v1.AlterPartition
+	(*ElectLeaders)(nil),           // 32: barnabas.state.v1.ElectLeaders
+	(*Election)(nil),               // 33: barnabas.state.v1.Election
+	(*ReassignPartitions)(nil),     // 34: barnabas.state.v1.ReassignPartitions
+	(*Reassignment)(nil),           // 35: barnabas.state.v1.Reassignment
+	(*CompleteReassignments)(nil),  // 36: barnabas.state.v1.CompleteReassignments
+	(*Reassigned)(nil),             // 37: barnabas.state.v1.Reassigned
+	(*AssignReplicasToDirs)(nil),   // 38: barnabas.state.v1.AssignReplicasToDirs
+	(*LogDir)(nil),                 // 39: barnabas.state.v1.LogDir
+	(*ReplicasInDir)(nil),          // 40: barnabas.state.v1.ReplicasInDir
+	(*SetConfig)(nil),              // 41: barnabas.state.v1.SetConfig
+	(*AllocateProducerIds)(nil),    // 42: barnabas.state.v1.AllocateProducerIds
+	(*CreateSession)(nil),          // 43: barnabas.state.v1.CreateSession
+	(*AttachSession)(nil),          // 44: barnabas.state.v1.AttachSession
+	(*CloseSession)(nil),           // 45: barnabas.state.v1.CloseSession
+	(*ExpireSessions)(nil),         // 46: barnabas.state.v1.ExpireSessions
+	(*Origin)(nil),                 // 47: barnabas.state.v1.Origin
+	(*Judged)(nil),                 // 48: barnabas.state.v1.Judged
+	(*Acl)(nil),                    // 49: barnabas.state.v1.Acl
+	(*CreateZnode)(nil),            // 50: barnabas.state.v1.CreateZnode
+	(*DeleteZnode)(nil),            // 51: barnabas.state.v1.DeleteZnode
+	(*RemoveUnused)(nil),           // 52: barnabas.state.v1.RemoveUnused
+	(*SetZnode)(nil),               // 53: barnabas.state.v1.SetZnode
+	(*SetAcl)(nil),                 // 54: barnabas.state.v1.SetAcl
+	(*Multi)(nil),                  // 55: barnabas.state.v1.Multi
+	(*PipelineStep)(nil),           // 56: barnabas.state.v1.PipelineStep
+	(*CheckZnode)(nil),             // 57: barnabas.state.v1.CheckZnode
+	(*RaiseCounter)(nil),           // 58: barnabas.state.v1.RaiseCounter
+	(*ClaimOwner)(nil),             // 59: barnabas.state.v1.ClaimOwner
+	(*OffsetItem)(nil),             // 60: barnabas.state.v1.OffsetItem
+	(*CommitOffsets)(nil),          // 61: barnabas.state.v1.CommitOffsets
+	(*DeleteOffsets)(nil),          // 62: barnabas.state.v1.DeleteOffsets
+	(*ExpireOffsets)(nil),          // 63: barnabas.state.v1.ExpireOffsets
+	(*ExpiredOffset)(nil),          // 64: barnabas.state.v1.ExpiredOffset
+	(*GroupProtocol)(nil),          // 65: barnabas.state.v1.GroupProtocol
+	(*GroupMember)(nil),            // 66: barnabas.state.v1.GroupMember
+	(*ConsumerMember)(nil),         // 67: barnabas.state.v1.ConsumerMember
+	(*TopicPartitions)(nil),        // 68: barnabas.state.v1.TopicPartitions
+	(*StreamsMember)(nil),          // 69: barnabas.state.v1.StreamsMember
+	(*StreamsTasks)(nil),           // 70: barnabas.state.v1.StreamsTasks
+	(*StreamsTask)(nil),            // 71: barnabas.state.v1.StreamsTask
+	(*ShareMember)(nil),            // 72: barnabas.state.v1.ShareMember
+	(*StreamsGroup)(nil),           // 73: barnabas.state.v1.StreamsGroup
+	(*StreamsTopology)(nil),        // 74: barnabas.state.v1.StreamsTopology
+	(*StreamsSubtopology)(nil),     // 75: barnabas.state.v1.StreamsSubtopology
+	(*StreamsTopic)(nil),           // 76: barnabas.state.v1.StreamsTopic
+	(*StreamsCopartition)(nil),     // 77: barnabas.state.v1.StreamsCopartition
+	(*Rebalance)(nil),              // 78: barnabas.state.v1.Rebalance
+	(*PutGroup)(nil),               // 79: barnabas.state.v1.PutGroup
+	(*DeleteGroup)(nil),            // 80: barnabas.state.v1.DeleteGroup
+	(*Placeholder)(nil),            // 81: barnabas.state.v1.Placeholder
+	(*PublishGeneration)(nil),      // 82: barnabas.state.v1.PublishGeneration
+	(*CompleteGeneration)(nil),     // 83: barnabas.state.v1.CompleteGeneration
+	(*OwnedPartition)(nil),         // 84: barnabas.state.v1.OwnedPartition
+	(*ReleaseOwners)(nil),          // 85: barnabas.state.v1.ReleaseOwners
+	(*AwaitOffsets)(nil),           // 86: barnabas.state.v1.AwaitOffsets
+	(*FencedFetch)(nil),            // 87: barnabas.state.v1.FencedFetch
+	(*FenceFetches)(nil),           // 88: barnabas.state.v1.FenceFetches
+	(*ExplainRefusal)(nil),         // 89: barnabas.state.v1.ExplainRefusal
+	(*WriteSharePartition)(nil),    // 90: barnabas.state.v1.WriteSharePartition
+	(*SetShareOffsets)(nil),        // 91: barnabas.state.v1.SetShareOffsets
+	(*ShareOffset)(nil),            // 92: barnabas.state.v1.ShareOffset
+	(*InitTransactionalId)(nil),    // 93: barnabas.state.v1.InitTransactionalId
+	(*AddToTransaction)(nil),       // 94: barnabas.state.v1.AddToTransaction
+	(*StageOffsets)(nil),           // 95: barnabas.state.v1.StageOffsets
+	(*EndTransaction)(nil),         // 96: barnabas.state.v1.EndTransaction
+	(*MarkersWritten)(nil),         // 97: barnabas.state.v1.MarkersWritten
+	(*WrittenMarkers)(nil),         // 98: barnabas.state.v1.WrittenMarkers
+	(*ForgetTransactionalIds)(nil), // 99: barnabas.state.v1.ForgetTransactionalIds
+	(*ForgottenId)(nil),            // 100: barnabas.state.v1.ForgottenId
+	(*PutMirror)(nil),              // 101: barnabas.state.v1.PutMirror
+	(*DeleteMirror)(nil),           // 102: barnabas.state.v1.DeleteMirror
+	(*MirrorTopic)(nil),            // 103: barnabas.state.v1.MirrorTopic
+	(*PromoteTopics)(nil),          // 104: barnabas.state.v1.PromoteTopics
+	(*PromotedTopic)(nil),          // 105: barnabas.state.v1.PromotedTopic
+	(*RaiseMirrorEpochs)(nil),      // 106: barnabas.state.v1.RaiseMirrorEpochs
+	(*MirrorEpoch)(nil),            // 107: barnabas.state.v1.MirrorEpoch
+	(*RequestRewind)(nil),          // 108: barnabas.state.v1.RequestRewind
+	(*CompleteRewind)(nil),         // 109: barnabas.state.v1.CompleteRewind
+	(*MirrorOffsets)(nil),          // 110: barnabas.state.v1.MirrorOffsets
+	(*SetMirrorCheckpoint)(nil),    // 111: barnabas.state.v1.SetMirrorCheckpoint
+	(*MirrorCheckpoint)(nil),       // 112: barnabas.state.v1.MirrorCheckpoint
+	(*CheckpointTopic)(nil),        // 113: barnabas.state.v1.CheckpointTopic
+	(*CheckpointPartition)(nil),    // 114: barnabas.state.v1.CheckpointPartition
+	(*TrackMirrorAcls)(nil),        // 115: barnabas.state.v1.TrackMirrorAcls
+	(*BackupBarrier)(nil),          // 116: barnabas.state.v1.BackupBarrier
+	(*SetBackupState)(nil),         // 117: barnabas.state.v1.SetBackupState
+	(*BackupState)(nil),            // 118: barnabas.state.v1.BackupState
+	(*Tier)(nil),                   // 119: barnabas.state.v1.Tier
+	(*CommitTiers)(nil),            // 120: barnabas.state.v1.CommitTiers
+	(*TierCommit)(nil),             // 121: barnabas.state.v1.TierCommit
+	(*AdvanceTierStarts)(nil),      // 122: barnabas.state.v1.AdvanceTierStarts
+	(*TierStart)(nil),              // 123: barnabas.state.v1.TierStart
+	(*RestoreBackup)(nil),          // 124: barnabas.state.v1.RestoreBackup
+	(*RestoredTopic)(nil),          // 125: barnabas.state.v1.RestoredTopic
+	(*RestoredPartition)(nil),      // 126: barnabas.state.v1.RestoredPartition
+	(*ReplicasRestored)(nil),       // 127: barnabas.state.v1.ReplicasRestored
+	(*Annotate)(nil),               // 128: barnabas.state.v1.Annotate
 }
 var file_state_proto_depIdxs = []int32{
 	6,   // 0: barnabas.state.v1.Entry.commands:type_name -> barnabas.state.v1.Command
-	45,  // 1: barnabas.state.v1.Command.origin:type_name -> barnabas.state.v1.Origin
-	46,  // 2: barnabas.state.v1.Command.judged:type_name -> barnabas.state.v1.Judged
+	47,  // 1: barnabas.state.v1.Command.origin:type_name -> barnabas.state.v1.Origin
+	48,  // 2: barnabas.state.v1.Command.judged:type_name -> barnabas.state.v1.Judged
 	10,  // 3: barnabas.state.v1.Command.bootstrap:type_name -> barnabas.state.v1.Bootstrap
 	11,  // 4: barnabas.state.v1.Command.tick:type_name -> barnabas.state.v1.Tick
 	12,  // 5: barnabas.state.v1.Command.raise_level:type_name -> barnabas.state.v1.RaiseLevel
@@ -11306,161 +11503,163 @@ var file_state_proto_depIdxs = []int32{
 	19,  // 12: barnabas.state.v1.Command.set_broker_demoted:type_name -> barnabas.state.v1.SetBrokerDemoted
 	23,  // 13: barnabas.state.v1.Command.create_topic:type_name -> barnabas.state.v1.CreateTopic
 	24,  // 14: barnabas.state.v1.Command.delete_topic:type_name -> barnabas.state.v1.DeleteTopic
-	28,  // 15: barnabas.state.v1.Command.create_partitions:type_name -> barnabas.state.v1.CreatePartitions
-	29,  // 16: barnabas.state.v1.Command.alter_partition:type_name -> barnabas.state.v1.AlterPartition
-	30,  // 17: barnabas.state.v1.Command.elect_leaders:type_name -> barnabas.state.v1.ElectLeaders
-	39,  // 18: barnabas.state.v1.Command.set_config:type_name -> barnabas.state.v1.SetConfig
-	40,  // 19: barnabas.state.v1.Command.allocate_producer_ids:type_name -> barnabas.state.v1.AllocateProducerIds
-	32,  // 20: barnabas.state.v1.Command.reassign_partitions:type_name -> barnabas.state.v1.ReassignPartitions
-	34,  // 21: barnabas.state.v1.Command.complete_reassignments:type_name -> barnabas.state.v1.CompleteReassignments
-	36,  // 22: barnabas.state.v1.Command.assign_replicas_to_dirs:type_name -> barnabas.state.v1.AssignReplicasToDirs
-	41,  // 23: barnabas.state.v1.Command.create_session:type_name -> barnabas.state.v1.CreateSession
-	42,  // 24: barnabas.state.v1.Command.attach_session:type_name -> barnabas.state.v1.AttachSession
-	43,  // 25: barnabas.state.v1.Command.close_session:type_name -> barnabas.state.v1.CloseSession
-	44,  // 26: barnabas.state.v1.Command.expire_sessions:type_name -> barnabas.state.v1.ExpireSessions
-	48,  // 27: barnabas.state.v1.Command.create_znode:type_name -> barnabas.state.v1.CreateZnode
-	49,  // 28: barnabas.state.v1.Command.delete_znode:type_name -> barnabas.state.v1.DeleteZnode
-	51,  // 29: barnabas.state.v1.Command.set_znode:type_name -> barnabas.state.v1.SetZnode
-	52,  // 30: barnabas.state.v1.Command.set_acl:type_name -> barnabas.state.v1.SetAcl
-	53,  // 31: barnabas.state.v1.Command.multi:type_name -> barnabas.state.v1.Multi
-	55,  // 32: barnabas.state.v1.Command.check_znode:type_name -> barnabas.state.v1.CheckZnode
-	50,  // 33: barnabas.state.v1.Command.remove_unused:type_name -> barnabas.state.v1.RemoveUnused
-	56,  // 34: barnabas.state.v1.Command.raise_counter:type_name -> barnabas.state.v1.RaiseCounter
-	57,  // 35: barnabas.state.v1.Command.claim_owner:type_name -> barnabas.state.v1.ClaimOwner
-	59,  // 36: barnabas.state.v1.Command.commit_offsets:type_name -> barnabas.state.v1.CommitOffsets
-	60,  // 37: barnabas.state.v1.Command.delete_offsets:type_name -> barnabas.state.v1.DeleteOffsets
-	77,  // 38: barnabas.state.v1.Command.put_group:type_name -> barnabas.state.v1.PutGroup
-	78,  // 39: barnabas.state.v1.Command.delete_group:type_name -> barnabas.state.v1.DeleteGroup
-	80,  // 40: barnabas.state.v1.Command.publish_generation:type_name -> barnabas.state.v1.PublishGeneration
-	81,  // 41: barnabas.state.v1.Command.complete_generation:type_name -> barnabas.state.v1.CompleteGeneration
-	83,  // 42: barnabas.state.v1.Command.release_owners:type_name -> barnabas.state.v1.ReleaseOwners
-	84,  // 43: barnabas.state.v1.Command.await_offsets:type_name -> barnabas.state.v1.AwaitOffsets
-	86,  // 44: barnabas.state.v1.Command.fence_fetches:type_name -> barnabas.state.v1.FenceFetches
-	61,  // 45: barnabas.state.v1.Command.expire_offsets:type_name -> barnabas.state.v1.ExpireOffsets
-	87,  // 46: barnabas.state.v1.Command.explain_refusal:type_name -> barnabas.state.v1.ExplainRefusal
-	126, // 47: barnabas.state.v1.Command.annotate:type_name -> barnabas.state.v1.Annotate
-	91,  // 48: barnabas.state.v1.Command.init_transactional_id:type_name -> barnabas.state.v1.InitTransactionalId
-	92,  // 49: barnabas.state.v1.Command.add_to_transaction:type_name -> barnabas.state.v1.AddToTransaction
-	93,  // 50: barnabas.state.v1.Command.stage_offsets:type_name -> barnabas.state.v1.StageOffsets
-	94,  // 51: barnabas.state.v1.Command.end_transaction:type_name -> barnabas.state.v1.EndTransaction
-	95,  // 52: barnabas.state.v1.Command.markers_written:type_name -> barnabas.state.v1.MarkersWritten
-	97,  // 53: barnabas.state.v1.Command.forget_transactional_ids:type_name -> barnabas.state.v1.ForgetTransactionalIds
-	88,  // 54: barnabas.state.v1.Command.write_share_partition:type_name -> barnabas.state.v1.WriteSharePartition
-	89,  // 55: barnabas.state.v1.Command.set_share_offsets:type_name -> barnabas.state.v1.SetShareOffsets
+	30,  // 15: barnabas.state.v1.Command.create_partitions:type_name -> barnabas.state.v1.CreatePartitions
+	31,  // 16: barnabas.state.v1.Command.alter_partition:type_name -> barnabas.state.v1.AlterPartition
+	32,  // 17: barnabas.state.v1.Command.elect_leaders:type_name -> barnabas.state.v1.ElectLeaders
+	41,  // 18: barnabas.state.v1.Command.set_config:type_name -> barnabas.state.v1.SetConfig
+	42,  // 19: barnabas.state.v1.Command.allocate_producer_ids:type_name -> barnabas.state.v1.AllocateProducerIds
+	34,  // 20: barnabas.state.v1.Command.reassign_partitions:type_name -> barnabas.state.v1.ReassignPartitions
+	36,  // 21: barnabas.state.v1.Command.complete_reassignments:type_name -> barnabas.state.v1.CompleteReassignments
+	38,  // 22: barnabas.state.v1.Command.assign_replicas_to_dirs:type_name -> barnabas.state.v1.AssignReplicasToDirs
+	43,  // 23: barnabas.state.v1.Command.create_session:type_name -> barnabas.state.v1.CreateSession
+	44,  // 24: barnabas.state.v1.Command.attach_session:type_name -> barnabas.state.v1.AttachSession
+	45,  // 25: barnabas.state.v1.Command.close_session:type_name -> barnabas.state.v1.CloseSession
+	46,  // 26: barnabas.state.v1.Command.expire_sessions:type_name -> barnabas.state.v1.ExpireSessions
+	50,  // 27: barnabas.state.v1.Command.create_znode:type_name -> barnabas.state.v1.CreateZnode
+	51,  // 28: barnabas.state.v1.Command.delete_znode:type_name -> barnabas.state.v1.DeleteZnode
+	53,  // 29: barnabas.state.v1.Command.set_znode:type_name -> barnabas.state.v1.SetZnode
+	54,  // 30: barnabas.state.v1.Command.set_acl:type_name -> barnabas.state.v1.SetAcl
+	55,  // 31: barnabas.state.v1.Command.multi:type_name -> barnabas.state.v1.Multi
+	57,  // 32: barnabas.state.v1.Command.check_znode:type_name -> barnabas.state.v1.CheckZnode
+	52,  // 33: barnabas.state.v1.Command.remove_unused:type_name -> barnabas.state.v1.RemoveUnused
+	58,  // 34: barnabas.state.v1.Command.raise_counter:type_name -> barnabas.state.v1.RaiseCounter
+	59,  // 35: barnabas.state.v1.Command.claim_owner:type_name -> barnabas.state.v1.ClaimOwner
+	61,  // 36: barnabas.state.v1.Command.commit_offsets:type_name -> barnabas.state.v1.CommitOffsets
+	62,  // 37: barnabas.state.v1.Command.delete_offsets:type_name -> barnabas.state.v1.DeleteOffsets
+	79,  // 38: barnabas.state.v1.Command.put_group:type_name -> barnabas.state.v1.PutGroup
+	80,  // 39: barnabas.state.v1.Command.delete_group:type_name -> barnabas.state.v1.DeleteGroup
+	82,  // 40: barnabas.state.v1.Command.publish_generation:type_name -> barnabas.state.v1.PublishGeneration
+	83,  // 41: barnabas.state.v1.Command.complete_generation:type_name -> barnabas.state.v1.CompleteGeneration
+	85,  // 42: barnabas.state.v1.Command.release_owners:type_name -> barnabas.state.v1.ReleaseOwners
+	86,  // 43: barnabas.state.v1.Command.await_offsets:type_name -> barnabas.state.v1.AwaitOffsets
+	88,  // 44: barnabas.state.v1.Command.fence_fetches:type_name -> barnabas.state.v1.FenceFetches
+	63,  // 45: barnabas.state.v1.Command.expire_offsets:type_name -> barnabas.state.v1.ExpireOffsets
+	89,  // 46: barnabas.state.v1.Command.explain_refusal:type_name -> barnabas.state.v1.ExplainRefusal
+	128, // 47: barnabas.state.v1.Command.annotate:type_name -> barnabas.state.v1.Annotate
+	93,  // 48: barnabas.state.v1.Command.init_transactional_id:type_name -> barnabas.state.v1.InitTransactionalId
+	94,  // 49: barnabas.state.v1.Command.add_to_transaction:type_name -> barnabas.state.v1.AddToTransaction
+	95,  // 50: barnabas.state.v1.Command.stage_offsets:type_name -> barnabas.state.v1.StageOffsets
+	96,  // 51: barnabas.state.v1.Command.end_transaction:type_name -> barnabas.state.v1.EndTransaction
+	97,  // 52: barnabas.state.v1.Command.markers_written:type_name -> barnabas.state.v1.MarkersWritten
+	99,  // 53: barnabas.state.v1.Command.forget_transactional_ids:type_name -> barnabas.state.v1.ForgetTransactionalIds
+	90,  // 54: barnabas.state.v1.Command.write_share_partition:type_name -> barnabas.state.v1.WriteSharePartition
+	91,  // 55: barnabas.state.v1.Command.set_share_offsets:type_name -> barnabas.state.v1.SetShareOffsets
 	7,   // 56: barnabas.state.v1.Command.part:type_name -> barnabas.state.v1.Part
 	25,  // 57: barnabas.state.v1.Command.undelete_topic:type_name -> barnabas.state.v1.UndeleteTopic
 	26,  // 58: barnabas.state.v1.Command.release_deleted_replicas:type_name -> barnabas.state.v1.ReleaseDeletedReplicas
-	27,  // 59: barnabas.state.v1.Command.lower_offsets:type_name -> barnabas.state.v1.LowerOffsets
-	99,  // 60: barnabas.state.v1.Command.put_mirror:type_name -> barnabas.state.v1.PutMirror
-	100, // 61: barnabas.state.v1.Command.delete_mirror:type_name -> barnabas.state.v1.DeleteMirror
-	101, // 62: barnabas.state.v1.Command.mirror_topic:type_name -> barnabas.state.v1.MirrorTopic
-	102, // 63: barnabas.state.v1.Command.promote_topics:type_name -> barnabas.state.v1.PromoteTopics
-	104, // 64: barnabas.state.v1.Command.raise_mirror_epochs:type_name -> barnabas.state.v1.RaiseMirrorEpochs
-	106, // 65: barnabas.state.v1.Command.request_rewind:type_name -> barnabas.state.v1.RequestRewind
-	107, // 66: barnabas.state.v1.Command.complete_rewind:type_name -> barnabas.state.v1.CompleteRewind
-	108, // 67: barnabas.state.v1.Command.mirror_offsets:type_name -> barnabas.state.v1.MirrorOffsets
-	113, // 68: barnabas.state.v1.Command.track_mirror_acls:type_name -> barnabas.state.v1.TrackMirrorAcls
-	109, // 69: barnabas.state.v1.Command.set_mirror_checkpoint:type_name -> barnabas.state.v1.SetMirrorCheckpoint
-	114, // 70: barnabas.state.v1.Command.backup_barrier:type_name -> barnabas.state.v1.BackupBarrier
-	115, // 71: barnabas.state.v1.Command.set_backup_state:type_name -> barnabas.state.v1.SetBackupState
-	118, // 72: barnabas.state.v1.Command.commit_tiers:type_name -> barnabas.state.v1.CommitTiers
-	120, // 73: barnabas.state.v1.Command.advance_tier_starts:type_name -> barnabas.state.v1.AdvanceTierStarts
-	122, // 74: barnabas.state.v1.Command.restore_backup:type_name -> barnabas.state.v1.RestoreBackup
-	125, // 75: barnabas.state.v1.Command.replicas_restored:type_name -> barnabas.state.v1.ReplicasRestored
-	0,   // 76: barnabas.state.v1.Result.code:type_name -> barnabas.state.v1.Code
-	9,   // 77: barnabas.state.v1.Result.stat:type_name -> barnabas.state.v1.Stat
-	8,   // 78: barnabas.state.v1.Result.parts:type_name -> barnabas.state.v1.Result
-	15,  // 79: barnabas.state.v1.RegisterBroker.endpoints:type_name -> barnabas.state.v1.Endpoint
-	15,  // 80: barnabas.state.v1.RegisterBroker.zookeeper:type_name -> barnabas.state.v1.Endpoint
-	15,  // 81: barnabas.state.v1.RegisterBroker.cluster:type_name -> barnabas.state.v1.Endpoint
-	15,  // 82: barnabas.state.v1.RegisterBroker.admin:type_name -> barnabas.state.v1.Endpoint
-	21,  // 83: barnabas.state.v1.CreateTopic.assignments:type_name -> barnabas.state.v1.Assignment
-	22,  // 84: barnabas.state.v1.CreateTopic.configs:type_name -> barnabas.state.v1.ConfigEntry
-	21,  // 85: barnabas.state.v1.CreatePartitions.assignments:type_name -> barnabas.state.v1.Assignment
-	31,  // 86: barnabas.state.v1.ElectLeaders.elections:type_name -> barnabas.state.v1.Election
-	33,  // 87: barnabas.state.v1.ReassignPartitions.reassignments:type_name -> barnabas.state.v1.Reassignment
-	35,  // 88: barnabas.state.v1.CompleteReassignments.reassigned:type_name -> barnabas.state.v1.Reassigned
-	37,  // 89: barnabas.state.v1.AssignReplicasToDirs.dirs:type_name -> barnabas.state.v1.LogDir
-	38,  // 90: barnabas.state.v1.AssignReplicasToDirs.replicas:type_name -> barnabas.state.v1.ReplicasInDir
-	66,  // 91: barnabas.state.v1.ReplicasInDir.partitions:type_name -> barnabas.state.v1.TopicPartitions
-	22,  // 92: barnabas.state.v1.SetConfig.entries:type_name -> barnabas.state.v1.ConfigEntry
-	43,  // 93: barnabas.state.v1.ExpireSessions.sessions:type_name -> barnabas.state.v1.CloseSession
-	47,  // 94: barnabas.state.v1.CreateZnode.acl:type_name -> barnabas.state.v1.Acl
-	47,  // 95: barnabas.state.v1.SetAcl.acl:type_name -> barnabas.state.v1.Acl
-	6,   // 96: barnabas.state.v1.Multi.parts:type_name -> barnabas.state.v1.Command
-	54,  // 97: barnabas.state.v1.Multi.pipeline:type_name -> barnabas.state.v1.PipelineStep
-	6,   // 98: barnabas.state.v1.PipelineStep.command:type_name -> barnabas.state.v1.Command
-	46,  // 99: barnabas.state.v1.PipelineStep.judged:type_name -> barnabas.state.v1.Judged
-	0,   // 100: barnabas.state.v1.PipelineStep.expected:type_name -> barnabas.state.v1.Code
-	47,  // 101: barnabas.state.v1.ClaimOwner.acl:type_name -> barnabas.state.v1.Acl
-	1,   // 102: barnabas.state.v1.CommitOffsets.from:type_name -> barnabas.state.v1.OffsetOrigin
-	58,  // 103: barnabas.state.v1.CommitOffsets.items:type_name -> barnabas.state.v1.OffsetItem
-	58,  // 104: barnabas.state.v1.DeleteOffsets.items:type_name -> barnabas.state.v1.OffsetItem
-	62,  // 105: barnabas.state.v1.ExpireOffsets.items:type_name -> barnabas.state.v1.ExpiredOffset
-	63,  // 106: barnabas.state.v1.GroupMember.protocols:type_name -> barnabas.state.v1.GroupProtocol
-	65,  // 107: barnabas.state.v1.GroupMember.consumer:type_name -> barnabas.state.v1.ConsumerMember
-	67,  // 108: barnabas.state.v1.GroupMember.streams:type_name -> barnabas.state.v1.StreamsMember
-	70,  // 109: barnabas.state.v1.GroupMember.share:type_name -> barnabas.state.v1.ShareMember
-	3,   // 110: barnabas.state.v1.ConsumerMember.state:type_name -> barnabas.state.v1.MemberState
-	66,  // 111: barnabas.state.v1.ConsumerMember.assigned:type_name -> barnabas.state.v1.TopicPartitions
-	66,  // 112: barnabas.state.v1.ConsumerMember.revoking:type_name -> barnabas.state.v1.TopicPartitions
-	66,  // 113: barnabas.state.v1.ConsumerMember.target:type_name -> barnabas.state.v1.TopicPartitions
-	3,   // 114: barnabas.state.v1.StreamsMember.state:type_name -> barnabas.state.v1.MemberState
-	22,  // 115: barnabas.state.v1.StreamsMember.tags:type_name -> barnabas.state.v1.ConfigEntry
-	68,  // 116: barnabas.state.v1.StreamsMember.assigned:type_name -> barnabas.state.v1.StreamsTasks
-	68,  // 117: barnabas.state.v1.StreamsMember.revoking:type_name -> barnabas.state.v1.StreamsTasks
-	68,  // 118: barnabas.state.v1.StreamsMember.target:type_name -> barnabas.state.v1.StreamsTasks
-	69,  // 119: barnabas.state.v1.StreamsTasks.active:type_name -> barnabas.state.v1.StreamsTask
-	69,  // 120: barnabas.state.v1.StreamsTasks.standby:type_name -> barnabas.state.v1.StreamsTask
-	66,  // 121: barnabas.state.v1.ShareMember.assigned:type_name -> barnabas.state.v1.TopicPartitions
-	72,  // 122: barnabas.state.v1.StreamsGroup.topology:type_name -> barnabas.state.v1.StreamsTopology
-	73,  // 123: barnabas.state.v1.StreamsTopology.subtopologies:type_name -> barnabas.state.v1.StreamsSubtopology
-	74,  // 124: barnabas.state.v1.StreamsSubtopology.repartitions:type_name -> barnabas.state.v1.StreamsTopic
-	74,  // 125: barnabas.state.v1.StreamsSubtopology.changelogs:type_name -> barnabas.state.v1.StreamsTopic
-	75,  // 126: barnabas.state.v1.StreamsSubtopology.copartitions:type_name -> barnabas.state.v1.StreamsCopartition
-	22,  // 127: barnabas.state.v1.StreamsTopic.configs:type_name -> barnabas.state.v1.ConfigEntry
-	2,   // 128: barnabas.state.v1.PutGroup.state:type_name -> barnabas.state.v1.GroupState
-	64,  // 129: barnabas.state.v1.PutGroup.members:type_name -> barnabas.state.v1.GroupMember
-	76,  // 130: barnabas.state.v1.PutGroup.rebalance:type_name -> barnabas.state.v1.Rebalance
-	71,  // 131: barnabas.state.v1.PutGroup.streams:type_name -> barnabas.state.v1.StreamsGroup
-	79,  // 132: barnabas.state.v1.PublishGeneration.placeholders:type_name -> barnabas.state.v1.Placeholder
-	76,  // 133: barnabas.state.v1.PublishGeneration.rebalance:type_name -> barnabas.state.v1.Rebalance
-	76,  // 134: barnabas.state.v1.CompleteGeneration.rebalance:type_name -> barnabas.state.v1.Rebalance
-	82,  // 135: barnabas.state.v1.ReleaseOwners.owned:type_name -> barnabas.state.v1.OwnedPartition
-	82,  // 136: barnabas.state.v1.AwaitOffsets.partitions:type_name -> barnabas.state.v1.OwnedPartition
-	85,  // 137: barnabas.state.v1.FenceFetches.fetches:type_name -> barnabas.state.v1.FencedFetch
-	76,  // 138: barnabas.state.v1.ExplainRefusal.rebalance:type_name -> barnabas.state.v1.Rebalance
-	90,  // 139: barnabas.state.v1.SetShareOffsets.offsets:type_name -> barnabas.state.v1.ShareOffset
-	66,  // 140: barnabas.state.v1.AddToTransaction.partitions:type_name -> barnabas.state.v1.TopicPartitions
-	59,  // 141: barnabas.state.v1.StageOffsets.offsets:type_name -> barnabas.state.v1.CommitOffsets
-	96,  // 142: barnabas.state.v1.MarkersWritten.transactions:type_name -> barnabas.state.v1.WrittenMarkers
-	66,  // 143: barnabas.state.v1.WrittenMarkers.partitions:type_name -> barnabas.state.v1.TopicPartitions
-	98,  // 144: barnabas.state.v1.ForgetTransactionalIds.ids:type_name -> barnabas.state.v1.ForgottenId
-	23,  // 145: barnabas.state.v1.MirrorTopic.topic:type_name -> barnabas.state.v1.CreateTopic
-	103, // 146: barnabas.state.v1.PromoteTopics.topics:type_name -> barnabas.state.v1.PromotedTopic
-	105, // 147: barnabas.state.v1.RaiseMirrorEpochs.partitions:type_name -> barnabas.state.v1.MirrorEpoch
-	66,  // 148: barnabas.state.v1.RequestRewind.partitions:type_name -> barnabas.state.v1.TopicPartitions
-	1,   // 149: barnabas.state.v1.MirrorOffsets.from:type_name -> barnabas.state.v1.OffsetOrigin
-	58,  // 150: barnabas.state.v1.MirrorOffsets.items:type_name -> barnabas.state.v1.OffsetItem
-	110, // 151: barnabas.state.v1.SetMirrorCheckpoint.checkpoint:type_name -> barnabas.state.v1.MirrorCheckpoint
-	111, // 152: barnabas.state.v1.MirrorCheckpoint.topics:type_name -> barnabas.state.v1.CheckpointTopic
-	108, // 153: barnabas.state.v1.MirrorCheckpoint.groups:type_name -> barnabas.state.v1.MirrorOffsets
-	112, // 154: barnabas.state.v1.CheckpointTopic.partitions:type_name -> barnabas.state.v1.CheckpointPartition
-	116, // 155: barnabas.state.v1.SetBackupState.state:type_name -> barnabas.state.v1.BackupState
-	4,   // 156: barnabas.state.v1.BackupState.mode:type_name -> barnabas.state.v1.BackupMode
-	119, // 157: barnabas.state.v1.CommitTiers.partitions:type_name -> barnabas.state.v1.TierCommit
-	117, // 158: barnabas.state.v1.TierCommit.tier:type_name -> barnabas.state.v1.Tier
-	121, // 159: barnabas.state.v1.AdvanceTierStarts.partitions:type_name -> barnabas.state.v1.TierStart
-	123, // 160: barnabas.state.v1.RestoreBackup.topics:type_name -> barnabas.state.v1.RestoredTopic
-	116, // 161: barnabas.state.v1.RestoreBackup.backup:type_name -> barnabas.state.v1.BackupState
-	124, // 162: barnabas.state.v1.RestoredTopic.partitions:type_name -> barnabas.state.v1.RestoredPartition
-	117, // 163: barnabas.state.v1.RestoredPartition.tier:type_name -> barnabas.state.v1.Tier
-	66,  // 164: barnabas.state.v1.ReplicasRestored.partitions:type_name -> barnabas.state.v1.TopicPartitions
-	165, // [165:165] is the sub-list for method output_type
-	165, // [165:165] is the sub-list for method input_type
-	165, // [165:165] is the sub-list for extension type_name
-	165, // [165:165] is the sub-list for extension extendee
-	0,   // [0:165] is the sub-list for field type_name
+	29,  // 59: barnabas.state.v1.Command.lower_offsets:type_name -> barnabas.state.v1.LowerOffsets
+	27,  // 60: barnabas.state.v1.Command.record_loss:type_name -> barnabas.state.v1.RecordLoss
+	28,  // 61: barnabas.state.v1.Command.accept_loss:type_name -> barnabas.state.v1.AcceptLoss
+	101, // 62: barnabas.state.v1.Command.put_mirror:type_name -> barnabas.state.v1.PutMirror
+	102, // 63: barnabas.state.v1.Command.delete_mirror:type_name -> barnabas.state.v1.DeleteMirror
+	103, // 64: barnabas.state.v1.Command.mirror_topic:type_name -> barnabas.state.v1.MirrorTopic
+	104, // 65: barnabas.state.v1.Command.promote_topics:type_name -> barnabas.state.v1.PromoteTopics
+	106, // 66: barnabas.state.v1.Command.raise_mirror_epochs:type_name -> barnabas.state.v1.RaiseMirrorEpochs
+	108, // 67: barnabas.state.v1.Command.request_rewind:type_name -> barnabas.state.v1.RequestRewind
+	109, // 68: barnabas.state.v1.Command.complete_rewind:type_name -> barnabas.state.v1.CompleteRewind
+	110, // 69: barnabas.state.v1.Command.mirror_offsets:type_name -> barnabas.state.v1.MirrorOffsets
+	115, // 70: barnabas.state.v1.Command.track_mirror_acls:type_name -> barnabas.state.v1.TrackMirrorAcls
+	111, // 71: barnabas.state.v1.Command.set_mirror_checkpoint:type_name -> barnabas.state.v1.SetMirrorCheckpoint
+	116, // 72: barnabas.state.v1.Command.backup_barrier:type_name -> barnabas.state.v1.BackupBarrier
+	117, // 73: barnabas.state.v1.Command.set_backup_state:type_name -> barnabas.state.v1.SetBackupState
+	120, // 74: barnabas.state.v1.Command.commit_tiers:type_name -> barnabas.state.v1.CommitTiers
+	122, // 75: barnabas.state.v1.Command.advance_tier_starts:type_name -> barnabas.state.v1.AdvanceTierStarts
+	124, // 76: barnabas.state.v1.Command.restore_backup:type_name -> barnabas.state.v1.RestoreBackup
+	127, // 77: barnabas.state.v1.Command.replicas_restored:type_name -> barnabas.state.v1.ReplicasRestored
+	0,   // 78: barnabas.state.v1.Result.code:type_name -> barnabas.state.v1.Code
+	9,   // 79: barnabas.state.v1.Result.stat:type_name -> barnabas.state.v1.Stat
+	8,   // 80: barnabas.state.v1.Result.parts:type_name -> barnabas.state.v1.Result
+	15,  // 81: barnabas.state.v1.RegisterBroker.endpoints:type_name -> barnabas.state.v1.Endpoint
+	15,  // 82: barnabas.state.v1.RegisterBroker.zookeeper:type_name -> barnabas.state.v1.Endpoint
+	15,  // 83: barnabas.state.v1.RegisterBroker.cluster:type_name -> barnabas.state.v1.Endpoint
+	15,  // 84: barnabas.state.v1.RegisterBroker.admin:type_name -> barnabas.state.v1.Endpoint
+	21,  // 85: barnabas.state.v1.CreateTopic.assignments:type_name -> barnabas.state.v1.Assignment
+	22,  // 86: barnabas.state.v1.CreateTopic.configs:type_name -> barnabas.state.v1.ConfigEntry
+	21,  // 87: barnabas.state.v1.CreatePartitions.assignments:type_name -> barnabas.state.v1.Assignment
+	33,  // 88: barnabas.state.v1.ElectLeaders.elections:type_name -> barnabas.state.v1.Election
+	35,  // 89: barnabas.state.v1.ReassignPartitions.reassignments:type_name -> barnabas.state.v1.Reassignment
+	37,  // 90: barnabas.state.v1.CompleteReassignments.reassigned:type_name -> barnabas.state.v1.Reassigned
+	39,  // 91: barnabas.state.v1.AssignReplicasToDirs.dirs:type_name -> barnabas.state.v1.LogDir
+	40,  // 92: barnabas.state.v1.AssignReplicasToDirs.replicas:type_name -> barnabas.state.v1.ReplicasInDir
+	68,  // 93: barnabas.state.v1.ReplicasInDir.partitions:type_name -> barnabas.state.v1.TopicPartitions
+	22,  // 94: barnabas.state.v1.SetConfig.entries:type_name -> barnabas.state.v1.ConfigEntry
+	45,  // 95: barnabas.state.v1.ExpireSessions.sessions:type_name -> barnabas.state.v1.CloseSession
+	49,  // 96: barnabas.state.v1.CreateZnode.acl:type_name -> barnabas.state.v1.Acl
+	49,  // 97: barnabas.state.v1.SetAcl.acl:type_name -> barnabas.state.v1.Acl
+	6,   // 98: barnabas.state.v1.Multi.parts:type_name -> barnabas.state.v1.Command
+	56,  // 99: barnabas.state.v1.Multi.pipeline:type_name -> barnabas.state.v1.PipelineStep
+	6,   // 100: barnabas.state.v1.PipelineStep.command:type_name -> barnabas.state.v1.Command
+	48,  // 101: barnabas.state.v1.PipelineStep.judged:type_name -> barnabas.state.v1.Judged
+	0,   // 102: barnabas.state.v1.PipelineStep.expected:type_name -> barnabas.state.v1.Code
+	49,  // 103: barnabas.state.v1.ClaimOwner.acl:type_name -> barnabas.state.v1.Acl
+	1,   // 104: barnabas.state.v1.CommitOffsets.from:type_name -> barnabas.state.v1.OffsetOrigin
+	60,  // 105: barnabas.state.v1.CommitOffsets.items:type_name -> barnabas.state.v1.OffsetItem
+	60,  // 106: barnabas.state.v1.DeleteOffsets.items:type_name -> barnabas.state.v1.OffsetItem
+	64,  // 107: barnabas.state.v1.ExpireOffsets.items:type_name -> barnabas.state.v1.ExpiredOffset
+	65,  // 108: barnabas.state.v1.GroupMember.protocols:type_name -> barnabas.state.v1.GroupProtocol
+	67,  // 109: barnabas.state.v1.GroupMember.consumer:type_name -> barnabas.state.v1.ConsumerMember
+	69,  // 110: barnabas.state.v1.GroupMember.streams:type_name -> barnabas.state.v1.StreamsMember
+	72,  // 111: barnabas.state.v1.GroupMember.share:type_name -> barnabas.state.v1.ShareMember
+	3,   // 112: barnabas.state.v1.ConsumerMember.state:type_name -> barnabas.state.v1.MemberState
+	68,  // 113: barnabas.state.v1.ConsumerMember.assigned:type_name -> barnabas.state.v1.TopicPartitions
+	68,  // 114: barnabas.state.v1.ConsumerMember.revoking:type_name -> barnabas.state.v1.TopicPartitions
+	68,  // 115: barnabas.state.v1.ConsumerMember.target:type_name -> barnabas.state.v1.TopicPartitions
+	3,   // 116: barnabas.state.v1.StreamsMember.state:type_name -> barnabas.state.v1.MemberState
+	22,  // 117: barnabas.state.v1.StreamsMember.tags:type_name -> barnabas.state.v1.ConfigEntry
+	70,  // 118: barnabas.state.v1.StreamsMember.assigned:type_name -> barnabas.state.v1.StreamsTasks
+	70,  // 119: barnabas.state.v1.StreamsMember.revoking:type_name -> barnabas.state.v1.StreamsTasks
+	70,  // 120: barnabas.state.v1.StreamsMember.target:type_name -> barnabas.state.v1.StreamsTasks
+	71,  // 121: barnabas.state.v1.StreamsTasks.active:type_name -> barnabas.state.v1.StreamsTask
+	71,  // 122: barnabas.state.v1.StreamsTasks.standby:type_name -> barnabas.state.v1.StreamsTask
+	68,  // 123: barnabas.state.v1.ShareMember.assigned:type_name -> barnabas.state.v1.TopicPartitions
+	74,  // 124: barnabas.state.v1.StreamsGroup.topology:type_name -> barnabas.state.v1.StreamsTopology
+	75,  // 125: barnabas.state.v1.StreamsTopology.subtopologies:type_name -> barnabas.state.v1.StreamsSubtopology
+	76,  // 126: barnabas.state.v1.StreamsSubtopology.repartitions:type_name -> barnabas.state.v1.StreamsTopic
+	76,  // 127: barnabas.state.v1.StreamsSubtopology.changelogs:type_name -> barnabas.state.v1.StreamsTopic
+	77,  // 128: barnabas.state.v1.StreamsSubtopology.copartitions:type_name -> barnabas.state.v1.StreamsCopartition
+	22,  // 129: barnabas.state.v1.StreamsTopic.configs:type_name -> barnabas.state.v1.ConfigEntry
+	2,   // 130: barnabas.state.v1.PutGroup.state:type_name -> barnabas.state.v1.GroupState
+	66,  // 131: barnabas.state.v1.PutGroup.members:type_name -> barnabas.state.v1.GroupMember
+	78,  // 132: barnabas.state.v1.PutGroup.rebalance:type_name -> barnabas.state.v1.Rebalance
+	73,  // 133: barnabas.state.v1.PutGroup.streams:type_name -> barnabas.state.v1.StreamsGroup
+	81,  // 134: barnabas.state.v1.PublishGeneration.placeholders:type_name -> barnabas.state.v1.Placeholder
+	78,  // 135: barnabas.state.v1.PublishGeneration.rebalance:type_name -> barnabas.state.v1.Rebalance
+	78,  // 136: barnabas.state.v1.CompleteGeneration.rebalance:type_name -> barnabas.state.v1.Rebalance
+	84,  // 137: barnabas.state.v1.ReleaseOwners.owned:type_name -> barnabas.state.v1.OwnedPartition
+	84,  // 138: barnabas.state.v1.AwaitOffsets.partitions:type_name -> barnabas.state.v1.OwnedPartition
+	87,  // 139: barnabas.state.v1.FenceFetches.fetches:type_name -> barnabas.state.v1.FencedFetch
+	78,  // 140: barnabas.state.v1.ExplainRefusal.rebalance:type_name -> barnabas.state.v1.Rebalance
+	92,  // 141: barnabas.state.v1.SetShareOffsets.offsets:type_name -> barnabas.state.v1.ShareOffset
+	68,  // 142: barnabas.state.v1.AddToTransaction.partitions:type_name -> barnabas.state.v1.TopicPartitions
+	61,  // 143: barnabas.state.v1.StageOffsets.offsets:type_name -> barnabas.state.v1.CommitOffsets
+	98,  // 144: barnabas.state.v1.MarkersWritten.transactions:type_name -> barnabas.state.v1.WrittenMarkers
+	68,  // 145: barnabas.state.v1.WrittenMarkers.partitions:type_name -> barnabas.state.v1.TopicPartitions
+	100, // 146: barnabas.state.v1.ForgetTransactionalIds.ids:type_name -> barnabas.state.v1.ForgottenId
+	23,  // 147: barnabas.state.v1.MirrorTopic.topic:type_name -> barnabas.state.v1.CreateTopic
+	105, // 148: barnabas.state.v1.PromoteTopics.topics:type_name -> barnabas.state.v1.PromotedTopic
+	107, // 149: barnabas.state.v1.RaiseMirrorEpochs.partitions:type_name -> barnabas.state.v1.MirrorEpoch
+	68,  // 150: barnabas.state.v1.RequestRewind.partitions:type_name -> barnabas.state.v1.TopicPartitions
+	1,   // 151: barnabas.state.v1.MirrorOffsets.from:type_name -> barnabas.state.v1.OffsetOrigin
+	60,  // 152: barnabas.state.v1.MirrorOffsets.items:type_name -> barnabas.state.v1.OffsetItem
+	112, // 153: barnabas.state.v1.SetMirrorCheckpoint.checkpoint:type_name -> barnabas.state.v1.MirrorCheckpoint
+	113, // 154: barnabas.state.v1.MirrorCheckpoint.topics:type_name -> barnabas.state.v1.CheckpointTopic
+	110, // 155: barnabas.state.v1.MirrorCheckpoint.groups:type_name -> barnabas.state.v1.MirrorOffsets
+	114, // 156: barnabas.state.v1.CheckpointTopic.partitions:type_name -> barnabas.state.v1.CheckpointPartition
+	118, // 157: barnabas.state.v1.SetBackupState.state:type_name -> barnabas.state.v1.BackupState
+	4,   // 158: barnabas.state.v1.BackupState.mode:type_name -> barnabas.state.v1.BackupMode
+	121, // 159: barnabas.state.v1.CommitTiers.partitions:type_name -> barnabas.state.v1.TierCommit
+	119, // 160: barnabas.state.v1.TierCommit.tier:type_name -> barnabas.state.v1.Tier
+	123, // 161: barnabas.state.v1.AdvanceTierStarts.partitions:type_name -> barnabas.state.v1.TierStart
+	125, // 162: barnabas.state.v1.RestoreBackup.topics:type_name -> barnabas.state.v1.RestoredTopic
+	118, // 163: barnabas.state.v1.RestoreBackup.backup:type_name -> barnabas.state.v1.BackupState
+	126, // 164: barnabas.state.v1.RestoredTopic.partitions:type_name -> barnabas.state.v1.RestoredPartition
+	119, // 165: barnabas.state.v1.RestoredPartition.tier:type_name -> barnabas.state.v1.Tier
+	68,  // 166: barnabas.state.v1.ReplicasRestored.partitions:type_name -> barnabas.state.v1.TopicPartitions
+	167, // [167:167] is the sub-list for method output_type
+	167, // [167:167] is the sub-list for method input_type
+	167, // [167:167] is the sub-list for extension type_name
+	167, // [167:167] is the sub-list for extension extendee
+	0,   // [0:167] is the sub-list for field type_name
 }
 
 func init() { file_state_proto_init() }
@@ -11526,6 +11725,8 @@ func file_state_proto_init() {
 		(*Command_UndeleteTopic)(nil),
 		(*Command_ReleaseDeletedReplicas)(nil),
 		(*Command_LowerOffsets)(nil),
+		(*Command_RecordLoss)(nil),
+		(*Command_AcceptLoss)(nil),
 		(*Command_PutMirror)(nil),
 		(*Command_DeleteMirror)(nil),
 		(*Command_MirrorTopic)(nil),
@@ -11549,7 +11750,7 @@ func file_state_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_state_proto_rawDesc), len(file_state_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   122,
+			NumMessages:   124,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
