@@ -35,6 +35,7 @@ func (s *State) bootstrap(c *statepb.Bootstrap) *statepb.Result {
 		panic(newer("the cluster was founded at feature level %d, this build serves %d to %d", c.Level, MinLevel, MaxLevel))
 	}
 	s.meta.ClusterID, s.meta.Level = c.ClusterId, c.Level
+	s.meta.MemberViews = c.MemberViews && c.Level >= Release04Level
 	zx := s.zxid()
 	s.znodes.put(znodeKey("/"), &Znode{})
 	for _, path := range roots {

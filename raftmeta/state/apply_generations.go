@@ -36,7 +36,10 @@ func (s *State) publishGeneration(c *statepb.PublishGeneration) *statepb.Result 
 	}
 	zx := s.zxid()
 	g := &Legacy{Group: c.Group, Number: c.Generation, Index: uint64(s.index), Zxid: zx, Withdrawn: c.Withdraw, IDs: old.IDs,
-		AllTopics: c.AllTopics, AllZxid: old.AllZxid, Reserved: old.Reserved, Strategy: c.Strategy}
+		AllTopics: c.AllTopics, AllZxid: old.AllZxid, Reserved: old.Reserved, Strategy: c.Strategy, Revision: old.Revision}
+	if len(c.Members) > 0 {
+		g.SharedBecause, g.Nonconforming = old.SharedBecause, old.Nonconforming
+	}
 	if !c.Withdraw {
 		s.showTopics(g, c, zx, old)
 		s.showMembers(g, old, c, zx)
@@ -66,7 +69,7 @@ func (s *State) showMembers(g, old *Legacy, c *statepb.PublishGeneration, zx id.
 	}
 	slices.SortFunc(g.Members, func(a, b *Shown) int { return cmp.Compare(a.ID, b.ID) })
 	g.Members = slices.CompactFunc(g.Members, func(a, b *Shown) bool { return a.ID == b.ID })
-	if old.Number > 0 && !old.Withdrawn && slices.EqualFunc(old.Members, g.Members, sameShown) && g.topicWatchesNotifyAll(old, c.ListTells) {
+	if old.Number > 0 && !old.Withdrawn && !old.Coordinated && slices.EqualFunc(old.Members, g.Members, sameShown) && g.topicWatchesNotifyAll(old, c.ListTells) {
 		return
 	}
 	if z, ok := s.znodes.get(znodeKey(dir)); ok {
@@ -163,6 +166,13 @@ func (s *State) notifyGeneration(old, g *Legacy, zx id.ZXID) {
 			notify(ids + "/" + m.ID)
 		}
 	}
+	s.notifyTopics(old, g, zx)
+}
+
+// notifyTopics is the part of notifyGeneration for the paths below /brokers.
+func (s *State) notifyTopics(old, g *Legacy, zx id.ZXID) {
+	notify := func(path string) { s.changed(Change{Kind: GenerationShown, ZXID: zx, Group: g.Group, Path: path}) }
+	all := old.Number == 0 || old.Withdrawn || g.Withdrawn
 	for _, t := range g.Topics {
 		if o, ok := old.Topic(t.Name); all || !ok || o != t {
 			notify("/brokers/topics/" + t.Name)
@@ -189,7 +199,7 @@ const KindLegacy = "legacy"
 // Kafka-protocol members have their own records.
 func generationRecord(wallMs int64, old, g *Legacy, r *statepb.Rebalance) *Rebalance {
 	out := &Rebalance{WallMs: wallMs, Kind: KindLegacy, Generation: g.Number, Cause: r.GetCause(), Text: r.GetText(),
-		WaitedMs: r.GetWaitedMs(), WaitedFor: r.GetWaitedFor(), Holds: r.GetHolds()}
+		WaitedMs: r.GetWaitedMs(), WaitedFor: r.GetWaitedFor(), Holds: r.GetHolds(), Moved: r.GetMoved()}
 	count := func(in, other *Legacy) (n int32, alone []string) {
 		for _, m := range in.Members {
 			if m.Placeholder {

@@ -19,6 +19,9 @@ func (s *State) claimOwner(session int64, c *statepb.ClaimOwner) *statepb.Result
 			return r
 		}
 	}
+	if r := s.checkViewClaim(session, c); r != nil {
+		return r
+	}
 	if r := s.checkClaim(session, c); r != nil {
 		return r
 	}
@@ -86,6 +89,7 @@ func (s *State) checkNewAssignments(old *Group, c *statepb.PutGroup) *statepb.Re
 	if !c.Consumer || old == nil || !s.zooKeeperOwns(c.Group) {
 		return nil
 	}
+	views, _ := s.legacies.get(c.Group)
 	for _, m := range c.Members {
 		for _, tp := range partsRow(m.GetConsumer().GetAssigned()) {
 			t, ok := s.names.get(string(tp.TopicID[:]))
@@ -95,6 +99,9 @@ func (s *State) checkNewAssignments(old *Group, c *statepb.PutGroup) *statepb.Re
 			for _, n := range tp.Partitions {
 				if was := old.Member(m.Id); was != nil && was.Consumer != nil && was.Consumer.Held(tp.TopicID, n) {
 					continue
+				}
+				if holder := views.Holder(TopicIDPartition{tp.TopicID, n}); holder != nil {
+					return s.refuse(statepb.Code_STALE, "partition %d of %s is assigned to %s", n, t.Name, Clip(holder.ID))
 				}
 				if owner := s.zooKeeperOwner(c.Group, t.Name, n); owner != "" {
 					return s.refuse(statepb.Code_STALE, "partition %d of %s belongs to %s", n, t.Name, owner)
@@ -107,7 +114,7 @@ func (s *State) checkNewAssignments(old *Group, c *statepb.PutGroup) *statepb.Re
 
 // zooKeeperOwns reports whether znode consumers have, or may have, partitions of a group.
 func (s *State) zooKeeperOwns(group string) bool {
-	if row, ok := s.legacies.get(group); ok && len(row.Reserved) > 0 {
+	if row, ok := s.legacies.get(group); ok && (len(row.Reserved) > 0 || row.Coordinated) {
 		return true
 	}
 	owners, ok := s.znodes.get(znodeKey(GroupDir(group) + "/owners"))

@@ -15,6 +15,7 @@ func (s *State) importCluster(src *View) {
 		}
 		return true
 	})
+	s.meta.MemberViews = src.meta.MemberViews
 	s.continueSequences(src)
 	s.recountQuotas()
 	walk(src.configs.rows, "", func(c *Config) bool {

@@ -118,6 +118,7 @@ type Rebalance struct {
 	WaitedFor     string
 	Kind          string   // KindLegacy; "": classic or consumer members
 	Holds         []string // requests that were held for it
+	Moved         []string // partitions that the coordinator reassigned among ZooKeeper-based consumers
 }
 
 // Clip shortens client-supplied text for history records and error messages.
@@ -291,6 +292,9 @@ func (r *Rebalance) encode(e *enc) {
 	for _, h := range r.Holds {
 		e.put(12, []byte(h))
 	}
+	for _, m := range r.Moved {
+		e.put(13, []byte(m))
+	}
 }
 
 func (r *Rebalance) decode(d *dec) {
@@ -320,6 +324,8 @@ func (r *Rebalance) decode(d *dec) {
 			r.Kind = d.str()
 		case 12:
 			r.Holds = append(r.Holds, d.str())
+		case 13:
+			r.Moved = append(r.Moved, d.str())
 		default:
 			d.unknown()
 		}

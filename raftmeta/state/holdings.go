@@ -186,7 +186,7 @@ func (v *View) GivesUp(group, host, topic string, partition int32) bool {
 		return false
 	}
 	h := v.Holding(group, topic, partition)
-	if h.Session() == 0 || !h.Owner.releasesEagerly() || h.Owner.Stat.Czxid > g.Zxid {
+	if h.Session() == 0 || !h.Owner.releasesEagerly() || h.Owner.Stat.Czxid > g.rebalancesSince(h.Consumer) {
 		return false
 	}
 	owner, ok := v.Session(h.Session())
@@ -271,7 +271,8 @@ func (v *View) OffsetWaits(s id.SessionID, group, topic string, partition int32)
 	h := v.Holding(group, topic, partition)
 	if h.Owner != nil {
 		by = h.Session()
-		return by, h.Owner.releasesEagerly() && by != 0 && by != s && h.Owner.Stat.Czxid <= g.Zxid
+		// A member view shows a partition only after its release.
+		return by, !g.Coordinated && h.Owner.releasesEagerly() && by != 0 && by != s && h.Owner.Stat.Czxid <= g.Zxid
 	}
 	if member, _ := v.MemberOf(s, group); h.Reserved != nil && h.Reserved.Member != member {
 		return 0, true

@@ -26,6 +26,11 @@ type Legacy struct {
 	AllZxid   id.ZXID  // when All last changed
 	Reserved  []*Reservation
 	Strategy  int32 // possible assignment strategies, in the coordinator's encoding
+
+	Coordinated   bool   // every member has a View; otherwise none has, and all share this generation
+	Revision      int32  // counts the changes of views, for compare-and-set
+	SharedBecause string // why it is not Coordinated although its settings allow that
+	Nonconforming string // a member that did not follow its view; no views are used while it is registered
 }
 
 // Shown is a registration as members see it.
@@ -33,6 +38,7 @@ type Shown struct {
 	ID          string
 	Placeholder bool  // stands in for Kafka-protocol members
 	Node        Znode // raw registration and Stat, as they were
+	View        *MemberView
 }
 
 // ShownTopic is a topic as of a generation. A zero ID means that it did not exist and is hidden.
@@ -115,7 +121,7 @@ func (g *Legacy) encode(e *enc) {
 	e.flag(6, g.Complete)
 	e.sub(7, g.IDs.encode)
 	for _, m := range g.Members {
-		e.sub(8, func(e *enc) { e.str(1, m.ID); e.flag(2, m.Placeholder); e.sub(3, m.Node.encode) })
+		e.sub(8, m.encode)
 	}
 	for _, t := range g.Topics {
 		e.sub(9, func(e *enc) { e.str(1, t.Name); e.bytes(2, t.ID[:]); e.i64(3, int64(t.Partitions)) })
@@ -129,6 +135,10 @@ func (g *Legacy) encode(e *enc) {
 		e.sub(13, r.encode)
 	}
 	e.i64(14, int64(g.Strategy))
+	e.flag(15, g.Coordinated)
+	e.i64(16, int64(g.Revision))
+	e.str(17, g.SharedBecause)
+	e.str(18, g.Nonconforming)
 }
 
 func (g *Legacy) decode(d *dec) {
@@ -168,9 +178,26 @@ func (g *Legacy) decode(d *dec) {
 			g.Reserved = append(g.Reserved, r)
 		case 14:
 			g.Strategy = d.i32()
+		case 15:
+			g.Coordinated = d.flag()
+		case 16:
+			g.Revision = d.i32()
+		case 17:
+			g.SharedBecause = d.str()
+		case 18:
+			g.Nonconforming = d.str()
 		default:
 			d.unknown()
 		}
+	}
+}
+
+func (m *Shown) encode(e *enc) {
+	e.str(1, m.ID)
+	e.flag(2, m.Placeholder)
+	e.sub(3, m.Node.encode)
+	if m.View != nil {
+		e.sub(4, m.View.encode)
 	}
 }
 
@@ -183,6 +210,9 @@ func (m *Shown) decode(d *dec) {
 			m.Placeholder = d.flag()
 		case 3:
 			d.sub(m.Node.decode)
+		case 4:
+			m.View = new(MemberView)
+			d.sub(m.View.decode)
 		default:
 			d.unknown()
 		}

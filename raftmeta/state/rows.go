@@ -764,6 +764,7 @@ type meta struct {
 	Note            string // set only by upgrade tests; see level_next.go
 	Recoveries      Recoveries
 	Backup          *statepb.BackupState // immutable; nil until it is set
+	MemberViews     bool                 // see View.DefaultLegacyAssignment
 }
 
 func (m *meta) encode(e *enc) {
@@ -782,6 +783,7 @@ func (m *meta) encode(e *enc) {
 		e.u64(12, uint64(at))
 	}
 	e.message(13, m.Backup)
+	e.flag(20, m.MemberViews)
 }
 
 func (m *meta) decode(d *dec) {
@@ -813,6 +815,8 @@ func (m *meta) decode(d *dec) {
 			m.Recoveries = append(m.Recoveries, id.Index(d.u64()))
 		case 13:
 			m.Backup = decMessage(d, &statepb.BackupState{})
+		case 20:
+			m.MemberViews = d.flag()
 		default:
 			d.unknown()
 		}

@@ -543,6 +543,10 @@ func (s *State) applyBody(c *statepb.Command, session int64) *statepb.Result {
 		return s.deleteGroup(b.DeleteGroup)
 	case *statepb.Command_PublishGeneration:
 		return s.publishGeneration(b.PublishGeneration)
+	case *statepb.Command_PublishViews:
+		return s.publishViews(b.PublishViews)
+	case *statepb.Command_ExplainSharedView:
+		return s.explainSharedView(b.ExplainSharedView)
 	case *statepb.Command_CompleteGeneration:
 		return s.completeGeneration(b.CompleteGeneration)
 	case *statepb.Command_ReleaseOwners:

@@ -19,6 +19,9 @@ func (v View) Gated(path string, o Observer) (since id.ZXID, gated bool) {
 	if g == nil {
 		return 0, false
 	}
+	if m := v.viewer(g, o); m != nil {
+		return v.lastEvent(path, g, m), true
+	}
 	return g.Zxid, true
 }
 
@@ -93,6 +96,7 @@ func coversTopicPath(g *state.Legacy, rest string) bool {
 
 // shownNode is Node for a member of g.
 func (v View) shownNode(path string, g *state.Legacy, o Observer) (Node, bool) {
+	viewer := v.viewer(g, o)
 	switch {
 	case strings.HasPrefix(path, groupsDir):
 		parent, name := state.SplitPath(path)
@@ -104,6 +108,9 @@ func (v View) shownNode(path string, g *state.Legacy, o Observer) (Node, bool) {
 			n := v.stored(path, z)
 			n.Stat = stat(&g.IDs, len(n.Data))
 			n.Stat.NumChildren = int32(len(v.shownIDs(g, o, nil)))
+			if viewer != nil {
+				n.Stat.Pzxid = int64(viewer.View.Notified)
+			}
 			return n, true
 		}
 		m := g.Shows(name)
@@ -129,6 +136,8 @@ func (v View) shownNode(path string, g *state.Legacy, o Observer) (Node, bool) {
 	switch {
 	case !ok || st.Partitions == 0 || t.ID != st.ID:
 		return Node{}, false
+	case viewer != nil && depth == 0:
+		return v.assignedTopic(t, viewer.View), true
 	case t.Partitions == st.Partitions:
 		return v.topic(path[len(topicsDir):])
 	case depth == 1:
@@ -143,6 +152,9 @@ func (v View) shownNode(path string, g *state.Legacy, o Observer) (Node, bool) {
 }
 
 func (v View) shownIDs(g *state.Legacy, o Observer, names []string) []string {
+	if m := v.viewer(g, o); m != nil {
+		return append(names, m.ID)
+	}
 	for _, m := range g.Members {
 		names = append(names, m.ID)
 	}

@@ -1,0 +1,184 @@
+package state
+
+import (
+	"slices"
+	"strconv"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+)
+
+// MemberView is the assignment of a ZooKeeper-based consumer in a group that the coordinator assigns
+// (Legacy.Coordinated). The consumer sees no other member, and only the Assigned partitions of its
+// topics, so it claims exactly those. The three sets mean the same as in ConsumerMember.
+type MemberView struct {
+	// The member holds Assigned and Revoking. No partition is held by two members of a group, of
+	// either kind, and only its holder can claim it.
+	Assigned, Revoking, Target PartitionSet
+
+	Stalled  bool    // it left partitions unread, and gets only those that nobody else can read
+	Changed  id.ZXID // when it was last asked to rebalance, or 0: later claims acknowledge Assigned
+	Notified id.ZXID // when its watch on the member list last fired
+}
+
+// Holds reports whether the member may be reading a partition.
+func (m *MemberView) Holds(p TopicIDPartition) bool {
+	return m != nil && (m.Assigned.Has(p) || m.Revoking.Has(p))
+}
+
+// ViewOf returns a member's view, or nil if it has none.
+func (g *Legacy) ViewOf(memberID string) *MemberView {
+	if m := g.Shows(memberID); m != nil {
+		return m.View
+	}
+	return nil
+}
+
+// HasViews reports whether the coordinator assigns the partitions of the published members.
+func (g *Legacy) HasViews() bool { return g != nil && g.Coordinated }
+
+// Holder returns the member whose view holds a partition, or nil.
+func (g *Legacy) Holder(p TopicIDPartition) *Shown {
+	if !g.HasViews() {
+		return nil
+	}
+	if i := slices.IndexFunc(g.Members, func(m *Shown) bool { return m.View.Holds(p) }); i >= 0 {
+		return g.Members[i]
+	}
+	return nil
+}
+
+// rebalancesSince returns when a member was last asked to rebalance. It will release older claims.
+func (g *Legacy) rebalancesSince(memberID string) id.ZXID {
+	if view := g.ViewOf(memberID); view != nil {
+		return view.Changed
+	}
+	return g.Zxid
+}
+
+// ClaimOf returns the owner znode that a member's current session has for a partition, or nil.
+func (v *View) ClaimOf(group, memberID string, p TopicIDPartition) *Znode {
+	return v.claimOf(group, memberID, p)
+}
+
+func (t *tables) claimOf(group, memberID string, p TopicIDPartition) *Znode {
+	owner := t.ownerZnode(group, p)
+	if owner == nil {
+		return nil
+	}
+	registration, ok := t.znodes.get(znodeKey(GroupDir(group) + "/ids/" + memberID))
+	if !ok || registration.Stat.Session() != owner.Stat.Session() {
+		return nil
+	}
+	return owner
+}
+
+// ownerZnode returns a partition's owner znode under the name that JVM consumers use, or nil.
+func (t *tables) ownerZnode(group string, p TopicIDPartition) *Znode {
+	topic, ok := t.names.get(string(p.Topic[:]))
+	if !ok {
+		return nil
+	}
+	z, _ := t.znodes.get(znodeKey(GroupDir(group) + "/owners/" + topic.Name + "/" + strconv.Itoa(int(p.Partition))))
+	return z
+}
+
+// Configuration keys that choose how the partitions of ZooKeeper-based consumers are assigned.
+const (
+	LegacyAssignment        = "legacy.assignment"          // of a group: one of the values below
+	ClusterLegacyAssignment = "barnabas.legacy.assignment" // its cluster-wide default
+	LegacyAssignor          = "legacy.assignor"            // of a group: auto, range or roundrobin
+)
+
+// Values of LegacyAssignment.
+const (
+	AssignByClient      = "client"      // members compute the assignment from a shared view
+	AssignAuto          = "auto"        // the coordinator assigns JVM consumers with generated IDs
+	AssignByCoordinator = "coordinator" // also those with a fixed consumer.id
+)
+
+// DefaultLegacyAssignment returns the default of ClusterLegacyAssignment. Upgraded and adopted
+// clusters keep the behavior that their consumers know.
+func (v *View) DefaultLegacyAssignment() string {
+	if v.meta.MemberViews {
+		return AssignAuto
+	}
+	return AssignByClient
+}
+
+// LegacyAssignment returns a group's effective value of that setting, and a sentence on its source.
+func (v *View) LegacyAssignment(group string) (value, source string) {
+	if v.Level() < Release04Level {
+		return AssignByClient, "assignment by the coordinator needs feature level 8"
+	}
+	if !v.GateOn(group, GateGenerations) {
+		return AssignByClient, "the group's barrier gate is off"
+	}
+	valid := []string{AssignByClient, AssignAuto, AssignByCoordinator} // a znode write can store any value
+	if config, ok := v.Config(GroupConfigs, group); ok {
+		if value, _ := config.Get(LegacyAssignment); slices.Contains(valid, value) {
+			return value, "the group has " + LegacyAssignment + "=" + value
+		}
+	}
+	if value, _ := v.BrokerSettings(id.NoBroker).Get(ClusterLegacyAssignment); slices.Contains(valid, value) {
+		return value, "the cluster has " + ClusterLegacyAssignment + "=" + value
+	}
+	if v.meta.MemberViews {
+		return AssignAuto, "this is the cluster's default for JVM consumers"
+	}
+	return AssignByClient, "this is the default in upgraded and adopted clusters; set " + LegacyAssignment + "=" + AssignAuto + " to change it"
+}
+
+// AssignedBy returns who assigns the partitions of a group's ZooKeeper-based consumers now,
+// AssignByCoordinator or AssignByClient, and why. Both are empty if it has no such consumers.
+func (v *View) AssignedBy(group string) (mode, reason string) {
+	if !v.HasConsumers(group) {
+		return "", ""
+	}
+	row, _ := v.Legacy(group)
+	setting, source := v.LegacyAssignment(group)
+	switch {
+	case row.HasViews():
+		return AssignByCoordinator, source
+	case setting == AssignByClient:
+		return AssignByClient, source
+	case row != nil && row.SharedBecause != "":
+		return AssignByClient, row.SharedBecause
+	}
+	return AssignByClient, "no member has been identified as a JVM consumer"
+}
+
+func (m *MemberView) size() (n int) {
+	if m == nil {
+		return 0
+	}
+	for _, t := range slices.Concat(m.Assigned, m.Revoking, m.Target) {
+		n += 64 + 4*len(t.Partitions)
+	}
+	return rowSize + n
+}
+
+func (m *MemberView) encode(e *enc) {
+	e.sub(1, (&ConsumerMember{Assigned: m.Assigned, Revoking: m.Revoking, Target: m.Target}).encode)
+	e.flag(2, m.Stalled)
+	e.i64(3, int64(m.Changed))
+	e.i64(4, int64(m.Notified))
+}
+
+func (m *MemberView) decode(d *dec) {
+	for d.next() {
+		switch d.num {
+		case 1:
+			var sets ConsumerMember
+			d.sub(sets.decode)
+			m.Assigned, m.Revoking, m.Target = sets.Assigned, sets.Revoking, sets.Target
+		case 2:
+			m.Stalled = d.flag()
+		case 3:
+			m.Changed = id.ZXID(d.i64())
+		case 4:
+			m.Notified = id.ZXID(d.i64())
+		default:
+			d.unknown()
+		}
+	}
+}
