@@ -15,7 +15,7 @@ const sectorSize = 512
 
 // holdLimit bounds how long a flush is held. The kernel waits for a flush uninterruptibly, so a
 // client that is killed before it cuts the power could otherwise never exit.
-const holdLimit = 10 * time.Second
+const holdLimit = 3 * time.Second
 
 // drive is a block device with a volatile write cache.
 type drive struct {
