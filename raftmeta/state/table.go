@@ -35,6 +35,8 @@ type table[T any, R row[T]] struct {
 	weigh  func(key string, r R) int // bytes of a row; nil: they are not counted
 	weight int                       // of all rows
 
+	charge func(key string, bytes int) // receives each change of weight, unless nil
+
 	count   func(key string, r R) int // items in a row; nil: they are not counted
 	counted int                       // in all rows
 
@@ -96,10 +98,11 @@ func (t *table[T, R]) put(key string, r R) {
 		}
 	}
 	if t.weigh != nil {
-		t.weight += t.weigh(key, r)
+		grown := t.weigh(key, r)
 		if had {
-			t.weight -= t.weigh(key, old)
+			grown -= t.weigh(key, old)
 		}
+		t.addWeight(key, grown)
 	}
 	if t.sum != nil {
 		if had {
@@ -117,12 +120,19 @@ func (t *table[T, R]) del(key string) bool {
 		t.counted -= t.count(key, old)
 	}
 	if had && t.weigh != nil {
-		t.weight -= t.weigh(key, old)
+		t.addWeight(key, -t.weigh(key, old))
 	}
 	if had && t.sum != nil {
 		*t.sum -= rowHash(t.id, key, old.encode)
 	}
 	return had
+}
+
+func (t *table[T, R]) addWeight(key string, bytes int) {
+	t.weight += bytes
+	if bytes != 0 && t.charge != nil {
+		t.charge(key, bytes)
+	}
 }
 
 // collect returns the keys and rows below a prefix, so that the caller may change the table while
