@@ -4,8 +4,6 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"strings"
-
-	"github.com/tidwall/btree"
 )
 
 // row is what a table holds.
@@ -14,16 +12,6 @@ type row[T any] interface {
 	encode(*enc)
 	decode(*dec)
 }
-
-// tree holds rows in the order of their keys. Rows have no Copy or IsoCopy method, which btree
-// would call for each row of a node that it copies.
-type tree[R any] = btree.Map[string, R]
-
-// treeDegree is half a B-tree node's maximum fan-out. An entry copies the path to each changed row,
-// so large nodes slow entries with one change and small nodes slow entries with many.
-const treeDegree = 16
-
-func newTree[R any]() *tree[R] { return btree.NewMap[string, R](treeDegree) }
 
 // table is a copy-on-write B-tree of rows. A State's tables are mutable, and a View's are not.
 type table[T any, R row[T]] struct {
