@@ -21,24 +21,27 @@ var deleteGroupsRule = eachName(acl.Delete, acl.Group, func(r *kmsg.DeleteGroups
 		resp.Groups = append(resp.Groups, kmsg.DeleteGroupsResponseGroup{Group: *g, ErrorCode: code})
 	})
 
-// deleteGroups removes groups without live members of any kind, with their offsets.
-func (h *groupHandlers) deleteGroups(ctx context.Context, _ *call, req *kmsg.DeleteGroupsRequest) kmsg.Response {
+// deleteGroups removes groups without live members of any kind, with their offsets. As on Kafka,
+// offsets in ZooKeeper stay, except that barnabas's own tools delete the whole group.
+func (h *groupHandlers) deleteGroups(ctx context.Context, c *call, req *kmsg.DeleteGroupsRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.DeleteGroupsResponse)
 	resp.Groups = make([]kmsg.DeleteGroupsResponseGroup, len(req.Groups))
 	v := h.deps.Views.View()
+	ownTool := c.clientID == "barnabas-cli" || c.clientID == "barnabas-console" || c.clientID == "barnabas-verify"
+	keepZooKeeper := !ownTool && v.Level() >= state.Release04Level
 	each(len(req.Groups), func(i int) {
 		out := kmsg.NewDeleteGroupsResponseGroup()
 		out.Group = req.Groups[i]
 		if out.ErrorCode = h.refuseGroup(v, out.Group, 1); out.ErrorCode == 0 {
-			out.ErrorCode = h.deleteGroup(ctx, out.Group)
+			out.ErrorCode = h.deleteGroup(ctx, &statepb.DeleteGroup{Group: out.Group, KeepZookeeper: keepZooKeeper})
 		}
 		resp.Groups[i] = out
 	})
 	return resp
 }
 
-func (h *groupHandlers) deleteGroup(ctx context.Context, group string) int16 {
-	r, f := h.doGroup(ctx, &statepb.Command{Body: &statepb.Command_DeleteGroup{DeleteGroup: &statepb.DeleteGroup{Group: group}}})
+func (h *groupHandlers) deleteGroup(ctx context.Context, cmd *statepb.DeleteGroup) int16 {
+	r, f := h.doGroup(ctx, &statepb.Command{Body: &statepb.Command_DeleteGroup{DeleteGroup: cmd}})
 	if r.GetCode() == statepb.Code_NOT_EMPTY {
 		return kerr.NonEmptyGroup.Code
 	}

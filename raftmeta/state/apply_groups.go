@@ -147,6 +147,7 @@ func (s *State) hasClassicMembers(p Path) bool {
 }
 
 // deleteGroup removes a group without live members of any kind, with all that is below its directory.
+// With KeepZookeeper, a directory that still has offset znodes stays.
 func (s *State) deleteGroup(c *statepb.DeleteGroup) *statepb.Result {
 	g, ok := s.groups.get(c.Group)
 	dir := GroupDir(c.Group)
@@ -172,6 +173,10 @@ func (s *State) deleteGroup(c *statepb.DeleteGroup) *statepb.Result {
 		return &statepb.Result{Zxid: int64(s.meta.ZXID)}
 	}
 	zx := s.zxid()
+	if c.KeepZookeeper && s.meta.Level >= Release04Level && s.deleteKafkaOffsets(c.Group, zx) {
+		s.bumpGroupVersion(c.Group) // every group directory has a row
+		return &statepb.Result{Zxid: int64(zx)}
+	}
 	keys, _ := s.offsets.collect(keyName(c.Group))
 	for _, k := range keys {
 		s.dropOffsets(c.Group, k[len(c.Group)+1:len(k)-5], zx)

@@ -12,7 +12,7 @@ import (
 // The znode /consumers/<group>/offsets/<topic>/<partition> is in one of two tables. While its data
 // is a decimal number it is a committed offset. With any other data (from Release02Level on) it is
 // a stored znode, and the group has no offset for the partition. Its Stat carries over between the
-// two.
+// two. A stored znode holds a number only after deleteKafkaOffset.
 
 // maxOffsetDigits bounds the data that counts as a number, including its sign and leading zeros.
 const maxOffsetDigits = 64
@@ -111,6 +111,11 @@ func (s *State) writeNonNumeric(p Path, c *statepb.SetZnode) *statepb.Result {
 	if committed && s.hasClassicMembers(p) {
 		return s.refuse(statepb.Code_INVALID, "%s: non-numeric data would delete an offset of a group with active Kafka consumers: stop them first", c.Path)
 	}
+	if committed {
+		if r := s.protectKafkaOffset(p, o); r != nil {
+			return r
+		}
+	}
 	zx := s.zxid()
 	switch {
 	case stored:
@@ -118,11 +123,7 @@ func (s *State) writeNonNumeric(p Path, c *statepb.SetZnode) *statepb.Result {
 		s.touch(z, c.Path, zx)
 		s.addUsage(c.Path, more)
 	case committed:
-		z.Stat = Stat{Czxid: o.Czxid, Pzxid: o.Czxid, Mzxid: zx, Ctime: o.Ctime, Mtime: s.wallMs, Version: o.Version + 1}
-		s.deleteOffsetRow(p.Group, p.Topic, p.Partition)
-		s.znodes.put(znodeKey(c.Path), z)
-		s.addUsage(c.Path, more)
-		s.changed(Change{Kind: OffsetChanged, ZXID: zx, Group: p.Group, Topic: p.Topic, Partition: p.Partition})
+		s.replaceWithZnode(p.Group, p.Topic, o, z, zx)
 	default:
 		s.ensureDirs(p.Group, p.Topic, zx)
 		s.addNode(c.Path, z, zx, 0)
@@ -133,7 +134,7 @@ func (s *State) writeNonNumeric(p Path, c *statepb.SetZnode) *statepb.Result {
 // takeNonNumeric removes the stored znode that a first commit replaces, and returns its Stat. To
 // clients the znode stays, so there is no event.
 func (s *State) takeNonNumeric(group, topic string, partition int32) (Stat, bool) {
-	path := GroupDir(group) + "/offsets/" + topic + "/" + strconv.Itoa(int(partition))
+	path := offsetZnodePath(group, topic, partition)
 	z, ok := s.znodes.get(znodeKey(path))
 	if !ok || !s.isNonNumeric(path) {
 		return Stat{}, false
@@ -162,8 +163,13 @@ func (s *State) deleteOffsetZnode(p Path, version int32) *statepb.Result {
 	case s.hasClassicMembers(p):
 		return s.refuse(statepb.Code_NOT_EMPTY, "group %s has members that are no znodes: stop them before its offsets are deleted", p.Group)
 	}
+	if r := s.protectKafkaOffset(p, old); r != nil {
+		return r
+	}
 	zx := s.zxid()
 	s.dropOffset(p.Group, p.Topic, p.Partition, zx)
-	s.forgetStaged(p.Group, p.Topic, p.Partition)
+	if s.meta.Level < Release04Level { // Kafka keeps pending offsets in __consumer_offsets
+		s.forgetStaged(p.Group, p.Topic, p.Partition)
+	}
 	return &statepb.Result{Zxid: int64(zx)}
 }

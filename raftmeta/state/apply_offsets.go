@@ -35,6 +35,8 @@ func (s *State) putOffsets(g, topic string, news []*Offset, zx id.ZXID) {
 		kind := OffsetChanged
 		if had {
 			old := c.rows[i]
+			s.recordStores(o, storesOf(s.znodes.rows, g, old))
+			s.keepCommitDetails(o, old)
 			o.Czxid, o.Ctime, o.Version = old.Czxid, old.Ctime, old.Version+1
 			if o.By == old.By {
 				o.By, o.Since = old.By, old.Since // share the string's memory
@@ -44,12 +46,14 @@ func (s *State) putOffsets(g, topic string, news []*Offset, zx id.ZXID) {
 			}
 			c.rows[i] = o
 		} else if stat, ok := s.takeNonNumeric(g, topic, o.Partition); ok {
+			s.recordStores(o, inZooKeeper)
 			o.Czxid, o.Ctime, o.Version = stat.Czxid, stat.Ctime, stat.Version+1
 			c.rows = slices.Insert(c.rows, i, o)
 		} else {
 			if kind = OffsetCreated; created == 0 {
 				s.ensureDirs(g, topic, zx)
 			}
+			s.recordStores(o, 0)
 			o.Czxid, o.Ctime = zx, s.wallMs
 			c.rows = slices.Insert(c.rows, i, o)
 			created++
@@ -132,8 +136,11 @@ func (s *State) expireOffsets(c *statepb.ExpireOffsets) *statepb.Result {
 		return s.refuse(statepb.Code_STALE, "group %s has changed", c.Group)
 	}
 	zx := s.zxid()
-	dropped := int64(0)
+	dropped, pending := int64(0), s.pendingOffsets(c.Group)
 	for _, it := range c.Items {
+		if pending[id.TopicPartition{Topic: it.Topic, Partition: it.Partition}] && s.meta.Level >= Release04Level {
+			continue
+		}
 		if o, ok := s.offset(c.Group, it.Topic, it.Partition); ok && int64(o.Mzxid) == it.Mzxid {
 			s.dropOffset(c.Group, it.Topic, it.Partition, zx)
 			s.removeEmptyDir(GroupDir(c.Group)+"/offsets/"+it.Topic, zx)
@@ -152,7 +159,7 @@ func (s *State) deleteOffsets(c *statepb.DeleteOffsets) *statepb.Result {
 	zx := s.zxid()
 	if len(c.Items) > 0 {
 		for _, it := range c.Items {
-			s.dropOffset(c.Group, it.Topic, it.Partition, zx)
+			s.deleteKafkaOffset(c.Group, it.Topic, it.Partition, zx)
 			s.forgetStaged(c.Group, it.Topic, it.Partition)
 			if s.meta.Level >= offsetsLevel {
 				s.removeEmptyDir(GroupDir(c.Group)+"/offsets/"+it.Topic, zx)

@@ -632,7 +632,7 @@ func (s *Session) decode(d *dec) {
 // OffsetOrigin says by which protocol an offset was last committed.
 type OffsetOrigin uint8
 
-// Offsets from a znode or OffsetCommit v0 never expire; those of later versions do.
+// FromZnode includes OffsetCommit v0, which Kafka writes to ZooKeeper.
 const (
 	FromZnode OffsetOrigin = iota + 1
 	FromKafka
@@ -654,6 +654,7 @@ type Offset struct {
 	Version      int32
 	spelling     string    // the znode's data, if that is not the shortest form of Offset ("007")
 	LoweredFrom  id.Offset // the value that LowerOffsets replaced; 0 after the next commit
+	stores       offsetStores
 }
 
 func (o *Offset) encode(e *enc) {
@@ -673,6 +674,7 @@ func (o *Offset) encode(e *enc) {
 	e.i64(14, int64(o.Version))
 	e.str(15, o.spelling)
 	e.i64(16, int64(o.LoweredFrom))
+	e.u64(17, uint64(o.stores))
 }
 
 func (o *Offset) decode(d *dec) {
@@ -710,6 +712,8 @@ func (o *Offset) decode(d *dec) {
 			o.spelling = d.str()
 		case 16:
 			o.LoweredFrom = id.Offset(d.i64())
+		case 17:
+			o.stores = offsetStores(d.u64())
 		default:
 			d.unknown()
 		}

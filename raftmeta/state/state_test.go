@@ -308,8 +308,9 @@ func TestBrokersShareNoAddress(t *testing.T) {
 	f.ok(at(1, 1, 9001))
 }
 
+// From Release04Level, see TestSharedOffsetsKeepWhatEitherStoreWould for deletions.
 func TestOffsetsAcrossProtocols(t *testing.T) {
-	f := newFixture(t)
+	f := foundedAt(t, Release03Level)
 	f.ok(commit("g", "t", 0, 42))
 	f.ok(commit("g", "t", 17, 1))
 	v := f.s.View()

@@ -139,12 +139,16 @@ func TestDeletedOffsetsDoNotComeBack(t *testing.T) {
 		"all offsets":          {remove: items(), committed: true},
 		"one offset":           {remove: items(0), committed: true, left: []int32{1}},
 		"one staged offset":    {remove: items(1), left: []int32{0}},
-		"one offset's znode":   {remove: deleted("/consumers/g/offsets/t/0"), committed: true, left: []int32{1}},
+		"one offset's znode":   {remove: deleted("/consumers/g/offsets/t/0"), committed: true, left: []int32{0, 1}},
 	} {
 		f := transactionalFixture(t)
 		p := f.start("x")
 		if c.committed {
-			f.ok(commit("g", "t", 0, 3))
+			first := commit("g", "t", 0, 3)
+			if c.remove.GetDeleteZnode() != nil { // it deletes only what Kafka keeps in ZooKeeper
+				first.GetCommitOffsets().From = pb.OffsetOrigin_ORIGIN_ZNODE
+			}
+			f.ok(first)
 		} else {
 			f.ok(put("g", 0, 1, pb.GroupState_GROUP_EMPTY))
 		}

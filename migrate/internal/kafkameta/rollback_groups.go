@@ -67,10 +67,11 @@ func (p *planner) planGroup(g *state.Group) (records []record.Record) {
 	_, usesZooKeeper := p.view.Znode(state.GroupDir(g.Name) + "/ids") // its offsets may have been reset through the Kafka protocol
 	p.view.Offsets(g.Name, func(topic string, o *state.Offset) bool {
 		path := offsetPath(g.Name, topic, o.Partition)
-		if old, had := p.Source.Znodes[path]; had || o.Origin == state.FromZnode || usesZooKeeper {
+		inZooKeeper, inKafka := p.view.OffsetStores(g.Name, o)
+		if old, had := p.Source.Znodes[path]; had || inZooKeeper || usesZooKeeper {
 			p.put(p.Chroot+path, zkclient.Node{Data: o.ZnodeData(), ACL: old.ACL})
 		}
-		if o.Origin == state.FromKafka || g.ByKafka() {
+		if inKafka || g.ByKafka() {
 			records = append(records, p.offsetRecord(g.Name, topic, o))
 		}
 		return true

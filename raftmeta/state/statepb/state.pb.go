@@ -7084,7 +7084,8 @@ func (x *PutGroup) GetShare() bool {
 type DeleteGroup struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
-	OnlyUnused    bool                   `protobuf:"varint,2,opt,name=only_unused,json=onlyUnused,proto3" json:"only_unused,omitempty"` // NOT_EMPTY also while it has offsets or znodes: nobody would miss it
+	OnlyUnused    bool                   `protobuf:"varint,2,opt,name=only_unused,json=onlyUnused,proto3" json:"only_unused,omitempty"`          // NOT_EMPTY also while it has offsets or znodes: nobody would miss it
+	KeepZookeeper bool                   `protobuf:"varint,3,opt,name=keep_zookeeper,json=keepZookeeper,proto3" json:"keep_zookeeper,omitempty"` // offsets that Kafka would have in ZooKeeper remain as znodes (level 8)
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7129,6 +7130,13 @@ func (x *DeleteGroup) GetGroup() string {
 func (x *DeleteGroup) GetOnlyUnused() bool {
 	if x != nil {
 		return x.OnlyUnused
+	}
+	return false
+}
+
+func (x *DeleteGroup) GetKeepZookeeper() bool {
+	if x != nil {
+		return x.KeepZookeeper
 	}
 	return false
 }
@@ -11268,11 +11276,12 @@ const file_state_proto_rawDesc = "" +
 	"\x05delta\x18\f \x01(\bR\x05delta\x12\x12\n" +
 	"\x04gone\x18\r \x03(\tR\x04gone\x129\n" +
 	"\astreams\x18\x0e \x01(\v2\x1f.barnabas.state.v1.StreamsGroupR\astreams\x12\x14\n" +
-	"\x05share\x18\x0f \x01(\bR\x05share\"D\n" +
+	"\x05share\x18\x0f \x01(\bR\x05share\"k\n" +
 	"\vDeleteGroup\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x1f\n" +
 	"\vonly_unused\x18\x02 \x01(\bR\n" +
-	"onlyUnused\"5\n" +
+	"onlyUnused\x12%\n" +
+	"\x0ekeep_zookeeper\x18\x03 \x01(\bR\rkeepZookeeper\"5\n" +
 	"\vPlaceholder\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
 	"\x06topics\x18\x02 \x03(\tR\x06topics\"\x96\x03\n" +

@@ -1,0 +1,88 @@
+package state
+
+import (
+	"strconv"
+	"testing"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+)
+
+// The model is Kafka with ZooKeeper, where each operation affects one store. Every sequence of four
+// operations must leave each kind of client an offset if it would have one there.
+func TestSharedOffsetsKeepWhatEitherStoreWould(t *testing.T) {
+	const path = "/consumers/g/offsets/t/0"
+	operations := []struct {
+		name     string
+		store    offsetStores
+		writes   bool
+		commands func(offset int64) []*pb.Command
+	}{
+		{"OffsetCommit", inKafka, true, func(n int64) []*pb.Command { return []*pb.Command{commit("g", "t", 0, n)} }},
+		{"setData", inZooKeeper, true, func(n int64) []*pb.Command {
+			return []*pb.Command{create("/consumers/g", ""), create("/consumers/g/offsets", ""), create("/consumers/g/offsets/t", ""),
+				create(path, "0"), set(path, strconv.FormatInt(n, 10), -1)}
+		}},
+		{"delete", inZooKeeper, false, func(int64) []*pb.Command { return []*pb.Command{del(path, -1)} }},
+		{"clear", inZooKeeper, false, func(int64) []*pb.Command { return []*pb.Command{set(path, "", -1)} }},
+		{"OffsetDelete", inKafka, false, func(int64) []*pb.Command {
+			return []*pb.Command{{Body: &pb.Command_DeleteOffsets{DeleteOffsets: &pb.DeleteOffsets{Group: "g", Items: []*pb.OffsetItem{{Topic: "t"}}}}}}
+		}},
+		{"DeleteGroups", inKafka, false, func(int64) []*pb.Command {
+			return []*pb.Command{{Body: &pb.Command_DeleteGroup{DeleteGroup: &pb.DeleteGroup{Group: "g", KeepZookeeper: true}}}}
+		}},
+	}
+	n := len(operations)
+	for sequence := range n * n * n * n {
+		f, want, latest, history := newFixture(t), offsetStores(0), id.Offset(0), ""
+		for step, rest := int64(1), sequence; step <= 4; step, rest = step+1, rest/n {
+			op := operations[rest%n]
+			f.do(op.commands(step)...)
+			if history, want = history+" "+op.name, want&^op.store; op.writes {
+				want, latest = want|op.store, id.Offset(step)
+			}
+			o, ok := f.s.View().Offset("g", "t", 0)
+			if want&inKafka != 0 && (!ok || o.Offset != latest) || op.store == inKafka && !op.writes && ok {
+				t.Fatalf("after%s, OffsetFetch returns %+v", history, o)
+			}
+			if o, ok := f.s.View().ZooKeeperOffset("g", "t", 0); want&inZooKeeper != 0 && (!ok || o.Offset != latest) {
+				t.Fatalf("after%s, the znode has %+v", history, o)
+			}
+		}
+		if sequence%37 == 0 {
+			roundTrip(t, f.s)
+		}
+		f.do(dropGroup("g", false))
+		if o, ok := f.s.View().ZooKeeperOffset("g", "t", 0); ok {
+			t.Fatalf("after%s, deleting the whole group leaves %+v", history, o)
+		}
+	}
+}
+
+func TestDualCommitKeepsMetadata(t *testing.T) {
+	f, c := newFixture(t), commit("g", "t", 0, 5)
+	c.GetCommitOffsets().Items[0].Metadata = "checkpoint"
+	f.ok(c)
+	for _, step := range [][2]string{{"5", "checkpoint"}, {"6", ""}} {
+		f.ok(set("/consumers/g/offsets/t/0", step[0], -1))
+		if o, _ := f.s.View().Offset("g", "t", 0); o.Metadata != step[1] {
+			t.Errorf("after writing %s, the metadata is %q, want %q", step[0], o.Metadata, step[1])
+		}
+	}
+}
+
+func TestOffsetDoesNotExpireUnderATransaction(t *testing.T) {
+	f := transactionalFixture(t)
+	p := f.start("x")
+	written := f.ok(commit("g", "t", 0, 3)).Zxid
+	expire := func() (expired int64) {
+		return f.ok(&pb.Command{Body: &pb.Command_ExpireOffsets{ExpireOffsets: &pb.ExpireOffsets{Group: "g", GroupVersion: f.version("g"),
+			Items: []*pb.ExpiredOffset{{Topic: "t", Mzxid: written}}}}}).Value
+	}
+	if f.ok(p.stage("g", 0, 7)); expire() != 0 {
+		t.Fatal("the offset expired while a transaction was about to replace it")
+	}
+	if f.ok(p.end(false, false)); expire() != 1 {
+		t.Error("the offset does not expire after the transaction was aborted")
+	}
+}
