@@ -296,6 +296,15 @@ func (f *boundedFile) Modified() (at int64) {
 	return at
 }
 
+func (f *boundedFile) Identify() (id FileID, err error) {
+	err = f.use(func(inner File) error { id, err = Identify(inner); return err })
+	return id, err
+}
+
+func (f *boundedFile) Evict() {
+	_ = f.use(func(inner File) error { Evict(inner); return nil }) // the next read reports the error
+}
+
 // Duplicate returns a descriptor outside the limit. It is held only while a response is sent.
 func (f *boundedFile) Duplicate() (fd int, err error) {
 	err = f.use(func(inner File) error { fd, err = Duplicate(inner); return err })

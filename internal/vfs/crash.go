@@ -39,7 +39,7 @@ func (cl *crasher) node(n *node) *node {
 	if out, ok := cl.done[n]; ok {
 		return out
 	}
-	out := &node{isDir: n.isDir, mtime: n.syncedMtime}
+	out := &node{id: newID(n.id.Device), isDir: n.isDir, mtime: n.syncedMtime}
 	cl.done[n] = out
 	if n.isDir {
 		cl.dir(n, out)
@@ -107,6 +107,7 @@ func (cl *crasher) file(n, out *node) {
 			copy(out.data[start:end], n.data[start:start+cl.rng.Int64N(end-start+1)])
 		}
 	}
+	n.revertUnwritten(out.data)
 	if size != n.syncedSize {
 		out.mtime = n.mtime
 	}

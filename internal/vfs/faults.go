@@ -58,7 +58,8 @@ func (s *ShortWrite) Error() string { return fmt.Sprintf("after %d bytes: %v", s
 func (s *ShortWrite) Unwrap() error { return s.Err }
 
 // WithFaults calls before ahead of every operation. If it returns an error, such as EIO or ENOSPC,
-// the operation fails without running, except that Close still closes. before is called
+// the operation fails without running, except that Close still closes, and that a failed sync of a
+// simulated file loses its dirty pages as on Linux (see writeback.go). before is called
 // concurrently with no lock held, and may block to simulate a slow disk.
 func WithFaults(fsys FS, before func(Op) error) FS { return &faultFS{fsys, before} }
 
@@ -164,6 +165,7 @@ type faultVolume struct {
 
 func (v *faultVolume) Sync() error {
 	if err := v.fs.check(OpSync, v.dir); err != nil {
+		v.failSync()
 		return err
 	}
 	return v.Volume.Sync()
@@ -173,6 +175,10 @@ type faultFile struct {
 	File
 	fs *faultFS
 }
+
+func (f *faultFile) Identify() (FileID, error) { return Identify(f.File) }
+
+func (f *faultFile) Evict() { Evict(f.File) }
 
 func (f *faultFile) ReadAt(p []byte, off int64) (int, error) {
 	if err := f.fs.checkOp(Op{Kind: OpReadAt, Name: f.Name(), Off: off, Len: len(p)}); err != nil {
@@ -199,6 +205,7 @@ func (f *faultFile) WriteAt(p []byte, off int64) (int, error) {
 
 func (f *faultFile) Sync() error {
 	if err := f.fs.check(OpSync, f.Name()); err != nil {
+		f.failSync()
 		return err
 	}
 	return f.File.Sync()

@@ -3,6 +3,7 @@ package vfs
 import (
 	"errors"
 	"io"
+	"math"
 	"math/rand/v2"
 	"path/filepath"
 	"slices"
@@ -43,6 +44,9 @@ type heldBack struct {
 	due    int         // number of writes that the sync in progress covers
 	bytes  int
 	torn   bool
+	// unwritten are the writes of failed syncs, oldest first. They stay readable but are never
+	// written out. No later write overlaps them.
+	unwritten []heldWrite
 }
 
 type heldWrite struct {
@@ -75,6 +79,7 @@ func (h *heldFS) Create(name string) (File, error) {
 		return nil, err
 	}
 	b.drop(len(b.writes))
+	b.unwritten = nil
 	return &heldFile{f, b, true}, nil
 }
 
@@ -219,9 +224,12 @@ func (b *heldBack) with(f File, do func(*heldBack, File) error) error {
 	return do(b, f)
 }
 
+// visible returns the writes that reads must see, in the order in which they apply.
+func (b *heldBack) visible() []heldWrite { return append(slices.Clip(b.writes), b.unwritten...) }
+
 // size returns the file's size including buffered writes, given its underlying size.
 func (b *heldBack) size(below int64) int64 {
-	for _, w := range b.writes {
+	for _, w := range b.visible() {
 		below = max(below, w.end())
 	}
 	return below
@@ -295,10 +303,12 @@ type heldFile struct {
 	writes bool // opened for writing
 }
 
+func (f *heldFile) Identify() (FileID, error) { return Identify(f.File) }
+
 func (f *heldFile) ReadAt(p []byte, off int64) (int, error) {
 	f.back.mu.RLock()
 	defer f.back.mu.RUnlock()
-	if len(f.back.writes) == 0 {
+	if len(f.back.visible()) == 0 {
 		return f.File.ReadAt(p, off)
 	}
 	below, err := f.File.Size()
@@ -310,7 +320,7 @@ func (f *heldFile) ReadAt(p []byte, off int64) (int, error) {
 	if _, err := f.File.ReadAt(p[:n], off); err != nil && err != io.EOF {
 		return 0, err
 	}
-	for _, w := range f.back.writes {
+	for _, w := range f.back.visible() {
 		if from, to := max(w.at, off), min(w.end(), off+int64(n)); from < to {
 			copy(p[from-off:to-off], w.data[from-w.at:])
 		}
@@ -328,6 +338,7 @@ func (f *heldFile) WriteAt(p []byte, off int64) (int, error) {
 	b := f.back
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	b.forgetUnwritten(off, off+int64(len(p)))
 	if n := len(b.writes); n > b.due && b.writes[n-1].end() == off {
 		b.writes[n-1].data = append(b.writes[n-1].data, p...)
 	} else {
@@ -355,6 +366,7 @@ func (f *heldFile) Truncate(size int64) error {
 	if err := f.back.writeOut(f.File); err != nil {
 		return err
 	}
+	f.back.forgetUnwritten(size, math.MaxInt64)
 	return f.File.Truncate(size)
 }
 

@@ -52,7 +52,7 @@ func play(t *testing.T, script string) fsPair {
 			case "sync":
 				must(t, fsys.SyncDir(name))
 			case "syncfs": // simulated: a real syncfs would wait for other processes' writes
-				must(t, journalVolume{memVolume{w.model}, w.real}.Sync())
+				must(t, journalVolume{&memVolume{m: w.model}, w.real}.Sync())
 			}
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 )
@@ -23,6 +24,8 @@ type Mem struct {
 	locks map[string]bool
 	now   func() time.Time
 	last  time.Time // latest result of stamp
+
+	errors writeErrors // of all files
 }
 
 var _ FS = (*Mem)(nil)
@@ -32,7 +35,7 @@ func NewMem(now func() time.Time) *Mem {
 	if now == nil {
 		now = time.Now
 	}
-	return &Mem{root: newDir(now()), locks: map[string]bool{}, now: now}
+	return &Mem{root: newDir(0, now()), locks: map[string]bool{}, now: now}
 }
 
 // stamp returns a strictly increasing modification time.
@@ -47,6 +50,7 @@ func (m *Mem) stamp() time.Time {
 
 // node is a file or a directory, guarded by Mem.mu.
 type node struct {
+	id          FileID
 	isDir       bool
 	mtime       time.Time
 	syncedMtime time.Time
@@ -55,6 +59,9 @@ type node struct {
 	data       []byte
 	syncedSize int64
 	before     map[int64][]byte
+	// unwritten has the content on disk of each page that a failed sync has left clean.
+	unwritten map[int64][]byte
+	errors    writeErrors
 
 	// A directory: its current entries, those at the last SyncDir, and the operations since, oldest
 	// first.
@@ -71,8 +78,13 @@ type dirOp struct {
 	at        time.Time
 }
 
-func newDir(mtime time.Time) *node {
-	return &node{isDir: true, mtime: mtime, syncedMtime: mtime, names: map[string]*node{}, synced: map[string]*node{}}
+// lastInode is shared by all Mems, so that a CrashClone looks like another mount.
+var lastInode atomic.Uint64
+
+func newID(device uint64) FileID { return FileID{Device: device, Inode: lastInode.Add(1)} }
+
+func newDir(device uint64, mtime time.Time) *node {
+	return &node{id: newID(device), isDir: true, mtime: mtime, syncedMtime: mtime, names: map[string]*node{}, synced: map[string]*node{}}
 }
 
 func (d *node) apply(op dirOp) {
@@ -141,7 +153,7 @@ func (m *Mem) Create(name string) (File, error) {
 	switch {
 	case n == nil:
 		at := m.stamp()
-		n = &node{mtime: at, before: map[int64][]byte{}}
+		n = &node{id: newID(d.id.Device), mtime: at, before: map[int64][]byte{}}
 		d.apply(dirOp{set: last, child: n, at: at})
 	case n.isDir:
 		return nil, pathErr("create", name, syscall.EISDIR)
@@ -149,7 +161,7 @@ func (m *Mem) Create(name string) (File, error) {
 		n.truncate(0)
 		n.mtime = m.stamp()
 	}
-	return &memFile{m: m, n: n, name: name, writable: true}, nil
+	return &memFile{m: m, n: n, name: name, writable: true, errorCursor: n.errors.reported}, nil
 }
 
 // Open implements FS.
@@ -168,7 +180,7 @@ func (m *Mem) open(op, name string, writable bool) (File, error) {
 	if n.isDir {
 		return nil, pathErr(op, name, syscall.EISDIR)
 	}
-	return &memFile{m: m, n: n, name: name, writable: writable}, nil
+	return &memFile{m: m, n: n, name: name, writable: writable, errorCursor: n.errors.reported}, nil
 }
 
 // Remove implements FS.
@@ -236,7 +248,7 @@ func (m *Mem) MkdirAll(name string) error {
 	for _, p := range split(name) {
 		next := n.names[p]
 		if next == nil {
-			next = newDir(m.stamp())
+			next = newDir(n.id.Device, m.stamp())
 			n.apply(dirOp{set: p, child: next, at: next.mtime})
 		}
 		if !next.isDir {
@@ -277,7 +289,7 @@ func (m *Mem) Stat(name string) (Info, error) {
 	if n == nil {
 		return Info{}, pathErr("stat", name, ErrNotExist)
 	}
-	return Info{Size: int64(len(n.data)), ModTime: n.mtime, IsDir: n.isDir}, nil
+	return Info{Size: int64(len(n.data)), ModTime: n.mtime, IsDir: n.isDir, ID: n.id}, nil
 }
 
 // SyncDir implements FS.
@@ -359,6 +371,7 @@ func (n *node) remember(from, to int64) {
 func (n *node) write(p []byte, off int64) {
 	end := off + int64(len(p))
 	n.remember(off, end)
+	n.redirty(off, end)
 	n.grow(end)
 	copy(n.data[off:], p)
 }
@@ -367,6 +380,7 @@ func (n *node) truncate(size int64) {
 	old := int64(len(n.data))
 	if size < old {
 		n.remember(size, old)
+		n.redirty(size, old)
 		n.data = n.data[:size]
 		return
 	}
@@ -389,6 +403,8 @@ type memFile struct {
 	name     string
 	writable bool
 	closed   bool // guarded by m.mu
+
+	errorCursor int // into n.errors; guarded by m.mu
 }
 
 func (f *memFile) check(op string, write bool) error {
@@ -402,6 +418,12 @@ func (f *memFile) check(op string, write bool) error {
 }
 
 func (f *memFile) Name() string { return f.name }
+
+func (f *memFile) Identify() (FileID, error) {
+	f.m.mu.RLock()
+	defer f.m.mu.RUnlock()
+	return f.n.id, nil
+}
 
 func (f *memFile) ReadAt(p []byte, off int64) (int, error) {
 	f.m.mu.RLock()
@@ -446,7 +468,7 @@ func (f *memFile) Sync() error {
 		return err
 	}
 	f.n.syncData()
-	return nil
+	return f.n.errors.report(&f.errorCursor, f.name)
 }
 
 func (n *node) syncData() {

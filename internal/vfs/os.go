@@ -52,7 +52,12 @@ func (osFS) Stat(name string) (Info, error) {
 	if err != nil {
 		return Info{}, err
 	}
-	return Info{Size: fi.Size(), ModTime: fi.ModTime(), IsDir: fi.IsDir(), HardLinked: platform.HardLinked(fi)}, nil
+	return Info{Size: fi.Size(), ModTime: fi.ModTime(), IsDir: fi.IsDir(), HardLinked: platform.HardLinked(fi), ID: idOf(fi)}, nil
+}
+
+func idOf(fi fs.FileInfo) FileID {
+	inode := platform.InodeOf(fi)
+	return FileID{Device: inode.Device, Inode: inode.Number}
 }
 
 func (osFS) SyncDir(name string) error {
@@ -87,6 +92,16 @@ func (f osFile) Size() (int64, error) {
 	}
 	return fi.Size(), nil
 }
+
+func (f osFile) Identify() (FileID, error) {
+	fi, err := f.Stat()
+	if err != nil {
+		return FileID{}, err
+	}
+	return idOf(fi), nil
+}
+
+func (f osFile) Evict() { platform.Evict(int(f.Fd()), 0) } // a length of 0 means the whole file
 
 // Duplicate returns a descriptor for f that stays valid until platform.CloseDuplicate, even if f is
 // closed or removed. It fails if f has no descriptor or none is available.

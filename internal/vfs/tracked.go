@@ -97,6 +97,16 @@ func (f trackedFile) Modified() int64 {
 	return Modified(f.inner)
 }
 
+func (f trackedFile) Identify() (FileID, error) {
+	defer Track("stat", f.Name()).Done()
+	return Identify(f.inner)
+}
+
+func (f trackedFile) Evict() {
+	defer Track("evict", f.Name()).Done()
+	Evict(f.inner)
+}
+
 func (f trackedFile) ReadAt(p []byte, off int64) (int, error) {
 	defer Track("read", f.Name()).Done()
 	return f.inner.ReadAt(p, off)

@@ -57,7 +57,7 @@ type FS interface {
 // File is an open file. ReadAt may run concurrently with anything but Close. The caller orders
 // WriteAt, Truncate and Sync, except that Sync may overlap WriteAt: on success it covers the writes
 // that returned before it began. After a failed Sync, all unsynced data is undefined and a
-// successful retry proves nothing: reopen the file and verify it.
+// successful retry proves nothing, nor does reading it back: truncate it, or see Rewrite.
 type File interface {
 	io.ReaderAt
 	io.WriterAt
@@ -83,6 +83,7 @@ type Info struct {
 	IsDir   bool
 	// HardLinked reports that the file has another name, under which a write would be visible too.
 	HardLinked bool
+	ID         FileID
 }
 
 // EnsureDir makes a directory with all its parents, durably: every level that was missing is synced

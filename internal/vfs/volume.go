@@ -43,27 +43,57 @@ func (v osVolume) Sync() error { return platform.SyncVolume(v.File) }
 
 func (b *bounded) Volume(dir string) (Volume, error) { return OpenVolume(b.FS, dir) }
 
-// Volume returns the whole Mem as one volume.
-func (m *Mem) Volume(string) (Volume, error) { return memVolume{m}, nil }
-
-type memVolume struct{ m *Mem }
-
-func (v memVolume) Close() error { return nil }
-
-func (v memVolume) Sync() error {
-	v.m.mu.Lock()
-	defer v.m.mu.Unlock()
-	v.m.root.syncAll()
-	return nil
+// Mount moves an existing directory to a volume of its own, like a mount point or a symbolic link
+// to another disk.
+func (m *Mem) Mount(dir string) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	top, err := m.dir("mount", dir)
+	if err == nil {
+		top.walk(top.id.Device, func(n *node) { n.id.Device = top.id.Inode })
+	}
+	return err
 }
 
-func (n *node) syncAll() {
-	if n.isDir {
-		n.syncNames()
-	} else {
-		n.syncData()
+// Volume returns the volume of dir, which is the whole Mem unless Mount was called.
+func (m *Mem) Volume(dir string) (Volume, error) {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	v := &memVolume{m: m, dir: dir, errorCursor: m.errors.reported}
+	if n := m.find(split(dir)); n != nil {
+		v.device = n.id.Device
+	}
+	return v, nil
+}
+
+type memVolume struct {
+	m           *Mem
+	dir         string
+	device      uint64
+	errorCursor int // into m.errors; guarded by m.mu
+}
+
+func (v *memVolume) Close() error { return nil }
+
+func (v *memVolume) Sync() error {
+	v.m.mu.Lock()
+	defer v.m.mu.Unlock()
+	v.m.root.walk(v.device, func(n *node) {
+		if n.isDir {
+			n.syncNames()
+		} else {
+			n.syncData()
+		}
+	})
+	return v.m.errors.report(&v.errorCursor, v.dir)
+}
+
+// walk visits the nodes of a device at or below n.
+func (n *node) walk(device uint64, visit func(*node)) {
+	if n.id.Device == device {
+		visit(n)
 	}
 	for _, child := range n.names {
-		child.syncAll()
+		child.walk(device, visit)
 	}
 }
