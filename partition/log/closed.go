@@ -353,6 +353,9 @@ func (l *Log) catchUp(v *view, size, now int64) bool {
 	if bad != nil {
 		return false
 	}
+	if vfs.Persist(a.log, from, size) != nil { // the previous process may have failed to sync these bytes
+		return false
+	}
 	end, bad := scan(a.log, from, size, next, l.holes.Load(), func(b record.Batch, _ int64) error { add(b); return nil })
 	return err == nil && bad == nil && end.cause == nil
 }

@@ -77,6 +77,9 @@ type opener struct {
 	// epochsOnDisk is what the file says; nil if there is none that can be read.
 	epochsOnDisk  []EpochStart
 	epochsCorrupt bool
+	// mustRewrite makes the next scan, that of the newest segment, rewrite the bytes that are not
+	// known to be durable. rewritten says that there were some.
+	mustRewrite, rewritten bool
 }
 
 func (o *opener) open() (err error) {
@@ -313,6 +316,8 @@ func (o *opener) openSealed(base, next id.Offset) error {
 			return err
 		}
 		trusted = trusted && end.cause == nil && (end.next == next || l.loose.Load() && end.next <= next && base != o.lost)
+	} else if err := l.persistTxnIndex(base); err != nil {
+		return err
 	}
 	if !trusted {
 		end, err := o.scan(&a, size, next > o.cp.recovery)
@@ -425,6 +430,12 @@ func (o *opener) scan(a *active, size int64, epochs bool) (scanEnd, error) {
 	}
 	before := o.scanned.clone()
 	from, next, err := l.walkDurable(a.log, 0, size, a.base, add)
+	if o.mustRewrite && (err == nil || errors.Is(err, record.ErrCorrupt)) {
+		o.mustRewrite, o.rewritten = false, from < size
+		if err := vfs.Rewrite(a.log, from, size); err != nil {
+			return scanEnd{}, err
+		}
+	}
 	if errors.Is(err, record.ErrCorrupt) {
 		*a, o.scanned, since = newActive(a.base, a.log, o.now), before, 0
 		from, next, err = 0, a.base, nil
@@ -497,6 +508,7 @@ func (o *opener) openNewest(base id.Offset) error {
 		}
 	}
 	before, durable := o.scanned.clone(), l.writer.cfg.DurableTo
+	o.mustRewrite = true
 	end, err := o.scan(&a, size, true)
 	if err == nil && end.next < durable { // DurableTo does not hold; this may be an older copy
 		l.writer.cfg.DurableTo, o.scanned = 0, before
@@ -515,7 +527,8 @@ func (o *opener) openNewest(base id.Offset) error {
 			return err
 		}
 	}
-	if !l.writer.cfg.Synced || end.cause != nil { // what survived a kill may be in the page cache only
+	modified := o.rewritten || end.cause != nil
+	if modified || !l.writer.cfg.Synced { // what survived a kill may be in the page cache only
 		if err := f.Sync(); err != nil {
 			return err
 		}

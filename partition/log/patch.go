@@ -2,6 +2,7 @@ package log
 
 import (
 	"errors"
+	"io"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/partition/record"
@@ -34,13 +35,28 @@ func (l *Log) Patch(offset id.Offset, theirs []byte) (int, error) {
 		return 0, err
 	}
 	r := l.reader(v, i)
+	corrupt := make([]byte, n)
+	if _, err := r.log.ReadAt(corrupt, damage.Position); err != nil && !errors.Is(err, io.EOF) {
+		return 0, err
+	}
 	if _, err := r.log.WriteAt(theirs[:n], damage.Position); err != nil {
 		return 0, err
 	}
 	if err := r.log.Sync(); err != nil {
-		return 0, l.fail("sync repaired batches", err)
+		return 0, l.fail("sync repaired batches", errors.Join(err, l.undoPatch(damage, corrupt)))
 	}
 	return n, nil
+}
+
+// undoPatch puts corrupt bytes back after a failed sync. The page cache would otherwise show a repair
+// that is not on disk, and recovery does not rewrite records that were durable once.
+func (l *Log) undoPatch(damage *CorruptError, corrupt []byte) error {
+	f, err := l.fs.OpenRW(segmentPath(l.dir, damage.Segment, logSuffix)) // the failed handle rejects writes
+	if err != nil {
+		return err
+	}
+	_, err = f.WriteAt(corrupt, damage.Position)
+	return errors.Join(err, f.Close())
 }
 
 // fitting returns the size of the prefix of batches that reaches exactly from pos to the next valid

@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"sync"
 
+	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
@@ -205,9 +206,7 @@ func (o *opener) snapshotRolls() error {
 			continue
 		}
 		u := restoreUnstable(s.producers, s.ended)
-		if _, err = l.replay(&o.v, from, sealed.next, s.producers, u, func(int64) int64 { return o.now }); err == nil && l.writer.transactional {
-			err = syncFile(l.fs, segmentPath(l.dir, sealed.base, txnIndexSuffix)) // a kill may have left it in the page cache
-		}
+		_, err = l.replay(&o.v, from, sealed.next, s.producers, u, func(int64) int64 { return o.now })
 		if err == nil {
 			err = vfs.WriteFileAtomic(l.fs, segmentPath(l.dir, sealed.next, producersSuffix), snapshot{s.producers, l.writer.transactional, u.unsettled()}.encode())
 		}
@@ -216,6 +215,22 @@ func (o *opener) snapshotRolls() error {
 		}
 	}
 	return nil
+}
+
+// persistTxnIndex makes the transaction index of an unfinished roll durable, if there is one. Recovery
+// replaces the roll's other files, but keeps this one if its content is right.
+func (l *Log) persistTxnIndex(base id.Offset) error {
+	f, err := l.fs.OpenRW(segmentPath(l.dir, base, txnIndexSuffix))
+	if errors.Is(err, vfs.ErrNotExist) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	size, err := f.Size()
+	if err == nil {
+		err = vfs.Persist(f, 0, size)
+	}
+	return errors.Join(err, f.Close())
 }
 
 func writeUnsynced(fsys vfs.FS, path string, data []byte) error {

@@ -32,6 +32,8 @@ type Checkpoint struct {
 	spans map[state.TopicIDPartition]Span
 	free  []int64
 	count int64
+	// failed means that the last Put failed, so the file may differ from spans in the page cache or on disk.
+	failed bool
 }
 
 // Span is a log's offset range [Start, End). If Lost is set, it is the range the log should have.
@@ -74,7 +76,27 @@ func openCheckpoint(fsys vfs.FS, dir string) (*Checkpoint, error) {
 		}
 		e.count++
 	}
+	if e.count > 0 { // the previous process may have failed to sync what was just read
+		_ = e.rewrite() // Put retries, and reports the error
+	}
 	return e, nil
+}
+
+// rewrite durably writes all slots from memory. The caller holds mu, or e is not yet shared.
+func (e *Checkpoint) rewrite() error {
+	size, err := e.file.Size() // less than count slots if the disk was too full for a new one
+	if err == nil {
+		data := make([]byte, e.count*slotSize)
+		for k, has := range e.spans {
+			copy(data[e.slots[k]*slotSize:], encodeSlot(k, has))
+		}
+		_, err = e.file.WriteAt(data[:min(size, int64(len(data)))], 0)
+	}
+	if err == nil {
+		err = e.file.Sync()
+	}
+	e.failed = err != nil
+	return err
 }
 
 func readSlot(b []byte) (k state.TopicIDPartition, has Span, ok bool) {
@@ -121,12 +143,18 @@ func (e *Checkpoint) HasTopic(t id.TopicID) bool {
 func (e *Checkpoint) Put(all iter.Seq2[state.TopicIDPartition, Span]) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
+	if e.failed {
+		if err := e.rewrite(); err != nil {
+			return err
+		}
+	}
 	changed := map[state.TopicIDPartition]Span{}
 	for k, has := range all {
 		if e.spans[k] == has {
 			continue
 		}
 		changed[k] = has
+		e.failed = true // until the sync has succeeded
 		if _, err := e.file.WriteAt(encodeSlot(k, has), e.slotOf(k)*slotSize); err != nil {
 			return err
 		}
@@ -137,6 +165,7 @@ func (e *Checkpoint) Put(all iter.Seq2[state.TopicIDPartition, Span]) error {
 	if err := e.file.Sync(); err != nil {
 		return err
 	}
+	e.failed = false
 	maps.Copy(e.spans, changed)
 	return nil
 }
