@@ -204,7 +204,7 @@ func (n *Node) HasState() (bool, error) {
 	if !n.opened.Load() {
 		return false, ErrNotStarted
 	}
-	has, err := raft.HasExistingState(n.stores.Log, n.stores.State, n.stores.Snapshots)
+	has, err := raft.HasExistingState(n.stores.Log, n.stores.Stable(), n.stores.Snapshots)
 	if err != nil {
 		return false, fmt.Errorf("raftmeta: check for existing state: %w", err)
 	}

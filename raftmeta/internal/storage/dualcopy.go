@@ -27,7 +27,7 @@ type DualCopyFile struct {
 	value []byte // of the last successful write
 
 	unsynced bool // only one copy may be durable
-	failed   bool // a later write failed, but may have reached the disk
+	failed   bool // a later write or sync failed, but may have reached the disk
 }
 
 // openDualCopy opens a file, or creates it with an initial value. With errBothCopiesCorrupt it also
@@ -39,7 +39,7 @@ func openDualCopy(fs vfs.FS, name string, initial []byte) (d *DualCopyFile, valu
 		b := make([]byte, copyCapacity+copyInitialSize)
 		copy(b[copyCapacity:], b[:copy(b, encodeCopy(0, initial))])
 		if err := vfs.WriteFileAtomic(fs, name, b); err != nil {
-			return nil, nil, fmt.Errorf("raftmeta: make %s: %w", name, err)
+			return nil, nil, fmt.Errorf("%w %s: %w", errWrite, name, err)
 		}
 		f, err = fs.OpenRW(name)
 	}
@@ -49,6 +49,9 @@ func openDualCopy(fs vfs.FS, name string, initial []byte) (d *DualCopyFile, valu
 	d = &DualCopyFile{f: f, unsynced: true}
 	found, differ := false, false
 	for copy := range int64(2) {
+		if err := d.rewrite(copy * copyCapacity); err != nil {
+			return nil, nil, errors.Join(err, f.Close())
+		}
 		seq, v, ok := d.read(copy * copyCapacity)
 		differ = differ || !ok || found && seq != d.seq
 		if ok && (!found || seq > d.seq) {
@@ -69,6 +72,14 @@ func openDualCopy(fs vfs.FS, name string, initial []byte) (d *DualCopyFile, valu
 	}
 	d.value = value
 	return d, value, nil
+}
+
+// rewrite lets the next sync cover a valid copy that the previous process may have failed to sync.
+func (d *DualCopyFile) rewrite(at int64) error {
+	if _, value, ok := d.read(at); ok {
+		return vfs.Rewrite(d.f, at, at+copyHeaderSize+int64(len(value)))
+	}
+	return nil
 }
 
 func (d *DualCopyFile) read(at int64) (seq uint64, value []byte, ok bool) {
@@ -110,17 +121,17 @@ func (d *DualCopyFile) write(value []byte, sync bool) error {
 	b := encodeCopy(d.seq+1, value)
 	first := int64(d.seq+1) % 2
 	if _, err := d.f.WriteAt(b, first*copyCapacity); err != nil {
-		return fmt.Errorf("raftmeta: write: %w", err)
+		return fmt.Errorf("%w: %w", errWrite, err)
 	}
 	if sync {
 		if err := d.f.Sync(); err != nil {
-			return fmt.Errorf("raftmeta: sync: %w", err)
+			return fmt.Errorf("%w: %w", errWrite, err)
 		}
 		d.unsynced = true
 	}
 	d.seq++
 	if _, err := d.f.WriteAt(b, (1-first)*copyCapacity); err != nil {
-		return fmt.Errorf("raftmeta: write: %w", err)
+		return fmt.Errorf("%w: %w", errWrite, err)
 	}
 	d.value, d.failed = value, false
 	return nil
@@ -138,7 +149,8 @@ func (d *DualCopyFile) flush() error {
 		return nil
 	}
 	if err := d.f.Sync(); err != nil {
-		return fmt.Errorf("raftmeta: sync: %w", err)
+		d.failed = true // another sync alone would not write the second copy
+		return fmt.Errorf("%w: %w", errWrite, err)
 	}
 	d.unsynced = false
 	return nil

@@ -42,6 +42,15 @@ type termGuard struct {
 	stores *Stores
 }
 
+// GetUint64 hides the term that a bootstrap stored before it was interrupted. Raft would take it for
+// the state of a member, and refuse to bootstrap again.
+func (g termGuard) GetUint64(key []byte) (uint64, error) {
+	if string(key) == keyTerm && !g.stores.wasMember() {
+		return 0, errNoKey
+	}
+	return g.StateStore.GetUint64(key)
+}
+
 // SetUint64 waits for space on a full disk. After any other failure it ends Raft's main goroutine,
 // which has not yet acted in the new term, and stops the node.
 func (g termGuard) SetUint64(key []byte, v uint64) error {

@@ -79,7 +79,7 @@ type StateStore struct {
 	current atomic.Pointer[Record] // readers never wait for a disk
 
 	mu        sync.Mutex   // orders changes
-	stable    *stableStore // nil until openStable
+	stable    *stableStore // nil until openStable, and after a failed write
 	postponed bool         // a failure of openStable was already returned
 
 	fileMu       sync.Mutex // taken after mu
@@ -180,6 +180,11 @@ func (b *StateStore) Update(fn func(*Record)) error {
 	if saved := b.stable.saved; next.Term != saved.Term || next.VotedIn != saved.VotedIn || !bytes.Equal(next.VotedFor, saved.VotedFor) {
 		next.Revision++
 		if err := b.stable.save(next.vote()); err != nil {
+			// bolt now reads a transaction from the page cache that may not be on disk, and would reuse
+			// the pages of the one that is. The next Update goes to stateFile, and Maintain then
+			// creates a new store.
+			err = errors.Join(err, b.stable.db.Close())
+			b.stable = nil
 			return err
 		}
 		was = was.withVote(next.vote())

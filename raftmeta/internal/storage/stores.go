@@ -167,13 +167,20 @@ func Exists(fs vfs.FS, dir string) bool {
 // Bootstrap writes the first configuration, unless the node has ever belonged to a cluster. Unlike
 // raft.BootstrapCluster, it can be repeated after a crash between its two writes.
 func (s *Stores) Bootstrap(c raft.Configuration) error {
-	if r := s.State.Load(); s.Log.End().Index > 0 || r.Lost != "" || r.Term > 1 {
+	if s.wasMember() {
 		return nil
 	}
 	if err := s.State.SetUint64([]byte(keyTerm), 1); err != nil {
 		return err
 	}
 	return s.Log.StoreLog(&raft.Log{Index: 1, Term: 1, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(c)})
+}
+
+// wasMember reports whether the node has ever belonged to a cluster. Term 1 alone does not count: only
+// a bootstrap sets it, and the first election is for term 2.
+func (s *Stores) wasMember() bool {
+	r := s.State.Load()
+	return r.Term > 1 || r.Lost != "" || s.Log.End().Index > 0
 }
 
 // Reload prepares the stores for another Raft instance. None may be running.

@@ -12,8 +12,15 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
-// isCorruption distinguishes bad or missing data from a lack of resources or permissions.
+// errWrite marks a failed write or sync, which says nothing about the data that is already stored.
+var errWrite = errors.New("raftmeta: write")
+
+// isCorruption distinguishes bad or missing data from failed writes and from a lack of resources or
+// permissions.
 func isCorruption(err error) bool {
+	if errors.Is(err, errWrite) || errors.Is(err, vfs.ErrRewrite) {
+		return false
+	}
 	var errno syscall.Errno
 	return !errors.Is(err, vfs.ErrLocked) && (!errors.As(err, &errno) || errno == syscall.EIO || errors.Is(err, vfs.ErrNotExist))
 }

@@ -27,9 +27,16 @@ func openWAL(fs vfs.FS, dir string, segmentBytes int, log *slog.Logger) (*walLog
 func openWALWith(fs vfs.FS, dir string, meta types.MetaStore, segmentBytes int, log *slog.Logger) (*walLog, error) {
 	filer := &walFiler{SegmentFiler: segment.NewFiler(dir, walFS{fs})}
 	if err := fs.SyncDir(dir); err != nil { // the previous process may not have synced a new segment's name
-		return nil, fmt.Errorf("raftmeta: open log %s: %w", dir, err)
+		return nil, fmt.Errorf("%w %s: %w", errWrite, dir, err)
 	}
-	if err := finishRotation(dir, meta, filer.SegmentFiler, segmentBytes, log); err != nil {
+	st, err := meta.Load(dir)
+	if err == nil {
+		err = walFS{fs}.persistTail(dir, st.Segments)
+	}
+	if err == nil {
+		err = finishRotation(st, meta, filer.SegmentFiler, segmentBytes, log)
+	}
+	if err != nil {
 		return nil, errors.Join(fmt.Errorf("raftmeta: repair log %s: %w", dir, err), meta.Close())
 	}
 	w, err := wal.Open(dir, wal.WithMetaStore(meta), wal.WithSegmentFiler(filer), wal.WithSegmentSize(segmentBytes),

@@ -1,10 +1,12 @@
 package storage
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"path/filepath"
 
+	"github.com/hashicorp/raft-wal/segment"
 	"github.com/hashicorp/raft-wal/types"
 
 	"github.com/barnabas-mq/barnabas/internal/vfs"
@@ -52,18 +54,59 @@ func (w walFS) OpenReader(dir, name string) (types.ReadableFile, error) {
 	return w.fs.Open(filepath.Join(dir, name))
 }
 
-// OpenWriter implements types.VFS. It syncs the segment: a killed process may have left unsynced
-// entries, which Raft will acknowledge without writing them again.
+// OpenWriter implements types.VFS. The segment is durable: it is sealed, or persistTail has run.
 func (w walFS) OpenWriter(dir, name string) (types.WritableFile, error) {
 	f, err := w.fs.OpenRW(filepath.Join(dir, name))
 	if err != nil {
 		return nil, err
 	}
 	size, err := f.Size()
-	if err = errors.Join(err, f.Sync()); err != nil {
+	if err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
 	return &walFile{File: f, size: size}, nil
+}
+
+// persistTail makes the last segment durable as it reads now. The previous process may have been
+// killed before a sync, or its sync may have failed. Raft will acknowledge the entries that it finds
+// without writing them again.
+func (w walFS) persistTail(dir string, segments []types.SegmentInfo) error {
+	if len(segments) == 0 {
+		return nil
+	}
+	f, err := w.fs.OpenRW(filepath.Join(dir, segment.FileName(segments[len(segments)-1])))
+	if errors.Is(err, vfs.ErrNotExist) {
+		return nil // raft-wal creates it
+	} else if err != nil {
+		return err
+	}
+	used, err := usedBytes(f)
+	if err == nil {
+		err = vfs.Persist(f, 0, used)
+	}
+	return errors.Join(err, f.Close())
+}
+
+// usedBytes returns how much of a preallocated segment was written, including the zeros ahead.
+func usedBytes(f vfs.File) (int64, error) {
+	size, err := f.Size()
+	if err != nil {
+		return 0, err
+	}
+	buf := make([]byte, min(size, zeroAhead))
+	end := size
+	for end > 0 {
+		start := max(0, end-zeroAhead)
+		chunk := buf[:end-start]
+		if _, err := f.ReadAt(chunk, start); err != nil {
+			return 0, err
+		}
+		if bytes.Count(chunk, []byte{0}) < len(chunk) {
+			break
+		}
+		end = start
+	}
+	return min(size, end+zeroAhead), nil
 }
 
 // walFile is an append-only segment. One goroutine writes and syncs it.
