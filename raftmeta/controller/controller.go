@@ -101,6 +101,7 @@ type Controller struct {
 
 	brokers       map[id.BrokerID]*broker
 	leaderless    map[id.TopicPartition]bool // without a leader when last seen
+	blocked       blocked
 	moves         []move                     // requested
 	reassigning   map[id.TopicPartition]bool // being reassigned when last seen
 	nextRebalance time.Duration              // next leader imbalance check
@@ -330,6 +331,7 @@ func (c *Controller) Applied(v *state.View, changes []state.Change, now time.Dur
 	c.view, c.applied = v, now
 	for i := range changes {
 		ch := &changes[i]
+		c.unblockOn(ch)
 		switch ch.Kind {
 		case state.BrokerRegistered:
 			if row, ok := v.Broker(ch.Broker); ok {
@@ -401,6 +403,7 @@ func (c *Controller) Decide(now time.Duration) (out []Decision, next time.Durati
 	at := func(t time.Duration) { next = min(next, max(t, now)) }
 	out = c.decideBrokers(out, now, at)
 	c.rebalanceLeaders(now, at)
+	c.recheckBlocked(now)
 	out = c.decideLeaders(out)
 	out = c.decideReassignments(out)
 	out = c.decideSessions(out, now, at)
@@ -510,7 +513,9 @@ func (c *Controller) decideLeaders(out []Decision) []Decision {
 		if i < 0 && c.view.UncleanElection(tp.Topic, c.Unclean) && !(p.Unsure && slices.ContainsFunc(p.Replicas, c.view.Awaited)) {
 			i, unclean = slices.IndexFunc(p.Replicas, c.available), true
 		}
-		if i >= 0 && len(all) < maxElect {
+		if i < 0 {
+			c.block(c.leaderless, tp)
+		} else if len(all) < maxElect {
 			delete(c.leaderless, tp) // Settled re-adds it if needed
 			elect(tp, p, p.Replicas[i], unclean)
 		}

@@ -1,10 +1,10 @@
 package controller
 
 import (
-	"slices"
 	"strings"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/deadline"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
@@ -22,14 +22,12 @@ const (
 	maxNotices = 64 // deletions per call of Decide
 )
 
-// notices records, by path, when each change notification was first seen in this term.
-type notices struct {
-	seen map[string]time.Duration
-	next time.Duration // nothing is due before
-}
+// notices holds the expiry of each change notification by path, counted from when it was first seen in
+// this term.
+type notices struct{ expiries deadline.Queue[string] }
 
 func newNotices(v *state.View, now time.Duration) notices {
-	n := notices{seen: map[string]time.Duration{}}
+	var n notices
 	v.ZnodeChildren(noticeDir, func(name string, _ *state.Znode) bool {
 		n.put(noticeDir+"/"+name, now)
 		return true
@@ -39,41 +37,16 @@ func newNotices(v *state.View, now time.Duration) notices {
 
 func (n *notices) put(path string, now time.Duration) {
 	if strings.HasPrefix(path, noticePrefix) {
-		n.seen[path] = now
-		n.next = min(n.next, now+KeepNotices)
+		n.expiries.Set(path, now+KeepNotices)
 	}
-}
-
-// due removes and returns up to maxNotices expired notifications, oldest first.
-func (n *notices) due(now time.Duration) (paths []string) {
-	if now < n.next || len(n.seen) == 0 {
-		return nil
-	}
-	for path, since := range n.seen {
-		if now >= since+KeepNotices {
-			paths = append(paths, path)
-		}
-	}
-	slices.Sort(paths) // zero-padded sequence numbers sort by age
-	paths = paths[:min(len(paths), maxNotices)]
-	for _, path := range paths {
-		delete(n.seen, path)
-	}
-	n.next = now + KeepNotices
-	for _, since := range n.seen {
-		n.next = min(n.next, since+KeepNotices)
-	}
-	return paths
 }
 
 // decideNotices deletes expired notifications. A failed deletion is retried after KeepNotices.
 func (c *Controller) decideNotices(out []Decision, now time.Duration, at func(time.Duration)) []Decision {
-	for _, path := range c.notices.due(now) {
+	for _, path := range c.notices.expiries.TakeDue(now, maxNotices) {
 		out = append(out, c.newDecision(&statepb.Command{Body: &statepb.Command_DeleteZnode{DeleteZnode: &statepb.DeleteZnode{Path: path, Version: -1}}},
 			pendingCommand{broker: id.NoBroker, notice: path}))
 	}
-	if len(c.notices.seen) > 0 {
-		at(c.notices.next)
-	}
+	at(c.notices.expiries.Next())
 	return out
 }

@@ -49,7 +49,9 @@ func (c *Controller) decideReassignments(out []Decision) []Decision {
 			delete(c.reassigning, tp)
 			continue
 		}
-		if len(done) < maxElect && p.Ready() && slices.Contains(p.Target(), p.Leader) && !p.GraceNeeded {
+		if !p.Ready() {
+			c.block(c.reassigning, tp)
+		} else if len(done) < maxElect && slices.Contains(p.Target(), p.Leader) && !p.GraceNeeded {
 			delete(c.reassigning, tp)
 			done = append(done, &statepb.Reassigned{TopicId: slices.Clone(t.ID[:]), Partition: tp.Partition, PartitionEpoch: int32(p.Epoch)})
 			f.parts = append(f.parts, tp)

@@ -1,10 +1,9 @@
 package controller
 
 import (
-	"cmp"
-	"slices"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/deadline"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/lease"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -13,7 +12,9 @@ import (
 // sessions tracks the last activity of each ZooKeeper session.
 type sessions struct {
 	rows map[id.SessionID]*session
-	next time.Duration // no session expires before; 0: unknown
+	// checks holds, for each session without a pending expiry, a time no later than its deadline.
+	// Activity only postpones deadlines, so it need not update the queue.
+	checks deadline.Queue[id.SessionID]
 }
 
 type session struct {
@@ -38,10 +39,13 @@ func (s *sessions) put(row *state.Session, now time.Duration) {
 	//plant:former-silence if r.timeout == 0 { now -= time.Duration(row.TimeoutMs) * time.Millisecond * 4 / 5 }
 	r.touched, r.timeout, r.attach, r.broker = now, time.Duration(row.TimeoutMs)*time.Millisecond, row.AttachEpoch, row.Broker
 	r.maybeTouched = 0
-	s.next = 0
+	s.checks.Set(r.id, now+r.timeout)
 }
 
-func (s *sessions) remove(i id.SessionID) { delete(s.rows, i) }
+func (s *sessions) remove(i id.SessionID) {
+	delete(s.rows, i)
+	s.checks.Remove(i)
+}
 
 func (s *sessions) touch(i id.SessionID, now time.Duration) {
 	if r := s.rows[i]; r != nil {
@@ -82,7 +86,6 @@ func (s *sessions) restart(now time.Duration) {
 	for _, r := range s.rows {
 		r.touched = max(r.touched, now)
 	}
-	s.next = 0
 }
 
 // expirySettled clears a pending expiry. If the command was applied (decided) and the session
@@ -93,21 +96,15 @@ func (s *sessions) expirySettled(i id.SessionID, decided bool, now time.Duration
 		if decided {
 			r.touched = max(r.touched, now)
 		}
-		s.next = 0
+		s.checks.Set(i, r.lastActive()+r.timeout)
 	}
 }
 
-// expired returns the timed-out sessions in ID order, and the next deadline or 0. Activity only
-// postpones deadlines, so no scan is needed before the earliest. Expiry is deferred while the
-// broker's heartbeat is overdue, until it arrives or the broker is fenced.
+// expired returns the timed-out sessions in ID order, and the next deadline or 0. Expiry is
+// deferred while the broker's heartbeat is overdue, until it arrives or the broker is fenced.
 func (s *sessions) expired(now time.Duration, overdue func(id.BrokerID) bool) (due []*session, next time.Duration) {
-	if len(s.rows) == 0 {
-		return nil, 0
-	}
-	if s.next > now {
-		return nil, s.next
-	}
-	for _, r := range s.rows {
+	for _, i := range s.checks.TakeDue(now, len(s.rows)) {
+		r := s.rows[i]
 		end := r.lastActive() + r.timeout
 		if now >= end && overdue(r.broker) {
 			end = now + lease.ReportEvery/2
@@ -117,11 +114,12 @@ func (s *sessions) expired(now time.Duration, overdue func(id.BrokerID) bool) (d
 		case now >= end:
 			r.expiring = true
 			due = append(due, r)
-		case next == 0 || end < next:
-			next = end
+		default:
+			s.checks.Set(i, end)
 		}
 	}
-	slices.SortFunc(due, func(a, b *session) int { return cmp.Compare(a.id, b.id) })
-	s.next = next
+	if next = s.checks.Next(); next == deadline.Never {
+		return due, 0
+	}
 	return due, next
 }
