@@ -10,7 +10,7 @@ import (
 )
 
 // aclBatchDelay is how long ACL changes are batched. Tools write many in a row, and each batch
-// rechecks every group.
+// rechecks every group with a pattern.
 const aclBatchDelay = 5 * time.Second
 
 // aclWatch schedules rechecks of the topics that members with patterns are authorized to see.
@@ -37,10 +37,10 @@ func (c *Coordinator) applyACLChanges() {
 		return
 	}
 	c.acls.at, c.acls.applied = core.Never, c.acls.seen
-	for _, name := range slices.Sorted(maps.Keys(c.mixed.groups)) {
+	for _, name := range slices.Sorted(maps.Keys(c.mixed.counted)) {
 		c.mixed.turn(name)
 	}
-	for _, name := range c.Names() {
+	for _, name := range c.possibleReaders() {
 		g := c.Get(name)
 		if c.Busy(g) {
 			c.acls.at = c.Now + aclBatchDelay

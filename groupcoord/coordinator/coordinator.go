@@ -7,6 +7,7 @@
 //	migration.go      online conversion between classic and consumer groups
 //	mixed.go          groups with both ZooKeeper-based and Kafka-protocol members
 //	acls.go           reassignment after ACL changes
+//	subscribers.go    finding the groups that a topic's change concerns
 //	describe.go       DescribeGroups and ListGroups
 //	offset_expiry.go  offset retention
 //
@@ -43,6 +44,7 @@ import (
 	"github.com/barnabas-mq/barnabas/groupcoord/consumer"
 	"github.com/barnabas-mq/barnabas/groupcoord/core"
 	"github.com/barnabas-mq/barnabas/groupcoord/group"
+	"github.com/barnabas-mq/barnabas/groupcoord/internal/subscribers"
 	"github.com/barnabas-mq/barnabas/groupcoord/share"
 	"github.com/barnabas-mq/barnabas/groupcoord/streams"
 	"github.com/barnabas-mq/barnabas/groupcoord/zookeeper"
@@ -64,6 +66,10 @@ type Coordinator struct {
 	zookeeper *zookeeper.Groups
 	migration *migration
 	mixed     *mixedGroups
+
+	subscribers *subscribers.Index      // of groups with members and server-side assignment
+	unindexed   map[string]*state.Group // rows that subscribers does not reflect yet
+	parking     map[string]*group.Group // includes every group with a parked or queued request
 }
 
 var _ core.Coordinator = (*Coordinator)(nil)
@@ -72,6 +78,7 @@ var _ core.Coordinator = (*Coordinator)(nil)
 func New(cfg core.Config) *Coordinator {
 	cfg = cfg.WithDefaults()
 	c := &Coordinator{Groups: group.NewGroups(core.NewTurn(&cfg), &cfg), open: map[core.RequestID]bool{}, expiry: expiry{busy: map[core.RequestID]string{}}}
+	c.subscribers, c.unindexed, c.parking = subscribers.New(), map[string]*state.Group{}, map[string]*group.Group{}
 	c.migration, c.mixed = &migration{c}, newMixedGroups(c)
 	c.Others = c.mixed
 	c.classic, c.consumer = classic.New(c.Groups), consumer.New(c.Groups, c.migration)

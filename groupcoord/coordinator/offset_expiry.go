@@ -28,44 +28,57 @@ import (
 const (
 	maxExpiring           = 64   // proposals in flight
 	maxExpired            = 1000 // offsets per proposal
+	maxExpiredPerStep     = 5000 // offsets in flight, which bounds the time that Apply spends on them
+	maxScannedPerStep     = 1000 // groups
+	expiryStepInterval    = 20 * time.Millisecond
 	expiryBacklogInterval = time.Second
 	consumerType          = "consumer"
 )
 
-// expiry holds the time of the next scan for expired offsets, and the proposals in flight.
+// expiry is the state of the scan for expired offsets. The scan proceeds in short steps, between which
+// the coordinator serves requests.
 type expiry struct {
-	at   time.Duration
-	busy map[core.RequestID]string // group by proposal
+	at      time.Duration             // of the next step
+	from    string                    // group at which the scan continues; "" between scans
+	backlog bool                      // this scan found a group with more than maxExpired offsets
+	busy    map[core.RequestID]string // group by proposal
 }
 
-// expireOffsets scans all groups if a scan is due.
+// expireOffsets runs a step of the scan if one is due and the previous one has been applied.
 func (c *Coordinator) expireOffsets() {
-	if c.Now >= c.expiry.at {
-		next := c.Config.OffsetsCheck
-		if c.expireSome() {
-			next = min(next, expiryBacklogInterval)
+	if e := &c.expiry; c.Now >= e.at {
+		switch {
+		case len(e.busy) > 0 || c.expireSome():
+			e.at = c.Now + expiryStepInterval
+		case e.backlog:
+			e.at, e.backlog = c.Now+min(c.Config.OffsetsCheck, expiryBacklogInterval), false
+		default:
+			e.at = c.Now + c.Config.OffsetsCheck
 		}
-		c.expiry.at = c.Now + next
 	}
 	c.At(c.expiry.at)
 }
 
-// expireSome proposes deleting expired offsets, and reports whether more remain.
+// expireSome proposes deleting the next groups' expired offsets, and reports whether groups remain.
 func (c *Coordinator) expireSome() (more bool) {
-	c.View.Groups(func(row *state.Group) bool {
+	e := &c.expiry
+	first, scanned, proposed := e.from, 0, 0
+	e.from = ""
+	c.View.GroupsFrom(first, func(row *state.Group) bool {
+		if scanned++; scanned > maxScannedPerStep || proposed >= maxExpiredPerStep || len(e.busy) >= maxExpiring {
+			e.from = row.Name
+			return false
+		}
 		items, rest := c.expired(row)
 		if len(items) == 0 && !c.onlyOffsetsDirLeft(row) {
 			return true
 		}
-		if more = more || rest; len(c.expiry.busy) >= maxExpiring {
-			more = true
-			return false
-		}
-		c.expiry.busy[c.Propose(&statepb.Command{Body: &statepb.Command_ExpireOffsets{ExpireOffsets: &statepb.ExpireOffsets{
+		e.backlog, proposed = e.backlog || rest, proposed+len(items)
+		e.busy[c.Propose(&statepb.Command{Body: &statepb.Command_ExpireOffsets{ExpireOffsets: &statepb.ExpireOffsets{
 			Group: row.Name, GroupVersion: row.Version, Items: items}}})] = row.Name
 		return true
 	})
-	return more
+	return e.from != ""
 }
 
 // expired lists up to maxExpired expired offsets of a group. more means that it hit the limit.

@@ -18,6 +18,7 @@ import (
 // load takes over a group at the start of a term, and restarts its session timers.
 func (c *Coordinator) load(row *state.Group) {
 	g := c.Get(row.Name)
+	c.noteGroupChange(row.Name)
 	c.Adopt(g)
 	if row.State == state.GroupCompleting {
 		g.SyncBy = c.At(c.Now + group.Longest(row.Members))
@@ -39,12 +40,19 @@ func (c *Coordinator) extendSessions(stood time.Duration) {
 	}
 }
 
-// expire runs every group's timers. It is called about once per shortest session timeout.
+// maxResumed limits the groups that one call of expire visits, so that requests are served between
+// the steps when many timers coincide, as they do after a failover.
+const maxResumed = 2000
+
+// expire runs the timers of the groups that are due.
 func (c *Coordinator) expire() {
 	c.Next = c.acls.at
-	for _, name := range c.Names() {
-		c.resume(c.Get(name))
+	for _, name := range c.Timers.TakeDue(c.Now, maxResumed) {
+		g := c.Get(name)
+		c.resume(g)
+		c.Timers.Set(name, c.deadlineOf(g))
 	}
+	c.At(c.Timers.Next())
 }
 
 // resume processes a group's queued requests and due timers, unless it is busy.
@@ -109,6 +117,12 @@ func (c *Coordinator) step(g *group.Group) {
 		}
 		return
 	}
+	if len(g.Gathered)+len(g.Queue)+len(g.Joins)+len(g.Syncs) == 0 {
+		delete(c.parking, g.Name)
+	}
+	if c.Now >= g.UnusedAt && c.hasZnodes(g.Name) { // Apply would refuse the deletion
+		g.UnusedAt = core.Never
+	}
 	if c.Now >= g.UnusedAt {
 		g.UnusedAt = core.Never
 		g.Put = &group.Put{ID: c.NewPut(g), Reap: true}
@@ -118,7 +132,15 @@ func (c *Coordinator) step(g *group.Group) {
 	}
 	if g.Rebalance == nil && !g.Joining() && g.TopicsMoved == nil && len(g.Sessions) == 0 && g.UnusedAt == core.Never {
 		delete(c.All, g.Name)
+		delete(c.parking, g.Name)
+		c.Timers.Remove(g.Name)
 	}
+}
+
+// hasZnodes reports whether a group has a directory, as every group with offsets does.
+func (c *Coordinator) hasZnodes(name string) bool {
+	_, ok := c.View.Znode(state.GroupDir(name))
+	return ok
 }
 
 // plan computes a new epoch, if needed, for a group with server-side assignment.
@@ -224,29 +246,30 @@ func (c *Coordinator) putApplied(g *group.Group, p *group.Put) {
 }
 
 // scheduleDeadlines registers all of a group's timers with the Turn.
-func (c *Coordinator) scheduleDeadlines(g *group.Group) {
+func (c *Coordinator) scheduleDeadlines(g *group.Group) { c.At(c.deadlineOf(g)) }
+
+// deadlineOf returns a group's earliest timer, or core.Never.
+func (c *Coordinator) deadlineOf(g *group.Group) time.Duration {
 	if g.Put != nil || c.All[g.Name] == nil { // settled reschedules after a put
-		return
+		return core.Never
 	}
 	if g.RetryAt != core.Never {
-		c.At(g.RetryAt)
-		return
+		return g.RetryAt
 	}
+	at := min(g.GatherUntil, g.SyncBy, g.UnusedAt)
 	for _, s := range g.Sessions {
-		c.At(min(s.Ends, s.RevokeBy, s.JoinBy, s.SyncBy))
+		at = min(at, s.Ends, s.RevokeBy, s.JoinBy, s.SyncBy)
 	}
-	c.At(g.GatherUntil)
-	c.At(g.SyncBy)
 	if g.AssignAt > c.Now {
-		c.At(g.AssignAt)
+		at = min(at, g.AssignAt)
 	}
-	c.At(g.UnusedAt)
-	if r := g.Rebalance; r != nil {
-		if r.Settling {
-			c.At(r.Settled)
-		} else {
-			c.At(r.Ends)
-		}
+	switch r := g.Rebalance; {
+	case r == nil:
+		return at
+	case r.Settling:
+		return min(at, r.Settled)
+	default:
+		return min(at, r.Ends)
 	}
 }
 
@@ -264,6 +287,9 @@ func (c *Coordinator) topicsChanged(changes []state.Change) {
 	var topics []string
 	for _, ch := range changes {
 		switch ch.Kind {
+		case state.GroupChanged:
+			c.noteGroupChange(ch.Group)
+			continue
 		case state.TopicCreated:
 			text = "topic " + ch.Topic + " was created"
 		case state.TopicDeleted:
@@ -278,7 +304,7 @@ func (c *Coordinator) topicsChanged(changes []state.Change) {
 	if text == "" {
 		return
 	}
-	for _, name := range c.Names() {
+	for _, name := range c.possibleReaders(topics...) {
 		row, ok := c.View.Group(name)
 		reads := ok && (row.Consumer && consumer.ReadsAny(row, topics) || row.Streams != nil && streams.ReadsAny(row.Streams.Topology, topics) || row.Share && share.ReadsAny(row, topics))
 		if reads || c.All[name].Put != nil { // the put may add such a subscription

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/groupcoord/core"
+	"github.com/barnabas-mq/barnabas/internal/deadline"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
@@ -40,6 +41,9 @@ type Groups struct {
 	Others Others
 	All    map[string]*Group         // groups with members, joins or a pending deletion
 	Puts   map[core.RequestID]*Group // proposals in flight
+	// Timers holds, for each group, a time no later than its earliest deadline. Get makes a group due,
+	// because its caller may set a deadline; the next expiry then computes the exact time.
+	Timers deadline.Queue[string]
 
 	usageBytes int // upper bound: ended sessions are not subtracted
 	usageOrder int
@@ -53,6 +57,7 @@ func (c *Groups) Get(name string) *Group {
 			SyncBy: core.Never, UnusedAt: core.Never, RetryAt: core.Never, GatherUntil: core.Never}
 		c.All[name] = g
 	}
+	c.Timers.Advance(name, c.Now)
 	g.Row, _ = c.View.Group(name)
 	if g.Row != nil {
 		g.Highest = max(g.Highest, g.Row.Generation)

@@ -69,6 +69,7 @@ func (c *Groups) evictTo(most int) {
 		for _, s := range g.Sessions {
 			if s.usage.bytes > 0 {
 				all = append(all, s)
+				c.Timers.Advance(g.Name, c.Now) // the session may end below
 			}
 		}
 	}
