@@ -90,6 +90,7 @@ type Config struct {
 	// PartitionsByDefault reports whether /metrics includes Partitions when the request does not
 	// specify it; nil: no.
 	PartitionsByDefault func() bool
+	Groups              *GroupStream // the Stream of the collectors in Metrics and Partitions, if they have one
 
 	View      func() *state.View          // the latest metadata; nil means empty
 	Pages     Pages                       // for browsers; nil: none
@@ -224,11 +225,15 @@ func (c *Console) Stop(ctx context.Context) {
 }
 
 func (c *Console) metrics() http.HandlerFunc {
-	few, all := &scrapes{of: c.cfg.Metrics}, &scrapes{of: prometheus.Gatherers{c.cfg.Metrics, c.cfg.Partitions}}
+	groups, both := cmp.Or(c.cfg.Groups, &GroupStream{}), prometheus.Gatherers{c.cfg.Metrics, c.cfg.Partitions}
+	few, limited, all := &scrapes{of: c.cfg.Metrics, groups: groups}, &scrapes{of: both, groups: groups}, &scrapes{of: both, groups: groups, unlimited: true}
 	return func(w http.ResponseWriter, r *http.Request) {
-		if asked := r.URL.Query().Get("partitions"); asked == "true" || asked != "false" && c.cfg.PartitionsByDefault != nil && c.cfg.PartitionsByDefault() {
+		switch asked := r.URL.Query().Get("partitions"); {
+		case asked == "true":
 			all.serve(w, r)
-		} else {
+		case asked != "false" && c.cfg.PartitionsByDefault != nil && c.cfg.PartitionsByDefault():
+			limited.serve(w, r)
+		default:
 			few.serve(w, r)
 		}
 	}

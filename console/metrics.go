@@ -2,9 +2,7 @@ package console
 
 import (
 	"context"
-	"maps"
 	"net"
-	"slices"
 	"strconv"
 	"time"
 
@@ -20,15 +18,12 @@ import (
 var (
 	descBrokers         = desc("kafka_brokers", "Number of live brokers. Exported by the controller.")
 	descBrokerInfo      = desc("kafka_broker_info", "1 for each live broker, with its first advertised address. Exported by the controller.", "id", "address")
-	descOffsetSum       = desc("kafka_consumergroup_current_offset_sum", "Committed offsets of a group summed over a topic's partitions. Exported by the controller.", "consumergroup", "topic")
 	descImbalance       = desc("barnabas_partitions_not_preferred_leader", "Partitions led by a replica other than the preferred one. Exported by the controller.")
 	descController      = desc("barnabas_active_controller", "1 if this node is the controller, otherwise 0.")
 	descPartitions      = desc("kafka_topic_partitions", "Number of partitions of a topic. Exported by the controller.", "topic")
 	descOffline         = desc("barnabas_partitions_offline", "Partitions without a leader, or whose leader does not serve them, for example after a disk failure or `cluster recover`. Exported by the controller.")
 	descUnderReplicated = desc("barnabas_partitions_under_replicated", "Partitions that have a leader and at least one replica outside the ISR. Exported by the controller.")
 	descPaused          = desc("barnabas_retention_paused", "1 while retention and compaction are paused, as after `cluster recover`, otherwise 0. Exported by the controller.")
-	descMembers         = desc("kafka_consumergroup_members", "Members of a group, including ZooKeeper-based consumers. Exported by the controller.", "consumergroup")
-	descLagSum          = desc("kafka_consumergroup_lag_sum", "Lag of a group summed over a topic's partitions; absent while a leader is unreachable. Exported by the controller.", "consumergroup", "topic")
 	descRebalances      = desc("barnabas_group_rebalances_total", "Rebalances completed by this node's group coordinator.", "reason", "kind")
 	descGates           = desc("barnabas_gate_hold_seconds", "Time for which a rebalance gate delayed requests of ZooKeeper-based consumers. The count includes responses that it changed.", "gate")
 	descSessions        = desc("barnabas_zk_sessions", "Live ZooKeeper sessions in the cluster. Exported by the controller.")
@@ -69,14 +64,15 @@ type StateMetrics struct {
 	Ends     func(context.Context, []id.TopicPartition) []id.Offset // high watermarks, -1 if unknown; nil disables lag metrics
 	Counts   func() groupcoord.Counts                               // of this node's coordinator
 	Unserved func(context.Context) []id.TopicPartition              // partitions whose leaders do not serve them; may be nil
+	Stream   *GroupStream                                           // takes the series of groups; nil: Collect emits them
 }
 
 var _ prometheus.Collector = StateMetrics{}
 
 // Describe implements prometheus.Collector.
 func (StateMetrics) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{descBrokers, descPaused, descBrokerInfo, descOffsetSum, descImbalance, descController, descPartitions, descOffline, descUnderReplicated,
-		descMembers, descLagSum, descRebalances, descGates, descSessions, descZnodes, descEphemerals, descZnodeBytes, descMetadata, descIndex, descTerm, descTransactions, descOpenFor} {
+	for _, d := range []*prometheus.Desc{descBrokers, descPaused, descBrokerInfo, familyOffsetSum.desc, descImbalance, descController, descPartitions, descOffline, descUnderReplicated,
+		familyMembers.desc, familyLagSum.desc, descRebalances, descGates, descSessions, descZnodes, descEphemerals, descZnodeBytes, descMetadata, descIndex, descTerm, descTransactions, descOpenFor} {
 		ch <- d
 	}
 }
@@ -91,7 +87,11 @@ func (m StateMetrics) Collect(ch chan<- prometheus.Metric) {
 	gauge(descController, oneIf(controls))
 	if controls {
 		m.wholeCluster(v, gauge)
-		m.groups(v, gauge)
+		if sums := m.groupSums(v); m.Stream != nil {
+			m.Stream.sums.Store(sums)
+		} else {
+			sums.emit(gauge.series)
+		}
 		transactions(v, time.Now(), gauge)
 	}
 	if m.Counts == nil {
@@ -146,53 +146,4 @@ func (m StateMetrics) wholeCluster(v *state.View, gauge gaugeFunc) {
 	gauge(descImbalance, imbalance)
 	gauge(descOffline, float64(all.Offline))
 	gauge(descUnderReplicated, float64(all.UnderReplicated))
-}
-
-// groups emits member counts, offsets and lag. It omits a topic's lag if any partition's is
-// unknown, because a partial sum would look as if the group had caught up.
-func (m StateMetrics) groups(v *state.View, gauge gaugeFunc) {
-	ends := m.endsRead(v)
-	v.Groups(func(g *state.Group) bool {
-		members := len(g.Members)
-		v.Members(g.Name, func(string, *state.Znode) bool { members++; return true })
-		gauge(descMembers, float64(members), g.Name)
-		offsets, lags, unknown := map[string]float64{}, map[string]int64{}, map[string]bool{}
-		v.Positions(g.Name, func(p state.Position) {
-			offsets[p.Topic] += float64(p.At)
-			if end, ok := ends[p.TopicPartition]; ok {
-				lags[p.Topic] += p.Behind(end)
-				unknown[p.Topic] = unknown[p.Topic] || end < 0
-			}
-		})
-		for topic, sum := range offsets {
-			gauge(descOffsetSum, sum, g.Name, topic)
-		}
-		for topic, lag := range lags {
-			if !unknown[topic] {
-				gauge(descLagSum, float64(lag), g.Name, topic)
-			}
-		}
-		return true
-	})
-}
-
-// endsRead returns the high watermarks of the partitions for which any group has an offset.
-func (m StateMetrics) endsRead(v *state.View) map[id.TopicPartition]id.Offset {
-	if m.Ends == nil {
-		return nil
-	}
-	ends := map[id.TopicPartition]id.Offset{}
-	v.Groups(func(g *state.Group) bool {
-		v.Positions(g.Name, func(p state.Position) {
-			if _, ok := v.Partition(p.Topic, p.Partition); ok { // offsets can outlive their partition
-				ends[p.TopicPartition] = -1
-			}
-		})
-		return true
-	})
-	of := slices.Collect(maps.Keys(ends))
-	for i, end := range m.Ends(context.Background(), of) {
-		ends[of[i]] = end
-	}
-	return ends
 }

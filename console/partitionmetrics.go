@@ -1,6 +1,7 @@
 package console
 
 import (
+	"math"
 	"strconv"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -12,14 +13,11 @@ import (
 var (
 	descLeader    = desc("kafka_topic_partition_leader", "Broker ID of the partition leader, or -1. Exported by the controller.", "topic", "partition")
 	descPreferred = desc("kafka_topic_partition_leader_is_preferred", "1 if the preferred replica leads the partition. Exported by the controller.", "topic", "partition")
-	descZKLag     = desc("kafka_consumergroupzookeeper_lag_zookeeper", "Lag of a group whose offset was committed through ZooKeeper. Exported by the partition leader.", "consumergroup", "topic", "partition")
 	descReplicas  = desc("kafka_topic_partition_replicas", "Number of replicas of a partition. Exported by the controller.", "topic", "partition")
 	descISR       = desc("kafka_topic_partition_in_sync_replica", "Number of in-sync replicas of a partition. Exported by the controller.", "topic", "partition")
 	descUnder     = desc("kafka_topic_partition_under_replicated_partition", "1 if a partition is under-replicated or offline. Exported by the controller.", "topic", "partition")
 	descEnd       = desc("kafka_topic_partition_current_offset", "High watermark of a partition. Exported by the partition leader.", "topic", "partition")
 	descStart     = desc("kafka_topic_partition_oldest_offset", "Log start offset of a partition. Exported by the partition leader.", "topic", "partition")
-	descCommitted = desc("kafka_consumergroup_current_offset", "Committed offset of a group. Exported by the partition leader, or by the controller if there is none.", "consumergroup", "topic", "partition")
-	descLag       = desc("kafka_consumergroup_lag", "Records between a group's committed offset and the high watermark. Exported by the partition leader.", "consumergroup", "topic", "partition")
 )
 
 // LogMarks are the log start offset and high watermark of a partition that this node leads.
@@ -31,11 +29,12 @@ type PartitionMetrics struct {
 	View     func() *state.View
 	Controls func() bool
 	Logs     func() map[id.TopicPartition]LogMarks // of the partitions that this node leads
+	Stream   *GroupStream                          // takes the series of groups; nil: Collect emits them
 }
 
 // Describe implements prometheus.Collector.
 func (PartitionMetrics) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{descLeader, descPreferred, descZKLag, descReplicas, descISR, descUnder, descEnd, descStart, descCommitted, descLag} {
+	for _, d := range []*prometheus.Desc{descLeader, descPreferred, familyZKLag.desc, descReplicas, descISR, descUnder, descEnd, descStart, familyCommitted.desc, familyLag.desc, familyOmitted.desc} {
 		ch <- d
 	}
 }
@@ -50,23 +49,11 @@ func (m PartitionMetrics) Collect(ch chan<- prometheus.Metric) {
 		gauge(descEnd, float64(marks.HighWatermark), tp.Topic, strconv.Itoa(int(tp.Partition)))
 		gauge(descStart, float64(marks.Start), tp.Topic, strconv.Itoa(int(tp.Partition)))
 	}
-	v.Groups(func(g *state.Group) bool {
-		v.Positions(g.Name, func(p state.Position) {
-			no := strconv.Itoa(int(p.Partition))
-			marks, leads := logs[p.TopicPartition]
-			if leads || controls && !hasLeader(v, p.Topic, p.Partition) {
-				gauge(descCommitted, float64(p.At), g.Name, p.Topic, no)
-			}
-			if leads {
-				lag := float64(p.Behind(marks.HighWatermark))
-				gauge(descLag, lag, g.Name, p.Topic, no)
-				if o, ok := v.Offset(g.Name, p.Topic, p.Partition); ok && o.Origin == state.FromZnode {
-					gauge(descZKLag, lag, g.Name, p.Topic, no)
-				}
-			}
-		})
-		return true
-	})
+	if positions := (&groupPositions{v, logs, controls}); m.Stream != nil {
+		m.Stream.positions.Store(positions)
+	} else {
+		positions.emit(gauge.series, math.MaxInt)
+	}
 }
 
 func replicas(v *state.View, gauge gaugeFunc) {

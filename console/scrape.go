@@ -16,8 +16,10 @@ import (
 // scrapes serves /metrics. The endpoint is public and a collection can allocate many megabytes, so
 // waiting requests share one. A slow client holds only the gzipped text and blocks no other.
 type scrapes struct {
-	of    prometheus.Gatherer
-	begun atomic.Uint64 // number of collections started
+	of        prometheus.Gatherer
+	groups    *GroupStream
+	unlimited bool          // ignores GroupStream.MaxOffsets
+	begun     atomic.Uint64 // number of collections started
 
 	mu      sync.Mutex
 	gzipped []byte
@@ -54,17 +56,24 @@ func (s *scrapes) next() ([]byte, error) {
 }
 
 func (s *scrapes) gather() ([]byte, error) {
-	families, err := s.of.Gather()
-	if err != nil {
+	var packed bytes.Buffer
+	w, _ := gzip.NewWriterLevel(&packed, gzip.BestSpeed) // the level is valid
+	if err := s.groups.writeAfter(func() error { return s.writeRegistry(w) }, w, s.unlimited); err != nil {
 		return nil, err
 	}
-	var packed bytes.Buffer
-	w := gzip.NewWriter(&packed)
+	err := w.Close()
+	return packed.Bytes(), err
+}
+
+func (s *scrapes) writeRegistry(w io.Writer) error {
+	families, err := s.of.Gather()
+	if err != nil {
+		return err
+	}
 	for _, f := range families {
 		if _, err := expfmt.MetricFamilyToText(w, f); err != nil {
-			return nil, err
+			return err
 		}
 	}
-	err = w.Close()
-	return packed.Bytes(), err
+	return nil
 }

@@ -180,6 +180,7 @@ func (n *node) assembleOperations() (err error) {
 	if n.cfg.AdminListen != "" {
 		n.console, err = adminAPI.NewServer(console.Config{
 			Access: access, Mirrors: n.mirrors.Do, Metrics: n.registry, Partitions: n.partitionRegistry, PartitionsByDefault: sources.PartitionsByDefault,
+			Groups: &sources.GroupStream,
 		}, n.pages)
 	}
 	return err

@@ -76,6 +76,10 @@ func (h *History) Run(ctx context.Context, c clock.Clock, measure func() map[Sub
 	}
 }
 
+// NeedsGroups reports whether the current measurement must include groups, which are sampled less often
+// the more there are. Only Run's measure may call it.
+func (h *History) NeedsGroups() bool { return h.wait <= 1 }
+
 func (h *History) add(at int64, now readings) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

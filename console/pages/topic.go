@@ -131,7 +131,7 @@ func showTopic(v *visit) (string, any, error) {
 		b.Figures = append(b.Figures, storage(histories))
 	}
 	b.Settings, b.Own = settings(v, t.Name)
-	v.view.Groups(func(g *state.Group) bool {
+	v.view.TopicGroups(t.Name, t.ID, func(g *state.Group) bool {
 		if v.may(acl.Describe, acl.Group, g.Name) {
 			v.view.TopicOffsets(g.Name, t.Name, func(*state.Offset) bool { b.Groups = append(b.Groups, g.Name); return false })
 		}

@@ -272,7 +272,18 @@ func (pg *Pages) RecordHistory(ctx context.Context) error {
 
 // measure samples consumer lag and topic traffic for the console's history.
 func (pg *Pages) measure() map[pages.Subject]pages.Reading {
-	v, stored, ends := pg.Raft.View(), pg.Parts.StoredBytes(), map[id.TopicPartition]id.Offset{}
+	out, stored := map[pages.Subject]pages.Reading{}, pg.Parts.StoredBytes()
+	if pg.history.NeedsGroups() {
+		out = pg.measureLags()
+	}
+	for topic, t := range pg.Parts.Traffic() {
+		out[pages.Subject{Topic: topic}] = pages.Reading{Written: t.Written, Read: t.Read, Stored: stored[topic]}
+	}
+	return out
+}
+
+func (pg *Pages) measureLags() map[pages.Subject]pages.Reading {
+	v, ends := pg.Raft.View(), map[id.TopicPartition]id.Offset{}
 	self := pg.Life.BrokerID()
 	v.Groups(func(g *state.Group) bool { // partitions that no group reads are not visited
 		v.Positions(g.Name, func(p state.Position) {
@@ -287,11 +298,7 @@ func (pg *Pages) measure() map[pages.Subject]pages.Reading {
 		})
 		return true
 	})
-	out := pages.Lags(v, ends)
-	for topic, t := range pg.Parts.Traffic() {
-		out[pages.Subject{Topic: topic}] = pages.Reading{Written: t.Written, Read: t.Read, Stored: stored[topic]}
-	}
-	return out
+	return pages.Lags(v, ends)
 }
 
 // DescribeMirrors serves the console's pages.

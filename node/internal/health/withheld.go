@@ -42,9 +42,8 @@ func (w Withheld) addDelays(delays []fetchgate.Delay) {
 // addUnpublished adds the unowned partitions that members cannot know about: new ones, and those of a
 // member that left but is still in the published generation.
 func (w Withheld) addUnpublished(v *state.View) {
-	v.Groups(func(group *state.Group) bool {
-		g, ok := v.Legacy(group.Name)
-		if !ok || !v.HasConsumers(g.Group) {
+	v.Legacies(func(g *state.Legacy) bool {
+		if !v.HasConsumers(g.Group) {
 			return true
 		}
 		departed := slices.ContainsFunc(g.Members, func(m *state.Shown) bool {

@@ -40,13 +40,20 @@ type Sources struct {
 	Health  *health.Monitor
 	Archive *archiving.Service
 	Mirrors *mirroring.Router
+
+	GroupStream console.GroupStream // for the admin port; set up by Register
 }
+
+// offsetsPerPartition times barnabas.metrics.max.partitions limits the committed offsets that get
+// per-partition series by default.
+const offsetsPerPartition = 10
 
 // Register adds the node-level and the per-partition collectors. Raft must not have started yet.
 func (src *Sources) Register(registry, ofPartitions Registry) {
-	ofPartitions.MustRegister(console.PartitionMetrics{View: src.Raft.View, Controls: src.Peers.IsController, Logs: src.leaderOffsets})
+	src.GroupStream.MaxOffsets = offsetsPerPartition * src.Config.MetricsMaxPartitions
+	ofPartitions.MustRegister(console.PartitionMetrics{Stream: &src.GroupStream, View: src.Raft.View, Controls: src.Peers.IsController, Logs: src.leaderOffsets})
 	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
-		console.StateMetrics{View: src.Raft.View, Controls: src.Peers.IsController, Ends: src.Ends.Lookup, Unserved: src.Health.Unserved, Counts: src.groupCounts}, clientMetrics{src.Ports.Kafka})
+		console.StateMetrics{Stream: &src.GroupStream, View: src.Raft.View, Controls: src.Peers.IsController, Ends: src.Ends.Lookup, Unserved: src.Health.Unserved, Counts: src.groupCounts}, clientMetrics{src.Ports.Kafka})
 	src.registerGauges(registry)
 	src.countElections(registry)
 	registry.MustRegister(memoryMetrics{src}, stallMetrics{src.Health.DiskStalls}, logMetrics{src.Parts}, src.Mirrors, src.Archive, zkMetrics{src.Ports.ActiveZooKeeper})

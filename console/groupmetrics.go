@@ -1,0 +1,175 @@
+package console
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+// The families whose number of series grows with the number of groups.
+var (
+	familyMembers   = newGroupFamily("kafka_consumergroup_members", "Members of a group, including ZooKeeper-based consumers. Exported by the controller.", "consumergroup")
+	familyOffsetSum = newGroupFamily("kafka_consumergroup_current_offset_sum", "Committed offsets of a group summed over a topic's partitions. Exported by the controller.", "consumergroup", "topic")
+	familyLagSum    = newGroupFamily("kafka_consumergroup_lag_sum", "Lag of a group summed over a topic's partitions; absent while a leader is unreachable. Exported by the controller.", "consumergroup", "topic")
+	familyCommitted = newGroupFamily("kafka_consumergroup_current_offset", "Committed offset of a group. Exported by the partition leader, or by the controller if there is none.", "consumergroup", "topic", "partition")
+	familyLag       = newGroupFamily("kafka_consumergroup_lag", "Records between a group's committed offset and the high watermark. Exported by the partition leader.", "consumergroup", "topic", "partition")
+	familyZKLag     = newGroupFamily("kafka_consumergroupzookeeper_lag_zookeeper", "Lag of a group whose offset was committed through ZooKeeper. Exported by the partition leader.", "consumergroup", "topic", "partition")
+	familyOmitted   = newGroupFamily("barnabas_partition_metrics_omitted_groups", "Groups whose per-partition series this scrape omits to bound its size. Their sums per topic are complete. Exported by the controller.")
+)
+
+// groupSums is the input of the series per group and topic.
+type groupSums struct {
+	view *state.View
+	ends map[id.TopicPartition]id.Offset // high watermarks, -1 if unknown
+}
+
+// groupSums looks up the high watermarks of the partitions for which any group has an offset.
+func (m StateMetrics) groupSums(v *state.View) *groupSums {
+	s := &groupSums{v, map[id.TopicPartition]id.Offset{}}
+	if m.Ends == nil {
+		return s
+	}
+	for g := range v.Groups {
+		v.Positions(g.Name, func(p state.Position) { s.ends[p.TopicPartition] = -1 })
+	}
+	maps.DeleteFunc(s.ends, func(tp id.TopicPartition, _ id.Offset) bool {
+		_, exists := v.Partition(tp.Topic, tp.Partition) // offsets can outlive their partition
+		return !exists
+	})
+	of := slices.Collect(maps.Keys(s.ends))
+	for i, end := range m.Ends(context.Background(), of) {
+		s.ends[of[i]] = end
+	}
+	return s
+}
+
+// emit omits a topic's lag if any partition's is unknown, because a partial sum would look as if the
+// group had caught up.
+func (s *groupSums) emit(out groupSink) {
+	for g := range s.view.Groups {
+		members := len(g.Members)
+		s.view.Members(g.Name, func(string, *state.Znode) bool { members++; return true })
+		out(familyMembers, float64(members), groupLabels{g.Name})
+	}
+	s.eachTopic(func(t topicSum) { out(familyOffsetSum, t.offsets, groupLabels{t.group, t.topic}) })
+	s.eachTopic(func(t topicSum) {
+		if t.exists && !t.lagUnknown {
+			out(familyLagSum, float64(t.lag), groupLabels{t.group, t.topic})
+		}
+	})
+}
+
+type topicSum struct {
+	group, topic       string
+	offsets            float64
+	lag                int64
+	exists, lagUnknown bool
+}
+
+func (s *groupSums) eachTopic(fn func(topicSum)) {
+	var sums []topicSum
+	for g := range s.view.Groups {
+		sums = sums[:0]
+		s.view.Positions(g.Name, func(p state.Position) { // a topic's positions are adjacent
+			if len(sums) == 0 || sums[len(sums)-1].topic != p.Topic {
+				sums = append(sums, topicSum{group: g.Name, topic: p.Topic})
+			}
+			t := &sums[len(sums)-1]
+			t.offsets += float64(p.At)
+			if end, ok := s.ends[p.TopicPartition]; ok {
+				t.lag, t.exists, t.lagUnknown = t.lag+p.Behind(end), true, t.lagUnknown || end < 0
+			}
+		})
+		for _, t := range sums {
+			fn(t)
+		}
+	}
+}
+
+// groupPositions is the input of the series per group and partition.
+type groupPositions struct {
+	view     *state.View
+	logs     map[id.TopicPartition]LogMarks // of the partitions that this node leads
+	controls bool
+}
+
+// emit covers up to maxOffsets offsets of the whole cluster.
+func (s *groupPositions) emit(out groupSink, maxOffsets int) {
+	groups, omitted := detailedGroups(s.view, maxOffsets)
+	if s.controls {
+		out(familyOmitted, float64(omitted), groupLabels{})
+	}
+	family := func(f *groupFamily, valueOf func(group string, p state.Position) (int64, bool)) {
+		for _, g := range groups {
+			s.view.Positions(g, func(p state.Position) {
+				if value, ok := valueOf(g, p); ok {
+					out(f, float64(value), groupLabels{g, p.Topic, strconv.Itoa(int(p.Partition))})
+				}
+			})
+		}
+	}
+	family(familyCommitted, s.committed)
+	family(familyLag, s.lag)
+	family(familyZKLag, s.zooKeeperLag)
+}
+
+func (s *groupPositions) committed(_ string, p state.Position) (int64, bool) {
+	_, leads := s.logs[p.TopicPartition]
+	return int64(p.At), leads || s.controls && !hasLeader(s.view, p.Topic, p.Partition)
+}
+
+func (s *groupPositions) lag(_ string, p state.Position) (int64, bool) {
+	marks, leads := s.logs[p.TopicPartition]
+	return p.Behind(marks.HighWatermark), leads
+}
+
+func (s *groupPositions) zooKeeperLag(group string, p state.Position) (int64, bool) {
+	lag, leads := s.lag(group, p)
+	if !leads {
+		return 0, false
+	}
+	o, ok := s.view.Offset(group, p.Topic, p.Partition)
+	return lag, ok && o.Origin == state.FromZnode
+}
+
+// recentCommit is how long after a commit a group without members counts as in use.
+const recentCommit = 10 * time.Minute
+
+// detailedGroups selects whole groups with at most maxOffsets offsets in total, so that abandoned groups
+// do not displace those in use. It depends only on the metadata, so all nodes select the same groups.
+func detailedGroups(v *state.View, maxOffsets int) (selected []string, omitted int) {
+	var withMembers, committing, idle []string
+	for g := range v.Groups {
+		switch {
+		case len(g.Members) > 0 || v.HasConsumers(g.Name):
+			withMembers = append(withMembers, g.Name)
+		case committedRecently(v, g.Name):
+			committing = append(committing, g.Name)
+		default:
+			idle = append(idle, g.Name)
+		}
+	}
+	for _, g := range slices.Concat(withMembers, committing, idle) {
+		offsets := 0
+		v.Positions(g, func(state.Position) { offsets++ })
+		if offsets > maxOffsets {
+			omitted++
+			continue
+		}
+		selected, maxOffsets = append(selected, g), maxOffsets-offsets
+	}
+	return selected, omitted
+}
+
+func committedRecently(v *state.View, group string) (recent bool) {
+	v.Offsets(group, func(_ string, o *state.Offset) bool {
+		recent = v.ClockMs()-o.CommittedMs < recentCommit.Milliseconds()
+		return !recent
+	})
+	return recent
+}
