@@ -73,6 +73,7 @@ func (c *Coordinator) change(name string, r core.Request) {
 		return
 	}
 	g := c.Get(name)
+	c.parking[name] = g
 	if c.Busy(g) {
 		g.Queue = append(g.Queue, r)
 		return
@@ -296,7 +297,7 @@ func (c *Coordinator) removeMember(g *group.Group, member string, instance, reas
 // cancel drops a request whose client is gone. If it was parked, the member's session timer
 // restarts.
 func (c *Coordinator) cancel(r core.RequestID) {
-	for _, g := range c.All {
+	for _, g := range c.parking {
 		if c.cancelIn(g, r) {
 			g = c.Get(g.Name)
 			c.step(g)
