@@ -471,6 +471,9 @@ func (l *Log) indexInterval() int64 {
 	return l.writer.cfg.IndexIntervalBytes
 }
 
+// notCompacted, as replacedBy, says that a new segment has no holes that the old one lacked.
+const notCompacted id.Offset = -1
+
 // swap replaces the old segments with the compacted file called name, first raising DeletesFrom to
 // dropped and ReplacedBy to replacedBy. It returns errTruncated if they are no longer in the log.
 func (l *Log) swap(name string, old []*segment, a *active, dropped, replacedBy id.Offset) (*segment, error) {
@@ -484,7 +487,7 @@ func (l *Log) swap(name string, old []*segment, a *active, dropped, replacedBy i
 	if i < 0 || len(v.sealed) < i+len(old) || !slices.Equal(v.sealed[i:i+len(old)], old) {
 		return nil, errors.Join(errTruncated, l.fs.Remove(name))
 	}
-	if !l.holes.Load() || dropped > l.DeletesFrom() || replacedBy > l.ReplacedBy() {
+	if firstHole := !l.holes.Load() && replacedBy != notCompacted; firstHole || dropped > l.DeletesFrom() || replacedBy > l.ReplacedBy() {
 		if err := l.noteReplaced(l.cleaned(), max(dropped, l.DeletesFrom()), max(replacedBy, l.ReplacedBy())); err != nil {
 			return nil, errors.Join(err, l.fs.Remove(name))
 		}

@@ -1,0 +1,191 @@
+package log
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/recovery"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/partition/record"
+)
+
+// A corrupt segment that cannot be refetched is rewritten at an operator's request. Invariants:
+//   - Every valid batch of this log keeps its offset.
+//   - An offset is dropped only if no other replica supplied its batch.
+//   - The corrupt bytes are durable in another directory before the segment is replaced.
+//   - Empty batches, as compaction leaves them, stand for the dropped offsets. The log gets no hole,
+//     and each leader epoch keeps its first offset.
+//   - Every transaction keeps its outcome (standins.go).
+
+var errLogChanged = errors.New("the log or its copies changed during the repair; try again")
+
+// Rewrite is the plan for one corrupt segment.
+type Rewrite struct {
+	Drop   []recovery.Range
+	Copied int // batches taken from other replicas
+
+	l        *Log
+	old      *segment
+	reader   *segmentReader
+	copies   func(from, to id.Offset) [][]byte
+	damage   []damage
+	standIns *standIns
+}
+
+// PlanRewrite examines the sealed segment that holds an offset, and changes nothing. copies returns
+// what Salvage returns on each of the other replicas.
+func (l *Log) PlanRewrite(offset id.Offset, copies func(from, to id.Offset) [][]byte) (*Rewrite, error) {
+	v := l.view.Load()
+	i := v.find(offset)
+	if i == len(v.sealed) {
+		return nil, fmt.Errorf("%s: offset %d is in the active segment", l.dir, offset)
+	}
+	w := &Rewrite{l: l, old: v.sealed[i], reader: l.reader(v, i), copies: copies}
+	var err error
+	if w.standIns, err = l.newStandIns(v, w.old); err != nil {
+		return nil, err
+	}
+	keep := func(b record.Batch) error { w.standIns.observe(b); return nil }
+	copied := func(b record.Batch) error { w.Copied++; return keep(b) }
+	drop := func(r recovery.Range) error { w.Drop = append(w.Drop, r); return nil }
+	err = w.reader.salvage(keep, func(d damage) error {
+		w.damage = append(w.damage, d)
+		return w.fill(d, copied, drop)
+	})
+	for i++; err == nil && i <= len(v.sealed) && len(w.standIns.unmarked) > 0; i++ {
+		err = l.headersOf(v, i, 0, w.standIns.observe)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return w, w.standIns.place(w.Drop)
+}
+
+// fill visits the offsets of d in order, as other replicas' batches and as ranges that none has.
+func (w *Rewrite) fill(d damage, copied func(record.Batch) error, drop func(recovery.Range) error) error {
+	for next := d.from; next < d.to; {
+		var best []record.Batch
+		found := d.to
+		for _, data := range w.copies(next, d.to) {
+			if run := w.usable(data, next, d.to); len(run) > 0 && run[0].BaseOffset() < found {
+				best, found = run, run[0].BaseOffset()
+			}
+		}
+		if found > next {
+			if err := drop(recovery.Range{First: next, Last: found - 1}); err != nil {
+				return err
+			}
+			next = found
+		}
+		for _, b := range best {
+			if err := copied(b); err != nil {
+				return err
+			}
+			next = b.LastOffset() + 1
+		}
+	}
+	return nil
+}
+
+// usable returns the leading batches of data that belong in [from, to) of this log. Offset and
+// leader epoch identify a batch across replicas. It stops at a gap, which another replica may fill.
+func (w *Rewrite) usable(data []byte, from, to id.Offset) (run []record.Batch) {
+	for len(data) > 0 {
+		b, rest, err := record.Next(data)
+		if err != nil || b.Check() != nil {
+			break
+		}
+		inPlace := follows(b, from, len(run) == 0) == nil && b.LastOffset() < to
+		epoch := epochAt(w.reader.epochs, b.LastOffset()) // unknown below the log start offset
+		if diverged := epoch >= 0 && b.LeaderEpoch() != epoch; !inPlace || diverged {
+			break
+		}
+		run, data, from = append(run, b), rest, b.LastOffset()+1
+	}
+	return run
+}
+
+// Apply replaces the segment atomically. It returns the directory, <log>.<unique>-stray, that holds
+// the corrupt bytes, or "" if there were none. admit may refuse the space that this needs. Only one
+// Apply may run on a log at a time.
+func (w *Rewrite) Apply(unique string, admit func(bytes int64) error) (aside string, err error) {
+	l := w.l
+	if err := admit(w.old.size); err != nil {
+		return "", err
+	}
+	name := segmentPath(l.dir, w.old.base, logSuffix) + ".repair.tmp"
+	f, err := l.fs.Create(name)
+	if err != nil {
+		return "", err
+	}
+	a := newActive(w.old.base, f, 0)
+	if err = errors.Join(w.write(&a), f.Close()); err == nil {
+		aside, err = w.setAside(unique)
+	}
+	if err != nil {
+		return "", errors.Join(err, l.fs.Remove(name))
+	}
+	if _, err = l.swap(name, []*segment{w.old}, &a, 0, notCompacted); errors.Is(err, errTruncated) {
+		err = errLogChanged
+	}
+	return aside, err
+}
+
+// write durably writes the new segment. It fails rather than drop anything that was not planned.
+func (w *Rewrite) write(a *active) (err error) {
+	if a.aborted, err = w.l.abortedOf(w.old); err != nil {
+		return err
+	}
+	out := bufio.NewWriterSize(vfs.NewWriter(a.log, 0), scanChunk)
+	since, interval := int64(0), w.l.indexInterval()
+	keep := func(b record.Batch) error {
+		since = a.add(b, since, interval)
+		_, err := out.Write(b)
+		return err
+	}
+	drop := func(r recovery.Range) error {
+		if !slices.Contains(w.Drop, r) {
+			return errLogChanged
+		}
+		return w.standIns.cover(r, w.reader.epochs, max(a.maxTS, 0), keep)
+	}
+	err = w.reader.salvage(keep, func(d damage) error {
+		if !slices.Contains(w.damage, d) {
+			return errLogChanged
+		}
+		return w.fill(d, keep, drop)
+	})
+	if err = errors.Join(err, out.Flush()); err != nil {
+		return err
+	}
+	return a.log.Sync()
+}
+
+// setAside durably copies each corrupt byte range into a file named after its first offset.
+func (w *Rewrite) setAside(unique string) (string, error) {
+	fsys, dir := w.l.fs, suffixedPath(w.l.dir, unique, straySuffix)
+	ranges := slices.DeleteFunc(slices.Clone(w.damage), func(d damage) bool { return d.position == d.end })
+	if len(ranges) == 0 {
+		return "", nil
+	}
+	if err := vfs.EnsureDir(fsys, dir); err != nil {
+		return "", err
+	}
+	for _, d := range ranges {
+		if err := copyTail(fsys, segmentPath(dir, d.from, logSuffix), w.old.log, d.position, d.end); err != nil {
+			return "", err
+		}
+	}
+	metadata, err := vfs.ReadFile(fsys, filepath.Join(w.l.dir, metadataFile))
+	if err == nil { // it lets the deletion of the topic find the directory
+		err = vfs.ReplaceFile(fsys, filepath.Join(dir, metadataFile), metadata)
+	}
+	if err != nil && !errors.Is(err, vfs.ErrNotExist) {
+		return "", err
+	}
+	return dir, fsys.SyncDir(dir)
+}

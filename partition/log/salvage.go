@@ -1,0 +1,134 @@
+package log
+
+import (
+	"errors"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/partition/record"
+)
+
+// damage is an unreadable part of a segment. Either range may be empty: a truncated file has no
+// bytes for its last offsets, and trailing garbage has no offsets.
+type damage struct {
+	position, end int64
+	from, to      id.Offset
+}
+
+// salvage visits a whole segment in order. Unlike scan, it continues after corruption.
+func (r *segmentReader) salvage(intact func(record.Batch) error, damaged func(damage) error) error {
+	position, next := int64(0), r.base
+	for {
+		end, err := scan(r.log, position, r.size, next, r.holes, func(b record.Batch, _ int64) error {
+			if b.LastOffset() >= r.next {
+				return errBeyondSegment
+			}
+			if epoch := epochAt(r.epochs, b.BaseOffset()); epoch >= 0 { // the CRC does not cover it
+				b.Assign(b.BaseOffset(), epoch)
+			}
+			return intact(b)
+		})
+		if err != nil && !errors.Is(err, errBeyondSegment) {
+			return err
+		}
+		if complete := end.position == r.size && (end.next == r.next || r.loose); complete {
+			return nil
+		}
+		if position, next, err = r.nextIntact(end); err != nil {
+			return err
+		}
+		if err := damaged(damage{end.position, position, end.next, next}); err != nil {
+			return err
+		}
+	}
+}
+
+var errBeyondSegment = errors.New("the batch reaches into the next segment")
+
+// nextIntact returns the position and offset of the first valid batch after a bad one, or the end
+// of the segment. It tries the bad batch's length first, so that a batch stored in a record's value
+// is not mistaken for part of the log.
+func (r *segmentReader) nextIntact(bad scanEnd) (int64, id.Offset, error) {
+	resumes := func(position int64, header record.Batch) bool {
+		base := header.BaseOffset()
+		if base <= bad.next || base >= r.next || header.LastOffset() >= r.next {
+			return false
+		}
+		epoch := epochAt(r.epochs, base)
+		return (epoch < 0 || epoch == header.LeaderEpoch()) && r.offsetConfirmed(position, header) && r.beginsAt(position, base)
+	}
+	if header := headerAt(r.log, bad.position, r.size, nil); header != nil {
+		size, _, _ := record.Peek(header) // headerAt has checked it
+		position, offset := bad.position+size, bad.next+id.Offset(header.LastOffsetDelta())+1
+		// A corrupt length can lead to a later batch, so the offsets must agree with it.
+		if position == r.size && offset == r.next || offset > bad.next && r.beginsAt(position, offset) {
+			return position, offset, nil
+		}
+	}
+	buf := make([]byte, scanChunk+record.HeaderSize)
+	for start := bad.position + 1; start < r.size; start += scanChunk {
+		want := min(int64(len(buf)), r.size-start)
+		n, err := r.log.ReadAt(buf[:want], start)
+		if err = checkFullRead(n, want, err); err != nil && !errors.Is(err, record.ErrCorrupt) {
+			return 0, 0, err
+		}
+		for i := 0; i < scanChunk && i+record.HeaderSize <= n; i++ {
+			if header := record.Batch(buf[i:n]); resumes(start+int64(i), header) {
+				return start + int64(i), header.BaseOffset(), nil
+			}
+		}
+	}
+	return r.size, r.next, nil
+}
+
+// offsetConfirmed reports whether a batch's offsets agree with what follows it. The CRC does not
+// cover them, and after corruption no preceding batch vouches for them.
+func (r *segmentReader) offsetConfirmed(position int64, header record.Batch) bool {
+	size, _, err := record.Peek(header)
+	if err != nil {
+		return false
+	}
+	next := r.next
+	if position+size != r.size {
+		following := make(record.Batch, record.PrefixSize)
+		if n, _ := r.log.ReadAt(following, position+size); n < len(following) {
+			return false
+		}
+		next = following.BaseOffset()
+	}
+	return next == header.LastOffset()+1 || r.holes && next > header.LastOffset()
+}
+
+// Salvage returns the first valid batches that lie within [from, to), even if corruption precedes
+// or separates them. It stops after about a megabyte, and returns nothing only if there are none.
+func (l *Log) Salvage(from, to id.Offset) (batches []byte, err error) {
+	data, err := l.Read(Fetch{Offset: from, UpTo: to, MaxBytes: scanChunk, MinOneBatch: true})
+	if err == nil && (len(data) == 0 || record.Batch(data).BaseOffset() >= from) {
+		return data, nil
+	}
+	l.replacing.RLock()
+	defer l.replacing.RUnlock()
+	v := l.view.Load()
+	if v.closed {
+		return nil, ErrClosed
+	}
+	collect := func(b record.Batch) error {
+		if b.LastOffset() >= to || len(batches) >= scanChunk {
+			return errStop
+		}
+		if b.BaseOffset() >= from {
+			batches = append(batches, b...)
+		}
+		return nil
+	}
+	for i := v.find(from); i <= len(v.sealed); i++ {
+		if err := l.reader(v, i).salvage(collect, func(damage) error { return nil }); errors.Is(err, errStop) {
+			break
+		} else if err != nil {
+			return nil, err
+		}
+	}
+	if l.view.Load().gen != v.gen {
+		return nil, errLogChanged
+	}
+	return batches, nil
+}

@@ -1,0 +1,193 @@
+package log
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/recovery"
+	"github.com/barnabas-mq/barnabas/partition/record"
+)
+
+// standIns chooses the batches that replace a segment's dropped offsets. Consumers and followers
+// derive state from batches, so three kinds cannot simply become blank:
+//   - An abort marker. The transaction index still has its offset.
+//   - A commit marker, unless the producer's next marker is a commit too. A transaction was
+//     committed if it is neither open nor in that index.
+//   - A producer's latest batch, whose sequence the next leader needs.
+//
+// It does no I/O once created.
+type standIns struct {
+	segment     *segment
+	aborted     []aborted
+	uncommitted map[int64][]recovery.Range // by producer: its aborted and open transactions
+	latest      map[int64]producer         // epoch and last batch at the log end
+	abortEpochs map[id.Offset]int16        // by the offset of an abort marker
+	unmarked    map[int64]missingCommit    // producers with committed records and no marker since
+	missing     []missingCommit
+	placed      map[id.Offset]record.Batch // each takes one offset
+}
+
+// missingCommit is a commit marker that belongs anywhere between committed records and their
+// producer's next aborted or open transaction.
+type missingCommit struct {
+	producer      int64
+	epoch         int16
+	after, before id.Offset
+}
+
+func (l *Log) newStandIns(v *view, seg *segment) (*standIns, error) {
+	s := &standIns{
+		segment: seg, uncommitted: map[int64][]recovery.Range{}, latest: map[int64]producer{},
+		abortEpochs: map[id.Offset]int16{}, unmarked: map[int64]missingCommit{}, placed: map[id.Offset]record.Batch{},
+	}
+	// Open transactions are read first, so that one which aborts meanwhile is not taken for committed.
+	l.writer.Lock()
+	for pid, p := range l.writer.producers {
+		if p.open != nil {
+			s.uncommitted[pid] = []recovery.Range{{First: p.open.first, Last: All}}
+		}
+		if n := len(p.batches); n > 0 {
+			s.latest[pid] = producer{epoch: p.epoch, batches: slices.Clone(p.batches[n-1:])}
+		}
+	}
+	l.writer.Unlock()
+	var err error
+	if s.aborted, err = l.abortedBetween(seg.base, All); err != nil {
+		return nil, err
+	}
+	for _, a := range s.aborted {
+		s.uncommitted[a.ProducerID] = append(s.uncommitted[a.ProducerID], recovery.Range{First: a.First, Last: a.marker})
+	}
+	before, from, err := loadProducers(l.fs, l.dir, seg.base)
+	if err == nil && from < seg.base {
+		_, err = l.replay(v, from, seg.base, before.producers, restoreUnstable(before.producers, nil), func(int64) int64 { return 0 })
+	}
+	for pid, p := range before.producers {
+		if p.open != nil {
+			s.observeRecords(pid, p.epoch, seg.base-1)
+		}
+	}
+	return s, err
+}
+
+// observe takes the kept batches of the segment in order, and then later ones while unmarked has
+// entries.
+func (s *standIns) observe(b record.Batch) {
+	pid := b.ProducerID()
+	if c, ok := s.unmarked[pid]; ok && b.LastOffset() >= c.before {
+		s.missing = append(s.missing, c)
+		delete(s.unmarked, pid)
+	}
+	if b.IsControl() {
+		delete(s.unmarked, pid)
+	} else if b.IsTransactional() && b.LastOffset() < s.segment.next {
+		s.observeRecords(pid, b.ProducerEpoch(), b.LastOffset())
+	}
+}
+
+func (s *standIns) observeRecords(pid int64, epoch int16, offset id.Offset) {
+	c := missingCommit{producer: pid, epoch: epoch, after: offset, before: All}
+	for _, transaction := range s.uncommitted[pid] {
+		if transaction.First > offset {
+			c.before = min(c.before, transaction.First)
+		} else if offset <= transaction.Last {
+			s.abortEpochs[transaction.Last] = epoch
+			return
+		}
+	}
+	s.unmarked[pid] = c
+}
+
+// place assigns dropped offsets to the stand-ins. It follows the last call of observe.
+func (s *standIns) place(dropped []recovery.Range) error {
+	for _, a := range s.aborted {
+		if at, ok := s.firstFree(dropped, a.marker, a.marker+1); ok {
+			if err := s.placeMarker(at, Marker{ProducerID: a.ProducerID, ProducerEpoch: s.abortEpochs[at]}); err != nil {
+				return err
+			}
+		}
+	}
+	for pid, p := range s.latest {
+		last := p.batches[0]
+		if at, ok := s.firstFree(dropped, last.base, last.base+1); ok {
+			h := record.PlainHeader()
+			h.ProducerID, h.ProducerEpoch, h.BaseSequence = pid, p.epoch, last.lastSeq
+			var err error
+			if s.placed[at], err = emptyBatch(h, at, at, 0); err != nil {
+				return err
+			}
+		}
+	}
+	for _, pid := range slices.Sorted(maps.Keys(s.unmarked)) {
+		s.missing = append(s.missing, s.unmarked[pid])
+	}
+	// Each of these markers had an offset of its own, so the earliest deadline first finds one for all.
+	slices.SortStableFunc(s.missing, func(a, b missingCommit) int { return cmp.Compare(a.before, b.before) })
+	for _, c := range s.missing {
+		if at, ok := s.firstFree(dropped, c.after+1, c.before); ok { // otherwise it is in a later corrupt segment
+			if err := s.placeMarker(at, Marker{ProducerID: c.producer, ProducerEpoch: c.epoch, Commit: true}); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// firstFree returns the first dropped offset in [from, to) that has no stand-in yet.
+func (s *standIns) firstFree(dropped []recovery.Range, from, to id.Offset) (id.Offset, bool) {
+	for _, r := range dropped {
+		for at := max(from, r.First); at < min(to, r.Last+1); at++ {
+			if s.placed[at] == nil {
+				return at, true
+			}
+		}
+	}
+	return 0, false
+}
+
+func (s *standIns) placeMarker(at id.Offset, m Marker) (err error) {
+	s.placed[at], err = record.AppendMarker(nil, m)
+	return err
+}
+
+// cover emits contiguous batches for a dropped range. None spans two leader epochs.
+func (s *standIns) cover(r recovery.Range, epochs []EpochStart, timestamp int64, emit func(record.Batch) error) (err error) {
+	bounds := []id.Offset{r.First, r.Last + 1}
+	for at := range s.placed {
+		bounds = append(bounds, at, at+1)
+	}
+	for _, e := range epochs {
+		bounds = append(bounds, e.Start)
+	}
+	bounds = slices.DeleteFunc(bounds, func(at id.Offset) bool { return at < r.First || at > r.Last+1 })
+	slices.Sort(bounds)
+	bounds = slices.Compact(bounds)
+	for i, at := range bounds[:len(bounds)-1] {
+		b := s.placed[at]
+		if b == nil {
+			if b, err = emptyBatch(record.PlainHeader(), at, bounds[i+1]-1, timestamp); err != nil {
+				return err
+			}
+		}
+		b.Assign(at, epochAt(epochs, at))
+		if err := emit(b); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// emptyBatch returns a batch without records for the offsets from first to last.
+func emptyBatch(h record.BatchHeader, first, last id.Offset, timestamp int64) (record.Batch, error) {
+	records := []record.Record{{Offset: first, Timestamp: timestamp}}
+	if last > first {
+		records = append(records, record.Record{Offset: last, Timestamp: timestamp})
+	}
+	b, err := new(record.Codecs).Build(nil, h, records)
+	if err != nil {
+		return nil, err
+	}
+	return record.Emptied(nil, b), nil
+}
