@@ -16,12 +16,32 @@ func (l *Leader) mayNotFetch(f *Follower) bool {
 	return l.Stopping || f.Stopping || !f.HasFetched()
 }
 
+// A follower that cannot write stays electable, so that a brief shortage of space costs no
+// availability. Its election would discard the acks=1 records written meanwhile, so those are bounded.
+const (
+	maxUnwritten       = 100 // offsets; later writes are acknowledged once the follower cannot be elected
+	unwrittenLagFactor = 3   // times LagMax, for partitions with little traffic
+)
+
+// cannotWrite reports whether a follower has an intact log that it cannot extend.
+func (f *Follower) cannotWrite() bool { return f.Leaving && !f.Unfit }
+
+// wouldLoseTooMuch reports whether a follower that cannot write has passed one of those bounds. It
+// must leave the ISR, even below the minimum, and lose its eligibility.
+func (l *Leader) wouldLoseTooMuch(f *Follower, hw id.Offset) bool {
+	lacking := l.AcksOneEnd - max(f.End, hw)
+	tooLong := lacking > 0 && l.Lag-f.caughtUp > unwrittenLagFactor*l.LagMax
+	return f.cannotWrite() && (lacking > maxUnwritten || tooLong)
+}
+
 // AckLimit is the offset below which acks=1 writes may be acknowledged.
 func (l *Leader) AckLimit(hw id.Offset) id.Offset {
 	limit := l.End
 	for b, f := range l.Followers {
 		if l.mayNotFetch(f) && l.Counts(b) {
 			limit = min(limit, max(f.End, hw))
+		} else if f.cannotWrite() && l.Counts(b) {
+			limit = min(limit, max(f.End, hw)+maxUnwritten)
 		}
 	}
 	return limit

@@ -190,12 +190,21 @@ func (l *Leader) Counts(b id.BrokerID) bool {
 // (KIP-966). That is so if isr reaches MinISR, if ReadBelowMinISR is set, or if one of them:
 //   - blocks the leader from exposing the inherited records or deleting those below start;
 //   - lacks committed records or reports itself unfit; or
-//   - would lose acks=1 records if elected after a planned stop.
+//   - would lose acks=1 records if elected after a planned stop, or too many because it cannot write.
 func (l *Leader) GoesAlone(isr []id.BrokerID, hw, start id.Offset) bool {
 	return slices.ContainsFunc(slices.Concat(l.ISR, l.Eligible), func(b id.BrokerID) bool {
 		f := l.Followers[b]
-		return !slices.Contains(isr, b) && (len(isr) >= l.MinISR || l.ReadBelowMinISR || f == nil || f.Unfit || l.missesAcks(f, hw) || f.HasFetched() && f.End < hw ||
-			hw < l.Took && f.End < l.Took || f.Start < start && !l.willDelete(b, f))
+		if slices.Contains(isr, b) {
+			return false
+		}
+		if commitsWithout := len(isr) >= l.MinISR || l.ReadBelowMinISR; commitsWithout || f == nil {
+			return true
+		}
+		blocksReads := hw < l.Took && f.End < l.Took
+		blocksDeletion := f.Start < start && !l.willDelete(b, f)
+		incomplete := f.Unfit || f.HasFetched() && f.End < hw
+		losesAcks := l.missesAcks(f, hw) || l.wouldLoseTooMuch(f, hw)
+		return blocksReads || blocksDeletion || incomplete || losesAcks
 	})
 }
 
@@ -294,9 +303,9 @@ func (l *Leader) Nearby(rack, listener string, offset id.Offset) id.BrokerID {
 
 // NextISR returns the desired ISR.
 //
-// A member leaves if it has lagged for LagMax, is not live, or is unfit and blocks agreement on the
-// log start offset. While more than MinISR remain, so does one that asks to or has missed
-// tombstones.
+// A member leaves if it has lagged for LagMax, is not live, lacks too many acks=1 records that it
+// cannot write, or is unfit and blocks agreement on the log start offset. While more than MinISR
+// remain, so does one that asks to or has missed tombstones.
 //
 // A follower joins once it has reached the high watermark, Took and the leader's log start offset,
 // with all tombstones. That requires the leader lease (mayServe), since otherwise an earlier leader
@@ -304,7 +313,7 @@ func (l *Leader) Nearby(rack, listener string, offset id.Offset) id.BrokerID {
 func (l *Leader) NextISR(hw id.Offset, mayServe func() bool) []id.BrokerID {
 	isr := slices.DeleteFunc(slices.Clone(l.ISR), func(b id.BrokerID) bool {
 		f := l.Followers[b]
-		return f != nil && l.lagging(b, f)
+		return f != nil && (l.lagging(b, f) || l.wouldLoseTooMuch(f, hw))
 	})
 	for _, b := range l.Replicas {
 		if f := l.Followers[b]; f != nil && ((f.Leaving && !l.mustStay(f, isr) || l.Lacks(b)) && len(isr) > l.MinISR || f.Unfit && max(f.Start, 0) < l.Unagreed) {
