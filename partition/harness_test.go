@@ -258,6 +258,8 @@ func (b *broker) Call(ctx context.Context, to id.BrokerID, method string, payloa
 		return nil, ErrNoMethod
 	case method == MethodCheck:
 		return at.m.HandleCheck(payload)
+	case method == MethodSalvage:
+		return at.m.HandleSalvage(payload)
 	case method == MethodFinalFetch:
 		return at.m.HandleFinalFetch(payload)
 	case method == MethodStopping:

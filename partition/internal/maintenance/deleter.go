@@ -244,7 +244,7 @@ const whyAside = "set aside from a divergent or duplicate replica, or an earlier
 func (x *Deleter) whyUnknown(v *state.View, name string) string {
 	topic, partition, ok := logdir.ParseName(name)
 	if !ok {
-		if log.IsSetAside(name) && !replica.IsUnverified(name) {
+		if log.IsSetAside(name) && replica.NeedsAttention(name) {
 			return whyAside
 		}
 		return "" // not a partition's: other components have files here

@@ -22,11 +22,18 @@ const (
 	committed                  // possibly the only copy of committed records
 )
 
-const unverifiedLabel = "unverified-epoch-"
+const (
+	unverifiedLabel = "unverified-epoch-"
+	corruptLabel    = "corrupt-"
+)
 
-// IsUnverified reports whether a directory was set aside only as a precaution. Any failover can
-// leave one below Release03Level, so it is not a health problem.
-func IsUnverified(name string) bool { return strings.Contains(name, "."+unverifiedLabel) }
+// NeedsAttention reports whether a directory that was set aside is a health problem. It is not if it
+// is only a precaution, which any failover can leave below Release03Level, or if it holds corrupt
+// bytes that an operator has given up.
+func NeedsAttention(name string) bool {
+	label := name[strings.LastIndexByte(name, '.')+1:] // a topic's name can resemble one
+	return !strings.Contains(name, "."+unverifiedLabel) && !strings.HasPrefix(label, corruptLabel)
+}
 
 // MayHaveLost reports whether the leader of a partition may lack records that were committed in a
 // leader epoch.

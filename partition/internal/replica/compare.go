@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"context"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -20,15 +21,39 @@ import (
 
 // comparison collects the other replicas' log ends for a leader whose log may be incomplete.
 type comparison struct {
-	logEnds        map[id.BrokerID]replication.EpochEnd
+	logEnds        map[id.BrokerID]logReport
 	unclean        bool // elected uncleanly; the longest surviving log leads
 	unsure         bool // the replica with the longest log is unknown
 	lossLogged     bool // the data loss has been logged
 	waitLogged     bool // the awaited brokers have been logged
 	recordsMissing bool // metadata was lost, and no replica that it knows has records
 	since          time.Duration
-	// lowering and lowered track the reset of committed offsets beyond the log end (offsets.go).
-	lowering, lowered bool
+	recordLoss     prerequisite // loss.go
+	lowerOffsets   prerequisite // offsets.go
+}
+
+// prerequisite is a metadata change that must be committed before a comparison ends.
+type prerequisite struct{ running, done bool }
+
+// completedLocked reports whether a prerequisite is done, and otherwise runs it in the background.
+// Tick repeats a failed attempt.
+func (r *Replica) completedLocked(p *prerequisite, what string, run func(context.Context) error) bool {
+	if p.done || p.running {
+		return p.done
+	}
+	p.running = true
+	r.env.Go(func(ctx context.Context) {
+		err := run(ctx)
+		if err != nil && ctx.Err() == nil {
+			r.Logger().Warn("failed to "+what+"; will retry", slog.Any("error", err))
+		}
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		if p.running, p.done = false, err == nil; p.done {
+			r.compareLocked()
+		}
+	})
+	return false
 }
 
 // unsure reports whether the replica with the longest log is unknown, as after a metadata
@@ -44,7 +69,7 @@ func (r *Replica) unsure(v *state.View, row *state.Partition) bool {
 // loss, an offline one may have the longest log.
 func (r *Replica) awaitedLocked(v *state.View) (brokers []id.BrokerID) {
 	row, c := r.row.Load(), r.s.lead.compare
-	var reported map[id.BrokerID]replication.EpochEnd
+	var reported map[id.BrokerID]logReport
 	if c != nil {
 		reported = c.logEnds
 	}
@@ -66,75 +91,71 @@ func (r *Replica) awaitedLocked(v *state.View) (brokers []id.BrokerID) {
 }
 
 // recordLogEndLocked adds a follower's log end to a running comparison.
-func (r *Replica) recordLogEndLocked(from id.BrokerID, theirs replication.EpochEnd) {
+func (r *Replica) recordLogEndLocked(from id.BrokerID, theirs logReport) {
 	if r.s.lead.compare != nil {
 		r.s.lead.compare.logEnds[from] = theirs
 		r.compareLocked()
 	}
 }
 
-// compareLocked ends the comparison once enough replicas have reported their log ends.
-//   - After an unclean election, or if the longest log is unknown, it needs all live and awaited
-//     replicas.
-//   - Otherwise one other ISR member or eligible replica suffices, assuming that at most one disk
-//     has lost data.
-//   - A sole ISR member needs none, unless it is known to have lost records. Then the longest log
-//     of all replicas wins, or of the live ones with unclean.leader.election.enable. That setting
-//     never lets the incomplete replica itself lead, since the operator may still restore its disk.
+// compareLocked carries out the verdict on the log ends reported so far (verdict.go).
 func (r *Replica) compareLocked() {
-	if r.s.role != Leading || r.s.lead.compare == nil || r.s.lead.resigning {
+	c := r.s.lead.compare
+	if r.s.role != Leading || c == nil || r.s.lead.resigning {
 		return
 	}
-	self, _ := r.env.Self()
-	own, lost, needsAll := replication.EndOf(r.s.log), r.s.lostBelow > 0, r.s.lead.compare.unclean || r.s.lead.compare.unsure
-	best, inISR := self, self // brokers with the longest log: overall, and among electable replicas
-	longest, longestInISR := own, own
-	now, v := r.env.Clock.Boot(), r.env.View()
-	awaited := r.awaitedLocked(v)
+	awaited := r.awaitedLocked(r.env.View())
 	if len(awaited) > 0 {
-		r.s.lead.compare.since = now // the timeout starts when they return
+		c.since = r.env.Clock.Boot() // the timeout starts when they return
 	}
-	withinTimeout := now-r.s.lead.compare.since <= r.env.ReplicaLagMax
-	members, missing, silent := 0, 0, 0 // silent: live or restarting, and yet to report
+	v := r.comparedLogsLocked(awaited).decide()
+	if v.loss && !r.s.lead.mirrored && !r.lossRecordedLocked(v.end) { // a mirror fetches the records again
+		return
+	}
+	switch v.action {
+	case yield:
+		r.yieldLocked(v.heir, v.end)
+	case begin:
+		r.beginLocked()
+	case awaitReports:
+		r.logWaitLocked(awaited)
+	case awaitOperator:
+		if !c.recordsMissing {
+			r.Logger().Error("partition is offline after metadata recovery: no replica has the records. If it was reassigned, reassign it to the brokers that have them. " +
+				"If the topic was deleted, delete it again. To continue with an empty log, run kafka-leader-election.sh --election-type unclean")
+		}
+	}
+	c.recordsMissing = v.action == awaitOperator
+}
+
+func (r *Replica) comparedLogsLocked(awaited []id.BrokerID) comparedLogs {
+	self, _ := r.env.Self()
+	c, v := r.s.lead.compare, r.env.View()
+	logs := comparedLogs{
+		own: replication.EndOf(r.s.log), lostBelow: r.s.lostBelow, soleISR: len(r.s.isr) == 1,
+		unclean: c.unclean, unsure: c.unsure, uncleanAllowed: r.conf.Load().Unclean, metadataLost: r.row.Load().MetadataLost,
+	}
+	withinTimeout := r.env.Clock.Boot()-c.since <= r.env.ReplicaLagMax
 	for _, b := range r.s.replicas {
-		theirs, reported := r.s.lead.compare.logEnds[b]
 		if b == self {
 			continue
 		}
-		if !reported {
-			missing++
-			if slices.Contains(awaited, b) || withinTimeout && (r.env.IsLive(b) || v.Awaited(b)) {
-				silent++
-			}
-			continue
-		}
-		if longest.Before(theirs) {
-			best, longest = b, theirs
-		}
-		if (slices.Contains(r.s.isr, b) || slices.Contains(r.s.eligible, b)) && theirs.End >= 0 {
-			members++
-			if longestInISR.Before(theirs) {
-				inISR, longestInISR = b, theirs
-			}
-		}
+		p := peerLog{broker: b, electable: slices.Contains(r.s.isr, b) || slices.Contains(r.s.eligible, b)}
+		p.logReport, p.reported = c.logEnds[b]
+		p.expected = slices.Contains(awaited, b) || withinTimeout && (r.env.IsLive(b) || v.Awaited(b))
+		logs.peers = append(logs.peers, p)
 	}
-	if r.recordsMissingLocked(lost && silent == 0 && longest.End <= 0) {
-		return
-	}
-	switch all := needsAll && silent == 0 && (r.s.lead.compare.unclean || !lost) || lost && missing == 0 && len(r.s.replicas) > 1; {
-	case inISR != self:
-		r.yieldLocked(inISR, own, longestInISR)
-	case !needsAll && (members > 0 || len(r.s.isr) == 1 && !lost):
-		r.beginLocked()
-	case (all || lost && silent == 0 && r.conf.Load().Unclean) && best != self:
-		r.yieldLocked(best, own, longest)
-	case all:
-		r.beginLocked()
-	case lost && len(awaited) == 0 && !r.s.lead.compare.lossLogged:
+	return logs
+}
+
+// logWaitLocked explains, once, a wait that may need an operator.
+func (r *Replica) logWaitLocked(awaited []id.BrokerID) {
+	switch {
+	case r.s.lostBelow > 0 && len(awaited) == 0 && !r.s.lead.compare.lossLogged:
 		r.s.lead.compare.lossLogged = true
 		r.Logger().Error("partition is offline: the last in-sync replica has lost records and is waiting for all other replicas to report their log ends. "+
 			"Restore its directory, start the other brokers, or accept the data loss with kafka-leader-election.sh --election-type unclean",
-			slog.Int64("end", int64(own.End)), slog.String("lostBelow", lostText(r.s.lostBelow)), slog.Any("replicas", r.s.replicas))
+			slog.Int64("end", int64(r.s.log.LogEnd())), slog.String("lostBelow", lostText(r.s.lostBelow)), slog.Any("replicas", r.s.replicas))
 	case len(awaited) > 0 && !r.s.lead.compare.waitLogged:
 		r.s.lead.compare.waitLogged = true
 		r.Logger().Warn("partition is offline after metadata recovery: brokers that may have a longer log are down. Start them, or accept possible data loss with "+
@@ -142,24 +163,10 @@ func (r *Replica) compareLocked() {
 	}
 }
 
-// recordsMissingLocked reports whether an operator must locate the partition's records. empty means
-// that this replica lost its log and no other has records, as when recovered metadata predates a
-// reassignment.
-func (r *Replica) recordsMissingLocked(empty bool) bool {
-	c := r.s.lead.compare
-	missing := empty && r.row.Load().MetadataLost
-	if missing && !c.recordsMissing {
-		r.Logger().Error("partition is offline after metadata recovery: no replica has the records. If it was reassigned, reassign it to the brokers that have them. " +
-			"If the topic was deleted, delete it again. To continue with an empty log, run kafka-leader-election.sh --election-type unclean")
-	}
-	c.recordsMissing = missing
-	return missing
-}
-
 // yieldLocked hands over to a replica with a longer log.
-func (r *Replica) yieldLocked(to id.BrokerID, own, longest replication.EpochEnd) {
+func (r *Replica) yieldLocked(to id.BrokerID, longest id.Offset) {
 	r.Logger().Warn("transferring leadership to a replica with a longer log", slog.Int("broker", int(to)),
-		slog.Int64("end", int64(own.End)), slog.Int64("longest", int64(longest.End)))
+		slog.Int64("end", int64(r.s.log.LogEnd())), slog.Int64("longest", int64(longest)))
 	r.s.lead.resigning = true
 	r.resign(r.s.epoch, to)
 }

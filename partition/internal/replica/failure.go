@@ -9,6 +9,7 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
 	"github.com/barnabas-mq/barnabas/partition/internal/logdir"
 	"github.com/barnabas-mq/barnabas/partition/log"
+	"github.com/barnabas-mq/barnabas/partition/replication"
 )
 
 // fail takes the replica offline after a disk error. Until it is reopened it returns ErrNotLeader
@@ -72,7 +73,7 @@ func (r *Replica) CannotWrite() bool {
 	return r.Dir.Full() != nil || r.writeFailedLocked()
 }
 
-// requestISRRemoval makes a failed replica report to its leader that it has no log, so that writes,
+// requestISRRemoval makes a failed replica ask its leader to remove it from the ISR, so that writes,
 // deletions and log comparisons stop waiting for it.
 func (r *Replica) requestISRRemoval() {
 	r.unfollow()
@@ -82,7 +83,26 @@ func (r *Replica) requestISRRemoval() {
 	}
 }
 
+// parkLocked lets a follower that fails for lack of space remain electable, like one whose appends
+// are refused: it has acknowledged only synced records, and still has them. Invariant: the parked
+// position is a durable prefix of the log of the leader in that position's epoch.
+func (r *Replica) parkLocked(cause error) {
+	matchesLeader := r.s.role == Following && r.s.tailVerified
+	intact := r.s.complete && r.s.corruptFrom < 0
+	switch {
+	case !logdir.IsFull(cause) || r.env.UnsyncedAcks:
+		r.s.parked = nil
+	case r.s.role == Failed: // it could not be reopened either, which changes nothing
+	case matchesLeader && intact:
+		r.s.parked = new(r.positionLocked(r.s.log.SyncedEnd(), false))
+		r.s.parked.Limit(0, replication.Health{DiskFull: true})
+	default:
+		r.s.parked = nil
+	}
+}
+
 func (r *Replica) failLocked(cause error) {
+	r.parkLocked(cause)
 	r.Dir.Suspect()
 	r.leaveRoleLocked(fmt.Errorf("%w: %s is offline: %w", errcode.ErrNotLeader, r, cause))
 	r.s.role, r.s.failure = Failed, cause
@@ -147,8 +167,11 @@ func (r *Replica) recordCorruption(what string, l *log.Log, corrupt *log.Corrupt
 func (r *Replica) describeCorruptionLocked() string {
 	text := fmt.Sprintf("corrupt from offset %d", r.s.corruptFrom)
 	if r.s.role == Leading && len(r.s.isr) == 1 && r.s.intactFrom > max(r.s.corruptFrom, r.s.log.LogStart()) {
-		text += fmt.Sprintf("; consumers and followers cannot read past it. Start the other brokers that have these records. If there are none, back up this directory, then delete them and ALL OLDER records: "+
-			"barnabas topic trim %s:%d --to %d", r.ID.Topic, r.ID.Partition, r.s.intactFrom)
+		text += fmt.Sprintf("; consumers and followers cannot read past it. Start the other brokers that have these records. If there are none, drop only the corrupt batches: "+
+			"barnabas topic repair %[1]s:%[2]d (try --dry-run first). If the disk has no space for that, delete them and ALL OLDER records: "+
+			"barnabas topic trim %[1]s:%[2]d --to %[3]d", r.ID.Topic, r.ID.Partition, r.s.intactFrom)
+	} else {
+		text += fmt.Sprintf("; unless another replica repairs it, run barnabas topic repair %s:%d --dry-run", r.ID.Topic, r.ID.Partition)
 	}
 	return text
 }

@@ -16,7 +16,11 @@ import (
 func (r *Replica) Position(leader id.BrokerID, maxBytes int32) (replication.Position, bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if row := r.row.Load(); r.s.role == Failed && row.Leader == leader { // it has no log, and only asks to leave the ISR
+	if row := r.row.Load(); r.s.role == Failed && row.Leader == leader {
+		if parked := r.s.parked; parked != nil && parked.Epoch == row.LeaderEpoch {
+			return *parked, true
+		}
+		// It has no log, and only asks to leave the ISR.
 		return replication.Position{Key: r.Key(), Epoch: row.LeaderEpoch, Offset: -1, LastEpoch: -1, LogStart: -1, Leave: true}, true
 	}
 	if r.s.role != Following || r.s.leader != leader {
@@ -58,6 +62,9 @@ func (r *Replica) ApplyFetch(pos replication.Position, part *replication.Respons
 	defer r.appendMu.Unlock()
 	r.mu.Lock()
 	l, role, stale := r.s.log, r.s.role, r.s.epoch != pos.Epoch || r.s.generation != pos.Generation
+	if r.s.parked != nil && part.LogStart > r.s.parked.LogStart { // a failed log cannot delete, and must not block the leader
+		r.s.parked = nil
+	}
 	r.mu.Unlock()
 	self, _ := r.env.Self()
 	electable := r.row.Load().HasCommitted(self)

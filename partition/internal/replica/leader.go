@@ -67,7 +67,7 @@ func (r *Replica) RecordFetch(sub *Subscription, f *FollowerFetch, pos *replicat
 	} else {
 		r.s.lead.lease.Fetched(from, f.Stamp, f.Stamped, now)
 	}
-	r.recordLogEndLocked(from.Broker, replication.EpochEnd{Epoch: pos.LastEpoch, End: pos.Offset})
+	r.recordLogEndLocked(from.Broker, logReport{end: replication.EpochEnd{Epoch: pos.LastEpoch, End: pos.Offset}, intact: !pos.Leave || pos.Fit})
 	return nil
 }
 

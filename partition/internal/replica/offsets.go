@@ -12,32 +12,20 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// After an unclean election or a metadata recovery, committed offsets can exceed the log end, and
+// After a loss, an unclean election or a metadata recovery, committed offsets can exceed the log end, and
 // their groups would skip the next records. The leader lowers them before it accepts any.
 
 // offsetsLoweredLocked reports whether the leader may begin, and otherwise starts to lower the
 // offsets. Tick repeats a failed attempt.
 func (r *Replica) offsetsLoweredLocked() bool {
 	c, epoch, end := r.s.lead.compare, r.s.epoch, r.s.log.LogEnd()
-	if c.lowered || r.s.lead.mirrored || !c.unclean && !r.row.Load().MetadataLost {
+	mayBeShort := c.unclean || c.recordLoss.done || r.row.Load().MetadataLost
+	if !mayBeShort || r.s.lead.mirrored {
 		return true
 	}
-	if c.lowering {
-		return false
-	}
-	c.lowering = true
-	r.env.Go(func(ctx context.Context) {
-		err := r.lowerOffsets(ctx, epoch, end)
-		if err != nil && ctx.Err() == nil {
-			r.Logger().Warn("failed to lower committed offsets to the log end; will retry", slog.Any("error", err))
-		}
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		if c.lowering, c.lowered = false, err == nil; c.lowered {
-			r.compareLocked()
-		}
+	return r.completedLocked(&c.lowerOffsets, "lower committed offsets to the log end", func(ctx context.Context) error {
+		return r.lowerOffsets(ctx, epoch, end)
 	})
-	return false
 }
 
 func (r *Replica) lowerOffsets(ctx context.Context, epoch id.LeaderEpoch, end id.Offset) error {

@@ -10,7 +10,6 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/idle"
 	"github.com/barnabas-mq/barnabas/partition/internal/env"
-	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
 	"github.com/barnabas-mq/barnabas/partition/internal/peerwire"
 	"github.com/barnabas-mq/barnabas/partition/log"
 	"github.com/barnabas-mq/barnabas/partition/record"
@@ -116,28 +115,25 @@ func (r *Replica) awaitCheck(ctx context.Context, due repair) bool {
 		}
 		at = log.LastOffset(own) + 1
 	}
-	for at, end := first, due.log.LogEnd(); at < end; {
+	for check := (rangeCheck{at: first, corruptFrom: due.from, end: due.log.LogEnd()}); !check.done(); {
 		if r.dueRepair() != due {
 			return false
 		}
-		next, err := r.askLeader(ctx, due, at, nil)
-		if err == nil && next == at {
-			own, _ := readToCheck(due.log, at) // empty if the local batches are corrupt too
-			next, err = r.askLeader(ctx, due, at, own)
+		var own []byte
+		if check.offer {
+			own, _ = readToCheck(due.log, check.at) // empty if the local batches are corrupt too
 		}
-		switch {
-		case errors.Is(err, errcode.ErrNoMethod): // an older build
-			return true
-		case err == nil && next > at:
-			at, pause = next, env.RetryBackoff
+		next, step := check.after(r.askLeader(ctx, due, check.at, own))
+		if next.at > check.at {
+			pause = env.RetryBackoff
+		}
+		if check = next; step == askNow {
 			continue
-		case err == nil && at < due.from: // those records stay here
-			at = due.from
-			continue
-		case err == nil && loggedAt != at:
-			loggedAt = at
+		}
+		if step == bothCorrupt && loggedAt != check.at {
+			loggedAt = check.at
 			r.Logger().Error("postponing the repair of this corrupt log because the leader's log is also corrupt; see /healthz?verbose on the leader",
-				slog.Int("leader", int(due.leader)), slog.Int64("offset", int64(at)))
+				slog.Int("leader", int(due.leader)), slog.Int64("offset", int64(check.at)))
 		}
 		select {
 		case <-ctx.Done():

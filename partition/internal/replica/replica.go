@@ -36,6 +36,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/lease"
+	"github.com/barnabas-mq/barnabas/internal/recovery"
 	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
 	"github.com/barnabas-mq/barnabas/partition/internal/logdir"
 	"github.com/barnabas-mq/barnabas/partition/log"
@@ -80,7 +81,8 @@ type Replica struct {
 
 	// appendMu serializes log writes and role changes. Replacing the log also requires mu.
 	appendMu  sync.Mutex
-	repairing repair // the repair in progress; guarded by appendMu
+	repairing repair      // the repair in progress; guarded by appendMu
+	dropping  atomic.Bool // DropCorrupt is running
 
 	countedBytes int64 // its share of Traffic.Stored; only Tick uses it
 
@@ -125,6 +127,10 @@ type replicaState struct {
 	rebuild             *rebuild       // requested, but not yet processed (rebuild.go)
 	refused             id.LeaderEpoch // the last leadership refused, so that it is logged once
 	hold                compactionHold
+	// unrecordedLoss takes the place of the row's Loss below Release04Level.
+	unrecordedLoss *recovery.Range
+	// parked is what a follower still reports after a full disk failed its log (parkLocked), or nil.
+	parked *replication.Position
 
 	lead leadState // meaningful while leading
 }

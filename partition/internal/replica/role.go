@@ -7,7 +7,6 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/lease"
 	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
-	"github.com/barnabas-mq/barnabas/partition/replication"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -157,7 +156,7 @@ func (r *Replica) becomeLeader(v *state.View, row *state.Partition, self id.Brok
 	if r.s.complete {
 		r.host.AbortHanging(r.ID)
 	} else {
-		r.s.lead.compare = &comparison{logEnds: map[id.BrokerID]replication.EpochEnd{}, since: now, unclean: row.Unclean, unsure: unsure}
+		r.s.lead.compare = &comparison{logEnds: map[id.BrokerID]logReport{}, since: now, unclean: row.Unclean, unsure: unsure}
 		r.compareLocked()
 	}
 	r.advanceLocked()

@@ -1,0 +1,136 @@
+package replica
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/idle"
+	"github.com/barnabas-mq/barnabas/internal/recovery"
+	"github.com/barnabas-mq/barnabas/partition/internal/peerwire"
+	"github.com/barnabas-mq/barnabas/partition/log"
+	"github.com/barnabas-mq/barnabas/partition/record"
+)
+
+// If no replica can repair the leader (repair.go), an operator has it rewrite the corrupt segment.
+// The corrupt followers, which have been waiting for that, then refetch it.
+
+// verifyWait is how long a request waits for a scan of the log, which then continues without it.
+const verifyWait = 10 * time.Second
+
+// DropCorrupt rewrites the leader's first corrupt segment without the batches that no replica can read.
+func (r *Replica) DropCorrupt(ctx context.Context, req recovery.RepairRequest) (res recovery.Repair, err error) {
+	if !r.dropping.CompareAndSwap(false, true) {
+		return res, fmt.Errorf("another repair of %s is running; try again when it has finished", r)
+	}
+	defer r.dropping.Store(false)
+	res.Broker, _ = r.env.Self()
+	l, err := r.LeaderLog(-1)
+	if err != nil {
+		return res, fmt.Errorf("%w; if this persists, see `barnabas cluster doctor`", err)
+	}
+	if res.Scanning, err = r.findCorruption(l, l.LogStart()); err != nil {
+		return res, err
+	}
+	at := r.Status().CorruptFrom
+	if res.Corrupt = at >= 0; !res.Corrupt {
+		return res, nil
+	}
+	if row := r.row.Load(); !slices.Equal(row.ISR, []id.BrokerID{res.Broker}) {
+		return res, fmt.Errorf("%s is being repaired from another in-sync replica; try again if /healthz still reports it in a minute", r)
+	}
+	if l.BaseOf(at) == l.BaseOf(l.LogEnd()) {
+		if err := l.Roll(r.env.LogNow()); err != nil {
+			return res, r.CheckError("roll a corrupt segment", l, err)
+		}
+	}
+	plan, err := l.PlanRewrite(at, func(from, to id.Offset) [][]byte { return r.askForCopies(ctx, from, to, &res.Unasked) })
+	if err = errors.Join(err, ctx.Err()); err != nil { // a cancelled call must not count as a replica that is down
+		return res, err
+	}
+	res.Drop, res.Copied = plan.Drop, plan.Copied
+	if err := checkDrop(req, res); err != nil || req.DryRun {
+		return res, err
+	}
+	if res.SetAside, err = plan.Apply(fmt.Sprint(corruptLabel, at, "-", r.env.LogNow()), r.Dir.Fits); err != nil {
+		return res, r.CheckError("rewrite a corrupt segment", l, err)
+	}
+	r.Logger().Warn("rewrote a corrupt segment at an operator's request", slog.Any("dropped", res.Drop),
+		slog.Int("copiedBatches", res.Copied), slog.String("setAside", res.SetAside))
+	r.mu.Lock()
+	if r.s.log == l && r.s.corruptFrom >= l.BaseOf(at) { // corruption found in an earlier segment meanwhile stays
+		r.s.corruptFrom, r.s.intactFrom = -1, 0
+	}
+	r.wakeFollowersLocked()
+	r.mu.Unlock()
+	res.Scanning, err = r.findCorruption(l, l.BaseOf(at)) // only the first corrupt offset was remembered
+	res.More = r.Status().CorruptFrom >= 0
+	return res, err
+}
+
+// checkDrop decides whether a request covers a plan. Records are dropped only if the operator has
+// seen exactly their offsets, and every replica has said that it lacks them or was waived.
+func checkDrop(req recovery.RepairRequest, plan recovery.Repair) error {
+	switch {
+	case len(plan.Drop) == 0:
+		return nil
+	case len(plan.Unasked) > 0 && !req.Force:
+		return fmt.Errorf("brokers %v may have the corrupt offsets %v, but could not be asked: start or upgrade them, "+
+			"or add --force if their copies are permanently lost", plan.Unasked, plan.Drop)
+	case !req.DryRun && !slices.Equal(req.Drop, plan.Drop):
+		return fmt.Errorf("the repair would drop offsets %v, and the request names %v: repeat the dry run", plan.Drop, req.Drop)
+	}
+	return nil
+}
+
+// askForCopies returns the other replicas' valid batches in [from, to). It adds those that fail to
+// unasked, and skips them from then on.
+func (r *Replica) askForCopies(ctx context.Context, from, to id.Offset, unasked *[]id.BrokerID) (copies [][]byte) {
+	self, _ := r.env.Self()
+	req, _ := binary.Append(nil, binary.BigEndian, peerwire.SalvageRequest{Key: r.Key(), From: from, To: to}) // all fields have a fixed size
+	for _, b := range r.row.Load().Replicas {
+		if b == self || slices.Contains(*unasked, b) {
+			continue
+		}
+		ctx, cancel := idle.WithTimeout(ctx, time.Minute)
+		if !r.env.IsLive(b) {
+			*unasked = append(*unasked, b)
+		} else if batches, err := r.env.Call(ctx, b, peerwire.MethodSalvage, req); err != nil {
+			*unasked = append(*unasked, b)
+		} else {
+			copies = append(copies, batches)
+		}
+		cancel()
+	}
+	return copies
+}
+
+// findCorruption reads the log from an offset until corruption is known. It reports whether it is
+// still reading after verifyWait.
+func (r *Replica) findCorruption(l *log.Log, at id.Offset) (scanning bool, err error) {
+	failure, end := make(chan error, 1), l.LogEnd()
+	r.env.Go(func(ctx context.Context) {
+		defer close(failure)
+		for at < end && ctx.Err() == nil && r.HealthyLog() == l {
+			data, err := readToCheck(l, max(at, l.LogStart()))
+			if r.CheckError("verify the log", l, err) != nil && !errors.Is(err, record.ErrCorrupt) {
+				failure <- fmt.Errorf("verify %s from offset %d: %w", r, at, err)
+			}
+			if len(data) == 0 {
+				return
+			}
+			at = log.LastOffset(data) + 1
+		}
+	})
+	select {
+	case err := <-failure:
+		return false, err
+	case <-time.After(verifyWait):
+		return true, nil
+	}
+}
