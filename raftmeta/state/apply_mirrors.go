@@ -100,7 +100,7 @@ func (s *State) abortTransactionsOn(topic id.TopicID) {
 	for _, old := range s.unfinishedTransactions() {
 		if old.Phase == Ongoing && slices.ContainsFunc(old.Partitions, func(p TopicPartitions) bool { return p.TopicID == topic }) {
 			t := *old
-			s.finishTransaction(&t, false, true)
+			s.finishTransaction(&t, Aborted, bumpEpoch)
 			s.putTransaction(&t)
 		}
 	}

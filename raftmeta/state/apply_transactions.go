@@ -11,17 +11,56 @@ import (
 
 // One entry decides a transaction's outcome, its offsets and the producer's next epoch. Partition
 // leaders write the markers afterwards. See docs/design/transactions.md.
+//
+// The Phase of a transactional ID changes as follows:
+//
+//	From         Command                          To
+//	(no row)     InitTransactionalId              NoTransaction
+//	not Ongoing  AddToTransaction, StageOffsets   Ongoing
+//	Ongoing      EndTransaction                   Committed or Aborted
+//	Ongoing      InitTransactionalId              Aborted, then as in the next line
+//	not Ongoing  InitTransactionalId              NoTransaction
+//	not Ongoing  EndTransaction that fences       Aborted
+//	not Ongoing  ForgetTransactionalIds           (no row)
+//
+// Committed and Aborted are left only after MarkersWritten has covered every partition. Otherwise a
+// late marker could end the producer's next transaction.
+//
+// These fields tell current requests from retries and stale ones:
+//   - Producer is the only producer ID and epoch that may write.
+//   - Former is Producer before the last epoch bump. Its holder may have missed the response, so it
+//     may repeat that request or initialize again. It is noProducer once that must not happen.
+//   - Began is the Raft index that opened the transaction. Several transactions can share an epoch,
+//     so timeouts and marker confirmations name theirs by Began.
+//
+// Staged offsets are the commits of an open transaction. Of two commits of a partition, the one
+// that was sent later wins, whichever is decided first. For that a staged offset has:
+//   - Mzxid, the zxid when it was staged. A committed offset with a higher one supersedes it.
+//   - Since, the Raft index at which it was staged, which orders it among other staged offsets.
+
+// noProducer is a Former that matches no producer.
+var noProducer = ProducerEpoch{ID: -1}
+
+// epochPolicy says what happens to the producer's epoch when a transaction ends.
+type epochPolicy bool
+
+const (
+	keepEpoch epochPolicy = false // clients before KIP-890 use one epoch for many transactions
+	bumpEpoch epochPolicy = true  // fences the transaction's requests that are still in flight
+)
 
 // maxTransactionalID is the maximum length of a transactional ID in bytes.
 const maxTransactionalID = math.MaxInt16
 
+// initTransactionalID gives the caller a new epoch, after aborting any open transaction. A new
+// producer instance sends producer ID -1. One that recovers from an error sends its own (KIP-360).
 func (s *State) initTransactionalID(c *statepb.InitTransactionalId) *statepb.Result {
 	if c.Id == "" || len(c.Id) > maxTransactionalID || c.TimeoutMs < 1 {
 		return s.refuse(statepb.Code_INVALID, "a transactional id has 1 to %d bytes, and a timeout of 1 ms or more", maxTransactionalID)
 	}
 	old, known := s.transactions.get(c.Id)
 	if !known {
-		t := &Transaction{ID: c.Id, Producer: ProducerEpoch{ID: s.newProducerID()}, Former: ProducerEpoch{ID: -1}, TimeoutMs: c.TimeoutMs}
+		t := &Transaction{ID: c.Id, Producer: ProducerEpoch{ID: s.newProducerID()}, Former: noProducer, TimeoutMs: c.TimeoutMs}
 		return s.putProducer(t)
 	}
 	asker := ProducerEpoch{c.Producer, int16(c.Epoch)}
@@ -31,10 +70,10 @@ func (s *State) initTransactionalID(c *statepb.InitTransactionalId) *statepb.Res
 	}
 	t := *old
 	if t.Phase == Ongoing {
-		s.finishTransaction(&t, false, true)
+		s.finishTransaction(&t, Aborted, bumpEpoch)
 	}
 	if t.MarkersMissing() {
-		if old.Phase == Ongoing {
+		if old.Phase == Ongoing { // the abort takes effect although the caller has to retry
 			s.putTransaction(&t)
 		}
 		return s.refuse(statepb.Code_MARKERS_MISSING, "the last transaction of %s is being ended", c.Id)
@@ -46,7 +85,7 @@ func (s *State) initTransactionalID(c *statepb.InitTransactionalId) *statepb.Res
 		s.nextEpoch(&t)
 	default: // a new producer instance: the previous one must not resume
 		s.nextEpoch(&t)
-		t.Former = ProducerEpoch{ID: -1}
+		t.Former = noProducer
 	}
 	t.Phase = NoTransaction
 	return s.putProducer(&t)
@@ -58,6 +97,7 @@ func (s *State) putProducer(t *Transaction) *statepb.Result {
 	return &statepb.Result{Value: t.Producer.ID, Epoch: uint64(t.Producer.Epoch)}
 }
 
+// putTransaction stores t and restarts the expiry of its ID.
 func (s *State) putTransaction(t *Transaction) {
 	t.UsedMs = s.meta.ClockMs
 	s.transactions.put(t.ID, t)
@@ -77,7 +117,8 @@ func (s *State) nextEpoch(t *Transaction) {
 	}
 }
 
-// checkProducer looks up a transactional ID and verifies the producer's ID and epoch.
+// checkProducer looks up a transactional ID and verifies the producer's ID and epoch. For a fenced
+// producer it returns both the row and the refusal.
 func (s *State) checkProducer(id string, p ProducerEpoch) (*Transaction, *statepb.Result) {
 	t, ok := s.transactions.get(id)
 	switch {
@@ -101,11 +142,14 @@ func (s *State) open(id string, p ProducerEpoch) (*Transaction, *statepb.Result)
 	}
 	t := *old
 	if t.Phase != Ongoing {
-		t.Phase, t.Began, t.BeganMs, t.BeganWall, t.Partitions, t.Groups = Ongoing, s.index, s.meta.ClockMs, s.wallMs, nil, nil
+		t.Phase, t.Began = Ongoing, s.index
+		t.BeganMs, t.BeganWall = s.meta.ClockMs, s.wallMs
+		t.Partitions, t.Groups = nil, nil
 	}
 	return &t, nil
 }
 
+// addToTransaction registers partitions, all or none, before the producer writes to them.
 func (s *State) addToTransaction(c *statepb.AddToTransaction) *statepb.Result {
 	t, refused := s.open(c.Id, ProducerEpoch{c.Producer, int16(c.Epoch)})
 	if refused != nil {
@@ -177,26 +221,40 @@ func compareStaged(a, b stagedOffset) int {
 	return cmp.Or(cmp.Compare(a.topic, b.topic), cmp.Compare(a.offset.Partition, b.offset.Partition))
 }
 
+// endTransaction commits or aborts, and returns the producer ID and epoch for the next transaction.
+// NextEpoch is set by KIP-890 clients, and by timeouts and operators, which also set Began.
+//
+//	Sender    Phase                  NextEpoch  Result
+//	Former    the requested outcome  yes        a retry: succeeds without a change
+//	Producer  Ongoing                any        the transaction ends
+//	Producer  markers missing        yes        MARKERS_MISSING, which is retriable
+//	Producer  the requested outcome  no         a retry: succeeds without a change
+//	Producer  any other, to abort    yes        only the epoch is bumped
+//
+// Everything else is refused, so a transaction's outcome never changes.
 func (s *State) endTransaction(c *statepb.EndTransaction) *statepb.Result {
 	p, outcome := ProducerEpoch{c.Producer, int16(c.Epoch)}, Aborted
 	if c.Commit {
 		outcome = Committed
 	}
 	old, refused := s.checkProducer(c.Id, p)
-	if old != nil && refused != nil && c.NextEpoch && old.Former == p && old.Phase == outcome {
+	fenced := old != nil && refused != nil
+	fencedByOwnRequest := fenced && c.NextEpoch && old.Former == p
+	if fencedByOwnRequest && old.Phase == outcome {
 		return &statepb.Result{Value: old.Producer.ID, Epoch: uint64(old.Producer.Epoch)} // a retry
 	}
 	//plant:fenced-end skip if old != nil
 	if refused != nil {
 		return refused
 	}
-	if c.Began != 0 && (old.Phase != Ongoing || uint64(old.Began) != c.Began) {
+	stillOpen := old.Phase == Ongoing && uint64(old.Began) == c.Began
+	if c.Began != 0 && !stillOpen { // a late timeout must not abort the next transaction
 		return s.refuse(statepb.Code_STALE, "the transaction of %s has ended", c.Id)
 	}
 	t := *old
 	switch {
 	case t.Phase == Ongoing:
-		s.finishTransaction(&t, c.Commit, c.NextEpoch)
+		s.finishTransaction(&t, outcome, epochPolicy(c.NextEpoch))
 		s.putTransaction(&t)
 	case c.NextEpoch && t.MarkersMissing():
 		return s.refuse(statepb.Code_MARKERS_MISSING, "the last transaction of %s is being ended", c.Id)
@@ -212,24 +270,22 @@ func (s *State) endTransaction(c *statepb.EndTransaction) *statepb.Result {
 	return &statepb.Result{Value: t.Producer.ID, Epoch: uint64(t.Producer.Epoch)}
 }
 
-// finishTransaction commits or aborts an ongoing transaction. t must be a private copy, which the
-// caller stores.
-func (s *State) finishTransaction(t *Transaction, commit, nextEpoch bool) {
-	t.Phase, t.Marker = Aborted, t.Producer
-	if commit {
-		t.Phase = Committed
-	}
+// finishTransaction gives an ongoing transaction its outcome, Committed or Aborted. It settles the
+// staged offsets and leaves in t.Partitions those that need a marker. t must be a private copy,
+// which the caller stores.
+func (s *State) finishTransaction(t *Transaction, outcome TransactionPhase, epoch epochPolicy) {
+	t.Phase, t.Marker = outcome, t.Producer
 	if s.meta.Level >= Release03Level {
 		t.Decided = s.index
 	}
-	if nextEpoch {
-		t.Marker.Epoch++
+	if epoch == bumpEpoch {
+		t.Marker.Epoch++ // the marker keeps the producer ID of the records, even if nextEpoch replaces it
 		s.nextEpoch(t)
 	} else if s.meta.Level >= FormerLevel {
-		t.Former = ProducerEpoch{ID: -1} // the producer has used its current epoch, so no retry can follow
+		t.Former = noProducer // the producer has used its current epoch, so no retry can follow
 	}
 	for _, g := range t.Groups {
-		s.settleStaged(g, t.ID, commit)
+		s.settleStaged(g, t.ID, outcome == Committed)
 	}
 	t.Groups = nil
 	var due PartitionSetBuilder
@@ -285,7 +341,8 @@ func (s *State) keepNewer(group string, committed []stagedOffset, zx id.ZXID) {
 	for i, other := range all {
 		var rows []stagedOffset
 		for j, o := range other.rows {
-			if at, same := slices.BinarySearchFunc(committed, o, compareStaged); same && o.offset.Since >= committed[at].offset.Since {
+			at, samePartition := slices.BinarySearchFunc(committed, o, compareStaged)
+			if sentLater := samePartition && o.offset.Since >= committed[at].offset.Since; sentLater {
 				if rows == nil {
 					rows = slices.Clone(other.rows)
 				}
@@ -305,7 +362,9 @@ func (s *State) forgetStaged(group, topic string, partition int32) {
 	for i, k := range keys {
 		left := &staged{}
 		for _, o := range all[i].rows {
-			if topic != "" && o.topic != topic || partition >= 0 && o.offset.Partition != partition {
+			otherTopic := topic != "" && o.topic != topic
+			otherPartition := partition >= 0 && o.offset.Partition != partition
+			if otherTopic || otherPartition {
 				left.rows = append(left.rows, o)
 				continue
 			}
@@ -321,11 +380,17 @@ func (s *State) forgetStaged(group, topic string, partition int32) {
 	}
 }
 
+// markersWritten records partition leaders' confirmations, which may be repeated or late.
 func (s *State) markersWritten(c *statepb.MarkersWritten) *statepb.Result {
 	for _, w := range c.Transactions {
 		t, ok := s.transactions.get(w.Id)
-		if !ok || !t.MarkersMissing() || t.Marker != (ProducerEpoch{w.Producer, int16(w.Epoch)}) || w.Began != 0 && w.Began != uint64(t.Began) {
-			continue // duplicate
+		if !ok || !t.MarkersMissing() {
+			continue
+		}
+		sameEpoch := t.Marker == ProducerEpoch{w.Producer, int16(w.Epoch)}
+		sameTransaction := w.Began == 0 || w.Began == uint64(t.Began) // 0: the sender did not name one
+		if !sameEpoch || !sameTransaction {
+			continue // it confirms an earlier transaction's marker
 		}
 		written := partsRow(w.Partitions)
 		s.clearMarkers(t, written.Has)
@@ -358,10 +423,12 @@ func (s *State) dropMarkers(topic id.TopicID) {
 	}
 }
 
+// forgetTransactionalIDs deletes idle IDs. It skips one that was used after the proposer saw it, and
+// one with an unfinished transaction, whose row is the only record of the markers to write.
 func (s *State) forgetTransactionalIDs(c *statepb.ForgetTransactionalIds) *statepb.Result {
 	for _, f := range c.Ids {
 		t, ok := s.transactions.get(f.Id)
-		if !ok || t.UsedMs != f.UsedMs || t.Phase == Ongoing || t.MarkersMissing() {
+		if !ok || t.UsedMs != f.UsedMs || t.Unfinished() {
 			continue
 		}
 		s.transactions.del(f.Id)

@@ -136,7 +136,7 @@ func (s *State) Resume(after id.Index, term id.Term, now time.Time) *Snapshot {
 	s.view.Transactions(func(old *Transaction) bool {
 		t := *old
 		if t.Phase == Ongoing {
-			s.finishTransaction(&t, false, true)
+			s.finishTransaction(&t, Aborted, bumpEpoch)
 		} else if t.MarkersMissing() && t.hadOwnEpoch() {
 			t.Marker = t.Former // the next transaction may be open in the logs, with the next epoch
 		}

@@ -81,6 +81,9 @@ type Transaction struct {
 // blocks the next one.
 func (t *Transaction) MarkersMissing() bool { return t.Phase > Ongoing && len(t.Partitions) > 0 }
 
+// Unfinished reports whether the transaction is open or lacks markers. Its ID must then be kept.
+func (t *Transaction) Unfinished() bool { return t.Phase == Ongoing || t.MarkersMissing() }
+
 // hadOwnEpoch reports whether ending the transaction bumped the epoch, so that its records carry
 // Former. It is valid only while MarkersMissing.
 func (t *Transaction) hadOwnEpoch() bool { return t.Former.ID == t.Marker.ID }
@@ -205,6 +208,11 @@ func (v *View) Transaction(id string) (*Transaction, bool) { return v.transactio
 
 // Transactions calls fn for each transactional id in ascending order until it returns false.
 func (v *View) Transactions(fn func(*Transaction) bool) { walk(v.transactions.rows, "", fn) }
+
+// TransactionsFrom is Transactions for the IDs from first on.
+func (v *View) TransactionsFrom(first string, fn func(*Transaction) bool) {
+	v.transactions.rows.Ascend(first, func(_ string, t *Transaction) bool { return fn(t) })
+}
 
 // MarkersDue calls fn for each transaction that has ended and whose marker a partition lacks, until
 // it returns false.
