@@ -46,7 +46,7 @@ var writeTxnMarkersRule = wholeRequest(func(a *aclChecker, _ *kmsg.WriteTxnMarke
 func (h *transactionHandlers) writeTxnMarkers(ctx context.Context, _ *call, req *kmsg.WriteTxnMarkersRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.WriteTxnMarkersResponse)
 	open := map[int64]*state.Transaction{} // by producer
-	h.deps.Views.View().Transactions(func(t *state.Transaction) bool {
+	h.deps.Views.View().UnfinishedTransactions(func(t *state.Transaction) bool {
 		if t.Phase == state.Ongoing {
 			open[t.Producer.ID] = t
 		}

@@ -9,8 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// At max.metadata.bytes, new offsets, transactional IDs and configurations are rejected. Existing
-// ones can still be updated, and deletions free space.
+// When groups have filled max.metadata.bytes, new offsets are rejected. Existing ones can still be
+// updated, and deletions free space. Transactional IDs and configurations get bounded headroom.
 func TestMetadataSizeLimit(t *testing.T) {
 	const limit = 100_000
 	f := start(t, func(c *Config) { c.MaxMetadataBytes = limit })
@@ -52,18 +52,24 @@ func TestMetadataSizeLimit(t *testing.T) {
 		}
 	}
 	logged("an offset")
-	if p := initProducer(c, "new"); p.ErrorCode == 0 {
-		t.Error("a new transactional ID was accepted")
+	if p := initProducer(c, strings.Repeat("x", 30_000)); p.ErrorCode == 0 {
+		t.Error("a transactional ID beyond the headroom was accepted")
 	}
 	logged("a transactional id")
+	if p := initProducer(c, "new"); p.ErrorCode != 0 {
+		t.Errorf("a new transactional ID: error %d", p.ErrorCode)
+	}
 	if code := commit("new", long); code != kerr.InvalidCommitOffsetSize.Code {
 		t.Errorf("a new group's offset: %d", code)
 	}
 	if code := commit("small", long); code != kerr.InvalidCommitOffsetSize.Code {
 		t.Errorf("more metadata: %d", code)
 	}
-	if code := configure("new"); code == 0 {
-		t.Error("a new group configuration was accepted")
+	if code := configure(strings.Repeat("x", 30_000)); code == 0 {
+		t.Error("a group configuration beyond the headroom was accepted")
+	}
+	if code := configure("new"); code != 0 {
+		t.Errorf("a new group configuration: error %d", code)
 	}
 	if code := commit("small", "b"); code != 0 {
 		t.Errorf("existing offset: error %d", code)

@@ -19,10 +19,7 @@ const maxTransactionSeries = 10
 func transactions(v *state.View, now time.Time, gauge gaugeFunc) {
 	open := 0
 	var oldest []*state.Transaction // sorted by start time
-	v.Transactions(func(t *state.Transaction) bool {
-		if t.Phase != state.Ongoing && !t.MarkersMissing() {
-			return true
-		}
+	v.UnfinishedTransactions(func(t *state.Transaction) bool {
 		open++
 		at, _ := slices.BinarySearchFunc(oldest, t, func(a, b *state.Transaction) int { return int(a.BeganMs - b.BeganMs) })
 		if at < maxTransactionSeries {

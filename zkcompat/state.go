@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/usage"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
@@ -380,7 +381,8 @@ func (b *StateBackend) full(v *state.View, w *Write, c *statepb.Command) string 
 	if c.GetCreateZnode() == nil && c.GetSetZnode() == nil && c.GetSetAcl() == nil && c.GetClaimOwner() == nil || b.cfg.MaxZnodeBytes == 0 {
 		return ""
 	}
-	most := b.cfg.MaxZnodeBytes
+	limit := v.SharedLimit(usage.ZnodesKey, b.cfg.MaxZnodeBytes)
+	most := limit
 	if ztree.Kafkas(w.Path) {
 		most *= 2
 	}
@@ -389,7 +391,11 @@ func (b *StateBackend) full(v *state.View, w *Write, c *statepb.Command) string 
 		next.ACL = append(next.ACL, state.ACL(a))
 	}
 	free := most - v.ZnodeBytes()
-	if next.Size()+len(w.Path) <= free { // fits even as a new znode
+	size := next.Size() + len(w.Path)
+	if size > free {
+		free += v.ZnodeHeadroom(w.Path, size, limit)
+	}
+	if size <= free { // fits even as a new znode
 		return ""
 	}
 	if z, there := v.Znode(w.Path); there {
@@ -403,7 +409,7 @@ func (b *StateBackend) full(v *state.View, w *Write, c *statepb.Command) string 
 			return ""
 		}
 	}
-	return fmt.Sprintf("znodes use %d bytes, and zookeeper.max.bytes is %d: delete znodes or raise the limit on the brokers", v.ZnodeBytes(), b.cfg.MaxZnodeBytes)
+	return fmt.Sprintf("znodes use %d bytes, and zookeeper.max.bytes is %d: delete znodes or raise the limit on the brokers", v.ZnodeBytes(), limit)
 }
 
 func (b *StateBackend) submit(ctx context.Context, c Caller, plan ztree.Plan) (*statepb.Result, error) {

@@ -88,7 +88,7 @@ func (c *Protocol) assignmentSpaceError(row *state.Group, req *kmsg.SyncGroupReq
 	if beyond <= 0 {
 		return ""
 	}
-	return c.View.FullForMembers(c.Config.MaxMetadata)
+	return c.View.FullForGroup(row.Name, 0, c.Config.MaxMetadata)
 }
 
 // assign stores the leader's assignments and makes the group stable. Omitted members get none.

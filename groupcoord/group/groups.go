@@ -200,7 +200,7 @@ func (c *Groups) NoRoom(g *Group, m *state.Member) string {
 	case size > most:
 		return fmt.Sprintf("%s would take %d bytes, over the limit of %d%s", whose, size, most, hint)
 	}
-	return c.View.FullForMembers(c.Config.MaxMetadata)
+	return c.View.FullForGroup(g.Name, 0, c.Config.MaxMetadata)
 }
 
 // Crowded rejects r and returns true if m would exceed a size limit.

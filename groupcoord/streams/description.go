@@ -36,7 +36,7 @@ func (c *Protocol) Describe(g *group.Group, r core.Request, req *description) {
 		c.Refuse(r, kerr.StreamsTopologyDescriptionUpdateFailed, fmt.Sprintf("The description has %d bytes; the limit is %d.", len(b), maxDescription))
 		return
 	}
-	if why := c.View.FullForMembers(c.Config.MaxMetadata); why != "" && len(b) > len(g.Current().Streams.Description) {
+	if why := c.View.FullForGroup(g.Name, 0, c.Config.MaxMetadata); why != "" && len(b) > len(g.Current().Streams.Description) {
 		c.Refuse(r, kerr.StreamsTopologyDescriptionUpdateFailed, "The description cannot be stored: "+why+".")
 		return
 	}

@@ -25,7 +25,7 @@ func (c *Groups) checkFilterSpace(g *group, h *parked) string {
 	if f.sizeAt != c.View.Index() {
 		f.size, f.sizeAt = c.View.FilterSize(), c.View.Index()
 	}
-	if why := c.View.FullForMembersBeside((len(f.reserved)+1)*f.size, c.cfg.MaxMetadata); why != "" {
+	if why := c.View.FullForGroup(g.name, (len(f.reserved)+1)*f.size, c.cfg.MaxMetadata); why != "" {
 		return "cannot register a topic filter: " + why
 	}
 	return ""

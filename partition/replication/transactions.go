@@ -32,7 +32,7 @@ func MarkersDue(v *state.View, in state.TopicIDPartition, transactionalIDs []str
 // partition, so that a marker will follow. Any other open transaction is hanging.
 func Ending(v *state.View, in state.TopicIDPartition) func(state.ProducerEpoch) bool {
 	open, ended := map[state.ProducerEpoch]bool{}, map[int64]int16{}
-	v.Transactions(func(t *state.Transaction) bool {
+	v.UnfinishedTransactions(func(t *state.Transaction) bool {
 		switch {
 		case !t.Partitions.Has(in):
 		case t.Phase == state.Ongoing:

@@ -98,3 +98,32 @@ func TestTransactionsAndIDsExpire(t *testing.T) {
 		t.Errorf("%d commands, the first of %d bytes", len(ds), proto.Size(ds[0].Command))
 	}
 }
+
+// One scan removes all expired IDs, and follows a dynamic change of the expiry.
+func TestExpiryKeepsUpWithLeakedIDs(t *testing.T) {
+	f := newFixture(t, 1)
+	f.apply(&statepb.Command{Body: &statepb.Command_RegisterBroker{RegisterBroker: &statepb.RegisterBroker{
+		DirectoryId: "d1", Nonce: "newer", WantedId: 1, MinLevel: 1, MaxLevel: state.MaxLevel}}})
+	f.apply(&statepb.Command{Body: &statepb.Command_RaiseLevel{RaiseLevel: &statepb.RaiseLevel{Level: state.TransactionsLevel}}})
+	b, _ := f.v.Broker(1)
+	f.epoch[1] = b.Epoch
+	f.begin(0)
+	const ids = 1000 // several commands' worth
+	for i := range ids {
+		f.apply(&statepb.Command{Body: &statepb.Command_InitTransactionalId{InitTransactionalId: &statepb.InitTransactionalId{
+			Id: fmt.Sprintf("%0500d", i), Producer: -1, Epoch: -1, TimeoutMs: 1000}}})
+	}
+	scanLeaves := func(want int) {
+		t.Helper()
+		f.run(forgetEvery+15*second, 1)
+		left := 0
+		f.v.Transactions(func(*state.Transaction) bool { left++; return true })
+		if left != want {
+			t.Fatalf("%d IDs are left, want %d", left, want)
+		}
+	}
+	scanLeaves(ids)
+	f.apply(&statepb.Command{Body: &statepb.Command_SetConfig{SetConfig: &statepb.SetConfig{Type: "brokers", Name: state.AllBrokers,
+		ZnodeVersion: -1, Entries: []*statepb.ConfigEntry{{Name: "transactional.id.expiration.ms", Value: "1000"}}}}})
+	scanLeaves(0)
+}

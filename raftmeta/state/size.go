@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	sharing "github.com/barnabas-mq/barnabas/internal/usage"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
@@ -175,6 +176,7 @@ func (s *State) weighTables() {
 	s.legacies.weigh = func(_ string, g *Legacy) int { return g.size() }
 	s.configs.weigh = func(_ string, c *Config) int { return c.size() }
 	s.shares.weigh = func(key string, p *SharePartition) int { return len(key) + p.size() }
+	s.chargeTables()
 }
 
 // ClientBytes estimates the memory used by offsets, groups, transactional IDs and configurations.
@@ -182,13 +184,17 @@ func (v *View) ClientBytes() int {
 	return v.offsets.weight + v.staged.weight + v.groups.weight + v.legacies.weight + v.transactions.weight + v.configs.weight + v.shares.weight
 }
 
-// Full returns why c must be rejected under a ClientBytes limit of most, or "". 0 means no limit.
+// Full returns why c must be rejected because of max.metadata.bytes, or "". most is its static
+// value, which a dynamic one overrides, or 0 for no limit. Small applications may exceed the limit
+// if a larger one has filled it (see headroom).
 func (v *View) Full(c *statepb.Command, most int) string {
 	if c == nil || most == 0 {
 		return ""
 	}
+	most = v.SharedLimit(sharing.MetadataKey, most)
 	beyond := v.ClientBytes() - most
-	full := beyond+groupNameBytes(c) > 0 && v.Grows(c)
+	full := beyond+groupNameBytes(c) > 0 && !v.fitsBeyondLimit(c, most)
+	path := ""
 	switch b := c.Body.(type) {
 	case *statepb.Command_AddToTransaction:
 		t := v.transactionOrNew(b.AddToTransaction.Id)
@@ -197,18 +203,57 @@ func (v *View) Full(c *statepb.Command, most int) string {
 		t := v.transactionOrNew(b.StageOffsets.Id)
 		full = full || v.fullForTransaction(t, v.growsByStaged(t, b.StageOffsets.Offsets), most)
 	case *statepb.Command_CreateZnode:
-		if beyond > 0 && ParsePath(b.CreateZnode.Path).Kind == PathMember {
-			return v.FullForMembers(most)
-		}
+		path = b.CreateZnode.Path
 	case *statepb.Command_SetZnode:
-		if beyond > 0 && ParsePath(b.SetZnode.Path).Kind == PathMember {
-			return v.FullForMembers(most)
+		path = b.SetZnode.Path
+	}
+	if beyond > 0 && path != "" {
+		if p := ParsePath(path); p.Kind == PathMember {
+			return v.FullForGroup(p.Group, 0, most)
 		}
 	}
 	if !full {
 		return ""
 	}
-	return v.fullText(most)
+	return v.fullText(accountOf(c), most)
+}
+
+// fitsBeyondLimit reports whether c is admitted although the metadata is full.
+func (v *View) fitsBeyondLimit(c *statepb.Command, most int) bool {
+	growth := v.grows(c)
+	if growth <= 0 {
+		return true
+	}
+	if set := c.GetSetConfig(); set != nil {
+		// Administrators must be able to throttle a client and to raise the limit, whatever clients
+		// have stored. Only configurations themselves can use up the space for that.
+		holdsTheLimit := set.Type == "brokers" && set.Name == AllBrokers
+		reserved := v.balance(accountOf(c))+growth <= most/4 && v.configs.weight <= 2*most
+		return holdsTheLimit || reserved
+	}
+	names := groupNameBytes(c)
+	return v.ClientBytes()+names <= most+v.headroom(accountOf(c), growth+names, most)
+}
+
+// accountOf returns the account that c is charged to. c is a command that Full can reject.
+func accountOf(c *statepb.Command) string {
+	switch b := c.Body.(type) {
+	case *statepb.Command_InitTransactionalId:
+		return transactionAccount(b.InitTransactionalId.Id)
+	case *statepb.Command_AddToTransaction:
+		return transactionAccount(b.AddToTransaction.Id)
+	case *statepb.Command_SetConfig:
+		return configAccount(b.SetConfig.Type)
+	case *statepb.Command_StageOffsets:
+		return groupAccount(b.StageOffsets.Offsets.GetGroup())
+	case *statepb.Command_CreateZnode:
+		return groupAccount(ParsePath(b.CreateZnode.Path).Group)
+	case *statepb.Command_SetShareOffsets:
+		return groupAccount(b.SetShareOffsets.Group)
+	case *statepb.Command_WriteSharePartition:
+		return groupAccount(b.WriteSharePartition.Group)
+	}
+	return groupAccount(c.GetCommitOffsets().GetGroup())
 }
 
 // groupNameBytes returns the size of the group's name over all of c's rows, which alone could
@@ -227,6 +272,9 @@ const usualTransaction = 64 << 10
 func (v *View) fullForTransaction(t *Transaction, n, most int) bool {
 	beyond := v.ClientBytes() + n - most
 	if n <= 0 || beyond <= most/2 {
+		return false
+	}
+	if beyond <= v.headroom(transactionAccount(t.ID), n, most) {
 		return false
 	}
 	n += t.size()
@@ -275,24 +323,48 @@ func (v *View) growsByStaged(t *Transaction, c *statepb.CommitOffsets) (n int) {
 	return n
 }
 
-// FullForMembers is Full for a member that joins or grows. Members may exceed max.metadata.bytes by
-// a quarter, so that a restarted consumer can rejoin when others have filled the metadata.
-func (v *View) FullForMembers(most int) string { return v.FullForMembersBeside(0, most) }
-
-// FullForMembersBeside is FullForMembers with promised bytes that are admitted but not yet applied.
-func (v *View) FullForMembersBeside(promised, most int) string {
-	if most == 0 || v.ClientBytes()+promised <= most+most/4 {
+// FullForGroup is Full for a member that joins or grows, with promised bytes that are admitted but
+// not yet applied. Members may exceed max.metadata.bytes by a quarter, so that a restarted consumer
+// can rejoin when the metadata is full.
+func (v *View) FullForGroup(group string, promised, most int) string {
+	if most == 0 {
 		return ""
 	}
-	return v.fullText(most)
+	most = v.SharedLimit(sharing.MetadataKey, most)
+	beyond := v.ClientBytes() + promised - most - most/4
+	if beyond <= 0 || beyond <= v.headroom(groupAccount(group), promised, most) {
+		return ""
+	}
+	return v.fullText(groupAccount(group), most)
+}
+
+// FullForMembers is FullForMembersBeside without promised bytes.
+func (v *View) FullForMembers(most int) string { return v.FullForMembersBeside(0, most) }
+
+// FullForMembersBeside is FullForGroup for an unknown group, which gets no headroom.
+func (v *View) FullForMembersBeside(promised, most int) string {
+	limit := v.SharedLimit(sharing.MetadataKey, most)
+	if most == 0 || v.ClientBytes()+promised <= limit+limit/4 {
+		return ""
+	}
+	return v.fullText("", limit)
 }
 
 // FullForHistory reports whether rebalance history may no longer grow. It may exceed
 // max.metadata.bytes by half, so that a member's rejection is still recorded.
-func (v *View) FullForHistory(most int) bool { return most > 0 && v.ClientBytes()-most > most/2 }
+func (v *View) FullForHistory(most int) bool {
+	limit := v.SharedLimit(sharing.MetadataKey, most)
+	return most > 0 && v.ClientBytes()-limit > limit/2
+}
 
-func (v *View) fullText(most int) string {
-	return fmt.Sprintf("offsets, groups, transactional ids and settings take %d bytes of memory, and max.metadata.bytes is %d: delete some, or raise it on the brokers", v.ClientBytes(), most)
+// fullText explains a rejection. Clients can read it, so it names no account but their own.
+func (v *View) fullText(account string, most int) string {
+	share := ""
+	if own := v.balance(account); own > 0 {
+		share = fmt.Sprintf(", %d of them for %s", own, account[1:])
+	}
+	return fmt.Sprintf("offsets, groups, transactional ids and settings take %d bytes of memory%s, and max.metadata.bytes is %d: "+
+		"delete some with `barnabas cluster cleanup`, or raise the limit", v.ClientBytes(), share, most)
 }
 
 // Grows reports whether c permanently increases ClientBytes.

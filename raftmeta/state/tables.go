@@ -45,6 +45,9 @@ type tables struct {
 	tiers          table[Tier, *Tier]                   // by topicPartitionKey
 	topicRestores  table[TopicRestore, *TopicRestore]   // by topic ID
 	restoreTargets table[RestoreTarget, *RestoreTarget] // by topicPartitionKey
+
+	accounts table[account, *account] // see accounts.go
+	ranking  table[marker, *marker]   // by rankKey: the large accounts, largest first
 }
 
 // registered is a table with its number in snapshots and in the state hash.
@@ -92,6 +95,8 @@ func (t *tables) all() []registered {
 		{25, ifAny, &t.tiers},
 		{26, ifAny, &t.topicRestores},
 		{27, ifAny, &t.restoreTargets},
+		{40, private, &t.accounts},
+		{41, private, &t.ranking},
 	}
 }
 
