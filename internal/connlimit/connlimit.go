@@ -4,7 +4,7 @@
 //
 // When all slots are taken, a new connection evicts one that is mute (it has sent no request since
 // it opened) or idle (long inactive, with no response outstanding). Clients reopen such connections
-// on demand.
+// on demand. Failing that, it displaces one of the address that has the most (share.go).
 //
 // Connections wait for a slot in accept order. An address whose mute connections have filled all
 // slots twice in a row is penalized for a while: on listeners with few slots, its mute connections
@@ -238,15 +238,15 @@ func (l *Limit) warn(at *listener, ip netip.Addr, why string, now time.Time, wha
 // enter takes a slot, evicting another connection if necessary. If that fails, full is true and
 // most is the per-address limit that was hit, or -1 for the total limit.
 func (l *Limit) enter(c *conn, now time.Time) (full bool, most int) {
+	var displaced *conn
 	l.mu.Lock()
-	defer l.mu.Unlock()
-	most, own := l.cfg.IPs[c.ip]
-	if l.setIPs != nil {
-		most, own = l.setIPs[c.ip]
-	}
-	if !own {
-		most = l.cfg.PerIP
-	}
+	defer func() {
+		l.mu.Unlock()
+		if displaced != nil {
+			l.logDisplaced(displaced, now)
+		}
+	}()
+	most = l.perIPLocked(c.ip)
 	if l.cfg.Few > 0 {
 		most = min(most, max(l.cfg.Few, l.cfg.Max-len(l.all)))
 	}
@@ -254,7 +254,9 @@ func (l *Limit) enter(c *conn, now time.Time) (full bool, most int) {
 		return true, most
 	}
 	if ln := c.from; ln.count >= ln.slotsLocked() && !l.evictLocked(ln.silentLocked(now)) && !l.evictLocked(l.idleLocked(now, ln)) {
-		return true, -1
+		if displaced = l.displaceLocked(c); displaced == nil {
+			return true, -1
+		}
 	}
 	c.lastRequest.Store(now.UnixNano())
 	l.all[c] = struct{}{}
@@ -262,6 +264,18 @@ func (l *Limit) enter(c *conn, now time.Time) (full bool, most int) {
 	c.from.count++
 	c.mute = l.mute.PushBack(c)
 	return false, -1
+}
+
+// perIPLocked returns the configured limit of an address.
+func (l *Limit) perIPLocked(ip netip.Addr) int {
+	overrides := l.cfg.IPs
+	if l.setIPs != nil {
+		overrides = l.setIPs
+	}
+	if most, ok := overrides[ip]; ok {
+		return most
+	}
+	return l.cfg.PerIP
 }
 
 // evictLocked closes c and frees its slot. It returns false if c is nil.
@@ -336,6 +350,7 @@ type conn struct {
 	limit       *Limit
 	from        *listener
 	ip          netip.Addr
+	client      atomic.Pointer[string] // see Identify
 	spoke       atomic.Bool
 	lastRequest atomic.Int64  // Unix ns; initially the time of admission
 	lastWrite   atomic.Int64  // Unix ns
