@@ -87,6 +87,8 @@ type Config struct {
 	// ProducerExpiry is producer.id.expiration.ms, in cluster time: the state of a producer that wrote nothing for longer is
 	// forgotten. Default 24 h.
 	ProducerExpiry time.Duration
+	// MaxProducerBytes is max.producer.state.bytes, the limit for the producer state of all replicas. 0: none.
+	MaxProducerBytes int
 	// RetryFailed is the delay before a failed replica is reopened, and how long a full disk must
 	// have free space before it accepts writes again. Default 10 s.
 	RetryFailed time.Duration

@@ -35,6 +35,7 @@ func (m *Manager) housekeep(ctx context.Context) {
 		}
 		changed := m.replicas.Tick(now, m.sessions.Heartbeats())
 		m.jobs.Changed(changed)
+		m.budget.Changed(changed)
 		m.toCheckpoint.Add(changed...)
 		m.checkpointDue.Notify()
 		if logNow := m.env.LogNow(); logNow >= expire {

@@ -38,6 +38,7 @@ type Manager struct {
 	sessions *fetchsession.Cache
 	markers  *markers.Writer
 	jobs     *maintenance.Jobs
+	budget   *maintenance.ProducerBudget
 	moves    *maintenance.Mover
 	deleter  *maintenance.Deleter
 	mirrors  *mirror.Set
@@ -77,6 +78,7 @@ func New(cfg Config, deps Deps) (*Manager, error) {
 		cfg: cfg, env: e, restored: deps.RolledBack, small: &log.SmallSegments{Own: 16, Each: 4096, All: 100_000},
 		dirs: dirs, replicas: replicas, sessions: fetchsession.NewCache(e, replicas), markers: markers.NewWriter(e, replicas),
 		jobs: maintenance.NewJobs(e, replicas), deleter: maintenance.NewDeleter(e, replicas, dirs), mirrors: mirror.NewSet(e), work: newWorkQueue(),
+		budget:   maintenance.NewProducerBudget(e, cfg.MaxProducerBytes),
 		restores: restore.NewDownloads(e), checkpointDue: task.NewSignal(), diskUnwritable: task.NewSignal(), ready: make(chan struct{}), silent: make(chan struct{}),
 	}
 	m.moves = maintenance.NewMover(e, replicas, dirs, m.work.reconcile)
@@ -108,7 +110,7 @@ func (m *Manager) Run(ctx context.Context) error {
 		FoundCorruption: m.jobs.FoundCorruption, SetAside: m.deleter.SetAside})
 	m.markers.Start()
 	m.SelfChanged()
-	for _, loop := range []func(context.Context){m.reconcile, m.housekeep, m.purge, m.checkpointEnds, m.watchDisks, m.shedLeadership, m.moves.Run, m.restores.Report} {
+	for _, loop := range []func(context.Context){m.reconcile, m.housekeep, m.budget.Run, m.purge, m.checkpointEnds, m.watchDisks, m.shedLeadership, m.moves.Run, m.restores.Report} {
 		m.env.Go(loop)
 	}
 	for _, d := range m.dirs.All {

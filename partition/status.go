@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/usage"
 	"github.com/barnabas-mq/barnabas/partition/internal/replica"
 	"github.com/barnabas-mq/barnabas/partition/log"
 )
@@ -136,6 +137,10 @@ func (m *Manager) describe(r *replica.Replica) LogInfo {
 
 // ProducerInfo describes a producer that a log knows.
 type ProducerInfo = log.ProducerInfo
+
+// ProducerUsage returns the size of all replicas' producer state, and the number of producers that
+// Config.MaxProducerBytes has evicted.
+func (m *Manager) ProducerUsage() (_ usage.Limit, evicted int) { return m.budget.Usage() }
 
 // Producers returns the producer state of a local replica, whether leader or follower.
 func (m *Manager) Producers(topic string, partition int32) ([]ProducerInfo, error) {

@@ -68,7 +68,7 @@ func (j *Jobs) Changed(replicas []*replica.Replica) {
 func (j *Jobs) ExpireProducers(before int64) {
 	for _, r := range j.toExpire.Take() {
 		if st := r.Status(); st.Log != nil && st.Role != replica.Closed {
-			if st.Log.ExpireProducers(before); len(st.Log.Producers()) > 0 {
+			if st.Log.ExpireProducers(before); st.Log.ProducerCount() > 0 {
 				j.toExpire.Add(r)
 			}
 		}
