@@ -36,6 +36,7 @@ const producerBlock = 1000
 type producerIDs struct {
 	held      chan struct{}
 	next, end int64
+	creators  producerCreators
 }
 
 func newProducerIDs() producerIDs {
@@ -57,6 +58,7 @@ func (h *transactionHandlers) initProducerID(ctx context.Context, c *call, req *
 		resp.ErrorCode = kerr.CoordinatorLoadInProgress.Code // retriable for every client
 		return resp
 	}
+	h.pids.creators.add(c)
 	resp.ProducerID, resp.ProducerEpoch = pid, 0
 	return resp
 }

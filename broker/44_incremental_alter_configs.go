@@ -84,6 +84,9 @@ func (h *configHandlers) alterResource(ctx context.Context, typ kmsg.ConfigResou
 				f = faultOf(kerr.InvalidRequest, name+" is a cluster-wide setting; set it as the default for all brokers")
 			}
 		}
+		if f == nil && typ == kmsg.ConfigResourceTypeBroker {
+			f = checkLimitKeys(v, entity, cmd.Entries)
+		}
 		if f == nil && typ == kmsg.ConfigResourceTypeTopic {
 			f = h.checkTiering(v, name, row, configAfter(row, cmd))
 		}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/connlimit"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/usage"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -33,9 +34,11 @@ var ownSettings = []setting{
 	{"log.cleaner.dedupe.buffer.size", kmsg.ConfigTypeLong, "134217728", within(1<<20, maxInt64), "Total memory for key deduplication during compaction, in bytes."},
 	{"log.cleaner.io.max.bytes.per.second", kmsg.ConfigTypeDouble, "", positive, "Maximum bytes per second that compaction reads and writes."},
 	{"log.cleaner.threads", kmsg.ConfigTypeInt, "1", within(1, 1000), "Number of logs compacted concurrently."},
-	{"max.connections", kmsg.ConfigTypeInt, "2147483647", within(fewestConnections, maxInt32), "Maximum number of Kafka client connections, also bounded by the open file limit. Further connections wait."},
+	{"max.connections", kmsg.ConfigTypeInt, "2147483647", within(fewestConnections, maxInt32), "Maximum number of Kafka client connections, also bounded by the open file limit. Further connections displace those of the largest address, or wait."},
 	{"max.connections.per.ip", kmsg.ConfigTypeInt, "2147483647", within(fewestConnections, maxInt32), "Maximum number of connections from one IP address. Further connections are closed."},
 	{"max.connections.per.ip.overrides", kmsg.ConfigTypeString, "", connectionOverrides, "Overrides of max.connections.per.ip, as a list of address:limit pairs."},
+	{usage.MetadataKey, kmsg.ConfigTypeInt, "536870912", within(1<<20, maxInt32), "Memory limit for offsets, groups, transactional IDs and configurations. Can only be set cluster-wide."},
+	{usage.ProducerStateKey, kmsg.ConfigTypeLong, "0", within(1<<20, maxInt64), "Memory limit for the state of idempotent producers in all partitions of a broker. Beyond it, the partitions with the most producers evict idle ones."},
 	{"num.io.threads", kmsg.ConfigTypeInt, "8", within(1, maxInt32), noThreadPools},
 	{"num.network.threads", kmsg.ConfigTypeInt, "3", within(1, maxInt32), noThreadPools},
 	{"num.recovery.threads.per.data.dir", kmsg.ConfigTypeInt, "2", within(1, maxInt32), noThreadPools},
@@ -43,6 +46,9 @@ var ownSettings = []setting{
 	{"producer.id.expiration.ms", kmsg.ConfigTypeInt, "86400000", within(1, maxInt32), "How long a partition retains the state of an idle producer."},
 	{"replica.alter.log.dirs.io.max.bytes.per.second", kmsg.ConfigTypeLong, "9223372036854775807", within(0, maxInt64), "Maximum bytes per second for moving replicas between log directories."},
 	{"sasl.kerberos.min.time.before.relogin", kmsg.ConfigTypeLong, "60000", within(0, maxInt64), noEffect + "The broker validates tickets with its keytab and never contacts the KDC."},
+	{usage.TransactionExpiryKey, kmsg.ConfigTypeInt, "604800000", within(1, maxInt32), "Time after which an unused transactional ID expires. Can only be set cluster-wide."},
+	{usage.ZnodesKey, kmsg.ConfigTypeInt, "268435456", within(1<<20, maxInt32), "Memory limit for znodes created by clients. Can only be set cluster-wide."},
+	{usage.ZooKeeperConnectionsKey, kmsg.ConfigTypeInt, "0", within(0, maxInt32), "Maximum number of ZooKeeper connections from one IP address. 0 means half of the port's capacity."},
 }
 
 const noThreadPools = noEffect + "Threads are managed by the Go runtime."

@@ -282,6 +282,7 @@ func (c *conn) accept(ctx context.Context, f *transport.Frame) (slot, error) {
 	if had := c.client.Load(); had == nil || *had != cl.clientID {
 		name := cl.clientID // copied to avoid retaining the call
 		c.client.Store(&name)
+		c.identify(name)
 	}
 	if !ServedByKafka4(a.name, f.Version) {
 		c.noteOld(a.name, f.Version)

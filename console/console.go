@@ -153,6 +153,7 @@ func (c *Console) register(mux router) {
 	c.registerBackups(mux)
 	c.registerMirrors(mux)
 	c.registerRecovery(mux)
+	mux.HandleFunc("POST /v1/cluster/cleanup", c.authorized(alterCluster, c.cleanup))
 	if c.cfg.ZooKeeper != nil {
 		c.serveCommands(mux)
 	}

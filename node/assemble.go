@@ -25,6 +25,7 @@ import (
 	"github.com/barnabas-mq/barnabas/node/internal/datadir"
 	"github.com/barnabas-mq/barnabas/node/internal/health"
 	"github.com/barnabas-mq/barnabas/node/internal/lifecycle"
+	"github.com/barnabas-mq/barnabas/node/internal/limits"
 	"github.com/barnabas-mq/barnabas/node/internal/loglevel"
 	"github.com/barnabas-mq/barnabas/node/internal/membership"
 	"github.com/barnabas-mq/barnabas/node/internal/metrics"
@@ -168,13 +169,17 @@ func (n *node) assembleOperations() (err error) {
 		Ends: n.ends, Ports: n.ports, Health: n.health, Mirrors: n.mirrors, Archive: n.archive,
 	}
 	sources.Register(n.registry, n.partitionRegistry)
+	shared := &limits.Monitor{Config: n.cfg, Log: n.log.With("component", "node"), View: n.raft.View, Parts: n.parts, Ports: n.ports}
+	n.registry.MustRegister(shared)
 	// Peers query these two even if this node has no admin port.
 	n.pages = admin.NewPages(admin.PagesDeps{
+		Limits: shared,
 		Config: n.cfg, Log: n.log, Clock: n.clock, Dir: n.dir, Cluster: n.cluster, Raft: n.raft,
 		Parts: n.parts, Life: n.life, Peers: n.peers, Certs: n.certs, Ports: n.ports, Health: n.health, Mirrors: n.mirrors, Archive: n.archive,
 	})
 	adminAPI := admin.New(admin.Deps{
-		Config: n.cfg, Log: n.log, Dir: n.dir, Cluster: n.cluster, Raft: n.raft, Parts: n.parts,
+		Cleaner: limits.Cleaner{View: n.raft.View, Propose: n.proposer.Propose, Coordinate: n.client.Do},
+		Config:  n.cfg, Log: n.log, Dir: n.dir, Cluster: n.cluster, Raft: n.raft, Parts: n.parts,
 		Life: n.life, Certs: n.certs, Members: n.members, Proposer: n.proposer, Ports: n.ports, Health: n.health, Archive: n.archive,
 	})
 	if n.cfg.AdminListen != "" {
@@ -224,7 +229,7 @@ func (n *node) wire() {
 		if u.Reset {
 			n.peers.LearnAddresses(u.View)
 			n.parts.Reset(u.View)
-			n.ports.LimitKafka(u.View)
+			n.ports.LimitConnections(u.View)
 			n.zkState.Reset(u.View)
 			n.controller.Reset(u.View)
 			n.export.Reset(u.View)
@@ -237,7 +242,7 @@ func (n *node) wire() {
 			case state.SessionCreated:
 				n.pages.SessionOpened(u.View, u.Changes[i].Session)
 			case state.ConfigCreated, state.ConfigData, state.ConfigDeleted:
-				n.ports.LimitKafka(u.View)
+				n.ports.LimitConnections(u.View)
 			}
 		}
 		n.parts.ApplyChanges(u.View, u.Changes)

@@ -202,6 +202,7 @@ func (n *node) work(ctx context.Context, manager *lifecycle.Systemd) error {
 	do("reports", n.reporter.Run)
 	do("failure detection", n.deaths.Run)
 	do("clients", n.ports.Serve)
+	do("limits", n.pages.Limits.Run)
 	do("history", n.pages.RecordHistory)
 	do("migration", n.watchOldFiles)
 	do("client history", n.pages.RecordClients)

@@ -73,6 +73,7 @@ func (p *Pages) diagnose(r *http.Request) (*diagnosis, error) {
 	}
 	found := advice{view: v.view, self: v.node.Self(), begun: begun, ended: time.Now(), all: append(d.Found, b.Troubles...)}
 	found.brokers(reports)
+	found.limits(reports)
 	found.versions()
 	found.topics()
 	found.recovery()
@@ -150,8 +151,10 @@ func (a *advice) brokers(reports []Report) {
 		if r.Files > 0 && r.Files < enoughFiles {
 			a.add(severityWarning, where, "The open file limit is %s, and each connection uses one file descriptor. Raise it (ulimit -n, or LimitNOFILE= in the systemd unit).", number(r.Files))
 		}
-		a.checkUsage(where, "Offsets, groups, transactional ids and settings", a.view.ClientBytes(), "max.metadata.bytes", r.MaxMetadata)
-		a.checkUsage(where, "Znodes", a.view.ZnodeBytes(), "zookeeper.max.bytes", r.MaxZnodes)
+		if r.Limits == nil { // an older build
+			a.checkUsage(where, "Offsets, groups, transactional ids and settings", a.view.ClientBytes(), "max.metadata.bytes", r.MaxMetadata)
+			a.checkUsage(where, "Znodes", a.view.ZnodeBytes(), "zookeeper.max.bytes", r.MaxZnodes)
+		}
 	}
 }
 

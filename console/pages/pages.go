@@ -37,6 +37,7 @@ import (
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/console"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/usage"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -88,6 +89,8 @@ type Report struct {
 	OldFiles string   // the disk space that an unfinished migration holds, with the remedy
 
 	MaxMetadata, MaxZnodes int // limits on client-created bytes; 0 if unlimited or unknown
+
+	Limits []usage.Limit // supersedes MaxMetadata and MaxZnodes; nil from older builds
 }
 
 // Disk is one of log.dirs.
@@ -103,13 +106,13 @@ type page struct {
 	show    func(*visit) (title string, body any, err error)
 }
 
-var all = []page{clusterPage, brokerPage, groupsPage, groupPage, topicsPage, topicPage, recordsPage, valuePage, transactionsPage, mirrorsPage, mirrorPage, clientsPage, usersPage, aclsPage, quotasPage, zookeeperPage}
+var all = []page{clusterPage, brokerPage, groupsPage, groupPage, topicsPage, topicPage, recordsPage, valuePage, transactionsPage, mirrorsPage, mirrorPage, clientsPage, usersPage, aclsPage, quotasPage, limitsPage, zookeeperPage}
 
 // entry is a navigation link.
 type entry struct{ Path, Title string }
 
 var navigation = []entry{{"/", "Cluster"}, {"/groups", "Groups"}, {"/topics", "Topics"}, {"/transactions", "Transactions"}, {"/mirrors", "Mirrors"}, {"/clients", "Clients"}, {"/users", "Users"}, {"/rights", "ACLs"}, {"/quotas", "Quotas"},
-	{"/zookeeper", "ZooKeeper"}}
+	{"/limits", "Limits"}, {"/zookeeper", "ZooKeeper"}}
 
 //go:embed *.html assets
 var files embed.FS

@@ -361,6 +361,8 @@ type Transactions struct {
 	MaxTimeout     time.Duration // transaction.max.timeout.ms
 	IDExpiry       time.Duration // transactional.id.expiration.ms
 	ProducerExpiry time.Duration // producer.id.expiration.ms
+
+	MaxProducerBytes int // max.producer.state.bytes; 0: derived from the memory limit
 }
 
 // Delegation is delegation.token.*.

@@ -141,7 +141,7 @@ var specs = []spec{
 	{name: "zookeeper.port", kind: kInt, def: "2181", min: -1, max: 65535, help: "Port for ZooKeeper clients. -1 disables it."},
 	{name: "zookeeper.listener", kind: kHostPort, help: "Address (host:port) to bind for ZooKeeper clients. Overrides zookeeper.port."},
 	{name: "zookeeper.chroots", kind: kList, help: "Chroot paths that ZooKeeper clients use, such as /kafka, in addition to the one in zookeeper.connect."},
-	{name: "zookeeper.max.bytes", kind: kInt, def: "268435456", min: 1 << 20, max: maxInt32, help: "Memory limit for znodes created by clients. Writes that would exceed it are rejected."},
+	{name: "zookeeper.max.bytes", kind: kInt, def: "268435456", min: 1 << 20, max: maxInt32, help: "Memory limit for znodes created by clients. Beyond it, writes to the largest subtrees are rejected."},
 	{name: "zookeeper.enforcequota", kind: kBool, def: "false", help: "Reject znode writes that exceed a hard ZooKeeper quota (setquota -N or -B)."},
 	{name: "zookeeper.skipacl", kind: kText, def: "no", help: "Set to yes to store znode ACLs without enforcing them. Kafka ACLs and zookeeper.set.acl still apply."},
 	{name: superDigestKey, kind: kText, help: "Digest identity that bypasses znode ACLs, as user:base64(sha1(user:password))."},
@@ -163,7 +163,7 @@ var specs = []spec{
 
 	// Topics and logs.
 	{name: "num.partitions", kind: kInt, def: "1", min: 1, max: 100000, help: "Default number of partitions of a new topic."},
-	{name: "max.metadata.bytes", kind: kInt, def: "536870912", min: 1 << 20, max: maxInt32, help: "Memory limit for committed offsets, groups, transactional IDs and dynamic configuration. Requests that would exceed it are rejected."},
+	{name: "max.metadata.bytes", kind: kInt, def: "536870912", min: 1 << 20, max: maxInt32, help: "Memory limit for committed offsets, groups, transactional IDs and dynamic configuration. Beyond it, the applications that hold the most are rejected."},
 	{name: "max.partitions", kind: kInt, def: "50000", min: 1, max: maxInt32, help: "Maximum number of partitions in the cluster."},
 	{name: "default.replication.factor", kind: kInt, def: "min(3, brokers)", min: 1, max: 32767, help: "Default replication factor of a new topic."},
 	{name: "min.insync.replicas", kind: kInt, def: "(replicas+1)/2", min: 1, max: 32767, help: "Minimum number of in-sync replicas for an acks=all write to succeed."},
@@ -226,7 +226,7 @@ var specs = []spec{
 	{name: "socket.send.buffer.bytes", kind: kInt, def: "-1", min: -1, max: maxInt32, clamp: true, help: "Send buffer (SO_SNDBUF) of client sockets. -1 uses the operating system's default."},
 	{name: "socket.receive.buffer.bytes", kind: kInt, def: "-1", min: -1, max: maxInt32, clamp: true, help: "Receive buffer (SO_RCVBUF) of client sockets. -1 uses the operating system's default."},
 	{name: "socket.request.max.bytes", kind: kInt, def: "104857600", min: 1024, max: maxInt32, help: "Maximum size of a Kafka request."},
-	{name: "max.connections", kind: kInt, def: "2147483647", min: 0, max: maxInt32, help: "Maximum number of Kafka client connections, subject to the open file limit. Further clients wait."},
+	{name: "max.connections", kind: kInt, def: "2147483647", min: 0, max: maxInt32, help: "Maximum number of Kafka client connections, subject to the open file limit. Further connections displace those of the largest address, or wait."},
 	{name: "max.connections.per.ip", kind: kInt, def: "2147483647", min: 0, max: maxInt32, help: "Maximum number of Kafka client connections from one IP address. Further connections are closed."},
 	{name: "max.connections.per.ip.overrides", kind: kList, help: "Per-host overrides of max.connections.per.ip, each as host:number."},
 	{name: "connections.max.idle.ms", kind: kMillis, def: "600000", min: 1, max: maxInt64, help: "Time after which an idle Kafka client connection is closed. A negative value means no limit."},
@@ -275,6 +275,7 @@ var specs = []spec{
 	// Transactions.
 	{name: "transaction.max.timeout.ms", kind: kMillis, def: "900000", min: 1, max: maxInt32, help: "Maximum transaction timeout that a producer may request."},
 	{name: "transactional.id.expiration.ms", kind: kMillis, def: "604800000", min: 1, max: maxInt32, help: "Time after which an unused transactional ID expires."},
+	{name: "max.producer.state.bytes", kind: kInt, def: "0", min: 0, max: maxInt64, help: "Memory limit for the state of idempotent producers in all partitions of a broker. Beyond it, the partitions with the most producers evict idle ones. 0 means an eighth of barnabas.memory.limit.bytes."},
 	{name: "producer.id.expiration.ms", kind: kMillis, def: "86400000", min: 1, max: maxInt32, help: "Time after which a partition discards the state of an idle producer."},
 
 	// Sources of configuration.

@@ -350,6 +350,7 @@ func (p *parser) scalars(c *Config) {
 	}
 	c.Transactions = Transactions{
 		MaxTimeout: d("transaction.max.timeout.ms"), IDExpiry: d("transactional.id.expiration.ms"), ProducerExpiry: d("producer.id.expiration.ms"),
+		MaxProducerBytes: int(p.ints["max.producer.state.bytes"]),
 	}
 	if c.Groups.MinSessionTimeout > c.Groups.MaxSessionTimeout {
 		p.fault("group.min.session.timeout.ms", "%s is above group.max.session.timeout.ms %s", c.Groups.MinSessionTimeout, c.Groups.MaxSessionTimeout)

@@ -21,6 +21,7 @@ import (
 	"github.com/barnabas-mq/barnabas/node/internal/datadir"
 	"github.com/barnabas-mq/barnabas/node/internal/health"
 	"github.com/barnabas-mq/barnabas/node/internal/lifecycle"
+	"github.com/barnabas-mq/barnabas/node/internal/limits"
 	"github.com/barnabas-mq/barnabas/node/internal/membership"
 	"github.com/barnabas-mq/barnabas/node/internal/peers"
 	"github.com/barnabas-mq/barnabas/node/internal/propose"
@@ -45,6 +46,7 @@ type Deps struct {
 	Ports    *clientports.Servers
 	Health   *health.Monitor
 	Archive  *archiving.Service
+	Cleaner  limits.Cleaner
 }
 
 // API serves the admin port's /v1 routes and health checks.

@@ -27,6 +27,7 @@ import (
 	"github.com/barnabas-mq/barnabas/node/internal/datadir"
 	"github.com/barnabas-mq/barnabas/node/internal/health"
 	"github.com/barnabas-mq/barnabas/node/internal/lifecycle"
+	"github.com/barnabas-mq/barnabas/node/internal/limits"
 	"github.com/barnabas-mq/barnabas/node/internal/mirroring"
 	"github.com/barnabas-mq/barnabas/node/internal/peers"
 	"github.com/barnabas-mq/barnabas/partition"
@@ -58,6 +59,7 @@ type PagesDeps struct {
 	Dir     *datadir.Dir
 	Cluster *cluster.Cluster
 	Raft    *raftmeta.Node
+	Limits  *limits.Monitor
 	Parts   *partition.Manager
 	Life    *lifecycle.State
 	Peers   *peers.Network
@@ -254,6 +256,7 @@ func (pg *Pages) report() pages.Report {
 	r := pages.Report{Broker: pg.Life.BrokerID(), Serves: !slices.ContainsFunc(unready, func(r console.Reason) bool { return !r.Serves }),
 		Reasons: append(unready, pg.Health.Unhealthy()...), Free: -1, History: pg.history.Samples(pages.Subject{}), Clock: pg.Clock.Now().UnixMilli(), Files: clientports.OpenFiles(), Removed: pg.Health.Removed(),
 		OldFiles: pg.OldFiles.Text(), MaxMetadata: pg.Config.Topics.MaxMetadataBytes, MaxZnodes: pg.Config.ZooKeeperMaxBytes, Warnings: slices.Concat(pg.Config.Unhonoured, filecache.Failures(), pg.Certs.Warnings())}
+	r.Limits = pg.Limits.All()
 	r.Withheld = pg.Health.Withheld().Findings()
 	for _, d := range pg.Health.DiskInfo() {
 		r.Disks = append(r.Disks, pages.Disk{Dir: d.Dir, Total: d.Total, Free: d.Usable})

@@ -10,6 +10,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/connlimit"
 	"github.com/barnabas-mq/barnabas/internal/platform"
+	"github.com/barnabas-mq/barnabas/internal/usage"
 	"github.com/barnabas-mq/barnabas/node/config"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
@@ -53,7 +54,7 @@ func (sv *Servers) kafkaConnections(ctx context.Context) (*connlimit.Limit, erro
 	}
 	l := connlimit.New(connlimit.Config{Clients: "kafka", IPs: ips, Wait: true, Asks: true, Log: sv.Log.With("component", "node")})
 	sv.kafkaLimit.Store(l)
-	sv.LimitKafka(sv.Raft.View())
+	sv.LimitConnections(sv.Raft.View())
 	return l, nil
 }
 
@@ -65,11 +66,16 @@ func (sv *Servers) connectionsOf(l config.Listener) int {
 	return math.MaxInt
 }
 
-// LimitKafka applies the connection limits, with dynamic broker configs overriding static ones.
-func (sv *Servers) LimitKafka(v *state.View) {
+// LimitConnections applies the connection limits, with dynamic broker configs overriding static ones.
+func (sv *Servers) LimitConnections(v *state.View) {
+	self, _ := sv.Life.BrokerEpoch()
+	set, c := v.BrokerSettings(self), sv.Config.Network
+	if l := sv.zkLimit.Load(); l != nil {
+		all := OpenFiles() / 4
+		perIP := max(int(set.Number(usage.ZooKeeperConnectionsKey, float64(c.ZooKeeperPerIP))), 0)
+		l.Set(all, cmp.Or(perIP, all/2, 1), nil)
+	}
 	if l := sv.kafkaLimit.Load(); l != nil {
-		self, _ := sv.Life.BrokerEpoch()
-		set, c := v.BrokerSettings(self), sv.Config.Network
 		var ips map[netip.Addr]int
 		if list, ok := set.Get("max.connections.per.ip.overrides"); ok {
 			ips, _ = connlimit.ParseOverrides(list) // an invalid value, written through ZooKeeper, is ignored
@@ -81,11 +87,15 @@ func (sv *Servers) LimitKafka(v *state.View) {
 
 // zkConnections creates the ZooKeeper port's connection limit.
 func (sv *Servers) zkConnections() *connlimit.Limit {
-	all := OpenFiles() / 4
-	one := cmp.Or(sv.Config.Network.ZooKeeperPerIP, max(all/2, 1))
-	l := connlimit.New(connlimit.Config{Clients: "zookeeper", Max: all, PerIP: one, Asks: true, Log: sv.Log.With("component", "node")})
+	l := connlimit.New(connlimit.Config{Clients: "zookeeper", Asks: true, Log: sv.Log.With("component", "node")})
 	sv.zkLimit.Store(l)
+	sv.LimitConnections(sv.Raft.View())
 	return l
+}
+
+// ConnectionLimits returns the limits of both ports. Each is nil until its port opens.
+func (sv *Servers) ConnectionLimits() (kafka, zooKeeper *connlimit.Limit) {
+	return sv.kafkaLimit.Load(), sv.zkLimit.Load()
 }
 
 // Suspend suspends or resumes client connections on both ports.

@@ -1,0 +1,37 @@
+package console
+
+import (
+	"context"
+	"encoding/json"
+	"net/http"
+
+	"github.com/barnabas-mq/barnabas/internal/usage"
+)
+
+// cleanup serves `barnabas cluster cleanup`.
+func (c *Console) cleanup(w http.ResponseWriter, r *http.Request) {
+	cleaner, ok := c.cfg.Node.(usage.Cleaner)
+	if !ok {
+		http.NotFound(w, r)
+		return
+	}
+	var req usage.Cleanup
+	decoder := json.NewDecoder(r.Body)
+	decoder.DisallowUnknownFields() // a misspelled dryRun must not delete
+	err := decoder.Decode(&req)
+	if err == nil {
+		err = req.Validate()
+	}
+	if err != nil {
+		reply(w, http.StatusBadRequest, map[string]string{"error": "invalid request body: " + err.Error()})
+		return
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), recoveryTimeout)
+	defer cancel()
+	done, err := cleaner.Cleanup(ctx, req)
+	if err != nil {
+		reply(w, http.StatusConflict, map[string]string{"error": err.Error()})
+		return
+	}
+	reply(w, http.StatusOK, done)
+}

@@ -1,0 +1,196 @@
+package limits
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/parallel"
+	"github.com/barnabas-mq/barnabas/internal/usage"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
+)
+
+const (
+	// cleanupFor is how long one request deletes. It is below the admin port's timeout.
+	cleanupFor = 15 * time.Second
+	// concurrentDeletions bounds the commands that other clients' commands wait behind.
+	concurrentDeletions = 64
+)
+
+// Cleaner deletes unused metadata with the commands that expiry and clients use.
+type Cleaner struct {
+	View func() *state.View
+	// Propose submits a command to the metadata log, and Coordinate to the group coordinator.
+	Propose, Coordinate func(context.Context, *statepb.Command) (*statepb.Result, error)
+}
+
+// selection is the plan of a cleanup.
+type selection struct {
+	waves [][]string // names to delete; each wave must be gone before the next
+	kept  int
+	// remove deletes one object, unless it has been used since it was selected.
+	remove func(ctx context.Context, name string) (deleted bool, err error)
+}
+
+func (s *selection) add(wave int, name string, unused bool) {
+	if !unused {
+		s.kept++
+		return
+	}
+	for len(s.waves) <= wave {
+		s.waves = append(s.waves, nil)
+	}
+	s.waves[wave] = append(s.waves[wave], name)
+}
+
+// Cleanup serves a valid request. v must include all that was committed before the request.
+func (c Cleaner) Cleanup(ctx context.Context, v *state.View, req usage.Cleanup) (done usage.Cleaned, err error) {
+	var s selection
+	switch req.Kind {
+	case usage.TransactionalIDs:
+		s = c.transactionalIDs(v, req)
+	case usage.Groups:
+		s = c.groups(v, req)
+	case usage.Znodes:
+		if s, err = c.znodes(v, req); err != nil {
+			return done, err
+		}
+	}
+	done.Kept, done.Examples = s.kept, []string{}
+	begun := time.Now()
+	for _, wave := range s.waves {
+		done.Examples = append(done.Examples, wave[:min(len(wave), usage.Listed-len(done.Examples))]...)
+		if req.DryRun {
+			done.Deleted += len(wave)
+			continue
+		}
+		for names := range slices.Chunk(wave, concurrentDeletions) {
+			if done.More = time.Since(begun) > cleanupFor; done.More {
+				return done, nil
+			}
+			deleted, err := s.removeAll(ctx, names)
+			done.Deleted += deleted
+			done.Kept += len(names) - deleted
+			if err != nil {
+				return done, fmt.Errorf("stopped after %d deletions, and can be repeated: %w", done.Deleted, err)
+			}
+		}
+	}
+	return done, nil
+}
+
+func (s *selection) removeAll(ctx context.Context, names []string) (int, error) {
+	var count atomic.Int64
+	err := parallel.For(ctx, len(names), len(names), func(ctx context.Context, i int) error {
+		deleted, err := s.remove(ctx, names[i])
+		if deleted {
+			count.Add(1)
+		}
+		return err
+	})
+	return int(count.Load()), err
+}
+
+func applied(r *statepb.Result, err error) (bool, error) {
+	return err == nil && r.Code == statepb.Code_OK, err
+}
+
+func (c Cleaner) transactionalIDs(v *state.View, req usage.Cleanup) (s selection) {
+	v.Transactions(func(t *state.Transaction) bool {
+		if usage.Selects(req.Match, t.ID) {
+			s.add(0, t.ID, !t.Unfinished() && t.UsedMs <= v.ClockMs()-req.IdleMs)
+		}
+		return true
+	})
+	s.remove = func(ctx context.Context, name string) (bool, error) {
+		t, _ := v.Transaction(name)
+		forget := &statepb.ForgetTransactionalIds{Ids: []*statepb.ForgottenId{{Id: name, UsedMs: t.UsedMs}}}
+		_, err := c.Propose(ctx, &statepb.Command{Level: state.TransactionsLevel,
+			Body: &statepb.Command_ForgetTransactionalIds{ForgetTransactionalIds: forget}})
+		_, exists := c.View().Transaction(name) // Apply skips an ID whose UsedMs has changed
+		return !exists, err
+	}
+	return s
+}
+
+func (c Cleaner) groups(v *state.View, req usage.Cleanup) (s selection) {
+	sinceMs := v.ClockMs() - req.IdleMs
+	v.Groups(func(g *state.Group) bool {
+		if usage.Selects(req.Match, g.Name) {
+			s.add(0, g.Name, groupUnused(v, g.Name, sinceMs))
+		}
+		return true
+	})
+	s.remove = func(ctx context.Context, name string) (bool, error) {
+		if !groupUnused(c.View(), name, sinceMs) { // Apply checks for members, but not for commits
+			return false, nil
+		}
+		body := &statepb.Command_DeleteGroup{DeleteGroup: &statepb.DeleteGroup{Group: name}}
+		return applied(c.Coordinate(ctx, &statepb.Command{Version: state.CommandVersion, Level: state.MinLevel, Body: body}))
+	}
+	return s
+}
+
+// groupUnused reports whether a group has had no member and no commit after sinceMs, and has no
+// offsets in an open transaction. Consumers that assign partitions themselves are not members.
+func groupUnused(v *state.View, name string, sinceMs int64) bool {
+	g, ok := v.Group(name)
+	if !ok || len(g.Members) > 0 || v.HasConsumers(name) {
+		return false
+	}
+	unused := g.EmptySinceMs <= sinceMs
+	v.Offsets(name, func(_ string, o *state.Offset) bool {
+		unused = unused && o.CommittedMs <= sinceMs
+		return unused
+	})
+	v.StagedOffsets(name, func(string, int32, *state.Transaction) bool {
+		unused = false
+		return false
+	})
+	return unused
+}
+
+// znodes selects descendants of req.Match, children before their parents.
+func (c Cleaner) znodes(v *state.View, req usage.Cleanup) (s selection, err error) {
+	if why := state.ValidPath(req.Match); why != "" {
+		return s, fmt.Errorf("invalid path %q: %s", req.Match, why)
+	}
+	if ztree.Kafkas(req.Match) || strings.HasPrefix(req.Match+"/", "/zookeeper/") {
+		return s, fmt.Errorf("%s holds the cluster's own znodes: name an application's path, or clean up groups to free /consumers", req.Match)
+	}
+	root, ok := v.Znode(req.Match)
+	if !ok {
+		return s, fmt.Errorf("znode %s does not exist: see `barnabas zk ls`", req.Match)
+	}
+	// visit returns the height of a znode's subtree, and whether all its descendants are selected.
+	var visit func(path string, parent *state.Znode) (height int, emptied bool)
+	visit = func(path string, parent *state.Znode) (height int, emptied bool) {
+		emptied = true
+		v.ZnodeChildren(path, func(name string, z *state.Znode) bool {
+			child := path + "/" + name
+			wave, childless := visit(child, z)
+			// The admin port has no ZooKeeper identity, so it deletes only what any client could.
+			deletable := parent.ACL == nil && z.Stat.EphemeralOwner == 0
+			unused := deletable && childless && z.Stat.Mtime <= v.WallMs()-req.IdleMs
+			s.add(wave, child, unused)
+			height, emptied = max(height, wave+1), emptied && unused
+			return true
+		})
+		return height, emptied
+	}
+	visit(req.Match, root)
+	s.remove = func(ctx context.Context, path string) (bool, error) {
+		z, _ := v.Znode(path)
+		if now, ok := c.View().Znode(path); !ok || now.Stat.Mzxid != z.Stat.Mzxid { // a recreated znode can have the same version
+			return false, nil
+		}
+		body := &statepb.Command_DeleteZnode{DeleteZnode: &statepb.DeleteZnode{Path: path, Version: z.Stat.Version}}
+		return applied(c.Propose(ctx, &statepb.Command{Body: body}))
+	}
+	return s, nil
+}
