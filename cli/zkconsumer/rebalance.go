@@ -241,6 +241,12 @@ func (c *Consumer) releaseAll(ctx context.Context, gen int) error {
 
 // plan reads the members and topics, watches both, and computes this member's assignment.
 func (c *Consumer) plan(ctx context.Context, gen int) ([]Claim, error) {
+	// As in the Java consumer, this watch is set before the topics are read. A coordinator that assigns
+	// partitions uses it to signal changes of both.
+	ids, err := c.childrenWatched(ctx, gen, c.idsPath())
+	if err != nil {
+		return nil, fmt.Errorf("list members: %w", err)
+	}
 	parts := map[string][]int32{}
 	for t := range c.cfg.Topics {
 		data, err := c.getWatched(ctx, gen, "/brokers/topics/"+t)
@@ -253,10 +259,6 @@ func (c *Consumer) plan(ctx context.Context, gen int) ([]Claim, error) {
 		if parts[t], err = parsePartitions(t, data); err != nil {
 			return nil, err
 		}
-	}
-	ids, err := c.childrenWatched(ctx, gen, c.idsPath())
-	if err != nil {
-		return nil, fmt.Errorf("list members: %w", err)
 	}
 	counts := map[string]map[string]int{}
 	var allTopics []string

@@ -3,6 +3,7 @@ package consumer
 import (
 	"github.com/barnabas-mq/barnabas/groupcoord/core"
 	"github.com/barnabas-mq/barnabas/groupcoord/group"
+	"github.com/barnabas-mq/barnabas/groupcoord/internal/reconcile"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -11,7 +12,7 @@ func (c *Protocol) advance(g *group.Group, m *state.Member, owned state.Partitio
 	if group.Reconciled(g.Current(), m) {
 		return m
 	}
-	cm := reconcile(m.Consumer, g.Current().Generation, owned, reported, c.Free(g))
+	cm := reconcile.Step(m.Consumer, g.Current().Generation, owned, reported, c.Free(g))
 	if cm == m.Consumer {
 		return m
 	}
@@ -44,63 +45,6 @@ func (c *Protocol) Free(g *group.Group) func(state.TopicIDPartition) bool {
 		}
 		return !held[p] && c.Others.Free(g.Name, p.Topic, p.Partition)
 	}
-}
-
-// reconcile moves a member one step toward its target (Kafka's CurrentAssignmentBuilder). It
-// receives free partitions only after it has acknowledged its revocations.
-//
-// epoch is the group epoch. owned is what the member reports owning, and is valid only if reported is
-// set. reconcile returns m itself if nothing changes.
-func reconcile(m *state.ConsumerMember, epoch int32, owned state.PartitionSet, reported bool, free func(state.TopicIDPartition) bool) *state.ConsumerMember {
-	switch {
-	case m.State == state.MemberStable && m.Epoch == epoch:
-		return m
-	case m.State == state.MemberUnrevoked && stillOwns(m.Revoking, owned, reported):
-		return m
-	}
-	var kept, revoking, coming state.PartitionSetBuilder
-	waits := false
-	target := m.Target
-	m.Assigned.Each(func(p state.TopicIDPartition, since int32) {
-		if target.Has(p) {
-			kept.Put(p.Topic, p.Partition, since)
-		} else {
-			revoking.Put(p.Topic, p.Partition, since)
-		}
-	})
-	target.Each(func(p state.TopicIDPartition, _ int32) {
-		switch {
-		case m.Assigned.Has(p):
-		case m.Revoking.Has(p) || free(p):
-			coming.Put(p.Topic, p.Partition, epoch)
-		default:
-			waits = true
-		}
-	})
-	n := *m
-	if r := revoking.Set(); len(r) > 0 && stillOwns(r, owned, reported) {
-		n.Previous, n.State, n.Assigned, n.Revoking = m.Epoch, state.MemberUnrevoked, kept.Set(), r
-		return &n
-	}
-	coming.Set().Each(func(p state.TopicIDPartition, since int32) { kept.Put(p.Topic, p.Partition, since) })
-	n.Previous, n.Epoch, n.State, n.Assigned, n.Revoking = m.Epoch, epoch, state.MemberStable, kept.Set(), nil
-	if waits {
-		n.State = state.MemberUnreleased
-	}
-	if n.State == m.State && n.Epoch == m.Epoch && len(m.Revoking) == 0 && n.Assigned.Equal(m.Assigned) {
-		return m // still waiting for a release
-	}
-	return &n
-}
-
-// stillOwns reports whether a member may still be consuming any of ps.
-func stillOwns(ps, owned state.PartitionSet, reported bool) bool {
-	if !reported {
-		return true
-	}
-	still := false
-	ps.Each(func(p state.TopicIDPartition, _ int32) { still = still || owned.Has(p) })
-	return still
 }
 
 // checkEpoch returns why a heartbeat's member epoch is fenced, or "". Epoch 0 rejoins. The previous

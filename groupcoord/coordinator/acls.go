@@ -37,6 +37,7 @@ func (c *Coordinator) applyACLChanges() {
 		return
 	}
 	c.acls.at, c.acls.applied = core.Never, c.acls.seen
+	c.zookeeper.Reconsider()
 	for _, name := range slices.Sorted(maps.Keys(c.mixed.counted)) {
 		c.mixed.turn(name)
 	}

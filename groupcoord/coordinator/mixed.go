@@ -12,6 +12,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/groupcoord/core"
 	"github.com/barnabas-mq/barnabas/groupcoord/predict"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -57,6 +58,7 @@ type planKey struct {
 	granted int    // granted claims that are evidence of the assignor
 	readers string // members per topic, including joining ones
 	off     bool
+	views   bool     // see leftByViews
 	acls    id.Index // aclWatch.applied
 	dirs    int32    // children of the owners znode
 }
@@ -68,11 +70,13 @@ type mixedGroups struct {
 	asked   map[string]string // digest of the placeholders last requested, by group
 	counted map[string]*plan  // plan at the last Recount, by group
 
+	takingOver map[string]bool // groups whose conversion may not have been applied
+
 	arriving kmsg.Request // being dispatched, so its subscription is not in the group yet; or nil
 }
 
 func newMixedGroups(of *Coordinator) *mixedGroups {
-	return &mixedGroups{Coordinator: of, groups: map[string]*plan{}, asked: map[string]string{}, counted: map[string]*plan{}}
+	return &mixedGroups{Coordinator: of, takingOver: map[string]bool{}, groups: map[string]*plan{}, asked: map[string]string{}, counted: map[string]*plan{}}
 }
 
 // hasConsumers reports whether a group has live or still published consumers, or reservations.
@@ -98,7 +102,7 @@ func (c *mixedGroups) consumersGone(group string) bool {
 func (c *mixedGroups) plan(group string) *plan {
 	m, g := c.groups[group], c.All[group]
 	settled := g == nil || g.Draft == nil
-	if m != nil && settled && m.view == c.View && m.at == c.Now {
+	if m != nil && settled && m.view == c.View && m.at == c.Now && m.key.views == c.zookeeper.Coordinates(group) {
 		return m
 	}
 	modern := c.readers(group)
@@ -132,6 +136,9 @@ func (c *mixedGroups) readers(group string) map[string]int {
 
 func (c *mixedGroups) keyOf(group string, modern map[string]int) planKey {
 	k := planKey{off: !c.View.GateOn(group, state.GateGenerations), readers: fmt.Sprint(modern)}
+	if k.views = c.zookeeper.Coordinates(group); k.views {
+		return k
+	}
 	k.group, _ = c.View.Group(group)
 	k.legacy, _ = c.View.Legacy(group)
 	h := fnv.New64a()
@@ -150,8 +157,11 @@ func (c *mixedGroups) keyOf(group string, modern map[string]int) planKey {
 }
 
 func (m *plan) compute(c *mixedGroups, group string) {
+	if m.key.views {
+		return
+	}
 	row := m.key.legacy
-	shown := row != nil && row.Number > 0 && !row.Withdrawn && len(row.Members) > 0
+	shown := row != nil && row.Number > 0 && !row.Withdrawn && !row.Coordinated && len(row.Members) > 0
 	var raw []predict.Consumer
 	var nodes []*state.Znode
 	c.View.Members(group, func(memberID string, z *state.Znode) bool {
@@ -282,6 +292,9 @@ func (c *mixedGroups) Partitions(group string, t *state.Topic) []int32 {
 		return all
 	}
 	m := c.plan(group)
+	if m.key.views {
+		return c.leftByViews(group, t)
+	}
 	return slices.DeleteFunc(all, func(n int32) bool { return !m.next.Leaves(t.Name, n) })
 }
 
@@ -292,6 +305,9 @@ func (c *mixedGroups) Free(group string, t id.TopicID, partition int32) bool {
 		return true
 	}
 	if has := c.View.Holding(group, topic, partition); has.Owner != nil || has.Reserved != nil {
+		return false
+	}
+	if row, _ := c.View.Legacy(group); row.Holder(state.TopicIDPartition{Topic: t, Partition: partition}) != nil {
 		return false
 	}
 	m := c.plan(group)
@@ -422,6 +438,7 @@ func (c *mixedGroups) Refuse(group, memberID string, reg state.Registration) str
 
 // load evaluates every group at the start of a term.
 func (c *mixedGroups) load() {
+	c.zookeeper.Readers = c.readers
 	c.View.Groups(func(row *state.Group) bool {
 		c.turn(row.Name)
 		return true
@@ -456,8 +473,12 @@ func (c *mixedGroups) changed(changes []state.Change) {
 }
 
 // expire re-evaluates groups with claims in progress, which become evidence of the assignor as they
-// age.
+// age. It also retries takeOver.
 func (c *mixedGroups) expire() {
+	for _, group := range slices.Sorted(maps.Keys(c.takingOver)) {
+		delete(c.takingOver, group)
+		c.turn(group)
+	}
 	for _, group := range slices.Sorted(maps.Keys(c.groups)) {
 		if c.zookeeper.Claiming(group) {
 			c.turn(group)
@@ -498,7 +519,7 @@ func (c *mixedGroups) turn(group string) {
 	if asked := digest(m.placeholders); asked != c.asked[group] {
 		c.asked[group] = asked
 		c.zookeeper.LookAgain(group)
-		if c.View.HasConsumers(group) {
+		if c.View.HasConsumers(group) && !m.key.views {
 			c.zookeeper.Rebalance(group, "members", textOf(m, len(row.Members)))
 		}
 	}
@@ -545,13 +566,19 @@ func (c *mixedGroups) handBack(group string) bool {
 // takeOver converts a classic group to server-side assignment because a consumer has registered.
 func (c *mixedGroups) takeOver(group string) {
 	g := c.Get(group)
+	retry := func() { // a generation that is published meanwhile makes the put stale
+		c.takingOver[group] = true
+		c.At(c.Now + core.RetryAfter)
+	}
 	if c.Busy(g) {
-		return // retried once the put is applied
+		retry()
+		return
 	}
 	if e, why := c.migration.RefuseUpgrade(g); e != nil { // the consumer was admitted before these members joined
 		c.ExplainRefusal(group, "a ZooKeeper-based consumer", why)
 		return
 	}
+	retry()
 	c.migration.Upgrade(g, "a ZooKeeper-based consumer joined")
 	g.NewEpoch("legacy", "a ZooKeeper-based consumer joined: the coordinator assigns the group's partitions")
 	c.step(g)

@@ -493,13 +493,13 @@ func (m *zkMember) roundRobinAssignment(ids []string) ([]id.TopicPartition, bool
 	}
 	partitions := map[string][]int32{}
 	for _, topic := range all {
-		var doc struct{ Partitions map[string][]int32 }
+		var doc struct{ Partitions map[int32][]int32 }
 		if n, ok := v.Node("/brokers/topics/"+topic, o); ok {
 			if err := json.Unmarshal(n.Data, &doc); err != nil {
 				m.p.t.Fatal(err)
 			}
 		}
-		partitions[topic] = state.AllPartitions(int32(len(doc.Partitions)))
+		partitions[topic] = slices.Sorted(maps.Keys(doc.Partitions))
 	}
 	if m.assignor == predict.RoundRobin011 && !predict.Even(counted) {
 		return nil, false // releases up to 0.10.1 throw

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"hash/fnv"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -61,6 +62,8 @@ type zkMember struct {
 	act      act
 	paused   bool
 	watch    map[string]bool // armed, by path
+	armedAt  id.ZXID         // when the watches were set
+	absent   map[string]bool // watched topics that did not exist then, by path
 	reads    []string        // subscribed topics, as of its last rebalance
 	pending  bool            // an event is on its way
 	want     []id.TopicPartition
@@ -267,7 +270,10 @@ func (p *zkGroup) applied(v *state.View, changes []state.Change) {
 				if !m.watch[path] {
 					continue
 				}
-				_, gated := ztree.New(v).Gated(path, m.observer())
+				since, gated := ztree.New(v).Gated(path, m.observer())
+				if row, _ := v.Legacy("g"); gated && row.ViewOf(m.name) != nil && !m.viewChanged(ztree.New(v), path, since) {
+					continue
+				}
 				if gated != (e.Type == ztree.Shown) {
 					continue
 				}
@@ -316,13 +322,25 @@ func (p *zkGroup) replied(name string, r core.Request, res *pb.Result) {
 // arm watches the member list, the subscribed topics and, for a pattern, the topic list.
 func (m *zkMember) arm() {
 	m.watch = map[string]bool{"/consumers/g/ids": true}
-	m.reads = m.shownTopics()
+	m.reads, m.armedAt, m.absent = m.shownTopics(), m.view().Zxid(), map[string]bool{}
 	for _, t := range m.reads {
-		m.watch["/brokers/topics/"+t] = true
+		_, exists := m.view().Node("/brokers/topics/"+t, m.observer())
+		m.watch["/brokers/topics/"+t], m.absent["/brokers/topics/"+t] = true, !exists
 	}
 	if strings.HasPrefix(m.topics, "~") {
 		m.watch["/brokers/topics"] = true
 	}
+}
+
+// viewChanged reports whether a publication makes a member with its own view rebalance. The deletion of
+// a topic does not.
+func (m *zkMember) viewChanged(v ztree.View, path string, since id.ZXID) bool {
+	_, exists := v.Node(path, m.observer())
+	if m.absent[path] && exists {
+		return true
+	}
+	m.absent[path] = !exists
+	return exists && since > m.armedAt
 }
 
 func (m *zkMember) shownTopics() []string {
@@ -520,16 +538,13 @@ func (m *zkMember) assignment() ([]id.TopicPartition, bool) {
 		if !ok {
 			continue
 		}
-		var doc struct{ Partitions map[string][]int32 }
+		var doc struct{ Partitions map[int32][]int32 }
 		if err := json.Unmarshal(n.Data, &doc); err != nil {
 			m.p.t.Fatal(err)
 		}
 		all := threads[topic]
 		slices.Sort(all)
-		parts := make([]int32, len(doc.Partitions))
-		for i := range parts {
-			parts[i] = int32(i)
-		}
+		parts := slices.Sorted(maps.Keys(doc.Partitions))
 		if m.dialect == state.DialectPykafka {
 			slices.SortFunc(parts, func(a, b int32) int {
 				return strings.Compare(fmt.Sprintf("%s-1-%d", topic, a), fmt.Sprintf("%s-1-%d", topic, b))

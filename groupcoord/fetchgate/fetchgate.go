@@ -67,7 +67,7 @@ type Conn struct {
 	// As of the previous fetch:
 	answered   time.Duration
 	claims     []claim
-	generation int32 // of the group that the client ID names
+	generation int32 // see publications
 
 	delay *Delay // the latest, which may be over
 }
@@ -80,7 +80,7 @@ func (c *Conn) Observe(v *state.View, f Fetch, now time.Duration) {
 			c.delay = c.pause(v, group, f, now)
 		}
 	}
-	c.answered, c.generation, c.claims = now, group.Generation(), c.claims[:0]
+	c.answered, c.generation, c.claims = now, publications(group), c.claims[:0]
 	for _, p := range f.Positions {
 		v.ClaimsFrom(f.Host, p.Topic, p.Partition, func(group string, owner *state.Session) {
 			if v.Generation(owner.ID, group) != nil || v.MemberDialect(owner.ID, group) != state.DialectUnknown {
@@ -152,10 +152,18 @@ func resumesOtherGroup(v *state.View, host, except string, p Position) (resumes 
 	return resumes
 }
 
+// publications counts the generations and view changes of the group that a client ID names.
+func publications(g *state.Legacy) int32 {
+	if g == nil {
+		return 0
+	}
+	return g.Number + g.Revision
+}
+
 // pause applies if the client ID names a group, which is the JVM consumer's default, and that group's
 // member list has changed since the previous fetch. Not every change of topics causes a rebalance.
 func (c *Conn) pause(v *state.View, g *state.Legacy, f Fetch, now time.Duration) *Delay {
-	if g == nil || c.generation == 0 || g.Number == c.generation || g.IDs.Pzxid != g.Zxid {
+	if g == nil || c.generation == 0 || publications(g) == c.generation || g.IDs.Pzxid != g.Zxid {
 		return nil
 	}
 	d := &Delay{Gate: state.GateWithhold, Group: g.Group, host: f.Host, until: now + maxPause}

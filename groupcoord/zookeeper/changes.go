@@ -30,6 +30,9 @@ func (c *Groups) refresh(g *group) {
 		c.generationPublished(g)
 	}
 	g.row = row
+	if awaitsViews := g.streams != nil && !row.HasViews(); awaitsViews && row != nil && row.Complete != g.wasComplete {
+		g.stale = true
+	}
 	if !g.stale {
 		return
 	}
@@ -45,7 +48,8 @@ func (c *Groups) refresh(g *group) {
 	case g.want.digest != before && !(g.deaths && g.died == c.Now):
 		g.last = c.Now
 	}
-	g.urgent = g.urgent || c.delaySkipsRecords(g)
+	leavesViews := g.row.HasViews() && len(g.want.members) > 0
+	g.urgent = g.urgent || g.coordinated || leavesViews || c.delaySkipsRecords(g)
 }
 
 // delaySkipsRecords reports whether the next generation assigns a partition that has neither an owner nor
@@ -113,8 +117,9 @@ func (c *Groups) computeWanted(g *group) {
 		})
 	}
 	w.topics = slices.Sorted(maps.Keys(topics))
-	w.placeholders = c.others.Placeholders(g.name)
 	g.want = w
+	c.chooseMode(g)
+	g.want.placeholders = c.others.Placeholders(g.name)
 	g.want.digest = c.wantedDigest(g)
 }
 
@@ -166,7 +171,7 @@ func (c *Groups) wantedDigest(g *group) string {
 		}
 		b.WriteString(topicLine(st))
 	}
-	return digestOf(b.String())
+	return digestOf(b.String() + modeLine(g.coordinated))
 }
 
 // digestOf hashes lines to bound the memory per group. Empty input has an empty digest.
@@ -195,6 +200,7 @@ func (c *Groups) memberRegistered(g *group, memberID string, p parsed) {
 	if memberID == g.expired { // it keeps fetching its former partitions until its registration returns
 		g.expired, g.urgent = "", g.urgent || g.row != nil && g.row.Complete
 	}
+	c.noteJoin(g)
 	cause := "join"
 	if g.row.Shows(memberID) != nil {
 		cause = "registration"

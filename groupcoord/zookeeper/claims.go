@@ -47,6 +47,7 @@ func (c *Groups) claimSettled(g *group, h *parked, res *statepb.Result) {
 			return
 		}
 	}
+	c.checkConformance(g, h, res.Code == statepb.Code_NODE_EXISTS)
 	switch res.Code {
 	case statepb.Code_OK:
 		delete(g.failed, h.session)
@@ -71,6 +72,10 @@ func (c *Groups) blocked(g *group, h *parked) (by id.SessionID, waits bool) {
 		return 0, false
 	}
 	topic := state.OwnersTopic(h.topic)
+	if g.row.HasViews() { // a partition in the member's view is free, and any other will not become so
+		_, staged := c.View.OffsetStaged(g.name, topic, h.partition)
+		return 0, staged
+	}
 	if has := c.View.Holding(g.name, topic, h.partition); has.ByMember() || has.Reserved != nil {
 		return 0, true
 	}

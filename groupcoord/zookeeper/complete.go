@@ -14,14 +14,14 @@ import (
 
 // beginGeneration resets claim tracking for a newly published generation.
 func (c *Groups) beginGeneration(g *group, row *state.Legacy) {
-	g.overlaps = g.row == nil || !g.row.Complete
+	g.overlaps, g.disputed = g.row == nil || !g.row.Complete, false
 	g.row, g.number = row, row.Generation()
 	g.missing, g.mayStayUnclaimed, g.began, g.claimedAt, g.claimedBy, g.granted = nil, false, c.Now, c.Now, "", 0
 	maps.DeleteFunc(g.failed, func(_ id.SessionID, f *failedMember) bool { return !f.unregistered })
 	g.handoverEnds = 0
 	c.readPublished(g, row)
 	g.digest, g.read = c.shownDigest(g), nil
-	if g.number == 0 || row.Withdrawn {
+	if g.number == 0 || row.Withdrawn || row.Coordinated {
 		return
 	}
 	var shown []state.Registration
@@ -120,6 +120,9 @@ func (c *Groups) ownerChanged(g *group, p state.Path, kind state.ChangeKind) {
 	}
 	tp := id.TopicPartition{Topic: state.OwnersTopic(p.Topic), Partition: n}
 	g.markPartitionDue(tp.Topic, n)
+	if g.row.HasViews() {
+		c.viewOwnerChanged(g, tp, kind)
+	}
 	row, ok := c.View.Legacy(g.name)
 	if !ok || g.row == nil || row.Number != g.number || g.missing == nil {
 		return
@@ -143,7 +146,7 @@ func (c *Groups) ownerChanged(g *group, p state.Path, kind state.ChangeKind) {
 }
 
 func (c *Groups) turnCompletion(g *group) {
-	if g.row == nil || g.row.Number == 0 || g.row.Complete || g.row.Withdrawn || !c.mayPut(g) {
+	if g.row == nil || g.row.Number == 0 || g.row.Complete || g.row.Withdrawn || g.row.Coordinated || !c.mayPut(g) {
 		return
 	}
 	waited, why := c.Now-g.began, g.claimedBy

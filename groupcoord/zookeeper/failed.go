@@ -27,6 +27,10 @@ const GaveUpAfter = 4 * time.Second
 // claimFailed tracks only JVM consumers. Other libraries report the failure to the application, and may
 // share their session with other consumers.
 func (c *Groups) claimFailed(g *group, h *parked) {
+	if g.row.HasViews() { // see updateStalls
+		return
+	}
+	c.noteDispute(g, h)
 	if member, ok := c.View.MemberOf(h.session, g.name); ok && h.reg.reg.Dialect == state.DialectJVM {
 		b := g.backoffs[h.session]
 		if b == nil {
@@ -50,7 +54,7 @@ func (c *Groups) turnFailed(g *group) {
 	case g.row.Generation() == 0: // unclaimed partitions are tracked only for generations
 		clear(g.failed)
 		return
-	case !g.row.Complete:
+	case !g.row.Complete && !g.row.Coordinated:
 		return
 	}
 	for _, s := range slices.Sorted(maps.Keys(g.failed)) {

@@ -20,6 +20,10 @@
 // partitions go to those members. "Shown" means published, "parked" means held, and a put is the
 // coordinator's own proposal to the metadata log.
 //
+// A group of JVM consumers can instead be assigned by the coordinator (mode.go). Each member then reads
+// its own view, which has only itself and its partitions (views.go, targets.go). Generations are
+// published at once, and only the members whose partitions change get an event.
+//
 // All state here lasts for one Raft term. Nodes repeat their requests at a new coordinator.
 //
 // Groups is the entry point, and is not safe for concurrent use. Each event ends in a turn, which
@@ -64,6 +68,8 @@ type Groups struct {
 	*core.Turn
 	cfg    *core.Config
 	others Others
+	// Readers counts a group's Kafka-protocol members by subscribed topic. By default there are none.
+	Readers func(group string) map[string]int
 
 	groups    map[string]*group
 	proposing map[core.RequestID]*parked // requests whose command is being proposed
@@ -71,6 +77,7 @@ type Groups struct {
 	waiting   map[id.SessionID]*parked   // the parked request of each session; at most one
 	puts      map[core.RequestID]*group  // the coordinator's own proposals in flight
 	order     int
+	level     uint32 // the feature level at which the groups' modes were chosen
 	filters   filters
 	Cost      Work
 }
@@ -78,7 +85,7 @@ type Groups struct {
 // New returns empty Groups for a new term. Call Load next.
 func New(t *core.Turn, cfg *core.Config, others Others) *Groups {
 	return &Groups{Turn: t, cfg: cfg, others: others, groups: map[string]*group{}, proposing: map[core.RequestID]*parked{}, taken: map[takenKey]int{}, waiting: map[id.SessionID]*parked{},
-		puts: map[core.RequestID]*group{}, filters: filters{reserved: map[string]bool{}}}
+		puts: map[core.RequestID]*group{}, Readers: func(string) map[string]int { return nil }, filters: filters{reserved: map[string]bool{}}}
 }
 
 // group is the in-memory state of one group.
@@ -96,6 +103,8 @@ type group struct {
 	changes
 	generation
 	requests
+	mode
+	views
 	failed   map[id.SessionID]*failedMember
 	backoffs map[id.SessionID]*backoff // of registered members that were refused a claim
 }
@@ -129,6 +138,7 @@ type generation struct {
 	claimedBy        string            // who claimed last
 	claimedAt        time.Duration     // time of the last claim; initially began
 	overlaps         bool              // the previous generation was incomplete, so some claims may still follow that one
+	disputed         bool              // two members claimed the same partition from it
 	granted          int               // number of claims granted in this term
 	mayStayUnclaimed bool              // a member expired, left, re-registered or has an unsupported pattern
 }
@@ -147,6 +157,7 @@ type requests struct {
 
 // Load finds the groups at the start of the term.
 func (c *Groups) Load() {
+	c.level = c.View.Level()
 	c.View.Fences(func(f *state.Fence) bool {
 		if c.groups[f.Group] == nil {
 			c.turn(c.group(f.Group))
@@ -173,6 +184,10 @@ func (c *Groups) group(name string) *group {
 			failed:   map[id.SessionID]*failedMember{}}
 		c.groups[name] = g
 		row, _ := c.View.Legacy(name)
+		g.views = views{assignors: predict.AssignorsOf(row), progress: map[string]*progress{}}
+		if row != nil {
+			g.coordinated, g.nonconforming = row.Coordinated, row.Nonconforming
+		}
 		c.beginGeneration(g, row)
 	}
 	return g
@@ -236,6 +251,10 @@ func (c *Groups) Settled(r core.RequestID, res *statepb.Result) bool {
 		switch res.Code {
 		case statepb.Code_STALE_TERM: // outcome unknown: decide again from the metadata
 			g.retryAt = c.Now + core.RetryAfter
+		case statepb.Code_STALE:
+			if g.coordinated {
+				g.retryAt = c.Now + staleViewPause
+			}
 		case statepb.Code_TOO_LARGE:
 			g.retryAt = c.Now + tooLargePause
 			c.Do(core.Action{Note: core.NewNote("update of ZooKeeper-based group rejected; will retry", "group", g.name, "reason", res.Text)})
@@ -260,6 +279,8 @@ func (c *Groups) Settled(r core.RequestID, res *statepb.Result) bool {
 
 // Changed handles applied metadata changes.
 func (c *Groups) Changed(changes []state.Change) {
+	reconsider := c.level != c.View.Level()
+	c.level = c.View.Level()
 	touched, expired := map[string]bool{}, map[id.SessionID]bool{}
 	for i := range changes {
 		if changes[i].Expired {
@@ -279,6 +300,9 @@ func (c *Groups) Changed(changes []state.Change) {
 				g := c.group(p.Group)
 				g.stale = true
 				g.markMemberDue(p.Name, ch.Session)
+				for _, other := range c.groupsSharingSession(ch.Path) {
+					other.stale, touched[other.name] = true, true
+				}
 				if ch.Kind == state.ZnodeDeleted {
 					delete(g.backoffs, ch.Session)
 					c.memberLeft(g, p.Name, ch.Session, expired[ch.Session])
@@ -304,6 +328,7 @@ func (c *Groups) Changed(changes []state.Change) {
 				touched[name] = true
 			}
 		case state.ConfigCreated, state.ConfigData, state.ConfigDeleted:
+			reconsider = reconsider || ch.Type == "brokers" && ch.Name == state.AllBrokers
 			if ch.Type == state.GroupConfigs {
 				touched[ch.Name] = true
 				g := c.group(ch.Name)
@@ -313,6 +338,9 @@ func (c *Groups) Changed(changes []state.Change) {
 	}
 	for _, name := range slices.Sorted(maps.Keys(touched)) {
 		c.turn(c.group(name))
+	}
+	if reconsider {
+		c.Reconsider()
 	}
 }
 
@@ -364,8 +392,14 @@ func (c *Groups) turn(g *group) {
 	g.all = g.all || c.waitsForOthers(g)
 	c.turnLeftovers(g)
 	c.turnNewPartitions(g)
-	c.turnCompletion(g)
-	c.turnPublish(g)
+	if !g.coordinated {
+		c.turnCompletion(g)
+		c.turnPublish(g)
+		c.turnSharedReason(g)
+	}
+	if g.coordinated { // turnPublish may have chosen the mode again
+		c.turnViews(g)
+	}
 	c.turnJoins(g)
 	c.turnClaims(g)
 	c.turnReads(g)
@@ -373,7 +407,9 @@ func (c *Groups) turn(g *group) {
 	c.turnIncompatible(g)
 	c.turnFailed(g)
 	c.turnFilterSpace(g)
-	g.all = false
+	if g.all = false; g.stale { // a refused claim may change the mode
+		g.wake(c.Now)
+	}
 	if g.next <= c.Now { // blocked on a proposal or on Kafka-protocol members
 		g.next = c.Now + core.RetryAfter
 	}
@@ -424,6 +460,8 @@ func (c *Groups) State(name string) string {
 	g := c.groups[name]
 	switch {
 	case g == nil, !c.showsGenerations(g): // rebalances are not observable without generations
+	case g.coordinated && !g.converged:
+		return "CompletingRebalance"
 	case g.since != core.Never && (g.row == nil || g.row.Complete):
 		return "PreparingRebalance" // a generation is about to be published
 	case g.row != nil && g.row.Number > 0 && !g.row.Complete && !g.row.Withdrawn:

@@ -91,7 +91,7 @@ func (c *Groups) isShown(g *group, h *parked) bool {
 func (c *Groups) turnJoins(g *group) {
 	g.joins = slices.DeleteFunc(g.joins, func(h *parked) bool {
 		if (!g.takeDue(h, &c.Cost) || !c.isShown(g, h)) && c.mayHold(g, h) {
-			h.waited = true
+			h.waited = !g.coordinated // a first view takes only one more log entry
 			return false
 		}
 		c.answer(g, h, h.result)

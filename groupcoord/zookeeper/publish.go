@@ -56,7 +56,7 @@ func (c *Groups) turnPublish(g *group) {
 		return
 	}
 	g.stale = true // this same change may have removed Kafka-protocol members
-	if c.refresh(g); g.since != core.Never {
+	if c.refresh(g); g.since != core.Never && !g.coordinated {
 		g.countLoneJoin()
 		c.publish(g, false)
 	}
@@ -164,6 +164,7 @@ func (c *Groups) explanation(g *group, withdraw bool) *statepb.Rebalance {
 	if len(g.why) == maxReasons {
 		r.Text += "; and more"
 	}
+	c.explainMode(g, r)
 	if withdraw {
 		r.Cause, r.Text = "gate", "the barrier gate was disabled: members see znode changes immediately"
 	} else if g.since != core.Never {

@@ -19,6 +19,8 @@ type parsed struct {
 	key   string // equal for registrations that mean the same
 	line  string // its contribution to wanted.digest
 	ok    bool   // the data is a valid registration
+
+	jvmFormat bool // the data matches jvmRegistration
 }
 
 // Work counts operations for scalability tests.
@@ -31,7 +33,7 @@ func (c *Groups) parse(memberID string, data []byte) parsed {
 	c.Cost.Parsed++
 	p := parsed{}
 	if p.reg, p.ok = state.ParseRegistration(data); p.ok {
-		p.key = p.reg.Key()
+		p.key, p.jvmFormat = p.reg.Key(), jvmRegistration.Match(data)
 		p.line = fmt.Sprintf("%q %s\n", memberID, p.key)
 	}
 	return p
@@ -101,6 +103,13 @@ func placeholderLine(memberID string, topics []string) string {
 	return fmt.Sprintf("%q stands for others %q\n", memberID, topics)
 }
 
+func modeLine(coordinated bool) string {
+	if coordinated {
+		return "member views\n"
+	}
+	return ""
+}
+
 func topicLine(t state.ShownTopic) string {
 	return fmt.Sprintf("%s %x %d\n", t.Name, t.ID, t.Partitions)
 }
@@ -130,5 +139,5 @@ func (c *Groups) shownDigest(g *group) string {
 	for _, t := range g.row.Topics {
 		b.WriteString(topicLine(t))
 	}
-	return digestOf(b.String())
+	return digestOf(b.String() + modeLine(g.row.Coordinated))
 }

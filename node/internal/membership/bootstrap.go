@@ -182,7 +182,7 @@ func (mm *Manager) BootstrapState(ctx context.Context, term id.Term) bool {
 	if mm.Raft.View().ClusterID() != "" {
 		return true
 	}
-	return mm.proposeInTerm(ctx, term, &statepb.Command{Body: &statepb.Command_Bootstrap{Bootstrap: &statepb.Bootstrap{ClusterId: mm.bootstrapID, Level: state.MaxLevel}}})
+	return mm.proposeInTerm(ctx, term, &statepb.Command{Body: &statepb.Command_Bootstrap{Bootstrap: &statepb.Bootstrap{ClusterId: mm.bootstrapID, Level: state.MaxLevel, MemberViews: true}}})
 }
 
 // Announce waits for this node's registration, then publishes it as the controller.

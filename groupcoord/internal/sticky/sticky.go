@@ -1,0 +1,215 @@
+// Package sticky computes the target assignment of ZooKeeper-based consumers. The package is
+// deterministic: it does no I/O and reads no clock.
+//
+// Each member gets a share of each topic in proportion to its streams, rounded up or down. The rounding
+// evens out the members' totals. Within those rules partitions stay where they are, so assigning a
+// result again changes nothing.
+package sticky
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+// Member is the assignor's input for one member.
+type Member struct {
+	Streams map[id.TopicID]int // at least 1 for each subscribed topic
+	Target  state.PartitionSet // previous target
+	Holds   state.PartitionSet // what it may be reading, which it gives up last
+}
+
+// bundle is a set of topics with equal partitions and subscribers. Each partition number goes to one
+// member in all of them.
+type bundle struct {
+	topics     []id.TopicID
+	partitions []int32
+	shares     []*share
+	free       []int32
+}
+
+// share is one member's part of a bundle.
+type share struct {
+	*load
+	least, most int
+	partitions  []int32 // the last is the cheapest to move
+}
+
+// load is a member's total over all bundles.
+type load struct{ member, partitions, streams int }
+
+// Assign returns each member's target. With copartition, topics that have the same partitions and
+// subscribers are assigned alike, as by the range assignor.
+func Assign(members []Member, partitions map[id.TopicID][]int32, copartition bool) []state.PartitionSet {
+	bundles := bundlesOf(members, partitions, copartition)
+	targeted, holders := map[state.TopicIDPartition]int{}, map[state.TopicIDPartition]int{}
+	for i, m := range members {
+		m.Target.Each(func(p state.TopicIDPartition, _ int32) { targeted[p] = i })
+		m.Holds.Each(func(p state.TopicIDPartition, _ int32) { holders[p] = i })
+	}
+	for _, b := range bundles {
+		b.keep(targeted, holders)
+	}
+	for _, b := range bundles {
+		b.fill()
+	}
+	for moved := true; moved; {
+		moved = false
+		for _, b := range bundles {
+			moved = b.evenOut() || moved
+		}
+	}
+	builders := make([]state.PartitionSetBuilder, len(members))
+	for _, b := range bundles {
+		for _, s := range b.shares {
+			for _, topic := range b.topics {
+				builders[s.member].Add(topic, s.partitions...)
+			}
+		}
+	}
+	targets := make([]state.PartitionSet, len(members))
+	for i := range builders {
+		targets[i] = builders[i].Set()
+	}
+	return targets
+}
+
+// Copartitioned reports whether Assign's copartition argument matters for this input.
+func Copartitioned(members []Member, partitions map[id.TopicID][]int32) bool {
+	return slices.ContainsFunc(bundlesOf(members, partitions, true), func(b *bundle) bool { return len(b.topics) > 1 })
+}
+
+func bundlesOf(members []Member, partitions map[id.TopicID][]int32, copartition bool) (bundles []*bundle) {
+	loads := make([]load, len(members))
+	alike := map[string]*bundle{}
+	for _, topic := range slices.SortedFunc(maps.Keys(partitions), state.CompareTopicIDs) {
+		streams, total := make([]int, len(members)), 0
+		for i, m := range members {
+			streams[i] = m.Streams[topic]
+			total += streams[i]
+		}
+		if total == 0 {
+			continue
+		}
+		b := &bundle{topics: []id.TopicID{topic}, partitions: partitions[topic]}
+		if copartition {
+			key := fmt.Sprint(streams, b.partitions)
+			if first := alike[key]; first != nil {
+				first.topics = append(first.topics, topic)
+				continue
+			}
+			alike[key] = b
+		}
+		for i, n := range streams {
+			if n > 0 {
+				loads[i] = load{member: i, streams: max(loads[i].streams, n)}
+				weighted := len(b.partitions) * n
+				b.shares = append(b.shares, &share{load: &loads[i], least: weighted / total, most: (weighted + total - 1) / total})
+			}
+		}
+		bundles = append(bundles, b)
+	}
+	return bundles
+}
+
+// keep leaves each partition with its previous target or, if it has none, with its holder, as far as
+// their shares allow.
+func (b *bundle) keep(targeted, holders map[state.TopicIDPartition]int) {
+	shares := map[int]*share{}
+	for _, s := range b.shares {
+		shares[s.member] = s
+	}
+	find := func(among map[state.TopicIDPartition]int, n int32) *share {
+		for _, topic := range b.topics {
+			if member, ok := among[state.TopicIDPartition{Topic: topic, Partition: n}]; ok {
+				return shares[member]
+			}
+		}
+		return nil
+	}
+	for _, held := range []bool{true, false} {
+		for _, n := range b.partitions {
+			s, holder := find(targeted, n), find(holders, n)
+			if s == nil {
+				s = holder
+			}
+			switch {
+			case held != (s == holder):
+			case s != nil && len(s.partitions) < s.most:
+				b.give(s, n)
+			default:
+				b.free = append(b.free, n)
+			}
+		}
+	}
+}
+
+func (s *share) short() bool    { return len(s.partitions) < s.least }
+func (s *share) hasRoom() bool  { return len(s.partitions) < s.most }
+func (s *share) canSpare() bool { return len(s.partitions) > s.least }
+
+// fill assigns the free partitions, and brings every share up to its minimum.
+func (b *bundle) fill() {
+	for _, n := range b.free {
+		to := b.receiver((*share).short)
+		if to == nil {
+			to = b.receiver((*share).hasRoom)
+		}
+		b.give(to, n)
+	}
+	for to := b.receiver((*share).short); to != nil; to = b.receiver((*share).short) {
+		b.give(to, b.take(b.donor()))
+	}
+}
+
+// evenOut moves one partition if that lowers the sum of partitions²/streams over all members. The sum
+// cannot fall forever, so repeated calls end.
+func (b *bundle) evenOut() (moved bool) {
+	from, to, size := b.donor(), b.receiver((*share).hasRoom), len(b.topics)
+	if from == nil || to == nil || !lighter(to.load, size, from.load, -size) {
+		return false
+	}
+	b.give(to, b.take(from))
+	return true
+}
+
+// lighter compares two members' partitions per stream, halfway through a change of their totals.
+func lighter(a *load, changeA int, b *load, changeB int) bool {
+	return (2*a.partitions+changeA)*b.streams < (2*b.partitions+changeB)*a.streams
+}
+
+// receiver returns the eligible share whose member has the lightest load, or nil.
+func (b *bundle) receiver(eligible func(*share) bool) (best *share) {
+	for _, s := range b.shares {
+		if eligible(s) && (best == nil || lighter(s.load, len(b.topics), best.load, len(b.topics))) {
+			best = s
+		}
+	}
+	return best
+}
+
+// donor returns the share above its minimum whose member has the heaviest load, or nil.
+func (b *bundle) donor() (best *share) {
+	for _, s := range b.shares {
+		if s.canSpare() && (best == nil || lighter(best.load, -len(b.topics), s.load, -len(b.topics))) {
+			best = s
+		}
+	}
+	return best
+}
+
+func (b *bundle) give(s *share, n int32) {
+	s.partitions = append(s.partitions, n)
+	s.load.partitions += len(b.topics)
+}
+
+func (b *bundle) take(s *share) int32 {
+	last := len(s.partitions) - 1
+	n := s.partitions[last]
+	s.partitions = s.partitions[:last]
+	s.load.partitions -= len(b.topics)
+	return n
+}

@@ -1,0 +1,97 @@
+package zookeeper
+
+import (
+	"github.com/barnabas-mq/barnabas/groupcoord/internal/sticky"
+	"github.com/barnabas-mq/barnabas/groupcoord/predict"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+// Range puts equal partition numbers of similar topics on one member, and round-robin evens out the
+// members' totals. Applications rely on either, and a registration does not name its assignor, so it
+// is inferred from claims. If members disagree, range wins: breaking its property gives wrong results,
+// and not just uneven load.
+
+var (
+	onlyRange      = predict.Range.Only()
+	onlyRoundRobin = predict.AnyAssignor &^ onlyRange
+)
+
+// decided reports whether a set of assignors tells range from round-robin.
+func decided(a predict.Assignors) bool { return a == onlyRange || a&onlyRange == 0 }
+
+// inferAssignor updates g.assignors. It returns false if the choice matters and is still open, in which
+// case the claims of a shared generation will show it.
+func (c *Groups) inferAssignor(g *group) bool {
+	if config, ok := c.View.Config(state.GroupConfigs, g.name); ok {
+		value, _ := config.Get(state.LegacyAssignor)
+		if set, ok := map[string]predict.Assignors{"range": onlyRange, "roundrobin": onlyRoundRobin}[value]; ok {
+			g.assignors = set
+			return true
+		}
+	}
+	if len(g.want.topics) < 2 || !sticky.Copartitioned(c.subscribers(g), c.partitions(g)) {
+		return true
+	}
+	switch {
+	case !g.hasPublishedMember():
+	case g.row.HasViews():
+		if len(g.why) > 0 || !decided(g.assignors) { // a new coordinator alone must move nothing
+			c.inferFromViews(g)
+		}
+	case g.disputed, g.row.Complete && len(g.missing) > 0 && c.Now-g.began >= CompleteWithin && len(g.why) == 0:
+		g.assignors = onlyRange
+	case g.row.Complete:
+		if shown := predict.Assignors(c.others.Assignors(g.name)); decided(shown) {
+			g.assignors = shown
+		}
+	}
+	return decided(g.assignors)
+}
+
+// inferFromViews examines how members with several streams have spread their partitions over them.
+func (c *Groups) inferFromViews(g *group) {
+	roundRobin, unknown := false, false
+	for _, memberID := range g.want.members {
+		view := g.row.ViewOf(memberID)
+		if view == nil {
+			continue
+		}
+		var claims []predict.Claim
+		partitions := map[string][]int32{}
+		view.Assigned.Each(func(p state.TopicIDPartition, _ int32) {
+			t, exists := c.View.TopicByID(p.Topic)
+			if !exists {
+				return
+			}
+			partitions[t.Name] = append(partitions[t.Name], p.Partition)
+			if z := c.View.ClaimOf(g.name, memberID, p); z != nil && z.Stat.Czxid > view.Changed {
+				claims = append(claims, predict.Claim{Topic: t.Name, Partition: p.Partition, Thread: string(z.Data)})
+			}
+		})
+		shown := predict.AnyAssignor
+		if view.Changed != 0 { // otherwise its claims stem from the shared view
+			shown, _ = shown.Learn([]predict.Member{{ID: memberID, Streams: g.streams[memberID]}}, partitions, claims)
+		}
+		if shown == onlyRange {
+			g.assignors = onlyRange
+			return
+		}
+		roundRobin = roundRobin || decided(shown)
+		unknown = unknown || !decided(shown) && len(view.Assigned) > 0
+	}
+	if mayStillUseRange := unknown && g.assignors == onlyRange; roundRobin && !mayStillUseRange {
+		g.assignors = onlyRoundRobin
+	}
+}
+
+// noteDispute records that a claim in the shared view lost against one of the same generation, which
+// means that the members' assignors disagree. Such a generation never completes by itself.
+func (c *Groups) noteDispute(g *group, h *parked) {
+	owner := c.View.Holding(g.name, h.topic, h.partition).Owner
+	if g.streams != nil && g.row != nil && owner != nil && owner.Stat.Session() != h.session && owner.Stat.Czxid > g.row.Zxid {
+		// The first claims may still follow the previous generation.
+		if !g.overlaps || h.since > g.began+maxDelay {
+			g.disputed, g.stale = true, true
+		}
+	}
+}

@@ -1,0 +1,202 @@
+package zookeeper
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/barnabas-mq/barnabas/groupcoord/internal/sticky"
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+// subscribers returns the assignor's input for g.want.members, without their current partitions.
+func (c *Groups) subscribers(g *group) []sticky.Member {
+	members := make([]sticky.Member, len(g.want.members))
+	for i, memberID := range g.want.members {
+		members[i].Streams = map[id.TopicID]int{}
+		for name, streams := range g.streams[memberID] {
+			if t, ok := c.View.Topic(name); ok {
+				members[i].Streams[t.ID] = streams
+			}
+		}
+	}
+	return members
+}
+
+// partitions returns the partitions of the group's topics.
+func (c *Groups) partitions(g *group) map[id.TopicID][]int32 {
+	partitions := map[id.TopicID][]int32{}
+	for _, name := range g.want.topics {
+		if t, ok := c.View.Topic(name); ok {
+			partitions[t.ID] = state.AllPartitions(t.Partitions)
+		}
+	}
+	return partitions
+}
+
+// kafkaSide summarizes what the targets depend on in the group's Kafka-protocol members.
+func (c *Groups) kafkaSide(g *group) string {
+	head, ok := c.View.Group(g.name)
+	switch {
+	case !ok || len(head.Members) == 0:
+		return ""
+	case !head.Consumer:
+		return fmt.Sprint("classic generation ", head.Generation)
+	}
+	return fmt.Sprint(c.Readers(g.name))
+}
+
+// retarget sets the members' targets. What they leave belongs to the Kafka-protocol members.
+func (c *Groups) retarget(g *group, members []*viewMember) {
+	input, partitions, readers := c.subscribers(g), c.partitions(g), c.Readers(g.name)
+	kafka := c.kafkaMembers(g, members, input, readers)
+	served := maps.Clone(kafka.Streams) // topics with a subscriber that is not stalled
+	for i, m := range members {
+		input[i].Target, input[i].Holds = m.Target, union(m.Assigned, m.Revoking)
+		if !m.Stalled {
+			maps.Copy(served, input[i].Streams)
+		}
+	}
+	kept := make([]state.PartitionSet, len(members))
+	for i, m := range members {
+		if !m.Stalled {
+			continue
+		}
+		kept[i] = filter(m.Target, func(p state.TopicIDPartition) bool { return served[p.Topic] > 0 && m.owned.Has(p) })
+		maps.DeleteFunc(input[i].Streams, func(topic id.TopicID, _ int) bool { return served[topic] > 0 })
+		for _, t := range kept[i] {
+			partitions[t.TopicID] = slices.DeleteFunc(partitions[t.TopicID], func(n int32) bool {
+				return kept[i].Has(state.TopicIDPartition{Topic: t.TopicID, Partition: n})
+			})
+		}
+	}
+	// A classic group's leader assigns its topics until the coordinator has taken that over.
+	maps.DeleteFunc(partitions, func(topic id.TopicID, _ []int32) bool {
+		return c.View.Holding(g.name, c.topicName(topic), 0).ByLeader
+	})
+	targets := sticky.Assign(append(input, kafka), partitions, g.assignors == onlyRange)
+	for i, m := range members {
+		m.Target = union(targets[i], kept[i])
+	}
+}
+
+// kafkaMembers returns one assignor member that stands for all Kafka-protocol members. Each of them
+// counts as the consumers' average number of streams.
+func (c *Groups) kafkaMembers(g *group, members []*viewMember, consumers []sticky.Member, readers map[string]int) sticky.Member {
+	kafka := sticky.Member{Streams: map[id.TopicID]int{}}
+	if len(readers) == 0 {
+		return kafka
+	}
+	targeted := previousTargets(g.row, members)
+	var rest state.PartitionSetBuilder
+	for topic, partitions := range c.partitions(g) {
+		streams, subscribers := 0, 0
+		for _, m := range consumers {
+			streams += m.Streams[topic]
+			subscribers += min(1, m.Streams[topic])
+		}
+		n := readers[c.topicName(topic)]
+		if n == 0 || subscribers == 0 {
+			continue
+		}
+		kafka.Streams[topic] = (n*streams + subscribers/2) / subscribers
+		rest.Add(topic, slices.DeleteFunc(partitions, func(n int32) bool {
+			return targeted[state.TopicIDPartition{Topic: topic, Partition: n}] != ""
+		})...)
+	}
+	kafka.Target = rest.Set()
+	if head, ok := c.View.Group(g.name); ok {
+		kafka.Holds = filter(kafka.Target, func(p state.TopicIDPartition) bool { return head.Holder(p.Topic, p.Partition) != nil })
+	}
+	return kafka
+}
+
+// previousTargets maps partitions to the consumer that was to read them, which may have left.
+func previousTargets(row *state.Legacy, members []*viewMember) map[state.TopicIDPartition]string {
+	targets := map[state.TopicIDPartition]string{}
+	if row.HasViews() {
+		for _, m := range row.Members {
+			m.View.Target.Each(func(p state.TopicIDPartition, _ int32) { targets[p] = m.ID })
+		}
+	}
+	for _, m := range members {
+		m.was.Target.Each(func(p state.TopicIDPartition, _ int32) { targets[p] = m.id })
+	}
+	return targets
+}
+
+// moves describes the changes of targets for the group's history, with one entry per pair of members.
+func (c *Groups) moves(g *group, members []*viewMember) (lines []string) {
+	const maxLines, maxNamed = 10, 8
+	before, after := previousTargets(g.row, members), map[state.TopicIDPartition]string{}
+	for _, m := range members {
+		m.Target.Each(func(p state.TopicIDPartition, _ int32) { after[p] = m.id })
+	}
+	routes := map[string][]string{}
+	for _, name := range g.want.topics {
+		t, exists := c.View.Topic(name)
+		for n := int32(0); exists && n < t.Partitions; n++ {
+			p := state.TopicIDPartition{Topic: t.ID, Partition: n}
+			if before[p] == after[p] {
+				continue
+			}
+			route := "to " + cmp.Or(state.Clip(after[p]), "no ZooKeeper-based member")
+			if before[p] != "" {
+				route = "from " + state.Clip(before[p]) + " " + route
+			}
+			routes[route] = append(routes[route], fmt.Sprintf("%s-%d", name, n))
+		}
+	}
+	for _, route := range slices.Sorted(maps.Keys(routes)) {
+		if len(lines) == maxLines {
+			return append(lines, fmt.Sprintf("partitions between %d more pairs of members", len(routes)-maxLines))
+		}
+		moved := routes[route]
+		what := strings.Join(moved, ", ")
+		// Whoever may describe the group must not learn which topics a filter matches.
+		if hidden := c.cfg.Sees != nil && g.want.all; hidden || len(moved) > maxNamed {
+			what = fmt.Sprintf("%d of the partitions", len(moved))
+		}
+		lines = append(lines, what+" "+route)
+	}
+	return lines
+}
+
+// topicName returns "" for a deleted topic.
+func (c *Groups) topicName(topic id.TopicID) string {
+	if t, ok := c.View.TopicByID(topic); ok {
+		return t.Name
+	}
+	return ""
+}
+
+func union(a, b state.PartitionSet) state.PartitionSet {
+	if len(b) == 0 {
+		return a
+	}
+	return slices.Concat(a, b).Sorted()
+}
+
+func filter(set state.PartitionSet, keep func(state.TopicIDPartition) bool) (kept state.PartitionSet) {
+	for _, t := range set {
+		partitions := slices.DeleteFunc(slices.Clone(t.Partitions), func(n int32) bool {
+			return !keep(state.TopicIDPartition{Topic: t.TopicID, Partition: n})
+		})
+		if len(partitions) > 0 {
+			kept = append(kept, state.TopicPartitions{TopicID: t.TopicID, Partitions: partitions})
+		}
+	}
+	return kept
+}
+
+func count(set state.PartitionSet, matches func(state.TopicIDPartition) bool) (n int) {
+	set.Each(func(p state.TopicIDPartition, _ int32) {
+		if matches(p) {
+			n++
+		}
+	})
+	return n
+}
