@@ -157,20 +157,29 @@ func (m *Manager) Fetch(ctx context.Context, req *FetchRequest) []FetchResult {
 	if req.cold = (coldFetch{}); m.env.Remote != nil {
 		req.cold.wake = p.Signal()
 	}
+	var counted *accumulated
 	for watching := false; ; {
-		out, total, again, atOnce := m.fetchOnce(ctx, req)
-		done := total >= req.MinBytes || req.MinBytes <= 0 || req.MaxWait <= 0 || p.Expired
-		stalled := total == 0 && req.cold.blocked && !atOnce
-		if stalled {
-			done = time.Since(req.cold.since) >= remoteWait
+		var again time.Duration
+		waitOver := p.Expired || req.MinBytes <= 0 || req.MaxWait <= 0
+		if counted != nil && !waitOver {
+			again, waitOver = m.countNew(ctx, req, counted)
 		}
-		if atOnce || done {
-			req.cold.finish(out, stalled)
-			req.Memory.Keep(inMemory(out))
-			countRead(out)
-			return out
+		if counted == nil || waitOver {
+			out, total, retry, atOnce := m.fetchOnce(ctx, req)
+			done := total >= req.MinBytes || waitOver
+			stalled := total == 0 && req.cold.blocked && !atOnce
+			if stalled {
+				done = time.Since(req.cold.since) >= remoteWait
+			}
+			if atOnce || done {
+				req.cold.finish(out, stalled)
+				req.Memory.Keep(inMemory(out))
+				countRead(out)
+				return out
+			}
+			again, counted = retry, newAccumulated(req, out, total)
+			req.Memory.Drop()
 		}
-		req.Memory.Drop()
 		if !watching {
 			watching = true
 			p.Signal() // also when there is nothing to watch
@@ -210,13 +219,18 @@ func failedResults(req *FetchRequest, err error) []FetchResult {
 	return out
 }
 
+// responseLimit returns the limit in bytes on a response's records.
+func (m *Manager) responseLimit(req *FetchRequest) int {
+	if req.Version >= 3 && req.MaxBytes > 0 {
+		return min(m.cfg.FetchBytes, req.MaxBytes)
+	}
+	return m.cfg.FetchBytes
+}
+
 // fetchOnce reads all items, stopping if ctx ends. again is the delay before retrying a partition
 // whose high watermark cannot be exposed yet. atOnce means that the response must not wait.
 func (m *Manager) fetchOnce(ctx context.Context, req *FetchRequest) (out []FetchResult, total int, again time.Duration, atOnce bool) {
-	left := m.cfg.FetchBytes
-	if req.Version >= 3 && req.MaxBytes > 0 {
-		left = min(left, req.MaxBytes)
-	}
+	left := m.responseLimit(req)
 	asked := 0
 	for i := range req.Items {
 		asked = min(asked+req.Items[i].MaxBytes, left)
