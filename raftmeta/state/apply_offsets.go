@@ -96,13 +96,15 @@ func (s *State) deleteOffsetRow(g, topic string, p int32) bool {
 
 // dropOffsets removes a group's offsets of a topic and the directory that held them.
 func (s *State) dropOffsets(g, topic string, zx id.ZXID) {
-	_, chunks := s.offsets.collect(keyNames(g, topic))
-	for _, c := range chunks {
+	dir := GroupDir(g) + "/offsets/" + topic
+	keys, chunks := s.offsets.collect(keyNames(g, topic))
+	for i, c := range chunks {
+		s.offsets.del(keys[i])
+		s.bumpParent(dir, -int32(len(c.rows)), zx)
 		for _, o := range c.rows {
-			s.dropOffset(g, topic, o.Partition, zx)
+			s.changed(Change{Kind: OffsetDeleted, ZXID: zx, Group: g, Topic: topic, Partition: o.Partition})
 		}
 	}
-	dir := GroupDir(g) + "/offsets/" + topic
 	if z, ok := s.znodes.get(znodeKey(dir)); ok && z.Stat.Children == 0 && len(chunks) > 0 {
 		s.removeNode(dir, zx)
 	}
