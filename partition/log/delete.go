@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/partition/internal/journal"
 )
 
 // As in Kafka, a retired log's directory is renamed to <topic>-<partition>.<unique>-delete while it
@@ -77,7 +78,7 @@ func Discard(fsys vfs.FS, dir, unique string) error {
 	}
 	err := vfs.RemoveAll(fsys, gone) // left by an earlier attempt
 	if err == nil {
-		err = fsys.Rename(dir, gone)
+		err = journal.RenameDeleted(fsys, dir, gone)
 	}
 	if err != nil {
 		return fmt.Errorf("delete log %s: %w", dir, err)

@@ -1,6 +1,7 @@
 package log
 
 import (
+	"errors"
 	"log/slog"
 	"path/filepath"
 
@@ -17,6 +18,9 @@ func WithJournals(fsys vfs.FS) vfs.FS { return journal.Overlay(fsys) }
 // ReplayJournal moves journaled records into the logs below root, as the broker's next start would.
 // The broker must be stopped.
 func ReplayJournal(fsys vfs.FS, root string, logger *slog.Logger) error {
+	if _, err := fsys.Stat(root); errors.Is(err, vfs.ErrNotExist) {
+		return nil
+	}
 	j := journal.New(fsys, filepath.Clean(root), logger, func() bool { return false })
 	defer j.Close()
 	if err := j.Replay(); err != nil {

@@ -18,7 +18,7 @@
 // A batch is durable once Sync has returned an offset past it. A sealed segment is durable before
 // the next one exists, and its indexes before the recovery point passes it. Directory entries are
 // synced before their files' data counts as durable. After a failed sync the log rejects writes
-// with ErrFailed.
+// with ErrFailed, and the next Open rewrites what lies beyond Config.DurableTo (see vfs.Rewrite).
 //
 // # Concurrency
 //
@@ -258,11 +258,12 @@ func (l *Log) Mark() Mark {
 }
 
 // SyncedTo records that the file system was synced after m was taken. It returns false if the log
-// was meanwhile truncated, closed or otherwise invalidated, and needs its own Sync.
+// was meanwhile truncated, closed or otherwise invalidated, or is on another file system than its
+// parent directory. It then needs its own Sync.
 func (l *Log) SyncedTo(m Mark) bool {
 	l.syncMu.Lock()
 	defer l.syncMu.Unlock()
-	if l.view.Load().gen != m.gen || l.Failed() != nil {
+	if v := l.view.Load(); v.gen != m.gen || l.Failed() != nil || !journal.OnVolume(v.active.log) {
 		return false
 	}
 	if m.end > l.SyncedEnd() {

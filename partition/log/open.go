@@ -11,6 +11,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/partition/internal/journal"
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
@@ -528,7 +529,7 @@ func (o *opener) openNewest(base id.Offset) error {
 		}
 	}
 	modified := o.rewritten || end.cause != nil
-	if modified || !l.writer.cfg.Synced { // what survived a kill may be in the page cache only
+	if modified || !l.writer.cfg.Synced || !journal.OnVolume(f) { // what survived a kill may be in the page cache only
 		if err := f.Sync(); err != nil {
 			return err
 		}

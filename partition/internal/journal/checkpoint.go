@@ -58,15 +58,13 @@ func (j *Journal) Start(fileBytes int64) error {
 	if !j.replayed {
 		return errors.New("the previous journal has not been replayed")
 	}
-	err := j.stop()
+	err := errors.Join(j.stop(), j.checkDir()) // another mount may have a journal to replay
 	if err != nil {
 		return err
 	}
 	var files [2]*file
 	for i := 0; i < len(files) && err == nil; i++ {
-		var f vfs.File
-		if f, err = j.FS.Create(filepath.Join(j.dir, fileNames[i])); err == nil {
-			files[i] = &file{File: f}
+		if files[i], err = openFile(filepath.Join(j.dir, fileNames[i]), j.FS.Create); err == nil {
 			err = files[i].recycle(uint64(i + 1))
 		}
 	}
@@ -101,9 +99,6 @@ func (j *Journal) Checkpoint() error {
 	err := j.persist(runs)
 	j.restoring.Lock()
 	defer j.restoring.Unlock()
-	if err == nil && j.keep {
-		err = errors.New("it holds records that could not be restored")
-	}
 	if err == nil {
 		err = j.spare.recycle(j.active.generation + 1)
 	}
@@ -146,8 +141,11 @@ func (j *Journal) stopIfFull(path string, err error) {
 func (j *Journal) stop() error {
 	j.mu.Lock()
 	j.accepting = false
-	runs := j.allRunsLocked()
+	runs, err := j.allRunsLocked(), j.checkMountLocked(j.mount)
 	j.mu.Unlock()
+	if err != nil {
+		return err
+	}
 	if err := j.persist(runs); err != nil {
 		return err
 	}
@@ -159,16 +157,23 @@ func (j *Journal) stop() error {
 		}
 	}
 	j.mu.Lock()
+	files := j.resetLocked()
+	j.mu.Unlock()
+	closeFiles(files...)
+	return nil
+}
+
+// resetLocked forgets all runs and frames, and returns the files to close. The caller also holds restoring.
+func (j *Journal) resetLocked() []*file {
 	j.awaitIdleLocked()
-	active, spare := j.active, j.spare
+	files := []*file{j.active, j.spare}
+	j.lastEntry = 0
 	j.committed = j.open.number + 1 // no frame that anybody waits for is needed now
 	j.open, j.sealed, j.revoked = frame{}, frame{}, nil
 	j.open.reset(j.committed + 1)
 	j.active, j.spare, j.err, j.keep = nil, nil, nil, false
 	clear(j.runs)
-	j.mu.Unlock()
-	closeFiles(active, spare)
-	return nil
+	return files
 }
 
 // discard durably removes a journal file, or sets it aside if it may hold the only copy of records.
@@ -176,8 +181,11 @@ func (j *Journal) discard(f *file) (err error) {
 	if f == nil {
 		return nil
 	}
+	if err := j.checkDir(); err != nil { // the name may now be that of a journal that awaits its replay
+		return err
+	}
 	if j.keep {
-		aside := fmt.Sprintf("%s.%d.damaged", f.Name(), time.Now().UnixNano())
+		aside := fmt.Sprintf("%s.%d%s", f.Name(), time.Now().UnixNano(), setAsideSuffix)
 		if err = j.FS.Rename(f.Name(), aside); err == nil {
 			j.logger.Error("set aside a commit journal that could not be applied completely; delete it once all replicas are in sync", slog.String("file", aside))
 		}

@@ -3,6 +3,7 @@ package journal
 import (
 	"crypto/rand"
 	"encoding/binary"
+	"errors"
 	"hash/crc32"
 	"slices"
 
@@ -94,16 +95,45 @@ func appendRevocation(b []byte, run uint64) []byte {
 // file is an open journal file.
 type file struct {
 	vfs.File
+	id               vfs.FileID
 	generation, salt uint64
+	last             int64 // position of the last frame that index found, or firstFrame
 	end              int64 // position of the next frame
 	size             int64 // bytes below were written before, so overwriting them changes no metadata
+}
+
+// openFile opens or creates a journal file, without reading it.
+func openFile(path string, open func(string) (vfs.File, error)) (*file, error) {
+	f, err := open(path)
+	if err != nil {
+		return nil, err
+	}
+	id, err := vfs.Identify(f)
+	if err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	return &file{File: f, id: id}, nil
+}
+
+func newFileHeader(generation uint64) header {
+	var salt [8]byte
+	_, _ = rand.Read(salt[:]) // never fails
+	return header{magic, generation, binary.BigEndian.Uint64(salt[:])}
+}
+
+// encodeFile returns the content of a journal file with a single frame.
+func encodeFile(fr *frame) []byte {
+	b, h := make([]byte, firstFrame), newFileHeader(1)
+	h.put(b[:headerSize])
+	h.put(b[blockSize:][:headerSize])
+	header{uint32(len(fr.bytes)), fr.number, h.salt}.put(fr.bytes)
+	return append(b, fr.bytes...)
 }
 
 // recycle durably empties the file. The header's copies are written in turn, so one is always valid.
 func (f *file) recycle(generation uint64) error {
 	block := make([]byte, blockSize)
-	_, _ = rand.Read(block[:8]) // never fails
-	h := header{magic, generation, binary.BigEndian.Uint64(block)}
+	h := newFileHeader(generation)
 	h.put(block[:headerSize])
 	for _, at := range []int64{0, blockSize} {
 		if _, err := f.WriteAt(block, at); err != nil {

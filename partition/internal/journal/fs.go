@@ -72,5 +72,27 @@ func (j *Journal) Rename(from, to string) error {
 	return j.FS.Rename(from, to)
 }
 
+// RenameDeleted renames the directory of a closed log that is being deleted. Unlike Rename, it drops
+// the log's entries instead of restoring them, so it needs no free space.
+func RenameDeleted(fsys vfs.FS, from, to string) error {
+	j, ok := fsys.(*Journal)
+	if !ok {
+		return fsys.Rename(from, to)
+	}
+	if !j.contains(from) {
+		return RenameDeleted(j.FS, from, to)
+	}
+	if err := j.release(to); err != nil {
+		return err
+	}
+	j.mu.Lock()
+	runs := j.runsAtLocked(from)
+	j.mu.Unlock()
+	// If the revocations cannot be written, they stay queued. Whatever reuses the path commits them
+	// first, and until then a replay finds no segment there.
+	_ = j.revoke(runs)
+	return j.FS.Rename(from, to)
+}
+
 // Volume supports vfs.OpenVolume.
 func (j *Journal) Volume(dir string) (vfs.Volume, error) { return vfs.OpenVolume(j.FS, dir) }

@@ -13,6 +13,9 @@
 // Entries name segments by path. A caller that replaces a segment must therefore sync its directory
 // before it appends, and must not write through a handle whose file was renamed or removed.
 //
+// Operators are not bound by that rule. mount.go detects files and mounts that change while they are
+// open, and unapplied.go keeps the entries of a segment that is not at its path.
+//
 // A Journal is safe for concurrent use. The lock order is maintaining, restoring, mu. Appends take
 // only mu, which is never held during I/O.
 package journal
@@ -39,14 +42,15 @@ type Journal struct {
 	dir        string
 	logger     *slog.Logger
 	syncVolume func() bool
+	unapplied  *unappliedFiles // shared by the journals of a broker
 
 	appended task.Signal // there was a small append
 	due      task.Signal // the active file is full or has failed
 
-	maintaining sync.Mutex // serializes Replay, Start, Checkpoint and Stop
+	maintaining sync.Mutex // serializes Replay, Start, Checkpoint, Stop and Detach
 	replayed    bool
 	restoring   sync.Mutex // keeps the files from being recycled while entries are read back
-	keep        bool       // the files hold entries that could not be applied; guarded by restoring
+	keep        bool       // the files are corrupt, and are set aside instead of removed; guarded by restoring
 
 	mu            sync.Mutex
 	idle          sync.Cond // signaled when writing ends
@@ -54,6 +58,10 @@ type Journal struct {
 	fileBytes     int64     // the size of active at which a checkpoint is due
 	accepting     bool      // new entries; revocations are written regardless
 	err           error     // why the last frame could not be written
+
+	dirID    vfs.FileID // of dir, as Replay found it
+	detached bool       // see Detach
+	mount    uint64     // changes whenever detached does, which invalidates handles and operations in progress
 
 	runs    map[string][]*run // by partition directory
 	lastRun uint64
@@ -70,10 +78,15 @@ type Journal struct {
 }
 
 // New wraps fsys without accessing it. syncVolume syncs dir's whole file system, or returns false.
-// Once it has hit an I/O error it must always return false.
+// Once it has hit an I/O error it must always return false. The journals of a broker's log
+// directories wrap one another.
 func New(fsys vfs.FS, dir string, logger *slog.Logger, syncVolume func() bool) *Journal {
 	j := &Journal{FS: fsys, dir: dir, logger: logger.With(slog.String("directory", dir)), syncVolume: syncVolume,
 		appended: task.NewSignal(), due: task.NewSignal(), runs: map[string][]*run{}}
+	j.unapplied = &unappliedFiles{}
+	if sibling, ok := fsys.(*Journal); ok {
+		j.unapplied = sibling.unapplied
+	}
 	j.idle.L, j.flushEnded.L = &j.mu, &j.mu
 	j.open.reset(1)
 	return j
@@ -89,7 +102,7 @@ func (j *Journal) addLocked(s *segment, position int64, data []byte) bool {
 		_ = j.commitLocked(j.open.number) // an error clears accepting
 	}
 	// The extra quarter is for the time until the checkpoint has switched files.
-	if !j.accepting || s.err != nil || j.active.end > j.fileBytes+j.fileBytes/4 {
+	if !j.accepting || s.failureLocked() != nil || j.active.end > j.fileBytes+j.fileBytes/4 {
 		return false
 	}
 	r := j.runLocked(s.dir, s.path)
@@ -117,7 +130,8 @@ func (j *Journal) Commit() bool {
 // commitLocked returns once the frame with that number is durable. One caller writes at a time, and
 // the entries added meanwhile share the next frame. A frame that failed is retried in place.
 func (j *Journal) commitLocked(number uint64) error {
-	for j.committed < number {
+	mount := j.mount
+	for j.committed < number && j.checkMountLocked(mount) == nil {
 		if j.writing {
 			j.idle.Wait()
 			continue
@@ -132,6 +146,9 @@ func (j *Journal) commitLocked(number uint64) error {
 		j.writing = true
 		j.mu.Unlock()
 		end, err := f.write(&j.sealed)
+		if err == nil { // a frame in a file that was removed is not durable
+			err = f.checkPath(j.FS, f.size)
+		}
 		j.mu.Lock()
 		j.writing, j.err = false, err
 		j.idle.Broadcast()
@@ -144,7 +161,7 @@ func (j *Journal) commitLocked(number uint64) error {
 			j.due.Notify()
 		}
 	}
-	return nil
+	return j.checkMountLocked(mount)
 }
 
 // awaitIdleLocked waits until no frame is being written.
@@ -155,11 +172,12 @@ func (j *Journal) awaitIdleLocked() {
 }
 
 // SyncVolume syncs the whole file system. If it returns false, each file must be synced separately.
+// It covers only the segments for which OnVolume is true.
 func (j *Journal) SyncVolume() bool {
 	j.mu.Lock()
 	began := j.tick
 	j.mu.Unlock()
-	if !j.syncVolume() {
+	if !j.syncVolume() || j.checkDir() != nil {
 		return false
 	}
 	j.mu.Lock()

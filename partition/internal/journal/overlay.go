@@ -50,7 +50,7 @@ func (o *overlay) Open(path string) (vfs.File, error) {
 }
 
 func (o *overlay) replay(dir string) (map[string][]patch, error) {
-	c, err := load(dir, o.FS.Open)
+	c, err := load(dir, fileNames[:], o.FS.Open)
 	if err != nil {
 		return nil, err
 	}

@@ -34,13 +34,13 @@ type storedEntry struct {
 
 func (e storedEntry) end() int64 { return e.position + int64(e.size) }
 
-// load opens and indexes the journal files of dir, if there are any. The caller closes them.
-func load(dir string, open func(string) (vfs.File, error)) (*contents, error) {
+// load opens and indexes those of the named journal files in dir that exist. The caller closes them.
+func load(dir string, names []string, open func(string) (vfs.File, error)) (*contents, error) {
 	var files []*file
-	for _, name := range fileNames {
-		f, err := open(filepath.Join(dir, name))
+	for _, name := range names {
+		f, err := openFile(filepath.Join(dir, name), open)
 		if err == nil {
-			files = append(files, &file{File: f})
+			files = append(files, f)
 		} else if !errors.Is(err, vfs.ErrNotExist) {
 			closeFiles(files...)
 			return nil, err
@@ -90,7 +90,7 @@ func (f *file) readHeader() (err error) {
 	if f.size, err = f.Size(); err != nil {
 		return err
 	}
-	f.end = firstFrame
+	f.last, f.end = firstFrame, firstFrame
 	for _, at := range []int64{0, blockSize} {
 		b := make([]byte, headerSize)
 		if err := readPadded(f, b, at); err != nil {
@@ -125,7 +125,8 @@ func (c *contents) readFrames(f *file) error {
 		if !c.addEntries(f, at, b) || at != f.end || c.lastFrame > 0 && h.number != c.lastFrame+1 {
 			c.corrupt = true
 		}
-		c.lastFrame, f.end = h.number, at+int64(wholeBlocks(len(b)))
+		c.lastFrame = h.number
+		f.last, f.end = at, at+int64(wholeBlocks(len(b)))
 	}
 	return nil
 }

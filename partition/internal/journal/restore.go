@@ -16,8 +16,8 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
-// Replay applies and removes the journal of an earlier process. It must succeed before the
-// directory is used, and then does nothing. It fails only if the journal is unreadable: a segment
+// Replay applies and removes the journal of an earlier process or mount. It must succeed before the
+// directory is used, and then does nothing. It fails only if the journal is unusable: a segment
 // that cannot be written keeps its entries, and cannot be opened until it has them.
 func (j *Journal) Replay() error {
 	j.maintaining.Lock()
@@ -25,20 +25,28 @@ func (j *Journal) Replay() error {
 	if j.replayed {
 		return nil
 	}
-	c, err := load(j.dir, j.FS.OpenRW)
+	dir, err := j.FS.Stat(j.dir)
+	if err == nil {
+		err = j.findUnapplied()
+	}
 	if err != nil {
 		return fmt.Errorf("read the commit journal: %w", err)
 	}
-	for _, f := range c.files {
-		if err := f.Sync(); err != nil { // a killed process may have left a revocation in the page cache
-			closeFiles(c.files...)
-			return fmt.Errorf("sync the commit journal: %w", err)
-		}
+	if err := j.persistFiles(); err != nil {
+		return fmt.Errorf("sync the commit journal: %w", err)
+	}
+	c, err := load(j.dir, fileNames[:], j.FS.OpenRW)
+	if err != nil {
+		return fmt.Errorf("read the commit journal: %w", err)
 	}
 	if c.corrupt {
 		j.logger.Error("the commit journal is corrupt; any missing records will be fetched from other replicas")
 	}
 	j.mu.Lock()
+	if j.dirID = dir.ID; j.detached {
+		j.detached = false
+		j.mount++
+	}
 	j.replayed, j.keep, j.committed = true, c.corrupt, c.lastFrame
 	j.open.reset(c.lastFrame + 1)
 	for _, f := range c.files {
@@ -50,17 +58,34 @@ func (j *Journal) Replay() error {
 	}
 	j.mu.Unlock()
 	if err := j.stop(); err != nil {
-		j.logger.Error("failed to replay the commit journal; the affected logs stay offline until they can be written", slog.Any("error", err))
+		j.logger.Error("failed to replay the commit journal; the affected logs stay offline until they can be written: repair the disk or, if it is full, free space or delete a topic", slog.Any("error", err))
 	} else if len(c.runs) > 0 {
 		j.logger.Info("replayed the commit journal", slog.Int("segments", len(c.runs)))
 	}
 	return nil
 }
 
+// persistFiles makes the journal files durable as they read now. A kill or a failed sync may have left
+// a header or the last frame only in the page cache, and either can revoke entries.
+func (j *Journal) persistFiles() error {
+	c, err := load(j.dir, fileNames[:], j.FS.OpenRW)
+	if err != nil {
+		return err
+	}
+	defer closeFiles(c.files...)
+	for _, f := range c.files {
+		err = errors.Join(err, vfs.Rewrite(f.File, 0, firstFrame), vfs.Rewrite(f.File, f.last, f.end), f.Sync())
+	}
+	return err
+}
+
 // restore durably rewrites the entries of those runs that need it, and returns the first error.
 func (j *Journal) restore(runs []*run) error {
 	j.restoring.Lock()
 	defer j.restoring.Unlock()
+	if err := j.checkDir(); err != nil { // an unmounted disk may return
+		return err
+	}
 	runs = j.needingRestore(runs) // a concurrent call may have restored some
 	if slices.ContainsFunc(runs, func(r *run) bool { return r.stored == nil }) {
 		if err := j.locate(); err != nil {
@@ -73,9 +98,9 @@ func (j *Journal) restore(runs []*run) error {
 	})
 	j.mu.Unlock()
 	together := len(runs) >= VolumeSyncThreshold && j.SyncVolume()
-	done, err := j.rewriteAll(runs, !together)
+	done, err := j.rewriteAll(runs, together)
 	if together && !j.SyncVolume() {
-		done, err = j.rewriteAll(runs, true)
+		done, err = j.rewriteAll(runs, false)
 	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -89,10 +114,9 @@ func (j *Journal) restore(runs []*run) error {
 func (j *Journal) locate() error {
 	j.mu.Lock()
 	runs := slices.DeleteFunc(j.allRunsLocked(), func(r *run) bool { return !r.needsRestoreLocked() })
-	if err := j.commitLocked(j.lastEntry); err != nil { // a later commit would acknowledge what the restore missed
-		j.mu.Unlock()
-		return err
-	}
+	// If this fails, the restore misses the uncommitted entries. They are never acknowledged, because
+	// segment.Sync and OnVolume check for a failed segment after the commit.
+	_ = j.commitLocked(j.lastEntry)
 	var files []*file
 	for _, f := range []*file{j.active, j.spare} {
 		if f != nil {
@@ -112,31 +136,47 @@ func (j *Journal) locate() error {
 
 // rewriteAll writes entries to their segments, even if the page cache has them: after a failed
 // sync the kernel considers such pages clean.
-func (j *Journal) rewriteAll(runs []*run, syncEach bool) (done []*run, first error) {
+func (j *Journal) rewriteAll(runs []*run, volumeSyncFollows bool) (done []*run, first error) {
 	var mu sync.Mutex
 	task.InParallel(runs, VolumeSyncThreshold, func(r *run) {
-		unapplied := r.stored.entries
-		f, err := j.FS.OpenRW(r.path)
-		if err == nil {
-			if unapplied, err = apply(f, unapplied, r.segment == nil); err == nil && syncEach {
-				err = f.Sync()
-			}
-			err = errors.Join(err, f.Close())
-		} else if errors.Is(err, vfs.ErrNotExist) {
-			_, err = j.FS.Stat(j.dir) // an unmounted disk may return
+		unapplied, err := j.applyTo(r.path, r.stored.entries, r.segment == nil, volumeSyncFollows)
+		if err == nil && mayBeAcknowledged(unapplied) {
+			err = j.saveUnapplied(r, unapplied)
 		}
 		mu.Lock()
 		defer mu.Unlock()
-		if first = cmp.Or(first, err); err != nil {
-			return
-		}
-		done = append(done, r)
-		if slices.ContainsFunc(unapplied, func(e storedEntry) bool { return e.contiguous }) {
-			j.keep = true
-			j.logger.Error("journaled records do not fit their segment, which is missing, too short or was replaced", slog.String("segment", r.path))
+		if first = cmp.Or(first, err); err == nil {
+			done = append(done, r)
 		}
 	})
 	return done, first
+}
+
+// mayBeAcknowledged reports whether a commit alone may have made any of the entries count as durable.
+func mayBeAcknowledged(entries []storedEntry) bool {
+	return slices.ContainsFunc(entries, func(e storedEntry) bool { return e.contiguous })
+}
+
+// applyTo is apply for the segment at a path, which may be missing. It syncs the segment, unless a
+// sync of the volume follows that covers it.
+func (j *Journal) applyTo(path string, entries []storedEntry, restarted, volumeSyncFollows bool) (unapplied []storedEntry, err error) {
+	f, err := j.FS.OpenRW(path)
+	if errors.Is(err, vfs.ErrNotExist) {
+		return entries, j.checkDir()
+	} else if err != nil {
+		return entries, err
+	}
+	id, err := vfs.Identify(f)
+	if err == nil {
+		unapplied, err = apply(f, entries, restarted)
+	}
+	j.mu.Lock()
+	covered := volumeSyncFollows && id.Device == j.dirID.Device
+	j.mu.Unlock()
+	if err == nil && !covered {
+		err = f.Sync()
+	}
+	return unapplied, errors.Join(err, f.Close())
 }
 
 // apply writes entries to a segment. It stops at a gap, and before it would destroy an intact batch.
@@ -161,11 +201,19 @@ func apply(segment vfs.File, entries []storedEntry, restarted bool) (unapplied [
 			return entries, err
 		}
 		if _, err = segment.WriteAt(data, position); restarted && errors.Is(err, syscall.ENOSPC) && bytes.Equal(old, data) {
-			err = nil
+			if onDisk(segment, position, data) {
+				err = nil
+			}
 		}
 		entries, size = entries[n:], max(size, position+int64(len(data)))
 	}
 	return entries, err
+}
+
+// onDisk reports whether the disk, and not only the page cache, has data at a position of a segment.
+func onDisk(segment vfs.File, position int64, data []byte) bool {
+	stored := make([]byte, len(data))
+	return vfs.Reload(segment) == nil && readPadded(segment, stored, position) == nil && bytes.Equal(stored, data)
 }
 
 // conflicts reports whether writing data over old would change an intact batch, as in a segment that was

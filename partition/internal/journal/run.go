@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/barnabas-mq/barnabas/partition/internal/task"
 )
@@ -70,12 +71,29 @@ func (j *Journal) revokeLocked(r *run) {
 
 // release ensures that no replay will write to the segments at or below path.
 func (j *Journal) release(path string) error {
+	if !j.contains(path) {
+		return nil
+	}
 	j.mu.Lock()
+	mount := j.mount
 	runs := j.runsAtLocked(path)
 	for _, r := range runs {
 		r.closing = true
 	}
 	j.mu.Unlock()
+	if err := j.releaseRuns(path, runs); err != nil {
+		return err
+	}
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return j.checkMountLocked(mount) // Detach forgets runs without revoking them
+}
+
+func (j *Journal) contains(path string) bool {
+	return j.dir == "." || strings.HasPrefix(path, j.dir+string(filepath.Separator))
+}
+
+func (j *Journal) releaseRuns(path string, runs []*run) error {
 	if len(runs) == 0 {
 		return nil
 	}
@@ -118,9 +136,10 @@ func (j *Journal) persist(runs []*run) error {
 	j.mu.Lock()
 	open := slices.DeleteFunc(slices.Clone(runs), func(r *run) bool { return r.segment == nil || r.revoked > 0 })
 	j.mu.Unlock()
-	if len(open) < VolumeSyncThreshold || !j.SyncVolume() {
-		task.OnDisk(open, flushWorkers, func(r *run) { _ = r.segment.flush() }) // a failure calls for a restore
+	if len(open) >= VolumeSyncThreshold {
+		j.SyncVolume() // flush syncs only the segments that this did not cover
 	}
+	task.OnDisk(open, flushWorkers, func(r *run) { _ = r.segment.flush() }) // a failure calls for a restore
 	if len(j.needingRestore(runs)) == 0 {
 		return nil
 	}

@@ -14,13 +14,16 @@ type segment struct {
 	j                   *Journal
 	path, dir, relative string // relative is the path within the log directory
 	size                int64  // -1 if unknown; only the writer uses it
+	appended            bool   // through this handle; only the writer uses it
+	mount               uint64 // Journal.mount when the file was opened
 
 	// Journal.mu guards the rest. The numbers are values of Journal.tick.
-	changed  uint64 // the last change
-	bypassed uint64 // the last change that is not in the journal
-	flushed  uint64 // when the last successful flush began
-	flushing bool   // the kernel reports an error to only one of two concurrent syncs
-	err      error  // of a failed flush; the file must be reopened
+	changed  uint64      // the last change
+	bypassed uint64      // the last change that is not in the journal
+	flushed  uint64      // when the last successful flush began
+	flushing bool        // the kernel reports an error to only one of two concurrent syncs
+	err      error       // of a failed flush; the file must be reopened
+	id       *vfs.FileID // nil until identify has succeeded
 }
 
 // wrap returns f unchanged unless it is a segment in one of the journal's partition directories.
@@ -30,6 +33,9 @@ func (j *Journal) wrap(f vfs.File, path string) vfs.File {
 		return f
 	}
 	s := &segment{File: f, j: j, path: path, dir: dir, relative: path[len(dir)-len(filepath.Base(dir)):]}
+	j.mu.Lock()
+	s.mount = j.mount
+	j.mu.Unlock()
 	s.bypass() // the page cache may hold earlier writes
 	return s
 }
@@ -42,12 +48,64 @@ func (s *segment) bypass() {
 	s.size, s.changed, s.bypassed = -1, s.j.tick, s.j.tick
 }
 
-func (s *segment) needsFlushLocked() bool { return s.bypassed > max(s.flushed, s.j.volumeFlushed) }
+// identify records which file the handle refers to. That waits for the first write, because most
+// segments are opened lazily.
+func (s *segment) identify() error {
+	s.j.mu.Lock()
+	known := s.id != nil
+	s.j.mu.Unlock()
+	if known {
+		return nil
+	}
+	id, err := vfs.Identify(s.File)
+	if err == nil {
+		s.j.mu.Lock()
+		s.id = &id
+		s.j.mu.Unlock()
+	}
+	return err
+}
+
+// failureLocked returns why the file must be reopened, or nil.
+func (s *segment) failureLocked() error {
+	if s.err != nil {
+		return s.err
+	}
+	return s.j.checkMountLocked(s.mount)
+}
+
+// onVolumeLocked is false if a symbolic link or a mount may have put the file on another file system
+// than the log directory.
+func (s *segment) onVolumeLocked() bool { return s.id != nil && s.id.Device == s.j.dirID.Device }
+
+// OnVolume reports whether a sync of the log directory's file system covers f, and f has not failed.
+func OnVolume(f vfs.File) bool {
+	s, ok := f.(*segment)
+	if !ok {
+		return true
+	}
+	if s.identify() != nil {
+		return false
+	}
+	s.j.mu.Lock()
+	defer s.j.mu.Unlock()
+	return s.onVolumeLocked() && s.failureLocked() == nil
+}
+
+// flushedLocked returns the tick up to which all changes are durable in the file itself.
+func (s *segment) flushedLocked() uint64 {
+	if s.onVolumeLocked() {
+		return max(s.flushed, s.j.volumeFlushed)
+	}
+	return s.flushed
+}
+
+func (s *segment) needsFlushLocked() bool { return s.bypassed > s.flushedLocked() }
 
 // prepare makes it safe to change the bytes from a position on.
 func (s *segment) prepare(position int64) error {
 	s.j.mu.Lock()
-	r, err := s.j.runLocked(s.dir, s.path), s.err
+	r, err := s.j.runLocked(s.dir, s.path), s.failureLocked()
 	overlaps := r != nil && position < r.end
 	s.j.mu.Unlock()
 	if err == nil && overlaps {
@@ -60,9 +118,14 @@ func (s *segment) WriteAt(p []byte, position int64) (int, error) {
 	err, size := s.prepare(position), s.size
 	if err == nil && size < 0 {
 		size, err = s.Size()
+		err = errors.Join(err, s.identify())
 	}
 	if err != nil {
 		return 0, err
+	}
+	if position == size && !s.appended {
+		s.appended = true
+		s.j.RetireUnapplied(s.dir)
 	}
 	n, err := s.File.WriteAt(p, position)
 	if err != nil || position != size {
@@ -85,6 +148,7 @@ func (s *segment) Truncate(size int64) error {
 	if err := s.prepare(size); err != nil {
 		return err
 	}
+	s.j.retireApplied(s.dir)
 	defer s.bypass()
 	return s.File.Truncate(size)
 }
@@ -99,7 +163,7 @@ func (s *segment) Sync() error {
 	j := s.j
 	j.mu.Lock()
 	r := s.coveringRunLocked()
-	committed := r != nil && j.commitLocked(r.frame) == nil
+	committed := r != nil && j.commitLocked(r.frame) == nil && s.failureLocked() == nil
 	j.mu.Unlock()
 	if committed {
 		return nil
@@ -109,7 +173,7 @@ func (s *segment) Sync() error {
 
 // coveringRunLocked returns the segment's run if committing it makes the segment durable.
 func (s *segment) coveringRunLocked() *run {
-	if s.needsFlushLocked() || s.err != nil || s.j.err != nil {
+	if s.needsFlushLocked() || s.failureLocked() != nil || s.j.err != nil {
 		return nil
 	}
 	return s.j.runLocked(s.dir, s.path)
@@ -126,19 +190,27 @@ func Covers(f vfs.File) bool {
 	return s.coveringRunLocked() != nil
 }
 
-// flush syncs the file, unless it has not changed since the last time.
+// flush syncs the file, unless it has not changed since the last time. It fails if the segment's path
+// no longer leads to the file, because the next start would not find what was written.
 func (s *segment) flush() error {
 	j := s.j
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	s.awaitFlushLocked()
-	if s.err != nil || s.changed <= max(s.flushed, j.volumeFlushed) {
-		return s.err
+	err := s.failureLocked()
+	if err != nil {
+		return err
 	}
-	began := j.tick
+	began, id := j.tick, s.id
+	dirty := s.changed > s.flushedLocked()
 	s.flushing = true
 	j.mu.Unlock()
-	err := s.File.Sync()
+	if dirty {
+		err = s.File.Sync()
+	}
+	if err == nil && id != nil {
+		_, err = vfs.StatSame(j.FS, s.path, *id)
+	}
 	j.mu.Lock()
 	j.flushEnded.Broadcast()
 	if s.flushing, s.err = false, err; err == nil {
@@ -189,3 +261,6 @@ func (s *segment) Duplicate() (int, error) { return vfs.Duplicate(s.File) }
 
 // Modified supports vfs.Modified.
 func (s *segment) Modified() int64 { return vfs.Modified(s.File) }
+
+// Evict supports vfs.Evict.
+func (s *segment) Evict() { vfs.Evict(s.File) }

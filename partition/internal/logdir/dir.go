@@ -29,13 +29,14 @@ type Dir struct {
 	replicas atomic.Int64 // directories of replicas in it
 
 	closed       *log.Closed // how the last run left the logs; set before the reconciler runs, nil after its first round
-	volume       vfs.Volume  // set before the reconciler runs; nil if syncfs is unavailable
+	volume       vfs.Volume  // set before the reconciler runs; nil if syncfs is unavailable; guarded by syncing
 	startupSync  sync.Once   // see syncAtStartup
 	synced       atomic.Bool // syncfs has run, and no log that this process wrote to was closed since
 	syncing      sync.Mutex  // serializes volume syncs, which report an error only once
 	noVolumeSync atomic.Bool // volume is unusable: a sync failed, or the disk may have been remounted
 
 	journal *journal.Journal
+	ends    *Checkpoint // Set.Ends
 
 	deleteFailed atomic.Bool
 	deleting     sync.Mutex // held while files are removed
@@ -120,6 +121,7 @@ func (d *Dir) takeOffline(why error, final bool) {
 	d.noVolumeSync.Store(true)
 	d.env.Log.Error("log directory and its replicas are offline; the other directories remain in service", slog.String("directory", d.Path), slog.Any("error", why))
 	d.events.Offline(d, why)
+	d.detach()
 }
 
 // checkHealth takes a failed directory offline, or a recovered one online. It skips the first
@@ -145,9 +147,10 @@ func (d *Dir) checkHealth(now time.Duration) {
 // probeWrite writes a batch-sized test file, because free space does not reflect every limit.
 func (d *Dir) probeWrite() error {
 	name := filepath.Join(d.Path, "barnabas.room")
-	err := vfs.WriteFileAtomic(d.env.FS, name, probeData)
+	fsys := d.journal.FS // a detached journal rejects all changes
+	err := vfs.WriteFileAtomic(fsys, name, probeData)
 	for _, n := range []string{name, name + ".tmp"} {
-		if gone := d.env.FS.Remove(n); !errors.Is(gone, vfs.ErrNotExist) {
+		if gone := fsys.Remove(n); !errors.Is(gone, vfs.ErrNotExist) {
 			err = errors.Join(err, gone)
 		}
 	}
@@ -203,13 +206,17 @@ func (d *Dir) OpenClean(path string, c log.Config) (*log.Log, error) {
 	if err := d.usable(); err != nil {
 		return nil, err
 	}
+	if d.journal.HasUnapplied(path) {
+		return nil, nil
+	}
 	l := d.closed.Open(d.env.FS, path, c, d.env.LogNow())
 	if l == nil || l.SyncedEnd() == l.LogEnd() {
 		return l, nil
 	}
-	if d.syncAtStartup() {
-		l.SyncedTo(l.Mark())
-	} else if _, err := l.Sync(); err != nil {
+	if d.syncAtStartup() && l.SyncedTo(l.Mark()) {
+		return l, nil
+	}
+	if _, err := l.Sync(); err != nil {
 		_ = l.Close()
 		return nil, err
 	}
@@ -218,6 +225,9 @@ func (d *Dir) OpenClean(path string, c log.Config) (*log.Log, error) {
 
 // Recover opens or creates a log that OpenClean did not return.
 func (d *Dir) Recover(path string, c log.Config) (*log.Log, log.Recovery, error) {
+	if err := d.reapply(path, c.TopicID); err != nil {
+		return nil, log.Recovery{}, err
+	}
 	c.Synced = d.syncAtStartup()
 	return log.Open(d.env.FS, path, c, d.env.LogNow())
 }

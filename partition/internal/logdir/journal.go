@@ -2,8 +2,15 @@ package logdir
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"log/slog"
+	"path/filepath"
 
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
+	"github.com/barnabas-mq/barnabas/partition/log"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -33,3 +40,49 @@ func (s *Set) StopJournals() {
 
 // CommitJournal makes all journaled appends durable. If it returns false, each log must be synced.
 func (d *Dir) CommitJournal() bool { return d.journal.Commit() }
+
+// detach closes the descriptors that tie the directory to its present mount.
+func (d *Dir) detach() {
+	d.journal.Detach()
+	d.syncing.Lock()
+	defer d.syncing.Unlock()
+	if d.volume != nil {
+		_ = d.volume.Close() // it was only read
+		d.volume = nil
+	}
+}
+
+// checkJournal detects a journal that was removed, and a directory that was replaced too quickly to
+// be seen offline. The replicas of such a directory are reopened, as after a crash.
+func (d *Dir) checkJournal() {
+	if !d.journal.Remounted() {
+		d.journal.CheckFiles()
+		return
+	}
+	d.events.Offline(d, fmt.Errorf("%w: %s %w", errcode.ErrStorage, d.Path, vfs.ErrDisplaced))
+	d.detach()
+	if err := d.journal.Replay(); err != nil {
+		d.env.Log.Error("failed to reopen a replaced log directory; will retry", slog.String("directory", d.Path), slog.Any("error", err))
+		d.Suspect()
+	}
+}
+
+// reapply gives a replica the journal entries that were saved while its directory was elsewhere.
+func (d *Dir) reapply(path string, topic id.TopicID) error {
+	if !d.journal.HasUnapplied(path) {
+		return nil
+	}
+	owner, err := log.ReadMetadata(d.env.FS, path)
+	if err == nil && owner == topic {
+		return d.journal.Reapply(path)
+	} else if err != nil && !errors.Is(err, vfs.ErrNotExist) {
+		return err
+	}
+	// The log is about to be created. Entries carry no topic ID, so a replica that never had records
+	// must not get them later: they may be from an earlier topic of its name.
+	_, partition, _ := ParseName(filepath.Base(path))
+	if d.ends.Get(state.TopicIDPartition{Topic: topic, Partition: partition}).End == 0 {
+		d.journal.RetireUnapplied(path)
+	}
+	return nil
+}

@@ -1,6 +1,15 @@
 // Package logdir manages the log directories: their health, free space, replica placement and the
 // Checkpoint of log ends. A Set holds one Dir per entry of log.dirs. Only the first is essential.
 //
+// A replica lives in <topic>-<partition>, and the topic ID in its partition.metadata tells topics of
+// the same name apart (names.go). A directory leaves service by a rename to one of three states:
+//
+//   - kept (*.kept-delete): its topic was deleted, and can be undeleted during the delete delay
+//     (kept.go).
+//   - discarded (*-delete): its files are being removed, which resumes after a crash (delete.go).
+//   - set aside (*-stray): it may hold the only copy of records, and stays until its topic is
+//     deleted for good.
+//
 // Health and space may be queried concurrently. One goroutine calls Set.Check, and only the
 // reconciler opens logs.
 package logdir
@@ -54,6 +63,7 @@ func (s *Set) Check() {
 	for _, d := range s.All {
 		now := s.env.Clock.Boot()
 		if d.checkHealth(now); d.Offline() == nil {
+			d.checkJournal()
 			d.checkSpace(now)
 		}
 	}
@@ -84,6 +94,9 @@ func (s *Set) Open(checkpointDir string, offline func(i int) error) (err error) 
 		}
 	}
 	s.Ends, err = openCheckpoint(s.env.FS, checkpointDir)
+	for _, d := range s.All {
+		d.ends = s.Ends
+	}
 	return err
 }
 
