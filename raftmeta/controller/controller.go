@@ -442,7 +442,8 @@ func (c *Controller) decideBrokers(out []Decision, now time.Duration, at func(ti
 					pendingCommand{broker: b.ID, holds: c.hold(b.ID)}))
 			}
 		case b.Visible && shown > 1:
-			if b.Liveness != state.Left && now < m.absentSince+HideAfter {
+			mayBeRestarting := b.Liveness != state.Left || c.view.Level() >= state.Release04Level
+			if mayBeRestarting && now < m.absentSince+HideAfter {
 				at(m.absentSince + HideAfter)
 				return true
 			}

@@ -1,0 +1,27 @@
+package controller
+
+import (
+	"testing"
+
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+)
+
+// pykafka and kafka-node rebalance whenever /brokers/ids changes.
+func TestBrokerZnodeOutlastsACleanRestart(t *testing.T) {
+	f := newFixture(t, 2)
+	f.apply(&statepb.Command{Body: &statepb.Command_RaiseLevel{RaiseLevel: &statepb.RaiseLevel{Level: state.Release04Level}}})
+	f.begin(0)
+	f.run(second, 1, 2)
+	before := f.row(2).Stat
+	f.c.Goodbye(2, f.epoch[2])
+	f.run(HideAfter-second, 1)
+	f.register(2, "second")
+	if f.run(second, 1, 2); f.row(2).Stat != before {
+		t.Errorf("the znode was replaced: %+v, before %+v", f.row(2).Stat, before)
+	}
+	f.c.Goodbye(2, f.epoch[2])
+	if f.run(HideAfter+second, 1); f.row(2).Visible {
+		t.Error("a broker that stays down keeps its znode")
+	}
+}
