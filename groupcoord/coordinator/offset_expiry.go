@@ -20,8 +20,8 @@ import (
 // long after their commit. A retention given in OffsetCommit v2 to v4 replaces the broker's, and
 // counts from the commit.
 //
-// Offsets never expire while the group has ZooKeeper-based consumers, or if last written through a
-// znode or OffsetCommit v0: such clients rely on ZooKeeper keeping them.
+// Offsets never expire while the group has ZooKeeper-based consumers, while an open transaction
+// commits them, or if ever written through a znode or OffsetCommit v0: ZooKeeper would keep those.
 //
 // Ages use the cluster clock, so a wall clock jump expires nothing.
 
@@ -97,13 +97,20 @@ func (c *Coordinator) expired(row *state.Group) (items []*statepb.ExpiredOffset,
 		if o.RetentionMs > 0 {
 			due = o.CommittedMs + o.RetentionMs
 		}
-		if o.Origin != state.FromZnode && now >= due && !reads(topic) {
+		if now >= due && !reads(topic) && c.mayExpire(row.Name, topic, o) {
 			items = append(items, &statepb.ExpiredOffset{Topic: topic, Partition: o.Partition, Mzxid: int64(o.Mzxid)})
 		}
 		more = len(items) == maxExpired
 		return !more
 	})
 	return items, more
+}
+
+// mayExpire reports whether Kafka would have no copy of an offset once its retention has passed.
+func (c *Coordinator) mayExpire(group, topic string, o *state.Offset) bool {
+	inZooKeeper, _ := c.View.OffsetStores(group, o)
+	_, inTransaction := c.View.OffsetStaged(group, topic, o.Partition)
+	return !inZooKeeper && !inTransaction
 }
 
 // onlyOffsetsDirLeft reports whether a group is reduced to an empty offsets znode because its
