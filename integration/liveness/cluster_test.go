@@ -102,6 +102,15 @@ func (c *cluster) awaitHealthy() (m metadata) {
 	return m
 }
 
+// restartInTurn restarts each broker cleanly, once the previous one is in sync again.
+func (c *cluster) restartInTurn() {
+	for broker := range brokers {
+		c.restart(broker)
+		c.awaitHealthy()
+		time.Sleep(deployStep)
+	}
+}
+
 func (c *cluster) partitions() []partition {
 	return slices.Collect(maps.Keys(c.awaitHealthy().leaders))
 }

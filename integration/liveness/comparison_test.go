@@ -64,12 +64,18 @@ func (c *comparison) add(traces [2]*trace) (violations []string) {
 				theirWindow := traces[kafka].Windows[i]
 				want = outcomes[kafka][byPause(outcomes[kafka], s, theirWindow)[rank]].pause(theirWindow)
 			}
-			if got > want+extraPause {
-				violations = append(violations, fmt.Sprintf("%v: paused %.1f s after step %d (%s); on Kafka %.1f s", s, got.Seconds(), i, w.Event, want.Seconds()))
+			bound := want
+			if s.Reader == generatedIDs {
+				theirWindow := traces[kafka].Windows[i]
+				ranked := byPause(outcomes[kafka], s, theirWindow)
+				bound = outcomes[kafka][ranked[len(ranked)-1]].pause(theirWindow)
+			}
+			if got > bound+extraPause {
+				violations = append(violations, fmt.Sprintf("%v: paused %.1f s after step %d (%s); on Kafka %.1f s", s, got.Seconds(), i, w.Event, bound.Seconds()))
 			}
 			for _, f := range []*figures{reader, c.events.row(string(w.Event)), &c.total} {
 				f.pauses[kafka], f.pauses[barnabas] = append(f.pauses[kafka], want), append(f.pauses[barnabas], got)
-				f.excess = max(f.excess, got-want)
+				f.excess = max(f.excess, got-bound)
 			}
 		}
 	}
@@ -83,6 +89,10 @@ func (c *comparison) add(traces [2]*trace) (violations []string) {
 	}
 	return violations
 }
+
+// generatedIDs is the reader whose partitions barnabas assigns. A member may own more of them than on
+// Kafka, so its pauses are bounded by the longest there.
+const generatedIDs = "JVM 0.8.2, generated IDs"
 
 // assignsByLeader reports whether a library orders partitions by leader. The systems elect different
 // leaders, so its members own different partitions on each, and pauses are compared by rank.

@@ -55,21 +55,64 @@ func TestLivenessMatchesKafka(t *testing.T) {
 	fmt.Printf("\nSeeds %s, Kafka / barnabas:\n\n%v\n", *seeds, c)
 }
 
+func TestOperationsMatchKafka(t *testing.T) {
+	dir := cmp.Or(*traceDir, testtool.Folder(t))
+	theirs, ours := operationTraces(t, dir, "kafka", startKafka), operationTraces(t, dir, "barnabas", startBarnabas)
+	table := operationsHeader
+	for _, op := range operations {
+		if theirs[op] == nil || ours[op] == nil {
+			t.Errorf("%s: it did not complete on both systems", op.name)
+			continue
+		}
+		row, violations := op.compare([2]*trace{kafka: theirs[op], barnabas: ours[op]})
+		table += row
+		for _, violation := range violations {
+			t.Error(violation)
+		}
+	}
+	fmt.Printf("\nKafka / barnabas:\n\n%s\n", table)
+}
+
+// operationTraces runs the operations on one cluster, in a subtest whose end stops all its processes.
+func operationTraces(t *testing.T, dir, system string, start func(*testing.T) *cluster) map[operation]*trace {
+	traces := map[operation]*trace{}
+	t.Run(system, func(t *testing.T) {
+		var c *cluster
+		for _, op := range operations {
+			traces[op] = recorded(t, filepath.Join(dir, system+"-"+op.topic), func(dir string) *trace {
+				if c == nil {
+					c = start(t)
+				}
+				return operate(t, c, op, dir)
+			})
+		}
+	})
+	return traces
+}
+
 // traceOf runs a schedule in a subtest, whose end stops all its processes. It returns nil if that fails.
 func traceOf(t *testing.T, dir, system string, seed uint64, start func(*testing.T) *cluster) (result *trace) {
 	name := fmt.Sprint(system, "-", seed)
-	file := filepath.Join(dir, name, "trace.json")
+	t.Run(name, func(t *testing.T) {
+		result = recorded(t, filepath.Join(dir, name), func(dir string) *trace {
+			return play(t, start(t), libraries(t), drawSchedule(seed), dir)
+		})
+	})
+	return result
+}
+
+// recorded returns the trace in a directory. If there is none, it stores the one that run produces.
+func recorded(t *testing.T, dir string, run func(dir string) *trace) (result *trace) {
+	file := filepath.Join(dir, "trace.json")
 	if data, err := os.ReadFile(file); err == nil {
 		t.Logf("reusing %s", file)
 		must(t, json.Unmarshal(data, &result))
 		return result
 	}
-	t.Run(name, func(t *testing.T) {
-		must(t, os.MkdirAll(filepath.Dir(file), 0o755))
-		result = play(t, start(t), libraries(t), drawSchedule(seed), filepath.Dir(file))
-		data, err := json.Marshal(result)
-		must(t, err)
-		must(t, os.WriteFile(file, data, 0o644))
-	})
+	must(t, os.MkdirAll(dir, 0o755))
+	result = run(dir)
+	data, err := json.Marshal(result)
+	must(t, err)
+	must(t, os.WriteFile(file, data, 0o644))
 	return result
 }

@@ -34,22 +34,31 @@ type library struct {
 	bystander           bool // its group has one member, to which nothing happens
 }
 
-func libraries(t *testing.T) []library {
+// compileJava compiles a program in testdata, and returns the directory of its classes.
+func compileJava(t *testing.T, jars testtool.Tool, program string) string {
 	classes := t.TempDir()
-	javac := exec.Command("javac", "-J-XX:TieredStopAtLevel=1", "-cp", filepath.Join(testtool.Need(t, testtool.Kafka082), "*"), "-d", classes, "testdata/Member.java")
+	javac := exec.Command("javac", "-J-XX:TieredStopAtLevel=1", "-cp", filepath.Join(testtool.Need(t, jars), "*"), "-d", classes, "testdata/"+program+".java")
 	if out, err := javac.CombinedOutput(); err != nil {
 		t.Fatalf("javac: %v\n%s", err, out)
 	}
-	jvm := func(jars testtool.Tool) []string {
-		args := testtool.JavaCommand(t.Context(), t, jars, "Member").Args
-		args[slices.Index(args, "-cp")+1] += string(os.PathListSeparator) + classes
-		return args
-	}
+	return classes
+}
+
+func javaProgram(t *testing.T, jars testtool.Tool, classes, program string) []string {
+	args := testtool.JavaCommand(t.Context(), t, jars, program).Args
+	args[slices.Index(args, "-cp")+1] += string(os.PathListSeparator) + classes
+	return args
+}
+
+func libraries(t *testing.T) []library {
+	classes := compileJava(t, testtool.Kafka082, "Member")
+	jvm := func(jars testtool.Tool) []string { return javaProgram(t, jars, classes, "Member") }
 	self, err := os.Executable()
 	must(t, err)
 	return []library{
 		{name: "JVM 0.8.2, two topics", group: "jvm082", topics: mainTopic + "," + doomedTopic, command: jvm(testtool.Kafka082)},
 		{name: "JVM 1.1, wildcard", group: "jvm111", topics: "t-.*", command: jvm(testtool.Kafka111)},
+		{name: generatedIDs, group: "generated", topics: mainTopic, command: slices.Insert(jvm(testtool.Kafka082), 1, "-DgeneratedId=true")},
 		{name: "JVM 0.8.2, bystander", group: "bystander", topics: mainTopic, command: jvm(testtool.Kafka082), bystander: true},
 		{name: "pykafka", group: "pykafka", topics: mainTopic, command: []string{testtool.Need(t, testtool.PyKafka), "testdata/member.py"}},
 		{name: "kafka-node", group: "kafka-node", topics: mainTopic,

@@ -30,9 +30,15 @@ func (r *recorder) failed(reader string) {
 	r.trace.Failures = append(r.trace.Failures, failure{reader, r.now()})
 }
 
-// active counts the partitions of the main topic that a reader received in the last second, and
+func (r *recorder) rebalanced() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.trace.Rebalances = append(r.trace.Rebalances, r.now())
+}
+
+// active counts the partitions of a topic that a reader received in the last second, and
 // the members that received them.
-func (r *recorder) active(reader string) (partitions, members int) {
+func (r *recorder) active(reader, topic string) (partitions, members int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	read, reading := map[int32]bool{}, map[int]bool{}
@@ -40,7 +46,7 @@ func (r *recorder) active(reader string) (partitions, members int) {
 		if d.At < r.now()-time.Second {
 			break
 		}
-		if d.Reader == reader && d.Topic == mainTopic {
+		if d.Reader == reader && d.Topic == topic {
 			read[d.Number], reading[d.Member] = true, true
 		}
 	}
@@ -50,5 +56,5 @@ func (r *recorder) active(reader string) (partitions, members int) {
 func (r *recorder) snapshot(windows []window) *trace {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return &trace{windows, slices.Clone(r.trace.Deliveries), slices.Clone(r.trace.Failures)}
+	return &trace{windows, slices.Clone(r.trace.Deliveries), slices.Clone(r.trace.Failures), slices.Clone(r.trace.Rebalances)}
 }

@@ -71,7 +71,7 @@ func (r *run) startClients(libraries []library) {
 		r.perform(step{join, number})
 		testtool.Eventually(r.t, time.Minute, func() error {
 			for _, l := range libraries {
-				if partitions, members := r.recorder.active(l.name); partitions < mainPartitions || members <= number && !l.bystander {
+				if partitions, members := r.recorder.active(l.name, mainTopic); partitions < mainPartitions || members <= number && !l.bystander {
 					return fmt.Errorf("%s: %d members read %d partitions", l.name, members, partitions)
 				}
 			}
@@ -125,6 +125,8 @@ func (r *run) perform(s step) {
 	case restartController:
 		r.cluster.restart(r.cluster.awaitHealthy().controller)
 		r.cluster.awaitHealthy()
+	case restartBrokers:
+		r.cluster.restartInTurn()
 	case createTopics:
 		for i := range 4 {
 			next := time.After(200 * time.Millisecond)

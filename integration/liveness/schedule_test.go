@@ -20,9 +20,10 @@ const (
 	createTopics      event = "Topics are created"
 	growTopic         event = "Topic grows"
 	deleteTopic       event = "Topic is deleted"
+	restartBrokers    event = "Brokers restart in turn"
 )
 
-var events = []event{join, leave, kill, freeze, expire, moveLeaders, restartController, createTopics, growTopic, deleteTopic}
+var events = []event{join, leave, kill, freeze, expire, moveLeaders, restartController, createTopics, growTopic, deleteTopic, restartBrokers}
 
 // Each group starts with the members 0 and 1. The others join later.
 const firstMembers, allMembers = 2, 4
@@ -34,9 +35,10 @@ type step struct {
 }
 
 // drawSchedule returns every event in a random order. A member fails only while another can take over.
+// The rolling restart comes last, because it leaves the two systems with different leaders.
 func drawSchedule(seed uint64) (steps []step) {
 	random := rand.New(rand.NewPCG(seed, 0))
-	pending := append(slices.Clone(events), join)
+	pending := append(slices.Clone(events[:len(events)-1]), join)
 	live, next := []int{0, 1}, firstMembers
 	for len(pending) > 0 {
 		i := random.IntN(len(pending))
@@ -56,7 +58,7 @@ func drawSchedule(seed uint64) (steps []step) {
 		}
 		steps, pending = append(steps, s), slices.Delete(pending, i, i+1)
 	}
-	return steps
+	return append(steps, step{Event: restartBrokers})
 }
 
 func TestSchedulesAreRepeatableAndComplete(t *testing.T) {

@@ -29,6 +29,7 @@ type trace struct {
 	Windows    []window
 	Deliveries []delivery // in order of time
 	Failures   []failure
+	Rebalances []time.Duration // when a member of a fleet began one
 }
 
 // window is the time from one step to the next.

@@ -22,7 +22,9 @@ public final class Member {
         Properties properties = new Properties();
         properties.put("zookeeper.connect", args[1]);
         properties.put("group.id", args[2]);
-        properties.put("consumer.id", args[3]);
+        if (!Boolean.getBoolean("generatedId")) {
+            properties.put("consumer.id", args[3]);
+        }
         properties.put("zookeeper.session.timeout.ms", args[5]);
         properties.put("auto.commit.interval.ms", args[6]);
         ConsumerConfig config = new ConsumerConfig(properties);
