@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"hash/fnv"
 	"maps"
 	"slices"
 	"strings"
@@ -53,7 +52,7 @@ type plan struct {
 type planKey struct {
 	group   *state.Group
 	legacy  *state.Legacy
-	topics  uint64
+	topics  state.TopicsVersion
 	parked  int    // long-parked claims
 	granted int    // granted claims that are evidence of the assignor
 	readers string // members per topic, including joining ones
@@ -68,7 +67,7 @@ type mixedGroups struct {
 	*Coordinator
 	groups  map[string]*plan
 	asked   map[string]string // digest of the placeholders last requested, by group
-	counted map[string]*plan  // plan at the last Recount, by group
+	counted map[string]*plan  // plan at the last Recount, for each group that is or was mixed
 
 	takingOver map[string]bool // groups whose conversion may not have been applied
 
@@ -141,13 +140,7 @@ func (c *mixedGroups) keyOf(group string, modern map[string]int) planKey {
 	}
 	k.group, _ = c.View.Group(group)
 	k.legacy, _ = c.View.Legacy(group)
-	h := fnv.New64a()
-	c.View.Topics(func(t *state.Topic) bool {
-		_, _ = h.Write(t.ID[:])
-		_, _ = h.Write([]byte{byte(t.Partitions), byte(t.Partitions >> 8), byte(t.Partitions >> 16), byte(t.Partitions >> 24)})
-		return true
-	})
-	k.topics = h.Sum64()
+	k.topics = c.View.TopicsVersion()
 	if z, ok := c.View.Znode(state.GroupDir(group) + "/owners"); ok && c.Config.Sees != nil {
 		k.dirs = z.Stat.Children
 	}
@@ -172,7 +165,7 @@ func (m *plan) compute(c *mixedGroups, group string) {
 	})
 	var names []string
 	counts, seen := map[string][]int32{}, c.seenBy(nodes, group, m.readers)
-	c.View.Topics(func(t *state.Topic) bool {
+	c.topicsInReach(raw, row, func(t *state.Topic) bool {
 		if !state.InternalTopic(t.Name) {
 			if seen(t.Name) {
 				names = append(names, t.Name)
@@ -195,6 +188,27 @@ func (m *plan) compute(c *mixedGroups, group string) {
 		m.why, _, _ = strings.Cut(err.Error(), "\n")
 	case m.key.off && len(raw) > 0:
 		m.why = fmt.Sprintf("the group's gate %q is off, and mixed groups require it: remove it from legacy.gates.off", state.GateGenerations)
+	}
+}
+
+// topicsInReach calls fn for the topics that the consumers name, or for all if a live or published
+// consumer has a pattern.
+func (c *mixedGroups) topicsInReach(consumers []predict.Consumer, row *state.Legacy, fn func(*state.Topic) bool) {
+	named, all := map[string]bool{}, row != nil && row.AllTopics
+	for _, consumer := range consumers {
+		all = all || consumer.Registration.Pattern != "static"
+		for _, t := range consumer.Registration.Topics {
+			named[t.Topic] = true
+		}
+	}
+	if all {
+		c.View.Topics(fn)
+		return
+	}
+	for _, name := range slices.Sorted(maps.Keys(named)) {
+		if t, ok := c.View.Topic(name); ok && !fn(t) {
+			return
+		}
 	}
 }
 
@@ -463,7 +477,7 @@ func (c *mixedGroups) changed(changes []state.Change) {
 		}
 	}
 	if all {
-		for group := range c.groups {
+		for group := range c.counted {
 			touched[group] = true
 		}
 	}
@@ -479,7 +493,7 @@ func (c *mixedGroups) expire() {
 		delete(c.takingOver, group)
 		c.turn(group)
 	}
-	for _, group := range slices.Sorted(maps.Keys(c.groups)) {
+	for _, group := range slices.Sorted(maps.Keys(c.counted)) {
 		if c.zookeeper.Claiming(group) {
 			c.turn(group)
 		}

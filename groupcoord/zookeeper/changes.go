@@ -118,6 +118,7 @@ func (c *Groups) computeWanted(g *group) {
 	}
 	w.topics = slices.Sorted(maps.Keys(topics))
 	g.want = w
+	c.byTopic.Set(g.name, w.topics, w.all)
 	c.chooseMode(g)
 	g.want.placeholders = c.others.Placeholders(g.name)
 	g.want.digest = c.wantedDigest(g)

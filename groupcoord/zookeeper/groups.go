@@ -38,6 +38,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/groupcoord/core"
+	"github.com/barnabas-mq/barnabas/groupcoord/internal/subscribers"
 	"github.com/barnabas-mq/barnabas/groupcoord/predict"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -80,11 +81,17 @@ type Groups struct {
 	level     uint32 // the feature level at which the groups' modes were chosen
 	filters   filters
 	Cost      Work
+
+	// unsettled includes every group that has a timer, a parked request, a rebalance in progress or
+	// Kafka-protocol members. Only a change of its own metadata or topics concerns any other group.
+	unsettled map[string]*group
+	byTopic   *subscribers.Index // as of group.want
 }
 
 // New returns empty Groups for a new term. Call Load next.
 func New(t *core.Turn, cfg *core.Config, others Others) *Groups {
 	return &Groups{Turn: t, cfg: cfg, others: others, groups: map[string]*group{}, proposing: map[core.RequestID]*parked{}, taken: map[takenKey]int{}, waiting: map[id.SessionID]*parked{},
+		unsettled: map[string]*group{}, byTopic: subscribers.New(),
 		puts: map[core.RequestID]*group{}, Readers: func(string) map[string]int { return nil }, filters: filters{reserved: map[string]bool{}}}
 }
 
@@ -190,6 +197,7 @@ func (c *Groups) group(name string) *group {
 		}
 		c.beginGeneration(g, row)
 	}
+	c.unsettled[name] = g // until its next turn
 	return g
 }
 
@@ -323,7 +331,7 @@ func (c *Groups) Changed(changes []state.Change) {
 				c.group(ch.Group).all = true
 			}
 		case state.TopicCreated, state.TopicDeleted, state.TopicGrown:
-			for name, g := range c.groups {
+			for name, g := range c.concernedBy(ch.Topic) {
 				g.stale, g.all, g.grown = true, true, append(g.grown, ch.Topic)
 				touched[name] = true
 			}
@@ -344,6 +352,17 @@ func (c *Groups) Changed(changes []state.Change) {
 	}
 }
 
+// concernedBy returns the groups that a topic's creation, growth or deletion may affect.
+func (c *Groups) concernedBy(topic string) map[string]*group {
+	concerned := maps.Collect(maps.All(c.unsettled))
+	for name := range c.byTopic.Of(topic) {
+		if g := c.groups[name]; g != nil {
+			concerned[name] = g
+		}
+	}
+	return concerned
+}
+
 // Cancel drops a request whose client is gone, without undoing its writes. It returns false if r is
 // not known here.
 func (c *Groups) Cancel(r core.RequestID) bool {
@@ -355,7 +374,7 @@ func (c *Groups) Cancel(r core.RequestID) bool {
 		}
 		return true
 	}
-	for _, g := range c.groups {
+	for _, g := range c.unsettled {
 		for _, list := range []*[]*parked{&g.joins, &g.claims, &g.reads, &g.incompatible} {
 			i := slices.IndexFunc(*list, func(h *parked) bool { return h.req.ID == r })
 			if i < 0 {
@@ -374,7 +393,7 @@ func (c *Groups) Cancel(r core.RequestID) bool {
 
 // Expire runs a turn for each group whose deadline has passed.
 func (c *Groups) Expire() {
-	for _, name := range slices.Sorted(maps.Keys(c.groups)) {
+	for _, name := range slices.Sorted(maps.Keys(c.unsettled)) {
 		g := c.groups[name]
 		if g.next <= c.Now {
 			c.turn(g)
@@ -419,6 +438,14 @@ func (c *Groups) turn(g *group) {
 	idle := len(g.joins)+len(g.claims)+len(g.reads)+len(g.incompatible)+len(g.pendingJoins)+len(g.failed) == 0 && g.putting == 0 && g.retryAt <= c.Now && g.since == core.Never
 	if idle && len(g.want.members) == 0 && (g.row == nil || len(g.row.Members)+len(g.row.Reserved) == 0) && !c.isProposing(g.name) && !c.filters.reserved[g.name] {
 		delete(c.groups, g.name)
+		c.byTopic.Remove(g.name)
+	}
+	claiming := g.row.Generation() > 0 && !g.row.Complete && !g.row.Withdrawn
+	settled := idle && g.next == core.Never && !claiming && !c.waitsForOthers(g)
+	if current := c.groups[g.name]; current == nil || current == g && settled {
+		delete(c.unsettled, g.name)
+	} else {
+		c.unsettled[g.name] = current
 	}
 }
 
