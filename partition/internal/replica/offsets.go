@@ -34,7 +34,7 @@ func (r *Replica) lowerOffsets(ctx context.Context, epoch id.LeaderEpoch, end id
 	v := r.env.View()
 	beyond := map[string]id.Offset{}
 	var commands []*statepb.Command
-	v.Groups(func(g *state.Group) bool {
+	v.TopicGroups(r.ID.Topic, r.TopicID, func(g *state.Group) bool {
 		if o, ok := v.Offset(g.Name, r.ID.Topic, r.ID.Partition); ok && o.Offset > end {
 			// Below Release03Level, only a write of its znode changes the offset of an active group.
 			beyond[g.Name] = o.Offset
