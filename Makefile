@@ -46,7 +46,7 @@ export GOFLAGS += -count=1 -overlay=$(OVERLAY)
 endif
 
 .DEFAULT_GOAL := help
-.PHONY: help build build-pgo pgo run demo demo-migrate tools unit test test-all race lint chaos simulate scenarios compat fuzz bench bench-go bench-znodes bench-idle bench-failover bench-size bench-groups bench-mirror bench-search bench-tiered bench-migrate dist generate clean
+.PHONY: help build build-pgo pgo run demo demo-migrate tools unit test test-all race lint chaos simulate scenarios compat fuzz bench bench-go bench-znodes bench-idle bench-failover bench-size bench-scale bench-groups bench-mirror bench-search bench-tiered bench-migrate dist generate clean
 
 help: ## print this list
 	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "  make %-15s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -151,7 +151,7 @@ bench: build-pgo ## compare with Kafka and ZooKeeper and update bench/RESULTS.md
 	$(GO) run ./bench/log -bin $(BIN) -tools $(TOOLS) $(or $(BENCH),-results bench/RESULTS.md)
 
 bench-go: ## run the Go benchmarks
-	$(GO) test -run '^$$' -bench . -benchmem $(filter-out %/bench/groups %/bench/failover %/bench/size %/bench/mirror %/bench/search %/bench/tiered,$(UNIT))
+	$(GO) test -run '^$$' -bench . -benchmem $(filter-out %/bench/groups %/bench/failover %/bench/size %/bench/scale %/bench/mirror %/bench/search %/bench/tiered,$(UNIT))
 
 bench-znodes: build ## compare znode write throughput with ZooKeeper
 	@tools/fetch.sh zookeeper-3.9.5
@@ -166,6 +166,9 @@ bench-failover: ## compare producer downtime after a broker kill, freeze or rest
 
 bench-size: ## measure scaling with brokers, partitions, groups and sessions (Linux; BENCH="-brokers 5 -partitions 2000")
 	$(GO) test ./bench/size $(ONCE) $(BENCH)
+
+bench-scale: ## measure metadata operations beside N and 10 N unrelated objects (BENCH="-objects 2000")
+	$(GO) test ./bench/scale $(ONCE) $(BENCH)
 
 bench-groups: build ## compare consumer group rebalances with Kafka 1.1.1 and 4.4
 	@tools/fetch.sh kafka-0.8.2.2 kafka-1.1.1 kafka-4.4 zookeeper-3.9.5 classes
