@@ -240,5 +240,7 @@ func (n *Node) Handlers() map[string]Handler {
 		MethodProve:   n.handleProve,
 		MethodPromise: n.handlePromise,
 		MethodRecall:  n.recovery.handleReport,
+
+		methodProgress: n.handleProgress,
 	}
 }

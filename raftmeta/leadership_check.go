@@ -187,7 +187,7 @@ func (n *Node) Vote() id.Term {
 // ProveWith is Prove for a request that carries the result of voter's Vote. If that voter and the
 // leader form a quorum, no round trip is needed (see lease.Carried).
 func (n *Node) ProveWith(ctx context.Context, voter id.DirectoryID, voted id.Term) (id.Term, error) {
-	if n.withdrawn.Load() {
+	if n.isWithdrawn() {
 		return 0, ErrNotLeader
 	}
 	if i := n.inst.Load(); i != nil && lease.Carried(voted, id.Term(n.leaderTerm()), voter, n.cfg.ID, votersOf(i.r)) {

@@ -55,7 +55,8 @@ type Node struct {
 	voter    confirmations
 	promises promises
 
-	withdrawn atomic.Bool
+	withdrawn   atomic.Bool // see Withdraw
+	steppedDown atomic.Bool // set by watchProgress, with the same effect
 
 	electing bool // guarded by mu: runEarlyElection is running
 }
@@ -108,6 +109,7 @@ func (n *Node) Start() (err error) {
 	n.wg.Go(func() { n.comb.run(n.stopped, n.cfg.TickEvery) })
 	n.wg.Go(n.runTerms)
 	n.wg.Go(n.runSnapshots)
+	n.wg.Go(n.watchProgress)
 	n.wg.Go(func() { n.prover.run(n) })
 	return nil
 }

@@ -5,6 +5,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -32,6 +33,7 @@ type streamLayer struct {
 	raft.StreamLayer
 	withdrawn func() bool
 	aliveFor  time.Duration // after a heartbeat response
+	received  atomic.Uint64 // see Network.Received
 
 	mu    sync.Mutex
 	conns map[*conn]struct{} // nil once closed

@@ -1,0 +1,29 @@
+package transport
+
+import (
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+)
+
+// Received returns the bytes read from all connections, including those of incomplete requests.
+func (n *Network) Received() uint64 { return n.layer.received.Load() }
+
+func (c *conn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	c.layer.received.Add(uint64(n))
+	return n, err
+}
+
+// AcknowledgesHeartbeats reports whether a member has recently responded to this node's heartbeat.
+func (t *Transport) AcknowledgesHeartbeats(member id.DirectoryID) bool {
+	for _, s := range servers(t.raft) {
+		if s.ID == raft.ServerID(member) {
+			until, ok := t.network.layer.alive.Load(t.DecodePeer(t.EncodePeer(s.ID, s.Address))) // applies the address provider
+			return ok && time.Now().Before(until.(time.Time))
+		}
+	}
+	return false
+}
