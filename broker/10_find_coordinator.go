@@ -29,6 +29,9 @@ func (h *groupHandlers) findCoordinator(ctx context.Context, c *call, req *kmsg.
 		f = faultOf(kerr.InvalidRequest, fmt.Sprintf("unsupported coordinator type %d: use 0 (group) or 1 (transaction)", req.CoordinatorType))
 	case !ok:
 		f = faultOf(kerr.CoordinatorNotAvailable, "the coordinator is not available; retry")
+	case at.id == h.cfg.ID && h.deps.ProveLeading != nil && h.deps.ProveLeading(ctx) != nil:
+		// An isolated broker never learns of its successor, so its metadata keeps naming it.
+		f = faultOf(kerr.CoordinatorNotAvailable, "this broker cannot confirm with the voters that it is the coordinator; retry at another broker")
 	}
 	code := int16(0)
 	if f != nil {
