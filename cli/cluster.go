@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -438,6 +439,13 @@ func (a *app) printCluster(v clusterView) error {
 			mark = "controller"
 		}
 		rows = append(rows, []string{name, b.Address, strconv.Itoa(b.Leads), strconv.Itoa(b.InSync), yes[b.Votes], yes[b.Answers], mark})
+	}
+	if slices.ContainsFunc(v.Brokers, func(b brokerView) bool { return b.Rack != "" }) {
+		last := len(rows[0]) - 1 // the other columns keep their positions
+		rows[0] = slices.Insert(rows[0], last, "RACK")
+		for i, b := range v.Brokers {
+			rows[i+1] = slices.Insert(rows[i+1], last, cmp.Or(b.Rack, "-"))
+		}
 	}
 	return a.table(rows)
 }

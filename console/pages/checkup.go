@@ -78,6 +78,7 @@ func (p *Pages) diagnose(r *http.Request) (*diagnosis, error) {
 	found.topics()
 	found.recovery()
 	found.racks()
+	found.voterRacks(b.brokers)
 	found.legacyEndpoints()
 	clients, _ := v.node.Clients(ctx)
 	found.clients(clients)

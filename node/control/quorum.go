@@ -74,8 +74,9 @@ type QuorumConfig struct {
 
 // Quorum manages the Raft configuration on the leader. Nodes join as non-voters, so one that is
 // later rejected or exits cannot affect availability. Ready nodes that all voters can reach are
-// promoted, keeping the voter count odd. Leadership is transferred if the voters can reach another
-// node but not this one, or if another voter is ready for clients and this one is not.
+// promoted, keeping the voter count odd and spread over racks. Leadership is transferred if the
+// voters can reach another node but not this one, or if another voter is ready for clients and this
+// one is not, or has a slow disk.
 type Quorum struct {
 	cfg  QuorumConfig
 	wake chan struct{} // buffered 1
@@ -106,7 +107,7 @@ func (q *Quorum) Applied(v *state.View, changes []state.Change) {
 	q.applied.Store(v)
 	for i := range changes {
 		switch c := &changes[i]; c.Kind {
-		case state.BrokerRegistered, state.BrokerFenced, state.BrokerUnregistered:
+		case state.BrokerRegistered, state.BrokerFenced, state.BrokerUnregistered, state.BrokerDemotionChanged:
 			q.Look()
 			return
 		case state.ConfigCreated, state.ConfigData, state.ConfigDeleted:
@@ -375,6 +376,9 @@ func (q *Quorum) Run(ctx context.Context) {
 		unfound := q.cfg.Unfound(ctx)
 		most := v.Voters()
 		vote, spare := nextPromotion(seats, most), nextDemotion(q.cfg.Self, seats, most)
+		if vote == nil && spare == nil {
+			vote = nextRackPromotion(q.cfg.Self, seats, most)
+		}
 		yield, stays := betterConnectedLeader(q.cfg.Self, unfound == "", seats)
 		q.stays.Store(stays && ctx.Err() == nil)
 		relief := readySuccessor(q.cfg.Self, seats)
@@ -382,7 +386,7 @@ func (q *Quorum) Run(ctx context.Context) {
 		switch {
 		case ctx.Err() != nil:
 		case vote != nil:
-			q.cfg.Log.Info("promoting a node to voter", "directory", vote.ID, "address", vote.Addr)
+			q.cfg.Log.Info("promoting a node to voter", "directory", vote.ID, "address", vote.Addr, "rack", vote.rack)
 			err = q.changeVoters(ctx, func() error {
 				if err := q.cfg.Entrust(ctx, vote.ID); err != nil { // also detects that it died during the wait
 					return err
@@ -390,7 +394,7 @@ func (q *Quorum) Run(ctx context.Context) {
 				return q.cfg.Raft.AddVoter(ctx, vote.Server)
 			})
 		case spare != nil:
-			q.cfg.Log.Info("demoting a voter to reach the configured voter count", "directory", spare.ID, "address", spare.Addr)
+			q.cfg.Log.Info("demoting a voter to reach the configured voter count", "directory", spare.ID, "address", spare.Addr, "rack", spare.rack)
 			err = q.changeVoters(ctx, func() error { return q.cfg.Raft.DemoteVoter(ctx, spare.ID) })
 		case yield != nil && outvoted: // require two surveys, since load can make one fail
 			q.cfg.Log.Warn("transferring Raft leadership because other voters cannot reach this node: correct cluster.advertised.listener or check the network",
@@ -398,6 +402,9 @@ func (q *Quorum) Run(ctx context.Context) {
 			err = q.cfg.Raft.TransferTo(ctx, yield.Server)
 		case relief != nil && isControllerOnly(q.cfg.Self, seats):
 			q.cfg.Log.Info("transferring Raft leadership to a broker, where clients can reach the coordinators", "next", relief.ID)
+			err = q.cfg.Raft.TransferTo(ctx, relief.Server)
+		case relief != nil && isSlow(q.cfg.Self, seats):
+			q.cfg.Log.Warn("transferring Raft leadership because this node's disk is slow", "next", relief.ID)
 			err = q.cfg.Raft.TransferTo(ctx, relief.Server)
 		case relief != nil && time.Since(begun) >= maxStartupWait:
 			q.cfg.Log.Info("transferring Raft leadership to a ready voter because this node is still loading its logs", "next", relief.ID)
@@ -444,6 +451,8 @@ type memberStatus struct {
 	live           bool // as a broker
 	answers        bool
 	controllerOnly bool
+	slow           bool // see state.View.Demoted
+	rack           string
 	Reached
 }
 
@@ -475,10 +484,12 @@ func (q *Quorum) survey(ctx context.Context) []*memberStatus {
 	var seats []*memberStatus
 	var all []raftmeta.Server
 	for _, m := range q.cfg.Raft.Members() {
-		b, ok := v.BrokerByDirectory(m.ID)
-		live := ok && b.Liveness == state.Live
-		if m.Voter || live {
-			seats, all = append(seats, &memberStatus{Member: m, live: live, controllerOnly: ok && b.ControllerOnly}), append(all, raftmeta.Server{ID: m.ID})
+		s := &memberStatus{Member: m}
+		if b, ok := v.BrokerByDirectory(m.ID); ok {
+			s.live, s.controllerOnly, s.slow, s.rack = b.Liveness == state.Live, b.ControllerOnly, v.Demoted(b.ID), b.Rack
+		}
+		if m.Voter || s.live {
+			seats, all = append(seats, s), append(all, raftmeta.Server{ID: m.ID})
 		}
 	}
 	var wg sync.WaitGroup
@@ -511,25 +522,38 @@ func nextPromotion(seats []*memberStatus, most int) *memberStatus {
 }
 
 // nextDemotion returns the voter to demote if there are more than most. It prefers unresponsive
-// nodes, then controller-only ones, and never picks self.
+// nodes, then the one that leaves the best placement, then controller-only ones, and never picks self.
 func nextDemotion(self id.DirectoryID, seats []*memberStatus, most int) (spare *memberStatus) {
 	vs := voters(seats)
 	if len(vs) <= most {
 		return nil
 	}
+	preferred := func(s *memberStatus) bool {
+		if !s.answers || !spare.answers {
+			return !s.answers
+		}
+		if order := placementWithout(vs, s).compare(placementWithout(vs, spare)); order != 0 {
+			return order < 0
+		}
+		return s.controllerOnly || !spare.controllerOnly
+	}
 	for _, s := range vs {
-		if s.ID != self && (spare == nil || !s.answers || spare.answers && (s.controllerOnly || !spare.controllerOnly)) {
+		if s.ID != self && (spare == nil || preferred(s)) {
 			spare = s
 		}
 	}
 	return spare
 }
 
-// candidates returns the non-voters that are eligible for promotion.
+// candidates returns the non-voters that are eligible for promotion, starting with the racks that
+// have the fewest voters.
 func candidates(seats []*memberStatus) []*memberStatus {
-	return slices.DeleteFunc(slices.Clone(seats), func(s *memberStatus) bool {
+	eligible := slices.DeleteFunc(slices.Clone(seats), func(s *memberStatus) bool {
 		return s.Voter || !s.live || !s.Serves || s.connectivityProblem(seats) != ""
 	})
+	vs := voters(seats)
+	slices.SortStableFunc(eligible, func(a, b *memberStatus) int { return a.rackMates(vs) - b.rackMates(vs) })
+	return eligible
 }
 
 // hasVacancy reports whether the voter count is below its target.
@@ -616,10 +640,10 @@ func (s *memberStatus) reachesMajority(vs []*memberStatus) bool {
 }
 
 // readySuccessor returns a voter that could take over immediately if clients cannot reach the
-// coordinators on the leader, self. Otherwise it returns nil.
+// coordinators on the leader, self, or if its disk is slow. Otherwise it returns nil.
 func readySuccessor(self id.DirectoryID, seats []*memberStatus) *memberStatus {
 	vs := voters(seats)
-	if slices.ContainsFunc(vs, func(v *memberStatus) bool { return v.ID == self && (v.coordinates() || !v.answers) }) {
+	if slices.ContainsFunc(vs, func(v *memberStatus) bool { return v.ID == self && (v.coordinates() && !v.slow || !v.answers) }) {
 		return nil
 	}
 	for _, v := range vs {
@@ -636,6 +660,9 @@ func settled(self id.DirectoryID, seats []*memberStatus, most int) bool {
 	waiting := 0
 	for _, s := range seats {
 		if s.Voter && (!s.live || !s.answers || len(s.Failed) > 0) || s.ID == self && !s.coordinates() || !s.Voter && s.isLiveBroker() && lacksBrokers(seats) {
+			return false
+		}
+		if s.ID == self && s.slow || s.improvesPlacement(self, voters(seats)) {
 			return false
 		}
 		if !s.Voter {

@@ -19,6 +19,10 @@ func isControllerOnly(node id.DirectoryID, seats []*memberStatus) bool {
 	return slices.ContainsFunc(seats, func(s *memberStatus) bool { return s.ID == node && s.controllerOnly })
 }
 
+func isSlow(node id.DirectoryID, seats []*memberStatus) bool {
+	return slices.ContainsFunc(seats, func(s *memberStatus) bool { return s.ID == node && s.slow })
+}
+
 // lacksBrokers reports whether brokers are not a majority of the voters.
 func lacksBrokers(seats []*memberStatus) bool {
 	brokers := slices.DeleteFunc(voters(seats), func(s *memberStatus) bool { return s.controllerOnly })
