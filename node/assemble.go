@@ -120,6 +120,7 @@ func (n *node) assembleServing(disks []partition.Dir) (err error) {
 	n.registry, n.partitionRegistry = metrics.NewRegistry(), metrics.NewRegistry()
 	n.metrics = metrics.NewRecorder(n.registry.Registry)
 	n.mirrorKeys = mirroring.NewKeys(mirroring.KeysDeps{Config: n.cfg, Log: n.log, Dir: n.dir, Cluster: n.cluster, Raft: n.raft, Life: n.life})
+	n.slowDisk = n.newSlowDiskWatcher()
 	if err := n.assemblePartitions(disks); err != nil {
 		return err
 	}
@@ -163,6 +164,7 @@ func (n *node) assembleOperations() (err error) {
 	n.health = health.New(health.Deps{
 		Config: n.cfg, Log: n.log, Clock: n.clock, Dir: n.dir, Cluster: n.cluster, Raft: n.raft,
 		Parts: n.parts, Reporter: n.reporter, Life: n.life, Peers: n.peers, Certs: n.certs, Members: n.members, Ports: n.ports,
+		SlowDisk: n.slowDisk,
 	})
 	sources := &metrics.Sources{
 		Config: n.cfg, Raft: n.raft, Parts: n.parts, Groups: n.groups, Znodes: n.zkState, Peers: n.peers,

@@ -43,6 +43,7 @@ import (
 	"github.com/barnabas-mq/barnabas/node/internal/mirroring"
 	"github.com/barnabas-mq/barnabas/node/internal/peers"
 	"github.com/barnabas-mq/barnabas/node/internal/propose"
+	"github.com/barnabas-mq/barnabas/node/internal/slowdisk"
 	"github.com/barnabas-mq/barnabas/partition"
 	"github.com/barnabas-mq/barnabas/partition/log"
 	"github.com/barnabas-mq/barnabas/raftmeta"
@@ -89,6 +90,7 @@ type node struct {
 	ports      *clientports.Servers
 
 	health                      *health.Monitor
+	slowDisk                    *slowdisk.Watcher
 	pages                       *admin.Pages
 	console                     *console.Console // nil if the admin port is disabled
 	metrics                     *metrics.Recorder
@@ -190,6 +192,7 @@ func (n *node) work(ctx context.Context, manager *lifecycle.Systemd) error {
 	do := func(what string, fn func(context.Context) error) { wg.Go(func() { run(what, fn) }) }
 	do("metadata log", n.watchRaft)
 	do("disk watchdog", n.health.WatchDisks)
+	do("slow disk detection", n.slowDisk.Run)
 	do("joining", n.members.Join)
 	do("initialization", n.members.AutoInit)
 	do("contact record", n.members.SaveContact)

@@ -36,7 +36,7 @@ func (n *node) assemblePartitions(disks []partition.Dir) (err error) {
 		MaxProducerBytes: cmp.Or(cfg.Transactions.MaxProducerBytes, int(memory.Resolve(cfg.MemoryLimit)/8)),
 	}, partition.Deps{
 		Clock: n.clock, Logger: log.With("component", "partition"), Views: n.raft, Proposer: n.raft, Peers: brokerPeers{n.cluster},
-		Lease: n.reporter.Lease, Self: n.life.BrokerEpoch, Synced: n.metrics.Synced, RolledBack: n.raft.RolledBack, Disk: trackedDiskUsage,
+		Lease: n.reporter.Lease, Self: n.life.BrokerEpoch, Synced: n.synced, RolledBack: n.raft.RolledBack, Disk: trackedDiskUsage,
 		OpenCredentials: n.mirrorKeys.OpenCredentials, Remote: n.archive.Remote, Restorer: n.archive.Restorer,
 	})
 	if err != nil {

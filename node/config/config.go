@@ -162,6 +162,8 @@ type Failover struct {
 	SessionTimeout   time.Duration // broker.session.timeout.ms
 	DiskStallTimeout time.Duration // disk.stall.timeout.ms
 	WaitForLease     bool          // cluster.failover.wait.for.lease
+	NoDemotion       bool          // slow.broker.demotion.enable=false
+	MaxProbation     time.Duration // slow.broker.probation.max.ms
 }
 
 // Voter is one member of the first Raft configuration.

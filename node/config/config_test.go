@@ -53,7 +53,7 @@ func TestDefaults(t *testing.T) {
 		ClusterListen: ":7946", ClusterAdvertise: "box:7946", ZooKeeperListen: ":2181", ZooKeeperMaxBytes: 256 << 20,
 		ZooKeeperMinSession: 4 * time.Second, ZooKeeperMaxSession: 40 * time.Second, AdminListen: ":8080", Console: true,
 		Topics:               Topics{Partitions: 1, MaxPartitions: 50000, MaxMetadataBytes: 512 << 20, AutoCreate: true, Delete: true, ReplicaLagMax: 10 * time.Second},
-		MetricsMaxPartitions: 5000, Failover: Failover{HeartbeatTimeout: 800 * time.Millisecond, ElectionTimeout: 30 * time.Second, SessionTimeout: 2 * time.Second, DiskStallTimeout: 7 * time.Second},
+		MetricsMaxPartitions: 5000, Failover: Failover{HeartbeatTimeout: 800 * time.Millisecond, ElectionTimeout: 30 * time.Second, SessionTimeout: 2 * time.Second, DiskStallTimeout: 7 * time.Second, MaxProbation: 30 * time.Minute},
 		Log: Log{SegmentBytes: 1 << 30, RollAfter: 168 * time.Hour, IndexIntervalBytes: 4096, MessageMaxBytes: 1048588,
 			RetentionTime: 168 * time.Hour, LocalRetentionMs: -2, LocalRetentionBytes: -2, RetentionBytes: Unlimited, FlushOnAck: true, RetentionCheck: 5 * time.Minute, CleanupPolicy: "delete", ScrubBytes: 8 << 20,
 			Cleaner:            Cleaner{Enable: true, Threads: 1, Every: 15 * time.Second, MemoryBytes: 128 << 20, DirtyRatio: 0.5, DeletesKept: 24 * time.Hour, MaxLag: math.MaxInt64},

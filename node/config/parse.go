@@ -323,6 +323,7 @@ func (p *parser) scalars(c *Config) {
 	c.Failover = Failover{
 		HeartbeatTimeout: d("cluster.heartbeat.timeout.ms"), ElectionTimeout: d("cluster.election.timeout.ms"), SessionTimeout: d("broker.session.timeout.ms"),
 		DiskStallTimeout: d("disk.stall.timeout.ms"), WaitForLease: n("cluster.failover.wait.for.lease") == 1,
+		NoDemotion: n("slow.broker.demotion.enable") == 0, MaxProbation: d("slow.broker.probation.max.ms"),
 	}
 	c.MemoryLimit, c.MetricsMaxPartitions = n("barnabas.memory.limit.bytes"), int(n("barnabas.metrics.max.partitions"))
 	if c.MemoryLimit != 0 && c.MemoryLimit < memory.MinLimit {

@@ -27,6 +27,7 @@ type Leader struct {
 	Replicas  []id.BrokerID
 	ISR       []id.BrokerID
 	Eligible  []id.BrokerID // eligible leader replicas (KIP-966)
+	Target    []id.BrokerID // target replicas of a reassignment in progress, or nil
 	Asked     []id.BrokerID // proposed ISR that may yet be committed, or nil
 	Followers map[id.BrokerID]*Follower
 
@@ -44,6 +45,7 @@ type Leader struct {
 
 	AcksOneEnd      id.Offset // end of the acks=1 writes that are acknowledged or waiting to be
 	Stopping        bool      // this broker is in a controlled shutdown
+	CannotWrite     bool      // this broker's disk is full or rejects writes
 	ReadBelowMinISR bool      // the high watermark advances with fewer than MinISR in sync, so no replica remains eligible
 }
 
@@ -268,7 +270,7 @@ func (l *Leader) HighWatermark() id.Offset {
 // joining reports whether a follower outside the ISR caught up recently, so that the high watermark
 // waits for it (Partition.maybeIncrementLeaderHW).
 func (l *Leader) joining(b id.BrokerID, f *Follower) bool {
-	return f.everCaughtUp && !f.Leaving && l.eligible(b, f.Epoch) && l.Lag-f.caughtUp <= l.LagMax
+	return f.everCaughtUp && !f.Leaving && l.eligible(b, f.Epoch) && l.Lag-f.caughtUp <= l.LagMax && !l.keepsOut(b, l.ISR)
 }
 
 // eligible reports whether a broker may join the ISR: it is live, and fetches with its current
@@ -305,7 +307,8 @@ func (l *Leader) Nearby(rack, listener string, offset id.Offset) id.BrokerID {
 //
 // A member leaves if it has lagged for LagMax, is not live, lacks too many acks=1 records that it
 // cannot write, or is unfit and blocks agreement on the log start offset. While more than MinISR
-// remain, so does one that asks to or has missed tombstones.
+// remain, so does one that asks to or has missed tombstones. A demoted broker is a member only
+// while it is needed (see keepsOut).
 //
 // A follower joins once it has reached the high watermark, Took and the leader's log start offset,
 // with all tombstones. That requires the leader lease (mayServe), since otherwise an earlier leader
@@ -320,10 +323,11 @@ func (l *Leader) NextISR(hw id.Offset, mayServe func() bool) []id.BrokerID {
 			isr = slices.DeleteFunc(isr, func(m id.BrokerID) bool { return m == b })
 		}
 	}
+	isr = l.withoutDemoted(isr, hw)
 	for _, b := range l.Replicas {
 		f := l.Followers[b]
 		if f == nil || f.Leaving || slices.Contains(l.ISR, b) || f.End < max(hw, l.Took) || f.Start < max(l.Start, l.Named) ||
-			l.missesAcks(f, hw) || l.Lacks(b) || !l.eligible(b, f.Epoch) || l.lagging(b, f) {
+			l.missesAcks(f, hw) || l.Lacks(b) || !l.eligible(b, f.Epoch) || l.lagging(b, f) || l.keepsOut(b, isr) {
 			continue
 		}
 		if !mayServe() {

@@ -32,7 +32,7 @@ func (c *Controller) rebalanceLeaders(now time.Duration, at func(time.Duration))
 		c.view.Partitions(t.Name, func(n int32, p *state.Partition) bool {
 			first := p.Replicas[0]
 			all[first]++
-			if p.Leader != first && !p.Reassigned() && c.electable(p, first) {
+			if p.Leader != first && !p.Reassigned() && c.electable(p, first) && !c.view.Demoted(first) {
 				away[first] = append(away[first], move{id.TopicPartition{Topic: t.Name, Partition: n}, first})
 			}
 			return true

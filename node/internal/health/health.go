@@ -31,6 +31,7 @@ import (
 	"github.com/barnabas-mq/barnabas/node/internal/lifecycle"
 	"github.com/barnabas-mq/barnabas/node/internal/membership"
 	"github.com/barnabas-mq/barnabas/node/internal/peers"
+	"github.com/barnabas-mq/barnabas/node/internal/slowdisk"
 	"github.com/barnabas-mq/barnabas/partition"
 	"github.com/barnabas-mq/barnabas/raftmeta"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -58,6 +59,7 @@ type Deps struct {
 	Certs    *certs.Manager
 	Members  *membership.Manager
 	Ports    *clientports.Servers
+	SlowDisk *slowdisk.Watcher
 }
 
 // Monitor reports this node's problems.
@@ -89,6 +91,9 @@ func (hm *Monitor) Unready() []console.Reason {
 	why := hm.stallReasons()
 	if len(why) > 0 && !why[0].Serves {
 		return why // all else follows from it
+	}
+	if hm.Raft.SteppedDown() {
+		return append(why, console.Reason{Name: "network", Detail: steppedDown})
 	}
 	why = append(why, hm.notServingReasons()...)
 	for _, d := range hm.DiskInfo() {
@@ -230,6 +235,9 @@ func (hm *Monitor) ReportReadiness(ctx context.Context) error {
 
 // unready returns the first reason for not serving, or "". The others follow from it.
 func (hm *Monitor) unready() string {
+	if hm.Raft.SteppedDown() {
+		return steppedDown
+	}
 	if hm.Life.Withdrawn.Load() {
 		return "a disk is stalled"
 	}
@@ -273,6 +281,9 @@ func (hm *Monitor) Unhealthy() (why []console.Reason) {
 		why = append(why, console.Reason{Name: display.ReasonConflict, Detail: conflict})
 	}
 	why = append(why, hm.availabilityReasons()...)
+	if slow := hm.SlowDisk.Problem(); slow != "" {
+		why = append(why, console.Reason{Name: "slow disk", Detail: slow})
+	}
 	if lost := hm.Certs.AuthorityLost(); lost != "" {
 		why = append(why, console.Reason{Name: "certificates", Detail: lost})
 	}

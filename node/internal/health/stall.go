@@ -21,7 +21,8 @@ import (
 
 // A node with a hung disk still responds on the network, so no other node would replace it. It
 // withdraws by itself instead: to the cluster it then looks like a node that is cut off, and the
-// usual failover applies.
+// usual failover applies. So does a Raft leader that has stepped down, since the link that lost its
+// entries also loses its records.
 
 const (
 	// methodDisks asks whether a node's disks work. The response is disksOK or empty.
@@ -29,10 +30,12 @@ const (
 	disksOK     = "ok"
 
 	defaultStallTimeout = 7 * time.Second
+
+	steppedDown = "this node stepped down as Raft leader because the voters received its heartbeats but not its entries: check its network for packet loss or an MTU mismatch"
 )
 
 // ErrWithdrawn is the response to replica fetches while the node is withdrawn.
-var ErrWithdrawn = &cluster.Error{Code: cluster.CodeBusy, Message: "the broker has withdrawn because a disk is stalled"}
+var ErrWithdrawn = &cluster.Error{Code: cluster.CodeBusy, Message: "the broker has withdrawn because a disk or its network is stalled"}
 
 // StallTimeout returns the effective disk.stall.timeout.ms.
 func StallTimeout(cfg config.Config) time.Duration {
@@ -109,7 +112,7 @@ func (hm *Monitor) WatchDisks(ctx context.Context) error {
 		stalled := polls > 1 // the first poll may have counted time during which the process was suspended
 		replaceable := (stalled || hm.metadataFull() != "") && quorumWithout(ctx, hm.Dir.Directory, hm.Raft.Members(), hm.disksWork)
 		hm.replaceable.Store(replaceable)
-		changed := hm.withdraw(stalled && replaceable) // before logging: the log may be on the same disk
+		changed := hm.withdraw(stalled && replaceable || hm.Raft.SteppedDown()) // before logging: the log may be on the same disk
 		switch {
 		case stalled && (changed || !wasStalled):
 			for dir, s := range hm.stalls(StallTimeout(hm.Config)) {

@@ -28,7 +28,7 @@ type State struct {
 
 	Self      atomic.Pointer[Registration] // set by package membership; the epoch is 0 until registered
 	Serving   atomic.Bool                  // set by package clientports while the ports are open
-	Withdrawn atomic.Bool                  // set by package health while a stalled disk keeps the node out of service
+	Withdrawn atomic.Bool                  // set by package health while a stalled disk or link keeps the node out of service
 
 	JoinProblem Problem // why the current startup step cannot join or register
 	Unresolved  Problem // this node's own name is not in DNS

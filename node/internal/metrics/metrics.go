@@ -87,6 +87,12 @@ func (src *Sources) groupCounts() groupcoord.Counts {
 func (src *Sources) registerGauges(reg Registry) {
 	reg.MustRegister(
 		newComputedGauge("barnabas_unhealthy_reasons", "Number of problems reported by /healthz.", func() int { return len(src.Health.Unready()) + len(src.Health.Unhealthy()) }),
+		newComputedGauge("barnabas_disk_slow", "1 while a disk of this node is much slower than those of other brokers, or the node is still demoted for it.", func() int {
+			if src.Health.SlowDisk.Problem() != "" {
+				return 1
+			}
+			return 0
+		}),
 		newComputedGauge("barnabas_partitions_withheld", "Partitions that a rebalance gate on this node is withholding from ZooKeeper-based consumers.", func() int { return src.Health.Withheld().Count() }),
 		newComputedGauge("barnabas_failed_reloads", "Key stores, certificates and keytabs whose last reload failed. The previous contents stay in use.", func() int { return len(filecache.Failures()) }),
 		newComputedGauge("barnabas_request_queue_size", "Kafka requests waiting for memory or behind an earlier request on their connection.", func() int {

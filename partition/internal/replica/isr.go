@@ -84,6 +84,7 @@ func (r *Replica) considerISRLocked(now time.Duration) {
 		return err == nil
 	}
 	leader := r.leaderLocked(now)
+	leader.CannotWrite = r.Dir.RejectsWrites()
 	isr := leader.NextISR(r.s.hw, mayServe)
 	leasesExpired := row.GraceNeeded && mayServe()
 	clearEligible := r.s.lead.compare == nil && leader.GoesAlone(isr, r.s.hw, r.s.lead.start)

@@ -179,6 +179,9 @@ func (r *Replica) leaderLocked(now time.Duration) replication.Leader {
 	if p := r.s.lead.pending; p != nil {
 		l.Asked = p.isr
 	}
+	if row := r.row.Load(); row.Reassigned() {
+		l.Target = row.Target()
+	}
 	return l
 }
 

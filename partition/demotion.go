@@ -1,0 +1,22 @@
+package partition
+
+import (
+	"context"
+
+	"github.com/barnabas-mq/barnabas/partition/internal/replica"
+	"github.com/barnabas-mq/barnabas/partition/internal/task"
+)
+
+// yieldWhileDemoted transfers leadership away for as long as this broker is demoted, including that of
+// new partitions. A reassignment to this broker completes first, or the controller would elect it again.
+func (m *Manager) yieldWhileDemoted(ctx context.Context) {
+	for range task.Ticks(ctx, m.env.Clock, m.env.CheckEvery()) {
+		self, _ := m.env.Self()
+		if v := m.env.View(); v.Demoted(self) {
+			m.replicas.TransferLeadership(ctx, "disk is slow", func(r *replica.Replica) bool {
+				row, ok := v.Partition(r.ID.Topic, r.ID.Partition)
+				return ok && row.Leader == self && !row.MovesTo(self)
+			})
+		}
+	}
+}
