@@ -10,6 +10,8 @@ import (
 	"strconv"
 	"syscall"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 )
 
 // Disk is one mounted file system.
@@ -80,6 +82,8 @@ func (s *Set) CutPower(disks []*Disk, random *rand.Rand, kill func()) error {
 			return err
 		}
 	}
+	var mounting errgroup.Group // journal replay is the slow part
+	defer mounting.Wait()
 	for _, d := range disks {
 		if err := d.unmount(); err != nil {
 			return err
@@ -87,11 +91,9 @@ func (s *Set) CutPower(disks []*Disk, random *rand.Rand, kill func()) error {
 		if _, err := d.call(request{Op: opPowerOn}); err != nil {
 			return err
 		}
-		if err := d.mount(); err != nil {
-			return err
-		}
+		mounting.Go(d.mount)
 	}
-	return nil
+	return mounting.Wait()
 }
 
 // Reject replaces the disk's rule. A power cut clears it.

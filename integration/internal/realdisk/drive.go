@@ -10,8 +10,9 @@ import (
 	"time"
 )
 
-// sectorSize is the unit that a drive writes atomically.
-const sectorSize = 512
+// sectorSize is the unit that a drive writes atomically. With 512 bytes, a cut could tear ext4's
+// superblock, which only e2fsck repairs.
+const sectorSize = 4096
 
 // holdLimit bounds how long a flush is held. The kernel waits for a flush uninterruptibly, so a
 // client that is killed before it cuts the power could otherwise never exit.

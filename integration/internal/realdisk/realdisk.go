@@ -40,8 +40,8 @@ type fileSystem struct {
 }
 
 var fileSystems = map[string]fileSystem{
-	"ext4": {"e2fsprogs", []string{"-q", "-b", "4096", "-m", "0", "-N", "131072", "-E", "lazy_itable_init=0"}, "errors=remount-ro"},
-	"xfs":  {"xfsprogs", []string{"-q"}, ""},
+	"ext4": {"e2fsprogs", []string{"-q", "-b", "4096", "-m", "0", "-N", "131072", "-J", "size=8", "-E", "lazy_itable_init=0"}, "errors=remount-ro"},
+	"xfs":  {"xfsprogs", []string{"-q", "-s", "size=4096"}, ""},
 }
 
 // Check returns an error that says what this machine lacks for disks with the named file system.

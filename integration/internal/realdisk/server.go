@@ -70,7 +70,7 @@ func serve(images []string) error {
 	}
 	root := &fs.Inode{}
 	_, err := fs.Mount("/dev/fd/3", root, &fs.Options{
-		MountOptions: fuse.MountOptions{MaxWrite: 1 << 20, DisableXAttrs: true},
+		MountOptions: fuse.MountOptions{MaxWrite: 1 << 20, DisableXAttrs: true, DisableSplice: true},
 		OnAdd: func(ctx context.Context) {
 			for i, f := range files {
 				root.AddChild(strconv.Itoa(i), root.NewPersistentInode(ctx, f, fs.StableAttr{}), false)
