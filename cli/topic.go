@@ -21,7 +21,7 @@ import (
 
 func (a *app) topicCommand() *cobra.Command {
 	return group("topic", "Create, list, describe, alter, trim, delete, undelete and restore topics",
-		a.topicCreate(), a.topicList(), a.topicDescribe(), a.topicAlter(), a.topicTrim(), a.topicDelete(), a.topicUndelete(), a.topicRestore())
+		a.topicCreate(), a.topicList(), a.topicDescribe(), a.topicAlter(), a.topicTrim(), a.topicRepair(), a.topicDelete(), a.topicUndelete(), a.topicRestore())
 }
 
 func (a *app) topicCreate() *cobra.Command {

@@ -23,6 +23,7 @@ var (
 	descPartitions      = desc("kafka_topic_partitions", "Number of partitions of a topic. Exported by the controller.", "topic")
 	descOffline         = desc("barnabas_partitions_offline", "Partitions without a leader, or whose leader does not serve them, for example after a disk failure or `cluster recover`. Exported by the controller.")
 	descUnderReplicated = desc("barnabas_partitions_under_replicated", "Partitions that have a leader and at least one replica outside the ISR. Exported by the controller.")
+	descLost            = desc("barnabas_partitions_lost_records", "Partitions that lost acknowledged records on every replica, until `topic repair` accepts the loss. Exported by the controller.")
 	descPaused          = desc("barnabas_retention_paused", "1 while retention and compaction are paused, as after `cluster recover`, otherwise 0. Exported by the controller.")
 	descRebalances      = desc("barnabas_group_rebalances_total", "Rebalances completed by this node's group coordinator.", "reason", "kind")
 	descGates           = desc("barnabas_gate_hold_seconds", "Time for which a rebalance gate delayed requests of ZooKeeper-based consumers. The count includes responses that it changed.", "gate")
@@ -71,7 +72,7 @@ var _ prometheus.Collector = StateMetrics{}
 
 // Describe implements prometheus.Collector.
 func (StateMetrics) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{descBrokers, descPaused, descBrokerInfo, familyOffsetSum.desc, descImbalance, descController, descPartitions, descOffline, descUnderReplicated,
+	for _, d := range []*prometheus.Desc{descBrokers, descPaused, descLost, descBrokerInfo, familyOffsetSum.desc, descImbalance, descController, descPartitions, descOffline, descUnderReplicated,
 		familyMembers.desc, familyLagSum.desc, descRebalances, descGates, descSessions, descZnodes, descEphemerals, descZnodeBytes, descMetadata, descIndex, descTerm, descTransactions, descOpenFor} {
 		ch <- d
 	}
@@ -129,7 +130,7 @@ func (m StateMetrics) wholeCluster(v *state.View, gauge gaugeFunc) {
 		}
 	}
 	var all display.Partitions
-	imbalance := 0.0
+	imbalance, lost := 0.0, 0.0
 	v.Topics(func(t *state.Topic) bool {
 		gauge(descPartitions, float64(t.Partitions), t.Name)
 		v.Partitions(t.Name, func(n int32, p *state.Partition) bool {
@@ -137,12 +138,14 @@ func (m StateMetrics) wholeCluster(v *state.View, gauge gaugeFunc) {
 			if p.MetadataLost || unserved[id.TopicPartition{Topic: t.Name, Partition: n}] { // its leader waits for brokers, or for an operator
 				leader = id.NoBroker
 			}
+			lost += oneIf(p.Loss != nil)
 			imbalance += oneIf(p.Leader != id.NoBroker && p.Leader != p.Replicas[0])
 			display.Add(&all, leader, p.Replicas, p.ISR)
 			return true
 		})
 		return true
 	})
+	gauge(descLost, lost)
 	gauge(descImbalance, imbalance)
 	gauge(descOffline, float64(all.Offline))
 	gauge(descUnderReplicated, float64(all.UnderReplicated))

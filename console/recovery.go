@@ -18,6 +18,7 @@ func (c *Console) registerRecovery(mux router) {
 		return s.DeletedTopics(r.Context())
 	})))
 	mux.HandleFunc("POST /v1/topics/undelete", c.authorized(alterCluster, c.undelete))
+	mux.HandleFunc("POST /v1/topics/repair", c.authorized(alterCluster, c.repair))
 	mux.HandleFunc("GET /v1/cluster/retention", c.authorized(describeCluster, c.recovery(func(s recovery.Service, r *http.Request) (any, error) {
 		return s.Retention(r.Context())
 	})))

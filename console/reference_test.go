@@ -68,6 +68,7 @@ var endpoints = []struct{ pattern, access, description string }{
 	{"GET /v1/cluster/retention", "describe", "Returns ~paused~, the ~topics~ from which retention or compaction would remove records now, and the ~deleted~ topics. 503 without a quorum."},
 	{"POST /v1/cluster/retention/resume", "alter", "Resumes retention after a recovery and returns the same report. 409 while partitions are unavailable, unless ~?force=true~."},
 	{"GET /v1/topics/deleted", "describe", "Returns the ~topics~ within their delete delay: ~name~, ~id~, ~partitions~, ~deleted~, ~expires~, ~complete~. 409 below feature level 7."},
+	{"POST /v1/topics/repair", "alter", "Repairs the partition in the JSON body (~topic~, ~partition~; optionally ~force~). With ~dryRun~ it returns the offsets to give up, ~drop~ and ~lost~, which the actual request must repeat. 400 for an invalid body, 409 on failure."},
 	{"POST /v1/topics/undelete", "alter", "Restores the topic in the JSON body (~name~; optionally ~id~ and ~replace~). Returns the numbers of ~partitions~ and ~offsets~. 400 for an invalid body, 409 on failure."},
 	{"GET /v1/backups", "describe", "Returns the recovery ~points~ in the object store (~name~, ~time~, ~generation~, ~partial~) and the ~status~. 409 on failure, 503 without a controller."},
 	{"GET /v1/backups/status", "describe", "Returns the backup's ~state~, ~url~, ~ageSeconds~ and ~lastError~, without contacting the store."},

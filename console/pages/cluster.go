@@ -35,6 +35,9 @@ const (
 
 // clusterBody is what the page of the cluster shows.
 type clusterBody struct {
+	losses        []string // one description for each partition that lost records on every replica
+	offlineAdvice string   // for the first partition without a leader
+
 	Mood, Verdict string
 	Troubles      []finding
 	Figures       []figure
@@ -131,6 +134,13 @@ func (b *clusterBody) count(v *state.View) (offline []string) {
 		b.Topics++
 		v.Partitions(t.Name, func(n int32, p *state.Partition) bool {
 			display.Add(&b.Partitions, p.Leader, p.Replicas, p.ISR)
+			tp := id.TopicPartition{Topic: t.Name, Partition: n}
+			if p.Loss != nil {
+				b.losses = append(b.losses, display.Loss(tp, p.Loss.From, p.Loss.To))
+			}
+			if p.Leader == id.NoBroker && len(offline) == 0 {
+				b.offlineAdvice = display.Leaderless(tp, p.ISR, p.Eligible)
+			}
 			if p.Leader == id.NoBroker {
 				offline = append(offline, fmt.Sprintf("%s-%d", t.Name, n))
 			} else if len(p.ISR) < len(p.Replicas) && len(p.ISR) < v.MinISR(t.Name, p) {
@@ -249,8 +259,11 @@ func (b *clusterBody) findTroubles(quorum *kmsg.DescribeQuorumResponseTopicParti
 		}
 	}
 	if n := len(offline); n > 0 {
-		say(severityError, "Partitions", "%s without a leader, offline until a replica with all committed records returns: %s. "+
-			"If that replica is permanently lost, kafka-leader-election.sh --election-type unclean resumes with the remaining records.", display.Count(n, "partition"), abbreviate(offline))
+		say(severityError, "Partitions", "%s without a leader, offline until a replica with all committed records returns: %s. %s.",
+			display.Count(n, "partition"), abbreviate(offline), b.offlineAdvice)
+	}
+	for _, loss := range b.losses {
+		say(severityError, "Partitions", "%s.", loss)
 	}
 	if n := len(b.underMinISR); n > 0 {
 		say(severityError, "Partitions", "%s with fewer in-sync replicas than min.insync.replicas, where acks=all writes fail: %s. Start or replace the offline brokers.",
@@ -283,7 +296,7 @@ func (b *clusterBody) findTroubles(quorum *kmsg.DescribeQuorumResponseTopicParti
 		for _, why := range r.Reasons {
 			mood := severityWarning
 			switch {
-			case why.Name == display.ReasonNoLeader, why.Name == display.ReasonMinISR:
+			case why.Name == display.ReasonNoLeader, why.Name == display.ReasonMinISR, why.Name == display.ReasonLoss:
 				continue // reported above for the whole cluster
 			case !r.Serves, why.Name == "recovery", why.Name == display.ReasonUnavailable, why.Name == display.ReasonConflict:
 				mood = severityError

@@ -129,6 +129,13 @@ groups:
           summary: "{{ $labels.instance }} truncated records that may have been acknowledged with acks=1."
           description: "Its log lists the partitions and offsets. Use acks=all for records that must survive a crash."
 
+      - alert: BarnabasRecordsLost
+        expr: max by (job) (barnabas_partitions_lost_records) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} partitions lost acknowledged records on every replica."
+          description: "Run `barnabas cluster doctor` for the offsets and the remedy."
+
       - alert: BarnabasUncleanElection
         # The second term catches an increase between startup and the first scrape.
         expr: increase(barnabas_unclean_leader_elections_total[15m]) > 0 or (barnabas_unclean_leader_elections_total > 0 and time() - process_start_time_seconds < 900)

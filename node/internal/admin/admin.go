@@ -56,6 +56,7 @@ type API struct{ Deps }
 func New(d Deps) *API {
 	ap := &API{Deps: d}
 	ap.Cluster.Handle(methodRetention, ap.handleRetention)
+	ap.registerRepair()
 	return ap
 }
 

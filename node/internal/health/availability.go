@@ -59,10 +59,14 @@ func (hm *Monitor) availabilityReasons() []console.Reason {
 // replicationReasons reports the outages that the metadata shows. A partition without a leader is
 // reported by its replicas and, since they may all be down, by the controller.
 func replicationReasons(v *state.View, self id.BrokerID, controller bool) (why []console.Reason) {
-	var leaderless, underMinISR []id.TopicPartition
+	var leaderless, underMinISR, lost []id.TopicPartition
 	v.Topics(func(t *state.Topic) bool {
 		v.Partitions(t.Name, func(n int32, p *state.Partition) bool {
-			switch tp := (id.TopicPartition{Topic: t.Name, Partition: n}); {
+			tp := id.TopicPartition{Topic: t.Name, Partition: n}
+			if p.Loss != nil && slices.Contains(p.Replicas, self) {
+				lost = append(lost, tp)
+			}
+			switch {
 			case p.Leader == id.NoBroker && (controller || slices.Contains(p.Replicas, self)):
 				leaderless = append(leaderless, tp)
 			case p.Leader == self && len(p.ISR) < len(p.Replicas) && len(p.ISR) < v.MinISR(t.Name, p):
@@ -72,14 +76,22 @@ func replicationReasons(v *state.View, self id.BrokerID, controller bool) (why [
 		})
 		return true
 	})
-	add := func(name, problem string, all []id.TopicPartition) {
+	add := func(name, problem string, all []id.TopicPartition, advise func(id.TopicPartition, *state.Partition) string) {
 		if len(all) > 0 {
-			why = append(why, console.Reason{Name: name, Detail: fmt.Sprintf("%s %s, such as %s-%d: start the missing brokers, or see `barnabas cluster doctor`",
-				display.Count(len(all), "partition"), problem, all[0].Topic, all[0].Partition)})
+			example, _ := v.Partition(all[0].Topic, all[0].Partition)
+			why = append(why, console.Reason{Name: name, Detail: fmt.Sprintf("%s %s, such as %s-%d: %s",
+				display.Count(len(all), "partition"), problem, all[0].Topic, all[0].Partition, advise(all[0], example))})
 		}
 	}
-	add(display.ReasonNoLeader, "without a leader", leaderless)
-	add(display.ReasonMinISR, "below min.insync.replicas, where acks=all writes fail", underMinISR)
+	add(display.ReasonNoLeader, "without a leader", leaderless, func(tp id.TopicPartition, p *state.Partition) string {
+		return display.Leaderless(tp, p.ISR, p.Eligible)
+	})
+	add(display.ReasonMinISR, "below min.insync.replicas, where acks=all writes fail", underMinISR, func(id.TopicPartition, *state.Partition) string {
+		return "start the missing brokers, or see `barnabas cluster doctor`"
+	})
+	add(display.ReasonLoss, "with missing records", lost, func(tp id.TopicPartition, p *state.Partition) string {
+		return display.Loss(tp, p.Loss.From, p.Loss.To)
+	})
 	return why
 }
 

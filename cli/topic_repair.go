@@ -1,0 +1,110 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/barnabas-mq/barnabas/internal/recovery"
+)
+
+const repairHelp = `Give up the records of a partition that no replica can read, and keep all others at their offsets.
+
+The leader rewrites its first corrupt segment. It copies what the other replicas can still read, drops the remaining corrupt
+batches and sets their bytes aside. That needs free space for one segment. Consumers and followers then continue.
+
+The command also ends the report of records that are missing from every replica. It does not read backups: to recover
+records from one, run "barnabas topic restore --as" first.` + adminAccessHelp
+
+func (a *app) topicRepair() *cobra.Command {
+	var admin adminPort
+	var force bool
+	cmd := &cobra.Command{Use: "repair TOPIC:PARTITION", Short: "Drop corrupt batches that have no copy, or accept a reported loss",
+		Long: repairHelp, Args: cobra.ExactArgs(1),
+		Example: "  barnabas topic repair orders:3 --dry-run\n  barnabas topic repair orders:3",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			topic, number, _ := strings.Cut(args[0], ":")
+			partition, err := strconv.ParseUint(number, 10, 31)
+			if err != nil || topic == "" {
+				return usagef("%q is not TOPIC:PARTITION, such as orders:3", args[0])
+			}
+			return a.repairPartition(cmd, &admin, recovery.RepairRequest{Topic: topic, Partition: int32(partition), Force: force})
+		}}
+	admin.flag(cmd, "admin address of a node")
+	safeguardFlags(cmd)
+	cmd.Flags().BoolVar(&force, "force", false, "drop batches even if a replica that may have them is down")
+	return cmd
+}
+
+// repairPartition always begins with a dry run, so that the repair gives up only what was confirmed.
+func (a *app) repairPartition(cmd *cobra.Command, admin *adminPort, req recovery.RepairRequest) error {
+	name := fmt.Sprintf("%s-%d", req.Topic, req.Partition)
+	req.DryRun = true
+	res, err := admin.repair(cmd.Context(), req)
+	if err != nil {
+		return err
+	}
+	if !res.Corrupt && res.Lost == nil {
+		return a.printResult(res, "%s has no known corruption or loss\n%s", name, repairNotes(res))
+	}
+	if err := a.confirm(cmd, fmt.Sprintf("repair %s (%s)", name, repairSummary(res))); err != nil {
+		return err
+	}
+	verb := "would repair"
+	if !isDryRun(cmd) {
+		verb = "repaired"
+		req.DryRun, req.Drop, req.Lost = false, res.Drop, res.Lost
+		if res, err = admin.repair(cmd.Context(), req); err != nil {
+			return err
+		}
+	}
+	if err := a.printResult(res, "%s %s: %s\n%s", verb, name, repairSummary(res), repairNotes(res)); err != nil || !res.More {
+		return err
+	}
+	return fmt.Errorf("another segment of %s is corrupt: repeat the command", name)
+}
+
+func (p *adminPort) repair(ctx context.Context, req recovery.RepairRequest) (res recovery.Repair, err error) {
+	who, err := p.prepare(ctx)
+	if err != nil {
+		return res, err
+	}
+	err = p.firstReachable(func(admin string) error {
+		return who.askAdmin(ctx, recovery.RepairTimeout+responseTimeout, http.MethodPost, "topic repair", admin, "/v1/topics/repair", req, &res)
+	})
+	return res, err
+}
+
+func repairSummary(res recovery.Repair) string {
+	var parts []string
+	for _, r := range res.Drop {
+		parts = append(parts, fmt.Sprintf("offsets %v dropped", r))
+	}
+	if len(parts) == 0 {
+		parts = append(parts, "nothing dropped")
+	}
+	if res.Copied > 0 {
+		parts = append(parts, fmt.Sprintf("%d of its batches copied from other replicas", res.Copied))
+	}
+	if res.Lost != nil {
+		parts = append(parts, fmt.Sprintf("loss of offsets %v accepted", res.Lost))
+	}
+	return strings.Join(parts, ", ")
+}
+
+func repairNotes(res recovery.Repair) (lines string) {
+	if len(res.Unasked) > 0 {
+		lines += fmt.Sprintf("brokers %v could not be asked for their copies\n", res.Unasked)
+	}
+	if res.SetAside != "" {
+		lines += fmt.Sprintf("the corrupt bytes are in %s on broker %d\n", res.SetAside, res.Broker)
+	}
+	if res.Scanning {
+		lines += fmt.Sprintf("broker %d is still verifying the log; `barnabas cluster doctor` will show any corruption that it finds\n", res.Broker)
+	}
+	return lines
+}
