@@ -8,7 +8,7 @@ import (
 
 // Pure lists the packages that must be deterministic and free of side effects, so that they give
 // the same results on every node and in every test.
-var Pure = []string{"internal/usage", "cli/balance", "raftmeta/state", "raftmeta/controller", "node/internal/slowdisk/outlier", "raftmeta/internal/recovery", "authorizer/acl", "broker/delegation", "broker/quota", "broker/telemetry", "groupcoord/core", "groupcoord/coordinator", "groupcoord/classic", "groupcoord/consumer", "groupcoord/group", "groupcoord/internal/subscribers", "groupcoord/share", "groupcoord/zookeeper", "groupcoord/fetchgate", "groupcoord/assign", "groupcoord/predict", "zkcompat/ztree", "zkcompat/jute", "zkcompat/digestmd5", "partition/record", "partition/replication", "sharepartition/inflight", "internal/deadline", "internal/lease", "internal/display"}
+var Pure = []string{"internal/usage", "cli/balance", "raftmeta/state", "raftmeta/controller", "node/internal/slowdisk/outlier", "raftmeta/internal/recovery", "authorizer/acl", "broker/delegation", "broker/quota", "broker/telemetry", "groupcoord/core", "groupcoord/coordinator", "groupcoord/classic", "groupcoord/consumer", "groupcoord/group", "groupcoord/internal/subscribers", "groupcoord/share", "groupcoord/zookeeper", "groupcoord/fetchgate", "groupcoord/assign", "groupcoord/predict", "groupcoord/internal/reconcile", "groupcoord/internal/sticky", "zkcompat/ztree", "zkcompat/jute", "zkcompat/digestmd5", "partition/record", "partition/replication", "sharepartition/inflight", "internal/deadline", "internal/lease", "internal/display"}
 
 // PureExempt lists the exceptions below Pure: generated code and its generator.
 var PureExempt = []string{"raftmeta/state/statepb"}

@@ -138,6 +138,9 @@ func (v *View) AssignedBy(group string) (mode, reason string) {
 	setting, source := v.LegacyAssignment(group)
 	switch {
 	case row.HasViews():
+		if i := slices.IndexFunc(row.Members, func(m *Shown) bool { return m.View.Stalled }); i >= 0 {
+			source += "; member " + Clip(row.Members[i].ID) + " left partitions unread, and has a reduced share"
+		}
 		return AssignByCoordinator, source
 	case setting == AssignByClient:
 		return AssignByClient, source

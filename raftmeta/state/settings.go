@@ -46,6 +46,7 @@ var brokerSettings = map[string]string{
 	"segment.jitter.ms":                   "log.roll.jitter.ms",
 	"segment.ms":                          "log.roll.ms",
 	"unclean.leader.election.enable":      "unclean.leader.election.enable",
+	LegacyAssignment:                      ClusterLegacyAssignment,
 	GroupHeartbeat:                        "group.consumer.heartbeat.interval.ms",
 	GroupSession:                          "group.consumer.session.timeout.ms",
 	StreamsHeartbeat:                      "group.streams.heartbeat.interval.ms",

@@ -66,7 +66,7 @@ func (v *View) FilterSize() (n int) {
 func (g *Legacy) size() int {
 	n := rowSize + 2*len(g.Group) + sizeOfTexts(g.All)
 	for _, m := range g.Members {
-		n += len(m.ID) + m.Node.Size()
+		n += len(m.ID) + m.Node.Size() + m.View.size()
 	}
 	for _, t := range g.Topics {
 		n += shownTopicSize + len(t.Name)
@@ -128,7 +128,7 @@ func (g *Group) size() int {
 		n += m.bytes
 	}
 	for _, r := range g.Rebalances {
-		n += rowSize + len(r.Text) + len(r.WaitedFor) + sizeOfTexts(r.Joined) + sizeOfTexts(r.Left)
+		n += rowSize + len(r.Text) + len(r.WaitedFor) + sizeOfTexts(r.Joined) + sizeOfTexts(r.Left) + sizeOfTexts(r.Moved)
 	}
 	if s := g.Streams; s != nil {
 		n += len(s.Description) + s.Topology.size()
