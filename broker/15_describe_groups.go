@@ -2,11 +2,14 @@ package broker
 
 import (
 	"context"
+	"encoding/json"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
+	"github.com/barnabas-mq/barnabas/internal/display"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 var describeGroupsAPI = deduplicated(register(15, 6, (*handlers).describeGroups, describeGroupsRule), func(req *kmsg.DescribeGroupsRequest) {
@@ -29,6 +32,11 @@ var describeGroupsRule = both(eachName(acl.Describe, acl.Group, func(r *kmsg.Des
 // operations, v4 static members, v6 an error for a group that does not exist ("Dead" before).
 func (h *groupHandlers) describeGroups(ctx context.Context, c *call, req *kmsg.DescribeGroupsRequest) kmsg.Response {
 	if resp, ok := h.forward(ctx, c, req, groupWait); ok {
+		if described, ok := resp.(*kmsg.DescribeGroupsResponse); ok && c.clientID == display.CLIClient {
+			for i := range described.Groups {
+				tagAssignment(h.deps.Views.View(), &described.Groups[i])
+			}
+		}
 		return resp
 	}
 	resp := req.ResponseKind().(*kmsg.DescribeGroupsResponse)
@@ -38,4 +46,20 @@ func (h *groupHandlers) describeGroups(ctx context.Context, c *call, req *kmsg.D
 		resp.Groups = append(resp.Groups, g)
 	}
 	return resp
+}
+
+// tagAssignment adds display.AssignmentTag to a group with ZooKeeper-based members.
+func tagAssignment(v *state.View, g *kmsg.DescribeGroupsResponseGroup) {
+	var a display.Assignment
+	row, exists := v.Group(g.Group)
+	if a.Mode, a.Reason = v.AssignedBy(g.Group); !exists || a.Mode == "" {
+		return
+	}
+	for _, r := range row.Rebalances {
+		if r.Kind == state.KindLegacy {
+			a.Moved = r.Moved
+		}
+	}
+	data, _ := json.Marshal(a) // strings always marshal
+	g.UnknownTags.Set(display.AssignmentTag, data)
 }

@@ -79,7 +79,7 @@ func (h *configHandlers) alterResource(ctx context.Context, typ kmsg.ConfigResou
 			row = &state.Config{}
 		}
 		cmd, f := decide(row, k)
-		for _, name := range []string{state.VoterCount, state.RetentionPaused} {
+		for _, name := range []string{state.ClusterLegacyAssignment, state.VoterCount, state.RetentionPaused} {
 			if f == nil && entity != state.AllBrokers && slices.ContainsFunc(cmd.Entries, func(e *statepb.ConfigEntry) bool { return e.Name == name }) {
 				f = faultOf(kerr.InvalidRequest, name+" is a cluster-wide setting; set it as the default for all brokers")
 			}

@@ -26,6 +26,7 @@ const fewestConnections = 5
 // effect are still stored and described.
 var ownSettings = []setting{
 	{"background.threads", kmsg.ConfigTypeInt, "10", within(1, maxInt32), noThreadPools},
+	{state.ClusterLegacyAssignment, kmsg.ConfigTypeString, state.AssignAuto, legacyAssignments, "Default of the group setting legacy.assignment. Can only be set cluster-wide. " + legacyAssignmentHelp},
 	{state.RetentionPaused, kmsg.ConfigTypeBoolean, "false", oneOf("true", "false"), "Pauses retention, compaction and the expiry of deleted topics. Set by a metadata recovery. Can only be set cluster-wide."},
 	{state.VoterCount, kmsg.ConfigTypeInt, "3", oneOf("3", "5"), "Number of voters in the metadata quorum. Can only be set cluster-wide."},
 	{"follower.replication.throttled.rate", kmsg.ConfigTypeLong, "9223372036854775807", within(0, maxInt64), "Maximum bytes per second that this broker fetches for throttled follower replicas."},

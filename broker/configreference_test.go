@@ -38,6 +38,8 @@ func TestGeneratedReferenceOfGroupConfiguration(t *testing.T) {
 		state.GroupHeartbeat: heartbeat, state.ShareHeartbeat: heartbeat, state.StreamsHeartbeat: heartbeat,
 		state.GroupSession: unbounded, state.ShareSession: unbounded, state.StreamsSession: unbounded,
 		state.ShareLock: unbounded, state.ShareLocks: unbounded, state.ShareDeliveries: unbounded,
+		state.LegacyAssignment:  "Not in Kafka. The cluster-wide default is `barnabas.legacy.assignment`.",
+		state.LegacyAssignor:    "Not in Kafka.",
 		state.GatesOff:          "Not in Kafka.",
 		state.StreamsDelay:      "Kafka's default is 3000.",
 		"streams.assignor.name": "Kafka supports plug-in assignors.",

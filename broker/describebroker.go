@@ -36,7 +36,7 @@ func (b *broker) brokerKeys(v *state.View) map[string]Key {
 	maps.Copy(keys, b.cfg.Keys)
 	add := func(name string, s setting) {
 		k := keys[name]
-		k.Type, k.Default, k.Help = s.typ, cmp.Or(k.Default, s.def), cmp.Or(k.Help, s.help)
+		k.Type, k.Default, k.Help = s.typ, cmp.Or(k.Default, defaultOf(v, &s)), cmp.Or(k.Help, s.help)
 		keys[name] = k
 	}
 	for _, s := range ownSettings {

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -68,6 +69,8 @@ var groupSettings = []setting{
 	{state.GroupSession, kmsg.ConfigTypeInt, "45000", within(1, maxInt32), "Time without a heartbeat after which a consumer group member is removed."},
 	{"errors.deadletterqueue.copy.record.enable", kmsg.ConfigTypeBoolean, "false", boolean, noEffect + "Share groups have no dead-letter queues."},
 	{"errors.deadletterqueue.topic.name", kmsg.ConfigTypeString, "", only("", "dead-letter queues are not supported"), noEffect + "Share groups have no dead-letter queues."},
+	{state.LegacyAssignment, kmsg.ConfigTypeString, state.AssignAuto, legacyAssignments, "Who assigns the partitions of ZooKeeper-based JVM consumers. " + legacyAssignmentHelp},
+	{state.LegacyAssignor, kmsg.ConfigTypeString, "auto", oneOf("auto", "range", "roundrobin"), "The assignor whose properties the coordinator preserves for ZooKeeper-based consumers. The value auto infers it from their claims."},
 	{state.GatesOff, kmsg.ConfigTypeList, "", gates, "Rebalance safeguards (gates) to disable for the group's ZooKeeper-based consumers. The value all gives plain ZooKeeper behaviour."},
 	{"share.assignment.interval.ms", kmsg.ConfigTypeInt, "0", within(0, maxInt32), noAssignmentInterval},
 	{state.ShareReset, kmsg.ConfigTypeString, "latest", shareReset, "Where a share group starts reading a partition for which it has no offset."},
@@ -85,6 +88,18 @@ var groupSettings = []setting{
 	{state.StreamsStandbys, kmsg.ConfigTypeInt, "0", within(0, maxStandbys), "Number of standby replicas for each stateful task of a streams group."},
 	{"streams.rack.aware.assignment.tags", kmsg.ConfigTypeList, "", anything, noEffect + "The sticky assignor does not use client tags."},
 	{state.StreamsSession, kmsg.ConfigTypeInt, "45000", within(1, maxInt32), "Time without a heartbeat after which a streams group member is removed."},
+}
+
+var legacyAssignments = oneOf(state.AssignAuto, state.AssignByCoordinator, state.AssignByClient)
+
+const legacyAssignmentHelp = "The value auto means the coordinator, unless a member has a fixed consumer.id. Upgraded and adopted clusters default to client."
+
+// defaultOf returns a group or broker setting's default in this cluster.
+func defaultOf(v *state.View, def *setting) string {
+	if def.name == state.LegacyAssignment || def.name == state.ClusterLegacyAssignment {
+		return v.DefaultLegacyAssignment()
+	}
+	return def.def
 }
 
 const noAssignmentInterval = noEffect + "There is no configurable interval between assignments."
@@ -140,10 +155,13 @@ func (h *configHandlers) describeGroup(v *state.View, req *kmsg.DescribeConfigsR
 			}
 		}
 		broker := cmp.Or(state.BrokerSetting(def.name), def.name)
+		if value, ok := v.BrokerSettings(id.NoBroker).Get(broker); ok && def.name == state.LegacyAssignment {
+			in = append(in, synonym{broker, value, kmsg.ConfigSourceDynamicDefaultBrokerConfig})
+		}
 		if value, ok := h.cfg.Static[broker]; ok {
 			in = append(in, synonym{broker, value, kmsg.ConfigSourceStaticBrokerConfig})
 		}
-		in = append(in, synonym{broker, def.def, kmsg.ConfigSourceDefaultConfig})
+		in = append(in, synonym{broker, defaultOf(v, def), kmsg.ConfigSourceDefaultConfig})
 		out = append(out, described(req, def.name, def.typ, def.help, false, in))
 	}
 	return out, nil

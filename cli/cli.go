@@ -21,6 +21,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/barnabas-mq/barnabas/internal/display"
 )
 
 // ErrUsage marks errors caused by an invalid command line or configuration.
@@ -184,7 +186,7 @@ func (b *brokers) client(opts ...kgo.Opt) (*kgo.Client, error) {
 	}
 	opts = append(opts, secure...)
 	cl, err := kgo.NewClient(append([]kgo.Opt{
-		kgo.SeedBrokers(responsiveSeeds(seeds, responseTimeout)...), kgo.ClientID("barnabas-cli"), kgo.MetadataMinAge(250 * time.Millisecond),
+		kgo.SeedBrokers(responsiveSeeds(seeds, responseTimeout)...), kgo.ClientID(display.CLIClient), kgo.MetadataMinAge(250 * time.Millisecond),
 		// A frozen broker accepts connections but never responds, so fail over early.
 		kgo.RequestTimeoutOverhead(responseTimeout), kgo.RetryTimeout(20 * time.Second),
 	}, opts...)...)

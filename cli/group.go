@@ -15,6 +15,7 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/internal/display"
@@ -35,6 +36,8 @@ type groupView struct {
 	Members  []memberView `json:"members"`
 	Lag      int64        `json:"lag"`
 	Offsets  []offsetView `json:"offsets,omitempty"`
+
+	Assignment *display.Assignment `json:"assignment,omitempty"`
 }
 
 type memberView struct {
@@ -227,10 +230,15 @@ func (a *app) groupDescribe() *cobra.Command {
 	var b brokers
 	cmd := &cobra.Command{Use: "describe GROUP...", Short: "Show members, assignments, committed offsets and lag", Args: cobra.MinimumNArgs(1),
 		Example: "  barnabas group describe readers --watch",
-		RunE: b.withAdmin(func(cmd *cobra.Command, names []string, adm *kadm.Client) error {
-			views, err := describeGroups(cmd.Context(), adm, names...)
+		RunE: b.withClient(func(cmd *cobra.Command, names []string, cl *kgo.Client) error {
+			views, err := describeGroups(cmd.Context(), kadm.NewClient(cl), names...)
 			if err != nil {
 				return err
+			}
+			for i := range views {
+				if err := views[i].addAssignment(cmd.Context(), cl); err != nil {
+					return err
+				}
 			}
 			if a.output == "json" {
 				return a.json(views)
@@ -255,6 +263,7 @@ func (a *app) printGroup(v groupView) error {
 		a.printf(", strategy %s", v.Strategy)
 	}
 	a.printf(", %s, lag %d\n", display.Count(len(v.Members), "member"), v.Lag)
+	a.printAssignment(v.Assignment)
 	if len(v.Members) > 0 {
 		rows := [][]string{{"MEMBER", "KIND", "CLIENT", "HOST", "PARTITIONS"}}
 		for _, m := range v.Members {
@@ -301,7 +310,11 @@ func (a *app) groupExplain() *cobra.Command {
 						a.printf("    %s: %s\n", part.word, strings.Join(part.list, ", "))
 					}
 				}
+				for _, moved := range r.Moved {
+					a.printf("    moved: %s\n", moved)
+				}
 			}
+			a.printAssignment(got.Assignment)
 			return nil
 		}}
 	admin.flag(cmd, "admin addresses of nodes, host:port,...; uses the first that responds")

@@ -19,7 +19,10 @@ func (c *Console) rebalances(w http.ResponseWriter, r *http.Request) {
 	for _, r := range row.Rebalances {
 		out.Rebalances = append(out.Rebalances, display.Rebalance{Time: time.UnixMilli(r.WallMs).UTC(), Generation: r.Generation,
 			Cause: r.Cause, Why: r.Text, Before: r.Before, After: r.After, Joined: r.Joined, Left: r.Left,
-			WaitedMs: r.WaitedMs, WaitedFor: r.WaitedFor, Kind: r.Kind, Holds: r.Holds})
+			WaitedMs: r.WaitedMs, WaitedFor: r.WaitedFor, Kind: r.Kind, Holds: r.Holds, Moved: r.Moved})
+	}
+	if mode, reason := c.cfg.View().AssignedBy(name); mode != "" {
+		out.Assignment = &display.Assignment{Mode: mode, Reason: reason}
 	}
 	reply(w, http.StatusOK, out)
 }

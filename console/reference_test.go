@@ -58,7 +58,7 @@ var endpoints = []struct{ pattern, access, description string }{
 	{"GET /v1/status", "describe", "The node's view: ~clusterId~, ~directory~, ~broker~, ~epoch~, ~version~, ~controller~, ~raftLeader~, ~raftTerm~, ~appliedIndex~, ~level~, ~members~, ~brokers~, ~logs~."},
 	{"GET /v1/checkup", "describe", "Runs the checks of ~barnabas cluster doctor~, including a no-op metadata write; takes up to 13 s. Returns ~brokers~, ~topics~, " +
 		"~metadataWrite~ (~committed~ or ~failed~), ~backup~ (with an object store) and ~found~ (~where~, ~what~, ~mood~). ~mood~ is ~bad~ (error), ~care~ (warning) or ~note~. The status is 200 even with findings."},
-	{"GET /v1/groups/{group}/rebalances", "describe, on the group", "Returns ~group~, ~generation~ and the recent ~rebalances~ with their causes, oldest first. 404 for an unknown group."},
+	{"GET /v1/groups/{group}/rebalances", "describe, on the group", "Returns ~group~, ~generation~ and the recent ~rebalances~ with their causes and ~moved~ partitions, oldest first. With ZooKeeper-based members, ~assignment~ has the ~mode~ and its ~reason~. 404 for an unknown group."},
 	{"POST /v1/cluster/init", "local", "Initializes a cluster on an empty node. An optional JSON body with ~user~ and ~password~ creates the first SCRAM user. " +
 		"Returns ~clusterId~, ~join~, ~token~ and, if the node is not ready yet, ~unready~. 400 for an invalid body, 409 on failure."},
 	{"POST /v1/cluster/token", "alter", "Creates a join token that is valid for an hour. ~?for=~ takes the broker or directory ID of a rejoining node. Returns ~join~ (the address) and ~token~. 409 on failure."},

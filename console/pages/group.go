@@ -22,8 +22,9 @@ type groupBody struct {
 	Name, Kind  string
 	Mood, State string
 	Strategy    string // current assignor, if any
-	Size        int    // members
-	Movable     bool   // its offsets can be reset
+	Assignment  display.Assignment
+	Size        int  // members
+	Movable     bool // its offsets can be reset
 	Members     *list[memberRow]
 	Lag         total
 	LagCurve    curve
@@ -112,6 +113,7 @@ func showGroup(v *visit) (string, any, error) {
 	}
 	slices.SortFunc(b.members, func(x, y memberRow) int { return cmp.Or(cmp.Compare(x.Client, y.Client), cmp.Compare(x.ID, y.ID)) })
 	b.findLibraries(v)
+	b.Assignment.Mode, b.Assignment.Reason = v.view.AssignedBy(name)
 	b.Size = len(b.members)
 	b.Movable = b.Size == 0 && !g.Share
 	b.Members = newList(v, "member-", "Members", slices.Clone(b.members), func(m *memberRow) string {

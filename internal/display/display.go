@@ -113,6 +113,7 @@ type RebalanceHistory struct {
 	Group      string      `json:"group"`
 	Generation int32       `json:"generation"`
 	Rebalances []Rebalance `json:"rebalances"` // oldest first
+	Assignment *Assignment `json:"assignment,omitempty"`
 }
 
 // Rebalance describes one rebalance and its cause.
@@ -129,6 +130,7 @@ type Rebalance struct {
 	WaitedFor  string    `json:"waitedFor,omitempty"`
 	Kind       string    `json:"kind,omitempty"`  // "legacy" for ZooKeeper-based consumers
 	Holds      []string  `json:"holds,omitempty"` // requests delayed by this rebalance
+	Moved      []string  `json:"moved,omitempty"` // partitions that the coordinator reassigned
 }
 
 // Count formats a number with a pluralized noun, such as "3 voters".
