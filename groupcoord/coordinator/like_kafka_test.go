@@ -140,3 +140,16 @@ func TestConsumerWithALongBackoffIsNotExpired(t *testing.T) {
 		t.Error("the consumer has given up, but its session was not expired")
 	}
 }
+
+func TestOffsetWithAZooKeeperCopyNeverExpires(t *testing.T) {
+	for _, level := range []uint32{state.Release03Level, state.Release04Level} {
+		s := newExpiryHarness(t)
+		s.must(&pb.Command{Body: &pb.Command_RaiseLevel{RaiseLevel: &pb.RaiseLevel{Level: level}}})
+		s.commit(commit{group: "dual", topic: "t", from: pb.OffsetOrigin_ORIGIN_ZNODE})
+		s.must(&pb.Command{Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: "/consumers/dual/owners"}}})
+		s.commit(commit{group: "dual", topic: "t"})
+		s.commit(commit{group: "kafka", topic: "t"})
+		s.pass(11 * hour)
+		s.wantLeft(fmt.Sprint("at level ", level), "dual/t")
+	}
+}

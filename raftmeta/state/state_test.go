@@ -750,7 +750,9 @@ func TestOffsetsBelowAnEphemeralDirectory(t *testing.T) {
 			}
 		}
 		f.ok(ephemeral(ses, 1, dir))
-		f.ok(commit("g", "t", 0, 5))
+		v0 := commit("g", "t", 0, 5)
+		v0.GetCommitOffsets().From = pb.OffsetOrigin_ORIGIN_ZNODE // so that its znode can be deleted
+		f.ok(v0)
 		if z, _ := f.s.View().Znode(dir); z.Stat.EphemeralOwner != 0 {
 			t.Errorf("%s is still ephemeral, so a restored state would delete it with the session", dir)
 		}
