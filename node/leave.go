@@ -16,7 +16,8 @@ const (
 
 // handOver transfers partition leadership and then Raft leadership while this node still serves.
 func (n *node) handOver(ctx context.Context) {
-	transferred := n.parts.HandOver(ctx) // has its own timeout
+	transferred := 0
+	n.ports.Drain(ctx, func() { transferred = n.parts.HandOver(ctx) }) // both have their own timeouts
 	ctx, cancel := context.WithTimeout(ctx, leaveLimit)
 	defer cancel()
 	if transferred > 0 {

@@ -47,6 +47,8 @@ type Servers struct {
 	ZooKeeper *zkcompat.Server
 	zkConfig  zkcompat.Config
 
+	closeZooKeeper context.CancelFunc // closes only that port; set before Life.Serving
+
 	kafka               atomic.Pointer[broker.Server]   // nil before the first registration
 	zkAlone             atomic.Pointer[zkcompat.Server] // set while serveAlone serves
 	kafkaLimit, zkLimit atomic.Pointer[connlimit.Limit] // nil until the port opens
@@ -114,8 +116,14 @@ func (sv *Servers) Serve(ctx context.Context) error {
 	}
 	background, stop := context.WithCancel(ctx)
 	defer stop()
+	zkOpen, closeZooKeeper := context.WithCancel(background)
+	sv.closeZooKeeper = closeZooKeeper
 	if zk != nil {
-		wg.Go(func() { errs <- sv.ZooKeeper.Serve(background, zk) })
+		wg.Go(func() {
+			if err := sv.ZooKeeper.Serve(zkOpen, zk); err != nil {
+				errs <- err
+			}
+		})
 	}
 	for _, l := range as {
 		if l.SASL != nil && l.SASL.Tokens != nil {
