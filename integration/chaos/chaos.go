@@ -25,6 +25,8 @@ type chaos struct {
 	load     *verify.Run
 	watcher  *watcher
 	injector *injector
+
+	twoDisksFreed time.Time // when the last full-two fault ended
 }
 
 // run executes the plan. It returns the clients' verdict and any failures found by other checks.
@@ -159,13 +161,16 @@ func (c *chaos) inject(ctx context.Context, s step) {
 	if c.limits.failOver > 0 {
 		c.timeFailOver(ctx, s, begun)
 	}
-	if clock.Sleep(ctx, s.lasts-time.Since(begun)) && s.isLong() {
+	if clock.Sleep(ctx, s.lasts-time.Since(begun)) && s.isLong() && !c.reportsSafeWait(s, begun) {
 		c.awaitProgressUnderFault(ctx, s, begun, before)
 	}
 	if atPeak != nil && ctx.Err() == nil {
 		atPeak()
 	}
 	kinds[s.kind].end(c.injector, s)
+	if s.kind == "full-two" {
+		c.twoDisksFreed = time.Now()
+	}
 	if afterwards != nil {
 		afterwards()
 	}
