@@ -63,10 +63,10 @@ var Components = []Component{
 	{Dir: "groupcoord/predict", Imports: []string{"groupcoord/topicfilter", "raftmeta/state"}},
 	{Dir: "groupcoord/topicfilter"}, // caches the results of pure functions
 	{Dir: "groupcoord/export", Imports: []string{"raftmeta/state"}},
-	{Dir: "partition", Imports: []string{"internal/archive/tier", "partition/internal/journal", "partition/internal/task", "mirror/extension", "mirror/source", "partition/log", "partition/record", "partition/replication", "raftmeta/state", "internal/vfs", "internal/lease"}},
+	{Dir: "partition", Imports: []string{"internal/recovery", "internal/archive/tier", "partition/internal/journal", "partition/internal/task", "mirror/extension", "mirror/source", "partition/log", "partition/record", "partition/replication", "raftmeta/state", "internal/vfs", "internal/lease"}},
 	{Dir: "partition/internal/journal", Imports: []string{"partition/internal/task", "partition/record", "internal/vfs"}},
 	{Dir: "partition/internal/task"},
-	{Dir: "partition/log", Imports: []string{"partition/internal/journal", "partition/record", "internal/vfs"}},
+	{Dir: "partition/log", Imports: []string{"internal/recovery", "partition/internal/journal", "partition/record", "internal/vfs"}},
 	{Dir: "partition/record"},
 	{Dir: "partition/replication", Imports: []string{"partition/record", "raftmeta/state"}},
 	{Dir: "sharepartition", Imports: []string{"sharepartition/inflight", "partition", "partition/record", "raftmeta/state"}},
