@@ -66,6 +66,8 @@ var endpoints = []struct{ pattern, access, description string }{
 	{"POST /v1/cluster/level", "alter", "Irreversibly raises the feature level to ~?level=~, by default the highest that all live brokers support. Returns ~level~. 400 for an invalid number, 409 on failure."},
 	{"GET /v1/cluster/backup", "alter", "Downloads a binary metadata backup, which contains password hashes. 503 on failure."},
 	{"GET /v1/cluster/retention", "describe", "Returns ~paused~, the ~topics~ from which retention or compaction would remove records now, and the ~deleted~ topics. 503 without a quorum."},
+	{"POST /v1/cluster/cleanup", "alter", "Deletes unused objects. The body has ~kind~, ~match~, ~idleMs~ and ~dryRun~, as in ~barnabas cluster cleanup~. " +
+		"Returns ~deleted~, ~kept~ and ~examples~. Repeat it while ~more~ is true. 400 for an invalid body, 409 on failure."},
 	{"POST /v1/cluster/retention/resume", "alter", "Resumes retention after a recovery and returns the same report. 409 while partitions are unavailable, unless ~?force=true~."},
 	{"GET /v1/topics/deleted", "describe", "Returns the ~topics~ within their delete delay: ~name~, ~id~, ~partitions~, ~deleted~, ~expires~, ~complete~. 409 below feature level 7."},
 	{"POST /v1/topics/repair", "alter", "Repairs the partition in the JSON body (~topic~, ~partition~; optionally ~force~). With ~dryRun~ it returns the offsets to give up, ~drop~ and ~lost~, which the actual request must repeat. 400 for an invalid body, 409 on failure."},

@@ -183,6 +183,14 @@ groups:
           summary: "{{ $value | humanizePercentage }} of the {{ $labels.operation }} requests from {{ $labels.instance }} to the object store fail."
           description: "Backups and reads of tiered records depend on them. The node's log has the cause."
 
+      - alert: BarnabasLimitNearlyReached
+        expr: barnabas_limit_used / barnabas_limit_max > 0.8
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its limit for {{ $labels.resource }}."
+          description: "barnabas cluster doctor names the largest users and the remedy."
+
       - alert: BarnabasRetentionPaused
         expr: max by (job) (barnabas_retention_paused) > 0
         for: 1h
