@@ -154,6 +154,7 @@ var Only = map[string][]string{
 	"software.sslmate.com/src/go-pkcs12":                {"internal/tlsfiles"},
 	"github.com/minio/minio-go":                         {"archive/internal/store", "internal/testtool"},
 	"github.com/twmb/avro":                              {"console/schemas"},
+	"github.com/hanwen/go-fuse":                         {"integration/internal/realdisk"},
 	"github.com/chromedp":                               {"integration"},
 	"github.com/go-zookeeper/zk":                        {"cli", "integration", "bench", "tools"},
 	"github.com/twmb/franz-go/pkg/kgo":                  {"cli", "cmd", "mirror/compare", "mirror/source", "integration", "bench", "tools"},
