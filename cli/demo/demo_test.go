@@ -38,7 +38,7 @@ func TestDemo(t *testing.T) {
 				t.Fatalf("%v (logs in %s)", err, dir)
 			}
 			r.print(t.Output())
-			if r.bad() || len(r.faults) > 0 || r.sent != 120_000 {
+			if r.bad() || len(r.faults) > 0 || r.sent != 120_000 || r.interrupted >= r.others {
 				t.Errorf("%+v", r)
 			}
 		})

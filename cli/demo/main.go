@@ -1,7 +1,7 @@
 // Command demo runs an end-to-end failover test on real input. `barnabas produce` writes every line
 // of the Go toolchain's sources to a topic with twelve partitions and three replicas, while four
 // ZooKeeper-based consumers in one group read it. One broker gets SIGKILL after a third of the lines
-// and is restarted after two thirds.
+// and is restarted after two thirds. One consumer is then replaced.
 //
 // Brokers and clients are child processes. Goroutines record the clients' output in a shared ledger,
 // and the command exits with status 1 if any line was lost, written twice or corrupted.
@@ -54,6 +54,9 @@ type demo struct {
 	ledger   *ledger
 	zk       *zk.Conn
 	wg       sync.WaitGroup
+	kind     memberKind
+
+	interrupted int // other consumers that rebalanced when one was replaced
 
 	mu     sync.Mutex
 	faults []error
@@ -67,6 +70,8 @@ type result struct {
 	took     time.Duration
 	shares   string
 	faults   []error
+
+	interrupted, others int
 }
 
 // produceSummary is what `barnabas produce -o json` prints.
@@ -147,7 +152,7 @@ func run(ctx context.Context, o options) (res result, dir string, err error) {
 	}
 	fmt.Printf("input: %s lines in %s Go files, %.1f MB, the longest %s bytes, %s empty\n", comma(in.lines), comma(int64(len(in.files))),
 		float64(in.bytes)/1e6, comma(in.longest), comma(in.empty))
-	d := &demo{options: o, ledger: newLedger(o.partitions, o.members, int(in.lines))}
+	d := &demo{options: o, ledger: newLedger(o.partitions, o.members+1, int(in.lines))}
 	ctx, cancel := context.WithCancel(ctx)
 	defer func() {
 		cancel()
@@ -164,12 +169,14 @@ func (d *demo) play(ctx context.Context, in *input) (res result, err error) {
 		return res, err
 	}
 	kind := chooseMembers(d.bin, d.tools)
-	res.kind = kind.name
+	d.kind, res.kind = kind, kind.name
 	fmt.Printf("cluster: %s, ZooKeeper port %s; members: %d %s\n", d.kafka(), d.zookeeper(), d.options.members, kind.name)
-	if err := d.startMembers(ctx, kind, d.options.members); err != nil {
-		return res, err
+	for i := range d.options.members {
+		if err := d.startMember(ctx, i); err != nil {
+			return res, err
+		}
 	}
-	if err := d.waitSettled(ctx, d.options.members); err != nil {
+	if _, err := d.waitSettled(ctx, d.options.members); err != nil {
 		return res, err
 	}
 	produced := make(chan error, 1)
@@ -186,6 +193,7 @@ func (d *demo) play(ctx context.Context, in *input) (res result, err error) {
 		d.addFault(fmt.Errorf("read the owners: %w", err))
 	}
 	res.shares = sharesText(shares)
+	res.interrupted, res.others = d.interrupted, d.options.members-1
 	d.stopMembers()
 	res.totals = d.ledger.total()
 	res.took = time.Since(begin)
@@ -337,13 +345,13 @@ func (d *demo) produce(ctx context.Context, in *input) (s produceSummary, err er
 }
 
 // watch shows progress, kills a broker once a third of the lines are acknowledged, and restarts it
-// at two thirds. It returns when all acknowledged lines have been received, or after a minute
-// without progress.
+// at two thirds, when it also replaces a consumer. It returns when all acknowledged lines have been
+// received, or after a minute without progress.
 func (d *demo) watch(ctx context.Context, lines int64, produced <-chan error) error {
 	show := newShow(lines)
 	defer show.end()
 	var victim devcluster.Node
-	killed, restarted, finished := false, false, false
+	killed, restarted, replaced, finished := false, false, false, false
 	if d.dev == nil {
 		killed, restarted = true, true // never kill a broker of an existing cluster
 	} else {
@@ -378,6 +386,14 @@ func (d *demo) watch(ctx context.Context, lines int64, produced <-chan error) er
 			show.event("restarting broker %d", victim.ID)
 			if err := d.restartBroker(victim); err != nil {
 				return err
+			}
+		}
+		if !replaced && acked >= 2*lines/3 {
+			replaced = true
+			show.event("replacing consumer m1 with m%d", d.options.members+1)
+			var err error
+			if d.interrupted, err = d.replaceMember(ctx); err != nil {
+				return fmt.Errorf("replace a consumer: %w", err)
 			}
 		}
 		show.update(sent, acked, received)
@@ -465,6 +481,7 @@ func (r result) print(out io.Writer) {
 		row(fmt.Sprintf("received by m%d", i+1), comma(n), "")
 	}
 	row("partitions per member", r.shares, "")
+	row("other consumers interrupted", fmt.Sprintf("%d of %d", r.interrupted, r.others), " (by replacing one)")
 	row("total time", r.took.Round(100*time.Millisecond), "")
 	w.Flush()
 	if r.firstFault != "" {

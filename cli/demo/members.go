@@ -24,7 +24,7 @@ const (
 // memberKind is a consumer implementation and the command that runs it.
 type memberKind struct {
 	name    string
-	command func(ctx context.Context, zookeeper string, id string) *exec.Cmd
+	command func(ctx context.Context, zookeeper string) *exec.Cmd
 }
 
 // chooseMembers selects Kafka 0.8.2.2's Java consumer if Java and its jars are installed, and
@@ -36,72 +36,73 @@ func chooseMembers(bin, tools string) memberKind {
 	_, err2 := os.Stat(jars)
 	_, err3 := os.Stat(filepath.Join(classes, "HighLevelConsumer082.class"))
 	if err == nil && err2 == nil && err3 == nil {
-		return memberKind{"Apache Kafka 0.8.2.2 high-level consumers (Java)", func(ctx context.Context, zookeeper, id string) *exec.Cmd {
+		return memberKind{"Apache Kafka 0.8.2.2 high-level consumers (Java)", func(ctx context.Context, zookeeper string) *exec.Cmd {
 			return exec.CommandContext(ctx, java, "-Xmx256m", "-XX:+UseSerialGC", "-cp", classes+string(os.PathListSeparator)+filepath.Join(jars, "*"),
-				"HighLevelConsumer082", "--zookeeper", zookeeper, "--group", groupName, "--topic", topic, "--id", id,
+				"HighLevelConsumer082", "--zookeeper", zookeeper, "--group", groupName, "--topic", topic,
 				"--fetch-max-bytes", "4194304", "--auto-commit-ms", "1000", "--from", "smallest")
 		}}
 	}
-	return memberKind{"barnabas consume --zookeeper (Java not found)", func(ctx context.Context, zookeeper, id string) *exec.Cmd {
-		return exec.CommandContext(ctx, bin, "consume", "--zookeeper", zookeeper, "--group", groupName, "--topic", topic, "--consumer-id", id,
+	return memberKind{"barnabas consume --zookeeper (Java not found)", func(ctx context.Context, zookeeper string) *exec.Cmd {
+		return exec.CommandContext(ctx, bin, "consume", "--zookeeper", zookeeper, "--group", groupName, "--topic", topic,
 			"--fetch-max-bytes", "4194304", "--auto-commit-interval", "1s", "--from-beginning", "--format", "digest")
 	}}
 }
 
-// startMembers starts n consumers and records their deliveries in the ledger.
-func (d *demo) startMembers(ctx context.Context, kind memberKind, n int) error {
-	for i := range n {
-		cmd := kind.command(ctx, d.zookeeper(), fmt.Sprintf("m%d", i+1))
-		out, err := cmd.StdoutPipe()
-		if err != nil {
-			return err
-		}
-		p, err := d.spawn(fmt.Sprintf("member-%d", i+1), cmd)
-		if err != nil {
-			return err
-		}
-		d.members = append(d.members, p)
-		d.wg.Go(func() {
-			err := eachLine(out, func(line []byte) {
-				if r, ok := parseRecord(line); ok {
-					d.ledger.receive(i, r.partition, r.offset, r.key, r.digest)
-				}
-			})
-			p.wait()
-			if err != nil {
-				d.addFault(fmt.Errorf("output of %s: %w", p.name, err))
+// startMember starts consumer i and records its deliveries in the ledger.
+func (d *demo) startMember(ctx context.Context, i int) error {
+	cmd := d.kind.command(ctx, d.zookeeper())
+	out, err := cmd.StdoutPipe()
+	if err != nil {
+		return err
+	}
+	p, err := d.spawn(fmt.Sprintf("member-%d", i+1), cmd)
+	if err != nil {
+		return err
+	}
+	d.members = append(d.members, p)
+	d.wg.Go(func() {
+		err := eachLine(out, func(line []byte) {
+			if r, ok := parseRecord(line); ok {
+				d.ledger.receive(i, r.partition, r.offset, r.key, r.digest)
 			}
 		})
-	}
+		p.wait()
+		if err != nil {
+			d.addFault(fmt.Errorf("output of %s: %w", p.name, err))
+		}
+	})
 	return nil
 }
 
-// waitSettled returns when every partition has an owner and every member owns one.
-func (d *demo) waitSettled(ctx context.Context, members int) error {
+// waitSettled returns the shares once every partition has an owner, every member owns one, and two
+// reads agree.
+func (d *demo) waitSettled(ctx context.Context, members int) (map[string][]int64, error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
+	var previous map[string][]int64
 	for {
 		shares, err := d.shares()
 		total := 0
-		for _, n := range shares {
-			total += n
+		for _, claims := range shares {
+			total += len(claims)
 		}
-		if err == nil && total == d.partitions && len(shares) == min(members, d.partitions) {
-			return nil
+		if err == nil && total == d.partitions && len(shares) == min(members, d.partitions) && maps.EqualFunc(shares, previous, slices.Equal) {
+			return shares, nil
 		}
+		previous = shares
 		if !clock.Sleep(ctx, 200*time.Millisecond) {
-			return fmt.Errorf("the group did not stabilize within a minute: owners %v, %v", shares, err)
+			return nil, fmt.Errorf("the group did not stabilize within a minute: shares %s, %v", sharesText(shares), err)
 		}
 		if err := d.anyEnded(); err != nil {
-			return err
+			return nil, err
 		}
 	}
 }
 
-// shares counts each member's partitions in /consumers/<group>/owners.
-func (d *demo) shares() (map[string]int, error) {
+// shares returns the creation zxids of each member's znodes in /consumers/<group>/owners.
+func (d *demo) shares() (map[string][]int64, error) {
 	dir := "/consumers/" + groupName + "/owners/" + topic
-	out := map[string]int{}
+	out := map[string][]int64{}
 	names, _, err := d.zk.Children(dir)
 	if err == zk.ErrNoNode {
 		return out, nil
@@ -109,15 +110,17 @@ func (d *demo) shares() (map[string]int, error) {
 	if err != nil {
 		return nil, err
 	}
+	slices.Sort(names)
 	for _, n := range names {
-		owner, _, err := d.zk.Get(dir + "/" + n)
+		owner, stat, err := d.zk.Get(dir + "/" + n)
 		if err == zk.ErrNoNode {
 			continue
 		}
 		if err != nil {
 			return nil, err
 		}
-		out[memberOf(string(owner))]++
+		member := memberOf(string(owner))
+		out[member] = append(out[member], stat.Czxid)
 	}
 	return out, nil
 }
@@ -131,11 +134,11 @@ func memberOf(owner string) string {
 	return owner
 }
 
-func sharesText(shares map[string]int) string {
+func sharesText(shares map[string][]int64) string {
 	names := slices.Sorted(maps.Keys(shares))
 	var out []string
 	for _, n := range names {
-		out = append(out, fmt.Sprintf("%s:%d", n, shares[n]))
+		out = append(out, fmt.Sprint(len(shares[n])))
 	}
 	return strings.Join(out, " ")
 }
