@@ -2,6 +2,7 @@ package verify
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"math"
@@ -30,6 +31,13 @@ const members = 2
 
 // zkGroupSuffix ends the name of the ZooKeeper-based group.
 const zkGroupSuffix = "zookeeper"
+
+// rollingGroupSuffix ends the name of a second such group, whose members have generated IDs, so that
+// barnabas assigns their partitions. One of them is replaced after each rollingLifetime.
+const (
+	rollingGroupSuffix = "rolling"
+	rollingLifetime    = 5 * time.Second
+)
 
 // group is a group of consumers. Together they receive every record at least once.
 type group struct {
@@ -77,9 +85,10 @@ func (gs *groups) start(context.Context) error {
 	if gs.o.ZooKeeper == "" {
 		return nil
 	}
-	g := gs.add(zkGroupSuffix)
-	for i := range members {
-		if err := gs.startZKMember(g, fmt.Sprint(i+1)); err != nil {
+	g, rolling := gs.add(zkGroupSuffix), gs.add(rollingGroupSuffix)
+	const forever = time.Duration(math.MaxInt64)
+	for i, lifetime := range [members]time.Duration{forever, rollingLifetime} {
+		if err := errors.Join(gs.startZKMember(g, fmt.Sprint(i+1), forever), gs.startZKMember(rolling, "", lifetime)); err != nil {
 			return err
 		}
 	}
@@ -156,10 +165,11 @@ func (gs *groups) receive(g *group, name string, order *check.ReadOrder, rec *kg
 	}
 }
 
-// startZKMember starts a ZooKeeper-based consumer like those of Kafka 0.8 to 1.1.
-func (gs *groups) startZKMember(g *group, id string) error {
+// startZKMember starts a ZooKeeper-based consumer like those of Kafka 0.8 to 1.1, and replaces it after
+// each lifetime. Without an id it generates one, and its rebalances are not counted.
+func (gs *groups) startZKMember(g *group, id string, lifetime time.Duration) error {
 	assigned := func(claims []zkconsumer.Claim) {
-		if claims != nil { // nil means revocation
+		if claims != nil && id != "" { // nil means revocation
 			g.rebalances.reachedNext(id)
 		}
 	}
@@ -179,7 +189,9 @@ func (gs *groups) startZKMember(g *group, id string) error {
 		for gs.readers.ctx.Err() == nil {
 			m, err := member()
 			if err == nil {
-				err = m.Run(gs.readers.ctx)
+				ctx, cancel := context.WithTimeout(gs.readers.ctx, lifetime)
+				err = m.Run(ctx)
+				cancel()
 			}
 			if err != nil && gs.readers.ctx.Err() == nil {
 				gs.o.Log.Info("a ZooKeeper-based consumer stopped; restarting it", "member", id, "error", err)
@@ -295,7 +307,7 @@ func (gs *groups) left() (left leftovers) {
 		left.groups = append(left.groups, g.name)
 	}
 	if gs.o.ZooKeeper != "" { // Kafka's DeleteGroups leaves these offsets, which a rerun would resume from
-		left.znodes = []string{gs.inChroot("consumers/" + gs.name + "-" + zkGroupSuffix)}
+		left.znodes = []string{gs.inChroot("consumers/" + gs.name + "-" + zkGroupSuffix), gs.inChroot("consumers/" + gs.name + "-" + rollingGroupSuffix)}
 	}
 	return left
 }

@@ -29,7 +29,7 @@ func TestChaos(t *testing.T) {
 	if r.collect(c); r.Failed() {
 		t.Error(r.Logs, r.text("-"))
 	}
-	if len(r.Events) != len(plan) || r.Verdict.Acked < 1000 || r.Verdict.Groups != 3 {
+	if len(r.Events) != len(plan) || r.Verdict.Acked < 1000 || r.Verdict.Groups != 4 {
 		t.Errorf("%d of %d faults were injected; %s", len(r.Events), len(plan), r.text("-"))
 	}
 	file := filepath.Join(t.TempDir(), "page.html")

@@ -72,7 +72,7 @@ func TestVerifyPassesCorrectClusters(t *testing.T) {
 			c.AwaitServing()
 		}
 	}, "-b", c.Bootstrap(), "-z", c.ZooKeeper(), "--time", "20s", "--replication-factor", "3")
-	if !passed || v.Groups != 3 || v.Acked < 1000 || v.Committed < 10 || v.ZnodeWrites < 10 || v.TopicsMade < 3 || v.Left != "" {
+	if !passed || v.Groups != 4 || v.Acked < 1000 || v.Committed < 10 || v.ZnodeWrites < 10 || v.TopicsMade < 3 || v.Left != "" {
 		t.Errorf("barnabas, whose nodes are killed: %+v", v)
 	}
 	kafka := reference.Kafka44(t)
@@ -83,7 +83,7 @@ func TestVerifyPassesCorrectClusters(t *testing.T) {
 	zk := reference.ZooKeeper(t)
 	old := reference.Kafka(t, testtool.Kafka111, zk.Addr+"/kafka")
 	old.AwaitCoordinators(t)
-	if v, passed := verify(t, func() {}, "-b", old.Addr, "-z", zk.Addr+"/kafka", "--time", "5s"); !passed || v.Groups != 2 || v.Acked < 100 || v.Committed < 1 || v.ZnodeWrites < 10 {
+	if v, passed := verify(t, func() {}, "-b", old.Addr, "-z", zk.Addr+"/kafka", "--time", "5s"); !passed || v.Groups != 3 || v.Acked < 100 || v.Committed < 1 || v.ZnodeWrites < 10 {
 		t.Errorf("Kafka 1.1.1: %+v", v)
 	}
 	testtool.Eventually(t, harness.StartLimit, func() error {

@@ -1,7 +1,9 @@
 package main
 
 import (
+	"encoding/json"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -155,6 +157,9 @@ func listed(v ztree.View, s id.SessionID) id.ZXID {
 func (o *oldConsumer) register() {
 	o.life++
 	o.id = fmt.Sprintf("%s_%s-%d", group, strings.ReplaceAll(o.name, " ", "-"), o.life)
+	if fixed := o.w.fixedIDs && o.life%2 == 1; o.w.memberViews && !fixed {
+		o.id += "-1700000000000-0123abcd" // as in a generated ID
+	}
 	o.owned, o.want, o.busy, o.again, o.attempts, o.watches = nil, nil, false, false, 0, 0
 	o.mkdirs([]string{groupDir, memberDir, groupDir + "/owners", ownerDir}, func() {
 		data := fmt.Sprintf(`{"version":1,"subscription":{"%s":1},"pattern":"static","timestamp":"%d"}`, topic, o.w.now.Milliseconds())
@@ -248,14 +253,14 @@ func rangeAssignment(v ztree.View, as ztree.Observer, list []string, self string
 	if i < 0 {
 		return nil, false
 	}
-	if _, there := v.Node("/brokers/topics/"+topic, as); !there {
-		return nil, true
+	n, there := v.Node("/brokers/topics/"+topic, as)
+	var doc struct{ Partitions map[int32][]int32 }
+	if !there || json.Unmarshal(n.Data, &doc) != nil {
+		return nil, !there
 	}
-	each, more := partitions/len(threads), partitions%len(threads)
-	for p := each*i + min(i, more); p < each*(i+1)+min(i+1, more); p++ {
-		want = append(want, int32(p))
-	}
-	return want, true
+	shown := slices.Sorted(maps.Keys(doc.Partitions))
+	each, more := len(shown)/len(threads), len(shown)%len(threads)
+	return shown[each*i+min(i, more) : each*(i+1)+min(i+1, more)], true
 }
 
 // claim reads the offset and then creates the owner znode for each wanted partition.
@@ -268,6 +273,9 @@ func (o *oldConsumer) claim() {
 	p := o.want[0]
 	o.awaitOffset(p, func() {
 		o.write(ztree.Write{Op: ztree.OpCreate, Path: owner(p), Data: []byte(o.id + "-0"), Ephemeral: true}, func(code statepb.Code) {
+			if row, _ := o.at.view.Legacy(group); row != nil && row.Nonconforming != "" {
+				o.w.failf("member views: a race made %s count as another library", row.Nonconforming)
+			}
 			if code != statepb.Code_OK && !o.owns(p) {
 				o.failed()
 				return

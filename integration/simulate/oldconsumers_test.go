@@ -33,3 +33,14 @@ func TestOldConsumerOutlivesFencedBroker(t *testing.T) {
 		t.Fatalf("%s read %v, and reads %v 20 s after its broker was fenced; busy %v, violation %q", o.name, had, o.owned, o.busy, w.violation)
 	}
 }
+
+// The seed decides whether the old consumers get member views.
+func TestSeedsCoverBothViews(t *testing.T) {
+	for seed, want := range map[uint64]bool{1: false, 2: true} {
+		w := newWorld(seed, 3)
+		w.run(10 * time.Second)
+		if row, _ := w.cluster[0].view.Legacy(group); row == nil || row.HasViews() != want || w.violation != "" {
+			t.Errorf("seed %d: %+v, violation %q", seed, row, w.violation)
+		}
+	}
+}

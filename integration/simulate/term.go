@@ -51,7 +51,7 @@ func (n *node) beginTerm() {
 	announced := n.view.ControllerTerm() == id.Term(n.disk.term)
 	switch {
 	case n.view.ClusterID() == "":
-		n.proposeInTerm(&statepb.Command{Body: &statepb.Command_Bootstrap{Bootstrap: &statepb.Bootstrap{ClusterId: "simulated", Level: state.MaxLevel}}}, func(*statepb.Result) {})
+		n.proposeInTerm(&statepb.Command{Body: &statepb.Command_Bootstrap{Bootstrap: &statepb.Bootstrap{ClusterId: "simulated", Level: state.MaxLevel, MemberViews: n.w.memberViews}}}, func(*statepb.Result) {})
 	case n.self.Epoch != 0 && !announced:
 		n.proposeInTerm(&statepb.Command{Body: &statepb.Command_TermStarted{TermStarted: &statepb.TermStarted{Broker: int32(n.number)}}}, func(*statepb.Result) {})
 	case announced:

@@ -30,6 +30,9 @@ type world struct {
 	armed        map[trigger][]func(one, other int) // faults waiting for their triggers
 	wiped        *node                              // node that lost its disk and is not yet back in sync
 
+	memberViews bool // the coordinator assigns the old consumers, in half of the histories
+	fixedIDs    bool // in half of those, every other session has a fixed consumer.id and forces the shared view
+
 	rules     rules
 	produced  uint64 // last identifier given to a record or transaction
 	violation string // first violated invariant; ends the history
@@ -39,6 +42,7 @@ type world struct {
 // newWorld creates and boots a cluster and its clients.
 func newWorld(seed uint64, nodes int) *world {
 	w := &world{random: rand.New(rand.NewPCG(seed, 2)), armed: map[trigger][]func(int, int){}}
+	w.memberViews, w.fixedIDs = seed&2 != 0, seed&4 != 0
 	if seed%2 == 1 {
 		w.spread.Every = 2 * time.Second
 	}
