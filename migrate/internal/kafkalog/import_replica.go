@@ -23,11 +23,13 @@ type replicaImport struct {
 	target      *target
 	closing     *log.Closing // nil for Prepare
 	tp          id.TopicPartition
-	source, dir string
-	checkpoints checkpoints
-	tornBytes   int64
+	source, dir string      // the replica's directories in the source and in the target
+	checkpoints checkpoints // Kafka's offset checkpoint files
+	tornBytes   int64       // dropped from the end of the source, where a crash of Kafka left them
 }
 
+// do imports the replica. During Prepare the source is live, so do starts over if Kafka changes it
+// meanwhile. It also starts over, from nothing, if the target contradicts its manifest.
 func (r *replicaImport) do(ctx context.Context, w *importWorker) error {
 	r.importWorker = w
 	w.reader.onRead = func(bytes int64) error {
@@ -60,6 +62,8 @@ func (r *replicaImport) do(ctx context.Context, w *importWorker) error {
 	}
 }
 
+// update makes one pass over the source's segments, oldest first. At each step the manifest lists the
+// segments that are done, followed by those kept from another run that the pass has yet to reach.
 func (r *replicaImport) update() error {
 	sources, err := listSegments(r.source, r.checkpoints.logStart[r.tp], r.target.Corrupt)
 	if err != nil {
@@ -76,14 +80,14 @@ func (r *replicaImport) update() error {
 	}
 	var done []segmentState
 	for _, source := range sources {
-		var previous, earlier *segmentState
+		var predecessor, reusable *segmentState
 		if n := len(done); n > 0 {
-			previous = &done[n-1]
+			predecessor = &done[n-1]
 		}
 		if len(kept) > 0 && kept[0].Base == source.base {
-			earlier, kept = &kept[0], kept[1:]
+			reusable, kept = &kept[0], kept[1:]
 		}
-		state, changed, err := r.updateSegment(source, previous, earlier)
+		state, changed, err := r.updateSegment(source, predecessor, reusable)
 		if err != nil {
 			return err
 		}
@@ -94,7 +98,7 @@ func (r *replicaImport) update() error {
 			}
 		}
 	}
-	for i, s := range done {
+	for i, s := range done { // count the offsets that salvaging has skipped
 		if end := sources[i].next; s.Salvaged {
 			if sources[i].active() {
 				end = max(s.Cursor.Offset, r.checkpoints.intactTo(r.tp))
@@ -140,7 +144,7 @@ func (r *replicaImport) keepReusable(sources []sourceSegment) (kept []segmentSta
 // ownFiles returns the names of a part's files, except for a link to the source.
 func (s *segmentState) ownFiles(p part) []string {
 	if s.Linked {
-		return p.Files()[1:]
+		return p.Files()[1:] // the .log file comes first
 	}
 	return p.Files()
 }
@@ -179,19 +183,21 @@ func (r *replicaImport) logPath(base id.Offset) string {
 	return filepath.Join(r.dir, segmentName(base, ".log"))
 }
 
-// updateSegment imports what is new in a segment. previous is the segment before it and earlier its
-// reusable import; both may be nil.
-func (r *replicaImport) updateSegment(source sourceSegment, previous, earlier *segmentState) (state segmentState, changed bool, err error) {
-	if earlier != nil && previous != nil && !slices.Equal(earlier.Parts[0].OpenBefore, previous.lastPart().OpenAfter) {
-		earlier = nil // compaction has changed which transactions are open where this segment begins
+// updateSegment imports what is new in a segment. predecessor is the import of the segment before it in
+// the log, or nil for the first. reusable is what another run imported of this same segment, or nil.
+// changed reports that the manifest needs the returned state.
+func (r *replicaImport) updateSegment(source sourceSegment, predecessor, reusable *segmentState) (state segmentState, changed bool, err error) {
+	if reusable != nil && predecessor != nil && !slices.Equal(reusable.Parts[0].OpenBefore, predecessor.lastPart().OpenAfter) {
+		reusable = nil // compaction has changed which transactions are open where this segment begins
 	}
-	if earlier != nil && earlier.Linked && r.run.final && !r.relink(source) {
-		earlier = nil
+	if reusable != nil && reusable.Linked && r.run.final && !r.relink(source) {
+		reusable = nil // Prepare only indexed the segment, and Finish cannot link it
 	}
-	if earlier != nil {
-		r.run.meter.advance(earlier.Cursor.Position)
-		if earlier.Linked || earlier.unchanged(source) && earlier.lastPart().intact(r.dir) {
-			return *earlier, false, nil
+	if reusable != nil {
+		r.run.meter.advance(reusable.Cursor.Position)
+		upToDate := reusable.Linked || reusable.unchanged(source) && reusable.lastPart().intact(r.dir)
+		if upToDate {
+			return *reusable, false, nil
 		}
 	}
 	f, info, err := openSegment(source)
@@ -202,10 +208,10 @@ func (r *replicaImport) updateSegment(source sourceSegment, previous, earlier *s
 	source.info = info
 	s := &segmentImport{replicaImport: r, segment: source, input: f}
 	defer s.abandon()
-	if earlier != nil {
-		err = s.resume(*earlier)
-	} else if err = s.link(previous); errors.Is(err, errMustCopy) {
-		err = s.importAll(previous, false)
+	if reusable != nil {
+		err = s.resume(*reusable)
+	} else if err = s.link(predecessor); errors.Is(err, errMustCopy) {
+		err = s.importAll(predecessor, false)
 	}
 	return s.state, true, err
 }
@@ -253,30 +259,51 @@ func (r *replicaImport) complete(state replicaState) (err error) {
 // advance only by appending batches, so a new one could never reach such a log end. An empty batch
 // takes the last offset.
 func (r *replicaImport) completeEnd(segments []segmentState) ([]segmentState, error) {
-	s := &segmentImport{replicaImport: r}
-	defer s.abandon()
-	n := len(segments)
-	if n == 0 { // Kafka stopped while creating the replica
+	if len(segments) == 0 { // Kafka stopped while creating the replica
+		s := &segmentImport{replicaImport: r}
+		defer s.abandon()
 		err := s.synthesize(0, nil, nil)
 		return []segmentState{s.state}, err
 	}
-	end, before, after := segments[n-1].Cursor.Offset, segments[:n-1], segments[n-1:]
-	if committed := r.checkpoints.intactTo(r.tp); segments[n-1].Salvaged && committed > end { // offsets must not be assigned twice
-		end, before, after = committed, segments, nil
-	} else if n == 1 || segments[n-1].Base < end || segments[n-2].Cursor.Offset == end {
-		return segments, nil
+	sealed, active := segments[:len(segments)-1], segments[len(segments)-1]
+
+	// Salvaging has skipped the last committed batches. Their offsets must not be assigned again, so
+	// the log is extended to where they ended.
+	if committed := r.checkpoints.intactTo(r.tp); active.Salvaged && active.end() < committed {
+		return r.padTo(segments, committed)
 	}
-	previous, header := &before[len(before)-1], record.PlainHeader()
-	header.LeaderEpoch = previous.Cursor.Epoch
-	b, err := r.reader.codecs.Build(nil, header, []record.Record{{Offset: end - 1, Timestamp: record.NoTimestamp}})
+
+	// An empty active segment puts the log end at its base. The batches just below that may have been
+	// compacted or skipped, so the padding goes between the sealed segments and the active one.
+	activeIsEmpty := active.end() <= active.Base
+	gapBeforeActive := len(sealed) > 0 && sealed[len(sealed)-1].end() != active.end()
+	if activeIsEmpty && gapBeforeActive {
+		padded, err := r.padTo(sealed, active.end())
+		return append(padded, active), err
+	}
+	return segments, nil
+}
+
+// end returns the offset after the segment's last imported batch, or its base if it has none.
+func (s *segmentState) end() id.Offset { return s.Cursor.Offset }
+
+// padTo returns a copy of segments, which must not be empty, that ends at the offset end. It writes
+// one more segment for that, which holds a batch without records.
+func (r *replicaImport) padTo(segments []segmentState, end id.Offset) ([]segmentState, error) {
+	predecessor, lastOffset := &segments[len(segments)-1], end-1
+	header := record.PlainHeader()
+	header.LeaderEpoch = predecessor.Cursor.Epoch
+	b, err := r.reader.codecs.Build(nil, header, []record.Record{{Offset: lastOffset, Timestamp: record.NoTimestamp}})
 	if err != nil {
 		return nil, err
 	}
-	if err := s.synthesize(end-1, &previous.lastPart().ImportedSegment, record.Emptied(nil, b)); err != nil {
+	padding := &segmentImport{replicaImport: r}
+	defer padding.abandon()
+	if err := padding.synthesize(lastOffset, &predecessor.lastPart().ImportedSegment, record.Emptied(nil, b)); err != nil {
 		return nil, err
 	}
-	if previous.Base == end-1 { // an empty segment, which has just been replaced
-		before = before[:len(before)-1]
+	if predecessor.Base == lastOffset { // it was empty, and the padding has replaced its files
+		segments = segments[:len(segments)-1]
 	}
-	return slices.Concat(before, []segmentState{s.state}, after), nil
+	return slices.Concat(segments, []segmentState{padding.state}), nil
 }

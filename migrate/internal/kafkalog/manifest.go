@@ -192,7 +192,9 @@ func (t *target) commit() error {
 	err := gob.NewEncoder(&encoded).Encode(t.manifest)
 	t.mu.Unlock()
 	if err = errors.Join(err, t.fs.Flush()); err != nil {
-		return err
+		// Files that the previous manifest describes may have been written again since, and now exist
+		// only in the page cache. Without a manifest, the next run reuses nothing.
+		return errors.Join(err, os.RemoveAll(filepath.Join(t.Target, ProgressDir, manifestFile)))
 	}
 	t.committed = time.Now()
 	data := binary.BigEndian.AppendUint32(encoded.Bytes(), crc32.ChecksumIEEE(encoded.Bytes()))
