@@ -134,3 +134,22 @@ func TestInterruptedBootstrapLeavesNoState(t *testing.T) {
 		rafttest.Must(t, s.Close())
 	}
 }
+
+// The zeros that erase a torn append are written again if their sync fails.
+func TestWALRetryErasesRemainsAfterFailedSync(t *testing.T) {
+	mem := vfs.NewMem(nil)
+	rafttest.Must(t, vfs.WriteFileAtomic(mem, "0.wal", bytes.Repeat([]byte("remains"), 2000)))
+	fs, broken := failingSyncs(mem, ".wal")
+	f, err := walFS{fs}.OpenWriter(".", "0.wal")
+	rafttest.Must(t, err)
+	for _, fails := range []bool{true, false} {
+		broken.Store(fails)
+		_, err := f.WriteAt([]byte("entry"), 0)
+		if err = errors.Join(err, f.Sync()); (err != nil) != fails {
+			t.Fatalf("the append returned %v", err)
+		}
+	}
+	if durable, err := vfs.ReadFile(afterPowerCut(mem), "0.wal"); err != nil || bytes.Contains(durable, []byte("remains")) {
+		t.Errorf("the remains are still on disk, %v", err)
+	}
+}

@@ -142,6 +142,9 @@ func (w *walFile) WriteAt(p []byte, off int64) (int, error) {
 // Sync implements types.WritableFile.
 func (w *walFile) Sync() error {
 	err := w.File.Sync()
+	if err != nil { // zeros may not have reached the disk either, so the retry must write them again
+		w.written = max(w.written, w.zeroed)
+	}
 	if err == nil && w.syncName != nil {
 		if err = w.syncName(); err == nil {
 			w.syncName = nil
