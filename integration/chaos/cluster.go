@@ -56,12 +56,22 @@ func (c *cluster) startFor(plan []step, apart bool) {
 			n.Use(earlier)
 		}
 	}
+	racked := slices.ContainsFunc(plan, func(s step) bool { return s.kind == "rack" })
 	for _, n := range c.Nodes {
+		if !c.kafka && !c.earlier { // repeated faults must not keep a node demoted for the rest of the run
+			n.Configure(map[string]string{"slow.broker.probation.max.ms": "10000"})
+		}
+		if racked {
+			n.Configure(map[string]string{"broker.rack": racks[n.ID-1]})
+		}
 		if !slices.ContainsFunc(plan, func(s step) bool { return s.kind == "join" && s.node == n.ID }) {
 			n.Start()
 		}
 		if o.Joined && n.ID == 1 {
 			n.Init()
+		}
+		if racked && n.ID == 3 { // one rack starts with a majority
+			c.Node(1).AwaitVoters(3)
 		}
 	}
 	c.AwaitServing()

@@ -18,6 +18,8 @@ import (
 type limits struct {
 	rebalances int           // of any one group, from the first fault to the last
 	failOver   time.Duration // until other nodes take over the faulty node's leaderships
+	recovery   time.Duration // from the start of a partial failure until service is normal
+	write      time.Duration // of an acks=all write beside a demoted node
 }
 
 // countRebalances waits until the groups have formed. The returned function checks the number of

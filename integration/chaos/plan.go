@@ -80,6 +80,10 @@ func init() { // avoids an initialization cycle: the actions read kinds
 		"eio":     {what: "between a failed write and a power cut", least: 500 * time.Millisecond, most: 3 * time.Second, realDisk: true, begin: onRealDisk((*diskInjector).rejectWrite), end: onRealDisk((*diskInjector).rebootWhenRecovered)},
 		"eio-all": {what: "between a failed write and a power cut", least: 500 * time.Millisecond, most: 3 * time.Second, scope: allNodes, realDisk: true, begin: onRealDisk((*diskInjector).rejectWrite), end: onRealDisk((*diskInjector).rebootWhenRecovered)},
 
+		"slow-one": {what: "with a persistently slow disk (300 ms per sync)", least: longFault, most: 20 * time.Second, expect: (*chaos).bypassesSlowDisk, begin: inProcessFault("disk=slow"), end: inProcessFault("")},
+		"mtu":      {what: "on a link that drops large packets", least: longFault, most: 20 * time.Second, expect: (*chaos).resumesWrites, begin: (*injector).dropLargePackets, end: (*injector).heal},
+		"rack":     {what: "powered off with its rack", machines: true, load: verify.Options{Replicas: maxNodes}, begin: (*injector).killRack, end: (*injector).startRack},
+
 		"last": {what: "isolated, then killed with a partition log truncated", special: true, begin: (*injector).isolateWhenRedundant, end: (*injector).replaceTorn},
 		"lead": {what: "elected leader and read from", special: true, begin: (*injector).forceLeader, end: (*injector).readAll},
 

@@ -117,6 +117,11 @@ var scenarios = map[string]func() []step{
 	"slow-disks": func() []step {
 		return []step{{"slow-all", leader, meanPause, time.Minute}, {"stall", 1, meanPause, meanPause}, {"stall", 2, meanPause, meanPause}, {"stall", 3, meanPause, meanPause}}
 	},
+	"one-slow-disk": func() []step {
+		return []step{{"slow-one", leader, meanPause, longFault}, {"slow-one", partitionLeader, meanPause, longFault}}
+	},
+	"large-packets": func() []step { return repeat(step{"mtu", leader, meanPause, longFault}, 2) },
+	"rack-loss":     func() []step { return repeat(step{"rack", 2, meanPause, longFault}, 1) },
 	"planned-stops": func() (plan []step) {
 		for i := range 9 {
 			plan = append(plan, step{[]string{"stop-all", "stop-together", "restart-stalled"}[i%3], i/3 + 1, time.Second, time.Second})
@@ -147,7 +152,8 @@ var loads = map[string]verify.Options{
 }
 
 var scenarioLimits = map[string]limits{"S01": {rebalances: 5}, "S02": {failOver: 10 * time.Second}, "S13": {failOver: 10 * time.Second},
-	"hung-disk": {failOver: 15 * time.Second}}
+	"hung-disk": {failOver: 15 * time.Second}, "large-packets": {failOver: 15 * time.Second, recovery: 30 * time.Second},
+	"one-slow-disk": {recovery: 30 * time.Second, write: slowSync}}
 
 // scenarioTests lists the Go tests that implement all or part of a scenario. These cases need a
 // misbehaving client or a precisely timed fault.

@@ -40,6 +40,7 @@ type pair struct{ from, to string }
 type rule struct {
 	cut   bool
 	delay time.Duration
+	mtu   int // 0 is unlimited
 }
 
 // port is the listener in front of one destination.
@@ -93,7 +94,13 @@ func (n *Network) Delay(from, to string, by time.Duration) {
 	n.set(from, to, func(r *rule) { r.delay = by })
 }
 
-// Restore undoes Cut and Delay from one end to another.
+// LimitPackets imitates a link that drops packets above a size, in one direction: a connection stalls
+// at the first larger burst of data.
+func (n *Network) LimitPackets(from, to string, bytes int) {
+	n.set(from, to, func(r *rule) { r.mtu = bytes })
+}
+
+// Restore undoes Cut, Delay and LimitPackets from one end to another.
 func (n *Network) Restore(from, to string) { n.set(from, to, func(r *rule) { *r = rule{} }) }
 
 // Isolate cuts one end from the others, both ways.
@@ -104,7 +111,7 @@ func (n *Network) Isolate(name string, others ...string) {
 	}
 }
 
-// Heal undoes every Cut and Delay.
+// Heal undoes every Cut, Delay and LimitPackets.
 func (n *Network) Heal() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -322,7 +329,7 @@ func (n *Network) read(p pair, from io.Reader, chunks chan<- chunk, stop <-chan 
 
 func (n *Network) write(p pair, to net.Conn, chunks <-chan chunk, stop <-chan struct{}) error {
 	for c := range chunks {
-		if !n.awaitDelivery(p, c.due, stop) {
+		if !n.awaitDelivery(p, c, stop) {
 			return net.ErrClosed
 		}
 		if _, err := to.Write(c.data); err != nil {
@@ -332,17 +339,17 @@ func (n *Network) write(p pair, to net.Conn, chunks <-chan chunk, stop <-chan st
 	return nil
 }
 
-// awaitDelivery waits until due has passed and the direction is not cut. It returns false if the
+// awaitDelivery waits until the chunk is due and no rule blocks it. It returns false if the
 // connection must close.
-func (n *Network) awaitDelivery(p pair, due time.Time, stop <-chan struct{}) bool {
+func (n *Network) awaitDelivery(p pair, c chunk, stop <-chan struct{}) bool {
 	for {
 		r, changed := n.rule(p)
-		wait := time.Until(due)
-		if !r.cut && wait <= 0 {
+		wait, blocked := time.Until(c.due), r.cut || r.mtu > 0 && len(c.data) > r.mtu
+		if !blocked && wait <= 0 {
 			return !n.isClosed()
 		}
 		var timer <-chan time.Time
-		if !r.cut {
+		if !blocked {
 			timer = time.After(wait)
 		}
 		select {
