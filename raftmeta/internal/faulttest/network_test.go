@@ -26,7 +26,10 @@ type link struct {
 	down  bool          // data is held until the link is restored, as TCP would retransmit it
 	delay time.Duration // in addition to a millisecond
 	rate  int           // bytes per second and connection; 0 is unlimited
+	mtu   int           // if positive, a larger packet is held like all data on a link that is down
 }
+
+func (l link) drops(bytes int) bool { return l.down || l.mtu > 0 && bytes > l.mtu }
 
 func (l link) transmission(bytes int) time.Duration {
 	if l.rate == 0 {
@@ -68,7 +71,7 @@ func (n *network) travel(ctx context.Context, r route, bytes int) error {
 	l := n.links[r]
 	n.mu.Unlock()
 	var arrived <-chan time.Time
-	if !l.down {
+	if !l.drops(bytes) {
 		arrived = time.After(l.latency() + l.transmission(bytes))
 	}
 	select {
@@ -211,7 +214,7 @@ func (c *conn) Read(b []byte) (int, error) {
 		case n.links[s.route].down:
 		case len(s.packets) == 0 && s.ended:
 			return 0, io.EOF
-		case len(s.packets) == 0:
+		case len(s.packets) == 0, n.links[s.route].drops(len(s.packets[0].data)):
 		case !time.Now().Before(s.packets[0].arrival):
 			p := &s.packets[0]
 			size := copy(b, p.data)

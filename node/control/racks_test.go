@@ -1,0 +1,90 @@
+package control
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
+	"github.com/barnabas-mq/barnabas/raftmeta"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+)
+
+// clusterInRacks has a node for each rack name, of which the first few vote. "-" is no rack, and
+// upper case marks a controller-only node.
+func clusterInRacks(t *testing.T, racks string, voters, target int) *fakeCluster {
+	s := newFakeClusterAt(t, state.Release04Level)
+	s.apply(&statepb.Command{Body: &statepb.Command_SetConfig{SetConfig: &statepb.SetConfig{Type: "brokers", Name: state.AllBrokers,
+		Entries: []*statepb.ConfigEntry{{Name: state.VoterCount, Value: fmt.Sprint(target)}}}}})
+	for i, rack := range strings.Fields(racks) {
+		r := registration(int32(i + 1))
+		r.Nonce, r.Rack, r.ControllerOnly = "racked", strings.Trim(strings.ToLower(rack), "-"), rack != strings.ToLower(rack)
+		s.register(r)
+		s.set(raftmeta.Server{ID: id.DirectoryID(r.DirectoryId), Addr: fmt.Sprint("h:", i+1)}, i < voters)
+	}
+	return s
+}
+
+func TestVotesAreSpreadOverRacks(t *testing.T) {
+	for _, c := range []struct {
+		racks                   string
+		voters, target, changes int
+		want                    string
+	}{
+		{"a a b c", 1, 3, 2, "d1 d3 d4 / d2"},
+		{"a a b c", 3, 3, 2, "d1 d3 d4 / d2"},
+		{"a a b c", 3, 5, 0, "d1 d2 d3 / d4"},
+		{"a a b c", 4, 3, 1, "d1 d3 d4 / d2"},
+		{"a a a b c", 3, 3, 4, "d1 d4 d5 / d2 d3"},
+		{"a a a b c c", 5, 5, 2, "d1 d2 d4 d5 d6 / d3"},
+		{"a a b b", 3, 3, 0, "d1 d2 d3 / d4"},
+		{"a a b -", 3, 3, 0, "d1 d2 d3 / d4"},
+		{"a a b C", 3, 3, 2, "d1 d3 d4 / d2"},
+		{"a a B C", 3, 3, 0, "d1 d2 d3 / d4"},
+	} {
+		t.Run(fmt.Sprint(c.racks, " from ", c.voters, " to ", c.target), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := clusterInRacks(t, c.racks, c.voters, c.target)
+				s.lead(func() {
+					time.Sleep(time.Minute)
+					s.want(c.want)
+				})
+				if len(s.changes) != c.changes {
+					t.Errorf("%d voter changes, want %d", len(s.changes), c.changes)
+				}
+			})
+		})
+	}
+}
+
+func TestVoteMovesOnlyBetweenHealthyNodes(t *testing.T) {
+	for _, down := range []id.DirectoryID{"d3", "d4"} {
+		synctest.Test(t, func(t *testing.T) {
+			s := clusterInRacks(t, "a a b c", 3, 3)
+			s.down[down] = true
+			s.lead(func() {
+				s.want("d1 d2 d3 / d4")
+				s.change(func() { clear(s.down) })
+				time.Sleep(time.Minute)
+				s.want("d1 d3 d4 / d2")
+			})
+		})
+	}
+}
+
+func TestSlowLeaderTransfersRaftLeadership(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := clusterInRacks(t, "- - -", 3, 3)
+		s.lead(func() {
+			self, _ := s.View().Broker(1)
+			s.apply(&statepb.Command{Body: &statepb.Command_SetBrokerDemoted{SetBrokerDemoted: &statepb.SetBrokerDemoted{Broker: 1, Epoch: uint64(self.Epoch), Demoted: true}}})
+			s.want("d1 d2 d3 / ")
+		})
+		if s.transferredTo != "d2" {
+			t.Errorf("leadership went to %q, want d2", s.transferredTo)
+		}
+	})
+}
