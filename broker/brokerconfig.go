@@ -47,6 +47,7 @@ var ownSettings = []setting{
 	{"producer.id.expiration.ms", kmsg.ConfigTypeInt, "86400000", within(1, maxInt32), "How long a partition retains the state of an idle producer."},
 	{"replica.alter.log.dirs.io.max.bytes.per.second", kmsg.ConfigTypeLong, "9223372036854775807", within(0, maxInt64), "Maximum bytes per second for moving replicas between log directories."},
 	{"sasl.kerberos.min.time.before.relogin", kmsg.ConfigTypeLong, "60000", within(0, maxInt64), noEffect + "The broker validates tickets with its keytab and never contacts the KDC."},
+	{state.SlowBrokerDemotion, kmsg.ConfigTypeBoolean, "true", oneOf("true", "false"), "Lets a broker whose disk is much slower than those of its peers give up leadership and leave the ISRs."},
 	{usage.TransactionExpiryKey, kmsg.ConfigTypeInt, "604800000", within(1, maxInt32), "Time after which an unused transactional ID expires. Can only be set cluster-wide."},
 	{usage.ZnodesKey, kmsg.ConfigTypeInt, "268435456", within(1<<20, maxInt32), "Memory limit for znodes created by clients. Can only be set cluster-wide."},
 	{usage.ZooKeeperConnectionsKey, kmsg.ConfigTypeInt, "0", within(0, maxInt32), "Maximum number of ZooKeeper connections from one IP address. 0 means half of the port's capacity."},
