@@ -113,6 +113,14 @@ groups:
           summary: "An I/O operation in {{ $labels.dir }} on {{ $labels.instance }} has been pending for {{ $value | humanizeDuration }}."
           description: "Check the device and the kernel log. Keep this threshold equal to disk.stall.timeout.ms."
 
+      - alert: BarnabasDiskSlow
+        expr: barnabas_disk_slow > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "A disk of {{ $labels.instance }} is much slower than those of the other brokers."
+          description: "barnabas cluster doctor names the directory. Check the device and its I/O limits."
+
       - alert: BarnabasLogDirOffline
         expr: barnabas_log_dirs_offline > 0
         for: 1m
