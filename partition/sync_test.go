@@ -2,6 +2,7 @@ package partition
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"testing"
 	"time"
@@ -34,17 +35,20 @@ func TestVolumeSyncErrorFallsBackToFileSyncs(t *testing.T) {
 			}
 			return true
 		})
+		volume, err := vfs.OpenVolume(b.disk, "data")
+		must(t, err)
 		var mu sync.Mutex
 		volumeSyncs, failed := 0, false
 		disk := func(op vfs.Op) error {
-			mu.Lock()
-			defer mu.Unlock()
 			if op.Kind != vfs.OpSync || op.Name != "data" {
 				return nil
 			}
+			time.Sleep(time.Microsecond) // until the request's other appends are done
+			mu.Lock()
+			defer mu.Unlock()
 			if volumeSyncs++; volumeSyncs == 2 {
 				failed = true
-				return unix.EIO
+				return errors.Join(unix.EIO, volume.Sync()) // the logs were written; another program's file was not
 			}
 			return nil
 		}
