@@ -66,7 +66,7 @@ func TestCorruptBatchWithoutCopyCostsOnlyThatBatch(t *testing.T) {
 				b.keepsISR = true
 				b.crash(rand.New(rand.NewPCG(1, 1)), 0)
 				b.start()
-				if kept, err := vfs.ReadFile(b.disk, fmt.Sprintf("%s/%020d.log", done.SetAside, first)); !bytes.Equal(kept, corrupt) {
+				if kept, err := vfs.ReadFile(b.disk, fmt.Sprintf("%s/%020d.log.damaged", done.SetAside, first)); !bytes.Equal(kept, corrupt) {
 					t.Errorf("the corrupt bytes were not set aside: %v", err)
 				}
 				wantHealed(t, c, 195)

@@ -166,6 +166,7 @@ func (w *Rewrite) write(a *active) (err error) {
 }
 
 // setAside durably copies each corrupt byte range into a file named after its first offset.
+// The files are not segments, which `barnabas log verify` would report forever.
 func (w *Rewrite) setAside(unique string) (string, error) {
 	fsys, dir := w.l.fs, suffixedPath(w.l.dir, unique, straySuffix)
 	ranges := slices.DeleteFunc(slices.Clone(w.damage), func(d damage) bool { return d.position == d.end })
@@ -176,7 +177,7 @@ func (w *Rewrite) setAside(unique string) (string, error) {
 		return "", err
 	}
 	for _, d := range ranges {
-		if err := copyTail(fsys, segmentPath(dir, d.from, logSuffix), w.old.log, d.position, d.end); err != nil {
+		if err := copyTail(fsys, segmentPath(dir, d.from, logSuffix+".damaged"), w.old.log, d.position, d.end); err != nil {
 			return "", err
 		}
 	}
