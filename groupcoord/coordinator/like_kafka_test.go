@@ -153,3 +153,16 @@ func TestOffsetWithAZooKeeperCopyNeverExpires(t *testing.T) {
 		s.wantLeft(fmt.Sprint("at level ", level), "dual/t")
 	}
 }
+
+func TestKafkaNodeReconnectsWithoutARebalance(t *testing.T) {
+	p := newScript(t)
+	p.execAll("topic t partitions=2", "start a is=kafka-node", "start b is=kafka-node", "pass 5s")
+	before := p.generationNumber()
+	p.execAll("unregister b", "pass 1s")
+	if p.generationNumber() != before {
+		t.Fatal("the partitions of a member that may be reconnecting were reassigned within 1 s")
+	}
+	if p.pass(time.Second); p.generationNumber() == before {
+		t.Error("a member that did not return is still published after 2 s")
+	}
+}

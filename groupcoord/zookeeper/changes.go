@@ -42,6 +42,7 @@ func (c *Groups) refresh(g *group) {
 	switch {
 	case g.want.digest == g.digest:
 		g.since, g.why, g.deaths, g.urgent = core.Never, nil, false, false
+		g.reconnecting = nil
 		return
 	case g.since == core.Never:
 		g.since, g.last = c.Now, c.Now
@@ -214,6 +215,9 @@ func (c *Groups) memberLeft(g *group, memberID string, session id.SessionID, exp
 	if _, alive := c.View.Session(session); alive {
 		g.addReason("leave", state.Clip(memberID)+" left")
 		c.noteUnregistered(g, session, memberID)
+		if g.regs[memberID].reg.Dialect == state.DialectKafkaNode && c.showsGenerations(g) {
+			g.reconnecting, g.expired = append(g.reconnecting, session), memberID
+		}
 	} else if expired {
 		g.addReason("expired", fmt.Sprintf("the session of %s expired", state.Clip(memberID)))
 		g.deaths, g.died, g.expired = true, c.Now, memberID

@@ -129,9 +129,11 @@ type changes struct {
 	reported int           // how many of why the last proposed generation covers
 	deaths   bool          // the changes include a session expiry
 	died     time.Duration // time of the latest expiry
-	expired  string        // the member whose session expired last
+	expired  string        // the member that last lost its registration while it may still be fetching
 	grown    []string      // topics that changed since the last turn
 	urgent   bool          // publish without batching
+
+	reconnecting []id.SessionID // former sessions of kafka-node members; see mayBeReconnecting
 }
 
 // generation tracks the claims of the published generation.

@@ -110,7 +110,20 @@ func (c *Groups) settlesAt(g *group) time.Duration {
 	case c.hasSilentMember(g):
 		at = max(at, c.Now+SilenceBeat)
 	}
+	if c.mayBeReconnecting(g) {
+		at = max(at, c.Now+SilenceBeat)
+	}
 	return min(at, g.since+maxDelay)
+}
+
+// mayBeReconnecting reports whether a kafka-node member has left without closing its session. After any
+// disconnection that library opens another session, deletes its znodes and registers again. It keeps
+// fetching meanwhile, so a takeover would only repeat its uncommitted records.
+func (c *Groups) mayBeReconnecting(g *group) bool {
+	return slices.ContainsFunc(g.reconnecting, func(s id.SessionID) bool {
+		_, alive := c.View.Session(s)
+		return alive
+	})
 }
 
 // hasSilentMember reports whether a member's session is likely to expire soon.
@@ -176,7 +189,7 @@ func (c *Groups) explanation(g *group, withdraw bool) *statepb.Rebalance {
 // generationPublished resets batching, and logs and counts the new generation.
 func (c *Groups) generationPublished(g *group) {
 	g.why, g.reported = g.why[min(g.reported, len(g.why)):], 0
-	g.since, g.deaths, g.urgent = core.Never, false, false
+	g.since, g.deaths, g.urgent, g.reconnecting = core.Never, false, false, nil
 	g.stale = true
 	g.publishAt = c.Now
 	if g.number == 0 {
