@@ -166,3 +166,16 @@ func TestKafkaNodeReconnectsWithoutARebalance(t *testing.T) {
 		t.Error("a member that did not return is still published after 2 s")
 	}
 }
+
+func TestRestoredTopicIsNotReplayed(t *testing.T) {
+	p := newScript(t)
+	p.unreadTopic("t", 1)
+	p.unreadTopic("t1", 1)
+	deleted, _ := p.s.View().Topic("t1")
+	p.must(&pb.Command{Body: &pb.Command_DeleteTopic{DeleteTopic: &pb.DeleteTopic{Name: "t1", DefaultDelayMs: hour.Milliseconds()}}})
+	p.execAll("start a reads=~t.*", "pass 1s", "commit k of=t/0 offset=7 by=g@10.0.0.1")
+	p.must(&pb.Command{Body: &pb.Command_UndeleteTopic{UndeleteTopic: &pb.UndeleteTopic{TopicId: deleted.ID[:]}}})
+	p.pass(2 * time.Second)
+	p.wantOwners("after the restore", "t/0=a-0 t1/0=a-0")
+	p.wantLeft("after the restore", "g/t")
+}
