@@ -8,7 +8,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/usage"
 )
 
-var limitsPage = page{"GET /limits", "limits", showLimits}
+var limitsPage = page{"GET /limits", "limits", limitConcurrency(showLimits)}
 
 type limitRow struct {
 	usage.Limit
