@@ -21,6 +21,9 @@ const (
 	groupAccounts       = metadataAccounts + "groups "
 	transactionAccounts = metadataAccounts + "transactional IDs "
 	configAccounts      = metadataAccounts + "configurations of "
+
+	// groupZnodes is no application's account. It is the sum of those below /consumers.
+	groupZnodes = "c"
 )
 
 const (
@@ -74,7 +77,13 @@ func (s *State) chargeTables() {
 	to := func(accountOf func(key string) string) func(string, int) {
 		return func(key string, bytes int) { s.charge(accountOf(key), bytes) }
 	}
-	s.znodes.charge = to(znodeAccount)
+	s.znodes.charge = func(key string, bytes int) {
+		owner := znodeAccount(key)
+		s.charge(owner, bytes)
+		if strings.HasPrefix(owner, znodeAccounts+groupsDir) {
+			s.charge(groupZnodes, bytes)
+		}
+	}
 	s.transactions.charge = to(transactionAccount)
 	s.configs.charge = to(configAccount)
 	s.groups.charge = to(groupAccount)
@@ -159,7 +168,13 @@ func (v *View) headroom(key string, growth, limit int) int {
 // ZnodeHeadroom returns how far ZnodeBytes may exceed limit for a write of the given size to path,
 // because other applications hold the space.
 func (v *View) ZnodeHeadroom(path string, bytes, limit int) int {
-	return v.headroom(znodeAccount(znodeKey(path)), bytes, limit)
+	headroom := v.headroom(znodeAccount(znodeKey(path)), bytes, limit)
+	if strings.HasPrefix(path, groupsDir) {
+		return headroom
+	}
+	// Commits through the Kafka port create znodes that only max.metadata.bytes bounds. However
+	// many applications they belong to, they take at most half the limit from ZooKeeper's clients.
+	return max(headroom, v.balance(groupZnodes)-limit/2)
 }
 
 // SharedLimit returns the dynamic value of max.metadata.bytes or zookeeper.max.bytes, or else

@@ -78,7 +78,7 @@ func TestAccountsEndWithTheirRows(t *testing.T) {
 	f.ok(firstCommit(group))
 	v, sum := f.s.View(), 0
 	walk(v.accounts.rows, "", func(a *account) bool { sum += a.bytes; return true })
-	if want := v.ClientBytes() + v.ZnodeBytes(); sum != want {
+	if want := v.ClientBytes() + v.ZnodeBytes() + v.balance(groupZnodes); sum != want {
 		t.Errorf("the accounts hold %d bytes, want %d", sum, want)
 	}
 	f.ok(&pb.Command{Body: &pb.Command_DeleteGroup{DeleteGroup: &pb.DeleteGroup{Group: group}}})
@@ -95,5 +95,17 @@ func TestZnodeAccounts(t *testing.T) {
 		if got := znodeAccount(znodeKey(path)); got != znodeAccounts+want {
 			t.Errorf("%s is charged to %s, want %s", path, got[1:], want)
 		}
+	}
+}
+
+func TestGroupsLeaveSpaceForOtherZnodes(t *testing.T) {
+	f, _ := wideFixture(t, 1)
+	for i := range 200 { // names without a common pattern
+		f.ok(firstCommit(strings.Repeat("g", i+1)))
+	}
+	v := f.s.View()
+	limit := v.ZnodeBytes() / 3
+	if free := limit + v.ZnodeHeadroom("/app/lock", 200, limit) - v.ZnodeBytes(); free < limit/3 || free > limit/2 {
+		t.Errorf("%d of %d bytes are free", free, limit)
 	}
 }
