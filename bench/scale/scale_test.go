@@ -62,9 +62,10 @@ var operations = []struct {
 	{"initialize a transactional ID", func(l *leader) { l.initTransactionalID("own") }},
 }
 
-// BenchmarkScale prints the median time of each operation over alternating rounds.
+// BenchmarkScale prints the best time of each operation over alternating rounds, which excludes garbage
+// collection and other processes.
 func BenchmarkScale(b *testing.B) {
-	const rounds, repeats = 31, 50
+	const rounds, repeats = 100, 5
 	leaders := []*leader{newLeader(b, *objects), newLeader(b, 10**objects)}
 	fmt.Printf("| Operation | N = %d | 10 N | Ratio |\n|---|---|---|---|\n", *objects)
 	for _, op := range operations {
@@ -79,9 +80,7 @@ func BenchmarkScale(b *testing.B) {
 				times[i] = append(times[i], time.Since(start)/repeats)
 			}
 		}
-		slices.Sort(times[0])
-		slices.Sort(times[1])
-		few, many := times[0][rounds/2].Seconds()*1e6, times[1][rounds/2].Seconds()*1e6
+		few, many := slices.Min(times[0]).Seconds()*1e6, slices.Min(times[1]).Seconds()*1e6
 		fmt.Printf("| %s | %.1f µs | %.1f µs | %.2f |\n", op.name, few, many, many/few)
 	}
 }
