@@ -113,6 +113,9 @@ func (b *StateBackend) Applied(v *state.View, changes []state.Change) {
 	for _, f := range b.subs {
 		f(Update{Tree: ztree.New(v), Events: b.events, Sessions: b.sessions})
 	}
+	if cap(b.events) > 1<<16 { // do not retain the buffer and paths of a mass deletion
+		b.events = nil
+	}
 }
 
 // Reset notifies subscribers of a restored snapshot. It must be ordered with calls to Applied.

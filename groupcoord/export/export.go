@@ -134,7 +134,9 @@ func (e *Exporter) Applied(v *state.View, changes []state.Change) {
 	for i := range changes {
 		switch c := &changes[i]; c.Kind {
 		case state.OffsetCreated, state.OffsetChanged, state.OffsetDeleted:
-			e.changed(key{c.Group, c.Topic, c.Partition})
+			for n := range c.Following + 1 {
+				e.changed(key{c.Group, c.Topic, c.Partition + n})
+			}
 		case state.GroupChanged:
 			e.changed(key{group: c.Group})
 		case state.TopicCreated, state.TopicDeleted, state.TopicGrown, state.PartitionChanged:

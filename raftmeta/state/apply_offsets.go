@@ -101,7 +101,12 @@ func (s *State) dropOffsets(g, topic string, zx id.ZXID) {
 	for i, c := range chunks {
 		s.offsets.del(keys[i])
 		s.bumpParent(dir, -int32(len(c.rows)), zx)
-		for _, o := range c.rows {
+		for j, o := range c.rows {
+			// A Change per offset of a widely read topic would take as much memory as the offsets.
+			if j > 0 && c.rows[j-1].Partition+1 == o.Partition {
+				s.changes[len(s.changes)-1].Following++
+				continue
+			}
 			s.changed(Change{Kind: OffsetDeleted, ZXID: zx, Group: g, Topic: topic, Partition: o.Partition})
 		}
 	}

@@ -176,6 +176,7 @@ type Change struct {
 	Topic     string // of Topic, Partition and Offset kinds
 	TopicID   id.TopicID
 	Partition int32
+	Following int32 // of OffsetDeleted: how many partitions directly after Partition lost their offsets too
 	Broker    id.BrokerID
 	Session   id.SessionID // of Session kinds; of ZnodeDeleted: whose ephemeral it was
 	Expired   bool         // of SessionEnded: the session timed out instead of being closed

@@ -1,6 +1,7 @@
 package ztree
 
 import (
+	"slices"
 	"strconv"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
@@ -10,6 +11,14 @@ import (
 // Events appends the znode events for one log entry's changes, in order, and the sessions that
 // ended or were reattached. v is the view after the entry.
 func Events(v *state.View, changes []state.Change, events []Event, sessions []id.SessionID) ([]Event, []id.SessionID) {
+	expected := len(changes)
+	for i := range changes {
+		expected += int(changes[i].Following)
+		if changes[i].Kind == state.TopicDeleted {
+			expected += 2*int(changes[i].Partition) + 1
+		}
+	}
+	events = slices.Grow(events, expected) // a topic's deletion can have a million events
 	for i := range changes {
 		c := &changes[i]
 		if topicKind(c.Kind) && !v.HasZnodes(c.Topic) {
@@ -51,7 +60,10 @@ func Events(v *state.View, changes []state.Change, events []Event, sessions []id
 		case state.OffsetChanged:
 			events = append(events, Event{Path: offsetPath(c), Type: Changed})
 		case state.OffsetDeleted:
-			events = append(events, Event{Path: offsetPath(c), Type: Deleted})
+			dir := state.GroupDir(c.Group) + "/offsets/" + c.Topic + "/"
+			for n := range c.Following + 1 {
+				events = append(events, Event{Path: dir + strconv.Itoa(int(c.Partition+n)), Type: Deleted})
+			}
 		case state.GenerationShown:
 			events = append(events, Event{Path: c.Path, Type: Shown, Group: c.Group})
 		case state.SessionEnded, state.SessionAttached:
