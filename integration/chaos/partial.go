@@ -37,7 +37,7 @@ func (x *injector) dropLargePackets(s step) {
 		x.Net.LimitPackets(fmt.Sprint(s.node), other.Name, largestPacket)
 		x.Net.LimitPackets(other.Name, fmt.Sprint(s.node), largestPacket)
 	}
-	_ = x.commitLargeEntry() // times out if the node is the Raft leader
+	go func() { _ = x.commitLargeEntry() }() // times out if the node is the Raft leader; the failover is being timed
 }
 
 func (c *cluster) commitLargeEntry() error {
