@@ -155,7 +155,7 @@ func TestViewsStrayClaims(t *testing.T) {
 	w.pass(time.Second)
 	w.wantMode(state.AssignByClient, m.name+" did not claim")
 	m.quit(false)
-	w.pass(time.Second)
+	w.pass(5 * time.Second)
 	w.wantMode(state.AssignByCoordinator, "")
 }
 
@@ -210,6 +210,47 @@ func TestViewsKeepTheAssignorsProperty(t *testing.T) {
 				}
 			}
 		}
+	}
+}
+
+// A slow member's claims from the previous generation are no evidence of its assignor.
+func TestViewsIgnoreOutdatedClaims(t *testing.T) {
+	const topics = "a:1,b:1,c:1"
+	for _, partitions := range []int{1, 5} {
+		w := newViewGroup(t)
+		for _, name := range []string{"a", "b", "c"} {
+			w.topic(name, partitions)
+		}
+		slow, second := w.jvm(topics, predict.RoundRobin10), w.jvm(topics, predict.RoundRobin10)
+		slow.paused, second.paused = true, true
+		slow.start()
+		w.pass(time.Second)
+		slow.arm()
+		slow.want, _ = slow.assignment()
+		second.start()
+		w.pass(4 * time.Second)
+		slow.readNext()
+		second.paused = false
+		w.pass(2 * time.Second)
+		slow.paused = false
+		w.pass(10 * time.Second)
+		w.wantMode(state.AssignByCoordinator, "")
+		w.join(1, topics, predict.RoundRobin10)
+		w.wantShares(partitions, partitions, partitions)
+	}
+}
+
+// Range and round-robin members that start together get views before any runs out of attempts.
+func TestViewsEndADispute(t *testing.T) {
+	w := newViewGroup(t)
+	w.topic("a", 8)
+	w.topic("b", 8)
+	for i := range 4 {
+		w.jvm("a:1,b:1", predict.Assignor(i%2)).start()
+	}
+	w.pass(8 * time.Second)
+	if w.wantShares(4, 4, 4, 4); len(w.gaveUp) > 0 {
+		t.Errorf("%v gave up", w.gaveUp)
 	}
 }
 

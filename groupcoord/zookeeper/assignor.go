@@ -38,11 +38,14 @@ func (c *Groups) inferAssignor(g *group) bool {
 		if len(g.why) > 0 || !decided(g.assignors) { // a new coordinator alone must move nothing
 			c.inferFromViews(g)
 		}
-	case g.disputed, g.row.Complete && len(g.missing) > 0 && c.Now-g.began >= CompleteWithin && len(g.why) == 0:
+	case g.disputed:
 		g.assignors = onlyRange
-	case g.row.Complete:
+	case g.settled:
+		timedOut := len(g.missing) > 0 && c.Now-g.began >= CompleteWithin && len(g.why) == 0
 		if shown := predict.Assignors(c.others.Assignors(g.name)); decided(shown) {
 			g.assignors = shown
+		} else if timedOut {
+			g.assignors = onlyRange
 		}
 	}
 	return decided(g.assignors)
@@ -84,14 +87,33 @@ func (c *Groups) inferFromViews(g *group) {
 	}
 }
 
+// claimsSettled reports whether the owner znodes are the result of the published, shared generation.
+// Outdated claims can complete it early, and their member then claims again.
+func (c *Groups) claimsSettled(g *group) bool {
+	if g.row == nil || !g.row.Complete || g.row.Coordinated {
+		return false
+	}
+	if quietAt := g.claimedAt + GaveUpAfter; g.mayBeOutdated && c.Now < quietAt {
+		g.wake(quietAt)
+		return false
+	}
+	return true
+}
+
 // noteDispute records that a claim in the shared view lost against one of the same generation, which
-// means that the members' assignors disagree. Such a generation never completes by itself.
+// means that the members' assignors disagree. Such a generation never completes by itself. If either
+// claim may be outdated, the member must lose the same partition in a second attempt.
 func (c *Groups) noteDispute(g *group, h *parked) {
 	owner := c.View.Holding(g.name, h.topic, h.partition).Owner
-	if g.streams != nil && g.row != nil && owner != nil && owner.Stat.Session() != h.session && owner.Stat.Czxid > g.row.Zxid {
-		// The first claims may still follow the previous generation.
-		if !g.overlaps || h.since > g.began+maxDelay {
-			g.disputed, g.stale = true, true
-		}
+	if g.streams == nil || g.row == nil || owner == nil || owner.Stat.Session() == h.session || owner.Stat.Czxid <= g.row.Zxid {
+		return
 	}
+	lost := strayClaim{takenKey: takenKey{h.group, h.topic, h.partition}, session: h.session}
+	if !g.mayBeOutdated || g.lostClaims[lost] {
+		g.disputed, g.stale = true, true
+	}
+	if g.lostClaims == nil {
+		g.lostClaims = map[strayClaim]bool{}
+	}
+	g.lostClaims[lost] = true
 }

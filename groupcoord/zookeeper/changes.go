@@ -30,7 +30,7 @@ func (c *Groups) refresh(g *group) {
 		c.generationPublished(g)
 	}
 	g.row = row
-	if awaitsViews := g.streams != nil && !row.HasViews(); awaitsViews && row != nil && row.Complete != g.wasComplete {
+	if awaitsViews := g.streams != nil && !row.HasViews(); awaitsViews && c.claimsSettled(g) != g.settled {
 		g.stale = true
 	}
 	if !g.stale {

@@ -14,7 +14,10 @@ import (
 
 // beginGeneration resets claim tracking for a newly published generation.
 func (c *Groups) beginGeneration(g *group, row *state.Legacy) {
-	g.overlaps, g.disputed = g.row == nil || !g.row.Complete, false
+	g.overlaps = g.row == nil || !g.row.Complete
+	completedEarly := g.mayBeOutdated && (len(g.missing) > 0 || len(g.claims) > 0)
+	g.mayBeOutdated = row.Generation() > 1 && (g.overlaps || completedEarly)
+	g.disputed, g.lostClaims = false, nil
 	g.row, g.number = row, row.Generation()
 	g.missing, g.mayStayUnclaimed, g.began, g.claimedAt, g.claimedBy, g.granted = nil, false, c.Now, c.Now, "", 0
 	maps.DeleteFunc(g.failed, func(_ id.SessionID, f *failedMember) bool { return !f.unregistered })

@@ -139,17 +139,19 @@ type changes struct {
 // generation tracks the claims of the published generation.
 type generation struct {
 	number           int32
-	began            time.Duration     // when it was published, or seen first in this term
-	published        map[string]parsed // its registrations by member ID
-	digest           string            // comparable with wanted.digest
-	read             map[string]bool   // topics that non-placeholder members subscribe to
-	missing          predict.Set       // unclaimed partitions
-	claimedBy        string            // who claimed last
-	claimedAt        time.Duration     // time of the last claim; initially began
-	overlaps         bool              // the previous generation was incomplete, so some claims may still follow that one
-	disputed         bool              // two members claimed the same partition from it
-	granted          int               // number of claims granted in this term
-	mayStayUnclaimed bool              // a member expired, left, re-registered or has an unsupported pattern
+	began            time.Duration       // when it was published, or seen first in this term
+	published        map[string]parsed   // its registrations by member ID
+	digest           string              // comparable with wanted.digest
+	read             map[string]bool     // topics that non-placeholder members subscribe to
+	missing          predict.Set         // unclaimed partitions
+	claimedBy        string              // who claimed last
+	claimedAt        time.Duration       // time of the last claim; initially began
+	overlaps         bool                // the previous generation was incomplete, so some claims may still follow that one
+	disputed         bool                // two members claimed the same partition from it
+	mayBeOutdated    bool                // a member was still rebalancing when it was published
+	lostClaims       map[strayClaim]bool // see noteDispute
+	granted          int                 // number of claims granted in this term
+	mayStayUnclaimed bool                // a member expired, left, re-registered or has an unsupported pattern
 }
 
 // requests holds a group's parked requests, each list in arrival order.

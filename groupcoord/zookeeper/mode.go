@@ -19,7 +19,7 @@ type mode struct {
 	coordinated   bool
 	sharedBecause string                    // why not, unless the settings are the reason
 	streams       map[string]map[string]int // by member and topic; only for JVM consumers
-	wasComplete   bool                      // the published generation was complete when this was chosen
+	settled       bool                      // Groups.claimsSettled when this was chosen
 }
 
 // A member view hides partitions, which is safe only for kafka.consumer.ZookeeperConsumerConnector.
@@ -41,7 +41,7 @@ func (c *Groups) Coordinates(group string) bool {
 
 // chooseMode sets g.mode for the members and topics in g.want.
 func (c *Groups) chooseMode(g *group) {
-	g.mode, g.replan = mode{wasComplete: g.row != nil && g.row.Complete}, true
+	g.mode, g.replan = mode{}, true
 	if _, registered := g.regs[g.nonconforming]; !registered {
 		g.nonconforming = ""
 	}
@@ -69,13 +69,15 @@ func (c *Groups) obstacle(g *group, setting string) string {
 		}
 	}
 	if err := c.countStreams(g); err != nil {
+		g.streams = nil
 		return err.Error()
 	}
+	g.settled = c.claimsSettled(g)
 	if !c.inferAssignor(g) {
 		return "the members' claims have not yet shown whether they use range or roundrobin; set " + state.LegacyAssignor + " to skip this"
 	}
 	// A member that reads the topics before the switch and the member list after it claims everything.
-	claiming := g.hasPublishedMember() && !g.row.Complete
+	claiming := g.hasPublishedMember() && !g.settled
 	readsLiveTree := (g.row.Generation() == 0 || g.row.Withdrawn) && len(c.View.Claimed(g.name)) > 0
 	if !g.row.HasViews() && !g.disputed && (claiming || readsLiveTree) {
 		return "the members are finishing a rebalance, after which the coordinator takes over"
@@ -134,7 +136,7 @@ func (c *Groups) countStreams(g *group) error {
 	return nil
 }
 
-// strayClaim is a refused claim of a partition outside the member's view.
+// strayClaim identifies a refused claim, so that a repetition is recognized.
 type strayClaim struct {
 	takenKey
 	view       id.ZXID // MemberView.Changed
