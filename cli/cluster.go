@@ -137,7 +137,9 @@ Level 5 enables strictly increasing broker epochs. It is the highest level of ve
 Level 6 enables mirrors, controller-only nodes, pipelined ZooKeeper writes and named listeners in the ZooKeeper tree. It is the
   highest level of version 0.2.0.
 Level 7 enables object storage, topic undelete, consistent mirror failover, encrypted mirror credentials, and
-  ZooKeeper's rules for owner znodes.`
+  ZooKeeper's rules for owner znodes. It is the highest level of version 0.3.0.
+Level 8 enables coordinator-assigned partitions for old consumers, separate deletion of ZooKeeper and Kafka offsets, demotion of
+  slow brokers, a record of lost records, and changing shared limits without a restart.`
 
 func (a *app) clusterLevel() *cobra.Command {
 	var admin adminPort
