@@ -396,7 +396,11 @@ func (b *StateBackend) full(v *state.View, w *Write, c *statepb.Command) string 
 	free := most - v.ZnodeBytes()
 	size := next.Size() + len(w.Path)
 	if size > free {
-		free += v.ZnodeHeadroom(w.Path, size, limit)
+		path := w.Path
+		if w.Sequential { // the znode is charged by its final name, in which any counter is alike
+			path += "0000000000"
+		}
+		free += v.ZnodeHeadroom(path, size, limit)
 	}
 	if size <= free { // fits even as a new znode
 		return ""
