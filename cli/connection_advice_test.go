@@ -30,7 +30,7 @@ func TestCommandsWithoutACluster(t *testing.T) {
 		"cluster init": {"--wait", "200ms"}, "group move": {"g", "--to", "new"}, "cluster remove": {"2"}, "cluster voters": {"5"}, "cluster backup": {filepath.Join(t.TempDir(), "b")}, "config get": {"topic", "t"}, "config list": {"topic"}, "config set": {"topic", "t", "a=b"}, "config unset": {"topic", "t", "a"},
 		"acl allow": {"User:u", "read", "topic", "t"}, "acl deny": {"User:u", "read", "topic", "t"}, "acl delete": {"User:u", "read", "topic", "t"},
 		"quota set": {"--user", "u", "producer_byte_rate=1"}, "quota unset": {"--user", "u", "producer_byte_rate"}, "txn describe": {"x"}, "txn abort": {"x"}, "user set": {"u"}, "user delete": {"u"}, "zk ls": {"/"}, "zk get": {"/"}, "zk set": {"/a", "b"}, "zk create": {"/a"}, "zk delete": {"/a"}, "zk stat": {"/a"}, "zk import": {"--from", closedAddr(t)},
-		"cluster restore": {"--drill"}, "topic restore": {"t"}, "topic repair": {"t:0"},
+		"cluster cleanup": {"groups", "g"}, "cluster restore": {"--drill"}, "topic restore": {"t"}, "topic repair": {"t:0"},
 		"mirror create": {"m", "--from", closedAddr(t)}, "mirror alter": {"m", "--acls"}, "mirror describe": {"m"}, "mirror verify": {"m"}, "mirror pause": {"m"}, "mirror resume": {"m"}, "mirror promote": {"m"}, "mirror failover": {"m"}, "mirror delete": {"m"},
 	}
 	t.Setenv("XDG_CONFIG_HOME", t.TempDir()) // a developer's default profile would supply a real cluster
