@@ -3,8 +3,9 @@ package clientports
 import (
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
 )
 
 func TestShutdownStepsWaitForRebalances(t *testing.T) {
