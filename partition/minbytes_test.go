@@ -3,8 +3,9 @@ package partition
 import (
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
 )
 
 // countingMemory sums the buffers that a fetch reads into.
