@@ -373,6 +373,22 @@ var kinds = map[protoreflect.Name]func(d drawer) *pb.Command{
 	"publish_generation": func(d drawer) *pb.Command {
 		return &pb.Command{Body: &pb.Command_PublishGeneration{PublishGeneration: d.publish()}}
 	},
+	"publish_views": func(d drawer) *pb.Command {
+		next := d.publish()
+		assigned := []*pb.TopicPartitions{{TopicId: topicID(100), Partitions: []int32{d.n("partition", 0, 2)}}}
+		c := &pb.PublishViews{Group: next.Group, Views: []*pb.MemberView{{Id: "g0_a", Assigned: assigned, Target: assigned, Stalled: d.yes("stalled"), Rebalances: d.yes("rebalances")}}}
+		old, ok := d.v.Legacy(c.Group)
+		if ok {
+			c.Generation, c.Revision = old.Number, old.Revision
+		}
+		if !old.HasViews() || d.yes("next generation") {
+			c.Next = next
+		}
+		return &pb.Command{Body: &pb.Command_PublishViews{PublishViews: c}}
+	},
+	"explain_shared_view": func(d drawer) *pb.Command {
+		return &pb.Command{Body: &pb.Command_ExplainSharedView{ExplainSharedView: &pb.ExplainSharedView{Group: d.name("g", 1), Reason: "a reason", Nonconforming: "g0_a"}}}
+	},
 	"complete_generation": func(d drawer) *pb.Command {
 		c := &pb.CompleteGeneration{Group: d.name("g", 1), Rebalance: &pb.Rebalance{WaitedMs: 5}}
 		if g, ok := d.v.Legacy(c.Group); ok {
