@@ -127,8 +127,10 @@ func gatePause(s *scenario, _ bool) {
 // it rejoin.
 func gateGhost(s *scenario, off bool) {
 	a, b := s.pair()
-	if err := b.create("claim", b.owner(3), []byte(b.id+"-0")); !errors.Is(err, rawzk.ErrNodeExists) {
-		s.fatal("the claim of a partition that is not released: %v", err)
+	for range 2 { // the second attempt reveals its back-off, and is not held
+		if err := b.create("claim", b.owner(3), []byte(b.id+"-0")); !errors.Is(err, rawzk.ErrNodeExists) {
+			s.fatal("the claim of a partition that is not released: %v", err)
+		}
 	}
 	if off {
 		b.wantSessionKept()
