@@ -317,6 +317,9 @@ func (s *Server) send(t table, n notification, typ jute.EventType, notified map[
 		c.kill("a change triggered too many watches to process this client's in time")
 		s.watches.drop(c)
 	}
+	if len(taken)+len(stay) == 0 {
+		return
+	}
 	if len(stay) > 0 && notified == nil {
 		notified = map[recipient]bool{}
 	}
