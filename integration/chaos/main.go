@@ -46,7 +46,13 @@ var (
 )
 
 func main() {
-	realdisk.ServeIfAsked()
+	if realdisk.IsServer() {
+		if err := realdisk.Serve(); err != nil {
+			fmt.Fprintln(os.Stderr, "chaos: disk server:", err)
+			os.Exit(1)
+		}
+		return
+	}
 	flag.Parse()
 	switch {
 	case flag.NArg() > 0:

@@ -21,7 +21,12 @@ import (
 var victims = flag.String("victims", "", "run as the child process of TestKilledRunLeavesNothing")
 
 func TestMain(m *testing.M) {
-	ServeIfAsked()
+	if IsServer() {
+		if err := Serve(); err != nil {
+			log.Fatal(err)
+		}
+		return
+	}
 	if flag.Parse(); !testing.Short() && Check("ext4") == nil {
 		if err := Isolate(); err != nil {
 			log.Fatal(err)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
 	"math/rand/v2"
 	"os"
@@ -43,24 +42,16 @@ type status struct {
 	Rejected int
 }
 
-// ServeIfAsked runs the disk server and exits, if Start created this process for that. Call it first
-// in main or TestMain.
-func ServeIfAsked() {
-	if os.Args[0] != serverName {
-		return
-	}
-	if err := serve(os.Args[1:]); err != nil {
-		fmt.Fprintf(os.Stderr, "%s: %v\n", serverName, err)
-		os.Exit(1)
-	}
-	os.Exit(0)
-}
+// IsServer reports whether Start created this process as the disk server. If so, main or TestMain
+// must call Serve and then exit.
+func IsServer() bool { return os.Args[0] == serverName }
 
-// serve presents the images as the files 0, 1, ... of the FUSE connection on descriptor 3, until
-// standard input ends. It never accesses that file system, and so never waits for itself.
-func serve(images []string) error {
+// Serve presents the images named on the command line as the files 0, 1, ... of the FUSE connection
+// on descriptor 3, until standard input ends. It never accesses that file system, and so never waits
+// for itself.
+func Serve() error {
 	var files []*driveFile
-	for _, image := range images {
+	for _, image := range os.Args[1:] {
 		medium, err := os.OpenFile(image, os.O_RDWR, 0)
 		if err != nil {
 			return err
