@@ -104,7 +104,7 @@ type Exporter struct {
 	mu     sync.Mutex
 	view   *state.View          // newest
 	parts  map[int32]*partition // those that this broker leads
-	dirty  map[key]struct{}     // keys of loaded partitions that have changed
+	dirty  map[keyRun]struct{}  // keys of loaded partitions that have changed
 	awaits id.Index             // wake Run when the view reaches this index; 0 if unset
 }
 
@@ -121,7 +121,7 @@ func New(cfg Config) (*Exporter, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
-	return &Exporter{cfg: cfg, wake: make(chan struct{}, 1), parts: map[int32]*partition{}, dirty: map[key]struct{}{}}, nil
+	return &Exporter{cfg: cfg, wake: make(chan struct{}, 1), parts: map[int32]*partition{}, dirty: map[keyRun]struct{}{}}, nil
 }
 
 // Applied records the changes of an applied entry, in log order. It does not block.
@@ -134,11 +134,9 @@ func (e *Exporter) Applied(v *state.View, changes []state.Change) {
 	for i := range changes {
 		switch c := &changes[i]; c.Kind {
 		case state.OffsetCreated, state.OffsetChanged, state.OffsetDeleted:
-			for n := range c.Following + 1 {
-				e.changed(key{c.Group, c.Topic, c.Partition + n})
-			}
+			e.changed(keyRun{key{c.Group, c.Topic, c.Partition}, c.Following})
 		case state.GroupChanged:
-			e.changed(key{group: c.Group})
+			e.changed(keyRun{key: key{group: c.Group}})
 		case state.TopicCreated, state.TopicDeleted, state.TopicGrown, state.PartitionChanged:
 			moved = moved || c.Topic == state.OffsetsTopic
 		case state.BrokerRegistered:
@@ -166,9 +164,16 @@ func (e *Exporter) Reset(v *state.View) {
 	e.poke()
 }
 
-// changed marks a key dirty if its partition is led here and loaded. Unloaded partitions are
+// keyRun is a key and those of the following partitions. Applied blocks the state machine, so it leaves
+// the expansion to round. Runs that overlap only repeat a record.
+type keyRun struct {
+	key
+	following int32
+}
+
+// changed marks keys dirty if their partition is led here and loaded. Unloaded partitions are
 // compared in full.
-func (e *Exporter) changed(k key) {
+func (e *Exporter) changed(k keyRun) {
 	if len(e.parts) == 0 {
 		return
 	}
@@ -255,13 +260,15 @@ func (e *Exporter) round(ctx context.Context) (failures []error) {
 		}
 	}
 	dirty := e.dirty
-	e.dirty = map[key]struct{}{}
+	e.dirty = map[keyRun]struct{}{}
 	e.mu.Unlock()
 
 	w := &writer{e: e, v: v, byPartition: map[int32][]Record{}}
 	for k := range dirty {
 		if no := PartitionOf(k.group, n); fresh[no] == nil {
-			w.write(no, k)
+			for i := range k.following + 1 {
+				w.write(no, key{k.group, k.topic, k.partition + i})
+			}
 		}
 	}
 	for no, p := range fresh {
