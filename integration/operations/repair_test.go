@@ -13,19 +13,34 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// awaitPage waits until a page of the admin port has a status and contains a text.
+// checkPage fails unless a page of the admin port has a status and contains a text.
+func (o operator) checkPage(path string, status int, want string) error {
+	resp, err := http.Get("http://" + o.n.Admin + path)
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	if body, _ := io.ReadAll(resp.Body); resp.StatusCode != status || !strings.Contains(string(body), want) {
+		return fmt.Errorf("%s: want %d and %q, got %s: %.2000s", path, status, want, resp.Status, body)
+	}
+	return nil
+}
+
 func (o operator) awaitPage(path string, status int, want string) {
 	o.t.Helper()
-	testtool.Eventually(o.t, harness.StartLimit, func() error {
-		resp, err := http.Get("http://" + o.n.Admin + path)
-		if err != nil {
-			return err
+	testtool.Eventually(o.t, harness.StartLimit, func() error { return o.checkPage(path, status, want) })
+}
+
+// awaitMetric waits until some node exports a sample.
+func awaitMetric(t *testing.T, c *harness.Cluster, sample string) {
+	t.Helper()
+	testtool.Eventually(t, harness.StartLimit, func() (err error) {
+		for _, n := range c.Nodes {
+			if err = (operator{t, n}).checkPage("/metrics", http.StatusOK, "\n"+sample+"\n"); err == nil {
+				break
+			}
 		}
-		defer resp.Body.Close()
-		if body, _ := io.ReadAll(resp.Body); resp.StatusCode != status || !strings.Contains(string(body), want) {
-			return fmt.Errorf("%s: want %d and %q, got %s: %s", path, status, want, resp.Status, body)
-		}
-		return nil
+		return err
 	})
 }
 
@@ -66,8 +81,10 @@ func TestTopicRepair(t *testing.T) {
 
 	o.awaitPage("/healthz?verbose", http.StatusServiceUnavailable, "short-0 lost acknowledged records on every replica, from offset 1 to at least 2")
 	testtool.Eventually(t, harness.StartLimit, func() error { return o.check(false, "", "cluster doctor", "barnabas topic repair short:0") })
+	awaitMetric(t, c, "barnabas_partitions_lost_records 1")
 	o.await("topic repair short:0 --dry-run", "loss of offsets 1 to 2")
 	o.await("topic repair short:0", "loss of offsets 1 to 2 accepted")
+	awaitMetric(t, c, "barnabas_partitions_lost_records 0")
 	o.await("topic repair corrupt:0 --dry-run", "offsets 1 to 1 dropped")
 	o.await("topic repair corrupt:0", "the corrupt bytes are in")
 	for _, n := range c.Nodes {
