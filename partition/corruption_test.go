@@ -92,7 +92,7 @@ func TestRecordsAfterKnownCorruptionSurviveCrash(t *testing.T) {
 	})
 }
 
-// Recovery truncates the active segment at corruption, and saves the removed bytes.
+// If the synced end is corrupt too, recovery truncates the active segment and saves the removed bytes.
 func TestRecordsAfterCorruptLengthAreSaved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := fillSegments(t, 1<<20, 1).brokers[1]
@@ -100,6 +100,7 @@ func TestRecordsAfterCorruptLengthAreSaved(t *testing.T) {
 		b.crash(rand.New(rand.NewPCG(1, 1)), 0)
 		b.emptyJournal()
 		flip(t, b.disk, segmentAt(0), 3*size+9)
+		flip(t, b.disk, segmentAt(0), 39*size+9)
 		b.start()
 		<-b.m.Ready()
 		if kept, err := b.disk.Stat(fmt.Sprintf("%s.%d.damaged", segmentAt(0), 3*size)); err != nil || kept.Size != 37*size {

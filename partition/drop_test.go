@@ -106,3 +106,24 @@ func TestRepairReportsTheNextCorruptSegment(t *testing.T) {
 		wantHealed(t, c, 190)
 	})
 }
+
+func TestCorruptHeaderFoundByCrashRecoveryCostsOnlyThatBatch(t *testing.T) {
+	for _, replicas := range [][]int32{{1}, {1, 2, 3}} {
+		synctest.Test(t, func(t *testing.T) {
+			c := fillSegments(t, 1<<20, replicas...)
+			for _, n := range replicas {
+				b := c.brokers[id.BrokerID(n)]
+				b.keepsISR = true
+				b.crash(rand.New(rand.NewPCG(1, 1)), 0)
+				b.emptyJournal()
+				flip(t, b.disk, segmentAt(0), int64(3*len(batchOf(t, five...))+9))
+			}
+			for _, n := range replicas {
+				c.brokers[id.BrokerID(n)].start()
+			}
+			time.Sleep(20 * time.Second)
+			dropCorrupt(t, c, recovery.Range{First: 15, Last: 19})
+			wantHealed(t, c, 195)
+		})
+	}
+}

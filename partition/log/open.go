@@ -55,6 +55,9 @@ func Open(fsys vfs.FS, dir string, cfg Config, now int64) (*Log, Recovery, error
 		for _, f := range o.files {
 			err = errors.Join(err, f.Close())
 		}
+		if errors.Is(err, errSplit) { // this ends, because each split shortens the newest segment
+			return Open(fsys, dir, cfg, now)
+		}
 		return nil, Recovery{}, fmt.Errorf("open log %s: %w", dir, err)
 	}
 	o.l.countSmall(o.l.view.Load().sealed)
@@ -524,6 +527,9 @@ func (o *opener) openNewest(base id.Offset) error {
 		}
 	}
 	if end.cause != nil {
+		if err := o.splitAfterCorruption(&a, size, end, durable); err != nil {
+			return err
+		}
 		if err := o.cutTail(&a, size, end, durable); err != nil {
 			return err
 		}

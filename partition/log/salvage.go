@@ -60,7 +60,8 @@ func (r *segmentReader) nextIntact(bad scanEnd) (int64, id.Offset, error) {
 		size, _, _ := record.Peek(header) // headerAt has checked it
 		position, offset := bad.position+size, bad.next+id.Offset(header.LastOffsetDelta())+1
 		// A corrupt length can lead to a later batch, so the offsets must agree with it.
-		if position == r.size && offset == r.next || offset > bad.next && r.beginsAt(position, offset) {
+		wasLast, inSegment := position == r.size && offset == r.next, bad.next < offset && offset < r.next
+		if wasLast || inSegment && r.beginsAt(position, offset) {
 			return position, offset, nil
 		}
 	}

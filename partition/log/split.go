@@ -1,0 +1,85 @@
+package log
+
+import (
+	"errors"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/partition/record"
+)
+
+// Truncating the newest segment at a corrupt header would cost all later records. If those were
+// synced, recovery moves them into a segment of their own instead. The corruption is then at the end
+// of a sealed segment, where it is reported and repaired like any other.
+
+// errSplit makes Open start again, on the new segments.
+var errSplit = errors.New("the newest segment was split after a corrupt batch")
+
+// splitAfterCorruption returns errSplit, or nil if the segment must be truncated at bad after all.
+// a describes the batches before bad.
+func (o *opener) splitAfterCorruption(a *active, size int64, bad scanEnd, durable id.Offset) error {
+	if bad.next >= durable { // it may be a torn write
+		return nil
+	}
+	if o.l.holes.Load() { // gaps are legal, so nothing proves the offset at which the log resumes
+		return nil
+	}
+	r := &segmentReader{log: a.log, size: size, base: a.base, next: durable}
+	var found []damage
+	err := r.salvage(func(b record.Batch) error {
+		if b.LastOffset()+1 == durable {
+			return errStop
+		}
+		return nil
+	}, func(d damage) error {
+		found = append(found, d)
+		return nil
+	})
+	// Only a valid batch at the checkpointed end shows that this is the file that was synced.
+	if !errors.Is(err, errStop) {
+		return err
+	}
+	if len(found) == 0 {
+		return nil
+	}
+	// The corrupt batch could be an abort marker, and the producer's next commit would then expose
+	// the aborted records.
+	if open, err := o.inTransaction(a, found[0].from); open || err != nil {
+		return err
+	}
+	return o.split(a, size, found[0])
+}
+
+// inTransaction reports whether any transaction is open at an offset of the newest segment.
+func (o *opener) inTransaction(a *active, at id.Offset) (bool, error) {
+	s, from, err := loadProducers(o.l.fs, o.l.dir, at)
+	if err != nil {
+		return false, err
+	}
+	v, u := view{sealed: o.v.sealed, active: *a, end: at}, restoreUnstable(s.producers, nil)
+	_, err = o.l.replay(&v, from, at, s.producers, u, func(int64) int64 { return 0 })
+	return len(u.open) > 0, err
+}
+
+// split moves what follows d into a new segment. The copy is durable before the original is
+// truncated. A crash in between leaves surplus bytes behind the corruption, which are never served.
+func (o *opener) split(a *active, size int64, d damage) error {
+	l := o.l
+	// Both segments must be scanned: the epoch file may lack the epochs that begin in them.
+	if err := l.writeCheckpoint(checkpoint{start: o.cp.start, recovery: min(o.cp.recovery, a.base), epochs: o.cp.epochs}); err != nil {
+		return err
+	}
+	name := segmentPath(l.dir, d.to, logSuffix)
+	if err := copyTail(l.fs, name+".tmp", a.log, d.end, size); err != nil {
+		return errors.Join(err, l.fs.Remove(name+".tmp"))
+	}
+	if err := l.fs.Rename(name+".tmp", name); err != nil {
+		return err
+	}
+	if err := l.fs.SyncDir(l.dir); err != nil {
+		return err
+	}
+	if err := errors.Join(a.log.Truncate(d.end), a.log.Sync()); err != nil {
+		return err
+	}
+	return errSplit
+}

@@ -1,0 +1,59 @@
+package log
+
+import (
+	"log/slog"
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/recovery"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/partition/record"
+)
+
+// The fourth of eight synced batches has a corrupt length, and the power fails again at each step of
+// the recovery. The later batches survive, unless the corrupt one could have ended a transaction.
+func TestRecoveryKeepsSyncedBatchesAfterCorruptHeader(t *testing.T) {
+	for _, transactional := range []bool{false, true} {
+		c, disk := rewriteCase{t, rand.New(rand.NewPCG(1, 0))}, vfs.NewMem(nil)
+		l := c.open(disk)
+		for i := range int32(8) {
+			b, err := new(record.Codecs).Build(nil, record.BatchHeader{BaseSequence: i, Transactional: transactional}, []record.Record{{}})
+			c.ok(err)
+			_, err = l.AppendAsLeader(b, id.LeaderEpoch(i/2), 0)
+			c.ok(err)
+		}
+		epochs, segment := l.view.Load().epochs, l.view.Load().active.log
+		_, err := segment.WriteAt([]byte{0xff}, l.Size()/8*3+9)
+		c.ok(err)
+		_, err = l.Sync()
+		c.ok(err)
+		disk = disk.CrashClone(c.rng, vfs.Crash{})
+		c.ok(l.Close())
+
+		cfg, crashed := Config{TopicID: id.TopicID{1}, DurableTo: 8, Logger: slog.New(slog.DiscardHandler)}, []*vfs.Mem{disk}
+		l, _, err = Open(vfs.WithFaults(disk, func(vfs.Op) error {
+			crashed = append(crashed, disk.CrashClone(c.rng, vfs.Crash{Keep: 0.5}))
+			return nil
+		}), "data/t-0", cfg, 0)
+		c.ok(err)
+		if c.ok(l.Close()); transactional {
+			if l.LogEnd() != 3 {
+				t.Errorf("the log ends at %d, after a transaction whose outcome is unknown", l.LogEnd())
+			}
+			continue
+		}
+		for step, disk := range crashed {
+			l, found, err := Open(disk, "data/t-0", cfg, 0)
+			if c.ok(err); l.LogEnd() != 8 || len(found.Damaged) != 1 || !slices.Equal(l.view.Load().epochs, epochs) {
+				t.Fatalf("step %d: end %d, epochs %v, %+v", step, l.LogEnd(), l.view.Load().epochs, found)
+			}
+			plan, err := l.PlanRewrite(3, func(id.Offset, id.Offset) [][]byte { return nil })
+			if c.ok(err); !slices.Equal(plan.Drop, []recovery.Range{{First: 3, Last: 3}}) {
+				t.Fatalf("step %d: a repair would drop %v", step, plan.Drop)
+			}
+			c.ok(l.Close())
+		}
+	}
+}
