@@ -36,6 +36,8 @@ endif
 UNIT = $(shell $(GO) list ./broker ./zkcompat ./cli ./raftmeta ./partition/... ./... | grep -v /integration)
 # Packages with tests that run third-party programs or compare with a live Kafka.
 COMPAT := ./node/config ./integration/mirroring ./integration/tiered ./integration/zktree ./integration/liveness ./integration/javaclient ./integration/suites ./integration/migration ./integration/install ./migrate/internal/kafkameta
+# For builds that only have to succeed.
+UNOPTIMIZED := -gcflags='all=-N -l -dwarf=false' -ldflags='-s -w'
 # Benchmarks of whole clusters run once, and print their own tables.
 ONCE := -v -run '^$$' -bench . -benchtime 1x -timeout 60m
 
@@ -46,7 +48,7 @@ export GOFLAGS += -count=1 -overlay=$(OVERLAY)
 endif
 
 .DEFAULT_GOAL := help
-.PHONY: help build build-pgo pgo run demo demo-migrate tools unit test test-all race lint chaos simulate scenarios compat fuzz bench bench-go bench-znodes bench-idle bench-failover bench-size bench-scale bench-groups bench-mirror bench-search bench-tiered bench-migrate dist generate clean
+.PHONY: help build build-pgo pgo run demo demo-migrate tools unit test test-releases test-all race lint chaos simulate scenarios compat fuzz bench bench-go bench-znodes bench-idle bench-failover bench-size bench-scale bench-groups bench-mirror bench-search bench-tiered bench-migrate dist generate clean
 
 help: ## print this list
 	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "  make %-15s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -91,6 +93,10 @@ test: ## run the unit tests, real old and new clients on three nodes, a short ch
 	$(GO) test -vet=off -run '^$$' $(CORE_PACKAGES) >/dev/null
 	$(GOTEST) -timeout 15m -p 3 -parallel 1 -run '$(CORE_TESTS)' $(CORE_PACKAGES)
 
+test-releases: ## compare the interfaces with the last release, and upgrade from and roll back to each release under load
+	@tools/fetch.sh --optional $(CORE_TOOLS)
+	$(GOTEST) -timeout 40m -parallel 2 -run '^(TestReleased|TestUpgrade)' ./integration/operations
+
 test-all: test tools ## run `make test` with the race detector, then simulation, planted faults, upgrades and all client versions
 	@status=0; \
 	CGO_ENABLED=1 $(GOTEST) -race -timeout 30m -p 4 $$(cat $(DEFERRED)) || status=1; \
@@ -119,8 +125,8 @@ lint: ## check formatting, vet, staticcheck, vulnerabilities, API compatibility,
 	tools/vulnerabilities.sh
 	tools/apidiff.sh
 	$(GO) test ./internal/lint
-	GOOS=darwin $(GO) build -o /dev/null ./cmd/barnabas
-	GOOS=windows $(GO) build -o /dev/null ./cmd/barnabas
+	GOOS=darwin $(GO) build $(UNOPTIMIZED) -o /dev/null ./cmd/barnabas
+	GOOS=windows $(GO) build $(UNOPTIMIZED) -o /dev/null ./cmd/barnabas
 	@if [ "$(CI)" = true ]; then $(GO) generate ./... && git diff --exit-code; fi
 	@$(GO) run ./tools/largest
 
