@@ -111,14 +111,15 @@ func TestConsoleOfGroups(t *testing.T) {
 		b.shows("tr", fmt.Sprintf("orders %d 100 100 0 ", p))
 	}
 	b.auditAndCapture("group")
-	old.Kill()
+	// A rebalance records only its first cause, so the members must not expire together.
 	classic.Kill()
+	b.shows(".timeline li", "kafka-python", "sent no heartbeat for 6s")
+	old.Kill()
 	fixture.Fill(t, to.Brokers, "orders", 100, 150)
 	b.shows("figure", "Lag", fmt.Sprint(50*fixture.Partitions))
 	b.shows("figure", "Lag", "last ", "peak ")
 	b.shows("tr", "orders 1 100 150 50")
 	b.shows(".timeline li", "The session of readers_old expired", "Members 1 → 0")
-	b.shows(".timeline li", "kafka-python", "sent no heartbeat for 6s")
 	b.shows("main", "The group has no active members")
 	b.auditAndCapture("lag")
 	newest.Kill()
