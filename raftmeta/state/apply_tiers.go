@@ -100,14 +100,14 @@ func (s *State) dropDisabledTiers(topic string) {
 	if !ok || s.topicFlag(topic, "remote.storage.enable") || !s.topicFlag(topic, "remote.log.delete.on.disable") {
 		return
 	}
-	for _, key := range s.tiers.delPrefix(string(t.ID[:])) {
+	for _, key := range delPrefix(&s.tiers, string(t.ID[:])) {
 		s.changed(Change{Kind: TierChanged, Topic: t.Name, TopicID: t.ID, Partition: parseTopicPartitionKey(key).Partition})
 	}
 }
 
 // releaseObjects drops a topic's references to object storage once its deletion is final.
 func (s *State) releaseObjects(t id.TopicID) {
-	s.tiers.delPrefix(string(t[:]))
-	s.topicRestores.delPrefix(string(t[:]))
-	s.restoreTargets.delPrefix(string(t[:]))
+	delPrefix(&s.tiers, string(t[:]))
+	delPrefix(&s.topicRestores, string(t[:]))
+	delPrefix(&s.restoreTargets, string(t[:]))
 }

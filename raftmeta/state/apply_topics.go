@@ -190,7 +190,7 @@ func (s *State) rememberDeleted(t id.TopicID, zx id.ZXID) {
 	}
 	s.deleted.put(keyU64(uint64(zx))+string(t[:]), &marker{})
 	if s.deleted.size() > maxDeleted {
-		oldest, _, _ := s.deleted.rows.Min()
+		oldest, _, _ := firstRow(s.deleted.rows)
 		s.deleted.del(oldest)
 	}
 }

@@ -55,7 +55,7 @@ func (s *State) keepRestorable(t *Topic, delayMs int64) {
 // expireDeletedTopics makes deletions final. It runs before the commands of each entry.
 func (s *State) expireDeletedTopics() {
 	for {
-		key, t, ok := s.restorable.rows.Min()
+		key, t, ok := firstRow(s.restorable.rows)
 		if !ok || s.restorable.size() <= maxDeleted && (t.ExpiresMs > s.meta.ClockMs || s.retentionPaused()) {
 			return
 		}

@@ -12,7 +12,7 @@ import (
 func (v *View) BackupSnapshot() []byte {
 	saved := *v
 	saved.meta.Backup = nil
-	for _, t := range []anyTable{&saved.sessions, &saved.parts, &saved.legacies, &saved.deleted, &saved.restorable, &saved.mirrors} {
+	for _, t := range []anyTable{asAny(&saved.sessions), asAny(&saved.parts), asAny(&saved.legacies), asAny(&saved.deleted), asAny(&saved.restorable), asAny(&saved.mirrors)} {
 		t.open(0)
 	}
 	for _, m := range v.Mirrors() {
@@ -26,10 +26,10 @@ func (v *View) TopicSnapshot(t *Topic) []byte {
 	s := New()
 	s.meta = v.meta
 	s.topics.put(t.Name, t)
-	s.partitions.copyPrefix(&v.partitions, keyName(t.Name))
-	s.configs.copyPrefix(&v.configs, keyNames("topics", t.Name))
+	copyPrefix(&s.partitions, &v.partitions, keyName(t.Name))
+	copyPrefix(&s.configs, &v.configs, keyNames("topics", t.Name))
 	v.Groups(func(g *Group) bool {
-		if s.offsets.copyPrefix(&v.offsets, keyNames(g.Name, t.Name))+s.shares.copyPrefix(&v.shares, shareTopicKey(g.Name, t.ID)) > 0 {
+		if copyPrefix(&s.offsets, &v.offsets, keyNames(g.Name, t.Name))+copyPrefix(&s.shares, &v.shares, shareTopicKey(g.Name, t.ID)) > 0 {
 			s.groups.put(g.Name, g.withoutMembers())
 		}
 		return true
@@ -68,7 +68,7 @@ func (v *View) BackupDigest() string {
 }
 
 // digestRows hashes the fields that encode writes, and skips rows for which it writes none.
-func digestRows[T any, R row[T]](h hash.Hash, t *table[T, R], encode func(e *enc, key string, r R)) {
+func digestRows[R row](h hash.Hash, t *table[R], encode func(e *enc, key string, r R)) {
 	var fields, out enc
 	t.rows.Scan(func(key string, r R) bool {
 		fields.b, out.b = fields.b[:0], append(out.b[:0], t.id)

@@ -43,7 +43,7 @@ func (z *Znode) unused(clockMs int64) bool {
 // UnusedZnodes returns up to most container and TTL znodes that may be deleted at a cluster time.
 // from is "" or the cursor next of an earlier call, which is "" at the end.
 func (v *View) UnusedZnodes(clockMs int64, from string, most int) (paths []string, next string) {
-	v.ephemerals.rows.Ascend(max(from, keyU64(1<<63)), func(key string, _ *marker) bool {
+	ascend(v.ephemerals.rows, max(from, keyU64(1<<63)), func(key string, _ *marker) bool {
 		if len(paths) == most {
 			next = key
 			return false

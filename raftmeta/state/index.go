@@ -10,42 +10,47 @@ import (
 // index lists a table's keys in a second order, or those of a subset of its rows, so that a command
 // need not scan the table. The table's put and del maintain it. It is in no snapshot and not in the
 // state hash, so a lookup must give exactly the result of the scan that it replaces.
-type index[R any] struct {
-	keys    *tree[struct{}] // nil if the table has no index
-	changed bool            // since the last View
+type index struct {
+	keys    rowMap // zero if the table has no index
+	changed bool   // since the last View
 
 	keyOf  func(key string) string // injective; must accept the malformed keys of a corrupt snapshot
-	filter func(R) bool            // nil: all rows
+	filter func(row) bool          // nil: all rows
 }
 
-func (x *index[R]) define(keyOf func(string) string, filter func(R) bool) {
+func (x *index) define(keyOf func(string) string, filter func(row) bool) {
 	x.keyOf, x.filter = keyOf, filter
-	if x.keys == nil {
-		x.keys = newTree[struct{}]()
+	if !x.exists() {
+		x.keys = newRowMap()
 	}
 	x.changed = true
 }
 
-func (x *index[R]) covers(r R) bool { return x.keyOf != nil && (x.filter == nil || x.filter(r)) }
+func (x *index) exists() bool { return x.keys.btree != nil }
+
+func (x *index) covers(r row) bool { return x.keyOf != nil && (x.filter == nil || x.filter(r)) }
 
 // update records whether the row at key was, and now is, in the index.
-func (x *index[R]) update(key string, was, is bool) {
+func (x *index) update(key string, was, is bool) {
 	if was == is {
 		return
 	}
 	x.changed = true
 	if is {
-		x.keys.Set(x.keyOf(key), struct{}{})
+		x.keys.set(x.keyOf(key), nil)
 	} else {
-		x.keys.Delete(x.keyOf(key))
+		x.keys.remove(x.keyOf(key))
 	}
 }
 
 // suffixes returns the remainder of each index key that begins with prefix, in order.
-func (x *index[R]) suffixes(prefix string) (all []string) {
-	walkKeys(x.keys, prefix, func(key string, _ struct{}) bool {
-		all = append(all, key[len(prefix):])
-		return true
+func (x *index) suffixes(prefix string) (all []string) {
+	x.keys.ascend(prefix, func(key string, _ any) bool {
+		suffix, below := strings.CutPrefix(key, prefix)
+		if below {
+			all = append(all, suffix)
+		}
+		return below
 	})
 	return all
 }
@@ -67,7 +72,7 @@ func (s *State) indexTables() {
 		return key[n:] + key[:n]
 	}, nil)
 	s.transactions.index.define(func(key string) string { return key },
-		func(t *Transaction) bool { return t.Phase == Ongoing || t.MarkersMissing() })
+		func(r row) bool { t := r.(*Transaction); return t.Phase == Ongoing || t.MarkersMissing() })
 
 	s.offsets.count = func(_ string, c *offsets) int { return len(c.rows) }
 	s.ephemerals.count = func(key string, _ *marker) int {
@@ -101,7 +106,7 @@ func (v *View) TopicGroups(topic string, topicID id.TopicID, fn func(*Group) boo
 
 // GroupsFrom is Groups for the names from first on. It lets a periodic scan proceed in steps.
 func (v *View) GroupsFrom(first string, fn func(*Group) bool) {
-	v.groups.rows.Ascend(first, func(_ string, g *Group) bool { return fn(g) })
+	ascend(v.groups.rows, first, func(_ string, g *Group) bool { return fn(g) })
 }
 
 // Legacies calls fn for each group's published generation until it returns false.

@@ -282,7 +282,7 @@ func (v *View) MemberOf(s id.SessionID, group string) (memberID string, ok bool)
 }
 
 func memberOf(ephemerals *tree[*marker], session int64, group string) (memberID string, ok bool) {
-	if ephemerals.Len() == 0 || session == 0 {
+	if ephemerals.untyped.size() == 0 || session == 0 {
 		return "", false
 	}
 	prefix := ephemeralKey(session, GroupDir(group)+"/ids/")

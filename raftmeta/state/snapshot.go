@@ -85,7 +85,7 @@ func (w *snapWriter) row(key string, encode func(*enc)) {
 	w.message(func(e *enc) { e.put(1, []byte(key)); e.sub(2, encode) })
 }
 
-func (t *table[T, R]) writeRows(w *snapWriter) {
+func (t *storedTable[T, R]) writeRows(w *snapWriter) {
 	t.rows.Scan(func(k string, r R) bool {
 		w.row(k, r.encode)
 		return w.err == nil
@@ -193,11 +193,11 @@ func (r *snapReader) rows(fn func(key string, row *dec) error) error {
 	}
 }
 
-func (t *table[T, R]) readRows(r *snapReader) error {
+func (t *storedTable[T, R]) readRows(r *snapReader) error {
 	return r.rows(func(key string, d *dec) error {
 		x := R(new(T))
 		x.decode(d)
-		t.put(key, x)
+		(*table[R])(t).put(key, x)
 		return nil
 	})
 }

@@ -6,15 +6,14 @@ import (
 	"strings"
 )
 
-// row is what a table holds.
-type row[T any] interface {
-	*T
+// row is what a table holds: a pointer to an immutable struct.
+type row interface {
 	encode(*enc)
 	decode(*dec)
 }
 
 // table is a copy-on-write B-tree of rows. A State's tables are mutable, and a View's are not.
-type table[T any, R row[T]] struct {
+type table[R row] struct {
 	rows    *tree[R]
 	id      byte
 	changed bool    // since the last View
@@ -28,7 +27,7 @@ type table[T any, R row[T]] struct {
 	count   func(key string, r R) int // items in a row; nil: they are not counted
 	counted int                       // in all rows
 
-	index index[R]
+	index index
 }
 
 // anyTable is a table of any row type.
@@ -42,42 +41,54 @@ type anyTable interface {
 	readRows(r *snapReader) error
 }
 
-func (t *table[T, R]) open(id byte) { t.id, t.rows = id, newTree[R]() }
+// rowOf is a row that points to a T.
+type rowOf[T any] interface {
+	*T
+	row
+}
 
-func (t *table[T, R]) hashInto(sum *uint64) { t.sum = sum }
+// storedTable is a table as an anyTable.
+type storedTable[T any, R rowOf[T]] table[R]
 
-func (t *table[T, R]) size() int { return t.rows.Len() }
+func asAny[T any, R rowOf[T]](t *table[R]) anyTable { return (*storedTable[T, R])(t) }
+
+func (t *storedTable[T, R]) open(id byte) { t.id, t.rows = id, newTree[R]() }
+
+func (t *storedTable[T, R]) hashInto(sum *uint64) { t.sum = sum }
+
+func (t *storedTable[T, R]) size() int { return t.rows.untyped.size() }
 
 // show publishes an immutable copy of the rows to a View's table.
-func (t *table[T, R]) show(in anyTable) {
+func (t *storedTable[T, R]) show(in anyTable) {
+	shown := in.(*storedTable[T, R])
 	if t.changed {
-		in := in.(*table[T, R])
-		in.rows, in.weight = t.rows.Copy(), t.weight
-		in.counted = t.counted
+		shown.rows = &tree[R]{t.rows.untyped.clone()}
+		shown.weight, shown.counted = t.weight, t.counted
 		t.changed = false
 	}
 	if t.index.changed {
-		in.(*table[T, R]).index.keys = t.index.keys.Copy()
+		shown.index.keys = t.index.keys.clone()
 		t.index.changed = false
 	}
 }
 
 // fork switches t to a private copy of its tree. The original is not written, so it may be read or
 // forked concurrently.
-func (t *table[T, R]) fork() {
-	before := *t.rows
-	t.rows = before.Copy()
-	if t.index.keys != nil {
-		keys := *t.index.keys
-		t.index.keys = keys.Copy()
+func (t *storedTable[T, R]) fork() {
+	t.rows = &tree[R]{t.rows.untyped.fork()}
+	if t.index.exists() {
+		t.index.keys = t.index.keys.fork()
 	}
 }
 
-func (t *table[T, R]) get(key string) (R, bool) { return t.rows.Get(key) }
+func (t *table[R]) size() int { return t.rows.untyped.size() }
 
-func (t *table[T, R]) put(key string, r R) {
+func (t *table[R]) get(key string) (R, bool) { return t.rows.Get(key) }
+
+func (t *table[R]) put(key string, r R) {
 	t.changed = true
-	old, had := t.rows.Set(key, r)
+	replaced, had := t.rows.untyped.set(key, r)
+	old, _ := replaced.(R)
 	t.index.update(key, had && t.index.covers(old), t.index.covers(r))
 	if t.count != nil {
 		t.counted += t.count(key, r)
@@ -90,7 +101,7 @@ func (t *table[T, R]) put(key string, r R) {
 		if had {
 			grown -= t.weigh(key, old)
 		}
-		t.addWeight(key, grown)
+		addWeight(t, key, grown)
 	}
 	if t.sum != nil {
 		if had {
@@ -100,15 +111,16 @@ func (t *table[T, R]) put(key string, r R) {
 	}
 }
 
-func (t *table[T, R]) del(key string) bool {
+func (t *table[R]) del(key string) bool {
 	t.changed = true
-	old, had := t.rows.Delete(key)
+	removed, had := t.rows.untyped.remove(key)
+	old, _ := removed.(R)
 	t.index.update(key, had && t.index.covers(old), false)
 	if had && t.count != nil {
 		t.counted -= t.count(key, old)
 	}
 	if had && t.weigh != nil {
-		t.addWeight(key, -t.weigh(key, old))
+		addWeight(t, key, -t.weigh(key, old))
 	}
 	if had && t.sum != nil {
 		*t.sum -= rowHash(t.id, key, old.encode)
@@ -116,7 +128,7 @@ func (t *table[T, R]) del(key string) bool {
 	return had
 }
 
-func (t *table[T, R]) addWeight(key string, bytes int) {
+func addWeight[R row](t *table[R], key string, bytes int) {
 	t.weight += bytes
 	if bytes != 0 && t.charge != nil {
 		t.charge(key, bytes)
@@ -125,7 +137,7 @@ func (t *table[T, R]) addWeight(key string, bytes int) {
 
 // collect returns the keys and rows below a prefix, so that the caller may change the table while
 // it goes through them.
-func (t *table[T, R]) collect(prefix string) (keys []string, rows []R) {
+func (t *table[R]) collect(prefix string) (keys []string, rows []R) {
 	walkKeys(t.rows, prefix, func(k string, r R) bool {
 		keys, rows = append(keys, k), append(rows, r)
 		return true
@@ -134,7 +146,7 @@ func (t *table[T, R]) collect(prefix string) (keys []string, rows []R) {
 }
 
 // delPrefix deletes the rows below a prefix, and returns their keys.
-func (t *table[T, R]) delPrefix(prefix string) []string {
+func delPrefix[R row](t *table[R], prefix string) []string {
 	keys, _ := t.collect(prefix)
 	for _, k := range keys {
 		t.del(k)
@@ -143,7 +155,7 @@ func (t *table[T, R]) delPrefix(prefix string) []string {
 }
 
 // copyPrefix adds another table's rows below a prefix, and returns their number.
-func (t *table[T, R]) copyPrefix(from *table[T, R], prefix string) int {
+func copyPrefix[R row](t *table[R], from *table[R], prefix string) int {
 	keys, rows := from.collect(prefix)
 	for i, k := range keys {
 		t.put(k, rows[i])
@@ -154,7 +166,7 @@ func (t *table[T, R]) copyPrefix(from *table[T, R], prefix string) int {
 // walkKeys calls fn for each row whose key begins with prefix, in order, until it returns false. fn
 // must not write to the tree.
 func walkKeys[R any](t *tree[R], prefix string, fn func(key string, r R) bool) {
-	t.Ascend(prefix, func(k string, r R) bool { return strings.HasPrefix(k, prefix) && fn(k, r) })
+	ascend(t, prefix, func(k string, r R) bool { return strings.HasPrefix(k, prefix) && fn(k, r) })
 }
 
 // walk is walkKeys for rows alone.

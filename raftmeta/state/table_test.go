@@ -18,10 +18,10 @@ func TestPublishedTablesNeverChange(t *testing.T) {
 			tree *tree[*Znode]
 			rows map[string]*Znode
 		}
-		var table, shown table[Znode, *Znode]
+		var table, shown table[*Znode]
 		model := map[string]*Znode{}
-		table.open(8)
-		shown.open(8)
+		asAny(&table).open(8)
+		asAny(&shown).open(8)
 		var versions []version
 		var readers sync.WaitGroup
 		defer readers.Wait()
@@ -46,7 +46,7 @@ func TestPublishedTablesNeverChange(t *testing.T) {
 				table.put(k, r)
 				model[k] = r
 			}
-			table.show(&shown)
+			asAny(&table).show(asAny(&shown))
 			v := version{shown.rows, maps.Clone(model)}
 			versions = append(versions, v)
 			readers.Go(func() { v.tree.Scan(func(string, *Znode) bool { return true }) })
@@ -60,7 +60,7 @@ func TestPublishedTablesNeverChange(t *testing.T) {
 				got = append(got, k)
 				return true
 			})
-			if want := slices.Sorted(maps.Keys(v.rows)); !slices.Equal(got, want) || v.tree.Len() != len(want) {
+			if want := slices.Sorted(maps.Keys(v.rows)); !slices.Equal(got, want) || v.tree.untyped.size() != len(want) {
 				rt.Fatalf("version %d has %d rows, not %d", i, len(got), len(want))
 			}
 			prefix := keys.Draw(rt, "prefix")[:rapid.IntRange(0, 4).Draw(rt, "length")]

@@ -13,41 +13,41 @@ const (
 // To add a table, give its row type encode and decode, and add a field here and its line in all.
 // Then views, snapshots and the state hash have it.
 type tables struct {
-	brokers    table[Broker, *Broker]         // by keyU32(id)
-	topics     table[Topic, *Topic]           // by name
-	names      table[Topic, *Topic]           // by id: 16 bytes
-	partitions table[partitions, *partitions] // by partitionsKey
-	configs    table[Config, *Config]         // by keyNames(type, name)
-	sessions   table[Session, *Session]       // by keyU64(id)
-	znodes     table[Znode, *Znode]           // by znodeKey
-	ephemerals table[marker, *marker]         // by ephemeralKey: also containers, and nodes with a time to live
-	groups     table[Group, *Group]           // by name
-	offsets    table[offsets, *offsets]       // by offsetsKey
-	legacies   table[Legacy, *Legacy]         // by group
-	fences     table[Fence, *Fence]           // by fenceKey
+	brokers    table[*Broker]     // by keyU32(id)
+	topics     table[*Topic]      // by name
+	names      table[*Topic]      // by id: 16 bytes
+	partitions table[*partitions] // by partitionsKey
+	configs    table[*Config]     // by keyNames(type, name)
+	sessions   table[*Session]    // by keyU64(id)
+	znodes     table[*Znode]      // by znodeKey
+	ephemerals table[*marker]     // by ephemeralKey: also containers, and nodes with a time to live
+	groups     table[*Group]      // by name
+	offsets    table[*offsets]    // by offsetsKey
+	legacies   table[*Legacy]     // by group
+	fences     table[*Fence]      // by fenceKey
 
-	transactions table[Transaction, *Transaction] // by transactional id
-	staged       table[staged, *staged]           // by keyName(group) and transactional id
-	markers      table[marker, *marker]           // by markerKey: transaction markers yet to be written
+	transactions table[*Transaction] // by transactional id
+	staged       table[*staged]      // by keyName(group) and transactional id
+	markers      table[*marker]      // by markerKey: transaction markers yet to be written
 
-	shares table[SharePartition, *SharePartition] // by sharePartitionKey
+	shares table[*SharePartition] // by sharePartitionKey
 
-	parts   table[part, *part]                     // by keyU32(number): the incomplete multi-part command
-	deleted table[marker, *marker]                 // by keyU64(zxid of the deletion) and topic id: the last topics that were deleted
-	dirs    table[dirAssignments, *dirAssignments] // by dirAssignmentsKey: replicas outside their broker's first log directory
+	parts   table[*part]           // by keyU32(number): the incomplete multi-part command
+	deleted table[*marker]         // by keyU64(zxid of the deletion) and topic id: the last topics that were deleted
+	dirs    table[*dirAssignments] // by dirAssignmentsKey: replicas outside their broker's first log directory
 
-	restorable table[DeletedTopic, *DeletedTopic] // by DeletedTopic.key
+	restorable table[*DeletedTopic] // by DeletedTopic.key
 
-	claims table[marker, *marker] // by claimKey: the owner znodes of sessions
+	claims table[*marker] // by claimKey: the owner znodes of sessions
 
-	mirrors table[Mirror, *Mirror] // by name
+	mirrors table[*Mirror] // by name
 
-	tiers          table[Tier, *Tier]                   // by topicPartitionKey
-	topicRestores  table[TopicRestore, *TopicRestore]   // by topic ID
-	restoreTargets table[RestoreTarget, *RestoreTarget] // by topicPartitionKey
+	tiers          table[*Tier]          // by topicPartitionKey
+	topicRestores  table[*TopicRestore]  // by topic ID
+	restoreTargets table[*RestoreTarget] // by topicPartitionKey
 
-	accounts table[account, *account] // see accounts.go
-	ranking  table[marker, *marker]   // by rankKey: the large accounts, largest first
+	accounts table[*account] // see accounts.go
+	ranking  table[*marker]  // by rankKey: the large accounts, largest first
 }
 
 // registered is a table with its number in snapshots and in the state hash.
@@ -70,33 +70,33 @@ const (
 // derived or private.
 func (t *tables) all() []registered {
 	return []registered{
-		{3, stored, &t.brokers},
-		{4, stored, &t.topics},
-		{5, stored, &t.partitions},
-		{6, stored, &t.configs},
-		{7, stored, &t.sessions},
-		{8, stored, &t.znodes},
-		{9, derived, &t.ephemerals},
-		{10, stored, &t.groups},
-		{11, stored, &t.offsets},
-		{12, derived, &t.names},
-		{13, stored, &t.legacies},
-		{14, stored, &t.fences},
-		{15, ifAny, &t.transactions},
-		{16, ifAny, &t.staged},
-		{17, derived, &t.markers},
-		{18, ifAny, &t.shares},
-		{19, ifAny, &t.parts},
-		{20, ifAny, &t.deleted},
-		{21, ifAny, &t.dirs},
-		{22, private, &t.claims},
-		{23, ifAny, &t.mirrors},
-		{24, ifAny, &t.restorable},
-		{25, ifAny, &t.tiers},
-		{26, ifAny, &t.topicRestores},
-		{27, ifAny, &t.restoreTargets},
-		{40, private, &t.accounts},
-		{41, private, &t.ranking},
+		{3, stored, asAny(&t.brokers)},
+		{4, stored, asAny(&t.topics)},
+		{5, stored, asAny(&t.partitions)},
+		{6, stored, asAny(&t.configs)},
+		{7, stored, asAny(&t.sessions)},
+		{8, stored, asAny(&t.znodes)},
+		{9, derived, asAny(&t.ephemerals)},
+		{10, stored, asAny(&t.groups)},
+		{11, stored, asAny(&t.offsets)},
+		{12, derived, asAny(&t.names)},
+		{13, stored, asAny(&t.legacies)},
+		{14, stored, asAny(&t.fences)},
+		{15, ifAny, asAny(&t.transactions)},
+		{16, ifAny, asAny(&t.staged)},
+		{17, derived, asAny(&t.markers)},
+		{18, ifAny, asAny(&t.shares)},
+		{19, ifAny, asAny(&t.parts)},
+		{20, ifAny, asAny(&t.deleted)},
+		{21, ifAny, asAny(&t.dirs)},
+		{22, private, asAny(&t.claims)},
+		{23, ifAny, asAny(&t.mirrors)},
+		{24, ifAny, asAny(&t.restorable)},
+		{25, ifAny, asAny(&t.tiers)},
+		{26, ifAny, asAny(&t.topicRestores)},
+		{27, ifAny, asAny(&t.restoreTargets)},
+		{40, private, asAny(&t.accounts)},
+		{41, private, asAny(&t.ranking)},
 	}
 }
 

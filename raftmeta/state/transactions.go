@@ -211,7 +211,7 @@ func (v *View) Transactions(fn func(*Transaction) bool) { walk(v.transactions.ro
 
 // TransactionsFrom is Transactions for the IDs from first on.
 func (v *View) TransactionsFrom(first string, fn func(*Transaction) bool) {
-	v.transactions.rows.Ascend(first, func(_ string, t *Transaction) bool { return fn(t) })
+	ascend(v.transactions.rows, first, func(_ string, t *Transaction) bool { return fn(t) })
 }
 
 // MarkersDue calls fn for each transaction that has ended and whose marker a partition lacks, until

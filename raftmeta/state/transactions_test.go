@@ -345,8 +345,8 @@ func TestTransactionsAtRandom(t *testing.T) {
 				epochs[x.Producer], last[x.ID] = x.ID, x.Producer
 				return true
 			})
-			if v.markers.rows.Len() != markers || v.staged.rows.Len() != waiting {
-				rt.Fatalf("%d marker rows, want %d; %d staged offset rows, want %d", v.markers.rows.Len(), markers, v.staged.rows.Len(), waiting)
+			if v.markers.size() != markers || v.staged.size() != waiting {
+				rt.Fatalf("%d marker rows, want %d; %d staged offset rows, want %d", v.markers.size(), markers, v.staged.size(), waiting)
 			}
 		}
 		roundTrip(t, f.s)

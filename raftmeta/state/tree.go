@@ -2,50 +2,81 @@ package state
 
 import "github.com/tidwall/btree"
 
-// tree holds rows in the order of their keys. Rows have no Copy or IsoCopy method, which btree
-// would call for each row of a node that it copies.
+// tree holds rows of type R in the order of their keys.
 //
-// All row types share one instantiation of btree.Map. The compiler repeats each instantiation in
-// every package that uses a View, so one per row type would dominate the module's build time.
+// The compiler repeats every method of a generic type, for each type argument, in every package
+// that can reach the type. Most packages reach tree and table through View, so both have as few
+// methods as possible. Their other operations are functions, or methods of rowMap and storedTable.
 type tree[R any] struct {
-	rows btree.Map[string, any] // every value is an R
+	untyped rowMap // every value is an R
 }
+
+func newTree[R any]() *tree[R] { return &tree[R]{newRowMap()} }
+
+func (t *tree[R]) Get(key string) (R, bool) {
+	value, found := t.untyped.get(key)
+	r, _ := value.(R) // the zero R if no row was found
+	return r, found
+}
+
+// Scan calls fn for each row until it returns false.
+//
+//go:noinline
+func (t *tree[R]) Scan(fn func(key string, r R) bool) { ascend(t, "", fn) }
+
+// ascend is Scan from the key first on.
+func ascend[R any](t *tree[R], first string, fn func(key string, r R) bool) {
+	t.untyped.ascend(first, func(key string, value any) bool { return fn(key, value.(R)) })
+}
+
+// firstRow returns the row with the lowest key, if any.
+func firstRow[R any](t *tree[R]) (string, R, bool) {
+	key, value, found := t.untyped.btree.(*rowBTree).Min()
+	r, _ := value.(R)
+	return key, r, found
+}
+
+// rowMap is a copy-on-write ordered map. Rows have no Copy or IsoCopy method, which btree would
+// call for each row of a node that it copies.
+//
+// It hides the generic btree.Map from importers: its type is in no field or signature, and the
+// methods that name it are not inlined.
+type rowMap struct {
+	btree any // a *rowBTree
+}
+
+type rowBTree = btree.Map[string, any]
 
 // treeDegree is half a B-tree node's maximum fan-out. An entry copies the path to each changed row,
 // so large nodes slow entries with one change and small nodes slow entries with many.
 const treeDegree = 16
 
-func newTree[R any]() *tree[R] { return &tree[R]{*btree.NewMap[string, any](treeDegree)} }
+func newRowMap() rowMap { return rowMap{btree.NewMap[string, any](treeDegree)} }
 
-// Copy returns a copy-on-write clone. It writes to t.
-func (t *tree[R]) Copy() *tree[R] { return &tree[R]{*t.rows.Copy()} }
+// clone returns a copy, after which both maps may be written. It writes to m.
+func (m rowMap) clone() rowMap { return rowMap{m.btree.(*rowBTree).Copy()} }
 
-func (t *tree[R]) Len() int { return t.rows.Len() }
-
-func (t *tree[R]) Get(key string) (R, bool) { return typed[R](t.rows.Get(key)) }
-
-// Set returns the row that it replaced, if any.
-func (t *tree[R]) Set(key string, r R) (R, bool) { return typed[R](t.rows.Set(key, r)) }
-
-// Delete returns the row that it removed, if any.
-func (t *tree[R]) Delete(key string) (R, bool) { return typed[R](t.rows.Delete(key)) }
-
-// Min returns the row with the lowest key, if any.
-func (t *tree[R]) Min() (string, R, bool) {
-	key, value, found := t.rows.Min()
-	r, found := typed[R](value, found)
-	return key, r, found
+// fork returns a writable copy of an immutable map, which may be read or forked concurrently.
+func (m rowMap) fork() rowMap {
+	header := *m.btree.(*rowBTree)
+	return rowMap{header.Copy()}
 }
 
-// Ascend calls fn for each row from the key first on, until it returns false.
-func (t *tree[R]) Ascend(first string, fn func(key string, r R) bool) {
-	t.rows.Ascend(first, func(key string, value any) bool { return fn(key, value.(R)) })
+//go:noinline
+func (m rowMap) size() int { return m.btree.(*rowBTree).Len() }
+
+//go:noinline
+func (m rowMap) get(key string) (any, bool) { return m.btree.(*rowBTree).Get(key) }
+
+//go:noinline
+func (m rowMap) set(key string, value any) (old any, had bool) {
+	return m.btree.(*rowBTree).Set(key, value)
 }
 
-// Scan is Ascend for all rows.
-func (t *tree[R]) Scan(fn func(key string, r R) bool) { t.Ascend("", fn) }
+//go:noinline
+func (m rowMap) remove(key string) (old any, had bool) { return m.btree.(*rowBTree).Delete(key) }
 
-func typed[R any](value any, found bool) (R, bool) {
-	r, _ := value.(R) // the zero R if no row was found
-	return r, found
+//go:noinline
+func (m rowMap) ascend(first string, fn func(key string, value any) bool) {
+	m.btree.(*rowBTree).Ascend(first, fn)
 }
