@@ -292,6 +292,18 @@ func (m *Mem) Stat(name string) (Info, error) {
 	return Info{Size: int64(len(n.data)), ModTime: n.mtime, IsDir: n.isDir, ID: n.id}, nil
 }
 
+// SetModTime implements FS.
+func (m *Mem) SetModTime(name string, t time.Time) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	n := m.find(split(name))
+	if n == nil {
+		return pathErr("chtimes", name, ErrNotExist)
+	}
+	n.mtime = t
+	return nil
+}
+
 // SyncDir implements FS.
 func (m *Mem) SyncDir(name string) error {
 	m.mu.Lock()

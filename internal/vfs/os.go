@@ -5,6 +5,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/platform"
 )
@@ -54,6 +55,8 @@ func (osFS) Stat(name string) (Info, error) {
 	}
 	return Info{Size: fi.Size(), ModTime: fi.ModTime(), IsDir: fi.IsDir(), HardLinked: platform.HardLinked(fi), ID: idOf(fi)}, nil
 }
+
+func (osFS) SetModTime(name string, t time.Time) error { return os.Chtimes(name, time.Time{}, t) }
 
 func idOf(fi fs.FileInfo) FileID {
 	inode := platform.InodeOf(fi)

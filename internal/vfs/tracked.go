@@ -1,6 +1,9 @@
 package vfs
 
-import "io"
+import (
+	"io"
+	"time"
+)
 
 // trackedFS reports every operation to Track.
 type trackedFS struct{ inner FS }
@@ -50,6 +53,11 @@ func (t trackedFS) ReadDir(name string) ([]string, error) {
 func (t trackedFS) Stat(name string) (Info, error) {
 	defer Track("stat", name).Done()
 	return t.inner.Stat(name)
+}
+
+func (t trackedFS) SetModTime(name string, at time.Time) error {
+	defer Track("chtimes", name).Done()
+	return t.inner.SetModTime(name, at)
 }
 
 func (t trackedFS) SyncDir(name string) error {

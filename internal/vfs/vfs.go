@@ -47,6 +47,8 @@ type FS interface {
 	ReadDir(name string) ([]string, error)
 	// Stat describes a file or directory.
 	Stat(name string) (Info, error)
+	// SetModTime sets a file's modification time. The change is not synced.
+	SetModTime(name string, t time.Time) error
 	// SyncDir makes the names in a directory durable.
 	SyncDir(name string) error
 	// Lock creates the file if need be and takes an exclusive lock on it, which ends with Close or the
