@@ -1,0 +1,22 @@
+package state
+
+import "strings"
+
+// ExcludedFromBackup reports whether backup.enable=false is in effect for a topic. A znode write
+// can also set it on a tiered topic, where it is not: tiered records are the backup's objects.
+func (v *View) ExcludedFromBackup(topic string) bool {
+	disabled := strings.EqualFold(strings.TrimSpace(v.topicValue(topic, "backup.enable")), "false")
+	if !disabled || v.meta.Level < Release04Level {
+		return false
+	}
+	t, ok := v.Topic(topic)
+	if !ok || v.tiered(topic) {
+		return false
+	}
+	for n := range t.Partitions {
+		if row, ok := v.Tier(t.ID, n); ok && row.Start < row.End {
+			return false
+		}
+	}
+	return true
+}
