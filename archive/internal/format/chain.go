@@ -34,6 +34,10 @@ type Chain struct {
 	LastCRC     uint32         `json:"lastCrc,omitempty"`   // of the last batch, or 0
 	Since       int64          `json:"since,omitempty"`     // when the chain was begun
 	TailSince   int64          `json:"tailSince,omitempty"` // when the oldest part of Tail was uploaded
+	// Tail blocks that end above MergedEnd are still in the packs of their rounds. The oldest was
+	// uploaded at UnmergedSince.
+	MergedEnd     id.Offset `json:"mergedEnd,omitempty"`
+	UnmergedSince int64     `json:"unmergedSince,omitempty"`
 	// Cleaned is an offset below which no tombstone deletes a record of the chain.
 	Cleaned id.Offset `json:"cleaned,omitempty"`
 	// RowLostAt is the local log start offset while a metadata recovery has left the evicted

@@ -22,27 +22,22 @@ var blockBuffers = sync.Pool{New: func() any { return new([blockCapacity]byte) }
 func (j *job) extend(ctx context.Context, c format.Chain, stop func() bool) (format.Chain, error) {
 	c.Start = max(c.Start, j.start)
 	c.End, c.Tail = max(c.End, c.Start), endingAbove(c.Tail, c.Start)
+	c.MergedEnd = min(c.MergedEnd, c.End) // resume may have dropped the tail
 	if c.Manifest.End <= c.Start {
 		c.Manifest = format.ManifestRef{Span: format.Span{Base: c.Start, End: c.Start}, LastEpoch: -1}
 	}
 	if c.End < j.cut.End && !j.canRead(&c, c.End) {
 		return c, errTombstonesGone
 	}
-	if err := j.seal(ctx, &c, stop); err != nil {
+	err := j.seal(ctx, &c, stop)
+	if err != nil || stop() {
 		return c, err
 	}
-	if c.End >= j.cut.End || stop() {
-		return c, nil
+	if c.End < j.cut.End {
+		err = j.appendToTail(ctx, &c, stop)
+	} else if j.mayRewrite(&c) && j.consolidationDue(&c) {
+		err = j.mergeTail(ctx, &c)
 	}
-	kept, from, end := j.keptBlocks(&c), c.End, c.End
-	if kept < len(c.Tail) {
-		from = c.Tail[kept].Base
-	}
-	if kept == 0 {
-		c.TailSince = j.began.UnixMilli()
-	}
-	blocks, err := j.packRange(ctx, &c, from, j.cut.End, func() bool { return c.End > end && stop() })
-	c.End, c.Tail = j.readFrom(&c, c.End), slices.Concat(c.Tail[:kept], blocks)
 	return c, err
 }
 

@@ -37,11 +37,29 @@ func (j *job) hasRemote() bool { return j.row.Start < j.row.End }
 // allLocal reports whether the local log alone can supply a chain.
 func (j *job) allLocal() bool { return j.cut.Start <= j.start }
 
-func (j *job) run(ctx context.Context) (format.Chain, error) {
+// uploadNew is the first pass. It uploads what the recovery point needs.
+func (j *job) uploadNew(ctx context.Context) {
 	c, err := j.resume(ctx)
 	if err == nil {
 		c, err = j.advance(ctx, c)
 	}
+	j.chain, j.err = j.finish(ctx, c, err)
+}
+
+// rewrite is the second pass. It seals, merges or renews a chain that is already complete.
+func (j *job) rewrite(ctx context.Context) {
+	if j.overBudget() {
+		return
+	}
+	c, err := j.advance(ctx, j.chain)
+	if errors.Is(err, tier.ErrNewBarrier) || errors.Is(err, tier.ErrDeleted) {
+		return // the log has moved on, but the first pass's chain still matches the cut
+	}
+	j.chain, j.err = j.finish(ctx, c, err)
+}
+
+// finish completes the result of a pass. It begins a new chain if an object of c was found lost.
+func (j *job) finish(ctx context.Context, c format.Chain, err error) (format.Chain, error) {
 	if format.IsLost(err) {
 		if !j.allLocal() {
 			return c, fmt.Errorf("%w; to give up the remote records instead, delete the records below offset %d", err, j.row.End)
@@ -73,6 +91,10 @@ func (j *job) advance(ctx context.Context, c format.Chain) (format.Chain, error)
 		case draft == nil:
 			draft = &next
 		}
+	}
+	if c.End >= j.cut.End && !j.rewriting() { // the point does not need the draft
+		c.Draft = draft
+		return c, nil
 	}
 	if draft == nil && j.renewalDue(&c) {
 		draft = new(j.emptyChain())

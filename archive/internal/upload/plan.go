@@ -8,15 +8,6 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
-const (
-	// maxTailAge bounds how long a slow partition keeps a pack, and other partitions' records in
-	// it, from being deleted.
-	maxTailAge = 24 * time.Hour
-	// Small tail blocks shrink by at least mergeFactor from one to the next, down to mergeFloor bytes.
-	mergeFactor = 4
-	mergeFloor  = 256
-)
-
 func logEnd(segments []tier.LocalSegment) id.Offset {
 	if len(segments) == 0 {
 		return 0
@@ -43,19 +34,26 @@ func (j *job) readFrom(c *format.Chain, offset id.Offset) id.Offset {
 
 // sealTarget returns the offset below which c's records belong in segment objects.
 func (j *job) sealTarget(c *format.Chain) id.Offset {
+	required := min(j.row.End, j.cut.Stable)
+	if !j.mayRewrite(c) {
+		return required
+	}
 	stable := j.estimate(c.End, j.cut.Stable)
 	for _, b := range c.Tail {
 		if b.End <= j.cut.Stable {
 			stable += b.Bytes
 		}
 	}
+	full := stable >= int64(j.SegmentBytes/2)
+	old := len(c.Tail) > 0 && j.age(c.TailSince) >= maxTailAge && !j.hurried()
+	worthSealing := stable >= int64(min(minSegmentBytes, j.SegmentBytes/4))
 	switch {
-	case stable >= int64(j.SegmentBytes/2), len(c.Tail) > 0 && j.age(c.TailSince) >= maxTailAge && !j.hurried():
+	case full, old, worthSealing && j.consolidationDue(c) && j.canSeal(c):
 		return j.cut.Stable
 	case j.cut.Tiered:
-		return max(j.cut.Sealed, min(j.row.End, j.cut.Stable))
+		return max(j.cut.Sealed, required)
 	}
-	return min(j.row.End, j.cut.Stable)
+	return required
 }
 
 // objectLimit returns the offset at which a segment object must end. Those of a tiered partition
@@ -69,28 +67,13 @@ func (j *job) objectLimit(base, target id.Offset) id.Offset {
 	return target
 }
 
-// keptBlocks returns how many tail blocks stay. The others are uploaded again with the new records,
-// which keeps the length of the tail logarithmic.
-func (j *job) keptBlocks(c *format.Chain) int {
-	merged := max(j.estimate(c.End, j.cut.End), mergeFloor)
-	n := len(c.Tail)
-	for ; n > 0; n-- {
-		b := c.Tail[n-1]
-		if b.Bytes > mergeFactor*merged || b.Bytes+merged > format.BlockBytes || !j.canRead(c, b.Base) {
-			break
-		}
-		merged += b.Bytes
-	}
-	return n
-}
-
 // renewalDue reports whether to replace a chain whose records have since been compacted: it is
 // twice the size of the log, keeps removed records for too long, or cannot get rid of its tail.
 func (j *job) renewalDue(c *format.Chain) bool {
 	if j.hasRemote() || c.End < j.cut.End {
 		return false
 	}
-	if from := j.readFrom(c, c.Manifest.End); !j.canRead(c, from) && j.sealTarget(c) > from {
+	if !j.canSeal(c) && j.sealTarget(c) > j.readFrom(c, c.Manifest.End) {
 		return true
 	}
 	outgrown := c.Bytes() > 2*j.estimate(0, j.cut.End)+int64(j.SegmentBytes)

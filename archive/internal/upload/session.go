@@ -25,6 +25,7 @@ type session struct {
 	*Uploader
 	req        *Request
 	began      time.Time
+	secondPass time.Time     // when rewrites began; zero while new records are uploaded
 	checkClaim func() error  // makes at most one request
 	store      store.Store   // a guardedStore
 	slots      chan struct{} // a semaphore of segmentBuffers
@@ -62,8 +63,13 @@ func (s *session) newSegment() (_ *format.Object, release func()) {
 // overBudget reports whether the remaining records must wait for the next round.
 func (s *session) overBudget() bool { return time.Since(s.began) >= s.req.Budget }
 
-// hurried reports whether work that the recovery point does not need must wait.
-func (s *session) hurried() bool { return time.Since(s.began) >= s.req.Budget/4 }
+// rewriting reports whether every partition has had its turn to upload new records.
+func (s *session) rewriting() bool { return !s.secondPass.IsZero() }
+
+// hurried reports whether work that neither the recovery point nor eviction needs must wait.
+func (s *session) hurried() bool {
+	return !s.rewriting() || s.overBudget() || time.Since(s.secondPass) >= s.req.Budget/4
+}
 
 // addToPack adds a block to the shared pack. It is durable after flushPack, unless packError fails.
 func (s *session) addToPack(ctx context.Context, base id.Offset, in tier.Batches) (format.Block, error) {

@@ -81,14 +81,16 @@ func (u *Uploader) Upload(ctx context.Context, req *Request) ([]Result, error) {
 	queue := slices.DeleteFunc(slices.Clone(jobs), func(j *job) bool { return j.err != nil })
 	slices.SortStableFunc(queue, func(a, b *job) int { return cmp.Compare(a.backlog, b.backlog) })
 	s.began = time.Now()
-	err := parallel.For(ctx, len(queue), workers, func(ctx context.Context, i int) error {
-		queue[i].chain, queue[i].err = queue[i].run(ctx)
-		return nil
-	})
-	if err != nil {
+	if err := s.pass(ctx, queue, (*job).uploadNew); err != nil {
 		return nil, err
 	}
-	s.flushPack(ctx)
+	// Rewrites get the remaining time, longest tail first.
+	queue = slices.DeleteFunc(queue, func(j *job) bool { return j.err != nil || j.chain.Partial || s.packError(&j.chain) != nil })
+	slices.SortStableFunc(queue, func(a, b *job) int { return cmp.Compare(len(b.chain.Tail), len(a.chain.Tail)) })
+	s.secondPass = time.Now()
+	if err := s.pass(ctx, queue, (*job).rewrite); err != nil {
+		return nil, err
+	}
 	results := make([]Result, len(jobs))
 	for i, j := range jobs {
 		if err := cmp.Or(j.err, s.packError(&j.chain)); err != nil {
@@ -98,6 +100,19 @@ func (u *Uploader) Upload(ctx context.Context, req *Request) ([]Result, error) {
 		}
 	}
 	return results, nil
+}
+
+// pass runs one step of each job. Passes do not share a pack, because merged tails outlive the
+// blocks of new records.
+func (s *session) pass(ctx context.Context, queue []*job, step func(*job, context.Context)) error {
+	err := parallel.For(ctx, len(queue), workers, func(ctx context.Context, i int) error {
+		step(queue[i], ctx)
+		return nil
+	})
+	if err == nil {
+		s.flushPack(ctx)
+	}
+	return err
 }
 
 // cutAll takes every cut before the first upload, because barriers expire.
@@ -138,6 +153,9 @@ func (j *job) takeCut() (err error) {
 	}
 	j.local = j.cut.Log.Segments()
 	j.backlog = j.estimate(cmp.Or(j.Previous.Draft, &j.Previous).End, j.cut.End)
+	if j.overdue(&j.Previous) {
+		j.backlog += j.Previous.TailBytes()
+	}
 	return nil
 }
 
