@@ -36,12 +36,16 @@ func (c effectiveConfig) number(name string) int64 {
 }
 
 // checkTiering validates a change of a topic's overrides against the rules of tiered storage
-// (KIP-405, KIP-950). before is nil for a new topic.
+// (KIP-405, KIP-950) and of the backup. before is nil for a new topic.
 func (b *broker) checkTiering(v *state.View, topic string, before, after *state.Config) *fault {
 	c := b.effectiveConfig(v, after)
 	was, is := b.effectiveConfig(v, before).enabled("remote.storage.enable"), c.enabled("remote.storage.enable")
 	var err error
 	switch {
+	case is && !c.enabled("backup.enable"):
+		err = errors.New("a tiered topic cannot be excluded from the backup, whose objects hold its records; remove backup.enable=false or remote.storage.enable=true")
+	case !c.enabled("backup.enable") && v.Level() < state.Release04Level:
+		err = fmt.Errorf("backup.enable=false requires feature level %d, and the cluster is at level %d; finalize the upgrade first", state.Release04Level, v.Level())
 	case is && !was:
 		err = b.checkTieringAvailable(v, topic)
 	case was && !is && !c.enabled("remote.log.delete.on.disable"):

@@ -15,6 +15,8 @@ import (
 func TestTieringIsRefusedWithARemedy(t *testing.T) {
 	available := func() error { return nil }
 	tiered := configEntries(map[string]string{"remote.storage.enable": "true"})
+	excluded := configEntries(map[string]string{"backup.enable": "false"})
+	both := configEntries(map[string]string{"backup.enable": "FALSE", "remote.storage.enable": "true"})
 	for _, tc := range []struct {
 		topic         string
 		upgrading     bool
@@ -32,6 +34,10 @@ func TestTieringIsRefusedWithARemedy(t *testing.T) {
 		{after: tiered, check: available, static: map[string]string{"log.cleanup.policy": "compact"}, want: "cleanup.policy=delete"},
 		{after: tiered, check: available, static: map[string]string{"log.local.retention.ms": "-1"}, want: "must not retain more"},
 		{after: configAfter(tiered, &statepb.SetConfig{Replace: true}), before: tiered, want: "remote.log.delete.on.disable=true"},
+		{after: excluded},
+		{after: excluded, upgrading: true, want: "finalize the upgrade"},
+		{after: both, before: tiered, check: available, want: "cannot be excluded"},
+		{after: both, before: excluded, check: available, want: "cannot be excluded"},
 	} {
 		meta := newMeta(t)
 		if meta.register(t, 1, "localhost:1"); !tc.upgrading {

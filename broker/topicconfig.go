@@ -20,6 +20,7 @@ const noCopyLag = noEffect + "Backup and tiering share their objects, so uploads
 // topicSettings lists every accepted topic configuration, sorted by name. Those without effect are
 // stored and described, so that topic definitions from Kafka can be used unchanged.
 var topicSettings = []setting{
+	{"backup.enable", kmsg.ConfigTypeBoolean, "true", boolean, "Includes the topic's records in the backup. If false, a cluster restore creates the topic empty. Specific to barnabas."},
 	{"cleanup.policy", kmsg.ConfigTypeList, "delete", listOf("compact", "delete"), "Whether old records are deleted, compacted or both. An empty list retains all records."},
 	{"compression.gzip.level", kmsg.ConfigTypeInt, "-1", gzipLevel, "Compression level used when compression.type is gzip. -1 selects the codec's default."},
 	{"compression.lz4.level", kmsg.ConfigTypeInt, "9", within(1, 17), "Compression level used when compression.type is lz4. 9 selects the fast compressor."},

@@ -28,7 +28,7 @@ type PointInfo struct {
 	Round   Round `json:"round"`
 	TimeMs  int64 `json:"time"`              // everything acknowledged earlier is in a complete point
 	Partial bool  `json:"partial,omitempty"` // a chain is partial
-	// Deletion means that a topic of the preceding point no longer exists.
+	// Deletion means that a topic of the preceding point no longer exists, or is now excluded.
 	Deletion bool `json:"deletion,omitempty"`
 }
 
@@ -46,6 +46,8 @@ type Topic struct {
 	Name       string     `json:"name"`
 	ID         id.TopicID `json:"id"`
 	Partitions []Chain    `json:"partitions"`
+	// Excluded means that the topic has backup.enable=false. Its chains are empty.
+	Excluded bool `json:"excluded,omitempty"`
 }
 
 // Time returns TimeMs in UTC.

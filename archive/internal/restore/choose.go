@@ -67,7 +67,7 @@ func (s *Service) chooseForTopic(ctx context.Context, name string, by api.Select
 		_, err := format.Select(all, by) // it explains why
 		return c, err
 	}
-	partial := ""
+	partial, excluded := "", false
 	for len(points) > 0 {
 		if c.point, err = format.ReadPoint(ctx, s.Store, points[len(points)-1].Key()); err != nil {
 			return c, err
@@ -75,6 +75,10 @@ func (s *Service) chooseForTopic(ctx context.Context, name string, by api.Select
 		switch t := topicNamed(c.point, name); {
 		case t == nil:
 			points = beforeDeletion(points)
+		case t.Excluded:
+			excluded, points = true, beforeDeletion(points)
+		case excluded:
+			return c, fmt.Errorf("topic %s is excluded from the backup by backup.enable=false: to restore it as it was before that, pass --at %s", name, c.point.Name())
 		case isPartial(t) && by.Point == "":
 			if partial == "" {
 				partial = c.point.Name()
@@ -88,6 +92,9 @@ func (s *Service) chooseForTopic(ctx context.Context, name string, by api.Select
 	}
 	if partial != "" {
 		return c, fmt.Errorf("no recovery point has all of topic %s: to restore what was uploaded, pass --at %s", name, partial)
+	}
+	if excluded {
+		return c, fmt.Errorf("topic %s is excluded from the backup by backup.enable=false, and no matching recovery point has its records", name)
 	}
 	return c, fmt.Errorf("topic %s is in no matching recovery point: check the name and --at, and see `barnabas backup list`", name)
 }

@@ -27,8 +27,12 @@ type plan struct {
 func (p *plan) addCluster(drill bool) error {
 	p.restore.Cluster = true
 	deleted := p.target.Deleted()
+	var excluded []string
 	for i := range p.point.Topics {
 		t := &p.point.Topics[i]
+		if t.Excluded {
+			excluded = append(excluded, t.Name)
+		}
 		topicID := t.ID
 		if deleted[t.ID] { // brokers may still have, or be deleting, logs with that ID
 			topicID = newTopicID()
@@ -50,6 +54,7 @@ func (p *plan) addCluster(drill bool) error {
 			mirrors = append(mirrors, m.Name)
 		}
 	}
+	p.warnAbout(excluded, "topics with backup.enable=false are restored without records")
 	p.warnAbout(brokers, "dynamic settings of individual brokers are not restored")
 	p.warnAbout(mirrors, "mirrors are restored paused and without credentials, and their topics stay read-only")
 	if drill {

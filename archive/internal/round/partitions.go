@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -47,6 +48,14 @@ func (l *Leader) inherit(ctx context.Context, v *state.View, p *format.Point) (p
 		}
 		old, known := previous[t.ID]
 		delete(previous, t.ID)
+		// After a metadata recovery, a tiered chain may be the only reference to evicted records.
+		wasTiered := slices.ContainsFunc(old, func(c format.Chain) bool { return c.Tiered })
+		if v.ExcludedFromBackup(t.Name) && !wasTiered {
+			hadRecords := slices.ContainsFunc(old, func(c format.Chain) bool { return c.End > 0 })
+			p.Deletion = p.Deletion || hadRecords
+			p.Topics = append(p.Topics, format.Topic{Name: t.Name, ID: t.ID, Partitions: make([]format.Chain, t.Partitions), Excluded: true})
+			continue
+		}
 		if r, restored := v.TopicRestore(t.ID); restored && !known {
 			if origins[r.Point] == nil {
 				if origins[r.Point], err = l.restoredChains(ctx, r.Point); err != nil {
@@ -64,7 +73,7 @@ func (l *Leader) inherit(ctx context.Context, v *state.View, p *format.Point) (p
 		}
 		p.Topics = append(p.Topics, format.Topic{Name: t.Name, ID: t.ID, Partitions: chains})
 	}
-	p.Deletion = len(previous) > 0
+	p.Deletion = p.Deletion || len(previous) > 0
 	return partitions, nil
 }
 

@@ -29,7 +29,7 @@ func followsSource(name, value string) bool {
 // neither copies nor removes it.
 func clusterSpecific(name string) bool {
 	return strings.HasSuffix(name, ".throttled.replicas") || strings.HasPrefix(name, "remote.") || strings.HasPrefix(name, "local.retention.") ||
-		name == "unclean.leader.election.enable" || name == "message.format.version"
+		name == "backup.enable" || name == "unclean.leader.election.enable" || name == "message.format.version"
 }
 
 // settingChanges returns the entries that give a copy the settings of its source.
