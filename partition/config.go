@@ -188,6 +188,9 @@ type Deps struct {
 	// Remote and Restorer give access to object storage. Both are nil if none is configured.
 	Remote   tier.Remote
 	Restorer tier.Restorer
+	// RequestPoint, if set, asks for a recovery point that is later than a metadata index, and waits
+	// for the attempt. It is called when compaction is due for records that are not backed up yet.
+	RequestPoint func(ctx context.Context, after id.Index)
 	// Lease returns the broker's lease as it is now.
 	Lease func() lease.Lease
 	// Synced, if set, receives the duration of each log sync (barnabas_log_flush_seconds). It is

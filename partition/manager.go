@@ -66,7 +66,7 @@ func New(cfg Config, deps Deps) (*Manager, error) {
 		ReplicaFetchBytes: cfg.ReplicaFetchBytes, ReplicaReplyBytes: cfg.ReplicaReplyBytes, Workers: cfg.Workers,
 		FS: vfs.Bounded(deps.FS, cfg.OpenFiles), Clock: deps.Clock, Log: deps.Logger, Self: deps.Self, Lease: deps.Lease, Disk: deps.Disk, Synced: deps.Synced,
 		InitialView: deps.Views.View, Propose: deps.Proposer.Propose, Call: deps.Peers.Call, OpenCredentials: deps.OpenCredentials,
-		Remote: deps.Remote, Restorer: deps.Restorer, BackupInterval: cfg.BackupInterval,
+		Remote: deps.Remote, Restorer: deps.Restorer, BackupInterval: cfg.BackupInterval, RequestPoint: deps.RequestPoint,
 	}
 	var paths []string
 	for _, d := range cfg.Dirs {

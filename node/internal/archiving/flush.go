@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/archive/api"
+	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
 // flushLimit is how long a shutdown waits for its recovery point.
@@ -27,5 +29,25 @@ func (s *Service) Flush(ctx context.Context) {
 	}
 	if err != nil {
 		s.Log.Warn("stopping without a final recovery point; if the whole cluster stops, its newest records are only on its disks", "error", err)
+	}
+}
+
+// requestSpacing is the least time from one complete point to a requested one. It bounds the rate
+// of points however many brokers request them.
+const requestSpacing = 3 * time.Second
+
+// RequestPoint asks for a recovery point that is later than a metadata index, and waits for the
+// attempt. It leaves incomplete rounds to the Raft leader, which is already repeating them.
+func (s *Service) RequestPoint(ctx context.Context, after id.Index) {
+	status := s.Status()
+	if status.State != api.Active || status.PartialPartitions > 0 {
+		return
+	}
+	pause := min(time.Until(status.CurrentAt.Add(requestSpacing)), requestSpacing) // clocks may differ
+	if !clock.Sleep(ctx, max(pause, 0)) || s.stopping.Load() || s.Raft.View().BackupIndex() > after {
+		return
+	}
+	if _, err := s.Do(ctx, api.Flush, api.Request{}); err != nil { // the status reports a failed round
+		s.Log.Debug("the recovery point that compaction requested was not made", "error", err)
 	}
 }

@@ -43,6 +43,7 @@ type Env struct {
 	Remote         tier.Remote
 	Restorer       tier.Restorer
 	BackupInterval time.Duration
+	RequestPoint   func(ctx context.Context, after id.Index) // may be nil
 
 	current atomic.Pointer[state.View]
 }

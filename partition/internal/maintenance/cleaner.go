@@ -32,49 +32,64 @@ func (j *Jobs) Clean(ctx context.Context, config func() CleanerConfig) {
 	pace := &pace{}
 	beat := clock.NewBeat(j.env.Clock, c.Every)
 	defer beat.Stop()
-	busy := map[*replica.Replica]bool{}
-	var mu sync.Mutex
+	var point <-chan struct{} // nil unless a requested recovery point is outstanding
 	for {
+		mayRequest := false // at most one point is requested per beat
 		select {
 		case <-ctx.Done():
 			return
+		case <-point:
+			point = nil
 		case <-beat.C:
+			c = config()
+			beat.Every(c.Every)
+			beat.Next()
+			mayRequest = point == nil && j.env.RequestPoint != nil
 		}
-		c = config()
-		beat.Every(c.Every)
-		beat.Next()
 		pace.perSecond = c.BytesPerSecond
-		j.toClean.Add(j.replicas.Active()...)
-		candidates := j.toClean.Take()
-		var wg sync.WaitGroup
-		for range c.Threads {
-			wg.Go(func() {
-				for ctx.Err() == nil {
-					mu.Lock()
-					r, upTo := j.dirtiest(candidates, busy)
-					if r != nil {
-						busy[r] = true
-					}
-					mu.Unlock()
-					if r == nil {
-						return
-					}
-					j.compact(ctx, r, upTo, c.MemoryBytes/int64(c.Threads), pace)
-					r.Touch()
-				}
-			})
+		if needsPoint := j.cleanDue(ctx, c, pace); needsPoint && mayRequest {
+			point = j.requestPoint(ctx)
 		}
-		wg.Wait()
-		clear(busy) // each log once a round
 	}
 }
 
-// dirtiest returns the due log with the highest dirty ratio, and the offset to compact up to.
-func (j *Jobs) dirtiest(candidates []*replica.Replica, except map[*replica.Replica]bool) (best *replica.Replica, upTo id.Offset) {
+// cleanerPass is the state that the cleaner's threads share while they compact each due log once.
+type cleanerPass struct {
+	mu         sync.Mutex
+	candidates []*replica.Replica
+	taken      map[*replica.Replica]bool
+	needsPoint bool // compaction is due for records that are not backed up
+}
+
+// cleanDue runs one pass, and reports whether a recovery point would allow more compaction.
+func (j *Jobs) cleanDue(ctx context.Context, c CleanerConfig, pace *pace) (needsPoint bool) {
+	j.toClean.Add(j.replicas.Active()...)
+	pass := &cleanerPass{candidates: j.toClean.Take(), taken: map[*replica.Replica]bool{}}
+	var wg sync.WaitGroup
+	for range c.Threads {
+		wg.Go(func() {
+			for ctx.Err() == nil {
+				r, upTo := j.takeDirtiest(pass)
+				if r == nil {
+					return
+				}
+				j.compact(ctx, r, upTo, c.MemoryBytes/int64(c.Threads), pace)
+				r.Touch()
+			}
+		})
+	}
+	wg.Wait()
+	return pass.needsPoint
+}
+
+// takeDirtiest returns the due log with the highest dirty ratio, and the offset to compact up to.
+func (j *Jobs) takeDirtiest(pass *cleanerPass) (best *replica.Replica, upTo id.Offset) {
+	pass.mu.Lock()
+	defer pass.mu.Unlock()
 	now, most := j.wall.at(j.env.Clock.Boot()), 0.0
-	for _, r := range candidates {
+	for _, r := range pass.candidates {
 		conf := r.Config()
-		if !conf.Compacts || conf.Paused || except[r] {
+		if !conf.Compacts || conf.Paused || pass.taken[r] {
 			continue
 		}
 		l, hw := r.Compactable()
@@ -88,23 +103,43 @@ func (j *Jobs) dirtiest(candidates []*replica.Replica, except map[*replica.Repli
 				continue
 			}
 		}
-		hw, held := r.BackedUp(l, hw)
+		backedUp, held := r.BackedUp(l, hw)
+		allowed := measureCleanable(l, conf, backedUp, now)
 		if held {
 			j.toClean.Add(r)
+			if all := measureCleanable(l, conf, hw, now); all.due && all.dirty > allowed.dirty {
+				pass.needsPoint = true
+			}
 		}
-		if conf.AgesByFile && conf.MinLagMs > 0 {
-			hw = modifiedBefore(l, hw, compactsBefore(conf, now))
-		}
-		clean, dirty, since := l.Dirty(hw, compactsBefore(conf, now))
-		if (conf.MinLagMs > 0 || conf.MaxLagMs != math.MaxInt64 || r.Mirror() != "") && clean < l.Size() { // it can become due without a write
+		if (conf.MinLagMs > 0 || conf.MaxLagMs != math.MaxInt64 || r.Mirror() != "") && allowed.clean < l.Size() { // it can become due without a write
 			j.toClean.Add(r)
 		}
-		due := since >= 0 && now-since > conf.MaxLagMs
-		if ratio := float64(dirty) / float64(max(clean+dirty, 1)); dirty > 0 && (due || ratio > conf.DirtyRatio) && (best == nil || ratio > most) {
-			best, most, upTo = r, ratio, hw
+		if allowed.due && (best == nil || allowed.ratio > most) {
+			best, most, upTo = r, allowed.ratio, allowed.upTo
 		}
 	}
+	if best != nil {
+		pass.taken[best] = true
+	}
 	return best, upTo
+}
+
+// cleanable describes the part of a log that may be compacted.
+type cleanable struct {
+	upTo         id.Offset
+	clean, dirty int64 // bytes
+	ratio        float64
+	due          bool
+}
+
+func measureCleanable(l *log.Log, conf *replica.TopicConfig, upTo id.Offset, now int64) cleanable {
+	if conf.AgesByFile && conf.MinLagMs > 0 {
+		upTo = modifiedBefore(l, upTo, compactsBefore(conf, now))
+	}
+	clean, dirty, since := l.Dirty(upTo, compactsBefore(conf, now))
+	ratio := float64(dirty) / float64(max(clean+dirty, 1))
+	overdue := since >= 0 && now-since > conf.MaxLagMs
+	return cleanable{upTo, clean, dirty, ratio, dirty > 0 && (overdue || ratio > conf.DirtyRatio)}
 }
 
 // modifiedBefore lowers upTo to the first uncompacted segment whose file is newer than before.

@@ -17,9 +17,17 @@ const maxCompactionHold = time.Hour
 // samples its last stable offset, and waits for a recovery point that is later than the sample. The
 // uploader checks what it has read, so stale metadata costs an upload but no records.
 type compactionHold struct {
-	released, sampled id.Offset
-	sampledAt         id.Index
-	deadline          time.Duration // Boot time
+	released id.Offset
+	// oldest stays until it is released, so that a slow backup still lets compaction advance. newest
+	// is what a requested point releases.
+	oldest, newest stableSample
+	deadline       time.Duration // Boot time at which oldest is released without a point
+}
+
+// stableSample is a last stable offset, and the metadata index at which it was first seen.
+type stableSample struct {
+	offset id.Offset
+	index  id.Index
 }
 
 // BackedUp returns the offset below which compaction does not get ahead of the backup, and whether
@@ -29,19 +37,25 @@ func (r *Replica) BackedUp(l *log.Log, upTo id.Offset) (_ id.Offset, held bool) 
 		return upTo, false
 	}
 	v, stable, now := r.env.View(), l.FirstUnstable(upTo), r.env.Clock.Boot()
-	if v.BackupMode() != statepb.BackupMode_BACKUP_ACTIVE {
+	if v.BackupMode() != statepb.BackupMode_BACKUP_ACTIVE || v.ExcludedFromBackup(r.ID.Topic) {
 		return upTo, false
 	}
 	short := r.Dir.Short()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	h := &r.s.hold
-	if v.BackupIndex() > h.sampledAt || now >= h.deadline || short {
-		h.released = h.sampled
+	if v.BackupIndex() > h.newest.index {
+		h.oldest = h.newest
 	}
-	if h.released == h.sampled && stable != h.sampled {
-		h.released, h.sampled = min(h.released, stable), stable
-		h.sampledAt, h.deadline = v.Index(), now+r.env.BackupInterval+maxCompactionHold
+	if v.BackupIndex() > h.oldest.index || now >= h.deadline || short {
+		h.released = h.oldest.offset
+	}
+	if stable != h.newest.offset {
+		h.newest = stableSample{stable, v.Index()}
+	}
+	if h.released == h.oldest.offset && stable != h.oldest.offset {
+		h.released, h.oldest = min(h.released, stable), h.newest
+		h.deadline = now + r.env.BackupInterval + maxCompactionHold
 	}
 	return min(h.released, stable), h.released < stable
 }
