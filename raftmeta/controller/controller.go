@@ -112,6 +112,7 @@ type Controller struct {
 	nextUnused    string        // path at which that scan resumes
 
 	transactions transactions
+	purge        purge
 
 	nextID  uint64
 	pending map[uint64]pendingCommand
@@ -408,6 +409,7 @@ func (c *Controller) Decide(now time.Duration) (out []Decision, next time.Durati
 	out = c.decideReassignments(out)
 	out = c.decideSessions(out, now, at)
 	out = c.decideTransactions(out, now, at)
+	out = c.decidePurge(out, now, at)
 	out = c.decideUnused(out, now)
 	return c.decideNotices(out, now, at), next
 }

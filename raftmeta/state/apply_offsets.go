@@ -61,8 +61,8 @@ func (s *State) putOffsets(g, topic string, news []*Offset, zx id.ZXID) {
 		s.changed(Change{Kind: kind, ZXID: zx, Group: g, Topic: topic, Partition: o.Partition})
 	}
 	s.offsets.put(key, c)
-	for range created {
-		s.bumpParent(GroupDir(g)+"/offsets/"+topic, 1, zx)
+	if created > 0 {
+		s.bumpParent(GroupDir(g)+"/offsets/"+topic, created, zx)
 	}
 }
 

@@ -24,7 +24,7 @@ func (s *State) importGroups(src *View, topics map[string]*statepb.RestoredTopic
 		src.Offsets(old.Name, func(topic string, o *Offset) bool {
 			if t := topics[topic]; t != nil {
 				s.importOffset(old.Name, t.Name, o.limitedTo(t), cluster)
-			} else if cluster && !InternalTopic(topic) { // offset znodes need no topic
+			} else if cluster && !InternalTopic(topic) && !src.purging(topic) { // offset znodes need no topic
 				s.importOffset(old.Name, topic, *o, cluster)
 			}
 			return true

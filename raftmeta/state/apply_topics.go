@@ -67,6 +67,7 @@ func (s *State) createTopic(c *statepb.CreateTopic) *statepb.Result {
 	if _, ok := s.names.get(string(t.ID[:])); ok || s.deletedTopic(c.TopicId) != nil {
 		return s.refuse(statepb.Code_INVALID, "topic id %s is in use", t.ID)
 	}
+	s.finishPurge(c.Name)
 	if !c.KeepConfig || !s.hasConfig("topics", c.Name) {
 		s.writeConfig("topics", c.Name, c.Configs, true)
 	}
@@ -174,8 +175,9 @@ func (s *State) removeTopic(t *Topic, delayMs int64) *statepb.Result {
 	}
 	s.changed(Change{Kind: TopicDeleted, ZXID: zx, Topic: t.Name, TopicID: t.ID, Partition: t.Partitions})
 	s.removeConfig("topics", t.Name, zx)
-	for _, g := range s.groupsOf(t.Name, t.ID) {
-		s.dropOffsets(g.Name, t.Name, zx)
+	groups := s.groupsOf(t.Name, t.ID)
+	s.dropTopicOffsets(t.Name, groups, zx)
+	for _, g := range groups {
 		if g.Share {
 			s.dropShares(g.Name, t.ID)
 		}

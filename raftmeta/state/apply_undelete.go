@@ -93,6 +93,7 @@ func (s *State) undeleteTopic(c *statepb.UndeleteTopic) *statepb.Result {
 	if taken {
 		s.removeTopic(current, max(s.deleteDelayMs(t.Name, d.ExpiresMs-s.meta.ClockMs), replacedDelayMs))
 	}
+	s.finishPurge(t.Name)
 	s.restorable.del(d.key())
 	keys, _ := s.deleted.collect("")
 	if i := slices.IndexFunc(keys, func(k string) bool { return k[8:] == string(t.ID[:]) }); i >= 0 {
@@ -144,10 +145,15 @@ func (s *State) restorePositions(t *Topic, groups []deletedPositions, zx id.ZXID
 			}
 			continue
 		}
-		for _, o := range at.offsets.rows {
+		var chunk []*Offset
+		for i, o := range at.offsets.rows {
 			row := *o
 			row.Version = 0
-			s.putOffset(at.group, t.Name, &row, zx)
+			chunk = append(chunk, &row)
+			if rest := at.offsets.rows[i+1:]; len(rest) == 0 || rest[0].Partition/offsetChunk != o.Partition/offsetChunk {
+				s.putOffsets(at.group, t.Name, chunk, zx)
+				chunk = nil
+			}
 			restored++
 		}
 	}

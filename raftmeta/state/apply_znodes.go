@@ -125,7 +125,7 @@ func (s *State) removeNode(path string, zx id.ZXID) {
 	s.noteACL(path)
 }
 
-// bumpParent updates a stored znode's Stat for a created (+1) or deleted (-1) child, which may be
+// bumpParent updates a stored znode's Stat for created (by > 0) or deleted children, which may be
 // stored or rendered.
 func (s *State) bumpParent(path string, by int32, zx id.ZXID) {
 	old, ok := s.znodes.get(znodeKey(path))
@@ -136,7 +136,7 @@ func (s *State) bumpParent(path string, by int32, zx id.ZXID) {
 	z.Stat.Children += by
 	z.Stat.Pzxid = zx
 	if by > 0 {
-		z.Stat.Creates++
+		z.Stat.Creates += by
 	}
 	s.znodes.put(znodeKey(path), &z)
 }

@@ -28,7 +28,7 @@ func (v *View) TopicSnapshot(t *Topic) []byte {
 	s.topics.put(t.Name, t)
 	copyPrefix(&s.partitions, &v.partitions, keyName(t.Name))
 	copyPrefix(&s.configs, &v.configs, keyNames("topics", t.Name))
-	v.Groups(func(g *Group) bool {
+	v.TopicGroups(t.Name, t.ID, func(g *Group) bool {
 		if copyPrefix(&s.offsets, &v.offsets, keyNames(g.Name, t.Name))+copyPrefix(&s.shares, &v.shares, shareTopicKey(g.Name, t.ID)) > 0 {
 			s.groups.put(g.Name, g.withoutMembers())
 		}

@@ -40,11 +40,15 @@ func (z *Znode) unused(clockMs int64) bool {
 	}
 }
 
+// maxUnusedScan bounds the znodes that one call of UnusedZnodes examines.
+const maxUnusedScan = 10_000
+
 // UnusedZnodes returns up to most container and TTL znodes that may be deleted at a cluster time.
 // from is "" or the cursor next of an earlier call, which is "" at the end.
 func (v *View) UnusedZnodes(clockMs int64, from string, most int) (paths []string, next string) {
+	visited := 0
 	ascend(v.ephemerals.rows, max(from, keyU64(1<<63)), func(key string, _ *marker) bool {
-		if len(paths) == most {
+		if visited++; len(paths) == most || visited > maxUnusedScan {
 			next = key
 			return false
 		}

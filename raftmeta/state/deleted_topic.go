@@ -32,21 +32,30 @@ func (v *View) DeletedTopics() []*DeletedTopic {
 	return all
 }
 
+// RestorableUntil returns the cluster time at which a topic's delete delay ends, or 0 if the topic
+// cannot be undeleted.
+func (v *View) RestorableUntil(topic id.TopicID) int64 {
+	if d := v.deletedTopic(topic[:]); d != nil {
+		return d.ExpiresMs
+	}
+	return 0
+}
+
 // Complete reports whether every partition still has a replica with all committed records.
 func (t *DeletedTopic) Complete() bool {
 	return !slices.ContainsFunc(t.partitions.rows, func(p *Partition) bool { return len(p.ISR) == 0 })
 }
 
 // deletedTopic returns nil if no restorable topic has the ID.
-func (s *State) deletedTopic(topicID []byte) *DeletedTopic {
+func (t *tables) deletedTopic(topicID []byte) *DeletedTopic {
 	if len(topicID) != len(id.TopicID{}) {
 		return nil
 	}
-	expiries := s.restorable.index.suffixes(string(topicID))
+	expiries := t.restorable.index.suffixes(string(topicID))
 	if len(expiries) == 0 {
 		return nil
 	}
-	found, _ := s.restorable.get(expiries[0] + string(topicID))
+	found, _ := t.restorable.get(expiries[0] + string(topicID))
 	return found
 }
 

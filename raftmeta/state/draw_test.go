@@ -386,6 +386,9 @@ var kinds = map[protoreflect.Name]func(d drawer) *pb.Command{
 		}
 		return &pb.Command{Body: &pb.Command_PublishViews{PublishViews: c}}
 	},
+	"purge_offsets": func(drawer) *pb.Command {
+		return &pb.Command{Body: &pb.Command_PurgeOffsets{PurgeOffsets: &pb.PurgeOffsets{}}}
+	},
 	"explain_shared_view": func(d drawer) *pb.Command {
 		return &pb.Command{Body: &pb.Command_ExplainSharedView{ExplainSharedView: &pb.ExplainSharedView{Group: d.name("g", 1), Reason: "a reason", Nonconforming: "g0_a"}}}
 	},

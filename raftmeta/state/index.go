@@ -55,6 +55,15 @@ func (x *index) suffixes(prefix string) (all []string) {
 	return all
 }
 
+// firstSuffix returns the first of suffixes, if any.
+func (x *index) firstSuffix(prefix string) (suffix string, found bool) {
+	x.keys.ascend(prefix, func(key string, _ any) bool {
+		suffix, found = strings.CutPrefix(key, prefix)
+		return false
+	})
+	return suffix, found
+}
+
 // indexTables defines the indexes and counters of a State's tables.
 func (s *State) indexTables() {
 	s.offsets.index.define(func(key string) string { // topic, group, chunk

@@ -370,6 +370,14 @@ func (v *View) fullText(account string, most int) string {
 // Grows reports whether c permanently increases ClientBytes.
 func (v *View) Grows(c *statepb.Command) bool { return v.grows(c) > 0 }
 
+// Growth estimates the bytes by which c permanently increases ClientBytes.
+func (v *View) Growth(c *statepb.Command) int {
+	if n := v.grows(c); n > 0 {
+		return n + groupNameBytes(c)
+	}
+	return 0
+}
+
 // grows estimates the bytes that c adds.
 func (v *View) grows(c *statepb.Command) int {
 	switch b := c.Body.(type) {

@@ -37,6 +37,7 @@ type tables struct {
 	dirs    table[*dirAssignments] // by dirAssignmentsKey: replicas outside their broker's first log directory
 
 	restorable table[*DeletedTopic] // by DeletedTopic.key
+	purges     table[*marker]       // by topic name: deleted topics that still have offsets
 
 	claims table[*marker] // by claimKey: the owner znodes of sessions
 
@@ -95,6 +96,7 @@ func (t *tables) all() []registered {
 		{25, ifAny, asAny(&t.tiers)},
 		{26, ifAny, asAny(&t.topicRestores)},
 		{27, ifAny, asAny(&t.restoreTargets)},
+		{35, ifAny, asAny(&t.purges)},
 		{40, private, asAny(&t.accounts)},
 		{41, private, asAny(&t.ranking)},
 	}

@@ -44,11 +44,24 @@ func New(d Deps) *Proposer {
 func (p *Proposer) Propose(ctx context.Context, c *statepb.Command) (*statepb.Result, error) {
 	makesTopic := limitPartitions(c, p.Config.Topics.MaxPartitions)
 	p.addDeleteDelay(c)
+	if create := c.GetCreateTopic(); create != nil {
+		p.awaitPurge(ctx, create.Name)
+	}
 	res, err := p.Raft.Propose(ctx, c)
 	if err == nil && res.Code == statepb.Code_OK && makesTopic {
 		p.AwaitOthers(ctx, id.Index(res.Index))
 	}
 	return res, err
+}
+
+// awaitPurge waits until the offsets of a deleted topic with this name are gone. Apply would otherwise
+// remove them all at once, while every other client waits.
+func (p *Proposer) awaitPurge(ctx context.Context, topic string) {
+	for v := p.Raft.View(); v.Purging(topic); v = p.Raft.View() {
+		if p.Raft.WaitIndex(ctx, v.Index()+1) != nil {
+			return
+		}
+	}
 }
 
 func limitPartitions(c *statepb.Command, most int32) (makesTopic bool) {

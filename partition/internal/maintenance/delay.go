@@ -30,15 +30,6 @@ type delayed struct {
 	since time.Duration // Boot time
 }
 
-// restorable maps the topics that can be undeleted to their expiry times.
-func restorable(v *state.View) map[id.TopicID]int64 {
-	all := map[id.TopicID]int64{}
-	for _, t := range v.DeletedTopics() {
-		all[t.Topic.ID] = t.ExpiresMs
-	}
-	return all
-}
-
 // isCurrent reports whether a view includes this run's registration. Earlier ones may be very old.
 func (x *Deleter) isCurrent(v *state.View) bool {
 	self, epoch := x.env.Self()
@@ -52,13 +43,13 @@ func (x *Deleter) delay(topics []DeletedTopic) (keep map[id.TopicID]bool, delete
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	v := x.env.View()
-	keep, expiry := map[id.TopicID]bool{}, restorable(v)
+	keep = map[id.TopicID]bool{}
 	for _, t := range topics {
 		if _, exists := v.TopicByID(t.ID); exists {
 			continue
 		}
 		_, kept := x.delayed[t.ID]
-		if !kept && (t.Delay > 0 || expiry[t.ID] > 0) {
+		if !kept && (t.Delay > 0 || v.RestorableUntil(t.ID) > 0) {
 			x.delayed[t.ID], kept = delayed{t, x.env.Clock.Boot()}, true
 		}
 		keep[t.ID], t.Delay = kept, 0
@@ -117,9 +108,9 @@ func (x *Deleter) Purge(ctx context.Context, remove func(DeletedTopic)) {
 func (x *Deleter) takeDue() (due []DeletedTopic, left int) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	expiry := restorable(x.env.View())
+	v := x.env.View()
 	for _, t := range x.delayed {
-		if expiry[t.ID] == 0 && x.env.Clock.Boot()-t.since >= t.Delay {
+		if v.RestorableUntil(t.ID) == 0 && x.env.Clock.Boot()-t.since >= t.Delay {
 			delete(x.delayed, t.ID)
 			due = append(due, DeletedTopic{Name: t.Name, ID: t.ID})
 		}
@@ -134,12 +125,11 @@ func (x *Deleter) freeSpace(ctx context.Context, d *logdir.Dir) error {
 		return err
 	}
 	v := x.env.View()
-	expiry := restorable(v)
-	for _, topic := range slices.SortedFunc(maps.Keys(kept), func(a, b id.TopicID) int { return cmp.Compare(expiry[a], expiry[b]) }) {
+	for _, topic := range slices.SortedFunc(maps.Keys(kept), func(a, b id.TopicID) int { return cmp.Compare(v.RestorableUntil(a), v.RestorableUntil(b)) }) {
 		if _, exists := v.TopicByID(topic); exists || !d.Short() {
 			continue
 		}
-		if expiry[topic] > 0 {
+		if v.RestorableUntil(topic) > 0 {
 			// The full disk may be why the metadata is unwritable. The checkpoint of log ends then
 			// reveals the loss if the topic is undeleted.
 			res, err := x.release(ctx, topic, slices.Sorted(maps.Keys(kept[topic])))

@@ -131,7 +131,7 @@ func (r *Replica) claimDir() (unsure bool, err error) {
 			return false, err
 		}
 	}
-	if slices.ContainsFunc(r.env.View().DeletedTopics(), func(t *state.DeletedTopic) bool { return t.Topic.ID == got }) {
+	if r.env.View().RestorableUntil(got) > 0 {
 		return false, r.env.FS.Rename(r.Path, log.KeptPath(r.Path, logdir.EncodeID(got))) // the reconciler has yet to see the deletion
 	}
 	if unused || r.dirs.Ends.Get(r.Key()).End > 0 && (unsure || !r.dirs.Ends.HasTopic(got)) {

@@ -543,6 +543,7 @@ type Command struct {
 	//	*Command_ReplicasRestored
 	//	*Command_PublishViews
 	//	*Command_ExplainSharedView
+	//	*Command_PurgeOffsets
 	Body          isCommand_Body `protobuf_oneof:"body"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1334,6 +1335,15 @@ func (x *Command) GetExplainSharedView() *ExplainSharedView {
 	return nil
 }
 
+func (x *Command) GetPurgeOffsets() *PurgeOffsets {
+	if x != nil {
+		if x, ok := x.Body.(*Command_PurgeOffsets); ok {
+			return x.PurgeOffsets
+		}
+	}
+	return nil
+}
+
 type isCommand_Body interface {
 	isCommand_Body()
 }
@@ -1646,6 +1656,10 @@ type Command_ExplainSharedView struct {
 	ExplainSharedView *ExplainSharedView `protobuf:"bytes,156,opt,name=explain_shared_view,json=explainSharedView,proto3,oneof"`
 }
 
+type Command_PurgeOffsets struct {
+	PurgeOffsets *PurgeOffsets `protobuf:"bytes,157,opt,name=purge_offsets,json=purgeOffsets,proto3,oneof"` // level 8
+}
+
 func (*Command_Bootstrap) isCommand_Body() {}
 
 func (*Command_Tick) isCommand_Body() {}
@@ -1799,6 +1813,8 @@ func (*Command_ReplicasRestored) isCommand_Body() {}
 func (*Command_PublishViews) isCommand_Body() {}
 
 func (*Command_ExplainSharedView) isCommand_Body() {}
+
+func (*Command_PurgeOffsets) isCommand_Body() {}
 
 // Part is a piece of a command that is too large for one entry: an encoded Command, cut. The pieces of one follow each other in the log, and the
 // last one comes to what the command comes to. A piece is OUT_OF_ORDER_SEQUENCE when one before it is missing.
@@ -7491,6 +7507,43 @@ func (x *MemberView) GetSeesNewTopic() bool {
 	return false
 }
 
+// PurgeOffsets removes some of the offsets that deleted topics have left.
+type PurgeOffsets struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PurgeOffsets) Reset() {
+	*x = PurgeOffsets{}
+	mi := &file_state_proto_msgTypes[80]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PurgeOffsets) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PurgeOffsets) ProtoMessage() {}
+
+func (x *PurgeOffsets) ProtoReflect() protoreflect.Message {
+	mi := &file_state_proto_msgTypes[80]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PurgeOffsets.ProtoReflect.Descriptor instead.
+func (*PurgeOffsets) Descriptor() ([]byte, []int) {
+	return file_state_proto_rawDescGZIP(), []int{80}
+}
+
 // ExplainSharedView records why the coordinator does not assign a group although its settings allow that.
 type ExplainSharedView struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -7503,7 +7556,7 @@ type ExplainSharedView struct {
 
 func (x *ExplainSharedView) Reset() {
 	*x = ExplainSharedView{}
-	mi := &file_state_proto_msgTypes[80]
+	mi := &file_state_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7515,7 +7568,7 @@ func (x *ExplainSharedView) String() string {
 func (*ExplainSharedView) ProtoMessage() {}
 
 func (x *ExplainSharedView) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[80]
+	mi := &file_state_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7528,7 +7581,7 @@ func (x *ExplainSharedView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainSharedView.ProtoReflect.Descriptor instead.
 func (*ExplainSharedView) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{80}
+	return file_state_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *ExplainSharedView) GetGroup() string {
@@ -7564,7 +7617,7 @@ type CompleteGeneration struct {
 
 func (x *CompleteGeneration) Reset() {
 	*x = CompleteGeneration{}
-	mi := &file_state_proto_msgTypes[81]
+	mi := &file_state_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7576,7 +7629,7 @@ func (x *CompleteGeneration) String() string {
 func (*CompleteGeneration) ProtoMessage() {}
 
 func (x *CompleteGeneration) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[81]
+	mi := &file_state_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7589,7 +7642,7 @@ func (x *CompleteGeneration) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompleteGeneration.ProtoReflect.Descriptor instead.
 func (*CompleteGeneration) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{81}
+	return file_state_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *CompleteGeneration) GetGroup() string {
@@ -7623,7 +7676,7 @@ type OwnedPartition struct {
 
 func (x *OwnedPartition) Reset() {
 	*x = OwnedPartition{}
-	mi := &file_state_proto_msgTypes[82]
+	mi := &file_state_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7635,7 +7688,7 @@ func (x *OwnedPartition) String() string {
 func (*OwnedPartition) ProtoMessage() {}
 
 func (x *OwnedPartition) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[82]
+	mi := &file_state_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7648,7 +7701,7 @@ func (x *OwnedPartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OwnedPartition.ProtoReflect.Descriptor instead.
 func (*OwnedPartition) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{82}
+	return file_state_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *OwnedPartition) GetTopic() string {
@@ -7677,7 +7730,7 @@ type ReleaseOwners struct {
 
 func (x *ReleaseOwners) Reset() {
 	*x = ReleaseOwners{}
-	mi := &file_state_proto_msgTypes[83]
+	mi := &file_state_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7689,7 +7742,7 @@ func (x *ReleaseOwners) String() string {
 func (*ReleaseOwners) ProtoMessage() {}
 
 func (x *ReleaseOwners) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[83]
+	mi := &file_state_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7702,7 +7755,7 @@ func (x *ReleaseOwners) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseOwners.ProtoReflect.Descriptor instead.
 func (*ReleaseOwners) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{83}
+	return file_state_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *ReleaseOwners) GetGroup() string {
@@ -7739,7 +7792,7 @@ type AwaitOffsets struct {
 
 func (x *AwaitOffsets) Reset() {
 	*x = AwaitOffsets{}
-	mi := &file_state_proto_msgTypes[84]
+	mi := &file_state_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7751,7 +7804,7 @@ func (x *AwaitOffsets) String() string {
 func (*AwaitOffsets) ProtoMessage() {}
 
 func (x *AwaitOffsets) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[84]
+	mi := &file_state_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7764,7 +7817,7 @@ func (x *AwaitOffsets) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AwaitOffsets.ProtoReflect.Descriptor instead.
 func (*AwaitOffsets) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{84}
+	return file_state_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *AwaitOffsets) GetGroup() string {
@@ -7801,7 +7854,7 @@ type FencedFetch struct {
 
 func (x *FencedFetch) Reset() {
 	*x = FencedFetch{}
-	mi := &file_state_proto_msgTypes[85]
+	mi := &file_state_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7813,7 +7866,7 @@ func (x *FencedFetch) String() string {
 func (*FencedFetch) ProtoMessage() {}
 
 func (x *FencedFetch) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[85]
+	mi := &file_state_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7826,7 +7879,7 @@ func (x *FencedFetch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FencedFetch.ProtoReflect.Descriptor instead.
 func (*FencedFetch) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{85}
+	return file_state_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *FencedFetch) GetBroker() int32 {
@@ -7877,7 +7930,7 @@ type FenceFetches struct {
 
 func (x *FenceFetches) Reset() {
 	*x = FenceFetches{}
-	mi := &file_state_proto_msgTypes[86]
+	mi := &file_state_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7889,7 +7942,7 @@ func (x *FenceFetches) String() string {
 func (*FenceFetches) ProtoMessage() {}
 
 func (x *FenceFetches) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[86]
+	mi := &file_state_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7902,7 +7955,7 @@ func (x *FenceFetches) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FenceFetches.ProtoReflect.Descriptor instead.
 func (*FenceFetches) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{86}
+	return file_state_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *FenceFetches) GetGroup() string {
@@ -7944,7 +7997,7 @@ type ExplainRefusal struct {
 
 func (x *ExplainRefusal) Reset() {
 	*x = ExplainRefusal{}
-	mi := &file_state_proto_msgTypes[87]
+	mi := &file_state_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7956,7 +8009,7 @@ func (x *ExplainRefusal) String() string {
 func (*ExplainRefusal) ProtoMessage() {}
 
 func (x *ExplainRefusal) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[87]
+	mi := &file_state_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7969,7 +8022,7 @@ func (x *ExplainRefusal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRefusal.ProtoReflect.Descriptor instead.
 func (*ExplainRefusal) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{87}
+	return file_state_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *ExplainRefusal) GetGroup() string {
@@ -8004,7 +8057,7 @@ type WriteSharePartition struct {
 
 func (x *WriteSharePartition) Reset() {
 	*x = WriteSharePartition{}
-	mi := &file_state_proto_msgTypes[88]
+	mi := &file_state_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8016,7 +8069,7 @@ func (x *WriteSharePartition) String() string {
 func (*WriteSharePartition) ProtoMessage() {}
 
 func (x *WriteSharePartition) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[88]
+	mi := &file_state_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8029,7 +8082,7 @@ func (x *WriteSharePartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteSharePartition.ProtoReflect.Descriptor instead.
 func (*WriteSharePartition) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{88}
+	return file_state_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *WriteSharePartition) GetGroup() string {
@@ -8100,7 +8153,7 @@ type SetShareOffsets struct {
 
 func (x *SetShareOffsets) Reset() {
 	*x = SetShareOffsets{}
-	mi := &file_state_proto_msgTypes[89]
+	mi := &file_state_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8112,7 +8165,7 @@ func (x *SetShareOffsets) String() string {
 func (*SetShareOffsets) ProtoMessage() {}
 
 func (x *SetShareOffsets) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[89]
+	mi := &file_state_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8125,7 +8178,7 @@ func (x *SetShareOffsets) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetShareOffsets.ProtoReflect.Descriptor instead.
 func (*SetShareOffsets) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{89}
+	return file_state_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *SetShareOffsets) GetGroup() string {
@@ -8160,7 +8213,7 @@ type ShareOffset struct {
 
 func (x *ShareOffset) Reset() {
 	*x = ShareOffset{}
-	mi := &file_state_proto_msgTypes[90]
+	mi := &file_state_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8172,7 +8225,7 @@ func (x *ShareOffset) String() string {
 func (*ShareOffset) ProtoMessage() {}
 
 func (x *ShareOffset) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[90]
+	mi := &file_state_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8185,7 +8238,7 @@ func (x *ShareOffset) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShareOffset.ProtoReflect.Descriptor instead.
 func (*ShareOffset) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{90}
+	return file_state_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *ShareOffset) GetTopic() string {
@@ -8223,7 +8276,7 @@ type InitTransactionalId struct {
 
 func (x *InitTransactionalId) Reset() {
 	*x = InitTransactionalId{}
-	mi := &file_state_proto_msgTypes[91]
+	mi := &file_state_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8235,7 +8288,7 @@ func (x *InitTransactionalId) String() string {
 func (*InitTransactionalId) ProtoMessage() {}
 
 func (x *InitTransactionalId) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[91]
+	mi := &file_state_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8248,7 +8301,7 @@ func (x *InitTransactionalId) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InitTransactionalId.ProtoReflect.Descriptor instead.
 func (*InitTransactionalId) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{91}
+	return file_state_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *InitTransactionalId) GetId() string {
@@ -8292,7 +8345,7 @@ type AddToTransaction struct {
 
 func (x *AddToTransaction) Reset() {
 	*x = AddToTransaction{}
-	mi := &file_state_proto_msgTypes[92]
+	mi := &file_state_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8304,7 +8357,7 @@ func (x *AddToTransaction) String() string {
 func (*AddToTransaction) ProtoMessage() {}
 
 func (x *AddToTransaction) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[92]
+	mi := &file_state_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8317,7 +8370,7 @@ func (x *AddToTransaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddToTransaction.ProtoReflect.Descriptor instead.
 func (*AddToTransaction) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{92}
+	return file_state_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *AddToTransaction) GetId() string {
@@ -8362,7 +8415,7 @@ type StageOffsets struct {
 
 func (x *StageOffsets) Reset() {
 	*x = StageOffsets{}
-	mi := &file_state_proto_msgTypes[93]
+	mi := &file_state_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8374,7 +8427,7 @@ func (x *StageOffsets) String() string {
 func (*StageOffsets) ProtoMessage() {}
 
 func (x *StageOffsets) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[93]
+	mi := &file_state_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8387,7 +8440,7 @@ func (x *StageOffsets) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StageOffsets.ProtoReflect.Descriptor instead.
 func (*StageOffsets) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{93}
+	return file_state_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *StageOffsets) GetId() string {
@@ -8441,7 +8494,7 @@ type EndTransaction struct {
 
 func (x *EndTransaction) Reset() {
 	*x = EndTransaction{}
-	mi := &file_state_proto_msgTypes[94]
+	mi := &file_state_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8453,7 +8506,7 @@ func (x *EndTransaction) String() string {
 func (*EndTransaction) ProtoMessage() {}
 
 func (x *EndTransaction) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[94]
+	mi := &file_state_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8466,7 +8519,7 @@ func (x *EndTransaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndTransaction.ProtoReflect.Descriptor instead.
 func (*EndTransaction) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{94}
+	return file_state_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *EndTransaction) GetId() string {
@@ -8521,7 +8574,7 @@ type MarkersWritten struct {
 
 func (x *MarkersWritten) Reset() {
 	*x = MarkersWritten{}
-	mi := &file_state_proto_msgTypes[95]
+	mi := &file_state_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8533,7 +8586,7 @@ func (x *MarkersWritten) String() string {
 func (*MarkersWritten) ProtoMessage() {}
 
 func (x *MarkersWritten) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[95]
+	mi := &file_state_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8546,7 +8599,7 @@ func (x *MarkersWritten) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkersWritten.ProtoReflect.Descriptor instead.
 func (*MarkersWritten) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{95}
+	return file_state_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *MarkersWritten) GetTransactions() []*WrittenMarkers {
@@ -8569,7 +8622,7 @@ type WrittenMarkers struct {
 
 func (x *WrittenMarkers) Reset() {
 	*x = WrittenMarkers{}
-	mi := &file_state_proto_msgTypes[96]
+	mi := &file_state_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8581,7 +8634,7 @@ func (x *WrittenMarkers) String() string {
 func (*WrittenMarkers) ProtoMessage() {}
 
 func (x *WrittenMarkers) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[96]
+	mi := &file_state_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8594,7 +8647,7 @@ func (x *WrittenMarkers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WrittenMarkers.ProtoReflect.Descriptor instead.
 func (*WrittenMarkers) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{96}
+	return file_state_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *WrittenMarkers) GetId() string {
@@ -8642,7 +8695,7 @@ type ForgetTransactionalIds struct {
 
 func (x *ForgetTransactionalIds) Reset() {
 	*x = ForgetTransactionalIds{}
-	mi := &file_state_proto_msgTypes[97]
+	mi := &file_state_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8654,7 +8707,7 @@ func (x *ForgetTransactionalIds) String() string {
 func (*ForgetTransactionalIds) ProtoMessage() {}
 
 func (x *ForgetTransactionalIds) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[97]
+	mi := &file_state_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8667,7 +8720,7 @@ func (x *ForgetTransactionalIds) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetTransactionalIds.ProtoReflect.Descriptor instead.
 func (*ForgetTransactionalIds) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{97}
+	return file_state_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *ForgetTransactionalIds) GetIds() []*ForgottenId {
@@ -8687,7 +8740,7 @@ type ForgottenId struct {
 
 func (x *ForgottenId) Reset() {
 	*x = ForgottenId{}
-	mi := &file_state_proto_msgTypes[98]
+	mi := &file_state_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8699,7 +8752,7 @@ func (x *ForgottenId) String() string {
 func (*ForgottenId) ProtoMessage() {}
 
 func (x *ForgottenId) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[98]
+	mi := &file_state_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8712,7 +8765,7 @@ func (x *ForgottenId) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgottenId.ProtoReflect.Descriptor instead.
 func (*ForgottenId) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{98}
+	return file_state_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *ForgottenId) GetId() string {
@@ -8753,7 +8806,7 @@ type PutMirror struct {
 
 func (x *PutMirror) Reset() {
 	*x = PutMirror{}
-	mi := &file_state_proto_msgTypes[99]
+	mi := &file_state_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8765,7 +8818,7 @@ func (x *PutMirror) String() string {
 func (*PutMirror) ProtoMessage() {}
 
 func (x *PutMirror) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[99]
+	mi := &file_state_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8778,7 +8831,7 @@ func (x *PutMirror) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutMirror.ProtoReflect.Descriptor instead.
 func (*PutMirror) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{99}
+	return file_state_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *PutMirror) GetName() string {
@@ -8896,7 +8949,7 @@ type DeleteMirror struct {
 
 func (x *DeleteMirror) Reset() {
 	*x = DeleteMirror{}
-	mi := &file_state_proto_msgTypes[100]
+	mi := &file_state_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8908,7 +8961,7 @@ func (x *DeleteMirror) String() string {
 func (*DeleteMirror) ProtoMessage() {}
 
 func (x *DeleteMirror) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[100]
+	mi := &file_state_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8921,7 +8974,7 @@ func (x *DeleteMirror) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteMirror.ProtoReflect.Descriptor instead.
 func (*DeleteMirror) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{100}
+	return file_state_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *DeleteMirror) GetName() string {
@@ -8943,7 +8996,7 @@ type MirrorTopic struct {
 
 func (x *MirrorTopic) Reset() {
 	*x = MirrorTopic{}
-	mi := &file_state_proto_msgTypes[101]
+	mi := &file_state_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8955,7 +9008,7 @@ func (x *MirrorTopic) String() string {
 func (*MirrorTopic) ProtoMessage() {}
 
 func (x *MirrorTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[101]
+	mi := &file_state_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8968,7 +9021,7 @@ func (x *MirrorTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorTopic.ProtoReflect.Descriptor instead.
 func (*MirrorTopic) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{101}
+	return file_state_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *MirrorTopic) GetMirror() string {
@@ -9005,7 +9058,7 @@ type PromoteTopics struct {
 
 func (x *PromoteTopics) Reset() {
 	*x = PromoteTopics{}
-	mi := &file_state_proto_msgTypes[102]
+	mi := &file_state_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9017,7 +9070,7 @@ func (x *PromoteTopics) String() string {
 func (*PromoteTopics) ProtoMessage() {}
 
 func (x *PromoteTopics) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[102]
+	mi := &file_state_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9030,7 +9083,7 @@ func (x *PromoteTopics) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteTopics.ProtoReflect.Descriptor instead.
 func (*PromoteTopics) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{102}
+	return file_state_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *PromoteTopics) GetMirror() string {
@@ -9071,7 +9124,7 @@ type PromotedTopic struct {
 
 func (x *PromotedTopic) Reset() {
 	*x = PromotedTopic{}
-	mi := &file_state_proto_msgTypes[103]
+	mi := &file_state_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9083,7 +9136,7 @@ func (x *PromotedTopic) String() string {
 func (*PromotedTopic) ProtoMessage() {}
 
 func (x *PromotedTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[103]
+	mi := &file_state_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9096,7 +9149,7 @@ func (x *PromotedTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromotedTopic.ProtoReflect.Descriptor instead.
 func (*PromotedTopic) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{103}
+	return file_state_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *PromotedTopic) GetTopicId() []byte {
@@ -9125,7 +9178,7 @@ type RaiseMirrorEpochs struct {
 
 func (x *RaiseMirrorEpochs) Reset() {
 	*x = RaiseMirrorEpochs{}
-	mi := &file_state_proto_msgTypes[104]
+	mi := &file_state_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9137,7 +9190,7 @@ func (x *RaiseMirrorEpochs) String() string {
 func (*RaiseMirrorEpochs) ProtoMessage() {}
 
 func (x *RaiseMirrorEpochs) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[104]
+	mi := &file_state_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9150,7 +9203,7 @@ func (x *RaiseMirrorEpochs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseMirrorEpochs.ProtoReflect.Descriptor instead.
 func (*RaiseMirrorEpochs) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{104}
+	return file_state_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *RaiseMirrorEpochs) GetPartitions() []*MirrorEpoch {
@@ -9185,7 +9238,7 @@ type MirrorEpoch struct {
 
 func (x *MirrorEpoch) Reset() {
 	*x = MirrorEpoch{}
-	mi := &file_state_proto_msgTypes[105]
+	mi := &file_state_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9197,7 +9250,7 @@ func (x *MirrorEpoch) String() string {
 func (*MirrorEpoch) ProtoMessage() {}
 
 func (x *MirrorEpoch) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[105]
+	mi := &file_state_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9210,7 +9263,7 @@ func (x *MirrorEpoch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorEpoch.ProtoReflect.Descriptor instead.
 func (*MirrorEpoch) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{105}
+	return file_state_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *MirrorEpoch) GetTopicId() []byte {
@@ -9245,7 +9298,7 @@ type RequestRewind struct {
 
 func (x *RequestRewind) Reset() {
 	*x = RequestRewind{}
-	mi := &file_state_proto_msgTypes[106]
+	mi := &file_state_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9257,7 +9310,7 @@ func (x *RequestRewind) String() string {
 func (*RequestRewind) ProtoMessage() {}
 
 func (x *RequestRewind) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[106]
+	mi := &file_state_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9270,7 +9323,7 @@ func (x *RequestRewind) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestRewind.ProtoReflect.Descriptor instead.
 func (*RequestRewind) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{106}
+	return file_state_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *RequestRewind) GetMirror() string {
@@ -9305,7 +9358,7 @@ type CompleteRewind struct {
 
 func (x *CompleteRewind) Reset() {
 	*x = CompleteRewind{}
-	mi := &file_state_proto_msgTypes[107]
+	mi := &file_state_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9317,7 +9370,7 @@ func (x *CompleteRewind) String() string {
 func (*CompleteRewind) ProtoMessage() {}
 
 func (x *CompleteRewind) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[107]
+	mi := &file_state_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9330,7 +9383,7 @@ func (x *CompleteRewind) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompleteRewind.ProtoReflect.Descriptor instead.
 func (*CompleteRewind) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{107}
+	return file_state_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *CompleteRewind) GetTopicId() []byte {
@@ -9411,7 +9464,7 @@ type MirrorOffsets struct {
 
 func (x *MirrorOffsets) Reset() {
 	*x = MirrorOffsets{}
-	mi := &file_state_proto_msgTypes[108]
+	mi := &file_state_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9423,7 +9476,7 @@ func (x *MirrorOffsets) String() string {
 func (*MirrorOffsets) ProtoMessage() {}
 
 func (x *MirrorOffsets) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[108]
+	mi := &file_state_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9436,7 +9489,7 @@ func (x *MirrorOffsets) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorOffsets.ProtoReflect.Descriptor instead.
 func (*MirrorOffsets) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{108}
+	return file_state_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *MirrorOffsets) GetMirror() string {
@@ -9493,7 +9546,7 @@ type SetMirrorCheckpoint struct {
 
 func (x *SetMirrorCheckpoint) Reset() {
 	*x = SetMirrorCheckpoint{}
-	mi := &file_state_proto_msgTypes[109]
+	mi := &file_state_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9505,7 +9558,7 @@ func (x *SetMirrorCheckpoint) String() string {
 func (*SetMirrorCheckpoint) ProtoMessage() {}
 
 func (x *SetMirrorCheckpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[109]
+	mi := &file_state_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9518,7 +9571,7 @@ func (x *SetMirrorCheckpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetMirrorCheckpoint.ProtoReflect.Descriptor instead.
 func (*SetMirrorCheckpoint) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{109}
+	return file_state_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *SetMirrorCheckpoint) GetMirror() string {
@@ -9557,7 +9610,7 @@ type MirrorCheckpoint struct {
 
 func (x *MirrorCheckpoint) Reset() {
 	*x = MirrorCheckpoint{}
-	mi := &file_state_proto_msgTypes[110]
+	mi := &file_state_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9569,7 +9622,7 @@ func (x *MirrorCheckpoint) String() string {
 func (*MirrorCheckpoint) ProtoMessage() {}
 
 func (x *MirrorCheckpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[110]
+	mi := &file_state_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9582,7 +9635,7 @@ func (x *MirrorCheckpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorCheckpoint.ProtoReflect.Descriptor instead.
 func (*MirrorCheckpoint) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{110}
+	return file_state_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *MirrorCheckpoint) GetTimeMs() int64 {
@@ -9638,7 +9691,7 @@ type CheckpointTopic struct {
 
 func (x *CheckpointTopic) Reset() {
 	*x = CheckpointTopic{}
-	mi := &file_state_proto_msgTypes[111]
+	mi := &file_state_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9650,7 +9703,7 @@ func (x *CheckpointTopic) String() string {
 func (*CheckpointTopic) ProtoMessage() {}
 
 func (x *CheckpointTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[111]
+	mi := &file_state_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9663,7 +9716,7 @@ func (x *CheckpointTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointTopic.ProtoReflect.Descriptor instead.
 func (*CheckpointTopic) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{111}
+	return file_state_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *CheckpointTopic) GetName() string {
@@ -9698,7 +9751,7 @@ type CheckpointPartition struct {
 
 func (x *CheckpointPartition) Reset() {
 	*x = CheckpointPartition{}
-	mi := &file_state_proto_msgTypes[112]
+	mi := &file_state_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9710,7 +9763,7 @@ func (x *CheckpointPartition) String() string {
 func (*CheckpointPartition) ProtoMessage() {}
 
 func (x *CheckpointPartition) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[112]
+	mi := &file_state_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9723,7 +9776,7 @@ func (x *CheckpointPartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointPartition.ProtoReflect.Descriptor instead.
 func (*CheckpointPartition) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{112}
+	return file_state_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *CheckpointPartition) GetStart() int64 {
@@ -9759,7 +9812,7 @@ type TrackMirrorAcls struct {
 
 func (x *TrackMirrorAcls) Reset() {
 	*x = TrackMirrorAcls{}
-	mi := &file_state_proto_msgTypes[113]
+	mi := &file_state_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9771,7 +9824,7 @@ func (x *TrackMirrorAcls) String() string {
 func (*TrackMirrorAcls) ProtoMessage() {}
 
 func (x *TrackMirrorAcls) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[113]
+	mi := &file_state_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9784,7 +9837,7 @@ func (x *TrackMirrorAcls) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrackMirrorAcls.ProtoReflect.Descriptor instead.
 func (*TrackMirrorAcls) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{113}
+	return file_state_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *TrackMirrorAcls) GetMirror() string {
@@ -9817,7 +9870,7 @@ type BackupBarrier struct {
 
 func (x *BackupBarrier) Reset() {
 	*x = BackupBarrier{}
-	mi := &file_state_proto_msgTypes[114]
+	mi := &file_state_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9829,7 +9882,7 @@ func (x *BackupBarrier) String() string {
 func (*BackupBarrier) ProtoMessage() {}
 
 func (x *BackupBarrier) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[114]
+	mi := &file_state_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9842,7 +9895,7 @@ func (x *BackupBarrier) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupBarrier.ProtoReflect.Descriptor instead.
 func (*BackupBarrier) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{114}
+	return file_state_proto_rawDescGZIP(), []int{115}
 }
 
 // SetBackupState replaces the BackupState. It is STALE unless state.version is the current one.
@@ -9855,7 +9908,7 @@ type SetBackupState struct {
 
 func (x *SetBackupState) Reset() {
 	*x = SetBackupState{}
-	mi := &file_state_proto_msgTypes[115]
+	mi := &file_state_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9867,7 +9920,7 @@ func (x *SetBackupState) String() string {
 func (*SetBackupState) ProtoMessage() {}
 
 func (x *SetBackupState) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[115]
+	mi := &file_state_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9880,7 +9933,7 @@ func (x *SetBackupState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetBackupState.ProtoReflect.Descriptor instead.
 func (*SetBackupState) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{115}
+	return file_state_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *SetBackupState) GetState() *BackupState {
@@ -9909,7 +9962,7 @@ type BackupState struct {
 
 func (x *BackupState) Reset() {
 	*x = BackupState{}
-	mi := &file_state_proto_msgTypes[116]
+	mi := &file_state_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9921,7 +9974,7 @@ func (x *BackupState) String() string {
 func (*BackupState) ProtoMessage() {}
 
 func (x *BackupState) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[116]
+	mi := &file_state_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9934,7 +9987,7 @@ func (x *BackupState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupState.ProtoReflect.Descriptor instead.
 func (*BackupState) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{116}
+	return file_state_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *BackupState) GetVersion() uint64 {
@@ -10022,7 +10075,7 @@ type Tier struct {
 
 func (x *Tier) Reset() {
 	*x = Tier{}
-	mi := &file_state_proto_msgTypes[117]
+	mi := &file_state_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10034,7 +10087,7 @@ func (x *Tier) String() string {
 func (*Tier) ProtoMessage() {}
 
 func (x *Tier) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[117]
+	mi := &file_state_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10047,7 +10100,7 @@ func (x *Tier) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tier.ProtoReflect.Descriptor instead.
 func (*Tier) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{117}
+	return file_state_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *Tier) GetStart() int64 {
@@ -10102,7 +10155,7 @@ type CommitTiers struct {
 
 func (x *CommitTiers) Reset() {
 	*x = CommitTiers{}
-	mi := &file_state_proto_msgTypes[118]
+	mi := &file_state_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10114,7 +10167,7 @@ func (x *CommitTiers) String() string {
 func (*CommitTiers) ProtoMessage() {}
 
 func (x *CommitTiers) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[118]
+	mi := &file_state_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10127,7 +10180,7 @@ func (x *CommitTiers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitTiers.ProtoReflect.Descriptor instead.
 func (*CommitTiers) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{118}
+	return file_state_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *CommitTiers) GetPartitions() []*TierCommit {
@@ -10153,7 +10206,7 @@ type TierCommit struct {
 
 func (x *TierCommit) Reset() {
 	*x = TierCommit{}
-	mi := &file_state_proto_msgTypes[119]
+	mi := &file_state_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10165,7 +10218,7 @@ func (x *TierCommit) String() string {
 func (*TierCommit) ProtoMessage() {}
 
 func (x *TierCommit) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[119]
+	mi := &file_state_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10178,7 +10231,7 @@ func (x *TierCommit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TierCommit.ProtoReflect.Descriptor instead.
 func (*TierCommit) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{119}
+	return file_state_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *TierCommit) GetTopicId() []byte {
@@ -10233,7 +10286,7 @@ type AdvanceTierStarts struct {
 
 func (x *AdvanceTierStarts) Reset() {
 	*x = AdvanceTierStarts{}
-	mi := &file_state_proto_msgTypes[120]
+	mi := &file_state_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10245,7 +10298,7 @@ func (x *AdvanceTierStarts) String() string {
 func (*AdvanceTierStarts) ProtoMessage() {}
 
 func (x *AdvanceTierStarts) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[120]
+	mi := &file_state_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10258,7 +10311,7 @@ func (x *AdvanceTierStarts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceTierStarts.ProtoReflect.Descriptor instead.
 func (*AdvanceTierStarts) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{120}
+	return file_state_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *AdvanceTierStarts) GetPartitions() []*TierStart {
@@ -10284,7 +10337,7 @@ type TierStart struct {
 
 func (x *TierStart) Reset() {
 	*x = TierStart{}
-	mi := &file_state_proto_msgTypes[121]
+	mi := &file_state_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10296,7 +10349,7 @@ func (x *TierStart) String() string {
 func (*TierStart) ProtoMessage() {}
 
 func (x *TierStart) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[121]
+	mi := &file_state_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10309,7 +10362,7 @@ func (x *TierStart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TierStart.ProtoReflect.Descriptor instead.
 func (*TierStart) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{121}
+	return file_state_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *TierStart) GetTopicId() []byte {
@@ -10369,7 +10422,7 @@ type RestoreBackup struct {
 
 func (x *RestoreBackup) Reset() {
 	*x = RestoreBackup{}
-	mi := &file_state_proto_msgTypes[122]
+	mi := &file_state_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10381,7 +10434,7 @@ func (x *RestoreBackup) String() string {
 func (*RestoreBackup) ProtoMessage() {}
 
 func (x *RestoreBackup) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[122]
+	mi := &file_state_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10394,7 +10447,7 @@ func (x *RestoreBackup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreBackup.ProtoReflect.Descriptor instead.
 func (*RestoreBackup) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{122}
+	return file_state_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *RestoreBackup) GetPoint() string {
@@ -10451,7 +10504,7 @@ type RestoredTopic struct {
 
 func (x *RestoredTopic) Reset() {
 	*x = RestoredTopic{}
-	mi := &file_state_proto_msgTypes[123]
+	mi := &file_state_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10463,7 +10516,7 @@ func (x *RestoredTopic) String() string {
 func (*RestoredTopic) ProtoMessage() {}
 
 func (x *RestoredTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[123]
+	mi := &file_state_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10476,7 +10529,7 @@ func (x *RestoredTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoredTopic.ProtoReflect.Descriptor instead.
 func (*RestoredTopic) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{123}
+	return file_state_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *RestoredTopic) GetSource() string {
@@ -10524,7 +10577,7 @@ type RestoredPartition struct {
 
 func (x *RestoredPartition) Reset() {
 	*x = RestoredPartition{}
-	mi := &file_state_proto_msgTypes[124]
+	mi := &file_state_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10536,7 +10589,7 @@ func (x *RestoredPartition) String() string {
 func (*RestoredPartition) ProtoMessage() {}
 
 func (x *RestoredPartition) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[124]
+	mi := &file_state_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10549,7 +10602,7 @@ func (x *RestoredPartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoredPartition.ProtoReflect.Descriptor instead.
 func (*RestoredPartition) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{124}
+	return file_state_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *RestoredPartition) GetReplicas() []int32 {
@@ -10621,7 +10674,7 @@ type ReplicasRestored struct {
 
 func (x *ReplicasRestored) Reset() {
 	*x = ReplicasRestored{}
-	mi := &file_state_proto_msgTypes[125]
+	mi := &file_state_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10633,7 +10686,7 @@ func (x *ReplicasRestored) String() string {
 func (*ReplicasRestored) ProtoMessage() {}
 
 func (x *ReplicasRestored) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[125]
+	mi := &file_state_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10646,7 +10699,7 @@ func (x *ReplicasRestored) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicasRestored.ProtoReflect.Descriptor instead.
 func (*ReplicasRestored) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{125}
+	return file_state_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *ReplicasRestored) GetBroker() int32 {
@@ -10680,7 +10733,7 @@ type Annotate struct {
 
 func (x *Annotate) Reset() {
 	*x = Annotate{}
-	mi := &file_state_proto_msgTypes[126]
+	mi := &file_state_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10692,7 +10745,7 @@ func (x *Annotate) String() string {
 func (*Annotate) ProtoMessage() {}
 
 func (x *Annotate) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[126]
+	mi := &file_state_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10705,7 +10758,7 @@ func (x *Annotate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Annotate.ProtoReflect.Descriptor instead.
 func (*Annotate) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{126}
+	return file_state_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *Annotate) GetNote() string {
@@ -10723,7 +10776,7 @@ const file_state_proto_rawDesc = "" +
 	"\x05Entry\x12\"\n" +
 	"\rclock_step_ms\x18\x01 \x01(\x04R\vclockStepMs\x12\x17\n" +
 	"\awall_ms\x18\x02 \x01(\x03R\x06wallMs\x126\n" +
-	"\bcommands\x18\x03 \x03(\v2\x1a.barnabas.state.v1.CommandR\bcommands\"\xc6/\n" +
+	"\bcommands\x18\x03 \x03(\v2\x1a.barnabas.state.v1.CommandR\bcommands\"\x8f0\n" +
 	"\aCommand\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x14\n" +
 	"\x05level\x18\x02 \x01(\rR\x05level\x12!\n" +
@@ -10817,7 +10870,8 @@ const file_state_proto_rawDesc = "" +
 	"\x0erestore_backup\x18\x90\x01 \x01(\v2 .barnabas.state.v1.RestoreBackupH\x00R\rrestoreBackup\x12S\n" +
 	"\x11replicas_restored\x18\x91\x01 \x01(\v2#.barnabas.state.v1.ReplicasRestoredH\x00R\x10replicasRestored\x12G\n" +
 	"\rpublish_views\x18\x9b\x01 \x01(\v2\x1f.barnabas.state.v1.PublishViewsH\x00R\fpublishViews\x12W\n" +
-	"\x13explain_shared_view\x18\x9c\x01 \x01(\v2$.barnabas.state.v1.ExplainSharedViewH\x00R\x11explainSharedViewB\x06\n" +
+	"\x13explain_shared_view\x18\x9c\x01 \x01(\v2$.barnabas.state.v1.ExplainSharedViewH\x00R\x11explainSharedView\x12G\n" +
+	"\rpurge_offsets\x18\x9d\x01 \x01(\v2\x1f.barnabas.state.v1.PurgeOffsetsH\x00R\fpurgeOffsetsB\x06\n" +
 	"\x04body\"`\n" +
 	"\x04Part\x12\x18\n" +
 	"\acommand\x18\x01 \x01(\x04R\acommand\x12\x16\n" +
@@ -11320,7 +11374,8 @@ const file_state_proto_rawDesc = "" +
 	"\n" +
 	"rebalances\x18\x06 \x01(\bR\n" +
 	"rebalances\x12$\n" +
-	"\x0esees_new_topic\x18\a \x01(\bR\fseesNewTopic\"g\n" +
+	"\x0esees_new_topic\x18\a \x01(\bR\fseesNewTopic\"\x0e\n" +
+	"\fPurgeOffsets\"g\n" +
 	"\x11ExplainSharedView\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12$\n" +
@@ -11670,7 +11725,7 @@ func file_state_proto_rawDescGZIP() []byte {
 }
 
 var file_state_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_state_proto_msgTypes = make([]protoimpl.MessageInfo, 127)
+var file_state_proto_msgTypes = make([]protoimpl.MessageInfo, 128)
 var file_state_proto_goTypes = []any{
 	(Code)(0),                      // 0: barnabas.state.v1.Code
 	(OffsetOrigin)(0),              // 1: barnabas.state.v1.OffsetOrigin
@@ -11757,53 +11812,54 @@ var file_state_proto_goTypes = []any{
 	(*PublishGeneration)(nil),      // 82: barnabas.state.v1.PublishGeneration
 	(*PublishViews)(nil),           // 83: barnabas.state.v1.PublishViews
 	(*MemberView)(nil),             // 84: barnabas.state.v1.MemberView
-	(*ExplainSharedView)(nil),      // 85: barnabas.state.v1.ExplainSharedView
-	(*CompleteGeneration)(nil),     // 86: barnabas.state.v1.CompleteGeneration
-	(*OwnedPartition)(nil),         // 87: barnabas.state.v1.OwnedPartition
-	(*ReleaseOwners)(nil),          // 88: barnabas.state.v1.ReleaseOwners
-	(*AwaitOffsets)(nil),           // 89: barnabas.state.v1.AwaitOffsets
-	(*FencedFetch)(nil),            // 90: barnabas.state.v1.FencedFetch
-	(*FenceFetches)(nil),           // 91: barnabas.state.v1.FenceFetches
-	(*ExplainRefusal)(nil),         // 92: barnabas.state.v1.ExplainRefusal
-	(*WriteSharePartition)(nil),    // 93: barnabas.state.v1.WriteSharePartition
-	(*SetShareOffsets)(nil),        // 94: barnabas.state.v1.SetShareOffsets
-	(*ShareOffset)(nil),            // 95: barnabas.state.v1.ShareOffset
-	(*InitTransactionalId)(nil),    // 96: barnabas.state.v1.InitTransactionalId
-	(*AddToTransaction)(nil),       // 97: barnabas.state.v1.AddToTransaction
-	(*StageOffsets)(nil),           // 98: barnabas.state.v1.StageOffsets
-	(*EndTransaction)(nil),         // 99: barnabas.state.v1.EndTransaction
-	(*MarkersWritten)(nil),         // 100: barnabas.state.v1.MarkersWritten
-	(*WrittenMarkers)(nil),         // 101: barnabas.state.v1.WrittenMarkers
-	(*ForgetTransactionalIds)(nil), // 102: barnabas.state.v1.ForgetTransactionalIds
-	(*ForgottenId)(nil),            // 103: barnabas.state.v1.ForgottenId
-	(*PutMirror)(nil),              // 104: barnabas.state.v1.PutMirror
-	(*DeleteMirror)(nil),           // 105: barnabas.state.v1.DeleteMirror
-	(*MirrorTopic)(nil),            // 106: barnabas.state.v1.MirrorTopic
-	(*PromoteTopics)(nil),          // 107: barnabas.state.v1.PromoteTopics
-	(*PromotedTopic)(nil),          // 108: barnabas.state.v1.PromotedTopic
-	(*RaiseMirrorEpochs)(nil),      // 109: barnabas.state.v1.RaiseMirrorEpochs
-	(*MirrorEpoch)(nil),            // 110: barnabas.state.v1.MirrorEpoch
-	(*RequestRewind)(nil),          // 111: barnabas.state.v1.RequestRewind
-	(*CompleteRewind)(nil),         // 112: barnabas.state.v1.CompleteRewind
-	(*MirrorOffsets)(nil),          // 113: barnabas.state.v1.MirrorOffsets
-	(*SetMirrorCheckpoint)(nil),    // 114: barnabas.state.v1.SetMirrorCheckpoint
-	(*MirrorCheckpoint)(nil),       // 115: barnabas.state.v1.MirrorCheckpoint
-	(*CheckpointTopic)(nil),        // 116: barnabas.state.v1.CheckpointTopic
-	(*CheckpointPartition)(nil),    // 117: barnabas.state.v1.CheckpointPartition
-	(*TrackMirrorAcls)(nil),        // 118: barnabas.state.v1.TrackMirrorAcls
-	(*BackupBarrier)(nil),          // 119: barnabas.state.v1.BackupBarrier
-	(*SetBackupState)(nil),         // 120: barnabas.state.v1.SetBackupState
-	(*BackupState)(nil),            // 121: barnabas.state.v1.BackupState
-	(*Tier)(nil),                   // 122: barnabas.state.v1.Tier
-	(*CommitTiers)(nil),            // 123: barnabas.state.v1.CommitTiers
-	(*TierCommit)(nil),             // 124: barnabas.state.v1.TierCommit
-	(*AdvanceTierStarts)(nil),      // 125: barnabas.state.v1.AdvanceTierStarts
-	(*TierStart)(nil),              // 126: barnabas.state.v1.TierStart
-	(*RestoreBackup)(nil),          // 127: barnabas.state.v1.RestoreBackup
-	(*RestoredTopic)(nil),          // 128: barnabas.state.v1.RestoredTopic
-	(*RestoredPartition)(nil),      // 129: barnabas.state.v1.RestoredPartition
-	(*ReplicasRestored)(nil),       // 130: barnabas.state.v1.ReplicasRestored
-	(*Annotate)(nil),               // 131: barnabas.state.v1.Annotate
+	(*PurgeOffsets)(nil),           // 85: barnabas.state.v1.PurgeOffsets
+	(*ExplainSharedView)(nil),      // 86: barnabas.state.v1.ExplainSharedView
+	(*CompleteGeneration)(nil),     // 87: barnabas.state.v1.CompleteGeneration
+	(*OwnedPartition)(nil),         // 88: barnabas.state.v1.OwnedPartition
+	(*ReleaseOwners)(nil),          // 89: barnabas.state.v1.ReleaseOwners
+	(*AwaitOffsets)(nil),           // 90: barnabas.state.v1.AwaitOffsets
+	(*FencedFetch)(nil),            // 91: barnabas.state.v1.FencedFetch
+	(*FenceFetches)(nil),           // 92: barnabas.state.v1.FenceFetches
+	(*ExplainRefusal)(nil),         // 93: barnabas.state.v1.ExplainRefusal
+	(*WriteSharePartition)(nil),    // 94: barnabas.state.v1.WriteSharePartition
+	(*SetShareOffsets)(nil),        // 95: barnabas.state.v1.SetShareOffsets
+	(*ShareOffset)(nil),            // 96: barnabas.state.v1.ShareOffset
+	(*InitTransactionalId)(nil),    // 97: barnabas.state.v1.InitTransactionalId
+	(*AddToTransaction)(nil),       // 98: barnabas.state.v1.AddToTransaction
+	(*StageOffsets)(nil),           // 99: barnabas.state.v1.StageOffsets
+	(*EndTransaction)(nil),         // 100: barnabas.state.v1.EndTransaction
+	(*MarkersWritten)(nil),         // 101: barnabas.state.v1.MarkersWritten
+	(*WrittenMarkers)(nil),         // 102: barnabas.state.v1.WrittenMarkers
+	(*ForgetTransactionalIds)(nil), // 103: barnabas.state.v1.ForgetTransactionalIds
+	(*ForgottenId)(nil),            // 104: barnabas.state.v1.ForgottenId
+	(*PutMirror)(nil),              // 105: barnabas.state.v1.PutMirror
+	(*DeleteMirror)(nil),           // 106: barnabas.state.v1.DeleteMirror
+	(*MirrorTopic)(nil),            // 107: barnabas.state.v1.MirrorTopic
+	(*PromoteTopics)(nil),          // 108: barnabas.state.v1.PromoteTopics
+	(*PromotedTopic)(nil),          // 109: barnabas.state.v1.PromotedTopic
+	(*RaiseMirrorEpochs)(nil),      // 110: barnabas.state.v1.RaiseMirrorEpochs
+	(*MirrorEpoch)(nil),            // 111: barnabas.state.v1.MirrorEpoch
+	(*RequestRewind)(nil),          // 112: barnabas.state.v1.RequestRewind
+	(*CompleteRewind)(nil),         // 113: barnabas.state.v1.CompleteRewind
+	(*MirrorOffsets)(nil),          // 114: barnabas.state.v1.MirrorOffsets
+	(*SetMirrorCheckpoint)(nil),    // 115: barnabas.state.v1.SetMirrorCheckpoint
+	(*MirrorCheckpoint)(nil),       // 116: barnabas.state.v1.MirrorCheckpoint
+	(*CheckpointTopic)(nil),        // 117: barnabas.state.v1.CheckpointTopic
+	(*CheckpointPartition)(nil),    // 118: barnabas.state.v1.CheckpointPartition
+	(*TrackMirrorAcls)(nil),        // 119: barnabas.state.v1.TrackMirrorAcls
+	(*BackupBarrier)(nil),          // 120: barnabas.state.v1.BackupBarrier
+	(*SetBackupState)(nil),         // 121: barnabas.state.v1.SetBackupState
+	(*BackupState)(nil),            // 122: barnabas.state.v1.BackupState
+	(*Tier)(nil),                   // 123: barnabas.state.v1.Tier
+	(*CommitTiers)(nil),            // 124: barnabas.state.v1.CommitTiers
+	(*TierCommit)(nil),             // 125: barnabas.state.v1.TierCommit
+	(*AdvanceTierStarts)(nil),      // 126: barnabas.state.v1.AdvanceTierStarts
+	(*TierStart)(nil),              // 127: barnabas.state.v1.TierStart
+	(*RestoreBackup)(nil),          // 128: barnabas.state.v1.RestoreBackup
+	(*RestoredTopic)(nil),          // 129: barnabas.state.v1.RestoredTopic
+	(*RestoredPartition)(nil),      // 130: barnabas.state.v1.RestoredPartition
+	(*ReplicasRestored)(nil),       // 131: barnabas.state.v1.ReplicasRestored
+	(*Annotate)(nil),               // 132: barnabas.state.v1.Annotate
 }
 var file_state_proto_depIdxs = []int32{
 	6,   // 0: barnabas.state.v1.Entry.commands:type_name -> barnabas.state.v1.Command
@@ -11847,144 +11903,145 @@ var file_state_proto_depIdxs = []int32{
 	79,  // 38: barnabas.state.v1.Command.put_group:type_name -> barnabas.state.v1.PutGroup
 	80,  // 39: barnabas.state.v1.Command.delete_group:type_name -> barnabas.state.v1.DeleteGroup
 	82,  // 40: barnabas.state.v1.Command.publish_generation:type_name -> barnabas.state.v1.PublishGeneration
-	86,  // 41: barnabas.state.v1.Command.complete_generation:type_name -> barnabas.state.v1.CompleteGeneration
-	88,  // 42: barnabas.state.v1.Command.release_owners:type_name -> barnabas.state.v1.ReleaseOwners
-	89,  // 43: barnabas.state.v1.Command.await_offsets:type_name -> barnabas.state.v1.AwaitOffsets
-	91,  // 44: barnabas.state.v1.Command.fence_fetches:type_name -> barnabas.state.v1.FenceFetches
+	87,  // 41: barnabas.state.v1.Command.complete_generation:type_name -> barnabas.state.v1.CompleteGeneration
+	89,  // 42: barnabas.state.v1.Command.release_owners:type_name -> barnabas.state.v1.ReleaseOwners
+	90,  // 43: barnabas.state.v1.Command.await_offsets:type_name -> barnabas.state.v1.AwaitOffsets
+	92,  // 44: barnabas.state.v1.Command.fence_fetches:type_name -> barnabas.state.v1.FenceFetches
 	63,  // 45: barnabas.state.v1.Command.expire_offsets:type_name -> barnabas.state.v1.ExpireOffsets
-	92,  // 46: barnabas.state.v1.Command.explain_refusal:type_name -> barnabas.state.v1.ExplainRefusal
-	131, // 47: barnabas.state.v1.Command.annotate:type_name -> barnabas.state.v1.Annotate
-	96,  // 48: barnabas.state.v1.Command.init_transactional_id:type_name -> barnabas.state.v1.InitTransactionalId
-	97,  // 49: barnabas.state.v1.Command.add_to_transaction:type_name -> barnabas.state.v1.AddToTransaction
-	98,  // 50: barnabas.state.v1.Command.stage_offsets:type_name -> barnabas.state.v1.StageOffsets
-	99,  // 51: barnabas.state.v1.Command.end_transaction:type_name -> barnabas.state.v1.EndTransaction
-	100, // 52: barnabas.state.v1.Command.markers_written:type_name -> barnabas.state.v1.MarkersWritten
-	102, // 53: barnabas.state.v1.Command.forget_transactional_ids:type_name -> barnabas.state.v1.ForgetTransactionalIds
-	93,  // 54: barnabas.state.v1.Command.write_share_partition:type_name -> barnabas.state.v1.WriteSharePartition
-	94,  // 55: barnabas.state.v1.Command.set_share_offsets:type_name -> barnabas.state.v1.SetShareOffsets
+	93,  // 46: barnabas.state.v1.Command.explain_refusal:type_name -> barnabas.state.v1.ExplainRefusal
+	132, // 47: barnabas.state.v1.Command.annotate:type_name -> barnabas.state.v1.Annotate
+	97,  // 48: barnabas.state.v1.Command.init_transactional_id:type_name -> barnabas.state.v1.InitTransactionalId
+	98,  // 49: barnabas.state.v1.Command.add_to_transaction:type_name -> barnabas.state.v1.AddToTransaction
+	99,  // 50: barnabas.state.v1.Command.stage_offsets:type_name -> barnabas.state.v1.StageOffsets
+	100, // 51: barnabas.state.v1.Command.end_transaction:type_name -> barnabas.state.v1.EndTransaction
+	101, // 52: barnabas.state.v1.Command.markers_written:type_name -> barnabas.state.v1.MarkersWritten
+	103, // 53: barnabas.state.v1.Command.forget_transactional_ids:type_name -> barnabas.state.v1.ForgetTransactionalIds
+	94,  // 54: barnabas.state.v1.Command.write_share_partition:type_name -> barnabas.state.v1.WriteSharePartition
+	95,  // 55: barnabas.state.v1.Command.set_share_offsets:type_name -> barnabas.state.v1.SetShareOffsets
 	7,   // 56: barnabas.state.v1.Command.part:type_name -> barnabas.state.v1.Part
 	25,  // 57: barnabas.state.v1.Command.undelete_topic:type_name -> barnabas.state.v1.UndeleteTopic
 	26,  // 58: barnabas.state.v1.Command.release_deleted_replicas:type_name -> barnabas.state.v1.ReleaseDeletedReplicas
 	29,  // 59: barnabas.state.v1.Command.lower_offsets:type_name -> barnabas.state.v1.LowerOffsets
 	27,  // 60: barnabas.state.v1.Command.record_loss:type_name -> barnabas.state.v1.RecordLoss
 	28,  // 61: barnabas.state.v1.Command.accept_loss:type_name -> barnabas.state.v1.AcceptLoss
-	104, // 62: barnabas.state.v1.Command.put_mirror:type_name -> barnabas.state.v1.PutMirror
-	105, // 63: barnabas.state.v1.Command.delete_mirror:type_name -> barnabas.state.v1.DeleteMirror
-	106, // 64: barnabas.state.v1.Command.mirror_topic:type_name -> barnabas.state.v1.MirrorTopic
-	107, // 65: barnabas.state.v1.Command.promote_topics:type_name -> barnabas.state.v1.PromoteTopics
-	109, // 66: barnabas.state.v1.Command.raise_mirror_epochs:type_name -> barnabas.state.v1.RaiseMirrorEpochs
-	111, // 67: barnabas.state.v1.Command.request_rewind:type_name -> barnabas.state.v1.RequestRewind
-	112, // 68: barnabas.state.v1.Command.complete_rewind:type_name -> barnabas.state.v1.CompleteRewind
-	113, // 69: barnabas.state.v1.Command.mirror_offsets:type_name -> barnabas.state.v1.MirrorOffsets
-	118, // 70: barnabas.state.v1.Command.track_mirror_acls:type_name -> barnabas.state.v1.TrackMirrorAcls
-	114, // 71: barnabas.state.v1.Command.set_mirror_checkpoint:type_name -> barnabas.state.v1.SetMirrorCheckpoint
-	119, // 72: barnabas.state.v1.Command.backup_barrier:type_name -> barnabas.state.v1.BackupBarrier
-	120, // 73: barnabas.state.v1.Command.set_backup_state:type_name -> barnabas.state.v1.SetBackupState
-	123, // 74: barnabas.state.v1.Command.commit_tiers:type_name -> barnabas.state.v1.CommitTiers
-	125, // 75: barnabas.state.v1.Command.advance_tier_starts:type_name -> barnabas.state.v1.AdvanceTierStarts
-	127, // 76: barnabas.state.v1.Command.restore_backup:type_name -> barnabas.state.v1.RestoreBackup
-	130, // 77: barnabas.state.v1.Command.replicas_restored:type_name -> barnabas.state.v1.ReplicasRestored
+	105, // 62: barnabas.state.v1.Command.put_mirror:type_name -> barnabas.state.v1.PutMirror
+	106, // 63: barnabas.state.v1.Command.delete_mirror:type_name -> barnabas.state.v1.DeleteMirror
+	107, // 64: barnabas.state.v1.Command.mirror_topic:type_name -> barnabas.state.v1.MirrorTopic
+	108, // 65: barnabas.state.v1.Command.promote_topics:type_name -> barnabas.state.v1.PromoteTopics
+	110, // 66: barnabas.state.v1.Command.raise_mirror_epochs:type_name -> barnabas.state.v1.RaiseMirrorEpochs
+	112, // 67: barnabas.state.v1.Command.request_rewind:type_name -> barnabas.state.v1.RequestRewind
+	113, // 68: barnabas.state.v1.Command.complete_rewind:type_name -> barnabas.state.v1.CompleteRewind
+	114, // 69: barnabas.state.v1.Command.mirror_offsets:type_name -> barnabas.state.v1.MirrorOffsets
+	119, // 70: barnabas.state.v1.Command.track_mirror_acls:type_name -> barnabas.state.v1.TrackMirrorAcls
+	115, // 71: barnabas.state.v1.Command.set_mirror_checkpoint:type_name -> barnabas.state.v1.SetMirrorCheckpoint
+	120, // 72: barnabas.state.v1.Command.backup_barrier:type_name -> barnabas.state.v1.BackupBarrier
+	121, // 73: barnabas.state.v1.Command.set_backup_state:type_name -> barnabas.state.v1.SetBackupState
+	124, // 74: barnabas.state.v1.Command.commit_tiers:type_name -> barnabas.state.v1.CommitTiers
+	126, // 75: barnabas.state.v1.Command.advance_tier_starts:type_name -> barnabas.state.v1.AdvanceTierStarts
+	128, // 76: barnabas.state.v1.Command.restore_backup:type_name -> barnabas.state.v1.RestoreBackup
+	131, // 77: barnabas.state.v1.Command.replicas_restored:type_name -> barnabas.state.v1.ReplicasRestored
 	83,  // 78: barnabas.state.v1.Command.publish_views:type_name -> barnabas.state.v1.PublishViews
-	85,  // 79: barnabas.state.v1.Command.explain_shared_view:type_name -> barnabas.state.v1.ExplainSharedView
-	0,   // 80: barnabas.state.v1.Result.code:type_name -> barnabas.state.v1.Code
-	9,   // 81: barnabas.state.v1.Result.stat:type_name -> barnabas.state.v1.Stat
-	8,   // 82: barnabas.state.v1.Result.parts:type_name -> barnabas.state.v1.Result
-	15,  // 83: barnabas.state.v1.RegisterBroker.endpoints:type_name -> barnabas.state.v1.Endpoint
-	15,  // 84: barnabas.state.v1.RegisterBroker.zookeeper:type_name -> barnabas.state.v1.Endpoint
-	15,  // 85: barnabas.state.v1.RegisterBroker.cluster:type_name -> barnabas.state.v1.Endpoint
-	15,  // 86: barnabas.state.v1.RegisterBroker.admin:type_name -> barnabas.state.v1.Endpoint
-	21,  // 87: barnabas.state.v1.CreateTopic.assignments:type_name -> barnabas.state.v1.Assignment
-	22,  // 88: barnabas.state.v1.CreateTopic.configs:type_name -> barnabas.state.v1.ConfigEntry
-	21,  // 89: barnabas.state.v1.CreatePartitions.assignments:type_name -> barnabas.state.v1.Assignment
-	33,  // 90: barnabas.state.v1.ElectLeaders.elections:type_name -> barnabas.state.v1.Election
-	35,  // 91: barnabas.state.v1.ReassignPartitions.reassignments:type_name -> barnabas.state.v1.Reassignment
-	37,  // 92: barnabas.state.v1.CompleteReassignments.reassigned:type_name -> barnabas.state.v1.Reassigned
-	39,  // 93: barnabas.state.v1.AssignReplicasToDirs.dirs:type_name -> barnabas.state.v1.LogDir
-	40,  // 94: barnabas.state.v1.AssignReplicasToDirs.replicas:type_name -> barnabas.state.v1.ReplicasInDir
-	68,  // 95: barnabas.state.v1.ReplicasInDir.partitions:type_name -> barnabas.state.v1.TopicPartitions
-	22,  // 96: barnabas.state.v1.SetConfig.entries:type_name -> barnabas.state.v1.ConfigEntry
-	45,  // 97: barnabas.state.v1.ExpireSessions.sessions:type_name -> barnabas.state.v1.CloseSession
-	49,  // 98: barnabas.state.v1.CreateZnode.acl:type_name -> barnabas.state.v1.Acl
-	49,  // 99: barnabas.state.v1.SetAcl.acl:type_name -> barnabas.state.v1.Acl
-	6,   // 100: barnabas.state.v1.Multi.parts:type_name -> barnabas.state.v1.Command
-	56,  // 101: barnabas.state.v1.Multi.pipeline:type_name -> barnabas.state.v1.PipelineStep
-	6,   // 102: barnabas.state.v1.PipelineStep.command:type_name -> barnabas.state.v1.Command
-	48,  // 103: barnabas.state.v1.PipelineStep.judged:type_name -> barnabas.state.v1.Judged
-	0,   // 104: barnabas.state.v1.PipelineStep.expected:type_name -> barnabas.state.v1.Code
-	49,  // 105: barnabas.state.v1.ClaimOwner.acl:type_name -> barnabas.state.v1.Acl
-	1,   // 106: barnabas.state.v1.CommitOffsets.from:type_name -> barnabas.state.v1.OffsetOrigin
-	60,  // 107: barnabas.state.v1.CommitOffsets.items:type_name -> barnabas.state.v1.OffsetItem
-	60,  // 108: barnabas.state.v1.DeleteOffsets.items:type_name -> barnabas.state.v1.OffsetItem
-	64,  // 109: barnabas.state.v1.ExpireOffsets.items:type_name -> barnabas.state.v1.ExpiredOffset
-	65,  // 110: barnabas.state.v1.GroupMember.protocols:type_name -> barnabas.state.v1.GroupProtocol
-	67,  // 111: barnabas.state.v1.GroupMember.consumer:type_name -> barnabas.state.v1.ConsumerMember
-	69,  // 112: barnabas.state.v1.GroupMember.streams:type_name -> barnabas.state.v1.StreamsMember
-	72,  // 113: barnabas.state.v1.GroupMember.share:type_name -> barnabas.state.v1.ShareMember
-	3,   // 114: barnabas.state.v1.ConsumerMember.state:type_name -> barnabas.state.v1.MemberState
-	68,  // 115: barnabas.state.v1.ConsumerMember.assigned:type_name -> barnabas.state.v1.TopicPartitions
-	68,  // 116: barnabas.state.v1.ConsumerMember.revoking:type_name -> barnabas.state.v1.TopicPartitions
-	68,  // 117: barnabas.state.v1.ConsumerMember.target:type_name -> barnabas.state.v1.TopicPartitions
-	3,   // 118: barnabas.state.v1.StreamsMember.state:type_name -> barnabas.state.v1.MemberState
-	22,  // 119: barnabas.state.v1.StreamsMember.tags:type_name -> barnabas.state.v1.ConfigEntry
-	70,  // 120: barnabas.state.v1.StreamsMember.assigned:type_name -> barnabas.state.v1.StreamsTasks
-	70,  // 121: barnabas.state.v1.StreamsMember.revoking:type_name -> barnabas.state.v1.StreamsTasks
-	70,  // 122: barnabas.state.v1.StreamsMember.target:type_name -> barnabas.state.v1.StreamsTasks
-	71,  // 123: barnabas.state.v1.StreamsTasks.active:type_name -> barnabas.state.v1.StreamsTask
-	71,  // 124: barnabas.state.v1.StreamsTasks.standby:type_name -> barnabas.state.v1.StreamsTask
-	68,  // 125: barnabas.state.v1.ShareMember.assigned:type_name -> barnabas.state.v1.TopicPartitions
-	74,  // 126: barnabas.state.v1.StreamsGroup.topology:type_name -> barnabas.state.v1.StreamsTopology
-	75,  // 127: barnabas.state.v1.StreamsTopology.subtopologies:type_name -> barnabas.state.v1.StreamsSubtopology
-	76,  // 128: barnabas.state.v1.StreamsSubtopology.repartitions:type_name -> barnabas.state.v1.StreamsTopic
-	76,  // 129: barnabas.state.v1.StreamsSubtopology.changelogs:type_name -> barnabas.state.v1.StreamsTopic
-	77,  // 130: barnabas.state.v1.StreamsSubtopology.copartitions:type_name -> barnabas.state.v1.StreamsCopartition
-	22,  // 131: barnabas.state.v1.StreamsTopic.configs:type_name -> barnabas.state.v1.ConfigEntry
-	2,   // 132: barnabas.state.v1.PutGroup.state:type_name -> barnabas.state.v1.GroupState
-	66,  // 133: barnabas.state.v1.PutGroup.members:type_name -> barnabas.state.v1.GroupMember
-	78,  // 134: barnabas.state.v1.PutGroup.rebalance:type_name -> barnabas.state.v1.Rebalance
-	73,  // 135: barnabas.state.v1.PutGroup.streams:type_name -> barnabas.state.v1.StreamsGroup
-	81,  // 136: barnabas.state.v1.PublishGeneration.placeholders:type_name -> barnabas.state.v1.Placeholder
-	78,  // 137: barnabas.state.v1.PublishGeneration.rebalance:type_name -> barnabas.state.v1.Rebalance
-	84,  // 138: barnabas.state.v1.PublishViews.views:type_name -> barnabas.state.v1.MemberView
-	82,  // 139: barnabas.state.v1.PublishViews.next:type_name -> barnabas.state.v1.PublishGeneration
-	68,  // 140: barnabas.state.v1.MemberView.assigned:type_name -> barnabas.state.v1.TopicPartitions
-	68,  // 141: barnabas.state.v1.MemberView.revoking:type_name -> barnabas.state.v1.TopicPartitions
-	68,  // 142: barnabas.state.v1.MemberView.target:type_name -> barnabas.state.v1.TopicPartitions
-	78,  // 143: barnabas.state.v1.CompleteGeneration.rebalance:type_name -> barnabas.state.v1.Rebalance
-	87,  // 144: barnabas.state.v1.ReleaseOwners.owned:type_name -> barnabas.state.v1.OwnedPartition
-	87,  // 145: barnabas.state.v1.AwaitOffsets.partitions:type_name -> barnabas.state.v1.OwnedPartition
-	90,  // 146: barnabas.state.v1.FenceFetches.fetches:type_name -> barnabas.state.v1.FencedFetch
-	78,  // 147: barnabas.state.v1.ExplainRefusal.rebalance:type_name -> barnabas.state.v1.Rebalance
-	95,  // 148: barnabas.state.v1.SetShareOffsets.offsets:type_name -> barnabas.state.v1.ShareOffset
-	68,  // 149: barnabas.state.v1.AddToTransaction.partitions:type_name -> barnabas.state.v1.TopicPartitions
-	61,  // 150: barnabas.state.v1.StageOffsets.offsets:type_name -> barnabas.state.v1.CommitOffsets
-	101, // 151: barnabas.state.v1.MarkersWritten.transactions:type_name -> barnabas.state.v1.WrittenMarkers
-	68,  // 152: barnabas.state.v1.WrittenMarkers.partitions:type_name -> barnabas.state.v1.TopicPartitions
-	103, // 153: barnabas.state.v1.ForgetTransactionalIds.ids:type_name -> barnabas.state.v1.ForgottenId
-	23,  // 154: barnabas.state.v1.MirrorTopic.topic:type_name -> barnabas.state.v1.CreateTopic
-	108, // 155: barnabas.state.v1.PromoteTopics.topics:type_name -> barnabas.state.v1.PromotedTopic
-	110, // 156: barnabas.state.v1.RaiseMirrorEpochs.partitions:type_name -> barnabas.state.v1.MirrorEpoch
-	68,  // 157: barnabas.state.v1.RequestRewind.partitions:type_name -> barnabas.state.v1.TopicPartitions
-	1,   // 158: barnabas.state.v1.MirrorOffsets.from:type_name -> barnabas.state.v1.OffsetOrigin
-	60,  // 159: barnabas.state.v1.MirrorOffsets.items:type_name -> barnabas.state.v1.OffsetItem
-	115, // 160: barnabas.state.v1.SetMirrorCheckpoint.checkpoint:type_name -> barnabas.state.v1.MirrorCheckpoint
-	116, // 161: barnabas.state.v1.MirrorCheckpoint.topics:type_name -> barnabas.state.v1.CheckpointTopic
-	113, // 162: barnabas.state.v1.MirrorCheckpoint.groups:type_name -> barnabas.state.v1.MirrorOffsets
-	117, // 163: barnabas.state.v1.CheckpointTopic.partitions:type_name -> barnabas.state.v1.CheckpointPartition
-	121, // 164: barnabas.state.v1.SetBackupState.state:type_name -> barnabas.state.v1.BackupState
-	4,   // 165: barnabas.state.v1.BackupState.mode:type_name -> barnabas.state.v1.BackupMode
-	124, // 166: barnabas.state.v1.CommitTiers.partitions:type_name -> barnabas.state.v1.TierCommit
-	122, // 167: barnabas.state.v1.TierCommit.tier:type_name -> barnabas.state.v1.Tier
-	126, // 168: barnabas.state.v1.AdvanceTierStarts.partitions:type_name -> barnabas.state.v1.TierStart
-	128, // 169: barnabas.state.v1.RestoreBackup.topics:type_name -> barnabas.state.v1.RestoredTopic
-	121, // 170: barnabas.state.v1.RestoreBackup.backup:type_name -> barnabas.state.v1.BackupState
-	129, // 171: barnabas.state.v1.RestoredTopic.partitions:type_name -> barnabas.state.v1.RestoredPartition
-	122, // 172: barnabas.state.v1.RestoredPartition.tier:type_name -> barnabas.state.v1.Tier
-	68,  // 173: barnabas.state.v1.ReplicasRestored.partitions:type_name -> barnabas.state.v1.TopicPartitions
-	174, // [174:174] is the sub-list for method output_type
-	174, // [174:174] is the sub-list for method input_type
-	174, // [174:174] is the sub-list for extension type_name
-	174, // [174:174] is the sub-list for extension extendee
-	0,   // [0:174] is the sub-list for field type_name
+	86,  // 79: barnabas.state.v1.Command.explain_shared_view:type_name -> barnabas.state.v1.ExplainSharedView
+	85,  // 80: barnabas.state.v1.Command.purge_offsets:type_name -> barnabas.state.v1.PurgeOffsets
+	0,   // 81: barnabas.state.v1.Result.code:type_name -> barnabas.state.v1.Code
+	9,   // 82: barnabas.state.v1.Result.stat:type_name -> barnabas.state.v1.Stat
+	8,   // 83: barnabas.state.v1.Result.parts:type_name -> barnabas.state.v1.Result
+	15,  // 84: barnabas.state.v1.RegisterBroker.endpoints:type_name -> barnabas.state.v1.Endpoint
+	15,  // 85: barnabas.state.v1.RegisterBroker.zookeeper:type_name -> barnabas.state.v1.Endpoint
+	15,  // 86: barnabas.state.v1.RegisterBroker.cluster:type_name -> barnabas.state.v1.Endpoint
+	15,  // 87: barnabas.state.v1.RegisterBroker.admin:type_name -> barnabas.state.v1.Endpoint
+	21,  // 88: barnabas.state.v1.CreateTopic.assignments:type_name -> barnabas.state.v1.Assignment
+	22,  // 89: barnabas.state.v1.CreateTopic.configs:type_name -> barnabas.state.v1.ConfigEntry
+	21,  // 90: barnabas.state.v1.CreatePartitions.assignments:type_name -> barnabas.state.v1.Assignment
+	33,  // 91: barnabas.state.v1.ElectLeaders.elections:type_name -> barnabas.state.v1.Election
+	35,  // 92: barnabas.state.v1.ReassignPartitions.reassignments:type_name -> barnabas.state.v1.Reassignment
+	37,  // 93: barnabas.state.v1.CompleteReassignments.reassigned:type_name -> barnabas.state.v1.Reassigned
+	39,  // 94: barnabas.state.v1.AssignReplicasToDirs.dirs:type_name -> barnabas.state.v1.LogDir
+	40,  // 95: barnabas.state.v1.AssignReplicasToDirs.replicas:type_name -> barnabas.state.v1.ReplicasInDir
+	68,  // 96: barnabas.state.v1.ReplicasInDir.partitions:type_name -> barnabas.state.v1.TopicPartitions
+	22,  // 97: barnabas.state.v1.SetConfig.entries:type_name -> barnabas.state.v1.ConfigEntry
+	45,  // 98: barnabas.state.v1.ExpireSessions.sessions:type_name -> barnabas.state.v1.CloseSession
+	49,  // 99: barnabas.state.v1.CreateZnode.acl:type_name -> barnabas.state.v1.Acl
+	49,  // 100: barnabas.state.v1.SetAcl.acl:type_name -> barnabas.state.v1.Acl
+	6,   // 101: barnabas.state.v1.Multi.parts:type_name -> barnabas.state.v1.Command
+	56,  // 102: barnabas.state.v1.Multi.pipeline:type_name -> barnabas.state.v1.PipelineStep
+	6,   // 103: barnabas.state.v1.PipelineStep.command:type_name -> barnabas.state.v1.Command
+	48,  // 104: barnabas.state.v1.PipelineStep.judged:type_name -> barnabas.state.v1.Judged
+	0,   // 105: barnabas.state.v1.PipelineStep.expected:type_name -> barnabas.state.v1.Code
+	49,  // 106: barnabas.state.v1.ClaimOwner.acl:type_name -> barnabas.state.v1.Acl
+	1,   // 107: barnabas.state.v1.CommitOffsets.from:type_name -> barnabas.state.v1.OffsetOrigin
+	60,  // 108: barnabas.state.v1.CommitOffsets.items:type_name -> barnabas.state.v1.OffsetItem
+	60,  // 109: barnabas.state.v1.DeleteOffsets.items:type_name -> barnabas.state.v1.OffsetItem
+	64,  // 110: barnabas.state.v1.ExpireOffsets.items:type_name -> barnabas.state.v1.ExpiredOffset
+	65,  // 111: barnabas.state.v1.GroupMember.protocols:type_name -> barnabas.state.v1.GroupProtocol
+	67,  // 112: barnabas.state.v1.GroupMember.consumer:type_name -> barnabas.state.v1.ConsumerMember
+	69,  // 113: barnabas.state.v1.GroupMember.streams:type_name -> barnabas.state.v1.StreamsMember
+	72,  // 114: barnabas.state.v1.GroupMember.share:type_name -> barnabas.state.v1.ShareMember
+	3,   // 115: barnabas.state.v1.ConsumerMember.state:type_name -> barnabas.state.v1.MemberState
+	68,  // 116: barnabas.state.v1.ConsumerMember.assigned:type_name -> barnabas.state.v1.TopicPartitions
+	68,  // 117: barnabas.state.v1.ConsumerMember.revoking:type_name -> barnabas.state.v1.TopicPartitions
+	68,  // 118: barnabas.state.v1.ConsumerMember.target:type_name -> barnabas.state.v1.TopicPartitions
+	3,   // 119: barnabas.state.v1.StreamsMember.state:type_name -> barnabas.state.v1.MemberState
+	22,  // 120: barnabas.state.v1.StreamsMember.tags:type_name -> barnabas.state.v1.ConfigEntry
+	70,  // 121: barnabas.state.v1.StreamsMember.assigned:type_name -> barnabas.state.v1.StreamsTasks
+	70,  // 122: barnabas.state.v1.StreamsMember.revoking:type_name -> barnabas.state.v1.StreamsTasks
+	70,  // 123: barnabas.state.v1.StreamsMember.target:type_name -> barnabas.state.v1.StreamsTasks
+	71,  // 124: barnabas.state.v1.StreamsTasks.active:type_name -> barnabas.state.v1.StreamsTask
+	71,  // 125: barnabas.state.v1.StreamsTasks.standby:type_name -> barnabas.state.v1.StreamsTask
+	68,  // 126: barnabas.state.v1.ShareMember.assigned:type_name -> barnabas.state.v1.TopicPartitions
+	74,  // 127: barnabas.state.v1.StreamsGroup.topology:type_name -> barnabas.state.v1.StreamsTopology
+	75,  // 128: barnabas.state.v1.StreamsTopology.subtopologies:type_name -> barnabas.state.v1.StreamsSubtopology
+	76,  // 129: barnabas.state.v1.StreamsSubtopology.repartitions:type_name -> barnabas.state.v1.StreamsTopic
+	76,  // 130: barnabas.state.v1.StreamsSubtopology.changelogs:type_name -> barnabas.state.v1.StreamsTopic
+	77,  // 131: barnabas.state.v1.StreamsSubtopology.copartitions:type_name -> barnabas.state.v1.StreamsCopartition
+	22,  // 132: barnabas.state.v1.StreamsTopic.configs:type_name -> barnabas.state.v1.ConfigEntry
+	2,   // 133: barnabas.state.v1.PutGroup.state:type_name -> barnabas.state.v1.GroupState
+	66,  // 134: barnabas.state.v1.PutGroup.members:type_name -> barnabas.state.v1.GroupMember
+	78,  // 135: barnabas.state.v1.PutGroup.rebalance:type_name -> barnabas.state.v1.Rebalance
+	73,  // 136: barnabas.state.v1.PutGroup.streams:type_name -> barnabas.state.v1.StreamsGroup
+	81,  // 137: barnabas.state.v1.PublishGeneration.placeholders:type_name -> barnabas.state.v1.Placeholder
+	78,  // 138: barnabas.state.v1.PublishGeneration.rebalance:type_name -> barnabas.state.v1.Rebalance
+	84,  // 139: barnabas.state.v1.PublishViews.views:type_name -> barnabas.state.v1.MemberView
+	82,  // 140: barnabas.state.v1.PublishViews.next:type_name -> barnabas.state.v1.PublishGeneration
+	68,  // 141: barnabas.state.v1.MemberView.assigned:type_name -> barnabas.state.v1.TopicPartitions
+	68,  // 142: barnabas.state.v1.MemberView.revoking:type_name -> barnabas.state.v1.TopicPartitions
+	68,  // 143: barnabas.state.v1.MemberView.target:type_name -> barnabas.state.v1.TopicPartitions
+	78,  // 144: barnabas.state.v1.CompleteGeneration.rebalance:type_name -> barnabas.state.v1.Rebalance
+	88,  // 145: barnabas.state.v1.ReleaseOwners.owned:type_name -> barnabas.state.v1.OwnedPartition
+	88,  // 146: barnabas.state.v1.AwaitOffsets.partitions:type_name -> barnabas.state.v1.OwnedPartition
+	91,  // 147: barnabas.state.v1.FenceFetches.fetches:type_name -> barnabas.state.v1.FencedFetch
+	78,  // 148: barnabas.state.v1.ExplainRefusal.rebalance:type_name -> barnabas.state.v1.Rebalance
+	96,  // 149: barnabas.state.v1.SetShareOffsets.offsets:type_name -> barnabas.state.v1.ShareOffset
+	68,  // 150: barnabas.state.v1.AddToTransaction.partitions:type_name -> barnabas.state.v1.TopicPartitions
+	61,  // 151: barnabas.state.v1.StageOffsets.offsets:type_name -> barnabas.state.v1.CommitOffsets
+	102, // 152: barnabas.state.v1.MarkersWritten.transactions:type_name -> barnabas.state.v1.WrittenMarkers
+	68,  // 153: barnabas.state.v1.WrittenMarkers.partitions:type_name -> barnabas.state.v1.TopicPartitions
+	104, // 154: barnabas.state.v1.ForgetTransactionalIds.ids:type_name -> barnabas.state.v1.ForgottenId
+	23,  // 155: barnabas.state.v1.MirrorTopic.topic:type_name -> barnabas.state.v1.CreateTopic
+	109, // 156: barnabas.state.v1.PromoteTopics.topics:type_name -> barnabas.state.v1.PromotedTopic
+	111, // 157: barnabas.state.v1.RaiseMirrorEpochs.partitions:type_name -> barnabas.state.v1.MirrorEpoch
+	68,  // 158: barnabas.state.v1.RequestRewind.partitions:type_name -> barnabas.state.v1.TopicPartitions
+	1,   // 159: barnabas.state.v1.MirrorOffsets.from:type_name -> barnabas.state.v1.OffsetOrigin
+	60,  // 160: barnabas.state.v1.MirrorOffsets.items:type_name -> barnabas.state.v1.OffsetItem
+	116, // 161: barnabas.state.v1.SetMirrorCheckpoint.checkpoint:type_name -> barnabas.state.v1.MirrorCheckpoint
+	117, // 162: barnabas.state.v1.MirrorCheckpoint.topics:type_name -> barnabas.state.v1.CheckpointTopic
+	114, // 163: barnabas.state.v1.MirrorCheckpoint.groups:type_name -> barnabas.state.v1.MirrorOffsets
+	118, // 164: barnabas.state.v1.CheckpointTopic.partitions:type_name -> barnabas.state.v1.CheckpointPartition
+	122, // 165: barnabas.state.v1.SetBackupState.state:type_name -> barnabas.state.v1.BackupState
+	4,   // 166: barnabas.state.v1.BackupState.mode:type_name -> barnabas.state.v1.BackupMode
+	125, // 167: barnabas.state.v1.CommitTiers.partitions:type_name -> barnabas.state.v1.TierCommit
+	123, // 168: barnabas.state.v1.TierCommit.tier:type_name -> barnabas.state.v1.Tier
+	127, // 169: barnabas.state.v1.AdvanceTierStarts.partitions:type_name -> barnabas.state.v1.TierStart
+	129, // 170: barnabas.state.v1.RestoreBackup.topics:type_name -> barnabas.state.v1.RestoredTopic
+	122, // 171: barnabas.state.v1.RestoreBackup.backup:type_name -> barnabas.state.v1.BackupState
+	130, // 172: barnabas.state.v1.RestoredTopic.partitions:type_name -> barnabas.state.v1.RestoredPartition
+	123, // 173: barnabas.state.v1.RestoredPartition.tier:type_name -> barnabas.state.v1.Tier
+	68,  // 174: barnabas.state.v1.ReplicasRestored.partitions:type_name -> barnabas.state.v1.TopicPartitions
+	175, // [175:175] is the sub-list for method output_type
+	175, // [175:175] is the sub-list for method input_type
+	175, // [175:175] is the sub-list for extension type_name
+	175, // [175:175] is the sub-list for extension extendee
+	0,   // [0:175] is the sub-list for field type_name
 }
 
 func init() { file_state_proto_init() }
@@ -12070,6 +12127,7 @@ func file_state_proto_init() {
 		(*Command_ReplicasRestored)(nil),
 		(*Command_PublishViews)(nil),
 		(*Command_ExplainSharedView)(nil),
+		(*Command_PurgeOffsets)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -12077,7 +12135,7 @@ func file_state_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_state_proto_rawDesc), len(file_state_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   127,
+			NumMessages:   128,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
