@@ -462,6 +462,13 @@ func (c *mixedGroups) load() {
 // changed handles applied changes. It must run after the protocols have seen them.
 func (c *mixedGroups) changed(changes []state.Change) {
 	touched, all := map[string]bool{}, false
+	touchMixed := func(groups ...string) {
+		for _, group := range groups {
+			if _, mixed := c.counted[group]; mixed {
+				touched[group] = true
+			}
+		}
+	}
 	for i := range changes {
 		switch ch := &changes[i]; ch.Kind {
 		case state.ZnodeCreated, state.ZnodeDeleted, state.ZnodeData:
@@ -472,8 +479,16 @@ func (c *mixedGroups) changed(changes []state.Change) {
 			}
 		case state.GroupChanged, state.GenerationShown:
 			touched[ch.Group] = true
-		case state.TopicCreated, state.TopicDeleted, state.TopicGrown, state.ConfigCreated, state.ConfigData, state.ConfigDeleted:
-			all = true
+		case state.TopicCreated, state.TopicDeleted, state.TopicGrown:
+			if len(c.counted) > 0 {
+				touchMixed(c.zookeeper.ConcernedBy(ch.Topic)...)
+				touchMixed(c.possibleReaders(ch.Topic)...)
+			}
+		case state.ConfigCreated, state.ConfigData, state.ConfigDeleted:
+			all = all || ch.Type == "brokers" && ch.Name == state.AllBrokers
+			if ch.Type == state.GroupConfigs {
+				touchMixed(ch.Name)
+			}
 		}
 	}
 	if all {

@@ -86,6 +86,8 @@ type Groups struct {
 	// Kafka-protocol members. Only a change of its own metadata or topics concerns any other group.
 	unsettled map[string]*group
 	byTopic   *subscribers.Index // as of group.want
+
+	toReconsider []string // the groups that Reconsider has yet to visit
 }
 
 // New returns empty Groups for a new term. Call Load next.
@@ -97,6 +99,8 @@ func New(t *core.Turn, cfg *core.Config, others Others) *Groups {
 
 // group is the in-memory state of one group.
 type group struct {
+	atRest bool // its last turn left no timer, parked request or rebalance
+
 	name string
 	row  *state.Legacy // published generation; nil if none
 
@@ -201,7 +205,7 @@ func (c *Groups) group(name string) *group {
 		}
 		c.beginGeneration(g, row)
 	}
-	c.unsettled[name] = g // until its next turn
+	c.unsettled[name], g.atRest = g, false // until its next turn
 	return g
 }
 
@@ -358,13 +362,36 @@ func (c *Groups) Changed(changes []state.Change) {
 
 // concernedBy returns the groups that a topic's creation, growth or deletion may affect.
 func (c *Groups) concernedBy(topic string) map[string]*group {
-	concerned := maps.Collect(maps.All(c.unsettled))
+	concerned := map[string]*group{}
+	for name, g := range c.unsettled {
+		if !g.atRest {
+			concerned[name] = g
+		}
+	}
 	for name := range c.byTopic.Of(topic) {
-		if g := c.groups[name]; g != nil {
+		if g := c.groups[name]; g != nil && (g.mayRead(topic) || c.waitsForOthers(g)) {
 			concerned[name] = g
 		}
 	}
 	return concerned
+}
+
+// mayRead reports whether a member names a topic, or has a filter that does not exclude it.
+func (g *group) mayRead(topic string) bool {
+	if _, wanted := slices.BinarySearch(g.want.topics, topic); wanted {
+		return true
+	}
+	for _, p := range g.regs {
+		if p.ok && p.reg.Pattern != "static" && selects(p.reg)(topic) {
+			return true
+		}
+	}
+	return false
+}
+
+// ConcernedBy returns the names of the groups that a change of a topic may affect, in no order.
+func (c *Groups) ConcernedBy(topic string) []string {
+	return slices.Collect(maps.Keys(c.concernedBy(topic)))
 }
 
 // Cancel drops a request whose client is gone, without undoing its writes. It returns false if r is
@@ -397,6 +424,7 @@ func (c *Groups) Cancel(r core.RequestID) bool {
 
 // Expire runs a turn for each group whose deadline has passed.
 func (c *Groups) Expire() {
+	c.reconsiderSome()
 	for _, name := range slices.Sorted(maps.Keys(c.unsettled)) {
 		g := c.groups[name]
 		if g.next <= c.Now {
@@ -445,7 +473,8 @@ func (c *Groups) turn(g *group) {
 		c.byTopic.Remove(g.name)
 	}
 	claiming := g.row.Generation() > 0 && !g.row.Complete && !g.row.Withdrawn
-	settled := idle && g.next == core.Never && !claiming && !c.waitsForOthers(g)
+	g.atRest = idle && g.next == core.Never && !claiming
+	settled := g.atRest && !c.waitsForOthers(g)
 	if current := c.groups[g.name]; current == nil || current == g && settled {
 		delete(c.unsettled, g.name)
 	} else {

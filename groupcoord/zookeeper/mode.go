@@ -215,8 +215,23 @@ func (c *Groups) groupsSharingSession(path string) (groups []*group) {
 
 // Reconsider chooses every group's mode and targets again, after a change of cluster settings or ACLs.
 func (c *Groups) Reconsider() {
-	for _, name := range slices.Sorted(maps.Keys(c.groups)) {
+	c.toReconsider = slices.Sorted(maps.Keys(c.groups))
+	c.reconsiderSome()
+}
+
+// maxReconsidered limits the groups of one step, so that requests are served between the steps.
+const maxReconsidered = 100
+
+func (c *Groups) reconsiderSome() {
+	step := c.toReconsider[:min(len(c.toReconsider), maxReconsidered)]
+	if c.toReconsider = c.toReconsider[len(step):]; len(c.toReconsider) > 0 {
+		c.At(c.Now)
+	}
+	for _, name := range step {
 		g := c.groups[name]
+		if g == nil {
+			continue
+		}
 		if setting, _ := c.View.LegacyAssignment(name); g.coordinated || setting != state.AssignByClient {
 			g.stale = true
 			c.turn(g)
