@@ -86,7 +86,7 @@ func (h *groupHandlers) offsetCommit(ctx context.Context, c *call, req *kmsg.Off
 		resp.Topics = append(resp.Topics, t)
 	}
 	if len(cmd.Items) > 0 {
-		h.commit(ctx, cmd, taken)
+		h.commit(withRequester(ctx, c, req.Group), cmd, taken)
 	}
 	return resp
 }
@@ -154,7 +154,7 @@ func offsetItem(v *state.View, req *kmsg.OffsetCommitRequest, topic string, p *k
 }
 
 func (h *groupHandlers) commit(ctx context.Context, cmd *statepb.CommitOffsets, codes []*int16) {
-	if codes = h.refuseNew(cmd, codes); len(codes) == 0 {
+	if codes = h.refuseNew(ctx, cmd, codes); len(codes) == 0 {
 		return
 	}
 	var r *statepb.Result
@@ -177,12 +177,12 @@ func (h *groupHandlers) commit(ctx context.Context, cmd *statepb.CommitOffsets, 
 
 // refuseNew rejects the offsets that would grow the metadata when it is full, and returns the code
 // pointers of the remaining items. Existing offsets can still be updated.
-func (h *groupHandlers) refuseNew(cmd *statepb.CommitOffsets, codes []*int16) (left []*int16) {
+func (h *groupHandlers) refuseNew(ctx context.Context, cmd *statepb.CommitOffsets, codes []*int16) (left []*int16) {
 	v := h.deps.Views.View()
 	only := func(items ...*statepb.OffsetItem) *statepb.Command {
 		return &statepb.Command{Body: &statepb.Command_CommitOffsets{CommitOffsets: &statepb.CommitOffsets{Group: cmd.Group, Items: items}}}
 	}
-	if h.full(v, only(cmd.Items...)) == "" {
+	if h.full(ctx, v, only(cmd.Items...)) == "" {
 		return codes
 	}
 	var items []*statepb.OffsetItem

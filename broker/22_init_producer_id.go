@@ -50,7 +50,7 @@ func (h *transactionHandlers) initProducerID(ctx context.Context, c *call, req *
 	resp := req.ResponseKind().(*kmsg.InitProducerIDResponse)
 	resp.ProducerID, resp.ProducerEpoch = -1, -1
 	if req.TransactionalID != nil {
-		h.initTransactionalID(ctx, c, req, resp)
+		h.initTransactionalID(withRequester(ctx, c, *req.TransactionalID), c, req, resp)
 		return resp
 	}
 	pid, f := h.producerID(ctx)

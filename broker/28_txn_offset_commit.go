@@ -32,6 +32,7 @@ var txnOffsetCommitRule = eachOf(func(r *kmsg.TxnOffsetCommitRequest) *[]kmsg.Tx
 // validated as for OffsetCommit. Before v3 (KIP-447) there is no member ID, so only the producer
 // epoch fences.
 func (h *transactionHandlers) txnOffsetCommit(ctx context.Context, c *call, req *kmsg.TxnOffsetCommitRequest) kmsg.Response {
+	ctx = withRequester(ctx, c, req.Group)
 	resp := req.ResponseKind().(*kmsg.TxnOffsetCommitResponse)
 	v := h.deps.Views.View()
 	cmd := &statepb.CommitOffsets{Group: req.Group, Member: text(req.MemberID), Generation: req.Generation, By: c.committer(),

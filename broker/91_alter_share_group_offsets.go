@@ -76,7 +76,7 @@ func (h *groupHandlers) setShareOffsets(ctx context.Context, cmd *statepb.SetSha
 		return nil, &fault{code: code}
 	}
 	command := &statepb.Command{Level: state.ShareLevel, Body: &statepb.Command_SetShareOffsets{SetShareOffsets: cmd}}
-	if why := h.full(h.deps.Views.View(), command); why != "" {
+	if why := h.full(ctx, h.deps.Views.View(), command); why != "" {
 		return nil, faultOf(kerr.InvalidRequest, why)
 	}
 	r, err := h.doGroupCommand(ctx, command)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -112,7 +111,7 @@ func (b *broker) propose(ctx context.Context, timeoutMs int32, cmd *statepb.Comm
 	if ctx.Err() != nil { // a disconnected client's commands would otherwise pile up
 		return nil, fmt.Errorf("the metadata change was not submitted: %w", context.Cause(ctx))
 	}
-	if why := b.full(b.deps.Views.View(), cmd); why != "" {
+	if why := b.full(ctx, b.deps.Views.View(), cmd); why != "" {
 		return &statepb.Result{Code: statepb.Code_INVALID, Text: why}, nil
 	}
 	wait := defaultCommandWait
@@ -122,16 +121,6 @@ func (b *broker) propose(ctx context.Context, timeoutMs int32, cmd *statepb.Comm
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
 	return b.deps.Proposer.Propose(ctx, cmd)
-}
-
-// full returns why cmd would exceed max.metadata.bytes, or "". It also logs the reason, because
-// offset and transaction responses have no message field.
-func (b *broker) full(v *state.View, cmd *statepb.Command) string {
-	why := v.Full(cmd, b.cfg.MaxMetadataBytes)
-	if why != "" {
-		b.lines.Log(b.log, slog.LevelWarn, lineKind{why: "metadata full"}, time.Now(), "request rejected: "+why)
-	}
-	return why
 }
 
 // fault is a Kafka error code with a message.

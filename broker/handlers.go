@@ -4,6 +4,7 @@ import (
 	"log/slog"
 	"sync"
 
+	"github.com/barnabas-mq/barnabas/broker/internal/growth"
 	"github.com/barnabas-mq/barnabas/broker/telemetry"
 	"github.com/barnabas-mq/barnabas/internal/loglimit"
 	"github.com/barnabas-mq/barnabas/internal/memory"
@@ -18,6 +19,7 @@ type broker struct {
 	log      *slog.Logger
 	lines    loglimit.Limit[lineKind]
 	throttle *throttle
+	growth   growth.Ledger
 
 	unanswered *memory.Quota // memory pool for decoded requests
 }
@@ -114,6 +116,6 @@ func (hs *handlers) connectionClosed(conn uint64) {
 func newShareHandlers(b *broker) *shareHandlers {
 	h := &shareHandlers{broker: b}
 	h.manager = sharepartition.New(sharepartition.Deps{Self: b.cfg.ID, Views: b.deps.Views, Proposer: b.deps.Proposer, Log: b.deps.Partitions, Settings: h.shareSettings,
-		Full: b.full})
+		Full: b.fullForShares})
 	return h
 }

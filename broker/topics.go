@@ -107,6 +107,9 @@ func placementBrokers(v *state.View, rf int) ([]*state.Broker, *fault) {
 	if rf > len(all) {
 		return nil, faultOf(kerr.InvalidReplicationFactor, fmt.Sprintf("replication factor %d exceeds the number of registered brokers (%d)", rf, len(all)))
 	}
+	if rf == len(all) {
+		return all, nil
+	}
 	replicas := map[id.BrokerID]int{}
 	v.Topics(func(t *state.Topic) bool {
 		v.Partitions(t.Name, func(_ int32, p *state.Partition) bool {

@@ -112,3 +112,21 @@ func TestLeaksAreContainedAndCleanedUp(t *testing.T) {
 		return nil
 	})
 }
+
+func TestLeakWithoutANamePatternSparesOtherClients(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Properties: map[string]string{"max.metadata.bytes": "1048576"}})
+	harness.CreateTopic(t, c.Brokers(), "t", 1, 1, nil)
+	commit := func(cl *kgo.Client, group string, bytes int) error {
+		return kadm.NewClient(cl).CommitAllOffsets(t.Context(), group, kadm.Offsets{"t": {0: {Topic: "t", LeaderEpoch: -1, Metadata: strings.Repeat("x", bytes)}}})
+	}
+	leaking := harness.Client(t, c.Brokers(), kgo.ClientID("JOB"))
+	for i := 0; commit(leaking, fmt.Sprintf("%c%c", 'a'+i/26, 'a'+i%26), 4000) == nil; i++ {
+		if i > 250 {
+			t.Fatal("the leak does not stop at the limit")
+		}
+	}
+	if err := commit(harness.Client(t, c.Brokers(), kgo.ClientID("billing")), "billing", 0); err != nil {
+		t.Errorf("another client's new group: %v", err)
+	}
+}
