@@ -114,6 +114,9 @@ func NeedCommit(t testing.TB, commit string) {
 	}
 }
 
+// withoutInlining shortens the builds of earlier commits, whose speed no test measures.
+const withoutInlining = "-gcflags=github.com/barnabas-mq/barnabas/...=-l -dwarf=false"
+
 // OfCommit builds barnabas at a commit, and this tree's integration/replay against that commit's
 // state machine. Both are cached in bin/test. It skips the test if the commit is missing.
 func OfCommit(t testing.TB, commit string) (barnabas, replay string) {
@@ -134,8 +137,8 @@ func OfCommit(t testing.TB, commit string) (barnabas, replay string) {
 		if err := errors.Join(os.MkdirAll(filepath.Dir(main), 0o755), os.WriteFile(main, source, 0o644)); err != nil {
 			t.Fatal(err)
 		}
-		compile(t, tree, "./cmd/barnabas", filepath.Join(part, "barnabas"))
-		compile(t, tree, "./"+filepath.Dir(replaySource), filepath.Join(part, "replay"))
+		compile(t, tree, "./cmd/barnabas", filepath.Join(part, "barnabas"), withoutInlining)
+		compile(t, tree, "./"+filepath.Dir(replaySource), filepath.Join(part, "replay"), withoutInlining)
 		if err := os.Rename(part, to); err != nil {
 			t.Fatal(err)
 		}
