@@ -84,12 +84,16 @@ func (s *Server) settings() []metric {
 	if s.cfg.Self != nil {
 		self = s.cfg.Self()
 	}
+	perAddress := s.cfg.MaxClientConnections
+	if s.cfg.CurrentClientConnections != nil {
+		perAddress = s.cfg.CurrentClientConnections()
+	}
 	return []metric{
 		{"clientPort", "client_port", json.Number(port)},
 		{"dataDir", "data_dir", s.cfg.DataDir},
 		{"dataLogDir", "data_log_dir", s.cfg.DataDir},
 		{"tickTime", "tick_time", s.cfg.MinTimeout.Milliseconds() / 2},
-		{"maxClientCnxns", "max_client_cnxns", s.cfg.MaxClientConnections},
+		{"maxClientCnxns", "max_client_cnxns", perAddress},
 		{"minSessionTimeout", "min_session_timeout", s.cfg.MinTimeout.Milliseconds()},
 		{"maxSessionTimeout", "max_session_timeout", s.cfg.MaxTimeout.Milliseconds()},
 		{"serverId", "server_id", self},

@@ -51,6 +51,8 @@ type Config struct {
 	// DataDir, MaxOpenFiles and MaxClientConnections (per address) are only reported, by conf and mntr.
 	DataDir                            string
 	MaxOpenFiles, MaxClientConnections int
+	// CurrentClientConnections, if set, returns the dynamic value of MaxClientConnections.
+	CurrentClientConnections func() int
 
 	// Self returns this broker's ID. It may be nil.
 	Self func() id.BrokerID

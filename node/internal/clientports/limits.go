@@ -66,14 +66,18 @@ func (sv *Servers) connectionsOf(l config.Listener) int {
 	return math.MaxInt
 }
 
+// zooKeeperPerAddress returns maxClientCnxns, which defaults to half of the port's connections.
+func (sv *Servers) zooKeeperPerAddress(v *state.View) int {
+	configured := v.BrokerSettings(sv.Life.BrokerID()).Number(usage.ZooKeeperConnectionsKey, float64(sv.Config.Network.ZooKeeperPerIP))
+	return cmp.Or(max(int(configured), 0), OpenFiles()/8, 1)
+}
+
 // LimitConnections applies the connection limits, with dynamic broker configs overriding static ones.
 func (sv *Servers) LimitConnections(v *state.View) {
 	self, _ := sv.Life.BrokerEpoch()
 	set, c := v.BrokerSettings(self), sv.Config.Network
 	if l := sv.zkLimit.Load(); l != nil {
-		all := OpenFiles() / 4
-		perIP := max(int(set.Number(usage.ZooKeeperConnectionsKey, float64(c.ZooKeeperPerIP))), 0)
-		l.Set(all, cmp.Or(perIP, all/2, 1), nil)
+		l.Set(OpenFiles()/4, sv.zooKeeperPerAddress(v), nil)
 	}
 	if l := sv.kafkaLimit.Load(); l != nil {
 		var ips map[netip.Addr]int

@@ -25,7 +25,7 @@ func (sv *Servers) zooKeeperConfig() (zkcompat.Config, error) {
 		Authorizer: sv.Authorizer, Users: cfg.ZooKeeperUsers, Kerberos: tickets, Names: PrincipalRule(cfg.ZooKeeperTLS),
 		SetACL: cfg.ZooKeeperSetACL, Admins: cfg.ZooKeeperAdmins, RequireSASL: cfg.ZooKeeperRequireSASL,
 		MinTimeout: cfg.ZooKeeperMinSession, MaxTimeout: cfg.ZooKeeperMaxSession, MemoryLimit: int64(memory.Resolve(cfg.MemoryLimit)),
-		DataDir: cfg.DataDirs[0], MaxOpenFiles: OpenFiles(), MaxClientConnections: cmp.Or(cfg.Network.ZooKeeperPerIP, max(OpenFiles()/8, 1)),
+		DataDir: cfg.DataDirs[0], MaxOpenFiles: OpenFiles(), CurrentClientConnections: func() int { return sv.zooKeeperPerAddress(sv.Raft.View()) },
 		SkipACL: cfg.ZooKeeperSkipACL, SuperDigest: cfg.ZooKeeperSuperDigest, ReadOnly: cfg.ZooKeeperReadOnly, Log: log}, nil
 }
 
