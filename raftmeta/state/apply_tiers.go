@@ -14,13 +14,14 @@ func (s *State) commitTiers(c *statepb.CommitTiers) *statepb.Result {
 }
 
 func (s *State) commitTier(c *statepb.TierCommit) *statepb.Result {
-	t, old, r := s.tierInEpoch(c.TopicId, c.Partition, c.LeaderEpoch)
+	recovered := c.Recovered && s.meta.Level >= Release04Level
+	t, old, r := s.tierInEpoch(c.TopicId, c.Partition, c.LeaderEpoch, recovered)
 	switch {
 	case r != nil:
 		return r
 	case c.Tier.GetManifest() == "":
 		return s.refuse(statepb.Code_INVALID, "the upload of %s-%d has no manifest", t.Name, c.Partition)
-	case old.Manifest != c.PreviousManifest || !s.tiered(t.Name):
+	case old.Manifest != c.PreviousManifest || !s.tiered(t.Name) && !recovered:
 		return s.refuse(statepb.Code_STALE, "the remote log of %s-%d has changed during the upload", t.Name, c.Partition)
 	}
 	next := tierRow(c.Tier)
@@ -44,7 +45,7 @@ func (s *State) advanceTierStarts(c *statepb.AdvanceTierStarts) *statepb.Result 
 }
 
 func (s *State) advanceTierStart(c *statepb.TierStart) *statepb.Result {
-	t, row, r := s.tierInEpoch(c.TopicId, c.Partition, c.LeaderEpoch)
+	t, row, r := s.tierInEpoch(c.TopicId, c.Partition, c.LeaderEpoch, false)
 	if r != nil {
 		return r
 	}
@@ -59,8 +60,8 @@ func (s *State) advanceTierStart(c *statepb.TierStart) *statepb.Result {
 }
 
 // tierInEpoch returns a copy of a partition's row for its current leader to change. The row is
-// empty if a tiered partition has none yet.
-func (s *State) tierInEpoch(topicID []byte, n, leaderEpoch int32) (*Topic, Tier, *statepb.Result) {
+// empty if a tiered partition has none yet, or if a metadata recovery has lost it.
+func (s *State) tierInEpoch(topicID []byte, n, leaderEpoch int32, recovered bool) (*Topic, Tier, *statepb.Result) {
 	t, p, r := s.partitionByID(topicID, n)
 	if r != nil {
 		return nil, Tier{}, r
@@ -70,7 +71,7 @@ func (s *State) tierInEpoch(topicID []byte, n, leaderEpoch int32) (*Topic, Tier,
 		return nil, Tier{}, s.refuse(statepb.Code_STALE, "%s-%d is at leader epoch %d, not %d", t.Name, n, p.LeaderEpoch, leaderEpoch)
 	case ok:
 		return t, *row, nil
-	case !s.tiered(t.Name):
+	case !s.tiered(t.Name) && !recovered:
 		return nil, Tier{}, s.refuse(statepb.Code_STALE, "topic %s is not tiered", t.Name)
 	}
 	return t, Tier{LastEpoch: -1, MaxTimestamp: -1}, nil

@@ -292,7 +292,8 @@ func (s *State) finishTransaction(t *Transaction, outcome TransactionPhase, epoc
 	t.Partitions.Each(func(p TopicIDPartition, _ int32) {
 		topic, ok := s.names.get(string(p.Topic[:]))
 		if !ok {
-			return // deleted
+			s.keepMarker(t, p)
+			return
 		}
 		//plant:marker-forgotten if p.Partition == 1 { return }
 		due.Add(p.Topic, p.Partition)
@@ -321,7 +322,10 @@ func (s *State) settleStaged(group, transactionalID string, commit bool) {
 	for i := range row.rows {
 		o := row.rows[i]
 		if t, ok := s.topics.get(o.topic); !ok || t.ID != o.topicID {
-			continue // deleted
+			if s.commitToDeleted(group, o, zx) {
+				committed = append(committed, o)
+			}
+			continue
 		}
 		if now, ok := s.offset(group, o.topic, o.offset.Partition); ok && now.Mzxid > o.offset.Mzxid {
 			continue // committed since
@@ -413,11 +417,12 @@ func (s *State) clearMarkers(old *Transaction, done func(TopicIDPartition) bool)
 	s.putTransaction(&t)
 }
 
-// dropMarkers cancels a deleted topic's pending markers. Open transactions skip it when they end.
+// dropMarkers stops transactions from waiting for markers in a deleted topic; see KeptMarker.
 func (s *State) dropMarkers(topic id.TopicID) {
 	keys, _ := s.markers.collect(string(topic[:]))
 	for _, k := range keys {
 		if t, ok := s.transactions.get(k[len(topic)+4:]); ok {
+			s.keepMarker(t, parseTopicPartitionKey(k))
 			s.clearMarkers(t, func(p TopicIDPartition) bool { return p.Topic == topic })
 		}
 	}

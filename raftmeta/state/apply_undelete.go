@@ -28,7 +28,7 @@ func (s *State) deleteDelayMs(topic string, defaultMs int64) int64 {
 // keepRestorable saves the rows that the deletion of a topic is about to remove.
 func (s *State) keepRestorable(t *Topic, delayMs int64) {
 	if delayMs <= 0 || s.meta.Level < Release03Level || InternalTopic(t.Name) {
-		s.releaseObjects(t.ID)
+		s.finishDeletion(t.ID)
 		return
 	}
 	d := &DeletedTopic{Topic: *t, DeletedMs: s.wallMs, ExpiresMs: s.meta.ClockMs + min(delayMs, maxDeleteDelayMs)}
@@ -60,8 +60,15 @@ func (s *State) expireDeletedTopics() {
 			return
 		}
 		s.restorable.del(key)
-		s.releaseObjects(t.Topic.ID)
+		s.finishDeletion(t.Topic.ID)
 	}
+}
+
+// finishDeletion drops the rows that outlive a topic's deletion while it can be undeleted.
+func (s *State) finishDeletion(t id.TopicID) {
+	s.releaseObjects(t)
+	delPrefix(&s.restoreGaps, string(t[:]))
+	delPrefix(&s.keptMarkers, string(t[:]))
 }
 
 func (s *State) refuseExpired(topicID []byte) *statepb.Result {
@@ -145,6 +152,7 @@ func (s *State) restorePositions(t *Topic, groups []deletedPositions, zx id.ZXID
 			}
 			continue
 		}
+		s.keepStagedAhead(t.ID, at, zx)
 		var chunk []*Offset
 		for i, o := range at.offsets.rows {
 			row := *o

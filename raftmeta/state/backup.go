@@ -21,6 +21,16 @@ func (v *View) BackupMode() statepb.BackupMode { return v.meta.Backup.GetMode() 
 // BackupIndex returns the last barrier up to which everything is backed up, or 0.
 func (v *View) BackupIndex() id.Index { return id.Index(v.meta.Backup.GetCurrentIndex()) }
 
+// LostTiers returns the BackupState's field of that name, which must not be modified. It is nil
+// until the backup has been compared with the metadata of the latest recovery.
+func (v *View) LostTiers() *statepb.LostTiers {
+	lost, recoveries := v.meta.Backup.GetLostTiers(), v.meta.Recoveries
+	if len(recoveries) == 0 || id.Index(lost.GetRecovery()) != recoveries[len(recoveries)-1] {
+		return nil
+	}
+	return lost
+}
+
 func (s *State) setBackupState(c *statepb.SetBackupState) *statepb.Result {
 	if c.State == nil || c.State.Version != s.meta.Backup.GetVersion() {
 		return s.refuse(statepb.Code_STALE, "the backup's state was changed by another request")

@@ -23,13 +23,18 @@ func (v *View) BackupSnapshot() []byte {
 
 // TopicSnapshot encodes only what RestoreBackup needs for one topic.
 func (v *View) TopicSnapshot(t *Topic) []byte {
+	return v.TopicSnapshotFor(t, func(string) bool { return true })
+}
+
+// TopicSnapshotFor is TopicSnapshot with the positions of only some groups.
+func (v *View) TopicSnapshotFor(t *Topic, include func(group string) bool) []byte {
 	s := New()
 	s.meta = v.meta
 	s.topics.put(t.Name, t)
 	copyPrefix(&s.partitions, &v.partitions, keyName(t.Name))
 	copyPrefix(&s.configs, &v.configs, keyNames("topics", t.Name))
 	v.TopicGroups(t.Name, t.ID, func(g *Group) bool {
-		if copyPrefix(&s.offsets, &v.offsets, keyNames(g.Name, t.Name))+copyPrefix(&s.shares, &v.shares, shareTopicKey(g.Name, t.ID)) > 0 {
+		if include(g.Name) && copyPrefix(&s.offsets, &v.offsets, keyNames(g.Name, t.Name))+copyPrefix(&s.shares, &v.shares, shareTopicKey(g.Name, t.ID)) > 0 {
 			s.groups.put(g.Name, g.withoutMembers())
 		}
 		return true

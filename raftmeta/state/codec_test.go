@@ -50,7 +50,7 @@ func TestEveryFieldOfARowIsEncoded(t *testing.T) {
 		encode(*enc)
 		decode(*dec)
 	}{new(Znode), new(Broker), new(Topic), new(Partition), new(Config), new(Session), new(Offset), new(Group), new(Legacy), new(Fence), new(meta),
-		new(Tier), new(TopicRestore), new(RestoreTarget)} {
+		new(Tier), new(TopicRestore), new(RestoreTarget), new(RestoreGap), new(KeptMarker)} {
 		n := 0
 		fill(t, reflect.ValueOf(r).Elem(), &n)
 		if g, ok := r.(*Group); ok {

@@ -18,6 +18,8 @@ type TopicRestore struct {
 	Cluster    bool  // part of a cluster restore
 	Bytes      int64 // to download, per replica
 	Pending    int32 // partitions that have a RestoreTarget
+	// SkipCorrupt means that the operator allows RestoreGaps.
+	SkipCorrupt bool
 
 	updated   id.Index // the entry that last changed Pending
 	updatedMs int64    // its cluster clock
@@ -61,8 +63,14 @@ func (v *View) RestoringPartitions() (n int) {
 }
 
 // PinnedPoints returns the keys of the recovery points that restored topics depend on: those that
-// are being downloaded, or that no complete round has followed yet.
+// are being downloaded, or that no complete round has followed yet. It includes the points that
+// have the only copy of records which the cluster lost.
 func (v *View) PinnedPoints() (keys []string) {
+	for _, lost := range v.meta.Backup.GetLostRecords() {
+		if !slices.Contains(keys, lost.Point) {
+			keys = append(keys, lost.Point)
+		}
+	}
 	walk(v.topicRestores.rows, "", func(r *TopicRestore) bool {
 		if (r.Pending > 0 || r.updated >= v.BackupIndex()) && !slices.Contains(keys, r.Point) {
 			keys = append(keys, r.Point)
@@ -97,6 +105,7 @@ func (r *TopicRestore) encode(e *enc) {
 	e.u64(7, uint64(r.updated))
 	e.i64(8, r.updatedMs)
 	e.str(9, r.limits)
+	e.flag(10, r.SkipCorrupt)
 }
 
 func (r *TopicRestore) decode(d *dec) {
@@ -120,6 +129,8 @@ func (r *TopicRestore) decode(d *dec) {
 			r.updatedMs = d.i64()
 		case 9:
 			r.limits = d.str()
+		case 10:
+			r.SkipCorrupt = d.flag()
 		default:
 			d.unknown()
 		}

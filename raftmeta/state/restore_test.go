@@ -41,6 +41,20 @@ func init() {
 		_, t := d.topic()
 		return restoreTopic(d.v, t, d.name("t", 2), byte(d.n("id", 10, 19)), int64(d.n("end", 0, 9)))
 	}
+	kinds["allow_restore_gaps"] = func(d drawer) *pb.Command {
+		c := &pb.AllowRestoreGaps{}
+		for _, t := range d.partitions() {
+			c.TopicIds = append(c.TopicIds, t.TopicId)
+		}
+		return &pb.Command{Body: &pb.Command_AllowRestoreGaps{AllowRestoreGaps: c}}
+	}
+	kinds["record_restore_gap"] = func(d drawer) *pb.Command {
+		c := &pb.RecordRestoreGap{To: 1}
+		for _, t := range d.partitions() {
+			c.TopicId = t.TopicId
+		}
+		return &pb.Command{Body: &pb.Command_RecordRestoreGap{RecordRestoreGap: c}}
+	}
 	kinds["replicas_restored"] = func(d drawer) *pb.Command {
 		c := &pb.ReplicasRestored{Partitions: d.partitions()}
 		c.Broker, c.BrokerEpoch = d.broker()

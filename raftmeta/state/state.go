@@ -604,6 +604,10 @@ func (s *State) applyBody(c *statepb.Command, session int64) *statepb.Result {
 		return s.advanceTierStarts(b.AdvanceTierStarts)
 	case *statepb.Command_RestoreBackup:
 		return s.restoreBackup(b.RestoreBackup)
+	case *statepb.Command_AllowRestoreGaps:
+		return s.allowRestoreGaps(b.AllowRestoreGaps)
+	case *statepb.Command_RecordRestoreGap:
+		return s.recordRestoreGap(b.RecordRestoreGap)
 	case *statepb.Command_ReplicasRestored:
 		return s.replicasRestored(b.ReplicasRestored)
 	case *statepb.Command_Part:

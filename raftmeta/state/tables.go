@@ -36,8 +36,9 @@ type tables struct {
 	deleted table[*marker]         // by keyU64(zxid of the deletion) and topic id: the last topics that were deleted
 	dirs    table[*dirAssignments] // by dirAssignmentsKey: replicas outside their broker's first log directory
 
-	restorable table[*DeletedTopic] // by DeletedTopic.key
-	purges     table[*marker]       // by topic name: deleted topics that still have offsets
+	restorable  table[*DeletedTopic] // by DeletedTopic.key
+	keptMarkers table[*KeptMarker]   // by topicPartitionKey, keyU32(leader epoch) and keyU64(producer ID)
+	purges      table[*marker]       // by topic name: deleted topics that still have offsets
 
 	claims table[*marker] // by claimKey: the owner znodes of sessions
 
@@ -46,6 +47,7 @@ type tables struct {
 	tiers          table[*Tier]          // by topicPartitionKey
 	topicRestores  table[*TopicRestore]  // by topic ID
 	restoreTargets table[*RestoreTarget] // by topicPartitionKey
+	restoreGaps    table[*RestoreGap]    // by topicPartitionKey and keyU64(From)
 
 	accounts table[*account] // see accounts.go
 	ranking  table[*marker]  // by rankKey: the large accounts, largest first
@@ -96,6 +98,8 @@ func (t *tables) all() []registered {
 		{25, ifAny, asAny(&t.tiers)},
 		{26, ifAny, asAny(&t.topicRestores)},
 		{27, ifAny, asAny(&t.restoreTargets)},
+		{28, ifAny, asAny(&t.keptMarkers)},
+		{29, ifAny, asAny(&t.restoreGaps)},
 		{35, ifAny, asAny(&t.purges)},
 		{40, private, asAny(&t.accounts)},
 		{41, private, asAny(&t.ranking)},

@@ -543,6 +543,8 @@ type Command struct {
 	//	*Command_ReplicasRestored
 	//	*Command_PublishViews
 	//	*Command_ExplainSharedView
+	//	*Command_AllowRestoreGaps
+	//	*Command_RecordRestoreGap
 	//	*Command_PurgeOffsets
 	Body          isCommand_Body `protobuf_oneof:"body"`
 	unknownFields protoimpl.UnknownFields
@@ -1335,6 +1337,24 @@ func (x *Command) GetExplainSharedView() *ExplainSharedView {
 	return nil
 }
 
+func (x *Command) GetAllowRestoreGaps() *AllowRestoreGaps {
+	if x != nil {
+		if x, ok := x.Body.(*Command_AllowRestoreGaps); ok {
+			return x.AllowRestoreGaps
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetRecordRestoreGap() *RecordRestoreGap {
+	if x != nil {
+		if x, ok := x.Body.(*Command_RecordRestoreGap); ok {
+			return x.RecordRestoreGap
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetPurgeOffsets() *PurgeOffsets {
 	if x != nil {
 		if x, ok := x.Body.(*Command_PurgeOffsets); ok {
@@ -1656,6 +1676,14 @@ type Command_ExplainSharedView struct {
 	ExplainSharedView *ExplainSharedView `protobuf:"bytes,156,opt,name=explain_shared_view,json=explainSharedView,proto3,oneof"`
 }
 
+type Command_AllowRestoreGaps struct {
+	AllowRestoreGaps *AllowRestoreGaps `protobuf:"bytes,190,opt,name=allow_restore_gaps,json=allowRestoreGaps,proto3,oneof"` // 190 and 191: level 8
+}
+
+type Command_RecordRestoreGap struct {
+	RecordRestoreGap *RecordRestoreGap `protobuf:"bytes,191,opt,name=record_restore_gap,json=recordRestoreGap,proto3,oneof"`
+}
+
 type Command_PurgeOffsets struct {
 	PurgeOffsets *PurgeOffsets `protobuf:"bytes,157,opt,name=purge_offsets,json=purgeOffsets,proto3,oneof"` // level 8
 }
@@ -1813,6 +1841,10 @@ func (*Command_ReplicasRestored) isCommand_Body() {}
 func (*Command_PublishViews) isCommand_Body() {}
 
 func (*Command_ExplainSharedView) isCommand_Body() {}
+
+func (*Command_AllowRestoreGaps) isCommand_Body() {}
+
+func (*Command_RecordRestoreGap) isCommand_Body() {}
 
 func (*Command_PurgeOffsets) isCommand_Body() {}
 
@@ -9956,6 +9988,8 @@ type BackupState struct {
 	Error         string                 `protobuf:"bytes,8,opt,name=error,proto3" json:"error,omitempty"`                                    // of the last round
 	Partial       int32                  `protobuf:"varint,9,opt,name=partial,proto3" json:"partial,omitempty"`                               // partitions that the last round left behind
 	SinceMs       int64                  `protobuf:"varint,10,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`               // wall clock at which the cluster began to use the store
+	LostRecords   []*LostRecords         `protobuf:"bytes,30,rep,name=lost_records,json=lostRecords,proto3" json:"lost_records,omitempty"`    // level 8; oldest first
+	LostTiers     *LostTiers             `protobuf:"bytes,31,opt,name=lost_tiers,json=lostTiers,proto3" json:"lost_tiers,omitempty"`          // level 8
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -10060,6 +10094,318 @@ func (x *BackupState) GetSinceMs() int64 {
 	return 0
 }
 
+func (x *BackupState) GetLostRecords() []*LostRecords {
+	if x != nil {
+		return x.LostRecords
+	}
+	return nil
+}
+
+func (x *BackupState) GetLostTiers() *LostTiers {
+	if x != nil {
+		return x.LostTiers
+	}
+	return nil
+}
+
+// LostRecords names the last recovery point with records that partitions have since lost, as in an
+// unclean election. The point does not expire while this entry exists.
+type LostRecords struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Point         string                 `protobuf:"bytes,1,opt,name=point,proto3" json:"point,omitempty"` // its key
+	Topic         string                 `protobuf:"bytes,2,opt,name=topic,proto3" json:"topic,omitempty"`
+	Partitions    []int32                `protobuf:"varint,3,rep,packed,name=partitions,proto3" json:"partitions,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LostRecords) Reset() {
+	*x = LostRecords{}
+	mi := &file_state_proto_msgTypes[118]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LostRecords) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LostRecords) ProtoMessage() {}
+
+func (x *LostRecords) ProtoReflect() protoreflect.Message {
+	mi := &file_state_proto_msgTypes[118]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LostRecords.ProtoReflect.Descriptor instead.
+func (*LostRecords) Descriptor() ([]byte, []int) {
+	return file_state_proto_rawDescGZIP(), []int{118}
+}
+
+func (x *LostRecords) GetPoint() string {
+	if x != nil {
+		return x.Point
+	}
+	return ""
+}
+
+func (x *LostRecords) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *LostRecords) GetPartitions() []int32 {
+	if x != nil {
+		return x.Partitions
+	}
+	return nil
+}
+
+// LostTiers lists the partitions that are tiered in the newest recovery point, and whose rows a
+// metadata recovery has lost. An entry is removed once its row is rebuilt.
+type LostTiers struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Recovery      uint64                 `protobuf:"varint,1,opt,name=recovery,proto3" json:"recovery,omitempty"` // its Raft index
+	Partitions    []*LostTier            `protobuf:"bytes,2,rep,name=partitions,proto3" json:"partitions,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LostTiers) Reset() {
+	*x = LostTiers{}
+	mi := &file_state_proto_msgTypes[119]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LostTiers) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LostTiers) ProtoMessage() {}
+
+func (x *LostTiers) ProtoReflect() protoreflect.Message {
+	mi := &file_state_proto_msgTypes[119]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LostTiers.ProtoReflect.Descriptor instead.
+func (*LostTiers) Descriptor() ([]byte, []int) {
+	return file_state_proto_rawDescGZIP(), []int{119}
+}
+
+func (x *LostTiers) GetRecovery() uint64 {
+	if x != nil {
+		return x.Recovery
+	}
+	return 0
+}
+
+func (x *LostTiers) GetPartitions() []*LostTier {
+	if x != nil {
+		return x.Partitions
+	}
+	return nil
+}
+
+type LostTier struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	TopicId       []byte                 `protobuf:"bytes,1,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	Partition     int32                  `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
+	Start         int64                  `protobuf:"varint,3,opt,name=start,proto3" json:"start,omitempty"` // the log start offset in the point
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LostTier) Reset() {
+	*x = LostTier{}
+	mi := &file_state_proto_msgTypes[120]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LostTier) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LostTier) ProtoMessage() {}
+
+func (x *LostTier) ProtoReflect() protoreflect.Message {
+	mi := &file_state_proto_msgTypes[120]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LostTier.ProtoReflect.Descriptor instead.
+func (*LostTier) Descriptor() ([]byte, []int) {
+	return file_state_proto_rawDescGZIP(), []int{120}
+}
+
+func (x *LostTier) GetTopicId() []byte {
+	if x != nil {
+		return x.TopicId
+	}
+	return nil
+}
+
+func (x *LostTier) GetPartition() int32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *LostTier) GetStart() int64 {
+	if x != nil {
+		return x.Start
+	}
+	return 0
+}
+
+// AllowRestoreGaps lets the restores of topics skip corrupt and missing blocks.
+type AllowRestoreGaps struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	TopicIds      [][]byte               `protobuf:"bytes,1,rep,name=topic_ids,json=topicIds,proto3" json:"topic_ids,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AllowRestoreGaps) Reset() {
+	*x = AllowRestoreGaps{}
+	mi := &file_state_proto_msgTypes[121]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AllowRestoreGaps) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AllowRestoreGaps) ProtoMessage() {}
+
+func (x *AllowRestoreGaps) ProtoReflect() protoreflect.Message {
+	mi := &file_state_proto_msgTypes[121]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AllowRestoreGaps.ProtoReflect.Descriptor instead.
+func (*AllowRestoreGaps) Descriptor() ([]byte, []int) {
+	return file_state_proto_rawDescGZIP(), []int{121}
+}
+
+func (x *AllowRestoreGaps) GetTopicIds() [][]byte {
+	if x != nil {
+		return x.TopicIds
+	}
+	return nil
+}
+
+// RecordRestoreGap makes all replicas of a partition's pending restore skip the offsets [from, to).
+type RecordRestoreGap struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	TopicId       []byte                 `protobuf:"bytes,1,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	Partition     int32                  `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
+	From          int64                  `protobuf:"varint,3,opt,name=from,proto3" json:"from,omitempty"`
+	To            int64                  `protobuf:"varint,4,opt,name=to,proto3" json:"to,omitempty"`
+	Aborted       int32                  `protobuf:"varint,5,opt,name=aborted,proto3" json:"aborted,omitempty"` // transactions whose outcome is unknown
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecordRestoreGap) Reset() {
+	*x = RecordRestoreGap{}
+	mi := &file_state_proto_msgTypes[122]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecordRestoreGap) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecordRestoreGap) ProtoMessage() {}
+
+func (x *RecordRestoreGap) ProtoReflect() protoreflect.Message {
+	mi := &file_state_proto_msgTypes[122]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecordRestoreGap.ProtoReflect.Descriptor instead.
+func (*RecordRestoreGap) Descriptor() ([]byte, []int) {
+	return file_state_proto_rawDescGZIP(), []int{122}
+}
+
+func (x *RecordRestoreGap) GetTopicId() []byte {
+	if x != nil {
+		return x.TopicId
+	}
+	return nil
+}
+
+func (x *RecordRestoreGap) GetPartition() int32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *RecordRestoreGap) GetFrom() int64 {
+	if x != nil {
+		return x.From
+	}
+	return 0
+}
+
+func (x *RecordRestoreGap) GetTo() int64 {
+	if x != nil {
+		return x.To
+	}
+	return 0
+}
+
+func (x *RecordRestoreGap) GetAborted() int32 {
+	if x != nil {
+		return x.Aborted
+	}
+	return 0
+}
+
 // Tier is the wire form of state.Tier.
 type Tier struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -10075,7 +10421,7 @@ type Tier struct {
 
 func (x *Tier) Reset() {
 	*x = Tier{}
-	mi := &file_state_proto_msgTypes[118]
+	mi := &file_state_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10087,7 +10433,7 @@ func (x *Tier) String() string {
 func (*Tier) ProtoMessage() {}
 
 func (x *Tier) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[118]
+	mi := &file_state_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10100,7 +10446,7 @@ func (x *Tier) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tier.ProtoReflect.Descriptor instead.
 func (*Tier) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{118}
+	return file_state_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *Tier) GetStart() int64 {
@@ -10155,7 +10501,7 @@ type CommitTiers struct {
 
 func (x *CommitTiers) Reset() {
 	*x = CommitTiers{}
-	mi := &file_state_proto_msgTypes[119]
+	mi := &file_state_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10167,7 +10513,7 @@ func (x *CommitTiers) String() string {
 func (*CommitTiers) ProtoMessage() {}
 
 func (x *CommitTiers) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[119]
+	mi := &file_state_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10180,7 +10526,7 @@ func (x *CommitTiers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitTiers.ProtoReflect.Descriptor instead.
 func (*CommitTiers) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{119}
+	return file_state_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *CommitTiers) GetPartitions() []*TierCommit {
@@ -10200,13 +10546,14 @@ type TierCommit struct {
 	PreviousManifest string                 `protobuf:"bytes,4,opt,name=previous_manifest,json=previousManifest,proto3" json:"previous_manifest,omitempty"` // empty: there is none
 	Tier             *Tier                  `protobuf:"bytes,5,opt,name=tier,proto3" json:"tier,omitempty"`
 	PreviousBytes    int64                  `protobuf:"varint,6,opt,name=previous_bytes,json=previousBytes,proto3" json:"previous_bytes,omitempty"` // of the row; what retention has removed since is deducted
+	Recovered        bool                   `protobuf:"varint,7,opt,name=recovered,proto3" json:"recovered,omitempty"`                              // level 8: a metadata recovery lost the row, and possibly remote.storage.enable
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
 
 func (x *TierCommit) Reset() {
 	*x = TierCommit{}
-	mi := &file_state_proto_msgTypes[120]
+	mi := &file_state_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10218,7 +10565,7 @@ func (x *TierCommit) String() string {
 func (*TierCommit) ProtoMessage() {}
 
 func (x *TierCommit) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[120]
+	mi := &file_state_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10231,7 +10578,7 @@ func (x *TierCommit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TierCommit.ProtoReflect.Descriptor instead.
 func (*TierCommit) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{120}
+	return file_state_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *TierCommit) GetTopicId() []byte {
@@ -10276,6 +10623,13 @@ func (x *TierCommit) GetPreviousBytes() int64 {
 	return 0
 }
 
+func (x *TierCommit) GetRecovered() bool {
+	if x != nil {
+		return x.Recovered
+	}
+	return false
+}
+
 // AdvanceTierStarts applies retention or DeleteRecords. The result has one part per partition.
 type AdvanceTierStarts struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -10286,7 +10640,7 @@ type AdvanceTierStarts struct {
 
 func (x *AdvanceTierStarts) Reset() {
 	*x = AdvanceTierStarts{}
-	mi := &file_state_proto_msgTypes[121]
+	mi := &file_state_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10298,7 +10652,7 @@ func (x *AdvanceTierStarts) String() string {
 func (*AdvanceTierStarts) ProtoMessage() {}
 
 func (x *AdvanceTierStarts) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[121]
+	mi := &file_state_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10311,7 +10665,7 @@ func (x *AdvanceTierStarts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceTierStarts.ProtoReflect.Descriptor instead.
 func (*AdvanceTierStarts) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{121}
+	return file_state_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *AdvanceTierStarts) GetPartitions() []*TierStart {
@@ -10337,7 +10691,7 @@ type TierStart struct {
 
 func (x *TierStart) Reset() {
 	*x = TierStart{}
-	mi := &file_state_proto_msgTypes[122]
+	mi := &file_state_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10349,7 +10703,7 @@ func (x *TierStart) String() string {
 func (*TierStart) ProtoMessage() {}
 
 func (x *TierStart) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[122]
+	mi := &file_state_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10362,7 +10716,7 @@ func (x *TierStart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TierStart.ProtoReflect.Descriptor instead.
 func (*TierStart) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{122}
+	return file_state_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *TierStart) GetTopicId() []byte {
@@ -10422,7 +10776,7 @@ type RestoreBackup struct {
 
 func (x *RestoreBackup) Reset() {
 	*x = RestoreBackup{}
-	mi := &file_state_proto_msgTypes[123]
+	mi := &file_state_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10434,7 +10788,7 @@ func (x *RestoreBackup) String() string {
 func (*RestoreBackup) ProtoMessage() {}
 
 func (x *RestoreBackup) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[123]
+	mi := &file_state_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10447,7 +10801,7 @@ func (x *RestoreBackup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreBackup.ProtoReflect.Descriptor instead.
 func (*RestoreBackup) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{123}
+	return file_state_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *RestoreBackup) GetPoint() string {
@@ -10504,7 +10858,7 @@ type RestoredTopic struct {
 
 func (x *RestoredTopic) Reset() {
 	*x = RestoredTopic{}
-	mi := &file_state_proto_msgTypes[124]
+	mi := &file_state_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10516,7 +10870,7 @@ func (x *RestoredTopic) String() string {
 func (*RestoredTopic) ProtoMessage() {}
 
 func (x *RestoredTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[124]
+	mi := &file_state_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10529,7 +10883,7 @@ func (x *RestoredTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoredTopic.ProtoReflect.Descriptor instead.
 func (*RestoredTopic) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{124}
+	return file_state_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *RestoredTopic) GetSource() string {
@@ -10577,7 +10931,7 @@ type RestoredPartition struct {
 
 func (x *RestoredPartition) Reset() {
 	*x = RestoredPartition{}
-	mi := &file_state_proto_msgTypes[125]
+	mi := &file_state_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10589,7 +10943,7 @@ func (x *RestoredPartition) String() string {
 func (*RestoredPartition) ProtoMessage() {}
 
 func (x *RestoredPartition) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[125]
+	mi := &file_state_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10602,7 +10956,7 @@ func (x *RestoredPartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoredPartition.ProtoReflect.Descriptor instead.
 func (*RestoredPartition) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{125}
+	return file_state_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *RestoredPartition) GetReplicas() []int32 {
@@ -10674,7 +11028,7 @@ type ReplicasRestored struct {
 
 func (x *ReplicasRestored) Reset() {
 	*x = ReplicasRestored{}
-	mi := &file_state_proto_msgTypes[126]
+	mi := &file_state_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10686,7 +11040,7 @@ func (x *ReplicasRestored) String() string {
 func (*ReplicasRestored) ProtoMessage() {}
 
 func (x *ReplicasRestored) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[126]
+	mi := &file_state_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10699,7 +11053,7 @@ func (x *ReplicasRestored) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicasRestored.ProtoReflect.Descriptor instead.
 func (*ReplicasRestored) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{126}
+	return file_state_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *ReplicasRestored) GetBroker() int32 {
@@ -10733,7 +11087,7 @@ type Annotate struct {
 
 func (x *Annotate) Reset() {
 	*x = Annotate{}
-	mi := &file_state_proto_msgTypes[127]
+	mi := &file_state_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10745,7 +11099,7 @@ func (x *Annotate) String() string {
 func (*Annotate) ProtoMessage() {}
 
 func (x *Annotate) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[127]
+	mi := &file_state_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10758,7 +11112,7 @@ func (x *Annotate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Annotate.ProtoReflect.Descriptor instead.
 func (*Annotate) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{127}
+	return file_state_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *Annotate) GetNote() string {
@@ -10776,7 +11130,7 @@ const file_state_proto_rawDesc = "" +
 	"\x05Entry\x12\"\n" +
 	"\rclock_step_ms\x18\x01 \x01(\x04R\vclockStepMs\x12\x17\n" +
 	"\awall_ms\x18\x02 \x01(\x03R\x06wallMs\x126\n" +
-	"\bcommands\x18\x03 \x03(\v2\x1a.barnabas.state.v1.CommandR\bcommands\"\x8f0\n" +
+	"\bcommands\x18\x03 \x03(\v2\x1a.barnabas.state.v1.CommandR\bcommands\"\xbb1\n" +
 	"\aCommand\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x14\n" +
 	"\x05level\x18\x02 \x01(\rR\x05level\x12!\n" +
@@ -10870,7 +11224,9 @@ const file_state_proto_rawDesc = "" +
 	"\x0erestore_backup\x18\x90\x01 \x01(\v2 .barnabas.state.v1.RestoreBackupH\x00R\rrestoreBackup\x12S\n" +
 	"\x11replicas_restored\x18\x91\x01 \x01(\v2#.barnabas.state.v1.ReplicasRestoredH\x00R\x10replicasRestored\x12G\n" +
 	"\rpublish_views\x18\x9b\x01 \x01(\v2\x1f.barnabas.state.v1.PublishViewsH\x00R\fpublishViews\x12W\n" +
-	"\x13explain_shared_view\x18\x9c\x01 \x01(\v2$.barnabas.state.v1.ExplainSharedViewH\x00R\x11explainSharedView\x12G\n" +
+	"\x13explain_shared_view\x18\x9c\x01 \x01(\v2$.barnabas.state.v1.ExplainSharedViewH\x00R\x11explainSharedView\x12T\n" +
+	"\x12allow_restore_gaps\x18\xbe\x01 \x01(\v2#.barnabas.state.v1.AllowRestoreGapsH\x00R\x10allowRestoreGaps\x12T\n" +
+	"\x12record_restore_gap\x18\xbf\x01 \x01(\v2#.barnabas.state.v1.RecordRestoreGapH\x00R\x10recordRestoreGap\x12G\n" +
 	"\rpurge_offsets\x18\x9d\x01 \x01(\v2\x1f.barnabas.state.v1.PurgeOffsetsH\x00R\fpurgeOffsetsB\x06\n" +
 	"\x04body\"`\n" +
 	"\x04Part\x12\x18\n" +
@@ -11566,7 +11922,7 @@ const file_state_proto_rawDesc = "" +
 	"\x06remove\x18\x03 \x03(\tR\x06remove\"\x0f\n" +
 	"\rBackupBarrier\"F\n" +
 	"\x0eSetBackupState\x124\n" +
-	"\x05state\x18\x01 \x01(\v2\x1e.barnabas.state.v1.BackupStateR\x05state\"\xb5\x02\n" +
+	"\x05state\x18\x01 \x01(\v2\x1e.barnabas.state.v1.BackupStateR\x05state\"\xb5\x03\n" +
 	"\vBackupState\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x12\x14\n" +
 	"\x05store\x18\x02 \x01(\tR\x05store\x12\x1e\n" +
@@ -11581,7 +11937,33 @@ const file_state_proto_rawDesc = "" +
 	"\x05error\x18\b \x01(\tR\x05error\x12\x18\n" +
 	"\apartial\x18\t \x01(\x05R\apartial\x12\x19\n" +
 	"\bsince_ms\x18\n" +
-	" \x01(\x03R\asinceMs\"\xa4\x01\n" +
+	" \x01(\x03R\asinceMs\x12A\n" +
+	"\flost_records\x18\x1e \x03(\v2\x1e.barnabas.state.v1.LostRecordsR\vlostRecords\x12;\n" +
+	"\n" +
+	"lost_tiers\x18\x1f \x01(\v2\x1c.barnabas.state.v1.LostTiersR\tlostTiers\"Y\n" +
+	"\vLostRecords\x12\x14\n" +
+	"\x05point\x18\x01 \x01(\tR\x05point\x12\x14\n" +
+	"\x05topic\x18\x02 \x01(\tR\x05topic\x12\x1e\n" +
+	"\n" +
+	"partitions\x18\x03 \x03(\x05R\n" +
+	"partitions\"d\n" +
+	"\tLostTiers\x12\x1a\n" +
+	"\brecovery\x18\x01 \x01(\x04R\brecovery\x12;\n" +
+	"\n" +
+	"partitions\x18\x02 \x03(\v2\x1b.barnabas.state.v1.LostTierR\n" +
+	"partitions\"Y\n" +
+	"\bLostTier\x12\x19\n" +
+	"\btopic_id\x18\x01 \x01(\fR\atopicId\x12\x1c\n" +
+	"\tpartition\x18\x02 \x01(\x05R\tpartition\x12\x14\n" +
+	"\x05start\x18\x03 \x01(\x03R\x05start\"/\n" +
+	"\x10AllowRestoreGaps\x12\x1b\n" +
+	"\ttopic_ids\x18\x01 \x03(\fR\btopicIds\"\x89\x01\n" +
+	"\x10RecordRestoreGap\x12\x19\n" +
+	"\btopic_id\x18\x01 \x01(\fR\atopicId\x12\x1c\n" +
+	"\tpartition\x18\x02 \x01(\x05R\tpartition\x12\x12\n" +
+	"\x04from\x18\x03 \x01(\x03R\x04from\x12\x0e\n" +
+	"\x02to\x18\x04 \x01(\x03R\x02to\x12\x18\n" +
+	"\aaborted\x18\x05 \x01(\x05R\aaborted\"\xa4\x01\n" +
 	"\x04Tier\x12\x14\n" +
 	"\x05start\x18\x01 \x01(\x03R\x05start\x12\x10\n" +
 	"\x03end\x18\x02 \x01(\x03R\x03end\x12\x14\n" +
@@ -11593,7 +11975,7 @@ const file_state_proto_rawDesc = "" +
 	"\vCommitTiers\x12=\n" +
 	"\n" +
 	"partitions\x18\x01 \x03(\v2\x1d.barnabas.state.v1.TierCommitR\n" +
-	"partitions\"\xe9\x01\n" +
+	"partitions\"\x87\x02\n" +
 	"\n" +
 	"TierCommit\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\fR\atopicId\x12\x1c\n" +
@@ -11601,7 +11983,8 @@ const file_state_proto_rawDesc = "" +
 	"\fleader_epoch\x18\x03 \x01(\x05R\vleaderEpoch\x12+\n" +
 	"\x11previous_manifest\x18\x04 \x01(\tR\x10previousManifest\x12+\n" +
 	"\x04tier\x18\x05 \x01(\v2\x17.barnabas.state.v1.TierR\x04tier\x12%\n" +
-	"\x0eprevious_bytes\x18\x06 \x01(\x03R\rpreviousBytes\"Q\n" +
+	"\x0eprevious_bytes\x18\x06 \x01(\x03R\rpreviousBytes\x12\x1c\n" +
+	"\trecovered\x18\a \x01(\bR\trecovered\"Q\n" +
 	"\x11AdvanceTierStarts\x12<\n" +
 	"\n" +
 	"partitions\x18\x01 \x03(\v2\x1c.barnabas.state.v1.TierStartR\n" +
@@ -11725,7 +12108,7 @@ func file_state_proto_rawDescGZIP() []byte {
 }
 
 var file_state_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_state_proto_msgTypes = make([]protoimpl.MessageInfo, 128)
+var file_state_proto_msgTypes = make([]protoimpl.MessageInfo, 133)
 var file_state_proto_goTypes = []any{
 	(Code)(0),                      // 0: barnabas.state.v1.Code
 	(OffsetOrigin)(0),              // 1: barnabas.state.v1.OffsetOrigin
@@ -11850,16 +12233,21 @@ var file_state_proto_goTypes = []any{
 	(*BackupBarrier)(nil),          // 120: barnabas.state.v1.BackupBarrier
 	(*SetBackupState)(nil),         // 121: barnabas.state.v1.SetBackupState
 	(*BackupState)(nil),            // 122: barnabas.state.v1.BackupState
-	(*Tier)(nil),                   // 123: barnabas.state.v1.Tier
-	(*CommitTiers)(nil),            // 124: barnabas.state.v1.CommitTiers
-	(*TierCommit)(nil),             // 125: barnabas.state.v1.TierCommit
-	(*AdvanceTierStarts)(nil),      // 126: barnabas.state.v1.AdvanceTierStarts
-	(*TierStart)(nil),              // 127: barnabas.state.v1.TierStart
-	(*RestoreBackup)(nil),          // 128: barnabas.state.v1.RestoreBackup
-	(*RestoredTopic)(nil),          // 129: barnabas.state.v1.RestoredTopic
-	(*RestoredPartition)(nil),      // 130: barnabas.state.v1.RestoredPartition
-	(*ReplicasRestored)(nil),       // 131: barnabas.state.v1.ReplicasRestored
-	(*Annotate)(nil),               // 132: barnabas.state.v1.Annotate
+	(*LostRecords)(nil),            // 123: barnabas.state.v1.LostRecords
+	(*LostTiers)(nil),              // 124: barnabas.state.v1.LostTiers
+	(*LostTier)(nil),               // 125: barnabas.state.v1.LostTier
+	(*AllowRestoreGaps)(nil),       // 126: barnabas.state.v1.AllowRestoreGaps
+	(*RecordRestoreGap)(nil),       // 127: barnabas.state.v1.RecordRestoreGap
+	(*Tier)(nil),                   // 128: barnabas.state.v1.Tier
+	(*CommitTiers)(nil),            // 129: barnabas.state.v1.CommitTiers
+	(*TierCommit)(nil),             // 130: barnabas.state.v1.TierCommit
+	(*AdvanceTierStarts)(nil),      // 131: barnabas.state.v1.AdvanceTierStarts
+	(*TierStart)(nil),              // 132: barnabas.state.v1.TierStart
+	(*RestoreBackup)(nil),          // 133: barnabas.state.v1.RestoreBackup
+	(*RestoredTopic)(nil),          // 134: barnabas.state.v1.RestoredTopic
+	(*RestoredPartition)(nil),      // 135: barnabas.state.v1.RestoredPartition
+	(*ReplicasRestored)(nil),       // 136: barnabas.state.v1.ReplicasRestored
+	(*Annotate)(nil),               // 137: barnabas.state.v1.Annotate
 }
 var file_state_proto_depIdxs = []int32{
 	6,   // 0: barnabas.state.v1.Entry.commands:type_name -> barnabas.state.v1.Command
@@ -11909,7 +12297,7 @@ var file_state_proto_depIdxs = []int32{
 	92,  // 44: barnabas.state.v1.Command.fence_fetches:type_name -> barnabas.state.v1.FenceFetches
 	63,  // 45: barnabas.state.v1.Command.expire_offsets:type_name -> barnabas.state.v1.ExpireOffsets
 	93,  // 46: barnabas.state.v1.Command.explain_refusal:type_name -> barnabas.state.v1.ExplainRefusal
-	132, // 47: barnabas.state.v1.Command.annotate:type_name -> barnabas.state.v1.Annotate
+	137, // 47: barnabas.state.v1.Command.annotate:type_name -> barnabas.state.v1.Annotate
 	97,  // 48: barnabas.state.v1.Command.init_transactional_id:type_name -> barnabas.state.v1.InitTransactionalId
 	98,  // 49: barnabas.state.v1.Command.add_to_transaction:type_name -> barnabas.state.v1.AddToTransaction
 	99,  // 50: barnabas.state.v1.Command.stage_offsets:type_name -> barnabas.state.v1.StageOffsets
@@ -11936,112 +12324,117 @@ var file_state_proto_depIdxs = []int32{
 	115, // 71: barnabas.state.v1.Command.set_mirror_checkpoint:type_name -> barnabas.state.v1.SetMirrorCheckpoint
 	120, // 72: barnabas.state.v1.Command.backup_barrier:type_name -> barnabas.state.v1.BackupBarrier
 	121, // 73: barnabas.state.v1.Command.set_backup_state:type_name -> barnabas.state.v1.SetBackupState
-	124, // 74: barnabas.state.v1.Command.commit_tiers:type_name -> barnabas.state.v1.CommitTiers
-	126, // 75: barnabas.state.v1.Command.advance_tier_starts:type_name -> barnabas.state.v1.AdvanceTierStarts
-	128, // 76: barnabas.state.v1.Command.restore_backup:type_name -> barnabas.state.v1.RestoreBackup
-	131, // 77: barnabas.state.v1.Command.replicas_restored:type_name -> barnabas.state.v1.ReplicasRestored
+	129, // 74: barnabas.state.v1.Command.commit_tiers:type_name -> barnabas.state.v1.CommitTiers
+	131, // 75: barnabas.state.v1.Command.advance_tier_starts:type_name -> barnabas.state.v1.AdvanceTierStarts
+	133, // 76: barnabas.state.v1.Command.restore_backup:type_name -> barnabas.state.v1.RestoreBackup
+	136, // 77: barnabas.state.v1.Command.replicas_restored:type_name -> barnabas.state.v1.ReplicasRestored
 	83,  // 78: barnabas.state.v1.Command.publish_views:type_name -> barnabas.state.v1.PublishViews
 	86,  // 79: barnabas.state.v1.Command.explain_shared_view:type_name -> barnabas.state.v1.ExplainSharedView
-	85,  // 80: barnabas.state.v1.Command.purge_offsets:type_name -> barnabas.state.v1.PurgeOffsets
-	0,   // 81: barnabas.state.v1.Result.code:type_name -> barnabas.state.v1.Code
-	9,   // 82: barnabas.state.v1.Result.stat:type_name -> barnabas.state.v1.Stat
-	8,   // 83: barnabas.state.v1.Result.parts:type_name -> barnabas.state.v1.Result
-	15,  // 84: barnabas.state.v1.RegisterBroker.endpoints:type_name -> barnabas.state.v1.Endpoint
-	15,  // 85: barnabas.state.v1.RegisterBroker.zookeeper:type_name -> barnabas.state.v1.Endpoint
-	15,  // 86: barnabas.state.v1.RegisterBroker.cluster:type_name -> barnabas.state.v1.Endpoint
-	15,  // 87: barnabas.state.v1.RegisterBroker.admin:type_name -> barnabas.state.v1.Endpoint
-	21,  // 88: barnabas.state.v1.CreateTopic.assignments:type_name -> barnabas.state.v1.Assignment
-	22,  // 89: barnabas.state.v1.CreateTopic.configs:type_name -> barnabas.state.v1.ConfigEntry
-	21,  // 90: barnabas.state.v1.CreatePartitions.assignments:type_name -> barnabas.state.v1.Assignment
-	33,  // 91: barnabas.state.v1.ElectLeaders.elections:type_name -> barnabas.state.v1.Election
-	35,  // 92: barnabas.state.v1.ReassignPartitions.reassignments:type_name -> barnabas.state.v1.Reassignment
-	37,  // 93: barnabas.state.v1.CompleteReassignments.reassigned:type_name -> barnabas.state.v1.Reassigned
-	39,  // 94: barnabas.state.v1.AssignReplicasToDirs.dirs:type_name -> barnabas.state.v1.LogDir
-	40,  // 95: barnabas.state.v1.AssignReplicasToDirs.replicas:type_name -> barnabas.state.v1.ReplicasInDir
-	68,  // 96: barnabas.state.v1.ReplicasInDir.partitions:type_name -> barnabas.state.v1.TopicPartitions
-	22,  // 97: barnabas.state.v1.SetConfig.entries:type_name -> barnabas.state.v1.ConfigEntry
-	45,  // 98: barnabas.state.v1.ExpireSessions.sessions:type_name -> barnabas.state.v1.CloseSession
-	49,  // 99: barnabas.state.v1.CreateZnode.acl:type_name -> barnabas.state.v1.Acl
-	49,  // 100: barnabas.state.v1.SetAcl.acl:type_name -> barnabas.state.v1.Acl
-	6,   // 101: barnabas.state.v1.Multi.parts:type_name -> barnabas.state.v1.Command
-	56,  // 102: barnabas.state.v1.Multi.pipeline:type_name -> barnabas.state.v1.PipelineStep
-	6,   // 103: barnabas.state.v1.PipelineStep.command:type_name -> barnabas.state.v1.Command
-	48,  // 104: barnabas.state.v1.PipelineStep.judged:type_name -> barnabas.state.v1.Judged
-	0,   // 105: barnabas.state.v1.PipelineStep.expected:type_name -> barnabas.state.v1.Code
-	49,  // 106: barnabas.state.v1.ClaimOwner.acl:type_name -> barnabas.state.v1.Acl
-	1,   // 107: barnabas.state.v1.CommitOffsets.from:type_name -> barnabas.state.v1.OffsetOrigin
-	60,  // 108: barnabas.state.v1.CommitOffsets.items:type_name -> barnabas.state.v1.OffsetItem
-	60,  // 109: barnabas.state.v1.DeleteOffsets.items:type_name -> barnabas.state.v1.OffsetItem
-	64,  // 110: barnabas.state.v1.ExpireOffsets.items:type_name -> barnabas.state.v1.ExpiredOffset
-	65,  // 111: barnabas.state.v1.GroupMember.protocols:type_name -> barnabas.state.v1.GroupProtocol
-	67,  // 112: barnabas.state.v1.GroupMember.consumer:type_name -> barnabas.state.v1.ConsumerMember
-	69,  // 113: barnabas.state.v1.GroupMember.streams:type_name -> barnabas.state.v1.StreamsMember
-	72,  // 114: barnabas.state.v1.GroupMember.share:type_name -> barnabas.state.v1.ShareMember
-	3,   // 115: barnabas.state.v1.ConsumerMember.state:type_name -> barnabas.state.v1.MemberState
-	68,  // 116: barnabas.state.v1.ConsumerMember.assigned:type_name -> barnabas.state.v1.TopicPartitions
-	68,  // 117: barnabas.state.v1.ConsumerMember.revoking:type_name -> barnabas.state.v1.TopicPartitions
-	68,  // 118: barnabas.state.v1.ConsumerMember.target:type_name -> barnabas.state.v1.TopicPartitions
-	3,   // 119: barnabas.state.v1.StreamsMember.state:type_name -> barnabas.state.v1.MemberState
-	22,  // 120: barnabas.state.v1.StreamsMember.tags:type_name -> barnabas.state.v1.ConfigEntry
-	70,  // 121: barnabas.state.v1.StreamsMember.assigned:type_name -> barnabas.state.v1.StreamsTasks
-	70,  // 122: barnabas.state.v1.StreamsMember.revoking:type_name -> barnabas.state.v1.StreamsTasks
-	70,  // 123: barnabas.state.v1.StreamsMember.target:type_name -> barnabas.state.v1.StreamsTasks
-	71,  // 124: barnabas.state.v1.StreamsTasks.active:type_name -> barnabas.state.v1.StreamsTask
-	71,  // 125: barnabas.state.v1.StreamsTasks.standby:type_name -> barnabas.state.v1.StreamsTask
-	68,  // 126: barnabas.state.v1.ShareMember.assigned:type_name -> barnabas.state.v1.TopicPartitions
-	74,  // 127: barnabas.state.v1.StreamsGroup.topology:type_name -> barnabas.state.v1.StreamsTopology
-	75,  // 128: barnabas.state.v1.StreamsTopology.subtopologies:type_name -> barnabas.state.v1.StreamsSubtopology
-	76,  // 129: barnabas.state.v1.StreamsSubtopology.repartitions:type_name -> barnabas.state.v1.StreamsTopic
-	76,  // 130: barnabas.state.v1.StreamsSubtopology.changelogs:type_name -> barnabas.state.v1.StreamsTopic
-	77,  // 131: barnabas.state.v1.StreamsSubtopology.copartitions:type_name -> barnabas.state.v1.StreamsCopartition
-	22,  // 132: barnabas.state.v1.StreamsTopic.configs:type_name -> barnabas.state.v1.ConfigEntry
-	2,   // 133: barnabas.state.v1.PutGroup.state:type_name -> barnabas.state.v1.GroupState
-	66,  // 134: barnabas.state.v1.PutGroup.members:type_name -> barnabas.state.v1.GroupMember
-	78,  // 135: barnabas.state.v1.PutGroup.rebalance:type_name -> barnabas.state.v1.Rebalance
-	73,  // 136: barnabas.state.v1.PutGroup.streams:type_name -> barnabas.state.v1.StreamsGroup
-	81,  // 137: barnabas.state.v1.PublishGeneration.placeholders:type_name -> barnabas.state.v1.Placeholder
-	78,  // 138: barnabas.state.v1.PublishGeneration.rebalance:type_name -> barnabas.state.v1.Rebalance
-	84,  // 139: barnabas.state.v1.PublishViews.views:type_name -> barnabas.state.v1.MemberView
-	82,  // 140: barnabas.state.v1.PublishViews.next:type_name -> barnabas.state.v1.PublishGeneration
-	68,  // 141: barnabas.state.v1.MemberView.assigned:type_name -> barnabas.state.v1.TopicPartitions
-	68,  // 142: barnabas.state.v1.MemberView.revoking:type_name -> barnabas.state.v1.TopicPartitions
-	68,  // 143: barnabas.state.v1.MemberView.target:type_name -> barnabas.state.v1.TopicPartitions
-	78,  // 144: barnabas.state.v1.CompleteGeneration.rebalance:type_name -> barnabas.state.v1.Rebalance
-	88,  // 145: barnabas.state.v1.ReleaseOwners.owned:type_name -> barnabas.state.v1.OwnedPartition
-	88,  // 146: barnabas.state.v1.AwaitOffsets.partitions:type_name -> barnabas.state.v1.OwnedPartition
-	91,  // 147: barnabas.state.v1.FenceFetches.fetches:type_name -> barnabas.state.v1.FencedFetch
-	78,  // 148: barnabas.state.v1.ExplainRefusal.rebalance:type_name -> barnabas.state.v1.Rebalance
-	96,  // 149: barnabas.state.v1.SetShareOffsets.offsets:type_name -> barnabas.state.v1.ShareOffset
-	68,  // 150: barnabas.state.v1.AddToTransaction.partitions:type_name -> barnabas.state.v1.TopicPartitions
-	61,  // 151: barnabas.state.v1.StageOffsets.offsets:type_name -> barnabas.state.v1.CommitOffsets
-	102, // 152: barnabas.state.v1.MarkersWritten.transactions:type_name -> barnabas.state.v1.WrittenMarkers
-	68,  // 153: barnabas.state.v1.WrittenMarkers.partitions:type_name -> barnabas.state.v1.TopicPartitions
-	104, // 154: barnabas.state.v1.ForgetTransactionalIds.ids:type_name -> barnabas.state.v1.ForgottenId
-	23,  // 155: barnabas.state.v1.MirrorTopic.topic:type_name -> barnabas.state.v1.CreateTopic
-	109, // 156: barnabas.state.v1.PromoteTopics.topics:type_name -> barnabas.state.v1.PromotedTopic
-	111, // 157: barnabas.state.v1.RaiseMirrorEpochs.partitions:type_name -> barnabas.state.v1.MirrorEpoch
-	68,  // 158: barnabas.state.v1.RequestRewind.partitions:type_name -> barnabas.state.v1.TopicPartitions
-	1,   // 159: barnabas.state.v1.MirrorOffsets.from:type_name -> barnabas.state.v1.OffsetOrigin
-	60,  // 160: barnabas.state.v1.MirrorOffsets.items:type_name -> barnabas.state.v1.OffsetItem
-	116, // 161: barnabas.state.v1.SetMirrorCheckpoint.checkpoint:type_name -> barnabas.state.v1.MirrorCheckpoint
-	117, // 162: barnabas.state.v1.MirrorCheckpoint.topics:type_name -> barnabas.state.v1.CheckpointTopic
-	114, // 163: barnabas.state.v1.MirrorCheckpoint.groups:type_name -> barnabas.state.v1.MirrorOffsets
-	118, // 164: barnabas.state.v1.CheckpointTopic.partitions:type_name -> barnabas.state.v1.CheckpointPartition
-	122, // 165: barnabas.state.v1.SetBackupState.state:type_name -> barnabas.state.v1.BackupState
-	4,   // 166: barnabas.state.v1.BackupState.mode:type_name -> barnabas.state.v1.BackupMode
-	125, // 167: barnabas.state.v1.CommitTiers.partitions:type_name -> barnabas.state.v1.TierCommit
-	123, // 168: barnabas.state.v1.TierCommit.tier:type_name -> barnabas.state.v1.Tier
-	127, // 169: barnabas.state.v1.AdvanceTierStarts.partitions:type_name -> barnabas.state.v1.TierStart
-	129, // 170: barnabas.state.v1.RestoreBackup.topics:type_name -> barnabas.state.v1.RestoredTopic
-	122, // 171: barnabas.state.v1.RestoreBackup.backup:type_name -> barnabas.state.v1.BackupState
-	130, // 172: barnabas.state.v1.RestoredTopic.partitions:type_name -> barnabas.state.v1.RestoredPartition
-	123, // 173: barnabas.state.v1.RestoredPartition.tier:type_name -> barnabas.state.v1.Tier
-	68,  // 174: barnabas.state.v1.ReplicasRestored.partitions:type_name -> barnabas.state.v1.TopicPartitions
-	175, // [175:175] is the sub-list for method output_type
-	175, // [175:175] is the sub-list for method input_type
-	175, // [175:175] is the sub-list for extension type_name
-	175, // [175:175] is the sub-list for extension extendee
-	0,   // [0:175] is the sub-list for field type_name
+	126, // 80: barnabas.state.v1.Command.allow_restore_gaps:type_name -> barnabas.state.v1.AllowRestoreGaps
+	127, // 81: barnabas.state.v1.Command.record_restore_gap:type_name -> barnabas.state.v1.RecordRestoreGap
+	85,  // 82: barnabas.state.v1.Command.purge_offsets:type_name -> barnabas.state.v1.PurgeOffsets
+	0,   // 83: barnabas.state.v1.Result.code:type_name -> barnabas.state.v1.Code
+	9,   // 84: barnabas.state.v1.Result.stat:type_name -> barnabas.state.v1.Stat
+	8,   // 85: barnabas.state.v1.Result.parts:type_name -> barnabas.state.v1.Result
+	15,  // 86: barnabas.state.v1.RegisterBroker.endpoints:type_name -> barnabas.state.v1.Endpoint
+	15,  // 87: barnabas.state.v1.RegisterBroker.zookeeper:type_name -> barnabas.state.v1.Endpoint
+	15,  // 88: barnabas.state.v1.RegisterBroker.cluster:type_name -> barnabas.state.v1.Endpoint
+	15,  // 89: barnabas.state.v1.RegisterBroker.admin:type_name -> barnabas.state.v1.Endpoint
+	21,  // 90: barnabas.state.v1.CreateTopic.assignments:type_name -> barnabas.state.v1.Assignment
+	22,  // 91: barnabas.state.v1.CreateTopic.configs:type_name -> barnabas.state.v1.ConfigEntry
+	21,  // 92: barnabas.state.v1.CreatePartitions.assignments:type_name -> barnabas.state.v1.Assignment
+	33,  // 93: barnabas.state.v1.ElectLeaders.elections:type_name -> barnabas.state.v1.Election
+	35,  // 94: barnabas.state.v1.ReassignPartitions.reassignments:type_name -> barnabas.state.v1.Reassignment
+	37,  // 95: barnabas.state.v1.CompleteReassignments.reassigned:type_name -> barnabas.state.v1.Reassigned
+	39,  // 96: barnabas.state.v1.AssignReplicasToDirs.dirs:type_name -> barnabas.state.v1.LogDir
+	40,  // 97: barnabas.state.v1.AssignReplicasToDirs.replicas:type_name -> barnabas.state.v1.ReplicasInDir
+	68,  // 98: barnabas.state.v1.ReplicasInDir.partitions:type_name -> barnabas.state.v1.TopicPartitions
+	22,  // 99: barnabas.state.v1.SetConfig.entries:type_name -> barnabas.state.v1.ConfigEntry
+	45,  // 100: barnabas.state.v1.ExpireSessions.sessions:type_name -> barnabas.state.v1.CloseSession
+	49,  // 101: barnabas.state.v1.CreateZnode.acl:type_name -> barnabas.state.v1.Acl
+	49,  // 102: barnabas.state.v1.SetAcl.acl:type_name -> barnabas.state.v1.Acl
+	6,   // 103: barnabas.state.v1.Multi.parts:type_name -> barnabas.state.v1.Command
+	56,  // 104: barnabas.state.v1.Multi.pipeline:type_name -> barnabas.state.v1.PipelineStep
+	6,   // 105: barnabas.state.v1.PipelineStep.command:type_name -> barnabas.state.v1.Command
+	48,  // 106: barnabas.state.v1.PipelineStep.judged:type_name -> barnabas.state.v1.Judged
+	0,   // 107: barnabas.state.v1.PipelineStep.expected:type_name -> barnabas.state.v1.Code
+	49,  // 108: barnabas.state.v1.ClaimOwner.acl:type_name -> barnabas.state.v1.Acl
+	1,   // 109: barnabas.state.v1.CommitOffsets.from:type_name -> barnabas.state.v1.OffsetOrigin
+	60,  // 110: barnabas.state.v1.CommitOffsets.items:type_name -> barnabas.state.v1.OffsetItem
+	60,  // 111: barnabas.state.v1.DeleteOffsets.items:type_name -> barnabas.state.v1.OffsetItem
+	64,  // 112: barnabas.state.v1.ExpireOffsets.items:type_name -> barnabas.state.v1.ExpiredOffset
+	65,  // 113: barnabas.state.v1.GroupMember.protocols:type_name -> barnabas.state.v1.GroupProtocol
+	67,  // 114: barnabas.state.v1.GroupMember.consumer:type_name -> barnabas.state.v1.ConsumerMember
+	69,  // 115: barnabas.state.v1.GroupMember.streams:type_name -> barnabas.state.v1.StreamsMember
+	72,  // 116: barnabas.state.v1.GroupMember.share:type_name -> barnabas.state.v1.ShareMember
+	3,   // 117: barnabas.state.v1.ConsumerMember.state:type_name -> barnabas.state.v1.MemberState
+	68,  // 118: barnabas.state.v1.ConsumerMember.assigned:type_name -> barnabas.state.v1.TopicPartitions
+	68,  // 119: barnabas.state.v1.ConsumerMember.revoking:type_name -> barnabas.state.v1.TopicPartitions
+	68,  // 120: barnabas.state.v1.ConsumerMember.target:type_name -> barnabas.state.v1.TopicPartitions
+	3,   // 121: barnabas.state.v1.StreamsMember.state:type_name -> barnabas.state.v1.MemberState
+	22,  // 122: barnabas.state.v1.StreamsMember.tags:type_name -> barnabas.state.v1.ConfigEntry
+	70,  // 123: barnabas.state.v1.StreamsMember.assigned:type_name -> barnabas.state.v1.StreamsTasks
+	70,  // 124: barnabas.state.v1.StreamsMember.revoking:type_name -> barnabas.state.v1.StreamsTasks
+	70,  // 125: barnabas.state.v1.StreamsMember.target:type_name -> barnabas.state.v1.StreamsTasks
+	71,  // 126: barnabas.state.v1.StreamsTasks.active:type_name -> barnabas.state.v1.StreamsTask
+	71,  // 127: barnabas.state.v1.StreamsTasks.standby:type_name -> barnabas.state.v1.StreamsTask
+	68,  // 128: barnabas.state.v1.ShareMember.assigned:type_name -> barnabas.state.v1.TopicPartitions
+	74,  // 129: barnabas.state.v1.StreamsGroup.topology:type_name -> barnabas.state.v1.StreamsTopology
+	75,  // 130: barnabas.state.v1.StreamsTopology.subtopologies:type_name -> barnabas.state.v1.StreamsSubtopology
+	76,  // 131: barnabas.state.v1.StreamsSubtopology.repartitions:type_name -> barnabas.state.v1.StreamsTopic
+	76,  // 132: barnabas.state.v1.StreamsSubtopology.changelogs:type_name -> barnabas.state.v1.StreamsTopic
+	77,  // 133: barnabas.state.v1.StreamsSubtopology.copartitions:type_name -> barnabas.state.v1.StreamsCopartition
+	22,  // 134: barnabas.state.v1.StreamsTopic.configs:type_name -> barnabas.state.v1.ConfigEntry
+	2,   // 135: barnabas.state.v1.PutGroup.state:type_name -> barnabas.state.v1.GroupState
+	66,  // 136: barnabas.state.v1.PutGroup.members:type_name -> barnabas.state.v1.GroupMember
+	78,  // 137: barnabas.state.v1.PutGroup.rebalance:type_name -> barnabas.state.v1.Rebalance
+	73,  // 138: barnabas.state.v1.PutGroup.streams:type_name -> barnabas.state.v1.StreamsGroup
+	81,  // 139: barnabas.state.v1.PublishGeneration.placeholders:type_name -> barnabas.state.v1.Placeholder
+	78,  // 140: barnabas.state.v1.PublishGeneration.rebalance:type_name -> barnabas.state.v1.Rebalance
+	84,  // 141: barnabas.state.v1.PublishViews.views:type_name -> barnabas.state.v1.MemberView
+	82,  // 142: barnabas.state.v1.PublishViews.next:type_name -> barnabas.state.v1.PublishGeneration
+	68,  // 143: barnabas.state.v1.MemberView.assigned:type_name -> barnabas.state.v1.TopicPartitions
+	68,  // 144: barnabas.state.v1.MemberView.revoking:type_name -> barnabas.state.v1.TopicPartitions
+	68,  // 145: barnabas.state.v1.MemberView.target:type_name -> barnabas.state.v1.TopicPartitions
+	78,  // 146: barnabas.state.v1.CompleteGeneration.rebalance:type_name -> barnabas.state.v1.Rebalance
+	88,  // 147: barnabas.state.v1.ReleaseOwners.owned:type_name -> barnabas.state.v1.OwnedPartition
+	88,  // 148: barnabas.state.v1.AwaitOffsets.partitions:type_name -> barnabas.state.v1.OwnedPartition
+	91,  // 149: barnabas.state.v1.FenceFetches.fetches:type_name -> barnabas.state.v1.FencedFetch
+	78,  // 150: barnabas.state.v1.ExplainRefusal.rebalance:type_name -> barnabas.state.v1.Rebalance
+	96,  // 151: barnabas.state.v1.SetShareOffsets.offsets:type_name -> barnabas.state.v1.ShareOffset
+	68,  // 152: barnabas.state.v1.AddToTransaction.partitions:type_name -> barnabas.state.v1.TopicPartitions
+	61,  // 153: barnabas.state.v1.StageOffsets.offsets:type_name -> barnabas.state.v1.CommitOffsets
+	102, // 154: barnabas.state.v1.MarkersWritten.transactions:type_name -> barnabas.state.v1.WrittenMarkers
+	68,  // 155: barnabas.state.v1.WrittenMarkers.partitions:type_name -> barnabas.state.v1.TopicPartitions
+	104, // 156: barnabas.state.v1.ForgetTransactionalIds.ids:type_name -> barnabas.state.v1.ForgottenId
+	23,  // 157: barnabas.state.v1.MirrorTopic.topic:type_name -> barnabas.state.v1.CreateTopic
+	109, // 158: barnabas.state.v1.PromoteTopics.topics:type_name -> barnabas.state.v1.PromotedTopic
+	111, // 159: barnabas.state.v1.RaiseMirrorEpochs.partitions:type_name -> barnabas.state.v1.MirrorEpoch
+	68,  // 160: barnabas.state.v1.RequestRewind.partitions:type_name -> barnabas.state.v1.TopicPartitions
+	1,   // 161: barnabas.state.v1.MirrorOffsets.from:type_name -> barnabas.state.v1.OffsetOrigin
+	60,  // 162: barnabas.state.v1.MirrorOffsets.items:type_name -> barnabas.state.v1.OffsetItem
+	116, // 163: barnabas.state.v1.SetMirrorCheckpoint.checkpoint:type_name -> barnabas.state.v1.MirrorCheckpoint
+	117, // 164: barnabas.state.v1.MirrorCheckpoint.topics:type_name -> barnabas.state.v1.CheckpointTopic
+	114, // 165: barnabas.state.v1.MirrorCheckpoint.groups:type_name -> barnabas.state.v1.MirrorOffsets
+	118, // 166: barnabas.state.v1.CheckpointTopic.partitions:type_name -> barnabas.state.v1.CheckpointPartition
+	122, // 167: barnabas.state.v1.SetBackupState.state:type_name -> barnabas.state.v1.BackupState
+	4,   // 168: barnabas.state.v1.BackupState.mode:type_name -> barnabas.state.v1.BackupMode
+	123, // 169: barnabas.state.v1.BackupState.lost_records:type_name -> barnabas.state.v1.LostRecords
+	124, // 170: barnabas.state.v1.BackupState.lost_tiers:type_name -> barnabas.state.v1.LostTiers
+	125, // 171: barnabas.state.v1.LostTiers.partitions:type_name -> barnabas.state.v1.LostTier
+	130, // 172: barnabas.state.v1.CommitTiers.partitions:type_name -> barnabas.state.v1.TierCommit
+	128, // 173: barnabas.state.v1.TierCommit.tier:type_name -> barnabas.state.v1.Tier
+	132, // 174: barnabas.state.v1.AdvanceTierStarts.partitions:type_name -> barnabas.state.v1.TierStart
+	134, // 175: barnabas.state.v1.RestoreBackup.topics:type_name -> barnabas.state.v1.RestoredTopic
+	122, // 176: barnabas.state.v1.RestoreBackup.backup:type_name -> barnabas.state.v1.BackupState
+	135, // 177: barnabas.state.v1.RestoredTopic.partitions:type_name -> barnabas.state.v1.RestoredPartition
+	128, // 178: barnabas.state.v1.RestoredPartition.tier:type_name -> barnabas.state.v1.Tier
+	68,  // 179: barnabas.state.v1.ReplicasRestored.partitions:type_name -> barnabas.state.v1.TopicPartitions
+	180, // [180:180] is the sub-list for method output_type
+	180, // [180:180] is the sub-list for method input_type
+	180, // [180:180] is the sub-list for extension type_name
+	180, // [180:180] is the sub-list for extension extendee
+	0,   // [0:180] is the sub-list for field type_name
 }
 
 func init() { file_state_proto_init() }
@@ -12127,6 +12520,8 @@ func file_state_proto_init() {
 		(*Command_ReplicasRestored)(nil),
 		(*Command_PublishViews)(nil),
 		(*Command_ExplainSharedView)(nil),
+		(*Command_AllowRestoreGaps)(nil),
+		(*Command_RecordRestoreGap)(nil),
 		(*Command_PurgeOffsets)(nil),
 	}
 	type x struct{}
@@ -12135,7 +12530,7 @@ func file_state_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_state_proto_rawDesc), len(file_state_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   128,
+			NumMessages:   133,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
