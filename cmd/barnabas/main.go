@@ -35,7 +35,7 @@ func commands() *cobra.Command {
 	cli.MarkArgErrors(server)
 	cli.MarkArgErrors(recovery)
 	cli.MarkArgErrors(migration)
-	root.AddCommand(server, migration)
+	root.AddCommand(server, migration, nodeLabelCommand())
 	if cluster, _, err := root.Find([]string{"cluster"}); err == nil {
 		cluster.AddCommand(recovery)
 	}
