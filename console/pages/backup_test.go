@@ -1,6 +1,8 @@
 package pages
 
 import (
+	"context"
+	"errors"
 	"log/slog"
 	"testing"
 	"time"
@@ -33,5 +35,23 @@ func TestBackupInConsoleAndDoctor(t *testing.T) {
 		send := startWith(t, n, nil, New(backedUpNode{n, c.status}, true, slog.New(slog.DiscardHandler)))
 		assertPage(t, c.page, send("GET", "/", "", ""), 200, c.page)
 		assertPage(t, c.page, send("GET", "/v1/checkup", "", ""), 200, c.checkup)
+	}
+}
+
+type storeDownNode struct{ backedUpNode }
+
+func (storeDownNode) RecoveryPoints(context.Context) (*api.Response, error) {
+	return nil, errors.New("the store timed out")
+}
+
+func TestBackupPageWithoutPoints(t *testing.T) {
+	n := newNode(t)
+	for want, node := range map[string]Node{
+		"has no object store":                   n,
+		"cannot be listed: the store timed out": storeDownNode{backedUpNode{n, api.Status{State: api.Active}}},
+		"belongs to another cluster":            backedUpNode{n, api.Status{State: api.Foreign}},
+	} {
+		send := startWith(t, n, nil, New(node, true, slog.New(slog.DiscardHandler)))
+		assertPage(t, want, send("GET", "/backup", "", ""), 200, want)
 	}
 }

@@ -106,12 +106,12 @@ type page struct {
 	show    func(*visit) (title string, body any, err error)
 }
 
-var all = []page{clusterPage, brokerPage, groupsPage, groupPage, topicsPage, topicPage, recordsPage, valuePage, transactionsPage, mirrorsPage, mirrorPage, clientsPage, usersPage, aclsPage, quotasPage, limitsPage, zookeeperPage}
+var all = []page{clusterPage, brokerPage, groupsPage, groupPage, topicsPage, topicPage, recordsPage, valuePage, transactionsPage, mirrorsPage, mirrorPage, backupPage, clientsPage, usersPage, aclsPage, quotasPage, limitsPage, zookeeperPage}
 
 // entry is a navigation link.
 type entry struct{ Path, Title string }
 
-var navigation = []entry{{"/", "Cluster"}, {"/groups", "Groups"}, {"/topics", "Topics"}, {"/transactions", "Transactions"}, {"/mirrors", "Mirrors"}, {"/clients", "Clients"}, {"/users", "Users"}, {"/rights", "ACLs"}, {"/quotas", "Quotas"},
+var navigation = []entry{{"/", "Cluster"}, {"/groups", "Groups"}, {"/topics", "Topics"}, {"/transactions", "Transactions"}, {"/mirrors", "Mirrors"}, {"/backup", "Backup"}, {"/clients", "Clients"}, {"/users", "Users"}, {"/rights", "ACLs"}, {"/quotas", "Quotas"},
 	{"/limits", "Limits"}, {"/zookeeper", "ZooKeeper"}}
 
 //go:embed *.html assets
@@ -171,6 +171,7 @@ type visit struct {
 	heavy      semaphore
 	values     semaphore
 	partitions int // number of partitions queried, for pause
+	minPause   int // in seconds, for a page whose data is expensive for another reason
 
 	searchStep time.Duration
 	untimed    context.Context // the request's context without the page deadline, for downloads
@@ -181,7 +182,7 @@ const pauseHeader = "Barnabas-Pause"
 
 // pause returns the refresh interval: one second per 1,000 partitions queried, from 2 to 10. This
 // keeps the load of an open page roughly constant.
-func (v *visit) pause() int { return min(max(v.partitions/1000, 2), 10) }
+func (v *visit) pause() int { return min(max(v.partitions/1000, 2, v.minPause), 10) }
 
 // semaphore bounds the number of concurrent expensive requests.
 type semaphore chan struct{}

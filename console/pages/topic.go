@@ -113,7 +113,10 @@ func showTopic(v *visit) (string, any, error) {
 	if t.Mirror != "" {
 		b.Shape += " · read-only copy of mirror " + t.Mirror
 	}
-	b.Partitions = newList(v, "", "Partitions", rows, func(r *partitionRow) string { return strconv.Itoa(int(r.Number)) + " " + r.State }, []column[partitionRow]{
+	if v.view.ExcludedFromBackup(t.Name) {
+		b.Shape += " · excluded from the backup"
+	}
+	columns := []column[partitionRow]{
 		{name: "Partition", render: func(r *partitionRow) cell {
 			n := strconv.Itoa(int(r.Number))
 			return linked(n, link("topics", t.Name, "records")+"?partition="+n)
@@ -124,7 +127,12 @@ func showTopic(v *visit) (string, any, error) {
 		{name: "Start offset", class: "n wide", render: func(r *partitionRow) cell { return numberOr(r.Start, "–") }},
 		{name: "End offset", class: "n", render: func(r *partitionRow) cell { return numberOr(r.End, "–") }},
 		{name: "Size", class: "n wide", render: func(r *partitionRow) cell { return bytesOr(r.Size, "–") }},
-	})
+	}
+	if isTiered(v, t) && v.mayDescribeCluster() {
+		columns = append(columns, column[partitionRow]{name: "Tiered size", help: tieredSizeHelp, class: "n wide",
+			render: func(r *partitionRow) cell { return text(inBytes(tieredBytes(v, t, r.Number))) }})
+	}
+	b.Partitions = newList(v, "", "Partitions", rows, func(r *partitionRow) string { return strconv.Itoa(int(r.Number)) + " " + r.State }, columns)
 	b.measure(v)
 	histories := v.node.Histories(v.Context(), Subject{Topic: t.Name})
 	if b.Figures = throughput(histories); v.mayDescribeCluster() {

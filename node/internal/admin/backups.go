@@ -18,3 +18,8 @@ func (ap *API) BackupStatus() api.Status { return ap.Archive.Status() }
 
 // BackupStatus serves the cluster page and `cluster doctor`.
 func (pg *Pages) BackupStatus() api.Status { return pg.Archive.Status() }
+
+// RecoveryPoints serves the backup page.
+func (pg *Pages) RecoveryPoints(ctx context.Context) (*api.Response, error) {
+	return pg.Archive.Do(ctx, api.List, api.Request{})
+}
