@@ -22,6 +22,8 @@ const clientVariablePrefix = "BARNABAS_CLIENT_"
 var securityKeys = []string{
 	"security.protocol",
 	"sasl.mechanism", "sasl.mechanisms", "sasl.jaas.config", "sasl.username", "sasl.password", "sasl.oauthbearer.token.endpoint.url",
+	"sasl.oauthbearer.client.id", "sasl.oauthbearer.client.secret", "sasl.oauthbearer.scope", "sasl.oauthbearer.extensions",
+	"sasl.oauthbearer.client.credentials.client.id", "sasl.oauthbearer.client.credentials.client.secret", "sasl.oauthbearer.header.urlencode",
 	"sasl.kerberos.service.name", "sasl.kerberos.keytab", "sasl.kerberos.principal",
 	"ssl.keystore.type", "ssl.keystore.location", "ssl.keystore.password", "ssl.keystore.key", "ssl.keystore.certificate.chain", "ssl.key.password",
 	"ssl.truststore.type", "ssl.truststore.location", "ssl.truststore.password", "ssl.truststore.certificates",
@@ -68,7 +70,7 @@ func (a *app) warnIgnoredSettings(source string, settings map[string]string, use
 	var unsupported, inactive []string
 	for _, key := range slices.Sorted(maps.Keys(settings)) {
 		switch {
-		case slices.Contains(used, key), javaconf.IsProviderKey(key):
+		case slices.Contains(used, key), javaconf.IsProviderKey(key), selectsStandardOAuth(key, settings[key]):
 		case !slices.Contains(securityKeys, key):
 			unsupported = append(unsupported, key)
 		case strings.HasPrefix(key, "sasl.") && !strings.HasPrefix(protocol, "SASL_"), strings.HasPrefix(key, "ssl.") && !strings.HasSuffix(protocol, "SSL"):
@@ -81,4 +83,11 @@ func (a *app) warnIgnoredSettings(source string, settings map[string]string, use
 	if len(inactive) > 0 {
 		fmt.Fprintf(a.Err, "warning: %s: ignoring %s because security.protocol is %s\n", source, strings.Join(inactive, ", "), protocol)
 	}
+}
+
+// selectsStandardOAuth reports whether a setting only tells another client to use
+// sasl.oauthbearer.token.endpoint.url, which this one always does.
+func selectsStandardOAuth(key, value string) bool {
+	return key == "sasl.oauthbearer.method" && strings.EqualFold(value, "oidc") ||
+		key == "sasl.login.callback.handler.class" && strings.HasSuffix(value, ".OAuthBearerLoginCallbackHandler")
 }

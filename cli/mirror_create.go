@@ -101,7 +101,8 @@ func (a *app) readMirrorSettings(c *mirrorCall) (err error) {
 
 // nodeResolvedKeys may refer to the nodes' config providers. The others decide which files to upload.
 var nodeResolvedKeys = []string{"sasl.jaas.config", "sasl.username", "sasl.password", "ssl.key.password", "ssl.keystore.password",
-	"ssl.keystore.key", "ssl.keystore.certificate.chain", "ssl.truststore.password", "ssl.truststore.certificates"}
+	"ssl.keystore.key", "ssl.keystore.certificate.chain", "ssl.truststore.password", "ssl.truststore.certificates",
+	"sasl.oauthbearer.client.id", "sasl.oauthbearer.client.secret", "sasl.oauthbearer.client.credentials.client.id", "sasl.oauthbearer.client.credentials.client.secret"}
 
 // bundleCredentials reads a client file and the files that it names. BARNABAS_CLIENT_ variables are
 // for the local cluster and do not apply.

@@ -177,7 +177,7 @@ func (a *app) profileShow() *cobra.Command {
 				return err
 			}
 			for key := range p.settings {
-				if strings.HasSuffix(key, ".password") || key == "sasl.jaas.config" || key == "ssl.keystore.key" || !isProfileKey(key) {
+				if strings.HasSuffix(key, ".password") || strings.HasSuffix(key, ".secret") || key == "sasl.jaas.config" || key == "ssl.keystore.key" || !isProfileKey(key) {
 					p.settings[key] = hiddenValue
 				}
 			}

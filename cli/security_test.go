@@ -26,7 +26,8 @@ func TestCommandConfig(t *testing.T) {
 		"sasl.mechanism=GSSAPI":                                   "sasl.kerberos.service.name is missing",
 		"sasl.mechanism=GSSAPI\nsasl.kerberos.service.name=kafka": "no ticket cache",
 		"sasl.mechanism=GSSAPI\nsasl.kerberos.service.name=kafka\nsasl.jaas.config=Krb5LoginModule required keyTab=\"/dev/null\" principal=\"alice@R\";": "/dev/null cannot be read, or is not a keytab",
-		"sasl.mechanism=OAUTHBEARER\nsasl.oauthbearer.token.endpoint.url=https://id/token":                                                               "needs to be a file",
+		"sasl.mechanism=OAUTHBEARER\nsasl.oauthbearer.token.endpoint.url=https://id/token":                                                               "needs clientId",
+		"sasl.mechanism=OAUTHBEARER\nsasl.oauthbearer.token.endpoint.url=/token":                                                                         "must be the https:// URL",
 	} {
 		file := filepath.Join(t.TempDir(), "client.properties")
 		if err := os.WriteFile(file, []byte("security.protocol=SASL_PLAINTEXT\nsasl.mechanism=SCRAM-SHA-256\n"+text+"\n"), 0o600); err != nil {

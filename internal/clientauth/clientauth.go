@@ -52,7 +52,7 @@ func WithReferences(settings map[string]string) (Bundle, error) {
 		_, errSASL = l.mechanism()
 	}
 	if strings.HasSuffix(protocol, "SSL") {
-		_, errTLS = l.tls()
+		_, errTLS = l.tls("")
 	}
 	if err, ok := errors.AsType[*os.PathError](errors.Join(errSASL, errTLS)); ok {
 		return Bundle{}, err
@@ -94,21 +94,22 @@ func (l loader) load() (auth Auth, err error) {
 		return auth, fmt.Errorf("security.protocol=%s is not one of PLAINTEXT, SSL, SASL_PLAINTEXT, SASL_SSL", auth.Protocol)
 	}
 	if strings.HasSuffix(auth.Protocol, "SSL") {
-		auth.TLS, err = l.tls()
+		auth.TLS, err = l.tls("")
 	}
 	return auth, err
 }
 
-func (l loader) tls() (*tls.Config, error) {
+// tls interprets the ssl.* settings. peer prefixes the purposes of their files, and is "" for brokers.
+func (l loader) tls(peer string) (*tls.Config, error) {
 	var pem string
 	if key := l.Settings["ssl.keystore.key"]; key != "" {
 		pem = l.Settings["ssl.keystore.certificate.chain"] + "\n" + key
 	}
-	keys, err := l.store("keystore", pem)
+	keys, err := l.store(peer, "keystore", pem)
 	if err != nil {
 		return nil, err
 	}
-	trusted, err := l.store("truststore", l.Settings["ssl.truststore.certificates"])
+	trusted, err := l.store(peer, "truststore", l.Settings["ssl.truststore.certificates"])
 	if err != nil {
 		return nil, err
 	}
@@ -116,11 +117,11 @@ func (l loader) tls() (*tls.Config, error) {
 	return tlsfiles.Client(tlsfiles.Config{KeyStore: keys, TrustStore: trusted, KeyPassword: l.Settings["ssl.key.password"]}, set && algorithm == "")
 }
 
-func (l loader) store(purpose, pem string) (tlsfiles.Store, error) {
+func (l loader) store(peer, purpose, pem string) (tlsfiles.Store, error) {
 	prefix := "ssl." + purpose
 	s := tlsfiles.Store{Type: l.Settings[prefix+".type"], Location: l.Settings[prefix+".location"], Password: l.Settings[prefix+".password"], PEM: pem}
 	if pem == "" && s.Location != "" {
-		data, err := l.read(purpose, s.Location)
+		data, err := l.read(peer+purpose, s.Location)
 		if err != nil {
 			return s, fmt.Errorf("%s: %w", prefix, err)
 		}

@@ -2,7 +2,6 @@ package clientauth
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -14,7 +13,6 @@ import (
 	"github.com/jcmturner/gokrb5/v8/keytab"
 	"github.com/twmb/franz-go/pkg/sasl"
 	"github.com/twmb/franz-go/pkg/sasl/kerberos"
-	"github.com/twmb/franz-go/pkg/sasl/oauth"
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
@@ -24,18 +22,7 @@ import (
 func (l loader) mechanism() (sasl.Mechanism, error) {
 	mechanism := l.Settings["sasl.mechanism"]
 	if mechanism == "OAUTHBEARER" {
-		token, ok := strings.CutPrefix(l.Settings["sasl.oauthbearer.token.endpoint.url"], "file://")
-		if !ok {
-			return nil, errors.New("sasl.oauthbearer.token.endpoint.url needs to be a file:///... URL of a file that contains the token")
-		}
-		if text, err := l.read("token", token); !l.local {
-			return oauth.Auth{Token: strings.TrimSpace(string(text))}.AsMechanism(), err
-		}
-		// A local token may be renewed between connections.
-		return oauth.Oauth(func(context.Context) (oauth.Auth, error) {
-			text, err := os.ReadFile(token)
-			return oauth.Auth{Token: strings.TrimSpace(string(text))}, err
-		}), nil
+		return l.oauthBearer()
 	}
 	if mechanism == "GSSAPI" {
 		return l.kerberos()

@@ -43,12 +43,16 @@ func Dial(ctx context.Context, name string, a Address) (*Cluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	credentials, err := json.Marshal(bundle)
-	if err != nil {
-		return nil, err
-	}
-	settings := state.MirrorSettings{Servers: a.Brokers, ZooKeeper: a.ZooKeeper, SourceCluster: a.ClusterID, Credentials: state.Secret(credentials)}
-	client, err := source.Dial(ctx, &state.Mirror{MirrorSettings: settings}, kgo.ClientID("barnabas-verify"), kgo.RequestTimeoutOverhead(time.Minute))
+	open := source.Opener(func(context.Context, state.Secret) (state.Secret, error) {
+		current, err := bundle.WithCurrentToken()
+		if err != nil {
+			return "", err
+		}
+		credentials, err := json.Marshal(current)
+		return state.Secret(credentials), err
+	})
+	settings := state.MirrorSettings{Servers: a.Brokers, ZooKeeper: a.ZooKeeper, SourceCluster: a.ClusterID}
+	client, err := open.Dial(ctx, &state.Mirror{MirrorSettings: settings}, kgo.ClientID("barnabas-verify"), kgo.RequestTimeoutOverhead(time.Minute))
 	if err != nil {
 		return nil, err
 	}

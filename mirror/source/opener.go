@@ -2,11 +2,14 @@ package source
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/sasl"
 
+	"github.com/barnabas-mq/barnabas/internal/clientauth"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -17,15 +20,46 @@ var errUnusableCredentials = errors.New("this node cannot use the mirror's crede
 type Opener func(context.Context, state.Secret) (state.Secret, error)
 
 // Dial decrypts a stored mirror's credentials and connects to its source.
-func (open Opener) Dial(ctx context.Context, m *state.Mirror, extra ...kgo.Opt) (c *Client, err error) {
-	opened := *m
+func (open Opener) Dial(ctx context.Context, m *state.Mirror, extra ...kgo.Opt) (*Client, error) {
+	credentials, err := open.bundle(ctx, m.Credentials)
+	if err != nil {
+		return nil, err
+	}
+	return connector{m, credentials, open}.dial(ctx, extra)
+}
+
+func (open Opener) bundle(ctx context.Context, credentials state.Secret) (b clientauth.Bundle, err error) {
 	if open != nil {
-		if opened.Credentials, err = open(ctx, m.Credentials); err != nil {
-			return nil, fmt.Errorf("%w: %w", errUnusableCredentials, err)
+		if credentials, err = open(ctx, credentials); err != nil {
+			return b, fmt.Errorf("%w: %w", errUnusableCredentials, err)
 		}
 	}
-	if c, err = Dial(ctx, &opened, extra...); err == nil {
-		c.mirror = m // for Serves
+	if credentials == state.RemovedCredentials {
+		return b, errNoCredentials
 	}
-	return c, err
+	if credentials != "" && json.Unmarshal([]byte(credentials), &b) != nil {
+		return b, errors.New("the stored credentials are malformed")
+	}
+	return b, nil
+}
+
+// renewedToken is OAUTHBEARER with a token file. It opens the credentials for every authentication,
+// so that a long-lived client sees the file's current token.
+type renewedToken struct {
+	open   Opener
+	stored state.Secret
+}
+
+func (renewedToken) Name() string { return "OAUTHBEARER" }
+
+func (r renewedToken) Authenticate(ctx context.Context, host string) (sasl.Session, []byte, error) {
+	credentials, err := r.open.bundle(ctx, r.stored)
+	if err != nil {
+		return nil, nil, err
+	}
+	auth, err := credentials.Open()
+	if err != nil || auth.SASL == nil {
+		return nil, nil, errors.Join(errUnusableCredentials, err)
+	}
+	return auth.SASL.Authenticate(ctx, host)
 }

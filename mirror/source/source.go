@@ -8,7 +8,6 @@ package source
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net"
@@ -44,9 +43,21 @@ type Client struct {
 
 // Dial connects to the first bootstrap server that responds and detects its protocol versions.
 func Dial(ctx context.Context, m *state.Mirror, extra ...kgo.Opt) (*Client, error) {
+	return Opener(nil).Dial(ctx, m, extra...)
+}
+
+// connector makes franz-go clients for a mirror.
+type connector struct {
+	mirror      *state.Mirror
+	credentials clientauth.Bundle // the mirror's, opened
+	open        Opener
+}
+
+func (c connector) dial(ctx context.Context, extra []kgo.Opt) (*Client, error) {
+	m := c.mirror
 	failure := errors.New("the mirror has no source address")
 	for _, server := range m.Servers {
-		versions, err := detectVersions(ctx, m, server)
+		versions, err := c.detectVersions(ctx, server)
 		if err != nil {
 			if failure = fmt.Errorf("%s: %w", server, err); IsAuthError(err) {
 				break
@@ -57,7 +68,7 @@ func Dial(ctx context.Context, m *state.Mirror, extra ...kgo.Opt) (*Client, erro
 		if !versions.HasKey(kmsg.ApiVersions.Int16()) {
 			opts = append(opts, kgo.MaxVersions(versions))
 		}
-		kafka, err := newClient(m, append(opts, extra...)...)
+		kafka, err := c.newClient(append(opts, extra...)...)
 		if err != nil {
 			return nil, err
 		}
@@ -66,19 +77,15 @@ func Dial(ctx context.Context, m *state.Mirror, extra ...kgo.Opt) (*Client, erro
 	return nil, failure
 }
 
-func newClient(m *state.Mirror, extra ...kgo.Opt) (*kgo.Client, error) {
-	if m.Credentials == state.RemovedCredentials {
-		return nil, errNoCredentials
-	}
-	var credentials clientauth.Bundle
-	if m.Credentials != "" && json.Unmarshal([]byte(m.Credentials), &credentials) != nil {
-		return nil, errors.New("the stored credentials are malformed")
-	}
-	auth, err := credentials.Open()
+func (c connector) newClient(extra ...kgo.Opt) (*kgo.Client, error) {
+	auth, err := c.credentials.Open()
 	if err != nil {
 		return nil, err
 	}
-	opts := []kgo.Opt{kgo.ClientID(extension.ClientPrefix + m.Name), kgo.Dialer(dialer(auth.TLS)), kgo.RequestRetries(2), kgo.DisableClientMetrics()}
+	opts := []kgo.Opt{kgo.ClientID(extension.ClientPrefix + c.mirror.Name), kgo.Dialer(dialer(auth.TLS)), kgo.RequestRetries(2), kgo.DisableClientMetrics()}
+	if _, ok := c.credentials.TokenFile(); ok {
+		auth.SASL = renewedToken{c.open, c.mirror.Credentials}
+	}
 	if auth.SASL != nil {
 		opts = append(opts, kgo.SASL(auth.SASL))
 	}
@@ -87,14 +94,18 @@ func newClient(m *state.Mirror, extra ...kgo.Opt) (*kgo.Client, error) {
 
 // detectVersions asks for ApiVersions. Brokers before 0.10 close the connection or never respond,
 // so they are probed with older requests.
-func detectVersions(ctx context.Context, m *state.Mirror, server string) (*kversion.Versions, error) {
+func (c connector) detectVersions(ctx context.Context, server string) (*kversion.Versions, error) {
 	probe := func(req kmsg.Request, opts ...kgo.Opt) (kmsg.Response, error) {
-		kafka, err := newClient(m, append(opts, kgo.SeedBrokers(server))...)
+		kafka, err := c.newClient(append(opts, kgo.SeedBrokers(server))...)
 		if err != nil {
 			return nil, err
 		}
 		defer kafka.Close()
-		ctx, cancel := context.WithTimeout(ctx, 4*time.Second)
+		timeout := 4 * time.Second
+		if c.credentials.RequestsTokens() {
+			timeout += clientauth.TokenTimeout
+		}
+		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
 		return kafka.SeedBrokers()[0].Request(ctx, req)
 	}
@@ -106,7 +117,7 @@ func detectVersions(ctx context.Context, m *state.Mirror, server string) (*kvers
 	resp, err := apiVersions()
 	if err != nil {
 		// Every release with a cluster id has ApiVersions.
-		if op, ok := errors.AsType[*net.OpError](err); m.SourceCluster != "" || IsAuthError(err) || ok && op.Op == "dial" {
+		if op, ok := errors.AsType[*net.OpError](err); c.mirror.SourceCluster != "" || IsAuthError(err) || ok && op.Op == "dial" {
 			return nil, err
 		}
 		if _, old := probe(kmsg.NewPtrMetadataRequest(), kgo.MaxVersions(kversion.V0_8_2())); old != nil {
@@ -172,13 +183,13 @@ func (c *Client) Metadata(ctx context.Context, topics []string) (*kmsg.MetadataR
 
 // Broker sends requests to one broker, without retries. Requests about partitions must go this way:
 // franz-go would route them with a Metadata request that creates missing topics on old brokers.
-func (c *Client) Broker(node int32) kmsg.Requestor { return c.kafka.Broker(int(node)) }
+func (c *Client) Broker(node int32) kmsg.Requestor { return fetchTimeouts{c.kafka.Broker(int(node))} }
 
-// IsAuthError reports whether the source rejected the mirror's credentials.
+// IsAuthError reports whether the mirror's credentials were rejected or cannot be used.
 func IsAuthError(err error) bool {
 	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "remote error" { // a TLS alert
 		return true
 	}
-	return errors.Is(err, errNoCredentials) || errors.Is(err, errUnusableCredentials) ||
+	return errors.Is(err, errNoCredentials) || errors.Is(err, errUnusableCredentials) || errors.Is(err, clientauth.ErrNoToken) ||
 		errors.Is(err, kerr.SaslAuthenticationFailed) || errors.Is(err, kerr.UnsupportedSaslMechanism) || errors.Is(err, kerr.IllegalSaslState)
 }

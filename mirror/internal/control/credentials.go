@@ -14,16 +14,26 @@ import (
 )
 
 // NewOpener decrypts credentials with a node's keys and resolves their references with its providers.
+// It also reads the current OAuth token from a file that the providers allow.
 func NewOpener(keys *keyring.Ring, providers javaconf.Providers) source.Opener {
 	return func(ctx context.Context, stored state.Secret) (state.Secret, error) {
 		plain, err := keys.Open(ctx, stored)
-		bundle, ok := withReferences(plain)
-		if err != nil || !ok {
+		bundle := parseBundle(plain)
+		if _, hasTokenFile := bundle.TokenFile(); err != nil || !bundle.References && !hasTokenFile {
 			return plain, err
 		}
-		for key, value := range bundle.Settings {
-			if bundle.Settings[key], err = providers.ResolveRestricted(value); err != nil {
-				return "", fmt.Errorf("%s: %w", key, err)
+		if bundle.References {
+			for key, value := range bundle.Settings {
+				if bundle.Settings[key], err = providers.ResolveRestricted(value); err != nil {
+					return "", fmt.Errorf("%s: %w", key, err)
+				}
+			}
+		}
+		// The token is sent to a server that the mirror's author chose, so this node reads the file
+		// only if its own configuration allows that. Otherwise the uploaded token is used.
+		if path, ok := bundle.TokenFile(); ok && providers.AllowsFile(path) {
+			if bundle, err = bundle.WithCurrentToken(); err != nil {
+				return "", err
 			}
 		}
 		resolved, err := json.Marshal(bundle)
@@ -31,9 +41,12 @@ func NewOpener(keys *keyring.Ring, providers javaconf.Providers) source.Opener {
 	}
 }
 
-func withReferences(plain state.Secret) (b clientauth.Bundle, ok bool) {
-	err := json.Unmarshal([]byte(plain), &b)
-	return b, err == nil && b.References
+// parseBundle returns the zero Bundle for credentials that are absent, encrypted or malformed.
+func parseBundle(plain state.Secret) (b clientauth.Bundle) {
+	if json.Unmarshal([]byte(plain), &b) != nil {
+		return clientauth.Bundle{}
+	}
+	return b
 }
 
 func unencrypted(m *state.Mirror) bool {
@@ -44,10 +57,16 @@ func unencrypted(m *state.Mirror) bool {
 // decrypt them.
 func (s *Service) protect(ctx context.Context, m *state.Mirror, dryRun bool, resp *api.Response) (err error) {
 	const remedy = "upgrade all nodes, then run `barnabas cluster level`"
-	_, references := withReferences(m.Credentials)
+	bundle := parseBundle(m.Credentials)
+	if path, ok := bundle.TokenFile(); ok {
+		resp.Warnings = append(resp.Warnings, fmt.Sprintf("the mirror stops when the uploaded OAuth token expires, unless every node has a current one in %s "+
+			"and lists that file in a config provider's param.allowed.paths", path))
+	}
 	switch old := s.View().Level() < state.Release03Level; {
 	case !unencrypted(m):
-	case old && references:
+	case bundle.RequestsTokens() && s.View().Level() < state.Release04Level:
+		return fmt.Errorf("an OAuth token endpoint needs feature level %d: %s", state.Release04Level, remedy)
+	case old && bundle.References:
 		return fmt.Errorf("references to the nodes' config providers need feature level %d: %s", state.Release03Level, remedy)
 	case old:
 		resp.Warnings = append(resp.Warnings, fmt.Sprintf("credentials are stored unencrypted below feature level %d: %s", state.Release03Level, remedy))

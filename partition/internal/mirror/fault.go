@@ -73,7 +73,7 @@ func asFault(err error) *fault {
 	}
 	switch {
 	case source.IsAuthError(err):
-		return faultf(faultAuthentication, "the source rejected the mirror's credentials (%v): replace them with `barnabas mirror alter --from-config`", err)
+		return faultf(faultAuthentication, "authentication at the source failed (%v): if the credentials have changed, replace them with `barnabas mirror alter --from-config`", err)
 	case errors.Is(err, kerr.TopicAuthorizationFailed):
 		return faultf(faultAuthorization, "the source denied access: allow the mirror's principal Read and Describe on the topic")
 	case errors.Is(err, kerr.CorruptMessage):

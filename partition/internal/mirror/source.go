@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/partition/internal/fetcher"
 	"github.com/barnabas-mq/barnabas/partition/replication"
@@ -41,6 +42,10 @@ type kafkaSource struct {
 	failed   func(state.TopicIDPartition, error)
 	startsAt time.Time // when log start offsets were last listed
 	maxBytes int       // of the next response
+	// throttled means that the last response exceeded a quota. From Kafka 2.0 the client must then
+	// wait until resumeAt. delays means that the source is older, and delays its responses instead.
+	throttled, delays bool
+	resumeAt          time.Time
 }
 
 // Fetch implements fetcher.Source. Records are as the source sent them, in any format. A response with OFFSET_OUT_OF_RANGE has both watermarks.
@@ -67,8 +72,14 @@ func (s *kafkaSource) adapt(parts []replication.Response, took time.Duration) {
 		received += len(parts[i].Records)
 	}
 	fits := float64(received) * float64(responseTime) / float64(max(took, 1))
-	if size := int(min(max(fits, minFetchBytes), responseBytes)); size > s.maxBytes || took > responseTime {
+	if s.delays { // a quota allows a short burst, whose speed says nothing about a larger response
+		fits = min(fits, float64(2*received))
+	}
+	switch size := int(min(max(fits, minFetchBytes), responseBytes)); {
+	case size > s.maxBytes || took > responseTime:
 		s.maxBytes = size
+	case s.throttled && received == 0: // some releases never send more than a quota window allows
+		s.maxBytes = max(s.maxBytes/2, minFetchBytes)
 	}
 }
 
@@ -127,11 +138,20 @@ func (s *kafkaSource) exchange(ctx context.Context, req *fetcher.Request, isolat
 	if _, withoutID := names[id.TopicID{}]; withoutID {
 		request = fetchByName{wire}
 	}
+	// franz-go would wait too, but it would hold up the metadata requests to that broker.
+	if wait := time.Until(s.resumeAt); wait > 0 && !clock.Sleep(ctx, wait) {
+		return nil, nil, ctx.Err()
+	}
 	response, err := s.broker.Request(ctx, request)
 	if err != nil {
 		return nil, nil, err
 	}
 	res := response.(*kmsg.FetchResponse)
+	millis, clientWaits := res.Throttle()
+	s.throttled, s.delays = millis > 0, res.Version > 0 && !clientWaits // version 0 predates quotas
+	if clientWaits {
+		s.resumeAt = time.Now().Add(time.Duration(millis) * time.Millisecond)
+	}
 	for i := range res.Topics {
 		t := &res.Topics[i]
 		t.Topic = cmp.Or(t.Topic, names[t.TopicID])

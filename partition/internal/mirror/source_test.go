@@ -54,3 +54,29 @@ func TestResponseSizeFollowsTheLink(t *testing.T) {
 		}
 	})
 }
+
+func responseOf(version int16, size int32) *kmsg.FetchResponse {
+	return &kmsg.FetchResponse{Version: version, Topics: []kmsg.FetchResponseTopic{{Partitions: []kmsg.FetchResponseTopicPartition{{RecordBatches: make([]byte, size)}}}}}
+}
+
+func TestResponsesGrowGraduallyIfAQuotaWouldDelayThem(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &kafkaSource{maxBytes: initialResponseBytes}
+		fetchOnce(t, s, route{}, func(kmsg.Request) kmsg.Response { return responseOf(7, initialResponseBytes) })
+		if s.maxBytes != 2*initialResponseBytes {
+			t.Errorf("the second response may have %d bytes", s.maxBytes)
+		}
+	})
+}
+
+func TestThrottledFetchWaitsAndShrinks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, began := &kafkaSource{maxBytes: responseBytes}, time.Now()
+		for range 2 {
+			fetchOnce(t, s, route{}, func(kmsg.Request) kmsg.Response { return &kmsg.FetchResponse{Version: 8, ThrottleMillis: 1000} })
+		}
+		if s.maxBytes != responseBytes/4 || time.Since(began) != time.Second {
+			t.Errorf("after %v the next response may have %d bytes", time.Since(began), s.maxBytes)
+		}
+	})
+}
