@@ -9977,21 +9977,28 @@ func (x *SetBackupState) GetState() *BackupState {
 
 // BackupState is the cluster's claim on an object store and the outcome of its last round.
 type BackupState struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Version       uint64                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"` // set by Apply, to at least the Raft index; 0: never set
-	Store         string                 `protobuf:"bytes,2,opt,name=store,proto3" json:"store,omitempty"`      // the location that the other fields describe
-	Generation    uint64                 `protobuf:"varint,3,opt,name=generation,proto3" json:"generation,omitempty"`
-	Owner         string                 `protobuf:"bytes,4,opt,name=owner,proto3" json:"owner,omitempty"` // random token in the generation's claim
-	Mode          BackupMode             `protobuf:"varint,5,opt,name=mode,proto3,enum=barnabas.state.v1.BackupMode" json:"mode,omitempty"`
-	CurrentIndex  uint64                 `protobuf:"varint,6,opt,name=current_index,json=currentIndex,proto3" json:"current_index,omitempty"` // barrier of the last complete or idle round
-	CurrentMs     int64                  `protobuf:"varint,7,opt,name=current_ms,json=currentMs,proto3" json:"current_ms,omitempty"`          // wall clock up to which the newest complete point is current
-	Error         string                 `protobuf:"bytes,8,opt,name=error,proto3" json:"error,omitempty"`                                    // of the last round
-	Partial       int32                  `protobuf:"varint,9,opt,name=partial,proto3" json:"partial,omitempty"`                               // partitions that the last round left behind
-	SinceMs       int64                  `protobuf:"varint,10,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`               // wall clock at which the cluster began to use the store
-	LostRecords   []*LostRecords         `protobuf:"bytes,30,rep,name=lost_records,json=lostRecords,proto3" json:"lost_records,omitempty"`    // level 8; oldest first
-	LostTiers     *LostTiers             `protobuf:"bytes,31,opt,name=lost_tiers,json=lostTiers,proto3" json:"lost_tiers,omitempty"`          // level 8
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	Version      uint64                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"` // set by Apply, to at least the Raft index; 0: never set
+	Store        string                 `protobuf:"bytes,2,opt,name=store,proto3" json:"store,omitempty"`      // the location that the other fields describe
+	Generation   uint64                 `protobuf:"varint,3,opt,name=generation,proto3" json:"generation,omitempty"`
+	Owner        string                 `protobuf:"bytes,4,opt,name=owner,proto3" json:"owner,omitempty"` // random token in the generation's claim
+	Mode         BackupMode             `protobuf:"varint,5,opt,name=mode,proto3,enum=barnabas.state.v1.BackupMode" json:"mode,omitempty"`
+	CurrentIndex uint64                 `protobuf:"varint,6,opt,name=current_index,json=currentIndex,proto3" json:"current_index,omitempty"` // barrier of the last complete or idle round
+	CurrentMs    int64                  `protobuf:"varint,7,opt,name=current_ms,json=currentMs,proto3" json:"current_ms,omitempty"`          // wall clock up to which the newest complete point is current
+	Error        string                 `protobuf:"bytes,8,opt,name=error,proto3" json:"error,omitempty"`                                    // of the last round
+	Partial      int32                  `protobuf:"varint,9,opt,name=partial,proto3" json:"partial,omitempty"`                               // partitions that the last round left behind
+	SinceMs      int64                  `protobuf:"varint,10,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`               // wall clock at which the cluster began to use the store
+	// Apply only stores fields 11 to 16, and version 0.3.0 preserves them, so they need no feature level.
+	Point             string         `protobuf:"bytes,11,opt,name=point,proto3" json:"point,omitempty"`                                                  // key of the cluster's last recovery point
+	HeadWriters       []string       `protobuf:"bytes,12,rep,name=head_writers,json=headWriters,proto3" json:"head_writers,omitempty"`                   // tokens of the last leaders that wrote the store's head
+	HeadSequence      uint64         `protobuf:"varint,13,opt,name=head_sequence,json=headSequence,proto3" json:"head_sequence,omitempty"`               // raised before each write of the head
+	Unchecked         bool           `protobuf:"varint,14,opt,name=unchecked,proto3" json:"unchecked,omitempty"`                                         // no evictions or deletions until an integrity check ends
+	LostObjects       []string       `protobuf:"bytes,15,rep,name=lost_objects,json=lostObjects,proto3" json:"lost_objects,omitempty"`                   // keys of needed objects that are missing or corrupt
+	UnevictableTopics [][]byte       `protobuf:"bytes,16,rep,name=unevictable_topics,json=unevictableTopics,proto3" json:"unevictable_topics,omitempty"` // sorted IDs of topics with such objects' records on disk
+	LostRecords       []*LostRecords `protobuf:"bytes,30,rep,name=lost_records,json=lostRecords,proto3" json:"lost_records,omitempty"`                   // level 8; oldest first
+	LostTiers         *LostTiers     `protobuf:"bytes,31,opt,name=lost_tiers,json=lostTiers,proto3" json:"lost_tiers,omitempty"`                         // level 8
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *BackupState) Reset() {
@@ -10092,6 +10099,48 @@ func (x *BackupState) GetSinceMs() int64 {
 		return x.SinceMs
 	}
 	return 0
+}
+
+func (x *BackupState) GetPoint() string {
+	if x != nil {
+		return x.Point
+	}
+	return ""
+}
+
+func (x *BackupState) GetHeadWriters() []string {
+	if x != nil {
+		return x.HeadWriters
+	}
+	return nil
+}
+
+func (x *BackupState) GetHeadSequence() uint64 {
+	if x != nil {
+		return x.HeadSequence
+	}
+	return 0
+}
+
+func (x *BackupState) GetUnchecked() bool {
+	if x != nil {
+		return x.Unchecked
+	}
+	return false
+}
+
+func (x *BackupState) GetLostObjects() []string {
+	if x != nil {
+		return x.LostObjects
+	}
+	return nil
+}
+
+func (x *BackupState) GetUnevictableTopics() [][]byte {
+	if x != nil {
+		return x.UnevictableTopics
+	}
+	return nil
 }
 
 func (x *BackupState) GetLostRecords() []*LostRecords {
@@ -11922,7 +11971,7 @@ const file_state_proto_rawDesc = "" +
 	"\x06remove\x18\x03 \x03(\tR\x06remove\"\x0f\n" +
 	"\rBackupBarrier\"F\n" +
 	"\x0eSetBackupState\x124\n" +
-	"\x05state\x18\x01 \x01(\v2\x1e.barnabas.state.v1.BackupStateR\x05state\"\xb5\x03\n" +
+	"\x05state\x18\x01 \x01(\v2\x1e.barnabas.state.v1.BackupStateR\x05state\"\x83\x05\n" +
 	"\vBackupState\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x12\x14\n" +
 	"\x05store\x18\x02 \x01(\tR\x05store\x12\x1e\n" +
@@ -11937,7 +11986,13 @@ const file_state_proto_rawDesc = "" +
 	"\x05error\x18\b \x01(\tR\x05error\x12\x18\n" +
 	"\apartial\x18\t \x01(\x05R\apartial\x12\x19\n" +
 	"\bsince_ms\x18\n" +
-	" \x01(\x03R\asinceMs\x12A\n" +
+	" \x01(\x03R\asinceMs\x12\x14\n" +
+	"\x05point\x18\v \x01(\tR\x05point\x12!\n" +
+	"\fhead_writers\x18\f \x03(\tR\vheadWriters\x12#\n" +
+	"\rhead_sequence\x18\r \x01(\x04R\fheadSequence\x12\x1c\n" +
+	"\tunchecked\x18\x0e \x01(\bR\tunchecked\x12!\n" +
+	"\flost_objects\x18\x0f \x03(\tR\vlostObjects\x12-\n" +
+	"\x12unevictable_topics\x18\x10 \x03(\fR\x11unevictableTopics\x12A\n" +
 	"\flost_records\x18\x1e \x03(\v2\x1e.barnabas.state.v1.LostRecordsR\vlostRecords\x12;\n" +
 	"\n" +
 	"lost_tiers\x18\x1f \x01(\v2\x1c.barnabas.state.v1.LostTiersR\tlostTiers\"Y\n" +
