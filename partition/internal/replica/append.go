@@ -169,9 +169,11 @@ func (r *Replica) checkTransaction(l *log.Log, batches []byte, transactionalID s
 	case !t.Takes(p, r.Key()):
 		return fmt.Errorf("%w: %s is not in an open transaction of %q", errcode.ErrTransactionState, r, transactionalID)
 	}
-	if epoch, first, open := l.OpenTransaction(p.ID); open && (epoch < p.Epoch || first < r.RestoredBelow(l)) { // an earlier transaction lost its marker and would share this one's outcome
+	epoch, first, open := l.OpenTransaction(p.ID)
+	earlierLacksMarker := open && (epoch < p.Epoch || first < r.RestoredBelow(l) || len(r.keptMarkers(r.env.View(), l)) > 0)
+	if earlierLacksMarker { // it would share this transaction's outcome
 		r.host.AbortHanging(r.ID)
-		return fmt.Errorf("%w: %s is still aborting an earlier transaction of %q", errcode.ErrNotLeader, r, transactionalID)
+		return fmt.Errorf("%w: %s is still ending an earlier transaction of %q", errcode.ErrNotLeader, r, transactionalID)
 	}
 	return nil
 }
@@ -190,6 +192,9 @@ func (r *Replica) AppendMarkers(due func(*state.View, *log.Log) []log.Marker) (*
 	}
 	v := r.env.View()
 	if err := r.writeMarkers(v, l, epoch, r.restoredAborts(l)); err != nil {
+		return nil, err
+	}
+	if err := r.writeMarkers(v, l, epoch, r.keptMarkers(v, l)); err != nil {
 		return nil, err
 	}
 	if err := r.writeMarkers(v, l, epoch, due(v, l)); err != nil {

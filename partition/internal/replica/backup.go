@@ -13,6 +13,9 @@ import (
 // Cut implements tier.Source.Cut for one replica. The barrier must have been applied.
 func (r *Replica) Cut(barrier id.Index) (*tier.Cut, error) {
 	v, tiered := r.env.View(), r.Offloads()
+	if err := r.checkKeptMarkers(v); err != nil {
+		return nil, fmt.Errorf("%w: %w", tier.ErrNotReady, err)
+	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	err := r.leadsLocked(-1)

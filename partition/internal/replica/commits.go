@@ -72,6 +72,9 @@ func (r *Replica) noteCommits(v *state.View, markers []log.Marker, l *log.Log) {
 // decided up to a metadata index. Until they are replicated it returns ErrOffsetNotAvailable.
 func (r *Replica) EndAt(epoch id.LeaderEpoch, index id.Index) (id.Offset, error) {
 	v := r.env.View()
+	if err := r.checkKeptMarkers(v); err != nil {
+		return 0, err
+	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if err := r.leadsLocked(epoch); err != nil {
