@@ -44,6 +44,8 @@ func (l *leader) handle(ctx context.Context, action api.Action, req api.Request)
 		return l.restore(ctx, req, l.restores.Cluster)
 	case api.RestoreTopic:
 		return l.restore(ctx, req, l.restores.Topic)
+	case api.Release:
+		return &api.Response{}, l.rounds.Release(ctx, req.Point, req.DryRun)
 	case api.Progress:
 		return l.restores.Progress(ctx, req)
 	}

@@ -25,7 +25,7 @@ The point includes everything that was acknowledged before the command started. 
 The command exits with status 1 if the point is partial.` + adminAccessHelp
 
 func (a *app) backupCommand() *cobra.Command {
-	return group("backup", "Inspect and verify the backup in object storage", a.backupStatus(), a.backupList(), a.backupCreate(), a.backupVerify())
+	return group("backup", "Inspect and verify the backup in object storage", a.backupStatus(), a.backupList(), a.backupCreate(), a.backupVerify(), a.backupRelease())
 }
 
 func (a *app) backupStatus() *cobra.Command {

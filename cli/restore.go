@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"fmt"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -12,7 +13,10 @@ import (
 
 const restoreResumeHelp = `
 
-The restore runs in the cluster. If the command is interrupted, run it again to follow the progress.` + adminAccessHelp
+The restore runs in the cluster. If the command is interrupted, run it again to follow the progress.
+A partition with a corrupt or missing object waits. To restore its other records, run the command again with --skip-corrupt.` + adminAccessHelp
+
+const skipCorruptUsage = "give up the records of corrupt and missing blocks, and report their offsets"
 
 const clusterRestoreHelp = `Restore a cluster from object storage: records, settings, group offsets, transactions, ACLs, users and znodes.
 
@@ -36,6 +40,7 @@ func (a *app) clusterRestore() *cobra.Command {
 	addPointFlag(cmd, &req.Selector, "the last complete point")
 	cmd.Flags().BoolVar(&req.TakeOver, "take-over", false, "replace the original cluster, and continue its backup")
 	cmd.Flags().BoolVar(&req.Drill, "drill", false, "restore a copy that never writes to the store")
+	cmd.Flags().BoolVar(&req.SkipCorrupt, "skip-corrupt", false, skipCorruptUsage)
 	safeguardFlags(cmd)
 	cmd.RunE = func(*cobra.Command, []string) error {
 		if err := req.Check(api.RestoreCluster); err != nil {
@@ -62,6 +67,8 @@ func (a *app) topicRestore() *cobra.Command {
 	var req api.Request
 	addPointFlag(cmd, &req.Selector, "the last point that has the topic")
 	cmd.Flags().StringVar(&req.As, "as", "", "name of the restored topic (default: its original name)")
+	cmd.Flags().BoolVar(&req.WithOffsets, "with-offsets", false, "with --as, give existing groups their offsets in the copy; it then counts towards their lag")
+	cmd.Flags().BoolVar(&req.SkipCorrupt, "skip-corrupt", false, skipCorruptUsage)
 	cmd.Flags().Bool("dry-run", false, "report what would happen and change nothing")
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
 		if req.Topic = args[0]; req.Topic == "" || req.As == "" && cmd.Flags().Changed("as") {
@@ -102,7 +109,20 @@ func (a *app) restore(c *backupClient, action api.Action, req api.Request) error
 		c.progress.println("the restore continues in the cluster: to follow it, run the command again with --at " + escapeControls(r.Point.Name))
 		return err
 	}
-	return a.printResult(resp, "restored %s\n", what)
+	return a.printResult(resp, "restored %s\n%s", what, describeSkipped(r.Skipped))
+}
+
+// describeSkipped returns a line for each range.
+func describeSkipped(all []api.Skipped) string {
+	var text strings.Builder
+	for _, s := range all {
+		fmt.Fprintf(&text, "skipped offsets %d to %d of %s-%d", s.First, s.Last, escapeControls(s.Topic), s.Partition)
+		if s.AbortedTransactions > 0 {
+			fmt.Fprintf(&text, ", and aborted %s whose outcome is unknown", display.Count(s.AbortedTransactions, "earlier transaction"))
+		}
+		text.WriteByte('\n')
+	}
+	return text.String()
 }
 
 // awaitRestore updates the progress in r until no partition is pending.
@@ -116,6 +136,7 @@ func (c *backupClient) awaitRestore(topic string, r *api.Restore) error {
 			return err
 		}
 		r.PendingPartitions, r.PendingBytes, r.Errors = resp.Restore.PendingPartitions, resp.Restore.PendingBytes, resp.Restore.Errors
+		r.Skipped = resp.Restore.Skipped
 	}
 	return nil
 }

@@ -190,7 +190,7 @@ func (a *archived) Download(_ context.Context, _ id.TopicID, _ int32, to tier.Re
 			a.downloaded.Add(1)
 		}
 		if err == nil {
-			err = to.Append(b) // also those that the log has
+			err = to.Append(b, 0) // also those that the log has
 		}
 	}
 	return err

@@ -10,6 +10,7 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/internal/replica"
 	"github.com/barnabas-mq/barnabas/partition/log"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
 // logSpan locates a partition's records: [start, localStart) is only in object storage.
@@ -35,18 +36,30 @@ func (m *Manager) spanOf(r *replica.Replica, l *log.Log) logSpan {
 func (s logSpan) hasRemote() bool { return s.start < s.localStart }
 
 // checkStartKnown returns a retriable error while a metadata recovery may have lost the tier row,
-// which the next backup round rebuilds. Consumers would otherwise skip the evicted records. An
-// operator who resumes retention accepts the metadata as it is.
+// which the next backup round rebuilds. Consumers would otherwise skip the evicted records.
 func (m *Manager) checkStartKnown(r *replica.Replica, s logSpan) error {
-	v := m.env.View()
-	recoveries := v.Recoveries()
-	if len(recoveries) == 0 || v.BackupIndex() > slices.Max(recoveries) || !v.RetentionPaused() {
-		return nil
-	}
-	if s.remote == nil || s.start == 0 || s.hasRemote() || !v.Tiered(r.ID.Topic) {
+	if s.remote == nil || s.start == 0 || s.hasRemote() || !tierMayBeLost(m.env.View(), r, s.start) {
 		return nil
 	}
 	return remoteFailure(r, errors.New("its log start offset is unknown until the backup resumes; see `barnabas backup status`"))
+}
+
+// tierMayBeLost reports whether the object store may have records below start that clients could
+// read before a metadata recovery.
+func tierMayBeLost(v *state.View, r *replica.Replica, start id.Offset) bool {
+	if lost := v.LostTiers(); lost != nil {
+		return slices.ContainsFunc(lost.Partitions, func(t *statepb.LostTier) bool {
+			return t.Partition == r.ID.Partition && id.TopicID(t.TopicId) == r.TopicID && id.Offset(t.Start) < start
+		})
+	}
+	recoveries := v.Recoveries()
+	if len(recoveries) == 0 || v.BackupIndex() > slices.Max(recoveries) {
+		return false
+	}
+	// The store has not been read yet, and the lost metadata may have tiered any topic. An operator
+	// who resumes retention accepts the metadata as it is.
+	willBeChecked := v.Level() >= state.Release04Level && !state.InternalTopic(r.ID.Topic)
+	return v.RetentionPaused() && (willBeChecked || v.Tiered(r.ID.Topic))
 }
 
 // remoteLog returns the part that is only in object storage. It requires hasRemote.

@@ -2,6 +2,7 @@ package pages
 
 import (
 	"fmt"
+	"path"
 
 	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -12,6 +13,16 @@ func (a *advice) recovery() {
 	if a.view.RetentionPaused() {
 		a.add(severityWarning, "Retention", "Retention and compaction are paused, as after every recovery, so disks are filling. "+
 			"Run `barnabas cluster retention` to see what they would delete, then add --resume.")
+	}
+	backup := a.view.Backup()
+	for _, lost := range backup.LostRecords {
+		a.add(severityWarning, "Topic "+lost.Topic, "Partitions %v lost records that the backup still has. "+
+			"Run `barnabas topic restore %[2]s --at %[3]s --as %[2]s-lost` to get them back, or `barnabas backup release %[3]s` to give them up. "+
+			"Until then, that recovery point does not expire.", lost.Partitions, lost.Topic, path.Base(lost.Point))
+	}
+	if n := len(a.view.LostTiers().GetPartitions()); n > 0 {
+		a.add(severityWarning, "Tiered storage", "The recovered metadata lacks the tiered records of %s. Their consumers wait until the backup "+
+			"resumes: see `barnabas backup status`.", display.Count(n, "partition"))
 	}
 	a.view.Groups(func(g *state.Group) bool {
 		lowered, first := 0, ""

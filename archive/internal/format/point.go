@@ -28,7 +28,8 @@ type PointInfo struct {
 	Round   Round `json:"round"`
 	TimeMs  int64 `json:"time"`              // everything acknowledged earlier is in a complete point
 	Partial bool  `json:"partial,omitempty"` // a chain is partial
-	// Deletion means that a topic of the preceding point no longer exists, or is now excluded.
+	// Deletion means that a topic of the preceding point no longer exists, is now excluded, or has
+	// lost records.
 	Deletion bool `json:"deletion,omitempty"`
 }
 

@@ -87,7 +87,7 @@ func (r *Reader) loadBlock(ctx context.Context, ref format.Block) (*block, int64
 	batches, aborted, err := format.ReadBlock(ctx, r.store, ref, *buf)
 	if err != nil {
 		r.buffers.Put(buf)
-		r.logFailure(ctx, err)
+		r.logFailure(ctx, fmt.Errorf("offsets %d to %d: %w", ref.Base, ref.End-1, err))
 		return nil, 0, err
 	}
 	b := &block{RemoteBlock: tier.RemoteBlock{Batches: batches, Aborted: aborted, End: ref.End}}

@@ -11,12 +11,8 @@ import (
 	"github.com/barnabas-mq/barnabas/archive/internal/store"
 	"github.com/barnabas-mq/barnabas/internal/archive/tier"
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/parallel"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
-
-// window is the number of blocks that one download requests at once.
-const window = 4
 
 // Downloader implements tier.Restorer.
 type Downloader struct {
@@ -41,13 +37,14 @@ func (d *Downloader) Download(ctx context.Context, topic id.TopicID, partition i
 	}
 	origin, _ := v.TopicRestore(topic)
 	chain, err := d.chain(ctx, origin, partition)
-	if err == nil {
-		err = d.copyChain(ctx, chain, target.LocalStart, to)
-	}
 	if format.IsLost(err) {
 		return fmt.Errorf("%w; unless the object can be put back, delete the topic and run `barnabas topic restore --at` with another point", err)
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	c := &copier{Downloader: d, key: state.TopicIDPartition{Topic: topic, Partition: partition}, origin: origin, source: chain, to: to}
+	return c.run(ctx, target.LocalStart)
 }
 
 func (d *Downloader) chain(ctx context.Context, origin *state.TopicRestore, partition int32) (*format.Chain, error) {
@@ -75,50 +72,4 @@ func (d *Downloader) chain(ctx context.Context, origin *state.TopicRestore, part
 		return nil, fmt.Errorf("%s lacks the partition: check that all nodes have the same object.storage.url", origin.Point)
 	}
 	return &topics[origin.SourceID][partition], nil
-}
-
-func (d *Downloader) copyChain(ctx context.Context, c *format.Chain, start id.Offset, to tier.RestoreSink) error {
-	base := tier.RestoreBase{Start: start, EpochBefore: -1, ReplacedBy: c.ReplacedBy, DeletesFrom: c.DeletesFrom}
-	if start > c.Start { // the segment objects stay remote
-		m, err := format.ReadManifest(ctx, d.store, c.Manifest.Key)
-		if err != nil {
-			return err
-		}
-		base.EpochBefore, base.Producers = c.Manifest.LastEpoch, m.Producers
-	} else if start == c.End {
-		base.EpochBefore = c.LastEpoch
-	}
-	from, err := to.Begin(base)
-	if err != nil {
-		return err
-	}
-	var blocks []format.Block
-	buffers := new([window][]byte)
-	for b, err := range c.Blocks(ctx, d.store, from) {
-		if err != nil {
-			return err
-		}
-		if b.Bytes > 0 {
-			blocks = append(blocks, b)
-		}
-		if len(blocks) == window {
-			if err := d.copyBlocks(ctx, blocks, buffers, to); err != nil {
-				return err
-			}
-			blocks = blocks[:0]
-		}
-	}
-	return d.copyBlocks(ctx, blocks, buffers, to)
-}
-
-// copyBlocks reads blocks in parallel, and appends them in order.
-func (d *Downloader) copyBlocks(ctx context.Context, blocks []format.Block, buffers *[window][]byte, to tier.RestoreSink) error {
-	err := parallel.For(ctx, len(blocks), window, func(ctx context.Context, i int) (err error) {
-		buffers[i], _, err = format.ReadBlock(ctx, d.store, blocks[i], buffers[i])
-		return err
-	})
-	for i := 0; i < len(blocks) && err == nil; i++ {
-		err = to.Append(buffers[i])
-	}
-	return err
 }

@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"context"
 	"slices"
 	"testing"
 
@@ -16,6 +17,16 @@ type sink struct {
 	resumeAt id.Offset
 	base     tier.RestoreBase
 	offsets  []id.Offset
+	gaps     []tier.RestoreGap
+	minGap   id.Offset
+}
+
+func (s *sink) Skip(_ context.Context, gap tier.RestoreGap) error {
+	if gap.To-gap.From < s.minGap && !gap.Last {
+		return tier.ErrGapTooSmall
+	}
+	s.gaps = append(s.gaps, gap)
+	return nil
 }
 
 func (s *sink) Begin(base tier.RestoreBase) (id.Offset, error) {
@@ -23,7 +34,7 @@ func (s *sink) Begin(base tier.RestoreBase) (id.Offset, error) {
 	return max(base.Start, s.resumeAt), nil
 }
 
-func (s *sink) Append(batches []byte) error {
+func (s *sink) Append(batches []byte, _ int64) error {
 	b, _, err := record.Next(batches)
 	if err == nil {
 		s.offsets = append(s.offsets, b.LastOffset())
@@ -67,7 +78,7 @@ func TestDownloadStopsAtACorruptObject(t *testing.T) {
 		to := &sink{}
 		err := NewDownloader(f.Store, f.View).Download(t.Context(), topic.ID, 0, to)
 		wantError(t, err, key)
-		wantError(t, err, "barnabas topic restore --at")
+		wantError(t, err, "--skip-corrupt")
 		if slices.Contains(to.offsets, 9) {
 			t.Errorf("appended %v despite %s", to.offsets, key)
 		}

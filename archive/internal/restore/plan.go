@@ -63,30 +63,55 @@ func (p *plan) addCluster(drill bool) error {
 	return p.finish()
 }
 
-func (p *plan) addSingleTopic(source, name string) error {
+func (p *plan) addSingleTopic(req api.Request, name string) error {
+	source := req.Topic
 	t, ok := p.source.Topic(source)
 	if !ok {
 		return fmt.Errorf("recovery point %s lacks the metadata of topic %s: choose another with --at", p.point.Name(), source)
 	}
-	p.restore.Snapshot = p.source.TopicSnapshot(t)
+	p.addGroupsOf(t, name == source || req.WithOffsets)
+	p.warnLostRecords(source)
 	// Only the store's owner can protect objects from deletion, so any other cluster copies them all.
 	owner := p.target.BackupMode() == statepb.BackupMode_BACKUP_ACTIVE
-	if err := p.addTopic(topicNamed(p.point, source), name, newTopicID(), owner); err != nil {
+	keepRemote := owner && !req.SkipCorrupt // only a download can skip blocks
+	if err := p.addTopic(topicNamed(p.point, source), name, newTopicID(), keepRemote); err != nil {
 		return err
 	}
-	p.source.Groups(func(g *state.Group) bool {
-		_, reads := p.source.ShareTopicHad(g.Name, t.ID)
-		p.source.TopicOffsets(g.Name, source, func(*state.Offset) bool { reads = true; return false })
-		if reads {
-			p.groups++
-		}
-		return true
-	})
 	settings := p.source.TopicSettings(source, id.NoBroker)
 	if policy, _ := settings.Get("cleanup.policy"); policy != "compact" {
 		p.warn("retention.ms and retention.bytes apply to the restored records after %.0f hours: raise them to keep older records", state.RetentionHold.Hours())
 	}
 	return p.finish()
+}
+
+// addGroupsOf limits the snapshot to one topic and its groups. Unless all is set, it omits the groups
+// that this cluster has: they do not consume a renamed copy, and would show its records as lag.
+func (p *plan) addGroupsOf(t *state.Topic, all bool) {
+	include := func(group string) bool {
+		_, exists := p.target.Group(group)
+		return all || !exists
+	}
+	p.restore.Snapshot = p.source.TopicSnapshotFor(t, include)
+	var omitted []string
+	for g := range p.source.Groups {
+		_, reads := p.source.ShareTopicHad(g.Name, t.ID)
+		p.source.TopicOffsets(g.Name, t.Name, func(*state.Offset) bool { reads = true; return false })
+		if reads && include(g.Name) {
+			p.groups++
+		} else if reads {
+			omitted = append(omitted, g.Name)
+		}
+	}
+	p.warnAbout(omitted, "without --with-offsets, existing groups get no offsets in the copy")
+}
+
+// warnLostRecords mentions earlier points with records that the topic had lost by the chosen one.
+func (p *plan) warnLostRecords(topic string) {
+	for _, lost := range p.target.Backup().LostRecords {
+		if info, _ := format.ParsePointKey(lost.Point); lost.Topic == topic && info.Round.Compare(p.point.Round) < 0 {
+			p.warn("partitions %v of topic %s lost records before this recovery point: to restore those, pass --at %s", lost.Partitions, topic, info.Name())
+		}
+	}
 }
 
 func newTopicID() (t id.TopicID) {

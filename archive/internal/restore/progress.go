@@ -58,6 +58,7 @@ func (s *Service) progress(ctx context.Context, topics []restoredTopic) *api.Res
 		r.Point, r.Topics = point.API(), append(r.Topics, t.Name)
 		r.Partitions += int(t.Partitions)
 		r.Bytes += t.origin.Bytes
+		r.Skipped = append(r.Skipped, skippedOffsets(v, t)...)
 		addPending(r, v, t.Topic, downloads)
 	}
 	r.Errors = shorten(r.Errors)

@@ -40,6 +40,10 @@ type Service struct {
 
 // Cluster implements api.RestoreCluster.
 func (s *Service) Cluster(ctx context.Context, req api.Request) (*api.Response, error) {
+	return s.withSkipping(ctx, req, "", s.restoreCluster)
+}
+
+func (s *Service) restoreCluster(ctx context.Context, req api.Request) (*api.Response, error) {
 	v, mode := s.View(), statepb.BackupMode_BACKUP_DRILL
 	if req.TakeOver {
 		mode = statepb.BackupMode_BACKUP_ACTIVE
@@ -103,6 +107,10 @@ func (s *Service) backupState(ctx context.Context, mode statepb.BackupMode, from
 
 // Topic implements api.RestoreTopic.
 func (s *Service) Topic(ctx context.Context, req api.Request) (*api.Response, error) {
+	return s.withSkipping(ctx, req, cmp.Or(req.As, req.Topic), s.restoreTopic)
+}
+
+func (s *Service) restoreTopic(ctx context.Context, req api.Request) (*api.Response, error) {
 	v, name := s.View(), cmp.Or(req.As, req.Topic)
 	if why := state.ValidTopicName(name); why != "" {
 		return nil, fmt.Errorf("cannot restore as %q: %s", name, why)
@@ -121,7 +129,7 @@ func (s *Service) Topic(ctx context.Context, req api.Request) (*api.Response, er
 	if err != nil {
 		return nil, err
 	}
-	if err := p.addSingleTopic(req.Topic, name); err != nil {
+	if err := p.addSingleTopic(req, name); err != nil {
 		return nil, err
 	}
 	if req.DryRun {

@@ -30,12 +30,13 @@ var (
 
 // partition is the state of one partition during a round.
 type partition struct {
-	topic         string
-	key           state.TopicIDPartition
-	chain         *format.Chain // in the new point
-	previousStart id.Offset     // of the chain before this round
-	commit        *statepb.TierCommit
-	err           error
+	topic          string
+	key            state.TopicIDPartition
+	chain          *format.Chain // in the new point
+	previousStart  id.Offset     // of the chain before this round
+	commit         *statepb.TierCommit
+	logLostRecords bool // see upload.Result
+	err            error
 }
 
 // inherit fills p with the topics of v and the chains that they continue, marked partial.
@@ -135,6 +136,7 @@ func (l *Leader) uploadAll(ctx context.Context, v *state.View, round format.Roun
 					p.err = fmt.Errorf("broker %d: %s", broker, results[i].Error)
 				default:
 					*p.chain, p.commit = results[i].Chain, results[i].Commit
+					p.logLostRecords = results[i].LogLostRecords
 				}
 			}
 		})

@@ -52,6 +52,9 @@ func (l *Leader) roundInTurn(ctx context.Context) outcome {
 }
 
 func (l *Leader) backUp(ctx context.Context) (out outcome, err error) {
+	if err := l.findLostTiers(ctx); err != nil {
+		return out, err
+	}
 	if err := l.own(ctx); err != nil {
 		return out, err
 	}
@@ -70,6 +73,12 @@ func (l *Leader) backUp(ctx context.Context) (out outcome, err error) {
 	l.uploadAll(ctx, v, p.Round, partitions)
 	markOvertaken(v, l.cfg.View(), partitions)
 	if err := l.commitTiers(ctx, partitions); err != nil {
+		return out, err
+	}
+	if err := l.settleLostTiers(ctx, partitions); err != nil {
+		return out, err
+	}
+	if err := l.keepLostRecords(ctx, p, partitions); err != nil {
 		return out, err
 	}
 	out = summarize(partitions)

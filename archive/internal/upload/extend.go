@@ -10,10 +10,15 @@ import (
 	"github.com/barnabas-mq/barnabas/archive/internal/format"
 	"github.com/barnabas-mq/barnabas/internal/archive/tier"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
 // blockCapacity holds a typical block with its trailer.
 const blockCapacity = 1 << 20
+
+// maxAgeLoss limits how much younger a record without a timestamp becomes by sharing a block, and so
+// a file time, with later segments.
+const maxAgeLoss = time.Second
 
 var blockBuffers = sync.Pool{New: func() any { return new([blockCapacity]byte) }}
 
@@ -88,6 +93,7 @@ func (j *job) readBlock(ctx context.Context, c *format.Chain, from, to id.Offset
 // readBatches fills buf from as many local segments as needed, and returns the last leader epoch.
 func (j *job) readBatches(from, to id.Offset, buf []byte) (tier.Batches, id.LeaderEpoch, error) {
 	out, limit := tier.Batches{Data: buf, End: from}, min(format.BlockBytes, j.SegmentBytes)
+	var firstModTime int64
 	for out.End < to && len(out.Data) <= limit/2 {
 		room := limit - len(out.Data)
 		in, err := j.cut.Log.Read(out.End, to, room, out.Data[len(out.Data):])
@@ -97,6 +103,10 @@ func (j *job) readBatches(from, to id.Offset, buf []byte) (tier.Batches, id.Lead
 		if len(in.Data) > room && len(out.Data) > 0 {
 			break
 		}
+		if in.ModTime-firstModTime > maxAgeLoss.Milliseconds() && hasUntimed(out.Data) {
+			break
+		}
+		firstModTime = cmp.Or(firstModTime, in.ModTime)
 		for _, a := range in.Aborted {
 			if out.End == from || a.First >= out.End || !slices.Contains(out.Aborted, a) {
 				out.Aborted = append(out.Aborted, a)
@@ -105,4 +115,14 @@ func (j *job) readBatches(from, to id.Offset, buf []byte) (tier.Batches, id.Lead
 		out.Data, out.End, out.ModTime = append(out.Data, in.Data...), in.End, max(out.ModTime, in.ModTime)
 	}
 	return out, j.cut.Log.EpochAt(out.End - 1), nil
+}
+
+// hasUntimed reports whether a batch lacks a timestamp.
+func hasUntimed(batches []byte) bool {
+	for b, rest, err := record.Next(batches); err == nil; b, rest, err = record.Next(rest) {
+		if b.MaxTimestamp() == record.NoTimestamp {
+			return true
+		}
+	}
+	return false
 }

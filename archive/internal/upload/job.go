@@ -27,6 +27,8 @@ type job struct {
 	mirrored  bool
 	backlog   int64 // estimated bytes to upload
 
+	logLostRecords bool // see Result
+
 	chain format.Chain
 	err   error
 }
@@ -39,6 +41,9 @@ func (j *job) allLocal() bool { return j.cut.Start <= j.start }
 
 // uploadNew is the first pass. It uploads what the recovery point needs.
 func (j *job) uploadNew(ctx context.Context) {
+	if j.err = j.compareWithLog(j.View()); j.err != nil {
+		return
+	}
 	c, err := j.resume(ctx)
 	if err == nil {
 		c, err = j.advance(ctx, c)
@@ -96,7 +101,7 @@ func (j *job) advance(ctx context.Context, c format.Chain) (format.Chain, error)
 		c.Draft = draft
 		return c, nil
 	}
-	if draft == nil && j.renewalDue(&c) {
+	if draft == nil && (j.renewalDue(&c) || c.End >= j.cut.End && j.revivesRecords(&c)) {
 		draft = new(j.emptyChain())
 	}
 	if draft == nil {

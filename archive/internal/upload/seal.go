@@ -14,7 +14,7 @@ import (
 // seal moves c's stable records to segment objects if that is due, and updates the manifest.
 func (j *job) seal(ctx context.Context, c *format.Chain, stop func() bool) (err error) {
 	from, target := j.readFrom(c, c.Manifest.End), j.sealTarget(c)
-	tiered, exists := j.cut.Tiered || j.hasRemote(), c.Manifest.Key != ""
+	tiered, exists := j.cut.Tiered && !j.revivesRecords(c) || j.hasRemote(), c.Manifest.Key != ""
 	grows := target > from && j.canRead(c, from) && (from < j.row.End || !stop())
 	shrinks := exists && c.Manifest.FirstEnd <= c.Start && !j.hurried()
 	lacksProducers := exists && tiered && !c.Tiered

@@ -53,6 +53,8 @@ type Result struct {
 	Chain  format.Chain
 	Commit *statepb.TierCommit `json:",omitempty"` // nil if the tier row is current
 	Error  string              `json:",omitempty"` // if set, the other fields are not
+	// LogLostRecords means that the previous chain has records which the log lost, and Chain lacks.
+	LogLostRecords bool `json:",omitempty"`
 }
 
 // Uploader runs requests. It is safe for concurrent use.
@@ -96,7 +98,7 @@ func (u *Uploader) Upload(ctx context.Context, req *Request) ([]Result, error) {
 		if err := cmp.Or(j.err, s.packError(&j.chain)); err != nil {
 			results[i].Error = err.Error()
 		} else {
-			results[i] = Result{Chain: j.chain, Commit: j.tierCommit()}
+			results[i] = Result{Chain: j.chain, Commit: j.tierCommit(), LogLostRecords: j.logLostRecords}
 		}
 	}
 	return results, nil
@@ -161,12 +163,14 @@ func (j *job) takeCut() (err error) {
 
 func (j *job) tierCommit() *statepb.TierCommit {
 	m := j.chain.Manifest
-	if !j.cut.Tiered || m.Key == "" || m.Key == j.committed.Manifest || m.End < j.row.End {
+	recovered := j.rowIsOutdated() && j.View().Level() >= state.Release04Level
+	followsChain := j.cut.Tiered && !j.revivesRecords(&j.chain) || recovered
+	if !followsChain || m.Key == "" || m.Key == j.committed.Manifest || m.End < j.row.End {
 		return nil
 	}
 	return &statepb.TierCommit{
 		TopicId: j.Topic[:], Partition: j.Partition, LeaderEpoch: int32(j.cut.LeaderEpoch),
-		PreviousManifest: j.committed.Manifest, PreviousBytes: j.committed.Bytes,
+		PreviousManifest: j.committed.Manifest, PreviousBytes: j.committed.Bytes, Recovered: recovered,
 		Tier: &statepb.Tier{Start: int64(j.chain.Start), End: int64(m.End), Bytes: m.Bytes, LastEpoch: int32(m.LastEpoch), Manifest: m.Key, MaxTimestamp: m.Newest()},
 	}
 }

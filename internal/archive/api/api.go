@@ -44,6 +44,8 @@ const (
 	// Progress returns Restore for the restored topic named Request.Topic, or for all if that is "".
 	// It starts nothing, and may omit Restore.Point.
 	Progress Action = "progress"
+	// Release lets the point named in the Selector expire, although it has records that the cluster lost.
+	Release Action = "release"
 	// Flush runs one round for a node that is stopping, unless another covers the request. It has
 	// no route.
 	Flush Action = "flush"
@@ -69,6 +71,9 @@ type Request struct {
 	DryRun   bool   `json:"dryRun,omitempty"`   // restores
 	Repair   bool   `json:"repair,omitempty"`   // verify: upload affected partitions again
 	Cursor   string `json:"cursor,omitempty"`   // verify: Verification.Cursor of the previous response
+
+	SkipCorrupt bool `json:"skipCorrupt,omitempty"` // restores: give up corrupt and missing blocks
+	WithOffsets bool `json:"withOffsets,omitempty"` // restore-topic with As: existing groups get offsets too
 }
 
 // Selector chooses a recovery point. At most one field is set; with none, it chooses the newest
@@ -135,7 +140,18 @@ type Restore struct {
 	Attached   bool     `json:"attached,omitempty"` // an earlier request started the restore
 
 	// Progress returns at least the following fields.
-	PendingPartitions int      `json:"pendingPartitions"` // 0 once the restore is complete
-	PendingBytes      int64    `json:"pendingBytes"`      // may be an estimate
-	Errors            []string `json:"errors,omitempty"`  // of downloads, which are retried
+	PendingPartitions int       `json:"pendingPartitions"` // 0 once the restore is complete
+	PendingBytes      int64     `json:"pendingBytes"`      // may be an estimate
+	Errors            []string  `json:"errors,omitempty"`  // of downloads, which are retried
+	Skipped           []Skipped `json:"skipped,omitempty"`
+}
+
+// Skipped is a range of offsets that a restore gave up, because their blocks were corrupt or missing.
+type Skipped struct {
+	Topic     string `json:"topic"`
+	Partition int32  `json:"partition"`
+	First     int64  `json:"first"`
+	Last      int64  `json:"last"`
+	// AbortedTransactions were open before First, and their outcome is unknown.
+	AbortedTransactions int `json:"abortedTransactions,omitempty"`
 }

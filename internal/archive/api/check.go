@@ -16,12 +16,14 @@ func (r Request) Check(action Action) error {
 		if r.TakeOver == r.Drill {
 			return errors.New("choose either --take-over, to replace the original cluster, or --drill, to leave it undisturbed")
 		}
-		used = Request{Selector: r.Selector, TakeOver: r.TakeOver, Drill: r.Drill, DryRun: r.DryRun}
+		used = Request{Selector: r.Selector, TakeOver: r.TakeOver, Drill: r.Drill, SkipCorrupt: r.SkipCorrupt, DryRun: r.DryRun}
 	case RestoreTopic:
 		if r.Topic == "" {
 			return errors.New("the topic name is empty")
 		}
-		used = Request{Selector: r.Selector, Topic: r.Topic, As: r.As, DryRun: r.DryRun}
+		used = Request{Selector: r.Selector, Topic: r.Topic, As: r.As, SkipCorrupt: r.SkipCorrupt, WithOffsets: r.WithOffsets, DryRun: r.DryRun}
+	case Release:
+		used = Request{Selector: Selector{Point: r.Point}, DryRun: r.DryRun}
 	case Progress:
 		used = Request{Topic: r.Topic}
 	default:

@@ -2,6 +2,7 @@ package tier
 
 import (
 	"context"
+	"errors"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
@@ -19,8 +20,25 @@ type RestoreSink interface {
 	// an earlier attempt made progress.
 	Begin(base RestoreBase) (from id.Offset, err error)
 	// Append writes whole batches, and does not retain them. It skips those that the log already
-	// has, and those at or above the restore target's end.
-	Append(batches []byte) error
+	// has, and those at or above the restore target's end. modTime is their Batches.ModTime, or 0.
+	Append(batches []byte, modTime int64) error
+	// Skip commits a gap to the metadata, and advances the log to its end. Errors include
+	// ErrGapTooSmall, after which nothing has changed.
+	Skip(ctx context.Context, gap RestoreGap) error
+}
+
+// ErrGapTooSmall means that a gap has fewer offsets than it needs transaction markers.
+var ErrGapTooSmall = errors.New("the gap cannot hold the markers of the open transactions")
+
+// RestoreGap is a range of offsets, [From, To), whose records a restore gives up.
+type RestoreGap struct {
+	From, To id.Offset
+	ModTime  int64 // as for Append
+	Last     bool  // no records follow
+	// Aborted lists aborted transactions that began before From. If AbortedComplete, every other
+	// transaction that is open at From was committed.
+	Aborted         []RemoteAbort
+	AbortedComplete bool
 }
 
 // RestoreBase describes what precedes the records that a replica downloads.

@@ -21,7 +21,7 @@ func (r *Replica) RestoreTarget() *state.RestoreTarget {
 // Restored reports whether the log is healthy and synced up to its restore target.
 func (r *Replica) Restored() bool {
 	l, target := r.HealthyLog(), r.RestoreTarget()
-	return l != nil && target != nil && l.SyncedEnd() == target.End
+	return l != nil && target != nil && l.SyncedEnd() == target.End && r.firstUnskipped(l) < 0
 }
 
 // Restore lets download fill the log, then checks that it is complete and syncs it.
@@ -38,6 +38,9 @@ func (r *Replica) Restore(download func(tier.RestoreSink) error) error {
 		}
 		if l.LogEnd() != target.End {
 			return fmt.Errorf("the backup of %s ends at offset %d instead of %d; run barnabas backup verify, and restore an earlier point", r, l.LogEnd(), target.End)
+		}
+		if err := l.RollRestored(r.env.Clock.Now().UnixMilli(), r.env.LogNow()); err != nil {
+			return err
 		}
 		_, err := l.Sync()
 		if err == nil && l.LogStart() < target.LocalStart {
@@ -104,6 +107,9 @@ func (s restoreSink) Begin(base tier.RestoreBase) (from id.Offset, err error) {
 // is no earlier download, and is set aside.
 func (r *Replica) trimForRestore(l *log.Log, end id.Offset) error {
 	to, tail := r.Status().CorruptFrom, expendable
+	if gap := r.firstUnskipped(l); gap >= 0 && (to < 0 || gap < to) {
+		to, tail = gap, committed // the store may no longer have these records
+	}
 	if l.LogEnd() > end {
 		to, tail = 0, committed
 	}
@@ -119,7 +125,7 @@ func (r *Replica) trimForRestore(l *log.Log, end id.Offset) error {
 	return nil
 }
 
-func (s restoreSink) Append(batches []byte) error {
+func (s restoreSink) Append(batches []byte, modTime int64) error {
 	return s.write(func(l *log.Log, target *state.RestoreTarget) error {
 		wanted, err := batchesWithin(batches, l.LogEnd(), target.End)
 		if err != nil || len(wanted) == 0 {
@@ -137,8 +143,7 @@ func (s restoreSink) Append(batches []byte) error {
 				return err
 			}
 		}
-		_, err = l.AppendMirrored(wanted, s.r.env.LogNow())
-		return err
+		return l.AppendRestored(wanted, modTime, s.r.env.LogNow())
 	})
 }
 

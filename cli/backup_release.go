@@ -1,0 +1,34 @@
+package cli
+
+import (
+	"github.com/spf13/cobra"
+
+	"github.com/barnabas-mq/barnabas/internal/archive/api"
+)
+
+const backupReleaseHelp = `Let a recovery point expire that is kept because it has records which the cluster lost.
+
+After an unclean election, the last point with the lost records stays until you restore the topic from it or release it.
+"barnabas cluster doctor" names such points. A released point expires with backup.retention.ms, like any other.` + adminAccessHelp
+
+func (a *app) backupRelease() *cobra.Command {
+	cmd := &cobra.Command{Use: "release POINT", Short: "Let a recovery point with lost records expire", Long: backupReleaseHelp, Args: cobra.ExactArgs(1),
+		Example: "  barnabas backup release 1-42-20260131T120000.000Z"}
+	c := a.newBackupClient(cmd)
+	safeguardFlags(cmd)
+	cmd.RunE = func(_ *cobra.Command, args []string) error {
+		point := describePoint(api.Point{Name: args[0]})
+		if err := a.confirm(cmd, "give up the lost records in "+point); err != nil {
+			return err
+		}
+		resp, err := c.do(api.Release, api.Request{Selector: api.Selector{Point: args[0]}, DryRun: isDryRun(cmd)})
+		switch {
+		case err != nil:
+			return err
+		case isDryRun(cmd):
+			return a.printResult(resp, "dry run: would release %s\n", point)
+		}
+		return a.printResult(resp, "released %s\n", point)
+	}
+	return cmd
+}

@@ -1,0 +1,89 @@
+package replica
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"slices"
+
+	"github.com/barnabas-mq/barnabas/internal/archive/tier"
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/partition/internal/env"
+	"github.com/barnabas-mq/barnabas/partition/log"
+	"github.com/barnabas-mq/barnabas/partition/record"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+)
+
+// Skip commits the gap before it writes anything, so that no skipped offset goes unreported.
+func (s restoreSink) Skip(ctx context.Context, gap tier.RestoreGap) error {
+	markers, unknown := gapMarkers(s.log.OpenTransactions(), gap)
+	if size := int(gap.To - gap.From); len(markers) > size {
+		if !gap.Last {
+			return tier.ErrGapTooSmall
+		}
+		markers, unknown = markers[:size], max(unknown, len(markers)-size) // the first leader aborts the others
+	}
+	r := s.r
+	ctx, cancel := context.WithTimeout(ctx, env.ProposeTimeout)
+	defer cancel()
+	res, err := r.env.Propose(ctx, &statepb.Command{Version: state.CommandVersion, Level: state.Release04Level,
+		Body: &statepb.Command_RecordRestoreGap{RecordRestoreGap: &statepb.RecordRestoreGap{
+			TopicId: r.TopicID[:], Partition: r.ID.Partition, From: int64(gap.From), To: int64(gap.To), Aborted: int32(unknown)}}})
+	if err != nil {
+		return fmt.Errorf("commit the skipped offsets of %s: %w", r, err)
+	}
+	if res.Code != statepb.Code_OK {
+		return fmt.Errorf("the skipped offsets of %s were rejected: %s", r, res.Text)
+	}
+	r.Logger().Warn("the restore skips corrupt or missing records", slog.Int64("first", int64(gap.From)), slog.Int64("last", int64(gap.To-1)),
+		slog.Int("abortedTransactions", unknown))
+	return s.write(func(l *log.Log, _ *state.RestoreTarget) error {
+		return l.AppendGap(gap.From, gap.To, markers, gap.ModTime, r.env.LogNow())
+	})
+}
+
+// gapMarkers ends the transactions that are open before a gap, because their markers may be in it.
+// They would otherwise share the outcome of their producer's next transaction. One that in fact
+// continues after the gap is split in two. An unknown outcome becomes an abort.
+func gapMarkers(open []log.OpenTransaction, gap tier.RestoreGap) (markers []log.Marker, unknown int) {
+	for _, t := range open {
+		i := slices.IndexFunc(gap.Aborted, func(a tier.RemoteAbort) bool { return a.ProducerID == t.ProducerID && a.Marker >= gap.From })
+		aborted := i >= 0
+		if markerSurvives := aborted && gap.Aborted[i].Marker >= gap.To; markerSurvives {
+			continue
+		}
+		if !aborted && !gap.AbortedComplete {
+			unknown++
+		}
+		markers = append(markers, log.Marker{ProducerID: t.ProducerID, ProducerEpoch: t.Epoch, Commit: !aborted && gap.AbortedComplete})
+	}
+	return markers, unknown
+}
+
+// firstUnskipped returns the start of the first committed gap that the log ends in or has records
+// in, or -1. The latter happens if only another replica found the block unreadable.
+func (r *Replica) firstUnskipped(l *log.Log) id.Offset {
+	for _, gap := range r.env.View().RestoreGaps(r.TopicID, r.ID.Partition) {
+		if end := l.LogEnd(); gap.From < end && (end < gap.To || mayHaveRecords(l, max(gap.From, l.LogStart()), gap.To)) {
+			return gap.From
+		}
+	}
+	return -1
+}
+
+// mayHaveRecords reports whether [from, to) has anything but markers and empty batches, or is unreadable.
+func mayHaveRecords(l *log.Log, from, to id.Offset) bool {
+	for from < to {
+		data, err := l.Read(log.Fetch{Offset: from, UpTo: to, MinOneBatch: true})
+		if err != nil || len(data) == 0 {
+			return err != nil
+		}
+		b, _, err := record.Next(data)
+		if err != nil || b.Count() > 0 && !b.IsControl() {
+			return true
+		}
+		from = b.LastOffset() + 1
+	}
+	return false
+}
