@@ -15,7 +15,8 @@ const undeleteHelp = `Restore deleted topics with their records, settings and gr
 
 A topic can be restored within the file.delete.delay.ms that it had when it was deleted. That defaults to the broker's
 log.segment.delete.delay.ms, which is 0 unless set. A disk that runs short of space frees deleted topics early.
-After the delay, "barnabas topic restore" restores a topic from object storage.` + adminAccessHelp
+After the delay, "barnabas topic restore" restores a topic from object storage.
+With an authorizer, --replace also needs the Delete permission on the topic.` + adminAccessHelp
 
 func (a *app) topicUndelete() *cobra.Command {
 	var admin adminPort
@@ -28,6 +29,8 @@ func (a *app) topicUndelete() *cobra.Command {
 				return usagef("--id requires exactly one topic")
 			case req.Replace && len(names) == 0:
 				return usagef("--replace requires a topic")
+			case req.DryRun && len(names) == 0:
+				return usagef("--dry-run requires a topic")
 			case len(names) == 0:
 				return a.listDeleted(cmd.Context(), &admin)
 			}
@@ -39,13 +42,20 @@ func (a *app) topicUndelete() *cobra.Command {
 					o.Error = err.Error()
 				}
 				o.note = fmt.Sprintf(" with %s and %s", display.Count(int(done.Partitions), "partition"), display.Count(int(done.Offsets), "group offset"))
+				if r := done.Replaced; r != nil {
+					o.note += fmt.Sprintf(", deleting the topic with ID %s and %s", escapeControls(r.ID), display.Count(int(r.Partitions), "partition"))
+				}
 				out = append(out, o)
+			}
+			if req.DryRun {
+				return a.report("dry run: would undelete", out)
 			}
 			return a.report("undeleted", out)
 		}}
 	admin.flag(cmd, "admin address of a node")
 	cmd.Flags().StringVar(&req.ID, "id", "", "topic ID, if several deleted topics had the name")
 	cmd.Flags().BoolVar(&req.Replace, "replace", false, "delete a new topic of the same name; it can be undeleted for at least an hour")
+	cmd.Flags().BoolVar(&req.DryRun, "dry-run", false, "report what would happen and change nothing")
 	return cmd
 }
 

@@ -172,9 +172,11 @@ func (c *Console) serve(w http.ResponseWriter, r *http.Request, who acl.Client, 
 		return
 	}
 	answer := &statusRecorder{ResponseWriter: w, code: http.StatusOK}
-	serve(answer, r)
-	if answer.code == http.StatusOK {
-		c.cfg.Log.Info("console: a client changed the cluster", "principal", who.Principal, "address", r.RemoteAddr, "path", r.URL.Path, "query", clip(r.URL.RawQuery))
+	ch := &change{who: who}
+	serve(answer, r.WithContext(context.WithValue(r.Context(), changeKey{}, ch)))
+	if answer.code == http.StatusOK && !ch.dryRun {
+		request := []any{"principal", who.Principal, "address", r.RemoteAddr, "path", r.URL.Path, "query", clip(r.URL.RawQuery)}
+		c.cfg.Log.Info("console: a client changed the cluster", append(request, ch.details...)...)
 	}
 }
 

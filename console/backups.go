@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"io"
@@ -62,6 +63,23 @@ func runBackupAction(s api.Service, w http.ResponseWriter, r *http.Request, acti
 	case err != nil:
 		reply(w, http.StatusConflict, map[string]string{"error": err.Error()})
 	default:
+		describeChange(r, req.DryRun, backupDetails(action, req, resp)...)
 		reply(w, http.StatusOK, resp)
 	}
+}
+
+// backupDetails returns the log attributes that say what an action restored or released.
+func backupDetails(action api.Action, req api.Request, resp *api.Response) []any {
+	if action == api.Release {
+		return []any{"point", req.Point}
+	}
+	r := resp.Restore
+	if r == nil {
+		return nil
+	}
+	details := []any{"topics", len(r.Topics), "takeOver", req.TakeOver}
+	if action == api.RestoreTopic {
+		details = []any{"topic", req.Topic, "as", cmp.Or(req.As, req.Topic)}
+	}
+	return append(details, "point", r.Point.Name, "skipCorrupt", req.SkipCorrupt, "startedEarlier", r.Attached)
 }

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/internal/recovery"
 )
 
@@ -35,7 +36,19 @@ func (c *Console) undelete(w http.ResponseWriter, r *http.Request) {
 		reply(w, http.StatusBadRequest, map[string]string{"error": "invalid request body: " + err.Error()})
 		return
 	}
-	c.recovery(func(s recovery.Service, r *http.Request) (any, error) { return s.Undelete(r.Context(), req) })(w, r)
+	// The permission is needed even if the name is free now, because a client may take it at any time.
+	if req.Replace && !c.alsoAuthorized(w, r, acl.Need{Operation: acl.Delete, Type: acl.Topic, Name: req.Name}) {
+		return
+	}
+	c.recovery(func(s recovery.Service, r *http.Request) (any, error) {
+		done, err := s.Undelete(r.Context(), req)
+		details := []any{"topic", req.Name, "id", done.ID}
+		if done.Replaced != nil {
+			details = append(details, "replaced", done.Replaced.ID)
+		}
+		describeChange(r, req.DryRun, details...)
+		return done, err
+	})(w, r)
 }
 
 // recovery serves a call if the Node is a recovery.Service.

@@ -40,12 +40,21 @@ type UndeleteRequest struct {
 	Name    string `json:"name"`
 	ID      string `json:"id,omitempty"`
 	Replace bool   `json:"replace,omitempty"` // delete a topic that has taken the name
+	DryRun  bool   `json:"dryRun,omitempty"`
 }
 
 // Undeleted describes what was restored.
 type Undeleted struct {
-	Partitions int32 `json:"partitions"`
-	Offsets    int64 `json:"offsets"`
+	Partitions int32          `json:"partitions"`
+	Offsets    int64          `json:"offsets"`
+	ID         string         `json:"id,omitempty"`
+	Replaced   *ReplacedTopic `json:"replaced,omitempty"`
+}
+
+// ReplacedTopic is a topic that an undelete deleted, because it had taken the name.
+type ReplacedTopic struct {
+	ID         string `json:"id"`
+	Partitions int32  `json:"partitions"`
 }
 
 // Retention lists the topics that would lose data or cannot be examined.

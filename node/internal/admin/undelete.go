@@ -67,11 +67,21 @@ func (ap *API) Undelete(ctx context.Context, req recovery.UndeleteRequest) (done
 	if err != nil {
 		return done, err
 	}
-	res, err := ap.proposeForAdmin(ctx, &statepb.Command{Level: state.Release03Level,
-		Body: &statepb.Command_UndeleteTopic{UndeleteTopic: &statepb.UndeleteTopic{TopicId: topicID, Replace: req.Replace}}})
-	if err != nil {
-		return done, err
+	v := ap.Raft.View()
+	done = recovery.Undeleted{ID: found[0].ID, Partitions: found[0].Partitions}
+	if t, taken := v.Topic(req.Name); taken {
+		done.Replaced = &recovery.ReplacedTopic{ID: base64.RawURLEncoding.EncodeToString(t.ID[:]), Partitions: t.Partitions}
 	}
-	ap.Log.Info("topic undeleted", "topic", req.Name, "id", found[0].ID, "offsets", res.Value)
-	return recovery.Undeleted{Partitions: found[0].Partitions, Offsets: res.Value}, nil
+	undelete := &statepb.UndeleteTopic{TopicId: topicID, Replace: req.Replace, Most: ap.Config.Topics.MaxPartitions}
+	cmd := &statepb.Command{Level: state.Release03Level, Body: &statepb.Command_UndeleteTopic{UndeleteTopic: undelete}}
+	var res *statepb.Result
+	if req.DryRun {
+		if res = v.Rehearse().Do(0, cmd); res.Code != statepb.Code_OK {
+			err = errors.New(res.Text)
+		}
+	} else if res, err = ap.proposeForAdmin(ctx, cmd); err == nil {
+		ap.Log.Info("topic undeleted", "topic", req.Name, "id", done.ID, "offsets", res.Value)
+	}
+	done.Offsets = res.GetValue()
+	return done, err
 }
