@@ -3,7 +3,6 @@ package raftmeta
 import (
 	"errors"
 	"fmt"
-	"path/filepath"
 
 	"github.com/hashicorp/raft"
 
@@ -95,6 +94,6 @@ func (d *recoveryDriver) discardAtRestart(peer id.DirectoryID, r recovery.PeerRe
 func (d *recoveryDriver) errOvertaken(by string) error {
 	return fmt.Errorf("raftmeta: `cluster recover` was run twice: node %s uses the later recovery, which lacks this node's changes since the "+
 		"earlier one. Nothing has been discarded yet. Choose the node whose metadata to keep: stop all nodes, repeat `cluster "+
-		"recover` on that node, and start it. Then create the empty file %s and restart this node to set its metadata aside and rejoin",
-		by, filepath.Join(d.n.cfg.Dir, storage.AcceptLossFile))
+		"recover` on that node, and start it. Then run %s here and restart this node to set its metadata aside and rejoin",
+		by, d.n.acceptLossCommand())
 }

@@ -163,7 +163,12 @@ func (d *recoveryDriver) decide() (action recovery.Action, _ recovery.Permission
 
 func (d *recoveryDriver) errOnlyCopyLost(l recovery.Local) error {
 	return fmt.Errorf("raftmeta: %s has lost part of the metadata log, and no other voter has it (%s): restore the data directory from a copy, or "+
-		"create the empty file %s there to accept the loss", d.n.cfg.Dir, l.Lost, storage.AcceptLossFile)
+		"accept the loss with %s", d.n.cfg.Dir, l.Lost, d.n.acceptLossCommand())
+}
+
+// acceptLossCommand names the command that creates storage.AcceptLossFile, for messages.
+func (n *Node) acceptLossCommand() string {
+	return fmt.Sprintf("`barnabas data accept-loss %s` (which creates the empty file %s)", filepath.Dir(n.cfg.Dir), filepath.Join(n.cfg.Dir, storage.AcceptLossFile))
 }
 
 // Hole describes the Raft state that this node has lost, and what its recovery waits for. It is empty
@@ -182,8 +187,8 @@ func (n *Node) Hole() string {
 		return text
 	}
 	return text + "; waiting for " + strings.Join(awaited, ", ") + ". Start them, moving a data directory to another machine if necessary. " +
-		"If they are permanently lost, entries stored only on them and this node may be lost too. To accept that, create the empty file " +
-		filepath.Join(n.cfg.Dir, storage.AcceptLossFile) + " and restart this node"
+		"If they are permanently lost, entries stored only on them and this node may be lost too. To accept that, run " +
+		n.acceptLossCommand() + " and restart this node"
 }
 
 // RolledBack reports that this node's data directory was emptied or replaced by an older copy. It is

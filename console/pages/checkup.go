@@ -192,7 +192,8 @@ func (a *advice) versions() {
 
 // topics reports topics that cannot tolerate the loss of one broker.
 func (a *advice) topics() {
-	if len(state.WithBrokerRole(a.view.LiveBrokers())) < 2 {
+	brokers := len(state.WithBrokerRole(a.view.LiveBrokers()))
+	if brokers < 2 {
 		return
 	}
 	var single, strict []string
@@ -216,10 +217,11 @@ func (a *advice) topics() {
 		return true
 	})
 	if len(single) > 0 {
-		a.add(severityWarning, "Topics", "%s with replication factor 1, where a disk failure loses records: %s. Add replicas with kafka-reassign-partitions.sh.", display.Count(len(single), "topic"), abbreviate(single))
+		a.add(severityWarning, "Topics", "%s with replication factor 1, where a disk failure loses records: %s. Add replicas with `barnabas topic reassign TOPIC --replication-factor %d --yes`.",
+			display.Count(len(single), "topic"), abbreviate(single), min(brokers, 3))
 	}
 	if len(strict) > 0 {
-		a.add(severityWarning, "Topics", "%s with min.insync.replicas equal to the replication factor, where acks=all writes fail during any broker restart: %s. Lower min.insync.replicas or add replicas.",
+		a.add(severityWarning, "Topics", "%s with min.insync.replicas equal to the replication factor, where acks=all writes fail during any broker restart: %s. Lower min.insync.replicas or add replicas with `barnabas topic reassign`.",
 			display.Count(len(strict), "topic"), abbreviate(strict))
 	}
 }

@@ -31,5 +31,5 @@ func Leaderless(tp id.TopicPartition, isr, eligible []id.BrokerID) string {
 			strings.Join(brokers, " or "))
 	}
 	return fmt.Sprintf("%[1]s-%[2]d %[3]s To resume with the remaining records instead, free any full disks and run "+
-		"kafka-leader-election.sh --election-type unclean --topic %[1]s --partition %[2]d", tp.Topic, tp.Partition, cause)
+		"`barnabas topic elect %[1]s:%[2]d --unclean`", tp.Topic, tp.Partition, cause)
 }

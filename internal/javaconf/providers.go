@@ -71,6 +71,19 @@ func (p Providers) ResolveRestricted(value string) (string, error) {
 	})
 }
 
+// Files returns the files that Resolve reads for value.
+func (p Providers) Files(value string) (files []string) {
+	for _, m := range providerReference.FindAllStringSubmatch(value, -1) {
+		switch name, path, key := m[1], m[2], m[3]; p.option(name, "class") {
+		case providerPackage + "FileConfigProvider":
+			files = append(files, path)
+		case providerPackage + "DirectoryConfigProvider":
+			files = append(files, filepath.Join(path, key))
+		}
+	}
+	return files
+}
+
 // replace resolves the references to the providers that use selects.
 func (p Providers) replace(value string, use func(name string) (bool, error)) (resolved string, failure error) {
 	resolved = providerReference.ReplaceAllStringFunc(value, func(text string) string {

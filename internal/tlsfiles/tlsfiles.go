@@ -23,12 +23,23 @@ type Config struct {
 	ClientAuth           string    // client.auth: none, requested or required
 	Protocols            []string  // enabled.protocols
 	Ciphers              []string  // cipher.suites, for TLS 1.2; empty: Go's choice
+
+	// ProviderFiles are the files from which config providers supplied parts of the stores, such as
+	// tls.key and tls.crt of a Kubernetes Secret. Refresh reads them again and updates the stores
+	// and KeyPassword of its argument. Both are nil if there are no such files.
+	ProviderFiles []string
+	Refresh       func(*Config) error
 }
 
 var versions = map[string]uint16{"TLSv1.2": tls.VersionTLS12, "TLSv1.3": tls.VersionTLS13}
 
 // server builds a TLS configuration from the files' current contents.
 func (c Config) server() (*tls.Config, error) {
+	if c.Refresh != nil {
+		if err := c.Refresh(&c); err != nil {
+			return nil, err
+		}
+	}
 	certs, err := c.KeyStore.identities(c.KeyPassword)
 	if err != nil {
 		return nil, fmt.Errorf("ssl.keystore: %w", err)
@@ -141,7 +152,8 @@ func Server(c Config, log *slog.Logger) (*tls.Config, error) {
 
 // files returns the reloader. It never replaces a valid certificate with an expired one.
 func (c Config) files(now *tls.Config, log *slog.Logger) *filecache.Files[*tls.Config] {
-	return filecache.New(now, "certificates", []string{c.KeyStore.Location, c.TrustStore.Location}, log, func(old *tls.Config, at time.Time) (*tls.Config, error) {
+	names := append([]string{c.KeyStore.Location, c.TrustStore.Location}, c.ProviderFiles...)
+	return filecache.New(now, "certificates", names, log, func(old *tls.Config, at time.Time) (*tls.Config, error) {
 		next, err := c.server()
 		if err == nil && expired(old, at) == nil {
 			err = expired(next, at)

@@ -72,6 +72,11 @@ type Config struct {
 	SnapshotBytes int64
 	// Replace declares the directory that had NodeID, or this node's address, permanently lost.
 	Replace bool
+	// Maintenance keeps the node from opening its data, so that offline commands can use it.
+	Maintenance bool
+	// InitialUser is the SCRAM user to create if the cluster has none, or empty. Its password is
+	// the first line of InitialPasswordFile.
+	InitialUser, InitialPasswordFile string
 	// DataDirs is log.dirs, never empty. The first also holds the node's identity and metadata log.
 	DataDirs []string
 

@@ -70,6 +70,7 @@ var specs = []spec{
 	{name: "metadata.log.max.record.bytes.between.snapshots", kind: kInt, def: "4194304", min: 1, max: maxInt32, clamp: true, help: "Minimum growth of the metadata log between snapshots. Half this amount is retained for lagging nodes, and at least 32 MiB unless it is below the default."},
 	{name: "barnabas.voter.replace.after", kind: kMillis, def: "600000", min: 0, max: maxInt64, help: "Time a Raft voter may be unreachable before another node replaces it as a voter. 0 disables replacement."},
 	{name: "barnabas.replace", kind: kBool, def: "false", help: "Start with an empty data directory in place of the permanently lost broker that had this node.id."},
+	{name: "barnabas.maintenance", kind: kBool, def: "false", help: "Serve only health checks and leave the data unopened, so that commands that need a stopped broker can run in its container."},
 
 	// Directories and listeners.
 	{name: "log.dirs", kind: kList, def: DefaultDataDir, help: "Data directories. The first also holds the metadata log.",
@@ -86,7 +87,7 @@ var specs = []spec{
 	{name: "ssl.keystore.password", kind: kText, help: "Password of the key store."},
 	{name: "ssl.keystore.type", kind: kText, help: "Format of the key store: PEM, PKCS12 or JKS. Detected if unset."},
 	{name: "ssl.key.password", kind: kText, help: "Password of the private key in the key store. Defaults to ssl.keystore.password."},
-	{name: "ssl.keystore.key", kind: kText, help: "Private key in PEM format, instead of ssl.keystore.location."},
+	{name: "ssl.keystore.key", kind: kText, help: "Private key in PEM format, instead of ssl.keystore.location. Reloaded if a config provider reads it from a file."},
 	{name: "ssl.keystore.certificate.chain", kind: kText, help: "Certificate chain for ssl.keystore.key, in PEM format."},
 	{name: "ssl.truststore.location", kind: kText, help: "Trust store used to verify client certificates. Reloaded when the file changes."},
 	{name: "ssl.truststore.password", kind: kText, help: "Password of the trust store. Optional for JKS."},
@@ -99,6 +100,8 @@ var specs = []spec{
 	{name: "ssl.cipher.suites", kind: kList, help: "Cipher suites to accept for TLS 1.2. Defaults to those that Go considers secure.",
 		kafka: "Suites that Go lacks or considers insecure are skipped. TLS 1.3 suites are not configurable."},
 	{name: "sasl.enabled.mechanisms", kind: kList, help: "Authentication mechanisms of SASL listeners: PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER or GSSAPI. Defaults to GSSAPI if a Kerberos login module is configured."},
+	{name: "barnabas.initial.user", kind: kText, help: "SCRAM user that the node creates at startup if the cluster has none."},
+	{name: "barnabas.initial.user.password.file", kind: kText, help: "File whose first line is the password of barnabas.initial.user. It is read only to create the user."},
 	// OAUTHBEARER.
 	{name: "sasl.oauthbearer.jwks.endpoint.url", kind: kText, perMechanism: true, help: "Location of the identity provider's JSON Web Key Set (JWKS): a file, http or https URL.",
 		kafka: "Required for OAUTHBEARER: unsigned tokens are not accepted."},

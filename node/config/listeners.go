@@ -87,14 +87,8 @@ func (p *parser) tls(listener string) *tlsfiles.Config {
 		return p.given[key]
 	}
 	list := func(key string) []string { return splitList(get(key)) }
-	c := &tlsfiles.Config{
-		KeyStore:    tlsfiles.Store{Type: get("ssl.keystore.type"), Location: get("ssl.keystore.location"), Password: get("ssl.keystore.password")},
-		TrustStore:  tlsfiles.Store{Type: get("ssl.truststore.type"), Location: get("ssl.truststore.location"), Password: get("ssl.truststore.password"), PEM: get("ssl.truststore.certificates")},
-		KeyPassword: get("ssl.key.password"), ClientAuth: strings.ToLower(get("ssl.client.auth")), Protocols: list("ssl.enabled.protocols"), Ciphers: list("ssl.cipher.suites"),
-	}
-	if key := get("ssl.keystore.key"); key != "" {
-		c.KeyStore.PEM = get("ssl.keystore.certificate.chain") + "\n" + key
-	}
+	c := &tlsfiles.Config{ClientAuth: strings.ToLower(get("ssl.client.auth")), Protocols: list("ssl.enabled.protocols"), Ciphers: list("ssl.cipher.suites")}
+	p.stores(c, listener)
 	var err error
 	if c.Names, err = tlsfiles.ParseNameRules(get("ssl.principal.mapping.rules")); err != nil {
 		p.fault("ssl.principal.mapping.rules", "%v", err)

@@ -19,7 +19,7 @@ import (
 // parser collects faults and notes while the values are read.
 type parser struct {
 	Options
-	provided   map[string]bool // keys whose value came from a config provider
+	references map[string]string // the unresolved text of the values that came from a config provider
 	unhonoured []string
 	hasStore   bool              // object.storage.url is set
 	given      map[string]string // as given, keys lower-cased and trimmed
@@ -57,7 +57,7 @@ func Parse(values map[string]string, hostname string) (Config, error) {
 // their text; an absent key takes its default. An empty value counts as absent only for text and
 // list keys that have no default. The error is a Faults with every problem.
 func ParseWith(values map[string]string, o Options) (Config, error) {
-	p := &parser{Options: o, given: map[string]string{}, provided: map[string]bool{}, ints: map[string]int64{}, numbers: map[string]float64{}, lists: map[string][]string{}}
+	p := &parser{Options: o, given: map[string]string{}, references: map[string]string{}, ints: map[string]int64{}, numbers: map[string]float64{}, lists: map[string][]string{}}
 	for key, value := range values {
 		p.hasStore = p.hasStore || strings.EqualFold(strings.TrimSpace(key), storeURLKey) && strings.TrimSpace(value) != ""
 	}
@@ -70,6 +70,7 @@ func ParseWith(values map[string]string, o Options) (Config, error) {
 	p.kafkaListeners(&c, o.Hostname)
 	p.otherListeners(&c)
 	p.authorizer(&c)
+	p.initialUser(&c)
 	p.zooKeeperAccess(&c)
 	p.delegation(&c)
 	p.reconcile()
@@ -157,6 +158,7 @@ func (p *parser) identity(c *Config) {
 		p.fault("barnabas.cluster.secret", "has fewer than %d characters, so anyone who reaches the cluster port could guess it offline: use the output of `openssl rand -hex 16`. "+
 			"If the cluster was created with this secret, remove the key and run `barnabas cluster certify`", shortestSecret)
 	}
+	c.Maintenance = p.ints["barnabas.maintenance"] == 1
 	c.Rack = p.given["broker.rack"]
 	p.quorum(c)
 	dirs := p.lists["log.dirs"]

@@ -208,6 +208,20 @@ func (p *parser) mostSpecificKey(listener, mechanism, key string) string {
 	return key
 }
 
+// initialUser reads barnabas.initial.user and the name of its password file.
+func (p *parser) initialUser(c *Config) {
+	const user, file = "barnabas.initial.user", "barnabas.initial.user.password.file"
+	c.InitialUser, c.InitialPasswordFile = p.given[user], p.given[file]
+	switch a := c.Authorizer; {
+	case c.InitialUser == "":
+		p.unused("without "+user, file)
+	case c.InitialPasswordFile == "":
+		p.fault(user, "needs a password: set %s", file)
+	case a != nil && !a.Open && !slices.Contains(a.SuperUsers, "User:"+c.InitialUser):
+		p.fault(user, "%s would have no permissions: add User:%[1]s to super.users", c.InitialUser)
+	}
+}
+
 // delegation reads delegation.token.*.
 func (p *parser) delegation(c *Config) {
 	const key, old = "delegation.token.secret.key", "delegation.token.master.key"

@@ -84,7 +84,7 @@ func (p *parser) settings() []Setting {
 
 // hidden also covers free text from a config provider, which usually holds secrets.
 func (p *parser) hidden(s spec) bool {
-	return sensitive(s.name) || p.provided[s.name] && s.kind == kText && s.oneOf == nil
+	return sensitive(s.name) || p.references[s.name] != "" && s.kind == kText && s.oneOf == nil
 }
 
 func (p *parser) effective(s spec) string {

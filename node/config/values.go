@@ -23,7 +23,7 @@ func (p *parser) accept(key, value string) {
 			resolved, err = p.Resolve(value)
 		}
 		if err == nil {
-			value, p.provided[key] = resolved, true
+			value, p.references[key] = resolved, value
 		} else if declared || perListener {
 			p.fault(key, "%v", err)
 			return

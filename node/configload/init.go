@@ -108,8 +108,8 @@ func (g *gathered) initObstacle(c config.Config, founder bool, environ []string)
 		return g.quorumKey() + " lists other nodes, but this data directory was not created from it: if the cluster is new, start all nodes with empty directories, or " + manually
 	case g.quorumKey() == "" && g.get("zookeeper.connect") != "" && !g.looksLikeOnlyBroker(c, environ):
 		return "zookeeper.connect is set, so there may be other brokers: remove it for a single broker; for several, " + listBrokers + ", or " + manually
-	case !slices.ContainsFunc(c.Listeners, usableWithoutUsers):
-		return "all listeners require a SCRAM user: initialize a new cluster with `barnabas cluster init --user NAME`"
+	case c.InitialUser == "" && !slices.ContainsFunc(c.Listeners, usableWithoutUsers):
+		return "all listeners require a SCRAM user: initialize a new cluster with `barnabas cluster init --user NAME`, or set barnabas.initial.user"
 	}
 	return ""
 }

@@ -177,7 +177,7 @@ func (j *Journal) retire(saved *unappliedFile) {
 		err = j.FS.SyncDir(dir)
 	}
 	if err != nil && !errors.Is(err, vfs.ErrNotExist) {
-		j.logger.Error("failed to retire outdated journal records; move the file out of its directory before the next start",
+		j.logger.Error("failed to retire outdated journal records; move the file with `barnabas data set-aside` before the next start",
 			slog.String("file", saved.path), slog.Any("error", err))
 	}
 }

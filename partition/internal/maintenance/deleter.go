@@ -239,7 +239,7 @@ func (x *Deleter) mayBeOnlyCopy(v *state.View, tp id.TopicPartition, dir string)
 }
 
 const whyAside = "set aside from a divergent or duplicate replica, or an earlier topic of the same name; it may be the only copy of its records: " +
-	"read it with `barnabas log dump`, then move it out of the log directory"
+	"read it with `barnabas log dump`, then move it with `barnabas data set-aside`"
 
 func (x *Deleter) whyUnknown(v *state.View, name string) string {
 	topic, partition, ok := logdir.ParseName(name)

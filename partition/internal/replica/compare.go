@@ -122,7 +122,7 @@ func (r *Replica) compareLocked() {
 	case awaitOperator:
 		if !c.recordsMissing {
 			r.Logger().Error("partition is offline after metadata recovery: no replica has the records. If it was reassigned, reassign it to the brokers that have them. " +
-				"If the topic was deleted, delete it again. To continue with an empty log, run kafka-leader-election.sh --election-type unclean")
+				"If the topic was deleted, delete it again. To continue with an empty log, run `barnabas topic elect TOPIC:PARTITION --unclean`")
 		}
 	}
 	c.recordsMissing = v.action == awaitOperator
@@ -154,12 +154,12 @@ func (r *Replica) logWaitLocked(awaited []id.BrokerID) {
 	case r.s.lostBelow > 0 && len(awaited) == 0 && !r.s.lead.compare.lossLogged:
 		r.s.lead.compare.lossLogged = true
 		r.Logger().Error("partition is offline: the last in-sync replica has lost records and is waiting for all other replicas to report their log ends. "+
-			"Restore its directory, start the other brokers, or accept the data loss with kafka-leader-election.sh --election-type unclean",
+			"Restore its directory, start the other brokers, or accept the data loss with `barnabas topic elect TOPIC:PARTITION --unclean`",
 			slog.Int64("end", int64(r.s.log.LogEnd())), slog.String("lostBelow", lostText(r.s.lostBelow)), slog.Any("replicas", r.s.replicas))
 	case len(awaited) > 0 && !r.s.lead.compare.waitLogged:
 		r.s.lead.compare.waitLogged = true
 		r.Logger().Warn("partition is offline after metadata recovery: brokers that may have a longer log are down. Start them, or accept possible data loss with "+
-			"kafka-leader-election.sh --election-type unclean", slog.Any("brokers", awaited))
+			"`barnabas topic elect TOPIC:PARTITION --unclean`", slog.Any("brokers", awaited))
 	}
 }
 

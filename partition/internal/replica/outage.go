@@ -46,7 +46,7 @@ func (r *Replica) Obstacle() (Obstacle, bool) {
 	case err != nil && r.s.lostBelow > 0:
 		o.Offline, o.Cause = true, "acknowledged records are missing from its log. If a disk of log.dirs is not mounted, mount it and "+
 			"restart this node. Otherwise restore the partition's directory or start its other brokers. "+
-			"Only if the records are permanently lost, run kafka-leader-election.sh --election-type unclean"
+			"Only if the records are permanently lost, run `barnabas topic elect TOPIC:PARTITION --unclean`"
 	case err != nil:
 		o.Offline, o.Grace, o.Cause = true, electionGrace, err.Error()
 	case r.writeFailedLocked():
