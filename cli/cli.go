@@ -87,7 +87,7 @@ func New(s Streams, version string) *cobra.Command {
 	_ = root.RegisterFlagCompletionFunc("output", cobra.FixedCompletions([]string{"text", "json"}, cobra.ShellCompDirectiveNoFileComp))
 	root.PersistentFlags().StringVar(&a.profile, "profile", "", "use the addresses and credentials of this profile")
 	_ = root.RegisterFlagCompletionFunc("profile", completeProfile)
-	root.AddCommand(a.devCommand(), a.topicCommand(), a.produceCommand(), a.consumeCommand(), a.groupCommand(), a.txnCommand(), a.userCommand(), a.aclCommand(), a.quotaCommand(), a.clusterCommand(), a.backupCommand(), a.mirrorCommand(), a.zkCommand(), a.logCommand(), a.verifyCommand(),
+	root.AddCommand(a.devCommand(), a.topicCommand(), a.produceCommand(), a.consumeCommand(), a.groupCommand(), a.txnCommand(), a.userCommand(), a.aclCommand(), a.quotaCommand(), a.clusterCommand(), a.backupCommand(), a.mirrorCommand(), a.zkCommand(), a.logCommand(), a.dataCommand(), a.verifyCommand(),
 		a.configCommand(), a.profileCommand(), a.manualCommand(), a.versionCommand())
 	MarkArgErrors(root)
 	addConnectionAdvice(root)

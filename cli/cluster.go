@@ -22,7 +22,7 @@ import (
 )
 
 func (a *app) clusterCommand() *cobra.Command {
-	return group("cluster", "Initialize, inspect and maintain a cluster", a.clusterInit(), a.clusterToken(), a.clusterCertify(), a.clusterStatus(), a.clusterDoctor(), a.clusterLevel(), a.clusterBalance(), a.clusterRemove(), a.clusterVoters(), a.clusterBackup(), a.clusterRestore(), a.clusterRetention(), a.clusterCleanup())
+	return group("cluster", "Initialize, inspect and maintain a cluster", a.clusterInit(), a.clusterToken(), a.clusterCertify(), a.clusterStatus(), a.clusterDoctor(), a.clusterHealth(), a.clusterLevel(), a.clusterBalance(), a.clusterRemove(), a.clusterVoters(), a.clusterBackup(), a.clusterRestore(), a.clusterRetention(), a.clusterCleanup())
 }
 
 // initResponse is the admin API's response to `cluster init`.
@@ -145,8 +145,11 @@ func (a *app) clusterLevel() *cobra.Command {
 	var admin adminPort
 	var to uint32
 	cmd := &cobra.Command{Use: "level", Short: "Raise the feature level after an upgrade", Long: levelHelp, Args: cobra.NoArgs,
-		Example: "  barnabas cluster level\n  barnabas cluster level --to 2",
+		Example: "  barnabas cluster level\n  barnabas cluster level --dry-run\n  barnabas cluster level --to 2",
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			if isDryRun(cmd) {
+				return a.previewLevel(cmd.Context(), &admin, to)
+			}
 			path := "/v1/cluster/level"
 			if to > 0 {
 				path += "?level=" + strconv.FormatUint(uint64(to), 10)
@@ -171,6 +174,7 @@ func (a *app) clusterLevel() *cobra.Command {
 			return err
 		}}
 	admin.flag(cmd, "admin address of a node")
+	cmd.Flags().Bool("dry-run", false, "report what would happen and change nothing")
 	cmd.Flags().Uint32Var(&to, "to", 0, "target level; 0: the highest that all live nodes support")
 	return cmd
 }

@@ -13,14 +13,22 @@ import (
 const backupHelp = `Back up the cluster metadata to a file: topics, configurations, users, ACLs, groups and committed offsets.
 
 The backup contains no records. ` + "`barnabas cluster recover --from FILE`" + ` restores it after a permanent loss of quorum.
-The file contains password hashes, so it is readable only by its owner. To back up records too, see "barnabas backup".` + adminAccessHelp
+The file contains password hashes, so it is readable only by its owner. To back up records too, see "barnabas backup".
+
+If FILE is -, the backup goes to standard output and the summary to standard error.` + adminAccessHelp
+
+var errBinaryOutput = usagef("standard output is a terminal, which would corrupt the data: redirect it to a file, and omit -t with kubectl exec or docker exec")
 
 func (a *app) clusterBackup() *cobra.Command {
 	var admin adminPort
 	cmd := &cobra.Command{Use: "backup FILE", Short: "Back up the cluster metadata to a file",
-		Example: "  barnabas cluster backup metadata.backup",
+		Example: "  barnabas cluster backup metadata.backup\n  barnabas cluster backup - > metadata.backup",
 		Long:    backupHelp, Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
+			toStdout := args[0] == "-" || args[0] == "/dev/stdout"
+			if toStdout && isTerminal(a.Out) {
+				return errBinaryOutput
+			}
 			who, err := admin.prepare(cmd.Context())
 			if err != nil {
 				return err
@@ -36,12 +44,20 @@ func (a *app) clusterBackup() *cobra.Command {
 						}
 						return notAdmin(command, addr)
 					}
-					size, err = writeFileAtomically(args[0], from)
+					if !toStdout {
+						size, err = writeFileAtomically(args[0], from)
+					} else if size, err = io.Copy(a.Out, from); err != nil {
+						err = fmt.Errorf("the backup is incomplete: %w", err)
+					}
 					return err
 				})
 			})
 			if err != nil {
 				return err
+			}
+			if toStdout {
+				fmt.Fprintf(a.Err, "wrote %d bytes of metadata to standard output\n", size)
+				return nil
 			}
 			return a.printResult(map[string]any{"file": args[0], "bytes": size}, "wrote %d bytes of metadata to %s\n", size, args[0])
 		}}

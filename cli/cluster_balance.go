@@ -27,7 +27,7 @@ The plan balances disk usage, replica counts and leadership while copying as lit
 over as many racks as possible, then balances each broker's replicas over its log.dirs.
 
 Partitions stay available: a replica is removed only when its replacement is in sync. With --yes the command waits for completion.
-Ctrl-C does not cancel the reassignment; kafka-reassign-partitions.sh --cancel does.`
+Ctrl-C does not cancel the reassignment; "barnabas topic reassign --cancel" does.`
 
 func (a *app) clusterBalance() *cobra.Command {
 	var b brokers

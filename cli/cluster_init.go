@@ -17,7 +17,8 @@ The node must be running or starting ("barnabas server") with an empty data dire
 the node, cluster and directory IDs, and the certificate authority (CA) for authentication between nodes. Once the node is ready,
 it prints the command that adds other nodes, with a join token that is valid for one hour. Run it on the node's host.
 
-If all listeners require authentication, create the first user with --user. With an authorizer, list that user in super.users.`
+If all listeners require authentication, create the first user with --user. With an authorizer, list that user in super.users.
+--user also works on a cluster that formed by itself, if all listeners accept only SCRAM and it has no user.`
 
 // alreadyInitialized is the suffix of the error from a node that already belongs to a cluster.
 const alreadyInitialized = "this data directory belongs to a cluster already"

@@ -29,7 +29,7 @@ func (b brokers) clusterID(ctx context.Context) string {
 type expectedCluster struct{}
 
 // readOnlyCommands are the names of the subcommands that only read.
-var readOnlyCommands = []string{"list", "describe", "explain", "get", "ls", "stat", "status", "doctor", "backup", "consume"}
+var readOnlyCommands = []string{"list", "describe", "explain", "get", "ls", "stat", "status", "doctor", "health", "backup", "consume"}
 
 // checkSameCluster fails if a command is addressed to another cluster than its client file names.
 // Different addresses may lead to one cluster, so cluster IDs decide. target holds the command's

@@ -32,7 +32,7 @@ func logDirs(path string) ([]string, error) {
 		}
 		held, err := fsys.Lock(lock)
 		if errors.Is(err, vfs.ErrLocked) {
-			return nil, fmt.Errorf("a broker is using %s: stop it first", root)
+			return nil, fmt.Errorf("a broker is using %s: stop it first, or restart it in maintenance mode (barnabas.maintenance=true)", root)
 		}
 		if err != nil {
 			return nil, err

@@ -21,7 +21,7 @@ import (
 
 func (a *app) topicCommand() *cobra.Command {
 	return group("topic", "Create, list, describe, alter, trim, delete, undelete and restore topics",
-		a.topicCreate(), a.topicList(), a.topicDescribe(), a.topicAlter(), a.topicTrim(), a.topicRepair(), a.topicDelete(), a.topicUndelete(), a.topicRestore())
+		a.topicCreate(), a.topicList(), a.topicDescribe(), a.topicAlter(), a.topicReassign(), a.topicElect(), a.topicTrim(), a.topicRepair(), a.topicDelete(), a.topicUndelete(), a.topicRestore())
 }
 
 func (a *app) topicCreate() *cobra.Command {
@@ -385,6 +385,7 @@ func joinInts(ns []int32) string {
 func (a *app) topicAlter() *cobra.Command {
 	var b brokers
 	var partitions int
+	var replicas []int32
 	cmd := &cobra.Command{Use: "alter TOPIC...", Short: "Increase the number of partitions", Args: cobra.MinimumNArgs(1),
 		Long:    "Increase the number of partitions. This changes which partition a key maps to; existing records do not move.",
 		Example: "  barnabas topic alter orders --partitions 24",
@@ -392,12 +393,15 @@ func (a *app) topicAlter() *cobra.Command {
 			if partitions < 1 {
 				return usagef("--partitions is required")
 			}
-			adm, err := b.admin()
+			cl, err := b.client()
 			if err != nil {
 				return err
 			}
-			defer adm.Close()
-			resp, err := adm.UpdatePartitions(cmd.Context(), partitions, names...)
+			defer cl.Close()
+			if len(replicas) > 0 {
+				return a.addPartitionsOn(cmd.Context(), cl, names, partitions, replicas)
+			}
+			resp, err := kadm.NewClient(cl).UpdatePartitions(cmd.Context(), partitions, names...)
 			if err != nil {
 				return fmt.Errorf("alter topics: %w", err)
 			}
@@ -413,6 +417,7 @@ func (a *app) topicAlter() *cobra.Command {
 		}}
 	b.flag(cmd)
 	cmd.Flags().IntVarP(&partitions, "partitions", "p", 0, "the new number of partitions")
+	cmd.Flags().Int32SliceVar(&replicas, "brokers", nil, "IDs of the brokers that are to hold each new partition; by default the cluster chooses")
 	return cmd
 }
 

@@ -1,0 +1,52 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+)
+
+// previewLevel implements `cluster level --dry-run`. It only reads the status: an older node would
+// ignore a dry-run parameter and raise the level.
+func (a *app) previewLevel(ctx context.Context, admin *adminPort, requested uint32) error {
+	var status struct {
+		Level   uint32
+		Brokers []struct {
+			ID       int32
+			Live     bool
+			MaxLevel *uint32
+		}
+	}
+	if err := admin.get(ctx, "cluster level", "/v1/status", &status); err != nil {
+		return err
+	}
+	var supported uint32 // by all live nodes
+	for _, b := range status.Brokers {
+		switch {
+		case b.MaxLevel == nil:
+			return errors.New("cluster level: this node's version does not support --dry-run: run the command against an upgraded node")
+		case !b.Live:
+		case *b.MaxLevel < requested:
+			return fmt.Errorf("cluster level: broker %d supports levels up to %d, not %d: upgrade it first", b.ID, *b.MaxLevel, requested)
+		case supported == 0 || *b.MaxLevel < supported:
+			supported = *b.MaxLevel
+		}
+	}
+	if supported == 0 {
+		return errors.New("cluster level: the node knows of no live broker: see `barnabas cluster health`")
+	}
+	target := max(cmp.Or(requested, supported), status.Level)
+	text := fmt.Sprintf("would leave the cluster at feature level %d\n", status.Level)
+	if target > status.Level {
+		text = fmt.Sprintf("would raise the feature level from %d to %d, which cannot be undone\n", status.Level, target)
+	}
+	needUpgrade := []int32{}
+	for _, b := range status.Brokers {
+		if *b.MaxLevel < target {
+			needUpgrade = append(needUpgrade, b.ID)
+			text += fmt.Sprintf("offline broker %d supports levels up to %d, and must be upgraded before it can rejoin\n", b.ID, *b.MaxLevel)
+		}
+	}
+	return a.printResult(map[string]any{"level": status.Level, "target": target, "needUpgrade": needUpgrade}, "%s", text)
+}

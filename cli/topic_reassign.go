@@ -1,0 +1,167 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/barnabas-mq/barnabas/cli/balance"
+	"github.com/barnabas-mq/barnabas/internal/display"
+)
+
+const reassignHelp = `Add replicas to partitions, move them to given brokers, or cancel their reassignment.
+
+Without --yes the command only prints the plan. With --yes it waits for completion; Ctrl-C does not cancel the reassignment.
+Partitions stay available: a replica is removed only when the new ones are in sync.`
+
+func (a *app) topicReassign() *cobra.Command {
+	var b brokers
+	var factor int
+	var target []int32
+	var cancel, yes bool
+	cmd := &cobra.Command{Use: "reassign TOPIC[:PARTITION,...]...", Short: "Change the replicas of partitions", Long: reassignHelp, Args: cobra.MinimumNArgs(1),
+		Example: "  barnabas topic reassign orders --replication-factor 3 --yes\n  barnabas topic reassign orders:3 --brokers 4,5,6 --yes\n  barnabas topic reassign orders --cancel --yes",
+		RunE: b.withClient(func(cmd *cobra.Command, args []string, cl *kgo.Client) error {
+			ctx, adm := cmd.Context(), kadm.NewClient(cl)
+			m, err := selectPartitions(ctx, cl, args)
+			if err != nil {
+				return err
+			}
+			wanted := m.Topics.TopicsSet()
+			if cancel {
+				return a.cancelReassignments(ctx, adm, wanted, yes)
+			}
+			now, err := fetchLayout(ctx, cl)
+			if err != nil {
+				return err
+			}
+			selected := slices.DeleteFunc(slices.Clone(now.parts), func(p balance.Partition) bool { return !wanted.Lookup(p.Topic, p.Number) })
+			var moves []balance.Move
+			if len(target) > 0 {
+				moves, err = now.planMoves(selected, target)
+			} else {
+				moves, err = now.planGrowth(selected, factor)
+			}
+			if err != nil {
+				return err
+			}
+			if err := a.showPlan(now.parts, now.brokers, moves, nil); err != nil {
+				return err
+			}
+			if !yes {
+				if len(moves) > 0 {
+					a.printProgress("\ndry run; add --yes to execute the plan\n")
+				}
+				return nil
+			}
+			if err := a.move(ctx, adm, moves); err != nil {
+				return err
+			}
+			return a.awaitMoves(ctx, adm, wanted) // an interrupted run may have started some
+		})}
+	b.flag(cmd)
+	f := cmd.Flags()
+	f.IntVarP(&factor, "replication-factor", "r", 0, "add replicas until each partition has this many, spread over racks")
+	f.Int32SliceVar(&target, "brokers", nil, "IDs of the brokers that are to hold the replicas, the preferred leader first")
+	f.BoolVar(&cancel, "cancel", false, "cancel reassignments in progress and keep the original replicas")
+	f.BoolVar(&yes, "yes", false, "execute the plan")
+	cmd.MarkFlagsOneRequired("replication-factor", "brokers", "cancel")
+	cmd.MarkFlagsMutuallyExclusive("replication-factor", "brokers", "cancel")
+	return cmd
+}
+
+func (l layout) planGrowth(selected []balance.Partition, factor int) ([]balance.Move, error) {
+	if factor < 1 || factor > len(l.brokers) {
+		return nil, usagef("--replication-factor must be between 1 and the number of live brokers, %d", len(l.brokers))
+	}
+	for _, p := range selected {
+		if len(p.Replicas) > factor {
+			return nil, usagef("%s-%d has %s: to remove some, list those to keep with --brokers", p.Topic, p.Number, display.Count(len(p.Replicas), "replica"))
+		}
+	}
+	return balance.Grow(selected, l.parts, l.brokers, factor), nil
+}
+
+func (l layout) planMoves(selected []balance.Partition, target []int32) (moves []balance.Move, err error) {
+	for i, id := range target {
+		if slices.Contains(target[:i], id) {
+			return nil, usagef("--brokers names broker %d twice", id)
+		}
+	}
+	for _, p := range selected {
+		move := balance.Move{Partition: p, To: target}
+		for _, id := range move.Copied() {
+			if !slices.ContainsFunc(l.brokers, func(b balance.Broker) bool { return b.ID == id }) {
+				return nil, fmt.Errorf("broker %d is offline or unknown: see `barnabas cluster status`", id)
+			}
+		}
+		if !slices.Equal(p.Replicas, target) {
+			moves = append(moves, move)
+		}
+	}
+	return moves, nil
+}
+
+func (a *app) cancelReassignments(ctx context.Context, adm *kadm.Client, wanted kadm.TopicsSet, yes bool) error {
+	moving, err := adm.ListPartitionReassignments(ctx, wanted)
+	if err != nil {
+		return fmt.Errorf("list reassignments: %w", err)
+	}
+	req, out := kadm.AlterPartitionAssignmentsReq{}, []outcome{}
+	for _, m := range moving.Sorted() {
+		req.CancelAssign(m.Topic, m.Partition)
+		out = append(out, outcome{Name: fmt.Sprintf("%s-%d", m.Topic, m.Partition)})
+	}
+	if len(out) == 0 {
+		return a.printResult(out, "no reassignment is in progress\n")
+	}
+	if !yes {
+		return a.report("--yes would cancel the reassignment of", out)
+	}
+	results, err := adm.AlterPartitionAssignments(ctx, req)
+	if err != nil {
+		return fmt.Errorf("cancel reassignments: %w", err)
+	}
+	for i, m := range moving.Sorted() {
+		if r := results[m.Topic][m.Partition]; r.Err != nil {
+			out[i].Error = errorText(r.Err, r.ErrMessage)
+		}
+	}
+	return a.report("cancelled the reassignment of", out)
+}
+
+// addPartitionsOn implements `topic alter --brokers`. kadm cannot assign the new partitions.
+func (a *app) addPartitionsOn(ctx context.Context, cl *kgo.Client, names []string, total int, replicas []int32) error {
+	const mostAtOnce = 10_000 // the request lists each one, so a mistyped total must not be expanded
+	topics, err := kadm.NewClient(cl).ListTopicsWithInternal(ctx, names...)
+	if err != nil {
+		return fmt.Errorf("describe topics: %w", err)
+	}
+	req := kmsg.NewPtrCreatePartitionsRequest()
+	for _, name := range names {
+		added := max(total-len(topics[name].Partitions), 0)
+		if added > mostAtOnce {
+			return usagef("--brokers adds at most %d partitions at a time", mostAtOnce)
+		}
+		assignment := slices.Repeat([]kmsg.CreatePartitionsRequestTopicAssignment{{Replicas: replicas}}, added)
+		req.Topics = append(req.Topics, kmsg.CreatePartitionsRequestTopic{Topic: name, Count: int32(total), Assignment: assignment})
+	}
+	resp, err := req.RequestWith(ctx, cl)
+	if err != nil {
+		return fmt.Errorf("alter topics: %w", err)
+	}
+	var out []outcome
+	for _, t := range resp.Topics {
+		o := outcome{Name: t.Topic, note: fmt.Sprintf(" to %d partitions", total)}
+		if err := kafkaError(t.ErrorCode, t.ErrorMessage); err != nil {
+			o.Error = err.Error()
+		}
+		out = append(out, o)
+	}
+	return a.report("altered", out)
+}
