@@ -11,6 +11,9 @@ x-broker: &broker
 x-environment: &environment
   BARNABAS_LISTENERS: HOST://:9092,INTERNAL://:19092
   BARNABAS_LISTENER_SECURITY_PROTOCOL_MAP: HOST:PLAINTEXT,INTERNAL:PLAINTEXT
+  # For `docker compose exec barnabas-1 barnabas ...`: the HOST addresses do not work inside a container.
+  BARNABAS_BOOTSTRAP_SERVER: 127.0.0.1:19092
+  BARNABAS_ADMIN: 127.0.0.1:8080
   BARNABAS_CLUSTER_ID: barnabas-compose-00001
   BARNABAS_VOTERS: node-1@barnabas-1:7946,node-2@barnabas-2:7946,node-3@barnabas-3:7946
   # Set it before the first start (openssl rand -hex 16) to make the brokers authenticate each other.
@@ -18,6 +21,8 @@ x-environment: &environment
   BARNABAS_CLUSTER_SECRET: ${BARNABAS_CLUSTER_SECRET:-}
   # After losing a volume: BARNABAS_REPLACE=true docker compose up --detach --wait barnabas-3
   BARNABAS_REPLACE: ${BARNABAS_REPLACE:-false}
+  # For commands that need a stopped broker: BARNABAS_MAINTENANCE=true docker compose up --detach barnabas-3
+  BARNABAS_MAINTENANCE: ${BARNABAS_MAINTENANCE:-false}
 
 services:
   barnabas-1:

@@ -210,12 +210,12 @@ type network map[string]string
 
 var hostAndPort = regexp.MustCompile(`[a-z0-9.-]*:[0-9]{4,5}\b`)
 
-// translate replaces the addresses in a setting of c, and fails for one that leads nowhere. An address without a host is c's own.
+// translate replaces the addresses in a setting of c, and fails for one that leads nowhere. An address without a host, or on 127.0.0.1, is c's own.
 func (n network) translate(c *container, value string) string {
 	return hostAndPort.ReplaceAllStringFunc(value, func(addr string) string {
 		local := n[addr]
-		if addr[0] == ':' {
-			local = c.addr[addr[1:]]
+		if host, port, _ := strings.Cut(addr, ":"); host == "" || host == "127.0.0.1" {
+			local = c.addr[port]
 		}
 		if local == "" {
 			c.t.Fatalf("nothing listens at %s, in %s", addr, value)
@@ -273,6 +273,7 @@ func TestCompose(t *testing.T) {
 	}
 	c.roundTrip()
 	c.expect("replication factor 3", "topic", "describe", "greetings")
+	c.expect(net["barnabas-3:19092"], "cluster", "status") // commands in a container must get the internal addresses
 	c.expect("hello\n", "consume", "-b", net["barnabas-3:19092"], "--topic", "greetings", "--from-beginning", "--exit-at-end")
 }
 
