@@ -51,7 +51,7 @@ The forms under ~/change/~ also accept POST, subject to ~barnabas.console.change
 var endpoints = []struct{ pattern, access, description string }{
 	{"GET /livez", "public", "Liveness probe. Always 200 with ~alive~."},
 	{"GET /readyz", "public", "Readiness probe: 200 if the node serves clients, otherwise 503. Returns ~ready~ and ~reasons~ (~name~, ~detail~). " +
-		"~?insync~ also requires all its replicas to be in sync and any pending promotion to voter to be complete, for rolling restarts and replacements."},
+		"~?insync~ also requires all its replicas to be in sync, every live node to reach it, and any pending promotion to voter to be complete, for rolling restarts and replacements."},
 	{"GET /healthz", "public", "200 if the node has no known problem, otherwise 503. Returns ~healthy~; ~?verbose~ adds ~reasons~."},
 	{"GET /metrics", "public", "Metrics in Prometheus format. Includes per-partition series up to ~barnabas.metrics.max.partitions~ partitions; " +
 		"~?partitions=true~ or ~false~ overrides that."},
@@ -59,7 +59,7 @@ var endpoints = []struct{ pattern, access, description string }{
 	{"GET /v1/checkup", "describe", "Runs the checks of ~barnabas cluster doctor~, including a no-op metadata write; takes up to 13 s. Returns ~brokers~, ~topics~, " +
 		"~metadataWrite~ (~committed~ or ~failed~), ~backup~ (with an object store) and ~found~ (~where~, ~what~, ~mood~). ~mood~ is ~bad~ (error), ~care~ (warning) or ~note~. The status is 200 even with findings."},
 	{"GET /v1/groups/{group}/rebalances", "describe, on the group", "Returns ~group~, ~generation~ and the recent ~rebalances~ with their causes and ~moved~ partitions, oldest first. With ZooKeeper-based members, ~assignment~ has the ~mode~ and its ~reason~. 404 for an unknown group."},
-	{"POST /v1/cluster/init", "local", "Initializes a cluster on an empty node. An optional JSON body with ~user~ and ~password~ creates the first SCRAM user. " +
+	{"POST /v1/cluster/init", "local", "Initializes a cluster on an empty node. An optional JSON body with ~user~ and ~password~ creates the first SCRAM user, also in an existing cluster to which no client can authenticate. " +
 		"Returns ~clusterId~, ~join~, ~token~ and, if the node is not ready yet, ~unready~. 400 for an invalid body, 409 on failure."},
 	{"POST /v1/cluster/token", "alter", "Creates a join token that is valid for an hour. ~?for=~ takes the broker or directory ID of a rejoining node. Returns ~join~ (the address) and ~token~. 409 on failure."},
 	{"POST /v1/cluster/certify", "alter", "Rotates the certificate authority and all node certificates. Returns the offline nodes in ~away~. 409 on failure."},

@@ -100,6 +100,9 @@ type node struct {
 // Run runs one broker until ctx ends and shutdown is complete, or until a fatal error. It restarts
 // the node in-process after errors that only need a restart.
 func Run(ctx context.Context, cfg config.Config, log *slog.Logger) error {
+	if cfg.Maintenance {
+		return runMaintenance(ctx, cfg, log)
+	}
 	limitMemory(cfg.MemoryLimit, log)
 	for {
 		n, err := assemble(cfg, log)
@@ -195,6 +198,8 @@ func (n *node) work(ctx context.Context, manager *lifecycle.Systemd) error {
 	do("slow disk detection", n.slowDisk.Run)
 	do("joining", n.members.Join)
 	do("initialization", n.members.AutoInit)
+	do("initial user", n.members.CreateInitialUser)
+	do("configuration risks", n.health.LogRisks)
 	do("contact record", n.members.SaveContact)
 	do("conflict detection", n.health.WatchConflicts)
 	do("outage detection", n.health.WatchOutages)

@@ -1,9 +1,11 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
+	"os"
 	"strings"
 	"time"
 
@@ -27,7 +29,9 @@ they may hold the only replica of a reassigned partition.
 Retention and compaction stay paused until you review them with ` + "`barnabas cluster retention`" + `.
 
 --from restores a backup created by ` + "`barnabas cluster backup`" + `. DIRECTORY may then be empty: if all nodes were lost,
-the cluster is recreated there without its records.`
+the cluster is recreated there without its records.
+
+In a container, restart the nodes in maintenance mode (barnabas.maintenance=true) instead of stopping them.`
 
 func recoverCommand() *cobra.Command {
 	var backup string
@@ -35,7 +39,7 @@ func recoverCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "recover DIRECTORY", Short: "Recover a cluster from one node after a permanent loss of quorum", Long: recoverHelp, Args: cobra.ExactArgs(1),
 		Example: "  barnabas cluster recover /var/lib/barnabas\n  barnabas cluster recover /var/lib/barnabas --yes",
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			r, err := node.OpenRemains(migrate.DataDir(args[0]), backup, slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), &slog.HandlerOptions{Level: slog.LevelWarn})))
+			r, err := openRemains(cmd, migrate.DataDir(args[0]), backup)
 			if err != nil {
 				return fmt.Errorf("cluster recover: %w", err)
 			}
@@ -66,14 +70,40 @@ func recoverCommand() *cobra.Command {
 			if err == nil {
 				_, err = fmt.Fprintln(out, "then run `barnabas cluster certify` to lock out the lost nodes and let other nodes become voters\n"+
 					"partitions stay unavailable until all their replicas are back; if a node is permanently lost, start all others and accept the loss of its records:\n"+
-					"  kafka-leader-election.sh --bootstrap-server ... --election-type unclean --all-topic-partitions\n"+
+					"  barnabas topic elect --all --unclean\n"+
 					"retention and compaction are paused: once the partitions are online, run `barnabas cluster retention` to review and resume them")
 			}
 			return err
 		}}
-	cmd.Flags().StringVar(&backup, "from", "", `restore this file from "barnabas cluster backup" instead of using the node's own metadata`)
+	cmd.Flags().StringVar(&backup, "from", "", `restore this file from "barnabas cluster backup" instead of using the node's own metadata; - is standard input`)
 	cmd.Flags().BoolVar(&yes, "yes", false, "apply the changes instead of only printing them")
 	return cmd
+}
+
+// openRemains is node.OpenRemains with "-" for a backup on standard input.
+func openRemains(cmd *cobra.Command, dir, backup string) (*node.Remains, error) {
+	log := slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), &slog.HandlerOptions{Level: slog.LevelWarn}))
+	if backup != "-" && backup != "/dev/stdin" {
+		return node.OpenRemains(dir, backup, log)
+	}
+	// A backup is read twice, to verify it and to load it. In a pod only the data directory is
+	// writable, and a node ignores *.tmp files there.
+	if err := os.MkdirAll(dir, 0o750); err != nil {
+		return nil, err
+	}
+	spool, err := os.CreateTemp(dir, "standard-input.*.tmp")
+	if err != nil {
+		return nil, err
+	}
+	defer os.Remove(spool.Name())
+	size, err := io.Copy(spool, cmd.InOrStdin())
+	if err = errors.Join(err, spool.Close()); err != nil {
+		return nil, err
+	}
+	if size == 0 {
+		return nil, errors.New("standard input is empty: redirect it from the backup, and pass -i to kubectl exec or docker exec")
+	}
+	return node.OpenRemains(dir, spool.Name(), log)
 }
 
 func describeRemains(out io.Writer, a node.Account, backup string) {

@@ -21,7 +21,7 @@ import (
 	"github.com/barnabas-mq/barnabas/node/configload"
 )
 
-const serverHelp = `Run one broker until SIGINT or SIGTERM.
+const serverHelp = `Run one broker until SIGINT or SIGTERM. SIGHUP is ignored.
 
 FILE is a Kafka server.properties, or the same keys in YAML. Every key can also be set by an environment variable
 (log.dirs is KAFKA_LOG_DIRS, KAFKA_CFG_LOG_DIRS or BARNABAS_LOG_DIRS) or a flag (--log.dirs); each overrides those before it.
@@ -98,6 +98,7 @@ func runServer(cmd *cobra.Command, o serverOptions) error {
 	if err != nil {
 		return err
 	}
+	defer ignoreHangups(log)()
 	from := configload.Sources{File: o.file, Environ: os.Environ(), Flags: cmd.Flags(), Overrides: o.overrides, DefaultLogDir: o.defaultLogDir, Init: o.init || o.health}
 	c, err := from.Load()
 	if err != nil {

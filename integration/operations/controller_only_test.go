@@ -71,9 +71,9 @@ func TestControllerOnlyNodes(t *testing.T) {
 	if ids, _, err := session.Children("/brokers/ids"); err != nil || !slices.Equal(ids, []string{"4", "5"}) {
 		t.Errorf("/brokers/ids has %v, %v", ids, err)
 	}
-	// The only finding allowed is low disk space, which depends on the host.
+	// The only findings allowed depend on the host: low disk space, and the temporary directory of the test.
 	out, _ := barnabas("cluster", "doctor", "--admin", c.Node(1).Admin, "-o", "json")
-	if !strings.Contains(out, `"brokers": 2,`) || strings.Count(out, `"what":`) != strings.Count(out, " free of ") {
+	if !strings.Contains(out, `"brokers": 2,`) || strings.Count(out, `"what":`) != strings.Count(out, " free of ")+strings.Count(out, "data will not last") {
 		t.Errorf("doctor:\n%s", out)
 	}
 

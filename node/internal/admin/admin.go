@@ -98,7 +98,8 @@ type brokerStatus struct {
 	Kafka string         `json:"kafka"`
 	Dirs  []dirStatus    `json:"dirs,omitempty"` // only with several log.dirs
 
-	ControllerOnly bool `json:"controllerOnly,omitempty"`
+	MaxLevel       uint32 `json:"maxLevel"` // the highest feature level that its version supports
+	ControllerOnly bool   `json:"controllerOnly,omitempty"`
 }
 
 // dirStatus describes a log directory from the metadata, even if its broker is down.
@@ -142,7 +143,7 @@ func (ap *API) Status() any {
 		if b.Liveness == state.Unregistered {
 			return true
 		}
-		bs := brokerStatus{ID: b.ID, Epoch: b.Epoch, Live: b.Liveness == state.Live, Dirs: dirsOf(v, b), ControllerOnly: b.ControllerOnly}
+		bs := brokerStatus{ID: b.ID, Epoch: b.Epoch, Live: b.Liveness == state.Live, Dirs: dirsOf(v, b), MaxLevel: b.MaxLevel, ControllerOnly: b.ControllerOnly}
 		if len(b.Endpoints) > 0 {
 			bs.Kafka = peers.HostPort(b.Endpoints[0])
 		}

@@ -255,7 +255,7 @@ func (pg *Pages) report() pages.Report {
 	unready := pg.Health.Unready()
 	r := pages.Report{Broker: pg.Life.BrokerID(), Serves: !slices.ContainsFunc(unready, func(r console.Reason) bool { return !r.Serves }),
 		Reasons: append(unready, pg.Health.Unhealthy()...), Free: -1, History: pg.history.Samples(pages.Subject{}), Clock: pg.Clock.Now().UnixMilli(), Files: clientports.OpenFiles(), Removed: pg.Health.Removed(),
-		OldFiles: pg.OldFiles.Text(), MaxMetadata: pg.Config.Topics.MaxMetadataBytes, MaxZnodes: pg.Config.ZooKeeperMaxBytes, Warnings: slices.Concat(pg.Config.Unhonoured, filecache.Failures(), pg.Certs.Warnings())}
+		OldFiles: pg.OldFiles.Text(), MaxMetadata: pg.Config.Topics.MaxMetadataBytes, MaxZnodes: pg.Config.ZooKeeperMaxBytes, Warnings: slices.Concat(pg.Config.Unhonoured, filecache.Failures(), pg.Certs.Warnings(), pg.Health.Risks())}
 	r.Limits = pg.Limits.All()
 	r.Withheld = pg.Health.Withheld().Findings()
 	for _, d := range pg.Health.DiskInfo() {

@@ -118,7 +118,7 @@ func Load(cfg config.Config, dir *datadir.Dir, life *lifecycle.State) (*trust.Ke
 	if err == nil {
 		k, err := trust.Parse(text)
 		if err != nil {
-			return nil, fmt.Errorf("%s is corrupt: %w: move it aside and start this node with a join token (`barnabas cluster token --for %s` on another node)", dir.KeysFile(), err, dir.Directory)
+			return nil, fmt.Errorf("%s is corrupt: %w: move it aside (`barnabas data set-aside`) and start this node with a join token (`barnabas cluster token --for %s` on another node)", dir.KeysFile(), err, dir.Directory)
 		}
 		return renewBootstrapKeys(dir, k)
 	}

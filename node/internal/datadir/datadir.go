@@ -126,7 +126,7 @@ func (d *Dir) readMeta() ([]byte, error) {
 		return other, nil
 	}
 	if err == nil && bytes.Contains(b, []byte(metaSum)) {
-		return nil, fmt.Errorf("%s and its copy are corrupt: restore one of them, or move the directory aside, keep it, and start this node with --replace", d.MetaFile())
+		return nil, fmt.Errorf("%s and its copy are corrupt: restore one of them, or move the directory aside (`barnabas data set-aside`), keep it, and start this node with --replace", d.MetaFile())
 	}
 	return b, err
 }
@@ -144,6 +144,9 @@ func ChecksumValid(b []byte) bool {
 	return i >= 0 && bytes.Equal(b, WithChecksum(b[:i:i]))
 }
 
+// setAsideDir holds what `barnabas data set-aside` has moved. The node never reads it.
+const setAsideDir = "set-aside"
+
 // create gives an empty directory an identity. It rejects a directory that holds other data.
 func (d *Dir) create(want Identity) error {
 	names, err := d.FS.ReadDir(d.Path)
@@ -151,7 +154,7 @@ func (d *Dir) create(want Identity) error {
 		return fmt.Errorf("data directory: %w", err)
 	}
 	for _, n := range names {
-		if n != ".lock" && n != "lost+found" && !strings.HasSuffix(n, ".tmp") {
+		if n != ".lock" && n != "lost+found" && n != setAsideDir && !strings.HasSuffix(n, ".tmp") {
 			return fmt.Errorf("data directory %s has no meta.properties but is not empty (%s): restore that file, or set log.dirs to another directory", d.Path, n)
 		}
 	}
@@ -281,7 +284,7 @@ func parseMeta(b []byte) (Identity, error) {
 		return i, fmt.Errorf("version %q, and this build reads 1 and 2: start a newer build, or set log.dirs to another directory", version)
 	}
 	if i.Directory == "" {
-		return i, errors.New("has no directory.id: the file is corrupt; restore it, or move the directory aside, keep it, and start this node with --replace")
+		return i, errors.New("has no directory.id: the file is corrupt; restore it, or move the directory aside (`barnabas data set-aside`), keep it, and start this node with --replace")
 	}
 	return i, lines.Err()
 }

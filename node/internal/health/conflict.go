@@ -27,7 +27,7 @@ const (
 	misdialLifetime = 40 * time.Second
 
 	conflictRemedy = "Clients may be writing to both clusters. Keep every data directory. If a member lost its data and was initialized again, " +
-		"stop it and move its new data directory aside (`barnabas log dump` reads the records that it accepted); then restore the original directory, " +
+		"stop it and move its new data directory aside with `barnabas data set-aside` (`barnabas log dump` reads the records that it accepted); then restore the original directory, " +
 		"or start it with --replace, --node.id and the flags that `barnabas cluster token` prints on an intact node"
 )
 

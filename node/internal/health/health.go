@@ -13,7 +13,6 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -24,7 +23,6 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/lease"
 	"github.com/barnabas-mq/barnabas/node/config"
-	"github.com/barnabas-mq/barnabas/node/control"
 	"github.com/barnabas-mq/barnabas/node/internal/certs"
 	"github.com/barnabas-mq/barnabas/node/internal/clientports"
 	"github.com/barnabas-mq/barnabas/node/internal/datadir"
@@ -34,7 +32,6 @@ import (
 	"github.com/barnabas-mq/barnabas/node/internal/slowdisk"
 	"github.com/barnabas-mq/barnabas/partition"
 	"github.com/barnabas-mq/barnabas/raftmeta"
-	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 const (
@@ -43,6 +40,9 @@ const (
 	// unready. A failover takes no longer.
 	leaseLate = 3 * lease.Duration
 )
+
+const lockedOut = "no client can authenticate, because every listener requires SCRAM and the cluster has no user: " +
+	"run `barnabas cluster init --user NAME` on one node, or set barnabas.initial.user"
 
 // Deps holds the dependencies of Monitor.
 type Deps struct {
@@ -69,6 +69,8 @@ type Monitor struct {
 	unreachableVoters lifecycle.Problem // maintained only while this node is not ready
 	gone              lifecycle.Problem // this node was replaced or unregistered
 	replaceable       atomic.Bool       // a disk is stalled or the metadata disk is full, and the other voters are healthy
+	volatile          []string          // see volatileLocations; immutable
+	links             linkCheck
 
 	disksQuery    diskQuery[[]partition.DiskInfo]
 	fullQuery     diskQuery[string]
@@ -79,7 +81,7 @@ type Monitor struct {
 
 // New registers RPC handlers, so it must be called before the cluster port starts.
 func New(d Deps) *Monitor {
-	hm := &Monitor{Deps: d, scanOutages: d.Parts.OutageScanner()}
+	hm := &Monitor{Deps: d, scanOutages: d.Parts.OutageScanner(), volatile: volatileLocations(d.Config)}
 	hm.Cluster.Handle(methodDisks, hm.handleDisks)
 	hm.Cluster.Handle(methodOffline, hm.handleOffline)
 	return hm
@@ -109,13 +111,13 @@ func (hm *Monitor) Unready() []console.Reason {
 	}
 	if waiting, brokers := hm.Parts.Awaited(); len(waiting) > 0 {
 		why = append(why, console.Reason{Name: "recovery", Detail: fmt.Sprintf("metadata was lost and brokers %v are offline: %d partitions, such as %s-%d, are waiting for their logs, which may be longer. "+
-			"Start them. If their disks are permanently lost, run kafka-leader-election.sh --election-type unclean --all-topic-partitions",
+			"Start them. If their disks are permanently lost, run `barnabas topic elect --all --unclean`",
 			brokers, len(waiting), waiting[0].Topic, waiting[0].Partition), Serves: true})
 	}
 	if astray := hm.Parts.Astray(); len(astray) > 0 {
-		why = append(why, console.Reason{Name: "recovery", Detail: fmt.Sprintf("metadata was lost, and no replica has the records of %d partitions, such as %s-%d. If they had moved, reassign them to the "+
-			"brokers whose /healthz?verbose lists their directories. They may also be on a node that joined after the backup. If their "+
-			"topic was deleted, delete it again. Otherwise restart them empty with kafka-leader-election.sh --election-type unclean", len(astray), astray[0].Topic, astray[0].Partition), Serves: true})
+		why = append(why, console.Reason{Name: "recovery", Detail: fmt.Sprintf("metadata was lost, and no replica has the records of %d partitions, such as %s-%d. If they had moved, run `barnabas topic reassign` with the "+
+			"brokers whose `barnabas cluster health` lists their directories. They may also be on a node that joined after the backup. If their "+
+			"topic was deleted, delete it again. Otherwise restart them empty with `barnabas topic elect --all --unclean`", len(astray), astray[0].Topic, astray[0].Partition), Serves: true})
 	}
 	return why
 }
@@ -161,6 +163,8 @@ func (hm *Monitor) notServingReasons() (why []console.Reason) {
 	}
 	if !hm.Life.Serving.Load() {
 		say("ports", "the client ports are not open")
+	} else if problem := hm.Members.InitialUserProblem(); problem != "" {
+		say("users", "%s", problem)
 	}
 	return why
 }
@@ -171,30 +175,6 @@ func (hm *Monitor) Removed() string {
 		return ""
 	}
 	return hm.gone.Text()
-}
-
-// Behind implements console.Node. It lists why it is not yet safe to stop the next node.
-func (hm *Monitor) Behind() (why []console.Reason) {
-	self, v, behind := hm.Life.BrokerID(), hm.Raft.View(), 0
-	v.Topics(func(t *state.Topic) bool {
-		v.Partitions(t.Name, func(_ int32, p *state.Partition) bool {
-			if slices.Contains(p.Replicas, self) && !slices.Contains(p.ISR, self) {
-				behind++
-			}
-			return true
-		})
-		return true
-	})
-	if behind > 0 {
-		why = append(why, console.Reason{Name: "replicas", Detail: display.Count(behind, "partition") + " of this node not in sync yet"})
-	}
-	if slices.ContainsFunc(hm.outages(), func(o partition.Outage) bool { return o.LogLost }) { // the last replica never leaves the ISR
-		why = append(why, console.Reason{Name: "replicas", Detail: "this node leads partitions whose logs are missing or have failed: see /healthz?verbose"})
-	}
-	if control.AwaitsPromotion(v, hm.Raft.Members(), hm.Dir.Directory) {
-		why = append(why, console.Reason{Name: "quorum", Detail: "the quorum lacks a voter, and this node has not been promoted yet; if this persists, see the controller's log"})
-	}
-	return why
 }
 
 // ReportReadiness updates systemd's status and logs why the node is not ready: promptly if an
@@ -281,6 +261,9 @@ func (hm *Monitor) Unhealthy() (why []console.Reason) {
 		why = append(why, console.Reason{Name: display.ReasonConflict, Detail: conflict})
 	}
 	why = append(why, hm.availabilityReasons()...)
+	if hm.Life.Serving.Load() && hm.Members.LockedOut() {
+		why = append(why, console.Reason{Name: "users", Detail: lockedOut})
+	}
 	if slow := hm.SlowDisk.Problem(); slow != "" {
 		why = append(why, console.Reason{Name: "slow disk", Detail: slow})
 	}

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
-	"github.com/barnabas-mq/barnabas/broker"
 	"github.com/barnabas-mq/barnabas/cluster"
 	"github.com/barnabas-mq/barnabas/cluster/trust"
 	"github.com/barnabas-mq/barnabas/internal/clock"
@@ -62,7 +61,34 @@ func (mm *Manager) LostData() string {
 	}
 	return fmt.Sprintf("%s has a member at this address, but its data is not in %s: mount or restore its data directory or, if that is permanently lost, "+
 		"start this node with --replace, --node.id and the flags that `barnabas cluster token` prints there; "+
-		"to create a new cluster here instead, stop the old cluster's nodes, remove the file %s and restart this node", contact, mm.Dir.Path, mm.Dir.ContactFile())
+		"to create a new cluster here instead, stop the old cluster's nodes, run `barnabas data set-aside %s` and restart this node", contact, mm.Dir.Path, mm.Dir.ContactFile())
+}
+
+// methodEmpty succeeds only if the callee has never belonged to a cluster. Its handshake does not
+// show that, because a cluster ID may be configured in advance. There is no payload.
+const methodEmpty = "node.empty"
+
+func (mm *Manager) handleEmpty(context.Context, cluster.Peer, []byte) ([]byte, error) {
+	if !mm.isEmpty() {
+		return nil, errInitialized
+	}
+	return nil, nil
+}
+
+// isEmpty reports whether this node is known to have no cluster, and to be expected by none.
+func (mm *Manager) isEmpty() bool {
+	select {
+	case <-mm.Life.Started:
+		has, err := mm.Raft.HasState()
+		return err == nil && !has && !mm.Life.WasMember && mm.LostData() == ""
+	default:
+		return false
+	}
+}
+
+func (mm *Manager) confirmsEmpty(ctx context.Context, seed string) bool {
+	_, err := mm.Cluster.Call(ctx, cluster.ToAddr(seed), methodEmpty, nil)
+	return err == nil
 }
 
 // checkCanBootstrap fails if any known peer may already belong to a cluster.
@@ -76,7 +102,7 @@ func (mm *Manager) checkCanBootstrap(ctx context.Context) error {
 		case err != nil:
 			return fmt.Errorf("this node is configured to join %s (barnabas.join), which may belong to a cluster already: if the cluster is new, "+
 				"start all listed nodes first, or restart this one without barnabas.join (%w)", seed, err)
-		case peer.ClusterID != "":
+		case peer.ClusterID != "" && !mm.confirmsEmpty(ctx, seed):
 			return fmt.Errorf("this node is configured to join %s (barnabas.join), which belongs to cluster %s already: init is for the first node of a cluster", seed, peer.ClusterID)
 		}
 	}
@@ -116,9 +142,14 @@ func (mm *Manager) AutoInit(ctx context.Context) error {
 	return nil
 }
 
+var errInitialized = errors.New("this data directory belongs to a cluster already")
+
 // InitCluster bootstraps a cluster with this node as its first voter, waits until it serves
 // clients, and returns the cluster ID. If user is not empty, it is created as the first user.
 func (mm *Manager) InitCluster(ctx context.Context, user, password string) (string, error) {
+	if user != "" && mm.Config.InitialUser != "" {
+		return "", fmt.Errorf("barnabas.initial.user makes %s the first user: omit --user", mm.Config.InitialUser)
+	}
 	if a := mm.Authorizer; user != "" && a != nil && !a.Super(acl.Client{Principal: "User:" + user}) {
 		return "", fmt.Errorf("user %s would have no permissions: add User:%s to super.users on each node and restart this one", user, user)
 	}
@@ -135,8 +166,16 @@ func (mm *Manager) InitCluster(ctx context.Context, user, password string) (stri
 		// Scripts run `cluster init` after starting a container. With authentication, the join
 		// token in the response needs a permission.
 		return mm.bootstrapID, nil
+	case has && user != "" && mm.LockedOut():
+		// The cluster formed without this command. The caller is local but unauthenticated, so it
+		// may add a user only while there is no other way in.
+		err := mm.addFirstUser(ctx, user, password)
+		if errors.Is(err, errHasUsers) {
+			err = errInitialized
+		}
+		return mm.Raft.View().ClusterID(), err
 	case has || mm.Dir.ClusterID() != "":
-		return "", errors.New("this data directory belongs to a cluster already")
+		return "", errInitialized
 	}
 	if err := mm.checkCanBootstrap(ctx); err != nil {
 		return "", err
@@ -157,24 +196,12 @@ func (mm *Manager) InitCluster(ctx context.Context, user, password string) (stri
 	}
 	mm.Cluster.SetClusterID(mm.bootstrapID) // others may join from now on
 	if user != "" {
-		if err := mm.addUser(context.WithoutCancel(ctx), user, password); err != nil { // the only way to authenticate
+		if err := mm.addFirstUser(context.WithoutCancel(ctx), user, password); err != nil { // the only way to authenticate
 			return "", fmt.Errorf("cluster %s was created, but user %s was not: %w", mm.bootstrapID, user, err)
 		}
 	}
 	_ = mm.Life.Await(ctx, mm.Life.Served) // on failure, Unready reports why
 	return mm.bootstrapID, nil
-}
-
-func (mm *Manager) addUser(ctx context.Context, user, password string) error {
-	cmd, err := broker.NewUser(user, password)
-	if err != nil {
-		return err
-	}
-	res, err := mm.Raft.Propose(ctx, cmd) // waits until this node is registered
-	if err == nil && res.Code != statepb.Code_OK {
-		err = errors.New(res.Text)
-	}
-	return err
 }
 
 // BootstrapState proposes Bootstrap if the metadata is empty. It returns false if the term ended.

@@ -150,7 +150,7 @@ func (mm *Manager) retireIdentity() error {
 	if !mm.Config.Replace || mm.Life.WasMember {
 		remedy := "start it with --replace (BARNABAS_REPLACE=true) and its node.id"
 		if mm.Life.WasMember {
-			remedy = "move the remaining files aside and " + remedy
+			remedy = "move the remaining files aside (`barnabas data set-aside`) and " + remedy
 		}
 		return fmt.Errorf("the data directory %s has no metadata log, but this node (%s) was a cluster member: "+
 			"mount or restore its data directory or, only if that is permanently lost, %s", d.Path, lost, remedy)
@@ -178,7 +178,7 @@ func (mm *Manager) Displaced(ctx context.Context) string {
 		}
 		if answer == knowsNot || errors.Is(err, cluster.ErrRemoved) {
 			return fmt.Sprintf("another data directory has replaced %s (--replace), or `cluster recover` restored metadata from before this node joined: "+
-				"start this node with the other directory, or move this one aside and join as a new node. Keep %s: it may hold the only copy of some partitions",
+				"start this node with the other directory, or move this one aside (`barnabas data set-aside`) and join as a new node. Keep %s: it may hold the only copy of some partitions",
 				mm.Dir.Path, mm.Dir.PartitionsDir())
 		}
 	}

@@ -58,6 +58,8 @@ type Manager struct {
 	bootstrapID     string      // ID of the cluster if this node bootstraps one; immutable
 	bootstrapMu     sync.Mutex  // serializes InitCluster
 	autoInitialized atomic.Bool // Config.Init took effect in this run
+
+	initialUser lifecycle.Problem // set until CreateInitialUser has finished
 }
 
 // New registers RPC handlers, so it must be called before the cluster port starts.
@@ -66,6 +68,10 @@ func New(d Deps) *Manager {
 	mm.Cluster.HandleOpen(methodWho, func(context.Context, cluster.Peer, []byte) ([]byte, error) { return []byte(mm.Dir.Directory), nil })
 	mm.Cluster.HandleOpen(methodJoin, mm.handleJoin)
 	mm.Cluster.Handle(methodKnows, mm.handleKnows)
+	mm.Cluster.HandleOpen(methodEmpty, mm.handleEmpty)
+	if d.Config.InitialUser != "" {
+		mm.initialUser.Set("the initial user has not been created yet")
+	}
 	return mm
 }
 
@@ -144,6 +150,9 @@ func (mm *Manager) joinThrough(ctx context.Context, seed string, me []byte) erro
 func (mm *Manager) handleJoin(ctx context.Context, _ cluster.Peer, payload []byte) ([]byte, error) {
 	switch lead := mm.Raft.Leader(); lead.ID {
 	case "":
+		if mm.isEmpty() {
+			return nil, &cluster.Error{Code: cluster.CodeNotLeader, Message: "that node belongs to no cluster yet: if all nodes are new, run `barnabas cluster init` on one of them"}
+		}
 		return nil, &cluster.Error{Code: cluster.CodeNotLeader, Message: "no Raft leader is known: retry"}
 	case mm.Dir.Directory:
 		reg, err := parseJoin(payload)

@@ -99,6 +99,29 @@ func (nw *Network) ProbeFrom(ctx context.Context, at id.DirectoryID, others []ra
 	return r, json.Unmarshal(b, &r)
 }
 
+// BrokenLinks describes each live peer that cannot dial this node, or that this node cannot call.
+// It takes at most ProbeTimeout.
+func (nw *Network) BrokenLinks(ctx context.Context) []string {
+	me := raftmeta.Server{ID: nw.Dir.Directory, Addr: nw.Advertised()}
+	live := nw.Raft.View().LiveBrokers()
+	broken := make([]string, len(live))
+	var wg sync.WaitGroup
+	for i, b := range live {
+		wg.Go(func() {
+			r, err := nw.ProbeFrom(ctx, b.Directory, []raftmeta.Server{me})
+			failure := r.Failed[me.ID]
+			if err != nil {
+				failure = err.Error()
+			}
+			if failure != "" {
+				broken[i] = fmt.Sprintf("broker %d has not confirmed that it reaches this node at %s (%s): wait until its DNS cache expires, or check the network", b.ID, me.Addr, failure)
+			}
+		})
+	}
+	wg.Wait()
+	return slices.DeleteFunc(broken, func(link string) bool { return link == "" })
+}
+
 // Reachable reports whether any other voter can dial this node, or there is none. why describes their
 // failures.
 func (nw *Network) Reachable(ctx context.Context) (ok bool, why string) {
