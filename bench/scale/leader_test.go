@@ -19,6 +19,9 @@ import (
 
 const forever = 400 * time.Hour
 
+// wildcardGroups does not grow with N, because each such group holds a list of all N topics.
+const wildcardGroups = 20
+
 // leader drives the state machines of a Raft leader on a virtual clock, without disk or network.
 type leader struct {
 	tb          testing.TB
@@ -51,6 +54,11 @@ func newLeader(tb testing.TB, n int) *leader {
 		l.heartbeat("live-"+name, name, 0)
 		l.createGroupZnodes("old-"+name, name)
 		l.joinByZooKeeper("old-"+name, name)
+	}
+	for i := range wildcardGroups {
+		group := fmt.Sprint("wildcard-", i)
+		l.createGroupZnodes(group, "unrelated-0")
+		l.register(group, "unrelated-0", "white_list")
 	}
 	l.createGroupZnodes("old", "own")
 	return l
@@ -155,9 +163,13 @@ func (l *leader) createGroupZnodes(group, topic string) {
 
 // joinByZooKeeper registers a consumer, which claims the topic's partition.
 func (l *leader) joinByZooKeeper(group, topic string) (session int64) {
+	return l.register(group, topic, "static")
+}
+
+func (l *leader) register(group, topic, pattern string) (session int64) {
 	origin := &pb.Origin{Session: l.createSession(forever), AttachEpoch: 1}
 	l.do(&pb.Command{Origin: origin, Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: state.GroupDir(group) + "/ids/m", Ephemeral: true,
-		Data: fmt.Appendf(nil, `{"version":1,"subscription":{%q:1},"pattern":"static","timestamp":"1"}`, topic)}}})
+		Data: fmt.Appendf(nil, `{"version":1,"subscription":{%q:1},"pattern":%q,"timestamp":"1"}`, topic, pattern)}}})
 	l.await("a generation", func(v *state.View) bool { g, _ := v.Legacy(group); return g.Shows("m") != nil })
 	l.do(&pb.Command{Origin: origin, Body: &pb.Command_ClaimOwner{ClaimOwner: &pb.ClaimOwner{Group: group, Topic: topic, Name: "0", Ephemeral: true, Data: []byte("m-0")}}})
 	l.await("a complete generation", func(v *state.View) bool { g, _ := v.Legacy(group); return g.Complete })
