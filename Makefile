@@ -48,7 +48,7 @@ export GOFLAGS += -count=1 -overlay=$(OVERLAY)
 endif
 
 .DEFAULT_GOAL := help
-.PHONY: help build build-pgo pgo run demo demo-migrate tools unit test test-releases test-all race lint chaos simulate scenarios compat fuzz bench bench-go bench-znodes bench-idle bench-failover bench-size bench-scale bench-groups bench-mirror bench-search bench-tiered bench-migrate dist generate clean
+.PHONY: help build build-pgo pgo run demo demo-migrate tools unit test test-releases test-deploy test-all race lint chaos simulate scenarios compat fuzz bench bench-go bench-znodes bench-idle bench-failover bench-size bench-scale bench-groups bench-mirror bench-search bench-tiered bench-migrate dist generate clean
 
 help: ## print this list
 	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "  make %-15s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -97,6 +97,10 @@ test-releases: ## compare the interfaces with the last release, and upgrade from
 	@tools/fetch.sh --optional $(CORE_TOOLS)
 	$(GOTEST) -timeout 40m -parallel 2 -run '^(TestReleased|TestUpgrade)' ./integration/operations
 
+test-deploy: ## run the deb, the images, Compose and the chart in an emulated machine (root on Debian amd64; RUN=TestDocker/Compose selects a part)
+	@tools/fetch.sh modules helm kubernetes guest testcontainers
+	$(GO) test -tags deploy -count=1 -timeout 3h -v $(if $(RUN),-run '$(RUN)') ./integration/deploy
+
 test-all: test tools ## run `make test` with the race detector, then simulation, planted faults, upgrades and all client versions
 	@status=0; \
 	CGO_ENABLED=1 $(GOTEST) -race -timeout 30m -p 4 $$(cat $(DEFERRED)) || status=1; \
@@ -120,6 +124,7 @@ lint: ## check formatting, vet, staticcheck, vulnerabilities, API compatibility,
 	@out=$$(gofmt -l $$(git ls-files -co --exclude-standard '*.go')); if [ -n "$$out" ]; then echo "gofmt needed:"; echo "$$out"; exit 1; fi
 	$(GO) vet ./...
 	$(GO) vet -tags chaos ./internal/...
+	$(GO) vet -tags deploy ./integration/deploy
 	$(TOOLS)/bin/staticcheck ./...
 	cd tools/dist && $(GO) vet ./... && $(TOOLS)/bin/staticcheck ./... && $(GO) test ./...
 	tools/vulnerabilities.sh

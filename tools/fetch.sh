@@ -11,6 +11,8 @@ ALL=(staticcheck govulncheck kafka-0.8.1.1 kafka-0.8.2.2 kafka-0.9.0.1 kafka-0.1
 staticcheck_version=v0.8.2 # release 2026.2.2
 govulncheck_version=v1.11.0
 helm_version=v4.3.3
+helm_package=kubernetes-helm=4
+kubernetes_packages=(kubernetes-server=1.34 kubernetes-node=1.34 kubernetes-client=1.34 etcd)
 java8_package=openjdk=8
 seaweedfs_package=seaweedfs=4.18
 librdkafka_package=@confluentinc/kafka-javascript@1.11.1 # has the source of librdkafka 2.16.0, with its tests
@@ -85,11 +87,11 @@ get_venv() {
 	again "$dir/$1/bin/pip" install -q --disable-pip-version-check -r "$2"
 }
 
-# get_conda NAME PACKAGE: a program from conda-forge.
+# get_conda NAME PACKAGE...: programs from conda-forge.
 get_conda() {
 	has micromamba micromamba
 	rm -rf "${dir:?}/$1"
-	again micromamba create -q -y -p "$dir/$1" --override-channels -c conda-forge "$2"
+	again micromamba create -q -y -p "$dir/$1" --override-channels -c conda-forge "${@:2}"
 }
 
 # Debian's Burrow. The package is only unpacked, because installing it would start a service.
@@ -130,13 +132,16 @@ get_govulncheck() {
 	GOBIN="$dir/bin" again go install "golang.org/x/vuln/cmd/govulncheck@$govulncheck_version"
 }
 
-# Helm, for the chart test of make compat. The one on PATH is preferred, because building it takes minutes.
+# Helm, for the chart tests. A prebuilt one is preferred, because building it takes minutes.
 get_helm() {
 	local found
 	has go Go
 	mkdir -p "$dir/bin"
 	if found=$(command -v helm); then
 		ln -sf "$found" "$dir/bin/helm"
+	elif command -v micromamba >/dev/null; then
+		get_conda helm "$helm_package"
+		ln -sf ../helm/bin/helm "$dir/bin/helm"
 	else
 		GOBIN="$dir/bin" again go install "helm.sh/helm/v4/cmd/helm@$helm_version"
 	fi
@@ -146,6 +151,28 @@ get_helm() {
 get_sarama() {
 	has go Go
 	(cd "$root/tools/sarama" && GOFLAGS=-mod=readonly again go build -o "$dir/bin/sarama" .)
+}
+
+# The virtual machine of make test-deploy, and the programs that build and run it.
+get_guest() {
+	[ "$(id -u)" = 0 ] || die "the virtual machine needs root"
+	command -v qemu-system-x86_64 >/dev/null || install_package qemu-system-x86
+	command -v ssh >/dev/null || install_package openssh-client
+	command -v mke2fs >/dev/null || install_package e2fsprogs
+	command -v ip >/dev/null || install_package iproute2
+	get_program openssl
+	once guest "$root/tools/guest.sh" -- build_guest
+}
+
+build_guest() {
+	get_program mmdebstrap
+	install_package debian-archive-keyring # an older one lacks the key of the guest's release
+	"$root/tools/guest.sh" "$dir/guest"
+}
+
+get_testcontainers() {
+	has go Go
+	CGO_ENABLED=0 again go -C "$root/tools/testcontainers" build -ldflags '-s -w' -o "$dir/bin/testcontainers" .
 }
 
 self=$root/tools/fetch.sh
@@ -185,6 +212,9 @@ for step in "$@"; do
 	librdkafka) once librdkafka <(printf '%s' "$librdkafka_package") -- get_librdkafka ;;
 	staticcheck) once staticcheck <(echo "$staticcheck_version"; go version) -- get_staticcheck ;;
 	govulncheck) once govulncheck <(printf '%s' "$govulncheck_version") -- get_govulncheck ;;
+	guest) get_guest ;;
+	kubernetes) once kubernetes <(echo "${kubernetes_packages[*]}") -- get_conda kubernetes "${kubernetes_packages[@]}" ;;
+	testcontainers) once testcontainers "$root"/tools/testcontainers/* -- get_testcontainers ;;
 	helm) [ -x "$dir/bin/helm" ] || get_helm ;;
 	*) die "unknown step $step; steps: ${ALL[*]}" ;;
 	esac
