@@ -44,14 +44,26 @@ type manifest struct {
 	}
 }
 
-func renderChart(t *testing.T) map[string]manifest {
+// helmTemplate returns the manifests for these values, or Helm's error message.
+func helmTemplate(t *testing.T, values string) (string, error) {
 	helm, err := exec.LookPath("helm")
 	if err != nil {
 		helm = filepath.Join(testtool.Dir(t), "bin", "helm") // from tools/fetch.sh helm
 	}
-	values := filepath.Join(t.TempDir(), "values.yaml")
-	must(t, os.WriteFile(values, []byte(chartValues), 0o600))
-	documents := yaml.NewDecoder(strings.NewReader(run(t, testtool.Root(t), nil, helm, "template", "barnabas", "./tools/dist/chart", "--namespace", "kafka", "--values", values)))
+	var stderr strings.Builder
+	cmd := exec.Command(helm, "template", "barnabas", "./tools/dist/chart", "--namespace", "kafka", "--values", "-")
+	cmd.Dir, cmd.Stdin, cmd.Stderr = testtool.Root(t), strings.NewReader(values), &stderr
+	out, err := cmd.Output()
+	if err != nil {
+		err = fmt.Errorf("%w: %s", err, stderr.String())
+	}
+	return string(out), err
+}
+
+func renderChart(t *testing.T, values string) map[string]manifest {
+	text, err := helmTemplate(t, values)
+	must(t, err)
+	documents := yaml.NewDecoder(strings.NewReader(text))
 	byName := map[string]manifest{}
 	for {
 		var m manifest
@@ -66,7 +78,7 @@ func renderChart(t *testing.T) map[string]manifest {
 
 // TestChart starts brokers with the rendered configuration, and routes addresses as the rendered Services would.
 func TestChart(t *testing.T) {
-	manifests, pods, net := renderChart(t), map[string]*container{}, network{}
+	manifests, pods, net := renderChart(t, chartValues), map[string]*container{}, network{}
 	for i := range 3 {
 		name := fmt.Sprint("barnabas-", i)
 		pods[name] = newContainer(t, harness.Binary(t, false))

@@ -1,3 +1,5 @@
+{{- /* `helm upgrade --reuse-values` does not read a newer values.yaml, so the templates repeat the defaults of later values. */}}
+
 {{- define "barnabas.name" -}}
 {{ if contains "barnabas" .Release.Name }}{{ .Release.Name }}{{ else }}{{ .Release.Name }}-barnabas{{ end }}
 {{- end }}
@@ -12,6 +14,26 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 app.kubernetes.io/version: {{ .Chart.AppVersion | replace "+" "-" | quote }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
 helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "-" | trunc 63 | trimSuffix "-" }}
+{{- end }}
+
+{{- /* The name of the release's cluster-scoped objects. A namespace contains no dot, so it is unique. */}}
+{{- define "barnabas.globalName" -}}
+{{ include "barnabas.name" . }}.{{ .Release.Namespace }}
+{{- end }}
+
+{{- /* Not empty if the chart creates the service account. The namespace's default account must not get access to nodes. */}}
+{{- define "barnabas.createsServiceAccount" -}}
+{{ if or (.Values.serviceAccount).create (and (.Values.rack).enabled (not (.Values.serviceAccount).name)) }}true{{ end }}
+{{- end }}
+
+{{- /* The pods' service account, or nothing for the namespace's default. */}}
+{{- define "barnabas.serviceAccount" -}}
+{{ if (.Values.serviceAccount).name }}{{ .Values.serviceAccount.name }}{{ else if include "barnabas.createsServiceAccount" . }}{{ include "barnabas.name" . }}{{ end }}
+{{- end }}
+
+{{- /* The name of the first SCRAM user, if the chart creates one. */}}
+{{- define "barnabas.initialUser" -}}
+{{ if (.Values.initialUser).existingSecret }}{{ .Values.initialUser.name | default "admin" }}{{ end }}
 {{- end }}
 
 {{- /* Kafka's listeners, which may be others than the default. */}}
@@ -82,15 +104,26 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "-" | 
   "admin.listener" ":8080"
   "cluster.listener" ":7946"
   "cluster.advertised.listener" (printf "%s:7946" $host)
-  "barnabas.cluster.id" (.secret | sha256sum | trunc 22)
-  "barnabas.cluster.secret" .secret
 }}
+{{- if $top.Values.existingSecret }}
+  {{- /* The broker computes the same ID as below, so a release can move its secret without changing its identity. */}}
+  {{- $_ := set $keys "barnabas.cluster.id" "from-secret" }}
+{{- else }}
+  {{- $keys = merge $keys (dict "barnabas.cluster.id" (.secret | sha256sum | trunc 22) "barnabas.cluster.secret" .secret) }}
+{{- end }}
+{{- with include "barnabas.initialUser" $top }}
+  {{- $keys = merge $keys (dict "barnabas.initial.user" . "barnabas.initial.user.password.file" "/etc/barnabas/initial-user/password") }}
+{{- end }}
+{{- if has (toString .number) (toStrings ($top.Values.maintenance | default list)) }}
+  {{- $_ := set $keys "barnabas.maintenance" true }}
+{{- end }}
 {{- if or $top.Values.founded (ge .number 3) }}
   {{- $keys = merge $keys (dict "barnabas.join" (join "," $others) "barnabas.replace" true) }}
 {{- else }}
   {{- $keys = merge $keys (dict "barnabas.directory.id" (printf "%s-%d" $name .number) "barnabas.voters" (join "," $founders)) }}
 {{- end }}
 {{- include "barnabas.flatten" (dict "into" $keys "prefix" "" "from" $top.Values.config) }}
+{{- include "barnabas.flatten" (dict "into" $keys "prefix" "" "from" (get ($top.Values.perBroker | default dict) (toString .number) | default dict)) }}
 {{- $service := printf "%s.%s" $name $top.Release.Namespace }}
 {{- $additions := dict "barnabas.console.hosts" (printf "%s,%s,%s.svc,%s.svc.cluster.local" $name $service $service $service) }}
 {{- $external := $top.Values.external | default dict }}
@@ -99,11 +132,24 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "-" | 
   {{- $_ := set $additions "advertised.listeners" (print "EXTERNAL://" (include "barnabas.externalAddress" (list $top .number))) }}
   {{- $_ := set $additions "listener.security.protocol.map" (print "EXTERNAL:" ($external.protocol | default "PLAINTEXT")) }}
 {{- end }}
+{{- if ($top.Values.rack).enabled }}
+  {{- if hasKey $keys "broker.rack" }}{{ fail "rack.enabled sets broker.rack: remove that key from config and perBroker" }}{{ end }}
+  {{- $_ := set $additions "config.providers" "rack" }}
+  {{- $_ := set $keys "config.providers.rack.class" "org.apache.kafka.common.config.provider.DirectoryConfigProvider" }}
+  {{- $_ := set $keys "broker.rack" "${rack:/etc/barnabas/rack:name}" }}
+{{- end }}
 {{- range $key, $value := $additions }}
   {{- $items := compact (list (get $keys $key) $value) }}
   {{- /* ZooKeeper-based consumers use the first plaintext listener. */}}
   {{- if $external.firstZooKeeperPort }}{{ $items = reverse $items }}{{ end }}
   {{- $_ := set $keys $key (join "," $items) }}
+{{- end }}
+{{- /* A published ZooKeeper port must not bypass a secured listener. The broker's own default is off if any listener is plaintext. */}}
+{{- $publishesZooKeeper := and $external.hosts $external.firstZooKeeperPort }}
+{{- $hasSecuredListener := regexMatch "(?i)sasl_|ssl" (print (get $keys "listeners") (get $keys "listener.security.protocol.map")) }}
+{{- $hasCredentials := or $hasSecuredListener (include "barnabas.initialUser" $top) }}
+{{- if and $publishesZooKeeper $hasCredentials (not (hasKey $keys "zookeeper.set.acl")) }}
+  {{- $_ := set $keys "zookeeper.set.acl" true }}
 {{- end }}
 {{- range $key := keys $keys | sortAlpha }}
 {{ $key }}={{ include "barnabas.value" (get $keys $key) }}

@@ -1,9 +1,8 @@
-{{- if lt (int .Values.replicas) 3 }}
-{{- fail "replicas must be at least 3" }}
-{{- end }}
+{{- include "barnabas.validate" . }}
 {{- $name := include "barnabas.name" . }}
-{{- $kept := lookup "v1" "Secret" .Release.Namespace (printf "%s-cluster" $name) }}
 {{- $secret := .Values.secret }}
+{{- if not .Values.existingSecret }}
+{{- $kept := lookup "v1" "Secret" .Release.Namespace (printf "%s-cluster" $name) }}
 {{- if and (not $secret) $kept }}{{ $secret = index $kept.data "secret" | b64dec }}{{ end }}
 {{- if not $secret }}{{ $secret = randAlphaNum 40 }}{{ end -}}
 apiVersion: v1
@@ -17,6 +16,7 @@ metadata:
 data:
   secret: {{ $secret | b64enc }}
 ---
+{{- end }}
 apiVersion: v1
 kind: Secret
 metadata:

@@ -5,6 +5,9 @@ kind: Service
 metadata:
   name: {{ $name }}
   labels: {{- include "barnabas.labels" . | nindent 4 }}
+  {{- with (.Values.service).annotations }}
+  annotations: {{- toYaml . | nindent 4 }}
+  {{- end }}
 spec:
   selector: {{- include "barnabas.selector" . | nindent 4 }}
   ports:
