@@ -9,17 +9,16 @@ RUN CGO_ENABLED=0 go build -trimpath -pgo=cmd/barnabas/cpu.pprof -ldflags '-s -w
 RUN install -D -m 644 /etc/ssl/certs/ca-certificates.crt /image/etc/ssl/certs/ca-certificates.crt \
  && install -D -m 644 LICENSE /image/usr/share/doc/barnabas/LICENSE \
  && install -d -m 1777 /image/tmp \
- && install -d /image/var/lib /data /bitnami/kafka/data \
+ && install -d /image/var/lib \
  && echo 'barnabas:x:7946:7946:barnabas:/var/lib/barnabas:/sbin/nologin' > /image/etc/passwd \
  && echo 'barnabas:x:7946:' > /image/etc/group
+# A new volume inherits the owner of its mount point. All but the first are those of Kafka's images.
+# Group 0 may write, because container engines give it to an arbitrary UID.
+RUN cd /image && install -d -o 7946 -g 0 -m 770 var/lib/barnabas \
+    var/lib/kafka var/lib/kafka/data bitnami bitnami/kafka bitnami/kafka/data kafka
 
 FROM scratch
 COPY --from=build /image /
-COPY --from=build --chown=7946:7946 /data /var/lib/barnabas
-# A new volume inherits the owner of its mount point. These are the ones of Kafka's images.
-COPY --from=build --chown=7946:7946 /bitnami /bitnami
-COPY --from=build --chown=7946:7946 /bitnami/kafka /var/lib/kafka
-COPY --from=build --chown=7946:7946 /data /kafka
 ENV PATH=/usr/bin
 USER 7946
 WORKDIR /var/lib/barnabas

@@ -18,8 +18,15 @@ func environment(t target) []string {
 	return append(os.Environ(), "GOFLAGS=", "GOEXPERIMENT=", "GOAMD64=v1", "GOARM64=v8.0", "GOFIPS140=off", "GOWORK=off", "CGO_ENABLED=0", "GOOS="+t.os, "GOARCH="+t.arch)
 }
 
-// build compiles a static binary that contains no local paths.
+// build compiles a static binary that contains no local paths, or copies the prebuilt one.
 func (r *release) build(t target, binary string) error {
+	if r.prebuilt != "" {
+		content, err := os.ReadFile(r.prebuilt)
+		if err != nil {
+			return err
+		}
+		return os.WriteFile(binary, content, 0o755)
+	}
 	cmd := exec.Command("go", "build", "-trimpath", "-buildvcs=false", "-pgo="+r.pgo, "-ldflags", "-s -w -X main.version="+r.version, "-o", binary, "./cmd/barnabas")
 	cmd.Dir, cmd.Env = r.root, environment(t)
 	if out, err := cmd.CombinedOutput(); err != nil {
@@ -33,7 +40,7 @@ type entry struct {
 	name  string
 	mode  int64
 	text  []byte
-	owner int // user and group
+	owner int // user; the group is always root
 }
 
 // read returns a binary and the licence that goes with it.
@@ -78,7 +85,7 @@ func pack(commitTime time.Time, entries []entry) ([]byte, error) {
 
 func writeTar(w *tar.Writer, commitTime time.Time, entries []entry) error {
 	for _, e := range entries {
-		h := &tar.Header{Name: e.name, Mode: e.mode, Size: int64(len(e.text)), ModTime: commitTime, Uid: e.owner, Gid: e.owner, Typeflag: tar.TypeReg}
+		h := &tar.Header{Name: e.name, Mode: e.mode, Size: int64(len(e.text)), ModTime: commitTime, Uid: e.owner, Typeflag: tar.TypeReg}
 		if e.name[len(e.name)-1] == '/' {
 			h.Typeflag = tar.TypeDir
 		}

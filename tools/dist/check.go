@@ -74,7 +74,8 @@ func (r *release) checkImage(root string) error {
 		return err
 	}
 	out, err := exec.Command(filepath.Join(root, config.Config.Entrypoint[0]), "--version").CombinedOutput()
-	if err != nil || !strings.Contains(string(out), r.version) {
+	wrongVersion := r.prebuilt == "" && !strings.Contains(string(out), r.version) // a prebuilt binary keeps its own
+	if err != nil || wrongVersion {
 		return fmt.Errorf("the binary reports %q, expected version %s: %w", out, r.version, err)
 	}
 	return nil

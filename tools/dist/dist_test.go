@@ -177,8 +177,8 @@ func TestImage(t *testing.T) {
 		t.Errorf("as a layout the image is %s, as saved it is %s: %v", one, two, err)
 	}
 	files := contents(t, mutate.Extract(image))
-	if data := files["/var/lib/barnabas"]; data == nil || data.Uid != imageUser || data.Mode != 0o750 {
-		t.Errorf("the data directory is %+v, want owner %d", data, imageUser)
+	if data := files["/var/lib/barnabas"]; data == nil || data.Uid != imageUser || data.Gid != 0 || data.Mode != 0o770 {
+		t.Errorf("the data directory is %+v, want it writable by user %d and group 0", data, imageUser)
 	}
 	if trusted := files["/etc/ssl/certs/ca-certificates.crt"]; trusted == nil || trusted.Size < 100_000 {
 		t.Errorf("CA bundle: %+v", trusted)

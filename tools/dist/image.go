@@ -31,17 +31,17 @@ func (r *release) image(t target, binary string) error {
 	}
 	layer, err := pack(r.commitTime, []entry{
 		// A new volume inherits the owner of its mount point. Kafka's images use /bitnami, /kafka and
-		// /var/lib/kafka.
-		{name: "bitnami/", mode: 0o750, owner: imageUser},
-		{name: "bitnami/kafka/", mode: 0o750, owner: imageUser},
-		{name: "bitnami/kafka/data/", mode: 0o750, owner: imageUser},
+		// /var/lib/kafka. Group 0 may write, because container engines give it to an arbitrary UID.
+		{name: "bitnami/", mode: 0o770, owner: imageUser},
+		{name: "bitnami/kafka/", mode: 0o770, owner: imageUser},
+		{name: "bitnami/kafka/data/", mode: 0o770, owner: imageUser},
 		{name: "etc/", mode: 0o755},
 		{name: "etc/group", mode: 0o644, text: fmt.Appendf(nil, "root:x:0:\nbarnabas:x:%d:\n", imageUser)},
 		{name: "etc/passwd", mode: 0o644, text: fmt.Appendf(nil, "root:x:0:0:root:/:/sbin/nologin\nbarnabas:x:%d:%[1]d:barnabas:/var/lib/barnabas:/sbin/nologin\n", imageUser)},
 		{name: "etc/ssl/", mode: 0o755},
 		{name: "etc/ssl/certs/", mode: 0o755},
 		{name: "etc/ssl/certs/ca-certificates.crt", mode: 0o644, text: caBundle()},
-		{name: "kafka/", mode: 0o750, owner: imageUser},
+		{name: "kafka/", mode: 0o770, owner: imageUser},
 		{name: "tmp/", mode: 0o1777},
 		{name: "usr/", mode: 0o755},
 		{name: "usr/bin/", mode: 0o755},
@@ -53,9 +53,9 @@ func (r *release) image(t target, binary string) error {
 		{name: "usr/share/doc/barnabas/NOTICES", mode: 0o644, text: r.notices},
 		{name: "var/", mode: 0o755},
 		{name: "var/lib/", mode: 0o755},
-		{name: "var/lib/barnabas/", mode: 0o750, owner: imageUser},
-		{name: "var/lib/kafka/", mode: 0o750, owner: imageUser},
-		{name: "var/lib/kafka/data/", mode: 0o750, owner: imageUser},
+		{name: "var/lib/barnabas/", mode: 0o770, owner: imageUser},
+		{name: "var/lib/kafka/", mode: 0o770, owner: imageUser},
+		{name: "var/lib/kafka/data/", mode: 0o770, owner: imageUser},
 	})
 	if err != nil {
 		return err

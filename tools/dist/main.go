@@ -20,6 +20,7 @@ type release struct {
 	root       string // of the repository
 	out        string // output directory
 	pgo        string // value of go build's -pgo flag
+	prebuilt   string // binary for this machine that is packaged instead of a new build, or ""
 	version    string
 	commitTime time.Time // used for every timestamp in the artifacts
 	modules    []module  // linked into the binaries
@@ -48,6 +49,7 @@ func main() {
 	flag.StringVar(&r.root, "root", "../..", "the repository")
 	flag.StringVar(&r.out, "out", "../../dist", "output directory; its contents are deleted")
 	flag.StringVar(&r.pgo, "pgo", "off", "CPU profile for profile-guided optimization, relative to the repository")
+	flag.StringVar(&r.prebuilt, "binary", "", "package this binary instead of compiling one; -only must name this machine's platform")
 	helm := flag.String("helm", "", "helm executable used to validate the chart (default: the one on PATH, if any)")
 	flag.Func("only", "build only this platform, for example linux/amd64", selectTarget)
 	flag.Parse()
@@ -64,6 +66,9 @@ func main() {
 }
 
 func (r *release) run(helm string) (err error) {
+	if r.prebuilt != "" && !slices.Equal(targets, []target{{runtime.GOOS, runtime.GOARCH}}) {
+		return fmt.Errorf("-binary needs -only %s/%s", runtime.GOOS, runtime.GOARCH)
+	}
 	for _, dir := range []*string{&r.root, &r.out} {
 		if *dir, err = filepath.Abs(*dir); err != nil {
 			return err
