@@ -26,6 +26,7 @@ type archived struct {
 	tier.Remote // only Segments is used
 	topic       id.TopicID
 	hangs       atomic.Bool
+	skipped     atomic.Int64 // if positive, an offset that downloads skip
 	failFrom    atomic.Int64 // unless 0, downloads fail at this offset
 	downloaded  atomic.Int64 // batches
 
@@ -177,7 +178,7 @@ func (a *archived) restoreAs(name string, base tier.RestoreBase, end id.Offset) 
 
 var errStoreDown = errors.New("the store is down")
 
-func (a *archived) Download(_ context.Context, _ id.TopicID, _ int32, to tier.RestoreSink) error {
+func (a *archived) Download(ctx context.Context, _ id.TopicID, _ int32, to tier.RestoreSink) error {
 	a.storeMu.Lock()
 	base := a.base
 	a.storeMu.Unlock()
@@ -189,7 +190,9 @@ func (a *archived) Download(_ context.Context, _ id.TopicID, _ int32, to tier.Re
 		if b.LastOffset() >= from {
 			a.downloaded.Add(1)
 		}
-		if err == nil {
+		if at := id.Offset(a.skipped.Load()); err == nil && at > 0 && at >= from && at == b.LastOffset() {
+			err = to.Skip(ctx, tier.RestoreGap{From: at, To: at + 1})
+		} else if err == nil {
 			err = to.Append(b, 0) // also those that the log has
 		}
 	}

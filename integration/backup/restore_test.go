@@ -3,6 +3,7 @@ package backup
 import (
 	"encoding/json"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -226,7 +227,18 @@ func TestBackupFollowsAnUncleanElection(t *testing.T) {
 	c.startNodes()
 	c.backUp()
 
-	c.run("topic restore orders --as after")
+	fixture.WantContains(t, strings.Join(c.call("topic restore orders --as after").Warnings, "\n"), "lost records")
+	report, _ := c.try("cluster doctor") // it fails if it has findings
+	remedy := regexp.MustCompile("`barnabas (topic restore [^`]+)`").FindStringSubmatch(report)
+	if remedy == nil {
+		t.Fatalf("the doctor does not offer the lost records: %s", report)
+	}
+	c.run(remedy[1])
+	c.requireRecords("orders-lost", common, lost)
+	c.backUp()
+	if report, _ := c.try("cluster doctor"); strings.Contains(report, "topic restore") {
+		t.Errorf("the finding outlasts its remedy: %s", report)
+	}
 	c.requireRecords("after", common, replaced)
 	c.run("topic restore orders --as before --at " + before.Name)
 	c.requireRecords("before", common, lost)

@@ -28,12 +28,14 @@ func TestTopicRestore(t *testing.T) {
 	c.refuses("topic describe earlier", "UNKNOWN_TOPIC")
 
 	// The transaction is aborted in the copy, and stays open in the original.
-	c.run("topic restore orders --as earlier --at " + point.Name)
+	c.run("topic restore orders --as earlier --with-offsets --at " + point.Name)
 	c.requireRecords("earlier", plain, quick)
 	slow := end(kgo.TryCommit)
 	c.requireRecords(orders, plain, slow, quick)
 	c.requireCommitted("billing", "earlier", offsets{1, 2, 3})
 	c.requireCommitted("billing", orders, offsets{7, 8, 9})
+	c.run("topic restore orders --as unread --at " + point.Name)
+	c.requireCommitted("billing", "unread", offsets{}) // they would count as lag
 	copied := c.begin("slow", "earlier")(kgo.TryCommit)
 
 	c.backUp()

@@ -62,6 +62,8 @@ func TestTopicUndelete(t *testing.T) {
 	o.await("topic undelete", "orders")
 	o.refused("topic undelete other", "delete delay")
 	o.refused("topic undelete orders", "--replace")
+	o.refused("topic undelete orders --dry-run", "--replace")
+	o.run("", "topic undelete orders --replace --dry-run", "would undelete orders with 1 partition and 1 group offset, deleting the topic")
 	o.run("", "topic undelete orders --replace", "1 partition and 1 group offset")
 	o.run("", "topic describe orders", "987654321")
 	o.run("", "consume -t orders -g g --from-beginning -n 1", "second")

@@ -36,6 +36,8 @@ type testPartition struct {
 	start      id.Offset
 	cuts       map[id.Index][]entry // what clients could read at each barrier
 	beforeRead func()
+
+	copyDisabled bool // suspends tiering
 }
 
 func newPartition(c *testCluster, topic string, key state.TopicIDPartition) *testPartition {
@@ -128,7 +130,7 @@ func (p *testPartition) cut(barrier id.Index) *tier.Cut {
 	p.cuts[barrier] = p.history[p.start:]
 	return &tier.Cut{
 		LeaderEpoch: row.LeaderEpoch, Start: l.LogStart(), Sealed: max(l.LogStart(), l.BaseOf(stable)), Stable: stable, End: p.end(),
-		Cleaned: max(l.CleanedTo(), l.DeletesFrom()), Tiered: p.topic == "tiered", Log: leaderLog{l, p, row.LeaderEpoch},
+		Cleaned: max(l.CleanedTo(), l.DeletesFrom()), Tiered: p.topic == "tiered" && !p.copyDisabled, Log: leaderLog{l, p, row.LeaderEpoch},
 	}
 }
 

@@ -1,0 +1,65 @@
+package console
+
+import (
+	"context"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/barnabas-mq/barnabas/authorizer"
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
+	"github.com/barnabas-mq/barnabas/internal/archive/api"
+	"github.com/barnabas-mq/barnabas/internal/recovery"
+)
+
+type restoringNode struct {
+	*fakeNode
+	recovery.Service
+}
+
+func (restoringNode) BackupStatus() api.Status { return api.Status{} }
+
+func (restoringNode) BackupAction(context.Context, api.Action, api.Request) (*api.Response, error) {
+	return &api.Response{Restore: &api.Restore{Point: api.Point{Name: "p1"}}}, nil
+}
+
+func (restoringNode) Undelete(context.Context, recovery.UndeleteRequest) (recovery.Undeleted, error) {
+	return recovery.Undeleted{ID: "old", Replaced: &recovery.ReplacedTopic{ID: "new"}}, nil
+}
+
+func TestRestoresAreAuthorizedAndLogged(t *testing.T) {
+	s := stateWithACLs(t, map[acl.Pattern][]acl.Entry{
+		{Type: acl.Cluster, Name: acl.ClusterName}: {{Principal: "User:ops", Host: "*", Operation: acl.Alter, Allow: true}},
+		{Type: acl.Topic, Name: "scratch"}:         {{Principal: "User:ops", Host: "*", Operation: acl.Delete, Allow: true}},
+	})
+	var lines strings.Builder
+	c := New(Config{Node: restoringNode{fakeNode: &fakeNode{}}, Metrics: prometheus.NewRegistry(), View: s.View, Log: slog.New(slog.NewTextHandler(&lines, nil)),
+		Access: &Access{Password: checkPassword, Authorizer: authorizer.New(acl.Policy{}, slog.New(slog.DiscardHandler))}})
+	mux := http.NewServeMux()
+	c.registerRecovery(mux)
+	c.registerBackups(mux)
+	for _, want := range []struct {
+		path, body string
+		code       int
+		logged     string
+	}{
+		{"topics/undelete", `{"name":"salaries"}`, http.StatusOK, "topic=salaries id=old"},
+		{"topics/undelete", `{"name":"salaries","replace":true}`, http.StatusForbidden, "lacks the permission"},
+		{"topics/undelete", `{"name":"scratch","replace":true}`, http.StatusOK, "topic=scratch id=old replaced=new"},
+		{"topics/undelete", `{"name":"scratch","replace":true,"dryRun":true}`, http.StatusOK, ""},
+		{"backups/restore-topic", `{"topic":"salaries","as":"scratch"}`, http.StatusOK, "topic=salaries as=scratch point=p1"},
+		{"backups/restore-cluster", `{"takeOver":true}`, http.StatusOK, "takeOver=true point=p1"},
+	} {
+		lines.Reset()
+		w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodPost, "/v1/"+want.path, strings.NewReader(want.body))
+		r.SetBasicAuth("ops", "secret of ops")
+		mux.ServeHTTP(w, r)
+		if got := lines.String(); w.Code != want.code || !strings.Contains(got, want.logged) || strings.Contains(got, "principal=User:ops") != (want.logged != "") {
+			t.Errorf("%+v: status %d, log %q", want, w.Code, got)
+		}
+	}
+}

@@ -1,0 +1,38 @@
+package log
+
+import (
+	"errors"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/partition/record"
+)
+
+func TestRestoredRecordsKeepTheirAge(t *testing.T) {
+	const now = 90_000
+	for timestamp, want := range map[int64][]int64{record.NoTimestamp: {1100, 5000, now}, 7: {5000}} {
+		l, _, err := Open(vfs.NewMem(func() time.Time { return time.UnixMilli(now) }), "/log", Config{SegmentMs: 1000}, now)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for i, modTime := range []int64{1000, 1100, 5000} {
+			b, err := new(record.Codecs).Build(nil, record.PlainHeader(), []record.Record{{Timestamp: timestamp}})
+			record.Batch(b).Assign(id.Offset(i), 0)
+			if err := errors.Join(err, l.AppendRestored(b, modTime, now)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		rollErr := l.RollRestored(now, now)
+		segments, err := l.Segments()
+		var got []int64
+		for _, s := range segments {
+			got = append(got, s.ModTime)
+		}
+		if err := errors.Join(rollErr, err, l.Close()); err != nil || !slices.Equal(got, want) {
+			t.Errorf("timestamp %d: file times %v, want %v: %v", timestamp, got, want, err)
+		}
+	}
+}
