@@ -75,32 +75,48 @@ func (s *State) refuseExpired(topicID []byte) *statepb.Result {
 	return s.refuse(statepb.Code_UNKNOWN_TOPIC, "topic ID %x is not deleted, or its delete delay has passed", topicID)
 }
 
-func (s *State) undeleteTopic(c *statepb.UndeleteTopic) *statepb.Result {
+// vacateName checks an undelete, and deletes the topic that it replaces. It returns the topic to
+// restore, or a refusal.
+func (s *State) vacateName(c *statepb.UndeleteTopic) (*DeletedTopic, *statepb.Result) {
 	d := s.deletedTopic(c.TopicId)
 	if d == nil {
-		return s.refuseExpired(c.TopicId)
+		return nil, s.refuseExpired(c.TopicId)
 	}
-	t, more := new(d.Topic), d.Topic.Partitions
+	t, more := &d.Topic, d.Topic.Partitions
 	current, taken := s.topics.get(t.Name)
 	_, hasMirror := s.mirrors.get(t.Mirror)
 	switch {
 	case !d.Complete():
-		return s.refuse(statepb.Code_INVALID, "a partition of %s has no in-sync replica left, because disks ran short of space or were replaced: "+
+		return nil, s.refuse(statepb.Code_INVALID, "a partition of %s has no in-sync replica left, because disks ran short of space or were replaced: "+
 			"read the remaining directories with `barnabas log dump`", t.Name)
 	case t.Mirror != "" && !hasMirror:
-		return s.refuse(statepb.Code_INVALID, "topic %s belonged to mirror %s, which was deleted: read its directories with `barnabas log dump`", t.Name, t.Mirror)
+		return nil, s.refuse(statepb.Code_INVALID, "topic %s belonged to mirror %s, which was deleted: read its directories with `barnabas log dump`", t.Name, t.Mirror)
 	case taken && !c.Replace:
-		return s.refuse(statepb.Code_TOPIC_EXISTS, "a new topic %s exists, possibly created automatically by a client: use --replace to delete it", t.Name)
+		return nil, s.refuse(statepb.Code_TOPIC_EXISTS, "a new topic %s exists, possibly created automatically by a client: use --replace to delete it", t.Name)
 	case taken:
 		more -= current.Partitions
 	}
 	if r := s.checkTotal(t.Name, int(more), c.Most); r != nil {
-		return r
+		return nil, r
 	}
 	if taken {
 		s.removeTopic(current, max(s.deleteDelayMs(t.Name, d.ExpiresMs-s.meta.ClockMs), replacedDelayMs))
 	}
-	s.finishPurge(t.Name)
+	return d, nil
+}
+
+func (s *State) undeleteTopic(c *statepb.UndeleteTopic) *statepb.Result {
+	d, refusal := s.vacateName(c)
+	if refusal != nil {
+		return refusal
+	}
+	t := new(d.Topic)
+	prepared, begun := s.preparation(d)
+	if begun {
+		s.purges.del(t.Name)
+	} else {
+		s.finishPurge(t.Name)
+	}
 	s.restorable.del(d.key())
 	keys, _ := s.deleted.collect("")
 	if i := slices.IndexFunc(keys, func(k string) bool { return k[8:] == string(t.ID[:]) }); i >= 0 {
@@ -119,7 +135,8 @@ func (s *State) undeleteTopic(c *statepb.UndeleteTopic) *statepb.Result {
 	s.bumpParent("/brokers/topics", 1, zx)
 	s.changed(Change{Kind: TopicCreated, ZXID: zx, Topic: t.Name, TopicID: t.ID})
 	s.restorePartitions(t, d.partitions.rows, zx)
-	return &statepb.Result{Zxid: int64(zx), Value: s.restorePositions(t, d.groups, zx)}
+	offsets := prepared.offsets + s.restoreOffsets(t, d.groups[prepared.groups:], zx)
+	return &statepb.Result{Zxid: int64(zx), Value: offsets + s.restoreShares(t, d.groups)}
 }
 
 // restorePartitions puts the rows back and elects leaders in new epochs.
@@ -141,15 +158,24 @@ func (s *State) restorePartitions(t *Topic, rows []*Partition, zx id.ZXID) {
 	}
 }
 
-// restorePositions returns how many it restored. It skips groups that have changed their kind, and
-// share groups that were deleted.
-func (s *State) restorePositions(t *Topic, groups []deletedPositions, zx id.ZXID) (restored int64) {
+// restoreShares returns how many share partitions it restored. It skips groups that are no longer
+// share groups.
+func (s *State) restoreShares(t *Topic, groups []deletedPositions) (restored int64) {
 	for _, at := range groups {
 		if g, ok := s.groups.get(at.group); ok && g.Share {
 			for _, p := range at.shares {
 				s.shares.put(sharePartitionKey(at.group, t.ID, p.Partition), p)
 				restored++
 			}
+		}
+	}
+	return restored
+}
+
+// restoreOffsets returns how many offsets it restored. It skips groups that have become share groups.
+func (s *State) restoreOffsets(t *Topic, groups []deletedPositions, zx id.ZXID) (restored int64) {
+	for _, at := range groups {
+		if g, ok := s.groups.get(at.group); ok && g.Share {
 			continue
 		}
 		s.keepStagedAhead(t.ID, at, zx)

@@ -184,6 +184,9 @@ var kinds = map[protoreflect.Name]func(d drawer) *pb.Command{
 	"undelete_topic": func(d drawer) *pb.Command {
 		return &pb.Command{Body: &pb.Command_UndeleteTopic{UndeleteTopic: &pb.UndeleteTopic{TopicId: d.deletedTopic(), Replace: d.yes("replace")}}}
 	},
+	"prepare_undelete": func(d drawer) *pb.Command {
+		return &pb.Command{Body: &pb.Command_PrepareUndelete{PrepareUndelete: &pb.UndeleteTopic{TopicId: d.deletedTopic(), Replace: d.yes("replace")}}}
+	},
 	"release_deleted_replicas": func(d drawer) *pb.Command {
 		return &pb.Command{Body: &pb.Command_ReleaseDeletedReplicas{ReleaseDeletedReplicas: &pb.ReleaseDeletedReplicas{
 			TopicId: d.deletedTopic(), Broker: d.n("broker", 1, 3), Partitions: []int32{d.n("partition", 0, 3)}}}}

@@ -64,6 +64,9 @@ func (s *State) commitToDeleted(group string, o stagedOffset, zx id.ZXID) bool {
 	}
 	o.offset.Mzxid = zx
 	s.restorable.put(d.key(), &d)
+	if prepared, _ := s.preparation(&d); g < prepared.groups { // the undelete has already passed this group
+		s.putOffset(group, d.Topic.Name, new(o.offset), zx)
+	}
 	return true
 }
 

@@ -19,6 +19,15 @@ const purgeStep = 4000
 // purgedGroupCost is what a group's znodes add to a step, in offsets.
 const purgedGroupCost = 16
 
+// purge marks the name of a deleted topic that has offsets. Its fields are zero unless an undelete is
+// being prepared. The offsets are then exactly those of the first groups of that DeletedTopic.
+type purge struct {
+	undelete    id.TopicID
+	groups      int
+	offsets     int64 // of those groups
+	heldUntilMs int64 // cluster clock
+}
+
 // dropTopicOffsets removes the offsets of a topic that was just deleted, or begins to.
 func (s *State) dropTopicOffsets(topic string, groups []*Group, zx id.ZXID) {
 	if s.meta.Level >= Release04Level {
@@ -43,11 +52,11 @@ func (s *State) purgeSome(topic string, zx id.ZXID) {
 		s.dropOffsets(group, topic, zx)
 		cost += purgedGroupCost + before - s.offsets.counted
 	}
-	s.purges.put(topic, &marker{})
+	s.purges.put(topic, &purge{})
 }
 
 func (s *State) purgeOffsets() *statepb.Result {
-	if topic, _, pending := firstRow(s.purges.rows); pending {
+	if topic := s.duePurge(s.meta.ClockMs); topic != "" {
 		s.purgeSome(topic, s.zxid())
 	}
 	return &statepb.Result{Zxid: int64(s.meta.ZXID)}
@@ -69,5 +78,40 @@ func (t *tables) purging(topic string) bool {
 // Purging reports whether offsets of a deleted topic with this name are still being removed.
 func (v *View) Purging(topic string) bool { return v.purging(topic) }
 
-// PurgePending reports whether Purging holds for any name.
-func (v *View) PurgePending() bool { return v.purges.size() > 0 }
+// PurgePending reports whether PurgeOffsets has work.
+func (v *View) PurgePending() bool { return v.duePurge(v.meta.ClockMs) != "" }
+
+// duePurge returns a name whose purge no undelete holds, or "".
+func (t *tables) duePurge(clockMs int64) (topic string) {
+	t.purges.rows.Scan(func(name string, p *purge) bool {
+		if p.heldUntilMs <= clockMs {
+			topic = name
+		}
+		return topic == ""
+	})
+	return topic
+}
+
+func (p *purge) encode(e *enc) {
+	e.bytes(1, p.undelete[:])
+	e.i64(2, int64(p.groups))
+	e.i64(3, p.offsets)
+	e.i64(4, p.heldUntilMs)
+}
+
+func (p *purge) decode(d *dec) {
+	for d.next() {
+		switch d.num {
+		case 1:
+			copy(p.undelete[:], d.raw())
+		case 2:
+			p.groups = int(d.i64())
+		case 3:
+			p.offsets = d.i64()
+		case 4:
+			p.heldUntilMs = d.i64()
+		default:
+			d.unknown()
+		}
+	}
+}

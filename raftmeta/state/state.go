@@ -546,6 +546,8 @@ func (s *State) applyBody(c *statepb.Command, session int64) *statepb.Result {
 		return s.publishGeneration(b.PublishGeneration)
 	case *statepb.Command_PublishViews:
 		return s.publishViews(b.PublishViews)
+	case *statepb.Command_PrepareUndelete:
+		return s.prepareUndelete(b.PrepareUndelete)
 	case *statepb.Command_PurgeOffsets:
 		return s.purgeOffsets()
 	case *statepb.Command_ExplainSharedView:

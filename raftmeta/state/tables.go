@@ -38,7 +38,7 @@ type tables struct {
 
 	restorable  table[*DeletedTopic] // by DeletedTopic.key
 	keptMarkers table[*KeptMarker]   // by topicPartitionKey, keyU32(leader epoch) and keyU64(producer ID)
-	purges      table[*marker]       // by topic name: deleted topics that still have offsets
+	purges      table[*purge]        // by topic name: deleted topics that still have offsets
 
 	claims table[*marker] // by claimKey: the owner znodes of sessions
 

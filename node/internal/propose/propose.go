@@ -47,11 +47,27 @@ func (p *Proposer) Propose(ctx context.Context, c *statepb.Command) (*statepb.Re
 	if create := c.GetCreateTopic(); create != nil {
 		p.awaitPurge(ctx, create.Name)
 	}
+	if undelete := c.GetUndeleteTopic(); undelete != nil && p.Raft.View().NeedsPreparation(undelete) {
+		if res, err := p.prepareUndelete(ctx, undelete); err != nil || res.Code != statepb.Code_OK {
+			return res, err
+		}
+	}
 	res, err := p.Raft.Propose(ctx, c)
 	if err == nil && res.Code == statepb.Code_OK && makesTopic {
 		p.AwaitOthers(ctx, id.Index(res.Index))
 	}
 	return res, err
+}
+
+// prepareUndelete restores a topic's offsets in steps, and returns the outcome of the last one. A
+// request that times out can be repeated, and continues where it stopped.
+func (p *Proposer) prepareUndelete(ctx context.Context, undelete *statepb.UndeleteTopic) (*statepb.Result, error) {
+	for {
+		res, err := p.Raft.Propose(ctx, &statepb.Command{Level: state.Release04Level, Body: &statepb.Command_PrepareUndelete{PrepareUndelete: undelete}})
+		if err != nil || res.Code != statepb.Code_OK || res.Value == 0 {
+			return res, err
+		}
+	}
 }
 
 // awaitPurge waits until the offsets of a deleted topic with this name are gone. Apply would otherwise

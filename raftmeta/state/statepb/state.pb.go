@@ -546,6 +546,7 @@ type Command struct {
 	//	*Command_AllowRestoreGaps
 	//	*Command_RecordRestoreGap
 	//	*Command_PurgeOffsets
+	//	*Command_PrepareUndelete
 	Body          isCommand_Body `protobuf_oneof:"body"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1364,6 +1365,15 @@ func (x *Command) GetPurgeOffsets() *PurgeOffsets {
 	return nil
 }
 
+func (x *Command) GetPrepareUndelete() *UndeleteTopic {
+	if x != nil {
+		if x, ok := x.Body.(*Command_PrepareUndelete); ok {
+			return x.PrepareUndelete
+		}
+	}
+	return nil
+}
+
 type isCommand_Body interface {
 	isCommand_Body()
 }
@@ -1685,7 +1695,11 @@ type Command_RecordRestoreGap struct {
 }
 
 type Command_PurgeOffsets struct {
-	PurgeOffsets *PurgeOffsets `protobuf:"bytes,157,opt,name=purge_offsets,json=purgeOffsets,proto3,oneof"` // level 8
+	PurgeOffsets *PurgeOffsets `protobuf:"bytes,157,opt,name=purge_offsets,json=purgeOffsets,proto3,oneof"` // 157 and 158: level 8
+}
+
+type Command_PrepareUndelete struct {
+	PrepareUndelete *UndeleteTopic `protobuf:"bytes,158,opt,name=prepare_undelete,json=prepareUndelete,proto3,oneof"` // restores some of the offsets, but not yet the topic
 }
 
 func (*Command_Bootstrap) isCommand_Body() {}
@@ -1847,6 +1861,8 @@ func (*Command_AllowRestoreGaps) isCommand_Body() {}
 func (*Command_RecordRestoreGap) isCommand_Body() {}
 
 func (*Command_PurgeOffsets) isCommand_Body() {}
+
+func (*Command_PrepareUndelete) isCommand_Body() {}
 
 // Part is a piece of a command that is too large for one entry: an encoded Command, cut. The pieces of one follow each other in the log, and the
 // last one comes to what the command comes to. A piece is OUT_OF_ORDER_SEQUENCE when one before it is missing.
@@ -11179,7 +11195,7 @@ const file_state_proto_rawDesc = "" +
 	"\x05Entry\x12\"\n" +
 	"\rclock_step_ms\x18\x01 \x01(\x04R\vclockStepMs\x12\x17\n" +
 	"\awall_ms\x18\x02 \x01(\x03R\x06wallMs\x126\n" +
-	"\bcommands\x18\x03 \x03(\v2\x1a.barnabas.state.v1.CommandR\bcommands\"\xbb1\n" +
+	"\bcommands\x18\x03 \x03(\v2\x1a.barnabas.state.v1.CommandR\bcommands\"\x8b2\n" +
 	"\aCommand\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x14\n" +
 	"\x05level\x18\x02 \x01(\rR\x05level\x12!\n" +
@@ -11276,7 +11292,8 @@ const file_state_proto_rawDesc = "" +
 	"\x13explain_shared_view\x18\x9c\x01 \x01(\v2$.barnabas.state.v1.ExplainSharedViewH\x00R\x11explainSharedView\x12T\n" +
 	"\x12allow_restore_gaps\x18\xbe\x01 \x01(\v2#.barnabas.state.v1.AllowRestoreGapsH\x00R\x10allowRestoreGaps\x12T\n" +
 	"\x12record_restore_gap\x18\xbf\x01 \x01(\v2#.barnabas.state.v1.RecordRestoreGapH\x00R\x10recordRestoreGap\x12G\n" +
-	"\rpurge_offsets\x18\x9d\x01 \x01(\v2\x1f.barnabas.state.v1.PurgeOffsetsH\x00R\fpurgeOffsetsB\x06\n" +
+	"\rpurge_offsets\x18\x9d\x01 \x01(\v2\x1f.barnabas.state.v1.PurgeOffsetsH\x00R\fpurgeOffsets\x12N\n" +
+	"\x10prepare_undelete\x18\x9e\x01 \x01(\v2 .barnabas.state.v1.UndeleteTopicH\x00R\x0fprepareUndeleteB\x06\n" +
 	"\x04body\"`\n" +
 	"\x04Part\x12\x18\n" +
 	"\acommand\x18\x01 \x01(\x04R\acommand\x12\x16\n" +
@@ -12388,108 +12405,109 @@ var file_state_proto_depIdxs = []int32{
 	126, // 80: barnabas.state.v1.Command.allow_restore_gaps:type_name -> barnabas.state.v1.AllowRestoreGaps
 	127, // 81: barnabas.state.v1.Command.record_restore_gap:type_name -> barnabas.state.v1.RecordRestoreGap
 	85,  // 82: barnabas.state.v1.Command.purge_offsets:type_name -> barnabas.state.v1.PurgeOffsets
-	0,   // 83: barnabas.state.v1.Result.code:type_name -> barnabas.state.v1.Code
-	9,   // 84: barnabas.state.v1.Result.stat:type_name -> barnabas.state.v1.Stat
-	8,   // 85: barnabas.state.v1.Result.parts:type_name -> barnabas.state.v1.Result
-	15,  // 86: barnabas.state.v1.RegisterBroker.endpoints:type_name -> barnabas.state.v1.Endpoint
-	15,  // 87: barnabas.state.v1.RegisterBroker.zookeeper:type_name -> barnabas.state.v1.Endpoint
-	15,  // 88: barnabas.state.v1.RegisterBroker.cluster:type_name -> barnabas.state.v1.Endpoint
-	15,  // 89: barnabas.state.v1.RegisterBroker.admin:type_name -> barnabas.state.v1.Endpoint
-	21,  // 90: barnabas.state.v1.CreateTopic.assignments:type_name -> barnabas.state.v1.Assignment
-	22,  // 91: barnabas.state.v1.CreateTopic.configs:type_name -> barnabas.state.v1.ConfigEntry
-	21,  // 92: barnabas.state.v1.CreatePartitions.assignments:type_name -> barnabas.state.v1.Assignment
-	33,  // 93: barnabas.state.v1.ElectLeaders.elections:type_name -> barnabas.state.v1.Election
-	35,  // 94: barnabas.state.v1.ReassignPartitions.reassignments:type_name -> barnabas.state.v1.Reassignment
-	37,  // 95: barnabas.state.v1.CompleteReassignments.reassigned:type_name -> barnabas.state.v1.Reassigned
-	39,  // 96: barnabas.state.v1.AssignReplicasToDirs.dirs:type_name -> barnabas.state.v1.LogDir
-	40,  // 97: barnabas.state.v1.AssignReplicasToDirs.replicas:type_name -> barnabas.state.v1.ReplicasInDir
-	68,  // 98: barnabas.state.v1.ReplicasInDir.partitions:type_name -> barnabas.state.v1.TopicPartitions
-	22,  // 99: barnabas.state.v1.SetConfig.entries:type_name -> barnabas.state.v1.ConfigEntry
-	45,  // 100: barnabas.state.v1.ExpireSessions.sessions:type_name -> barnabas.state.v1.CloseSession
-	49,  // 101: barnabas.state.v1.CreateZnode.acl:type_name -> barnabas.state.v1.Acl
-	49,  // 102: barnabas.state.v1.SetAcl.acl:type_name -> barnabas.state.v1.Acl
-	6,   // 103: barnabas.state.v1.Multi.parts:type_name -> barnabas.state.v1.Command
-	56,  // 104: barnabas.state.v1.Multi.pipeline:type_name -> barnabas.state.v1.PipelineStep
-	6,   // 105: barnabas.state.v1.PipelineStep.command:type_name -> barnabas.state.v1.Command
-	48,  // 106: barnabas.state.v1.PipelineStep.judged:type_name -> barnabas.state.v1.Judged
-	0,   // 107: barnabas.state.v1.PipelineStep.expected:type_name -> barnabas.state.v1.Code
-	49,  // 108: barnabas.state.v1.ClaimOwner.acl:type_name -> barnabas.state.v1.Acl
-	1,   // 109: barnabas.state.v1.CommitOffsets.from:type_name -> barnabas.state.v1.OffsetOrigin
-	60,  // 110: barnabas.state.v1.CommitOffsets.items:type_name -> barnabas.state.v1.OffsetItem
-	60,  // 111: barnabas.state.v1.DeleteOffsets.items:type_name -> barnabas.state.v1.OffsetItem
-	64,  // 112: barnabas.state.v1.ExpireOffsets.items:type_name -> barnabas.state.v1.ExpiredOffset
-	65,  // 113: barnabas.state.v1.GroupMember.protocols:type_name -> barnabas.state.v1.GroupProtocol
-	67,  // 114: barnabas.state.v1.GroupMember.consumer:type_name -> barnabas.state.v1.ConsumerMember
-	69,  // 115: barnabas.state.v1.GroupMember.streams:type_name -> barnabas.state.v1.StreamsMember
-	72,  // 116: barnabas.state.v1.GroupMember.share:type_name -> barnabas.state.v1.ShareMember
-	3,   // 117: barnabas.state.v1.ConsumerMember.state:type_name -> barnabas.state.v1.MemberState
-	68,  // 118: barnabas.state.v1.ConsumerMember.assigned:type_name -> barnabas.state.v1.TopicPartitions
-	68,  // 119: barnabas.state.v1.ConsumerMember.revoking:type_name -> barnabas.state.v1.TopicPartitions
-	68,  // 120: barnabas.state.v1.ConsumerMember.target:type_name -> barnabas.state.v1.TopicPartitions
-	3,   // 121: barnabas.state.v1.StreamsMember.state:type_name -> barnabas.state.v1.MemberState
-	22,  // 122: barnabas.state.v1.StreamsMember.tags:type_name -> barnabas.state.v1.ConfigEntry
-	70,  // 123: barnabas.state.v1.StreamsMember.assigned:type_name -> barnabas.state.v1.StreamsTasks
-	70,  // 124: barnabas.state.v1.StreamsMember.revoking:type_name -> barnabas.state.v1.StreamsTasks
-	70,  // 125: barnabas.state.v1.StreamsMember.target:type_name -> barnabas.state.v1.StreamsTasks
-	71,  // 126: barnabas.state.v1.StreamsTasks.active:type_name -> barnabas.state.v1.StreamsTask
-	71,  // 127: barnabas.state.v1.StreamsTasks.standby:type_name -> barnabas.state.v1.StreamsTask
-	68,  // 128: barnabas.state.v1.ShareMember.assigned:type_name -> barnabas.state.v1.TopicPartitions
-	74,  // 129: barnabas.state.v1.StreamsGroup.topology:type_name -> barnabas.state.v1.StreamsTopology
-	75,  // 130: barnabas.state.v1.StreamsTopology.subtopologies:type_name -> barnabas.state.v1.StreamsSubtopology
-	76,  // 131: barnabas.state.v1.StreamsSubtopology.repartitions:type_name -> barnabas.state.v1.StreamsTopic
-	76,  // 132: barnabas.state.v1.StreamsSubtopology.changelogs:type_name -> barnabas.state.v1.StreamsTopic
-	77,  // 133: barnabas.state.v1.StreamsSubtopology.copartitions:type_name -> barnabas.state.v1.StreamsCopartition
-	22,  // 134: barnabas.state.v1.StreamsTopic.configs:type_name -> barnabas.state.v1.ConfigEntry
-	2,   // 135: barnabas.state.v1.PutGroup.state:type_name -> barnabas.state.v1.GroupState
-	66,  // 136: barnabas.state.v1.PutGroup.members:type_name -> barnabas.state.v1.GroupMember
-	78,  // 137: barnabas.state.v1.PutGroup.rebalance:type_name -> barnabas.state.v1.Rebalance
-	73,  // 138: barnabas.state.v1.PutGroup.streams:type_name -> barnabas.state.v1.StreamsGroup
-	81,  // 139: barnabas.state.v1.PublishGeneration.placeholders:type_name -> barnabas.state.v1.Placeholder
-	78,  // 140: barnabas.state.v1.PublishGeneration.rebalance:type_name -> barnabas.state.v1.Rebalance
-	84,  // 141: barnabas.state.v1.PublishViews.views:type_name -> barnabas.state.v1.MemberView
-	82,  // 142: barnabas.state.v1.PublishViews.next:type_name -> barnabas.state.v1.PublishGeneration
-	68,  // 143: barnabas.state.v1.MemberView.assigned:type_name -> barnabas.state.v1.TopicPartitions
-	68,  // 144: barnabas.state.v1.MemberView.revoking:type_name -> barnabas.state.v1.TopicPartitions
-	68,  // 145: barnabas.state.v1.MemberView.target:type_name -> barnabas.state.v1.TopicPartitions
-	78,  // 146: barnabas.state.v1.CompleteGeneration.rebalance:type_name -> barnabas.state.v1.Rebalance
-	88,  // 147: barnabas.state.v1.ReleaseOwners.owned:type_name -> barnabas.state.v1.OwnedPartition
-	88,  // 148: barnabas.state.v1.AwaitOffsets.partitions:type_name -> barnabas.state.v1.OwnedPartition
-	91,  // 149: barnabas.state.v1.FenceFetches.fetches:type_name -> barnabas.state.v1.FencedFetch
-	78,  // 150: barnabas.state.v1.ExplainRefusal.rebalance:type_name -> barnabas.state.v1.Rebalance
-	96,  // 151: barnabas.state.v1.SetShareOffsets.offsets:type_name -> barnabas.state.v1.ShareOffset
-	68,  // 152: barnabas.state.v1.AddToTransaction.partitions:type_name -> barnabas.state.v1.TopicPartitions
-	61,  // 153: barnabas.state.v1.StageOffsets.offsets:type_name -> barnabas.state.v1.CommitOffsets
-	102, // 154: barnabas.state.v1.MarkersWritten.transactions:type_name -> barnabas.state.v1.WrittenMarkers
-	68,  // 155: barnabas.state.v1.WrittenMarkers.partitions:type_name -> barnabas.state.v1.TopicPartitions
-	104, // 156: barnabas.state.v1.ForgetTransactionalIds.ids:type_name -> barnabas.state.v1.ForgottenId
-	23,  // 157: barnabas.state.v1.MirrorTopic.topic:type_name -> barnabas.state.v1.CreateTopic
-	109, // 158: barnabas.state.v1.PromoteTopics.topics:type_name -> barnabas.state.v1.PromotedTopic
-	111, // 159: barnabas.state.v1.RaiseMirrorEpochs.partitions:type_name -> barnabas.state.v1.MirrorEpoch
-	68,  // 160: barnabas.state.v1.RequestRewind.partitions:type_name -> barnabas.state.v1.TopicPartitions
-	1,   // 161: barnabas.state.v1.MirrorOffsets.from:type_name -> barnabas.state.v1.OffsetOrigin
-	60,  // 162: barnabas.state.v1.MirrorOffsets.items:type_name -> barnabas.state.v1.OffsetItem
-	116, // 163: barnabas.state.v1.SetMirrorCheckpoint.checkpoint:type_name -> barnabas.state.v1.MirrorCheckpoint
-	117, // 164: barnabas.state.v1.MirrorCheckpoint.topics:type_name -> barnabas.state.v1.CheckpointTopic
-	114, // 165: barnabas.state.v1.MirrorCheckpoint.groups:type_name -> barnabas.state.v1.MirrorOffsets
-	118, // 166: barnabas.state.v1.CheckpointTopic.partitions:type_name -> barnabas.state.v1.CheckpointPartition
-	122, // 167: barnabas.state.v1.SetBackupState.state:type_name -> barnabas.state.v1.BackupState
-	4,   // 168: barnabas.state.v1.BackupState.mode:type_name -> barnabas.state.v1.BackupMode
-	123, // 169: barnabas.state.v1.BackupState.lost_records:type_name -> barnabas.state.v1.LostRecords
-	124, // 170: barnabas.state.v1.BackupState.lost_tiers:type_name -> barnabas.state.v1.LostTiers
-	125, // 171: barnabas.state.v1.LostTiers.partitions:type_name -> barnabas.state.v1.LostTier
-	130, // 172: barnabas.state.v1.CommitTiers.partitions:type_name -> barnabas.state.v1.TierCommit
-	128, // 173: barnabas.state.v1.TierCommit.tier:type_name -> barnabas.state.v1.Tier
-	132, // 174: barnabas.state.v1.AdvanceTierStarts.partitions:type_name -> barnabas.state.v1.TierStart
-	134, // 175: barnabas.state.v1.RestoreBackup.topics:type_name -> barnabas.state.v1.RestoredTopic
-	122, // 176: barnabas.state.v1.RestoreBackup.backup:type_name -> barnabas.state.v1.BackupState
-	135, // 177: barnabas.state.v1.RestoredTopic.partitions:type_name -> barnabas.state.v1.RestoredPartition
-	128, // 178: barnabas.state.v1.RestoredPartition.tier:type_name -> barnabas.state.v1.Tier
-	68,  // 179: barnabas.state.v1.ReplicasRestored.partitions:type_name -> barnabas.state.v1.TopicPartitions
-	180, // [180:180] is the sub-list for method output_type
-	180, // [180:180] is the sub-list for method input_type
-	180, // [180:180] is the sub-list for extension type_name
-	180, // [180:180] is the sub-list for extension extendee
-	0,   // [0:180] is the sub-list for field type_name
+	25,  // 83: barnabas.state.v1.Command.prepare_undelete:type_name -> barnabas.state.v1.UndeleteTopic
+	0,   // 84: barnabas.state.v1.Result.code:type_name -> barnabas.state.v1.Code
+	9,   // 85: barnabas.state.v1.Result.stat:type_name -> barnabas.state.v1.Stat
+	8,   // 86: barnabas.state.v1.Result.parts:type_name -> barnabas.state.v1.Result
+	15,  // 87: barnabas.state.v1.RegisterBroker.endpoints:type_name -> barnabas.state.v1.Endpoint
+	15,  // 88: barnabas.state.v1.RegisterBroker.zookeeper:type_name -> barnabas.state.v1.Endpoint
+	15,  // 89: barnabas.state.v1.RegisterBroker.cluster:type_name -> barnabas.state.v1.Endpoint
+	15,  // 90: barnabas.state.v1.RegisterBroker.admin:type_name -> barnabas.state.v1.Endpoint
+	21,  // 91: barnabas.state.v1.CreateTopic.assignments:type_name -> barnabas.state.v1.Assignment
+	22,  // 92: barnabas.state.v1.CreateTopic.configs:type_name -> barnabas.state.v1.ConfigEntry
+	21,  // 93: barnabas.state.v1.CreatePartitions.assignments:type_name -> barnabas.state.v1.Assignment
+	33,  // 94: barnabas.state.v1.ElectLeaders.elections:type_name -> barnabas.state.v1.Election
+	35,  // 95: barnabas.state.v1.ReassignPartitions.reassignments:type_name -> barnabas.state.v1.Reassignment
+	37,  // 96: barnabas.state.v1.CompleteReassignments.reassigned:type_name -> barnabas.state.v1.Reassigned
+	39,  // 97: barnabas.state.v1.AssignReplicasToDirs.dirs:type_name -> barnabas.state.v1.LogDir
+	40,  // 98: barnabas.state.v1.AssignReplicasToDirs.replicas:type_name -> barnabas.state.v1.ReplicasInDir
+	68,  // 99: barnabas.state.v1.ReplicasInDir.partitions:type_name -> barnabas.state.v1.TopicPartitions
+	22,  // 100: barnabas.state.v1.SetConfig.entries:type_name -> barnabas.state.v1.ConfigEntry
+	45,  // 101: barnabas.state.v1.ExpireSessions.sessions:type_name -> barnabas.state.v1.CloseSession
+	49,  // 102: barnabas.state.v1.CreateZnode.acl:type_name -> barnabas.state.v1.Acl
+	49,  // 103: barnabas.state.v1.SetAcl.acl:type_name -> barnabas.state.v1.Acl
+	6,   // 104: barnabas.state.v1.Multi.parts:type_name -> barnabas.state.v1.Command
+	56,  // 105: barnabas.state.v1.Multi.pipeline:type_name -> barnabas.state.v1.PipelineStep
+	6,   // 106: barnabas.state.v1.PipelineStep.command:type_name -> barnabas.state.v1.Command
+	48,  // 107: barnabas.state.v1.PipelineStep.judged:type_name -> barnabas.state.v1.Judged
+	0,   // 108: barnabas.state.v1.PipelineStep.expected:type_name -> barnabas.state.v1.Code
+	49,  // 109: barnabas.state.v1.ClaimOwner.acl:type_name -> barnabas.state.v1.Acl
+	1,   // 110: barnabas.state.v1.CommitOffsets.from:type_name -> barnabas.state.v1.OffsetOrigin
+	60,  // 111: barnabas.state.v1.CommitOffsets.items:type_name -> barnabas.state.v1.OffsetItem
+	60,  // 112: barnabas.state.v1.DeleteOffsets.items:type_name -> barnabas.state.v1.OffsetItem
+	64,  // 113: barnabas.state.v1.ExpireOffsets.items:type_name -> barnabas.state.v1.ExpiredOffset
+	65,  // 114: barnabas.state.v1.GroupMember.protocols:type_name -> barnabas.state.v1.GroupProtocol
+	67,  // 115: barnabas.state.v1.GroupMember.consumer:type_name -> barnabas.state.v1.ConsumerMember
+	69,  // 116: barnabas.state.v1.GroupMember.streams:type_name -> barnabas.state.v1.StreamsMember
+	72,  // 117: barnabas.state.v1.GroupMember.share:type_name -> barnabas.state.v1.ShareMember
+	3,   // 118: barnabas.state.v1.ConsumerMember.state:type_name -> barnabas.state.v1.MemberState
+	68,  // 119: barnabas.state.v1.ConsumerMember.assigned:type_name -> barnabas.state.v1.TopicPartitions
+	68,  // 120: barnabas.state.v1.ConsumerMember.revoking:type_name -> barnabas.state.v1.TopicPartitions
+	68,  // 121: barnabas.state.v1.ConsumerMember.target:type_name -> barnabas.state.v1.TopicPartitions
+	3,   // 122: barnabas.state.v1.StreamsMember.state:type_name -> barnabas.state.v1.MemberState
+	22,  // 123: barnabas.state.v1.StreamsMember.tags:type_name -> barnabas.state.v1.ConfigEntry
+	70,  // 124: barnabas.state.v1.StreamsMember.assigned:type_name -> barnabas.state.v1.StreamsTasks
+	70,  // 125: barnabas.state.v1.StreamsMember.revoking:type_name -> barnabas.state.v1.StreamsTasks
+	70,  // 126: barnabas.state.v1.StreamsMember.target:type_name -> barnabas.state.v1.StreamsTasks
+	71,  // 127: barnabas.state.v1.StreamsTasks.active:type_name -> barnabas.state.v1.StreamsTask
+	71,  // 128: barnabas.state.v1.StreamsTasks.standby:type_name -> barnabas.state.v1.StreamsTask
+	68,  // 129: barnabas.state.v1.ShareMember.assigned:type_name -> barnabas.state.v1.TopicPartitions
+	74,  // 130: barnabas.state.v1.StreamsGroup.topology:type_name -> barnabas.state.v1.StreamsTopology
+	75,  // 131: barnabas.state.v1.StreamsTopology.subtopologies:type_name -> barnabas.state.v1.StreamsSubtopology
+	76,  // 132: barnabas.state.v1.StreamsSubtopology.repartitions:type_name -> barnabas.state.v1.StreamsTopic
+	76,  // 133: barnabas.state.v1.StreamsSubtopology.changelogs:type_name -> barnabas.state.v1.StreamsTopic
+	77,  // 134: barnabas.state.v1.StreamsSubtopology.copartitions:type_name -> barnabas.state.v1.StreamsCopartition
+	22,  // 135: barnabas.state.v1.StreamsTopic.configs:type_name -> barnabas.state.v1.ConfigEntry
+	2,   // 136: barnabas.state.v1.PutGroup.state:type_name -> barnabas.state.v1.GroupState
+	66,  // 137: barnabas.state.v1.PutGroup.members:type_name -> barnabas.state.v1.GroupMember
+	78,  // 138: barnabas.state.v1.PutGroup.rebalance:type_name -> barnabas.state.v1.Rebalance
+	73,  // 139: barnabas.state.v1.PutGroup.streams:type_name -> barnabas.state.v1.StreamsGroup
+	81,  // 140: barnabas.state.v1.PublishGeneration.placeholders:type_name -> barnabas.state.v1.Placeholder
+	78,  // 141: barnabas.state.v1.PublishGeneration.rebalance:type_name -> barnabas.state.v1.Rebalance
+	84,  // 142: barnabas.state.v1.PublishViews.views:type_name -> barnabas.state.v1.MemberView
+	82,  // 143: barnabas.state.v1.PublishViews.next:type_name -> barnabas.state.v1.PublishGeneration
+	68,  // 144: barnabas.state.v1.MemberView.assigned:type_name -> barnabas.state.v1.TopicPartitions
+	68,  // 145: barnabas.state.v1.MemberView.revoking:type_name -> barnabas.state.v1.TopicPartitions
+	68,  // 146: barnabas.state.v1.MemberView.target:type_name -> barnabas.state.v1.TopicPartitions
+	78,  // 147: barnabas.state.v1.CompleteGeneration.rebalance:type_name -> barnabas.state.v1.Rebalance
+	88,  // 148: barnabas.state.v1.ReleaseOwners.owned:type_name -> barnabas.state.v1.OwnedPartition
+	88,  // 149: barnabas.state.v1.AwaitOffsets.partitions:type_name -> barnabas.state.v1.OwnedPartition
+	91,  // 150: barnabas.state.v1.FenceFetches.fetches:type_name -> barnabas.state.v1.FencedFetch
+	78,  // 151: barnabas.state.v1.ExplainRefusal.rebalance:type_name -> barnabas.state.v1.Rebalance
+	96,  // 152: barnabas.state.v1.SetShareOffsets.offsets:type_name -> barnabas.state.v1.ShareOffset
+	68,  // 153: barnabas.state.v1.AddToTransaction.partitions:type_name -> barnabas.state.v1.TopicPartitions
+	61,  // 154: barnabas.state.v1.StageOffsets.offsets:type_name -> barnabas.state.v1.CommitOffsets
+	102, // 155: barnabas.state.v1.MarkersWritten.transactions:type_name -> barnabas.state.v1.WrittenMarkers
+	68,  // 156: barnabas.state.v1.WrittenMarkers.partitions:type_name -> barnabas.state.v1.TopicPartitions
+	104, // 157: barnabas.state.v1.ForgetTransactionalIds.ids:type_name -> barnabas.state.v1.ForgottenId
+	23,  // 158: barnabas.state.v1.MirrorTopic.topic:type_name -> barnabas.state.v1.CreateTopic
+	109, // 159: barnabas.state.v1.PromoteTopics.topics:type_name -> barnabas.state.v1.PromotedTopic
+	111, // 160: barnabas.state.v1.RaiseMirrorEpochs.partitions:type_name -> barnabas.state.v1.MirrorEpoch
+	68,  // 161: barnabas.state.v1.RequestRewind.partitions:type_name -> barnabas.state.v1.TopicPartitions
+	1,   // 162: barnabas.state.v1.MirrorOffsets.from:type_name -> barnabas.state.v1.OffsetOrigin
+	60,  // 163: barnabas.state.v1.MirrorOffsets.items:type_name -> barnabas.state.v1.OffsetItem
+	116, // 164: barnabas.state.v1.SetMirrorCheckpoint.checkpoint:type_name -> barnabas.state.v1.MirrorCheckpoint
+	117, // 165: barnabas.state.v1.MirrorCheckpoint.topics:type_name -> barnabas.state.v1.CheckpointTopic
+	114, // 166: barnabas.state.v1.MirrorCheckpoint.groups:type_name -> barnabas.state.v1.MirrorOffsets
+	118, // 167: barnabas.state.v1.CheckpointTopic.partitions:type_name -> barnabas.state.v1.CheckpointPartition
+	122, // 168: barnabas.state.v1.SetBackupState.state:type_name -> barnabas.state.v1.BackupState
+	4,   // 169: barnabas.state.v1.BackupState.mode:type_name -> barnabas.state.v1.BackupMode
+	123, // 170: barnabas.state.v1.BackupState.lost_records:type_name -> barnabas.state.v1.LostRecords
+	124, // 171: barnabas.state.v1.BackupState.lost_tiers:type_name -> barnabas.state.v1.LostTiers
+	125, // 172: barnabas.state.v1.LostTiers.partitions:type_name -> barnabas.state.v1.LostTier
+	130, // 173: barnabas.state.v1.CommitTiers.partitions:type_name -> barnabas.state.v1.TierCommit
+	128, // 174: barnabas.state.v1.TierCommit.tier:type_name -> barnabas.state.v1.Tier
+	132, // 175: barnabas.state.v1.AdvanceTierStarts.partitions:type_name -> barnabas.state.v1.TierStart
+	134, // 176: barnabas.state.v1.RestoreBackup.topics:type_name -> barnabas.state.v1.RestoredTopic
+	122, // 177: barnabas.state.v1.RestoreBackup.backup:type_name -> barnabas.state.v1.BackupState
+	135, // 178: barnabas.state.v1.RestoredTopic.partitions:type_name -> barnabas.state.v1.RestoredPartition
+	128, // 179: barnabas.state.v1.RestoredPartition.tier:type_name -> barnabas.state.v1.Tier
+	68,  // 180: barnabas.state.v1.ReplicasRestored.partitions:type_name -> barnabas.state.v1.TopicPartitions
+	181, // [181:181] is the sub-list for method output_type
+	181, // [181:181] is the sub-list for method input_type
+	181, // [181:181] is the sub-list for extension type_name
+	181, // [181:181] is the sub-list for extension extendee
+	0,   // [0:181] is the sub-list for field type_name
 }
 
 func init() { file_state_proto_init() }
@@ -12578,6 +12596,7 @@ func file_state_proto_init() {
 		(*Command_AllowRestoreGaps)(nil),
 		(*Command_RecordRestoreGap)(nil),
 		(*Command_PurgeOffsets)(nil),
+		(*Command_PrepareUndelete)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
