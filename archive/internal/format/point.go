@@ -98,22 +98,6 @@ func ReadPoint(ctx context.Context, s store.Store, key string) (*Point, error) {
 	return read[Point](ctx, s, pointKind, key)
 }
 
-// ListPoints returns the points of all generations, oldest round first.
-func ListPoints(ctx context.Context, s store.Store) ([]PointInfo, error) {
-	var points []PointInfo
-	err := s.List(ctx, PointPrefix, func(o store.Object) error {
-		if p, ok := ParsePointKey(o.Key); ok {
-			points = append(points, p)
-		}
-		return nil
-	})
-	if err != nil {
-		return nil, err
-	}
-	slices.SortFunc(points, func(a, b PointInfo) int { return a.Round.Compare(b.Round) })
-	return slices.Compact(points), nil
-}
-
 // Select applies a selector to the result of ListPoints. Its errors are meant for operators.
 func Select(points []PointInfo, by api.Selector) (PointInfo, error) {
 	for _, p := range slices.Backward(points) {

@@ -3,6 +3,7 @@ package store
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"regexp"
 	"slices"
@@ -32,4 +33,13 @@ func ListAll(ctx context.Context, s Store, prefix string) ([]Object, error) {
 	}
 	slices.SortFunc(objects, func(a, b Object) int { return cmp.Compare(a.Key, b.Key) })
 	return objects, nil
+}
+
+// Exists reports whether an object has at least size bytes, and at least one. It reads one byte.
+func Exists(ctx context.Context, s Store, key string, size int64) (bool, error) {
+	err := s.ReadAt(ctx, key, make([]byte, 1), max(size-1, 0))
+	if errors.Is(err, ErrNotFound) || errors.Is(err, ErrCorrupt) {
+		return false, nil
+	}
+	return err == nil, err
 }

@@ -7,13 +7,13 @@ import (
 	"time"
 )
 
-// Store is a set of immutable objects below one prefix. It is safe for concurrent use.
+// Store is a set of objects below one prefix. It is safe for concurrent use.
 //
 // Keys are relative to the prefix and must satisfy CheckKey. No key may be a directory of another
 // ("a" and "a/b"). Calls time out and retry transient failures themselves. They return an *Error,
 // or the context's error. A failed write or deletion may still take effect, even later.
 type Store interface {
-	// Put stores an object atomically. When it returns nil, the object is durable, and an S3
+	// Put stores or replaces an object atomically. When it returns nil, it is durable, and an S3
 	// store has verified its checksum. Put does not use data after returning.
 	Put(ctx context.Context, key string, data []byte) error
 
@@ -29,7 +29,7 @@ type Store interface {
 	ReadAt(ctx context.Context, key string, p []byte, offset int64) error
 
 	// List calls visit for each object whose key starts with prefix, in no particular order. It
-	// stops at visit's first error and returns it. The listing is complete only if List returns nil.
+	// stops at visit's first error and returns it. Some stores omit objects without an error.
 	List(ctx context.Context, prefix string, visit func(Object) error) error
 
 	// Delete removes an object. Deleting a missing object succeeds.

@@ -2,7 +2,7 @@
 // objects, corrupt objects and gaps between offsets. It never writes to the store.
 //
 // A verification is a series of short steps. The client holds the cursor between them, so it
-// survives a change of controller.
+// survives a change of controller. A Checker is the cheaper counterpart that runs periodically.
 package verify
 
 import (

@@ -36,6 +36,7 @@ type Memory struct {
 	requests      map[store.Op]int
 	before, after Hook
 	unconditional bool
+	hidden        func(key string) bool
 }
 
 type object struct {
@@ -56,6 +57,9 @@ func (m *Memory) After(h Hook) { m.locked(func() { m.after = h }) }
 
 // IgnoreConditions makes Create overwrite existing objects.
 func (m *Memory) IgnoreConditions() { m.locked(func() { m.unconditional = true }) }
+
+// Hide makes listings silently omit the keys for which hidden returns true. Nil ends that.
+func (m *Memory) Hide(hidden func(key string) bool) { m.locked(func() { m.hidden = hidden }) }
 
 // Requests returns the number of requests of one kind so far, including failed ones.
 func (m *Memory) Requests(op store.Op) (n int) {
@@ -129,6 +133,9 @@ func (m *Memory) List(ctx context.Context, prefix string, visit func(store.Objec
 	var found []store.Object
 	err := m.do(ctx, store.OpList, prefix, func() error {
 		for _, key := range m.keys(prefix) {
+			if m.hidden != nil && m.hidden(key) {
+				continue
+			}
 			o := m.objects[key]
 			found = append(found, store.Object{Key: key, Size: int64(len(o.data)), Modified: o.modified})
 		}
