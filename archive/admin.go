@@ -38,6 +38,8 @@ func (l *leader) handle(ctx context.Context, action api.Action, req api.Request)
 		return l.rounds.Create(ctx)
 	case api.Flush:
 		return &api.Response{}, l.rounds.Flush(ctx)
+	case api.TakeOver:
+		return &api.Response{}, l.rounds.Reclaim(ctx, req.Force)
 	case api.Verify:
 		return l.verify(ctx, req)
 	case api.RestoreCluster:
@@ -79,24 +81,38 @@ func (l *leader) restore(ctx context.Context, req api.Request, start func(contex
 }
 
 func (l *leader) verify(ctx context.Context, req api.Request) (*api.Response, error) {
-	if req.Repair && l.raft.View().BackupMode() != statepb.BackupMode_BACKUP_ACTIVE {
+	owner := l.raft.View().BackupMode() == statepb.BackupMode_BACKUP_ACTIVE
+	if req.Repair && !owner {
 		return nil, errors.New("only the cluster that owns the backup can repair it: omit --repair")
 	}
 	resp, err := verify.Step(ctx, l.store, req)
-	if err != nil || !req.Repair || len(resp.Verification.Problems) == 0 {
+	if err != nil || !owner || len(resp.Verification.Problems) == 0 {
+		return resp, err
+	}
+	lost := verify.Keys{}
+	for _, p := range resp.Verification.Problems {
+		if p.Key != "" {
+			lost[p.Key] = true
+		}
+	}
+	remaining, err := l.rounds.ReportLost(ctx, lost, req.Repair)
+	if err != nil || !req.Repair {
 		return resp, err
 	}
 	v := l.raft.View()
-	var partitions []state.TopicIDPartition
+	var withGaps []state.TopicIDPartition
 	for i := range resp.Verification.Problems {
 		p := &resp.Verification.Problems[i]
 		p.Repairing = p.Topic == ""
 		if t, ok := v.Topic(p.Topic); ok && p.Partition < t.Partitions {
-			partitions = append(partitions, state.TopicIDPartition{Topic: t.ID, Partition: p.Partition})
+			if p.Kind == api.Gap {
+				withGaps = append(withGaps, state.TopicIDPartition{Topic: t.ID, Partition: p.Partition})
+			}
 			row, tiered := v.Tier(t.ID, p.Partition)
 			evictable := tiered && row.Start < row.End && path.Ext(p.Key) != "."+string(format.PackKind)
-			p.Repairing = !evictable
+			replaced := p.Key != "" && !remaining[p.Key]
+			p.Repairing = replaced || !evictable
 		}
 	}
-	return resp, l.rounds.Repair(ctx, partitions)
+	return resp, l.rounds.Repair(ctx, withGaps)
 }

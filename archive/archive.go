@@ -10,6 +10,7 @@ import (
 	"context"
 	"log/slog"
 	"sync/atomic"
+	"time"
 
 	"github.com/barnabas-mq/barnabas/archive/internal/remote"
 	"github.com/barnabas-mq/barnabas/archive/internal/restore"
@@ -47,6 +48,7 @@ type Config struct {
 // Archive is a node's access to the object store. It is safe for concurrent use.
 type Archive struct {
 	cfg      Config
+	started  time.Time
 	store    *backend.Client
 	uploader *upload.Uploader
 	remote   *remote.Reader
@@ -62,7 +64,7 @@ func New(cfg Config) (*Archive, error) {
 		return nil, err
 	}
 	return &Archive{
-		cfg: cfg, store: s, restorer: restore.NewDownloader(s, cfg.Raft.View),
+		cfg: cfg, started: time.Now(), store: s, restorer: restore.NewDownloader(s, cfg.Raft.View),
 		uploader: &upload.Uploader{
 			Store: s, Source: cfg.Source, View: cfg.Raft.View, BytesPerSecond: set.CopyBytesPerSecond, Retention: set.Retention,
 			SegmentBytes: int(cfg.memoryShare(64, upload.SegmentBytes)),

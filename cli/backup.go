@@ -12,7 +12,8 @@ import (
 
 const backupStatusHelp = `Show the state of the backup and the age of the last recovery point.
 
-The command works while the object store is down. It exits with status 1 if the backup is off, failing or overdue.`
+The command works while the object store is down. It exits with status 1 if the backup is off, failing, overdue, or
+known to need a missing or corrupt object.`
 
 const backupListHelp = `List the recovery points in the object store, oldest first.
 
@@ -22,10 +23,16 @@ In a partial point, some partitions were offline or not fully uploaded; it is re
 const backupCreateHelp = `Create a recovery point now, and wait until it is in the object store.
 
 The point includes everything that was acknowledged before the command started. If nothing has changed, the last point is reported.
-The command exits with status 1 if the point is partial.` + adminAccessHelp
+The command exits with status 1 if the point is partial, or known to need a missing or corrupt object.` + adminAccessHelp
+
+const backupTakeOverHelp = `Make this cluster the owner of its backup again, and create a recovery point.
+
+Use it to reverse another cluster's take-over, or when this cluster was mistaken for a copy, as after all nodes changed their addresses.
+Nothing is restored, and the other cluster's points stay until they expire. The command is refused while the owner runs, unless you
+add --force.` + adminAccessHelp
 
 func (a *app) backupCommand() *cobra.Command {
-	return group("backup", "Inspect and verify the backup in object storage", a.backupStatus(), a.backupList(), a.backupCreate(), a.backupVerify(), a.backupRelease())
+	return group("backup", "Inspect and verify the backup in object storage", a.backupStatus(), a.backupList(), a.backupCreate(), a.backupVerify(), a.backupRelease(), a.backupTakeOver())
 }
 
 func (a *app) backupStatus() *cobra.Command {
@@ -78,25 +85,47 @@ func (a *app) backupCreate() *cobra.Command {
 	cmd := &cobra.Command{Use: "create", Short: "Create a recovery point now", Long: backupCreateHelp, Args: cobra.NoArgs,
 		Example: "  barnabas backup create"}
 	c := a.newBackupClient(cmd)
+	cmd.RunE = func(*cobra.Command, []string) error { return a.createPoint(c) }
+	return cmd
+}
+
+func (a *app) backupTakeOver() *cobra.Command {
+	cmd := &cobra.Command{Use: "take-over", Short: "Make this cluster the owner of its backup again", Long: backupTakeOverHelp, Args: cobra.NoArgs,
+		Example: "  barnabas backup take-over\n  barnabas backup take-over --force"}
+	c := a.newBackupClient(cmd)
+	var req api.Request
+	cmd.Flags().BoolVar(&req.Force, "force", false, "take over even if the owner is running, which ends its backup")
+	yesFlag(cmd)
 	cmd.RunE = func(*cobra.Command, []string) error {
-		defer c.progress.start()()
-		c.progress.set("uploading")
-		resp, err := c.do(api.Create, api.Request{})
-		for err == nil && resp.Pending {
-			resp, err = c.poll(api.Create, api.Request{})
-		}
-		c.progress.set("")
-		switch {
-		case err != nil:
+		if err := a.confirm(cmd, "take the backup over from its current owner"); err != nil {
 			return err
-		case resp.Point == nil:
-			return errors.New("no recovery point was created: see `barnabas backup status`")
-		case resp.Point.Partial:
-			return errors.Join(a.printResult(resp, ""), fmt.Errorf("%s is partial, because some partitions could not be uploaded: run `barnabas cluster doctor`", describePoint(*resp.Point)))
 		}
-		return a.printResult(resp, "%s is current\n", describePoint(*resp.Point))
+		if _, err := c.do(api.TakeOver, req); err != nil {
+			return err
+		}
+		return a.createPoint(c)
 	}
 	return cmd
+}
+
+// createPoint waits for a recovery point, and reports it.
+func (a *app) createPoint(c *backupClient) error {
+	defer c.progress.start()()
+	c.progress.set("uploading")
+	resp, err := c.do(api.Create, api.Request{})
+	for err == nil && resp.Pending {
+		resp, err = c.poll(api.Create, api.Request{})
+	}
+	c.progress.set("")
+	switch {
+	case err != nil:
+		return err
+	case resp.Point == nil:
+		return errors.New("no recovery point was created: see `barnabas backup status`")
+	case resp.Point.Partial:
+		return errors.Join(a.printResult(resp, ""), fmt.Errorf("%s is partial, because some partitions could not be uploaded: run `barnabas cluster doctor`", describePoint(*resp.Point)))
+	}
+	return a.printResult(resp, "%s is current\n", describePoint(*resp.Point))
 }
 
 // pointTime keeps the milliseconds, so that --at with this text selects the point and not the one

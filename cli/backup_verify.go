@@ -17,8 +17,8 @@ const backupVerifyHelp = `Check that a recovery point can be restored.
 The cluster downloads all data of the point, and reports missing objects, wrong checksums and gaps between offsets.
 The command exits with status 1 if it finds any.
 
---repair makes the brokers upload the affected partitions again, so that later points are intact. It cannot repair existing points,
-or tiered records that are no longer on a broker.` + adminAccessHelp
+--repair makes the brokers upload the affected records again now, instead of in the next round, so that later points are intact.
+It cannot repair existing points, or tiered records that are no longer on a broker.` + adminAccessHelp
 
 func (a *app) backupVerify() *cobra.Command {
 	cmd := &cobra.Command{Use: "verify", Short: "Check that a recovery point can be restored", Long: backupVerifyHelp, Args: cobra.NoArgs,

@@ -22,7 +22,8 @@ const clusterRestoreHelp = `Restore a cluster from object storage: records, sett
 
 Run it against a new cluster of any size that has no topics, and whose object.storage.url names the backup.
 
---take-over makes this cluster continue the backup. If the original cluster still runs, it stops uploading for good.
+--take-over makes this cluster continue the backup. It is refused while the original cluster runs, unless you add --force;
+--dry-run does not test that. "barnabas backup take-over" on the original reverses it.
 --drill never writes to the store, so it works with read-only credentials and cannot disturb the original cluster.
 
 Retention and compaction stay paused until "barnabas cluster retention --resume".` + restoreResumeHelp
@@ -39,6 +40,7 @@ func (a *app) clusterRestore() *cobra.Command {
 	var req api.Request
 	addPointFlag(cmd, &req.Selector, "the last complete point")
 	cmd.Flags().BoolVar(&req.TakeOver, "take-over", false, "replace the original cluster, and continue its backup")
+	cmd.Flags().BoolVar(&req.Force, "force", false, "take over even if the original cluster is running, which ends its backup")
 	cmd.Flags().BoolVar(&req.Drill, "drill", false, "restore a copy that never writes to the store")
 	cmd.Flags().BoolVar(&req.SkipCorrupt, "skip-corrupt", false, skipCorruptUsage)
 	safeguardFlags(cmd)

@@ -40,6 +40,26 @@ func TestOnlyCommittedUploadsAreEvicted(t *testing.T) {
 	})
 }
 
+func TestRecordsWithDoubtfulObjectsAreNotEvicted(t *testing.T) {
+	withArchive(t, func(t *testing.T, a *archived) {
+		a.tierWith("local.retention.ms", "1")
+		topic, _ := a.view().Topic("t")
+		hold := func(unchecked bool, topics ...[]byte) {
+			b := a.view().Backup()
+			b.Unchecked, b.UnevictableTopics = unchecked, topics
+			a.command(&statepb.Command{Body: &statepb.Command_SetBackupState{SetBackupState: &statepb.SetBackupState{State: b}}})
+		}
+		a.fill(6, time.Now())
+		hold(true)
+		a.offload(4)
+		a.wantStarts(0, 0)
+		hold(false, topic.ID[:])
+		a.wantStarts(0, 0)
+		hold(false, []byte("another topic"))
+		a.wantStarts(0, 4)
+	})
+}
+
 func TestLocalRetentionSettings(t *testing.T) {
 	withArchive(t, func(t *testing.T, a *archived) {
 		a.tierWith("local.retention.bytes", "-2")

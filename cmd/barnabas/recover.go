@@ -113,7 +113,7 @@ func describeRemains(out io.Writer, a node.Account, backup string) {
 	}
 	fmt.Fprintf(out, "cluster %s: %s ends at entry %d, of %s, with %s and %s\n", a.Cluster, what, a.Entry, a.Written.Format(time.DateTime), display.Count(a.Topics, "topic"), display.Count(a.Nodes, "node"))
 	if a.ObjectStore != "" {
-		fmt.Fprintf(out, "the recovered cluster takes over the backup in %s: for a rehearsal on a copy, remove object.storage.url\n", a.ObjectStore)
+		fmt.Fprintf(out, "the recovered cluster takes over the backup in %s unless the original still runs: for a rehearsal on a copy, remove object.storage.url\n", a.ObjectStore)
 	}
 	if a.Own > a.Entry {
 		fmt.Fprintf(out, "this node's own metadata is newer, and ends at entry %d: omit --from to lose less\n", a.Own)

@@ -44,7 +44,8 @@ func TestForeignPrefixIsNotModified(t *testing.T) {
 	}
 }
 
-// A cluster that was presumed lost keeps serving after a take-over, but stops using the prefix.
+// A cluster that was presumed lost keeps serving after a take-over, but stops using the prefix
+// until it takes the backup over again.
 func TestTakeOverFencesThePreviousOwner(t *testing.T) {
 	t.Parallel()
 	store := newDirectory(t)
@@ -54,8 +55,9 @@ func TestTakeOverFencesThePreviousOwner(t *testing.T) {
 	old.backUp()
 
 	successor := start(t, 1, store.settings())
-	successor.takeOver()
-	old.produce(orders, 1)
+	successor.refuses("cluster restore --take-over", "still running", "--force")
+	successor.run("cluster restore --take-over --force")
+	first := old.produce(orders, 1)
 	old.awaitState(api.Superseded)
 	old.restart(shortWindow)
 	diverged := old.send(newRecords(orders, 30, 5000))
@@ -66,6 +68,12 @@ func TestTakeOverFencesThePreviousOwner(t *testing.T) {
 	if uploaded, local := len(store.holding(diverged[0])), len(old.replica(orders, 0).holding(diverged[0])); uploaded != 0 || local != 1 {
 		t.Errorf("a record of the superseded cluster is in %d objects and %d segments, want 0 and 1", uploaded, local)
 	}
+
+	old.refuses("backup take-over", "still running", "--force")
+	old.run("backup take-over --force")
+	successor.awaitState(api.Superseded)
+	old.kill() // its short window could expire a point during the drill
+	drill(t, store.settings()).requireRecords(orders, common, first, diverged)
 }
 
 // A file:// directory that is not shared between the brokers would give an unrestorable backup.

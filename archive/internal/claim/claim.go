@@ -24,7 +24,7 @@ type Claim struct {
 	Generation int64  `json:"generation"`
 	ClusterID  string `json:"clusterId"`
 	// Owner is a random token that is also in the owner's metadata. It is "" if the claim's object
-	// is lost, and the other fields were inferred from the newest point.
+	// is lost, and the other fields were inferred from the head or the newest point.
 	Owner string `json:"owner"`
 	// Recovery is the Raft index of the owner's last metadata recovery. It distinguishes a cluster
 	// from a copy that was recovered from its metadata.
@@ -32,13 +32,15 @@ type Claim struct {
 	// Since is the first generation whose points this one continues.
 	Since    int64 `json:"since"`
 	TakeOver bool  `json:"takeOver,omitempty"` // made by a cluster restore
+	// Reclaimed means that `backup take-over` made the claim. It continues the owner's own last point.
+	Reclaimed bool `json:"reclaimed,omitempty"`
 }
 
 func key(generation int64) string { return prefix + strconv.FormatInt(generation, 10) }
 
-// Latest returns the claim of the highest generation.
-func Latest(ctx context.Context, s store.Store) (Claim, error) {
-	var highest int64
+// Latest returns the claim of the highest generation, which is at least that of the head.
+func Latest(ctx context.Context, s store.Store, head format.Head) (Claim, error) {
+	highest := head.Generation
 	err := s.List(ctx, prefix, func(o store.Object) error {
 		if n, err := strconv.ParseInt(strings.TrimPrefix(o.Key, prefix), 10, 64); err == nil && key(n) == o.Key {
 			highest = max(highest, n)
@@ -49,8 +51,11 @@ func Latest(ctx context.Context, s store.Store) (Claim, error) {
 		return Claim{}, err
 	}
 	if highest > 0 {
-		if c, err := read(ctx, s, highest); !errors.Is(err, store.ErrCorrupt) {
+		if c, err := read(ctx, s, highest); !format.IsLost(err) {
 			return c, err
+		}
+		if highest == head.Generation {
+			return Claim{Generation: highest, ClusterID: head.ClusterID}, nil
 		}
 	}
 	return infer(ctx, s, highest)
@@ -94,6 +99,15 @@ func Create(ctx context.Context, s store.Store, c Claim) error {
 		return fmt.Errorf("another cluster has just claimed generation %d of this prefix: give each cluster its own object.storage.url", c.Generation)
 	}
 	return err
+}
+
+// WasHeld reports whether the claim of self's generation was made by self's cluster.
+func WasHeld(ctx context.Context, s store.Store, self Claim) (bool, error) {
+	c, err := read(ctx, s, self.Generation)
+	if format.IsLost(err) {
+		return false, nil
+	}
+	return c.ClusterID == self.ClusterID, err
 }
 
 // Check verifies that s is the store in which the controller found c.

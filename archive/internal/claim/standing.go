@@ -24,7 +24,7 @@ func Decide(latest, self Claim) (Standing, Claim) {
 		return Foreign, Claim{}
 	case latest.Owner == "" && latest.Generation <= self.Generation: // other objects may be lost too
 		return Claimable, next
-	case latest.Owner != self.Owner && (latest.TakeOver || latest.Recovery == self.Recovery):
+	case latest.Owner != self.Owner && (latest.TakeOver || latest.Reclaimed || latest.Recovery == self.Recovery):
 		return Foreign, Claim{}
 	case latest.TakeOver && latest.Generation > self.Generation:
 		return TakingOver, Claim{}

@@ -63,7 +63,14 @@ func storeWith(t *testing.T, keys ...string) *storetest.Memory {
 	return s
 }
 
+// soleOwner permits every deletion.
+type soleOwner struct{}
+
+func (soleOwner) Retain(context.Context, []format.PointInfo) error { return nil }
+func (soleOwner) Confirm(context.Context) error                    { return nil }
+
 func collect(t *testing.T, c *Collector, roots Roots) error {
+	c.Owner = soleOwner{}
 	if err := c.Expire(t.Context(), roots); err != nil {
 		return err
 	}

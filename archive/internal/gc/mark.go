@@ -7,7 +7,7 @@ import (
 	"sync"
 
 	"github.com/barnabas-mq/barnabas/archive/internal/format"
-	"github.com/barnabas-mq/barnabas/archive/internal/store"
+	"github.com/barnabas-mq/barnabas/archive/internal/index"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/parallel"
 )
@@ -21,7 +21,7 @@ func (s starts) add(key string, start id.Offset) {
 	}
 }
 
-// marker finds the referenced objects level by level, so that it reads each index object once.
+// marker finds the referenced objects level by level, so that it visits each index object once.
 type marker struct {
 	*Collector
 	referenced       map[string]bool
@@ -54,10 +54,10 @@ func (c *Collector) mark(ctx context.Context) (*marker, error) {
 			return nil, err
 		}
 	}
-	if err := readAll(ctx, m, m.manifests, format.ReadManifest, m.manifest); err != nil {
+	if err := m.markAll(ctx, format.ManifestKind, m.manifests); err != nil {
 		return nil, err
 	}
-	return m, readAll(ctx, m, m.pages, format.ReadPage, m.page)
+	return m, m.markAll(ctx, format.PageKind, m.pages)
 }
 
 // tolerateLoss handles the result of reading an index object that only older points need. No repair
@@ -98,36 +98,31 @@ func (m *marker) chain(c *format.Chain) {
 	}
 }
 
-func (m *marker) manifest(key string, start id.Offset, manifest *format.Manifest) {
-	for _, p := range manifest.Pages {
-		if p.End > start {
-			m.pages.add(p.Key, start)
-			m.current[p.Key] = m.current[p.Key] || m.current[key]
-		}
-	}
-	m.page(key, start, &format.Page{Segments: manifest.Segments})
-}
-
-func (m *marker) page(key string, start id.Offset, page *format.Page) {
+// markIndex marks a manifest or page, and those of its children that end above start.
+func (m *marker) markIndex(key string, start id.Offset, children []index.Ref) {
 	m.referenced[key] = true
-	for _, s := range page.Segments {
-		if s.End > start {
-			m.referenced[s.Key()] = true
+	for _, child := range children {
+		switch {
+		case child.End <= start:
+		case child.Kind == format.PageKind:
+			m.pages.add(child.Key, start)
+			m.current[child.Key] = m.current[child.Key] || m.current[key]
+		default:
+			m.referenced[child.Key] = true
 		}
 	}
 }
 
-// readAll reads objects concurrently, and visits one at a time.
-func readAll[T any](ctx context.Context, m *marker, objects starts,
-	read func(context.Context, store.Store, string) (*T, error), visit func(string, id.Offset, *T)) error {
+// markAll downloads the uncached index objects concurrently, and marks one at a time.
+func (m *marker) markAll(ctx context.Context, kind format.Kind, objects starts) error {
 	var mu sync.Mutex
 	keys := slices.Collect(maps.Keys(objects))
 	return parallel.For(ctx, len(keys), concurrency, func(ctx context.Context, i int) error {
-		object, err := read(ctx, m.Store, keys[i])
+		children, err := m.Index.Children(ctx, m.Store, kind, keys[i])
 		mu.Lock()
 		defer mu.Unlock()
 		if err == nil {
-			visit(keys[i], objects[keys[i]], object)
+			m.markIndex(keys[i], objects[keys[i]], children)
 		} else if round, ours := format.RoundOf(keys[i]); ours && !m.current[keys[i]] {
 			return m.tolerateLoss(round, err)
 		}

@@ -64,7 +64,7 @@ func newFixture(t *testing.T) *fixture {
 	f := &fixture{t: t, objects: storetest.New(), metadata: newMetadata("new")}
 	f.Service = Service{Store: f.objects, View: f.metadata.View, PlaceReplicas: place,
 		Propose:  func(_ context.Context, c *pb.Command) (*pb.Result, error) { return f.metadata.Do(0, c), nil },
-		TakeOver: func(context.Context) (int64, error) { f.takeOvers++; return 2, nil },
+		TakeOver: func(context.Context, bool) (int64, error) { f.takeOvers++; return 2, nil },
 		Downloads: func(context.Context) map[id.BrokerID][]tier.RestoreProgress {
 			return map[id.BrokerID][]tier.RestoreProgress{1: f.downloads}
 		}}

@@ -32,8 +32,9 @@ type Service struct {
 	Propose       func(context.Context, *statepb.Command) (*statepb.Result, error)
 	PlaceReplicas func(topic string, partitions, replicationFactor int32) ([]*statepb.Assignment, error)
 	MaxPartitions int32
-	// TakeOver claims the next generation of the store. It is idempotent.
-	TakeOver func(context.Context) (generation int64, err error)
+	// TakeOver claims the next generation of the store. It is idempotent. Without force it fails if
+	// the owner is running.
+	TakeOver func(ctx context.Context, force bool) (generation int64, err error)
 	// Downloads asks the live brokers for their progress, and omits those that do not respond.
 	Downloads func(context.Context) map[id.BrokerID][]tier.RestoreProgress
 }
@@ -65,7 +66,7 @@ func (s *Service) restoreCluster(ctx context.Context, req api.Request) (*api.Res
 	if req.DryRun {
 		return p.response(true), nil
 	}
-	if p.restore.Backup, err = s.backupState(ctx, mode, p.point.PointInfo); err != nil {
+	if p.restore.Backup, err = s.backupState(ctx, mode, p.point.PointInfo, req.Force); err != nil {
 		return nil, err
 	}
 	return s.start(ctx, p)
@@ -90,13 +91,13 @@ func checkEmpty(v *state.View, req api.Request) (err error) {
 }
 
 // backupState claims the store if mode requires it, and returns the state after the restore.
-func (s *Service) backupState(ctx context.Context, mode statepb.BackupMode, from format.PointInfo) (*statepb.BackupState, error) {
+func (s *Service) backupState(ctx context.Context, mode statepb.BackupMode, from format.PointInfo, force bool) (*statepb.BackupState, error) {
 	b := &statepb.BackupState{Store: s.Location, Mode: mode, SinceMs: s.View().WallMs()}
 	if !from.Partial {
 		b.CurrentMs = from.TimeMs
 	}
 	if mode == statepb.BackupMode_BACKUP_ACTIVE {
-		generation, err := s.TakeOver(ctx)
+		generation, err := s.TakeOver(ctx, force)
 		if err != nil {
 			return nil, err
 		}
@@ -141,6 +142,12 @@ func (s *Service) restoreTopic(ctx context.Context, req api.Request) (*api.Respo
 // load reads a point's metadata, and returns a plan without topics.
 func (s *Service) load(ctx context.Context, choose func() (choice, error)) (*plan, error) {
 	c, err := choose()
+	if format.IsLost(err) {
+		return nil, fmt.Errorf("%w; to restore an earlier point instead, pass --at with a name from `barnabas backup list`", err)
+	}
+	if err == nil {
+		err = s.warnIfPointsAreHidden(ctx, &c)
+	}
 	if err != nil {
 		return nil, err
 	}

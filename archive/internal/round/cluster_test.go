@@ -1,6 +1,7 @@
 package round
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -35,6 +36,8 @@ type testCluster struct {
 	t          *testing.T
 	store      *storetest.Memory
 	leader     *Leader
+	started    time.Time                 // of the nodes' processes
+	host       string                    // that the brokers advertise
 	uploaders  [brokers]*upload.Uploader // by broker ID
 	partitions map[state.TopicIDPartition]*testPartition
 
@@ -65,7 +68,9 @@ func newCluster(t *testing.T, clusterID string, s *storetest.Memory) *testCluste
 func (c *testCluster) registerBrokers(nonce string) {
 	for b := range int32(brokers) {
 		c.do(&pb.Command{Body: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{
-			DirectoryId: fmt.Sprint("d", b), Nonce: nonce, KeepsLog: true, WantedId: b, MinLevel: 1, MaxLevel: state.Release03Level}}})
+			DirectoryId: fmt.Sprint("d", b), Nonce: nonce, KeepsLog: true,
+			Endpoints: []*pb.Endpoint{{Listener: "PLAINTEXT", Host: cmp.Or(c.host, "production"), Port: 9092 + b}},
+			WantedId:  b, MinLevel: 1, MaxLevel: state.Release03Level}}})
 	}
 }
 
@@ -77,7 +82,7 @@ func (c *testCluster) useStore(s *storetest.Memory) {
 	}
 	c.leader = New(Config{
 		Store: s, Location: fmt.Sprintf("memory://%p", s), Interval: interval, Retention: retention, DeleteDelay: deleteDelay,
-		View: c.view.Load, Log: slog.New(slog.DiscardHandler),
+		Started: c.started, View: c.view.Load, Log: slog.New(slog.DiscardHandler),
 		Propose: func(_ context.Context, cmd *pb.Command) (*pb.Result, error) { return c.apply(cmd), nil },
 		Upload: func(ctx context.Context, b id.BrokerID, req *upload.Request) ([]upload.Result, error) {
 			results, err := c.uploaders[b].Upload(ctx, transmit(req))

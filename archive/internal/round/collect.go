@@ -2,6 +2,7 @@ package round
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -14,20 +15,54 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
+// errSuspended ends a collection or a check for a cause that rounds and checks report themselves.
+var errSuspended = errors.New("the cluster does not own an intact backup")
+
+func (l *Leader) collectionPeriod() time.Duration {
+	return min(max(l.cfg.DeleteDelay, min(l.cfg.Interval, time.Second)), time.Hour)
+}
+
 func (l *Leader) runCollections(ctx context.Context) {
-	period := min(max(l.cfg.DeleteDelay, min(l.cfg.Interval, time.Second)), time.Hour)
+	period := l.collectionPeriod()
 	for pause := min(period, maxPause); clock.Sleep(ctx, pause); {
 		err := l.collect(ctx)
-		if pause = period; store.Transient(err) {
+		if pause = period; store.Transient(err) || format.IsLost(err) || errors.Is(err, format.ErrShortListing) {
 			pause = min(period, 5*maxPause)
 		}
 		if err != nil {
 			err = fmt.Errorf("expired objects are not being deleted: %w", err)
 		}
-		if l.Exclusive(ctx, func() error { l.gcErr = err; return nil }) != nil {
-			return
-		}
+		_ = l.Exclusive(ctx, func() error { // if this fails, the next round publishes the error
+			l.gcErr = err
+			return l.publish(ctx)
+		})
 	}
+}
+
+// mayDelete returns errSuspended unless the cluster owns the prefix, and has no reason to doubt the
+// store. Until a repair ends, older points may be the only intact ones.
+func (l *Leader) mayDelete(ctx context.Context) error {
+	if err := l.ownActive(ctx); err != nil {
+		return err
+	}
+	// Without a head, only the listing says that l.previous is the newest point.
+	unproven := l.cfg.View().Backup().Unchecked || l.head.Generation == 0 && l.previous != nil
+	if unproven || l.damage.repairable || errors.Is(l.checkErr, format.ErrShortListing) {
+		return errSuspended
+	}
+	return nil
+}
+
+// collectionOwner implements gc.Owner.
+type collectionOwner struct{ *Leader }
+
+func (o collectionOwner) Retain(ctx context.Context, points []format.PointInfo) error {
+	o.points = points
+	return o.saveHead(ctx)
+}
+
+func (o collectionOwner) Confirm(ctx context.Context) error {
+	return o.Exclusive(ctx, func() error { return o.mayDelete(ctx) })
 }
 
 // collect runs one garbage collection if it is due. Rounds continue during the sweep.
@@ -37,25 +72,29 @@ func (l *Leader) collect(ctx context.Context) error {
 		if l.cfg.View().BackupMode() != statepb.BackupMode_BACKUP_ACTIVE || !l.collector.Due(l.roots()) {
 			return nil
 		}
-		if l.own(ctx) != nil {
-			return nil // rounds report the cause, and notice its end sooner
+		if err := l.mayDelete(ctx); err != nil {
+			return err
 		}
 		if horizon, err = l.barrier(ctx); err != nil { // settles proposals with an unknown outcome
 			return err
 		}
 		return l.collector.Expire(ctx, l.roots())
 	})
-	if err != nil || horizon == (format.Round{}) {
-		return err
+	if err == nil && horizon != (format.Round{}) {
+		err = l.collector.Sweep(ctx, horizon)
 	}
-	return l.collector.Sweep(ctx, horizon)
+	if errors.Is(err, errSuspended) {
+		return nil
+	}
+	return err
 }
 
 func (l *Leader) roots() gc.Roots {
 	v := l.cfg.View()
-	roots := gc.Roots{Pinned: v.PinnedPoints(), Manifests: rowManifests(v), Written: l.written}
+	roots := gc.Roots{Pinned: v.PinnedPoints(), Manifests: rowManifests(v), Known: l.points, Written: l.written}
 	if l.previous != nil {
-		roots.Pinned = append(roots.Pinned, l.previous.Key())
+		roots.Continued = l.previous.Key()
+		roots.Pinned = append(roots.Pinned, roots.Continued)
 	}
 	return roots
 }

@@ -2,9 +2,13 @@ package round
 
 import (
 	"bytes"
+	"context"
+	"sync"
 	"testing"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/archive/internal/claim"
+	"github.com/barnabas-mq/barnabas/archive/internal/store"
 	"github.com/barnabas-mq/barnabas/archive/internal/store/storetest"
 	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -15,7 +19,7 @@ import (
 func (c *testCluster) clone() *testCluster {
 	var saved bytes.Buffer
 	must(c.state.Snapshot().WriteTo(&saved))
-	other := &testCluster{t: c.t, state: must(state.Restore(&saved, false))}
+	other := &testCluster{t: c.t, started: time.Now(), state: must(state.Restore(&saved, false))}
 	other.view.Store(other.state.View())
 	other.useStore(c.store)
 	return other
@@ -46,6 +50,7 @@ func TestCopyOfTheClusterLeavesTheBackupAlone(t *testing.T) {
 			other.restart()
 			other.expectReadOnly(pb.BackupMode_BACKUP_SUPERSEDED, "another copy of this cluster")
 			original.checkPoint(original.backUp())
+			time.Sleep(2 * interval) // that round consolidated a tail, and so wrote a point
 
 			other.recoverMetadata()
 			if p := other.backUp(); p.Round.Generation != 2 {
@@ -53,4 +58,98 @@ func TestCopyOfTheClusterLeavesTheBackupAlone(t *testing.T) {
 			}
 		})
 	}
+}
+
+// whileAnswering calls fn while the cluster runs, but is idle.
+func (c *testCluster) whileAnswering(fn func()) {
+	ctx, cancel := context.WithCancel(c.t.Context())
+	var answering sync.WaitGroup
+	defer answering.Wait()
+	defer cancel()
+	answering.Go(func() { c.leader.answerChallenges(ctx) })
+	fn()
+}
+
+// expectHarmless makes a copy delete its topics and collect garbage. It may only write a challenge.
+func (c *testCluster) expectHarmless() {
+	c.t.Helper()
+	c.store.Before(func(_ context.Context, op store.Op, key string) error {
+		if (op == store.OpPut || op == store.OpDelete) && key != claim.ChallengeKey {
+			c.t.Errorf("the copy made the request %s %s", op, key)
+		}
+		return nil
+	})
+	defer c.store.Before(nil)
+	for topic := range c.view.Load().Topics {
+		if !state.InternalTopic(topic.Name) {
+			c.deleteTopic(topic.Name)
+		}
+	}
+	time.Sleep(2 * interval)
+	c.collectAll()
+	c.expectFailure(pb.BackupMode_BACKUP_SUPERSEDED, "another copy of this cluster")
+	c.restart()
+	c.expectFailure(pb.BackupMode_BACKUP_SUPERSEDED, "another copy of this cluster")
+}
+
+func (c *testCluster) moveTo(host string) {
+	c.host = host
+	c.registerBrokers(host)
+}
+
+func TestCurrentCopyCannotHarmAnIdleOrStoppedOriginal(t *testing.T) {
+	for _, recovered := range []bool{true, false} {
+		for _, stopped := range []bool{true, false} {
+			withPartition(t, "tiered", func(_ *testing.T, c *testCluster, _ *testPartition) {
+				c.backUp()
+				other := c.clone()
+				if recovered {
+					other.recoverMetadata()
+				}
+				if stopped {
+					other.moveTo("staging")
+					other.expectHarmless()
+					c.started = time.Now()
+					c.restart()
+				} else {
+					c.whileAnswering(other.expectHarmless)
+				}
+				c.backUp()
+				c.expectRestorable()
+			})
+		}
+	}
+}
+
+func TestCopyStopsWhenAFrozenOriginalResumes(t *testing.T) {
+	withPartition(t, "tiered", func(t *testing.T, c *testCluster, p *testPartition) {
+		c.backUp()
+		p.evictBelow(20)
+		other := c.clone()
+		other.deleteTopic("tiered")
+		other.backUp()
+		c.expectFailure(pb.BackupMode_BACKUP_SUPERSEDED, "backup take-over")
+		check(c.leader.answer(t.Context()))
+		check(other.leader.answer(t.Context()))
+		other.expectReadOnly(pb.BackupMode_BACKUP_SUPERSEDED, "another copy of this cluster")
+		other.whileAnswering(func() { check(c.leader.Reclaim(t.Context(), false)) })
+		c.backUp()
+		c.expectRestorable()
+	})
+}
+
+func TestMovedClusterContinuesItsChainsOnRequest(t *testing.T) {
+	withPartition(t, "plain", func(t *testing.T, c *testCluster, _ *testPartition) {
+		before := firstChain(c.backUp()).Manifest
+		c.started = time.Now()
+		c.moveTo("elsewhere")
+		c.restart()
+		c.expectFailure(pb.BackupMode_BACKUP_SUPERSEDED, "backup take-over")
+		for range 2 {
+			check(c.leader.Reclaim(t.Context(), false))
+		}
+		if point := c.backUp(); point.Round.Generation != 2 || firstChain(point).Manifest != before {
+			t.Errorf("the point is %+v", point)
+		}
+	})
 }

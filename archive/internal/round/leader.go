@@ -1,11 +1,13 @@
-// Package round runs backup rounds and garbage collection on the Raft leader.
+// Package round runs backup rounds, integrity checks and garbage collection on the Raft leader.
 //
 // A round commits a barrier, has each broker upload its partitions as of that barrier, commits the
 // tier rows, and then writes the metadata snapshot and the recovery point.
 package round
 
 import (
+	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -17,6 +19,7 @@ import (
 	"github.com/barnabas-mq/barnabas/archive/internal/gc"
 	"github.com/barnabas-mq/barnabas/archive/internal/store"
 	"github.com/barnabas-mq/barnabas/archive/internal/upload"
+	"github.com/barnabas-mq/barnabas/archive/internal/verify"
 	"github.com/barnabas-mq/barnabas/internal/archive/api"
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/id"
@@ -36,6 +39,7 @@ type Config struct {
 	Store                            store.Store
 	Location                         string // the store's URL
 	Interval, Retention, DeleteDelay time.Duration
+	Started                          time.Time // of this process
 	View                             func() *state.View
 	// Propose commits a command in the leader's term, and returns after View reflects it.
 	Propose func(context.Context, *statepb.Command) (*statepb.Result, error)
@@ -48,6 +52,9 @@ type Leader struct {
 	cfg       Config
 	wake      chan struct{}
 	collector gc.Collector // used only by collect
+	checker   verify.Checker
+	presence  presence
+	writer    string // identifies this Leader in the head
 
 	turn     chan struct{} // a FIFO lock for the following fields and the BackupState
 	claim    claim.Claim   // under which previous was loaded
@@ -55,31 +62,45 @@ type Leader struct {
 	written  format.Round  // the latest round that was not idle
 	original format.Round  // of the newest point when checkOriginalStopped first looked
 	repairs  map[state.TopicIDPartition]bool
-	rewrite  bool  // write a point even if nothing has changed
-	gcErr    error // of the latest collection
+	rewrite  bool               // write a point even if nothing has changed
+	head     format.Head        // as last read or written
+	points   []format.PointInfo // that are retained, oldest first; never changed in place
+	sole     bool               // this Leader made the claim, or found no other copy of the cluster running
+	damage   damage
+
+	roundErr, checkErr, gcErr error // of the latest round, integrity check and collection
 }
 
 // New returns a Leader. It makes no request.
 func New(cfg Config) *Leader {
-	return &Leader{
+	l := &Leader{
 		cfg: cfg, wake: make(chan struct{}, 1), turn: make(chan struct{}, 1), repairs: map[state.TopicIDPartition]bool{},
 		collector: gc.Collector{Store: cfg.Store, Retention: cfg.Retention, Delay: cfg.DeleteDelay, Log: cfg.Log},
+		writer:    rand.Text(), damage: newDamage(cfg.View().Backup().LostObjects),
 	}
+	l.collector.Owner = collectionOwner{l}
+	l.checker.Store, l.checker.Index = cfg.Store, &l.collector.Index
+	return l
 }
 
-// Run runs rounds and collections until ctx ends.
+// Run runs rounds, checks and collections until ctx ends.
 func (l *Leader) Run(ctx context.Context) {
 	for l.cfg.View().Level() < state.Release03Level {
 		if !clock.Sleep(ctx, time.Second) {
 			return
 		}
 	}
-	var collecting sync.WaitGroup
-	defer collecting.Wait()
-	collecting.Go(func() { l.runCollections(ctx) })
+	var background sync.WaitGroup
+	defer background.Wait()
+	background.Go(func() { l.answerChallenges(ctx) })
+	startMaintenance := sync.OnceFunc(func() {
+		background.Go(func() { l.runChecks(ctx) })
+		background.Go(func() { l.runCollections(ctx) })
+	})
 	for backoff := minPause; ctx.Err() == nil; {
 		began := time.Now()
 		out := l.round(ctx)
+		startMaintenance() // only now, because both publish a status that includes the round's
 		pause := l.cfg.Interval - time.Since(began)
 		switch {
 		case out.err == nil && out.partial == 0:
@@ -124,10 +145,21 @@ func (l *Leader) Exclusive(ctx context.Context, fn func() error) error {
 
 // Create implements api.Create.
 func (l *Leader) Create(ctx context.Context) (*api.Response, error) {
+	err := l.Exclusive(ctx, func() error {
+		if cmp.Or(l.damage.err, l.checkErr) == nil || l.ownActive(ctx) != nil {
+			return nil
+		}
+		return l.checkInTurn(ctx) // the operator may just have applied the remedy
+	})
+	if err != nil {
+		return nil, err
+	}
 	for began, pause := time.Now(), minPause; ; pause *= 2 {
 		switch out := l.round(ctx); {
 		case out.point == nil:
 			return nil, out.err
+		case out.partial == 0 && out.damage != nil:
+			return nil, out.damage
 		case out.partial == 0:
 			return &api.Response{Point: new(out.point.API())}, nil
 		case time.Since(began)+pause < createRetry:
@@ -179,6 +211,11 @@ func (l *Leader) propose(ctx context.Context, c *statepb.Command) (*statepb.Resu
 // barrier proves that this node still leads. It returns a round that is newer than all earlier ones
 // and older than those of later terms.
 func (l *Leader) barrier(ctx context.Context) (format.Round, error) {
+	number, err := l.commitBarrier(ctx)
+	return format.Round{Generation: l.claim.Generation, Number: number}, err
+}
+
+func (l *Leader) commitBarrier(ctx context.Context) (index int64, _ error) {
 	res, err := l.propose(ctx, &statepb.Command{Body: &statepb.Command_BackupBarrier{BackupBarrier: &statepb.BackupBarrier{}}})
-	return format.Round{Generation: l.claim.Generation, Number: int64(res.GetIndex())}, err
+	return int64(res.GetIndex()), err
 }

@@ -36,7 +36,7 @@ func (l *Leader) keepLostRecords(ctx context.Context, p *format.Point, partition
 	return l.update(ctx, func(b *statepb.BackupState) {
 		b.LostRecords = slices.DeleteFunc(b.LostRecords, func(old *statepb.LostRecords) bool {
 			info, _ := format.ParsePointKey(old.Point)
-			inAnotherStore := info.Round.Generation < l.claim.Since
+			inAnotherStore := !slices.Contains(l.points, info)
 			foundAgain := slices.ContainsFunc(found, func(f *statepb.LostRecords) bool { return f.Point == old.Point && f.Topic == old.Topic })
 			return inAnotherStore || foundAgain || wasRestored(v, old)
 		})

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/barnabas-mq/barnabas/archive/internal/format"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
@@ -20,7 +21,11 @@ func (l *Leader) findLostTiers(ctx context.Context) error {
 	if v.Level() < state.Release04Level || len(v.Recoveries()) == 0 || v.LostTiers() != nil {
 		return nil
 	}
-	newest, err := l.newestPoint(ctx, 0)
+	points, err := format.ListPoints(ctx, l.cfg.Store)
+	if err != nil {
+		return err
+	}
+	newest, err := l.newestReadable(ctx, points)
 	if err != nil {
 		return err
 	}

@@ -16,7 +16,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
 )
 
-var seeds = flag.Uint64("seeds", 8, "number of histories in TestRandomHistories")
+var seeds = flag.Uint64("seeds", 8, "number of histories in each seeded test")
 
 // TestRandomHistories checks that every retained point and tier row reads back exactly, and that
 // everything else is eventually deleted, whatever happens between and during rounds.

@@ -40,7 +40,7 @@ func (l *Leader) own(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	latest, err := claim.Latest(ctx, l.cfg.Store)
+	latest, err := l.latestClaim(ctx)
 	if err != nil {
 		return err
 	}
@@ -58,11 +58,37 @@ func (l *Leader) own(ctx context.Context) error {
 		if l.cfg.View().BackupMode() == statepb.BackupMode_BACKUP_TAKING_OVER && latest.TakeOver {
 			return errTakingOver
 		}
-		if l.isKnownCopy() {
-			return errCopy
+		if l.isKnownCopy() || l.headIsForeign(latest.Generation) {
+			return l.yieldToOriginal(ctx)
+		}
+		if !l.sole && !l.witnessedRound() {
+			if err := l.checkSoleCopy(ctx, latest); err != nil {
+				return err
+			}
+			return l.own(ctx) // the store may have changed during the wait
 		}
 	}
 	return l.activate(ctx, latest)
+}
+
+// ownActive is own for checks and collections, which leave claiming and reporting to rounds.
+func (l *Leader) ownActive(ctx context.Context) error {
+	if l.cfg.View().BackupMode() != statepb.BackupMode_BACKUP_ACTIVE || l.own(ctx) != nil {
+		return errSuspended
+	}
+	return nil
+}
+
+// stillOwn verifies that the claim under which a round began is still valid.
+func (l *Leader) stillOwn(ctx context.Context) error {
+	under := l.claim
+	if err := l.own(ctx); err != nil {
+		return err
+	}
+	if l.claim != under {
+		return errors.New("the object store lost its claim during the round: check that no lifecycle rule or other program deletes objects")
+	}
+	return nil
 }
 
 func (l *Leader) setMode(ctx context.Context, mode statepb.BackupMode) error {
@@ -71,30 +97,51 @@ func (l *Leader) setMode(ctx context.Context, mode statepb.BackupMode) error {
 
 // yield records that another cluster owns the prefix, and returns an error that says so.
 func (l *Leader) yield(ctx context.Context, latest claim.Claim) error {
+	l.presence.generation.Store(0)
 	owner := fmt.Sprintf("ID %s, generation %d", cmp.Or(latest.ClusterID, "unknown"), latest.Generation)
 	switch b := l.cfg.View().Backup(); {
 	case b.Mode == statepb.BackupMode_BACKUP_DRILL:
 		return errDrill
 	case b.Generation > 0 && b.Store == l.cfg.Location:
 		return cmp.Or(l.setMode(ctx, statepb.BackupMode_BACKUP_SUPERSEDED),
-			fmt.Errorf("another cluster (%s) has taken over %s: shut this cluster down, or set another object.storage.url", owner, l.cfg.Location))
+			fmt.Errorf("another cluster (%s) has taken over %s: run `barnabas backup take-over` here to reverse that, shut this cluster down, or set another object.storage.url", owner, l.cfg.Location))
 	}
 	return cmp.Or(l.setMode(ctx, statepb.BackupMode_BACKUP_FOREIGN),
-		fmt.Errorf("%s belongs to another cluster (%s): run `barnabas cluster restore` to restore it here, or set another object.storage.url", l.cfg.Location, owner))
+		fmt.Errorf("%s belongs to another cluster (%s): run `barnabas cluster restore` to restore it here, `barnabas backup take-over` if it was this cluster's backup, or set another object.storage.url", l.cfg.Location, owner))
 }
 
 // create claims a generation, unless that would abandon a backup or fence a running cluster.
 func (l *Leader) create(ctx context.Context, latest, next claim.Claim) (err error) {
+	inUse := latest.Generation > 0
+	copyHasWritten := latest.Owner == "" && l.headIsForeign(latest.Generation) // and its claim is lost
+	if inUse && (l.isKnownCopy() || copyHasWritten) {
+		return l.yieldToOriginal(ctx)
+	}
 	if next.Since == next.Generation {
 		err = l.checkNewBackup(ctx, latest)
 	} else {
 		err = l.checkOriginalStopped(ctx)
 	}
+	if err == nil && inUse {
+		err = l.checkSoleCopy(ctx, latest)
+	}
 	if err != nil {
 		return err
 	}
-	l.cfg.Log.Info("claiming the object store", "url", l.cfg.Location, "generation", next.Generation)
-	return claim.Create(ctx, l.cfg.Store, next)
+	return l.createClaim(ctx, next)
+}
+
+// createClaim stores a claim, which fences every other cluster.
+func (l *Leader) createClaim(ctx context.Context, c claim.Claim) error {
+	l.cfg.Log.Info("claiming the object store", "url", l.cfg.Location, "generation", c.Generation)
+	if err := claim.Create(ctx, l.cfg.Store, c); err != nil {
+		return err
+	}
+	if l.sole = true; c.TakeOver || c.Reclaimed { // the operator has decided
+		l.presence.presumed.Store(false)
+		l.presence.refuted.Store(false)
+	}
+	return nil
 }
 
 // checkNewBackup returns nil if a backup may begin that continues no earlier point.
@@ -117,16 +164,19 @@ func (l *Leader) checkNewBackup(ctx context.Context, latest claim.Claim) error {
 
 func (l *Leader) activate(ctx context.Context, c claim.Claim) error {
 	if c != l.claim {
-		previous, err := l.newestPoint(ctx, c.Since)
-		if err != nil {
+		if err := l.load(ctx, c); err != nil {
 			return err
 		}
-		if l.isAhead(previous, c) {
-			return l.yieldToOriginal(ctx)
-		}
-		l.claim, l.previous = c, previous
+	}
+	l.sole = true
+	l.presence.generation.Store(c.Generation)
+	behind := l.headIsBehind()
+	if behind || l.head.Generation != c.Generation {
+		l.rewrite = true // only a new point is certain to be the newest
 	}
 	return l.update(ctx, func(b *statepb.BackupState) {
+		moved := b.Store != "" && b.Store != l.cfg.Location
+		b.Unchecked = b.Unchecked || moved || behind
 		if int64(b.Generation) < c.Since { // earlier points are in another store
 			b.CurrentMs = 0
 		}
@@ -134,14 +184,41 @@ func (l *Leader) activate(ctx context.Context, c claim.Claim) error {
 	})
 }
 
-// newestPoint returns the newest readable point since a generation, or nil. It asks the store,
-// because the metadata is outdated after a recovery.
-func (l *Leader) newestPoint(ctx context.Context, since int64) (*format.Point, error) {
+// load finds the retained points, and the one that a claim continues. It asks the store, because the
+// metadata is outdated after a recovery.
+func (l *Leader) load(ctx context.Context, c claim.Claim) error {
 	points, err := format.ListPoints(ctx, l.cfg.Store)
+	if err != nil {
+		return err
+	}
+	b := l.cfg.View().Backup()
+	if last, ok := format.ParsePointKey(b.Point); ok && b.Store == l.cfg.Location && l.headIsBehind() {
+		points = format.MergePoints(points, last)
+	}
+	previous, err := l.newestReadable(ctx, slices.DeleteFunc(slices.Clone(points), func(p format.PointInfo) bool {
+		continued := p.Round.Generation >= c.Since || c.Reclaimed && p.Key() == b.Point
+		return !continued
+	}))
+	if err != nil {
+		return err
+	}
+	if l.isAhead(previous, c) {
+		return l.yieldToOriginal(ctx)
+	}
+	l.claim, l.previous, l.points = c, previous, points
+	if previous != nil && previous.Round.Generation != c.Generation {
+		l.rewrite = true
+	}
+	// An older point may reference objects that a repair has since replaced.
+	skipped := previous != nil && previous.PointInfo != points[len(points)-1]
+	return l.update(ctx, func(b *statepb.BackupState) {
+		b.Unchecked = b.Unchecked || skipped || len(b.LostObjects) >= maxSavedLosses
+	})
+}
+
+// newestReadable returns the last of the points that is not lost, or nil.
+func (l *Leader) newestReadable(ctx context.Context, points []format.PointInfo) (*format.Point, error) {
 	for _, info := range slices.Backward(points) {
-		if info.Round.Generation < since {
-			break
-		}
 		p, err := format.ReadPoint(ctx, l.cfg.Store, info.Key())
 		if !format.IsLost(err) {
 			return p, err
@@ -149,30 +226,5 @@ func (l *Leader) newestPoint(ctx context.Context, since int64) (*format.Point, e
 		l.cfg.Log.Warn("skipping an unreadable recovery point", "error", err)
 		l.rewrite = true
 	}
-	return nil, err
-}
-
-// TakeOver claims the next generation for a cluster restore, and suspends rounds until the restore
-// sets the mode to active. It is idempotent, and must be called within Exclusive.
-func (l *Leader) TakeOver(ctx context.Context) (generation int64, _ error) {
-	self, err := l.identity(ctx)
-	if err != nil {
-		return 0, err
-	}
-	c, err := claim.Latest(ctx, l.cfg.Store)
-	if err != nil {
-		return 0, err
-	}
-	unfinished := c.Generation > self.Generation || l.cfg.View().BackupMode() == statepb.BackupMode_BACKUP_TAKING_OVER
-	if !c.TakeOver || c.Owner != self.Owner || !unfinished {
-		generation = max(c.Generation, self.Generation) + 1
-		c = self
-		c.Generation, c.Since, c.TakeOver = generation, generation, true
-		if err := claim.Create(ctx, l.cfg.Store, c); err != nil {
-			return 0, err
-		}
-	}
-	return c.Generation, l.update(ctx, func(b *statepb.BackupState) {
-		b.Mode, b.Store, b.Generation = statepb.BackupMode_BACKUP_TAKING_OVER, l.cfg.Location, uint64(c.Generation)
-	})
+	return nil, nil
 }

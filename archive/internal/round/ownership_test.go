@@ -2,16 +2,18 @@ package round
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/internal/archive/api"
-
+	"github.com/barnabas-mq/barnabas/archive/internal/format"
 	"github.com/barnabas-mq/barnabas/archive/internal/restore"
 	"github.com/barnabas-mq/barnabas/archive/internal/store"
 	"github.com/barnabas-mq/barnabas/archive/internal/store/storetest"
+	"github.com/barnabas-mq/barnabas/internal/archive/api"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -26,6 +28,14 @@ func (c *testCluster) expectReadOnly(mode pb.BackupMode, text string) {
 	if after := c.store.Keys(""); !slices.Equal(before, after) {
 		c.t.Errorf("the store changed from %v to %v", before, after)
 	}
+}
+
+func (c *testCluster) restores() *restore.Service {
+	cfg := c.leader.cfg
+	return &restore.Service{Store: cfg.Store, Location: cfg.Location, View: cfg.View, Propose: cfg.Propose, TakeOver: c.leader.TakeOver,
+		PlaceReplicas: func(string, int32, int32) ([]*pb.Assignment, error) {
+			return []*pb.Assignment{{Replicas: []int32{0, 1}}}, nil
+		}}
 }
 
 func TestForeignPrefixIsLeftAlone(t *testing.T) {
@@ -47,18 +57,13 @@ func TestTakeOverFencesTheOwnerAndContinuesItsChains(t *testing.T) {
 		p.produce(1)
 		last := old.backUp()
 		c := newCluster(t, "b", old.store)
-		must(c.leader.TakeOver(t.Context()))
+		must(c.leader.TakeOver(t.Context(), false))
 		p.produce(1)
 		old.expectReadOnly(pb.BackupMode_BACKUP_SUPERSEDED, "has taken over")
 		c.restart()
 		c.expectReadOnly(pb.BackupMode_BACKUP_TAKING_OVER, "did not finish")
 
-		cfg := c.leader.cfg
-		restores := restore.Service{Store: cfg.Store, Location: cfg.Location, View: cfg.View, Propose: cfg.Propose, TakeOver: c.leader.TakeOver,
-			PlaceReplicas: func(string, int32, int32) ([]*pb.Assignment, error) {
-				return []*pb.Assignment{{Replicas: []int32{0, 1}}}, nil
-			}}
-		must(restores.Cluster(t.Context(), api.Request{TakeOver: true}))
+		must(c.restores().Cluster(t.Context(), api.Request{TakeOver: true}))
 		if point := c.backUp(); point.Round.Generation != 2 || firstChain(point).End != 21 || firstChain(point).Manifest != firstChain(last).Manifest {
 			t.Errorf("the point during the download is %+v", point)
 		}
@@ -68,7 +73,7 @@ func TestTakeOverFencesTheOwnerAndContinuesItsChains(t *testing.T) {
 func TestTakeOverDuringUploadPreventsEviction(t *testing.T) {
 	withPartition(t, "tiered", func(t *testing.T, c *testCluster, p *testPartition) {
 		other := newCluster(t, "b", c.store)
-		p.beforeRead = func() { must(other.leader.TakeOver(t.Context())) }
+		p.beforeRead = func() { must(other.leader.TakeOver(t.Context(), true)) }
 		c.expectFailure(pb.BackupMode_BACKUP_SUPERSEDED, "has taken over")
 		if row := p.tier(); row.End != 0 {
 			t.Errorf("row %+v was committed", row)
@@ -169,6 +174,57 @@ func TestVanishedBackupIsReported(t *testing.T) {
 		c.useStore(mounted)
 		if point := c.backUp(); point.Round.Generation != 1 {
 			t.Errorf("%s does not continue the backup", point.Name())
+		}
+	})
+}
+
+func TestTakeOverOfARunningOwnerNeedsForceAndIsReversible(t *testing.T) {
+	withPartition(t, "tiered", func(t *testing.T, c *testCluster, p *testPartition) {
+		refused := func(err error, text string) {
+			t.Helper()
+			if err == nil || !strings.Contains(err.Error(), text) {
+				t.Fatalf("got the error %v, want %q", err, text)
+			}
+		}
+		c.backUp()
+		p.evictBelow(20)
+		other := newCluster(t, "b", c.store)
+		refused(other.leader.Reclaim(t.Context(), true), "never held")
+		c.whileAnswering(func() {
+			_, err := other.restores().Cluster(t.Context(), api.Request{TakeOver: true})
+			refused(err, "still running")
+			c.backUp()
+			must(other.restores().Cluster(t.Context(), api.Request{TakeOver: true, Force: true}))
+		})
+		other.deleteTopic("tiered")
+		other.backUp()
+		other.collectAll()
+		p.produce(20)
+		c.expectFailure(pb.BackupMode_BACKUP_SUPERSEDED, "backup take-over")
+		other.whileAnswering(func() {
+			refused(c.leader.Reclaim(t.Context(), false), "still running")
+			check(c.leader.Reclaim(t.Context(), true))
+		})
+		c.backUp()
+		c.expectRestorable()
+		c.store.Hide(func(key string) bool { return key == "generations/3" })
+		other.expectReadOnly(pb.BackupMode_BACKUP_SUPERSEDED, "has taken over")
+	})
+}
+
+func TestTakeOverDuringASweepPreventsDeletion(t *testing.T) {
+	withPartition(t, "plain", func(t *testing.T, c *testCluster, _ *testPartition) {
+		check(c.store.Put(t.Context(), c.backUp().Round.NewKey(format.PackKind), nil))
+		check(c.leader.collect(t.Context()))
+		time.Sleep(deleteDelay)
+		c.store.After(func(ctx context.Context, _ store.Op, key string) (err error) {
+			if key == format.ObjectPrefix {
+				_, err = newCluster(t, "b", c.store).leader.TakeOver(ctx, true)
+			}
+			return err
+		})
+		if check(c.leader.collect(t.Context())); c.store.Requests(store.OpDelete) > 0 {
+			t.Error("the former owner deleted an object")
 		}
 	})
 }

@@ -37,6 +37,11 @@ type partition struct {
 	commit         *statepb.TierCommit
 	logLostRecords bool // see upload.Result
 	err            error
+
+	// These fields serve repairs; see upload.Task and upload.Result.
+	lost       []string
+	fallback   format.ManifestRef
+	localStart id.Offset
 }
 
 // inherit fills p with the topics of v and the chains that they continue, marked partial.
@@ -124,7 +129,8 @@ func (l *Leader) uploadAll(ctx context.Context, v *state.View, round format.Roun
 	for broker, partitions := range led {
 		req := &upload.Request{Claim: l.claim, Round: round, Barrier: v.Index(), Budget: l.budget()}
 		for _, p := range partitions {
-			req.Tasks = append(req.Tasks, upload.Task{Topic: p.key.Topic, Partition: p.key.Partition, Previous: *p.chain, Renew: l.repairs[p.key]})
+			req.Tasks = append(req.Tasks, upload.Task{Topic: p.key.Topic, Partition: p.key.Partition, Previous: *p.chain, Renew: l.repairs[p.key],
+				Lost: p.lost, Fallback: p.fallback})
 		}
 		calls.Go(func() {
 			results, err := l.call(ctx, broker, req)
@@ -136,6 +142,7 @@ func (l *Leader) uploadAll(ctx context.Context, v *state.View, round format.Roun
 					p.err = fmt.Errorf("broker %d: %s", broker, results[i].Error)
 				default:
 					*p.chain, p.commit = results[i].Chain, results[i].Commit
+					p.localStart = results[i].LocalStart
 					p.logLostRecords = results[i].LogLostRecords
 				}
 			}

@@ -3,7 +3,6 @@ package round
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"reflect"
@@ -27,6 +26,7 @@ type outcome struct {
 	partial int   // partitions that end before the barrier
 	backlog bool  // some of them only need more time
 	err     error // of the round, or of its first failed partition
+	damage  error // the point or a tier row needs lost objects
 }
 
 func (l *Leader) round(ctx context.Context) (out outcome) {
@@ -38,7 +38,10 @@ func (l *Leader) round(ctx context.Context) (out outcome) {
 
 // roundInTurn runs a round and publishes its outcome. It must be called within Exclusive.
 func (l *Leader) roundInTurn(ctx context.Context) outcome {
-	out, err := l.backUp(ctx)
+	out, err := l.backUpAndAssess(ctx)
+	if err == nil && l.damage.fresh { // the round's own check has found something to repair
+		out, err = l.backUpAndAssess(ctx)
+	}
 	if err != nil {
 		out = outcome{err: err}
 	}
@@ -49,6 +52,20 @@ func (l *Leader) roundInTurn(ctx context.Context) outcome {
 		return outcome{err: cmp.Or(out.err, err)}
 	}
 	return out
+}
+
+// backUpAndAssess runs a round, and determines whether its point can be restored.
+func (l *Leader) backUpAndAssess(ctx context.Context) (outcome, error) {
+	out, err := l.backUp(ctx)
+	switch {
+	case err != nil:
+	case l.cfg.View().Backup().Unchecked:
+		err = l.checkInTurn(ctx)
+	default:
+		err = l.assess(ctx)
+	}
+	out.damage = l.damage.err
+	return out, err
 }
 
 func (l *Leader) backUp(ctx context.Context) (out outcome, err error) {
@@ -68,10 +85,16 @@ func (l *Leader) backUp(ctx context.Context) (out outcome, err error) {
 	if err != nil {
 		return out, err
 	}
+	if err := l.planRepairs(ctx, v, partitions); err != nil {
+		return out, err
+	}
 	lastWritten := l.written
 	l.written = p.Round
 	l.uploadAll(ctx, v, p.Round, partitions)
 	markOvertaken(v, l.cfg.View(), partitions)
+	if err := l.recordRepairs(ctx, partitions); err != nil {
+		return out, err
+	}
 	if err := l.commitTiers(ctx, partitions); err != nil {
 		return out, err
 	}
@@ -89,6 +112,9 @@ func (l *Leader) backUp(ctx context.Context) (out outcome, err error) {
 		}
 	} else if !p.Partial {
 		l.written = lastWritten
+	}
+	if err := l.saveHead(ctx); err != nil {
+		return out, err
 	}
 	for _, part := range partitions {
 		if part.err == nil {
@@ -127,12 +153,8 @@ func (l *Leader) commitTiers(ctx context.Context, partitions []*partition) error
 		return nil
 	}
 	// Rows permit eviction, and a new owner would delete the objects that were just uploaded.
-	under := l.claim
-	if err := l.own(ctx); err != nil {
+	if err := l.stillOwn(ctx); err != nil {
 		return err
-	}
-	if l.claim != under {
-		return errors.New("the object store lost its claim during the round: check that no lifecycle rule or other program deletes objects")
 	}
 	for batch := range slices.Chunk(commits, commitBatch) {
 		if _, err := l.propose(ctx, &statepb.Command{Body: &statepb.Command_CommitTiers{CommitTiers: &statepb.CommitTiers{Partitions: batch}}}); err != nil {
@@ -149,10 +171,14 @@ func (l *Leader) write(ctx context.Context, v *state.View, p *format.Point) (err
 		return err
 	})
 	if err == nil {
+		err = l.stillOwn(ctx)
+	}
+	if err == nil {
 		err = format.WritePoint(ctx, l.cfg.Store, p)
 	}
 	if err == nil {
 		l.previous, l.rewrite = p, false
+		l.points = format.MergePoints(l.points, p.PointInfo)
 	}
 	return err
 }

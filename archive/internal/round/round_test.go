@@ -49,8 +49,8 @@ func TestSlowPartitionsShareOnePackPerBroker(t *testing.T) {
 		}
 		before := c.store.Requests(store.OpPut)
 		c.checkPoint(c.backUp())
-		if puts := c.store.Requests(store.OpPut) - before; puts != brokers+2 {
-			t.Errorf("the round made %d PUTs, want %d", puts, brokers+2)
+		if puts := c.store.Requests(store.OpPut) - before; puts != brokers+3 {
+			t.Errorf("the round made %d PUTs, want %d", puts, brokers+3)
 		}
 	})
 }
@@ -71,15 +71,18 @@ func TestTailStaysShortAndIsSealedDaily(t *testing.T) {
 	})
 }
 
-func TestIdleClusterOnlyChecksItsClaim(t *testing.T) {
+func TestIdleClusterOnlyReads(t *testing.T) {
 	withPartition(t, "tiered", func(t *testing.T, c *testCluster, _ *testPartition) {
 		c.run()
 		time.Sleep(5*deleteDelay + interval/2)
-		for op, want := range map[store.Op]int{store.OpPut: 0, store.OpDelete: 0, store.OpList: 20, store.OpGet: 20} {
+		// A round reads the head and the claim. A check also reads the point, the snapshot, the manifest,
+		// and each of the four segment objects with its index.
+		const rounds, checks, polls = 18, 3, int(18 * interval / maxPoll)
+		for op, want := range map[store.Op]int{store.OpPut: 0, store.OpDelete: 0, store.OpList: rounds + 3*checks, store.OpGet: 2*rounds + 13*checks + polls} {
 			before := c.store.Requests(op)
-			time.Sleep(20 * interval)
+			time.Sleep(rounds * interval)
 			if got := c.store.Requests(op) - before; got != want {
-				t.Errorf("20 idle rounds made %d %s requests, want %d", got, op, want)
+				t.Errorf("the idle rounds made %d %s requests, want %d", got, op, want)
 			}
 		}
 		if c.age() > interval {

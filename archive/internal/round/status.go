@@ -25,21 +25,33 @@ func (l *Leader) update(ctx context.Context, change func(*statepb.BackupState)) 
 
 // report publishes the outcome of a round to all nodes.
 func (l *Leader) report(ctx context.Context, out outcome) error {
+	l.roundErr = out.err
 	return l.update(ctx, func(b *statepb.BackupState) {
-		text := ""
-		if err := cmp.Or(out.err, l.gcErr); err != nil && b.Mode != statepb.BackupMode_BACKUP_DRILL {
-			text = strings.ToValidUTF8(err.Error(), "?")
-		}
-		if text != b.Error && text != "" {
-			l.cfg.Log.Warn("backup round failed; retrying", "error", text)
-		} else if text != b.Error {
-			l.cfg.Log.Info("backup resumed")
-		}
-		if b.Error = text; out.point == nil {
+		if l.setError(b); out.point == nil {
 			return
 		}
-		if b.Partial = int32(out.partial); out.partial == 0 {
-			b.CurrentMs, b.CurrentIndex = out.timeMs, uint64(out.barrier)
+		b.Point, b.Partial = out.point.Key(), int32(out.partial)
+		if out.partial == 0 {
+			b.CurrentIndex = uint64(out.barrier)
+		}
+		if restorable := out.partial == 0 && out.damage == nil; restorable { // otherwise the age grows, and its alert fires
+			b.CurrentMs = out.timeMs
 		}
 	})
+}
+
+// publish updates the status between rounds.
+func (l *Leader) publish(ctx context.Context) error { return l.update(ctx, l.setError) }
+
+func (l *Leader) setError(b *statepb.BackupState) {
+	text := ""
+	if err := cmp.Or(l.roundErr, l.damage.err, l.checkErr, l.gcErr); err != nil && b.Mode != statepb.BackupMode_BACKUP_DRILL {
+		text = strings.ToValidUTF8(err.Error(), "?")
+	}
+	if text != b.Error && text != "" {
+		l.cfg.Log.Warn("backup is failing; retrying", "error", text)
+	} else if text != b.Error {
+		l.cfg.Log.Info("backup resumed")
+	}
+	b.Error = text
 }

@@ -12,9 +12,21 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// resume returns the longest stored prefix of the log: the previous chain, that chain without its
-// tail, the tier row, or nothing.
+// resume returns the chain that the job extends.
 func (j *job) resume(ctx context.Context) (format.Chain, error) {
+	c, err := j.storedPrefix(ctx)
+	if err == nil && len(j.Lost) > 0 {
+		c, err = j.repair(ctx, c)
+	}
+	if m := j.Fallback; format.IsLost(err) && j.canFallBack() {
+		return j.repair(ctx, format.Chain{Start: j.start, End: m.End, LastEpoch: m.LastEpoch, Manifest: m, Tiered: true})
+	}
+	return c, err
+}
+
+// storedPrefix returns the longest stored prefix of the log: the previous chain, that chain without
+// its tail, the tier row, or nothing.
+func (j *job) storedPrefix(ctx context.Context) (format.Chain, error) {
 	c := j.Previous
 	if c.LeaderEpoch != j.cut.LeaderEpoch || j.hasRemote() {
 		c.Draft = nil // the records that it waits for may have been truncated
@@ -39,8 +51,7 @@ func (j *job) resume(ctx context.Context) (format.Chain, error) {
 	case j.hasRemote():
 		return j.chainOfRow(ctx)
 	case c.Manifest.Key != "" && c.Manifest.End <= j.cut.End && c.ReplacedBy == 0 && !j.mirrored && j.hasRecord(c.Manifest.End-1, c.Manifest.LastEpoch):
-		c.End, c.LastEpoch, c.LastCRC, c.Tail, c.Draft = c.Manifest.End, c.Manifest.LastEpoch, 0, nil, nil
-		return c, nil
+		return withoutTail(c), nil
 	}
 	return j.emptyChain(), nil
 }

@@ -46,6 +46,10 @@ type Task struct {
 	Partition int32
 	Previous  format.Chain
 	Renew     bool `json:",omitempty"` // upload again whatever is local
+	// Lost holds the keys of missing or corrupt objects that Previous or the tier row references. If the
+	// row's manifest is among them, Fallback may be an earlier one.
+	Lost     []string           `json:",omitempty"`
+	Fallback format.ManifestRef `json:",omitzero"`
 }
 
 // Result is the outcome of a Task. A partial Chain without an Error has a backlog.
@@ -53,6 +57,8 @@ type Result struct {
 	Chain  format.Chain
 	Commit *statepb.TierCommit `json:",omitempty"` // nil if the tier row is current
 	Error  string              `json:",omitempty"` // if set, the other fields are not
+	// LocalStart is the first offset on the broker's disk. Version 0.3.0 leaves it 0.
+	LocalStart id.Offset `json:",omitempty"`
 	// LogLostRecords means that the previous chain has records which the log lost, and Chain lacks.
 	LogLostRecords bool `json:",omitempty"`
 }
@@ -98,7 +104,7 @@ func (u *Uploader) Upload(ctx context.Context, req *Request) ([]Result, error) {
 		if err := cmp.Or(j.err, s.packError(&j.chain)); err != nil {
 			results[i].Error = err.Error()
 		} else {
-			results[i] = Result{Chain: j.chain, Commit: j.tierCommit(), LogLostRecords: j.logLostRecords}
+			results[i] = Result{Chain: j.chain, Commit: j.tierCommit(), LocalStart: j.cut.Start, LogLostRecords: j.logLostRecords}
 		}
 	}
 	return results, nil

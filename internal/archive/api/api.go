@@ -36,6 +36,8 @@ const (
 	Create Action = "create"
 	// Verify checks a part of a point, and returns Point and Verification.
 	Verify Action = "verify"
+	// TakeOver makes the cluster the owner of a prefix that holds its backup, and restores nothing.
+	TakeOver Action = "take-over"
 	// RestoreCluster starts a restore, or attaches to the same one, and returns Restore without
 	// waiting for downloads.
 	RestoreCluster Action = "restore-cluster"
@@ -67,6 +69,7 @@ type Request struct {
 	Topic    string `json:"topic,omitempty"`    // restore-topic: the name in the point; progress: the name in the cluster
 	As       string `json:"as,omitempty"`       // restore-topic: the new name; "" keeps it
 	TakeOver bool   `json:"takeOver,omitempty"` // restore-cluster: become the owner of the prefix
+	Force    bool   `json:"force,omitempty"`    // take-overs: fence an owner that is running
 	Drill    bool   `json:"drill,omitempty"`    // restore-cluster: never write to the store
 	DryRun   bool   `json:"dryRun,omitempty"`   // restores
 	Repair   bool   `json:"repair,omitempty"`   // verify: upload affected partitions again

@@ -10,13 +10,18 @@ func (r Request) Check(action Action) error {
 	var used Request
 	switch action {
 	case List, Create:
+	case TakeOver:
+		used = Request{Force: r.Force}
 	case Verify:
 		used = Request{Selector: r.Selector, Repair: r.Repair, Cursor: r.Cursor}
 	case RestoreCluster:
 		if r.TakeOver == r.Drill {
 			return errors.New("choose either --take-over, to replace the original cluster, or --drill, to leave it undisturbed")
 		}
-		used = Request{Selector: r.Selector, TakeOver: r.TakeOver, Drill: r.Drill, SkipCorrupt: r.SkipCorrupt, DryRun: r.DryRun}
+		if r.Force && r.Drill {
+			return errors.New("--force applies only to --take-over")
+		}
+		used = Request{Selector: r.Selector, TakeOver: r.TakeOver, Force: r.Force, Drill: r.Drill, SkipCorrupt: r.SkipCorrupt, DryRun: r.DryRun}
 	case RestoreTopic:
 		if r.Topic == "" {
 			return errors.New("the topic name is empty")

@@ -68,7 +68,7 @@ func (s Status) Problem() string {
 	case s.State == Foreign:
 		return "the prefix belongs to another cluster: run `barnabas cluster restore`, or set object.storage.url to an empty prefix"
 	case s.State == Superseded:
-		return "another cluster has taken the backup over: move the clients there, and stop this one"
+		return "another cluster has taken the backup over: move the clients there and stop this one, or run `barnabas backup take-over` to reverse that"
 	case s.State == Off, !stale:
 		return ""
 	case s.PartialPartitions > 0:

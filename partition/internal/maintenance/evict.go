@@ -53,9 +53,10 @@ func (j *Jobs) evict(snapshot replica.Snapshot, row *state.Tier, now int64) (nex
 }
 
 // mayEvict reports whether the objects of a tier row can be relied on. Another cluster that owns the
-// store may delete them. After a metadata recovery the rows may be stale, so eviction is paused
-// together with retention.
+// store may delete them, and some may be lost already. After a metadata recovery the rows may be
+// stale, so eviction is paused together with retention.
 func (j *Jobs) mayEvict(r *replica.Replica) bool {
 	v := j.env.View()
-	return v.BackupMode() == statepb.BackupMode_BACKUP_ACTIVE && (!r.Config().Paused || len(v.Recoveries()) == 0)
+	mayBeStale := r.Config().Paused && len(v.Recoveries()) > 0
+	return v.BackupMode() == statepb.BackupMode_BACKUP_ACTIVE && !v.EvictionHeld(r.TopicID) && !mayBeStale
 }
