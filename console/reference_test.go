@@ -71,11 +71,11 @@ var endpoints = []struct{ pattern, access, description string }{
 	{"POST /v1/cluster/retention/resume", "alter", "Resumes retention after a recovery and returns the same report. 409 while partitions are unavailable, unless ~?force=true~."},
 	{"GET /v1/topics/deleted", "describe", "Returns the ~topics~ within their delete delay: ~name~, ~id~, ~partitions~, ~deleted~, ~expires~, ~complete~. 409 below feature level 7."},
 	{"POST /v1/topics/repair", "alter", "Repairs the partition in the JSON body (~topic~, ~partition~; optionally ~force~). With ~dryRun~ it returns the offsets to give up, ~drop~ and ~lost~, which the actual request must repeat. 400 for an invalid body, 409 on failure."},
-	{"POST /v1/topics/undelete", "alter", "Restores the topic in the JSON body (~name~; optionally ~id~ and ~replace~). Returns the numbers of ~partitions~ and ~offsets~. 400 for an invalid body, 409 on failure."},
+	{"POST /v1/topics/undelete", "alter", "Restores the topic in the JSON body (~name~; optionally ~id~, ~dryRun~ and ~replace~, which also needs Delete on the topic). Returns the numbers of ~partitions~ and ~offsets~. 400 for an invalid body, 409 on failure."},
 	{"GET /v1/backups", "describe", "Returns the recovery ~points~ in the object store (~name~, ~time~, ~generation~, ~partial~) and the ~status~. 409 on failure, 503 without a controller."},
 	{"GET /v1/backups/status", "describe", "Returns the backup's ~state~, ~url~, ~ageSeconds~ and ~lastError~, without contacting the store."},
 	{"GET /v1/backups/progress", "describe", "Returns ~restore~ with the ~pendingPartitions~, ~pendingBytes~ and ~errors~ of the cluster restore, or of one ~?topic=~. 409 on failure, 503 without a controller."},
-	{"POST /v1/backups/{action}", "alter", "Runs ~create~, ~verify~, ~restore-cluster~ or ~restore-topic~. ~internal/archive/api/api.go~ defines the bodies. " +
+	{"POST /v1/backups/{action}", "alter", "Runs ~create~, ~verify~, ~release~, ~restore-cluster~ or ~restore-topic~. ~internal/archive/api/api.go~ defines the bodies. " +
 		"A restore continues after the response. 400 for an invalid body, 409 on failure, 503 without a controller."},
 	{"GET /v1/mirrors", "describe", "Returns ~mirrors~, as ~barnabas mirror list -o json~ prints them. 503 without a controller."},
 	{"GET /v1/mirrors/{name}", "describe", "Returns ~mirrors~ with one mirror and its ~partitions~. 409 for an unknown name."},

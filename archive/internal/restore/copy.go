@@ -48,6 +48,10 @@ func (c *copier) run(ctx context.Context, start id.Offset) (err error) {
 		}
 	} else if start == c.source.End {
 		base.EpochBefore = c.source.LastEpoch
+	} else if c.origin.SkipCorrupt {
+		if err := c.replaceLostManifest(ctx); err != nil {
+			return err
+		}
 	}
 	if c.from, err = c.to.Begin(base); err != nil {
 		return err

@@ -42,3 +42,20 @@ func TestDownloadSkipsUnreadableBlocks(t *testing.T) {
 		})
 	}
 }
+
+func TestEarlierManifestOfTheSameChainReplacesALostOne(t *testing.T) {
+	for since, firstSkipped := range map[int64]id.Offset{1: 7, 2: 0} {
+		f := newFixture(t)
+		topic := f.topic("t", 1, format.Chain{Since: 1})
+		f.point(format.PointInfo{}, topic)
+		c := &topic.Partitions[0]
+		c.Since, c.Manifest.Key, c.Manifest.End, c.Tail = since, "gone", 9, c.Tail[2:]
+		f.point(format.PointInfo{}, topic)
+		must(f.Cluster(t.Context(), api.Request{Drill: true, SkipCorrupt: true}))
+		to := &sink{}
+		f.check(NewDownloader(f.Store, f.View).Download(t.Context(), topic.ID, 0, to))
+		if g := to.gaps; len(g) != 1 || g[0].From != firstSkipped || g[0].To != 9 || len(to.offsets) != int(firstSkipped)+1 {
+			t.Errorf("chain begun at %d: appended %v and skipped %+v", since, to.offsets, to.gaps)
+		}
+	}
+}
