@@ -61,7 +61,10 @@ func (m *Manager) BeginAppend(items []AppendItem, acks int16) *Appending {
 	a := &Appending{results: make([]AppendResult, len(items)), acks: replica.NewAcks(m.env, len(items), acks)}
 	for i := range items {
 		a.results[i] = AppendResult{BaseOffset: -1, AppendTime: -1, LogStart: -1}
-		a.results[i].Err = m.appendItem(a, i, &items[i], acks)
+		if err := m.appendItem(a, i, &items[i], acks); err != nil {
+			a.results[i].Err = err
+			m.first.noteRefusal(&items[i], err, m.env.Clock.Boot())
+		}
 	}
 	a.acks.Seal()
 	return a
@@ -101,7 +104,10 @@ func (m *Manager) appendItem(a *Appending, i int, item *AppendItem, acks int16) 
 		}
 		return err
 	}
-	out, err := r.Append(prepared.Batches, item.TransactionalID, item.Behind, a.acks, i)
+	overtakes := func(b record.Batch, logEnd id.Offset) bool {
+		return m.first.isMissing(item, b, logEnd, m.env.Clock.Boot())
+	}
+	out, err := r.Append(prepared.Batches, item.TransactionalID, item.Behind, overtakes, a.acks, i)
 	if err != nil {
 		return err
 	}

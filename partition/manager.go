@@ -45,6 +45,7 @@ type Manager struct {
 	restores *restore.Downloads
 	clients  clients
 	work     workQueue
+	first    firstBatches
 
 	toCheckpoint   task.Pending[*replica.Replica]
 	checkpointDue  task.Signal // the log ends are due for a checkpoint
@@ -159,6 +160,7 @@ func (m *Manager) ApplyChanges(v *state.View, changes []state.Change) {
 		case state.TopicDeleted:
 			m.work.delete(maintenance.DeletedTopic{Name: c.Topic, ID: c.TopicID, Delay: m.localDeleteDelay(before, c.Topic)})
 			m.replicas.FenceTopic(c)
+			m.first.deleted.add(c.Topic, m.env.Clock.Boot()+deletionMemory)
 		case state.TopicCreated, state.TopicGrown:
 			m.work.topic(c.Topic)
 		case state.PartitionChanged:

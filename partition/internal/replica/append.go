@@ -13,7 +13,7 @@ import (
 )
 
 // Append writes batches as the leader, wakes the followers, and registers the wait as item i of a.
-func (r *Replica) Append(batches []byte, transactionalID string, staleMetadata bool, a *Acks, i int) (log.Appended, error) {
+func (r *Replica) Append(batches []byte, transactionalID string, staleMetadata bool, overtakes Overtakes, a *Acks, i int) (log.Appended, error) {
 	r.appendMu.Lock()
 	defer r.appendMu.Unlock()
 	r.mu.Lock()
@@ -37,6 +37,9 @@ func (r *Replica) Append(batches []byte, transactionalID string, staleMetadata b
 	}
 	if err != nil {
 		return log.Appended{}, err
+	}
+	if err := r.checkFirstSequence(l, batches, overtakes); err != nil {
+		return log.Appended{}, a.tentative(r, epoch, err, false)
 	}
 	out, err := l.AppendAsLeader(batches, epoch, r.env.LogNow())
 	if err != nil {
@@ -68,6 +71,23 @@ func (r *Replica) Append(batches []byte, transactionalID string, staleMetadata b
 		r.requestSync()
 	}
 	return out, nil
+}
+
+// Overtakes reports whether a batch with a sequence above 0, from a producer that the log does not
+// know, has arrived before that producer's first batch.
+type Overtakes func(b record.Batch, logEnd id.Offset) bool
+
+// checkFirstSequence rejects a batch that overtakes its producer's first one. appendMu is held.
+func (r *Replica) checkFirstSequence(l *log.Log, batches []byte, overtakes Overtakes) error {
+	b, _, err := record.Next(batches)
+	if err != nil || b.ProducerID() < 0 || b.BaseSequence() <= 0 {
+		return nil // the log rejects malformed batches
+	}
+	epoch, _, _ := l.OpenTransaction(b.ProducerID())
+	if known := epoch >= 0; known || !overtakes(b, l.LogEnd()) {
+		return nil
+	}
+	return fmt.Errorf("%w: %s: producer %d begins with sequence %d, expected 0", errcode.ErrOutOfOrderSequence, r, b.ProducerID(), b.BaseSequence())
 }
 
 // LogStartForProducer returns the log start offset for a Produce response, or -1 while the next

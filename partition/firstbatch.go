@@ -1,0 +1,92 @@
+package partition
+
+import (
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/partition/record"
+)
+
+// A log accepts any sequence from a producer that it does not know, because the producer's state
+// may have expired (KIP-360). But if a new producer's second batch is written before its first, no
+// retry of the first can succeed. firstBatches recognizes the producers that are new.
+type firstBatches struct {
+	refused recentSet[producerInPartition] // their batch with sequence 0 got a retriable error
+	deleted recentSet[string]              // topic names
+}
+
+const (
+	refusalMemory  = 2 * time.Minute // the default of delivery.timeout.ms
+	deletionMemory = 7 * 24 * time.Hour
+	// epochPerTransactionVersion is the first Produce version whose transactions each have their own
+	// producer epoch, and so begin with sequence 0 (KIP-890).
+	epochPerTransactionVersion = 12
+	maxTopicNameBytes          = 249
+)
+
+// producerInPartition names the topic as the request does: either by ID or by name.
+type producerInPartition struct {
+	topic     string
+	topicID   id.TopicID
+	partition int32
+	producer  int64
+	epoch     int16
+}
+
+func producerOf(item *AppendItem, b record.Batch) producerInPartition {
+	p := producerInPartition{topicID: item.TopicID, partition: item.Partition, producer: b.ProducerID(), epoch: b.ProducerEpoch()}
+	if item.TopicID == (id.TopicID{}) {
+		p.topic = item.Topic
+	}
+	return p
+}
+
+// noteRefusal records that an item was not written, if its producer is going to retry a first batch.
+func (f *firstBatches) noteRefusal(item *AppendItem, why error, now time.Duration) {
+	b, _, err := record.Next(item.Records)
+	isFirst := err == nil && b.ProducerID() >= 0 && b.BaseSequence() == 0
+	if !isFirst || len(item.Topic) > maxTopicNameBytes {
+		return
+	}
+	for _, retriable := range []error{ErrNotLeader, ErrUnknownTopicOrPartition, ErrUnknownTopicID, ErrNotEnoughReplicas, ErrStorage} {
+		if errors.Is(why, retriable) {
+			f.refused.add(producerOf(item, b), now+refusalMemory)
+		}
+	}
+}
+
+// isMissing reports whether b, whose producer the log does not know, has overtaken that producer's
+// first batch.
+func (f *firstBatches) isMissing(item *AppendItem, b record.Batch, logEnd id.Offset, now time.Duration) bool {
+	beginsTransaction := b.IsTransactional() && item.Version >= epochPerTransactionVersion
+	// Producers continue their sequences into a recreated topic, and some treat a rejection as fatal.
+	neverWritten := logEnd == 0 && !f.deleted.has(item.Topic, now)
+	return beginsTransaction || neverWritten || f.refused.has(producerOf(item, b), now)
+}
+
+// recentKeys is the size of one generation of a recentSet.
+const recentKeys = 10_000
+
+// recentSet holds keys until they expire, or until at least recentKeys others have been added. It is
+// safe for concurrent use.
+type recentSet[K comparable] struct {
+	mu           sync.Mutex
+	newer, older map[K]time.Duration // expiry on Clock.Boot
+}
+
+func (s *recentSet[K]) add(key K, expiry time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.newer == nil || len(s.newer) >= recentKeys {
+		s.newer, s.older = map[K]time.Duration{}, s.newer
+	}
+	s.newer[key] = expiry
+}
+
+func (s *recentSet[K]) has(key K, now time.Duration) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return now < max(s.newer[key], s.older[key])
+}
