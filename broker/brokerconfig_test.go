@@ -37,6 +37,14 @@ func TestDynamicBrokerConfigs(t *testing.T) {
 		}
 		return *got[0].Value + " " + got[0].Source.String()
 	}
+	for _, rate := range []string{"leader.replication.throttled.rate", "follower.replication.throttled.rate", "replica.alter.log.dirs.io.max.bytes.per.second"} {
+		for _, s := range []struct{ value, shown string }{{"1000", "1000 DYNAMIC_BROKER_CONFIG"}, {"", "-"}} {
+			code := set("1", rate, s.value)
+			if got := describe(kmsg.ConfigResourceTypeBroker, "1", rate); code != 0 || got != s.shown {
+				t.Errorf("%s=%s: error %d, described as %s", rate, s.value, code, got)
+			}
+		}
+	}
 	large := func(want int16) {
 		t.Helper()
 		waitFor(t, func() bool {

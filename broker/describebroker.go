@@ -60,6 +60,10 @@ func (b *broker) brokerKeys(v *state.View) map[string]Key {
 	return keys
 }
 
+// throttleRates are described only while they are set, as in Kafka. Cruise Control waits for a rate
+// that it has removed to disappear.
+var throttleRates = []string{"leader.replication.throttled.rate", "follower.replication.throttled.rate", "replica.alter.log.dirs.io.max.bytes.per.second"}
+
 // brokerSynonyms returns the sources of each key, in order of precedence. With clusterWide, only
 // the dynamic defaults of all brokers count.
 func (b *broker) brokerSynonyms(v *state.View, keys map[string]Key, clusterWide bool) map[string][]synonym {
@@ -91,6 +95,9 @@ func (b *broker) brokerSynonyms(v *state.View, keys map[string]Key, clusterWide 
 	for name, k := range keys {
 		if _, ok := static[name]; k.Given && !ok {
 			add(name, "", kmsg.ConfigSourceStaticBrokerConfig)
+		}
+		if slices.Contains(throttleRates, name) {
+			continue
 		}
 		if k.Default != "" || sources[name] == nil {
 			add(name, k.Default, kmsg.ConfigSourceDefaultConfig)
