@@ -91,11 +91,11 @@ func subscribed(v *state.View, g *state.Group) (topics map[string]bool, all bool
 			if p.Name != g.Protocol {
 				continue
 			}
-			var meta kmsg.ConsumerMemberMetadata
-			if meta.ReadFrom(p.Metadata) != nil {
+			names, ok := p.SubscribedTopics()
+			if !ok {
 				return nil, true
 			}
-			for _, t := range meta.Topics {
+			for _, t := range names {
 				topics[t] = true
 			}
 		}

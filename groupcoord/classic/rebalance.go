@@ -243,9 +243,9 @@ func (c *Protocol) Stands(g *group.Group, p *group.Put) {
 		c.Adopt(g) // members that disconnected while the put was in flight
 		g.SyncBy = core.Never
 		if g.Row.State == state.GroupCompleting {
-			g.SyncBy = c.At(c.Now + group.Longest(g.Row.Members))
+			c.AwaitSyncs(g)
 		}
-	case p.Assigns:
+	case p.Assigns && len(g.Unsynced()) == 0:
 		g.SyncBy = core.Never
 	}
 }

@@ -47,6 +47,9 @@ func (c *Protocol) Sync(g *group.Group, r core.Request, req *kmsg.SyncGroupReque
 		return
 	}
 	c.Alive(g, req.MemberID)
+	if s := g.Sessions[req.MemberID]; s != nil {
+		s.SyncDue = false
+	}
 	if row.State == state.GroupStable {
 		c.Do(core.Action{Request: r.ID, Answer: synced(row, req.MemberID, req.Version)})
 		return

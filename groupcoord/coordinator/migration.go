@@ -31,8 +31,8 @@ func subscription(m *state.Member, protocol string) (*kmsg.ConsumerMemberMetadat
 	if raw == nil && len(m.Protocols) > 0 {
 		raw = m.Protocols[0].Metadata
 	}
-	meta := kmsg.NewConsumerMemberMetadata()
-	if err := meta.ReadFrom(raw); err != nil {
+	meta, err := decodeSubscription(raw)
+	if err != nil {
 		return nil, fmt.Errorf("member %s: its subscription is malformed: %w", state.Clip(m.ID), err)
 	}
 	texts := meta.Topics
@@ -60,6 +60,8 @@ func (c *migration) RefuseUpgrade(g *group.Group) (*kerr.Error, string) {
 		return no("the group does not use the consumer embedded protocol")
 	case len(g.Members()) > c.Config.ConsumerMaxSize:
 		return no("the group size exceeds the consumer group maximum size")
+	case needsOwnAssignor(g):
+		return no("its members use a custom assignor whose assignments carry user data, as Kafka Streams does: use another group ID, or switch them to a standard assignor first")
 	}
 	for _, m := range g.Members() {
 		if _, err := subscription(m, g.Current().Protocol); err != nil {
@@ -144,12 +146,8 @@ func (c *migration) convert(m *state.Member, row *state.Group, stable bool, held
 
 // assigned decodes a classic member's assignment.
 func (c *migration) assigned(m *state.Member) state.PartitionSet {
-	var a kmsg.ConsumerMemberAssignment
-	if len(m.Assignment) == 0 || a.ReadFrom(m.Assignment) != nil {
-		return nil
-	}
 	var b state.PartitionSetBuilder
-	for _, t := range a.Topics {
+	for _, t := range decodeAssignment(m.Assignment).Topics {
 		c.addNamed(&b, t.Topic, t.Partitions)
 	}
 	return b.Set()
@@ -334,6 +332,9 @@ func (c *migration) refuse(g *group.Group, m *state.Member, req *kmsg.JoinGroupR
 		return kerr.UnknownMemberID
 	case m.ID != "" && m.Instance != "" && in.ID != m.ID:
 		return kerr.FencedInstanceID
+	case !known && isStreamsThread(m):
+		c.ExplainRefusal(g.Name, group.ClientText(m.Client, m.Host), "Kafka Streams cannot share a group with other consumers: stop them, or change application.id")
+		return kerr.InconsistentGroupProtocol
 	case !known && c.Others.Refusal(g.Name) != "":
 		c.ExplainRefusal(g.Name, group.ClientText(m.Client, m.Host), c.Others.Refusal(g.Name))
 		return kerr.InconsistentGroupProtocol

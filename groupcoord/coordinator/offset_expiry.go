@@ -3,8 +3,6 @@ package coordinator
 import (
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kmsg"
-
 	"github.com/barnabas-mq/barnabas/groupcoord/classic"
 	"github.com/barnabas-mq/barnabas/groupcoord/core"
 	"github.com/barnabas-mq/barnabas/groupcoord/topology"
@@ -145,11 +143,11 @@ func subscriptions(row *state.Group) (topics map[string]bool, ok bool) {
 			}
 			continue
 		}
-		var sub kmsg.ConsumerMemberMetadata
-		if sub.ReadFrom(classic.Metadata(m, row.Protocol)) != nil {
+		names, ok := state.GroupProtocol{Metadata: classic.Metadata(m, row.Protocol)}.SubscribedTopics()
+		if !ok {
 			return nil, false
 		}
-		for _, t := range sub.Topics {
+		for _, t := range names {
 			topics[t] = true
 		}
 	}

@@ -21,8 +21,9 @@ func (c *Coordinator) load(row *state.Group) {
 	c.noteGroupChange(row.Name)
 	c.Adopt(g)
 	if row.State == state.GroupCompleting {
-		g.SyncBy = c.At(c.Now + group.Longest(row.Members))
+		c.AwaitSyncs(g)
 	}
+	g.AssignedUserData = assignsUserData(row)
 	if row.Consumer || g.IsStreams() || g.IsShare() {
 		g.TopicsMoved = &group.Reason{Cause: "topics", Text: "its topics changed while there was no coordinator"}
 		c.At(c.Now)
@@ -36,6 +37,9 @@ func (c *Coordinator) extendSessions(stood time.Duration) {
 	for _, g := range c.All {
 		for _, s := range g.Sessions {
 			s.Pardon(c.Now, stood)
+		}
+		if g.SyncBy != core.Never {
+			g.SyncBy += stood
 		}
 	}
 }
@@ -240,6 +244,9 @@ func (c *Coordinator) putApplied(g *group.Group, p *group.Put) {
 		c.Do(core.Action{Note: group.RebalanceNote(g.Name, r), Count: group.RebalanceCount(g, r)})
 	}
 	if g.Row != nil {
+		if g.Row.State == state.GroupStable || len(g.Row.Members) == 0 {
+			g.AssignedUserData = !g.Row.Coordinated() && assignsUserData(g.Row)
+		}
 		c.classic.Stands(g, p)
 		c.WatchUnused(g)
 	}

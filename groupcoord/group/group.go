@@ -50,8 +50,11 @@ type Group struct {
 	Joins     map[string]*Join      // parked JoinGroups by member id
 	Arrivals  int                   // counter for Join.Order
 	Syncs     map[string]ParkedSync // parked SyncGroups by member id
-	SyncBy    time.Duration         // when a completing generation ends for members that have not synced
+	SyncBy    time.Duration         // when members that have not synced in this generation are removed
 	Rebalance *Rebalance            // in progress, or nil
+	// AssignedUserData means that the latest assignments carried user data. Row has no assignments
+	// while a rebalance completes.
+	AssignedUserData bool
 
 	// Consumer protocol (KIP-848).
 	Gathered        []core.Request     // joins and subscription changes batched into one epoch
@@ -205,13 +208,17 @@ func (g *Group) InstanceJoin(instance string) *Join {
 	return nil
 }
 
-// Unsynced are the members of a completing generation that have not asked for their assignment.
+// Unsynced returns the members that have not asked for their assignment in this generation.
 func (g *Group) Unsynced() (out []*state.Member) {
-	if cur := g.Current(); g.Rebalance == nil && cur != nil && cur.State == state.GroupCompleting {
-		for _, m := range cur.Members {
-			if _, ok := g.Syncs[m.ID]; !ok {
-				out = append(out, m)
-			}
+	if g.Rebalance != nil {
+		return nil
+	}
+	completing := len(g.Members()) > 0 && g.Current().State == state.GroupCompleting
+	for _, m := range g.Members() {
+		_, parked := g.Syncs[m.ID]
+		s := g.Sessions[m.ID]
+		if lacksAssignment := completing || s != nil && s.SyncDue; lacksAssignment && !parked {
+			out = append(out, m)
 		}
 	}
 	return out

@@ -13,6 +13,7 @@ import (
 type Session struct {
 	Timeout, Ends time.Duration // Ends is core.Never while the member's request is parked
 	Pending       bool          // ID issued with MEMBER_ID_REQUIRED and not yet used
+	SyncDue       bool          // the member of a classic group must send SyncGroup by Group.SyncBy
 	graceUsed     bool          // Pardon granted extra time since the last heartbeat
 
 	// Deadlines under server-side assignment; core.Never if unset.
@@ -54,6 +55,16 @@ func (s *Session) renew(now time.Duration) { s.Ends, s.graceUsed = now+s.Timeout
 // StartSession starts or replaces a member's session.
 func (c *Groups) StartSession(g *Group, member string, timeout time.Duration) {
 	g.Sessions[member] = NewSession(timeout, c.At(c.Now+timeout))
+}
+
+// AwaitSyncs gives the members of a new classic generation the rebalance timeout to send SyncGroup.
+// The deadline outlasts the leader's SyncGroup: nobody reads the partitions of a member that never
+// asks for them.
+func (c *Groups) AwaitSyncs(g *Group) {
+	g.SyncBy = c.At(c.Now + Longest(g.Row.Members))
+	for _, s := range g.Sessions {
+		s.SyncDue = true
+	}
 }
 
 // Alive renews a member's session, unless a parked request has suspended it.
