@@ -59,14 +59,14 @@ func (h *partitionHandlers) produce(ctx context.Context, c *call, req *kmsg.Prod
 				Version: req.Version, TransactionalID: transactionalID})
 		}
 	}
-	h.awaitOpen(ctx, items)
+	timeout := time.Duration(req.TimeoutMillis) * time.Millisecond
+	h.awaitOpen(ctx, items, timeout)
 	if transactionalID != "" && !h.transactions.joinTransaction(ctx, req.Version, transactionalID, items) {
 		for i := range items {
 			items[i].Behind = true
 		}
 	}
 	pending := h.deps.Partitions.BeginAppend(items, acks)
-	timeout := time.Duration(req.TimeoutMillis) * time.Millisecond
 	return turn{ready: pending.Settled, run: func(ctx context.Context) kmsg.Response {
 		results := pending.Wait(ctx, timeout)
 		c.spent.disk, c.spent.followers = pending.Took()
@@ -105,8 +105,8 @@ func withRejected(req *kmsg.ProduceRequest, rejected map[string]*fault, results 
 	return all
 }
 
-// Limits on a Produce's wait for a new partition: unknownWait for the topic to appear in the local
-// view, and openWait for the leader's log to open.
+// Limits on polling: unknownWait for a topic to appear in the local view, and openWait for an
+// elected leader to take its role. See also newPartitionWait.
 const (
 	unknownWait = 100 * time.Millisecond
 	openWait    = time.Second
@@ -118,18 +118,29 @@ const (
 // applied the creation or opened the log, and some (sarama's idempotent producer) exhaust their
 // retries immediately. It polls because the case is rare and package partition does not signal when
 // a log opens.
-func (h *partitionHandlers) awaitOpen(ctx context.Context, items []partition.AppendItem) {
-	l := poller{begun: time.Now(), pause: openPoll}
+func (h *partitionHandlers) awaitOpen(ctx context.Context, items []partition.AppendItem, timeout time.Duration) {
+	w := h.beginPartitionWait(max(timeout/2, openWait)) // the rest of the timeout is for replication
 	for i := range items {
-		l.until(ctx, func() time.Duration { return h.opensIn(&items[i]) })
+		item := &items[i]
+		if h.opensIn(item) == 0 {
+			continue
+		}
+		if item.Topic != "" { // nameTopics has waited for an unknown ID
+			w.awaitReadable(ctx, item.Topic, item.Partition)
+		}
+		w.until(ctx, func() time.Duration { return h.opensIn(item) })
 	}
 }
 
 // nameTopics resolves topic IDs (v13+) to names. Unknown topics keep an empty name.
 func (b *broker) nameTopics(ctx context.Context, topics []kmsg.ProduceRequestTopic) {
-	l := poller{begun: time.Now(), pause: openPoll}
+	w := b.beginPartitionWait(readCatchUpWait)
 	for i := range topics {
-		l.until(ctx, func() time.Duration {
+		w.awaitKnown(ctx, func() bool {
+			_, ok := b.deps.Views.View().TopicByID(topics[i].TopicID)
+			return !ok
+		})
+		w.until(ctx, func() time.Duration {
 			t, ok := b.deps.Views.View().TopicByID(topics[i].TopicID)
 			if !ok {
 				return unknownWait

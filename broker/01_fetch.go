@@ -101,6 +101,7 @@ func (h *partitionHandlers) fetchNamed(ctx context.Context, c *call, req *kmsg.F
 	var results []partition.FetchResult
 	switch {
 	case len(fr.Items) > 0:
+		h.awaitFetchable(ctx, &fr)
 		begun := time.Now()
 		results = h.deps.Partitions.Fetch(ctx, &fr)
 		c.spent.disk, c.spent.parked = time.Since(begun)-fr.Waited, fr.Waited

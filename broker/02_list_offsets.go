@@ -41,7 +41,6 @@ func (h *partitionHandlers) listOffsets(ctx context.Context, _ *call, req *kmsg.
 	for i := range req.Topics {
 		t := kmsg.NewListOffsetsResponseTopic()
 		t.Topic = req.Topics[i].Topic
-		h.awaitOffsetsTopic(ctx, t.Topic)
 		t.Partitions = make([]kmsg.ListOffsetsResponseTopicPartition, len(req.Topics[i].Partitions))
 		topic, tiered := t.Topic, hasTieredRecords(h.deps.Views.View(), t.Topic)
 		for j := range req.Topics[i].Partitions {

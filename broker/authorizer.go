@@ -83,6 +83,10 @@ func (a *aclChecker) operations(some int32, typ kmsg.ACLResourceType, name strin
 // begin returns the turn that authorizes and handles a request. Early APIs are authorized and
 // started immediately.
 func (s *Server) begin(ctx context.Context, c *call, req kmsg.Request) turn {
+	return s.onCurrentMetadata(req, s.authorizedTurn(ctx, c, req))
+}
+
+func (s *Server) authorizedTurn(ctx context.Context, c *call, req kmsg.Request) turn {
 	if s.cfg.Authorizer == nil {
 		return c.api.start(ctx, s.handlers, c, req)
 	}

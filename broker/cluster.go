@@ -106,6 +106,13 @@ const (
 	defaultCommandWait = 15 * time.Second
 )
 
+func commandWait(timeoutMs int32) time.Duration {
+	if timeoutMs <= 0 {
+		return defaultCommandWait
+	}
+	return min(max(time.Duration(timeoutMs)*time.Millisecond, minCommandWait), maxCommandWait)
+}
+
 // propose puts a command into the log for a client that waits at most timeoutMs (0 or less: the default).
 func (b *broker) propose(ctx context.Context, timeoutMs int32, cmd *statepb.Command) (*statepb.Result, error) {
 	if ctx.Err() != nil { // a disconnected client's commands would otherwise pile up
@@ -114,11 +121,7 @@ func (b *broker) propose(ctx context.Context, timeoutMs int32, cmd *statepb.Comm
 	if why := b.full(ctx, b.deps.Views.View(), cmd); why != "" {
 		return &statepb.Result{Code: statepb.Code_INVALID, Text: why}, nil
 	}
-	wait := defaultCommandWait
-	if timeoutMs > 0 {
-		wait = min(max(time.Duration(timeoutMs)*time.Millisecond, minCommandWait), maxCommandWait)
-	}
-	ctx, cancel := context.WithTimeout(ctx, wait)
+	ctx, cancel := context.WithTimeout(ctx, commandWait(timeoutMs))
 	defer cancel()
 	return b.deps.Proposer.Propose(ctx, cmd)
 }

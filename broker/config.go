@@ -212,6 +212,9 @@ type Deps struct {
 	// InTouch waits until this broker holds its lease, and fails if ctx ends first. Tests may leave
 	// it nil to skip the check.
 	InTouch func(ctx context.Context) error
+	// CatchUp waits until Views has every change that was committed before the call. It may be nil if
+	// Views never lags.
+	CatchUp func(ctx context.Context) error
 	// CheckTiering returns why topics cannot be tiered at present, or nil. Leave it nil if the node
 	// has no object storage.
 	CheckTiering func() error

@@ -20,6 +20,7 @@ type broker struct {
 	lines    loglimit.Limit[lineKind]
 	throttle *throttle
 	growth   growth.Ledger
+	barrier  readBarrier
 
 	unanswered *memory.Quota // memory pool for decoded requests
 }
@@ -93,6 +94,7 @@ type clusterHandlers struct {
 }
 
 func newHandlers(b *broker, apis []api) *handlers {
+	b.barrier.running = make(chan struct{}, 1)
 	transactions := &transactionHandlers{broker: b, pids: newProducerIDs(), searching: make(chan struct{}, 1)}
 	return &handlers{
 		partitionHandlers:   &partitionHandlers{broker: b, transactions: transactions},

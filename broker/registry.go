@@ -92,7 +92,10 @@ func register[R kmsg.Request](key, max int16, h func(hs *handlers, ctx context.C
 	a := declare(key, max, authorize)
 	a.start = func(_ context.Context, hs *handlers, c *call, req kmsg.Request) turn {
 		r := req.(R)
-		return turn{run: func(ctx context.Context) kmsg.Response { return h(hs, ctx, c, r) }}
+		return turn{run: func(ctx context.Context) kmsg.Response {
+			hs.partitionHandlers.awaitNewPartitions(ctx, req)
+			return h(hs, ctx, c, r)
+		}}
 	}
 	return a
 }
