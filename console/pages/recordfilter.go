@@ -75,16 +75,38 @@ func jsonPath(name string) string {
 // matcher applies a valid recordFilter. It is not safe for concurrent use.
 type matcher struct {
 	recordFilter
-	text    []byte
-	path    string
-	decode  func(value []byte) ([]byte, error)
-	notJSON int64 // values in which no field could be looked up
+	text              *searchText
+	path              string
+	decode, decodeKey schemaDecoder
+	notJSON           int64 // values in which no field could be looked up
 }
 
 func newMatcher(ctx context.Context, node Node, topic string, f recordFilter) *matcher {
-	subject := topic + "-value"
-	return &matcher{recordFilter: f, text: []byte(f.With), path: jsonPath(f.Name),
-		decode: func(value []byte) ([]byte, error) { return node.Decode(ctx, subject, value) }}
+	return &matcher{recordFilter: f, text: newSearchText(f.With, f.Match == "equals"), path: jsonPath(f.Name),
+		decode: newSchemaDecoder(ctx, node, topic+"-value"), decodeKey: newSchemaDecoder(ctx, node, topic+"-key")}
+}
+
+// schemaDecoder converts a key or value to JSON. It returns nil if there is no schema.
+type schemaDecoder func([]byte) ([]byte, error)
+
+// maxFailedSchemas limits the futile registry lookups of a matcher. Any binary data that begins with
+// a zero byte appears to have a schema ID.
+const maxFailedSchemas = 64
+
+func newSchemaDecoder(ctx context.Context, node Node, subject string) schemaDecoder {
+	type schemaPrefix [5]byte
+	failed, decoded := map[schemaPrefix]bool{}, false
+	return func(p []byte) ([]byte, error) {
+		if hasNoSchemas := !decoded && len(failed) >= maxFailedSchemas; hasNoSchemas {
+			return nil, nil
+		}
+		text, err := node.Decode(ctx, subject, p)
+		decoded = decoded || text != nil
+		if err != nil && !decoded && len(p) >= len(schemaPrefix{}) && p[0] == 0 {
+			failed[schemaPrefix(p)] = true
+		}
+		return text, err
+	}
 }
 
 func (m *matcher) matches(r *record.Record) bool {
@@ -93,34 +115,39 @@ func (m *matcher) matches(r *record.Record) bool {
 	}
 	switch m.In {
 	case "key":
-		return m.matchesBytes(r.Key)
+		return m.matchesDecoded(r.Key, m.decodeKey)
 	case "value":
-		return m.matchesBytes(r.Value)
+		return m.matchesDecoded(r.Value, m.decode)
 	case "header":
 		return m.matchesHeader(r)
 	case "json":
 		return len(r.Value) > 0 && m.matchesField(r.Value)
 	}
-	return m.matchesBytes(r.Key) || m.matchesBytes(r.Value) || m.matchesHeader(r)
+	return m.matchesDecoded(r.Key, m.decodeKey) || m.matchesDecoded(r.Value, m.decode) || m.matchesHeader(r)
 }
 
-func (m *matcher) matchesBytes(p []byte) bool {
-	if m.Match == "equals" {
-		return bytes.Equal(p, m.text)
+// matchesDecoded searches p, and the JSON that the console displays for it if it has a schema.
+func (m *matcher) matchesDecoded(p []byte, decode schemaDecoder) bool {
+	if m.text.matches(p) {
+		return true
 	}
-	return bytes.Contains(p, m.text)
+	if len(p) == 0 || len(p) > maxShownBytes {
+		return false
+	}
+	decoded, err := decode(p)
+	return err == nil && decoded != nil && m.text.matches(decoded)
 }
 
 func (m *matcher) matchesHeader(r *record.Record) bool {
 	return slices.ContainsFunc(r.FirstHeaders(maxExportedHeaders), func(h record.Header) bool {
 		if m.Name != "" {
-			return h.Key == m.Name && m.matchesBytes(h.Value)
+			return h.Key == m.Name && m.text.matches(h.Value)
 		}
-		return m.matchesBytes(h.Value) || m.matchesBytes([]byte(h.Key))
+		return m.text.matches(h.Value) || m.text.matches([]byte(h.Key))
 	})
 }
 
-// matchesField compares strings unescaped, and other JSON values as they are written.
+// matchesField compares a string without its quotes, both unescaped and as it is displayed.
 func (m *matcher) matchesField(value []byte) bool {
 	if len(value) <= maxShownBytes {
 		if decoded, err := m.decode(value); err == nil && decoded != nil {
@@ -132,13 +159,14 @@ func (m *matcher) matchesField(value []byte) bool {
 		m.notJSON++
 		return false
 	}
-	// Most records need no parsing: without escapes, a match appears literally.
-	if !bytes.Contains(value, m.text) && bytes.IndexByte(value, '\\') < 0 {
+	// Most records need no parsing: without escapes, the words of a match appear literally.
+	if !bytes.Contains(value, m.text.word) && bytes.IndexByte(value, '\\') < 0 {
 		return false
 	}
 	field := gjson.GetBytes(value, m.path)
 	if field.Type == gjson.String {
-		return m.matchesBytes([]byte(field.Str))
+		displayed := strings.TrimSuffix(strings.TrimPrefix(field.Raw, `"`), `"`)
+		return m.text.matches([]byte(field.Str)) || strings.Contains(m.With, `\`) && m.text.matches([]byte(displayed))
 	}
-	return field.Exists() && m.matchesBytes([]byte(field.Raw))
+	return field.Exists() && m.text.matches([]byte(field.Raw))
 }

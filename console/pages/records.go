@@ -35,6 +35,7 @@ const (
 	unpackedBytes   = 16 << 20
 	maxShownBytes   = 8 << 10 // of one value, and of all headers of a record
 	maxHeaders      = 100     // of one record
+	summaryBytes    = 400     // of a key or value, in the line that summarizes a record
 	maxJSONDepth    = 50      // deeper JSON is not indented, since each level lengthens its lines
 	maxIndentGrowth = 8       // indenting may make JSON this many times as long
 	allPartitions   = 64      // larger topics are browsed one partition at a time
@@ -119,7 +120,7 @@ type shown struct {
 
 // Short is the beginning, in one line.
 func (s shown) Short() string {
-	line := strings.Join(strings.Fields(s.Text[:min(len(s.Text), 400)]), " ")
+	line := strings.Join(strings.Fields(s.Text[:min(len(s.Text), summaryBytes)]), " ")
 	return strings.ToValidUTF8(line, "")
 }
 
