@@ -39,7 +39,8 @@ func clientProperties(file string, environ []string) (map[string]string, error) 
 		if err != nil {
 			return nil, err
 		}
-		text, _ := io.ReadAll(decodeUTF16(bytes.NewReader(data))) // reads from memory
+		decoded, _ := decodeText(bytes.NewReader(data))
+		text, _ := io.ReadAll(decoded) // reads from memory
 		if text = bytes.TrimLeft(text, byteOrderMark+" \t\r\n"); bytes.HasPrefix(text, []byte("{")) {
 			if err := json.Unmarshal(text, &settings); err != nil {
 				return nil, fmt.Errorf("%s: expected a JSON object with string values, as printed by `profile show -o json`: %w", file, err)

@@ -22,6 +22,11 @@ func TestProduceInputForms(t *testing.T) {
 		{"--keep-cr", "\ufeffa\r\n", "=\ufeffa\r;"},
 		{"-k split", "\ufeffk\tv\n\nl\tw\r\n\r\n", "k=v;=;l=w;"},
 		{"-f json", "\ufeff" + record + " \r\n\ufeff" + record + "\n", "k=v;k=v;"},
+		{"", asUTF16("a\r\nb\r\n"), "=a;=b;"},
+		{"-k split", "\xfe\xff\x00k\x00\t\x01\x0a\x00\n", "k=\u010a;"},
+		{"", "\xff\xfe\x00\x00a\x00\x00\x00", "=a;"},
+		{"-f json", `{"key":"k","value":null}`, "k=;"},
+		{"-f json --tombstone", `{"key":"k"}`, "k=;"},
 		{"-f json", asUTF16(record), "k=v;"},
 		{"-f json", `{"key":{"base64":"/w=="},"value":"v","headers":[{"key":"h","value":{"base64":"gA=="}}]}`, "\xff=vh\x80;"},
 		{"-f json", `{"offset":0,"key":"k","value":"v","producerId":7}` + "\n" + `{"offset":1,"key":null,"value":null,"marker":"commit","producerId":7}`, "k=v;"},
@@ -32,9 +37,19 @@ func TestProduceInputForms(t *testing.T) {
 			t.Errorf("%q: %q", c, got)
 		}
 	}
-	for _, line := range []string{`{"value":{"order":1}}`, `{"value":{}}`, `{"value":1}`, `{"value":"v","headersLeftOut":1}`} {
-		if r, err := parseJSON([]byte(line)); err == nil {
+	for _, line := range []string{`{}`, `{"key":"k"}`, `{"key":"k","valueBase64":null}`, `{"value":{"order":1}}`, `{"value":{}}`, `{"value":1}`, `{"value":"v","headersLeftOut":1}`} {
+		if r, err := parseJSON([]byte(line), false); err == nil {
 			t.Errorf("%s became %+v", line, r)
+		}
+	}
+}
+
+func TestProduceWarnsOfGarbledText(t *testing.T) {
+	brokers := fakeCluster(t)
+	wide := asUTF16("one\ntwo\n")
+	for in, want := range map[string]bool{wide: false, "a\n\x00\x00\x01\n": false, wide[2:]: true, wide + "x": true, "plain\n" + wide: true} {
+		if r := run(t, in, "produce", "-t", "t", "-b", brokers); r.failure != nil || strings.Contains(r.err, "may be garbled") != want {
+			t.Errorf("%q: %+v", in, r)
 		}
 	}
 }

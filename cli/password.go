@@ -13,7 +13,8 @@ import (
 // readPassword reads the first line of standard input, because other users can see a command line.
 func (a *app) readPassword(ctx context.Context) (string, error) {
 	read := func() ([]byte, error) {
-		in := bufio.NewScanner(decodeUTF16(a.In))
+		decoded, _ := decodeText(a.In)
+		in := bufio.NewScanner(decoded)
 		in.Scan()
 		return in.Bytes(), in.Err()
 	}

@@ -24,13 +24,14 @@ import (
 const produceHelp = `Produce each line of the files, or of standard input, as one record.
 
 The line ending (LF or CRLF) is not sent, and is optional on the last line. An empty line is a record with an empty value.
+UTF-16 and UTF-32 with a byte order mark are converted to UTF-8.
 A leading byte order mark is dropped. So are blank lines in JSON, and a blank last line with --key split.
 By default the producer is idempotent, uses acks=all and retries, so each line is written exactly once. The command exits with
 status 1 if any line fails, and stops reading after an error that affects all lines, such as a deleted topic.
 
 --key number uses the line number as the key. --key split uses the text before the first separator.
 --format json reads the output of consume --format json, log dump --records -o json and the console's download.
-It keeps keys, values, headers, timestamps and partitions.
+It keeps keys, values, headers, timestamps and partitions. A line without "value" is an error, unless you add --tombstone.
 Add --partition -1 to partition by key instead, for a topic with a different number of partitions.
 --acks-file writes a line "partition offset key" for each acknowledged record.`
 
@@ -160,6 +161,9 @@ func (a *app) produce(ctx context.Context, o produceOptions, files []string) err
 	if n := run.unsplit.Load(); n > 0 {
 		fmt.Fprintf(a.Err, "warning: %s without the separator %q got a null key\n", display.Count(int(n), "line"), o.line.separator)
 	}
+	if run.garbled > 0 {
+		fmt.Fprintf(a.Err, "warning: %s may be garbled: the input looks like UTF-16 that is invalid or was not converted; save it as UTF-8\n", display.Count(run.garbled, "line"))
+	}
 	if run.aborts > 0 {
 		fmt.Fprintf(a.Err, "warning: the input has %s, whose records were produced like all others\n", display.Count(run.aborts, "aborted transaction"))
 	}
@@ -235,6 +239,7 @@ type produceRun struct {
 	read, bytes, acked, failed atomic.Int64
 	unsplit                    atomic.Int64   // lines without the key separator
 	aborts                     int            // abort markers in a log dump
+	garbled                    int            // see inputLine.garbled
 	pending                    sync.WaitGroup // records whose callback has not returned
 
 	mu       sync.Mutex
@@ -328,6 +333,9 @@ func (p *produceRun) send(ctx context.Context, line inputLine) {
 			p.aborts++
 		}
 		return
+	}
+	if line.garbled {
+		p.garbled++
 	}
 	p.read.Add(1)
 	now := time.Now()

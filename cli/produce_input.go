@@ -27,8 +27,8 @@ func (l *lineFormat) flags(cmd *cobra.Command) {
 	f.Int64Var(&l.first, "first-number", 1, "first key; implies --key number")
 	f.StringVar(&l.fixedKey, "fixed-key", "", "use this key for every record")
 	f.StringArrayVarP(&l.headers, "header", "H", nil, "add the header name=value to every record; may be repeated")
-	f.BoolVar(&l.tombstones, "tombstone", false, "send empty values as null")
-	f.BoolVar(&l.keepCR, "keep-cr", false, "keep the carriage return of a CRLF line ending, and a byte order mark")
+	f.BoolVar(&l.tombstones, "tombstone", false, "send empty and missing values as null")
+	f.BoolVar(&l.keepCR, "keep-cr", false, "keep the carriage return of a CRLF line ending, and a byte order mark; do not convert UTF-16")
 }
 
 // resolve applies the flags that imply a key source, and rejects those that would have no effect.
@@ -81,7 +81,7 @@ func (l *lineFormat) record(in inputLine, n int64) (r *kgo.Record, err error) {
 	}
 	if l.format != "json" {
 		r = &kgo.Record{Value: line}
-	} else if r, err = parseJSON(line); err != nil {
+	} else if r, err = parseJSON(line, l.tombstones); err != nil {
 		return nil, fmt.Errorf("line %d is not a record as printed by consume --format json: %w", in.number, err)
 	}
 	switch l.key {

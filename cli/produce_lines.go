@@ -6,8 +6,6 @@ import (
 	"context"
 	"errors"
 	"io"
-
-	"golang.org/x/text/encoding/unicode"
 )
 
 const (
@@ -18,21 +16,12 @@ const (
 	maxSkippedBytes = 1 << 30
 )
 
-// decodeUTF16 converts input that starts with a UTF-16 byte order mark to UTF-8. Windows PowerShell
-// redirects output in that encoding.
-func decodeUTF16(r io.Reader) io.Reader {
-	br := bufio.NewReader(r)
-	if mark, _ := br.Peek(2); string(mark) == "\xff\xfe" || string(mark) == "\xfe\xff" {
-		return unicode.UTF16(unicode.LittleEndian, unicode.ExpectBOM).NewDecoder().Reader(br)
-	}
-	return br
-}
-
 // inputLine is a line without its LF.
 type inputLine struct {
 	text    []byte
 	number  int64 // within its file, from 1
 	tooLong bool  // the text was discarded
+	garbled bool  // it seems to be UTF-16 that was not converted, or its conversion met invalid data
 }
 
 // readLine reads one line, and keeps at most limit bytes in memory.
@@ -57,7 +46,11 @@ func (o produceOptions) readLines(ctx context.Context, r io.Reader, out chan<- [
 	isJSON := o.line.format == "json"
 	limit := int64(o.maxMessage) + int64(len(o.line.separator))
 	if isJSON {
-		r, limit = decodeUTF16(r), limit*jsonExpansion
+		limit *= jsonExpansion
+	}
+	converted := false
+	if isJSON || !o.line.keepCR {
+		r, converted = decodeText(r)
 	}
 	br := bufio.NewReaderSize(r, 1<<20)
 	var batch []inputLine
@@ -66,6 +59,7 @@ func (o produceOptions) readLines(ctx context.Context, r io.Reader, out chan<- [
 	for number := int64(1); ; number++ {
 		line, err := readLine(br, limit)
 		line.number = number
+		line.garbled = looksLikeUTF16(line.text) || converted && bytes.Contains(line.text, []byte("\uFFFD"))
 		if isJSON || number == 1 && !o.line.keepCR { // concatenated JSON files have several marks
 			line.text = bytes.TrimPrefix(line.text, []byte(byteOrderMark))
 		}

@@ -61,27 +61,31 @@ type inputPair struct {
 func (p inputPair) bytes() (key, value []byte) {
 	key, value = p.KeyBase64, p.ValueBase64
 	if key == nil {
-		key = p.Key
+		key = p.Key.data
 	}
 	if value == nil {
-		value = p.Value
+		value = p.Value.data
 	}
 	return key, value
 }
 
 // inputBytes is null, a string, or {"base64": ...} as the console writes binary data.
-type inputBytes []byte
+type inputBytes struct {
+	data    []byte
+	present bool // the field appears, even if it is null
+}
 
 func (b *inputBytes) UnmarshalJSON(data []byte) error {
+	*b = inputBytes{present: true}
 	var plain *string
 	var binary map[string][]byte
 	switch {
 	case json.Unmarshal(data, &plain) == nil:
 		if plain != nil {
-			*b = []byte(*plain)
+			b.data = []byte(*plain)
 		}
 	case json.Unmarshal(data, &binary) == nil && len(binary) == 1 && binary["base64"] != nil:
-		*b = binary["base64"]
+		b.data = binary["base64"]
 	default:
 		return errors.New(`a key or value must be a string, null or {"base64": "..."}`)
 	}
@@ -110,7 +114,8 @@ func printJSON(w *bufio.Writer, r *kgo.Record) error {
 }
 
 // parseJSON rejects unknown fields: an application's own JSON would otherwise become a tombstone.
-func parseJSON(line []byte) (*kgo.Record, error) {
+// So would a line without a value, which is accepted only with valueOptional.
+func parseJSON(line []byte, valueOptional bool) (*kgo.Record, error) {
 	var v *inputRecord
 	dec := json.NewDecoder(bytes.NewReader(line))
 	dec.DisallowUnknownFields()
@@ -125,6 +130,8 @@ func parseJSON(line []byte) (*kgo.Record, error) {
 		return nil, markerLine(v.Marker)
 	case v.Marker != "":
 		return nil, errors.New("a marker must be commit or abort")
+	case !v.Value.present && v.ValueBase64 == nil && !valueOptional:
+		return nil, errors.New(`it has no "value"; to delete its key, write "value": null or add --tombstone`)
 	case v.HeadersLeftOut > 0:
 		return nil, errors.New("the console omitted some of its headers; export it with consume")
 	}
