@@ -57,7 +57,7 @@ func (a *app) clusterHealth() *cobra.Command {
 		}}
 	admin.flag(cmd, "admin address of the node")
 	cmd.Flags().BoolVar(&ready, "ready", false, "check only that the node serves clients (/readyz)")
-	cmd.Flags().BoolVar(&inSync, "insync", false, "check that a rolling restart may go on to the next node (/readyz?insync)")
+	cmd.Flags().BoolVar(&inSync, "insync", false, "check that a rolling restart may continue with the next node (/readyz?insync)")
 	return cmd
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -11,13 +12,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/cli/balance"
+	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/display"
 )
 
 const reassignHelp = `Add replicas to partitions, move them to given brokers, or cancel their reassignment.
 
 Without --yes the command only prints the plan. With --yes it waits for completion; Ctrl-C does not cancel the reassignment.
-Partitions stay available: a replica is removed only when the new ones are in sync.`
+Partitions stay available: a replica is removed only when the new ones are in sync. A cancellation takes effect once the
+partition has a leader.`
 
 func (a *app) topicReassign() *cobra.Command {
 	var b brokers
@@ -62,7 +65,10 @@ func (a *app) topicReassign() *cobra.Command {
 			if err := a.move(ctx, adm, moves); err != nil {
 				return err
 			}
-			return a.awaitMoves(ctx, adm, wanted) // an interrupted run may have started some
+			if err := a.awaitMoves(ctx, adm, wanted); err != nil { // an interrupted run may have started some
+				return err
+			}
+			return confirmMoves(ctx, adm, wanted.Topics(), moves)
 		})}
 	b.flag(cmd)
 	f := cmd.Flags()
@@ -73,6 +79,27 @@ func (a *app) topicReassign() *cobra.Command {
 	cmd.MarkFlagsOneRequired("replication-factor", "brokers", "cancel")
 	cmd.MarkFlagsMutuallyExclusive("replication-factor", "brokers", "cancel")
 	return cmd
+}
+
+// confirmMoves fails unless the partitions have their planned replicas, because a reassignment also
+// ends when it is cancelled. It allows time for the brokers' metadata to catch up.
+func confirmMoves(ctx context.Context, adm *kadm.Client, names []string, moves []balance.Move) error {
+	deadline := time.Now().Add(responseTimeout)
+	for {
+		topics, err := adm.ListTopicsWithInternal(ctx, names...)
+		if err != nil {
+			return fmt.Errorf("confirm the reassignment: %w", err)
+		}
+		i := slices.IndexFunc(moves, func(m balance.Move) bool { return !slices.Equal(topics[m.Topic].Partitions[m.Number].Replicas, m.To) })
+		switch {
+		case i < 0:
+			return nil
+		case time.Now().After(deadline):
+			return fmt.Errorf("%s-%d is not on brokers %s: its reassignment was cancelled or replaced", moves[i].Topic, moves[i].Number, joinInts(moves[i].To))
+		case !clock.Sleep(ctx, reassignPollInterval):
+			return ctx.Err()
+		}
+	}
 }
 
 func (l layout) planGrowth(selected []balance.Partition, factor int) ([]balance.Move, error) {

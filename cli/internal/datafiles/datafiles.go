@@ -31,6 +31,7 @@ const (
 	lockFile      = ".lock"
 	identityFile  = "meta.properties" // also the prefix of its copy
 	partitionsDir = "partitions"
+	raftDir       = "raft"
 	contactFile   = "expected-by"
 )
 
@@ -92,7 +93,8 @@ func Open(name string, logger *slog.Logger) (*Path, error) {
 func findRoot(name string) (string, error) {
 	for dir := name; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
 		isBatch := filepath.Base(filepath.Dir(dir)) == holdingArea
-		if !isBatch && (exists(filepath.Join(dir, lockFile)) || exists(filepath.Join(dir, identityFile))) {
+		hasNodeLock := filepath.Base(dir) != raftDir && exists(filepath.Join(dir, lockFile)) // the metadata log has its own
+		if !isBatch && (hasNodeLock || exists(filepath.Join(dir, identityFile))) {
 			return dir, nil
 		}
 	}
@@ -281,7 +283,7 @@ func (p *Path) removeEmptyParents() {
 // AcceptLossFile returns the file whose presence lets the node start once without the metadata
 // that it has lost.
 func (p *Path) AcceptLossFile() (string, error) {
-	raft := filepath.Join(p.root, "raft")
+	raft := filepath.Join(p.root, raftDir)
 	if p.String() != p.root || !exists(raft) {
 		return "", fmt.Errorf("%s has no metadata log: specify the first of the node's log.dirs", p)
 	}
