@@ -2,6 +2,9 @@ package broker
 
 import (
 	"context"
+	"errors"
+	"slices"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -31,12 +34,21 @@ var listOffsetsRule = eachOf(func(r *kmsg.ListOffsetsRequest) *[]kmsg.ListOffset
 		resp.Topics = append(resp.Topics, out)
 	})
 
+// debuggingReplica is the replica ID of tools that compare replicas, and so also read from followers.
+const debuggingReplica = -2
+
+// followerOffsets is an optional extension of Partitions; see partition.Manager.
+type followerOffsets interface {
+	ListReplicaOffset(topic string, n int32, ts int64, epoch id.LeaderEpoch, level partition.Isolation) (partition.TimedOffset, error)
+}
+
 // maxOldOffsets bounds the list of a ListOffsets v0, whatever the client asks.
 const maxOldOffsets = 100_000
 
 // listOffsets returns one offset per partition, or a list of offsets for v0.
 func (h *partitionHandlers) listOffsets(ctx context.Context, _ *call, req *kmsg.ListOffsetsRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.ListOffsetsResponse)
+	h.awaitFollowers(ctx, req)
 	var lookups tieredLookups
 	for i := range req.Topics {
 		t := kmsg.NewListOffsetsResponseTopic()
@@ -60,6 +72,28 @@ func (h *partitionHandlers) listOffsets(ctx context.Context, _ *call, req *kmsg.
 	}
 	lookups.run(ctx)
 	return resp
+}
+
+// awaitFollowers briefly delays a debugging request until this broker's in-sync replicas are
+// readable. A follower is not until its first fetch from a new leader has returned.
+func (h *partitionHandlers) awaitFollowers(ctx context.Context, req *kmsg.ListOffsetsRequest) {
+	replicas, ok := h.deps.Partitions.(followerOffsets)
+	if !ok || req.ReplicaID != debuggingReplica {
+		return
+	}
+	wait := poller{begun: time.Now(), pause: openPoll}
+	for _, t := range req.Topics {
+		for _, p := range t.Partitions {
+			wait.until(ctx, func() time.Duration {
+				_, err := replicas.ListReplicaOffset(t.Topic, p.Partition, partition.TimestampLatest, -1, partition.ReadUncommitted)
+				row, exists := h.deps.Views.View().Partition(t.Topic, p.Partition)
+				if errors.Is(err, partition.ErrNotLeader) && exists && slices.Contains(row.ISR, h.cfg.ID) {
+					return 2 * openWait
+				}
+				return 0
+			})
+		}
+	}
 }
 
 // knowsTimestamp reports whether the request version supports the sentinel timestamp ts.
@@ -96,7 +130,11 @@ func (h *partitionHandlers) listOffset(req *kmsg.ListOffsetsRequest, topic strin
 		out.ErrorCode = kerr.UnsupportedVersion.Code
 		return out
 	}
-	at, err := h.deps.Partitions.ListOffset(topic, p.Partition, p.Timestamp, id.LeaderEpoch(p.CurrentLeaderEpoch), partition.Isolation(req.IsolationLevel))
+	lookup := h.deps.Partitions.ListOffset
+	if replicas, ok := h.deps.Partitions.(followerOffsets); ok && req.ReplicaID == debuggingReplica {
+		lookup = replicas.ListReplicaOffset
+	}
+	at, err := lookup(topic, p.Partition, p.Timestamp, id.LeaderEpoch(p.CurrentLeaderEpoch), partition.Isolation(req.IsolationLevel))
 	if err != nil {
 		out.ErrorCode = oldCode(codeOf(err), req.Version, listOffsetsCodes)
 		return out // offset, timestamp and epoch are -1

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"maps"
+	"path/filepath"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -49,6 +50,9 @@ func (h *partitionHandlers) describeLogDirs(_ context.Context, _ *call, req *kms
 	for _, d := range h.deps.Partitions.Disks() {
 		dir, topics := kmsg.NewDescribeLogDirsResponseDir(), sizes[d.Dir]
 		dir.Dir, dir.TotalBytes, dir.UsableBytes = d.Dir, d.Total, d.Usable
+		if absolute, err := filepath.Abs(d.Dir); err == nil { // as in Kafka, also for a relative log.dirs
+			dir.Dir = absolute
+		}
 		if d.Lost != nil {
 			dir.ErrorCode, topics = kerr.KafkaStorageError.Code, nil
 		}

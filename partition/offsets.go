@@ -69,12 +69,30 @@ func (m *Manager) ListOffset(topic string, partition int32, ts int64, epoch id.L
 	if err != nil {
 		return TimedOffset{}, err
 	}
+	return s.listOffset(ts, level)
+}
+
+// ListReplicaOffset is like ListOffset, but an in-sync follower also responds, from its own log.
+func (m *Manager) ListReplicaOffset(topic string, partition int32, ts int64, epoch id.LeaderEpoch, level Isolation) (TimedOffset, error) {
+	r, err := m.replicas.Lookup(topic, partition)
+	if err != nil {
+		return TimedOffset{}, err
+	}
+	_, needsLeader := extension.ParseEndAt(ts)
+	snapshot, err := r.BeginRead(epoch, !needsLeader)
+	if err != nil {
+		return TimedOffset{}, err
+	}
+	return (&leaderRead{snapshot, m}).listOffset(ts, level)
+}
+
+func (s *leaderRead) listOffset(ts int64, level Isolation) (_ TimedOffset, err error) {
 	end := s.HighWatermark
 	if level == ReadCommitted {
 		end = s.Log.FirstUnstable(s.HighWatermark)
 	}
 	if ts == TimestampEarliest || ts >= 0 {
-		if err := m.checkStartKnown(s.Replica, s.span()); err != nil {
+		if err := s.m.checkStartKnown(s.Replica, s.span()); err != nil {
 			return noOffset, err
 		}
 	}

@@ -155,7 +155,7 @@ func (m *Manager) rolledBack() bool {
 }
 
 // MoveReplica moves a replica to the log directory dir, named as in DiskInfo. Errors:
-// ErrLogDirNotFound, ErrStorage, ErrUnknownTopicOrPartition, and ErrReplicaNotAvailable if the
+// ErrLogDirNotFound, ErrStorage, and ErrUnknownTopicOrPartition or ErrReplicaNotAvailable if the
 // replica is not here yet, in which case it will be created in dir.
 func (m *Manager) MoveReplica(topic string, partition int32, dir string) error {
 	return m.moves.Move(topic, partition, dir)

@@ -16,6 +16,7 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/internal/replica"
 	"github.com/barnabas-mq/barnabas/partition/internal/task"
 	"github.com/barnabas-mq/barnabas/partition/log"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 // A move between log directories (KIP-113) copies the log while it is in use. The reconciler then
@@ -238,7 +239,9 @@ func (ms *Mover) Finish(ctx context.Context, r *replica.Replica) bool {
 func (ms *Mover) Move(topic string, partition int32, dir string) error {
 	var to *logdir.Dir
 	for _, d := range ms.dirs.All {
-		if filepath.Dir(d.Path) == filepath.Clean(dir) {
+		configured := filepath.Dir(d.Path)
+		absolute, _ := filepath.Abs(configured) // empty on failure, which matches no cleaned path
+		if asked := filepath.Clean(dir); asked == configured || asked == absolute {
 			to = d
 		}
 	}
@@ -250,6 +253,7 @@ func (ms *Mover) Move(topic string, partition int32, dir string) error {
 	}
 	tp := id.TopicPartition{Topic: topic, Partition: partition}
 	if _, ok := ms.env.View().Partition(topic, partition); !ok {
+		ms.prefer(tp, to)
 		return fmt.Errorf("%w: %s-%d", errcode.ErrUnknownTopicOrPartition, topic, partition)
 	}
 	r := ms.replicas.Find(tp)
@@ -268,4 +272,18 @@ func (ms *Mover) Move(topic string, partition int32, dir string) error {
 	}
 	ms.kick.Notify()
 	return nil
+}
+
+// maxPreferences bounds Mover.wanted against requests for partitions that are never created.
+const maxPreferences = 10_000
+
+// prefer records the directory for a partition that is not in this broker's metadata yet, as Kafka
+// does, so that a replica can be placed before its topic is created.
+func (ms *Mover) prefer(tp id.TopicPartition, to *logdir.Dir) {
+	ms.mu.Lock()
+	defer ms.mu.Unlock()
+	ms.dropLocked(tp)
+	if len(ms.wanted) < maxPreferences && state.ValidTopicName(tp.Topic) == "" {
+		ms.wanted[tp] = &move{to: to}
+	}
 }
