@@ -16,7 +16,7 @@ import (
 
 const (
 	notAsked        = -1 << 31
-	groupOperations = 1<<3 | 1<<6 | 1<<8 // read, delete, describe: nothing is forbidden
+	groupOperations = 1<<3 | 1<<6 | 1<<8 | 1<<10 | 1<<11 // Read, Delete, Describe, DescribeConfigs and AlterConfigs
 )
 
 // describe answers for groups of all kinds as Kafka's tools expect it (GroupMetadataManager.describeGroups). A group that does
@@ -31,11 +31,14 @@ func (c *Coordinator) describe(r core.Request, req *kmsg.DescribeGroupsRequest) 
 		}
 		kind, st := c.kind(name)
 		switch {
-		case state.ValidGroupID(name) != "":
+		case name != "" && state.ValidGroupID(name) != "": // Kafka allows an empty ID, so that group is merely unknown
 			out.ErrorCode = kerr.InvalidGroupID.Code
 		case kind == kindNone, kind == kindShare: // no member of a share group is like one of the others
 			if out.State = "Dead"; req.Version >= 6 {
-				why := "there is no group " + name
+				why := "Group " + name + " not found."
+				if kind == kindShare {
+					why = "Group " + name + " is not a classic group."
+				}
 				out.ErrorCode, out.ErrorMessage = kerr.GroupIDNotFound.Code, &why
 			}
 		default:

@@ -59,9 +59,7 @@ func (c *Coordinator) describeConsumer(m *state.Member) kmsg.ConsumerGroupDescri
 	if m.Consumer.Rack != "" {
 		o.RackID = &m.Consumer.Rack
 	}
-	if m.Consumer.Regex != "" {
-		o.SubscribedTopicRegex = &m.Consumer.Regex
-	}
+	o.SubscribedTopicRegex = &m.Consumer.Regex // never null, as in Kafka
 	if o.MemberType = 1; len(m.Protocols) > 0 {
 		o.MemberType = 0
 	}

@@ -194,12 +194,40 @@ func (c *migration) downgradesAtJoin(g *group.Group, joining string) bool {
 
 // Downgrade converts a consumer group to a classic group, and starts a rebalance.
 func (c *migration) Downgrade(g *group.Group, cause, text string) {
+	c.convertToClassic(g, text)
+	c.classic.Prepare(g, cause, text+": the group reverted to the classic protocol")
+}
+
+// keepsAssignment reports whether a consumer group of classic members can convert without a
+// rebalance: no new epoch is due, and every member holds its target under the same protocol.
+func keepsAssignment(g *group.Group) bool {
+	members := g.Members()
+	unsettled := func(m *state.Member) bool {
+		holdsTarget := m.Consumer.State == state.MemberStable && m.Consumer.Assigned.Equal(m.Consumer.Target)
+		return !holdsTarget || m.Protocols[0].Name != members[0].Protocols[0].Name
+	}
+	return g.Draft.NewEpoch == nil && g.TopicsMoved == nil && !slices.ContainsFunc(members, unsettled)
+}
+
+// downgradeInPlace converts a consumer group without a rebalance, and responds to the JoinGroup of
+// a static member. That member must learn that it is the leader, because in a classic group only
+// the leader watches for new partitions. It must also skip the assignment, which needs v9.
+func (c *migration) downgradeInPlace(g *group.Group, r core.Request, member, text string) {
+	c.convertToClassic(g, text)
+	g.Draft.Row.Leader = member
+	resp := classic.Joined(&g.Draft.Row, member, r.Kafka.Body.GetVersion())
+	resp.SkipAssignment = true
+	c.RespondAfterDraft(g, r, resp)
+}
+
+// convertToClassic rewrites a consumer group's draft as a classic group of the same generation.
+func (c *migration) convertToClassic(g *group.Group, text string) {
 	d := g.Draft
 	row := &d.Row
 	for i, m := range row.Members {
 		n := *m
-		// This assignment is never sent, since a rebalance follows. It records what the member may
-		// still be consuming.
+		// This records what the member may still be consuming. If it is revoking partitions, a
+		// rebalance follows and the assignment is never sent.
 		n.Consumer, n.Assignment = nil, c.assignment(m, slices.Concat(m.Consumer.Assigned, m.Consumer.Revoking))
 		row.Members[i] = &n
 		if s := g.Sessions[m.ID]; s != nil {
@@ -215,14 +243,13 @@ func (c *migration) Downgrade(g *group.Group, cause, text string) {
 	d.NewEpoch, d.Replies, d.Gone, d.KindChanged = nil, nil, nil, true
 	g.Converging = nil
 	c.Do(core.Action{Note: core.NewNote("converting consumer group to classic group", "group", g.Name, "members", len(row.Members), "reason", text)})
-	c.classic.Prepare(g, cause, text+": the group reverted to the classic protocol")
 }
 
 // assignment encodes partitions for a classic member, in its subscription's version.
 func (c *migration) assignment(m *state.Member, partitions state.PartitionSet) []byte {
 	a := kmsg.NewConsumerMemberAssignment()
 	if meta, err := subscription(m, ""); err == nil {
-		a.Version = min(meta.Version, 2)
+		a.Version = min(meta.Version, 3)
 	}
 	for _, tp := range partitions.Sorted() {
 		if t, ok := c.View.TopicByID(tp.TopicID); ok {
@@ -237,7 +264,7 @@ func (c *migration) assignment(m *state.Member, partitions state.PartitionSet) [
 func (c *migration) join(g *group.Group, r core.Request, req *kmsg.JoinGroupRequest) {
 	m := classic.MemberOf(r.Kafka, req)
 	if e := c.refuse(g, m, req); e != nil {
-		c.Fail(r, e)
+		c.Do(core.Action{Request: r.ID, Answer: group.Failure(req, e, "")}) // Kafka's consumer groups do not echo the member ID
 		return
 	}
 	meta, err := subscription(m, "")
@@ -298,6 +325,10 @@ func (c *migration) join(g *group.Group, r core.Request, req *kmsg.JoinGroupRequ
 		what := " joined, and only classic members remain"
 		if old != nil && !old.Classic() {
 			what = " replaced a consumer protocol member"
+			if req.Version >= 9 && !changed && keepsAssignment(g) {
+				c.downgradeInPlace(g, r, m.ID, group.MemberText(m)+what)
+				return
+			}
 		}
 		c.Downgrade(g, "join", group.MemberText(m)+what)
 		c.classic.Park(g, r, g.Current().Member(m.ID), req)
@@ -326,6 +357,8 @@ func (c *migration) refuse(g *group.Group, m *state.Member, req *kmsg.JoinGroupR
 		return kerr.GroupMaxSizeReached
 	case req.ProtocolType != "consumer" || len(m.Protocols) == 0 || c.Config.Migration == core.MigrateNone:
 		return kerr.InconsistentGroupProtocol
+	case !sharesProtocol(g, m, in):
+		return kerr.InconsistentGroupProtocol
 	case m.ID != "" && (m.Instance != "" && in == nil || !known && g.Sessions[m.ID] == nil):
 		// Kafka accepts unknown IDs, but a removed member may still be consuming its old partitions
 		// and must learn that it lost them.
@@ -344,16 +377,20 @@ func (c *migration) refuse(g *group.Group, m *state.Member, req *kmsg.JoinGroupR
 			return kerr.InconsistentGroupProtocol
 		}
 	}
+	return nil
+}
+
+// sharesProtocol reports whether m has a protocol in common with the other classic members. in is
+// the static member that it replaces, or nil.
+func sharesProtocol(g *group.Group, m, in *state.Member) bool {
 	others := []*state.Member{m}
 	for _, o := range g.Members() {
 		if len(o.Protocols) > 0 && o.ID != m.ID && (in == nil || o.ID != in.ID) {
 			others = append(others, o)
 		}
 	}
-	if _, ok := classic.Vote(others); !ok {
-		return kerr.InconsistentGroupProtocol
-	}
-	return nil
+	_, ok := classic.Vote(others)
+	return ok
 }
 
 // check looks up a classic member of a consumer group, and validates its instance ID and

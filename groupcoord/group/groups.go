@@ -158,7 +158,7 @@ func Failure(req kmsg.Request, e *kerr.Error, member string) kmsg.Response {
 		resp.ErrorCode = e.Code
 		resp.ErrorMessage = &e.Description
 	case *kmsg.StreamsGroupHeartbeatResponse:
-		resp.ErrorCode = e.Code
+		resp.ErrorCode, resp.Status = e.Code, []kmsg.StreamsGroupHeartbeatResponseStatus{}
 		resp.ErrorMessage = &e.Description
 	case *kmsg.StreamsGroupTopologyDescriptionUpdateResponse:
 		resp.ErrorCode = e.Code

@@ -188,7 +188,7 @@ func (c *Protocol) Plan(g *group.Group) {
 		return
 	}
 	row := &d.Row
-	row.Generation = max(g.Highest, row.Generation, 0) + 1
+	row.Generation = max(g.Highest, row.Generation, 1) + 1 // a new group's first is 2, as in Kafka
 	row.ProtocolType, row.Protocol = "share", assignor
 	partitions, seats := c.assignorInput(row.Members)
 	row.Subscribed = digest(partitions)

@@ -14,7 +14,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// Kafka 4.4's values for how often members report task offsets, and how far a task's state may lag.
+// Kafka 4.4's defaults for how often members report task offsets, and how far a task's state may lag.
 const (
 	taskOffsetIntervalMs  = 60_000
 	acceptableRecoveryLag = 10_000
@@ -52,8 +52,9 @@ func (c *Protocol) response(g *group.Group, m *state.Member, req *heartbeat, ful
 	if beat >= session { // validated separately; one may come from the broker's configuration
 		beat = max(session/3, 1)
 	}
-	resp.HeartbeatIntervalMillis, resp.TaskOffsetIntervalMillis = int32(beat), taskOffsetIntervalMs
-	resp.AcceptableRecoveryLagLegacy, resp.AcceptableRecoveryLag = acceptableRecoveryLag, acceptableRecoveryLag
+	resp.HeartbeatIntervalMillis, resp.TaskOffsetIntervalMillis = int32(beat), int32(c.Setting(g.Name, topology.OffsetIntervalSetting, taskOffsetIntervalMs))
+	lag := c.Setting(g.Name, topology.RecoveryLagSetting, acceptableRecoveryLag)
+	resp.AcceptableRecoveryLagLegacy, resp.AcceptableRecoveryLag = int32(lag), lag
 	resp.Status = c.status(g, m)
 	if req.Version >= 1 && req.MemberEpoch > 0 && g.Current().Streams.Description == nil && c.Now >= g.DescribeAt {
 		resp.TopologyDescriptionRequired, g.DescribeAt = true, c.Now+describeAgain // ask only one member
