@@ -266,6 +266,9 @@ func producedPartition(version int16, n int32, r *partition.AppendResult, blamed
 	if wrong := (*partition.RecordsError)(nil); errors.As(r.Err, &wrong) && len(wrong.Indexes) <= *blamed {
 		*blamed -= len(wrong.Indexes)
 		why := wrong.Why.Error()
+		if codeOf(wrong.Why) == kerr.InvalidTimestamp.Code { // Kafka's summary; each record error has the cause
+			text = "One or more records have been rejected due to invalid timestamp"
+		}
 		for _, i := range wrong.Indexes {
 			p.ErrorRecords = append(p.ErrorRecords, kmsg.ProduceResponseTopicPartitionErrorRecord{RelativeOffset: i, ErrorMessage: &why})
 		}

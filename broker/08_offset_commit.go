@@ -59,6 +59,9 @@ func (h *groupHandlers) offsetCommit(ctx context.Context, c *call, req *kmsg.Off
 		cmd.From, cmd.Generation, cmd.NotSince = statepb.OffsetOrigin_ORIGIN_ZNODE, -1, int64(v.ZXID())
 	}
 	whole := h.refuseGroup(v, req.Group, req.Version)
+	if req.Group == "" && cmd.Generation >= 0 { // a member's commit, and no member can join this group
+		whole = h.unknownGroupCode(kerr.IllegalGeneration.Code, req.Group, req.Version >= 9)
+	}
 	var taken []*int16 // codes of the items of cmd
 	for i := range req.Topics {
 		t := kmsg.NewOffsetCommitResponseTopic()
@@ -88,7 +91,22 @@ func (h *groupHandlers) offsetCommit(ctx context.Context, c *call, req *kmsg.Off
 	if len(cmd.Items) > 0 {
 		h.commit(withRequester(ctx, c, req.Group), cmd, taken)
 	}
+	for _, code := range taken {
+		*code = h.unknownGroupCode(*code, req.Group, req.Version >= 9)
+	}
 	return resp
+}
+
+// unknownGroupCode refines a commit's error code. A member of a group that does not exist gets
+// ILLEGAL_GENERATION, or GROUP_ID_NOT_FOUND if its request version has that code.
+func (b *broker) unknownGroupCode(code int16, group string, hasGroupNotFound bool) int16 {
+	if code != kerr.IllegalGeneration.Code || !hasGroupNotFound {
+		return code
+	}
+	if _, exists := b.deps.Views.View().Group(group); exists {
+		return code
+	}
+	return kerr.GroupIDNotFound.Code
 }
 
 // committer returns the client identity recorded with committed offsets.

@@ -123,6 +123,7 @@ func (h *groupHandlers) fetchGroup(v *state.View, version, leadershipCode int16,
 		}
 		return out
 	}
+	var unknownIDs []kmsg.OffsetFetchResponseGroupTopic // listed last, as in Kafka
 	for i := range g.Topics {
 		t := kmsg.NewOffsetFetchResponseGroupTopic()
 		t.Topic, t.TopicID = g.Topics[i].Topic, g.Topics[i].TopicID
@@ -153,8 +154,13 @@ func (h *groupHandlers) fetchGroup(v *state.View, version, leadershipCode int16,
 			}
 			t.Partitions = append(t.Partitions, p)
 		}
-		out.Topics = append(out.Topics, t)
+		if version >= 10 && !known {
+			unknownIDs = append(unknownIDs, t)
+		} else {
+			out.Topics = append(out.Topics, t)
+		}
 	}
+	out.Topics = append(out.Topics, unknownIDs...)
 	return out
 }
 

@@ -83,7 +83,7 @@ func (h *topicHandlers) createTopic(ctx context.Context, c *call, req *kmsg.Crea
 	}
 	for _, c := range t.Configs {
 		if c.Value == nil {
-			return faultOf(kerr.InvalidConfig, fmt.Sprintf("configuration %s has no value", clip(c.Name)))
+			return faultOf(kerr.InvalidConfig, "Null value not supported for topic configs: "+clip(c.Name))
 		}
 		if _, ok := w.configs[c.Name]; ok {
 			return faultOf(kerr.InvalidConfig, fmt.Sprintf("duplicate configuration %s in the request", clip(c.Name)))

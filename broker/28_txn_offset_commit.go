@@ -87,22 +87,22 @@ func (h *transactionHandlers) txnOffsetCommit(ctx context.Context, c *call, req 
 	r, err := h.transactAsCoordinator(ctx, name, &statepb.Command{Body: &statepb.Command_StageOffsets{StageOffsets: &statepb.StageOffsets{
 		Id: name, Producer: req.ProducerID, Epoch: int32(req.ProducerEpoch), Offsets: cmd, MustBeOpen: req.Version < 5}}})
 	for i, code := range taken {
-		*code = stagedCode(r, err)
+		*code = h.unknownGroupCode(stagedCode(req.Version, r, err), req.Group, req.Version >= 6)
 		if *code == 0 && i < len(r.Parts) {
-			*code = stagedCode(r.Parts[i], nil)
+			*code = stagedCode(req.Version, r.Parts[i], nil)
 		}
 	}
 	return resp
 }
 
-// stagedCode maps a result to a TxnOffsetCommit error code. Clients of this API understand neither
-// STALE_MEMBER_EPOCH (OffsetMetadataManager) nor PRODUCER_FENCED.
-func stagedCode(r *statepb.Result, err error) int16 {
+// stagedCode maps a result to a TxnOffsetCommit error code. Clients of this API do not understand
+// PRODUCER_FENCED, or STALE_MEMBER_EPOCH before v6.
+func stagedCode(version int16, r *statepb.Result, err error) int16 {
 	f := transactionFault(r, err, false)
 	switch {
 	case f == nil || err == nil && r.Code == statepb.Code_OFFSET_STALE:
 		return 0
-	case f.code == kerr.StaleMemberEpoch.Code:
+	case f.code == kerr.StaleMemberEpoch.Code && version < 6:
 		return kerr.IllegalGeneration.Code
 	}
 	return f.code

@@ -2,7 +2,6 @@ package broker
 
 import (
 	"context"
-	"fmt"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -37,7 +36,7 @@ func (h *configHandlers) alterConfigs(ctx context.Context, _ *call, req *kmsg.Al
 			set := map[string]string{}
 			for _, c := range r.Configs {
 				if c.Value == nil {
-					return nil, faultOf(kerr.InvalidRequest, fmt.Sprintf("configuration %s has no value", clip(c.Name)))
+					return nil, nullValueFault(c.Name)
 				}
 				set[c.Name] = *c.Value
 			}

@@ -60,8 +60,10 @@ func (h *topicHandlers) growTopic(ctx context.Context, c *call, req *kmsg.Create
 		return faultOf(kerr.InvalidTopicException, t.Name+" is an internal topic, and its partition count cannot be changed")
 	case t.Mirror != "":
 		return faultOf(kerr.InvalidTopicException, t.ReadOnlyReason())
-	case asked.Count <= t.Partitions:
-		return faultOf(kerr.InvalidPartitions, fmt.Sprintf("topic %s has %d partitions; the requested count, %d, must be higher", t.Name, t.Partitions, asked.Count))
+	case asked.Count == t.Partitions: // tools recognize this harmless case by Kafka's message
+		return faultOf(kerr.InvalidPartitions, fmt.Sprintf("Topic already has %d partition(s).", t.Partitions))
+	case asked.Count < t.Partitions:
+		return faultOf(kerr.InvalidPartitions, fmt.Sprintf("The topic %s currently has %d partition(s); %d would not be an increase.", t.Name, t.Partitions, asked.Count))
 	case asked.Count > state.MaxPartitions:
 		return faultOf(kerr.InvalidPartitions, fmt.Sprintf("a topic is limited to %d partitions, but %d were requested", state.MaxPartitions, asked.Count))
 	}
@@ -84,16 +86,13 @@ func morePartitions(v *state.View, t *state.Topic, asked *kmsg.CreatePartitionsR
 	rf := len(first.Target())
 	if asked.Assignment != nil {
 		if int32(len(asked.Assignment)) != n {
-			return nil, faultOf(kerr.InvalidReplicaAssignment, fmt.Sprintf("the request adds %d partitions but contains %d replica assignments", n, len(asked.Assignment)))
+			return nil, faultOf(kerr.InvalidReplicaAssignment, fmt.Sprintf("Attempted to add %d additional partition(s), but only %d assignment(s) were specified.", n, len(asked.Assignment)))
 		}
 		byPartition := map[int32][]int32{}
 		for i, a := range asked.Assignment {
-			if len(a.Replicas) != rf {
-				return nil, faultOf(kerr.InvalidReplicaAssignment, fmt.Sprintf("the topic's replication factor is %d, but the assignment has %d replicas", rf, len(a.Replicas)))
-			}
 			byPartition[t.Partitions+int32(i)] = a.Replicas
 		}
-		return validateAssignments(v, byPartition, t.Partitions)
+		return validateAssignments(v, byPartition, t.Partitions, rf)
 	}
 	brokers, f := placementBrokers(v, rf)
 	if f != nil {

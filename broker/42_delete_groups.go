@@ -32,7 +32,9 @@ func (h *groupHandlers) deleteGroups(ctx context.Context, c *call, req *kmsg.Del
 	each(len(req.Groups), func(i int) {
 		out := kmsg.NewDeleteGroupsResponseGroup()
 		out.Group = req.Groups[i]
-		if out.ErrorCode = h.refuseGroup(v, out.Group, 1); out.ErrorCode == 0 {
+		if out.Group == "" { // Kafka allows this ID, and here no such group can exist
+			out.ErrorCode = kerr.GroupIDNotFound.Code
+		} else if out.ErrorCode = h.refuseGroup(v, out.Group, 1); out.ErrorCode == 0 {
 			out.ErrorCode = h.deleteGroup(ctx, &statepb.DeleteGroup{Group: out.Group, KeepZookeeper: keepZooKeeper})
 		}
 		resp.Groups[i] = out
@@ -79,6 +81,9 @@ func subscribed(v *state.View, g *state.Group) (topics map[string]bool, all bool
 		if m.Consumer != nil {
 			for _, t := range m.Consumer.Topics {
 				topics[t] = true
+			}
+			if m.Consumer.Regex == "" {
+				continue
 			}
 			for _, tp := range slices.Concat(m.Consumer.Target, m.Consumer.Assigned, m.Consumer.Revoking) { // by regex
 				if t, ok := v.TopicByID(tp.TopicID); ok {

@@ -117,9 +117,12 @@ func (h *topicHandlers) elect(ctx context.Context, req *kmsg.ElectLeadersRequest
 // loss.
 func election(v *state.View, topic string, p int32, unclean, all bool) (*statepb.Election, *fault) {
 	t, ok := v.Topic(topic)
-	row, ok2 := v.Partition(topic, p)
-	if !ok || !ok2 {
-		return nil, faultOf(kerr.UnknownTopicOrPartition, "")
+	if !ok {
+		return nil, faultOf(kerr.UnknownTopicOrPartition, "No such topic as "+clip(topic))
+	}
+	row, ok := v.Partition(topic, p)
+	if !ok {
+		return nil, faultOf(kerr.UnknownTopicOrPartition, fmt.Sprintf("No such partition as %s-%d", topic, p))
 	}
 	live := func(b id.BrokerID) bool {
 		r, ok := v.Broker(b)
@@ -132,7 +135,7 @@ func election(v *state.View, topic string, p int32, unclean, all bool) (*statepb
 	case !unclean && row.Leader == first, unclean && all && row.Leader != id.NoBroker && !unsure:
 		return nil, faultOf(kerr.ElectionNotNeeded, "")
 	case !unclean && (!live(first) || !slices.Contains(row.ISR, first)):
-		return nil, faultOf(kerr.PreferredLeaderNotAvailable, fmt.Sprintf("the preferred leader, broker %d, is offline or out of sync", first))
+		return nil, faultOf(kerr.PreferredLeaderNotAvailable, fmt.Sprintf("The preferred leader was not available. Broker %d is offline or out of sync.", first))
 	case !unclean:
 		e.Leader = int32(first)
 		return e, nil

@@ -113,7 +113,7 @@ func increments(row *state.Config, k *configKind, ops []kmsg.IncrementalAlterCon
 	for i := range ops {
 		name := ops[i].Name
 		if twice[name] {
-			return nil, faultOf(kerr.InvalidRequest, fmt.Sprintf("duplicate configuration %s in the request", clip(name)))
+			return nil, faultOf(kerr.InvalidRequest, "Error due to duplicate config keys")
 		}
 		if ops[i].Op == kmsg.IncrementalAlterConfigOpDelete {
 			cmd.Entries = append(cmd.Entries, &statepb.ConfigEntry{Name: name, Remove: true})
@@ -144,14 +144,17 @@ const maxListItemsPerOp = 1000
 
 func increment(row *state.Config, k *configKind, op *kmsg.IncrementalAlterConfigsRequestResourceConfig) (string, *fault) {
 	if op.Value == nil {
-		return "", faultOf(kerr.InvalidRequest, fmt.Sprintf("configuration %s has no value", clip(op.Name)))
+		return "", nullValueFault(op.Name)
 	}
 	if op.Op == kmsg.IncrementalAlterConfigOpSet {
 		return *op.Value, nil
 	}
+	if op.Op != kmsg.IncrementalAlterConfigOpAppend && op.Op != kmsg.IncrementalAlterConfigOpSubtract {
+		return "", faultOf(kerr.InvalidConfig, fmt.Sprintf("operation %d is not valid for configuration %s; use SET, DELETE, APPEND or SUBTRACT", op.Op, clip(op.Name)))
+	}
 	def, ok := k.setting(op.Name)
-	if !ok || def.typ != kmsg.ConfigTypeList || op.Op != kmsg.IncrementalAlterConfigOpAppend && op.Op != kmsg.IncrementalAlterConfigOpSubtract {
-		return "", faultOf(kerr.InvalidConfig, fmt.Sprintf("operation %d is not valid for configuration %s; APPEND and SUBTRACT require a list", op.Op, clip(op.Name)))
+	if !ok || def.typ != kmsg.ConfigTypeList {
+		return "", faultOf(kerr.InvalidConfig, fmt.Sprintf("Can't %s to key %s because its type is not LIST.", op.Op, clip(op.Name)))
 	}
 	if strings.Count(*op.Value, ",") >= maxListItemsPerOp {
 		return "", faultOf(kerr.InvalidConfig, fmt.Sprintf("one operation can append or subtract at most %d items of configuration %s", maxListItemsPerOp, clip(op.Name)))
@@ -171,4 +174,8 @@ func increment(row *state.Config, k *configKind, op *kmsg.IncrementalAlterConfig
 		}
 	}
 	return strings.Join(items, ","), nil
+}
+
+func nullValueFault(key string) *fault {
+	return faultOf(kerr.InvalidRequest, "Null value not supported for : "+clip(key))
 }

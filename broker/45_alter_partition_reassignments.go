@@ -64,10 +64,12 @@ func reassignment(v *state.View, topic string, p kmsg.AlterPartitionAssignmentsR
 		return nil, faultOf(kerr.NoReassignmentInProgress, "")
 	case p.Replicas != nil && len(p.Replicas) == 0:
 		return nil, faultOf(kerr.InvalidReplicaAssignment, "the replica list must not be empty")
+	case len(p.Replicas) > 0 && slices.Min(p.Replicas) < 0:
+		return nil, faultOf(kerr.InvalidReplicaAssignment, "the replica list contains a negative broker ID")
 	case len(slices.Compact(slices.Sorted(slices.Values(p.Replicas)))) < len(p.Replicas):
 		return nil, faultOf(kerr.InvalidReplicaAssignment, "the replica list contains a broker more than once")
 	case p.Replicas != nil && !resize && len(p.Replicas) != len(row.Target()):
-		return nil, faultOf(kerr.InvalidReplicationFactor, fmt.Sprintf("%s-%d has %d replicas, and the request does not allow changing the replication factor", topic, p.Partition, len(row.Target())))
+		return nil, faultOf(kerr.InvalidReplicationFactor, fmt.Sprintf("The replication factor is changed from %d to %d", len(row.Target()), len(p.Replicas)))
 	}
 	return &statepb.Reassignment{TopicId: t.ID[:], Partition: p.Partition, Replicas: p.Replicas}, nil
 }

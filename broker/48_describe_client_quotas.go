@@ -78,7 +78,7 @@ func nameOrDefault(name *string) *string {
 	if *name == quota.Default {
 		return nil
 	}
-	return name
+	return new(quota.NameOf(*name))
 }
 
 func checkQuotaFilter(req *kmsg.DescribeClientQuotasRequest) *fault {
@@ -107,7 +107,7 @@ func matches(req *kmsg.DescribeClientQuotasRequest, e quota.Entity) bool {
 		name := part(&e, c.EntityType)
 		switch {
 		case *name == "",
-			c.MatchType == kmsg.QuotasMatchTypeExact && *name != *c.Match,
+			c.MatchType == kmsg.QuotasMatchTypeExact && *name != quota.Named(*c.Match),
 			c.MatchType == kmsg.QuotasMatchTypeDefault && *name != quota.Default:
 			return false
 		}

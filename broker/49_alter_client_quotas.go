@@ -77,6 +77,9 @@ func (h *configHandlers) alterQuotas(ctx context.Context, c *call, asked *kmsg.A
 		return faultOf(kerr.UnsupportedVersion, fmt.Sprintf("ip quotas and combined user and client-id quotas require feature level %d; upgrade all nodes, then run `barnabas cluster level`",
 			state.QuotasLevel))
 	}
+	if named := quota.Named(quota.Default); (e.User == named || e.Client == named) && v.Level() < state.Release04Level { // 0.3.0 would apply it to everyone
+		return faultOf(kerr.UnsupportedVersion, needsLevel("quotas for the name "+quota.Default, state.Release04Level))
+	}
 	if validateOnly {
 		return nil
 	}
@@ -102,7 +105,7 @@ func quotaEntity(parts []kmsg.AlterClientQuotasRequestEntryEntity) (e quota.Enti
 		case *p.Name == "":
 			return e, faultOf(kerr.InvalidRequest, fmt.Sprintf("the %s name must not be empty", p.Type))
 		default:
-			*to = *p.Name
+			*to = quota.Named(*p.Name)
 		}
 	}
 	switch addr, err := netip.ParseAddr(e.IP); {
@@ -113,7 +116,7 @@ func quotaEntity(parts []kmsg.AlterClientQuotasRequestEntryEntity) (e quota.Enti
 		return e, faultOf(kerr.InvalidRequest, "an ip entity cannot be combined with a user or client-id entity")
 	case e.IP == quota.Default:
 	case err != nil:
-		return e, faultOf(kerr.InvalidRequest, fmt.Sprintf("%s is not an IP address", clip(e.IP)))
+		return e, faultOf(kerr.InvalidRequest, fmt.Sprintf("%s is not an IP address", clip(quota.NameOf(e.IP))))
 	default:
 		e.IP = addr.Unmap().String()
 	}

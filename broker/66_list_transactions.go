@@ -23,8 +23,8 @@ var listTransactionsAPI = deduplicated(register(66, 2, (*handlers).listTransacti
 var transactionStates = []string{"Empty", "Ongoing", "PrepareCommit", "PrepareAbort", "CompleteCommit", "CompleteAbort", "Dead", "PrepareEpochFence"}
 
 // listTransactions lists all transactional ids at the coordinator, and none elsewhere, so that
-// tools which ask every broker see each once. v1 filters by how long a transaction has been open,
-// v2 by an expression.
+// tools which ask every broker see each once. v1 filters out the IDs whose latest transaction began
+// recently, whether or not it has ended, and v2 filters by an expression.
 func (h *transactionHandlers) listTransactions(ctx context.Context, c *call, req *kmsg.ListTransactionsRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.ListTransactionsResponse)
 	if at, _ := h.deps.Views.View().Controller(); at != h.cfg.ID {
@@ -60,7 +60,7 @@ func (h *transactionHandlers) listTransactions(ctx context.Context, c *call, req
 		switch {
 		case len(req.StateFilters) > 0 && !states[t.String()]:
 		case len(req.ProducerIDFilters) > 0 && !producers[t.Producer.ID]:
-		case req.Version >= 1 && req.DurationFilterMillis >= 0 && (t.Phase != state.Ongoing || now-t.BeganWall <= req.DurationFilterMillis):
+		case req.Version >= 1 && req.DurationFilterMillis >= 0 && t.Phase != state.NoTransaction && now-t.BeganWall <= req.DurationFilterMillis:
 		case !acls.can(permission{acl.Describe, acl.TransactionalID, t.ID}): // before the regex, whose timing could leak the ID
 		case wanted != nil && !wanted.Match(t.ID):
 		default:

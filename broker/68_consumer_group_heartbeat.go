@@ -17,10 +17,14 @@ var consumerGroupHeartbeatRule = topLevel(func(a *aclChecker, r *kmsg.ConsumerGr
 // partitions, receives its assignment, and leaves with epoch -1 (-2 for a temporary leave). v1 adds
 // regex subscriptions and client-generated member IDs.
 func (h *groupHandlers) consumerGroupHeartbeat(ctx context.Context, c *call, req *kmsg.ConsumerGroupHeartbeatRequest) kmsg.Response {
+	resp := req.ResponseKind().(*kmsg.ConsumerGroupHeartbeatResponse)
+	if h.protocolDisabled(c, consumerProtocol, req.Group) {
+		resp.ErrorCode = kerr.UnsupportedVersion.Code
+		return resp
+	}
 	if resp, ok := h.forward(ctx, c, req, groupWait); ok {
 		return resp
 	}
-	resp := req.ResponseKind().(*kmsg.ConsumerGroupHeartbeatResponse)
 	resp.ErrorCode = kerr.NotCoordinator.Code
 	return resp
 }

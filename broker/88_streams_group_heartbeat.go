@@ -25,6 +25,11 @@ var streamsGroupHeartbeatRule = topLevel(func(a *aclChecker, r *kmsg.StreamsGrou
 // a temporary leave). v1 widens the acceptable recovery lag field.
 func (h *groupHandlers) streamsGroupHeartbeat(ctx context.Context, c *call, req *kmsg.StreamsGroupHeartbeatRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.StreamsGroupHeartbeatResponse)
+	resp.Status = []kmsg.StreamsGroupHeartbeatResponseStatus{} // not null in Kafka's error responses
+	if h.protocolDisabled(c, streamsProtocol, req.Group) {
+		resp.ErrorCode = kerr.UnsupportedVersion.Code
+		return resp
+	}
 	if h.deps.Views.View().Level() < state.StreamsLevel {
 		resp.ErrorCode, resp.ErrorMessage = faultOf(kerr.UnsupportedVersion, needsLevel("streams groups", state.StreamsLevel)).codeAndMessage()
 		return resp

@@ -67,7 +67,10 @@ func referencePage(t *testing.T, resource, example string, settings []setting, d
 	for _, s := range settings {
 		valid, unit := "any", ""
 		if err := s.check("?"); err != nil {
-			valid = strings.TrimPrefix(err.Error(), "expected ")
+			valid = strings.Replace(err.Error(), "String must be one of:", "one of", 1)
+			if _, expected, ok := strings.Cut(valid, "expected "); ok {
+				valid = expected
+			}
 		}
 		if suffix := s.name[strings.LastIndex(s.name, ".")+1:]; suffix == "ms" || suffix == "bytes" || suffix == "messages" {
 			unit = suffix

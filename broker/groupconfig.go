@@ -2,12 +2,16 @@ package broker
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
+	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/groupcoord/topology"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
@@ -81,13 +85,29 @@ var groupSettings = []setting{
 	{state.ShareLock, kmsg.ConfigTypeInt, "30000", within(1000, 3_600_000), "Time a share group member has to acknowledge a record before it is redelivered."},
 	{state.ShareRenew, kmsg.ConfigTypeBoolean, "true", boolean, "Allow share group members to renew their record locks."},
 	{state.ShareSession, kmsg.ConfigTypeInt, "45000", within(1, maxInt32), "Time without a heartbeat after which a share group member is removed."},
+	{topology.RecoveryLagSetting, kmsg.ConfigTypeLong, "10000", within(0, maxInt32), "Changelog lag, in records, that members of a streams group are told to treat as caught up."},
 	{"streams.assignment.interval.ms", kmsg.ConfigTypeInt, "0", within(0, maxInt32), noAssignmentInterval},
-	{"streams.assignor.name", kmsg.ConfigTypeString, "sticky", only("sticky", "there is no other assignor"), "Task assignor of a streams group."},
+	{"streams.assignor.name", kmsg.ConfigTypeString, "sticky", taskAssignor, "Task assignor of a streams group."},
 	{state.StreamsHeartbeat, kmsg.ConfigTypeInt, "1000", within(1, maxInt32), "Heartbeat interval of streams group members (KIP-1071)."},
 	{state.StreamsDelay, kmsg.ConfigTypeInt, "0", within(0, maxInt32), "Time a new streams group waits for more members before its first assignment."},
 	{state.StreamsStandbys, kmsg.ConfigTypeInt, "0", within(0, maxStandbys), "Number of standby replicas for each stateful task of a streams group."},
-	{"streams.rack.aware.assignment.tags", kmsg.ConfigTypeList, "", anything, noEffect + "The sticky assignor does not use client tags."},
+	{"streams.rack.aware.assignment.tags", kmsg.ConfigTypeList, "", tagNames, noEffect + "The sticky assignor does not use client tags."},
 	{state.StreamsSession, kmsg.ConfigTypeInt, "45000", within(1, maxInt32), "Time without a heartbeat after which a streams group member is removed."},
+	{topology.OffsetIntervalSetting, kmsg.ConfigTypeInt, "60000", within(1, maxInt32), "Interval at which members of a streams group report their task offsets."},
+}
+
+func taskAssignor(v string) error {
+	if !strings.EqualFold(v, "sticky") {
+		return fmt.Errorf("'%s' is not a registered task assignor; expected sticky", clip(v))
+	}
+	return nil
+}
+
+func tagNames(v string) error {
+	if slices.Contains(listItems(v), "") {
+		return errors.New("expected a list without empty items")
+	}
+	return nil
 }
 
 var legacyAssignments = oneOf(state.AssignAuto, state.AssignByCoordinator, state.AssignByClient)

@@ -3,6 +3,7 @@ package broker
 import (
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -16,7 +17,7 @@ type setting struct {
 	name  string
 	typ   kmsg.ConfigType
 	def   string
-	check func(string) error // its error reads "expected <valid values>", which the reference pages quote
+	check func(string) error // its error states the valid values, which the reference pages quote
 	help  string
 }
 
@@ -89,10 +90,15 @@ func checkConfig(name, value string, find func(string) (*setting, bool), kind st
 		return fmt.Errorf("unknown %s config name: %s", kind, name)
 	}
 	if err := def.check(value); err != nil {
-		return fmt.Errorf("invalid value %s for configuration %s: %w", clip(value), name, err)
+		return kafkaMessage(fmt.Sprintf("Invalid value %s for configuration %s: %v", clip(value), name, err))
 	}
 	return nil
 }
+
+// kafkaMessage is an error that is worded as in Kafka, for clients that match on the text.
+type kafkaMessage string
+
+func (m kafkaMessage) Error() string { return string(m) }
 
 // clip truncates client input for use in an error message.
 func clip(s string) string {
@@ -125,7 +131,7 @@ func boolean(v string) error {
 func oneOf(words ...string) func(string) error {
 	return func(v string) error {
 		if !slices.Contains(words, v) {
-			return fmt.Errorf("expected one of %s", strings.Join(words, ", "))
+			return kafkaMessage("String must be one of: " + strings.Join(words, ", "))
 		}
 		return nil
 	}
@@ -144,7 +150,12 @@ func listOf(words ...string) func(string) error {
 
 func fraction(v string) error {
 	f, err := strconv.ParseFloat(v, 64)
-	if err != nil || !(f >= 0 && f <= 1) {
+	switch {
+	case f < 0:
+		return kafkaMessage("Value must be at least 0")
+	case f > 1:
+		return kafkaMessage("Value must be no more than 1")
+	case err != nil || math.IsNaN(f):
 		return fmt.Errorf("expected a number from 0 to 1")
 	}
 	return nil

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"slices"
+	"strconv"
 	"sync"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -16,8 +17,18 @@ import (
 // with the connection that opened it, and the member's acquired records are then released.
 //
 // Sessions are limited in total count and memory. For fairness, a holder may use no more of either
-// than remains free. A sole holder thus gets 2000 sessions, Kafka's group.share.max.share.sessions.
-const maxShareSessions = 4000
+// than remains free. The total count is twice group.share.max.share.sessions, so that a sole holder
+// gets as many sessions as in Kafka.
+const defaultShareSessions = 2000
+
+// maxShareSessions returns the limit on the sessions of all holders.
+func maxShareSessions(static map[string]string) int64 {
+	n, err := strconv.ParseInt(static["group.share.max.share.sessions"], 10, 32)
+	if err != nil {
+		n = defaultShareSessions
+	}
+	return 2 * max(n, 1)
+}
 
 // lastShareEpoch ends a session.
 const lastShareEpoch = -1
@@ -32,7 +43,8 @@ type sharedPartition struct {
 const sharedPartitionBytes = 20
 
 type shareSessions struct {
-	limit memory.Limit // of the node
+	limit    memory.Limit // of the node
+	maxCount int64
 
 	mu       sync.Mutex
 	all      map[shareMember]*shareSession
@@ -94,7 +106,7 @@ func (ss *shareSessions) begin(who shareMember, by acl.Client, conn uint64, epoc
 	s.update(adds, forgotten)
 	grown := s.size(who) - before
 	has := ss.countLocked(s, 0, grown)
-	if begins && has.sessions > maxShareSessions-len(ss.all) || (begins || grown > 0) && has.bytes > ss.maxBytes()-ss.bytes {
+	if begins && int64(has.sessions+len(ss.all)) > ss.maxCount || (begins || grown > 0) && has.bytes > ss.maxBytes()-ss.bytes {
 		ss.dropLocked(who)
 		return nil, kerr.ShareSessionLimitReached
 	}

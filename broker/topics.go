@@ -70,7 +70,7 @@ func (b *broker) planTopic(v *state.View, w *topicSpec) (*topicPlan, *fault) {
 			return nil, faultOf(kerr.InvalidRequest, "specify either replica assignments or a partition count and replication factor, not both")
 		}
 		var f *fault
-		p.assignments, f = validateAssignments(v, w.assignments, 0)
+		p.assignments, f = validateAssignments(v, w.assignments, 0, len(w.assignments[0]))
 		return p, f
 	}
 	n := w.partitions
@@ -142,8 +142,8 @@ func (b *broker) defaultReplication(v *state.View) int {
 }
 
 // validateAssignments checks a client's manual assignments, whose partition numbers must be
-// consecutive and start at from.
-func validateAssignments(v *state.View, byPartition map[int32][]int32, from int32) ([]*statepb.Assignment, *fault) {
+// consecutive and start at from. Each partition needs rf replicas.
+func validateAssignments(v *state.View, byPartition map[int32][]int32, from int32, rf int) ([]*statepb.Assignment, *fault) {
 	out := make([]*statepb.Assignment, len(byPartition))
 	for i := range out {
 		n := from + int32(i)
@@ -151,18 +151,22 @@ func validateAssignments(v *state.View, byPartition map[int32][]int32, from int3
 		if !ok {
 			return nil, faultOf(kerr.InvalidReplicaAssignment, fmt.Sprintf("partition numbers must be consecutive from %d; partition %d is missing", from, n))
 		}
-		if len(replicas) == 0 || len(replicas) != len(byPartition[from]) {
-			return nil, faultOf(kerr.InvalidReplicaAssignment, "all partitions must have the same number of replicas, at least one")
+		if len(replicas) == 0 {
+			return nil, faultOf(kerr.InvalidReplicaAssignment, fmt.Sprintf("partition %d needs at least one replica", n))
 		}
 		for j, r := range replicas {
 			if row, ok := v.Broker(id.BrokerID(r)); !ok {
-				return nil, faultOf(kerr.InvalidReplicaAssignment, fmt.Sprintf("broker %d is not registered", r))
+				return nil, faultOf(kerr.InvalidReplicaAssignment, fmt.Sprintf("The manual partition assignment includes broker %d, but no such broker is registered.", r))
 			} else if row.ControllerOnly {
 				return nil, faultOf(kerr.InvalidReplicaAssignment, fmt.Sprintf("node %d has process.roles=controller and cannot hold replicas", r))
 			}
 			if slices.Contains(replicas[:j], r) {
-				return nil, faultOf(kerr.InvalidReplicaAssignment, fmt.Sprintf("broker %d appears more than once in a partition's replica list", r))
+				return nil, faultOf(kerr.InvalidReplicaAssignment, fmt.Sprintf("The manual partition assignment includes the broker %d more than once.", r))
 			}
+		}
+		if len(replicas) != rf {
+			return nil, faultOf(kerr.InvalidReplicaAssignment, fmt.Sprintf("The manual partition assignment includes a partition with %d replica(s), "+
+				"but this is not consistent with previous partitions, which have %d replica(s).", len(replicas), rf))
 		}
 		out[i] = &statepb.Assignment{Replicas: replicas}
 	}

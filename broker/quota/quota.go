@@ -53,8 +53,28 @@ func Check(e Entity, kind Kind, rate float64, remove bool) string {
 // Default is the name of the entity that stands for all that have no quota of their own.
 const Default = "<default>"
 
-// Entity is the subject of a quota. Each field is a name, Default, or empty if it is not part of
-// the entity.
+// namedDefault represents a user or client whose actual name is "<default>". It is invalid UTF-8,
+// and so differs from every name.
+const namedDefault = "\xff" + Default
+
+// Named returns the Entity field for a user name or client ID. It is never Default.
+func Named(name string) string {
+	if name == Default {
+		return namedDefault
+	}
+	return name
+}
+
+// NameOf is the inverse of Named.
+func NameOf(field string) string {
+	if field == namedDefault {
+		return Default
+	}
+	return field
+}
+
+// Entity is the subject of a quota. Each field is a name (see Named), Default, or empty if it is
+// not part of the entity.
 type Entity struct{ User, Client, IP string }
 
 // Config types in the metadata.
@@ -78,7 +98,7 @@ func escape(name string) string {
 	if name == Default {
 		return name
 	}
-	return state.ConfigName(name)
+	return state.ConfigName(NameOf(name))
 }
 
 func entityOf(typ, row string) (e Entity, ok bool) {
@@ -88,7 +108,9 @@ func entityOf(typ, row string) (e Entity, ok bool) {
 		if err != nil || name == "" {
 			return e, false
 		}
-		names[i] = name
+		if n != Default {
+			names[i] = Named(name)
+		}
 	}
 	switch {
 	case typ == state.UserClientConfigs && len(names) == 2:
@@ -153,6 +175,7 @@ type Share struct {
 
 // Of returns the most specific quota for a user and client ID.
 func (q *Quotas) Of(kind Kind, user, client string) (rate float64, s Share, ok bool) {
+	user, client = Named(user), Named(client)
 	for _, e := range [...]Entity{
 		{User: user, Client: client}, {User: user, Client: Default}, {User: user},
 		{User: Default, Client: client}, {User: Default, Client: Default}, {User: Default},

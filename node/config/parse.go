@@ -243,6 +243,21 @@ func splitHostPort(v string) (host string, port int, err error) {
 	return host, port, nil
 }
 
+const rebalanceProtocolsKey = "group.coordinator.rebalance.protocols"
+
+// checkRebalanceProtocols discards an invalid list with a warning. It is no error, because releases
+// up to 0.3.0 started with any value. As in Kafka, share is accepted and has no effect.
+func (p *parser) checkRebalanceProtocols() {
+	listed := splitList(strings.ToLower(p.given[rebalanceProtocolsKey]))
+	unknown := func(name string) bool {
+		return !slices.Contains([]string{"classic", "consumer", "share", "streams"}, name)
+	}
+	if p.has(rebalanceProtocolsKey) && (!slices.Contains(listed, "classic") || slices.ContainsFunc(listed, unknown)) {
+		p.note(rebalanceProtocolsKey, "it must list classic, and may add consumer and streams; all protocols are enabled")
+		delete(p.given, rebalanceProtocolsKey)
+	}
+}
+
 // migration reads group.consumer.migration.policy, case-insensitively as Kafka does.
 func (p *parser) migration() string {
 	const key, both = "group.consumer.migration.policy", "bidirectional"
@@ -355,6 +370,7 @@ func (p *parser) scalars(c *Config) {
 		MaxTimeout: d("transaction.max.timeout.ms"), IDExpiry: d("transactional.id.expiration.ms"), ProducerExpiry: d("producer.id.expiration.ms"),
 		MaxProducerBytes: int(p.ints["max.producer.state.bytes"]),
 	}
+	p.checkRebalanceProtocols()
 	if c.Groups.MinSessionTimeout > c.Groups.MaxSessionTimeout {
 		p.fault("group.min.session.timeout.ms", "%s is above group.max.session.timeout.ms %s", c.Groups.MinSessionTimeout, c.Groups.MaxSessionTimeout)
 	}
