@@ -7,7 +7,7 @@ set -euo pipefail
 
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 dir=${BARNABAS_TOOLS:-$root/.tools}
-ALL=(staticcheck govulncheck kafka-0.8.1.1 kafka-0.8.2.2 kafka-0.9.0.1 kafka-0.10.2.2 kafka-1.1.1 kafka-4.4 kafka-streams-4.4 zookeeper-3.9.5 kerby-2.1.1 classes kcat cli_mt gssapi mkfs.ext4 mkfs.xfs chromium venv pykafka node sarama seaweedfs kafka-tiered-4.4)
+ALL=(staticcheck govulncheck kafka-0.8.1.1 kafka-0.8.2.2 kafka-0.9.0.1 kafka-0.10.2.2 kafka-1.1.1 kafka-4.4 kafka-streams-4.4 zookeeper-3.9.5 kerby-2.1.1 classes kcat cli_mt gssapi mkfs.ext4 mkfs.xfs chromium venv pykafka node sarama kafka-go seaweedfs kafka-tiered-4.4)
 staticcheck_version=v0.8.2 # release 2026.2.2
 govulncheck_version=v1.11.0
 helm_version=v4.3.3
@@ -153,6 +153,24 @@ get_sarama() {
 	(cd "$root/tools/sarama" && GOFLAGS=-mod=readonly again go build -o "$dir/bin/sarama" .)
 }
 
+# Likewise for kafka-go.
+get_kafka_go() {
+	has go Go
+	again go -C "$root/tools/kafka-go" build -o "$dir/bin/kafka-go" .
+}
+
+# kafka-go's own tests, compiled in advance because they run without a network, and their fixtures.
+get_kafka_go_tests() {
+	local module=github.com/segmentio/kafka-go to=$dir/kafka-go-tests
+	has go Go
+	command -v ip >/dev/null || install_package iproute2
+	rm -rf "$to"
+	mkdir -p "$to"
+	again go -C "$root/tools/kafka-go" test -c -vet=off -o "$to/" "$module" "$module/sasl" "$module/topics" "$module/compress"
+	cp -R "$(go -C "$root/tools/kafka-go" list -m -f '{{.Dir}}' "$module")/fixtures" "$to/"
+	chmod -R u+w "$to"
+}
+
 # The virtual machine of make test-deploy, and the programs that build and run it.
 get_guest() {
 	[ "$(id -u)" = 0 ] || die "the virtual machine needs root"
@@ -193,6 +211,8 @@ if command -v flock >/dev/null 2>&1; then # one fetch at a time in one folder
 fi
 for step in "$@"; do
 	case $step in
+	kafka-go) once "$step" "$root"/tools/kafka-go/* -- get_kafka_go ;;
+	kafka-go-tests) once "$step" "$root"/tools/kafka-go/go.* -- get_kafka_go_tests ;;
 	kafka-utils) once "$step" "$root/tools/$step.txt" -- get_venv "$step" "$root/tools/$step.txt" ;;
 	kafka-* | zookeeper-* | curator-* | kerby-* | storm-* | spark-* | flink-* | flume-*) once "$step" "$root/tools/maven/$step.xml" -- get_jars "$step" ;;
 	classes) once classes "$root"/integration/java/*.java -- get_classes ;;

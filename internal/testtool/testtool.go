@@ -43,7 +43,9 @@ const (
 	PyKafka        Tool = "pykafka"           // a Python with pykafka and the kazoo of its time
 	Node           Tool = "node"              // Node.js with kafka-node and kafkajs
 	Sarama         Tool = "sarama"            // a sarama group consumer: tools/sarama
+	KafkaGo        Tool = "kafka-go"          // a kafka-go group consumer: tools/kafka-go
 	Librdkafka     Tool = "librdkafka"        // librdkafka's source tree with its own tests built; only `make compat` fetches it
+	KafkaGoTests   Tool = "kafka-go-tests"    // the folder of kafka-go's compiled tests; likewise
 	KazooTests     Tool = "kazoo-tests"       // a Python that can run kazoo's own tests; likewise
 )
 
@@ -76,7 +78,7 @@ func Dir(t testing.TB) string {
 }
 
 // Need returns where the tool is: a file's path for Java, Kcat, ZooKeeperC, Gssapi, Chromium,
-// Sarama, SeaweedFS and the Pythons, the folder for Node (use it as the working directory or as NODE_PATH's
+// Sarama, KafkaGo, SeaweedFS and the Pythons, the folder for Node (use it as the working directory or as NODE_PATH's
 // parent), Librdkafka and Programs, and the folder of jars for the others. Without it the test is
 // skipped by name, or failed when CI=true.
 func Need(t testing.TB, tool Tool) string {
@@ -113,8 +115,12 @@ func find(dir string, tool Tool) (string, error) {
 		return path, err
 	case SeaweedFS:
 		return exec.LookPath(filepath.Join(dir, string(tool), "bin", "weed"))
-	case Sarama:
-		path := filepath.Join(dir, "bin", "sarama")
+	case KafkaGoTests:
+		path := filepath.Join(dir, string(tool))
+		_, err := os.Stat(filepath.Join(path, "kafka-go.test"))
+		return path, err
+	case Sarama, KafkaGo:
+		path := filepath.Join(dir, "bin", string(tool))
 		_, err := os.Stat(path)
 		return path, err
 	case Librdkafka:

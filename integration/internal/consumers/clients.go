@@ -150,11 +150,15 @@ var saramaMember = Client{Name: "sarama 1.43.3", Command: func(t *testing.T, j J
 	return exec.Command(testtool.Need(t, testtool.Sarama), j.Bootstrap, j.Group, j.Topic)
 }}
 
+var kafkaGoMember = Client{Name: "kafka-go 0.4.51", Command: func(t *testing.T, j JoinConfig) *exec.Cmd {
+	return exec.Command(testtool.Need(t, testtool.KafkaGo), j.Bootstrap, j.Group, j.Topic)
+}}
+
 // ClassicClients are the clients that join groups by JoinGroup.
 func ClassicClients() []Client {
 	return []Client{
 		Script("kafkajs 2.2.4", testtool.Node, false, kafkajsMember), Script("kafka-python 2.0.2", testtool.Python, false, KafkaPythonMember),
-		Script("confluent-kafka 2.16.1", testtool.Python, false, confluentMember), saramaMember,
+		Script("confluent-kafka 2.16.1", testtool.Python, false, confluentMember), saramaMember, kafkaGoMember,
 		GoClient("franz-go 1.22.3", "franz", false, nil), Java44("classic"),
 	}
 }

@@ -313,6 +313,15 @@ func (g *MixedGroup) Join(d Client, names ...string) {
 	}
 }
 
+// JoinUnnamed is Join for a member whose client ID may differ from its name. Its records count as
+// received, but are not compared with the partitions' owners.
+func (g *MixedGroup) JoinUnnamed(d Client, name string) {
+	d.Session = cmp.Or(d.Session, MixedSession)
+	m := d.Start(g.T, g.Target, g.ID, g.ID, name)
+	g.All[name], g.live[name] = m, m
+	g.follow(m, false)
+}
+
 // Leave has a member leave cleanly.
 func (g *MixedGroup) Leave(name string) {
 	m := g.live[name]
