@@ -61,7 +61,7 @@ var specs = []spec{
 	{name: "broker.id", kind: kInt, min: -1, max: maxInt32, help: "Synonym of node.id."},
 	{name: "process.roles", kind: kList, help: "With controller alone, the node can vote and serves the ZooKeeper and admin ports, but holds no partitions and opens no Kafka listener.",
 		kafka: "Any node can become a Raft voter, and the Raft leader is a broker whenever one is ready."},
-	{name: "barnabas.cluster.id", kind: kText, help: "Cluster ID of 22 characters. If unset, cluster init generates one."},
+	{name: "barnabas.cluster.id", kind: kText, help: "Cluster ID of 22 characters, or from-secret to derive it from barnabas.cluster.secret. If unset, cluster init generates one."},
 	{name: "barnabas.directory.id", kind: kText, help: "ID of the data directory. If unset, it is generated at the first start."},
 	{name: "barnabas.voters", kind: kList, help: "Initial Raft voters of a cluster that starts without cluster init, each as DIRECTORY_ID@host:port."},
 	{name: "barnabas.join", kind: kList, help: "Cluster addresses (host:port) of the nodes through which a new node joins."},

@@ -1,6 +1,8 @@
 package config
 
 import (
+	"crypto/sha256"
+	"encoding/hex"
 	"fmt"
 	"net"
 	"path/filepath"
@@ -142,10 +144,7 @@ func (p *parser) identity(c *Config) {
 	if roles, ok := p.lists["process.roles"]; ok {
 		p.roles(c, roles)
 	}
-	c.ClusterID = p.given["barnabas.cluster.id"]
-	if c.ClusterID != "" && !clusterIDForm.MatchString(c.ClusterID) {
-		p.fault("barnabas.cluster.id", "%q is not 22 characters of A-Z a-z 0-9 _ -", c.ClusterID)
-	}
+	c.ClusterID = p.clusterID()
 	c.DirectoryID = id.DirectoryID(p.given["barnabas.directory.id"])
 	if c.DirectoryID != "" && !directoryIDForm.MatchString(string(c.DirectoryID)) {
 		p.fault("barnabas.directory.id", "%q is not 1 to 64 characters of A-Z a-z 0-9 _ -", c.DirectoryID)
@@ -175,6 +174,23 @@ func (p *parser) identity(c *Config) {
 		}
 	}
 	c.DataDirs = dirs
+}
+
+// clusterID returns the configured cluster ID, or "".
+func (p *parser) clusterID() string {
+	const key = "barnabas.cluster.id"
+	given, secret := p.given[key], p.given["barnabas.cluster.secret"]
+	switch {
+	case given == "from-secret" && secret == "":
+		p.fault(key, "from-secret needs barnabas.cluster.secret")
+	case given == "from-secret":
+		// Existing clusters depend on this formula, which the Helm chart applies when it knows the secret.
+		sum := sha256.Sum256([]byte(secret))
+		return hex.EncodeToString(sum[:11])
+	case given != "" && !clusterIDForm.MatchString(given):
+		p.fault(key, "%q is not 22 characters of A-Z a-z 0-9 _ -", given)
+	}
+	return given
 }
 
 // shortestSecret holds 128 bits in base64.
