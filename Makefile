@@ -48,7 +48,7 @@ export GOFLAGS += -count=1 -overlay=$(OVERLAY)
 endif
 
 .DEFAULT_GOAL := help
-.PHONY: help build build-pgo pgo run demo demo-migrate tools unit test test-releases test-deploy test-all race lint chaos simulate scenarios compat fuzz bench bench-go bench-znodes bench-idle bench-failover bench-size bench-scale bench-groups bench-mirror bench-search bench-tiered bench-migrate dist generate clean
+.PHONY: help build build-pgo pgo run demo demo-migrate tools unit test test-releases test-deploy test-all race lint chaos simulate scenarios compat fuzz bench bench-go bench-znodes bench-idle bench-failover bench-size bench-scale bench-groups bench-mirror bench-search bench-tiered bench-backup bench-migrate dist generate clean
 
 help: ## print this list
 	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "  make %-15s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -195,6 +195,9 @@ bench-search: ## compare the web console's search with consume on 1 GB (BENCH="-
 bench-tiered: ## compare tiered topics with Kafka 4.4, and time a restore (Linux; 25 GB of disk, 6 GB in /dev/shm; BENCH="-mb 400")
 	@tools/fetch.sh kafka-4.4 kafka-tiered-4.4 seaweedfs
 	$(GO) test ./bench/tiered $(ONCE) $(BENCH)
+
+bench-backup: ## count the bytes that a backup uploads and retains, on a simulated clock (BENCH="-cost 168h")
+	$(GO) test ./archive/internal/round -count 1 -timeout 1h -v -run TestCostBenchmark -cost 24h $(BENCH)
 
 bench-migrate: ## compare the downtime of an adoption with a restart of Kafka (Linux, 35 GB of disk; BENCH="-partitions 100")
 	@tools/fetch.sh kafka-1.1.1 kafka-2.8.2 kafka-3.9.1
