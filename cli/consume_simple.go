@@ -59,7 +59,26 @@ func (a *app) consumeSimple(ctx context.Context, o consumeOptions, print *printe
 	}
 	defer cl.Close()
 	err = watch.run(ctx, func(ctx context.Context) error {
-		return a.poll(ctx, cl, o.topics, func(fetches kgo.Fetches) error { return o.printFetched(fetches, spans, print) })
+		unread := &unreadSpans{spans: spans}
+		ctx, finish := context.WithCancelCause(ctx)
+		defer finish(nil)
+		if o.exitAtEnd {
+			defer every(time.Second, func(ctx context.Context) {
+				if unread.skipEmpty(ctx, watch.client, o.topics) {
+					finish(errConsumeDone)
+				}
+			})()
+		}
+		err := a.poll(ctx, cl, o.topics, func(fetches kgo.Fetches) error {
+			unread.mu.Lock()
+			defer unread.mu.Unlock()
+			unread.fetched = true
+			return o.printFetched(fetches, spans, print)
+		})
+		if errors.Is(err, context.Canceled) && errors.Is(context.Cause(ctx), errConsumeDone) {
+			return errConsumeDone
+		}
+		return err
 	})
 	if errors.Is(err, errRecreated) {
 		return fmt.Errorf("%w: read the new topic with --from-beginning", err)
@@ -114,6 +133,8 @@ func (o consumeOptions) printFetched(fetches kgo.Fetches, spans map[topicPartiti
 			if len(spans) == 0 {
 				return errConsumeDone
 			}
+		} else if o.exitAtEnd {
+			spans[topicPartition{r.Topic, r.Partition}] = span{r.Offset + 1, s.end}
 		}
 	}
 	return nil

@@ -46,3 +46,19 @@ func TestRestoreSkipsOnlyTheCorruptBlock(t *testing.T) {
 	c.Node(int(harness.AwaitInSync(t, c.Brokers(), orders)[orders].Partitions[0].Leader)).Kill()
 	c.requireRecords(orders, committed, intact, next)
 }
+
+// The restored log ends in a batch without records, which must not keep a reader waiting.
+func TestTopicRestoreSkipsItsLastBlock(t *testing.T) {
+	t.Parallel()
+	store := newDirectory(t)
+	c := start(t, 1, store.settings())
+	c.createTopic(orders)
+	c.send([]*kgo.Record{{Topic: orders, Value: []byte("intact")}})
+	c.backUp()
+	last := c.send(newRecords(orders, 1, 100)[:1])
+	point := c.backUp()
+	c.run("topic delete orders")
+	store.corrupt(last[0])
+	must(t, match(c.run("topic restore orders --skip-corrupt --at "+point.Name), "skipped offsets [01] to 1 of orders-0"))
+	c.run("consume --topic orders --from-beginning --exit-at-end")
+}
