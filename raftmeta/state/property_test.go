@@ -34,6 +34,8 @@ func TestEqualLogsEqualStates(t *testing.T) {
 		b.beginMirror()
 		a.beginTransaction()
 		b.beginTransaction()
+		a.beginSalvage()
+		b.beginSalvage()
 		for range rapid.IntRange(1, 60).Draw(rt, "entries") {
 			var cmds []*pb.Command
 			for range rapid.IntRange(1, 4).Draw(rt, "commands") {

@@ -43,16 +43,14 @@ func init() {
 	}
 	kinds["allow_restore_gaps"] = func(d drawer) *pb.Command {
 		c := &pb.AllowRestoreGaps{}
-		for _, t := range d.partitions() {
-			c.TopicIds = append(c.TopicIds, t.TopicId)
+		for t := range d.v.Topics {
+			c.TopicIds = append(c.TopicIds, t.ID[:])
 		}
 		return &pb.Command{Body: &pb.Command_AllowRestoreGaps{AllowRestoreGaps: c}}
 	}
 	kinds["record_restore_gap"] = func(d drawer) *pb.Command {
-		c := &pb.RecordRestoreGap{To: 1}
-		for _, t := range d.partitions() {
-			c.TopicId = t.TopicId
-		}
+		from := int64(d.n("from", 0, 8))
+		c := &pb.RecordRestoreGap{TopicId: topicID(salvagedTopic), From: from, To: from + int64(d.n("size", 0, 2))}
 		return &pb.Command{Body: &pb.Command_RecordRestoreGap{RecordRestoreGap: c}}
 	}
 	kinds["replicas_restored"] = func(d drawer) *pb.Command {
@@ -60,6 +58,15 @@ func init() {
 		c.Broker, c.BrokerEpoch = d.broker()
 		return &pb.Command{Body: &pb.Command_ReplicasRestored{ReplicasRestored: c}}
 	}
+}
+
+const salvagedTopic = 120
+
+// beginSalvage starts a restore that may skip offsets. Random commands seldom get that far.
+func (f *fixture) beginSalvage() {
+	t, _ := f.s.View().Topic("t0")
+	f.ok(restoreTopic(f.s.View(), t, "salvaged", salvagedTopic, 9))
+	f.ok(&pb.Command{Body: &pb.Command_AllowRestoreGaps{AllowRestoreGaps: &pb.AllowRestoreGaps{TopicIds: [][]byte{topicID(salvagedTopic)}}}})
 }
 
 func emptyCluster(t testing.TB) *fixture {

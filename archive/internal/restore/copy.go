@@ -18,6 +18,8 @@ import (
 // window is the number of blocks that one download requests at once.
 const window = 4
 
+const skipRemedy = "run the restore command again with --skip-corrupt to restore the other records"
+
 // copier is one attempt to copy a chain to a replica.
 type copier struct {
 	*Downloader
@@ -126,8 +128,8 @@ func (c *copier) checkSkippable(span format.Span, cause error) error {
 	if e, ok := errors.AsType[*format.ObjectError](cause); ok {
 		object = e.Key
 	}
-	return fmt.Errorf("offsets %d to %d are unreadable, because %s is %s: put it back from a copy of the bucket, "+
-		"or run the restore command again with --skip-corrupt to restore the other records", max(span.Base, c.source.Start), span.End-1, object, what)
+	return fmt.Errorf("offsets %d to %d are unreadable, because %s is %s: put it back from a copy of the bucket, or %s",
+		max(span.Base, c.source.Start), span.End-1, object, what, skipRemedy)
 }
 
 // finishGap has the replica skip c.skipped. last means that no block follows.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/barnabas-mq/barnabas/archive/internal/format"
 	"github.com/barnabas-mq/barnabas/internal/archive/api"
@@ -59,14 +60,14 @@ func (s *Service) progress(ctx context.Context, topics []restoredTopic) *api.Res
 		r.Partitions += int(t.Partitions)
 		r.Bytes += t.origin.Bytes
 		r.Skipped = append(r.Skipped, skippedOffsets(v, t)...)
-		addPending(r, v, t.Topic, downloads)
+		addPending(r, v, t, downloads)
 	}
 	r.Errors = shorten(r.Errors)
 	return r
 }
 
 // addPending counts each pending partition by its most advanced replica.
-func addPending(r *api.Restore, v *state.View, t *state.Topic, downloads map[replicaID]tier.RestoreProgress) {
+func addPending(r *api.Restore, v *state.View, t restoredTopic, downloads map[replicaID]tier.RestoreProgress) {
 	v.Partitions(t.Name, func(n int32, p *state.Partition) bool {
 		target, pending := v.RestoreTarget(t.ID, n)
 		if !pending {
@@ -77,7 +78,7 @@ func addPending(r *api.Restore, v *state.View, t *state.Topic, downloads map[rep
 			row, ok := v.Broker(b)
 			d := downloads[replicaID{b, t.ID, n}]
 			done, live = max(done, d.Bytes), live || ok && row.Liveness == state.Live
-			if d.Error != "" {
+			if remedied := t.origin.SkipCorrupt && strings.HasSuffix(d.Error, skipRemedy); d.Error != "" && !remedied {
 				r.Errors = append(r.Errors, fmt.Sprintf("%s-%d on broker %d: %s", t.Name, n, b, d.Error))
 			}
 		}
