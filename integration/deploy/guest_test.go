@@ -14,7 +14,7 @@ import (
 // timeouts therefore see a 1 GHz processor, however slow or loaded the host is.
 const qemu = `qemu-system-x86_64 -accel tcg,tb-size=1024 -icount shift=0 -cpu Westmere -m 3G -nodefaults -display none -no-reboot \
 	-kernel "$TOOLS/guest/vmlinuz" -initrd "$TOOLS/guest/initrd" -serial stdio \
-	-append 'root=/dev/vda rw console=ttyS0 quiet mitigations=off net.ifnames=0 norandmaps nokaslr no_timer_check tsc=reliable nowatchdog init_on_alloc=0 cryptomgr.notests apparmor=0' \
+	-append 'root=/dev/vda rw console=ttyS0 quiet mitigations=off net.ifnames=0 norandmaps nokaslr no_timer_check tsc=reliable nowatchdog init_on_alloc=0 cryptomgr.notests apparmor=0 selinux=0 systemd.ssh_auto=no' \
 	-drive file=disk.img,format=raw,if=virtio,cache=unsafe -drive file=share.img,format=raw,if=virtio,readonly=on \
 	-netdev user,id=net,restrict=on,ipv6=off,hostfwd=tcp:127.0.0.1:2222-10.0.2.15:22 -device virtio-net-pci,netdev=net,romfile=`
 

@@ -21,7 +21,7 @@ func TestChartUpdates(t *testing.T) {
 		})
 	}
 	stage("PodDown", helmInstallPrevious, testUpgradeWithPodDown)
-	stage("BrokenUpdate", helmInstall, testBrokenUpdateCanBeCorrected)
+	stage("BrokenUpdate", helmInstallPrevious, testBrokenUpdateCanBeCorrected)
 	stage("AdmissionPolicy", helmInstall+"--set updates.admissionPolicy=true", testAdmissionPolicy)
 	stage("LargerVolumes", helmInstall+`--values "$REPO/integration/install/testdata/pod-values.yaml"`, testLargerVolumes)
 	stage("AdmissionPolicyReinstalled", helmInstall+"--set updates.admissionPolicy=true", testAdmissionPolicy)
@@ -57,7 +57,12 @@ func testUpgradeWithPodDown(t *testing.T, h host) {
 	expectPhases(t, h, "Running Running Running")
 
 	t.Log("The remedy in the message updates the broken pod first.")
-	h.run(t, helmUpgrade+"--set config.num.partitions=3 --set updates.strategy=OnDelete")
+	const (
+		onDelete      = helmUpgrade + "--set config.num.partitions=3 --set updates.strategy=OnDelete"
+		removeDefault = `kubectl -n kafka patch statefulset barnabas -p '{"spec": {"updateStrategy": {"rollingUpdate": null}}}'`
+	)
+	h.fails(t, onDelete, removeDefault)
+	h.run(t, removeDefault+"; "+onDelete)
 	expectPhases(t, h, "Running Running Running")
 	h.run(t, "kubectl delete pod barnabas-0")
 	h.fails(t, helmUpgrade+"--set updates.strategy=RollingUpdate", "barnabas-0 is not ready")
@@ -78,10 +83,11 @@ func testBrokenUpdateCanBeCorrected(t *testing.T, h host) {
 	h.run(t, helmUpgrade+"--set image.tag=corrected")
 	h.await(t, "kubectl get pod barnabas-2 -o yaml | grep barnabas:corrected")
 	expectPhases(t, h, "Running Running Pending")
+	h.run(t, helmUpgrade+"--set updates.strategy=OnDelete") // needs no patch after an upgrade to this chart
 }
 
 func testAdmissionPolicy(t *testing.T, h host) {
-	const reason = "waits until all brokers are ready"
+	const reason = "waits until barnabas-0 is ready"
 	setReady(t, h, "False", 0)
 	// The API server loads policies asynchronously.
 	h.await(t, "(kubectl delete pod barnabas-2 --dry-run=server --as system:serviceaccount:kube-system:statefulset-controller 2>&1 || true) | grep '"+reason+"'")

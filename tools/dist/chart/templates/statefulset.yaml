@@ -3,6 +3,8 @@
 {{- $strategy := (.Values.updates).strategy | default "RollingUpdate" }}
 {{- if and .Release.IsUpgrade (eq $strategy "RollingUpdate") }}
   {{- include "barnabas.refuseUnsafeUpdate" (dict "top" . "checksum" (sha256sum $pod)) }}
+{{- else if .Release.IsUpgrade }}
+  {{- include "barnabas.checkOnDelete" . }}
 {{- end -}}
 apiVersion: apps/v1
 kind: StatefulSet
@@ -17,9 +19,9 @@ spec:
   podManagementPolicy: Parallel
   updateStrategy:
     type: {{ $strategy }}
-    {{- if eq $strategy "OnDelete" }}
-    # Removes the default that Kubernetes stored, which is invalid with this type.
-    rollingUpdate: null
+    {{- if eq $strategy "RollingUpdate" }}
+    rollingUpdate:
+      partition: 0
     {{- end }}
   selector:
     matchLabels: {{- include "barnabas.selector" . | nindent 6 }}

@@ -7,9 +7,11 @@ metadata:
   name: {{ include "barnabas.globalName" . }}
   labels: {{- include "barnabas.labels" . | nindent 4 }}
 spec:
+  # The validation runs once for each pod of the release. The StatefulSet's status is no alternative: Kubernetes 1.34
+  # stops updating parameters of that kind when a policy is deleted and created again.
   paramKind:
-    apiVersion: apps/v1
-    kind: StatefulSet
+    apiVersion: v1
+    kind: Pod
   matchConstraints:
     namespaceSelector:
       matchLabels:
@@ -29,8 +31,10 @@ spec:
       expression: >-
         has(oldObject.status.conditions) && oldObject.status.conditions.exists(c, c.type == 'Ready' && c.status == 'True')
   validations:
-    - expression: params.status.availableReplicas >= params.spec.replicas
-      message: the update waits until all brokers are ready
+    - expression: >-
+        !has(params.metadata.deletionTimestamp) &&
+        has(params.status.conditions) && params.status.conditions.exists(c, c.type == 'Ready' && c.status == 'True')
+      messageExpression: "'the update waits until ' + params.metadata.name + ' is ready'"
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
@@ -41,7 +45,11 @@ spec:
   policyName: {{ include "barnabas.globalName" . }}
   validationActions: [Deny]
   paramRef:
-    name: {{ include "barnabas.name" . }}
+    selector:
+      matchLabels: {{- include "barnabas.selector" . | nindent 8 }}
+      # Other pods, such as a Job's, may have the release's labels too.
+      matchExpressions:
+        - {key: statefulset.kubernetes.io/pod-name, operator: Exists}
     namespace: {{ .Release.Namespace | quote }}
     parameterNotFoundAction: Allow
 {{- end }}
