@@ -235,7 +235,9 @@ func (c *Protocol) Stands(g *group.Group, p *group.Put) {
 	switch {
 	case p.Completes:
 		g.Rebalance = nil
+		joined := map[string]bool{}
 		for _, j := range g.Arrived() {
+			joined[j.Member.ID] = true
 			delete(g.Joins, j.Member.ID)
 			c.StartSession(g, j.Member.ID, group.Milliseconds(j.Member.SessionMs))
 			c.Do(core.Action{Request: j.Request.ID, Answer: Joined(g.Row, j.Member.ID, j.Version)})
@@ -243,7 +245,7 @@ func (c *Protocol) Stands(g *group.Group, p *group.Put) {
 		c.Adopt(g) // members that disconnected while the put was in flight
 		g.SyncBy = core.Never
 		if g.Row.State == state.GroupCompleting {
-			c.AwaitSyncs(g)
+			c.AwaitSyncs(g, joined)
 		}
 	case p.Assigns && len(g.Unsynced()) == 0:
 		g.SyncBy = core.Never

@@ -21,7 +21,7 @@ func (c *Coordinator) load(row *state.Group) {
 	c.noteGroupChange(row.Name)
 	c.Adopt(g)
 	if row.State == state.GroupCompleting {
-		c.AwaitSyncs(g)
+		c.AwaitSyncs(g, nil)
 	}
 	g.AssignedUserData = assignsUserData(row)
 	if row.Consumer || g.IsStreams() || g.IsShare() {

@@ -59,11 +59,14 @@ func (c *Groups) StartSession(g *Group, member string, timeout time.Duration) {
 
 // AwaitSyncs gives the members of a new classic generation the rebalance timeout to send SyncGroup.
 // The deadline outlasts the leader's SyncGroup: nobody reads the partitions of a member that never
-// asks for them.
-func (c *Groups) AwaitSyncs(g *Group) {
+// asks for them. joined has the members that are known to have joined this generation.
+func (c *Groups) AwaitSyncs(g *Group, joined map[string]bool) {
 	g.SyncBy = c.At(c.Now + Longest(g.Row.Members))
-	for _, s := range g.Sessions {
-		s.SyncDue = true
+	for _, m := range g.Row.Members {
+		if s := g.Sessions[m.ID]; s != nil {
+			mayBeAway := m.Instance != "" && !joined[m.ID] // it keeps its place until its session ends
+			s.SyncDue = !mayBeAway
+		}
 	}
 }
 
