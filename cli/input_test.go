@@ -38,7 +38,7 @@ func TestProduceInputForms(t *testing.T) {
 		}
 	}
 	for _, line := range []string{`{}`, `{"key":"k"}`, `{"key":"k","valueBase64":null}`, `{"value":{"order":1}}`, `{"value":{}}`, `{"value":1}`, `{"value":"v","headersLeftOut":1}`} {
-		if r, err := parseJSON([]byte(line), false); err == nil {
+		if r, err := parseJSON([]byte(line)); err == nil {
 			t.Errorf("%s became %+v", line, r)
 		}
 	}
@@ -51,6 +51,16 @@ func TestProduceWarnsOfGarbledText(t *testing.T) {
 		if r := run(t, in, "produce", "-t", "t", "-b", brokers); r.failure != nil || strings.Contains(r.err, "may be garbled") != want {
 			t.Errorf("%q: %+v", in, r)
 		}
+	}
+}
+
+func TestProduceWithoutAValue(t *testing.T) {
+	args := []string{"produce", "-t", "t", "-f", "json", "-b", fakeCluster(t)}
+	if r := run(t, `{"key":"k"}`, args...); !strings.Contains(fmt.Sprint(r.failure), "--tombstone") || !strings.Contains(r.err, "0 lines written") {
+		t.Errorf("with a key: %+v", r)
+	}
+	if r := run(t, `{}`, args...); r.failure != nil || !strings.Contains(r.err, "got a null value") {
+		t.Errorf("without a key: %+v", r)
 	}
 }
 

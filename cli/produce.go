@@ -31,7 +31,7 @@ status 1 if any line fails, and stops reading after an error that affects all li
 
 --key number uses the line number as the key. --key split uses the text before the first separator.
 --format json reads the output of consume --format json, log dump --records -o json and the console's download.
-It keeps keys, values, headers, timestamps and partitions. A line without "value" is an error, unless you add --tombstone.
+It keeps keys, values, headers, timestamps and partitions. A key without "value" is an error, unless you add --tombstone.
 Add --partition -1 to partition by key instead, for a topic with a different number of partitions.
 --acks-file writes a line "partition offset key" for each acknowledged record.`
 
@@ -161,6 +161,9 @@ func (a *app) produce(ctx context.Context, o produceOptions, files []string) err
 	if n := run.unsplit.Load(); n > 0 {
 		fmt.Fprintf(a.Err, "warning: %s without the separator %q got a null key\n", display.Count(int(n), "line"), o.line.separator)
 	}
+	if run.valueless > 0 {
+		fmt.Fprintf(a.Err, "warning: %s without \"value\" got a null value\n", display.Count(run.valueless, "line"))
+	}
 	if run.garbled > 0 {
 		fmt.Fprintf(a.Err, "warning: %s may be garbled: the input looks like UTF-16 that is invalid or was not converted; save it as UTF-8\n", display.Count(run.garbled, "line"))
 	}
@@ -240,6 +243,7 @@ type produceRun struct {
 	unsplit                    atomic.Int64   // lines without the key separator
 	aborts                     int            // abort markers in a log dump
 	garbled                    int            // see inputLine.garbled
+	valueless                  int            // JSON lines with neither a key nor a value
 	pending                    sync.WaitGroup // records whose callback has not returned
 
 	mu       sync.Mutex
@@ -327,12 +331,15 @@ func (p *produceRun) sendAll(ctx context.Context, in []io.Reader) error {
 
 // send produces one line asynchronously. It blocks while the client's buffer is full.
 func (p *produceRun) send(ctx context.Context, line inputLine) {
-	r, err := p.o.line.record(line, p.read.Load()+1)
+	r, valueMissing, err := p.o.line.record(line, p.read.Load()+1)
 	if m, ok := errors.AsType[markerLine](err); ok {
 		if m == "abort" {
 			p.aborts++
 		}
 		return
+	}
+	if valueMissing {
+		p.valueless++
 	}
 	if line.garbled {
 		p.garbled++

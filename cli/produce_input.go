@@ -70,10 +70,11 @@ func (l *lineFormat) resolve(changed func(flag string) bool) error {
 
 var errLineTooLong = errors.New("is too long (MESSAGE_TOO_LARGE): split it, or raise --max-message-bytes and the topic's max.message.bytes")
 
-// record converts a line to record number n, counted from 1 over all files.
-func (l *lineFormat) record(in inputLine, n int64) (r *kgo.Record, err error) {
+// record converts a line to record number n, counted from 1 over all files. valueMissing means that
+// its value is null although nobody asked for that. With a key, which it would delete, that is an error.
+func (l *lineFormat) record(in inputLine, n int64) (r *kgo.Record, valueMissing bool, err error) {
 	if in.tooLong {
-		return nil, fmt.Errorf("line %d %w", in.number, errLineTooLong)
+		return nil, false, fmt.Errorf("line %d %w", in.number, errLineTooLong)
 	}
 	line := in.text
 	if !l.keepCR {
@@ -81,8 +82,10 @@ func (l *lineFormat) record(in inputLine, n int64) (r *kgo.Record, err error) {
 	}
 	if l.format != "json" {
 		r = &kgo.Record{Value: line}
-	} else if r, err = parseJSON(line, l.tombstones); err != nil {
-		return nil, fmt.Errorf("line %d is not a record as printed by consume --format json: %w", in.number, err)
+	} else if r, err = parseJSON(line); errors.Is(err, errNoValue) && (l.tombstones || r.Key == nil) {
+		valueMissing = !l.tombstones
+	} else if err != nil {
+		return nil, false, fmt.Errorf("line %d is not a record as printed by consume --format json: %w", in.number, err)
 	}
 	switch l.key {
 	case "number":
@@ -101,5 +104,5 @@ func (l *lineFormat) record(in inputLine, n int64) (r *kgo.Record, err error) {
 		name, value, _ := strings.Cut(h, "=")
 		r.Headers = append(r.Headers, kgo.RecordHeader{Key: name, Value: []byte(value)})
 	}
-	return r, nil
+	return r, valueMissing, nil
 }

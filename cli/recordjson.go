@@ -113,9 +113,11 @@ func printJSON(w *bufio.Writer, r *kgo.Record) error {
 	return json.NewEncoder(w).Encode(v)
 }
 
+// errNoValue accompanies the record of a line that is valid, but has no field for its value.
+var errNoValue = errors.New(`it has no "value"; to delete its key, write "value": null or add --tombstone`)
+
 // parseJSON rejects unknown fields: an application's own JSON would otherwise become a tombstone.
-// So would a line without a value, which is accepted only with valueOptional.
-func parseJSON(line []byte, valueOptional bool) (*kgo.Record, error) {
+func parseJSON(line []byte) (*kgo.Record, error) {
 	var v *inputRecord
 	dec := json.NewDecoder(bytes.NewReader(line))
 	dec.DisallowUnknownFields()
@@ -130,8 +132,6 @@ func parseJSON(line []byte, valueOptional bool) (*kgo.Record, error) {
 		return nil, markerLine(v.Marker)
 	case v.Marker != "":
 		return nil, errors.New("a marker must be commit or abort")
-	case !v.Value.present && v.ValueBase64 == nil && !valueOptional:
-		return nil, errors.New(`it has no "value"; to delete its key, write "value": null or add --tombstone`)
 	case v.HeadersLeftOut > 0:
 		return nil, errors.New("the console omitted some of its headers; export it with consume")
 	}
@@ -146,6 +146,9 @@ func parseJSON(line []byte, valueOptional bool) (*kgo.Record, error) {
 	for _, h := range v.Headers {
 		key, value := h.bytes()
 		r.Headers = append(r.Headers, kgo.RecordHeader{Key: string(key), Value: value})
+	}
+	if !v.Value.present && v.ValueBase64 == nil {
+		return r, errNoValue
 	}
 	return r, nil
 }
