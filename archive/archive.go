@@ -17,6 +17,7 @@ import (
 	"github.com/barnabas-mq/barnabas/archive/internal/store"
 	"github.com/barnabas-mq/barnabas/archive/internal/store/backend"
 	"github.com/barnabas-mq/barnabas/archive/internal/upload"
+	"github.com/barnabas-mq/barnabas/archive/internal/verify"
 	"github.com/barnabas-mq/barnabas/internal/archive/settings"
 	"github.com/barnabas-mq/barnabas/internal/archive/tier"
 	"github.com/barnabas-mq/barnabas/internal/id"
@@ -47,13 +48,14 @@ type Config struct {
 
 // Archive is a node's access to the object store. It is safe for concurrent use.
 type Archive struct {
-	cfg      Config
-	started  time.Time
-	store    *backend.Client
-	uploader *upload.Uploader
-	remote   *remote.Reader
-	restorer tier.Restorer
-	leader   atomic.Pointer[leader] // nil unless this node leads
+	cfg        Config
+	started    time.Time
+	store      *backend.Client
+	uploader   *upload.Uploader
+	remote     *remote.Reader
+	restorer   tier.Restorer
+	unreadable *verify.Suspects       // by consumers, since the last round
+	leader     atomic.Pointer[leader] // nil unless this node leads
 }
 
 // New returns an Archive without contacting the store. The caller must call Close.
@@ -63,15 +65,16 @@ func New(cfg Config) (*Archive, error) {
 	if err != nil {
 		return nil, err
 	}
+	unreadable := new(verify.Suspects)
 	return &Archive{
-		cfg: cfg, started: time.Now(), store: s, restorer: restore.NewDownloader(s, cfg.Raft.View),
+		cfg: cfg, started: time.Now(), store: s, unreadable: unreadable, restorer: restore.NewDownloader(s, cfg.Raft.View),
 		uploader: &upload.Uploader{
 			Store: s, Source: cfg.Source, View: cfg.Raft.View, BytesPerSecond: set.CopyBytesPerSecond, Retention: set.Retention,
 			SegmentBytes: int(cfg.memoryShare(64, upload.SegmentBytes)),
 		},
 		remote: remote.New(s, remote.Config{
 			CacheBytes:     cmp.Or(set.CacheBytes, cfg.memoryShare(8, maxDefaultCache)),
-			BytesPerSecond: set.FetchBytesPerSecond, Log: cfg.Log,
+			BytesPerSecond: set.FetchBytesPerSecond, Log: cfg.Log, Lost: unreadable.Add,
 		}),
 	}, nil
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/archive/internal/format"
 	"github.com/barnabas-mq/barnabas/archive/internal/upload"
+	"github.com/barnabas-mq/barnabas/archive/internal/verify"
 	"github.com/barnabas-mq/barnabas/internal/archive/tier"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -30,6 +31,8 @@ type brokerResponse struct {
 	Uploads  []upload.Result
 	Restores []tier.RestoreProgress
 	Error    string
+	// Unreadable accompanies Uploads. It names objects that tiered reads found missing or corrupt.
+	Unreadable verify.Keys `json:",omitempty"`
 }
 
 // HandleBroker serves a request that the Raft leader sent with Config.Call.
@@ -43,6 +46,8 @@ func (a *Archive) HandleBroker(ctx context.Context, payload []byte) ([]byte, err
 		resp.Restores = a.cfg.Source().Restores()
 	} else if resp.Uploads, err = a.uploader.Upload(ctx, req.Upload); err != nil {
 		resp.Error = err.Error()
+	} else {
+		resp.Unreadable = a.unreadable.Take()
 	}
 	return format.Encode(messageKind, resp)
 }
@@ -66,6 +71,11 @@ func (a *Archive) upload(ctx context.Context, broker id.BrokerID, req *upload.Re
 	resp, err := a.call(ctx, broker, brokerRequest{Upload: req})
 	if err != nil {
 		return nil, err
+	}
+	if l := a.leader.Load(); l != nil {
+		for key := range resp.Unreadable {
+			l.rounds.Suspect(key)
+		}
 	}
 	return resp.Uploads, nil
 }

@@ -9,6 +9,7 @@ package remote
 import (
 	"cmp"
 	"context"
+	"errors"
 	"log/slog"
 	"time"
 
@@ -27,6 +28,8 @@ type Config struct {
 	BytesPerSecond int64
 	// Log receives download failures. It may be nil.
 	Log *slog.Logger
+	// Lost receives the key of each object that is found missing or corrupt. It may be nil.
+	Lost func(key string)
 }
 
 // Reader is safe for concurrent use.
@@ -86,6 +89,9 @@ func (r *Reader) logFailure(ctx context.Context, err error) {
 	switch {
 	case ctx.Err() != nil:
 	case format.IsLost(err):
+		if object, ok := errors.AsType[*format.ObjectError](err); ok && r.cfg.Lost != nil {
+			r.cfg.Lost(object.Key)
+		}
 		r.log(slog.LevelError, "tiered records are unreadable, and their consumers wait; run `barnabas backup verify`", "error", err)
 	default:
 		r.log(slog.LevelWarn, "failed to download tiered records; consumers will retry", "error", err)

@@ -33,6 +33,10 @@ func (l *Leader) runChecks(ctx context.Context) {
 	}
 }
 
+// Suspect makes the next check read an object. A broker's failure to read it is no proof of a loss,
+// because that broker may see another store.
+func (l *Leader) Suspect(key string) { l.reported.Add(key) }
+
 // check runs an integrity check and publishes its result. Rounds continue meanwhile. It returns the
 // duration of a completed check, and false if the check should be repeated soon.
 func (l *Leader) check(ctx context.Context) (took time.Duration, passed bool) {
@@ -44,6 +48,7 @@ func (l *Leader) check(ctx context.Context) (took time.Duration, passed bool) {
 			return err
 		}
 		known, suspects = l.points, maps.Clone(l.damage.lost)
+		maps.Copy(suspects, l.reported.Take())
 		subject, err = l.subject(ctx)
 		return err
 	})

@@ -115,6 +115,20 @@ func TestSamplesReachEveryObjectOfAPagedManifest(t *testing.T) {
 	})
 }
 
+func TestCheckReadsSuspectsBesideItsSample(t *testing.T) {
+	withPartition(t, "tiered", func(t *testing.T, c *testCluster, p *testPartition) {
+		p.produce(1000)
+		c.backUp()
+		c.leader.Suspect(c.objectAt(1000)) // intact
+		for i := range id.Offset(10) {
+			c.corrupt(c.objectAt(100 * i))
+			c.leader.Suspect(c.objectAt(100 * i))
+		}
+		c.leader.check(t.Context())
+		c.expectError("10 objects")
+	})
+}
+
 func TestLossOfEvictedRecordsIsReportedUntilARemedy(t *testing.T) {
 	for _, putBack := range []bool{true, false} {
 		withPartition(t, "tiered", func(t *testing.T, c *testCluster, p *testPartition) {

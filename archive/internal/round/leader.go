@@ -53,6 +53,7 @@ type Leader struct {
 	wake      chan struct{}
 	collector gc.Collector // used only by collect
 	checker   verify.Checker
+	reported  verify.Suspects // by brokers, for the next check
 	presence  presence
 	writer    string // identifies this Leader in the head
 
