@@ -55,6 +55,9 @@ func (h *topicHandlers) deleteTopics(ctx context.Context, c *call, req *kmsg.Del
 func (h *topicHandlers) deleteTopic(ctx context.Context, c *call, req *kmsg.DeleteTopicsRequest, out *kmsg.DeleteTopicsResponseTopic) *fault {
 	v := h.deps.Views.View()
 	if h.cfg.NoDelete {
+		if req.Version < 3 { // these clients do not know TOPIC_DELETION_DISABLED
+			return faultOf(kerr.InvalidRequest, "")
+		}
 		return faultOf(kerr.TopicDeletionDisabled, "delete.topic.enable is false on this broker")
 	}
 	byID := out.TopicID != [16]byte{}

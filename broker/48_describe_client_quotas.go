@@ -97,7 +97,7 @@ func checkQuotaFilter(req *kmsg.DescribeClientQuotasRequest) *fault {
 		seen[c.EntityType] = true
 	}
 	if seen[quotaIP] && len(seen) > 1 {
-		return faultOf(kerr.InvalidRequest, "an ip entity cannot be combined with a user or client-id entity")
+		return faultOf(kerr.InvalidRequest, "Invalid entity filter component combination: an ip entity cannot be combined with a user or client-id entity")
 	}
 	return nil
 }

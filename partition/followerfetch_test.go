@@ -77,3 +77,17 @@ func testFetchFromFollower(t *testing.T) {
 		t.Errorf("without a lease: %v", err)
 	}
 }
+
+func TestEveryInSyncReplicaListsItsOffsets(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3, Config{})
+		c.createTopic("t", 1, []int32{1, 2, 3})
+		must(t, c.leader("t", 0).produce("t", 0, -1, time.Minute, batchOf(t, "v")).Err)
+		for _, b := range c.brokers {
+			eventually(t, "the replica's high watermark", func() bool {
+				at, err := b.m.ListReplicaOffset("t", 0, TimestampLatest, -1, ReadUncommitted)
+				return err == nil && at.Offset == 1
+			})
+		}
+	})
+}

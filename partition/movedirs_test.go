@@ -307,3 +307,20 @@ func TestFailedMoveDoesNotCancelNewerRequest(t *testing.T) {
 		eventually(t, "the second move to complete", func() bool { return b.logDir() == others[1] })
 	})
 }
+
+func TestDirectoryIsChosenBeforeTheTopicExists(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3, Config{Dirs: threeDirs})
+		want := map[*broker]string{}
+		for _, b := range c.brokers {
+			want[b] = b.m.Disks()[len(want)].Dir
+			if err := b.m.MoveReplica("t", 0, want[b]); !errors.Is(err, ErrUnknownTopicOrPartition) {
+				t.Fatal(err)
+			}
+		}
+		c.createTopic("t", 1, []int32{1, 2, 3})
+		for b, dir := range want {
+			eventually(t, "the replica to be in "+dir, func() bool { return b.logDir() == dir })
+		}
+	})
+}

@@ -607,3 +607,13 @@ func TestSetACLDefault(t *testing.T) {
 		}
 	}
 }
+
+func TestInvalidRebalanceProtocolsAreDiscarded(t *testing.T) {
+	for list, valid := range map[string]bool{"classic": true, "CLASSIC, consumer,share": true, "consumer": false, "classic,consumr": false} {
+		c := parse(t, rebalanceProtocolsKey+"="+list)
+		applies := slices.ContainsFunc(c.Settings, func(s Setting) bool { return s.Name == rebalanceProtocolsKey && s.Given })
+		if warned := slices.Contains(notes(c), rebalanceProtocolsKey); applies != valid || warned == valid {
+			t.Errorf("%q: applies %t, warned %t", list, applies, warned)
+		}
+	}
+}
