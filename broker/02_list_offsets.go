@@ -42,6 +42,14 @@ type followerOffsets interface {
 	ListReplicaOffset(topic string, n int32, ts int64, epoch id.LeaderEpoch, level partition.Isolation) (partition.TimedOffset, error)
 }
 
+func followerOffsetsOf(p Partitions) (followerOffsets, bool) {
+	if timed, ok := p.(timedPartitions); ok {
+		p = timed.Partitions
+	}
+	replicas, ok := p.(followerOffsets)
+	return replicas, ok
+}
+
 // maxOldOffsets bounds the list of a ListOffsets v0, whatever the client asks.
 const maxOldOffsets = 100_000
 
@@ -77,7 +85,7 @@ func (h *partitionHandlers) listOffsets(ctx context.Context, _ *call, req *kmsg.
 // awaitFollowers briefly delays a debugging request until this broker's in-sync replicas are
 // readable. A follower is not until its first fetch from a new leader has returned.
 func (h *partitionHandlers) awaitFollowers(ctx context.Context, req *kmsg.ListOffsetsRequest) {
-	replicas, ok := h.deps.Partitions.(followerOffsets)
+	replicas, ok := followerOffsetsOf(h.deps.Partitions)
 	if !ok || req.ReplicaID != debuggingReplica {
 		return
 	}
@@ -131,7 +139,7 @@ func (h *partitionHandlers) listOffset(req *kmsg.ListOffsetsRequest, topic strin
 		return out
 	}
 	lookup := h.deps.Partitions.ListOffset
-	if replicas, ok := h.deps.Partitions.(followerOffsets); ok && req.ReplicaID == debuggingReplica {
+	if replicas, ok := followerOffsetsOf(h.deps.Partitions); ok && req.ReplicaID == debuggingReplica {
 		lookup = replicas.ListReplicaOffset
 	}
 	at, err := lookup(topic, p.Partition, p.Timestamp, id.LeaderEpoch(p.CurrentLeaderEpoch), partition.Isolation(req.IsolationLevel))

@@ -61,7 +61,7 @@ func (c *migration) RefuseUpgrade(g *group.Group) (*kerr.Error, string) {
 	case len(g.Members()) > c.Config.ConsumerMaxSize:
 		return no("the group size exceeds the consumer group maximum size")
 	case needsOwnAssignor(g):
-		return no("its members use a custom assignor whose assignments carry user data, as Kafka Streams does: use another group ID, or switch them to a standard assignor first")
+		return no("an unsupported custom assignor is in use. Please refer to the documentation or switch to a default assignor before re-attempting the upgrade")
 	}
 	for _, m := range g.Members() {
 		if _, err := subscription(m, g.Current().Protocol); err != nil {
@@ -267,12 +267,6 @@ func (c *migration) join(g *group.Group, r core.Request, req *kmsg.JoinGroupRequ
 		c.Do(core.Action{Request: r.ID, Answer: group.Failure(req, e, "")}) // Kafka's consumer groups do not echo the member ID
 		return
 	}
-	meta, err := subscription(m, "")
-	if err != nil {
-		c.ExplainRefusal(g.Name, group.ClientText(m.Client, m.Host), err.Error())
-		c.Fail(r, kerr.InconsistentGroupProtocol)
-		return
-	}
 	session := group.Milliseconds(m.SessionMs)
 	switch {
 	case m.ID == "" && m.Instance != "":
@@ -283,6 +277,12 @@ func (c *migration) join(g *group.Group, r core.Request, req *kmsg.JoinGroupRequ
 			c.Do(core.Action{Request: r.ID, Answer: group.Failure(req, kerr.MemberIDRequired, m.ID)})
 			return
 		}
+	}
+	meta, err := subscription(m, "")
+	if err != nil {
+		c.ExplainRefusal(g.Name, group.ClientText(m.Client, m.Host), err.Error())
+		c.Fail(r, kerr.InconsistentGroupProtocol)
+		return
 	}
 	upgrades := !g.IsConsumer() && len(g.Members()) > 0
 	if upgrades { // first, because m may be an existing member that keeps its partitions
