@@ -59,7 +59,7 @@ func (d *Dir) openDisk(path string, adopt bool, mountPoint func(string) string) 
 	case more.Home == d.Directory:
 		return more, nil
 	case more.Home == "" && !unused && more.Identity.ClusterID == "":
-		err = fmt.Errorf("data directory %s has the metadata log of a node that belongs to no cluster, probably from a start with only this directory: move its contents aside (`barnabas data set-aside`), or %w", path, errNotOurs)
+		err = fmt.Errorf("data directory %s has the metadata log of a node that belongs to no cluster, probably from a start with only this directory: use `barnabas data set-aside` to move its contents aside, or %w", path, errNotOurs)
 	case more.Home == "" && !unused:
 		err = fmt.Errorf("data directory %s has the metadata log of a node, and is not the first in log.dirs: %w", path, errNotOurs)
 	case more.Home != "" && !adopt:
