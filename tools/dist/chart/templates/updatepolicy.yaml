@@ -31,7 +31,9 @@ spec:
       expression: >-
         has(oldObject.status.conditions) && oldObject.status.conditions.exists(c, c.type == 'Ready' && c.status == 'True')
   validations:
+    # A deletion is validated again after the pod was marked as terminating, so a pod must not wait for itself.
     - expression: >-
+        params.metadata.name == oldObject.metadata.name || has(oldObject.metadata.deletionTimestamp) ||
         !has(params.metadata.deletionTimestamp) &&
         has(params.status.conditions) && params.status.conditions.exists(c, c.type == 'Ready' && c.status == 'True')
       messageExpression: "'the update waits until ' + params.metadata.name + ' is ready'"
