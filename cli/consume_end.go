@@ -7,9 +7,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
-
-	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
 // unreadSpans is what a simple consumer has yet to read. A log can end in batches without records,
@@ -34,7 +31,8 @@ func (u *unreadSpans) skipEmpty(ctx context.Context, cl *kgo.Client, topics []st
 		return false // the consumer reports stalls
 	}
 	for tp, s := range pending {
-		if !onlyEmptyBatches(ctx, cl, details[tp.topic], tp.partition, s) {
+		reader := tailReader{cl, details[tp.topic], false}
+		if !reader.provesEmpty(ctx, tp.partition, s) {
 			return false
 		}
 		u.mu.Lock()
@@ -44,21 +42,14 @@ func (u *unreadSpans) skipEmpty(ctx context.Context, cl *kgo.Client, topics []st
 	return true
 }
 
-// onlyEmptyBatches reports whether a span is known to have no records.
-func onlyEmptyBatches(ctx context.Context, cl *kgo.Client, t kadm.TopicDetail, partition int32, s span) bool {
+// provesEmpty reports whether batches without records cover a span. An empty response proves nothing.
+func (r tailReader) provesEmpty(ctx context.Context, partition int32, s span) bool {
 	for s.from < s.end {
-		item, req := kmsg.NewFetchRequestTopicPartition(), kmsg.NewPtrFetchRequest()
-		item.Partition, item.FetchOffset, item.PartitionMaxBytes = partition, s.from, record.HeaderSize
-		req.ReplicaID, req.Topics = -1, []kmsg.FetchRequestTopic{{Topic: t.Topic, TopicID: t.ID, Partitions: []kmsg.FetchRequestTopicPartition{item}}}
-		resp, err := req.RequestWith(ctx, cl.Broker(int(t.Partitions[partition].Leader)))
-		if err != nil || len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
+		records, next, err := r.fetch(ctx, partition, s.from)
+		if err != nil || len(records) > 0 || next <= s.from {
 			return false
 		}
-		b, _, err := record.Next(resp.Topics[0].Partitions[0].RecordBatches)
-		if err != nil || b.Count() > 0 || int64(b.LastOffset()) < s.from {
-			return false
-		}
-		s.from = int64(b.LastOffset()) + 1
+		s.from = next
 	}
 	return true
 }
