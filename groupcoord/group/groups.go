@@ -61,6 +61,8 @@ func (c *Groups) Get(name string) *Group {
 	g.Row, _ = c.View.Group(name)
 	if g.Row != nil {
 		g.Highest = max(g.Highest, g.Row.Generation)
+	} else if g.Rebalance == nil && g.Draft == nil && g.Put == nil { // deleted and idle: a new group starts over, as in Kafka
+		g.Highest = 0
 	}
 	return g
 }
