@@ -18,7 +18,27 @@ import (
 )
 
 // kafkaGoExceptions lists the tests of kafka-go that fail or skip, with the reason.
-var kafkaGoExceptions = map[string]string{}
+var kafkaGoExceptions = map[string]string{
+	"TestConn":                    "two of its subtests fail",
+	"TestConn/test_delete_topics": recreatedAtOnce,
+	"TestConn/test_delete_topics_with_an_invalid_topic": recreatedAtOnce,
+	"TestConn/nettest":                  "skipped by KAFKA_SKIP_NETTEST",
+	"TestClientAddOffsetsToTxn":         skippedSinceKafka3,
+	"TestClientAddPartitionsToTxn":      skippedSinceKafka3,
+	"TestClientInitProducerId":          skippedSinceKafka3,
+	"TestClientTxnOffsetCommit":         skippedSinceKafka3,
+	"TestConsumerGroupWithMissingTopic": "always skips itself",
+	"TestReadTruncatedMessages":         "always skips itself",
+}
+
+const (
+	skippedSinceKafka3 = "skips itself for Kafka 3.0 and later"
+	recreatedAtOnce    = "its Metadata request auto-creates the deleted topic, and barnabas lists the partitions in that same response"
+)
+
+// kafkaGoBroken matches the tests that are not run. Those that check offsets call a nil function,
+// which ends the process. The other expects two readers to get equal shares of three partitions.
+const kafkaGoBroken = "TestReaderConsumerGroup/^(verify_offset_committed.*|consumer_group_commits_on_close|consumer_group_rebalance)$"
 
 // Runs the packages of segmentio/kafka-go whose tests use a broker.
 func TestKafkaGo(t *testing.T) {
@@ -53,7 +73,7 @@ func TestKafkaGo(t *testing.T) {
 	for _, name := range []string{"sasl", "topics", "compress", "kafka-go"} {
 		// kafka-go documents KAFKA_SKIP_NETTEST as necessary since Kafka 2.3.1.
 		out := output(t, suite, []string{"KAFKA_VERSION=4.4.0", "KAFKA_SKIP_NETTEST=1"}, filepath.Join(suite, name+".test"),
-			"-test.v", "-test.run=^Test", "-test.timeout=30m")
+			"-test.v", "-test.run=^Test", "-test.skip="+kafkaGoBroken, "-test.parallel=8", "-test.timeout=30m")
 		if !strings.Contains(out, "\nPASS\n") && !strings.Contains(out, "\nFAIL\n") {
 			t.Errorf("the tests of package %s did not finish", name)
 		}
