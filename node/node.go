@@ -35,6 +35,7 @@ import (
 	"github.com/barnabas-mq/barnabas/node/internal/certs"
 	"github.com/barnabas-mq/barnabas/node/internal/clientports"
 	"github.com/barnabas-mq/barnabas/node/internal/datadir"
+	"github.com/barnabas-mq/barnabas/node/internal/diskguard"
 	"github.com/barnabas-mq/barnabas/node/internal/health"
 	"github.com/barnabas-mq/barnabas/node/internal/lifecycle"
 	"github.com/barnabas-mq/barnabas/node/internal/loglevel"
@@ -76,6 +77,7 @@ type node struct {
 	quorum     *control.Quorum
 	collector  *cluster.Collector
 
+	diskGuard  *diskguard.FS
 	parts      *partition.Manager
 	ends       *peers.LogEnds
 	export     *export.Exporter // writes __consumer_offsets

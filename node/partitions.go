@@ -7,10 +7,10 @@ import (
 
 	"github.com/barnabas-mq/barnabas/cluster"
 	"github.com/barnabas-mq/barnabas/internal/memory"
-	"github.com/barnabas-mq/barnabas/internal/platform"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/node/config"
 	"github.com/barnabas-mq/barnabas/node/internal/clientports"
+	"github.com/barnabas-mq/barnabas/node/internal/diskguard"
 	"github.com/barnabas-mq/barnabas/partition"
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
@@ -22,6 +22,11 @@ func (n *node) assemblePartitions(disks []partition.Dir) (err error) {
 	if cfg.Log.LogAppendTime {
 		timestamps = record.LogAppendTime
 	}
+	var guarded []string
+	for _, d := range disks[1:] { // the node cannot run without the first, which holds the metadata log
+		guarded = append(guarded, d.Path)
+	}
+	n.diskGuard = diskguard.New(vfs.OS(), guarded)
 	n.parts, err = partition.New(partition.Config{
 		Dirs: disks, EndsDir: n.dir.RaftDir(), UnsyncedAcks: !cfg.Log.FlushOnAck, ReadNearby: cfg.Log.ReadNearby, MaxMessageBytes: cfg.Log.MessageMaxBytes,
 		MinISR: int(cfg.Topics.MinISR), UncleanElection: cfg.Topics.UncleanElection,
@@ -36,7 +41,7 @@ func (n *node) assemblePartitions(disks []partition.Dir) (err error) {
 		MaxProducerBytes: cmp.Or(cfg.Transactions.MaxProducerBytes, int(memory.Resolve(cfg.MemoryLimit)/8)),
 	}, partition.Deps{
 		Clock: n.clock, Logger: log.With("component", "partition"), Views: n.raft, Proposer: n.raft, Peers: brokerPeers{n.cluster},
-		Lease: n.reporter.Lease, Self: n.life.BrokerEpoch, Synced: n.synced, RolledBack: n.raft.RolledBack, Disk: trackedDiskUsage,
+		Lease: n.reporter.Lease, Self: n.life.BrokerEpoch, Synced: n.synced, RolledBack: n.raft.RolledBack, FS: n.diskGuard, Disk: n.diskGuard.DiskUsage,
 		OpenCredentials: n.mirrorKeys.OpenCredentials, Remote: n.archive.Remote, Restorer: n.archive.Restorer, RequestPoint: n.archive.RequestPoint,
 	})
 	if err != nil {
@@ -49,12 +54,6 @@ func (n *node) assemblePartitions(disks []partition.Dir) (err error) {
 		return n.parts.HandleFinalFetch(payload)
 	})
 	return nil
-}
-
-// trackedDiskUsage lets the disk monitor see a statfs call that hangs.
-func trackedDiskUsage(path string) (total, usable int64) {
-	defer vfs.Track("statfs", path).Done()
-	return platform.DiskUsage(path)
 }
 
 func cleaner(c config.Cleaner) partition.Cleaner {

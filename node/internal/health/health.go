@@ -26,6 +26,7 @@ import (
 	"github.com/barnabas-mq/barnabas/node/internal/certs"
 	"github.com/barnabas-mq/barnabas/node/internal/clientports"
 	"github.com/barnabas-mq/barnabas/node/internal/datadir"
+	"github.com/barnabas-mq/barnabas/node/internal/diskguard"
 	"github.com/barnabas-mq/barnabas/node/internal/lifecycle"
 	"github.com/barnabas-mq/barnabas/node/internal/membership"
 	"github.com/barnabas-mq/barnabas/node/internal/peers"
@@ -46,20 +47,21 @@ const lockedOut = "no client can authenticate, because every listener requires S
 
 // Deps holds the dependencies of Monitor.
 type Deps struct {
-	Config   config.Config
-	Log      *slog.Logger
-	Clock    clock.Clock
-	Dir      *datadir.Dir
-	Cluster  *cluster.Cluster
-	Raft     *raftmeta.Node
-	Parts    *partition.Manager
-	Reporter *cluster.Reporter
-	Life     *lifecycle.State
-	Peers    *peers.Network
-	Certs    *certs.Manager
-	Members  *membership.Manager
-	Ports    *clientports.Servers
-	SlowDisk *slowdisk.Watcher
+	Config    config.Config
+	Log       *slog.Logger
+	Clock     clock.Clock
+	Dir       *datadir.Dir
+	Cluster   *cluster.Cluster
+	Raft      *raftmeta.Node
+	Parts     *partition.Manager
+	Reporter  *cluster.Reporter
+	Life      *lifecycle.State
+	Peers     *peers.Network
+	Certs     *certs.Manager
+	Members   *membership.Manager
+	Ports     *clientports.Servers
+	SlowDisk  *slowdisk.Watcher
+	DiskGuard *diskguard.FS
 }
 
 // Monitor reports this node's problems.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -15,7 +16,9 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/lease"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/node/config"
+	"github.com/barnabas-mq/barnabas/node/internal/diskguard"
 	"github.com/barnabas-mq/barnabas/node/internal/peers"
+	"github.com/barnabas-mq/barnabas/partition"
 	"github.com/barnabas-mq/barnabas/raftmeta"
 )
 
@@ -23,6 +26,8 @@ import (
 // withdraws by itself instead: to the cluster it then looks like a node that is cut off, and the
 // usual failover applies. So does a Raft leader that has stepped down, since the link that lost its
 // entries also loses its records.
+//
+// A log directory other than the first is failed on its own instead, and the node stays in service.
 
 const (
 	// methodDisks asks whether a node's disks work. The response is disksOK or empty.
@@ -80,12 +85,14 @@ func (hm *Monitor) DiskStalls() map[string]time.Duration {
 // stallReasons names the disks that have exceeded disk.stall.timeout.ms.
 func (hm *Monitor) stallReasons() (why []console.Reason) {
 	stalls, withdrawn := hm.stalls(StallTimeout(hm.Config)), hm.Life.Withdrawn.Load()
-	effect := "this node stays in service until other nodes can take over"
-	if withdrawn {
-		effect = "this node is out of service until the disk responds"
-	}
 	for _, dir := range hm.Config.DataDirs {
 		if s, ok := stalls[dir]; ok {
+			effect := "this node stays in service until other nodes can take over"
+			if withdrawn {
+				effect = "this node is out of service until the disk responds"
+			} else if hm.guardOf(dir).Failed() {
+				effect = "its replicas are offline until the disk responds"
+			}
 			why = append(why, console.Reason{Name: "disk", Serves: !withdrawn,
 				Detail: fmt.Sprintf("%s is stalled: %s of %s has been pending for %v; %s", dir, s.Op, s.Path, s.For.Round(time.Second), effect)})
 		}
@@ -93,11 +100,53 @@ func (hm *Monitor) stallReasons() (why []console.Reason) {
 	return why
 }
 
-// WatchDisks keeps this node withdrawn while one of its disks is stalled and the other nodes can take over.
+// guardOf returns the guard of a log directory, or nil for the first.
+func (hm *Monitor) guardOf(dir string) *diskguard.Dir {
+	return hm.DiskGuard.Dir(filepath.Join(dir, "partitions"))
+}
+
+// blockingStalls is stalls without the operations that were abandoned with their directory.
+func (hm *Monitor) blockingStalls(limit time.Duration) map[string]vfs.Stall {
+	all := vfs.Stalled(limit)
+	blocking := stallsByDir(hm.Config.DataDirs, all)
+	// Log.TrimPageCache evicts through a raw descriptor, so the guard cannot release its caller.
+	unguarded := stallsByDir(hm.Config.DataDirs, slices.DeleteFunc(all, func(s vfs.Stall) bool { return s.Op != "evict" }))
+	for dir := range blocking {
+		if _, stuck := unguarded[dir]; !stuck && hm.guardOf(dir).Failed() {
+			delete(blocking, dir)
+		}
+	}
+	return blocking
+}
+
+// isolate fails the stalled log directories after the first, and resumes those that respond again.
+func (hm *Monitor) isolate(stalled map[string]vfs.Stall) {
+	for _, dir := range hm.Config.DataDirs[1:] {
+		guard := hm.guardOf(dir)
+		if _, ok := stalled[dir]; ok {
+			// If all storage hangs, no replica is saved, and waiting spares the logs a recovery.
+			if _, firstHangs := hm.stalls(StallTimeout(hm.Config) / 2)[hm.Config.DataDirs[0]]; !firstHangs {
+				guard.Fail()
+			}
+			continue
+		}
+		// An abandoned operation may have taken effect, so every log must be recovered. Only a
+		// directory that has gone offline guarantees that.
+		offline := func(d partition.DiskInfo) bool { return d.Dir == filepath.Clean(dir) && d.Lost != nil }
+		if guard.Failed() && slices.ContainsFunc(hm.DiskInfo(), offline) {
+			guard.Resume()
+		}
+	}
+}
+
+// WatchDisks isolates stalled log directories. While a stall cannot be isolated and the other nodes
+// can take over, it keeps this node withdrawn.
 func (hm *Monitor) WatchDisks(ctx context.Context) error {
 	beat := clock.NewBeat(hm.Clock, lease.ReportEvery)
 	defer beat.Stop()
-	polls := 0 // consecutive polls that found a stall
+	// A directory is suspected after one poll and stalled after two, because the first may have
+	// counted time during which the process was suspended.
+	var suspected, stalled map[string]vfs.Stall
 	for {
 		select {
 		case <-ctx.Done():
@@ -105,21 +154,32 @@ func (hm *Monitor) WatchDisks(ctx context.Context) error {
 		case <-beat.C:
 			beat.Next()
 		}
-		reasons, wasStalled := hm.stallReasons(), polls > 1
-		if polls++; len(reasons) == 0 {
-			polls = 0
-		}
-		stalled := polls > 1 // the first poll may have counted time during which the process was suspended
-		replaceable := (stalled || hm.metadataFull() != "") && quorumWithout(ctx, hm.Dir.Directory, hm.Raft.Members(), hm.disksWork)
-		hm.replaceable.Store(replaceable)
-		changed := hm.withdraw(stalled && replaceable || hm.Raft.SteppedDown()) // before logging: the log may be on the same disk
-		switch {
-		case stalled && (changed || !wasStalled):
-			for dir, s := range hm.stalls(StallTimeout(hm.Config)) {
-				hm.Log.Error("disk is stalled", "dir", dir, "operation", s.Op, "path", s.Path, "pending", s.For.Round(time.Millisecond), "withdrawn", replaceable)
+		wasSuspected, wasStalled := suspected, stalled
+		suspected, stalled = hm.stalls(StallTimeout(hm.Config)), map[string]vfs.Stall{}
+		for dir, s := range suspected {
+			if _, ok := wasSuspected[dir]; ok {
+				stalled[dir] = s
 			}
-		case wasStalled && !stalled:
-			hm.Log.Info("disk is responding again")
+		}
+		hm.isolate(stalled)
+		blocked := false
+		for dir := range hm.blockingStalls(StallTimeout(hm.Config)) {
+			if _, ok := stalled[dir]; ok {
+				blocked = true
+			}
+		}
+		replaceable := (blocked || hm.metadataFull() != "") && quorumWithout(ctx, hm.Dir.Directory, hm.Raft.Members(), hm.disksWork)
+		hm.replaceable.Store(replaceable)
+		changed := hm.withdraw(blocked && replaceable || hm.Raft.SteppedDown()) // before logging: the log may be on the same disk
+		for dir, s := range stalled {
+			if _, logged := wasStalled[dir]; changed || !logged {
+				hm.Log.Error("disk is stalled", "dir", dir, "operation", s.Op, "path", s.Path, "pending", s.For.Round(time.Millisecond), "withdrawn", blocked && replaceable)
+			}
+		}
+		for dir := range wasStalled {
+			if _, ok := stalled[dir]; !ok {
+				hm.Log.Info("disk is responding again", "dir", dir)
+			}
 		}
 	}
 }
@@ -165,7 +225,7 @@ func (hm *Monitor) disksWork(ctx context.Context, d id.DirectoryID) bool {
 // handleDisks uses half the timeout: when shared storage stalls, the nodes do not all notice at the
 // same moment.
 func (hm *Monitor) handleDisks(context.Context, cluster.Peer, []byte) ([]byte, error) {
-	if len(hm.stalls(StallTimeout(hm.Config)/2)) > 0 || hm.metadataFull() != "" {
+	if len(hm.blockingStalls(StallTimeout(hm.Config)/2)) > 0 || hm.metadataFull() != "" {
 		return nil, nil
 	}
 	return []byte(disksOK), nil
