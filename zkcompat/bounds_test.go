@@ -19,37 +19,47 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
 
-// In an aclFixture, g.closed is the address of a server with an authorizer. g.root and g.make write
-// without any checks, and g.grant replaces the Kafka ACLs of all users.
+// These tests check that one client cannot take an unbounded share of a server's memory or time.
 
 // A client can add any number of digest identities, and the "auth" scheme expands to one ACL entry
 // for each. The expanded size is limited.
 func TestACLSizeIsBounded(t *testing.T) {
+	// One ACL may take 16 KiB (maxACLBytes), and those of a multi 4 MiB (maxMultiACLBytes).
+	const (
+		identities        = 100 // the most per connection; one "auth" entry then expands to about 5 KB
+		fittingEntries    = 300 // "ip" entries take a few tens of bytes each
+		excessEntries     = 2000
+		excessAuthEntries = excessEntries / identities
+		excessCreates     = 1000    // with one "auth" entry each
+		excessNameBytes   = 100_000 // above both maxACLBytes and maxDigestName
+	)
 	_, addr := serve(t, newFakeLog(t, 1).raise(t, state.MultiLevel).backend(t), nil)
 	c := session(t, addr)
-	for i := range 100 {
+	for i := range identities {
 		c.must(jute.OpAuth, &jute.AuthRequest{Scheme: "digest", Auth: fmt.Appendf(nil, "%d:x", i)})
 	}
 	creating := func(entries int32, scheme, id string) *jute.CreateRequest {
 		r := &jute.CreateRequest{Path: "/a", Flags: jute.FlagSequential}
 		for i := range entries {
-			r.ACL = append(r.ACL, jute.ACL{Perms: i, Scheme: scheme, ID: id})
+			r.ACL = append(r.ACL, jute.ACL{Perms: i, Scheme: scheme, ID: id}) // distinct, so that none is dropped as a duplicate
 		}
 		return r
 	}
 	c.must(jute.OpCreate, creating(1, "auth", ""))
-	c.must(jute.OpCreate, creating(300, "ip", "10.0.0.1"))
+	c.must(jute.OpCreate, creating(fittingEntries, "ip", "10.0.0.1"))
 	for name, r := range map[string]*jute.CreateRequest{
-		"many entries": creating(2000, "ip", "10.0.0.1"), "many entries per identity": creating(20, "auth", ""), "a long entry": creating(1, "sasl", strings.Repeat("x", 100_000)),
+		"many entries":              creating(excessEntries, "ip", "10.0.0.1"),
+		"many entries per identity": creating(excessAuthEntries, "auth", ""),
+		"a long entry":              creating(1, "sasl", strings.Repeat("x", excessNameBytes)),
 	} {
 		if m, _ := c.call(jute.OpCreate, r); m.Err != jute.InvalidACL {
 			t.Errorf("%s: %v", name, m.Err)
 		}
 	}
-	if codes := c.multi(slices.Repeat([]jute.Part{{Op: jute.OpCreate, Record: creating(1, "auth", "")}}, 1000)...); !slices.Contains(codes, jute.BadArguments) {
+	if codes := c.multi(slices.Repeat([]jute.Part{{Op: jute.OpCreate, Record: creating(1, "auth", "")}}, excessCreates)...); !slices.Contains(codes, jute.BadArguments) {
 		t.Error("a small multi expanded to megabytes of ACLs")
 	}
-	if m, _ := c.call(jute.OpAuth, &jute.AuthRequest{Scheme: "digest", Auth: make([]byte, 100_000)}); m.Err != jute.AuthFailed {
+	if m, _ := c.call(jute.OpAuth, &jute.AuthRequest{Scheme: "digest", Auth: make([]byte, excessNameBytes)}); m.Err != jute.AuthFailed {
 		t.Errorf("a long name: %v", m.Err)
 	}
 }
@@ -66,23 +76,27 @@ func (c *fastClock) Boot() time.Duration {
 // that takes too long, their clients are disconnected.
 func TestPersistentWatchesDoNotStallTheNode(t *testing.T) {
 	for name, arm := range map[string]func(c *rawClient){
-		"persistent":   func(c *rawClient) { c.addWatch("/free", persistent) },
+		"persistent":   func(c *rawClient) { c.addWatch("/public", persistent) },
 		"recursive":    func(c *rawClient) { c.addWatch("/", recursive) },
-		"unauthorized": func(c *rawClient) { c.must(jute.OpExists, &jute.PathWatch{Path: "/shut", Watch: true}) },
+		"unauthorized": func(c *rawClient) { c.must(jute.OpExists, &jute.PathWatch{Path: "/forbidden", Watch: true}) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := newFakeLog(t, 1).raise(t, state.MultiLevel).backend(t)
+			// The fixture runs two servers on one tree. g.make and g.root write through the one that checks
+			// nothing, and the watchers connect to the one that enforces ACLs.
 			g := newACLFixture(t, b, b, func(c *zkcompat.Config) { c.Clock = &fastClock{} })
-			g.make("/free", "")
+			g.make("/public", "")
 			g.make("/last", "")
 			g.make("/other", "")
-			g.make("/shut", "")
-			costly, unrelated := session(t, g.closed), session(t, g.closed)
+			g.make("/forbidden", "")
+			enforcingAddr := g.closed
+			costly, unrelated := session(t, enforcingAddr), session(t, enforcingAddr)
 			arm(costly)
-			g.root.must(jute.OpSetACL, &jute.SetACLRequest{Path: "/shut", ACL: []jute.ACL{{Perms: jute.PermAll, Scheme: "sasl", ID: "owner"}}, Version: -1})
+			g.root.must(jute.OpSetACL, &jute.SetACLRequest{Path: "/forbidden", ACL: []jute.ACL{{Perms: jute.PermAll, Scheme: "sasl", ID: "owner"}}, Version: -1})
 			unrelated.must(jute.OpExists, &jute.PathWatch{Path: "/last", Watch: true})
 			unrelated.addWatch("/other", recursive)
-			g.root.wantMulti(nil, append(slices.Repeat([]jute.Part{sets("/free", ""), sets("/shut", "")}, 200), sets("/last", ""))...)
+			const rounds = 200 // enough watch checks for the server to consult fastClock and find its time used up
+			g.root.wantMulti(nil, append(slices.Repeat([]jute.Part{sets("/public", ""), sets("/forbidden", "")}, rounds), sets("/last", ""))...)
 			costly.send(jute.OpSync, &jute.Path{Path: "/"})
 			for m, err := costly.tryNext(time.Minute); err == nil; m, err = costly.tryNext(time.Minute) {
 				if _, is := m.event(); !is {
@@ -113,13 +127,13 @@ func TestSetWatchesDoesNotBlockWrites(t *testing.T) {
 	_, addr := serve(t, b, nil)
 	t.Cleanup(func() { close(b.end) })
 	reconnected, other := session(t, addr), session(t, addr)
-	const many = 300
+	const many = 300 // paths; at one per 100 ms, the write has 30 s to get through
 	reconnected.send(jute.OpSetWatches, &jute.SetWatches{Exist: slices.Repeat([]string{"/slow"}, many)})
 	<-b.begun
 	other.send(jute.OpCreate, &jute.CreateRequest{Path: "/x", ACL: jute.OpenACL})
 	answered := make(chan error, 1)
 	go func() { _, err := other.tryNext(time.Minute); answered <- err }()
-	for range many - 2 {
+	for range many - 2 { // the first path has been released, and the last must stay blocked
 		select {
 		case err := <-answered:
 			if err != nil {
@@ -137,6 +151,7 @@ func TestSetWatchesDoesNotBlockWrites(t *testing.T) {
 // is not.
 func TestIncompleteHandshakesAreEvicted(t *testing.T) {
 	for _, secure := range []*tls.Config{nil, {}} {
+		// There are two slots. A connection may be evicted once it has gone without a handshake for Mute.
 		limiter := connlimit.New(connlimit.Config{Max: 2, PerIP: 2, Asks: true, Mute: time.Nanosecond, Log: slog.New(slog.DiscardHandler)})
 		_, addr := serveThrough(t, newMemBackend(), nil, func(l net.Listener) net.Listener { return tlsfiles.Either(limiter.Listener(l), secure, nil) })
 		first := session(t, addr)
@@ -156,12 +171,12 @@ func TestLargeChildListsAreSerialized(t *testing.T) {
 	s, addr := serve(t, newFakeLog(t, 1).backend(t), nil)
 	c, other := session(t, addr), session(t, addr)
 	c.create("/long", "", 0)
-	for _, letter := range []string{"a", "b"} {
+	for _, letter := range []string{"a", "b"} { // 0.8 MiB of names make the response large
 		c.create("/long/"+strings.Repeat(letter, jute.MaxFrame*2/5), "", 0)
 	}
 	done := s.BlockLargeResponses()
 	c.send(jute.OpGetChildren, &jute.PathWatch{Path: "/long"})
-	for range 200 {
+	for range 200 { // small responses still flow, and give the large one time to appear
 		other.must(jute.OpGetChildren, &jute.PathWatch{Path: "/"})
 	}
 	_, err := c.tryNext(10 * time.Millisecond)
@@ -176,20 +191,21 @@ func TestLargeChildListsAreSerialized(t *testing.T) {
 // Unsent responses are bounded even if they are built faster than slow readers are detected.
 func TestLargeResponsesDoNotAccumulate(t *testing.T) {
 	const limit = 2 << 20
+	const hardLimit = 4 * limit // above it, the server disconnects clients without waiting for them to stall
 	s, addr := serve(t, newFakeLog(t, 1).backend(t), func(c *zkcompat.Config) { c.MaxUnsent, c.TakeTimeout, c.Clock = limit, time.Hour, &bootClock{} })
 	c := session(t, addr)
 	c.create("/long", "", 0)
-	for letter := range 6 {
+	for letter := range 6 { // a response of 5.4 MiB, which exceeds the socket buffers
 		c.create("/long/"+strings.Repeat(fmt.Sprint(letter), jute.MaxFrame*9/10), "", 0)
 	}
-	for range 8 {
+	for range 8 { // together several times hardLimit
 		stalled := session(t, addr)
 		_ = stalled.nc.(*net.TCPConn).SetReadBuffer(4 << 10)
 		stalled.send(jute.OpGetChildren, &jute.PathWatch{Path: "/long"})
 		_, _ = stalled.nc.Read(make([]byte, 1)) // waits for the response or a close
 		done := s.BlockLargeResponses()
 		unsent := s.Unsent()
-		if done(); unsent > 4*limit {
+		if done(); unsent > hardLimit {
 			t.Fatalf("another response could be built with %d bytes unsent", unsent)
 		}
 	}

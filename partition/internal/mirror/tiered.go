@@ -15,7 +15,10 @@ import (
 )
 
 // A topic that was tiered before a failback keeps its remote records, so a rewind covers both tiers.
+// Replica.Tier gives the offsets [Start, End) that are in object storage, or nil if there are none.
+// They are stored in immutable blocks of batches, and may overlap the local log.
 
+// remotePoll is how often a pending block is requested again if no wake-up arrives.
 const remotePoll = 250 * time.Millisecond
 
 // bothTiers is sink.reader, extended to the records that were evicted to object storage.
@@ -53,6 +56,7 @@ func (s *sink) readRemote(ctx context.Context, l tier.RemoteLog, at id.Offset) (
 	return batches, min(block.End, l.End), nil
 }
 
+// awaitBlock waits for the download of the block that holds an offset. The caller must release it.
 func (s *sink) awaitBlock(ctx context.Context, l tier.RemoteLog, at id.Offset) (*tier.RemoteBlock, error) {
 	if s.env.Remote == nil {
 		return nil, errors.New("set object.storage.url on this node and restart it")
@@ -70,30 +74,43 @@ func (s *sink) awaitBlock(ctx context.Context, l tier.RemoteLog, at id.Offset) (
 	}
 }
 
-// beforeUncommitted lowers a rewind's target below the tiered transactions that span it and that the
-// source has not committed. Remote blocks record their outcome here, which may have been a commit.
+// beforeUncommitted returns the offset at which a rewind truncates, given that the copy and the source
+// have the same batches below keep. The result is at most keep, and 0 means that nothing is kept.
+//
+// A transaction that spans keep may have committed here, but be aborted or still open at the source.
+// In the local log, truncating its marker undoes the commit. A remote block, however, stores the
+// outcome with the records, and would go on serving them as committed. The invariant is therefore
+// that a transaction that spans keep retains tiered records only if the source has committed it.
 func (s *sink) beforeUncommitted(ctx context.Context, source *kafkaSource, keep id.Offset) (id.Offset, error) {
 	row := s.replica.Tier()
-	if row == nil || min(keep, row.End) <= row.Start {
+	if keepsTiered := row != nil && min(keep, row.End) > row.Start; !keepsTiered {
 		return keep, nil
 	}
+	// A read_committed fetch of the last common batch reveals both kinds: the last stable offset is
+	// the start of the oldest open transaction, and the aborted ones that overlap the batch are listed.
 	res, _, err := source.exchange(ctx, &fetcher.Request{Changed: []replication.Position{{Key: s.Key(), Offset: keep - 1, MaxBytes: 1}}}, readCommitted)
 	if err != nil {
 		return 0, err
 	}
 	if len(res.Topics) != 1 || len(res.Topics[0].Partitions) != 1 {
+		// Kafka responds without partitions to a fetch that exceeds a quota. That says nothing about
+		// transactions, so the rewind must fail and be retried.
 		return 0, kerr.ThrottlingQuotaExceeded
 	}
-	p, first := res.Topics[0].Partitions[0], keep
-	if p.LastStableOffset >= 0 {
+	p := res.Topics[0].Partitions[0]
+	if err := kerr.ErrorForCode(p.ErrorCode); err != nil {
+		return keep, err
+	}
+	first := keep                // the start of the oldest such transaction
+	if p.LastStableOffset >= 0 { // -1 from a source without transactions
 		first = min(first, id.Offset(p.LastStableOffset))
 	}
 	for _, t := range p.AbortedTransactions {
 		first = min(first, id.Offset(t.FirstOffset))
 	}
 	switch {
-	case p.ErrorCode != 0 || first >= row.End:
-		return keep, kerr.ErrorForCode(p.ErrorCode)
+	case first >= row.End: // all of them are in the local log only
+		return keep, nil
 	case first < id.Offset(p.LogStartOffset): // nothing that the source has would be kept
 		return 0, nil
 	}
