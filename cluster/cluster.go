@@ -12,10 +12,23 @@
 //   - A lease lets a broker act as partition leader for a limited time. The Raft leader renews it in
 //     response to a report, after confirming its own leadership with a quorum (Prove).
 //   - A goodbye announces a controlled shutdown.
-//   - The fetch registry lists which client connections fetch which partitions. Reports carry its
-//     changes, and the ZooKeeper sessions that were active ("touched").
+//   - A report also lists the ZooKeeper sessions that were active ("touched").
 //   - Methods serve cluster members only, but "open" ones also serve nodes that have yet to join,
 //     and "late" ones members with an expired certificate. Other callers get CodeStranger.
+//
+// Whether a node uses plaintext depends on its keys (its certificate and the CAs that it trusts). A
+// cluster that enables TLS while it runs passes through the last three rows in order.
+//
+//	State                     Accepts plaintext  Dials in plaintext
+//	no keys                   yes                always
+//	no keys, Config.Closed    no                 never: it is waiting for its certificate
+//	keys, trust.PlainSpoken   yes                if the peer turns out to have no certificate
+//	keys, trust.PlainTaken    yes                never
+//	keys, trust.PlainRefused  no                 never
+//
+// The Identity in a handshake is only a claim, which a plaintext connection takes on trust. Over TLS,
+// both ends check it against a trust.Card, the identity in the peer's verified certificate, and
+// against the cluster's membership (checkCertificate in secure.go).
 //
 // Each RPC connection has a reader and a writer goroutine, and each running handler has one. Stop
 // ends and awaits them all. A node must stop serving clients before it calls Stop, because other
@@ -47,9 +60,9 @@ type Cluster struct {
 	refusalLog loglimit.Limit[refusedPeer]
 	// sought is the last cluster member that dialed this address expecting another data directory.
 	sought  atomic.Pointer[Peer]
-	misdial atomic.Pointer[Misdial]
-	keys    atomic.Pointer[trust.Keys] // nil: plaintext only
-	blank   *trust.Keys                // presented while keys is nil
+	misdial atomic.Pointer[Misdial]    // the last connection that was meant for another node or cluster
+	keys    atomic.Pointer[trust.Keys] // nil until this node has a certificate
+	blank   *trust.Keys                // a placeholder certificate, which tells TLS dialers that keys is nil
 
 	ctx    context.Context // ended by Stop, its cause is ErrStopped
 	cancel context.CancelCauseFunc
@@ -63,14 +76,14 @@ type Cluster struct {
 	handlers     map[string]handler
 	addrs        map[id.DirectoryID]string
 	brokers      map[id.BrokerID]id.DirectoryID
-	peers        map[peerKey]*peerConn
-	served       map[*serverConn]struct{}
-	sockets      map[net.Conn]time.Time // unfinished handshakes, with their accept times
+	peers        map[peerKey]*peerConn    // outgoing RPC connections
+	served       map[*serverConn]struct{} // incoming RPC connections
+	sockets      map[net.Conn]time.Time   // unfinished handshakes, with their accept times
 	onPeerLost   []func(Peer)
 	onSelfChange []func()
-	acceptor     map[byte]func(net.Conn, Peer) // Raft and memberlist, by connection kind
-	listeners    map[*streams]struct{}         // the owners of those acceptors, for Recheck
-	admit        func(context.Context, []byte) ([]byte, error)
+	acceptor     map[byte]func(net.Conn, Peer)                 // Raft and memberlist, by connection kind
+	listeners    map[*streams]struct{}                         // the owners of those acceptors, for Recheck
+	admit        func(context.Context, []byte) ([]byte, error) // see HandleJoin
 }
 
 // New checks the configuration; it starts nothing.
@@ -284,7 +297,8 @@ func (c *Cluster) greet(raw net.Conn) {
 	stopped := c.stopped
 	accept := c.acceptor[kind]
 	c.mu.Unlock()
-	if err == nil && accept == nil && kind != kindRPC && kind != kindProbe && kind != kindJoin {
+	needsAcceptor := kind != kindRPC && kind != kindProbe && kind != kindJoin
+	if err == nil && needsAcceptor && accept == nil {
 		err = errors.New("no longer accepting connections of this type") // closed since the handshake
 	}
 	if err != nil || stopped {
@@ -326,18 +340,20 @@ func (c *Cluster) logRefusal(nc net.Conn, peer Peer, err error) {
 }
 
 // handshake performs the server side of the handshake. The returned connection uses TLS if the
-// dialer does.
+// dialer does. Except for a join, it succeeds only after three checks: receive enforces the plaintext
+// policy and verifies the certificate chain, checkHello confirms that the dialer wants this node and
+// cluster, and checkCertificate that the certificate supports the identity that it claims.
 func (c *Cluster) handshake(raw net.Conn) (net.Conn, byte, Peer, error) {
 	if err := raw.SetDeadline(time.Now().Add(5 * c.cfg.DialTimeout)); err != nil {
 		return raw, 0, Peer{}, err
 	}
-	nc, kind, card, err := c.receive(raw)
+	nc, kind, certificate, err := c.receive(raw)
 	if err != nil {
 		return nc, 0, Peer{}, err
 	}
 	switch kind {
 	case kindRaft, kindRPC, kindPacket, kindStream, kindProbe:
-	case kindJoin:
+	case kindJoin: // the dialer has no certificate yet; the join handler authenticates it
 		return nc, kind, Peer{}, c.answerJoin(nc)
 	default:
 		return nc, 0, Peer{}, fmt.Errorf("unknown first byte 0x%02x: not a barnabas node", kind)
@@ -347,7 +363,7 @@ func (c *Cluster) handshake(raw net.Conn) (net.Conn, byte, Peer, error) {
 	if err == nil {
 		var why string
 		if status, why = checkHello(self, kind, want, identity); status == statusOK {
-			status, why = c.checkCertificate(nc, kind, card, identity)
+			status, why = c.checkCertificate(nc, kind, certificate, identity)
 		}
 		if status != statusOK {
 			err = errors.New(why)
@@ -355,8 +371,10 @@ func (c *Cluster) handshake(raw net.Conn) (net.Conn, byte, Peer, error) {
 			status, err = statusNotServedHere, fmt.Errorf("%w of kind %q", errNotYet, kind)
 		}
 	}
-	peer := Peer{Identity: identity, Member: isMember(self, identity), Certified: card != nil, Expired: card != nil && card.Expired}
-	if status == statusWrongPeer && identity.ClusterID != "" && identity.Directory != self.Directory {
+	peer := peerOf(self, identity, certificate)
+	// A member that expects another directory here suggests that this node has lost its data.
+	dialerInCluster := identity.ClusterID != "" && identity.Directory != self.Directory
+	if status == statusWrongPeer && dialerInCluster {
 		c.sought.Store(&peer)
 		c.recordMisdial(nc, identity.Directory)
 	} else if status == statusWrongCluster {
@@ -374,6 +392,12 @@ func (c *Cluster) handshake(raw net.Conn) (net.Conn, byte, Peer, error) {
 	return nc, kind, peer, nc.SetDeadline(time.Time{})
 }
 
+// peerOf describes the other end of a connection. certificate is nil unless one was verified.
+func peerOf(self, claimed Identity, certificate *trust.Card) Peer {
+	certified := certificate != nil
+	return Peer{Identity: claimed, Member: isMember(self, claimed), Certified: certified, Expired: certified && certificate.Expired}
+}
+
 func (c *Cluster) accepts(kind byte) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -383,16 +407,19 @@ func (c *Cluster) accepts(kind byte) bool {
 // dial connects and performs the handshake. All errors wrap ErrUnreachable.
 func (c *Cluster) dial(ctx context.Context, kind byte, addr string, want id.DirectoryID) (net.Conn, Peer, error) {
 	keys := c.keys.Load()
-	if keys == nil && c.cfg.Closed {
+	if awaitsCertificate := keys == nil && c.cfg.Closed; awaitsCertificate {
 		return nil, Peer{}, unreachable(addr, errors.New("this node is waiting for its certificate"))
 	}
 	nc, peer, err := c.dialAs(ctx, keys, kind, addr, want)
-	if errors.Is(err, errPlain) && keys.Plain == trust.PlainSpoken {
+	// Anyone on the path can pretend to have no certificate, so the fallback to plaintext is allowed
+	// only while the cluster is enabling TLS. errPlain implies that keys is not nil.
+	if peerLacksCertificate := errors.Is(err, errPlain); peerLacksCertificate && keys.Plain == trust.PlainSpoken {
 		return c.dialAs(ctx, nil, kind, addr, want)
 	}
 	return nc, peer, err
 }
 
+// dialAs makes one attempt: over TLS with keys, or in plaintext if they are nil.
 func (c *Cluster) dialAs(ctx context.Context, keys *trust.Keys, kind byte, addr string, want id.DirectoryID) (net.Conn, Peer, error) {
 	connect, cancel := context.WithTimeout(ctx, c.cfg.DialTimeout)
 	defer cancel()
@@ -418,14 +445,16 @@ func (c *Cluster) dialAs(ctx context.Context, keys *trust.Keys, kind byte, addr 
 	return nc, peer, nil
 }
 
+// clientHandshake is the dialer's side of handshake. want is the expected directory, or "" for any.
+// Each round trip gets its own DialTimeout.
 func (c *Cluster) clientHandshake(ctx context.Context, nc net.Conn, keys *trust.Keys, kind byte, want id.DirectoryID) (net.Conn, Peer, error) {
 	self := c.Self()
 	nextTrip := func() { _ = nc.SetDeadline(time.Now().Add(c.cfg.DialTimeout)) }
-	var card *trust.Card
+	var certificate *trust.Card
 	if keys != nil {
 		nextTrip()
 		var err error
-		if nc, card, err = c.secure(ctx, nc, keys); err != nil {
+		if nc, certificate, err = c.secure(ctx, nc, keys); err != nil {
 			if nc != nil && errors.Is(err, errPlain) { // lets a node with an empty directory record SoughtBy
 				err = errors.Join(err, writeHello(nc, kind, want, self))
 			}
@@ -443,12 +472,12 @@ func (c *Cluster) clientHandshake(ctx context.Context, nc net.Conn, keys *trust.
 	if want != "" && identity.Directory != want {
 		return nil, Peer{}, fmt.Errorf("%w: wanted %s, found %s", ErrWrongPeer, want, identity.Directory)
 	}
-	if card != nil {
-		if status, why := c.checkCertificate(nc, kind, card, identity); status != statusOK {
+	if certificate != nil {
+		if status, why := c.checkCertificate(nc, kind, certificate, identity); status != statusOK {
 			return nil, Peer{}, fmt.Errorf("%w: %s is not trusted: %s", ErrHandshake, identity.Directory, why)
 		}
 	}
-	return nc, Peer{Identity: identity, Member: isMember(self, identity), Certified: card != nil, Expired: card != nil && card.Expired}, nil
+	return nc, peerOf(self, identity, certificate), nil
 }
 
 // Probe opens a fresh connection to the target and closes it. ErrRefused proves that the process is dead; nil means only

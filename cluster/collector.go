@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"fmt"
 	"sync"
-	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/id"
@@ -41,22 +40,8 @@ type Collector struct {
 
 	mu       sync.Mutex
 	term     id.Term
-	ledger   Ledger // nil: this node does not lead
-	registry map[id.BrokerID]*brokerFetches
-}
-
-type brokerFetches struct {
-	epoch   id.BrokerEpoch
-	seq     uint64
-	entries map[id.TopicPartition]map[uint64]Fetching // by connection
-}
-
-// Fetching is an entry in the Raft leader's copy of the fetch registry.
-type Fetching struct {
-	Broker id.BrokerID
-	Epoch  id.BrokerEpoch
-	Fetch
-	Last time.Duration // this node's Boot time of the last known fetch; Age is not kept
+	ledger   Ledger                         // nil: this node does not lead
+	registry map[id.BrokerID]*brokerFetches // see deprecated_fetchregistry.go
 }
 
 // NewCollector makes a Collector that refuses every report until Begin.
@@ -122,53 +107,4 @@ func (c *Collector) HandleGoodbye(ctx context.Context, _ Peer, payload []byte) (
 	}
 	b := id.BrokerID(int32(binary.BigEndian.Uint32(payload)))
 	return nil, ledger.Goodbye(ctx, b, id.BrokerEpoch(binary.BigEndian.Uint64(payload[4:])))
-}
-
-// register applies a report's fetch registry delta, and returns the last sequence number applied.
-func (c *Collector) register(term id.Term, r *Report) uint64 {
-	now := c.cfg.Clock.Boot()
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.term != term || c.registry == nil {
-		return 0
-	}
-	b := c.registry[r.Broker]
-	if b == nil || b.epoch != r.Epoch || r.RegistrySeq == 1 {
-		b = &brokerFetches{epoch: r.Epoch, entries: map[id.TopicPartition]map[uint64]Fetching{}}
-		c.registry[r.Broker] = b
-	}
-	if r.RegistrySeq == 0 || r.RegistrySeq != b.seq+1 {
-		return b.seq
-	}
-	for _, f := range r.Fetches {
-		of := b.entries[f.TopicPartition]
-		if of == nil {
-			of = map[uint64]Fetching{}
-			b.entries[f.TopicPartition] = of
-		}
-		of[f.Conn] = Fetching{Broker: r.Broker, Epoch: r.Epoch, Fetch: f, Last: now - f.Age}
-	}
-	for _, k := range r.Gone {
-		if of := b.entries[k.TopicPartition]; of != nil {
-			if delete(of, k.Conn); len(of) == 0 {
-				delete(b.entries, k.TopicPartition)
-			}
-		}
-	}
-	b.seq = r.RegistrySeq
-	return b.seq
-}
-
-// Fetching lists a partition's current and former fetchers, unordered. It is empty except on the
-// Raft leader. A stopped broker's entries remain until it reports with a new epoch.
-func (c *Collector) Fetching(tp id.TopicPartition) []Fetching {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	var out []Fetching
-	for _, b := range c.registry {
-		for _, f := range b.entries[tp] {
-			out = append(out, f)
-		}
-	}
-	return out
 }

@@ -14,6 +14,10 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/lease"
 )
 
+// This file is the broker's side of the heartbeat. The invariant is that a broker's lease ends before
+// the controller may consider it expired: the broker counts from before it built a report, and the
+// controller from when it received it. See docs/design/leases.md.
+
 // RPC methods for broker heartbeats and shutdown notices.
 const (
 	MethodReport  = "cluster.report"
@@ -47,18 +51,16 @@ type ReporterConfig struct {
 	Sessions func() (sessions []id.SessionID, earlier map[id.SessionID]time.Duration, answered func())
 	// Fetches lists this broker's current and former fetchers. It may block on a goroutine that is
 	// calling Lease.
+	//
+	// Deprecated: no node maintains the fetch registry.
 	Fetches func() []Fetch
 	Log     *slog.Logger
 }
 
 const (
-	reportTimeout    = lease.Duration // a later reply would grant an expired lease
-	maxReportsOut    = 8
-	selfReportEvery  = 3               // ticks; leaves 0.9 s of the lease, and a local call cannot be lost
-	registryRefresh  = 5 * time.Second // maximum staleness of an active fetch's Age at the leader
-	registryBytes    = 4 << 20         // registry entries per report; far below MaxPayload
-	registryMinBytes = 32 << 10        // the least that registryState.budget shrinks to
-	registryIdle     = 2 * time.Second // the leader's Age is exact for fetches idle this long
+	reportTimeout   = lease.Duration // a later reply would grant an expired lease
+	maxReportsOut   = 8              // reports that may await their replies at once
+	selfReportEvery = 3              // ticks; leaves 0.9 s of the lease, and a local call cannot be lost
 )
 
 // Reporter sends this broker's reports and holds its lease. Run does the work; the other methods may be called from any
@@ -67,13 +69,14 @@ type Reporter struct {
 	cfg ReporterConfig
 
 	mu      sync.Mutex
-	left    bool
+	left    bool // Leave was called; a late reply must not grant the lease again
 	lease   lease.Lease
-	renewed chan struct{} // closed when the lease is granted again; nil: nobody waits
-	sent    time.Duration // time of the last report
-	clockMs int64
-	clockAt time.Duration
+	renewed chan struct{} // closed at the next grant; nil unless AwaitLease is waiting
+	sent    time.Duration // Boot time of the last report
+	clockMs int64         // the cluster clock in the last reply
+	clockAt time.Duration // Boot time of the report that this reply answered; 0 before the first
 
+	// A node never uses these; see deprecated_fetchregistry.go.
 	registryMu sync.Mutex // separate from mu: Fetches takes partition locks, whose holders call Lease
 	registry   registryState
 }
@@ -132,21 +135,24 @@ func (r *Reporter) Run(ctx context.Context) error {
 	defer wg.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	out := make(chan struct{}, maxReportsOut)
+	inFlight := make(chan struct{}, maxReportsOut)
 	beat := clock.NewBeat(r.cfg.Clock, lease.ReportEvery)
 	defer beat.Stop()
-	own := 0 // ticks since the last report to itself
+	ticks := 0 // since the last report
 	for {
 		leader, changed := r.cfg.Leader()
-		if leader != r.cfg.Directory || !r.fresh() {
-			own = selfReportEvery
+		b, epoch := r.cfg.Self()
+		canReport := leader != "" && epoch != 0
+		// The Raft leader reports to itself less often, for as long as that renews its lease.
+		if maySkip := leader == r.cfg.Directory && r.fresh(); !maySkip {
+			ticks = selfReportEvery
 		}
-		if b, epoch := r.cfg.Self(); leader != "" && epoch != 0 && own >= selfReportEvery {
-			own = 0
+		if canReport && ticks >= selfReportEvery {
+			ticks = 0
 			select {
-			case out <- struct{}{}:
+			case inFlight <- struct{}{}:
 				wg.Go(func() {
-					defer func() { <-out }()
+					defer func() { <-inFlight }()
 					if err := r.report(ctx, leader, b, epoch); err != nil && ctx.Err() == nil {
 						r.cfg.Log.Debug("broker heartbeat failed", "leader", leader, "error", err)
 					}
@@ -159,13 +165,14 @@ func (r *Reporter) Run(ctx context.Context) error {
 			return nil
 		case <-changed:
 		case <-beat.C:
-			own++
+			ticks++
 			beat.Next()
 		}
 	}
 }
 
-// recordSend records a report's send time, and reports whether it may carry a vote.
+// recordSend records a report's send time, and reports whether it may carry a vote: this node's
+// confirmation of the leader's term (Report.Voted).
 func (r *Reporter) recordSend(now time.Duration) (votes bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -181,6 +188,7 @@ func (r *Reporter) fresh() bool {
 	return ok && r.cfg.Clock.Boot()-sent < selfReportEvery*lease.ReportEvery
 }
 
+// report sends one heartbeat, and renews the lease if the reply grants it.
 func (r *Reporter) report(ctx context.Context, leader id.DirectoryID, b id.BrokerID, epoch id.BrokerEpoch) error {
 	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()
@@ -195,7 +203,7 @@ func (r *Reporter) report(ctx context.Context, leader id.DirectoryID, b id.Broke
 	if r.cfg.Sessions != nil {
 		rep.Sessions, rep.Earlier, answered = r.cfg.Sessions()
 	}
-	delta := r.registryDelta(leader, rep, sent)
+	r.registryDelta(leader, rep, sent)
 	payload := rep.encode()
 	raw, err := r.cfg.Caller.Call(ctx, ToDirectory(leader), MethodReport, payload)
 	var reply ReportReply
@@ -215,14 +223,7 @@ func (r *Reporter) report(ctx context.Context, leader id.DirectoryID, b id.Broke
 		}
 		r.mu.Unlock()
 	}
-	r.registryMu.Lock()
-	if delta {
-		r.registry.adapt(leader, len(payload), r.cfg.Clock.Boot()-sent, err)
-		r.registry.settle(leader, rep.RegistrySeq, err == nil && reply.RegistrySeq == rep.RegistrySeq)
-	} else if err == nil && reply.RegistrySeq != r.registry.acked && !r.registry.inFlight && r.registry.leader == leader {
-		r.registry.reset(leader)
-	}
-	r.registryMu.Unlock()
+	r.registrySettle(leader, rep, len(payload), sent, reply, err)
 	if err != nil {
 		return err
 	}
@@ -262,99 +263,4 @@ func (r *Reporter) Leave(ctx context.Context) error {
 		}
 		pause.Stop()
 	}
-}
-
-// registryState tracks what one Raft leader has received of the fetch registry.
-type registryState struct {
-	leader   id.DirectoryID
-	seq      uint64 // of the last delta sent
-	acked    uint64
-	budget   int  // bytes of fetches in one report
-	inFlight bool // only one delta may be outstanding
-	known    map[FetchKey]reportedFetch
-	pending  map[FetchKey]reportedFetch // replaces known once the delta is acknowledged
-}
-
-type reportedFetch struct {
-	at     time.Duration // Boot time when last reported
-	closed bool
-	end    id.Offset
-}
-
-func (s *registryState) reset(leader id.DirectoryID) {
-	if s.leader != leader || s.budget == 0 {
-		s.budget = registryBytes
-	}
-	*s = registryState{leader: leader, budget: s.budget, known: map[FetchKey]reportedFetch{}}
-}
-
-// adapt sizes reports to the link. The lease fixes their timeout, so a report that was too large
-// for it would fail again on every attempt.
-func (s *registryState) adapt(leader id.DirectoryID, size int, took time.Duration, err error) {
-	switch {
-	case s.leader != leader:
-	case errors.Is(err, ErrTimeout) && size > registryMinBytes:
-		s.budget = max(size/4, registryMinBytes)
-	case err == nil && took < reportTimeout/4:
-		s.budget = min(max(s.budget, 2*size), registryBytes)
-	}
-}
-
-func (s *registryState) settle(leader id.DirectoryID, seq uint64, taken bool) {
-	if !s.inFlight || s.leader != leader || s.seq != seq {
-		return
-	}
-	s.inFlight = false
-	if !taken {
-		s.reset(s.leader) // delivery is uncertain: resend everything
-		return
-	}
-	s.known, s.acked = s.pending, s.seq
-}
-
-// registryDelta adds the fetch registry's changes to rep, unless a delta is in flight. It reports
-// whether it did.
-func (r *Reporter) registryDelta(leader id.DirectoryID, rep *Report, now time.Duration) bool {
-	if r.cfg.Fetches == nil {
-		return false
-	}
-	r.registryMu.Lock()
-	defer r.registryMu.Unlock()
-	s := &r.registry
-	if s.leader != leader || s.known == nil {
-		s.reset(leader)
-	}
-	if s.inFlight {
-		return false
-	}
-	size := 0
-	next := make(map[FetchKey]reportedFetch, len(s.known))
-	for _, f := range r.cfg.Fetches() {
-		k := FetchKey{f.Conn, f.TopicPartition}
-		reported, known := s.known[k]
-		moved := f.Age <= now-reported.at && (now-reported.at > registryRefresh || f.Age > registryIdle)
-		if !known || moved || f.Closed != reported.closed || f.End != reported.end {
-			if size += f.size(); size > s.budget && len(rep.Fetches) > 0 { // defer to a later report
-				if known {
-					next[k] = reported
-				}
-				continue
-			}
-			rep.Fetches = append(rep.Fetches, f)
-			reported = reportedFetch{now, f.Closed, f.End}
-		}
-		next[k] = reported
-	}
-	for k := range s.known {
-		if _, ok := next[k]; !ok {
-			rep.Gone = append(rep.Gone, k)
-		}
-	}
-	if s.seq > 0 && len(rep.Fetches) == 0 && len(rep.Gone) == 0 {
-		return false
-	}
-	s.seq++
-	s.inFlight, s.pending = true, next
-	rep.RegistrySeq = s.seq
-	return true
 }

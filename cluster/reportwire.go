@@ -8,24 +8,6 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
-// Fetch is an entry in a broker's fetch registry: a client connection and a partition that it
-// fetches, or fetched before it closed.
-type Fetch struct {
-	Conn     uint64 // unique within the broker process; 0: no particular connection
-	ClientID string
-	Host     string // client host; "" with Closed: all clients not tracked individually
-	id.TopicPartition
-	Age    time.Duration // since the last fetch, when the report was made
-	Closed bool          // the connection ended, and received no record at or after End
-	End    id.Offset
-}
-
-// FetchKey identifies an entry in one broker's fetch registry.
-type FetchKey struct {
-	Conn uint64
-	id.TopicPartition
-}
-
 // Report is the heartbeat that a broker sends to the Raft leader every lease.ReportEvery.
 type Report struct {
 	Broker  id.BrokerID
@@ -40,7 +22,7 @@ type Report struct {
 	// has any.
 	Earlier map[id.SessionID]time.Duration
 	// RegistrySeq numbers the fetch registry delta in Fetches and Gone. 0 means no delta, and 1
-	// replaces the whole registry.
+	// replaces the whole registry. Nodes leave all three empty, but they are part of the wire format.
 	RegistrySeq uint64
 	Fetches     []Fetch
 	Gone        []FetchKey
@@ -104,11 +86,6 @@ func appendFetchKey(b []byte, k FetchKey) []byte {
 }
 
 const fetchKeyMin = 8 + 2 + 4
-
-// size returns the entry's encoded length.
-func (f *Fetch) size() int {
-	return fetchKeyMin + len(f.Topic) + 2 + len(f.ClientID) + 2 + len(f.Host) + 4 + 1 + 8
-}
 
 func (r *reader) fetchKey() FetchKey {
 	return FetchKey{Conn: r.uint64(), TopicPartition: id.TopicPartition{Topic: r.string(), Partition: int32(r.uint32())}}

@@ -34,7 +34,7 @@ type FetchRequest struct {
 	// Isolation ReadCommitted shows nothing at or above the last stable offset, and says which transactions were aborted.
 	Isolation Isolation
 	Items     []FetchItem
-	Client    Client // for Fetches
+	Client    Client // only for the deprecated Manager.Fetches; a node leaves it empty
 	// Rack is the client's rack, if any. Listener is the listener that it connects to.
 	Rack, Listener string
 	// Memory provides the buffers for the response's records. nil means unlimited.

@@ -8,8 +8,9 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
-// This file tracks which client connections fetch each partition, and how far closed connections
-// may have read.
+// The fetch registry tracks which client connections fetch each partition, and how far closed
+// connections may have read. It stays empty in a node, whose requests name no Client. This file only
+// keeps the released Go API working.
 
 // Client identifies a fetching connection.
 type Client struct {
@@ -20,6 +21,8 @@ type Client struct {
 
 // FetchInfo records that a client fetched a partition. Only requests that name a Client are
 // recorded; the broker's do not.
+//
+// Deprecated: no node maintains the fetch registry.
 type FetchInfo struct {
 	Client
 	id.TopicPartition
@@ -87,6 +90,8 @@ func (m *Manager) recordFetch(req *FetchRequest, now time.Duration) {
 
 // Fetches lists the readers of existing partitions: open connections in no order, then closed ones,
 // then the entries that stand for all others.
+//
+// Deprecated: no node maintains the fetch registry.
 func (m *Manager) Fetches() []FetchInfo {
 	c := &m.clients
 	c.mu.Lock()
