@@ -80,6 +80,10 @@ func (p *Pages) diagnose(r *http.Request) (*diagnosis, error) {
 	found.racks()
 	found.voterRacks(b.brokers)
 	found.legacyEndpoints()
+	v.view.Legacies(func(g *state.Legacy) bool {
+		found.stalledMembers(g)
+		return true
+	})
 	clients, _ := v.node.Clients(ctx)
 	found.clients(clients)
 	d.Found = found.all
