@@ -10,6 +10,9 @@ import (
 // the same results on every node and in every test.
 var Pure = []string{"internal/usage", "cli/balance", "raftmeta/state", "raftmeta/controller", "node/internal/slowdisk/outlier", "raftmeta/internal/recovery", "authorizer/acl", "broker/delegation", "broker/quota", "broker/telemetry", "groupcoord/core", "groupcoord/coordinator", "groupcoord/classic", "groupcoord/consumer", "groupcoord/group", "groupcoord/internal/subscribers", "groupcoord/share", "groupcoord/zookeeper", "groupcoord/fetchgate", "groupcoord/assign", "groupcoord/predict", "groupcoord/internal/reconcile", "groupcoord/internal/sticky", "zkcompat/ztree", "zkcompat/jute", "zkcompat/digestmd5", "partition/record", "partition/replication", "sharepartition/inflight", "internal/deadline", "internal/lease", "internal/display"}
 
+// PureFiles lists the files that follow the same rules inside a package that does not.
+var PureFiles = []string{"partition/internal/replica/verdict.go", "partition/internal/replica/repairstep.go"}
+
 // PureExempt lists the exceptions below Pure: generated code and its generator.
 var PureExempt = []string{"raftmeta/state/statepb"}
 
@@ -87,7 +90,7 @@ func pure(f File) bool {
 			return true
 		}
 	}
-	return false
+	return slices.Contains(PureFiles, f.Path)
 }
 
 // Exits returns each os.Exit outside package main (a library returns its error), tests exempt.
