@@ -3,6 +3,7 @@ package broker
 import (
 	"context"
 	"fmt"
+	"maps"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -91,7 +92,9 @@ func (h *topicHandlers) createTopic(ctx context.Context, c *call, req *kmsg.Crea
 		w.configs[c.Name] = *c.Value
 	}
 	if state.InternalTopic(t.Topic) {
-		return faultOf(kerr.InvalidTopicException, t.Topic+" is an internal topic and is created automatically")
+		if f := h.completeOffsetsTopic(&w); f != nil {
+			return f
+		}
 	}
 	plan, f := h.planTopic(h.deps.Views.View(), &w)
 	if f != nil {
@@ -108,6 +111,24 @@ func (h *topicHandlers) createTopic(ctx context.Context, c *call, req *kmsg.Crea
 	}
 	out.NumPartitions, out.ReplicationFactor = int32(len(plan.assignments)), plan.replication()
 	out.Configs = h.createdConfigs(configEntries(plan.configs), int(plan.replication()))
+	return nil
+}
+
+// completeOffsetsTopic fills in what a request for __consumer_offsets leaves open, from the
+// offsets.topic settings instead of the defaults of other topics.
+func (h *topicHandlers) completeOffsetsTopic(w *topicSpec) *fault {
+	defaults := h.offsetsTopic(h.deps.Views.View())
+	if defaults == nil {
+		return faultOf(kerr.InvalidTopicException, w.name+" is disabled by barnabas.offsets.topic=false")
+	}
+	if w.assignments == nil && w.partitions == -1 {
+		w.partitions = defaults.partitions
+	}
+	if w.assignments == nil && w.replication == -1 {
+		w.replication = defaults.replication
+	}
+	maps.Copy(defaults.configs, w.configs)
+	w.configs = defaults.configs
 	return nil
 }
 

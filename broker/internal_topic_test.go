@@ -14,16 +14,13 @@ func fetchTopicMetadata(c *client, name string, create bool) kmsg.MetadataRespon
 	return roundTrip[*kmsg.MetadataResponse](c, req).Topics[0]
 }
 
-// A Metadata request for __consumer_offsets creates it. Clients cannot create it explicitly, produce
-// to it or add partitions.
+// A Metadata request for __consumer_offsets creates it. Clients cannot produce to it or add
+// partitions.
 func TestOffsetsTopicIsCreatedOnDemand(t *testing.T) {
 	f := start(t, func(c *Config) { c.NoAutoCreate = true })
 	c := f.dial(t)
 	if got := createTopic(c, 5, "t", 1, 1, nil); got.ErrorCode != 0 {
 		t.Fatalf("%+v", got)
-	}
-	if got := createTopic(c, 5, state.OffsetsTopic, 3, 1, nil); got.ErrorCode != 17 {
-		t.Errorf("CreateTopics: %+v", got)
 	}
 	got := fetchTopicMetadata(c, state.OffsetsTopic, false)
 	if got.ErrorCode != 0 || !got.IsInternal || len(got.Partitions) != 50 {
@@ -63,7 +60,24 @@ func TestOffsetsTopicIsCreatedOnDemand(t *testing.T) {
 func TestOffsetsTopicSwitchedOff(t *testing.T) {
 	f := start(t, func(c *Config) { c.OffsetsTopic.Off = true })
 	c := f.dial(t)
+	if got := createTopic(c, 5, state.OffsetsTopic, 3, 1, nil); got.ErrorCode != 17 {
+		t.Errorf("CreateTopics: %+v", got)
+	}
 	if got := fetchTopicMetadata(c, state.OffsetsTopic, true); got.ErrorCode != 3 {
 		t.Errorf("%+v", got)
+	}
+}
+
+// As in Kafka, an operator can create __consumer_offsets ahead of its first use.
+func TestOffsetsTopicIsCreatedExplicitly(t *testing.T) {
+	for asked, want := range map[int32]int32{3: 3, -1: 50} {
+		f := start(t, nil)
+		if got := createTopic(f.dial(t), 5, state.OffsetsTopic, asked, -1, nil); got.ErrorCode != 0 || got.NumPartitions != want {
+			t.Fatalf("%d partitions: %+v", asked, got)
+		}
+		conf, _ := f.meta.View().Config("topics", state.OffsetsTopic)
+		if v, _ := conf.Get("cleanup.policy"); v != "compact" {
+			t.Errorf("cleanup.policy is %q", v)
+		}
 	}
 }
