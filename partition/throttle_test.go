@@ -53,3 +53,32 @@ func TestReplicationThrottle(t *testing.T) {
 		})
 	}
 }
+
+// The debt of a batch that was sent at one byte a second does not outlast that rate.
+func TestRaisedThrottleAppliesAtOnce(t *testing.T) {
+	for _, side := range []string{"leader", "follower"} {
+		synctest.Test(t, func(t *testing.T) {
+			c := newCluster(t, 3, shortTimeouts)
+			c.createTopic("t", 1, []int32{1, 2, 3})
+			c.setConfig("t", side+".replication.throttled.replicas", "*")
+			setRate := func(rate string) {
+				c.do(&statepb.Command{Body: &statepb.Command_SetConfig{SetConfig: &statepb.SetConfig{Type: "brokers", Name: "<default>", ZnodeVersion: -1,
+					Entries: []*statepb.ConfigEntry{{Name: side + ".replication.throttled.rate", Value: rate}}}}})
+			}
+			setRate("1")
+			for range 3 {
+				mustProduce(t, c.leader("t", 0), "t", 0, string(make([]byte, 10_000)))
+			}
+			c.brokers[3].stop()
+			must(t, vfs.RemoveAll(c.brokers[3].disk, "data/t-0"))
+			c.brokers[3].start()
+			time.Sleep(10 * time.Second)
+			before := c.partitionState("t", 0).ISR
+			setRate("1000000")
+			time.Sleep(5 * time.Second)
+			if after := c.partitionState("t", 0).ISR; len(before) != 2 || len(after) != 3 {
+				t.Errorf("%s throttle: the ISR is %v at the low rate and %v at the high one", side, before, after)
+			}
+		})
+	}
+}

@@ -2,6 +2,7 @@ package env
 
 import (
 	"math"
+	"sync"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/ratelimit"
@@ -15,6 +16,9 @@ type Throttle struct {
 	env            *Env
 	bytesPerSecond func() float64
 	limiter        ratelimit.Limiter // on the boot clock
+
+	mu          sync.Mutex
+	backlogRate float64 // the rate at which limiter's backlog was computed
 }
 
 // throttleAhead is the allowed burst, as time at the full rate. It avoids very short sleeps.
@@ -22,7 +26,24 @@ const throttleAhead = 100 * time.Millisecond
 
 // Delay returns how long to wait before transferring more.
 func (t *Throttle) Delay(now time.Duration) time.Duration {
+	if t.limiter.Backlog(now) > throttleAhead {
+		t.applyRate(now)
+	}
 	return max(t.limiter.Backlog(now)-throttleAhead, 0)
+}
+
+// applyRate returns the current rate. If that was raised, it shortens the backlog in proportion;
+// otherwise one batch sent at a tiny rate would hold up replication long after the change.
+func (t *Throttle) applyRate(now time.Duration) float64 {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	rate := t.rate()
+	if rate > t.backlogRate {
+		secondsSaved := t.limiter.Backlog(now).Seconds() * (1 - t.backlogRate/rate)
+		t.limiter.Charge(now, -secondsSaved, 1)
+	}
+	t.backlogRate = rate
+	return rate
 }
 
 func (t *Throttle) rate() float64 {
@@ -34,7 +55,8 @@ func (t *Throttle) Limit(n int) int { return int(min(float64(n), t.rate())) }
 
 // Record charges transferred bytes to the throttle.
 func (t *Throttle) Record(bytes int) {
-	rate, now := t.rate(), t.env.Clock.Boot()
+	now := t.env.Clock.Boot()
+	rate := t.applyRate(now)
 	t.limiter.Charge(now, min(float64(bytes), rate*time.Hour.Seconds()), rate)
 }
 

@@ -257,7 +257,7 @@ func (f *fetcher[S]) position(p *partition[S], now time.Time, boot time.Duration
 	if p.sink.Throttled() {
 		maxBytes = f.cfg.Throttle.Limit(maxBytes)
 		if delay := f.cfg.Throttle.Delay(boot); delay > 0 {
-			p.notBefore = now.Add(delay)
+			p.notBefore = now.Add(min(delay, time.Second)) // the throttle may be raised or removed meanwhile
 		}
 	}
 	if now.Before(p.notBefore) {

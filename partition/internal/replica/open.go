@@ -199,7 +199,7 @@ func (s *Set) Close(r *Replica, closing func(*log.Log) error) {
 	r.appendMu.Lock()
 	defer r.appendMu.Unlock()
 	r.mu.Lock()
-	r.leaveRoleLocked(fmt.Errorf("%w: %s", errcode.ErrUnknownTopicOrPartition, r))
+	r.leaveRoleLocked(fmt.Errorf("%w: %s", r.goneLocked(), r)) // a replica that only moves is not unknown
 	r.s.role = Closed
 	l := r.s.log
 	r.mu.Unlock()
