@@ -13,6 +13,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -111,7 +112,7 @@ func (h *topicHandlers) offsetsTopic(v *state.View) *topicSpec {
 		return nil
 	}
 	return &topicSpec{name: state.OffsetsTopic, partitions: o.Partitions, replication: min(o.Replication, int16(max(1, len(state.WithBrokerRole(v.RegisteredBrokers()))))),
-		configs: map[string]string{"cleanup.policy": "compact", "compression.type": "producer", "segment.bytes": strconv.Itoa(o.SegmentBytes)}}
+		configs: map[string]string{setting.CleanupPolicy.Name: "compact", setting.CompressionType.Name: "producer", setting.SegmentBytes.Name: strconv.Itoa(o.SegmentBytes)}}
 }
 
 // autoCreate concurrently creates the missing topics that are requested by name, and returns the

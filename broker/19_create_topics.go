@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
+	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -134,11 +135,11 @@ func (h *topicHandlers) completeOffsetsTopic(w *topicSpec) *fault {
 
 func (h *topicHandlers) createdConfigs(entries *state.Config, replicas int) []kmsg.CreateTopicsResponseTopicConfig {
 	v := h.deps.Views.View()
-	out := make([]kmsg.CreateTopicsResponseTopicConfig, 0, len(topicSettings))
-	for i := range topicSettings {
-		in := h.topicSynonyms(v, &topicSettings[i], entries, replicas)[0]
+	out := make([]kmsg.CreateTopicsResponseTopicConfig, 0, len(setting.Topics()))
+	for _, def := range setting.Topics() {
+		in := h.topicSynonyms(v, def, entries, replicas)[0]
 		c := kmsg.NewCreateTopicsResponseTopicConfig()
-		c.Name, c.Value, c.Source = topicSettings[i].name, &in.value, int8(in.source)
+		c.Name, c.Value, c.Source = def.Name, &in.value, int8(in.source)
 		out = append(out, c)
 	}
 	return out

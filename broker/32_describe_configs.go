@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
+	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -85,10 +86,9 @@ func (h *configHandlers) describeTopic(v *state.View, req *kmsg.DescribeConfigsR
 	first, _ := v.Partition(t.Name, 0)
 	entries, _ := v.Config("topics", t.Name)
 	var out []kmsg.DescribeConfigsResponseResourceConfig
-	for i := range topicSettings {
-		def := &topicSettings[i]
-		if wants(r, def.name) {
-			out = append(out, described(req, def.name, def.typ, def.help, false, h.topicSynonyms(v, def, entries, len(first.Replicas))))
+	for _, def := range setting.Topics() {
+		if wants(r, def.Name) {
+			out = append(out, described(req, def.Name, kmsg.ConfigType(def.Type), def.Help, false, h.topicSynonyms(v, def, entries, len(first.Replicas))))
 		}
 	}
 	if t.Mirror != "" && wants(r, state.MirrorSetting) {

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
+	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -79,13 +80,8 @@ func (h *configHandlers) alterResource(ctx context.Context, typ kmsg.ConfigResou
 			row = &state.Config{}
 		}
 		cmd, f := decide(row, k)
-		for _, name := range []string{state.ClusterLegacyAssignment, state.VoterCount, state.RetentionPaused} {
-			if f == nil && entity != state.AllBrokers && slices.ContainsFunc(cmd.Entries, func(e *statepb.ConfigEntry) bool { return e.Name == name }) {
-				f = faultOf(kerr.InvalidRequest, name+" is a cluster-wide setting; set it as the default for all brokers")
-			}
-		}
 		if f == nil && typ == kmsg.ConfigResourceTypeBroker {
-			f = checkLimitKeys(v, entity, cmd.Entries)
+			f = checkBrokerScope(v, entity, cmd.Entries)
 		}
 		if f == nil && typ == kmsg.ConfigResourceTypeTopic {
 			f = h.checkTiering(v, name, row, configAfter(row, cmd))
@@ -153,7 +149,7 @@ func increment(row *state.Config, k *configKind, op *kmsg.IncrementalAlterConfig
 		return "", faultOf(kerr.InvalidConfig, fmt.Sprintf("operation %d is not valid for configuration %s; use SET, DELETE, APPEND or SUBTRACT", op.Op, clip(op.Name)))
 	}
 	def, ok := k.setting(op.Name)
-	if !ok || def.typ != kmsg.ConfigTypeList {
+	if !ok || def.Type != setting.List {
 		return "", faultOf(kerr.InvalidConfig, fmt.Sprintf("Can't %s to key %s because its type is not LIST.", op.Op, clip(op.Name)))
 	}
 	if strings.Count(*op.Value, ",") >= maxListItemsPerOp {
@@ -161,10 +157,10 @@ func increment(row *state.Config, k *configKind, op *kmsg.IncrementalAlterConfig
 	}
 	now, ok := row.Get(op.Name)
 	if !ok {
-		now = def.def
+		now = def.Default
 	}
-	items := listItems(now)
-	for _, item := range listItems(*op.Value) {
+	items := setting.ListItems(now)
+	for _, item := range setting.ListItems(*op.Value) {
 		at := slices.Index(items, item)
 		switch {
 		case op.Op == kmsg.IncrementalAlterConfigOpAppend && at < 0:

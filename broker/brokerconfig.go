@@ -9,80 +9,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/barnabas-mq/barnabas/internal/connlimit"
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/usage"
+	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
-
-// Dynamic broker configurations, per broker or cluster-wide, are the topic defaults and
-// ownSettings. All other keys are static.
-
-// fewestConnections is the lowest connection limit at which an admin tool can still revert the
-// setting.
-const fewestConnections = 5
-
-// ownSettings lists the dynamic keys that are not topic defaults, sorted by name. Those without
-// effect are still stored and described.
-var ownSettings = []setting{
-	{"background.threads", kmsg.ConfigTypeInt, "10", within(1, maxInt32), noThreadPools},
-	{state.ClusterLegacyAssignment, kmsg.ConfigTypeString, state.AssignAuto, legacyAssignments, "Default of the group setting legacy.assignment. Can only be set cluster-wide. " + legacyAssignmentHelp},
-	{state.RetentionPaused, kmsg.ConfigTypeBoolean, "false", oneOf("true", "false"), "Pauses retention, compaction and the expiry of deleted topics. Set by a metadata recovery. Can only be set cluster-wide."},
-	{state.VoterCount, kmsg.ConfigTypeInt, "3", oneOf("3", "5"), "Number of voters in the metadata quorum. Can only be set cluster-wide."},
-	{"follower.replication.throttled.rate", kmsg.ConfigTypeLong, "9223372036854775807", within(0, maxInt64), "Maximum bytes per second that this broker fetches for throttled follower replicas."},
-	{"leader.replication.throttled.rate", kmsg.ConfigTypeLong, "9223372036854775807", within(0, maxInt64), "Maximum bytes per second that this broker sends from throttled leader replicas."},
-	{"log.cleaner.backoff.ms", kmsg.ConfigTypeLong, "15000", within(1, maxInt32), "Interval between checks for logs to compact."},
-	{"log.cleaner.dedupe.buffer.size", kmsg.ConfigTypeLong, "134217728", within(1<<20, maxInt64), "Total memory for key deduplication during compaction, in bytes."},
-	{"log.cleaner.io.max.bytes.per.second", kmsg.ConfigTypeDouble, "", positive, "Maximum bytes per second that compaction reads and writes."},
-	{"log.cleaner.threads", kmsg.ConfigTypeInt, "1", within(1, 1000), "Number of logs compacted concurrently."},
-	{"max.connections", kmsg.ConfigTypeInt, "2147483647", within(fewestConnections, maxInt32), "Maximum number of Kafka client connections, also bounded by the open file limit. Further connections displace those of the largest address, or wait."},
-	{"max.connections.per.ip", kmsg.ConfigTypeInt, "2147483647", within(fewestConnections, maxInt32), "Maximum number of connections from one IP address. Further connections are closed."},
-	{"max.connections.per.ip.overrides", kmsg.ConfigTypeString, "", connectionOverrides, "Overrides of max.connections.per.ip, as a list of address:limit pairs."},
-	{usage.MetadataKey, kmsg.ConfigTypeInt, "536870912", within(1<<20, maxInt32), "Memory limit for offsets, groups, transactional IDs and configurations. Can only be set cluster-wide."},
-	{usage.ProducerStateKey, kmsg.ConfigTypeLong, "0", within(1<<20, maxInt64), "Memory limit for the state of idempotent producers in all partitions of a broker. Beyond it, the partitions with the most producers evict idle ones."},
-	{"num.io.threads", kmsg.ConfigTypeInt, "8", within(1, maxInt32), noThreadPools},
-	{"num.network.threads", kmsg.ConfigTypeInt, "3", within(1, maxInt32), noThreadPools},
-	{"num.recovery.threads.per.data.dir", kmsg.ConfigTypeInt, "2", within(1, maxInt32), noThreadPools},
-	{"num.replica.fetchers", kmsg.ConfigTypeInt, "1", within(1, maxInt32), noThreadPools},
-	{"producer.id.expiration.ms", kmsg.ConfigTypeInt, "86400000", within(1, maxInt32), "How long a partition retains the state of an idle producer."},
-	{"replica.alter.log.dirs.io.max.bytes.per.second", kmsg.ConfigTypeLong, "9223372036854775807", within(0, maxInt64), "Maximum bytes per second for moving replicas between log directories."},
-	{"sasl.kerberos.min.time.before.relogin", kmsg.ConfigTypeLong, "60000", within(0, maxInt64), noEffect + "The broker validates tickets with its keytab and never contacts the KDC."},
-	{state.SlowBrokerDemotion, kmsg.ConfigTypeBoolean, "true", oneOf("true", "false"), "Lets a broker whose disk is much slower than those of its peers give up leadership and leave the ISRs."},
-	{usage.TransactionExpiryKey, kmsg.ConfigTypeInt, "604800000", within(1, maxInt32), "Time after which an unused transactional ID expires. Can only be set cluster-wide."},
-	{usage.ZnodesKey, kmsg.ConfigTypeInt, "268435456", within(1<<20, maxInt32), "Memory limit for znodes created by clients. Can only be set cluster-wide."},
-	{usage.ZooKeeperConnectionsKey, kmsg.ConfigTypeInt, "0", within(0, maxInt32), "Maximum number of ZooKeeper connections from one IP address. 0 means half of the port's capacity."},
-}
-
-const noThreadPools = noEffect + "Threads are managed by the Go runtime."
-
-func connectionOverrides(v string) error {
-	_, err := connlimit.ParseOverrides(v)
-	return err
-}
-
-func positive(v string) error {
-	if f, err := strconv.ParseFloat(v, 64); err != nil || !(f > 0) {
-		return fmt.Errorf("expected a number greater than 0")
-	}
-	return nil
-}
-
-// brokerSetting looks up a dynamic broker key. For a topic default it returns the topic setting.
-func brokerSetting(name string) (*setting, bool) {
-	if own, ok := findSetting(ownSettings, name); ok {
-		return own, true
-	}
-	for i := range topicSettings {
-		if def := &topicSettings[i]; name != "" && state.BrokerSetting(def.name) == name {
-			return def, true
-		}
-	}
-	return nil, false
-}
 
 // IsDynamicSetting reports whether a broker configuration key can be changed without a restart.
 func IsDynamicSetting(key string) bool {
-	_, ok := brokerSetting(key)
+	_, ok := setting.Dynamic(key)
 	return ok
 }
 
@@ -107,15 +42,31 @@ var brokerConfigs = configKind{
 		}
 		return nil
 	},
-	setting: brokerSetting,
+	setting: setting.Dynamic,
 	check: func(set map[string]string) *fault {
 		for _, name := range slices.Sorted(maps.Keys(set)) {
-			if _, ok := brokerSetting(name); !ok {
+			if _, ok := setting.Dynamic(name); !ok {
 				return faultOf(kerr.InvalidRequest, fmt.Sprintf("%s is not a dynamic broker configuration; check the name, or set it in the configuration file and restart the broker", clip(name)))
 			}
 		}
-		return checkConfigs(set, brokerSetting, "broker", kerr.InvalidRequest)
+		return checkConfigs(set, setting.Dynamic, "broker", kerr.InvalidRequest)
 	},
+}
+
+// checkBrokerScope rejects a change that some broker would ignore: it comes before the setting's
+// feature level, or names one broker for a cluster-wide setting.
+func checkBrokerScope(v *state.View, entity string, entries []*statepb.ConfigEntry) *fault {
+	for _, e := range entries {
+		switch def, known := setting.Dynamic(e.Name); {
+		case !known: // an unknown key can be removed
+		case int(v.Level()) < def.Level:
+			return faultOf(kerr.InvalidRequest, fmt.Sprintf(
+				"%s is dynamic from feature level %d; upgrade all nodes, then run `barnabas cluster level`", e.Name, def.Level))
+		case def.ClusterWide && entity != state.AllBrokers:
+			return faultOf(kerr.InvalidRequest, e.Name+" is a cluster-wide setting; set it as the default for all brokers")
+		}
+	}
+	return nil
 }
 
 // brokerRow is the dynamic configuration of one broker, or the cluster-wide default.

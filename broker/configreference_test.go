@@ -7,55 +7,26 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
-	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 func TestGeneratedReferenceOfTopicConfiguration(t *testing.T) {
-	const removed = "Removed in Kafka 4.0."
-	page := referencePage(t, "topic", "retention.ms=86400000", topicSettings, map[string]string{
-		"compression.lz4.level":               "Levels other than 9 map to nine encoder levels.",
-		"compression.type":                    "Fetch v0 to v3 can read a `zstd` topic.",
-		"compression.zstd.level":              "Four encoder levels: up to 2, 3 to 5, 6 to 9, and 10 or more. 0 means 3.",
-		"file.delete.delay.ms":                "Kafka's default is 60000.",
-		"max.decompressed.message.bytes":      "Checked only on produce. A whole batch is limited to 100 MiB decompressed.",
-		"max.message.bytes":                   "Kafka accepts values above 100 MiB.",
-		"message.downconversion.enable":       removed,
-		"message.format.version":              removed,
-		"message.timestamp.difference.max.ms": removed,
-		"min.insync.replicas":                 "Kafka's default is 1.",
-		"remote.log.copy.disable":             "The backup continues.",
-		"retention.bytes":                     "Other negative values are stored as -1.",
-		"segment.bytes":                       "Kafka's minimum is 1048576.",
-	})
+	page := referencePage(t, "topic", "retention.ms=86400000", setting.Topics())
 	testtool.Generated(t, "docs/reference/topic-configuration.md", page)
 }
 
 func TestGeneratedReferenceOfGroupConfiguration(t *testing.T) {
-	const unbounded = "Kafka's broker-wide minimum and maximum do not apply."
-	const heartbeat = "Kafka's default is 5000. " + unbounded
-	page := referencePage(t, "group", "consumer.session.timeout.ms=60000", groupSettings, map[string]string{
-		state.GroupHeartbeat: heartbeat, state.ShareHeartbeat: heartbeat, state.StreamsHeartbeat: heartbeat,
-		state.GroupSession: unbounded, state.ShareSession: unbounded, state.StreamsSession: unbounded,
-		state.ShareLock: unbounded, state.ShareLocks: unbounded, state.ShareDeliveries: unbounded,
-		state.LegacyAssignment:  "Not in Kafka. The cluster-wide default is `barnabas.legacy.assignment`.",
-		state.LegacyAssignor:    "Not in Kafka.",
-		state.GatesOff:          "Not in Kafka.",
-		state.StreamsDelay:      "Kafka's default is 3000.",
-		"streams.assignor.name": "Kafka supports plug-in assignors.",
-	})
+	page := referencePage(t, "group", "consumer.session.timeout.ms=60000", groupSettings)
 	testtool.Generated(t, "docs/reference/group-configuration.md", page)
 }
 
-func referencePage(t *testing.T, resource, example string, settings []setting, differences map[string]string) string {
+func referencePage(t *testing.T, resource, example string, settings setting.Table) string {
 	t.Helper()
-	if !slices.IsSortedFunc(settings, func(a, b setting) int { return cmp.Compare(a.name, b.name) }) {
-		t.Error("the settings are not sorted by name, which findSetting requires")
-	}
-	for name := range differences {
-		if _, ok := findSetting(settings, name); !ok {
-			t.Errorf("a difference is listed for unknown setting %s", name)
-		}
+	if !slices.IsSortedFunc(settings, func(a, b *setting.Definition) int { return cmp.Compare(a.Name, b.Name) }) {
+		t.Error("the settings are not sorted by name, which Find requires")
 	}
 	code := func(s string) string {
 		if s == "" {
@@ -66,20 +37,20 @@ func referencePage(t *testing.T, resource, example string, settings []setting, d
 	var effective, ignored strings.Builder
 	for _, s := range settings {
 		valid, unit := "any", ""
-		if err := s.check("?"); err != nil {
+		if err := s.Valid.Check("?"); err != nil {
 			valid = strings.Replace(err.Error(), "String must be one of:", "one of", 1)
 			if _, expected, ok := strings.Cut(valid, "expected "); ok {
 				valid = expected
 			}
 		}
-		if suffix := s.name[strings.LastIndex(s.name, ".")+1:]; suffix == "ms" || suffix == "bytes" || suffix == "messages" {
+		if suffix := s.Name[strings.LastIndex(s.Name, ".")+1:]; suffix == "ms" || suffix == "bytes" || suffix == "messages" {
 			unit = suffix
 		}
-		row := fmt.Sprintf("| `%s` | %s | %s | %s | %s |", s.name, strings.ToLower(s.typ.String()), unit, code(s.def), valid)
-		if reason, ok := strings.CutPrefix(s.help, noEffect); ok {
-			fmt.Fprintf(&ignored, "%s %s |\n", row, strings.TrimSpace(reason+" "+differences[s.name]))
+		row := fmt.Sprintf("| `%s` | %s | %s | %s | %s |", s.Name, strings.ToLower(kmsg.ConfigType(s.Type).String()), unit, code(s.Default), valid)
+		if reason, ok := strings.CutPrefix(s.Help, setting.NoEffect); ok {
+			fmt.Fprintf(&ignored, "%s %s |\n", row, strings.TrimSpace(reason+" "+s.Kafka))
 		} else {
-			fmt.Fprintf(&effective, "%s %s | %s | %s |\n", row, code(state.BrokerSetting(s.name)), s.help, differences[s.name])
+			fmt.Fprintf(&effective, "%s %s | %s | %s |\n", row, code(s.Broker), s.Help, s.Kafka)
 		}
 	}
 	return fmt.Sprintf(`# %[1]s configuration

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -34,24 +35,26 @@ func (b *broker) requireSelf(name string) *fault {
 func (b *broker) brokerKeys(v *state.View) map[string]Key {
 	keys := map[string]Key{}
 	maps.Copy(keys, b.cfg.Keys)
-	add := func(name string, s setting) {
+	add := func(name string, def *setting.Definition) {
 		k := keys[name]
-		k.Type, k.Default, k.Help = s.typ, cmp.Or(k.Default, defaultOf(v, &s)), cmp.Or(k.Help, s.help)
+		k.Type = kmsg.ConfigType(def.Type)
+		k.Default = cmp.Or(k.Default, defaultOf(v, def))
+		k.Help = cmp.Or(k.Help, def.Help)
 		keys[name] = k
 	}
-	for _, s := range ownSettings {
-		add(s.name, s)
+	for _, def := range setting.Brokers() {
+		add(def.Name, def)
 	}
-	for _, s := range topicSettings {
-		if name := state.BrokerSetting(s.name); name != "" {
-			add(name, s)
+	for _, def := range setting.Topics() {
+		if def.Broker != "" {
+			add(def.Broker, def)
 		}
 	}
 	// Health checks compare these defaults with the number of brokers or with a topic's replication factor.
 	for name, n := range map[string]int{
 		"default.replication.factor":       b.defaultReplication(v),
 		"offsets.topic.replication.factor": min(int(b.cfg.OffsetsTopic.Replication), max(1, len(state.WithBrokerRole(v.RegisteredBrokers())))),
-		"min.insync.replicas":              1, // the lower bound: each topic derives its default from its replication factor
+		setting.MinInSyncReplicas.Broker:   1, // the lower bound: each topic derives its default from its replication factor
 	} {
 		k := keys[name]
 		k.Type, k.Default = cmp.Or(k.Type, kmsg.ConfigTypeInt), strconv.Itoa(n)
@@ -59,10 +62,6 @@ func (b *broker) brokerKeys(v *state.View) map[string]Key {
 	}
 	return keys
 }
-
-// throttleRates are described only while they are set, as in Kafka. Cruise Control waits for a rate
-// that it has removed to disappear.
-var throttleRates = []string{"leader.replication.throttled.rate", "follower.replication.throttled.rate", "replica.alter.log.dirs.io.max.bytes.per.second"}
 
 // brokerSynonyms returns the sources of each key, in order of precedence. With clusterWide, only
 // the dynamic defaults of all brokers count.
@@ -96,7 +95,7 @@ func (b *broker) brokerSynonyms(v *state.View, keys map[string]Key, clusterWide 
 		if _, ok := static[name]; k.Given && !ok {
 			add(name, "", kmsg.ConfigSourceStaticBrokerConfig)
 		}
-		if slices.Contains(throttleRates, name) {
+		if def, ok := setting.Dynamic(name); ok && def.HiddenUnlessSet {
 			continue
 		}
 		if k.Default != "" || sources[name] == nil {

@@ -2,17 +2,15 @@ package broker
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/barnabas-mq/barnabas/groupcoord/topology"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -21,7 +19,7 @@ type configKind struct {
 	entity  string                   // config type in the metadata
 	row     func(name string) string // maps a resource name to its config name; nil if equal
 	exists  func(v *state.View, name string) *fault
-	setting func(name string) (*setting, bool)
+	setting func(name string) (*setting.Definition, bool)
 	check   func(map[string]string) *fault // validates the values being set
 	fits    func(map[string]string) *fault // validates the resulting configuration as a whole; optional
 }
@@ -31,7 +29,7 @@ type configKind struct {
 func (k *configKind) accept(set, all map[string]string) *fault {
 	for name, value := range set {
 		if def, ok := k.setting(name); ok {
-			set[name] = def.canonical(value)
+			set[name] = def.Canonical(value)
 		}
 		all[name] = set[name]
 	}
@@ -66,35 +64,24 @@ var configKinds = map[kmsg.ConfigResourceType]*configKind{
 	}, groupConfigsFit},
 }
 
-// groupSettings is every configuration of a group that is accepted, in order of name.
-var groupSettings = []setting{
-	{"consumer.assignment.interval.ms", kmsg.ConfigTypeInt, "0", within(0, maxInt32), noAssignmentInterval},
-	{state.GroupHeartbeat, kmsg.ConfigTypeInt, "1000", within(1, maxInt32), "Heartbeat interval of consumer group members (KIP-848)."},
-	{state.GroupSession, kmsg.ConfigTypeInt, "45000", within(1, maxInt32), "Time without a heartbeat after which a consumer group member is removed."},
-	{"errors.deadletterqueue.copy.record.enable", kmsg.ConfigTypeBoolean, "false", boolean, noEffect + "Share groups have no dead-letter queues."},
-	{"errors.deadletterqueue.topic.name", kmsg.ConfigTypeString, "", only("", "dead-letter queues are not supported"), noEffect + "Share groups have no dead-letter queues."},
-	{state.LegacyAssignment, kmsg.ConfigTypeString, state.AssignAuto, legacyAssignments, "Who assigns the partitions of ZooKeeper-based JVM consumers. " + legacyAssignmentHelp},
-	{state.LegacyAssignor, kmsg.ConfigTypeString, "auto", oneOf("auto", "range", "roundrobin"), "The assignor whose properties the coordinator preserves for ZooKeeper-based consumers. The value auto infers it from their claims."},
-	{state.GatesOff, kmsg.ConfigTypeList, "", gates, "Rebalance safeguards (gates) to disable for the group's ZooKeeper-based consumers. The value all gives plain ZooKeeper behaviour."},
-	{"share.assignment.interval.ms", kmsg.ConfigTypeInt, "0", within(0, maxInt32), noAssignmentInterval},
-	{state.ShareReset, kmsg.ConfigTypeString, "latest", shareReset, "Where a share group starts reading a partition for which it has no offset."},
-	{state.ShareDeliveries, kmsg.ConfigTypeInt, "5", within(2, 10), "Maximum number of delivery attempts for a record in a share group."},
-	{state.ShareHeartbeat, kmsg.ConfigTypeInt, "1000", within(1, maxInt32), "Heartbeat interval of share group members (KIP-932)."},
-	{state.ShareIsolation, kmsg.ConfigTypeString, "read_uncommitted", oneOf("read_committed", "read_uncommitted"), "Whether a share group receives records of open and aborted transactions."},
-	{state.ShareLocks, kmsg.ConfigTypeInt, "2000", within(100, 10_000), "Maximum number of records per partition that a share group can have in flight."},
-	{state.ShareLock, kmsg.ConfigTypeInt, "30000", within(1000, 3_600_000), "Time a share group member has to acknowledge a record before it is redelivered."},
-	{state.ShareRenew, kmsg.ConfigTypeBoolean, "true", boolean, "Allow share group members to renew their record locks."},
-	{state.ShareSession, kmsg.ConfigTypeInt, "45000", within(1, maxInt32), "Time without a heartbeat after which a share group member is removed."},
-	{topology.RecoveryLagSetting, kmsg.ConfigTypeLong, "10000", within(0, maxInt32), "Changelog lag, in records, that members of a streams group are told to treat as caught up."},
-	{"streams.assignment.interval.ms", kmsg.ConfigTypeInt, "0", within(0, maxInt32), noAssignmentInterval},
-	{"streams.assignor.name", kmsg.ConfigTypeString, "sticky", taskAssignor, "Task assignor of a streams group."},
-	{state.StreamsHeartbeat, kmsg.ConfigTypeInt, "1000", within(1, maxInt32), "Heartbeat interval of streams group members (KIP-1071)."},
-	{state.StreamsDelay, kmsg.ConfigTypeInt, "0", within(0, maxInt32), "Time a new streams group waits for more members before its first assignment."},
-	{state.StreamsStandbys, kmsg.ConfigTypeInt, "0", within(0, maxStandbys), "Number of standby replicas for each stateful task of a streams group."},
-	{"streams.rack.aware.assignment.tags", kmsg.ConfigTypeList, "", tagNames, noEffect + "The sticky assignor does not use client tags."},
-	{state.StreamsSession, kmsg.ConfigTypeInt, "45000", within(1, maxInt32), "Time without a heartbeat after which a streams group member is removed."},
-	{topology.OffsetIntervalSetting, kmsg.ConfigTypeInt, "60000", within(1, maxInt32), "Interval at which members of a streams group report their task offsets."},
-}
+// groupSettings is every group setting. Those defined here have no broker key, and their rules
+// need code that package setting cannot import.
+var groupSettings = setting.Groups().With(
+	setting.Definition{
+		Name: state.GatesOff, Type: setting.List, Valid: setting.Rule{Check: gates},
+		Help:  "Rebalance safeguards (gates) to disable for the group's ZooKeeper-based consumers. The value all gives plain ZooKeeper behaviour.",
+		Kafka: "Not in Kafka.",
+	},
+	setting.Definition{
+		Name: state.ShareReset, Type: setting.String, Default: "latest", Valid: setting.Rule{Check: shareReset},
+		Help: "Where a share group starts reading a partition for which it has no offset.",
+	},
+	setting.Definition{
+		Name: "streams.assignor.name", Type: setting.String, Default: "sticky", Valid: setting.Rule{Check: taskAssignor},
+		Help:  "Task assignor of a streams group.",
+		Kafka: "Kafka supports plug-in assignors.",
+	},
+)
 
 func taskAssignor(v string) error {
 	if !strings.EqualFold(v, "sticky") {
@@ -103,31 +90,15 @@ func taskAssignor(v string) error {
 	return nil
 }
 
-func tagNames(v string) error {
-	if slices.Contains(listItems(v), "") {
-		return errors.New("expected a list without empty items")
-	}
-	return nil
-}
-
-var legacyAssignments = oneOf(state.AssignAuto, state.AssignByCoordinator, state.AssignByClient)
-
-const legacyAssignmentHelp = "The value auto means the coordinator, unless a member has a fixed consumer.id. Upgraded and adopted clusters default to client."
-
 // defaultOf returns a group or broker setting's default in this cluster.
-func defaultOf(v *state.View, def *setting) string {
-	if def.name == state.LegacyAssignment || def.name == state.ClusterLegacyAssignment {
+func defaultOf(v *state.View, def *setting.Definition) string {
+	if def.Name == state.LegacyAssignment || def.Name == state.ClusterLegacyAssignment {
 		return v.DefaultLegacyAssignment()
 	}
-	return def.def
+	return def.Default
 }
 
-const noAssignmentInterval = noEffect + "There is no configurable interval between assignments."
-
-// maxStandbys is group.streams.max.standby.replicas.
-const maxStandbys = 2
-
-func groupSetting(name string) (*setting, bool) { return findSetting(groupSettings, name) }
+func groupSetting(name string) (*setting.Definition, bool) { return groupSettings.Find(name) }
 
 // groupConfigsFit checks a group's settings against each other, or against the defaults.
 func groupConfigsFit(all map[string]string) *fault {
@@ -135,7 +106,7 @@ func groupConfigsFit(all map[string]string) *fault {
 		v, ok := all[name]
 		if !ok {
 			def, _ := groupSetting(name)
-			v = def.def
+			v = def.Default
 		}
 		n, _ := strconv.ParseInt(v, 10, 64) // checked
 		return n
@@ -154,7 +125,7 @@ func gates(v string) error {
 	for _, g := range state.Gates {
 		words = append(words, string(g))
 	}
-	return listOf(words...)(v)
+	return setting.ListOf(words...).Check(v)
 }
 
 func (h *configHandlers) describeGroup(v *state.View, req *kmsg.DescribeConfigsRequest, r *kmsg.DescribeConfigsRequestResource) ([]kmsg.DescribeConfigsResponseResourceConfig, *fault) {
@@ -163,26 +134,25 @@ func (h *configHandlers) describeGroup(v *state.View, req *kmsg.DescribeConfigsR
 	}
 	row, _ := v.Config(state.GroupConfigs, r.ResourceName)
 	var out []kmsg.DescribeConfigsResponseResourceConfig
-	for i := range groupSettings {
-		def := &groupSettings[i]
-		if !wants(r, def.name) {
+	for _, def := range groupSettings {
+		if !wants(r, def.Name) {
 			continue
 		}
 		var in []synonym
 		if row != nil {
-			if value, ok := row.Get(def.name); ok {
-				in = append(in, synonym{def.name, value, kmsg.ConfigSourceGroupConfig})
+			if value, ok := row.Get(def.Name); ok {
+				in = append(in, synonym{def.Name, value, kmsg.ConfigSourceGroupConfig})
 			}
 		}
-		broker := cmp.Or(state.BrokerSetting(def.name), def.name)
-		if value, ok := v.BrokerSettings(id.NoBroker).Get(broker); ok && def.name == state.LegacyAssignment {
+		broker := cmp.Or(def.Broker, def.Name)
+		if value, ok := v.BrokerSettings(id.NoBroker).Get(broker); ok && def.Name == state.LegacyAssignment {
 			in = append(in, synonym{broker, value, kmsg.ConfigSourceDynamicDefaultBrokerConfig})
 		}
 		if value, ok := h.cfg.Static[broker]; ok {
 			in = append(in, synonym{broker, value, kmsg.ConfigSourceStaticBrokerConfig})
 		}
 		in = append(in, synonym{broker, defaultOf(v, def), kmsg.ConfigSourceDefaultConfig})
-		out = append(out, described(req, def.name, def.typ, def.help, false, in))
+		out = append(out, described(req, def.Name, kmsg.ConfigType(def.Type), def.Help, false, in))
 	}
 	return out, nil
 }

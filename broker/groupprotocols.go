@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/setting"
 )
 
 // Protocols that group.coordinator.rebalance.protocols can disable.
@@ -18,7 +20,7 @@ const (
 func (h *groupHandlers) protocolDisabled(c *call, protocol, group string) bool {
 	const key = "group.coordinator.rebalance.protocols"
 	enabled := h.cfg.Static[key]
-	if enabled == "" || slices.Contains(listItems(strings.ToLower(enabled)), protocol) {
+	if enabled == "" || slices.Contains(setting.ListItems(strings.ToLower(enabled)), protocol) {
 		return false
 	}
 	g, exists := h.deps.Views.View().Group(group)

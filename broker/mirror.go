@@ -56,7 +56,7 @@ func (s *Server) PlaceReplicas(topic string, partitions, replicationFactor int32
 // default of this node's configuration.
 func (s *Server) TopicSetting(name, value string) (canonical string, isDefault bool, err error) {
 	if def, ok := topicSetting(name); ok {
-		value = def.canonical(value)
+		value = def.Canonical(value)
 		isDefault = value == s.topicSynonyms(s.deps.Views.View(), def, nil, 1)[0].value
 	}
 	return value, isDefault, checkConfig(name, value, topicSetting, "topic")

@@ -26,7 +26,7 @@ func (h *shareHandlers) shareSettings(group string) sharepartition.Settings {
 			return v
 		}
 		def, _ := groupSetting(name)
-		return def.def
+		return def.Default
 	}
 	number := func(name string) int {
 		n, _ := strconv.Atoi(get(name)) // checked

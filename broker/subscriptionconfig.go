@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/broker/telemetry"
+	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -32,15 +33,24 @@ func checkSubscription(set map[string]string) *fault {
 	return checkConfigs(set, subscriptionSetting, "client metrics", code)
 }
 
-// subscriptionSettings is every setting of a subscription, in order of name.
-var subscriptionSettings = []setting{
-	{telemetry.Interval, kmsg.ConfigTypeInt, fmt.Sprint(telemetry.DefaultInterval.Milliseconds()), within(100, 3_600_000), "Interval at which clients push metrics."},
-	{telemetry.Match, kmsg.ConfigTypeList, "", telemetry.CheckMatch, "List of attribute=regex conditions that a client must all match, such as client_id=orders-.*. An empty list matches every client."},
-	{telemetry.Metrics, kmsg.ConfigTypeList, "", anything, "Name prefixes of the metrics that clients push, or * for all metrics."},
-}
+// subscriptionSettings is every setting of a subscription.
+var subscriptionSettings = setting.Table{}.With(
+	setting.Definition{
+		Name: telemetry.Interval, Type: setting.Int, Default: fmt.Sprint(telemetry.DefaultInterval.Milliseconds()), Valid: setting.Within(100, 3_600_000),
+		Help: "Interval at which clients push metrics.",
+	},
+	setting.Definition{
+		Name: telemetry.Match, Type: setting.List, Valid: setting.Rule{Check: telemetry.CheckMatch},
+		Help: "List of attribute=regex conditions that a client must all match, such as client_id=orders-.*. An empty list matches every client.",
+	},
+	setting.Definition{
+		Name: telemetry.Metrics, Type: setting.List, Valid: setting.Anything,
+		Help: "Name prefixes of the metrics that clients push, or * for all metrics.",
+	},
+)
 
-func subscriptionSetting(name string) (*setting, bool) {
-	return findSetting(subscriptionSettings, name)
+func subscriptionSetting(name string) (*setting.Definition, bool) {
+	return subscriptionSettings.Find(name)
 }
 
 func (h *configHandlers) describeSubscription(v *state.View, req *kmsg.DescribeConfigsRequest, r *kmsg.DescribeConfigsRequestResource) ([]kmsg.DescribeConfigsResponseResourceConfig, *fault) {
@@ -52,17 +62,16 @@ func (h *configHandlers) describeSubscription(v *state.View, req *kmsg.DescribeC
 		row = &state.Config{}
 	}
 	var out []kmsg.DescribeConfigsResponseResourceConfig
-	for i := range subscriptionSettings {
-		def := &subscriptionSettings[i]
-		if !wants(r, def.name) {
+	for _, def := range subscriptionSettings {
+		if !wants(r, def.Name) {
 			continue
 		}
-		from := synonym{def.name, def.def, kmsg.ConfigSourceDefaultConfig}
-		value, set := row.Get(def.name)
+		from := synonym{def.Name, def.Default, kmsg.ConfigSourceDefaultConfig}
+		value, set := row.Get(def.Name)
 		if set {
-			from = synonym{def.name, value, kmsg.ConfigSourceClientMetricsConfig}
+			from = synonym{def.Name, value, kmsg.ConfigSourceClientMetricsConfig}
 		}
-		c := described(req, def.name, def.typ, def.help, false, []synonym{from})
+		c := described(req, def.Name, kmsg.ConfigType(def.Type), def.Help, false, []synonym{from})
 		if !set {
 			c.ConfigSynonyms = c.ConfigSynonyms[:0] // Kafka lists no synonyms for these defaults
 		}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -19,19 +20,18 @@ const (
 )
 
 // effectiveConfig returns the canonical value of a topic setting, including broker defaults.
-type effectiveConfig func(name string) string
+type effectiveConfig func(def *setting.Definition) string
 
 func (b *broker) effectiveConfig(v *state.View, overrides *state.Config) effectiveConfig {
-	return func(name string) string {
-		def, _ := topicSetting(name)
-		return def.canonical(b.topicSynonyms(v, def, overrides, 1)[0].value)
+	return func(def *setting.Definition) string {
+		return def.Canonical(b.topicSynonyms(v, def, overrides, 1)[0].value)
 	}
 }
 
-func (c effectiveConfig) enabled(name string) bool { return c(name) == "true" }
+func (c effectiveConfig) enabled(def *setting.Definition) bool { return c(def) == "true" }
 
-func (c effectiveConfig) number(name string) int64 {
-	n, _ := strconv.ParseInt(c(name), 10, 64) // validated when it was set
+func (c effectiveConfig) number(def *setting.Definition) int64 {
+	n, _ := strconv.ParseInt(c(def), 10, 64) // validated when it was set
 	return n
 }
 
@@ -39,16 +39,16 @@ func (c effectiveConfig) number(name string) int64 {
 // (KIP-405, KIP-950) and of the backup. before is nil for a new topic.
 func (b *broker) checkTiering(v *state.View, topic string, before, after *state.Config) *fault {
 	c := b.effectiveConfig(v, after)
-	was, is := b.effectiveConfig(v, before).enabled("remote.storage.enable"), c.enabled("remote.storage.enable")
+	was, is := b.effectiveConfig(v, before).enabled(setting.RemoteStorageEnable), c.enabled(setting.RemoteStorageEnable)
 	var err error
 	switch {
-	case is && !c.enabled("backup.enable"):
+	case is && !c.enabled(setting.BackupEnable):
 		err = errors.New("a tiered topic cannot be excluded from the backup, whose objects hold its records; remove backup.enable=false or remote.storage.enable=true")
-	case !c.enabled("backup.enable") && v.Level() < state.Release04Level:
+	case !c.enabled(setting.BackupEnable) && v.Level() < state.Release04Level:
 		err = fmt.Errorf("backup.enable=false requires feature level %d, and the cluster is at level %d; finalize the upgrade first", state.Release04Level, v.Level())
 	case is && !was:
 		err = b.checkTieringAvailable(v, topic)
-	case was && !is && !c.enabled("remote.log.delete.on.disable"):
+	case was && !is && !c.enabled(setting.RemoteLogDeleteOnDisable):
 		err = errors.New("disabling remote.storage.enable deletes the records that are only in object storage; " +
 			"confirm with remote.log.delete.on.disable=true, or keep them readable with remote.log.copy.disable=true instead")
 	}
@@ -77,11 +77,18 @@ func (b *broker) checkTieringAvailable(v *state.View, topic string) error {
 
 // checkTiered checks the settings of a tiered topic against each other.
 func (c effectiveConfig) checkTiered() error {
-	if slices.Contains(listItems(c("cleanup.policy")), "compact") {
+	if slices.Contains(setting.ListItems(c(setting.CleanupPolicy)), "compact") {
 		return errors.New("a compacted topic cannot be tiered; remote.storage.enable=true requires cleanup.policy=delete or an empty list")
 	}
-	for _, unit := range []string{"bytes", "ms"} {
-		total, local, lag := c.number("retention."+unit), c.number("local.retention."+unit), c.number("remote.copy.lag."+unit)
+	for _, limits := range []struct {
+		unit              string
+		total, local, lag *setting.Definition
+	}{
+		{"bytes", setting.RetentionBytes, setting.LocalRetentionBytes, setting.RemoteCopyLagBytes},
+		{"ms", setting.RetentionMs, setting.LocalRetentionMs, setting.RemoteCopyLagMs},
+	} {
+		unit := limits.unit
+		total, local, lag := c.number(limits.total), c.number(limits.local), c.number(limits.lag)
 		if local == sameAsRetention {
 			local = total
 		}
@@ -90,7 +97,7 @@ func (c effectiveConfig) checkTiered() error {
 			return fmt.Errorf("local.retention.%[1]s (%[2]d) must not retain more than retention.%[1]s (%[3]d)", unit, local, total)
 		case local != retainForever && lag > local:
 			return fmt.Errorf("remote.copy.lag.%[1]s (%[2]d) must not exceed the effective local.retention.%[1]s (%[3]d)", unit, lag, local)
-		case local != total && c.enabled("remote.log.copy.disable"):
+		case local != total && c.enabled(setting.RemoteLogCopyDisable):
 			return fmt.Errorf("local retention does not apply with remote.log.copy.disable=true; set local.retention.%[1]s to -2 or to the value of retention.%[1]s", unit)
 		}
 	}

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"os"
+	"regexp"
 	"strconv"
 	"strings"
 	"testing"
@@ -9,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -23,9 +25,18 @@ func TestIgnoredSettingsAreDocumented(t *testing.T) {
 		}
 		source = append(source, text...)
 	}
-	for _, s := range topicSettings {
-		if read := strings.Contains(string(source), `"`+s.name+`"`); read == strings.HasPrefix(s.help, noEffect) {
-			t.Errorf("%s: read by partition %t, and its help says %q", s.name, read, s.help)
+	table, err := os.ReadFile("../internal/setting/topic.go")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, s := range setting.Topics() {
+		variable := regexp.MustCompile(`(\w+) = topic\(Definition\{\s*Name: +"` + s.Name + `"`).FindSubmatch(table)
+		if variable == nil {
+			t.Fatalf("cannot find the variable of %s", s.Name)
+		}
+		use := regexp.MustCompile(`setting\.` + string(variable[1]) + `\b|"` + s.Name + `"`)
+		if read := use.Match(source); read != s.HasEffect() {
+			t.Errorf("%s: read by partition %t, and its help says %q", s.Name, read, s.Help)
 		}
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -43,7 +44,7 @@ func TestTopicsOverEveryVersion(t *testing.T) {
 		if got.ErrorCode != 0 || got.Topic != name {
 			t.Fatalf("create v%d: %+v", v, got)
 		}
-		if v >= 5 && (got.NumPartitions != 3 || got.ReplicationFactor != 2 || len(got.Configs) != len(topicSettings)) {
+		if v >= 5 && (got.NumPartitions != 3 || got.ReplicationFactor != 2 || len(got.Configs) != len(setting.Topics())) {
 			t.Errorf("create v%d: %+v", v, got)
 		}
 		if again := createTopic(c, v, name, 3, 2, nil); again.ErrorCode != 36 || again.Configs == nil && v >= 5 {

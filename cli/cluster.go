@@ -19,6 +19,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/request"
+	"github.com/barnabas-mq/barnabas/internal/setting"
 )
 
 func (a *app) clusterCommand() *cobra.Command {
@@ -190,7 +191,7 @@ func (a *app) clusterVoters() *cobra.Command {
 		Example: "  barnabas cluster voters 5",
 		Long:    votersHelp, Args: cobra.ExactArgs(1), ValidArgs: []string{"3", "5"},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			change := kmsg.IncrementalAlterConfigsRequestResourceConfig{Op: kmsg.IncrementalAlterConfigOpSet, Name: "barnabas.voter.count", Value: &args[0]}
+			change := kmsg.IncrementalAlterConfigsRequestResourceConfig{Op: kmsg.IncrementalAlterConfigOpSet, Name: setting.VoterCount.Name, Value: &args[0]}
 			return a.alterConfig(cmd, b, []string{"broker", allBrokers}, []kmsg.IncrementalAlterConfigsRequestResourceConfig{change})
 		}}
 	b.flag(cmd)

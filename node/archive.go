@@ -7,6 +7,7 @@ import (
 	"github.com/barnabas-mq/barnabas/broker"
 	"github.com/barnabas-mq/barnabas/internal/archive/api"
 	"github.com/barnabas-mq/barnabas/internal/archive/tier"
+	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/node/internal/archiving"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -42,7 +43,7 @@ func (n *node) checkTiering() error {
 
 // checkZnodeSetting validates a topic setting that arrives through the ZooKeeper port.
 func (n *node) checkZnodeSetting(name, value string) error {
-	if name == "remote.storage.enable" && strings.EqualFold(strings.TrimSpace(value), "true") {
+	if name == setting.RemoteStorageEnable.Name && strings.EqualFold(strings.TrimSpace(value), "true") {
 		return n.checkTiering()
 	}
 	return broker.CheckTopicSetting(name, value)

@@ -12,25 +12,24 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/broker"
+	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/node/config"
 )
-
-// kafkaDefaults are the values at which resolved topic defaults do not count as set: kafka-topics
-// --describe lists every setting that is.
-var kafkaDefaults = map[string]string{
-	"unclean.leader.election.enable": "false", "log.segment.delete.delay.ms": "0",
-	"log.segment.bytes": "1073741824", "log.roll.ms": "604800000", "log.index.interval.bytes": "4096", "message.max.bytes": "1048588",
-	"log.retention.ms": "604800000", "log.retention.bytes": "-1", "log.roll.jitter.ms": "0", "log.cleanup.policy": "delete", "log.cleaner.min.cleanable.ratio": "0.5",
-	"log.cleaner.delete.retention.ms": "86400000", "log.cleaner.min.compaction.lag.ms": "0", "log.message.timestamp.after.max.ms": "3600000",
-	"log.cleaner.max.compaction.lag.ms": "9223372036854775807", "log.message.timestamp.before.max.ms": "9223372036854775807", "log.message.timestamp.type": "CreateTime",
-}
 
 // static returns the effective values of the settings that were given, directly or through a
 // synonym such as log.retention.hours.
 func static(c config.Config) map[string]string {
 	resolved := resolvedSettings(c)
 	set := maps.Clone(resolved)
-	maps.DeleteFunc(set, func(key, value string) bool { return kafkaDefaults[key] == value })
+	// A value that equals the default does not count as set: kafka-topics --describe lists every
+	// setting that is.
+	maps.DeleteFunc(set, func(key, value string) bool {
+		def, ok := setting.Dynamic(key)
+		if !ok {
+			return value == ""
+		}
+		return value == def.Default
+	})
 	for _, s := range c.Settings {
 		if value := cmp.Or(resolved[s.Name], s.Value); s.Given && (value != "" || !s.Sensitive) {
 			set[s.Name] = value
@@ -57,7 +56,8 @@ func formatListeners(listeners []config.Listener) string {
 	return strings.Join(urls, ",")
 }
 
-// resolvedSettings returns the topic defaults and the settings whose value can come from more than one key.
+// resolvedSettings returns the topic defaults that have a field in Config, which a Go program may
+// have filled, and the settings whose value can come from more than one key.
 func resolvedSettings(c config.Config) map[string]string {
 	num := func(n int64) string { return strconv.FormatInt(n, 10) }
 	millis := func(d time.Duration) string {
@@ -71,32 +71,32 @@ func resolvedSettings(c config.Config) map[string]string {
 		retention = num(c.Log.RetentionTime.Milliseconds())
 	}
 	all := map[string]string{
-		"listeners":                           formatListeners(c.Listeners),
-		"advertised.listeners":                formatListeners(c.Advertised),
-		"log.dirs":                            strings.Join(c.DataDirs, ","),
-		"unclean.leader.election.enable":      strconv.FormatBool(c.Topics.UncleanElection),
-		"log.segment.bytes":                   num(int64(c.Log.SegmentBytes)),
-		"log.roll.ms":                         num(c.Log.RollAfter.Milliseconds()),
-		"log.roll.jitter.ms":                  num(c.Log.RollJitter.Milliseconds()),
-		"log.segment.delete.delay.ms":         millis(c.Log.DeleteDelay),
-		"log.index.interval.bytes":            num(int64(c.Log.IndexIntervalBytes)),
-		"message.max.bytes":                   num(int64(c.Log.MessageMaxBytes)),
-		"log.retention.ms":                    retention,
-		"log.cleanup.policy":                  c.Log.CleanupPolicy,
-		"log.cleaner.min.cleanable.ratio":     strconv.FormatFloat(c.Log.Cleaner.DirtyRatio, 'g', -1, 64),
-		"log.cleaner.delete.retention.ms":     num(c.Log.Cleaner.DeletesKept.Milliseconds()),
-		"log.cleaner.min.compaction.lag.ms":   num(c.Log.Cleaner.MinLag.Milliseconds()),
-		"log.retention.bytes":                 num(c.Log.RetentionBytes),
-		"log.cleaner.max.compaction.lag.ms":   millis(c.Log.Cleaner.MaxLag),
-		"log.message.timestamp.before.max.ms": millis(c.Log.TimestampBeforeMax),
-		"log.message.timestamp.after.max.ms":  num(c.Log.TimestampAfterMax.Milliseconds()),
-		"log.message.timestamp.type":          "CreateTime",
+		"listeners":            formatListeners(c.Listeners),
+		"advertised.listeners": formatListeners(c.Advertised),
+		"log.dirs":             strings.Join(c.DataDirs, ","),
+		setting.UncleanLeaderElectionEnable.Broker: strconv.FormatBool(c.Topics.UncleanElection),
+		setting.SegmentBytes.Broker:                num(int64(c.Log.SegmentBytes)),
+		setting.SegmentMs.Broker:                   num(c.Log.RollAfter.Milliseconds()),
+		setting.SegmentJitterMs.Broker:             num(c.Log.RollJitter.Milliseconds()),
+		setting.FileDeleteDelayMs.Broker:           millis(c.Log.DeleteDelay),
+		setting.IndexIntervalBytes.Broker:          num(int64(c.Log.IndexIntervalBytes)),
+		setting.MaxMessageBytes.Broker:             num(int64(c.Log.MessageMaxBytes)),
+		setting.RetentionMs.Broker:                 retention,
+		setting.CleanupPolicy.Broker:               c.Log.CleanupPolicy,
+		setting.MinCleanableDirtyRatio.Broker:      strconv.FormatFloat(c.Log.Cleaner.DirtyRatio, 'g', -1, 64),
+		setting.DeleteRetentionMs.Broker:           num(c.Log.Cleaner.DeletesKept.Milliseconds()),
+		setting.MinCompactionLagMs.Broker:          num(c.Log.Cleaner.MinLag.Milliseconds()),
+		setting.RetentionBytes.Broker:              num(c.Log.RetentionBytes),
+		setting.MaxCompactionLagMs.Broker:          millis(c.Log.Cleaner.MaxLag),
+		setting.MessageTimestampBeforeMaxMs.Broker: millis(c.Log.TimestampBeforeMax),
+		setting.MessageTimestampAfterMaxMs.Broker:  num(c.Log.TimestampAfterMax.Milliseconds()),
+		setting.MessageTimestampType.Broker:        "CreateTime",
 	}
 	if _, port, err := net.SplitHostPort(c.AdminListen); err == nil {
 		all["admin.port"] = port // the CLI discovers the admin port through this key
 	}
 	if c.Log.LogAppendTime {
-		all["log.message.timestamp.type"] = "LogAppendTime"
+		all[setting.MessageTimestampType.Broker] = "LogAppendTime"
 	}
 	return all
 }

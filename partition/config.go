@@ -5,13 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"math"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/archive/tier"
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/lease"
+	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
 	"github.com/barnabas-mq/barnabas/partition/internal/fetchsession"
@@ -111,7 +111,7 @@ func (c Config) withDefaults() Config {
 			*p = d
 		}
 	}
-	def(&c.MaxMessageBytes, 1048588)
+	def(&c.MaxMessageBytes, int(setting.MaxMessageBytes.DefaultInt()))
 	def(&c.ReplicaFetchBytes, 1<<20)
 	def(&c.ReplicaReplyBytes, 10<<20)
 	def(&c.FetchBytes, 55<<20)
@@ -123,8 +123,8 @@ func (c Config) withDefaults() Config {
 	c.Cleaner = c.Cleaner.withDefaults()
 	dur(&c.RetentionCheck, 5*time.Minute)
 	dur(&c.ScrubEvery, 3*24*time.Hour)
-	dur(&c.TimestampAfterMax, time.Hour)
-	dur(&c.ProducerExpiry, 24*time.Hour)
+	dur(&c.TimestampAfterMax, time.Duration(setting.MessageTimestampAfterMaxMs.DefaultInt())*time.Millisecond)
+	dur(&c.ProducerExpiry, time.Duration(setting.ProducerIDExpirationMs.DefaultInt())*time.Millisecond)
 	return c
 }
 
@@ -257,22 +257,22 @@ type Cleaner struct {
 
 func (c Cleaner) withDefaults() Cleaner {
 	if c.Threads == 0 {
-		c.Threads = 1
+		c.Threads = int(setting.LogCleanerThreads.DefaultInt())
 	}
 	if c.Every == 0 {
-		c.Every = 15 * time.Second
+		c.Every = time.Duration(setting.LogCleanerBackoffMs.DefaultInt()) * time.Millisecond
 	}
 	if c.MemoryBytes == 0 {
-		c.MemoryBytes = 128 << 20
+		c.MemoryBytes = setting.LogCleanerDedupeBufferSize.DefaultInt()
 	}
 	if c.DirtyRatio == 0 {
-		c.DirtyRatio = 0.5
+		c.DirtyRatio = setting.MinCleanableDirtyRatio.DefaultFloat()
 	}
 	if c.DeletesKeptMs == 0 {
-		c.DeletesKeptMs = 24 * time.Hour.Milliseconds()
+		c.DeletesKeptMs = setting.DeleteRetentionMs.DefaultInt()
 	}
 	if c.MaxLagMs == 0 {
-		c.MaxLagMs = math.MaxInt64
+		c.MaxLagMs = setting.MaxCompactionLagMs.DefaultInt()
 	}
 	return c
 }
@@ -280,9 +280,9 @@ func (c Cleaner) withDefaults() Cleaner {
 // cleaner returns the cleaner's configuration with dynamic broker settings applied.
 func (m *Manager) cleaner() maintenance.CleanerConfig {
 	c, set := m.cfg.Cleaner, m.env.Settings()
-	c.Threads = int(set.Number("log.cleaner.threads", float64(c.Threads)))
-	c.Every = time.Duration(set.Number("log.cleaner.backoff.ms", float64(c.Every.Milliseconds()))) * time.Millisecond
-	c.MemoryBytes = int64(set.Number("log.cleaner.dedupe.buffer.size", float64(c.MemoryBytes)))
-	c.BytesPerSecond = set.Number("log.cleaner.io.max.bytes.per.second", c.BytesPerSecond)
+	c.Threads = int(set.Number(setting.LogCleanerThreads.Name, float64(c.Threads)))
+	c.Every = time.Duration(set.Number(setting.LogCleanerBackoffMs.Name, float64(c.Every.Milliseconds()))) * time.Millisecond
+	c.MemoryBytes = int64(set.Number(setting.LogCleanerDedupeBufferSize.Name, float64(c.MemoryBytes)))
+	c.BytesPerSecond = set.Number(setting.LogCleanerIOMaxBytesPerSecond.Name, c.BytesPerSecond)
 	return maintenance.CleanerConfig{Threads: c.Threads, Every: c.Every, MemoryBytes: c.MemoryBytes, BytesPerSecond: c.BytesPerSecond}
 }

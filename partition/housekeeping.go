@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/partition/internal/env"
 	"github.com/barnabas-mq/barnabas/partition/internal/logdir"
 	"github.com/barnabas-mq/barnabas/partition/internal/maintenance"
@@ -40,7 +41,7 @@ func (m *Manager) housekeep(ctx context.Context) {
 		m.checkpointDue.Notify()
 		if logNow := m.env.LogNow(); logNow >= expire {
 			expire = logNow + expireEvery.Milliseconds()
-			expiry := int64(m.env.Settings().Number("producer.id.expiration.ms", float64(m.cfg.ProducerExpiry.Milliseconds())))
+			expiry := int64(m.env.Settings().Number(setting.ProducerIDExpirationMs.Name, float64(m.cfg.ProducerExpiry.Milliseconds())))
 			m.jobs.ExpireProducers(logNow - expiry)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/partition/internal/env"
 	"github.com/barnabas-mq/barnabas/partition/internal/fetcher"
@@ -85,7 +86,7 @@ func New(cfg Config, deps Deps) (*Manager, error) {
 	m.moves = maintenance.NewMover(e, replicas, dirs, m.work.reconcile)
 	m.fetchers = fetcher.NewPool(e, fetcher.Config[*replica.Replica]{
 		Source: func(leader id.BrokerID) fetcher.Source { return fetcher.NewPeerSource(e, leader) },
-		Sync:   replica.SyncAll, AwaitChanges: m.work.awaitRoles, Throttle: e.Throttle("follower.replication.throttled.rate"),
+		Sync:   replica.SyncAll, AwaitChanges: m.work.awaitRoles, Throttle: e.Throttle(setting.FollowerReplicationThrottledRate.Name),
 		MayOverlap: func() bool { return e.View().Level() >= state.Release03Level },
 	})
 	m.clients.find = func(tp id.TopicPartition) (fetchedReplica, bool) {

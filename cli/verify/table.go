@@ -11,6 +11,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/cli/verify/check"
 	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/internal/setting"
 )
 
 // table is the workload that produces to a compacted topic. It overwrites most keys repeatedly and
@@ -24,7 +25,7 @@ func (t *table) topic() string { return t.name + "-table" }
 
 func (t *table) start(ctx context.Context) error {
 	t.newest = map[string]check.Record{}
-	soon := map[string]*string{"cleanup.policy": new("compact"), "segment.ms": new("5000"), "min.cleanable.dirty.ratio": new("0.01")}
+	soon := map[string]*string{setting.CleanupPolicy.Name: new("compact"), setting.SegmentMs.Name: new("5000"), setting.MinCleanableDirtyRatio.Name: new("0.01")}
 	if err := t.createTopic(ctx, t.topic(), 2, soon); err != nil {
 		return err
 	}

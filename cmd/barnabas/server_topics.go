@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/node/config"
 )
 
@@ -39,7 +40,7 @@ func parseStartupTopic(entry string) (kmsg.CreateTopicsRequestTopic, error) {
 	}
 	topic.Topic, topic.NumPartitions, topic.ReplicationFactor = fields[0], int32(partitions), int16(replicas)
 	if len(fields) == 4 {
-		topic.Configs = []kmsg.CreateTopicsRequestTopicConfig{{Name: "cleanup.policy", Value: &fields[3]}}
+		topic.Configs = []kmsg.CreateTopicsRequestTopicConfig{{Name: setting.CleanupPolicy.Name, Value: &fields[3]}}
 	}
 	return topic, nil
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/archive/api"
 	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/usage"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -157,8 +158,8 @@ func (a *advice) brokers(reports []Report) {
 			a.add(severityWarning, where, "The open file limit is %s, and each connection uses one file descriptor. Raise it (ulimit -n, or LimitNOFILE= in the systemd unit).", number(r.Files))
 		}
 		if r.Limits == nil { // an older build
-			a.checkUsage(where, "Offsets, groups, transactional ids and settings", a.view.ClientBytes(), "max.metadata.bytes", r.MaxMetadata)
-			a.checkUsage(where, "Znodes", a.view.ZnodeBytes(), "zookeeper.max.bytes", r.MaxZnodes)
+			a.checkUsage(where, "Offsets, groups, transactional ids and settings", a.view.ClientBytes(), usage.MetadataKey, r.MaxMetadata)
+			a.checkUsage(where, "Znodes", a.view.ZnodeBytes(), usage.ZnodesKey, r.MaxZnodes)
 		}
 	}
 }

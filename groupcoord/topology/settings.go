@@ -1,7 +1,9 @@
 package topology
 
+import "github.com/barnabas-mq/barnabas/internal/setting"
+
 // Group settings that the coordinator passes on to the members that run a topology.
 const (
-	OffsetIntervalSetting = "streams.task.offset.interval.ms"
-	RecoveryLagSetting    = "streams.acceptable.recovery.lag"
+	OffsetIntervalSetting = setting.StreamsTaskOffsetIntervalMsKey
+	RecoveryLagSetting    = setting.StreamsAcceptableRecoveryLagKey
 )

@@ -14,7 +14,7 @@ type Component struct {
 }
 
 // Common lists the components that any package may import.
-var Common = []string{"internal/usage", "internal/id", "internal/idle", "internal/clock", "internal/deadline", "internal/lease", "internal/memory", "internal/parallel", "internal/platform", "internal/ratelimit"}
+var Common = []string{"internal/setting", "internal/usage", "internal/id", "internal/idle", "internal/clock", "internal/deadline", "internal/lease", "internal/memory", "internal/parallel", "internal/platform", "internal/ratelimit"}
 
 // Closed lists the components whose packages may be imported only if named in Component.Imports.
 var Closed = []string{"cmd", "integration", "bench", "tools"}
@@ -108,6 +108,7 @@ var Components = []Component{
 	{Dir: "internal/deadline"},
 	{Dir: "internal/id"},
 	{Dir: "internal/recovery"},
+	{Dir: "internal/setting"},
 	{Dir: "internal/usage"},
 	{Dir: "internal/idle"},
 	{Dir: "internal/parallel"},

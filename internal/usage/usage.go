@@ -6,15 +6,17 @@ import (
 	"cmp"
 	"slices"
 	"strings"
+
+	"github.com/barnabas-mq/barnabas/internal/setting"
 )
 
 // Dynamic broker configuration keys that govern shared resources.
 const (
-	MetadataKey             = "max.metadata.bytes"
-	ZnodesKey               = "zookeeper.max.bytes"
-	ProducerStateKey        = "max.producer.state.bytes"
-	ZooKeeperConnectionsKey = "zookeeper.max.client.cnxns"
-	TransactionExpiryKey    = "transactional.id.expiration.ms"
+	MetadataKey             = setting.MaxMetadataBytesKey
+	ZnodesKey               = setting.ZooKeeperMaxBytesKey
+	ProducerStateKey        = setting.MaxProducerStateBytesKey
+	ZooKeeperConnectionsKey = setting.ZooKeeperMaxClientCnxnsKey
+	TransactionExpiryKey    = setting.TransactionalIDExpirationMsKey
 )
 
 // Listed is the number of users that a report names.

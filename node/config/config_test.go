@@ -567,12 +567,12 @@ func TestSettings(t *testing.T) {
 		{Name: "min.insync.replicas", Type: "INT"},
 		{Name: "listener.name.plaintext.ssl.key.password", Given: true, Type: "PASSWORD", Sensitive: true},
 	} {
-		got := setting(c, want.Name)
+		got := settingOf(c, want.Name)
 		if got.Help = ""; got != want {
 			t.Errorf("%+v, want %+v", got, want)
 		}
 	}
-	if got := setting(c, "num.io.threads"); got.Name != "" {
+	if got := settingOf(c, "num.io.threads"); got.Name != "" {
 		t.Errorf("an ignored key is listed: %+v", got)
 	}
 }

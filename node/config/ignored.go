@@ -3,6 +3,8 @@ package config
 import (
 	"cmp"
 	"strings"
+
+	"github.com/barnabas-mq/barnabas/internal/setting"
 )
 
 // Reasons why a key has no effect.
@@ -109,7 +111,7 @@ var families = []struct{ prefix, why string }{
 	{"log.dir.failure.", whyNoNeed},
 	{"log.index.size.", whyNoNeed},
 	{"log.initial.task.", whyNoNeed},
-	{"log.preallocate", whyNoNeed},
+	{setting.Preallocate.Broker, whyNoNeed},
 	{"log.segment.delete.", whyNoNeed},
 	{"max.incremental.fetch.", whyNoNeed},
 	{"max.request.partition.", whyNoNeed},

@@ -30,7 +30,7 @@ func recorded(t *testing.T, version, kind string) (rows [][]string) {
 	return rows
 }
 
-func setting(c Config, key string) Setting {
+func settingOf(c Config, key string) Setting {
 	if i := slices.IndexFunc(c.Settings, func(s Setting) bool { return s.Name == key }); i >= 0 {
 		return c.Settings[i]
 	}
@@ -88,7 +88,7 @@ func TestKeysMatchKafka(t *testing.T) {
 					want = strings.TrimPrefix(input, "+0")
 				}
 				c, err := Parse(map[string]string{key: input}, "box")
-				got, warned := setting(c, key), slices.Contains(notes(c), key)
+				got, warned := settingOf(c, key), slices.Contains(notes(c), key)
 				switch {
 				case err != nil:
 					if !onPurpose(key, input) || !strings.Contains(err.Error(), key) {

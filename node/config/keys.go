@@ -1,5 +1,7 @@
 package config
 
+import "github.com/barnabas-mq/barnabas/internal/setting"
+
 // kind is the syntax of a value.
 type kind int
 
@@ -43,7 +45,7 @@ const (
 const DefaultDataDir = "barnabas-data"
 
 // MaxBatchBytes is partition.MaxBatchBytes.
-const MaxBatchBytes = 100 << 20
+const MaxBatchBytes = setting.MaxBatchBytes
 
 // known indexes specs by name.
 var known = func() map[string]spec {
@@ -55,7 +57,11 @@ var known = func() map[string]spec {
 }()
 
 // specs is every key that is known by its full name.
-var specs = []spec{
+var specs = append(derivedSpecs(), fileOnlySpecs...)
+
+// fileOnlySpecs declares the keys that internal/setting does not supply. A setting that can also be
+// changed at run time, for a broker, topic or group, belongs there.
+var fileOnlySpecs = []spec{
 	// Identity.
 	{name: "node.id", kind: kInt, min: -1, max: maxInt32, help: "Broker ID of this node. If it is unset or -1, the cluster assigns one."},
 	{name: "broker.id", kind: kInt, min: -1, max: maxInt32, help: "Synonym of node.id."},
@@ -144,7 +150,6 @@ var specs = []spec{
 	{name: "zookeeper.port", kind: kInt, def: "2181", min: -1, max: 65535, help: "Port for ZooKeeper clients. -1 disables it."},
 	{name: "zookeeper.listener", kind: kHostPort, help: "Address (host:port) to bind for ZooKeeper clients. Overrides zookeeper.port."},
 	{name: "zookeeper.chroots", kind: kList, help: "Chroot paths that ZooKeeper clients use, such as /kafka, in addition to the one in zookeeper.connect."},
-	{name: "zookeeper.max.bytes", kind: kInt, def: "268435456", min: 1 << 20, max: maxInt32, help: "Memory limit for znodes created by clients. Beyond it, writes to the largest subtrees are rejected."},
 	{name: "zookeeper.enforcequota", kind: kBool, def: "false", help: "Reject znode writes that exceed a hard ZooKeeper quota (setquota -N or -B)."},
 	{name: "zookeeper.skipacl", kind: kText, def: "no", help: "Set to yes to store znode ACLs without enforcing them. Kafka ACLs and zookeeper.set.acl still apply."},
 	{name: superDigestKey, kind: kText, help: "Digest identity that bypasses znode ACLs, as user:base64(sha1(user:password))."},
@@ -166,42 +171,12 @@ var specs = []spec{
 
 	// Topics and logs.
 	{name: "num.partitions", kind: kInt, def: "1", min: 1, max: 100000, help: "Default number of partitions of a new topic."},
-	{name: "max.metadata.bytes", kind: kInt, def: "536870912", min: 1 << 20, max: maxInt32, help: "Memory limit for committed offsets, groups, transactional IDs and dynamic configuration. Beyond it, the applications that hold the most are rejected."},
 	{name: "max.partitions", kind: kInt, def: "50000", min: 1, max: maxInt32, help: "Maximum number of partitions in the cluster."},
 	{name: "default.replication.factor", kind: kInt, def: "min(3, brokers)", min: 1, max: 32767, help: "Default replication factor of a new topic."},
-	{name: "min.insync.replicas", kind: kInt, def: "(replicas+1)/2", min: 1, max: 32767, help: "Minimum number of in-sync replicas for an acks=all write to succeed."},
-	{name: "unclean.leader.election.enable", kind: kBool, def: "false", help: "Elect an out-of-sync replica when no in-sync replica is available. This can lose committed records."},
 	{name: "auto.create.topics.enable", kind: kBool, def: "true", help: "Create a topic automatically when a client first refers to it."},
 	{name: "delete.topic.enable", kind: kBool, def: "true", help: "Allow topics to be deleted."},
-	{name: "log.segment.bytes", kind: kInt, def: "1073741824", min: 14, max: maxInt32, help: "Size at which a new log segment is started."},
-	{name: "log.roll.ms", kind: kMillis, min: 1, max: maxInt64, help: "Age at which a new log segment is started. Overrides log.roll.hours."},
-	{name: "log.roll.hours", kind: kHours, def: "168", min: 1, max: maxInt32, help: "Age at which a new log segment is started, if log.roll.ms is unset."},
-	{name: "log.roll.jitter.ms", kind: kMillis, min: 0, max: maxInt64, help: "Maximum random jitter of the segment roll time. Overrides log.roll.jitter.hours."},
-	{name: "log.roll.jitter.hours", kind: kHours, def: "0", min: 0, max: maxInt32, help: "Maximum random jitter of the segment roll time, if log.roll.jitter.ms is unset."},
-	{name: "log.retention.ms", kind: kMillis, min: -1, max: maxInt64, clamp: true, help: "Age at which log segments are deleted; -1 means no limit. Overrides log.retention.minutes and log.retention.hours."},
-	{name: "log.retention.minutes", kind: kMinutes, min: -1, max: maxInt32, clamp: true, help: "Age at which log segments are deleted, if log.retention.ms is unset; -1 means no limit."},
-	{name: "log.retention.hours", kind: kHours, def: "168", min: -1, max: maxInt32, clamp: true, help: "Age at which log segments are deleted, if log.retention.ms and log.retention.minutes are unset; -1 means no limit."},
-	{name: "log.retention.bytes", kind: kInt, def: "-1", min: -1, max: maxInt64, clamp: true, help: "Partition size above which the oldest segments are deleted; -1 means no limit."},
-	{name: "log.segment.delete.delay.ms", kind: kMillis, def: "0", min: 0, max: maxInt64, help: "Time for which deleted segments and topics stay on disk. A topic can be undeleted meanwhile."},
 	{name: "log.retention.check.interval.ms", kind: kMillis, def: "300000", min: 1, max: maxInt64, help: "Interval between checks for log segments to delete."},
-	{name: "log.cleanup.policy", kind: kList, def: "delete", help: "Default cleanup policy of topics: delete, compact, or both.",
-		kafka: "An empty list is refused."},
 	{name: "log.cleaner.enable", kind: kBool, def: "true", help: "Run log compaction for topics whose cleanup policy includes compact."},
-	{name: "log.cleaner.threads", kind: kInt, def: "1", min: 1, max: 1000, help: "Number of partitions that are compacted concurrently."},
-	{name: "log.cleaner.backoff.ms", kind: kMillis, def: "15000", min: 1, max: maxInt64, clamp: true, help: "Interval between checks for logs to compact."},
-	{name: "log.cleaner.dedupe.buffer.size", kind: kInt, def: "134217728", min: 1024, max: maxInt64, help: "Total memory for key deduplication during log compaction. The default is capped at a sixteenth of the node's memory limit."},
-	{name: "log.cleaner.io.max.bytes.per.second", kind: kNumber, help: "Maximum combined read and write throughput of log compaction. Unlimited if unset."},
-	{name: "log.cleaner.min.cleanable.ratio", kind: kNumber, def: "0.5", max: 1, help: "Fraction of a log that must be uncompacted before compaction starts."},
-	{name: "log.cleaner.delete.retention.ms", kind: kMillis, def: "86400000", min: 0, max: maxInt64, help: "Time that tombstones remain readable after compaction."},
-	{name: "log.cleaner.min.compaction.lag.ms", kind: kMillis, def: "0", min: 0, max: maxInt64, help: "Minimum age of a record before it can be compacted."},
-	{name: "log.cleaner.max.compaction.lag.ms", kind: kMillis, def: "9223372036854775807", min: 1, max: maxInt64, clamp: true, help: "Maximum time that a closed segment remains ineligible for compaction."},
-	{name: "log.message.format.version", kind: kText, help: "With a version before 0.10.1, retention and the compaction lag also count from the last write to a segment. Batches are always stored in message format 2."},
-	{name: "log.message.timestamp.before.max.ms", kind: kMillis, def: "9223372036854775807", min: 0, max: maxInt64, help: "Maximum time by which a record's timestamp may precede the broker's clock."},
-	{name: "log.message.timestamp.after.max.ms", kind: kMillis, def: "3600000", min: 0, max: maxInt64, help: "Maximum time by which a record's timestamp may be ahead of the broker's clock."},
-	{name: "log.message.timestamp.difference.max.ms", kind: kMillis, max: maxInt64, added: true, help: "Default for both log.message.timestamp.before.max.ms and log.message.timestamp.after.max.ms."},
-	{name: "log.message.timestamp.type", kind: kText, def: "CreateTime", oneOf: []string{"CreateTime", "LogAppendTime"}, help: "Source of record timestamps: CreateTime (the producer) or LogAppendTime (the broker)."},
-	{name: "log.index.interval.bytes", kind: kInt, def: "4096", min: 0, max: maxInt32, help: "Amount of log data between offset index entries."},
-	{name: "message.max.bytes", kind: kInt, def: "1048588", min: 0, max: MaxBatchBytes, clamp: true, help: "Maximum size of a record batch."},
 	{name: "flush.on.ack", kind: kBool, def: "true", help: "Sync records to disk before acknowledging an acks=all write. If false, writes are acknowledged from the page cache, as in Kafka."},
 
 	// Object storage.
@@ -217,8 +192,6 @@ var specs = []spec{
 	{name: "backup.interval.ms", kind: kMillis, def: "60000", min: 100, max: 86_400_000, help: "Interval between recovery points."},
 	{name: "backup.retention.ms", kind: kMillis, def: "604800000", min: -1, max: maxInt64, help: "Age at which recovery points are deleted; -1 means no limit. The newest complete point is always kept. Deleted records can stay in the object store for a day longer than this, and compacted ones for twice as long."},
 	{name: "backup.delete.delay.ms", kind: kMillis, def: "3600000", min: 0, max: maxInt64, help: "Minimum time for which an object stays in the store after its last reference is gone, so that reads in progress can finish."},
-	{name: "log.local.retention.ms", kind: kMillis, def: "-2", min: -2, max: maxInt64, added: true, help: "Age at which uploaded segments of a tiered topic are deleted from local disks; -1 means no limit, and -2 uses the topic's retention.ms."},
-	{name: "log.local.retention.bytes", kind: kInt, def: "-2", min: -2, max: maxInt64, added: true, help: "Local size of a tiered partition above which uploaded segments are deleted from local disks; -1 means no limit, and -2 uses the topic's retention.bytes."},
 	{name: tieringKey, kind: kBool, added: true, help: "If true, the node refuses to start without object.storage.url.",
 		kafka: "object.storage.url alone enables tiered storage. Storage plug-ins are not loaded."},
 	{name: copyQuotaKey, kind: kInt, def: "9223372036854775807", min: 1, max: maxInt64, added: true, help: "Maximum rate at which a broker uploads records to the object store.",
@@ -229,9 +202,6 @@ var specs = []spec{
 	{name: "socket.send.buffer.bytes", kind: kInt, def: "-1", min: -1, max: maxInt32, clamp: true, help: "Send buffer (SO_SNDBUF) of client sockets. -1 uses the operating system's default."},
 	{name: "socket.receive.buffer.bytes", kind: kInt, def: "-1", min: -1, max: maxInt32, clamp: true, help: "Receive buffer (SO_RCVBUF) of client sockets. -1 uses the operating system's default."},
 	{name: "socket.request.max.bytes", kind: kInt, def: "104857600", min: 1024, max: maxInt32, help: "Maximum size of a Kafka request."},
-	{name: "max.connections", kind: kInt, def: "2147483647", min: 0, max: maxInt32, help: "Maximum number of Kafka client connections, subject to the open file limit. Further connections displace those of the largest address, or wait."},
-	{name: "max.connections.per.ip", kind: kInt, def: "2147483647", min: 0, max: maxInt32, help: "Maximum number of Kafka client connections from one IP address. Further connections are closed."},
-	{name: "max.connections.per.ip.overrides", kind: kList, help: "Per-host overrides of max.connections.per.ip, each as host:number."},
 	{name: "connections.max.idle.ms", kind: kMillis, def: "600000", min: 1, max: maxInt64, help: "Time after which an idle Kafka client connection is closed. A negative value means no limit."},
 	{name: "quota.window.num", kind: kInt, def: "11", min: 1, max: 1000, clamp: true, help: "Number of samples over which client quotas are measured."},
 	{name: "quota.window.size.seconds", kind: kInt, def: "1", min: 1, max: 86400, clamp: true, help: "Length of each sample for client quotas."},
@@ -239,7 +209,6 @@ var specs = []spec{
 	{name: "controller.quota.window.size.seconds", kind: kInt, def: "1", min: 1, max: 86400, clamp: true, help: "Length of each sample for the controller_mutation_rate quota."},
 	{name: "quota.producer.default", kind: kInt, def: "9223372036854775807", min: 1, max: maxInt64, help: "Produce quota, in bytes per second, of each client ID that has no other quota."},
 	{name: "quota.consumer.default", kind: kInt, def: "9223372036854775807", min: 1, max: maxInt64, help: "Fetch quota, in bytes per second, of each client ID that has no other quota."},
-	{name: "zookeeper.max.client.cnxns", kind: kInt, def: "0", min: 0, max: maxInt32, help: "Maximum number of ZooKeeper connections from one IP address (maxClientCnxns). 0 means half of the port's capacity."},
 	{name: "replica.fetch.max.bytes", kind: kInt, def: "1048576", min: 0, max: maxInt32, help: "Amount of data a follower fetches per partition and request. A larger first batch is still replicated."},
 
 	// Groups.
@@ -249,27 +218,14 @@ var specs = []spec{
 	{name: "group.max.size", kind: kInt, def: "2147483647", min: 1, max: maxInt32, help: "Maximum number of members in a classic group."},
 	{name: rebalanceProtocolsKey, kind: kList, help: "Protocols that new groups may use: classic, and any of consumer and streams. If unset, all are enabled.",
 		kafka: "Groups that already use a disabled protocol continue."},
-	{name: "group.consumer.heartbeat.interval.ms", kind: kMillis, def: "1000", min: 1, max: maxInt32, help: "Heartbeat interval for members of consumer groups (KIP-848)."},
-	{name: "group.consumer.session.timeout.ms", kind: kMillis, def: "45000", min: 1, max: maxInt32, help: "Session timeout for members of consumer groups (KIP-848)."},
 	{name: "group.consumer.max.size", kind: kInt, def: "2147483647", min: 1, max: maxInt32, help: "Maximum number of members in a consumer group (KIP-848)."},
 	{name: "replica.selector.class", kind: kText, help: "Set to RackAwareReplicaSelector to let consumers fetch from an in-sync replica in their client.rack. If unset, they fetch from the leader.",
 		kafka: "Custom classes are ignored."},
 	{name: "group.consumer.migration.policy", kind: kText, def: "bidirectional", help: "Allowed online conversions between classic and KIP-848 groups: bidirectional, upgrade, downgrade or disabled."},
-	{name: "group.streams.heartbeat.interval.ms", kind: kMillis, def: "1000", min: 1, max: maxInt32, help: "Heartbeat interval for members of streams groups (KIP-1071).",
-		kafka: "Default in 4.4: 5000."},
-	{name: "group.streams.session.timeout.ms", kind: kMillis, def: "45000", min: 1, max: maxInt32, help: "Session timeout for members of streams groups."},
 	{name: "group.streams.max.size", kind: kInt, def: "2147483647", min: 1, max: maxInt32, help: "Maximum number of members in a streams group."},
-	{name: "group.streams.num.standby.replicas", kind: kInt, def: "0", min: 0, max: 2, help: "Number of standby replicas for each stateful task of a streams group."},
-	{name: "group.streams.initial.rebalance.delay.ms", kind: kMillis, def: "0", min: 0, max: maxInt32, help: "Time the first assignment of a streams group waits for more members.",
-		kafka: "Default in 4.4: 3000."},
-	{name: "group.share.heartbeat.interval.ms", kind: kMillis, def: "1000", min: 1, max: maxInt32, help: "Heartbeat interval for members of share groups (KIP-932)."},
-	{name: "group.share.session.timeout.ms", kind: kMillis, def: "45000", min: 1, max: maxInt32, help: "Session timeout for members of share groups."},
 	{name: "group.share.max.size", kind: kInt, def: "200", min: 1, max: 1000, help: "Maximum number of members in a share group."},
 	{name: "group.share.max.share.sessions", kind: kInt, def: "2000", min: 1, max: maxInt32, clamp: true, added: true, help: "Maximum number of share sessions of one user on a broker.",
 		kafka: "All users together may have up to twice as many."},
-	{name: "group.share.record.lock.duration.ms", kind: kMillis, def: "30000", min: 1000, max: 3_600_000, help: "Time a share group member may hold a record before it is redelivered."},
-	{name: "group.share.delivery.count.limit", kind: kInt, def: "5", min: 2, max: 10, help: "Maximum number of delivery attempts for a record in a share group."},
-	{name: "group.share.partition.max.record.locks", kind: kInt, def: "2000", min: 100, max: 10_000, help: "Maximum number of records that a share group may have in flight per partition."},
 	{name: "offsets.retention.minutes", kind: kMinutes, def: "10080", min: 1, max: maxInt32, help: "Time that committed offsets are retained after a group becomes empty."},
 	{name: "offsets.retention.check.interval.ms", kind: kMillis, def: "600000", min: 1, max: maxInt64, help: "Interval between checks for expired committed offsets."},
 	{name: "barnabas.scrub.bytes.per.second", kind: kInt, def: "8388608", min: 0, max: maxInt64, help: "Read rate of the scrub that detects and repairs corrupt records every three days. 0 disables it."},
@@ -281,9 +237,6 @@ var specs = []spec{
 
 	// Transactions.
 	{name: "transaction.max.timeout.ms", kind: kMillis, def: "900000", min: 1, max: maxInt32, help: "Maximum transaction timeout that a producer may request."},
-	{name: "transactional.id.expiration.ms", kind: kMillis, def: "604800000", min: 1, max: maxInt32, help: "Time after which an unused transactional ID expires."},
-	{name: "max.producer.state.bytes", kind: kInt, def: "0", min: 0, max: maxInt64, help: "Memory limit for the state of idempotent producers in all partitions of a broker. Beyond it, the partitions with the most producers evict idle ones. 0 means an eighth of barnabas.memory.limit.bytes."},
-	{name: "producer.id.expiration.ms", kind: kMillis, def: "86400000", min: 1, max: maxInt32, help: "Time after which a partition discards the state of an idle producer."},
 
 	// Sources of configuration.
 	{name: "config.providers", kind: kList, help: "Names of the config providers that resolve ${name:path:key} in values. Set config.providers.NAME.class to Kafka's EnvVarConfigProvider, FileConfigProvider or DirectoryConfigProvider.",
@@ -291,13 +244,6 @@ var specs = []spec{
 	{name: "java.security.auth.login.config", kind: kText, help: "JAAS file with the sections KafkaServer or LISTENER.KafkaServer, and Server or Client for the ZooKeeper port. Defaults to the system property of this name in KAFKA_OPTS."},
 	{name: "zookeeper.config.file", kind: kText, help: "A zoo.cfg with settings for the ZooKeeper port. Broker keys override it."},
 	{name: "barnabas.config.strict", kind: kBool, def: "false", help: "Treat a data directory from version 0.1.0 like a new one: read KAFKA_ variables, apply the default of zookeeper.set.acl, and refuse unsupported security and retention settings."},
-
-	// Compression.
-	{name: "compression.type", kind: kText, def: "producer", oneOf: []string{"producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"}, added: true, help: "Default codec of stored batches. producer keeps the codec that the producer used."},
-	{name: "compression.gzip.level", kind: kInt, def: "-1", min: -1, max: 9, added: true, help: "Compression level when compression.type is gzip: 1 to 9, or -1 for the codec's default."},
-	{name: "compression.lz4.level", kind: kInt, def: "9", min: 1, max: 17, added: true, help: "Compression level when compression.type is lz4."},
-	{name: "compression.zstd.level", kind: kInt, def: "3", min: -131072, max: 22, added: true, help: "Compression level when compression.type is zstd."},
-	{name: "max.decompressed.message.bytes", kind: kInt, def: "2147483639", min: 1, max: 2147483639, added: true, help: "Maximum size of a record after decompression."},
 
 	// Resources.
 	{name: "barnabas.memory.limit.bytes", kind: kInt, def: "0", max: maxInt64, help: "Memory limit of the node, at least 128 MiB. Buffer pools and the Go memory limit are derived from it. 0 uses the cgroup limit, or the machine's memory if that is lower."},
@@ -310,7 +256,6 @@ var specs = []spec{
 	{name: "cluster.election.timeout.ms", kind: kMillis, def: "30000", min: 1000, max: 600_000, help: "Maximum time a Raft candidate waits for votes to be written to disk. A rejected candidate retries sooner."},
 	{name: "broker.session.timeout.ms", kind: kMillis, def: "2000", min: 2000, max: 600_000, added: true, clamp: true, help: "Time without a broker heartbeat after which the controller fences the broker."},
 	{name: "disk.stall.timeout.ms", kind: kMillis, def: "7000", min: 1000, max: 3_600_000, help: "Time a disk operation may be pending before the node reports the disk as stalled and lets the other nodes take over."},
-	{name: "slow.broker.demotion.enable", kind: kBool, def: "true", help: "Lets a broker whose disk is persistently much slower than those of its peers give up leadership and leave the ISRs, as far as min.insync.replicas allows. The disk is reported either way."},
 	{name: "slow.broker.probation.max.ms", kind: kMillis, def: "1800000", min: 10_000, max: 86_400_000, help: "Longest time for which the disk of a demoted broker must be fast before the broker returns. The time starts at 10 s and quadruples with each relapse within an hour."},
 	{name: "cluster.failover.wait.for.lease", kind: kBool, def: "false", help: "Wait for a broker's lease to expire before moving its partitions, even if its cluster port refuses connections. Prevents stale reads behind a rejecting firewall; failover after a crash takes about 2 s. Set it on all nodes."},
 	{name: "auto.leader.rebalance.enable", kind: kBool, def: "true", help: "Move partition leadership back to preferred replicas automatically."},
@@ -323,11 +268,11 @@ var specs = []spec{
 	{name: "controller.quorum.voters", kind: kText, ignoredWhy: whyQuorum},
 	{name: "controller.quorum.bootstrap.servers", kind: kText, ignoredWhy: whyQuorum},
 	{name: "controller.listener.names", kind: kList, ignoredWhy: "controller listeners are not opened: nodes communicate over cluster.port"},
-	{name: "num.network.threads", kind: kText, ignoredWhy: whyGo},
-	{name: "num.io.threads", kind: kText, ignoredWhy: whyGo},
-	{name: "num.recovery.threads.per.data.dir", kind: kText, ignoredWhy: whyGo},
-	{name: "num.replica.fetchers", kind: kText, ignoredWhy: whyGo},
-	{name: "background.threads", kind: kText, ignoredWhy: whyGo},
+	{name: setting.NumNetworkThreads.Name, kind: kText, ignoredWhy: whyGo},
+	{name: setting.NumIOThreads.Name, kind: kText, ignoredWhy: whyGo},
+	{name: setting.NumRecoveryThreadsPerDataDir.Name, kind: kText, ignoredWhy: whyGo},
+	{name: setting.NumReplicaFetchers.Name, kind: kText, ignoredWhy: whyGo},
+	{name: setting.BackgroundThreads.Name, kind: kText, ignoredWhy: whyGo},
 	{name: "broker.id.generation.enable", kind: kBool, ignoredWhy: "the cluster always assigns an ID if node.id is unset"},
 	{name: "reserved.broker.max.id", kind: kText, ignoredWhy: whyNoNeed},
 	{name: "inter.broker.protocol.version", kind: kText, ignoredWhy: "the cluster uses feature levels instead: see `barnabas cluster level`"},

@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/internal/tlsfiles"
 )
 
@@ -376,7 +377,7 @@ func (p *parser) distinctPorts(c *Config) {
 // listenerConnections reads listener.name.<name>.max.connections.
 func (p *parser) listenerConnections(listeners []Listener) (byName map[string]int) {
 	for _, l := range listeners {
-		if most, ok := p.ints[listenerKeyPrefix(l.Name)+"max.connections"]; ok {
+		if most, ok := p.ints[listenerKeyPrefix(l.Name)+setting.MaxConnections.Name]; ok {
 			if byName == nil {
 				byName = map[string]int{}
 			}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/archive/settings"
+	"github.com/barnabas-mq/barnabas/internal/setting"
 )
 
 const (
@@ -26,12 +27,12 @@ var bucketKeys = []string{storeCredentialsKey, storeAccessKey, storeSecretKey, s
 
 // formerlyIgnored are Kafka's keys that version 0.2.0 accepted with any value. Without a store, an
 // invalid value must not stop an upgraded node.
-var formerlyIgnored = []string{"log.local.retention.ms", "log.local.retention.bytes", copyQuotaKey, fetchQuotaKey}
+var formerlyIgnored = []string{setting.LocalRetentionMs.Broker, setting.LocalRetentionBytes.Broker, copyQuotaKey, fetchQuotaKey}
 
 // objectStorage reads the settings of backup and tiering.
 func (p *parser) objectStorage(c *Config) {
-	c.Log.LocalRetentionBytes, c.Log.LocalRetentionMs = p.ints["log.local.retention.bytes"], Unlimited
-	if d := p.ints["log.local.retention.ms"]; d != Unlimited {
+	c.Log.LocalRetentionBytes, c.Log.LocalRetentionMs = p.ints[setting.LocalRetentionBytes.Broker], Unlimited
+	if d := p.ints[setting.LocalRetentionMs.Broker]; d != Unlimited {
 		c.Log.LocalRetentionMs = time.Duration(d).Milliseconds()
 	}
 	if !p.has(storeURLKey) {

@@ -13,9 +13,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/internal/connlimit"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/memory"
+	"github.com/barnabas-mq/barnabas/internal/setting"
 )
 
 // parser collects faults and notes while the values are read.
@@ -304,42 +304,42 @@ func (p *parser) readNearby() bool {
 func (p *parser) scalars(c *Config) {
 	n := func(key string) int64 { return p.ints[key] }
 	c.Topics = Topics{
-		Partitions: int32(n("num.partitions")), MaxPartitions: int32(n("max.partitions")), MaxMetadataBytes: int(n("max.metadata.bytes")), Replication: int16(n("default.replication.factor")),
-		MinISR: int16(n("min.insync.replicas")), AutoCreate: n("auto.create.topics.enable") == 1,
-		Delete: n("delete.topic.enable") == 1, UncleanElection: n("unclean.leader.election.enable") == 1,
+		Partitions: int32(n("num.partitions")), MaxPartitions: int32(n("max.partitions")), MaxMetadataBytes: int(n(setting.MaxMetadataBytes.Name)), Replication: int16(n("default.replication.factor")),
+		MinISR: int16(n(setting.MinInSyncReplicas.Broker)), AutoCreate: n("auto.create.topics.enable") == 1,
+		Delete: n("delete.topic.enable") == 1, UncleanElection: n(setting.UncleanLeaderElectionEnable.Broker) == 1,
 		ReplicaLagMax: time.Duration(n("replica.lag.time.max.ms")), ReadBelowMinISR: n("strict.min.isr.enable") == 0,
 	}
 	if rf := c.Topics.Replication; rf > 0 && c.Topics.MinISR > rf {
-		p.note("min.insync.replicas", fmt.Sprintf("%d is above default.replication.factor %d: topics with the default replication factor cannot have that many in-sync replicas", c.Topics.MinISR, rf))
+		p.note(setting.MinInSyncReplicas.Broker, fmt.Sprintf("%d is above default.replication.factor %d: topics with the default replication factor cannot have that many in-sync replicas", c.Topics.MinISR, rf))
 	}
 	c.Log = Log{
-		SegmentBytes: int(n("log.segment.bytes")), IndexIntervalBytes: int(n("log.index.interval.bytes")),
-		MessageMaxBytes: int(n("message.max.bytes")), RetentionBytes: n("log.retention.bytes"),
-		FlushOnAck: n("flush.on.ack") == 1, ReadNearby: p.readNearby(), LogAppendTime: p.given["log.message.timestamp.type"] == "LogAppendTime",
-		RollAfter:     p.firstDuration("log.roll.ms", "log.roll.hours"),
-		RetentionTime: p.firstDuration("log.retention.ms", "log.retention.minutes", "log.retention.hours"),
+		SegmentBytes: int(n(setting.SegmentBytes.Broker)), IndexIntervalBytes: int(n(setting.IndexIntervalBytes.Broker)),
+		MessageMaxBytes: int(n(setting.MaxMessageBytes.Broker)), RetentionBytes: n(setting.RetentionBytes.Broker),
+		FlushOnAck: n("flush.on.ack") == 1, ReadNearby: p.readNearby(), LogAppendTime: p.given[setting.MessageTimestampType.Broker] == "LogAppendTime",
+		RollAfter:     p.firstDuration(setting.SegmentMs),
+		RetentionTime: p.firstDuration(setting.RetentionMs),
 		CleanupPolicy: p.policy(),
 		ScrubBytes:    n("barnabas.scrub.bytes.per.second"),
 		Cleaner: Cleaner{
-			Enable: n("log.cleaner.enable") == 1, Threads: int(n("log.cleaner.threads")), Every: time.Duration(n("log.cleaner.backoff.ms")),
-			MemoryBytes: n("log.cleaner.dedupe.buffer.size"), BytesPerSecond: p.numbers["log.cleaner.io.max.bytes.per.second"],
-			DirtyRatio: p.numbers["log.cleaner.min.cleanable.ratio"], DeletesKept: time.Duration(n("log.cleaner.delete.retention.ms")),
-			MinLag: time.Duration(n("log.cleaner.min.compaction.lag.ms")), MaxLag: time.Duration(n("log.cleaner.max.compaction.lag.ms")),
+			Enable: n("log.cleaner.enable") == 1, Threads: int(n(setting.LogCleanerThreads.Name)), Every: time.Duration(n(setting.LogCleanerBackoffMs.Name)),
+			MemoryBytes: n(setting.LogCleanerDedupeBufferSize.Name), BytesPerSecond: p.numbers[setting.LogCleanerIOMaxBytesPerSecond.Name],
+			DirtyRatio: p.numbers[setting.MinCleanableDirtyRatio.Broker], DeletesKept: time.Duration(n(setting.DeleteRetentionMs.Broker)),
+			MinLag: time.Duration(n(setting.MinCompactionLagMs.Broker)), MaxLag: time.Duration(n(setting.MaxCompactionLagMs.Broker)),
 		},
-		DeleteDelay:    time.Duration(n("log.segment.delete.delay.ms")),
-		RetentionCheck: time.Duration(n("log.retention.check.interval.ms")), RollJitter: p.firstDuration("log.roll.jitter.ms", "log.roll.jitter.hours"),
-		TimestampBeforeMax: time.Duration(n("log.message.timestamp.before.max.ms")), TimestampAfterMax: time.Duration(n("log.message.timestamp.after.max.ms")),
+		DeleteDelay:    time.Duration(n(setting.FileDeleteDelayMs.Broker)),
+		RetentionCheck: time.Duration(n("log.retention.check.interval.ms")), RollJitter: p.firstDuration(setting.SegmentJitterMs),
+		TimestampBeforeMax: time.Duration(n(setting.MessageTimestampBeforeMaxMs.Broker)), TimestampAfterMax: time.Duration(n(setting.MessageTimestampAfterMaxMs.Broker)),
 	}
 	c.ZooKeeperWords = p.lists["4lw.commands.whitelist"]
 	c.ZooKeeperQuotas = n("zookeeper.enforcequota") == 1
 	c.ZooKeeperReadOnly = n("readonlymode.enabled") == 1
 	c.ZooKeeperSkipACL, c.ZooKeeperSuperDigest = p.skipACL(), p.superDigest()
-	c.ZooKeeperMaxBytes = int(n("zookeeper.max.bytes"))
+	c.ZooKeeperMaxBytes = int(n(setting.ZooKeeperMaxBytes.Name))
 	c.Network = Network{
 		SendBuffer: int(n("socket.send.buffer.bytes")), ReceiveBuffer: int(n("socket.receive.buffer.bytes")),
 		RequestMaxBytes: int(n("socket.request.max.bytes")), ReplicaFetchMaxBytes: int(n("replica.fetch.max.bytes")),
-		MaxConnections: int(n("max.connections")), MaxConnectionsPerIP: int(n("max.connections.per.ip")), PerIPOverrides: p.perIP(), ListenerConnections: p.listenerConnections(c.Listeners),
-		MaxIdle: time.Duration(n("connections.max.idle.ms")), RefusalDelay: time.Duration(n("connection.failed.authentication.delay.ms")), ZooKeeperPerIP: int(n("zookeeper.max.client.cnxns")),
+		MaxConnections: int(n(setting.MaxConnections.Name)), MaxConnectionsPerIP: int(n(setting.MaxConnectionsPerIP.Name)), PerIPOverrides: p.perIP(), ListenerConnections: p.listenerConnections(c.Listeners),
+		MaxIdle: time.Duration(n("connections.max.idle.ms")), RefusalDelay: time.Duration(n("connection.failed.authentication.delay.ms")), ZooKeeperPerIP: int(n(setting.ZooKeeperMaxClientCnxns.Name)),
 		SlowRequest: time.Duration(n("barnabas.slow.request.ms")),
 	}
 	window := func(keys string) time.Duration { // the newest of several samples is still being filled
@@ -350,13 +350,13 @@ func (p *parser) scalars(c *Config) {
 		Producer: n("quota.producer.default"), Consumer: n("quota.consumer.default"),
 	}
 	if c.Network.MaxConnectionsPerIP == 0 && c.Network.PerIPOverrides == nil {
-		p.fault("max.connections.per.ip", "0 rejects every client: list the allowed hosts in max.connections.per.ip.overrides")
+		p.fault(setting.MaxConnectionsPerIP.Name, "0 rejects every client: list the allowed hosts in max.connections.per.ip.overrides")
 	}
 	d := func(key string) time.Duration { return time.Duration(n(key)) }
 	c.Failover = Failover{
 		HeartbeatTimeout: d("cluster.heartbeat.timeout.ms"), ElectionTimeout: d("cluster.election.timeout.ms"), SessionTimeout: d("broker.session.timeout.ms"),
 		DiskStallTimeout: d("disk.stall.timeout.ms"), WaitForLease: n("cluster.failover.wait.for.lease") == 1,
-		NoDemotion: n("slow.broker.demotion.enable") == 0, MaxProbation: d("slow.broker.probation.max.ms"),
+		NoDemotion: n(setting.SlowBrokerDemotionEnable.Name) == 0, MaxProbation: d("slow.broker.probation.max.ms"),
 	}
 	c.MemoryLimit, c.MetricsMaxPartitions = n("barnabas.memory.limit.bytes"), int(n("barnabas.metrics.max.partitions"))
 	if c.MemoryLimit != 0 && c.MemoryLimit < memory.MinLimit {
@@ -370,47 +370,47 @@ func (p *parser) scalars(c *Config) {
 	c.Groups = Groups{
 		InitialRebalanceDelay: d("group.initial.rebalance.delay.ms"), MinSessionTimeout: d("group.min.session.timeout.ms"),
 		MaxSessionTimeout: d("group.max.session.timeout.ms"), MaxSize: int(p.ints["group.max.size"]),
-		ConsumerHeartbeat: d("group.consumer.heartbeat.interval.ms"), ConsumerSession: d("group.consumer.session.timeout.ms"),
+		ConsumerHeartbeat: d(setting.ConsumerHeartbeatIntervalMs.Broker), ConsumerSession: d(setting.ConsumerSessionTimeoutMs.Broker),
 		ConsumerMaxSize: int(n("group.consumer.max.size")), Migration: p.migration(),
-		StreamsHeartbeat: d("group.streams.heartbeat.interval.ms"), StreamsSession: d("group.streams.session.timeout.ms"),
-		StreamsMaxSize: int(n("group.streams.max.size")), StreamsStandbys: int(n("group.streams.num.standby.replicas")),
-		StreamsDelay:   d("group.streams.initial.rebalance.delay.ms"),
-		ShareHeartbeat: d("group.share.heartbeat.interval.ms"), ShareSession: d("group.share.session.timeout.ms"), ShareMaxSize: int(n("group.share.max.size")),
-		ShareLock: d("group.share.record.lock.duration.ms"), ShareDeliveries: int(n("group.share.delivery.count.limit")),
-		ShareLocks:       int(n("group.share.partition.max.record.locks")),
+		StreamsHeartbeat: d(setting.StreamsHeartbeatIntervalMs.Broker), StreamsSession: d(setting.StreamsSessionTimeoutMs.Broker),
+		StreamsMaxSize: int(n("group.streams.max.size")), StreamsStandbys: int(n(setting.StreamsNumStandbyReplicas.Broker)),
+		StreamsDelay:   d(setting.StreamsInitialRebalanceDelayMs.Broker),
+		ShareHeartbeat: d(setting.ShareHeartbeatIntervalMs.Broker), ShareSession: d(setting.ShareSessionTimeoutMs.Broker), ShareMaxSize: int(n("group.share.max.size")),
+		ShareLock: d(setting.ShareRecordLockDurationMs.Broker), ShareDeliveries: int(n(setting.ShareDeliveryCountLimit.Broker)),
+		ShareLocks:       int(n(setting.SharePartitionMaxRecordLocks.Broker)),
 		OffsetsRetention: d("offsets.retention.minutes"), OffsetsCheck: d("offsets.retention.check.interval.ms"),
 		OffsetsTopic: n("barnabas.offsets.topic") == 1, OffsetsTopicFormat: int16(n("barnabas.offsets.topic.format")), OffsetsTopicPartitions: int32(n("offsets.topic.num.partitions")),
 		OffsetsTopicReplication: int16(n("offsets.topic.replication.factor")), OffsetsTopicSegmentBytes: int(n("offsets.topic.segment.bytes")),
 	}
 	c.Transactions = Transactions{
-		MaxTimeout: d("transaction.max.timeout.ms"), IDExpiry: d("transactional.id.expiration.ms"), ProducerExpiry: d("producer.id.expiration.ms"),
-		MaxProducerBytes: int(p.ints["max.producer.state.bytes"]),
+		MaxTimeout: d("transaction.max.timeout.ms"), IDExpiry: d(setting.TransactionalIDExpirationMs.Name), ProducerExpiry: d(setting.ProducerIDExpirationMs.Name),
+		MaxProducerBytes: int(p.ints[setting.MaxProducerStateBytes.Name]),
 	}
 	p.checkRebalanceProtocols()
 	if c.Groups.MinSessionTimeout > c.Groups.MaxSessionTimeout {
 		p.fault("group.min.session.timeout.ms", "%s is above group.max.session.timeout.ms %s", c.Groups.MinSessionTimeout, c.Groups.MaxSessionTimeout)
 	}
 	if c.Groups.ConsumerHeartbeat >= c.Groups.ConsumerSession {
-		p.fault("group.consumer.heartbeat.interval.ms", "%s is not below group.consumer.session.timeout.ms %s", c.Groups.ConsumerHeartbeat, c.Groups.ConsumerSession)
+		p.fault(setting.ConsumerHeartbeatIntervalMs.Broker, "%s is not below group.consumer.session.timeout.ms %s", c.Groups.ConsumerHeartbeat, c.Groups.ConsumerSession)
 	}
 	if c.Groups.StreamsHeartbeat >= c.Groups.StreamsSession {
-		p.fault("group.streams.heartbeat.interval.ms", "%s is not below group.streams.session.timeout.ms %s", c.Groups.StreamsHeartbeat, c.Groups.StreamsSession)
+		p.fault(setting.StreamsHeartbeatIntervalMs.Broker, "%s is not below group.streams.session.timeout.ms %s", c.Groups.StreamsHeartbeat, c.Groups.StreamsSession)
 	}
 	if c.Groups.ShareHeartbeat >= c.Groups.ShareSession {
-		p.fault("group.share.heartbeat.interval.ms", "%s is not below group.share.session.timeout.ms %s", c.Groups.ShareHeartbeat, c.Groups.ShareSession)
+		p.fault(setting.ShareHeartbeatIntervalMs.Broker, "%s is not below group.share.session.timeout.ms %s", c.Groups.ShareHeartbeat, c.Groups.ShareSession)
 	}
 	if c.Groups.OffsetsTopicFormat == 2 {
 		p.fault("barnabas.offsets.topic.format", "must be 1 or 3")
 	}
 	if c.Log.MessageMaxBytes > c.Network.RequestMaxBytes {
-		p.note("message.max.bytes", fmt.Sprintf("batches are limited to %d bytes by socket.request.max.bytes", c.Network.RequestMaxBytes))
+		p.note(setting.MaxMessageBytes.Broker, fmt.Sprintf("batches are limited to %d bytes by socket.request.max.bytes", c.Network.RequestMaxBytes))
 	}
 }
 
 // reconcile sets the values that depend on other keys.
 func (p *parser) reconcile() {
-	const difference, dedupe, gzip = "log.message.timestamp.difference.max.ms", "log.cleaner.dedupe.buffer.size", "compression.gzip.level"
-	for _, key := range []string{"log.message.timestamp.before.max.ms", "log.message.timestamp.after.max.ms"} {
+	difference, dedupe, gzip := setting.MessageTimestampDifferenceMaxMs.Broker, setting.LogCleanerDedupeBufferSize.Name, setting.CompressionGzipLevel.Broker
+	for _, key := range []string{setting.MessageTimestampBeforeMaxMs.Broker, setting.MessageTimestampAfterMaxMs.Broker} {
 		if p.has(difference) && !p.has(key) {
 			p.given[key], p.ints[key] = p.given[difference], p.ints[difference]
 		}
@@ -426,10 +426,10 @@ func (p *parser) reconcile() {
 
 // perIP reads max.connections.per.ip.overrides.
 func (p *parser) perIP() map[string]int {
-	const key = "max.connections.per.ip.overrides"
+	key := setting.MaxConnectionsPerIPOverrides.Name
 	var out map[string]int
 	for _, item := range p.lists[key] {
-		host, most, err := connlimit.ParseOverride(item)
+		host, most, err := setting.ParseConnectionOverride(item)
 		if err != nil {
 			p.fault(key, "%v", err)
 			continue
@@ -443,7 +443,7 @@ func (p *parser) perIP() map[string]int {
 }
 
 func (p *parser) policy() string {
-	const key = "log.cleanup.policy"
+	key := setting.CleanupPolicy.Broker
 	if len(p.lists[key]) == 0 {
 		p.refuse(key, "is empty: to keep all records, set it to delete with log.retention.ms=-1")
 	}
@@ -455,9 +455,13 @@ func (p *parser) policy() string {
 	return strings.Join(p.lists[key], ",")
 }
 
-// firstDuration returns the first of keys that is set, or the default of the last. As in Kafka,
-// callers list finer units first.
-func (p *parser) firstDuration(keys ...string) time.Duration {
+// firstDuration returns the first of a setting's keys that is set, or the default of the last. As
+// in Kafka, finer units come first.
+func (p *parser) firstDuration(def *setting.Definition) time.Duration {
+	keys := []string{def.Broker}
+	for _, synonym := range def.File.Coarser {
+		keys = append(keys, synonym.Name)
+	}
 	for _, k := range keys {
 		if d, ok := p.ints[k]; ok && p.has(k) {
 			return time.Duration(d)

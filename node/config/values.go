@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/setting"
 )
 
 // reference matches a reference to a config provider, or a placeholder that a template left behind.
@@ -86,7 +88,7 @@ func listenerKeySpec(key string) (spec, bool) {
 		}
 	}
 	s := known[rest]
-	return s, s.ignoredWhy == "" && (s.perMechanism || s.name == "max.connections" || strings.HasPrefix(s.name, "ssl.") || strings.HasPrefix(s.name, "sasl."))
+	return s, s.ignoredWhy == "" && (s.perMechanism || s.name == setting.MaxConnections.Name || strings.HasPrefix(s.name, "ssl.") || strings.HasPrefix(s.name, "sasl."))
 }
 
 // javaSuffix matches the type suffix that Java allows in 0.5d.

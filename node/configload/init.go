@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/node"
 	"github.com/barnabas-mq/barnabas/node/config"
 )
@@ -86,7 +87,7 @@ const listBrokers = "set controller.quorum.voters=ID@host:7946,... on all of the
 // looksLikeOnlyBroker reports whether a ZooKeeper-based configuration is that of a single
 // container. It accepts one explicit ID, so that at most one of several numbered brokers passes.
 func (g *gathered) looksLikeOnlyBroker(c config.Config, environ []string) bool {
-	for _, key := range []string{"default.replication.factor", "offsets.topic.replication.factor", "transaction.state.log.replication.factor", "min.insync.replicas"} {
+	for _, key := range []string{"default.replication.factor", "offsets.topic.replication.factor", "transaction.state.log.replication.factor", setting.MinInSyncReplicas.Broker} {
 		if cmp.Or(g.get(key), "1") != "1" {
 			return false
 		}

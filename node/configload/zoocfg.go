@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/barnabas-mq/barnabas/internal/setting"
 )
 
 const (
@@ -19,7 +21,7 @@ const (
 
 // zooKeys are the keys of zoo.cfg that have a broker key with the same values.
 var zooKeys = []struct{ zoo, broker string }{
-	{"clientPort", "zookeeper.port"}, {"maxClientCnxns", "zookeeper.max.client.cnxns"},
+	{"clientPort", "zookeeper.port"}, {"maxClientCnxns", setting.ZooKeeperMaxClientCnxns.Name},
 	{"minSessionTimeout", zooMinSession}, {"maxSessionTimeout", zooMaxSession},
 	{"sessionRequireClientSASLAuth", "zookeeper.sasl.required"},
 	{"skipACL", "zookeeper.skipacl"}, {"enforceQuota", "zookeeper.enforcequota"},

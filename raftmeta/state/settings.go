@@ -5,63 +5,14 @@ import (
 	"strings"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/setting"
 )
 
 // AllBrokers is the entity name of the cluster-wide dynamic broker configuration.
 const AllBrokers = "<default>"
 
-// brokerSettings maps topic and group configuration keys to the broker keys of their defaults.
-var brokerSettings = map[string]string{
-	"cleanup.policy":                      "log.cleanup.policy",
-	"compression.gzip.level":              "compression.gzip.level",
-	"compression.lz4.level":               "compression.lz4.level",
-	"compression.type":                    "compression.type",
-	"compression.zstd.level":              "compression.zstd.level",
-	"delete.retention.ms":                 "log.cleaner.delete.retention.ms",
-	"file.delete.delay.ms":                "log.segment.delete.delay.ms",
-	"flush.messages":                      "log.flush.interval.messages",
-	"flush.ms":                            "log.flush.interval.ms",
-	"index.interval.bytes":                "log.index.interval.bytes",
-	"local.retention.bytes":               "log.local.retention.bytes",
-	"local.retention.ms":                  "log.local.retention.ms",
-	"max.compaction.lag.ms":               "log.cleaner.max.compaction.lag.ms",
-	"max.decompressed.message.bytes":      "max.decompressed.message.bytes",
-	"max.message.bytes":                   "message.max.bytes",
-	"message.downconversion.enable":       "log.message.downconversion.enable",
-	"message.format.version":              "log.message.format.version",
-	"message.timestamp.after.max.ms":      "log.message.timestamp.after.max.ms",
-	"message.timestamp.before.max.ms":     "log.message.timestamp.before.max.ms",
-	"message.timestamp.difference.max.ms": "log.message.timestamp.difference.max.ms",
-	"message.timestamp.type":              "log.message.timestamp.type",
-	"min.cleanable.dirty.ratio":           "log.cleaner.min.cleanable.ratio",
-	"min.compaction.lag.ms":               "log.cleaner.min.compaction.lag.ms",
-	"min.insync.replicas":                 "min.insync.replicas",
-	"preallocate":                         "log.preallocate",
-	"remote.copy.lag.bytes":               "log.remote.copy.lag.bytes",
-	"remote.copy.lag.ms":                  "log.remote.copy.lag.ms",
-	"retention.bytes":                     "log.retention.bytes",
-	"retention.ms":                        "log.retention.ms",
-	"segment.bytes":                       "log.segment.bytes",
-	"segment.index.bytes":                 "log.index.size.max.bytes",
-	"segment.jitter.ms":                   "log.roll.jitter.ms",
-	"segment.ms":                          "log.roll.ms",
-	"unclean.leader.election.enable":      "unclean.leader.election.enable",
-	LegacyAssignment:                      ClusterLegacyAssignment,
-	GroupHeartbeat:                        "group.consumer.heartbeat.interval.ms",
-	GroupSession:                          "group.consumer.session.timeout.ms",
-	StreamsHeartbeat:                      "group.streams.heartbeat.interval.ms",
-	StreamsSession:                        "group.streams.session.timeout.ms",
-	StreamsStandbys:                       "group.streams.num.standby.replicas",
-	StreamsDelay:                          "group.streams.initial.rebalance.delay.ms",
-	ShareHeartbeat:                        "group.share.heartbeat.interval.ms",
-	ShareSession:                          "group.share.session.timeout.ms",
-	ShareLock:                             "group.share.record.lock.duration.ms",
-	ShareDeliveries:                       "group.share.delivery.count.limit",
-	ShareLocks:                            "group.share.partition.max.record.locks",
-}
-
 // BrokerSetting returns the broker key that supplies a topic or group key's default, or "".
-func BrokerSetting(name string) string { return brokerSettings[name] }
+func BrokerSetting(name string) string { return setting.BrokerKey(name) }
 
 // SecretSetting says whether a broker's setting holds a password or a private key, for all
 // listeners or for one.
@@ -71,7 +22,7 @@ func SecretSetting(name string) bool {
 }
 
 // VoterCount is the cluster-wide key for the number of Raft voters. Other nodes are non-voters.
-const VoterCount = "barnabas.voter.count"
+const VoterCount = setting.VoterCountKey
 
 // Voters returns VoterCount clamped to 3 or 5, since a znode write can store any value.
 func (v *View) Voters() int {
@@ -106,7 +57,7 @@ func (s *TopicSettings) Get(name string) (string, bool) {
 			return value, true
 		}
 	}
-	return s.brokers.Get(brokerSettings[name])
+	return s.brokers.Get(setting.BrokerKey(name))
 }
 
 // BrokerSettings is a broker's dynamic configuration: per-broker first, then cluster-wide.

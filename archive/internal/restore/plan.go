@@ -9,6 +9,7 @@ import (
 	"github.com/barnabas-mq/barnabas/archive/internal/format"
 	"github.com/barnabas-mq/barnabas/internal/archive/api"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -78,7 +79,7 @@ func (p *plan) addSingleTopic(req api.Request, name string) error {
 		return err
 	}
 	settings := p.source.TopicSettings(source, id.NoBroker)
-	if policy, _ := settings.Get("cleanup.policy"); policy != "compact" {
+	if policy, _ := settings.Get(setting.CleanupPolicy.Name); policy != "compact" {
 		p.warn("retention.ms and retention.bytes apply to the restored records after %.0f hours: raise them to keep older records", state.RetentionHold.Hours())
 	}
 	return p.finish()

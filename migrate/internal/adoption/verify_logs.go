@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/migrate/internal/original"
 	"github.com/barnabas-mq/barnabas/mirror/compare"
 )
@@ -25,7 +26,7 @@ func (v *verification) compareLogs(ctx context.Context, o compare.Options) {
 			}
 			l.CommittedOnly, l.LeaderEnd = !whole, v.initialEnds[tp]
 			p := compare.Partition{Name: partitionName(tp), Source: l, Copy: v.served.Log(topic, n), Writable: true, CopiedEnd: l.LeaderEnd,
-				Compacted: strings.Contains(retention["cleanup.policy"], "compact"),
+				Compacted: strings.Contains(retention[setting.CleanupPolicy.Name], "compact"),
 				Expired:   func(ctx context.Context, start int64) (bool, error) { return v.expired(ctx, tp, l, retention, start) }}
 			if partitions = append(partitions, p); whole {
 				led = append(led, p)
@@ -43,7 +44,7 @@ func (v *verification) compareLogs(ctx context.Context, o compare.Options) {
 
 // expired reports whether Kafka would have deleted the offsets below start by now.
 func (v *verification) expired(ctx context.Context, tp id.TopicPartition, l *original.Log, retention map[string]string, start int64) (bool, error) {
-	if !strings.Contains(retention["cleanup.policy"], "delete") {
+	if !strings.Contains(retention[setting.CleanupPolicy.Name], "delete") {
 		return false, nil
 	}
 	// Kafka Streams purges a repartition topic up to the offset that it has committed.
@@ -55,12 +56,12 @@ func (v *verification) expired(ctx context.Context, tp id.TopicPartition, l *ori
 			}
 		}
 	}
-	if limit := settingNumber(retention["retention.bytes"]); limit >= 0 {
+	if limit := settingNumber(retention[setting.RetentionBytes.Name]); limit >= 0 {
 		if size, err := v.served.Log(tp.Topic, tp.Partition).Size(ctx); err != nil || size >= limit {
 			return err == nil, err
 		}
 	}
-	limit := settingNumber(retention["retention.ms"])
+	limit := settingNumber(retention[setting.RetentionMs.Name])
 	if limit < 0 {
 		return false, nil
 	}

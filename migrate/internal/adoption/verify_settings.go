@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -38,7 +39,7 @@ func (v *verification) compareTopicSettings(ctx context.Context) {
 			_, wanted := want[name]
 			return served.Inherited[name] && !wanted
 		})
-		const size = "retention.bytes"
+		size := setting.RetentionBytes.Name
 		if limit, raised := settingNumber(want[size]), v.initialSetting("topics", topic, size); limit >= 0 && settingNumber(raised) > limit {
 			v.report.Note("the adoption raised %s of %s from %d to %s for the new message format", size, topic, limit, raised)
 			want[size] = raised
@@ -122,7 +123,7 @@ func (v *verification) compareBrokerSettings(ctx context.Context, broker kmsg.Re
 			}
 		}
 		// The adoption sets this to keep the retention rule of an old release.
-		if key := "log.message.format.version"; want[key] == "" && served[key] == v.initialSetting("brokers", name, key) {
+		if key := setting.MessageFormatVersion.Broker; want[key] == "" && served[key] == v.initialSetting("brokers", name, key) {
 			delete(served, key)
 		}
 		v.report.Settings("brokers/"+name, want, served)

@@ -9,6 +9,7 @@ import (
 	"strconv"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
@@ -142,7 +143,7 @@ func (b *builder) missing(broker id.BrokerID, partition string) {
 func (b *builder) topicConfig(t Topic) map[string]string {
 	values := map[string]string{}
 	maps.Copy(values, b.Cluster.Config("topics", t.Name))
-	const key, brokerKey = "retention.bytes", "log.retention.bytes"
+	key, brokerKey := setting.RetentionBytes.Name, setting.RetentionBytes.Broker
 	common := number(b.Cluster.Config("brokers", state.AllBrokers), brokerKey, number(b.Properties, brokerKey, -1))
 	limit, growth := int64(0), 1.0
 	for n, p := range t.Partitions {

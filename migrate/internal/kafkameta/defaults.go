@@ -1,6 +1,10 @@
 package kafkameta
 
-import "cmp"
+import (
+	"cmp"
+
+	"github.com/barnabas-mq/barnabas/internal/setting"
+)
 
 // Default is a broker setting that keeps the source's behaviour.
 type Default struct {
@@ -20,18 +24,18 @@ var sourceDefaults = []struct {
 	Default
 }{
 	{"", "", "", Default{"default.replication.factor", "1", "new topics get one replica"}},
-	{"", "", "", Default{"min.insync.replicas", "1", "acks=all succeeds with one in-sync replica"}},
+	{"", "", "", Default{setting.MinInSyncReplicas.Broker, "1", "acks=all succeeds with one in-sync replica"}},
 	{"", "3.7", "", Default{"strict.min.isr.enable", "false", "consumers keep reading while the ISR is below its minimum"}},
-	{"", "0.11", "", Default{"unclean.leader.election.enable", "true", "an out-of-sync replica may become the leader, which can lose records"}},
+	{"", "0.11", "", Default{setting.UncleanLeaderElectionEnable.Broker, "true", "an out-of-sync replica may become the leader, which can lose records"}},
 	{"2.5", "", "", Default{"replica.lag.time.max.ms", "30000", "slow followers stay in the ISR as long as before"}},
 	{"", "1.0", "", Default{"delete.topic.enable", "false", "topics cannot be deleted"}},
 	{"", "0.9.0.1", "", Default{"log.cleaner.enable", "false", "compaction removes no records"}},
 	{oldestRelease, "0.10.0", "", Default{formatKey, "0.8.2", "retention counts from a segment's last write"}},
 	{"0.10.0", "0.10.1", "", Default{formatKey, "0.10.0", "retention counts from a segment's last write"}},
-	{"", "", "", Default{"log.segment.delete.delay.ms", "60000", "deleted segments stay on disk for a minute"}},
-	{"", "2.5", "", Default{"message.max.bytes", "1000012", "messages fit the default fetch size of old consumers"}},
-	{"", "", "log.message.timestamp.difference.max.ms", Default{"log.message.timestamp.after.max.ms", unlimited, "future timestamps are accepted as before"}},
-	{"0.11", "3.4", "transactional.id.expiration.ms", Default{"producer.id.expiration.ms", "604800000", "producer state lasts as long as transactional ids"}},
+	{"", "", "", Default{setting.FileDeleteDelayMs.Broker, "60000", "deleted segments stay on disk for a minute"}},
+	{"", "2.5", "", Default{setting.MaxMessageBytes.Broker, "1000012", "messages fit the default fetch size of old consumers"}},
+	{"", "", setting.MessageTimestampDifferenceMaxMs.Broker, Default{setting.MessageTimestampAfterMaxMs.Broker, unlimited, "future timestamps are accepted as before"}},
+	{"0.11", "3.4", setting.TransactionalIDExpirationMs.Name, Default{setting.ProducerIDExpirationMs.Name, "604800000", "producer state lasts as long as transactional ids"}},
 	{"", "0.11", "", Default{"group.initial.rebalance.delay.ms", "0", "a new group does not wait for more members"}},
 	{"0.11", "", "", Default{"group.initial.rebalance.delay.ms", "3000", "a new group waits as long for more members"}},
 	{"", "2.1", "", Default{"barnabas.offsets.topic.format", "1", "existing tools can read __consumer_offsets"}},

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/barnabas-mq/barnabas/internal/setting"
 )
 
 // Release is a Kafka version such as 1.1.1. Missing numbers count as 0.
@@ -39,7 +41,7 @@ func (r Release) numbers() []int {
 // DetectRelease returns the oldest release that fits the znodes and a broker's properties.
 func (c *Cluster) DetectRelease(properties map[string]string) (r Release, evidence string) {
 	r, evidence = c.OldestRelease, c.Evidence
-	for _, key := range []string{"inter.broker.protocol.version", "log.message.format.version"} {
+	for _, key := range []string{"inter.broker.protocol.version", setting.MessageFormatVersion.Broker} {
 		if given, err := ParseRelease(properties[key]); err == nil && r.Before(given) {
 			r, evidence = given, key+" is "+properties[key]
 		}

@@ -6,12 +6,13 @@ import (
 	"strings"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 // formatKey makes barnabas age segments by file time if its value is before timeIndexRelease.
-const formatKey = "log.message.format.version"
+var formatKey = setting.MessageFormatVersion.Broker
 
 const timeIndexRelease Release = "0.10.1"
 
@@ -28,25 +29,25 @@ func impliedFormat(r Release, properties map[string]string) string {
 // Retention returns the limits that barnabas will apply to a topic on a broker. static has those of
 // its properties.
 func (c *Cluster) Retention(topic string, broker id.BrokerID, r Release, properties map[string]string, static kafkalog.Retention) kafkalog.Retention {
-	values := map[string]string{"cleanup.policy": cmp.Or(strings.ToLower(properties["log.cleanup.policy"]), "delete"),
-		"message.format.version": cmp.Or(properties[formatKey], impliedFormat(r, properties))}
+	values := map[string]string{setting.CleanupPolicy.Name: cmp.Or(strings.ToLower(properties[setting.CleanupPolicy.Broker]), "delete"),
+		setting.MessageFormatVersion.Name: cmp.Or(properties[formatKey], impliedFormat(r, properties))}
 	for _, name := range []string{state.AllBrokers, brokerName(broker)} {
 		for key, value := range c.Config("brokers", name) {
 			values[topicKeyOf(key)] = value
 		}
 	}
 	maps.Copy(values, c.Config("topics", topic))
-	if Internal(topic) || !strings.Contains(values["cleanup.policy"], "delete") {
+	if Internal(topic) || !strings.Contains(values[setting.CleanupPolicy.Name], "delete") {
 		return kafkalog.Retention{Ms: -1, Bytes: -1}
 	}
-	format, _, _ := strings.Cut(values["message.format.version"], "-")
-	return kafkalog.Retention{Ms: number(values, "retention.ms", static.Ms), Bytes: number(values, "retention.bytes", static.Bytes),
+	format, _, _ := strings.Cut(values[setting.MessageFormatVersion.Name], "-")
+	return kafkalog.Retention{Ms: number(values, setting.RetentionMs.Name, static.Ms), Bytes: number(values, setting.RetentionBytes.Name, static.Bytes),
 		ByFile: format != "" && Release(format).Before(timeIndexRelease)}
 }
 
 // LargerSizeLimit returns the properties whose log.retention.bytes keeps more records.
 func LargerSizeLimit(a, b map[string]string) map[string]string {
-	const key = "log.retention.bytes"
+	key := setting.RetentionBytes.Broker
 	if x, y := number(a, key, -1), number(b, key, -1); x >= 0 && (y < 0 || y > x) {
 		return b
 	}

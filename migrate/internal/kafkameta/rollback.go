@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
@@ -171,7 +172,7 @@ func (p *planner) planPartition(topic string, n int32, row *state.Partition) Par
 		}
 	}
 	unclean := p.Release.Before("0.11")
-	if given, ok := p.Properties["unclean.leader.election.enable"]; ok {
+	if given, ok := p.Properties[setting.UncleanLeaderElectionEnable.Broker]; ok {
 		unclean = strings.EqualFold(strings.TrimSpace(given), "true")
 	}
 	switch {
@@ -234,12 +235,12 @@ func (p *planner) putTopic(t Topic) error {
 	p.putJSON(topicsPath+"/"+t.Name, doc)
 	values := p.topicConfig(t.Name)
 	if p.cleanOnly[t.Name] {
-		values["unclean.leader.election.enable"] = "false"
+		values[setting.UncleanLeaderElectionEnable.Name] = "false"
 	}
 	p.putJSON(configPath("topics", t.Name), configDoc{1, values})
 
 	effective := maps.Clone(values)
-	for _, key := range []string{"message.format.version", "cleanup.policy", "max.message.bytes"} {
+	for _, key := range []string{setting.MessageFormatVersion.Name, setting.CleanupPolicy.Name, setting.MaxMessageBytes.Name} {
 		dynamic, _ := p.view.BrokerSettings(id.NoBroker).Get(state.BrokerSetting(key))
 		effective[key] = cmp.Or(values[key], dynamic, p.Properties[state.BrokerSetting(key)])
 	}
@@ -247,7 +248,7 @@ func (p *planner) putTopic(t Topic) error {
 	if !release.Before("3.0") && p.protocol.Before("3.0") { // message.format.version still applies (KIP-724)
 		release = "2.8"
 	}
-	f, err := kafkalog.FormatFor(string(release), effective["message.format.version"], strings.Contains(effective["cleanup.policy"], "compact"))
+	f, err := kafkalog.FormatFor(string(release), effective[setting.MessageFormatVersion.Name], strings.Contains(effective[setting.CleanupPolicy.Name], "compact"))
 	if err != nil {
 		return fmt.Errorf("topic %s: %w", t.Name, err)
 	}
@@ -255,7 +256,7 @@ func (p *planner) putTopic(t Topic) error {
 	if p.Release.Before("2.5") {
 		limit = 1000012
 	}
-	f.MaxMessageBytes, f.TopicIDs, f.Zstd = int(number(effective, "max.message.bytes", limit)), p.topicIDs, f.Zstd && !p.protocol.Before("2.1")
+	f.MaxMessageBytes, f.TopicIDs, f.Zstd = int(number(effective, setting.MaxMessageBytes.Name, limit)), p.topicIDs, f.Zstd && !p.protocol.Before("2.1")
 	p.Formats[t.Name] = f
 	return nil
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -24,7 +25,7 @@ var (
 // firstRelease is the first one that accepts a dynamic setting.
 func firstRelease(typ, name, key, value string) Release {
 	switch {
-	case key == "compression.type" && value == "zstd":
+	case key == setting.CompressionType.Name && value == "zstd":
 		return "2.1"
 	case typ == "topics":
 		return cmp.Or(topicKeys[key], never)
@@ -91,14 +92,14 @@ func (p *planner) topicConfig(topic string) map[string]string {
 			}
 		}
 	}
-	switch policy, set := values["cleanup.policy"]; {
+	switch policy, set := values[setting.CleanupPolicy.Name]; {
 	case set && policy == "":
-		values["cleanup.policy"], values["retention.ms"], values["retention.bytes"] = "delete", "-1", "-1"
+		values[setting.CleanupPolicy.Name], values[setting.RetentionMs.Name], values[setting.RetentionBytes.Name] = "delete", "-1", "-1"
 	case strings.Contains(policy, ",") && p.Release.Before("0.10.1"):
-		values["cleanup.policy"] = "compact"
+		values[setting.CleanupPolicy.Name] = "compact"
 		p.cannotHold("settings", settingName("topics", topic, "delete in cleanup.policy"))
 	}
-	for _, key := range []string{"retention.ms", "retention.bytes"} {
+	for _, key := range []string{setting.RetentionMs.Name, setting.RetentionBytes.Name} {
 		if values[key] == "-1" && p.Release.Before("0.9") { // it rejects negative values
 			values[key] = unlimited
 		}
@@ -110,11 +111,11 @@ func (p *planner) internalConfig(topic string) map[string]string {
 	if values := p.Source.Config("topics", topic); values != nil {
 		return maps.Clone(values)
 	}
-	values := map[string]string{"cleanup.policy": "compact", "segment.bytes": "104857600"}
+	values := map[string]string{setting.CleanupPolicy.Name: "compact", setting.SegmentBytes.Name: "104857600"}
 	if topic == TransactionsTopic {
 		t, _ := findTopic(p.Topics, topic)
-		values["min.insync.replicas"] = strconv.Itoa(min(int(number(p.Properties, "transaction.state.log.min.isr", 2)), len(t.Partitions[0].Replicas)))
-		values["unclean.leader.election.enable"] = "false"
+		values[setting.MinInSyncReplicas.Name] = strconv.Itoa(min(int(number(p.Properties, "transaction.state.log.min.isr", 2)), len(t.Partitions[0].Replicas)))
+		values[setting.UncleanLeaderElectionEnable.Name] = "false"
 	}
 	return values
 }

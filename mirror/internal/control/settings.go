@@ -6,19 +6,23 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
 // inheritedSettings decide which records a topic keeps. The copy gets the source's value even if
 // that is a broker default there.
-var inheritedSettings = []string{"cleanup.policy", "retention.ms", "retention.bytes", "delete.retention.ms", "min.compaction.lag.ms", "message.timestamp.type"}
+var inheritedSettings = []string{
+	setting.CleanupPolicy.Name, setting.RetentionMs.Name, setting.RetentionBytes.Name,
+	setting.DeleteRetentionMs.Name, setting.MinCompactionLagMs.Name, setting.MessageTimestampType.Name,
+}
 
 // stockMaxMessageBytes is Kafka's default since 2.5. Earlier defaults are slightly lower.
 const stockMaxMessageBytes = 1048588
 
 // followsSource reports whether a broker default of the source becomes a setting of the copy.
 func followsSource(name, value string) bool {
-	if name == "max.message.bytes" { // producers that rely on a raised limit must work after a failover
+	if name == setting.MaxMessageBytes.Name { // producers that rely on a raised limit must work after a failover
 		limit, err := strconv.Atoi(value)
 		return err == nil && limit > stockMaxMessageBytes
 	}
@@ -29,7 +33,7 @@ func followsSource(name, value string) bool {
 // neither copies nor removes it.
 func clusterSpecific(name string) bool {
 	return strings.HasSuffix(name, ".throttled.replicas") || strings.HasPrefix(name, "remote.") || strings.HasPrefix(name, "local.retention.") ||
-		name == "backup.enable" || name == "unclean.leader.election.enable" || name == "message.format.version"
+		name == setting.BackupEnable.Name || name == setting.UncleanLeaderElectionEnable.Name || name == setting.MessageFormatVersion.Name
 }
 
 // settingChanges returns the entries that give a copy the settings of its source.
@@ -40,7 +44,7 @@ func (r *round) settingChanges(p topicPlan) (changes []*statepb.ConfigEntry) {
 	want := map[string]string{}
 	for name, value := range p.settings.Values {
 		inherited := p.settings.Inherited[name]
-		if name == "message.format.version" && (strings.HasPrefix(value, "0.8") || strings.HasPrefix(value, "0.9") || strings.HasPrefix(value, "0.10.0")) {
+		if name == setting.MessageFormatVersion.Name && (strings.HasPrefix(value, "0.8") || strings.HasPrefix(value, "0.9") || strings.HasPrefix(value, "0.10.0")) {
 			r.notes.add(p.name, "the source's message format expires records by file time; after a promotion their timestamps count, unless you set message.format.version here")
 		}
 		if clusterSpecific(name) || inherited && !followsSource(name, value) {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/internal/mirror/api"
+	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/mirror/compare"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
@@ -123,11 +124,11 @@ func (v *verification) compareSettings(ctx context.Context, r *compare.Report, t
 			r.Differ(compare.KindTopic, topic, "the local topic of this name is writable, so the mirror does not copy into it")
 		}
 		want := sources[topic]
-		if compacted[topic] = strings.Contains(got.Values["cleanup.policy"], "compact"); want == nil {
+		if compacted[topic] = strings.Contains(got.Values[setting.CleanupPolicy.Name], "compact"); want == nil {
 			r.Note("topic settings of the source are not compared; before Kafka 0.11 the mirror needs --from-zookeeper for them")
 			continue
 		}
-		if policy, ok := want.Values["cleanup.policy"]; ok {
+		if policy, ok := want.Values[setting.CleanupPolicy.Name]; ok {
 			compacted[topic] = strings.Contains(strings.ToLower(policy), "compact")
 		}
 		skip := func(name, _ string) bool {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/connlimit"
 	"github.com/barnabas-mq/barnabas/internal/platform"
+	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/internal/usage"
 	"github.com/barnabas-mq/barnabas/node/config"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -81,11 +82,11 @@ func (sv *Servers) LimitConnections(v *state.View) {
 	}
 	if l := sv.kafkaLimit.Load(); l != nil {
 		var ips map[netip.Addr]int
-		if list, ok := set.Get("max.connections.per.ip.overrides"); ok {
-			ips, _ = connlimit.ParseOverrides(list) // an invalid value, written through ZooKeeper, is ignored
+		if list, ok := set.Get(setting.MaxConnectionsPerIPOverrides.Name); ok {
+			ips, _ = setting.ParseConnectionOverrides(list) // an invalid value, written through ZooKeeper, is ignored
 		}
-		l.Set(min(int(set.Number("max.connections", float64(c.MaxConnections))), OpenFiles()/8*3),
-			int(set.Number("max.connections.per.ip", float64(c.MaxConnectionsPerIP))), ips)
+		l.Set(min(int(set.Number(setting.MaxConnections.Name, float64(c.MaxConnections))), OpenFiles()/8*3),
+			int(set.Number(setting.MaxConnectionsPerIP.Name, float64(c.MaxConnectionsPerIP))), ips)
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/connlimit"
+	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/internal/usage"
 	"github.com/barnabas-mq/barnabas/node/config"
 	"github.com/barnabas-mq/barnabas/node/internal/clientports"
@@ -47,8 +48,8 @@ func (m *Monitor) All() []usage.Limit {
 		Users: znodes, Remedy: cleanup + raise(usage.ZnodesKey),
 	}, m.producers()}
 	kafka, zooKeeper := m.Ports.ConnectionLimits()
-	all = append(all, connections(kafka, "kafka", "Kafka", "max.connections.per.ip",
-		raise("max.connections")+" The open file limit and a listener's own limit also apply.")...)
+	all = append(all, connections(kafka, "kafka", "Kafka", setting.MaxConnectionsPerIP.Name,
+		raise(setting.MaxConnections.Name)+" The open file limit and a listener's own limit also apply.")...)
 	return append(all, connections(zooKeeper, "zookeeper", "ZooKeeper", usage.ZooKeeperConnectionsKey,
 		"raise the open file limit (ulimit -n).")...)
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/barnabas-mq/barnabas/cluster"
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/node/config"
 	"github.com/barnabas-mq/barnabas/node/internal/lifecycle"
 	"github.com/barnabas-mq/barnabas/raftmeta"
@@ -148,7 +149,7 @@ func (p *Proposer) HandleApplied(ctx context.Context, _ cluster.Peer, payload []
 // addDeleteDelay puts this broker's default delay into the topic deletions of a command.
 func (p *Proposer) addDeleteDelay(c *statepb.Command) {
 	if d := c.GetDeleteTopic(); d != nil {
-		ms := p.Raft.View().BrokerSettings(p.Life.BrokerID()).Number("log.segment.delete.delay.ms", float64(p.Config.Log.DeleteDelay.Milliseconds()))
+		ms := p.Raft.View().BrokerSettings(p.Life.BrokerID()).Number(setting.FileDeleteDelayMs.Broker, float64(p.Config.Log.DeleteDelay.Milliseconds()))
 		d.DefaultDelayMs = int64(min(ms, 1<<62))
 	}
 	for _, part := range c.GetMulti().GetParts() {

@@ -10,6 +10,7 @@ import (
 	"sync"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/partition/internal/env"
 	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
 	"github.com/barnabas-mq/barnabas/partition/internal/logdir"
@@ -144,7 +145,7 @@ var errMoveOver = errors.New("the move was cancelled or its destination changed"
 
 // moveRate is how many bytes a second may be copied between directories.
 func (ms *Mover) moveRate() float64 {
-	return max(1, ms.env.Settings().Number("replica.alter.log.dirs.io.max.bytes.per.second", math.MaxInt64))
+	return max(1, ms.env.Settings().Number(setting.ReplicaAlterLogDirsIOMaxBytesPerSecond.Name, math.MaxInt64))
 }
 
 // throttleMove waits for the quota of bytes, checking each second for a new rate or cancellation.

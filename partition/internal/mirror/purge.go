@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/partition/internal/replica"
 	"github.com/barnabas-mq/barnabas/partition/record"
 	"github.com/barnabas-mq/barnabas/partition/replication"
@@ -23,7 +24,7 @@ func (s *sink) purged() bool {
 	}
 	if settings, ok := s.env.View().Config("topics", topic); ok && conf.RetentionBytes < 0 {
 		for _, kv := range settings.Entries {
-			if kv.Name == "retention.ms" && kv.Value == "-1" {
+			if kv.Name == setting.RetentionMs.Name && kv.Value == "-1" {
 				return true
 			}
 		}

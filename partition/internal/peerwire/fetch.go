@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/partition/replication"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
@@ -19,7 +20,7 @@ const (
 	MethodFetch      = "replica.fetch"
 	MethodFinalFetch = "replica.final-fetch"
 	MethodCheck      = "replica.check"
-	MaxBatchBytes    = 100 << 20
+	MaxBatchBytes    = setting.MaxBatchBytes
 )
 
 // Request is a follower's fetch.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/partition/internal/env"
 	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
 	"github.com/barnabas-mq/barnabas/partition/internal/logdir"
@@ -64,7 +65,7 @@ type Set struct {
 // NewSet returns an empty set.
 func NewSet(e *env.Env, dirs *logdir.Set) *Set {
 	return &Set{replicas: map[id.TopicPartition]*Replica{}, shared: &shared{env: e, dirs: dirs, syncDue: task.NewSignal(), proposals: make(chan struct{}, maxProposals),
-		lag: newLagClock(e.Clock.Boot(), 2*e.CheckEvery()), copyOut: e.Throttle("leader.replication.throttled.rate")}}
+		lag: newLagClock(e.Clock.Boot(), 2*e.CheckEvery()), copyOut: e.Throttle(setting.LeaderReplicationThrottledRate.Name)}}
 }
 
 // Start must be called before the first replica is opened.

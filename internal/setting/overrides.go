@@ -1,4 +1,4 @@
-package connlimit
+package setting
 
 import (
 	"fmt"
@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// ParseOverride reads one item of max.connections.per.ip.overrides.
-func ParseOverride(item string) (host string, most int, err error) {
+// ParseConnectionOverride reads one item of max.connections.per.ip.overrides.
+func ParseConnectionOverride(item string) (host string, most int, err error) {
 	i := strings.LastIndexByte(item, ':') // IPv6 addresses contain colons too
 	n, err := strconv.ParseInt(strings.TrimSpace(item[i+1:]), 10, 32)
 	host = strings.Trim(item[:max(i, 0)], "[] ")
@@ -18,12 +18,12 @@ func ParseOverride(item string) (host string, most int, err error) {
 	return host, int(n), nil
 }
 
-// ParseOverrides parses a comma-separated list of overrides. It accepts only IP addresses, so it
+// ParseConnectionOverrides parses a comma-separated list of overrides. It accepts only IP addresses, so it
 // needs no DNS lookup.
-func ParseOverrides(list string) (map[netip.Addr]int, error) {
+func ParseConnectionOverrides(list string) (map[netip.Addr]int, error) {
 	ips := map[netip.Addr]int{}
 	for item := range strings.FieldsFuncSeq(list, func(r rune) bool { return r == ',' }) {
-		host, most, err := ParseOverride(item)
+		host, most, err := ParseConnectionOverride(item)
 		if err != nil {
 			return nil, err
 		}

@@ -1,0 +1,31 @@
+package setting
+
+// Names that other packages export as constants. A new setting needs no entry here.
+const (
+	ClusterLegacyAssignmentKey        = "barnabas.legacy.assignment"
+	ConsumerHeartbeatIntervalMsKey    = "consumer.heartbeat.interval.ms"
+	ConsumerSessionTimeoutMsKey       = "consumer.session.timeout.ms"
+	LegacyAssignmentKey               = "legacy.assignment"
+	LegacyAssignorKey                 = "legacy.assignor"
+	MaxMetadataBytesKey               = "max.metadata.bytes"
+	MaxProducerStateBytesKey          = "max.producer.state.bytes"
+	RetentionPausedKey                = "barnabas.retention.paused"
+	ShareDeliveryCountLimitKey        = "share.delivery.count.limit"
+	ShareHeartbeatIntervalMsKey       = "share.heartbeat.interval.ms"
+	ShareIsolationLevelKey            = "share.isolation.level"
+	SharePartitionMaxRecordLocksKey   = "share.partition.max.record.locks"
+	ShareRecordLockDurationMsKey      = "share.record.lock.duration.ms"
+	ShareRenewAcknowledgeEnableKey    = "share.renew.acknowledge.enable"
+	ShareSessionTimeoutMsKey          = "share.session.timeout.ms"
+	SlowBrokerDemotionEnableKey       = "slow.broker.demotion.enable"
+	StreamsAcceptableRecoveryLagKey   = "streams.acceptable.recovery.lag"
+	StreamsHeartbeatIntervalMsKey     = "streams.heartbeat.interval.ms"
+	StreamsInitialRebalanceDelayMsKey = "streams.initial.rebalance.delay.ms"
+	StreamsNumStandbyReplicasKey      = "streams.num.standby.replicas"
+	StreamsSessionTimeoutMsKey        = "streams.session.timeout.ms"
+	StreamsTaskOffsetIntervalMsKey    = "streams.task.offset.interval.ms"
+	TransactionalIDExpirationMsKey    = "transactional.id.expiration.ms"
+	VoterCountKey                     = "barnabas.voter.count"
+	ZooKeeperMaxBytesKey              = "zookeeper.max.bytes"
+	ZooKeeperMaxClientCnxnsKey        = "zookeeper.max.client.cnxns"
+)
