@@ -149,10 +149,10 @@ scenarios: tools ## run the full-length fault scenarios for groups, transactions
 
 compat: tools ## run third-party programs, client test suites and live comparisons with Kafka (over an hour; RUN=TestFranzGo selects one)
 	@tools/fetch.sh kafka-streams-3.9.1 kafka-connect-4.3.1 storm-1.2.2 spark-3.5.10 flink-2.2 librdkafka kazoo-tests curator-2.12 curator-4.2 curator-5.9 kafka-2.8.2 kafka-3.9.1 \
-		java-8 flink-1.7.2 spark-1.6.3 flume-1.6.0 burrow kafka-go-tests kafka-utils helm
+		java-8 flink-1.7.2 spark-1.6.3 flume-1.6.0 burrow kafka-go-tests kafka-tests-4.4 kafka-utils helm
 	$(GO) vet -tags compat $(COMPAT)
 	$(if $(RUN),,BARNABAS_LONG=1 $(GOTEST) -timeout 60m -run TestUpgradeNodeByNodeAndBack ./integration/operations)
-	$(GO) test -tags compat -count=1 -timeout 120m -v -p 1 $(if $(RUN),-run '$(RUN)') $(COMPAT)
+	$(GO) test -tags compat -count=1 -timeout 180m -v -p 1 $(if $(RUN),-run '$(RUN)') $(COMPAT)
 
 fuzz: ## run each fuzz target (FUZZ=20s)
 	@tools/fuzz.sh $(FUZZ)
