@@ -18,7 +18,7 @@ import (
 // topic settings mentions it.
 func TestIgnoredSettingsAreDocumented(t *testing.T) {
 	var source []byte
-	for _, file := range []string{"partition/topicconfig.go", "raftmeta/state/view.go", "raftmeta/state/tier.go", "raftmeta/state/apply_tiers.go", "raftmeta/state/backup_exclusion.go"} {
+	for _, file := range []string{"partition/topicconfig.go", "raftmeta/state/configs_view.go", "raftmeta/state/backup_tier_rows.go", "raftmeta/state/backup_tiers.go", "raftmeta/state/backup_exclusion.go"} {
 		text, err := os.ReadFile("../" + file)
 		if err != nil {
 			t.Fatal(err)

@@ -13,6 +13,18 @@ import (
 // type, or a subtree of znodes. Accounts decide who is rejected at a limit, before a command is
 // proposed. They are derived and private, and Apply never reads them.
 
+// accountsTables are written only by accountsOwner.
+type accountsTables struct {
+	accounts table[*account] // by the account's key; none has zero bytes
+	ranking  table[*marker]  // by rankKey: the large accounts, largest first
+}
+
+// accountsOwner owns the accounts. It has no commands: the weighed tables call it on each change of
+// size.
+type accountsOwner struct {
+	*accountsTables
+}
+
 // An account's key is the letter of its limit, followed by its name in reports.
 const (
 	metadataAccounts = "m"
@@ -72,29 +84,29 @@ func znodeAccount(key string) string {
 	return znodeAccounts + sharing.PathPattern(path)
 }
 
-// chargeTables makes the weighed tables keep the accounts.
-func (s *State) chargeTables() {
-	to := func(accountOf func(key string) string) func(string, int) {
-		return func(key string, bytes int) { s.charge(accountOf(key), bytes) }
+// chargeZnode, chargeGroup, chargeTransaction and chargeConfig are the charge functions of tables.
+func (s *accountsOwner) chargeZnode(key string, bytes int) {
+	owner := znodeAccount(key)
+	s.charge(owner, bytes)
+	if strings.HasPrefix(owner, znodeAccounts+groupsDir) {
+		s.charge(groupZnodes, bytes)
 	}
-	s.znodes.charge = func(key string, bytes int) {
-		owner := znodeAccount(key)
-		s.charge(owner, bytes)
-		if strings.HasPrefix(owner, znodeAccounts+groupsDir) {
-			s.charge(groupZnodes, bytes)
-		}
-	}
-	s.transactions.charge = to(transactionAccount)
-	s.configs.charge = to(configAccount)
-	s.groups.charge = to(groupAccount)
-	s.legacies.charge = to(groupAccount)
-	s.offsets.charge = to(groupAccount)
-	s.staged.charge = to(groupAccount)
-	s.shares.charge = to(groupAccount)
+}
+
+func (s *accountsOwner) chargeGroup(key string, bytes int) {
+	s.charge(groupAccount(key), bytes)
+}
+
+func (s *accountsOwner) chargeTransaction(key string, bytes int) {
+	s.charge(transactionAccount(key), bytes)
+}
+
+func (s *accountsOwner) chargeConfig(key string, bytes int) {
+	s.charge(configAccount(key), bytes)
 }
 
 // charge adds bytes, which may be negative, to an account.
-func (s *State) charge(key string, bytes int) {
+func (s *accountsOwner) charge(key string, bytes int) {
 	before := s.balance(key)
 	after := before + bytes
 	if after == 0 {
@@ -113,7 +125,7 @@ func (s *State) charge(key string, bytes int) {
 	}
 }
 
-func (t *tables) balance(key string) int {
+func (t *accountsTables) balance(key string) int {
 	if a, ok := t.accounts.get(key); ok {
 		return a.bytes
 	}

@@ -1,11 +1,66 @@
 package state
 
 import (
+	"bytes"
+	"slices"
+
 	"google.golang.org/protobuf/proto"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
+
+// backupTables are written only by backupOwner.
+type backupTables struct {
+	tiers          table[*Tier]          // by topicPartitionKey
+	topicRestores  table[*TopicRestore]  // by topic ID; Pending counts the topic's restoreTargets
+	restoreTargets table[*RestoreTarget] // by topicPartitionKey
+	restoreGaps    table[*RestoreGap]    // by topicPartitionKey and keyU64(From)
+}
+
+// backupOwner owns the backup's state and every reference to object storage. A topic's rows outlive
+// its deletion until that is final. A restore imports rows through nearly all other owners.
+type backupOwner struct {
+	*applying
+	*backupTables
+
+	envelope interface {
+		savepoint() (undo func())
+	}
+	clusterOwner interface {
+		importDefaults(src *View)
+		raiseControllerEpoch(epoch int32)
+	}
+	topicsOwner interface {
+		createTopic(c *statepb.CreateTopic) *statepb.Result
+		partitionByID(topic []byte, n int32) (*Topic, *Partition, *statepb.Result)
+		putPartition(t *Topic, n int32, p *Partition, zx id.ZXID)
+		putTopic(t *Topic)
+		setLeader(p *Partition, to id.BrokerID, resigned bool)
+	}
+	configsOwner interface {
+		importConfig(c *Config)
+		pauseRetention()
+	}
+	znodesOwner interface {
+		importZnodes(src *View)
+		raiseNextSession(next int64)
+	}
+	groupsOwner interface {
+		putGroupRow(g *Group)
+	}
+	offsetsOwner interface {
+		importOffset(group, topic string, o Offset, keepStat bool)
+		importShare(group string, t *statepb.RestoredTopic, p SharePartition)
+	}
+	transactionsOwner interface {
+		initTransactionalID(c *statepb.InitTransactionalId) *statepb.Result
+		raiseNextProducer(next int64)
+	}
+	mirrorsOwner interface {
+		importMirrors(src *View)
+	}
+}
 
 // Backup returns a copy of the backup's state, for SetBackupState. It is never nil.
 func (v *View) Backup() *statepb.BackupState {
@@ -31,7 +86,7 @@ func (v *View) LostTiers() *statepb.LostTiers {
 	return lost
 }
 
-func (s *State) setBackupState(c *statepb.SetBackupState) *statepb.Result {
+func (s *backupOwner) setBackupState(c *statepb.SetBackupState) *statepb.Result {
 	if c.State == nil || c.State.Version != s.meta.Backup.GetVersion() {
 		return s.refuse(statepb.Code_STALE, "the backup's state was changed by another request")
 	}
@@ -39,8 +94,22 @@ func (s *State) setBackupState(c *statepb.SetBackupState) *statepb.Result {
 	return &statepb.Result{Epoch: s.meta.Backup.Version}
 }
 
-func (s *State) putBackupState(b *statepb.BackupState) {
+func (s *backupOwner) putBackupState(b *statepb.BackupState) {
 	next := proto.CloneOf(b)
 	next.Version = max(s.meta.Backup.GetVersion()+1, uint64(s.index))
 	s.meta.Backup = next
+}
+
+// EvictionHeld reports whether a topic's local records may be their only copy although a tier row
+// covers them: their objects are lost, or the store has changed and is not checked yet.
+func (v *View) EvictionHeld(topic id.TopicID) bool {
+	_, lost := slices.BinarySearchFunc(v.meta.Backup.GetUnevictableTopics(), topic[:], bytes.Compare)
+	return lost || v.meta.Backup.GetUnchecked()
+}
+
+func (s *backupOwner) resumeBackup(before *View) {
+	if b := before.Backup(); b.Mode == statepb.BackupMode_BACKUP_SUPERSEDED { // a recovered cluster may claim the store again
+		b.Mode = statepb.BackupMode_BACKUP_UNCLAIMED
+		s.putBackupState(b)
+	}
 }

@@ -1,8 +1,6 @@
 package state
 
-import (
-	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
-)
+import "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 
 // Deprecated: use GateGenerations.
 const GateBarrier = GateGenerations

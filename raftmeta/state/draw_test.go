@@ -29,7 +29,7 @@ func (f *fixture) begin() {
 	f.ok(mkTopic("t1", 101, []int32{1, 2}))
 	f.ok(&pb.Command{Body: &pb.Command_DeleteTopic{DeleteTopic: &pb.DeleteTopic{Name: "t1", DefaultDelayMs: 1000}}})
 	f.ok(mkTopic("t0", 100, []int32{1, 2, 3}, []int32{2, 3}, []int32{3}))
-	f.ok(setting("topics", "t0", "remote.storage.enable", "true"))
+	f.ok(setKey("topics", "t0", "remote.storage.enable", "true"))
 	f.ok(session())
 	for _, path := range []string{"/a", "/a/b", "/consumers/g0", "/consumers/g0/ids", "/consumers/g0/owners", "/consumers/g0/owners/t0", "/consumers/g0/owners/t1"} {
 		f.ok(create(path, ""))

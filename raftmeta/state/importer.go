@@ -2,7 +2,6 @@ package state
 
 import (
 	"fmt"
-	"math"
 	"slices"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
@@ -31,8 +30,9 @@ type Importer struct {
 func NewImporter(h ImportHeader) *Importer {
 	s := New()
 	s.index, s.wallMs = 1, h.WallMs
-	s.meta.ZXID, s.meta.WallMs, s.meta.ControllerEpoch, s.meta.NextProducer = h.SourceZXID, h.WallMs, h.ControllerEpoch, h.NextProducerID
-	s.bootstrap(&statepb.Bootstrap{ClusterId: h.ClusterID, Level: MaxLevel})
+	s.meta = meta{Controller: id.NoBroker, ZXID: h.SourceZXID, WallMs: h.WallMs,
+		ControllerEpoch: h.ControllerEpoch, NextProducer: h.NextProducerID}
+	s.clusterOwner.bootstrap(&statepb.Bootstrap{ClusterId: h.ClusterID, Level: MaxLevel})
 	s.term = h.Term
 	s.sharedZXID = s.zxid()
 	return &Importer{s: s, stats: map[string]Stat{}}
@@ -40,30 +40,13 @@ func NewImporter(h ImportHeader) *Importer {
 
 // AddBroker adds a node that has yet to register.
 func (im *Importer) AddBroker(b Broker) {
-	b.Liveness, b.Visible, b.Epoch, b.MinLevel, b.MaxLevel = Fenced, false, id.BrokerEpoch(im.s.index), MinLevel, MaxLevel
-	im.s.brokers.put(keyU32(uint32(b.ID)), &b)
+	im.s.brokersOwner.adoptBroker(b)
 }
 
 // AddTopic adds a topic with the Replicas, ISR and LeaderEpoch of each partition. The first member
 // of an ISR that registers becomes the leader.
 func (im *Importer) AddTopic(name string, topicID id.TopicID, partitions []Partition) error {
-	s := im.s
-	c := &statepb.CreateTopic{Name: name, TopicId: topicID[:]}
-	for i := range partitions {
-		a := &statepb.Assignment{}
-		for _, b := range partitions[i].Replicas {
-			a.Replicas = append(a.Replicas, int32(b))
-		}
-		c.Assignments = append(c.Assignments, a)
-	}
-	if r := s.createTopic(c); r.Code != statepb.Code_OK {
-		return fmt.Errorf("topic %s: %s", name, r.Text)
-	}
-	for i := range partitions {
-		p, _ := s.partition(name, int32(i)) // no View has the row yet
-		p.ISR, p.LeaderEpoch = partitions[i].ISR, partitions[i].LeaderEpoch
-	}
-	return nil
+	return im.s.topicsOwner.adoptTopic(name, topicID, partitions)
 }
 
 // AddConfig sets the dynamic configuration of an entity.
@@ -72,7 +55,7 @@ func (im *Importer) AddConfig(typ, name string, values map[string]string) error 
 	for key, value := range values { // writeConfig sorts them
 		c.Entries = append(c.Entries, &statepb.ConfigEntry{Name: key, Value: value})
 	}
-	if r := im.s.setConfig(c); r.Code != statepb.Code_OK {
+	if r := im.s.configsOwner.setConfig(c); r.Code != statepb.Code_OK {
 		return fmt.Errorf("configuration of %s %s: %s", typ, name, r.Text)
 	}
 	return nil
@@ -84,20 +67,15 @@ func (im *Importer) AddZnode(path string, z Znode, container bool, ttlMs int64) 
 	s := im.s
 	s.changes = s.changes[:0]
 	if !IsRoot(path) {
-		if r := s.createZnode(0, &statepb.CreateZnode{Path: path, Data: z.Data, Null: z.Null, Container: container, TtlMs: ttlMs}); r.Code != statepb.Code_OK {
+		if r := s.znodesOwner.createZnode(0, &statepb.CreateZnode{Path: path, Data: z.Data, Null: z.Null, Container: container, TtlMs: ttlMs}); r.Code != statepb.Code_OK {
 			return fmt.Errorf("znode %s: %s", path, r.Text)
 		}
 	}
-	if stored, ok := s.znodes.get(znodeKey(path)); ok {
-		next := *stored
-		next.Data, next.Null, next.ACL = z.Data, z.Null, z.ACL
-		s.znodes.put(znodeKey(path), &next)
+	if s.znodesOwner.adoptContent(path, &z) {
 		im.stats[path] = z.Stat
 		return nil
 	}
-	p := ParsePath(path)
-	o, _ := s.offset(p.Group, p.Topic, p.Partition)
-	o.Czxid, o.Mzxid, o.Ctime, o.Mtime, o.Version = z.Stat.Czxid, z.Stat.Mzxid, z.Stat.Ctime, z.Stat.Mtime, z.Stat.Version
+	s.offsetsOwner.adoptOffsetStat(ParsePath(path), z.Stat)
 	return nil
 }
 
@@ -109,7 +87,7 @@ func (im *Importer) AddGroup(g Group) {
 		row.bytes = row.size()
 		g.Members[i] = &row
 	}
-	im.s.putGroupRow(&g)
+	im.s.groupsOwner.putGroupRow(&g)
 }
 
 // GroupOffset is an offset with its group and topic.
@@ -122,7 +100,7 @@ type GroupOffset struct {
 func (im *Importer) AddOffset(o GroupOffset) {
 	row := o.Offset
 	row.Since = uint64(im.s.index)
-	im.s.putOffset(o.Group, o.Topic, &row, im.s.zxid())
+	im.s.offsetsOwner.putOffset(o.Group, o.Topic, &row, im.s.zxid())
 	row.Mtime = o.Offset.Mtime
 	im.s.changes = im.s.changes[:0]
 }
@@ -130,43 +108,14 @@ func (im *Importer) AddOffset(o GroupOffset) {
 // AddTransaction adds a transactional id with its ID, Producer, TimeoutMs, Phase, BeganWall and
 // Partitions. pending are the offsets of an open transaction.
 func (im *Importer) AddTransaction(t Transaction, pending []GroupOffset) {
-	s := im.s
-	t.Former, t.Marker, t.Began = ProducerEpoch{ID: -1}, t.Producer, s.index
-	if t.Producer.Epoch == math.MaxInt16 { // Kafka uses the last epoch only to fence a producer
-		t.Producer = ProducerEpoch{ID: s.newProducerID()}
-	}
-	if t.MarkersMissing() {
-		t.Partitions.Each(func(p TopicIDPartition, _ int32) { s.markers.put(markerKey(p, t.ID), &marker{}) })
-	}
-	byGroup := map[string][]stagedOffset{}
-	for _, o := range pending {
-		topic, ok := s.topics.get(o.Topic)
-		if !ok {
-			continue
-		}
-		if byGroup[o.Group] == nil {
-			t.Groups = append(t.Groups, o.Group)
-		}
-		o.Offset.Mzxid, o.Offset.Since = s.meta.ZXID, uint64(s.index)
-		byGroup[o.Group] = append(byGroup[o.Group], stagedOffset{o.Topic, topic.ID, o.Offset})
-	}
-	for _, g := range t.Groups {
-		slices.SortFunc(byGroup[g], compareStaged)
-		s.staged.put(keyName(g)+t.ID, &staged{byGroup[g]})
-	}
-	s.putTransaction(&t)
+	im.s.transactionsOwner.adoptTransaction(t, pending)
 }
 
 // Finish returns the state. The Importer must not be used afterwards.
 func (im *Importer) Finish() *State {
 	s := im.s
-	for path, stat := range im.stats {
-		if z, ok := s.znodes.get(znodeKey(path)); ok {
-			stat.Children, stat.EphemeralOwner, stat.Creates = z.Stat.Children, z.Stat.EphemeralOwner, max(stat.Creates, z.Stat.Creates)
-			z.Stat = stat
-		}
-	}
-	s.recountQuotas()
+	s.znodesOwner.adoptStats(im.stats)
+	s.znodesOwner.recountQuotas()
 	s.sharedZXID, s.changes = 0, nil
 	s.view = s.freeze()
 	return s

@@ -1,11 +1,6 @@
 package state
 
-import (
-	"slices"
-	"strings"
-
-	"github.com/barnabas-mq/barnabas/internal/id"
-)
+import "strings"
 
 // index lists a table's keys in a second order, or those of a subset of its rows, so that a command
 // need not scan the table. The table's put and del maintain it. It is in no snapshot and not in the
@@ -63,80 +58,3 @@ func (x *index) firstSuffix(prefix string) (suffix string, found bool) {
 	})
 	return suffix, found
 }
-
-// indexTables defines the indexes and counters of a State's tables.
-func (s *State) indexTables() {
-	s.offsets.index.define(func(key string) string { // topic, group, chunk
-		group, rest, _ := strings.Cut(key, "\x00")
-		topic, chunk, _ := strings.Cut(rest, "\x00")
-		return topic + "\x00" + group + "\x00" + chunk
-	}, nil)
-	s.shares.index.define(func(key string) string { // topic ID, group, partition
-		group, rest, _ := strings.Cut(key, "\x00")
-		n := min(len(rest), len(id.TopicID{}))
-		return rest[:n] + group + "\x00" + rest[n:]
-	}, nil)
-	s.restorable.index.define(func(key string) string { // topic ID, expiry
-		n := min(len(key), 8)
-		return key[n:] + key[:n]
-	}, nil)
-	s.transactions.index.define(func(key string) string { return key },
-		func(r row) bool { t := r.(*Transaction); return t.Phase == Ongoing || t.MarkersMissing() })
-
-	s.offsets.count = func(_ string, c *offsets) int { return len(c.rows) }
-	s.ephemerals.count = func(key string, _ *marker) int {
-		if key >= keyU64(1<<63) { // a container or TTL znode
-			return 0
-		}
-		return 1
-	}
-}
-
-// groupsOf returns the groups that have offsets or share state in a topic, in ascending name.
-func (t *tables) groupsOf(topic string, topicID id.TopicID) (groups []*Group) {
-	names := append(t.offsets.index.suffixes(keyName(topic)), t.shares.index.suffixes(string(topicID[:]))...)
-	for i := range names {
-		names[i], _, _ = strings.Cut(names[i], "\x00")
-	}
-	slices.Sort(names)
-	for _, name := range slices.Compact(names) {
-		if g, ok := t.groups.get(name); ok {
-			groups = append(groups, g)
-		}
-	}
-	return groups
-}
-
-// TopicGroups calls fn for each group that has offsets or share state in a topic, in ascending name,
-// until it returns false.
-func (v *View) TopicGroups(topic string, topicID id.TopicID, fn func(*Group) bool) {
-	slices.Values(v.groupsOf(topic, topicID))(fn)
-}
-
-// GroupsFrom is Groups for the names from first on. It lets a periodic scan proceed in steps.
-func (v *View) GroupsFrom(first string, fn func(*Group) bool) {
-	ascend(v.groups.rows, first, func(_ string, g *Group) bool { return fn(g) })
-}
-
-// Legacies calls fn for each group's published generation until it returns false.
-func (v *View) Legacies(fn func(*Legacy) bool) { walk(v.legacies.rows, "", fn) }
-
-func (t *tables) unfinishedTransactions() (all []*Transaction) {
-	for _, name := range t.transactions.index.suffixes("") {
-		row, _ := t.transactions.get(name)
-		all = append(all, row)
-	}
-	return all
-}
-
-// UnfinishedTransactions calls fn for each transaction that is open or lacks markers, in ascending ID,
-// until it returns false.
-func (v *View) UnfinishedTransactions(fn func(*Transaction) bool) {
-	slices.Values(v.unfinishedTransactions())(fn)
-}
-
-// TopicsVersion is a comparable token. Equal tokens imply equal topics and partition counts.
-type TopicsVersion struct{ rows *tree[*Topic] }
-
-// TopicsVersion returns the token for v's topics.
-func (v *View) TopicsVersion() TopicsVersion { return TopicsVersion{v.topics.rows} }

@@ -7,4 +7,4 @@ import "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 // MaxLevel is the newest feature level that this build can serve.
 const MaxLevel = newestLevel
 
-func (s *State) nextLevel(*statepb.Command) *statepb.Result { return nil }
+func (s *clusterOwner) nextLevel(*statepb.Command) *statepb.Result { return nil }

@@ -8,7 +8,7 @@ import "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 // rolling upgrades.
 const MaxLevel = newestLevel + 1
 
-func (s *State) nextLevel(c *statepb.Command) *statepb.Result {
+func (s *clusterOwner) nextLevel(c *statepb.Command) *statepb.Result {
 	if a := c.GetAnnotate(); a != nil {
 		s.meta.Note = a.Note
 		return &statepb.Result{}

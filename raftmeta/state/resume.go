@@ -73,14 +73,7 @@ func (v *View) Away(b id.BrokerID) bool {
 // markers were then probably written, and a second commit marker would commit a later transaction
 // of the same producer epoch. They are therefore turned into aborts.
 func (s *State) Outdated() {
-	s.view.Transactions(func(old *Transaction) bool {
-		if old.MarkersMissing() && !old.hadOwnEpoch() {
-			t := *old
-			t.Phase = Aborted
-			s.putTransaction(&t)
-		}
-		return true
-	})
+	s.transactionsOwner.abortOutdated(s.view)
 	s.view = s.freeze()
 }
 
@@ -94,92 +87,25 @@ func (s *State) Resume(after id.Index, term id.Term, now time.Time) *Snapshot {
 	apart := id.Index(now.Nanosecond() % (1 << counterShift / 2))
 	s.index, s.term, s.changes = id.Index(next.number(0))+apart, max(max(s.term, term)+leap, id.Term(next)), nil
 	zx := s.zxid()
-	if s.meta.Level >= RecoveriesLevel {
-		s.meta.Recoveries = append(slices.Clip(s.meta.Recoveries), s.index)
-	}
-	s.meta.NextProducer = next.number(s.meta.NextProducer)
-	s.meta.NextSession = next.number(s.meta.NextSession)
-	s.meta.ControllerEpoch = next.epoch(s.meta.ControllerEpoch)               // logs reject markers with an older coordinator epoch
-	if b := s.view.Backup(); b.Mode == statepb.BackupMode_BACKUP_SUPERSEDED { // a recovered cluster may claim the store again
-		b.Mode = statepb.BackupMode_BACKUP_UNCLAIMED
-		s.putBackupState(b)
-	}
+	s.clusterOwner.recordRecovery()
+	s.transactionsOwner.raiseNextProducer(next.number(s.meta.NextProducer))
+	s.znodesOwner.raiseNextSession(next.number(s.meta.NextSession))
+	s.clusterOwner.raiseControllerEpoch(next.epoch(s.meta.ControllerEpoch))
+	s.backupOwner.resumeBackup(s.view)
 	clear(s.sequences)
-	for _, b := range s.view.LiveBrokers() {
-		fenced := *b
-		fenced.Liveness = Fenced
-		s.brokers.put(keyU32(uint32(b.ID)), &fenced)
-	}
-	resume := func(p *Partition) {
-		p.Leader, p.GraceNeeded = id.NoBroker, true
-		p.Unsure = s.meta.Level >= UnsureLevel
-		p.MetadataLost = p.Unsure
-		p.LeaderEpoch = id.LeaderEpoch(next.epoch(int32(p.LeaderEpoch)))
-		p.Epoch = id.PartitionEpoch(next.epoch(int32(p.Epoch)))
-		p.clearEligible() // the ISR may have committed more since
-	}
-	s.eachPartition(func(t *Topic, n int32, old *Partition) {
-		p := *old
-		resume(&p)
-		s.putPartition(t, n, &p, zx)
-	})
-	s.changeDeletedPartitions(resume)
-	s.writeConfig("brokers", AllBrokers, []*statepb.ConfigEntry{{Name: RetentionPaused, Value: "true"}}, false)
-	s.view.Groups(func(old *Group) bool {
-		if old.Generation > 0 {
-			s.putGroupRow(old.advanceEpochs(next.epoch(old.Generation) - old.Generation))
-		}
-		return true
-	})
-	// Producer epochs are too small to jump, so producers get new IDs. Partition leaders end the
-	// old IDs' open transactions.
-	s.view.Transactions(func(old *Transaction) bool {
-		t := *old
-		if t.Phase == Ongoing {
-			s.finishTransaction(&t, Aborted, bumpEpoch)
-		} else if t.MarkersMissing() && t.hadOwnEpoch() {
-			t.Marker = t.Former // the next transaction may be open in the logs, with the next epoch
-		}
-		t.Producer, t.Former = ProducerEpoch{ID: s.newProducerID()}, ProducerEpoch{ID: -1}
-		s.putTransaction(&t)
-		return true
-	})
+	s.brokersOwner.resumeBrokers(s.view)
+	s.topicsOwner.resumePartitions(next, zx)
+	s.configsOwner.pauseRetention()
+	s.groupsOwner.resumeGroups(s.view, next)
+	s.transactionsOwner.resumeTransactions(s.view)
 	// A session may have lost an acknowledged lock or claim, so its client must start a new one.
 	s.view.Sessions(func(old *Session) bool {
-		s.closeSession(&statepb.CloseSession{Session: int64(old.ID), AttachEpoch: old.AttachEpoch}, false)
+		s.znodesOwner.closeSession(&statepb.CloseSession{Session: int64(old.ID), AttachEpoch: old.AttachEpoch}, false)
 		return true
 	})
 	s.changes = nil
 	s.view = s.freeze()
 	return s.Snapshot()
-}
-
-// advanceEpochs returns a copy of g with its generation and all member epochs raised equally, to
-// values that no client has seen.
-func (g *Group) advanceEpochs(by int32) *Group {
-	next := *g
-	next.Generation += by
-	next.Members = make([]*Member, len(g.Members))
-	for i, old := range g.Members {
-		m := *old
-		if old.Consumer != nil {
-			part := *old.Consumer
-			m.Consumer, part.Epoch, part.Previous = &part, advanceEpoch(part.Epoch, by), advanceEpoch(part.Previous, by)
-		}
-		if old.Streams != nil {
-			part := *old.Streams
-			m.Streams, part.Epoch, part.Previous = &part, advanceEpoch(part.Epoch, by), advanceEpoch(part.Previous, by)
-		}
-		next.Members[i] = &m
-	}
-	return &next
-}
-
-func advanceEpoch(epoch, by int32) int32 {
-	if epoch < 0 { // StaticLeft
-		return epoch
-	}
-	return epoch + by
 }
 
 // RetentionPaused is the cluster-wide setting that stops retention, compaction and the expiry of
@@ -192,15 +118,4 @@ func (v *View) RetentionPaused() bool { return v.retentionPaused() }
 func (t *tables) retentionPaused() bool {
 	text, _ := t.brokerSettings(id.NoBroker).Get(RetentionPaused)
 	return strings.EqualFold(strings.TrimSpace(text), "true")
-}
-
-// recoveredEpoch is the first leader epoch of a partition that is added to a topic, if the topic
-// went through a recovery, and otherwise 0. The lost metadata may have had that partition, so its
-// leader must look for existing logs, in an epoch above theirs.
-func (s *State) recoveredEpoch(t *Topic) id.LeaderEpoch {
-	first, ok := s.partition(t.Name, 0)
-	if !ok || s.meta.Level < Release03Level || len(s.meta.Recoveries) == 0 || t.Mirror != "" || !Leapt(0, first.LeaderEpoch) {
-		return 0
-	}
-	return first.LeaderEpoch
 }

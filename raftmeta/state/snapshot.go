@@ -236,7 +236,6 @@ func Restore(in io.Reader, track bool) (*State, error) {
 	if err := s.derive(); err != nil {
 		return nil, err
 	}
-	s.acls = s.index
 	s.view = s.freeze()
 	return s, nil
 }
@@ -308,4 +307,10 @@ func (s *State) restoreSection(r *snapReader, table byte) error {
 		}
 	}
 	return fmt.Errorf("%w: unknown section %d (written by a newer build)", ErrSnapshot, table)
+}
+
+// RemoveMirrorCredentials prepares a private copy of the state for a backup.
+func (s *State) RemoveMirrorCredentials() {
+	s.mirrorsOwner.removeCredentials()
+	s.view = s.freeze()
 }

@@ -363,7 +363,7 @@ func TestDeletedTopicsAreRemembered(t *testing.T) {
 		t.Errorf("after one deletion: %v", got)
 	}
 	for n := range maxDeleted {
-		f.s.rememberDeleted(id.TopicID{2, byte(n), byte(n >> 8)}, f.s.zxid())
+		f.s.topicsOwner.rememberDeleted(id.TopicID{2, byte(n), byte(n >> 8)}, f.s.zxid())
 	}
 	if got := remove(3); len(got) != maxDeleted || got[id.TopicID(topicID(1))] || !got[id.TopicID(topicID(3))] {
 		t.Errorf("%d topics are remembered; the first: %v, the last: %v", len(got), got[id.TopicID(topicID(1))], got[id.TopicID(topicID(3))])
@@ -701,11 +701,11 @@ func TestBrokerZnodesHaveReservedOwners(t *testing.T) {
 	ses := f.ok(session())
 	b, _ := f.s.View().Broker(7)
 	z, ok := f.s.View().Znode("/controller")
-	if !ok || b.Stat.EphemeralOwner != brokerOwner|7 || z.Stat.EphemeralOwner != brokerOwner|7 || ses.Value >= brokerOwner || ses.Value <= 0 {
+	if !ok || b.Stat.EphemeralOwner != brokerEphemeral|7 || z.Stat.EphemeralOwner != brokerEphemeral|7 || ses.Value >= brokerEphemeral || ses.Value <= 0 {
 		t.Fatalf("broker %x, controller %x, session %x", b.Stat.EphemeralOwner, z.Stat.EphemeralOwner, ses.Value)
 	}
-	f.want(pb.Code_SESSION_EXPIRED, ephemeral(brokerOwner|7, 1, "/mine"))
-	if again := roundTrip(t, f.s); len(again.View().Ephemerals(id.SessionID(brokerOwner|7))) != 0 {
+	f.want(pb.Code_SESSION_EXPIRED, ephemeral(brokerEphemeral|7, 1, "/mine"))
+	if again := roundTrip(t, f.s); len(again.View().Ephemerals(id.SessionID(brokerEphemeral|7))) != 0 {
 		t.Fatal("a broker's znode is some session's ephemeral")
 	}
 }

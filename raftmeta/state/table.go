@@ -6,7 +6,8 @@ import (
 	"strings"
 )
 
-// row is what a table holds: a pointer to an immutable struct.
+// row is what a table holds: a pointer to an immutable struct. Views share rows, so an owner changes
+// a copy and puts that.
 type row interface {
 	encode(*enc)
 	decode(*dec)
@@ -228,3 +229,13 @@ func znodePath(key string) (path string, ok bool) {
 }
 
 func ephemeralKey(session int64, path string) string { return keyU64(uint64(session)) + path }
+
+// marker is a row that is only a key.
+type marker struct{}
+
+func (*marker) encode(*enc) {}
+func (*marker) decode(d *dec) {
+	for d.next() {
+		d.unknown()
+	}
+}

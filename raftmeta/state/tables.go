@@ -1,56 +1,28 @@
 package state
 
-import "fmt"
-
 // Section numbers, in snapshots and the state hash, of the state that is not in a table.
 const (
 	tMeta = iota + 1
 	tSequences
 )
 
-// tables are the rows of the state: those that Apply writes, or those that a View shows.
+// tables are the rows of the state: those that Apply writes, or those that a View shows. Its methods
+// only read, so Views and all owners share them.
 //
-// To add a table, give its row type encode and decode, and add a field here and its line in all.
-// Then views, snapshots and the state hash have it.
+// To add a table, give its row type encode and decode, and add a field to its owner's tables and a
+// line to all. Then views, snapshots and the state hash have it.
 type tables struct {
-	brokers    table[*Broker]     // by keyU32(id)
-	topics     table[*Topic]      // by name
-	names      table[*Topic]      // by id: 16 bytes
-	partitions table[*partitions] // by partitionsKey
-	configs    table[*Config]     // by keyNames(type, name)
-	sessions   table[*Session]    // by keyU64(id)
-	znodes     table[*Znode]      // by znodeKey
-	ephemerals table[*marker]     // by ephemeralKey: also containers, and nodes with a time to live
-	groups     table[*Group]      // by name
-	offsets    table[*offsets]    // by offsetsKey
-	legacies   table[*Legacy]     // by group
-	fences     table[*Fence]      // by fenceKey
-
-	transactions table[*Transaction] // by transactional id
-	staged       table[*staged]      // by keyName(group) and transactional id
-	markers      table[*marker]      // by markerKey: transaction markers yet to be written
-
-	shares table[*SharePartition] // by sharePartitionKey
-
-	parts   table[*part]           // by keyU32(number): the incomplete multi-part command
-	deleted table[*marker]         // by keyU64(zxid of the deletion) and topic id: the last topics that were deleted
-	dirs    table[*dirAssignments] // by dirAssignmentsKey: replicas outside their broker's first log directory
-
-	restorable  table[*DeletedTopic] // by DeletedTopic.key
-	keptMarkers table[*KeptMarker]   // by topicPartitionKey, keyU32(leader epoch) and keyU64(producer ID)
-	purges      table[*purge]        // by topic name: deleted topics that still have offsets
-
-	claims table[*marker] // by claimKey: the owner znodes of sessions
-
-	mirrors table[*Mirror] // by name
-
-	tiers          table[*Tier]          // by topicPartitionKey
-	topicRestores  table[*TopicRestore]  // by topic ID
-	restoreTargets table[*RestoreTarget] // by topicPartitionKey
-	restoreGaps    table[*RestoreGap]    // by topicPartitionKey and keyU64(From)
-
-	accounts table[*account] // see accounts.go
-	ranking  table[*marker]  // by rankKey: the large accounts, largest first
+	envelopeTables
+	brokersTables
+	topicsTables
+	configsTables
+	znodesTables
+	groupsTables
+	offsetsTables
+	transactionsTables
+	mirrorsTables
+	backupTables
+	accountsTables
 }
 
 // registered is a table with its number in snapshots and in the state hash.
@@ -108,39 +80,7 @@ func (t *tables) all() []registered {
 
 // derive fills the derived tables after a restore.
 func (s *State) derive() error {
-	s.topics.rows.Scan(func(_ string, t *Topic) bool {
-		s.names.put(string(t.ID[:]), t)
-		s.total += int(t.Partitions)
-		return true
-	})
-	s.partitions.rows.Scan(func(_ string, c *partitions) bool {
-		for _, p := range c.rows {
-			if p.Reassigned() {
-				s.moving++
-			}
-		}
-		return true
-	})
-	s.transactions.rows.Scan(func(_ string, t *Transaction) bool {
-		if t.MarkersMissing() {
-			t.Partitions.Each(func(p TopicIDPartition, _ int32) { s.markers.put(markerKey(p, t.ID), &marker{}) })
-		}
-		return true
-	})
-	var err error
-	s.znodes.rows.Scan(func(key string, z *Znode) bool {
-		path, ok := znodePath(key)
-		if !ok {
-			err = fmt.Errorf("%w: a znode's key without a parent", ErrSnapshot)
-			return false
-		}
-		if o := z.Stat.EphemeralOwner; o < 0 || o >= firstSession && o < brokerOwner {
-			s.ephemerals.put(ephemeralKey(o, path), &marker{})
-		}
-		if key, ok := s.claimKey(path, z); ok {
-			s.claims.put(key, &marker{})
-		}
-		return true
-	})
-	return err
+	s.topicsOwner.deriveTopics()
+	s.transactionsOwner.deriveMarkers()
+	return s.znodesOwner.deriveZnodes()
 }

@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"reflect"
+	"strings"
 	"testing"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
@@ -14,7 +15,13 @@ import (
 func TestTablesAreRegistered(t *testing.T) {
 	var ts tables
 	all, last := ts.all(), byte(tSequences)
-	if fields := reflect.TypeFor[tables]().NumField(); len(all) != fields {
+	fields := 0
+	for _, f := range reflect.VisibleFields(reflect.TypeFor[tables]()) {
+		if strings.HasPrefix(f.Type.Name(), "table[") {
+			fields++
+		}
+	}
+	if len(all) != fields {
 		t.Errorf("%d of %d tables are registered", len(all), fields)
 	}
 	seen := map[anyTable]bool{}

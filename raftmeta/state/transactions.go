@@ -5,245 +5,53 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// TransactionPhase is the state of a transactional ID's latest transaction.
-type TransactionPhase uint8
+// transactionsTables are written only by transactionsOwner.
+type transactionsTables struct {
+	transactions table[*Transaction] // by transactional ID; the index has the Unfinished ones
+	staged       table[*staged]      // by keyName(group) and transactional ID; only while it is Ongoing
+	markers      table[*marker]      // by markerKey: the Partitions of transactions with MarkersMissing
+	keptMarkers  table[*KeptMarker]  // by topicPartitionKey, keyU32(leader epoch) and keyU64(producer ID)
+}
 
-// Committed and Aborted are final, whether or not the markers have been written.
-const (
-	NoTransaction TransactionPhase = iota
-	Ongoing
-	Committed
-	Aborted
-)
+// transactionsOwner owns producer IDs, transactional IDs and what their transactions have pending.
+// The state transitions are listed in transactions_commands.go.
+type transactionsOwner struct {
+	*applying
+	*transactionsTables
 
-// String is Kafka's name of the state (TransactionState).
-func (t *Transaction) String() string {
-	switch {
-	case t.Phase == Ongoing:
-		return "Ongoing"
-	case t.Phase == Committed && t.MarkersMissing():
-		return "PrepareCommit"
-	case t.Phase == Committed:
-		return "CompleteCommit"
-	case t.Phase == Aborted && t.MarkersMissing():
-		return "PrepareAbort"
-	case t.Phase == Aborted:
-		return "CompleteAbort"
+	topicsOwner interface {
+		commitToDeleted(group string, o stagedOffset, zx id.ZXID) bool
 	}
-	return "Empty"
-}
-
-// ProducerEpoch is a producer ID and epoch.
-type ProducerEpoch struct {
-	ID    int64
-	Epoch int16
-}
-
-func (p *ProducerEpoch) encode(e *enc) { e.i64(1, p.ID); e.i64(2, int64(p.Epoch)) }
-
-func (p *ProducerEpoch) decode(d *dec) {
-	for d.next() {
-		switch d.num {
-		case 1:
-			p.ID = d.i64()
-		case 2:
-			p.Epoch = int16(d.i64())
-		default:
-			d.unknown()
-		}
+	znodesOwner interface {
+		touchRendered(path string, zx id.ZXID)
+	}
+	offsetsOwner interface {
+		offsetRow(c *statepb.CommitOffsets, it *statepb.OffsetItem) Offset
+		putOffset(g, topic string, o *Offset, zx id.ZXID)
+		validateCommit(c *statepb.CommitOffsets, transactional bool) *statepb.Result
+	}
+	accountsOwner interface {
+		chargeGroup(key string, bytes int)
+		chargeTransaction(key string, bytes int)
 	}
 }
 
-// Transaction is the state of a transactional ID: its producer and its latest transaction.
-type Transaction struct {
-	ID       string
-	Producer ProducerEpoch
-	// Former is Producer before the last epoch bump, kept to recognize retries.
-	Former    ProducerEpoch
-	TimeoutMs int32
-	Phase     TransactionPhase
-	Began     id.Index // the entry that opened the transaction
-	BeganMs   int64    // cluster clock
-	BeganWall int64    // for display only
-	UsedMs    int64    // cluster clock of the last change
-	// Partitions lists the partitions of an ongoing transaction or, once it has ended, those that
-	// still lack its marker.
-	Partitions PartitionSet
-	// Groups lists the groups with pending offsets.
-	Groups []string
-	// Marker is the producer that the markers name.
-	Marker ProducerEpoch
-	// Decided is the entry that ended the last transaction; 0 below Release03Level.
-	Decided id.Index
+// defineTables installs the functions that maintain the tables' indexes and sizes.
+func (s *transactionsOwner) defineTables() {
+	s.transactions.index.define(func(key string) string { return key },
+		func(r row) bool { return r.(*Transaction).Unfinished() })
+	s.transactions.weigh = func(_ string, t *Transaction) int { return t.size() }
+	s.transactions.charge = s.accountsOwner.chargeTransaction
+	s.staged.weigh = func(key string, c *staged) int { return c.size(key) }
+	s.staged.charge = s.accountsOwner.chargeGroup
 }
 
-// MarkersMissing reports whether the transaction has ended with markers still to be written, which
-// blocks the next one.
-func (t *Transaction) MarkersMissing() bool { return t.Phase > Ongoing && len(t.Partitions) > 0 }
-
-// Unfinished reports whether the transaction is open or lacks markers. Its ID must then be kept.
-func (t *Transaction) Unfinished() bool { return t.Phase == Ongoing || t.MarkersMissing() }
-
-// hadOwnEpoch reports whether ending the transaction bumped the epoch, so that its records carry
-// Former. It is valid only while MarkersMissing.
-func (t *Transaction) hadOwnEpoch() bool { return t.Former.ID == t.Marker.ID }
-
-// Takes reports whether a producer may write to a partition in the open transaction.
-func (t *Transaction) Takes(p ProducerEpoch, tp TopicIDPartition) bool {
-	return t.Phase == Ongoing && t.Producer == p && t.Partitions.Has(tp)
-}
-
-// Abort is the command that aborts this open transaction, and no later one, and fences its producer.
-func (t *Transaction) Abort() *statepb.Command {
-	return &statepb.Command{Level: TransactionsLevel, Body: &statepb.Command_EndTransaction{EndTransaction: &statepb.EndTransaction{
-		Id: t.ID, Producer: t.Producer.ID, Epoch: int32(t.Producer.Epoch), NextEpoch: true, Began: uint64(t.Began)}}}
-}
-
-func (t *Transaction) encode(e *enc) {
-	e.str(1, t.ID)
-	e.sub(2, t.Producer.encode)
-	e.sub(3, t.Former.encode)
-	e.i64(4, int64(t.TimeoutMs))
-	e.u64(5, uint64(t.Phase))
-	e.u64(6, uint64(t.Began))
-	e.i64(7, t.BeganMs)
-	e.i64(8, t.BeganWall)
-	e.i64(9, t.UsedMs)
-	for _, p := range t.Partitions {
-		e.sub(10, p.encode)
-	}
-	for _, g := range t.Groups {
-		e.put(11, []byte(g))
-	}
-	e.sub(12, t.Marker.encode)
-	e.u64(13, uint64(t.Decided))
-}
-
-func (t *Transaction) decode(d *dec) {
-	for d.next() {
-		switch d.num {
-		case 1:
-			t.ID = d.str()
-		case 2:
-			d.sub(t.Producer.decode)
-		case 3:
-			d.sub(t.Former.decode)
-		case 4:
-			t.TimeoutMs = d.i32()
-		case 5:
-			t.Phase = TransactionPhase(d.u64())
-		case 6:
-			t.Began = id.Index(d.u64())
-		case 7:
-			t.BeganMs = d.i64()
-		case 8:
-			t.BeganWall = d.i64()
-		case 9:
-			t.UsedMs = d.i64()
-		case 10:
-			var p TopicPartitions
-			d.sub(p.decode)
-			t.Partitions = append(t.Partitions, p)
-		case 11:
-			t.Groups = append(t.Groups, d.str())
-		case 12:
-			d.sub(t.Marker.decode)
-		case 13:
-			t.Decided = id.Index(d.u64())
-		default:
-			d.unknown()
-		}
-	}
-}
-
-// stagedOffset is a pending transactional offset commit.
-type stagedOffset struct {
-	topic   string
-	topicID id.TopicID
-	offset  Offset
-}
-
-// staged is what one open transaction commits to one group, by topic and partition.
-type staged struct{ rows []stagedOffset }
-
-func (s *staged) encode(e *enc) {
-	for i := range s.rows {
-		o := &s.rows[i]
-		e.sub(1, func(e *enc) { e.str(1, o.topic); e.bytes(2, o.topicID[:]); e.sub(3, o.offset.encode) })
-	}
-}
-
-func (s *staged) decode(d *dec) {
-	for d.next() {
-		if d.num != 1 {
-			d.unknown()
-			return
-		}
-		var o stagedOffset
-		d.sub(func(d *dec) {
-			for d.next() {
-				switch d.num {
-				case 1:
-					o.topic = d.str()
-				case 2:
-					copy(o.topicID[:], d.raw())
-				case 3:
-					d.sub(o.offset.decode)
-				default:
-					d.unknown()
-				}
-			}
-		})
-		s.rows = append(s.rows, o)
-	}
-}
-
-// markerKey returns the key of a pending transaction marker.
-func markerKey(tp TopicIDPartition, transactionalID string) string {
-	return string(tp.Topic[:]) + keyU32(uint32(tp.Partition)) + transactionalID
-}
-
-// Transaction returns a transactional id.
-func (v *View) Transaction(id string) (*Transaction, bool) { return v.transactions.get(id) }
-
-// Transactions calls fn for each transactional id in ascending order until it returns false.
-func (v *View) Transactions(fn func(*Transaction) bool) { walk(v.transactions.rows, "", fn) }
-
-// TransactionsFrom is Transactions for the IDs from first on.
-func (v *View) TransactionsFrom(first string, fn func(*Transaction) bool) {
-	ascend(v.transactions.rows, first, func(_ string, t *Transaction) bool { return fn(t) })
-}
-
-// MarkersDue calls fn for each transaction that has ended and whose marker a partition lacks, until
-// it returns false.
-func (v *View) MarkersDue(tp TopicIDPartition, fn func(*Transaction) bool) {
-	prefix := markerKey(tp, "")
-	walkKeys(v.markers.rows, prefix, func(k string, _ *marker) bool {
-		t, ok := v.transactions.get(k[len(prefix):])
-		return !ok || fn(t)
-	})
-}
-
-// StagedOffsets calls fn for each pending transactional offset of a group, until it returns false.
-func (v *View) StagedOffsets(group string, fn func(topic string, partition int32, t *Transaction) bool) {
-	walkKeys(v.staged.rows, keyName(group), func(k string, s *staged) bool {
-		t, ok := v.transactions.get(k[len(group)+1:])
-		for i := range s.rows {
-			if o := &s.rows[i]; ok && !fn(o.topic, o.offset.Partition, t) {
-				return false
-			}
+// deriveMarkers rebuilds markers from a snapshot.
+func (s *transactionsOwner) deriveMarkers() {
+	s.transactions.rows.Scan(func(_ string, t *Transaction) bool {
+		if t.MarkersMissing() {
+			t.Partitions.Each(func(p TopicIDPartition, _ int32) { s.markers.put(markerKey(p, t.ID), &marker{}) })
 		}
 		return true
 	})
-}
-
-// OffsetStaged returns a transaction with a pending offset for the group and partition.
-func (v *View) OffsetStaged(group, topic string, partition int32) (by *Transaction, ok bool) {
-	v.StagedOffsets(group, func(in string, n int32, t *Transaction) bool {
-		if in == topic && n == partition {
-			by, ok = t, true
-		}
-		return !ok
-	})
-	return by, ok
 }

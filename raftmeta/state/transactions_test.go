@@ -365,13 +365,13 @@ func TestMemoryOfTransactionalIDs(t *testing.T) {
 	before := heap()
 	for i := range 10_000 {
 		p := &producer{id: fmt.Sprintf("application-%036d", i)}
-		p.pid = s.initTransactionalID(initCommand(p.id, -1, -1).GetInitTransactionalId()).Value
-		s.addToTransaction(p.add(0, 1, 2).GetAddToTransaction())
-		if r := s.endTransaction(p.end(true, true).GetEndTransaction()); r.Code != pb.Code_OK {
+		p.pid = s.transactionsOwner.initTransactionalID(initCommand(p.id, -1, -1).GetInitTransactionalId()).Value
+		s.transactionsOwner.addToTransaction(p.add(0, 1, 2).GetAddToTransaction())
+		if r := s.transactionsOwner.endTransaction(p.end(true, true).GetEndTransaction()); r.Code != pb.Code_OK {
 			t.Fatal(r)
 		}
 		row, _ := s.transactions.get(p.id)
-		s.clearMarkers(row, func(TopicIDPartition) bool { return true })
+		s.transactionsOwner.clearMarkers(row, func(TopicIDPartition) bool { return true })
 		s.view, s.changes = s.freeze(), nil
 	}
 	took := heap() - before

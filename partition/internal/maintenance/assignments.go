@@ -17,7 +17,7 @@ import (
 )
 
 // The metadata records each replica's log directory, so that clients learn which replicas are
-// offline with it (raftmeta/state/dirs.go). Every disk check compares the metadata with the actual
+// offline with it (raftmeta/state/brokers_dirs.go). Every disk check compares the metadata with the actual
 // placement, which also retries rejected updates.
 
 // DirReporter keeps the log directory assignments in the metadata up to date.

@@ -1,0 +1,74 @@
+package state
+
+import "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+
+// The Raft leader splits its own oversized commands across entries. Apply buffers the parts and
+// executes the command atomically with the last one.
+
+// partSize is the bytes per entry, small enough not to delay Raft heartbeats and other commands.
+const partSize = 256 << 10
+
+// part is a buffered fragment of a command.
+type part struct {
+	command uint64
+	data    []byte
+}
+
+func (p *part) encode(e *enc) {
+	e.u64(1, p.command)
+	e.bytes(2, p.data)
+}
+
+func (p *part) decode(d *dec) {
+	for d.next() {
+		switch d.num {
+		case 1:
+			p.command = d.u64()
+		case 2:
+			p.data = d.copy()
+		default:
+			d.unknown()
+		}
+	}
+}
+
+// Cut splits an encoded Command into parts. id must be unique per command.
+func Cut(id uint64, encoded []byte) (parts []*statepb.Command) {
+	for n := uint32(0); n == 0 || len(encoded) > 0; n++ {
+		size := min(len(encoded), partSize)
+		parts = append(parts, &statepb.Command{Version: CommandVersion, Level: PartsLevel, Body: &statepb.Command_Part{
+			Part: &statepb.Part{Command: id, Number: n, Data: encoded[:size], Last: size == len(encoded)}}})
+		encoded = encoded[size:]
+	}
+	return parts
+}
+
+// applyPart buffers a part, and executes the command at the last one. A first part discards any
+// incomplete command.
+func (s *State) applyPart(p *statepb.Part) *statepb.Result {
+	if p.Number == 0 {
+		s.forgetParts()
+	}
+	before, ok := s.parts.get(keyU32(p.Number - 1))
+	if p.Number != uint32(s.parts.size()) || ok && before.command != p.Command {
+		return s.refuse(statepb.Code_OUT_OF_ORDER_SEQUENCE, "part %d of a command has come without those before it", p.Number)
+	}
+	s.parts.put(keyU32(p.Number), &part{p.Command, p.Data})
+	if !p.Last {
+		return &statepb.Result{}
+	}
+	var whole []byte
+	s.parts.rows.Scan(func(_ string, p *part) bool { whole = append(whole, p.data...); return true })
+	s.forgetParts()
+	c, err := unmarshalCommand(whole)
+	if err != nil {
+		return s.refuse(statepb.Code_INVALID, "the parts are no command: %v", err)
+	}
+	return s.command(c)
+}
+
+func (s *State) forgetParts() {
+	for n := s.parts.size(); n > 0; n-- {
+		s.parts.del(keyU32(uint32(n - 1)))
+	}
+}

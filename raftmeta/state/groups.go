@@ -1,0 +1,44 @@
+package state
+
+import (
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+)
+
+// groupsTables are written only by groupsOwner.
+type groupsTables struct {
+	groups   table[*Group]  // by name; every group directory in /consumers has a row
+	legacies table[*Legacy] // by group
+	fences   table[*Fence]  // by fenceKey: only rows from earlier versions
+}
+
+// groupsOwner owns the members and assignments of groups, and decides who may hold a partition. The
+// registrations and claims of ZooKeeper-based members are znodes, whose changes reach noteGroup.
+type groupsOwner struct {
+	*applying
+	*groupsTables
+
+	znodesOwner interface {
+		createZnode(session int64, c *statepb.CreateZnode) *statepb.Result
+		removeTree(path string, zx id.ZXID)
+	}
+	offsetsOwner interface {
+		deleteKafkaOffsets(group string, zx id.ZXID) (remain bool)
+		dropGroupOffsets(group string, zx id.ZXID)
+		dropGroupShares(group string)
+	}
+	transactionsOwner interface {
+		forgetStaged(group, topic string, partition int32)
+	}
+	accountsOwner interface {
+		chargeGroup(key string, bytes int)
+	}
+}
+
+// defineTables installs the functions that maintain the tables' sizes.
+func (s *groupsOwner) defineTables() {
+	s.groups.weigh = func(_ string, g *Group) int { return g.size() }
+	s.groups.charge = s.accountsOwner.chargeGroup
+	s.legacies.weigh = func(_ string, g *Legacy) int { return g.size() }
+	s.legacies.charge = s.accountsOwner.chargeGroup
+}

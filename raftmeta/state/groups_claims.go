@@ -1,0 +1,218 @@
+package state
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+)
+
+// These checks give a partition at most one holder, whatever the coordinator planned: see Holding.
+
+// claimOwner creates an owner znode unless the partition is held.
+func (s *groupsOwner) claimOwner(session int64, c *statepb.ClaimOwner) *statepb.Result {
+	if g, ok := s.groups.get(c.Group); c.GroupVersion != 0 && (!ok || g.Version != c.GroupVersion) {
+		return s.refuse(statepb.Code_STALE, "group %s has changed", c.Group)
+	} else if ok {
+		if r := s.checkHolder(c); r != nil {
+			return r
+		}
+	}
+	if r := s.checkViewClaim(session, c); r != nil {
+		return r
+	}
+	if r := s.checkClaim(session, c); r != nil {
+		return r
+	}
+	res := s.znodesOwner.createZnode(session, &statepb.CreateZnode{
+		Path: GroupDir(c.Group) + "/owners/" + c.Topic + "/" + c.Name, Data: c.Data, Null: c.Null, Acl: c.Acl, Ephemeral: c.Ephemeral,
+	})
+	if res.Code == statepb.Code_OK {
+		s.claimed(session, c)
+	}
+	return res
+}
+
+// checkHolder rejects a claim of a partition that a Kafka-protocol member holds or may hold.
+func (s *groupsOwner) checkHolder(c *statepb.ClaimOwner) *statepb.Result {
+	partition, _ := claimPartition(c.Name)
+	switch m, byLeader := s.holders().member(c.Group, OwnersTopic(c.Topic), partition); {
+	case byLeader:
+		return s.refuse(statepb.Code_NODE_EXISTS, "group %s has members that are no znodes: they own its partitions", c.Group)
+	case m != nil:
+		return s.refuse(statepb.Code_NODE_EXISTS, "partition %d of %s belongs to member %s", partition, c.Topic, m.ID)
+	}
+	return nil
+}
+
+// checkClaim rejects, below Release03Level, a claim of a partition that is reserved or has an owner
+// znode under another name. From that level only equal names conflict, as in ZooKeeper: pykafka puts
+// the leader's ID in the name and abandons the znode when leadership moves.
+func (s *groupsOwner) checkClaim(session int64, c *statepb.ClaimOwner) *statepb.Result {
+	partition, _ := claimPartition(c.Name)
+	if partition < 0 || s.meta.Level >= Release03Level {
+		return nil
+	}
+	var taken *statepb.Result
+	s.holders().owners(c.Group, c.Topic, partition, func(name string, z *Znode) bool {
+		if name != c.Name && z.Stat.EphemeralOwner != session {
+			taken = s.refuse(statepb.Code_NODE_EXISTS, "partition %d of %s has an owner: %s/owners/%s/%s", partition, c.Topic, GroupDir(c.Group), c.Topic, name)
+		}
+		return taken == nil
+	})
+	if taken != nil {
+		return taken
+	}
+	g, _ := s.legacies.get(c.Group)
+	if r := g.Reservation(c.Topic, partition); r != nil && s.read.gateOn(c.Group, GateReservation) {
+		if member, ok := s.read.memberOf(session, c.Group); !ok || member != r.Member {
+			return s.refuse(statepb.Code_NODE_EXISTS, "partition %d of %s is reserved for %s, whose session expired", partition, c.Topic, r.Member)
+		}
+	}
+	return nil
+}
+
+// claimed drops the partition's reservation and the new owner's fetch fences after a claim.
+func (s *groupsOwner) claimed(session int64, c *statepb.ClaimOwner) {
+	partition, _ := claimPartition(c.Name)
+	s.unreserve(c.Group, func(r *Reservation) bool { return r.Topic == c.Topic && r.Partition == partition })
+	member, _ := s.read.memberOf(session, c.Group)
+	s.liftFences(func(f *Fence) bool {
+		return f.Group == c.Group && f.Member == member && f.Topic == OwnersTopic(c.Topic) && f.Partition == partition
+	})
+}
+
+// checkNewAssignments rejects a PutGroup that newly assigns a partition owned by, or reserved for,
+// a ZooKeeper-based consumer.
+func (s *groupsOwner) checkNewAssignments(old *Group, c *statepb.PutGroup) *statepb.Result {
+	if !c.Consumer || old == nil || !s.zooKeeperOwns(c.Group) {
+		return nil
+	}
+	views, _ := s.legacies.get(c.Group)
+	for _, m := range c.Members {
+		for _, tp := range partsRow(m.GetConsumer().GetAssigned()) {
+			t, ok := s.read.names.get(string(tp.TopicID[:]))
+			if !ok {
+				continue
+			}
+			for _, n := range tp.Partitions {
+				if was := old.Member(m.Id); was != nil && was.Consumer != nil && was.Consumer.Held(tp.TopicID, n) {
+					continue
+				}
+				if holder := views.Holder(TopicIDPartition{tp.TopicID, n}); holder != nil {
+					return s.refuse(statepb.Code_STALE, "partition %d of %s is assigned to %s", n, t.Name, Clip(holder.ID))
+				}
+				if owner := s.zooKeeperOwner(c.Group, t.Name, n); owner != "" {
+					return s.refuse(statepb.Code_STALE, "partition %d of %s belongs to %s", n, t.Name, owner)
+				}
+			}
+		}
+	}
+	return nil
+}
+
+// zooKeeperOwns reports whether znode consumers have, or may have, partitions of a group.
+func (s *groupsOwner) zooKeeperOwns(group string) bool {
+	if row, ok := s.legacies.get(group); ok && (len(row.Reserved) > 0 || row.Coordinated) {
+		return true
+	}
+	owners, ok := s.read.znodes.get(znodeKey(GroupDir(group) + "/owners"))
+	return ok && owners.Stat.Children > 0
+}
+
+// guardDelete keeps a member from deleting another member's owner znode. Tools may delete it, as
+// may a later session of the same consumer. Old libraries blindly delete claims that they once
+// held, and treat NONODE as success.
+func (s *groupsOwner) guardDelete(session int64, p Path, z *Znode) *statepb.Result {
+	owner := z.Stat.Session()
+	ofOtherSession := session != 0 && owner != 0 && int64(owner) != session
+	if p.Kind != PathOwner || !ofOtherSession || !s.read.gateOn(p.Group, GateDelete) {
+		return nil
+	}
+	member, ok := s.read.memberOf(session, p.Group)
+	sameConsumer := string(z.Data) == member || strings.HasPrefix(string(z.Data), member+"-") // <id> or <id>-<thread>
+	if !ok || sameConsumer || !s.gatesApply(session, p.Group) {
+		return nil
+	}
+	return s.refuse(statepb.Code_NO_NODE, "%s belongs to another member", GroupDir(p.Group)+"/owners/"+p.Topic+"/"+p.Name)
+}
+
+// gatesApply reports whether a session's writes are subject to its group's gates. From
+// Release03Level, members of unknown client libraries get plain ZooKeeper behavior.
+func (s *groupsOwner) gatesApply(session int64, group string) bool {
+	return s.meta.Level < Release03Level || memberDialect(s.read.ephemerals.rows, s.read.znodes.rows, session, group) != DialectUnknown
+}
+
+// protectsOffset reports whether the commit gate may rely on an owner znode. One of pykafka may have
+// been abandoned, and would then block the commits of the actual owner.
+func (s *groupsOwner) protectsOffset(group string, owner *Znode) bool {
+	return s.meta.Level < Release03Level || owner.Dialect != DialectPykafka && s.gatesApply(owner.Stat.EphemeralOwner, group)
+}
+
+// owned lists a session's partitions in one group, collected before its ephemerals are deleted.
+type owned struct {
+	group   string
+	reserve []*Reservation
+}
+
+// ownedBy lists an expiring session's partitions in groups with GateReservation on.
+func (s *groupsOwner) ownedBy(ses *Session) []owned {
+	var all []owned
+	keys, _ := s.read.ephemerals.collect(ephemeralKey(int64(ses.ID), "/consumers/"))
+	for _, k := range keys {
+		p := ParsePath(k[8:])
+		if p.Kind != PathOwner {
+			continue
+		}
+		member, ok := s.read.memberOf(int64(ses.ID), p.Group)
+		z, there := s.read.znodes.get(znodeKey(k[8:]))
+		if !ok || !there || z.Partition < 0 || !s.read.gateOn(p.Group, GateReservation) {
+			continue
+		}
+		if n := len(all); n == 0 || all[n-1].group != p.Group {
+			all = append(all, owned{group: p.Group})
+		}
+		o := &all[len(all)-1]
+		o.reserve = append(o.reserve, &Reservation{Topic: p.Topic, Name: p.Name, Partition: z.Partition, Member: member, Host: ses.Host,
+			Session: ses.ID, TimeoutMs: ses.TimeoutMs, SinceMs: s.meta.ClockMs, Claimed: z.Stat.Czxid})
+	}
+	return all
+}
+
+// reserve keeps what an expired session owned.
+func (s *groupsOwner) reserve(all []owned) {
+	for _, o := range all {
+		g := Legacy{Group: o.group}
+		if old, ok := s.legacies.get(o.group); ok {
+			g = *old
+		}
+		g.Reserved = append(slices.Clone(g.Reserved), o.reserve...)
+		s.legacies.put(o.group, &g)
+		s.changed(Change{Kind: GroupChanged, Group: o.group})
+	}
+}
+
+// unreserve drops the matching reservations, and the Legacy row if that leaves it empty.
+func (s *groupsOwner) unreserve(group string, drop func(*Reservation) bool) {
+	old, ok := s.legacies.get(group)
+	if !ok || !slices.ContainsFunc(old.Reserved, drop) {
+		return
+	}
+	g := *old
+	g.Reserved = slices.DeleteFunc(slices.Clone(old.Reserved), drop)
+	if g.Number == 0 && len(g.Reserved) == 0 {
+		s.legacies.del(group)
+	} else {
+		s.legacies.put(group, &g)
+	}
+	s.changed(Change{Kind: GroupChanged, Group: group})
+}
+
+func (s *groupsOwner) releaseOwners(c *statepb.ReleaseOwners) *statepb.Result {
+	s.unreserve(c.Group, func(r *Reservation) bool {
+		return int64(r.Session) == c.Session && slices.ContainsFunc(c.Owned, func(o *statepb.OwnedPartition) bool {
+			return o.Topic == r.Topic && o.Partition == r.Partition
+		})
+	})
+	return &statepb.Result{Zxid: int64(s.meta.ZXID)}
+}

@@ -1,0 +1,96 @@
+package state
+
+import (
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+)
+
+// Fence is a row with which earlier versions blocked one connection from fetching a partition. No node
+// creates or enforces one. Old logs and snapshots may have them, and the coordinator lifts those.
+type Fence struct {
+	Broker    id.BrokerID
+	Epoch     id.BrokerEpoch
+	Conn      uint64
+	Topic     string
+	Partition int32
+	Group     string
+	Member    string // consumer id whose connection it was
+}
+
+func fenceKey(b id.BrokerID, conn uint64, topic string, partition int32) string {
+	return keyU32(uint32(b)) + keyU64(conn) + keyU32(uint32(partition)) + topic
+}
+
+func (f *Fence) encode(e *enc) {
+	e.i64(1, int64(f.Broker))
+	e.u64(2, uint64(f.Epoch))
+	e.u64(3, f.Conn)
+	e.str(4, f.Topic)
+	e.i64(5, int64(f.Partition))
+	e.str(6, f.Group)
+	e.str(7, f.Member)
+}
+
+func (f *Fence) decode(d *dec) {
+	for d.next() {
+		switch d.num {
+		case 1:
+			f.Broker = id.BrokerID(d.i32())
+		case 2:
+			f.Epoch = id.BrokerEpoch(d.u64())
+		case 3:
+			f.Conn = d.u64()
+		case 4:
+			f.Topic = d.str()
+		case 5:
+			f.Partition = d.i32()
+		case 6:
+			f.Group = d.str()
+		case 7:
+			f.Member = d.str()
+		default:
+			d.unknown()
+		}
+	}
+}
+
+// Fence returns the fence on a connection and partition, or nil.
+func (v *View) Fence(b id.BrokerID, e id.BrokerEpoch, conn uint64, topic string, partition int32) *Fence {
+	if v.fences.size() == 0 {
+		return nil
+	}
+	if f, ok := v.fences.get(fenceKey(b, conn, topic, partition)); ok && f.Epoch == e {
+		return f
+	}
+	return nil
+}
+
+// AnyFence reports whether there is a fence at all.
+func (v *View) AnyFence() bool { return v.fences.size() > 0 }
+
+// Fences calls fn for each fence until it returns false.
+func (v *View) Fences(fn func(*Fence) bool) { walk(v.fences.rows, "", fn) }
+
+// fenceFetches lifts fences. It adds them only when an old log is replayed.
+func (s *groupsOwner) fenceFetches(c *statepb.FenceFetches) *statepb.Result {
+	for _, f := range c.Fetches {
+		key := fenceKey(id.BrokerID(f.Broker), f.Conn, f.Topic, f.Partition)
+		if c.Lift {
+			s.fences.del(key)
+			continue
+		}
+		s.fences.put(key, &Fence{Broker: id.BrokerID(f.Broker), Epoch: id.BrokerEpoch(f.Epoch), Conn: f.Conn, Topic: f.Topic,
+			Partition: f.Partition, Group: c.Group, Member: c.Member})
+	}
+	s.changed(Change{Kind: GroupChanged, Group: c.Group})
+	return &statepb.Result{Zxid: int64(s.meta.ZXID)}
+}
+
+func (s *groupsOwner) liftFences(drop func(*Fence) bool) {
+	keys, rows := s.fences.collect("")
+	for i, f := range rows {
+		if drop(f) {
+			s.fences.del(keys[i])
+		}
+	}
+}

@@ -1,0 +1,72 @@
+package state
+
+import "strings"
+
+// Gate names a safeguard for ZooKeeper-based consumers that deviates from plain ZooKeeper behavior.
+type Gate string
+
+// The gates. Each can be switched off for a group by GatesOff.
+const (
+	GateGenerations Gate = "barrier"     // generations: held joins, merged events, one view for all
+	GateClaim       Gate = "claim"       // a claim waits until the previous owner releases the partition
+	GateOffset      Gate = "offset"      // members' reads of offsets wait for the release
+	GateReservation Gate = "reservation" // below Release03Level, an expired session's partitions take one more entry to become free
+	GateDelete      Gate = "delete"      // owners are deleted by their own sessions and by tools only
+	GateGaveUp      Gate = "ghost"       // sessions of members that gave up are expired
+	GateDialect     Gate = "dialect"     // members with incompatible client libraries are rejected
+	GateCommit      Gate = "commit"      // late commits of members that lost a partition are not applied
+	GateFence       Gate = "fence"       // the first fetches of a member that wakes after its session expired are delayed
+	GateWithhold    Gate = "pause"       // fetches with the group's client ID are delayed while the owner releases its partitions
+	GateLoad        Gate = "load"        // sessions that spin are slowed down
+)
+
+// Gates lists all gates.
+var Gates = []Gate{GateGenerations, GateClaim, GateOffset, GateReservation, GateDelete, GateGaveUp, GateDialect, GateCommit, GateFence, GateWithhold, GateLoad}
+
+// GatesOff is the group configuration key that lists disabled gates, comma-separated, or "all".
+const GatesOff = "legacy.gates.off"
+
+// GateOn reports whether a gate is on for a group.
+func (v *View) GateOn(group string, g Gate) bool {
+	c, ok := v.Config(GroupConfigs, group)
+	return !ok || gateOn(c, g)
+}
+
+func (t *tables) gateOn(group string, g Gate) bool {
+	c, ok := t.configs.get(keyNames(GroupConfigs, group))
+	return !ok || gateOn(c, g)
+}
+
+func gateOn(c *Config, g Gate) bool {
+	off, ok := c.Get(GatesOff)
+	if !ok {
+		return true
+	}
+	for name := range strings.SplitSeq(off, ",") {
+		if name = strings.TrimSpace(name); name == string(g) || name == "all" {
+			return false
+		}
+	}
+	return true
+}
+
+// Group configuration keys (org.apache.kafka.coordinator.group.GroupConfig), which override the
+// broker's defaults.
+const (
+	GroupHeartbeat = "consumer.heartbeat.interval.ms"
+	GroupSession   = "consumer.session.timeout.ms"
+
+	StreamsHeartbeat = "streams.heartbeat.interval.ms"
+	StreamsSession   = "streams.session.timeout.ms"
+	StreamsStandbys  = "streams.num.standby.replicas"
+	StreamsDelay     = "streams.initial.rebalance.delay.ms"
+
+	ShareHeartbeat  = "share.heartbeat.interval.ms"
+	ShareSession    = "share.session.timeout.ms"
+	ShareLock       = "share.record.lock.duration.ms"
+	ShareDeliveries = "share.delivery.count.limit"
+	ShareLocks      = "share.partition.max.record.locks"
+	ShareReset      = "share.auto.offset.reset"
+	ShareIsolation  = "share.isolation.level"
+	ShareRenew      = "share.renew.acknowledge.enable"
+)

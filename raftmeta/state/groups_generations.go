@@ -1,0 +1,247 @@
+package state
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"slices"
+	"strconv"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+)
+
+// placeholderOwner is the ephemeral owner of placeholder registrations. No session or broker has
+// it.
+const placeholderOwner = brokerEphemeral | 1<<40
+
+// publishGeneration freezes the registrations and topics that a group's ZooKeeper-based members
+// see, so that all compute their assignments from the same input.
+func (s *groupsOwner) publishGeneration(c *statepb.PublishGeneration) *statepb.Result {
+	old, ok := s.legacies.get(c.Group)
+	if !ok {
+		old = &Legacy{Group: c.Group}
+	}
+	head, hasHead := s.groups.get(c.Group)
+	switch {
+	case ValidGroupID(c.Group) != "" || !hasHead:
+		return s.refuse(statepb.Code_UNKNOWN_GROUP, "there is no group %s", c.Group)
+	case c.Generation != old.Number+1, c.GroupVersion != 0 && head.Version != c.GroupVersion:
+		return s.refuse(statepb.Code_STALE, "group %s has changed", c.Group)
+	}
+	zx := s.zxid()
+	g := &Legacy{Group: c.Group, Number: c.Generation, Index: uint64(s.index), Zxid: zx, Withdrawn: c.Withdraw, IDs: old.IDs,
+		AllTopics: c.AllTopics, AllZxid: old.AllZxid, Reserved: old.Reserved, Strategy: c.Strategy, Revision: old.Revision}
+	if len(c.Members) > 0 {
+		g.SharedBecause, g.Nonconforming = old.SharedBecause, old.Nonconforming
+	}
+	if !c.Withdraw {
+		s.showTopics(g, c, zx, old)
+		s.showMembers(g, old, c, zx)
+	}
+	g.Complete = len(g.Members) == 0
+	s.legacies.put(c.Group, g)
+	s.notifyGeneration(old, g, zx)
+	s.recordRebalance(c.Group, generationRecord(s.wallMs, old, g, c.Rebalance))
+	return &statepb.Result{Zxid: int64(zx), Value: int64(g.Number)}
+}
+
+func (s *groupsOwner) showMembers(g, old *Legacy, c *statepb.PublishGeneration, zx id.ZXID) {
+	dir := GroupDir(c.Group) + "/ids"
+	for _, memberID := range c.Members {
+		if z, ok := s.read.znodes.get(znodeKey(dir + "/" + memberID)); ok && !z.Null {
+			g.Members = append(g.Members, &Shown{ID: memberID, Node: *z})
+		}
+	}
+	for _, p := range c.Placeholders {
+		if m := old.Shows(p.Id); m != nil && m.Placeholder && bytes.Equal(registrationTopics(m.Node.Data), placeholderTopics(p)) {
+			g.Members = append(g.Members, m)
+			continue
+		}
+		z := Znode{Data: fmt.Appendf(nil, `{"version":1,"subscription":%s,"pattern":"static","timestamp":"%d"}`, placeholderTopics(p), s.wallMs),
+			Stat: s.newStat(zx, placeholderOwner), Dialect: DialectJVM}
+		g.Members = append(g.Members, &Shown{ID: p.Id, Placeholder: true, Node: z})
+	}
+	slices.SortFunc(g.Members, func(a, b *Shown) int { return cmp.Compare(a.ID, b.ID) })
+	g.Members = slices.CompactFunc(g.Members, func(a, b *Shown) bool { return a.ID == b.ID })
+	hadSharedView := old.Number > 0 && !old.Withdrawn && !old.Coordinated
+	sameMembers := hadSharedView && slices.EqualFunc(old.Members, g.Members, sameShown)
+	if sameMembers && g.topicWatchesNotifyAll(old, c.ListTells) { // every member rebalances without another event
+		return
+	}
+	if z, ok := s.read.znodes.get(znodeKey(dir)); ok {
+		g.IDs = z.Stat
+	}
+	g.IDs.Pzxid, g.IDs.Children = zx, int32(len(g.Members))
+}
+
+// sameShown reports whether two registrations have the same ID and subscription. Members watch only
+// the list of IDs, so a changed subscription must be signalled as a change of that list.
+func sameShown(a, b *Shown) bool {
+	if a.ID != b.ID || a.Node.Stat.Mzxid == b.Node.Stat.Mzxid {
+		return a.ID == b.ID
+	}
+	was, _ := ParseRegistration(a.Node.Data)
+	is, _ := ParseRegistration(b.Node.Data)
+	return was.Key() == is.Key()
+}
+
+// topicWatchesNotifyAll reports whether a watch on a topic or on the topic list fires for every
+// member. All members must rebalance, including those that read none of the changed topics.
+func (g *Legacy) topicWatchesNotifyAll(old *Legacy, listTells bool) bool {
+	listed := listTells && old.AllZxid != g.AllZxid
+	return !slices.ContainsFunc(g.Members, func(m *Shown) bool {
+		reg, _ := ParseRegistration(m.Node.Data)
+		return !m.Placeholder && !(listed && reg.Pattern != "static") && !slices.ContainsFunc(reg.Topics, func(s Subscription) bool {
+			is, _ := g.Topic(s.Topic)
+			was, _ := old.Topic(s.Topic)
+			return is != was
+		})
+	})
+}
+
+// placeholderTopics is the subscription of a placeholder.
+func placeholderTopics(p *statepb.Placeholder) []byte {
+	topics := slices.Sorted(slices.Values(p.Topics))
+	b := []byte{'{'}
+	for i, t := range topics {
+		if i > 0 {
+			b = append(b, ',')
+		}
+		b = append(strconv.AppendQuote(b, t), ":1"...)
+	}
+	return append(b, '}')
+}
+
+func registrationTopics(raw []byte) []byte {
+	_, rest, _ := bytes.Cut(raw, []byte(`"subscription":`))
+	topics, _, _ := bytes.Cut(rest, []byte(`,"pattern"`))
+	return topics
+}
+
+func (s *groupsOwner) showTopics(g *Legacy, c *statepb.PublishGeneration, zx id.ZXID, old *Legacy) {
+	names := slices.Clone(c.Topics)
+	slices.Sort(names)
+	for _, name := range slices.Compact(names) {
+		st := ShownTopic{Name: name}
+		if t, ok := s.read.topics.get(name); ok {
+			st.ID, st.Partitions = t.ID, t.Partitions
+		}
+		g.Topics = append(g.Topics, st)
+	}
+	if !c.AllTopics {
+		return
+	}
+	_, all := s.read.topics.collect("")
+	for _, t := range all {
+		// Consumers of 0.8.1 cannot exclude internal topics from a filter, so a group sees one only
+		// if a member names it.
+		if !InternalTopic(t.Name) || hasZnodes(t.Name, s.meta.Level) && slices.Contains(c.Topics, t.Name) {
+			g.All = append(g.All, t.Name)
+		}
+	}
+	if !old.AllTopics || old.Withdrawn || !slices.Equal(old.All, g.All) {
+		g.AllZxid = zx
+	}
+}
+
+// notifyGeneration emits GenerationShown for each path whose content changes for members.
+func (s *groupsOwner) notifyGeneration(old, g *Legacy, zx id.ZXID) {
+	notify := func(path string) { s.changed(Change{Kind: GenerationShown, ZXID: zx, Group: g.Group, Path: path}) }
+	all := old.Number == 0 || old.Withdrawn || g.Withdrawn // switching from or to the live tree
+	ids := GroupDir(g.Group) + "/ids"
+	if all || old.IDs.Pzxid != g.IDs.Pzxid {
+		notify(ids)
+	}
+	for _, m := range g.Members {
+		if o := old.Shows(m.ID); !all && o != nil && o.Node.Stat.Mzxid != m.Node.Stat.Mzxid {
+			notify(ids + "/" + m.ID)
+		}
+	}
+	for _, m := range old.Members {
+		if g.Shows(m.ID) == nil {
+			notify(ids + "/" + m.ID)
+		}
+	}
+	s.notifyTopics(old, g, zx)
+}
+
+// notifyTopics is the part of notifyGeneration for the paths below /brokers.
+func (s *groupsOwner) notifyTopics(old, g *Legacy, zx id.ZXID) {
+	notify := func(path string) { s.changed(Change{Kind: GenerationShown, ZXID: zx, Group: g.Group, Path: path}) }
+	all := old.Number == 0 || old.Withdrawn || g.Withdrawn
+	for _, t := range g.Topics {
+		if o, ok := old.Topic(t.Name); all || !ok || o != t {
+			notify("/brokers/topics/" + t.Name)
+			notify("/brokers/topics/" + t.Name + "/partitions")
+		}
+	}
+	for _, t := range old.Topics {
+		if _, ok := g.Topic(t.Name); !ok {
+			notify("/brokers/topics/" + t.Name)
+			notify("/brokers/topics/" + t.Name + "/partitions")
+		}
+	}
+	if old.AllTopics || g.AllTopics {
+		if all || old.AllTopics != g.AllTopics || old.AllZxid != g.AllZxid {
+			notify("/brokers/topics")
+		}
+	}
+}
+
+// KindLegacy is the Rebalance.Kind for ZooKeeper-based members.
+const KindLegacy = "legacy"
+
+// generationRecord builds a generation's history record. It omits placeholders, since
+// Kafka-protocol members have their own records.
+func generationRecord(wallMs int64, old, g *Legacy, r *statepb.Rebalance) *Rebalance {
+	out := &Rebalance{WallMs: wallMs, Kind: KindLegacy, Generation: g.Number, Cause: r.GetCause(), Text: r.GetText(),
+		WaitedMs: r.GetWaitedMs(), WaitedFor: r.GetWaitedFor(), Holds: r.GetHolds(), Moved: r.GetMoved()}
+	count := func(in, other *Legacy) (n int32, alone []string) {
+		for _, m := range in.Members {
+			if m.Placeholder {
+				continue
+			}
+			if n++; other.Shows(m.ID) == nil {
+				alone = appendBounded(alone, m.ID)
+			}
+		}
+		return n, alone
+	}
+	out.Before, out.Left = count(old, g)
+	out.After, out.Joined = count(g, old)
+	return out
+}
+
+// completeGeneration closes a generation and its record.
+func (s *groupsOwner) completeGeneration(c *statepb.CompleteGeneration) *statepb.Result {
+	old, ok := s.legacies.get(c.Group)
+	if !ok || old.Number != c.Generation || old.Complete {
+		return s.refuse(statepb.Code_STALE, "generation %d of group %s is not being claimed", c.Generation, c.Group)
+	}
+	g := *old
+	g.Complete = true
+	s.legacies.put(c.Group, &g)
+	head, ok := s.groups.get(c.Group)
+	if ok && c.Rebalance != nil {
+		for i := len(head.Rebalances) - 1; i >= 0; i-- {
+			if r := head.Rebalances[i]; r.Kind == KindLegacy && r.Generation == c.Generation {
+				updated := *r
+				updated.WaitedMs, updated.WaitedFor, updated.Holds = c.Rebalance.WaitedMs, c.Rebalance.WaitedFor, c.Rebalance.Holds
+				h := *head
+				h.Rebalances = slices.Clone(head.Rebalances)
+				h.Rebalances[i] = &updated
+				s.putGroupRow(&h)
+				break
+			}
+		}
+	}
+	s.changed(Change{Kind: GroupChanged, Group: c.Group})
+	return &statepb.Result{Zxid: int64(s.meta.ZXID)}
+}
+
+// dropLegacy removes a deleted group's generation and fetch fences.
+func (s *groupsOwner) dropLegacy(group string) {
+	s.legacies.del(group)
+	s.liftFences(func(f *Fence) bool { return f.Group == group })
+}

@@ -1,0 +1,229 @@
+package state
+
+import (
+	"cmp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+)
+
+// Holding describes who holds a partition in a group. It is derived from other rows, not stored.
+// Member is the Kafka-protocol member that is assigned the partition or still revoking it. Owner is
+// a ZooKeeper-based consumer's owner znode (a claim). Reserved keeps the partition for such a
+// consumer after its session expired.
+//
+// Apply rejects a claim of a member's partition, and the assignment of a claimed or reserved one.
+type Holding struct {
+	Member   *Member
+	ByLeader bool // the group's leader assigns: its members may have any partition of their topics
+	Owner    *Znode
+	Consumer string // id of the owner
+	Reserved *Reservation
+}
+
+// Holding returns who has a partition.
+func (v *View) Holding(group, topic string, partition int32) (h Holding) {
+	r := holders{v.groups.rows, v.topics.rows, v.brokers.rows, v.znodes.rows, v.meta.Level}
+	h.Member, h.ByLeader = r.member(group, topic, partition)
+	row, _ := v.Legacy(group)
+	for _, dir := range []string{topic, "b'" + topic + "'"} {
+		r.owners(group, dir, partition, func(_ string, z *Znode) bool {
+			if h.Owner == nil || z.Stat.Czxid > h.Owner.Stat.Czxid { // pykafka abandons older ones
+				h.Owner = z
+			}
+			return true
+		})
+		if h.Reserved == nil {
+			h.Reserved = row.Reservation(dir, partition)
+		}
+	}
+	if h.Owner != nil {
+		h.Consumer = v.consumerOf(group, h.Owner)
+	}
+	return h
+}
+
+// consumerOf returns the registered consumer that an owner znode names as <id> or <id>-<thread>. It
+// falls back to the session's consumer, and then to the znode's data.
+func (v *View) consumerOf(group string, owner *Znode) string {
+	says := string(owner.Data)
+	for _, consumer := range []string{says, says[:max(0, strings.LastIndexByte(says, '-'))]} {
+		if _, ok := v.Znode(GroupDir(group) + "/ids/" + consumer); ok && consumer != "" {
+			return consumer
+		}
+	}
+	consumer, _ := v.MemberOf(owner.Stat.Session(), group)
+	return cmp.Or(consumer, says)
+}
+
+// Claimed returns the sorted partitions of a group's ZooKeeper-based consumers, by consumer and
+// topic.
+func (v *View) Claimed(group string) map[string]map[string][]int32 {
+	claimed := map[string]map[string][]int32{}
+	v.GroupOwners(group, func(dir, name string, z *Znode) {
+		partition, pykafka := claimPartition(name)
+		if partition < 0 || pykafka && v.superseded(group, OwnersTopic(dir), partition, z) {
+			return
+		}
+		consumer, topic := v.consumerOf(group, z), OwnersTopic(dir)
+		if claimed[consumer] == nil {
+			claimed[consumer] = map[string][]int32{}
+		}
+		if at, twice := slices.BinarySearch(claimed[consumer][topic], partition); !twice { // pykafka claims it once per leader
+			claimed[consumer][topic] = slices.Insert(claimed[consumer][topic], at, partition)
+		}
+	})
+	return claimed
+}
+
+// superseded reports whether a partition has a newer owner znode than z.
+func (v *View) superseded(group, topic string, partition int32, z *Znode) bool {
+	newest := v.Holding(group, topic, partition).Owner
+	return newest != nil && newest.Stat.Czxid > z.Stat.Czxid
+}
+
+// HasOwners reports whether a group has owner znodes, those of tools included.
+func (v *View) HasOwners(group string) bool {
+	z, ok := v.Znode(GroupDir(group) + "/owners")
+	return ok && z.Stat.Children > 0
+}
+
+// ByMember reports whether a member by JoinGroup or ConsumerGroupHeartbeat has the partition, or
+// may have it.
+func (h Holding) ByMember() bool { return h.Member != nil || h.ByLeader }
+
+// Session returns the owner's session, or 0.
+func (h Holding) Session() id.SessionID {
+	if h.Owner == nil {
+		return 0
+	}
+	return h.Owner.Stat.Session()
+}
+
+// Holder returns the consumer group member that holds a partition, or nil. The assignments of
+// classic groups are opaque.
+func (g *Group) Holder(t id.TopicID, partition int32) *Member {
+	for _, m := range g.Members {
+		if m.Consumer != nil && m.Consumer.Held(t, partition) {
+			return m
+		}
+	}
+	return nil
+}
+
+// holders looks up partition ownership in the tables of either a View or a State.
+type holders struct {
+	groups  *tree[*Group]
+	topics  *tree[*Topic]
+	brokers *tree[*Broker]
+	znodes  *tree[*Znode]
+	level   uint32
+}
+
+// member returns the Kafka-protocol member that holds a partition. byLeader means that the
+// assignment is not known here, so any member may hold it.
+func (r holders) member(group, topic string, partition int32) (m *Member, byLeader bool) {
+	g, ok := r.groups.Get(group)
+	if !ok || len(g.Members) == 0 {
+		return nil, false
+	}
+	if t, ok := r.topics.Get(topic); ok {
+		m = g.Holder(t.ID, partition)
+	}
+	return m, !g.Consumer && (r.level < Release04Level || g.mayConsume(topic))
+}
+
+// owner returns the owner znode of a partition below the directory of a topic, nil if there is none.
+func (r holders) owner(group, dir string, partition int32) (found *Znode) {
+	r.owners(group, dir, partition, func(_ string, z *Znode) bool { found = z; return false })
+	return found
+}
+
+// owners calls fn for each owner znode of a partition in a topic's directory, until fn returns
+// false. Names are <partition> or, for pykafka, <leader>-<partition>.
+func (r holders) owners(group, dir string, partition int32, fn func(name string, z *Znode) bool) {
+	path, number := GroupDir(group)+"/owners/"+dir, strconv.Itoa(int(partition))
+	if d, ok := r.znodes.Get(znodeKey(path)); !ok || d.Stat.Children == 0 {
+		return
+	}
+	look := func(name string) bool {
+		z, ok := r.znodes.Get(znodeKey(path + "/" + name))
+		return !ok || fn(name, z)
+	}
+	if look(number) {
+		walk(r.brokers, "", func(b *Broker) bool { return look(strconv.Itoa(int(b.ID)) + "-" + number) })
+	}
+}
+
+// zooKeeperOwner returns the ZooKeeper-based consumer that owns or has reserved a partition, or "".
+// It ignores other owner names, since libraries that use them cannot join mixed groups.
+func (s *groupsOwner) zooKeeperOwner(group, topic string, partition int32) string {
+	if z, ok := s.read.znodes.get(znodeKey(GroupDir(group) + "/owners/" + topic + "/" + strconv.Itoa(int(partition)))); ok {
+		return Clip(z.Data)
+	}
+	row, _ := s.legacies.get(group)
+	if r := row.Reservation(topic, partition); r != nil {
+		return Clip(r.Member)
+	}
+	return ""
+}
+
+// GivesUp reports whether a consumer on host is about to release a partition: a rebalance is in
+// progress and its claim predates it. The host must match because unrelated clients may use the
+// group's name as their client ID.
+func (v *View) GivesUp(group, host, topic string, partition int32) bool {
+	if v.legacies.size() == 0 {
+		return false
+	}
+	g, ok := v.Legacy(group)
+	if !ok || g.Number == 0 || g.Withdrawn || g.Complete {
+		return false
+	}
+	h := v.Holding(group, topic, partition)
+	if h.Session() == 0 || !h.Owner.releasesEagerly() || h.Owner.Stat.Czxid > g.rebalancesSince(h.Consumer) {
+		return false
+	}
+	owner, ok := v.Session(h.Session())
+	return ok && owner.Host == host
+}
+
+// OffsetAwaited reports whether a member's offset read must wait: the previous generation's owner
+// has yet to release the partition, it is reserved for another consumer, or a transaction has a
+// pending offset for it.
+func (v *View) OffsetAwaited(s id.SessionID, group, topic string, partition int32) bool {
+	if v.Generation(s, group) == nil {
+		return false
+	}
+	_, waits := v.OffsetWaits(s, group, topic, partition)
+	return waits
+}
+
+// OffsetWaits reports whether an offset read must wait, and for which session (0 for a reservation
+// or transaction). s is the reader's session, or 0 if unknown. An unknown reader waits only while
+// the generation is incomplete.
+func (v *View) OffsetWaits(s id.SessionID, group, topic string, partition int32) (by id.SessionID, waits bool) {
+	g, ok := v.Legacy(group)
+	if !ok || g.Number == 0 || g.Withdrawn || s == 0 && g.Complete || !v.GateOn(group, GateOffset) {
+		return 0, false
+	}
+	h := v.Holding(group, topic, partition)
+	if h.Owner != nil {
+		by = h.Session()
+		// A member view shows a partition only after its release.
+		return by, !g.Coordinated && h.Owner.releasesEagerly() && by != 0 && by != s && h.Owner.Stat.Czxid <= g.Zxid
+	}
+	if member, _ := v.MemberOf(s, group); h.Reserved != nil && h.Reserved.Member != member {
+		return 0, true
+	}
+	_, staged := v.OffsetStaged(group, topic, partition)
+	return 0, staged && !h.ByMember()
+}
+
+// releasesEagerly reports whether the owner releases all partitions before it claims again. pykafka
+// and wvanbergen do not: they read offsets after claiming, and pykafka keeps partitions that stay
+// assigned to it.
+func (z *Znode) releasesEagerly() bool {
+	return z.Dialect == DialectJVM || z.Dialect == DialectKafkaNode
+}

@@ -1,0 +1,61 @@
+package state
+
+import (
+	"encoding/binary"
+	"slices"
+
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+)
+
+// Kafka keeps ZooKeeper-based and Kafka-protocol groups apart, so unrelated applications may have
+// the same group ID. From Release04Level, Kafka-protocol members restrict the claims and commits of
+// ZooKeeper-based consumers only in topics that they may consume.
+
+// SubscribedTopics returns the topic names in a classic consumer's metadata. It reads only the
+// prefix that all versions share. ok is false if that is malformed.
+func (p GroupProtocol) SubscribedTopics() (topics []string, ok bool) {
+	const versionSize, countSize, lengthSize = 2, 4, 2
+	if len(p.Metadata) < versionSize+countSize {
+		return nil, false
+	}
+	rest := p.Metadata[versionSize+countSize:]
+	for range binary.BigEndian.Uint32(p.Metadata[versionSize:]) {
+		if len(rest) < lengthSize {
+			return nil, false
+		}
+		end := lengthSize + int(binary.BigEndian.Uint16(rest))
+		if len(rest) < end {
+			return nil, false
+		}
+		topics, rest = append(topics, string(rest[lengthSize:end])), rest[end:]
+	}
+	return topics, true
+}
+
+// mayConsume is false only if no Kafka-protocol member subscribes to a topic.
+func (g *Group) mayConsume(topic string) bool {
+	if g.Share || g.Streams != nil {
+		return true
+	}
+	return g.ProtocolType == "consumer" && slices.ContainsFunc(g.Members, func(m *Member) bool {
+		if m.Consumer != nil {
+			return m.Consumer.Regex != "" || slices.Contains(m.Consumer.Topics, topic)
+		}
+		return slices.ContainsFunc(m.Protocols, func(p GroupProtocol) bool {
+			topics, ok := p.SubscribedTopics()
+			return !ok || slices.Contains(topics, topic)
+		})
+	})
+}
+
+// isUnrelatedCommit reports whether a commit comes from a ZooKeeper-based client, and names no topic
+// of the group's Kafka-protocol members.
+func (s *groupsOwner) isUnrelatedCommit(g *Group, c *statepb.CommitOffsets) bool {
+	namesMember := c.Generation >= 0 || c.Member != "" || c.Instance != ""
+	if namesMember || g == nil || len(g.Members) == 0 || s.meta.Level < Release04Level {
+		return false
+	}
+	ids, ok := s.read.znodes.get(znodeKey(GroupDir(g.Name) + "/ids"))
+	zooKeeperBased := c.From == statepb.OffsetOrigin_ORIGIN_ZNODE || ok && ids.Stat.Children > 0
+	return zooKeeperBased && !slices.ContainsFunc(c.Items, func(it *statepb.OffsetItem) bool { return g.mayConsume(it.Topic) })
+}

@@ -1,0 +1,158 @@
+package state
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+)
+
+// publishViews changes some members' views, and optionally starts a generation with them.
+func (s *groupsOwner) publishViews(c *statepb.PublishViews) *statepb.Result {
+	old, ok := s.legacies.get(c.Group)
+	if !ok {
+		old = &Legacy{Group: c.Group}
+	}
+	switch _, exists := s.groups.get(c.Group); {
+	case s.meta.Level < Release04Level:
+		return s.refuse(statepb.Code_LEVEL, "member views need feature level %d", Release04Level)
+	case !exists:
+		return s.refuse(statepb.Code_UNKNOWN_GROUP, "there is no group %s", c.Group)
+	case c.Generation != old.Number, c.Revision != old.Revision, c.Next == nil && !old.Coordinated:
+		return s.refuse(statepb.Code_STALE, "group %s has changed", c.Group)
+	}
+	views := viewsAfter(old, c)
+	if why := s.checkViews(old, c, views); why != "" {
+		return s.refuse(statepb.Code_STALE, "group %s: %s", c.Group, why)
+	}
+	zx := s.zxid()
+	for _, m := range c.Views {
+		if m.Rebalances {
+			views[m.Id].Changed = zx
+		}
+		if m.Rebalances && !m.SeesNewTopic {
+			views[m.Id].Notified = zx
+		}
+	}
+	g := *old
+	if c.Next != nil {
+		g = s.coordinatedGeneration(old, c.Next, zx)
+	}
+	g.Revision, g.Members = old.Revision+1, slices.Clone(g.Members)
+	for i, m := range g.Members {
+		if m.View != views[m.ID] {
+			g.Members[i] = &Shown{ID: m.ID, Node: m.Node, View: views[m.ID]}
+		}
+	}
+	s.legacies.put(c.Group, &g)
+	if c.Next != nil {
+		s.notifyTopics(old, &g, zx)
+		s.recordRebalance(c.Group, generationRecord(s.wallMs, old, &g, c.Next.Rebalance))
+	}
+	// A wildcard consumer must learn of a new topic first, or it has no queue for its partitions.
+	s.changed(Change{Kind: GenerationShown, ZXID: zx, Group: c.Group, Path: GroupDir(c.Group) + "/ids"})
+	return &statepb.Result{Zxid: int64(zx), Value: int64(g.Number)}
+}
+
+// coordinatedGeneration returns the generation after old, still without views.
+func (s *groupsOwner) coordinatedGeneration(old *Legacy, c *statepb.PublishGeneration, zx id.ZXID) Legacy {
+	g := Legacy{Group: old.Group, Number: old.Number + 1, Index: uint64(s.index), Zxid: zx, Coordinated: true,
+		AllTopics: c.AllTopics, AllZxid: old.AllZxid, Reserved: old.Reserved, Strategy: c.Strategy}
+	s.showTopics(&g, c, zx, old)
+	s.showMembers(&g, &Legacy{}, &statepb.PublishGeneration{Group: old.Group, Members: c.Members}, zx)
+	return g
+}
+
+// viewsAfter returns the view of each member that the group has after c. Those that c names are new
+// objects, which the caller may modify.
+func viewsAfter(old *Legacy, c *statepb.PublishViews) map[string]*MemberView {
+	views := map[string]*MemberView{}
+	if c.Next == nil {
+		for _, m := range old.Members {
+			views[m.ID] = m.View
+		}
+	}
+	for _, memberID := range c.Next.GetMembers() {
+		if views[memberID] = old.ViewOf(memberID); views[memberID] == nil {
+			// Leaving the shared view fires no watch, and the member's claims remain current.
+			views[memberID] = &MemberView{Notified: old.IDs.Pzxid}
+		}
+	}
+	for _, m := range c.Views {
+		if was := views[m.Id]; was != nil {
+			views[m.Id] = &MemberView{Assigned: partsRow(m.Assigned), Revoking: partsRow(m.Revoking), Target: partsRow(m.Target),
+				Stalled: m.Stalled, Changed: was.Changed, Notified: was.Notified}
+		}
+	}
+	return views
+}
+
+// checkViews returns why the views in c no longer fit the group's owner znodes and members, or "".
+func (s *groupsOwner) checkViews(old *Legacy, c *statepb.PublishViews, views map[string]*MemberView) (why string) {
+	holders := map[TopicIDPartition]int{}
+	for _, view := range views {
+		slices.Concat(view.Assigned, view.Revoking).Each(func(p TopicIDPartition, _ int32) { holders[p]++ })
+	}
+	for _, m := range c.Views {
+		was, is := old.ViewOf(m.Id), views[m.Id]
+		if is == nil {
+			return Clip(m.Id) + " is not a member"
+		}
+		if was == nil {
+			was = &MemberView{}
+		}
+		slices.Concat(was.Assigned, was.Revoking, is.Assigned, is.Revoking).Each(func(p TopicIDPartition, _ int32) {
+			granted, dropped := !was.Holds(p), !is.Holds(p)
+			revoked := is.Revoking.Has(p) && !was.Revoking.Has(p)
+			topic, exists := s.read.names.get(string(p.Topic[:]))
+			if why != "" || !exists || !granted && !dropped && !revoked {
+				return
+			}
+			owns := s.read.claimOf(c.Group, m.Id, p) != nil
+			kafkaMember, byLeader := s.holders().member(c.Group, topic.Name, p.Partition)
+			takenByOther := !owns && (kafkaMember != nil || byLeader || s.read.ownerZnode(c.Group, p) != nil)
+			switch {
+			case granted && (holders[p] > 1 || takenByOther):
+				why = fmt.Sprintf("%s-%d is not free", topic.Name, p.Partition)
+			case dropped && owns:
+				why = fmt.Sprintf("%s-%d has not been released", topic.Name, p.Partition)
+			case revoked && !owns:
+				// Only a deletion after this entry acknowledges the revocation. A member that has
+				// released the partition earlier may be about to claim it again.
+				why = fmt.Sprintf("the holder of %s-%d is rebalancing", topic.Name, p.Partition)
+			}
+		})
+	}
+	return why
+}
+
+// checkViewClaim rejects a claim of a partition that the coordinator assigns, unless the session's
+// member holds it.
+func (s *groupsOwner) checkViewClaim(session int64, c *statepb.ClaimOwner) *statepb.Result {
+	g, _ := s.legacies.get(c.Group)
+	topic, covered := g.Topic(OwnersTopic(c.Topic))
+	partition, _ := claimPartition(c.Name)
+	if !g.HasViews() || !covered || partition < 0 {
+		return nil
+	}
+	if member, _ := s.read.memberOf(session, c.Group); g.ViewOf(member).Holds(TopicIDPartition{topic.ID, partition}) {
+		return nil
+	}
+	return s.refuse(statepb.Code_NODE_EXISTS, "the coordinator has not assigned partition %d of %s to this consumer", partition, topic.Name)
+}
+
+// explainSharedView records why a group's members have no views.
+func (s *groupsOwner) explainSharedView(c *statepb.ExplainSharedView) *statepb.Result {
+	old, ok := s.legacies.get(c.Group)
+	switch {
+	case s.meta.Level < Release04Level:
+		return s.refuse(statepb.Code_LEVEL, "member views need feature level %d", Release04Level)
+	case !ok:
+		return s.refuse(statepb.Code_STALE, "group %s has no generation", c.Group)
+	}
+	g := *old
+	g.SharedBecause, g.Nonconforming = c.Reason, c.Nonconforming
+	s.legacies.put(c.Group, &g)
+	return &statepb.Result{Zxid: int64(s.meta.ZXID)}
+}

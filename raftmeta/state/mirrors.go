@@ -1,0 +1,40 @@
+package state
+
+import (
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+)
+
+// mirrorsTables are written only by mirrorsOwner.
+type mirrorsTables struct {
+	mirrors table[*Mirror] // by name; a mirror cannot be deleted while a topic names it
+}
+
+// mirrorsOwner owns mirrors and their checkpoints. It also decides the mirroring fields of Topic and
+// Partition, which topicsOwner stores.
+type mirrorsOwner struct {
+	*applying
+	*mirrorsTables
+
+	clusterOwner interface {
+		raiseControllerEpoch(epoch int32)
+	}
+	topicsOwner interface {
+		createTopic(c *statepb.CreateTopic) *statepb.Result
+		partitionByID(topic []byte, n int32) (*Topic, *Partition, *statepb.Result)
+		putPartition(t *Topic, n int32, p *Partition, zx id.ZXID)
+		replaceTopic(t *Topic, change func(*Partition))
+	}
+	offsetsOwner interface {
+		commitOffsets(c *statepb.CommitOffsets) *statepb.Result
+		putOffset(g, topic string, o *Offset, zx id.ZXID)
+		setShareOffsets(c *statepb.SetShareOffsets) *statepb.Result
+	}
+	transactionsOwner interface {
+		abortTransactionsOn(topic id.TopicID)
+		raiseNextProducer(next int64)
+	}
+	backupOwner interface {
+		rewindTier(t *Topic, n int32, end id.Offset)
+	}
+}

@@ -1,0 +1,99 @@
+package state
+
+import (
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+)
+
+const (
+	// mirrorCommitter is Offset.By of a mirrored offset. No client has this name: it has no '@' and
+	// is no znode name.
+	mirrorCommitter = "barnabas/mirror"
+	// localCommitMs is how long a local commit shows that a consumer without group membership is active.
+	localCommitMs = 5 * 60_000
+	// mirrorRefreshMs is the age at which an unchanged offset is stored again, so that it does not
+	// expire before the source's does.
+	mirrorRefreshMs = 60 * 60_000
+)
+
+// GroupActive reports whether a group has members of any protocol.
+func (v *View) GroupActive(group string) bool { return v.groupActive(group) }
+
+func (t *tables) groupActive(group string) bool {
+	if g, ok := t.groups.get(group); ok && len(g.Members) > 0 {
+		return true
+	}
+	ids, ok := t.znodes.get(znodeKey(GroupDir(group) + "/ids"))
+	return ok && ids.Stat.Children > 0
+}
+
+// MirroredOffsetChanges returns the items that the command would store if the group is not active.
+func (v *View) MirroredOffsetChanges(c *statepb.MirrorOffsets) []*statepb.OffsetItem {
+	return v.mirroredOffsetChanges(c, v.meta.ClockMs)
+}
+
+func (t *tables) mirroredOffsetChanges(c *statepb.MirrorOffsets, nowMs int64) (items []*statepb.OffsetItem) {
+	for _, item := range c.Items {
+		topic, ok := t.topics.get(item.Topic)
+		if mirrored := ok && topic.Mirror != "" && topic.Mirror == c.Mirror; !mirrored || item.Offset < 0 {
+			continue
+		}
+		if frozen := t.failingOver(topic) && !c.Failover; frozen { // only the failover itself sets offsets now
+			continue
+		}
+		if p, ok := partitionIn(t.partitions.rows, item.Topic, item.Partition); ok && !p.RewindPending && t.replacesOffset(c, topic, item, nowMs) {
+			items = append(items, item)
+		}
+	}
+	return items
+}
+
+// replacesOffset lets a mirror move its own offsets in both directions, but never rewind progress
+// that was made here.
+func (t *tables) replacesOffset(c *statepb.MirrorOffsets, topic *Topic, item *statepb.OffsetItem, nowMs int64) bool {
+	offset := id.Offset(item.Offset)
+	if c.Share {
+		old, ok := t.shares.get(sharePartitionKey(c.Group, topic.ID, item.Partition))
+		return !ok || offset > old.Start || offset < old.Start && old.LeaderEpoch < 0
+	}
+	old, ok := offsetIn(t.offsets.rows, c.Group, item.Topic, item.Partition)
+	switch {
+	case !ok || old.Mzxid < topic.MirroredAt:
+		return true
+	case old.By == mirrorCommitter:
+		return offset != old.Offset || item.Metadata != old.Metadata || nowMs-old.CommittedMs > mirrorRefreshMs
+	}
+	return offset > old.Offset && nowMs-old.CommittedMs > localCommitMs
+}
+
+func (s *mirrorsOwner) mirrorOffsets(c *statepb.MirrorOffsets) *statepb.Result {
+	if s.read.groupActive(c.Group) {
+		return s.refuse(statepb.Code_NOT_EMPTY, "group %s has members", c.Group)
+	}
+	items := s.read.mirroredOffsetChanges(c, s.meta.ClockMs)
+	if len(items) == 0 {
+		return &statepb.Result{}
+	}
+	if !c.Share {
+		return s.offsetsOwner.commitOffsets(&statepb.CommitOffsets{Group: c.Group, Generation: -1, By: mirrorCommitter, From: c.From, Items: items})
+	}
+	set := &statepb.SetShareOffsets{Group: c.Group}
+	for _, item := range items {
+		set.Offsets = append(set.Offsets, &statepb.ShareOffset{Topic: item.Topic, Partition: item.Partition, Offset: item.Offset})
+	}
+	return s.offsetsOwner.setShareOffsets(set)
+}
+
+// rewindOffsets moves inactive groups back to where a log was truncated. They would otherwise skip
+// the records that replace its tail.
+func (s *mirrorsOwner) rewindOffsets(t *Topic, partition int32, end int64) {
+	for _, g := range s.read.groupsOf(t.Name, t.ID) {
+		if old, ok := s.read.offset(g.Name, t.Name, partition); ok && int64(old.Offset) > end && !s.read.groupActive(g.Name) {
+			o := &Offset{Partition: partition, Offset: id.Offset(end), LeaderEpoch: -1, RetentionMs: old.RetentionMs, Origin: old.Origin, By: mirrorCommitter, Since: uint64(s.index)}
+			s.offsetsOwner.putOffset(g.Name, t.Name, o, s.zxid())
+		}
+		if old, ok := s.read.shares.get(sharePartitionKey(g.Name, t.ID, partition)); ok && (int64(old.Start) > end || len(old.Records) > 0) {
+			s.offsetsOwner.setShareOffsets(&statepb.SetShareOffsets{Group: g.Name, Offsets: []*statepb.ShareOffset{{Topic: t.Name, Partition: partition, Offset: min(end, int64(old.Start))}}})
+		}
+	}
+}

@@ -1,0 +1,217 @@
+package state
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+)
+
+// Secret is text that is redacted when it is formatted, logged or marshalled.
+type Secret string
+
+// Format implements fmt.Formatter.
+func (Secret) Format(f fmt.State, _ rune) { _, _ = f.Write([]byte("[redacted]")) }
+
+// MarshalText implements encoding.TextMarshaler.
+func (Secret) MarshalText() ([]byte, error) { return []byte("[redacted]"), nil }
+
+// RemovedCredentials replaces a mirror's credentials in a backup.
+const RemovedCredentials Secret = "removed"
+
+// MirrorSetting is the read-only topic setting with which DescribeConfigs names a topic's mirror.
+const MirrorSetting = "barnabas.mirror"
+
+func (m *Mirror) withoutCredentials() *Mirror {
+	next := *m
+	if m.Credentials != "" {
+		next.Credentials = RemovedCredentials
+	}
+	return &next
+}
+
+// MirrorSettings are the parts of a mirror that PutMirror sets.
+type MirrorSettings struct {
+	Servers       []string // bootstrap servers of the source
+	ZooKeeper     string   // connection string of the source's ZooKeeper; optional
+	Credentials   Secret   // client settings, with the contents of the files that they name
+	SourceCluster string   // the source's cluster id; "" before Kafka 0.10.1
+
+	// Comma-separated regular expressions that match whole names. An empty list matches nothing.
+	Topics, ExcludeTopics, Groups, ExcludeGroups string
+
+	ACLs              bool  // copy ACLs too
+	BytesPerSecond    int64 // limit for the whole mirror; 0: none
+	ReplicationFactor int32 // of new topics; 0: the cluster's default
+	Paused            bool
+	Failback          bool // take over local topics that have the source's topic id
+}
+
+// Mirror copies topics and consumer offsets from another cluster.
+type Mirror struct {
+	Name    string
+	Version uint64 // rises with each change of the settings
+	MirrorSettings
+	Promoted   []string // sorted topics that were made writable; they are mirrored again only once deleted
+	Finished   bool     // the whole mirror was promoted, so it adds no topics
+	CopiedACLs []string // sorted keys of the ACLs that follow the source
+
+	// Checkpoint is the latest consistent state of the source that the copy contains, or nil.
+	Checkpoint *statepb.MirrorCheckpoint
+	// Failover is the state to which a failover in progress rolls its topics back, or nil.
+	Failover *statepb.MirrorCheckpoint
+}
+
+// HasPromoted reports whether the mirror has made a topic writable.
+func (m *Mirror) HasPromoted(topic string) bool {
+	_, found := slices.BinarySearch(m.Promoted, topic)
+	return found
+}
+
+// Put returns the command that stores m's settings if the row is still at m.Version.
+func (m *Mirror) Put() *statepb.Command {
+	return &statepb.Command{Level: Release02Level, Body: &statepb.Command_PutMirror{PutMirror: &statepb.PutMirror{
+		Name: m.Name, Version: m.Version, Servers: m.Servers, Zookeeper: m.ZooKeeper, Credentials: []byte(m.Credentials), SourceCluster: m.SourceCluster,
+		Topics: m.Topics, ExcludeTopics: m.ExcludeTopics, Groups: m.Groups, ExcludeGroups: m.ExcludeGroups,
+		Acls: m.ACLs, BytesPerSecond: m.BytesPerSecond, ReplicationFactor: m.ReplicationFactor, Paused: m.Paused, Failback: m.Failback,
+	}}}
+}
+
+func (m *Mirror) encode(e *enc) {
+	e.str(1, m.Name)
+	e.u64(2, m.Version)
+	textList(e, 3, m.Servers)
+	e.str(4, m.ZooKeeper)
+	e.str(5, string(m.Credentials))
+	e.str(6, m.SourceCluster)
+	e.str(7, m.Topics)
+	e.str(8, m.ExcludeTopics)
+	e.str(9, m.Groups)
+	e.str(10, m.ExcludeGroups)
+	e.flag(11, m.ACLs)
+	e.i64(12, m.BytesPerSecond)
+	e.i64(13, int64(m.ReplicationFactor))
+	e.flag(14, m.Paused)
+	e.flag(15, m.Failback)
+	textList(e, 16, m.Promoted)
+	e.flag(17, m.Finished)
+	textList(e, 18, m.CopiedACLs)
+	e.message(19, m.Checkpoint)
+	e.message(20, m.Failover)
+}
+
+func (m *Mirror) decode(d *dec) {
+	for d.next() {
+		switch d.num {
+		case 1:
+			m.Name = d.str()
+		case 2:
+			m.Version = d.u64()
+		case 3:
+			m.Servers = append(m.Servers, d.str())
+		case 4:
+			m.ZooKeeper = d.str()
+		case 5:
+			m.Credentials = Secret(d.str())
+		case 6:
+			m.SourceCluster = d.str()
+		case 7:
+			m.Topics = d.str()
+		case 8:
+			m.ExcludeTopics = d.str()
+		case 9:
+			m.Groups = d.str()
+		case 10:
+			m.ExcludeGroups = d.str()
+		case 11:
+			m.ACLs = d.flag()
+		case 12:
+			m.BytesPerSecond = d.i64()
+		case 13:
+			m.ReplicationFactor = int32(d.i64())
+		case 14:
+			m.Paused = d.flag()
+		case 15:
+			m.Failback = d.flag()
+		case 16:
+			m.Promoted = append(m.Promoted, d.str())
+		case 17:
+			m.Finished = d.flag()
+		case 18:
+			m.CopiedACLs = append(m.CopiedACLs, d.str())
+		case 19:
+			m.Checkpoint = decMessage(d, &statepb.MirrorCheckpoint{})
+		case 20:
+			m.Failover = decMessage(d, &statepb.MirrorCheckpoint{})
+		default:
+			d.unknown()
+		}
+	}
+}
+
+// Rewind describes the records at offsets [From, To) that a leader moved from its log to a file.
+type Rewind struct {
+	From, To id.Offset
+	Records  int64
+	Broker   id.BrokerID
+	File     string
+	WallMs   int64
+}
+
+func (r *Rewind) encode(e *enc) {
+	e.i64(1, int64(r.From))
+	e.i64(2, int64(r.To))
+	e.i64(3, r.Records)
+	e.i64(4, int64(r.Broker))
+	e.str(5, r.File)
+	e.i64(6, r.WallMs)
+}
+
+func (r *Rewind) decode(d *dec) {
+	for d.next() {
+		switch d.num {
+		case 1:
+			r.From = id.Offset(d.i64())
+		case 2:
+			r.To = id.Offset(d.i64())
+		case 3:
+			r.Records = d.i64()
+		case 4:
+			r.Broker = id.BrokerID(d.i64())
+		case 5:
+			r.File = d.str()
+		case 6:
+			r.WallMs = d.i64()
+		default:
+			d.unknown()
+		}
+	}
+}
+
+// Mirror returns a mirror by name.
+func (v *View) Mirror(name string) (*Mirror, bool) { return v.mirrors.get(name) }
+
+// Mirrors returns all mirrors, sorted by name.
+func (v *View) Mirrors() []*Mirror {
+	_, all := v.mirrors.collect("")
+	return all
+}
+
+// MirroredTopics returns the read-only topics of a mirror, sorted by name.
+func (v *View) MirroredTopics(mirror string) []*Topic { return v.mirroredTopics(mirror) }
+
+func (t *tables) mirroredTopics(mirror string) (topics []*Topic) {
+	walk(t.topics.rows, "", func(topic *Topic) bool {
+		if topic.Mirror == mirror {
+			topics = append(topics, topic)
+		}
+		return true
+	})
+	return topics
+}
+
+// ReadOnlyReason is the error message for a write to a mirrored topic.
+func (t *Topic) ReadOnlyReason() string {
+	return fmt.Sprintf("topic %s is read-only while mirror %s copies it: use the source cluster, or run `barnabas mirror promote %[2]s`", t.Name, t.Mirror)
+}

@@ -1,0 +1,136 @@
+package state
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+)
+
+// offsetsTables are written only by offsetsOwner.
+type offsetsTables struct {
+	offsets table[*offsets]        // by offsetsKey, indexed by topic; no chunk is empty
+	shares  table[*SharePartition] // by sharePartitionKey, indexed by topic ID
+	purges  table[*purge]          // by topic name: deleted topics that still have offsets
+}
+
+// offsetsOwner owns the positions of groups: committed offsets, whichever protocol wrote them, and
+// the progress of share groups. An offset's parent znode exists as long as the offset does.
+type offsetsOwner struct {
+	*applying
+	*offsetsTables
+
+	topicsOwner interface {
+		partitionByID(topic []byte, n int32) (*Topic, *Partition, *statepb.Result)
+	}
+	znodesOwner interface {
+		addNode(path string, z *Znode, zx id.ZXID, owner int64)
+		addUsage(path string, more usage)
+		bumpParent(path string, by int32, zx id.ZXID)
+		ensurePersistent(path string, zx id.ZXID)
+		isNonNumeric(path string) bool
+		overQuota(path string, more usage) *statepb.Result
+		removeEmptyDir(path string, zx id.ZXID)
+		removeNode(path string, zx id.ZXID)
+		takeOverOffset(path string, z *Znode)
+		touch(z *Znode, path string, zx id.ZXID)
+		version(path string) (int32, bool)
+		yieldToOffset(path string, z *Znode)
+	}
+	groupsOwner interface {
+		hasClassicMembers(p Path) bool
+		isUnrelatedCommit(g *Group, c *statepb.CommitOffsets) bool
+		protectsOffset(group string, owner *Znode) bool
+		putGroupRow(g *Group)
+		zooKeeperOwner(group, topic string, partition int32) string
+	}
+	transactionsOwner interface {
+		forgetStaged(group, topic string, partition int32)
+		keepStagedAhead(topic id.TopicID, saved deletedPositions, zx id.ZXID)
+	}
+	accountsOwner interface {
+		chargeGroup(key string, bytes int)
+	}
+}
+
+// defineTables installs the functions that maintain the tables' indexes and sizes.
+func (s *offsetsOwner) defineTables() {
+	s.offsets.index.define(func(key string) string { // topic, group, chunk
+		group, rest, _ := strings.Cut(key, "\x00")
+		topic, chunk, _ := strings.Cut(rest, "\x00")
+		return topic + "\x00" + group + "\x00" + chunk
+	}, nil)
+	s.shares.index.define(func(key string) string { // topic ID, group, partition
+		group, rest, _ := strings.Cut(key, "\x00")
+		n := min(len(rest), len(id.TopicID{}))
+		return rest[:n] + group + "\x00" + rest[n:]
+	}, nil)
+	s.offsets.count = func(_ string, c *offsets) int { return len(c.rows) }
+	s.offsets.weigh = func(key string, c *offsets) int { return len(key) + c.size() }
+	s.offsets.charge = s.accountsOwner.chargeGroup
+	s.shares.weigh = func(key string, p *SharePartition) int { return len(key) + p.size() }
+	s.shares.charge = s.accountsOwner.chargeGroup
+}
+
+// putOffset stores an offset and emits OffsetCreated or OffsetChanged.
+func (s *offsetsOwner) putOffset(g, topic string, o *Offset, zx id.ZXID) {
+	s.putOffsets(g, topic, []*Offset{o}, zx)
+}
+
+// putOffsets stores offsets of one chunk.
+func (s *offsetsOwner) putOffsets(g, topic string, news []*Offset, zx id.ZXID) {
+	key := offsetsKey(g, topic, news[0].Partition)
+	c := &offsets{}
+	if old, ok := s.offsets.get(key); ok {
+		c.rows = slices.Clone(old.rows)
+	}
+	created := int32(0)
+	for _, o := range news {
+		o.CommittedMs = s.meta.ClockMs
+		o.Mzxid, o.Mtime = zx, s.wallMs
+		i, had := c.find(o.Partition)
+		kind := OffsetChanged
+		if had {
+			old := c.rows[i]
+			s.recordStores(o, storesOf(s.read.znodes.rows, g, old))
+			s.keepCommitDetails(o, old)
+			o.Czxid, o.Ctime, o.Version = old.Czxid, old.Ctime, old.Version+1
+			if o.By == old.By {
+				o.By, o.Since = old.By, old.Since // share the string's memory
+			}
+			if o.Metadata == old.Metadata {
+				o.Metadata = old.Metadata
+			}
+			c.rows[i] = o
+		} else if stat, ok := s.takeNonNumeric(g, topic, o.Partition); ok {
+			s.recordStores(o, inZooKeeper)
+			o.Czxid, o.Ctime, o.Version = stat.Czxid, stat.Ctime, stat.Version+1
+			c.rows = slices.Insert(c.rows, i, o)
+		} else {
+			if kind = OffsetCreated; created == 0 {
+				s.ensureDirs(g, topic, zx)
+			}
+			s.recordStores(o, 0)
+			o.Czxid, o.Ctime = zx, s.wallMs
+			c.rows = slices.Insert(c.rows, i, o)
+			created++
+		}
+		s.changed(Change{Kind: kind, ZXID: zx, Group: g, Topic: topic, Partition: o.Partition})
+	}
+	s.offsets.put(key, c)
+	if created > 0 {
+		s.znodesOwner.bumpParent(GroupDir(g)+"/offsets/"+topic, created, zx)
+	}
+}
+
+// ensureDirs creates /consumers/<g>/offsets/<topic> and its ancestors as persistent znodes.
+func (s *offsetsOwner) ensureDirs(g, topic string, zx id.ZXID) {
+	leaf := GroupDir(g) + "/offsets/" + topic
+	if z, ok := s.read.znodes.get(znodeKey(leaf)); ok && z.Stat.EphemeralOwner == 0 { // its ancestors are persistent too
+		return
+	}
+	for _, path := range []string{GroupDir(g), GroupDir(g) + "/offsets", leaf} {
+		s.znodesOwner.ensurePersistent(path, zx)
+	}
+}

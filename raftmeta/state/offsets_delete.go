@@ -1,0 +1,113 @@
+package state
+
+import (
+	"slices"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+)
+
+func (s *offsetsOwner) dropOffset(g, topic string, p int32, zx id.ZXID) bool {
+	if !s.deleteOffsetRow(g, topic, p) {
+		return false
+	}
+	s.znodesOwner.bumpParent(GroupDir(g)+"/offsets/"+topic, -1, zx)
+	s.changed(Change{Kind: OffsetDeleted, ZXID: zx, Group: g, Topic: topic, Partition: p})
+	return true
+}
+
+// deleteOffsetRow removes an offset from its chunk, and reports whether there was one.
+func (s *offsetsOwner) deleteOffsetRow(g, topic string, p int32) bool {
+	key := offsetsKey(g, topic, p)
+	old, ok := s.offsets.get(key)
+	if !ok {
+		return false
+	}
+	i, ok := old.find(p)
+	if !ok {
+		return false
+	}
+	if len(old.rows) == 1 {
+		s.offsets.del(key)
+	} else {
+		s.offsets.put(key, &offsets{rows: slices.Delete(slices.Clone(old.rows), i, i+1)})
+	}
+	return true
+}
+
+// dropOffsets removes a group's offsets of a topic and the directory that held them.
+func (s *offsetsOwner) dropOffsets(g, topic string, zx id.ZXID) {
+	dir := GroupDir(g) + "/offsets/" + topic
+	keys, chunks := s.offsets.collect(keyNames(g, topic))
+	for i, c := range chunks {
+		s.offsets.del(keys[i])
+		s.znodesOwner.bumpParent(dir, -int32(len(c.rows)), zx)
+		for j, o := range c.rows {
+			// A Change per offset of a widely read topic would take as much memory as the offsets.
+			if j > 0 && c.rows[j-1].Partition+1 == o.Partition {
+				s.changes[len(s.changes)-1].Following++
+				continue
+			}
+			s.changed(Change{Kind: OffsetDeleted, ZXID: zx, Group: g, Topic: topic, Partition: o.Partition})
+		}
+	}
+	if z, ok := s.read.znodes.get(znodeKey(dir)); ok && z.Stat.Children == 0 && len(chunks) > 0 {
+		s.znodesOwner.removeNode(dir, zx)
+	}
+}
+
+// expireOffsets deletes offsets that the coordinator found expired, unless the group has changed or
+// they were committed again. It also deletes the directories that this leaves empty, and a group
+// that had nothing else.
+func (s *offsetsOwner) expireOffsets(c *statepb.ExpireOffsets) *statepb.Result {
+	g, ok := s.read.groups.get(c.Group)
+	if !ok || g.Version != c.GroupVersion {
+		return s.refuse(statepb.Code_STALE, "group %s has changed", c.Group)
+	}
+	zx := s.zxid()
+	dropped, pending := int64(0), s.read.pendingOffsets(c.Group)
+	for _, it := range c.Items {
+		if pending[id.TopicPartition{Topic: it.Topic, Partition: it.Partition}] && s.meta.Level >= Release04Level {
+			continue
+		}
+		if o, ok := s.read.offset(c.Group, it.Topic, it.Partition); ok && int64(o.Mzxid) == it.Mzxid {
+			s.dropOffset(c.Group, it.Topic, it.Partition, zx)
+			s.znodesOwner.removeEmptyDir(GroupDir(c.Group)+"/offsets/"+it.Topic, zx)
+			dropped++
+		}
+	}
+	s.znodesOwner.removeEmptyDir(GroupDir(c.Group)+"/offsets", zx)
+	s.znodesOwner.removeEmptyDir(GroupDir(c.Group), zx)
+	return &statepb.Result{Zxid: int64(zx), Value: dropped}
+}
+
+// deleteOffsets deletes the listed offsets, or all of a group's if none is listed. Staged offsets are
+// discarded too, because their transaction's commit would undo the deletion.
+func (s *offsetsOwner) deleteOffsets(c *statepb.DeleteOffsets) *statepb.Result {
+	if g, ok := s.read.groups.get(c.Group); c.GroupVersion != 0 && (!ok || g.Version != c.GroupVersion) {
+		return s.refuse(statepb.Code_STALE, "group %s has changed", c.Group)
+	}
+	zx := s.zxid()
+	if len(c.Items) > 0 {
+		for _, it := range c.Items {
+			s.deleteKafkaOffset(c.Group, it.Topic, it.Partition, zx)
+			s.transactionsOwner.forgetStaged(c.Group, it.Topic, it.Partition)
+			if s.meta.Level >= offsetsLevel {
+				s.znodesOwner.removeEmptyDir(GroupDir(c.Group)+"/offsets/"+it.Topic, zx)
+			}
+		}
+		return &statepb.Result{Zxid: int64(zx)}
+	}
+	s.transactionsOwner.forgetStaged(c.Group, "", -1)
+	s.dropGroupOffsets(c.Group, zx)
+	return &statepb.Result{Zxid: int64(zx)}
+}
+
+// dropGroupOffsets removes a group's offsets of all topics.
+func (s *offsetsOwner) dropGroupOffsets(group string, zx id.ZXID) {
+	keys, _ := s.offsets.collect(keyName(group))
+	for _, key := range keys {
+		topic := key[len(group)+1 : len(key)-5] // see offsetsKey
+		s.dropOffsets(group, topic, zx)
+	}
+}

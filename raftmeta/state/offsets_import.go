@@ -1,0 +1,40 @@
+package state
+
+import (
+	"slices"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+)
+
+// importOffset restarts the offset's retention period. keepStat preserves its zxids, by which a
+// mirror distinguishes the commits before and after it began.
+func (s *offsetsOwner) importOffset(group, topic string, o Offset, keepStat bool) {
+	o.Since, o.CommittedMs = uint64(s.index), s.meta.ClockMs
+	s.putOffset(group, topic, new(o), s.zxid())
+	if keepStat {
+		key := offsetsKey(group, topic, o.Partition)
+		old, _ := s.offsets.get(key)
+		chunk := &offsets{rows: slices.Clone(old.rows)}
+		i, _ := chunk.find(o.Partition)
+		chunk.rows[i] = &o
+		s.offsets.put(key, chunk)
+	}
+}
+
+func (s *offsetsOwner) importShare(group string, t *statepb.RestoredTopic, p SharePartition) {
+	p.Topic, p.Began, p.LeaderEpoch = id.TopicID(t.TopicId), uint64(s.index), -1
+	if restored := t.Partitions[p.Partition]; restored.Partial || p.Start > id.Offset(restored.End) {
+		p.Start, p.Records, p.Done = min(p.Start, id.Offset(restored.End)), nil, 0 // Records may reach beyond the end
+	}
+	s.shares.put(sharePartitionKey(group, p.Topic, p.Partition), &p)
+}
+
+// adoptOffsetStat sets the Stat of an offset's znode in place. Only an Importer may call it, because
+// no View has its rows yet.
+func (s *offsetsOwner) adoptOffsetStat(p Path, stat Stat) {
+	o, _ := s.read.offset(p.Group, p.Topic, p.Partition)
+	o.Czxid, o.Mzxid = stat.Czxid, stat.Mzxid
+	o.Ctime, o.Mtime = stat.Ctime, stat.Mtime
+	o.Version = stat.Version
+}

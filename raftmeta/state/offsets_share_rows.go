@@ -1,0 +1,81 @@
+package state
+
+import "github.com/barnabas-mq/barnabas/internal/id"
+
+// SharePartition is a share group's progress in a partition, as last written by the partition
+// leader. Acquisitions exist only in the leader's memory, so the next leader redelivers them.
+type SharePartition struct {
+	Topic       id.TopicID
+	Partition   int32
+	Began       uint64         // state epoch; rises with each offset reset
+	LeaderEpoch id.LeaderEpoch // of the last writer; -1 after a reset
+	Start       id.Offset      // share-partition start offset
+	Records     []byte         // delivery states from Start, encoded by sharepartition/inflight
+	Done        int64          // completed records in Records
+	// Of is the topic's partition count when the group first read it. Partitions added later are
+	// read from the beginning.
+	Of int32
+}
+
+func (p *SharePartition) encode(e *enc) {
+	e.bytes(1, p.Topic[:])
+	e.i64(2, int64(p.Partition))
+	e.u64(3, p.Began)
+	e.i64(4, int64(p.LeaderEpoch))
+	e.i64(5, int64(p.Start))
+	e.bytes(6, p.Records)
+	e.i64(7, p.Done)
+	e.i64(8, int64(p.Of))
+}
+
+func (p *SharePartition) decode(d *dec) {
+	for d.next() {
+		switch d.num {
+		case 1:
+			copy(p.Topic[:], d.raw())
+		case 2:
+			p.Partition = d.i32()
+		case 3:
+			p.Began = d.u64()
+		case 4:
+			p.LeaderEpoch = id.LeaderEpoch(d.i32())
+		case 5:
+			p.Start = id.Offset(d.i64())
+		case 6:
+			p.Records = d.copy()
+		case 7:
+			p.Done = d.i64()
+		case 8:
+			p.Of = d.i32()
+		default:
+			d.unknown()
+		}
+	}
+}
+
+func shareTopicKey(group string, t id.TopicID) string { return keyName(group) + string(t[:]) }
+
+func sharePartitionKey(group string, t id.TopicID, partition int32) string {
+	return shareTopicKey(group, t) + keyU32(uint32(partition))
+}
+
+// SharePartition returns a share group's progress in a partition.
+func (v *View) SharePartition(group string, t id.TopicID, partition int32) (*SharePartition, bool) {
+	return v.shares.get(sharePartitionKey(group, t, partition))
+}
+
+// SharePartitions calls fn for each of a group's share partitions, in key order, until it returns
+// false.
+func (v *View) SharePartitions(group string, fn func(*SharePartition) bool) {
+	walk(v.shares.rows, keyName(group), fn)
+}
+
+// ShareTopicHad returns SharePartition.Of for a topic, or false if the group has not read it.
+func (v *View) ShareTopicHad(group string, t id.TopicID) (partitions int32, ok bool) {
+	return topicHad(v.shares.rows, group, t)
+}
+
+func topicHad(rows *tree[*SharePartition], group string, t id.TopicID) (partitions int32, ok bool) {
+	walk(rows, shareTopicKey(group, t), func(p *SharePartition) bool { partitions, ok = p.Of, true; return false })
+	return partitions, ok
+}

@@ -1,0 +1,132 @@
+package state
+
+import (
+	"strconv"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+)
+
+// Kafka keeps offsets in two stores, ZooKeeper and __consumer_offsets, and removing an offset from
+// one leaves the other. Here both are one row, which records the stores that Kafka would have
+// written. From Release04Level, no expiry or deletion that concerns one store loses an offset that
+// is in the other (docs/design/offsets.md).
+
+// offsetStores is a set of Kafka's stores. It is empty in rows written below Release04Level.
+type offsetStores uint8
+
+const (
+	inZooKeeper offsetStores = 1 << iota
+	inKafka
+)
+
+func (o OffsetOrigin) store() offsetStores {
+	if o == FromZnode {
+		return inZooKeeper
+	}
+	return inKafka
+}
+
+// storesOf returns an offset's stores. An older row names only its last writer, so a copy in
+// ZooKeeper is assumed if ZooKeeper-based consumers have ever claimed the group's partitions.
+func storesOf(znodes *tree[*Znode], group string, o *Offset) offsetStores {
+	if o.stores != 0 {
+		return o.stores
+	}
+	if _, claimed := znodes.Get(znodeKey(GroupDir(group) + "/owners")); claimed {
+		return o.Origin.store() | inZooKeeper
+	}
+	return o.Origin.store()
+}
+
+// OffsetStores reports where Kafka would keep a group's offset: in ZooKeeper, where it never
+// expires, and in __consumer_offsets.
+func (v *View) OffsetStores(group string, o *Offset) (zooKeeper, kafka bool) {
+	stores := storesOf(v.znodes.rows, group, o)
+	return stores&inZooKeeper != 0, stores&inKafka != 0
+}
+
+// recordStores sets the stores of a new row: its writer's, and those of what it replaces.
+func (s *offsetsOwner) recordStores(o *Offset, replaced offsetStores) {
+	if s.meta.Level < Release04Level {
+		return
+	}
+	o.stores |= replaced | o.Origin.store()
+	if o.By == mirrorCommitter { // FromZnode then means that the source has it in ZooKeeper too
+		o.stores |= inKafka
+	}
+}
+
+// keepCommitDetails preserves what only OffsetCommit can express when a znode write repeats the
+// offset, as the second half of a dual commit does.
+func (s *offsetsOwner) keepCommitDetails(o, old *Offset) {
+	repeats := o.Origin == FromZnode && o.Offset == old.Offset && o.Metadata == "" && o.By != mirrorCommitter
+	if repeats && s.meta.Level >= Release04Level {
+		o.Metadata, o.LeaderEpoch = old.Metadata, old.LeaderEpoch
+	}
+}
+
+// protectKafkaOffset refuses to remove an offset through its znode if Kafka would keep it.
+func (s *offsetsOwner) protectKafkaOffset(p Path, o *Offset) *statepb.Result {
+	if s.meta.Level < Release04Level || storesOf(s.read.znodes.rows, p.Group, o)&inKafka == 0 {
+		return nil
+	}
+	return s.refuse(statepb.Code_NO_AUTH, "the offset of group %s for %s-%d was committed through the Kafka API, so its znode is no leftover: "+
+		"to remove the group and all its offsets, run `barnabas group delete`", p.Group, p.Topic, p.Partition)
+}
+
+// deleteKafkaOffset deletes an offset on behalf of the Kafka API. A copy in ZooKeeper remains as a
+// stored znode, which only ZooKeeper-based clients read. Their next commit makes it an offset again.
+func (s *offsetsOwner) deleteKafkaOffset(group, topic string, partition int32, zx id.ZXID) {
+	o, ok := s.read.offset(group, topic, partition)
+	if ok && s.meta.Level >= Release04Level && storesOf(s.read.znodes.rows, group, o)&inZooKeeper != 0 {
+		s.replaceWithZnode(group, topic, o, &Znode{Data: o.ZnodeData()}, zx)
+		return
+	}
+	s.dropOffset(group, topic, partition, zx)
+}
+
+// deleteKafkaOffsets is deleteKafkaOffset for a whole group. It reports whether offset znodes remain.
+func (s *offsetsOwner) deleteKafkaOffsets(group string, zx id.ZXID) (remain bool) {
+	dir := GroupDir(group) + "/offsets"
+	keys, _ := s.read.znodes.collect(keyName(dir))
+	for _, key := range keys {
+		topic := key[len(dir)+1:]
+		_, chunks := s.offsets.collect(keyNames(group, topic))
+		for _, chunk := range chunks {
+			for _, o := range chunk.rows {
+				s.deleteKafkaOffset(group, topic, o.Partition, zx)
+			}
+		}
+		z, _ := s.read.znodes.get(key)
+		remain = remain || z.Stat.Children > 0
+	}
+	return remain
+}
+
+// replaceWithZnode turns an offset into a stored znode. To ZooKeeper clients that is a write.
+func (s *offsetsOwner) replaceWithZnode(group, topic string, o *Offset, z *Znode, zx id.ZXID) {
+	path := offsetZnodePath(group, topic, o.Partition)
+	z.Stat = Stat{Czxid: o.Czxid, Pzxid: o.Czxid, Mzxid: zx, Ctime: o.Ctime, Mtime: s.wallMs, Version: o.Version + 1}
+	s.deleteOffsetRow(group, topic, o.Partition)
+	s.znodesOwner.takeOverOffset(path, z)
+	s.changed(Change{Kind: OffsetChanged, ZXID: zx, Group: group, Topic: topic, Partition: o.Partition})
+}
+
+func offsetZnodePath(group, topic string, partition int32) string {
+	return GroupDir(group) + "/offsets/" + topic + "/" + strconv.Itoa(int(partition))
+}
+
+// ZooKeeperOffset is Offset as ZooKeeper-based clients see it. It includes an offset that was deleted
+// through the Kafka API only.
+func (v *View) ZooKeeperOffset(group, topic string, partition int32) (*Offset, bool) {
+	z, stored := v.Znode(offsetZnodePath(group, topic, partition))
+	if !stored {
+		return v.Offset(group, topic, partition)
+	}
+	n, err := strconv.ParseInt(string(z.Data), 10, 64)
+	if err != nil {
+		return nil, false
+	}
+	return &Offset{Partition: partition, Offset: id.Offset(n), LeaderEpoch: -1, Origin: FromZnode}, true
+}

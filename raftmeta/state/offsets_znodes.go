@@ -1,0 +1,165 @@
+package state
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+)
+
+// The znode /consumers/<group>/offsets/<topic>/<partition> is in one of two tables. While its data
+// is a decimal number it is a committed offset. With any other data (from Release02Level on) it is
+// a stored znode, and the group has no offset for the partition. Its Stat carries over between the
+// two. A stored znode holds a number only after deleteKafkaOffset.
+
+// maxOffsetDigits bounds the data that counts as a number, including its sign and leading zeros.
+const maxOffsetDigits = 64
+
+// parseOffset accepts ASCII digits with an optional sign and, like Java's Long.parseLong, no white space.
+func (s *offsetsOwner) parseOffset(data []byte) (id.Offset, bool) {
+	if len(data) > maxOffsetDigits && s.meta.Level >= Release02Level {
+		return 0, false
+	}
+	n, err := strconv.ParseInt(string(data), 10, 64)
+	return id.Offset(n), err == nil
+}
+
+// ZnodeData returns the offset as ZooKeeper clients read it.
+func (o *Offset) ZnodeData() []byte {
+	if o.spelling != "" {
+		return []byte(o.spelling)
+	}
+	return strconv.AppendInt(nil, int64(o.Offset), 10)
+}
+
+func offsetStat(o *Offset) *statepb.Stat {
+	return &statepb.Stat{
+		Czxid: int64(o.Czxid), Mzxid: int64(o.Mzxid), Pzxid: int64(o.Czxid), Ctime: o.Ctime, Mtime: o.Mtime, Version: o.Version,
+		DataLength: int32(len(o.ZnodeData())),
+	}
+}
+
+func (s *offsetsOwner) createOffsetZnode(session int64, p Path, c *statepb.CreateZnode) *statepb.Result {
+	if s.meta.Level >= Release02Level && (c.Ephemeral || c.Sequential) {
+		return s.refuse(statepb.Code_INVALID, "%s is an offset znode: it cannot be ephemeral or sequential", c.Path)
+	}
+	if _, ok := s.parseOffset(c.Data); s.meta.Level < Release02Level && (!ok || c.Ephemeral || c.Sequential) {
+		return s.refuse(statepb.Code_INVALID, "%s holds an offset: a persistent node with a decimal number", c.Path)
+	}
+	return s.writeOffsetZnode(session, p, &statepb.SetZnode{Path: c.Path, Data: c.Data, Null: c.Null, Quota: c.Quota})
+}
+
+func (s *offsetsOwner) setOffsetZnode(session int64, p Path, c *statepb.SetZnode) *statepb.Result {
+	version, ok := s.znodesOwner.version(c.Path)
+	_, isNumber := s.parseOffset(c.Data)
+	switch {
+	case !ok:
+		return s.refuse(statepb.Code_NO_NODE, "%s does not exist", c.Path)
+	case c.Version != -1 && version != c.Version:
+		return s.refuse(statepb.Code_BAD_VERSION, "%s is at version %d", c.Path, version)
+	case !isNumber && s.meta.Level < Release02Level:
+		return s.refuse(statepb.Code_INVALID, "%s holds an offset: %q is no decimal number", c.Path, c.Data)
+	}
+	return s.writeOffsetZnode(session, p, c)
+}
+
+// committer returns the Offset.By of a session's consumer, or "" if the session is not a member.
+func (s *offsetsOwner) committer(session int64, group string) string {
+	member, _ := s.read.memberOf(session, group)
+	if s.meta.Level < CommitterLevel {
+		return member
+	}
+	return strings.Clone(ClientKey(member)) // do not pin the key that member is sliced from
+}
+
+// writeOffsetZnode creates or overwrites the znode. The caller has checked the version.
+func (s *offsetsOwner) writeOffsetZnode(session int64, p Path, c *statepb.SetZnode) *statepb.Result {
+	by := s.committer(session, p.Group)
+	if old, late := s.lateWrite(session, by, p); late {
+		return &statepb.Result{Zxid: int64(s.meta.ZXID), Path: c.Path, Stat: offsetStat(old),
+			Text: fmt.Sprintf("%s: %s has lost the partition and others have committed since: not applied", c.Path, by)}
+	}
+	n, ok := s.parseOffset(c.Data)
+	if !ok {
+		return s.writeNonNumeric(p, c)
+	}
+	zx := s.zxid()
+	o := &Offset{Partition: p.Partition, Offset: n, LeaderEpoch: -1, RetentionMs: -1, Origin: FromZnode, By: by, Since: uint64(s.index)}
+	if s.meta.Level >= Release02Level && string(o.ZnodeData()) != string(c.Data) {
+		o.spelling = string(c.Data)
+	}
+	s.putOffset(p.Group, p.Topic, o, zx)
+	return &statepb.Result{Zxid: int64(zx), Path: c.Path, Stat: offsetStat(o)}
+}
+
+// writeNonNumeric stores data that is not a number. That deletes the committed offset, so it is
+// refused when a delete would be.
+func (s *offsetsOwner) writeNonNumeric(p Path, c *statepb.SetZnode) *statepb.Result {
+	z, more := &Znode{Data: c.Data, Null: c.Null}, usage{1, int64(len(c.Data))}
+	old, stored := s.read.znodes.get(znodeKey(c.Path))
+	if stored {
+		more = usage{0, int64(len(c.Data) - len(old.Data))}
+	}
+	if c.Quota {
+		if r := s.znodesOwner.overQuota(c.Path, more); r != nil {
+			return r
+		}
+	}
+	o, committed := s.read.offset(p.Group, p.Topic, p.Partition)
+	if committed && s.groupsOwner.hasClassicMembers(p) {
+		return s.refuse(statepb.Code_INVALID, "%s: non-numeric data would delete an offset of a group with active Kafka consumers: stop them first", c.Path)
+	}
+	if committed {
+		if r := s.protectKafkaOffset(p, o); r != nil {
+			return r
+		}
+	}
+	zx := s.zxid()
+	switch {
+	case stored:
+		z.Stat = old.Stat
+		s.znodesOwner.touch(z, c.Path, zx)
+		s.znodesOwner.addUsage(c.Path, more)
+	case committed:
+		s.replaceWithZnode(p.Group, p.Topic, o, z, zx)
+	default:
+		s.ensureDirs(p.Group, p.Topic, zx)
+		s.znodesOwner.addNode(c.Path, z, zx, 0)
+	}
+	return &statepb.Result{Zxid: int64(zx), Path: c.Path, Stat: z.stat()}
+}
+
+// takeNonNumeric removes the stored znode that a first commit replaces, and returns its Stat. To
+// clients the znode stays, so there is no event.
+func (s *offsetsOwner) takeNonNumeric(group, topic string, partition int32) (Stat, bool) {
+	path := offsetZnodePath(group, topic, partition)
+	z, ok := s.read.znodes.get(znodeKey(path))
+	if !ok || !s.znodesOwner.isNonNumeric(path) {
+		return Stat{}, false
+	}
+	s.znodesOwner.yieldToOffset(path, z)
+	return z.Stat, true
+}
+
+func (s *offsetsOwner) deleteOffsetZnode(p Path, version int32) *statepb.Result {
+	old, ok := s.read.offset(p.Group, p.Topic, p.Partition)
+	switch {
+	case !ok:
+		return s.refuse(statepb.Code_NO_NODE, "no offset of %s for %s-%d", p.Group, p.Topic, p.Partition)
+	case version != -1 && old.Version != version:
+		return s.refuse(statepb.Code_BAD_VERSION, "the offset is at version %d", old.Version)
+	case s.groupsOwner.hasClassicMembers(p):
+		return s.refuse(statepb.Code_NOT_EMPTY, "group %s has members that are no znodes: stop them before its offsets are deleted", p.Group)
+	}
+	if r := s.protectKafkaOffset(p, old); r != nil {
+		return r
+	}
+	zx := s.zxid()
+	s.dropOffset(p.Group, p.Topic, p.Partition, zx)
+	if s.meta.Level < Release04Level { // Kafka keeps pending offsets in __consumer_offsets
+		s.transactionsOwner.forgetStaged(p.Group, p.Topic, p.Partition)
+	}
+	return &statepb.Result{Zxid: int64(zx)}
+}

@@ -1,0 +1,88 @@
+package state
+
+import "strings"
+
+// classifyZnode sets the Dialect and Partition of a member or owner znode.
+func (s *znodesOwner) classifyZnode(p Path, z *Znode, session int64) {
+	switch p.Kind {
+	case PathMember:
+		z.Dialect = registrationDialect(z.Data)
+	case PathOwner:
+		var pykafka bool
+		if z.Partition, pykafka = claimPartition(p.Name); pykafka {
+			z.Dialect = DialectPykafka
+			return
+		}
+		z.Dialect = s.sessionDialect(p.Group, session)
+	}
+}
+
+// sessionDialect returns the dialect of a session's registration in a group.
+func (s *znodesOwner) sessionDialect(group string, session int64) Dialect {
+	if session == 0 {
+		return DialectUnknown
+	}
+	_, members := s.znodes.collect(keyName(GroupDir(group) + "/ids"))
+	for _, m := range members {
+		if m.Stat.EphemeralOwner == session {
+			return m.Dialect
+		}
+	}
+	return DialectUnknown
+}
+
+// claimKey returns an owner znode's key in the index by host and partition, across groups. It
+// returns false for other znodes and for owners without a session.
+func (s *znodesOwner) claimKey(path string, z *Znode) (string, bool) {
+	if z.Stat.Session() == 0 || !strings.HasPrefix(path, "/consumers/") {
+		return "", false
+	}
+	p := ParsePath(path)
+	partition, _ := claimPartition(p.Name)
+	owner, ok := s.sessions.get(keyU64(uint64(z.Stat.Session())))
+	if !ok || p.Kind != PathOwner || partition < 0 {
+		return "", false
+	}
+	return claimsOf(owner.Host, OwnersTopic(p.Topic), partition) + keyName(p.Group) + path, true
+}
+
+func claimsOf(host, topic string, partition int32) string {
+	return keyName(host) + keyName(topic) + keyU32(uint32(partition))
+}
+
+// moveClaims reindexes a session's claims after its stored row changed host.
+func (s *znodesOwner) moveClaims(ses *Session, from string) {
+	prefix := keyU64(uint64(ses.ID))
+	walkKeys(s.ephemerals.rows, prefix+"/consumers/", func(k string, _ *marker) bool {
+		path := k[len(prefix):]
+		z, _ := s.znodes.get(znodeKey(path))
+		if key, ok := s.claimKey(path, z); ok {
+			s.claims.del(from + key[len(ses.Host):])
+			s.claims.put(key, &marker{})
+		}
+		return true
+	})
+}
+
+// ClaimedFrom reports whether ClaimsFrom finds a claim.
+func (v *View) ClaimedFrom(host, topic string, partition int32) (claimed bool) {
+	v.ClaimsFrom(host, topic, partition, func(string, *Session) { claimed = true })
+	return claimed
+}
+
+// ClaimsFrom calls fn for each session at a host that owns a partition in a group whose fence gate is on.
+func (v *View) ClaimsFrom(host, topic string, partition int32, fn func(group string, owner *Session)) {
+	if v.claims.size() == 0 {
+		return
+	}
+	prefix := claimsOf(host, topic, partition)
+	walkKeys(v.claims.rows, prefix, func(key string, _ *marker) bool {
+		group, path, _ := strings.Cut(key[len(prefix):], "\x00")
+		if z, ok := v.Znode(path); ok && v.GateOn(group, GateFence) {
+			if owner, ok := v.Session(z.Stat.Session()); ok {
+				fn(group, owner)
+			}
+		}
+		return true
+	})
+}

@@ -1,0 +1,247 @@
+package state
+
+import (
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+)
+
+// Stat is what ZooKeeper keeps of a node (org.apache.zookeeper.data.StatPersisted), with children
+// counted here.
+type Stat struct {
+	Czxid, Mzxid, Pzxid id.ZXID
+	Ctime, Mtime        int64 // wall clock in ms, for display only
+	Version, Aversion   int32
+	Creates             int32 // children ever created: the next sequence number
+	Children            int32
+	EphemeralOwner      int64
+}
+
+// Cversion is the child version that clients see: two per create less the children there are
+// (DataNode.copyStat).
+func (s *Stat) Cversion() int32 { return 2*s.Creates - s.Children }
+
+func (s *Stat) encode(e *enc) {
+	e.i64(1, int64(s.Czxid))
+	e.i64(2, int64(s.Mzxid))
+	e.i64(3, int64(s.Pzxid))
+	e.i64(4, s.Ctime)
+	e.i64(5, s.Mtime)
+	e.i64(6, int64(s.Version))
+	e.i64(7, int64(s.Aversion))
+	e.i64(8, int64(s.Creates))
+	e.i64(9, int64(s.Children))
+	e.i64(10, s.EphemeralOwner)
+}
+
+func (s *Stat) decode(d *dec) {
+	for d.next() {
+		switch d.num {
+		case 1:
+			s.Czxid = id.ZXID(d.i64())
+		case 2:
+			s.Mzxid = id.ZXID(d.i64())
+		case 3:
+			s.Pzxid = id.ZXID(d.i64())
+		case 4:
+			s.Ctime = d.i64()
+		case 5:
+			s.Mtime = d.i64()
+		case 6:
+			s.Version = d.i32()
+		case 7:
+			s.Aversion = d.i32()
+		case 8:
+			s.Creates = d.i32()
+		case 9:
+			s.Children = d.i32()
+		case 10:
+			s.EphemeralOwner = d.i64()
+		default:
+			d.unknown()
+		}
+	}
+}
+
+// ACL is one ZooKeeper access rule.
+type ACL struct {
+	Perms      int32
+	Scheme, ID string
+}
+
+// Znode is a stored znode: an ordinary one, a group's directory, member or owner, or just the Stat
+// of a znode whose data ztree renders.
+type Znode struct {
+	Data []byte
+	Null bool  // null data, as distinct from empty
+	ACL  []ACL // nil: world:anyone, all
+	Stat Stat
+	// Dialect is set for member and owner znodes. Partition is parsed from an owner's name, or -1.
+	Dialect   Dialect
+	Partition int32
+	// WrittenMs is the cluster time of a TTL znode's last write.
+	WrittenMs int64
+	// Writer is set for a registration with a topic filter, from WriterLevel.
+	Writer *Writer
+}
+
+// Writer identifies the client that wrote a znode, for Kafka ACL checks.
+type Writer struct{ Principal, Host string }
+
+func (w *Writer) encode(e *enc) {
+	e.str(1, w.Principal)
+	e.str(2, w.Host)
+}
+
+func (w *Writer) decode(d *dec) {
+	for d.next() {
+		switch d.num {
+		case 1:
+			w.Principal = d.str()
+		case 2:
+			w.Host = d.str()
+		default:
+			d.unknown()
+		}
+	}
+}
+
+func (z *Znode) encode(e *enc) {
+	e.bytes(1, z.Data)
+	e.flag(2, z.Null)
+	for _, a := range z.ACL {
+		e.sub(3, func(e *enc) { e.i64(1, int64(a.Perms)); e.str(2, a.Scheme); e.str(3, a.ID) })
+	}
+	e.sub(4, z.Stat.encode)
+	e.u64(5, uint64(z.Dialect))
+	e.i64(6, int64(z.Partition))
+	e.i64(7, z.WrittenMs)
+	if z.Writer != nil {
+		e.sub(8, z.Writer.encode)
+	}
+}
+
+func (z *Znode) decode(d *dec) {
+	for d.next() {
+		switch d.num {
+		case 1:
+			z.Data = d.copy()
+		case 2:
+			z.Null = d.flag()
+		case 3:
+			var a ACL
+			d.sub(func(d *dec) {
+				for d.next() {
+					switch d.num {
+					case 1:
+						a.Perms = d.i32()
+					case 2:
+						a.Scheme = d.str()
+					case 3:
+						a.ID = d.str()
+					default:
+						d.unknown()
+					}
+				}
+			})
+			z.ACL = append(z.ACL, a)
+		case 4:
+			d.sub(z.Stat.decode)
+		case 5:
+			if z.Dialect = Dialect(d.u64()); z.Dialect > DialectWvanbergen {
+				d.unknown()
+			}
+		case 6:
+			z.Partition = d.i32()
+		case 7:
+			z.WrittenMs = d.i64()
+		case 8:
+			z.Writer = new(Writer)
+			d.sub(z.Writer.decode)
+		default:
+			d.unknown()
+		}
+	}
+}
+
+// Session is a ZooKeeper session.
+type Session struct {
+	ID          id.SessionID
+	Password    []byte // 16 bytes; from SessionVerifierLevel on a verifier of it
+	TimeoutMs   int32
+	AttachEpoch uint64      // raised by every attach; writes carry it
+	Broker      id.BrokerID // where its connection is
+	Host        string      // the client's address at its newest connection; "": unknown
+}
+
+func (s *Session) encode(e *enc) {
+	e.i64(1, int64(s.ID))
+	e.bytes(2, s.Password)
+	e.i64(3, int64(s.TimeoutMs))
+	e.u64(4, s.AttachEpoch)
+	e.i64(5, int64(s.Broker))
+	e.str(6, s.Host)
+}
+
+func (s *Session) decode(d *dec) {
+	for d.next() {
+		switch d.num {
+		case 1:
+			s.ID = id.SessionID(d.i64())
+		case 2:
+			s.Password = d.copy()
+		case 3:
+			s.TimeoutMs = d.i32()
+		case 4:
+			s.AttachEpoch = d.u64()
+		case 5:
+			s.Broker = id.BrokerID(d.i32())
+		case 6:
+			s.Host = d.str()
+		default:
+			d.unknown()
+		}
+	}
+}
+
+func (z *Znode) stat() *statepb.Stat { return z.Stat.toProto(len(z.Data)) }
+
+// toProto converts s for a Result. length is 0 for topics and configurations, whose data
+// zkcompat/ztree renders.
+func (s *Stat) toProto(length int) *statepb.Stat {
+	return &statepb.Stat{
+		Czxid: int64(s.Czxid), Mzxid: int64(s.Mzxid), Pzxid: int64(s.Pzxid), Ctime: s.Ctime, Mtime: s.Mtime,
+		Version: s.Version, Cversion: s.Cversion(), Aversion: s.Aversion, EphemeralOwner: int64(s.Session()),
+		DataLength: int32(length), NumChildren: s.Children,
+	}
+}
+
+// Size estimates the znode's memory in bytes, excluding its name.
+func (z *Znode) Size() int {
+	size := 200 + len(z.Data)
+	for _, a := range z.ACL {
+		size += 40 + len(a.Scheme) + len(a.ID)
+	}
+	if w := z.Writer; w != nil {
+		size += 32 + len(w.Principal) + len(w.Host)
+	}
+	return size
+}
+
+// aclVersion identifies a znode's ACL, even across recreation of the path. It is zero for nil.
+func (z *Znode) aclVersion() (czxid int64, aversion int32) {
+	if z == nil {
+		return 0, 0
+	}
+	return int64(z.Stat.Czxid), z.Stat.Aversion
+}
+
+func fromACL(in []*statepb.Acl) []ACL {
+	if len(in) == 1 && in[0].Perms == 31 && in[0].Scheme == "world" && in[0].Id == "anyone" {
+		return nil
+	}
+	var out []ACL
+	for _, a := range in {
+		out = append(out, ACL{Perms: a.Perms, Scheme: a.Scheme, ID: a.Id})
+	}
+	return out
+}
