@@ -271,3 +271,19 @@ func TestBackupDigestIgnoresIdleActivity(t *testing.T) {
 		t.Error("BackupSnapshot modified the View")
 	}
 }
+
+func TestRestoreSkipsShareStateOfMissingPartitions(t *testing.T) {
+	f := emptyCluster(t)
+	f.ok(mkTopic("t", 1, []int32{1}, []int32{1}))
+	f.ok(&pb.Command{Body: &pb.Command_SetShareOffsets{SetShareOffsets: &pb.SetShareOffsets{
+		Group: "g", Offsets: []*pb.ShareOffset{{Topic: "t", Partition: 1}}}}})
+	g, _ := f.s.View().Group("g")
+	f.ok(put("g", g.Version, 2, pb.GroupState_GROUP_EMPTY)) // no longer a share group, so the row outlives its topic
+	f.ok(&pb.Command{Body: &pb.Command_DeleteTopic{DeleteTopic: &pb.DeleteTopic{Name: "t"}}})
+	f.ok(mkTopic("t", 1, []int32{1}))
+	topic, _ := f.s.View().Topic("t")
+	f.ok(restoreTopic(f.s.View(), topic, "copy", 2, 0))
+	if _, ok := f.s.View().SharePartition("g", id.TopicID(topicID(2)), 1); ok {
+		t.Error("the restored topic has share state for a partition that it lacks")
+	}
+}

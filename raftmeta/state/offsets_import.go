@@ -23,6 +23,9 @@ func (s *offsetsOwner) importOffset(group, topic string, o Offset, keepStat bool
 }
 
 func (s *offsetsOwner) importShare(group string, t *statepb.RestoredTopic, p SharePartition) {
+	if int(p.Partition) >= len(t.Partitions) {
+		return // a former share group kept the row from a larger topic with the same ID
+	}
 	p.Topic, p.Began, p.LeaderEpoch = id.TopicID(t.TopicId), uint64(s.index), -1
 	if restored := t.Partitions[p.Partition]; restored.Partial || p.Start > id.Offset(restored.End) {
 		p.Start, p.Records, p.Done = min(p.Start, id.Offset(restored.End)), nil, 0 // Records may reach beyond the end
