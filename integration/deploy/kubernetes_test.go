@@ -99,7 +99,7 @@ func testSecuredInstall(t *testing.T, h host, g *guest) {
 		--set podSecurityContext.runAsUser=1000680000,podSecurityContext.runAsGroup=0,podSecurityContext.fsGroup=1000680000; `+rollout)
 	g.prints(t, "ps -C barnabas -o uid= | uniq", "1000680000")
 	h.run(t, inPod0+"topic create payments")
-	h.mentions(t, inPod0+"cluster doctor", "no problems")
+	h.prints(t, inPod0+"cluster doctor | sed '/^NOTE .*without a PLAINTEXT endpoint/d'", "") // the only expected finding
 	g.fails(t, "/mnt/barnabas zk get /config/users/admin --zookeeper "+pod0+":2181", "not auth")
 
 	// Without kube-proxy, the client connects to the target port of the external Service.

@@ -40,7 +40,7 @@ func TestChartBrokerKeys(t *testing.T) {
 		{"maintenance: [0, 2]", "barnabas.maintenance", ""},
 		{"perBroker: {1: {broker.rack: b}, 2: {broker.rack: c}}\nconfig: {broker.rack: a}", "broker.rack", "b"},
 		{"rack: {enabled: true}\nconfig: {config.providers: env}", "config.providers", "env,rack"},
-		{"replicas: '4'\nexternal: null\nresources: null\nimage: {tag: 7}\nglobal: {a: b}", "node.id", "1"},
+		{"replicas: '4'\nconfig: null\nexternal: null\nresources: null\nimage: {tag: 7}\nglobal: {a: b}", "node.id", "1"},
 	} {
 		if got := brokerKeys(t, c.values, 1)[c.key]; got != c.want {
 			t.Errorf("%s\ngives broker 1 %s=%s, want %q", c.values, c.key, got, c.want)

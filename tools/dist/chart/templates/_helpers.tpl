@@ -38,7 +38,7 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "-" | 
 
 {{- /* Kafka's listeners, which may be others than the default. */}}
 {{- define "barnabas.listeners" -}}
-{{ get .Values.config "listeners" | default "PLAINTEXT://:9092" | join "," }}
+{{ get (.Values.config | default dict) "listeners" | default "PLAINTEXT://:9092" | join "," }}
 {{- end }}
 
 {{- /* The name under which all others find the broker with this number: (list $ 0). */}}

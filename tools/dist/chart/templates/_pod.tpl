@@ -70,7 +70,7 @@ spec:
             fieldRef:
               fieldPath: metadata.name
         {{- $resources := .Values.resources | default dict }}
-        {{- if and ($resources.requests).memory (not ($resources.limits).memory) (not (hasKey .Values.config "barnabas.memory.limit.bytes")) }}
+        {{- if and ($resources.requests).memory (not ($resources.limits).memory) (not (hasKey (.Values.config | default dict) "barnabas.memory.limit.bytes")) }}
         # There is no cgroup limit to detect, so stay within the request.
         - name: BARNABAS_MEMORY_LIMIT_BYTES
           valueFrom:
