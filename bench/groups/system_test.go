@@ -2,11 +2,7 @@ package groups
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -14,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/barnabas-mq/barnabas/integration/harness"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 	"github.com/barnabas-mq/barnabas/internal/testtool/reference"
 )
@@ -55,48 +52,11 @@ func kafka44x3(b *testing.B) system {
 // barnabas starts three nodes with default settings.
 func barnabas(b *testing.B) system {
 	b.Helper()
-	bin := os.Getenv("BARNABAS_BIN")
-	if bin == "" {
-		bin = filepath.Join(testtool.Root(b), "bin", "barnabas")
+	c := harness.Start(b, harness.Options{Nodes: 3})
+	s := system{name: "barnabas, 3 nodes", brokers: c.Brokers(), zookeeper: c.ZooKeeper(), replicas: 3}
+	for _, n := range c.Nodes {
+		s.logs = append(s.logs, n.LogFile())
 	}
-	dir := filepath.Join(testtool.Folder(b), "cluster")
-	first := testtool.FreePorts(b, 12)
-	args := []string{"dev", "--nodes", "3", "--no-object-store", "--dir", dir}
-	for i, flag := range []string{"--kafka-port", "--zk-port", "--admin-port", "--cluster-port"} {
-		args = append(args, flag, fmt.Sprint(first+3*i))
-	}
-	dev := testtool.Start(b, "barnabas", exec.Command(bin, args...))
-	b.Cleanup(func() { // killing dev would orphan its nodes
-		if err := dev.Stop(startLimit); err != nil {
-			b.Logf("barnabas dev: %v", err)
-		}
-	})
-	var file struct {
-		Nodes []struct {
-			ID               int
-			Kafka, Zookeeper string
-		}
-	}
-	testtool.Eventually(b, startLimit, func() error {
-		if !dev.Alive() {
-			b.Fatalf("barnabas exited during startup:\n%s", dev.Tail(20))
-		}
-		data, err := os.ReadFile(filepath.Join(dir, "cluster.json"))
-		if err == nil {
-			err = json.Unmarshal(data, &file)
-		}
-		if err == nil && len(file.Nodes) != 3 {
-			err = fmt.Errorf("%d nodes", len(file.Nodes))
-		}
-		return err
-	})
-	s := system{name: "barnabas, 3 nodes", replicas: 3}
-	var zk []string
-	for _, n := range file.Nodes {
-		s.brokers, zk = append(s.brokers, n.Kafka), append(zk, n.Zookeeper)
-		s.logs = append(s.logs, filepath.Join(dir, fmt.Sprint(n.ID), "barnabas.log"))
-	}
-	s.zookeeper = strings.Join(zk, ",")
 	return s
 }
 

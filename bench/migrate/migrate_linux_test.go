@@ -52,7 +52,7 @@ type run struct {
 
 func measure(b *testing.B, records, segmentBytes int) {
 	r := &run{b: b, binary: harness.Binary(b, false)}
-	r.Cluster = reference.NewCluster(b, reference.Layout{Release: reference.Release(*release), Brokers: *brokers, JVM: []string{"-Xmx1g"},
+	r.Cluster = reference.NewCluster(b, reference.Layout{Release: reference.Release(*release), Brokers: *brokers,
 		Properties: func(*reference.Host) []string {
 			return []string{fmt.Sprint("log.segment.bytes=", segmentBytes), "zookeeper.session.timeout.ms=40000"}
 		}})

@@ -1,8 +1,7 @@
 package tiered
 
 import (
-	"os/exec"
-	"path/filepath"
+	"context"
 	"testing"
 
 	"github.com/barnabas-mq/barnabas/integration/harness"
@@ -23,9 +22,8 @@ func startKafka(b *testing.B, storeDir string) []string {
 		"remote.log.manager.task.interval.ms=500",
 		"log.retention.check.interval.ms=1000", "log.initial.task.delay.ms=1000", "log.segment.delete.delay.ms=100",
 	)[0]
-	testtool.Start(b, "kafka", exec.Command(testtool.Need(b, testtool.Java),
-		"-Xmx1G", "-Xms1G", "-server", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-XX:InitiatingHeapOccupancyPercent=35",
-		"-cp", filepath.Join(testtool.Need(b, testtool.KafkaTiered44), "*"), "kafka.Kafka", home.Config))
+	cmd := testtool.JavaCommand(context.Background(), b, testtool.KafkaTiered44, "kafka.Kafka", home.Config)
+	testtool.Start(b, "kafka", reference.ServerJVM(b, cmd))
 	harness.AwaitLeaders(b, home.Addr, "__remote_log_metadata", 1)
 	return []string{home.Addr}
 }

@@ -49,6 +49,8 @@ type Options struct {
 	Kafka44    bool              // run Apache Kafka 4.4 for comparison; no ZooKeeper or admin ports
 	Files      int               // open file limit per node; 0 inherits the test's
 	Joined     bool              // form the cluster with `cluster init` on node 1 and joins; excludes Proxied
+	Binary     string            // the barnabas binary to run instead of a build of this tree
+	FirstPort  int               // the first of four consecutive ports per barnabas node; 0 picks free ones
 }
 
 // Cluster is a running cluster.
@@ -102,12 +104,15 @@ func Prepare(t testing.TB, o Options) *Cluster {
 	}
 	c := &Cluster{Dir: testtool.Folder(t)}
 	var binary string
-	if o.Struck {
+	switch {
+	case o.Binary != "":
+		binary = o.Binary
+	case o.Struck:
 		binary = StruckBinary(t)
-	} else {
+	default:
 		binary = Binary(t, o.Race)
 	}
-	first := testtool.FreePorts(t, 4*o.Nodes)
+	first := choosePorts(t, o.FirstPort, 4*o.Nodes)
 	port := func(kind, node int) string { return fmt.Sprintf("127.0.0.1:%d", first+kind*o.Nodes+node) }
 	names, directories := map[string]string{}, make([]string, o.Nodes)
 	for i := range o.Nodes {
@@ -157,6 +162,22 @@ func Prepare(t testing.TB, o Options) *Cluster {
 		c.Nodes = append(c.Nodes, n)
 	}
 	return c
+}
+
+// choosePorts returns the first of n consecutive free ports, which is first unless that is 0.
+func choosePorts(t testing.TB, first, n int) int {
+	t.Helper()
+	if first == 0 {
+		return testtool.FreePorts(t, n)
+	}
+	for port := first; port < first+n; port++ { // clients must not reach another cluster
+		l, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", port))
+		if err != nil {
+			t.Fatalf("ports %d to %d must be free: %v", first, first+n-1, err)
+		}
+		l.Close()
+	}
+	return first
 }
 
 func (c *Cluster) link(t testing.TB, kind, name, target string, identify proxy.Identify) string {
@@ -222,6 +243,9 @@ func (n *Node) Start() {
 	run := n.run
 	n.t.Cleanup(func() {
 		if n.t.Failed() && run > n.run-shownRuns {
+			if run == n.run && n.Ended() {
+				n.t.Logf("node %d exited unexpectedly: %v", n.ID, cmd.ProcessState)
+			}
 			n.t.Logf("node %d, run %s: end of its log:\n%s", n.ID, proc.Name, proc.Tail(40))
 		}
 		proc.Kill()
@@ -438,6 +462,9 @@ func (n *Node) Pid() int { return n.proc.Pid() }
 
 // Log returns the end of the current run's log.
 func (n *Node) Log(lines int) string { return n.proc.Tail(lines) }
+
+// LogFile returns the path of the current run's log.
+func (n *Node) LogFile() string { return n.proc.Log }
 
 // Logged counts the lines of the current run's log that contain all the texts.
 func (n *Node) Logged(texts ...string) int {

@@ -46,15 +46,18 @@ func (r Release) Command(t testing.TB, class string, args ...string) *exec.Cmd {
 type Layout struct {
 	Release    Release
 	Brokers    int
-	ZooKeepers int    // size of the ensemble; 0 means 1
-	Separate   bool   // ZooKeeper has hosts of its own; otherwise it shares those of the first brokers
-	LogDirs    int    // per broker; 0 means 1
-	Chroot     string // such as /kafka; the caller creates it
-	Zxid       int64  // ZooKeeper starts above it
-	Dir        string // a temporary directory when empty
-	JVM        []string
+	ZooKeepers int      // size of the ensemble; 0 means 1
+	Separate   bool     // ZooKeeper has hosts of its own; otherwise it shares those of the first brokers
+	LogDirs    int      // per broker; 0 means 1
+	Chroot     string   // such as /kafka; the caller creates it
+	Zxid       int64    // ZooKeeper starts above it
+	Dir        string   // a temporary directory when empty
+	JVM        []string // additional options for the brokers
 	// Properties returns additional lines of a broker's server.properties.
 	Properties func(*Host) []string
+
+	ZooKeeperJars   string   // the directory of a ZooKeeper to run instead of the one that Release ships with
+	ZooKeeperConfig []string // additional lines of zoo.cfg, which override earlier ones
 }
 
 // Ports are the same on every host of a cluster.
@@ -85,8 +88,9 @@ type Cluster struct {
 	Dir, Chroot              string
 	Hosts, Brokers, Ensemble []*Host
 
-	t   testing.TB
-	jvm []string
+	t             testing.TB
+	jvm           []string
+	zooKeeperJars string
 }
 
 // NewCluster writes the configuration files of a cluster and starts nothing.
@@ -97,7 +101,7 @@ func NewCluster(t testing.TB, l Layout) *Cluster {
 		t.Skipf("needs the loopback addresses 127.0.0.11 to 127.0.0.19, which Linux has by default: %v", err)
 	}
 	probe.Close()
-	c := &Cluster{Release: l.Release, Dir: l.Dir, Chroot: l.Chroot, t: t, jvm: l.JVM}
+	c := &Cluster{Release: l.Release, Dir: l.Dir, Chroot: l.Chroot, t: t, jvm: l.JVM, zooKeeperJars: l.ZooKeeperJars}
 	if c.Dir == "" {
 		c.Dir = testtool.Folder(t)
 	}
@@ -112,7 +116,7 @@ func NewCluster(t testing.TB, l Layout) *Cluster {
 	}
 	c.Brokers, c.Ensemble = c.Hosts[:l.Brokers:l.Brokers], c.Hosts[first:end:end]
 	for _, h := range c.Ensemble {
-		c.configureZooKeeper(h, l.Zxid)
+		c.configureZooKeeper(h, l)
 	}
 	for _, h := range c.Brokers {
 		c.configureBroker(h, l)
@@ -128,7 +132,7 @@ func (c *Cluster) mkdir(elem ...string) string {
 	return dir
 }
 
-func (c *Cluster) configureZooKeeper(h *Host, zxid int64) {
+func (c *Cluster) configureZooKeeper(h *Host, l Layout) {
 	h.ZooData = c.mkdir(h.Dir, "zookeeper")
 	lines := []string{"dataDir=" + h.ZooData, "clientPortAddress=" + h.IP, fmt.Sprint("clientPort=", h.Ports.ZooKeeper),
 		"tickTime=2000", "initLimit=30", "syncLimit=15", "maxClientCnxns=0", "preAllocSize=256",
@@ -139,9 +143,9 @@ func (c *Cluster) configureZooKeeper(h *Host, zxid int64) {
 		}
 		write(c.t, h.ZooData, "myid", []string{fmt.Sprint(slices.Index(c.Ensemble, h) + 1)})
 	}
-	h.ZooConfig = write(c.t, h.Dir, "zoo.cfg", lines)
-	if zxid != 0 {
-		file := filepath.Join(c.mkdir(h.ZooData, "version-2"), fmt.Sprintf("snapshot.%x", zxid))
+	h.ZooConfig = write(c.t, h.Dir, "zoo.cfg", append(lines, l.ZooKeeperConfig...))
+	if l.Zxid != 0 {
+		file := filepath.Join(c.mkdir(h.ZooData, "version-2"), fmt.Sprintf("snapshot.%x", l.Zxid))
 		if err := os.WriteFile(file, emptySnapshot(), 0o644); err != nil {
 			c.t.Fatal(err)
 		}
@@ -208,11 +212,22 @@ func (c *Cluster) Start(dir, name string, cmd *exec.Cmd) *testtool.Process {
 func (c *Cluster) StartZooKeeper() {
 	c.t.Helper()
 	for _, h := range c.Ensemble {
-		h.ZooKeeper = c.Start(h.Dir, "zookeeper", c.Release.Command(c.t, "org.apache.zookeeper.server.quorum.QuorumPeerMain", h.ZooConfig))
+		h.ZooKeeper = c.Start(h.Dir, "zookeeper", ServerJVM(c.t, c.zooKeeperCommand(h)))
 	}
 	for _, h := range c.Ensemble {
 		(&Server{Process: h.ZooKeeper, Addr: h.Addr(h.Ports.ZooKeeper)}).await(c.t, zooKeeperServes)
 	}
+}
+
+func (c *Cluster) zooKeeperCommand(h *Host) *exec.Cmd {
+	const class = "org.apache.zookeeper.server.quorum.QuorumPeerMain"
+	if c.zooKeeperJars == "" {
+		return c.Release.Command(c.t, class, h.ZooConfig)
+	}
+	// The version is unknown, so both logging libraries are configured. They default to DEBUG.
+	logging := filepath.Join(testtool.Root(c.t), "internal", "testtool", "logging")
+	path := []string{filepath.Join(logging, "new"), filepath.Join(logging, "log4j1"), filepath.Join(c.zooKeeperJars, "*")}
+	return exec.Command(testtool.Need(c.t, testtool.Java), "-cp", strings.Join(path, ":"), class, h.ZooConfig)
 }
 
 // StopZooKeeper kills the ensemble, as zkServer.sh does.
@@ -226,7 +241,7 @@ func (c *Cluster) StopZooKeeper() {
 func (c *Cluster) StartKafka(hosts ...*Host) {
 	c.t.Helper()
 	for _, h := range hosts {
-		cmd := c.Release.Command(c.t, "kafka.Kafka", h.Config)
+		cmd := ServerJVM(c.t, c.Release.Command(c.t, "kafka.Kafka", h.Config))
 		cmd.Args = slices.Insert(cmd.Args, slices.Index(cmd.Args, "-cp"), c.jvm...)
 		h.Kafka = c.Start(h.Dir, "kafka", cmd)
 	}

@@ -1,7 +1,7 @@
 // Package reference runs Apache ZooKeeper and Apache Kafka as reference implementations for tests.
 // Server is a single process, and Cluster a restartable Kafka cluster with ZooKeeper. They use the
 // jars from `make tools`, listen on free loopback ports, and are killed when their test ends. For
-// tests only.
+// tests and benchmarks only; ServerJVM chooses the JVM options for each.
 package reference
 
 import (
@@ -64,7 +64,7 @@ func (s *Server) StartZooKeeper(t testing.TB) {
 	t.Helper()
 	cmd := testtool.JavaCommand(context.Background(), t, s.jars,
 		"org.apache.zookeeper.server.quorum.QuorumPeerMain", filepath.Join(s.Dir, "zoo.cfg"))
-	s.Process = testtool.Start(t, "zookeeper", cmd)
+	s.Process = testtool.Start(t, "zookeeper", ServerJVM(t, cmd))
 	s.await(t, zooKeeperServes)
 }
 
@@ -116,7 +116,7 @@ func Kafka(t testing.TB, version testtool.Tool, zookeeper string, extra ...strin
 			"transaction.state.log.num.partitions=1", "transaction.state.log.replication.factor=1", "transaction.state.log.min.isr=1")
 	}
 	file := write(t, dir, "server.properties", append(config, extra...))
-	cmd := testtool.JavaCommand(context.Background(), t, version, "kafka.Kafka", file)
+	cmd := ServerJVM(t, testtool.JavaCommand(context.Background(), t, version, "kafka.Kafka", file))
 	s := &Server{Process: testtool.Start(t, string(version), cmd), Addr: fmt.Sprintf("127.0.0.1:%d", port), Dir: dir}
 	s.await(t, func(conn net.Conn) error {
 		brokers, err := metadata(conn)
@@ -201,7 +201,7 @@ func (h Home) Command(t testing.TB) *exec.Cmd {
 	t.Helper()
 	cmd := testtool.JavaCommand(context.Background(), t, testtool.Kafka44, "kafka.Kafka", h.Config)
 	cmd.Args = slices.Insert(cmd.Args, slices.Index(cmd.Args, "-cp"), "-Xmx1g")
-	return cmd
+	return ServerJVM(t, cmd)
 }
 
 func write(t testing.TB, dir, name string, lines []string) string {
@@ -218,7 +218,7 @@ func (s *Server) await(t testing.TB, ask func(net.Conn) error) {
 	t.Helper()
 	testtool.Eventually(t, startLimit, func() error {
 		if !s.Alive() {
-			t.Fatalf("%s exited during startup", s.Name)
+			t.Fatalf("%s exited during startup; see %s", s.Name, s.Log)
 		}
 		conn, err := net.DialTimeout("tcp", s.Addr, time.Second)
 		if err != nil {
