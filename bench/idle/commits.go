@@ -4,22 +4,22 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"os/exec"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/barnabas-mq/barnabas/bench/internal/launch"
 )
 
 // commitRestarts commits offsets in ten stages. After each it kills all nodes and measures the time until they serve the last commits again.
 // The stages end at different distances from a snapshot, which decides how much of the log is replayed.
-func commitRestarts(ctx context.Context, dev *exec.Cmd, bin, dir string, port, offsets, groups int) (*exec.Cmd, error) {
+func commitRestarts(ctx context.Context, c *launch.Cluster, offsets, groups int) error {
 	const stages = 10
 	each := int64(max(offsets/stages/groups/partitions, 1)) // requests per group and stage
 	for last := each; last <= stages*each; last += each {
-		if err := eachGroup(port, groups, func(a *kadm.Client, group string) (err error) {
+		if err := eachGroup(c, groups, func(a *kadm.Client, group string) (err error) {
 			for at := last - each + 1; at <= last && err == nil; at++ {
 				var commit kadm.Offsets
 				for p := range int32(partitions) {
@@ -29,44 +29,39 @@ func commitRestarts(ctx context.Context, dev *exec.Cmd, bin, dir string, port, o
 			}
 			return err
 		}); err != nil {
-			return dev, err
+			return err
 		}
-		nodes, err := nodePIDs(dir)
-		if err != nil {
-			return dev, err
+		if err := c.Kill(); err != nil {
+			return err
 		}
-		stop(dev, nodes, syscall.SIGKILL)
 		began := time.Now()
-		if dev, err = start(bin, dir, port); err != nil {
-			return nil, err
+		if err := c.Restart(ctx); err != nil {
+			return err
 		}
-		if _, err := nodePIDs(dir); err != nil { // all nodes are ready
-			return dev, err
+		if err := awaitLeaders(ctx, c); err != nil {
+			return err
 		}
-		if err := awaitLeaders(ctx, port); err != nil {
-			return dev, err
-		}
-		if err := eachGroup(port, groups, func(a *kadm.Client, group string) error {
+		if err := eachGroup(c, groups, func(a *kadm.Client, group string) error {
 			all, err := a.FetchOffsets(ctx, group)
 			if got, _ := all.Lookup(name(0), 0); err == nil && got.At != last {
 				return fmt.Errorf("%s is at offset %d after the restart, but committed %d", group, got.At, last)
 			}
 			return err
 		}); err != nil {
-			return dev, err
+			return err
 		}
 		fmt.Printf("%-34s %v (goal 3s)\n", fmt.Sprintf("restart after %d offsets", int(last)*groups*partitions), time.Since(began).Round(10*time.Millisecond))
 	}
-	return dev, nil
+	return nil
 }
 
 // eachGroup runs do for all groups concurrently, each with its own client.
-func eachGroup(port, groups int, do func(*kadm.Client, string) error) error {
+func eachGroup(c *launch.Cluster, groups int, do func(*kadm.Client, string) error) error {
 	errs := make([]error, groups)
 	var running sync.WaitGroup
 	for i := range groups {
 		running.Go(func() {
-			a, err := kadm.NewOptClient(seeds(port), kgo.RequestRetries(500), kgo.RetryBackoffFn(func(int) time.Duration { return 50 * time.Millisecond }))
+			a, err := kadm.NewOptClient(kgo.SeedBrokers(c.Brokers...), kgo.RequestRetries(500), kgo.RetryBackoffFn(func(int) time.Duration { return 50 * time.Millisecond }))
 			if errs[i] = err; err == nil {
 				defer a.Close()
 				errs[i] = do(a, fmt.Sprint("group-", i))

@@ -10,22 +10,24 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+
+	"github.com/barnabas-mq/barnabas/bench/internal/launch"
 )
 
 // withConsole creates a group per topic and measures with each console page open on node 1. The
 // first and last measurements have no page open.
-func withConsole(ctx context.Context, port, dev int, nodes []int, settle, length time.Duration) error {
-	if err := admin(port, func(a *kadm.Client) error { return addGroups(ctx, a) }); err != nil {
+func withConsole(ctx context.Context, c *launch.Cluster, settle, length time.Duration) error {
+	if err := admin(c, func(a *kadm.Client) error { return addGroups(ctx, a) }); err != nil {
 		return err
 	}
-	closed := func() error { return idle(ctx, "with groups", dev, nodes, settle, length) }
+	closed := func() error { return idle(ctx, "with groups", c.PIDs(), settle, length) }
 	if err := closed(); err != nil {
 		return err
 	}
 	for _, page := range []string{"/", "/topics", "/topics/" + name(0), "/groups", "/groups/" + name(0)} {
 		measured, polled := make(chan struct{}), make(chan error)
-		go func() { polled <- pollPage(fmt.Sprintf("http://127.0.0.1:%d%s", port+20, page), measured) }()
-		err := idle(ctx, "with "+page, dev, nodes, 0, length)
+		go func() { polled <- pollPage("http://"+c.Admin[0]+page, measured) }()
+		err := idle(ctx, "with "+page, c.PIDs(), 0, length)
 		close(measured)
 		if err = errors.Join(err, <-polled); err != nil {
 			return err

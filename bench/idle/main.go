@@ -8,12 +8,9 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"io"
 	"os"
-	"os/exec"
 	"os/signal"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -21,8 +18,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/barnabas-mq/barnabas/bench/internal/launch"
 	"github.com/barnabas-mq/barnabas/bench/usage"
-	"github.com/barnabas-mq/barnabas/cli/devcluster"
 )
 
 const (
@@ -39,9 +36,9 @@ func main() {
 	}
 }
 
-func run() error {
+func run() (err error) {
 	bin := flag.String("bin", "bin/barnabas", "the barnabas binary")
-	base := flag.Int("port", 23200, "first of 40 free ports")
+	base := flag.Int("port", 0, "first of 12 consecutive ports (default: any free ones)")
 	settle := flag.Duration("settle", 15*time.Second, "pause before a measurement")
 	length := flag.Duration("time", 60*time.Second, "length of a measurement")
 	flag.IntVar(&topics, "topics", 1, "number of topics in the second measurement")
@@ -59,98 +56,66 @@ func run() error {
 		return err
 	}
 	fmt.Printf("%-34s %.1f MB\n", "size of the binary", float64(st.Size())/1e6)
-	dir, err := os.MkdirTemp("", "idle-")
-	if err != nil {
-		return err
-	}
-	defer os.RemoveAll(dir)
 	began := time.Now()
-	dev, err := start(*bin, dir, *base)
+	c, err := launch.Start(ctx, launch.Barnabas{Binary: *bin, FirstPort: *base})
 	if err != nil {
 		return err
 	}
-	defer func() {
-		if dev != nil {
-			_ = dev.Process.Signal(syscall.SIGTERM)
-			_ = dev.Wait()
-		}
-	}()
-	if err := create(ctx, *base, 0); err != nil {
+	defer func() { err = errors.Join(err, c.Close()) }()
+	if err := create(ctx, c, 0); err != nil {
 		return err
 	}
 	fmt.Printf("%-34s %v (goal 2s)\n", "start to the first topic", time.Since(began).Round(10*time.Millisecond))
-	nodes, err := nodePIDs(dir) // waits until all nodes are ready
-	if err != nil {
-		return err
-	}
-	if err := remove(ctx, *base); err != nil {
+	if err := remove(ctx, c); err != nil {
 		return err
 	}
 	for _, with := range []string{"without topics", fmt.Sprintf("with %d partitions, RF %d", topics*partitions, replicas)} {
 		if strings.HasPrefix(with, "with ") {
 			for t := range topics {
-				if err := create(ctx, *base, t); err != nil {
+				if err := create(ctx, c, t); err != nil {
 					return err
 				}
 			}
-			if err := awaitReplicas(ctx, *base); err != nil {
+			if err := awaitReplicas(ctx, c); err != nil {
 				return err
 			}
 		}
 		if *length > 0 {
-			if err := idle(ctx, with, dev.Process.Pid, nodes, *settle, *length); err != nil {
+			if err := idle(ctx, with, c.PIDs(), *settle, *length); err != nil {
 				return err
 			}
 		}
 	}
 	if *console {
-		if err := withConsole(ctx, *base, dev.Process.Pid, nodes, *settle, *length); err != nil {
+		if err := withConsole(ctx, c, *settle, *length); err != nil {
 			return err
 		}
 	}
 	if *commits > 0 {
-		if dev, err = commitRestarts(ctx, dev, *bin, dir, *base, *commits, max(*groups, 1)); err != nil {
+		if err := commitRestarts(ctx, c, *commits, max(*groups, 1)); err != nil {
 			return err
 		}
 	}
 	if *restart {
-		dev, err = restarts(ctx, dev, *bin, dir, *base, *data)
+		err = restarts(ctx, c, *data)
 	}
 	return err
 }
 
-func start(bin, dir string, port int) (*exec.Cmd, error) {
-	args := []string{"dev", "--nodes", "3", "--no-object-store", "--dir", filepath.Join(dir, "cluster")}
-	for i, flag := range []string{"--kafka-port", "--zk-port", "--admin-port", "--cluster-port"} {
-		args = append(args, flag, strconv.Itoa(port+10*i)) // dev fails if a port is in use
-	}
-	dev := exec.Command(bin, args...)
-	dev.Stdout, dev.Stderr = io.Discard, os.Stderr
-	return dev, dev.Start()
-}
-
-func seeds(port int) kgo.Opt {
-	var all []string
-	for n := range 3 {
-		all = append(all, "127.0.0.1:"+strconv.Itoa(port+n))
-	}
-	return kgo.SeedBrokers(all...)
-}
-
 // admin runs do with a temporary client, so that no connection is open during measurements.
-func admin(port int, do func(*kadm.Client) error) error {
-	c, err := kgo.NewClient(seeds(port), kgo.RequestRetries(0))
+func admin(c *launch.Cluster, do func(*kadm.Client) error) error {
+	a, err := kadm.NewOptClient(kgo.SeedBrokers(c.Brokers...), kgo.RequestRetries(0))
 	if err != nil {
 		return err
 	}
-	defer c.Close()
-	return do(kadm.NewClient(c))
+	defer a.Close()
+	return do(a)
 }
 
 // create creates the topic, retrying until a broker accepts the request.
-func create(ctx context.Context, port, topic int) error {
+func create(ctx context.Context, c *launch.Cluster, topic int) error {
 	for end := time.Now().Add(startLimit); ; {
-		err := admin(port, func(a *kadm.Client) error {
+		err := admin(c, func(a *kadm.Client) error {
 			ctx, cancel := context.WithTimeout(ctx, startLimit)
 			defer cancel()
 			r, err := a.CreateTopic(ctx, int32(partitions), replicas, nil, name(topic))
@@ -162,15 +127,15 @@ func create(ctx context.Context, port, topic int) error {
 		if ctx.Err() != nil || time.Now().After(end) {
 			return fmt.Errorf("failed to create the topic within %v: %w", startLimit, err)
 		}
-		time.Sleep(10 * time.Millisecond) // the ports are not open yet
+		time.Sleep(10 * time.Millisecond)
 	}
 }
 
 func name(topic int) string { return fmt.Sprintf("idle-%d", topic) }
 
 // awaitReplicas waits until all replicas have created their directories.
-func awaitReplicas(ctx context.Context, port int) error {
-	return admin(port, func(a *kadm.Client) error {
+func awaitReplicas(ctx context.Context, c *launch.Cluster) error {
+	return admin(c, func(a *kadm.Client) error {
 		for ctx.Err() == nil {
 			n := 0
 			dirs, err := a.DescribeAllLogDirs(ctx, nil)
@@ -187,33 +152,15 @@ func awaitReplicas(ctx context.Context, port int) error {
 	})
 }
 
-func remove(ctx context.Context, port int) error {
-	return admin(port, func(a *kadm.Client) error {
+func remove(ctx context.Context, c *launch.Cluster) error {
+	return admin(c, func(a *kadm.Client) error {
 		r, err := a.DeleteTopic(ctx, name(0))
 		return errors.Join(err, r.Err)
 	})
 }
 
-// nodePIDs waits until dev's cluster file lists running processes. After a restart the file is
-// stale at first.
-func nodePIDs(dir string) (pids []int, err error) {
-	for end := time.Now().Add(startLimit); ; time.Sleep(10 * time.Millisecond) {
-		c, err := devcluster.Read(filepath.Join(dir, "cluster"))
-		pids = pids[:0]
-		for _, n := range c.Nodes {
-			if err = syscall.Kill(n.PID, 0); err != nil {
-				break
-			}
-			pids = append(pids, n.PID)
-		}
-		if err == nil || time.Now().After(end) {
-			return pids, err
-		}
-	}
-}
-
 // idle measures and prints the cluster's CPU and memory use.
-func idle(ctx context.Context, with string, dev int, nodes []int, settle, length time.Duration) error {
+func idle(ctx context.Context, with string, nodes []int, settle, length time.Duration) error {
 	pause := func(d time.Duration) error {
 		select {
 		case <-ctx.Done():
@@ -225,28 +172,27 @@ func idle(ctx context.Context, with string, dev int, nodes []int, settle, length
 	if err := pause(settle); err != nil {
 		return err
 	}
-	all := append([]int{dev}, nodes...)
-	before, at, err := usedByAll(all)
+	before, at, err := usedByAll(nodes)
 	if err != nil {
 		return err
 	}
 	if err := pause(length); err != nil {
 		return err
 	}
-	after, end, err := usedByAll(all)
+	after, end, err := usedByAll(nodes)
 	if err != nil {
 		return err
 	}
 	took := end.Sub(at)
 	var total cpuUsage
 	var each []string
-	for i := range all {
+	for i := range nodes {
 		u := cpuUsage{after[i].cpu - before[i].cpu, after[i].runs - before[i].runs}
 		total.cpu, total.runs = total.cpu+u.cpu, total.runs+u.runs
 		each = append(each, fmt.Sprintf("%.2f", 100*u.cpu.Seconds()/took.Seconds()))
 	}
-	fmt.Printf("%-34s %.2f %% of a core (goal 2; dev %s, nodes %s), threads scheduled %.0f times a second\n", "idle CPU "+with,
-		100*total.cpu.Seconds()/took.Seconds(), each[0], strings.Join(each[1:], " "), float64(total.runs)/took.Seconds())
+	fmt.Printf("%-34s %.2f %% of a core (goal 2; nodes %s), threads scheduled %.0f times a second\n", "idle CPU "+with,
+		100*total.cpu.Seconds()/took.Seconds(), strings.Join(each, " "), float64(total.runs)/took.Seconds())
 	var sizes []string
 	for _, pid := range nodes {
 		size, err := usage.Resident([]int{pid})

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+
+	"github.com/barnabas-mq/barnabas/bench/internal/rounds"
 )
 
 // diskRate measures the bytes per second of synced 1 MiB appends to as many files as the workloads have replicas.
@@ -27,7 +29,7 @@ func diskRate(dir string, length time.Duration) (float64, error) {
 	block := randomBytes(1 << 20)
 	syscall.Sync()
 	start := time.Now()
-	writes, err := closedLoop(len(files), length, func(i, _ int) error {
+	writes, err := rounds.ClosedLoop(len(files), length, func(i int) error {
 		_, err := files[i].Write(block)
 		return errors.Join(err, files[i].Sync())
 	})

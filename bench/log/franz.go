@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/barnabas-mq/barnabas/bench/internal/rounds"
 )
 
 // franzProducer returns an idempotent franz-go producer without compression, once the topic has accepted a record.
@@ -70,7 +72,7 @@ func franzLatency(ctx context.Context, b *bench, s *side) (result, error) {
 	defer c.Close()
 	value := randomBytes(s.size)
 	return s.timed(func() ([]time.Duration, error) {
-		return closedLoop(1, b.length, func(int, int) error { return c.ProduceSync(ctx, &kgo.Record{Value: value}).FirstErr() })
+		return rounds.ClosedLoop(1, b.length, func(int) error { return c.ProduceSync(ctx, &kgo.Record{Value: value}).FirstErr() })
 	})
 }
 
@@ -81,7 +83,7 @@ func franzConsume(ctx context.Context, b *bench, s *side) (result, error) {
 		return result{}, err
 	}
 	return s.metered(func() (int64, error) {
-		passes, err := closedLoop(1, b.length, func(int, int) error {
+		passes, err := rounds.ClosedLoop(1, b.length, func(int) error {
 			c, err := s.data.client(kgo.ConsumeTopics(s.data.name))
 			if err != nil {
 				return err

@@ -94,11 +94,11 @@ func (b *bench) runJava(ctx context.Context, s *side, class, release string, arg
 // producerPerformance runs Kafka's own tool with default settings. It takes a record count, not a duration.
 func producerPerformance(ctx context.Context, b *bench, s *side) (result, error) {
 	return b.runJava(ctx, s, "Modern", "kafka-4.4", "--topic", s.data.name, "--num-records", int(50_000*b.length.Seconds())+1,
-		"--record-size", s.size, "--throughput", -1, "--bootstrap-server", strings.Join(s.Addrs, ","))
+		"--record-size", s.size, "--throughput", -1, "--bootstrap-server", strings.Join(s.Brokers, ","))
 }
 
 func legacyWrite(ctx context.Context, b *bench, s *side, perSecond float64) (result, error) {
-	return b.runJava(ctx, s, "Legacy", "kafka-0.8.2.2", "produce", strings.Join(s.Addrs, ","), s.data.name, int(perSecond*b.length.Seconds()), s.size, s.codec)
+	return b.runJava(ctx, s, "Legacy", "kafka-0.8.2.2", "produce", strings.Join(s.Brokers, ","), s.data.name, int(perSecond*b.length.Seconds()), s.size, s.codec)
 }
 
 func legacyProduce(ctx context.Context, b *bench, s *side) (result, error) {

@@ -73,7 +73,7 @@ func run(o options, lines []workload) (err error) {
 		return err
 	}
 	defer os.RemoveAll(o.dir)
-	paths := []*string{&o.dir, &o.tools} // nodes run in their own directories
+	paths := []*string{&o.dir, &o.tools}
 	for i := range o.bins {
 		paths = append(paths, &o.bins[i])
 	}
@@ -82,6 +82,10 @@ func run(o options, lines []workload) (err error) {
 			return err
 		}
 	}
+	// Clusters go beside o.dir: on the same disk, but where the logs of a failed one outlast the run.
+	if err := errors.Join(os.Setenv("BARNABAS_LOGS", filepath.Dir(o.dir)), os.Setenv("BARNABAS_TOOLS", o.tools)); err != nil {
+		return err
+	}
 	if o.diskTime > 0 && slices.ContainsFunc(lines, func(l workload) bool { return l.paced }) {
 		if _, err := readDiskCounters(o.dir); err != nil {
 			return fmt.Errorf("%w; choose another -dir", err)
@@ -89,11 +93,11 @@ func run(o options, lines []workload) (err error) {
 	}
 	out := &report{tables: map[string]string{}}
 	b := &bench{options: o, clusters: map[string][]system{}, drivers: map[string]*driver{}, datasets: map[string]topic{}, report: out}
-	defer b.reset()
 	failed := b.measureAll(ctx, lines)
+	b.reset()
 	setup, err := describe(o, out.diskRates)
 	fmt.Print("\n", setup)
-	if err = errors.Join(failed, err); err != nil || o.results == "" {
+	if err = errors.Join(failed, b.crashes, err); err != nil || o.results == "" {
 		return err
 	}
 	return publish(o.results, setup+out.tables[tableHead]+out.tables[diskTableHead])

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -14,6 +13,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/barnabas-mq/barnabas/bench/internal/rounds"
 )
 
 // bench is the state of one run.
@@ -23,6 +24,7 @@ type bench struct {
 	drivers  map[string]*driver
 	datasets map[string]topic // of the current workload, by system name
 	report   *report
+	crashes  error // found in the logs of stopped clusters; they fail the run
 }
 
 // side is a system under one workload.
@@ -42,31 +44,7 @@ type result struct {
 	peak     int64         // resident bytes of all nodes
 }
 
-// A peer is warm once steadyRounds in a row have improved neither its best rate nor its lowest CPU cost by more than the tolerance.
-const (
-	steadyRounds = 3
-	tolerance    = 1.02
-)
-
-// warmUp runs rounds until the peer is warm, and returns how many it took.
-func warmUp(limit int, round func() (result, error)) (int, error) {
-	rate, cpu, steady := 0.0, math.Inf(1), 0
-	for n := 1; n <= limit; n++ {
-		r, err := round()
-		if err != nil {
-			return n, err
-		}
-		if steady++; r.rate > rate*tolerance || r.cpu*tolerance < cpu {
-			rate, cpu, steady = max(rate, r.rate), min(cpu, r.cpu), 0
-		}
-		if steady == steadyRounds {
-			return n, nil
-		}
-	}
-	return limit, fmt.Errorf("still improving after %d warm-up rounds; raise -warm or -time", limit)
-}
-
-// jitRounds is the number of rounds that a fresh JVM runs before warmUp looks for a plateau. At a
+// jitRounds is the number of rounds that a fresh JVM runs before WarmUp looks for a plateau. At a
 // fixed rate, a JVM that is busy compiling shows a steady rate and CPU cost too.
 const jitRounds = 15
 
@@ -158,9 +136,12 @@ func (b *bench) prepare(ctx context.Context, s *side) (err error) {
 				return err
 			}
 		}
-		var rounds int
-		rounds, err = warmUp(b.maxWarmup, func() (result, error) { return b.round(ctx, s, false) })
-		s.warmup += rounds
+		var n int
+		n, err = rounds.WarmUp(b.maxWarmup, func() (rate, cpu float64, err error) {
+			r, err := b.round(ctx, s, false)
+			return r.rate, r.cpu, err
+		})
+		s.warmup += n
 	}
 	return err
 }
@@ -248,24 +229,6 @@ func (s system) timed(work func() ([]time.Duration, error)) (result, error) {
 		r.p50, r.p99 = took[len(took)/2], took[len(took)*99/100]
 	}
 	return r, err
-}
-
-// closedLoop has each client repeat op for the given time, and returns the durations.
-func closedLoop(clients int, length time.Duration, op func(client, n int) error) ([]time.Duration, error) {
-	took, errs := make([][]time.Duration, clients), make([]error, clients)
-	var running sync.WaitGroup
-	start := time.Now()
-	for i := range clients {
-		running.Go(func() {
-			for n := 0; errs[i] == nil && time.Since(start) < length; n++ {
-				at := time.Now()
-				errs[i] = op(i, n)
-				took[i] = append(took[i], time.Since(at))
-			}
-		})
-	}
-	running.Wait()
-	return slices.Concat(took...), errors.Join(errs...)
 }
 
 // saveProfile downloads a CPU profile of the given length from a node's admin port.

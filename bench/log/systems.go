@@ -2,101 +2,35 @@ package main
 
 import (
 	"context"
-	"crypto/rand"
-	"encoding/base64"
 	"errors"
 	"fmt"
 	"net"
-	"os"
-	"os/exec"
-	"path/filepath"
-	"slices"
 	"strconv"
-	"strings"
-	"syscall"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/barnabas-mq/barnabas/bench/internal/launch"
 	"github.com/barnabas-mq/barnabas/bench/usage"
 )
 
 // system is a cluster of three nodes.
 type system struct {
+	*launch.Cluster
 	Name        string
-	Addrs       []string // for clients
-	Admin       []string // admin HTTP addresses; nil unless the system is barnabas
-	PIDs        []int
-	Certificate []byte // PEM, shared by all nodes; nil if clients use plaintext
-	ZooKeeper   []string
-	helpers     []int // processes that are not measured
 	topicConfig map[string]*string
 }
 
 const (
-	nodes      = 3
+	nodes      = launch.Nodes
 	startLimit = 3 * time.Minute
 )
 
-// ports returns n loopback ports that are currently free.
-func ports(n int) (out []int, err error) {
-	for range n {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			return nil, err
-		}
-		defer l.Close()
-		out = append(out, l.Addr().(*net.TCPAddr).Port)
-	}
-	return out, nil
-}
-
-func local(port int) string { return "127.0.0.1:" + strconv.Itoa(port) }
-
-func newID() string {
-	var b [16]byte
-	_, _ = rand.Read(b[:])
-	b[0] &= 0x7f // a leading dash would be parsed as a flag
-	return base64.RawURLEncoding.EncodeToString(b[:])
-}
-
-func write(file string, lines ...string) error {
-	if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
-		return err
-	}
-	return os.WriteFile(file, []byte(strings.Join(lines, "\n")+"\n"), 0o644)
-}
-
-// start runs one node.
-func (s *system) start(home string, port int, cmd *exec.Cmd) error {
-	out, err := os.Create(filepath.Join(home, "out.log"))
-	if err != nil {
-		return err
-	}
-	defer out.Close() // the child has its own descriptor
-	cmd.Stdout, cmd.Stderr, cmd.Dir = out, out, home
-	if err := cmd.Start(); err != nil {
-		return err
-	}
-	go cmd.Wait() // reaps the process
-	s.Addrs, s.PIDs = append(s.Addrs, local(port)), append(s.PIDs, cmd.Process.Pid)
-	return nil
-}
-
-// stop kills the nodes, whose data is not needed again, and waits until they are gone.
-func (s system) stop() {
-	for _, pid := range slices.Concat(s.PIDs, s.helpers) {
-		for syscall.Kill(pid, syscall.SIGKILL) == nil {
-			time.Sleep(10 * time.Millisecond)
-		}
-	}
-}
-
 func (s system) admin(do func(*kadm.Client) error) error {
-	c, err := kgo.NewClient(kgo.SeedBrokers(s.Addrs...), kgo.MetadataMinAge(50*time.Millisecond),
-		kgo.RetryBackoffFn(func(int) time.Duration { return retryPause }), kgo.DialTLSConfig(s.clientTLS()))
+	c, err := kgo.NewClient(kgo.SeedBrokers(s.Brokers...), kgo.MetadataMinAge(50*time.Millisecond),
+		kgo.RetryBackoffFn(func(int) time.Duration { return retryPause }), kgo.DialTLSConfig(s.TLS))
 	if err != nil {
 		return err
 	}
@@ -123,7 +57,7 @@ func (s system) await(ctx context.Context) error {
 
 // topic creates a topic and waits until every partition has a leader and a full ISR.
 func (s system) topic(ctx context.Context, name string, partitions int32) (t topic, err error) {
-	t = topic{name: name, led: map[string][]int32{}, tls: s.clientTLS()}
+	t = topic{name: name, led: map[string][]int32{}, tls: s.TLS}
 	return t, s.admin(func(a *kadm.Client) error {
 		if _, err := a.CreateTopic(ctx, partitions, nodes, s.topicConfig, name); err != nil && !errors.Is(err, kerr.TopicAlreadyExists) {
 			return err
@@ -180,7 +114,7 @@ func (s system) count(ctx context.Context, name string) (n int64, err error) {
 
 // cpu returns the total CPU time of the nodes since they started.
 func (s system) cpu() (time.Duration, error) {
-	total, err := usage.CPU(s.PIDs)
+	total, err := usage.CPU(s.PIDs())
 	if err != nil {
 		return 0, fmt.Errorf("%s: %w", s.Name, err)
 	}
@@ -189,7 +123,7 @@ func (s system) cpu() (time.Duration, error) {
 
 // peak returns the sum of the nodes' peak resident sizes, in bytes.
 func (s system) peak() (int64, error) {
-	total, err := usage.Peak(s.PIDs)
+	total, err := usage.Peak(s.PIDs())
 	if err != nil {
 		return 0, fmt.Errorf("%s: %w", s.Name, err)
 	}

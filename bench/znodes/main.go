@@ -13,10 +13,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"io"
-	"net"
 	"os"
-	"os/exec"
 	"os/signal"
 	"path/filepath"
 	"runtime"
@@ -24,18 +21,10 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"syscall"
 	"time"
 
-	"github.com/go-zookeeper/zk"
-	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kgo"
-
-	"github.com/barnabas-mq/barnabas/bench/commit"
-	"github.com/barnabas-mq/barnabas/bench/usage"
-	"github.com/barnabas-mq/barnabas/cli/devcluster"
+	"github.com/barnabas-mq/barnabas/bench/internal/launch"
 )
 
 func main() {
@@ -53,7 +42,8 @@ type system struct {
 	pids    []int    // of the nodes; nil for proposals
 	work    string   // the current workload: "commits" or a key of operations
 	propose func(ctx context.Context, path string, data []byte) error
-	stop    func()
+	stop    func() error
+	jvm     bool // needs a warm-up until its JIT compiler is done
 }
 
 // options are the flags.
@@ -74,11 +64,11 @@ func flags() (o options) {
 	flag.StringVar(&o.jars, "zookeeper", ".tools/zookeeper-3.9.5/lib", "folder with ZooKeeper's jars")
 	flag.StringVar(&o.clients, "clients", "1,32,256", "concurrent clients, each with a connection of its own")
 	flag.StringVar(&o.systems, "systems", "zookeeper,barnabas,leader,follower", "what to measure; ratios are to the first")
-	flag.IntVar(&o.base, "port", 23100, "first of 40 free ports, for each barnabas")
+	flag.IntVar(&o.base, "port", 0, "first of 40 ports for each barnabas (default: any free ones)")
 	flag.IntVar(&o.rounds, "rounds", 5, "rounds per system and client count")
 	flag.DurationVar(&o.slice, "time", 2*time.Second, "length of one measurement in a round")
 	flag.DurationVar(&o.rest, "rest", 0, "idle time before each measurement")
-	flag.IntVar(&o.warm, "warm", 3, "warm-up passes of 5 s with 32 clients")
+	flag.IntVar(&o.warm, "warm", 3, "warm-up rounds before each line, after which ZooKeeper continues until it stops improving; 0 skips the warm-up")
 	flag.StringVar(&o.profile, "profile", "", "folder for CPU, block and mutex profiles of this process (the proposals) per line")
 	flag.StringVar(&o.work, "work", "events,reads,creates,multis", "workloads: events, reads, creates, multis (ten creates each), commits (offsets, one group per client)")
 	flag.IntVar(&o.watchers, "watchers", 10_000, "sessions that get each of the events")
@@ -87,8 +77,11 @@ func flags() (o options) {
 	return o
 }
 
-func run() error {
+func run() (err error) {
 	o := flags()
+	if o.rounds < 1 || o.slice <= 0 || o.watchers < 1 {
+		return errors.New("-rounds, -time and -watchers must be positive")
+	}
 	ctx, cancel := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer cancel()
 	dir, err := os.MkdirTemp("", "znodes-")
@@ -96,28 +89,20 @@ func run() error {
 		return err
 	}
 	defer os.RemoveAll(dir)
-	all, stop, err := start(ctx, o, dir)
-	defer stop()
+	all, err := start(ctx, o, dir)
+	defer func() {
+		for _, s := range all {
+			err = errors.Join(err, s.stop())
+		}
+	}()
 	if err != nil {
 		return err
 	}
-	for pass := range o.warm { // only the JVMs need it, but all systems get the same load
-		for _, s := range supporting(all, "creates") {
-			l, err := newLoad(ctx, s, 32, fmt.Sprintf("warm%d", pass))
-			if err == nil {
-				_, err = l.run(5 * time.Second)
-				l.close()
-			}
-			if err != nil {
-				return fmt.Errorf("%s: %w", s.name, err)
-			}
-		}
-	}
 	for work := range strings.SplitSeq(o.work, ",") {
-		switch {
+		switch _, onZnodes := operations[work]; {
 		case work == "events":
 			err = events(ctx, o, supporting(all, work))
-		case work == "commits" || operations[work] != nil:
+		case work == "commits" || onZnodes:
 			err = table(ctx, o, supporting(all, work), work+"/s")
 		default:
 			err = fmt.Errorf("-work %q: choose from creates, reads, multis, events, commits", work)
@@ -143,57 +128,48 @@ func table(ctx context.Context, o options, all []system, what string) error {
 	return nil
 }
 
-// start starts the systems asked for, in the order asked.
-func start(ctx context.Context, o options, dir string) (all []system, stop func(), err error) {
-	stop = func() {
-		for _, s := range all {
-			s.stop()
+// start starts the systems in the order of -systems. The caller must stop them, even after an error.
+func start(ctx context.Context, o options, dir string) (all []system, err error) {
+	add := func(name string, config launch.System) error {
+		c, err := launch.Start(ctx, config)
+		if err != nil {
+			return fmt.Errorf("%s: %w", name, err)
 		}
+		_, jvm := config.(launch.ZooKeeper)
+		all = append(all, system{name: name, servers: c.ZooKeeper, brokers: c.Brokers, pids: c.PIDs(), stop: c.Close, jvm: jvm})
+		return nil
 	}
-	var onLeader, onFollower system
-	for _, name := range strings.Split(o.systems, ",") {
-		var some []system
+	var proposers map[string]system
+	for name := range strings.SplitSeq(o.systems, ",") {
 		switch name {
 		case "zookeeper":
-			some = make([]system, 1)
-			some[0], err = startZooKeeper(ctx, o.jars, filepath.Join(dir, name))
+			if err := add(name, launch.ZooKeeper{Jars: o.jars}); err != nil {
+				return all, err
+			}
 		case "barnabas":
-			some, err = startBuilds(ctx, o, dir)
-		case "leader", "follower":
-			if onLeader.propose == nil {
-				if onLeader, onFollower, err = startRaft(ctx, filepath.Join(dir, "raft")); err != nil {
-					return all, stop, err
+			bins := strings.Split(o.bin, ",")
+			for i, bin := range bins {
+				config := launch.Barnabas{Binary: bin, Settings: launch.Settings{"zookeeper.max.client.cnxns": "100000", "zookeeper.max.bytes": "2000000000"}}
+				if o.base != 0 {
+					config.FirstPort = o.base + 40*i
+				}
+				if len(bins) > 1 {
+					name = filepath.Base(bin)
+				}
+				if err := add(name, config); err != nil {
+					return all, err
 				}
 			}
-			if some = []system{onLeader}; name == "follower" {
-				some[0] = onFollower
+		case "leader", "follower":
+			if proposers == nil {
+				if proposers, err = startRaft(ctx, dir); err != nil {
+					return all, err
+				}
 			}
+			all = append(all, proposers[name])
 		default:
-			err = fmt.Errorf("-systems %q: choose from zookeeper, barnabas, leader, follower", o.systems)
+			return all, fmt.Errorf("-systems %q: choose from zookeeper, barnabas, leader, follower", o.systems)
 		}
-		if err != nil {
-			return all, stop, err
-		}
-		all = append(all, some...)
-	}
-	return all, stop, nil
-}
-
-// startBuilds starts a cluster of each binary.
-func startBuilds(ctx context.Context, o options, dir string) (all []system, err error) {
-	bins := strings.Split(o.bin, ",")
-	for i, bin := range bins {
-		s, err := startBarnabas(ctx, bin, filepath.Join(dir, "barnabas"+strconv.Itoa(i)), o.base+40*i)
-		if err != nil {
-			for _, s := range all {
-				s.stop()
-			}
-			return nil, fmt.Errorf("%s: %w", bin, err)
-		}
-		if len(bins) > 1 {
-			s.name = filepath.Base(bin)
-		}
-		all = append(all, s)
 	}
 	return all, nil
 }
@@ -203,12 +179,18 @@ func startBuilds(ctx context.Context, o options, dir string) (all []system, err 
 func compare(ctx context.Context, o options, all []system, clients int) error {
 	rounds, loads := make([][]result, len(all)), make([]*load, len(all))
 	for i, s := range all {
-		l, err := newLoad(ctx, s, clients, s.work)
+		l, err := newLoad(ctx, s, clients)
 		if err != nil {
 			return fmt.Errorf("%s: %w", s.name, err)
 		}
 		defer l.close()
 		loads[i] = l
+		if err := warmUp(o, s, func() (rate, cpu float64, err error) {
+			r, err := l.measure(ctx, s, o.slice)
+			return r.rate, float64(r.cpu), err
+		}); err != nil {
+			return fmt.Errorf("%s: %w", s.name, err)
+		}
 	}
 	for round := range o.rounds {
 		for turn := range all {
@@ -219,7 +201,7 @@ func compare(ctx context.Context, o options, all []system, clients int) error {
 			if err != nil {
 				return err
 			}
-			r, err := loads[i].measure(s, o.slice)
+			r, err := loads[i].measure(ctx, s, o.slice)
 			if err = errors.Join(err, stop()); err != nil {
 				return fmt.Errorf("%s: %w", s.name, err)
 			}
@@ -294,304 +276,4 @@ func profile(dir, name string) (stop func() error, err error) {
 		}
 		return err
 	}, nil
-}
-
-type result struct {
-	writes        int
-	rate          float64
-	p50, p99, max time.Duration
-	cpu           time.Duration // of all nodes, for one write
-}
-
-// load is a set of clients, spread over the servers, with one operation in flight each.
-type load struct {
-	root       string
-	creates    []func(string, []byte) error
-	nextSuffix int // the first path suffix that no client has used
-	close      func()
-}
-
-func newLoad(ctx context.Context, s system, clients int, name string) (*load, error) {
-	l := &load{root: "/znodes-" + strings.ReplaceAll(s.name, " ", "") + "-" + name + "-" + strconv.Itoa(clients)}
-	var err error
-	l.creates, l.close, err = clientsOf(ctx, s, clients, l.root)
-	return l, err
-}
-
-// measure calls run and adds the nodes' CPU time per operation.
-func (l *load) measure(s system, length time.Duration) (result, error) {
-	before, err := usage.CPU(s.pids)
-	if err != nil {
-		return result{}, err
-	}
-	r, err := l.run(length)
-	if err != nil {
-		return r, err
-	}
-	after, err := usage.CPU(s.pids)
-	r.cpu = (after - before) / time.Duration(r.writes)
-	return r, err
-}
-
-func (l *load) run(length time.Duration) (result, error) {
-	data := make([]byte, 100)
-	clients, first := len(l.creates), l.nextSuffix
-	var wg sync.WaitGroup
-	took := make([][]time.Duration, clients)
-	errs := make([]error, clients)
-	start := time.Now()
-	for i, create := range l.creates {
-		wg.Go(func() {
-			for n := first; time.Since(start) < length; n++ {
-				at := time.Now()
-				if err := create(fmt.Sprintf("%s/c%d-%d", l.root, i, n), data); err != nil {
-					errs[i] = err
-					return
-				}
-				took[i] = append(took[i], time.Since(at))
-			}
-		})
-	}
-	wg.Wait()
-	for _, t := range took {
-		l.nextSuffix = max(l.nextSuffix, first+len(t))
-	}
-	all := slices.Concat(took...)
-	if err := errors.Join(errs...); err != nil {
-		return result{}, err
-	}
-	slices.Sort(all)
-	return result{writes: len(all), rate: float64(len(all)) / time.Since(start).Seconds(), p50: all[len(all)/2], p99: all[len(all)*99/100], max: all[len(all)-1]}, nil
-}
-
-// clientsOf connects the clients and creates their parent znode.
-func clientsOf(ctx context.Context, s system, clients int, root string) (creates []func(string, []byte) error, closeAll func(), err error) {
-	if s.propose != nil {
-		for range clients {
-			creates = append(creates, func(path string, data []byte) error { return s.propose(ctx, path, data) })
-		}
-		return creates, func() {}, s.propose(ctx, root, nil)
-	}
-	if s.work == "commits" {
-		return committers(ctx, s, clients)
-	}
-	var conns []*zk.Conn
-	closeAll = func() {
-		for _, c := range conns {
-			c.Close()
-		}
-	}
-	for i := range clients {
-		c, err := dial(ctx, s.servers[i%len(s.servers)])
-		if err != nil {
-			closeAll()
-			return nil, nil, err
-		}
-		conns = append(conns, c)
-		creates = append(creates, func(path string, data []byte) error {
-			return operations[s.work](c, path, data)
-		})
-	}
-	if err := create(conns[0], root, make([]byte, 100)); err != nil && !errors.Is(err, zk.ErrNodeExists) {
-		closeAll()
-		return nil, nil, err
-	}
-	for _, c := range conns { // every server shows the root before the clock starts
-		if _, err := c.Sync(root); err != nil {
-			closeAll()
-			return nil, nil, err
-		}
-	}
-	return creates, closeAll, nil
-}
-
-const commitTopic = "commits"
-
-// committers makes clients that commit offsets.
-func committers(ctx context.Context, s system, clients int) (commits []func(string, []byte) error, closeAll func(), err error) {
-	client, err := kgo.NewClient(kgo.SeedBrokers(s.brokers...))
-	if err != nil {
-		return nil, nil, err
-	}
-	defer client.Close()
-	admin := kadm.NewClient(client)
-	ctx, cancel := context.WithTimeout(ctx, 10*time.Minute) // covers all rounds
-	var conns []*commit.Conn
-	closeAll = func() {
-		cancel()
-		for _, c := range conns {
-			_ = c.Close()
-		}
-	}
-	if _, err := admin.CreateTopic(ctx, 1, 3, nil, commitTopic); err != nil && !errors.Is(err, kerr.TopicAlreadyExists) {
-		closeAll()
-		return nil, nil, err
-	}
-	for i := range clients {
-		c, err := commit.Dial(ctx, admin, "committer-"+strconv.Itoa(i), commitTopic)
-		if err != nil {
-			closeAll()
-			return nil, nil, err
-		}
-		conns = append(conns, c)
-		offset := int64(0)
-		commits = append(commits, func(string, []byte) error { offset++; return c.Commit(offset) })
-	}
-	return commits, closeAll, nil
-}
-
-type quiet struct{}
-
-func (quiet) Printf(string, ...any) {}
-
-func dial(ctx context.Context, server string) (*zk.Conn, error) {
-	c, events, err := zk.Connect([]string{server}, 20*time.Second, zk.WithLogger(quiet{}), zk.WithMaxBufferSize(4096), zk.WithMaxConnBufferSize(4096))
-	if err != nil {
-		return nil, err
-	}
-	for {
-		select {
-		case e := <-events:
-			if e.State == zk.StateHasSession {
-				return c, nil
-			}
-		case <-ctx.Done():
-			c.Close()
-			return nil, fmt.Errorf("no session with %s: %w", server, context.Cause(ctx))
-		}
-	}
-}
-
-// ports returns n loopback ports that are currently free.
-func ports(n int) ([]int, error) {
-	var out []int
-	for range n {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			return nil, err
-		}
-		defer l.Close()
-		out = append(out, l.Addr().(*net.TCPAddr).Port)
-	}
-	return out, nil
-}
-
-func startZooKeeper(ctx context.Context, jars, dir string) (system, error) {
-	p, err := ports(9)
-	if err != nil {
-		return system{}, err
-	}
-	s := system{name: "zookeeper"}
-	servers := newProcesses(ctx)
-	s.stop = servers.end
-	for n := range 3 {
-		home := filepath.Join(dir, strconv.Itoa(n+1))
-		if err := os.MkdirAll(home, 0o755); err != nil {
-			return s, err
-		}
-		cfg := fmt.Sprintf("tickTime=2000\ninitLimit=10\nsyncLimit=5\ndataDir=%s\nclientPort=%d\nclientPortAddress=127.0.0.1\nadmin.enableServer=false\nmaxClientCnxns=0\n", home, p[n])
-		for m := range 3 {
-			cfg += fmt.Sprintf("server.%d=127.0.0.1:%d:%d\n", m+1, p[3+m], p[6+m])
-		}
-		if err := errors.Join(os.WriteFile(filepath.Join(home, "zoo.cfg"), []byte(cfg), 0o644),
-			os.WriteFile(filepath.Join(home, "myid"), []byte(strconv.Itoa(n+1)), 0o644)); err != nil {
-			s.stop()
-			return s, err
-		}
-		cmd := exec.Command("java", "-Xmx2g", "-cp", filepath.Join(jars, "*"), "org.apache.zookeeper.server.quorum.QuorumPeerMain", filepath.Join(home, "zoo.cfg"))
-		cmd.Stdout, cmd.Stderr = io.Discard, io.Discard
-		if err := servers.start(cmd); err != nil {
-			s.stop()
-			return s, err
-		}
-		s.pids = append(s.pids, cmd.Process.Pid)
-		s.servers = append(s.servers, "127.0.0.1:"+strconv.Itoa(p[n]))
-	}
-	for _, a := range s.servers {
-		c, err := dial(servers.alive, a)
-		if err != nil {
-			s.stop()
-			return s, err
-		}
-		c.Close()
-	}
-	return s, nil
-}
-
-func startBarnabas(ctx context.Context, bin, dir string, port int) (system, error) {
-	s := system{name: "barnabas"}
-	args := []string{"dev", "--nodes", "3", "--no-object-store", "--dir", dir, "--set", "zookeeper.max.client.cnxns=100000", "--set", "zookeeper.max.bytes=2000000000"}
-	for i, flag := range []string{"--kafka-port", "--zk-port", "--admin-port", "--cluster-port"} {
-		args = append(args, flag, strconv.Itoa(port+10*i)) // barnabas dev reports a port that is in use
-	}
-	cmd := exec.Command(bin, args...)
-	cmd.Stdout, cmd.Stderr = io.Discard, os.Stderr
-	dev := newProcesses(ctx)
-	s.stop = dev.end
-	if err := dev.start(cmd); err != nil {
-		s.stop()
-		return s, err
-	}
-	for n := range 3 {
-		s.brokers = append(s.brokers, "127.0.0.1:"+strconv.Itoa(port+n))
-		s.servers = append(s.servers, "127.0.0.1:"+strconv.Itoa(port+10+n))
-	}
-	for _, a := range s.servers {
-		c, err := dial(dev.alive, a)
-		if err != nil {
-			s.stop()
-			return s, err
-		}
-		c.Close()
-	}
-	for { // barnabas dev records the PIDs once all nodes are ready
-		c, err := devcluster.Read(dir)
-		for _, n := range c.Nodes {
-			s.pids = append(s.pids, n.PID)
-		}
-		if err == nil {
-			return s, nil
-		}
-		select {
-		case <-time.After(100 * time.Millisecond):
-		case <-dev.alive.Done():
-			s.stop()
-			return s, fmt.Errorf("%w: %w", context.Cause(dev.alive), err)
-		}
-	}
-}
-
-// processes tracks the child processes of one system.
-type processes struct {
-	alive  context.Context // canceled when any process exits, so that a failed start ends the wait
-	cancel context.CancelCauseFunc
-	cmds   []*exec.Cmd
-	ended  sync.WaitGroup
-}
-
-func newProcesses(ctx context.Context) *processes {
-	p := &processes{}
-	p.alive, p.cancel = context.WithCancelCause(ctx)
-	return p
-}
-
-func (p *processes) start(cmd *exec.Cmd) error {
-	if err := cmd.Start(); err != nil {
-		return err
-	}
-	p.cmds = append(p.cmds, cmd)
-	p.ended.Go(func() {
-		_ = cmd.Wait()
-		p.cancel(fmt.Errorf("%s exited: %v", cmd.Path, cmd.ProcessState))
-	})
-	return nil
-}
-
-// end sends SIGTERM to the processes and waits for them.
-func (p *processes) end() {
-	for _, c := range p.cmds {
-		_ = c.Process.Signal(syscall.SIGTERM)
-	}
-	p.ended.Wait()
-	p.cancel(nil)
 }

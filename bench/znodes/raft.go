@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"path/filepath"
 	"runtime"
 	"strconv"
+	"sync"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/cluster"
@@ -30,12 +32,12 @@ type member struct {
 	begun bool
 }
 
-// startRaft starts three members and returns proposers on the leader and on a follower. It triples
+// startRaft starts three members and returns the systems "leader" and "follower". It triples
 // GOMAXPROCS to imitate three processes: on two cores, two syncing members would block the third.
-func startRaft(ctx context.Context, dir string) (onLeader, onFollower system, err error) {
+func startRaft(ctx context.Context, dir string) (map[string]system, error) {
 	p, err := ports(3)
 	if err != nil {
-		return onLeader, onFollower, err
+		return nil, err
 	}
 	runtime.GOMAXPROCS(3 * runtime.NumCPU())
 	var voters []raftmeta.Server
@@ -55,20 +57,38 @@ func startRaft(ctx context.Context, dir string) (onLeader, onFollower system, er
 		m, err := newMember(filepath.Join(dir, strconv.Itoa(n+1)), voters, n)
 		if err != nil {
 			stop()
-			return onLeader, onFollower, err
+			return nil, err
 		}
 		ms = append(ms, m)
 		if err := m.start(); err != nil {
 			stop()
-			return onLeader, onFollower, err
+			return nil, err
 		}
 	}
 	lead, follow, err := register(ctx, ms)
 	if err != nil {
 		stop()
-		return onLeader, onFollower, err
+		return nil, err
 	}
-	return system{name: "proposed on leader", propose: lead.create, stop: stop}, system{name: "proposed on follower", propose: follow.create, stop: func() {}}, nil
+	stopOnce := sync.OnceValue(func() error { stop(); return nil })
+	return map[string]system{
+		"leader":   {name: "proposed on leader", propose: lead.create, stop: stopOnce},
+		"follower": {name: "proposed on follower", propose: follow.create, stop: stopOnce},
+	}, nil
+}
+
+// ports returns n loopback ports that are currently free.
+func ports(n int) ([]int, error) {
+	var out []int
+	for range n {
+		l, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			return nil, err
+		}
+		defer l.Close()
+		out = append(out, l.Addr().(*net.TCPAddr).Port)
+	}
+	return out, nil
 }
 
 func newMember(dir string, voters []raftmeta.Server, n int) (*member, error) {

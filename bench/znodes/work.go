@@ -1,39 +1,21 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
-	"path"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/go-zookeeper/zk"
 
+	"github.com/barnabas-mq/barnabas/bench/internal/znodeload"
 	"github.com/barnabas-mq/barnabas/bench/usage"
 )
 
-// operations are the znode workloads by name. Each call gets a new path.
-var operations = map[string]func(c *zk.Conn, path string, data []byte) error{"creates": create, "reads": readParent, "multis": createTen}
-
-func create(c *zk.Conn, path string, data []byte) error {
-	_, err := c.Create(path, data, 0, zk.WorldACL(zk.PermAll))
-	return err
-}
-
-func readParent(c *zk.Conn, child string, _ []byte) error {
-	_, _, err := c.Get(path.Dir(child))
-	return err
-}
-
-func createTen(c *zk.Conn, path string, data []byte) error {
-	var parts []any
-	for i := range 10 {
-		parts = append(parts, &zk.CreateRequest{Path: fmt.Sprint(path, "-", i), Data: data, Acl: zk.WorldACL(zk.PermAll)})
-	}
-	_, err := c.Multi(parts...)
-	return err
-}
+// operations are the znode workloads by name.
+var operations = map[string]znodeload.Operation{"creates": znodeload.Create, "reads": znodeload.Read, "multis": znodeload.Multi}
 
 // supporting returns the systems that support a workload, configured to run it.
 func supporting(all []system, work string) (can []system) {
@@ -70,7 +52,7 @@ func eventsAt(ctx context.Context, o options, s system) error {
 		closing.Wait()
 	}()
 	for i := range o.watchers {
-		c, err := dial(ctx, s.servers[i%len(s.servers)])
+		c, err := znodeload.Dial(ctx, s.servers[i%len(s.servers)])
 		if err != nil {
 			return err
 		}
@@ -81,9 +63,15 @@ func eventsAt(ctx context.Context, o options, s system) error {
 			}
 		}
 	}
+	if err := warmUp(o, s, func() (rate, cpu float64, err error) {
+		took, err := notifyAll(watchers)
+		return 1 / took.Seconds(), 0, cmp.Or(ctx.Err(), err)
+	}); err != nil {
+		return err
+	}
 	var times []time.Duration
-	for round := range o.rounds {
-		took, err := notifyAll(watchers, fmt.Sprint("/event-", round))
+	for range o.rounds {
+		took, err := notifyAll(watchers)
 		if err != nil {
 			return err
 		}
@@ -94,7 +82,8 @@ func eventsAt(ctx context.Context, o options, s system) error {
 	return err
 }
 
-func notifyAll(watchers []*zk.Conn, path string) (time.Duration, error) {
+func notifyAll(watchers []*zk.Conn) (time.Duration, error) {
+	path := fmt.Sprint("/event-", time.Now().UnixNano())
 	var armed []<-chan zk.Event
 	for _, c := range watchers {
 		_, _, event, err := c.ExistsW(path)
@@ -104,7 +93,7 @@ func notifyAll(watchers []*zk.Conn, path string) (time.Duration, error) {
 		armed = append(armed, event)
 	}
 	began := time.Now()
-	if err := create(watchers[0], path, nil); err != nil {
+	if _, err := watchers[0].Create(path, nil, 0, zk.WorldACL(zk.PermAll)); err != nil {
 		return 0, err
 	}
 	for _, event := range armed {

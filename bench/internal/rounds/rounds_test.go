@@ -1,4 +1,4 @@
-package main
+package rounds
 
 import (
 	"testing"
@@ -15,7 +15,7 @@ func TestWarmUp(t *testing.T) {
 		"only CPU improves":    {[]float64{100, 100, 100, 100, 100}, []float64{9, 8, 7, 6, 5}, 0},
 	} {
 		i := -1
-		n, err := warmUp(len(c.rates), func() (result, error) { i++; return result{rate: c.rates[i], cpu: c.cpus[i]}, nil })
+		n, err := WarmUp(len(c.rates), func() (float64, float64, error) { i++; return c.rates[i], c.cpus[i], nil })
 		if (err != nil) != (c.want == 0) || err == nil && n != c.want {
 			t.Errorf("%s: %d rounds, error %v; want %d", name, n, err, c.want)
 		}

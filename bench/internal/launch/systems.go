@@ -1,0 +1,133 @@
+package launch
+
+import (
+	"fmt"
+	"maps"
+	"path/filepath"
+
+	"github.com/barnabas-mq/barnabas/integration/harness"
+	"github.com/barnabas-mq/barnabas/internal/testtool"
+	"github.com/barnabas-mq/barnabas/internal/testtool/reference"
+)
+
+// Settings are configuration keys for every node of a cluster. They override the launcher's.
+type Settings = map[string]string
+
+// Barnabas is a barnabas cluster. By default it syncs before acknowledging and uses TLS between nodes.
+type Barnabas struct {
+	Binary    string // empty for $BARNABAS_BIN or a build of this tree
+	FirstPort int    // of 12 consecutive ports; 0 picks free ones
+	TLS       bool   // for Kafka clients
+	Settings  Settings
+}
+
+func (b Barnabas) start(c *Cluster) {
+	h := harness.Prepare(c.scope, harness.Options{Nodes: Nodes, Binary: b.Binary, FirstPort: b.FirstPort})
+	if b.TLS {
+		stores := c.secure()
+		for _, n := range h.Nodes {
+			n.Configure(stores)
+			n.Configure(Settings{"listeners": "SSL://" + n.Kafka, "advertised.listeners": "SSL://" + n.Kafka})
+		}
+	}
+	for _, n := range h.Nodes {
+		n.Configure(b.Settings)
+		c.Admin = append(c.Admin, n.Admin)
+		c.ZooKeeper = append(c.ZooKeeper, n.ZooKeeper)
+	}
+	c.startNodes(h)
+}
+
+func (c *Cluster) startNodes(h *harness.Cluster) {
+	c.nodes, c.Brokers = h.Nodes, h.Brokers()
+	for _, n := range h.Nodes {
+		n.Start()
+		c.measured = append(c.measured, n)
+	}
+}
+
+// kafkaDefaults returns Kafka's defaults for the settings that package reference changes for tests.
+func kafkaDefaults() Settings {
+	return Settings{
+		"offsets.topic.num.partitions":         "50",
+		"transaction.state.log.num.partitions": "50",
+		"transaction.state.log.min.isr":        "2",
+		"group.initial.rebalance.delay.ms":     "3000",
+		"log.retention.hours":                  "168",
+		"log.index.size.max.bytes":             "10485760",
+		"log.cleaner.dedupe.buffer.size":       "134217728",
+	}
+}
+
+// Kafka is Apache Kafka 4.4. Each node is both broker and controller.
+type Kafka struct {
+	TLS      bool // for clients and between nodes
+	Settings Settings
+}
+
+func (k Kafka) start(c *Cluster) {
+	settings := kafkaDefaults()
+	settings["share.coordinator.state.topic.num.partitions"] = "50"
+	settings["share.coordinator.state.topic.min.isr"] = "2"
+	settings["initial.broker.registration.timeout.ms"] = fmt.Sprint(startLimit.Milliseconds())
+	if k.TLS {
+		maps.Copy(settings, c.secure())
+		// PLAINTEXT is only the name that package reference gives the listener.
+		settings["listener.security.protocol.map"] = "PLAINTEXT:SSL,CONTROLLER:SSL"
+		settings["inter.broker.listener.name"] = "PLAINTEXT"
+	}
+	maps.Copy(settings, k.Settings)
+	c.startNodes(harness.Prepare(c.scope, harness.Options{Nodes: Nodes, Kafka44: true, Properties: settings}))
+}
+
+// OldKafka is Apache Kafka 1.1.1 with one server of ZooKeeper 3.9.5.
+type OldKafka struct {
+	Settings Settings // of the brokers
+}
+
+func (k OldKafka) start(c *Cluster) {
+	settings := kafkaDefaults()
+	maps.Copy(settings, k.Settings)
+	r := ZooKeeper{}.startEnsemble(c, reference.Layout{Release: "1.1.1", Brokers: Nodes, ZooKeepers: 1,
+		Properties: func(*reference.Host) []string { return lines(settings) }})
+	r.StartKafka(r.Brokers...)
+	c.Brokers = r.Bootstrap()
+	for _, h := range r.Brokers {
+		c.measured = append(c.measured, h.Kafka)
+	}
+}
+
+// ZooKeeper is an ensemble of Apache ZooKeeper.
+type ZooKeeper struct {
+	Jars     string // the directory with its jars; empty for 3.9.5
+	Settings Settings
+}
+
+func (z ZooKeeper) start(c *Cluster) {
+	for _, h := range z.startEnsemble(c, reference.Layout{ZooKeepers: Nodes}).Ensemble {
+		c.measured = append(c.measured, h.ZooKeeper)
+	}
+}
+
+func (z ZooKeeper) startEnsemble(c *Cluster, l reference.Layout) *reference.Cluster {
+	if z.Jars == "" {
+		z.Jars = testtool.Need(c.scope, testtool.ZooKeeper395)
+	}
+	if jars, _ := filepath.Glob(filepath.Join(z.Jars, "zookeeper*.jar")); jars == nil {
+		c.scope.Fatalf("%s has no ZooKeeper jar: run tools/fetch.sh %s", z.Jars, testtool.ZooKeeper395)
+	}
+	settings := Settings{"preAllocSize": "65536"} // the default, in KiB; extending the log more often slows its syncs
+	maps.Copy(settings, z.Settings)
+	l.ZooKeeperJars, l.ZooKeeperConfig = z.Jars, lines(settings)
+	r := reference.NewCluster(c.scope, l)
+	r.StartZooKeeper()
+	c.ZooKeeper = r.ZooKeeperAddrs()
+	return r
+}
+
+func lines(settings Settings) (all []string) {
+	for key, value := range settings {
+		all = append(all, key+"="+value)
+	}
+	return all
+}

@@ -1,0 +1,137 @@
+// Package znodeload is the znode workload of bench/log and bench/znodes.
+package znodeload
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"log"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/go-zookeeper/zk"
+)
+
+// Operation is the request that clients repeat. Its value is the number of znodes that it creates.
+type Operation int
+
+// The operations.
+const (
+	Read   Operation = 0
+	Create Operation = 1
+	Multi  Operation = 10
+)
+
+var openACL = zk.WorldACL(zk.PermAll)
+
+// Dial returns a connection that has a session.
+func Dial(ctx context.Context, addr string) (*zk.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, 3*time.Minute)
+	defer cancel()
+	c, events, err := zk.Connect([]string{addr}, 20*time.Second, zk.WithLogger(log.New(io.Discard, "", 0)), zk.WithMaxConnBufferSize(4096))
+	for err == nil && c.State() != zk.StateHasSession {
+		select {
+		case <-events:
+		case <-ctx.Done():
+			c.Close()
+			return nil, fmt.Errorf("no ZooKeeper session at %s: %w", addr, ctx.Err())
+		}
+	}
+	return c, err
+}
+
+// Load is a set of clients, spread over the servers, that work under a parent znode of their own.
+type Load struct {
+	op    Operation
+	root  string
+	data  []byte
+	conns []*zk.Conn
+	done  []int // operations per client since the last Clear
+}
+
+// Open connects the clients and creates their parent. Every znode holds size bytes.
+func Open(ctx context.Context, servers []string, clients int, op Operation, size int) (_ *Load, err error) {
+	l := &Load{op: op, root: fmt.Sprint("/bench-", time.Now().UnixNano()), data: make([]byte, size), done: make([]int, clients)}
+	_, _ = rand.Read(l.data) // never fails
+	defer func() {
+		if err != nil {
+			l.Close()
+		}
+	}()
+	for i := range max(clients, len(servers)) {
+		c, err := Dial(ctx, servers[i%len(servers)])
+		if err != nil {
+			return nil, err
+		}
+		l.conns = append(l.conns, c)
+	}
+	if _, err := l.conns[0].Create(l.root, l.data, 0, openACL); err != nil {
+		return nil, err
+	}
+	for _, c := range l.conns { // every server shows the parent before the clock starts
+		if _, err := c.Sync(l.root); err != nil {
+			return nil, err
+		}
+	}
+	return l, nil
+}
+
+// Do runs a client's next operation. Different clients may call it concurrently. A single client
+// rotates over all servers, so that the result does not depend on which one leads.
+func (l *Load) Do(client int) (err error) {
+	c, n := l.conns[client], l.done[client]
+	if len(l.done) == 1 {
+		c = l.conns[n/50%len(l.conns)]
+	}
+	switch l.op {
+	case Read:
+		_, _, err = c.Get(l.root)
+	case Create:
+		_, err = c.Create(l.path(client, n), l.data, 0, openACL)
+	default:
+		creates := make([]any, l.op)
+		for i := range creates {
+			creates[i] = &zk.CreateRequest{Path: l.path(client, n*len(creates)+i), Data: l.data, Acl: openACL}
+		}
+		_, err = c.Multi(creates...)
+	}
+	if err == nil {
+		l.done[client]++
+	}
+	return err
+}
+
+func (l *Load) path(client, znode int) string { return fmt.Sprintf("%s/%d-%d", l.root, client, znode) }
+
+// Clear deletes the znodes that Do has created, so that a long warm-up does not fill a server's heap.
+func (l *Load) Clear() error {
+	const perRequest = 50 // fits the buffer that Dial sets
+	errs := make([]error, len(l.done))
+	var running sync.WaitGroup
+	for client, done := range l.done {
+		deletes := make([]any, done*int(l.op))
+		for i := range deletes {
+			deletes[i] = &zk.DeleteRequest{Path: l.path(client, i), Version: -1}
+		}
+		running.Go(func() {
+			for batch := range slices.Chunk(deletes, perRequest) {
+				if _, errs[client] = l.conns[client].Multi(batch...); errs[client] != nil {
+					return
+				}
+			}
+		})
+	}
+	running.Wait()
+	clear(l.done)
+	return errors.Join(errs...)
+}
+
+// Close ends the sessions.
+func (l *Load) Close() {
+	for _, c := range l.conns {
+		c.Close()
+	}
+}
