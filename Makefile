@@ -181,7 +181,7 @@ bench-size: ## measure scaling with brokers, partitions, groups and sessions (Li
 bench-scale: ## measure metadata operations beside N and 10 N unrelated objects (BENCH="-objects 2000")
 	$(GO) test ./bench/scale $(ONCE) $(BENCH)
 
-bench-groups: build ## compare consumer group rebalances with Kafka 1.1.1 and 4.4
+bench-groups: ## compare consumer group rebalances with Kafka 1.1.1 and 4.4
 	@tools/fetch.sh kafka-0.8.2.2 kafka-1.1.1 kafka-4.4 zookeeper-3.9.5 classes
 	$(GO) test ./bench/groups $(ONCE)
 
