@@ -115,7 +115,12 @@ func TestRandomClustersAreRestored(t *testing.T) {
 		})
 		for _, g := range []string{"g0", "g1"} {
 			src.Offsets(g, func(topic string, want *Offset) bool {
-				if got, ok := v.Offset(g, topic, want.Partition); !ok || got.Offset != want.Offset {
+				got, ok := v.Offset(g, topic, want.Partition)
+				if src.Purging(topic) { // a new topic with that name would inherit the offset
+					if ok {
+						rt.Fatalf("offset of %s in the deleted topic %s was restored", g, topic)
+					}
+				} else if !ok || got.Offset != want.Offset {
 					rt.Fatalf("offset of %s in %s is %+v, want %+v", g, topic, got, want)
 				}
 				return true
