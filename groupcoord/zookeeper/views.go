@@ -152,6 +152,11 @@ func (c *Groups) reconcileMembers(g *group, members []*viewMember) {
 		if m.Stalled || m.joining {
 			m.Assigned = filter(m.Assigned, func(p state.TopicIDPartition) bool { return m.Target.Has(p) || m.owned.Has(p) })
 		}
+		// A classic member can take a partition while its holder is unregistered. If the holder returns
+		// with its view, it can never claim the partition, and the view would block the group's conversion.
+		m.Assigned = filter(m.Assigned, func(p state.TopicIDPartition) bool {
+			return m.owned.Has(p) || !c.View.Holding(g.name, c.topicName(p.Topic), p.Partition).ByMember()
+		})
 		m.Assigned.Each(func(p state.TopicIDPartition, _ int32) { held[p] = true })
 		m.Revoking.Each(func(p state.TopicIDPartition, _ int32) { held[p], revoking[p] = true, true })
 	}
