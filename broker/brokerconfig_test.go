@@ -6,6 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
@@ -111,5 +112,33 @@ func TestDescribeConfigsHidesBrokerPasswords(t *testing.T) {
 		Resources: []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: "1"}}}
 	if got := string(roundTrip[*kmsg.DescribeConfigsResponse](f.dial(t), req).AppendTo(nil)); strings.Contains(got, "hidden") || !strings.Contains(got, "shown") {
 		t.Errorf("%q", got)
+	}
+}
+
+// A dynamic value is refused while some broker would ignore it.
+func TestBrokerSettingScope(t *testing.T) {
+	f := start(t, nil)
+	for _, c := range []struct {
+		level                uint32
+		entity, key, refusal string
+	}{
+		{state.Release03Level, "1", "barnabas.retention.paused", "cluster-wide"},
+		{state.Release03Level, state.AllBrokers, "barnabas.retention.paused", ""},
+		{state.Release03Level, state.AllBrokers, "max.metadata.bytes", "feature level"},
+		{state.Release03Level, "1", "max.producer.state.bytes", "feature level"},
+		{state.Release04Level, state.AllBrokers, "max.metadata.bytes", ""},
+		{state.Release04Level, "1", "max.metadata.bytes", "cluster-wide"},
+		{state.Release04Level, "1", "max.producer.state.bytes", ""},
+		{state.Release04Level, "1", "unknown.key", ""},
+	} {
+		if f.meta.View().Level() < c.level {
+			f.meta.raise(t, c.level)
+		}
+		code, message := checkBrokerScope(f.meta.View(), c.entity, []*statepb.ConfigEntry{{Name: c.key}}).codeAndMessage()
+		if refused := code != 0; refused != (c.refusal != "") {
+			t.Errorf("%+v: error %d", c, code)
+		} else if refused && !strings.Contains(*message, c.refusal) {
+			t.Errorf("%+v: %s", c, *message)
+		}
 	}
 }

@@ -34,7 +34,7 @@ func TestIgnoredSettingsAreDocumented(t *testing.T) {
 		if variable == nil {
 			t.Fatalf("cannot find the variable of %s", s.Name)
 		}
-		use := regexp.MustCompile(`setting\.` + string(variable[1]) + `\b|"` + s.Name + `"`)
+		use := regexp.MustCompile(`setting\.` + string(variable[1]) + `\b`)
 		if read := use.Match(source); read != s.HasEffect() {
 			t.Errorf("%s: read by partition %t, and its help says %q", s.Name, read, s.Help)
 		}

@@ -1,11 +1,15 @@
 package state
 
-import "strings"
+import (
+	"strings"
+
+	"github.com/barnabas-mq/barnabas/internal/setting"
+)
 
 // ExcludedFromBackup reports whether backup.enable=false is in effect for a topic. A znode write
 // can also set it on a tiered topic, where it is not: tiered records are the backup's objects.
 func (v *View) ExcludedFromBackup(topic string) bool {
-	disabled := strings.EqualFold(strings.TrimSpace(v.topicValue(topic, "backup.enable")), "false")
+	disabled := strings.EqualFold(strings.TrimSpace(v.topicValue(topic, setting.BackupEnable.Name)), "false")
 	if !disabled || v.meta.Level < Release04Level {
 		return false
 	}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/setting"
 )
 
 // RetentionHold is how long after its restore a single topic is exempt from retention.
@@ -92,7 +93,7 @@ func (v *View) RetentionHeld(topic id.TopicID) bool {
 }
 
 func (t *tables) retentionLimits(topic string) string {
-	return t.topicValue(topic, "retention.ms") + "," + t.topicValue(topic, "retention.bytes")
+	return t.topicValue(topic, setting.RetentionMs.Name) + "," + t.topicValue(topic, setting.RetentionBytes.Name)
 }
 
 func (r *TopicRestore) encode(e *enc) {

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/setting"
 )
 
 // Tier describes the offsets [Start, End) of a partition in object storage. The row outlives the
@@ -51,18 +52,18 @@ func (v *View) HasTiers(t id.TopicID) (has bool) {
 func (v *View) Tiered(topic string) bool { return v.meta.Level >= Release03Level && v.tiered(topic) }
 
 func (t *tables) tiered(topic string) bool {
-	if !t.topicFlag(topic, "remote.storage.enable") {
+	if !t.topicFlag(topic, setting.RemoteStorageEnable.Name) {
 		return false
 	}
 	row, ok := t.topics.get(topic)
 	settings := t.topicSettings(topic, id.NoBroker)
-	policy, _ := settings.Get("cleanup.policy")
+	policy, _ := settings.Get(setting.CleanupPolicy.Name)
 	return ok && row.Mirror == "" && !InternalTopic(topic) && !strings.Contains(policy, "compact")
 }
 
 // TierCopyDisabled returns a topic's remote.log.copy.disable.
 func (v *View) TierCopyDisabled(topic string) bool {
-	return v.topicFlag(topic, "remote.log.copy.disable")
+	return v.topicFlag(topic, setting.RemoteLogCopyDisable.Name)
 }
 
 func (t *tables) topicFlag(topic, key string) bool {

@@ -2,6 +2,7 @@ package state
 
 import (
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
@@ -102,7 +103,7 @@ func (s *backupOwner) rewindTier(t *Topic, n int32, end id.Offset) {
 // because they may describe the only copy of records.
 func (s *backupOwner) dropDisabledTiers(topic string) {
 	t, ok := s.read.topics.get(topic)
-	if !ok || s.read.topicFlag(topic, "remote.storage.enable") || !s.read.topicFlag(topic, "remote.log.delete.on.disable") {
+	if !ok || s.read.topicFlag(topic, setting.RemoteStorageEnable.Name) || !s.read.topicFlag(topic, setting.RemoteLogDeleteOnDisable.Name) {
 		return
 	}
 	for _, key := range delPrefix(&s.tiers, string(t.ID[:])) {

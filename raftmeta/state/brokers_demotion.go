@@ -4,11 +4,12 @@ import (
 	"slices"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
 // SlowBrokerDemotion is the broker key that lets a broker with a slow disk demote itself.
-const SlowBrokerDemotion = "slow.broker.demotion.enable"
+const SlowBrokerDemotion = setting.SlowBrokerDemotionEnableKey
 
 // Demoted reports whether a live broker is to stay out of leadership and the ISRs wherever the other
 // replicas suffice. It holds for at most one broker, and ends with that broker's epoch.

@@ -4,6 +4,7 @@ import (
 	"strings"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/setting"
 )
 
 // Config returns the dynamic configuration of an entity of a type (topics, brokers, clients, users).
@@ -12,7 +13,7 @@ func (v *View) Config(typ, name string) (*Config, bool) { return v.configs.get(k
 // UncleanElection returns a topic's unclean.leader.election.enable.
 func (v *View) UncleanElection(topic string, byDefault bool) bool {
 	set := v.TopicSettings(topic, id.NoBroker)
-	if on, ok := set.Get("unclean.leader.election.enable"); ok {
+	if on, ok := set.Get(setting.UncleanLeaderElectionEnable.Name); ok {
 		return strings.EqualFold(on, "true")
 	}
 	return byDefault

@@ -1,6 +1,10 @@
 package state
 
-import "strings"
+import (
+	"strings"
+
+	"github.com/barnabas-mq/barnabas/internal/setting"
+)
 
 // Gate names a safeguard for ZooKeeper-based consumers that deviates from plain ZooKeeper behavior.
 type Gate string
@@ -53,20 +57,20 @@ func gateOn(c *Config, g Gate) bool {
 // Group configuration keys (org.apache.kafka.coordinator.group.GroupConfig), which override the
 // broker's defaults.
 const (
-	GroupHeartbeat = "consumer.heartbeat.interval.ms"
-	GroupSession   = "consumer.session.timeout.ms"
+	GroupHeartbeat = setting.ConsumerHeartbeatIntervalMsKey
+	GroupSession   = setting.ConsumerSessionTimeoutMsKey
 
-	StreamsHeartbeat = "streams.heartbeat.interval.ms"
-	StreamsSession   = "streams.session.timeout.ms"
-	StreamsStandbys  = "streams.num.standby.replicas"
-	StreamsDelay     = "streams.initial.rebalance.delay.ms"
+	StreamsHeartbeat = setting.StreamsHeartbeatIntervalMsKey
+	StreamsSession   = setting.StreamsSessionTimeoutMsKey
+	StreamsStandbys  = setting.StreamsNumStandbyReplicasKey
+	StreamsDelay     = setting.StreamsInitialRebalanceDelayMsKey
 
-	ShareHeartbeat  = "share.heartbeat.interval.ms"
-	ShareSession    = "share.session.timeout.ms"
-	ShareLock       = "share.record.lock.duration.ms"
-	ShareDeliveries = "share.delivery.count.limit"
-	ShareLocks      = "share.partition.max.record.locks"
+	ShareHeartbeat  = setting.ShareHeartbeatIntervalMsKey
+	ShareSession    = setting.ShareSessionTimeoutMsKey
+	ShareLock       = setting.ShareRecordLockDurationMsKey
+	ShareDeliveries = setting.ShareDeliveryCountLimitKey
+	ShareLocks      = setting.SharePartitionMaxRecordLocksKey
 	ShareReset      = "share.auto.offset.reset"
-	ShareIsolation  = "share.isolation.level"
-	ShareRenew      = "share.renew.acknowledge.enable"
+	ShareIsolation  = setting.ShareIsolationLevelKey
+	ShareRenew      = setting.ShareRenewAcknowledgeEnableKey
 )

@@ -5,6 +5,7 @@ import (
 	"strconv"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/setting"
 )
 
 // MemberView is the assignment of a ZooKeeper-based consumer in a group that the coordinator assigns
@@ -84,9 +85,9 @@ func (t *tables) ownerZnode(group string, p TopicIDPartition) *Znode {
 
 // Configuration keys that choose how the partitions of ZooKeeper-based consumers are assigned.
 const (
-	LegacyAssignment        = "legacy.assignment"          // of a group: one of the values below
-	ClusterLegacyAssignment = "barnabas.legacy.assignment" // its cluster-wide default
-	LegacyAssignor          = "legacy.assignor"            // of a group: auto, range or roundrobin
+	LegacyAssignment        = setting.LegacyAssignmentKey        // of a group: one of the values below
+	ClusterLegacyAssignment = setting.ClusterLegacyAssignmentKey // its cluster-wide default
+	LegacyAssignor          = setting.LegacyAssignorKey          // of a group: auto, range or roundrobin
 )
 
 // Values of LegacyAssignment.

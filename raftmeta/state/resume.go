@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
@@ -110,7 +111,7 @@ func (s *State) Resume(after id.Index, term id.Term, now time.Time) *Snapshot {
 
 // RetentionPaused is the cluster-wide setting that stops retention, compaction and the expiry of
 // deleted topics. Resume sets it, because outdated settings could delete the only copy of records.
-const RetentionPaused = "barnabas.retention.paused"
+const RetentionPaused = setting.RetentionPausedKey
 
 // RetentionPaused reports the setting of that name.
 func (v *View) RetentionPaused() bool { return v.retentionPaused() }

@@ -4,6 +4,7 @@ import (
 	"strconv"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
@@ -73,7 +74,7 @@ const (
 // deleteDelayMs is the topic's file.delete.delay.ms, or else the default.
 func (s *topicsOwner) deleteDelayMs(topic string, defaultMs int64) int64 {
 	if c, ok := s.read.configs.get(keyNames("topics", topic)); ok {
-		text, _ := c.Get("file.delete.delay.ms")
+		text, _ := c.Get(setting.FileDeleteDelayMs.Name)
 		if ms, err := strconv.ParseInt(text, 10, 64); err == nil && ms >= 0 {
 			return ms
 		}

@@ -6,6 +6,7 @@ import (
 	"strconv"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/setting"
 )
 
 // Eligible leader replicas (KIP-966): a replica that leaves the ISR stays electable while the ISR
@@ -36,7 +37,7 @@ func (v *View) MinISR(topic string, p *Partition) int { return v.minISR(topic, p
 
 func (t *tables) minISR(topic string, p *Partition) int {
 	settings := t.topicSettings(topic, p.Leader)
-	if text, ok := settings.Get("min.insync.replicas"); ok {
+	if text, ok := settings.Get(setting.MinInSyncReplicas.Name); ok {
 		if n, err := strconv.Atoi(text); err == nil && n >= 1 && n <= math.MaxInt16 {
 			return p.MinISR(n)
 		}
