@@ -150,8 +150,8 @@ func (d *Dir) probeWrite() error {
 	fsys := d.journal.FS // a detached journal rejects all changes
 	err := vfs.WriteFileAtomic(fsys, name, probeData)
 	for _, n := range []string{name, name + ".tmp"} {
-		if gone := fsys.Remove(n); !errors.Is(gone, vfs.ErrNotExist) {
-			err = errors.Join(err, gone)
+		if gone := fsys.Remove(n); err == nil && !errors.Is(gone, vfs.ErrNotExist) {
+			err = gone
 		}
 	}
 	return err
