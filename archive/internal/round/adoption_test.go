@@ -3,10 +3,10 @@ package round
 import (
 	"fmt"
 	"testing"
-	"testing/synctest"
 
 	"github.com/barnabas-mq/barnabas/archive/internal/format"
 	"github.com/barnabas-mq/barnabas/archive/internal/store/storetest"
+	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
 )
 
 // Tiering adopts the backup's segment objects, unless they may have records that compaction removed.
