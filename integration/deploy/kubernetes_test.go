@@ -91,7 +91,7 @@ func useMaintenanceMode(t *testing.T, h host) {
 
 func testSecuredInstall(t *testing.T, h host, g *guest) {
 	const password = "example-password"
-	h.write(t, "secure.yaml", guideExample(t, "kubernetes.md", "Security"))
+	h.write(t, "secure.yaml", guideExample(t, "docs/guide/kubernetes.md", "Security"))
 	issueCertificate(t, h)
 	h.run(t, "kubectl create secret generic barnabas-admin --from-literal password="+password)
 	h.run(t, "kubectl create secret generic barnabas-identity --from-literal secret=$(openssl rand -hex 16)")

@@ -57,7 +57,7 @@ func execute(t *testing.T, args ...string) {
 // guideExample returns the first YAML block after a heading of a guide.
 func guideExample(t *testing.T, page, heading string) string {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join(testtool.Root(t), "docs", "guide", page))
+	text, err := os.ReadFile(filepath.Join(testtool.Root(t), page))
 	must(t, err)
 	m := regexp.MustCompile("(?s)# " + regexp.QuoteMeta(heading) + "\n.*?```yaml\n(.*?)```").FindSubmatch(text)
 	if m == nil {
