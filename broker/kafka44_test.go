@@ -307,11 +307,7 @@ func scriptCluster44(add func(string, kmsg.Request, ...string)) {
 		for _, group := range []string{"g", "missing", ""} {
 			req := kmsg.NewPtrDeleteGroupsRequest()
 			req.Version, req.Groups = v, []string{group}
-			differs := ""
-			if group == "" {
-				differs = "barnabas rejects an empty group ID"
-			}
-			add("delete group "+group, req, differs)
+			add("delete group "+group, req, "")
 		}
 	}
 	for v := int16(0); v <= 2; v++ {
