@@ -50,7 +50,7 @@ func TestChartBrokerKeys(t *testing.T) {
 
 func TestChartRejectsBadValues(t *testing.T) {
 	for values, reason := range map[string]string{
-		"replica: 5":                                      "replica",
+		"rack: {enable: true}":                            "enable",
 		"replicas: 2":                                     "replicas",
 		"founded: 'false'":                                "founded",
 		"storage: {size: 20GB}":                           "size",
@@ -111,5 +111,14 @@ func TestChartPodValues(t *testing.T) {
 		if strings.Contains(text, unwanted) {
 			t.Errorf("the manifests contain %q", unwanted)
 		}
+	}
+}
+
+// Version 0.3.0 accepted stray values, so they must not block an upgrade.
+func TestChartWarnsOfUnknownValues(t *testing.T) {
+	text, err := helmTemplate(t, "replica: 5\nimage: {tags: x}")
+	must(t, err)
+	if want := `have no effect: "image.tags, replica"`; !strings.Contains(text, want) {
+		t.Errorf("the manifests lack %q", want)
 	}
 }

@@ -33,3 +33,6 @@ spec:
   ports:
     - name: cluster
       port: 7946
+{{- with include "barnabas.unknownValues" . }}
+# WARNING: these values are unknown and have no effect: {{ quote . }}
+{{- end }}
