@@ -31,6 +31,7 @@ func TestCommandsWithoutACluster(t *testing.T) {
 		"acl allow": {"User:u", "read", "topic", "t"}, "acl deny": {"User:u", "read", "topic", "t"}, "acl delete": {"User:u", "read", "topic", "t"},
 		"quota set": {"--user", "u", "producer_byte_rate=1"}, "quota unset": {"--user", "u", "producer_byte_rate"}, "txn describe": {"x"}, "txn abort": {"x"}, "user set": {"u"}, "user delete": {"u"}, "zk ls": {"/"}, "zk get": {"/"}, "zk set": {"/a", "b"}, "zk create": {"/a"}, "zk delete": {"/a"}, "zk stat": {"/a"}, "zk import": {"--from", closedAddr(t)},
 		"cluster cleanup": {"groups", "g"}, "cluster restore": {"--drill"}, "topic restore": {"t"}, "topic repair": {"t:0"},
+		"backup release": {"1-42-20260131T120000.000Z"}, "topic elect": {"--all"}, "topic reassign": {"t", "--cancel"},
 		"mirror create": {"m", "--from", closedAddr(t)}, "mirror alter": {"m", "--acls"}, "mirror describe": {"m"}, "mirror verify": {"m"}, "mirror pause": {"m"}, "mirror resume": {"m"}, "mirror promote": {"m"}, "mirror failover": {"m"}, "mirror delete": {"m"},
 	}
 	t.Setenv("XDG_CONFIG_HOME", t.TempDir()) // a developer's default profile would supply a real cluster
@@ -45,7 +46,8 @@ func TestCommandsWithoutACluster(t *testing.T) {
 		}
 		for _, e := range connectionHints {
 			f := cmd.Flags().Lookup(e.flag)
-			if f == nil || f.DefValue == "" || cmd.HasSubCommands() {
+			needsNoCluster := path == "data set-aside" // it only asks a broker that holds the directory
+			if f == nil || f.DefValue == "" || cmd.HasSubCommands() || needsNoCluster {
 				continue
 			}
 			asked++
