@@ -104,6 +104,7 @@ func TestMemberViews(t *testing.T) {
 	coordinator.Kill()
 	coordinator.Start()
 	for _, n := range to.Cluster.Nodes {
+		to.Cluster.AwaitServing() // the ISRs can still list a node that was just killed
 		harness.AwaitInSync(t, to.Brokers, deployed)
 		n.Stop()
 		n.Start()
