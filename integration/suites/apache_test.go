@@ -20,6 +20,9 @@ const apacheList = "testdata/apache-kafka.txt"
 // replaces their embedded brokers with barnabas processes. BARNABAS_APACHE_TESTS selects tests by a
 // regular expression over Class.method.
 func TestApacheKafka(t *testing.T) {
+	if !inOwnNetwork(t) { // the adapter reserves no ports, and a test may dial any address
+		return
+	}
 	plan, dir, selected := readApachePlan(t), testtool.Folder(t), os.Getenv("BARNABAS_APACHE_TESTS")
 	results := filepath.Join(dir, "results.tsv")
 	args := []string{"-Xmx768m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Djava.io.tmpdir=" + dir, "-Dbarnabas=" + harness.Binary(t, false),
