@@ -85,7 +85,13 @@ func (b *bench) start(ctx context.Context, name, label string, config launch.Sys
 	if name == zookeeper {
 		return nil
 	}
-	return s.await(ctx)
+	if err := s.await(ctx); err != nil {
+		return err
+	}
+	if _, isKafka44 := config.(launch.Kafka); isKafka44 && b.maxWarmup > 0 && b.jitTime > 0 {
+		return sendSmallRequests(ctx, s, b.jitTime)
+	}
+	return nil
 }
 
 // peer returns the configuration of a Kafka or ZooKeeper system, or nil for a variant of barnabas.

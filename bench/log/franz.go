@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"encoding/binary"
+	"errors"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -74,6 +75,25 @@ func franzLatency(ctx context.Context, b *bench, s *side) (result, error) {
 	return s.timed(func() ([]time.Duration, error) {
 		return rounds.ClosedLoop(1, b.length, func(int) error { return c.ProduceSync(ctx, &kgo.Record{Value: value}).FirstErr() })
 	})
+}
+
+// sendSmallRequests keeps one record in flight to each node. A JVM optimizes a method only after
+// thousands of calls, which a warm-up with large batches would take many minutes to make.
+func sendSmallRequests(ctx context.Context, s system, length time.Duration) error {
+	t, err := s.topic(ctx, uniqueName(), nodes)
+	if err != nil {
+		return err
+	}
+	c, err := franzProducer(ctx, &side{data: t}, kgo.ProducerLinger(0), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	if err != nil {
+		return err
+	}
+	value := randomBytes(1024)
+	_, err = rounds.ClosedLoop(nodes, length, func(partition int) error {
+		return c.ProduceSync(ctx, &kgo.Record{Partition: int32(partition), Value: value}).FirstErr()
+	})
+	c.Close()
+	return errors.Join(err, s.drop(ctx, t.name))
 }
 
 // franzConsume reads the topic from start to end with one consumer at a time.

@@ -102,7 +102,7 @@ func legacyWrite(ctx context.Context, b *bench, s *side, perSecond float64) (res
 }
 
 func legacyProduce(ctx context.Context, b *bench, s *side) (result, error) {
-	return legacyWrite(ctx, b, s, 100_000)
+	return legacyWrite(ctx, b, s, 50_000)
 }
 
 func legacyFill(ctx context.Context, b *bench, s *side) (result, error) {

@@ -1,5 +1,5 @@
 // Command log compares barnabas with Apache Kafka and ZooKeeper: three nodes each, replication factor 3, acks=all and the same clients.
-// Systems alternate in rounds, so a disturbance affects one round of each, and ratios are taken per round. It reads /proc and needs Linux.
+// Systems alternate in rounds, so a disturbance affects one round of each. It reads /proc and needs Linux.
 // `make bench` runs it and writes bench/RESULTS.md. To compare two builds:
 //
 //	go run ./bench/log -bin old,new -systems barnabas -lines franz-1k,latency
@@ -14,7 +14,6 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
-	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -25,14 +24,14 @@ type options struct {
 	tools, dir, results, profile string
 	rounds, maxWarmup            int
 	rate, diskRate               int
-	length, diskTime             time.Duration
+	length, diskTime, jitTime    time.Duration
 	verbose                      bool
 }
 
 func main() {
 	var o options
 	bins := flag.String("bin", "bin/barnabas", "barnabas binaries, separated by commas")
-	selected := flag.String("lines", names(clientWorkloads), "workloads; with a minimal load generator there are also "+names(generatorWorkloads))
+	selected := flag.String("lines", publishedWorkloads, "workloads, from "+names(clientWorkloads)+" and, with a minimal load generator, "+names(generatorWorkloads))
 	systems := flag.String("systems", "", "systems to use instead of each workload's own, the baseline first: "+strings.Join(known, ","))
 	flag.StringVar(&o.tools, "tools", ".tools", "directory that tools/fetch.sh has filled")
 	flag.StringVar(&o.dir, "dir", "", "parent of the temporary data directory, on the disk to measure")
@@ -40,6 +39,7 @@ func main() {
 	flag.StringVar(&o.profile, "profile", "", "directory for a CPU profile of each barnabas node in the last round of each workload")
 	flag.IntVar(&o.rounds, "rounds", 5, "measured rounds per workload")
 	flag.IntVar(&o.maxWarmup, "warm", 40, "warm-up rounds after which a peer that still improves fails the run; 0 skips the warm-up")
+	flag.DurationVar(&o.jitTime, "jit-time", time.Minute, "how long a new Kafka 4.4 cluster serves small requests before its first warm-up round")
 	flag.DurationVar(&o.length, "time", 2*time.Second, "length of a round for one system")
 	flag.IntVar(&o.rate, "rate", 100, "records per second of the fixed-rate workloads; it should saturate neither system")
 	flag.IntVar(&o.diskRate, "disk-rate", 2000, "records per second of the round that counts disk writes")
@@ -61,11 +61,11 @@ func main() {
 }
 
 func run(o options, lines []workload) (err error) {
-	if o.rounds < 1 || o.length <= 0 || o.rate < 1 || o.diskRate < 1 || o.diskTime < 0 {
-		return errors.New("-rounds, -time, -rate, -disk-rate and -disk-time must be positive")
+	if o.rounds < 1 || o.length <= 0 || o.rate < 1 || o.diskRate < 1 || o.diskTime < 0 || o.jitTime < 0 {
+		return errors.New("-rounds, -time, -rate and -disk-rate must be positive, and -disk-time and -jit-time not negative")
 	}
-	if o.results != "" && o.maxWarmup <= 0 {
-		return errors.New("results of cold peers are not published: omit -results or -warm")
+	if o.results != "" && (o.maxWarmup <= 0 || o.jitTime == 0) {
+		return errors.New("results of cold peers are not published: omit -results, or -warm and -jit-time")
 	}
 	ctx, cancel := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer cancel()
@@ -86,7 +86,7 @@ func run(o options, lines []workload) (err error) {
 	if err := errors.Join(os.Setenv("BARNABAS_LOGS", filepath.Dir(o.dir)), os.Setenv("BARNABAS_TOOLS", o.tools)); err != nil {
 		return err
 	}
-	if o.diskTime > 0 && slices.ContainsFunc(lines, func(l workload) bool { return l.paced }) {
+	if o.diskTime > 0 && anyPaced(lines) {
 		if _, err := readDiskCounters(o.dir); err != nil {
 			return fmt.Errorf("%w; choose another -dir", err)
 		}
@@ -95,7 +95,7 @@ func run(o options, lines []workload) (err error) {
 	b := &bench{options: o, clusters: map[string][]system{}, drivers: map[string]*driver{}, datasets: map[string]topic{}, report: out}
 	failed := b.measureAll(ctx, lines)
 	b.reset()
-	setup, err := describe(o, out.diskRates)
+	setup, err := describe(o, lines, out.diskRates)
 	fmt.Print("\n", setup)
 	if err = errors.Join(failed, b.crashes, err); err != nil || o.results == "" {
 		return err

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"os/exec"
 	"runtime"
@@ -37,7 +38,7 @@ func (r *report) add(head, row string) {
 
 // row formats the medians of a side, and its ratios to the baseline.
 func row(s, base *side) string {
-	cells := func(format string, figure func(result) float64) string {
+	cells := func(figure func(result) float64) string {
 		var own, others []float64
 		for i, r := range s.results {
 			own, others = append(own, figure(r)), append(others, figure(base.results[i]))
@@ -45,24 +46,34 @@ func row(s, base *side) string {
 		if median(own) == 0 {
 			return " | |"
 		}
-		return fmt.Sprintf(" "+format+" | %s |", median(own), ratio(own, others))
+		return fmt.Sprintf(" %s | %s |", formatFigure(median(own)), ratio(own, others))
 	}
 	return fmt.Sprintf("| %s | %s |%s%s%s%s %d | %d |\n", s.name, s.Name,
-		cells("%.0f", func(r result) float64 { return r.rate }),
-		cells("%.2f", func(r result) float64 { return r.cpu / 1e3 }),
-		cells("%.2f", func(r result) float64 { return r.p50.Seconds() * 1e3 }),
-		cells("%.2f", func(r result) float64 { return r.p99.Seconds() * 1e3 }),
+		cells(func(r result) float64 { return r.rate }),
+		cells(func(r result) float64 { return r.cpu / 1e3 }),
+		cells(func(r result) float64 { return r.p50.Seconds() * 1e3 }),
+		cells(func(r result) float64 { return r.p99.Seconds() * 1e3 }),
 		s.results[len(s.results)-1].peak/1e6, s.warmup)
+}
+
+// formatFigure prints a positive number with at least three significant digits, so that readers can
+// reproduce a ratio from the table.
+func formatFigure(x float64) string {
+	decimals := max(0, 2-int(math.Floor(math.Log10(x))))
+	return fmt.Sprintf("%.*f", decimals, x)
 }
 
 // generatedFrom begins the part of the results file that a run replaces.
 const generatedFrom = "Machine: "
 
 // describe states the conditions of a run. disk has the measured rates in MB/s.
-func describe(o options, disk []float64) (string, error) {
+func describe(o options, lines []workload, disk []float64) (string, error) {
 	version, err := exec.Command(o.bins[0], "version").Output()
 	build, _, _ := strings.Cut(string(version), "\n")
-	text := fmt.Sprintf("%s%s\n\nBuild: %s. %d rounds of %v. Fixed rate: %d records/s.\n", generatedFrom, machine(), build, o.rounds, o.length, o.rate)
+	text := fmt.Sprintf("%s%s\n\nBuild: %s. %d rounds of %v.\n", generatedFrom, machine(), build, o.rounds, o.length)
+	if anyPaced(lines) {
+		text += fmt.Sprintf("\nFixed rate: %d records/s.\n", o.rate)
+	}
 	if len(disk) > 0 {
 		text += fmt.Sprintf("\nDisk: %.0f MB/s (%.0f-%.0f) of synced appends, or %.0f MB/s for each of three replicas.\n",
 			median(disk), slices.Min(disk), slices.Max(disk), median(disk)/nodes)
@@ -97,10 +108,11 @@ func machine() string {
 
 func median(xs []float64) float64 {
 	s := slices.Sorted(slices.Values(xs))
-	return s[len(s)/2]
+	return (s[(len(s)-1)/2] + s[len(s)/2]) / 2
 }
 
-// ratio formats the median and range of the per-round ratios. The baseline itself has no range.
+// ratio formats the ratio of the medians, and the range of the per-round ratios, which always
+// contains it. The baseline itself has no range.
 func ratio(xs, base []float64) string {
 	if slices.Equal(xs, base) {
 		return "1"
@@ -109,5 +121,5 @@ func ratio(xs, base []float64) string {
 	for i := range xs {
 		rs = append(rs, xs[i]/base[i])
 	}
-	return fmt.Sprintf("%.2f (%.2f-%.2f)", median(rs), slices.Min(rs), slices.Max(rs))
+	return fmt.Sprintf("%.2f (%.2f-%.2f)", median(xs)/median(base), slices.Min(rs), slices.Max(rs))
 }

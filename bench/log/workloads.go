@@ -40,8 +40,11 @@ var (
 	againstZooKeeper = []string{zookeeper, barnabas}
 )
 
-// clientWorkloads use real clients and run by default. The fixed-rate workloads descend in size, so
-// that the later workloads inherit a warm cluster that never had many partitions.
+// publishedWorkloads run by default. Their order helps to warm the peers: latency follows Kafka's
+// other workloads, and 0.8.2-produce follows the writes that fill the topic of 0.8.2-consume.
+const publishedWorkloads = "franz-1k,franz-100,franz-consume,latency,0.8.2-consume,0.8.2-produce,znodes-32,znodes-1"
+
+// clientWorkloads use real clients.
 var clientWorkloads = []workload{
 	{name: "fixed-1000", systems: againstKafka, run: fixedRate, paced: true, dataset: "keyed-1000", partitions: 1000, size: 1024},
 	{name: "keyed-1000", systems: againstKafka, run: franzProduce, keyed: true, dataset: "keyed-1000", partitions: 1000, size: 1024},
@@ -84,6 +87,10 @@ func names(lines []workload) string {
 		all = append(all, l.name)
 	}
 	return strings.Join(all, ",")
+}
+
+func anyPaced(lines []workload) bool {
+	return slices.ContainsFunc(lines, func(l workload) bool { return l.paced })
 }
 
 // selectWorkloads resolves the -lines and -systems flags.
