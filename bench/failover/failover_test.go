@@ -30,7 +30,7 @@ import (
 
 var (
 	systems        = flag.String("systems", "kafka,barnabas", "kafka, barnabas, or paths of other builds; ratios are to the first")
-	kinds          = flag.String("kinds", "kill,kill-leader,freeze,freeze-leader,restart,restart-leader,return,roll", "faults to measure; the suffix -leader targets the Raft leader")
+	kinds          = flag.String("kinds", "freeze-leader,kill-leader", "faults to measure, from kill, freeze, restart, return and roll; the suffix -leader targets the Raft leader")
 	runs           = flag.Int("runs", 5, "runs per fault")
 	requestTimeout = flag.Duration("patience", time.Second, "producer request timeout; increase it on a busy machine")
 )
@@ -63,24 +63,30 @@ var observers = [...]string{"cluster", "producer with KIP-951", "producer withou
 type figures [len(observers)]time.Duration
 
 func BenchmarkFailover(b *testing.B) {
+	if *runs < 1 {
+		b.Fatal("-runs must be positive")
+	}
+	for kind := range strings.SplitSeq(*kinds, ",") {
+		if _, ok := faults[strings.TrimSuffix(kind, "-leader")]; !ok {
+			b.Fatalf("invalid -kinds value %q: use kill, freeze, restart, return or roll, optionally with -leader", kind)
+		}
+	}
 	var all []*system
 	for name := range strings.SplitSeq(*systems, ",") {
 		all = append(all, start(b, name))
 	}
-	fmt.Println("\n| fault | seen by | system | best | median | worst | ratio |\n|---|---|---|---:|---:|---:|---:|")
 	for kind := range strings.SplitSeq(*kinds, ",") {
 		name, leader := strings.CutSuffix(kind, "-leader")
-		f, ok := faults[name]
-		if !ok {
-			b.Fatalf("invalid -kinds value %q: use kill, freeze, restart, return or roll, optionally with -leader", kind)
-		}
+		f := faults[name]
 		seen := make([][]figures, len(all))
 		for run := range *runs {
 			for turn := range all {
 				i := (run + turn) % len(all) // rotate the order
 				seen[i] = append(seen[i], all[i].once(f, leader))
+				b.Logf("%s, %s, run %d: %v", kind, all[i].name, run+1, seen[i][run])
 			}
 		}
+		fmt.Println("\n| fault | seen by | system | best | median | worst | ratio |\n|---|---|---|---:|---:|---:|---:|")
 		for w, witness := range observers {
 			if f.planned && witness == "cluster" {
 				continue

@@ -60,6 +60,9 @@ func BenchmarkMirror(b *testing.B) {
 	}
 	fmt.Println("\n| Measurement | Built-in | MirrorMaker 2 | Ratio |\n|---|---:|---:|---:|")
 	row := func(name string, ours, theirs float64) {
+		if ours == 0 && theirs == 0 {
+			return // -bench did not select this measurement
+		}
 		fmt.Printf("| %s | %.1f | %.1f | %.2f |\n", name, ours, theirs, ours/theirs)
 	}
 	row("Throughput, MB/s", ours.throughput, theirs.throughput)

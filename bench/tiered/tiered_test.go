@@ -22,7 +22,8 @@ import (
 
 var (
 	size        = flag.Int("mb", 1200, "megabytes per topic")
-	rounds      = flag.Int("rounds", 3, "measured rounds, after one warm-up; the median is reported")
+	rounds      = flag.Int("rounds", 3, "measured rounds; the median is reported")
+	warmups     = flag.Int("warmups", 1, "warm-up rounds for Kafka; barnabas gets one")
 	latency     = flag.Duration("latency", 50*time.Millisecond, "delay added to each S3 request")
 	restoreSize = flag.Int("restore-mb", 10_000, "megabytes to restore, in partitions of 10 MB")
 )
@@ -37,18 +38,18 @@ type setup struct {
 }
 
 func BenchmarkTiered(b *testing.B) {
-	if *size < 400 || *restoreSize < 10 || *rounds < 1 || *latency < 0 {
-		b.Fatal("-mb must be at least 400, -restore-mb at least 10, -rounds positive and -latency not negative")
+	if *size < 400 || *restoreSize < 10 || *rounds < 1 || *warmups < 1 || *latency < 0 {
+		b.Fatal("-mb must be at least 400, -restore-mb at least 10, -rounds and -warmups positive, and -latency not negative")
 	}
 	ours, kafka := &results{}, &results{}
 	for _, store := range []setup{{"tmpfs", "/dev/shm", false}, {"log disk", os.TempDir(), true}} {
 		b.Run(store.name+"/barnabas", func(b *testing.B) {
 			// With a store, every topic is uploaded, so the baseline is a node without one.
-			compare(b, ours, store, start(b, nil).Brokers(), start(b, directoryStore(tempDir(b, store.parent))).Brokers())
+			compare(b, ours, store, 1, start(b, nil).Brokers(), start(b, directoryStore(tempDir(b, store.parent))).Brokers())
 		})
 		b.Run(store.name+"/kafka", func(b *testing.B) {
 			brokers := startKafka(b, tempDir(b, store.parent))
-			compare(b, kafka, store, brokers, brokers)
+			compare(b, kafka, store, *warmups, brokers, brokers)
 		})
 	}
 	b.Run("s3", func(b *testing.B) { readFromS3(b, ours) })
@@ -64,11 +65,14 @@ func BenchmarkTiered(b *testing.B) {
 
 // compare alternates between a plain and a tiered topic, and then reads the tiered one. The share
 // uploaded shows whether a broker was fast only because it postponed its uploads.
-func compare(b *testing.B, measured *results, store setup, plainBrokers, tieredBrokers []string) {
+func compare(b *testing.B, measured *results, store setup, warmups int, plainBrokers, tieredBrokers []string) {
 	const partitions, segmentBytes = 6, 16 * mebibyte
 	label := "Store on " + store.name + ", "
 	r := &results{} // of the warm-up
-	for range 1 + *rounds {
+	for round := range warmups + *rounds {
+		if round == warmups {
+			r = measured
+		}
 		plain := newTopic(b, plainBrokers, partitions, segmentBytes, false)
 		baseline := plain.produce(*size)
 		tiered := newTopic(b, tieredBrokers, partitions, segmentBytes, true)
@@ -84,7 +88,6 @@ func compare(b *testing.B, measured *results, store setup, plainBrokers, tieredB
 		tiered.configure("local.retention.bytes", "1")
 		_, throughput := tiered.read(tiered.awaitEviction())
 		r.add(label+"cold read, MB/s", throughput)
-		r = measured
 	}
 }
 
