@@ -157,12 +157,12 @@ compat: tools ## run third-party programs, client test suites and live compariso
 fuzz: ## run each fuzz target (FUZZ=20s)
 	@tools/fuzz.sh $(FUZZ)
 
-bench: build-pgo ## compare with Kafka and ZooKeeper and update bench/RESULTS.md (30 minutes; BENCH="-lines ..." only prints a subset)
+bench: build-pgo ## compare with Kafka and ZooKeeper and update bench/RESULTS.md (15 minutes; BENCH="-lines ..." prints other workloads)
 	@tools/fetch.sh kafka-4.4 kafka-1.1.1 kafka-0.8.2.2 zookeeper-3.9.5
 	$(GO) run ./bench/log -bin $(BIN) -tools $(TOOLS) $(or $(BENCH),-results bench/RESULTS.md)
 
 bench-go: ## run the Go benchmarks
-	$(GO) test -run '^$$' -bench . -benchmem $(filter-out %/bench/groups %/bench/failover %/bench/size %/bench/scale %/bench/mirror %/bench/search %/bench/tiered,$(UNIT))
+	$(GO) test -run '^$$' -bench . -benchmem $(filter-out %/bench/groups %/bench/failover %/bench/size %/bench/scale %/bench/mirror %/bench/migrate %/bench/search %/bench/tiered,$(UNIT))
 
 bench-znodes: build ## compare znode write throughput with ZooKeeper
 	@tools/fetch.sh zookeeper-3.9.5
