@@ -63,6 +63,7 @@ type Manager struct {
 
 	mu    sync.Mutex // taken before a sharePartition's, never after it
 	parts map[Key]*sharePartition
+	swept int // len(parts) after the last sweep
 }
 
 // Key identifies a share partition.
@@ -131,6 +132,7 @@ func (m *Manager) lock(k Key) (*sharePartition, error) {
 		m.mu.Lock()
 		p := m.parts[k]
 		if p == nil {
+			m.sweepLocked()
 			p = &sharePartition{Key: k, writing: make(chan struct{}, 1), waiters: map[*waiter]struct{}{}}
 			m.parts[k] = p
 		}
@@ -355,13 +357,40 @@ func (m *Manager) Leave(k Key) {
 	}
 }
 
+// inUseLocked reports whether a fetch or a state write is in progress.
+func (p *sharePartition) inUseLocked() bool { return len(p.waiters) > 0 || len(p.writing) > 0 }
+
+// minSweep is the number of share partitions below which none are swept.
+const minSweep = 16
+
+// sweepLocked drops the partitions whose group or topic was deleted, or whose leader moved, after their
+// last member left unsaved state. No later request would drop those. It runs whenever the number of
+// partitions has doubled, so its amortized cost is constant.
+func (m *Manager) sweepLocked() {
+	if len(m.parts) < max(minSweep, 2*m.swept) {
+		return
+	}
+	for _, p := range m.parts {
+		p.mu.Lock()
+		if !p.inUseLocked() {
+			err := m.loadLocked(p)
+			if obsolete := err != nil && !errors.Is(err, errUninitialized); obsolete {
+				p.gone = true
+				delete(m.parts, p.Key)
+			}
+		}
+		p.mu.Unlock()
+	}
+	m.swept = len(m.parts)
+}
+
 // forget drops a partition from memory unless it is in use or has state that its row lacks.
 func (m *Manager) forget(p *sharePartition) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.gone || len(p.waiters) > 0 || len(p.writing) > 0 || m.loadLocked(p) == nil && (!p.records.Idle() || p.saved < p.records.Changes()) {
+	if p.gone || p.inUseLocked() || m.loadLocked(p) == nil && (!p.records.Idle() || p.saved < p.records.Changes()) {
 		return
 	}
 	p.gone = true
