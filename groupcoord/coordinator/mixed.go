@@ -36,8 +36,10 @@ import (
 type plan struct {
 	key     planKey
 	readers map[string]int
-	view    *state.View // view and at: when last validated; nil if there was a draft
-	at      time.Duration
+	// index and at identify the last validation; index is 0 if there was a draft. Holding the View
+	// instead would keep an old version of all metadata in memory.
+	index id.Index
+	at    time.Duration
 
 	// why is the reason that the group cannot have Kafka-protocol members, or "".
 	why          string
@@ -101,17 +103,19 @@ func (c *mixedGroups) consumersGone(group string) bool {
 func (c *mixedGroups) plan(group string) *plan {
 	m, g := c.groups[group], c.All[group]
 	settled := g == nil || g.Draft == nil
-	if m != nil && settled && m.view == c.View && m.at == c.Now && m.key.views == c.zookeeper.Coordinates(group) {
+	if m != nil && settled && m.index == c.View.Index() && m.at == c.Now && m.key.views == c.zookeeper.Coordinates(group) {
 		return m
 	}
 	modern := c.readers(group)
 	if key := c.keyOf(group, modern); m == nil || m.key != key {
 		m = &plan{key: key, readers: modern}
 		m.compute(c, group)
-		c.groups[group] = m
+		if _, exists := c.View.Group(group); exists { // its deletion drops the plan at the latest
+			c.groups[group] = m
+		}
 	}
-	if m.view, m.at = nil, c.Now; settled {
-		m.view = c.View
+	if m.index, m.at = 0, c.Now; settled {
+		m.index = c.View.Index()
 	}
 	return m
 }
@@ -473,7 +477,9 @@ func (c *mixedGroups) changed(changes []state.Change) {
 		switch ch := &changes[i]; ch.Kind {
 		case state.ZnodeCreated, state.ZnodeDeleted, state.ZnodeData:
 			if strings.HasPrefix(ch.Path, "/consumers/") {
-				if p := state.ParsePath(ch.Path); p.Kind == state.PathMember || p.Kind == state.PathOwner {
+				p := state.ParsePath(ch.Path)
+				groupDeleted := ch.Kind == state.ZnodeDeleted && p.Kind == state.PathGroupDir && ch.Path == state.GroupDir(p.Group)
+				if groupDeleted || p.Kind == state.PathMember || p.Kind == state.PathOwner {
 					touched[p.Group] = true
 				}
 			}
