@@ -259,3 +259,17 @@ func TestContainerDirectoriesDoNotBlockExpiry(t *testing.T) {
 	s.pass(5 * time.Minute)
 	s.wantLeft("after the retention")
 }
+
+// As in Kafka, a group without members and offsets lasts at most offsets.retention.check.interval.ms.
+func TestUnusedGroupExpiresWithinCheckInterval(t *testing.T) {
+	s := newExpiryHarness(t)
+	for _, line := range []string{"join a v=2", "sync a assign=a:x", "leave a"} {
+		s.exec(parse(line))
+	}
+	s.pass(30 * time.Second)
+	if _, ok := s.s.View().Group("g"); !ok {
+		t.Fatal("the group was deleted early")
+	}
+	s.pass(time.Minute)
+	s.wantGone("g")
+}

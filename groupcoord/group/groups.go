@@ -1,6 +1,7 @@
 package group
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -67,14 +68,15 @@ func (c *Groups) Get(name string) *Group {
 	return g
 }
 
-// unusedFor is how long a group without members, offsets and znodes is kept.
+// unusedFor is how long a group without members, offsets and znodes is kept. A shorter
+// offsets.retention.check.interval.ms replaces it, because Kafka deletes such groups at that check.
 const unusedFor = 10 * time.Minute
 
 // WatchUnused sets when a group without members may be forgotten.
 func (c *Groups) WatchUnused(g *Group) {
 	g.UnusedAt = core.Never
 	if cur := g.Current(); cur != nil && len(cur.Members) == 0 && !g.Joining() {
-		g.UnusedAt = c.At(c.Now + unusedFor)
+		g.UnusedAt = c.At(c.Now + min(unusedFor, cmp.Or(c.Config.OffsetsCheck, unusedFor)))
 	}
 }
 
