@@ -19,7 +19,7 @@ import (
 // producers and checks for a new broker epoch.
 func (m *Manager) housekeep(ctx context.Context) {
 	_, epoch := m.env.Self()
-	expire := m.env.LogNow() + expireEvery.Milliseconds()
+	lastExpiry := m.env.LogNow()
 	deletes := m.env.Clock.Boot() + m.cfg.RetryFailed
 	for range task.Ticks(ctx, m.env.Clock, m.env.CheckEvery()) {
 		if _, e := m.env.Self(); e != epoch {
@@ -39,9 +39,9 @@ func (m *Manager) housekeep(ctx context.Context) {
 		m.budget.Changed(changed)
 		m.toCheckpoint.Add(changed...)
 		m.checkpointDue.Notify()
-		if logNow := m.env.LogNow(); logNow >= expire {
-			expire = logNow + expireEvery.Milliseconds()
-			expiry := int64(m.env.Settings().Number(setting.ProducerIDExpirationMs.Name, float64(m.cfg.ProducerExpiry.Milliseconds())))
+		expiry := int64(m.env.Settings().Number(setting.ProducerIDExpirationMs.Name, float64(m.cfg.ProducerExpiry.Milliseconds())))
+		if logNow := m.env.LogNow(); logNow-lastExpiry >= min(expiry, expireEvery.Milliseconds()) {
+			lastExpiry = logNow
 			m.jobs.ExpireProducers(logNow - expiry)
 		}
 	}
@@ -55,7 +55,7 @@ func (m *Manager) purge(ctx context.Context) {
 	})
 }
 
-// expireEvery is how often idle producers are looked for.
+// expireEvery is the interval between checks for idle producers, unless producer.id.expiration.ms is shorter.
 const expireEvery = 10 * time.Minute
 
 // checkpointEnds checkpoints the end offsets of the logs that have changed.

@@ -616,3 +616,23 @@ func TestSilentProducersExpire(t *testing.T) {
 		}
 	})
 }
+
+// A short producer.id.expiration.ms does not wait for the default check interval.
+func TestShortProducerExpiry(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1, Config{ProducerExpiry: 30 * time.Second})
+		c.createTopic("t", 1, []int32{1})
+		b, w := c.leader("t", 0), c.writer("w")
+		w.add("t", 0)
+		must(t, w.write(b, "t", 0, w.id))
+		w.end(true)
+		eventually(t, "its end", w.completed)
+		for _, want := range []int{1, 0} {
+			c.doAfter(20*time.Second, &statepb.Command{Body: &statepb.Command_Tick{Tick: &statepb.Tick{}}})
+			time.Sleep(5 * time.Second)
+			if got, err := b.m.Producers("t", 0); err != nil || len(got) != want {
+				t.Errorf("producers %+v, want %d: %v", got, want, err)
+			}
+		}
+	})
+}
