@@ -103,6 +103,11 @@ func (h *History) add(at int64, now readings) {
 		h.tracks[s] = append(h.tracks[s], part)
 	}
 	h.subjects = now
+	for s := range h.tracks { // this measurement covers every topic and group that still exists
+		if _, exists := now.of[s]; !exists && s != (Subject{}) {
+			delete(h.tracks, s)
+		}
+	}
 }
 
 // forget drops samples that are an hour old, or in the future after the clock was set back.

@@ -37,3 +37,15 @@ func TestCurvesOfATopic(t *testing.T) {
 	n.history.add(1, readings{map[Subject]Reading{{Topic: "t"}: {Written: 20_000, Stored: 5e6}, {Topic: "other"}: {Written: 1e9}}, sampleEvery})
 	assertPage(t, "topic charts", serve(t, n, nil)("/topics/t", ""), 200, "peak 2.0 KB/s", "peak 5.0 MB")
 }
+
+func TestHistoryDropsDeletedSubjects(t *testing.T) {
+	var h History
+	kept := Subject{Group: "kept"}
+	for at := range 50 {
+		name := strconv.Itoa(at)
+		h.add(int64(at), readings{of: map[Subject]Reading{kept: {}, {Topic: name}: {}, {Group: name}: {}}})
+	}
+	if ofNode, ofKept := len(h.Samples(Subject{})), len(h.Samples(kept)); len(h.tracks) != 4 || ofNode != 50 || ofKept != 50 {
+		t.Errorf("%d tracks, %d samples of the node and %d of a lasting group; want 4, 50 and 50", len(h.tracks), ofNode, ofKept)
+	}
+}
