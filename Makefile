@@ -48,7 +48,7 @@ export GOFLAGS += -count=1 -overlay=$(OVERLAY)
 endif
 
 .DEFAULT_GOAL := help
-.PHONY: help build build-pgo pgo run demo demo-migrate tools unit test test-releases test-deploy test-all race lint chaos simulate scenarios compat fuzz bench bench-go bench-znodes bench-idle bench-failover bench-size bench-scale bench-groups bench-mirror bench-search bench-tiered bench-backup bench-migrate dist generate clean
+.PHONY: help build build-pgo pgo run demo demo-migrate tools unit test test-releases test-deploy test-all race lint chaos simulate scenarios compat fuzz bench bench-go bench-znodes bench-idle bench-churn bench-failover bench-size bench-scale bench-groups bench-mirror bench-search bench-tiered bench-backup bench-migrate dist generate clean
 
 help: ## print this list
 	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "  make %-15s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -170,6 +170,9 @@ bench-znodes: build ## compare znode write throughput with ZooKeeper
 
 bench-idle: build ## measure binary size, startup time, and CPU and memory of an idle cluster (Linux)
 	$(GO) run ./bench/idle -bin $(BIN) $(BENCH)
+
+bench-churn: build ## check that memory, descriptors and disk use level off under churn, and update bench/CHURN.md (Linux, 30 minutes; BENCH="-profiles DIR" only prints)
+	$(GO) run ./bench/churn -bin $(BIN) $(or $(BENCH),-results bench/CHURN.md)
 
 bench-failover: ## compare producer downtime after a broker kill, freeze or restart with Kafka 4.4 (BENCH="-kinds kill -runs 10")
 	@tools/fetch.sh kafka-4.4
