@@ -98,3 +98,18 @@ func TestDecodeSmallAgreesWithDecode(t *testing.T) {
 		t.Errorf("only %d records took the fast path", accepted)
 	}
 }
+
+// BenchmarkPrepareLargeBatch validates 1 MiB of uncompressed 100-byte records.
+func BenchmarkPrepareLargeBatch(b *testing.B) {
+	records := make([]Record, 9500)
+	for i := range records {
+		records[i] = Record{Timestamp: testNow + int64(i/1000), Value: make([]byte, 100)}
+	}
+	batch, codecs := build(b, PlainHeader(), records...), NewCodecs(0)
+	b.SetBytes(int64(len(batch)))
+	for b.Loop() {
+		if _, err := codecs.PrepareProduce(batch, ProduceRules{Version: 9, MaxBatchBytes: 2 << 20, Now: testNow}); err != nil {
+			b.Fatal(err)
+		}
+	}
+}

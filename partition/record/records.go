@@ -110,29 +110,43 @@ func (r *Records) Next(rec *Record) (bool, error) {
 // valid records without headers, requiring a key if keys is set, and returns their timestamp range.
 // It stops at the first record that needs the full check in Next.
 func (r *Records) skipPlain(keys bool) timestamps {
-	p, at, last, most := r.d.p, 0, r.last, r.b.LastOffsetDelta()
+	p, left, last, most := r.d.p, r.left, r.last, r.b.LastOffsetDelta()
 	base, seen := r.b.BaseTimestamp(), timestamps{NoTimestamp, NoTimestamp}
-	for ; r.left > 0; r.left-- {
-		size, i := shortVarint(p, at)
-		end := i + size
-		if i < 0 || size < minRecordSize-1 || end > len(p) {
+	for ; left > 0 && len(p) >= plainHead; left-- {
+		head := (*[plainHead]byte)(p)
+		size, i := shortVarint(head[:], 0)
+		end := i + size>>1
+		later, i := shortVarint(head[:], i+1) // after the attributes: timestamp delta
+		delta, i := shortVarint(head[:], i)
+		key, i := shortVarint(head[:], i)
+		if key != zigzagNull {
+			i += key >> 1
+		} else if key = 0; keys {
 			break
 		}
-		later, i := shortVarint(p, i+1) // behind the attributes: timestamp delta
-		delta, i := shortVarint(p, i)
-		key, i := shortVarint(p, i)
-		if i < 0 || int32(delta) <= last || int32(delta) > most || key < -1 || keys && key < 0 {
+		if i+3 > uint(len(p)) {
 			break
 		}
-		value, i := shortVarint(p, i+max(key, 0))
-		if i < 0 || value < -1 || i+max(value, 0) != end-1 || p[end-1] != 0 {
+		value, i := shortVarint(p, i)
+		if value == zigzagNull {
+			value = 0
+		}
+		i += value >> 1 // now at the header count
+		if (size|delta|key|value)&(zigzagNegative|varintContinues) != 0 || later&varintContinues != 0 {
 			break
 		}
-		at, last, seen = end, int32(delta), seen.with(base+int64(later))
+		if i+1 != end || end > uint(len(p)) || p[i] != 0 || int32(delta>>1) <= last || int32(delta>>1) > most {
+			break
+		}
+		p, last = p[end:], int32(delta>>1)
+		seen = seen.with(base + (int64(later>>1) ^ -int64(later&1)))
 	}
-	r.d.p, r.last = p[at:], last
+	r.d.p, r.left, r.last = p, left, last
 	return seen
 }
+
+// plainHead is the largest number of bytes before a record's key in skipPlain: the attributes and four varints.
+const plainHead = 1 + 4*3
 
 // timestamps are the smallest and the largest of some records; NoTimestamp while none has one.
 type timestamps struct{ oldest, newest int64 }
@@ -142,24 +156,24 @@ func (t timestamps) with(ts int64) timestamps {
 	return timestamps{int64(min(uint64(t.oldest), uint64(ts))), max(t.newest, ts)} // without a sign, NoTimestamp is the largest
 }
 
-// shortVarint decodes a varint of up to three bytes. next is -1 if it is longer, if at is negative,
-// or if fewer than three bytes remain.
-func shortVarint(p []byte, at int) (v, next int) {
-	if at < 0 || at+3 > len(p) {
-		return 0, -1
+// Results of shortVarint.
+const (
+	zigzagNull      = 1       // the length -1
+	zigzagNegative  = 1 << 0  // set in negative numbers
+	varintContinues = 1 << 21 // set if the varint has more than three bytes
+)
+
+// shortVarint reads a varint of up to three bytes, which p must have, and leaves it in zigzag encoding.
+// It is small enough to be inlined.
+func shortVarint(p []byte, at uint) (zigzag, next uint) {
+	u := uint(p[at])
+	if u < 1<<7 {
+		return u, at + 1
 	}
-	b := p[at : at+3 : at+3]
-	u := uint(b[0])
-	if next = at + 1; u >= 0x80 {
-		u = u&0x7f | uint(b[1])<<7
-		if next++; u >= 1<<14 {
-			u = u&(1<<14-1) | uint(b[2])<<14
-			if next++; u >= 1<<21 {
-				return 0, -1
-			}
-		}
+	if u += uint(p[at+1])<<7 - 1<<7; u < 1<<14 {
+		return u, at + 2
 	}
-	return int(u>>1) ^ -int(u&1), next
+	return u + uint(p[at+2])<<14 - 1<<14, at + 3
 }
 
 // decodeSmall is the fast path of decode, for a valid record without headers whose varints have at
