@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"sort"
+	"sync"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
@@ -100,9 +102,21 @@ func loadIndexes(fsys vfs.FS, dir string, base id.Offset, size int64) ([]indexEn
 	return index, times, nil
 }
 
+// indexBound is the largest relative offset and position that an index search accepts.
+type indexBound struct{ offset, position int64 }
+
+func (b indexBound) excludes(e indexEntry) bool {
+	return int64(e.offset) > b.offset || int64(e.position) > b.position
+}
+
 // floorEntry is the entry of the batch to begin at when looking for a relative offset.
 func floorEntry(index []indexEntry, rel int64) indexEntry {
-	i := sort.Search(len(index), func(i int) bool { return int64(index[i].offset) > rel })
+	return lastEntry(index, indexBound{rel, math.MaxInt64})
+}
+
+// lastEntry returns the last entry within bound, or the start of the segment.
+func lastEntry(index []indexEntry, bound indexBound) indexEntry {
+	i := sort.Search(len(index), func(i int) bool { return bound.excludes(index[i]) })
 	if i == 0 {
 		return indexEntry{}
 	}
@@ -118,9 +132,12 @@ func floorTime(times []timeEntry, ts int64) timeEntry {
 	return times[i-1]
 }
 
-// floorInFile is floorEntry on the index file of a sealed segment, by binary search with small reads. An index that cannot be
+// indexWindow is the number of entries that a search of an index file reads at once, to save its last steps.
+const indexWindow = 128
+
+// lastEntryInFile is lastEntry on the index file of a sealed segment, by binary search with small reads. An index that cannot be
 // used costs a scan from the start, never an error.
-func floorInFile(fsys vfs.FS, dir string, s *segment, rel int64) indexEntry {
+func lastEntryInFile(fsys vfs.FS, dir string, s *segment, bound indexBound) indexEntry {
 	f, err := fsys.Open(segmentPath(dir, s.base, indexSuffix))
 	if err != nil {
 		return indexEntry{}
@@ -130,20 +147,25 @@ func floorInFile(fsys vfs.FS, dir string, s *segment, rel int64) indexEntry {
 	if err != nil {
 		return indexEntry{}
 	}
-	var buf [indexEntrySize]byte
-	at := func(i int) indexEntry {
-		if n, rerr := f.ReadAt(buf[:], int64(i)*indexEntrySize); n < len(buf) {
-			err = rerr
-			return indexEntry{}
+	var buf [indexWindow * indexEntrySize]byte
+	read := func(from, to int64) []indexEntry {
+		p := buf[:(to-from)*indexEntrySize]
+		if n, _ := f.ReadAt(p, from*indexEntrySize); n < len(p) {
+			return nil
 		}
-		return indexEntry{binary.BigEndian.Uint32(buf[:]), binary.BigEndian.Uint32(buf[4:])}
+		return decodeIndex(p)
 	}
-	i := sort.Search(int(size/indexEntrySize), func(i int) bool { return int64(at(i).offset) > rel })
-	if i == 0 || err != nil {
-		return indexEntry{}
+	from, to := int64(0), size/indexEntrySize // the result, if any, is in [from, to)
+	for to-from > indexWindow {
+		middle := (from + to) / 2
+		if entries := read(middle, middle+1); entries == nil || bound.excludes(entries[0]) {
+			to = middle
+		} else {
+			from = middle
+		}
 	}
-	e := at(i - 1)
-	if err != nil || int64(e.position) >= s.size {
+	e := lastEntry(read(from, to), bound)
+	if int64(e.position) >= s.size {
 		return indexEntry{}
 	}
 	return e
@@ -151,6 +173,8 @@ func floorInFile(fsys vfs.FS, dir string, s *segment, rel int64) indexEntry {
 
 // headerWindow is how much seek reads at once: a few batches' headers when they are small.
 const headerWindow = 4096
+
+var headerBuffers = sync.Pool{New: func() any { return new([headerWindow]byte) }}
 
 // checkFullRead converts a short read of bytes that the file should have into record.ErrCorrupt.
 func checkFullRead(n int, want int64, err error) error {
@@ -164,9 +188,10 @@ func checkFullRead(n int, want int64, err error) error {
 }
 
 // seek walks batch headers from pos to size, without checking CRCs, until match returns true. match
-// receives at least the header, and small control batches in full.
+// receives at least the header, and small control batches in full. It must not retain them.
 func seek(f vfs.File, pos, size int64, match func(b record.Batch) bool) (at int64, total int64, found bool, err error) {
-	buf := make([]byte, max(0, min(headerWindow, size-pos)))
+	buf := headerBuffers.Get().(*[headerWindow]byte)
+	defer headerBuffers.Put(buf)
 	var have []byte
 	for pos < size {
 		if len(have) < record.HeaderSize {

@@ -149,10 +149,10 @@ type segmentReader struct {
 	holes bool
 	loose bool // the segment may end before the next begins
 	// epochs overrides the batches' leader epochs, which their CRC does not cover.
-	epochs   []EpochStart
-	floor    func(rel int64) indexEntry
-	verified *verifiedRanges
-	more     bool // the batch exists, but the fetch's limits exclude it
+	epochs    []EpochStart
+	lastEntry func(indexBound) indexEntry
+	verified  *verifiedRanges
+	more      bool // the batch exists, but the fetch's limits exclude it
 }
 
 func (l *Log) reader(v *view, i int) *segmentReader {
@@ -160,13 +160,18 @@ func (l *Log) reader(v *view, i int) *segmentReader {
 	if i < len(v.sealed) {
 		s := v.sealed[i]
 		r.base, r.next, r.log, r.size, r.verified = s.base, s.next, s.log, s.size, s.verified
-		r.floor = func(rel int64) indexEntry { return floorInFile(l.fs, l.dir, s, rel) }
+		r.lastEntry = func(bound indexBound) indexEntry { return lastEntryInFile(l.fs, l.dir, s, bound) }
 		return r
 	}
 	a := &v.active
 	r.base, r.next, r.log, r.size, r.verified = a.base, v.end, a.log, a.size, a.verified
-	r.floor = func(rel int64) indexEntry { return floorEntry(a.index, rel) }
+	r.lastEntry = func(bound indexBound) indexEntry { return lastEntry(a.index, bound) }
 	return r
+}
+
+// floor is floorEntry for this segment.
+func (r *segmentReader) floor(rel int64) indexEntry {
+	return r.lastEntry(indexBound{rel, math.MaxInt64})
 }
 
 func (r *segmentReader) corrupt(pos int64, offset id.Offset, cause error) error {
@@ -242,6 +247,7 @@ func (r *segmentReader) read(f Fetch, limit id.Offset) ([]byte, error) {
 		}
 		want = at.size
 	}
+	want = r.trimRead(at, want, limit)
 	var buf []byte
 	if f.Buffer != nil {
 		buf = f.Buffer(int(want))

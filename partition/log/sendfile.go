@@ -15,7 +15,7 @@ type Stretch struct {
 	FD   int
 	At   int64
 	Size int
-	// UpTo is above all offsets in it.
+	// UpTo is above all offsets in it, and is where the next read begins.
 	UpTo id.Offset
 }
 
@@ -98,9 +98,8 @@ func (p *verifiedRanges) holds(from, to int64) bool {
 	return p != nil && !p.bad.Load() && (from >= p.from.Load() || to <= p.to.Load() || p.to.Load() >= p.from.Load())
 }
 
-// Stretch is the zero-copy form of Read. As in Kafka, MaxBytes may cut the last batch short, and
-// consumers refetch it. It returns nil if there is no large verified range or no OS file. The
-// caller then uses Read, which also reports any error.
+// Stretch is the zero-copy form of Read. It returns nil if there is no large verified range or no OS
+// file. The caller then uses Read, which also reports any error.
 func (l *Log) Stretch(f Fetch) *Stretch {
 	l.replacing.RLock()
 	defer l.replacing.RUnlock()
@@ -114,22 +113,23 @@ func (l *Log) Stretch(f Fetch) *Stretch {
 		return nil // it is in memory
 	}
 	r := l.reader(v, i)
-	to := r.size
-	if limit < r.next {
-		if i < len(v.sealed) {
-			return nil
-		}
-		to = int64(floorEntry(v.active.index, int64(limit-1-r.base)).position) // what is before it ends below the limit
+	if i == len(v.sealed) && r.size-int64(r.floor(int64(f.Offset-r.base)).position) < minStretch {
+		return nil // too close to the log end, which the index shows without a read
 	}
 	at, found, err := r.locate(f.Offset)
-	if to = min(to, at.pos+int64(f.MaxBytes)); err != nil || !found || to-at.pos < max(at.size, minStretch) || !r.verified.holds(at.pos, to) || vfs.Modified(r.log) != r.verified.modified.Load() {
+	if err != nil || !found || at.size > int64(f.MaxBytes) && !f.MinOneBatch || !r.verified.holds(at.pos, at.pos+at.size) {
+		return nil
+	}
+	batches, ok := r.rangeFrom(at, max(int64(f.MaxBytes), at.size), limit)
+	to := at.pos + batches.size
+	if !ok || batches.size < minStretch || !r.verified.holds(at.pos, to) || vfs.Modified(r.log) != r.verified.modified.Load() {
 		return nil
 	}
 	if stretches.Add(1) > maxStretches {
 		stretches.Add(-1)
 		return nil
 	}
-	s := &Stretch{At: at.pos, Size: int(to - at.pos), UpTo: min(limit, r.next)}
+	s := &Stretch{At: at.pos, Size: int(batches.size), UpTo: batches.upTo}
 	if s.FD, err = vfs.Duplicate(r.log); err != nil {
 		stretches.Add(-1)
 		return nil

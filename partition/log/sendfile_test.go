@@ -70,14 +70,15 @@ func TestStretch(t *testing.T) {
 			got := sent(t, s)
 			want, err := l.Read(f)
 			must(t, err)
-			if len(got) > f.MaxBytes || len(want) == 0 || !bytes.Equal(got[:min(len(got), len(want))], want[:min(len(got), len(want))]) {
+			if len(got) > f.MaxBytes || len(want) == 0 || !bytes.Equal(got, want) {
 				t.Fatalf("%+v: %d bytes that are not those of Read, %d", f, len(got), len(want))
+			}
+			if s.UpTo != LastOffset(want)+1 { // a higher one would list unrelated aborted transactions
+				t.Fatalf("%+v: UpTo is %d, but the last offset is %d", f, s.UpTo, LastOffset(want))
 			}
 			for rest := got; len(rest) > record.HeaderSize; {
 				b, after, err := record.Next(rest)
-				if err != nil {
-					break // partial batch
-				}
+				must(t, err)
 				if b.LastOffset() >= f.UpTo {
 					t.Fatalf("%+v: offset %d was sent", f, b.LastOffset())
 				}
