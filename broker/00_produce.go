@@ -223,6 +223,7 @@ func (h *partitionHandlers) produced(c *call, req *kmsg.ProduceRequest, results 
 	for i := range req.Topics {
 		t := kmsg.NewProduceResponseTopic()
 		t.Topic, t.TopicID = req.Topics[i].Topic, req.Topics[i].TopicID
+		t.Partitions = make([]kmsg.ProduceResponseTopicPartition, 0, len(req.Topics[i].Partitions))
 		for j := range req.Topics[i].Partitions {
 			r := &results[next]
 			next++

@@ -25,6 +25,10 @@ const HeadSize = 8
 // SmallFrame is the size up to which requests and responses take nothing from the shared pools.
 const SmallFrame = 64 << 10
 
+// trustFactor is the largest ratio of a frame's declared size to its received bytes at which the whole frame
+// is allocated. Of a request with a 1 MiB batch, only the first SmallFrame bytes are then copied.
+const trustFactor = 32
+
 // refusedWait is how long to wait for a rejected request's client ID, which is logged.
 const refusedWait = 50 * time.Millisecond
 
@@ -106,7 +110,7 @@ func (r *FrameReader) Next(ctx context.Context) (Frame, error) {
 			return Frame{}, err
 		}
 	}
-	var head [4 + HeadSize]byte
+	head := r.buf[:4+HeadSize] // decoded before the body overwrites it
 	if r.In.Buffered() < 4 {
 		if err := r.Deadline(time.Now().Add(r.Timeout)); err != nil {
 			return Frame{}, err
@@ -115,7 +119,7 @@ func (r *FrameReader) Next(ctx context.Context) (Frame, error) {
 	if _, err := io.ReadFull(r.In, head[:4]); err != nil {
 		return Frame{}, truncatedError(err)
 	}
-	size := int(int32(binary.BigEndian.Uint32(head[:])))
+	size := int(int32(binary.BigEndian.Uint32(head)))
 	if size < HeadSize {
 		return Frame{}, Refuse("frame size", "invalid request size %d: the client may be using another protocol", size)
 	}
@@ -196,8 +200,8 @@ func (r *FrameReader) body(ctx context.Context, f *Frame, n int) error {
 	for have := len(b); have < n; have = len(b) {
 		if cap(b) < n {
 			size := min(2*have, n)
-			if 8*have >= n {
-				size = n // trust the declared size once an eighth has arrived
+			if trustFactor*have >= n {
+				size = n
 			}
 			grown := large.Get(size)
 			copy(*grown, b)

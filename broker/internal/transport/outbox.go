@@ -72,7 +72,7 @@ func (o *Outbox) Flush() error {
 
 // write sends buf, interleaved with the record pieces.
 func (o *Outbox) write() error {
-	var next net.Buffers
+	next := make(net.Buffers, 0, 2*len(o.pieces)+1)
 	from := 0
 	for _, p := range o.pieces {
 		next, from = append(next, (*o.buf)[from:p.At]), p.At
@@ -86,7 +86,7 @@ func (o *Outbox) write() error {
 		if err := o.Socket.send(func() (int, error) { return p.File.SendTo(o.Socket.raw) }); err != nil {
 			return err
 		}
-		next = nil
+		next = next[:0]
 	}
 	return o.Socket.sendBuffers(append(next, (*o.buf)[from:]))
 }
@@ -122,9 +122,12 @@ func (l *Loan) Hold(s *partition.Stretch) { l.Borrow(s.Close) }
 // Borrow registers a function that releases something that the response refers to.
 func (l *Loan) Borrow(release func()) { l.borrowed = append(l.borrowed, release) }
 
-// Buffer returns a buffer of n bytes, which is pooled if n exceeds SmallFrame.
+// minPooled is the size in bytes below which recycling a buffer costs more than allocating it.
+const minPooled = 2 << 10
+
+// Buffer returns a buffer of n bytes with arbitrary contents.
 func (l *Loan) Buffer(n int) []byte {
-	if n <= SmallFrame {
+	if n < minPooled {
 		return make([]byte, n)
 	}
 	b := large.Get(n)

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"net"
 	"os"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -108,9 +109,16 @@ func (retryingConn) SetWriteDeadline(time.Time) error { return nil }
 // tlsRecord is the maximum payload of a TLS record.
 const tlsRecord = 16 << 10
 
+var recordWriters = sync.Pool{New: func() any { return bufio.NewWriterSize(nil, tlsRecord) }}
+
 // sendRecords coalesces small buffers, since each write produces its own TLS record.
 func (c *Socket) sendRecords(b net.Buffers) error {
-	to := bufio.NewWriterSize(c.Conn, tlsRecord)
+	to := recordWriters.Get().(*bufio.Writer)
+	to.Reset(c.Conn)
+	defer func() {
+		to.Reset(nil) // the pool must not keep the connection alive
+		recordWriters.Put(to)
+	}()
 	for _, piece := range b {
 		if _, err := to.Write(piece); err != nil {
 			return err
