@@ -25,7 +25,7 @@ func (n *node) newKafka() (*broker.Server, error) {
 	return broker.New(broker.Config{
 		ID: self, NumPartitions: c.Topics.Partitions, ReplicationFactor: c.Topics.Replication, MinISR: c.Topics.MinISR,
 		NoAutoCreate: !c.Topics.AutoCreate, NoDelete: !c.Topics.Delete, RequestMaxBytes: c.Network.RequestMaxBytes, IdleTimeout: c.Network.MaxIdle, RefusalDelay: c.Network.RefusalDelay,
-		SendBuffer: c.Network.SendBuffer, ReceiveBuffer: c.Network.ReceiveBuffer, SlowRequest: c.Network.SlowRequest, Logger: n.log.With("component", "broker"),
+		FetchMaxBytes: c.Network.FetchMaxBytes, SendBuffer: c.Network.SendBuffer, ReceiveBuffer: c.Network.ReceiveBuffer, SlowRequest: c.Network.SlowRequest, Logger: n.log.With("component", "broker"),
 		Metrics: n.metrics, Left: n.pages.ClientLeft, Static: static(c), Keys: configKeys(c), OffsetsTopic: broker.OffsetsTopic{Off: !c.Groups.OffsetsTopic, Partitions: c.Groups.OffsetsTopicPartitions,
 			Replication: c.Groups.OffsetsTopicReplication, SegmentBytes: c.Groups.OffsetsTopicSegmentBytes},
 		MaxMetadataBytes: c.Topics.MaxMetadataBytes, TransactionMaxTimeout: c.Transactions.MaxTimeout, Authorizer: n.authorizer, Quotas: quotas(c.Quotas),

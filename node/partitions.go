@@ -31,7 +31,7 @@ func (n *node) assemblePartitions(disks []partition.Dir) (err error) {
 		Dirs: disks, EndsDir: n.dir.RaftDir(), UnsyncedAcks: !cfg.Log.FlushOnAck, ReadNearby: cfg.Log.ReadNearby, MaxMessageBytes: cfg.Log.MessageMaxBytes,
 		MinISR: int(cfg.Topics.MinISR), UncleanElection: cfg.Topics.UncleanElection,
 		SegmentBytes: int64(cfg.Log.SegmentBytes), SegmentMs: cfg.Log.RollAfter.Milliseconds(),
-		IndexIntervalBytes: int64(cfg.Log.IndexIntervalBytes), ReplicaFetchBytes: cfg.Network.ReplicaFetchMaxBytes,
+		IndexIntervalBytes: int64(cfg.Log.IndexIntervalBytes), ReplicaFetchBytes: cfg.Network.ReplicaFetchMaxBytes, FetchBytes: cfg.Network.FetchMaxBytes,
 		RetentionMs: limit(int64(cfg.Log.RetentionTime), int64(time.Millisecond)), RetentionBytes: limit(cfg.Log.RetentionBytes, 1), RetentionCheck: cfg.Log.RetentionCheck,
 		CleanupPolicy: cfg.Log.CleanupPolicy, ScrubBytesPerSecond: cfg.Log.ScrubBytes, Cleaner: cleaner(cfg.Log.Cleaner),
 		ProducerExpiry: cfg.Transactions.ProducerExpiry, SegmentJitterMs: cfg.Log.RollJitter.Milliseconds(), DeleteDelay: cfg.Log.DeleteDelay,

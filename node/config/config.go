@@ -309,6 +309,7 @@ type Cleaner struct {
 type Network struct {
 	SendBuffer, ReceiveBuffer int // socket.*.buffer.bytes; -1: the system's default
 	RequestMaxBytes           int // socket.request.max.bytes: the largest frame accepted
+	FetchMaxBytes             int // fetch.max.bytes per response to a consumer; the first batch is always returned
 	ReplicaFetchMaxBytes      int // replica.fetch.max.bytes per partition; the first batch is always returned
 
 	MaxConnections      int            // max.connections

@@ -58,7 +58,7 @@ func TestDefaults(t *testing.T) {
 			RetentionTime: 168 * time.Hour, LocalRetentionMs: -2, LocalRetentionBytes: -2, RetentionBytes: Unlimited, FlushOnAck: true, RetentionCheck: 5 * time.Minute, CleanupPolicy: "delete", ScrubBytes: 8 << 20,
 			Cleaner:            Cleaner{Enable: true, Threads: 1, Every: 15 * time.Second, MemoryBytes: 128 << 20, DirtyRatio: 0.5, DeletesKept: 24 * time.Hour, MaxLag: math.MaxInt64},
 			TimestampBeforeMax: math.MaxInt64, TimestampAfterMax: time.Hour},
-		Network: Network{SendBuffer: -1, ReceiveBuffer: -1, RequestMaxBytes: 104857600, ReplicaFetchMaxBytes: 1048576,
+		Network: Network{SendBuffer: -1, ReceiveBuffer: -1, RequestMaxBytes: 104857600, FetchMaxBytes: 57671680, ReplicaFetchMaxBytes: 1048576,
 			MaxConnections: 1<<31 - 1, MaxConnectionsPerIP: 1<<31 - 1, MaxIdle: 10 * time.Minute, SlowRequest: time.Second, RefusalDelay: 100 * time.Millisecond},
 		Quotas: Quotas{Window: 10 * time.Second, MutationWindow: 10 * time.Second, Producer: math.MaxInt64, Consumer: math.MaxInt64},
 		Groups: Groups{InitialRebalanceDelay: time.Second, MinSessionTimeout: 6 * time.Second, MaxSessionTimeout: 30 * time.Minute, MaxSize: 1<<31 - 1,

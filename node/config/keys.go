@@ -209,6 +209,7 @@ var fileOnlySpecs = []spec{
 	{name: "controller.quota.window.size.seconds", kind: kInt, def: "1", min: 1, max: 86400, clamp: true, help: "Length of each sample for the controller_mutation_rate quota."},
 	{name: "quota.producer.default", kind: kInt, def: "9223372036854775807", min: 1, max: maxInt64, help: "Produce quota, in bytes per second, of each client ID that has no other quota."},
 	{name: "quota.consumer.default", kind: kInt, def: "9223372036854775807", min: 1, max: maxInt64, help: "Fetch quota, in bytes per second, of each client ID that has no other quota."},
+	{name: "fetch.max.bytes", kind: kInt, def: "57671680", min: 1024, max: maxInt32, help: "Maximum amount of data in a response to a consumer. A larger first batch is still returned."},
 	{name: "replica.fetch.max.bytes", kind: kInt, def: "1048576", min: 0, max: maxInt32, help: "Amount of data a follower fetches per partition and request. A larger first batch is still replicated."},
 
 	// Groups.

@@ -337,7 +337,7 @@ func (p *parser) scalars(c *Config) {
 	c.ZooKeeperMaxBytes = int(n(setting.ZooKeeperMaxBytes.Name))
 	c.Network = Network{
 		SendBuffer: int(n("socket.send.buffer.bytes")), ReceiveBuffer: int(n("socket.receive.buffer.bytes")),
-		RequestMaxBytes: int(n("socket.request.max.bytes")), ReplicaFetchMaxBytes: int(n("replica.fetch.max.bytes")),
+		RequestMaxBytes: int(n("socket.request.max.bytes")), FetchMaxBytes: int(n("fetch.max.bytes")), ReplicaFetchMaxBytes: int(n("replica.fetch.max.bytes")),
 		MaxConnections: int(n(setting.MaxConnections.Name)), MaxConnectionsPerIP: int(n(setting.MaxConnectionsPerIP.Name)), PerIPOverrides: p.perIP(), ListenerConnections: p.listenerConnections(c.Listeners),
 		MaxIdle: time.Duration(n("connections.max.idle.ms")), RefusalDelay: time.Duration(n("connection.failed.authentication.delay.ms")), ZooKeeperPerIP: int(n(setting.ZooKeeperMaxClientCnxns.Name)),
 		SlowRequest: time.Duration(n("barnabas.slow.request.ms")),
