@@ -95,6 +95,7 @@ func (h *partitionHandlers) fetchNamed(ctx context.Context, c *call, req *kmsg.F
 			fr.Items = append(fr.Items, partition.FetchItem{
 				Topic: names[i], TopicID: req.Topics[i].TopicID, Partition: p.Partition, Offset: id.Offset(p.FetchOffset),
 				LeaderEpoch: id.LeaderEpoch(p.CurrentLeaderEpoch), MaxBytes: int(min(max(p.PartitionMaxBytes, 0), partitionLimit)),
+				LastFetchedEpoch: lastFetchedEpoch(req.Version, p),
 			})
 		}
 	}
@@ -158,6 +159,14 @@ func (h *partitionHandlers) fetchNamed(ctx context.Context, c *call, req *kmsg.F
 	return resp
 }
 
+// lastFetchedEpoch returns the epoch that the client wants checked against the log, or nil.
+func lastFetchedEpoch(version int16, p *kmsg.FetchRequestTopicPartition) *id.LeaderEpoch {
+	if version < 12 || p.LastFetchedEpoch < 0 {
+		return nil
+	}
+	return new(id.LeaderEpoch(p.LastFetchedEpoch))
+}
+
 // refusesFetch returns the authorization error code for reading a topic, or 0. An unresolved topic
 // ID (empty name) passes, and fails in the read.
 func (a *aclChecker) refusesFetch(topic string) int16 {
@@ -197,6 +206,9 @@ func fetchedPartition(req *kmsg.FetchRequest, n int32, r *partition.FetchResult)
 	}
 	if r.Nearby != nil {
 		p.PreferredReadReplica = int32(*r.Nearby)
+	}
+	if r.Diverging != nil {
+		p.DivergingEpoch.Epoch, p.DivergingEpoch.EndOffset = int32(r.Diverging.Epoch), int64(r.Diverging.End)
 	}
 	if req.IsolationLevel == 1 {
 		p.AbortedTransactions = aborted(r.Aborted)

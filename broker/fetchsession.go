@@ -242,7 +242,8 @@ func (fs *fetchSessions) end(s *fetchSession, full bool, resp *fetchResponse) {
 			news := full
 			if p := s.index[sessionKey{topicKey{name: t.Topic, id: t.TopicID}, r.Partition}]; p != nil {
 				p.sent = file != nil || len(r.RecordBatches) > 0
-				news = news || p.sent || r.ErrorCode != 0 || r.PreferredReadReplica >= 0 || r.HighWatermark != p.hw || r.LogStartOffset != p.start
+				redirects := r.PreferredReadReplica >= 0 || r.DivergingEpoch.Epoch >= 0
+				news = news || p.sent || r.ErrorCode != 0 || redirects || r.HighWatermark != p.hw || r.LogStartOffset != p.start
 				if p.hw, p.start = r.HighWatermark, r.LogStartOffset; r.ErrorCode != 0 {
 					p.hw = -1 // resend the partition once the error clears
 				}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
@@ -31,6 +32,9 @@ type FetchRequest struct {
 	MinBytes int           // 0: answer at once
 	MaxWait  time.Duration // how long to wait for MinBytes; 0: answer at once
 	MaxBytes int           // over all partitions; 0 and before v3: Config.FetchBytes
+	// MaxRecords, if positive, ends the wait and leaves the remaining items unread once the results have that many
+	// records. It is for share groups, and requires version 4 or later without Files.
+	MaxRecords int
 	// Isolation ReadCommitted shows nothing at or above the last stable offset, and says which transactions were aborted.
 	Isolation Isolation
 	Items     []FetchItem
@@ -87,6 +91,8 @@ type FetchItem struct {
 	Offset      id.Offset
 	LeaderEpoch id.LeaderEpoch // the client's current leader epoch, -1: not checked (KIP-320)
 	MaxBytes    int
+	// LastFetchedEpoch is the leader epoch of the record before Offset; nil: not checked.
+	LastFetchedEpoch *id.LeaderEpoch
 }
 
 // FetchResult is the outcome of one FetchItem. On error the offsets are -1.
@@ -99,6 +105,7 @@ type FetchResult struct {
 	File          *Stretch             // in place of Records
 	Aborted       []AbortedTransaction // with ReadCommitted
 	Nearby        *id.BrokerID         // preferred read replica (KIP-392); if set, there are no records
+	Diverging     *EpochEnd            // set, without records, if the log contradicts LastFetchedEpoch
 
 	traffic *replica.Traffic // of its topic
 }
@@ -111,22 +118,51 @@ func (r *FetchResult) size() int {
 	return len(r.Records)
 }
 
-// cutShort reports whether a result is below MinBytes although more records are available, so that
-// waiting would not enlarge it.
-func (r *FetchResult) cutShort(req *FetchRequest) bool {
+// nextOffset returns the offset after the records, of which there must be some.
+func (r *FetchResult) nextOffset(req *FetchRequest) id.Offset {
+	switch {
+	case r.File != nil:
+		return r.File.UpTo
+	case req.Version < 4:
+		return record.LastMessage(r.Records) + 1
+	}
+	return log.LastOffset(r.Records) + 1
+}
+
+// countRecords estimates the records at or above from. It returns 0 unless the request has MaxRecords.
+func (r *FetchResult) countRecords(req *FetchRequest, from id.Offset) (n int) {
+	for rest := r.Records; req.MaxRecords > 0 && len(rest) > 0; {
+		b, after, err := record.Next(rest)
+		if err != nil {
+			break
+		}
+		if rest = after; !b.IsControl() {
+			n += min(b.Count(), int(b.LastOffset()+1-from))
+		}
+	}
+	return n
+}
+
+func (req *FetchRequest) reachesMaxRecords(n int) bool {
+	return req.MaxRecords > 0 && n >= req.MaxRecords
+}
+
+// redirects reports whether the client has to continue at another replica or offset.
+func (r *FetchResult) redirects() bool { return r.Nearby != nil || r.Diverging != nil }
+
+// hasRecordsFrom reports whether the client may read offsets of the partition at or above from.
+func (r *FetchResult) hasRecordsFrom(req *FetchRequest, from id.Offset) bool {
 	end := r.HighWatermark
 	if req.Isolation == ReadCommitted {
 		end = r.LastStable
 	}
-	switch {
-	case r.size() == 0 || r.size() >= req.MinBytes:
-		return false
-	case r.File != nil: // a file range excludes the newest records
-		return true
-	case req.Version < 4:
-		return record.LastMessage(r.Records)+1 < end
-	}
-	return log.LastOffset(r.Records)+1 < end
+	return from < end && r.Err == nil && !r.redirects()
+}
+
+// cutShort reports whether a result is below MinBytes although more records are available, so that
+// waiting would not enlarge it.
+func (r *FetchResult) cutShort(req *FetchRequest) bool {
+	return r.size() > 0 && r.size() < req.MinBytes && r.hasRecordsFrom(req, r.nextOffset(req))
 }
 
 func failedResult(err error) FetchResult {
@@ -138,7 +174,8 @@ func failedResult(err error) FetchResult {
 // lag.
 //
 // It waits for MinBytes over all partitions, or for as many as the limits allow. The wait ends
-// after MaxWait, when ctx ends, and when an item has an error or a preferred read replica.
+// after MaxWait, when ctx ends, and when an item has an error, a preferred read replica or a
+// diverging epoch.
 //
 // A fetch whose only records are in object storage waits for them regardless of MaxWait, because
 // some clients take an empty response for the end of the log. After 8 s it gets ErrStorage.
@@ -158,15 +195,23 @@ func (m *Manager) Fetch(ctx context.Context, req *FetchRequest) []FetchResult {
 		req.cold.wake = p.Signal()
 	}
 	var counted *accumulated
+	var again time.Duration
+	var changed []int // indexes of the items to count
 	for watching := false; ; {
-		var again time.Duration
 		waitOver := p.Expired || req.MinBytes <= 0 || req.MaxWait <= 0
+		ready := false
 		if counted != nil && !waitOver {
-			again, waitOver = m.countNew(ctx, req, counted)
+			if changed = p.AppendChanged(changed[:0]); again != replica.UntilWoken { // a retry has no wakeup to name its item
+				changed = slices.Grow(changed[:0], len(req.Items))
+				for i := range req.Items {
+					changed = append(changed, i)
+				}
+			}
+			again, ready = m.countNew(ctx, req, counted, changed)
 		}
-		if counted == nil || waitOver {
+		if counted == nil || ready || waitOver {
 			out, total, retry, atOnce := m.fetchOnce(ctx, req)
-			done := total >= req.MinBytes || waitOver
+			done := total >= req.MinBytes || ready && total > 0 || waitOver
 			stalled := total == 0 && req.cold.blocked && !atOnce
 			if stalled {
 				done = time.Since(req.cold.since) >= remoteWait
@@ -177,7 +222,7 @@ func (m *Manager) Fetch(ctx context.Context, req *FetchRequest) []FetchResult {
 				countRead(out)
 				return out
 			}
-			again, counted = retry, newAccumulated(req, out, total)
+			again, counted = retry, newAccumulated(req, out)
 			req.Memory.Drop()
 		}
 		if !watching {
@@ -185,10 +230,11 @@ func (m *Manager) Fetch(ctx context.Context, req *FetchRequest) []FetchResult {
 			p.Signal() // also when there is nothing to watch
 			for i := range req.Items {
 				if r := m.replicas.Find(id.TopicPartition{Topic: req.Items[i].Topic, Partition: req.Items[i].Partition}); r != nil {
-					p.WatchHighWatermark(r)
+					p.WatchHighWatermark(r, i)
 				}
 			}
-			continue // recheck for changes that preceded the watch
+			again = 0 // recheck all items for changes that preceded the watch
+			continue
 		}
 		begun := time.Now()
 		var goesOn bool
@@ -219,13 +265,25 @@ func failedResults(req *FetchRequest, err error) []FetchResult {
 	return out
 }
 
+// maxResponseBytes keeps a response within the protocol's 32-bit frame size, whatever is configured.
+const maxResponseBytes = 1 << 30
+
 // responseLimit returns the limit in bytes on a response's records.
 func (m *Manager) responseLimit(req *FetchRequest) int {
+	limit := min(m.cfg.FetchBytes, maxResponseBytes)
 	if req.Version >= 3 && req.MaxBytes > 0 {
-		return min(m.cfg.FetchBytes, req.MaxBytes)
+		return min(limit, req.MaxBytes)
 	}
-	return m.cfg.FetchBytes
+	return limit
 }
+
+// Finding that a partition's next batch exceeds its limit costs a disk read and delivers nothing. A response
+// may skip freeSkips such partitions, and one more for each bytesPerSkip of records, before it counts as full.
+// Clients and fetch sessions rotate their partitions, so each gets its turn (KIP-74).
+const (
+	freeSkips    = 4
+	bytesPerSkip = 16 << 10
+)
 
 // fetchOnce reads all items, stopping if ctx ends. again is the delay before retrying a partition
 // whose high watermark cannot be exposed yet. atOnce means that the response must not wait.
@@ -245,6 +303,7 @@ func (m *Manager) fetchOnce(ctx context.Context, req *FetchRequest) (out []Fetch
 		start, share = m.planOldFetch(req, left)
 		cursor = req.Cursor
 	}
+	records, skips := 0, 0
 	for n := range req.Items {
 		if ctx.Err() != nil {
 			return failedResults(req, context.Cause(ctx)), 0, again, true
@@ -259,8 +318,17 @@ func (m *Manager) fetchOnce(ctx context.Context, req *FetchRequest) (out []Fetch
 		out[i] = res
 		total += res.size()
 		left -= res.size()
+		records += res.countRecords(req, item.Offset)
+		full := req.reachesMaxRecords(records)
+		if skipped := req.Version >= 4 && total > 0 && res.size() == 0 && res.hasRecordsFrom(req, item.Offset); skipped {
+			skips++
+			full = full || left < item.MaxBytes || skips > freeSkips+total/bytesPerSkip
+		}
+		if full {
+			left, atOnce = 0, true // the remaining items get only their offsets
+		}
 		if res.Err == nil {
-			atOnce = atOnce || res.Nearby != nil || res.cutShort(req)
+			atOnce = atOnce || res.redirects() || res.cutShort(req)
 			continue
 		}
 		again = min(again, wait)
@@ -290,12 +358,15 @@ func (m *Manager) fetchItem(ctx context.Context, req *FetchRequest, item *FetchI
 	if req.Isolation == ReadCommitted {
 		end = res.LastStable
 	}
-	if item.Offset < res.LogStart || item.Offset > l.LogEnd() {
+	res.Diverging, err = checkDivergence(&s, item, span)
+	switch {
+	case res.Diverging != nil || err != nil:
+	case item.Offset < res.LogStart || item.Offset > l.LogEnd():
 		err = fmt.Errorf("%w: %s has offsets %d to %d, requested %d", ErrOffsetOutOfRange, r, res.LogStart, l.LogEnd(), item.Offset)
-	} else if req.Version >= 4 && req.Version < 10 && r.Config().Compression.Codec == record.Zstd {
+	case req.Version >= 4 && req.Version < 10 && r.Config().Compression.Codec == record.Zstd:
 		// As in Kafka, only the topic's setting counts, not a batch's codec. Before v4, conversion decompresses zstd.
 		err = fmt.Errorf("%w: %s has compression.type=zstd", ErrUnsupportedForFetch, r)
-	} else if item.Offset < end && (left > 0 || first) && nearby == nil {
+	case item.Offset < end && (left > 0 || first) && nearby == nil:
 		bounds := readBounds{end: end, limit: min(left, item.MaxBytes), share: share, first: first}
 		if item.Offset < span.localStart {
 			err = m.readCold(ctx, req, item, localSource{r, l}, span, bounds, &res)
@@ -340,7 +411,7 @@ type readBounds struct {
 // readLocal reads an item from the local log into res.
 func (m *Manager) readLocal(ctx context.Context, req *FetchRequest, item *FetchItem, local localSource, b readBounds, res *FetchResult) (err error) {
 	if req.Files && req.Version >= 10 {
-		res.File = local.l.Stretch(log.Fetch{Offset: item.Offset, MaxBytes: b.limit, UpTo: b.end})
+		res.File = local.l.Stretch(log.Fetch{Offset: item.Offset, MaxBytes: b.limit, UpTo: b.end, MinOneBatch: b.first})
 	}
 	if res.File != nil {
 		req.Memory.Hold(res.File)

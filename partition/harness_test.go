@@ -73,6 +73,7 @@ type broker struct {
 	usable         atomic.Int64 // free bytes of a 10 GiB disk; 0 means unknown
 	unreachable    sync.Map     // set of broker IDs to which calls fail
 	calls          atomic.Int64
+	viewCalls      atomic.Int64
 	oldBuild       atomic.Bool // supports only MethodFetch, without sessions
 	lagging        bool        // applied entries are held back, guarded by c.mu
 	held           []state.Applied
@@ -214,7 +215,10 @@ func (b *broker) holdMetadata(on bool) {
 }
 
 // View, Propose and Call make a broker its own Views, Proposer and Peers.
-func (b *broker) View() *state.View { return b.view.Load() }
+func (b *broker) View() *state.View {
+	b.viewCalls.Add(1)
+	return b.view.Load()
+}
 
 func (b *broker) Propose(ctx context.Context, cmd *statepb.Command) (*statepb.Result, error) {
 	if !b.up.Load() || b.isLagging() || b.c.noQuorum.Load() {

@@ -2,59 +2,78 @@ package partition
 
 import (
 	"context"
-	"slices"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/partition/log"
-	"github.com/barnabas-mq/barnabas/partition/record"
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/partition/internal/replica"
 )
 
-// accumulated counts the records of a fetch that waits for MinBytes, without holding them. A wakeup reads
-// only what is new, so each record is read twice: once to count it and once for the response. The count
-// decides only when to respond; the response always comes from a full read.
+// accumulated counts the records of a waiting fetch, without holding them. A wakeup visits only the
+// partitions that changed and reads only what is new, so each record is read at most twice: once to count
+// it and once for the response. The count decides only when to respond; the response always comes from a
+// full read.
 type accumulated struct {
-	rest  []FetchItem // the request's items, advanced past the counted records
-	sizes []int       // bytes counted per item
-	total int
+	items          []countedItem // parallel to the request's
+	bytes, records int
 }
 
-// newAccumulated starts from the results of a full read. It returns nil if they have no records, or if
-// an item waits for object storage.
-func newAccumulated(req *FetchRequest, out []FetchResult, total int) *accumulated {
-	if total == 0 || req.cold.blocked {
+type countedItem struct {
+	next  id.Offset // first offset that has not been counted
+	bytes int
+}
+
+// newAccumulated starts from the results of a full read. It returns nil if an item waits for object storage.
+func newAccumulated(req *FetchRequest, out []FetchResult) *accumulated {
+	if req.cold.blocked {
 		return nil
 	}
-	a := &accumulated{rest: slices.Clone(req.Items), sizes: make([]int, len(out))}
-	a.add(req.Version, out)
+	a := &accumulated{items: make([]countedItem, len(out))}
+	for i := range out {
+		a.items[i].next = req.Items[i].Offset
+		a.add(req, i, &out[i])
+	}
 	return a
 }
 
-func (a *accumulated) add(version int16, out []FetchResult) {
-	for i := range out {
-		records := out[i].Records
-		switch {
-		case len(records) == 0:
-		case version < 4:
-			a.rest[i].Offset = max(a.rest[i].Offset, record.LastMessage(records)+1)
-		default:
-			a.rest[i].Offset = log.LastOffset(records) + 1
-		}
-		a.sizes[i] += len(records)
-		a.total += len(records)
+func (a *accumulated) add(req *FetchRequest, i int, res *FetchResult) {
+	if res.size() == 0 {
+		return
 	}
+	item := &a.items[i]
+	a.bytes += res.size()
+	a.records += res.countRecords(req, item.next)
+	item.bytes += res.size()
+	item.next = max(item.next, res.nextOffset(req))
 }
 
-// countNew adds the records that have arrived since the last call, and reports whether the wait is over.
-// again is as for fetchOnce.
-func (m *Manager) countNew(ctx context.Context, req *FetchRequest, a *accumulated) (again time.Duration, enough bool) {
-	probe := *req
-	probe.Items, probe.Files, probe.Cursor = a.rest, false, nil
-	out, _, again, enough := m.fetchOnce(ctx, &probe)
-	a.add(req.Version, out)
-	req.Memory.Drop()
-	for i := range out {
-		full, deleted := a.sizes[i] > req.Items[i].MaxBytes, out[i].LogStart > req.Items[i].Offset
-		enough = enough || full && out[i].size() > 0 || deleted
+// countNew adds the new records of the items with the given indexes, and reports whether the fetch is
+// ready for a full read. again is as for fetchOnce.
+func (m *Manager) countNew(ctx context.Context, req *FetchRequest, a *accumulated, changed []int) (again time.Duration, ready bool) {
+	again = replica.UntilWoken
+	limit := m.responseLimit(req)
+	goal := min(req.MinBytes, limit)
+	for _, i := range changed {
+		rest := req.Items[i]
+		if a.items[i].next > rest.Offset {
+			rest.Offset, rest.LastFetchedEpoch = a.items[i].next, nil // the epoch describes the original offset
+		}
+		res, wait := m.fetchItem(ctx, req, &rest, 0, noShare, false) // without space, it returns only the offsets
+		if res.hasRecordsFrom(req, rest.Offset) {
+			if anyRecordSuffices := goal-a.bytes <= 1; anyRecordSuffices {
+				return again, true
+			}
+			res, wait = m.fetchItem(ctx, req, &rest, req.Memory.Some(min(rest.MaxBytes, limit)), noShare, true)
+			a.add(req, i, &res)
+			ready = res.cutShort(req) || a.items[i].bytes > rest.MaxBytes
+			req.Memory.Drop()
+		}
+		if res.Err != nil {
+			again = min(again, wait)
+		}
+		failed, deleted := again == 0, res.LogStart > req.Items[i].Offset
+		if ready || failed || deleted || res.redirects() {
+			return again, true
+		}
 	}
-	return again, enough || a.total >= min(req.MinBytes, m.responseLimit(req))
+	return again, a.bytes >= goal || req.reachesMaxRecords(a.records)
 }

@@ -65,7 +65,7 @@ type reading struct {
 // Bounds on one partition's read. Members typically ask for a few hundred records, with a far
 // larger byte limit than those need.
 const (
-	minReadBytes = 64 << 10
+	minReadBytes = 8 << 10
 	maxReadBytes = 1 << 20
 )
 
@@ -88,7 +88,7 @@ func (f *fetch) attempt(ctx context.Context, last bool) (answer bool) {
 	w := &waiter{woken}
 	readings, wait, failed := f.planAll(ctx, w)
 	defer removeWaiter(readings, w)
-	fr := partition.FetchRequest{Version: recordsVersion, MaxBytes: f.MaxBytes, MinBytes: min(f.MinBytes, minReadBytes/2), Isolation: f.set.Isolation, Memory: f.Memory}
+	fr := partition.FetchRequest{Version: recordsVersion, MaxBytes: f.MaxBytes, MinBytes: f.MinBytes, MaxRecords: f.Want.Records, Isolation: f.set.Isolation, Memory: f.Memory}
 	for _, r := range readings {
 		if item := &f.Items[r.item]; r.from >= 0 {
 			fr.Items = append(fr.Items, partition.FetchItem{Topic: r.topic, TopicID: item.Topic, Partition: item.Partition, Offset: r.from, LeaderEpoch: -1, MaxBytes: min(item.MaxBytes, r.size)})

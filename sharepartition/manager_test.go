@@ -31,6 +31,7 @@ type cluster struct {
 
 	logs     map[int32][]record.Batch
 	appended chan struct{} // closed on each append
+	lastRead partition.FetchRequest
 	set      Settings
 	down     atomic.Bool // proposals fail
 
@@ -137,6 +138,7 @@ func (c *cluster) Fetch(ctx context.Context, req *partition.FetchRequest) []part
 		out, found := make([]partition.FetchResult, len(req.Items)), false
 		c.mu.Lock()
 		news := c.appended
+		c.lastRead = *req
 		for i, item := range req.Items {
 			for _, b := range c.logs[item.Partition] {
 				if b.LastOffset() >= item.Offset {
@@ -193,6 +195,19 @@ func fetched(t testing.TB, m *Manager, member string, records int) string {
 
 func accept(first, last id.Offset) []inflight.Acknowledgement {
 	return []inflight.Acknowledgement{{First: first, Last: last, Verdicts: []inflight.Verdict{inflight.Accept}}}
+}
+
+// The log needs the member's limits to avoid reading records that cannot be acquired.
+func TestReadsFollowTheRequestedLimits(t *testing.T) {
+	c := newCluster(t, 1)
+	c.write(0, 4)
+	m, req := c.leader(1), request("a", 5, 0)
+	fetched(t, m, "a", 5) // reveals the record size
+	req.MinBytes = 500_000
+	m.Fetch(t.Context(), req)
+	if read := c.lastRead; read.MaxRecords != 5 || read.MinBytes != req.MinBytes || read.Items[0].MaxBytes > 8<<10 {
+		t.Errorf("five small records are read with %+v", read)
+	}
 }
 
 var part0 = Key{"g", topic, 0}

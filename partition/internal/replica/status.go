@@ -35,7 +35,7 @@ func (r *Replica) Status() Status {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	st := Status{Role: r.s.role, Epoch: r.s.epoch, Log: r.s.log, HighWatermark: r.s.hw, CorruptFrom: r.s.corruptFrom, LostRecords: r.s.lostBelow > 0,
-		Problem: cmp.Or(r.s.failure, r.s.writeErr, r.unrecordedLossLocked()), Awaited: r.awaitedLocked(r.env.View()), Waiters: len(r.s.hwWatch),
+		Problem: cmp.Or(r.s.failure, r.s.writeErr, r.unrecordedLossLocked()), Awaited: r.awaitedLocked(r.env.View()), Waiters: len(r.s.hwWatch.signals),
 		UnderMinISR: r.s.role == Leading && len(r.s.isr) < r.minISRLocked(), NoRecords: r.s.lead.compare != nil && r.s.lead.compare.recordsMissing}
 	if r.s.failure == nil && r.s.corruptFrom >= 0 {
 		st.Problem = errors.New(r.describeCorruptionLocked())

@@ -2,30 +2,34 @@ package replica
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/partition/internal/task"
 )
 
-// watchers counts the registrations of requests waiting on one of a replica's watermarks. It is
-// guarded by Replica.mu.
-type watchers map[task.Signal]int
+// watchers holds the requests that wait on one of a replica's watermarks.
+type watchers struct {
+	signals map[task.Signal]int // number of registrations; guarded by Replica.mu
+	wakes   atomic.Uint64       // incremented before the signals are notified
+}
 
 func (ws *watchers) add(w task.Signal) {
-	if *ws == nil {
-		*ws = watchers{}
+	if ws.signals == nil {
+		ws.signals = map[task.Signal]int{}
 	}
-	(*ws)[w]++
+	ws.signals[w]++
 }
 
-func (ws watchers) remove(w task.Signal) {
-	if ws[w]--; ws[w] <= 0 {
-		delete(ws, w)
+func (ws *watchers) remove(w task.Signal) {
+	if ws.signals[w]--; ws.signals[w] <= 0 {
+		delete(ws.signals, w)
 	}
 }
 
-func (ws watchers) wake() {
-	for w := range ws {
+func (ws *watchers) wake() {
+	ws.wakes.Add(1)
+	for w := range ws.signals {
 		w.Notify()
 	}
 }
@@ -45,20 +49,33 @@ type Waiter struct {
 }
 
 type watchedMark struct {
-	r  *Replica
-	ws *watchers
+	r    *Replica
+	ws   *watchers
+	item int    // the caller's index for r
+	seen uint64 // ws.wakes when last reported
 }
 
 // Watching reports whether the timeout has started.
 func (p *Waiter) Watching() bool { return p.w != nil }
 
 // watch registers with ws, which r.mu guards.
-func (p *Waiter) watch(r *Replica, ws *watchers) {
+func (p *Waiter) watch(r *Replica, ws *watchers, item int) {
 	p.Signal()
 	r.mu.Lock()
 	ws.add(p.w)
 	r.mu.Unlock()
-	p.marks = append(p.marks, watchedMark{r, ws})
+	p.marks = append(p.marks, watchedMark{r, ws, item, ws.wakes.Load()})
+}
+
+// AppendChanged appends the items whose replicas have changed since the last call, or since they were watched.
+func (p *Waiter) AppendChanged(items []int) []int {
+	for i := range p.marks {
+		mark := &p.marks[i]
+		if wakes := mark.ws.wakes.Load(); wakes != mark.seen {
+			mark.seen, items = wakes, append(items, mark.item)
+		}
+	}
+	return items
 }
 
 // Signal starts the timeout on its first call, and returns what wakes the waiter.
@@ -99,7 +116,8 @@ func (p *Waiter) Close() {
 }
 
 // WatchHighWatermark wakes the waiter when the replica's high watermark, lease or role changes.
-func (p *Waiter) WatchHighWatermark(r *Replica) { p.watch(r, &r.s.hwWatch) }
+// AppendChanged then reports item.
+func (p *Waiter) WatchHighWatermark(r *Replica, item int) { p.watch(r, &r.s.hwWatch, item) }
 
 // WatchLogStart wakes the waiter when a follower's log start offset or the replica's role changes.
-func (p *Waiter) WatchLogStart(r *Replica) { p.watch(r, &r.s.startWatch) }
+func (p *Waiter) WatchLogStart(r *Replica) { p.watch(r, &r.s.startWatch, 0) }
