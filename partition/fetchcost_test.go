@@ -22,27 +22,27 @@ func wideTopic(t *testing.T, partitions, maxBytes int) (b *broker, items []Fetch
 	return b, items
 }
 
-// Each visit of a partition looks up the metadata, so the lookups bound the visits.
+// Each visit of a partition checks the lease, so the checks bound the visits.
 func TestWaitingFetchVisitsOnlyChangedPartitions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const partitions, appends = 100, 20
 		b, items := wideTopic(t, partitions, 1<<20)
-		lookupsPerAppend := func() int64 {
+		checksPerAppend := func() int64 {
 			synctest.Wait()
-			before := b.viewCalls.Load()
+			before := b.leaseChecks.Load()
 			for p := range int32(appends) {
 				mustProduce(t, b, "t", p, "x")
 				synctest.Wait()
 			}
-			return (b.viewCalls.Load() - before) / appends
+			return (b.leaseChecks.Load() - before) / appends
 		}
-		alone, done := lookupsPerAppend(), make(chan []FetchResult, 1)
+		alone, done := checksPerAppend(), make(chan []FetchResult, 1)
 		minBytes := (2*appends + 1) * len(batchOf(t, "x"))
 		go func() {
 			done <- b.m.Fetch(t.Context(), &FetchRequest{Version: 12, MinBytes: minBytes, MaxWait: time.Minute, Items: items})
 		}()
-		if extra := lookupsPerAppend() - alone; extra > partitions/5 {
-			t.Errorf("a waiting fetch adds %d metadata lookups to each append", extra)
+		if extra := checksPerAppend() - alone; extra > partitions/5 {
+			t.Errorf("a waiting fetch adds %d lease checks to each append", extra)
 		}
 		mustProduce(t, b, "t", partitions-1, "x")
 		if synctest.Wait(); len(done) == 0 || inMemory(<-done) != minBytes {

@@ -73,7 +73,7 @@ type broker struct {
 	usable         atomic.Int64 // free bytes of a 10 GiB disk; 0 means unknown
 	unreachable    sync.Map     // set of broker IDs to which calls fail
 	calls          atomic.Int64
-	viewCalls      atomic.Int64
+	leaseChecks    atomic.Int64
 	oldBuild       atomic.Bool // supports only MethodFetch, without sessions
 	lagging        bool        // applied entries are held back, guarded by c.mu
 	held           []state.Applied
@@ -215,10 +215,7 @@ func (b *broker) holdMetadata(on bool) {
 }
 
 // View, Propose and Call make a broker its own Views, Proposer and Peers.
-func (b *broker) View() *state.View {
-	b.viewCalls.Add(1)
-	return b.view.Load()
-}
+func (b *broker) View() *state.View { return b.view.Load() }
 
 func (b *broker) Propose(ctx context.Context, cmd *statepb.Command) (*statepb.Result, error) {
 	if !b.up.Load() || b.isLagging() || b.c.noQuorum.Load() {
@@ -336,6 +333,7 @@ func (b *broker) start() {
 		},
 		FS: fsys, Clock: c.clock, Logger: slog.New(testLog{c, b.id}), Views: b, Proposer: b, Peers: b, Remote: c.remote, Restorer: c.restorer,
 		Lease: func() lease.Lease {
+			b.leaseChecks.Add(1)
 			var l lease.Lease
 			if lost := b.leaseGrantedAt.Load(); lost != 0 {
 				l.Answered(time.Duration(lost))
