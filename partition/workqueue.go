@@ -38,6 +38,10 @@ func newBatch() batch {
 	}
 }
 
+func (b *batch) empty() bool {
+	return !b.all && len(b.deleted)+len(b.topics)+len(b.configs)+len(b.partitions)+len(b.brokers) == 0
+}
+
 func newWorkQueue() workQueue { return workQueue{b: newBatch(), kick: task.NewSignal()} }
 
 func (q *workQueue) do(fn func(*batch)) {
@@ -57,8 +61,13 @@ func (q *workQueue) delete(t maintenance.DeletedTopic) {
 	q.do(func(b *batch) { b.deleted = append(b.deleted, t) })
 }
 
+// wake starts a round if work is queued. Most metadata entries, such as offset commits, queue none.
 func (q *workQueue) wake() {
-	q.kick.Notify()
+	q.do(func(b *batch) {
+		if !b.empty() {
+			q.kick.Notify()
+		}
+	})
 }
 
 func (q *workQueue) take() batch {
