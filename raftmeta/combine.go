@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -37,6 +38,8 @@ type chunk struct {
 	// localOnly means that no other node waits for these commands, so followers may learn of the
 	// commit from the next entry.
 	localOnly bool
+	// origin is the node whose sequence waits for these commands. It is empty for other commands.
+	origin id.DirectoryID
 }
 
 // combiner batches queued commands into Raft entries. One entry is in flight at a time, and
@@ -44,6 +47,7 @@ type chunk struct {
 type combiner struct {
 	apply        func(data []byte) (outcome, error) // blocks until the entry is applied or Raft stops
 	notifyCommit func(outcome)                      // precedes the results, which may name the entry
+	notifyOrigin func(outcome, id.DirectoryID)      // notifyCommit for one node
 	clock        func() (boot time.Duration, wall time.Time)
 	term         func() uint64 // of this node's leadership, 0 when it is not the leader
 
@@ -61,7 +65,8 @@ type combiner struct {
 	stampTerm   uint64
 	stampBoot   time.Duration
 	owed        time.Duration // clock steps of failed entries
-	unannounced outcome       // the last entry, until followers are notified of its commit
+	unannounced outcome       // the last entry, until all followers are notified of its commit
+	burst       burst
 }
 
 func newCombiner() *combiner {
@@ -257,10 +262,14 @@ func (c *combiner) propose(ks []chunk, size int) (count int) {
 		b = append(b, k.data...)
 		count += k.count
 	}
+	proposed := time.Now()
 	o, err := c.apply(b)
 	switch {
 	case err != nil:
 		c.owed += step // the next entry adds it
+	case c.burst.observe(ks, o.changes, proposed):
+		c.notifyOrigin(o, c.burst.origin)
+		c.unannounced = o
 	case slices.ContainsFunc(ks, func(k chunk) bool { return !k.localOnly }):
 		c.notifyCommit(o)
 	default:

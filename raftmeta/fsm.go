@@ -73,6 +73,7 @@ type outcome struct {
 	index   uint64
 	term    uint64
 	settled []state.Settled
+	changes []state.Change
 }
 
 // Apply implements raft.FSM. It notifies subscribers, then publishes the view, then releases
@@ -96,7 +97,7 @@ func (f *fsm) Apply(l *raft.Log) any {
 	f.entries.Add(1)
 	f.publish(Update{View: a.View, Changes: a.Changes})
 	f.onSettled(f.st, a.Settled)
-	return outcome{l.Index, l.Term, a.Settled}
+	return outcome{l.Index, l.Term, a.Settled, a.Changes}
 }
 
 func (f *fsm) publish(u Update) {

@@ -78,6 +78,7 @@ func New(cfg Config) (*Node, error) {
 	n.snapshotThreshold.Store(cfg.SnapshotBytes)
 	n.fsm.onSettled, n.fsm.onRestore, n.fsm.onBroken, n.fsm.onNewer = n.onSettled, n.onRestore, n.requestReopen, n.fail
 	n.comb.apply, n.comb.notifyCommit, n.comb.term = n.applyEntry, n.pushCommit, n.leaderTerm
+	n.comb.notifyOrigin = n.pushCommitTo
 	n.comb.clock = func() (time.Duration, time.Time) { return cfg.Clock.Boot(), cfg.Clock.Now() }
 	n.voter.proofs = lease.NewProofs(cfg.Clock.Boot())
 	return n, nil

@@ -394,7 +394,7 @@ func (n *Node) forward(lead Leader, leaderChanged <-chan struct{}, b batch) erro
 		}
 		ctx, cancel := context.WithTimeout(n.ctx, forwardTimeout)
 		defer cancel()
-		return n.comb.submit(ctx, n.stopped, chunk{data: b.chunk, count: int(b.last - b.first + 1)})
+		return n.comb.submit(ctx, n.stopped, chunk{data: b.chunk, count: int(b.last - b.first + 1), origin: n.cfg.ID})
 	}
 	r, err := n.callLeader(n.ctx, lead, leaderChanged, forwardTimeout, MethodForward, encodeBatch(b))
 	if err != nil {
@@ -406,7 +406,7 @@ func (n *Node) forward(lead Leader, leaderChanged <-chan struct{}, b batch) erro
 	return nil
 }
 
-func (n *Node) handleForward(ctx context.Context, _ id.DirectoryID, p []byte) ([]byte, error) {
+func (n *Node) handleForward(ctx context.Context, from id.DirectoryID, p []byte) ([]byte, error) {
 	if n.leaderTerm() == 0 {
 		return []byte{statusNotLeader}, nil
 	}
@@ -414,7 +414,7 @@ func (n *Node) handleForward(ctx context.Context, _ id.DirectoryID, p []byte) ([
 	if err != nil {
 		return nil, err
 	}
-	if err := n.comb.submit(ctx, n.stopped, chunk{data: b.chunk, count: int(b.last - b.first + 1)}); err != nil {
+	if err := n.comb.submit(ctx, n.stopped, chunk{data: b.chunk, count: int(b.last - b.first + 1), origin: from}); err != nil {
 		return nil, err
 	}
 	return []byte{statusAccepted}, nil
@@ -436,4 +436,8 @@ func (n *Node) applyEntry(data []byte) (outcome, error) {
 
 func (n *Node) pushCommit(o outcome) {
 	n.inst.Load().transport.NotifyCommit(recovery.EntryID{Index: o.index, Term: o.term})
+}
+
+func (n *Node) pushCommitTo(o outcome, member id.DirectoryID) {
+	n.inst.Load().transport.NotifyCommitTo(recovery.EntryID{Index: o.index, Term: o.term}, member)
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/internal/recovery"
 )
 
@@ -22,6 +23,12 @@ const (
 func (t *Transport) NotifyCommit(e recovery.EntryID) {
 	isSelf := func(s raft.Server) bool { return s.ID == t.opts.ID }
 	t.pusher.push(e, slices.DeleteFunc(slices.Clone(servers(t.raft)), isSelf))
+}
+
+// NotifyCommitTo is NotifyCommit for one of the followers that the last NotifyCommit addressed. It
+// ignores any other member, such as this node.
+func (t *Transport) NotifyCommitTo(e recovery.EntryID, member id.DirectoryID) {
+	t.pusher.pushTo(e, raft.ServerID(member))
 }
 
 // sendCommit fails once this node has stepped down, since each request makes a follower reject
@@ -78,16 +85,30 @@ func (p *pusher) push(t recovery.EntryID, followers []raft.Server) {
 			go p.run(l)
 		}
 		l.to = f
-		if t.Index > l.want.Index || t.Term > l.want.Term {
-			l.want = t
-		}
-		select {
-		case l.wake <- struct{}{}:
-		default:
-		}
+		l.queueLocked(t)
 	}
 	if len(p.loops) > len(followers) {
 		p.forget(followers)
+	}
+}
+
+// pushTo queues a notification for one follower of the last push.
+func (p *pusher) pushTo(t recovery.EntryID, follower raft.ServerID) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if l := p.loops[follower]; l != nil {
+		l.queueLocked(t)
+	}
+}
+
+// queueLocked keeps the later of t and the pending notification. The caller holds pusher.mu.
+func (l *pushLoop) queueLocked(t recovery.EntryID) {
+	if t.Index > l.want.Index || t.Term > l.want.Term {
+		l.want = t
+	}
+	select {
+	case l.wake <- struct{}{}:
+	default:
 	}
 }
 

@@ -1,11 +1,13 @@
 package transport
 
 import (
+	"slices"
 	"sync"
 	"testing"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
 	"github.com/barnabas-mq/barnabas/raftmeta/internal/rafttest"
 	"github.com/barnabas-mq/barnabas/raftmeta/internal/recovery"
 )
@@ -119,4 +121,31 @@ func TestPushEndsWithServer(t *testing.T) {
 	if len(p.loops) != 1 {
 		t.Fatal("a loop was started after close")
 	}
+}
+
+// A follower that was notified on its own is not notified again with the others.
+func TestPushToOneFollower(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		followers := map[raft.ServerID]*scripted{"F": {}, "G": {}}
+		p := newPusher(func(to raft.Server, e recovery.EntryID) (raft.AppendEntriesResponse, error) {
+			return followers[to.ID].send(to, e)
+		})
+		defer p.close()
+		all := []raft.Server{{ID: "F"}, {ID: "G"}}
+		entries := []recovery.EntryID{{Index: 1, Term: 1}, {Index: 2, Term: 1}, {Index: 3, Term: 1}}
+		p.push(entries[0], all)
+		synctest.Wait()
+		for _, e := range entries[1:] {
+			p.pushTo(e, "F")
+			p.pushTo(e, "leader")
+			synctest.Wait()
+		}
+		p.push(entries[2], all)
+		synctest.Wait()
+		for follower, want := range map[raft.ServerID][]recovery.EntryID{"F": entries, "G": {entries[0], entries[2]}} {
+			if got := followers[follower].sent(); !slices.Equal(got, want) {
+				t.Errorf("%s received %v, want %v", follower, got, want)
+			}
+		}
+	})
 }
