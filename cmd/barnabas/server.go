@@ -16,6 +16,7 @@ import (
 	"github.com/barnabas-mq/barnabas/cli"
 	"github.com/barnabas-mq/barnabas/cli/devcluster"
 	"github.com/barnabas-mq/barnabas/internal/platform"
+	"github.com/barnabas-mq/barnabas/internal/platform/timerslack"
 	"github.com/barnabas-mq/barnabas/node"
 	"github.com/barnabas-mq/barnabas/node/config"
 	"github.com/barnabas-mq/barnabas/node/configload"
@@ -133,6 +134,9 @@ func runServer(cmd *cobra.Command, o serverOptions) error {
 	}
 	if os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(gcPercent)
+	}
+	if err := timerslack.Raise(); err != nil {
+		log.Debug("failed to raise the timer slack; small requests cost more CPU time", "error", err)
 	}
 	ctx := cmd.Context()
 	if o.stopWithStdin {
