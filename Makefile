@@ -48,7 +48,7 @@ export GOFLAGS += -count=1 -overlay=$(OVERLAY)
 endif
 
 .DEFAULT_GOAL := help
-.PHONY: help build build-pgo pgo run demo demo-migrate tools unit test test-releases test-deploy test-all race lint chaos simulate scenarios compat fuzz bench bench-go bench-znodes bench-idle bench-churn bench-failover bench-size bench-scale bench-groups bench-mirror bench-search bench-tiered bench-backup bench-migrate dist generate clean
+.PHONY: help build build-pgo pgo run demo demo-migrate tools unit test test-releases test-deploy test-all race lint chaos simulate scenarios compat fuzz bench bench-sustained bench-go bench-znodes bench-idle bench-churn bench-failover bench-size bench-scale bench-groups bench-mirror bench-search bench-tiered bench-backup bench-migrate dist generate clean
 
 help: ## print this list
 	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "  make %-15s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -160,6 +160,10 @@ fuzz: ## run each fuzz target (FUZZ=20s)
 bench: build-pgo ## compare with Kafka and ZooKeeper and update bench/RESULTS.md (15 minutes; BENCH="-lines ..." prints other workloads)
 	@tools/fetch.sh kafka-4.4 kafka-1.1.1 kafka-0.8.2.2 zookeeper-3.9.5
 	$(GO) run ./bench/log -bin $(BIN) -tools $(TOOLS) $(or $(BENCH),-results bench/RESULTS.md)
+
+bench-sustained: build-pgo ## compare latency under sustained load with Kafka and update bench/SUSTAINED.md (Linux; 25 minutes; BENCH="-scenarios steady" only prints a subset)
+	@tools/fetch.sh kafka-4.4
+	$(GO) run ./bench/sustained -bin $(BIN) $(or $(BENCH),-results bench/SUSTAINED.md)
 
 bench-go: ## run the Go benchmarks
 	$(GO) test -run '^$$' -bench . -benchmem $(filter-out %/bench/groups %/bench/failover %/bench/size %/bench/scale %/bench/mirror %/bench/migrate %/bench/search %/bench/tiered,$(UNIT))

@@ -89,7 +89,7 @@ func (b *bench) start(ctx context.Context, name, label string, config launch.Sys
 		return err
 	}
 	if _, isKafka44 := config.(launch.Kafka); isKafka44 && b.maxWarmup > 0 && b.jitTime > 0 {
-		return sendSmallRequests(ctx, s, b.jitTime)
+		return sendSmallRequests(ctx, s, 4*b.jitTime)
 	}
 	return nil
 }

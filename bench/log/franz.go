@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/barnabas-mq/barnabas/bench/internal/jit"
 	"github.com/barnabas-mq/barnabas/bench/internal/rounds"
 )
 
@@ -79,7 +80,7 @@ func franzLatency(ctx context.Context, b *bench, s *side) (result, error) {
 
 // sendSmallRequests keeps one record in flight to each node. A JVM optimizes a method only after
 // thousands of calls, which a warm-up with large batches would take many minutes to make.
-func sendSmallRequests(ctx context.Context, s system, length time.Duration) error {
+func sendSmallRequests(ctx context.Context, s system, limit time.Duration) error {
 	t, err := s.topic(ctx, uniqueName(), nodes)
 	if err != nil {
 		return err
@@ -89,8 +90,11 @@ func sendSmallRequests(ctx context.Context, s system, length time.Duration) erro
 		return err
 	}
 	value := randomBytes(1024)
-	_, err = rounds.ClosedLoop(nodes, length, func(partition int) error {
-		return c.ProduceSync(ctx, &kgo.Record{Partition: int32(partition), Value: value}).FirstErr()
+	err = jit.Await(s.PIDs(), limit, func() error {
+		_, err := rounds.ClosedLoop(nodes, 5*time.Second, func(partition int) error {
+			return c.ProduceSync(ctx, &kgo.Record{Partition: int32(partition), Value: value}).FirstErr()
+		})
+		return err
 	})
 	c.Close()
 	return errors.Join(err, s.drop(ctx, t.name))

@@ -17,6 +17,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/barnabas-mq/barnabas/bench/internal/page"
 )
 
 type options struct {
@@ -39,7 +41,7 @@ func main() {
 	flag.StringVar(&o.profile, "profile", "", "directory for a CPU profile of each barnabas node in the last round of each workload")
 	flag.IntVar(&o.rounds, "rounds", 5, "measured rounds per workload")
 	flag.IntVar(&o.maxWarmup, "warm", 40, "warm-up rounds after which a peer that still improves fails the run; 0 skips the warm-up")
-	flag.DurationVar(&o.jitTime, "jit-time", time.Minute, "how long a new Kafka 4.4 cluster serves small requests before its first warm-up round")
+	flag.DurationVar(&o.jitTime, "jit-time", time.Minute, "longest wait for a peer's JIT compiler in each workload; a new Kafka 4.4 cluster first gets four times that")
 	flag.DurationVar(&o.length, "time", 2*time.Second, "length of a round for one system")
 	flag.IntVar(&o.rate, "rate", 100, "records per second of the fixed-rate workloads; it should saturate neither system")
 	flag.IntVar(&o.diskRate, "disk-rate", 2000, "records per second of the round that counts disk writes")
@@ -100,7 +102,7 @@ func run(o options, lines []workload) (err error) {
 	if err = errors.Join(failed, b.crashes, err); err != nil || o.results == "" {
 		return err
 	}
-	return publish(o.results, setup+out.tables[tableHead]+out.tables[diskTableHead])
+	return page.Replace(o.results, setup+out.tables[tableHead]+out.tables[diskTableHead])
 }
 
 // measureAll runs the workloads in order. After a failure it continues on fresh clusters.

@@ -5,8 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -14,6 +12,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/bench/internal/jit"
+	"github.com/barnabas-mq/barnabas/bench/internal/launch"
 	"github.com/barnabas-mq/barnabas/bench/internal/rounds"
 )
 
@@ -32,7 +32,6 @@ type side struct {
 	system
 	workload
 	data    topic
-	warmup  int // rounds
 	results []result
 }
 
@@ -40,13 +39,10 @@ type side struct {
 type result struct {
 	rate     float64       // operations per second
 	cpu      float64       // of all nodes, in ns per operation
+	jit      float64       // the share of cpu that JIT compilers used
 	p50, p99 time.Duration // 0 unless operations are timed individually
 	peak     int64         // resident bytes of all nodes
 }
-
-// jitRounds is the number of rounds that a fresh JVM runs before WarmUp looks for a plateau. At a
-// fixed rate, a JVM that is busy compiling shows a steady rate and CPU cost too.
-const jitRounds = 15
 
 // measure runs a workload against its systems and reports the results. rest are the workloads after it.
 func (b *bench) measure(ctx context.Context, l workload, rest []workload) error {
@@ -128,20 +124,18 @@ func (b *bench) prepare(ctx context.Context, s *side) (err error) {
 	switch {
 	case b.maxWarmup <= 0:
 	case s.Admin != nil: // barnabas has no JIT compiler
-		s.warmup = 1
 		_, err = b.round(ctx, s, false)
 	default:
-		for ; s.paced && s.warmup < jitRounds; s.warmup++ {
-			if _, err := s.run(ctx, b, s); err != nil {
-				return err
-			}
+		if err := jit.Await(s.PIDs(), b.jitTime, func() error {
+			_, err := b.round(ctx, s, false)
+			return err
+		}); err != nil {
+			return err
 		}
-		var n int
-		n, err = rounds.WarmUp(b.maxWarmup, func() (rate, cpu float64, err error) {
+		_, err = rounds.WarmUp(b.maxWarmup, func() (rate, cpu float64, err error) {
 			r, err := b.round(ctx, s, false)
 			return r.rate, r.cpu, err
 		})
-		s.warmup += n
 	}
 	return err
 }
@@ -162,16 +156,20 @@ func (b *bench) round(ctx context.Context, s *side, last bool) (r result, err er
 	if last && b.profile != "" {
 		for i, admin := range s.Admin {
 			file := filepath.Join(b.profile, fmt.Sprintf("%s-%s-%d.cpu", s.name, s.Name, i+1))
-			profiling.Go(func() { profileErrs[i] = saveProfile(ctx, admin, file, b.length) })
+			profiling.Go(func() { profileErrs[i] = launch.SaveProfile(ctx, admin, file, b.length) })
 		}
 	}
-	r, err = s.run(ctx, b, s)
+	compiling, err := jit.Share(s.PIDs(), func() (err error) {
+		r, err = s.run(ctx, b, s)
+		return err
+	})
+	r.jit = compiling
 	profiling.Wait()
 	if err = errors.Join(err, errors.Join(profileErrs...)); err != nil {
 		return r, err
 	}
 	if b.verbose {
-		fmt.Fprintf(os.Stderr, "%s %s: %.0f/s, %.0f ns CPU, p50 %v, p99 %v\n", s.name, s.Name, r.rate, r.cpu, r.p50, r.p99)
+		fmt.Fprintf(os.Stderr, "%s %s: %.0f/s, %.0f ns CPU, JIT %.2f, p50 %v, p99 %v\n", s.name, s.Name, r.rate, r.cpu, r.jit, r.p50, r.p99)
 	}
 	r.peak, err = s.peak()
 	return r, err
@@ -229,30 +227,4 @@ func (s system) timed(work func() ([]time.Duration, error)) (result, error) {
 		r.p50, r.p99 = took[len(took)/2], took[len(took)*99/100]
 	}
 	return r, err
-}
-
-// saveProfile downloads a CPU profile of the given length from a node's admin port.
-func saveProfile(ctx context.Context, admin, file string, length time.Duration) error {
-	url := fmt.Sprintf("http://%s/debug/pprof/profile?seconds=%d", admin, max(1, int(length.Seconds())))
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
-	if err != nil {
-		return err
-	}
-	resp, err := http.DefaultClient.Do(req)
-	if err != nil {
-		return err
-	}
-	defer resp.Body.Close()
-	if resp.StatusCode != http.StatusOK {
-		return fmt.Errorf("GET %s: %s", url, resp.Status)
-	}
-	if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
-		return err
-	}
-	f, err := os.Create(file)
-	if err != nil {
-		return err
-	}
-	_, err = io.Copy(f, resp.Body)
-	return errors.Join(err, f.Close())
 }

@@ -2,17 +2,14 @@ package main
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"math"
-	"os"
-	"os/exec"
-	"runtime"
 	"slices"
-	"strings"
+
+	"github.com/barnabas-mq/barnabas/bench/internal/page"
 )
 
-const tableHead = `| Workload | System | Per second | Ratio | CPU µs | Ratio | p50 ms | Ratio | p99 ms | Ratio | Memory MB | Warm-up |
+const tableHead = `| Workload | System | Per second | Ratio | CPU µs | Ratio | p50 ms | Ratio | p99 ms | Ratio | Memory MB | JIT % |
 |---|---|---:|---|---:|---|---:|---|---:|---|---:|---:|
 `
 
@@ -48,12 +45,16 @@ func row(s, base *side) string {
 		}
 		return fmt.Sprintf(" %s | %s |", formatFigure(median(own)), ratio(own, others))
 	}
-	return fmt.Sprintf("| %s | %s |%s%s%s%s %d | %d |\n", s.name, s.Name,
+	var compiling []float64
+	for _, r := range s.results {
+		compiling = append(compiling, r.jit)
+	}
+	return fmt.Sprintf("| %s | %s |%s%s%s%s %d | %.0f |\n", s.name, s.Name,
 		cells(func(r result) float64 { return r.rate }),
 		cells(func(r result) float64 { return r.cpu / 1e3 }),
 		cells(func(r result) float64 { return r.p50.Seconds() * 1e3 }),
 		cells(func(r result) float64 { return r.p99.Seconds() * 1e3 }),
-		s.results[len(s.results)-1].peak/1e6, s.warmup)
+		s.results[len(s.results)-1].peak/1e6, 100*median(compiling))
 }
 
 // formatFigure prints a positive number with at least three significant digits, so that readers can
@@ -63,14 +64,10 @@ func formatFigure(x float64) string {
 	return fmt.Sprintf("%.*f", decimals, x)
 }
 
-// generatedFrom begins the part of the results file that a run replaces.
-const generatedFrom = "Machine: "
-
 // describe states the conditions of a run. disk has the measured rates in MB/s.
 func describe(o options, lines []workload, disk []float64) (string, error) {
-	version, err := exec.Command(o.bins[0], "version").Output()
-	build, _, _ := strings.Cut(string(version), "\n")
-	text := fmt.Sprintf("%s%s\n\nBuild: %s. %d rounds of %v.\n", generatedFrom, machine(), build, o.rounds, o.length)
+	text, err := page.Setup(o.bins[0])
+	text += fmt.Sprintf(" %d rounds of %v.\n", o.rounds, o.length)
 	if anyPaced(lines) {
 		text += fmt.Sprintf("\nFixed rate: %d records/s.\n", o.rate)
 	}
@@ -79,31 +76,6 @@ func describe(o options, lines []workload, disk []float64) (string, error) {
 			median(disk), slices.Min(disk), slices.Max(disk), median(disk)/nodes)
 	}
 	return text, err
-}
-
-// publish replaces all earlier results, so that the file never mixes runs.
-func publish(file, results string) error {
-	old, err := os.ReadFile(file)
-	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		return err
-	}
-	preface, _, _ := strings.Cut(string(old), generatedFrom)
-	return os.WriteFile(file, []byte(preface+results), 0o644)
-}
-
-// machine describes what this runs on.
-func machine() string {
-	field := func(file, name string) string {
-		b, _ := os.ReadFile(file)
-		_, rest, _ := strings.Cut(string(b), name)
-		rest, _, _ = strings.Cut(rest, "\n")
-		return strings.TrimSpace(strings.TrimLeft(rest, "\t :"))
-	}
-	kernel, _ := os.ReadFile("/proc/sys/kernel/osrelease")
-	java, _ := exec.Command("java", "-version").CombinedOutput()
-	first, _, _ := strings.Cut(string(java), "\n")
-	return fmt.Sprintf("%d cores of %s, %s of memory, Linux %s, %s, %s.", runtime.NumCPU(), field("/proc/cpuinfo", "model name"),
-		field("/proc/meminfo", "MemTotal"), strings.TrimSpace(string(kernel)), first, runtime.Version())
 }
 
 func median(xs []float64) float64 {

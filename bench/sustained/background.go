@@ -28,26 +28,28 @@ type bulk struct {
 
 // job is background work on a bulk topic. run returns when the work is complete.
 type job struct {
-	name         string
-	run          func(bulk, context.Context) error
-	barnabasOnly bool
+	name string
+	run  func(bulk, context.Context) error
 }
 
 // jobs run in this order on one topic. Compaction would wait for a backup if it came first.
 var jobs = []job{
 	{name: "backfill", run: bulk.backfill},
 	{name: "replica rebuild", run: bulk.rebuild},
-	{name: "backup", run: bulk.backup, barnabasOnly: true},
+	{name: "backup", run: bulk.backup},
 	{name: "compaction", run: bulk.compact},
 }
 
 const undisturbed = "none"
 
-// background measures the load during each job, relative to the same system without one.
+// background measures the latency of barnabas during each job, relative to that without one.
 func (b *bench) background(ctx context.Context) (string, error) {
 	t := newTable(fmt.Sprintf("Background work on %d MiB, %d rounds", b.bulkMiB, b.rounds),
 		"System", "Work", "Mean duration s", "p50 ms", "p99 ms", "Ratio to none", "Disk probe p99 ms")
 	for _, s := range b.systems {
+		if s.isKafka() {
+			continue
+		}
 		byJob := map[string][]result{}
 		for range b.rounds {
 			if err := b.backgroundRound(ctx, s, byJob); err != nil {
@@ -83,9 +85,6 @@ func (b *bench) backgroundRound(ctx context.Context, s *system, byJob map[string
 		return err
 	}
 	for _, j := range jobs {
-		if j.barnabasOnly && s.isKafka() {
-			continue
-		}
 		if err := evict(b.dir, k.topic); err != nil {
 			return err
 		}
@@ -135,7 +134,7 @@ func (k bulk) rebuild(ctx context.Context) error {
 	})
 }
 
-// backup uploads all topics to a directory on the same disk.
+// backup uploads all topics to the object store.
 func (k bulk) backup(ctx context.Context) error {
 	if out, err := exec.CommandContext(ctx, k.bin, "backup", "create", "--admin", strings.Join(k.Admin, ",")).CombinedOutput(); err != nil {
 		return fmt.Errorf("backup create: %w: %s", err, out)
@@ -145,11 +144,7 @@ func (k bulk) backup(ctx context.Context) error {
 
 // compact turns compaction on. It halves all segments but the active one, which is at most an eighth.
 func (k bulk) compact(ctx context.Context) error {
-	altered, err := k.admin.AlterTopicConfigs(ctx, []kadm.AlterConfig{{Name: "cleanup.policy", Value: new("compact")}}, k.topic)
-	if err != nil {
-		return err
-	}
-	if err := altered[0].Err; err != nil {
+	if err := k.configure(ctx, k.topic, "cleanup.policy", "compact"); err != nil {
 		return err
 	}
 	var partitions kadm.TopicsSet

@@ -9,7 +9,6 @@ import (
 	"math"
 	"os"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -17,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/barnabas-mq/barnabas/bench/internal/jit"
 	"github.com/barnabas-mq/barnabas/bench/usage"
 )
 
@@ -61,6 +61,8 @@ type result struct {
 	records series  // from the scheduled send to the consumer
 	disk    series  // of the probe's syncs
 	cpu     float64 // cores used by all brokers
+	jit     float64 // the share of cpu that JIT compilers used
+	deleted int64   // records, by retention; only steady rounds count them
 }
 
 // openLoop sends records on a schedule, without waiting for earlier ones. A stall therefore counts
@@ -141,7 +143,9 @@ func newOpenLoop(ctx context.Context, s *system, l load) (*openLoop, error) {
 
 // round runs one load against one system.
 func (b *bench) round(parent context.Context, s *system, l load) (r result, err error) {
-	syscall.Sync() // the previous system's dirty pages must not slow this one
+	if err := b.settle(parent); err != nil {
+		return r, err
+	}
 	o, err := newOpenLoop(parent, s, l)
 	if err != nil {
 		return r, err
@@ -164,7 +168,10 @@ func (b *bench) round(parent context.Context, s *system, l load) (r result, err 
 	clients.Go(func() error {
 		time.Sleep(rampUp)
 		from = time.Since(o.start)
-		used, err := s.metered(func() error { return l.during(ctx) })
+		used, err := s.metered(func() (err error) {
+			r.jit, err = jit.Share(s.PIDs(), func() error { return l.during(ctx) })
+			return err
+		})
 		r.length = time.Since(o.start) - from
 		r.cpu = used.Seconds() / r.length.Seconds()
 		if err == nil {
@@ -200,8 +207,8 @@ func (s *system) metered(work func() error) (time.Duration, error) {
 
 func (b *bench) progress(s *system, l load, r result) {
 	d := r.records.sorted()
-	fmt.Fprintf(os.Stderr, "%s, %s at %d/s for %.0f s: p50 %.1f, p99 %.1f, p99.9 %.1f ms; disk p99 %.1f ms; %.2f cores\n",
-		s.name, l.name, l.rate, r.length.Seconds(), d.ms(50), d.ms(99), d.ms(99.9), r.disk.sorted().ms(99), r.cpu)
+	fmt.Fprintf(os.Stderr, "%s, %s at %d/s for %.0f s: p50 %.1f, p99 %.1f, p99.9 %.1f ms; disk p99 %.1f ms; %.2f cores, JIT %.0f%%\n",
+		s.name, l.name, l.rate, r.length.Seconds(), d.ms(50), d.ms(99), d.ms(99.9), r.disk.sorted().ms(99), r.cpu, 100*r.jit)
 	if b.verbose {
 		fmt.Fprintf(os.Stderr, "  records %3.0f\n  disk    %3.0f\n", r.records.perSecond(100), r.disk.perSecond(100))
 	}

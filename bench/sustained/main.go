@@ -20,13 +20,14 @@ import (
 )
 
 type options struct {
-	bins                  []string
-	kafka                 bool
-	dir, results, profile string
-	rate, rounds          int
-	length, step, warm    time.Duration
-	segmentMiB, bulkMiB   int
-	verbose               bool
+	bins                []string
+	kafka               bool
+	dir, store          string
+	results, profile    string
+	rate, rounds        int
+	length, step, warm  time.Duration
+	segmentMiB, bulkMiB int
+	verbose             bool
 }
 
 // scenario measures the systems, and returns its section of the results.
@@ -39,7 +40,7 @@ var scenarios = map[string]scenario{
 	"background": (*bench).background,
 }
 
-const allScenarios = "max-rate,steady,min-bytes,background"
+const allScenarios = "steady,min-bytes,background,max-rate"
 
 // bench is the state of one run.
 type bench struct {
@@ -54,15 +55,16 @@ func main() {
 	selected := flag.String("scenarios", allScenarios, "scenarios, separated by commas")
 	flag.BoolVar(&o.kafka, "kafka", true, "measure Kafka 4.4 too")
 	flag.StringVar(&o.dir, "dir", "", "parent of the temporary data directory, on the disk to measure")
+	flag.StringVar(&o.store, "store", "/dev/shm", "absolute path of the parent of the object store, which should not be on the measured disk")
 	flag.StringVar(&o.results, "results", "", "Markdown file whose results are replaced if the whole run succeeds; the plots are written beside it")
 	flag.StringVar(&o.profile, "profile", "", "directory for a CPU profile of the first barnabas node in the steady scenario")
-	flag.IntVar(&o.rate, "rate", 5000, "records per second; it should saturate neither system")
+	flag.IntVar(&o.rate, "rate", 2500, "records per second; it should saturate neither system")
 	flag.IntVar(&o.rounds, "rounds", 3, "rounds per system in each scenario but max-rate")
 	flag.DurationVar(&o.length, "time", time.Minute, "length of a round of the steady scenario")
 	flag.DurationVar(&o.step, "step", 20*time.Second, "length of the other rounds")
-	flag.DurationVar(&o.warm, "warm", 2*time.Minute, "least time for which Kafka is warmed up")
-	flag.IntVar(&o.segmentMiB, "segment", 2, "segment size in MiB; every partition should roll within -step")
-	flag.IntVar(&o.bulkMiB, "bulk", 512, "MiB in the topic that the background work processes")
+	flag.DurationVar(&o.warm, "warm", 10*time.Minute, "longest wait for the JIT compilers of Kafka")
+	flag.IntVar(&o.segmentMiB, "segment", 1, "segment size in MiB; every partition should roll within -step")
+	flag.IntVar(&o.bulkMiB, "bulk", 384, "MiB in the topic that the background work processes")
 	flag.BoolVar(&o.verbose, "v", false, "print the highest latencies of every second")
 	flag.Parse()
 	o.bins = strings.Split(*bins, ",")
@@ -82,8 +84,8 @@ func (o options) validate(selected []string) error {
 	switch {
 	case min(o.rate, o.rounds, o.segmentMiB) < 1:
 		return errors.New("-rate, -rounds and -segment must be positive")
-	case min(o.length, o.step) < time.Second:
-		return errors.New("-time and -step must be at least 1s")
+	case min(o.length, o.step, o.warm) < time.Second:
+		return errors.New("-time, -step and -warm must be at least 1s")
 	case o.bulkMiB < minBulkMiB:
 		return fmt.Errorf("-bulk must be at least %d", minBulkMiB)
 	}

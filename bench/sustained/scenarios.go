@@ -36,17 +36,20 @@ func (b *bench) steady(ctx context.Context) (string, error) {
 		return "", err
 	}
 	t := newTable(fmt.Sprintf("Steady load, %d rounds of %.0f s", b.rounds, b.length.Seconds()),
-		"System", "p50 ms", "p99 ms", "Ratio", "p99.9 ms", "Ratio", "Maximum ms", "Disk probe p99, p99.9 ms", "Cores", "Memory MB")
+		"System", "p50 ms", "p99 ms", "Ratio", "p99.9 ms", "Ratio", "Maximum ms", "Disk probe p99, p99.9 ms", "Cores", "JIT %", "Memory MB")
 	for i, s := range b.systems {
 		r := pooled(all[i])
+		if r.deleted == 0 {
+			return "", fmt.Errorf("%s deleted no segment; raise -time or -rate, or lower -segment", s.name)
+		}
 		records, disk := r.records.sorted(), r.disk.sorted()
 		memory, err := usage.Resident(s.PIDs())
 		if err != nil {
 			return "", err
 		}
-		t.row("%s | %.1f | %.1f | %s | %.1f | %s | %.0f | %.1f, %.1f | %.2f | %d", s.name, records.ms(50),
+		t.row("%s | %.1f | %.1f | %s | %.1f | %s | %.0f | %.1f, %.1f | %.2f | %.0f | %d", s.name, records.ms(50),
 			records.ms(99), ratio(all[i], all[0], latency(99)), records.ms(99.9), ratio(all[i], all[0], latency(99.9)),
-			records.ms(100), disk.ms(99), disk.ms(99.9), r.cpu, memory/1e6)
+			records.ms(100), disk.ms(99), disk.ms(99.9), r.cpu, 100*r.jit, memory/1e6)
 		b.traces = append(b.traces, trace{s.name, r})
 	}
 	return t.String() + plotLinks, nil
@@ -68,9 +71,7 @@ func (b *bench) steadyRound(ctx context.Context, s *system) (result, error) {
 		return r, err
 	}
 	after, err := s.deleted(ctx)
-	if err == nil && after == before {
-		err = fmt.Errorf("%s deleted no segment during a round; raise -time or -rate, or lower -segment", s.name)
-	}
+	r.deleted = after - before
 	return r, err
 }
 
@@ -97,7 +98,10 @@ func (b *bench) maxRate(ctx context.Context) (string, error) {
 		"System", "Records/s", "Its p99 ms", "Lowest rate that failed", "Its p99 ms")
 	for _, s := range b.systems {
 		p99 := map[int]string{}
-		passed, failed, err := search(b.rate, func(rate int) (bool, error) {
+		try := func(rate int) (bool, error) {
+			if err := b.scaleSegments(ctx, s, rate); err != nil {
+				return false, err
+			}
 			r, err := b.round(ctx, s, load{name: "max-rate", rate: rate, during: lasting(b.step)})
 			if errors.Is(err, errSaturated) {
 				p99[rate] = "saturated"
@@ -106,13 +110,25 @@ func (b *bench) maxRate(ctx context.Context) (string, error) {
 			ms := latency(99)(r)
 			p99[rate] = fmt.Sprintf("%.0f", ms)
 			return ms < p99LimitMs, err
+		}
+		passed, failed, err := search(b.rate, func(rate int) (bool, error) {
+			if ok, err := try(rate); ok || err != nil {
+				return ok, err
+			}
+			return try(rate) // one stall of the machine must not decide the search
 		})
-		if err != nil {
+		if err = errors.Join(err, b.scaleSegments(ctx, s, b.rate)); err != nil {
 			return "", err
 		}
 		t.row("%s | %d | %s | %d | %s", s.name, passed, p99[passed], failed, p99[failed])
 	}
 	return t.String(), nil
+}
+
+// scaleSegments makes the partitions roll as often at a higher rate as at -rate.
+func (b *bench) scaleSegments(ctx context.Context, s *system, rate int) error {
+	bytes := b.segmentMiB << 20 * max(rate, b.rate) / b.rate
+	return s.configure(ctx, loadTopic, "segment.bytes", fmt.Sprint(bytes))
 }
 
 // search doubles or halves a rate until it has seen both outcomes, and then bisects until they are

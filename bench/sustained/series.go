@@ -63,6 +63,8 @@ func pooled(rounds []result) (all result) {
 		all.records = append(all.records, r.records.shifted(all.length)...)
 		all.disk = append(all.disk, r.disk.shifted(all.length)...)
 		all.length += r.length
+		all.jit += r.jit / float64(len(rounds))
+		all.deleted += r.deleted
 		cpuSeconds += r.cpu * r.length.Seconds()
 	}
 	all.cpu = cpuSeconds / all.length.Seconds()

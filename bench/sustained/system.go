@@ -7,13 +7,14 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"syscall"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/barnabas-mq/barnabas/bench/internal/jit"
 	"github.com/barnabas-mq/barnabas/bench/internal/launch"
-	"github.com/barnabas-mq/barnabas/bench/internal/rounds"
 )
 
 const (
@@ -38,7 +39,7 @@ func (s *system) client(opts ...kgo.Opt) (*kgo.Client, error) {
 		kgo.ProducerBatchCompression(kgo.NoCompression()))...)
 }
 
-func (b *bench) storeDir() string { return filepath.Join(b.dir, "stores") }
+func (b *bench) storeDir() string { return filepath.Join(b.store, filepath.Base(b.dir)+"-stores") }
 
 func commonSettings() launch.Settings {
 	return launch.Settings{"log.retention.check.interval.ms": "5000", "log.segment.delete.delay.ms": "0", "log.cleaner.backoff.ms": "500"}
@@ -98,25 +99,30 @@ func (b *bench) start(ctx context.Context, s *system, config launch.System) (err
 	return b.warmUp(ctx, s)
 }
 
-// warmUp runs the load until Kafka's CPU use has stopped falling. barnabas has no JIT compiler.
+// warmUp runs the load until Kafka's JIT compilers have little left to do. barnabas has none.
 func (b *bench) warmUp(ctx context.Context, s *system) error {
-	const roundLength, maxRounds = 5 * time.Second, 60
-	run := func(length time.Duration) (rate, cpu float64, err error) {
-		r, err := b.round(ctx, s, load{name: "warm-up", rate: b.rate, during: lasting(length)})
-		if errors.Is(err, errSaturated) {
-			return 0, 0, fmt.Errorf("%w; lower -rate", err)
-		}
-		return float64(b.rate), r.cpu, err
+	_, err := b.round(ctx, s, load{name: "warm-up", rate: b.rate, during: func(ctx context.Context) error {
+		return jit.Await(s.PIDs(), b.warm, func() error { return lasting(b.step / 2)(ctx) })
+	}})
+	if errors.Is(err, errSaturated) {
+		return fmt.Errorf("%w; lower -rate", err)
 	}
-	if !s.isKafka() {
-		_, _, err := run(roundLength)
-		return err
-	}
-	if _, _, err := run(max(b.warm, roundLength)); err != nil {
-		return err
-	}
-	_, err := rounds.WarmUp(maxRounds, func() (float64, float64, error) { return run(roundLength) })
 	return err
+}
+
+// settle waits until no system works on an earlier round, by compiling or writing back pages.
+func (b *bench) settle(ctx context.Context) error {
+	const period = 300 * time.Millisecond
+	for _, s := range b.systems {
+		if err := await(ctx, s.name+" to become idle", func() (bool, error) {
+			used, err := s.metered(func() error { return lasting(period)(ctx) })
+			return used < period/2, err
+		}); err != nil {
+			return err
+		}
+	}
+	syscall.Sync()
+	return nil
 }
 
 func (b *bench) stopSystems() (err error) {
@@ -136,6 +142,14 @@ func (s *system) createTopic(ctx context.Context, name string, partitions int32,
 		ends, err := s.admin.ListEndOffsets(ctx, name)
 		return err == nil && ends.Error() == nil && len(ends[name]) == int(partitions), nil
 	})
+}
+
+func (s *system) configure(ctx context.Context, topic, key, value string) error {
+	altered, err := s.admin.AlterTopicConfigs(ctx, []kadm.AlterConfig{{Name: key, Value: &value}}, topic)
+	if err != nil {
+		return err
+	}
+	return altered[0].Err
 }
 
 // fill writes records as fast as possible. Each key is used the given number of times.

@@ -156,6 +156,7 @@ var Only = map[string][]string{
 	"github.com/minio/minio-go":                         {"archive/internal/store", "internal/testtool"},
 	"github.com/twmb/avro":                              {"console/schemas"},
 	"github.com/hanwen/go-fuse":                         {"integration/internal/realdisk"},
+	"gonum.org/v1/plot":                                 {"bench"},
 	"github.com/chromedp":                               {"integration"},
 	"github.com/go-zookeeper/zk":                        {"cli", "integration", "bench", "tools"},
 	"github.com/twmb/franz-go/pkg/kgo":                  {"cli", "cmd", "mirror/compare", "mirror/source", "integration", "bench", "tools"},

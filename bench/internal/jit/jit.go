@@ -1,0 +1,64 @@
+// Package jit measures how much of their CPU time JVMs spend compiling. On few cores a JVM shows a
+// steady rate long before it is warm, because its compiler competes with the load. Linux only.
+package jit
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/bench/usage"
+)
+
+// warmShare is the share of the compilers below which Await returns.
+const warmShare = 0.1
+
+// Await repeats a round of load until the processes compile little during one, or until the limit.
+func Await(pids []int, limit time.Duration, round func() error) error {
+	for began := time.Now(); time.Since(began) < limit; {
+		if share, err := Share(pids, round); err != nil || share < warmShare {
+			return err
+		}
+	}
+	return nil
+}
+
+// Share returns the fraction of the processes' CPU time that compiler threads use while work runs.
+func Share(pids []int, work func() error) (float64, error) {
+	compilers := compilerTimes(pids)
+	before, err := usage.CPU(pids)
+	if err != nil {
+		return 0, err
+	}
+	if err := work(); err != nil {
+		return 0, err
+	}
+	var compiling time.Duration
+	for thread, used := range compilerTimes(pids) {
+		compiling += used - compilers[thread]
+	}
+	after, err := usage.CPU(pids)
+	return float64(compiling) / float64(max(after-before, 1)), err
+}
+
+// compilerTimes returns the CPU time of each HotSpot compiler thread.
+func compilerTimes(pids []int) map[string]time.Duration {
+	const tick = 10 * time.Millisecond // USER_HZ
+	times := map[string]time.Duration{}
+	for _, pid := range pids {
+		threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", pid))
+		for _, thread := range threads {
+			stat, _ := os.ReadFile(thread) // the thread may have ended
+			if _, fields, found := strings.Cut(string(stat), " CompilerThre) "); found {
+				for _, ticks := range strings.Fields(fields)[11:13] { // utime, stime
+					n, _ := strconv.Atoi(ticks)
+					times[thread] += time.Duration(n) * tick
+				}
+			}
+		}
+	}
+	return times
+}
