@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"path/filepath"
+	"sync"
 	"syscall"
 	"time"
 
@@ -23,6 +24,10 @@ const (
 // an error, until ctx ends. fileBytes returns the argument of Start, or 0 while the journal must
 // not be used.
 func (j *Journal) Maintain(ctx context.Context, fileBytes func() int64) {
+	var flusher sync.WaitGroup
+	defer flusher.Wait()
+	flusher.Go(func() { j.flushBusy(ctx) })
+	switched := time.Now()
 	for failing := false; j.appended.Wait(ctx); {
 		j.mu.Lock()
 		accepting := j.accepting
@@ -35,7 +40,9 @@ func (j *Journal) Maintain(ctx context.Context, fileBytes func() int64) {
 			case <-j.due:
 			case <-time.After(checkpointEvery):
 			}
-			err = j.Checkpoint()
+			filledIn := min(time.Since(switched), checkpointEvery)
+			switched = time.Now()
+			err = j.checkpoint(ctx, filledIn*2/3) // it should end before the next file is full
 		} else if size := fileBytes(); size > 0 {
 			err = j.Start(size)
 		} else {
@@ -79,28 +86,64 @@ func (j *Journal) Start(fileBytes int64) error {
 
 // Checkpoint switches to the spare file, flushes the segments and recycles the other file. Commits
 // continue meanwhile. After an error the journal takes no entries until the next Start.
-func (j *Journal) Checkpoint() error {
+func (j *Journal) Checkpoint() error { return j.checkpoint(context.Background(), 0) }
+
+// checkpoint is Checkpoint, with the flushes spread over a period. Stop and Detach do not wait for it.
+func (j *Journal) checkpoint(ctx context.Context, period time.Duration) error {
+	j.checkpointing.Lock()
+	defer j.checkpointing.Unlock()
+	full, err := j.switchFiles()
+	if full == nil {
+		return err
+	}
+	unflushed := full.runs
+	if period > 0 {
+		unflushed = j.flushGradually(ctx, unflushed, period)
+	}
+	return j.reclaim(full, unflushed)
+}
+
+// fullFile is a journal file that takes no more frames. It may be recycled once the segment of each
+// run has had a flush that began after the switch.
+type fullFile struct {
+	*file
+	lastFrame uint64
+	runs      []*run
+}
+
+// switchFiles directs further frames to the spare file. It returns nil if no checkpoint is needed.
+func (j *Journal) switchFiles() (*fullFile, error) {
 	j.maintaining.Lock()
 	defer j.maintaining.Unlock()
 	j.mu.Lock()
+	defer j.mu.Unlock()
 	j.awaitIdleLocked()
 	if !j.accepting || j.active.end == firstFrame {
-		defer j.mu.Unlock()
-		return j.err
+		return nil, j.err
 	}
 	j.active, j.spare = j.spare, j.active
 	select {
 	case <-j.due: // it concerned the previous file
 	default:
 	}
-	last, runs := j.committed, j.allRunsLocked()
-	j.mu.Unlock()
+	return &fullFile{j.spare, j.committed, j.allRunsLocked()}, nil
+}
 
-	err := j.persist(runs)
+// reclaim persists the runs of a full file that are still unflushed, and recycles the file.
+func (j *Journal) reclaim(full *fullFile, unflushed []*run) error {
+	j.maintaining.Lock()
+	defer j.maintaining.Unlock()
+	j.mu.Lock()
+	stopped, err := !j.accepting || j.spare != full.file, j.err
+	j.mu.Unlock()
+	if stopped { // both files are left to Stop or Replay
+		return err
+	}
+	err = j.persist(unflushed)
 	j.restoring.Lock()
 	defer j.restoring.Unlock()
 	if err == nil {
-		err = j.spare.recycle(j.active.generation + 1)
+		err = full.recycle(j.active.generation + 1)
 	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -108,8 +151,8 @@ func (j *Journal) Checkpoint() error {
 		j.accepting = false
 		return err
 	}
-	for _, r := range runs {
-		if r.stored = nil; r.frame <= last {
+	for _, r := range full.runs {
+		if r.stored = nil; r.frame <= full.lastFrame {
 			j.forgetLocked(r)
 		}
 	}

@@ -16,8 +16,8 @@
 // Operators are not bound by that rule. mount.go detects files and mounts that change while they are
 // open, and unapplied.go keeps the entries of a segment that is not at its path.
 //
-// A Journal is safe for concurrent use. The lock order is maintaining, restoring, mu. Appends take
-// only mu, which is never held during I/O.
+// A Journal is safe for concurrent use. The lock order is checkpointing, maintaining, restoring, mu.
+// Appends take only mu, which is never held during I/O.
 package journal
 
 import (
@@ -47,7 +47,12 @@ type Journal struct {
 	appended task.Signal // there was a small append
 	due      task.Signal // the active file is full or has failed
 
-	maintaining sync.Mutex // serializes Replay, Start, Checkpoint, Stop and Detach
+	busy      task.Pending[*run] // runs whose segment has reached maxUnflushed
+	busyAdded task.Signal
+
+	checkpointing sync.Mutex // held while spare has frames, so that no second checkpoint switches back to it
+
+	maintaining sync.Mutex // serializes Replay, Start, Stop, Detach, and each end of a checkpoint
 	replayed    bool
 	restoring   sync.Mutex // keeps the files from being recycled while entries are read back
 	keep        bool       // the files are corrupt, and are set aside instead of removed; guarded by restoring
@@ -82,7 +87,7 @@ type Journal struct {
 // directories wrap one another.
 func New(fsys vfs.FS, dir string, logger *slog.Logger, syncVolume func() bool) *Journal {
 	j := &Journal{FS: fsys, dir: dir, logger: logger.With(slog.String("directory", dir)), syncVolume: syncVolume,
-		appended: task.NewSignal(), due: task.NewSignal(), runs: map[string][]*run{}}
+		appended: task.NewSignal(), due: task.NewSignal(), busyAdded: task.NewSignal(), runs: map[string][]*run{}}
 	j.unapplied = &unappliedFiles{}
 	if sibling, ok := fsys.(*Journal); ok {
 		j.unapplied = sibling.unapplied
@@ -115,6 +120,7 @@ func (j *Journal) addLocked(s *segment, position int64, data []byte) bool {
 	}
 	r.end, r.frame, j.lastEntry = position+int64(len(data)), j.open.number, j.open.number
 	j.open.bytes = appendEntry(j.open.bytes, r.id, s.relative, position, !s.needsFlushLocked(), data)
+	j.countUnflushedLocked(r, len(data))
 	return true
 }
 

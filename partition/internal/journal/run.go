@@ -135,8 +135,14 @@ const (
 func (j *Journal) persist(runs []*run) error {
 	j.mu.Lock()
 	open := slices.DeleteFunc(slices.Clone(runs), func(r *run) bool { return r.segment == nil || r.revoked > 0 })
+	dirty := 0
+	for _, r := range open {
+		if r.segment.dirtyLocked() {
+			dirty++
+		}
+	}
 	j.mu.Unlock()
-	if len(open) >= VolumeSyncThreshold {
+	if dirty >= VolumeSyncThreshold {
 		j.SyncVolume() // flush syncs only the segments that this did not cover
 	}
 	task.OnDisk(open, flushWorkers, func(r *run) { _ = r.segment.flush() }) // a failure calls for a restore

@@ -24,6 +24,8 @@ type segment struct {
 	flushing bool        // the kernel reports an error to only one of two concurrent syncs
 	err      error       // of a failed flush; the file must be reopened
 	id       *vfs.FileID // nil until identify has succeeded
+
+	unflushed int // bytes journaled since the last flush began
 }
 
 // wrap returns f unchanged unless it is a segment in one of the journal's partition directories.
@@ -99,6 +101,8 @@ func (s *segment) flushedLocked() uint64 {
 	}
 	return s.flushed
 }
+
+func (s *segment) dirtyLocked() bool { return s.changed > s.flushedLocked() }
 
 func (s *segment) needsFlushLocked() bool { return s.bypassed > s.flushedLocked() }
 
@@ -202,8 +206,8 @@ func (s *segment) flush() error {
 		return err
 	}
 	began, id := j.tick, s.id
-	dirty := s.changed > s.flushedLocked()
-	s.flushing = true
+	dirty := s.dirtyLocked()
+	s.flushing, s.unflushed = true, 0
 	j.mu.Unlock()
 	if dirty {
 		err = s.File.Sync()

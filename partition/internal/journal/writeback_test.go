@@ -1,0 +1,123 @@
+package journal
+
+import (
+	"errors"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+)
+
+func (d *disk) setHook(hook func(vfs.Op) error) {
+	d.hookMu.Lock()
+	defer d.hookMu.Unlock()
+	d.hook = hook
+}
+
+func TestSegmentsAreFlushedInSmallSteps(t *testing.T) {
+	for _, partitions := range []int{1, 2 * VolumeSyncThreshold} {
+		synctest.Test(t, func(t *testing.T) {
+			d := newDisk(t)
+			var files []vfs.File
+			for p := range partitions {
+				files = append(files, d.create(p))
+			}
+			dirty, flushedAt := map[string]int{}, map[time.Time]int{}
+			d.setHook(func(op vfs.Op) error {
+				if op.Kind == vfs.OpWriteAt && strings.HasSuffix(op.Name, ".log") {
+					dirty[op.Name] += op.Len
+				}
+				for name, bytes := range dirty {
+					if op.Kind == vfs.OpSync && (op.Name == name || op.Name == root) {
+						flushedAt[time.Now()] += bytes
+						delete(dirty, name)
+					}
+				}
+				return nil
+			})
+			go d.Maintain(t.Context(), func() int64 { return 1 << 20 })
+			const size, appends = 16 << 10, 256
+			for i := range appends {
+				f := files[i%partitions]
+				if must(t, appendTo(f, strings.Repeat("a", size))); !Covers(f) {
+					t.Fatalf("append %d bypassed the journal", i)
+				}
+				must(t, f.Sync())
+				time.Sleep(time.Millisecond)
+			}
+			time.Sleep(3 * checkpointEvery)
+			d.setHook(nil)
+			for _, bytes := range flushedAt {
+				if bytes > 300<<10 {
+					t.Errorf("%d partitions: %d bytes were flushed at once", partitions, bytes)
+				}
+			}
+			if len(dirty) > 0 {
+				t.Errorf("%d partitions: never flushed: %v", partitions, dirty)
+			}
+		})
+	}
+}
+
+// Each event happens between two steps of a checkpoint, and does not wait for it. Power is cut after
+// every step, while commits continue.
+func TestEventsDuringAGradualCheckpoint(t *testing.T) {
+	const partitions = 4
+	for name, event := range map[string]func(d *disk, files []vfs.File){
+		"nothing": func(*disk, []vfs.File) {},
+		"stop":    func(d *disk, _ []vfs.File) { must(d.t, d.Stop()) },
+		"restart": func(d *disk, _ []vfs.File) { must(d.t, d.Start(1<<20)) },
+		"close": func(d *disk, files []vfs.File) {
+			for _, f := range files[1:] {
+				must(d.t, f.Close())
+			}
+		},
+		"remount": func(d *disk, files []vfs.File) {
+			d.Detach()
+			must(d.t, errors.Join(d.Replay(), d.Start(1<<20)))
+			f, err := d.OpenRW(pathOf(0))
+			must(d.t, err)
+			files[0] = f
+		},
+		"failed flush": func(d *disk, _ []vfs.File) {
+			d.setHook(func(op vfs.Op) error {
+				if op.Kind != vfs.OpSync || !strings.HasSuffix(op.Name, ".log") {
+					return nil
+				}
+				d.hook = nil
+				return syscall.EIO
+			})
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				d := newDisk(t)
+				var files []vfs.File
+				for p := range partitions {
+					files = append(files, d.create(p))
+					d.commit(files[p], "old")
+				}
+				d.commit(files[0], "+") // the largest goes first
+				done := make(chan error, 1)
+				go func() { done <- d.checkpoint(t.Context(), time.Minute) }()
+				time.Sleep(maxStepPause / 2)
+				if event(d, files); len(done) > 0 {
+					t.Fatal("the checkpoint ended before the event did")
+				}
+				for step := range partitions {
+					d.commit(files[0], "+")
+					time.Sleep(maxStepPause)
+					after := d.cutPower().replay()
+					wantContent(t, after.mem, 0, "old"+strings.Repeat("+", step+2))
+					for p := 1; p < partitions; p++ {
+						wantContent(t, after.mem, p, "old")
+					}
+				}
+				must(t, <-done)
+			})
+		})
+	}
+}
