@@ -78,7 +78,7 @@ func (m *Manager) configOf(v *state.View, topic string, tid id.TopicID) *replica
 	values.ifDynamic(setting.FileDeleteDelayMs, func(n int64) {
 		c.DeleteDelay = time.Duration(min(n, math.MaxInt64/int64(time.Millisecond))) * time.Millisecond
 	})
-	c.Log.KeepsDeleted = c.DeleteDelay > 0
+	c.Log.KeepsDeleted = true // also without a delay: freeing a large file is too slow for the path of appends
 	if text, ok := values.dynamic.Get(setting.FollowerReplicationThrottledReplicas.Name); ok {
 		c.ThrottledIn = replica.ParseThrottled(text, self)
 	}

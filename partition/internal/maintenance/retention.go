@@ -19,6 +19,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/partition/internal/env"
 	"github.com/barnabas-mq/barnabas/partition/internal/replica"
@@ -82,6 +83,7 @@ const never int64 = math.MaxInt64
 // waits for object storage.
 func (j *Jobs) Retain(ctx context.Context, interval time.Duration) {
 	s := newSchedule(&j.toRetain, j.deleteOld)
+	s.spread = interval / 2
 	for range task.Ticks(ctx, j.env.Clock, interval) {
 		j.wall.watch(j.env.Clock.Now().UnixMilli(), j.env.Clock.Boot(), j.env.Log)
 		j.toRetain.Add(j.replicas.Active()...)
@@ -99,10 +101,16 @@ type schedule struct {
 	check    retentionCheck
 	expiries map[*replica.Replica]int64
 	earliest int64
+	// spread is the most time by which pauses may prolong a run. Each deletion makes every replica
+	// sync, and followers do that between fetches, so many at once would stall replication.
+	spread time.Duration
 }
 
+// maxDeletionPause is enough for the replicas of a partition to finish a deletion.
+const maxDeletionPause = 200 * time.Millisecond
+
 func newSchedule(changed *task.Pending[*replica.Replica], check retentionCheck) *schedule {
-	return &schedule{changed, check, map[*replica.Replica]int64{}, never}
+	return &schedule{changed: changed, check: check, expiries: map[*replica.Replica]int64{}, earliest: never}
 }
 
 func (s *schedule) run(ctx context.Context, now int64) {
@@ -116,16 +124,21 @@ func (s *schedule) run(ctx context.Context, now int64) {
 			}
 		}
 	}
-	for _, r := range s.changed.Take() {
+	due := s.changed.Take()
+	for _, r := range due {
 		if ctx.Err() != nil {
 			return
 		}
+		target := r.LogStartTarget()
 		next, err := s.check(ctx, r, now)
 		if err != nil && ctx.Err() == nil {
 			r.Logger().Error("failed to delete expired segments", slog.Any("error", err))
 		}
 		if s.expiries[r], s.earliest = next, min(s.earliest, next); next == never {
 			delete(s.expiries, r)
+		}
+		if deleted := r.LogStartTarget() > target; deleted && !r.Dir.Short() && r.Dir.Full() == nil {
+			clock.Sleep(ctx, min(s.spread/time.Duration(len(due)), maxDeletionPause))
 		}
 	}
 }

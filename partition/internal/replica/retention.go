@@ -27,6 +27,13 @@ func (r *Replica) RaiseLogStart(to id.Offset, why string) error {
 	return r.deleteAgreed()
 }
 
+// LogStartTarget returns the highest offset that RaiseLogStart was given in this leader epoch.
+func (r *Replica) LogStartTarget() id.Offset {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.s.lead.start
+}
+
 // deleteAgreed deletes what the other members of the ISR have deleted.
 func (r *Replica) deleteAgreed() error {
 	r.appendMu.Lock()
