@@ -197,7 +197,11 @@ func (l *Log) write(v *view, batches []byte, now int64, wanted bool) error {
 		}
 		return fmt.Errorf("append to %s: %w", a.log.Name(), err)
 	}
-	a.verified.wrote(a.log)
+	if wanted || len(batches) >= minStretch {
+		a.verified.wrote(a.log)
+	} else { // a follower's records are rarely read, so a small append is not worth a system call
+		a.verified.forget(a.size + int64(len(batches)))
+	}
 	if wanted {
 		a.remember(batches)
 	} else {

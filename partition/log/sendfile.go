@@ -67,6 +67,15 @@ func (p *verifiedRanges) wrote(f vfs.File) {
 	}
 }
 
+// forget marks a whole file of that size unverified.
+func (p *verifiedRanges) forget(size int64) {
+	if p != nil {
+		p.from.Store(size)
+		p.to.Store(0)
+		p.modified.Store(0)
+	}
+}
+
 // beforeCheck records the modification time before the first validating read.
 func (p *verifiedRanges) beforeCheck(f vfs.File) {
 	if p != nil && p.modified.Load() == 0 {

@@ -183,8 +183,10 @@ func (f *fetch) read() (out []replication.Response, news bool) {
 		left = min(left, f.req.MaxBytes)
 	}
 	first := true
-	var again, sent []*item // those with records in this reply come last in the next
-	for _, it := range f.s.take() {
+	active := f.s.take()
+	out = make([]replication.Response, 0, len(active))
+	again, sent := active[:0], make([]*item, 0, len(active)) // those with records in this reply come last in the next
+	for _, it := range active {
 		if f.s.items[it.key] != it {
 			continue // removed from the session
 		}

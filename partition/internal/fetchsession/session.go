@@ -116,7 +116,7 @@ func (s *session) take() []*item {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	all := s.active
-	s.active = nil
+	s.active = make([]*item, 0, len(all))
 	for _, it := range all {
 		it.active = false
 	}
@@ -247,6 +247,7 @@ func (s *session) update(replicas *replica.Set, req *peerwire.Request) (named []
 	for _, key := range req.Forgotten {
 		s.drop(key)
 	}
+	named = make([]*item, 0, len(req.Positions))
 	for _, pos := range req.Positions {
 		it := s.items[pos.Key]
 		if it == nil || it.r == nil { // retry a failed lookup

@@ -5,6 +5,7 @@ package peerwire
 import (
 	"encoding/binary"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -87,6 +88,7 @@ func ReadRequest(body []byte) (*Request, error) {
 		}
 	}
 	for _, t := range req.Topics {
+		r.Positions = slices.Grow(r.Positions, len(t.Partitions))
 		for i := range t.Partitions {
 			r.Positions = append(r.Positions, readPosition(t.TopicID, &t.Partitions[i]))
 		}
@@ -97,9 +99,10 @@ func ReadRequest(body []byte) (*Request, error) {
 // Message converts the response for encoding. The records are not copied.
 func (r *Response) Message() *kmsg.FetchResponse {
 	res := &kmsg.FetchResponse{Version: Version, SessionID: r.SessionID, ErrorCode: r.Code}
+	all := make([]kmsg.FetchResponseTopicPartition, len(r.Partitions)) // each topic appends to its part of this
 	for i, p := range r.Partitions {
 		if i == 0 || p.Key.Topic != r.Partitions[i-1].Key.Topic {
-			res.Topics = append(res.Topics, kmsg.FetchResponseTopic{TopicID: p.Key.Topic})
+			res.Topics = append(res.Topics, kmsg.FetchResponseTopic{TopicID: p.Key.Topic, Partitions: all[i:i]})
 		}
 		part := kmsg.NewFetchResponseTopicPartition()
 		part.Partition, part.ErrorCode, part.RecordBatches = p.Key.Partition, p.Code, p.Records
@@ -131,6 +134,7 @@ func ReadResponse(body []byte) (*Response, error) {
 	}
 	r := &Response{SessionID: res.SessionID, Code: res.ErrorCode, Stamp: readStamp(&res.UnknownTags)}
 	for _, t := range res.Topics {
+		r.Partitions = slices.Grow(r.Partitions, len(t.Partitions))
 		for _, p := range t.Partitions {
 			tags := &p.UnknownTags
 			r.Partitions = append(r.Partitions, replication.Response{

@@ -75,7 +75,7 @@ func (p *Pending[T]) Add(items ...T) {
 func (p *Pending[T]) Take() []T {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	items := slices.Collect(maps.Keys(p.items))
+	items := slices.AppendSeq(make([]T, 0, len(p.items)), maps.Keys(p.items))
 	p.items = nil // a cleared map would keep its size, and the cost of iterating over it
 	return items
 }
