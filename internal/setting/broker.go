@@ -76,7 +76,7 @@ var (
 	LogCleanerIOMaxBytesPerSecond = broker(Definition{
 		Name: "log.cleaner.io.max.bytes.per.second",
 		Type: Double, Valid: positive,
-		Help: "Maximum combined read and write throughput of log compaction. Unlimited if unset.",
+		Help: "Maximum combined read and write throughput of log compaction. If unset, compaction slows down only for the sake of producers.",
 	})
 
 	LogCleanerThreads = broker(Definition{

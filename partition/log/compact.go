@@ -337,7 +337,7 @@ func (c *compactor) compactGroup(ctx context.Context) error {
 func (c *compactor) write(a *active, b record.Batch, since int64) (int64, error) {
 	at := a.size
 	since = a.add(b, since, c.l.indexInterval())
-	if _, err := a.log.WriteAt(b, at); err != nil {
+	if err := writeBulk(a.log, b, at); err != nil {
 		return since, err
 	}
 	return since, c.worked(len(b))
@@ -477,6 +477,18 @@ const notCompacted id.Offset = -1
 // swap replaces the old segments with the compacted file called name, first raising DeletesFrom to
 // dropped and ReplacedBy to replacedBy. It returns errTruncated if they are no longer in the log.
 func (l *Log) swap(name string, old []*segment, a *active, dropped, replacedBy id.Offset) (*segment, error) {
+	compacted, err := l.publishSwap(name, old, a, dropped, replacedBy)
+	if err != nil {
+		return nil, err
+	}
+	for _, s := range old { // closing a removed file frees its blocks, which appends must not wait for
+		err = errors.Join(err, s.log.Close())
+	}
+	return compacted, err
+}
+
+// publishSwap is swap, but leaves the files of the old segments open.
+func (l *Log) publishSwap(name string, old []*segment, a *active, dropped, replacedBy id.Offset) (*segment, error) {
 	l.writer.Lock()
 	defer l.writer.Unlock()
 	v, err := l.writable()
@@ -519,10 +531,7 @@ func (l *Log) swap(name string, old []*segment, a *active, dropped, replacedBy i
 	changed.gen++
 	changed.sealed = slices.Concat(v.sealed[:i], []*segment{compacted}, v.sealed[i+len(old):])
 	l.publish(&changed)
-	for _, s := range old {
-		err = errors.Join(err, s.log.Close())
-	}
-	return compacted, err
+	return compacted, nil
 }
 
 func swapPath(dir string, base, next id.Offset) string {

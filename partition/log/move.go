@@ -136,7 +136,7 @@ func (m *Move) file(name string, work func(int) error) (err error) {
 		if err != nil && !errors.Is(err, io.EOF) || n == 0 {
 			return fmt.Errorf("copy %s: %w", from.Name(), errors.Join(err, io.ErrUnexpectedEOF))
 		}
-		if _, err := to.WriteAt(piece[:n], at); err != nil {
+		if err := writeBulk(to, piece[:n], at); err != nil {
 			return err
 		}
 		at += int64(n)

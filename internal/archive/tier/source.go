@@ -51,6 +51,14 @@ type Cut struct {
 	// remote.log.copy.disable is not, and the topic is neither compacted nor mirrored.
 	Tiered bool
 	Log    Log
+	// Pressure is that of the broker. It may be nil.
+	Pressure Pressure
+}
+
+// Pressure tells bulk work how much room producers leave for it.
+type Pressure interface {
+	// Rate returns the bytes per second that should not be exceeded now, or 0 for no limit.
+	Rate() float64
 }
 
 // Log reads the log of a Cut. Once the leader epoch has ended, its methods return ErrNewBarrier.

@@ -19,7 +19,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// Env holds no replica state. Its exported fields are constant, and documented at partition.Config and partition.Deps.
+// Env holds no replica state. Its exported fields other than Pressure are constant, and documented at partition.Config and partition.Deps.
 type Env struct {
 	task.Group
 
@@ -44,6 +44,8 @@ type Env struct {
 	Restorer       tier.Restorer
 	BackupInterval time.Duration
 	RequestPoint   func(ctx context.Context, after id.Index) // may be nil
+
+	Pressure Pressure
 
 	current atomic.Pointer[state.View]
 }

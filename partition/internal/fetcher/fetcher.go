@@ -61,6 +61,7 @@ type fetcher[S Sink] struct {
 	members      map[state.TopicIDPartition]*partition[S] // that the source may have in the session
 	largestBatch int
 	overlaps     int // consecutive fetches, including the next, that overlap a sync
+	pauses       pauses[S]
 }
 
 type partition[S Sink] struct {
@@ -69,6 +70,7 @@ type partition[S Sink] struct {
 	confirmed bool                 // the source knows pos
 	pos       replication.Position // in the last request that named it
 	syncLater bool                 // its last append is synced during the next fetch
+	progress  progress             // at the last response with records
 	notBefore time.Time
 	backoff   time.Duration
 }
@@ -125,7 +127,8 @@ func (f *fetcher[S]) fetch(ctx context.Context) error {
 	r := f.collect()
 	again := slices.Concat(r.unfollowed, r.current) // unless the source confirms them
 	defer func() { f.dirty.Add(again...) }()
-	var now, later []*partition[S]
+	var later []*partition[S]
+	now := make([]*partition[S], 0, len(r.current))
 	for _, p := range r.current {
 		if p.syncLater = p.syncLater && !r.Full; p.syncLater {
 			later = append(later, p)
@@ -134,6 +137,7 @@ func (f *fetcher[S]) fetch(ctx context.Context) error {
 		}
 	}
 	f.sync(now)
+	f.pauses.start(&f.env.Pressure)
 	f.build(r)
 	if len(later) > 0 {
 		defer f.syncDuring(r, later)()
@@ -158,6 +162,7 @@ func (f *fetcher[S]) fetch(ctx context.Context) error {
 		return nil
 	}
 	var arena memory.Arena
+	f.pauses.began = time.Now()
 	res, err := f.source.Fetch(memory.WithArena(ctx, &arena), &r.Request)
 	if err != nil {
 		if ctx.Err() != nil {
@@ -200,7 +205,7 @@ func (f *fetcher[S]) collect() *round[S] {
 }
 
 func (f *fetcher[S]) sync(parts []*partition[S]) {
-	var sinks []S
+	sinks := make([]S, 0, len(parts))
 	for _, p := range parts {
 		if p.sink.NeedsSync() {
 			sinks = append(sinks, p.sink)
@@ -232,6 +237,7 @@ func (f *fetcher[S]) build(r *round[S]) {
 		f.remove(r, p)
 	}
 	now := time.Now()
+	r.named = make([]*partition[S], 0, len(r.current))
 	r.Changed = make([]replication.Position, 0, len(r.current))
 	for _, p := range r.current {
 		if pos, ok := f.position(p, now, r.Sent); !ok {
@@ -289,7 +295,8 @@ func (f *fetcher[S]) apply(responses []replication.Response) (parts []*partition
 		wrote bool
 		err   error
 	}
-	var results []*result
+	results := make([]*result, 0, len(responses))
+	parts = make([]*partition[S], 0, len(responses))
 	size := 0
 	for i := range responses {
 		if p := f.members[responses[i].Key]; p != nil {
@@ -301,7 +308,12 @@ func (f *fetcher[S]) apply(responses []replication.Response) (parts []*partition
 		p := f.members[it.res.Key]
 		it.wrote, it.err = p.sink.ApplyFetch(p.pos, it.res)
 	})
-	if f.overlaps++; size < overlapBytes || f.overlaps > maxOverlaps || f.cfg.MayOverlap == nil || !f.cfg.MayOverlap() {
+	for i, it := range results {
+		if it.wrote && it.err == nil {
+			f.noteProgress(parts[i], it.res)
+		}
+	}
+	if f.overlaps++; len(f.pauses.due) > 0 || size < overlapBytes || f.overlaps > maxOverlaps || f.cfg.MayOverlap == nil || !f.cfg.MayOverlap() {
 		f.overlaps = 0
 	}
 	for i, it := range results {

@@ -38,6 +38,8 @@ type Config[S Sink] struct {
 	// MayOverlap reports whether sources understand Position.Received, so that a fetch can overlap a
 	// sync. nil means that they never do.
 	MayOverlap func() bool
+	// MayPause reports whether a sink may catch up more slowly for the sake of the others. nil means never.
+	MayPause func(S) bool
 	// AwaitChanges returns when a burst of Follow and Unfollow calls is over.
 	AwaitChanges func(context.Context)
 	Throttle     *env.Throttle

@@ -11,7 +11,6 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/ratelimit"
 	"github.com/barnabas-mq/barnabas/partition/internal/replica"
 	"github.com/barnabas-mq/barnabas/partition/log"
 )
@@ -172,8 +171,12 @@ func (j *Jobs) compact(ctx context.Context, r *replica.Replica, upTo id.Offset, 
 		return
 	}
 	now, hasRoom := j.wall.at(j.env.Clock.Boot()), r.Dir.CompactionGuard()
+	throttle := p.wait
+	if configured := p.perSecond > 0; !configured && !r.Dir.Short() {
+		throttle = (&yielder{pressure: &j.env.Pressure, since: time.Now()}).wait
+	}
 	done, err := l.Compact(ctx, log.CompactRules{UpTo: upTo, WrittenBefore: compactsBefore(conf, now), Now: now, DeletesKept: conf.DeletesKeptMs, DeletesTo: deletesTo, MemoryBytes: memory,
-		Work: func(n int) error { return cmp.Or(hasRoom(n), p.wait(ctx, n)) }})
+		Work: func(n int) error { return cmp.Or(hasRoom(n), throttle(ctx, n)) }})
 	switch {
 	case ctx.Err() != nil, errors.Is(err, log.ErrClosed): // the replica was deleted, or has moved
 	case err != nil:
@@ -182,14 +185,4 @@ func (j *Jobs) compact(ctx context.Context, r *replica.Replica, upTo id.Offset, 
 		r.Logger().Info("log compacted", slog.Int64("from", int64(done.From)), slog.Int64("to", int64(done.To)),
 			slog.Int64("bytes", done.Before), slog.Int64("left", done.After))
 	}
-}
-
-// pace is a blocking byte rate limiter. A rate of 0 is unlimited.
-type pace struct {
-	perSecond float64
-	limiter   ratelimit.Limiter
-}
-
-func (p *pace) wait(ctx context.Context, bytes int) error {
-	return p.limiter.Wait(ctx, float64(bytes), p.perSecond, 0)
 }

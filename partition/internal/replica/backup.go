@@ -42,6 +42,7 @@ func (r *Replica) Cut(barrier id.Index) (*tier.Cut, error) {
 	return &tier.Cut{
 		LeaderEpoch: r.s.epoch, Start: start, Sealed: max(start, min(l.BaseOf(stable), stable)), Stable: stable, End: end,
 		Cleaned: max(l.CleanedTo(), l.DeletesFrom()), Tiered: tiered, Log: &cutLog{r, l, r.s.epoch, lead.producerScan},
+		Pressure: &r.env.Pressure,
 	}, nil
 }
 

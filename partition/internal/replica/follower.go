@@ -53,6 +53,14 @@ func (r *Replica) NeedsSync() bool {
 	return r.s.role == Following && r.syncedEnd(r.s.log) < r.s.log.LogEnd()
 }
 
+// MayPauseCatchUp reports whether no producer depends on this follower, and no throttle sets its rate.
+func (r *Replica) MayPauseCatchUp() bool {
+	self, _ := r.env.Self()
+	row := r.row.Load()
+	enoughInSync := len(row.ISR) >= row.MinISR(r.conf.Load().MinISR)
+	return enoughInSync && !row.HasCommitted(self) && !r.Throttled()
+}
+
 // LargestBatch is the topic's max.message.bytes.
 func (r *Replica) LargestBatch() int { return r.conf.Load().MaxMessageBytes }
 

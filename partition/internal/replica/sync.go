@@ -59,7 +59,10 @@ func SyncAll(rs []*Replica) {
 // turn would instead commit again for each that was appended to meanwhile.
 func commitJournaled(rs []*Replica) {
 	d := rs[0].Dir
-	syncFiles(syncTogether(rs, (*log.Log).Journaled, d.CommitJournal))
+	began := time.Now()
+	rest := syncTogether(rs, (*log.Log).Journaled, d.CommitJournal)
+	rs[0].env.Pressure.Committed(time.Since(began))
+	syncFiles(rest)
 }
 
 func (r *Replica) currentLog() *log.Log {

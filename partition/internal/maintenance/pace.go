@@ -1,0 +1,38 @@
+package maintenance
+
+import (
+	"context"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/internal/ratelimit"
+	"github.com/barnabas-mq/barnabas/partition/internal/env"
+)
+
+// pace is a blocking byte rate limiter. A rate of 0 is unlimited.
+type pace struct {
+	perSecond float64
+	limiter   ratelimit.Limiter
+}
+
+func (p *pace) wait(ctx context.Context, bytes int) error {
+	return p.limiter.Wait(ctx, float64(bytes), p.perSecond, 0)
+}
+
+// yieldBytes is the work between two pauses of a yielder.
+const yieldBytes = 512 << 10
+
+// yielder pauses the work of one goroutine while producers wait for commits.
+type yielder struct {
+	pressure *env.Pressure
+	since    time.Time // the end of the last pause
+	bytes    int       // processed since then
+}
+
+func (y *yielder) wait(ctx context.Context, bytes int) error {
+	if y.bytes += bytes; y.bytes >= yieldBytes {
+		clock.Sleep(ctx, y.pressure.Pause(y.bytes, time.Since(y.since)))
+		y.since, y.bytes = time.Now(), 0
+	}
+	return ctx.Err()
+}
