@@ -69,7 +69,8 @@ func New(cfg Config) (*Archive, error) {
 	return &Archive{
 		cfg: cfg, started: time.Now(), store: s, unreadable: unreadable, restorer: restore.NewDownloader(s, cfg.Raft.View),
 		uploader: &upload.Uploader{
-			Store: s, Source: cfg.Source, View: cfg.Raft.View, BytesPerSecond: set.CopyBytesPerSecond, Retention: set.Retention,
+			Store: s, Source: cfg.Source, View: cfg.Raft.View, BytesPerSecond: set.CopyBytesPerSecond,
+			Interval: set.Interval, Retention: set.Retention,
 			SegmentBytes: int(cfg.memoryShare(64, upload.SegmentBytes)),
 		},
 		remote: remote.New(s, remote.Config{

@@ -194,7 +194,7 @@ var fileOnlySpecs = []spec{
 	{name: "backup.delete.delay.ms", kind: kMillis, def: "3600000", min: 0, max: maxInt64, help: "Minimum time for which an object stays in the store after its last reference is gone, so that reads in progress can finish."},
 	{name: tieringKey, kind: kBool, added: true, help: "If true, the node refuses to start without object.storage.url.",
 		kafka: "object.storage.url alone enables tiered storage. Storage plug-ins are not loaded."},
-	{name: copyQuotaKey, kind: kInt, def: "9223372036854775807", min: 1, max: maxInt64, added: true, help: "Maximum rate at which a broker uploads records to the object store.",
+	{name: copyQuotaKey, kind: kInt, def: "9223372036854775807", min: 1, max: maxInt64, added: true, help: "Maximum rate at which a broker uploads records to the object store. By default, uploads slow down only for the sake of producers.",
 		kafka: "Also limits backups."},
 	{name: fetchQuotaKey, kind: kInt, def: "9223372036854775807", min: 1, max: maxInt64, added: true, help: "Maximum rate at which a broker reads records from the object store for consumers."},
 

@@ -87,7 +87,7 @@ func (j *job) readBlock(ctx context.Context, c *format.Chain, from, to id.Offset
 	if out.End >= c.End {
 		c.End, c.LastEpoch, c.LastCRC = out.End, epoch, lastCRC(out.Data)
 	}
-	return out, j.quota.Wait(ctx, float64(len(out.Data)), float64(j.BytesPerSecond), time.Second)
+	return out, j.throttle(ctx, len(out.Data))
 }
 
 // readBatches fills buf from as many local segments as needed, and returns the last leader epoch.

@@ -30,6 +30,8 @@ type session struct {
 	store      store.Store   // a guardedStore
 	slots      chan struct{} // a semaphore of segmentBuffers
 
+	totalBacklog int64 // estimated bytes of all jobs
+
 	packMu      sync.Mutex
 	pack        format.Object
 	failedPacks map[string]error

@@ -70,6 +70,7 @@ type Uploader struct {
 	View           func() *state.View
 	SegmentBytes   int           // target size of segment objects
 	BytesPerSecond int64         // 0: unlimited
+	Interval       time.Duration // between recovery points
 	Retention      time.Duration // of recovery points
 
 	quota   ratelimit.Limiter
@@ -88,6 +89,9 @@ func (u *Uploader) Upload(ctx context.Context, req *Request) ([]Result, error) {
 	// Small jobs go first, so that a backlog does not delay other partitions.
 	queue := slices.DeleteFunc(slices.Clone(jobs), func(j *job) bool { return j.err != nil })
 	slices.SortStableFunc(queue, func(a, b *job) int { return cmp.Compare(a.backlog, b.backlog) })
+	for _, j := range queue {
+		s.totalBacklog += j.backlog
+	}
 	s.began = time.Now()
 	if err := s.pass(ctx, queue, (*job).uploadNew); err != nil {
 		return nil, err
