@@ -26,7 +26,12 @@ func (r *Replica) advanceStart(l *log.Log, at id.Offset) error {
 		span.Start, span.End = at, max(span.End, l.SyncedEnd()) // End must be a batch boundary
 		_ = r.checkpointSpan(span)                              // Manager.checkpointEnds retries and logs
 	}
-	return l.SetLogStart(at, r.env.LogNow())
+	first := l.FirstBase()
+	err := l.SetLogStart(at, r.env.LogNow())
+	if l.FirstBase() > first {
+		r.removeDeleted(l, l.FirstBase())
+	}
+	return err
 }
 
 // checkpointSpan stores this log's range in the log end checkpoint.

@@ -78,9 +78,6 @@ func (r *Replica) startsChangedLocked() {
 func (r *Replica) setLogStart(l *log.Log, to id.Offset, why string) error {
 	from, size := l.LogStart(), l.Size()
 	err := r.advanceStart(l, to)
-	if l.Size() < size {
-		r.removeDeleted(l, l.FirstBase())
-	}
 	if err == nil {
 		r.Logger().Info("old records deleted", slog.Int64("from", int64(from)), slog.Int64("to", int64(to)), slog.Int64("bytes", size-l.Size()), slog.String("reason", why))
 	}
