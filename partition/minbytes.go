@@ -64,7 +64,7 @@ func (m *Manager) countNew(ctx context.Context, req *FetchRequest, a *accumulate
 			}
 			res, wait = m.fetchItem(ctx, req, &rest, req.Memory.Some(min(rest.MaxBytes, limit)), noShare, true)
 			a.add(req, i, &res)
-			ready = res.cutShort(req) || a.items[i].bytes > rest.MaxBytes
+			ready = res.cutShort(req) || a.items[i].bytes > rest.MaxBytes || m.rolledBetween(&req.Items[i], rest.Offset)
 			req.Memory.Drop()
 		}
 		if res.Err != nil {
@@ -76,4 +76,15 @@ func (m *Manager) countNew(ctx context.Context, req *FetchRequest, a *accumulate
 		}
 	}
 	return again, a.bytes >= goal || req.reachesMaxRecords(a.records)
+}
+
+// rolledBetween reports whether an offset is in a later segment than the item's. The response cannot
+// include its records, so waiting would only delay them.
+func (m *Manager) rolledBetween(item *FetchItem, later id.Offset) bool {
+	r, err := m.replicas.LookupID(item.Topic, item.TopicID, item.Partition)
+	if err != nil {
+		return true // the full read reports the error
+	}
+	s, err := r.BeginRead(item.LeaderEpoch, true)
+	return err != nil || later > item.Offset && s.Log.BaseOf(later) > item.Offset
 }

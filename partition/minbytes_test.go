@@ -47,3 +47,27 @@ func TestWaitingFetchReadsRecordsAtMostTwice(t *testing.T) {
 		}
 	}
 }
+
+// A response holds records of only one segment per partition. As in Kafka, a roll therefore ends the
+// wait, or the records of the new segment would wait through two fetches.
+func TestRollEndsTheWaitForMinBytes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1, Config{})
+		c.createTopic("t", 1, []int32{1})
+		c.setConfig("t", "segment.bytes", "2500")
+		b, done := c.leader("t", 0), make(chan []FetchResult, 1)
+		go func() {
+			done <- b.m.Fetch(t.Context(), &FetchRequest{Version: 12, MinBytes: 1 << 20, MaxWait: time.Minute, MaxBytes: 1 << 20,
+				Items: []FetchItem{{Topic: "t", LeaderEpoch: -1, MaxBytes: 1 << 20}}})
+		}()
+		for appends := 1; appends <= 3; appends++ {
+			time.Sleep(time.Second)
+			mustProduce(t, b, "t", 0, strings.Repeat("x", 1000))
+			synctest.Wait()
+			if responded, rolled := len(done) > 0, appends == 3; responded != rolled {
+				t.Errorf("after %d appends, responded is %v", appends, responded)
+			}
+		}
+		<-done
+	})
+}
