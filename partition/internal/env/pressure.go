@@ -15,8 +15,8 @@ type Pressure struct {
 }
 
 const (
-	// bytesPerCommit is the bulk work allowed in the time of one commit: 128 MB/s at 1 ms.
-	bytesPerCommit = 128_000
+	// bytesPerCommit is the bulk work allowed in the time of one commit: 320 MB/s at 0.2 ms.
+	bytesPerCommit = 64_000
 	// quietAfter is the time without a commit after which nobody counts as waiting.
 	quietAfter = 250 * time.Millisecond
 	// maxSlowdown bounds the factor by which Pause prolongs work, however slow the disk is.

@@ -21,7 +21,7 @@ func TestPauseFollowsCommitLatency(t *testing.T) {
 				p.Committed(c.commit)
 			}
 			time.Sleep(c.ago)
-			if got := p.Pause(1_280_000, 10*ms).Round(ms); got != c.want {
+			if got := p.Pause(640_000, 10*ms).Round(ms); got != c.want {
 				t.Errorf("%s: paused %v, want %v", name, got, c.want)
 			}
 		})
