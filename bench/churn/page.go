@@ -27,6 +27,7 @@ A value is level if it grew by at most %g%% plus a [fixed margin](churn/gauges.g
 | State | Bound |
 |---|---|
 | IDs and names of deleted topics | The metadata keeps the last 10,000 IDs, and brokers up to 20,000 names. They grow throughout the run, within the margins of the heap and the snapshots. |
+| Console client history | Each node keeps 4,000 clients, in memory and in one of the *other files*. It prefers legacy clients, which replace the others throughout the run. |
 | Console charts | One hour of samples for each existing topic and group. |
 | Raft log | The run takes a snapshot after each MiB. By default, 32 MiB are retained behind a snapshot, in segments of 16 MiB. |
 | Commit journal | Its two files keep the size of their busiest checkpoint interval, up to about 40 MiB each. |
