@@ -44,12 +44,12 @@ const undisturbed = "none"
 
 // background measures the latency of barnabas during each job, relative to that without one.
 func (b *bench) background(ctx context.Context) (string, error) {
+	if err := b.stopKafka(); err != nil {
+		return "", err
+	}
 	t := newTable(fmt.Sprintf("Background work on %d MiB, %d rounds", b.bulkMiB, b.rounds),
 		"System", "Work", "Mean duration s", "p50 ms", "p99 ms", "Ratio to none", "Disk probe p99 ms")
 	for _, s := range b.systems {
-		if s.isKafka() {
-			continue
-		}
 		byJob := map[string][]result{}
 		for range b.rounds {
 			if err := b.backgroundRound(ctx, s, byJob); err != nil {

@@ -14,6 +14,7 @@ import (
 	"os/signal"
 	"path/filepath"
 	"runtime/debug"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -40,7 +41,8 @@ var scenarios = map[string]scenario{
 	"background": (*bench).background,
 }
 
-const allScenarios = "steady,min-bytes,background,max-rate"
+// allScenarios is in the order in which they run. Kafka is stopped in the last two.
+const allScenarios = "steady,min-bytes,max-rate,background"
 
 // bench is the state of one run.
 type bench struct {
@@ -60,7 +62,7 @@ func main() {
 	flag.StringVar(&o.profile, "profile", "", "directory for a CPU profile of the first barnabas node in the steady scenario")
 	flag.IntVar(&o.rate, "rate", 2500, "records per second; it should saturate neither system")
 	flag.IntVar(&o.rounds, "rounds", 3, "rounds per system in each scenario but max-rate")
-	flag.DurationVar(&o.length, "time", time.Minute, "length of a round of the steady scenario")
+	flag.DurationVar(&o.length, "time", 40*time.Second, "length of a round of the steady scenario")
 	flag.DurationVar(&o.step, "step", 20*time.Second, "length of the other rounds")
 	flag.DurationVar(&o.warm, "warm", 10*time.Minute, "longest wait for the JIT compilers of Kafka")
 	flag.IntVar(&o.segmentMiB, "segment", 1, "segment size in MiB; every partition should roll within -step")
@@ -115,7 +117,10 @@ func run(o options, selected []string) (err error) {
 	if err := b.startSystems(ctx); err != nil {
 		return err
 	}
-	for _, name := range selected {
+	for name := range strings.SplitSeq(allScenarios, ",") {
+		if !slices.Contains(selected, name) {
+			continue
+		}
 		section, err := scenarios[name](b, ctx)
 		if err != nil {
 			return fmt.Errorf("%s: %w", name, err)

@@ -117,7 +117,7 @@ func (b *bench) maxRate(ctx context.Context) (string, error) {
 			}
 			return try(rate) // one stall of the machine must not decide the search
 		})
-		if err = errors.Join(err, b.scaleSegments(ctx, s, b.rate)); err != nil {
+		if err = errors.Join(err, b.scaleSegments(ctx, s, b.rate), b.stopKafka()); err != nil {
 			return "", err
 		}
 		t.row("%s | %d | %s | %d | %s", s.name, passed, p99[passed], failed, p99[failed])

@@ -102,7 +102,7 @@ func (b *bench) start(ctx context.Context, s *system, config launch.System) (err
 // warmUp runs the load until Kafka's JIT compilers have little left to do. barnabas has none.
 func (b *bench) warmUp(ctx context.Context, s *system) error {
 	_, err := b.round(ctx, s, load{name: "warm-up", rate: b.rate, during: func(ctx context.Context) error {
-		return jit.Await(s.PIDs(), b.warm, func() error { return lasting(b.step / 2)(ctx) })
+		return jit.Await(s.PIDs(), b.warm, func() error { return lasting(b.step)(ctx) })
 	}})
 	if errors.Is(err, errSaturated) {
 		return fmt.Errorf("%w; lower -rate", err)
@@ -123,6 +123,17 @@ func (b *bench) settle(ctx context.Context) error {
 	}
 	syscall.Sync()
 	return nil
+}
+
+// stopKafka ends Kafka after its last round, because it uses CPU time even while it is idle.
+func (b *bench) stopKafka() error {
+	s := b.systems[0]
+	if !s.isKafka() {
+		return nil
+	}
+	b.systems = b.systems[1:]
+	s.admin.Close()
+	return s.Close()
 }
 
 func (b *bench) stopSystems() (err error) {
