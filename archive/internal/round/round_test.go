@@ -346,3 +346,26 @@ func TestPurgeThatOvertakesTheBarrierMakesThePointPartial(t *testing.T) {
 		}
 	})
 }
+
+func TestRetentionDuringFirstUploadLeavesThePointComplete(t *testing.T) {
+	withPartition(t, "plain", func(t *testing.T, c *testCluster, p *testPartition) {
+		p.beforeRead = func() { p.deleteBelow(min(p.start+4, 12)) }
+		point := c.backUp()
+		if chain := firstChain(point); chain.Start != 12 || chain.End != 20 {
+			t.Errorf("the point has offsets [%d, %d), want [12, 20)", chain.Start, chain.End)
+		}
+		c.checkPoint(point)
+	})
+}
+
+func TestDeletionDuringUploadKeepsStoredRecordsInThePoint(t *testing.T) {
+	withPartition(t, "plain", func(t *testing.T, c *testCluster, p *testPartition) {
+		c.backUp()
+		p.produce(10)
+		p.beforeRead = func() { p.deleteBelow(25) }
+		out := c.leader.round(t.Context())
+		if chain := firstChain(c.leader.previous); out.partial != 1 || chain.Start != 0 || chain.End != 20 {
+			t.Errorf("%d partitions are partial, and the point has offsets [%d, %d); want 1 and [0, 20)", out.partial, chain.Start, chain.End)
+		}
+	})
+}

@@ -44,11 +44,26 @@ func (j *job) uploadNew(ctx context.Context) {
 	if j.err = j.compareWithLog(j.View()); j.err != nil {
 		return
 	}
-	c, err := j.resume(ctx)
-	if err == nil {
-		c, err = j.advance(ctx, c)
+	for {
+		c, err := j.resume(ctx)
+		if err == nil {
+			c, err = j.advance(ctx, c)
+		}
+		if j.chain, j.err = j.finish(ctx, c, err); !j.cutAgain() {
+			return
+		}
 	}
-	j.chain, j.err = j.finish(ctx, c, err)
+}
+
+// cutAgain takes a new cut if retention overtook an upload that began at the log start offset, and
+// reports whether to repeat the upload. A chain with stored records is not restarted, because the
+// point would lose them to a deletion that came after its barrier.
+func (j *job) cutAgain() bool {
+	start := j.start
+	if !errors.Is(j.err, tier.ErrDeleted) || j.Previous.End > start || j.hasRemote() || j.overBudget() {
+		return false
+	}
+	return j.takeCut() == nil && j.start > start
 }
 
 // rewrite is the second pass. It seals, merges or renews a chain that is already complete.
