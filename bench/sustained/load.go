@@ -62,6 +62,7 @@ type result struct {
 	disk    series  // of the probe's syncs
 	cpu     float64 // cores used by all brokers
 	jit     float64 // the share of cpu that JIT compilers used
+	steal   float64 // the share of the machine's CPU time that its hypervisor withheld
 	deleted int64   // records, by retention; only steady rounds count them
 }
 
@@ -154,6 +155,10 @@ func (b *bench) round(parent context.Context, s *system, l load) (r result, err 
 	defer o.producer.Close()
 	ctx, stop := context.WithCancelCause(parent)
 	defer stop(nil)
+	stolenBefore, err := stolen()
+	if err != nil {
+		return r, err
+	}
 	var clients errgroup.Group
 	var from time.Duration
 	o.start = time.Now()
@@ -188,8 +193,10 @@ func (b *bench) round(parent context.Context, s *system, l load) (r result, err 
 		return r, fmt.Errorf("%s, %s at %d/s: %w", s.name, l.name, l.rate, err)
 	}
 	r.records, r.disk = records.window(from, r.length), r.disk.window(from, r.length)
+	stolenAfter, err := stolen()
+	r.steal = (stolenAfter - stolenBefore).Seconds() / time.Since(o.start).Seconds()
 	b.progress(s, l, r)
-	return r, nil
+	return r, err
 }
 
 // metered returns the CPU time that the brokers use while work runs.
@@ -207,8 +214,8 @@ func (s *system) metered(work func() error) (time.Duration, error) {
 
 func (b *bench) progress(s *system, l load, r result) {
 	d := r.records.sorted()
-	fmt.Fprintf(os.Stderr, "%s, %s at %d/s for %.0f s: p50 %.1f, p99 %.1f, p99.9 %.1f ms; disk p99 %.1f ms; %.2f cores, JIT %.0f%%\n",
-		s.name, l.name, l.rate, r.length.Seconds(), d.ms(50), d.ms(99), d.ms(99.9), r.disk.sorted().ms(99), r.cpu, 100*r.jit)
+	fmt.Fprintf(os.Stderr, "%s, %s at %d/s for %.0f s: p50 %.1f, p99 %.1f, p99.9 %.1f ms; disk p99 %.1f ms; %.2f cores, JIT %.0f%%, steal %.0f%%\n",
+		s.name, l.name, l.rate, r.length.Seconds(), d.ms(50), d.ms(99), d.ms(99.9), r.disk.sorted().ms(99), r.cpu, 100*r.jit, 100*r.steal)
 	if b.verbose {
 		fmt.Fprintf(os.Stderr, "  records %3.0f\n  disk    %3.0f\n", r.records.perSecond(100), r.disk.perSecond(100))
 	}

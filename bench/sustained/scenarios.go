@@ -36,7 +36,7 @@ func (b *bench) steady(ctx context.Context) (string, error) {
 		return "", err
 	}
 	t := newTable(fmt.Sprintf("Steady load, %d rounds of %.0f s", b.rounds, b.length.Seconds()),
-		"System", "p50 ms", "p99 ms", "Ratio", "p99.9 ms", "Ratio", "Maximum ms", "Disk probe p99, p99.9 ms", "Cores", "JIT %", "Memory MB")
+		"System", "p50 ms", "p99 ms", "Ratio", "p99.9 ms", "Ratio", "Maximum ms", "Disk probe p99, p99.9 ms", "Cores", "JIT %", "Steal %", "Memory MB")
 	for i, s := range b.systems {
 		r := pooled(all[i])
 		if r.deleted == 0 {
@@ -47,9 +47,9 @@ func (b *bench) steady(ctx context.Context) (string, error) {
 		if err != nil {
 			return "", err
 		}
-		t.row("%s | %.1f | %.1f | %s | %.1f | %s | %.0f | %.1f, %.1f | %.2f | %.0f | %d", s.name, records.ms(50),
+		t.row("%s | %.1f | %.1f | %s | %.1f | %s | %.0f | %.1f, %.1f | %.2f | %.0f | %.0f | %d", s.name, records.ms(50),
 			records.ms(99), ratio(all[i], all[0], latency(99)), records.ms(99.9), ratio(all[i], all[0], latency(99.9)),
-			records.ms(100), disk.ms(99), disk.ms(99.9), r.cpu, 100*r.jit, memory/1e6)
+			records.ms(100), disk.ms(99), disk.ms(99.9), r.cpu, 100*r.jit, 100*r.steal, memory/1e6)
 		b.traces = append(b.traces, trace{s.name, r})
 	}
 	return t.String() + plotLinks, nil
@@ -99,9 +99,6 @@ func (b *bench) maxRate(ctx context.Context) (string, error) {
 	for _, s := range b.systems {
 		p99 := map[int]string{}
 		try := func(rate int) (bool, error) {
-			if err := b.scaleSegments(ctx, s, rate); err != nil {
-				return false, err
-			}
 			r, err := b.round(ctx, s, load{name: "max-rate", rate: rate, during: lasting(b.step)})
 			if errors.Is(err, errSaturated) {
 				p99[rate] = "saturated"
@@ -112,6 +109,9 @@ func (b *bench) maxRate(ctx context.Context) (string, error) {
 			return ms < p99LimitMs, err
 		}
 		passed, failed, err := search(b.rate, func(rate int) (bool, error) {
+			if err := b.scaleSegments(ctx, s, rate); err != nil {
+				return false, err
+			}
 			if ok, err := try(rate); ok || err != nil {
 				return ok, err
 			}
@@ -125,10 +125,25 @@ func (b *bench) maxRate(ctx context.Context) (string, error) {
 	return t.String(), nil
 }
 
-// scaleSegments makes the partitions roll as often at a higher rate as at -rate.
+// scaleSegments makes the partitions roll as often at a higher rate as at -rate. A lower size would
+// make them all roll in the same instant from then on, so each gets another fraction of a segment.
 func (b *bench) scaleSegments(ctx context.Context, s *system, rate int) error {
 	bytes := b.segmentMiB << 20 * max(rate, b.rate) / b.rate
-	return s.configure(ctx, loadTopic, "segment.bytes", fmt.Sprint(bytes))
+	if err := s.configure(ctx, loadTopic, "segment.bytes", fmt.Sprint(bytes)); err != nil {
+		return err
+	}
+	c, err := s.client(kgo.DefaultProduceTopic(loadTopic), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchMaxBytes(64<<10))
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	failure := kgo.AbortingFirstErrPromise(c)
+	for p := range loadPartitions {
+		for range bytes / recordSize * p / loadPartitions {
+			c.Produce(ctx, &kgo.Record{Partition: int32(p), Value: value}, failure.Promise())
+		}
+	}
+	return failure.Err()
 }
 
 // search doubles or halves a rate until it has seen both outcomes, and then bisects until they are

@@ -64,6 +64,7 @@ func pooled(rounds []result) (all result) {
 		all.disk = append(all.disk, r.disk.shifted(all.length)...)
 		all.length += r.length
 		all.jit += r.jit / float64(len(rounds))
+		all.steal += r.steal / float64(len(rounds))
 		all.deleted += r.deleted
 		cpuSeconds += r.cpu * r.length.Seconds()
 	}
