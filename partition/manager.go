@@ -32,6 +32,7 @@ type Manager struct {
 	env      *env.Env
 	restored func() bool // Deps.RolledBack
 	small    *log.SmallSegments
+	rolls    chan struct{} // log.Config.RollSlots
 
 	dirs     *logdir.Set
 	replicas *replica.Set
@@ -78,7 +79,8 @@ func New(cfg Config, deps Deps) (*Manager, error) {
 	replicas := replica.NewSet(e, dirs)
 	m := &Manager{
 		cfg: cfg, env: e, restored: deps.RolledBack, small: &log.SmallSegments{Own: 16, Each: 4096, All: 100_000},
-		dirs: dirs, replicas: replicas, sessions: fetchsession.NewCache(e, replicas), markers: markers.NewWriter(e, replicas),
+		rolls: make(chan struct{}, 1),
+		dirs:  dirs, replicas: replicas, sessions: fetchsession.NewCache(e, replicas), markers: markers.NewWriter(e, replicas),
 		jobs: maintenance.NewJobs(e, replicas), deleter: maintenance.NewDeleter(e, replicas, dirs), mirrors: mirror.NewSet(e), work: newWorkQueue(),
 		budget:   maintenance.NewProducerBudget(e, cfg.MaxProducerBytes),
 		restores: restore.NewDownloads(e), checkpointDue: task.NewSignal(), diskUnwritable: task.NewSignal(), ready: make(chan struct{}), silent: make(chan struct{}),

@@ -30,7 +30,7 @@ func (m *Manager) configOf(v *state.View, topic string, tid id.TopicID) *replica
 		Unclean:     v.UncleanElection(topic, m.cfg.UncleanElection),
 		Log: log.Config{
 			SegmentBytes: m.cfg.SegmentBytes, SegmentMs: m.cfg.SegmentMs, JitterMs: m.cfg.SegmentJitterMs, IndexIntervalBytes: m.cfg.IndexIntervalBytes,
-			BackgroundRolls: true, Small: m.small, TopicID: tid, Logger: m.env.Log,
+			BackgroundRolls: true, RollSlots: m.rolls, Small: m.small, TopicID: tid, Logger: m.env.Log,
 		},
 	}
 	self, _ := m.env.Self()

@@ -8,10 +8,12 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/partition/internal/journal"
 	"github.com/barnabas-mq/barnabas/partition/record"
@@ -170,6 +172,30 @@ func TestBackgroundRollDoesNotSyncInAppend(t *testing.T) {
 	if sealed := len(l.view.Load().sealed); sealed != 1 || syncs != 2 {
 		t.Errorf("%d rolls took %d syncs, want one each for the new segment and its directory", sealed, syncs)
 	}
+}
+
+func TestBackgroundRollsTakeTurns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var begun atomic.Int32
+		disk, slots := make(chan struct{}), make(chan struct{}, 1)
+		for range 3 {
+			l, _ := open(t, vfs.WithFaults(vfs.NewMem(nil), func(op vfs.Op) error {
+				if op.Kind == vfs.OpSync && strings.HasSuffix(op.Name, indexSuffix) {
+					begun.Add(1)
+					<-disk
+				}
+				return nil
+			}), Config{SegmentBytes: 100, BackgroundRolls: true, RollSlots: slots})
+			commitBatches(t, l, 2, "a")
+		}
+		synctest.Wait()
+		atOnce := begun.Load()
+		close(disk)
+		synctest.Wait()
+		if atOnce != 1 || begun.Load() != 3 {
+			t.Errorf("%d rolls synced at once and %d in all, want 1 and 3", atOnce, begun.Load())
+		}
+	})
 }
 
 func TestCloseReportsAFailedRoll(t *testing.T) {

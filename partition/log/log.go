@@ -57,6 +57,9 @@ type Config struct {
 	KeepsDeleted bool
 	// BackgroundRolls lets an append that rolls the segment return before the indexes are durable.
 	BackgroundRolls bool
+	// RollSlots is a semaphore that the logs of a broker share. Its capacity, at least 1, bounds the
+	// rolls that sync in the background at once. Default: no bound.
+	RollSlots chan struct{}
 	// TopicID, unless zero, is kept in partition.metadata; Open refuses a directory of another topic.
 	TopicID id.TopicID
 	// EpochsBelow exceeds every leader epoch assigned so far. Open treats epochs that reach it as

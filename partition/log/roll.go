@@ -115,7 +115,7 @@ func (l *Log) rollForAppend(v *view, now int64) (*view, error) {
 	l.rolls.queue = append(l.rolls.queue, staged)
 	l.rolls.mu.Unlock()
 	if !l.rolls.manual {
-		go l.finishRolls() // an error fails the log
+		go l.finishRollsInTurn(l.writer.cfg.RollSlots)
 	}
 	return staged.after, nil
 }
@@ -141,6 +141,16 @@ func (l *Log) stageRoll(v *view) (r stagedRoll, err error) {
 	replace(segmentPath(l.dir, v.end, producersSuffix), l.encodeProducers())
 	replace(filepath.Join(l.dir, checkpointFile), checkpointAt(v).encode())
 	return r, err
+}
+
+// finishRollsInTurn waits for a slot, because segment.ms makes all partitions of a topic roll together,
+// and their syncs would delay the appends that have yet to roll. Other callers of finishRolls need none.
+func (l *Log) finishRollsInTurn(slots chan struct{}) {
+	if slots != nil {
+		slots <- struct{}{}
+		defer func() { <-slots }()
+	}
+	_ = l.finishRolls() // an error fails the log
 }
 
 // finishRolls makes the files of all earlier rolls durable. After an error the log has failed.
