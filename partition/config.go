@@ -61,7 +61,7 @@ type Config struct {
 	// BackupInterval is backup.interval.ms. Compaction waits for the backup, for at most an hour
 	// longer than this. It applies only with Deps.Remote.
 	BackupInterval time.Duration
-	// SegmentJitterMs is log.roll.jitter.ms [segment.jitter.ms]. Default 0.
+	// SegmentJitterMs is log.roll.jitter.ms [segment.jitter.ms]. Default: a tenth of SegmentMs, at most a minute.
 	SegmentJitterMs int64
 	// DeleteDelay is log.segment.delete.delay.ms [file.delete.delay.ms]. Default 0.
 	DeleteDelay time.Duration

@@ -49,6 +49,24 @@ func TestSettingsReachTheReplica(t *testing.T) {
 	})
 }
 
+func TestRollsAreSpreadByDefault(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1, shortTimeouts)
+		c.createTopic("t", 1, []int32{1})
+		b := c.leader("t", 0)
+		awaitJitter := func(ms int64) {
+			b.awaitConfig("t", func(c *replica.TopicConfig) bool { return c.Log.JitterMs == ms })
+		}
+		awaitJitter(60_000)
+		c.setConfig("t", "segment.ms", "30000")
+		awaitJitter(3_000)
+		c.setConfig("t", "segment.ms", "3600000")
+		awaitJitter(60_000)
+		c.setConfig("t", "segment.jitter.ms", "1")
+		awaitJitter(1)
+	})
+}
+
 // Topic settings bound how early and how late a superseded record is removed.
 func TestWhenRecordsAreCompacted(t *testing.T) {
 	const hour = "3600000"

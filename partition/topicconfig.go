@@ -53,6 +53,7 @@ func (m *Manager) configOf(v *state.View, topic string, tid id.TopicID) *replica
 	values.ifDynamic(setting.SegmentBytes, func(n int64) { c.Log.SegmentBytes = n })
 	values.ifDynamic(setting.SegmentMs, func(n int64) { c.Log.SegmentMs = n })
 	values.ifDynamic(setting.SegmentJitterMs, func(n int64) { c.Log.JitterMs = n })
+	c.Log.JitterMs = cmp.Or(c.Log.JitterMs, defaultJitterMs(c.Log.SegmentMs))
 	values.ifDynamic(setting.IndexIntervalBytes, func(n int64) { c.Log.IndexIntervalBytes = n })
 	values.ifDynamic(setting.MessageTimestampDifferenceMaxMs, func(n int64) { c.Before, c.After = max(n, 1), max(n, 1) }) // deprecated; the next two override it
 	values.ifDynamic(setting.MessageTimestampBeforeMaxMs, func(n int64) { c.Before = max(n, 1) })
@@ -95,6 +96,16 @@ func (m *Manager) configOf(v *state.View, topic string, tid id.TopicID) *replica
 		}
 	}
 	return c
+}
+
+// defaultJitterMs keeps a topic's partitions from all rolling within one produce request, which would
+// wait for each roll in turn. A segmentMs of 0 stands for the default of a week.
+func defaultJitterMs(segmentMs int64) int64 {
+	const longest = 60_000
+	if segmentMs == 0 {
+		return longest
+	}
+	return min(segmentMs/10, longest)
 }
 
 // localDeleteDelay is the delete delay of a topic if the metadata does not track it, and otherwise 0.

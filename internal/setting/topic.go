@@ -330,7 +330,7 @@ var (
 	SegmentJitterMs = topic(Definition{
 		Name: "segment.jitter.ms", Broker: "log.roll.jitter.ms", Since: "0.8.2",
 		Type: Long, Default: "0", Valid: atLeast(0),
-		Help: "Maximum random time subtracted from segment.ms.",
+		Help: "Maximum random time subtracted from segment.ms. 0 selects a tenth of segment.ms, at most a minute; 1 disables jitter.",
 		File: File{
 			Help: "Maximum random jitter of the segment roll time. Overrides log.roll.jitter.hours.",
 			Coarser: []Synonym{

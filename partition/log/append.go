@@ -301,7 +301,9 @@ func (l *Log) mustRoll(v *view, b record.Batch, size int64, last id.Offset, now 
 	} else if now == math.MinInt64 {
 		age = 0
 	}
-	return a.size+size > l.writer.cfg.SegmentBytes || age > l.writer.cfg.SegmentMs-l.jitter(a.base)
+	remaining := l.writer.cfg.SegmentMs - max(age, 0)
+	expired := remaining < max(l.writer.cfg.JitterMs, 0) && remaining < l.jitter(a.base) // most appends need no hash
+	return expired || a.size+size > l.writer.cfg.SegmentBytes
 }
 
 // jitter returns a segment's roll jitter in milliseconds, a stable hash of directory and base.

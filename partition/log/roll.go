@@ -143,7 +143,7 @@ func (l *Log) stageRoll(v *view) (r stagedRoll, err error) {
 	return r, err
 }
 
-// finishRollsInTurn waits for a slot, because segment.ms makes all partitions of a topic roll together,
+// finishRollsInTurn waits for a slot, because the partitions of a topic roll at about the same time,
 // and their syncs would delay the appends that have yet to roll. Other callers of finishRolls need none.
 func (l *Log) finishRollsInTurn(slots chan struct{}) {
 	if slots != nil {
