@@ -61,7 +61,7 @@ func main() {
 	flag.StringVar(&o.results, "results", "", "Markdown file whose results are replaced if the whole run succeeds; the plots are written beside it")
 	flag.StringVar(&o.profile, "profile", "", "directory for a CPU profile of the first barnabas node in the steady scenario")
 	flag.IntVar(&o.rate, "rate", 2500, "records per second; it should saturate neither system")
-	flag.IntVar(&o.rounds, "rounds", 3, "rounds per system in each scenario but max-rate")
+	flag.IntVar(&o.rounds, "rounds", 5, "rounds per system in each scenario but max-rate")
 	flag.DurationVar(&o.length, "time", 40*time.Second, "length of a round of the steady scenario")
 	flag.DurationVar(&o.step, "step", 16*time.Second, "length of the other rounds")
 	flag.DurationVar(&o.warm, "warm", 10*time.Minute, "longest wait for the JIT compilers of Kafka")
