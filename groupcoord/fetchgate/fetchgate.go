@@ -36,6 +36,13 @@ const (
 type Position struct {
 	id.TopicPartition
 	Offset id.Offset
+	// HighWatermark is that of the response, or 0 if it is unknown.
+	HighWatermark id.Offset
+}
+
+// advancedSince reports whether p is past every record that an earlier response could contain.
+func (p Position) advancedSince(earlier Position) bool {
+	return earlier.HighWatermark > 0 && p.Offset > earlier.HighWatermark
 }
 
 // Fetch is a request whose response is ready.
@@ -57,7 +64,7 @@ type Delay struct {
 
 // claim is a fetched partition that a session at the connection's host owns.
 type claim struct {
-	id.TopicPartition
+	Position
 	group string
 	owner *state.Session
 }
@@ -84,7 +91,7 @@ func (c *Conn) Observe(v *state.View, f Fetch, now time.Duration) {
 	for _, p := range f.Positions {
 		v.ClaimsFrom(f.Host, p.Topic, p.Partition, func(group string, owner *state.Session) {
 			if v.Generation(owner.ID, group) != nil || v.MemberDialect(owner.ID, group) != state.DialectUnknown {
-				c.claims = append(c.claims, claim{p.TopicPartition, group, owner})
+				c.claims = append(c.claims, claim{p, group, owner})
 			}
 		})
 	}
@@ -110,23 +117,26 @@ func (c *Conn) Delayed(v *state.View, now time.Duration) *Delay {
 // partition that has passed from that session to another member. If the client ID names a group, only
 // that group's sessions count.
 func (c *Conn) fence(v *state.View, named *state.Legacy, f Fetch, now time.Duration) *Delay {
-	lost := map[id.TopicPartition]string{} // to the group
+	lost := map[id.TopicPartition]claim{}
 	for _, cl := range c.claims {
 		if f.Arrived-c.answered < time.Duration(cl.owner.TimeoutMs)*time.Millisecond/2 {
 			continue
 		}
 		if _, alive := v.Session(cl.owner.ID); !alive && (named == nil || named.Group == cl.group) {
-			lost[cl.TopicPartition] = cl.group
+			lost[cl.TopicPartition] = cl
 		}
 	}
 	var d *Delay
 	for _, p := range f.Positions {
-		group, ok := lost[p.TopicPartition]
-		if !ok || !takenOver(v, group, p) || named == nil && resumesOtherGroup(v, f.Host, group, p) {
+		cl, ok := lost[p.TopicPartition]
+		if !ok || p.advancedSince(cl.Position) { // a woken member continues where it stopped
+			continue
+		}
+		if !takenOver(v, cl.group, p) || named == nil && resumesOtherGroup(v, f.Host, cl.group, p) {
 			continue
 		}
 		if d == nil {
-			d = &Delay{Gate: state.GateFence, Group: group, until: now + MaxDelay}
+			d = &Delay{Gate: state.GateFence, Group: cl.group, until: now + MaxDelay}
 		}
 		d.Partitions = append(d.Partitions, p.TopicPartition)
 	}

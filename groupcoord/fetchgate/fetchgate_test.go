@@ -25,6 +25,7 @@ type group struct {
 	state *state.State
 	now   time.Duration
 	conn  Conn
+	end   id.Offset // high watermark
 	owner *pb.Origin
 }
 
@@ -80,7 +81,7 @@ func (g *group) expire() {
 }
 
 func (g *group) observe(clientID string, offset id.Offset) {
-	g.conn.Observe(g.state.View(), Fetch{clientID, host, g.now, []Position{{id.TopicPartition{Topic: "t"}, offset}}}, g.now)
+	g.conn.Observe(g.state.View(), Fetch{clientID, host, g.now, []Position{{id.TopicPartition{Topic: "t"}, offset, g.end}}}, g.now)
 }
 
 // fetch returns the delay of one response, up to a minute.
@@ -126,6 +127,22 @@ func TestFenceSurvivesAStaleCommit(t *testing.T) {
 	g.apply(&pb.Command{Body: &pb.Command_SetZnode{SetZnode: &pb.SetZnode{Path: "/consumers/g/offsets/t/0", Data: []byte("50"), Version: -1}}})
 	if got := g.fetch("app", 50); got != MaxDelay {
 		t.Errorf("delayed by %v, want %v", got, MaxDelay)
+	}
+}
+
+// A successor that reuses an idle connection may also commit before it fetches.
+func TestFenceSparesAFetcherThatAdvanced(t *testing.T) {
+	for offset, want := range map[id.Offset]time.Duration{60: MaxDelay, 61: 0} {
+		g := newGroup(t, jvm)
+		g.end = 60
+		g.fetch("app", 50)
+		g.now, g.end = g.now+10*time.Second, 200
+		g.expire()
+		g.claim(g.join(jvm))
+		g.apply(&pb.Command{Body: &pb.Command_SetZnode{SetZnode: &pb.SetZnode{Path: "/consumers/g/offsets/t/0", Data: fmt.Append(nil, offset), Version: -1}}})
+		if got := g.fetch("app", offset); got != want {
+			t.Errorf("offset %d: delayed by %v, want %v", offset, got, want)
+		}
 	}
 }
 
