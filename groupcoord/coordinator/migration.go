@@ -416,7 +416,9 @@ func (c *migration) sync(g *group.Group, r core.Request, req *kmsg.SyncGroupRequ
 	case e != nil:
 	case req.ProtocolType != nil && *req.ProtocolType != "consumer" || req.Protocol != nil && *req.Protocol != m.Protocols[0].Name:
 		e = kerr.InconsistentGroupProtocol
-	case g.Current().Generation > m.Consumer.Epoch && m.Consumer.State != state.MemberUnrevoked:
+	case c.awaitsFirstPartitions(g, m) && c.Postpone(g, r):
+		return
+	case c.firstPartitionsFree(g, m), g.Current().Generation > m.Consumer.Epoch && m.Consumer.State != state.MemberUnrevoked:
 		c.startRejoinTimer(g, m)
 		e = kerr.RebalanceInProgress
 	}

@@ -231,7 +231,13 @@ func (c *Groups) Setting(group, name string, broker int64) int64 {
 // Gather briefly parks a request that needs a new assignment, so that members that start together
 // share an epoch. It reports whether it parked r.
 func (c *Groups) Gather(g *Group, r core.Request) bool {
-	if c.Config.Settle <= 0 || g.Admitting {
+	return !g.Admitting && c.Postpone(g, r)
+}
+
+// Postpone is Gather, but also parks a request that has just been admitted. It is dispatched again
+// within a second.
+func (c *Groups) Postpone(g *Group, r core.Request) bool {
+	if c.Config.Settle <= 0 {
 		return false
 	}
 	if len(g.Gathered) == 0 {

@@ -1,0 +1,37 @@
+package coordinator
+
+import (
+	"time"
+
+	"github.com/barnabas-mq/barnabas/groupcoord/core"
+	"github.com/barnabas-mq/barnabas/groupcoord/group"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+// ZooKeeper-based consumers release a joining member's partitions at once, but a classic member
+// would learn of that only from its next heartbeat, 3 s later by default. Its first SyncGroup
+// therefore waits for the partitions, and then makes it rejoin.
+
+// maxFirstSyncWait limits that wait, because a member may get no partitions at all.
+const maxFirstSyncWait = 2 * time.Second
+
+// isIdleNewcomer reports whether a member has joined a mixed group only once, and got no partitions.
+func (c *migration) isIdleNewcomer(g *group.Group, m *state.Member) bool {
+	return m.Consumer.Previous == 0 && len(m.Consumer.Assigned)+len(m.Consumer.Revoking) == 0 && c.Others.Assigns(g.Name)
+}
+
+// firstPartitionsFree reports whether an idle newcomer would get all its partitions by rejoining.
+func (c *migration) firstPartitionsFree(g *group.Group, m *state.Member) bool {
+	return c.isIdleNewcomer(g, m) && len(m.Consumer.Target) > 0 && !c.waiting(g, m)
+}
+
+// awaitsFirstPartitions reports whether a member's SyncGroup should be postponed.
+func (c *migration) awaitsFirstPartitions(g *group.Group, m *state.Member) bool {
+	s := g.Sessions[m.ID]
+	if s == nil || s.SyncBy == core.Never || !c.isIdleNewcomer(g, m) || c.firstPartitionsFree(g, m) {
+		return false
+	}
+	joined := s.SyncBy - group.Milliseconds(m.RebalanceMs)
+	nearRemoval := min(s.Ends, s.SyncBy)-c.Now < maxFirstSyncWait
+	return c.Now < joined+maxFirstSyncWait && !nearRemoval
+}
