@@ -3,7 +3,7 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 dir=${BARNABAS_TOOLS:-$PWD/.tools}
-release=${1:-$(sed -n 's/^const ReleasedCommit = "\(.*\)"/\1/p' integration/harness/build.go)}
+release=${1:-$(awk 'END { print $3 }' internal/testtool/releases/releases.txt)}
 module=$(go list -m)
 
 if ! git cat-file -e "$release^{commit}" 2>/dev/null; then
@@ -23,8 +23,8 @@ if [ ! -e "$api" ]; then
 fi
 
 report=$("$dir/bin/apidiff" -m -incompatible "$api" "$module" 2> >(grep -v '^Ignoring internal package' >&2))
-# These constants name the newest feature level, version and release, so they change by design.
-if grep -Ev -e '^$' -e '/(raftmeta/state\.MaxLevel|cli\.Version|integration/harness\.ReleasedCommit): value changed' <<<"$report"; then
+# These constants name the newest feature level and version, so they change by design.
+if grep -Ev -e '^$' -e '/(raftmeta/state\.MaxLevel|cli\.Version): value changed' <<<"$report"; then
 	echo "apidiff: these changes break programs written against commit $release; keep the old identifiers as aliases or wrappers" >&2
 	exit 1
 fi

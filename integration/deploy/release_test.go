@@ -11,6 +11,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/integration/harness"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
+	"github.com/barnabas-mq/barnabas/internal/testtool/releases"
 )
 
 // currentDist is the directory with this tree's release files, once they exist. The tests run one at a time.
@@ -27,17 +28,17 @@ func currentRelease(t *testing.T) string {
 
 // previousRelease packages the last release's binary, unit, scripts and chart, and caches the result.
 func previousRelease(t *testing.T) string {
-	out := filepath.Join(testtool.Dir(t), "dist-"+harness.ReleasedCommit[:12])
+	out := filepath.Join(testtool.Dir(t), "dist-"+releases.Last().Commit[:12])
 	if _, err := os.Stat(filepath.Join(out, "SHA256SUMS")); err == nil { // written last
 		return out
 	}
 	binary := os.Getenv("BARNABAS_PREVIOUS_BIN")
 	if binary == "" {
-		binary, _ = harness.OfCommit(t, harness.ReleasedCommit)
+		binary, _ = harness.OfCommit(t, releases.Last().Commit)
 	}
 	source := t.TempDir()
 	execute(t, "git", "clone", "--quiet", "--shared", "--no-checkout", testtool.Root(t), source)
-	execute(t, "git", "-C", source, "checkout", "--quiet", harness.ReleasedCommit)
+	execute(t, "git", "-C", source, "checkout", "--quiet", releases.Last().Commit)
 	packageBinary(t, source, binary, out)
 	return out
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/integration/harness"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
+	"github.com/barnabas-mq/barnabas/internal/testtool/releases"
 )
 
 // passwordSource is a cluster with the topic orders and a SASL listener for the user mirror.
@@ -102,7 +103,7 @@ func TestCredentialsStayOffTheDisk(t *testing.T) {
 
 func TestUpgradeEncryptsCredentials(t *testing.T) {
 	t.Parallel()
-	released, _ := harness.OfCommit(t, harness.SecondReleaseCommit)
+	released, _ := harness.OfCommit(t, releases.Named("0.2.0").Commit)
 	from, c := startPasswordSource(t, "hunter2"), harness.Prepare(t, harness.Options{})
 	n := c.Nodes[0]
 	n.Use(released)

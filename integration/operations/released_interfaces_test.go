@@ -17,6 +17,7 @@ import (
 	"github.com/barnabas-mq/barnabas/integration/harness"
 	"github.com/barnabas-mq/barnabas/integration/internal/fixture"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
+	"github.com/barnabas-mq/barnabas/internal/testtool/releases"
 )
 
 // These tests compare the interfaces of this build with those of the last release. tools/apidiff.sh
@@ -24,7 +25,7 @@ import (
 
 func releasedBuild(t *testing.T) (barnabas, replay string) {
 	t.Helper()
-	return harness.OfCommit(t, harness.ReleasedCommit)
+	return harness.OfCommit(t, releases.Last().Commit)
 }
 
 func outputOf(t *testing.T, program string, args ...string) string {
@@ -104,9 +105,9 @@ func declaredIn(t *testing.T, where, pattern string) []string {
 // in the source.
 func TestReleasedMetricNamesAndJSONFieldsRemain(t *testing.T) {
 	t.Parallel()
-	harness.NeedCommit(t, harness.ReleasedCommit)
+	harness.NeedCommit(t, releases.Last().Commit)
 	const names = `"(barnabas|kafka)_[a-z_]+"|json:"[A-Za-z_]+`
-	if err := stillOffered(declaredIn(t, harness.ReleasedCommit, names), declaredIn(t, "--untracked", names), "barnabas_raft_term", "json:mood"); err != nil {
+	if err := stillOffered(declaredIn(t, releases.Last().Commit, names), declaredIn(t, "--untracked", names), "barnabas_raft_term", "json:mood"); err != nil {
 		t.Error(err)
 	}
 }
@@ -114,8 +115,8 @@ func TestReleasedMetricNamesAndJSONFieldsRemain(t *testing.T) {
 func TestReleasedRoutesMetricsAndProtocolVersionsRemain(t *testing.T) {
 	t.Parallel()
 	released, _ := releasedBuild(t)
-	routes := append(declaredIn(t, harness.ReleasedCommit, `"(GET|POST) /[^"]*"`), "GET /metrics?partitions=true")
-	for _, form := range declaredIn(t, harness.ReleasedCommit, `change\{name: "[a-z-]+"`) {
+	routes := append(declaredIn(t, releases.Last().Commit, `"(GET|POST) /[^"]*"`), "GET /metrics?partitions=true")
+	for _, form := range declaredIn(t, releases.Last().Commit, `change\{name: "[a-z-]+"`) {
 		routes = append(routes, "GET /change/"+strings.TrimPrefix(form, "change{name: ")+"?topic=t&group=g")
 	}
 	start := func(binary string) *harness.Node {

@@ -18,7 +18,9 @@ import (
 	"github.com/barnabas-mq/barnabas/integration/internal/fixture"
 	"github.com/barnabas-mq/barnabas/integration/member"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
+	"github.com/barnabas-mq/barnabas/internal/testtool/releases"
 	"github.com/barnabas-mq/barnabas/raftmeta"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 // A rolling upgrade and rollback under load, with a mixed group, loses no record. Both builds
@@ -40,24 +42,26 @@ func TestUpgradeNodeByNodeAndBack(t *testing.T) {
 	}
 }
 
-// A cluster of each release is upgraded and rolled back under load. After a second upgrade its
-// feature level is raised, which migrates its data, and it restarts from that.
 func TestUpgradeFromReleaseAndRollback(t *testing.T) {
 	t.Parallel()
-	for version, commit := range map[string]string{
-		"0.1.0": harness.FirstReleaseCommit,
-		"0.2.0": harness.SecondReleaseCommit,
-		"0.3.0": harness.ReleasedCommit,
-	} {
-		t.Run(version, func(t *testing.T) {
+	upgradeFromRelease(t, releases.Last())
+}
+
+func TestUpgradeFromOlderReleasesAndRollback(t *testing.T) {
+	t.Parallel()
+	all := releases.All()
+	for _, release := range all[:len(all)-1] {
+		t.Run(release.Version, func(t *testing.T) {
 			t.Parallel()
-			upgradeFromRelease(t, commit)
+			upgradeFromRelease(t, release)
 		})
 	}
 }
 
-func upgradeFromRelease(t *testing.T, commit string) {
-	released, releasedReplay := harness.OfCommit(t, commit)
+// upgradeFromRelease upgrades a cluster and rolls it back under load. After a second upgrade it
+// raises the feature level, if this build has a higher one, and restarts from the migrated data.
+func upgradeFromRelease(t *testing.T, release releases.Release) {
+	released, releasedReplay := harness.OfCommit(t, release.Commit)
 	c := upgradeAndBack(t, released, releasedReplay)
 	for _, n := range c.Nodes {
 		n.Use(harness.Binary(t, false))
@@ -71,7 +75,7 @@ func upgradeFromRelease(t *testing.T, commit string) {
 		_, err := os.Stat(filepath.Join(fixture.RaftDir(n), "stable.db"))
 		return err
 	}
-	if commit == harness.FirstReleaseCommit && migrated(c.Node(1)) == nil {
+	if release.Level < state.Release02Level && migrated(c.Node(1)) == nil {
 		t.Error("term and vote were migrated before the feature level was raised")
 	}
 	outputOf(t, harness.Binary(t, false), "cluster", "level", "-a", c.Node(1).Admin)
