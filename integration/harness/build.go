@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"sync"
 	"syscall"
@@ -16,16 +17,19 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// built has the names of what this process has built.
+// built has the paths of what this process has built.
 var built sync.Map
 
-// buildOnce builds bin/test/name once per process and returns its path. A file lock serializes
-// builds across processes.
+// buildOnce builds bin/test/name once per process and returns its path.
 func buildOnce(t testing.TB, name string, build func(root, to string)) string {
 	t.Helper()
-	root := testtool.Root(t)
-	to := filepath.Join(root, "bin", "test", name)
-	if _, done := built.Load(name); done {
+	return buildOnceAt(t, filepath.Join(testtool.Root(t), "bin", "test", name), build)
+}
+
+// buildOnceAt is buildOnce for any path. A file lock serializes builds across processes.
+func buildOnceAt(t testing.TB, to string, build func(root, to string)) string {
+	t.Helper()
+	if _, done := built.Load(to); done {
 		return to
 	}
 	if err := os.MkdirAll(filepath.Dir(to), 0o755); err != nil {
@@ -39,9 +43,9 @@ func buildOnce(t testing.TB, name string, build func(root, to string)) string {
 	if err := syscall.Flock(int(lock.Fd()), syscall.LOCK_EX); err != nil {
 		t.Fatal(err)
 	}
-	if _, done := built.Load(name); !done {
-		build(root, to)
-		built.Store(name, true)
+	if _, done := built.Load(to); !done {
+		build(testtool.Root(t), to)
+		built.Store(to, true)
 	}
 	return to
 }
@@ -117,7 +121,8 @@ func NeedCommit(t testing.TB, commit string) {
 const withoutInlining = "-gcflags=github.com/barnabas-mq/barnabas/...=-l -dwarf=false"
 
 // OfCommit builds barnabas at a commit, and this tree's integration/replay against that commit's
-// state machine. Both are cached in bin/test. It skips the test if the commit is missing.
+// state machine. Both are cached with the test tools, so that all clones share them. It skips the
+// test if the commit is missing.
 func OfCommit(t testing.TB, commit string) (barnabas, replay string) {
 	t.Helper()
 	root := testtool.Root(t)
@@ -126,7 +131,8 @@ func OfCommit(t testing.TB, commit string) (barnabas, replay string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	folder := buildOnce(t, fmt.Sprintf("%.12s-%08x", commit, crc32.ChecksumIEEE(source)), func(root, to string) {
+	name := fmt.Sprintf("%.12s-%08x-%s-%s", commit, crc32.ChecksumIEEE(source), runtime.GOOS, runtime.GOARCH)
+	folder := buildOnceAt(t, filepath.Join(testtool.Dir(t), "builds", name), func(root, to string) {
 		if _, err := os.Stat(to); err == nil {
 			return
 		}
