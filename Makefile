@@ -14,8 +14,6 @@ export BARNABAS_TOOLS := $(TOOLS)
 export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath
 export CGO_ENABLED := 0
 
-# test-all runs the unit tests with the race detector. Among the cluster tests, TestRacing runs brokers with it.
-EVERYTHING := $(filter test-all,$(MAKECMDGOALS))
 # The cluster tests of `make test`, and the tools that they need.
 CORE_TESTS := ^(TestRealClients|TestOldGroup|TestMembersOfAllKinds|TestShortChaos|TestBackupAndRestore)$$
 CORE_PACKAGES := ./integration/clients ./integration/groups ./integration/chaos ./integration/backup
@@ -24,8 +22,6 @@ CORE_TOOLS := kafka-0.8.2.2 classes kafka-4.4 kcat
 FULL_PROPERTIES := RAPID_CHECKS=$(or $(RAPID_CHECKS),500) RAPID_STEPS=$(or $(RAPID_STEPS),60)
 # These repeat one sequential workload thousands of times, which takes minutes with the race detector.
 EXHAUSTIVE := ^(TestDiskFaultsAtEachMoment|TestJournaledLogSurvivesAFaultAtEachStep)$$
-# The unit tests that `make test` skipped, as arguments of go test.
-DEFERRED := bin/test/deferred
 # -count=1: Go's test cache does not see changes to a broker that runs as a process. `make lint` runs vet.
 GOTEST = $(GO) run ./tools/gotest -count=1 -vet=off
 # And with the same seeds each time: property tests by this, others by testtool.Seed.
@@ -34,8 +30,12 @@ export RAPID_SEED ?= 1
 endif
 # Everything but the tests of whole clusters, which follow it. The slowest packages start first, so that none runs alone at the end.
 UNIT = $(shell $(GO) list ./broker ./zkcompat ./cli ./raftmeta ./partition/... ./... | grep -v /integration)
+# .ci/release-only.txt divides the tests between CI and the release check.
+GATES = $(GO) run ./tools/gates
+# The tools that the tests of CI need.
+CI_TOOLS := $(CORE_TOOLS)
 # Packages with tests that run third-party programs or compare with a live Kafka.
-COMPAT := ./node/config ./integration/mirroring ./integration/tiered ./integration/zktree ./integration/liveness ./integration/javaclient ./integration/suites ./integration/migration ./integration/install ./migrate/internal/kafkameta
+COMPAT = $(or $(shell $(GATES) tagged compat),$(error cannot list the packages of make compat))
 # For builds that only have to succeed.
 UNOPTIMIZED := -gcflags='all=-N -l -dwarf=false' -ldflags='-s -w'
 # Benchmarks of whole clusters run once, and print their own tables.
@@ -48,7 +48,7 @@ export GOFLAGS += -count=1 -overlay=$(OVERLAY)
 endif
 
 .DEFAULT_GOAL := help
-.PHONY: help build build-pgo pgo run demo demo-migrate tools unit test test-releases test-deploy test-all race lint chaos simulate scenarios compat fuzz bench bench-sustained bench-go bench-znodes bench-idle bench-churn bench-failover bench-size bench-scale bench-groups bench-mirror bench-search bench-tiered bench-backup bench-migrate dist generate clean
+.PHONY: help build build-pgo pgo run demo demo-migrate tools unit test-brokers test test-ci test-listed test-releases test-deploy test-all race race-all planted-faults cross-compile release-check release-report lint chaos simulate scenarios compat fuzz bench bench-sustained bench-go bench-znodes bench-idle bench-churn bench-failover bench-size bench-scale bench-groups bench-mirror bench-search bench-tiered bench-backup bench-migrate dist generate clean
 
 help: ## print this list
 	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "  make %-15s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -82,16 +82,33 @@ tools: ## download the test dependencies (Kafka and ZooKeeper jars, kcat, client
 unit: ## run the unit tests
 	$(GO) test -short $(UNIT)
 
-# Most tests wait for timeouts and other processes, so more of them run at once than a small machine has cores.
-# Everything is compiled before the first cluster starts. GOGC makes the compiler trade memory for time.
-test: ## run the unit tests, real old and new clients on three nodes, a short chaos run and a restore
-	@tools/fetch.sh --optional $(CORE_TOOLS)
+# The brokers are compiled before the first cluster starts. GOGC makes the compiler trade memory for time.
+test-brokers:
 	GOGC=400 $(GO) build -ldflags '-s -w' -o bin/test/barnabas ./cmd/barnabas
 	GOGC=400 $(GO) build -ldflags '-s -w' -tags chaos -o bin/test/barnabas-chaos ./cmd/barnabas
-	$(FULL_PROPERTIES) $(if $(EVERYTHING),CGO_ENABLED=1) $(GO) run ./tools/gotest -defer=$(DEFERRED) -count=1 -vet=off -short $(if $(EVERYTHING),-race -skip '$(EXHAUSTIVE)') -timeout 50m -p 4 $(UNIT)
-	$(if $(EVERYTHING),$(GOTEST) -run '$(EXHAUSTIVE)' ./partition/log)
+
+# Most tests wait for timeouts and other processes, so more of them run at once than a small machine has cores.
+# The unit tests that need other programs skip themselves under -short, which CI=true would count as a failure.
+test: test-brokers ## run the unit tests, real old and new clients on three nodes, a short chaos run and a restore
+	@tools/fetch.sh --optional $(CORE_TOOLS)
+	$(FULL_PROPERTIES) CI= $(GOTEST) -short -timeout 50m -p 4 $(UNIT)
 	$(GO) test -vet=off -run '^$$' $(CORE_PACKAGES) >/dev/null
 	$(GOTEST) -timeout 15m -p 3 -parallel 1 -run '$(CORE_TESTS)' $(CORE_PACKAGES)
+
+test-ci: test-brokers ## run the tests of CI: all without a build tag that .ci/release-only.txt does not list (PACKAGE=broker selects some)
+	@tools/fetch.sh --optional $(CI_TOOLS)
+	$(GATES) ci $(PACKAGE)
+
+# A tool that cannot be fetched fails only the tests that need it.
+test-listed: test-brokers ## run the tests of one package that .ci/release-only.txt lists (PACKAGE=integration/groups)
+	@CI= tools/fetch.sh
+	$(GATES) listed $(PACKAGE)
+
+release-check: ## run all that CI leaves out, resuming an earlier run on the same tree (hours; PARTS="cross-compile integration/groups" selects some)
+	@$(GATES) release-check $(PARTS)
+
+release-report: ## print which parts of the release check have passed, failed and not run on this tree
+	@$(GATES) release-report
 
 test-releases: ## compare the interfaces with the last release, and upgrade from and roll back to each release under load
 	@tools/fetch.sh --optional $(CORE_TOOLS)
@@ -99,17 +116,18 @@ test-releases: ## compare the interfaces with the last release, and upgrade from
 
 test-deploy: ## run the deb, the images, Compose and the chart in an emulated machine (root on Debian amd64; RUN=TestDocker/Compose selects a part)
 	@tools/fetch.sh modules helm kubernetes guest testcontainers
-	$(GO) test -tags deploy -count=1 -timeout 3h -v $(if $(RUN),-run '$(RUN)') ./integration/deploy
+	$(GO) test -tags deploy -count=1 -timeout 3h -v $(if $(RUN),-run '$(RUN)') $(or $(shell $(GATES) tagged deploy),$(error cannot list the packages of make test-deploy))
 
-test-all: test tools ## run `make test` with the race detector, then simulation, planted faults, upgrades and all client versions
+test-all: test-brokers tools ## run every test without a build tag, the unit tests with the race detector
 	@status=0; \
-	CGO_ENABLED=1 $(GOTEST) -race -timeout 30m -p 4 $$(cat $(DEFERRED)) || status=1; \
+	$(MAKE) --no-print-directory race-all || status=1; \
+	$(GOTEST) -run '$(EXHAUSTIVE)' ./partition/log || status=1; \
 	$(MAKE) --no-print-directory -k -j2 integration-subjects integration-rest || status=1; \
 	exit $$status
 
 # The subject packages run one at a time, because each starts four clusters at once and some tests need a quiet machine.
 SUBJECTS := groups failover operations security zookeeper clients webconsole
-INTEGRATION = $(GOTEST) -timeout 50m -p 1 -parallel 4 -skip '$(CORE_TESTS)'
+INTEGRATION = $(GOTEST) -timeout 50m -p 1 -parallel 4
 .PHONY: integration-subjects integration-rest
 integration-subjects:
 	$(INTEGRATION) $(addprefix ./integration/,$(SUBJECTS))
@@ -119,7 +137,18 @@ integration-rest:
 race: ## run the unit tests with the race detector
 	CGO_ENABLED=1 $(GO) test -race -short $(UNIT)
 
-lint: ## check formatting, vet, staticcheck, vulnerabilities, API compatibility, package layering and cross-compilation
+# Plain go test accepts the skips of tests that cannot run with cgo. With CI=true a missing tool still fails.
+race-all: tools ## run the unit tests with the race detector, including those that need other programs
+	CGO_ENABLED=1 $(GO) test -race -count=1 -vet=off -timeout 60m -p 4 -skip '$(EXHAUSTIVE)' $(UNIT)
+
+planted-faults: ## check that the simulator finds all the planted faults within its reach
+	BARNABAS_LONG=1 $(GOTEST) -timeout 3h ./integration/plants
+
+cross-compile: ## check that the broker compiles for macOS and Windows
+	GOOS=darwin $(GO) build $(UNOPTIMIZED) -o /dev/null ./cmd/barnabas
+	GOOS=windows $(GO) build $(UNOPTIMIZED) -o /dev/null ./cmd/barnabas
+
+lint: ## check formatting, vet, staticcheck, vulnerabilities, API compatibility, package layering, and that a gate runs every test
 	@tools/fetch.sh modules staticcheck govulncheck
 	@out=$$(gofmt -l $$(git ls-files -co --exclude-standard '*.go')); if [ -n "$$out" ]; then echo "gofmt needed:"; echo "$$out"; exit 1; fi
 	$(GO) vet ./...
@@ -130,8 +159,6 @@ lint: ## check formatting, vet, staticcheck, vulnerabilities, API compatibility,
 	tools/vulnerabilities.sh
 	tools/apidiff.sh
 	$(GO) test ./internal/lint
-	GOOS=darwin $(GO) build $(UNOPTIMIZED) -o /dev/null ./cmd/barnabas
-	GOOS=windows $(GO) build $(UNOPTIMIZED) -o /dev/null ./cmd/barnabas
 	@if [ "$(CI)" = true ]; then $(GO) generate ./... && git diff --exit-code; fi
 	@$(GO) run ./tools/largest
 
@@ -215,6 +242,7 @@ dist: ## build archives, deb and rpm packages, container images, the Helm chart,
 
 generate: ## regenerate Protobuf code and the pages in docs/reference; CI fails when they are stale
 	$(GO) generate ./...
+	$(GATES) promises
 	BARNABAS_UPDATE=1 $(GO) test -count=1 -run '^TestGeneratedReference' $$(git grep -l '^func TestGeneratedReference' | sed 's|^|./|; s|/[^/]*$$||' | sort -u)
 
 clean: ## remove build output (keeps the test dependencies)

@@ -468,7 +468,7 @@ func TestModelScripts(t *testing.T) {
 // Breaking any one lease rule must make the model fail.
 func TestModelCatchesPlantedFaults(t *testing.T) {
 	if testing.Short() {
-		t.Skip("slow: run by make test-all")
+		t.Skip("slow: skipped with -short")
 	}
 	for name, c := range map[string]struct {
 		plant  plants

@@ -130,6 +130,7 @@ var Components = []Component{
 	{Dir: "internal/vfs", Imports: []string{"internal/faultinject"}},
 	{Dir: "internal/faultinject"},
 	{Dir: "internal/lint"},
+	{Dir: "internal/gates"},
 	{Dir: "internal/testtool"},
 	{Dir: "integration", Any: true},
 	{Dir: "bench", Any: true, Imports: []string{"integration/harness"}}, // clusters are started in one way

@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 	"testing/fstest"
+
+	"github.com/barnabas-mq/barnabas/internal/gates"
 )
 
 func repository(t *testing.T) *Tree {
@@ -58,6 +60,20 @@ func TestCitations(t *testing.T) {
 		t.Fatal(err)
 	}
 	expectNoFaults(t, faults)
+}
+
+func TestAGateRunsEveryTest(t *testing.T) {
+	g, err := gates.Load(os.DirFS("../.."))
+	if err != nil {
+		t.Fatal(err)
+	}
+	faults, err := g.Check()
+	if err != nil || len(g.Tests) < 1000 {
+		t.Fatalf("%d tests found: %v", len(g.Tests), err)
+	}
+	for _, f := range faults {
+		t.Error(f)
+	}
 }
 
 // planted returns an in-memory tree of the given files (path, source, ...).

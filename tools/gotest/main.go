@@ -1,8 +1,6 @@
 // Command gotest runs `go test` with the given arguments. It prints each package's result, the full
 // output of failed tests, and a summary of the slowest, skipped and failed tests. With CI=true, a
 // skipped test fails the run.
-//
-// A first argument -defer=FILE leaves skipped tests to a later run, whose arguments it writes to FILE.
 package main
 
 import (
@@ -31,7 +29,6 @@ type key struct{ pkg, test string }
 type report struct {
 	mu                      sync.Mutex // between take and printProgress
 	out                     io.Writer
-	skippedTests            []key
 	output                  map[key][]string
 	passed, failed, skipped int
 	skips, faults           []string
@@ -89,7 +86,6 @@ func (r *report) take(e event) {
 	case "skip":
 		if e.Test != "" {
 			r.skipped++
-			r.skippedTests = append(r.skippedTests, k)
 			r.skips = append(r.skips, fmt.Sprintf("%s %s: %s", e.Package, e.Test, reason(r.output[k])))
 		}
 		delete(r.output, k)
@@ -187,10 +183,6 @@ func (r *report) close(strict bool) bool {
 }
 
 func run(args []string) (int, error) {
-	var deferTo string
-	if len(args) > 0 && strings.HasPrefix(args[0], "-defer=") {
-		deferTo, args = strings.TrimPrefix(args[0], "-defer="), args[1:]
-	}
 	fmt.Printf("+ go test %s\n", brief(args))
 	cmd := exec.Command("go", append([]string{"test", "-json"}, args...)...)
 	cmd.Stderr = os.Stderr
@@ -206,9 +198,6 @@ func run(args []string) (int, error) {
 	readErr := r.read(pipe)
 	stop()
 	err = cmd.Wait()
-	if deferTo != "" {
-		readErr = cmp.Or(readErr, r.deferSkipped(deferTo))
-	}
 	complete := r.close(os.Getenv("CI") == "true")
 	switch {
 	case readErr != nil:
@@ -221,12 +210,19 @@ func run(args []string) (int, error) {
 	return 0, nil
 }
 
-// brief shortens a list of many packages.
+// brief shortens a list of many packages, and a pattern of many tests.
 func brief(args []string) string {
-	if len(args) > 12 {
-		args = append(append([]string{}, args[:8]...), fmt.Sprintf("... (%d more)", len(args)-8))
+	var shown []string
+	for _, arg := range args[:min(len(args), 12)] {
+		if len(arg) > 120 {
+			arg = arg[:60] + "..."
+		}
+		shown = append(shown, arg)
 	}
-	return strings.Join(args, " ")
+	if more := len(args) - len(shown); more > 0 {
+		shown = append(shown, fmt.Sprintf("... (%d more)", more))
+	}
+	return strings.Join(shown, " ")
 }
 
 func main() {

@@ -1,8 +1,6 @@
 package main
 
 import (
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -86,23 +84,15 @@ func TestSummaryIncludesTheError(t *testing.T) {
 	}
 }
 
-func TestProgressAndDeferredTests(t *testing.T) {
+func TestProgress(t *testing.T) {
 	var out strings.Builder
-	r, file := newReport(&out), filepath.Join(t.TempDir(), "deferred")
-	if err := r.read(strings.NewReader(events + `{"Action":"skip","Package":"q","Test":"TestOther/part"}`)); err != nil {
+	r := newReport(&out)
+	if err := r.read(strings.NewReader(events)); err != nil {
 		t.Fatal(err)
 	}
 	r.printProgress(time.Minute)
-	if err := r.deferSkipped(file); err != nil || !r.close(true) {
-		t.Errorf("deferred tests fail a strict run: %v", err)
-	}
-	if args, _ := os.ReadFile(file); string(args) != "-run ^(TestLacking|TestOther)$ p q\n" {
-		t.Errorf("arguments of the later run: %s", args)
-	}
-	for _, want := range []string{"[1m0s] 2 passed, 1 failed; running TestHung\n", "left to make test-all: p TestLacking\n"} {
-		if !strings.Contains(out.String(), want) {
-			t.Errorf("no %q in:\n%s", want, &out)
-		}
+	if want := "[1m0s] 2 passed, 1 failed; running TestHung\n"; !strings.Contains(out.String(), want) {
+		t.Errorf("no %q in:\n%s", want, &out)
 	}
 }
 

@@ -1,0 +1,138 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/barnabas-mq/barnabas/internal/gates"
+)
+
+var (
+	// -count=1: Go's test cache does not see changes to a broker that runs as a process.
+	goTest = []string{"go", "run", "./tools/gotest", "-count=1", "-vet=off"}
+	// The race detector needs cgo. The programs that tests build do not, and so share the build cache
+	// of `make build`.
+	withRace = []string{"go", "run", "-exec=env CGO_ENABLED=1", "./tools/gotest", "-count=1", "-vet=off", "-race", "-exec=env CGO_ENABLED=0"}
+	// slowest starts first, so that no package runs alone at the end.
+	slowest = []string{"broker", "zkcompat", "cli", "raftmeta", "partition", "partition/log", "integration/simulate", "integration/groups"}
+)
+
+// batch is a set of packages that one go test command can run. Its -skip applies to all of them, so
+// no name may be both run and skipped.
+type batch struct {
+	packages, run, skip []string
+}
+
+func (b batch) conflictsWith(other batch) bool {
+	overlap := func(a, b []string) bool {
+		return slices.ContainsFunc(a, func(name string) bool { return slices.Contains(b, name) })
+	}
+	return overlap(b.run, other.skip) || overlap(b.skip, other.run)
+}
+
+func (b batch) arguments() []string {
+	if len(b.skip) == 0 {
+		return b.packages
+	}
+	return append([]string{"-skip=" + exactly(b.skip)}, b.packages...)
+}
+
+func exactly(names []string) string { return "^(" + strings.Join(names, "|") + ")$" }
+
+// ciBatches returns the tests that CI runs in the packages.
+func ciBatches(g *gates.Gates, packages []string) (batches []batch) {
+	for _, pkg := range packages {
+		p := batch{packages: []string{"./" + pkg}}
+		for _, t := range g.Tests {
+			if t.Package != pkg {
+				continue
+			}
+			if e, listed := g.EntryOf(t); listed && e.Tag == "" {
+				p.skip = append(p.skip, t.Name)
+			} else if g.Of(t) == gates.CI {
+				p.run = append(p.run, t.Name)
+			}
+		}
+		i := slices.IndexFunc(batches, func(b batch) bool { return !b.conflictsWith(p) })
+		if i < 0 {
+			i, batches = len(batches), append(batches, batch{})
+		}
+		b := &batches[i]
+		b.packages, b.run, b.skip = append(b.packages, p.packages...), append(b.run, p.run...), append(b.skip, p.skip...)
+	}
+	return batches
+}
+
+// ciCommands returns the commands that run CI's tests in the chosen packages, or in all.
+func ciCommands(g *gates.Gates, chosen []string) (commands [][]string, err error) {
+	var all []string
+	for _, t := range g.Tests {
+		if !t.Separate() && g.Of(t) == gates.CI && !slices.Contains(all, t.Package) {
+			all = append(all, t.Package)
+		}
+	}
+	if len(chosen) == 0 {
+		chosen = slices.DeleteFunc(slices.Clone(slowest), func(pkg string) bool { return !slices.Contains(all, pkg) })
+		chosen = append(chosen, slices.DeleteFunc(slices.Clone(all), func(pkg string) bool { return slices.Contains(slowest, pkg) })...)
+	}
+	var unit, integration []string
+	for _, pkg := range chosen {
+		switch pkg = path.Clean(pkg); {
+		case !slices.Contains(all, pkg):
+			return nil, fmt.Errorf("CI runs no test in %s: see %s", pkg, gates.ListFile)
+		case strings.HasPrefix(pkg+"/", "integration/"):
+			integration = append(integration, pkg)
+		default:
+			unit = append(unit, pkg)
+		}
+	}
+	// Most unit tests wait, so more of them run at once than a small machine has cores.
+	for _, b := range ciBatches(g, unit) {
+		commands = append(commands, slices.Concat(goTest, []string{"-timeout=30m", "-p=4"}, b.arguments()))
+	}
+	// Clusters in virtual time run inside the test, where the race detector sees them. Each keeps a
+	// core busy, so only two tests run at once.
+	for _, b := range ciBatches(g, integration) {
+		commands = append(commands, slices.Concat(withRace, []string{"-timeout=45m", "-p=2", "-parallel=1"}, b.arguments()))
+	}
+	return commands, nil
+}
+
+// listedCommand returns the command that runs a package's listed tests, except for those that a make
+// target runs.
+func listedCommand(g *gates.Gates, pkg string) ([]string, error) {
+	var names []string
+	for _, t := range g.Tests {
+		if e, listed := g.EntryOf(t); listed && e.Target == "" && t.Package == path.Clean(pkg) {
+			names = append(names, t.Name)
+		}
+	}
+	if len(names) == 0 {
+		return nil, fmt.Errorf("%s lists no test of %s", gates.ListFile, pkg)
+	}
+	return slices.Concat(goTest, []string{"-timeout=2h", "-parallel=3", "-run=" + exactly(names), "./" + path.Clean(pkg)}), nil
+}
+
+// runAll continues after a failure, so that one run reports every failed test.
+func runAll(ctx context.Context, commands [][]string) error {
+	failed := false
+	for _, command := range commands {
+		cmd := exec.CommandContext(ctx, command[0], command[1:]...)
+		cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
+		err := cmd.Run()
+		if _, exited := errors.AsType[*exec.ExitError](err); err != nil && !exited {
+			return err
+		}
+		failed = failed || err != nil
+	}
+	if failed {
+		return errors.New("tests failed: see the lines above that begin with \"failed:\" or \"FAIL\"")
+	}
+	return nil
+}
