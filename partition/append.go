@@ -170,7 +170,7 @@ func (m *Manager) AbortHanging(ctx context.Context, in []id.TopicPartition) []er
 		switch {
 		case err != nil:
 			out[i] = err
-		case r.Mirror() != "":
+		case r.Meta.Mirror() != "":
 			out[i] = fmt.Errorf("%w: %s is mirrored: abort the transaction at the source", ErrPolicyViolation, r)
 		case behind != nil:
 			out[i] = fmt.Errorf("%w: %s: cannot determine the open transactions: %w", ErrNotLeader, r, behind)

@@ -89,7 +89,7 @@ func New(cfg Config, deps Deps) (*Manager, error) {
 	m.fetchers = fetcher.NewPool(e, fetcher.Config[*replica.Replica]{
 		Source: func(leader id.BrokerID) fetcher.Source { return fetcher.NewPeerSource(e, leader) },
 		Sync:   replica.SyncAll, AwaitChanges: m.work.awaitRoles, Throttle: e.Throttle(setting.FollowerReplicationThrottledRate.Name),
-		MayPause:   (*replica.Replica).MayPauseCatchUp,
+		MayPause:   func(r *replica.Replica) bool { return r.Meta.MayPauseCatchUp() },
 		MayOverlap: func() bool { return e.View().Level() >= state.Release03Level },
 	})
 	m.clients.find = func(tp id.TopicPartition) (fetchedReplica, bool) {

@@ -108,7 +108,7 @@ func (m *Manager) reconcilePartition(ctx context.Context, v *state.View, tp id.T
 	row, ok2 := v.Partition(tp.Topic, tp.Partition)
 	wanted := ok && ok2 && slices.Contains(row.Replicas, self)
 	r := m.replicas.Find(tp)
-	if r != nil && (!wanted || r.TopicID != topic.ID || r.Deleted()) {
+	if r != nil && (!wanted || r.TopicID != topic.ID || r.Meta.Deleted()) {
 		recovered := ok2 && state.Leapt(r.Status().Epoch, row.LeaderEpoch) // a metadata recovery may have lost the assignment
 		reassigned := ok && ok2 && r.TopicID == topic.ID && !wanted
 		if reassigned && !recovered && !r.MayHoldLostRecords() {

@@ -126,7 +126,7 @@ func (m *Manager) describe(r *replica.Replica) LogInfo {
 	info := LogInfo{TopicPartition: r.ID, TopicID: r.TopicID, Dir: filepath.Dir(r.Dir.Path), Role: st.Role.String(), TooFew: st.UnderMinISR, FollowerLag: st.FollowerLag}
 	info.Future, info.Copied = m.moves.Progress(r.ID)
 	if l := st.Log; l != nil {
-		info.Size, info.LogStart, info.HighWatermark, info.LogEnd = l.Size(), r.ClientStart(l.LogStart()), st.HighWatermark, l.LogEnd()
+		info.Size, info.LogStart, info.HighWatermark, info.LogEnd = l.Size(), r.Meta.ClientStart(l.LogStart()), st.HighWatermark, l.LogEnd()
 		info.Lag = max(int64(st.HighWatermark-info.LogEnd), 0)
 	}
 	if st.Problem != nil {

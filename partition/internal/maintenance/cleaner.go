@@ -110,7 +110,7 @@ func (j *Jobs) takeDirtiest(pass *cleanerPass) (best *replica.Replica, upTo id.O
 				pass.needsPoint = true
 			}
 		}
-		if (conf.MinLagMs > 0 || conf.MaxLagMs != math.MaxInt64 || r.Mirror() != "") && allowed.clean < l.Size() { // it can become due without a write
+		if (conf.MinLagMs > 0 || conf.MaxLagMs != math.MaxInt64 || r.Meta.Mirror() != "") && allowed.clean < l.Size() { // it can become due without a write
 			j.toClean.Add(r)
 		}
 		if allowed.due && (best == nil || allowed.ratio > most) {

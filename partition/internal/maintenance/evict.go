@@ -15,7 +15,7 @@ func (j *Jobs) evict(snapshot replica.Snapshot, row *state.Tier, now int64) (nex
 			return now, err
 		}
 	}
-	if !r.Offloads() || j.env.Remote == nil {
+	if !r.Meta.Offloads() || j.env.Remote == nil {
 		return never, nil
 	}
 	if !j.mayEvict(r) {

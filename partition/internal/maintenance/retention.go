@@ -163,7 +163,7 @@ func (j *Jobs) limits(snapshot replica.Snapshot, conf *replica.TopicConfig, now 
 	}
 	held := *conf
 	held.RetentionMs = -1
-	if added, err := localBytes(snapshot, r.RestoredBelow(snapshot.Log)); err != nil || added <= conf.RetentionBytes {
+	if added, err := localBytes(snapshot, r.Meta.RestoredBelow(snapshot.Log)); err != nil || added <= conf.RetentionBytes {
 		held.RetentionBytes = -1
 	}
 	return &held, now
@@ -177,7 +177,7 @@ func (j *Jobs) deleteOld(ctx context.Context, r *replica.Replica, now int64) (ne
 		return never, nil
 	}
 	conf, next := j.limits(snapshot, r.Config(), now)
-	row := r.Tier()
+	row := r.Meta.Tier()
 	if row != nil {
 		due, err := j.evict(snapshot, row, now)
 		if next = min(next, due); err != nil {
@@ -203,7 +203,7 @@ type Expired struct {
 
 // Preview returns what retention would delete from a log now, even if it is paused.
 func (j *Jobs) Preview(ctx context.Context, snapshot replica.Snapshot, conf *replica.TopicConfig) (Expired, error) {
-	now, row := j.wall.at(j.env.Clock.Boot()), snapshot.Replica.Tier()
+	now, row := j.wall.at(j.env.Clock.Boot()), snapshot.Replica.Meta.Tier()
 	conf, _ = j.limits(snapshot, conf, now)
 	e, _, err := expiredByMetadata(snapshot, conf, row, now)
 	if err != nil || !hasRemote(row) || e.To >= row.End || j.env.Remote == nil {
@@ -218,7 +218,7 @@ func (j *Jobs) Preview(ctx context.Context, snapshot replica.Snapshot, conf *rep
 
 // hasLimits reports whether retention can delete anything.
 func hasLimits(r *replica.Replica, c *replica.TopicConfig) bool {
-	return c.Deletes && (c.RetentionMs >= 0 || c.RetentionBytes >= 0) && r.Mirror() == ""
+	return c.Deletes && (c.RetentionMs >= 0 || c.RetentionBytes >= 0) && r.Meta.Mirror() == ""
 }
 
 // expired applies retention to the local log alone. It also returns the time at which the result may change.

@@ -58,7 +58,7 @@ func (j *Jobs) RetainRemote(ctx context.Context, interval time.Duration) {
 }
 
 func (j *Jobs) deleteOldRemote(ctx context.Context, r *replica.Replica, now int64) (next int64, err error) {
-	row := r.Tier()
+	row := r.Meta.Tier()
 	if !hasRemote(row) || r.Config().Paused {
 		return never, nil
 	}

@@ -21,7 +21,7 @@ import (
 // hasOpen says whether a replica is here and has open transactions.
 func (w *Writer) hasOpen(tp id.TopicPartition) bool {
 	r := w.replicas.Find(tp)
-	if r == nil || r.Mirror() != "" {
+	if r == nil || r.Meta.Mirror() != "" {
 		return false
 	}
 	l := r.HealthyLog() // in a damaged one it may be the marker that cannot be read

@@ -37,8 +37,8 @@ func (g *gaps) reason() string {
 
 // inheritedGaps assumes that an earlier leader left an audit undone, unless a checkpoint shows otherwise.
 func inheritedGaps(e *env.Env, r *replica.Replica) gaps {
-	l, p := r.HealthyLog(), r.MirrorCheckpoint()
-	m, ok := e.View().Mirror(r.Mirror())
+	l, p := r.HealthyLog(), r.Meta.MirrorCheckpoint()
+	m, ok := e.View().Mirror(r.Meta.Mirror())
 	failback := ok && m.Failback && m.Checkpoint == nil && r.Row().RewindPending // the log is not a copy yet
 	if l == nil || !r.Config().Compacts || failback || l.ReplacedBy() <= id.Offset(p.GetEnd()) {
 		return gaps{}

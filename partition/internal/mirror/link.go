@@ -51,7 +51,7 @@ func (l *link) current() []*sink {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	maps.DeleteFunc(l.sinks, func(_ state.TopicIDPartition, s *sink) bool {
-		return s.replica.Mirror() != l.name || s.replica.Status().Role != replica.Leading
+		return s.replica.Meta.Mirror() != l.name || s.replica.Status().Role != replica.Leading
 	})
 	return slices.Collect(maps.Values(l.sinks))
 }

@@ -29,7 +29,7 @@ type need struct {
 
 func (s *sink) mayCopy() bool {
 	m, ok := s.env.View().Mirror(s.mirror)
-	return ok && s.active(m) && !s.replica.Row().RewindPending && s.replica.Mirror() == s.mirror
+	return ok && s.active(m) && !s.replica.Row().RewindPending && s.replica.Meta.Mirror() == s.mirror
 }
 
 // active reports whether the partition follows the source.
@@ -84,7 +84,7 @@ func (s *sink) reportRewind(ctx context.Context, snap replica.Snapshot) error {
 	r, out := s.replica, s.unreported
 	report := &statepb.CompleteRewind{TopicId: r.TopicID[:], Partition: r.ID.Partition, LeaderEpoch: int32(snap.Epoch),
 		FromOffset: int64(out.from), ToOffset: int64(out.to), Records: out.records, Broker: int32(self), File: out.dir}
-	if r.Tier() != nil {
+	if r.Meta.Tier() != nil {
 		report.TieredLogEnd = int64(snap.Log.LogEnd())
 	}
 	_, err := propose(ctx, s.env, &statepb.Command{Body: &statepb.Command_CompleteRewind{CompleteRewind: report}})

@@ -77,7 +77,7 @@ func (s *sink) rewind(ctx context.Context, source *kafkaSource) error {
 	}
 	var keep id.Offset
 	if !s.stale() {
-		start = max(start, s.replica.ClientStart(l.LogStart()))
+		start = max(start, s.replica.Meta.ClientStart(l.LogStart()))
 		keep, err = commonEnd(s.bothTiers(ctx, l, probeBytes), s.probe(ctx, source, probeBytes), start, min(l.LogEnd(), end))
 		if err != nil {
 			return err
@@ -110,7 +110,7 @@ func (s *sink) rewind(ctx context.Context, source *kafkaSource) error {
 
 // setAside saves the log from an offset on, for the next reportRewind. s.writing is held.
 func (s *sink) setAside(ctx context.Context, snap replica.Snapshot, from id.Offset, reason string) error {
-	out, err := s.save(snap, s.bothTiers(ctx, snap.Log, scanBytes), max(from, s.replica.ClientStart(snap.Log.LogStart())))
+	out, err := s.save(snap, s.bothTiers(ctx, snap.Log, scanBytes), max(from, s.replica.Meta.ClientStart(snap.Log.LogStart())))
 	if err != nil {
 		return localFault(err)
 	}

@@ -64,7 +64,7 @@ func NewSet(e *env.Env) *Set { return &Set{env: e, links: map[string]*link{}} }
 
 // Update starts copying if the replica leads a mirrored partition. Links notice by themselves when that ends.
 func (s *Set) Update(r *replica.Replica) {
-	name := r.Mirror()
+	name := r.Meta.Mirror()
 	if name == "" || r.Status().Role != replica.Leading {
 		return
 	}

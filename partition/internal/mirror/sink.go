@@ -172,10 +172,10 @@ func (s *sink) copy(snap replica.Snapshot, asked id.Offset, res *replication.Res
 	if invalid != nil {
 		return s.corrupt(l.LogEnd(), invalid)
 	}
-	if p := s.replica.MirrorCheckpoint(); p != nil { // after a failover, groups may resume there
+	if p := s.replica.Meta.MirrorCheckpoint(); p != nil { // after a failover, groups may resume there
 		start = min(start, id.Offset(p.Start))
 	}
-	if start > min(l.LogStart(), s.replica.ClientStart(l.LogStart())) { // a topic that was tiered before a failback keeps its row
+	if start > min(l.LogStart(), s.replica.Meta.ClientStart(l.LogStart())) { // a topic that was tiered before a failback keeps its row
 		if err := s.replica.Delete(context.Background(), snap.Epoch, replica.Deletion{To: start, Reason: "the mirror's source deleted them"}); err != nil {
 			return localFault(err)
 		}
@@ -305,7 +305,7 @@ func (s *sink) interrupt() {
 
 func (s *sink) status() (Status, bool) {
 	snap, err := s.replica.BeginRead(-1, false)
-	if err != nil || s.replica.Mirror() != s.mirror {
+	if err != nil || s.replica.Meta.Mirror() != s.mirror {
 		return Status{}, false
 	}
 	st := Status{Mirror: s.mirror, Topic: s.replica.ID.Topic, Partition: s.replica.ID.Partition, End: snap.Log.LogEnd(), HighWatermark: snap.HighWatermark,
@@ -327,7 +327,7 @@ func (s *sink) status() (Status, bool) {
 	if s.sourceEnd >= 0 { // it may date from a source that is gone
 		st.CompactedTo = min(st.CompactedTo, s.sourceEnd)
 	}
-	start := s.replica.ClientStart(snap.Log.LogStart())
+	start := s.replica.Meta.ClientStart(snap.Log.LogStart())
 	st.Start, st.Retaining = max(start, s.skipTo), start < s.sourceStart
 	st.Unverified, st.RolledBack = s.gaps.unverified > 0, failingOver && s.rolledBack == wanted
 	return st, true

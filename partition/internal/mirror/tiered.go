@@ -23,7 +23,7 @@ const remotePoll = 250 * time.Millisecond
 
 // bothTiers is sink.reader, extended to the records that were evicted to object storage.
 func (s *sink) bothTiers(ctx context.Context, l *log.Log, maxBytes int) reader {
-	local, row := s.reader(l, maxBytes), s.replica.Tier()
+	local, row := s.reader(l, maxBytes), s.replica.Meta.Tier()
 	if row == nil {
 		return local
 	}
@@ -82,7 +82,7 @@ func (s *sink) awaitBlock(ctx context.Context, l tier.RemoteLog, at id.Offset) (
 // outcome with the records, and would go on serving them as committed. The invariant is therefore
 // that a transaction that spans keep retains tiered records only if the source has committed it.
 func (s *sink) beforeUncommitted(ctx context.Context, source *kafkaSource, keep id.Offset) (id.Offset, error) {
-	row := s.replica.Tier()
+	row := s.replica.Meta.Tier()
 	if keepsTiered := row != nil && min(keep, row.End) > row.Start; !keepsTiered {
 		return keep, nil
 	}

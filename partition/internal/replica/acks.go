@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -69,12 +68,12 @@ func (a *Acks) Result(i int, appendErr error) error {
 	}
 	v.r.mu.Lock()
 	defer v.r.mu.Unlock()
-	why := cmp.Or(a.stale, v.r.leadsLocked(-1))
-	if why == nil && v.r.s.epoch != v.epoch {
+	why := cmp.Or(a.stale, v.r.lead.leads(-1))
+	if why == nil && v.r.lead.epoch != v.epoch {
 		why = errors.New("leader epoch changed")
 	}
 	if why != nil {
-		return v.r.unconfirmedError(why, v.error)
+		return v.unconfirmed(why)
 	}
 	return v.error
 }
@@ -91,8 +90,8 @@ func (a *Acks) wait(ctx context.Context, timeout time.Duration) {
 		return
 	case <-timer.C:
 		late = func(r *Replica) error {
-			if !a.one && len(r.s.isr) < r.minISRLocked() && r.s.role == Leading {
-				return fmt.Errorf("%w: %s has %d in sync, %d required", errcode.ErrNotEnoughReplicasAfterAppend, r, len(r.s.isr), r.minISRLocked())
+			if !a.one && len(r.lead.isr.members) < r.Meta.minISR() && r.lead.role == Leading {
+				return fmt.Errorf("%w: %s has %d in sync, %d required", errcode.ErrNotEnoughReplicasAfterAppend, r, len(r.lead.isr.members), r.Meta.minISR())
 			}
 			return fmt.Errorf("%w: %s was not replicated within %v", errcode.ErrRequestTimedOut, r, timeout)
 		}
@@ -105,10 +104,7 @@ func (a *Acks) wait(ctx context.Context, timeout time.Duration) {
 		}
 		w.r.mu.Lock()
 		if !w.settled {
-			acks := &w.r.s.lead.acks
-			if at := slices.Index(*acks, w); at >= 0 {
-				*acks = slices.Delete(*acks, at, at+1)
-			}
+			w.r.lead.term.acks.remove(w)
 			w.settle(late(w.r))
 		}
 		w.r.mu.Unlock()
@@ -142,36 +138,23 @@ func (a *Acks) countDown() {
 	}
 }
 
-// awaitLocked makes item i of a wait until the high watermark reaches need.
-func (r *Replica) awaitLocked(epoch id.LeaderEpoch, need id.Offset, a *Acks, i int) {
-	w := &ackWait{of: a, r: r, need: need}
-	r.touchLocked()
-	a.waits[i] = w
+// add makes item i wait until the high watermark of r reaches need.
+func (a *Acks) add(i int, r *Replica, need id.Offset) *ackWait {
+	a.waits[i] = &ackWait{of: a, r: r, need: need}
 	a.left.Add(1)
-	switch {
-	case r.s.role != Leading || r.s.epoch != epoch: // failed since the append
-		w.settle(fmt.Errorf("%w: %s lost its leadership after the append", errcode.ErrNotLeader, r))
-	case r.s.hw >= need && new(r.leaderLocked(0)).Acknowledges():
-		w.settle(nil)
-	default:
-		at, _ := slices.BinarySearchFunc(r.s.lead.acks, need, func(w *ackWait, n id.Offset) int { return int(max(-1, min(1, w.need-n))) })
-		if at == len(r.s.lead.acks) {
-			r.s.lead.acks = append(r.s.lead.acks, w)
-		} else { // a retried batch has an earlier offset
-			r.s.lead.acks = slices.Insert(r.s.lead.acks, at, w)
-		}
-	}
+	return a.waits[i]
 }
 
-// noteSyncedLocked records the local sync time of the waiting appends up to end, for Took.
-func (r *Replica) noteSyncedLocked(end id.Offset) {
-	for _, w := range r.s.lead.acks {
-		if w.need > end {
-			return
-		}
-		if w.synced == 0 {
-			w.synced = max(time.Since(w.of.begun), 1)
-		}
+// await queues a write that was appended in epoch, or settles it at once.
+func (ld *leadership) await(epoch id.LeaderEpoch, w *ackWait) {
+	ld.watch.touch()
+	switch {
+	case !ld.leadsIn(epoch): // failed since the append
+		w.settle(fmt.Errorf("%w: %s lost its leadership after the append", errcode.ErrNotLeader, ld.meta))
+	case ld.store.hw >= w.need && new(ld.input(0)).Acknowledges():
+		w.settle(nil)
+	default:
+		ld.term.acks.insert(w)
 	}
 }
 

@@ -17,15 +17,15 @@ func (r *Replica) Append(batches []byte, transactionalID string, staleMetadata b
 	r.appendMu.Lock()
 	defer r.appendMu.Unlock()
 	r.mu.Lock()
-	err := r.writableLocked()
+	err := r.lead.writable()
 	all := a.all
-	if err == nil && all && len(r.s.isr) < r.minISRLocked() {
-		err = fmt.Errorf("%w: %s has %d in sync, %d required", errcode.ErrNotEnoughReplicas, r, len(r.s.isr), r.minISRLocked())
+	if err == nil && all && len(r.lead.isr.members) < r.Meta.minISR() {
+		err = fmt.Errorf("%w: %s has %d in sync, %d required", errcode.ErrNotEnoughReplicas, r, len(r.lead.isr.members), r.Meta.minISR())
 	}
 	if err == nil && !all {
-		err = r.admitOneLocked()
+		err = r.lead.admitOne()
 	}
-	l, epoch := r.s.log, r.s.epoch
+	l, epoch := r.store.log, r.lead.epoch
 	r.mu.Unlock()
 	if err == nil {
 		err = r.Dir.Admit(len(batches))
@@ -55,17 +55,15 @@ func (r *Replica) Append(batches []byte, transactionalID string, staleMetadata b
 	}
 	r.mu.Lock()
 	if !out.Duplicate && len(batches) > 0 {
-		r.wakeFollowersLocked()
+		r.lead.followers.wake()
 		if r.env.UnsyncedAcks {
-			r.advanceLocked()
+			r.lead.advance()
 		}
 	}
-	if all && len(batches) > 0 {
-		r.awaitLocked(epoch, out.Last+1, a, i)
-	} else if a.one && len(batches) > 0 {
-		r.acknowledgeOneLocked(epoch, out.Last+1, a, i)
+	if len(batches) > 0 && (all || a.one && !r.lead.acknowledgeOne(out.Last+1)) {
+		r.lead.await(epoch, a.add(i, r, out.Last+1))
 	}
-	r.s.writeErr = nil
+	r.faults.wrote()
 	r.mu.Unlock()
 	if !out.Duplicate && len(batches) > 0 {
 		r.requestSync()
@@ -97,15 +95,15 @@ func (r *Replica) checkFirstSequence(l *log.Log, batches []byte, overtakes Overt
 func (r *Replica) LogStartForProducer(alone bool) id.Offset {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.s.role != Leading || r.pendingStartLocked() > 0 {
+	if r.lead.role != Leading || r.retention.pending() > 0 {
 		return -1
 	}
-	start := r.s.log.LogStart()
+	start := r.store.log.LogStart()
 	if r.env.Remote != nil {
-		start = r.ClientStart(start)
+		start = r.Meta.ClientStart(start)
 	}
 	if alone {
-		if _, err := r.leaseLocked(r.env.Clock.Boot()); err != nil {
+		if _, err := r.lead.mayServe(r.env.Clock.Boot()); err != nil {
 			return -1
 		}
 	}
@@ -151,16 +149,17 @@ const confirmTimeout = time.Second // for the metadata to confirm the leadership
 
 // tentative wraps err for later confirmation. With stale metadata it returns ErrNotLeader instead.
 func (a *Acks) tentative(r *Replica, epoch id.LeaderEpoch, err error, behind bool) error {
+	tentative := &tentativeError{err, r, epoch}
 	if behind {
-		return r.unconfirmedError(errors.New("this broker's metadata may be stale"), err)
+		return tentative.unconfirmed(errors.New("this broker's metadata may be stale"))
 	}
 	//plant:replaced-judges return err
 	a.hasTentative = true
-	return &tentativeError{err, r, epoch}
+	return tentative
 }
 
-func (r *Replica) unconfirmedError(why, verdict error) error {
-	return fmt.Errorf("%w: %s cannot validate producer state: %w: %v", errcode.ErrNotLeader, r, why, verdict)
+func (t *tentativeError) unconfirmed(why error) error {
+	return fmt.Errorf("%w: %s cannot validate producer state: %w: %v", errcode.ErrNotLeader, t.r, why, t.error)
 }
 
 // A leader learns the state of transactions only from the metadata (docs/design/transactions.md).
@@ -190,7 +189,7 @@ func (r *Replica) checkTransaction(l *log.Log, batches []byte, transactionalID s
 		return fmt.Errorf("%w: %s is not in an open transaction of %q", errcode.ErrTransactionState, r, transactionalID)
 	}
 	epoch, first, open := l.OpenTransaction(p.ID)
-	earlierLacksMarker := open && (epoch < p.Epoch || first < r.RestoredBelow(l) || len(r.keptMarkers(r.env.View(), l)) > 0)
+	earlierLacksMarker := open && (epoch < p.Epoch || first < r.Meta.RestoredBelow(l) || len(r.Meta.keptMarkers(r.env.View(), l)) > 0)
 	if earlierLacksMarker { // it would share this transaction's outcome
 		r.host.AbortHanging(r.ID)
 		return fmt.Errorf("%w: %s is still ending an earlier transaction of %q", errcode.ErrNotLeader, r, transactionalID)
@@ -204,17 +203,17 @@ func (r *Replica) AppendMarkers(due func(*state.View, *log.Log) []log.Marker) (*
 	r.appendMu.Lock()
 	defer r.appendMu.Unlock()
 	r.mu.Lock()
-	err := r.writableLocked()
-	l, epoch := r.s.log, r.s.epoch
+	err := r.lead.writable()
+	l, epoch := r.store.log, r.lead.epoch
 	r.mu.Unlock()
 	if err != nil {
 		return nil, err
 	}
 	v := r.env.View()
-	if err := r.writeMarkers(v, l, epoch, r.restoredAborts(l)); err != nil {
+	if err := r.writeMarkers(v, l, epoch, r.Meta.restoredAborts(l)); err != nil {
 		return nil, err
 	}
-	if err := r.writeMarkers(v, l, epoch, r.keptMarkers(v, l)); err != nil {
+	if err := r.writeMarkers(v, l, epoch, r.Meta.keptMarkers(v, l)); err != nil {
 		return nil, err
 	}
 	if err := r.writeMarkers(v, l, epoch, due(v, l)); err != nil {
@@ -222,11 +221,11 @@ func (r *Replica) AppendMarkers(due func(*state.View, *log.Log) []log.Marker) (*
 	}
 	a := NewAcks(r.env, 1, -1)
 	r.mu.Lock()
-	r.wakeFollowersLocked()
+	r.lead.followers.wake()
 	if r.env.UnsyncedAcks {
-		r.advanceLocked()
+		r.lead.advance()
 	}
-	r.awaitLocked(epoch, l.LogEnd(), a, 0)
+	r.lead.await(epoch, a.add(0, r, l.LogEnd()))
 	r.mu.Unlock()
 	a.Seal()
 	r.requestSync()
@@ -235,8 +234,14 @@ func (r *Replica) AppendMarkers(due func(*state.View, *log.Log) []log.Marker) (*
 
 // writeMarkers appends markers in a leader epoch. appendMu is held.
 func (r *Replica) writeMarkers(v *state.View, l *log.Log, epoch id.LeaderEpoch, markers []log.Marker) error {
+	if len(markers) == 0 {
+		return nil
+	}
 	_, coordinator := v.Controller()
-	r.noteCommits(v, markers, l)
+	commits := locateCommits(v, r.Key(), markers, l)
+	r.mu.Lock()
+	r.lead.term.commits.record(commits, r.env.Clock.Boot())
+	r.mu.Unlock()
 	for _, marker := range markers {
 		marker.CoordinatorEpoch, marker.Timestamp = coordinator, r.env.Clock.Now().UnixMilli()
 		if _, err := l.AppendMarker(marker, epoch, r.env.LogNow()); err != nil {

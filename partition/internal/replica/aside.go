@@ -58,26 +58,26 @@ func addedAfterRecovery(v *state.View, topic string, row *state.Partition) bool 
 func (r *Replica) MayHoldLostRecords() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	row, epoch := r.row.Load(), r.s.matchedIn
-	if l := r.s.log; l != nil {
+	row, epoch := r.Row(), r.repair.matchedIn
+	if l := r.store.log; l != nil {
 		if l.LogStart() == l.LogEnd() {
 			return false
 		}
 		epoch = max(epoch, l.EpochAt(l.LogEnd()-1))
 	}
-	return r.Mirror() == "" && MayHaveLost(r.env.View(), r.ID.Topic, row, epoch)
+	return r.Meta.Mirror() == "" && MayHaveLost(r.env.View(), r.ID.Topic, row, epoch)
 }
 
 // classifyTail classifies the log suffix that the leader does not have.
-func (r *Replica) classifyTail(l *log.Log, from id.Offset) tailKind {
-	self, _ := r.env.Self()
-	v, row := r.env.View(), r.row.Load()
+func (m *Metadata) classifyTail(l *log.Log, from, hw id.Offset) tailKind {
+	self, _ := m.env.Self()
+	v, row := m.env.View(), m.Row()
 	from = max(from, l.LogStart())
 	wasMirrored := v.Level() >= state.Release03Level && max(l.EpochAt(l.LogEnd()-1), row.UncleanEpoch) < row.WritableEpoch
 	switch {
-	case r.Mirror() != "" || wasMirrored:
+	case m.Mirror() != "" || wasMirrored:
 		return expendable // mirrored: the source has them, or the leader has set them aside
-	case from < r.Status().HighWatermark || MayHaveLost(v, r.ID.Topic, row, max(l.EpochAt(from), 0)):
+	case from < hw || MayHaveLost(v, m.tp.Topic, row, max(l.EpochAt(from), 0)):
 		return committed
 	case v.Level() < state.Release03Level && !row.HasCommitted(self):
 		return unverified
@@ -85,8 +85,9 @@ func (r *Replica) classifyTail(l *log.Log, from id.Offset) tailKind {
 	return expendable
 }
 
-// truncateAside truncates the log, and keeps the tail unless it is expendable. appendMu is held.
-func (r *Replica) truncateAside(l *log.Log, to id.Offset, tail tailKind) error {
+// truncateAside truncates the log, and keeps the tail unless it is expendable. epoch is that of the
+// replica's role. appendMu is held.
+func (st *storage) truncateAside(l *log.Log, to id.Offset, tail tailKind, epoch id.LeaderEpoch) error {
 	if tail == expendable {
 		_, err := l.TruncateTo(to)
 		return err
@@ -95,11 +96,11 @@ func (r *Replica) truncateAside(l *log.Log, to id.Offset, tail tailKind) error {
 	if tail == unverified {
 		label = unverifiedLabel
 	}
-	aside, err := l.TruncateAside(to, fmt.Sprint(label, r.Status().Epoch), r.Dir.Fits)
+	aside, err := l.TruncateAside(to, fmt.Sprint(label, epoch), st.dir.Fits)
 	if aside.Dir != "" {
-		r.Logger().Warn("set aside records that may have been committed; inspect them with barnabas log dump",
+		st.meta.logger().Warn("set aside records that may have been committed; inspect them with barnabas log dump",
 			slog.Int64("firstOffset", int64(aside.From)), slog.Int64("lastOffset", int64(aside.To-1)), slog.String("directory", aside.Dir))
-		r.host.SetAside(aside.Dir)
+		st.host.SetAside(aside.Dir)
 	}
 	return err
 }

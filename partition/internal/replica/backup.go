@@ -12,38 +12,43 @@ import (
 
 // Cut implements tier.Source.Cut for one replica. The barrier must have been applied.
 func (r *Replica) Cut(barrier id.Index) (*tier.Cut, error) {
-	v, tiered := r.env.View(), r.Offloads()
+	v, tiered := r.env.View(), r.Meta.Offloads()
 	if err := r.checkKeptMarkers(v); err != nil {
 		return nil, fmt.Errorf("%w: %w", tier.ErrNotReady, err)
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	err := r.leadsLocked(-1)
+	err := r.lead.leads(-1)
 	if err == nil {
-		_, err = r.visibleLocked(r.s.hw)
+		_, err = r.lead.visible(r.store.hw)
 	}
-	l, lead, end := r.s.log, &r.s.lead, r.s.hw
+	l, lead, end := r.store.log, &r.lead.term, r.store.hw
 	if err == nil && !lead.mirrored {
-		end, err = r.endAtLocked(v, barrier)
+		end, err = r.lead.endAt(v, barrier)
 	}
 	if errors.Is(err, errcode.ErrOffsetOutOfRange) {
 		return nil, fmt.Errorf("%w: %w", tier.ErrNewBarrier, err)
 	} else if err != nil {
 		return nil, fmt.Errorf("%w: %w", tier.ErrNotReady, err)
 	}
-	start := max(l.LogStart(), lead.start) // followers may have deleted that much already
+	start := r.retention.announced(l.LogStart()) // followers may have deleted that much already
 	if start > end {
 		return nil, fmt.Errorf("%w: %s has since deleted its records up to offset %d", tier.ErrNewBarrier, r, start)
 	}
-	stable := max(start, min(end, l.FirstUnstable(r.s.hw), lead.commits.firstDecidedAfter(barrier)))
-	if lead.producerScan == nil {
-		lead.producerScan = new(log.ProducerScan)
-	}
+	stable := max(start, min(end, l.FirstUnstable(r.store.hw), lead.commits.firstDecidedAfter(barrier)))
 	return &tier.Cut{
-		LeaderEpoch: r.s.epoch, Start: start, Sealed: max(start, min(l.BaseOf(stable), stable)), Stable: stable, End: end,
-		Cleaned: max(l.CleanedTo(), l.DeletesFrom()), Tiered: tiered, Log: &cutLog{r, l, r.s.epoch, lead.producerScan},
+		LeaderEpoch: r.lead.epoch, Start: start, Sealed: max(start, min(l.BaseOf(stable), stable)), Stable: stable, End: end,
+		Cleaned: max(l.CleanedTo(), l.DeletesFrom()), Tiered: tiered, Log: &cutLog{r, l, r.lead.epoch, r.lead.producerScan()},
 		Pressure: &r.env.Pressure,
 	}, nil
+}
+
+// producerScan returns the scan that the cuts of this term share.
+func (ld *leadership) producerScan() *log.ProducerScan {
+	if ld.term.producerScan == nil {
+		ld.term.producerScan = new(log.ProducerScan)
+	}
+	return ld.term.producerScan
 }
 
 // cutLog is a tier.Log.

@@ -12,40 +12,40 @@ import (
 
 // advanceStart raises the log start offset. It first tries to checkpoint the offset, so that
 // restoring an older copy of the log does not bring deleted records back.
-func (r *Replica) advanceStart(l *log.Log, at id.Offset) error {
+func (st *storage) advanceStart(l *log.Log, at id.Offset) error {
 	if at > l.LogEnd() {
-		return l.SetLogStart(at, r.env.LogNow()) // returns the out-of-range error
+		return l.SetLogStart(at, st.env.LogNow()) // returns the out-of-range error
 	}
 	if at > l.SyncedEnd() {
 		if _, err := l.Sync(); err != nil {
 			return err
 		}
 	}
-	defer r.suspendCheckpoint()()
-	if span := r.dirs.Ends.Get(r.Key()); span.Start < at {
+	defer st.suspendCheckpoint()()
+	if span := st.dirs.Ends.Get(st.meta.key()); span.Start < at {
 		span.Start, span.End = at, max(span.End, l.SyncedEnd()) // End must be a batch boundary
-		_ = r.checkpointSpan(span)                              // Manager.checkpointEnds retries and logs
+		_ = st.checkpointSpan(span)                             // Manager.checkpointEnds retries and logs
 	}
 	first := l.FirstBase()
-	err := l.SetLogStart(at, r.env.LogNow())
+	err := l.SetLogStart(at, st.env.LogNow())
 	if l.FirstBase() > first {
-		r.removeDeleted(l, l.FirstBase())
+		st.removeDeleted(l, l.FirstBase())
 	}
 	return err
 }
 
 // checkpointSpan stores this log's range in the log end checkpoint.
-func (r *Replica) checkpointSpan(s logdir.Span) error {
-	return r.dirs.Ends.Put(func(yield func(state.TopicIDPartition, logdir.Span) bool) { yield(r.Key(), s) })
+func (st *storage) checkpointSpan(s logdir.Span) error {
+	return st.dirs.Ends.Put(func(yield func(state.TopicIDPartition, logdir.Span) bool) { yield(st.meta.key(), s) })
 }
 
 // suspendCheckpoint excludes the log from periodic checkpoints until done is called.
-func (r *Replica) suspendCheckpoint() (done func()) {
+func (st *storage) suspendCheckpoint() (done func()) {
 	set := func(on bool) {
-		r.mu.Lock()
-		r.s.checkpointSuspended = on
-		r.touchLocked()
-		r.mu.Unlock()
+		st.mu.Lock()
+		st.checkpointSuspended = on
+		st.watch.touch()
+		st.mu.Unlock()
 	}
 	set(true)
 	return func() { set(false) }
@@ -53,15 +53,15 @@ func (r *Replica) suspendCheckpoint() (done func()) {
 
 // cut lowers the checkpointed log end and then runs the truncation, which would otherwise look like
 // data loss. A log already marked as having lost records keeps its checkpoint.
-func (r *Replica) cut(to id.Offset, truncate func() error) error {
-	defer r.suspendCheckpoint()()
-	r.mu.Lock()
-	lost := r.s.lostBelow > 0
-	r.mu.Unlock()
-	if span := r.dirs.Ends.Get(r.Key()); !lost && span.End > to {
+func (st *storage) cut(to id.Offset, truncate func() error) error {
+	defer st.suspendCheckpoint()()
+	st.mu.Lock()
+	lost := st.repair.lostBelow > 0
+	st.mu.Unlock()
+	if span := st.dirs.Ends.Get(st.meta.key()); !lost && span.End > to {
 		span.Start, span.End = min(span.Start, to), to
-		if err := r.checkpointSpan(span); err != nil {
-			return fmt.Errorf("%w: checkpoint the log end offset of %s: %w", errcode.ErrStorage, r, err)
+		if err := st.checkpointSpan(span); err != nil {
+			return fmt.Errorf("%w: checkpoint the log end offset of %s: %w", errcode.ErrStorage, st.meta, err)
 		}
 	}
 	return truncate()
@@ -69,14 +69,14 @@ func (r *Replica) cut(to id.Offset, truncate func() error) error {
 
 // checkpointLoss marks the log as having lost records. This must precede new appends, which
 // recovery would otherwise assume durable up to the checkpointed end.
-func (r *Replica) checkpointLoss(start, end id.Offset) error {
-	span := r.dirs.Ends.Get(r.Key())
+func (st *storage) checkpointLoss(start, end id.Offset) error {
+	span := st.dirs.Ends.Get(st.meta.key())
 	if span.End == 0 || span.Lost {
 		return nil
 	}
 	span = logdir.Span{Start: start, End: max(span.End, end), Lost: true}
-	if err := r.checkpointSpan(span); err != nil {
-		return fmt.Errorf("%w: checkpoint the data loss of %s: %w", errcode.ErrStorage, r, err)
+	if err := st.checkpointSpan(span); err != nil {
+		return fmt.Errorf("%w: checkpoint the data loss of %s: %w", errcode.ErrStorage, st.meta, err)
 	}
 	return nil
 }
@@ -86,7 +86,7 @@ func (s *Set) Checkpoint(replicas []*Replica) error {
 	return s.dirs.Ends.Put(func(yield func(state.TopicIDPartition, logdir.Span) bool) {
 		for _, r := range replicas {
 			r.mu.Lock()
-			l, end, suspended := r.s.log, r.s.lostBelow, r.s.checkpointSuspended
+			l, end, suspended := r.store.log, r.repair.lostBelow, r.store.checkpointSuspended
 			r.mu.Unlock()
 			if l == nil || suspended || s.Find(r.ID) != r { // a deleted replica must not get its slot back
 				continue

@@ -41,31 +41,32 @@ func (h *commitHistory) firstDecidedAfter(index id.Index) id.Offset {
 	return first
 }
 
-// noteCommits records markers before they are appended to l. appendMu is held.
-func (r *Replica) noteCommits(v *state.View, markers []log.Marker, l *log.Log) {
-	if len(markers) == 0 {
-		return
-	}
-	decided := map[int64]id.Index{}
-	v.MarkersDue(r.Key(), func(t *state.Transaction) bool {
-		decided[t.Marker.ID] = t.Decided
-		return true
-	})
-	at, first := l.LogEnd(), make([]id.Offset, len(markers))
-	for i, m := range markers {
-		_, first[i], _ = l.OpenTransaction(m.ProducerID)
-	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	h, now := &r.s.lead.commits, r.env.Clock.Boot()
+// record adds markers that are about to be appended, and forgets those that are too old.
+func (h *commitHistory) record(markers []commitMarker, now time.Duration) {
 	for len(h.markers) > 0 && now-h.markers[0].written > commitsKept {
 		h.since, h.markers = max(h.since, h.markers[0].decided), h.markers[1:]
 	}
+	for _, m := range markers {
+		m.written = now
+		h.markers = append(h.markers, m)
+	}
+}
+
+// locateCommits describes the commits among markers that are about to be appended to l. appendMu is held.
+func locateCommits(v *state.View, key state.TopicIDPartition, markers []log.Marker, l *log.Log) (commits []commitMarker) {
+	decided := map[int64]id.Index{}
+	v.MarkersDue(key, func(t *state.Transaction) bool {
+		decided[t.Marker.ID] = t.Decided
+		return true
+	})
+	at := l.LogEnd()
 	for i, m := range markers {
 		if m.Commit {
-			h.markers = append(h.markers, commitMarker{decided[m.ProducerID], at + id.Offset(i), first[i], now})
+			_, first, _ := l.OpenTransaction(m.ProducerID)
+			commits = append(commits, commitMarker{decided: decided[m.ProducerID], offset: at + id.Offset(i), first: first})
 		}
 	}
+	return commits
 }
 
 // EndAt returns the highest committed offset below which lie exactly the commit markers that were
@@ -77,32 +78,32 @@ func (r *Replica) EndAt(epoch id.LeaderEpoch, index id.Index) (id.Offset, error)
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if err := r.leadsLocked(epoch); err != nil {
+	if err := r.lead.leads(epoch); err != nil {
 		return 0, err
 	}
-	return r.endAtLocked(v, index)
+	return r.lead.endAt(v, index)
 }
 
-func (r *Replica) endAtLocked(v *state.View, index id.Index) (id.Offset, error) {
+func (ld *leadership) endAt(v *state.View, index id.Index) (id.Offset, error) {
 	ready := v.Index() >= index
-	v.MarkersDue(r.Key(), func(t *state.Transaction) bool {
+	v.MarkersDue(ld.meta.key(), func(t *state.Transaction) bool {
 		ready = ready && t.Decided > index
 		return ready
 	})
 	switch {
-	case r.s.lead.mirrored:
-		return 0, fmt.Errorf("%w: another cluster decides the transactions of %s", errcode.ErrPolicyViolation, r)
-	case index < r.s.lead.commits.since:
-		return 0, fmt.Errorf("%w: the leader of %s knows no commits before index %d", errcode.ErrOffsetOutOfRange, r, r.s.lead.commits.since)
+	case ld.term.mirrored:
+		return 0, fmt.Errorf("%w: another cluster decides the transactions of %s", errcode.ErrPolicyViolation, ld.meta)
+	case index < ld.term.commits.since:
+		return 0, fmt.Errorf("%w: the leader of %s knows no commits before index %d", errcode.ErrOffsetOutOfRange, ld.meta, ld.term.commits.since)
 	case !ready:
-		return 0, fmt.Errorf("%w: %s lacks markers up to index %d", errcode.ErrOffsetNotAvailable, r, index)
+		return 0, fmt.Errorf("%w: %s lacks markers up to index %d", errcode.ErrOffsetNotAvailable, ld.meta, index)
 	}
-	end := r.s.hw
-	for _, m := range r.s.lead.commits.markers {
+	end := ld.store.hw
+	for _, m := range ld.term.commits.markers {
 		if m.decided > index {
 			end = min(end, m.offset)
 		} else if m.offset >= end { // an append failed and was repeated
-			return 0, fmt.Errorf("%w: the markers of %s around index %d cannot be located", errcode.ErrOffsetOutOfRange, r, index)
+			return 0, fmt.Errorf("%w: the markers of %s around index %d cannot be located", errcode.ErrOffsetOutOfRange, ld.meta, index)
 		}
 	}
 	return end, nil

@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"context"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -35,40 +34,33 @@ type comparison struct {
 // prerequisite is a metadata change that must be committed before a comparison ends.
 type prerequisite struct{ running, done bool }
 
-// completedLocked reports whether a prerequisite is done, and otherwise runs it in the background.
-// Tick repeats a failed attempt.
-func (r *Replica) completedLocked(p *prerequisite, what string, run func(context.Context) error) bool {
+// start reports whether the caller must make an attempt now.
+func (p *prerequisite) start() bool {
 	if p.done || p.running {
-		return p.done
+		return false
 	}
 	p.running = true
-	r.env.Go(func(ctx context.Context) {
-		err := run(ctx)
-		if err != nil && ctx.Err() == nil {
-			r.Logger().Warn("failed to "+what+"; will retry", slog.Any("error", err))
-		}
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		if p.running, p.done = false, err == nil; p.done {
-			r.compareLocked()
-		}
-	})
-	return false
+	return true
 }
 
-// unsure reports whether the replica with the longest log is unknown, as after a metadata
+func (p *prerequisite) finish(succeeded bool) (done bool) {
+	p.running, p.done = false, succeeded
+	return p.done
+}
+
+// longestLogUnknown reports whether the replica with the longest log is unknown, as after a metadata
 // recovery. An operator's unclean election clears this.
-func (r *Replica) unsure(v *state.View, row *state.Partition) bool {
+func longestLogUnknown(v *state.View, row *state.Partition, latest id.LeaderEpoch) bool {
 	if v.Level() >= state.UnsureLevel {
 		return row.Unsure
 	}
-	return !row.Unclean && state.Leapt(r.s.log.LatestEpoch(), row.LeaderEpoch)
+	return !row.Unclean && state.Leapt(latest, row.LeaderEpoch)
 }
 
-// awaitedLocked lists the replicas that the partition waits for indefinitely: after a metadata
+// awaited lists the replicas that the partition waits for indefinitely: after a metadata
 // loss, an offline one may have the longest log.
-func (r *Replica) awaitedLocked(v *state.View) (brokers []id.BrokerID) {
-	row, c := r.row.Load(), r.s.lead.compare
+func (ld *leadership) awaited(v *state.View) (brokers []id.BrokerID) {
+	row, c := ld.meta.Row(), ld.term.compare
 	var reported map[id.BrokerID]logReport
 	if c != nil {
 		reported = c.logEnds
@@ -90,118 +82,113 @@ func (r *Replica) awaitedLocked(v *state.View) (brokers []id.BrokerID) {
 	return brokers
 }
 
-// recordLogEndLocked adds a follower's log end to a running comparison.
-func (r *Replica) recordLogEndLocked(from id.BrokerID, theirs logReport) {
-	if r.s.lead.compare != nil {
-		r.s.lead.compare.logEnds[from] = theirs
-		r.compareLocked()
+// recordLogEnd adds a follower's log end to a running comparison.
+func (ld *leadership) recordLogEnd(from id.BrokerID, theirs logReport) {
+	if ld.term.compare != nil {
+		ld.term.compare.logEnds[from] = theirs
+		ld.compare()
 	}
 }
 
-// compareLocked carries out the verdict on the log ends reported so far (verdict.go).
-func (r *Replica) compareLocked() {
-	c := r.s.lead.compare
-	if r.s.role != Leading || c == nil || r.s.lead.resigning {
+// compare carries out the verdict on the log ends reported so far (verdict.go).
+func (ld *leadership) compare() {
+	c := ld.term.compare
+	if ld.role != Leading || c == nil || ld.term.resigning {
 		return
 	}
-	awaited := r.awaitedLocked(r.env.View())
+	awaited := ld.awaited(ld.env.View())
 	if len(awaited) > 0 {
-		c.since = r.env.Clock.Boot() // the timeout starts when they return
+		c.since = ld.env.Clock.Boot() // the timeout starts when they return
 	}
-	v := r.comparedLogsLocked(awaited).decide()
-	if v.loss && !r.s.lead.mirrored && !r.lossRecordedLocked(v.end) { // a mirror fetches the records again
+	v := ld.comparedLogs(awaited).decide()
+	if v.loss && !ld.term.mirrored && !ld.lossRecorded(v.end) { // a mirror fetches the records again
 		return
 	}
 	switch v.action {
 	case yield:
-		r.yieldLocked(v.heir, v.end)
+		ld.yield(v.heir, v.end)
 	case begin:
-		r.beginLocked()
+		ld.endComparison()
 	case awaitReports:
-		r.logWaitLocked(awaited)
+		ld.logWait(awaited)
 	case awaitOperator:
 		if !c.recordsMissing {
-			r.Logger().Error("partition is offline after metadata recovery: no replica has the records. If it was reassigned, reassign it to the brokers that have them. " +
+			ld.meta.logger().Error("partition is offline after metadata recovery: no replica has the records. If it was reassigned, reassign it to the brokers that have them. " +
 				"If the topic was deleted, delete it again. To continue with an empty log, run `barnabas topic elect TOPIC:PARTITION --unclean`")
 		}
 	}
 	c.recordsMissing = v.action == awaitOperator
 }
 
-func (r *Replica) comparedLogsLocked(awaited []id.BrokerID) comparedLogs {
-	self, _ := r.env.Self()
-	c, v := r.s.lead.compare, r.env.View()
+func (ld *leadership) comparedLogs(awaited []id.BrokerID) comparedLogs {
+	self, _ := ld.env.Self()
+	c, v := ld.term.compare, ld.env.View()
 	logs := comparedLogs{
-		own: replication.EndOf(r.s.log), lostBelow: r.s.lostBelow, soleISR: len(r.s.isr) == 1,
-		unclean: c.unclean, unsure: c.unsure, uncleanAllowed: r.conf.Load().Unclean, metadataLost: r.row.Load().MetadataLost,
+		own: replication.EndOf(ld.store.log), lostBelow: ld.repair.lostBelow, soleISR: len(ld.isr.members) == 1,
+		unclean: c.unclean, unsure: c.unsure, uncleanAllowed: ld.meta.Config().Unclean, metadataLost: ld.meta.Row().MetadataLost,
 	}
-	withinTimeout := r.env.Clock.Boot()-c.since <= r.env.ReplicaLagMax
-	for _, b := range r.s.replicas {
+	withinTimeout := ld.env.Clock.Boot()-c.since <= ld.env.ReplicaLagMax
+	for _, b := range ld.isr.replicas {
 		if b == self {
 			continue
 		}
-		p := peerLog{broker: b, electable: slices.Contains(r.s.isr, b) || slices.Contains(r.s.eligible, b)}
+		p := peerLog{broker: b, electable: ld.isr.electable(b)}
 		p.logReport, p.reported = c.logEnds[b]
-		p.expected = slices.Contains(awaited, b) || withinTimeout && (r.env.IsLive(b) || v.Awaited(b))
+		p.expected = slices.Contains(awaited, b) || withinTimeout && (ld.env.IsLive(b) || v.Awaited(b))
 		logs.peers = append(logs.peers, p)
 	}
 	return logs
 }
 
-// logWaitLocked explains, once, a wait that may need an operator.
-func (r *Replica) logWaitLocked(awaited []id.BrokerID) {
+// logWait explains, once, a wait that may need an operator.
+func (ld *leadership) logWait(awaited []id.BrokerID) {
 	switch {
-	case r.s.lostBelow > 0 && len(awaited) == 0 && !r.s.lead.compare.lossLogged:
-		r.s.lead.compare.lossLogged = true
-		r.Logger().Error("partition is offline: the last in-sync replica has lost records and is waiting for all other replicas to report their log ends. "+
+	case ld.repair.lostBelow > 0 && len(awaited) == 0 && !ld.term.compare.lossLogged:
+		ld.term.compare.lossLogged = true
+		ld.meta.logger().Error("partition is offline: the last in-sync replica has lost records and is waiting for all other replicas to report their log ends. "+
 			"Restore its directory, start the other brokers, or accept the data loss with `barnabas topic elect TOPIC:PARTITION --unclean`",
-			slog.Int64("end", int64(r.s.log.LogEnd())), slog.String("lostBelow", lostText(r.s.lostBelow)), slog.Any("replicas", r.s.replicas))
-	case len(awaited) > 0 && !r.s.lead.compare.waitLogged:
-		r.s.lead.compare.waitLogged = true
-		r.Logger().Warn("partition is offline after metadata recovery: brokers that may have a longer log are down. Start them, or accept possible data loss with "+
+			slog.Int64("end", int64(ld.store.log.LogEnd())), slog.String("lostBelow", lostText(ld.repair.lostBelow)), slog.Any("replicas", ld.isr.replicas))
+	case len(awaited) > 0 && !ld.term.compare.waitLogged:
+		ld.term.compare.waitLogged = true
+		ld.meta.logger().Warn("partition is offline after metadata recovery: brokers that may have a longer log are down. Start them, or accept possible data loss with "+
 			"`barnabas topic elect TOPIC:PARTITION --unclean`", slog.Any("brokers", awaited))
 	}
 }
 
-// yieldLocked hands over to a replica with a longer log.
-func (r *Replica) yieldLocked(to id.BrokerID, longest id.Offset) {
-	r.Logger().Warn("transferring leadership to a replica with a longer log", slog.Int("broker", int(to)),
-		slog.Int64("end", int64(r.s.log.LogEnd())), slog.Int64("longest", int64(longest)))
-	r.s.lead.resigning = true
-	r.resign(r.s.epoch, to)
+// yield hands over to a replica with a longer log.
+func (ld *leadership) yield(to id.BrokerID, longest id.Offset) {
+	ld.meta.logger().Warn("transferring leadership to a replica with a longer log", slog.Int("broker", int(to)),
+		slog.Int64("end", int64(ld.store.log.LogEnd())), slog.Int64("longest", int64(longest)))
+	ld.term.resigning = true
+	ld.tasks.resign(ld.epoch, to)
 }
 
-// beginLocked ends the comparison and starts serving as leader.
-func (r *Replica) beginLocked() {
-	if !r.offsetsLoweredLocked() {
+// endComparison ends the comparison and starts serving as leader.
+func (ld *leadership) endComparison() {
+	if !ld.offsetsLowered() {
 		return
 	}
-	r.s.matchedIn = r.s.epoch
-	if r.s.lostBelow > 0 {
-		r.Logger().Warn("becoming leader with an incomplete log", slog.Int64("end", int64(r.s.log.LogEnd())), slog.String("lostBelow", lostText(r.s.lostBelow)))
+	ld.repair.matched(ld.epoch)
+	if ld.repair.lostBelow > 0 {
+		ld.meta.logger().Warn("becoming leader with an incomplete log", slog.Int64("end", int64(ld.store.log.LogEnd())), slog.String("lostBelow", lostText(ld.repair.lostBelow)))
 	}
-	r.s.lead.compare = nil
-	r.markCompleteLocked()
-	r.advanceLocked()
-	r.s.hwWatch.wake()
-	r.wakeFollowersLocked()
-	r.host.AbortHanging(r.ID)
-	r.considerISRLocked(r.env.Clock.Boot())
+	ld.term.compare = nil
+	ld.repair.markComplete()
+	ld.advance()
+	ld.watch.hw.wake()
+	ld.followers.wake()
+	ld.host.AbortHanging(ld.meta.tp)
+	ld.considerISR(ld.env.Clock.Boot())
 }
 
 // compareWithout resumes the comparison after the chosen successor has died.
-func (r *Replica) compareWithout(epoch id.LeaderEpoch, dead id.BrokerID) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.s.role == Leading && r.s.epoch == epoch && r.s.lead.compare != nil {
-		delete(r.s.lead.compare.logEnds, dead)
-		r.s.lead.resigning = false
-		r.compareLocked()
+func (ld *leadership) compareWithout(epoch id.LeaderEpoch, dead id.BrokerID) {
+	if ld.leadsIn(epoch) && ld.term.compare != nil {
+		delete(ld.term.compare.logEnds, dead)
+		ld.term.resigning = false
+		ld.compare()
 	}
 }
-
-// markCompleteLocked records that the log has every surviving committed record.
-func (r *Replica) markCompleteLocked() { r.s.complete, r.s.lostBelow = true, 0 }
 
 // lostAll is the value of lostBelow when the extent of the loss is unknown.
 const lostAll = log.All

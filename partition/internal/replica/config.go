@@ -58,27 +58,28 @@ func ParseThrottled(text string, self id.BrokerID) ThrottledPartitions {
 }
 
 // Throttled reports whether this follower is listed as throttled and is not electable.
-func (r *Replica) Throttled() bool {
-	conf := r.conf.Load()
-	if conf == nil || !conf.ThrottledIn.has(r.ID.Partition) {
+func (r *Replica) Throttled() bool { return r.Meta.throttled() }
+
+func (m *Metadata) throttled() bool {
+	conf := m.Config()
+	if conf == nil || !conf.ThrottledIn.has(m.tp.Partition) {
 		return false
 	}
-	self, _ := r.env.Self()
-	return !r.row.Load().HasCommitted(self)
+	self, _ := m.env.Self()
+	return !m.Row().HasCommitted(self)
 }
 
 // Configure applies a topic configuration to the open log.
 func (r *Replica) Configure(conf *TopicConfig) {
-	old := r.conf.Swap(conf)
-	if old == conf || *old == *conf {
+	if !r.Meta.configure(conf) {
 		return
 	}
-	if err := r.s.log.SetConfig(conf.Log); err != nil {
+	if err := r.store.log.SetConfig(conf.Log); err != nil {
 		r.Logger().Warn("failed to apply the new log configuration; keeping the previous one", slog.Any("error", err))
 	}
 	r.mu.Lock()
-	r.advanceLocked() // min.insync.replicas may be lower now
-	r.compareLocked() // and an unclean election allowed
-	r.considerISRLocked(r.env.Clock.Boot())
+	r.lead.advance() // min.insync.replicas may be lower now
+	r.lead.compare() // and an unclean election allowed
+	r.lead.considerISR(r.env.Clock.Boot())
 	r.mu.Unlock()
 }

@@ -25,10 +25,17 @@ const verifyWait = 10 * time.Second
 
 // DropCorrupt rewrites the leader's first corrupt segment without the batches that no replica can read.
 func (r *Replica) DropCorrupt(ctx context.Context, req recovery.RepairRequest) (res recovery.Repair, err error) {
-	if !r.dropping.CompareAndSwap(false, true) {
+	r.mu.Lock()
+	started := r.repair.startDrop()
+	r.mu.Unlock()
+	if !started {
 		return res, fmt.Errorf("another repair of %s is running; try again when it has finished", r)
 	}
-	defer r.dropping.Store(false)
+	defer func() {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.repair.endDrop()
+	}()
 	res.Broker, _ = r.env.Self()
 	l, err := r.LeaderLog(-1)
 	if err != nil {
@@ -41,7 +48,7 @@ func (r *Replica) DropCorrupt(ctx context.Context, req recovery.RepairRequest) (
 	if res.Corrupt = at >= 0; !res.Corrupt {
 		return res, nil
 	}
-	if row := r.row.Load(); !slices.Equal(row.ISR, []id.BrokerID{res.Broker}) {
+	if row := r.Row(); !slices.Equal(row.ISR, []id.BrokerID{res.Broker}) {
 		return res, fmt.Errorf("%s is being repaired from another in-sync replica; try again if /healthz still reports it in a minute", r)
 	}
 	if l.BaseOf(at) == l.BaseOf(l.LogEnd()) {
@@ -49,7 +56,9 @@ func (r *Replica) DropCorrupt(ctx context.Context, req recovery.RepairRequest) (
 			return res, r.CheckError("roll a corrupt segment", l, err)
 		}
 	}
-	plan, err := l.PlanRewrite(at, func(from, to id.Offset) [][]byte { return r.askForCopies(ctx, from, to, &res.Unasked) })
+	peers := salvage{meta: &r.Meta}
+	plan, err := l.PlanRewrite(at, func(from, to id.Offset) [][]byte { return peers.copies(ctx, from, to) })
+	res.Unasked = peers.unasked
 	if err = errors.Join(err, ctx.Err()); err != nil { // a cancelled call must not count as a replica that is down
 		return res, err
 	}
@@ -63,10 +72,10 @@ func (r *Replica) DropCorrupt(ctx context.Context, req recovery.RepairRequest) (
 	r.Logger().Warn("rewrote a corrupt segment at an operator's request", slog.Any("dropped", res.Drop),
 		slog.Int("copiedBatches", res.Copied), slog.String("setAside", res.SetAside))
 	r.mu.Lock()
-	if r.s.log == l && r.s.corruptFrom >= l.BaseOf(at) { // corruption found in an earlier segment meanwhile stays
-		r.s.corruptFrom, r.s.intactFrom = -1, 0
+	if r.store.log == l {
+		r.repair.rewritten(l.BaseOf(at))
 	}
-	r.wakeFollowersLocked()
+	r.lead.followers.wake()
 	r.mu.Unlock()
 	res.Scanning, err = r.findCorruption(l, l.BaseOf(at)) // only the first corrupt offset was remembered
 	res.More = r.Status().CorruptFrom >= 0
@@ -88,20 +97,25 @@ func checkDrop(req recovery.RepairRequest, plan recovery.Repair) error {
 	return nil
 }
 
-// askForCopies returns the other replicas' valid batches in [from, to). It adds those that fail to
-// unasked, and skips them from then on.
-func (r *Replica) askForCopies(ctx context.Context, from, to id.Offset, unasked *[]id.BrokerID) (copies [][]byte) {
-	self, _ := r.env.Self()
-	req, _ := binary.Append(nil, binary.BigEndian, peerwire.SalvageRequest{Key: r.Key(), From: from, To: to}) // all fields have a fixed size
-	for _, b := range r.row.Load().Replicas {
-		if b == self || slices.Contains(*unasked, b) {
+// salvage collects the other replicas' copies of corrupt batches for one repair.
+type salvage struct {
+	meta    *Metadata
+	unasked []id.BrokerID // those that were down or failed; they are not asked again
+}
+
+// copies returns the other replicas' valid batches in [from, to).
+func (s *salvage) copies(ctx context.Context, from, to id.Offset) (copies [][]byte) {
+	self, _ := s.meta.env.Self()
+	req, _ := binary.Append(nil, binary.BigEndian, peerwire.SalvageRequest{Key: s.meta.key(), From: from, To: to}) // all fields have a fixed size
+	for _, b := range s.meta.Row().Replicas {
+		if b == self || slices.Contains(s.unasked, b) {
 			continue
 		}
 		ctx, cancel := idle.WithTimeout(ctx, time.Minute)
-		if !r.env.IsLive(b) {
-			*unasked = append(*unasked, b)
-		} else if batches, err := r.env.Call(ctx, b, peerwire.MethodSalvage, req); err != nil {
-			*unasked = append(*unasked, b)
+		if !s.meta.env.IsLive(b) {
+			s.unasked = append(s.unasked, b)
+		} else if batches, err := s.meta.env.Call(ctx, b, peerwire.MethodSalvage, req); err != nil {
+			s.unasked = append(s.unasked, b)
 		} else {
 			copies = append(copies, batches)
 		}

@@ -16,15 +16,15 @@ import (
 // and does not replicate. Only the first error is logged.
 func (r *Replica) fail(what string, cause error) {
 	r.mu.Lock()
-	if r.s.role == Failed || r.s.role == Closed {
+	if r.lead.role == Failed || r.lead.role == Closed {
 		r.mu.Unlock()
 		return
 	}
 	if !errors.Is(cause, logdir.ErrOffline) { // logged once for the whole directory
 		r.Logger().Error("replica is offline after a disk error", slog.String("operation", what), slog.Any("error", cause),
-			slog.String("role", r.s.role.String()), slog.Duration("retry", r.env.RetryFailed))
+			slog.String("role", r.lead.role.String()), slog.Duration("retry", r.env.RetryFailed))
 	}
-	led, epoch := r.s.role == Leading, r.s.epoch
+	led, epoch := r.lead.role == Leading, r.lead.epoch
 	r.failLocked(cause)
 	r.mu.Unlock()
 	r.requestISRRemoval()
@@ -32,7 +32,7 @@ func (r *Replica) fail(what string, cause error) {
 		r.Dir.MarkFull(errcode.FromLog(cause))
 	}
 	if led {
-		r.resign(epoch, id.NoBroker)
+		r.proposer.resign(epoch, id.NoBroker)
 	}
 }
 
@@ -45,14 +45,9 @@ func (r *Replica) recordWriteError(err error) {
 		return
 	}
 	r.mu.Lock()
-	now := r.env.Clock.Boot()
-	known, logged := r.writeFailedLocked(), now < r.s.retryAt
-	if !logged {
-		r.s.retryAt = now + r.env.RetryFailed
-	}
-	r.s.writeErr = err
-	r.touchLocked()
-	role := r.s.role
+	known, logged := r.faults.rejectedWrite(err, r.env.Clock.Boot(), r.env.RetryFailed)
+	r.watch.touch()
+	role := r.lead.role
 	r.mu.Unlock()
 	if !logged {
 		r.Logger().Error("disk write failed; existing records are intact", slog.String("role", role.String()), slog.Any("error", err))
@@ -60,24 +55,19 @@ func (r *Replica) recordWriteError(err error) {
 	r.Dir.WriteRejected(!known)
 }
 
-// writeFailedLocked reports whether the last write failed recently.
-func (r *Replica) writeFailedLocked() bool {
-	return r.s.writeErr != nil && r.env.Clock.Boot() < r.s.retryAt
-}
-
 // CannotWrite reports whether the disk is full or recently failed a write, so that another replica
 // should lead.
 func (r *Replica) CannotWrite() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.Dir.Full() != nil || r.writeFailedLocked()
+	return r.Dir.Full() != nil || r.faults.writeFailed(r.env.Clock)
 }
 
 // requestISRRemoval makes a failed replica ask its leader to remove it from the ISR, so that writes,
 // deletions and log comparisons stop waiting for it.
 func (r *Replica) requestISRRemoval() {
 	r.unfollow()
-	row := r.row.Load()
+	row := r.Row()
 	if self, _ := r.env.Self(); row.Leader != self && row.Leader != id.NoBroker {
 		r.host.Fetchers.Follow(r, row.Leader)
 	}
@@ -87,26 +77,26 @@ func (r *Replica) requestISRRemoval() {
 // are refused: it has acknowledged only synced records, and still has them. Invariant: the parked
 // position is a durable prefix of the log of the leader in that position's epoch.
 func (r *Replica) parkLocked(cause error) {
-	matchesLeader := r.s.role == Following && r.s.tailVerified
-	intact := r.s.complete && r.s.corruptFrom < 0
+	matchesLeader := r.lead.role == Following && r.repair.tailVerified
+	intact := r.repair.complete && !r.repair.corrupt()
 	switch {
 	case !logdir.IsFull(cause) || r.env.UnsyncedAcks:
-		r.s.parked = nil
-	case r.s.role == Failed: // it could not be reopened either, which changes nothing
+		r.faults.park(nil)
+	case r.lead.role == Failed: // it could not be reopened either, which changes nothing
 	case matchesLeader && intact:
-		r.s.parked = new(r.positionLocked(r.s.log.SyncedEnd(), false))
-		r.s.parked.Limit(0, replication.Health{DiskFull: true})
+		pos := r.lead.position(r.store.log.SyncedEnd(), false)
+		pos.Limit(0, replication.Health{DiskFull: true})
+		r.faults.park(&pos)
 	default:
-		r.s.parked = nil
+		r.faults.park(nil)
 	}
 }
 
 func (r *Replica) failLocked(cause error) {
 	r.parkLocked(cause)
 	r.Dir.Suspect()
-	r.leaveRoleLocked(fmt.Errorf("%w: %s is offline: %w", errcode.ErrNotLeader, r, cause))
-	r.s.role, r.s.failure = Failed, cause
-	r.s.retryAt = r.env.Clock.Boot() + r.env.RetryFailed
+	r.lead.leave(Failed, fmt.Errorf("%w: %s is offline: %w", errcode.ErrNotLeader, r, cause))
+	r.faults.failed(cause, r.env.Clock.Boot()+r.env.RetryFailed)
 }
 
 // CheckError translates a log error, and fails the replica if the log has failed. It records
@@ -130,12 +120,11 @@ func (r *Replica) CheckError(what string, l *log.Log, err error) error {
 
 func (r *Replica) recordCorruption(what string, l *log.Log, corrupt *log.CorruptError) {
 	r.mu.Lock()
-	first := r.s.corruptFrom < 0 || corrupt.Offset < r.s.corruptFrom
+	first := r.repair.found(corrupt.Offset)
 	if first {
-		r.s.corruptFrom = corrupt.Offset
-		r.touchLocked()
+		r.watch.touch()
 	}
-	led, epoch, further := r.s.role == Leading, r.s.epoch, corrupt.Offset >= r.s.intactFrom
+	led, epoch, further := r.lead.role == Leading, r.lead.epoch, corrupt.Offset >= r.repair.intactFrom
 	r.mu.Unlock()
 	if first || led && further {
 		if err := l.Roll(r.env.LogNow()); l.Failed() != nil { // crash recovery could truncate the active segment at the corruption, and this may be the only copy
@@ -145,14 +134,12 @@ func (r *Replica) recordCorruption(what string, l *log.Log, corrupt *log.Corrupt
 	if led && further { // scan before resigning, because a follower truncates the corrupt range
 		from := l.SoundFrom(corrupt.Offset)
 		r.mu.Lock()
-		if r.s.corruptFrom >= 0 {
-			r.s.intactFrom = max(r.s.intactFrom, from)
-		}
+		r.repair.readableFrom(from)
 		r.mu.Unlock()
 	}
 	if first {
 		if led {
-			r.resign(epoch, id.NoBroker)
+			r.proposer.resign(epoch, id.NoBroker)
 		} else { // it may be out of the ISR already
 			r.host.Reconcile(r.ID)
 			r.host.Fetchers.Refresh(r)
@@ -162,28 +149,14 @@ func (r *Replica) recordCorruption(what string, l *log.Log, corrupt *log.Corrupt
 	}
 }
 
-// describeCorruptionLocked describes the corruption for operators, with a remedy if no other
-// replica is in sync.
-func (r *Replica) describeCorruptionLocked() string {
-	text := fmt.Sprintf("corrupt from offset %d", r.s.corruptFrom)
-	if r.s.role == Leading && len(r.s.isr) == 1 && r.s.intactFrom > max(r.s.corruptFrom, r.s.log.LogStart()) {
-		text += fmt.Sprintf("; consumers and followers cannot read past it. Start the other brokers that have these records. If there are none, drop only the corrupt batches: "+
-			"barnabas topic repair %[1]s:%[2]d (try --dry-run first). If the disk has no space for that, delete them and ALL OLDER records: "+
-			"barnabas topic trim %[1]s:%[2]d --to %[3]d", r.ID.Topic, r.ID.Partition, r.s.intactFrom)
-	} else {
-		text += fmt.Sprintf("; unless another replica repairs it, run barnabas topic repair %s:%d --dry-run", r.ID.Topic, r.ID.Partition)
-	}
-	return text
-}
-
 // HealthyLog returns the log, or nil if it is closed, failed or known to be corrupt.
 func (r *Replica) HealthyLog() *log.Log {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.s.corruptFrom >= 0 || r.s.role == Failed || r.s.role == Closed {
+	if r.repair.corrupt() || r.lead.role == Failed || r.lead.role == Closed {
 		return nil
 	}
-	return r.s.log
+	return r.store.log
 }
 
 // FailDir stops the replicas of a directory that went offline.

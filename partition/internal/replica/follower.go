@@ -16,28 +16,28 @@ import (
 func (r *Replica) Position(leader id.BrokerID, maxBytes int32) (replication.Position, bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if row := r.row.Load(); r.s.role == Failed && row.Leader == leader {
-		if parked := r.s.parked; parked != nil && parked.Epoch == row.LeaderEpoch {
+	if row := r.Row(); r.lead.role == Failed && row.Leader == leader {
+		if parked := r.faults.parked; parked != nil && parked.Epoch == row.LeaderEpoch {
 			return *parked, true
 		}
 		// It has no log, and only asks to leave the ISR.
 		return replication.Position{Key: r.Key(), Epoch: row.LeaderEpoch, Offset: -1, LastEpoch: -1, LogStart: -1, Leave: true}, true
 	}
-	if r.s.role != Following || r.s.leader != leader {
+	if r.lead.role != Following || r.lead.leader != leader {
 		return replication.Position{}, false
 	}
-	pos := r.positionLocked(r.syncedEnd(r.s.log), !r.s.tailVerified)
-	if end := r.s.log.LogEnd(); end > pos.Offset {
+	pos := r.lead.position(r.lead.syncedEnd(r.store.log), !r.repair.tailVerified)
+	if end := r.store.log.LogEnd(); end > pos.Offset {
 		pos.Received = end
 	}
-	pos.Limit(maxBytes, replication.Health{DiskFull: r.Dir.Full() != nil, WriteFailed: r.writeFailedLocked(), DeleteFailed: r.s.startRefused,
-		Incomplete: r.s.corruptFrom >= 0 || r.s.lostBelow > 0})
+	pos.Limit(maxBytes, replication.Health{DiskFull: r.Dir.Full() != nil, WriteFailed: r.faults.writeFailed(r.env.Clock), DeleteFailed: r.retention.refused,
+		Incomplete: r.repair.damaged()})
 	return pos, true
 }
 
-func (r *Replica) positionLocked(offset id.Offset, withTail bool) replication.Position {
-	l := r.s.log
-	pos := replication.Position{Key: r.Key(), Epoch: r.s.epoch, Offset: offset, LastEpoch: l.EpochAt(offset - 1), LogStart: l.LogStart(), Generation: r.s.generation}
+func (ld *leadership) position(offset id.Offset, withTail bool) replication.Position {
+	l := ld.store.log
+	pos := replication.Position{Key: ld.meta.key(), Epoch: ld.epoch, Offset: offset, LastEpoch: l.EpochAt(offset - 1), LogStart: l.LogStart(), Generation: ld.store.generation}
 	if withTail {
 		if tail := l.Tail(); tail.End == offset {
 			pos.Tail = replication.Tail(tail)
@@ -50,32 +50,30 @@ func (r *Replica) positionLocked(offset id.Offset, withTail bool) replication.Po
 func (r *Replica) NeedsSync() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.s.role == Following && r.syncedEnd(r.s.log) < r.s.log.LogEnd()
+	return r.lead.role == Following && r.lead.syncedEnd(r.store.log) < r.store.log.LogEnd()
 }
 
 // MayPauseCatchUp reports whether no producer depends on this follower, and no throttle sets its rate.
-func (r *Replica) MayPauseCatchUp() bool {
-	self, _ := r.env.Self()
-	row := r.row.Load()
-	enoughInSync := len(row.ISR) >= row.MinISR(r.conf.Load().MinISR)
-	return enoughInSync && !row.HasCommitted(self) && !r.Throttled()
+func (m *Metadata) MayPauseCatchUp() bool {
+	self, _ := m.env.Self()
+	row := m.Row()
+	enoughInSync := len(row.ISR) >= row.MinISR(m.Config().MinISR)
+	return enoughInSync && !row.HasCommitted(self) && !m.throttled()
 }
 
 // LargestBatch is the topic's max.message.bytes.
-func (r *Replica) LargestBatch() int { return r.conf.Load().MaxMessageBytes }
+func (r *Replica) LargestBatch() int { return r.Config().MaxMessageBytes }
 
 // ApplyFetch carries out replication.DecideFetch, unless the role or the log has changed since pos. After an error the fetcher backs off.
 func (r *Replica) ApplyFetch(pos replication.Position, part *replication.Response) (wrote bool, err error) {
 	r.appendMu.Lock()
 	defer r.appendMu.Unlock()
 	r.mu.Lock()
-	l, role, stale := r.s.log, r.s.role, r.s.epoch != pos.Epoch || r.s.generation != pos.Generation
-	if r.s.parked != nil && part.LogStart > r.s.parked.LogStart { // a failed log cannot delete, and must not block the leader
-		r.s.parked = nil
-	}
+	l, role, stale := r.store.log, r.lead.role, r.lead.epoch != pos.Epoch || r.store.generation != pos.Generation
+	r.faults.leaderStartsAt(part.LogStart)
 	r.mu.Unlock()
 	self, _ := r.env.Self()
-	electable := r.row.Load().HasCommitted(self)
+	electable := r.Row().HasCommitted(self)
 	switch {
 	case role == Failed && part.Code == replication.CodeOffsetOutOfRange && !electable:
 		r.unfollow() // the leader has begun, and no longer waits for this replica
@@ -85,7 +83,7 @@ func (r *Replica) ApplyFetch(pos replication.Position, part *replication.Respons
 	case role != Following || stale:
 		return false, nil
 	}
-	own := replication.FollowerLog{Start: l.LogStart(), End: l.LogEnd(), FetchOffset: max(pos.Offset, pos.Received), Electable: electable, OnlyCopy: r.mayBeOnlyCopy(l)}
+	own := replication.FollowerLog{Start: l.LogStart(), End: l.LogEnd(), FetchOffset: max(pos.Offset, pos.Received), Electable: electable, OnlyCopy: r.Meta.mayBeOnlyCopy(l)}
 	own.OpenTransactions = own.End < part.DeletesFrom && len(l.OpenTransactions()) > 0
 	if part.Diverging.Epoch >= 0 {
 		own.EpochEnd, own.ReplacedBy = replication.EpochEnd(l.EndOffsetForEpoch(part.Diverging.Epoch)), l.ReplacedBy()
@@ -94,13 +92,13 @@ func (r *Replica) ApplyFetch(pos replication.Position, part *replication.Respons
 	case replication.Retry:
 		return false, errors.New(d.Reason)
 	case replication.SetAside, replication.Discard:
-		return false, r.requestRebuild(&rebuild{keep: d.Action == replication.SetAside || r.Mirror() == "", why: d.Reason, from: d.Offset, to: own.End})
+		return false, r.requestRebuild(&rebuild{keep: d.Action == replication.SetAside || r.Meta.Mirror() == "", why: d.Reason, from: d.Offset, to: own.End})
 	case replication.Reset:
 		if d.Reason != "" {
 			r.Logger().Warn(d.Reason, slog.Int64("end", int64(own.End)), slog.Int64("leaderStart", int64(d.Offset)))
 		}
 		if r.MayHoldLostRecords() {
-			if err := r.cut(own.Start, func() error { return r.truncateAside(l, own.Start, committed) }); err != nil {
+			if err := r.store.cut(own.Start, func() error { return r.store.truncateAside(l, own.Start, committed, r.Status().Epoch) }); err != nil {
 				return false, r.CheckError("set records aside", l, err)
 			}
 		}
@@ -148,7 +146,7 @@ func (r *Replica) appendFetched(l *log.Log, d replication.Decision, part *replic
 		}
 	} else {
 		r.mu.Lock()
-		r.s.writeErr = nil
+		r.faults.wrote()
 		r.mu.Unlock()
 	}
 	return wrote, err
@@ -169,7 +167,7 @@ func (r *Replica) learnHistory(l *log.Log, part *replication.Response) error {
 
 // reset empties a log, and lets it begin at an offset. appendMu is held.
 func (r *Replica) reset(l *log.Log, at id.Offset) error {
-	return r.CheckError("reset the log", l, r.cut(at, func() error { return l.TruncateFullyAndStartAt(at, r.env.LogNow()) }))
+	return r.CheckError("reset the log", l, r.store.cut(at, func() error { return l.TruncateFullyAndStartAt(at, r.env.LogNow()) }))
 }
 
 // followWatermarks adopts the leader's high watermark and log start offset, up to the local log
@@ -177,33 +175,23 @@ func (r *Replica) reset(l *log.Log, at id.Offset) error {
 func (r *Replica) followWatermarks(l *log.Log, part *replication.Response, matches bool) error {
 	start := part.LogStart
 	r.mu.Lock()
-	r.touchLocked()
-	r.s.tailVerified, r.s.matchedIn = true, r.s.epoch
-	r.s.startRefused = r.s.startRefused && start > l.LogStart()
-	if !part.StartPending {
-		r.s.startAgreed = start
-	}
-	hw, caughtUp := part.Committed(r.s.hw, l.LogEnd())
-	if hw > r.s.hw {
-		r.s.hw = hw
-		r.s.hwWatch.wake()
-	}
+	r.watch.touch()
+	r.repair.verifiedBy(r.lead.epoch)
+	r.retention.follow(start, part.StartPending, l.LogStart())
+	hw, caughtUp := part.Committed(r.store.hw, l.LogEnd())
+	r.store.raiseHighWatermark(hw)
 	if matches && caughtUp {
-		r.s.caughtUp = true
-		if !r.s.complete {
-			r.markCompleteLocked()
-		}
+		r.lead.reachedLeader()
 	}
 	r.mu.Unlock()
 	if start <= l.LogStart() || start > l.LogEnd() {
 		return nil
 	}
 	err := r.CheckError("advance the log start offset", l, r.setLogStart(l, start, "the leader advanced its log start offset"))
-	refused := l.LogStart() < start
 	r.mu.Lock()
-	r.s.startRefused = refused
+	refused := r.retention.triedToDelete(start, l.LogStart())
 	if err == nil && matches {
-		r.s.writeErr = nil
+		r.faults.wrote()
 	}
 	r.mu.Unlock()
 	if refused && l.Failed() == nil && errcode.Code(err) == errcode.ErrStorage.Code {
@@ -217,9 +205,9 @@ func (r *Replica) truncate(l *log.Log, d replication.Decision) error {
 	to, oldEnd := d.Offset, l.LogEnd()
 	tail := expendable // with a reason, the logs match and the replica is only rebuilt
 	if d.Reason == "" {
-		tail = r.classifyTail(l, to)
+		tail = r.Meta.classifyTail(l, to, r.Status().HighWatermark)
 	}
-	if err := r.cut(to, func() error { return r.truncateAside(l, to, tail) }); err != nil {
+	if err := r.store.cut(to, func() error { return r.store.truncateAside(l, to, tail, r.Status().Epoch) }); err != nil {
 		return r.CheckError("truncate", l, err)
 	}
 	if d.Reason != "" {
@@ -229,19 +217,21 @@ func (r *Replica) truncate(l *log.Log, d replication.Decision) error {
 	}
 	got := l.LogEnd()
 	r.mu.Lock()
-	r.s.complete = r.s.complete && r.s.hw <= got
-	r.s.hw = min(r.s.hw, got)
+	if got < r.store.hw {
+		r.repair.distrust()
+	}
+	r.store.truncatedTo(got)
 	r.mu.Unlock()
 	return nil
 }
 
 // reportTruncation logs and counts the removal of the offsets in [from, to), which the leader does not have.
 func (r *Replica) reportTruncation(from, to id.Offset) {
-	if from >= to || r.Mirror() != "" { // the source has the records, or the leader has set them aside
+	if from >= to || r.Meta.Mirror() != "" { // the source has the records, or the leader has set them aside
 		return
 	}
 	r.mu.Lock()
-	hw, leader, epoch := r.s.hw, r.s.leader, r.s.epoch
+	hw, leader, epoch := r.store.hw, r.lead.leader, r.lead.epoch
 	r.mu.Unlock()
 	level, message := slog.LevelWarn, "log truncated to match the leader; records acknowledged with acks=1 in this range are lost"
 	if from < hw { // only after an unclean election or a recovery

@@ -22,7 +22,7 @@ func (s *Set) TransferLeadership(ctx context.Context, why string, chosen func(*R
 	probed := map[id.BrokerID]bool{}
 	reachable := func(b id.BrokerID) bool {
 		if _, known := probed[b]; !known {
-			probed[b] = s.reachable(ctx, b)
+			probed[b] = s.elector.reachable(ctx, b)
 		}
 		return probed[b]
 	}
@@ -30,7 +30,9 @@ func (s *Set) TransferLeadership(ctx context.Context, why string, chosen func(*R
 		if !chosen(r) {
 			continue
 		}
-		row, writers := r.writableSuccessors()
+		r.mu.Lock()
+		row, writers := r.lead.writableSuccessors()
+		r.mu.Unlock()
 		i := slices.IndexFunc(writers, reachable)
 		if i < 0 {
 			continue
@@ -43,7 +45,7 @@ func (s *Set) TransferLeadership(ctx context.Context, why string, chosen func(*R
 	if len(elections) == 0 {
 		return 0, false
 	}
-	transferred = s.elect(ctx, elections...)
+	transferred = s.elector.elect(ctx, elections...)
 	if transferred > 0 {
 		s.env.Log.Info("transferred partition leadership", slog.Int("partitions", transferred), slog.Int("remaining", len(elections)-transferred), slog.String("reason", why))
 	}
@@ -53,18 +55,16 @@ func (s *Set) TransferLeadership(ctx context.Context, why string, chosen func(*R
 // writableSuccessors lists the other live ISR members that can write, longest log first, or none if
 // this replica does not lead. It keeps leading until the election is applied, and stays in the ISR
 // until its fetches ask the next leader to remove it.
-func (r *Replica) writableSuccessors() (row *state.Partition, successors []id.BrokerID) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	row = r.row.Load()
-	if r.leadsLocked(-1) != nil || r.s.lead.resigning {
+func (ld *leadership) writableSuccessors() (row *state.Partition, successors []id.BrokerID) {
+	row = ld.meta.Row()
+	if ld.leads(-1) != nil || ld.term.resigning {
 		return row, nil
 	}
 	var need id.Offset // after a disk fault, any successor is better than none
-	if r.leaving.Load() {
-		need = r.s.lead.acked
+	if ld.leaving.Load() {
+		need = ld.term.acks.acked
 	}
-	return row, new(r.leaderLocked(0)).Successors(need)
+	return row, new(ld.input(0)).Successors(need)
 }
 
 // FollowersBehind lists the brokers that could be elected for a partition led here although they lack acknowledged records.
@@ -73,10 +73,10 @@ func (s *Set) FollowersBehind() []id.BrokerID {
 	behind, now := map[id.BrokerID]bool{}, s.env.Clock.Boot()
 	for _, r := range s.All() {
 		r.mu.Lock()
-		for b := range r.s.lead.followers {
-			if r.lacksAckedLocked(b) {
+		for b := range r.lead.followers.progress {
+			if r.lead.lacksAcked(b) {
 				behind[b] = true
-				r.considerISRLocked(now)
+				r.lead.considerISR(now)
 			}
 		}
 		r.mu.Unlock()
@@ -84,9 +84,9 @@ func (s *Set) FollowersBehind() []id.BrokerID {
 	return slices.Sorted(maps.Keys(behind))
 }
 
-// lacksAckedLocked reports whether this replica leads, and a follower that can be elected may lack acknowledged records.
-func (r *Replica) lacksAckedLocked(b id.BrokerID) bool {
-	return r.leadsLocked(-1) == nil && new(r.leaderLocked(0)).Behind(b, r.s.lead.acked, r.s.hw)
+// lacksAcked reports whether this replica leads, and a follower that can be elected may lack acknowledged records.
+func (ld *leadership) lacksAcked(b id.BrokerID) bool {
+	return ld.leads(-1) == nil && new(ld.input(0)).Behind(b, ld.term.acks.acked, ld.store.hw)
 }
 
 // isStopping reports whether another broker, at this broker epoch, has announced its shutdown.
@@ -108,14 +108,14 @@ func (s *Set) PeerStopping(from id.BrokerID, epoch id.BrokerEpoch) (wait bool) {
 	now := s.env.Clock.Boot()
 	for _, r := range s.All() {
 		r.mu.Lock()
-		if f := r.s.lead.followers[from]; f != nil {
+		if f := r.lead.followers.progress[from]; f != nil {
 			f.Stopping = true
-			if r.lacksAckedLocked(from) {
+			if r.lead.lacksAcked(from) {
 				wait = true
-				r.considerISRLocked(now)
+				r.lead.considerISR(now)
 			}
 		}
-		wait = wait || r.s.role == Following && r.row.Load().Leader == self // elected, and may still need the sender's last records
+		wait = wait || r.lead.role == Following && r.Row().Leader == self // elected, and may still need the sender's last records
 		r.mu.Unlock()
 	}
 	return wait

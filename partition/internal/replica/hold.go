@@ -43,19 +43,33 @@ func (r *Replica) BackedUp(l *log.Log, upTo id.Offset) (_ id.Offset, held bool) 
 	short := r.Dir.Short()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	h := &r.s.hold
-	if v.BackupIndex() > h.newest.index {
+	return r.retention.hold.advance(holdInput{
+		stable: stableSample{stable, v.Index()}, backedUp: v.BackupIndex(), now: now, limit: r.env.BackupInterval + maxCompactionHold, diskShort: short,
+	})
+}
+
+// holdInput is what one call of BackedUp observes.
+type holdInput struct {
+	stable     stableSample
+	backedUp   id.Index // metadata index of the latest recovery point
+	now, limit time.Duration
+	diskShort  bool
+}
+
+func (h *compactionHold) advance(in holdInput) (upTo id.Offset, held bool) {
+	stable := in.stable.offset
+	if in.backedUp > h.newest.index {
 		h.oldest = h.newest
 	}
-	if v.BackupIndex() > h.oldest.index || now >= h.deadline || short {
+	if in.backedUp > h.oldest.index || in.now >= h.deadline || in.diskShort {
 		h.released = h.oldest.offset
 	}
 	if stable != h.newest.offset {
-		h.newest = stableSample{stable, v.Index()}
+		h.newest = in.stable
 	}
 	if h.released == h.oldest.offset && stable != h.oldest.offset {
 		h.released, h.oldest = min(h.released, stable), h.newest
-		h.deadline = now + r.env.BackupInterval + maxCompactionHold
+		h.deadline = in.now + in.limit
 	}
 	return min(h.released, stable), h.released < stable
 }

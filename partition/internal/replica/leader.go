@@ -27,58 +27,62 @@ type FollowerFetch struct {
 func (r *Replica) RecordWait(f *FollowerFetch, epoch id.LeaderEpoch, now time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.leadsLocked(epoch) == nil {
-		new(r.leaderLocked(now)).Parked(f.From, f.Sent)
+	if r.lead.leads(epoch) == nil {
+		new(r.lead.input(now)).Parked(f.From, f.Sent)
 	}
 }
 
 // RecordFetch updates a follower's progress and the leader's lease. It clears a Tail that matches the log.
 func (r *Replica) RecordFetch(sub *Subscription, f *FollowerFetch, pos *replication.Position, now time.Duration) error {
-	from := f.From
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	//plant:older-epoch pos.Epoch = max(pos.Epoch, r.s.epoch)
-	if l := r.s.log; pos.Tail.End != 0 && r.electedLocked(pos.Epoch) == nil {
+	//plant:older-epoch pos.Epoch = max(pos.Epoch, r.lead.epoch)
+	if l := r.store.log; pos.Tail.End != 0 && r.lead.elected(pos.Epoch) == nil {
 		r.mu.Unlock() // comparing the last batch's checksum may read from disk
 		if !l.Contradicts(log.Tail(pos.Tail)) {
 			pos.Tail = replication.Tail{}
 		}
 		r.mu.Lock()
 	}
-	r.endIdleLocked(sub)
-	if err := r.electedLocked(pos.Epoch); err != nil {
+	r.lead.followers.endIdle(sub)
+	return r.lead.recordFetch(f, pos, now)
+}
+
+func (ld *leadership) recordFetch(f *FollowerFetch, pos *replication.Position, now time.Duration) error {
+	from := f.From
+	if err := ld.elected(pos.Epoch); err != nil {
 		return err
 	}
-	follower := r.s.lead.followers[from.Broker]
+	follower := ld.followers.progress[from.Broker]
 	if follower == nil {
-		return fmt.Errorf("%w: broker %d is not a replica of the partition %s", errcode.ErrUnknownTopicOrPartition, from.Broker, r)
+		return fmt.Errorf("%w: broker %d is not a replica of the partition %s", errcode.ErrUnknownTopicOrPartition, from.Broker, ld.meta)
 	}
 	if !follower.Newer(from.Epoch, f.Sent) {
 		return nil
 	}
 	oldStart := follower.Start
 	if follower.Describe(pos); follower.Start != oldStart {
-		r.startsChangedLocked()
+		ld.startsChanged()
 	}
-	follower.Stopping = r.isStopping(from)
-	diverged := pos.Tail.End != 0 || replication.Parts(pos.LastEpoch, pos.Offset, replication.EpochEnd(r.s.log.EndOffsetForEpoch(pos.LastEpoch)))
-	if !diverged && pos.Offset <= r.s.log.LogEnd() && !r.skipsLocked(from.Broker, pos) {
-		r.noteFetchLocked(from, pos.Offset, f.Stamp, f.Stamped, now)
+	follower.Stopping = ld.isStopping(from)
+	diverged := pos.Tail.End != 0 || replication.Parts(pos.LastEpoch, pos.Offset, replication.EpochEnd(ld.store.log.EndOffsetForEpoch(pos.LastEpoch)))
+	if !diverged && pos.Offset <= ld.store.log.LogEnd() && !ld.skips(from.Broker, pos) {
+		ld.noteFetch(from, pos.Offset, f.Stamp, f.Stamped, now)
 	} else {
-		r.s.lead.lease.Fetched(from, f.Stamp, f.Stamped, now)
+		ld.followers.lease.Fetched(from, f.Stamp, f.Stamped, now)
 	}
-	r.recordLogEndLocked(from.Broker, logReport{end: replication.EpochEnd{Epoch: pos.LastEpoch, End: pos.Offset}, intact: !pos.Leave || pos.Fit})
+	ld.recordLogEnd(from.Broker, logReport{end: replication.EpochEnd{Epoch: pos.LastEpoch, End: pos.Offset}, intact: !pos.Leave || pos.Fit})
 	return nil
 }
 
-// skipsLocked reports whether a non-electable follower has an empty log that starts above the
+// skips reports whether a non-electable follower has an empty log that starts above the
 // leader's, and must be reset. It has no record to detect divergence by. After an unclean election
 // it would never fetch the lower offsets, and as leader would make the others delete them.
-func (r *Replica) skipsLocked(b id.BrokerID, pos *replication.Position) bool {
-	if pos.LastEpoch >= 0 || pos.LogStart != pos.Offset || pos.Offset <= max(r.s.log.LogStart(), r.s.lead.start) {
+func (ld *leadership) skips(b id.BrokerID, pos *replication.Position) bool {
+	if pos.LastEpoch >= 0 || pos.LogStart != pos.Offset || pos.Offset <= ld.retention.announced(ld.store.log.LogStart()) {
 		return false
 	}
-	leader := r.leaderLocked(0)
+	leader := ld.input(0)
 	return !leader.Counts(b)
 }
 
@@ -100,9 +104,9 @@ func (r *Replica) ReadForFollower(f *FollowerFetch, pos *replication.Position, o
 		return false, err
 	}
 	r.mu.Lock()
-	start := max(l.LogStart(), r.s.lead.start)
-	out.LogStart, out.StartPending = start, start > r.s.startAgreed
-	skips := r.leadsLocked(pos.Epoch) == nil && r.skipsLocked(follower, pos)
+	start := r.retention.announced(l.LogStart())
+	out.LogStart, out.StartPending = start, start > r.retention.agreed
+	skips := r.lead.leads(pos.Epoch) == nil && r.lead.skips(follower, pos)
 	r.mu.Unlock()
 	if end, diverged := divergence(l, pos); diverged {
 		if end.Epoch < 0 { // the follower must truncate epochs newer than the leader's
@@ -121,7 +125,7 @@ func (r *Replica) ReadForFollower(f *FollowerFetch, pos *replication.Position, o
 	if outside {
 		return false, fmt.Errorf("%w: %s has offsets %d to %d, requested %d", errcode.ErrOffsetOutOfRange, r, l.LogStart(), l.LogEnd(), pos.Offset)
 	}
-	throttled := r.conf.Load().ThrottledOut.has(r.ID.Partition) && !r.row.Load().HasCommitted(follower)
+	throttled := r.Config().ThrottledOut.has(r.ID.Partition) && !r.Row().HasCommitted(follower)
 	if throttled {
 		*delay = r.copyOut.Delay(r.env.Clock.Boot())
 	}
@@ -143,14 +147,14 @@ func (r *Replica) ReadForFollower(f *FollowerFetch, pos *replication.Position, o
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if err := r.leadsLocked(pos.Epoch); err != nil {
+	if err := r.lead.leads(pos.Epoch); err != nil {
 		out.Records = nil
 		return false, err
 	}
 	if from := l.DeletesFrom(); pos.Offset < from { // checked after the read, since compaction runs concurrently
 		// The follower missed tombstones or markers that compaction removed, and must refetch the
 		// log.
-		if leader := r.leaderLocked(0); leader.Lacks(follower) {
+		if leader := r.lead.input(0); leader.Lacks(follower) {
 			out.Records = nil
 			if !leader.Counts(follower) { // an electable follower keeps its log until it has left the ISR
 				out.Diverging = replication.EpochEnd{Epoch: max(pos.LastEpoch, 0), End: l.LogStart()}
@@ -163,8 +167,8 @@ func (r *Replica) ReadForFollower(f *FollowerFetch, pos *replication.Position, o
 	if by := l.ReplacedBy(); pos.Offset < by {
 		out.ReplacedBy = by
 	}
-	if r.s.hw >= r.s.lead.epochStart { // a lower one may be below committed records, and must not mark a follower complete
-		out.HighWatermark = r.s.hw
+	if r.store.hw >= r.lead.term.epochStart { // a lower one may be below committed records, and must not mark a follower complete
+		out.HighWatermark = r.store.hw
 	}
 	return pos.Offset == l.LogEnd() && out.HighWatermark == pos.Offset, nil
 }

@@ -11,45 +11,36 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// visibleLocked checks that hw may be exposed to consumers: it has reached the inherited log end,
+// visible checks that hw may be exposed to consumers: it has reached the inherited log end,
 // the inherited log start offset is agreed, and the lease is held. Read hw and the data first. With
 // an error, wait is the delay before a retry, or 0 to return the error immediately.
-func (r *Replica) visibleLocked(hw id.Offset) (wait time.Duration, err error) {
-	if wait, err := r.leaseLocked(r.env.Clock.Boot()); err != nil {
+func (ld *leadership) visible(hw id.Offset) (wait time.Duration, err error) {
+	if wait, err := ld.mayServe(ld.env.Clock.Boot()); err != nil {
 		return wait, err
 	}
-	if hw < r.s.lead.epochStart {
-		return UntilWoken, fmt.Errorf("%w: the high watermark of %s is %d, and leader epoch %d starts at offset %d", errcode.ErrOffsetNotAvailable, r, hw, r.s.epoch, r.s.lead.epochStart)
+	if hw < ld.term.epochStart {
+		return UntilWoken, fmt.Errorf("%w: the high watermark of %s is %d, and leader epoch %d starts at offset %d", errcode.ErrOffsetNotAvailable, ld.meta, hw, ld.epoch, ld.term.epochStart)
 	}
-	if r.pendingStartLocked() > 0 {
-		return UntilWoken, fmt.Errorf("%w: %s is waiting for all electable replicas to reach log start offset %d", errcode.ErrOffsetNotAvailable, r, r.s.lead.inheritedStart)
+	if ld.retention.pending() > 0 {
+		return UntilWoken, fmt.Errorf("%w: %s is waiting for all electable replicas to reach log start offset %d", errcode.ErrOffsetNotAvailable, ld.meta, ld.retention.inherited)
 	}
 	return 0, nil
 }
 
-// pendingStartLocked returns the inherited log start offset until all electable replicas have
-// reached it, and then 0.
-func (r *Replica) pendingStartLocked() id.Offset {
-	if r.s.startAgreed < r.s.lead.inheritedStart {
-		return r.s.lead.inheritedStart
+// mayServe checks the leader lease (docs/design/leases.md).
+func (ld *leadership) mayServe(now time.Duration) (wait time.Duration, err error) {
+	if ld.term.resigning || ld.term.compare != nil {
+		return 0, fmt.Errorf("%w: a leader change is in progress for %s", errcode.ErrNotLeader, ld.meta)
 	}
-	return 0
-}
-
-// leaseLocked checks the leader lease (docs/design/leases.md).
-func (r *Replica) leaseLocked(now time.Duration) (wait time.Duration, err error) {
-	if r.s.lead.resigning || r.s.lead.compare != nil {
-		return 0, fmt.Errorf("%w: a leader change is in progress for %s", errcode.ErrNotLeader, r)
+	if from := ld.followers.lease.ServesFrom(); now < from {
+		return from - now, fmt.Errorf("%w: %s is waiting for the previous leader's lease to expire", errcode.ErrOffsetNotAvailable, ld.meta)
 	}
-	if from := r.s.lead.lease.ServesFrom(); now < from {
-		return from - now, fmt.Errorf("%w: %s is waiting for the previous leader's lease to expire", errcode.ErrOffsetNotAvailable, r)
-	}
-	broker := r.env.Lease()
+	broker := ld.env.Lease()
 	if _, held := broker.Held(now); held { // saves listing the followers for each partition of each fetch
 		return 0, nil
 	}
-	if _, may := r.s.lead.lease.MayServe(now, broker, r.membersLocked()); !may {
-		return 0, fmt.Errorf("%w: %s: the broker lease has expired and followers have not fetched recently", errcode.ErrNotLeader, r)
+	if _, may := ld.followers.lease.MayServe(now, broker, ld.leaseMembers()); !may {
+		return 0, fmt.Errorf("%w: %s: the broker lease has expired and followers have not fetched recently", errcode.ErrNotLeader, ld.meta)
 	}
 	return 0, nil
 }
@@ -63,39 +54,32 @@ const (
 	MinAckWait = 2500 * time.Millisecond
 )
 
-// checkLeaseLocked tracks when the lease was lost. After replacedAfter it fails waiting writes with
+// checkLease tracks when the lease was lost. After replacedAfter it fails waiting writes with
 // ErrNotLeader, so that producers find the new leader.
-func (r *Replica) checkLeaseLocked(now time.Duration) {
-	if r.s.role != Leading {
+func (ld *leadership) checkLease(now time.Duration) {
+	if ld.role != Leading {
 		return
 	}
-	lead := &r.s.lead
-	if _, may := lead.lease.MayServe(now, r.env.Lease(), r.membersLocked()); may || now < lead.lease.ServesFrom() {
-		lead.leaseLostAt = 0
+	lead := &ld.term
+	if _, may := ld.followers.lease.MayServe(now, ld.env.Lease(), ld.leaseMembers()); may || now < ld.followers.lease.ServesFrom() {
+		ld.term.leaseLostAt = 0
 		return
 	}
-	if lead.leaseLostAt == 0 {
-		lead.leaseLostAt = now
+	if ld.term.leaseLostAt == 0 {
+		ld.term.leaseLostAt = now
 	}
-	if !r.replacedLocked(now) {
-		return
+	if ld.replaced(now) {
+		lead.acks.failOlder(MinAckWait, fmt.Errorf("%w: %s cannot reach the controller or its followers", errcode.ErrNotLeader, ld.meta))
 	}
-	lead.acks = slices.DeleteFunc(lead.acks, func(w *ackWait) bool {
-		if time.Since(w.of.begun) < MinAckWait {
-			return false
-		}
-		w.settle(fmt.Errorf("%w: %s cannot reach the controller or its followers", errcode.ErrNotLeader, r))
-		return true
-	})
 }
 
-func (r *Replica) replacedLocked(now time.Duration) bool {
-	return r.s.role == Leading && r.s.lead.leaseLostAt != 0 && now-r.s.lead.leaseLostAt >= replacedAfter
+func (ld *leadership) replaced(now time.Duration) bool {
+	return ld.role == Leading && ld.term.leaseLostAt != 0 && now-ld.term.leaseLostAt >= replacedAfter
 }
 
-// membersLocked lists the electable followers.
-func (r *Replica) membersLocked() []lease.Member {
-	leader := r.leaderLocked(0)
+// leaseMembers lists the electable followers.
+func (ld *leadership) leaseMembers() []lease.Member {
+	leader := ld.input(0)
 	return leader.Members()
 }
 
@@ -103,18 +87,18 @@ func (r *Replica) membersLocked() []lease.Member {
 func (r *Replica) Replaced() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.replacedLocked(r.env.Clock.Boot())
+	return r.lead.replaced(r.env.Clock.Boot())
 }
 
 // ProvenDead ends the wait for the leases of a broker process that is known to have exited.
 func (s *Set) ProvenDead(b id.BrokerID, epoch id.BrokerEpoch) {
 	for _, r := range s.Active() {
 		r.mu.Lock()
-		if r.s.role == Leading {
+		if r.lead.role == Leading {
 			if s.env.BrokerEpoch(b) <= epoch {
-				r.s.lead.lease.Gone(b)
+				r.lead.followers.lease.Gone(b)
 			}
-			r.s.hwWatch.wake()
+			r.watch.hw.wake()
 		}
 		r.mu.Unlock()
 	}
@@ -125,13 +109,13 @@ func (s *Set) WaitsFor() []id.BrokerID {
 	var out []id.BrokerID
 	now := s.env.Clock.Boot()
 	for _, r := range s.Active() {
-		if !r.row.Load().GraceNeeded {
+		if !r.Row().GraceNeeded {
 			continue
 		}
 		var of []id.BrokerID
 		r.mu.Lock()
-		if r.s.role == Leading && r.s.lead.lease.ServesFrom() > now {
-			of = r.s.lead.lease.Waits()
+		if r.lead.role == Leading && r.lead.followers.lease.ServesFrom() > now {
+			of = r.lead.followers.lease.Waits()
 		}
 		r.mu.Unlock()
 		for _, b := range of {
@@ -149,16 +133,16 @@ func (s *Set) BrokersChanged(v *state.View) {
 	now := s.env.Clock.Boot()
 	for _, r := range s.All() {
 		r.mu.Lock()
-		if r.s.role == Leading {
-			for _, b := range r.s.lead.lease.Waits() {
-				if row, ok := v.Broker(b); ok && (row.Liveness == state.Left || row.Epoch > r.s.lead.newest) {
-					r.s.lead.lease.Gone(b)
-					r.s.hwWatch.wake()
+		if r.lead.role == Leading {
+			for _, b := range r.lead.followers.lease.Waits() {
+				if row, ok := v.Broker(b); ok && (row.Liveness == state.Left || row.Epoch > r.lead.term.newest) {
+					r.lead.followers.lease.Gone(b)
+					r.watch.hw.wake()
 				}
 			}
-			r.compareLocked()
-			r.considerISRLocked(now)
-			r.s.startWatch.wake() // DeleteRecords waits for no dead broker
+			r.lead.compare()
+			r.lead.considerISR(now)
+			r.watch.start.wake() // DeleteRecords waits for no dead broker
 		}
 		r.mu.Unlock()
 	}

@@ -13,54 +13,54 @@ import (
 // with a new leader epoch, so a write that names its epoch cannot cross either boundary.
 
 // Mirror returns the name of the mirror that writes this partition, or "".
-func (r *Replica) Mirror() string {
-	if t, ok := r.env.View().Topic(r.ID.Topic); ok && t.ID == r.TopicID {
+func (m *Metadata) Mirror() string {
+	if t, ok := m.env.View().Topic(m.tp.Topic); ok && t.ID == m.topicID {
 		return t.Mirror
 	}
 	return ""
 }
 
 // MirrorCheckpoint returns the offsets to which a failover must be able to return, or nil.
-func (r *Replica) MirrorCheckpoint() *statepb.CheckpointPartition {
-	v := r.env.View()
-	if t, ok := v.TopicByID(r.TopicID); ok {
-		if m, ok := v.Mirror(t.Mirror); ok {
-			return t.InCheckpoint(m.Checkpoint, r.ID.Partition)
+func (m *Metadata) MirrorCheckpoint() *statepb.CheckpointPartition {
+	v := m.env.View()
+	if t, ok := v.TopicByID(m.topicID); ok {
+		if mirror, ok := v.Mirror(t.Mirror); ok {
+			return t.InCheckpoint(mirror.Checkpoint, m.tp.Partition)
 		}
 	}
 	return nil
 }
 
-// writableLocked checks that the replica leads a partition that is not mirrored.
-func (r *Replica) writableLocked() error {
-	if err := r.leadsLocked(-1); err != nil || !r.s.lead.mirrored {
+// writable checks that the replica leads a partition that is not mirrored.
+func (ld *leadership) writable() error {
+	if err := ld.leads(-1); err != nil || !ld.term.mirrored {
 		return err
 	}
 	// Retriable, because it only happens while mirroring starts or ends. Otherwise package broker has rejected the request.
-	return fmt.Errorf("%w: %s is mirrored", errcode.ErrNotLeader, r)
+	return fmt.Errorf("%w: %s is mirrored", errcode.ErrNotLeader, ld.meta)
 }
 
 // BeginMirror returns the log once mirrored records can be committed: enough replicas are in sync, and each has matched its log with this one.
 func (r *Replica) BeginMirror() (Snapshot, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if err := r.leadsLocked(-1); err != nil {
+	if err := r.lead.leads(-1); err != nil {
 		return Snapshot{}, err
 	}
-	if !new(r.leaderLocked(0)).Acknowledges() {
+	if !new(r.lead.input(0)).Acknowledges() {
 		return Snapshot{}, fmt.Errorf("%w: %s is waiting for its followers", errcode.ErrNotEnoughReplicas, r)
 	}
-	return Snapshot{Replica: r, Log: r.s.log, HighWatermark: r.s.hw, Epoch: r.s.epoch}, nil
+	return Snapshot{Replica: r, Log: r.store.log, HighWatermark: r.store.hw, Epoch: r.lead.epoch}, nil
 }
 
 // mirroredLog returns the log if the replica leads a mirrored partition in that epoch. appendMu is held.
 func (r *Replica) mirroredLog(epoch id.LeaderEpoch) (*log.Log, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if !r.s.lead.mirrored {
+	if !r.lead.term.mirrored {
 		return nil, fmt.Errorf("%w: %s is not mirrored in leader epoch %d", errcode.ErrNotLeader, r, epoch)
 	}
-	return r.s.log, r.leadsLocked(epoch)
+	return r.store.log, r.lead.leads(epoch)
 }
 
 // AppendMirrored writes batches with their offsets and leader epochs, which must be below epoch. Batches before an invalid one are kept.
@@ -81,12 +81,12 @@ func (r *Replica) AppendMirrored(epoch id.LeaderEpoch, batches []byte) error {
 		_, err = l.AppendMirrored(batches, r.env.LogNow())
 	}
 	r.mu.Lock()
-	r.wakeFollowersLocked()
+	r.lead.followers.wake()
 	if r.env.UnsyncedAcks {
-		r.advanceLocked()
+		r.lead.advance()
 	}
 	if err == nil {
-		r.s.writeErr = nil
+		r.faults.wrote()
 	}
 	r.mu.Unlock()
 	r.requestSync()
@@ -108,12 +108,12 @@ func (r *Replica) RewindMirrored(epoch id.LeaderEpoch, to id.Offset) error {
 	if to <= l.LogStart() {
 		err = r.reset(l, to)
 	} else {
-		err = r.CheckError("truncate", l, r.cut(to, func() error { _, err := l.TruncateTo(to); return err }))
+		err = r.CheckError("truncate", l, r.store.cut(to, func() error { _, err := l.TruncateTo(to); return err }))
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.s.hw, r.s.startAgreed = min(r.s.hw, l.LogEnd()), min(r.s.startAgreed, l.LogStart())
-	r.s.lead.start = min(r.s.lead.start, l.LogStart())
-	r.wakeFollowersLocked()
+	r.store.truncatedTo(l.LogEnd())
+	r.retention.rewind(l.LogStart())
+	r.lead.followers.wake()
 	return err
 }

@@ -4,13 +4,11 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync/atomic"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/lease"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
 	"github.com/barnabas-mq/barnabas/partition/internal/logdir"
@@ -21,10 +19,7 @@ import (
 
 // Open opens or creates a replica. rolledBack says that its directory was restored from an older copy.
 func (s *Set) Open(tp id.TopicPartition, topic id.TopicID, row *state.Partition, conf *TopicConfig, dir *logdir.Dir, rolledBack bool) *Replica {
-	r := &Replica{shared: s.shared, ID: tp, TopicID: topic, Dir: dir, Path: filepath.Join(dir.Path, logdir.Name(tp)), Traffic: s.counts.of(topic)}
-	r.row.Store(row)
-	r.conf.Store(conf)
-	r.s = replicaState{epoch: -1, rowEpoch: -1, leader: id.NoBroker, finishedEpoch: -1, corruptFrom: -1, refused: -1, followed: lease.NewFollowing(s.began)}
+	r := newReplica(s.shared, tp, topic, row, conf, dir)
 	r.appendMu.Lock()
 	r.open(conf, rolledBack)
 	r.appendMu.Unlock()
@@ -41,7 +36,7 @@ func (r *Replica) open(conf *TopicConfig, rolledBack bool) {
 	var found log.Recovery
 	checkpointed := r.dirs.Ends.Get(r.Key())
 	c := conf.Log
-	c.EpochsBelow, c.StartsAt = r.row.Load().LeaderEpoch+1, checkpointed.Start
+	c.EpochsBelow, c.StartsAt = r.Row().LeaderEpoch+1, checkpointed.Start
 	if !checkpointed.Lost {
 		c.DurableTo = checkpointed.End
 	}
@@ -51,8 +46,8 @@ func (r *Replica) open(conf *TopicConfig, rolledBack bool) {
 		err = r.Dir.Undelete(r.ID, r.TopicID, r.host.SetAside)
 	}
 	if err == nil && l == nil {
-		if unsure, err = r.claimDir(); err == nil {
-			missing = r.missing()
+		if unsure, err = r.store.claimDir(); err == nil {
+			missing = r.store.missing()
 			l, found, err = r.Dir.Recover(r.Path, c)
 		}
 	}
@@ -66,7 +61,7 @@ func (r *Replica) open(conf *TopicConfig, rolledBack bool) {
 			lost = lostAll
 		}
 		if lost > 0 {
-			if err = r.checkpointLoss(l.LogStart(), lost); err != nil {
+			if err = r.store.checkpointLoss(l.LogStart(), lost); err != nil {
 				_ = l.Close()
 			}
 		}
@@ -74,36 +69,34 @@ func (r *Replica) open(conf *TopicConfig, rolledBack bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if err != nil {
-		if !errors.Is(err, logdir.ErrOffline) && (r.s.role != Failed || r.s.failure == nil || r.s.failure.Error() != err.Error()) {
+		if !errors.Is(err, logdir.ErrOffline) && (r.lead.role != Failed || r.faults.failure == nil || r.faults.failure.Error() != err.Error()) {
 			r.Logger().Error("failed to open log", slog.Any("error", err), slog.Duration("retry", r.env.RetryFailed))
 		}
 		r.failLocked(err)
 		return
 	}
-	r.s.log, r.s.role, r.s.failure, r.s.corruptFrom, r.s.intactFrom = l, Idle, nil, -1, 0
-	r.s.generation++
-	r.s.hw = max(min(r.s.hw, l.LogEnd()), l.LogStart())
+	r.store.opened(l)
+	r.lead.logOpened()
+	r.faults.reopened()
+	r.repair.opened(lost)
 	for _, d := range found.Damaged {
-		if r.s.corruptFrom < 0 || d.Offset < r.s.corruptFrom {
-			r.s.corruptFrom = d.Offset
-		}
+		r.repair.found(d.Offset)
 	}
-	r.s.complete, r.s.lostBelow = false, lost
 	if missing {
 		r.Logger().Warn("the log of an assigned replica is missing after metadata recovery; fetching it from the other replicas")
 	} else if lost > 0 {
 		r.Logger().Error("acknowledged records are missing from this replica's disk; fetching them from the other replicas", slog.Int64("end", int64(l.LogEnd())),
-			slog.String("below", lostText(r.s.lostBelow)))
+			slog.String("below", lostText(r.repair.lostBelow)))
 	}
 }
 
 // missing reports whether recovered metadata assigns this replica here although it has no
 // directory. The partition may have been reassigned since.
-func (r *Replica) missing() bool {
-	if !r.row.Load().MetadataLost {
+func (st *storage) missing() bool {
+	if !st.meta.Row().MetadataLost {
 		return false
 	}
-	_, err := r.env.FS.Stat(r.Path)
+	_, err := st.env.FS.Stat(st.path)
 	return errors.Is(err, vfs.ErrNotExist)
 }
 
@@ -112,13 +105,13 @@ func (r *Replica) missing() bool {
 // replica had records and the file names no topic known here, or if the file is unreadable and the
 // log unused. unsure means that the owner could not be determined, so the directory set aside may
 // have been this replica's.
-func (r *Replica) claimDir() (unsure bool, err error) {
-	got, err := log.ReadMetadata(r.env.FS, r.Path)
-	if err == nil && got == r.TopicID {
+func (st *storage) claimDir() (unsure bool, err error) {
+	got, err := log.ReadMetadata(st.env.FS, st.path)
+	if err == nil && got == st.meta.topicID {
 		return false, nil
 	}
-	if other, ok := r.env.View().TopicByID(got); err == nil && ok && other.Name != r.ID.Topic && strings.EqualFold(other.Name, r.ID.Topic) {
-		return false, fmt.Errorf("%w: %s belongs to topic %s, because the file system is case-insensitive; use a case-sensitive file system or another topic name", errcode.ErrStorage, r.Path, other.Name)
+	if other, ok := st.env.View().TopicByID(got); err == nil && ok && other.Name != st.meta.tp.Topic && strings.EqualFold(other.Name, st.meta.tp.Topic) {
+		return false, fmt.Errorf("%w: %s belongs to topic %s, because the file system is case-insensitive; use a case-sensitive file system or another topic name", errcode.ErrStorage, st.path, other.Name)
 	}
 	gone := errors.Is(err, vfs.ErrNotExist)
 	unsure = gone || errors.Is(err, log.ErrNoTopicID)
@@ -127,26 +120,26 @@ func (r *Replica) claimDir() (unsure bool, err error) {
 	}
 	unused := false
 	if unsure {
-		if unused, err = log.IsNew(r.env.FS, r.Path); err != nil || unused && gone {
+		if unused, err = log.IsNew(st.env.FS, st.path); err != nil || unused && gone {
 			return false, err
 		}
 	}
-	if r.env.View().RestorableUntil(got) > 0 {
-		return false, r.env.FS.Rename(r.Path, log.KeptPath(r.Path, logdir.EncodeID(got))) // the reconciler has yet to see the deletion
+	if st.env.View().RestorableUntil(got) > 0 {
+		return false, st.env.FS.Rename(st.path, log.KeptPath(st.path, logdir.EncodeID(got))) // the reconciler has yet to see the deletion
 	}
-	if unused || r.dirs.Ends.Get(r.Key()).End > 0 && (unsure || !r.dirs.Ends.HasTopic(got)) {
-		r.Logger().Warn("rewriting corrupt partition.metadata")
-		return false, log.WriteMetadata(r.env.FS, r.Path, r.TopicID)
+	if unused || st.dirs.Ends.Get(st.meta.key()).End > 0 && (unsure || !st.dirs.Ends.HasTopic(got)) {
+		st.meta.logger().Warn("rewriting corrupt partition.metadata")
+		return false, log.WriteMetadata(st.env.FS, st.path, st.meta.topicID)
 	}
 	if unsure {
-		got = r.TopicID // only to tell the directory from others that are set aside
+		got = st.meta.topicID // only to tell the directory from others that are set aside
 	}
-	to, err := log.SetAside(r.env.FS, r.Path, logdir.EncodeID(got))
+	to, err := log.SetAside(st.env.FS, st.path, logdir.EncodeID(got))
 	if err != nil {
 		return false, err
 	}
-	r.Logger().Warn("renamed a partition directory whose topic ID does not match", slog.String("to", to), slog.Bool("topicIdUnreadable", unsure))
-	r.host.SetAside(to)
+	st.meta.logger().Warn("renamed a partition directory whose topic ID does not match", slog.String("to", to), slog.Bool("topicIdUnreadable", unsure))
+	st.host.SetAside(to)
 	return unsure, nil
 }
 
@@ -155,10 +148,11 @@ func (r *Replica) reopenIfDue(conf *TopicConfig, rolledBack bool) {
 	r.appendMu.Lock()
 	defer r.appendMu.Unlock()
 	r.mu.Lock()
-	due := r.s.role == Failed && r.env.Clock.Boot() >= r.s.retryAt
-	l := r.s.log
+	due := r.lead.role == Failed && r.env.Clock.Boot() >= r.faults.retryAt
+	l := r.store.log
 	if due {
-		r.s.log, r.s.epoch, r.s.rowEpoch = nil, -1, -1 // so that the next update assigns its role again
+		r.store.closed()
+		r.lead.logClosed()
 	}
 	r.mu.Unlock()
 	if !due {
@@ -169,22 +163,17 @@ func (r *Replica) reopenIfDue(conf *TopicConfig, rolledBack bool) {
 		_ = l.Close() // the failure was logged, and reopening recovers the log
 	}
 	r.open(conf, rolledBack)
-	if r.s.log != nil {
-		r.Logger().Info("log reopened after a disk error", slog.Int64("end", int64(r.s.log.LogEnd())))
+	if r.store.log != nil {
+		r.Logger().Info("log reopened after a disk error", slog.Int64("end", int64(r.store.log.LogEnd())))
 	}
 }
 
 // Inherit carries the lease history and used leader epochs over from the replica as it was before a
 // directory move. A leader requests a new epoch.
 func (r *Replica) Inherit(moved *Replica, row *state.Partition) {
-	self, _ := r.env.Self()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.s.followed, r.s.finishedEpoch = moved.s.followed, moved.s.finishedEpoch
-	if r.s.role == Idle && row.Leader == self && row.LeaderEpoch == r.s.finishedEpoch {
-		r.s.refused = row.LeaderEpoch
-		r.resign(row.LeaderEpoch, self)
-	}
+	r.lead.inherit(&moved.lead, row)
 }
 
 // Close closes a replica that is not this broker's any more. Its directory stays.
@@ -199,9 +188,8 @@ func (s *Set) Close(r *Replica, closing func(*log.Log) error) {
 	r.appendMu.Lock()
 	defer r.appendMu.Unlock()
 	r.mu.Lock()
-	r.leaveRoleLocked(fmt.Errorf("%w: %s", r.goneLocked(), r)) // a replica that only moves is not unknown
-	r.s.role = Closed
-	l := r.s.log
+	r.lead.leave(Closed, fmt.Errorf("%w: %s", r.Meta.goneError(), r)) // a replica that only moves is not unknown
+	l := r.store.log
 	r.mu.Unlock()
 	if l != nil {
 		if err := closing(l); err != nil && !errors.Is(err, log.ErrClosed) {
@@ -215,8 +203,7 @@ func (s *Set) StopServing() {
 	for _, r := range s.All() {
 		r.appendMu.Lock()
 		r.mu.Lock()
-		r.leaveRoleLocked(fmt.Errorf("%w: %w", errcode.ErrNotLeader, errcode.ErrStopped))
-		r.s.role = Closed
+		r.lead.leave(Closed, fmt.Errorf("%w: %w", errcode.ErrNotLeader, errcode.ErrStopped))
 		r.mu.Unlock()
 		r.appendMu.Unlock()
 	}
@@ -225,7 +212,7 @@ func (s *Set) StopServing() {
 // CloseLogs closes all logs and records the clean shutdown. It reports whether all were synced.
 func (s *Set) CloseLogs() (synced bool) {
 	var unsynced atomic.Bool
-	SyncAll(slices.DeleteFunc(s.All(), func(r *Replica) bool { return r.s.log == nil || r.s.log.SyncedEnd() == r.s.log.LogEnd() }))
+	SyncAll(slices.DeleteFunc(s.All(), func(r *Replica) bool { return r.store.log == nil || r.store.log.SyncedEnd() == r.store.log.LogEnd() }))
 	closing := map[*logdir.Dir]*log.Closing{}
 	for _, d := range s.dirs.All {
 		if d.Offline() != nil {
@@ -237,15 +224,15 @@ func (s *Set) CloseLogs() (synced bool) {
 	task.InParallel(s.All(), s.env.Workers, func(r *Replica) {
 		r.appendMu.Lock()
 		defer r.appendMu.Unlock()
-		if r.s.log == nil {
+		if r.store.log == nil {
 			unsynced.Store(true) // its contents are unknown
 			return
 		}
-		closeLog := r.s.log.Close
-		if c := closing[r.Dir]; c != nil && r.s.corruptFrom < 0 {
-			closeLog = func() error { return c.Close(r.s.log) }
+		closeLog := r.store.log.Close
+		if c := closing[r.Dir]; c != nil && !r.repair.corrupt() {
+			closeLog = func() error { return c.Close(r.store.log) }
 		}
-		if err := errors.Join(closeLog(), r.s.log.Failed()); err != nil {
+		if err := errors.Join(closeLog(), r.store.log.Failed()); err != nil {
 			r.Logger().Error("log not closed cleanly", slog.Any("error", err))
 			unsynced.Store(true)
 		}

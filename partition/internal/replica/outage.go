@@ -29,31 +29,31 @@ func (r *Replica) Obstacle() (Obstacle, bool) {
 	restoring := r.RestoreTarget() != nil
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	row := r.row.Load()
-	if row.Leader != self || r.s.role == Closed || row.MetadataLost { // a recovery is reported through Status
+	row := r.Row()
+	if row.Leader != self || r.lead.role == Closed || row.MetadataLost { // a recovery is reported through Status
 		return Obstacle{}, false
 	}
-	o := Obstacle{HighWatermark: r.s.hw, LogLost: r.s.role == Failed || r.s.lostBelow > 0}
-	err := r.leadsLocked(-1)
+	o := Obstacle{HighWatermark: r.store.hw, LogLost: r.lead.role == Failed || r.repair.lostBelow > 0}
+	err := r.lead.leads(-1)
 	if err == nil {
-		_, err = r.visibleLocked(r.s.hw)
+		_, err = r.lead.visible(r.store.hw)
 	}
 	switch {
-	case r.s.role == Failed:
-		o.Offline, o.Cause = true, fmt.Sprintf("its log cannot be used: %v", r.s.failure)
+	case r.lead.role == Failed:
+		o.Offline, o.Cause = true, fmt.Sprintf("its log cannot be used: %v", r.faults.failure)
 	case restoring:
 		o.Offline, o.Grace, o.Cause = true, electionGrace, "it is being restored from object storage; repeat the restore command to see its progress"
-	case err != nil && r.s.lostBelow > 0:
+	case err != nil && r.repair.lostBelow > 0:
 		o.Offline, o.Cause = true, "acknowledged records are missing from its log. If a disk of log.dirs is not mounted, mount it and "+
 			"restart this node. Otherwise restore the partition's directory or start its other brokers. "+
 			"Only if the records are permanently lost, run `barnabas topic elect TOPIC:PARTITION --unclean`"
 	case err != nil:
 		o.Offline, o.Grace, o.Cause = true, electionGrace, err.Error()
-	case r.writeFailedLocked():
-		o.Grace, o.Cause = electionGrace, fmt.Sprintf("writes fail: %v", r.s.writeErr)
-	case r.s.corruptFrom >= 0:
-		o.Cause = r.describeCorruptionLocked()
-	case r.s.hw < r.s.log.LogEnd() && len(r.s.isr) >= r.minISRLocked(): // a small ISR shows in the metadata
+	case r.faults.writeFailed(r.env.Clock):
+		o.Grace, o.Cause = electionGrace, fmt.Sprintf("writes fail: %v", r.faults.writeErr)
+	case r.repair.corrupt():
+		o.Cause = r.repair.describe(r.ID, r.store.log, r.lead.leadsAlone())
+	case r.store.hw < r.store.log.LogEnd() && len(r.lead.isr.members) >= r.Meta.minISR(): // a small ISR shows in the metadata
 		o.Grace, o.Cause = commitGrace, "writes are not being committed: check the disks and network of its in-sync replicas"
 	}
 	return o, o.Cause != ""

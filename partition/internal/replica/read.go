@@ -25,7 +25,7 @@ type Snapshot struct {
 func (r *Replica) BeginRead(epoch id.LeaderEpoch, allowFollower bool) (Snapshot, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return Snapshot{Replica: r, Log: r.s.log, HighWatermark: r.s.hw, Epoch: r.s.epoch, Follower: r.s.role == Following}, r.readableLocked(allowFollower, epoch)
+	return Snapshot{Replica: r, Log: r.store.log, HighWatermark: r.store.hw, Epoch: r.lead.epoch, Follower: r.lead.role == Following}, r.lead.readable(allowFollower, epoch)
 }
 
 // Confirm checks, after the read, that the epoch is unchanged and that a leader holds its lease. With an error, retry is when another
@@ -34,29 +34,29 @@ func (s *Snapshot) Confirm() (retry time.Duration, err error) {
 	r := s.Replica
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.readableLocked(s.Follower, -1) != nil || r.s.epoch != s.Epoch {
+	if r.lead.readable(s.Follower, -1) != nil || r.lead.epoch != s.Epoch {
 		return 0, fmt.Errorf("%w: the leader of %s changed", errcode.ErrNotLeader, r)
 	}
-	if s.AgreedStart = r.s.startAgreed; r.s.role != Leading {
+	if s.AgreedStart = r.retention.agreed; r.lead.role != Leading {
 		return 0, nil
 	}
-	return r.visibleLocked(s.HighWatermark)
+	return r.lead.visible(s.HighWatermark)
 }
 
-// readableLocked checks that a consumer may read from this replica. A follower must be in sync and
+// readable checks that a consumer may read from this replica. A follower must be in sync and
 // hold the broker lease, or it could stall its consumers unnoticed. It must also have reached the
 // current leader's high watermark, or it could expose a lower one.
-func (r *Replica) readableLocked(allowFollower bool, epoch id.LeaderEpoch) error {
-	if r.s.role != Following || !allowFollower {
-		return r.leadsLocked(epoch)
+func (ld *leadership) readable(allowFollower bool, epoch id.LeaderEpoch) error {
+	if ld.role != Following || !allowFollower {
+		return ld.leads(epoch)
 	}
-	if err := r.epochLocked(epoch); err != nil {
+	if err := ld.checkEpoch(epoch); err != nil {
 		return err
 	}
-	self, _ := r.env.Self()
-	_, leased := r.env.Lease().Held(r.env.Clock.Boot())
-	if row := r.row.Load(); row.LeaderEpoch != r.s.epoch || !slices.Contains(row.ISR, self) || !leased || !r.s.caughtUp || r.s.corruptFrom >= 0 {
-		return fmt.Errorf("%w: %s is a follower of broker %d and may be out of sync", errcode.ErrNotLeader, r, row.Leader)
+	self, _ := ld.env.Self()
+	_, leased := ld.env.Lease().Held(ld.env.Clock.Boot())
+	if row := ld.meta.Row(); row.LeaderEpoch != ld.epoch || !slices.Contains(row.ISR, self) || !leased || !ld.caughtUp || ld.repair.corrupt() {
+		return fmt.Errorf("%w: %s is a follower of broker %d and may be out of sync", errcode.ErrNotLeader, ld.meta, row.Leader)
 	}
 	return nil
 }
@@ -66,10 +66,10 @@ func (r *Replica) readableLocked(allowFollower bool, epoch id.LeaderEpoch) error
 func (r *Replica) PreferredReplica(rack, listener string, offset id.Offset) *id.BrokerID {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.s.role != Leading || !r.env.ReadNearby || r.env.View().Level() < state.NearbyLevel {
+	if r.lead.role != Leading || !r.env.ReadNearby || r.env.View().Level() < state.NearbyLevel {
 		return nil
 	}
-	leader := r.leaderLocked(r.env.Clock.Boot())
+	leader := r.lead.input(r.env.Clock.Boot())
 	if b := leader.Nearby(rack, listener, offset); b != id.NoBroker {
 		return &b
 	}

@@ -28,9 +28,9 @@ var errRebuild = errors.New("the replica is waiting to be rebuilt")
 
 // mayBeOnlyCopy reports whether this replica is being added by a reassignment but already has
 // records that predate a metadata recovery. The leader may lack them.
-func (r *Replica) mayBeOnlyCopy(l *log.Log) bool {
-	self, _ := r.env.Self()
-	row := r.row.Load()
+func (m *Metadata) mayBeOnlyCopy(l *log.Log) bool {
+	self, _ := m.env.Self()
+	row := m.Row()
 	return slices.Contains(row.Adding, self) && !row.HasCommitted(self) && l.LogStart() < l.LogEnd() && state.Leapt(l.LatestEpoch(), row.LeaderEpoch)
 }
 
@@ -38,7 +38,8 @@ func (r *Replica) mayBeOnlyCopy(l *log.Log) bool {
 // is held.
 func (r *Replica) requestRebuild(w *rebuild) error {
 	r.mu.Lock()
-	w.epoch, r.s.rebuild = r.s.epoch, w
+	w.epoch = r.lead.epoch
+	r.repair.requestRebuild(w)
 	r.mu.Unlock()
 	r.host.Reconcile(r.ID)
 	return errRebuild
@@ -48,15 +49,14 @@ func (r *Replica) requestRebuild(w *rebuild) error {
 // reports whether the caller must reopen the replica.
 func (s *Set) RebuildIfRequested(r *Replica, row *state.Partition, cancelMove func(id.TopicPartition)) bool {
 	r.mu.Lock()
-	w := r.s.rebuild
-	r.s.rebuild = nil
+	w := r.repair.takeRebuild()
 	r.mu.Unlock()
 	if self, _ := s.env.Self(); w == nil || w.epoch != row.LeaderEpoch || row.HasCommitted(self) {
 		return false
 	}
 	cancelMove(r.ID)
 	s.Close(r, (*log.Log).Close)
-	if err := r.removeDir(w); err != nil {
+	if err := r.store.removeDir(w); err != nil {
 		r.Logger().Error("failed to remove a divergent log; will retry", slog.Any("error", err))
 		return true
 	}
@@ -68,21 +68,21 @@ func (s *Set) RebuildIfRequested(r *Replica, row *state.Partition, cancelMove fu
 	return true
 }
 
-func (r *Replica) removeDir(w *rebuild) error {
-	unique := fmt.Sprint(logdir.EncodeID(r.TopicID), "-", r.env.LogNow())
+func (st *storage) removeDir(w *rebuild) error {
+	unique := fmt.Sprint(logdir.EncodeID(st.meta.topicID), "-", st.env.LogNow())
 	if !w.keep {
-		if err := log.Discard(r.env.FS, r.Path, unique); err != nil {
+		if err := log.Discard(st.env.FS, st.path, unique); err != nil {
 			return err
 		}
-		r.Logger().Warn("discarded the log; rebuilding the replica from the leader", slog.String("reason", w.why))
-		r.env.Go(func(context.Context) { r.Dir.FinishDeletes(w.why) })
+		st.meta.logger().Warn("discarded the log; rebuilding the replica from the leader", slog.String("reason", w.why))
+		st.env.Go(func(context.Context) { st.dir.FinishDeletes(w.why) })
 		return nil
 	}
-	to, err := log.SetAside(r.env.FS, r.Path, unique)
+	to, err := log.SetAside(st.env.FS, st.path, unique)
 	if err != nil {
 		return err
 	}
-	r.Logger().Warn("renamed a log that diverges from the leader's; inspect it with barnabas log dump", slog.String("to", to), slog.String("reason", w.why))
-	r.host.SetAside(to)
+	st.meta.logger().Warn("renamed a log that diverges from the leader's; inspect it with barnabas log dump", slog.String("to", to), slog.String("reason", w.why))
+	st.host.SetAside(to)
 	return nil
 }

@@ -59,8 +59,8 @@ func readToCheck(l *log.Log, at id.Offset) ([]byte, error) {
 	return l.Read(log.Fetch{Offset: at, MaxBytes: checkBytes, UpTo: log.All, MinOneBatch: true})
 }
 
-// repair is a pending truncation and the leader that must verify it. The zero value means none.
-type repair struct {
+// truncation is a pending repair and the leader that must verify it. The zero value means none.
+type truncation struct {
 	log    *log.Log
 	from   id.Offset
 	leader id.BrokerID
@@ -69,23 +69,22 @@ type repair struct {
 
 // dueRepair returns the repair of a corrupt follower once it is neither in the ISR nor eligible, so
 // that nothing relies on its log.
-func (r *Replica) dueRepair() repair {
+func (r *Replica) dueRepair() truncation {
 	self, _ := r.env.Self()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if row := r.row.Load(); r.s.corruptFrom < 0 || r.s.role != Following || row.LeaderEpoch != r.s.epoch || row.HasCommitted(self) {
-		return repair{}
+	if row := r.Row(); !r.repair.corrupt() || r.lead.role != Following || row.LeaderEpoch != r.lead.epoch || row.HasCommitted(self) {
+		return truncation{}
 	}
-	return repair{r.s.log, r.s.corruptFrom, r.s.leader, r.s.epoch}
+	return truncation{r.store.log, r.repair.corruptFrom, r.lead.leader, r.lead.epoch}
 }
 
 // beginRepair starts the repair that is due, unless it runs. appendMu is held.
 func (r *Replica) beginRepair() {
 	due := r.dueRepair()
-	if due == (repair{}) || due == r.repairing {
+	if !r.repair.startTruncation(due) {
 		return
 	}
-	r.repairing = due
 	r.env.Go(func(ctx context.Context) {
 		checked := r.awaitCheck(ctx, due)
 		r.appendMu.Lock()
@@ -93,8 +92,7 @@ func (r *Replica) beginRepair() {
 		if checked && r.dueRepair() == due {
 			r.truncateCorruption(due)
 		}
-		if r.repairing == due && ctx.Err() == nil {
-			r.repairing = repair{}
+		if ctx.Err() == nil && r.repair.endTruncation(due) {
 			r.beginRepair()
 		}
 	})
@@ -105,7 +103,7 @@ func (r *Replica) beginRepair() {
 //
 // It starts at the segment's base: undetected corruption there would extend the truncation, and a
 // corrupt header on the leader hides the batches after it.
-func (r *Replica) awaitCheck(ctx context.Context, due repair) bool {
+func (r *Replica) awaitCheck(ctx context.Context, due truncation) bool {
 	pause, loggedAt := env.RetryBackoff, id.Offset(-1)
 	first := max(due.log.BaseOf(due.from), due.log.LogStart())
 	for at := first; at < due.from && ctx.Err() == nil; {
@@ -123,7 +121,7 @@ func (r *Replica) awaitCheck(ctx context.Context, due repair) bool {
 		if check.offer {
 			own, _ = readToCheck(due.log, check.at) // empty if the local batches are corrupt too
 		}
-		next, step := check.after(r.askLeader(ctx, due, check.at, own))
+		next, step := check.after(due.askLeader(ctx, &r.Meta, check.at, own))
 		if next.at > check.at {
 			pause = env.RetryBackoff
 		}
@@ -145,11 +143,11 @@ func (r *Replica) awaitCheck(ctx context.Context, due repair) bool {
 	return true
 }
 
-func (r *Replica) askLeader(ctx context.Context, due repair, at id.Offset, patch []byte) (next id.Offset, err error) {
+func (due truncation) askLeader(ctx context.Context, m *Metadata, at id.Offset, patch []byte) (next id.Offset, err error) {
 	ctx, cancel := idle.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	req, _ := binary.Append(nil, binary.BigEndian, peerwire.CheckRequest{Topic: r.TopicID, Partition: r.ID.Partition, Epoch: due.epoch, Offset: at}) // all fields have a fixed size
-	reply, err := r.env.Call(ctx, due.leader, peerwire.MethodCheck, append(req, patch...))
+	req, _ := binary.Append(nil, binary.BigEndian, peerwire.CheckRequest{Topic: m.topicID, Partition: m.tp.Partition, Epoch: due.epoch, Offset: at}) // all fields have a fixed size
+	reply, err := m.env.Call(ctx, due.leader, peerwire.MethodCheck, append(req, patch...))
 	if err == nil {
 		_, err = binary.Decode(reply, binary.BigEndian, &next)
 	}
@@ -157,14 +155,14 @@ func (r *Replica) askLeader(ctx context.Context, due repair, at id.Offset, patch
 }
 
 // truncateCorruption truncates the log at its first corrupt offset. appendMu is held.
-func (r *Replica) truncateCorruption(due repair) {
+func (r *Replica) truncateCorruption(due truncation) {
 	lost, tail := due.log.LogEnd(), expendable
 	if r.MayHoldLostRecords() { // the leader may have verified other records at these offsets
 		tail = committed
 	}
-	err := r.checkpointLoss(due.log.LogStart(), lost)
+	err := r.store.checkpointLoss(due.log.LogStart(), lost)
 	if err == nil {
-		err = r.truncateAside(due.log, due.from, tail)
+		err = r.store.truncateAside(due.log, due.from, tail, r.Status().Epoch)
 	}
 	if err != nil {
 		r.fail("truncate corrupt batches", err)
@@ -172,9 +170,8 @@ func (r *Replica) truncateCorruption(due repair) {
 	}
 	end := due.log.LogEnd()
 	r.mu.Lock()
-	r.s.corruptFrom, r.s.intactFrom = -1, 0
-	r.s.complete, r.s.lostBelow = false, max(r.s.lostBelow, lost)
-	r.s.hw = min(r.s.hw, end)
+	r.repair.truncatedCorruption(lost)
+	r.store.truncatedTo(end)
 	r.mu.Unlock()
 	r.Logger().Warn("truncated corrupt batches; fetching them from the leader", slog.Int64("from", int64(end)))
 	r.host.Fetchers.RefreshAll()

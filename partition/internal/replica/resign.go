@@ -7,9 +7,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/lease"
 	"github.com/barnabas-mq/barnabas/partition/internal/env"
-	"github.com/barnabas-mq/barnabas/partition/internal/peerwire"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -21,10 +19,10 @@ import (
 // Without a successor it keeps trying. A corrupt leader meanwhile serves its intact records. A
 // failed sole ISR member starts a new epoch once its log, which has all synced records, is
 // reopened. The replica must not serve in this epoch while a proposal may be in flight;
-// leadState.resigning ensures that.
-func (r *Replica) resign(epoch id.LeaderEpoch, heir id.BrokerID) {
-	r.env.Go(func(ctx context.Context) {
-		for r.resignOnce(ctx, epoch, heir) {
+// term.resigning ensures that.
+func (p *proposer) resign(epoch id.LeaderEpoch, heir id.BrokerID) {
+	p.env.Go(func(ctx context.Context) {
+		for p.resignOnce(ctx, epoch, heir) {
 			if !clock.Sleep(ctx, env.RetryBackoff) {
 				return
 			}
@@ -33,52 +31,32 @@ func (r *Replica) resign(epoch id.LeaderEpoch, heir id.BrokerID) {
 }
 
 // resignOnce makes one attempt, and reports whether to retry.
-func (r *Replica) resignOnce(ctx context.Context, epoch id.LeaderEpoch, heir id.BrokerID) (again bool) {
-	self, _ := r.env.Self()
-	row := r.row.Load()
-	if row.Leader != self || row.LeaderEpoch != epoch || r.Status().Role == Closed { // a closed replica gets no metadata updates
+func (p *proposer) resignOnce(ctx context.Context, epoch id.LeaderEpoch, heir id.BrokerID) (again bool) {
+	self, _ := p.env.Self()
+	row := p.meta.Row()
+	p.mu.Lock()
+	wanted := p.lead.reviewResignation(row, epoch, heir)
+	p.mu.Unlock()
+	if !wanted {
 		return false
 	}
-	if heir == id.NoBroker && r.cancelResignation(epoch) {
-		return false
-	}
-	if heir != id.NoBroker && !r.env.IsLive(heir) {
-		r.compareWithout(epoch, heir)
-		return false
-	}
-	to, isr := r.successor(ctx, row, self, heir)
+	to, isr := p.successor(ctx, row, self, heir)
 	if to == id.NoBroker {
 		return true
 	}
-	e := &statepb.Election{TopicId: r.TopicID[:], Partition: r.ID.Partition, PartitionEpoch: int32(row.Epoch), Leader: int32(to),
-		Unclean: !row.HasCommitted(to), Resigned: r.stoppedAt(epoch)}
+	p.mu.Lock()
+	stopped := p.lead.stoppedAt(epoch)
+	p.mu.Unlock()
+	e := &statepb.Election{TopicId: p.meta.topicID[:], Partition: p.meta.tp.Partition, PartitionEpoch: int32(row.Epoch), Leader: int32(to),
+		Unclean: !row.HasCommitted(to), Resigned: stopped}
 	for _, b := range isr {
 		e.Isr = append(e.Isr, int32(b))
 	}
-	if r.elect(ctx, e) == 0 {
+	if p.elector.elect(ctx, e) == 0 {
 		return true
 	}
-	r.Logger().Info("resigned as leader", slog.Int("epoch", int(epoch)), slog.Int("to", int(to)), slog.Any("isr", isr))
+	p.meta.logger().Info("resigned as leader", slog.Int("epoch", int(epoch)), slog.Int("to", int(to)), slog.Any("isr", isr))
 	return false
-}
-
-// elect proposes elections and returns how many were accepted, or 0 if the outcome is unknown.
-func (s *shared) elect(ctx context.Context, elections ...*statepb.Election) (accepted int) {
-	ctx, cancel := context.WithTimeout(ctx, env.ProposeTimeout)
-	defer cancel()
-	res, err := s.env.Propose(ctx, &statepb.Command{
-		Version: state.CommandVersion, Level: state.MinLevel,
-		Body: &statepb.Command_ElectLeaders{ElectLeaders: &statepb.ElectLeaders{Elections: elections}},
-	})
-	if err != nil {
-		return 0
-	}
-	for _, part := range res.Parts {
-		if part.Code == statepb.Code_OK {
-			accepted++
-		}
-	}
-	return accepted
 }
 
 // successor returns the next leader and ISR, or NoBroker. It prefers heir, then the first reachable
@@ -87,7 +65,7 @@ func (s *shared) elect(ctx context.Context, elections ...*statepb.Election) (acc
 //   - an eligible replica, if it can no longer lead;
 //   - any replica, if its log has failed and an unclean election is allowed. That replica compares
 //     logs with all live ones before it leads.
-func (r *Replica) successor(ctx context.Context, row *state.Partition, self, heir id.BrokerID) (id.BrokerID, []id.BrokerID) {
+func (p *proposer) successor(ctx context.Context, row *state.Partition, self, heir id.BrokerID) (id.BrokerID, []id.BrokerID) {
 	if heir == self {
 		return self, row.ISR
 	}
@@ -97,7 +75,7 @@ func (r *Replica) successor(ctx context.Context, row *state.Partition, self, hei
 	}
 	first := func(of []id.BrokerID) id.BrokerID {
 		for _, b := range row.Replicas {
-			if b != self && slices.Contains(of, b) && r.reachable(ctx, b) {
+			if b != self && slices.Contains(of, b) && p.elector.reachable(ctx, b) {
 				return b
 			}
 		}
@@ -108,58 +86,55 @@ func (r *Replica) successor(ctx context.Context, row *state.Partition, self, hei
 		to = first(rest)
 	}
 	if to == id.NoBroker && len(rest) == 0 {
-		r.mu.Lock()
-		role := r.s.role
-		r.mu.Unlock()
+		p.mu.Lock()
+		role := p.lead.role
+		p.mu.Unlock()
 		if role == Idle {
 			return self, []id.BrokerID{self}
 		}
 		if role != Leading { // a corrupt leader may still have more than they do
 			to = first(row.Eligible)
 		}
-		if to == id.NoBroker && role == Failed && (row.Unclean || r.conf.Load().Unclean) {
+		if to == id.NoBroker && role == Failed && (row.Unclean || p.meta.Config().Unclean) {
 			to = first(row.Replicas)
 		}
 		if to != id.NoBroker {
 			rest = []id.BrokerID{to}
 		}
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.s.role == Leading && r.s.epoch == row.LeaderEpoch {
-		r.s.lead.resigning = to != id.NoBroker // safe to clear: the successor's death changed the row, which voids earlier proposals
-	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.lead.successorChosen(row.LeaderEpoch, to)
 	return to, rest
 }
 
 // stoppedAt reports whether this replica has permanently stopped serving in epoch.
-func (r *Replica) stoppedAt(epoch id.LeaderEpoch) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.s.role != Leading && r.s.finishedEpoch >= epoch
+func (ld *leadership) stoppedAt(epoch id.LeaderEpoch) bool {
+	return ld.role != Leading && ld.finishedEpoch >= epoch
 }
 
-// cancelResignation resumes serving if the corruption disappeared before a successor took over. If
-// an earlier proposal still commits, the next leader waits for this one's lease to expire.
-func (r *Replica) cancelResignation(epoch id.LeaderEpoch) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.s.role != Leading || r.s.epoch != epoch || r.s.corruptFrom >= 0 {
+// reviewResignation reports whether a resignation from epoch is still needed, and otherwise undoes it.
+func (ld *leadership) reviewResignation(row *state.Partition, epoch id.LeaderEpoch, heir id.BrokerID) (needed bool) {
+	self, _ := ld.env.Self()
+	switch {
+	case row.Leader != self || row.LeaderEpoch != epoch || ld.role == Closed: // a closed replica gets no metadata updates
+		return false
+	case heir == id.NoBroker && ld.leadsIn(epoch) && !ld.repair.corrupt():
+		// The corruption disappeared before a successor took over. If an earlier proposal still
+		// commits, the next leader waits for this one's lease to expire.
+		ld.term.resigning = false
+		return false
+	case heir != id.NoBroker && !ld.env.IsLive(heir):
+		ld.compareWithout(epoch, heir)
 		return false
 	}
-	r.s.lead.resigning = false
 	return true
 }
 
-// reachable probes a broker with an empty replica fetch. The metadata learns of a crash late, and a
-// partition handed to a dead broker could stay leaderless until that returns.
-func (s *shared) reachable(ctx context.Context, b id.BrokerID) bool {
-	if !s.env.IsLive(b) {
-		return false
+// successorChosen stops serving before an election is proposed. If there is no successor, serving
+// resumes: an earlier successor's death changed the row, which voids the proposals that named it.
+func (ld *leadership) successorChosen(epoch id.LeaderEpoch, to id.BrokerID) {
+	if ld.leadsIn(epoch) {
+		ld.term.resigning = to != id.NoBroker
 	}
-	ctx, cancel := context.WithTimeout(ctx, lease.Duration)
-	defer cancel()
-	req := peerwire.Request{Replica: id.NoBroker, SessionEpoch: peerwire.NoSession}
-	_, err := s.env.Call(ctx, b, peerwire.MethodFetch, req.AppendTo(peerwire.Header()))
-	return err == nil
 }

@@ -12,7 +12,7 @@ import (
 
 // RestoreTarget returns what an open replica must download before it takes a role, or nil.
 func (r *Replica) RestoreTarget() *state.RestoreTarget {
-	if target, ok := r.env.View().RestoreTarget(r.TopicID, r.ID.Partition); ok && !r.Deleted() && r.Status().Role != Closed {
+	if target, ok := r.env.View().RestoreTarget(r.TopicID, r.ID.Partition); ok && !r.Meta.Deleted() && r.Status().Role != Closed {
 		return target
 	}
 	return nil
@@ -21,12 +21,12 @@ func (r *Replica) RestoreTarget() *state.RestoreTarget {
 // Restored reports whether the log is healthy and synced up to its restore target.
 func (r *Replica) Restored() bool {
 	l, target := r.HealthyLog(), r.RestoreTarget()
-	return l != nil && target != nil && l.SyncedEnd() == target.End && r.firstUnskipped(l) < 0
+	return l != nil && target != nil && l.SyncedEnd() == target.End && r.Meta.firstUnskipped(l) < 0
 }
 
 // Restore lets download fill the log, then checks that it is complete and syncs it.
 func (r *Replica) Restore(download func(tier.RestoreSink) error) error {
-	sink := restoreSink{r, r.currentLog()}
+	sink := restoreSink{r, r.store.currentLog()}
 	if err := download(sink); err != nil {
 		return err
 	}
@@ -44,11 +44,11 @@ func (r *Replica) Restore(download func(tier.RestoreSink) error) error {
 		}
 		_, err := l.Sync()
 		if err == nil && l.LogStart() < target.LocalStart {
-			err = r.advanceStart(l, target.LocalStart)
+			err = r.store.advanceStart(l, target.LocalStart)
 		}
 		if err == nil {
 			r.mu.Lock()
-			r.markCompleteLocked()
+			r.repair.markComplete()
 			r.mu.Unlock()
 		}
 		return err
@@ -83,7 +83,7 @@ func (s restoreSink) write(change func(*log.Log, *state.RestoreTarget) error) er
 
 func (s restoreSink) Begin(base tier.RestoreBase) (from id.Offset, err error) {
 	err = s.write(func(l *log.Log, target *state.RestoreTarget) error {
-		if err := s.r.trimForRestore(l, target.End); err != nil {
+		if err := s.trim(target.End); err != nil {
 			return err
 		}
 		if l.LogEnd() < base.Start {
@@ -103,11 +103,12 @@ func (s restoreSink) Begin(base tier.RestoreBase) (from id.Offset, err error) {
 	return from, err
 }
 
-// trimForRestore removes corrupt records, which are downloaded again. A log that exceeds the target
+// trim removes corrupt records, which are downloaded again. A log that exceeds the target
 // is no earlier download, and is set aside.
-func (r *Replica) trimForRestore(l *log.Log, end id.Offset) error {
+func (s restoreSink) trim(end id.Offset) error {
+	r, l := s.r, s.log
 	to, tail := r.Status().CorruptFrom, expendable
-	if gap := r.firstUnskipped(l); gap >= 0 && (to < 0 || gap < to) {
+	if gap := r.Meta.firstUnskipped(l); gap >= 0 && (to < 0 || gap < to) {
 		to, tail = gap, committed // the store may no longer have these records
 	}
 	if l.LogEnd() > end {
@@ -116,12 +117,13 @@ func (r *Replica) trimForRestore(l *log.Log, end id.Offset) error {
 	if to < 0 {
 		return nil
 	}
-	if err := r.cut(to, func() error { return r.truncateAside(l, to, tail) }); err != nil {
+	if err := r.store.cut(to, func() error { return r.store.truncateAside(l, to, tail, r.Status().Epoch) }); err != nil {
 		return err
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.s.corruptFrom, r.s.hw = -1, min(r.s.hw, l.LogEnd())
+	r.repair.clearCorruption()
+	r.store.truncatedTo(l.LogEnd())
 	return nil
 }
 
@@ -169,20 +171,20 @@ func batchesWithin(batches []byte, from, to id.Offset) ([]byte, error) {
 // epoch, so the search for hanging transactions could mistake it for the producer's current one.
 
 // RestoredBelow returns the end of the restored records that a leader's log still has, or 0.
-func (r *Replica) RestoredBelow(l *log.Log) id.Offset {
-	writable := r.row.Load().WritableEpoch
+func (m *Metadata) RestoredBelow(l *log.Log) id.Offset {
+	writable := m.Row().WritableEpoch
 	if epochs := l.Epochs(); len(epochs) == 0 || epochs[0].Epoch >= writable {
 		return 0
 	}
-	if _, ok := r.env.View().TopicRestore(r.TopicID); !ok {
+	if _, ok := m.env.View().TopicRestore(m.topicID); !ok {
 		return 0
 	}
 	return l.EndOffsetForEpoch(writable - 1).End
 }
 
 // restoredAborts returns the markers that end the restored transactions.
-func (r *Replica) restoredAborts(l *log.Log) (markers []log.Marker) {
-	below := r.RestoredBelow(l)
+func (m *Metadata) restoredAborts(l *log.Log) (markers []log.Marker) {
+	below := m.RestoredBelow(l)
 	if below <= 0 {
 		return nil
 	}

@@ -46,6 +46,7 @@ type shared struct {
 	active    activeList
 	updates   atomic.Uint64
 	copyOut   *env.Throttle
+	elector   elector
 
 	unsynced task.Pending[*Replica]
 	syncDue  task.Signal
@@ -64,7 +65,7 @@ type Set struct {
 
 // NewSet returns an empty set.
 func NewSet(e *env.Env, dirs *logdir.Set) *Set {
-	return &Set{replicas: map[id.TopicPartition]*Replica{}, shared: &shared{env: e, dirs: dirs, syncDue: task.NewSignal(), proposals: make(chan struct{}, maxProposals),
+	return &Set{replicas: map[id.TopicPartition]*Replica{}, shared: &shared{env: e, elector: elector{e}, dirs: dirs, syncDue: task.NewSignal(), proposals: make(chan struct{}, maxProposals),
 		lag: newLagClock(e.Clock.Boot(), 2*e.CheckEvery()), copyOut: e.Throttle(setting.LeaderReplicationThrottledRate.Name)}}
 }
 
@@ -136,35 +137,18 @@ func (s *Set) Fence(v *state.View, tp id.TopicPartition, topic id.TopicID) {
 	}
 	if row, ok := v.Partition(tp.Topic, tp.Partition); ok {
 		if t, ok := v.Topic(tp.Topic); ok && t.ID == topic {
-			r.fence(row)
+			r.Meta.fence(row)
 			return
 		}
 	}
-	r.fence(deletedRow)
+	r.Meta.fence(deletedRow)
 }
-
-// fence stores row unless it is stale, as the reconciler's may be.
-func (r *Replica) fence(row *state.Partition) {
-	for {
-		old := r.row.Load()
-		if old.Epoch >= row.Epoch || r.row.CompareAndSwap(old, row) {
-			return
-		}
-	}
-}
-
-// deletedRow stands in for the metadata of a deleted partition. Its epochs fence every request.
-var deletedRow = &state.Partition{Leader: id.NoBroker, LeaderEpoch: 1<<31 - 1, Epoch: 1<<31 - 1}
-
-// Deleted reports whether the replica was fenced by the deletion of its topic. That is final: if
-// the topic is undeleted, the log is opened as a new Replica.
-func (r *Replica) Deleted() bool { return r.row.Load() == deletedRow }
 
 // FenceTopic stops the replicas of a deleted topic from serving.
 func (s *Set) FenceTopic(c *state.Change) {
 	for p := range c.Partition { // for a topic deletion, Partition is the partition count
 		if r := s.Find(id.TopicPartition{Topic: c.Topic, Partition: p}); r != nil && r.TopicID == c.TopicID {
-			r.fence(deletedRow)
+			r.Meta.fence(deletedRow)
 		}
 	}
 }

@@ -34,18 +34,16 @@ type Status struct {
 func (r *Replica) Status() Status {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	st := Status{Role: r.s.role, Epoch: r.s.epoch, Log: r.s.log, HighWatermark: r.s.hw, CorruptFrom: r.s.corruptFrom, LostRecords: r.s.lostBelow > 0,
-		Problem: cmp.Or(r.s.failure, r.s.writeErr, r.unrecordedLossLocked()), Awaited: r.awaitedLocked(r.env.View()), Waiters: len(r.s.hwWatch.signals),
-		UnderMinISR: r.s.role == Leading && len(r.s.isr) < r.minISRLocked(), NoRecords: r.s.lead.compare != nil && r.s.lead.compare.recordsMissing}
-	if r.s.failure == nil && r.s.corruptFrom >= 0 {
-		st.Problem = errors.New(r.describeCorruptionLocked())
+	st := Status{Role: r.lead.role, Epoch: r.lead.epoch, Log: r.store.log, HighWatermark: r.store.hw, CorruptFrom: r.repair.corruptFrom, LostRecords: r.repair.lostBelow > 0,
+		Problem: cmp.Or(r.faults.failure, r.faults.writeErr, r.repair.lossProblem()), Awaited: r.lead.awaited(r.env.View()), Waiters: len(r.watch.hw.signals),
+		UnderMinISR: r.lead.role == Leading && len(r.lead.isr.members) < r.Meta.minISR(), NoRecords: r.lead.term.compare != nil && r.lead.term.compare.recordsMissing}
+	if r.faults.failure == nil && r.repair.corrupt() {
+		st.Problem = errors.New(r.repair.describe(r.ID, r.store.log, r.lead.leadsAlone()))
 	}
-	if p := r.s.lead.pending; p != nil {
-		st.ProposedISR = p.isr
-	}
-	for b, f := range r.s.lead.followers {
+	st.ProposedISR = r.lead.isr.proposed()
+	for b, f := range r.lead.followers.progress {
 		if f.End >= 0 && r.env.IsLive(b) {
-			st.FollowerLag = max(st.FollowerLag, int64(r.s.log.LogEnd()-f.End))
+			st.FollowerLag = max(st.FollowerLag, int64(r.store.log.LogEnd()-f.End))
 		}
 	}
 	return st
@@ -55,7 +53,7 @@ func (r *Replica) Status() Status {
 func (r *Replica) Leadership() (start, hw id.Offset, ok bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.s.lead.epochStart, r.s.hw, r.s.role == Leading
+	return r.lead.term.epochStart, r.store.hw, r.lead.role == Leading
 }
 
 // counts holds metrics since startup.

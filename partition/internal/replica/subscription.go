@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -42,9 +41,9 @@ func (s *Set) overdue(h *Heartbeat, now time.Duration) bool {
 func (s *Set) wakeIdle(h *Heartbeat) {
 	for _, r := range s.All() {
 		r.mu.Lock()
-		for _, sub := range r.s.subscriptions {
+		for _, sub := range r.lead.followers.subscriptions {
 			if sub.Heartbeat == h {
-				r.endIdleLocked(sub)
+				r.lead.followers.endIdle(sub)
 				sub.Wake()
 			}
 		}
@@ -66,15 +65,14 @@ type Subscription struct {
 func (r *Replica) Subscribe(sub *Subscription) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.s.subscriptions = append(r.s.subscriptions, sub)
+	r.lead.followers.subscribe(sub)
 }
 
 // Unsubscribe removes the replica from a session.
 func (r *Replica) Unsubscribe(sub *Subscription) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.endIdleLocked(sub)
-	r.s.subscriptions = slices.DeleteFunc(r.s.subscriptions, func(s *Subscription) bool { return s == sub })
+	r.lead.followers.unsubscribe(sub)
 }
 
 // TryIdle lets the Heartbeat stand in for RecordFetch, if the follower is known to have the whole log.
@@ -82,49 +80,10 @@ func (r *Replica) TryIdle(sub *Subscription, pos *replication.Position) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	last := sub.Heartbeat.last.Load()
-	f := r.s.lead.followers[last.From.Broker]
-	if f == nil || r.leadsLocked(pos.Epoch) != nil || f.Epoch != last.From.Epoch || f.End != pos.Offset || f.End != r.s.log.LogEnd() {
+	f := r.lead.followers.progress[last.From.Broker]
+	if f == nil || r.lead.leads(pos.Epoch) != nil || f.Epoch != last.From.Epoch || f.End != pos.Offset || f.End != r.store.log.LogEnd() {
 		return false
 	}
-	if sub.idle == nil {
-		sub.Heartbeat.idle.Add(1)
-	}
-	r.applyBeatLocked(sub, last)
-	r.touchLocked()
+	r.lead.followers.beginIdle(sub, last)
 	return true
-}
-
-// readHeartbeatsLocked brings the idle followers up to date.
-func (r *Replica) readHeartbeatsLocked() {
-	for _, sub := range r.s.subscriptions {
-		if last := sub.Heartbeat.last.Load(); sub.idle != nil && sub.idle != last {
-			r.applyBeatLocked(sub, last)
-		}
-	}
-}
-
-func (r *Replica) applyBeatLocked(sub *Subscription, b *beat) {
-	sub.idle = b
-	if f := r.s.lead.followers[b.From.Broker]; f != nil && f.Epoch == b.From.Epoch && f.Newer(b.From.Epoch, b.Sent) {
-		f.Idle(b.lag)
-		r.s.lead.lease.Fetched(b.From, b.Stamp, b.Stamped, b.boot)
-	}
-}
-
-func (r *Replica) endIdleLocked(sub *Subscription) {
-	r.touchLocked()
-	if sub.idle != nil {
-		r.readHeartbeatsLocked()
-		sub.idle = nil
-		sub.Heartbeat.idle.Add(-1)
-	}
-}
-
-// wakeFollowersLocked is called when the log, the replica set or the role has changed.
-func (r *Replica) wakeFollowersLocked() {
-	r.touchLocked()
-	for _, sub := range r.s.subscriptions {
-		r.endIdleLocked(sub)
-		sub.Wake()
-	}
 }

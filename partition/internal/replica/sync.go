@@ -17,7 +17,7 @@ import (
 // syncLoop group-commits the leaders' logs. Each round syncs all dirty logs in parallel, and
 // appends made meanwhile share the next round. There is no timer, so a lone append is synced
 // immediately and an idle broker does nothing.
-func (s *shared) syncLoop(ctx context.Context) {
+func (s *Set) syncLoop(ctx context.Context) {
 	for s.syncDue.Wait(ctx) {
 		SyncAll(s.unsynced.Take())
 	}
@@ -40,7 +40,7 @@ func SyncAll(rs []*Replica) {
 	var direct []*Replica
 	journaled := map[*logdir.Dir][]*Replica{}
 	for _, r := range rs {
-		if l := r.currentLog(); l != nil && l.Journaled() {
+		if l := r.store.currentLog(); l != nil && l.Journaled() {
 			journaled[r.Dir] = append(journaled[r.Dir], r)
 		} else {
 			direct = append(direct, r)
@@ -63,12 +63,6 @@ func commitJournaled(rs []*Replica) {
 	rest := syncTogether(rs, (*log.Log).Journaled, d.CommitJournal)
 	rs[0].env.Pressure.Committed(time.Since(began))
 	syncFiles(rest)
-}
-
-func (r *Replica) currentLog() *log.Log {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.s.log
 }
 
 // syncFiles syncs the replicas' segments, or the whole file system where that is cheaper.
@@ -102,7 +96,7 @@ func syncFiles(rs []*Replica) {
 func syncTogether(rs []*Replica, covers func(*log.Log) bool, sync func() bool) (rest []*Replica) {
 	logs, marks := make([]*log.Log, len(rs)), make([]log.Mark, len(rs))
 	for i, r := range rs {
-		if l := r.currentLog(); l != nil {
+		if l := r.store.currentLog(); l != nil {
 			if marks[i] = l.Mark(); covers(l) { // in this order: an append may intervene
 				logs[i] = l
 			}
@@ -119,7 +113,7 @@ func syncTogether(rs []*Replica, covers func(*log.Log) bool, sync func() bool) (
 			continue
 		}
 		r.mu.Lock()
-		r.advanceLocked()
+		r.lead.advance()
 		r.mu.Unlock()
 	}
 	return rest
@@ -127,7 +121,7 @@ func syncTogether(rs []*Replica, covers func(*log.Log) bool, sync func() bool) (
 
 // sync syncs the log and advances the high watermark. An I/O error fails the replica.
 func (r *Replica) sync() error {
-	l := r.currentLog()
+	l := r.store.currentLog()
 	if l == nil {
 		return errcode.ErrNotLeader
 	}
@@ -139,7 +133,7 @@ func (r *Replica) sync() error {
 		r.ObserveSync(time.Since(start))
 	}
 	r.mu.Lock()
-	r.advanceLocked()
+	r.lead.advance()
 	r.mu.Unlock()
 	return nil
 }

@@ -29,8 +29,8 @@ func (s *Set) FetchFromPredecessors(ctx context.Context, v *state.View, partitio
 			continue
 		}
 		r.mu.Lock()
-		if r.s.role == Following && r.s.epoch+1 == row.LeaderEpoch && r.s.complete && slices.Contains(row.ISR, r.s.leader) {
-			byLeader[r.s.leader] = append(byLeader[r.s.leader], r)
+		if r.lead.role == Following && r.lead.epoch+1 == row.LeaderEpoch && r.repair.complete && slices.Contains(row.ISR, r.lead.leader) {
+			byLeader[r.lead.leader] = append(byLeader[r.lead.leader], r)
 		}
 		r.mu.Unlock()
 	}
@@ -58,9 +58,9 @@ func (s *Set) finalFetch(ctx context.Context, leader id.BrokerID, replicas []*Re
 	req, sent := peerwire.Request{Replica: id.NoBroker, SessionEpoch: peerwire.NoSession}, map[state.TopicIDPartition]pending{}
 	for _, r := range replicas {
 		r.mu.Lock()
-		if r.s.role == Following {
-			pos := r.positionLocked(r.s.log.LogEnd(), true)
-			req.Positions, sent[pos.Key] = append(req.Positions, pos), pending{r, r.s.log, replication.EpochEnd{Epoch: pos.LastEpoch, End: pos.Offset}}
+		if r.lead.role == Following {
+			pos := r.lead.position(r.store.log.LogEnd(), true)
+			req.Positions, sent[pos.Key] = append(req.Positions, pos), pending{r, r.store.log, replication.EpochEnd{Epoch: pos.LastEpoch, End: pos.Offset}}
 		}
 		r.mu.Unlock()
 	}
@@ -104,11 +104,8 @@ func (r *Replica) appendFinal(l *log.Log, end replication.EpochEnd, batches []by
 // epoch, and the successor's log is a prefix of this one with all committed records.
 func (r *Replica) ReadFinal(pos replication.Position, maxBytes int) []byte {
 	r.mu.Lock()
-	leads := r.s.role == Leading && r.s.epoch == pos.Epoch
-	if leads {
-		r.s.lead.superseded = true
-	}
-	l, usable := r.s.log, (leads || r.s.role == Following && r.s.finishedEpoch == pos.Epoch) && r.s.complete && pos.Offset >= r.s.hw
+	leads := r.lead.supersede(pos.Epoch)
+	l, usable := r.store.log, (leads || r.lead.role == Following && r.lead.finishedEpoch == pos.Epoch) && r.repair.complete && pos.Offset >= r.store.hw
 	r.mu.Unlock()
 	if !usable || pos.Offset >= l.LogEnd() {
 		return nil
@@ -117,8 +114,16 @@ func (r *Replica) ReadFinal(pos replication.Position, maxBytes int) []byte {
 		return nil
 	}
 	batches, err := l.Read(log.Fetch{Offset: pos.Offset, MaxBytes: maxBytes, UpTo: log.All, MinOneBatch: true})
-	if r.CheckError("replica fetch", l, err) != nil || r.row.Load().LeaderEpoch > pos.Epoch+1 { // the log may be following a later leader by now
+	if r.CheckError("replica fetch", l, err) != nil || r.Row().LeaderEpoch > pos.Epoch+1 { // the log may be following a later leader by now
 		return nil
 	}
 	return batches
+}
+
+// supersede stops acks=1 writes in an epoch, and reports whether this replica leads in it.
+func (ld *leadership) supersede(epoch id.LeaderEpoch) (leads bool) {
+	if leads = ld.leadsIn(epoch); leads {
+		ld.term.superseded = true
+	}
+	return leads
 }

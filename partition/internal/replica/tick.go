@@ -18,20 +18,17 @@ type activeList struct {
 	replicas []*Replica // appended to or replaced, never modified
 }
 
+func (a *activeList) add(r *Replica) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.replicas = append(a.replicas, r)
+}
+
 // Touch activates the replica after its log was changed from outside this package.
 func (r *Replica) Touch() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.touchLocked()
-}
-
-func (r *Replica) touchLocked() {
-	if r.s.ticksLeft == 0 {
-		r.active.mu.Lock()
-		r.active.replicas = append(r.active.replicas, r)
-		r.active.mu.Unlock()
-	}
-	r.s.ticksLeft = ticksAfterChange
+	r.watch.touch()
 }
 
 // Active includes every replica that is failed, corrupt, incomplete or waiting for other brokers. The caller must not modify the result.
@@ -65,14 +62,14 @@ func (s *Set) Tick(now time.Duration, sessions []*Heartbeat) []*Replica {
 
 func (r *Replica) tick(now time.Duration) (active bool) {
 	r.mu.Lock()
-	r.compareLocked()
-	r.considerISRLocked(now)
-	r.checkLeaseLocked(now)
+	r.lead.compare()
+	r.lead.considerISR(now)
+	r.lead.checkLease(now)
 	if r.quiescentLocked(now) {
-		r.s.ticksLeft--
+		r.watch.quietTick()
 	}
-	unhealthy := r.s.writeErr != nil || r.s.corruptFrom >= 0 || r.s.lostBelow > 0
-	l, role, due, active := r.s.log, r.s.role, now >= r.s.retryAt, r.s.ticksLeft > 0
+	unhealthy := r.faults.writeErr != nil || r.repair.damaged()
+	l, role, due, active := r.store.log, r.lead.role, now >= r.faults.retryAt, r.watch.ticksLeft > 0
 	r.mu.Unlock()
 	var size int64
 	if l != nil && role != Closed {
@@ -94,23 +91,28 @@ func (r *Replica) tick(now time.Duration) (active bool) {
 
 // quiescentLocked reports whether only an event, or an overdue Heartbeat, can give the replica something to do.
 func (r *Replica) quiescentLocked(now time.Duration) bool {
-	row, lead := r.row.Load(), &r.s.lead
 	switch {
-	case r.s.role == Closed:
+	case r.lead.role == Closed:
 		return true
-	case r.s.role == Failed || r.s.corruptFrom >= 0 || r.s.lostBelow > 0 || r.writeFailedLocked() || row.MetadataLost:
-		return false
-	case r.s.role != Leading:
-		return true
-	case lead.compare != nil || lead.pending != nil || now < lead.proposeAfter || row.GraceNeeded || row.Unclean || row.Unsure,
-		lead.leaseLostAt != 0 || now < lead.lease.ServesFrom(),
-		len(lead.acks) > 0 || r.s.hw < r.s.log.LogEnd() || r.s.startAgreed < lead.start:
+	case r.lead.role == Failed || r.repair.damaged() || r.faults.writeFailed(r.env.Clock) || r.Row().MetadataLost:
 		return false
 	}
-	leader := r.leaderLocked(now)
-	for b, f := range lead.followers {
-		idle := slices.ContainsFunc(r.s.subscriptions, func(sub *Subscription) bool { return sub.idle != nil && sub.idle.From.Broker == b })
-		if inSync := idle && !f.Leaving && slices.Contains(r.s.isr, b); !inSync && (idle || leader.Counts(b)) {
+	return r.lead.role != Leading || r.lead.quiescent(now)
+}
+
+// quiescent reports whether a leader waits for nothing, and its followers are idle or out of the ISR.
+func (ld *leadership) quiescent(now time.Duration) bool {
+	row, lead := ld.meta.Row(), &ld.term
+	switch {
+	case lead.compare != nil || ld.isr.busy(now) || row.GraceNeeded || row.Unclean || row.Unsure,
+		lead.leaseLostAt != 0 || now < ld.followers.lease.ServesFrom(),
+		len(lead.acks.waits) > 0 || ld.store.hw < ld.store.log.LogEnd() || ld.retention.deleting():
+		return false
+	}
+	leader := ld.input(now)
+	for b, f := range ld.followers.progress {
+		idle := ld.followers.isIdle(b)
+		if inSync := idle && !f.Leaving && slices.Contains(ld.isr.members, b); !inSync && (idle || leader.Counts(b)) {
 			return false
 		}
 	}

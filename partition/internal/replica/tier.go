@@ -20,26 +20,26 @@ import (
 
 // Tier returns the partition's tier row, which is empty before the first upload. It returns nil if
 // the partition is not tiered.
-func (r *Replica) Tier() *state.Tier {
-	v := r.env.View()
-	if row, ok := v.Tier(r.TopicID, r.ID.Partition); ok {
+func (m *Metadata) Tier() *state.Tier {
+	v := m.env.View()
+	if row, ok := v.Tier(m.topicID, m.tp.Partition); ok {
 		return row
 	}
-	if r.env.Remote != nil && v.Tiered(r.ID.Topic) {
+	if m.env.Remote != nil && v.Tiered(m.tp.Topic) {
 		return &state.Tier{}
 	}
 	return nil
 }
 
 // Offloads reports whether the topic's settings ask for its records to be moved to object storage.
-func (r *Replica) Offloads() bool {
-	v := r.env.View()
-	return v.Tiered(r.ID.Topic) && !v.TierCopyDisabled(r.ID.Topic) && !r.Config().Compacts
+func (m *Metadata) Offloads() bool {
+	v := m.env.View()
+	return v.Tiered(m.tp.Topic) && !v.TierCopyDisabled(m.tp.Topic) && !m.Config().Compacts
 }
 
 // ClientStart returns the log start offset that clients see, given the local one.
-func (r *Replica) ClientStart(local id.Offset) id.Offset {
-	row, ok := r.env.View().Tier(r.TopicID, r.ID.Partition)
+func (m *Metadata) ClientStart(local id.Offset) id.Offset {
+	row, ok := m.env.View().Tier(m.topicID, m.tp.Partition)
 	switch {
 	case !ok:
 		return local
@@ -60,35 +60,35 @@ type Deletion struct {
 
 // Delete carries out a deletion that was decided in a leader epoch.
 func (r *Replica) Delete(ctx context.Context, epoch id.LeaderEpoch, d Deletion) error {
-	if row := r.Tier(); row != nil && row.Start < d.To {
-		if err := r.advanceTierStart(ctx, epoch, d); err != nil {
+	if row := r.Meta.Tier(); row != nil && row.Start < d.To {
+		if err := r.Meta.advanceTierStart(ctx, epoch, d); err != nil {
 			return err
 		}
 		if row.Start < row.End {
 			r.Logger().Info("old tiered records deleted", slog.Int64("from", int64(row.Start)), slog.Int64("to", int64(d.To)), slog.String("reason", d.Reason))
 		}
 	}
-	if l := r.currentLog(); l == nil || d.To <= l.LogStart() {
+	if l := r.store.currentLog(); l == nil || d.To <= l.LogStart() {
 		return nil
 	}
 	return r.RaiseLogStart(d.To, d.Reason)
 }
 
-func (r *Replica) advanceTierStart(ctx context.Context, epoch id.LeaderEpoch, d Deletion) error {
+func (m *Metadata) advanceTierStart(ctx context.Context, epoch id.LeaderEpoch, d Deletion) error {
 	ctx, cancel := context.WithTimeout(ctx, env.ProposeTimeout)
 	defer cancel()
-	start := &statepb.TierStart{TopicId: r.TopicID[:], Partition: r.ID.Partition, LeaderEpoch: int32(epoch), Start: int64(d.To),
+	start := &statepb.TierStart{TopicId: m.topicID[:], Partition: m.tp.Partition, LeaderEpoch: int32(epoch), Start: int64(d.To),
 		PreviousStart: int64(d.From), RemovedBytes: d.RemoteBytes}
-	res, err := r.env.Propose(ctx, &statepb.Command{Version: state.CommandVersion, Level: state.Release03Level,
+	res, err := m.env.Propose(ctx, &statepb.Command{Version: state.CommandVersion, Level: state.Release03Level,
 		Body: &statepb.Command_AdvanceTierStarts{AdvanceTierStarts: &statepb.AdvanceTierStarts{Partitions: []*statepb.TierStart{start}}}})
 	if err != nil {
-		return fmt.Errorf("%w: commit the log start offset of %s: %w", errcode.ErrRequestTimedOut, r, err)
+		return fmt.Errorf("%w: commit the log start offset of %s: %w", errcode.ErrRequestTimedOut, m, err)
 	}
 	if len(res.Parts) > 0 {
 		res = res.Parts[0]
 	}
 	if res.Code != statepb.Code_OK {
-		return fmt.Errorf("%w: the log start offset of %s was rejected: %s", errcode.ErrNotLeader, r, res.Text)
+		return fmt.Errorf("%w: the log start offset of %s was rejected: %s", errcode.ErrNotLeader, m, res.Text)
 	}
 	return nil
 }
@@ -98,7 +98,7 @@ func (r *Replica) advanceTierStart(ctx context.Context, epoch id.LeaderEpoch, d 
 // an unclean election or a disk failure causes this. appendMu is held.
 func (r *Replica) continueTier(v *state.View, l *log.Log) error {
 	row, ok := v.Tier(r.TopicID, r.ID.Partition)
-	if !ok || r.Mirror() != "" { // a mirror fetches what is missing from its source
+	if !ok || r.Meta.Mirror() != "" { // a mirror fetches what is missing from its source
 		return nil
 	}
 	end, oldEnd, epoch := max(row.Start, row.End), l.LogEnd(), row.LastEpoch
@@ -106,11 +106,11 @@ func (r *Replica) continueTier(v *state.View, l *log.Log) error {
 	if row.Start >= row.End || epoch < 0 { // there is no record to compare with
 		epoch = own
 	}
-	if oldEnd >= end && (!r.row.Load().Unclean || own == epoch || own < 0 || l.LogStart() >= end) {
+	if oldEnd >= end && (!r.Row().Unclean || own == epoch || own < 0 || l.LogStart() >= end) {
 		return nil
 	}
 	if start := l.LogStart(); own != epoch { // it may have records that were never uploaded
-		if err := r.cut(start, func() error { return r.truncateAside(l, start, committed) }); err != nil {
+		if err := r.store.cut(start, func() error { return r.store.truncateAside(l, start, committed, r.Status().Epoch) }); err != nil {
 			return err
 		}
 	}
@@ -118,7 +118,9 @@ func (r *Replica) continueTier(v *state.View, l *log.Log) error {
 		return err
 	}
 	r.mu.Lock()
-	r.s.hw, r.s.complete, r.s.corruptFrom, r.s.intactFrom = end, false, -1, 0
+	r.store.restartedAt(end)
+	r.repair.clearCorruption()
+	r.repair.distrust()
 	r.mu.Unlock()
 	r.Logger().Warn("the elected replica lacks records that are in object storage; continuing after them", slog.Int64("end", int64(oldEnd)), slog.Int64("tieredEnd", int64(end)))
 	return l.SetEpochBefore(end, epoch)

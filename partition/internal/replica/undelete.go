@@ -11,8 +11,8 @@ import (
 
 // keptMarkers returns the markers that a leader's log lacks because their transactions ended while
 // the topic was deleted. They must precede all other markers and transactional records.
-func (r *Replica) keptMarkers(v *state.View, l *log.Log) (due []log.Marker) {
-	kept := v.KeptMarkers(r.Key())
+func (m *Metadata) keptMarkers(v *state.View, l *log.Log) (due []log.Marker) {
+	kept := v.KeptMarkers(m.key())
 	if len(kept) == 0 {
 		return nil
 	}
@@ -34,7 +34,7 @@ func (r *Replica) keptMarkers(v *state.View, l *log.Log) (due []log.Marker) {
 // checkKeptMarkers returns a retriable error while a copy of the log would lack a kept marker. The
 // leader of a mirrored partition writes none.
 func (r *Replica) checkKeptMarkers(v *state.View) error {
-	if l, err := r.LeaderLog(-1); err != nil || r.Mirror() != "" || len(r.keptMarkers(v, l)) == 0 {
+	if l, err := r.LeaderLog(-1); err != nil || r.Meta.Mirror() != "" || len(r.Meta.keptMarkers(v, l)) == 0 {
 		return nil // the caller checks the leadership
 	}
 	r.host.AbortHanging(r.ID) // writes them first

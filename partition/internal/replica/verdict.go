@@ -31,7 +31,7 @@ type peerLog struct {
 // comparedLogs is the input of the decision.
 type comparedLogs struct {
 	own       replication.EpochEnd
-	lostBelow id.Offset // as in replicaState
+	lostBelow id.Offset // as in repair
 	peers     []peerLog
 
 	soleISR        bool

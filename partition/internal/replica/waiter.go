@@ -117,7 +117,7 @@ func (p *Waiter) Close() {
 
 // WatchHighWatermark wakes the waiter when the replica's high watermark, lease or role changes.
 // AppendChanged then reports item.
-func (p *Waiter) WatchHighWatermark(r *Replica, item int) { p.watch(r, &r.s.hwWatch, item) }
+func (p *Waiter) WatchHighWatermark(r *Replica, item int) { p.watch(r, &r.watch.hw, item) }
 
 // WatchLogStart wakes the waiter when a follower's log start offset or the replica's role changes.
-func (p *Waiter) WatchLogStart(r *Replica) { p.watch(r, &r.s.startWatch, 0) }
+func (p *Waiter) WatchLogStart(r *Replica) { p.watch(r, &r.watch.start, 0) }

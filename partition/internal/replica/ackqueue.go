@@ -1,0 +1,93 @@
+package replica
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/partition/replication"
+)
+
+// ackQueue holds the writes that wait for replication in one leader epoch.
+//
+// Invariants: waits is ordered by offset and has no settled write. acked never decreases.
+type ackQueue struct {
+	waits []*ackWait
+	// acked is the end of what this leader or an earlier one may have acknowledged with acks=1. acksOneEnd includes the writes that still wait.
+	acked, acksOneEnd id.Offset
+}
+
+func (q *ackQueue) insert(w *ackWait) {
+	at, _ := slices.BinarySearchFunc(q.waits, w.need, func(w *ackWait, n id.Offset) int { return cmp.Compare(w.need, n) })
+	if at == len(q.waits) {
+		q.waits = append(q.waits, w)
+	} else { // a retried batch has an earlier offset
+		q.waits = slices.Insert(q.waits, at, w)
+	}
+}
+
+func (q *ackQueue) remove(w *ackWait) {
+	if at := slices.Index(q.waits, w); at >= 0 {
+		q.waits = slices.Delete(q.waits, at, at+1)
+	}
+}
+
+// release acknowledges the writes below the high watermark, if enough replicas are in sync.
+func (q *ackQueue) release(leader *replication.Leader, hw id.Offset) {
+	n := 0
+	for n < len(q.waits) && q.waits[n].need <= hw && (n > 0 || leader.Acknowledges()) {
+		q.waits[n].settle(nil)
+		n++
+	}
+	q.waits = slices.Delete(q.waits, 0, n)
+}
+
+// appendedOne records an acks=1 write that ends at end.
+func (q *ackQueue) appendedOne(end id.Offset) { q.acksOneEnd = max(q.acksOneEnd, end) }
+
+// holdsOnes reports whether an acks=1 write has not been acknowledged.
+func (q *ackQueue) holdsOnes() bool { return q.acked < q.acksOneEnd }
+
+// releaseOnes acknowledges the acks=1 writes below replication.Leader.AckLimit.
+func (q *ackQueue) releaseOnes(leader *replication.Leader, hw id.Offset) {
+	if !q.holdsOnes() {
+		return
+	}
+	q.acked = max(q.acked, min(q.acksOneEnd, leader.AckLimit(hw)))
+	q.waits = slices.DeleteFunc(q.waits, func(w *ackWait) bool {
+		if w.of.one && w.need <= q.acked {
+			w.settle(nil)
+		}
+		return w.settled
+	})
+}
+
+// failOlder fails the writes whose requests have lasted at least age.
+func (q *ackQueue) failOlder(age time.Duration, why error) {
+	q.waits = slices.DeleteFunc(q.waits, func(w *ackWait) bool {
+		if time.Since(w.of.begun) >= age {
+			w.settle(why)
+		}
+		return w.settled
+	})
+}
+
+func (q *ackQueue) failAll(why error) {
+	for _, w := range q.waits {
+		w.settle(why)
+	}
+	q.waits = nil
+}
+
+// noteSynced records the local sync time of the writes up to end, for Acks.Took.
+func (q *ackQueue) noteSynced(end id.Offset) {
+	for _, w := range q.waits {
+		if w.need > end {
+			return
+		}
+		if w.synced == 0 {
+			w.synced = max(time.Since(w.of.begun), 1)
+		}
+	}
+}

@@ -1,0 +1,52 @@
+package replica
+
+import (
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/partition/replication"
+)
+
+// faults owns a replica's disk errors. Replica.mu guards it, and failure.go drives it.
+//
+// Invariants: failure is set from a fatal error until the log is opened again. A write error counts
+// until retryAt, or until a write succeeds.
+type faults struct {
+	failure  error
+	writeErr error         // last write error other than a full disk
+	retryAt  time.Duration // Boot time to reopen a failed log, or to log a write error again
+	// parked is what a follower still reports after a full disk failed its log (parkLocked), or nil.
+	parked *replication.Position
+}
+
+func (f *faults) failed(cause error, retryAt time.Duration) { f.failure, f.retryAt = cause, retryAt }
+
+func (f *faults) reopened() { f.failure = nil }
+
+// rejectedWrite records a write error that left the log intact. known means that an earlier one
+// still counts, and logged that one was logged within the retry interval.
+func (f *faults) rejectedWrite(err error, now, retry time.Duration) (known, logged bool) {
+	logged = now < f.retryAt
+	known = logged && f.writeErr != nil
+	if !logged {
+		f.retryAt = now + retry
+	}
+	f.writeErr = err
+	return known, logged
+}
+
+func (f *faults) wrote() { f.writeErr = nil }
+
+// writeFailed reports whether the last write failed recently. It reads the clock only after an error.
+func (f *faults) writeFailed(c clock.Clock) bool { return f.writeErr != nil && c.Boot() < f.retryAt }
+
+// park sets the position that the failed replica reports. nil gives up its eligibility.
+func (f *faults) park(pos *replication.Position) { f.parked = pos }
+
+// leaderStartsAt ends the parking once the leader deletes records: a failed log cannot delete, and must not block it.
+func (f *faults) leaderStartsAt(start id.Offset) {
+	if f.parked != nil && start > f.parked.LogStart {
+		f.parked = nil
+	}
+}

@@ -1,0 +1,184 @@
+package replica
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/lease"
+	"github.com/barnabas-mq/barnabas/internal/recovery"
+	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
+	"github.com/barnabas-mq/barnabas/partition/log"
+	"github.com/barnabas-mq/barnabas/partition/replication"
+)
+
+// leadership owns a replica's role and, while it leads, the ISR, the lease and the waiting writes.
+// Replica.mu guards it. It does no I/O and never blocks: what must reach the controller is handed
+// to leaderTasks.
+//
+// Invariants:
+//   - A leader epoch is led at most once: finishedEpoch covers every epoch that was led or refused.
+//   - term, the followers' progress and the pending ISR change exist only while role is Leading.
+//     Leaving the role fails every waiting write.
+//   - The high watermark advances only in the row's leader epoch, and after the log comparison.
+//   - Nothing is served while resigning, comparing logs or without the lease.
+type leadership struct {
+	*shared
+	leadershipDeps
+
+	role          Role
+	epoch         id.LeaderEpoch // of the role
+	leader        id.BrokerID
+	finishedEpoch id.LeaderEpoch // may not lead at or below this epoch: followers may have more of it
+	refused       id.LeaderEpoch // the last leadership refused, so that it is logged once
+	followed      lease.Following
+	caughtUp      bool // this follower has reached the current leader's high watermark
+
+	isr       isrState
+	followers followers
+	term      term
+}
+
+// leadershipDeps is all that leadership can reach of its replica.
+type leadershipDeps struct {
+	meta      *Metadata
+	store     *storage
+	retention *retention
+	repair    *repair
+	watch     *wakeups
+	tasks     leaderTasks
+	// startDeletion deletes, in the background, the records that the followers have deleted.
+	startDeletion func()
+}
+
+// leaderTasks commits a leader's decisions in the background. proposer implements it.
+type leaderTasks interface {
+	propose(epoch id.LeaderEpoch, c *isrChange)
+	resign(epoch id.LeaderEpoch, heir id.BrokerID)
+	recordLoss(step *prerequisite, epoch id.LeaderEpoch, lost recovery.Range)
+	lowerOffsets(step *prerequisite, epoch id.LeaderEpoch, end id.Offset)
+}
+
+// term is what a leader knows in one leader epoch.
+type term struct {
+	newest      id.BrokerEpoch // highest broker epoch of the other replicas at election
+	epochStart  id.Offset      // log end at election; a lower high watermark is not exposed
+	leaseLostAt time.Duration  // Boot time at which the lease was lost, or 0
+	acks        ackQueue
+	// superseded: the next leader has made its final fetch (takeover.go), possibly before the election is applied here.
+	superseded bool
+	// mirrored: in this epoch only a mirror writes (mirror.go).
+	mirrored bool
+	commits  commitHistory
+	// producerScan is shared by the cuts of this epoch (backup.go).
+	producerScan *log.ProducerScan
+	// resigning: leadership is being handed over, nothing is served any more.
+	resigning bool
+	// compare is set while the log may be incomplete. Nothing is appended, served or replicated.
+	compare *comparison
+}
+
+func newLeadership(s *shared, deps leadershipDeps) leadership {
+	return leadership{
+		shared: s, leadershipDeps: deps, epoch: -1, leader: id.NoBroker, finishedEpoch: -1, refused: -1,
+		followed: lease.NewFollowing(s.began), isr: isrState{rowEpoch: -1}, followers: followers{watch: deps.watch},
+	}
+}
+
+// leadsIn reports whether the role is that of the leader of an epoch.
+func (ld *leadership) leadsIn(epoch id.LeaderEpoch) bool {
+	return ld.role == Leading && ld.epoch == epoch
+}
+
+// leadsAlone reports whether this replica leads, and no other is in sync.
+func (ld *leadership) leadsAlone() bool { return ld.role == Leading && len(ld.isr.members) == 1 }
+
+// input returns the input for package replication. now is the current Boot time, and may be
+// 0 if follower lag is irrelevant.
+func (ld *leadership) input(now time.Duration) replication.Leader {
+	ld.followers.readHeartbeats()
+	self, epoch := ld.env.Self()
+	l := replication.Leader{
+		Self: lease.Member{Broker: self, Epoch: epoch}, Replicas: ld.isr.replicas, ISR: ld.isr.members, Eligible: ld.isr.eligible, Asked: ld.isr.proposed(), Followers: ld.followers.progress,
+		Start: ld.store.log.LogStart(), DeletesFrom: ld.store.log.DeletesFrom(), End: ld.store.log.LogEnd(), Synced: ld.syncedEnd(ld.store.log), Took: ld.term.epochStart,
+		Named: ld.retention.target, Unagreed: ld.retention.pending(),
+		MinISR: ld.meta.minISR(), Lag: ld.lag.at(now), LagMax: ld.LagLimit(), View: ld.env.View(),
+		AcksOneEnd: ld.term.acks.acksOneEnd, Stopping: ld.leaving.Load(), ReadBelowMinISR: ld.env.ReadBelowMinISR,
+	}
+	if row := ld.meta.Row(); row.Reassigned() {
+		l.Target = row.Target()
+	}
+	return l
+}
+
+// leads is elected, and also fails until the log comparison has finished.
+func (ld *leadership) leads(epoch id.LeaderEpoch) error {
+	if err := ld.elected(epoch); err != nil {
+		return err
+	}
+	if ld.term.compare != nil {
+		return fmt.Errorf("%w: %s is comparing its log with the other replicas", errcode.ErrNotLeader, ld.meta)
+	}
+	return nil
+}
+
+// elected checks role and epochs.
+func (ld *leadership) elected(epoch id.LeaderEpoch) error {
+	if err := ld.checkEpoch(epoch); err != nil {
+		return err
+	}
+	if row := ld.meta.Row(); ld.role != Leading || row.LeaderEpoch != ld.epoch {
+		return fmt.Errorf("%w: %s (%v at epoch %d, leader %d)", errcode.ErrNotLeader, ld.meta, ld.role, row.LeaderEpoch, row.Leader)
+	}
+	return nil
+}
+
+// checkEpoch checks that the replica is open and that the request's leader epoch, unless -1, is
+// current.
+func (ld *leadership) checkEpoch(epoch id.LeaderEpoch) error {
+	row := ld.meta.Row()
+	known := max(row.LeaderEpoch, ld.epoch)
+	switch {
+	case row == deletedRow || ld.role == Closed:
+		return fmt.Errorf("%w: %s is deleted or closed", ld.meta.goneError(), ld.meta)
+	case epoch >= 0 && epoch > known:
+		return fmt.Errorf("%w: %s is at leader epoch %d, the request has %d", errcode.ErrUnknownLeaderEpoch, ld.meta, known, epoch)
+	case epoch >= 0 && epoch < known:
+		return fmt.Errorf("%w: %s is at leader epoch %d, the request has %d", errcode.ErrFencedLeaderEpoch, ld.meta, known, epoch)
+	}
+	return nil
+}
+
+// syncedEnd returns the offset up to which this replica may acknowledge records.
+func (ld *leadership) syncedEnd(l *log.Log) id.Offset {
+	//plant:follower-unsynced condition ld.role == Following
+	if ld.env.UnsyncedAcks {
+		return l.LogEnd()
+	}
+	return l.SyncedEnd()
+}
+
+// advance advances the high watermark and the agreed log start offset. It acknowledges the
+// writes below the high watermark if enough replicas are in sync.
+func (ld *leadership) advance() {
+	ld.watch.touch()
+	if ld.role != Leading || ld.term.compare != nil || ld.meta.Row().LeaderEpoch != ld.epoch { // the next leader may have another ISR
+		return
+	}
+	var now time.Duration
+	if len(ld.isr.members) < len(ld.isr.replicas) {
+		now = ld.env.Clock.Boot()
+	}
+	leader := ld.input(now)
+	if ld.store.raiseHighWatermark(leader.HighWatermark()) && ld.env.ReadNearby {
+		ld.followers.wake() // followers have readers who wait for this
+	}
+	if ld.retention.agreed < leader.Start && leader.CommonStart(leader.Start) == leader.Start {
+		ld.retention.agree(leader.Start)
+		ld.watch.hw.wake()
+		ld.followers.wake()
+	}
+	ld.term.acks.noteSynced(leader.Synced)
+	ld.term.acks.releaseOnes(&leader, ld.store.hw)
+	ld.term.acks.release(&leader, ld.store.hw)
+}

@@ -1,0 +1,80 @@
+package replica
+
+import (
+	"fmt"
+	"log/slog"
+	"sync/atomic"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/partition/internal/env"
+	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+// Metadata is what the cluster metadata says about one partition. It needs no lock.
+//
+// Invariant: the row's partition epoch never decreases, and the row of a deleted topic is final.
+type Metadata struct {
+	env     *env.Env
+	tp      id.TopicPartition
+	topicID id.TopicID
+
+	// row is the latest applied metadata. It fences requests immediately; the role follows later.
+	row  atomic.Pointer[state.Partition]
+	conf atomic.Pointer[TopicConfig]
+}
+
+func (m *Metadata) init(e *env.Env, tp id.TopicPartition, topic id.TopicID, row *state.Partition, conf *TopicConfig) {
+	m.env, m.tp, m.topicID = e, tp, topic
+	m.row.Store(row)
+	m.conf.Store(conf)
+}
+
+func (m *Metadata) String() string { return fmt.Sprintf("%s-%d", m.tp.Topic, m.tp.Partition) }
+
+func (m *Metadata) key() state.TopicIDPartition {
+	return state.TopicIDPartition{Topic: m.topicID, Partition: m.tp.Partition}
+}
+
+func (m *Metadata) logger() *slog.Logger {
+	return m.env.Log.With(slog.String("topic", m.tp.Topic), slog.Int("partition", int(m.tp.Partition)))
+}
+
+// Row returns the partition's latest metadata.
+func (m *Metadata) Row() *state.Partition { return m.row.Load() }
+
+// Config returns the topic's configuration.
+func (m *Metadata) Config() *TopicConfig { return m.conf.Load() }
+
+// configure stores conf, and reports whether it differs from the previous configuration.
+func (m *Metadata) configure(conf *TopicConfig) (changed bool) {
+	old := m.conf.Swap(conf)
+	return old != conf && *old != *conf
+}
+
+func (m *Metadata) minISR() int { return m.Row().MinISR(m.Config().MinISR) }
+
+// goneError is the error for requests to a replica that is closed.
+func (m *Metadata) goneError() error {
+	if m.Deleted() {
+		return errcode.ErrUnknownTopicOrPartition
+	}
+	return errcode.ErrNotLeader
+}
+
+// fence stores row unless it is stale, as the reconciler's may be.
+func (m *Metadata) fence(row *state.Partition) {
+	for {
+		old := m.row.Load()
+		if old.Epoch >= row.Epoch || m.row.CompareAndSwap(old, row) {
+			return
+		}
+	}
+}
+
+// deletedRow stands in for the metadata of a deleted partition. Its epochs fence every request.
+var deletedRow = &state.Partition{Leader: id.NoBroker, LeaderEpoch: 1<<31 - 1, Epoch: 1<<31 - 1}
+
+// Deleted reports whether the replica was fenced by the deletion of its topic. That is final: if
+// the topic is undeleted, the log is opened as a new Replica.
+func (m *Metadata) Deleted() bool { return m.Row() == deletedRow }

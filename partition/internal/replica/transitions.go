@@ -1,0 +1,159 @@
+package replica
+
+import (
+	"fmt"
+	"log/slog"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/lease"
+	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+// This file has every change of leadership.role. Replica drives them in role.go, open.go and failure.go.
+
+// mayLead reports whether this process may lead in row's epoch. The epoch must have begun under the
+// current broker epoch, and be neither in the log nor led before, because followers could have
+// records of it that are missing here.
+func (ld *leadership) mayLead(v *state.View, row *state.Partition, self id.BrokerID, selfEpoch id.BrokerEpoch) bool {
+	if row.Leader != self {
+		return false
+	}
+	b, ok := v.Broker(self)
+	if !ok || selfEpoch == 0 || b.Epoch != selfEpoch || b.Liveness != state.Live {
+		return false
+	}
+	if ld.leadsIn(row.LeaderEpoch) {
+		return true
+	}
+	why := ""
+	switch {
+	case ld.role == Failed:
+		why = "disk failure"
+	case row.LeaderEpoch <= ld.finishedEpoch:
+		why = "this process was already leader in this epoch"
+	case ld.store.log.LatestEpoch() >= row.LeaderEpoch:
+		why = fmt.Sprintf("the log already contains epoch %d", ld.store.log.LatestEpoch())
+	default:
+		return true
+	}
+	if ld.refused != row.LeaderEpoch {
+		ld.refused, ld.finishedEpoch = row.LeaderEpoch, max(ld.finishedEpoch, row.LeaderEpoch)
+		ld.meta.logger().Error("cannot become leader", slog.Int("epoch", int(row.LeaderEpoch)), slog.String("reason", why))
+		ld.tasks.resign(row.LeaderEpoch, id.NoBroker)
+	}
+	return false
+}
+
+// leave ends the current role and fails the requests that wait in it.
+func (ld *leadership) leave(next Role, why error) {
+	if ld.role == Leading {
+		ld.finishedEpoch = max(ld.finishedEpoch, ld.epoch)
+	}
+	ld.term.acks.failAll(why)
+	ld.role, ld.term, ld.caughtUp = next, term{}, false
+	ld.isr.endTerm()
+	ld.followers.endTerm()
+	ld.retention.endTerm()
+	ld.watch.hw.wake()
+	ld.followers.wake()
+	ld.watch.start.wake()
+}
+
+func (ld *leadership) beginIdle(row *state.Partition) {
+	ld.leave(Idle, fmt.Errorf("%w: %s has no leader", errcode.ErrNotLeader, ld.meta))
+	ld.epoch, ld.leader = row.LeaderEpoch, id.NoBroker
+	ld.isr.assign(row)
+}
+
+func (ld *leadership) beginFollowing(row *state.Partition) {
+	ld.leave(Following, fmt.Errorf("%w: %s is led by broker %d", errcode.ErrNotLeader, ld.meta, row.Leader))
+	ld.epoch, ld.leader = row.LeaderEpoch, row.Leader
+	ld.isr.assign(row)
+	ld.repair.leaderChanged()
+}
+
+// beginLeading starts a term. The log has registered the epoch. unsure means that the replica with
+// the longest log is unknown.
+func (ld *leadership) beginLeading(v *state.View, row *state.Partition, unsure bool, now time.Duration) {
+	ld.leave(Leading, fmt.Errorf("%w: %s is starting leader epoch %d", errcode.ErrNotLeader, ld.meta, row.LeaderEpoch))
+	ld.epoch, ld.leader = row.LeaderEpoch, row.Leader
+	ld.counts.isrChanged(ld.isr.members, row.ISR)
+	ld.isr.assign(row)
+	from, newest := predecessors(v, row)
+	end := ld.store.log.LogEnd()
+	ld.term = term{epochStart: end, newest: newest, acks: ackQueue{acked: end}, commits: commitHistory{since: ld.env.View().Index()}}
+	if t, ok := v.Topic(ld.meta.tp.Topic); ok {
+		ld.term.mirrored = t.Mirror != ""
+	}
+	ld.followers.beginTerm(lease.NewLeading(&ld.followed, from, now))
+	ld.retention.beginTerm(ld.store.log.LogStart())
+	ld.track()
+	switch {
+	case row.LeaderEpoch == 0: // nothing was acknowledged before
+		ld.repair.markComplete()
+	case row.Unclean, unsure: // it may have fallen behind since it was complete
+		ld.repair.distrust()
+	}
+	if ld.repair.complete {
+		ld.host.AbortHanging(ld.meta.tp)
+	} else {
+		ld.term.compare = &comparison{logEnds: map[id.BrokerID]logReport{}, since: now, unclean: row.Unclean, unsure: unsure}
+		ld.compare()
+	}
+	ld.advance()
+	ld.considerISR(now) // eligible replicas that lack inherited records block reads
+}
+
+// predecessors returns the brokers that may have led before row's leader, and their highest broker epoch.
+func predecessors(v *state.View, row *state.Partition) (from lease.TakeoverFrom, newest id.BrokerEpoch) {
+	from.Grace = row.GraceNeeded
+	for _, b := range row.Replicas {
+		if b == row.Leader {
+			continue
+		}
+		from.Others = append(from.Others, b)
+		if other, ok := v.Broker(b); ok {
+			newest = max(newest, other.Epoch)
+			if other.Liveness == state.Live {
+				from.Live = append(from.Live, b)
+			}
+		}
+	}
+	return from, newest
+}
+
+// stoppedFetching records, by leader, the last fetch that may have extended its lease.
+func (ld *leadership) stoppedFetching(last map[id.BrokerID]time.Duration) {
+	for leader, sent := range last {
+		ld.followed.Sent(leader, sent)
+	}
+}
+
+// reachedLeader records that this follower has reached its leader's high watermark.
+func (ld *leadership) reachedLeader() {
+	ld.caughtUp = true
+	if !ld.repair.complete {
+		ld.repair.markComplete()
+	}
+}
+
+// logClosed forgets the epochs of a failed replica, so that the next update assigns its role again.
+func (ld *leadership) logClosed() {
+	ld.epoch = -1
+	ld.isr.forgetRow()
+}
+
+// logOpened makes a new or failed replica available for a role.
+func (ld *leadership) logOpened() { ld.role = Idle }
+
+// inherit continues the history of the replica as it was before a directory move. A leader requests a new epoch.
+func (ld *leadership) inherit(moved *leadership, row *state.Partition) {
+	self, _ := ld.env.Self()
+	ld.followed, ld.finishedEpoch = moved.followed, moved.finishedEpoch
+	if ld.role == Idle && row.Leader == self && row.LeaderEpoch == ld.finishedEpoch {
+		ld.refused = row.LeaderEpoch
+		ld.tasks.resign(row.LeaderEpoch, self)
+	}
+}

@@ -1,0 +1,22 @@
+package replica
+
+// wakeups holds who waits for a change of one replica. Replica.mu guards it.
+//
+// Invariant: the replica is in the active list exactly while ticksLeft is above 0.
+type wakeups struct {
+	hw        watchers // consumers: the high watermark, lease or role changed
+	start     watchers // the log start of a follower has risen, or the role changed
+	ticksLeft uint8
+	activate  func() // adds the replica to the active list
+}
+
+// touch schedules the periodic checks.
+func (w *wakeups) touch() {
+	if w.ticksLeft == 0 {
+		w.activate()
+	}
+	w.ticksLeft = ticksAfterChange
+}
+
+// quietTick counts a periodic check that found nothing to wait for.
+func (w *wakeups) quietTick() { w.ticksLeft-- }
