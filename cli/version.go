@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// Version is the version of this source tree.
+// Version is the version of this source tree. Only the commit of a release lacks the suffix -dev.
 const Version = "0.5.0-dev"
 
 var (
@@ -22,22 +22,28 @@ var (
 )
 
 // BuildVersion returns the release version set by the linker. Without one it returns Version,
-// followed by +commit if the commit is known.
+// followed by +commit if the commit is known and the build is not that of a release.
 func BuildVersion(linked string) string {
 	version, _ := currentBuild(linked)
 	return version
 }
 
-// buildOf combines the linker's value, which is a release version or the output of git describe,
-// with the commit recorded by the Go tool.
-func buildOf(linked, recorded string) (version, commit string) {
+// buildOf combines the version declared in the source, the linker's value, which is a release
+// version or the output of git describe, and the commit recorded by the Go tool. A release reports
+// the same version with or without its tag.
+func buildOf(declared, linked, recorded string) (version, commit string) {
+	if linked == "v"+declared {
+		return declared, recorded
+	}
 	if commit = submatch(untagged, linked); commit == "" && linked != "" && linked != "unknown" {
 		return linked, cmp.Or(submatch(embeddedCommit, linked), recorded)
 	}
-	if commit = cmp.Or(commit, recorded); commit == "" {
-		return Version, ""
+	commit = cmp.Or(commit, recorded)
+	released := !strings.HasSuffix(declared, "-dev") && !strings.HasSuffix(commit, "-dirty")
+	if released || commit == "" {
+		return declared, commit
 	}
-	return Version + "+" + commit, commit
+	return declared + "+" + commit, commit
 }
 
 // releaseVersion returns a module version if it is a tag, as after `go install MODULE@TAG`.
@@ -54,7 +60,7 @@ func currentBuild(linked string) (version, commit string) {
 	if info, ok := debug.ReadBuildInfo(); ok && strings.HasSuffix(info.Path, "/cmd/barnabas") {
 		linked = cmp.Or(linked, releaseVersion(info.Main.Version))
 	}
-	return buildOf(linked, recordedCommit())
+	return buildOf(Version, linked, recordedCommit())
 }
 
 func recordedCommit() string {

@@ -53,18 +53,20 @@ func declaredVersion(root string) (string, error) {
 
 // version returns a semantic version that dpkg and rpm order correctly (Helm ignores build
 // metadata): 1.2.0 for the tag v1.2.0, and 1.2.0+7.g0123456789ab for the seventh commit after it.
-// Until the version declared in the source is tagged, the commit time replaces the count.
+// Until the version declared in the source is tagged, the commit time replaces the count. A declared
+// version without the suffix -dev is then the release itself, so a clone without tags can build it.
 func version(declared, describe string, commitTime time.Time, changed bool) string {
 	base, since, commit := declared, commitTime.Format("20060102150405"), "g"+describe
+	released := !strings.HasSuffix(declared, "-dev")
 	if m := described.FindStringSubmatch(describe); m != nil && m[1] == declared {
-		since, commit = m[2], m[3]
+		since, commit, released = m[2], m[3], m[2] == "0"
 	} else if m != nil {
 		commit = m[3]
 	}
 	switch {
 	case changed:
 		return base + "+" + since + "." + commit + ".changed"
-	case since == "0":
+	case released:
 		return base
 	}
 	return base + "+" + since + "." + commit
