@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/cluster/trust"
-	"github.com/barnabas-mq/barnabas/internal/faultinject"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/machine"
 )
 
 // MaxPayload is the size limit of a request or reply, in bytes: the largest allowed record batch
@@ -44,7 +44,7 @@ type Config struct {
 	// MiB.
 	MaxQueuedBytes int
 
-	// Dial and NewListener default to TCP. Tests replace them to inject network partitions.
+	// Dial and NewListener default to TCP.
 	Dial        func(ctx context.Context, addr string) (net.Conn, error)
 	NewListener func(addr string) (net.Listener, error)
 
@@ -76,14 +76,12 @@ func (c Config) withDefaults() Config {
 	if c.MaxQueuedBytes == 0 {
 		c.MaxQueuedBytes = 4 << 20
 	}
-	keepAlive := net.KeepAliveConfig{Enable: true, Idle: 5 * time.Second, Interval: time.Second, Count: 5}
+	network := machine.ForPeers(machine.TCP())
 	if c.Dial == nil {
-		d := &net.Dialer{KeepAliveConfig: keepAlive, Control: faultinject.Control}
-		c.Dial = func(ctx context.Context, addr string) (net.Conn, error) { return d.DialContext(ctx, "tcp", addr) }
+		c.Dial = network.Dial
 	}
 	if c.NewListener == nil {
-		lc := net.ListenConfig{KeepAliveConfig: keepAlive}
-		c.NewListener = func(addr string) (net.Listener, error) { return lc.Listen(context.Background(), "tcp", addr) }
+		c.NewListener = network.Listen
 	}
 	if c.Standing == nil {
 		c.Standing = func(id.DirectoryID, id.Index) Standing { return Unknown }

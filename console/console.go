@@ -31,6 +31,7 @@ import (
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/internal/connlimit"
 	"github.com/barnabas-mq/barnabas/internal/loglimit"
+	"github.com/barnabas-mq/barnabas/internal/machine"
 	"github.com/barnabas-mq/barnabas/internal/mirror/api"
 	"github.com/barnabas-mq/barnabas/internal/tlsfiles"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -74,6 +75,8 @@ type Node interface {
 // Config is what a Console needs.
 type Config struct {
 	Listen string // host:port; port 0 lets the system choose
+	// Network opens the port. Default machine.TCP.
+	Network machine.Network
 	// MaxConnections limits connections (default 128); one address may use half. Idle connections
 	// and those without a complete request are evicted for new ones.
 	MaxConnections int
@@ -173,7 +176,7 @@ func (c *Console) register(mux router) {
 
 // Start binds the port and serves it.
 func (c *Console) Start() error {
-	ln, err := net.Listen("tcp", c.cfg.Listen)
+	ln, err := cmp.Or(c.cfg.Network, machine.TCP()).Listen(c.cfg.Listen)
 	if err != nil {
 		return fmt.Errorf("admin port: %w", err)
 	}

@@ -14,10 +14,8 @@ import (
 	"github.com/barnabas-mq/barnabas/console"
 	"github.com/barnabas-mq/barnabas/groupcoord"
 	"github.com/barnabas-mq/barnabas/groupcoord/export"
-	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/platform"
-	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/internal/machine"
 	"github.com/barnabas-mq/barnabas/node/config"
 	"github.com/barnabas-mq/barnabas/node/internal/admin"
 	"github.com/barnabas-mq/barnabas/node/internal/certs"
@@ -39,10 +37,10 @@ import (
 )
 
 // assemble opens the data directory and builds the components without starting them.
-func assemble(cfg config.Config, log *slog.Logger) (_ *node, err error) {
+func assemble(m machine.Machine, cfg config.Config, log *slog.Logger) (_ *node, err error) {
 	log, logLevels := loglevel.Wrap(log)
-	n := &node{cfg: cfg, log: log, logLevels: logLevels, clock: clock.System{}}
-	n.dir, err = datadir.Open(vfs.OS(), cfg.DataDirs[0], datadir.Identity{Directory: cfg.DirectoryID, ClusterID: cfg.ClusterID})
+	n := &node{machine: m, cfg: cfg, log: log, logLevels: logLevels, clock: m.Clock}
+	n.dir, err = datadir.Open(m.FS, cfg.DataDirs[0], datadir.Identity{Directory: cfg.DirectoryID, ClusterID: cfg.ClusterID})
 	if err != nil {
 		return nil, err
 	}
@@ -55,7 +53,7 @@ func assemble(cfg config.Config, log *slog.Logger) (_ *node, err error) {
 		cfg = membership.AsReplacement(cfg)
 		n.cfg = cfg
 	}
-	disks, err := n.dir.OpenDisks(cfg.DataDirs[1:], cfg.Replace, platform.MountPoint)
+	disks, err := n.dir.OpenDisks(cfg.DataDirs[1:], cfg.Replace, m.MountPoint)
 	if err != nil {
 		return nil, err
 	}
@@ -73,8 +71,9 @@ func assemble(cfg config.Config, log *slog.Logger) (_ *node, err error) {
 	if err != nil {
 		return nil, err
 	}
+	peerNetwork := machine.ForPeers(m.Network)
 	n.cluster, err = cluster.New(cluster.Config{
-		Keys: keys, Closed: cfg.Token != "",
+		Keys: keys, Closed: cfg.Token != "", Dial: peerNetwork.Dial, NewListener: peerNetwork.Listen,
 		Standing: func(d id.DirectoryID, since id.Index) cluster.Standing { return n.certs.Standing(d, since) }, // certs is set below
 		Listen:   cfg.ClusterListen, Advertise: cfg.ClusterAdvertise, Directory: n.dir.Directory, ClusterID: cmp.Or(n.dir.ClusterID(), cfg.ClusterID),
 		Incarnation: incarnation(), Version: cfg.Version, MinLevel: state.MinLevel, MaxLevel: state.MaxLevel, Logger: log.With("component", "cluster"),
@@ -83,6 +82,7 @@ func assemble(cfg config.Config, log *slog.Logger) (_ *node, err error) {
 		return nil, err
 	}
 	n.raft, err = raftmeta.New(raftmeta.Config{
+		FS: m.FS, Disk: m.DiskUsage, MountPoint: m.MountPoint,
 		Dir: n.dir.RaftDir(), ID: n.dir.Directory, Bootstrap: n.voters(), Stream: n.cluster.StreamLayer(),
 		Addrs: n.cluster.AddressProvider(), Peers: raftPeers{n.cluster}, Clock: n.clock, Logger: log.With("component", "raftmeta"),
 		SnapshotBytes: n.cfg.SnapshotBytes, HeartbeatTimeout: cfg.Failover.HeartbeatTimeout, ElectionTimeout: cfg.Failover.ElectionTimeout,
@@ -145,7 +145,7 @@ func (n *node) assembleServing(disks []partition.Dir) (err error) {
 	}
 	n.ports, err = clientports.New(clientports.Deps{
 		Config: n.cfg, Log: n.log, Clock: n.clock, Raft: n.raft, Authorizer: n.authorizer, Znodes: n.zkState,
-		NewKafka: n.newKafka, NewAuthorizer: n.newAuthorizer, Life: n.life,
+		NewKafka: n.newKafka, NewAuthorizer: n.newAuthorizer, Life: n.life, Network: n.machine.Network,
 	})
 	return err
 }
@@ -187,7 +187,7 @@ func (n *node) assembleOperations() (err error) {
 	if n.cfg.AdminListen != "" {
 		n.console, err = adminAPI.NewServer(console.Config{
 			Access: access, Mirrors: n.mirrors.Do, Metrics: n.registry, Partitions: n.partitionRegistry, PartitionsByDefault: sources.PartitionsByDefault,
-			Groups: &sources.GroupStream,
+			Groups: &sources.GroupStream, Network: n.machine.Network,
 		}, n.pages)
 	}
 	return err

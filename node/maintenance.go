@@ -5,10 +5,10 @@ import (
 	"encoding/json"
 	"fmt"
 	"log/slog"
-	"net"
 	"net/http"
 
 	"github.com/barnabas-mq/barnabas/console"
+	"github.com/barnabas-mq/barnabas/internal/machine"
 	"github.com/barnabas-mq/barnabas/internal/tlsfiles"
 	"github.com/barnabas-mq/barnabas/node/config"
 	"github.com/barnabas-mq/barnabas/node/internal/clientports"
@@ -19,14 +19,14 @@ const inMaintenance = "this node is in maintenance mode and serves no clients: r
 
 // runMaintenance keeps a container alive until ctx ends. It must neither lock the data directories
 // nor open the cluster port: offline commands and peers take both as signs of a running node.
-func runMaintenance(ctx context.Context, cfg config.Config, log *slog.Logger) error {
+func runMaintenance(ctx context.Context, network machine.Network, cfg config.Config, log *slog.Logger) error {
 	failed := make(chan error, 1)
 	if cfg.AdminListen != "" {
 		secure, err := clientports.ServerTLS(cfg.AdminTLS, log)
 		if err != nil {
 			return fmt.Errorf("admin port: %w", err)
 		}
-		listener, err := net.Listen("tcp", cfg.AdminListen)
+		listener, err := network.Listen(cfg.AdminListen)
 		if err != nil {
 			return fmt.Errorf("admin port: %w", err)
 		}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/barnabas-mq/barnabas/internal/machine"
 	"github.com/barnabas-mq/barnabas/internal/memory"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 	"github.com/barnabas-mq/barnabas/node/config"
@@ -123,7 +124,7 @@ func TestGeneratedReferenceMetrics(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	n, err := assemble(cfg, slog.New(slog.DiscardHandler))
+	n, err := assemble(machine.Local(), cfg, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}

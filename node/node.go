@@ -26,7 +26,9 @@ import (
 	"github.com/barnabas-mq/barnabas/groupcoord"
 	"github.com/barnabas-mq/barnabas/groupcoord/export"
 	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/internal/machine"
 	"github.com/barnabas-mq/barnabas/internal/memory"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/migrate"
 	"github.com/barnabas-mq/barnabas/node/config"
 	"github.com/barnabas-mq/barnabas/node/control"
@@ -55,6 +57,7 @@ const stopLimit = 5 * time.Second // for requests on the admin port during a sto
 
 // node holds the components of one broker. No field changes once the first port is open.
 type node struct {
+	machine   machine.Machine
 	cfg       config.Config
 	log       *slog.Logger
 	logLevels *loglevel.Registry
@@ -102,12 +105,18 @@ type node struct {
 // Run runs one broker until ctx ends and shutdown is complete, or until a fatal error. It restarts
 // the node in-process after errors that only need a restart.
 func Run(ctx context.Context, cfg config.Config, log *slog.Logger) error {
+	return RunOn(ctx, machine.Local(), cfg, log)
+}
+
+// RunOn is Run with the files, sockets and clock of m.
+func RunOn(ctx context.Context, m machine.Machine, cfg config.Config, log *slog.Logger) error {
 	if cfg.Maintenance {
-		return runMaintenance(ctx, cfg, log)
+		return runMaintenance(ctx, m.Network, cfg, log)
 	}
 	limitMemory(cfg.MemoryLimit, log)
+	m.FS = vfs.Tracked(m.FS)
 	for {
-		n, err := assemble(cfg, log)
+		n, err := assemble(m, cfg, log)
 		if err != nil {
 			return err
 		}
@@ -127,7 +136,7 @@ func (n *node) run(ctx context.Context) (err error) {
 	} else if n.migration != nil {
 		defer n.migration.Close()
 	}
-	if err := n.life.RetryDNS(ctx, n.log, func() error { return portsFree(n.cfg) }); err != nil {
+	if err := n.life.RetryDNS(ctx, n.log, func() error { return portsFree(n.machine.Network, n.cfg) }); err != nil {
 		if ctx.Err() != nil {
 			return nil
 		}

@@ -7,7 +7,6 @@ import (
 
 	"github.com/barnabas-mq/barnabas/cluster"
 	"github.com/barnabas-mq/barnabas/internal/memory"
-	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/node/config"
 	"github.com/barnabas-mq/barnabas/node/internal/clientports"
 	"github.com/barnabas-mq/barnabas/node/internal/diskguard"
@@ -26,7 +25,7 @@ func (n *node) assemblePartitions(disks []partition.Dir) (err error) {
 	for _, d := range disks[1:] { // the node cannot run without the first, which holds the metadata log
 		guarded = append(guarded, d.Path)
 	}
-	n.diskGuard = diskguard.New(vfs.OS(), guarded)
+	n.diskGuard = diskguard.New(n.machine.FS, guarded)
 	n.parts, err = partition.New(partition.Config{
 		Dirs: disks, EndsDir: n.dir.RaftDir(), UnsyncedAcks: !cfg.Log.FlushOnAck, ReadNearby: cfg.Log.ReadNearby, MaxMessageBytes: cfg.Log.MessageMaxBytes,
 		MinISR: int(cfg.Topics.MinISR), UncleanElection: cfg.Topics.UncleanElection,
@@ -41,7 +40,8 @@ func (n *node) assemblePartitions(disks []partition.Dir) (err error) {
 		MaxProducerBytes: cmp.Or(cfg.Transactions.MaxProducerBytes, int(memory.Resolve(cfg.MemoryLimit)/8)),
 	}, partition.Deps{
 		Clock: n.clock, Logger: log.With("component", "partition"), Views: n.raft, Proposer: n.raft, Peers: brokerPeers{n.cluster},
-		Lease: n.reporter.Lease, Self: n.life.BrokerEpoch, Synced: n.synced, RolledBack: n.raft.RolledBack, FS: n.diskGuard, Disk: n.diskGuard.DiskUsage,
+		Lease: n.reporter.Lease, Self: n.life.BrokerEpoch, Synced: n.synced, RolledBack: n.raft.RolledBack, FS: n.diskGuard,
+		Disk:            func(path string) (total, usable int64) { return n.diskGuard.DiskUsage(path, n.machine.DiskUsage) },
 		OpenCredentials: n.mirrorKeys.OpenCredentials, Remote: n.archive.Remote, Restorer: n.archive.Restorer, RequestPoint: n.archive.RequestPoint,
 	})
 	if err != nil {

@@ -3,15 +3,15 @@ package node
 import (
 	"errors"
 	"fmt"
-	"net"
 	"syscall"
 
+	"github.com/barnabas-mq/barnabas/internal/machine"
 	"github.com/barnabas-mq/barnabas/node/config"
 )
 
 // portsFree checks that every port can be bound before peers depend on this node. Its error names
 // the key to correct. Kafka listeners come first, because the other ports default to their host.
-func portsFree(c config.Config) error {
+func portsFree(network machine.Network, c config.Config) error {
 	type port struct{ what, key, addr string }
 	var ports []port
 	for _, l := range c.BoundListeners() {
@@ -23,7 +23,7 @@ func portsFree(c config.Config) error {
 		if p.addr == "" {
 			continue
 		}
-		ln, err := net.Listen("tcp", p.addr)
+		ln, err := network.Listen(p.addr)
 		switch {
 		case errors.Is(err, syscall.EADDRINUSE):
 			return fmt.Errorf("%s: %w: stop the process that has this port, or correct %s", p.what, err, p.key)

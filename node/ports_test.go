@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/barnabas-mq/barnabas/internal/machine"
 	"github.com/barnabas-mq/barnabas/node/config"
 )
 
@@ -39,7 +40,7 @@ func TestPortsThatCannotBeOpened(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			err = portsFree(cfg)
+			err = portsFree(machine.TCP(), cfg)
 			if c.want == nil && err != nil {
 				t.Error(err)
 			}

@@ -81,6 +81,8 @@ type Config struct {
 	// Disk returns the total and free bytes of the file system that holds a path, or -1 if unknown.
 	// Default platform.DiskUsage.
 	Disk func(name string) (total, free int64)
+	// MountPoint returns where the file system that holds a path is mounted. Default platform.MountPoint.
+	MountPoint func(name string) string
 }
 
 func (c Config) withDefaults() Config {
@@ -107,9 +109,12 @@ func (c Config) withDefaults() Config {
 	if c.Disk == nil {
 		c.Disk = platform.DiskUsage
 	}
+	if c.MountPoint == nil {
+		c.MountPoint = platform.MountPoint
+	}
 	if c.SegmentBytes == 0 {
 		c.SegmentBytes = storage.DefaultSegmentBytes
-		if total, _ := c.Disk(platform.MountPoint(c.Dir)); total > 0 { // two segments fit into the 5% that partitions leave free
+		if total, _ := c.Disk(c.MountPoint(c.Dir)); total > 0 { // two segments fit into the 5% that partitions leave free
 			c.SegmentBytes = int(min(storage.DefaultSegmentBytes, max(total/40, 1<<20)))
 		}
 	}

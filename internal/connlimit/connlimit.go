@@ -28,6 +28,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/loglimit"
+	"github.com/barnabas-mq/barnabas/internal/machine"
 )
 
 const (
@@ -63,7 +64,9 @@ type Config struct {
 	Mute time.Duration
 	// Idle is how long after its last response a connection is safe from eviction. Default 1 min.
 	Idle time.Duration
-	Log  *slog.Logger
+	// Network reopens the ports after a suspension. Default machine.TCP.
+	Network machine.Network
+	Log     *slog.Logger
 }
 
 // Limit shares connection slots among any number of listeners.
@@ -90,6 +93,7 @@ type logKey struct {
 // New returns a limit without connections.
 func New(cfg Config) *Limit {
 	cfg.Mute, cfg.Idle = cmp.Or(cfg.Mute, defaultMute), cmp.Or(cfg.Idle, defaultIdle)
+	cfg.Network = cmp.Or(cfg.Network, machine.TCP())
 	return &Limit{cfg: cfg, all: map[*conn]struct{}{}, byIP: map[netip.Addr]int{}}
 }
 

@@ -49,7 +49,7 @@ func (ln *listener) bind() (_ net.Listener, err error) {
 		return nil, ln.unbindLocked()
 	}
 	if ln.socket == nil {
-		ln.socket, err = net.Listen(ln.Addr().Network(), ln.Addr().String())
+		ln.socket, err = ln.limit.cfg.Network.Listen(ln.Addr().String())
 	}
 	return ln.socket, err
 }

@@ -14,7 +14,7 @@ type Component struct {
 }
 
 // Common lists the components that any package may import.
-var Common = []string{"internal/setting", "internal/usage", "internal/id", "internal/idle", "internal/clock", "internal/deadline", "internal/lease", "internal/memory", "internal/parallel", "internal/platform", "internal/ratelimit"}
+var Common = []string{"internal/setting", "internal/usage", "internal/id", "internal/idle", "internal/clock", "internal/deadline", "internal/lease", "internal/machine", "internal/memory", "internal/parallel", "internal/platform", "internal/ratelimit"}
 
 // Closed lists the components whose packages may be imported only if named in Component.Imports.
 var Closed = []string{"cmd", "integration", "bench", "tools"}
@@ -80,7 +80,7 @@ var Components = []Component{
 	{Dir: "raftmeta/state"},
 	{Dir: "raftmeta/controller", Imports: []string{"raftmeta/state", "internal/lease"}},
 	{Dir: "raftmeta/term", Imports: []string{"raftmeta/state"}},
-	{Dir: "cluster", Imports: []string{"cluster/trust", "internal/lease", "internal/loglimit", "internal/faultinject"}},
+	{Dir: "cluster", Imports: []string{"cluster/trust", "internal/lease", "internal/loglimit"}},
 	{Dir: "cluster/trust", Imports: []string{"internal/certchain"}},
 	{Dir: "console", Imports: []string{"internal/archive/api", "internal/recovery", "internal/mirror/api", "authorizer", "authorizer/acl", "groupcoord", "raftmeta/state", "internal/connlimit", "internal/loglimit", "internal/display", "internal/tlsfiles"}},
 	{Dir: "console/schemas", Imports: []string{"internal/vfs"}},
@@ -127,6 +127,7 @@ var Components = []Component{
 	{Dir: "internal/javaconf"},
 	{Dir: "internal/javaregexp"},
 	{Dir: "internal/connlimit", Imports: []string{"internal/loglimit"}},
+	{Dir: "internal/machine", Imports: []string{"internal/faultinject", "internal/vfs"}},
 	{Dir: "internal/vfs", Imports: []string{"internal/faultinject"}},
 	{Dir: "internal/faultinject"},
 	{Dir: "internal/lint"},

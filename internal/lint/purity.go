@@ -19,7 +19,7 @@ var PureExempt = []string{"raftmeta/state/statepb"}
 
 // impure lists the packages, including their subpackages, that pure code may not import.
 var impure = []string{"net", "os", "sync", "math/rand", "crypto/rand", "syscall", "golang.org/x/sys", "log", "hash/maphash",
-	Module + "/internal/vfs", Module + "/internal/clock"}
+	Module + "/internal/vfs", Module + "/internal/clock", Module + "/internal/machine"}
 
 // harmless lists the subpackages of impure that have no side effects.
 var harmless = []string{"net/url", "net/netip"}

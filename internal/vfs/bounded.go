@@ -143,6 +143,10 @@ func (b *bounded) Create(name string) (File, error) { return b.file(name, b.FS.C
 func (b *bounded) Open(name string) (File, error)   { return b.file(name, b.FS.Open, b.FS.Open) }
 func (b *bounded) OpenRW(name string) (File, error) { return b.file(name, b.FS.OpenRW, b.FS.OpenRW) }
 
+func (b *bounded) CreateNew(name string, perm fs.FileMode) (File, error) {
+	return b.file(name, func(name string) (File, error) { return b.FS.CreateNew(name, perm) }, b.FS.OpenRW)
+}
+
 // OpenLater is a lazy OpenRW: the file is opened, and any error returned, on first use.
 func OpenLater(fsys FS, name string) File {
 	if wrapper, ok := fsys.(interface{ OpenLater(string) File }); ok {

@@ -3,6 +3,7 @@ package vfs
 import (
 	"fmt"
 	"io"
+	"io/fs"
 )
 
 // OpKind names an operation that can be made to fail.
@@ -91,6 +92,10 @@ func (f *faultFS) file(kind OpKind, name string, open func(string) (File, error)
 func (f *faultFS) Create(name string) (File, error) { return f.file(OpCreate, name, f.FS.Create) }
 func (f *faultFS) Open(name string) (File, error)   { return f.file(OpOpen, name, f.FS.Open) }
 func (f *faultFS) OpenRW(name string) (File, error) { return f.file(OpOpenRW, name, f.FS.OpenRW) }
+
+func (f *faultFS) CreateNew(name string, perm fs.FileMode) (File, error) {
+	return f.file(OpCreate, name, func(name string) (File, error) { return f.FS.CreateNew(name, perm) })
+}
 
 func (f *faultFS) Remove(name string) error {
 	if err := f.check(OpRemove, name); err != nil {

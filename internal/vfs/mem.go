@@ -142,7 +142,12 @@ func (m *Mem) parent(op, name string) (*node, string, error) {
 }
 
 // Create implements FS.
-func (m *Mem) Create(name string) (File, error) {
+func (m *Mem) Create(name string) (File, error) { return m.create(name, false) }
+
+// CreateNew implements FS. A Mem has no permissions.
+func (m *Mem) CreateNew(name string, _ fs.FileMode) (File, error) { return m.create(name, true) }
+
+func (m *Mem) create(name string, exclusive bool) (File, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	d, last, err := m.parent("create", name)
@@ -155,6 +160,8 @@ func (m *Mem) Create(name string) (File, error) {
 		at := m.stamp()
 		n = &node{id: newID(d.id.Device), mtime: at, before: map[int64][]byte{}}
 		d.apply(dirOp{set: last, child: n, at: at})
+	case exclusive:
+		return nil, pathErr("create", name, ErrExist)
 	case n.isDir:
 		return nil, pathErr("create", name, syscall.EISDIR)
 	default:

@@ -10,9 +10,9 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/platform"
 )
 
-// OS is the machine's file system. Files are made with mode 0640, directories with 0750. Stalled
-// reports its operations that hang.
-func OS() FS { return trackedFS{withInjectedFaults(osFS{})} }
+// OS is the machine's file system. Files are made with mode 0640, directories with 0750. Its
+// Tracker reports the operations that hang.
+func OS() FS { return trackedFS{withInjectedFaults(osFS{}), osTracker} }
 
 type osFS struct{}
 
@@ -21,6 +21,15 @@ var _ FS = osFS{}
 func (osFS) Create(name string) (File, error) {
 	return open(name, os.O_RDWR|os.O_CREATE|os.O_TRUNC)
 }
+
+func (osFS) CreateNew(name string, perm fs.FileMode) (File, error) {
+	f, err := os.OpenFile(name, os.O_RDWR|os.O_CREATE|os.O_EXCL, perm)
+	if err != nil {
+		return nil, err
+	}
+	return osFile{f}, nil
+}
+
 func (osFS) Open(name string) (File, error)   { return open(name, os.O_RDONLY) }
 func (osFS) OpenRW(name string) (File, error) { return open(name, os.O_RDWR) }
 

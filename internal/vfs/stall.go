@@ -14,11 +14,32 @@ type Stall struct {
 	For      time.Duration
 }
 
-// inFlight holds the running disk operations of this process. It is sharded so that concurrent
-// reads rarely share a lock.
-var inFlight [16]shard
+// Tracker holds the running operations of one file system. It is safe for concurrent use.
+type Tracker struct {
+	start  time.Time
+	shards [16]shard // so that concurrent reads rarely share a lock
+}
 
-var processStart = time.Now()
+var osTracker = &Tracker{start: time.Now()}
+
+// Tracked returns fsys with a Tracker of its own, unless it has one, as OS does.
+func Tracked(fsys FS) FS {
+	if _, ok := fsys.(trackedFS); ok {
+		return fsys
+	}
+	return trackedFS{fsys, &Tracker{start: time.Now()}}
+}
+
+// TrackerOf returns the Tracker of a result of Tracked. For any other fsys, it returns that of OS.
+func TrackerOf(fsys FS) *Tracker {
+	if t, ok := fsys.(trackedFS); ok {
+		return t.Tracker
+	}
+	return osTracker
+}
+
+// Track tracks an operation on a descriptor from Duplicate, which only OS provides.
+func Track(op, path string) Pending { return osTracker.Track(op, path) }
 
 type shard struct {
 	mu    sync.Mutex
@@ -37,9 +58,9 @@ type Pending struct {
 	slot  int
 }
 
-// Track makes an operation visible to Stalled until Done is called. OS tracks its own operations.
-func Track(op, path string) Pending {
-	s, o := &inFlight[rand.N(len(inFlight))], operation{op, path, time.Since(processStart)}
+// Track makes an operation visible to Stalled until Done is called.
+func (t *Tracker) Track(op, path string) Pending {
+	s, o := &t.shards[rand.N(len(t.shards))], operation{op, path, time.Since(t.start)}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if last := len(s.free) - 1; last >= 0 {
@@ -62,10 +83,10 @@ func (p Pending) Done() {
 // Stalled lists the operations that have been running for longer than limit, oldest first. It never
 // touches a disk. Time during which the process was suspended counts, so confirm a stall with a
 // second call.
-func Stalled(limit time.Duration) (stalls []Stall) {
-	now := time.Since(processStart)
-	for i := range inFlight {
-		s := &inFlight[i]
+func (t *Tracker) Stalled(limit time.Duration) (stalls []Stall) {
+	now := time.Since(t.start)
+	for i := range t.shards {
+		s := &t.shards[i]
 		s.mu.Lock()
 		for _, o := range s.slots {
 			if o.op != "" && now-o.began > limit {

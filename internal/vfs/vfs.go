@@ -32,6 +32,8 @@ var (
 type FS interface {
 	// Create opens a file for reading and writing, creating or truncating it.
 	Create(name string) (File, error)
+	// CreateNew is Create for a file that must not exist, with the given permissions.
+	CreateNew(name string, perm fs.FileMode) (File, error)
 	// Open opens a file for reading only.
 	Open(name string) (File, error)
 	// OpenRW opens an existing file for reading and writing.
@@ -136,6 +138,26 @@ func ReadFile(fsys FS, name string) (data []byte, err error) {
 // content, and possibly name+".tmp".
 func WriteFileAtomic(fsys FS, name string, data []byte) error {
 	if err := ReplaceFile(fsys, name, data); err != nil {
+		return err
+	}
+	return fsys.SyncDir(filepath.Dir(name))
+}
+
+// WriteSecret is WriteFileAtomic for a file that only its owner may read, at any time.
+func WriteSecret(fsys FS, name string, data []byte) error {
+	tmp := name + ".tmp"
+	if err := fsys.Remove(tmp); err != nil && !errors.Is(err, ErrNotExist) {
+		return err
+	}
+	f, err := fsys.CreateNew(tmp, 0o600)
+	if err != nil {
+		return err
+	}
+	if err = errors.Join(writeSynced(f, data, 0), f.Close()); err == nil {
+		err = fsys.Rename(tmp, name)
+	}
+	if err != nil {
+		_ = fsys.Remove(tmp) // the next call tries again
 		return err
 	}
 	return fsys.SyncDir(filepath.Dir(name))

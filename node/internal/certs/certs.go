@@ -25,6 +25,7 @@ import (
 	"github.com/barnabas-mq/barnabas/cluster/trust"
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/node/config"
 	"github.com/barnabas-mq/barnabas/node/internal/datadir"
 	"github.com/barnabas-mq/barnabas/node/internal/lifecycle"
@@ -114,7 +115,7 @@ func Load(cfg config.Config, dir *datadir.Dir, life *lifecycle.State) (*trust.Ke
 	if cfg.Certificate != "" {
 		return externalKeys(cfg)
 	}
-	text, err := os.ReadFile(dir.KeysFile())
+	text, err := vfs.ReadFile(dir.FS, dir.KeysFile())
 	if err == nil {
 		k, err := trust.Parse(text)
 		if err != nil {

@@ -20,6 +20,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/connlimit"
 	"github.com/barnabas-mq/barnabas/internal/kerberos"
+	"github.com/barnabas-mq/barnabas/internal/machine"
 	"github.com/barnabas-mq/barnabas/internal/tlsfiles"
 	"github.com/barnabas-mq/barnabas/node/config"
 	"github.com/barnabas-mq/barnabas/node/internal/lifecycle"
@@ -33,6 +34,7 @@ type Deps struct {
 	Config        config.Config
 	Log           *slog.Logger
 	Clock         clock.Clock
+	Network       machine.Network
 	Raft          *raftmeta.Node
 	Authorizer    *authorizer.Authorizer // nil if authorization is disabled
 	Znodes        *zkcompat.StateBackend
@@ -97,7 +99,7 @@ func (sv *Servers) Serve(ctx context.Context) error {
 			}
 			as[i].Names = l.TLS.Names.Name
 		}
-		if listeners[i], err = net.Listen("tcp", l.Address()); err != nil {
+		if listeners[i], err = sv.Network.Listen(l.Address()); err != nil {
 			return fmt.Errorf("listener %s: %w", l.Name, err)
 		}
 		listeners[i] = limit.BoundedListener(listeners[i], sv.connectionsOf(l))

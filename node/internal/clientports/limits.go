@@ -53,7 +53,7 @@ func (sv *Servers) kafkaConnections(ctx context.Context) (*connlimit.Limit, erro
 			ips[a.Unmap()] = most
 		}
 	}
-	l := connlimit.New(connlimit.Config{Clients: "kafka", IPs: ips, Wait: true, Asks: true, Log: sv.Log.With("component", "node")})
+	l := connlimit.New(connlimit.Config{Clients: "kafka", IPs: ips, Wait: true, Asks: true, Network: sv.Network, Log: sv.Log.With("component", "node")})
 	sv.kafkaLimit.Store(l)
 	sv.LimitConnections(sv.Raft.View())
 	return l, nil
@@ -92,7 +92,7 @@ func (sv *Servers) LimitConnections(v *state.View) {
 
 // zkConnections creates the ZooKeeper port's connection limit.
 func (sv *Servers) zkConnections() *connlimit.Limit {
-	l := connlimit.New(connlimit.Config{Clients: "zookeeper", Asks: true, Log: sv.Log.With("component", "node")})
+	l := connlimit.New(connlimit.Config{Clients: "zookeeper", Asks: true, Network: sv.Network, Log: sv.Log.With("component", "node")})
 	sv.zkLimit.Store(l)
 	sv.LimitConnections(sv.Raft.View())
 	return l

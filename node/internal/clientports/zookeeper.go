@@ -34,7 +34,7 @@ func (sv *Servers) listenZooKeeper() (net.Listener, error) {
 	if err != nil {
 		return nil, fmt.Errorf("ZooKeeper port: %w", err)
 	}
-	l, err := net.Listen("tcp", sv.Config.ZooKeeperListen)
+	l, err := sv.Network.Listen(sv.Config.ZooKeeperListen)
 	if err != nil {
 		return nil, fmt.Errorf("ZooKeeper port: %w", err)
 	}

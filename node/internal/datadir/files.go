@@ -3,7 +3,6 @@ package datadir
 import (
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 
 	"github.com/barnabas-mq/barnabas/cluster/trust"
@@ -27,22 +26,7 @@ func (d *Dir) SaveKeys(k *trust.Keys) (err error) {
 	if err != nil {
 		return err
 	}
-	f, err := os.CreateTemp(d.Path, filepath.Base(d.KeysFile())+".*.tmp") // with mode 0600
-	if err != nil {
-		return err
-	}
-	defer os.Remove(f.Name()) // gone already when the rename succeeded
-	_, err = f.Write(text)
-	if err == nil {
-		err = f.Sync()
-	}
-	if err = errors.Join(err, f.Close()); err != nil {
-		return err
-	}
-	if err := os.Rename(f.Name(), d.KeysFile()); err != nil {
-		return err
-	}
-	return d.FS.SyncDir(d.Path)
+	return vfs.WriteSecret(d.FS, d.KeysFile(), text)
 }
 
 // IsBlank reports whether Raft has never run in this directory.

@@ -3,10 +3,10 @@ package diskguard
 import (
 	"errors"
 	"io"
+	"io/fs"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/memory"
-	"github.com/barnabas-mq/barnabas/internal/platform"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
@@ -46,6 +46,11 @@ func (g *FS) open(name string, open func(string) (vfs.File, error)) (vfs.File, e
 // Create implements vfs.FS.
 func (g *FS) Create(name string) (vfs.File, error) { return g.open(name, g.inner.Create) }
 
+// CreateNew implements vfs.FS.
+func (g *FS) CreateNew(name string, perm fs.FileMode) (vfs.File, error) {
+	return g.open(name, func(name string) (vfs.File, error) { return g.inner.CreateNew(name, perm) })
+}
+
 // Open implements vfs.FS.
 func (g *FS) Open(name string) (vfs.File, error) { return g.open(name, g.inner.Open) }
 
@@ -80,12 +85,12 @@ func (g *FS) SetModTime(name string, t time.Time) error {
 	return g.do(name, func(name string) error { return g.inner.SetModTime(name, t) })
 }
 
-// DiskUsage is platform.DiskUsage, tracked and guarded. Both sizes are -1 in a failed directory.
-func (g *FS) DiskUsage(path string) (total, usable int64) {
+// DiskUsage calls measure, tracked and guarded. Both sizes are -1 in a failed directory.
+func (g *FS) DiskUsage(path string, measure func(string) (total, usable int64)) (total, usable int64) {
 	type usage struct{ total, usable int64 }
 	u, err := onPath(g, path, func(path string) (u usage, _ error) {
-		defer vfs.Track("statfs", path).Done()
-		u.total, u.usable = platform.DiskUsage(path)
+		defer vfs.TrackerOf(g.inner).Track("statfs", path).Done()
+		u.total, u.usable = measure(path)
 		return u, nil
 	}, nil)
 	if err != nil {

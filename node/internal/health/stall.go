@@ -49,7 +49,7 @@ func StallTimeout(cfg config.Config) time.Duration {
 
 // stalls returns, by log directory, the oldest operation that has been pending for longer than limit.
 func (hm *Monitor) stalls(limit time.Duration) map[string]vfs.Stall {
-	return stallsByDir(hm.Config.DataDirs, vfs.Stalled(limit))
+	return stallsByDir(hm.Config.DataDirs, vfs.TrackerOf(hm.Dir.FS).Stalled(limit))
 }
 
 func stallsByDir(dirs []string, stalls []vfs.Stall) map[string]vfs.Stall {
@@ -107,7 +107,7 @@ func (hm *Monitor) guardOf(dir string) *diskguard.Dir {
 
 // blockingStalls is stalls without the operations that were abandoned with their directory.
 func (hm *Monitor) blockingStalls(limit time.Duration) map[string]vfs.Stall {
-	all := vfs.Stalled(limit)
+	all := vfs.TrackerOf(hm.Dir.FS).Stalled(limit)
 	blocking := stallsByDir(hm.Config.DataDirs, all)
 	// Log.TrimPageCache evicts through a raw descriptor, so the guard cannot release its caller.
 	unguarded := stallsByDir(hm.Config.DataDirs, slices.DeleteFunc(all, func(s vfs.Stall) bool { return s.Op != "evict" }))

@@ -41,6 +41,7 @@ type Deps struct {
 	Config  config.Failover
 	Log     *slog.Logger
 	Clock   clock.Clock
+	FS      vfs.FS
 	Cluster *cluster.Cluster
 	Raft    *raftmeta.Node
 	Life    *lifecycle.State
@@ -63,7 +64,7 @@ type Watcher struct {
 
 // New registers an RPC handler, so it must be called before the cluster port starts.
 func New(d Deps) *Watcher {
-	w := &Watcher{Deps: d, prober: prober{fs: vfs.OS(), dirs: d.Dirs, pending: map[string]*probe{}}}
+	w := &Watcher{Deps: d, prober: prober{fs: d.FS, dirs: d.Dirs, pending: map[string]*probe{}}}
 	w.detector.MaxProbation = d.Config.MaxProbation
 	w.Cluster.Handle(methodProbe, func(context.Context, cluster.Peer, []byte) ([]byte, error) {
 		if !w.Life.Serving.Load() {

@@ -38,11 +38,14 @@ func (r voteRecord) encode() []byte {
 
 // stableStore keeps term and vote in raft-boltdb.
 type stableStore struct {
-	fs    vfs.FS
+	file  *vfs.Loan
 	name  string
 	db    *boltdb.BoltStore
 	saved voteRecord
 }
+
+// lendToBolt lends a file to bolt, which commits a transaction by writing one of its first two pages.
+func lendToBolt(fs vfs.FS, name string) *vfs.Loan { return vfs.Lend(fs, name, 2*os.Getpagesize()) }
 
 // withoutPanic turns the panics and memory faults by which bolt reacts to a corrupt file into errors.
 func withoutPanic(fn func() error) (err error) {
@@ -56,13 +59,13 @@ func withoutPanic(fn func() error) (err error) {
 }
 
 // readStable reads and verifies the record of an existing store.
-func readStable(name string) (r voteRecord, err error) {
-	defer vfs.Track("read", name).Done()
+func readStable(fs vfs.FS, name string) (r voteRecord, err error) {
+	defer vfs.TrackerOf(fs).Track("read", name).Done()
 	err = withoutPanic(func() error {
-		if info, err := os.Stat(name); err == nil && info.Size() == 0 { // bolt would try to initialize it
+		if info, err := fs.Stat(name); err == nil && info.Size == 0 { // bolt would try to initialize it
 			return errors.New("the file is empty")
 		}
-		db, err := boltdb.New(boltdb.Options{Path: name, BoltOptions: &bbolt.Options{ReadOnly: true, Timeout: time.Second}})
+		db, err := boltdb.New(boltdb.Options{Path: name, BoltOptions: &bbolt.Options{ReadOnly: true, Timeout: time.Second, OpenFile: lendToBolt(fs, name).OpenFile}})
 		if err != nil {
 			return err
 		}
@@ -82,40 +85,56 @@ func readStable(name string) (r voteRecord, err error) {
 // createStable atomically replaces the store by a new one that holds r. A store from an earlier run
 // is never written to: bolt trusts its free list, which has no checksum.
 func createStable(fs vfs.FS, name string, r voteRecord) (*stableStore, error) {
-	s, temp := &stableStore{fs: fs, name: name, saved: r}, name+".tmp"
-	if err := vfs.SyncExternal(fs, name, func() error { return writeStable(temp, r) }); err != nil {
+	s, temp := &stableStore{file: lendToBolt(fs, name), name: name, saved: r}, name+".tmp"
+	if err := writeStable(fs, temp, r); err != nil {
 		return nil, err
 	}
 	if err := errors.Join(fs.Rename(temp, name), fs.SyncDir(filepath.Dir(name))); err != nil {
 		return nil, err
 	}
-	err := vfs.SyncExternal(fs, name, func() (err error) {
-		s.db, err = boltdb.NewBoltStore(name)
+	err := s.file.Sync(func() (err error) {
+		s.db, err = boltdb.New(boltdb.Options{Path: name, BoltOptions: &bbolt.Options{OpenFile: s.file.OpenFile}})
 		return err
 	})
+	if err != nil && s.db != nil {
+		err = errors.Join(err, s.db.Close())
+	}
 	return s, err
 }
 
-func writeStable(name string, r voteRecord) error {
-	if err := os.RemoveAll(name); err != nil {
+// writeStable durably writes a new store that holds r.
+func writeStable(fs vfs.FS, name string, r voteRecord) error {
+	if err := vfs.RemoveAll(fs, name); err != nil {
 		return err
 	}
-	db, err := boltdb.New(boltdb.Options{Path: name, NoSync: true, BoltOptions: &bbolt.Options{NoGrowSync: true}})
-	if err != nil {
-		return err
+	file := lendToBolt(fs, name)
+	var db *boltdb.BoltStore
+	err := file.Sync(func() (err error) {
+		db, err = boltdb.New(boltdb.Options{Path: name, NoSync: true, BoltOptions: &bbolt.Options{NoGrowSync: true, OpenFile: file.OpenFile}})
+		if err != nil {
+			return err
+		}
+		return fillStable(db, r)
+	})
+	if db != nil {
+		err = errors.Join(err, db.Close())
 	}
+	return err
+}
+
+func fillStable(db *boltdb.BoltStore, r voteRecord) error {
 	// bolt stores a bucket below a quarter of a page inline, and reads it from a heap copy without
 	// bounds checks. Padding gives the bucket its own page, so that corrupt lengths refer to the
 	// memory map, where withoutPanic catches the fault.
-	err = db.Set([]byte("padding"), make([]byte, os.Getpagesize()/4))
+	err := db.Set([]byte("padding"), make([]byte, os.Getpagesize()/4))
 	// bolt alternates between two sets of pages. With both allocated, a node can still vote when
 	// its disk is full.
-	return errors.Join(err, db.Set(keyVote, r.encode()), db.Set(keyVote, r.encode()), db.Sync(), db.Close())
+	return errors.Join(err, db.Set(keyVote, r.encode()), db.Set(keyVote, r.encode()), db.Sync())
 }
 
 // save returns when r is durable.
 func (s *stableStore) save(r voteRecord) error {
-	err := vfs.SyncExternal(s.fs, s.name, func() error {
+	err := s.file.Sync(func() error {
 		return withoutPanic(func() error { return s.db.Set(keyVote, r.encode()) })
 	})
 	if err != nil {

@@ -115,7 +115,7 @@ func openStateStore(fs vfs.FS, dir string) (*StateStore, error) {
 	}
 	b.fileRevision = p.Revision
 	if p.InStable {
-		if err := p.readStable(filepath.Join(dir, stableFile)); err != nil {
+		if err := p.readStable(fs, filepath.Join(dir, stableFile)); err != nil {
 			return nil, errors.Join(err, b.close())
 		}
 	}
@@ -127,8 +127,8 @@ func openStateStore(fs vfs.FS, dir string) (*StateStore, error) {
 }
 
 // readStable takes term and vote from the stable store.
-func (p *Record) readStable(name string) error {
-	switch r, err := readStable(name); {
+func (p *Record) readStable(fs vfs.FS, name string) error {
+	switch r, err := readStable(fs, name); {
 	case err != nil && !isCorruption(err):
 		return fmt.Errorf("raftmeta: read term and vote: %w", err)
 	case err != nil:
