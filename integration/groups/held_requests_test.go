@@ -163,18 +163,15 @@ func (h *heldCase) registered(conn *zk.Conn) (*zk.Stat, error) {
 //   - bound: it releases them after holdLimit. Claims fail at first and then succeed.
 //   - join: it claims nothing, so the real member's registration is held up to the limit.
 //
-// All clients must keep their sessions. The test is not parallel, because it starts sixteen
-// members and checks how long their requests are held.
+// All clients must keep their sessions. The holds last only seconds, so the cases run one at a time,
+// each with a client that has already started, and the test is not parallel.
 func TestRealClientsSurviveHeldRequests(t *testing.T) {
 	to := fixture.NewTarget(t)
-	conn := fixture.DialZK(t, strings.Split(to.ZooKeeper, ",")...)
-	admin := kadm.NewClient(harness.Client(t, to.Brokers))
 	node, py := consumers.Script("kafka-node 2.6.1", testtool.Node, true, consumers.KafkaNodeMember), consumers.Script("pykafka 2.8.0", testtool.PyKafka, true, consumers.PykafkaMember)
 	wv := consumers.GoClient("wvanbergen", "wvanbergen", true, nil)
 	kafka := func(release string, jars testtool.Tool) consumers.Client { // its reads of offsets are OffsetFetch
 		return consumers.HighLevel(release, jars, "offsets.storage=kafka", "dual.commit.enabled=false")
 	}
-	var cases []*heldCase
 	for kind, dialects := range map[string][]consumers.Client{
 		"released": {kafka("0.8.2.2", testtool.Kafka082), kafka("0.9.0.1", testtool.Kafka090), kafka("1.1.1", testtool.Kafka111), node, py, wv},
 		"bound":    {consumers.HighLevel("0.8.2.2", testtool.Kafka082), kafka("1.1.1", testtool.Kafka111), node, py, wv},
@@ -183,41 +180,34 @@ func TestRealClientsSurviveHeldRequests(t *testing.T) {
 		for _, d := range dialects {
 			d.Idle, d.Session = true, heldSession
 			h := &heldCase{kind: kind, Group: &consumers.Group{Client: d, ID: strings.ToLower(strings.ReplaceAll(d.Name+" "+kind, " ", "-"))}}
-			harness.CreateTopic(t, to.Brokers, h.ID, fixture.Partitions, to.Replicas, nil)
-			fixture.Fill(t, to.Brokers, h.ID, 0, fixture.PerPartition)
-			h.real = h.Start(t, to, h.ID, h.ID, "real")
-			testtool.Eventually(t, fixture.StepTimeout, func() error {
-				if _, others := h.real.Received(t); len(others) == 0 {
-					return fmt.Errorf("%s is not ready", h.real.Name)
-				}
-				return nil
-			})
-			cases = append(cases, h)
+			t.Run(h.ID, func(t *testing.T) { h.play(t, to) })
 		}
 	}
-	for _, h := range cases {
-		h.lazy = registerLazy(t, to, h.Client, h.ID)
-		if h.kind != "join" {
-			h.lazy.claim(harness.Leaders(t, to.Brokers, h.ID))
+}
+
+func (h *heldCase) play(t *testing.T, to fixture.Target) {
+	conn := fixture.DialZK(t, strings.Split(to.ZooKeeper, ",")...)
+	admin := kadm.NewClient(harness.Client(t, to.Brokers))
+	harness.CreateTopic(t, to.Brokers, h.ID, fixture.Partitions, to.Replicas, nil)
+	fixture.Fill(t, to.Brokers, h.ID, 0, fixture.PerPartition)
+	h.real = h.Start(t, to, h.ID, h.ID, "real")
+	testtool.Eventually(t, fixture.StepTimeout, func() error {
+		if _, others := h.real.Received(t); len(others) == 0 {
+			return fmt.Errorf("%s is not ready", h.real.Name)
 		}
-		h.real.Join(t)
-	}
-	testtool.Eventually(t, fixture.StepTimeout, func() error { // each lazy member leaves when its time has come
-		var waiting error
-		for _, h := range cases {
-			if err := h.leaveWhenDue(t, conn); err != nil {
-				waiting = err
-			}
-		}
-		return waiting
+		return nil
 	})
-	for _, h := range cases {
-		testtool.Eventually(t, fixture.StepTimeout, func() error { return h.CheckAssigned(conn, admin, 1) })
-		testtool.Eventually(t, fixture.StepTimeout, func() error { return h.CheckReceived(t, 0, fixture.PerPartition, h.real) })
-		h.verify(t, conn)
-		if to.Cluster != nil {
-			h.verifyHolds(t, to.Cluster.Nodes[0].Admin)
-		}
+	h.lazy = registerLazy(t, to, h.Client, h.ID)
+	if h.kind != "join" {
+		h.lazy.claim(harness.Leaders(t, to.Brokers, h.ID))
+	}
+	h.real.Join(t)
+	testtool.Eventually(t, fixture.StepTimeout, func() error { return h.leaveWhenDue(t, conn) })
+	testtool.Eventually(t, fixture.StepTimeout, func() error { return h.CheckAssigned(conn, admin, 1) })
+	testtool.Eventually(t, fixture.StepTimeout, func() error { return h.CheckReceived(t, 0, fixture.PerPartition, h.real) })
+	h.verify(t, conn)
+	if to.Cluster != nil {
+		h.verifyHolds(t, to.Cluster.Nodes[0].Admin)
 	}
 }
 
@@ -228,9 +218,6 @@ func (h *heldCase) verifyHolds(t *testing.T, admin string) {
 	gates := map[string]bool{"claim": true, "offset": true}
 	switch {
 	case h.kind == "join":
-		if h.lazy.published.Add(10*time.Second).Sub(time.UnixMilli(h.stat.Ctime)) < time.Second {
-			return // slow machine: the generation timed out before the real member joined
-		}
 		gates = map[string]bool{"barrier": true}
 	case h.kind == "released", h.Name == "wvanbergen": // the release may precede the request; its claims are not held
 		return
@@ -279,7 +266,7 @@ func (h *heldCase) checkJoin(t *testing.T, conn *zk.Conn) error {
 	held := time.Duration(stat.Ctime-h.stat.Ctime) * time.Millisecond
 	expected := h.lazy.published.Add(10 * time.Second).Sub(time.UnixMilli(h.stat.Ctime)) // when the generation without claims times out
 	t.Logf("%s %s: first claim %v after it registered, the previous generation timed out %v after", h.Name, h.kind, held, expected.Round(10*time.Millisecond))
-	if expected > 3*time.Second && held < holdLimit*9/10 {
+	if held < holdLimit*9/10 {
 		t.Errorf("%s %s: the join was held for %v at most, want %v", h.Name, h.kind, held, holdLimit)
 	}
 	return nil

@@ -3,6 +3,7 @@ package groups
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"os"
@@ -19,6 +20,7 @@ import (
 
 	"github.com/go-zookeeper/zk"
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -185,6 +187,9 @@ func TestOffsetsTopic(t *testing.T) {
 		t.Fatalf("the znode's offset shows as %d", at)
 	}
 
+	if _, err := conn.Sync("/"); err != nil { // its node may lag behind the one that created the topic
+		t.Fatal(err)
+	}
 	topics, _, err := conn.Children("/brokers/topics")
 	if err != nil || !slices.Contains(topics, offsetsTopic) {
 		t.Errorf("/brokers/topics has %v, %v", topics, err)
@@ -206,7 +211,10 @@ func TestOffsetsTopic(t *testing.T) {
 	commitAt(t, adm, "simple", "orders", map[int32]int64{0: 20, 2: 22}, "")
 	seen.watch(t, reader, coordinator)
 	fixture.Retry(t, func(ctx context.Context) error {
-		_, err := adm.DeleteGroups(ctx, "simple")
+		_, err := adm.DeleteGroup(ctx, "simple")
+		if errors.Is(err, kerr.GroupIDNotFound) { // an earlier attempt succeeded
+			return nil
+		}
 		return err
 	})
 	seen.watch(t, reader, coordinator)
@@ -230,18 +238,19 @@ func formatters(t *testing.T, cluster *harness.Cluster) {
 }
 
 // awaitFormatted reads the offsets topic with a console consumer until the output has all of want.
-// more holds version-specific arguments.
-func awaitFormatted(t *testing.T, cluster *harness.Cluster, lib testtool.Tool, class, formatter string, want []string, more ...string) {
+func awaitFormatted(t *testing.T, cluster *harness.Cluster, lib testtool.Tool, class, formatter string, want []string) {
 	t.Helper()
-	idleMs := 0
-	fixture.Retry(t, func(context.Context) error {
-		idleMs += 6000 // a busy machine needs longer until the first record
-		args := []string{"--bootstrap-server", cluster.Bootstrap(), "--topic", offsetsTopic, "--from-beginning", "--timeout-ms", fmt.Sprint(idleMs),
-			"--formatter", formatter}
-		out, err := harness.TryTool(t, lib, class, "", append(args, more...)...)
+	args := []string{"--bootstrap-server", cluster.Bootstrap(), "--topic", offsetsTopic, "--from-beginning", "--formatter", formatter}
+	consumer := testtool.Start(t, "consumer", testtool.JavaCommand(t.Context(), t, lib, class, args...))
+	defer consumer.Kill()
+	testtool.Eventually(t, fixture.StepTimeout, func() error {
+		if !consumer.Alive() {
+			t.Fatalf("the consumer with %s has ended", formatter)
+		}
+		out := consumer.Tail(10_000)
 		for _, w := range want {
 			if !strings.Contains(out, w) {
-				return fmt.Errorf("%s does not show %s (%w): %s", formatter, w, err, out)
+				return fmt.Errorf("%s does not show %s", formatter, w)
 			}
 		}
 		return nil
@@ -257,9 +266,7 @@ func TestOffsetsTopicForOldReaders(t *testing.T) {
 	harness.CreateTopic(t, cluster.Brokers(), "orders", 1, 1, nil)
 	commitAt(t, admin(t, cluster.Brokers()), "simple", "orders", map[int32]int64{0: 10}, "from the ledger")
 	awaitFormatted(t, cluster, testtool.Kafka111, "kafka.tools.ConsoleConsumer", "kafka.coordinator.group.GroupMetadataManager$OffsetsMessageFormatter",
-		[]string{"[simple,orders,0]::[OffsetMetadata[10,from the ledger],CommitTime "},
-		// Otherwise it consumes its own commits and never times out, as on Kafka.
-		"--consumer-property", "enable.auto.commit=false")
+		[]string{"[simple,orders,0]::[OffsetMetadata[10,from the ledger],CommitTime "})
 }
 
 // sameLag compares lag computed from ListOffsets and OffsetFetch with the metrics. Only one node

@@ -2,11 +2,13 @@ package groups
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"fmt"
 	"io"
 	"maps"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -25,10 +27,16 @@ type shareGroup struct {
 	t  *testing.T
 	to fixture.Target
 
-	mu       sync.Mutex
-	accepted map[string][]string // members with a confirmed acknowledgment, by partition/offset
-	unknown  map[string]bool     // the acknowledgment failed, or its member was killed first
-	again    int                 // records that came more than once
+	// The keys are partition/offset, and the times are Unix milliseconds.
+	mu        sync.Mutex
+	accepted  map[string]int64 // when a member first saw its acknowledgment confirmed
+	delivered map[string]int64 // a time before the last delivery
+	unknown   map[string]bool  // the acknowledgment failed, or its member was killed first
+	again     int              // records that came more than once
+}
+
+func newShareGroup(t *testing.T, to fixture.Target) *shareGroup {
+	return &shareGroup{t: t, to: to, accepted: map[string]int64{}, delivered: map[string]int64{}, unknown: map[string]bool{}}
 }
 
 type shareMember struct {
@@ -70,29 +78,64 @@ func (s *shareGroup) kill(p *shareMember) {
 func (s *shareGroup) listen(p *shareMember, out io.Reader) {
 	defer close(p.drained)
 	for lines := bufio.NewScanner(out); lines.Scan(); {
-		words := strings.Fields(lines.Text())
-		s.mu.Lock()
-		switch words[0] {
-		case "got":
-			if words[3] != "1" {
-				s.again++
-			}
-		case "accepting", "accepted", "unknown":
-			for _, offset := range words[2:] {
-				at := words[1] + "/" + offset
-				switch words[0] {
-				case "accepting":
-					p.accepting[at] = true
-					continue
-				case "accepted":
-					s.accepted[at] = append(s.accepted[at], p.Name)
-				case "unknown":
-					s.unknown[at] = true
-				}
-				delete(p.accepting, at)
-			}
+		var event, partition string
+		var at int64
+		if _, err := fmt.Sscan(lines.Text(), &event, &at, &partition); err == nil { // the other lines are "ready" and "ended"
+			s.take(p, event, at, partition, strings.Fields(lines.Text())[3:])
 		}
-		s.mu.Unlock()
+	}
+}
+
+// take records a line of a member's output.
+func (s *shareGroup) take(p *shareMember, event string, at int64, partition string, offsets []string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if event == "got" {
+		record, deliveries := partition+"/"+offsets[0], offsets[1]
+		s.delivered[record] = max(s.delivered[record], at)
+		if deliveries != "1" {
+			s.again++
+		}
+		return
+	}
+	for _, offset := range offsets {
+		record := partition + "/" + offset
+		delete(p.accepting, record)
+		switch event {
+		case "accepting":
+			p.accepting[record] = true
+		case "accepted":
+			s.accepted[record] = min(cmp.Or(s.accepted[record], at), at)
+		case "unknown":
+			s.unknown[record] = true
+		}
+	}
+}
+
+// deliveredAfterAcceptance returns the records that came again after a confirmed acknowledgment. Two
+// confirmations alone are no fault: as on Kafka, a member whose lock expired gets one if another
+// member has accepted the record meanwhile.
+func (s *shareGroup) deliveredAfterAcceptance() (records []string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for record, at := range s.accepted {
+		if s.delivered[record] > at {
+			records = append(records, record)
+		}
+	}
+	return records
+}
+
+func TestDeliveryAfterAcceptanceIsFound(t *testing.T) {
+	s := newShareGroup(t, fixture.Target{})
+	for _, output := range []string{
+		"ready\ngot 10 0 1 1\ngot 10 0 2 1\naccepting 20 0 1 2\naccepted 30 0 1 2\n",
+		"got 5 0 1 1\naccepted 9000 0 1\ngot 40 0 2 1\naccepted 9001 0 2\n", // it held offset 1 beyond its lock
+	} {
+		s.listen(&shareMember{accepting: map[string]bool{}, drained: make(chan struct{})}, strings.NewReader(output))
+	}
+	if got := s.deliveredAfterAcceptance(); !slices.Equal(got, []string{"0/2"}) {
+		t.Errorf("found %v, want 0/2", got)
 	}
 }
 
@@ -104,7 +147,7 @@ func (s *shareGroup) until(n int) {
 		defer s.mu.Unlock()
 		done := len(s.accepted)
 		for at := range s.unknown {
-			if s.accepted[at] == nil {
+			if s.accepted[at] == 0 {
 				done++
 			}
 		}
@@ -138,11 +181,11 @@ func (s *shareGroup) startOffset(client *kgo.Client, partition int32) int64 {
 }
 
 // Java share consumers process a topic while brokers and one member are killed. Every record is
-// accepted, and none is accepted twice.
+// accepted, and none is delivered after that.
 func TestShareGroup(t *testing.T) {
 	t.Parallel()
 	const partitions, records = 3, 6000
-	s := &shareGroup{t: t, to: fixture.NewTarget(t), accepted: map[string][]string{}, unknown: map[string]bool{}}
+	s := newShareGroup(t, fixture.NewTarget(t))
 	harness.CreateTopic(t, s.to.Brokers, "work", partitions, s.to.Replicas, nil)
 	client := harness.Client(t, s.to.Brokers, kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	setGroupConfig(t, client, "sharers", map[string]string{"share.auto.offset.reset": "earliest", "share.record.lock.duration.ms": "5000", "share.session.timeout.ms": "6000"})
@@ -181,6 +224,7 @@ func TestShareGroup(t *testing.T) {
 		if err := p.WaitFor(fixture.StepTimeout); err != nil {
 			t.Errorf("%s: %v", p.Name, err)
 		}
+		<-p.drained
 	}
 	fresh := harness.Client(t, s.to.Brokers) // franz-go does not repeat a FindCoordinator that met a connection to a killed broker
 	for n := range int32(partitions) {
@@ -199,12 +243,8 @@ func TestShareGroup(t *testing.T) {
 			return nil
 		})
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for at, by := range s.accepted {
-		if len(by) > 1 {
-			t.Errorf("%s was accepted more than once, by %v", at, by)
-		}
+	if records := s.deliveredAfterAcceptance(); len(records) > 0 {
+		t.Errorf("%d records were delivered after a confirmed acknowledgment: %v", len(records), records)
 	}
 	t.Logf("%d records accepted, %d with a lost response, %d redeliveries", len(s.accepted), len(s.unknown), s.again)
 }

@@ -16,9 +16,14 @@ import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 
 /**
  * A member of a share group by Apache Kafka 4.4's client. It accepts each record but for one in seven, which it releases when it comes for the first time. It says
- * what it got, what it is about to accept, and how that was answered, and ends with its input. Java compiles this file when it is run.
+ * what it got, what it is about to accept, and how that was answered, and ends with its input. Each such line has the event, a time in
+ * milliseconds, the partition and offsets. Java compiles this file when it is run.
  */
 public final class Sharer {
+    private static final int MAX_POLL_RECORDS = 50;
+    /** When the last poll that emptied the client's buffer began. Records of later polls arrived after that. */
+    private static long bufferEmptied;
+
     public static void main(String[] args) throws Exception {
         if (args.length != 3) {
             System.err.println("Sharer host:port,... group topic");
@@ -39,7 +44,7 @@ public final class Sharer {
         p.put("bootstrap.servers", args[0]);
         p.put("group.id", args[1]);
         p.put("share.acknowledgement.mode", "explicit");
-        p.put("max.poll.records", "50");
+        p.put("max.poll.records", String.valueOf(MAX_POLL_RECORDS));
         p.put("key.deserializer", ByteArrayDeserializer.class.getName());
         p.put("value.deserializer", ByteArrayDeserializer.class.getName());
         try (KafkaShareConsumer<byte[], byte[]> in = new KafkaShareConsumer<>(p)) {
@@ -53,11 +58,15 @@ public final class Sharer {
     }
 
     private static void share(KafkaShareConsumer<byte[], byte[]> in) {
+        long arrivedAfter = bufferEmptied, begun = System.currentTimeMillis();
         ConsumerRecords<byte[], byte[]> records = in.poll(Duration.ofMillis(200));
+        if (records.count() < MAX_POLL_RECORDS) {
+            bufferEmptied = begun;
+        }
         Map<Integer, StringBuilder> accepted = new TreeMap<>();
         for (ConsumerRecord<byte[], byte[]> r : records) {
             int deliveries = r.deliveryCount().orElse((short) 0);
-            System.out.println("got " + r.partition() + " " + r.offset() + " " + deliveries);
+            System.out.println("got " + arrivedAfter + " " + r.partition() + " " + r.offset() + " " + deliveries);
             if (r.offset() % 7 == 3 && deliveries == 1) {
                 in.acknowledge(r, AcknowledgeType.RELEASE);
             } else {
@@ -68,7 +77,7 @@ public final class Sharer {
         if (records.isEmpty()) {
             return;
         }
-        accepted.forEach((n, offsets) -> System.out.println("accepting " + n + offsets));
+        accepted.forEach((n, offsets) -> System.out.println("accepting " + System.currentTimeMillis() + " " + n + offsets));
         System.out.flush();
         Map<Integer, KafkaException> failed = new HashMap<>();
         for (Map.Entry<TopicIdPartition, Optional<KafkaException>> e : in.commitSync(Duration.ofSeconds(30)).entrySet()) {
@@ -76,7 +85,7 @@ public final class Sharer {
         }
         accepted.forEach((n, offsets) -> {
             KafkaException why = failed.get(n);
-            System.out.println((why == null ? "accepted " : "unknown ") + n + offsets);
+            System.out.println((why == null ? "accepted " : "unknown ") + System.currentTimeMillis() + " " + n + offsets);
             if (why != null) {
                 System.err.println("partition " + n + ": " + why);
             }
