@@ -8,6 +8,7 @@
 //   - disk=slow adds 300 ms to each file sync, and sync=2s adds the given time.
 //   - disk=hung blocks all operations until cleared. hung-reads, hung-writes and hung-syncs block
 //     one kind.
+//   - dir=/data/2 limits the disk faults to that directory.
 //   - clock=1h skews the wall clock.
 //   - reject=host:port,... refuses connections to those nodes.
 //

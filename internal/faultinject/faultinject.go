@@ -5,19 +5,10 @@ package faultinject
 import (
 	"os"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"syscall"
 	"time"
 )
-
-// Faults holds the faults that the control file requests.
-type Faults struct {
-	Disk   string
-	Sync   time.Duration // added to every sync
-	Reject []string      // addresses that refuse connections
-	Clock  time.Duration
-}
 
 const pollInterval = 20 * time.Millisecond
 
@@ -40,24 +31,8 @@ func init() {
 }
 
 func read(file string) *Faults {
-	o := &Faults{}
-	text, err := os.ReadFile(file)
-	if err != nil {
-		return o
-	}
-	for line := range strings.Lines(string(text)) {
-		switch key, value, _ := strings.Cut(strings.TrimSpace(line), "="); key {
-		case "disk":
-			o.Disk = value
-		case "sync":
-			o.Sync, _ = time.ParseDuration(value) // an invalid value injects nothing
-		case "reject":
-			o.Reject = strings.Split(value, ",")
-		case "clock":
-			o.Clock, _ = time.ParseDuration(value) // an invalid value injects nothing
-		}
-	}
-	return o
+	text, _ := os.ReadFile(file) // a missing file injects nothing
+	return new(Parse(string(text)))
 }
 
 // Now returns the faults currently in effect.

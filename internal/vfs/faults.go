@@ -46,6 +46,7 @@ type Op struct {
 	Name string // for Rename the old name
 	Off  int64
 	Len  int
+	Data []byte // of WriteAt; valid during the call
 }
 
 // ShortWrite, returned by a predicate for OpWriteAt, writes the first N bytes and then fails with
@@ -193,7 +194,7 @@ func (f *faultFile) ReadAt(p []byte, off int64) (int, error) {
 }
 
 func (f *faultFile) WriteAt(p []byte, off int64) (int, error) {
-	op := Op{Kind: OpWriteAt, Name: f.Name(), Off: off, Len: len(p)}
+	op := Op{Kind: OpWriteAt, Name: f.Name(), Off: off, Len: len(p), Data: p}
 	err := f.fs.before(op)
 	if err == nil {
 		return f.File.WriteAt(p, off)
