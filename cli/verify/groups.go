@@ -7,7 +7,6 @@ import (
 	"maps"
 	"math"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -47,27 +46,17 @@ type group struct {
 	succeeded  func()
 	owners     *owners
 	rebalances *rebalances
-
-	mu   sync.Mutex
-	next map[int32]int64 // highest received offset + 1, by partition of the records topic
+	positions  // of the received records
 }
 
 func (g *group) receive(rec check.Record) {
 	g.received.Add(rec)
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.next[rec.Partition] = max(g.next[rec.Partition], rec.Offset+1)
-}
-
-func (g *group) reached(partition int32) int64 {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.next[partition]
+	g.pass(rec.Partition, rec.Offset)
 }
 
 func (gs *groups) add(protocol string) *group {
 	name := gs.name + "-" + protocol
-	g := &group{name: name, received: check.NewReceived(name), owners: newOwners(), rebalances: newRebalances(), next: map[int32]int64{}}
+	g := &group{name: name, received: check.NewReceived(name), owners: newOwners(), rebalances: newRebalances()}
 	g.succeeded = gs.progress.expect("the consumers of group " + g.name)
 	gs.all = append(gs.all, g)
 	return g
@@ -175,6 +164,7 @@ func (gs *groups) startZKMember(g *group, id string, lifetime time.Duration) err
 	}
 	member := func() (*zkconsumer.Consumer, error) {
 		return zkconsumer.New(zkconsumer.Config{ZooKeeper: gs.o.ZooKeeper, Group: g.name, Topics: map[string]int{gs.recordsTopic: 1}, ID: id, FromStart: true,
+			Dial: gs.dialTimeout, Security: []kgo.Opt{kgo.Dialer(gs.o.Dial)},
 			AutoCommitInterval: time.Second, Log: gs.o.Log, Assigned: assigned, Handle: func(_ context.Context, _ int, rec *kgo.Record) error {
 				gs.ledger.got(1)
 				g.succeeded()

@@ -22,6 +22,7 @@ type records struct {
 	*load
 	acks  check.History
 	final []check.Record // the topic's contents at the end of the run
+	ends  positions      // of the acknowledged records
 }
 
 func (r *records) start(context.Context) error {
@@ -60,6 +61,7 @@ func (r *records) startProducer(name string) error {
 					return
 				}
 				r.acks.Acked(recordOf(name, rec))
+				r.ends.pass(rec.Partition, rec.Offset)
 				succeeded()
 			})
 		}

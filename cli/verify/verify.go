@@ -14,6 +14,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -36,6 +37,8 @@ type Options struct {
 	Handovers  bool          // adds a ZooKeeper-based group whose members keep expiring, and checks that no reader is starved
 	Keep       bool          // disables cleanup
 	Log        *slog.Logger  // receives client errors
+	// Dial connects to the ZooKeeper servers, and their consumers to the brokers. nil is TCP.
+	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
 }
 
 const defaultRate = 200
@@ -44,6 +47,9 @@ func (o *Options) fill() {
 	o.Rate = cmp.Or(o.Rate, defaultRate)
 	o.Partitions = cmp.Or(o.Partitions, 6)
 	o.Patience = cmp.Or(o.Patience, time.Minute)
+	if o.Dial == nil {
+		o.Dial = (&net.Dialer{Timeout: 10 * time.Second}).DialContext
+	}
 	if o.Log == nil {
 		o.Log = slog.New(slog.DiscardHandler)
 	}

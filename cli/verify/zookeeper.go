@@ -1,6 +1,7 @@
 package verify
 
 import (
+	"context"
 	"encoding/binary"
 	"errors"
 	"net"
@@ -25,6 +26,7 @@ func (l *load) inChroot(name string) string {
 // simulates a crash.
 type session struct {
 	*zk.Conn
+	connect   zk.Dialer
 	dialed    atomic.Int32
 	rewatched atomic.Int32 // number of the last connection that sent SetWatches
 	timeoutMs atomic.Int32 // negotiated session timeout
@@ -32,10 +34,16 @@ type session struct {
 }
 
 func (l *load) dialZooKeeper() (s *session, err error) {
-	s = new(session)
+	s = &session{connect: l.dialTimeout}
 	servers, _, _ := strings.Cut(l.o.ZooKeeper, "/")
 	s.Conn, _, err = zk.Connect(strings.Split(servers, ","), znodeSession, zk.WithDialer(s.dial), zk.WithLogInfo(false), zk.WithLogger(quiet{}))
 	return s, err
+}
+
+func (l *load) dialTimeout(network, address string, limit time.Duration) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), limit)
+	defer cancel()
+	return l.o.Dial(ctx, network, address)
 }
 
 // quiet discards the ZooKeeper library's logs of connection failures.
@@ -44,7 +52,7 @@ type quiet struct{}
 func (quiet) Printf(string, ...any) {}
 
 func (s *session) dial(network, address string, limit time.Duration) (net.Conn, error) {
-	conn, err := net.DialTimeout(network, address, limit)
+	conn, err := s.connect(network, address, limit)
 	if err != nil {
 		return nil, err
 	}

@@ -36,6 +36,9 @@ type LeaderSpread struct {
 type Config struct {
 	// Version is the build version reported to peers. The caller sets it after Parse.
 	Version string
+	// InitialLevel is the feature level of a cluster that this node creates, or 0 for the highest. The
+	// caller sets it after Parse.
+	InitialLevel uint32
 	// NodeID is the requested broker ID; id.NoBroker lets the cluster assign one.
 	NodeID id.BrokerID
 	// ControllerOnly is process.roles=controller: the node holds no partitions and opens no Kafka listener.

@@ -1,6 +1,7 @@
 package membership
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -209,7 +210,8 @@ func (mm *Manager) BootstrapState(ctx context.Context, term id.Term) bool {
 	if mm.Raft.View().ClusterID() != "" {
 		return true
 	}
-	return mm.proposeInTerm(ctx, term, &statepb.Command{Body: &statepb.Command_Bootstrap{Bootstrap: &statepb.Bootstrap{ClusterId: mm.bootstrapID, Level: state.MaxLevel, MemberViews: true}}})
+	level := cmp.Or(mm.Config.InitialLevel, state.MaxLevel)
+	return mm.proposeInTerm(ctx, term, &statepb.Command{Body: &statepb.Command_Bootstrap{Bootstrap: &statepb.Bootstrap{ClusterId: mm.bootstrapID, Level: level, MemberViews: true}}})
 }
 
 // Announce waits for this node's registration, then publishes it as the controller.
