@@ -9,8 +9,10 @@ import (
 
 	"github.com/barnabas-mq/barnabas/cli/verify"
 	"github.com/barnabas-mq/barnabas/integration/harness"
+	"github.com/barnabas-mq/barnabas/integration/internal/audit"
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
 // chaos is one run of a fault plan against a cluster under load.
@@ -66,7 +68,7 @@ func (c *chaos) run(ctx context.Context, plan []step, o verify.Options) (v verif
 	}
 	// Whole lists the workload topics that retain every record.
 	c.injector = &injector{cluster: &c.cluster, topics: c.load.Whole(), upgraded: map[int]bool{},
-		corrupter: corrupter{&c.t, rand.New(rand.NewPCG(o.Seed, 1)), c.screen, c.cluster.Dir}}
+		corrupter: audit.Corrupter{T: &c.t, FS: vfs.OS(), Random: rand.New(rand.NewPCG(o.Seed, 1)), Say: c.screen.Say, Root: c.cluster.Dir}}
 	stopWitness := func() {}
 	if c.cluster.disks != nil {
 		c.injector.real = &diskInjector{cluster: &c.cluster, random: rand.New(rand.NewPCG(o.Seed, 2)), screen: c.screen}

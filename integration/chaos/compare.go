@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"crypto/sha256"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -10,11 +9,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/barnabas-mq/barnabas/integration/harness"
+	"github.com/barnabas-mq/barnabas/integration/internal/audit"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
-	"github.com/barnabas-mq/barnabas/partition/log"
-	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
 // inspection checks the nodes after the workload has stopped.
@@ -60,7 +58,9 @@ func (in *inspection) compareNodes() {
 			in.t.Error(err)
 		}
 	})
-	in.compareLogs()
+	if err := audit.CompareMetadata(in.running()); err != nil {
+		in.t.Error(err)
+	}
 }
 
 // nothingLeftOver (C15) checks that deleted and reassigned replicas are gone from disk. After a
@@ -88,32 +88,11 @@ func (in *inspection) nothingLeftOver(topics kadm.TopicDetails) error {
 	return nil
 }
 
-// sameBytes checks that the replicas hold identical batches below end. If rotten is set, leader
-// epochs are ignored, because the CRC cannot detect a bit flipped there.
+// sameBytes is audit.SameBytes for real directories.
 func sameBytes(dirs []string, end id.Offset, rotten bool) error {
-	var first []byte
+	var replicas []audit.Replica
 	for _, dir := range dirs {
-		sum, next := sha256.New(), id.Offset(0)
-		_, err := log.Inspect(log.WithJournals(vfs.OS()), dir, func(_ id.Offset, _ int64, b record.Batch) error {
-			if next < end && b.BaseOffset() == next {
-				if rotten {
-					b.Assign(next, 0)
-				}
-				sum.Write(b)
-				next = b.LastOffset() + 1
-			}
-			return nil
-		})
-		switch {
-		case err != nil:
-			return err
-		case next < end:
-			return fmt.Errorf("%s is in sync up to offset %d, and lacks offset %d", dir, end, next)
-		case first == nil:
-			first = sum.Sum(nil)
-		case !slices.Equal(first, sum.Sum(nil)):
-			return fmt.Errorf("%s and %s differ below offset %d; `barnabas log dump` shows them", dirs[0], dir, end)
-		}
+		replicas = append(replicas, audit.Replica{FS: vfs.OS(), Dir: dir})
 	}
-	return nil
+	return audit.SameBytes(replicas, end, rotten)
 }

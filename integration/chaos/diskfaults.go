@@ -81,9 +81,9 @@ func (x *injector) rot(s step) {
 	if err := os.RemoveAll(filepath.Join(n.Property("log.dirs"), "raft", "scrubbed")); err != nil {
 		x.t.Fatal(err)
 	}
-	segment := x.corrupter.pick(x.segments(n))
+	segment := x.corrupter.Pick(x.segments(n))
 	x.corrupted = append(x.corrupted, filepath.Dir(segment))
-	x.corrupter.flip(segment)
+	x.corrupter.Flip(segment)
 }
 
 // rotMetadata changes one bit of the metadata log, of a snapshot, or of the vote.
@@ -95,7 +95,7 @@ func (x *injector) rotMetadata(s step) {
 		found, _ := filepath.Glob(filepath.Join(dir, pattern)) // the pattern is valid
 		files = append(files, found...)
 	}
-	x.corrupter.flip(x.corrupter.pick(files))
+	x.corrupter.Flip(x.corrupter.Pick(files))
 }
 
 func (x *injector) tear(s step) {
@@ -106,13 +106,13 @@ func (x *injector) tear(s step) {
 // tearLog truncates the newest segment of a random partition.
 func (x *injector) tearLog(n *harness.Node) {
 	all := x.segments(n)
-	dir, newest := filepath.Dir(x.corrupter.pick(all)), ""
+	dir, newest := filepath.Dir(x.corrupter.Pick(all)), ""
 	for _, segment := range all {
 		if filepath.Dir(segment) == dir {
 			newest = segment
 		}
 	}
-	x.corrupter.tear(newest)
+	x.corrupter.Tear(newest)
 }
 
 // startAndAwaitReady starts a node with corrupt data. It needs both peers to recover, so the next

@@ -8,12 +8,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/barnabas-mq/barnabas/integration/harness"
+	"github.com/barnabas-mq/barnabas/integration/internal/audit"
 )
 
 // injector implements the begin and end actions of each kind of fault.
 type injector struct {
 	*cluster
-	corrupter corrupter
+	corrupter audit.Corrupter
 	real      *diskInjector // nil unless the disks are real
 	topics    []string      // topics that retain every record
 

@@ -14,28 +14,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/barnabas-mq/barnabas/integration/harness"
+	"github.com/barnabas-mq/barnabas/integration/internal/audit"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
-
-func TestHealthLedger(t *testing.T) {
-	// Each character lasts 5 s. The partition works in "."; otherwise health is green, red or absent.
-	for history, violation := range map[string]bool{
-		"..........": false, ".ggggg.ggggg": false, ".rrrrrrrrrr": false, ".rrrrrrrggg.": false, ".-------ggg.": false, ".grgrgrgrgrg": false,
-		".gggggg": true, "ggggggg": true, ".rrrrggggg": true,
-	} {
-		ledger, now, found := newHealthLedger(outageLimit), time.Now(), false
-		for _, step := range history {
-			now = now.Add(5 * time.Second)
-			ledger.attempted("read t-0", step == '.', now)
-			if step != '-' && ledger.reported(step != 'r', now) != nil {
-				found = true
-			}
-		}
-		if found != violation {
-			t.Errorf("%s: violation %v", history, found)
-		}
-	}
-}
 
 // A broker loses partition 0 of two topics, and a mock of its admin port claims that it is healthy.
 func TestHiddenOutageIsFound(t *testing.T) {
@@ -72,7 +53,7 @@ func TestHiddenOutageIsFound(t *testing.T) {
 			return fmt.Errorf("no violation within %v", harness.StartLimit)
 		}
 	})
-	if green, err := isGreen(t.Context(), n.Admin); green || err != nil {
+	if green, err := audit.IsGreen(t.Context(), n.Admin); green || err != nil {
 		t.Errorf("the real /healthz: green %v, %v", green, err)
 	}
 }

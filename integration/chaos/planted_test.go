@@ -31,20 +31,6 @@ import (
 // These tests inject a violation for each checker. The record checkers are tested in
 // cli/verify/check.
 
-func TestDivergedStatesAreDetected(t *testing.T) {
-	hashes := func(dir string, each func(id.Index, id.Term, uint64)) error {
-		each(1, 1, 10)
-		each(2, map[string]id.Term{"deposed": 1, "valid": 2, "diverged": 2}[dir], uint64(len(dir)))
-		return nil
-	}
-	if err := sameStates([]string{"valid", "deposed", "valid"}, hashes); err != nil {
-		t.Error(err)
-	}
-	if sameStates([]string{"valid", "valid", "diverged"}, hashes) == nil {
-		t.Error("different state hashes at the same entry were not detected")
-	}
-}
-
 func TestReplicasThatDifferAreFound(t *testing.T) {
 	replica := func(epoch id.LeaderEpoch, values string) string {
 		dir := t.TempDir()

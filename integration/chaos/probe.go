@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/integration/internal/audit"
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
@@ -21,7 +22,7 @@ const (
 // probePartitions asks one broker for the end offset of each partition of the topics, and writes to
 // each partition of canaryTopic with acks=all. Every broker is probed, so no client's backoff or
 // stale metadata can prolong an outage.
-func probePartitions(ctx context.Context, broker *kgo.Broker, topics []string, ledger *healthLedger) {
+func probePartitions(ctx context.Context, broker *kgo.Broker, topics []string, ledger *audit.HealthLedger) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	note := func(topic string, partition int32, ok bool) {
@@ -29,7 +30,7 @@ func probePartitions(ctx context.Context, broker *kgo.Broker, topics []string, l
 		if topic == canaryTopic {
 			operation = "write"
 		}
-		ledger.attempted(fmt.Sprintf("%s %s-%d", operation, topic, partition), ok, time.Now())
+		ledger.Attempted(fmt.Sprintf("%s %s-%d", operation, topic, partition), ok, time.Now())
 	}
 	describe := kmsg.NewPtrMetadataRequest()
 	for _, topic := range append([]string{canaryTopic}, topics...) {

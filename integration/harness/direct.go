@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// Direct makes a client bypass Cluster.Net. It then acts as a client in the cluster's own data center, while cuts and delays of the end
+// Direct makes a client bypass Cluster.Links. It then acts as a client in the cluster's own data center, while cuts and delays of the end
 // "client" affect remote clients such as a mirror.
 //
 // A killed node appears as a dial timeout. franz-go retries those, whereas two refused coordinator lookups in a row fail a request,
@@ -26,7 +26,7 @@ func (c *Cluster) Direct() kgo.Opt {
 		if listener, ok := listeners[addr]; ok {
 			addr = listener
 		}
-		conn, err := new(net.Dialer).DialContext(ctx, network, addr)
+		conn, err := dial(ctx, network, addr, false)
 		if failed, ok := errors.AsType[*net.OpError](err); ok && ctx.Err() == nil {
 			failed.Err = os.ErrDeadlineExceeded
 		}

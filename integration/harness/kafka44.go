@@ -23,8 +23,9 @@ func prepareKafka44(t testing.TB, o Options) *Cluster {
 	c := &Cluster{}
 	for i, home := range reference.FormatKafka44(t, o.Nodes, lines...) {
 		c.Dir = filepath.Dir(home.Dir)
-		c.Nodes = append(c.Nodes, &Node{ID: i + 1, Name: fmt.Sprint(i + 1), Kafka: home.Addr, Config: home.Config,
-			t: t, cluster: c, dir: home.Dir, command: func() *exec.Cmd { return home.Command(t) }})
+		n := &Node{ID: i + 1, Name: fmt.Sprint(i + 1), Kafka: home.Addr, Config: home.Config, t: t, cluster: c, dir: home.Dir}
+		n.host = &processHost{node: n, command: func() *exec.Cmd { return home.Command(t) }}
+		c.Nodes = append(c.Nodes, n)
 	}
 	return c
 }

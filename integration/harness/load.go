@@ -21,7 +21,7 @@ import (
 // broker may be killed before its first response, which the client would treat as a fatal TLS
 // mismatch.
 func ClientOptions(brokers []string) []kgo.Opt {
-	return []kgo.Opt{kgo.SeedBrokers(brokers...), kgo.MetadataMinAge(50 * time.Millisecond), kgo.AlwaysRetryEOF()}
+	return append(reach(brokers...), kgo.MetadataMinAge(50*time.Millisecond), kgo.AlwaysRetryEOF())
 }
 
 // Client returns a franz-go client that is closed with the test. It may refresh metadata every 50

@@ -12,8 +12,10 @@ import (
 
 func TestOnlyKillUndoesUnsyncedDirOps(t *testing.T) {
 	const names = 64 // enough that they cannot all survive by chance
-	n := &Node{t: t, cluster: &Cluster{}, dir: t.TempDir(), command: func() *exec.Cmd { return exec.Command("sleep", "1000") }}
-	stop := func() { n.shouldRun = false; n.proc.Kill() } // like Stop, without checking the exit code
+	n := &Node{t: t, cluster: &Cluster{}, dir: t.TempDir()}
+	host := &processHost{node: n, command: func() *exec.Cmd { return exec.Command("sleep", "1000") }}
+	n.host = host
+	stop := func() { n.shouldRun = false; host.latest.Kill() } // like Stop, without checking the exit code
 	for how, c := range map[string]struct {
 		end   func()
 		loses bool
@@ -23,7 +25,7 @@ func TestOnlyKillUndoesUnsyncedDirOps(t *testing.T) {
 		"killed in a next run": {func() { stop(); n.Start(); n.Kill() }, false},
 	} {
 		n.Start()
-		data, fsys := t.TempDir(), vfs.WithNameJournal(n.journal())
+		data, fsys := t.TempDir(), vfs.WithNameJournal(host.journal())
 		for i := range names {
 			if err := fsys.MkdirAll(filepath.Join(data, fmt.Sprint(i))); err != nil {
 				t.Fatal(err)

@@ -14,12 +14,13 @@ func (n *Node) Exchange(binary string) {
 	n.cluster.AwaitServing()
 }
 
-// Use sets the binary for the node's next start.
+// Use sets the binary for the node's next start. It needs a cluster of processes.
 func (n *Node) Use(binary string) {
-	n.command = func() *exec.Cmd {
-		if n.files == 0 {
+	h := n.host.(*processHost)
+	h.command = func() *exec.Cmd {
+		if h.openFiles == 0 {
 			return exec.Command(binary, "server", "--config", n.Config)
 		}
-		return exec.Command("sh", "-c", fmt.Sprintf(`ulimit -n %d && exec "$0" "$@"`, n.files), binary, "server", "--config", n.Config)
+		return exec.Command("sh", "-c", fmt.Sprintf(`ulimit -n %d && exec "$0" "$@"`, h.openFiles), binary, "server", "--config", n.Config)
 	}
 }

@@ -1,40 +1,41 @@
-package main
+package audit
 
 import (
 	"cmp"
 	"crypto/sha256"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"math"
-	"net/http"
 	"path/filepath"
 
+	"github.com/barnabas-mq/barnabas/integration/harness"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta"
 )
 
-// compareLogs stops all nodes. It checks that their metadata logs match up to the lowest applied
+// CompareMetadata (C12) stops the nodes. It checks that their metadata logs match up to the lowest applied
 // index, and yield the same state.
-func (in *inspection) compareLogs() {
+func CompareMetadata(nodes []*harness.Node) error {
 	all := uint64(math.MaxUint64)
-	for _, n := range in.running() {
-		resp, err := http.Get("http://" + n.Admin + "/v1/status")
+	for _, n := range nodes {
+		resp, err := harness.HTTP.Get("http://" + n.Admin + "/v1/status")
 		if err != nil {
-			in.t.Fatal(err)
+			return err
 		}
 		var s struct{ AppliedIndex uint64 }
 		err = json.NewDecoder(resp.Body).Decode(&s)
 		resp.Body.Close()
 		if err != nil {
-			in.t.Fatal(err)
+			return err
 		}
 		all = min(all, s.AppliedIndex)
 	}
 	log, same := map[uint64]string{}, 0
 	var dirs []string
-	for _, n := range in.running() {
+	for _, n := range nodes {
 		n.Stop()
-		dir := filepath.Join(n.Property("log.dirs"), "raft")
+		dir := n.RealCopy(filepath.Join(n.LogDirs()[0], "raft"))
 		dirs = append(dirs, dir)
 		if err := raftmeta.Inspect(dir, func(index, term uint64, data []byte) error {
 			entry := fmt.Sprintf("%d %x", term, sha256.Sum256(data))
@@ -49,15 +50,13 @@ func (in *inspection) compareLogs() {
 			}
 			return nil
 		}); err != nil {
-			in.t.Errorf("node %d: %v", n.ID, err)
+			return fmt.Errorf("node %d: %w", n.ID, err)
 		}
 	}
 	if same == 0 {
-		in.t.Errorf("no two nodes have an entry of the metadata log that could be compared")
+		return errors.New("no two nodes have an entry of the metadata log that could be compared")
 	}
-	if err := sameStates(dirs, raftmeta.Hashes); err != nil {
-		in.t.Error(err)
-	}
+	return sameStates(dirs, raftmeta.Hashes)
 }
 
 // sameStates replays each metadata log from its own snapshot, and checks that the state hashes
