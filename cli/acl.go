@@ -46,7 +46,7 @@ func (a *app) aclAdd(action string, permission kmsg.ACLPermissionType) *cobra.Co
 			if err := parseRule(&r, args); err != nil {
 				return err
 			}
-			cl, err := b.client()
+			cl, err := b.client(cmd.Context())
 			if err != nil {
 				return err
 			}
@@ -84,7 +84,7 @@ func (a *app) aclDelete() *cobra.Command {
 					return fmt.Errorf("--rule %s: use allow or deny", rule)
 				}
 			}
-			cl, err := b.client()
+			cl, err := b.client(cmd.Context())
 			if err != nil {
 				return err
 			}

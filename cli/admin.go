@@ -14,6 +14,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/barnabas-mq/barnabas/internal/machine"
 )
 
 // adminPort holds the flags of commands that call a node's HTTP admin API. Responses are JSON:
@@ -62,7 +64,7 @@ func (p *adminPort) prepare(ctx context.Context) (who adminCaller, err error) {
 // discoverAdminPort reads one broker's admin.port with DescribeConfigs. The broker's ID is unknown,
 // so the request names all brokers; a broker describes only itself.
 func discoverAdminPort(ctx context.Context, one brokers) (admin, cluster string, err error) {
-	cl, err := one.client()
+	cl, err := one.client(ctx)
 	if err != nil {
 		return "", "", err
 	}
@@ -198,8 +200,8 @@ func (who adminCaller) callAdmin(ctx context.Context, method, command, admin, pa
 		}
 		req.SetBasicAuth(who.user, who.password)
 	}
-	dialer := net.Dialer{Timeout: 15 * time.Second} // below post's timeout, so that a dead host is skipped
-	client := &http.Client{Transport: &http.Transport{TLSClientConfig: who.tls, DialContext: dialer.DialContext}}
+	dial := machine.Dialer(networkOf(ctx), 15*time.Second, nil) // below post's timeout, so that a dead host is skipped
+	client := &http.Client{Transport: &http.Transport{TLSClientConfig: who.tls, DialContext: dial}}
 	defer client.CloseIdleConnections()
 	resp, err := client.Do(req)
 	if err != nil {

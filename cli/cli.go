@@ -1,5 +1,5 @@
 // Package cli implements the subcommands of barnabas, except those such as `server` that
-// cmd/barnabas adds. New builds the cobra command tree.
+// cmd/barnabas adds. New builds the cobra command tree, and Run executes one command line.
 //
 // Commands are ordinary clients: they use franz-go for the Kafka port, go-zookeeper for the
 // ZooKeeper port and HTTP for the admin port. The types brokers, zkServers and adminPort hold the
@@ -11,6 +11,7 @@
 package cli
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -52,11 +53,16 @@ type app struct {
 	version string
 	output  string // text or json
 	profile string // --profile
+
+	noCompletion bool // see completeFlag
 }
 
 // New returns the root command. If version is empty, it is taken from the build information.
 func New(s Streams, version string) *cobra.Command {
-	a := &app{Streams: s, screen: s.Out, version: version}
+	return (&app{Streams: s, screen: s.Out, version: version}).root()
+}
+
+func (a *app) root() *cobra.Command {
 	root := &cobra.Command{
 		Use:   "barnabas",
 		Short: "A Kafka-compatible message broker that needs no ZooKeeper",
@@ -64,7 +70,7 @@ func New(s Streams, version string) *cobra.Command {
 			"It also serves the ZooKeeper protocol on port 2181 for clients that depend on it.\n\n" +
 			"Run `barnabas dev` to start a local broker without any configuration.",
 		Example:       "  barnabas dev\n  echo hello | barnabas produce --topic greetings\n  barnabas consume --topic greetings --offset earliest",
-		SilenceErrors: true, SilenceUsage: true, Version: BuildVersion(version),
+		SilenceErrors: true, SilenceUsage: true, Version: BuildVersion(a.version),
 		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error {
 			if a.output != "text" && a.output != "json" {
 				return usagef("-o %q: use text or json", a.output)
@@ -73,9 +79,9 @@ func New(s Streams, version string) *cobra.Command {
 			return a.resolveConnection(cmd)
 		},
 	}
-	root.SetIn(s.In)
-	root.SetOut(s.Out)
-	root.SetErr(s.Err)
+	root.SetIn(a.In)
+	root.SetOut(a.Out)
+	root.SetErr(a.Err)
 	root.SetVersionTemplate(a.versionLine() + "\n")
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
 		if cmd.HasSubCommands() && cmd.Flags().NArg() > 0 { // report the unknown subcommand, not its flag
@@ -84,9 +90,9 @@ func New(s Streams, version string) *cobra.Command {
 		return usagef("%w (see %s --help)", err, cmd.CommandPath())
 	})
 	root.PersistentFlags().StringVarP(&a.output, "output", "o", "text", "output format: text or json")
-	_ = root.RegisterFlagCompletionFunc("output", cobra.FixedCompletions([]string{"text", "json"}, cobra.ShellCompDirectiveNoFileComp))
+	a.completeFlag(root, "output", cobra.FixedCompletions([]string{"text", "json"}, cobra.ShellCompDirectiveNoFileComp))
 	root.PersistentFlags().StringVar(&a.profile, "profile", "", "use the addresses and credentials of this profile")
-	_ = root.RegisterFlagCompletionFunc("profile", completeProfile)
+	a.completeFlag(root, "profile", completeProfile)
 	root.AddCommand(a.devCommand(), a.topicCommand(), a.produceCommand(), a.consumeCommand(), a.groupCommand(), a.txnCommand(), a.userCommand(), a.aclCommand(), a.quotaCommand(), a.clusterCommand(), a.backupCommand(), a.mirrorCommand(), a.zkCommand(), a.logCommand(), a.dataCommand(), a.verifyCommand(),
 		a.configCommand(), a.profileCommand(), a.manualCommand(), a.versionCommand())
 	MarkArgErrors(root)
@@ -175,18 +181,18 @@ func (b *brokers) flag(cmd *cobra.Command) {
 const responseTimeout = 5 * time.Second
 
 // client probes the seed brokers and returns a Kafka client, which connects on first use.
-func (b *brokers) client(opts ...kgo.Opt) (*kgo.Client, error) {
+func (b *brokers) client(ctx context.Context, opts ...kgo.Opt) (*kgo.Client, error) {
 	seeds := splitList(b.list)
 	if len(seeds) == 0 {
 		return nil, usagef("--bootstrap-server is empty")
 	}
-	secure, err := securityOptions(b.config)
+	secure, err := securityOptions(ctx, b.config)
 	if err != nil {
 		return nil, err
 	}
 	opts = append(opts, secure...)
 	cl, err := kgo.NewClient(append([]kgo.Opt{
-		kgo.SeedBrokers(responsiveSeeds(seeds, responseTimeout)...), kgo.ClientID(display.CLIClient), kgo.MetadataMinAge(250 * time.Millisecond),
+		kgo.SeedBrokers(responsiveSeeds(networkOf(ctx), seeds, responseTimeout)...), kgo.ClientID(display.CLIClient), kgo.MetadataMinAge(250 * time.Millisecond),
 		// A frozen broker accepts connections but never responds, so fail over early.
 		kgo.RequestTimeoutOverhead(responseTimeout), kgo.RetryTimeout(20 * time.Second),
 	}, opts...)...)
@@ -196,8 +202,8 @@ func (b *brokers) client(opts ...kgo.Opt) (*kgo.Client, error) {
 	return cl, nil
 }
 
-func (b *brokers) admin() (*kadm.Client, error) {
-	cl, err := b.client()
+func (b *brokers) admin(ctx context.Context) (*kadm.Client, error) {
+	cl, err := b.client(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -207,7 +213,7 @@ func (b *brokers) admin() (*kadm.Client, error) {
 // withClient returns a RunE function that calls run with a new client and closes it afterwards.
 func (b *brokers) withClient(run func(*cobra.Command, []string, *kgo.Client) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
-		cl, err := b.client()
+		cl, err := b.client(cmd.Context())
 		if err != nil {
 			return err
 		}

@@ -61,7 +61,7 @@ func (a *app) clusterRemove() *cobra.Command {
 			if err != nil || n < 0 {
 				return usagef("%q is not a broker ID", args[0])
 			}
-			cl, err := b.client()
+			cl, err := b.client(cmd.Context())
 			if err != nil {
 				return err
 			}

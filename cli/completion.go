@@ -24,7 +24,7 @@ func (a *app) addNameCompletion(cmd *cobra.Command) {
 	first, _, _ := strings.Cut(operands, " ")
 	for _, kind := range []string{"topic", "group"} {
 		if cmd.Flags().Lookup(kind) != nil {
-			_ = cmd.RegisterFlagCompletionFunc(kind, func(cmd *cobra.Command, _ []string, prefix string) ([]string, cobra.ShellCompDirective) {
+			a.completeFlag(cmd, kind, func(cmd *cobra.Command, _ []string, prefix string) ([]string, cobra.ShellCompDirective) {
 				return a.clusterNames(cmd, kind, prefix), cobra.ShellCompDirectiveNoFileComp
 			})
 		}
@@ -64,7 +64,7 @@ func (a *app) clusterNames(cmd *cobra.Command, kind, prefix string) (names []str
 	if b.list == "" && !cmd.Flags().Changed("admin") {
 		b.list = defaultBroker
 	}
-	adm, err := b.admin()
+	adm, err := b.admin(ctx)
 	if err != nil {
 		return nil
 	}

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"maps"
 	"slices"
@@ -78,7 +79,7 @@ const allBrokers = "all"
 
 // configClient parses the arguments KIND [NAME] and returns a client with the protocol's resource
 // type and name.
-func (b *brokers) configClient(args []string) (cl *kgo.Client, kind kmsg.ConfigResourceType, name string, err error) {
+func (b *brokers) configClient(ctx context.Context, args []string) (cl *kgo.Client, kind kmsg.ConfigResourceType, name string, err error) {
 	kind, known := resourceTypes[args[0]]
 	if !known {
 		return nil, 0, "", usagef("%q is not one of %s", args[0], strings.Join(resourceKinds, ", "))
@@ -92,13 +93,13 @@ func (b *brokers) configClient(args []string) (cl *kgo.Client, kind kmsg.ConfigR
 			name = ""
 		}
 	}
-	cl, err = b.client()
+	cl, err = b.client(ctx)
 	return cl, kind, name, err
 }
 
 // alterConfig atomically applies changes to the resource of kind args[0] and name args[1].
 func (a *app) alterConfig(cmd *cobra.Command, b brokers, args []string, changes []kmsg.IncrementalAlterConfigsRequestResourceConfig) error {
-	cl, kind, name, err := b.configClient(args)
+	cl, kind, name, err := b.configClient(cmd.Context(), args)
 	if err != nil {
 		return err
 	}
@@ -140,7 +141,7 @@ func (a *app) configGet() *cobra.Command {
 		Example:   "  barnabas config get topic orders\n  barnabas config get broker 1 --all\n  barnabas config get broker all",
 		ValidArgs: resourceKinds,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			cl, kind, name, err := b.configClient(args)
+			cl, kind, name, err := b.configClient(cmd.Context(), args)
 			if err != nil {
 				return err
 			}
@@ -167,7 +168,7 @@ func (a *app) configList() *cobra.Command {
 		Example:   "  barnabas config list client-metrics",
 		ValidArgs: resourceKinds,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			cl, kind, _, err := b.configClient(args)
+			cl, kind, _, err := b.configClient(cmd.Context(), args)
 			if err != nil {
 				return err
 			}

@@ -213,7 +213,7 @@ func TestSmallISRExplainsOnlyWrites(t *testing.T) {
 		resp.Topics = []kmsg.MetadataResponseTopic{{Topic: new("t"), Partitions: []kmsg.MetadataResponseTopicPartition{{Replicas: []int32{0, 1}, ISR: []int32{0}}}}}
 		return resp, nil, true
 	})
-	cl, err := (&brokers{list: addr}).client()
+	cl, err := (&brokers{list: addr}).client(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -14,7 +14,7 @@ const identifyTimeout = 4 * time.Second
 
 // clusterID returns the ID of the brokers' cluster, or "" if they do not report one in time.
 func (b brokers) clusterID(ctx context.Context) string {
-	adm, err := b.admin()
+	adm, err := b.admin(ctx)
 	if err != nil {
 		return ""
 	}

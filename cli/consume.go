@@ -88,7 +88,7 @@ func (a *app) consumeCommand() *cobra.Command {
 			cmd.MarkFlagsMutuallyExclusive(group, simple)
 		}
 	}
-	_ = cmd.RegisterFlagCompletionFunc("format", cobra.FixedCompletions([]string{"value", "key-value", "json", "digest"}, cobra.ShellCompDirectiveNoFileComp))
+	a.completeFlag(cmd, "format", cobra.FixedCompletions([]string{"value", "key-value", "json", "digest"}, cobra.ShellCompDirectiveNoFileComp))
 	return cmd
 }
 
@@ -188,7 +188,7 @@ func (a *app) consumeByZooKeeper(ctx context.Context, o consumeOptions, print *p
 	if err != nil {
 		return err
 	}
-	secure, err := securityOptions(o.config)
+	secure, err := securityOptions(ctx, o.config)
 	if err != nil {
 		return err
 	}

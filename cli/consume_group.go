@@ -46,7 +46,7 @@ func (a *app) runMember(ctx context.Context, o consumeOptions, print *printer, w
 	} else {
 		opts = append(opts, kgo.AutoCommitMarks(), kgo.AutoCommitInterval(cmp.Or(o.commitEvery, 5*time.Second)))
 	}
-	cl, err := o.client(opts...)
+	cl, err := o.client(ctx, opts...)
 	if err != nil {
 		return err
 	}
@@ -87,7 +87,7 @@ func (a *app) runMember(ctx context.Context, o consumeOptions, print *printer, w
 // assignors are never offered together: while a group switches between them, two members may read
 // the same partition.
 func (o *consumeOptions) balancers(ctx context.Context) []kgo.GroupBalancer {
-	if adm, err := o.admin(); err == nil {
+	if adm, err := o.admin(ctx); err == nil {
 		defer adm.Close()
 		if g, err := adm.DescribeGroups(ctx, o.group); err == nil && g[o.group].Protocol == kgo.CooperativeStickyBalancer().ProtocolName() {
 			return []kgo.GroupBalancer{kgo.CooperativeStickyBalancer()}

@@ -27,7 +27,7 @@ type topicWatch struct {
 
 // watchTopics records the current topic IDs. The caller closes the watch's client.
 func (o consumeOptions) watchTopics(ctx context.Context) (*topicWatch, error) {
-	cl, err := o.client()
+	cl, err := o.client(ctx)
 	if err != nil {
 		return nil, err
 	}

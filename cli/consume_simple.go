@@ -52,7 +52,7 @@ func (a *app) consumeSimple(ctx context.Context, o consumeOptions, print *printe
 		return err
 	}
 	defer watch.client.Close()
-	cl, err := o.client(kgo.ConsumePartitions(from), o.isolationLevel(), kgo.ConsumeResetOffset(kgo.NoResetOffset()),
+	cl, err := o.client(ctx, kgo.ConsumePartitions(from), o.isolationLevel(), kgo.ConsumeResetOffset(kgo.NoResetOffset()),
 		kgo.FetchMaxPartitionBytes(o.fetchMax), kgo.FetchMaxBytes(max(o.fetchMax, 50<<20)), kgo.KeepControlRecords(), kgo.DisableFetchSessions())
 	if err != nil {
 		return err
@@ -165,7 +165,7 @@ func (a *app) fatalFetch(fetches kgo.Fetches, inGroup bool) error {
 
 // spans returns the offset range to read in each selected partition of topic.
 func (o consumeOptions) spans(ctx context.Context, topic string, at startAt) (map[int32]span, error) {
-	adm, err := o.admin()
+	adm, err := o.admin(ctx)
 	if err != nil {
 		return nil, err
 	}

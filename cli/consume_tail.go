@@ -30,7 +30,7 @@ func (o consumeOptions) narrowToTail(ctx context.Context, topic string, spans ma
 	if o.last == 0 && !(committed && o.exitAtEnd) {
 		return nil
 	}
-	cl, err := o.client()
+	cl, err := o.client(ctx)
 	if err != nil {
 		return err
 	}

@@ -212,7 +212,7 @@ func (b *brokers) allGroups(ctx context.Context) (views []groupView, err error) 
 }
 
 func (b *brokers) allGroupsOnce(ctx context.Context) ([]groupView, error) {
-	adm, err := b.admin()
+	adm, err := b.admin(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -37,7 +37,7 @@ func (a *app) groupMove() *cobra.Command {
 			if to != "new" && to != display.ZooKeeper {
 				return usagef("--to must be new or zookeeper, not %q (see %s --help)", to, cmd.CommandPath())
 			}
-			adm, err := b.admin()
+			adm, err := b.admin(cmd.Context())
 			if err != nil {
 				return err
 			}

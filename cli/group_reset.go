@@ -71,7 +71,7 @@ func (a *app) groupReset() *cobra.Command {
 
 func (a *app) resetOffsets(cmd *cobra.Command, group string, o resetOptions) error {
 	ctx := cmd.Context()
-	adm, err := o.admin()
+	adm, err := o.admin(ctx)
 	if err != nil {
 		return err
 	}

@@ -78,13 +78,14 @@ func (v *mirrorVerification) run(c *mirrorCall) (*compare.Report, error) {
 	if err != nil {
 		return nil, err
 	}
+	local.Network = networkOf(ctx)
 	copied, err := compare.Dial(ctx, "the copy", local)
 	if err != nil {
 		return nil, fmt.Errorf("cannot connect to the copy (%w): name the listener for --command-config with --bootstrap-server", err)
 	}
 	defer copied.Close()
 	source, err := compare.Dial(ctx, "the source", compare.Address{Brokers: splitList(*m.Settings.From),
-		ZooKeeper: *cmp.Or(m.Settings.ZooKeeper, new("")), ClusterID: m.SourceCluster, Settings: settings})
+		ZooKeeper: *cmp.Or(m.Settings.ZooKeeper, new("")), ClusterID: m.SourceCluster, Settings: settings, Network: local.Network})
 	if err != nil {
 		return nil, fmt.Errorf("cannot connect to the source (%w): run the command on a host that reaches it, with its TLS and SASL settings in --from-config", err)
 	}

@@ -78,8 +78,8 @@ func (a *app) produceCommand() *cobra.Command {
 	f.DurationVar(&o.linger, "linger", 5*time.Millisecond, "how long to wait for more lines before a batch is sent")
 	f.DurationVar(&o.timeout, "timeout", 0, "delivery timeout per record; 0: none")
 	f.StringVar(&o.acksFile, "acks-file", "", "file that receives a line \"partition offset key\" for each acknowledged record")
-	_ = cmd.RegisterFlagCompletionFunc("key", cobra.FixedCompletions([]string{"none", "number", "split"}, cobra.ShellCompDirectiveNoFileComp))
-	_ = cmd.RegisterFlagCompletionFunc("compression", cobra.FixedCompletions([]string{"none", "gzip", "snappy", "lz4", "zstd"}, cobra.ShellCompDirectiveNoFileComp))
+	a.completeFlag(cmd, "key", cobra.FixedCompletions([]string{"none", "number", "split"}, cobra.ShellCompDirectiveNoFileComp))
+	a.completeFlag(cmd, "compression", cobra.FixedCompletions([]string{"none", "gzip", "snappy", "lz4", "zstd"}, cobra.ShellCompDirectiveNoFileComp))
 	return cmd
 }
 
@@ -141,7 +141,7 @@ func (a *app) produce(ctx context.Context, o produceOptions, files []string) err
 	if err != nil {
 		return err
 	}
-	cl, err := o.client(opts...)
+	cl, err := o.client(ctx, opts...)
 	if err != nil {
 		return err
 	}

@@ -72,7 +72,7 @@ func (a *app) alterQuotas(cmd *cobra.Command, b *brokers, w request.Whose, rates
 	if err != nil {
 		return Usage(err)
 	}
-	cl, err := b.client()
+	cl, err := b.client(cmd.Context())
 	if err != nil {
 		return err
 	}

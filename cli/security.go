@@ -1,14 +1,17 @@
 package cli
 
 import (
+	"context"
 	"crypto/tls"
 	"fmt"
 	"os"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sasl"
 
 	"github.com/barnabas-mq/barnabas/internal/clientauth"
+	"github.com/barnabas-mq/barnabas/internal/machine"
 )
 
 // account holds a client's credentials and TLS settings.
@@ -46,8 +49,10 @@ func readAccountWith(name string, environ []string) (who account, err error) {
 	return account{protocol: auth.Protocol, mechanism: auth.Mechanism, login: auth.SASL, user: auth.User, password: auth.Password, tls: auth.TLS, settings: set}, nil
 }
 
-// securityOptions returns the franz-go SASL and TLS options for a client properties file.
-func securityOptions(name string) (opts []kgo.Opt, err error) {
+const kafkaDialTimeout = 10 * time.Second // the default of franz-go
+
+// securityOptions returns the franz-go dialer and SASL option for a client properties file.
+func securityOptions(ctx context.Context, name string) (opts []kgo.Opt, err error) {
 	who, err := readAccount(name)
 	if err != nil {
 		return nil, err
@@ -55,8 +60,5 @@ func securityOptions(name string) (opts []kgo.Opt, err error) {
 	if who.login != nil {
 		opts = append(opts, kgo.SASL(who.login))
 	}
-	if who.tls != nil {
-		opts = append(opts, kgo.DialTLSConfig(who.tls))
-	}
-	return opts, nil
+	return append(opts, kgo.Dialer(machine.Dialer(networkOf(ctx), kafkaDialTimeout, who.tls))), nil
 }

@@ -33,8 +33,8 @@ func TestCommandConfig(t *testing.T) {
 		if err := os.WriteFile(file, []byte("security.protocol=SASL_PLAINTEXT\nsasl.mechanism=SCRAM-SHA-256\n"+text+"\n"), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		opts, err := securityOptions(file)
-		if want == "" && (err != nil || len(opts) != 1) || want != "" && (err == nil || !strings.Contains(err.Error(), want)) {
+		opts, err := securityOptions(t.Context(), file)
+		if want == "" && (err != nil || len(opts) != 2) || want != "" && (err == nil || !strings.Contains(err.Error(), want)) {
 			t.Errorf("%s\n%v, want %q", text, err, want)
 		}
 	}

@@ -5,12 +5,14 @@ import (
 	"net"
 	"sync"
 	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/machine"
 )
 
 // responsiveSeeds probes the seed brokers concurrently and returns those that respond first, or all
 // seeds if none responds within limit. The kernel still accepts connections for a frozen broker, so
 // a client that bootstrapped from one would stall.
-func responsiveSeeds(seeds []string, limit time.Duration) []string {
+func responsiveSeeds(network machine.Network, seeds []string, limit time.Duration) []string {
 	if len(seeds) < 2 {
 		return seeds
 	}
@@ -19,7 +21,7 @@ func responsiveSeeds(seeds []string, limit time.Duration) []string {
 	var wg sync.WaitGroup
 	for _, seed := range seeds {
 		wg.Go(func() {
-			if isResponsive(ctx, seed) {
+			if isResponsive(ctx, network, seed) {
 				answers <- seed
 			}
 			answers <- ""
@@ -51,11 +53,11 @@ var apiVersionsV0 = []byte{0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 1, 0xff, 0xff}
 
 // isResponsive reports whether addr responds to ApiVersions or closes the connection, as brokers
 // that predate that API do.
-func isResponsive(ctx context.Context, addr string) bool {
+func isResponsive(ctx context.Context, network machine.Network, addr string) bool {
 	if _, _, err := net.SplitHostPort(addr); err != nil {
 		addr = net.JoinHostPort(addr, "9092")
 	}
-	nc, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
+	nc, err := network.Dial(ctx, addr)
 	if err != nil {
 		return false
 	}

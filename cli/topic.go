@@ -39,7 +39,7 @@ func (a *app) topicCreate() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			adm, err := b.admin()
+			adm, err := b.admin(cmd.Context())
 			if err != nil {
 				return err
 			}
@@ -393,7 +393,7 @@ func (a *app) topicAlter() *cobra.Command {
 			if partitions < 1 {
 				return usagef("--partitions is required")
 			}
-			cl, err := b.client()
+			cl, err := b.client(cmd.Context())
 			if err != nil {
 				return err
 			}
@@ -440,7 +440,7 @@ func (a *app) topicTrim() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			adm, err := b.admin()
+			adm, err := b.admin(cmd.Context())
 			if err != nil {
 				return err
 			}

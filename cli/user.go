@@ -62,7 +62,7 @@ func (a *app) userSet() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			cl, err := b.client()
+			cl, err := b.client(cmd.Context())
 			if err != nil {
 				return err
 			}

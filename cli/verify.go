@@ -41,7 +41,7 @@ func (a *app) verifyCommand() *cobra.Command {
 			if o.Brokers = splitList(b.list); len(o.Brokers) == 0 {
 				return usagef("--bootstrap-server is empty")
 			}
-			if o.Client, err = securityOptions(b.config); err != nil {
+			if o.Client, err = securityOptions(cmd.Context(), b.config); err != nil {
 				return err
 			}
 			return a.verify(cmd.Context(), o, last)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/md5"
 	"crypto/rand"
-	"crypto/tls"
 	"encoding/binary"
 	"encoding/hex"
 	"errors"
@@ -16,19 +15,14 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/cli/zkimport"
+	"github.com/barnabas-mq/barnabas/internal/machine"
 )
 
 // dialZooKeeper returns a dialer that applies the account's TLS and SASL settings. It also passes
 // connection and authentication errors to failed, because go-zookeeper only retries them.
 func (who account) dialZooKeeper(ctx context.Context, failed func(error)) func(network, addr string, timeout time.Duration) (net.Conn, error) {
 	return func(network, addr string, timeout time.Duration) (net.Conn, error) {
-		ctx, cancel := context.WithTimeout(ctx, timeout)
-		defer cancel()
-		dial := (&net.Dialer{}).DialContext
-		if who.tls != nil {
-			dial = (&tls.Dialer{Config: who.tls}).DialContext
-		}
-		nc, err := dial(ctx, network, addr)
+		nc, err := machine.Dialer(networkOf(ctx), timeout, who.tls)(ctx, network, addr)
 		if err != nil {
 			failed(err)
 			return nil, err

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/internal/clientauth"
+	"github.com/barnabas-mq/barnabas/internal/machine"
 	"github.com/barnabas-mq/barnabas/mirror/source"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
@@ -24,6 +25,7 @@ type Address struct {
 	ZooKeeper string            // optional
 	ClusterID string            // that the brokers must have; "": any
 	Settings  map[string]string // client properties for TLS and SASL
+	Network   machine.Network   // default machine.TCP
 }
 
 // Cluster reads a running cluster over the Kafka protocol.
@@ -52,7 +54,7 @@ func Dial(ctx context.Context, name string, a Address) (*Cluster, error) {
 		return state.Secret(credentials), err
 	})
 	settings := state.MirrorSettings{Servers: a.Brokers, ZooKeeper: a.ZooKeeper, SourceCluster: a.ClusterID}
-	client, err := open.Dial(ctx, &state.Mirror{MirrorSettings: settings}, kgo.ClientID("barnabas-verify"), kgo.RequestTimeoutOverhead(time.Minute))
+	client, err := open.DialOn(ctx, a.Network, &state.Mirror{MirrorSettings: settings}, kgo.ClientID("barnabas-verify"), kgo.RequestTimeoutOverhead(time.Minute))
 	if err != nil {
 		return nil, err
 	}

@@ -6,17 +6,15 @@ import (
 	"net"
 	"sync"
 	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/machine"
 )
 
 const dialTimeout = 3 * time.Second
 
 // dialer returns franz-go's dial function. config is nil without TLS.
-func dialer(config *tls.Config) func(ctx context.Context, network, addr string) (net.Conn, error) {
-	plain := &net.Dialer{Timeout: dialTimeout}
-	dial := plain.DialContext
-	if config != nil {
-		dial = (&tls.Dialer{NetDialer: plain, Config: config}).DialContext
-	}
+func dialer(network machine.Network, config *tls.Config) machine.DialFunc {
+	dial := machine.Dialer(network, dialTimeout, config)
 	return func(ctx context.Context, network, addr string) (net.Conn, error) {
 		conn, err := dial(ctx, network, addr)
 		if err != nil {

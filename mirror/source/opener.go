@@ -1,6 +1,7 @@
 package source
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -10,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl"
 
 	"github.com/barnabas-mq/barnabas/internal/clientauth"
+	"github.com/barnabas-mq/barnabas/internal/machine"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -21,11 +23,16 @@ type Opener func(context.Context, state.Secret) (state.Secret, error)
 
 // Dial decrypts a stored mirror's credentials and connects to its source.
 func (open Opener) Dial(ctx context.Context, m *state.Mirror, extra ...kgo.Opt) (*Client, error) {
+	return open.DialOn(ctx, nil, m, extra...)
+}
+
+// DialOn is Dial through the given network. nil means machine.TCP.
+func (open Opener) DialOn(ctx context.Context, network machine.Network, m *state.Mirror, extra ...kgo.Opt) (*Client, error) {
 	credentials, err := open.bundle(ctx, m.Credentials)
 	if err != nil {
 		return nil, err
 	}
-	return connector{m, credentials, open}.dial(ctx, extra)
+	return connector{m, credentials, open, cmp.Or(network, machine.TCP())}.dial(ctx, extra)
 }
 
 func (open Opener) bundle(ctx context.Context, credentials state.Secret) (b clientauth.Bundle, err error) {

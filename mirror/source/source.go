@@ -21,6 +21,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 
 	"github.com/barnabas-mq/barnabas/internal/clientauth"
+	"github.com/barnabas-mq/barnabas/internal/machine"
 	"github.com/barnabas-mq/barnabas/mirror/extension"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
@@ -36,6 +37,7 @@ type Client struct {
 	kafka    *kgo.Client
 	versions *kversion.Versions
 	mirror   *state.Mirror
+	network  machine.Network
 
 	zooKeeperMu sync.Mutex
 	zooKeeper   *zkclient.Ensemble // nil until it is needed
@@ -51,6 +53,7 @@ type connector struct {
 	mirror      *state.Mirror
 	credentials clientauth.Bundle // the mirror's, opened
 	open        Opener
+	network     machine.Network
 }
 
 func (c connector) dial(ctx context.Context, extra []kgo.Opt) (*Client, error) {
@@ -72,7 +75,7 @@ func (c connector) dial(ctx context.Context, extra []kgo.Opt) (*Client, error) {
 		if err != nil {
 			return nil, err
 		}
-		return &Client{kafka: kafka, versions: versions, mirror: m}, nil
+		return &Client{kafka: kafka, versions: versions, mirror: m, network: c.network}, nil
 	}
 	return nil, failure
 }
@@ -82,7 +85,7 @@ func (c connector) newClient(extra ...kgo.Opt) (*kgo.Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	opts := []kgo.Opt{kgo.ClientID(extension.ClientPrefix + c.mirror.Name), kgo.Dialer(dialer(auth.TLS)), kgo.RequestRetries(2), kgo.DisableClientMetrics()}
+	opts := []kgo.Opt{kgo.ClientID(extension.ClientPrefix + c.mirror.Name), kgo.Dialer(dialer(c.network, auth.TLS)), kgo.RequestRetries(2), kgo.DisableClientMetrics()}
 	if _, ok := c.credentials.TokenFile(); ok {
 		auth.SASL = renewedToken{c.open, c.mirror.Credentials}
 	}

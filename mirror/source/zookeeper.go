@@ -32,7 +32,7 @@ func (c *Client) readZooKeeper(ctx context.Context, wants func(path string) bool
 		if err != nil {
 			return nil, err
 		}
-		c.zooKeeper = zkclient.NewEnsemble(zkclient.Servers{Addrs: addrs, Chroot: strings.TrimRight("/"+chroot, "/"), Dial: zkclient.Dial}, 0, nil)
+		c.zooKeeper = zkclient.NewEnsemble(zkclient.Servers{Addrs: addrs, Chroot: strings.TrimRight("/"+chroot, "/"), Dial: c.network.Dial}, 0, nil)
 	}
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second) // leaves time for the offsets in Kafka
 	defer cancel()

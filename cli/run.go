@@ -1,0 +1,39 @@
+package cli
+
+import (
+	"context"
+	"io"
+
+	"github.com/spf13/cobra"
+
+	"github.com/barnabas-mq/barnabas/internal/machine"
+)
+
+// Run executes one command line in this process, and returns the error that the binary would print.
+// Connections go through the network of m. Files that the arguments name, profiles and environment
+// variables are those of the process. Calls may run concurrently.
+func Run(ctx context.Context, m machine.Machine, args []string, stdin io.Reader, stdout, stderr io.Writer) error {
+	a := &app{Streams: Streams{In: stdin, Out: stdout, Err: stderr}, screen: stdout, noCompletion: true}
+	root := a.root()
+	root.SetArgs(append([]string{}, args...)) // cobra reads os.Args in place of nil
+	return root.ExecuteContext(context.WithValue(ctx, networkKey{}, m.Network))
+}
+
+// networkKey is the context key for the machine.Network of a command.
+type networkKey struct{}
+
+// networkOf returns the network of the command that ctx belongs to.
+func networkOf(ctx context.Context) machine.Network {
+	if n, ok := ctx.Value(networkKey{}).(machine.Network); ok {
+		return n
+	}
+	return machine.TCP()
+}
+
+// completeFlag registers shell completion for a flag. cobra keeps the function, and with it the
+// command tree, until the process ends.
+func (a *app) completeFlag(cmd *cobra.Command, name string, complete cobra.CompletionFunc) {
+	if !a.noCompletion {
+		_ = cmd.RegisterFlagCompletionFunc(name, complete) // the flag exists and is registered once
+	}
+}
