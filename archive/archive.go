@@ -21,6 +21,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/archive/settings"
 	"github.com/barnabas-mq/barnabas/internal/archive/tier"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/machine"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -36,7 +37,8 @@ type Raft interface {
 // Config holds the dependencies of an Archive. New calls none of its functions.
 type Config struct {
 	Settings    *settings.Settings
-	MemoryLimit int64 // of the node, in bytes; 0 if unknown
+	Machine     *machine.Machine // reaches the store; default machine.Local
+	MemoryLimit int64            // of the node, in bytes; 0 if unknown
 	Raft        Raft
 	Source      func() tier.Source
 	// Call invokes HandleBroker on a broker. It must not add a timeout.
@@ -61,7 +63,8 @@ type Archive struct {
 // New returns an Archive without contacting the store. The caller must call Close.
 func New(cfg Config) (*Archive, error) {
 	set := cfg.Settings
-	s, err := backend.Open(set.Store)
+	m := cmp.Or(cfg.Machine, new(machine.Local()))
+	s, err := backend.Open(*m, set.Store)
 	if err != nil {
 		return nil, err
 	}

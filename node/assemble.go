@@ -159,7 +159,7 @@ func (n *node) assembleOperations() (err error) {
 	})
 	n.mirrors = mirroring.New(mirroring.Deps{
 		Config: n.cfg, Log: n.log, Cluster: n.cluster, Raft: n.raft, Parts: n.parts, Authorizer: n.authorizer,
-		Proposer: n.proposer, Ports: n.ports, Keys: n.mirrorKeys,
+		Proposer: n.proposer, Ports: n.ports, Keys: n.mirrorKeys, Network: n.machine.Network,
 	})
 	n.health = health.New(health.Deps{
 		Config: n.cfg, Log: n.log, Clock: n.clock, Dir: n.dir, Cluster: n.cluster, Raft: n.raft,

@@ -41,8 +41,8 @@ func (n *node) assemblePartitions(disks []partition.Dir) (err error) {
 	}, partition.Deps{
 		Clock: n.clock, Logger: log.With("component", "partition"), Views: n.raft, Proposer: n.raft, Peers: brokerPeers{n.cluster},
 		Lease: n.reporter.Lease, Self: n.life.BrokerEpoch, Synced: n.synced, RolledBack: n.raft.RolledBack, FS: n.diskGuard,
-		Disk:            func(path string) (total, usable int64) { return n.diskGuard.DiskUsage(path, n.machine.DiskUsage) },
-		OpenCredentials: n.mirrorKeys.OpenCredentials, Remote: n.archive.Remote, Restorer: n.archive.Restorer, RequestPoint: n.archive.RequestPoint,
+		Disk:    func(path string) (total, usable int64) { return n.diskGuard.DiskUsage(path, n.machine.DiskUsage) },
+		Network: n.machine.Network, OpenCredentials: n.mirrorKeys.OpenCredentials, Remote: n.archive.Remote, Restorer: n.archive.Restorer, RequestPoint: n.archive.RequestPoint,
 	})
 	if err != nil {
 		return err

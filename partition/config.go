@@ -11,6 +11,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/lease"
+	"github.com/barnabas-mq/barnabas/internal/machine"
 	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
@@ -183,6 +184,8 @@ type Deps struct {
 	Views    Views
 	Proposer Proposer
 	Peers    Peers
+	// Network connects to the sources of mirrors. Default machine.TCP.
+	Network machine.Network
 	// OpenCredentials decrypts the stored credentials of a mirror. Default: they are used as they are.
 	OpenCredentials func(context.Context, state.Secret) (state.Secret, error)
 	// Remote and Restorer give access to object storage. Both are nil if none is configured.

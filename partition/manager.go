@@ -68,7 +68,7 @@ func New(cfg Config, deps Deps) (*Manager, error) {
 		ReplicaLagMax: cfg.ReplicaLagMax, ReplicaFetchWait: cfg.ReplicaFetchWait, RetryFailed: cfg.RetryFailed,
 		ReplicaFetchBytes: cfg.ReplicaFetchBytes, ReplicaReplyBytes: cfg.ReplicaReplyBytes, Workers: cfg.Workers,
 		FS: vfs.Bounded(deps.FS, cfg.OpenFiles), Clock: deps.Clock, Log: deps.Logger, Self: deps.Self, Lease: deps.Lease, Disk: deps.Disk, Synced: deps.Synced,
-		InitialView: deps.Views.View, Propose: deps.Proposer.Propose, Call: deps.Peers.Call, OpenCredentials: deps.OpenCredentials,
+		InitialView: deps.Views.View, Propose: deps.Proposer.Propose, Call: deps.Peers.Call, OpenCredentials: deps.OpenCredentials, Network: deps.Network,
 		Remote: deps.Remote, Restorer: deps.Restorer, BackupInterval: cfg.BackupInterval, RequestPoint: deps.RequestPoint,
 	}
 	var paths []string

@@ -112,6 +112,27 @@ func (f *faultFS) Rename(oldname, newname string) error {
 	return f.FS.Rename(oldname, newname)
 }
 
+func (f *faultFS) RemoveDir(name string) error {
+	if err := f.check(OpRemove, name); err != nil {
+		return err
+	}
+	return f.FS.RemoveDir(name)
+}
+
+func (f *faultFS) Link(oldname, name string) error {
+	if err := f.check(OpCreate, name); err != nil {
+		return err
+	}
+	return f.FS.Link(oldname, name)
+}
+
+func (f *faultFS) Mkdir(name string, perm fs.FileMode) error {
+	if err := f.check(OpMkdirAll, name); err != nil {
+		return err
+	}
+	return f.FS.Mkdir(name, perm)
+}
+
 func (f *faultFS) MkdirAll(name string) error {
 	if err := f.check(OpMkdirAll, name); err != nil {
 		return err

@@ -25,20 +25,20 @@ func Lend(fsys FS, name string, header int) *Loan {
 	return &Loan{fs: fsys, name: name, header: header}
 }
 
-// isReal reports whether the operating system knows a file under the same name.
-func isReal(fsys FS, name string) bool {
+// IsReal reports whether the operating system knows a file under the same name.
+func IsReal(fsys FS, name string) bool {
 	r, ok := fsys.(interface{ IsReal(string) bool })
 	return ok && r.IsReal(name)
 }
 
 func (osFS) IsReal(string) bool             { return true }
-func (t trackedFS) IsReal(name string) bool { return isReal(t.inner, name) }
-func (h *heldFS) IsReal(name string) bool   { return isReal(h.FS, name) }
-func (f *faultFS) IsReal(name string) bool  { return isReal(f.FS, name) }
+func (t trackedFS) IsReal(name string) bool { return IsReal(t.inner, name) }
+func (h *heldFS) IsReal(name string) bool   { return IsReal(h.FS, name) }
+func (f *faultFS) IsReal(name string) bool  { return IsReal(f.FS, name) }
 
 // OpenFile replaces os.OpenFile in the library, which must close the result. Call it once.
 func (l *Loan) OpenFile(_ string, flag int, mode os.FileMode) (*os.File, error) {
-	if isReal(l.fs, l.name) {
+	if IsReal(l.fs, l.name) {
 		return os.OpenFile(l.name, flag, mode)
 	}
 	content, err := ReadFile(l.fs, l.name)
@@ -66,7 +66,7 @@ func (l *Loan) OpenFile(_ string, flag int, mode os.FileMode) (*os.File, error) 
 // Sync runs a synced write by the library, which must leave the file open. The change is durable
 // when Sync returns nil. Stall detection and injected faults treat it as a sync.
 func (l *Loan) Sync(write func() error) error {
-	if isReal(l.fs, l.name) {
+	if IsReal(l.fs, l.name) {
 		return SyncExternal(l.fs, l.name, write)
 	}
 	if err := write(); err != nil {

@@ -191,7 +191,12 @@ func (m *Mem) open(op, name string, writable bool) (File, error) {
 }
 
 // Remove implements FS.
-func (m *Mem) Remove(name string) error {
+func (m *Mem) Remove(name string) error { return m.remove(name, false) }
+
+// RemoveDir implements FS.
+func (m *Mem) RemoveDir(name string) error { return m.remove(name, true) }
+
+func (m *Mem) remove(name string, onlyDir bool) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	d, last, err := m.parent("remove", name)
@@ -201,6 +206,9 @@ func (m *Mem) Remove(name string) error {
 	n := d.names[last]
 	if n == nil {
 		return pathErr("remove", name, ErrNotExist)
+	}
+	if onlyDir && !n.isDir {
+		return pathErr("remove", name, syscall.ENOTDIR)
 	}
 	if n.isDir && len(n.names) > 0 {
 		return pathErr("remove", name, syscall.ENOTEMPTY)
@@ -242,6 +250,44 @@ func (m *Mem) Rename(oldname, newname string) error {
 	to.apply(dirOp{set: newLast, child: n, at: m.stamp()})
 	from.apply(dirOp{drop: oldLast, at: m.stamp()})
 	return nil
+}
+
+// Link implements FS. Stat does not report the file as HardLinked.
+func (m *Mem) Link(oldname, newname string) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	n := m.find(split(oldname))
+	if n == nil {
+		return pathErr("link", oldname, ErrNotExist)
+	}
+	if n.isDir {
+		return pathErr("link", oldname, syscall.EPERM)
+	}
+	d, last, err := m.vacancy("link", newname)
+	if err == nil {
+		d.apply(dirOp{set: last, child: n, at: m.stamp()})
+	}
+	return err
+}
+
+// Mkdir implements FS.
+func (m *Mem) Mkdir(name string, _ fs.FileMode) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	d, last, err := m.vacancy("mkdir", name)
+	if err == nil {
+		at := m.stamp()
+		d.apply(dirOp{set: last, child: newDir(d.id.Device, at), at: at})
+	}
+	return err
+}
+
+// vacancy is parent for a name that must not exist.
+func (m *Mem) vacancy(op, name string) (*node, string, error) {
+	if m.find(split(name)) != nil {
+		return nil, "", pathErr(op, name, ErrExist)
+	}
+	return m.parent(op, name)
 }
 
 // MkdirAll implements FS.

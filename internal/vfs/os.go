@@ -5,6 +5,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"syscall"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/platform"
@@ -23,12 +24,17 @@ func (osFS) Create(name string) (File, error) {
 }
 
 func (osFS) CreateNew(name string, perm fs.FileMode) (File, error) {
-	f, err := os.OpenFile(name, os.O_RDWR|os.O_CREATE|os.O_EXCL, perm)
+	f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, perm)
 	if err != nil {
 		return nil, err
 	}
-	return osFile{f}, nil
+	return fsyncFile{osFile{f}}, nil
 }
+
+// fsyncFile syncs all metadata along with the data.
+type fsyncFile struct{ osFile }
+
+func (f fsyncFile) Sync() error { return f.File.Sync() }
 
 func (osFS) Open(name string) (File, error)   { return open(name, os.O_RDONLY) }
 func (osFS) OpenRW(name string) (File, error) { return open(name, os.O_RDWR) }
@@ -44,6 +50,16 @@ func open(name string, flag int) (File, error) {
 func (osFS) Remove(name string) error             { return os.Remove(name) }
 func (osFS) Rename(oldname, newname string) error { return os.Rename(oldname, newname) }
 func (osFS) MkdirAll(name string) error           { return os.MkdirAll(name, 0o750) }
+
+func (osFS) Link(oldname, newname string) error        { return os.Link(oldname, newname) }
+func (osFS) Mkdir(name string, perm fs.FileMode) error { return os.Mkdir(name, perm) }
+
+func (osFS) RemoveDir(name string) error {
+	if err := syscall.Rmdir(name); err != nil {
+		return pathErr("rmdir", name, err)
+	}
+	return nil
+}
 
 func (osFS) ReadDir(name string) ([]string, error) {
 	entries, err := os.ReadDir(name)

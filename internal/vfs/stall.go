@@ -30,6 +30,18 @@ func Tracked(fsys FS) FS {
 	return trackedFS{fsys, &Tracker{start: time.Now()}}
 }
 
+// Untracked undoes Tracked. For OS it also omits the faults of chaos builds, which imitate a local disk.
+func Untracked(fsys FS) FS {
+	switch t, ok := fsys.(trackedFS); {
+	case !ok:
+		return fsys
+	case t.Tracker == osTracker:
+		return osFS{}
+	default:
+		return t.inner
+	}
+}
+
 // TrackerOf returns the Tracker of a result of Tracked. For any other fsys, it returns that of OS.
 func TrackerOf(fsys FS) *Tracker {
 	if t, ok := fsys.(trackedFS); ok {

@@ -49,6 +49,21 @@ func (t trackedFS) Rename(name, to string) error {
 	return t.inner.Rename(name, to)
 }
 
+func (t trackedFS) RemoveDir(name string) error {
+	defer t.Track("remove", name).Done()
+	return t.inner.RemoveDir(name)
+}
+
+func (t trackedFS) Link(oldname, name string) error {
+	defer t.Track("link", name).Done()
+	return t.inner.Link(oldname, name)
+}
+
+func (t trackedFS) Mkdir(name string, perm fs.FileMode) error {
+	defer t.Track("mkdir", name).Done()
+	return t.inner.Mkdir(name, perm)
+}
+
 func (t trackedFS) MkdirAll(name string) error {
 	defer t.Track("mkdir", name).Done()
 	return t.inner.MkdirAll(name)

@@ -32,7 +32,8 @@ var (
 type FS interface {
 	// Create opens a file for reading and writing, creating or truncating it.
 	Create(name string) (File, error)
-	// CreateNew is Create for a file that must not exist, with the given permissions.
+	// CreateNew creates a file that must not exist, with the given permissions, and opens it for
+	// writing. Its Sync also covers the modification time.
 	CreateNew(name string, perm fs.FileMode) (File, error)
 	// Open opens a file for reading only.
 	Open(name string) (File, error)
@@ -40,6 +41,12 @@ type FS interface {
 	OpenRW(name string) (File, error)
 	// Remove deletes a file or an empty directory. Open files stay readable.
 	Remove(name string) error
+	// RemoveDir deletes an empty directory. Unlike Remove, it spares a symbolic link to one.
+	RemoveDir(name string) error
+	// Link gives a file a further name. It fails atomically with ErrExist if newname exists.
+	Link(oldname, newname string) error
+	// Mkdir makes one directory with the given permissions. It fails with ErrExist if name exists.
+	Mkdir(name string, perm fs.FileMode) error
 	// Rename moves a file or directory; a file at newname is replaced, atomically.
 	Rename(oldname, newname string) error
 	// MkdirAll makes a directory and its parents; it is no error if it exists. EnsureDir also makes it

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -131,6 +132,35 @@ func TestBothFileSystemsKeepTheContract(t *testing.T) {
 				t.Fatal(err)
 			}
 		})
+	}
+}
+
+func TestExclusiveOperations(t *testing.T) {
+	for name, fsys := range map[string]FS{"os": OS(), "mem": NewMem(nil)} {
+		root := t.TempDir()
+		must(t, fsys.MkdirAll(root))
+		dir, file, link := filepath.Join(root, "dir"), filepath.Join(root, "dir", "file"), filepath.Join(root, "link")
+		must(t, fsys.Mkdir(dir, 0o700))
+		write(t, fsys, file+".tmp", "left by a crash", false)
+		must(t, WriteSecret(fsys, file, []byte("secret")))
+		must(t, fsys.Link(file, link))
+		_, created := fsys.CreateNew(file, 0o600)
+		for i, err := range []error{created, fsys.Mkdir(dir, 0o700), fsys.Link(file, link)} {
+			if !errors.Is(err, ErrExist) {
+				t.Errorf("%s: operation %d on an existing name: %v", name, i, err)
+			}
+		}
+		if fsys.RemoveDir(dir) == nil || fsys.RemoveDir(file) == nil {
+			t.Errorf("%s: RemoveDir removed data", name)
+		}
+		must(t, fsys.Remove(file))
+		must(t, fsys.RemoveDir(dir))
+		if got, err := ReadFile(fsys, link); err != nil || string(got) != "secret" {
+			t.Errorf("%s: the link holds %q, %v", name, got, err)
+		}
+		if info, err := os.Stat(link); name == "os" && (err != nil || info.Mode() != 0o600) {
+			t.Errorf("the secret is %v, %v", info, err)
+		}
 	}
 }
 

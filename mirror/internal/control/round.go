@@ -48,7 +48,7 @@ func (l *link) begin(ctx context.Context, cfg *Config, m *state.Mirror) (r *roun
 		return nil, err
 	}
 	if l.client == nil {
-		if l.client, err = cfg.Credentials.Dial(ctx, m); err != nil {
+		if l.client, err = cfg.Credentials.DialOn(ctx, cfg.Network, m); err != nil {
 			return nil, explain(err)
 		}
 	}

@@ -27,6 +27,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/internal/machine"
 	"github.com/barnabas-mq/barnabas/internal/mirror/api"
 	"github.com/barnabas-mq/barnabas/mirror/internal/keyring"
 	"github.com/barnabas-mq/barnabas/mirror/source"
@@ -55,6 +56,7 @@ type Config struct {
 	Authorizer    bool // whether ACLs are enforced here
 	Keys          *keyring.Ring
 	Credentials   source.Opener
+	Network       machine.Network // default machine.TCP
 	MaxPartitions int32
 	Log           *slog.Logger
 }

@@ -6,6 +6,7 @@
 package keyring
 
 import (
+	"cmp"
 	"context"
 	"crypto/aes"
 	"crypto/cipher"
@@ -16,7 +17,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -36,6 +36,7 @@ const (
 
 // Ring is one node's keys. It is safe for concurrent use.
 type Ring struct {
+	FS  vfs.FS // default vfs.OS
 	Dir string
 	// Share stores a key on enough other nodes to survive the failures that the metadata survives.
 	Share func(ctx context.Context, key []byte) error
@@ -102,9 +103,11 @@ func (r *Ring) Open(ctx context.Context, value state.Secret) (state.Secret, erro
 	return state.Secret(data), err
 }
 
+func (r *Ring) files() vfs.FS { return cmp.Or(r.FS, vfs.OS()) }
+
 // Key returns a key that this node has, or nil if its file is missing or corrupt.
 func (r *Ring) Key(id string) []byte {
-	if key, err := os.ReadFile(filepath.Join(r.Dir, filepath.Base(id))); err == nil && idOf(key) == id {
+	if key, err := vfs.ReadFile(r.files(), filepath.Join(r.Dir, filepath.Base(id))); err == nil && idOf(key) == id {
 		return key
 	}
 	return nil
@@ -127,14 +130,14 @@ func (r *Ring) Store(key []byte) error {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if err := os.Mkdir(r.Dir, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
+	if err := r.files().Mkdir(r.Dir, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
 	file := filepath.Join(r.Dir, idOf(key))
-	if err := vfs.WriteFileAtomic(vfs.OS(), file, key); err != nil {
+	if err := vfs.WriteSecret(r.files(), file, key); err != nil {
 		return err
 	}
-	return errors.Join(os.Chmod(file, 0o600), vfs.OS().SyncDir(filepath.Dir(r.Dir)))
+	return r.files().SyncDir(filepath.Dir(r.Dir))
 }
 
 // Maintain fetches the keys of the mirrors, and deletes those that none has used for unusedFor.
@@ -150,20 +153,20 @@ func (r *Ring) Maintain(ctx context.Context, mirrors []*state.Mirror, now time.T
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	files, err := os.ReadDir(r.Dir)
+	names, err := r.files().ReadDir(r.Dir)
 	if !errors.Is(err, fs.ErrNotExist) {
 		failure = errors.Join(failure, err)
 	}
 	unused := map[string]time.Time{}
-	for _, f := range files {
-		switch since, seen := r.unused[f.Name()]; {
-		case used[f.Name()]:
+	for _, name := range names {
+		switch since, seen := r.unused[name]; {
+		case used[name]:
 		case !seen:
-			unused[f.Name()] = now
+			unused[name] = now
 		case now.Sub(since) < unusedFor:
-			unused[f.Name()] = since
+			unused[name] = since
 		default:
-			failure = errors.Join(failure, os.Remove(filepath.Join(r.Dir, f.Name())))
+			failure = errors.Join(failure, r.files().Remove(filepath.Join(r.Dir, name)))
 		}
 	}
 	r.unused = unused

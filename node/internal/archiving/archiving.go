@@ -14,6 +14,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/archive/api"
 	"github.com/barnabas-mq/barnabas/internal/archive/tier"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/machine"
 	"github.com/barnabas-mq/barnabas/internal/memory"
 	"github.com/barnabas-mq/barnabas/node/config"
 	"github.com/barnabas-mq/barnabas/raftmeta"
@@ -28,6 +29,7 @@ const (
 // Deps holds the dependencies of Service. The functions are not called before the node starts.
 type Deps struct {
 	Config        config.Config
+	Machine       machine.Machine
 	Log           *slog.Logger
 	Cluster       *cluster.Cluster
 	Raft          *raftmeta.Node
@@ -61,7 +63,7 @@ func New(d Deps) (*Service, error) {
 	}
 	a, err := archive.New(archive.Config{
 		Settings: d.Config.ObjectStorage, MemoryLimit: int64(memory.Resolve(d.Config.MemoryLimit)), MaxPartitions: d.Config.Topics.MaxPartitions,
-		Raft: d.Raft, Source: d.Source, Call: s.callBroker, PlaceReplicas: d.PlaceReplicas, Log: d.Log.With("component", "archive"),
+		Machine: &d.Machine, Raft: d.Raft, Source: d.Source, Call: s.callBroker, PlaceReplicas: d.PlaceReplicas, Log: d.Log.With("component", "archive"),
 	})
 	if err != nil {
 		return nil, fmt.Errorf("object storage: %w", err)

@@ -60,6 +60,21 @@ func (g *FS) OpenRW(name string) (vfs.File, error) { return g.open(name, g.inner
 // Remove implements vfs.FS.
 func (g *FS) Remove(name string) error { return g.do(name, g.inner.Remove) }
 
+// RemoveDir implements vfs.FS.
+func (g *FS) RemoveDir(name string) error {
+	return g.do(name, func(name string) error { return g.inner.RemoveDir(name) })
+}
+
+// Link implements vfs.FS.
+func (g *FS) Link(oldname, name string) error {
+	return g.do(name, func(name string) error { return g.inner.Link(oldname, name) })
+}
+
+// Mkdir implements vfs.FS.
+func (g *FS) Mkdir(name string, perm fs.FileMode) error {
+	return g.do(name, func(name string) error { return g.inner.Mkdir(name, perm) })
+}
+
 // MkdirAll implements vfs.FS.
 func (g *FS) MkdirAll(name string) error { return g.do(name, g.inner.MkdirAll) }
 

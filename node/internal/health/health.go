@@ -83,7 +83,7 @@ type Monitor struct {
 
 // New registers RPC handlers, so it must be called before the cluster port starts.
 func New(d Deps) *Monitor {
-	hm := &Monitor{Deps: d, scanOutages: d.Parts.OutageScanner(), volatile: volatileLocations(d.Config)}
+	hm := &Monitor{Deps: d, scanOutages: d.Parts.OutageScanner(), volatile: volatileLocations(d.Dir.FS, d.Config)}
 	hm.Cluster.Handle(methodDisks, hm.handleDisks)
 	hm.Cluster.Handle(methodOffline, hm.handleOffline)
 	return hm

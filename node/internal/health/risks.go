@@ -9,6 +9,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/authorizer"
 	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/node/config"
 	"github.com/barnabas-mq/barnabas/node/internal/datadir"
 	"github.com/barnabas-mq/barnabas/node/internal/membership"
@@ -44,8 +45,11 @@ func (hm *Monitor) LogRisks(ctx context.Context) error {
 }
 
 // volatileLocations reports the data and backup directories whose content will not last.
-func volatileLocations(c config.Config) (risks []string) {
+func volatileLocations(fsys vfs.FS, c config.Config) (risks []string) {
 	check := func(key, dir string) {
+		if !vfs.IsReal(fsys, dir) { // the mount table of the process does not describe it
+			return
+		}
 		if why := datadir.Volatile(dir); why != "" {
 			risks = append(risks, fmt.Sprintf("data will not last: %s is %s. Back up or replicate what you need before you stop this node, then point %s at persistent storage", dir, why, key))
 		}

@@ -49,7 +49,7 @@ type Keys struct {
 // NewKeys registers RPC handlers, so it must be called before the cluster port starts.
 func NewKeys(d KeysDeps) *Keys {
 	mk := &Keys{KeysDeps: d}
-	mk.ring = &mirror.Keyring{Dir: filepath.Join(mk.Dir.Path, "mirror-keys"), Share: mk.share, Fetch: mk.fetch}
+	mk.ring = &mirror.Keyring{FS: mk.Dir.FS, Dir: filepath.Join(mk.Dir.Path, "mirror-keys"), Share: mk.share, Fetch: mk.fetch}
 	forMembers := func(method string, handle func(payload []byte) ([]byte, error)) {
 		mk.Cluster.Handle(method, func(_ context.Context, p cluster.Peer, payload []byte) ([]byte, error) {
 			if !peers.IsMember(mk.Raft.View(), p.Directory) {

@@ -20,6 +20,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/idle"
+	"github.com/barnabas-mq/barnabas/internal/machine"
 	"github.com/barnabas-mq/barnabas/internal/mirror/api"
 	"github.com/barnabas-mq/barnabas/mirror"
 	"github.com/barnabas-mq/barnabas/node/config"
@@ -41,6 +42,7 @@ const (
 
 // Deps holds the dependencies of Router.
 type Deps struct {
+	Network    machine.Network
 	Config     config.Config
 	Log        *slog.Logger
 	Cluster    *cluster.Cluster
@@ -88,7 +90,7 @@ func (mr *Router) Run(ctx context.Context, term id.Term) {
 	s := mirror.Start(ctx, mirror.Config{
 		View: mr.Raft.View, Progress: mr.mirrorProgress, Local: mr.Ports.Kafka(), Authorizer: mr.Authorizer != nil,
 		MaxPartitions: mr.Config.Topics.MaxPartitions, Log: mr.Log.With("component", "mirror"),
-		Keys: mr.Keys.ring, Credentials: mr.Keys.OpenCredentials,
+		Keys: mr.Keys.ring, Credentials: mr.Keys.OpenCredentials, Network: mr.Network,
 		Propose: func(ctx context.Context, cmd *statepb.Command) (*statepb.Result, error) {
 			res, err := mr.Raft.ProposeInTerm(ctx, term, cmd)
 			if err == nil && cmd.GetPromoteTopics() != nil { // a broker that lags would reject producers permanently

@@ -13,6 +13,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/lease"
+	"github.com/barnabas-mq/barnabas/internal/machine"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/partition/internal/task"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -39,6 +40,8 @@ type Env struct {
 	Call        func(ctx context.Context, to id.BrokerID, method string, payload []byte) ([]byte, error)
 
 	OpenCredentials func(context.Context, state.Secret) (state.Secret, error)
+	// Network connects to the sources of mirrors.
+	Network machine.Network
 
 	Remote         tier.Remote
 	Restorer       tier.Restorer

@@ -45,7 +45,7 @@ type session struct {
 }
 
 func openSession(ctx context.Context, l *link, m *state.Mirror) (*session, error) {
-	client, err := source.Opener(l.env.OpenCredentials).Dial(ctx, m)
+	client, err := source.Opener(l.env.OpenCredentials).DialOn(ctx, l.env.Network, m)
 	if err != nil {
 		return nil, err
 	}
@@ -204,7 +204,7 @@ func findRoute(t *kmsg.MetadataResponseTopic, tp id.TopicPartition, sourceID id.
 
 // forEach runs a job on each partition. It uses a client of its own, whose requests do not queue behind long polls.
 func (s *session) forEach(ctx context.Context, m *state.Mirror, sinks []*sink, parallel int, job func(*sink, *kafkaSource) error) {
-	client, dialErr := source.Opener(s.link.env.OpenCredentials).Dial(ctx, m)
+	client, dialErr := source.Opener(s.link.env.OpenCredentials).DialOn(ctx, s.link.env.Network, m)
 	if dialErr == nil {
 		defer client.Close()
 	}

@@ -3,6 +3,7 @@ package storage
 import (
 	"bytes"
 	"encoding/json"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"strings"
@@ -58,6 +59,39 @@ func TestVoteMigratesToBolt(t *testing.T) {
 	}
 	if p := storedVote(t, afterKill(t, dir)); !isVote(p, 7, "B") {
 		t.Errorf("after a kill: %+v", p)
+	}
+}
+
+// The power fails before each disk operation in turn. Only the vote in progress may be missing.
+func TestVoteInBoltSurvivesPowerCuts(t *testing.T) {
+	scratch := t.TempDir()
+	t.Setenv("TMPDIR", scratch)
+	mem, rng := vfs.NewMem(nil), rand.New(rand.NewPCG(1, 0))
+	var durable uint64
+	cutPower := func(op vfs.Op) error {
+		for i := 0; durable > 0 && i < 10; i++ {
+			b, err := openStateStore(mem.CrashClone(rng, vfs.Crash{Keep: float64(i) / 10, Torn: true}), "/")
+			rafttest.Must(t, err)
+			rafttest.Must(t, b.close())
+			if p := b.Load(); !isVote(p, durable, "A") && !isVote(p, durable+1, "A") {
+				t.Fatalf("before %v of %s, after the vote in term %d: %+v", op.Kind, op.Name, durable, p)
+			}
+		}
+		return nil
+	}
+	b, err := openStateStore(vfs.WithFaults(mem, cutPower), "/")
+	rafttest.Must(t, err)
+	defer func() { rafttest.Must(t, b.close()) }()
+	for term := uint64(1); term <= 4; term++ {
+		rafttest.Must(t, b.Update(func(p *Record) { p.HardState = HardState{term, term, []byte("A")} }))
+		durable = term
+		rafttest.Must(t, b.openStable())
+	}
+	if r, err := readStable(mem.CrashClone(rng, vfs.Crash{}), "/"+stableFile); err != nil || r.Term != durable {
+		t.Errorf("%s holds %+v, %v", stableFile, r, err)
+	}
+	if left, err := os.ReadDir(scratch); err != nil || len(left) > 0 {
+		t.Errorf("scratch files: %v, %v", left, err)
 	}
 }
 

@@ -15,14 +15,15 @@ import (
 	"github.com/minio/minio-go/v7/pkg/s3utils"
 
 	"github.com/barnabas-mq/barnabas/internal/archive/settings"
+	"github.com/barnabas-mq/barnabas/internal/machine"
 )
 
 var addressing = map[string]minio.BucketLookupType{"": minio.BucketLookupAuto, "path": minio.BucketLookupPath, "virtual": minio.BucketLookupDNS}
 
-func newBucket(s settings.Store) (_ *bucket, err error) {
+func newBucket(network machine.Network, s settings.Store) (_ *bucket, err error) {
 	l := s.Location
 	b := &bucket{name: l.Bucket, prefix: l.Prefix}
-	if b.transport, err = newTransport(s); err != nil {
+	if b.transport, err = newTransport(network, s); err != nil {
 		return nil, fmt.Errorf("object.storage.ca.file: %w", err)
 	}
 	if b.encryption, err = newEncryption(s); err != nil {
@@ -54,7 +55,7 @@ func newCore(endpoint string, options minio.Options) (*minio.Core, error) {
 }
 
 // newTransport uses HTTP/1.1, so parallel downloads do not share one connection's bandwidth or fate.
-func newTransport(s settings.Store) (*http.Transport, error) {
+func newTransport(network machine.Network, s settings.Store) (*http.Transport, error) {
 	config := &tls.Config{MinVersion: tls.VersionTLS12}
 	if s.CAFile != "" {
 		pem, err := os.ReadFile(s.CAFile)
@@ -67,7 +68,7 @@ func newTransport(s settings.Store) (*http.Transport, error) {
 		}
 	}
 	return &http.Transport{
-		Proxy: http.ProxyFromEnvironment, TLSClientConfig: config, TLSHandshakeTimeout: s.Timeout,
+		DialContext: machine.Dialer(network, 0, nil), Proxy: http.ProxyFromEnvironment, TLSClientConfig: config, TLSHandshakeTimeout: s.Timeout,
 		MaxIdleConnsPerHost: 64, IdleConnTimeout: 15 * time.Second, DisableCompression: true,
 	}, nil
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/archive/internal/store"
 	"github.com/barnabas-mq/barnabas/internal/archive/settings"
+	"github.com/barnabas-mq/barnabas/internal/machine"
 )
 
 const (
@@ -47,11 +48,11 @@ type Client struct {
 var _ store.Store = (*Client)(nil)
 
 // Open returns a client without contacting the store, so that a node can start during an outage.
-func Open(s settings.Store) (*Client, error) {
+func Open(m machine.Machine, s settings.Store) (*Client, error) {
 	if s.Location.Dir != "" {
-		return newClient(newDirectory(s.Location.Dir), s), nil
+		return newClient(newDirectory(m.FS, s.Location.Dir), s), nil
 	}
-	b, err := newBucket(s)
+	b, err := newBucket(m.Network, s)
 	if err != nil {
 		return nil, err
 	}

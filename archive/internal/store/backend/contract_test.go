@@ -15,6 +15,7 @@ import (
 	"github.com/barnabas-mq/barnabas/archive/internal/store"
 	"github.com/barnabas-mq/barnabas/archive/internal/store/storetest"
 	"github.com/barnabas-mq/barnabas/internal/archive/settings"
+	"github.com/barnabas-mq/barnabas/internal/machine"
 	"github.com/barnabas-mq/barnabas/internal/testtool/s3test"
 )
 
@@ -26,7 +27,7 @@ func open(t *testing.T, url string, changes ...func(*settings.Store)) *Client {
 	for _, change := range changes {
 		change(&s)
 	}
-	c, err := Open(s)
+	c, err := Open(machine.Local(), s)
 	must(t, err)
 	t.Cleanup(c.Close)
 	return c

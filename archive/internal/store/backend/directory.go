@@ -4,7 +4,6 @@ import (
 	"errors"
 	"io"
 	"io/fs"
-	"os"
 	"path"
 	"path/filepath"
 	"strings"
@@ -14,6 +13,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/archive/internal/store"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
 const (
@@ -23,17 +23,18 @@ const (
 
 var chunks = sync.Pool{New: func() any { return new([chunkBytes]byte) }}
 
-// directory stores each object as a file. It bypasses internal/vfs, whose stall detection would
-// take the broker out of service when a network mount hangs.
+// directory stores each object as a file. It bypasses stall detection, which would take the broker
+// out of service when a network mount hangs.
 type directory struct {
+	fs      vfs.FS
 	root    string
 	slots   chan struct{}
 	created atomic.Bool  // root has existed since Open
 	swept   atomic.Int64 // Unix time of the last removeAbandoned
 }
 
-func newDirectory(root string) *directory {
-	return &directory{root: root, slots: make(chan struct{}, maxFileCalls)}
+func newDirectory(fsys vfs.FS, root string) *directory {
+	return &directory{fs: vfs.Untracked(fsys), root: root, slots: make(chan struct{}, maxFileCalls)}
 }
 
 func (d *directory) path(key string) string { return filepath.Join(d.root, filepath.FromSlash(key)) }
@@ -67,14 +68,14 @@ func (d *directory) inRoot(f func() error) error {
 		return &store.Error{Class: store.ErrNoBucket, Err: err, Remedy: "create or mount the directory, or correct object.storage.url"}
 	}
 	if !d.created.Load() {
-		if err := createRoot(d.root); err != nil {
+		if err := d.createRoot(d.root); err != nil {
 			return missing(err)
 		}
 		d.created.Store(true)
 	}
 	err := f()
 	if err != nil {
-		if _, rootErr := os.Stat(d.root); errors.Is(rootErr, fs.ErrNotExist) {
+		if _, rootErr := d.fs.Stat(d.root); errors.Is(rootErr, fs.ErrNotExist) {
 			return missing(rootErr)
 		}
 	}
@@ -84,7 +85,7 @@ func (d *directory) inRoot(f func() error) error {
 func (d *directory) get(a *attempt, key string) ([]byte, error) {
 	var data []byte
 	err := d.call(a, func() (err error) {
-		data, err = os.ReadFile(d.path(key))
+		data, err = vfs.ReadFile(d.fs, d.path(key))
 		return err
 	})
 	if err != nil {
@@ -97,7 +98,7 @@ func (d *directory) readAt(a *attempt, key string, p []byte, offset int64) error
 	target := &loan{rest: p}
 	defer target.end()
 	return d.call(a, func() error {
-		f, err := os.Open(d.path(key))
+		f, err := d.fs.Open(d.path(key))
 		if err != nil {
 			return err
 		}
@@ -140,26 +141,26 @@ func (d *directory) list(a *attempt, prefix string, yield func(store.Object) boo
 
 // readDir returns the objects in dir that match prefix, and the directories that may hold more.
 func (d *directory) readDir(a *attempt, dir, prefix string) (objects []store.Object, subdirs []string, err error) {
-	entries, err := os.ReadDir(d.path(dir))
+	names, err := d.fs.ReadDir(d.path(dir))
 	if err != nil {
 		return nil, nil, err
 	}
-	for _, e := range entries {
-		key := path.Join(dir, e.Name())
+	for _, name := range names {
+		key := path.Join(dir, name)
 		matches := strings.HasPrefix(key, prefix)
-		if !matches && !strings.HasPrefix(prefix, key+"/") || strings.HasPrefix(e.Name(), ".") || key == "lost+found" {
+		if !matches && !strings.HasPrefix(prefix, key+"/") || strings.HasPrefix(name, ".") || key == "lost+found" {
 			continue
 		}
-		info, err := os.Stat(d.path(key))
+		info, err := d.fs.Stat(d.path(key))
 		a.progress()
 		switch {
 		case errors.Is(err, fs.ErrNotExist):
 		case err != nil:
 			return nil, nil, err
-		case info.IsDir():
+		case info.IsDir:
 			subdirs = append(subdirs, key)
 		case matches:
-			objects = append(objects, store.Object{Key: key, Size: info.Size(), Modified: info.ModTime()})
+			objects = append(objects, store.Object{Key: key, Size: info.Size, Modified: info.ModTime})
 		}
 	}
 	return objects, subdirs, nil

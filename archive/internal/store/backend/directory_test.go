@@ -12,12 +12,34 @@ import (
 	"github.com/barnabas-mq/barnabas/archive/internal/store"
 	"github.com/barnabas-mq/barnabas/internal/archive/settings"
 	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
 func TestDirectoryContract(t *testing.T) {
 	testContract(t, func(t *testing.T) store.Store {
 		return open(t, settings.FileURL(filepath.Join(t.TempDir(), "new", "back ups")))
 	})
+}
+
+func TestDirectoryContractInMemory(t *testing.T) {
+	testContract(t, func(t *testing.T) store.Store {
+		share := vfs.NewMem(nil)
+		must(t, share.MkdirAll("/share"))
+		c := newClient(newDirectory(vfs.WithMount(vfs.NewMem(nil), "/share", share), "/share/store"), settings.Store{Timeout: 5 * time.Minute})
+		t.Cleanup(c.Close)
+		return c
+	})
+}
+
+// An operator may move a part of the store to another disk.
+func TestDeleteSparesLinkedDirectories(t *testing.T) {
+	root := t.TempDir()
+	must(t, os.Symlink(t.TempDir(), filepath.Join(root, "moved")))
+	c := open(t, "file://"+root)
+	must(t, c.Put(t.Context(), "moved/a", nil))
+	must(t, c.Put(t.Context(), "moved/b", nil))
+	must(t, c.Delete(t.Context(), "moved/a"))
+	wantKeys(t, c, "", "moved/b")
 }
 
 func TestVanishedDirectoryIsNotAnEmptyStore(t *testing.T) {
@@ -51,7 +73,7 @@ func TestInterruptedUploadsAreHiddenAndRemoved(t *testing.T) {
 
 func TestHungMountBlocksBoundedThreads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d, release := newDirectory(t.TempDir()), make(chan struct{})
+		d, release := newDirectory(vfs.OS(), t.TempDir()), make(chan struct{})
 		defer close(release)
 		var blocked atomic.Int64
 		for range 2 * maxFileCalls {

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"io"
 	"io/fs"
-	"os"
 	"path"
 	"path/filepath"
 	"runtime"
@@ -14,6 +13,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/archive/internal/store"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
 const (
@@ -35,8 +35,8 @@ func (d *directory) put(a *attempt, key string, data []byte, exclusive bool) err
 		}
 		d.removeAbandoned()
 		temp := d.path(path.Join(incomingDir, rand.Text()))
-		defer os.Remove(temp)
-		if err := writeSynced(a, temp, source); err != nil {
+		defer d.fs.Remove(temp)
+		if err := d.writeSynced(a, temp, source); err != nil {
 			return err
 		}
 		return d.publish(a, temp, key, exclusive)
@@ -47,13 +47,13 @@ func (d *directory) put(a *attempt, key string, data []byte, exclusive bool) err
 	return err
 }
 
-func writeSynced(a *attempt, name string, source io.Reader) (err error) {
-	f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, fileMode)
+func (d *directory) writeSynced(a *attempt, name string, source io.Reader) (err error) {
+	f, err := d.fs.CreateNew(name, fileMode)
 	if err != nil {
 		return err
 	}
 	defer func() { err = cmp.Or(err, f.Close(), a.ctx.Err()) }()
-	if _, err := copyChunks(a, f, source); err != nil {
+	if _, err := copyChunks(a, vfs.NewWriter(f, 0), source); err != nil {
 		return err
 	}
 	return f.Sync()
@@ -64,9 +64,9 @@ func (d *directory) publish(a *attempt, temp, key string, exclusive bool) error 
 	if err := d.mkdirs(path.Dir(key)); err != nil {
 		return err
 	}
-	move := os.Rename
+	move := d.fs.Rename
 	if exclusive {
-		move = linkExclusive
+		move = d.linkExclusive
 	}
 	result := move(temp, d.path(key))
 	if result != nil && !errors.Is(result, store.ErrExists) {
@@ -76,7 +76,7 @@ func (d *directory) publish(a *attempt, temp, key string, exclusive bool) error 
 	for dir := key; dir != "."; {
 		dir = path.Dir(dir)
 		a.progress()
-		if err := syncDir(d.path(dir)); err != nil {
+		if err := d.syncDir(d.path(dir)); err != nil {
 			return err
 		}
 	}
@@ -84,8 +84,8 @@ func (d *directory) publish(a *attempt, temp, key string, exclusive bool) error 
 }
 
 // linkExclusive uses a hard link, which fails atomically if the name exists, also on NFS.
-func linkExclusive(temp, name string) error {
-	err := os.Link(temp, name)
+func (d *directory) linkExclusive(temp, name string) error {
+	err := d.fs.Link(temp, name)
 	switch {
 	case errors.Is(err, fs.ErrExist):
 		return &store.Error{Class: store.ErrExists}
@@ -98,14 +98,14 @@ func linkExclusive(temp, name string) error {
 // delete is durable, so that a recovery point cannot reappear after its objects were deleted.
 func (d *directory) delete(a *attempt, key string) error {
 	return d.call(a, func() error {
-		if err := os.Remove(d.path(key)); err != nil {
+		if err := d.fs.Remove(d.path(key)); err != nil {
 			return err
 		}
 		dir := path.Dir(key)
-		for dir != "." && syscall.Rmdir(d.path(dir)) == nil {
+		for dir != "." && d.fs.RemoveDir(d.path(dir)) == nil {
 			dir = path.Dir(dir)
 		}
-		return syncDir(d.path(dir))
+		return d.syncDir(d.path(dir))
 	})
 }
 
@@ -117,10 +117,11 @@ func (d *directory) removeAbandoned() {
 		return
 	}
 	d.swept.Store(now.Unix())
-	entries, _ := os.ReadDir(d.path(incomingDir))
-	for _, e := range entries {
-		if info, err := e.Info(); err == nil && now.Sub(info.ModTime()) > abandonedAfter {
-			_ = os.Remove(d.path(path.Join(incomingDir, e.Name())))
+	names, _ := d.fs.ReadDir(d.path(incomingDir))
+	for _, name := range names {
+		file := d.path(path.Join(incomingDir, name))
+		if info, err := d.fs.Stat(file); err == nil && now.Sub(info.ModTime) > abandonedAfter {
+			_ = d.fs.Remove(file)
 		}
 	}
 }
@@ -133,39 +134,34 @@ func (d *directory) mkdirs(dir string) error {
 	if err := d.mkdirs(path.Dir(dir)); err != nil {
 		return err
 	}
-	return mkdir(d.path(dir))
+	return d.mkdir(d.path(dir))
 }
 
-// createRoot is a durable os.MkdirAll.
-func createRoot(dir string) error {
+// createRoot is a durable MkdirAll.
+func (d *directory) createRoot(dir string) error {
 	parent := filepath.Dir(dir)
-	if _, err := os.Stat(dir); !errors.Is(err, fs.ErrNotExist) || parent == dir {
+	if _, err := d.fs.Stat(dir); !errors.Is(err, fs.ErrNotExist) || parent == dir {
 		return err
 	}
-	if err := createRoot(parent); err != nil {
+	if err := d.createRoot(parent); err != nil {
 		return err
 	}
-	if err := mkdir(dir); err != nil {
+	if err := d.mkdir(dir); err != nil {
 		return err
 	}
-	return syncDir(parent)
+	return d.syncDir(parent)
 }
 
-func mkdir(dir string) error {
-	if err := os.Mkdir(dir, dirMode); !errors.Is(err, fs.ErrExist) {
+func (d *directory) mkdir(dir string) error {
+	if err := d.fs.Mkdir(dir, dirMode); !errors.Is(err, fs.ErrExist) {
 		return err
 	}
 	return nil
 }
 
-func syncDir(dir string) error {
+func (d *directory) syncDir(dir string) error {
 	if runtime.GOOS == "windows" { // cannot sync directories
 		return nil
 	}
-	f, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	defer f.Close()
-	return f.Sync()
+	return d.fs.SyncDir(dir)
 }
