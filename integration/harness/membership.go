@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"os/exec"
+	"strings"
 
 	"github.com/barnabas-mq/barnabas/integration/proxy"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
@@ -86,7 +86,7 @@ func (c *Cluster) Voters() (voters, others []*Node) {
 	t := c.Nodes[0].t
 	t.Helper()
 	testtool.Eventually(t, StartLimit, func() error {
-		out, err := exec.Command(Binary(t, false), "cluster", "status", "-o", "json", "-b", c.Bootstrap()).Output()
+		out, err := CLI(context.Background(), "", "cluster", "status", "-o", "json", "-b", c.Bootstrap())
 		if err != nil {
 			return err
 		}
@@ -96,7 +96,7 @@ func (c *Cluster) Voters() (voters, others []*Node) {
 				Votes bool
 			}
 		}
-		if err := json.Unmarshal(out, &s); err != nil {
+		if err := json.NewDecoder(strings.NewReader(out[max(0, strings.IndexByte(out, '{')):])).Decode(&s); err != nil {
 			return err
 		}
 		voters, others = nil, nil

@@ -83,7 +83,7 @@ func (m *Machine) Mount(dirs []string) error {
 func (m *Machine) FS() vfs.FS {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return mounted{m.disks, m.dirs}
+	return mount(m.disks, m.dirs).FS
 }
 
 // Process returns the latest process, or nil.

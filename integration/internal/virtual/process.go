@@ -48,7 +48,7 @@ func (m *Machine) Start(cfg config.Config, invalid error, log io.WriteCloser) *P
 	ctx, cancel := context.WithCancel(context.Background())
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	p := &Process{machine: m, sockets: m.Host.Start(), files: mounted{m.disks, m.dirs}, log: log, cancel: cancel, done: make(chan struct{})}
+	p := &Process{machine: m, sockets: m.Host.Start(), files: mount(m.disks, m.dirs), log: log, cancel: cancel, done: make(chan struct{})}
 	m.process = p
 	m.world.runs.Go(func() {
 		err := invalid
@@ -70,7 +70,7 @@ func (m *Machine) Start(cfg config.Config, invalid error, log io.WriteCloser) *P
 
 func (p *Process) resources() machine.Machine {
 	return machine.Machine{
-		FS: vfs.WithFaults(p.files, p.beforeDiskOperation), Clock: processClock{p}, Network: firewall{p},
+		FS: vfs.WithFaults(p.files.FS, p.beforeDiskOperation), Clock: processClock{p}, Network: firewall{p},
 		DiskUsage: p.diskUsage, MountPoint: p.files.mountPoint,
 	}
 }
