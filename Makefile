@@ -141,8 +141,8 @@ race: ## run the unit tests with the race detector
 race-all: tools ## run the unit tests with the race detector, including those that need other programs
 	CGO_ENABLED=1 $(GO) test -race -count=1 -vet=off -timeout 60m -p 4 -skip '$(EXHAUSTIVE)' $(UNIT)
 
-planted-faults: ## check that the simulator finds all the planted faults within its reach
-	BARNABAS_LONG=1 $(GOTEST) -timeout 3h ./integration/plants
+planted-faults: ## check that a unit test finds each planted fault, and that the simulator finds those of durability
+	$(GOTEST) -timeout 3h ./integration/plants
 
 cross-compile: ## check that the broker compiles for macOS and Windows
 	GOOS=darwin $(GO) build $(UNOPTIMIZED) -o /dev/null ./cmd/barnabas
@@ -168,8 +168,8 @@ chaos: ## inject faults into a cluster under load and verify the results (SEED=1
 	$(if $(findstring backup,$(SCENARIO)),@tools/fetch.sh kafka-0.8.2.2 classes seaweedfs)
 	$(GO) run -ldflags '-X main.version=$(VERSION)' ./integration/chaos $(if $(SEED),-seed $(SEED)) $(if $(TIME),-time $(TIME)) $(if $(FAULTS),-faults $(FAULTS)) $(if $(SCENARIO),-scenario $(SCENARIO)) $(if $(RATE),-rate $(RATE)) $(if $(KAFKA),-kafka) $(if $(DISK),-disk $(DISK)) $(if $(SET),-set '$(SET)')
 
-simulate: ## run deterministic cluster simulations until an invariant fails (SEED=1 TIME=10m; FAULTS=3,8 selects faults of one seed)
-	$(GO) run ./integration/simulate $(if $(SEED),-seed $(SEED)) $(if $(TIME),-time $(TIME)) $(if $(FAULTS),-faults $(FAULTS))
+simulate: ## run clusters in virtual time under combined faults until a rule is broken (SEED=1 TIME=10m or VIRTUAL=10h; FAULTS=3,8 selects events of one seed; REPLAY=file, SET=key=value)
+	$(GO) run ./integration/simulate $(if $(SEED),-seed $(SEED)) $(if $(TIME),-time $(TIME)) $(if $(VIRTUAL),-virtual $(VIRTUAL)) $(if $(FAULTS),-faults $(FAULTS)) $(if $(REPLAY),-replay $(REPLAY)) $(if $(SET),-set '$(SET)')
 
 scenarios: tools ## run the full-length fault scenarios for groups, transactions and retention
 	BARNABAS_LONG=1 $(GO) run ./tools/gotest -timeout 60m -p 1 -run 'TestCoordinatorLost|TestClassicGroupLosesItsCoordinator|TestConsumerGroupLosesItsCoordinator|TestRollingMove|TestSessionsOverKilledLeaders|TestZombieCommit|TestThawedCoordinator|TestOldMember|TestCopiersUnderFaults|TestOutcomesOverKilledLeaders|TestRetentionKeepsItsBounds|TestHistories' ./integration/groups ./integration/failover ./integration/simulate

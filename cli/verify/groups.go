@@ -114,7 +114,7 @@ func (gs *groups) startMember(g *group, name string, opts ...kgo.Opt) error {
 	gs.readers.wg.Go(func() {
 		defer client.CloseAllowingRebalance()
 		for gs.readers.ctx.Err() == nil {
-			polled, cancel := context.WithTimeout(gs.readers.ctx, 200*time.Millisecond)
+			polled, cancel := context.WithTimeout(gs.readers.ctx, gs.paced(40))
 			fetches := client.PollFetches(polled)
 			fetches.EachError(func(_ string, _ int32, err error) {
 				if polled.Err() == nil {
@@ -165,7 +165,7 @@ func (gs *groups) startZKMember(g *group, id string, lifetime time.Duration) err
 	member := func() (*zkconsumer.Consumer, error) {
 		return zkconsumer.New(zkconsumer.Config{ZooKeeper: gs.o.ZooKeeper, Group: g.name, Topics: map[string]int{gs.recordsTopic: 1}, ID: id, FromStart: true,
 			Dial: gs.dialTimeout, Security: []kgo.Opt{kgo.Dialer(gs.o.Dial)},
-			AutoCommitInterval: time.Second, Log: gs.o.Log, Assigned: assigned, Handle: func(_ context.Context, _ int, rec *kgo.Record) error {
+			FetchWait: min(gs.paced(20), time.Second), AutoCommitInterval: max(gs.paced(10), time.Second), Log: gs.o.Log, Assigned: assigned, Handle: func(_ context.Context, _ int, rec *kgo.Record) error {
 				gs.ledger.got(1)
 				g.succeeded()
 				g.receive(recordOf(g.name+"-"+id, rec))

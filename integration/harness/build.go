@@ -82,6 +82,12 @@ func TaggedBinary(t testing.TB, tag string) string {
 	return buildOnce(t, "barnabas-"+tag, func(root, to string) { compile(t, root, "./cmd/barnabas", to, "-tags", tag) })
 }
 
+// Program builds a command of this tree, such as "./integration/simulate", and returns its path.
+func Program(t testing.TB, pkg string) string {
+	t.Helper()
+	return buildOnce(t, filepath.Base(pkg), func(root, to string) { compile(t, root, pkg, to) })
+}
+
 // replaySource is integration/replay, from the repository's root.
 var replaySource = filepath.Join("integration", "replay", "main.go")
 

@@ -4,24 +4,11 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
-	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
-
-// always lists the bugs that every run tests. The others need BARNABAS_LONG=1.
-var always = []string{"replaced-judges", "cut-at-mark", "leader-unsynced"}
-
-func TestPlantedBrokerCompiles(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it compiles the broker")
-	}
-	build(t, "./node")
-}
 
 func TestDirectivesDoNotDependOnTheCodeTheyChange(t *testing.T) {
 	const on = `enabledPlant == "p"`
@@ -45,44 +32,50 @@ func TestDirectivesDoNotDependOnTheCodeTheyChange(t *testing.T) {
 	}
 }
 
-// The simulator must detect each planted bug, which shows that its invariant checks can fail.
-func TestFindsPlantedFaults(t *testing.T) {
+// The simulator must detect these bugs, which shows that its checks can fail.
+func TestSimulatorFindsPlantedFaults(t *testing.T) {
 	if testing.Short() {
-		t.Skip("builds the simulator and runs many histories")
+		t.Skip("it builds the simulator and runs histories")
 	}
-	some := simulated
-	if os.Getenv("BARNABAS_LONG") == "" {
-		some = slices.DeleteFunc(slices.Clone(simulated), func(p plant) bool { return !slices.Contains(always, p.name) })
-	}
-	bin := build(t, "./integration/simulate")
-	found := regexp.MustCompile(`seed (\d+) breaks a rule`)
-	for _, p := range some {
-		t.Run(p.name, func(t *testing.T) {
-			cmd := exec.Command(bin, "-seed", "1", "-histories", "1000", "-whole")
-			cmd.Env = append(os.Environ(), "PLANT="+p.name)
-			begun := time.Now()
-			out, _ := cmd.CombinedOutput()
-			m := found.FindSubmatch(out)
-			if m == nil {
-				t.Fatalf("not found:\n%s", out[max(0, len(out)-1000):])
+	simulator := build(t, "build", "./integration/simulate")
+	for _, name := range []string{"leader-unsynced", "follower-unsynced"} {
+		t.Run(name, func(t *testing.T) {
+			cmd := exec.Command(simulator, "-seed", "1", "-histories", "10", "-whole")
+			cmd.Env = append(os.Environ(), "PLANT="+name, "BARNABAS_LOGS="+t.TempDir())
+			if out, _ := cmd.CombinedOutput(); !strings.Contains(string(out), "breaks a rule: durability") {
+				t.Errorf("not found:\n%s", out)
 			}
-			_, why, _ := strings.Cut(string(out), "BROKEN: ")
-			why, _, _ = strings.Cut(why, "\n")
-			t.Logf("in history %s, after %v: %s", m[1], time.Since(begun).Round(time.Millisecond), why)
 		})
 	}
 }
 
-// build compiles a package with all planted faults.
-func build(t *testing.T, pkg string) string {
+func TestUnitTestsFindEveryPlantedFault(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it builds the tests of many packages")
+	}
+	built := map[string]string{}
+	for _, p := range plants {
+		if built[p.pkg] == "" {
+			built[p.pkg] = build(t, "test -c -vet=off", "./"+p.pkg)
+		}
+		cmd := exec.Command(built[p.pkg], "-test.run", "^"+p.test+"$")
+		cmd.Dir, cmd.Env = filepath.Join(testtool.Root(t), p.pkg), append(os.Environ(), "PLANT="+p.name, "RAPID_NOFAILFILE=true")
+		if out, _ := cmd.CombinedOutput(); !strings.Contains(string(out), "--- FAIL: "+p.test) {
+			t.Errorf("%s does not find %s:\n%s", p.test, p.name, out)
+		}
+	}
+}
+
+// build runs a go subcommand that compiles a package with all planted faults.
+func build(t *testing.T, subcommand, pkg string) string {
 	root, dir := testtool.Root(t), t.TempDir()
 	file, err := overlay(root, dir)
 	if err != nil {
 		t.Fatal(err)
 	}
 	bin := filepath.Join(dir, "output")
-	cmd := exec.Command("go", "build", "-overlay", file, "-o", bin, pkg)
-	cmd.Dir = root
+	cmd := exec.Command("go", append(strings.Fields(subcommand), "-trimpath", "-ldflags=-s -w", "-overlay", file, "-o", bin, pkg)...)
+	cmd.Dir, cmd.Env = root, append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}

@@ -1,268 +1,201 @@
 package main
 
 import (
-	"fmt"
 	"slices"
+	"strings"
+	"sync"
+	"syscall"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/integration/harness"
+	"github.com/barnabas-mq/barnabas/internal/testtool/memnet"
 )
 
-// fault is a temporary failure in a history's plan.
+// fault is an event as it affects one node. Its mutable fields are guarded by run.mu.
 type fault struct {
-	number int // index in the seed's full plan
-	at     time.Duration
-	when   trigger // optional event to wait for after at
-	kind   string
-	who    int // machine number, or one of the placeholders below
-	other  int // peer, for faults between two machines
-	lasts  time.Duration
-	late   time.Duration // added latency, for delay faults
+	event
+	kind kind
+	node int
+
+	leaves       condition // may change while the fault lasts
+	began, ended time.Time // ended is zero while it lasts
 }
 
-const (
-	leads        = -1 - iota // the controller at injection time
-	triggerFirst             // the first of the trigger's two nodes
-	triggerSecond
-)
+func (f *fault) affects(node int) bool { return f.node == node || f.kind.hasPeer && f.Peer == node }
 
-func (f fault) String() string {
-	who, k := fmt.Sprintf("machine %d", f.who), kinds[f.kind]
-	other := fmt.Sprintf("machine %d", f.other)
-	switch f.who {
-	case leads:
-		who = "whoever leads the cluster"
-	case triggerFirst:
-		who, other = "the first", "the second"
-	case triggerSecond:
-		who, other = "the second", "the first"
-	}
-	if k.between {
-		who += " and " + other
-	}
-	if k.delays {
-		who += fmt.Sprintf(" by %v", f.late.Round(time.Millisecond))
-	}
-	if f.when != "" {
-		who += " when " + string(f.when)
-	}
-	return fmt.Sprintf("%3d  %8.3f s  %s %s, for %v", f.number, f.at.Seconds(), f.kind, who, f.lasts.Round(time.Millisecond))
+// overlaps reports whether the fault lasted at some time in [from, to].
+func (f *fault) overlaps(from, to time.Time) bool {
+	return !f.began.After(to) && (f.ended.IsZero() || !f.ended.Before(from))
 }
 
-// actor is what runs on a machine.
-type actor interface {
-	boot()
-	lose() // simulates a power failure
-	on() *machine
-}
-
-func (m *machine) on() *machine { return m }
-func (m *machine) lose()        { m.kill() }
-
-// kind is a type of fault. inject returns a function that ends the fault, or nil if it did not
-// apply.
-type kind struct {
-	between, delays bool // whether it uses fault.other and fault.late
-	inject          func(w *world, a actor, f *fault) (over func())
-}
-
-// kinds maps names to fault types. "cut off" drops all of a machine's traffic, "deafen" its inbound
-// and "mute" its outbound traffic. "part" partitions two machines from each other.
-var kinds = map[string]kind{
-	"kill": {inject: func(w *world, a actor, _ *fault) func() { return w.lose(func(o actor) bool { return o == a }) }},
-	"kill all nodes but": {inject: func(w *world, a actor, _ *fault) func() {
-		return w.lose(func(o actor) bool { _, node := o.(*node); return node && o != a })
-	}},
-	"freeze": {inject: func(_ *world, a actor, _ *fault) func() {
-		m := a.on()
-		if !m.up || m.stopped {
-			return nil
+// startFault begins an event on all its nodes at the same instant. The rest runs in wg.
+func (r *run) startFault(e event, wg *sync.WaitGroup) {
+	for _, f := range r.admit(e) {
+		n, until := r.cluster.Node(f.node), time.Now().Add(time.Duration(e.Lasts))
+		if f.node == e.Node {
+			until = until.Add(time.Duration(e.Extra))
 		}
-		m.stop()
-		process := m.process
-		return func() {
-			if m.up && m.process == process {
-				m.resume()
+		if f.kind.destructive { // before any other event
+			f.kind.begin(r, f, n)
+		}
+		wg.Go(func() {
+			defer r.release(f)
+			if f.kind.begin != nil && !f.kind.destructive {
+				f.kind.begin(r, f, n)
 			}
-		}
-	}},
-	"cut off": {inject: func(w *world, a actor, _ *fault) func() {
-		return w.cut(func(l link) bool { return l.from == a.on().number || l.to == a.on().number })
-	}},
-	"deafen": {inject: func(w *world, a actor, _ *fault) func() {
-		return w.cut(func(l link) bool { return l.to == a.on().number })
-	}},
-	"mute": {inject: func(w *world, a actor, _ *fault) func() {
-		return w.cut(func(l link) bool { return l.from == a.on().number })
-	}},
-	"part": {between: true, inject: func(w *world, a actor, f *fault) func() {
-		return w.cut(func(l link) bool { return l == link{a.on().number, f.other} || l == link{f.other, a.on().number} })
-	}},
-	"part one way": {between: true, inject: func(w *world, a actor, f *fault) func() {
-		return w.cut(func(l link) bool { return l == link{a.on().number, f.other} })
-	}},
-	"delay": {delays: true, inject: func(w *world, a actor, f *fault) func() {
-		return w.delay(f.late, func(l link) bool { return l.from == a.on().number })
-	}},
-	"delay what comes to": {delays: true, inject: func(w *world, a actor, f *fault) func() {
-		return w.delay(f.late, func(l link) bool { return l.to == a.on().number })
-	}},
-	"choke": {delays: true, inject: func(w *world, a actor, f *fault) func() { // delays inbound traffic, then also drops outbound from half-way
-		over, mute := w.delay(f.late, func(l link) bool { return l.to == a.on().number }), func() {}
-		w.after(f.lasts/2, func() { mute = w.cut(func(l link) bool { return l.from == a.on().number }) })
-		return func() { over(); mute() }
-	}},
-	"delay single messages of": {delays: true, inject: ofNodes(func(n *node, f *fault) func() {
-		return n.w.change(func(l link) bool {
-			return max(l.from, l.to) < len(n.w.cluster) && (l.from == n.number || l.to == n.number)
-		},
-			func(q *quality, by int) { q.stragglerDelay += time.Duration(by) * f.late })
-	})},
-	"delay the commands of":       slows(func(n *node) *time.Duration { return &n.slow.commands }),
-	"slow the log of":             slows(func(n *node) *time.Duration { return &n.slow.log }),
-	"slow the disk of":            slows(func(n *node) *time.Duration { return &n.slow.disk }),
-	"move the leaderships of":     {inject: ofNodes(moveLeaderships)},
-	"fill the disk of":            {inject: ofNodes(fillDisk)},
-	"fill all disks but that of":  {inject: ofNodes(fillOtherDisks)},
-	"slow all disks with that of": {delays: true, inject: ofNodes(slowAllDisks)},
-	"wipe":                        {inject: ofNodes(wipe)},
-}
-
-// ofNodes restricts a fault to brokers.
-func ofNodes(injectInto func(*node, *fault) func()) func(*world, actor, *fault) func() {
-	return func(_ *world, a actor, f *fault) func() {
-		if n, ok := a.(*node); ok {
-			return injectInto(n, f)
-		}
-		return nil
-	}
-}
-
-// slows returns a fault type that increases one of a node's injected delays.
-func slows(what func(*node) *time.Duration) kind {
-	return kind{delays: true, inject: ofNodes(func(n *node, f *fault) func() {
-		*what(n) += f.late
-		return func() { *what(n) -= f.late }
-	})}
-}
-
-// moveLeaderships moves a node's partition leaderships away and back, as an operator would. The
-// node is not fenced and keeps its lease.
-func moveLeaderships(n *node, _ *fault) (back func()) {
-	move := func(p int32, to id.BrokerID) bool {
-		l := n.w.controllerNode()
-		if l == nil || l.term.controller.Move(id.TopicPartition{Topic: topic, Partition: p}, to) != nil {
-			return false
-		}
-		l.term.wake()
-		return true
-	}
-	self, moved := id.BrokerID(n.number), []int32(nil)
-	for p, row := range n.w.rules.rows {
-		if row != nil && row.Leader == self && slices.ContainsFunc(row.ISR, func(b id.BrokerID) bool { return b != self && move(int32(p), b) }) {
-			moved = append(moved, int32(p))
-		}
-	}
-	return func() {
-		for _, p := range moved {
-			move(p, self)
-		}
-	}
-}
-
-// wipe erases a node's records and gives it a new directory ID. The metadata log stays, because the
-// Raft model cannot replace voters. Only one disk is lost at a time, and never that of the only
-// electable replica.
-func wipe(n *node, _ *fault) (over func()) {
-	w := n.w
-	if !n.up || n.self.Epoch == 0 || w.wiped != nil {
-		return nil
-	}
-	for p, row := range w.rules.rows {
-		if row == nil || row.HasCommitted(id.BrokerID(n.number)) && len(row.ISR)+len(row.Eligible) < minISR {
-			return nil
-		}
-		if l := n.replicas[p].leads; row.Leader == id.BrokerID(n.number) && (l == nil || l.pendingISR != nil) {
-			return nil // it may be about to become the only electable replica
-		}
-	}
-	n.lose()
-	n.newDisk()
-	w.wiped = n
-	return n.boot
-}
-
-// refilled reports whether a wiped node is back in the ISR of all its partitions.
-func (n *node) refilled() bool {
-	b, r := id.BrokerID(n.number), &n.w.rules
-	return n.knownTo(r.newest) && !slices.ContainsFunc(r.rows[:], func(p *state.Partition) bool { return slices.Contains(p.Replicas, b) && !slices.Contains(p.ISR, b) })
-}
-
-func (w *world) inject(f fault) {
-	var a actor
-	if f.who != leads {
-		a = w.actors[f.who]
-	} else if n := w.controllerNode(); n != nil {
-		a = n
-	}
-	if a == nil || a.on().number == f.other && kinds[f.kind].between {
-		return
-	}
-	w.logf("fault %d: %s %s", f.number, f.kind, a.on().name)
-	if over := kinds[f.kind].inject(w, a, &f); over != nil {
-		w.after(f.lasts, func() {
-			w.logf("fault %d is over", f.number)
-			over()
+			r.sleep(time.Until(until))
+			if f.kind.end != nil {
+				f.kind.end(r, f, n)
+			}
 		})
 	}
 }
 
-// controllerNode returns a running node that acts as controller, or nil.
-func (w *world) controllerNode() *node {
-	for _, n := range w.cluster {
-		if n.up && !n.stopped && n.term != nil {
-			return n
+// admit injects an event on those of its nodes that are members and that no other event occupies.
+func (r *run) admit(e event) (admitted []*fault) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	k := kinds[e.Kind]
+	for _, node := range r.members {
+		occupied := slices.ContainsFunc(r.active, func(other *fault) bool {
+			secondBridge := k.hasPeer && other.kind.hasPeer // the oracle allows for one
+			return secondBridge || other.node == node && k.uses != nothing && other.kind.uses == k.uses
+		})
+		if (e.All || node == e.Node) && !occupied && (!k.hasPeer || node != e.Peer) {
+			admitted = append(admitted, &fault{event: e, kind: k, node: node, leaves: k.leaves, began: time.Now()})
 		}
 	}
-	return nil
-}
-
-// lose powers off the selected machines and returns a function that restarts them.
-func (w *world) lose(which func(actor) bool) (over func()) {
-	var lost []actor
-	for _, a := range w.actors {
-		if a.on().up && which(a) {
-			a.lose()
-			lost = append(lost, a)
-		}
+	if admitted == nil {
+		return nil
 	}
-	return func() {
-		for _, a := range lost {
-			a.boot()
-		}
+	r.logf("begins: %v", e)
+	r.active, r.past = append(r.active, admitted...), append(r.past, admitted...)
+	r.applyLocked(k.bound)
+	if e.Kind == "reject" {
+		r.load.AllowStaleOffsets(staleWindow)
 	}
+	return admitted
 }
 
-func (w *world) cut(which func(link) bool) (over func()) {
-	return w.change(which, func(q *quality, by int) { q.cuts += by })
+func (r *run) release(f *fault) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.logf("ends: %s on node %d", f.Kind, f.node)
+	f.ended = time.Now()
+	r.active = slices.DeleteFunc(r.active, func(other *fault) bool { return other == f })
+	r.applyLocked(f.kind.bound)
 }
 
-func (w *world) delay(late time.Duration, which func(link) bool) (over func()) {
-	return w.change(which, func(q *quality, by int) { q.late += time.Duration(by) * late })
-}
-
-// change degrades the selected links and returns a function that restores them.
-func (w *world) change(which func(link) bool, change func(q *quality, by int)) (over func()) {
-	all := func(by int) {
-		for from := range w.links {
-			for to := range w.links[from] {
-				if from != to && which(link{from, to}) {
-					change(&w.links[from][to], by)
-				}
+// applyLocked makes the machines, the links and the oracle match the active faults. The cluster has
+// bound to adapt.
+func (r *run) applyLocked(bound time.Duration) {
+	for _, n := range r.cluster.Nodes {
+		var faults, rejected []string
+		for _, f := range r.active {
+			if f.node == n.ID && f.kind.inject != "" {
+				faults = append(faults, strings.ReplaceAll(f.kind.inject, "DELAY", f.Delay.String()))
+			}
+			if f.node == n.ID && f.Dir > 0 {
+				faults = append(faults, "dir="+r.dirs[n.ID][f.Dir-1])
 			}
 		}
+		for _, peer := range r.cluster.Nodes {
+			var link memnet.Link
+			for _, f := range r.active {
+				switch {
+				case peer == n:
+				case f.kind.link != nil:
+					f.kind.link(f, n.ID, peer.ID, &link)
+				case f.Kind == "reject" && either(f, n.ID, peer.ID):
+					rejected = append(rejected, r.peerAddrs[peer.ID])
+					r.world.Net.Reset(n.Machine().Host, peer.Machine().Host)
+				}
+			}
+			r.world.Net.Change(n.Machine().Host, peer.Machine().Host, func(l *memnet.Link) { *l = link })
+		}
+		n.Strike(strings.Join(append(faults, "reject="+strings.Join(rejected, ",")), "\n"))
 	}
-	all(1)
-	return func() { all(-1) }
+	r.allowLocked(bound)
+}
+
+// allowLocked updates the oracle, and suspends the availability check for bound.
+func (r *run) allowLocked(bound time.Duration) {
+	if until := time.Now().Add(bound); until.After(r.adaptedBy) {
+		r.adaptedBy = until
+	}
+	r.oracle.update(time.Now(), r.conditionLocked, r.Config.Dirs)
+}
+
+// conditionLocked implements conditions. A fault of the first log directory affects the whole node.
+func (r *run) conditionLocked(node, dir int) (worst condition) {
+	for _, f := range r.active {
+		switch {
+		case !f.affects(node):
+		case f.Dir == 0 || f.Dir == dir:
+			worst = max(worst, f.leaves)
+		case f.Dir == 1:
+			worst = max(worst, min(f.leaves, suspect))
+		case f.leaves == slow: // a broker is demoted as a whole
+			worst = max(worst, slow)
+		}
+	}
+	if r.repairing == node {
+		worst = max(worst, suspect)
+	}
+	return worst
+}
+
+func (r *run) kill(_ *fault, n *harness.Node) { n.Kill() }
+
+func (r *run) powerOff(_ *fault, n *harness.Node) {
+	n.Machine().Process().PowerOff()
+	n.Kill()
+}
+
+// stopLimit exceeds every timeout of a controlled shutdown.
+const stopLimit = 2 * time.Minute
+
+func (r *run) stop(f *fault, n *harness.Node) {
+	err := n.Machine().Process().Stop(stopLimit)
+	n.Kill()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if err != nil && !r.hadFaultLocked(f.began.Add(-exitWindow), func(other *fault) bool { return other.node == n.ID && other.kind.uses == disks && other.leaves > slow }) {
+		r.violate("clean stop", "node %d did not shut down cleanly: %v", n.ID, err)
+	}
+	f.leaves = stopped
+	r.allowLocked(f.kind.bound)
+}
+
+func (r *run) start(_ *fault, n *harness.Node) { n.Start() }
+
+// The node may have exited after a disk fault, so the errors of these two mean nothing.
+func (r *run) freeze(_ *fault, n *harness.Node) { _ = n.Machine().Process().Signal(syscall.SIGSTOP) }
+func (r *run) thaw(_ *fault, n *harness.Node)   { _ = n.Machine().Process().Signal(syscall.SIGCONT) }
+
+// hadFaultLocked reports whether a selected fault has lasted at some time since then.
+func (r *run) hadFaultLocked(since time.Time, selected func(*fault) bool) bool {
+	return slices.ContainsFunc(r.past, func(f *fault) bool { return selected(f) && f.overlaps(since, time.Now()) })
+}
+
+// exitWindow is how long after a disk fault a node may still exit because of it.
+const exitWindow = 30 * time.Second
+
+// supervise restarts a node that exited because of its first disk, as a service manager would. Any
+// other exit is a violation.
+func (r *run) supervise() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, node := range r.members {
+		n := r.cluster.Node(node)
+		if slices.ContainsFunc(r.active, func(f *fault) bool { return f.node == node && f.kind.uses == process }) || n.Alive() {
+			continue
+		}
+		if !r.hadFaultLocked(time.Now().Add(-exitWindow), func(f *fault) bool { return f.node == node && f.kind.mayExit && f.Dir <= 1 }) {
+			r.violate("exit", "node %d exited:%s", node, n.Log(1))
+			return
+		}
+		r.logf("node %d exited, and is started again", node)
+		n.Start()
+	}
 }

@@ -1,25 +1,10 @@
-// Command simulate is a deterministic cluster simulator. It runs random fault histories on a
-// simulated network, disks and clocks until an invariant is violated. `make simulate` runs it.
+// Command simulate runs whole clusters in virtual time, under random combinations of faults and
+// operations, until a rule is broken. `make simulate` runs it, and docs/TESTING.md lists the rules.
 //
-// The decision logic is the broker's own: raftmeta/state, raftmeta/controller,
-// groupcoord/coordinator, internal/lease, partition/replication and partition/log. The concurrent
-// code around those packages is modelled here as events. All events run on one goroutine and all
-// randomness comes from the seed, so every history can be replayed exactly.
-//
-// A history (history.go, plan.go, faults.go) runs in a world, which holds the event queue and the
-// machines. A machine runs a node or a client. A node is a broker, with a Raft model, partition
-// replicas and, on the Raft leader, a term that runs the controller and group coordinator. An
-// incarnation is one registration of a broker, identified by its broker epoch. The clients are
-// idempotent producers with ZooKeeper sessions (client), consumers in one group (member,
-// oldConsumer) and transactional producers (writer).
-//
-// rules.go checks client guarantees, defences.go internal invariants, and committed.go
-// transactions. A record is promised once it is acknowledged or visible to consumers.
-//
-// A report is a broker's heartbeat to the Raft leader, and a row is an entry of the metadata. A
-// fetch gate briefly delays responses to a connection that seems to belong to an outgoing partition
-// owner (groupcoord/fetchgate). A bystander is a reader outside the group that a gate can mistake
-// for a member. Comments that start with "plant:" define deliberate bugs for integration/plants.
+// A seed draws a history (draw.go): a configuration and some episodes of overlapping events
+// (kinds.go). A run (run.go) injects them while the workloads of `make chaos` and the probes use the
+// cluster. The oracle derives from the events what must work. checks.go compares that with what
+// clients see and with what the nodes report, and audit.go checks safety at the end.
 package main
 
 import (
@@ -29,57 +14,77 @@ import (
 	"math/rand/v2"
 	"os"
 	"os/signal"
-	"slices"
-	"strconv"
+	"path/filepath"
+	"runtime"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 )
 
+// options holds the command line.
+type options struct {
+	seed            uint64
+	seeded          bool
+	real, virtual   time.Duration
+	histories, jobs int
+	events, replay  string
+	whole, keepOn   bool
+	settings        map[string]string
+}
+
 func main() {
-	seed := flag.Uint64("seed", rand.Uint64()>>32, "seed of the first history; later histories use consecutive seeds")
-	total := flag.Duration("time", time.Minute, "how long to run, such as 90s or 10m")
-	faults := flag.String("faults", "", "run only the seed's history, with only these fault numbers, such as 3,8")
-	most := flag.Int("histories", 0, "number of histories to run; overrides -time")
-	whole := flag.Bool("whole", false, "print a failing history without shrinking it")
+	if os.Getenv(workerVariable) != "" {
+		work()
+	}
+	o := parseFlags()
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	var passed bool
+	if o.events != "" || o.replay != "" {
+		passed = o.playOne(ctx)
+	} else {
+		passed = o.explore(ctx)
+	}
+	switch {
+	case !passed:
+		os.Exit(1)
+	case ctx.Err() != nil:
+		os.Exit(130)
+	}
+}
+
+func parseFlags() options {
+	o := options{settings: map[string]string{}}
+	flag.Uint64Var(&o.seed, "seed", rand.Uint64()>>32, "seed of the first history; later histories use consecutive seeds")
+	flag.DurationVar(&o.real, "time", time.Minute, "how long to start histories, such as 90s or 10m")
+	flag.DurationVar(&o.virtual, "virtual", 0, "how much virtual time to simulate, such as 10h; overrides -time")
+	flag.IntVar(&o.histories, "histories", 0, "number of histories to run; overrides -time")
+	flag.IntVar(&o.jobs, "jobs", runtime.GOMAXPROCS(0), "number of histories that run at once")
+	flag.StringVar(&o.events, "faults", "", "run only the seed's history, with only these event numbers, such as 3,8")
+	flag.StringVar(&o.replay, "replay", "", "run only the history in this file")
+	flag.BoolVar(&o.whole, "whole", false, "print a failing history without shrinking it")
+	flag.BoolVar(&o.keepOn, "continue", false, "list every failing seed instead of stopping at the first")
+	flag.Func("set", "broker settings, such as 'flush.on.ack=false', separated by spaces", func(list string) error {
+		for setting := range strings.FieldsSeq(list) {
+			key, value, found := strings.Cut(setting, "=")
+			if o.settings[key] = value; !found {
+				return fmt.Errorf("%q is not key=value", setting)
+			}
+		}
+		return nil
+	})
 	flag.Parse()
-	seeded := false
-	flag.Visit(func(f *flag.Flag) { seeded = seeded || f.Name == "seed" })
+	flag.Visit(func(f *flag.Flag) { o.seeded = o.seeded || f.Name == "seed" })
 	switch {
 	case flag.NArg() > 0:
 		usageError("unexpected argument %q: separate list items with commas, without spaces", flag.Arg(0))
-	case *total <= 0 || *most < 0:
-		usageError("-time must be positive, and -histories must not be negative")
-	case *faults != "" && !seeded:
-		usageError("FAULTS selects faults of one history, so it requires SEED")
-	case *faults != "":
-		h, err := draw(*seed).chosen(*faults)
-		if err != nil {
-			usageError("%v", err)
-		}
-		replayAndExit(h)
+	case o.real <= 0 || o.jobs <= 0 || o.histories < 0 || o.virtual < 0:
+		usageError("-time and -jobs must be positive, and -histories and -virtual must not be negative")
+	case o.events != "" && !o.seeded && o.replay == "":
+		usageError("FAULTS selects events of one history, so it requires SEED")
 	}
-	fmt.Fprintf(os.Stderr, "playing from seed %d on; Ctrl-C ends it earlier\n", *seed)
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	context.AfterFunc(ctx, stop) // a second signal ends a history that hangs
-	begun, played := time.Now(), 0
-	for ; ctx.Err() == nil && (played < *most || *most == 0 && time.Since(begun) < *total); played++ {
-		h := draw(*seed + uint64(played))
-		if h.play().violation != "" {
-			stop()
-			fmt.Printf("seed %d breaks a rule\n", h.seed)
-			if !*whole {
-				fmt.Println("looking for a shorter history that does")
-				h = h.shrink()
-			}
-			replayAndExit(h)
-		}
-	}
-	simulated := time.Duration(played) * (faultPeriod + maxFaultDuration + recoveryPeriod)
-	fmt.Printf("%d histories from seed %d on, %.1f hours of a cluster's life in %v: no rule was broken\n", played, *seed, simulated.Hours(), time.Since(begun).Round(time.Second))
-	if ctx.Err() != nil {
-		os.Exit(130)
-	}
+	return o
 }
 
 func usageError(format string, args ...any) {
@@ -87,35 +92,154 @@ func usageError(format string, args ...any) {
 	os.Exit(2)
 }
 
-// chosen keeps the faults in a comma-separated list of numbers.
-func (h history) chosen(list string) (history, error) {
-	var numbers []int
-	for s := range strings.SplitSeq(list, ",") {
-		n, err := strconv.Atoi(s)
-		if err != nil || !slices.ContainsFunc(h.faults, func(f fault) bool { return f.number == n }) {
-			return h, fmt.Errorf("seed %d has no fault %q: its faults have the numbers 0 to %d", h.seed, s, len(h.faults)-1)
-		}
-		numbers = append(numbers, n)
+// configured adds the settings of the command line.
+func (o options) configured(h history) history {
+	if len(o.settings) > 0 {
+		h.Config.Settings = o.settings
 	}
-	return h.only(numbers), nil
+	return h
 }
 
-// replayAndExit runs a history, prints its log, and exits with status 1 on a violation, otherwise
-// 0.
-func replayAndExit(h history) {
-	w := h.play()
-	fmt.Printf("%d nodes, with the numbers from 0 on; then %d clients, %d members of a group, %d writers in transactions, and %d old consumers\n", h.nodes, clients, members, writers, oldConsumers)
-	for _, f := range h.faults {
-		fmt.Println(f)
+// mustExecute returns false if ctx has ended.
+func mustExecute(ctx context.Context, h history) (outcome, bool) {
+	result, err := execute(ctx, h)
+	if err != nil && ctx.Err() == nil {
+		usageError("cannot run a history: %v", err)
 	}
-	fmt.Println()
-	for _, line := range w.lines {
-		fmt.Println(line)
+	return result, err == nil
+}
+
+func (o options) playOne(ctx context.Context) (passed bool) {
+	h, err := draw(o.seed), error(nil)
+	if o.replay != "" {
+		var text []byte
+		if text, err = os.ReadFile(o.replay); err == nil {
+			h, err = decode(string(text))
+		}
 	}
-	if w.violation == "" {
-		fmt.Println("\nno rule was broken")
-		os.Exit(0)
+	if err == nil && o.events != "" {
+		h, err = h.chosen(o.events)
 	}
-	fmt.Printf("\n%s\nthe same again: %s\n", w.violation, h.replayCommand())
-	os.Exit(1)
+	if err != nil {
+		usageError("%v", err)
+	}
+	h = o.configured(h)
+	result, finished := mustExecute(ctx, h)
+	fmt.Printf("%v\n\n%s\n", h, result.output)
+	if result.Violation != nil {
+		fmt.Println("logs:", result.logs)
+	} else if finished {
+		fmt.Println("no rule was broken")
+	}
+	return result.Violation == nil
+}
+
+// failure is a history that broke a rule.
+type failure struct {
+	history
+	outcome
+}
+
+func (o options) explore(ctx context.Context) (passed bool) {
+	fmt.Fprintf(os.Stderr, "playing from seed %d on; Ctrl-C ends it earlier\n", o.seed)
+	var (
+		mu              sync.Mutex
+		started, played int
+		simulated       time.Duration
+		failures        []failure
+		wg              sync.WaitGroup
+	)
+	began := time.Now()
+	searching, stop := context.WithCancel(ctx)
+	defer stop()
+	next := func() (h history, more bool) {
+		mu.Lock()
+		defer mu.Unlock()
+		switch more = time.Since(began) < o.real; {
+		case o.histories > 0:
+			more = started < o.histories
+		case o.virtual > 0:
+			more = simulated < o.virtual
+		}
+		started++
+		return o.configured(draw(o.seed + uint64(started-1))), more
+	}
+	for range o.jobs {
+		wg.Go(func() {
+			for h, more := next(); more; h, more = next() {
+				result, finished := mustExecute(searching, h)
+				if !finished {
+					return
+				}
+				mu.Lock()
+				played, simulated = played+1, simulated+result.Virtual
+				if result.Violation != nil {
+					fmt.Printf("seed %d breaks a rule: %v\n", h.Seed, result.Violation)
+					if failures = append(failures, failure{h, result}); !o.keepOn {
+						stop()
+					} else {
+						fmt.Println("  history and logs:", failures[len(failures)-1].save())
+					}
+				}
+				mu.Unlock()
+			}
+		})
+	}
+	wg.Wait()
+	fmt.Printf("%d histories from seed %d on, %.1f virtual hours in %v: ", played, o.seed, simulated.Hours(), time.Since(began).Round(time.Second))
+	if failures == nil {
+		fmt.Println("no rule was broken")
+		return true
+	}
+	fmt.Printf("%d broke a rule\n", len(failures))
+	if !o.keepOn {
+		o.explain(ctx, failures[0])
+	}
+	return false
+}
+
+// repeats is how often a minimized history is run again, to tell how reliably it fails.
+const repeats = 5
+
+// explain minimizes a failure and prints it.
+func (o options) explain(ctx context.Context, f failure) {
+	again := func(h history) bool {
+		result, _ := mustExecute(ctx, h)
+		if result.Violation == nil || result.Violation.Rule != f.Violation.Rule {
+			result.discard()
+			return false
+		}
+		f.discard()
+		f = failure{h, result}
+		return true
+	}
+	failed := 0
+	if !o.whole {
+		fmt.Println("looking for a shorter history that does")
+		shrink(f.history, again)
+		for range repeats {
+			if again(f.history) {
+				failed++
+			}
+		}
+	}
+	fmt.Printf("\n%v\n\n%s\n", f.history, f.output)
+	if !o.whole && ctx.Err() == nil {
+		fmt.Printf("this history failed again in %d of %d runs\n", failed, repeats)
+	}
+	fmt.Printf("the same again: make simulate REPLAY=%s\n", f.save())
+	fmt.Println("to keep it as a regression test, copy that file to integration/simulate/testdata; the logs of the nodes are beside it")
+}
+
+// save writes the history and its timeline beside the logs, and returns the path of the history.
+func (f failure) save() string {
+	file := filepath.Join(f.logs, "history.json")
+	err := os.WriteFile(file, []byte(f.encode()), 0o644)
+	if err == nil {
+		err = os.WriteFile(filepath.Join(f.logs, "timeline.txt"), fmt.Appendf(nil, "%v\n\n%s", f.history, f.output), 0o644)
+	}
+	if err != nil {
+		usageError("%v", err)
+	}
+	return file
 }

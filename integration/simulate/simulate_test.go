@@ -2,51 +2,116 @@ package main
 
 import (
 	"os"
+	"os/exec"
+	"path/filepath"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/barnabas-mq/barnabas/integration/harness"
 )
 
-// TestHistories uses fixed seeds, so that it does not fail at random. `make simulate` tries new ones.
-func TestHistories(t *testing.T) {
-	const sideBySide = 2
-	histories := uint64(64)
-	if os.Getenv("BARNABAS_LONG") != "" {
-		histories = 190 // about two CPU minutes
-	}
+// simulate runs the program, which is built without the race detector because that would make a
+// history take minutes.
+func simulate(t *testing.T, args ...string) (string, error) {
 	if testing.Short() {
-		histories = 4
+		t.Skip("it builds and runs whole clusters")
 	}
-	for first := range uint64(sideBySide) {
-		t.Run("", func(t *testing.T) {
-			t.Parallel()
-			for seed := first; seed < histories; seed += sideBySide {
-				if w := draw(seed).play(); w.violation != "" {
-					t.Fatalf("%s\n%s\nto reproduce and shrink: make simulate SEED=%d", strings.Join(w.lines[max(0, len(w.lines)-40):], "\n"), w.violation, seed)
-				}
+	cmd := exec.Command(harness.Program(t, "./integration/simulate"), args...)
+	cmd.Env = append(os.Environ(), "BARNABAS_LOGS="+t.TempDir())
+	out, err := cmd.CombinedOutput()
+	return string(out), err
+}
+
+// TestHistories uses fixed seeds. `make simulate` tries new ones.
+func TestHistories(t *testing.T) {
+	histories := "2"
+	if os.Getenv("BARNABAS_LONG") != "" {
+		histories = "20"
+	}
+	if out, err := simulate(t, "-seed", "1", "-histories", histories, "-whole"); err != nil {
+		t.Errorf("%v\n%s", err, out)
+	}
+}
+
+// Each file in testdata is a history that once broke a rule.
+func TestKeptHistories(t *testing.T) {
+	files, _ := filepath.Glob("testdata/*.json")
+	if len(files) == 0 {
+		t.Fatal("there are no histories in testdata")
+	}
+	for _, file := range files {
+		t.Run(filepath.Base(file), func(t *testing.T) {
+			if out, err := simulate(t, "-replay", file); err != nil {
+				t.Errorf("%v\n%s", err, out)
 			}
 		})
 	}
 }
 
-// A seed reproduces exactly the same events.
-func TestSeedReplays(t *testing.T) {
-	for seed := range uint64(3) {
-		a, b := draw(seed).play(), draw(seed).play()
-		if a.events != b.events || !slices.Equal(a.lines, b.lines) || !slices.Equal(a.rules.hashes, b.rules.hashes) {
-			t.Fatalf("seed %d: %d events, then %d", seed, a.events, b.events)
+func TestUnsyncedAcksAreFoundLost(t *testing.T) {
+	h := history{Seed: 1, Config: config{Nodes: 3, Voters: 3, Dirs: 1, Shapes: []shape{{3, 2}}},
+		Events: []event{{Kind: "power", All: true, Node: 1, Lasts: 1e9}, {Number: 1, Kind: "power", All: true, Node: 1, At: 15e9, Lasts: 1e9}}}
+	file := filepath.Join(t.TempDir(), "history.json")
+	if err := os.WriteFile(file, []byte(h.encode()), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	if out, err := simulate(t, "-replay", file, "-set", "flush.on.ack=false"); err == nil || !strings.Contains(out, "BROKEN: ") {
+		t.Errorf("%v\n%s", err, out)
+	}
+}
+
+func TestSeedsDrawEveryKindAndSurviveEncoding(t *testing.T) {
+	drawn := map[string]bool{}
+	for seed := range uint64(200) {
+		h := draw(seed)
+		if again, err := decode(h.encode()); err != nil || !reflect.DeepEqual(again, draw(seed)) {
+			t.Fatalf("seed %d: %v\n%v\n%v", seed, err, h, again)
+		}
+		for _, e := range h.Events {
+			drawn[e.Kind] = true
+		}
+	}
+	for name := range kinds {
+		if !drawn[name] {
+			t.Errorf("no seed draws %s", name)
 		}
 	}
 }
 
-// An unknown fault number is an error. Ignoring it would make the replay pass misleadingly.
-func TestOnlyFaultsOfTheSeedAreChosen(t *testing.T) {
-	if h, err := draw(1).chosen("0,2"); err != nil || len(h.faults) != 2 {
-		t.Errorf("%v, %v", h.faults, err)
+// Ignoring a mistake would make a replay pass misleadingly.
+func TestUnknownEventsAreRefused(t *testing.T) {
+	if h, err := draw(1).chosen("0,2"); err != nil || len(h.Events) != 2 {
+		t.Errorf("%v, %v", h.Events, err)
 	}
 	for _, list := range []string{"999", "0,-1", "kill", "0,"} {
 		if _, err := draw(1).chosen(list); err == nil {
 			t.Errorf("%s was accepted", list)
+		}
+	}
+	for _, edit := range [][2]string{{`"kind":"`, `"kind":"no-`}, {`"lasts"`, `"last"`}, {`"node":`, `"node":9`}, {`"dirs":`, `"dirs":-`}} {
+		if _, err := decode(strings.Replace(draw(1).encode(), edit[0], edit[1], 1)); err == nil {
+			t.Errorf("%s was accepted", edit[1])
+		}
+	}
+}
+
+func TestShrinkKeepsOnlyWhatMatters(t *testing.T) {
+	h := draw(3)
+	last := len(h.Events) - 1
+	for _, needed := range [][]int{{last}, {last - 1, last}, {0, last}} {
+		numbers := func(h history) (all []int) {
+			for _, e := range h.Events {
+				all = append(all, e.Number)
+			}
+			return all
+		}
+		shrunk := shrink(h, func(h history) bool {
+			return !slices.ContainsFunc(needed, func(n int) bool { return !slices.Contains(numbers(h), n) })
+		})
+		if !slices.Equal(numbers(shrunk), needed) {
+			t.Errorf("%v remain, want %v", numbers(shrunk), needed)
 		}
 	}
 }

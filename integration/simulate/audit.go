@@ -1,0 +1,120 @@
+package main
+
+import (
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/cli/verify"
+	"github.com/barnabas-mq/barnabas/cli/verify/check"
+	"github.com/barnabas-mq/barnabas/integration/harness"
+	"github.com/barnabas-mq/barnabas/integration/internal/audit"
+	"github.com/barnabas-mq/barnabas/internal/id"
+)
+
+// audit runs the checks of safety after the last episode.
+func (r *run) audit() {
+	verdict, err := r.load.Finish(r.ctx)
+	if len(verdict.Faults) > 0 {
+		r.violate(verdict.Faults[0].Rule, "%s", verdict.Faults[0].What)
+	} else if err != nil {
+		r.violate("final read", "%v", err)
+	}
+	final := map[string][]check.Record{}
+	for _, p := range r.probes {
+		if final[p.topic] == nil {
+			final[p.topic] = r.readAll(p.topic)
+		}
+		r.checkLosses(p, final[p.topic])
+	}
+	if r.saved != nil {
+		for _, f := range check.NoLoss(r.saved, r.readAll(savedTopic)) {
+			r.violate(f.Rule, "%s", f.What)
+		}
+	}
+	if r.ctx.Err() == nil {
+		r.compareReplicas()
+	}
+	if r.ctx.Err() == nil {
+		if err := audit.CompareMetadata(r.memberNodes()); err != nil {
+			r.violate("metadata differs", "%v", err)
+		}
+	}
+}
+
+func (r *run) readAll(topic string) (all []check.Record) {
+	records, err := verify.Read(r.ctx, topic, patience, harness.ClientOptions(r.brokers())...)
+	if err != nil {
+		r.violate("final read", "%v", err)
+	}
+	for _, rec := range records {
+		all = append(all, check.NewRecord("final", rec.Topic, rec.Partition, rec.Offset, rec.Key, rec.Value))
+	}
+	return all
+}
+
+func (r *run) checkLosses(p *probe, final []check.Record) {
+	stored := map[check.Place]uint32{}
+	for _, rec := range final {
+		stored[rec.Place()] = rec.CRC
+	}
+	for _, a := range p.acked {
+		switch crc, found := stored[a.Place()]; {
+		case found && crc == a.CRC:
+		case p.acks != 1:
+			r.violate("lost", "%v, which node %d acknowledged at %.3f s", a.Place(), a.broker, a.at.Sub(r.began).Seconds())
+		case !mayLose(a.broker, a.at, r.past):
+			r.violate("acks=1 loss", "%v is lost, which node %d acknowledged at %.3f s, although it did not fail around then", a.Place(), a.broker, a.at.Sub(r.began).Seconds())
+		}
+	}
+}
+
+// A record that was acknowledged with acks=1 may be lost only if its leader fails up to lossBefore
+// later, or failed up to lossAfter earlier. The second covers the time to detect a hung disk or a
+// bad link.
+const (
+	lossBefore = 5 * time.Second
+	lossAfter  = 15 * time.Second
+)
+
+// mayLose reports whether the faults excuse the loss of a record that a leader acknowledged with
+// acks=1. The time during which another node was impaired does not count towards lossBefore,
+// because the followers may have been unable to copy the record.
+func mayLose(leader int, acked time.Time, faults []*fault) bool {
+	impaired := func(f *fault) bool { return f.node != leader && f.leaves != working }
+	copiedBy := acked.Add(lossBefore)
+	for _, f := range faults { // in the order of their beginning
+		if impaired(f) && f.overlaps(acked, copiedBy) && f.ended.Add(lossBefore).After(copiedBy) {
+			copiedBy = f.ended.Add(lossBefore)
+		}
+	}
+	return slices.ContainsFunc(faults, func(f *fault) bool {
+		if !f.affects(leader) || f.began.After(copiedBy) || acked.Sub(f.began) > lossAfter {
+			return false
+		}
+		stopBesideFailure := f.Kind == "restart" && slices.ContainsFunc(faults, func(other *fault) bool {
+			return !other.kind.orderly && other.overlaps(f.began.Add(-partialBound), f.ended)
+		})
+		return !f.kind.orderly || stopBesideFailure
+	})
+}
+
+// compareReplicas checks that all replicas hold the same bytes.
+func (r *run) compareReplicas() {
+	for _, t := range r.topics {
+		placed := harness.AwaitInSync(r.t, r.brokers(), t.name)[t.name]
+		ends, err := r.admin.ListEndOffsets(r.ctx, t.name)
+		r.must(err)
+		r.must(ends.Error())
+		for number, end := range ends[t.name] {
+			var replicas []audit.Replica
+			for _, node := range placed.Partitions[number].Replicas {
+				_, dir := r.replicaDir(int(node), t.name, number)
+				replicas = append(replicas, audit.Replica{FS: r.cluster.Node(int(node)).FS(), Dir: dir})
+			}
+			if err := audit.SameBytes(replicas, id.Offset(end.Offset), filepath.Base(replicas[0].Dir) == r.rotten); err != nil {
+				r.violate("replicas differ", "%v", err)
+			}
+		}
+	}
+}

@@ -1,0 +1,181 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/cli/verify"
+	"github.com/barnabas-mq/barnabas/integration/harness"
+	"github.com/barnabas-mq/barnabas/integration/internal/audit"
+)
+
+// The checks of availability and truthfulness, which run while the events do.
+
+const (
+	// writeGap is the longest time between two successful writes to an available partition. It allows
+	// for one request that times out.
+	writeGap = crashBound
+	// groupBound is how long a group may leave a record of an available partition unread. It exceeds
+	// the clients' own timeouts for a silent coordinator.
+	groupBound = 90 * time.Second
+	// recoveryBound is how long the cluster may take to be healthy after the last event of an episode.
+	recoveryBound = 3 * time.Minute
+)
+
+func (r *run) startChecks() (stop func()) {
+	ctx, cancel := context.WithCancel(r.ctx)
+	var wg sync.WaitGroup
+	for _, p := range r.probes {
+		p.start(ctx, &wg)
+	}
+	ledger, unread := audit.NewHealthLedger(audit.OutageLimit), map[verify.Lag]time.Time{}
+	repeat(ctx, &wg, time.Second, func() {
+		r.checkWrites(ledger)
+		r.checkGroups(unread)
+	})
+	repeat(ctx, &wg, 3*time.Second, r.supervise)
+	for _, n := range r.cluster.Nodes {
+		repeat(ctx, &wg, 4*time.Second, func() { r.checkHealth(ctx, n, ledger) })
+	}
+	repeat(ctx, &wg, 15*time.Second, func() { r.checkDoctor(ctx) })
+	return func() { cancel(); wg.Wait() }
+}
+
+// checkWrites checks that each partition accepts writes if the oracle says that it can.
+func (r *run) checkWrites(ledger *audit.HealthLedger) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.allowLocked(0)
+	now, settled := time.Now(), r.adaptedBy
+	for _, p := range r.probes {
+		if p.acks == 1 { // these writes can make a partition wait for its leader (docs/RELIABILITY.md)
+			continue
+		}
+		succeeded, responses := p.outage()
+		ledger.Attempted("write "+p.partitionID.String(), true, succeeded)
+		expected := r.oracle.partitions[p.partitionID]
+		if since := expected.availableSince; !since.IsZero() && !now.Before(settled) && min(now.Sub(succeeded), now.Sub(since)) > writeGap {
+			r.violate("availability", "%v has accepted no write for %v, although it could since %v; replicas:%s; responses:%s", p.partitionID,
+				now.Sub(succeeded).Round(time.Second), now.Sub(since).Round(time.Second), r.describeLocked(expected), responses)
+		}
+	}
+}
+
+func (r *run) describeLocked(p *partition) (text string) {
+	if r.oracle.replicasMoved {
+		return " moving"
+	}
+	for _, replica := range p.replicas {
+		state := []string{"working", "slow", "bridged", "suspect", "stopped"}[r.conditionLocked(replica.node, replica.dir)]
+		if replica.behind {
+			state += ", behind"
+		}
+		text += fmt.Sprintf(" %d/%d (%s)", replica.node, replica.dir, state)
+	}
+	return text
+}
+
+// checkGroups checks that every group reads each available partition. unread holds since when each
+// position has lagged.
+func (r *run) checkGroups(unread map[verify.Lag]time.Time) {
+	lags := r.load.Lags()
+	for lag := range unread {
+		if !slices.Contains(lags, lag) {
+			delete(unread, lag)
+		}
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, lag := range lags {
+		if _, known := unread[lag]; !known {
+			unread[lag] = time.Now()
+		}
+		id := partitionID{r.load.Whole()[0], lag.Partition}
+		since := r.oracle.partitions[id].availableSince
+		if !since.IsZero() && min(time.Since(since), time.Since(unread[lag])) > groupBound {
+			r.violate("groups", "group %s has not read offset %d of the available partition %v for %v", lag.Group, lag.Offset, id, groupBound)
+		}
+	}
+}
+
+// checkHealth checks that some node reports a lasting outage.
+func (r *run) checkHealth(ctx context.Context, n *harness.Node, ledger *audit.HealthLedger) {
+	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
+	defer cancel()
+	green, err := audit.IsGreen(ctx, n.Admin)
+	if err != nil { // the other nodes must report what a dead one causes
+		return
+	}
+	if err := ledger.Reported(green, time.Now()); err != nil {
+		r.violate("hidden outage", "%v", err)
+	}
+}
+
+// checkDoctor checks that `cluster doctor` fails during a lasting outage, on whichever node it runs.
+func (r *run) checkDoctor(ctx context.Context) {
+	for _, p := range r.probes {
+		since, _ := p.outage()
+		if p.acks == 1 || time.Since(since) < audit.OutageLimit {
+			continue
+		}
+		n := r.anyNode()
+		out, err := doctor(ctx, n)
+		if !r.sleep(writeGap) { // the cause may have ended just before
+			return
+		}
+		if latest, responses := p.outage(); err == nil && latest.Equal(since) && ctx.Err() == nil {
+			r.violate("hidden outage", "%v has accepted no write for %v (%s), and doctor on node %d found no error:\n%s", p.partitionID, time.Since(since).Round(time.Second), responses, n.ID, out)
+		}
+		return
+	}
+}
+
+func doctor(ctx context.Context, n *harness.Node) (string, error) {
+	return harness.CLI(ctx, "", "cluster", "doctor", "-a", n.Admin)
+}
+
+// awaitRecovery checks that everything recovers without an operator, and that nothing is reported
+// any more. It then gives the oracle the present placement.
+func (r *run) awaitRecovery() {
+	began := time.Now()
+	for r.ctx.Err() == nil {
+		o, err := r.recovered()
+		if err == nil {
+			r.mu.Lock()
+			r.oracle, r.repairing = o, 0
+			r.allowLocked(0)
+			r.mu.Unlock()
+			r.logf("the cluster is healthy")
+			break
+		}
+		if time.Since(began) > recoveryBound {
+			r.violate("recovery", "%v after the last event: %v", recoveryBound, err)
+		}
+		r.sleep(3 * time.Second)
+	}
+}
+
+func (r *run) recovered() (*oracle, error) {
+	ctx, cancel := context.WithTimeout(r.ctx, 30*time.Second)
+	defer cancel()
+	for _, n := range r.memberNodes() {
+		if err := health(ctx, n, "--insync"); err != nil {
+			return nil, err
+		}
+	}
+	for _, n := range r.memberNodes() {
+		if err := health(ctx, n); err != nil {
+			return nil, err
+		}
+	}
+	if out, err := doctor(ctx, r.anyNode()); err != nil {
+		errs := slices.DeleteFunc(strings.Split(out, "\n"), func(line string) bool { return !strings.HasPrefix(line, "ERROR") })
+		return nil, errors.Join(fmt.Errorf("doctor: %w", err), errors.New(strings.Join(errs, "\n")))
+	}
+	return r.survey(ctx)
+}

@@ -1,0 +1,140 @@
+package main
+
+import (
+	"cmp"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+const episodesPerHistory = 4
+
+// drawer makes the random choices of one history.
+type drawer struct {
+	*rand.Rand
+	history
+	episode int
+}
+
+// draw returns the history of a seed.
+func draw(seed uint64) history {
+	d := &drawer{Rand: rand.New(rand.NewPCG(seed, 0)), history: history{Seed: seed}}
+	d.drawConfig()
+	for ; d.episode < episodesPerHistory; d.episode++ {
+		if d.oneIn(3) {
+			d.drawRaces()
+		} else {
+			d.drawOverlap()
+		}
+	}
+	return d.history
+}
+
+func (d *drawer) oneIn(n int) bool { return d.IntN(n) == 0 }
+
+func (d *drawer) between(least, most time.Duration) duration {
+	return duration((least + time.Duration(d.Int64N(int64(most-least)))).Round(time.Millisecond))
+}
+
+func pick[T any](d *drawer, from ...T) T { return from[d.IntN(len(from))] }
+
+func (d *drawer) drawConfig() {
+	c := config{Nodes: pick(d, 3, 3, 3, 3, 4, 4, 5, 5, 6, 7), Voters: 3, Racks: pick(d, 0, 0, 2, 3), Dirs: pick(d, 1, 2, 2)}
+	if c.Nodes >= 5 && d.oneIn(2) {
+		c.Voters = 5
+	}
+	if d.oneIn(5) {
+		c.Level = pick[uint32](d, state.Release02Level, state.Release03Level)
+	}
+	c.Shapes = []shape{pick(d, shape{3, 2}, shape{3, 2}, shape{3, 2}, shape{3, 1}, shape{2, 1}, shape{2, 1}, shape{2, 2}, shape{1, 1})}
+	for _, s := range []shape{{3, 2}, {2, 1}, {3, 1}} {
+		if s != c.Shapes[0] && !d.oneIn(3) {
+			c.Shapes = append(c.Shapes, s)
+		}
+	}
+	if s := pick(d, shape{1, 1}, shape{2, 2}, shape{3, 3}); s != c.Shapes[0] && d.oneIn(3) { // their outages would excuse a red health check
+		c.Shapes = append(c.Shapes, s)
+	}
+	d.Config = c
+}
+
+// drawOverlap draws a lasting fault, and one or two events that begin while it lasts.
+func (d *drawer) drawOverlap() {
+	first := d.newEvent(func(k kind) int { return k.lasting })
+	first.Lasts = d.between(60*time.Second, 100*time.Second)
+	window := time.Duration(first.Lasts) / 2
+	if first.All { // the cluster may be down, so the overlap is with the node that returns last
+		first.Lasts, first.Extra = d.between(time.Second, 20*time.Second), d.between(60*time.Second, 90*time.Second)
+		window = time.Duration(first.Lasts + first.Extra)
+	}
+	d.add(first)
+	for range 1 + d.IntN(2) {
+		e := d.newEvent(func(k kind) int { return k.meanwhile })
+		e.At, e.Lasts = d.between(time.Second, window), d.between(time.Second, 45*time.Second)
+		d.add(e)
+	}
+}
+
+// drawRaces draws bursts of two or three short faults of a few kinds. They hit elections, leases
+// and ISR changes that are in progress.
+func (d *drawer) drawRaces() {
+	at, rarelyUsed := duration(0), map[string]bool{}
+	for _, name := range slices.Sorted(maps.Keys(kinds)) {
+		rarelyUsed[kinds[name].what] = d.oneIn(2)
+	}
+	weight := func(k kind) int {
+		if rarelyUsed[k.what] {
+			return k.racing
+		}
+		return 10 * k.racing
+	}
+	for range 5 {
+		for range 2 + d.IntN(2) {
+			e := d.newEvent(weight)
+			e.At, e.Lasts = at+d.between(0, 3*time.Second), d.between(50*time.Millisecond, pick(d, time.Second, 4*time.Second, 9*time.Second))
+			if e.All {
+				e.Extra = d.between(0, 5*time.Second)
+			}
+			d.add(e)
+		}
+		at += d.between(4*time.Second, 12*time.Second)
+	}
+}
+
+// newEvent draws a kind by weight, and its target.
+func (d *drawer) newEvent(weight func(kind) int) event {
+	var urn []string
+	for _, name := range slices.Sorted(maps.Keys(kinds)) {
+		if k := kinds[name]; k.fits == nil || k.fits(d.history, d.episode) {
+			urn = append(urn, slices.Repeat([]string{name}, weight(k))...)
+		}
+	}
+	e := event{Episode: d.episode, Kind: pick(d, urn...), Node: 1 + d.IntN(d.Config.Nodes)}
+	k := kinds[e.Kind]
+	e.All = k.shared > 0 && d.oneIn(k.shared)
+	if k.hasPeer {
+		e.Peer = 1 + (e.Node+d.IntN(d.Config.Nodes-1))%d.Config.Nodes
+	}
+	if k.uses == disks && d.Config.Dirs > 1 {
+		e.Dir = pick(d, 0, 1, 2, 2)
+	}
+	if k.maxDelay > 0 {
+		e.Delay = d.between(10*time.Millisecond, k.maxDelay)
+	}
+	if !k.destructive && d.oneIn(4) {
+		e.Node = raftLeader
+	}
+	return e
+}
+
+// add appends an event, and keeps the episode in the order of time.
+func (d *drawer) add(e event) {
+	d.Events = append(d.Events, e)
+	slices.SortStableFunc(d.Events, func(a, b event) int { return cmp.Or(a.Episode-b.Episode, cmp.Compare(a.At, b.At)) })
+	for i := range d.Events {
+		d.Events[i].Number = i
+	}
+}

@@ -1,0 +1,199 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"github.com/barnabas-mq/barnabas/integration/harness"
+)
+
+// An operator's routine, with the commands of docs/guide/operations.md. An operation may fail while
+// faults last, and is repeated until it succeeds.
+
+// operationLimit outlasts the faults of an episode and the recovery from them.
+const operationLimit = 8 * time.Minute
+
+// insist repeats try until it succeeds.
+func (r *run) insist(what string, try func(ctx context.Context) error) (succeeded bool) {
+	for began := time.Now(); r.ctx.Err() == nil; r.sleep(3 * time.Second) {
+		ctx, cancel := context.WithTimeout(r.ctx, time.Minute)
+		err := try(ctx)
+		cancel()
+		if err == nil {
+			r.logf("done: %s", what)
+			return true
+		}
+		if time.Since(began) > operationLimit {
+			r.violate("operation", "%s has failed for %v: %v", what, operationLimit, err)
+		}
+	}
+	return false
+}
+
+// command repeats a subcommand until it succeeds and prints wanted. Each attempt uses another node.
+func (r *run) command(wanted string, args ...string) (succeeded bool) {
+	return r.insist("barnabas "+strings.Join(args, " "), func(ctx context.Context) error {
+		out, err := harness.CLI(ctx, "", slices.Concat(args, []string{"-b", r.anyNode().Kafka})...)
+		if err != nil || !strings.Contains(out, wanted) {
+			return fmt.Errorf("%v: %s", err, out)
+		}
+		return nil
+	})
+}
+
+// anyNode returns the members in turn.
+func (r *run) anyNode() *harness.Node {
+	members := r.memberNodes()
+	return members[r.turn.Add(1)%int64(len(members))]
+}
+
+// mayMove tells the oracle that replicas, and perhaps votes, are about to move.
+func (r *run) mayMove(votes bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.oracle.replicasMoved, r.oracle.votesMoved = true, r.oracle.votesMoved || votes
+	r.allowLocked(crashBound)
+}
+
+// roll restarts up to three nodes. Like docs/guide/upgrades.md, it goes on only when the gate
+// passes, and the oracle takes the gate at its word.
+func (r *run) roll(e event) {
+	members := r.memberNodes()
+	for i := range 3 {
+		n := members[(e.Node+i)%len(members)]
+		for _, f := range r.admit(event{Kind: "restart", Node: n.ID, Lasts: e.Lasts / 2}) {
+			r.stop(f, n)
+			r.sleep(time.Duration(f.Lasts))
+			r.start(f, n)
+			r.release(f)
+		}
+		inSync := r.insist(fmt.Sprint("the gate of node ", n.ID), func(ctx context.Context) error {
+			if !slices.Contains(r.memberNodes(), n) {
+				return nil
+			}
+			return health(ctx, n, "--insync")
+		})
+		if !inSync {
+			return
+		}
+		r.mu.Lock()
+		r.oracle.setBehind(n.ID, false)
+		r.allowLocked(0)
+		r.mu.Unlock()
+	}
+}
+
+func health(ctx context.Context, n *harness.Node, flags ...string) error {
+	if out, err := harness.CLI(ctx, "", slices.Concat([]string{"cluster", "health", "-a", n.Admin}, flags)...); err != nil {
+		return fmt.Errorf("cluster health %s on node %d: %v: %s", strings.Join(flags, " "), n.ID, err, out)
+	}
+	return nil
+}
+
+// elect makes one attempt, because the election fails while a preferred replica is out of sync.
+func (r *run) elect(event) {
+	ctx, cancel := context.WithTimeout(r.ctx, 10*time.Second)
+	defer cancel()
+	_, _ = harness.CLI(ctx, "", "topic", "elect", "--all", "-b", r.anyNode().Kafka)
+}
+
+// move reassigns the probed partitions and those of the workloads to random brokers.
+func (r *run) move(e event) {
+	r.mayMove(false)
+	random := rand.New(rand.NewPCG(r.Seed, uint64(e.Number)))
+	var moves kadm.AlterPartitionAssignmentsReq
+	brokers := r.memberNodes()
+	for _, t := range r.topics {
+		for p := range t.partitions {
+			var to []int32
+			for _, i := range random.Perm(len(brokers))[:t.Replicas] {
+				to = append(to, int32(brokers[i].ID))
+			}
+			moves.Assign(t.name, p, to)
+		}
+	}
+	r.insist("the reassignment", func(ctx context.Context) error {
+		done, err := r.admin.AlterPartitionAssignments(ctx, moves)
+		if err != nil {
+			return err
+		}
+		return done.Error()
+	})
+}
+
+// join starts the spare node.
+func (r *run) join(event) {
+	n := r.cluster.Node(r.Config.Nodes + 1)
+	r.mayMove(true)
+	r.mu.Lock()
+	n.Start()
+	r.members = append(r.members, n.ID)
+	r.oracle.nodes = slices.Clone(r.members)
+	r.mu.Unlock()
+	if r.insist("the start of the new broker", func(ctx context.Context) error { return health(ctx, n, "--ready") }) {
+		r.command("", "cluster", "balance", "--yes")
+	}
+}
+
+func (r *run) remove(event) {
+	n := r.cluster.Node(r.Config.Nodes)
+	r.mayMove(true)
+	if !r.command("", "cluster", "remove", n.Name, "--yes") {
+		return
+	}
+	var stopping []*fault
+	r.insist("the wait for the other events of the node", func(context.Context) error {
+		if stopping = r.admit(event{Kind: "restart", Node: n.ID}); stopping == nil {
+			return fmt.Errorf("node %d is in use", n.ID)
+		}
+		return nil
+	})
+	for _, f := range stopping {
+		r.stop(f, n)
+		r.command("unregistered", "cluster", "remove", n.Name, "--yes")
+		r.mu.Lock()
+		r.members = slices.DeleteFunc(r.members, func(id int) bool { return id == n.ID })
+		r.mu.Unlock()
+		r.release(f)
+	}
+}
+
+func (r *run) raiseLevel(event) { r.command("", "cluster", "level") }
+
+// undelete deletes savedTopic and restores it. A full disk may free a deleted topic early, so such
+// an episode leaves it alone. The final checks compare its records.
+func (r *run) undelete(e event) {
+	if slices.ContainsFunc(r.Events, func(other event) bool { return other.Episode == e.Episode && other.Kind == "full" }) {
+		return
+	}
+	exists := func(ctx context.Context) (bool, error) { // a failed request may have taken effect
+		_, err := r.admin.ValidateCreateTopics(ctx, 1, 1, nil, savedTopic) // waits until the broker is current
+		if err != nil {
+			return false, err
+		}
+		topics, err := r.admin.ListTopics(ctx)
+		return topics.Has(savedTopic), err
+	}
+	r.insist("the deletion of "+savedTopic, func(ctx context.Context) error {
+		if there, err := exists(ctx); err != nil || !there {
+			return err
+		}
+		_, err := r.admin.DeleteTopic(ctx, savedTopic)
+		return err
+	})
+	r.sleep(time.Duration(e.Lasts))
+	r.insist("barnabas topic undelete", func(ctx context.Context) error {
+		n := r.anyNode()
+		out, err := harness.CLI(ctx, "", "topic", "undelete", savedTopic, "-a", n.Admin)
+		if there, _ := exists(ctx); err != nil && !there {
+			return fmt.Errorf("%v: %s", err, out)
+		}
+		return nil
+	})
+}

@@ -1,0 +1,101 @@
+package main
+
+import (
+	"testing"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+)
+
+// Each step gives the conditions of nodes 1 to 5 (working, slow, bridged, ? for suspect, X for
+// stopped) and lasts 10 s. The replicas are on the first nodes, and the voters are the last three.
+func TestOracle(t *testing.T) {
+	for name, c := range map[string]struct {
+		shape
+		moved     bool
+		steps     []string
+		available bool
+	}{
+		"one replica down":                     {shape{3, 2}, false, []string{"X...."}, true},
+		"below the minimum":                    {shape{3, 2}, false, []string{"X?..."}, false},
+		"no quorum":                            {shape{2, 1}, false, []string{"...XX"}, false},
+		"only a stale replica returns":         {shape{2, 1}, false, []string{"X....", "XX...", ".X..."}, false},
+		"the last replica returns":             {shape{2, 1}, false, []string{"X....", "XX...", "X...."}, true},
+		"one returns of two that stop at once": {shape{2, 1}, false, []string{"XX...", ".X..."}, true},
+		"nothing commits below the minimum":    {shape{3, 2}, false, []string{"X....", "XX...", "XXX..", "..X.."}, true},
+		"no time to catch up":                  {shape{2, 1}, false, []string{"X....", ".....", ".X..."}, false},
+		"time to catch up":                     {shape{2, 1}, false, []string{"X....", ".....", ".....", ".....", ".....", ".....", ".....", ".X..."}, true},
+		"a slow replica is the last but one":   {shape{2, 1}, false, []string{"s....", "sX..."}, true},
+		"a slow replica may be left out":       {shape{3, 1}, false, []string{"s....", "sXX.."}, false},
+		"a bridge costs one node":              {shape{3, 2}, false, []string{"bb..."}, true},
+		"a bridge may cost either node":        {shape{3, 2}, false, []string{"bX.b."}, false},
+		"any node may hold a moved replica":    {shape{2, 1}, true, []string{"....X", "X...."}, false},
+		"one fault during a move":              {shape{2, 1}, true, []string{"X...."}, true},
+	} {
+		p := &partition{minISR: c.MinISR}
+		for node := range c.Replicas {
+			p.replicas = append(p.replicas, &replica{node: node + 1, dir: 1})
+		}
+		o := &oracle{nodes: []int{1, 2, 3, 4, 5}, voters: []int{3, 4, 5}, partitions: map[partitionID]*partition{{}: p}, replicasMoved: c.moved, everImpaired: map[int]bool{}}
+		now := time.Unix(1, 0)
+		for _, step := range append([]string{"....."}, c.steps...) {
+			o.update(now, func(node, _ int) condition {
+				return map[byte]condition{'s': slow, 'b': bridged, '?': suspect, 'X': stopped}[step[node-1]]
+			}, 1)
+			now = now.Add(10 * time.Second)
+		}
+		if got := !p.availableSince.IsZero(); got != c.available {
+			t.Errorf("%s: available %v", name, got)
+		}
+	}
+}
+
+// Node 1 acknowledges a record at second 100.
+func TestWhenAcksOneMayLose(t *testing.T) {
+	during := func(kind string, node int, from, to int64) *fault {
+		return &fault{event: event{Kind: kind}, kind: kinds[kind], node: node, leaves: kinds[kind].leaves, began: time.Unix(from, 0), ended: time.Unix(to, 0)}
+	}
+	for name, c := range map[string]struct {
+		faults  []*fault
+		excused bool
+	}{
+		"no fault":                      {nil, false},
+		"a power cut soon after":        {[]*fault{during("power", 1, 102, 110)}, true},
+		"a power cut much later":        {[]*fault{during("power", 1, 110, 120)}, false},
+		"a power cut of another node":   {[]*fault{during("power", 2, 101, 110)}, false},
+		"just isolated":                 {[]*fault{during("cut", 1, 99, 150)}, true},
+		"isolated for long":             {[]*fault{during("cut", 1, 70, 150)}, false},
+		"a clean stop":                  {[]*fault{during("restart", 1, 100, 110)}, false},
+		"a clean stop beside a failure": {[]*fault{during("hung", 2, 90, 130), during("restart", 1, 100, 110)}, true},
+		"a follower could not copy it":  {[]*fault{during("kill", 2, 90, 130), during("power", 1, 125, 140)}, true},
+		"the follower had time later":   {[]*fault{during("kill", 2, 90, 110), during("power", 1, 125, 140)}, false},
+	} {
+		if got := mayLose(1, time.Unix(100, 0), c.faults); got != c.excused {
+			t.Errorf("%s: excused %v", name, got)
+		}
+	}
+}
+
+func TestSyncCoversOnlyEarlierWritesToItsFile(t *testing.T) {
+	s := newSyncTracker()
+	observe := s.observer(7)
+	write := func(file string) recordID {
+		id := s.newID()
+		observe(vfs.Op{Kind: vfs.OpWriteAt, Name: file, Data: append([]byte("header"), id.marker()...)})()
+		return id
+	}
+	early, elsewhere := write("/d/a"), write("/d/b")
+	synced := observe(vfs.Op{Kind: vfs.OpSync, Name: "/d/a"})
+	late := write("/d/a")
+	if len(s.holders(early)) != 0 {
+		t.Error("a sync counts before it is complete")
+	}
+	synced()
+	if len(s.holders(early)) != 1 || len(s.holders(elsewhere))+len(s.holders(late)) != 0 {
+		t.Errorf("after a sync of one file: %v", s.synced)
+	}
+	observe(vfs.Op{Kind: vfs.OpSync, Name: "/d"})()
+	if len(s.holders(elsewhere))+len(s.holders(late)) != 2 {
+		t.Errorf("after a sync of the volume: %v", s.synced)
+	}
+}

@@ -1,0 +1,154 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"github.com/barnabas-mq/barnabas/cli/verify"
+	"github.com/barnabas-mq/barnabas/cli/verify/check"
+	"github.com/barnabas-mq/barnabas/integration/harness"
+	"github.com/barnabas-mq/barnabas/integration/internal/virtual"
+	"github.com/barnabas-mq/barnabas/internal/clock"
+)
+
+// violation is a broken rule.
+type violation struct{ Rule, What string }
+
+func (v violation) String() string { return v.Rule + ": " + v.What }
+
+// run is one execution of a history.
+type run struct {
+	history
+	t      *testing.T
+	report func(v violation, at time.Duration)
+	ctx    context.Context // ends with the first violation
+	cancel context.CancelFunc
+	began  time.Time
+	random *rand.Rand // for the goroutine of the test
+	turn   atomic.Int64
+	broken sync.Once
+
+	// Constant once the events begin.
+	world     *virtual.World
+	cluster   *harness.Cluster
+	dirs      map[int][]string // log directories by node
+	peerAddrs map[int]string
+	admin     *kadm.Client
+	topics    []topic // those that reassignments move, and the oracle knows
+	load      *verify.Run
+	probes    []*probe
+	synced    *syncTracker
+	saved     []check.Record // the content of savedTopic
+
+	rotten string // the name of the replica directory in which a bit was flipped
+
+	mu           sync.Mutex
+	members      []int // the nodes that belong to the cluster
+	active, past []*fault
+	oracle       *oracle
+	adaptedBy    time.Time // until then, the cluster may still be reacting to an event
+	repairing    int       // the node that lost data in this episode
+}
+
+// play runs a history in virtual time. It reports the first violation, and
+// returns how much virtual time passed.
+func play(t *testing.T, h history, report func(v violation, at time.Duration)) (took time.Duration) {
+	virtual.Run(t, func(t *testing.T) {
+		r := &run{history: h, t: t, report: report, began: time.Now(), random: rand.New(rand.NewPCG(h.Seed, 1)), world: virtual.Of(t)}
+		r.ctx, r.cancel = context.WithCancel(t.Context())
+		defer r.cancel()
+		defer func() { took = time.Since(r.began) }()
+		r.startCluster()
+		r.startWorkloads()
+		r.awaitRecovery()
+		stopChecks := r.startChecks()
+		r.sleep(warmUp)
+		for _, episode := range h.episodes() {
+			if r.ctx.Err() == nil {
+				r.playEpisode(episode)
+				r.awaitRecovery()
+			}
+		}
+		stopChecks()
+		if r.ctx.Err() == nil {
+			r.audit()
+		}
+	})
+	return took
+}
+
+// warmUp lets the groups form before the first event.
+const warmUp = 10 * time.Second
+
+func (r *run) playEpisode(events []event) {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	began := time.Now()
+	for _, e := range events {
+		if !r.sleep(time.Until(began.Add(time.Duration(e.At)))) {
+			return
+		}
+		if e.Node == raftLeader {
+			e.Node = r.raftLeader()
+		}
+		if operate := kinds[e.Kind].operate; operate != nil {
+			r.logf("begins: %v", e)
+			wg.Go(func() { operate(r, e) })
+		} else {
+			r.startFault(e, &wg)
+		}
+	}
+}
+
+// repeat calls f at an interval until ctx ends.
+func repeat(ctx context.Context, wg *sync.WaitGroup, interval time.Duration, f func()) {
+	wg.Go(func() {
+		for clock.Sleep(ctx, interval) {
+			f()
+		}
+	})
+}
+
+// sleep returns false if the run ends first.
+func (r *run) sleep(d time.Duration) bool { return clock.Sleep(r.ctx, d) }
+
+// logf prints the time of day too, for comparison with the logs of the nodes.
+func (r *run) logf(format string, args ...any) {
+	fmt.Fprintf(r.t.Output(), "%s %7.3f s  %s\n", time.Now().Format("15:04:05.000"), time.Since(r.began).Seconds(), fmt.Sprintf(format, args...))
+}
+
+// violate ends the run. Later violations may be consequences, and are dropped.
+func (r *run) violate(rule, format string, args ...any) {
+	if r.ctx.Err() != nil {
+		return
+	}
+	r.broken.Do(func() {
+		v := violation{rule, fmt.Sprintf(format, args...)}
+		r.logf("BROKEN: %v", v)
+		r.report(v, time.Since(r.began))
+		r.cancel()
+	})
+}
+
+func (r *run) must(err error) {
+	r.t.Helper()
+	if err != nil {
+		r.t.Fatal(err)
+	}
+}
+
+func (r *run) memberNodes() (nodes []*harness.Node) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, id := range r.members {
+		nodes = append(nodes, r.cluster.Node(id))
+	}
+	return nodes
+}
