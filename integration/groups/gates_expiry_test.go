@@ -3,11 +3,11 @@ package groups
 import (
 	"errors"
 	"fmt"
-	"net"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/integration/harness"
 	"github.com/barnabas-mq/barnabas/integration/internal/rawzk"
 )
 
@@ -24,7 +24,7 @@ const gateQuiet = 11 * time.Second
 // it. The scenario fails unless the record arrives with the correct high watermark.
 func (s *scenario) fetcher(client string, partition int32) func() {
 	at, _ := s.coordinator()
-	conn, err := net.DialTimeout("tcp", at.Kafka, time.Minute)
+	conn, err := harness.DialTimeout("tcp", at.Kafka, time.Minute)
 	if err != nil {
 		s.fatal("%v", err)
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"strconv"
 	"strings"
 	"sync"
@@ -52,32 +51,24 @@ var gateCases = []gateCase{
 // Each gate takes effect and is counted in the metrics. A gate that is disabled for a group leaves
 // ZooKeeper's behavior unchanged and counts nothing.
 func TestGatesAreCounted(t *testing.T) {
-	t.Parallel()
-	c := harness.Start(t, harness.Options{})
-	harness.CreateTopic(t, c.Brokers(), scenarioTopic, scenarioPartitions, 1, nil)
-	producer := harness.Client(t, c.Brokers(), kgo.RecordPartitioner(kgo.ManualPartitioner()))
-	for p := range int32(scenarioPartitions) {
-		if err := producer.ProduceSync(t.Context(), &kgo.Record{Topic: scenarioTopic, Partition: p, Value: []byte("x")}).FirstErr(); err != nil {
-			t.Fatal(err)
+	harness.Run(t, func(t *testing.T) {
+		c := harness.Start(t, harness.Options{})
+		harness.CreateTopic(t, c.Brokers(), scenarioTopic, scenarioPartitions, 1, nil)
+		producer := harness.Client(t, c.Brokers(), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+		for p := range int32(scenarioPartitions) {
+			if err := producer.ProduceSync(t.Context(), &kgo.Record{Topic: scenarioTopic, Partition: p, Value: []byte("x")}).FirstErr(); err != nil {
+				t.Fatal(err)
+			}
 		}
-	}
-	for try := 1; ; try++ { // on a stalled machine, a hold can expire before the request arrives
-		wrong := countGates(t, c, try)
-		if len(wrong) == 0 || t.Failed() {
-			return
-		}
-		if try == 3 {
-			t.Fatal(strings.Join(wrong, "\n"))
-		}
-		t.Logf("retrying after: %s", strings.Join(wrong, "\n"))
-	}
+		countGates(t, c)
+	})
 }
 
-// countGates runs all cases with gates on and off, and returns the mismatches in the metrics.
-func countGates(t *testing.T, c *harness.Cluster, try int) (wrong []string) {
+// countGates runs all cases with gates on and off, and checks the metrics.
+func countGates(t *testing.T, c *harness.Cluster) {
 	t.Helper()
 	before := gateCounts(t, c)
-	playGates(t, c, try, false)
+	playGates(t, c, false)
 	on := gateCounts(t, c)
 	want, besides, held := map[string]float64{}, map[string]float64{}, map[string]time.Duration{}
 	for _, g := range gateCases {
@@ -89,24 +80,19 @@ func countGates(t *testing.T, c *harness.Cluster, try int) (wrong []string) {
 		}
 	}
 	for gate, times := range want {
-		times, sum := times, on[gate].sum-before[gate].sum
-		rose := on[gate].count - before[gate].count
+		rose, sum := on[gate].count-before[gate].count, on[gate].sum-before[gate].sum
 		t.Logf("gate %-8s used %3.0f times, for %6.2f s in all", gate, rose, sum)
 		if times > 0 && rose != times || rose == 0 || sum < held[gate].Seconds() {
-			wrong = append(wrong, fmt.Sprintf("gate %s: used %.0f times for %.2f s, want %.0f (0: any) and %v at least", gate, rose, sum, times, held[gate]))
+			t.Errorf("gate %s: used %.0f times for %.2f s, want %.0f (0: any) and %v at least", gate, rose, sum, times, held[gate])
 		}
 	}
-	if len(wrong) > 0 || t.Failed() {
-		return wrong
-	}
-	playGates(t, c, try, true)
+	playGates(t, c, true)
 	now := gateCounts(t, c)
 	for gate := range want {
 		if rose := now[gate].count - on[gate].count; gate != "barrier" && rose != besides[gate] { // the barrier is off for one of the groups only
-			wrong = append(wrong, fmt.Sprintf("gate %s is off, and was used %.0f times, %.0f of them by groups where it is on", gate, rose, besides[gate]))
+			t.Errorf("gate %s is off, and was used %.0f times, %.0f of them by groups where it is on", gate, rose, besides[gate])
 		}
 	}
-	return wrong
 }
 
 type gateCount struct{ count, sum float64 }
@@ -134,12 +120,12 @@ func gateCounts(t *testing.T, c *harness.Cluster) map[string]gateCount {
 	return all
 }
 
-func playGates(t *testing.T, c *harness.Cluster, try int, off bool) {
+func playGates(t *testing.T, c *harness.Cluster, off bool) {
 	st := newFaultRun(t, c, [16]byte{})
 	defer st.end()
 	var names []string
 	for i, g := range gateCases {
-		s := &scenario{faultRun: st, name: g.name, group: fmt.Sprintf("gate-%d-%d-%v", try, i, off), parked: make(chan struct{}), over: make(chan struct{}),
+		s := &scenario{faultRun: st, name: g.name, group: fmt.Sprintf("gate-%d-%v", i, off), parked: make(chan struct{}), over: make(chan struct{}),
 			quit: make(chan struct{}), owner: map[int32]string{}}
 		s.play = func(s *scenario) { g.play(s, off) }
 		st.scenarios, names = append(st.scenarios, s), append(names, s.group)
@@ -351,8 +337,8 @@ func gateLoad(s *scenario, off bool) {
 	s.mkdirs()
 	a := s.oldConsumer("a", true)
 	a.register()
-	const reads = 60_000 // a burst of 20,000, then 8 s at the limit, which any machine can exceed
-	conn, err := net.DialTimeout("tcp", s.c.Nodes[0].ZooKeeper, time.Minute)
+	const reads = 60_000 // a burst of 20,000, then 8 s at the limit
+	conn, err := harness.DialTimeout("tcp", s.c.Nodes[0].ZooKeeper, time.Minute)
 	if err != nil {
 		s.fatal("%v", err)
 	}
@@ -407,13 +393,13 @@ func gateLoad(s *scenario, off bool) {
 			if over = true; err != nil {
 				s.fatal("the session that reads in a tight loop: %v", err)
 			}
-		default:
+		case <-time.After(10 * time.Millisecond):
 		}
 	}
 	sent.Wait()
 	s.t.Logf("%d reads without a pause took %v (off: %v), the neighbour read %d times meanwhile, the slowest took %v", reads,
 		time.Since(begun).Round(time.Millisecond), off, served, slowest.Round(time.Millisecond))
-	if !off && served < 20 { // without the gate, the count reflects only machine speed
+	if !off && served < 20 { // without the gate, the reads end too soon to count
 		s.fatal("a session that read without a pause kept its neighbour waiting: %d reads", served)
 	}
 }

@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"net/http"
 	"runtime"
 	"slices"
 	"strings"
@@ -87,7 +86,7 @@ func (st *faultRun) trackCoordinator() {
 		st.mu.Unlock()
 		w := peers[n]
 		if w == nil {
-			conn, err := net.DialTimeout("tcp", n.Kafka, time.Second)
+			conn, err := harness.DialTimeout("tcp", n.Kafka, time.Second)
 			if err != nil {
 				continue
 			}
@@ -438,7 +437,7 @@ type rebalance struct {
 
 // rebalanceHistory returns a group's recent rebalances, oldest first.
 func rebalanceHistory(admin, group string) ([]rebalance, error) {
-	resp, err := http.Get("http://" + admin + "/v1/groups/" + group + "/rebalances")
+	resp, err := harness.HTTP.Get("http://" + admin + "/v1/groups/" + group + "/rebalances")
 	if err != nil {
 		return nil, err
 	}
@@ -490,7 +489,7 @@ func (p *coordinatorConn) once(req kmsg.Request) (kmsg.Response, error) {
 		p.close()
 	}
 	if p.wire == nil {
-		conn, err := net.DialTimeout("tcp", at.Kafka, 5*time.Second)
+		conn, err := harness.DialTimeout("tcp", at.Kafka, 5*time.Second)
 		if err != nil {
 			return nil, err
 		}
@@ -591,7 +590,7 @@ func (st *faultRun) replayStaleCommits(undo func()) {
 	var all []attempt
 	for _, s := range st.scenarios {
 		for _, z := range s.zombies {
-			conn, err := net.DialTimeout("tcp", st.victim.Kafka, 5*time.Second)
+			conn, err := harness.DialTimeout("tcp", st.victim.Kafka, 5*time.Second)
 			if err != nil {
 				continue // it is dead
 			}
@@ -643,7 +642,7 @@ func (s *scenario) session(atCoordinator bool, timeout time.Duration) *rawzk.Ses
 		hosts = append(hosts, at.ZooKeeper)
 	}
 	z := rawzk.NewSession(hosts, timeout, func(addr string) (net.Conn, error) {
-		c, err := net.DialTimeout("tcp", addr, 5*time.Second)
+		c, err := harness.DialTimeout("tcp", addr, 5*time.Second)
 		if err == nil {
 			s.faultRun.mu.Lock()
 			s.conns[c] = addr

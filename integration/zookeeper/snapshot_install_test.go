@@ -3,10 +3,8 @@ package zookeeper
 import (
 	"errors"
 	"fmt"
-	"io/fs"
 	"maps"
 	"net"
-	"os"
 	"path/filepath"
 	"slices"
 	"testing"
@@ -27,7 +25,10 @@ import (
 // snapshot and one during the install. After a restart, its znodes and sequence counters match the
 // other nodes'.
 func TestSessionsSurviveInterruptedSnapshotInstall(t *testing.T) {
-	t.Parallel()
+	harness.Run(t, interruptSnapshotInstall)
+}
+
+func interruptSnapshotInstall(t *testing.T) {
 	const snapshotBytes, brief = "metadata.log.max.record.bytes.between.snapshots", 4 * time.Second
 	c := harness.Start(t, harness.Options{Nodes: 3, Struck: true, Properties: map[string]string{snapshotBytes: "32768"}})
 	leader := c.Node(harness.Controller(t, c.Brokers()))
@@ -46,31 +47,26 @@ func TestSessionsSurviveInterruptedSnapshotInstall(t *testing.T) {
 	z.delete(counted) // only the counter remembers it
 	z.awaitGone("/held/before")
 
-	var had uint64
-	testtool.Eventually(t, 2*harness.StartLimit, func() error { // a busy machine may miss the moment
-		during := z.hold("/held/during", brief)
-		z.forceSnapshots(leader, third)
-		had = newestSnapshot(t, follower, completeSnapshots)
-		begun := max(had, newestSnapshot(t, follower, partialSnapshots))
-		follower.Strike("disk=slow")
-		follower.Start()
-		testtool.Eventually(t, harness.StartLimit, func() error {
-			if newestSnapshot(t, follower, allSnapshots) <= begun {
-				return errors.New("the follower gets no snapshot")
-			}
-			return nil
-		})
-		follower.Pause()
-		_, lived := z.stats("/held")["/held/during"]
-		during.Abandon()
-		z.awaitGone("/held/during")
-		within := newestSnapshot(t, follower, partialSnapshots) > begun && newestSnapshot(t, follower, completeSnapshots) == had
-		follower.Kill() // may discard the partial file
-		if !within || !lived {
-			return fmt.Errorf("killed within the install: %t; the session lived until then: %t", within, lived)
+	during := z.hold("/held/during", brief)
+	z.forceSnapshots(leader, third)
+	had := newestSnapshot(t, follower, completeSnapshots)
+	begun := max(had, newestSnapshot(t, follower, partialSnapshots))
+	follower.Strike("disk=slow")
+	follower.Start()
+	for deadline := time.Now().Add(harness.StartLimit); newestSnapshot(t, follower, allSnapshots) <= begun; time.Sleep(time.Millisecond) {
+		if time.Now().After(deadline) {
+			t.Fatal("the follower gets no snapshot")
 		}
-		return nil
-	})
+	}
+	follower.Pause()
+	_, lived := z.stats("/held")["/held/during"]
+	during.Abandon()
+	z.awaitGone("/held/during")
+	within := newestSnapshot(t, follower, partialSnapshots) > begun && newestSnapshot(t, follower, completeSnapshots) == had
+	follower.Kill() // may discard the partial file
+	if !within || !lived {
+		t.Fatalf("killed within the install: %t; the session lived until then: %t", within, lived)
+	}
 
 	follower.Strike("")
 	follower.Start()
@@ -106,11 +102,14 @@ const (
 // newestSnapshot is the highest index among some of a node's snapshot files; 0 if there is none.
 func newestSnapshot(t *testing.T, n *harness.Node, pattern string) (newest uint64) {
 	t.Helper()
-	names, err := fs.Glob(os.DirFS(filepath.Join(fixture.RaftDir(n), "snapshots")), pattern)
+	names, err := n.FS().ReadDir(filepath.Join(fixture.RaftDir(n), "snapshots"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, name := range names {
+		if match, _ := filepath.Match(pattern, name); !match { // the patterns are valid
+			continue
+		}
 		var index uint64
 		if _, err := fmt.Sscanf(name, "%d-", &index); err != nil {
 			t.Fatal(name, err)
@@ -129,7 +128,7 @@ func sameHashes(t *testing.T, n *harness.Node, others ...*harness.Node) {
 	}
 	hashes := func(n *harness.Node) map[entry]uint64 {
 		all := map[entry]uint64{}
-		if err := raftmeta.Hashes(fixture.RaftDir(n), func(index id.Index, term id.Term, hash uint64) { all[entry{index, term}] = hash }); err != nil {
+		if err := raftmeta.Hashes(n.RealCopy(fixture.RaftDir(n)), func(index id.Index, term id.Term, hash uint64) { all[entry{index, term}] = hash }); err != nil {
 			t.Fatal(err)
 		}
 		return all
@@ -190,7 +189,7 @@ func (z retryingClient) delete(path string) {
 func (z retryingClient) hold(path string, timeout time.Duration) (s *rawzk.Session) {
 	z.t.Helper()
 	open := func() {
-		s = rawzk.NewSession([]string{z.at.ZooKeeper}, timeout, func(addr string) (net.Conn, error) { return net.Dial("tcp", addr) })
+		s = rawzk.NewSession([]string{z.at.ZooKeeper}, timeout, func(addr string) (net.Conn, error) { return harness.DialTimeout("tcp", addr, time.Minute) })
 		z.t.Cleanup(s.Abandon)
 	}
 	open()
