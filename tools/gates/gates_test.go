@@ -27,7 +27,7 @@ func example(t *testing.T) *gates.Gates {
 `)}}
 	for pkg, tests := range map[string]string{
 		"a": "TestA TestShared TestSlowToo TestTable", "b": "TestShared", "broker": "TestB",
-		"integration/c": "TestC TestSlow", "integration/d": "TestD",
+		"integration/c": "TestC TestSlow TestRealClients", "integration/d": "TestD",
 	} {
 		source := "package p\n"
 		for _, name := range strings.Fields(tests) {
@@ -47,14 +47,15 @@ func TestCIRunsWhatIsNotListed(t *testing.T) {
 	want := []string{
 		"-p=4 -skip=^(TestShared|TestSlowToo|TestTable)$ ./broker ./a",
 		"-p=4 ./b", // its TestShared is not listed
-		"-parallel=1 -skip=^(TestSlow)$ ./integration/c",
+		"-skip=^(TestC|TestSlow)$ ./integration/c",
+		"-skip=^(TestSlow|TestRealClients)$ ./integration/c",
 	}
 	if err != nil || len(commands) != len(want) {
 		t.Fatal(commands, err)
 	}
 	for i, command := range commands {
-		if !strings.HasSuffix(strings.Join(command, " "), want[i]) || slices.Contains(command, "-race") != (i == 2) {
-			t.Errorf("%q does not end with %q, or only integration tests should have -race", command, want[i])
+		if !strings.HasSuffix(strings.Join(command, " "), want[i]) || slices.Contains(command, "-race") != (i == 3) {
+			t.Errorf("%q does not end with %q, or only the last command should have -race", command, want[i])
 		}
 	}
 	if commands, err := ciCommands(example(t), []string{"./integration/d"}); err == nil {

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -21,6 +22,9 @@ var (
 	withRace = []string{"go", "run", "-exec=env CGO_ENABLED=1", "./tools/gotest", "-count=1", "-vet=off", "-race", "-exec=env CGO_ENABLED=0"}
 	// slowest starts first, so that no package runs alone at the end.
 	slowest = []string{"broker", "zkcompat", "cli", "raftmeta", "partition", "partition/log", "integration/simulate", "integration/groups"}
+	// onProcesses matches the tests of CI that start broker processes. They run in real time, so they
+	// must not compete with clusters in virtual time, and the race detector would see only their clients.
+	onProcesses = regexp.MustCompile(`^(TestRealClients|TestOldGroup|TestMembersOfAllKinds|TestShortChaos|TestBackupAndRestore|TestUpgradeFromReleaseAndRollback|TestReleased\w+)$`)
 )
 
 // batch is a set of packages that one go test command can run. Its -skip applies to all of them, so
@@ -45,19 +49,22 @@ func (b batch) arguments() []string {
 
 func exactly(names []string) string { return "^(" + strings.Join(names, "|") + ")$" }
 
-// ciBatches returns the tests that CI runs in the packages.
-func ciBatches(g *gates.Gates, packages []string) (batches []batch) {
+// ciBatches returns the tests that CI runs in the packages, among those that are selected.
+func ciBatches(g *gates.Gates, packages []string, selected func(name string) bool) (batches []batch) {
 	for _, pkg := range packages {
 		p := batch{packages: []string{"./" + pkg}}
 		for _, t := range g.Tests {
 			if t.Package != pkg {
 				continue
 			}
-			if e, listed := g.EntryOf(t); listed && e.Tag == "" {
-				p.skip = append(p.skip, t.Name)
-			} else if g.Of(t) == gates.CI {
+			if g.Of(t) == gates.CI && selected(t.Name) {
 				p.run = append(p.run, t.Name)
+			} else if e, _ := g.EntryOf(t); e.Tag == "" {
+				p.skip = append(p.skip, t.Name)
 			}
+		}
+		if len(p.run) == 0 {
+			continue
 		}
 		i := slices.IndexFunc(batches, func(b batch) bool { return !b.conflictsWith(p) })
 		if i < 0 {
@@ -92,15 +99,17 @@ func ciCommands(g *gates.Gates, chosen []string) (commands [][]string, err error
 			unit = append(unit, pkg)
 		}
 	}
-	// Most unit tests wait, so more of them run at once than a small machine has cores.
-	for _, b := range ciBatches(g, unit) {
-		commands = append(commands, slices.Concat(goTest, []string{"-timeout=30m", "-p=4"}, b.arguments()))
+	add := func(command, flags []string, packages []string, selected func(string) bool) {
+		for _, b := range ciBatches(g, packages, selected) {
+			commands = append(commands, slices.Concat(command, flags, b.arguments()))
+		}
 	}
+	// Most unit tests and processes wait, so more of them run at once than a small machine has cores.
+	add(goTest, []string{"-timeout=30m", "-p=4"}, unit, func(string) bool { return true })
+	add(goTest, []string{"-timeout=30m", "-p=3", "-parallel=1"}, integration, onProcesses.MatchString)
 	// Clusters in virtual time run inside the test, where the race detector sees them. Each keeps a
 	// core busy, so only two tests run at once.
-	for _, b := range ciBatches(g, integration) {
-		commands = append(commands, slices.Concat(withRace, []string{"-timeout=45m", "-p=2", "-parallel=1"}, b.arguments()))
-	}
+	add(withRace, []string{"-timeout=45m", "-p=2", "-parallel=1"}, integration, func(name string) bool { return !onProcesses.MatchString(name) })
 	return commands, nil
 }
 
