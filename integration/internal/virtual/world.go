@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/netip"
+	"runtime"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -74,6 +75,7 @@ func Run(t *testing.T, test func(*testing.T)) {
 	oneAtATime.Lock()
 	defer oneAtATime.Unlock()
 	synctest.LetTimePassUnderMutexes(t)
+	defer emptyPools()
 	now, seed := time.Now(), testtool.Seed(t)
 	tick, stop := watchClock()
 	defer stop()
@@ -92,6 +94,13 @@ func Run(t *testing.T, test func(*testing.T)) {
 		})
 		test(t)
 	})
+}
+
+// emptyPools keeps pooled zstd coders, whose channels belong to this bubble, out of the next one. A
+// sync.Pool forgets an item after two collections.
+func emptyPools() {
+	runtime.GC()
+	runtime.GC()
 }
 
 // tolerateBlockedGoroutines lets a bubble end with goroutines that wait for ever, because
