@@ -4,8 +4,8 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"io"
 	"maps"
-	"os"
 	"os/exec"
 	"regexp"
 	"slices"
@@ -16,10 +16,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/barnabas-mq/barnabas/cli"
 	"github.com/barnabas-mq/barnabas/integration/harness"
 	"github.com/barnabas-mq/barnabas/integration/internal/fixture"
+	"github.com/barnabas-mq/barnabas/integration/internal/virtual"
 	"github.com/barnabas-mq/barnabas/internal/archive/api"
+	"github.com/barnabas-mq/barnabas/internal/machine"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
 // properties are node settings.
@@ -91,7 +95,7 @@ func (c *cluster) destroy() {
 	c.t.Helper()
 	c.kill()
 	for _, n := range c.Nodes {
-		must(c.t, os.RemoveAll(n.Property("log.dirs")))
+		must(c.t, vfs.RemoveAll(n.FS(), n.Property("log.dirs")))
 	}
 }
 
@@ -114,16 +118,31 @@ func (c *cluster) command(line string) *exec.Cmd {
 	return exec.CommandContext(limited(c.t), harness.Binary(c.t, false), append(strings.Fields(line), "-b", c.Bootstrap())...)
 }
 
+// execute runs a command line: in this process if the cluster is virtual, and otherwise as the binary.
+func (c *cluster) execute(line string, stdout, stderr io.Writer) error {
+	world := virtual.Of(c.t)
+	if world == nil {
+		cmd := c.command(line)
+		cmd.Stdout, cmd.Stderr = stdout, stderr
+		return cmd.Run()
+	}
+	m := machine.Local()
+	m.Network = world.Operator
+	err := cli.Run(limited(c.t), m, append(strings.Fields(line), "-b", c.Bootstrap()), strings.NewReader(""), stdout, stderr)
+	if err != nil {
+		fmt.Fprintln(stderr, "barnabas:", err)
+	}
+	return err
+}
+
 // try returns a command's standard output. The error includes both streams.
 func (c *cluster) try(line string) (string, error) {
-	var stderr bytes.Buffer
-	cmd := c.command(line)
-	cmd.Stderr = &stderr
-	out, err := cmd.Output()
+	var out, stderr bytes.Buffer
+	err := c.execute(line, &out, &stderr)
 	if err != nil {
-		err = fmt.Errorf("barnabas %s: %w\n%s%s", line, err, out, &stderr)
+		err = fmt.Errorf("barnabas %s: %w\n%s%s", line, err, &out, &stderr)
 	}
-	return string(out), err
+	return out.String(), err
 }
 
 func (c *cluster) run(line string) string {
@@ -136,12 +155,13 @@ func (c *cluster) run(line string) string {
 // refuses requires a command to fail with output that matches every pattern.
 func (c *cluster) refuses(line string, patterns ...string) {
 	c.t.Helper()
-	out, err := c.command(line).CombinedOutput()
-	c.t.Logf("$ barnabas %s\n%s", line, out)
+	var out bytes.Buffer
+	err := c.execute(line, &out, &out)
+	c.t.Logf("$ barnabas %s\n%s", line, &out)
 	if err == nil {
 		c.t.Fatalf("barnabas %s succeeded", line)
 	}
-	if err := match(string(out), patterns...); err != nil {
+	if err := match(out.String(), patterns...); err != nil {
 		c.t.Errorf("barnabas %s: %v", line, err)
 	}
 }

@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"io/fs"
+	"io"
 	"maps"
 	"os"
 	"path/filepath"
@@ -14,16 +14,18 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/barnabas-mq/barnabas/internal/testtool"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
 // directory is a file:// store or a node's data directory. Tests find objects by their contents, so
 // they do not depend on the key layout.
 type directory struct {
 	t    *testing.T
+	fs   vfs.FS
 	path string
 }
 
-func newDirectory(t *testing.T) directory { return directory{t, testtool.Folder(t)} }
+func newDirectory(t *testing.T) directory { return directory{t, vfs.OS(), testtool.Folder(t)} }
 
 func (d directory) settings() properties {
 	return properties{"object.storage.url": "file://" + filepath.ToSlash(d.path)}
@@ -33,16 +35,25 @@ func (d directory) settings() properties {
 func (d directory) files() map[string][]byte {
 	d.t.Helper()
 	all := map[string][]byte{}
-	must(d.t, filepath.WalkDir(d.path, func(path string, entry fs.DirEntry, err error) error {
-		if err == nil && entry.Type().IsRegular() {
-			all[path], err = os.ReadFile(path)
+	var visit func(path string) error
+	visit = func(path string) error {
+		info, err := d.fs.Stat(path)
+		var names []string
+		if err == nil && info.IsDir {
+			names, err = d.fs.ReadDir(path)
+		} else if err == nil {
+			all[path], err = vfs.ReadFile(d.fs, path)
 		}
-		if errors.Is(err, fs.ErrNotExist) {
+		for _, name := range names {
+			err = errors.Join(err, visit(filepath.Join(path, name)))
+		}
+		if errors.Is(err, vfs.ErrNotExist) || errors.Is(err, io.EOF) { // deleted or truncated meanwhile
 			delete(all, path)
 			return nil
 		}
 		return err
-	}))
+	}
+	must(d.t, visit(d.path))
 	return all
 }
 

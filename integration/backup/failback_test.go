@@ -34,7 +34,7 @@ func TestFailbackRewindsEvictedRecords(t *testing.T) {
 	east.requireRecords(orders, common, added)
 	saved := 0
 	for _, n := range east.Nodes {
-		saved += len(directory{t, filepath.Join(n.Property("log.dirs"), "diverged")}.holding(diverged[0]))
+		saved += len(directory{t, n.FS(), filepath.Join(n.Property("log.dirs"), "diverged")}.holding(diverged[0]))
 	}
 	if saved == 0 {
 		t.Error("the first diverged record was not set aside")

@@ -47,55 +47,57 @@ func TestForeignPrefixIsNotModified(t *testing.T) {
 // A cluster that was presumed lost keeps serving after a take-over, but stops using the prefix
 // until it takes the backup over again.
 func TestTakeOverFencesThePreviousOwner(t *testing.T) {
-	t.Parallel()
-	store := newDirectory(t)
-	old := start(t, 1, store.settings())
-	old.createTopic(orders, tiered...)
-	common := old.fillTiered(orders)
-	old.backUp()
+	harness.Run(t, func(t *testing.T) {
+		store := newDirectory(t)
+		old := start(t, 1, store.settings())
+		old.createTopic(orders, tiered...)
+		common := old.fillTiered(orders)
+		old.backUp()
 
-	successor := start(t, 1, store.settings())
-	successor.refuses("cluster restore --take-over", "still running", "--force")
-	successor.run("cluster restore --take-over --force")
-	first := old.produce(orders, 1)
-	old.awaitState(api.Superseded)
-	old.restart(shortWindow)
-	diverged := old.send(newRecords(orders, 30, 5000))
-	old.refuses("backup create", "taken|took", "object.storage.url")
-	added := successor.produce(orders, 5)
-	successor.backUp()
-	drill(t, store.settings()).requireRecords(orders, common, added)
-	if uploaded, local := len(store.holding(diverged[0])), len(old.replica(orders, 0).holding(diverged[0])); uploaded != 0 || local != 1 {
-		t.Errorf("a record of the superseded cluster is in %d objects and %d segments, want 0 and 1", uploaded, local)
-	}
+		successor := start(t, 1, store.settings())
+		successor.refuses("cluster restore --take-over", "still running", "--force")
+		successor.run("cluster restore --take-over --force")
+		first := old.produce(orders, 1)
+		old.awaitState(api.Superseded)
+		old.restart(shortWindow)
+		diverged := old.send(newRecords(orders, 30, 5000))
+		old.refuses("backup create", "taken|took", "object.storage.url")
+		added := successor.produce(orders, 5)
+		successor.backUp()
+		drill(t, store.settings()).requireRecords(orders, common, added)
+		if uploaded, local := len(store.holding(diverged[0])), len(old.replica(orders, 0).holding(diverged[0])); uploaded != 0 || local != 1 {
+			t.Errorf("a record of the superseded cluster is in %d objects and %d segments, want 0 and 1", uploaded, local)
+		}
 
-	old.refuses("backup take-over", "still running", "--force")
-	old.run("backup take-over --force")
-	successor.awaitState(api.Superseded)
-	old.kill() // its short window could expire a point during the drill
-	drill(t, store.settings()).requireRecords(orders, common, first, diverged)
+		old.refuses("backup take-over", "still running", "--force")
+		old.run("backup take-over --force")
+		successor.awaitState(api.Superseded)
+		old.kill() // its short window could expire a point during the drill
+		drill(t, store.settings()).requireRecords(orders, common, first, diverged)
+	})
 }
 
 // A file:// directory that is not shared between the brokers would give an unrestorable backup.
 func TestUnsharedDirectoryIsReported(t *testing.T) {
-	t.Parallel()
-	shared := newDirectory(t).settings()
-	c := start(t, 3, shared)
-	harness.CreateTopic(t, c.Brokers(), orders, partitions, 1, nil)
-	c.backUp()
-	odd := c.Node(int(harness.Leaders(t, c.Brokers(), orders)[0]))
-	odd.Kill()
-	odd.Configure(newDirectory(t).settings())
-	c.startNodes()
-	written := c.produce(orders, 5)
-	c.awaitError("object.storage.url", "shared|same")
+	harness.Run(t, func(t *testing.T) {
+		shared := newDirectory(t).settings()
+		c := start(t, 3, shared)
+		harness.CreateTopic(t, c.Brokers(), orders, partitions, 1, nil)
+		c.backUp()
+		odd := c.Node(int(harness.Leaders(t, c.Brokers(), orders)[0]))
+		odd.Kill()
+		odd.Configure(newDirectory(t).settings())
+		c.startNodes()
+		written := c.produce(orders, 5)
+		c.awaitError("object.storage.url", "shared|same")
 
-	odd.Kill()
-	odd.Configure(shared)
-	c.startNodes()
-	c.awaitRound()
-	c.destroy()
-	drill(t, shared).requireRecords(orders, written)
+		odd.Kill()
+		odd.Configure(shared)
+		c.startNodes()
+		c.awaitRound()
+		c.destroy()
+		drill(t, shared).requireRecords(orders, written)
+	})
 }
 
 // A store that is configured later, or replaced by an empty one, receives the existing records.

@@ -99,33 +99,34 @@ func TestBackupAndRestore(t *testing.T) {
 // A take-over at an earlier time starts a new history, which later restores follow. The points of
 // the abandoned history stay restorable.
 func TestRestoreAtAChosenTime(t *testing.T) {
-	t.Parallel()
-	store := newDirectory(t).settings()
-	first := start(t, 1, store)
-	first.createTopic(orders)
-	kept := first.produce(orders, 5)
-	first.backUp()
-	chosen := time.Now().Format(time.RFC3339Nano)
-	first.awaitRound() // a round that began before the chosen time must not include what follows
-	abandoned := first.produce(orders, 5)
-	newest := first.backUp()
-	first.destroy()
+	harness.Run(t, func(t *testing.T) {
+		store := newDirectory(t).settings()
+		first := start(t, 1, store)
+		first.createTopic(orders)
+		kept := first.produce(orders, 5)
+		first.backUp()
+		chosen := time.Now().Format(time.RFC3339Nano)
+		first.awaitRound() // a round that began before the chosen time must not include what follows
+		abandoned := first.produce(orders, 5)
+		newest := first.backUp()
+		first.destroy()
 
-	second := start(t, 3, store)
-	second.refuses("cluster restore --take-over --at 2020-01-01T00:00:00Z", "no .*point", "backup list|oldest")
-	second.run("cluster restore --take-over --at " + chosen)
-	added := second.produce(orders, 8)
-	second.requireRecords(orders, kept, added)
-	second.backUp()
-	second.run("topic restore orders --as abandoned --at " + newest.Name)
-	second.requireRecords("abandoned", kept, abandoned)
-	second.backUp()
-	second.run("backup verify")
-	second.destroy()
+		second := start(t, 3, store)
+		second.refuses("cluster restore --take-over --at 2020-01-01T00:00:00Z", "no .*point", "backup list|oldest")
+		second.run("cluster restore --take-over --at " + chosen)
+		added := second.produce(orders, 8)
+		second.requireRecords(orders, kept, added)
+		second.backUp()
+		second.run("topic restore orders --as abandoned --at " + newest.Name)
+		second.requireRecords("abandoned", kept, abandoned)
+		second.backUp()
+		second.run("backup verify")
+		second.destroy()
 
-	third := drill(t, store)
-	third.requireRecords(orders, kept, added)
-	third.requireRecords("abandoned", kept, abandoned)
+		third := drill(t, store)
+		third.requireRecords(orders, kept, added)
+		third.requireRecords("abandoned", kept, abandoned)
+	})
 }
 
 // A missing object holds the restore while the command and then all nodes are killed.
@@ -245,12 +246,13 @@ func TestBackupFollowsAnUncleanElection(t *testing.T) {
 }
 
 func TestShutdownWritesAFinalPoint(t *testing.T) {
-	t.Parallel()
-	store := newDirectory(t).settings()
-	c := start(t, 1, store, manualRounds)
-	c.createTopic(orders)
-	c.backUp()
-	written := c.produce(orders, 5)
-	c.Node(1).Stop()
-	drill(t, store).requireRecords(orders, written)
+	harness.Run(t, func(t *testing.T) {
+		store := newDirectory(t).settings()
+		c := start(t, 1, store, manualRounds)
+		c.createTopic(orders)
+		c.backUp()
+		written := c.produce(orders, 5)
+		c.Node(1).Stop()
+		drill(t, store).requireRecords(orders, written)
+	})
 }

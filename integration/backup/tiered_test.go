@@ -30,9 +30,9 @@ func (c *cluster) fillTiered(topic string) []*kgo.Record {
 func (c *cluster) replica(topic string, partition int32) directory {
 	c.t.Helper()
 	path := filepath.Join(c.Node(1).Property("log.dirs"), "partitions", fmt.Sprintf("%s-%d", topic, partition))
-	_, err := os.Stat(path)
+	_, err := c.Node(1).FS().Stat(path)
 	must(c.t, err)
-	return directory{c.t, path}
+	return directory{c.t, c.Node(1).FS(), path}
 }
 
 // awaitCollection deletes a new topic, and waits until garbage collection has removed its records.

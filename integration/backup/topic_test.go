@@ -6,52 +6,54 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/barnabas-mq/barnabas/integration/harness"
 	"github.com/barnabas-mq/barnabas/integration/internal/fixture"
 )
 
 func TestTopicRestore(t *testing.T) {
-	t.Parallel()
-	store := newDirectory(t).settings()
-	c := start(t, 3, store)
-	c.createTopic(orders, "max.message.bytes=765432")
-	plain := c.produce(orders, 10)
-	end := c.begin("slow", orders)
-	quick := c.begin("quick", orders)(kgo.TryCommit)
-	c.commit("billing", orders, offsets{1, 2, 3})
-	point := c.backUp()
-	c.commit("billing", orders, offsets{7, 8, 9})
+	harness.Run(t, func(t *testing.T) {
+		store := newDirectory(t).settings()
+		c := start(t, 3, store)
+		c.createTopic(orders, "max.message.bytes=765432")
+		plain := c.produce(orders, 10)
+		end := c.begin("slow", orders)
+		quick := c.begin("quick", orders)(kgo.TryCommit)
+		c.commit("billing", orders, offsets{1, 2, 3})
+		point := c.backUp()
+		c.commit("billing", orders, offsets{7, 8, 9})
 
-	c.refuses("topic restore orders", "exists", "--as")
-	c.refuses("topic restore unknown", "unknown", "point")
-	c.refuses("topic restore orders --as no/slash", "no/slash")
-	c.run("topic restore orders --as earlier --dry-run")
-	c.refuses("topic describe earlier", "UNKNOWN_TOPIC")
+		c.refuses("topic restore orders", "exists", "--as")
+		c.refuses("topic restore unknown", "unknown", "point")
+		c.refuses("topic restore orders --as no/slash", "no/slash")
+		c.run("topic restore orders --as earlier --dry-run")
+		c.refuses("topic describe earlier", "UNKNOWN_TOPIC")
 
-	// The transaction is aborted in the copy, and stays open in the original.
-	c.run("topic restore orders --as earlier --with-offsets --at " + point.Name)
-	c.requireRecords("earlier", plain, quick)
-	slow := end(kgo.TryCommit)
-	c.requireRecords(orders, plain, slow, quick)
-	c.requireCommitted("billing", "earlier", offsets{1, 2, 3})
-	c.requireCommitted("billing", orders, offsets{7, 8, 9})
-	c.run("topic restore orders --as unread --at " + point.Name)
-	c.requireCommitted("billing", "unread", offsets{}) // they would count as lag
-	copied := c.begin("slow", "earlier")(kgo.TryCommit)
+		// The transaction is aborted in the copy, and stays open in the original.
+		c.run("topic restore orders --as earlier --with-offsets --at " + point.Name)
+		c.requireRecords("earlier", plain, quick)
+		slow := end(kgo.TryCommit)
+		c.requireRecords(orders, plain, slow, quick)
+		c.requireCommitted("billing", "earlier", offsets{1, 2, 3})
+		c.requireCommitted("billing", orders, offsets{7, 8, 9})
+		c.run("topic restore orders --as unread --at " + point.Name)
+		c.requireCommitted("billing", "unread", offsets{}) // they would count as lag
+		copied := c.begin("slow", "earlier")(kgo.TryCommit)
 
-	c.backUp()
-	c.run("topic delete orders")
-	c.backUp()
-	c.run("topic restore orders")
-	added := c.produce(orders, 2)
-	c.requireRecords(orders, plain, slow, quick, added)
-	c.requireCommitted("billing", orders, offsets{7, 8, 9})
-	fixture.WantContains(t, c.run("config get topic orders"), "765432")
+		c.backUp()
+		c.run("topic delete orders")
+		c.backUp()
+		c.run("topic restore orders")
+		added := c.produce(orders, 2)
+		c.requireRecords(orders, plain, slow, quick, added)
+		c.requireCommitted("billing", orders, offsets{7, 8, 9})
+		fixture.WantContains(t, c.run("config get topic orders"), "765432")
 
-	c.backUp()
-	c.destroy()
-	restored := drill(t, store)
-	restored.requireRecords(orders, plain, slow, quick, added)
-	restored.requireRecords("earlier", plain, quick, copied)
+		c.backUp()
+		c.destroy()
+		restored := drill(t, store)
+		restored.requireRecords(orders, plain, slow, quick, added)
+		restored.requireRecords("earlier", plain, quick, copied)
+	})
 }
 
 // Records that retention deleted can be restored, and are not deleted again at once.

@@ -23,7 +23,9 @@ type passwordSource struct {
 }
 
 func startPasswordSource(t *testing.T, password string) *passwordSource {
-	s := &passwordSource{site: start(t, harness.Options{}), secure: fmt.Sprint("127.0.0.1:", testtool.FreePort(t)), dir: t.TempDir()}
+	s := &passwordSource{site: start(t, harness.Options{}), dir: t.TempDir()}
+	host, _, _ := strings.Cut(s.addr, ":")
+	s.secure = fmt.Sprint(host, ":", testtool.FreePort(t))
 	s.setPassword(password)
 	s.run("topic create orders")
 	return s
@@ -60,45 +62,48 @@ func (s *passwordSource) reaches(to *site) {
 func keyDir(n *harness.Node) string { return filepath.Join(n.Property("log.dirs"), "mirror-keys") }
 
 func TestCredentialsStayOffTheDisk(t *testing.T) {
-	t.Parallel()
-	const fileProvider = "org.apache.kafka.common.config.provider.FileConfigProvider"
-	from := startPasswordSource(t, "hunter2-old")
-	secrets := from.write("secrets", "password=hunter2-old")
-	to := start(t, harness.Options{Nodes: 3, Properties: map[string]string{"config.providers": "file",
-		"config.providers.file.class": fileProvider, "config.providers.file.param.allowed.paths": secrets}})
-	absent := to.Node(3)
-	absent.Stop()
-	to.await("mirror create m -r 2 --from "+from.secure+from.config("hunter2-old"), "created|already exists")
-	absent.Start()
-	from.reaches(to)
-	testtool.Eventually(t, waitTimeout, func() error {
-		_, err := os.Stat(keyDir(absent))
-		return err
-	})
+	harness.Run(t, func(t *testing.T) {
+		const fileProvider = "org.apache.kafka.common.config.provider.FileConfigProvider"
+		from := startPasswordSource(t, "hunter2-old")
+		secrets := from.write("secrets", "password=hunter2-old")
+		to := start(t, harness.Options{Nodes: 3, Properties: map[string]string{"config.providers": "file",
+			"config.providers.file.class": fileProvider, "config.providers.file.param.allowed.paths": secrets}})
+		absent := to.Node(3)
+		absent.Stop()
+		to.await("mirror create m -r 2 --from "+from.secure+from.config("hunter2-old"), "created|already exists")
+		absent.Start()
+		from.reaches(to)
+		testtool.Eventually(t, waitTimeout, func() error {
+			_, err := absent.FS().Stat(keyDir(absent))
+			return err
+		})
 
-	reference := "${file:" + secrets + ":password}"
-	to.fails("mirror alter m"+from.config("${file:"+from.write("other", "password=x")+":password}"), "outside param.allowed.paths")
-	to.run("mirror alter m" + from.config(reference))
-	from.setPassword("hunter2-new")
-	to.await("mirror describe m", `orders +0 +authentication`)
-	from.write("secrets", "password=hunter2-new")
-	from.reaches(to)
-	to.fails("mirror verify m"+from.config(reference), "declare config.providers")
-	to.run("mirror verify m" + from.config(reference+"\nconfig.providers=file\nconfig.providers.file.class="+fileProvider))
+		reference := "${file:" + secrets + ":password}"
+		to.fails("mirror alter m"+from.config("${file:"+from.write("other", "password=x")+":password}"), "outside param.allowed.paths")
+		to.run("mirror alter m" + from.config(reference))
+		from.setPassword("hunter2-new")
+		to.await("mirror describe m", `orders +0 +authentication`)
+		from.write("secrets", "password=hunter2-new")
+		from.reaches(to)
+		to.fails("mirror verify m"+from.config(reference), "declare config.providers")
+		to.run("mirror verify m" + from.config(reference+"\nconfig.providers=file\nconfig.providers.file.class="+fileProvider))
 
-	for _, n := range to.Nodes {
-		n.Kill()
-	}
-	must(t, filepath.WalkDir(to.Dir, func(path string, entry fs.DirEntry, err error) error {
-		if err != nil || !entry.Type().IsRegular() {
+		requireNoPassword := func(path string, entry fs.DirEntry, err error) error {
+			if err != nil || !entry.Type().IsRegular() {
+				return err
+			}
+			data, err := os.ReadFile(path)
+			if bytes.Contains(data, []byte("hunter2")) {
+				t.Errorf("%s holds the password", path)
+			}
 			return err
 		}
-		data, err := os.ReadFile(path)
-		if bytes.Contains(data, []byte("hunter2")) {
-			t.Errorf("%s holds the password", path)
+		for _, n := range to.Nodes {
+			n.Kill()
+			must(t, filepath.WalkDir(n.RealCopy(n.LogDirs()[0]), requireNoPassword))
 		}
-		return err
-	}))
+		must(t, filepath.WalkDir(to.Dir, requireNoPassword))
+	})
 }
 
 func TestUpgradeEncryptsCredentials(t *testing.T) {

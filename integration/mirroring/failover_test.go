@@ -192,36 +192,37 @@ func TestFailoverDuringTheFirstCopy(t *testing.T) {
 }
 
 func TestCopyingResumesWithoutAnOperator(t *testing.T) {
-	t.Parallel()
-	from, to := start(t, harness.Options{}), start(t, harness.Options{})
-	topics := []string{"drill", "app-repartition", "queue"}
-	for _, topic := range topics {
-		from.run("topic create --partitions 1 " + topic)
-		from.produce(topic, "a", 5)
-	}
-	to.run("mirror create m --from " + from.addr)
-	for _, topic := range topics {
-		to.awaitEnd("m", topic, 0, 5)
-	}
-	to.run("mirror failover m --topics drill")
-	to.run("topic delete drill")
-	to.Nodes[0].Stop()
-	for _, topic := range topics {
-		from.produce(topic, "b", 7)
-	}
-	for _, topic := range topics[1:] {
-		_, err := from.admin.DeleteRecords(from.ctx(), kadm.Offsets{topic: {0: {Topic: topic, At: 8}}})
-		must(t, err)
-	}
-	from.commit("worker", "queue", 8)
-	to.Nodes[0].Start()
-	for _, topic := range topics {
-		to.awaitEnd("m", topic, 0, 12)
-	}
-	to.run("mirror promote m --quiet-period 10ms")
-	for _, topic := range topics {
-		sameRecords(from, to, topic, 4)
-	}
+	harness.Run(t, func(t *testing.T) {
+		from, to := start(t, harness.Options{}), start(t, harness.Options{})
+		topics := []string{"drill", "app-repartition", "queue"}
+		for _, topic := range topics {
+			from.run("topic create --partitions 1 " + topic)
+			from.produce(topic, "a", 5)
+		}
+		to.run("mirror create m --from " + from.addr)
+		for _, topic := range topics {
+			to.awaitEnd("m", topic, 0, 5)
+		}
+		to.run("mirror failover m --topics drill")
+		to.run("topic delete drill")
+		to.Nodes[0].Stop()
+		for _, topic := range topics {
+			from.produce(topic, "b", 7)
+		}
+		for _, topic := range topics[1:] {
+			_, err := from.admin.DeleteRecords(from.ctx(), kadm.Offsets{topic: {0: {Topic: topic, At: 8}}})
+			must(t, err)
+		}
+		from.commit("worker", "queue", 8)
+		to.Nodes[0].Start()
+		for _, topic := range topics {
+			to.awaitEnd("m", topic, 0, 12)
+		}
+		to.run("mirror promote m --quiet-period 10ms")
+		for _, topic := range topics {
+			sameRecords(from, to, topic, 4)
+		}
+	})
 }
 
 func TestPromoteNamesHiddenGroups(t *testing.T) {

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"os/exec"
 	"regexp"
 	"slices"
 	"strings"
@@ -20,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/integration/harness"
+	"github.com/barnabas-mq/barnabas/integration/internal/fixture"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
@@ -67,8 +67,7 @@ func must(t *testing.T, err error) {
 }
 
 func barnabas(t *testing.T, args ...string) (string, error) {
-	out, err := exec.CommandContext(t.Context(), harness.Binary(t, false), args...).CombinedOutput()
-	return string(out), err
+	return fixture.RunCLI(t, "", args...)
 }
 
 // try runs a command line against the site.
@@ -120,7 +119,7 @@ func (s *site) awaitEnd(mirror, topic string, partition, end int) {
 
 func (s *site) get(path string) string {
 	s.t.Helper()
-	resp, err := http.Get("http://" + s.Nodes[0].Admin + path)
+	resp, err := harness.HTTP.Get("http://" + s.Nodes[0].Admin + path)
 	must(s.t, err)
 	defer resp.Body.Close()
 	body, err := io.ReadAll(resp.Body)
@@ -186,7 +185,7 @@ func (s *site) awaitOffset(group, topic string, want int64) {
 // createZnode creates a znode with its parents.
 func createZnode(t *testing.T, addr, path, data string) {
 	t.Helper()
-	conn, _, err := zk.Connect([]string{addr}, 30*time.Second, zk.WithLogInfo(false))
+	conn, _, err := zk.Connect([]string{addr}, 30*time.Second, zk.WithDialer(harness.DialTimeout), zk.WithLogInfo(false))
 	must(t, err)
 	defer conn.Close()
 	for i := 1; i < len(path); i++ {
