@@ -13,6 +13,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/cli/verify"
 	"github.com/barnabas-mq/barnabas/cli/verify/check"
+	"github.com/barnabas-mq/barnabas/internal/machine"
 )
 
 const verifyHelp = `Run a mixed client workload against a cluster and verify its guarantees.
@@ -44,6 +45,7 @@ func (a *app) verifyCommand() *cobra.Command {
 			if o.Client, err = securityOptions(cmd.Context(), b.config); err != nil {
 				return err
 			}
+			o.Dial = machine.Dialer(networkOf(cmd.Context()), kafkaDialTimeout, nil)
 			return a.verify(cmd.Context(), o, last)
 		}}
 	b.flag(cmd)
