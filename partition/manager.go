@@ -30,6 +30,7 @@ import (
 type Manager struct {
 	cfg      Config
 	env      *env.Env
+	files    vfs.FS      // env.FS below the journals
 	restored func() bool // Deps.RolledBack
 	small    *log.SmallSegments
 	rolls    chan struct{} // log.Config.RollSlots
@@ -63,11 +64,12 @@ func New(cfg Config, deps Deps) (*Manager, error) {
 	if err := errors.Join(cfg.validate(), deps.validate()); err != nil {
 		return nil, fmt.Errorf("partition: %w", err)
 	}
+	files := vfs.Bounded(deps.FS, cfg.OpenFiles)
 	e := &env.Env{
 		UnsyncedAcks: cfg.UnsyncedAcks, ReadBelowMinISR: cfg.ReadBelowMinISR, ReadNearby: cfg.ReadNearby,
 		ReplicaLagMax: cfg.ReplicaLagMax, ReplicaFetchWait: cfg.ReplicaFetchWait, RetryFailed: cfg.RetryFailed,
 		ReplicaFetchBytes: cfg.ReplicaFetchBytes, ReplicaReplyBytes: cfg.ReplicaReplyBytes, Workers: cfg.Workers,
-		FS: vfs.Bounded(deps.FS, cfg.OpenFiles), Clock: deps.Clock, Log: deps.Logger, Self: deps.Self, Lease: deps.Lease, Disk: deps.Disk, Synced: deps.Synced,
+		FS: files, Clock: deps.Clock, Log: deps.Logger, Self: deps.Self, Lease: deps.Lease, Disk: deps.Disk, Synced: deps.Synced,
 		InitialView: deps.Views.View, Propose: deps.Proposer.Propose, Call: deps.Peers.Call, OpenCredentials: deps.OpenCredentials, Network: deps.Network,
 		Remote: deps.Remote, Restorer: deps.Restorer, BackupInterval: cfg.BackupInterval, RequestPoint: deps.RequestPoint,
 	}
@@ -78,7 +80,7 @@ func New(cfg Config, deps Deps) (*Manager, error) {
 	dirs := logdir.NewSet(e, paths)
 	replicas := replica.NewSet(e, dirs)
 	m := &Manager{
-		cfg: cfg, env: e, restored: deps.RolledBack, small: &log.SmallSegments{Own: 16, Each: 4096, All: 100_000},
+		cfg: cfg, env: e, files: files, restored: deps.RolledBack, small: &log.SmallSegments{Own: 16, Each: 4096, All: 100_000},
 		rolls: make(chan struct{}, 1),
 		dirs:  dirs, replicas: replicas, sessions: fetchsession.NewCache(e, replicas), markers: markers.NewWriter(e, replicas),
 		jobs: maintenance.NewJobs(e, replicas), deleter: maintenance.NewDeleter(e, replicas, dirs), mirrors: mirror.NewSet(e), work: newWorkQueue(),

@@ -80,5 +80,11 @@ func showLimits(v *visit) (string, any, error) {
 			return text(r.used())
 		}},
 		{name: "Largest users", render: func(r *limitRow) cell { return text(r.users()) }},
+		{name: "Remedy", render: func(r *limitRow) cell {
+			if r.NearlyFull() {
+				return text(r.Remedy)
+			}
+			return nil
+		}},
 	}), nil
 }

@@ -7,16 +7,19 @@ import (
 	"sync"
 	"sync/atomic"
 	"syscall"
+	"time"
 )
 
 // Bounded multiplexes any number of Files onto a limited number of descriptors. It transparently
 // closes files that were not used recently and reopens them by name on demand. A dirty file is
-// synced first; if that fails, later writes and syncs return the error.
+// synced first, because the kernel may forget a write error of a closed file. If that sync fails,
+// later writes and syncs return the error. Writing to more files than the limit therefore costs a
+// sync per write; WrittenWithin measures that demand.
 //
 // Unlike in POSIX, an open file may become unreadable once it is removed or replaced, or may read
 // the new file of that name.
 func Bounded(fsys FS, most int) FS {
-	b := &bounded{FS: fsys, limit: max(most, 1)}
+	b := &bounded{FS: fsys, limit: max(most, 1), began: time.Now()}
 	b.freed.L = &b.mu
 	return b
 }
@@ -25,24 +28,28 @@ func Bounded(fsys FS, most int) FS {
 type bounded struct {
 	FS
 	limit int
+	began time.Time
 
 	mu    sync.Mutex
 	freed sync.Cond
 	used  int            // slots of files and directories that are open or being opened
 	idle  []*boundedFile // eviction candidates
 	hand  int            // CLOCK hand into idle
+	// written holds the files that were written, until they are closed or WrittenWithin finds them too old.
+	written map[*boundedFile]struct{}
 }
 
 // boundedFile is a reopenable file. mu is read-locked to use inner, and write-locked to open or
 // close it.
 type boundedFile struct {
-	b      *bounded
-	name   string
-	reopen func(string) (File, error)
-	at     int           // index in b.idle, or -1; guarded by b.mu
-	recent atomic.Bool   // CLOCK reference bit
-	wrote  atomic.Uint64 // completed writes
-	synced atomic.Uint64 // writes covered by a sync
+	b       *bounded
+	name    string
+	reopen  func(string) (File, error)
+	at      int           // index in b.idle, or -1; guarded by b.mu
+	recent  atomic.Bool   // CLOCK reference bit
+	wrote   atomic.Uint64 // completed writes
+	synced  atomic.Uint64 // writes covered by a sync
+	wroteAt atomic.Int64  // time from b.began to the last write, at least 1; 0: not in b.written
 
 	mu      sync.RWMutex
 	inner   File // nil: not open now
@@ -259,10 +266,43 @@ func (f *boundedFile) ReadAt(p []byte, off int64) (n int, err error) {
 func (f *boundedFile) WriteAt(p []byte, off int64) (n int, err error) {
 	err = f.change(func(inner File) error {
 		defer f.wrote.Add(1) // after the write: a sync that began before does not cover it
+		f.noteWrite()
 		n, err = inner.WriteAt(p, off)
 		return err
 	})
 	return n, err
+}
+
+// noteWrite enters the file in b.written. The caller holds mu, so the file is not closed.
+func (f *boundedFile) noteWrite() {
+	b := f.b
+	if listed := f.wroteAt.Swap(int64(max(time.Since(b.began), 1))) != 0; listed {
+		return
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.written == nil {
+		b.written = map[*boundedFile]struct{}{}
+	}
+	b.written[f] = struct{}{}
+}
+
+// WrittenWithin returns the names of the open Files that were written within a period, whether or
+// not they have a descriptor now. Earlier writes are forgotten, so all calls must use the same
+// period. fsys must come from Bounded.
+func WrittenWithin(fsys FS, period time.Duration) (names []string) {
+	b := fsys.(*bounded)
+	oldest := int64(time.Since(b.began) - period)
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for f := range b.written {
+		if at := f.wroteAt.Load(); at < oldest && f.wroteAt.CompareAndSwap(at, 0) {
+			delete(b.written, f)
+		} else {
+			names = append(names, f.name)
+		}
+	}
+	return names
 }
 
 func (f *boundedFile) Truncate(size int64) error {
@@ -322,6 +362,11 @@ func (f *boundedFile) Close() error {
 		return &fs.PathError{Op: "close", Path: f.name, Err: fs.ErrClosed}
 	}
 	f.closed = true
+	if f.wroteAt.Load() != 0 {
+		f.b.mu.Lock()
+		delete(f.b.written, f)
+		f.b.mu.Unlock()
+	}
 	if f.inner == nil {
 		return f.syncErr
 	}

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -156,5 +157,21 @@ func TestBoundedReportsLostWrites(t *testing.T) {
 				t.Errorf("%v", err)
 			}
 		})
+	}
+}
+
+func TestWrittenWithinKeepsEvictedFilesUntilTheyAreClosed(t *testing.T) {
+	fsys := Bounded(NewMem(nil), 1)
+	f, err := fsys.Create("f")
+	must(t, err)
+	_, err = f.WriteAt([]byte("text"), 0)
+	must(t, err)
+	write(t, fsys, "closed", "text", false) // evicts f
+	if names := WrittenWithin(fsys, time.Hour); len(names) != 1 || names[0] != "f" {
+		t.Errorf("got %q, want only f", names)
+	}
+	must(t, f.Close())
+	if names := WrittenWithin(fsys, time.Hour); len(names) != 0 {
+		t.Errorf("got %q after all files were closed", names)
 	}
 }

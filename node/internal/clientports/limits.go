@@ -19,10 +19,7 @@ import (
 // The file descriptor limit is divided as follows: 1/4 for logs, whatever the partition count, 3/8
 // for Kafka clients, 1/4 for ZooKeeper clients and 1/32 for the admin port. The rest is for
 // inter-node connections and metadata.
-const (
-	minLogFiles = 64
-	maxLogFiles = 16384 // more would hardly be used
-)
+const minLogFiles = 64
 
 // OpenFiles returns the process's file descriptor limit.
 func OpenFiles() int {
@@ -33,9 +30,13 @@ func OpenFiles() int {
 }
 
 // LogFiles returns the number of file descriptors reserved for partition logs.
-func LogFiles() int {
-	return min(max(OpenFiles()/4, minLogFiles), maxLogFiles)
-}
+func LogFiles() int { return logFilesOf(OpenFiles()) }
+
+func logFilesOf(openFiles int) int { return max(openFiles/4, minLogFiles) }
+
+// OpenFilesFor returns a round file descriptor limit with which that many active partitions use at
+// most two thirds of the logs' share.
+func OpenFilesFor(partitions int) int { return (6*partitions/1024 + 1) * 1024 }
 
 // AdminConnections returns the admin port's connection limit.
 func AdminConnections() int { return OpenFiles() / 32 }

@@ -46,7 +46,7 @@ func (m *Monitor) All() []usage.Limit {
 		Resource: "znodes", Title: "Znodes", Bytes: true, Replicated: true,
 		Used: v.ZnodeBytes(), Max: v.SharedLimit(usage.ZnodesKey, m.Config.ZooKeeperMaxBytes),
 		Users: znodes, Remedy: cleanup + raise(usage.ZnodesKey),
-	}, m.producers()}
+	}, m.producers(), logFiles(m.Parts.FileUsage(), clientports.OpenFiles())}
 	kafka, zooKeeper := m.Ports.ConnectionLimits()
 	all = append(all, connections(kafka, "kafka", "Kafka", setting.MaxConnectionsPerIP.Name,
 		raise(setting.MaxConnections.Name)+" The open file limit and a listener's own limit also apply.")...)
