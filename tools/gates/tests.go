@@ -24,7 +24,11 @@ var (
 	slowest = []string{"broker", "zkcompat", "cli", "raftmeta", "partition", "partition/log", "integration/simulate", "integration/groups"}
 	// onProcesses matches the tests of CI that start broker processes. They run in real time, so they
 	// must not compete with clusters in virtual time, and the race detector would see only their clients.
-	onProcesses = regexp.MustCompile(`^(TestRealClients|TestOldGroup|TestMembersOfAllKinds|TestShortChaos|TestBackupAndRestore|TestUpgradeFromReleaseAndRollback|TestReleased\w+)$`)
+	onProcesses = regexp.MustCompile(exactly([]string{
+		"TestRealClients", "TestOldGroup", "TestMembersOfAllKinds", "TestShortChaos", "TestBackupAndRestore",
+		"TestUpgradeFromReleaseAndRollback", `TestReleased\w+`,
+		"TestHiddenOutageIsFound", "TestStrayReplicasAndExitsAreDetected", "TestFaultsOfSessionsAndTablesAreFound",
+	}))
 )
 
 // batch is a set of packages that one go test command can run. Its -skip applies to all of them, so
