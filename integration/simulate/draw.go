@@ -67,7 +67,7 @@ func (d *drawer) drawOverlap() {
 	first.Lasts = d.between(60*time.Second, 100*time.Second)
 	window := time.Duration(first.Lasts) / 2
 	if first.All { // the cluster may be down, so the overlap is with the node that returns last
-		first.Lasts, first.Extra = d.between(time.Second, 20*time.Second), d.between(60*time.Second, 90*time.Second)
+		first.Lasts, first.Extra = d.between(2*time.Second, 30*time.Second), d.between(60*time.Second, 90*time.Second)
 		window = time.Duration(first.Lasts + first.Extra)
 	}
 	d.add(first)
