@@ -14,7 +14,7 @@ type Component struct {
 }
 
 // Common lists the components that any package may import.
-var Common = []string{"internal/setting", "internal/usage", "internal/id", "internal/idle", "internal/clock", "internal/deadline", "internal/lease", "internal/machine", "internal/memory", "internal/parallel", "internal/platform", "internal/ratelimit"}
+var Common = []string{"internal/setting", "internal/usage", "internal/id", "internal/idle", "internal/clock", "internal/deadline", "internal/lease", "internal/machine", "internal/memory", "internal/parallel", "internal/platform", "internal/ratelimit", "internal/stepaside"}
 
 // Closed lists the components whose packages may be imported only if named in Component.Imports.
 var Closed = []string{"cmd", "integration", "bench", "tools"}
@@ -116,6 +116,7 @@ var Components = []Component{
 	{Dir: "internal/platform"},
 	{Dir: "internal/clock", Imports: []string{"internal/faultinject"}},
 	{Dir: "internal/lease"},
+	{Dir: "internal/stepaside"},
 	{Dir: "internal/loglimit"},
 	{Dir: "internal/memory"},
 	{Dir: "internal/request"},

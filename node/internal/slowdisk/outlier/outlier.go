@@ -5,6 +5,8 @@ package outlier
 import (
 	"math/bits"
 	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/stepaside"
 )
 
 const (
@@ -87,7 +89,8 @@ type Detector struct {
 func (d *Detector) Observe(r Round, now time.Duration) {
 	faster := r.muchFasterPeers()
 	d.slowerThanAny.add(faster > 0)
-	d.slowerThanMost.add(r.isMajority(faster))
+	others := stepaside.Tally{Working: faster, Impaired: len(r.Peers) - faster, Unknown: r.Silent}
+	d.slowerThanMost.add(stepaside.Decide(stepaside.Situation{Fault: stepaside.SlowDisk, Action: stepaside.Demote, Others: others}) == stepaside.Go)
 	d.recovered.add(r.recovered())
 	switch {
 	case !d.outlier && d.slowerThanMost.persistent():
