@@ -82,12 +82,19 @@ func (c *Cluster) CallBulk(ctx context.Context, t Target, method string, payload
 	return c.call(ctx, t, classBulk, method, payload)
 }
 
+// CallProbe is Call over a connection that carries only such calls. If requests and replies fit in one packet, they get
+// through a link that drops large packets, where one of those blocks every later call on its connection.
+func (c *Cluster) CallProbe(ctx context.Context, t Target, method string, payload []byte) ([]byte, error) {
+	return c.call(ctx, t, classProbe, method, payload)
+}
+
 // class separates the connections to one peer.
 type class byte
 
 const (
 	classControl class = iota
 	classBulk
+	classProbe
 )
 
 type peerKey struct {

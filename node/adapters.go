@@ -20,6 +20,10 @@ func (p raftPeers) Call(ctx context.Context, to id.DirectoryID, method string, p
 	return p.c.Call(ctx, cluster.ToDirectory(to), method, payload)
 }
 
+func (p raftPeers) CallProbe(ctx context.Context, to id.DirectoryID, method string, payload []byte) ([]byte, error) {
+	return p.c.CallProbe(ctx, cluster.ToDirectory(to), method, payload)
+}
+
 // brokerPeers adapts the cluster port to partition.Peers. Replica fetches use bulk connections.
 type brokerPeers struct{ c *cluster.Cluster }
 

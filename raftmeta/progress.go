@@ -8,6 +8,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/stepaside"
 )
 
 // Heartbeats are small, so they keep a leader in office on a link that loses its entries. Such a
@@ -19,7 +20,7 @@ const (
 	methodProgress = "raft.progress"
 
 	progressInterval = time.Second
-	// starvedChecks is the number of consecutive intervals without progress that end a leadership.
+	// starvedChecks is the number of intervals without progress that end a leadership.
 	starvedChecks = 4
 	// minTransferBytes per interval distinguishes arriving entries from heartbeats.
 	minTransferBytes = 16 << 10
@@ -54,7 +55,7 @@ func (n *Node) handleProgress(context.Context, id.DirectoryID, []byte) ([]byte, 
 type commitStall struct {
 	term, commit uint64
 	followers    map[id.DirectoryID]followerProgress // the latest response of each
-	starved      int                                 // consecutive checks that found a majority idle
+	starved      int                                 // checks that found a majority idle, since the last that ruled it out
 }
 
 // watchProgress makes this node step down when its entries do not reach the voters.
@@ -75,64 +76,95 @@ func (n *Node) watchProgress() {
 			stall = commitStall{}
 		case term != stall.term || commit != stall.commit:
 			stall = commitStall{term: term, commit: commit, followers: map[id.DirectoryID]followerProgress{}}
-		case !n.majorityIsIdle(stall.followers):
-			stall.starved = 0
 		default:
-			if stall.starved++; stall.starved >= starvedChecks && r.CommitIndex() == commit {
-				n.stepDown(stall)
-				stall = commitStall{}
+			switch n.findIdleVoters(stall.followers) {
+			case stepaside.Stay:
+				stall.starved = 0
+			case stepaside.Go:
+				if stall.starved++; stall.starved >= starvedChecks && r.CommitIndex() == commit {
+					n.stepDown(stall)
+					stall = commitStall{}
+				}
 			}
 		}
 	}
 }
 
-// majorityIsIdle reports whether enough voters to elect another leader acknowledge heartbeats but
-// receive no entries. It updates latest. A voter that does not respond to the query counts as idle,
-// because one lost packet blocks all calls on its connection.
-func (n *Node) majorityIsIdle(latest map[id.DirectoryID]followerProgress) bool {
+// prober is implemented by Peers that can keep small calls apart from those that a bad link blocks.
+type prober interface {
+	CallProbe(ctx context.Context, to id.DirectoryID, method string, payload []byte) ([]byte, error)
+}
+
+// askVoters asks the other voters for their progress, and decides whether enough of them could take
+// over. classify is called serially, with each response.
+func (n *Node) askVoters(classify func(id.DirectoryID, followerProgress) stepaside.Condition) stepaside.Verdict {
 	ctx, cancel := context.WithTimeout(n.ctx, progressInterval*3/4)
 	defer cancel()
-	i := n.inst.Load()
-	voters, idle := votersOf(i.r), 0
+	call := n.cfg.Peers.Call
+	if p, ok := n.cfg.Peers.(prober); ok {
+		call = p.CallProbe
+	}
+	voters := votersOf(n.inst.Load().r)
+	situation := stepaside.Situation{Fault: stepaside.BadLink, Action: stepaside.Withdraw, Voters: len(voters)}
 	var mu sync.Mutex
 	var calls sync.WaitGroup
 	for _, voter := range voters {
-		if voter == n.cfg.ID || !i.transport.AcknowledgesHeartbeats(voter) {
+		if voter == n.cfg.ID {
 			continue
 		}
 		calls.Go(func() {
-			var now followerProgress
-			response, err := n.cfg.Peers.Call(ctx, voter, methodProgress, nil)
+			var progress followerProgress
+			response, err := call(ctx, voter, methodProgress, nil)
 			mu.Lock()
 			defer mu.Unlock()
-			if err != nil || json.Unmarshal(response, &now) != nil {
-				idle++
-				return
+			condition := stepaside.Unknown
+			if err == nil && json.Unmarshal(response, &progress) == nil {
+				condition = classify(voter, progress)
 			}
-			before, known := latest[voter]
-			if !known {
-				before = now
-			}
-			if latest[voter] = now; now.idleSince(before) {
-				idle++
-			}
+			situation.Others.Add(condition)
 		})
 	}
 	calls.Wait()
-	return idle > len(voters)/2
+	return stepaside.Decide(situation)
 }
 
-// stepDown withdraws this node for long enough that the others elect a leader.
+// findIdleVoters decides whether enough voters to elect another leader acknowledge heartbeats but
+// receive no entries. It updates latest.
+func (n *Node) findIdleVoters(latest map[id.DirectoryID]followerProgress) stepaside.Verdict {
+	return n.askVoters(func(voter id.DirectoryID, now followerProgress) stepaside.Condition {
+		before, known := latest[voter]
+		if !known {
+			before = now
+		}
+		if latest[voter] = now; now.idleSince(before) && n.inst.Load().transport.AcknowledgesHeartbeats(voter) {
+			return stepaside.Working
+		}
+		return stepaside.Impaired
+	})
+}
+
+// stepDown withdraws this node for long enough that the others elect a leader, unless they lose
+// their majority meanwhile.
 func (n *Node) stepDown(stall commitStall) {
 	n.steppedDown.Store(true)
 	defer n.steppedDown.Store(false)
 	n.cfg.Logger.Error("stepping down as Raft leader: the voters receive its heartbeats but not its entries; check this node's network for packet loss or an MTU mismatch",
 		"term", stall.term, "commit_index", stall.commit)
-	clock.Sleep(n.ctx, stepDownTimeouts*n.cfg.HeartbeatTimeout)
+	ctx, cancel := context.WithTimeout(n.ctx, stepDownTimeouts*n.cfg.HeartbeatTimeout)
+	defer cancel()
+	// A voter without a leader reports itself as blocked, so any response counts.
+	responds := func(id.DirectoryID, followerProgress) stepaside.Condition { return stepaside.Working }
+	for clock.Sleep(ctx, progressInterval) {
+		leader := n.Leader().ID
+		if replaced := leader != "" && leader != n.cfg.ID; !replaced && n.askVoters(responds) != stepaside.Go {
+			n.cfg.Logger.Warn("returning to service because the other voters have no majority without this node")
+			return
+		}
+	}
 }
 
 // SteppedDown reports whether this node is withdrawn because, as leader, it could not deliver its
-// entries. That lasts for several election timeouts.
+// entries. That lasts for several election timeouts at most.
 func (n *Node) SteppedDown() bool { return n.steppedDown.Load() }
 
 func (n *Node) isWithdrawn() bool { return n.withdrawn.Load() || n.steppedDown.Load() }

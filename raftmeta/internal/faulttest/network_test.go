@@ -48,6 +48,8 @@ type network struct {
 	endpoints map[id.DirectoryID]*endpoint
 	conns     map[*conn]bool
 	sent      int // bytes on all connections
+
+	unknownMethods sync.Map // calls that fail, as they do on an older release
 }
 
 func (n *network) set(from, to id.DirectoryID, l link) {
@@ -133,6 +135,9 @@ func (e *endpoint) Call(ctx context.Context, to id.DirectoryID, method string, p
 	peer, err := e.reach(ctx, to, len(payload))
 	if err != nil {
 		return nil, err
+	}
+	if _, unknown := e.net.unknownMethods.Load(method); unknown {
+		return nil, errors.New("no method " + method)
 	}
 	response, err := peer.handlers[method](ctx, e.id, payload)
 	if err = errors.Join(err, peer.alive.Err(), e.net.travel(ctx, route{to, e.id}, len(response))); err != nil {

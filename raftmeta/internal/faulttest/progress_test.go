@@ -32,6 +32,11 @@ func TestLeaderStaysIfNoOtherWouldCommit(t *testing.T) {
 	for name, fault := range map[string]func(*cluster){
 		"slow links": func(c *cluster) { c.connect(c.hosts[0], link{rate: 40_000}) },
 		"full disks": func(c *cluster) { c.hosts[1].full.Store(noLogWrites); c.hosts[2].full.Store(noLogWrites) },
+		"full disks on an older release": func(c *cluster) {
+			c.net.unknownMethods.Store("raft.progress", true)
+			c.hosts[1].full.Store(noLogWrites)
+			c.hosts[2].full.Store(noLogWrites)
+		},
 		"no majority without it": func(c *cluster) {
 			c.kill(c.hosts[2])
 			c.connect(c.hosts[0], link{mtu: 1500})
@@ -50,6 +55,20 @@ func TestLeaderStaysIfNoOtherWouldCommit(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestWithdrawnLeaderReturnsWhenItIsNeeded(t *testing.T) {
+	simulate(t, 3, nil, func(c *cluster) {
+		c.grow(3)
+		old := c.hosts[0]
+		c.connect(old, link{mtu: 1500})
+		go c.write(old, 9000)
+		c.await("the leader steps down", 10*time.Second, old.process.Load().SteppedDown)
+		c.kill(c.hosts[2])
+		c.net.heal()
+		c.await("it returns", 3*time.Second, func() bool { return !old.process.Load().SteppedDown() })
+		c.commit(9000)
+	})
 }
 
 func (c *cluster) keepsLeader(during func()) {
