@@ -22,6 +22,8 @@ func TestDemotedBrokerIsInTheISROnlyWhileNeeded(t *testing.T) {
 	}{
 		{"the others suffice", func(*Leader) {}, out, out},
 		{"min.insync.replicas is 3", func(l *Leader) { l.MinISR = 3 }, in, in},
+		{"min.insync.replicas is 1", func(l *Leader) { l.MinISR = 1 }, out, out},
+		{"the other follower lags, and min.insync.replicas is 1", func(l *Leader) { l.Followers[2].End, l.Followers[2].caughtUp, l.MinISR = 5, 0, 1 }, "[1 3]", "[1 3]"},
 		{"the other follower lags", func(l *Leader) { l.Followers[2].End, l.Followers[2].caughtUp = 5, 0 }, "[1 3]", "[1 3]"},
 		{"the other follower cannot write", func(l *Leader) { l.Followers[2].Leaving = true }, "[1 3]", in},
 		{"the other follower is stopping", func(l *Leader) { l.Followers[2].Stopping = true }, in, in},
@@ -50,5 +52,28 @@ func TestHighWatermarkWaitsForADemotedBrokerUntilItHasLeft(t *testing.T) {
 	}
 	if l.ISR = l.ISR[:2]; l.HighWatermark() != 10 {
 		t.Errorf("high watermark %d after it has left, want 10", l.HighWatermark())
+	}
+}
+
+func TestShutdownAwaitsADemotedBrokerOnlyIfThatHelps(t *testing.T) {
+	for _, c := range []struct {
+		name   string
+		change func(*Leader)
+		want   bool
+	}{
+		{"it is needed for min.insync.replicas", func(*Leader) {}, true},
+		{"it has joined", func(l *Leader) { l.ISR = l.Replicas }, false},
+		{"the leader suffices", func(l *Leader) { l.MinISR = 1 }, false},
+		{"it is the only successor", func(l *Leader) { l.MinISR, l.Stopping = 3, true }, true},
+		{"min.insync.replicas is out of reach", func(l *Leader) { l.MinISR = 3 }, false},
+		{"it is stopping too", func(l *Leader) { l.Followers[3].Stopping = true }, false},
+		{"it cannot write", func(l *Leader) { l.Followers[3].Leaving = true }, false},
+		{"the stopping broker is not in the ISR", func(l *Leader) { l.ISR = l.ISR[:1] }, false},
+	} {
+		l := leaderWithDemoted(t)
+		l.ISR, l.Followers[2].Stopping = l.ISR[:2], true
+		if c.change(l); l.AwaitsDemoted(2) != c.want {
+			t.Errorf("%s: broker 2 waits: %v", c.name, !c.want)
+		}
 	}
 }

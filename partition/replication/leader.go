@@ -46,6 +46,7 @@ type Leader struct {
 	AcksOneEnd      id.Offset // end of the acks=1 writes that are acknowledged or waiting to be
 	Stopping        bool      // this broker is in a controlled shutdown
 	CannotWrite     bool      // this broker's disk is full or rejects writes
+	Stalled         bool      // this broker's disk is not responding
 	ReadBelowMinISR bool      // the high watermark advances with fewer than MinISR in sync, so no replica remains eligible
 }
 
@@ -57,6 +58,7 @@ type Follower struct {
 	Leaving  bool           // it asked to be taken out of the ISR
 	Unfit    bool           // it is Leaving, and has not said that it may stay eligible (Position.Fit)
 	Stopping bool           // it has announced a controlled shutdown
+	failed   bool           // its log is closed, but has kept what it reported before: End and Start remain valid
 	filled   bool           // replicated from this leader's log start, with tombstones kept for it since
 	received id.Offset      // Position.Received of its last fetch
 
@@ -105,7 +107,12 @@ func (l *Leader) Fetched(from lease.Member, offset id.Offset) {
 		return // not a replica, or a stale broker epoch
 	}
 	if from.Epoch > f.Epoch && f.Epoch != 0 {
-		*f = Follower{End: -1, sent: f.sent, received: f.received, Start: f.Start, Stopping: f.Stopping} // restarted, and may have lost data
+		*f = Follower{End: -1, sent: f.sent, received: f.received, Start: f.Start, Stopping: f.Stopping, // restarted, and may have lost data
+			Leaving: f.Leaving, Unfit: f.Unfit, failed: f.failed}
+	}
+	if f.failed {
+		f.Epoch, f.fetched, f.filled = from.Epoch, l.Lag, false
+		return
 	}
 	switch {
 	case offset < f.End: // it truncated, so earlier progress is void
@@ -166,14 +173,14 @@ func (l *Leader) CommonStart(limit id.Offset) id.Offset {
 func (l *Leader) live(b id.BrokerID) (*state.Broker, bool) {
 	row, ok := l.View.Broker(b)
 	f := l.Followers[b]
-	return row, ok && row.Liveness == state.Live && !(f.HasFetched() && f.End < 0)
+	return row, ok && row.Liveness == state.Live && !f.failed && !(f.HasFetched() && f.End < 0)
 }
 
 // Parked records that the follower's last fetch, sent at its Boot time sent, waited at the leader
 // until now. It was caught up throughout, so the wait does not count as lag.
 func (l *Leader) Parked(from lease.Member, sent time.Duration) {
 	f := l.Followers[from.Broker]
-	if f == nil || f.Epoch != from.Epoch || f.sent != sent || !f.everCaughtUp {
+	if f == nil || f.Epoch != from.Epoch || f.sent != sent || !f.everCaughtUp || f.failed {
 		return
 	}
 	f.caughtUp, f.fetched, f.fetchedEnd = l.Lag, l.Lag, l.End
@@ -193,8 +200,11 @@ func (l *Leader) Counts(b id.BrokerID) bool {
 //   - blocks the leader from exposing the inherited records or deleting those below start;
 //   - lacks committed records or reports itself unfit; or
 //   - would lose acks=1 records if elected after a planned stop, or too many because it cannot write.
+//
+// A replica whose log has failed counts like one that is down. A leader whose own disk is stalled takes
+// nobody's eligibility.
 func (l *Leader) GoesAlone(isr []id.BrokerID, hw, start id.Offset) bool {
-	return slices.ContainsFunc(slices.Concat(l.ISR, l.Eligible), func(b id.BrokerID) bool {
+	return !l.Stalled && slices.ContainsFunc(slices.Concat(l.ISR, l.Eligible), func(b id.BrokerID) bool {
 		f := l.Followers[b]
 		if slices.Contains(isr, b) {
 			return false
@@ -204,7 +214,7 @@ func (l *Leader) GoesAlone(isr []id.BrokerID, hw, start id.Offset) bool {
 		}
 		blocksReads := hw < l.Took && f.End < l.Took
 		blocksDeletion := f.Start < start && !l.willDelete(b, f)
-		incomplete := f.Unfit || f.HasFetched() && f.End < hw
+		incomplete := f.Unfit || f.HasFetched() && !f.failed && f.End < hw
 		losesAcks := l.missesAcks(f, hw) || l.wouldLoseTooMuch(f, hw)
 		return blocksReads || blocksDeletion || incomplete || losesAcks
 	})
@@ -214,7 +224,7 @@ func (l *Leader) GoesAlone(isr []id.BrokerID, hw, start id.Offset) bool {
 // cannot append lags, but still deletes as long as it fetches.
 func (l *Leader) willDelete(b id.BrokerID, f *Follower) bool {
 	_, live := l.live(b)
-	return !l.lagging(b, f) || f.Leaving && live && l.Lag-f.fetched <= l.LagMax
+	return !f.failed && (!l.lagging(b, f) || f.Leaving && live && l.Lag-f.fetched <= l.LagMax)
 }
 
 // Members returns the electable followers with their newest known broker epochs.
@@ -303,27 +313,13 @@ func (l *Leader) Nearby(rack, listener string, offset id.Offset) id.BrokerID {
 	return best
 }
 
-// NextISR returns the desired ISR.
-//
-// A member leaves if it has lagged for LagMax, is not live, lacks too many acks=1 records that it
-// cannot write, or is unfit and blocks agreement on the log start offset. While more than MinISR
-// remain, so does one that asks to or has missed tombstones. A demoted broker is a member only
-// while it is needed (see keepsOut).
+// NextISR returns the desired ISR: the members that remain (see remaining), and the followers that join.
 //
 // A follower joins once it has reached the high watermark, Took and the leader's log start offset,
 // with all tombstones. That requires the leader lease (mayServe), since otherwise an earlier leader
-// may still be serving.
+// may still be serving. A demoted broker joins only if it is needed.
 func (l *Leader) NextISR(hw id.Offset, mayServe func() bool) []id.BrokerID {
-	isr := slices.DeleteFunc(slices.Clone(l.ISR), func(b id.BrokerID) bool {
-		f := l.Followers[b]
-		return f != nil && (l.lagging(b, f) || l.wouldLoseTooMuch(f, hw))
-	})
-	for _, b := range l.Replicas {
-		if f := l.Followers[b]; f != nil && ((f.Leaving && !l.mustStay(f, isr) || l.Lacks(b)) && len(isr) > l.MinISR || f.Unfit && max(f.Start, 0) < l.Unagreed) {
-			isr = slices.DeleteFunc(isr, func(m id.BrokerID) bool { return m == b })
-		}
-	}
-	isr = l.withoutDemoted(isr, hw)
+	isr := l.remaining(hw)
 	for _, b := range l.Replicas {
 		f := l.Followers[b]
 		if f == nil || f.Leaving || slices.Contains(l.ISR, b) || f.End < max(hw, l.Took) || f.Start < max(l.Start, l.Named) ||
@@ -336,23 +332,6 @@ func (l *Leader) NextISR(hw id.Offset, mayServe func() bool) []id.BrokerID {
 		isr = append(isr, b)
 	}
 	return isr
-}
-
-// mustStay reports whether a follower that cannot write must remain in the ISR, because too few
-// other members are known to have the inherited records. If they cannot write either, the leader
-// could expose those records only as the sole electable replica. A follower known to lack them may
-// leave.
-func (l *Leader) mustStay(f *Follower, isr []id.BrokerID) bool {
-	if f.Unfit || f.HasFetched() && f.End < l.Took {
-		return false
-	}
-	have := 0
-	for _, b := range isr {
-		if other := l.Followers[b]; other != f && (b == l.Self.Broker || other != nil && !other.Unfit && other.End >= l.Took) {
-			have++
-		}
-	}
-	return have < l.MinISR
 }
 
 func (l *Leader) lagging(b id.BrokerID, f *Follower) bool {
@@ -411,7 +390,10 @@ func LagLimit(configured, lastSync time.Duration) time.Duration {
 
 // Describe records what a follower's fetch says about its storage.
 func (f *Follower) Describe(pos *Position) {
-	f.Start, f.Leaving, f.Unfit = pos.LogStart, pos.Leave, pos.Leave && !pos.Fit
+	f.Leaving, f.Unfit = pos.Leave, pos.Leave && !pos.Fit
+	if f.failed = pos.Offset < 0 && f.cannotWrite(); !f.failed {
+		f.Start = pos.LogStart
+	}
 	f.received = pos.Received
 }
 

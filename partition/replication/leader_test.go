@@ -40,6 +40,13 @@ func leader(t *testing.T) *Leader {
 	return l
 }
 
+// fail delivers the fetch of a follower whose log is closed but intact.
+func fail(l *Leader, b id.BrokerID) {
+	f := l.Followers[b]
+	f.Describe(&Position{Offset: -1, LogStart: -1, Leave: true, Fit: true})
+	l.Fetched(lease.Member{Broker: b, Epoch: f.Epoch}, -1)
+}
+
 func leaseHeld() bool { return true }
 
 func TestHighWatermark(t *testing.T) {
@@ -78,7 +85,16 @@ func TestNextISR(t *testing.T) {
 		{"all followers are in sync", func(*Leader) {}, true, []id.BrokerID{1, 2, 3}},
 		{"broker 2 stopped fetching", func(l *Leader) { l.Followers[2].caughtUp, l.Followers[2].fetched = 0, 1 }, true, []id.BrokerID{1, 3}},
 		{"broker 2 asks to leave", func(l *Leader) { l.Followers[2].Leaving = true }, true, []id.BrokerID{1, 3}},
-		{"both followers ask to leave, min ISR keeps one", func(l *Leader) { l.Followers[2].Leaving, l.Followers[3].Leaving = true, true }, true, []id.BrokerID{1, 3}},
+		{"both followers ask to leave, so the rest would not suffice", func(l *Leader) { l.Followers[2].Leaving, l.Followers[3].Leaving = true, true }, true, []id.BrokerID{1, 2, 3}},
+		{"all disks are full with min ISR 1", func(l *Leader) {
+			l.Followers[2].Leaving, l.Followers[3].Leaving, l.CannotWrite, l.MinISR = true, true, true, 1
+		}, true, []id.BrokerID{1, 2, 3}},
+		{"both followers' logs have failed", func(l *Leader) { fail(l, 2); fail(l, 3) }, true, []id.BrokerID{1}},
+		{"broker 2's log has failed, and the leader's disk is full", func(l *Leader) { fail(l, 2); l.CannotWrite = true }, true, []id.BrokerID{1, 3}},
+		{"the leader's disk stalls with the others", func(l *Leader) {
+			fail(l, 2)
+			l.Followers[3].caughtUp, l.Followers[3].fetched, l.Stalled = 0, 1, true
+		}, true, []id.BrokerID{1, 2, 3}},
 		{"both ask to leave, broker 3 lacks inherited records", func(l *Leader) {
 			l.Followers[2].Leaving, l.Followers[3].Leaving, l.Took, l.Followers[3].End = true, true, 10, 9
 		}, true, []id.BrokerID{1, 2}},
@@ -118,6 +134,12 @@ func TestGoesAlone(t *testing.T) {
 		{"has all committed records", func(*Leader, *Follower) {}, 0, false},
 		{"is unfit", func(_ *Leader, f *Follower) { f.Unfit = true }, 0, true},
 		{"lacks committed records", func(_ *Leader, f *Follower) { f.End = 7 }, 0, true},
+		{"has a failed log", func(l *Leader, _ *Follower) { fail(l, 2) }, 0, false},
+		{"has a failed log that this leader has never seen", func(l *Leader, f *Follower) { f.End = -1; fail(l, 2) }, 0, false},
+		{"has a failed log, and has deleted the old records", func(l *Leader, f *Follower) { f.Start = 5; fail(l, 2) }, 5, false},
+		{"has a failed log, which cannot delete", func(l *Leader, _ *Follower) { fail(l, 2) }, 5, true},
+		{"has a failed log, and lacks many acks=1 records", func(l *Leader, _ *Follower) { fail(l, 2); l.AcksOneEnd = 200 }, 0, true},
+		{"lacks inherited records, which a stalled leader cannot expose", func(l *Leader, _ *Follower) { l.Took, l.Stalled = 9, true }, 0, false},
 		{"lacks inherited records", func(l *Leader, _ *Follower) { l.Took = 9 }, 0, true},
 		{"is below the new log start offset, still fetching", func(*Leader, *Follower) {}, 5, false},
 		{"is below the new log start offset, not fetching", func(_ *Leader, f *Follower) { f.fetched = 1 }, 5, true},

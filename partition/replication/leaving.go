@@ -4,40 +4,108 @@ import (
 	"slices"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/stepaside"
 )
 
+// This file decides who leaves the ISR. A member that could stay, because it has all committed records,
+// leaves only with the consent of stepaside.Decide.
+//
 // A demoted broker (state.View.Demoted) keeps replicating, but is in the ISR only while the partition
-// needs it: to reach MinISR, or to complete a reassignment. Leaving takes more evidence than staying
-// out, so a new leader that has not seen its followers yet changes nothing.
+// needs it. Leaving takes more evidence than staying out, so a new leader that has not seen its
+// followers yet changes nothing.
 
-// keepsOut reports whether b is demoted, and isr can accept writes without it.
-func (l *Leader) keepsOut(b id.BrokerID, isr []id.BrokerID) bool {
-	return l.View.Demoted(b) && !slices.Contains(l.Target, b) && l.enoughWithout(b, isr, func(*Follower) bool { return true })
-}
-
-// withoutDemoted removes a demoted follower from isr if MinISR other members are known to have all
-// committed and inherited records. Its log must have matched the leader's, or it might be longer.
-func (l *Leader) withoutDemoted(isr []id.BrokerID, hw id.Offset) []id.BrokerID {
-	complete := func(f *Follower) bool { return f.HasFetched() && f.End >= max(hw, l.Took) }
-	for i, b := range isr {
-		if f := l.Followers[b]; f != nil && f.HasFetched() && l.keepsOut(b, isr) && l.enoughWithout(b, isr, complete) {
-			return slices.Delete(isr, i, i+1)
+// remaining returns the ISR without the members that leave it.
+//
+// A leader whose own disk is stalled removes nobody: it could not commit without them either, and
+// one of them may have to replace it.
+func (l *Leader) remaining(hw id.Offset) []id.BrokerID {
+	isr := slices.Clone(l.ISR)
+	if l.Stalled {
+		return isr
+	}
+	remove := func(leaves func(id.BrokerID, *Follower) bool) {
+		for _, b := range l.Replicas {
+			if f, i := l.Followers[b], slices.Index(isr, b); f != nil && i >= 0 && leaves(b, f) {
+				isr = slices.Delete(isr, i, i+1)
+			}
 		}
 	}
+	remove(func(b id.BrokerID, f *Follower) bool { return l.lagging(b, f) || l.wouldLoseTooMuch(f, hw) })
+	remove(func(b id.BrokerID, f *Follower) bool {
+		lacksInherited := f.Leaving && f.HasFetched() && f.End < l.Took
+		incomplete := f.Unfit || l.Lacks(b) || lacksInherited
+		blocksLogStart := f.Unfit && max(f.Start, 0) < l.Unagreed
+		return incomplete && len(isr) > l.MinISR || blocksLogStart
+	})
+	remove(func(b id.BrokerID, f *Follower) bool {
+		fault, found := l.faultOf(b, f)
+		return found && l.mayLeave(b, fault, isr, hw) == stepaside.Go
+	})
 	return isr
 }
 
-// enoughWithout reports whether MinISR members other than b can write and are not shutting down.
-// Followers must also satisfy counts.
-func (l *Leader) enoughWithout(b id.BrokerID, isr []id.BrokerID, counts func(*Follower) bool) bool {
-	staying := 0
+// faultOf returns the fault for which a follower would leave the ISR. The log of a demoted one must
+// have matched the leader's, or it might be longer.
+func (l *Leader) faultOf(b id.BrokerID, f *Follower) (_ stepaside.Fault, found bool) {
+	switch {
+	case f.failed:
+		return stepaside.FailedDisk, true
+	case f.cannotWrite():
+		return stepaside.FullDisk, true
+	}
+	return stepaside.SlowDisk, f.HasFetched() && l.demoted(b)
+}
+
+// demoted reports whether b is demoted, and no reassignment waits for it.
+func (l *Leader) demoted(b id.BrokerID) bool {
+	return l.View.Demoted(b) && !slices.Contains(l.Target, b)
+}
+
+// keepsOut reports whether b is demoted, and isr is not known to need it.
+func (l *Leader) keepsOut(b id.BrokerID, isr []id.BrokerID) bool {
+	return l.demoted(b) && l.mayLeave(b, stepaside.SlowDisk, isr, l.Took) != stepaside.Stay
+}
+
+func (l *Leader) mayLeave(b id.BrokerID, fault stepaside.Fault, isr []id.BrokerID, hw id.Offset) stepaside.Verdict {
+	return stepaside.Decide(stepaside.Situation{Fault: fault, Action: stepaside.LeaveISR, MinISR: l.MinISR, Others: l.othersThan(b, fault, isr, hw)})
+}
+
+// othersThan counts the members of isr that would remain without b. A follower works if it can write,
+// is not shutting down, and is known to have all committed and inherited records.
+func (l *Leader) othersThan(b id.BrokerID, fault stepaside.Fault, isr []id.BrokerID, hw id.Offset) (others stepaside.Tally) {
+	// The reads and deletions that a failed replica would block need no free space.
+	leaderWorks := !l.Stalled && (fault == stepaside.FailedDisk || !l.Stopping && !l.CannotWrite)
 	for _, member := range isr {
-		f := l.Followers[member]
-		leaderStays := member == l.Self.Broker && !l.Stopping && !l.CannotWrite
-		followerStays := member != b && f != nil && !f.Leaving && !f.Stopping && counts(f)
-		if leaderStays || followerStays {
-			staying++
+		switch f := l.Followers[member]; {
+		case member == b:
+		case member == l.Self.Broker && leaderWorks:
+			others.Add(stepaside.Working)
+		case f == nil || f.Leaving || f.Stopping:
+			others.Add(stepaside.Impaired)
+		case f.HasFetched() && f.End >= max(hw, l.Took):
+			others.Add(stepaside.Working)
+		default:
+			others.Add(stepaside.Unknown)
 		}
 	}
-	return staying >= l.MinISR
+	return others
+}
+
+// AwaitsDemoted reports whether b, which is shutting down, should wait for a demoted follower to take its
+// place in the ISR. It should if the partition would otherwise have no leader, or too few replicas in sync.
+func (l *Leader) AwaitsDemoted(b id.BrokerID) bool {
+	canJoin := func(replica id.BrokerID) bool {
+		f := l.Followers[replica]
+		return f != nil && !f.Leaving && !f.Stopping && l.View.Demoted(replica) && !slices.Contains(l.ISR, replica)
+	}
+	if !slices.Contains(l.ISR, b) || !slices.ContainsFunc(l.Replicas, canJoin) {
+		return false
+	}
+	members := l.othersThan(b, stepaside.Shutdown, l.ISR, 0)
+	// Members that the leader has not seen yet will work soon, or be fenced. Only the follower is awaited.
+	s := stepaside.Situation{Fault: stepaside.Shutdown, MinISR: l.MinISR, Others: stepaside.Tally{Working: members.Working + members.Unknown, Unknown: 1}}
+	return slices.ContainsFunc([]stepaside.Action{stepaside.Transfer, stepaside.LeaveISR}, func(a stepaside.Action) bool {
+		s.Action = a
+		return stepaside.Decide(s) == stepaside.Wait
+	})
 }
