@@ -251,7 +251,7 @@ func (a *app) clusterStatus() *cobra.Command {
 				return fmt.Errorf("the cluster has lost its quorum: %s", v.Quorum)
 			}
 			if v.Offline > 0 {
-				return fmt.Errorf("no leader for %s", display.Count(v.Offline, "partition"))
+				return fmt.Errorf("no leader for %s: run `barnabas cluster doctor` for the cause", display.Count(v.Offline, "partition"))
 			}
 			if len(v.Unserved) > 0 {
 				return fmt.Errorf("%s unavailable: run `barnabas cluster doctor` for the cause", display.Count(len(v.Unserved), "partition"))

@@ -53,7 +53,9 @@ type clusterBody struct {
 
 	brokers     []brokerRow
 	underMinISR []string // partitions that have a leader, and too few replicas in sync for acks=all
-	removed     bool     // this node was removed from the cluster
+	// The brokers that are missing from those ISRs, and from the others.
+	required, spare outOfSync
+	removed         bool // this node was removed from the cluster
 }
 
 // finding is a problem or risk reported to the operator.
@@ -118,7 +120,7 @@ func examine(v *visit) (*clusterBody, []Report, error) {
 		b.Troubles = mirrorTroubles(v)
 	}
 	b.examineBackup(v)
-	b.findTroubles(quorum, offline, reports)
+	b.findTroubles(v.view, quorum, offline, reports)
 	if i := slices.IndexFunc(reports, func(r Report) bool { return r.Removed != "" && r.Broker == v.node.Self() }); i >= 0 {
 		// Peers ignore a removed node and its metadata is stale, so its other findings are invalid.
 		b.removed, b.Troubles = true, []finding{{severityError, "This node", "membership: " + reports[i].Removed + "."}}
@@ -130,6 +132,7 @@ func examine(v *visit) (*clusterBody, []Report, error) {
 
 // count counts topics and partitions, and returns the names of the leaderless partitions.
 func (b *clusterBody) count(v *state.View) (offline []string) {
+	b.required, b.spare = outOfSync{}, outOfSync{}
 	v.Topics(func(t *state.Topic) bool {
 		b.Topics++
 		v.Partitions(t.Name, func(n int32, p *state.Partition) bool {
@@ -145,6 +148,9 @@ func (b *clusterBody) count(v *state.View) (offline []string) {
 				offline = append(offline, fmt.Sprintf("%s-%d", t.Name, n))
 			} else if len(p.ISR) < len(p.Replicas) && len(p.ISR) < v.MinISR(t.Name, p) {
 				b.underMinISR = append(b.underMinISR, fmt.Sprintf("%s-%d", t.Name, n))
+				b.required.add(p)
+			} else {
+				b.spare.add(p)
 			}
 			return true
 		})
@@ -245,7 +251,7 @@ func (r *brokerRow) measure(of *Report) {
 }
 
 // findTroubles lists the findings, most severe first, and sets the verdict.
-func (b *clusterBody) findTroubles(quorum *kmsg.DescribeQuorumResponseTopicPartition, offline []string, reports []Report) {
+func (b *clusterBody) findTroubles(v *state.View, quorum *kmsg.DescribeQuorumResponseTopicPartition, offline []string, reports []Report) {
 	say := func(mood, where, format string, args ...any) {
 		b.Troubles = append(b.Troubles, finding{mood, where, fmt.Sprintf(format, args...)})
 	}
@@ -266,11 +272,11 @@ func (b *clusterBody) findTroubles(quorum *kmsg.DescribeQuorumResponseTopicParti
 		say(severityError, "Partitions", "%s.", loss)
 	}
 	if n := len(b.underMinISR); n > 0 {
-		say(severityError, "Partitions", "%s with fewer in-sync replicas than min.insync.replicas, where acks=all writes fail: %s. Start or replace the offline brokers.",
-			display.Count(n, "partition"), abbreviate(b.underMinISR))
+		say(severityError, "Partitions", "%s with fewer in-sync replicas than min.insync.replicas, where acks=all writes fail: %s. %s",
+			display.Count(n, "partition"), abbreviate(b.underMinISR), b.required.explain(v, reports))
 	}
 	if n := b.Partitions.UnderReplicated - len(b.underMinISR); n > 0 {
-		say(severityWarning, "Partitions", "%s under-replicated but available. Replicas catch up automatically when their brokers return.", display.Count(n, "partition"))
+		say(severityWarning, "Partitions", "%s under-replicated but available. %s", display.Count(n, "partition"), b.spare.explain(v, reports))
 	}
 	for _, r := range b.brokers {
 		if r.ControllerOnly {

@@ -392,6 +392,16 @@ func TestCheckupReportsUnderMinISR(t *testing.T) {
 	}
 	n.state.Apply(2, 1, b)
 	assertPage(t, "the doctor", serve(t, n, nil)("/v1/checkup", ""), 200, `"bad","where":"Partitions","what":"1 partition with fewer in-sync replicas than min.insync.replicas`, ": strict-0.", "1 partition under-replicated")
+
+	for want, report := range map[string]Report{
+		"is down or unreachable: start or replace it": {Broker: 2, Silent: true},
+		"is running, but cannot catch up":             {Broker: 2, Serves: true, Reasons: []console.Reason{{Name: "disk", Detail: "/data is lost"}}},
+		"is running, but not ready":                   {Broker: 2},
+		"is catching up":                              {Broker: 2, Serves: true},
+	} {
+		n.reports[1] = report
+		assertPage(t, want, serve(t, n, nil)("/v1/checkup", ""), 200, ": strict-0. Broker 2 "+want, "but available. Broker 2 "+want)
+	}
 }
 
 // Pages stay small for znode paths of any length and depth, since each page is buffered in memory.

@@ -27,7 +27,8 @@ func Leaderless(tp id.TopicPartition, isr, eligible []id.BrokerID) string {
 	}
 	cause := "has no replica that is known to be complete."
 	if len(brokers) > 0 {
-		cause = fmt.Sprintf("waits for broker %s, because no other replica is known to have all acknowledged writes and deletions. Starting that broker loses nothing.",
+		cause = fmt.Sprintf("waits for broker %s, because no other replica is known to have all acknowledged writes and deletions. "+
+			"Nothing is lost if that broker returns: start it, or if it is running, see `barnabas cluster health` on it.",
 			strings.Join(brokers, " or "))
 	}
 	return fmt.Sprintf("%[1]s-%[2]d %[3]s To resume with the remaining records instead, free any full disks and run "+

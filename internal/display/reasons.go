@@ -8,4 +8,8 @@ const (
 	// ReasonNoLeader and ReasonMinISR are one node's share of what the doctor finds in the metadata.
 	ReasonNoLeader = "offline partitions"
 	ReasonMinISR   = "in-sync replicas"
+	// ReasonDisk, ReasonLogs and ReasonReplicaFailed keep a running broker's replicas from catching up.
+	ReasonDisk          = "disk"
+	ReasonLogs          = "logs"
+	ReasonReplicaFailed = "replica failed"
 )
