@@ -53,6 +53,9 @@ func (n *node) assemblePartitions(disks []partition.Dir) (err error) {
 	n.cluster.Handle(partition.MethodFinalFetch, func(_ context.Context, _ cluster.Peer, payload []byte) ([]byte, error) {
 		return n.parts.HandleFinalFetch(payload)
 	})
+	n.cluster.Handle(partition.MethodCanLead, func(_ context.Context, _ cluster.Peer, payload []byte) ([]byte, error) {
+		return n.parts.HandleCanLead(payload)
+	})
 	return nil
 }
 

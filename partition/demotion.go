@@ -3,6 +3,7 @@ package partition
 import (
 	"context"
 
+	"github.com/barnabas-mq/barnabas/internal/stepaside"
 	"github.com/barnabas-mq/barnabas/partition/internal/replica"
 	"github.com/barnabas-mq/barnabas/partition/internal/task"
 )
@@ -13,7 +14,7 @@ func (m *Manager) yieldWhileDemoted(ctx context.Context) {
 	for range task.Ticks(ctx, m.env.Clock, m.env.CheckEvery()) {
 		self, _ := m.env.Self()
 		if v := m.env.View(); v.Demoted(self) {
-			m.replicas.TransferLeadership(ctx, "disk is slow", func(r *replica.Replica) bool {
+			m.replicas.TransferLeadership(ctx, stepaside.SlowDisk, func(r *replica.Replica) bool {
 				row, ok := v.Partition(r.ID.Topic, r.ID.Partition)
 				return ok && row.Leader == self && !row.MovesTo(self)
 			})

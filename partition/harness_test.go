@@ -263,6 +263,8 @@ func (b *broker) Call(ctx context.Context, to id.BrokerID, method string, payloa
 		return at.m.HandleSalvage(payload)
 	case method == MethodFinalFetch:
 		return at.m.HandleFinalFetch(payload)
+	case method == MethodCanLead:
+		return at.m.HandleCanLead(payload)
 	case method == MethodStopping:
 		return at.m.HandleStopping(b.id, id.BrokerEpoch(b.epoch.Load()), payload)
 	}

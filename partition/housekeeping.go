@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/setting"
+	"github.com/barnabas-mq/barnabas/internal/stepaside"
 	"github.com/barnabas-mq/barnabas/partition/internal/env"
 	"github.com/barnabas-mq/barnabas/partition/internal/logdir"
 	"github.com/barnabas-mq/barnabas/partition/internal/maintenance"
@@ -97,7 +98,7 @@ func (m *Manager) shedLeadership(ctx context.Context) {
 		again = nil
 		if slices.ContainsFunc(m.dirs.All, (*logdir.Dir).RejectsWrites) {
 			pause := m.env.CheckEvery()
-			if _, more := m.replicas.TransferLeadership(ctx, "disk is full or rejects writes", (*replica.Replica).CannotWrite); more {
+			if _, more := m.replicas.TransferLeadership(ctx, stepaside.FullDisk, (*replica.Replica).CannotWrite); more {
 				pause = min(pause, env.RetryBackoff) // some elections were refused: their partitions had just changed
 			}
 			again = time.After(pause)

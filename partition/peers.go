@@ -10,7 +10,9 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/lease"
 	"github.com/barnabas-mq/barnabas/partition/internal/peerwire"
+	"github.com/barnabas-mq/barnabas/partition/internal/replica"
 	"github.com/barnabas-mq/barnabas/partition/replication"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 // MethodFetch is the name of the replica fetch on the cluster port.
@@ -64,6 +66,32 @@ func (m *Manager) HandleFinalFetch(payload []byte) ([]byte, error) {
 		}
 	}
 	return res.Message().AppendTo(nil), nil
+}
+
+// MethodCanLead lets a leader with a faulty log find a successor. The payload is a topic ID and a
+// partition number (4 bytes). The response is one byte: 1 if the replica's log is open, and 0 if it has
+// failed. An error means that the broker cannot tell yet.
+const MethodCanLead = peerwire.MethodCanLead
+
+// HandleCanLead serves MethodCanLead. It does not access the disk.
+func (m *Manager) HandleCanLead(payload []byte) ([]byte, error) {
+	var key state.TopicIDPartition
+	if _, err := binary.Decode(payload, binary.BigEndian, &key); err != nil {
+		return nil, fmt.Errorf("%w: malformed successor probe of %d bytes", ErrInvalidRequest, len(payload))
+	}
+	r, err := m.replicas.ByKey(key)
+	if err != nil {
+		return nil, err
+	}
+	switch role := r.Status().Role; {
+	case role == replica.Failed:
+		return []byte{0}, nil
+	case role == replica.Closed || m.replicas.ShuttingDown():
+		return nil, ErrStopped
+	case r.Dir.Stalled():
+		return nil, errStalled
+	}
+	return []byte{1}, nil
 }
 
 // MethodCheck lets a corrupt follower have its leader verify a range. The payload is a

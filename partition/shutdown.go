@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/stepaside"
 	"github.com/barnabas-mq/barnabas/partition/internal/env"
 	"github.com/barnabas-mq/barnabas/partition/internal/replica"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -18,7 +19,8 @@ import (
 
 // MethodStopping is the call on the cluster port by which a broker announces its controlled shutdown. It bypasses the metadata log, because the
 // last brokers to stop have no quorum. The request is a metadata index (8 bytes) that the receiver must have applied. The response is one byte,
-// which is 1 once the sender has every acknowledged record of the partitions that the receiver leads.
+// which is 1 once the sender has every acknowledged record of the partitions that the receiver leads, and no demoted broker has yet to
+// take its place in their ISRs.
 const MethodStopping = "replica.stopping"
 
 // shutdownPoll is the interval at which a stopping broker checks the progress of replication.
@@ -30,19 +32,21 @@ func (m *Manager) shutdownTimeout() time.Duration {
 }
 
 // HandOver performs a controlled shutdown and returns how many leaderships it transferred. It waits until stopping this broker cannot lose an
-// acknowledged record, as a leader or as a follower. The broker keeps serving meanwhile, so clients learn the new leaders from it (KIP-951).
+// acknowledged record, as a leader or as a follower, and until a demoted broker has taken its place where that is needed. The broker keeps serving
+// meanwhile, so clients learn the new leaders from it (KIP-951).
 func (m *Manager) HandOver(ctx context.Context) (given int) {
 	m.replicas.BeginShutdown()
-	if _, epoch := m.env.Self(); epoch == 0 {
+	self, epoch := m.env.Self()
+	if epoch == 0 {
 		return 0 // never registered: it has neither led nor fetched
 	}
 	ctx, cancel := context.WithTimeout(ctx, m.shutdownTimeout())
 	defer cancel()
 	applied := m.env.View().Index()
 	for {
-		followers := m.replicas.FollowersBehind()
+		followers, irreplaceable := m.replicas.FollowersBehind(), m.replicas.AwaitDemoted(self)
 		attempt, done := context.WithTimeout(ctx, env.PeerTimeout)
-		n, more := m.replicas.TransferLeadership(attempt, "controlled shutdown", func(*replica.Replica) bool { return true })
+		n, more := m.replicas.TransferLeadership(attempt, stepaside.Shutdown, func(*replica.Replica) bool { return true })
 		done()
 		if given += n; n > 0 {
 			applied = m.env.View().Index()
@@ -54,11 +58,11 @@ func (m *Manager) HandOver(ctx context.Context) (given int) {
 			applied, more = 0, false
 		}
 		running, leaders := m.announceShutdown(ctx, applied)
-		waiting := len(leaders) > 0 || more || slices.ContainsFunc(followers, func(b id.BrokerID) bool { return quorum || running[b] })
+		waiting := len(leaders) > 0 || more || irreplaceable || slices.ContainsFunc(followers, func(b id.BrokerID) bool { return quorum || running[b] })
 		if !waiting || ctx.Err() != nil {
 			if len(followers) > 0 || ctx.Err() != nil {
 				m.env.Log.Warn("shutting down before all replicas have caught up; start this broker together with the others to keep records acknowledged with acks=1",
-					slog.Any("laggingFollowers", followers), slog.Bool("timedOut", ctx.Err() != nil))
+					slog.Any("laggingFollowers", followers), slog.Any("waitingLeaders", leaders), slog.Bool("timedOut", ctx.Err() != nil))
 			}
 			return given
 		}
@@ -102,7 +106,7 @@ func (m *Manager) HandleStopping(from id.BrokerID, fromEpoch id.BrokerEpoch, pay
 		return nil, fmt.Errorf("%w: broker %d announced its shutdown at epoch %d, current epoch is %d", ErrStaleBrokerEpoch, from, fromEpoch, newest)
 	}
 	behind := m.env.View().Index() < id.Index(binary.BigEndian.Uint64(payload))
-	if m.replicas.PeerStopping(from, fromEpoch) || behind {
+	if m.replicas.PeerStopping(from, fromEpoch) || behind || m.replicas.AwaitDemoted(from) {
 		return []byte{0}, nil
 	}
 	return []byte{1}, nil

@@ -1,6 +1,7 @@
 package partition
 
 import (
+	"cmp"
 	"fmt"
 	"iter"
 	"path/filepath"
@@ -81,6 +82,35 @@ func (m *Manager) Disks() []DiskInfo {
 		}
 	}
 	return out
+}
+
+// SetStalled says whether the i-th of Config.Dirs waits for a disk that is not responding. Meanwhile its
+// leaders remove nobody from their ISRs, and its followers are not chosen to replace a failed leader.
+func (m *Manager) SetStalled(i int, stalled bool) { m.dirs.All[i].SetStalled(stalled) }
+
+var errStalled = fmt.Errorf("%w: a disk of this broker is not responding", ErrStorage)
+
+// Standing is what a replica could do if another broker stopped now.
+type Standing struct {
+	CaughtUp bool  // it follows, and had every committed record at its last fetch
+	Fault    error // why it cannot replicate until its storage recovers or is repaired
+}
+
+// Standing describes a local replica. It does not access the disk.
+func (m *Manager) Standing(tp id.TopicPartition) Standing {
+	r := m.replicas.Find(tp)
+	if r == nil {
+		return Standing{}
+	}
+	st := r.Status()
+	standing := Standing{CaughtUp: st.CaughtUp}
+	switch {
+	case st.Role == replica.Failed || r.CannotWrite():
+		standing.Fault = cmp.Or(r.Dir.Full(), st.Problem)
+	case r.Dir.Stalled():
+		standing.Fault = errStalled
+	}
+	return standing
 }
 
 // LogInfo describes a replica on this broker's disk.

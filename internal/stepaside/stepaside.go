@@ -17,6 +17,10 @@ const (
 	Shutdown                // an operator is stopping the node
 )
 
+func (f Fault) String() string {
+	return [...]string{"disk is slow", "disk is stalled", "disk is full or rejects writes", "disk has failed", "link loses packets", "controlled shutdown"}[f]
+}
+
 // Action is what the node would give up. It determines who the others are.
 type Action uint8
 

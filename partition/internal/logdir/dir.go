@@ -44,6 +44,8 @@ type Dir struct {
 	lost  atomic.Pointer[lostDisk]
 	check atomic.Bool // a write test is due, because a replica failed
 
+	stalled atomic.Bool // see Stalled
+
 	full  atomic.Pointer[fullDisk] // nil: records are taken
 	left  atomic.Int64             // bytes to admit before free space is checked again
 	short time.Duration            // Boot time at which space was last short; only Set.Check uses it
@@ -183,6 +185,12 @@ func (d *Dir) Offline() error {
 	}
 	return nil
 }
+
+// Stalled reports whether the replicas wait for a disk that is not responding, which may be that of another directory.
+func (d *Dir) Stalled() bool { return d.stalled.Load() }
+
+// SetStalled sets what Stalled returns.
+func (d *Dir) SetStalled(stalled bool) { d.stalled.Store(stalled) }
 
 // Suspect schedules a write test, because one of the directory's replicas had an I/O error.
 func (d *Dir) Suspect() { d.check.Store(true) }

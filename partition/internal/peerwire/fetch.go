@@ -20,6 +20,7 @@ import (
 const (
 	MethodFetch      = "replica.fetch"
 	MethodFinalFetch = "replica.final-fetch"
+	MethodCanLead    = "replica.can-lead"
 	MethodCheck      = "replica.check"
 	MaxBatchBytes    = setting.MaxBatchBytes
 )

@@ -29,8 +29,8 @@ const tagSent = 10002
 const tagLeave = 10001
 
 // tagFit (request partition) qualifies tagLeave: the follower cannot append, but has every record
-// that it acknowledged and can still advance its log start offset, so it may remain an eligible
-// leader replica (KIP-966).
+// that it acknowledged, so it may remain an eligible leader replica (KIP-966). Unless it requests
+// offset -1, it can still advance its log start offset.
 const tagFit = 10008
 
 // tagDeletesFrom (response partition) is the log's DeletesFrom in 8 bytes: compaction may have

@@ -2,10 +2,15 @@ package replica
 
 import (
 	"context"
+	"encoding/binary"
+	"errors"
+	"slices"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/lease"
+	"github.com/barnabas-mq/barnabas/internal/stepaside"
 	"github.com/barnabas-mq/barnabas/partition/internal/env"
+	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
 	"github.com/barnabas-mq/barnabas/partition/internal/peerwire"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
@@ -44,4 +49,39 @@ func (e elector) reachable(ctx context.Context, b id.BrokerID) bool {
 	req := peerwire.Request{Replica: id.NoBroker, SessionEpoch: peerwire.NoSession}
 	_, err := e.env.Call(ctx, b, peerwire.MethodFetch, req.AppendTo(peerwire.Header()))
 	return err == nil
+}
+
+// condition asks a broker whether its replica could lead. An older release is judged by what it does
+// report: that it is running, and which of its directories are offline.
+func (e elector) condition(ctx context.Context, b id.BrokerID, key state.TopicIDPartition) stepaside.Condition {
+	v := e.env.View()
+	row, ok := v.Broker(b)
+	switch {
+	case !ok || row.Liveness != state.Live:
+		return stepaside.Unknown
+	case v.InLostDir(row, key.Topic, key.Partition):
+		return stepaside.Impaired
+	}
+	ctx, cancel := context.WithTimeout(ctx, lease.Duration)
+	defer cancel()
+	request, _ := binary.Append(nil, binary.BigEndian, key) // it has a fixed size
+	reply, err := e.env.Call(ctx, b, peerwire.MethodCanLead, request)
+	switch {
+	case err == nil && slices.Equal(reply, []byte{1}), errors.Is(err, errcode.ErrNoMethod) && e.reachable(ctx, b):
+		return stepaside.Working
+	case err == nil:
+		return stepaside.Impaired
+	}
+	return stepaside.Unknown
+}
+
+// firstSuccessor probes the candidates in order, until one can take over. Without one it returns NoBroker.
+func firstSuccessor(fault stepaside.Fault, candidates []id.BrokerID, probe func(id.BrokerID) stepaside.Condition) (id.BrokerID, stepaside.Verdict) {
+	s := stepaside.Situation{Fault: fault, Action: stepaside.Transfer}
+	for _, b := range candidates {
+		if s.Others.Add(probe(b)); stepaside.Decide(s) == stepaside.Go {
+			return b, stepaside.Go
+		}
+	}
+	return id.NoBroker, stepaside.Decide(s)
 }

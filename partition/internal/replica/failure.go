@@ -9,7 +9,6 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
 	"github.com/barnabas-mq/barnabas/partition/internal/logdir"
 	"github.com/barnabas-mq/barnabas/partition/log"
-	"github.com/barnabas-mq/barnabas/partition/replication"
 )
 
 // fail takes the replica offline after a disk error. Until it is reopened it returns ErrNotLeader
@@ -73,27 +72,7 @@ func (r *Replica) requestISRRemoval() {
 	}
 }
 
-// parkLocked lets a follower that fails for lack of space remain electable, like one whose appends
-// are refused: it has acknowledged only synced records, and still has them. Invariant: the parked
-// position is a durable prefix of the log of the leader in that position's epoch.
-func (r *Replica) parkLocked(cause error) {
-	matchesLeader := r.lead.role == Following && r.repair.tailVerified
-	intact := r.repair.complete && !r.repair.corrupt()
-	switch {
-	case !logdir.IsFull(cause) || r.env.UnsyncedAcks:
-		r.faults.park(nil)
-	case r.lead.role == Failed: // it could not be reopened either, which changes nothing
-	case matchesLeader && intact:
-		pos := r.lead.position(r.store.log.SyncedEnd(), false)
-		pos.Limit(0, replication.Health{DiskFull: true})
-		r.faults.park(&pos)
-	default:
-		r.faults.park(nil)
-	}
-}
-
 func (r *Replica) failLocked(cause error) {
-	r.parkLocked(cause)
 	r.Dir.Suspect()
 	r.lead.leave(Failed, fmt.Errorf("%w: %s is offline: %w", errcode.ErrNotLeader, r, cause))
 	r.faults.failed(cause, r.env.Clock.Boot()+r.env.RetryFailed)

@@ -4,8 +4,6 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/clock"
-	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/partition/replication"
 )
 
 // faults owns a replica's disk errors. Replica.mu guards it, and failure.go drives it.
@@ -16,8 +14,6 @@ type faults struct {
 	failure  error
 	writeErr error         // last write error other than a full disk
 	retryAt  time.Duration // Boot time to reopen a failed log, or to log a write error again
-	// parked is what a follower still reports after a full disk failed its log (parkLocked), or nil.
-	parked *replication.Position
 }
 
 func (f *faults) failed(cause error, retryAt time.Duration) { f.failure, f.retryAt = cause, retryAt }
@@ -40,13 +36,3 @@ func (f *faults) wrote() { f.writeErr = nil }
 
 // writeFailed reports whether the last write failed recently. It reads the clock only after an error.
 func (f *faults) writeFailed(c clock.Clock) bool { return f.writeErr != nil && c.Boot() < f.retryAt }
-
-// park sets the position that the failed replica reports. nil gives up its eligibility.
-func (f *faults) park(pos *replication.Position) { f.parked = pos }
-
-// leaderStartsAt ends the parking once the leader deletes records: a failed log cannot delete, and must not block it.
-func (f *faults) leaderStartsAt(start id.Offset) {
-	if f.parked != nil && start > f.parked.LogStart {
-		f.parked = nil
-	}
-}

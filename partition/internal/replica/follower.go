@@ -17,11 +17,8 @@ func (r *Replica) Position(leader id.BrokerID, maxBytes int32) (replication.Posi
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if row := r.Row(); r.lead.role == Failed && row.Leader == leader {
-		if parked := r.faults.parked; parked != nil && parked.Epoch == row.LeaderEpoch {
-			return *parked, true
-		}
 		// It has no log, and only asks to leave the ISR.
-		return replication.Position{Key: r.Key(), Epoch: row.LeaderEpoch, Offset: -1, LastEpoch: -1, LogStart: -1, Leave: true}, true
+		return replication.Position{Key: r.Key(), Epoch: row.LeaderEpoch, Offset: -1, LastEpoch: -1, LogStart: -1, Leave: true, Fit: r.lead.keepsAcknowledged()}, true
 	}
 	if r.lead.role != Following || r.lead.leader != leader {
 		return replication.Position{}, false
@@ -70,7 +67,6 @@ func (r *Replica) ApplyFetch(pos replication.Position, part *replication.Respons
 	defer r.appendMu.Unlock()
 	r.mu.Lock()
 	l, role, stale := r.store.log, r.lead.role, r.lead.epoch != pos.Epoch || r.store.generation != pos.Generation
-	r.faults.leaderStartsAt(part.LogStart)
 	r.mu.Unlock()
 	self, _ := r.env.Self()
 	electable := r.Row().HasCommitted(self)
@@ -180,8 +176,8 @@ func (r *Replica) followWatermarks(l *log.Log, part *replication.Response, match
 	r.retention.follow(start, part.StartPending, l.LogStart())
 	hw, caughtUp := part.Committed(r.store.hw, l.LogEnd())
 	r.store.raiseHighWatermark(hw)
-	if matches && caughtUp {
-		r.lead.reachedLeader()
+	if matches {
+		r.lead.fetched(caughtUp)
 	}
 	r.mu.Unlock()
 	if start <= l.LogStart() || start > l.LogEnd() {

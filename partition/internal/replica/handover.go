@@ -8,6 +8,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/lease"
+	"github.com/barnabas-mq/barnabas/internal/stepaside"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -17,12 +18,14 @@ const maxElections = 1024
 
 // TransferLeadership elects another ISR member for each chosen replica that leads. It returns the
 // number of transfers, and whether some remain to be retried.
-func (s *Set) TransferLeadership(ctx context.Context, why string, chosen func(*Replica) bool) (transferred int, again bool) {
+func (s *Set) TransferLeadership(ctx context.Context, fault stepaside.Fault, chosen func(*Replica) bool) (transferred int, again bool) {
 	var elections []*statepb.Election
-	probed := map[id.BrokerID]bool{}
-	reachable := func(b id.BrokerID) bool {
+	probed := map[id.BrokerID]stepaside.Condition{} // their fetches have told the rest
+	probe := func(b id.BrokerID) stepaside.Condition {
 		if _, known := probed[b]; !known {
-			probed[b] = s.elector.reachable(ctx, b)
+			if probed[b] = stepaside.Unknown; s.elector.reachable(ctx, b) {
+				probed[b] = stepaside.Working
+			}
 		}
 		return probed[b]
 	}
@@ -33,21 +36,21 @@ func (s *Set) TransferLeadership(ctx context.Context, why string, chosen func(*R
 		r.mu.Lock()
 		row, writers := r.lead.writableSuccessors()
 		r.mu.Unlock()
-		i := slices.IndexFunc(writers, reachable)
-		if i < 0 {
+		to, verdict := firstSuccessor(fault, writers, probe)
+		if verdict != stepaside.Go {
 			continue
 		}
 		if again = len(elections) == maxElections; again {
 			break
 		}
-		elections = append(elections, &statepb.Election{TopicId: r.TopicID[:], Partition: r.ID.Partition, PartitionEpoch: int32(row.Epoch), Leader: int32(writers[i])})
+		elections = append(elections, &statepb.Election{TopicId: r.TopicID[:], Partition: r.ID.Partition, PartitionEpoch: int32(row.Epoch), Leader: int32(to)})
 	}
 	if len(elections) == 0 {
 		return 0, false
 	}
 	transferred = s.elector.elect(ctx, elections...)
 	if transferred > 0 {
-		s.env.Log.Info("transferred partition leadership", slog.Int("partitions", transferred), slog.Int("remaining", len(elections)-transferred), slog.String("reason", why))
+		s.env.Log.Info("transferred partition leadership", slog.Int("partitions", transferred), slog.Int("remaining", len(elections)-transferred), slog.String("reason", fault.String()))
 	}
 	return transferred, again || transferred < len(elections)
 }
@@ -82,6 +85,23 @@ func (s *Set) FollowersBehind() []id.BrokerID {
 		r.mu.Unlock()
 	}
 	return slices.Sorted(maps.Keys(behind))
+}
+
+// AwaitDemoted reports whether a partition led here needs a demoted follower in its ISR before a broker stops.
+func (s *Set) AwaitDemoted(stopping id.BrokerID) (wait bool) {
+	now := s.env.Clock.Boot()
+	if _, quorum := s.env.Lease().Held(now); !quorum { // no ISR can change
+		return false
+	}
+	for _, r := range s.All() {
+		r.mu.Lock()
+		if r.lead.leads(-1) == nil && new(r.lead.input(now)).AwaitsDemoted(stopping) {
+			wait = true
+			r.lead.considerISR(now)
+		}
+		r.mu.Unlock()
+	}
+	return wait
 }
 
 // lacksAcked reports whether this replica leads, and a follower that can be elected may lack acknowledged records.

@@ -32,7 +32,7 @@ type leadership struct {
 	finishedEpoch id.LeaderEpoch // may not lead at or below this epoch: followers may have more of it
 	refused       id.LeaderEpoch // the last leadership refused, so that it is logged once
 	followed      lease.Following
-	caughtUp      bool // this follower has reached the current leader's high watermark
+	caughtUp      bool // this follower has reached the last high watermark that the current leader sent
 
 	isr       isrState
 	followers followers
@@ -103,7 +103,7 @@ func (ld *leadership) input(now time.Duration) replication.Leader {
 		Start: ld.store.log.LogStart(), DeletesFrom: ld.store.log.DeletesFrom(), End: ld.store.log.LogEnd(), Synced: ld.syncedEnd(ld.store.log), Took: ld.term.epochStart,
 		Named: ld.retention.target, Unagreed: ld.retention.pending(),
 		MinISR: ld.meta.minISR(), Lag: ld.lag.at(now), LagMax: ld.LagLimit(), View: ld.env.View(),
-		AcksOneEnd: ld.term.acks.acksOneEnd, Stopping: ld.leaving.Load(), ReadBelowMinISR: ld.env.ReadBelowMinISR,
+		AcksOneEnd: ld.term.acks.acksOneEnd, Stopping: ld.leaving.Load(), Stalled: ld.store.dir.Stalled(), ReadBelowMinISR: ld.env.ReadBelowMinISR,
 	}
 	if row := ld.meta.Row(); row.Reassigned() {
 		l.Target = row.Target()

@@ -40,7 +40,7 @@ func (r *Replica) Obstacle() (Obstacle, bool) {
 	}
 	switch {
 	case r.lead.role == Failed:
-		o.Offline, o.Cause = true, fmt.Sprintf("its log cannot be used: %v", r.faults.failure)
+		o.Offline, o.Cause = true, fmt.Sprintf("its log cannot be used, and no other replica with all committed records can take over yet; it resumes when one of their disks works: %v", r.faults.failure)
 	case restoring:
 		o.Offline, o.Grace, o.Cause = true, electionGrace, "it is being restored from object storage; repeat the restore command to see its progress"
 	case err != nil && r.repair.lostBelow > 0:

@@ -7,19 +7,18 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/stepaside"
 	"github.com/barnabas-mq/barnabas/partition/internal/env"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// resign transfers leadership to another live ISR member and leaves the ISR, because this log has
-// failed, is corrupt or has lost records, and can be repaired only as a follower. heir, unless
-// NoBroker, has the longest log; if it is this broker, only the epoch changes.
+// resign transfers leadership, because this log has failed, is corrupt or has lost records. heir,
+// unless NoBroker, has the longest log; if it is this broker, only the epoch changes.
 //
 // Without a successor it keeps trying. A corrupt leader meanwhile serves its intact records. A
-// failed sole ISR member starts a new epoch once its log, which has all synced records, is
-// reopened. The replica must not serve in this epoch while a proposal may be in flight;
-// term.resigning ensures that.
+// failed one starts a new epoch once its log, which has all synced records, is reopened. The replica
+// must not serve in this epoch while a proposal may be in flight; term.resigning ensures that.
 func (p *proposer) resign(epoch id.LeaderEpoch, heir id.BrokerID) {
 	p.env.Go(func(ctx context.Context) {
 		for p.resignOnce(ctx, epoch, heir) {
@@ -55,58 +54,67 @@ func (p *proposer) resignOnce(ctx context.Context, epoch id.LeaderEpoch, heir id
 	if p.elector.elect(ctx, e) == 0 {
 		return true
 	}
-	p.meta.logger().Info("resigned as leader", slog.Int("epoch", int(epoch)), slog.Int("to", int(to)), slog.Any("isr", isr))
+	p.meta.logger().Info("resigned as leader", slog.Int("epoch", int(epoch)), slog.Int("to", int(to)), slog.Bool("staysElectable", isr == nil))
 	return false
 }
 
-// successor returns the next leader and ISR, or NoBroker. It prefers heir, then the first reachable
-// ISR member. A sole ISR member chooses, in order:
-//   - itself, if its log has been reopened;
-//   - an eligible replica, if it can no longer lead;
-//   - any replica, if its log has failed and an unclean election is allowed. That replica compares
-//     logs with all live ones before it leads.
-func (p *proposer) successor(ctx context.Context, row *state.Partition, self, heir id.BrokerID) (id.BrokerID, []id.BrokerID) {
-	if heir == self {
-		return self, row.ISR
+// successor returns the next leader, or NoBroker. isr replaces the ISR unless it is nil.
+//
+// A replica that still has what it acknowledged leaves the ISR as it is, and so remains electable
+// until the next leader does without it. Any other can be repaired only outside the ISR.
+func (p *proposer) successor(ctx context.Context, row *state.Partition, self, heir id.BrokerID) (to id.BrokerID, isr []id.BrokerID) {
+	p.mu.Lock()
+	role, intact := p.lead.role, p.lead.keepsAcknowledged()
+	reopened := role == Idle && intact && p.lead.store.log.LatestEpoch() <= row.LeaderEpoch
+	p.mu.Unlock()
+	if to = heir; to == id.NoBroker && reopened {
+		to = self // it may have acks=1 records that the others lack
 	}
-	rest := slices.DeleteFunc(slices.Clone(row.ISR), func(b id.BrokerID) bool { return b == self })
-	if heir != id.NoBroker && !slices.Contains(rest, heir) {
-		return heir, []id.BrokerID{heir}
-	}
-	first := func(of []id.BrokerID) id.BrokerID {
-		for _, b := range row.Replicas {
-			if b != self && slices.Contains(of, b) && p.elector.reachable(ctx, b) {
-				return b
-			}
-		}
-		return id.NoBroker
-	}
-	to := heir
 	if to == id.NoBroker {
-		to = first(rest)
+		to = p.chooseSuccessor(ctx, row, self, role)
 	}
-	if to == id.NoBroker && len(rest) == 0 {
-		p.mu.Lock()
-		role := p.lead.role
-		p.mu.Unlock()
-		if role == Idle {
-			return self, []id.BrokerID{self}
-		}
-		if role != Leading { // a corrupt leader may still have more than they do
-			to = first(row.Eligible)
-		}
-		if to == id.NoBroker && role == Failed && (row.Unclean || p.meta.Config().Unclean) {
-			to = first(row.Replicas)
-		}
-		if to != id.NoBroker {
-			rest = []id.BrokerID{to}
-		}
+	switch {
+	case to == self:
+		return self, nil
+	case to == id.NoBroker, heir == id.NoBroker && intact && row.HasCommitted(to):
+	case slices.Contains(row.ISR, to):
+		isr = slices.DeleteFunc(slices.Clone(row.ISR), func(b id.BrokerID) bool { return b == self })
+	default:
+		isr = []id.BrokerID{to}
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.lead.successorChosen(row.LeaderEpoch, to)
-	return to, rest
+	return to, isr
 }
+
+// chooseSuccessor prefers an ISR member that can take over. If it is known that none can, it chooses:
+//   - this replica, if its log is open;
+//   - an eligible replica, if this one can no longer lead;
+//   - any replica, if this log has failed and an unclean election is allowed. That replica compares
+//     logs with all live ones before it leads.
+func (p *proposer) chooseSuccessor(ctx context.Context, row *state.Partition, self id.BrokerID, role Role) id.BrokerID {
+	search := func(among []id.BrokerID) (id.BrokerID, stepaside.Verdict) {
+		candidates := slices.DeleteFunc(slices.Clone(row.Replicas), func(b id.BrokerID) bool { return b == self || !slices.Contains(among, b) })
+		return firstSuccessor(stepaside.FailedDisk, candidates, func(b id.BrokerID) stepaside.Condition { return p.elector.condition(ctx, b, p.meta.key()) })
+	}
+	to, verdict := search(row.ISR)
+	switch {
+	case verdict != stepaside.Stay, role == Leading: // a corrupt leader may still have more than those outside the ISR
+		return to
+	case role == Idle:
+		return self
+	}
+	to, _ = search(row.Eligible)
+	if to == id.NoBroker && role == Failed && (row.Unclean || p.meta.Config().Unclean) {
+		to, _ = search(row.Replicas)
+	}
+	return to
+}
+
+// keepsAcknowledged reports whether the log, even if it is closed, has every record that this replica
+// acknowledged, as far as is known. A failure can lose those that were acknowledged without a sync.
+func (ld *leadership) keepsAcknowledged() bool { return !ld.env.UnsyncedAcks && !ld.repair.damaged() }
 
 // stoppedAt reports whether this replica has permanently stopped serving in epoch.
 func (ld *leadership) stoppedAt(epoch id.LeaderEpoch) bool {

@@ -131,10 +131,9 @@ func (ld *leadership) stoppedFetching(last map[id.BrokerID]time.Duration) {
 	}
 }
 
-// reachedLeader records that this follower has reached its leader's high watermark.
-func (ld *leadership) reachedLeader() {
-	ld.caughtUp = true
-	if !ld.repair.complete {
+// fetched records whether a response has brought this follower to its leader's high watermark.
+func (ld *leadership) fetched(caughtUp bool) {
+	if ld.caughtUp = caughtUp; caughtUp && !ld.repair.complete {
 		ld.repair.markComplete()
 	}
 }
