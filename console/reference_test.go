@@ -51,7 +51,7 @@ The forms under ~/change/~ also accept POST, subject to ~barnabas.console.change
 var endpoints = []struct{ pattern, access, description string }{
 	{"GET /livez", "public", "Liveness probe. Always 200 with ~alive~."},
 	{"GET /readyz", "public", "Readiness probe: 200 if the node serves clients, otherwise 503. Returns ~ready~ and ~reasons~ (~name~, ~detail~). " +
-		"~?insync~ also requires all its replicas to be in sync, every live node to reach it, and any pending promotion to voter to be complete, for rolling restarts and replacements."},
+		"~?insync~ also requires all its replicas to be writable and in sync (on a demoted broker, up to date), every live node to reach it, and any pending promotion to voter to be complete, for rolling restarts and replacements."},
 	{"GET /healthz", "public", "200 if the node has no known problem, otherwise 503. Returns ~healthy~; ~?verbose~ adds ~reasons~."},
 	{"GET /metrics", "public", "Metrics in Prometheus format. Includes per-partition series up to ~barnabas.metrics.max.partitions~ partitions; " +
 		"~?partitions=true~ or ~false~ overrides that."},

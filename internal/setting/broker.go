@@ -168,7 +168,7 @@ var (
 	SlowBrokerDemotionEnable = broker(Definition{
 		Name: SlowBrokerDemotionEnableKey,
 		Type: Boolean, Default: "true", Valid: oneOf("true", "false"),
-		Help: "Lets a broker whose disk is persistently much slower than those of its peers give up leadership and leave the ISRs, as far as min.insync.replicas allows. The disk is reported either way.",
+		Help: "Lets a broker whose disk is persistently much slower than those of its peers give up leadership and leave the ISRs that keep two members and min.insync.replicas without it. The disk is reported either way.",
 	})
 
 	TransactionalIDExpirationMs = broker(Definition{

@@ -100,6 +100,7 @@ type brokerStatus struct {
 
 	MaxLevel       uint32 `json:"maxLevel"` // the highest feature level that its version supports
 	ControllerOnly bool   `json:"controllerOnly,omitempty"`
+	Demoted        bool   `json:"demoted,omitempty"` // for a slow disk
 }
 
 // dirStatus describes a log directory from the metadata, even if its broker is down.
@@ -143,7 +144,7 @@ func (ap *API) Status() any {
 		if b.Liveness == state.Unregistered {
 			return true
 		}
-		bs := brokerStatus{ID: b.ID, Epoch: b.Epoch, Live: b.Liveness == state.Live, Dirs: dirsOf(v, b), MaxLevel: b.MaxLevel, ControllerOnly: b.ControllerOnly}
+		bs := brokerStatus{ID: b.ID, Epoch: b.Epoch, Live: b.Liveness == state.Live, Dirs: dirsOf(v, b), MaxLevel: b.MaxLevel, ControllerOnly: b.ControllerOnly, Demoted: v.Demoted(b.ID)}
 		if len(b.Endpoints) > 0 {
 			bs.Kafka = peers.HostPort(b.Endpoints[0])
 		}

@@ -87,7 +87,7 @@ func replicationReasons(v *state.View, self id.BrokerID, controller bool) (why [
 		return display.Leaderless(tp, p.ISR, p.Eligible)
 	})
 	add(display.ReasonMinISR, "below min.insync.replicas, where acks=all writes fail", underMinISR, func(id.TopicPartition, *state.Partition) string {
-		return "start the missing brokers, or see `barnabas cluster doctor`"
+		return "`barnabas cluster doctor` names the brokers that it waits for, and what each of them needs"
 	})
 	add(display.ReasonLoss, "with missing records", lost, func(tp id.TopicPartition, p *state.Partition) string {
 		return display.Loss(tp, p.Loss.From, p.Loss.To)

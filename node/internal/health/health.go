@@ -102,14 +102,14 @@ func (hm *Monitor) Unready() []console.Reason {
 	why = append(why, hm.notServingReasons()...)
 	for _, d := range hm.DiskInfo() {
 		if d.Full != nil { // reads, deletions and retention changes still work
-			why = append(why, console.Reason{Name: "disk", Detail: d.Dir + " is full; its replicas reject writes until space is freed: " + d.Full.Error(), Serves: true})
+			why = append(why, console.Reason{Name: display.ReasonDisk, Detail: d.Dir + " is full; its replicas reject writes until space is freed: " + d.Full.Error(), Serves: true})
 		}
 		if d.Lost != nil {
-			why = append(why, console.Reason{Name: "disk", Detail: d.Dir + " is lost and its replicas are offline; other log directories are unaffected: " + d.Lost.Error(), Serves: true})
+			why = append(why, console.Reason{Name: display.ReasonDisk, Detail: d.Dir + " is lost and its replicas are offline; other log directories are unaffected: " + d.Lost.Error(), Serves: true})
 		}
 	}
 	if n, first := hm.Parts.Failed(); n > 0 {
-		why = append(why, console.Reason{Name: "logs", Detail: fmt.Sprintf("%d replicas cannot use their logs, such as %v", n, first), Serves: true})
+		why = append(why, console.Reason{Name: display.ReasonLogs, Detail: fmt.Sprintf("%d replicas cannot use their logs, such as %v", n, first), Serves: true})
 	}
 	if waiting, brokers := hm.Parts.Awaited(); len(waiting) > 0 {
 		why = append(why, console.Reason{Name: "recovery", Detail: fmt.Sprintf("metadata was lost and brokers %v are offline: %d partitions, such as %s-%d, are waiting for their logs, which may be longer. "+
@@ -137,7 +137,7 @@ func (hm *Monitor) notServingReasons() (why []console.Reason) {
 	}
 	full := hm.metadataFull()
 	if full != "" {
-		why = append(why, console.Reason{Name: "disk", Detail: full, Serves: !hm.replaceable.Load()})
+		why = append(why, console.Reason{Name: display.ReasonDisk, Detail: full, Serves: !hm.replaceable.Load()})
 	}
 	_, epoch := hm.Life.BrokerEpoch()
 	sent, reported := hm.Reporter.LastAcked()
@@ -284,7 +284,7 @@ func (hm *Monitor) unhealthyReplicas() (why []console.Reason) {
 	}
 	for l := range hm.Parts.Logs(nil) {
 		if l.Failure != nil {
-			why = append(why, console.Reason{Name: "replica failed", Detail: fmt.Sprintf("%s-%d: %v", l.Topic, l.Partition, l.Failure)})
+			why = append(why, console.Reason{Name: display.ReasonReplicaFailed, Detail: fmt.Sprintf("%s-%d: %v", l.Topic, l.Partition, l.Failure)})
 		}
 	}
 	return why

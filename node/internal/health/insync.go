@@ -1,6 +1,7 @@
 package health
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -10,6 +11,7 @@ import (
 	"github.com/barnabas-mq/barnabas/console"
 	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/stepaside"
 	"github.com/barnabas-mq/barnabas/node/control"
 	"github.com/barnabas-mq/barnabas/partition"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -19,7 +21,7 @@ import (
 func (hm *Monitor) Behind() (why []console.Reason) {
 	why = hm.brokenLinks() // first, because it may wait
 	v := hm.Raft.View()
-	why = append(why, replicasBehind(v, hm.Life.BrokerID())...)
+	why = append(why, replicasBehind(v, hm.Life.BrokerID(), hm.Parts.Standing)...)
 	outages := hm.outages()
 	if i := slices.IndexFunc(outages, func(o partition.Outage) bool { return o.LogLost }); i >= 0 { // the last replica never leaves the ISR
 		why = append(why, console.Reason{Name: "replicas", Detail: fmt.Sprintf("this node leads partitions whose logs are missing or have failed, such as %s-%d: %s",
@@ -31,16 +33,30 @@ func (hm *Monitor) Behind() (why []console.Reason) {
 	return why
 }
 
-// replicasBehind reports the broker's replicas that are outside their ISR. Those without a leader
-// are listed separately, because waiting does not help them.
-func replicasBehind(v *state.View, self id.BrokerID) (why []console.Reason) {
-	var leaderless, catchingUp []id.TopicPartition
+// replicasBehind reports the broker's replicas that could not stand in for those of a stopped broker,
+// grouped by what they wait for. A demoted replica that keeps up can, because a controlled shutdown
+// waits until it has rejoined the ISR.
+func replicasBehind(v *state.View, self id.BrokerID, standingOf func(id.TopicPartition) partition.Standing) (why []console.Reason) {
+	var faulty, leaderless, leaderOffline, catchingUp, standingBy []id.TopicPartition
+	var fault error // of the first in faulty
 	v.Topics(func(t *state.Topic) bool {
 		v.Partitions(t.Name, func(n int32, p *state.Partition) bool {
-			switch tp := (id.TopicPartition{Topic: t.Name, Partition: n}); {
-			case !slices.Contains(p.Replicas, self) || slices.Contains(p.ISR, self):
-			case p.Leader == id.NoBroker:
+			inSync := slices.Contains(p.ISR, self)
+			if !slices.Contains(p.Replicas, self) || inSync && len(p.Replicas) == 1 {
+				return true
+			}
+			tp := id.TopicPartition{Topic: t.Name, Partition: n}
+			leader, hasLeader := v.Broker(p.Leader)
+			switch standing := standingOf(tp); {
+			case standing.Fault != nil:
+				faulty, fault = append(faulty, tp), cmp.Or(fault, standing.Fault)
+			case inSync:
+			case !hasLeader:
 				leaderless = append(leaderless, tp)
+			case v.InLostDir(leader, t.ID, n):
+				leaderOffline = append(leaderOffline, tp)
+			case standing.CaughtUp && v.Demoted(self) && canSpareDemoted(v, t.Name, p):
+				standingBy = append(standingBy, tp)
 			default:
 				catchingUp = append(catchingUp, tp)
 			}
@@ -48,16 +64,36 @@ func replicasBehind(v *state.View, self id.BrokerID) (why []console.Reason) {
 		})
 		return true
 	})
-	if len(leaderless) > 0 {
-		p, _ := v.Partition(leaderless[0].Topic, leaderless[0].Partition)
-		why = append(why, console.Reason{Name: "replicas", Detail: fmt.Sprintf("%s of this node cannot catch up without a leader: %s",
-			display.Count(len(leaderless), "partition"), display.Leaderless(leaderless[0], p.ISR, p.Eligible))})
+	add := func(all []id.TopicPartition, safe bool, describe func(example string, p *state.Partition) string) {
+		if len(all) > 0 {
+			p, _ := v.Partition(all[0].Topic, all[0].Partition)
+			detail := describe(fmt.Sprintf("%s-%d", all[0].Topic, all[0].Partition), p)
+			why = append(why, console.Reason{Name: "replicas", Detail: display.Count(len(all), "partition") + " of this node " + detail, Serves: safe})
+		}
 	}
-	if len(catchingUp) > 0 {
-		why = append(why, console.Reason{Name: "replicas", Detail: fmt.Sprintf("%s of this node not in sync yet, such as %s-%d",
-			display.Count(len(catchingUp), "partition"), catchingUp[0].Topic, catchingUp[0].Partition)})
-	}
+	add(faulty, false, func(example string, _ *state.Partition) string {
+		return fmt.Sprintf("cannot replicate, such as %s, and waiting helps only if the disk recovers or space is freed: %v", example, fault)
+	})
+	add(leaderless, false, func(_ string, p *state.Partition) string {
+		return "cannot catch up without a leader: " + display.Leaderless(leaderless[0], p.ISR, p.Eligible)
+	})
+	add(leaderOffline, false, func(example string, p *state.Partition) string {
+		return fmt.Sprintf("cannot catch up, such as %s, until the log directory of its leader on broker %d is online again", example, p.Leader)
+	})
+	add(catchingUp, false, func(example string, p *state.Partition) string {
+		return fmt.Sprintf("not in sync yet, such as %s, which is catching up with broker %d", example, p.Leader)
+	})
+	add(standingBy, true, func(string, *state.Partition) string {
+		return "outside the ISR because this broker is demoted, but up to date; another broker may stop"
+	})
 	return why
+}
+
+// canSpareDemoted reports whether an ISR is large enough without the demoted broker. A leader that
+// runs 0.4.0 keeps it out of smaller ones too, and does not wait for it in a shutdown.
+func canSpareDemoted(v *state.View, topic string, p *state.Partition) bool {
+	s := stepaside.Situation{Fault: stepaside.SlowDisk, Action: stepaside.LeaveISR, MinISR: v.MinISR(topic, p), Others: stepaside.Tally{Working: len(p.ISR)}}
+	return stepaside.Decide(s) == stepaside.Go
 }
 
 // linkCheckLifetime is how long a result is reused. The probe is public, so its callers must not

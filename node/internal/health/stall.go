@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -12,12 +13,12 @@ import (
 	"github.com/barnabas-mq/barnabas/cluster"
 	"github.com/barnabas-mq/barnabas/console"
 	"github.com/barnabas-mq/barnabas/internal/clock"
-	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/lease"
+	"github.com/barnabas-mq/barnabas/internal/stepaside"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/node/config"
 	"github.com/barnabas-mq/barnabas/node/internal/diskguard"
-	"github.com/barnabas-mq/barnabas/node/internal/peers"
 	"github.com/barnabas-mq/barnabas/partition"
 	"github.com/barnabas-mq/barnabas/raftmeta"
 )
@@ -28,13 +29,13 @@ import (
 // entries also loses its records.
 //
 // A log directory other than the first is failed on its own instead, and the node stays in service.
+// Both need the consent of stepaside.Decide.
 
 const (
-	// methodDisks asks whether a node's disks work. The response is disksOK or empty.
-	methodDisks = "node.disks"
-	disksOK     = "ok"
-
 	defaultStallTimeout = 7 * time.Second
+	// sharedStallTimeouts is how many stall timeouts a directory stays in service while most brokers
+	// stall. Isolating it then frees the other directories, whose partitions have been waiting too.
+	sharedStallTimeouts = 3
 
 	steppedDown = "this node stepped down as Raft leader because the voters received its heartbeats but not its entries: check its network for packet loss or an MTU mismatch"
 )
@@ -46,6 +47,10 @@ var ErrWithdrawn = &cluster.Error{Code: cluster.CodeBusy, Message: "the broker h
 func StallTimeout(cfg config.Config) time.Duration {
 	return cmp.Or(cfg.Failover.DiskStallTimeout, defaultStallTimeout)
 }
+
+// suspectAfter is the age of an operation from which a disk does not count as working. It is half the
+// timeout: when shared storage stalls, the nodes do not all notice at the same moment.
+func (hm *Monitor) suspectAfter() time.Duration { return StallTimeout(hm.Config) / 2 }
 
 // stalls returns, by log directory, the oldest operation that has been pending for longer than limit.
 func (hm *Monitor) stalls(limit time.Duration) map[string]vfs.Stall {
@@ -87,13 +92,16 @@ func (hm *Monitor) stallReasons() (why []console.Reason) {
 	stalls, withdrawn := hm.stalls(StallTimeout(hm.Config)), hm.Life.Withdrawn.Load()
 	for _, dir := range hm.Config.DataDirs {
 		if s, ok := stalls[dir]; ok {
-			effect := "this node stays in service until other nodes can take over"
+			effect := "this node stays in service, because the other voters have no working majority; it waits for this disk or for theirs"
+			if hm.guardOf(dir) != nil {
+				effect = "other disks stall too, so its replicas stay online for now, and writes wait"
+			}
 			if withdrawn {
 				effect = "this node is out of service until the disk responds"
 			} else if hm.guardOf(dir).Failed() {
 				effect = "its replicas are offline until the disk responds"
 			}
-			why = append(why, console.Reason{Name: "disk", Serves: !withdrawn,
+			why = append(why, console.Reason{Name: display.ReasonDisk, Serves: !withdrawn,
 				Detail: fmt.Sprintf("%s is stalled: %s of %s has been pending for %v; %s", dir, s.Op, s.Path, s.For.Round(time.Second), effect)})
 		}
 	}
@@ -105,38 +113,78 @@ func (hm *Monitor) guardOf(dir string) *diskguard.Dir {
 	return hm.DiskGuard.Dir(filepath.Join(dir, "partitions"))
 }
 
+// isolable reports whether failing its directory releases the caller of an operation.
+func (hm *Monitor) isolable(s vfs.Stall) bool {
+	// Log.TrimPageCache evicts through a raw descriptor, which the guard does not see.
+	return s.Op != "evict" && len(stallsByDir(hm.Config.DataDirs[1:], []vfs.Stall{s})) > 0
+}
+
 // blockingStalls is stalls without the operations that were abandoned with their directory.
 func (hm *Monitor) blockingStalls(limit time.Duration) map[string]vfs.Stall {
-	all := vfs.TrackerOf(hm.Dir.FS).Stalled(limit)
-	blocking := stallsByDir(hm.Config.DataDirs, all)
-	// Log.TrimPageCache evicts through a raw descriptor, so the guard cannot release its caller.
-	unguarded := stallsByDir(hm.Config.DataDirs, slices.DeleteFunc(all, func(s vfs.Stall) bool { return s.Op != "evict" }))
-	for dir := range blocking {
-		if _, stuck := unguarded[dir]; !stuck && hm.guardOf(dir).Failed() {
-			delete(blocking, dir)
-		}
-	}
+	blocking := hm.stalls(limit)
+	maps.DeleteFunc(blocking, func(dir string, _ vfs.Stall) bool { return hm.guardOf(dir).Failed() })
+	maps.Copy(blocking, hm.nodeStalls(limit))
 	return blocking
 }
 
+// nodeStalls is stalls with only the operations that cannot be isolated.
+func (hm *Monitor) nodeStalls(limit time.Duration) map[string]vfs.Stall {
+	return stallsByDir(hm.Config.DataDirs, slices.DeleteFunc(vfs.TrackerOf(hm.Dir.FS).Stalled(limit), hm.isolable))
+}
+
 // isolate fails the stalled log directories after the first, and resumes those that respond again.
-func (hm *Monitor) isolate(stalled map[string]vfs.Stall) {
-	for _, dir := range hm.Config.DataDirs[1:] {
+func (hm *Monitor) isolate(stalled map[string]vfs.Stall, brokers stepaside.Tally) {
+	suspects := hm.blockingStalls(hm.suspectAfter())
+	allWait := len(suspects) > 0                     // the goroutines that sync and replicate serve all directories
+	_, firstHangs := suspects[hm.Config.DataDirs[0]] // then no replica is saved, and waiting spares the logs a recovery
+	// An abandoned operation may have taken effect, so every log must be recovered. Only a
+	// directory that has gone offline guarantees that.
+	isOffline := func(dir string) bool {
+		return slices.ContainsFunc(hm.DiskInfo(), func(d partition.DiskInfo) bool { return d.Dir == filepath.Clean(dir) && d.Lost != nil })
+	}
+	for i, dir := range hm.Config.DataDirs {
 		guard := hm.guardOf(dir)
-		if _, ok := stalled[dir]; ok {
-			// If all storage hangs, no replica is saved, and waiting spares the logs a recovery.
-			if _, firstHangs := hm.stalls(StallTimeout(hm.Config) / 2)[hm.Config.DataDirs[0]]; !firstHangs {
-				guard.Fail()
-			}
-			continue
-		}
-		// An abandoned operation may have taken effect, so every log must be recovered. Only a
-		// directory that has gone offline guarantees that.
-		offline := func(d partition.DiskInfo) bool { return d.Dir == filepath.Clean(dir) && d.Lost != nil }
-		if guard.Failed() && slices.ContainsFunc(hm.DiskInfo(), offline) {
+		hm.Parts.SetStalled(i, allWait || guard.Failed())
+		s, isStalled := stalled[dir]
+		situation := stepaside.Situation{Fault: stepaside.HungDisk, Action: stepaside.Isolate, Others: brokers,
+			Lasting: s.For >= sharedStallTimeouts*StallTimeout(hm.Config)}
+		switch {
+		case guard == nil:
+		case isStalled && !firstHangs && stepaside.Decide(situation) == stepaside.Go:
+			guard.Fail()
+		case !isStalled && guard.Failed() && isOffline(dir):
 			guard.Resume()
 		}
 	}
+}
+
+// surveyPeers returns what is known about the disks of the other brokers, and whether the other
+// voters could do without this node. It asks them only while this node has a fault.
+func (hm *Monitor) surveyPeers(ctx context.Context, survey *diskSurvey) (brokers stepaside.Tally, replaceable bool) {
+	fault := stepaside.HungDisk
+	if hm.metadataFull() != "" {
+		fault = stepaside.FullDisk
+	} else if len(hm.blockingStalls(hm.suspectAfter()/2)) == 0 {
+		survey.forget()
+		return brokers, false
+	}
+	v, situation := hm.Raft.View(), stepaside.Situation{Fault: fault, Action: stepaside.Withdraw}
+	var others []raftmeta.Member
+	for _, m := range hm.Raft.Members() {
+		if m.Voter {
+			situation.Voters++
+		}
+		if m.ID != hm.Dir.Directory {
+			others = append(others, m)
+		}
+	}
+	survey.refresh(ctx, others)
+	situation.Others = survey.tally(others, func(m raftmeta.Member) bool { return m.Voter })
+	brokers = survey.tally(others, func(m raftmeta.Member) bool {
+		b, ok := v.BrokerByDirectory(m.ID)
+		return ok && !b.ControllerOnly
+	})
+	return brokers, stepaside.Decide(situation) == stepaside.Go
 }
 
 // WatchDisks isolates stalled log directories. While a stall cannot be isolated and the other nodes
@@ -144,6 +192,8 @@ func (hm *Monitor) isolate(stalled map[string]vfs.Stall) {
 func (hm *Monitor) WatchDisks(ctx context.Context) error {
 	beat := clock.NewBeat(hm.Clock, lease.ReportEvery)
 	defer beat.Stop()
+	survey := &diskSurvey{ask: hm.askDisks}
+	defer survey.calls.Wait()
 	// A directory is suspected after one poll and stalled after two, because the first may have
 	// counted time during which the process was suspended.
 	var suspected, stalled map[string]vfs.Stall
@@ -154,6 +204,7 @@ func (hm *Monitor) WatchDisks(ctx context.Context) error {
 		case <-beat.C:
 			beat.Next()
 		}
+		brokers, replaceable := hm.surveyPeers(ctx, survey) // first, so that no response is newer than the stalls
 		wasSuspected, wasStalled := suspected, stalled
 		suspected, stalled = hm.stalls(StallTimeout(hm.Config)), map[string]vfs.Stall{}
 		for dir, s := range suspected {
@@ -161,14 +212,13 @@ func (hm *Monitor) WatchDisks(ctx context.Context) error {
 				stalled[dir] = s
 			}
 		}
-		hm.isolate(stalled)
+		hm.isolate(stalled, brokers)
 		blocked := false
-		for dir := range hm.blockingStalls(StallTimeout(hm.Config)) {
+		for dir := range hm.nodeStalls(StallTimeout(hm.Config)) {
 			if _, ok := stalled[dir]; ok {
 				blocked = true
 			}
 		}
-		replaceable := (blocked || hm.metadataFull() != "") && quorumWithout(ctx, hm.Dir.Directory, hm.Raft.Members(), hm.disksWork)
 		hm.replaceable.Store(replaceable)
 		changed := hm.withdraw(blocked && replaceable || hm.Raft.SteppedDown()) // before logging: the log may be on the same disk
 		for dir, s := range stalled {
@@ -191,42 +241,4 @@ func (hm *Monitor) withdraw(withdrawn bool) (changed bool) {
 	hm.Raft.Withdraw(withdrawn)
 	hm.Ports.Suspend(withdrawn)
 	return changed
-}
-
-// quorumWithout reports whether a majority of the voters is healthy without self.
-func quorumWithout(ctx context.Context, self id.DirectoryID, members []raftmeta.Member, healthy func(context.Context, id.DirectoryID) bool) bool {
-	ctx, cancel := context.WithTimeout(ctx, peers.ProbeTimeout)
-	defer cancel()
-	results, voters := make(chan bool, len(members)), 0
-	for _, m := range members {
-		if m.Voter {
-			voters++
-			go func() { results <- m.ID != self && healthy(ctx, m.ID) }()
-		}
-	}
-	count := 0
-	for range voters {
-		if <-results {
-			count++
-		}
-		if count > voters/2 {
-			return true
-		}
-	}
-	return false
-}
-
-// disksWork asks another node. Version 0.1.0 lacks the method and counts as healthy.
-func (hm *Monitor) disksWork(ctx context.Context, d id.DirectoryID) bool {
-	response, err := hm.Cluster.Call(ctx, cluster.ToDirectory(d), methodDisks, nil)
-	return string(response) == disksOK || cluster.CodeOf(err) == cluster.CodeNoMethod
-}
-
-// handleDisks uses half the timeout: when shared storage stalls, the nodes do not all notice at the
-// same moment.
-func (hm *Monitor) handleDisks(context.Context, cluster.Peer, []byte) ([]byte, error) {
-	if len(hm.blockingStalls(StallTimeout(hm.Config)/2)) > 0 || hm.metadataFull() != "" {
-		return nil, nil
-	}
-	return []byte(disksOK), nil
 }

@@ -3,11 +3,12 @@ package health
 import (
 	"context"
 	"maps"
-	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/stepaside"
 	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/raftmeta"
@@ -21,20 +22,41 @@ func TestStallsAreAttributedToLogDirs(t *testing.T) {
 	}
 }
 
-func TestNodeWithdrawsOnlyIfAQuorumRemains(t *testing.T) {
-	for _, c := range []struct {
-		voters, healthy string // node a is stalled
-		want            bool
-	}{{"a", "abcde", false}, {"ab", "ab", false}, {"abc", "bc", true}, {"abc", "abde", false}, {"b", "b", true}, {"abcde", "bcd", true}, {"abcde", "bc", false}} {
-		var members []raftmeta.Member
-		for _, name := range "abcde" {
-			members = append(members, raftmeta.Member{Server: raftmeta.Server{ID: id.DirectoryID(name)}, Voter: strings.ContainsRune(c.voters, name)})
+func TestSurveyDoesNotWaitForASilentNode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var nodes []raftmeta.Member
+		for _, name := range []id.DirectoryID{"working", "stalled", "late"} {
+			nodes = append(nodes, raftmeta.Member{Server: raftmeta.Server{ID: name}})
 		}
-		healthy := func(_ context.Context, d id.DirectoryID) bool { return strings.Contains(c.healthy, string(d)) }
-		if got := quorumWithout(t.Context(), "a", members, healthy); got != c.want {
-			t.Errorf("%+v: got %v", c, got)
+		var lateCalls atomic.Int32
+		s := &diskSurvey{ask: func(_ context.Context, d id.DirectoryID) stepaside.Condition {
+			if d == "late" {
+				lateCalls.Add(1)
+				time.Sleep(time.Second)
+			}
+			if d == "stalled" {
+				return stepaside.Impaired
+			}
+			return stepaside.Working
+		}}
+		expect := func(when string, want stepaside.Tally) {
+			t.Helper()
+			synctest.Wait()
+			if got := s.tally(nodes, func(raftmeta.Member) bool { return true }); got != want {
+				t.Errorf("%s: %+v, want %+v", when, got, want)
+			}
 		}
-	}
+		for range 2 {
+			s.refresh(t.Context(), nodes)
+			expect("one response is outstanding", stepaside.Tally{Working: 1, Impaired: 1, Unknown: 1})
+		}
+		s.forget()
+		s.calls.Wait()
+		expect("it arrives after the fault has ended", stepaside.Tally{Unknown: 3})
+		if n := lateCalls.Load(); n != 1 {
+			t.Errorf("%d concurrent calls to one node", n)
+		}
+	})
 }
 
 func TestDiskQueryReturnsTheLastResultWhileBlocked(t *testing.T) {

@@ -54,6 +54,7 @@ type Watcher struct {
 	Deps
 	prober    prober
 	suspected atomic.Bool // a sync was slow since the last round
+	requested atomic.Bool // see RequestProbe
 	problem   lifecycle.Problem
 
 	// Owned by Run:
@@ -82,6 +83,9 @@ func (w *Watcher) Synced(took time.Duration) {
 	}
 }
 
+// RequestProbe has each log directory written and synced within a round, so that a hung one shows a stall.
+func (w *Watcher) RequestProbe() { w.requested.Store(true) }
+
 // Problem names the slow disk and what is being done about it, or returns "".
 func (w *Watcher) Problem() string { return w.problem.Text() }
 
@@ -100,6 +104,9 @@ func (w *Watcher) Run(ctx context.Context) error {
 		}
 		if w.suspected.Swap(false) || w.Raft.SlowAppend() || !w.detector.Idle() {
 			w.runRound(ctx)
+		}
+		if w.requested.Swap(false) {
+			w.prober.measure()
 		}
 		w.report(w.reconcile(ctx))
 	}
@@ -187,7 +194,7 @@ func (w *Watcher) report(obstacle string) {
 	effect, problem := "", ""
 	switch {
 	case obstacle == "":
-		effect = fmt.Sprintf("This broker is demoted: it leaves leadership and the ISRs to other replicas where they suffice, until the disk has been fast for %v", w.detector.Probation())
+		effect = fmt.Sprintf("This broker is demoted: it gives up leadership, and leaves the ISRs that keep two members and min.insync.replicas without it, until the disk has been fast for %v", w.detector.Probation())
 	case w.detector.Slow():
 		effect = "This broker is not demoted because " + obstacle
 	}
