@@ -18,6 +18,8 @@ func (ld *leadership) admitOne() error {
 		return fmt.Errorf("%w: %s has a new leader", errcode.ErrNotLeader, ld.meta)
 	case lead.acks.holdsOnes() && lead.leaseLostAt != 0:
 		return fmt.Errorf("%w: %s has no metadata quorum, and a stopped replica could be elected without this write", errcode.ErrNotLeader, ld.meta)
+	case lead.leaseLostAt != 0 && ld.replaced(ld.env.Clock.Boot()): // a successor would truncate it
+		return fmt.Errorf("%w: %s cannot reach the controller or its followers", errcode.ErrNotLeader, ld.meta)
 	}
 	return nil
 }
