@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/partition/internal/logdir"
 	"github.com/barnabas-mq/barnabas/partition/internal/replica"
 )
 
@@ -26,12 +27,16 @@ type obstacleStart struct {
 
 // OutageScanner returns a function that lists the current outages, ordered by partition. The function
 // tells an outage from a leader change by its duration, so call it about once a second, and never
-// concurrently. It does not visit idle replicas.
+// concurrently. It visits idle replicas only while a disk is full or stalled.
 func (m *Manager) OutageScanner() func() []Outage {
 	var previous map[*replica.Replica]obstacleStart
 	return func() (outages []Outage) {
 		now, current := m.env.Clock.Boot(), map[*replica.Replica]obstacleStart{}
-		for _, r := range slices.AppendSeq(slices.Clone(m.replicas.Active()), maps.Keys(previous)) {
+		suspects := m.replicas.Active()
+		if slices.ContainsFunc(m.dirs.All, func(d *logdir.Dir) bool { return d.Full() != nil || d.Stalled() }) {
+			suspects = m.replicas.All()
+		}
+		for _, r := range slices.AppendSeq(slices.Clone(suspects), maps.Keys(previous)) {
 			o, found := r.Obstacle()
 			if _, visited := current[r]; visited || !found {
 				continue

@@ -1,13 +1,16 @@
 package partition
 
 import (
+	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
+	"github.com/barnabas-mq/barnabas/partition/internal/logdir"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
@@ -118,4 +121,48 @@ func TestShutdownWaitsForTheDemotedBroker(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestPartitionThatCannotAcceptWritesIsAnOutage(t *testing.T) {
+	full := func(b *broker) { b.usable.Store(logdir.ReservedBytes - 1) }
+	for cause, inject := range map[string]func(*cluster){
+		"its disk is full": func(c *cluster) {
+			full(c.brokers[2])
+			full(c.brokers[3])
+			time.Sleep(3 * time.Second) // or the leader hands over to one of them
+			full(c.brokers[1])
+		},
+		"free or repair that":  func(c *cluster) { full(c.brokers[2]); full(c.brokers[3]) },
+		"until a stalled disk": func(c *cluster) { c.brokers[1].m.SetStalled(0, true) },
+	} {
+		t.Run(cause, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := tenRecords(t, Config{MinISR: 2})
+				time.Sleep(10 * time.Second) // the partition is idle
+				inject(c)
+				if got := scanOutagesFor(10*time.Second, c.brokers[1].m.OutageScanner()); len(got) != 1 || !strings.Contains(got[0].Cause, cause) {
+					t.Errorf("outages: %+v", got)
+				}
+			})
+		})
+	}
+}
+
+func TestIsolatedLeaderStopsAcceptingAcksOne(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := tenRecords(t, Config{MinISR: 2})
+		leader := c.leader("t", 0)
+		c.noQuorum.Store(true)
+		time.Sleep(10 * time.Second)
+		must(t, leader.produce("t", 0, 1, time.Second, batchOf(t, "its followers still fetch")).Err)
+		c.brokers[2].unreachable.Store(leader.id, true)
+		c.brokers[3].unreachable.Store(leader.id, true)
+		time.Sleep(5 * time.Second)
+		if res := leader.produce("t", 0, 1, time.Second, batchOf(t, "a successor would truncate it")); !errors.Is(res.Err, ErrNotLeader) {
+			t.Errorf("the isolated leader returns %+v", res)
+		}
+		c.noQuorum.Store(false)
+		time.Sleep(2 * time.Second)
+		must(t, leader.produce("t", 0, 1, time.Second, batchOf(t, "it has a lease again")).Err)
+	})
 }

@@ -276,7 +276,7 @@ func (b *clusterBody) findTroubles(v *state.View, quorum *kmsg.DescribeQuorumRes
 			display.Count(n, "partition"), abbreviate(b.underMinISR), b.required.explain(v, reports))
 	}
 	if n := b.Partitions.UnderReplicated - len(b.underMinISR); n > 0 {
-		say(severityWarning, "Partitions", "%s under-replicated but available. %s", display.Count(n, "partition"), b.spare.explain(v, reports))
+		say(severityWarning, "Partitions", "%s under-replicated. %s", display.Count(n, "partition"), b.spare.explain(v, reports))
 	}
 	for _, r := range b.brokers {
 		if r.ControllerOnly {

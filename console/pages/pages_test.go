@@ -400,7 +400,7 @@ func TestCheckupReportsUnderMinISR(t *testing.T) {
 		"is catching up":                              {Broker: 2, Serves: true},
 	} {
 		n.reports[1] = report
-		assertPage(t, want, serve(t, n, nil)("/v1/checkup", ""), 200, ": strict-0. Broker 2 "+want, "but available. Broker 2 "+want)
+		assertPage(t, want, serve(t, n, nil)("/v1/checkup", ""), 200, ": strict-0. Broker 2 "+want, "under-replicated. Broker 2 "+want)
 	}
 }
 

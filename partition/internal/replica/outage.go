@@ -38,7 +38,7 @@ func (r *Replica) Obstacle() (Obstacle, bool) {
 	if err == nil {
 		_, err = r.lead.visible(r.store.hw)
 	}
-	switch {
+	switch unwritable := r.lead.unwritableMember(); {
 	case r.lead.role == Failed:
 		o.Offline, o.Cause = true, fmt.Sprintf("its log cannot be used, and no other replica with all committed records can take over yet; it resumes when one of their disks works: %v", r.faults.failure)
 	case restoring:
@@ -49,12 +49,28 @@ func (r *Replica) Obstacle() (Obstacle, bool) {
 			"Only if the records are permanently lost, run `barnabas topic elect TOPIC:PARTITION --unclean`"
 	case err != nil:
 		o.Offline, o.Grace, o.Cause = true, electionGrace, err.Error()
+	case r.Dir.Full() != nil:
+		o.Grace, o.Cause = electionGrace, "writes fail: its disk is full, and no other in-sync replica can write. Free space, or lower the retention"
+	case r.Dir.Stalled():
+		o.Grace, o.Cause = electionGrace, "writes wait until a stalled disk of this node responds, or another replica can take over"
 	case r.faults.writeFailed(r.env.Clock):
 		o.Grace, o.Cause = electionGrace, fmt.Sprintf("writes fail: %v", r.faults.writeErr)
 	case r.repair.corrupt():
 		o.Cause = r.repair.describe(r.ID, r.store.log, r.lead.leadsAlone())
+	case unwritable != id.NoBroker:
+		o.Grace, o.Cause = electionGrace, fmt.Sprintf("writes cannot be committed until its in-sync replica on broker %d can write: free or repair that disk", unwritable)
 	case r.store.hw < r.store.log.LogEnd() && len(r.lead.isr.members) >= r.Meta.minISR(): // a small ISR shows in the metadata
 		o.Grace, o.Cause = commitGrace, "writes are not being committed: check the disks and network of its in-sync replicas"
 	}
 	return o, o.Cause != ""
+}
+
+// unwritableMember returns a follower that stays in the ISR although it cannot write, or NoBroker.
+func (ld *leadership) unwritableMember() id.BrokerID {
+	for _, b := range ld.isr.members {
+		if f := ld.followers.progress[b]; f != nil && f.Leaving && !f.Unfit {
+			return b
+		}
+	}
+	return id.NoBroker
 }
