@@ -72,10 +72,14 @@ func (n *Node) watchProgress() {
 		r := n.inst.Load().r
 		term, commit := n.leaderTerm(), r.CommitIndex()
 		switch {
-		case term == 0 || commit >= r.LastIndex(): // LastIndex excludes what the leader's own disk is still writing
+		case term == 0:
 			stall = commitStall{}
+		case commit >= r.LastIndex(): // LastIndex excludes what the leader's own disk is still writing
+			stall = commitStall{}
+			n.keepProbesConnected()
 		case term != stall.term || commit != stall.commit:
 			stall = commitStall{term: term, commit: commit, followers: map[id.DirectoryID]followerProgress{}}
+			n.keepProbesConnected()
 		default:
 			switch n.findIdleVoters(stall.followers) {
 			case stepaside.Stay:
@@ -128,6 +132,17 @@ func (n *Node) askVoters(classify func(id.DirectoryID, followerProgress) stepasi
 	return stepaside.Decide(situation)
 }
 
+// responds counts every voter that responds as working.
+func responds(id.DirectoryID, followerProgress) stepaside.Condition { return stepaside.Working }
+
+// keepProbesConnected queries the voters while nothing is wrong. A TLS handshake needs large packets, so
+// the connections could not be opened once the link drops those.
+func (n *Node) keepProbesConnected() {
+	if _, ok := n.cfg.Peers.(prober); ok {
+		n.askVoters(responds)
+	}
+}
+
 // findIdleVoters decides whether enough voters to elect another leader acknowledge heartbeats but
 // receive no entries. It updates latest.
 func (n *Node) findIdleVoters(latest map[id.DirectoryID]followerProgress) stepaside.Verdict {
@@ -153,7 +168,6 @@ func (n *Node) stepDown(stall commitStall) {
 	ctx, cancel := context.WithTimeout(n.ctx, stepDownTimeouts*n.cfg.HeartbeatTimeout)
 	defer cancel()
 	// A voter without a leader reports itself as blocked, so any response counts.
-	responds := func(id.DirectoryID, followerProgress) stepaside.Condition { return stepaside.Working }
 	for clock.Sleep(ctx, progressInterval) {
 		leader := n.Leader().ID
 		if replaced := leader != "" && leader != n.cfg.ID; !replaced && n.askVoters(responds) != stepaside.Go {

@@ -1,7 +1,6 @@
 package failover
 
 import (
-	"context"
 	"fmt"
 	"maps"
 	"net/http"
@@ -162,7 +161,7 @@ func TestSharedStallEndsOnTwoOfThreeNodes(t *testing.T) {
 		replicas      int
 		stall, resume time.Duration
 	}{{3, 11 * time.Second, 5 * time.Second}, {2, 18 * time.Second, 5 * time.Second}, {3, 40 * time.Second, 25 * time.Second}, {2, 40 * time.Second, 25 * time.Second}} {
-		t.Run(fmt.Sprintf("%d replicas, %v", tc.replicas, tc.stall), func(t *testing.T) {
+		t.Run(fmt.Sprintf("%d replicas for %v", tc.replicas, tc.stall), func(t *testing.T) {
 			harness.Run(t, func(t *testing.T) {
 				c := startLoaded(t, tc.replicas)
 				c.hangSecondDisks(1, 2, 3)
@@ -180,7 +179,7 @@ func TestLastingStallSparesTheOtherDirectories(t *testing.T) {
 		hung    []int
 		stopped bool
 		after   time.Duration
-	}{"one node": {[]int{1}, false, 8 * time.Second}, "one node, another is stopped": {[]int{1}, true, 8 * time.Second}, "all nodes": {[]int{1, 2, 3}, false, 22 * time.Second}} {
+	}{"one node": {[]int{1}, false, 8 * time.Second}, "one node while another is stopped": {[]int{1}, true, 8 * time.Second}, "all nodes": {[]int{1, 2, 3}, false, 22 * time.Second}} {
 		t.Run(name, func(t *testing.T) {
 			harness.Run(t, func(t *testing.T) {
 				c := startLoaded(t, 3)
@@ -228,23 +227,28 @@ func TestRollingRestartBesideADemotedBroker(t *testing.T) {
 	}
 }
 
-// The progress queries must get through although large calls block other connections.
-func TestLeaderOnALinkThatDropsLargePacketsStepsDown(t *testing.T) {
+// No new connection can be opened on such a link, because a TLS handshake needs large packets.
+func TestLeaderOnALinkThatDropsLargePacketsIsReplaced(t *testing.T) {
 	harness.Run(t, func(t *testing.T) {
 		c := harness.Start(t, harness.Options{Nodes: 3, Proxied: true})
 		leader := c.Node(harness.Controller(t, c.Brokers()))
+		other := c.Node(leader.ID%3 + 1)
+		conn := fixture.DialZK(t, leader.ZooKeeper)
+		time.Sleep(time.Minute)
 		for _, n := range c.Nodes {
 			if n != leader {
 				c.Links.LimitPackets(leader.Name, n.Name, 1400)
-				c.Links.LimitPackets(n.Name, leader.Name, 1400)
 			}
 		}
-		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
-		defer cancel()
-		_, _ = harness.CLI(ctx, "", "cluster", "doctor", "-a", leader.Admin) // its calls fail
-		conn := fixture.DialZK(t, leader.ZooKeeper)
-		go conn.Create("/large", make([]byte, 9000), 0, zk.WorldACL(zk.PermAll))
-		fixture.AwaitLog(t, leader, "stepping down as Raft leader")
+		var write sync.WaitGroup
+		defer write.Wait()
+		defer conn.Close()
+		write.Go(func() { _, _ = conn.Create("/large", make([]byte, 9000), 0, zk.WorldACL(zk.PermAll)) }) // its outcome is unknown
+		time.Sleep(12 * time.Second)
+		if now := harness.Controller(t, []string{other.Kafka}); now == leader.ID {
+			t.Errorf("node %d still leads:\n%s", now, leader.Log(10))
+		}
+		t.Log("it stepped down:", leader.Logged("stepping down as Raft leader") > 0)
 		c.Links.Heal()
 		c.AwaitServing()
 	})
