@@ -248,7 +248,7 @@ func TestLeaderOnALinkThatDropsLargePacketsIsReplaced(t *testing.T) {
 		if now := harness.Controller(t, []string{other.Kafka}); now == leader.ID {
 			t.Errorf("node %d still leads:\n%s", now, leader.Log(10))
 		}
-		t.Log("it stepped down:", leader.Logged("stepping down as Raft leader") > 0)
+		fixture.AwaitLog(t, leader, "stepping down as Raft leader")
 		c.Links.Heal()
 		c.AwaitServing()
 	})
