@@ -27,7 +27,7 @@ func example(t *testing.T) *gates.Gates {
 `)}}
 	for pkg, tests := range map[string]string{
 		"a": "TestA TestShared TestSlowToo TestTable", "b": "TestShared", "broker": "TestB",
-		"integration/c": "TestC TestSlow TestRealClients", "integration/d": "TestD",
+		"integration/c": "TestC TestSlow TestRealClients", "integration/d": "TestD", "integration/plants": "TestP",
 	} {
 		source := "package p\n"
 		for _, name := range strings.Fields(tests) {
@@ -48,13 +48,14 @@ func TestCIRunsWhatIsNotListed(t *testing.T) {
 		"-p=4 -skip=^(TestShared|TestSlowToo|TestTable)$ ./broker ./a",
 		"-p=4 ./b", // its TestShared is not listed
 		"-skip=^(TestC|TestSlow)$ ./integration/c",
+		"-parallel=1 ./integration/plants",
 		"-skip=^(TestSlow|TestRealClients)$ ./integration/c",
 	}
 	if err != nil || len(commands) != len(want) {
 		t.Fatal(commands, err)
 	}
 	for i, command := range commands {
-		if !strings.HasSuffix(strings.Join(command, " "), want[i]) || slices.Contains(command, "-race") != (i == 3) {
+		if !strings.HasSuffix(strings.Join(command, " "), want[i]) || slices.Contains(command, "-race") != (i == 4) {
 			t.Errorf("%q does not end with %q, or only the last command should have -race", command, want[i])
 		}
 	}

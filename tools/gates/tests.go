@@ -22,6 +22,8 @@ var (
 	withRace = []string{"go", "run", "-exec=env CGO_ENABLED=1", "./tools/gotest", "-count=1", "-vet=off", "-race", "-exec=env CGO_ENABLED=0"}
 	// slowest starts first, so that no package runs alone at the end.
 	slowest = []string{"broker", "zkcompat", "cli", "raftmeta", "partition", "partition/log", "integration/simulate", "integration/groups"}
+	// explorers only build and start the simulator and other programs, which the race detector would not see.
+	explorers = []string{"integration/simulate", "integration/plants"}
 	// onProcesses matches the tests of CI that start broker processes. They run in real time, so they
 	// must not compete with clusters in virtual time, and the race detector would see only their clients.
 	onProcesses = regexp.MustCompile(exactly([]string{
@@ -92,11 +94,13 @@ func ciCommands(g *gates.Gates, chosen []string) (commands [][]string, err error
 		chosen = slices.DeleteFunc(slices.Clone(slowest), func(pkg string) bool { return !slices.Contains(all, pkg) })
 		chosen = append(chosen, slices.DeleteFunc(slices.Clone(all), func(pkg string) bool { return slices.Contains(slowest, pkg) })...)
 	}
-	var unit, integration []string
+	var unit, exploring, integration []string
 	for _, pkg := range chosen {
 		switch pkg = path.Clean(pkg); {
 		case !slices.Contains(all, pkg):
 			return nil, fmt.Errorf("CI runs no test in %s: see %s", pkg, gates.ListFile)
+		case slices.Contains(explorers, pkg):
+			exploring = append(exploring, pkg)
 		case strings.HasPrefix(pkg+"/", "integration/"):
 			integration = append(integration, pkg)
 		default:
@@ -111,6 +115,7 @@ func ciCommands(g *gates.Gates, chosen []string) (commands [][]string, err error
 	// Most unit tests and processes wait, so more of them run at once than a small machine has cores.
 	add(goTest, []string{"-timeout=30m", "-p=4"}, unit, func(string) bool { return true })
 	add(goTest, []string{"-timeout=30m", "-p=3", "-parallel=1"}, integration, onProcesses.MatchString)
+	add(goTest, []string{"-timeout=45m", "-p=2", "-parallel=1"}, exploring, func(string) bool { return true })
 	// Clusters in virtual time run inside the test, where the race detector sees them. Each keeps a
 	// core busy, so only two tests run at once.
 	add(withRace, []string{"-timeout=45m", "-p=2", "-parallel=1"}, integration, func(name string) bool { return !onProcesses.MatchString(name) })
