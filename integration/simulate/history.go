@@ -18,13 +18,14 @@ type history struct {
 
 // config describes the cluster. The first shape is that of the workloads' topics.
 type config struct {
-	Nodes    int               `json:"nodes"`
-	Voters   int               `json:"voters"`
-	Racks    int               `json:"racks,omitempty"`
-	Dirs     int               `json:"dirs"`
-	Level    uint32            `json:"level,omitempty"` // 0 is the highest
-	Shapes   []shape           `json:"shapes"`
-	Settings map[string]string `json:"settings,omitempty"`
+	Nodes      int               `json:"nodes"`
+	Voters     int               `json:"voters"`
+	Racks      int               `json:"racks,omitempty"`
+	Dirs       int               `json:"dirs"`
+	Level      uint32            `json:"level,omitempty"` // 0 is the highest
+	Shapes     []shape           `json:"shapes"`
+	Partitions int32             `json:"partitions,omitempty"` // that are probed of each shape; 0 is 3
+	Settings   map[string]string `json:"settings,omitempty"`
 }
 
 // shape is the redundancy of a topic.
@@ -161,7 +162,7 @@ func decode(text string) (h history, err error) {
 	if err := in.Decode(&h); err != nil {
 		return h, err
 	}
-	if c := h.Config; c.Nodes < c.Voters || c.Voters < 3 || c.Dirs < 1 || len(c.Shapes) == 0 {
+	if c := h.Config; c.Nodes < c.Voters || c.Voters < 3 || c.Dirs < 1 || c.Partitions < 0 || len(c.Shapes) == 0 {
 		return h, fmt.Errorf("the configuration needs at least 3 voters, as many nodes, a log directory and a shape")
 	}
 	for _, e := range h.Events {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -91,7 +92,7 @@ func (r *run) startWorkloads() {
 	main := r.Config.Shapes[0]
 	r.topics = []topic{{acksOneTopic, main, 2}}
 	for _, s := range r.Config.Shapes {
-		r.topics = append(r.topics, topic{"probe-" + s.String(), s, 3})
+		r.topics = append(r.topics, topic{"probe-" + s.String(), s, cmp.Or(r.Config.Partitions, 3)})
 	}
 	for _, t := range r.topics {
 		r.createTopic(t, map[string]*string{})
