@@ -97,7 +97,7 @@ func (s slowCaller) Call(ctx context.Context, to Target, method string, p []byte
 
 func TestLargeFetchRegistryCrossesASlowLink(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		clock := fakeClock{time.Now()}
+		clock := synctest.NewClock()
 		fetches := make([]Fetch, 600)
 		for i := range fetches {
 			fetches[i] = Fetch{Conn: uint64(i), ClientID: string(make([]byte, 1000)), Age: time.Hour}

@@ -19,12 +19,6 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
 )
 
-// fakeClock runs with package time, so that synctest moves it.
-type fakeClock struct{ start time.Time }
-
-func (c fakeClock) Now() time.Time      { return time.Now() }
-func (c fakeClock) Boot() time.Duration { return time.Hour + time.Since(c.start) }
-
 // fakeLeader connects a reporter directly to a collector.
 type fakeLeader struct {
 	mu            sync.Mutex
@@ -114,9 +108,9 @@ func (f *fakeLeader) set(change func(*fakeLeader)) {
 	change(f)
 }
 
-func inBubble(t *testing.T, body func(t *testing.T, f *fakeLeader, r *Reporter, c fakeClock, cfg *ReporterConfig)) {
+func inBubble(t *testing.T, body func(t *testing.T, f *fakeLeader, r *Reporter, c synctest.Clock, cfg *ReporterConfig)) {
 	synctest.Test(t, func(t *testing.T) {
-		c := fakeClock{time.Now()}
+		c := synctest.NewClock()
 		f := newFakeLeader(c)
 		cfg := &ReporterConfig{Caller: f, Clock: c, Self: func() (id.BrokerID, id.BrokerEpoch) { return 4, 9 }, Leader: f.Leader,
 			Applied: func() id.Index { return 55 }}
@@ -134,7 +128,7 @@ func inBubble(t *testing.T, body func(t *testing.T, f *fakeLeader, r *Reporter, 
 }
 
 func TestLeaseIsHeldWhileReportsAreAnswered(t *testing.T) {
-	inBubble(t, func(t *testing.T, f *fakeLeader, r *Reporter, c fakeClock, _ *ReporterConfig) {
+	inBubble(t, func(t *testing.T, f *fakeLeader, r *Reporter, c synctest.Clock, _ *ReporterConfig) {
 		held := func() bool { _, ok := r.Lease().Held(c.Boot()); return ok }
 		time.Sleep(10 * time.Second)
 		if !held() {
@@ -166,7 +160,7 @@ func TestLeaseIsHeldWhileReportsAreAnswered(t *testing.T) {
 }
 
 func TestLateAnswersCountFromSending(t *testing.T) {
-	inBubble(t, func(t *testing.T, f *fakeLeader, r *Reporter, c fakeClock, _ *ReporterConfig) {
+	inBubble(t, func(t *testing.T, f *fakeLeader, r *Reporter, c synctest.Clock, _ *ReporterConfig) {
 		f.set(func(f *fakeLeader) { f.responseDelay = time.Second })
 		time.Sleep(10 * time.Second)
 		last, _ := r.LastAcked()
@@ -177,7 +171,7 @@ func TestLateAnswersCountFromSending(t *testing.T) {
 }
 
 func TestNewLeaderGetsAReportImmediately(t *testing.T) {
-	inBubble(t, func(t *testing.T, f *fakeLeader, r *Reporter, c fakeClock, _ *ReporterConfig) {
+	inBubble(t, func(t *testing.T, f *fakeLeader, r *Reporter, c synctest.Clock, _ *ReporterConfig) {
 		time.Sleep(time.Second + lease.ReportEvery/2)
 		var before int
 		f.set(func(f *fakeLeader) {
@@ -198,7 +192,7 @@ func TestNewLeaderGetsAReportImmediately(t *testing.T) {
 }
 
 func TestLeaveEndsTheLease(t *testing.T) {
-	inBubble(t, func(t *testing.T, f *fakeLeader, r *Reporter, c fakeClock, _ *ReporterConfig) {
+	inBubble(t, func(t *testing.T, f *fakeLeader, r *Reporter, c synctest.Clock, _ *ReporterConfig) {
 		time.Sleep(time.Second)
 		f.set(func(f *fakeLeader) { f.down = true })
 		go func() {
@@ -223,7 +217,7 @@ func TestLeaveEndsTheLease(t *testing.T) {
 
 func TestSessionTouchesNeedConfirmedLeadership(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := fakeClock{time.Now()}
+		c := synctest.NewClock()
 		f := newFakeLeader(c)
 		answered := 0
 		r := NewReporter(ReporterConfig{Caller: f, Clock: c, Self: func() (id.BrokerID, id.BrokerEpoch) { return 4, 9 }, Leader: f.Leader,
@@ -391,7 +385,7 @@ func FuzzDecodeReport(f *testing.F) {
 func TestReportCarriesVote(t *testing.T) {
 	var voter id.DirectoryID
 	var voted id.Term
-	col := NewCollector(CollectorConfig{Clock: fakeClock{time.Now()}, ClockMs: func() int64 { return 1 },
+	col := NewCollector(CollectorConfig{Clock: synctest.NewClock(), ClockMs: func() int64 { return 1 },
 		Prove: func(_ context.Context, v id.DirectoryID, t id.Term) (id.Term, error) {
 			voter, voted = v, t
 			return 9, nil
@@ -432,7 +426,7 @@ func runReporter(f *fakeLeader, cfg ReporterConfig, steps ...func()) {
 // the last confirmation.
 func TestVotesOnlyAfterAnAnswer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := fakeClock{time.Now()}
+		c := synctest.NewClock()
 		f := newFakeLeader(c)
 		var votes atomic.Int64
 		cfg := ReporterConfig{Caller: f, Clock: c, Self: func() (id.BrokerID, id.BrokerEpoch) { return 4, 9 }, Leader: f.Leader,
@@ -469,7 +463,7 @@ func TestVotesOnlyAfterAnAnswer(t *testing.T) {
 // it uses the normal interval.
 func TestReportsToItselfAreRarer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := fakeClock{time.Now()}
+		c := synctest.NewClock()
 		f := newFakeLeader(c)
 		cfg := ReporterConfig{Caller: f, Clock: c, Directory: "l", Self: func() (id.BrokerID, id.BrokerEpoch) { return 4, 9 }, Leader: f.Leader,
 			Applied: func() id.Index { return 55 }}

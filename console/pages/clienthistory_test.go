@@ -12,14 +12,8 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
-// bubbleClock follows the time of synctest.
-type bubbleClock struct{}
-
-func (bubbleClock) Now() time.Time      { return time.Now() }
-func (bubbleClock) Boot() time.Duration { return time.Duration(time.Now().UnixNano()) }
-
 func openClientHistory(fs vfs.FS) *GuestBook {
-	return OpenGuestBook(fs, "clients.json", bubbleClock{}, slog.New(slog.DiscardHandler))
+	return OpenGuestBook(fs, "clients.json", synctest.NewClock(), slog.New(slog.DiscardHandler))
 }
 
 func TestClientHistoryPersistsAndExpires(t *testing.T) {

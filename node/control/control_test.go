@@ -19,12 +19,6 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// bubbleClock follows the fake time of package synctest.
-type bubbleClock struct{ start time.Time }
-
-func (c bubbleClock) Now() time.Time      { return time.Now() }
-func (c bubbleClock) Boot() time.Duration { return time.Hour + time.Since(c.start) }
-
 // fixture runs a Controller on in-memory metadata, with brokers that send heartbeats while up.
 type fixture struct {
 	t  *testing.T
@@ -46,7 +40,7 @@ type fixture struct {
 }
 
 func newFixture(t *testing.T, brokers int) *fixture {
-	clk := bubbleClock{time.Now()}
+	clk := synctest.NewClock()
 	r := &fixture{t: t, st: state.New(), up: map[id.DirectoryID]bool{}, voters: []id.DirectoryID{"d1"}}
 	prove := func(context.Context) (id.Term, time.Duration, error) { return 1, time.Hour, nil }
 	r.col = cluster.NewCollector(cluster.CollectorConfig{Clock: clk, ClockMs: func() int64 { return 0 }, Prove: func(ctx context.Context, _ id.DirectoryID, _ id.Term) (id.Term, error) {
@@ -343,7 +337,7 @@ func TestProbingStopsAtFirstResponse(t *testing.T) {
 		r := newFixture(t, 1)
 		defer r.stop()
 		probes, dead := 0, 0
-		d := NewDeaths(DeathsConfig{Views: r, Clock: bubbleClock{time.Now()}, Dead: func(id.BrokerID, id.BrokerEpoch, time.Duration) { dead++ }, Probe: func(context.Context, id.DirectoryID) error {
+		d := NewDeaths(DeathsConfig{Views: r, Clock: synctest.NewClock(), Dead: func(id.BrokerID, id.BrokerEpoch, time.Duration) { dead++ }, Probe: func(context.Context, id.DirectoryID) error {
 			if probes++; probes == 3 {
 				return nil
 			}

@@ -211,16 +211,11 @@ func TestResults(t *testing.T) {
 	}
 }
 
-type bubbleClock struct{ start time.Time }
-
-func (c bubbleClock) Now() time.Time      { return time.Now() }
-func (c bubbleClock) Boot() time.Duration { return time.Since(c.start) }
-
 // A deadline fires once and on time, even if set from another goroutine.
 func TestDeadlines(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newFakeLog(t)
-		l.d = New[*checkingService](Config{Clock: bubbleClock{time.Now()}, Proposer: l, Views: l, Log: slog.New(slog.DiscardHandler)})
+		l.d = New[*checkingService](Config{Clock: synctest.NewClock(), Proposer: l, Views: l, Log: slog.New(slog.DiscardHandler)})
 		term, end := l.begin(1)
 		defer end()
 		time.Sleep(time.Minute)

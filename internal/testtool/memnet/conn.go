@@ -12,9 +12,12 @@ import (
 )
 
 // window is how much unread data blocks a writer, like the socket buffers of both ends.
-const window = 4 << 20
+const window = 1 << 20
 
-// packet is one write on its way. Without data it is the end of the stream.
+// largestPacket splits long writes, so that they arrive gradually on a slow link.
+const largestPacket = 16 << 10
+
+// packet is data on its way. Without data it is the end of the stream.
 type packet struct {
 	data    []byte
 	arrival time.Time
@@ -31,6 +34,7 @@ type conn struct {
 	inbox          []packet
 	queued         int       // bytes in inbox
 	resetAt        time.Time // when RST arrives; zero if none is on its way
+	idleAt         time.Time // when the last packet will have been transmitted
 	unacknowledged bool      // data was sent while the peer's host was off
 	closed         bool
 	finished       bool // the end of the stream was sent
@@ -111,7 +115,7 @@ func (c *conn) nextArrival() time.Time {
 		return time.Time{}
 	}
 	link := c.owner.host.net.links[direction{c.peer.owner.host, c.owner.host}]
-	if link.Cut || link.MaxPacket > 0 && len(c.inbox[0].data) > link.MaxPacket {
+	if link.Drops(len(c.inbox[0].data)) {
 		return time.Time{}
 	}
 	return c.inbox[0].arrival
@@ -151,7 +155,7 @@ func (c *conn) Write(b []byte) (n int, err error) {
 		case n == len(b):
 			return n, nil
 		case free > 0:
-			data := bytes.Clone(b[n:min(len(b), n+free)])
+			data := bytes.Clone(b[n:min(len(b), n+free, n+largestPacket)])
 			c.send(data)
 			if n += len(data); n == len(b) {
 				return n, nil
@@ -169,7 +173,10 @@ func (c *conn) send(data []byte) {
 	switch {
 	case here.off:
 	case !c.peer.closed:
-		arrival := time.Now().Add(latency)
+		busy := max(time.Until(c.idleAt), 0) + here.net.links[direction{here, there}].Transmission(len(data))
+		c.idleAt = time.Now().Add(busy)
+		arrival := c.idleAt.Add(latency)
+		here.net.sent += len(data)
 		c.peer.inbox = append(c.peer.inbox, packet{data, arrival})
 		c.peer.queued += len(data)
 		c.peer.reader.wakeAt(arrival)

@@ -27,6 +27,7 @@ type Network struct {
 	links    map[direction]Link
 	conns    map[*conn]struct{} // all open ends
 	lastPort uint16
+	sent     int
 }
 
 type direction struct{ from, to *Host }
@@ -35,7 +36,19 @@ type direction struct{ from, to *Host }
 type Link struct {
 	Cut       bool          // data is held back, and connection attempts get no response
 	Delay     time.Duration // added to Latency
+	Rate      int           // if positive, the bytes per second of each connection
 	MaxPacket int           // if positive, a connection stalls at the first larger write
+}
+
+// Drops reports whether the link holds back a packet of the given size.
+func (l Link) Drops(size int) bool { return l.Cut || l.MaxPacket > 0 && size > l.MaxPacket }
+
+// Transmission returns how long the link is busy with a packet of the given size.
+func (l Link) Transmission(size int) time.Duration {
+	if l.Rate == 0 {
+		return 0
+	}
+	return time.Duration(size) * time.Second / time.Duration(l.Rate)
 }
 
 // New returns a network without hosts.
@@ -74,6 +87,20 @@ func (n *Network) Change(from, to *Host, edit func(*Link)) {
 			c.reader.wake()
 		}
 	}
+}
+
+// Link returns the link in one direction.
+func (n *Network) Link(from, to *Host) Link {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.links[direction{from, to}]
+}
+
+// Sent returns the number of bytes that were written to all connections.
+func (n *Network) Sent() int {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.sent
 }
 
 // Reset aborts all connections between two hosts, as a firewall does that sends RST to both.

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -73,6 +72,7 @@ func (h *host) beforeDiskOp(p *process, op vfs.Op) error {
 type cluster struct {
 	*checker
 	net   *network
+	clock synctest.Clock
 	hosts []*host
 	tune  func(*raftmeta.Config)
 	names atomic.Int64
@@ -87,12 +87,12 @@ func simulate(t *testing.T, hosts int, tune func(*raftmeta.Config), test func(*c
 		}
 	}()
 	synctest.Test(t, func(t *testing.T) {
-		c := &cluster{checker: newChecker(t), tune: tune,
-			net: &network{links: map[route]link{}, endpoints: map[id.DirectoryID]*endpoint{}, conns: map[*conn]bool{}}}
+		c := &cluster{checker: newChecker(t), tune: tune, clock: synctest.NewClock()}
 		for i := range hosts {
 			name := fmt.Sprint("n", i)
 			c.hosts = append(c.hosts, &host{Server: raftmeta.Server{ID: id.DirectoryID(name), Addr: name}, disk: vfs.NewMem(nil)})
 		}
+		c.net = newNetwork(c.hosts)
 		defer func() {
 			c.printTraceIfFailed()
 			c.kill(c.hosts...)
@@ -135,11 +135,6 @@ func (c *cluster) await(what string, limit time.Duration, holds func() bool) {
 	}
 }
 
-type bubbleClock struct{}
-
-func (bubbleClock) Now() time.Time      { return time.Now() }
-func (bubbleClock) Boot() time.Duration { return time.Duration(time.Now().UnixNano()) }
-
 // start starts the hosts that are down.
 func (c *cluster) start(hosts ...*host) {
 	for _, h := range hosts {
@@ -152,12 +147,12 @@ func (c *cluster) startUntilCrash(h *host, crashIn int32) {
 		return
 	}
 	c.tracef("start %s", h.ID)
-	e := &endpoint{net: c.net, id: h.ID, backlog: make(chan net.Conn, 128)}
-	e.alive, e.end = context.WithCancel(context.Background())
+	e, err := c.net.newEndpoint(h.ID)
+	c.must(err)
 	p := &process{endpoint: e}
 	p.crashIn.Store(crashIn)
 	cfg := raftmeta.Config{
-		Dir: raftDir, ID: h.ID, Stream: e, Peers: e, Clock: bubbleClock{}, TrackHash: true, SegmentBytes: 16 << 10,
+		Dir: raftDir, ID: h.ID, Stream: e, Peers: e, Clock: c.clock, TrackHash: true, SegmentBytes: 16 << 10,
 		Logger: slog.New(logWatcher{c.checker, p}),
 		FS:     vfs.WithFaults(h.disk, func(op vfs.Op) error { return h.beforeDiskOp(p, op) }),
 		Disk: func(string) (total, free int64) {
@@ -170,7 +165,6 @@ func (c *cluster) startUntilCrash(h *host, crashIn int32) {
 	if c.tune != nil {
 		c.tune(&cfg)
 	}
-	var err error
 	p.Node, err = raftmeta.New(cfg)
 	c.must(err)
 	c.watch(p)
@@ -179,6 +173,7 @@ func (c *cluster) startUntilCrash(h *host, crashIn int32) {
 			c.t.Fatalf("%s does not start: %v", h.ID, err)
 		}
 		c.tracef("%s did not start: %v", h.ID, err)
+		_ = e.Close()
 		return
 	}
 	e.handlers = p.Handlers()

@@ -243,10 +243,8 @@ func TestLargeProposalOverSlowLinkIsSentOnce(t *testing.T) {
 		_, err = p.Propose(c.within(time.Minute), createZnode("/large", size))
 		c.must(err)
 		time.Sleep(20 * time.Second)
-		c.net.mu.Lock()
-		defer c.net.mu.Unlock()
-		if c.net.sent > 2*size {
-			c.t.Errorf("replication sent %d bytes", c.net.sent)
+		if c.net.Sent() > 2*size {
+			c.t.Errorf("replication sent %d bytes", c.net.Sent())
 		}
 	})
 }
