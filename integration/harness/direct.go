@@ -33,3 +33,8 @@ func (c *Cluster) Direct() kgo.Opt {
 		return conn, err
 	})
 }
+
+// DialDirect connects to the node's Kafka port, bypassing Cluster.Links.
+func (n *Node) DialDirect(ctx context.Context) (net.Conn, error) {
+	return dial(ctx, "tcp", strings.TrimPrefix(n.Property("listeners"), "PLAINTEXT://"), false)
+}

@@ -5,10 +5,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"os"
-	"os/signal"
 	"strconv"
-	"syscall"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -43,7 +40,7 @@ func copierOptions(o Options) []kgo.Opt {
 	return []kgo.Opt{kgo.SeedBrokers(o.Brokers...), kgo.ClientID(o.Name), kgo.ConsumerGroup(o.Group), kgo.ConsumeTopics(o.Topic), kgo.MetadataMinAge(50 * time.Millisecond),
 		kgo.SessionTimeout(o.Session), kgo.HeartbeatInterval(300 * time.Millisecond), kgo.Balancers(kgo.CooperativeStickyBalancer()),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.DisableAutoCommit(),
-		kgo.TransactionalID(o.Name), kgo.TransactionTimeout(o.Transaction), kgo.ProducerLinger(0)}
+		kgo.TransactionalID(o.Name), kgo.TransactionTimeout(o.Transaction), kgo.ProducerLinger(0), kgo.Dialer(o.system.Dial)}
 }
 
 // copier copies Topic to Into, committing its offsets in the same transactions. After a failure it
@@ -154,7 +151,7 @@ func zombieCopier(ctx context.Context, o Options, out *lineWriter) error {
 	end.TransactionalID, end.ProducerID, end.ProducerEpoch, end.Commit = o.Name, offsets.ProducerID, offsets.ProducerEpoch, true
 	offsets.Topics = nextOffsets(o.Topic, records)
 	if o.Freeze == BeforeOffsets {
-		freeze(out)
+		freeze(o.system, out)
 	}
 	staged, err := offsets.RequestWith(ctx, client)
 	if err != nil {
@@ -167,7 +164,7 @@ func zombieCopier(ctx context.Context, o Options, out *lineWriter) error {
 		}
 	}
 	if o.Freeze == BeforeEnd {
-		freeze(out)
+		freeze(o.system, out)
 	}
 	out.event(Asked, transaction)
 	ended, err := end.RequestWith(ctx, client)
@@ -200,14 +197,11 @@ func nextOffsets(topic string, records []*kgo.Record) []kmsg.TxnOffsetCommitRequ
 	return []kmsg.TxnOffsetCommitRequestTopic{t}
 }
 
-// freeze sends SIGSTOP to this process and returns after SIGCONT.
-func freeze(out *lineWriter) {
-	thawed := make(chan os.Signal, 1)
-	signal.Notify(thawed, syscall.SIGCONT)
-	defer signal.Stop(thawed)
+// freeze suspends the member and returns after SIGCONT.
+func freeze(system System, out *lineWriter) {
 	out.event("frozen", "")
-	if err := syscall.Kill(os.Getpid(), syscall.SIGSTOP); err != nil {
+	if err := system.Suspend(); err != nil {
 		panic(errors.Join(errors.New("cannot stop itself"), err))
 	}
-	<-thawed
+	<-system.Resumed
 }

@@ -4,11 +4,8 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"os"
-	"os/signal"
 	"slices"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -21,7 +18,7 @@ import (
 func franz(ctx context.Context, o Options, out *lineWriter) error {
 	opts := []kgo.Opt{kgo.SeedBrokers(o.Brokers...), kgo.ClientID(o.Name), kgo.ConsumerGroup(o.Group), kgo.ConsumeTopics(strings.Split(o.Topic, ",")...), kgo.DisableAutoCommit(),
 		kgo.MetadataMinAge(50 * time.Millisecond), kgo.SessionTimeout(o.Session), kgo.HeartbeatInterval(300 * time.Millisecond),
-		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.Rack(o.Rack)}
+		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.Rack(o.Rack), kgo.Dialer(o.system.Dial)}
 	switch o.Balancer {
 	case "consumer":
 		opts = append(opts, kgo.ServerSideBalancer(), kgo.Balancers(kgo.RangeBalancer()))
@@ -46,9 +43,7 @@ func franz(ctx context.Context, o Options, out *lineWriter) error {
 		return err
 	}
 	defer client.CloseAllowingRebalance()
-	z := zombie{client: client, o: o, out: out, thawed: make(chan os.Signal, 1)}
-	signal.Notify(z.thawed, syscall.SIGCONT)
-	defer signal.Stop(z.thawed)
+	z := zombie{client: client, o: o, out: out}
 	for ctx.Err() == nil {
 		z.checkResumed(ctx)
 		polled, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
@@ -85,7 +80,6 @@ type zombie struct {
 	client     *kgo.Client
 	o          Options
 	out        *lineWriter
-	thawed     chan os.Signal
 	looked     time.Time
 	member     string
 	generation int32
@@ -96,10 +90,11 @@ func (z *zombie) checkResumed(ctx context.Context) {
 	if !z.o.Zombie {
 		return
 	}
+	z.o.system.AwaitRunning()
 	suspended := time.Since(z.looked) > 2*time.Second // SIGCONT is pending, and the client may already have rejoined
 	z.looked = time.Now()
 	select {
-	case <-z.thawed:
+	case <-z.o.system.Resumed:
 		z.commit(ctx)
 	default:
 		if committed := z.client.CommittedOffsets()[z.o.Topic]; len(committed) > 0 && !suspended {

@@ -1,5 +1,6 @@
-// Package member runs Go group members as separate processes, so that tests can suspend and kill
-// them. Command re-executes the test binary with Env and Options set, and its TestMain calls Run.
+// Package member runs Go group members that tests can suspend and kill. Command re-executes the test
+// binary with Env and Options set, and its TestMain calls Run. In virtual time, Serve runs a member
+// inside the test.
 //
 // A member joins when it reads a line on standard input, and leaves at EOF. It writes JSON lines to
 // standard output: events, and for consumers {"partition":p,"offset":o} per record. Lines from
@@ -12,10 +13,13 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"net"
 	"os"
 	"os/exec"
+	"os/signal"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 )
@@ -40,6 +44,17 @@ type Options struct {
 	Into        string        // copier: the topic that it writes to
 	Transaction time.Duration // copier: timeout
 	Freeze      string        // zombie copier: BeforeOffsets or BeforeEnd
+
+	system System // set by Serve
+}
+
+// System is what the franz-go members use of their operating system.
+type System struct {
+	Dial    func(ctx context.Context, network, addr string) (net.Conn, error)
+	Suspend func() error     // sends SIGSTOP to the member
+	Resumed <-chan os.Signal // receives SIGCONT
+	// AwaitRunning blocks while the member is suspended, because goroutines cannot be stopped.
+	AwaitRunning func()
 }
 
 // kinds are the members by the value of Env.
@@ -88,15 +103,27 @@ func run(kind string) error {
 	if err := json.Unmarshal([]byte(os.Args[1]), &o); err != nil {
 		return err
 	}
+	resumed := make(chan os.Signal, 1)
+	signal.Notify(resumed, syscall.SIGCONT)
+	defer signal.Stop(resumed)
+	return Serve(kind, o, System{
+		Dial:    (&net.Dialer{Timeout: 10 * time.Second}).DialContext,
+		Suspend: func() error { return syscall.Kill(os.Getpid(), syscall.SIGSTOP) }, Resumed: resumed, AwaitRunning: func() {},
+	}, os.Stdin, os.Stdout)
+}
+
+// Serve runs a member until stdin ends.
+func Serve(kind string, o Options, system System, stdin io.Reader, stdout io.Writer) error {
+	o.system = system
 	member, ok := kinds[kind]
 	if !ok {
 		return fmt.Errorf("no such kind of member")
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	out := &lineWriter{to: os.Stdout}
+	out := &lineWriter{to: stdout}
 	out.event("ready", "")
-	in := bufio.NewReader(os.Stdin)
+	in := bufio.NewReader(stdin)
 	if _, err := in.ReadString('\n'); err != nil { // the signal to join
 		return err
 	}

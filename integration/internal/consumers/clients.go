@@ -3,6 +3,7 @@ package consumers
 import (
 	"context"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -27,13 +28,20 @@ func HighLevel(release string, jars testtool.Tool, properties ...string) Client 
 
 // GoClient runs a client of package member. shape, if not nil, edits its options.
 func GoClient(name, kind string, legacy bool, shape func(*member.Options)) Client {
-	return Client{Name: name, UsesZooKeeper: legacy, Command: func(t *testing.T, j JoinConfig) *exec.Cmd {
+	options := func(j JoinConfig) member.Options {
 		o := member.Options{Brokers: j.Brokers, ZooKeeper: strings.Split(j.ZooKeeper, ","), Group: j.Group, Topic: j.Topic, Name: j.Name, Session: j.Session}
 		if shape != nil {
 			shape(&o)
 		}
-		return member.Command(t, kind, o)
-	}}
+		return o
+	}
+	d := Client{Name: name, UsesZooKeeper: legacy, Command: func(t *testing.T, j JoinConfig) *exec.Cmd { return member.Command(t, kind, options(j)) }}
+	if !legacy { // the ZooKeeper-based library takes no dialer
+		d.serve = func(j JoinConfig, system member.System, stdin io.Reader, stdout io.Writer) error {
+			return member.Serve(kind, options(j), system, stdin, stdout)
+		}
+	}
+	return d
 }
 
 // Script runs a Python or Node program. Its arguments are the brokers, ZooKeeper addresses, group,

@@ -4,5 +4,6 @@
 // Group has members of one Client. A MixedGroup combines ZooKeeper-based ("old") and Kafka-protocol
 // ("new") members under load. Only the goroutine of the test may drive them.
 //
-// Go members re-execute the test binary, so a package that uses them calls Main from TestMain.
+// Go members re-execute the test binary, so a package that uses them calls Main from TestMain. In
+// virtual time, franz-go members run inside the test instead.
 package consumers

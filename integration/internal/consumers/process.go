@@ -13,10 +13,12 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/integration/internal/fixture"
+	"github.com/barnabas-mq/barnabas/integration/internal/virtual"
 	"github.com/barnabas-mq/barnabas/integration/member"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
@@ -28,6 +30,9 @@ type Client struct {
 	Idle          bool          // Start does not join; the test calls Member.Join
 	Session       time.Duration // session timeout; default 6 s
 	Command       func(t *testing.T, j JoinConfig) *exec.Cmd
+
+	// serve runs the member in virtual time. It is nil for a client that needs a process.
+	serve func(j JoinConfig, system member.System, stdin io.Reader, stdout io.Writer) error
 }
 
 // JoinConfig holds the parameters of one member process.
@@ -51,27 +56,43 @@ func (d Client) Start(t *testing.T, to fixture.Target, group, topic, name string
 	if d.Session == 0 {
 		d.Session = 6 * time.Second
 	}
-	cmd := d.Command(t, JoinConfig{Target: to, Group: group, Topic: topic, Name: name, Session: d.Session})
+	j := JoinConfig{Target: to, Group: group, Topic: topic, Name: name, Session: d.Session}
 	file, err := os.Create(filepath.Join(t.TempDir(), "lines"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	cmd.Stdout = file
-	stdin, err := cmd.StdinPipe()
-	if err != nil {
-		t.Fatal(err)
+	m := &Member{Name: strings.ReplaceAll(d.Name, " ", "-") + "-" + name, ID: name, File: file.Name()}
+	if w := virtual.Of(t); w != nil {
+		m.process, m.Stdin = d.startVirtual(t, w, j, file)
+	} else {
+		defer file.Close()
+		cmd := d.Command(t, j)
+		cmd.Stdout = file
+		if m.Stdin, err = cmd.StdinPipe(); err != nil {
+			t.Fatal(err)
+		}
+		m.process = testtool.Start(t, m.Name, cmd)
 	}
-	m := &Member{Process: testtool.Start(t, strings.ReplaceAll(d.Name, " ", "-")+"-"+name, cmd), ID: name, File: file.Name(), Stdin: stdin}
-	file.Close()
 	if !d.Idle {
 		m.Join(t)
 	}
 	return m
 }
 
+// process is a testtool.Process or a virtualProcess.
+type process interface {
+	Alive() bool
+	Kill()
+	Signal(syscall.Signal) error
+	Stop(limit time.Duration) error
+	WaitFor(limit time.Duration) error
+	Tail(lines int) string
+}
+
 // Member is a running consumer process. ID is the name that the test gave it.
 type Member struct {
-	*testtool.Process
+	process
+	Name     string // for messages
 	ID, File string
 	Stdin    io.WriteCloser
 	Killed   bool     // set by the test when the exit is expected

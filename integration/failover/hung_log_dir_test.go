@@ -1,0 +1,78 @@
+package failover
+
+import (
+	"context"
+	"net/http"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/barnabas-mq/barnabas/integration/harness"
+	"github.com/barnabas-mq/barnabas/integration/internal/fixture"
+	"github.com/barnabas-mq/barnabas/internal/testtool"
+)
+
+// A disk hangs while a new replica is opened, which blocks the goroutine that opens the replicas of
+// all log directories.
+func TestHungLogDirFailsAlone(t *testing.T) {
+	harness.Run(t, func(t *testing.T) {
+		c := harness.Prepare(t, harness.Options{Nodes: 3, Struck: true})
+		one := c.Node(1)
+		second := filepath.Join(filepath.Dir(one.Config), "second")
+		one.Configure(map[string]string{"log.dirs": one.Property("log.dirs") + "," + second})
+		for _, n := range c.Nodes {
+			n.Start()
+		}
+		c.AwaitServing()
+		must := func(err error) {
+			t.Helper()
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		client := harness.Client(t, c.Brokers(), kgo.DisableIdempotentWrite())
+		createOnOne := func(topic string) {
+			req := kmsg.NewPtrCreateTopicsRequest()
+			req.Topics = []kmsg.CreateTopicsRequestTopic{{Topic: topic, NumPartitions: -1, ReplicationFactor: -1,
+				ReplicaAssignment: []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: []int32{1}}}}}
+			resp, err := req.RequestWith(t.Context(), client.Broker(2))
+			must(err)
+			must(kerr.ErrorForCode(resp.Topics[0].ErrorCode))
+		}
+		produce := func(topic string) (offset int64) {
+			t.Helper()
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			r, err := client.ProduceSync(ctx, &kgo.Record{Topic: topic}).First()
+			must(err)
+			return r.Offset
+		}
+		for _, topic := range []string{"on-first", "on-second"} {
+			createOnOne(topic)
+			produce(topic)
+		}
+		_, err := one.FS().Stat(filepath.Join(second, "partitions", "on-second-0"))
+		must(err)
+
+		replica := filepath.Join(second, "partitions", "hangs-0")
+		must(one.FS().Mkdir(replica, 0o750)) // places the replica in this log directory
+		one.Strike("disk=hung\ndir=" + filepath.Join(replica, "partition.metadata"))
+		createOnOne("hangs")
+		testtool.Eventually(t, time.Minute, func() error { return readyzReports(one, http.StatusOK, second+" is lost") })
+		produce("on-first")
+		createOnOne("created-meanwhile")
+		produce("created-meanwhile")
+		must(readyzReports(one, http.StatusOK, second+" is stalled"))
+		fixture.AwaitStatus(t, one, "/healthz", http.StatusServiceUnavailable)
+
+		one.Strike("")
+		if produce("on-second") == 0 {
+			t.Error("the directory returned without its record")
+		}
+		fixture.AwaitStatus(t, one, "/healthz", http.StatusOK)
+	})
+}
