@@ -147,7 +147,16 @@ func (c *copying) verify(source []check.Record) {
 // transactions, in the middle of their work. Each record is in the copy once, and a reader never
 // sees what a transaction has not committed.
 func TestCopiersUnderFaults(t *testing.T) {
+	harness.Run(t, func(t *testing.T) { copyUnderFaults(t, goCopier("copier", nil)) })
+}
+
+func TestJavaCopierUnderFaults(t *testing.T) {
 	t.Parallel()
+	copyUnderFaults(t, javaCopier)
+}
+
+// copyUnderFaults runs the given copier beside two of franz-go.
+func copyUnderFaults(t *testing.T, third consumers.Client) {
 	l := underLoad(t, harness.Options{})
 	r := check.Rand(t)
 	rounds := 3
@@ -155,7 +164,7 @@ func TestCopiersUnderFaults(t *testing.T) {
 		rounds = 15
 	}
 	c := startCopying(t, fixture.Target{Cluster: l.Cluster, Brokers: l.Brokers(), Bootstrap: l.Bootstrap(), Replicas: 3}, l.topic)
-	dialects := []consumers.Client{goCopier("copier", nil), goCopier("copier", nil), javaCopier}
+	dialects := []consumers.Client{goCopier("copier", nil), goCopier("copier", nil), third}
 	var working []*consumers.Member
 	for i, d := range dialects {
 		working = append(working, c.start(d, string(rune('a'+i))))
@@ -166,7 +175,7 @@ func TestCopiersUnderFaults(t *testing.T) {
 	for round := range rounds {
 		victim, again := r.IntN(len(working)), r.IntN(3) > 0
 		n := l.leader(round%2 == 0)
-		l.producer.AwaitAcks(t, 1+r.IntN(200)) // randomize the timing of the fault
+		l.producer.AwaitAcks(t, 1+r.IntN(20)) // randomize the timing of the fault
 		l.lose(n, fmt.Sprintf("round %d: SIGKILL of node %d and of copier %s, which comes back by its name: %v", round, n.ID, working[victim].ID, again), func() {
 			before, after := n.Kill, func() { c.kill(working[victim]) }
 			if r.IntN(2) == 0 {
@@ -190,9 +199,6 @@ func TestCopiersUnderFaults(t *testing.T) {
 // TestZombieCopier freezes a copier in the middle of its transaction until others have done its
 // work. When it thaws, what it wants to commit is refused.
 func TestZombieCopier(t *testing.T) {
-	t.Parallel()
-	to := fixture.NewTarget(t)
-	admin := kadm.NewClient(harness.Client(t, to.Brokers))
 	for _, test := range []struct {
 		freeze string
 		answer string // the event that reports the rejection
@@ -204,35 +210,37 @@ func TestZombieCopier(t *testing.T) {
 		{member.BeforeEnd, "end", []string{"47", "90"}},
 	} {
 		t.Run(test.freeze, func(t *testing.T) {
-			t.Parallel()
-			topic := strings.ReplaceAll(test.freeze, " ", "-")
-			harness.CreateTopic(t, to.Brokers, topic, fixture.Partitions, to.Replicas, nil)
-			fixture.Fill(t, to.Brokers, topic, 0, fixture.PerPartition)
-			c := startCopying(t, to, topic)
-			zombie := c.start(goCopier("zombie copier", func(o *member.Options) { o.Freeze, o.Transaction = test.freeze, 5*time.Minute }), "zombie-"+topic)
-			c.await(zombie, "frozen")
-			c.start(goCopier("copier", nil), "other-"+topic)
-			if test.freeze == member.BeforeEnd { // the other one waits for the outcome of the zombie's offsets
-				ctx, cancel := context.WithTimeout(context.Background(), fixture.StepTimeout)
-				defer cancel()
-				if _, _, err := harness.Client(t, to.Brokers, kgo.TransactionalID(zombie.ID)).ProducerID(ctx); err != nil {
+			fixture.RunOnTarget(t, func(t *testing.T, to fixture.Target) {
+				admin := kadm.NewClient(harness.Client(t, to.Brokers))
+				topic := strings.ReplaceAll(test.freeze, " ", "-")
+				harness.CreateTopic(t, to.Brokers, topic, fixture.Partitions, to.Replicas, nil)
+				fixture.Fill(t, to.Brokers, topic, 0, fixture.PerPartition)
+				c := startCopying(t, to, topic)
+				zombie := c.start(goCopier("zombie copier", func(o *member.Options) { o.Freeze, o.Transaction = test.freeze, 5*time.Minute }), "zombie-"+topic)
+				c.await(zombie, "frozen")
+				c.start(goCopier("copier", nil), "other-"+topic)
+				if test.freeze == member.BeforeEnd { // the other one waits for the outcome of the zombie's offsets
+					ctx, cancel := context.WithTimeout(context.Background(), fixture.StepTimeout)
+					defer cancel()
+					if _, _, err := harness.Client(t, to.Brokers, kgo.TransactionalID(zombie.ID)).ProducerID(ctx); err != nil {
+						t.Fatal(err)
+					}
+				}
+				g := &consumers.Group{ID: topic}
+				testtool.Eventually(t, fixture.StepTimeout, func() error { return g.CheckCommitted(admin, fixture.PerPartition) })
+				if err := zombie.Signal(syscall.SIGCONT); err != nil {
 					t.Fatal(err)
 				}
-			}
-			g := &consumers.Group{ID: topic}
-			testtool.Eventually(t, fixture.StepTimeout, func() error { return g.CheckCommitted(admin, fixture.PerPartition) })
-			if err := zombie.Signal(syscall.SIGCONT); err != nil {
-				t.Fatal(err)
-			}
-			said := c.await(zombie, test.answer)
-			if code, _, _ := strings.Cut(said, " "); code != test.codes[0] && code != test.codes[1] {
-				t.Errorf("what the zombie wanted to commit was answered with %s, want one of %v", said, test.codes)
-			}
-			if err := g.CheckCommitted(admin, fixture.PerPartition); err != nil {
-				t.Error(errors.Join(errors.New("after the zombie's request"), err))
-			}
-			t.Logf("the zombie was answered %s", said)
-			c.verify(harness.ReadAll(t, to.Brokers, topic, "source"))
+				said := c.await(zombie, test.answer)
+				if code, _, _ := strings.Cut(said, " "); code != test.codes[0] && code != test.codes[1] {
+					t.Errorf("what the zombie wanted to commit was answered with %s, want one of %v", said, test.codes)
+				}
+				if err := g.CheckCommitted(admin, fixture.PerPartition); err != nil {
+					t.Error(errors.Join(errors.New("after the zombie's request"), err))
+				}
+				t.Logf("the zombie was answered %s", said)
+				c.verify(harness.ReadAll(t, to.Brokers, topic, "source"))
+			})
 		})
 	}
 }

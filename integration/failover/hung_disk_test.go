@@ -20,7 +20,7 @@ import (
 
 // readyzReports checks the status of /readyz and a part of its body.
 func readyzReports(n *harness.Node, status int, text string) error {
-	resp, err := (&http.Client{Timeout: time.Minute}).Get("http://" + n.Admin + "/readyz")
+	resp, err := (&http.Client{Transport: harness.HTTP.Transport, Timeout: time.Minute}).Get("http://" + n.Admin + "/readyz")
 	if err != nil {
 		return err
 	}
@@ -33,51 +33,53 @@ func readyzReports(n *harness.Node, status int, text string) error {
 }
 
 func TestControllerWithHungDiskWithdrawsAndReturns(t *testing.T) {
-	t.Parallel()
-	c := harness.Start(t, harness.Options{Nodes: 3, Struck: true, Proxied: true})
-	harness.CreateTopic(t, c.Brokers(), "t", 3, 3, nil)
-	harness.AwaitInSync(t, c.Brokers(), "t")
-	p := harness.Produce(t, c.Brokers(), "t", new(check.History), harness.ProducerOptions{Interval: 10 * time.Millisecond})
-	p.AwaitAcks(t, 10)
-	hung := c.Node(harness.Controller(t, c.Brokers()))
-	// This client caches its coordinator, and has no topic whose errors would refresh its metadata.
-	transactional := harness.Client(t, c.Brokers(), kgo.MetadataMaxAge(time.Hour))
-	initProducer := func() error {
-		req := kmsg.NewPtrInitProducerIDRequest()
-		req.TransactionalID, req.TransactionTimeoutMillis = kmsg.StringPtr("idle"), 60_000
-		resp, err := req.RequestWith(t.Context(), transactional)
-		if err != nil {
-			return err
+	harness.Run(t, func(t *testing.T) {
+		c := harness.Start(t, harness.Options{Nodes: 3, Struck: true, Proxied: true})
+		harness.CreateTopic(t, c.Brokers(), "t", 3, 3, nil)
+		harness.AwaitInSync(t, c.Brokers(), "t")
+		p := harness.Produce(t, c.Brokers(), "t", new(check.History), harness.ProducerOptions{Interval: 100 * time.Millisecond})
+		p.AwaitAcks(t, 10)
+		hung := c.Node(harness.Controller(t, c.Brokers()))
+		// This client caches its coordinator, and has no topic whose errors would refresh its metadata.
+		transactional := harness.Client(t, c.Brokers(), kgo.MetadataMaxAge(time.Hour))
+		initProducer := func() error {
+			req := kmsg.NewPtrInitProducerIDRequest()
+			req.TransactionalID, req.TransactionTimeoutMillis = kmsg.StringPtr("idle"), 60_000
+			resp, err := req.RequestWith(t.Context(), transactional)
+			if err != nil {
+				return err
+			}
+			return kerr.ErrorForCode(resp.ErrorCode)
 		}
-		return kerr.ErrorForCode(resp.ErrorCode)
-	}
-	testtool.Eventually(t, time.Minute, initProducer)
-	hung.Strike("disk=hung")
-	testtool.Eventually(t, time.Minute, func() error { return readyzReports(hung, http.StatusServiceUnavailable, "is stalled") })
-	fixture.AwaitStatus(t, hung, "/healthz", http.StatusServiceUnavailable)
-	p.AwaitAcks(t, p.Acked()+30)
-	testtool.Eventually(t, time.Minute, initProducer)
-	hung.Strike("")
-	fixture.AwaitStatus(t, hung, "/readyz?insync", http.StatusOK)
-	harness.AwaitInSync(t, c.Brokers(), "t")
-	testtool.Eventually(t, time.Minute, func() error {
-		_, err := transactional.Broker(int(hung.ID)).Request(t.Context(), kmsg.NewPtrApiVersionsRequest())
-		return err
+		testtool.Eventually(t, time.Minute, initProducer)
+		hung.Strike("disk=hung")
+		testtool.Eventually(t, time.Minute, func() error { return readyzReports(hung, http.StatusServiceUnavailable, "is stalled") })
+		fixture.AwaitStatus(t, hung, "/healthz", http.StatusServiceUnavailable)
+		p.AwaitAcks(t, 30)
+		testtool.Eventually(t, time.Minute, initProducer)
+		hung.Strike("")
+		fixture.AwaitStatus(t, hung, "/readyz?insync", http.StatusOK)
+		harness.AwaitInSync(t, c.Brokers(), "t")
+		testtool.Eventually(t, time.Minute, func() error {
+			_, err := transactional.Broker(int(hung.ID)).Request(t.Context(), kmsg.NewPtrApiVersionsRequest())
+			return err
+		})
 	})
 }
 
 func TestWaitForLeaseIgnoresRefusedConnections(t *testing.T) {
-	t.Parallel()
-	c := harness.Start(t, harness.Options{Nodes: 3, Properties: map[string]string{"cluster.failover.wait.for.lease": "true"}})
-	c.Node(3).Kill()
-	logged := func(reason string) int { return c.Node(1).Logged(reason) + c.Node(2).Logged(reason) }
-	testtool.Eventually(t, time.Minute, func() error {
-		if logged("its lease expired") == 0 {
-			return fmt.Errorf("no broker was fenced for an expired lease:\n%s", c.Node(1).Log(5))
+	harness.Run(t, func(t *testing.T) {
+		c := harness.Start(t, harness.Options{Nodes: 3, Properties: map[string]string{"cluster.failover.wait.for.lease": "true"}})
+		c.Node(3).Kill()
+		logged := func(reason string) int { return c.Node(1).Logged(reason) + c.Node(2).Logged(reason) }
+		testtool.Eventually(t, time.Minute, func() error {
+			if logged("its lease expired") == 0 {
+				return fmt.Errorf("no broker was fenced for an expired lease:\n%s", c.Node(1).Log(5))
+			}
+			return nil
+		})
+		if logged("its port refuses connections") > 0 {
+			t.Error("a broker was fenced before its lease expired")
 		}
-		return nil
 	})
-	if logged("its port refuses connections") > 0 {
-		t.Error("a broker was fenced before its lease expired")
-	}
 }

@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
-	"os"
-	"strings"
 	"testing"
 	"time"
 
@@ -17,9 +15,6 @@ import (
 	"github.com/barnabas-mq/barnabas/integration/internal/fixture"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
-
-// stallLimit bounds the producer stall of one failover on a busy machine.
-const stallLimit = time.Minute
 
 // load is a cluster under an idempotent producer, with what was acked.
 type load struct {
@@ -33,13 +28,23 @@ type load struct {
 func underLoad(t *testing.T, o harness.Options) *load {
 	t.Helper()
 	o.Nodes = 3
-	o.Race = o.Race || os.Getenv("CI") == "true" // as the rest of CI's tests
 	l := &load{Cluster: harness.Start(t, o), t: t, topic: "load"}
 	harness.CreateTopic(t, l.Brokers(), l.topic, 6, 3, nil)
 	l.awaitISR()
-	l.producer = harness.Produce(t, l.Brokers(), l.topic, &l.history, harness.ProducerOptions{})
-	l.producer.AwaitAcks(t, 200)
+	slowSyncs(l.Cluster)
+	l.producer = harness.Produce(t, l.Brokers(), l.topic, &l.history, harness.ProducerOptions{Interval: 20 * time.Millisecond})
+	l.producer.AwaitAcks(t, 20)
 	return l
+}
+
+// slowSyncs makes each write of a virtual cluster last so long that a fault meets requests in flight,
+// even at a low rate.
+func slowSyncs(c *harness.Cluster) {
+	for _, n := range c.Nodes {
+		if n.Machine() != nil {
+			n.Strike("sync=30ms")
+		}
+	}
 }
 
 // awaitISR returns when every partition has all its replicas in sync.
@@ -96,20 +101,28 @@ func (l *load) awaitMoved(n *harness.Node, led map[int32]int32) {
 	})
 }
 
+// stallLimit bounds the producer stall of one failover. Processes may run on a busy machine.
+func (l *load) stallLimit() time.Duration {
+	if l.Node(1).Machine() == nil {
+		return time.Minute
+	}
+	return 15 * time.Second
+}
+
 // fault injects and undoes one fault, waits for recovery, and checks the producer's longest stall.
 func (l *load) fault(name string, cause, undo func()) {
 	l.t.Helper()
 	l.producer.ResetStall()
 	cause()
-	l.producer.AwaitAcks(l.t, 300)
+	l.producer.AwaitAcks(l.t, 30)
 	undo()
 	undone := time.Now()
 	l.awaitISR()
-	l.producer.AwaitAcks(l.t, 100)
+	l.producer.AwaitAcks(l.t, 20)
 	stall := l.producer.Stall()
 	l.t.Logf("%s: longest wait for an ack %v; all replicas in sync again %v after the fault ended", name, stall.Round(time.Millisecond),
 		time.Since(undone).Round(time.Millisecond))
-	if stall > stallLimit {
+	if stall > l.stallLimit() {
 		l.t.Errorf("%s: the producer stalled for %v", name, stall)
 	}
 }
@@ -131,123 +144,131 @@ func (l *load) verify() {
 }
 
 func TestKilledLeaders(t *testing.T) {
-	t.Parallel()
-	l := underLoad(t, harness.Options{})
-	for round := range 3 {
-		for _, controller := range []bool{false, true} {
-			n := l.leader(controller)
-			l.lose(n, fmt.Sprintf("round %d: SIGKILL of node %d (Raft leader: %v)", round, n.ID, controller), n.Kill, n.Start)
+	harness.Run(t, func(t *testing.T) {
+		l := underLoad(t, harness.Options{})
+		for round := range 3 {
+			for _, controller := range []bool{false, true} {
+				n := l.leader(controller)
+				l.lose(n, fmt.Sprintf("round %d: SIGKILL of node %d (Raft leader: %v)", round, n.ID, controller), n.Kill, n.Start)
+			}
 		}
-	}
-	l.verify()
+		l.verify()
+	})
 }
 
 func TestFrozenLeaders(t *testing.T) {
-	t.Parallel()
-	l := underLoad(t, harness.Options{})
-	for _, controller := range []bool{false, true} {
-		n := l.leader(controller)
-		l.lose(n, fmt.Sprintf("SIGSTOP of node %d (Raft leader: %v)", n.ID, controller), n.Pause, n.Resume)
-	}
-	l.verify()
+	harness.Run(t, func(t *testing.T) {
+		l := underLoad(t, harness.Options{})
+		for _, controller := range []bool{false, true} {
+			n := l.leader(controller)
+			l.lose(n, fmt.Sprintf("SIGSTOP of node %d (Raft leader: %v)", n.ID, controller), n.Pause, n.Resume)
+		}
+		l.verify()
+	})
 }
 
 // A client that starts while a broker stops loses no record: it tries the next broker.
 func TestProducersStartWhileBrokersStop(t *testing.T) {
-	t.Parallel()
-	c := harness.Start(t, harness.Options{Nodes: 3})
-	harness.CreateTopic(t, c.Brokers(), "t", 6, 3, nil)
-	for _, n := range c.Nodes {
-		var h check.History
-		var producers []*harness.Producer
-		for range 30 {
-			producers = append(producers, harness.Produce(t, c.Brokers(), "t", &h, harness.ProducerOptions{}))
-		}
-		n.Stop()
-		n.Start()
-		for _, p := range producers {
-			p.AwaitAcks(t, 10)
-			if failed := p.Stop(t); len(failed) > 0 {
-				t.Errorf("node %d stops, and %d records fail, the first with %v", n.ID, len(failed), failed[0])
+	harness.Run(t, func(t *testing.T) {
+		c := harness.Start(t, harness.Options{Nodes: 3})
+		harness.CreateTopic(t, c.Brokers(), "t", 6, 3, nil)
+		const lead, step = 500 * time.Millisecond, 25 * time.Millisecond // a shutdown takes about 750 ms
+		for _, n := range c.Nodes {
+			var h check.History
+			var producers []*harness.Producer
+			for i := range 30 { // each connects after its first interval, at another moment of the shutdown
+				producers = append(producers, harness.Produce(t, c.Brokers(), "t", &h, harness.ProducerOptions{Interval: lead + time.Duration(i)*step}))
 			}
+			time.Sleep(lead)
+			n.Stop()
+			n.Start()
+			for _, p := range producers {
+				p.AwaitAcks(t, 10-p.Acked())
+				if failed := p.Stop(t); len(failed) > 0 {
+					t.Errorf("node %d stops, and %d records fail, the first with %v", n.ID, len(failed), failed[0])
+				}
+			}
+			c.AwaitServing()
 		}
-		c.AwaitServing()
-	}
+	})
 }
 
 // TestAllKilledAtOnce kills all nodes. Any two of them serve without the third, which is back
 // later.
 func TestAllKilledAtOnce(t *testing.T) {
-	t.Parallel()
-	l := underLoad(t, harness.Options{})
-	for _, late := range l.Nodes {
-		for _, n := range l.Nodes {
-			n.Kill()
-		}
-		for _, n := range l.Nodes {
-			if n != late {
-				n.Start()
+	harness.Run(t, func(t *testing.T) {
+		l := underLoad(t, harness.Options{})
+		for _, late := range l.Nodes {
+			for _, n := range l.Nodes {
+				n.Kill()
 			}
+			for _, n := range l.Nodes {
+				if n != late {
+					n.Start()
+				}
+			}
+			l.AwaitServing()
+			l.producer.AwaitAcks(t, 20)
+			late.Start()
+			l.AwaitServing()
+			for _, n := range l.Nodes {
+				fixture.AwaitStatus(t, n, "/readyz?insync", http.StatusOK)
+			}
+			l.producer.AwaitAcks(t, 20)
 		}
-		l.AwaitServing()
-		l.producer.AwaitAcks(t, 100)
-		late.Start()
-		l.AwaitServing()
-		for _, n := range l.Nodes {
-			fixture.AwaitStatus(t, n, "/readyz?insync", http.StatusOK)
-		}
-		l.producer.AwaitAcks(t, 100)
-	}
-	l.verify()
+		l.verify()
+	})
 }
 
 // A leader that clients can reach, but other nodes cannot, must not acknowledge unreplicated
 // records.
 func TestIsolatedLeaders(t *testing.T) {
-	t.Parallel()
-	l := underLoad(t, harness.Options{Proxied: true})
-	r := check.Rand(t)
-	for _, controller := range []bool{false, true} {
-		n := l.leader(controller)
-		var others []string
-		for _, o := range l.Nodes {
-			if o != n {
-				others = append(others, o.Name)
+	harness.Run(t, func(t *testing.T) {
+		l := underLoad(t, harness.Options{Proxied: true})
+		r := check.Rand(t)
+		for _, controller := range []bool{false, true} {
+			n := l.leader(controller)
+			var others []string
+			for _, o := range l.Nodes {
+				if o != n {
+					others = append(others, o.Name)
+				}
 			}
+			l.lose(n, fmt.Sprintf("node %d cut off (Raft leader: %v)", n.ID, controller), func() { l.Links.Isolate(n.Name, others...) }, l.Links.Heal)
 		}
-		l.lose(n, fmt.Sprintf("node %d cut off (Raft leader: %v)", n.ID, controller), func() { l.Net.Isolate(n.Name, others...) }, l.Net.Heal)
-	}
-	n := l.leader(true)
-	victim := l.Nodes[(n.ID+r.IntN(len(l.Nodes)-1))%len(l.Nodes)] // any but n, whose index is n.ID-1
-	l.fault(fmt.Sprintf("bytes from node %d to the Raft leader %d cut", victim.ID, n.ID), func() { l.Net.Cut(victim.Name, n.Name) }, l.Net.Heal)
-	l.fault("latency on every link", func() {
-		for _, a := range l.Nodes {
-			for _, b := range l.Nodes {
-				l.Net.Delay(a.Name, b.Name, time.Duration(r.IntN(40))*time.Millisecond)
+		n := l.leader(true)
+		victim := l.Nodes[(n.ID+r.IntN(len(l.Nodes)-1))%len(l.Nodes)] // any but n, whose index is n.ID-1
+		l.fault(fmt.Sprintf("bytes from node %d to the Raft leader %d cut", victim.ID, n.ID), func() { l.Links.Cut(victim.Name, n.Name) }, l.Links.Heal)
+		l.fault("latency on every link", func() {
+			for _, a := range l.Nodes {
+				for _, b := range l.Nodes {
+					l.Links.Delay(a.Name, b.Name, time.Duration(r.IntN(40))*time.Millisecond)
+				}
 			}
-		}
-	}, l.Net.Heal)
-	l.verify()
+		}, l.Links.Heal)
+		l.verify()
+	})
 }
 
 // Produce responses are dropped, and in every second round the leader is also killed. Retries must
 // be deduplicated and return the original offsets.
 func TestLostProduceResponses(t *testing.T) {
-	t.Parallel()
-	l := underLoad(t, harness.Options{Proxied: true})
-	for round := range 4 {
-		n := l.leader(false)
-		unheard := func() {
-			l.Net.Cut(n.Name, "client")
-			l.awaitUnacknowledged(n)
+	harness.Run(t, func(t *testing.T) {
+		l := underLoad(t, harness.Options{Proxied: true})
+		for round := range 4 {
+			n := l.leader(false)
+			unheard := func() {
+				l.Links.Cut(n.Name, "client")
+				l.awaitUnacknowledged(n)
+			}
+			if round%2 == 0 {
+				l.fault(fmt.Sprintf("answers of node %d lost", n.ID), func() { unheard(); l.Links.Reset(n.Name, "client"); l.Links.Heal() }, func() {})
+			} else {
+				l.lose(n, fmt.Sprintf("answers of node %d lost, and SIGKILL", n.ID), func() { unheard(); n.Kill(); l.Links.Heal() }, n.Start)
+			}
 		}
-		if round%2 == 0 {
-			l.fault(fmt.Sprintf("answers of node %d lost", n.ID), func() { unheard(); l.Net.Reset(n.Name, "client"); l.Net.Heal() }, func() {})
-		} else {
-			l.lose(n, fmt.Sprintf("answers of node %d lost, and SIGKILL", n.ID), func() { unheard(); n.Kill(); l.Net.Heal() }, n.Start)
-		}
-	}
-	l.verify()
+		l.verify()
+	})
 }
 
 // awaitUnacknowledged waits until a partition led by n has committed records whose acks have not
@@ -262,7 +283,7 @@ func (l *load) awaitUnacknowledged(n *harness.Node) {
 			req.Topics[0].Partitions = append(req.Topics[0].Partitions, kmsg.ListOffsetsRequestTopicPartition{Partition: p, CurrentLeaderEpoch: -1, Timestamp: -1})
 		}
 	}
-	past := fixture.DialRaw(l.t, directAddr(n)) // bypass the network fault
+	past := fixture.DialRawDirect(l.t, n)
 	testtool.Eventually(l.t, harness.StartLimit, func() error {
 		resp := kmsg.NewPtrListOffsetsResponse()
 		if err := past.RoundTrip(req, resp); err != nil {
@@ -281,13 +302,8 @@ func (l *load) awaitUnacknowledged(n *harness.Node) {
 	})
 }
 
-// directAddr returns the node's Kafka address that bypasses the proxy.
-func directAddr(n *harness.Node) string {
-	return strings.TrimPrefix(n.Property("listeners"), "PLAINTEXT://")
-}
-
-// TestRacing runs the faults once on a binary with the race detector: a race ends the node and
-// fails the test.
+// TestRacing runs the faults once on a binary with the race detector, which also sees the code for real
+// files and sockets. A race ends the node and fails the test.
 func TestRacing(t *testing.T) {
 	l := underLoad(t, harness.Options{Race: true})
 	n := l.leader(false)

@@ -3,9 +3,9 @@ package failover
 import (
 	"context"
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -14,17 +14,22 @@ import (
 
 	"github.com/barnabas-mq/barnabas/integration/harness"
 	"github.com/barnabas-mq/barnabas/integration/internal/fixture"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
 // Across a leader failure, each replica stays below retention.bytes plus two segments plus recent
 // writes. A consumer that keeps up misses no record.
 func TestRetentionKeepsItsBounds(t *testing.T) {
-	t.Parallel()
-	retention, segment, total, lately := int64(4<<20), int64(1<<20), int64(60<<20), 10*time.Second
-	pace := 4 << 20 // bytes a second
-	if fixture.Long() {
-		retention, segment, total, lately, pace = 100e6, 10e6, 2e9, 2*time.Second, 1e9
+	if fixture.Long() { // too much for in-memory disks
+		retentionKeepsBounds(t, 100e6, 10e6, 2e9, 1e9)
+		return
 	}
+	harness.Run(t, func(t *testing.T) { retentionKeepsBounds(t, 4<<20, 1<<20, 36<<20, 2<<20) })
+}
+
+// retentionKeepsBounds writes total bytes, at pace bytes a second.
+func retentionKeepsBounds(t *testing.T, retention, segment, total, pace int64) {
+	const lately = 2 * time.Second // the check interval plus the deletion delay
 	c := harness.Start(t, harness.Options{Nodes: 3, Properties: map[string]string{"log.retention.check.interval.ms": "1000", "log.segment.delete.delay.ms": "1000"}})
 	text := func(n int64) *string { s := fmt.Sprint(n); return &s }
 	harness.CreateTopic(t, c.Brokers(), "t", 1, 3, map[string]*string{"retention.bytes": text(retention), "segment.bytes": text(segment)})
@@ -60,13 +65,13 @@ func TestRetentionKeepsItsBounds(t *testing.T) {
 	for i, n := range c.Nodes {
 		watch.Go(func() {
 			for watching.Err() == nil {
-				size := sizeOfLog(filepath.Join(n.Property("log.dirs"), "partitions", "t-0"))
+				size := sizeOfLog(n.FS(), filepath.Join(n.Property("log.dirs"), "partitions", "t-0"))
 				most[i] = max(most[i], size)
 				if bound := retention + 2*segment + since(lately); size > bound {
 					t.Errorf("after %v the replica of node %d has %d bytes, allowed are %d", time.Since(began), n.ID, size, bound)
 					return
 				}
-				time.Sleep(20 * time.Millisecond)
+				time.Sleep(50 * time.Millisecond)
 			}
 		})
 	}
@@ -117,11 +122,11 @@ func TestRetentionKeepsItsBounds(t *testing.T) {
 }
 
 // sizeOfLog is how many bytes the segments of a replica have.
-func sizeOfLog(dir string) (bytes int64) {
-	files, _ := filepath.Glob(filepath.Join(dir, "*.log*"))
-	for _, f := range files {
-		if info, err := os.Stat(f); err == nil {
-			bytes += info.Size()
+func sizeOfLog(files vfs.FS, dir string) (bytes int64) {
+	names, _ := files.ReadDir(dir) // the replica may not exist yet
+	for _, name := range names {
+		if info, err := files.Stat(filepath.Join(dir, name)); err == nil && strings.Contains(name, ".log") {
+			bytes += info.Size
 		}
 	}
 	return bytes

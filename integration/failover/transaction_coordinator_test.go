@@ -144,88 +144,89 @@ func transfer(ctx context.Context, client *kgo.Client, topic kadm.TopicDetail, n
 // coordinator (the Raft leader) is killed. In the first round the responses are lost; in the second
 // the requests follow the kill. Each transaction commits exactly once, with its offset.
 func TestCoordinatorLostInTransactions(t *testing.T) {
-	t.Parallel()
-	const topic = "transfers"
-	c := harness.Start(t, harness.Options{Nodes: 3})
-	harness.CreateTopic(t, c.Brokers(), topic, 1, 3, nil)
-	admin, r := kadm.NewClient(harness.Client(t, c.Brokers())), check.Rand(t)
-	topics, err := admin.ListTopics(t.Context(), topic)
-	if err != nil {
-		t.Fatal(err)
-	}
-	reader, all := harness.ReadCommitted(t, c.Brokers(), topic, "reader"), map[string]int{}
-	for _, when := range []string{"answers lost", "nobody there"} {
-		at := &requestBarrier{arrived: make(chan struct{}, 2*len(transactionSteps)), send: make(chan struct{}), over: make(chan struct{})}
-		ctx, cancel := context.WithTimeout(t.Context(), 2*harness.StartLimit)
-		defer cancel()
-		var working sync.WaitGroup
-		started := 0
-		for _, old := range []bool{true, false} {
-			for _, step := range transactionSteps {
-				if step.old && !old {
-					continue
-				}
-				versions := kversion.Stable()
-				if old {
-					versions = kversion.V3_6_0()
-				}
-				name, stopped := fmt.Sprintf("%s at %s, old %t", when, step.meaning, old), &atomic.Bool{}
-				all[name] = 1
-				client := harness.Client(t, c.Brokers(), kgo.TransactionalID(name), kgo.TransactionTimeout(10*time.Minute), kgo.RequestTimeoutOverhead(time.Minute), kgo.MaxVersions(versions), kgo.ProducerLinger(0),
-					kgo.Dialer(func(ctx context.Context, network, host string) (net.Conn, error) {
-						conn, err := (&net.Dialer{}).DialContext(ctx, network, host)
-						if err != nil {
-							return nil, err
-						}
-						return &stoppedConn{Conn: conn, at: at, key: step.key, stopped: stopped}, nil
-					}))
-				started++
-				working.Go(func() {
-					if err := transfer(ctx, client, topics[topic], name, old); err != nil {
-						t.Errorf("%s: %v", name, err)
+	harness.Run(t, func(t *testing.T) {
+		const topic = "transfers"
+		c := harness.Start(t, harness.Options{Nodes: 3})
+		harness.CreateTopic(t, c.Brokers(), topic, 1, 3, nil)
+		admin, r := kadm.NewClient(harness.Client(t, c.Brokers())), check.Rand(t)
+		topics, err := admin.ListTopics(t.Context(), topic)
+		if err != nil {
+			t.Fatal(err)
+		}
+		reader, all := harness.ReadCommitted(t, c.Brokers(), topic, "reader"), map[string]int{}
+		for _, when := range []string{"answers lost", "nobody there"} {
+			at := &requestBarrier{arrived: make(chan struct{}, 2*len(transactionSteps)), send: make(chan struct{}), over: make(chan struct{})}
+			ctx, cancel := context.WithTimeout(t.Context(), 2*harness.StartLimit)
+			defer cancel()
+			var working sync.WaitGroup
+			started := 0
+			for _, old := range []bool{true, false} {
+				for _, step := range transactionSteps {
+					if step.old && !old {
+						continue
 					}
-				})
+					versions := kversion.Stable()
+					if old {
+						versions = kversion.V3_6_0()
+					}
+					name, stopped := fmt.Sprintf("%s at %s, old %t", when, step.meaning, old), &atomic.Bool{}
+					all[name] = 1
+					client := harness.Client(t, c.Brokers(), kgo.TransactionalID(name), kgo.TransactionTimeout(10*time.Minute), kgo.RequestTimeoutOverhead(time.Minute), kgo.MaxVersions(versions), kgo.ProducerLinger(0),
+						kgo.Dialer(func(ctx context.Context, network, host string) (net.Conn, error) {
+							conn, err := harness.Dial(ctx, network, host)
+							if err != nil {
+								return nil, err
+							}
+							return &stoppedConn{Conn: conn, at: at, key: step.key, stopped: stopped}, nil
+						}))
+					started++
+					working.Go(func() {
+						if err := transfer(ctx, client, topics[topic], name, old); err != nil {
+							t.Errorf("%s: %v", name, err)
+						}
+					})
+				}
 			}
+			for n := range started {
+				select {
+				case <-at.arrived:
+				case <-ctx.Done():
+					t.Fatalf("%d of %d producers came to their request", n, started)
+				}
+			}
+			leader := c.Node(harness.Controller(t, c.Brokers()))
+			if when == "answers lost" {
+				close(at.send)
+				time.Sleep(time.Duration(r.IntN(50)) * time.Millisecond) // randomize the timing of the fault
+				leader.Kill()
+			} else {
+				leader.Kill()
+				close(at.send)
+			}
+			close(at.over)
+			working.Wait()
+			leader.Start()
+			c.AwaitServing()
 		}
-		for n := range started {
-			select {
-			case <-at.arrived:
-			case <-ctx.Done():
-				t.Fatalf("%d of %d producers came to their request", n, started)
-			}
+		reader.AwaitEnd(t)
+		seen := map[string]int{}
+		for _, w := range reader.Reads() {
+			seen[w.Key]++
 		}
-		leader := c.Node(harness.Controller(t, c.Brokers()))
-		if when == "answers lost" {
-			close(at.send)
-			time.Sleep(time.Duration(r.IntN(50)) * time.Millisecond) // randomize the timing of the fault
-			leader.Kill()
-		} else {
-			leader.Kill()
-			close(at.send)
+		if !maps.Equal(seen, all) {
+			t.Errorf("committed are %v, want each of %v once", seen, slices.Sorted(maps.Keys(all)))
 		}
-		close(at.over)
-		working.Wait()
-		leader.Start()
-		c.AwaitServing()
-	}
-	reader.AwaitEnd(t)
-	seen := map[string]int{}
-	for _, w := range reader.Reads() {
-		seen[w.Key]++
-	}
-	if !maps.Equal(seen, all) {
-		t.Errorf("committed are %v, want each of %v once", seen, slices.Sorted(maps.Keys(all)))
-	}
-	for name := range all {
-		testtool.Eventually(t, harness.StartLimit, func() error {
-			offsets, err := admin.FetchOffsets(t.Context(), name)
-			if err != nil {
-				return err
-			}
-			if o, _ := offsets.Lookup(topic, 0); o.At != 7 {
-				t.Errorf("%s: the group has offset %d, want 7", name, o.At)
-			}
-			return nil
-		})
-	}
+		for name := range all {
+			testtool.Eventually(t, harness.StartLimit, func() error {
+				offsets, err := admin.FetchOffsets(t.Context(), name)
+				if err != nil {
+					return err
+				}
+				if o, _ := offsets.Lookup(topic, 0); o.At != 7 {
+					t.Errorf("%s: the group has offset %d, want 7", name, o.At)
+				}
+				return nil
+			})
+		}
+	})
 }

@@ -5,7 +5,6 @@ import (
 	"crypto/rand"
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -79,62 +78,65 @@ func (o *outcomes) write(ctx context.Context, client *kgo.Client, topic string) 
 // The Raft leader is killed repeatedly while transactions complete, in half the rounds with its
 // responses dropped. Each transaction must have the same outcome in all its partitions.
 func TestOutcomesOverKilledLeaders(t *testing.T) {
-	t.Parallel()
-	const topic, writers = "outcomes", 4
-	rounds := 6
-	if fixture.Long() {
-		rounds = 50
-	}
-	r := check.Rand(t)
-	c := harness.Start(t, harness.Options{Nodes: 3, Proxied: true})
-	harness.CreateTopic(t, c.Brokers(), topic, fixture.Partitions, 3, nil)
-	reader := harness.ReadCommitted(t, c.Brokers(), topic, "reader")
-	o := &outcomes{of: map[string]check.Outcome{}}
-	ctx, cancel := context.WithCancel(context.Background())
-	defer cancel()
-	var writing sync.WaitGroup
-	for n := range writers {
-		writing.Go(func() {
-			for ctx.Err() == nil {
-				client, err := kgo.NewClient(append(harness.ClientOptions(c.Brokers()), kgo.TransactionalID(fmt.Sprint("writer-", n)),
-					kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0))...)
-				if err == nil {
-					err = o.write(ctx, client, topic)
-					client.Close()
-				}
-				if err != nil {
-					t.Logf("writer %d restarts: %v", n, err)
-				}
-			}
-		})
-	}
-	for round := range rounds {
-		before := o.count()[check.Committed]
-		testtool.Eventually(t, harness.StartLimit, func() error {
-			if now := o.count()[check.Committed]; now < before+20 {
-				return fmt.Errorf("round %d: %d transactions committed since the last fault", round, now-before)
-			}
-			return nil
-		})
-		leader := c.Node(harness.Controller(t, c.Brokers()))
-		if round%2 == 0 {
-			c.Net.Cut(leader.Name, "client") // drop responses only
+	harness.Run(t, func(t *testing.T) {
+		const topic, writers = "outcomes", 4
+		rounds := 6
+		if fixture.Long() {
+			rounds = 50
 		}
-		time.Sleep(time.Duration(r.IntN(100)) * time.Millisecond) // randomize the timing of the fault
-		leader.Kill()
-		c.Net.Heal()
-		leader.Start()
-		c.AwaitServing()
-	}
-	cancel()
-	writing.Wait()
-	reader.AwaitEnd(t)
-	reads := reader.Reads()
-	t.Logf("%d records; transactions: %v", len(reads), o.count())
-	faults := slices.Concat(check.NoAborted(reads, o.of), check.Whole(reads, o.of))
-	for _, f := range faults[:min(len(faults), 20)] {
-		t.Errorf("%v, the first of %d faults", f, len(faults))
-	}
+		r := check.Rand(t)
+		c := harness.Start(t, harness.Options{Nodes: 3, Proxied: true})
+		harness.CreateTopic(t, c.Brokers(), topic, fixture.Partitions, 3, nil)
+		slowSyncs(c)
+		reader := harness.ReadCommitted(t, c.Brokers(), topic, "reader")
+		o := &outcomes{of: map[string]check.Outcome{}}
+		ctx, cancel := context.WithCancel(context.Background())
+		defer cancel()
+		var writing sync.WaitGroup
+		for n := range writers {
+			writing.Go(func() {
+				for ctx.Err() == nil {
+					client, err := kgo.NewClient(append(harness.ClientOptions(c.Brokers()), kgo.TransactionalID(fmt.Sprint("writer-", n)),
+						kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0))...)
+					if err == nil {
+						err = o.write(ctx, client, topic)
+						client.Close()
+					}
+					if err != nil {
+						t.Logf("writer %d restarts: %v", n, err)
+						time.Sleep(50 * time.Millisecond)
+					}
+				}
+			})
+		}
+		for round := range rounds {
+			before := o.count()[check.Committed]
+			testtool.Eventually(t, harness.StartLimit, func() error {
+				if now := o.count()[check.Committed]; now < before+20 {
+					return fmt.Errorf("round %d: %d transactions committed since the last fault", round, now-before)
+				}
+				return nil
+			})
+			leader := c.Node(harness.Controller(t, c.Brokers()))
+			if round%2 == 0 {
+				c.Links.Cut(leader.Name, "client") // drop responses only
+			}
+			time.Sleep(time.Duration(r.IntN(100)) * time.Millisecond) // randomize the timing of the fault
+			leader.Kill()
+			c.Links.Heal()
+			leader.Start()
+			c.AwaitServing()
+		}
+		cancel()
+		writing.Wait()
+		reader.AwaitEnd(t)
+		reads := reader.Reads()
+		t.Logf("%d records; transactions: %v", len(reads), o.count())
+		faults := slices.Concat(check.NoAborted(reads, o.of), check.Whole(reads, o.of))
+		for _, f := range faults[:min(len(faults), 20)] {
+			t.Errorf("%v, the first of %d faults", f, len(faults))
+		}
+	})
 }
 
 // writer is a transactional producer that the test drives one request at a time.
@@ -232,8 +234,6 @@ func (w *writer) awaitMarker() {
 // A Produce request is delayed until its transaction has aborted, or until the next one is open. It
 // must be rejected and must not block read_committed consumers.
 func TestLateProduce(t *testing.T) {
-	t.Parallel()
-	c := harness.Start(t, harness.Options{Nodes: 3, Proxied: true})
 	for _, test := range []struct {
 		name         string
 		produce, end int16
@@ -247,49 +247,52 @@ func TestLateProduce(t *testing.T) {
 		{"within the next transaction", 12, 5, true, kerr.InvalidProducerEpoch.Code},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			topic := strings.NewReplacer(" ", "-", ",", "").Replace(test.name)
-			harness.CreateTopic(t, c.Brokers(), topic, 1, 3, nil)
-			leader := c.Node(int(harness.Leaders(t, c.Brokers(), topic)[0]))
-			reader := harness.ReadCommitted(t, c.Brokers(), topic, "reader")
-			w := &writer{conn: fixture.DialRaw(t, directAddr(leader)), id: topic, topic: topic, produce: test.produce, end: test.end}
-			for _, n := range c.Nodes {
-				w.all = append(w.all, fixture.DialRaw(t, directAddr(n)))
-			}
-			w.begin()
-			w.add()
-			w.write("first")
-			network := fixture.DialRaw(t, leader.Kafka)
-			c.Net.Cut("client", leader.Name)
-			late := w.record("late")
-			network.WriteRequest(late)
-			w.finish(false)
-			w.awaitMarker() // before the marker, the record would be appended and aborted
-			if test.within {
-				w.write("next")
-			}
-			c.Net.Heal()
-			answer := kmsg.NewPtrProduceResponse()
-			if err := network.ReadResponse(late, answer); err != nil {
-				t.Fatal(err)
-			}
-			if code := answer.Topics[0].Partitions[0].ErrorCode; code != test.want {
-				t.Errorf("the late record was answered with %v, want %v", kerr.ErrorForCode(code), kerr.ErrorForCode(test.want))
-			}
-			if !test.within {
-				reader.AwaitEnd(t) // fails if the record caused a hanging transaction
-				if w.end < 5 {
-					w.begin() // bump the epoch, as a client does after a failed record
-					w.sequence = 0
+			harness.Run(t, func(t *testing.T) {
+				c := harness.Start(t, harness.Options{Nodes: 3, Proxied: true})
+				const topic = "late"
+				harness.CreateTopic(t, c.Brokers(), topic, 1, 3, nil)
+				leader := c.Node(int(harness.Leaders(t, c.Brokers(), topic)[0]))
+				reader := harness.ReadCommitted(t, c.Brokers(), topic, "reader")
+				w := &writer{conn: fixture.DialRawDirect(t, leader), id: topic, topic: topic, produce: test.produce, end: test.end}
+				for _, n := range c.Nodes {
+					w.all = append(w.all, fixture.DialRawDirect(t, n))
 				}
+				w.begin()
 				w.add()
-				w.write("next")
-			}
-			w.finish(true)
-			reader.AwaitEnd(t)
-			want := check.NewRecord("reader", topic, 0, 0, []byte("k"), []byte("next"))
-			if reads := reader.Reads(); len(reads) != 1 || reads[0].CRC != want.CRC {
-				t.Errorf("%d records are committed, want only the one of the next transaction: %+v", len(reads), reads)
-			}
+				w.write("first")
+				network := fixture.DialRaw(t, leader.Kafka)
+				c.Links.Cut("client", leader.Name)
+				late := w.record("late")
+				network.WriteRequest(late)
+				w.finish(false)
+				w.awaitMarker() // before the marker, the record would be appended and aborted
+				if test.within {
+					w.write("next")
+				}
+				c.Links.Heal()
+				answer := kmsg.NewPtrProduceResponse()
+				if err := network.ReadResponse(late, answer); err != nil {
+					t.Fatal(err)
+				}
+				if code := answer.Topics[0].Partitions[0].ErrorCode; code != test.want {
+					t.Errorf("the late record was answered with %v, want %v", kerr.ErrorForCode(code), kerr.ErrorForCode(test.want))
+				}
+				if !test.within {
+					reader.AwaitEnd(t) // fails if the record caused a hanging transaction
+					if w.end < 5 {
+						w.begin() // bump the epoch, as a client does after a failed record
+						w.sequence = 0
+					}
+					w.add()
+					w.write("next")
+				}
+				w.finish(true)
+				reader.AwaitEnd(t)
+				want := check.NewRecord("reader", topic, 0, 0, []byte("k"), []byte("next"))
+				if reads := reader.Reads(); len(reads) != 1 || reads[0].CRC != want.CRC {
+					t.Errorf("%d records are committed, want only the one of the next transaction: %+v", len(reads), reads)
+				}
+			})
 		})
 	}
 }
@@ -297,31 +300,32 @@ func TestLateProduce(t *testing.T) {
 // A pre-KIP-890 producer sends EndTxn to a frozen coordinator and retries at its successor. The old
 // coordinator resumes during the next transaction and must not commit that one.
 func TestLateEndAtAThawedCoordinator(t *testing.T) {
-	t.Parallel()
-	const topic = "late-end"
-	c := harness.Start(t, harness.Options{Nodes: 3})
-	harness.CreateTopic(t, c.Brokers(), topic, 1, 3, nil)
-	first := c.Node(harness.Controller(t, c.Brokers()))
-	w := &writer{conn: fixture.DialRaw(t, first.Kafka), id: topic, topic: topic, produce: 11, end: 4}
-	for _, n := range c.Nodes {
-		if n != first {
-			w.all = append(w.all, fixture.DialRaw(t, n.Kafka))
+	harness.Run(t, func(t *testing.T) {
+		const topic = "late-end"
+		c := harness.Start(t, harness.Options{Nodes: 3})
+		harness.CreateTopic(t, c.Brokers(), topic, 1, 3, nil)
+		first := c.Node(harness.Controller(t, c.Brokers()))
+		w := &writer{conn: fixture.DialRaw(t, first.Kafka), id: topic, topic: topic, produce: 11, end: 4}
+		for _, n := range c.Nodes {
+			if n != first {
+				w.all = append(w.all, fixture.DialRaw(t, n.Kafka))
+			}
 		}
-	}
-	w.begin()
-	w.add()
-	first.Pause()
-	frozen, late := w.conn, &kmsg.EndTxnRequest{Version: w.end, TransactionalID: w.id, ProducerID: w.pid, ProducerEpoch: w.epoch, Commit: true}
-	frozen.WriteRequest(late)
-	w.conn = w.all[0]
-	w.finish(true)
-	w.add()
-	first.Resume()
-	var answer kmsg.EndTxnResponse
-	if err := frozen.ReadResponse(late, &answer); err != nil && !fixture.IsClosed(err) {
-		t.Fatal(err)
-	}
-	c.AwaitServing()
-	w.all = append(w.all, fixture.DialRaw(t, first.Kafka))
-	w.finish(false) // the abort fails if the transaction was committed
+		w.begin()
+		w.add()
+		first.Pause()
+		frozen, late := w.conn, &kmsg.EndTxnRequest{Version: w.end, TransactionalID: w.id, ProducerID: w.pid, ProducerEpoch: w.epoch, Commit: true}
+		frozen.WriteRequest(late)
+		w.conn = w.all[0]
+		w.finish(true)
+		w.add()
+		first.Resume()
+		var answer kmsg.EndTxnResponse
+		if err := frozen.ReadResponse(late, &answer); err != nil && !fixture.IsClosed(err) {
+			t.Fatal(err)
+		}
+		c.AwaitServing()
+		w.all = append(w.all, fixture.DialRaw(t, first.Kafka))
+		w.finish(false) // the abort fails if the transaction was committed
+	})
 }
