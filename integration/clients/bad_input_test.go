@@ -26,46 +26,63 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// Malformed requests get a protocol error or a closed connection. Memory stays bounded, new clients
-// are served, and a concurrent producer loses no acknowledged record.
+// Malformed requests get a protocol error or a closed connection. New clients are served, and a
+// concurrent producer loses no acknowledged record.
 func TestBadInput(t *testing.T) {
+	fixture.RunOnTarget(t, func(t *testing.T, to fixture.Target) { sendBadInput(t, to, func(string) {}) })
+}
+
+// The brokers' memory returns to its level after each kind of bad input, and after a gzip bomb.
+func TestBadInputKeepsMemoryBounded(t *testing.T) {
+	const allowance = 100 << 20
 	to := fixture.NewTarget(t)
+	var before map[int]int64
+	bounded := func(after string) {
+		if before == nil {
+			before = residentMemory(t, to)
+		}
+		testtool.Eventually(t, harness.StartLimit, func() error { // decompression buffers are freed after a few seconds
+			for node, now := range residentMemory(t, to) {
+				if now > before[node]+allowance {
+					return fmt.Errorf("%s: node %d grew from %d to %d MiB", after, node, before[node]>>20, now>>20)
+				}
+			}
+			return nil
+		})
+	}
+	sendBadInput(t, to, bounded, badInput{"bombs", gzipBomb})
+}
+
+// badInput is one kind of input for the leader of partition 0 of the topic "sound".
+type badInput struct {
+	name string
+	send func(t *testing.T, leader string)
+}
+
+// sendBadInput sends each kind beside a producer. It calls inspect at the start and after each kind.
+func sendBadInput(t *testing.T, to fixture.Target, inspect func(after string), more ...badInput) {
 	configs := map[string]*string{"max.message.bytes": kmsg.StringPtr("1000000")}
 	harness.CreateTopic(t, to.Brokers, "sound", 3, to.Replicas, configs)
 	leader := to.LeaderOf(t, "sound", 0)
 	var h check.History
-	producer := harness.Produce(t, to.Brokers, "sound", &h, harness.ProducerOptions{Interval: 5 * time.Millisecond})
+	producer := harness.Produce(t, to.Brokers, "sound", &h, harness.ProducerOptions{Interval: 50 * time.Millisecond})
 	producer.AwaitAcks(t, 50)
-	before := residentMemory(t, to)
-	const allowance = 100 << 20
+	inspect("the start")
 
-	for _, part := range []struct {
-		name string
-		test func(t *testing.T)
-	}{
-		{"frames", func(t *testing.T) { badFrames(t, leader) }},
-		{"requests", func(t *testing.T) { badRequests(t, leader) }},
-		{"batches", func(t *testing.T) { badBatches(t, leader) }},
-		{"topics", func(t *testing.T) { badTopics(t, to) }},
-		{"corrupt requests", func(t *testing.T) { corruptRequests(t, leader) }},
-		{"ZooKeeper", func(t *testing.T) { badZooKeeper(t, to) }},
-		{"bombs", func(t *testing.T) { gzipBomb(t, leader) }},
-	} {
-		t.Run(part.name, part.test)
+	for _, part := range append([]badInput{
+		{"frames", badFrames}, {"requests", badRequests}, {"batches", badBatches},
+		{"topics", func(t *testing.T, _ string) { badTopics(t, to) }},
+		{"corrupt requests", corruptRequests},
+		{"ZooKeeper", func(t *testing.T, _ string) { badZooKeeper(t, to) }},
+	}, more...) {
+		part.send(t, leader)
 		if part.name == "frames" && to.Cluster != nil {
 			// About 280 connections were closed. Each cause is logged, at most once per connection.
 			if lines := to.Cluster.NodeAt(leader).Logged("connection closed"); lines < 5 || lines > 300 {
 				t.Errorf("%d log lines report closed connections, want 5 to 300", lines)
 			}
 		}
-		testtool.Eventually(t, harness.StartLimit, func() error { // decompression buffers are freed after a few seconds
-			for node, now := range residentMemory(t, to) {
-				if now > before[node]+allowance {
-					return fmt.Errorf("%s: node %d grew from %d to %d MiB", part.name, node, before[node]>>20, now>>20)
-				}
-			}
-			return nil
-		})
+		inspect(part.name)
 	}
 
 	producer.AwaitAcks(t, 50)

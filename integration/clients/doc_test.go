@@ -1,3 +1,3 @@
-// Package clients tests unmodified Kafka clients and tools against broker processes, along with
-// malformed requests, quotas and resource limits.
+// Package clients tests unmodified Kafka clients and tools against clusters, along with malformed
+// requests, quotas and resource limits.
 package clients

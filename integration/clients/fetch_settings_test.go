@@ -12,7 +12,12 @@ import (
 	"github.com/barnabas-mq/barnabas/integration/internal/fixture"
 )
 
-func TestFetchSettings(t *testing.T) {
+func TestFetchSettings(t *testing.T) { harness.Run(t, checkFetchSettings) }
+
+// Only a process serves large responses with sendfile.
+func TestFetchSettingsWithSendfile(t *testing.T) { checkFetchSettings(t) }
+
+func checkFetchSettings(t *testing.T) {
 	const records, size, limit = 5, 300_000, 700_000
 	c := harness.Start(t, harness.Options{Properties: map[string]string{"fetch.max.bytes": fmt.Sprint(limit)}})
 	harness.CreateTopic(t, c.Brokers(), "t", 1, 1, nil)

@@ -28,57 +28,59 @@ func succeedsAt(t *testing.T, broker *kgo.Broker, req kmsg.Request) kmsg.Respons
 // A broker that receives the metadata late serves requests that depend on a change which another
 // broker has just acknowledged.
 func TestRequestsAtALaggingBroker(t *testing.T) {
-	c := harness.Start(t, harness.Options{Nodes: 3, Proxied: true})
-	first := c.Node(harness.Controller(t, c.Brokers()))
-	second := c.Nodes[first.ID%3]
-	connect := func(n *harness.Node) *kgo.Broker {
-		broker := harness.Client(t, []string{n.Kafka}, kgo.RequestTimeoutOverhead(time.Minute)).SeedBrokers()[0]
-		succeedsAt(t, broker, kmsg.NewPtrMetadataRequest())
-		return broker
-	}
-	controller, lagging := connect(first), connect(second)
-	c.Net.Delay(first.Name, second.Name, 200*time.Millisecond)
-	replicas := []int32{int32(second.ID)}
-	create := &kmsg.CreateTopicsRequest{TimeoutMillis: 30_000, Topics: []kmsg.CreateTopicsRequestTopic{{Topic: "t", NumPartitions: -1, ReplicationFactor: -1,
-		ReplicaAssignment: []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: replicas}}}}}
-	last := int32(0)
-	grow := func(at *kgo.Broker, by int32) {
-		last += by
-		topic := kmsg.CreatePartitionsRequestTopic{Topic: "t", Count: last + 1}
-		for range by {
-			topic.Assignment = append(topic.Assignment, kmsg.CreatePartitionsRequestTopicAssignment{Replicas: replicas})
+	harness.Run(t, func(t *testing.T) {
+		c := harness.Start(t, harness.Options{Nodes: 3, Proxied: true})
+		first := c.Node(harness.Controller(t, c.Brokers()))
+		second := c.Nodes[first.ID%3]
+		connect := func(n *harness.Node) *kgo.Broker {
+			broker := harness.Client(t, []string{n.Kafka}, kgo.RequestTimeoutOverhead(time.Minute)).SeedBrokers()[0]
+			succeedsAt(t, broker, kmsg.NewPtrMetadataRequest())
+			return broker
 		}
-		succeedsAt(t, at, &kmsg.CreatePartitionsRequest{TimeoutMillis: 30_000, Topics: []kmsg.CreatePartitionsRequestTopic{topic}})
-	}
-
-	succeedsAt(t, controller, create)
-	succeedsAt(t, controller, &kmsg.DeleteTopicsRequest{TimeoutMillis: 30_000, Topics: []kmsg.DeleteTopicsRequestTopic{{Topic: new("t")}}})
-	topicID := succeedsAt(t, lagging, create).(*kmsg.CreateTopicsResponse).Topics[0].TopicID
-	grow(controller, 1)
-	grow(lagging, 1)
-	grow(controller, 1)
-	succeedsAt(t, lagging, &kmsg.AlterPartitionAssignmentsRequest{TimeoutMillis: 30_000, Topics: []kmsg.AlterPartitionAssignmentsRequestTopic{{Topic: "t",
-		Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Partition: last, Replicas: replicas}}}}})
-
-	grow(controller, 100) // the last log opens last
-	var requests sync.WaitGroup
-	for _, req := range []kmsg.Request{
-		&kmsg.ListOffsetsRequest{ReplicaID: -1, Topics: []kmsg.ListOffsetsRequestTopic{{Topic: "t",
-			Partitions: []kmsg.ListOffsetsRequestTopicPartition{{Partition: last, CurrentLeaderEpoch: -1, Timestamp: -1}}}}},
-		&kmsg.OffsetForLeaderEpochRequest{ReplicaID: -1, Topics: []kmsg.OffsetForLeaderEpochRequestTopic{{Topic: "t",
-			Partitions: []kmsg.OffsetForLeaderEpochRequestTopicPartition{{Partition: last, CurrentLeaderEpoch: -1}}}}},
-		&kmsg.FetchRequest{ReplicaID: -1, SessionEpoch: -1, MaxWaitMillis: 10_000, Topics: []kmsg.FetchRequestTopic{{TopicID: topicID,
-			Partitions: []kmsg.FetchRequestTopicPartition{{Partition: last, CurrentLeaderEpoch: -1}}}}},
-		&kmsg.DeleteRecordsRequest{TimeoutMillis: 30_000, Topics: []kmsg.DeleteRecordsRequestTopic{{Topic: "t",
-			Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Partition: last}}}}},
-		&kmsg.DescribeProducersRequest{Topics: []kmsg.DescribeProducersRequestTopic{{Topic: "t", Partitions: []int32{last}}}},
-		&kmsg.DescribeLogDirsRequest{Topics: []kmsg.DescribeLogDirsRequestTopic{{Topic: "t", Partitions: []int32{last}}}},
-	} {
-		requests.Go(func() {
-			if dirs, ok := succeedsAt(t, connect(second), req).(*kmsg.DescribeLogDirsResponse); ok && len(dirs.Dirs[0].Topics) == 0 {
-				t.Error("DescribeLogDirs omits the new replica")
+		controller, lagging := connect(first), connect(second)
+		c.Links.Delay(first.Name, second.Name, 200*time.Millisecond)
+		replicas := []int32{int32(second.ID)}
+		create := &kmsg.CreateTopicsRequest{TimeoutMillis: 30_000, Topics: []kmsg.CreateTopicsRequestTopic{{Topic: "t", NumPartitions: -1, ReplicationFactor: -1,
+			ReplicaAssignment: []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: replicas}}}}}
+		last := int32(0)
+		grow := func(at *kgo.Broker, by int32) {
+			last += by
+			topic := kmsg.CreatePartitionsRequestTopic{Topic: "t", Count: last + 1}
+			for range by {
+				topic.Assignment = append(topic.Assignment, kmsg.CreatePartitionsRequestTopicAssignment{Replicas: replicas})
 			}
-		})
-	}
-	requests.Wait()
+			succeedsAt(t, at, &kmsg.CreatePartitionsRequest{TimeoutMillis: 30_000, Topics: []kmsg.CreatePartitionsRequestTopic{topic}})
+		}
+
+		succeedsAt(t, controller, create)
+		succeedsAt(t, controller, &kmsg.DeleteTopicsRequest{TimeoutMillis: 30_000, Topics: []kmsg.DeleteTopicsRequestTopic{{Topic: new("t")}}})
+		topicID := succeedsAt(t, lagging, create).(*kmsg.CreateTopicsResponse).Topics[0].TopicID
+		grow(controller, 1)
+		grow(lagging, 1)
+		grow(controller, 1)
+		succeedsAt(t, lagging, &kmsg.AlterPartitionAssignmentsRequest{TimeoutMillis: 30_000, Topics: []kmsg.AlterPartitionAssignmentsRequestTopic{{Topic: "t",
+			Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Partition: last, Replicas: replicas}}}}})
+
+		grow(controller, 100) // the last log opens last
+		var requests sync.WaitGroup
+		for _, req := range []kmsg.Request{
+			&kmsg.ListOffsetsRequest{ReplicaID: -1, Topics: []kmsg.ListOffsetsRequestTopic{{Topic: "t",
+				Partitions: []kmsg.ListOffsetsRequestTopicPartition{{Partition: last, CurrentLeaderEpoch: -1, Timestamp: -1}}}}},
+			&kmsg.OffsetForLeaderEpochRequest{ReplicaID: -1, Topics: []kmsg.OffsetForLeaderEpochRequestTopic{{Topic: "t",
+				Partitions: []kmsg.OffsetForLeaderEpochRequestTopicPartition{{Partition: last, CurrentLeaderEpoch: -1}}}}},
+			&kmsg.FetchRequest{ReplicaID: -1, SessionEpoch: -1, MaxWaitMillis: 10_000, Topics: []kmsg.FetchRequestTopic{{TopicID: topicID,
+				Partitions: []kmsg.FetchRequestTopicPartition{{Partition: last, CurrentLeaderEpoch: -1}}}}},
+			&kmsg.DeleteRecordsRequest{TimeoutMillis: 30_000, Topics: []kmsg.DeleteRecordsRequestTopic{{Topic: "t",
+				Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Partition: last}}}}},
+			&kmsg.DescribeProducersRequest{Topics: []kmsg.DescribeProducersRequestTopic{{Topic: "t", Partitions: []int32{last}}}},
+			&kmsg.DescribeLogDirsRequest{Topics: []kmsg.DescribeLogDirsRequestTopic{{Topic: "t", Partitions: []int32{last}}}},
+		} {
+			requests.Go(func() {
+				if dirs, ok := succeedsAt(t, connect(second), req).(*kmsg.DescribeLogDirsResponse); ok && len(dirs.Dirs[0].Topics) == 0 {
+					t.Error("DescribeLogDirs omits the new replica")
+				}
+			})
+		}
+		requests.Wait()
+	})
 }
