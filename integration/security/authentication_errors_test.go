@@ -58,8 +58,9 @@ while True:
         time.sleep(0.1)
 `
 
-// issue writes a certificate to name.pem and name.p12. If by is nil, it creates a self-signed CA.
-func issue(t *testing.T, dir, name string, until time.Time, by *tls.Certificate) *tls.Certificate {
+// issue writes a certificate for 127.0.0.1 and further addresses to name.pem and name.p12. If by is
+// nil, it creates a self-signed CA.
+func issue(t *testing.T, dir, name string, until time.Time, by *tls.Certificate, also ...net.IP) *tls.Certificate {
 	t.Helper()
 	must := func(b []byte, err error) []byte {
 		t.Helper()
@@ -73,7 +74,7 @@ func issue(t *testing.T, dir, name string, until time.Time, by *tls.Certificate)
 		t.Fatal(err)
 	}
 	cert := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: name}, NotBefore: time.Now().Add(-48 * time.Hour), NotAfter: until,
-		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}}
+		IPAddresses: append(also, net.IPv4(127, 0, 0, 1))}
 	if by == nil { // all CAs share a name, since clients only present certificates of CAs that the broker lists
 		cert.Subject.CommonName, cert.IsCA, cert.BasicConstraintsValid, cert.KeyUsage = "authority", true, true, x509.KeyUsageCertSign
 		by = &tls.Certificate{Leaf: cert, PrivateKey: key}
