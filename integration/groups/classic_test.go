@@ -156,16 +156,16 @@ func (f *trackedGroup) checkCommits() {
 // Members join and leave while the coordinator is repeatedly killed. The group stabilizes each
 // time, generations never decrease, no acknowledged commit is lost, and every record is consumed.
 func TestClassicGroupLosesItsCoordinator(t *testing.T) {
-	t.Parallel()
 	for name, balancer := range map[string]kgo.GroupBalancer{"eager": kgo.RangeBalancer(), "cooperative": kgo.CooperativeStickyBalancer()} {
-		t.Run(name, func(t *testing.T) { loseCoordinators(t, balancer) })
+		t.Run(name, func(t *testing.T) {
+			harness.Run(t, func(t *testing.T) { loseCoordinators(t, balancer) })
+		})
 	}
 }
 
 // TestConsumerGroupLosesItsCoordinator runs the same faults against KIP-848 members.
 func TestConsumerGroupLosesItsCoordinator(t *testing.T) {
-	t.Parallel()
-	loseCoordinators(t, kgo.CooperativeStickyBalancer(), kgo.ServerSideBalancer())
+	harness.Run(t, func(t *testing.T) { loseCoordinators(t, kgo.CooperativeStickyBalancer(), kgo.ServerSideBalancer()) })
 }
 
 func loseCoordinators(t *testing.T, balancer kgo.GroupBalancer, more ...kgo.Opt) {
@@ -177,7 +177,7 @@ func loseCoordinators(t *testing.T, balancer kgo.GroupBalancer, more ...kgo.Opt)
 	c := harness.Start(t, harness.Options{Nodes: 3, Properties: map[string]string{"group.initial.rebalance.delay.ms": "0", "group.consumer.session.timeout.ms": "6000"}})
 	harness.CreateTopic(t, c.Brokers(), "work", partitions, 3, nil)
 	var h check.History
-	producer := harness.Produce(t, c.Brokers(), "work", &h, harness.ProducerOptions{Interval: 5 * time.Millisecond})
+	producer := harness.Produce(t, c.Brokers(), "work", &h, harness.ProducerOptions{Interval: 50 * time.Millisecond})
 	f := newTrackedGroup(t, c.Brokers(), "work", &h)
 	leaves := map[string]func(){}
 	for i := range members {

@@ -33,20 +33,20 @@ func others(c *harness.Cluster, victim *harness.Node, each func(other string)) {
 	}
 }
 
-func heal(c *harness.Cluster, _ *harness.Node) { c.Net.Heal() }
+func heal(c *harness.Cluster, _ *harness.Node) { c.Links.Heal() }
 
 // Clients reach a coordinator that is cut off from the other nodes.
 var lostFaults = []lostFault{
 	{"killed", true, func(_ *harness.Cluster, n *harness.Node) { n.Kill() }, func(_ *harness.Cluster, n *harness.Node) { n.Start() }},
 	{"frozen", false, func(_ *harness.Cluster, n *harness.Node) { n.Pause() }, func(_ *harness.Cluster, n *harness.Node) { n.Resume() }},
 	{"cut off", false, func(c *harness.Cluster, n *harness.Node) {
-		others(c, n, func(o string) { c.Net.Isolate(n.Name, o) })
+		others(c, n, func(o string) { c.Links.Isolate(n.Name, o) })
 	}, heal},
 	{"inbound blocked", false, func(c *harness.Cluster, n *harness.Node) {
-		others(c, n, func(o string) { c.Net.Cut(o, n.Name) })
+		others(c, n, func(o string) { c.Links.Cut(o, n.Name) })
 	}, heal},
 	{"outbound blocked", false, func(c *harness.Cluster, n *harness.Node) {
-		others(c, n, func(o string) { c.Net.Cut(n.Name, o) })
+		others(c, n, func(o string) { c.Links.Cut(n.Name, o) })
 	}, heal},
 }
 
@@ -98,36 +98,32 @@ var lostSteps = []struct {
 // coordinator. Every group must stabilize with increasing generations. Neither coordinator may
 // accept a stale commit, and no ZooKeeper session may expire.
 func TestCoordinatorLost(t *testing.T) {
-	t.Parallel()
+	for _, f := range lostFaults {
+		t.Run(strings.ReplaceAll(f.name, " ", "-"), func(t *testing.T) {
+			harness.Run(t, func(t *testing.T) { loseCoordinator(t, f) })
+		})
+	}
+}
+
+func loseCoordinator(t *testing.T, f lostFault) {
 	c := harness.Start(t, harness.Options{Nodes: 3, Proxied: true})
 	harness.CreateTopic(t, c.Brokers(), scenarioTopic, scenarioPartitions, 3, nil)
 	details, err := kadm.NewClient(harness.Client(t, c.Brokers())).ListTopics(t.Context(), scenarioTopic)
 	if err != nil {
 		t.Fatal(err)
 	}
-	for i, f := range lostFaults {
-		t.Run(strings.ReplaceAll(f.name, " ", "-"), func(t *testing.T) {
-			loseCoordinator(t, c, details[scenarioTopic].ID, i)
-		})
-		if t.Failed() {
-			return // the cluster may not have recovered
-		}
-	}
-}
-
-func loseCoordinator(t *testing.T, c *harness.Cluster, topic [16]byte, fault int) {
-	f, begun := lostFaults[fault], time.Now()
-	st := newFaultRun(t, c, topic)
+	st, begun := newFaultRun(t, c, details[scenarioTopic].ID), time.Now()
+	st.holdsLast = f.name == "killed"
 	defer st.end()
 	for i, step := range lostSteps {
-		st.scenarios = append(st.scenarios, &scenario{faultRun: st, name: step.name, group: fmt.Sprintf("lost-%d-%d", fault, i), play: step.play,
+		st.scenarios = append(st.scenarios, &scenario{faultRun: st, name: step.name, group: fmt.Sprint("lost-", i), play: step.play,
 			parked: make(chan struct{}), over: make(chan struct{}), quit: make(chan struct{}), owner: map[int32]string{}})
 	}
 	st.runScenarios(f)
 	played := time.Now()
 	st.replayStaleCommits(func() { f.end(c, st.victim) })
 	now, _ := st.coordinator()
-	longest, slow := time.Duration(0), st.lateness()
+	var longest time.Duration
 	for _, s := range st.scenarios {
 		if s.hasFailed() {
 			continue
@@ -138,10 +134,10 @@ func loseCoordinator(t *testing.T, c *harness.Cluster, topic [16]byte, fault int
 		longest = max(longest, s.settled)
 		t.Logf("%-62s stable %6v after the election %s", s.name, s.settled.Round(time.Millisecond), s.note)
 	}
-	t.Logf("%s: new coordinator after %v, discovered %v later; all stable %v after the election, goal 3 s (scheduling delay %v); cluster recovered in %v, total %v",
+	t.Logf("%s: new coordinator after %v, discovered %v later; all stable %v after the election; cluster recovered in %v, total %v",
 		f.name, st.led.Sub(st.began).Round(time.Millisecond), st.found.Sub(st.led).Round(time.Millisecond), longest.Round(time.Millisecond),
-		slow.Round(time.Millisecond), time.Since(played).Round(time.Millisecond), time.Since(begun).Round(time.Millisecond))
-	if limit := 10*time.Second + 5*slow; longest > limit {
+		time.Since(played).Round(time.Millisecond), time.Since(begun).Round(time.Millisecond))
+	if limit := 3 * time.Second; longest > limit {
 		t.Errorf("%s: a group was stable %v after the election of the next coordinator, limit %v", f.name, longest, limit)
 	}
 }
@@ -638,7 +634,7 @@ func lostList(s *scenario) {
 				return
 			case <-s.elected:
 				return
-			case <-time.After(5 * time.Millisecond):
+			case <-time.After(50 * time.Millisecond):
 			}
 		}
 	})

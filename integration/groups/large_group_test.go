@@ -16,52 +16,53 @@ import (
 // Members join and get assignments even if their combined subscriptions exceed one metadata log
 // entry.
 func TestGroupLargerThanRaftEntry(t *testing.T) {
-	t.Parallel()
-	c := harness.Start(t, harness.Options{Nodes: 3})
-	client := harness.Client(t, c.Brokers())
-	harness.CreateTopic(t, c.Brokers(), "t", 4, 3, nil)
-	names := []string{"t"}
-	for i := range 6000 { // 1.3 MB of names; the topics need not exist
-		names = append(names, fmt.Sprintf("%s%d", strings.Repeat("x", 200), i))
-	}
-	type member struct {
-		epoch int32
-		owns  []kmsg.ConsumerGroupHeartbeatRequestTopic
-	}
-	members := []*member{{}, {}}
-	beat := func(i int) error {
-		m := members[i]
-		req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
-		req.Group, req.MemberID, req.MemberEpoch, req.RebalanceTimeoutMillis = "large", fmt.Sprint("member", i), m.epoch, -1
-		if req.Topics = append([]kmsg.ConsumerGroupHeartbeatRequestTopic{}, m.owns...); m.epoch == 0 {
-			req.SubscribedTopicNames, req.RebalanceTimeoutMillis = names, 60_000
+	harness.Run(t, func(t *testing.T) {
+		c := harness.Start(t, harness.Options{Nodes: 3})
+		client := harness.Client(t, c.Brokers())
+		harness.CreateTopic(t, c.Brokers(), "t", 4, 3, nil)
+		names := []string{"t"}
+		for i := range 6000 { // 1.3 MB of names; the topics need not exist
+			names = append(names, fmt.Sprintf("%s%d", strings.Repeat("x", 200), i))
 		}
-		resp, err := req.RequestWith(t.Context(), client)
-		if err == nil {
-			err = kerr.ErrorForCode(resp.ErrorCode)
+		type member struct {
+			epoch int32
+			owns  []kmsg.ConsumerGroupHeartbeatRequestTopic
 		}
-		if err != nil {
-			return err
-		}
-		if m.epoch = resp.MemberEpoch; resp.Assignment != nil {
-			m.owns = nil
-			for _, t := range resp.Assignment.Topics {
-				m.owns = append(m.owns, kmsg.ConsumerGroupHeartbeatRequestTopic{TopicID: t.TopicID, Partitions: t.Partitions})
+		members := []*member{{}, {}}
+		beat := func(i int) error {
+			m := members[i]
+			req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
+			req.Group, req.MemberID, req.MemberEpoch, req.RebalanceTimeoutMillis = "large", fmt.Sprint("member", i), m.epoch, -1
+			if req.Topics = append([]kmsg.ConsumerGroupHeartbeatRequestTopic{}, m.owns...); m.epoch == 0 {
+				req.SubscribedTopicNames, req.RebalanceTimeoutMillis = names, 60_000
 			}
-		}
-		return nil
-	}
-	testtool.Eventually(t, time.Minute, func() error {
-		for i := range members {
-			if err := beat(i); err != nil {
-				return fmt.Errorf("member %d: %w", i, err)
+			resp, err := req.RequestWith(t.Context(), client)
+			if err == nil {
+				err = kerr.ErrorForCode(resp.ErrorCode)
 			}
-		}
-		for i, m := range members {
-			if len(m.owns) != 1 || len(m.owns[0].Partitions) != 2 {
-				return fmt.Errorf("member %d has %v", i, m.owns)
+			if err != nil {
+				return err
 			}
+			if m.epoch = resp.MemberEpoch; resp.Assignment != nil {
+				m.owns = nil
+				for _, t := range resp.Assignment.Topics {
+					m.owns = append(m.owns, kmsg.ConsumerGroupHeartbeatRequestTopic{TopicID: t.TopicID, Partitions: t.Partitions})
+				}
+			}
+			return nil
 		}
-		return nil
+		testtool.Eventually(t, time.Minute, func() error {
+			for i := range members {
+				if err := beat(i); err != nil {
+					return fmt.Errorf("member %d: %w", i, err)
+				}
+			}
+			for i, m := range members {
+				if len(m.owns) != 1 || len(m.owns[0].Partitions) != 2 {
+					return fmt.Errorf("member %d has %v", i, m.owns)
+				}
+			}
+			return nil
+		})
 	})
 }

@@ -1,5 +1,5 @@
 // Package groups tests classic, KIP-848, streams, share and ZooKeeper-based groups and their
-// offsets on clusters of broker processes.
+// offsets on clusters.
 //
 // An "old" consumer is the high-level consumer of Kafka 0.8 to 1.1, or a port of it. It registers
 // under /consumers/GROUP/ids and claims a partition by creating an owner znode. A gate is a

@@ -25,61 +25,60 @@ import (
 // A member is frozen for twice its session timeout and replaced. When it resumes, its commit with
 // the stale member ID and generation is rejected and changes no offset.
 func TestZombieCommit(t *testing.T) {
-	t.Parallel()
-	to := fixture.NewTarget(t)
-	admin := kadm.NewClient(harness.Client(t, to.Brokers))
 	for _, balancer := range []string{"range", "cooperative"} {
 		t.Run(balancer, func(t *testing.T) {
-			t.Parallel()
-			id := "zombie-" + balancer
-			harness.CreateTopic(t, to.Brokers, id, fixture.Partitions, to.Replicas, nil)
-			g := &consumers.Group{ID: id, Client: consumers.GoClient("franz-go "+balancer, "franz", false, func(o *member.Options) { o.Balancer, o.Zombie = balancer, true })}
-			fixture.Fill(t, to.Brokers, id, 0, fixture.PerPartition)
-			for _, who := range []string{"frozen", "other"} {
-				g.Members = append(g.Members, g.Start(t, to, id, id, who))
-			}
-			frozen, other := g.Members[0], g.Members[1]
-			until := func(check func() error) { t.Helper(); testtool.Eventually(t, fixture.StepTimeout, check) }
-			until(func() error { return g.CheckAssigned(nil, admin, 2) })
-			until(func() error { return g.CheckReceived(t, 0, fixture.PerPartition, g.Members...) })
-			until(func() error { return g.CheckCommitted(admin, fixture.PerPartition) })
-			if err := frozen.Signal(syscall.SIGSTOP); err != nil {
-				t.Fatal(err)
-			}
-			fixture.Fill(t, to.Brokers, id, fixture.PerPartition, 2*fixture.PerPartition)
-			time.Sleep(12 * time.Second) // the fault: twice the session timeout
-			until(func() error { return g.CheckAssigned(nil, admin, 1) })
-			until(func() error { return g.CheckReceived(t, fixture.PerPartition, 2*fixture.PerPartition, other) })
-			until(func() error { return g.CheckCommitted(admin, 2*fixture.PerPartition) })
-			if err := frozen.Signal(syscall.SIGCONT); err != nil {
-				t.Fatal(err)
-			}
-			var said []string
-			until(func() error {
-				said = nil
-				_, others := frozen.Received(t)
-				for _, line := range others {
-					if strings.Contains(line, `"zombie"`) {
-						said = append(said, line)
+			fixture.RunOnTarget(t, func(t *testing.T, to fixture.Target) {
+				admin := kadm.NewClient(harness.Client(t, to.Brokers))
+				id := "zombie-" + balancer
+				harness.CreateTopic(t, to.Brokers, id, fixture.Partitions, to.Replicas, nil)
+				g := &consumers.Group{ID: id, Client: consumers.GoClient("franz-go "+balancer, "franz", false, func(o *member.Options) { o.Balancer, o.Zombie = balancer, true })}
+				fixture.Fill(t, to.Brokers, id, 0, fixture.PerPartition)
+				for _, who := range []string{"frozen", "other"} {
+					g.Members = append(g.Members, g.Start(t, to, id, id, who))
+				}
+				frozen, other := g.Members[0], g.Members[1]
+				until := func(check func() error) { t.Helper(); testtool.Eventually(t, fixture.StepTimeout, check) }
+				until(func() error { return g.CheckAssigned(nil, admin, 2) })
+				until(func() error { return g.CheckReceived(t, 0, fixture.PerPartition, g.Members...) })
+				until(func() error { return g.CheckCommitted(admin, fixture.PerPartition) })
+				if err := frozen.Signal(syscall.SIGSTOP); err != nil {
+					t.Fatal(err)
+				}
+				fixture.Fill(t, to.Brokers, id, fixture.PerPartition, 2*fixture.PerPartition)
+				time.Sleep(12 * time.Second) // the fault: twice the session timeout
+				until(func() error { return g.CheckAssigned(nil, admin, 1) })
+				until(func() error { return g.CheckReceived(t, fixture.PerPartition, 2*fixture.PerPartition, other) })
+				until(func() error { return g.CheckCommitted(admin, 2*fixture.PerPartition) })
+				if err := frozen.Signal(syscall.SIGCONT); err != nil {
+					t.Fatal(err)
+				}
+				var said []string
+				until(func() error {
+					said = nil
+					_, others := frozen.Received(t)
+					for _, line := range others {
+						if strings.Contains(line, `"zombie"`) {
+							said = append(said, line)
+						}
+					}
+					if len(said) == 0 {
+						return errors.New("the resumed member has not committed yet")
+					}
+					return nil
+				})
+				for _, line := range said {
+					if !strings.Contains(line, `"22 `) && !strings.Contains(line, `"25 `) {
+						t.Errorf("the resumed member's commit returned %s, want ILLEGAL_GENERATION (22) or UNKNOWN_MEMBER_ID (25)", line)
 					}
 				}
-				if len(said) == 0 {
-					return errors.New("the resumed member has not committed yet")
+				if err := g.CheckCommitted(admin, 2*fixture.PerPartition); err != nil {
+					t.Errorf("after the resumed member's commit: %v", err)
 				}
-				return nil
+				until(func() error { return g.CheckAssigned(nil, admin, 2) })
+				fixture.Fill(t, to.Brokers, id, 2*fixture.PerPartition, 3*fixture.PerPartition)
+				until(func() error { return g.CheckReceived(t, 2*fixture.PerPartition, 3*fixture.PerPartition, g.Members...) })
+				t.Logf("%d commits refused: %s", len(said), said[0])
 			})
-			for _, line := range said {
-				if !strings.Contains(line, `"22 `) && !strings.Contains(line, `"25 `) {
-					t.Errorf("the resumed member's commit returned %s, want ILLEGAL_GENERATION (22) or UNKNOWN_MEMBER_ID (25)", line)
-				}
-			}
-			if err := g.CheckCommitted(admin, 2*fixture.PerPartition); err != nil {
-				t.Errorf("after the resumed member's commit: %v", err)
-			}
-			until(func() error { return g.CheckAssigned(nil, admin, 2) })
-			fixture.Fill(t, to.Brokers, id, 2*fixture.PerPartition, 3*fixture.PerPartition)
-			until(func() error { return g.CheckReceived(t, 2*fixture.PerPartition, 3*fixture.PerPartition, g.Members...) })
-			t.Logf("%d commits refused: %s", len(said), said[0])
 		})
 	}
 }
@@ -340,60 +339,4 @@ func TestOldMembersCutOff(t *testing.T) {
 	for _, o := range groups {
 		testtool.Eventually(t, fixture.StepTimeout, func() error { return o.check.CheckReceived(t, 0, fixture.PerPartition, o.procs["a"], o.procs["b"]) })
 	}
-}
-
-// TestSessionsOverKilledLeaders: the Raft leader is killed every five seconds while fifty clients
-// hold sessions and only read. No session ends.
-func TestSessionsOverKilledLeaders(t *testing.T) {
-	t.Parallel()
-	rounds := 3
-	if fixture.Long() {
-		rounds = 12
-	}
-	c := harness.Start(t, harness.Options{Nodes: 3})
-	addrs := fixture.ZKAddrs(c)
-	type client struct {
-		conn *zk.Conn
-		id   int64
-		path string
-	}
-	var clients []client
-	admin := fixture.DialZK(t, addrs...)
-	createNode(t, admin, "/live", nil, 0)
-	for i := range 50 {
-		conn := fixture.DialZK(t, addrs[i%3], addrs[(i+1)%3], addrs[(i+2)%3])
-		path := fmt.Sprintf("/live/%d", i)
-		createNode(t, conn, path, nil, zk.FlagEphemeral)
-		clients = append(clients, client{conn, conn.SessionID(), path})
-	}
-	for round := range rounds {
-		begun := time.Now()
-		killed := c.Node(harness.Controller(t, c.Brokers()))
-		killed.Kill()
-		for i, cl := range clients { // every second one reads, the others are idle
-			if i%2 == 0 {
-				_, _, err := cl.conn.Exists(cl.path)
-				if errors.Is(err, zk.ErrSessionExpired) {
-					t.Fatalf("round %d: session %x has expired", round, cl.id)
-				}
-			}
-		}
-		time.Sleep(time.Until(begun.Add(5 * time.Second))) // the pace of the faults
-		killed.Start()
-		c.AwaitServing()
-	}
-	testtool.Eventually(t, harness.StartLimit, func() error {
-		for _, cl := range clients {
-			_, stat, err := cl.conn.Exists(cl.path)
-			switch {
-			case errors.Is(err, zk.ErrConnectionClosed), errors.Is(err, zk.ErrNoServer):
-				return err
-			case err != nil || cl.conn.SessionID() != cl.id:
-				t.Fatalf("session %x became %x, %v", cl.id, cl.conn.SessionID(), err)
-			case stat == nil || stat.EphemeralOwner != cl.id:
-				t.Fatalf("session %x is alive, but lost its ephemeral znode: %+v", cl.id, stat)
-			}
-		}
-		return nil
-	})
 }

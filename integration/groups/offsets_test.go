@@ -133,21 +133,13 @@ func fetched(ctx context.Context, adm *kadm.Client) (map[string]int64, error) {
 	return out, nil
 }
 
-// __consumer_offsets matches the coordinator's state across a failover, and Kafka's formatters and
-// a Burrow-like reader can decode it. It appears under /brokers/topics and rejects writes.
-func TestOffsetsTopic(t *testing.T) {
-	t.Parallel()
-	testtool.Need(t, testtool.Java)
-	cluster := harness.Start(t, harness.Options{Nodes: 3})
+// fillOffsetsTopic commits offsets through both protocols, and keeps a member in the group "classic".
+func fillOffsetsTopic(t *testing.T, cluster *harness.Cluster) (*kadm.Client, *zk.Conn) {
 	harness.CreateTopic(t, cluster.Brokers(), "orders", 4, 3, nil)
 	adm := admin(t, cluster.Brokers())
 
 	commitAt(t, adm, "simple", "orders", map[int32]int64{0: 10, 1: 11}, "from the ledger")
-	conn, _, err := zk.Connect(strings.Split(cluster.ZooKeeper(), ","), 20*time.Second, zk.WithLogger(fixture.QuietLogger{}))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer conn.Close()
+	conn := fixture.DialZK(t, fixture.ZKAddrs(cluster)...)
 	for _, path := range []string{"/consumers/old", "/consumers/old/offsets", "/consumers/old/offsets/orders"} {
 		if _, err := conn.Create(path, nil, 0, zk.WorldACL(zk.PermAll)); err != nil {
 			t.Fatal(path, err)
@@ -169,62 +161,74 @@ func TestOffsetsTopic(t *testing.T) {
 		}
 		return err
 	})
-
-	reader := harness.Client(t, cluster.Brokers(), kgo.ConsumeTopics(offsetsTopic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
-	seen := &offsetsReader{offsets: map[string]int64{}, groups: map[string]kmsg.GroupMetadataValue{}}
-	coordinator := func() (map[string]int64, error) {
-		ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
-		defer cancel()
-		return fetched(ctx, adm)
-	}
-	seen.watch(t, reader, func() (map[string]int64, error) {
-		if g := seen.groups["classic"]; len(g.Members) != 1 || g.Members[0].ClientID != "app" || g.Protocol == nil || g.Generation < 1 {
-			return nil, fmt.Errorf("the classic group shows as %+v", g)
-		}
-		return coordinator()
-	})
-	if at := seen.offsets["old/orders/3"]; at != 33 {
-		t.Fatalf("the znode's offset shows as %d", at)
-	}
-
-	if _, err := conn.Sync("/"); err != nil { // its node may lag behind the one that created the topic
-		t.Fatal(err)
-	}
-	topics, _, err := conn.Children("/brokers/topics")
-	if err != nil || !slices.Contains(topics, offsetsTopic) {
-		t.Errorf("/brokers/topics has %v, %v", topics, err)
-	}
-	if ok, _, err := conn.Exists("/brokers/topics/" + offsetsTopic); !ok || err != nil {
-		t.Errorf("its znode: %v, %v", ok, err)
-	}
-	forged := &kgo.Record{Topic: offsetsTopic, Partition: 0, Key: []byte{0, 1}, Value: []byte("x")}
-	producer := harness.Client(t, cluster.Brokers(), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.RecordRetries(1))
-	if err := producer.ProduceSync(t.Context(), forged).FirstErr(); err == nil {
-		t.Error("a client could write it")
-	}
-
-	sameLag(t, cluster, adm, "simple")
-	t.Run("formatters", func(t *testing.T) { formatters(t, cluster) })
-
-	victim := cluster.Node(harness.Controller(t, cluster.Brokers()))
-	victim.Kill()
-	commitAt(t, adm, "simple", "orders", map[int32]int64{0: 20, 2: 22}, "")
-	seen.watch(t, reader, coordinator)
-	fixture.Retry(t, func(ctx context.Context) error {
-		_, err := adm.DeleteGroup(ctx, "simple")
-		if errors.Is(err, kerr.GroupIDNotFound) { // an earlier attempt succeeded
-			return nil
-		}
-		return err
-	})
-	seen.watch(t, reader, coordinator)
-	if _, ok := seen.offsets["simple/orders/0"]; ok {
-		t.Error("the deleted group is still there")
-	}
+	return adm, conn
 }
 
-// formatters checks that Kafka 4.4's message formatters decode the topic.
-func formatters(t *testing.T, cluster *harness.Cluster) {
+// __consumer_offsets matches the coordinator's state across a failover, and a Burrow-like reader can
+// decode it. It appears under /brokers/topics and rejects writes.
+func TestOffsetsTopic(t *testing.T) {
+	harness.Run(t, func(t *testing.T) {
+		cluster := harness.Start(t, harness.Options{Nodes: 3})
+		adm, conn := fillOffsetsTopic(t, cluster)
+		reader := harness.Client(t, cluster.Brokers(), kgo.ConsumeTopics(offsetsTopic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
+		seen := &offsetsReader{offsets: map[string]int64{}, groups: map[string]kmsg.GroupMetadataValue{}}
+		coordinator := func() (map[string]int64, error) {
+			ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
+			defer cancel()
+			return fetched(ctx, adm)
+		}
+		seen.watch(t, reader, func() (map[string]int64, error) {
+			if g := seen.groups["classic"]; len(g.Members) != 1 || g.Members[0].ClientID != "app" || g.Protocol == nil || g.Generation < 1 {
+				return nil, fmt.Errorf("the classic group shows as %+v", g)
+			}
+			return coordinator()
+		})
+		if at := seen.offsets["old/orders/3"]; at != 33 {
+			t.Fatalf("the znode's offset shows as %d", at)
+		}
+
+		if _, err := conn.Sync("/"); err != nil { // its node may lag behind the one that created the topic
+			t.Fatal(err)
+		}
+		topics, _, err := conn.Children("/brokers/topics")
+		if err != nil || !slices.Contains(topics, offsetsTopic) {
+			t.Errorf("/brokers/topics has %v, %v", topics, err)
+		}
+		if ok, _, err := conn.Exists("/brokers/topics/" + offsetsTopic); !ok || err != nil {
+			t.Errorf("its znode: %v, %v", ok, err)
+		}
+		forged := &kgo.Record{Topic: offsetsTopic, Partition: 0, Key: []byte{0, 1}, Value: []byte("x")}
+		producer := harness.Client(t, cluster.Brokers(), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.RecordRetries(1))
+		if err := producer.ProduceSync(t.Context(), forged).FirstErr(); err == nil {
+			t.Error("a client could write it")
+		}
+
+		sameLag(t, cluster, adm, "simple")
+
+		victim := cluster.Node(harness.Controller(t, cluster.Brokers()))
+		victim.Kill()
+		commitAt(t, adm, "simple", "orders", map[int32]int64{0: 20, 2: 22}, "")
+		seen.watch(t, reader, coordinator)
+		fixture.Retry(t, func(ctx context.Context) error {
+			_, err := adm.DeleteGroup(ctx, "simple")
+			if errors.Is(err, kerr.GroupIDNotFound) { // an earlier attempt succeeded
+				return nil
+			}
+			return err
+		})
+		seen.watch(t, reader, coordinator)
+		if _, ok := seen.offsets["simple/orders/0"]; ok {
+			t.Error("the deleted group is still there")
+		}
+	})
+}
+
+// Kafka 4.4's message formatters decode the topic.
+func TestOffsetsTopicFormatters(t *testing.T) {
+	t.Parallel()
+	testtool.Need(t, testtool.Java)
+	cluster := harness.Start(t, harness.Options{Nodes: 3})
+	fillOffsetsTopic(t, cluster)
 	for _, f := range []struct {
 		formatter string
 		want      []string
@@ -419,97 +423,98 @@ func TestOffsetsAreResetByEveryTool(t *testing.T) {
 // always lies between the last acknowledged and the last sent commit, and znodes finally agree with
 // OffsetFetch.
 func TestCommitsOverLostReplies(t *testing.T) {
-	t.Parallel()
-	cluster := harness.Start(t, harness.Options{Nodes: 3, Proxied: true})
-	harness.CreateTopic(t, cluster.Brokers(), "orders", 1, 3, nil)
-	commitAt(t, admin(t, cluster.Brokers()), "g", "orders", map[int32]int64{0: 0}, "")
+	harness.Run(t, func(t *testing.T) {
+		cluster := harness.Start(t, harness.Options{Nodes: 3, Proxied: true})
+		harness.CreateTopic(t, cluster.Brokers(), "orders", 1, 3, nil)
+		commitAt(t, admin(t, cluster.Brokers()), "g", "orders", map[int32]int64{0: 0}, "")
 
-	var sent, acked atomic.Int64
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	var wg sync.WaitGroup
-	wg.Go(func() {
-		adm := admin(t, cluster.Brokers())
-		for n := int64(1); ctx.Err() == nil; {
-			var os kadm.Offsets
-			os.AddOffset("orders", 0, n, -1)
-			sent.Store(n)
-			try, done := context.WithTimeout(ctx, 2*time.Second)
-			got, err := adm.CommitOffsets(try, "g", os)
-			done()
-			if err == nil && got.Error() == nil {
-				acked.Store(n)
-			} else { // a new client rediscovers the coordinator; the old connection stays open
-				adm = admin(t, cluster.Brokers())
+		var sent, acked atomic.Int64
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		var wg sync.WaitGroup
+		wg.Go(func() {
+			adm := admin(t, cluster.Brokers())
+			for n := int64(1); ctx.Err() == nil; {
+				var os kadm.Offsets
+				os.AddOffset("orders", 0, n, -1)
+				sent.Store(n)
+				try, done := context.WithTimeout(ctx, 2*time.Second)
+				got, err := adm.CommitOffsets(try, "g", os)
+				done()
+				if err == nil && got.Error() == nil {
+					acked.Store(n)
+				} else { // a new client rediscovers the coordinator; the old connection stays open
+					adm = admin(t, cluster.Brokers())
+				}
+				n++ // like a consumer, commit a later offset instead of retrying
+				select {
+				case <-ctx.Done():
+				case <-time.After(100 * time.Millisecond):
+				}
 			}
-			n++ // like a consumer, commit a later offset instead of retrying
-			select {
-			case <-ctx.Done():
-			case <-time.After(100 * time.Millisecond):
+		})
+		look := func() {
+			t.Helper()
+			var at, least int64
+			fixture.Retry(t, func(ctx context.Context) error {
+				least = acked.Load()
+				try, done := context.WithTimeout(ctx, 5*time.Second)
+				defer done()
+				got, err := admin(t, cluster.Brokers()).FetchOffsets(try, "g")
+				if err != nil {
+					return err
+				}
+				o, _ := got.Lookup("orders", 0)
+				at = o.At
+				return nil
+			})
+			if most := sent.Load(); at < least || at > most {
+				t.Fatalf("fetched offset %d, want between %d (last acknowledged) and %d (last sent)", at, least, most)
 			}
 		}
-	})
-	look := func() {
-		t.Helper()
-		var at, least int64
-		fixture.Retry(t, func(ctx context.Context) error {
-			least = acked.Load()
-			try, done := context.WithTimeout(ctx, 5*time.Second)
-			defer done()
-			got, err := admin(t, cluster.Brokers()).FetchOffsets(try, "g")
+		rounds := 2
+		if fixture.Long() {
+			rounds = 10
+		}
+		for round := range rounds {
+			before := acked.Load()
+			fixture.Retry(t, func(context.Context) error { // some are acknowledged between the faults
+				if look(); acked.Load() < before+3 {
+					return fmt.Errorf("round %d: acknowledged %d, wanted %d", round, acked.Load(), before+3)
+				}
+				return nil
+			})
+			lead := cluster.Node(harness.Controller(t, cluster.Brokers()))
+			cluster.Links.Cut(lead.Name, "client") // requests arrive, replies do not
+			time.Sleep(300 * time.Millisecond)     // let a commit or two lose their responses
+			lead.Kill()
+			cluster.Links.Reset(lead.Name, "client")
+			cluster.Links.Heal()
+			look()
+			lead.Start()
+			cluster.AwaitServing()
+		}
+		cancel()
+		wg.Wait()
+		look()
+		fixture.Retry(t, func(ctx context.Context) error { // the last commit may still be in flight
+			got, err := admin(t, cluster.Brokers()).FetchOffsets(ctx, "g")
 			if err != nil {
 				return err
 			}
 			o, _ := got.Lookup("orders", 0)
-			at = o.At
-			return nil
-		})
-		if most := sent.Load(); at < least || at > most {
-			t.Fatalf("fetched offset %d, want between %d (last acknowledged) and %d (last sent)", at, least, most)
-		}
-	}
-	rounds := 2
-	if fixture.Long() {
-		rounds = 10
-	}
-	for round := range rounds {
-		before := acked.Load()
-		fixture.Retry(t, func(context.Context) error { // some are acknowledged between the faults
-			if look(); acked.Load() < before+3 {
-				return fmt.Errorf("round %d: acknowledged %d, wanted %d", round, acked.Load(), before+3)
+			for _, n := range cluster.Nodes {
+				conn, _, err := zk.Connect([]string{n.ZooKeeper}, 20*time.Second, zk.WithDialer(harness.DialTimeout), zk.WithLogger(fixture.QuietLogger{}))
+				if err != nil {
+					return err
+				}
+				data, _, err := conn.Get("/consumers/g/offsets/orders/0")
+				conn.Close()
+				if err != nil || string(data) != strconv.FormatInt(o.At, 10) {
+					return fmt.Errorf("node %d says %q (%w), OffsetFetch %d", n.ID, data, err, o.At)
+				}
 			}
 			return nil
 		})
-		lead := cluster.Node(harness.Controller(t, cluster.Brokers()))
-		cluster.Net.Cut(lead.Name, "client") // requests arrive, replies do not
-		time.Sleep(300 * time.Millisecond)   // let a commit or two lose their responses; not needed to pass
-		lead.Kill()
-		cluster.Net.Reset(lead.Name, "client")
-		cluster.Net.Heal()
-		look()
-		lead.Start()
-		cluster.AwaitServing()
-	}
-	cancel()
-	wg.Wait()
-	look()
-	fixture.Retry(t, func(ctx context.Context) error { // the last commit may still be in flight
-		got, err := admin(t, cluster.Brokers()).FetchOffsets(ctx, "g")
-		if err != nil {
-			return err
-		}
-		o, _ := got.Lookup("orders", 0)
-		for _, n := range cluster.Nodes {
-			conn, _, err := zk.Connect([]string{n.ZooKeeper}, 20*time.Second, zk.WithLogger(fixture.QuietLogger{}))
-			if err != nil {
-				return err
-			}
-			data, _, err := conn.Get("/consumers/g/offsets/orders/0")
-			conn.Close()
-			if err != nil || string(data) != strconv.FormatInt(o.At, 10) {
-				return fmt.Errorf("node %d says %q (%w), OffsetFetch %d", n.ID, data, err, o.At)
-			}
-		}
-		return nil
 	})
 }

@@ -154,7 +154,7 @@ func (m *classic) start() *classic {
 			default:
 				m.does("heartbeat")
 				m.heartbeat()
-				time.Sleep(20 * time.Millisecond)
+				time.Sleep(scenarioHeartbeat)
 			}
 		}
 	})
@@ -483,7 +483,7 @@ func (m *consumer) start() *consumer {
 		for m.pass(m.s, "beat") && !m.over() {
 			m.does("beat")
 			m.beat()
-			time.Sleep(20 * time.Millisecond)
+			time.Sleep(scenarioHeartbeat)
 		}
 	})
 	return m

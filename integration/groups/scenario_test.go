@@ -31,8 +31,9 @@ import (
 const (
 	scenarioTopic      = "steps"
 	scenarioPartitions = 4
-	scenarioSession    = time.Minute // long enough that Kafka-protocol members never expire on a slow machine
+	scenarioSession    = time.Minute // long enough that Kafka-protocol members never expire
 	scenarioTimeout    = 2 * time.Minute
+	scenarioHeartbeat  = 200 * time.Millisecond
 )
 
 // faultRun tracks the coordinator and the scenarios across one fault.
@@ -43,6 +44,7 @@ type faultRun struct {
 	scenarios []*scenario
 	injected  chan struct{} // closed when the fault begins
 	elected   chan struct{} // closed when a living node names another coordinator
+	holdsLast bool          // the failover is so short that no held request may reach holdLimit
 
 	mu     sync.Mutex
 	asked  []*harness.Node // nodes polled with FindCoordinator; excludes the victim
@@ -55,7 +57,6 @@ type faultRun struct {
 	conns  map[net.Conn]string
 	stop   chan struct{}
 	wg     sync.WaitGroup
-	slow   time.Duration // total scheduling delay of this process since the election
 }
 
 func newFaultRun(t *testing.T, c *harness.Cluster, topic [16]byte) *faultRun {
@@ -63,7 +64,6 @@ func newFaultRun(t *testing.T, c *harness.Cluster, topic [16]byte) *faultRun {
 		asked: c.Nodes, conns: map[net.Conn]string{}}
 	st.now = c.Node(harness.Controller(t, c.Brokers()))
 	st.wg.Go(st.trackCoordinator)
-	st.wg.Go(st.measureSchedulingDelay)
 	return st
 }
 
@@ -79,7 +79,7 @@ func (st *faultRun) trackCoordinator() {
 		select {
 		case <-st.stop:
 			return
-		case <-time.After(5 * time.Millisecond):
+		case <-time.After(20 * time.Millisecond):
 		}
 		st.mu.Lock()
 		n := st.asked[turn%len(st.asked)]
@@ -126,33 +126,6 @@ func (st *faultRun) setCoordinator(n *harness.Node) {
 			}
 		}
 	}
-}
-
-// measureSchedulingDelay sums how late this process wakes after the election, as an estimate of
-// machine load.
-func (st *faultRun) measureSchedulingDelay() {
-	select {
-	case <-st.elected:
-	case <-st.stop:
-		return
-	}
-	for {
-		begun := time.Now()
-		select {
-		case <-st.stop:
-			return
-		case <-time.After(20 * time.Millisecond):
-		}
-		st.mu.Lock()
-		st.slow += max(time.Since(begun)-40*time.Millisecond, 0)
-		st.mu.Unlock()
-	}
-}
-
-func (st *faultRun) lateness() time.Duration {
-	st.mu.Lock()
-	defer st.mu.Unlock()
-	return st.slow
 }
 
 func (st *faultRun) coordinator() (*harness.Node, <-chan struct{}) {
@@ -285,7 +258,7 @@ func (s *scenario) until(what string, check func() error) {
 		select {
 		case <-s.quit:
 			runtime.Goexit()
-		case <-time.After(10 * time.Millisecond):
+		case <-time.After(50 * time.Millisecond):
 		}
 	}
 }
@@ -475,7 +448,7 @@ func (p *coordinatorConn) ask(req kmsg.Request) kmsg.Response {
 		select {
 		case <-p.s.quit:
 			runtime.Goexit()
-		case <-time.After(10 * time.Millisecond):
+		case <-time.After(50 * time.Millisecond):
 		}
 		if time.Now().After(deadline) {
 			p.s.fatal("no answer to %s within %v: %v, %v", kmsg.NameForKey(req.Key()), scenarioTimeout, resp, err)

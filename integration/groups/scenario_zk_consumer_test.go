@@ -47,7 +47,7 @@ func (m *oldConsumer) block() {
 func (m *oldConsumer) pastHoldLimit() bool {
 	m.state.Lock()
 	defer m.state.Unlock()
-	return !m.blocked.IsZero() && time.Since(m.blocked) >= holdLimit
+	return !m.s.holdsLast && !m.blocked.IsZero() && time.Since(m.blocked) >= holdLimit
 }
 
 func (s *scenario) oldConsumer(name string, atCoordinator bool) *oldConsumer {

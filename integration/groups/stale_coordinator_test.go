@@ -19,10 +19,11 @@ import (
 // the previous offset. Apache Kafka does, which is why `barnabas verify` reports offset ordering
 // faults when Kafka brokers freeze.
 func TestThawedCoordinatorReturnsNoStaleOffset(t *testing.T) {
-	t.Parallel()
-	if old := staleOffsetsAfterResume(t, harness.Start(t, harness.Options{Nodes: 3})); old > 0 {
-		t.Errorf("%d responses had the stale offset", old)
-	}
+	harness.Run(t, func(t *testing.T) {
+		if old := staleOffsetsAfterResume(t, harness.Start(t, harness.Options{Nodes: 3})); old > 0 {
+			t.Errorf("%d responses had the stale offset", old)
+		}
+	})
 	if fixture.Long() {
 		old := staleOffsetsAfterResume(t, harness.Start(t, harness.Options{Nodes: 3, Kafka44: true}))
 		t.Logf("%d of Apache Kafka's responses had the stale offset", old)
