@@ -28,7 +28,7 @@ import (
 
 // Malformed requests get a protocol error or a closed connection. New clients are served, and a
 // concurrent producer loses no acknowledged record.
-func TestBadInput(t *testing.T) {
+func TestBadRequests(t *testing.T) {
 	fixture.RunOnTarget(t, func(t *testing.T, to fixture.Target) { sendBadInput(t, to, func(string) {}) })
 }
 
