@@ -4,17 +4,18 @@ import (
 	"bytes"
 	"encoding/binary"
 	"hash/crc32"
-	"os"
 	"path/filepath"
 	"testing"
+
+	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
 // AlterRecord changes one byte of the first uncompressed record with the given text in a replica's
 // first segment. It corrects the batch's CRC, so only a comparison can notice.
-func AlterRecord(t testing.TB, replicaDir, text string) {
+func AlterRecord(t testing.TB, fsys vfs.FS, replicaDir, text string) {
 	t.Helper()
 	file := filepath.Join(replicaDir, "00000000000000000000.log")
-	data, err := os.ReadFile(file)
+	data, err := vfs.ReadFile(fsys, file)
 	at := bytes.Index(data, []byte(text))
 	if at < 0 {
 		t.Fatalf("%s lacks %q: %v", file, text, err)
@@ -25,7 +26,7 @@ func AlterRecord(t testing.TB, replicaDir, text string) {
 		start, end = end, end+12+int(binary.BigEndian.Uint32(data[end+8:]))
 	}
 	binary.BigEndian.PutUint32(data[start+17:], crc32.Checksum(data[start+21:end], crc32.MakeTable(crc32.Castagnoli)))
-	if err := os.WriteFile(file, data, 0o600); err != nil {
+	if err := vfs.WriteTail(fsys, file, 0, data); err != nil {
 		t.Fatal(err)
 	}
 }

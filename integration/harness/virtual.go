@@ -15,6 +15,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/integration/internal/virtual"
 	"github.com/barnabas-mq/barnabas/internal/faultinject"
+	"github.com/barnabas-mq/barnabas/internal/machine"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/node/configload"
@@ -181,4 +182,20 @@ func copyOut(from vfs.FS, name, to string) error {
 		err = copyOut(from, filepath.Join(name, children[i]), filepath.Join(to, children[i]))
 	}
 	return err
+}
+
+// Listen opens a free port on the node's host as another program would, until the test ends.
+func (n *Node) Listen() net.Listener {
+	n.t.Helper()
+	network := machine.TCP()
+	if m := n.Machine(); m != nil {
+		network = m.Host.Start()
+	}
+	host, _, _ := strings.Cut(n.Kafka, ":")
+	l, err := network.Listen(host + ":0")
+	if err != nil {
+		n.t.Fatal(err)
+	}
+	n.t.Cleanup(func() { l.Close() })
+	return l
 }
