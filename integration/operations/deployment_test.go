@@ -22,17 +22,18 @@ import (
 
 // Two followers that reach only the controller are in sync, but could not replace it.
 func TestInSyncProbeNeedsEveryLivePeer(t *testing.T) {
-	t.Parallel()
-	c := harness.Start(t, harness.Options{Nodes: 3, Proxied: true})
-	restarted := c.Node(harness.Controller(t, c.Brokers())%3 + 1)
-	peer := c.Node(restarted.ID%3 + 1)
-	fixture.AwaitStatus(t, restarted, "/readyz?insync", 200)
-	c.Net.Cut(peer.Name, restarted.Name)
-	fixture.AwaitStatus(t, restarted, "/readyz?insync", 503)
-	awaitFailure(t, "broker "+peer.Name+" has not confirmed", "cluster", "health", "--insync", "-a", restarted.Admin)
-	fixture.AwaitStatus(t, restarted, "/readyz", 200)
-	peer.Kill() // a node that is down must not keep the others from starting
-	fixture.AwaitStatus(t, restarted, "/readyz?insync", 200)
+	harness.Run(t, func(t *testing.T) {
+		c := harness.Start(t, harness.Options{Nodes: 3, Proxied: true})
+		restarted := c.Node(harness.Controller(t, c.Brokers())%3 + 1)
+		peer := c.Node(restarted.ID%3 + 1)
+		fixture.AwaitStatus(t, restarted, "/readyz?insync", 200)
+		c.Links.Cut(peer.Name, restarted.Name)
+		fixture.AwaitStatus(t, restarted, "/readyz?insync", 503)
+		awaitFailure(t, "broker "+peer.Name+" has not confirmed", "cluster", "health", "--insync", "-a", restarted.Admin)
+		fixture.AwaitStatus(t, restarted, "/readyz", 200)
+		peer.Kill() // a node that is down must not keep the others from starting
+		fixture.AwaitStatus(t, restarted, "/readyz?insync", 200)
+	})
 }
 
 func TestBrokerSurvivesSIGHUP(t *testing.T) {
@@ -90,64 +91,67 @@ func asAdmin(t *testing.T, n *harness.Node, password string, args ...string) []s
 }
 
 func TestInitialUserIsCreatedOnce(t *testing.T) {
-	t.Parallel()
-	dir := t.TempDir()
-	c := startSecured(t, "SASL_PLAINTEXT", harness.Options{Nodes: 3, Properties: map[string]string{
-		"sasl.enabled.mechanisms": "SCRAM-SHA-512", "barnabas.initial.user": "admin", "barnabas.initial.user.password.file": writeSecret(t, dir, "password", ""),
-	}})
-	n := c.Node(1)
-	fixture.AwaitLog(t, n, "has no password")
-	fixture.AwaitStatus(t, n, "/readyz", 503)
-	writeSecret(t, dir, "password", "first\r\n")
-	for _, n := range c.Nodes {
+	harness.Run(t, func(t *testing.T) {
+		dir := t.TempDir()
+		c := startSecured(t, "SASL_PLAINTEXT", harness.Options{Nodes: 3, Properties: map[string]string{
+			"sasl.enabled.mechanisms": "SCRAM-SHA-512", "barnabas.initial.user": "admin", "barnabas.initial.user.password.file": writeSecret(t, dir, "password", ""),
+		}})
+		n := c.Node(1)
+		fixture.AwaitLog(t, n, "has no password")
+		fixture.AwaitStatus(t, n, "/readyz", 503)
+		writeSecret(t, dir, "password", "first\r\n")
+		for _, n := range c.Nodes {
+			fixture.AwaitStatus(t, n, "/readyz", 200)
+		}
+		runOnce(t, "second\n", asAdmin(t, n, "first", "user", "set", "admin")...)
+		n.Stop()
+		n.Start()
 		fixture.AwaitStatus(t, n, "/readyz", 200)
-	}
-	runOnce(t, "second\n", asAdmin(t, n, "first", "user", "set", "admin")...)
-	n.Stop()
-	n.Start()
-	fixture.AwaitStatus(t, n, "/readyz", 200)
-	runOnce(t, "", asAdmin(t, n, "second", "topic", "list")...)
+		runOnce(t, "", asAdmin(t, n, "second", "topic", "list")...)
+	})
 }
 
 func TestInitAddsAUserOnlyIfNobodyCanAuthenticate(t *testing.T) {
-	t.Parallel()
-	n := startSecured(t, "SASL_PLAINTEXT", harness.Options{Properties: map[string]string{
-		"sasl.enabled.mechanisms": "SCRAM-SHA-512,PLAIN", "listener.name.sasl_plaintext.plain.sasl.jaas.config": `PlainLoginModule required user_bob="b";`,
-	}}).Node(1)
-	initialize := []string{"cluster", "init", "--user", "admin", "-a", n.Admin}
-	refused := func() {
-		t.Helper()
-		out, _ := fixture.RunCLI(t, "other\n", initialize...)
-		fixture.WantContains(t, out, "belongs to a cluster already")
-	}
-	fixture.AwaitStatus(t, n, "/readyz", 200)
-	refused()
-	n.Stop()
-	n.Configure(map[string]string{"sasl.enabled.mechanisms": "SCRAM-SHA-512"})
-	n.Start()
-	fixture.AwaitStatus(t, n, "/readyz", 200)
-	fixture.AwaitStatus(t, n, "/healthz", 503)
-	runOnce(t, "first\n", initialize...)
-	refused()
-	runOnce(t, "", asAdmin(t, n, "first", "topic", "list")...)
+	harness.Run(t, func(t *testing.T) {
+		n := startSecured(t, "SASL_PLAINTEXT", harness.Options{Properties: map[string]string{
+			"sasl.enabled.mechanisms": "SCRAM-SHA-512,PLAIN", "listener.name.sasl_plaintext.plain.sasl.jaas.config": `PlainLoginModule required user_bob="b";`,
+		}}).Node(1)
+		initialize := []string{"cluster", "init", "--user", "admin", "-a", n.Admin}
+		refused := func() {
+			t.Helper()
+			out, _ := fixture.RunCLI(t, "other\n", initialize...)
+			fixture.WantContains(t, out, "belongs to a cluster already")
+		}
+		fixture.AwaitStatus(t, n, "/readyz", 200)
+		refused()
+		n.Stop()
+		n.Configure(map[string]string{"sasl.enabled.mechanisms": "SCRAM-SHA-512"})
+		n.Start()
+		fixture.AwaitStatus(t, n, "/readyz", 200)
+		fixture.AwaitStatus(t, n, "/healthz", 503)
+		runOnce(t, "first\n", initialize...)
+		refused()
+		runOnce(t, "", asAdmin(t, n, "first", "topic", "list")...)
+	})
 }
 
 // Nodes that share a configured cluster ID and all wait to join can still be initialized.
 func TestInitAmongEmptyNodesWithAClusterID(t *testing.T) {
-	t.Parallel()
-	c := harness.Prepare(t, harness.Options{Nodes: 3})
-	var seeds []string
-	for voter := range strings.SplitSeq(c.Node(1).Property("barnabas.voters"), ",") {
-		_, addr, _ := strings.Cut(voter, "@")
-		seeds = append(seeds, addr)
-	}
-	for _, n := range c.Nodes {
-		n.Configure(map[string]string{"barnabas.voters": "", "barnabas.directory.id": "", "barnabas.join": strings.Join(seeds, ","), "barnabas.cluster.secret": strings.Repeat("s", 32)})
-		n.Start()
-	}
-	fixture.AwaitLog(t, c.Node(1), "belongs to no cluster yet")
-	fixture.AwaitCLI(t, "initialized", "cluster", "init", "-a", c.Node(1).Admin)
-	c.AwaitServing()
+	harness.Run(t, func(t *testing.T) {
+		c := harness.Prepare(t, harness.Options{Nodes: 3})
+		var seeds []string
+		for voter := range strings.SplitSeq(c.Node(1).Property("barnabas.voters"), ",") {
+			_, addr, _ := strings.Cut(voter, "@")
+			seeds = append(seeds, addr)
+		}
+		for _, n := range c.Nodes {
+			n.Configure(map[string]string{"barnabas.voters": "", "barnabas.directory.id": "", "barnabas.join": strings.Join(seeds, ","), "barnabas.cluster.secret": strings.Repeat("s", 32)})
+			n.Start()
+		}
+		fixture.AwaitLog(t, c.Node(1), "belongs to no cluster yet")
+		fixture.AwaitCLI(t, "initialized", "cluster", "init", "-a", c.Node(1).Admin)
+		c.AwaitServing()
+	})
 }
 
 func selfSigned(t *testing.T) (certificate, key string) {
@@ -162,34 +166,39 @@ func selfSigned(t *testing.T) (certificate, key string) {
 }
 
 func TestSeparateKeyAndCertificateFilesAreReloaded(t *testing.T) {
-	t.Parallel()
-	dir := t.TempDir()
-	original, key := selfSigned(t)
-	writeSecret(t, dir, "tls.crt", original)
-	writeSecret(t, dir, "tls.key", key)
-	n := startSecured(t, "SSL", harness.Options{Properties: map[string]string{
-		"config.providers": "dir", "config.providers.dir.class": "org.apache.kafka.common.config.provider.DirectoryConfigProvider",
-		"ssl.keystore.key": "${dir:" + dir + ":tls.key}", "ssl.keystore.certificate.chain": "${dir:" + dir + ":tls.crt}",
-	}}).Node(1)
-	awaitServed := func(certificate string) {
-		t.Helper()
-		roots := x509.NewCertPool()
-		roots.AppendCertsFromPEM([]byte(certificate))
-		for _, addr := range []string{n.Kafka, n.ZooKeeper, n.Admin} {
-			testtool.Eventually(t, harness.StartLimit, func() error {
-				conn, err := tls.Dial("tcp", addr, &tls.Config{RootCAs: roots, ServerName: "broker"})
-				if err != nil {
-					return fmt.Errorf("%s: %w", addr, err)
-				}
-				return conn.Close()
-			})
+	harness.Run(t, func(t *testing.T) {
+		dir := t.TempDir()
+		original, key := selfSigned(t)
+		writeSecret(t, dir, "tls.crt", original)
+		writeSecret(t, dir, "tls.key", key)
+		n := startSecured(t, "SSL", harness.Options{Properties: map[string]string{
+			"config.providers": "dir", "config.providers.dir.class": "org.apache.kafka.common.config.provider.DirectoryConfigProvider",
+			"ssl.keystore.key": "${dir:" + dir + ":tls.key}", "ssl.keystore.certificate.chain": "${dir:" + dir + ":tls.crt}",
+		}}).Node(1)
+		awaitServed := func(certificate string) {
+			t.Helper()
+			roots := x509.NewCertPool()
+			roots.AppendCertsFromPEM([]byte(certificate))
+			for _, addr := range []string{n.Kafka, n.ZooKeeper, n.Admin} {
+				testtool.Eventually(t, harness.StartLimit, func() error {
+					conn, err := harness.Dial(t.Context(), "tcp", addr)
+					if err != nil {
+						return err
+					}
+					defer conn.Close()
+					if err := tls.Client(conn, &tls.Config{RootCAs: roots, ServerName: "broker"}).Handshake(); err != nil {
+						return fmt.Errorf("%s: %w", addr, err)
+					}
+					return nil
+				})
+			}
 		}
-	}
-	awaitServed(original)
-	renewed, key := selfSigned(t)
-	writeSecret(t, dir, "tls.crt", renewed) // it does not match the key yet
-	fixture.AwaitCLI(t, "cannot reload", "cluster", "doctor", "-a", n.Admin)
-	awaitServed(original)
-	writeSecret(t, dir, "tls.key", key)
-	awaitServed(renewed)
+		awaitServed(original)
+		renewed, key := selfSigned(t)
+		writeSecret(t, dir, "tls.crt", renewed) // it does not match the key yet
+		fixture.AwaitCLI(t, "cannot reload", "cluster", "doctor", "-a", n.Admin)
+		awaitServed(original)
+		writeSecret(t, dir, "tls.key", key)
+		awaitServed(renewed)
+	})
 }

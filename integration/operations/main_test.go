@@ -1,4 +1,4 @@
-// Package operations tests operator procedures on broker processes: bootstrap, membership changes,
+// Package operations tests operator procedures on whole clusters: bootstrap, membership changes,
 // reassignment, monitoring, backup, quorum recovery, upgrade and rollback.
 package operations
 

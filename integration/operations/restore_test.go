@@ -48,27 +48,28 @@ func (o operator) await(line, want string) {
 }
 
 func TestTopicUndelete(t *testing.T) {
-	t.Parallel()
-	c := harness.Start(t, harness.Options{Properties: map[string]string{"log.segment.delete.delay.ms": "3600000"}})
-	o := operator{t, c.Node(1)}
-	o.run("", "topic create orders -p 1 --config retention.ms=987654321", "created")
-	o.run("first\nsecond\n", "produce -t orders", "")
-	o.run("", "consume -t orders -g g --from-beginning -n 1", "first")
-	o.run("", "topic delete orders", "deleted")
-	o.run("", "topic create orders -p 2", "created")
-	o.n.Kill()
-	o.n.Start()
-	c.AwaitServing()
-	o.await("topic undelete", "orders")
-	o.refused("topic undelete other", "delete delay")
-	o.refused("topic undelete orders", "--replace")
-	o.refused("topic undelete orders --dry-run", "--replace")
-	o.run("", "topic undelete orders --replace --dry-run", "would undelete orders with 1 partition and 1 group offset, deleting the topic")
-	o.run("", "topic undelete orders --replace", "1 partition and 1 group offset")
-	o.run("", "topic describe orders", "987654321")
-	o.run("", "consume -t orders -g g --from-beginning -n 1", "second")
-	o.run("", "topic delete orders", "deleted")
-	o.refused("topic undelete orders", "--id")
+	harness.Run(t, func(t *testing.T) {
+		c := harness.Start(t, harness.Options{Properties: map[string]string{"log.segment.delete.delay.ms": "3600000"}})
+		o := operator{t, c.Node(1)}
+		o.run("", "topic create orders -p 1 --config retention.ms=987654321", "created")
+		o.run("first\nsecond\n", "produce -t orders", "")
+		o.run("", "consume -t orders -g g --from-beginning -n 1", "first")
+		o.run("", "topic delete orders", "deleted")
+		o.run("", "topic create orders -p 2", "created")
+		o.n.Kill()
+		o.n.Start()
+		c.AwaitServing()
+		o.await("topic undelete", "orders")
+		o.refused("topic undelete other", "delete delay")
+		o.refused("topic undelete orders", "--replace")
+		o.refused("topic undelete orders --dry-run", "--replace")
+		o.run("", "topic undelete orders --replace --dry-run", "would undelete orders with 1 partition and 1 group offset, deleting the topic")
+		o.run("", "topic undelete orders --replace", "1 partition and 1 group offset")
+		o.run("", "topic describe orders", "987654321")
+		o.run("", "consume -t orders -g g --from-beginning -n 1", "second")
+		o.run("", "topic delete orders", "deleted")
+		o.refused("topic undelete orders", "--id")
+	})
 }
 
 func TestRestoreLowersOffsetsAndPausesRetention(t *testing.T) {

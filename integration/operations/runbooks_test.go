@@ -8,7 +8,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/integration/harness"
 	"github.com/barnabas-mq/barnabas/integration/internal/fixture"
-	"github.com/barnabas-mq/barnabas/internal/testtool"
+	"github.com/barnabas-mq/barnabas/integration/internal/virtual"
 )
 
 // These tests follow the runbooks as in a container, where barnabas is the only program.
@@ -16,14 +16,19 @@ import (
 // runOnce returns the standard output of a command that must succeed at the first attempt.
 func runOnce(t *testing.T, stdin string, args ...string) string {
 	t.Helper()
-	var stderr strings.Builder
-	cmd := exec.CommandContext(t.Context(), harness.Binary(t, false), args...)
-	cmd.Dir, cmd.Stdin, cmd.Stderr = t.TempDir(), strings.NewReader(stdin), &stderr
-	out, err := cmd.Output()
+	var stdout, stderr strings.Builder
+	var err error
+	if virtual.Of(t) != nil {
+		err = harness.CLIStreams(t.Context(), stdin, &stdout, &stderr, args...)
+	} else {
+		cmd := exec.CommandContext(t.Context(), harness.Binary(t, false), args...)
+		cmd.Dir, cmd.Stdin, cmd.Stdout, cmd.Stderr = t.TempDir(), strings.NewReader(stdin), &stdout, &stderr
+		err = cmd.Run()
+	}
 	if err != nil {
 		t.Fatalf("barnabas %q: %v\n%s", args, err, stderr.String())
 	}
-	return string(out)
+	return stdout.String()
 }
 
 func lastWord(text string) string { return strings.TrimSpace(text[strings.LastIndex(text, " ")+1:]) }
@@ -75,19 +80,20 @@ func TestRestoreThroughPipesInMaintenanceMode(t *testing.T) {
 }
 
 func TestCancelledReassignmentIsNotASuccess(t *testing.T) {
-	t.Parallel()
-	c := harness.Start(t, harness.Options{Nodes: 3})
-	broker, source := c.Node(1).Kafka, c.Node(3)
-	harness.CreateTopic(t, c.Brokers(), "t", 1, 1, nil)
-	runOnce(t, "", "topic", "reassign", "t", "--brokers", "3", "--yes", "-b", broker)
-	source.Stop()
-	awaitFailure(t, "no leader", "cluster", "status", "-b", broker)
-	waiting := testtool.Start(t, "reassign", exec.Command(harness.Binary(t, false), "topic", "reassign", "t", "--brokers", "2", "--yes", "-b", broker))
-	fixture.AwaitCLI(t, "cancelled the reassignment of t-0", "topic", "reassign", "t", "--cancel", "--yes", "-b", broker)
-	source.Start()
-	if err := waiting.WaitFor(harness.StartLimit); err == nil || !strings.Contains(waiting.Tail(5), "was cancelled") {
-		t.Errorf("the cancelled command ended with %v:\n%s", err, waiting.Tail(5))
-	}
+	harness.Run(t, func(t *testing.T) {
+		c := harness.Start(t, harness.Options{Nodes: 3})
+		broker, source := c.Node(1).Kafka, c.Node(3)
+		harness.CreateTopic(t, c.Brokers(), "t", 1, 1, nil)
+		runOnce(t, "", "topic", "reassign", "t", "--brokers", "3", "--yes", "-b", broker)
+		source.Stop()
+		awaitFailure(t, "no leader", "cluster", "status", "-b", broker)
+		waiting := harness.StartCLI(t, "", "topic", "reassign", "t", "--brokers", "2", "--yes", "-b", broker)
+		fixture.AwaitCLI(t, "cancelled the reassignment of t-0", "topic", "reassign", "t", "--cancel", "--yes", "-b", broker)
+		source.Start()
+		if err := waiting.Wait(); err == nil || !strings.Contains(waiting.Output(), "was cancelled") {
+			t.Errorf("the cancelled command ended with %v:\n%s", err, waiting.Output())
+		}
+	})
 }
 
 func TestRemediesForSingleReplicas(t *testing.T) {

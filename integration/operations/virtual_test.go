@@ -85,9 +85,8 @@ func TestLogDirsAndVotesSurvivePowerCuts(t *testing.T) {
 		h.Fail(t, final, check.NoLoss(h.Acks(), final))
 		for _, n := range c.Nodes {
 			for _, dir := range n.LogDirs() {
-				names, err := n.FS().ReadDir(filepath.Join(dir, "partitions"))
-				if got := strings.Count(" "+strings.Join(names, " "), " t-"); err != nil || got != 2 {
-					t.Errorf("%s holds %q, %v; want two of the four replicas", dir, names, err)
+				if got := countReplicas(t, n, dir, "t"); got != 2 {
+					t.Errorf("%s holds %d of the four replicas, want 2", dir, got)
 				}
 				if real, _ := os.ReadDir(dir); len(real) > 0 { // it need not exist
 					t.Errorf("node %d wrote %v to the real %s", n.ID, real, dir)

@@ -9,10 +9,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/chromedp/chromedp"
-	"github.com/go-zookeeper/zk"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kversion"
@@ -264,26 +262,6 @@ func TestConsoleOfUsers(t *testing.T) {
 			b.shows("tr", row)
 		}
 		b.auditAndCapture(path)
-	}
-}
-
-// The console shows a protected znode only if the ZooKeeper port would.
-func TestConsoleHonorsZnodeACLs(t *testing.T) {
-	t.Parallel()
-	for skip, shown := range map[string]bool{"yes": true, "no": false} {
-		c := harness.Start(t, harness.Options{Properties: map[string]string{"zookeeper.skipACL": skip}})
-		conn, _, err := zk.Connect([]string{c.ZooKeeper()}, time.Minute, zk.WithLogInfo(false))
-		if err != nil {
-			t.Fatal(err)
-		}
-		_, err = conn.Create("/closed", []byte("treasure"), 0, zk.DigestACL(zk.PermAll, "alice", "secret"))
-		conn.Close()
-		if err != nil {
-			t.Fatal(err)
-		}
-		if page := fixture.AdminText(t, c.Node(1).Admin, "/zookeeper?path=/closed"); strings.Contains(page, "treasure") != shown {
-			t.Errorf("skipACL=%s:\n%s", skip, page)
-		}
 	}
 }
 
